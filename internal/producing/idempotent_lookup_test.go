@@ -1,16 +1,22 @@
 package producing
 
 import (
+	"context"
 	"errors"
+	"net/http/httptest"
 	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/httpd"
 	"github.com/skeinmq/skein/internal/producing/fixture"
 	"github.com/skeinmq/skein/internal/recordbatch"
+	"github.com/skeinmq/skein/internal/schema"
 	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/transport/producehttp"
 )
 
 // rekeyed has the same fingerprint whatever its records are.
@@ -22,6 +28,9 @@ func TestRejectedRetryFindsItsRecords(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, topic := newTestCluster(t, 3, 1), fixture.TopicA
 		defer w.end()
+		for _, n := range w.nodes {
+			n.producer.cfg.FeatureLevel = func() topology.FeatureLevel { return topology.Level4 }
+		}
 		rejection := core.Invalid("record")
 		send := func(broker int, in core.AppendRequest, keys ...string) (receipts []core.Receipt, _ error) {
 			var records core.Records
@@ -81,6 +90,42 @@ func TestRejectedRetryFindsItsRecords(t *testing.T) {
 		}
 		if len(stored) != 6 {
 			t.Errorf("stored %q, want 6 records", stored)
+		}
+	})
+}
+
+// oneSchema is a registry that fails with err.
+type oneSchema struct {
+	producehttp.Schemas
+	err error
+}
+
+func (o oneSchema) Latest(context.Context, string) (core.SchemaVersion, *schema.Schema, error) {
+	s, err := schema.Parse(schema.Avro, `"int"`, nil)
+	return core.SchemaVersion{ID: 1, Version: 1}, s, errors.Join(err, o.err)
+}
+
+func TestRetryWithoutTheRegistry(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newTestCluster(t, 3, 1)
+		defer w.end()
+		post := func(broker int, key string, registry error) *httptest.ResponseRecorder {
+			p, router, response := w.nodes[broker].producer, httpd.NewRouter(), httptest.NewRecorder()
+			p.cfg.FeatureLevel = func() topology.FeatureLevel { return topology.Level4 }
+			producehttp.NewHandler(producehttp.Config{Appender: p, Budget: p.cfg.Coalescer.Budget(), Schemas: oneSchema{err: registry}}).Register(router)
+			r := httptest.NewRequest("POST", "/v1/topic/a/messages?schema=latest&keySchema=latest&partitionKey=7", strings.NewReader("1"))
+			r.Header.Set("Idempotency-Key", key)
+			router.ServeHTTP(response, r)
+			return response
+		}
+		if r := post(0, "stored", nil); r.Code != 200 {
+			t.Fatalf("%d %s", r.Code, r.Body)
+		}
+		if r := post(1, "stored", topology.ErrUnavailable); r.Code != 200 || r.Header().Get(headerDuplicate) != "true" {
+			t.Errorf("the retry: %d %s", r.Code, r.Body)
+		}
+		if r := post(2, "new", topology.ErrUnavailable); r.Code != 503 {
+			t.Errorf("a new request: %d %s", r.Code, r.Body)
 		}
 	})
 }
