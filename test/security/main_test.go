@@ -1,3 +1,5 @@
+//go:build cluster
+
 // Package security tests TLS, authentication and access control on real broker processes.
 package security
 

@@ -310,8 +310,8 @@ var mutations = []struct {
 
 // TestMutationsAreFound: a simulator that never fails proves nothing. Each rule is broken in turn, and found broken.
 func TestMutationsAreFound(t *testing.T) {
-	if raceEnabled {
-		t.Skip("it takes too long")
+	if !*allSeeds {
+		t.Skip("needs -all-seeds")
 	}
 	for _, mu := range mutations {
 		t.Run(string(mu.m), func(t *testing.T) {

@@ -9,7 +9,7 @@ import (
 
 var (
 	oneSeed    = flag.Uint64("seed", 0, "replay this seed only")
-	allSeeds   = flag.Bool("all-seeds", false, "run all fixed seeds instead of the first ten of each test")
+	allSeeds   = flag.Bool("all-seeds", false, "run all fixed seeds instead of the first ten of each test, and the mutations")
 	manySeeds  = flag.Int("seeds", 0, "run so many fresh seeds")
 	firstSeed  = flag.Uint64("first", 0, "first of -seeds; 0: by the clock")
 	traceLines = flag.Int("lines", 400, "lines of the trace of a failure")
@@ -82,6 +82,8 @@ func TestRunsRepeat(t *testing.T) {
 	seeds := uint64(20)
 	if raceEnabled {
 		seeds = 1
+	} else if !*allSeeds {
+		seeds = 3
 	}
 	for seed := range seeds {
 		a, b := New(seed+1, Config{}), New(seed+1, Config{})

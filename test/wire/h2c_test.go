@@ -1,3 +1,5 @@
+//go:build cluster
+
 package wire
 
 //lint:file-ignore SA1019 the published Go client uses golang.org/x/net/http2 in this way, so the tests do
