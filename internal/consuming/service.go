@@ -91,6 +91,7 @@ func New(cfg Config) (*Service, error) {
 	s.peers = &forwarder{env: e, memory: fetch.NewBudget(cfg.ResponseMemory / 2)}
 	s.peers.memory.Register(cfg.Registerer, "proxied_read_bytes")
 	s.reader.Memory.Register(cfg.Registerer, "read_bytes")
+	fair.RegisterMetrics(cfg.Registerer, "catch_up_reads", int64(cap(s.reader.CatchUp)), func() int64 { return int64(len(s.reader.CatchUp)) })
 	s.acks = &ackRouter{
 		env: e, assigner: s.assigner, commits: s.commits, members: s.members, registrar: s.registrar,
 		dispatcher: s.dispatcher, peers: s.peers,

@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"net/http"
+	"runtime"
 
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/lag"
@@ -18,7 +19,9 @@ func (n *node) withConsole(api http.Handler) http.Handler {
 		Guard: n.guard, Sessions: n.accounts, Origins: n.cfg.AllowedOrigins,
 		Throughput: &n.throughput, TopicDefaults: n.topicDefaults, FeatureLevel: n.featureLevel,
 		Decoder: n.decoder, Schemas: n.schemas.Cache(), Registry: n.schemas.Schemas(),
+		Searches: console.NewSearchPool(runtime.GOMAXPROCS(0)),
 	}
+	cfg.Searches.Register(n.registry)
 	if n.objects != nil {
 		cfg.Backups = backupView{cluster{n}}
 	}

@@ -74,6 +74,11 @@ type entry struct {
 func (s *scan) run(spans []span) error {
 	window := 1 + s.maxRows/max(len(spans), 1)
 	if s.match != nil {
+		lease, err := admitStep(s.r)
+		if err != nil {
+			return err
+		}
+		defer lease.Release()
 		window = 256
 	}
 	maxBytes := min(fetchBytes, readAheadBytes/max(len(spans), 1))
