@@ -215,6 +215,7 @@ func devHosts(bind string, n int) ([]string, error) {
 // runDev runs one broker for each host until ctx ends or one of them fails. They end together, so none hands its ranges over.
 func runDev(ctx context.Context, out io.Writer, cfg conf.Settings, hosts []string, dir string, demo bool) error {
 	var opened atomic.Int32
+	bound := make([]conf.Settings, len(hosts)) // each broker's, with its real ports
 	var busy sync.WaitGroup
 	busy.Add(len(hosts))
 	g, ctx := errgroup.WithContext(ctx)
@@ -233,11 +234,12 @@ func runDev(ctx context.Context, out io.Writer, cfg conf.Settings, hosts []strin
 			return node.Run(ctx, node.Config{
 				Settings: own, Version: buildInfo().Version, Logger: log,
 				StopBarrier: func() { done(); busy.Wait() },
-				Opened: func(node.Endpoints) {
+				Opened: func(e node.Endpoints) {
+					bound[i] = e.Settings
 					if int(opened.Add(1)) == len(hosts) {
-						greet(out, cfg, hosts, dir)
+						greet(out, bound, hosts, dir)
 						if demo {
-							g.Go(func() error { return runDemo(ctx, cfg, host, log) })
+							g.Go(func() error { return runDemo(ctx, bound[i], host, log) })
 						}
 					}
 				},
@@ -255,13 +257,21 @@ func devURL(cfg conf.Settings, host string) string {
 	return scheme + net.JoinHostPort(host, strconv.Itoa(cfg.ClientPort))
 }
 
+func greetedPorts(s conf.Settings) [6]int {
+	return [...]int{s.ClientPort, s.ProducerPort, s.ConsumerPort, s.ProducerBinaryPort, s.MetricsPort, s.Kafka.Port}
+}
+
 // greet prints the brokers' addresses and example requests.
-func greet(w io.Writer, cfg conf.Settings, hosts []string, dir string) {
-	host := hosts[0]
+func greet(w io.Writer, bound []conf.Settings, hosts []string, dir string) {
+	cfg, host := bound[0], hosts[0]
 	base := devURL(cfg, host)
 	where := host
 	if len(hosts) > 1 {
-		where = fmt.Sprintf("%s to %s, the same ports on each", host, hosts[len(hosts)-1])
+		ports := "the same ports on each"
+		if slices.ContainsFunc(bound, func(s conf.Settings) bool { return greetedPorts(s) != greetedPorts(cfg) }) {
+			ports = "other ports on each (see 'broker cluster status')"
+		}
+		where = fmt.Sprintf("%s to %s, %s", host, hosts[len(hosts)-1], ports)
 	}
 	addresses := fmt.Sprintf(`Skein runs on %s, data in %s
 

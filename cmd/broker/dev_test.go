@@ -4,8 +4,10 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"os"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -48,11 +50,11 @@ func TestDevDefaults(t *testing.T) {
 	}
 }
 
-// greeted is closed by the first write.
-type greeted chan struct{}
+// greeted receives each write.
+type greeted chan string
 
 func (g greeted) Write(p []byte) (int, error) {
-	close(g)
+	g <- string(p)
 	return len(p), nil
 }
 
@@ -65,7 +67,8 @@ func TestDevEndsAndStartsAgain(t *testing.T) {
 	}
 	flags := pflag.NewFlagSet("dev", pflag.ContinueOnError)
 	conf.RegisterFlags(flags)
-	if err := flags.Parse([]string{"--log-level", "error", "--brokers", strings.Join(hosts, ","), "--ordinal", "0", "--produce-timeout", "1m"}); err != nil {
+	if err := flags.Parse([]string{"--log-level", "error", "--brokers", strings.Join(hosts, ","), "--ordinal", "0", "--produce-timeout", "1m",
+		"--producer-port", "0", "--consumer-port", "0", "--producer-binary-port", "0", "--metrics-port", "0", "--kafka-port", "0"}); err != nil {
 		t.Fatal(err)
 	}
 	cfg, err := conf.Load(flags, nil)
@@ -78,7 +81,8 @@ func TestDevEndsAndStartsAgain(t *testing.T) {
 		ready, ended := make(greeted), make(chan error, 1)
 		go func() { ended <- runDev(ctx, ready, cfg, hosts, dir, false) }()
 		select {
-		case <-ready:
+		case greeting := <-ready:
+			checkGreetedPorts(t, greeting)
 		case err := <-ended:
 			t.Fatal(err)
 		}
@@ -89,6 +93,22 @@ func TestDevEndsAndStartsAgain(t *testing.T) {
 		}
 		if want := fmt.Sprintf(`"offset":%d,`, offset); !strings.Contains(receipt, want) {
 			t.Errorf("run %d: the receipt is %s, want %s", offset, receipt, want)
+		}
+	}
+}
+
+// checkGreetedPorts requires a listener at every address in the greeting of several brokers with random ports.
+func checkGreetedPorts(t *testing.T, greeting string) {
+	t.Helper()
+	addresses := slices.Compact(slices.Sorted(slices.Values(regexp.MustCompile(`127\.[\d.]+:\d+`).FindAllString(greeting, -1))))
+	if len(addresses) != 6 || strings.Contains(greeting, "the same ports") {
+		t.Errorf("want six addresses, and no claim that all brokers have those ports:\n%s", greeting)
+	}
+	for _, addr := range addresses {
+		if nc, err := net.Dial("tcp", addr); err != nil {
+			t.Error(err)
+		} else {
+			nc.Close()
 		}
 	}
 }

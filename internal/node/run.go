@@ -41,6 +41,8 @@ type Endpoints struct {
 	ClientAddr, MetricsAddr, BinaryAddr string // HOST:PORT
 	KafkaAddr                           string // as advertised; empty if the listener is off
 
+	Settings conf.Settings // with the ports that the kernel chose for those set to 0
+
 	Core   core.Broker // the same operations, for callers in this process
 	Routes []string    // "METHOD /path" patterns of each HTTP listener
 }
@@ -104,7 +106,7 @@ func run(ctx context.Context, cfg Config, members discovery.Discoverer, lock *lo
 		l := &n.listeners
 		cfg.Opened(Endpoints{
 			ClientAddr: l.client.Addr(), MetricsAddr: l.metrics.Addr(), BinaryAddr: l.binary.Addr(),
-			KafkaAddr: l.kafka.advertised[0], Core: n.core, Routes: l.routes,
+			KafkaAddr: l.kafka.advertised[0], Settings: n.cfg, Core: n.core, Routes: l.routes,
 		})
 	}
 	if err = n.serve(ctx); err == nil {
