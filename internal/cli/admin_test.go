@@ -293,6 +293,12 @@ func TestClusterStatus(t *testing.T) {
 		t.Errorf("cluster status --json: %+v %v", status, err)
 	}
 	golden(t, "cluster-status", mustRun(t, nil, "", "cluster", "status", "-b", serveFailover(t, "")))
+	var terminal strings.Builder
+	c := root(Options{Out: &terminal, Err: &terminal, Getenv: brokerEnv(b.URL), Terminal: func(any) bool { return true }})
+	c.SetArgs([]string{"cluster", "status"})
+	if err := c.ExecuteContext(t.Context()); err != nil || !strings.Contains(terminal.String(), "leads\n\nEach row is a range") {
+		t.Errorf("on a terminal, the ranges are not explained: %v\n%s", err, &terminal)
+	}
 	r := run(t, nil, "", "cluster", "status", "-b", serveFailover(t, "the log of orders is checked"))
 	if r.code != 1 || !strings.Contains(r.out, "no: the log of orders is checked") || !strings.Contains(r.err, "not every broker is ready") {
 		t.Errorf("a broker that is not ready: exit code %d, %q, %q", r.code, r.out, r.err)

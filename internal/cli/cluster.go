@@ -251,8 +251,20 @@ func (a *app) describeCluster(cluster core.ClusterInfo) error {
 			return err
 		}
 	}
-	return out.Flush()
+	if err := out.Flush(); err != nil || len(cluster.Ranges) == 0 || !a.Terminal(a.Out) {
+		return err
+	}
+	_, err := fmt.Fprint(a.Out, rangeLegend)
+	return err
 }
+
+// rangeLegend follows the ranges of cluster status on a terminal. Scripts get only the table.
+const rangeLegend = `
+Each row is a range: a share of all topics' partitions, with one leader. A partition
+belongs to the range that holds its token, a 64-bit position on the hash ring.
+VERSION counts the range's leadership terms; SINCE and WHY describe the latest.
+'broker topics describe TOPIC' shows the leader of each partition.
+`
 
 // portsText lists ports by number.
 func portsText(ports map[string]int) string {
