@@ -1,6 +1,7 @@
 package producing
 
 import (
+	"fmt"
 	"hash/maphash"
 	"slices"
 	"sync"
@@ -75,6 +76,22 @@ func (s *keySample) add(key []byte) error {
 	return nil
 }
 
+// producerSettings make Kafka producers agree with a topic. None agrees with the ring.
+var producerSettings = map[topology.Partitioner]string{
+	topology.PartitionerMurmur2: "partitioner=murmur2_random in librdkafka",
+	topology.PartitionerCRC32:   "partitioner=consistent_random in librdkafka",
+	topology.PartitionerFNV1a:   "partitioner=fnv1a_random in librdkafka",
+}
+
+// remedy says how to make a producer and its topic agree. A topic's partitioner cannot change.
+func remedy(topic, producer topology.Partitioner) string {
+	text := fmt.Sprintf("move to a topic made with 'broker topics create NAME --partitioner %s'", producer)
+	if setting, ok := producerSettings[topic]; ok {
+		text = fmt.Sprintf("make the producer hash keys with %s (%s), or %s", topic, setting, text)
+	}
+	return "if other kinds of clients write the same keys, " + text
+}
+
 // report counts and logs a mismatch. s may be nil.
 func (k *keyChecker) report(s *keySample, principal string, now time.Time) {
 	if s == nil || !s.misplaced || len(s.candidates) == 0 {
@@ -90,6 +107,7 @@ func (k *keyChecker) report(s *keySample, principal string, now time.Time) {
 		k.warned[s.topic.ID] = true
 		k.log.Warn().Str("topic", s.topic.Name).Str("principal", principal).
 			Str("topicPartitioner", string(s.topic.Partitioner())).Interface("producerMatches", s.candidates).
+			Str("remedy", remedy(s.topic.Partitioner(), s.candidates[0])).
 			Msg("a Kafka producer partitions keys differently from the topic; a key that other producers also write loses its order")
 	}
 }

@@ -36,10 +36,19 @@ func TestKeyCheckerReportsOtherPartitioners(t *testing.T) {
 			}
 			k.report(s, "shop", start.Add(after))
 		}
-		logged := strings.Count(log.String(), `"topic":"orders","principal":"shop","topicPartitioner":"murmur2","producerMatches":["crc32"]`)
+		logged := strings.Count(log.String(), `"topic":"orders","principal":"shop","topicPartitioner":"murmur2","producerMatches":["crc32"],`+
+			`"remedy":"if other kinds of clients write the same keys, make the producer hash keys with murmur2 (partitioner=murmur2_random in librdkafka), `+
+			`or move to a topic made with 'broker topics create NAME --partitioner crc32'"`)
 		if got := int(testutil.ToFloat64(k.mismatches)); got != tc.mismatches || logged != tc.logged {
 			t.Errorf("%s: %d mismatches, want %d and %d warnings:\n%s", tc.name, got, tc.mismatches, tc.logged, &log)
 		}
+	}
+}
+
+func TestRemedyForARingTopicIsANewTopic(t *testing.T) {
+	got := remedy(topology.PartitionerRing, topology.PartitionerMurmur2)
+	if strings.Contains(got, "ring") || !strings.Contains(got, "--partitioner murmur2") {
+		t.Errorf("remedy = %q", got)
 	}
 }
 
