@@ -13,7 +13,7 @@ import (
 	"github.com/skeinmq/skein/test/harness"
 )
 
-const upstreamTimeout = 5 * time.Minute
+const upstreamTimeout = 20 * time.Minute // enough for the soak's record count
 
 // upstream lists, with reasons, the tests of a client's own suite that need not pass.
 type upstream struct {
