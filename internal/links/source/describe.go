@@ -74,10 +74,13 @@ func (d *Description) note(format string, args ...any) {
 	d.Notes = append(d.Notes, fmt.Sprintf(format, args...))
 }
 
+// errNoCredentials marks a login that failed before it reached the source.
+var errNoCredentials = errors.New("no credentials")
+
 // Describe reads the source's metadata. It fails only if the source cannot list its topics.
 func (s *Source) Describe(ctx context.Context) (*Description, error) {
 	meta, err := kmsg.NewPtrMetadataRequest().RequestWith(ctx, s.Client)
-	if errors.Is(err, kerr.SaslAuthenticationFailed) {
+	if errors.Is(err, kerr.SaslAuthenticationFailed) || errors.Is(err, errNoCredentials) {
 		return nil, fmt.Errorf("cannot log in at %s: %w", strings.Join(s.Servers, ", "), err)
 	} else if err != nil {
 		return nil, fmt.Errorf("cannot reach %s: %w", strings.Join(s.Servers, ", "), err)

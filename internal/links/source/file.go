@@ -21,6 +21,7 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 	"github.com/skeinmq/skein/internal/units"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/sasl"
 	"go.yaml.in/yaml/v3"
 )
 
@@ -171,10 +172,10 @@ func (e *entry) validate(dir string) (l Link, err error) {
 func (e *entry) connect(l *Link, dir string) (err error) {
 	s := lag.KafkaSettings{ClientID: "skein-link-" + e.Name}
 	var props properties
+	propsDir := filepath.Dir(resolve(dir, e.PropertiesFile))
 	if e.PropertiesFile != "" {
-		path := resolve(dir, e.PropertiesFile)
-		if props, err = readProperties(path); err == nil {
-			err = props.apply(&s, filepath.Dir(path), e.SASL == nil, e.TLS.IsZero())
+		if props, err = readProperties(resolve(dir, e.PropertiesFile)); err == nil {
+			err = props.apply(&s, propsDir, e.SASL == nil, e.TLS.IsZero())
 		}
 		if err != nil {
 			return fmt.Errorf("properties-file: %w", err)
@@ -187,8 +188,14 @@ func (e *entry) connect(l *Link, dir string) (err error) {
 		s.SASL = e.SASL
 		s.SASL.PasswordFile, s.SASL.TokenFile = resolve(dir, s.SASL.PasswordFile), resolve(dir, s.SASL.TokenFile)
 	}
+	login, err := e.takeLogin(&s, props, propsDir)
+	if err != nil {
+		return err
+	}
+	keys, origin := takeKeyFiles(s.TLS, "ssl.key.password", func() (string, error) { return props["ssl.key.password"], nil }), "properties-file"
 	if !e.TLS.IsZero() {
-		if s.TLS, err = parseTLS(&e.TLS, dir); err != nil {
+		origin = "tls"
+		if s.TLS, keys, err = parseTLS(&e.TLS, dir); err != nil {
 			return fmt.Errorf("tls: %w", err)
 		}
 	}
@@ -196,13 +203,21 @@ func (e *entry) connect(l *Link, dir string) (err error) {
 		return err
 	}
 	l.Servers, l.options = s.Servers, append(l.options, kgo.SoftwareNameAndVersion(topology.LinkSoftware, "1"), kgo.RetryTimeout(5*time.Second))
+	if login != nil {
+		l.options = append(l.options, kgo.SASL(login))
+	}
 	var config *tls.Config
 	if s.TLS != nil {
 		config = s.TLS.Config(func(string, error) {}) // ClientOptions has reported them
-	}
-	if config != nil && e.TLS.IsZero() {
-		if err := props.adjustTLS(config, filepath.Dir(resolve(dir, e.PropertiesFile))); err != nil {
-			return fmt.Errorf("properties-file: %w", err)
+		if keys != nil {
+			config.GetClientCertificate = keys.load
+			_, err = keys.load(nil)
+		}
+		if err == nil && e.TLS.IsZero() {
+			err = props.adjustTLS(config, propsDir)
+		}
+		if err != nil {
+			return fmt.Errorf("%s: %w", origin, err)
 		}
 		l.options = append(l.options, kgo.DialTLSConfig(config))
 	}
@@ -215,23 +230,51 @@ func (e *entry) connect(l *Link, dir string) (err error) {
 	return nil
 }
 
+// takeLogin moves a mechanism that only links support out of s. It returns nil for any other.
+func (e *entry) takeLogin(s *lag.KafkaSettings, props properties, dir string) (login sasl.Mechanism, err error) {
+	if s.SASL == nil {
+		return nil, nil
+	}
+	mechanism, _ := units.ParseEnum(s.SASL.Mechanism, mechanismAWS, mechanismKerberos)
+	switch {
+	case mechanism != mechanismAWS && mechanism != mechanismKerberos:
+		return nil, nil
+	case e.SASL != nil && *e.SASL != lag.SASLSettings{Mechanism: e.SASL.Mechanism}:
+		return nil, fmt.Errorf("sasl: %s takes no username, password or token", mechanism)
+	case mechanism == mechanismAWS:
+		login, err = awsLogin(props.jaas())
+	default:
+		login, err = props.kerberosLogin(dir)
+	}
+	s.SASL = nil
+	return login, err
+}
+
 // parseTLS accepts settings, true or false. "tls:" without a value means true.
-func parseTLS(n *yaml.Node, dir string) (*lag.TLSSettings, error) {
-	s := new(lag.TLSSettings)
+func parseTLS(n *yaml.Node, dir string) (*lag.TLSSettings, *keyFiles, error) {
+	var s struct {
+		lag.TLSSettings `yaml:",inline"`
+		KeyPasswordFile string `yaml:"key-password-file"`
+	}
 	if n.Kind == yaml.ScalarNode {
 		if on, err := units.ParseBool(cmp.Or(n.Value, "true")); err != nil || !on {
-			return nil, err
+			return nil, nil, err
 		}
-		return s, nil
+		return &s.TLSSettings, nil, nil
 	}
 	text, err := yaml.Marshal(n)
 	if err == nil {
-		err = decodeStrict(text, s)
+		err = decodeStrict(text, &s)
 	}
-	for _, path := range []*string{&s.CAFile, &s.ExtraCAFile, &s.CertFile, &s.KeyFile} {
+	for _, path := range []*string{&s.CAFile, &s.ExtraCAFile, &s.CertFile, &s.KeyFile, &s.KeyPasswordFile} {
 		*path = resolve(dir, *path)
 	}
-	return s, err
+	return &s.TLSSettings, takeKeyFiles(&s.TLSSettings, "tls.key-password-file", func() (string, error) {
+		if s.KeyPasswordFile == "" {
+			return "", nil
+		}
+		return lag.ReadText(s.KeyPasswordFile)
+	}), err
 }
 
 func resolve(dir, path string) string {

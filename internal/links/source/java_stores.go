@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"os"
 	"slices"
+	"strings"
 
 	"github.com/pavlo-v-chernykh/keystore-go/v4"
 	"software.sslmate.com/src/go-pkcs12"
@@ -62,7 +63,8 @@ func readStore(path, password string) (jks *keystore.KeyStore, p12 []byte, _ err
 	case err != nil:
 		return nil, nil, err
 	case bytes.HasPrefix(content, magicJCEKS):
-		return nil, nil, errors.New(`JCEKS is not supported; convert the file with "keytool -importkeystore -deststoretype PKCS12"`)
+		return nil, nil, fmt.Errorf("JCEKS is not supported; convert the store, and name the new file: "+
+			"keytool -importkeystore -srckeystore %s -srcstoretype JCEKS -destkeystore %s -deststoretype PKCS12", shellQuote(path), shellQuote(path+".p12"))
 	case !bytes.HasPrefix(content, magicJKS):
 		return nil, content, nil
 	}
@@ -75,6 +77,8 @@ func readStore(path, password string) (jks *keystore.KeyStore, p12 []byte, _ err
 	}
 	return &store, nil, err
 }
+
+func shellQuote(word string) string { return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'" }
 
 // readTruststore returns the certificates of a store. As in Java, those of its keys are trusted too.
 func readTruststore(path, password string) (roots []*x509.Certificate, _ error) {

@@ -73,6 +73,15 @@ func unescape(text string) string {
 	})
 }
 
+// jaas returns the options of the login module.
+func (p properties) jaas() map[string]string {
+	options := map[string]string{}
+	for _, m := range jaasOption.FindAllStringSubmatch(p["sasl.jaas.config"], -1) {
+		options[m[1]] = unescape(m[2] + m[3] + m[4])
+	}
+	return options
+}
+
 // apply sets the servers, and the SASL and TLS settings unless the link has its own. Paths are
 // relative to dir.
 func (p properties) apply(s *lag.KafkaSettings, dir string, useSASL, useTLS bool) error {
@@ -87,15 +96,12 @@ func (p properties) apply(s *lag.KafkaSettings, dir string, useSASL, useTLS bool
 		return fmt.Errorf("security.protocol: %w", err)
 	}
 	if useSASL && strings.HasPrefix(protocol, "SASL") {
-		s.SASL = &lag.SASLSettings{Mechanism: cmp.Or(p["sasl.mechanism"], p["sasl.mechanisms"]), Username: p["sasl.username"], Password: p["sasl.password"]}
-		for _, m := range jaasOption.FindAllStringSubmatch(p["sasl.jaas.config"], -1) {
-			if value := unescape(m[2] + m[3] + m[4]); m[1] == "username" {
-				s.SASL.Username = value
-			} else if m[1] == "password" {
-				s.SASL.Password = value
-			}
+		jaas, mechanism := p.jaas(), cmp.Or(p["sasl.mechanism"], p["sasl.mechanisms"], mechanismKerberos)
+		if mechanism == "OAUTHBEARER" && strings.HasPrefix(p["sasl.login.callback.handler.class"], "software.amazon.msk.") {
+			mechanism = mechanismAWS // MSK takes the same credentials by either
 		}
-		if _, err := units.ParseEnum(s.SASL.Mechanism, "PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"); err != nil {
+		s.SASL = &lag.SASLSettings{Username: cmp.Or(jaas["username"], p["sasl.username"]), Password: cmp.Or(jaas["password"], p["sasl.password"])}
+		if s.SASL.Mechanism, err = units.ParseEnum(mechanism, "PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", mechanismAWS, mechanismKerberos); err != nil {
 			return fmt.Errorf("sasl.mechanism: %w; for OAUTHBEARER, set sasl.token-file in the link", err)
 		}
 		if strings.HasPrefix(s.SASL.Password, "${") {
@@ -141,9 +147,9 @@ func (p properties) adjustTLS(config *tls.Config, dir string) error {
 		}
 	}
 	if key := pem("ssl.keystore.key", "ssl.key.pem"); len(key) > 0 {
-		pair, err := tls.X509KeyPair(pem("ssl.keystore.certificate.chain", "ssl.certificate.pem"), key)
+		pair, err := parseKeyPair(pem("ssl.keystore.certificate.chain", "ssl.certificate.pem"), key, p["ssl.key.password"], "ssl.key.password")
 		if err != nil {
-			return fmt.Errorf("ssl.keystore.key or ssl.key.pem, which must not be encrypted: %w", err)
+			return fmt.Errorf("ssl.keystore.key or ssl.key.pem: %w", err)
 		}
 		config.Certificates = []tls.Certificate{pair}
 	}
