@@ -2082,6 +2082,7 @@ paths:
               properties:
                 topicId: { type: string, format: uuid }
                 ends: { type: array, items: { type: integer, format: int64 }, description: The high watermark that each partition must have reached. }
+                margins: { $ref: "#/components/schemas/Margins" }
       responses:
         "204": { description: The topic is open. }
         "400": { $ref: "#/components/responses/BadRequest" }
@@ -3364,6 +3365,13 @@ components:
         groups: { type: array, items: { type: string }, description: Groups that are at the source's offsets. }
         behind: { type: array, items: { type: string }, description: Groups that wait for a mirror to catch up. }
         active: { type: array, items: { type: string }, description: Groups that have members in this cluster. }
+    Margins:
+      type: array
+      description: By partition, the runs of offsets that restores and failovers skipped. They do not count as records or lag.
+      items:
+        type: [array, "null"]
+        maxItems: 4
+        items: { type: array, minItems: 2, maxItems: 2, items: { type: integer, format: int64 }, description: "The first offset, and the one after the last." }
     LinkPartition:
       type: object
       required: [partition, end]
@@ -3375,6 +3383,10 @@ components:
         skipped: { type: integer, format: int64, description: Offsets that the source deleted before this leader copied them. }
         problem: { type: string }
         failed: { type: boolean, description: The problem is permanent. }
+        margin:
+          type: object
+          description: The offsets that a failover left without records.
+          properties: { from: { type: integer, format: int64 }, to: { type: integer, format: int64 } }
     LinkOutcome:
       type: object
       required: [topic]
@@ -3756,6 +3768,7 @@ components:
             sourceId: { type: string, description: The topic's ID there. }
             producerScopes: { type: string, description: "The principals, one per line, by which a Skein source scopes the IDs of forwarded producers." }
             epoch: { type: integer, description: Counts the changes of state. }
+        margins: { $ref: "#/components/schemas/Margins" }
         kafkaLimits: { type: boolean, description: "Set on topics created at feature level 4 or later. Older topics also accept larger batches and later timestamps from Kafka clients." }
         config: { $ref: "#/components/schemas/TopicConfig" }
         state: { type: string, enum: [active, deleted] }

@@ -22,6 +22,7 @@ type expiredQuery struct {
 	Partitions     []topology.Partition `json:"partitions"`
 	RetentionMS    int64                `json:"retentionMs"`
 	RetentionBytes int64                `json:"retentionBytes"`
+	Margins        *[]topology.Margins  `json:"margins,omitempty"` // of the topic
 }
 
 // HandleExpired serves ExpiredCall. The response is the count as a JSON number.
@@ -36,21 +37,23 @@ func (a *Admin) HandleExpired(ctx context.Context, _ topology.Ordinal, body []by
 		decided = a.cfg.Decided()
 	}
 	var total int64
+	topic := topology.Topic{Margins: q.Margins}
 	for _, p := range q.Partitions {
 		log := topology.LogID{Topic: q.Topic, Partition: p}
 		if end := a.cfg.Logs.Info(log).HighWatermark; end < decided[log].To || len(a.cfg.Logs.Gaps(log, end)) > 0 {
 			return nil, fmt.Errorf("%w: partition %d is being repaired", topology.ErrUnavailable, p)
 		}
+		start := a.cfg.Logs.Info(log).Start
 		n, err := a.cfg.Logs.CountExpired(log, limits)
 		if err == nil && a.cfg.Archive != nil {
 			var evicted int64
 			evicted, err = a.cfg.Archive.CountExpired(log, limits, n)
-			n += evicted
+			n, start = n+evicted, a.cfg.Archive.Start(log, start)
 		}
 		if err = errors.Join(err, ctx.Err()); err != nil {
 			return nil, err
 		}
-		total += n
+		total += topic.MarginsOf(p).Count(start, start+topology.Offset(n))
 	}
 	return json.Marshal(total)
 }
@@ -70,7 +73,7 @@ func (a *Admin) countExpired(ctx context.Context, t core.TopicInfo) (total int64
 		led[g.Leader] = append(led[g.Leader], p)
 	}
 	for leader, partitions := range led {
-		body, err := json.Marshal(expiredQuery{t.ID, partitions, max(0, *config.RetentionMS), max(0, *config.RetentionBytes)})
+		body, err := json.Marshal(expiredQuery{t.ID, partitions, max(0, *config.RetentionMS), max(0, *config.RetentionBytes), t.Margins})
 		if err != nil {
 			return 0, err
 		}

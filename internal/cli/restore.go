@@ -148,7 +148,7 @@ func (a *app) printRestorePlan(p *restore.Plan, target restore.Target) error {
 		fmt.Fprintf(&text, "Schemas:  %d\n", versions)
 	}
 	if p.Margin > 0 {
-		fmt.Fprintf(&text, "Margin:   each partition skips %d offsets at its end, which count as lag until they are consumed\n", p.Margin)
+		fmt.Fprintf(&text, "Margin:   each partition skips %d offsets at its end\n", p.Margin)
 	}
 	t := newTable("TOPIC", ">PARTITIONS", ">OFFSETS", "ACTION")
 	for _, topic := range p.Topics {

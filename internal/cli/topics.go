@@ -120,7 +120,7 @@ func (a *app) describeTopic(topic core.TopicInfo) error {
 	t := newTable(">PARTITION", ">LEADER", ">GENERATION", ">START", ">END", ">RECORDS", ">SIZE", ">SEGMENTS")
 	for _, l := range topic.Logs {
 		t.row(decimal(l.Partition), optional(l.Leader), optional(l.Generation), decimal(l.Start),
-			decimal(l.HighWatermark), decimal(l.HighWatermark-l.Start), formatBytes(l.Bytes), decimal(l.Segments))
+			decimal(l.HighWatermark), decimal(topic.RecordsIn(l)), formatBytes(l.Bytes), decimal(l.Segments))
 	}
 	if err := t.write(out); err != nil {
 		return err

@@ -139,7 +139,7 @@ func planUpdate(ctx context.Context, client *apiclient.Client, current core.Topi
 
 func recordCount(topic core.TopicInfo) (n int64) {
 	for _, l := range topic.Logs {
-		n += int64(l.HighWatermark - l.Start)
+		n += topic.RecordsIn(l)
 	}
 	return n
 }

@@ -138,10 +138,13 @@ func Plain(info data.LogInfo) Bounds {
 
 // Lag returns the number of offsets that a reader at the given offset has yet to read. Markers and
 // aborted records at the end of the log do not count, because no reader commits them reliably, nor
-// does anything that an open transaction holds back.
-func (b Bounds) Lag(at topology.Offset) int64 { return max(0, int64(b.Visible-max(at, b.Start))) }
+// does anything that an open transaction holds back, nor do the log's margins.
+func (b Bounds) Lag(at topology.Offset, margins topology.Margins) int64 {
+	return margins.Count(max(at, b.Start), b.Visible)
+}
 
-// EndFor returns the end of the log to show beside a committed offset: their difference is the lag.
+// EndFor returns the end of the log to show beside a committed offset: their difference is the lag,
+// apart from margins.
 func (b Bounds) EndFor(at topology.Offset) topology.Offset {
 	return max(b.Visible, min(at, b.HighWatermark))
 }

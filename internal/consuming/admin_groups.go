@@ -88,7 +88,7 @@ func (v *groupView) partitions() []topology.GroupPartition {
 			pos, stored := v.at[log]
 			if stored || v.hasOffsets[name] {
 				view.Committed = &pos.Offset
-				view.End, view.Lag = info.EndFor(pos.Offset), info.Lag(pos.Offset)
+				view.End, view.Lag = info.EndFor(pos.Offset), info.Lag(pos.Offset, t.MarginsOf(p))
 			}
 			if stored {
 				updated := time.UnixMilli(pos.Timestamp).UTC()

@@ -21,7 +21,10 @@ type topicTotal struct {
 	Consumed int64     `json:"consumed"` // stored records below the offsets
 }
 
-func consumed(log committed.Bounds, at topology.Offset) int64 { return log.Lag(0) - log.Lag(at) }
+func consumed(log committed.Bounds, at offsets.GroupOffset) int64 {
+	margins := at.Topic.MarginsOf(at.Partition)
+	return log.Lag(0, margins) - log.Lag(at.Offset, margins)
+}
 
 // Groups lists the groups that have members or committed offsets, sorted by name. If offsets cannot
 // be read, it logs the error and lists the groups with members.
@@ -89,7 +92,7 @@ func (ad *Admin) localTotals(ctx context.Context) (totals []topicTotal, _ error)
 		log := part[0].Topic.Log(part[0].Partition)
 		info := ad.reader.EstimateBounds(ctx, log, ad.cfg.Logs.Info(log))
 		for _, p := range part {
-			sums[topicTotal{Group: p.Group, Topic: p.Topic.ID}] += consumed(info, p.Offset)
+			sums[topicTotal{Group: p.Group, Topic: p.Topic.ID}] += consumed(info, p)
 		}
 	})
 	if err != nil {
@@ -137,7 +140,7 @@ func (ad *Admin) totalsOf(ctx context.Context, list []offsets.GroupOffset) (tota
 	}
 	ends := ad.logBounds(ctx, slices.Collect(maps.Values(topics)))
 	for _, p := range list {
-		totals = append(totals, topicTotal{p.Group, p.Topic.ID, consumed(ends.info(p.Topic.Log(p.Partition)), p.Offset)})
+		totals = append(totals, topicTotal{p.Group, p.Topic.ID, consumed(ends.info(p.Topic.Log(p.Partition)), p)})
 	}
 	return totals
 }

@@ -60,7 +60,7 @@ func (e logBounds) records(t topology.Topic, known map[uuid.UUID]int64) int64 {
 	n, ok := known[t.ID]
 	if !ok {
 		for p := range topology.Partition(t.Partitions) {
-			n += e.info(t.Log(p)).Lag(0)
+			n += e.info(t.Log(p)).Lag(0, t.MarginsOf(p))
 		}
 		known[t.ID] = n
 	}

@@ -36,6 +36,11 @@ type TopicInfo struct {
 	RecordsToDelete *int64 `json:"recordsToDelete,omitempty"`
 }
 
+// RecordsIn returns the number of records in one of t.Logs, including those that compaction has removed.
+func (t TopicInfo) RecordsIn(l PartitionInfo) int64 {
+	return t.MarginsOf(l.Partition).Count(l.Start, l.HighWatermark)
+}
+
 // PartitionInfo describes a log that stores the offsets [Start, End). Readers see those below
 // HighWatermark and StableOffset.
 type PartitionInfo struct {

@@ -150,7 +150,7 @@ func (g Progress) detail() topology.GroupDetail {
 		}
 		if c := p.Committed; c != nil {
 			out.Committed, out.Updated = &c.Offset, new(time.UnixMilli(c.Time).UTC())
-			out.End, out.Lag = p.Log.EndFor(c.Offset), p.Log.Lag(c.Offset)
+			out.End, out.Lag = p.Log.EndFor(c.Offset), p.Log.Lag(c.Offset, p.Topic.MarginsOf(p.Partition))
 		}
 		d.Partitions = append(d.Partitions, out)
 	}

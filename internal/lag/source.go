@@ -3,6 +3,8 @@ package lag
 import (
 	"context"
 	"time"
+
+	"github.com/skeinmq/skein/internal/topology"
 )
 
 // Source watches one cluster. Its constructor checks the settings, connects to nothing, and returns an error that names each wrong setting
@@ -57,6 +59,8 @@ type PartitionEnd struct {
 	Start     int64 // the first record that is still there
 	End       int64 // the offset that the next record will get
 	Count     int32 // partitions of the topic, where no Topics come; else 0
+
+	Margins topology.Margins // offsets that the source knows to hold no records
 }
 
 // Topics is the whole list of topics with their partitions. A topic that was known and is not in it is gone; one whose ID has changed was deleted

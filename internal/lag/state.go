@@ -9,6 +9,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/skeinmq/skein/internal/topology"
 )
 
 // Config tunes a State. Zero fields mean their defaults.
@@ -57,6 +59,12 @@ type ends struct {
 	start   int64
 	list    []sample
 	readers []*partition
+	margins topology.Margins
+}
+
+// count returns the offsets of [from, to) that may hold records.
+func (e *ends) count(from, to int64) int64 {
+	return e.margins.Count(topology.Offset(from), topology.Offset(to))
 }
 
 type sample struct {
@@ -292,7 +300,7 @@ func (s *State) takeEnds(o Ends, now time.Time) {
 			continue
 		}
 		e := &s.topicOf(p.Topic, max(p.Partition+1, p.Count)).parts[p.Partition]
-		e.start = p.Start
+		e.start, e.margins = p.Start, p.Margins
 		next := sample{at: at, end: p.End}
 		n := len(e.list)
 		switch {
@@ -328,7 +336,7 @@ func (s *State) compare(p *partition, e *ends, at int64) {
 		}
 	}
 	end, _ := e.newest()
-	if end-p.commits[len(p.commits)-1].Offset-p.emptyOffsets(e) <= s.cfg.Limits.AllowedLag {
+	if e.count(p.commits[len(p.commits)-1].Offset, end)-p.emptyOffsets(e) <= s.cfg.Limits.AllowedLag {
 		p.caughtUp = at
 	}
 }
@@ -342,14 +350,14 @@ func (e *ends) lagAt(offset, at int64) int64 {
 			continue
 		}
 		if s.at == at {
-			return max(0, s.end-offset)
+			return e.count(offset, s.end)
 		}
 		if i == len(e.list)-1 {
 			return Unknown
 		}
 		next := e.list[i+1]
 		end := s.end + int64(float64(next.end-s.end)*float64(at-s.at)/float64(next.at-s.at))
-		return max(0, end-offset)
+		return e.count(offset, end)
 	}
 	if len(e.list) > 0 && e.list[0].end == offset {
 		return 0 // there was nothing more even later
@@ -470,7 +478,7 @@ func (s *State) takeCommit(c *Commit, now time.Time) {
 	lag := int64(Unknown)
 	switch {
 	case c.End > 0:
-		lag = max(0, c.End-c.Offset)
+		lag = e.count(c.Offset, c.End)
 	case s.cfg.Limits.Strict:
 		lag = max(0, end-c.Offset)
 	case known:
@@ -489,7 +497,7 @@ func (s *State) takeCommit(c *Commit, now time.Time) {
 		if lag != Unknown && lag <= s.cfg.Limits.AllowedLag {
 			p.caughtUp = max(p.caughtUp, at)
 		}
-		if known && end-c.Offset-p.emptyOffsets(e) <= s.cfg.Limits.AllowedLag { // by our own clock, that of the cluster may be behind
+		if known && e.count(c.Offset, end)-p.emptyOffsets(e) <= s.cfg.Limits.AllowedLag { // by our own clock, that of the cluster may be behind
 			p.caughtUp = max(p.caughtUp, at, e.list[len(e.list)-1].at)
 		}
 	}

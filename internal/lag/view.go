@@ -259,13 +259,13 @@ func (s *State) judgePartition(p *partition, e *ends, now time.Time) PartitionSt
 	if end, ok := e.newest(); ok {
 		out.LogStart, out.LogEnd = e.start, end
 		if committed {
-			out.Lost = max(0, e.start-last.Offset)
-			w.Lag = max(0, end-last.Offset)
+			out.Lost = e.count(last.Offset, e.start)
+			w.Lag = e.count(last.Offset, end)
 			if !s.cfg.Limits.Strict {
 				w.Lag = p.lag(e)
 			}
-			if stored := end - e.start; stored > 0 && w.Lag > 0 {
-				out.Retention = min(1, float64(end-last.Offset)/float64(stored))
+			if stored := e.count(e.start, end); stored > 0 && w.Lag > 0 {
+				out.Retention = min(1, float64(e.count(last.Offset, end))/float64(stored))
 			}
 		}
 		if s.cfg.Limits.Strict {
@@ -292,7 +292,7 @@ func (p *partition) lag(e *ends) int64 {
 	if !known || len(p.commits) == 0 {
 		return 0
 	}
-	return max(0, end-p.nextOffset(e)-p.emptyOffsets(e))
+	return max(0, e.count(p.nextOffset(e), end)-p.emptyOffsets(e))
 }
 
 // cause appends the partition's owner to the explanation of its status.
@@ -351,7 +351,7 @@ func (c *pace) add(p *partition, e *ends) {
 	from, to := p.commits[0], p.commits[len(p.commits)-1]
 	if last.at > first.at && to.Time > from.Time && to.Offset > from.Offset {
 		c.written += float64(last.end-first.end) / float64(last.at-first.at)
-		c.read += float64(to.Offset-from.Offset) / float64(to.Time-from.Time)
+		c.read += float64(e.count(from.Offset, to.Offset)) / float64(to.Time-from.Time)
 	}
 }
 

@@ -37,6 +37,7 @@ type Catalog interface {
 	manifest.Target
 	List() []topology.Topic
 	MoveImport(ctx context.Context, t *topology.Topic, state topology.ImportState) (topology.Topic, error)
+	FinishImport(ctx context.Context, t *topology.Topic, margins []topology.Margins) (topology.Topic, error)
 	AmendImport(ctx context.Context, t *topology.Topic, amended topology.TopicImport) (topology.Topic, error)
 }
 

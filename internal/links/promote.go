@@ -24,6 +24,7 @@ const (
 	concurrentTopics = 32
 	askInterval      = 10 * time.Millisecond
 	maxMargin        = 1 << 40
+	maxEmptyBatches  = 64 // that a failover reads at the end of a partition
 )
 
 // question asks a leader about some partitions. The state of the topic selects what: whether they are
@@ -156,7 +157,11 @@ func (s *Service) Failover(ctx context.Context, c core.Caller, name string, r re
 			}
 		}
 		slices.SortFunc(o.Partitions, func(a, b answer) int { return cmp.Compare(a.Partition, b.Partition) })
-		if _, err := s.cfg.Catalog.MoveImport(ctx, &t, topology.ImportDone); err != nil {
+		margins := make([]topology.Margins, t.Partitions)
+		for _, a := range o.Partitions {
+			margins[a.Partition] = margins[a.Partition].Add(a.Margin.From, a.Margin.To)
+		}
+		if _, err := s.cfg.Catalog.FinishImport(ctx, &t, margins); err != nil {
 			o.Problem = err.Error()
 		}
 		return o
@@ -328,5 +333,19 @@ func (s *Service) skipMargin(ctx context.Context, t *topology.Topic, p topology.
 	if err := part.SkipTo(max(part.Next(), a.End+topology.Offset(a.Lag())) + margin); err != nil {
 		return a, err
 	}
+	a.Margin = topology.OffsetSpan{From: s.recordsEnd(ctx, t, p, part.Committed()), To: part.Next()}
 	return a, s.cfg.Importer.Flush(ctx, part)
+}
+
+// recordsEnd steps back from end over the empty batches that stand for transaction markers, or for the
+// margin of an earlier attempt. It stops at a batch that it cannot read, which only overstates lag.
+func (s *Service) recordsEnd(ctx context.Context, t *topology.Topic, p topology.Partition, end topology.Offset) topology.Offset {
+	for i := 0; i < maxEmptyBatches && end > 0; i++ {
+		res, _, err := s.cfg.ReadLog(ctx, t.Log(p), t.Layout(), end-1, 1, nil)
+		if err != nil || len(res.Batches) == 0 || res.Batches[0].Header.Records > 0 || res.Batches[0].Header.BaseOffset >= end {
+			break
+		}
+		end = res.Batches[0].Header.BaseOffset
+	}
+	return end
 }

@@ -27,6 +27,8 @@ type Topic struct {
 	ID         string               `json:"id,omitempty"` // at the source
 	Partitions int                  `json:"partitions"`
 	Config     topology.TopicConfig `json:"config"`
+	// Margins are those of the topic in a backup. Apply ignores them.
+	Margins *[]topology.Margins `json:"margins,omitempty"`
 }
 
 // Group is a consumer group without members.

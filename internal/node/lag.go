@@ -102,9 +102,10 @@ func (l lagSource) standings(ctx context.Context, group string, yield func(nativ
 			Group: p.Group, Topic: p.Topic.Name, TopicID: p.Topic.ID, Partitions: int32(p.Topic.Partitions), Partition: int32(p.Partition),
 			Offset: int64(p.Offset), Committed: p.Committed, Reached: int64(reached), CaughtUp: p.CaughtUp,
 			Start: int64(p.Start), End: int64(p.End), Member: p.Member, Owner: p.Owner, At: now,
+			Margins: p.Topic.MarginsOf(p.Partition),
 		}
-		if p.Offset < p.End {
-			s.Bytes, s.Since = backlogs.of(l.store, p.Topic.Log(p.Partition), p.Offset)
+		if next := s.Margins.Skip(p.Offset); next < p.End {
+			s.Bytes, s.Since = backlogs.of(l.store, p.Topic.Log(p.Partition), next)
 		}
 		yield(s)
 	}

@@ -11,6 +11,9 @@ import (
 	"github.com/skeinmq/skein/internal/topology"
 )
 
+// lookBack is how many offsets at the end of a log a resumed copy reads again, to find the last record.
+const lookBack = 1000
+
 // partition is the copy of one log.
 type partition struct {
 	run     *Run
@@ -32,7 +35,12 @@ func (p *partition) copy(ctx context.Context) error {
 	var batches []byte
 	var records int64
 	var sendErr error
-	err = cut.Read(ctx, p.run.Store, p.log, end, func(h recordbatch.Header, batch []byte) error {
+	from := max(p.log.Start, min(end, p.log.End-lookBack))
+	recordsEnd := from
+	err = cut.Read(ctx, p.run.Store, p.log, from, func(h recordbatch.Header, batch []byte) error {
+		if recordsEnd = h.Next(); recordsEnd <= end {
+			return nil
+		}
 		if len(batches) > 0 && len(batches)+h.Size() > requestBytes {
 			if sendErr = p.send(ctx, batches, records); sendErr != nil {
 				return sendErr
@@ -48,6 +56,9 @@ func (p *partition) copy(ctx context.Context) error {
 		return storeError{err}
 	}
 	p.span.To = max(end, p.run.Plan.end(p.log))
+	// The margin includes the transaction markers and aborted records after the last record.
+	source := topology.Topic{Margins: p.topic.Margins}
+	p.topic.margins[p.log.Partition] = source.MarginsOf(p.log.Partition).Add(recordsEnd, p.run.Plan.end(p.log))
 	return p.send(ctx, batches, records)
 }
 

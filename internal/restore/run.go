@@ -19,6 +19,7 @@ import (
 	"github.com/skeinmq/skein/internal/manifest"
 	"github.com/skeinmq/skein/internal/objectstore"
 	"github.com/skeinmq/skein/internal/restore/receiver"
+	"github.com/skeinmq/skein/internal/topology"
 	"github.com/skeinmq/skein/internal/wait"
 	"golang.org/x/sync/errgroup"
 )
@@ -49,7 +50,8 @@ type Run struct {
 
 type restoring struct {
 	*Topic
-	id uuid.UUID // in the target
+	id      uuid.UUID          // in the target
+	margins []topology.Margins // by partition, each set by its copy
 }
 
 // Progress counts what has reached the cluster.
@@ -161,7 +163,7 @@ func (r *Run) applyShared(ctx context.Context) error {
 func (r *Run) createTopics(ctx context.Context) error {
 	for i := range r.Plan.Topics {
 		if t := &r.Plan.Topics[i]; t.pending() {
-			r.topics = append(r.topics, &restoring{Topic: t})
+			r.topics = append(r.topics, &restoring{Topic: t, margins: make([]topology.Margins, len(t.Logs))})
 		}
 	}
 	return each(ctx, slices.Collect(slices.Chunk(r.topics, requestItems)), func(ctx context.Context, topics []*restoring) error {
@@ -210,9 +212,9 @@ func (r *Run) isOpen(ctx context.Context, t *restoring) bool {
 
 // groupDocuments splits the groups into requests. Each names the topics of its offsets.
 func (r *Run) groupDocuments() (docs []manifest.Document) {
-	topics := map[string]manifest.Topic{}
+	topics := map[string]*restoring{}
 	for _, t := range r.topics {
-		topics[t.Name] = t.Topic.Topic
+		topics[t.Name] = t
 	}
 	add := func(g manifest.Group) *manifest.Document {
 		if len(docs) == 0 || len(docs[len(docs)-1].Groups) == requestItems {
@@ -228,12 +230,15 @@ func (r *Run) groupDocuments() (docs []manifest.Document) {
 		}
 		byTopic := map[string][]manifest.Offset{}
 		for _, o := range g.Offsets {
+			if g.Kafka { // Kafka's tools subtract the offset from the end, and know nothing of margins
+				o.Offset = topics[o.Topic].margins[o.Partition].Skip(o.Offset)
+			}
 			byTopic[o.Topic] = append(byTopic[o.Topic], o)
 		}
 		for name, offsets := range byTopic {
 			doc := add(manifest.Group{Name: g.Name, Kafka: g.Kafka, Offsets: offsets})
 			if !slices.ContainsFunc(doc.Topics, func(t manifest.Topic) bool { return t.Name == name }) {
-				doc.Topics = append(doc.Topics, topics[name])
+				doc.Topics = append(doc.Topics, topics[name].Topic.Topic)
 			}
 		}
 	}
@@ -268,7 +273,7 @@ func topicPath(name string) string { return "/v1/restore/topics/" + url.PathEsca
 
 func (r *Run) openTopics(ctx context.Context) error {
 	return each(ctx, r.topics, func(ctx context.Context, t *restoring) error {
-		done := receiver.Completion{TopicID: t.id}
+		done := receiver.Completion{TopicID: t.id, Margins: t.margins}
 		for _, l := range t.Logs {
 			done.Ends = append(done.Ends, r.Plan.end(l))
 		}

@@ -3,6 +3,7 @@ package topics
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/skeinmq/skein/internal/topology"
 )
@@ -29,6 +30,12 @@ func (c *Catalogue) UpdateImport(ctx context.Context, t *topology.Topic, patch t
 // proves that the state was current during the call.
 func (c *Catalogue) MoveImport(ctx context.Context, t *topology.Topic, state topology.ImportState) (topology.Topic, error) {
 	res, err := c.router.do(ctx, request{Op: opImport, Name: t.Name, ID: t.ID, Import: t.Import, State: state})
+	return res.Topic, err
+}
+
+// FinishImport is MoveImport to topology.ImportDone, and records the margins of each partition.
+func (c *Catalogue) FinishImport(ctx context.Context, t *topology.Topic, margins []topology.Margins) (topology.Topic, error) {
+	res, err := c.router.do(ctx, request{Op: opImport, Name: t.Name, ID: t.ID, Import: t.Import, State: topology.ImportDone, Margins: margins})
 	return res.Topic, err
 }
 
@@ -73,6 +80,9 @@ func (w *writer) moveImport(ctx context.Context, r request) (result, error) {
 		}
 		t := *live
 		t.Import, t.Updated, written = next, w.cfg.now(), true
+		if slices.ContainsFunc(r.Margins, func(m topology.Margins) bool { return len(m) > 0 }) {
+			t.Margins = &r.Margins
+		}
 		return &t, nil
 	})
 	if err != nil {

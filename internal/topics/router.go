@@ -45,6 +45,7 @@ type request struct {
 	State  topology.ImportState `json:"state,omitempty"` // that opImport sets
 	// Amended, if set, has the SourceID and ProducerScopes that opImport sets.
 	Amended *topology.TopicImport `json:"amended,omitempty"`
+	Margins []topology.Margins    `json:"margins,omitempty"` // that opImport sets, if any
 }
 
 // result is the topic after a request, or its tombstone after a deletion.

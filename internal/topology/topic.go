@@ -119,6 +119,8 @@ type Topic struct {
 	KafkaLimits bool `json:"kafkaLimits,omitempty"`
 	// Import is set on a topic that a link or a restore created.
 	Import TopicImport `json:"import,omitzero"`
+	// Margins is indexed by partition, and set when an import opens the topic. Use MarginsOf.
+	Margins *[]Margins `json:"margins,omitempty"`
 }
 
 // Layout returns the placement of the topic's partitions and of their offset logs.

@@ -187,6 +187,7 @@ var faults = []fault{
 	{"A17", "internal/restore/receiver/receiver.go", " || ends[p] < want", " || want < 0", "TestA17IncompleteTopicStaysClosed"},
 	{"A17", "internal/restore/run.go", "r.applyGroups, r.openTopics", "r.openTopics, r.applyGroups", "TestA17TopicsStayClosedAfterAFailure"},
 	{"A18", "internal/restore/plan.go", "l.End + p.Margin", "l.End", "TestA18NewRecordsTakeNoOffsetOfTheSource"},
+	{"A18", "internal/restore/partition.go", "Add(recordsEnd, ", "Add(p.log.End, ", "TestA18MarginIsNeitherLagNorRecords"},
 	{"M1", leader, "a.Placed && a.Base != l.next", "a.Placed && a.Base > l.next", "TestM1PlacedAppendNeedsTheNextOffset"},
 	{"M2", "internal/importing/importing.go", "next: info.HighWatermark", "next: info.End", "TestM2ResumesAtTheHighWatermark"},
 	{"M3", "internal/topology/topic_import.go", "i.State != ImportDone", "i.State == ImportFollowing", "TestM3OnlyAFinishedImportIsOpen"},

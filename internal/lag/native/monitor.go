@@ -43,6 +43,8 @@ type Standing struct {
 	Member     string   `json:"m,omitempty"` // that owns the partition
 	At         int64    `json:"a,omitempty"` // when this was so, by the clock that Committed is of, ms; 0 from brokers that do not tell
 	Owner      string   `json:"x,omitempty"` // the principal that the group belongs to, if known
+
+	Margins topology.Margins `json:"k,omitempty"` // of the partition
 }
 
 // Peers carries calls to the other brokers.
@@ -291,7 +293,7 @@ func (m *Monitor) endsOf(group string, list []Standing) lag.Ends {
 	ends := map[lag.Place]lag.PartitionEnd{}
 	for _, s := range list {
 		if at := (lag.Place{Topic: s.Topic, Partition: s.Partition}); s.End >= ends[at].End {
-			ends[at] = lag.PartitionEnd{Topic: s.Topic, Partition: s.Partition, Start: s.Start, End: s.End, Count: s.Partitions}
+			ends[at] = lag.PartitionEnd{Topic: s.Topic, Partition: s.Partition, Start: s.Start, End: s.End, Count: s.Partitions, Margins: s.Margins}
 		}
 	}
 	return lag.Ends{At: m.now(), Group: group, Partitions: slices.Collect(maps.Values(ends))}

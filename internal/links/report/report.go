@@ -81,6 +81,8 @@ type Partition struct {
 	Skipped int64  `json:"skipped,omitempty"`
 	Problem string `json:"problem,omitempty"`
 	Failed  bool   `json:"failed,omitempty"` // the problem is permanent
+	// Margin is set by a failover: the offsets from the last record to the new end.
+	Margin topology.OffsetSpan `json:"margin,omitzero"`
 }
 
 // Lag returns the offsets that are known to be missing.

@@ -31,7 +31,7 @@ type Catalog interface {
 	manifest.Target
 	Find(ctx context.Context, name string) (topology.Topic, error)
 	Renew(ctx context.Context, t *topology.Topic) (topology.Topic, error)
-	MoveImport(ctx context.Context, t *topology.Topic, state topology.ImportState) (topology.Topic, error)
+	FinishImport(ctx context.Context, t *topology.Topic, margins []topology.Margins) (topology.Topic, error)
 }
 
 // Service receives restores. Its fields must not change after the first call.
@@ -234,8 +234,9 @@ func add(p *importing.Partition, span Span, batches []byte) error {
 
 // Completion names a restored topic, and the offset at which each partition must end.
 type Completion struct {
-	TopicID uuid.UUID         `json:"topicId"`
-	Ends    []topology.Offset `json:"ends"`
+	TopicID uuid.UUID          `json:"topicId"`
+	Ends    []topology.Offset  `json:"ends"`
+	Margins []topology.Margins `json:"margins,omitempty"` // by partition
 }
 
 // Finish opens a topic to clients, if all of its records have arrived (A17).
@@ -250,6 +251,14 @@ func (s *Service) Finish(ctx context.Context, c core.Caller, name string, done C
 	if len(done.Ends) != t.Partitions {
 		return core.Invalid("ends: topic %s has %d partitions, not %d", name, t.Partitions, len(done.Ends))
 	}
+	if len(done.Margins) > t.Partitions {
+		return core.Invalid("margins: topic %s has %d partitions, not %d", name, t.Partitions, len(done.Margins))
+	}
+	for p, m := range done.Margins {
+		if err := m.Check(done.Ends[p]); err != nil {
+			return fmt.Errorf("partition %d: %w", p, err)
+		}
+	}
 	ends, err := s.Catalog.Ends(ctx, &t)
 	if err != nil {
 		return err
@@ -259,7 +268,7 @@ func (s *Service) Finish(ctx context.Context, c core.Caller, name string, done C
 			return fmt.Errorf("%w: partition %d of topic %s has not reached offset %d", topology.ErrUnavailable, p, name, want)
 		}
 	}
-	_, err = s.Catalog.MoveImport(ctx, &t, topology.ImportDone)
+	_, err = s.Catalog.FinishImport(ctx, &t, done.Margins)
 	s.audit(c, "restore-topic", name, t.Import.Source, err)
 	return err
 }

@@ -13,9 +13,10 @@ type topicRow struct {
 	Records, Largest int64 // in all partitions, and in the largest
 }
 
-type partitionRow struct{ core.PartitionInfo }
-
-func (p partitionRow) Records() int64 { return int64(max(0, p.HighWatermark-p.Start)) }
+type partitionRow struct {
+	core.PartitionInfo
+	Records int64
+}
 
 // Skew is the ratio of the largest partition to the mean.
 func (t topicRow) Skew() string {
@@ -29,7 +30,7 @@ func describeTopic(r *request, name string) (topicRow, error) {
 	info, err := r.Broker.Metadata.DescribeTopic(r.ctx, r.Caller, name)
 	t := topicRow{TopicInfo: info}
 	for _, p := range info.Logs {
-		n := partitionRow{p}.Records()
+		n := info.RecordsIn(p)
 		t.Records, t.Largest = t.Records+n, max(t.Largest, n)
 	}
 	return t, err
@@ -67,7 +68,7 @@ func showPartitions(r *request) (any, error) {
 	}
 	rows := make([]partitionRow, len(t.Logs))
 	for i, p := range t.Logs {
-		rows[i] = partitionRow{p}
+		rows[i] = partitionRow{p, t.RecordsIn(p)}
 	}
 	return struct {
 		Topic topicRow

@@ -1,0 +1,37 @@
+package topology
+
+import (
+	"errors"
+	"fmt"
+	"testing"
+)
+
+func TestMargins(t *testing.T) {
+	m := Margins(nil).Add(3, 3).Add(10, 20).Add(20, 25).Add(30, 40)
+	if fmt.Sprint(m) != "[[10 25] [30 40]]" || m.Check(40) != nil {
+		t.Fatalf("margins %v", m)
+	}
+	isRecord := func(at Offset) bool { return at < 10 || at >= 25 && at < 30 || at >= 40 }
+	for from := range Offset(45) {
+		var want int64
+		for to := range Offset(45) {
+			if to > from && isRecord(to-1) {
+				want++
+			}
+			if got := m.Count(from, to); got != want {
+				t.Fatalf("Count(%d, %d) = %d, want %d", from, to, got, want)
+			}
+		}
+		if next := m.Skip(from); !isRecord(next) || m.Count(from, next) != 0 {
+			t.Errorf("Skip(%d) = %d", from, next)
+		}
+	}
+	if got := fmt.Sprint(m.Add(5, 50), m.Add(50, 51).Add(60, 61).Add(70, 71), m); got != "[[5 50]] [[30 40] [50 51] [60 61] [70 71]] [[10 25] [30 40]]" {
+		t.Errorf("got %s", got)
+	}
+	for _, bad := range []Margins{{{-1, 2}}, {{2, 2}}, {{1, 5}, {4, 6}}, {{1, 41}}, {{0, 1}, {2, 3}, {4, 5}, {6, 7}, {8, 9}}} {
+		if err := bad.Check(40); !errors.Is(err, ErrInvalid) {
+			t.Errorf("%v: %v", bad, err)
+		}
+	}
+}
