@@ -24,7 +24,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 // TestModel runs a leader and its deposed predecessor against a store whose requests fail, hang or
 // lose their responses. It checks that:
 //
-//   - every object holds exactly the committed records of its offsets (A1), whoever uploads it (A2);
+//   - every object holds exactly the committed records of its offsets (A1), on any leader (A2);
 //   - the logical start passes only records that are deleted or expired (A3);
 //   - the store has every evicted record (A4) and all that the retained backups need (A7);
 //   - a read returns the log's records or a retriable error (A5);

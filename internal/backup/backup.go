@@ -93,7 +93,7 @@ type OffsetVisitor = func(group string, topic uuid.UUID, o manifest.Offset)
 type Groups interface {
 	NativeOffsets(ctx context.Context, visit OffsetVisitor) error
 	KafkaOffsets(ctx context.Context, visit OffsetVisitor) error
-	Settings() ([]manifest.Group, error)
+	Settings(ctx context.Context) ([]manifest.Group, error)
 }
 
 // Coordinator commits transactions.

@@ -290,7 +290,7 @@ func assemble(c *cut.Cut, parts map[topology.Ordinal]part) {
 
 	groups := map[groupTopic]manifest.Group{}
 	for _, g := range all.Settings {
-		groups[groupTopic{Group: g.Name}] = g
+		groups[groupTopic{Group: g.Name, Kafka: g.Kafka}] = g
 	}
 	for _, list := range all.Offsets {
 		key, topic := groupTopic{Group: list.Group, Kafka: list.Kafka}, topicOf(list.Topic)

@@ -317,7 +317,7 @@ func (l *leader) finish(ctx context.Context, s *session, r packRequest) (_ []byt
 	for _, t := range slices.DeleteFunc(topics, isRestoring) {
 		p.Topics = append(p.Topics, manifest.Topic{Name: t.Name, ID: t.ID.String(), Partitions: t.Partitions, Config: t.Config, Margins: t.Margins})
 	}
-	if p.Settings, err = l.cfg.Groups.Settings(); err != nil {
+	if p.Settings, err = l.cfg.Groups.Settings(ctx); err != nil {
 		return nil, err
 	}
 	var parent cut.Cut

@@ -273,8 +273,6 @@ func (b *broker) List(ctx context.Context, prefix string) ([]objectstore.Object,
 	return around(ctx, b, func() ([]objectstore.Object, error) { return b.w.store.List(ctx, prefix) })
 }
 
-func (b *broker) Copy(context.Context, string, string) error { return errors.ErrUnsupported }
-
 func (b *broker) Live() []topology.Ordinal {
 	return []topology.Ordinal{(b.self + 1) % 3, (b.self + 2) % 3}
 }
@@ -402,7 +400,7 @@ func (b *broker) KafkaOffsets(_ context.Context, visit OffsetVisitor) error {
 	return nil
 }
 
-func (b *broker) Settings() ([]manifest.Group, error) { return nil, nil }
+func (b *broker) Settings(context.Context) ([]manifest.Group, error) { return nil, nil }
 
 func (b *broker) Drain(ctx context.Context) error {
 	for {

@@ -8,7 +8,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/backup/cut"
 	"github.com/skeinmq/skein/internal/importing"
 	"github.com/skeinmq/skein/internal/restore"
@@ -99,7 +98,7 @@ func (a *app) parseRestore(f *restoreFlags) (err error) {
 }
 
 func (a *app) restore(ctx context.Context, f *restoreFlags, run *restore.Run) error {
-	target, err := restoreTarget(ctx, run.Client)
+	target, err := restore.Inspect(ctx, run.Client)
 	if err != nil {
 		return explain(err, "topics")
 	}
@@ -113,21 +112,14 @@ func (a *app) restore(ctx context.Context, f *restoreFlags, run *restore.Run) er
 		return err
 	}
 	started := a.Now()
-	if err := a.showRestoreProgress(ctx, run); err != nil {
+	if err := a.showRestoreProgress(ctx, run); errors.Is(err, restore.ErrExpired) {
+		return fmt.Errorf("%w\nDelete the unfinished topics, and restore a newer cut", err)
+	} else if err != nil {
 		return fmt.Errorf("%w\nUnfinished topics reject writes. Repeat the command to resume, or delete them", explain(err, "restore"))
 	}
 	done := run.Progress()
 	_, err = fmt.Fprintf(a.Out, "Restored %d records (%s) in %s.\n", done.Records, formatBytes(done.Bytes), formatDuration(a.Now().Sub(started).Round(100*time.Millisecond)))
 	return err
-}
-
-func restoreTarget(ctx context.Context, client *apiclient.Client) (restore.Target, error) {
-	topics, _, err := client.Topics(ctx)
-	target := restore.Target{Cluster: client.ClusterID()}
-	for _, t := range topics {
-		target.Topics = append(target.Topics, t.Topic)
-	}
-	return target, err
 }
 
 func (a *app) printRestorePlan(p *restore.Plan, target restore.Target) error {

@@ -47,6 +47,9 @@ func TestRestoreOfTieredTopicWithoutStore(t *testing.T) {
 	if r := run(t, b, "", "restore", "--from=file://"+dir); r.code == 0 || !strings.Contains(r.err, "use --skip tiering") {
 		t.Errorf("got %+v, want a failure that names the flag", r)
 	}
+	if r := run(t, b, "", "restore", "--from=file://"+dir, "--dry-run"); r.code == 0 || !strings.Contains(r.err, "topic orders is tiered") {
+		t.Errorf("got %+v, want the plan to fail", r)
+	}
 	mustRun(t, b, "", "restore", "--from=file://"+dir, "--skip=tiering", "--keep-records", "--margin=0")
 	if got := mustRun(t, b, "", "topics", "describe", "orders"); b.Count("orders") != 1 || strings.Contains(got, "remote") || strings.Contains(got, "local-retention") {
 		t.Errorf("%d records in\n%s", b.Count("orders"), got)

@@ -86,7 +86,7 @@ func Apply(ctx context.Context, to Target, source string, state topology.ImportS
 	for _, g := range doc.Groups {
 		g.Offsets = slices.DeleteFunc(slices.Clone(g.Offsets), func(o Offset) bool { return own[o.Topic] == nil || o.Offset < 0 || o.Partition < 0 })
 		short, err := clamp(ctx, to, g.Offsets, own, ends)
-		if err == nil && (len(g.Offsets) > 0 || g.Settings != nil) {
+		if err == nil && (len(g.Offsets) > 0 || g.IsConfigured()) {
 			err = to.ImportGroup(ctx, g)
 		}
 		switch {

@@ -7,7 +7,9 @@
 package manifest
 
 import (
+	"bytes"
 	"encoding/json"
+	"unicode/utf8"
 
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/topology"
@@ -38,6 +40,13 @@ type Group struct {
 	Offsets []Offset `json:"offsets,omitempty"`
 	// Settings are those that a native group has changed, or nil.
 	Settings *topology.GroupSettingsChange `json:"settings,omitempty"`
+	// KafkaConfig is what a Kafka group has changed.
+	KafkaConfig core.KafkaGroupConfig `json:"kafkaConfig,omitzero"`
+}
+
+// IsConfigured reports whether g has settings or a config to import.
+func (g Group) IsConfigured() bool {
+	return g.Settings != nil || g.KafkaConfig != core.KafkaGroupConfig{}
 }
 
 // Offset is a committed offset. It has no leader epoch, because a Java consumer stops reading if
@@ -46,8 +55,35 @@ type Offset struct {
 	Topic     string             `json:"topic"`
 	Partition topology.Partition `json:"partition"`
 	Offset    topology.Offset    `json:"offset"`
-	Metadata  string             `json:"metadata,omitempty"` // Kafka groups only
+	Metadata  Metadata           `json:"metadata,omitempty"` // Kafka groups only
 	Retries   []Retry            `json:"retries,omitempty"`  // native groups only
+}
+
+// Metadata is the bytes that a Kafka client has committed with an offset. In JSON it is a string if
+// that preserves them, and otherwise an object with their base64 encoding.
+type Metadata string
+
+type binaryMetadata struct {
+	Bytes []byte `json:"base64"`
+}
+
+// MarshalJSON implements json.Marshaler.
+func (m Metadata) MarshalJSON() ([]byte, error) {
+	if utf8.ValidString(string(m)) {
+		return json.Marshal(string(m))
+	}
+	return json.Marshal(binaryMetadata{[]byte(m)})
+}
+
+// UnmarshalJSON implements json.Unmarshaler.
+func (m *Metadata) UnmarshalJSON(b []byte) error {
+	if !bytes.HasPrefix(b, []byte("{")) {
+		return json.Unmarshal(b, (*string)(m))
+	}
+	var binary binaryMetadata
+	err := json.Unmarshal(b, &binary)
+	*m = Metadata(binary.Bytes)
+	return err
 }
 
 // Retry is a record that awaits redelivery. Times are in ms since the epoch.

@@ -131,8 +131,13 @@ func (g backupGroups) KafkaOffsets(ctx context.Context, visit backup.OffsetVisit
 	return g.n.kafkaGroups.ExportOffsets(ctx, visit)
 }
 
-func (g backupGroups) Settings() ([]manifest.Group, error) {
-	return g.n.consumers.Admin.ExportSettings()
+func (g backupGroups) Settings(ctx context.Context) ([]manifest.Group, error) {
+	native, err := g.n.consumers.Admin.ExportSettings()
+	if err != nil {
+		return nil, err
+	}
+	kafka, err := g.n.kafkaGroups.ExportConfigs(ctx)
+	return append(native, kafka...), err
 }
 
 // backupView implements console.Backups.

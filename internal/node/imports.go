@@ -74,6 +74,9 @@ func (t *importTarget) ImportGroup(ctx context.Context, g manifest.Group) error 
 		if err != nil {
 			return err
 		}
+		if err := t.importKafkaConfig(ctx, g); err != nil {
+			return err
+		}
 		return t.importAt(ctx, coordinator, g)
 	}
 	if err := t.n.checkNativeGroupName(ctx, g.Name); err != nil {
@@ -112,6 +115,19 @@ func (t *importTarget) ImportGroup(ctx context.Context, g manifest.Group) error 
 	return err
 }
 
+// importKafkaConfig leaves a group alone that has its own config here.
+func (t *importTarget) importKafkaConfig(ctx context.Context, g manifest.Group) error {
+	var unset core.KafkaGroupConfig
+	if g.KafkaConfig == unset {
+		return nil
+	}
+	if current, err := t.n.kafkaGroups.GroupConfig(ctx, core.Caller{}, g.Name); err != nil || current != unset {
+		return err
+	}
+	patch := core.KafkaGroupConfigPatch{SessionMS: &g.KafkaConfig.SessionMS, HeartbeatMS: &g.KafkaConfig.HeartbeatMS}
+	return t.n.kafkaGroups.AlterGroupConfig(ctx, core.Caller{}, g.Name, patch)
+}
+
 func (t *importTarget) importAt(ctx context.Context, broker topology.Ordinal, g manifest.Group) error {
 	active, err := t.group.At(ctx, broker, g)
 	if active {
@@ -144,7 +160,7 @@ func (t *importTarget) importKafkaGroup(ctx context.Context, g manifest.Group) (
 	}
 	var offsets []core.KafkaOffset
 	for _, o := range g.Offsets {
-		offsets = append(offsets, core.KafkaOffset{Topic: o.Topic, Partition: o.Partition, Offset: o.Offset, LeaderEpoch: core.NoEpoch, Metadata: o.Metadata})
+		offsets = append(offsets, core.KafkaOffset{Topic: o.Topic, Partition: o.Partition, Offset: o.Offset, LeaderEpoch: core.NoEpoch, Metadata: string(o.Metadata)})
 	}
 	stored, err := groups.FetchOffsets(ctx, core.Caller{}, core.KafkaOffsetQuery{Group: g.Name}, offsets)
 	if err != nil {

@@ -55,7 +55,7 @@ func TestDirectoryContract(t *testing.T) {
 // testContract checks what the Store interface promises, each case on a new store.
 func testContract(t *testing.T, newStore func(*testing.T) objectstore.Store) {
 	for name, test := range map[string]func(*testing.T, objectstore.Store){
-		"Ranges": testRanges, "Parts": testParts, "Listing": testListing, "CopyAndDelete": testCopyAndDelete,
+		"Ranges": testRanges, "Parts": testParts, "Listing": testListing, "Delete": testDelete,
 		"InvalidKeys": testInvalidKeys, "Canceled": testCanceled, "Concurrent": testConcurrent,
 		"Check": func(t *testing.T, store objectstore.Store) {
 			must(t, objectstore.Check(t.Context(), store, "0"))
@@ -123,18 +123,18 @@ func testListing(t *testing.T, store objectstore.Store) {
 	}
 }
 
-func testCopyAndDelete(t *testing.T, store objectstore.Store) {
+func testDelete(t *testing.T, store objectstore.Store) {
 	ctx := t.Context()
 	must(t, store.Put(ctx, "a/1", []byte("first")))
-	must(t, store.Copy(ctx, "a/1", "b/c/1"))
+	must(t, store.Put(ctx, "b/c/1", []byte("first")))
 	must(t, store.Put(ctx, "a/1", []byte("second")))
 	must(t, store.Delete(ctx, "a/1"))
 	must(t, store.Delete(ctx, "a/1"))
 	if got, err := store.Get(ctx, "b/c/1", 0, objectstore.ToEnd); err != nil || string(got) != "first" {
-		t.Errorf("the copy: %q, %v", got, err)
+		t.Errorf("the other object: %q, %v", got, err)
 	}
-	if err := store.Copy(ctx, "a/1", "d"); err == nil {
-		t.Error("copied a deleted object")
+	if _, err := store.Get(ctx, "a/1", 0, objectstore.ToEnd); err == nil {
+		t.Error("read a deleted object")
 	}
 	if got := keys(t, store, ""); !slices.Equal(got, []string{"b/c/1"}) {
 		t.Errorf("keys %q", got)

@@ -240,14 +240,6 @@ func (d *directory) List(ctx context.Context, prefix string) ([]Object, error) {
 	})
 }
 
-func (d *directory) Copy(ctx context.Context, from, to string) error {
-	data, err := d.Get(ctx, from, 0, ToEnd)
-	if err != nil {
-		return err
-	}
-	return d.Put(ctx, to, data)
-}
-
 func (d *directory) Delete(ctx context.Context, key string) error {
 	_, err := request(ctx, d, "delete", key, func(context.Context) (any, error) {
 		if err := CheckKey(key); err != nil {

@@ -31,7 +31,7 @@ func Instrument(store Store, registry prometheus.Registerer) Store {
 			Buckets: prometheus.ExponentialBuckets(0.004, 4, 8),
 		}, []string{"operation"}),
 	}
-	for _, op := range []string{"put", "get", "list", "copy", "delete"} {
+	for _, op := range []string{"put", "get", "list", "delete"} {
 		s.requests.WithLabelValues(op, "ok")
 		s.requests.WithLabelValues(op, "error")
 		s.seconds.WithLabelValues(op)
@@ -79,11 +79,6 @@ func (s *instrumented) List(ctx context.Context, prefix string) ([]Object, error
 	started := time.Now()
 	objects, err := s.store.List(ctx, prefix)
 	return objects, s.observe("list", started, 0, err)
-}
-
-func (s *instrumented) Copy(ctx context.Context, from, to string) error {
-	started := time.Now()
-	return s.observe("copy", started, 0, s.store.Copy(ctx, from, to))
 }
 
 func (s *instrumented) Delete(ctx context.Context, key string) error {

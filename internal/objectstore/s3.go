@@ -150,17 +150,6 @@ func (b *bucket) List(ctx context.Context, prefix string) ([]Object, error) {
 	return objects, nil
 }
 
-func (b *bucket) Copy(ctx context.Context, from, to string) error {
-	return b.request(ctx, "copy", from, func(ctx context.Context) error {
-		if err := CheckKey(to); err != nil {
-			return err
-		}
-		_, err := b.client.Client.CopyObject(ctx, minio.CopyDestOptions{Bucket: b.name, Object: b.prefix + to},
-			minio.CopySrcOptions{Bucket: b.name, Object: b.prefix + from})
-		return err
-	})
-}
-
 func (b *bucket) Delete(ctx context.Context, key string) error {
 	err := b.request(ctx, "delete", key, func(ctx context.Context) error {
 		return b.client.RemoveObject(ctx, b.name, b.prefix+key, minio.RemoveObjectOptions{})

@@ -31,7 +31,7 @@ type Object struct {
 }
 
 // Store is a set of objects. Its methods are safe for concurrent use, and return when their context
-// ends. After an error, the outcome of Put, Copy and Delete is unknown.
+// ends. After an error, the outcome of Put and Delete is unknown.
 //
 // A key is a slash-separated path, relative to the prefix in the store's URL. It does not start with
 // a dot, has no empty, "." or ".." element, and is not a directory of another key.
@@ -42,8 +42,6 @@ type Store interface {
 	Get(ctx context.Context, key string, offset, length int64) ([]byte, error)
 	// List returns all objects whose key starts with prefix, sorted by key.
 	List(ctx context.Context, prefix string) ([]Object, error)
-	// Copy duplicates an object inside the store.
-	Copy(ctx context.Context, from, to string) error
 	// Delete removes an object. A missing key is not an error.
 	Delete(ctx context.Context, key string) error
 }

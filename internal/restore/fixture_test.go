@@ -94,12 +94,8 @@ func connect(t *testing.T, url string, cr apiclient.Credentials) *apiclient.Clie
 // plan plans a restore into the cluster of client.
 func plan(t *testing.T, store objectstore.Store, client *apiclient.Client, req restore.Request) *restore.Run {
 	t.Helper()
-	topics, _, err := client.Topics(t.Context())
+	target, err := restore.Inspect(t.Context(), client)
 	must(t, err)
-	target := restore.Target{Cluster: client.ClusterID()}
-	for _, info := range topics {
-		target.Topics = append(target.Topics, info.Topic)
-	}
 	req.Margin = importing.Margin
 	p, err := restore.NewPlan(t.Context(), store, req, target)
 	must(t, err)

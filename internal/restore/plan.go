@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/backup/cut"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/manifest"
@@ -40,7 +41,31 @@ type Request struct {
 type Target struct {
 	Cluster string
 	Topics  []topology.Topic
+	NoStore bool // it cannot have tiered topics
 }
+
+// Inspect returns the state of the cluster that client is connected to.
+func Inspect(ctx context.Context, client *apiclient.Client) (Target, error) {
+	topics, _, err := client.Topics(ctx)
+	if err != nil {
+		return Target{}, err
+	}
+	target := Target{Cluster: client.ClusterID()}
+	for _, t := range topics {
+		target.Topics = append(target.Topics, t.Topic)
+	}
+	// Any other error of this dry run, such as a lack of permission, says nothing about the store.
+	err = client.ValidateNewTopic(ctx, apiclient.NewTopic{Name: uuid.NewString(), Partitions: 1, Config: map[string]any{"remoteStorage": true}})
+	target.NoStore = lacksStore(err)
+	return target, nil
+}
+
+func lacksStore(err error) bool {
+	rejected, ok := errors.AsType[*apiclient.Error](err)
+	return ok && strings.Contains(rejected.Detail, "archive-url")
+}
+
+const skipTieringHint = "To keep all records of tiered topics on the disks, use --skip tiering"
 
 // Action is what a restore does with a topic.
 type Action string
@@ -119,6 +144,11 @@ func NewPlan(ctx context.Context, store objectstore.Store, req Request, target T
 	if err := p.addTopics(req, c, existing); err != nil {
 		return nil, err
 	}
+	for _, t := range p.Topics {
+		if target.NoStore && t.Action == Create && t.Config.Tiered() {
+			return nil, fmt.Errorf("topic %s is tiered, and this cluster has no archive-url\n%s", t.Name, skipTieringHint)
+		}
+	}
 	if !req.SkipGroups {
 		p.addGroups(c.Document.Groups)
 	}
@@ -130,7 +160,21 @@ func NewPlan(ctx context.Context, store objectstore.Store, req Request, target T
 	}) {
 		p.Notes = append(p.Notes, "Some newer cuts are inconsistent, and cannot be restored; see 'broker backups list'.")
 	}
+	if expiresSoon(cuts, info) {
+		p.Notes = append(p.Notes, "This is one of the oldest cuts. If its cluster is running, raise backup-retention there first: the restore fails if the cut expires.")
+	}
 	return p, nil
+}
+
+// expiresSoon reports whether a cut is in the oldest tenth of its cluster's history. The store does
+// not record the retention, and a history of under an hour has probably not reached it.
+func expiresSoon(cuts []cut.Info, info cut.Info) bool {
+	own, err := cut.OfCluster(cuts, info.Cluster)
+	if err != nil || len(own) == 0 {
+		return false
+	}
+	history := own[len(own)-1].Time.Sub(own[0].Time)
+	return history >= time.Hour && info.Time.Sub(own[0].Time) < history/10
 }
 
 // wanted returns the requested topics of a cut.
@@ -288,7 +332,7 @@ func (p *Plan) addGroups(groups []manifest.Group) {
 	for _, source := range groups {
 		g := manifest.Group{Name: source.Name, Kafka: source.Kafka}
 		if !p.Partial {
-			g.Settings = source.Settings
+			g.Settings, g.KafkaConfig = source.Settings, source.KafkaConfig
 		}
 		for _, o := range source.Offsets {
 			if t := topics[o.Topic]; t != nil && o.Partition >= 0 && int(o.Partition) < t.Partitions {
@@ -297,7 +341,7 @@ func (p *Plan) addGroups(groups []manifest.Group) {
 				g.Offsets = append(g.Offsets, o)
 			}
 		}
-		if g.Offsets != nil || g.Settings != nil {
+		if g.Offsets != nil || g.IsConfigured() {
 			p.Groups = append(p.Groups, g)
 		}
 	}

@@ -76,6 +76,18 @@ func TestA15PlanSelectsOneCutAndOverwritesNothing(t *testing.T) {
 	}
 }
 
+func TestPlanWarnsOfACutThatIsAboutToExpire(t *testing.T) {
+	s := newSource(t)
+	oldest := s.cut()
+	s.now = s.now.Add(24 * time.Hour)
+	for at, want := range map[time.Time]bool{oldest.Time: true, s.cut().Time: false} {
+		p, err := restore.NewPlan(t.Context(), s.store, restore.Request{At: at}, restore.Target{})
+		if must(t, err); strings.Contains(fmt.Sprint(p.Notes), "backup-retention") != want {
+			t.Errorf("cut of %s: notes %q", at, p.Notes)
+		}
+	}
+}
+
 func TestPlanOfOneTopicLeavesTheRestAlone(t *testing.T) {
 	s, r := newSource(t), rand.New(rand.NewPCG(1, 1))
 	s.addTopic(r, "a", 1, 1)
@@ -88,7 +100,7 @@ func TestPlanOfOneTopicLeavesTheRestAlone(t *testing.T) {
 	s.cut()
 	p, err := restore.NewPlan(t.Context(), s.store, restore.Request{Topics: []string{"a"}, As: "b"}, restore.Target{})
 	must(t, err)
-	if got := fmt.Sprint(p.Groups); got != "[{both false [{b 0 1  []}] <nil>}]" || !p.Shared.Accounts.IsZero() {
+	if got := fmt.Sprint(p.Groups); got != "[{both false [{b 0 1  []}] <nil> {0 0}}]" || !p.Shared.Accounts.IsZero() {
 		t.Errorf("groups %s, accounts %+v", got, p.Shared.Accounts)
 	}
 	if notes := strings.Join(p.Notes, " "); !strings.Contains(notes, "--skip groups") {

@@ -81,10 +81,23 @@ func (r *Run) Progress() Progress {
 func (r *Run) Do(ctx context.Context) error {
 	for _, step := range []func(context.Context) error{r.applyShared, r.createTopics, r.copyRecords, r.applyGroups, r.openTopics} {
 		if err := step(ctx); err != nil {
-			return err
+			return r.explainMissing(ctx, err)
 		}
 	}
 	return nil
+}
+
+// ErrExpired means that the cut was deleted during the restore, which therefore cannot be resumed.
+var ErrExpired = errors.New("the cut has expired (backup-retention) or was deleted during the restore")
+
+// explainMissing tells an expired cut from a damaged one. A cut is deleted before its objects (A14).
+func (r *Run) explainMissing(ctx context.Context, err error) error {
+	if errors.Is(err, objectstore.ErrNotFound) || errors.Is(err, archive.ErrMissing) {
+		if _, gone := r.Store.Get(ctx, r.Plan.Cut.Key, 0, 1); errors.Is(gone, objectstore.ErrNotFound) {
+			return fmt.Errorf("%w: %w", ErrExpired, err)
+		}
+	}
+	return err
 }
 
 // errDiverged means that a partition is not where the last request left it, because of another run
@@ -175,8 +188,8 @@ func (r *Run) createTopics(ctx context.Context) error {
 		for i, created := range applied.Topics[:min(len(topics), len(applied.Topics))] {
 			topics[i].id = created.ID
 		}
-		if rejected, ok := errors.AsType[*apiclient.Error](err); ok && strings.Contains(rejected.Detail, "archive-url") {
-			return fmt.Errorf("%w\nTo keep all records of tiered topics on the disks, use --skip tiering", err)
+		if lacksStore(err) { // the plan could not find out
+			return fmt.Errorf("%w\n%s", err, skipTieringHint)
 		}
 		return err
 	})
@@ -225,8 +238,8 @@ func (r *Run) groupDocuments() (docs []manifest.Document) {
 		return doc
 	}
 	for _, g := range r.Plan.Groups {
-		if g.Settings != nil {
-			add(manifest.Group{Name: g.Name, Settings: g.Settings})
+		if g.IsConfigured() {
+			add(manifest.Group{Name: g.Name, Kafka: g.Kafka, Settings: g.Settings, KafkaConfig: g.KafkaConfig})
 		}
 		byTopic := map[string][]manifest.Offset{}
 		for _, o := range g.Offsets {

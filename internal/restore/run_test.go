@@ -211,7 +211,7 @@ func TestA17TopicsStayClosedAfterAFailure(t *testing.T) {
 	s.addTopic(rand.New(rand.NewPCG(1, 1)), "a", 1, 1)
 	s.doc.Groups = []manifest.Group{{Name: "of-a", Offsets: []manifest.Offset{{Topic: "a", Offset: s.logs[0].End}}}}
 	pack := s.store.Keys()[0]
-	s.cut()
+	info := s.cut()
 	fails := func(want string) {
 		t.Helper()
 		if err := plan(t, s.store, client, restore.Request{}).Do(t.Context()); !strings.Contains(fmt.Sprint(err), want) || s.checkOpenTopics(b) > 0 {
@@ -221,6 +221,17 @@ func TestA17TopicsStayClosedAfterAFailure(t *testing.T) {
 	intact, err := s.store.Get(t.Context(), pack, 0, objectstore.ToEnd)
 	must(t, errors.Join(err, s.store.Delete(t.Context(), pack)))
 	fails("not found")
+	expiring := plan(t, s.store, client, restore.Request{})
+	if err := expiring.Do(t.Context()); errors.Is(err, restore.ErrExpired) {
+		t.Errorf("the cut exists: %v", err)
+	}
+	expiring = plan(t, s.store, client, restore.Request{})
+	stored, err := s.store.Get(t.Context(), info.Key, 0, objectstore.ToEnd)
+	must(t, errors.Join(err, s.store.Delete(t.Context(), info.Key)))
+	if err := expiring.Do(t.Context()); !errors.Is(err, restore.ErrExpired) || s.checkOpenTopics(b) > 0 {
+		t.Errorf("error %v, want an expired cut and a closed topic", err)
+	}
+	must(t, s.store.Put(t.Context(), info.Key, stored))
 	must(t, s.store.Put(t.Context(), pack, make([]byte, len(intact))))
 	fails("damaged")
 	must(t, s.store.Put(t.Context(), pack, intact))

@@ -147,13 +147,14 @@ type View struct {
 	core.KafkaGroup
 	Owner   string // the principal that it is charged to
 	Offsets []Offset
+	Config  core.KafkaGroupConfig
 }
 
 // View returns the named group, or nothing if it does not exist.
 func (m *Machine) View(name string, reply Reply[[]View]) {
 	var views []View
 	if g := m.groups[name]; g != nil {
-		views = []View{{g.describe(), g.Owner, g.liveOffsets()}}
+		views = []View{{g.describe(), g.Owner, g.liveOffsets(), g.config}}
 	}
 	hold(m, reply)(views, nil)
 }
@@ -167,7 +168,7 @@ func (m *Machine) ViewsAfter(name string, reply Reply[[]View]) {
 	size := 0
 	for _, g := range sorted(m.groups) {
 		if g.name > name && size < viewBytes {
-			views = append(views, View{g.describe(), g.Owner, g.liveOffsets()})
+			views = append(views, View{g.describe(), g.Owner, g.liveOffsets(), g.config})
 			size += g.stored.bytes + g.memberBytes
 		}
 	}

@@ -19,12 +19,11 @@ import (
 // Op is a kind of request.
 type Op string
 
-// The requests of a store. The key of OpList is its prefix, and that of OpCopy its destination.
+// The requests of a store. The key of OpList is its prefix.
 const (
 	OpPut    Op = "put"
 	OpGet    Op = "get"
 	OpList   Op = "list"
-	OpCopy   Op = "copy"
 	OpDelete Op = "delete"
 )
 
@@ -166,18 +165,6 @@ func (m *Memory) List(ctx context.Context, prefix string) ([]objectstore.Object,
 	}
 	slices.SortFunc(listed, func(a, b objectstore.Object) int { return strings.Compare(a.Key, b.Key) })
 	return listed, nil
-}
-
-// Copy implements objectstore.Store.
-func (m *Memory) Copy(ctx context.Context, from, to string) error {
-	return m.request(ctx, OpCopy, to, func() error {
-		o, ok := m.objects[from]
-		if !ok {
-			return objectstore.ErrNotFound
-		}
-		m.objects[to] = object{o.data, time.Now()}
-		return nil
-	})
 }
 
 // Delete implements objectstore.Store.
