@@ -251,7 +251,7 @@ func (f *batchFetch) locate(ctx context.Context, view ReplicaView, r *partitionR
 	if err != nil {
 		return l, err
 	}
-	if f.Followers && f.Zone != "" && !f.deletions.covers(l.id, p.Offset) && !f.isEvicted(l.id, p.Offset) {
+	if f.Followers && f.Zone != "" && !f.deletions.covers(l.id, p.Offset) && !f.isBelowCopy(l.id, p.Offset) {
 		if follower, ok := view.InZone(t.PartitionToken(p.Partition), f.Zone); ok {
 			p.ReadFrom = new(follower)
 			return l, nil

@@ -156,7 +156,7 @@ func (fe *Fetcher) fetchFromLeader(ctx context.Context, q core.FetchRequest, res
 	if q.Start.Kind != core.FromOffset {
 		first = info.Start
 	}
-	if replica && !needsLeader(info, &q.Start, q.Wait) && !fe.isEvicted(t.Log(p), first) {
+	if replica && !needsLeader(info, &q.Start, q.Wait) && !fe.isBelowCopy(t.Log(p), first) {
 		return false, nil
 	}
 	leader, err := c.Leaders.Leader(t.PartitionToken(p))
@@ -196,6 +196,8 @@ func needsLeader(info data.LogInfo, q *core.Start, wait time.Duration) bool {
 	switch {
 	case info.HighWatermark <= info.Start, q.Kind == core.FromEnd, q.Kind == core.FromTime:
 		return true
+	case q.Kind == core.FromStart:
+		return info.Start > 0 // earlier records may be archived (A3)
 	case q.Kind == core.FromOffset:
 		return q.Offset > info.HighWatermark || q.Offset == info.HighWatermark && wait < followerLag
 	}

@@ -41,17 +41,17 @@ const redirectWait = 200 * time.Millisecond
 
 var errFollowerBehind = fmt.Errorf("%w: this follower has not reached the offset", topology.ErrUnavailable)
 
-var errEvicted = fmt.Errorf("%w: only the leader serves archived records", topology.ErrUnavailable)
+var errBelowCopy = fmt.Errorf("%w: only the leader knows whether the offset was deleted or archived", topology.ErrUnavailable)
 
-// isEvicted reports whether an offset is below the local copy of a tiered log. Only the leader knows
-// whether it was deleted (A3).
-func (e *env) isEvicted(log topology.LogID, at topology.Offset) bool {
-	local, tiered := e.cfg.Archive.LocalStart(log)
-	return tiered && at < local
+// isBelowCopy reports whether an offset is below the local copy of a log. Only the leader knows whether
+// it was deleted or evicted, because a follower may not know that the log was ever tiered (A3).
+func (e *env) isBelowCopy(log topology.LogID, at topology.Offset) bool {
+	local, _ := e.cfg.Archive.LocalStart(log)
+	return at < max(local, e.cfg.Logs.Info(log).Start)
 }
 
 // follow returns the committed part of this follower's copy of p. Only the leader knows where the log
-// ends, so an offset that the copy lacks is unavailable rather than out of range (P14).
+// starts and ends, so an offset that the copy lacks is unavailable rather than out of range (P14).
 func (ll *LeaderLogs) follow(view ReplicaView, t *topology.Topic, p *core.PartitionFetch) (ledLog, error) {
 	followed, err := view.Follow(t, p.Partition)
 	if err != nil {
@@ -62,17 +62,16 @@ func (ll *LeaderLogs) follow(view ReplicaView, t *topology.Topic, p *core.Partit
 	}
 	info := ll.cfg.Logs.Info(t.Log(p.Partition))
 	start := max(info.Start, followed.Start)
+	local, tiered := ll.cfg.Archive.LocalStart(t.Log(p.Partition))
+	if p.Offset < max(local, start) {
+		return ledLog{}, errBelowCopy
+	}
 	// followed.Start is a local start, and a new replica knows it before its own copy has one.
-	if local, tiered := ll.cfg.Archive.LocalStart(t.Log(p.Partition)); tiered || start > 0 && ll.cfg.Archive.IsTiered(t.Log(p.Partition)) {
-		if p.Offset < max(local, start) {
-			return ledLog{}, errEvicted
-		}
+	if tiered || start > 0 && ll.cfg.Archive.IsTiered(t.Log(p.Partition)) {
 		start = info.Start
 	}
 	committed := max(start, info.HighWatermark)
 	switch {
-	case p.Offset < start:
-		return ledLog{}, &topology.OutOfRange{Start: start, End: committed}
 	case p.Offset > max(info.End, followed.Begin, start):
 		return ledLog{}, errFollowerBehind
 	case committed <= p.Offset && p.Offset < followed.Begin: // only repair will bring these records

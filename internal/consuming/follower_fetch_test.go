@@ -3,12 +3,14 @@ package consuming
 import (
 	"context"
 	"errors"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/skeinmq/skein/internal/consuming/fetch"
 	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/recordbatch"
 	"github.com/skeinmq/skein/internal/token"
 	"github.com/skeinmq/skein/internal/topology"
@@ -68,7 +70,6 @@ func followerWithTail(t *testing.T) *testCluster {
 
 func TestP14FollowerServesOnlyWhatItKnowsToBeCommitted(t *testing.T) {
 	follower := followerWithTail(t).brokers[1]
-	outOfRange := errors.New("out of range")
 	for name, tc := range map[string]struct {
 		replicas     fakeReplicas
 		offset, next topology.Offset
@@ -79,14 +80,11 @@ func TestP14FollowerServesOnlyWhatItKnowsToBeCommitted(t *testing.T) {
 		"at the local end":     {offset: 3},
 		"past the local end":   {offset: 4, err: topology.ErrUnavailable},
 		"awaiting repair":      {replicas: fakeReplicas{followed: Followed{Begin: 9}}, offset: 2, err: topology.ErrUnavailable},
-		"deleted without it":   {replicas: fakeReplicas{followed: Followed{Start: 1}}, err: outOfRange},
+		"deleted without it":   {replicas: fakeReplicas{followed: Followed{Start: 1}}, err: errBelowCopy},
 		"without a read lease": {replicas: fakeReplicas{err: topology.ErrUnavailable}, err: topology.ErrUnavailable},
 		"not a replica":        {replicas: fakeReplicas{err: topology.ErrNotLeader}, err: topology.ErrNotLeader},
 	} {
 		p, next := fetchOne(t, follower.s.LeaderLogs(nil, nil, tc.replicas), core.BatchFetch{Followers: true, Zone: "b"}, tc.offset)
-		if _, ok := errors.AsType[*topology.OutOfRange](p.Err); ok {
-			p.Err = outOfRange
-		}
 		if !errors.Is(p.Err, tc.err) || next != tc.next || p.Err == nil && p.HighWatermark != 2 {
 			t.Errorf("%s: records up to %d, high watermark %d, error %v", name, next, p.HighWatermark, p.Err)
 		}
@@ -118,11 +116,44 @@ func TestA3FollowerSendsEvictedOffsetsToTheLeader(t *testing.T) {
 		}
 		logs := r.brokers[1].s.LeaderLogs(nil, nil, fakeReplicas{followed: Followed{Start: tc.decided}})
 		request := core.BatchFetch{Followers: true, Zone: "b"}
-		if p, _ := fetchOne(t, logs, request, 1); !errors.Is(p.Err, errEvicted) || p.ReadFrom == nil {
+		if p, _ := fetchOne(t, logs, request, 1); !errors.Is(p.Err, errBelowCopy) || p.ReadFrom == nil {
 			t.Errorf("%s: an evicted offset: %v, sent to %v", name, p.Err, p.ReadFrom)
 		}
 		if p, next := fetchOne(t, logs, request, 2); p.Err != nil || next != 3 || p.LogStart != 0 {
 			t.Errorf("%s: a local offset: %v, records up to %d, log start %d", name, p.Err, next, p.LogStart)
+		}
+	}
+}
+
+// fixedStart is a copy of the logs that begins at an offset.
+type fixedStart struct {
+	Logs
+	at topology.Offset
+}
+
+func (l fixedStart) Info(id topology.LogID) data.LogInfo {
+	info := l.Logs.Info(id)
+	info.Start = min(l.at, info.End)
+	return info
+}
+
+// The follower has learned of an eviction, but neither of the logical start nor that the topic was tiered.
+func TestA3FollowerWithoutALogicalStartAsksTheLeader(t *testing.T) {
+	r := newTestCluster(t, func(c *Config) {
+		if c.Cluster.Self == 1 {
+			c.Logs = fixedStart{c.Logs, 1}
+		}
+	})
+	follower, topic := r.brokers[1], r.topics.create("t", 1)
+	r.brokers[0].produce(topic, 0, `"evicted"`)
+	r.brokers[0].produce(topic, 0, `"local"`)
+	p, _ := fetchOne(t, follower.s.LeaderLogs(nil, nil, fakeReplicas{}), core.BatchFetch{Followers: true, Zone: "b"}, 0)
+	if !errors.Is(p.Err, topology.ErrUnavailable) || p.ReadFrom == nil {
+		t.Errorf("Kafka fetch: %v, sent to %v", p.Err, p.ReadFrom)
+	}
+	for _, query := range []string{"offset=0", ""} {
+		if rep := follower.do(t.Context(), "GET", readPath+query, "", ""); !strings.Contains(string(rep.body), "evicted") {
+			t.Errorf("HTTP read with %q: %d %s", query, rep.status, rep.body)
 		}
 	}
 }

@@ -76,7 +76,7 @@ func (f *partitionStream) assign() (start []topology.Ordinal) {
 	for i := range f.id.Partitions {
 		p := &f.id.Partitions[i]
 		o := f.sources[i]
-		if log := t.Log(p.Partition); o == s.cluster.self() && s.cfg.Logs.Info(log).HighWatermark > p.Next && !s.isEvicted(log, p.Next) {
+		if log := t.Log(p.Partition); o == s.cluster.self() && s.cfg.Logs.Info(log).HighWatermark > p.Next && !s.isBelowCopy(log, p.Next) {
 			continue // local records remain
 		}
 		if to, err := s.sourceOf(t, p.Partition); err == nil && to != o {

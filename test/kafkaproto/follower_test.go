@@ -71,12 +71,12 @@ func TestFollowersServeFetches(t *testing.T) {
 	harness.Eventually(t, time.Minute, "the deletion", func() bool { return l.deleteBefore(leader, 2) == nil })
 	l.start = 2
 	l.Resume(follower)
-	harness.Eventually(t, time.Minute, "the follower to report the deletion", func() bool {
+	harness.Eventually(t, time.Minute, "the follower to leave the deleted offset to the leader", func() bool {
 		p := fetch(follower, 0, 0)
 		if len(p.RecordBatches) > 0 {
 			t.Fatal("the follower returned deleted records")
 		}
-		return p.ErrorCode == kerr.OffsetOutOfRange.Code
+		return p.ErrorCode == kerr.NotLeaderForPartition.Code && fetch(l.leader(), 0, 0).ErrorCode == kerr.OffsetOutOfRange.Code
 	})
 
 	l.Kill(leader)

@@ -262,6 +262,7 @@ var faults = []fault{
 	{"A2", "internal/archive/log.go", " && l.cover[i].First <= l.end", "", "TestA2UploadsResumeAtAHole"},
 	{"A3", "internal/archive/starts.go", ", lock.removed[log])", ")", "TestA3FirstLogicalStartFollowsRetentionInProgress"},
 	{"A3", "internal/consuming/follower_fetch.go", "tiered || start > 0 &&", "tiered || false &&", "TestA3FollowerSendsEvictedOffsetsToTheLeader"},
+	{"A3", "internal/consuming/follower_fetch.go", "max(local, e.cfg.Logs.Info(log).Start)", "local", "TestA3FollowerWithoutALogicalStartAsksTheLeader"},
 	{"A4", "internal/archive/starts.go", "archived := l.confirmed", "archived := l.end", "TestA4NothingIsEvictedBeforeItIsListed"},
 	{"A4", "internal/archive/starts.go", "archived = l.end", "archived = want", "TestA4PressureEvictsOnlyArchivedRecords"},
 	{"A4", "internal/archive/starts.go", "want, err = a.cfg.Logs.MayEvict(", "_, err = a.cfg.Logs.MayEvict(", "TestA4EvictionWaitsForProducerState"},
