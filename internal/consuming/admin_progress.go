@@ -74,9 +74,11 @@ func (ad *Admin) progressOn(ctx context.Context, tp *offsets.Topic, only string,
 			}
 		}
 	}
-	if now, ok := ad.cfg.Topics.ByID(t.ID); !ok || now.State == topology.TopicDeleted {
+	now, ok := ad.cfg.Topics.ByID(t.ID)
+	if !ok || now.State == topology.TopicDeleted {
 		return
 	}
+	t.Margins = now.Margins                     // an import loads offsets before it sets them
 	infos := make([]data.LogInfo, t.Partitions) // HighWatermark is the visible end
 	for p := range topology.Partition(t.Partitions) {
 		if known[p] || committed[p] != nil {

@@ -57,6 +57,11 @@ func TestA18MarginIsNeitherLagNorRecords(t *testing.T) {
 		}
 		b.Add("a", 0, client.Record{Value: fmt.Append(nil, added)})
 	}
+	b.Do("POST /v1/groups/native/seek", fmt.Sprintf(`{"topic":"a","to":"offset","offset":%d}`, l.End+importing.Margin+1), nil)
+	var list struct{ Groups []topology.GroupSummary }
+	if b.Do("GET /v1/groups", "", &list); list.Groups[2].Name != "native" || list.Groups[2].Lag != 1 {
+		t.Errorf("past the margin: %+v", list.Groups)
+	}
 	nodetest.Await(t, "retention to cover the records, but not the margin", func() bool {
 		info, err := api.ValidateTopicUpdate(t.Context(), "a", 0, map[string]any{"retentionMs": time.Millisecond.Milliseconds()})
 		must(t, err)
