@@ -186,8 +186,7 @@ func TestPrefetchOfThreeBrokers(t *testing.T) {
 				}
 			}
 		}
-		step := func(lose bool, ack bool) int {
-			at := rapid.IntRange(0, 2).Draw(rt, "broker")
+		step := func(at int, lose bool, ack bool) int {
 			q := []string{"maxRecords=2"}
 			if local {
 				q = append(q, "local=true")
@@ -242,10 +241,10 @@ func TestPrefetchOfThreeBrokers(t *testing.T) {
 				r.produceAll(topic, fmt.Sprint("v", produced))
 				produced++
 			}
-			step(rapid.IntRange(0, 3).Draw(rt, "lose") == 0, rapid.Bool().Draw(rt, "ack"))
+			step(rapid.IntRange(0, 2).Draw(rt, "broker"), rapid.IntRange(0, 3).Draw(rt, "lose") == 0, rapid.Bool().Draw(rt, "ack"))
 		}
-		for range 60 {
-			step(false, true)
+		for i := range 60 + 3*produced { // a local poll returns only the records that its broker leads
+			step(i%3, false, true)
 		}
 		for p := range topology.Partition(6) {
 			if have[p] != topology.Offset(produced) {
