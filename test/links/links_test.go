@@ -249,7 +249,11 @@ func TestFailoverBetweenSkeinClusters(t *testing.T) {
 	}
 	b.expect("error: nothing was changed", "failover", "old")
 	b.expect("t/0: mirrored up to offset 2; loses 0 known offsets", "failover", "old", "--yes")
+	idle := b.Group("native").Partitions[0].Lag
 	b.Add("t", 0, client.Record{Value: []byte("c")})
+	if lag := b.Group("native").Partitions[0].Lag; idle != 1 || lag != 2 {
+		t.Errorf("a lag of %d, and %d after a new record: the margin must not count", idle, lag)
+	}
 	var offsets []int64
 	for _, r := range b.Stored("t", 0) {
 		offsets = append(offsets, r.Offset)

@@ -188,7 +188,7 @@ func (s *Source) describeGroups(ctx context.Context, d *Description, topics map[
 			if _, ok := topics[o.Topic]; ok && o.Err != nil {
 				failed = o.Err
 			} else if ok && o.At >= 0 {
-				g.Offsets = append(g.Offsets, manifest.Offset{Topic: o.Topic, Partition: topology.Partition(o.Partition), Offset: topology.Offset(o.At), Metadata: o.Metadata})
+				g.Offsets = append(g.Offsets, manifest.Offset{Topic: o.Topic, Partition: topology.Partition(o.Partition), Offset: topology.Offset(o.At), Metadata: manifest.Metadata(o.Metadata)})
 			}
 		}
 		if failed != nil {
