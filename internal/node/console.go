@@ -19,9 +19,8 @@ func (n *node) withConsole(api http.Handler) http.Handler {
 		Guard: n.guard, Sessions: n.accounts, Origins: n.cfg.AllowedOrigins,
 		Throughput: &n.throughput, TopicDefaults: n.topicDefaults, FeatureLevel: n.featureLevel,
 		Decoder: n.decoder, Schemas: n.schemas.Cache(), Registry: n.schemas.Schemas(),
-		Searches: console.NewSearchPool(runtime.GOMAXPROCS(0)),
+		Searches: console.NewSearchPool(runtime.GOMAXPROCS(0), n.registry),
 	}
-	cfg.Searches.Register(n.registry)
 	if n.objects != nil {
 		cfg.Backups = backupView{cluster{n}}
 	}

@@ -41,7 +41,7 @@ type Config struct {
 	Throughput   *Throughput
 	FeatureLevel func() topology.FeatureLevel
 	Decoder      *serde.Decoder
-	Searches     *fair.Pool // from NewSearchPool
+	Searches     *SearchPool
 	Schemas      LatestSchemas
 	Registry     core.Schemas // checks permissions itself
 	// TopicDefaults returns the partition count and the effective settings of a new topic.

@@ -72,13 +72,15 @@ type entry struct {
 
 // run consumes records from spans. After an error, the rows and the spans are still consistent.
 func (s *scan) run(spans []span) error {
+	if s.match == nil {
+		return s.merge(spans)
+	}
+	return s.r.Searches.run(s.r.ctx, s.r.Caller.Principal, func() error { return s.merge(spans) })
+}
+
+func (s *scan) merge(spans []span) error {
 	window := 1 + s.maxRows/max(len(spans), 1)
 	if s.match != nil {
-		lease, err := admitStep(s.r)
-		if err != nil {
-			return err
-		}
-		defer lease.Release()
 		window = 256
 	}
 	maxBytes := min(fetchBytes, readAheadBytes/max(len(spans), 1))

@@ -75,7 +75,7 @@ func TestScanShowsEachMatchOnceAndInOrder(t *testing.T) {
 			logs.end++
 		}
 		for _, from := range []string{"oldest", "newest"} {
-			cfg := &Config{Broker: &core.Broker{Fetcher: logs}, Decoder: serde.NewDecoder(nil)}
+			cfg := &Config{Broker: &core.Broker{Fetcher: logs}, Decoder: serde.NewDecoder(nil), Searches: NewSearchPool(2, nil)}
 			var got []string
 			for next := "/ui/topic?from=" + from + query; next != ""; {
 				in := httptest.NewRequest("GET", next, nil)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net/http/httptest"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -36,7 +37,7 @@ func (l gatedLog) Fetch(_ context.Context, c core.Caller, r core.FetchRequest, r
 func TestSearchesShareTheProcessors(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		log, results := gatedLog{reading: make(chan string, 8), gate: make(chan struct{})}, make(chan error, 8)
-		cfg := &Config{Broker: &core.Broker{Fetcher: log}, Decoder: serde.NewDecoder(nil), Searches: NewSearchPool(2)}
+		cfg := &Config{Broker: &core.Broker{Fetcher: log}, Decoder: serde.NewDecoder(nil), Searches: NewSearchPool(2, nil)}
 		start := func(principal, query string, wantAdmitted bool) {
 			t.Helper()
 			go func() {
@@ -70,8 +71,27 @@ func TestSearchesShareTheProcessors(t *testing.T) {
 				t.Error(err)
 			}
 		}
-		if used := cfg.Searches.Used(); used != 0 {
-			t.Errorf("%d of the pool is still in use", used)
+		if p := cfg.Searches; len(p.slots) > 0 || len(p.shares) > 0 {
+			t.Errorf("%d slots and %d shares remain", len(p.slots), len(p.shares))
 		}
+	})
+}
+
+// Each search asks for its next step at once, and together they take much longer than stepWait.
+func TestNoSearchStarves(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		pool := NewSearchPool(2, nil)
+		var searches sync.WaitGroup
+		for _, principal := range []string{"ann", "ann", "ann", "ann", "bob", "bob", "eve", "joe"} {
+			searches.Go(func() {
+				for range 100 {
+					if err := pool.run(t.Context(), principal, func() error { time.Sleep(stepTime); return nil }); err != nil {
+						t.Errorf("%s: %v", principal, err)
+						return
+					}
+				}
+			})
+		}
+		searches.Wait()
 	})
 }
