@@ -4,6 +4,7 @@ package kafkaclients
 
 import (
 	"strconv"
+	"strings"
 	"testing"
 
 	"github.com/skeinmq/skein/test/harness"
@@ -19,6 +20,11 @@ func TestOneAddress(t *testing.T) {
 			s.broker.CreateTopic(t, name, partitions, "")
 			output(t, c.command(t, records(name), "transact", s.addr, name))
 			wantRecords(t, output(t, c.command(t, nil, "consume", s.addr, name, name, strconv.Itoa(keys))), records(name))
+			if name == "confluent-kafka" { // it asks every broker, and each returns all groups
+				if groups := output(t, c.command(t, nil, "groups", s.addr, name)); strings.Count(groups, name) != 1 {
+					t.Errorf("want the group %s once in:\n%s", name, groups)
+				}
+			}
 		})
 	}
 }

@@ -4,6 +4,7 @@ import sys
 from contextlib import closing
 
 from confluent_kafka import Consumer, KafkaError, KafkaException, Message, Producer
+from confluent_kafka.admin import AdminClient
 
 command, broker, topic, *args = sys.argv[1:]
 
@@ -36,6 +37,10 @@ match command:
         produce(Producer({"bootstrap.servers": broker, "compression.type": args[0]}))
     case "consume":
         consume(*args)
+    case "groups":
+        admin = AdminClient({"bootstrap.servers": broker})
+        for listed in admin.list_consumer_groups(request_timeout=30).result().valid:
+            print(listed.group_id)
     case "transact":
         transactional = Producer({"bootstrap.servers": broker, "transactional.id": topic})
         transactional.init_transactions()
