@@ -17,7 +17,8 @@ import (
 
 // BenchmarkRelayCPU compares the CPU time of three brokers with direct and with relayed clients,
 // which take turns on one cluster. The relayed clients connect only to broker 0, so two thirds of
-// their requests are relayed, as behind a load balancer.
+// their requests are relayed, as behind a load balancer. An iteration of "single" waits for
+// 8,000 flushes in a row, so it takes long on a busy disk.
 func BenchmarkRelayCPU(b *testing.B) {
 	for _, workload := range []struct {
 		name              string
@@ -41,15 +42,16 @@ func BenchmarkRelayCPU(b *testing.B) {
 					r.Broker(0).CreateTopic(b, topic, relayedPartitions, "")
 					produce[mode] += r.cpuOf(mode == 1, func(cl *kgo.Client) {
 						var failed atomic.Int32
+						ctx := r.context() // -timeout does not apply to benchmarks
 						for i := range workload.records {
-							cl.Produce(b.Context(), &kgo.Record{Topic: topic, Partition: int32(i % relayedPartitions), Value: value}, func(_ *kgo.Record, err error) {
+							cl.Produce(ctx, &kgo.Record{Topic: topic, Partition: int32(i % relayedPartitions), Value: value}, func(_ *kgo.Record, err error) {
 								if err != nil {
 									failed.Add(1)
 								}
 							})
 						}
-						if err := cl.Flush(b.Context()); err != nil || failed.Load() > 0 {
-							b.Fatalf("%d records failed: %v", failed.Load(), err)
+						if err := cl.Flush(ctx); err != nil || failed.Load() > 0 {
+							b.Fatalf("%s, relayed %t: %d records failed: %v", topic, mode == 1, failed.Load(), err)
 						}
 					}, kgo.MaxBufferedRecords(workload.inFlight), kgo.ProducerLinger(0), kgo.ProducerBatchCompression(kgo.NoCompression()))
 					consume[mode] += r.cpuOf(mode == 1, func(cl *kgo.Client) {
