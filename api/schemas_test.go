@@ -15,6 +15,7 @@ func (s *session) schemas() {
 	const (
 		referrer = `{"schema":"[\"null\",\"Order\"]","references":[{"name":"Order","subject":"a","version":1}]}`
 		proto    = `{"schemaType":"PROTOBUF","schema":"syntax = \"proto3\"; message M { int32 n = 1; }"}`
+		imported = "aaaaaaaa-2222-3333-4444-555555555555"
 		versions = "/subjects/{subject}/versions"
 		version  = versions + "/{version}"
 	)
@@ -35,7 +36,9 @@ func (s *session) schemas() {
 		{"POST " + versions, "/subjects/a/versions", broken, 409, "cannot read the data of version 1"},
 		{"POST " + versions, "/subjects/a/versions", `{"schema":"{"}`, 422, `"error_code":42201`},
 		{"POST " + versions, "/subjects/a/versions", `{"schema":{}}`, 400, `"error_code":400`},
-		{"POST " + versions, "/subjects/a/versions", `{"schema":"\"int\"","ruleSet":{"domainRules":[{}]}}`, 422, "data contracts"},
+		{"POST " + versions, "/subjects/a/versions", `{"schema":"\"int\"","ruleSet":{"domainRules":[{}]}}`, 422, "needs a name"},
+		{"POST " + versions, "/subjects/a/versions", `{"schema":"\"int\"","ruleSet":{"newRules":[]}}`, 422, "unknown field"},
+		{"POST " + versions, "/subjects/a/versions", `{"schema":"\"int\"","metadata":{"tags":7}}`, 422, "Invalid metadata"},
 		{"POST " + versions, "/subjects/:.prod:a/versions", first, 422, `"error_code":42208`},
 		{"POST " + versions, "/subjects/a/versions?normalize=true", second, 200, `"version":2,"id":2,`},
 		{"POST " + versions, "/subjects/b%2Fc/versions", referrer, 200, `"subject":"b/c","version":1,"id":3,`},
@@ -97,6 +100,23 @@ func (s *session) schemas() {
 		{"GET /schemas/ids/{id}", "/schemas/ids/4", "", 200, "proto3"},
 		{"DELETE /subjects/{subject}", "/subjects/p?permanent=true", "", 200, "[1]"},
 		{"GET /schemas/ids/{id}", "/schemas/ids/4", "", 404, `"error_code":40403`},
+
+		{"GET /schemas/guids/{guid}", "/schemas/guids/" + imported, "", 404, `"error_code":40403`},
+		{"PUT /mode/{subject}", "/mode/g", `{"mode":"IMPORT"}`, 200, "IMPORT"},
+		{"POST " + versions, "/subjects/g/versions", `{"schema":"\"float\"","id":200,"guid":"7"}`, 422, "must be a UUID"},
+		{"POST " + versions, "/subjects/g/versions", `{"schema":"\"float\"","id":200,"guid":"` + imported + `"}`, 200, imported},
+		{"POST " + versions, "/subjects/g/versions", `{"schema":"\"null\"","id":201,"guid":"` + imported + `"}`, 422, "belongs to another schema"},
+		{"POST " + versions, "/subjects/m/versions", `{"schema":"\"float\"","metadata":{},"ruleSet":null}`, 200, imported},
+		{"GET /schemas/guids/{guid}", "/schemas/guids/" + strings.ToUpper(imported), "", 200, "float"},
+		{"GET /schemas/guids/{guid}/ids", "/schemas/guids/" + imported + "/ids", "", 200, `[{"context":".","id":200}]`},
+		{"GET /schemas/ids/{id}", "/schemas/ids/100", "", 200, `"guid":"DERIVED"`},
+		{"POST " + versions, "/subjects/m/versions", `{"metadata":{"properties":{"b":"2","a":"1"}}}`, 200, `"version":2,"id":201,`},
+		{"POST " + versions, "/subjects/m/versions", `{"schema":"\"double\""}`, 200, `"metadata":{"properties":{"a":"1","b":"2"}}`},
+		{"POST " + versions, "/subjects/m/versions", `{"schema":"\"double\""}`, 200, `"version":3,"id":202,`},
+		{"POST " + versions, "/subjects/m/versions", `{"schema":"\"float\""}`, 200, `"version":1,"id":200,`},
+		{"POST " + versions, "/subjects/m/versions", `{"schema":"\"double\"","metadata":{}}`, 200, `"version":4,"id":203,`},
+		{"GET /subjects/{subject}/metadata", "/subjects/m/metadata?key=a&value=1&key=b&value=2", "", 200, `"version":3,`},
+		{"GET /subjects/{subject}/metadata", "/subjects/m/metadata?key=a&value=2", "", 404, `"error_code":40403`},
 	} {
 		if e.target != "" {
 			e.target = "/registry" + e.target

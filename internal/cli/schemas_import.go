@@ -19,9 +19,9 @@ import (
 
 func (a *app) schemasImportCommand() *cobra.Command {
 	var (
-		from                    remote.Config
-		passwordFile            string
-		keepMode, dropContracts bool
+		from         remote.Config
+		passwordFile string
+		keepMode     bool
 	)
 	c := &cobra.Command{
 		Use: "import URL", Short: "Copy another schema registry, with the same ids and versions",
@@ -34,7 +34,6 @@ clients. Repeat the command to copy later changes.`,
 	c.Flags().StringVar(&from.User, "source-user", "", "user `NAME` or API key at the other registry")
 	c.Flags().StringVar(&passwordFile, "source-password-file", "", "`FILE` with its password, or with a bearer token if there is no user; - for stdin")
 	c.Flags().BoolVar(&keepMode, "keep-import-mode", false, "stay in import mode, while the other registry still assigns ids")
-	c.Flags().BoolVar(&dropContracts, "drop-contracts", false, "copy schemas that have metadata or rules without them")
 	c.RunE = a.ask(func(ctx context.Context, client *apiclient.Client, args []string) (err error) {
 		if from.URL = args[0]; passwordFile != "" {
 			if from.Password, err = a.readSecret(passwordFile); err != nil {
@@ -46,7 +45,7 @@ clients. Repeat the command to copy later changes.`,
 			return usagef(c, "invalid URL: %w", err)
 		}
 		defer source.Close()
-		set, err := a.readRegistry(ctx, source, dropContracts)
+		set, err := a.readRegistry(ctx, source)
 		if err != nil {
 			return fmt.Errorf("nothing was imported: %w", err)
 		}
@@ -67,7 +66,7 @@ clients. Repeat the command to copy later changes.`,
 }
 
 // readRegistry uses only requests that all Confluent-compatible registries serve.
-func (a *app) readRegistry(ctx context.Context, source *remote.Client, dropContracts bool) (set core.SchemaSet, _ error) {
+func (a *app) readRegistry(ctx context.Context, source *remote.Client) (set core.SchemaSet, _ error) {
 	names, err := source.Subjects(ctx, true)
 	if err != nil {
 		return set, err
@@ -93,9 +92,6 @@ func (a *app) readRegistry(ctx context.Context, source *remote.Client, dropContr
 			v, err := source.Version(ctx, subject, number)
 			if err != nil {
 				return set, err
-			}
-			if v.HasContract() && !dropContracts {
-				return set, fmt.Errorf("version %d of subject %q has metadata or rules, which Skein does not support; --drop-contracts copies the schema without them", number, subject)
 			}
 			// A version above the live ones may have been registered between the two requests.
 			if v.Deleted = !slices.Contains(live, number); v.Deleted {

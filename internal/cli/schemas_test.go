@@ -79,10 +79,11 @@ func TestSchemas(t *testing.T) {
 	want(source, 0, "", "get z/money --schema-version 1", "Money")
 
 	// Confluent omits the type of Avro schemas, and may have rules.
+	const guid = "11111111-2222-3333-4444-555555555555"
 	confluent := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		body, ok := map[string]string{
 			"/subjects": `[":.staging:x","x"]`, "/config": `{"compatibilityLevel":"FULL"}`, "/subjects/x/versions": "[3]",
-			"/subjects/x/versions/3": `{"subject":"x","version":3,"id":100001,"schema":"\"bytes\"","ruleSet":{"domainRules":[{"name":"encrypt"}]}}`,
+			"/subjects/x/versions/3": `{"subject":"x","version":3,"id":100001,"guid":"` + guid + `","schema":"\"bytes\"","ruleSet":{"domainRules":[{"name":"pii","type":"ENCRYPT"}]}}`,
 		}[r.URL.Path]
 		if r.Header.Get("Authorization") != "Bearer secret" {
 			w.WriteHeader(http.StatusUnauthorized)
@@ -95,8 +96,8 @@ func TestSchemas(t *testing.T) {
 	defer confluent.Close()
 	from = "import " + confluent.URL + " --source-password-file -"
 	want(target, 1, "wrong", from, "401")
-	want(target, 1, "secret", from, "--drop-contracts")
-	want(target, 0, "secret", from+" --drop-contracts", "contexts are not supported")
+	want(target, 0, "secret", from, "contexts are not supported")
 	want(target, 0, "", "versions x", "x 3 100001 AVRO")
+	want(target, 0, "", "get x --json", `"type": "ENCRYPT" } ] }, "guid": "`+guid)
 	want(target, 0, "", "config", "FULL")
 }

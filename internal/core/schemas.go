@@ -1,7 +1,9 @@
 package core
 
 import (
+	"bytes"
 	"context"
+	"encoding/json"
 	"fmt"
 	"slices"
 
@@ -23,11 +25,17 @@ type Schema struct {
 	Type       string            `json:"schemaType"` // AVRO, PROTOBUF or JSON
 	Text       string            `json:"schema"`
 	References []SchemaReference `json:"references,omitempty"`
+	// Metadata and RuleSet are Confluent's data contract: JSON objects, or nil.
+	Metadata json.RawMessage `json:"metadata,omitempty"`
+	RuleSet  json.RawMessage `json:"ruleSet,omitempty"`
+	// GUID is stored only if another registry assigned it. See SchemaVersion.EffectiveGUID.
+	GUID string `json:"guid,omitempty"`
 }
 
-// Equal reports whether s and other are spelled the same.
+// Equal reports whether s and other are spelled the same. It ignores the GUID.
 func (s Schema) Equal(other Schema) bool {
-	return s.Type == other.Type && s.Text == other.Text && slices.Equal(s.References, other.References)
+	return s.Type == other.Type && s.Text == other.Text && slices.Equal(s.References, other.References) &&
+		bytes.Equal(s.Metadata, other.Metadata) && bytes.Equal(s.RuleSet, other.RuleSet)
 }
 
 // SchemaReference binds a name that a schema imports to a version of a subject.
@@ -48,6 +56,15 @@ type SchemaVersion struct {
 	// Identity is equal for equivalent schemas. It is empty in an external registry.
 	Identity string `json:"identity,omitempty"`
 	Owner    string `json:"owner,omitempty"` // the principal whose share of the registry it uses
+}
+
+// EffectiveGUID returns the imported GUID, or else the first half of the identity as a UUID. Records
+// carry it, so it must not change.
+func (v *SchemaVersion) EffectiveGUID() string {
+	if h := v.Identity; v.GUID == "" && len(h) >= 32 {
+		return h[:8] + "-" + h[8:12] + "-" + h[12:16] + "-" + h[16:20] + "-" + h[20:32]
+	}
+	return v.GUID
 }
 
 // SubjectInfo describes a subject.

@@ -73,7 +73,8 @@ func resolveQuery(w http.ResponseWriter, r *http.Request, names []string) *http.
 
 // isList reports whether a parameter of r may be repeated.
 func isList(r *http.Request, name string) bool {
-	return name == "topic" || name == "ahead" || name == "partition" && r.Pattern == streamPath
+	return name == "topic" || name == "ahead" || name == "partition" && r.Pattern == streamPath ||
+		(name == "key" || name == "value") && strings.HasPrefix(r.URL.Path, "/registry/")
 }
 
 // KnownQuery reports whether every parameter of a raw query is spelled exactly as one of names and

@@ -28,7 +28,7 @@ func (e *external) Resolve(ctx context.Context, subject string, version int32) (
 		v, err := load()
 		return v.SchemaVersion, err
 	}
-	v, err := e.latest.get(subject, load, func(v remote.Version) int { return len(v.Text) })
+	v, err := e.latest.get(subject, load, func(v remote.Version) int { return len(v.Text) + len(v.Metadata) + len(v.RuleSet) })
 	return v.SchemaVersion, err
 }
 

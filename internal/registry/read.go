@@ -88,12 +88,21 @@ func (s *Service) Referrers(ctx context.Context, c core.Caller, subject string, 
 // ByID returns the versions with an id that the caller may read, including deleted ones. It fails if
 // there are none. While the leader is unavailable, it answers from this broker's copy if it can.
 func (s *Service) ByID(ctx context.Context, c core.Caller, id int32) ([]core.SchemaVersion, error) {
+	return s.matching(ctx, c, fmt.Sprint(id), func(v *core.SchemaVersion) bool { return v.ID == id })
+}
+
+// ByGUID is like ByID for a GUID in lower case.
+func (s *Service) ByGUID(ctx context.Context, c core.Caller, guid string) ([]core.SchemaVersion, error) {
+	return s.matching(ctx, c, guid, func(v *core.SchemaVersion) bool { return v.EffectiveGUID() == guid })
+}
+
+func (s *Service) matching(ctx context.Context, c core.Caller, name string, match func(*core.SchemaVersion) bool) ([]core.SchemaVersion, error) {
 	permitted, err := s.access.Filter(c, core.OpRead, core.ResourceSubject)
 	if err != nil {
 		return nil, err
 	}
 	find := func(state *subjects.State) []core.SchemaVersion {
-		return state.Select(func(v *core.SchemaVersion) bool { return v.ID == id && permitted(v.Subject) })
+		return state.Select(func(v *core.SchemaVersion) bool { return match(v) && permitted(v.Subject) })
 	}
 	state, err := s.replica.currentOrKnown(ctx, 0, func(state *subjects.State) bool { return len(find(state)) > 0 })
 	if err != nil {
@@ -102,8 +111,10 @@ func (s *Service) ByID(ctx context.Context, c core.Caller, id int32) ([]core.Sch
 	if versions := find(state.State); len(versions) > 0 {
 		return versions, nil
 	}
-	_, err = state.Schema(id)
-	return nil, cmp.Or(err, fmt.Errorf("%w: %s needs read on a subject that has schema %d", topology.ErrForbidden, cmp.Or(c.Principal, core.Anonymous), id))
+	if len(state.Select(match)) == 0 {
+		return nil, core.SchemaNotFound.Errorf("Schema %s not found", name)
+	}
+	return nil, fmt.Errorf("%w: %s needs read on a subject that has schema %s", topology.ErrForbidden, cmp.Or(c.Principal, core.Anonymous), name)
 }
 
 // Serialize returns a Protobuf schema as a base64 file descriptor, and any other as it is. The

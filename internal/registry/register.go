@@ -48,31 +48,72 @@ func (s *Service) parse(ctx context.Context, c core.Caller, state *subjects.Stat
 			v.References[i].Version = target.Version
 		}
 	}
+	var err error
+	if v.Schema, err = subjects.CanonicalContract(v.Schema); err != nil {
+		return candidate{}, err
+	}
 	parsed, err := s.cache.Parse(ctx, 0, v.Schema, resolverOf(state))
 	if err != nil {
 		return candidate{}, err
 	}
-	sorted := slices.SortedFunc(slices.Values(v.References), func(a, b core.SchemaReference) int { return cmp.Compare(a.Name, b.Name) })
-	v.Type, v.Text, v.Owner, v.Identity = string(parsed.Format()), parsed.Text(), c.Principal, identify(parsed, sorted)
+	v.Type, v.Text, v.Owner, v.Identity = string(parsed.Format()), parsed.Text(), c.Principal, identify(parsed, v.Schema)
 	if _, settings := state.Settings(v.Subject); normalize || settings.Normalize != nil && *settings.Normalize {
-		v.Text, v.References = parsed.Normalized(), sorted
+		v.Text, v.References = parsed.Normalized(), byName(v.References)
 	}
 	return candidate{v, parsed}, nil
 }
 
-// identify returns the identity of a schema with its references. Identities are stored.
-func identify(parsed *schema.Schema, refs []core.SchemaReference) string {
+func byName(refs []core.SchemaReference) []core.SchemaReference {
+	return slices.SortedFunc(slices.Values(refs), func(a, b core.SchemaReference) int { return cmp.Compare(a.Name, b.Name) })
+}
+
+// identify returns the identity of a schema with its references and contract. Identities are stored.
+func identify(parsed *schema.Schema, source core.Schema) string {
 	own := parsed.Identity()
 	text := own[:]
-	for _, r := range refs {
+	for _, r := range byName(source.References) {
 		text = fmt.Appendf(text, "%q%q%d", r.Name, r.Subject, r.Version)
+	}
+	if source.Metadata != nil || source.RuleSet != nil {
+		text = fmt.Appendf(text, "metadata%sruleSet%s", []byte(source.Metadata), []byte(source.RuleSet))
 	}
 	sum := sha256.Sum256(text)
 	return hex.EncodeToString(sum[:])
 }
 
+// parseNext is parse for a registration. As in Confluent's registry, a new version takes what the
+// request omits from the latest one, so that a producer which registers its schema drops no rules.
+func (s *Service) parseNext(ctx context.Context, c core.Caller, state *subjects.State, v core.SchemaVersion, normalize bool) (candidate, error) {
+	latest, err := state.Version(v.Subject, core.LatestVersion, false)
+	if err != nil || v.ID != 0 {
+		return s.parse(ctx, c, state, v, normalize)
+	}
+	if v.Text == "" && (v.Metadata != nil || v.RuleSet != nil) {
+		if err := s.access.Authorize(c, core.OpRead, core.ResourceSubject, v.Subject); err != nil {
+			return candidate{}, err
+		}
+		v.Type, v.Text, v.References = latest.Type, latest.Text, latest.References
+	}
+	next, err := s.parse(ctx, c, state, v, normalize)
+	if err != nil {
+		return next, err
+	}
+	if _, err := state.Lookup(next.SchemaVersion, false); err == nil && v.Metadata == nil && v.RuleSet == nil {
+		return next, nil
+	}
+	if v.Metadata == nil {
+		next.Metadata = latest.Metadata
+	}
+	if v.RuleSet == nil {
+		next.RuleSet = latest.RuleSet
+	}
+	next.Identity = identify(next.parsed, next.Schema)
+	return next, nil
+}
+
 // Register adds the schema of v to v.Subject unless it is there, and returns its version. v.ID and
-// v.Version are zero, except in an import. Ids are shared, so only an administrator may choose one.
+// v.Version are zero, except in an import, which may also set v.GUID. Ids are shared, so only an
+// administrator may choose one.
 func (s *Service) Register(ctx context.Context, c core.Caller, v core.SchemaVersion, normalize bool) (stored core.SchemaVersion, _ error) {
 	err := s.access.Authorize(c, core.OpWrite, core.ResourceSubject, v.Subject)
 	if err == nil && v.ID != 0 {
@@ -83,7 +124,7 @@ func (s *Service) Register(ctx context.Context, c core.Caller, v core.SchemaVers
 	}
 	detail := map[string]int32{}
 	err = s.change(ctx, c, "register-schema", v.Subject, detail, func(state *subjects.State) (change subjects.Change, _ error) {
-		next, err := s.parse(ctx, c, state, v, normalize)
+		next, err := s.parseNext(ctx, c, state, v, normalize)
 		if err != nil {
 			return change, err
 		}

@@ -49,6 +49,8 @@ type Encoder struct {
 func (s *Schema) Encoder(id int32, message string) (*Encoder, error) {
 	e := &Encoder{header: binary.BigEndian.AppendUint32([]byte{0}, uint32(id)), inTree: s.format != Avro}
 	switch {
+	case s.noEncoder != nil:
+		return nil, s.noEncoder
 	case s.format == Protobuf:
 		descriptor, err := s.proto.findMessage(message)
 		if err != nil {
@@ -66,6 +68,13 @@ func (s *Schema) Encoder(id int32, message string) (*Encoder, error) {
 		e.encode = s.encodeJSON
 	}
 	return e, nil
+}
+
+// WithoutEncoder returns a copy of s whose Encoder method fails with reason.
+func (s *Schema) WithoutEncoder(reason error) *Schema {
+	restricted := *s
+	restricted.noEncoder = reason
+	return &restricted
 }
 
 // Encode validates a JSON document and appends it to dst as a record of at most limit bytes. A

@@ -72,6 +72,7 @@ type Schema struct {
 	references []Reference // direct
 	totalBytes int         // of the text, with that of all references
 	separators int         // likewise; they approximate the number of declarations
+	noEncoder  error       // see WithoutEncoder
 
 	// The field for the format is set.
 	avro  *avroSchema

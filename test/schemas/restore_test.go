@@ -35,6 +35,8 @@ func TestIDsSurviveARestore(t *testing.T) {
 	lost.Do("POST /v1/topic/orders/messages?schema=latest", `{"id":1,"f2":2}`, nil)
 	check(t, c.DeleteSchema(ctx, "orders-value", 2, sr.SoftDelete))
 	check(t, c.SetCompatibility(ctx, sr.SetCompatibility{Level: sr.CompatFull}, "orders-value")[0].Err)
+	send(t, 200, "POST", lost.URL+"/registry/subjects/contract/versions",
+		`{"schema":"\"int\"","metadata":{"properties":{"a":"<b>"}},"ruleSet":{"domainRules":[{"name":"n","type":"CEL"}]}}`)
 	const all = "/registry/schemas?deleted=true"
 	want, written := send(t, 200, "GET", lost.URL+all, ""), time.Now()
 	store, err := objectstore.Open(objectstore.Config{URL: url})

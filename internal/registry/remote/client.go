@@ -15,7 +15,6 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/registry/subjects"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
@@ -97,7 +96,6 @@ func get[T any](ctx context.Context, c *Client, path string) (v T, _ error) {
 // Version is a version as a registry describes it.
 type Version struct {
 	core.SchemaVersion
-	subjects.DataContract
 }
 
 func (v Version) withType() Version {

@@ -14,6 +14,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/fair"
+	"github.com/skeinmq/skein/internal/registry/subjects"
 	"github.com/skeinmq/skein/internal/schema"
 	"github.com/skeinmq/skein/internal/topology"
 	"golang.org/x/sync/semaphore"
@@ -70,7 +71,7 @@ func (e entry) bytes() int64 {
 	if e.parsed == nil {
 		return entryOverhead
 	}
-	return int64(entryOverhead + len(e.source.Text) + e.parsed.Size())
+	return int64(entryOverhead + len(e.source.Text) + len(e.source.Metadata) + len(e.source.RuleSet) + e.parsed.Size())
 }
 
 // New returns an empty Cache. r may be nil.
@@ -225,6 +226,8 @@ func (p parser) parse(ctx context.Context, id int32, source core.Schema) (*schem
 		e.parsed = old.parsed
 	} else if e.parsed, err = p.cache.parseText(ctx, format, source.Text, e.refs); err != nil {
 		return nil, err
+	} else if err := subjects.CheckNoWriteRules(source); err != nil {
+		e.parsed = e.parsed.WithoutEncoder(err)
 	}
 	if id != 0 {
 		p.cache.put(id, e)

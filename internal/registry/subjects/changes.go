@@ -52,6 +52,12 @@ func (s *State) Register(v core.SchemaVersion, checkCompatible func() error) (no
 	}
 	if use, ok := s.ids[v.ID]; ok && use.identity == v.Identity {
 		v.Schema = use.schema
+	} else if v.GUID != "" {
+		for other := range s.all() {
+			if other.Identity != v.Identity && other.EffectiveGUID() == v.GUID {
+				return none, Change{}, core.OperationNotPermitted.Errorf("The GUID %s belongs to another schema, with id %d", v.GUID, other.ID)
+			}
+		}
 	}
 	if err := cmp.Or(s.checkNew(v), s.admit(v.Owner, versionBytes(v))); err != nil {
 		return none, Change{}, err
@@ -179,7 +185,9 @@ func (s *State) Restore(set core.SchemaSet) (Change, error) {
 		if v.ID <= 0 || v.Version <= 0 || v.Identity == "" || len(merged.subjects[v.Subject]) >= maxVersions {
 			return Change{}, core.InvalidSchema.Errorf("Invalid version %d of subject %.512q: needs an id, a number and an identity, within the limit of %d versions", v.Version, v.Subject, maxVersions)
 		}
-		if err := cmp.Or(CheckName(v.Subject), merged.checkNew(v)); err != nil {
+		var err error
+		v.Schema, err = CanonicalContract(v.Schema)
+		if err := cmp.Or(err, CheckName(v.Subject), merged.checkNew(v)); err != nil {
 			return Change{}, fmt.Errorf("subject %.512q: %w", v.Subject, err)
 		}
 		merged.put(v)

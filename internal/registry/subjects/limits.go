@@ -50,7 +50,7 @@ func encodedBytes(texts ...string) (n int64) {
 }
 
 func versionBytes(v core.SchemaVersion) int64 {
-	n := entryOverhead + encodedBytes(v.Subject, v.Text, v.Owner)
+	n := entryOverhead + encodedBytes(v.Subject, v.Text, v.Owner, v.GUID) + int64(len(v.Metadata)+len(v.RuleSet))
 	for _, r := range v.References {
 		n += entryOverhead/4 + encodedBytes(r.Name, r.Subject)
 	}

@@ -251,6 +251,24 @@ func TestProduceOptions(t *testing.T) {
 	a.contains(a.do(400, produce+fmt.Sprint("partition=0&schema=", value), "x", "Content-Type: application/vnd.skein.recordbatch"), "cannot apply")
 	a.contains(a.do(400, "GET /v1/topic/orders/partitions/0/records?decode=true", "", "Accept: application/vnd.skein.recordbatch"), "requires a JSON response")
 
+	// The broker runs no rules, so it writes no record that one would check or encrypt.
+	for rules, status := range map[string]int{
+		`"domainRules":[{"name":"r","type":"ENCRYPT","mode":"WRITEREAD"}]`:  400,
+		`"encodingRules":[{"name":"r","type":"ENCRYPT_PAYLOAD"}]`:           400,
+		`"domainRules":[{"name":"r","type":"ENCRYPT","disabled":true}]`:     200,
+		`"domainRules":[{"name":"r","type":"CEL","mode":"READ"}]`:           200,
+		`"migrationRules":[{"name":"r","type":"JSONATA","mode":"UPGRADE"}]`: 200,
+	} {
+		var v struct{ ID int }
+		a.unmarshal(a.do(200, "POST /registry/subjects/ruled-value/versions", `{"schema":"\"int\"","ruleSet":{`+rules+`}}`), &v)
+		for _, version := range []any{"latest", v.ID} {
+			if got := a.do(status, fmt.Sprint("POST /v1/topic/ruled/messages?schema=", version), "1"); status == 400 {
+				a.contains(got, "runs no rules")
+			}
+		}
+		a.do(status, "POST /v1/transactions?schema=latest", `{"topic":"ruled","value":1}`, recordsType)
+	}
+
 	// The limits apply to the encoded records.
 	a.register("large-value", "AVRO", `{"type":"record","name":"R","fields":[{"name":"s","type":"string","default":"`+strings.Repeat("a", 500_000)+`"}]}`)
 	a.contains(a.do(413, "POST /v1/topic/large/messages?schema=latest", strings.Repeat("{}\n", 100), linesType), "send fewer")

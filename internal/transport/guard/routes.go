@@ -138,10 +138,13 @@ var Routes = map[string]Permission{
 	"GET /registry/schemas/ids/{id}/schema":   Authenticated,
 	"GET /registry/schemas/ids/{id}/subjects": Authenticated,
 	"GET /registry/schemas/ids/{id}/versions": Authenticated,
+	"GET /registry/schemas/guids/{guid}":      Authenticated,
+	"GET /registry/schemas/guids/{guid}/ids":  Authenticated,
 	"GET /registry/subjects":                  Authenticated,
 
 	"POST /registry/subjects/{subject}":                                  subject(core.OpRead),
 	"DELETE /registry/subjects/{subject}":                                subject(core.OpDelete),
+	"GET /registry/subjects/{subject}/metadata":                          subject(core.OpRead),
 	"GET /registry/subjects/{subject}/versions":                          subject(core.OpRead),
 	"POST /registry/subjects/{subject}/versions":                         subject(core.OpWrite),
 	"GET /registry/subjects/{subject}/versions/{version}":                subject(core.OpRead),

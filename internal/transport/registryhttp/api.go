@@ -19,6 +19,7 @@ type Registry interface {
 	Version(ctx context.Context, c core.Caller, subject string, version int32, withDeleted bool) (core.SchemaVersion, error)
 	Referrers(ctx context.Context, c core.Caller, subject string, version int32) ([]int32, error)
 	ByID(ctx context.Context, c core.Caller, id int32) ([]core.SchemaVersion, error)
+	ByGUID(ctx context.Context, c core.Caller, guid string) ([]core.SchemaVersion, error)
 	Serialize(ctx context.Context, c core.Caller, v core.SchemaVersion) (string, error)
 
 	Register(ctx context.Context, c core.Caller, v core.SchemaVersion, normalize bool) (core.SchemaVersion, error)
@@ -52,10 +53,13 @@ func Register(router *httpd.Router, registry Registry) {
 		{"GET", "/schemas/ids/{id}/schema", raw(a.schemaByID)},
 		{"GET", "/schemas/ids/{id}/subjects", a.subjectsByID},
 		{"GET", "/schemas/ids/{id}/versions", a.versionsByID},
+		{"GET", "/schemas/guids/{guid}", a.schemaByGUID},
+		{"GET", "/schemas/guids/{guid}/ids", a.idsByGUID},
 
 		{"GET", "/subjects", a.listSubjects},
 		{"POST", "/subjects/{subject}", a.lookup},
 		{"DELETE", "/subjects/{subject}", a.delete},
+		{"GET", "/subjects/{subject}/metadata", a.latestWithMetadata},
 		{"GET", "/subjects/{subject}/versions", a.listVersions},
 		{"POST", "/subjects/{subject}/versions", a.register},
 		{"GET", "/subjects/{subject}/versions/{version}", a.version},

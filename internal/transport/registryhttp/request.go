@@ -8,9 +8,9 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/httpd"
-	"github.com/skeinmq/skein/internal/registry/subjects"
 	"github.com/skeinmq/skein/internal/units"
 )
 
@@ -98,13 +98,22 @@ func (r *request) decode(v any) error {
 func (r *request) schema() (core.SchemaVersion, error) {
 	var body struct {
 		core.Schema
-		subjects.DataContract
 		ID      int32 `json:"id"`
 		Version int32 `json:"version"`
 	}
 	err := r.decode(&body)
-	if err == nil && body.HasContract() {
-		err = core.InvalidSchema.Errorf("Invalid schema: metadata and ruleSet (data contracts) are not supported")
+	for _, part := range []*json.RawMessage{&body.Metadata, &body.RuleSet} {
+		if string(*part) == "null" {
+			*part = nil
+		}
+	}
+	switch guid, invalid := uuid.Parse(body.GUID); {
+	case body.ID <= 0 || body.GUID == "": // only an import chooses it
+		body.GUID = ""
+	case invalid != nil:
+		err = core.InvalidSchema.Errorf("Invalid guid %.60q: must be a UUID", body.GUID)
+	default:
+		body.GUID = guid.String()
 	}
 	return core.SchemaVersion{Subject: r.subject, ID: max(body.ID, 0), Version: max(body.Version, 0), Schema: body.Schema}, err
 }

@@ -1,9 +1,12 @@
 package registryhttp
 
 import (
+	"cmp"
 	"slices"
 
+	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/registry/subjects"
 )
 
 // version is the JSON form of a schema.
@@ -16,6 +19,7 @@ type version struct {
 }
 
 func versionOf(v core.SchemaVersion) version {
+	v.GUID = v.EffectiveGUID()
 	return version{v.Subject, v.Version, v.ID, v.Schema, v.Deleted}
 }
 
@@ -48,6 +52,31 @@ func (a api) schemaByID(r *request) (any, error) {
 	}
 	v, err := a.format(r, versions[0], nil)
 	return version{Schema: v.Schema}, err
+}
+
+func (a api) usesOfGUID(r *request) ([]core.SchemaVersion, error) {
+	text := r.http.PathValue("guid")
+	guid, err := uuid.Parse(text)
+	if err != nil {
+		return nil, core.SchemaNotFound.Errorf("Schema %.60q not found: a GUID is a UUID", text)
+	}
+	return a.ByGUID(r.ctx, r.caller, guid.String())
+}
+
+func (a api) schemaByGUID(r *request) (any, error) {
+	versions, err := a.usesOfGUID(r)
+	if err != nil {
+		return nil, err
+	}
+	v, err := a.format(r, versions[0], nil)
+	return version{Schema: v.Schema}, err
+}
+
+func (a api) idsByGUID(r *request) (any, error) {
+	versions, err := a.usesOfGUID(r)
+	slices.SortFunc(versions, func(a, b core.SchemaVersion) int { return cmp.Compare(a.ID, b.ID) })
+	versions = slices.CompactFunc(versions, func(a, b core.SchemaVersion) bool { return a.ID == b.ID })
+	return page(r, versions, func(v core.SchemaVersion) any { return map[string]any{"context": ".", "id": v.ID} }), err
 }
 
 func (a api) usesOfID(r *request) ([]core.SchemaVersion, error) {
@@ -91,6 +120,24 @@ func (a api) listVersions(r *request) (any, error) {
 func (a api) version(r *request) (any, error) {
 	v, err := a.Version(r.ctx, r.caller, r.subject, r.version, r.deleted)
 	return a.format(r, v, err)
+}
+
+// latestWithMetadata returns the latest version that has the properties in the query.
+func (a api) latestWithMetadata(r *request) (any, error) {
+	query, want := r.http.URL.Query(), map[string]string{}
+	if len(query["key"]) != len(query["value"]) {
+		return nil, core.Invalid("query: each key needs one value")
+	}
+	for i, key := range query["key"] {
+		want[key] = query["value"][i]
+	}
+	versions, err := a.Versions(r.ctx, r.caller, r.subject, r.deleted)
+	for _, v := range slices.Backward(versions) {
+		if subjects.HasProperties(v.Schema, want) {
+			return a.format(r, v, nil)
+		}
+	}
+	return nil, cmp.Or(err, core.SchemaNotFound.Errorf("Schema not found: no version has these metadata properties"))
 }
 
 func (a api) referrers(r *request) (any, error) {

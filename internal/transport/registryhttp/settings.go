@@ -5,7 +5,6 @@ import (
 	"strings"
 
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/registry/subjects"
 )
 
 // config is the response with compatibility settings. Requests spell the level differently.
@@ -56,7 +55,7 @@ func (a api) setConfig(r *request) (any, error) {
 			change.Level = cmp.Or(strings.ToUpper(text), change.Level)
 		case isFlag && name == "normalize":
 			change.Normalize = &on
-		case !subjects.IsBlank(value):
+		case !isBlank(value):
 			return nil, core.InvalidCompatibility.Errorf("Unsupported setting %.40q: only compatibility (a string) and normalize (true or false) can be set", name)
 		}
 	}
@@ -68,6 +67,23 @@ func (a api) setConfig(r *request) (any, error) {
 		return nil
 	})
 	return change, err
+}
+
+// isBlank reports whether a decoded JSON value is null, empty, or an object of such values. Clients
+// send those for features that they do not use.
+func isBlank(value any) bool {
+	switch value := value.(type) {
+	case map[string]any:
+		for _, member := range value {
+			if !isBlank(member) {
+				return false
+			}
+		}
+		return true
+	case []any:
+		return len(value) == 0
+	}
+	return value == nil || value == "" || value == false
 }
 
 func (a api) resetConfig(r *request) (any, error) {

@@ -8,11 +8,24 @@ from pathlib import Path
 from typing import Any
 
 from confluent_kafka import Consumer, Producer, TopicPartition
-from confluent_kafka.schema_registry import Schema, SchemaReference, SchemaRegistryClient
+from confluent_kafka.schema_registry import (
+    Metadata,
+    MetadataProperties,
+    Rule,
+    RuleKind,
+    RuleMode,
+    RuleSet,
+    Schema,
+    SchemaReference,
+    SchemaRegistryClient,
+    header_schema_id_serializer,
+)
 from confluent_kafka.schema_registry.avro import AvroDeserializer, AvroSerializer
 from confluent_kafka.schema_registry.error import SchemaRegistryError
 from confluent_kafka.schema_registry.json_schema import JSONDeserializer, JSONSerializer
 from confluent_kafka.schema_registry.protobuf import ProtobufDeserializer, ProtobufSerializer
+from confluent_kafka.schema_registry.rule_registry import RuleRegistry
+from confluent_kafka.schema_registry.serde import RuleContext, RuleExecutor
 from confluent_kafka.serialization import MessageField, SerializationContext
 
 URL, BOOTSTRAP, FILE = sys.argv[1:]
@@ -39,6 +52,12 @@ def exchange(topic: str, value: object, serializer: Any, deserializer: Any, quer
         {"auto.register.schemas": False, "use.latest.version": x} for x in (False, True)
     ):
         assert serializer(config)(value, context) == encoded, config
+    # The GUID in a header replaces the id before the data.
+    with_header = SerializationContext(topic, MessageField.VALUE, [])
+    bare = serializer({"schema.id.serializer": header_schema_id_serializer})(value, with_header)
+    assert len(bare) < len(encoded)
+    assert deserializer(bare, with_header) == value
+
     producer = Producer({"bootstrap.servers": BOOTSTRAP})
     producer.produce(topic, encoded)
     assert producer.flush(60) == 0
@@ -104,6 +123,37 @@ def manage() -> None:
     assert client.delete_subject(subject, permanent=True) == [1, 2]
 
 
+class Reverse(RuleExecutor):
+    """Stands in for encryption, which needs a key service."""
+
+    def type(self) -> str:
+        return "REVERSE"
+
+    def transform(self, _: RuleContext, message: dict[str, str]) -> dict[str, str]:
+        return {"card": message["card"][::-1]}
+
+
+def use_contract() -> None:
+    text = '{"type":"record","name":"Payment","fields":[{"name":"card","type":"string"}]}'
+    kind, mode = RuleKind.TRANSFORM, RuleMode.WRITEREAD
+    rule = Rule("hide", None, kind, mode, "REVERSE", None, None, None, None, None, None)
+    metadata = Metadata(None, MetadataProperties({"major": "1"}), None)
+    contract = Schema(text, "AVRO", [], metadata, RuleSet(None, [rule]))
+    plain_id = registry().register_schema("payments-value", Schema(text, "AVRO"))
+    schema_id = registry().register_schema("payments-value", contract)
+    assert schema_id != plain_id
+    assert registry().lookup_schema("payments-value", contract).schema_id == schema_id
+
+    rules, value = RuleRegistry(), {"card": "123"}
+    rules.register_executor(Reverse())
+    context = SerializationContext("payments", MessageField.VALUE)
+    for config in ({"use.latest.version": True}, {"use.latest.with.metadata": {"major": "1"}}):
+        conf = {"auto.register.schemas": False, **config}
+        encoded = AvroSerializer(registry(), text, conf=conf, rule_registry=rules)(value, context)
+        assert encoded.endswith(b"321"), encoded
+        assert AvroDeserializer(registry(), rule_registry=rules)(encoded, context) == value
+
+
 avro, json_schema = with_reference("avro"), with_reference("json")
 exchange(
     "avro",
@@ -121,3 +171,4 @@ exchange(
 )
 exchange_protobuf()
 manage()
+use_contract()
