@@ -109,7 +109,7 @@ func (s *session) schemas() {
 		{"POST " + versions, "/subjects/m/versions", `{"schema":"\"float\"","metadata":{},"ruleSet":null}`, 200, imported},
 		{"GET /schemas/guids/{guid}", "/schemas/guids/" + strings.ToUpper(imported), "", 200, "float"},
 		{"GET /schemas/guids/{guid}/ids", "/schemas/guids/" + imported + "/ids", "", 200, `[{"context":".","id":200}]`},
-		{"GET /schemas/ids/{id}", "/schemas/ids/100", "", 200, `"guid":"DERIVED"`},
+		{"GET /schemas/ids/{id}", "/schemas/ids/100", "", 200, `"guid":"59e53e4a-6fcb-0fdb-ca2e-486eb2476512"`},
 		{"POST " + versions, "/subjects/m/versions", `{"metadata":{"properties":{"b":"2","a":"1"}}}`, 200, `"version":2,"id":201,`},
 		{"POST " + versions, "/subjects/m/versions", `{"schema":"\"double\""}`, 200, `"metadata":{"properties":{"a":"1","b":"2"}}`},
 		{"POST " + versions, "/subjects/m/versions", `{"schema":"\"double\""}`, 200, `"version":3,"id":202,`},

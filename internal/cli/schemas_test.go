@@ -47,6 +47,7 @@ func TestSchemas(t *testing.T) {
 	want(source, 0, money, "register z/money - --type avro", "z/money 1 2 AVRO")
 	want(source, 0, `["null","Money"]`, "register a - --type avro --reference Money=z/money:1", "a 1 3 AVRO")
 	want(source, 0, `["null","Money"]`, "register a - --type avro --reference Money=z/money:latest --json", `"subject": "z/money", "version": 1`)
+	want(source, 1, `"Money"`, "register a - --type avro --reference Money=x:latest", `names subject "x", which does not exist`)
 	want(source, 0, "", "versions a --json", `[ { "subject": "a", "version": 1, "id": 3,`)
 	want(source, 0, "", "config a --json", `{ "compatibilityLevel": "BACKWARD", "mode": "READWRITE" }`)
 	want(source, 1, `"int"`, "register a - --type avro --dry-run --json", `"is_compatible": false`)

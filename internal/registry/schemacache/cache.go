@@ -263,7 +263,9 @@ func (p parser) reference(ctx context.Context, r core.SchemaReference) (*schema.
 	}
 	p.seen[key] = nil
 	v, err := p.resolve(ctx, r.Subject, r.Version)
-	if errors.Is(err, topology.ErrNotFound) {
+	if errors.Is(err, topology.ErrNotFound) && r.Version == core.LatestVersion {
+		err = invalid(fmt.Errorf("reference %.200q names subject %.512q, which does not exist", r.Name, r.Subject))
+	} else if errors.Is(err, topology.ErrNotFound) {
 		err = invalid(fmt.Errorf("reference %.200q names version %d of subject %.512q, which does not exist", r.Name, r.Version, r.Subject))
 	}
 	if err == nil {
