@@ -2475,6 +2475,45 @@ paths:
         "404": { $ref: "#/components/responses/RegistryError" }
         "503": { $ref: "#/components/responses/Unavailable" }
 
+  /registry/schemas/guids/{guid}:
+    parameters:
+      - { $ref: "#/components/parameters/RegistryGuid" }
+    get:
+      operationId: getSchemaByGuid
+      tags: [schemas]
+      summary: Get a schema by its GUID.
+      parameters:
+        - { $ref: "#/components/parameters/RegistryFormat" }
+      responses:
+        "200":
+          description: The schema.
+          content: { application/json: { schema: { $ref: "#/components/schemas/SchemaVersion" } } }
+        "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "404": { $ref: "#/components/responses/RegistryError" }
+        "503": { $ref: "#/components/responses/Unavailable" }
+
+  /registry/schemas/guids/{guid}/ids:
+    parameters:
+      - { $ref: "#/components/parameters/RegistryGuid" }
+    get:
+      operationId: listIdsOfGuid
+      tags: [schemas]
+      summary: List the ids of the schema with a GUID.
+      parameters:
+        - { $ref: "#/components/parameters/RegistryOffset" }
+        - { $ref: "#/components/parameters/RegistryLimit" }
+      responses:
+        "200":
+          description: The ids, in the default context.
+          content: { application/json: { schema: { type: array, items: { type: object, properties: { context: { type: string }, id: { type: integer } } } } } }
+        "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "404": { $ref: "#/components/responses/RegistryError" }
+        "503": { $ref: "#/components/responses/Unavailable" }
+
   /registry/subjects:
     get:
       operationId: listSubjects
@@ -2541,6 +2580,28 @@ paths:
         "500": { $ref: "#/components/responses/Internal" }
         "503": { $ref: "#/components/responses/Unavailable" }
         "504": { $ref: "#/components/responses/Unknown" }
+
+  /registry/subjects/{subject}/metadata:
+    parameters:
+      - { $ref: "#/components/parameters/RegistrySubject" }
+    get:
+      operationId: getSchemaVersionByMetadata
+      tags: [schemas]
+      summary: Get the latest version that has the given metadata properties.
+      parameters:
+        - { name: key, in: query, explode: true, schema: { type: array, items: { type: string } }, description: The name of a property. Repeatable. }
+        - { name: value, in: query, explode: true, schema: { type: array, items: { type: string } }, description: The value for each key. }
+        - { $ref: "#/components/parameters/RegistryDeleted" }
+        - { $ref: "#/components/parameters/RegistryFormat" }
+      responses:
+        "200":
+          description: The version.
+          content: { application/json: { schema: { $ref: "#/components/schemas/SchemaVersion" } } }
+        "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "404": { $ref: "#/components/responses/RegistryError" }
+        "503": { $ref: "#/components/responses/Unavailable" }
 
   /registry/subjects/{subject}/versions:
     parameters:
@@ -2942,6 +3003,7 @@ components:
 
   parameters:
     RegistryId: { name: id, in: path, required: true, schema: { type: integer }, description: A schema id. }
+    RegistryGuid: { name: guid, in: path, required: true, schema: { type: string }, description: A schema GUID. }
     RegistrySubject: { name: subject, in: path, required: true, schema: { type: string }, description: "A subject, such as `orders-value`." }
     RegistryVersion: { name: version, in: path, required: true, schema: { type: string }, description: A number or `latest`. }
     RegistryDeleted: { name: deleted, in: query, schema: { type: boolean, default: false }, description: Include soft-deleted versions. }
@@ -3301,9 +3363,12 @@ components:
         path: { type: string, description: "The field at fault, such as $.items[2].price." }
     SchemaVersion:
       type: object
-      required: [schema]
+      anyOf: [{ required: [schema] }, { required: [metadata] }, { required: [ruleSet] }]
       properties:
         subject: { type: string }
+        guid: { type: string, description: A request sets it only in import mode. }
+        metadata: { type: [object, "null"], description: "`tags`, `properties` and `sensitive`. A registration without it keeps that of the latest version." }
+        ruleSet: { type: [object, "null"], description: "`domainRules`, `encodingRules`, `migrationRules` and `enableAt`, which clients run. Kept like `metadata`." }
         version: { type: integer, description: A request sets it only in import mode. }
         id: { type: integer, description: A request sets it only in import mode. }
         schemaType: { type: string, enum: [AVRO, PROTOBUF, JSON], default: AVRO }

@@ -144,7 +144,7 @@ def use_contract() -> None:
     assert schema_id != plain_id
     assert registry().lookup_schema("payments-value", contract).schema_id == schema_id
 
-    rules, value = RuleRegistry(), {"card": "123"}
+    rules, value = RuleRegistry(), {"card": "123"}  # type: ignore[no-untyped-call]
     rules.register_executor(Reverse())
     context = SerializationContext("payments", MessageField.VALUE)
     for config in ({"use.latest.version": True}, {"use.latest.with.metadata": {"major": "1"}}):
