@@ -53,8 +53,8 @@ func (p *Producer) findStored(ctx context.Context, req *request) (bool, error) {
 			}
 			req.groups, req.duplicate = req.groups[:routed], true
 			return true, nil
-		case reused && unstable && !req.in.SameKey && len(req.records) > 1:
-			return false, errRekeyed // a leader also reports a reuse if only the number of records differs
+		case reused && unstable && !req.in.SameKey:
+			return false, errRekeyed // the key schema is part of the fingerprint
 		case reused:
 			return false, core.ErrKeyReused
 		case stored > 0 && (err != nil || req.in.Rejection != nil):

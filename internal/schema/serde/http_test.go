@@ -339,6 +339,33 @@ func TestRetryAfterTheSchemasChanged(t *testing.T) {
 	a.do(404, "GET /v1/topics/missing", "")
 }
 
+// A new key schema moves some pairs of keys to each other's partitions, with the same counts.
+func TestRetryIsNeverMatchedToOtherRecords(t *testing.T) {
+	t.Parallel()
+	b := nodetest.Start(t)
+	a := api{t, b.URL}
+	b.Create("pairs", 2)
+	send := func(status, i int) {
+		t.Helper()
+		body := fmt.Sprintf(`{"key":%d,"value":1}{"key":%d,"value":2}`, i, i+100)
+		a.do(status, "POST /v1/topic/pairs/messages?keySchema=latest", body, recordsType, fmt.Sprint("Idempotency-Key: ", i))
+	}
+	const pairs = 16
+	a.register("pairs-key", "AVRO", `"int"`)
+	for i := range pairs {
+		send(200, i)
+	}
+	a.register("pairs-key", "AVRO", `"long"`)
+	for i := range pairs {
+		send(504, i)
+	}
+	send(200, pairs)
+	send(200, pairs) // a retry under the same schema
+	if n := b.Count("pairs"); n != 2*(pairs+1) {
+		t.Errorf("%d records are stored, want %d", n, 2*(pairs+1))
+	}
+}
+
 func TestUndecodableRecordsDoNotBlock(t *testing.T) {
 	t.Parallel()
 	b := nodetest.Start(t, "--read-memory-budget=32MiB")

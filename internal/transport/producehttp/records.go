@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"strconv"
 	"time"
 
 	"github.com/skeinmq/skein/internal/core"
@@ -125,7 +126,12 @@ func (r *request) Fingerprint() (int, []recordbatch.Record) {
 	}
 	r.fingerprint[0] = recordbatch.Record{Timestamp: r.timestamp, Key: r.key, Headers: r.headers[r.derivedHeaders:], Value: r.body}
 	if r.converter != nil { // the JSON counts, so that a retry matches after the latest schema has changed
-		return int(kind), append(r.fingerprint[:], recordbatch.Record{Value: r.schemas.appendTo(nil)})
+		schemas := recordbatch.Record{Value: r.schemas.appendTo(nil)}
+		// Under another key schema, a partition may get as many records as before, but different ones.
+		if key := r.converter.encoder.key; key.Encoder != nil && !r.SameKey && !r.HasPartition {
+			schemas.Key = strconv.AppendInt(nil, int64(key.id), 10)
+		}
+		return int(kind), append(r.fingerprint[:], schemas)
 	}
 	return int(kind), r.fingerprint[:]
 }
