@@ -101,8 +101,8 @@ func writeFixture(t *testing.T, path string, version int) {
 	}
 }
 
-// writeFormat4 leaves a topic log that starts with a snapshot (T6). The earlier steps have stored
-// the other additions of that version, such as a topic's growths.
+// writeFormat4 leaves a topic log that starts with a snapshot (T6), and a restored topic. The earlier
+// steps have stored the other additions of that version, such as a topic's growths.
 func writeFormat4(t *testing.T, dir string) {
 	b := harness.Start(t, harness.Options{Dir: dir, Env: datasetEnv})
 	for range 70 {
@@ -110,6 +110,11 @@ func writeFormat4(t *testing.T, dir string) {
 		b.Must(t, 204, "DELETE", port, "/v1/topics/recreated", "")
 	}
 	b.CreateTopic(t, "recreated", 2, "")
+	b.Must(t, 200, "POST", port, "/v1/restore/metadata",
+		`{"source":"cuts/a","document":{"topics":[{"name":"restored","id":"00000000-0000-4000-8000-000000000001","partitions":1,"config":{}}]}}`)
+	id := b.Topic(t, "restored").ID
+	b.Must(t, 200, "POST", port, "/v1/restore/topics/restored/partitions/0?from=0&to=5&start=0&topicId="+id, "")
+	b.Must(t, 204, "POST", port, "/v1/restore/topics/restored/finish", fmt.Sprintf(`{"topicId":%q,"ends":[5],"margins":[[[0,5]]]}`, id))
 	_, err := b.Stop(time.Minute)
 	mustAll(t, err)
 	b = harness.Start(t, harness.Options{Dir: dir, Env: datasetEnv}) // it expects no late writes
@@ -120,6 +125,7 @@ func writeFormat4(t *testing.T, dir string) {
 
 func checkFormat4(t *testing.T, b *harness.Broker) {
 	wantBody(t, b, "/v1/topics/recreated", `"partitions":2`)
+	wantBody(t, b, "/v1/topics/restored", `"margins":[[[0,5]]]`)
 	checkTieredWithoutArchive(t, b)
 	if n := b.Metric(t, "skein_topic_tombstones"); n != 1 { // of the topic "deleted"
 		t.Errorf("%v tombstones, want 1", n)

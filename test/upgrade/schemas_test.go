@@ -12,12 +12,13 @@ const (
 	moneySchema   = `{"type":"record","name":"Money","fields":[{"name":"cents","type":"long"}]}`
 	invoiceSchema = `{"type":"record","name":"Invoice","fields":[{"name":"total","type":"Money"}]}`
 	moneyRef      = `"references":[{"name":"Money","subject":"money","version":1}]`
+	moneyContract = `"metadata":{"properties":{"owner":"shop"}}`
 )
 
-// writeSchemas stores the ids 1 to 3: a schema, a deleted version, and its incompatible successor
-// with a reference. It adds a subject's compatibility level and an ACL for the user of writeAccounts.
+// writeSchemas stores the ids 1 to 3: a schema with a contract, a deleted version, and its incompatible
+// successor with a reference. It adds a subject's compatibility level and an ACL for the user of writeAccounts.
 func writeSchemas(t *testing.T, b *harness.Broker) {
-	b.Must(t, 200, "POST", port, "/registry/subjects/money/versions", fmt.Sprintf(`{"schema":%q}`, moneySchema))
+	b.Must(t, 200, "POST", port, "/registry/subjects/money/versions", fmt.Sprintf(`{"schema":%q,%s}`, moneySchema, moneyContract))
 	b.Must(t, 200, "POST", port, "/registry/subjects/invoices/versions", `{"schema":"\"string\""}`)
 	b.Must(t, 200, "PUT", port, "/registry/config/invoices", `{"compatibility":"NONE"}`)
 	b.Must(t, 200, "POST", port, "/registry/subjects/invoices/versions", fmt.Sprintf(`{"schema":%q,%s}`, invoiceSchema, moneyRef))
@@ -33,6 +34,8 @@ func checkSchemas(t *testing.T, b *harness.Broker) {
 		{"subjects/invoices/versions/2", moneyRef},
 		{"subjects/money/versions/1/referencedby", `[3]`},
 		{"schemas/ids/1", fmt.Sprintf("%q", moneySchema)},
+		{"schemas/ids/1", moneyContract},
+		{"schemas/guids/1f7a94cb-aa60-512b-c59d-2ee7f3739953/ids", `"id":1`}, // records carry it
 		{"schemas/ids/2", `"\"string\""`},
 		{"schemas/ids/3", fmt.Sprintf("%q", invoiceSchema)},
 		{"config/invoices", `"NONE"`},
