@@ -39,7 +39,7 @@ func TestP5ADecisionIsCopiedToAFullDisk(t *testing.T) {
 // keeps leading, and internal logs use the reserve.
 func TestP1FullDiskIsNoFailedWrite(t *testing.T) {
 	nodes, g := startLed(t)
-	nodes[0].mustWrite(t, 1, 0)
+	nodes[0].mustStore(t)
 	usage := nodes[0].store.DiskUsage()
 	nodes[0].fs.SetForeign(usage.Free - (reserveBytes - usage.Reserve) - 2000) // bytes until produce requests are rejected
 	var refused error

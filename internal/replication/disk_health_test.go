@@ -15,7 +15,7 @@ import (
 func TestO19WriteWaitsForTheHandOver(t *testing.T) {
 	nodes, g := startLed(t)
 	leader := nodes[0]
-	leader.mustWrite(t, 1, 0)
+	leader.mustStore(t)
 	leader.fs.SetForeign(leader.store.DiskUsage().Free)
 	eventually(t, "the disk is full", func() bool { return leader.store.Admit(1) != nil })
 	leader.Runner.mu.Lock()

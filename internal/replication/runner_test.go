@@ -314,6 +314,13 @@ func (n *node) mustWrite(t testing.TB, v topology.Version, ps ...int) topology.O
 	return round[0].Base
 }
 
+// mustStore writes a record and waits for the leader's own copy, which may follow the commit (P1).
+func (n *node) mustStore(t *testing.T) {
+	t.Helper()
+	base := n.mustWrite(t, 1, 0)
+	eventually(t, "the leader has stored it", func() bool { return n.store.Info(testLog(0)).End > base })
+}
+
 func TestRunnerReplicatesAndTakesOver(t *testing.T) {
 	nodes, g := startLed(t)
 	var wg sync.WaitGroup
