@@ -188,7 +188,7 @@ func run(t *testing.T, binary, pkg, inForce string, tests ...string) (string, bo
 	if slices.ContainsFunc(tests, func(test string) bool { return strings.Contains(sourceOf(t, pkg, test), "rapid.Check") }) {
 		cmd.Args = append(cmd.Args, "-rapid.nofailfile") // what fails here is no case to keep
 	}
-	cmd.Env = append(os.Environ(), brokenEnv+"="+inForce)
+	cmd.Env = append(os.Environ(), brokenEnv+"="+inForce, "SKEIN_SOAK=") // the fixed seeds must suffice
 	out, err := cmd.CombinedOutput()
 	return string(out), err == nil
 }
