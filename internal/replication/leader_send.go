@@ -211,7 +211,7 @@ func (ld *leader) batchesRead(ev *BatchesRead) {
 	p := &l.progress[f.index]
 	var gone *data.OutOfRange
 	switch {
-	case ev.Err != nil && ld.cfg.Topics.Known(l.log.Topic) == TopicDeleted:
+	case (ev.Err != nil || len(ev.Batches) == 0) && ld.cfg.Topics.Known(l.log.Topic) == TopicDeleted:
 		l.dropped = true
 		ld.commits.dropLog(l)
 	case errors.As(ev.Err, &gone) && p.sent < l.start: // the next attempt begins at the new start

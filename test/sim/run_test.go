@@ -94,3 +94,12 @@ func TestRunsRepeat(t *testing.T) {
 		}
 	}
 }
+
+// In these runs, a topic is deleted while its pending batch needs a follower that is catching up (T3).
+func TestT3DeletionEndsAPendingBatch(t *testing.T) {
+	for seed, cfg := range map[uint64]Config{1798294575657486: {}, 1798294736824430: {Churn: true}} {
+		if err := attemptSeed(seed, cfg); err != nil {
+			t.Error(err)
+		}
+	}
+}
