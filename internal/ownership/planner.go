@@ -162,8 +162,8 @@ func (p *planner) split(g *topology.Generation, o topology.Ordinal) []topology.G
 
 // firstGenerations returns the generations that genesis creates, one for each range of the
 // placement (O11). It returns nil if a natural leader is down.
-func (p *planner) firstGenerations(size int) (next []topology.Generation) {
-	target := placement.New(p.cfg.Level(), p.zonesOf(size))
+func (p *planner) firstGenerations(size Size) (next []topology.Generation) {
+	target := placement.New(p.cfg.Level(), p.zonesOf(size.N))
 	for _, r := range target.Ranges {
 		if !p.members.isUp(r.Leader()) {
 			return nil
@@ -171,10 +171,11 @@ func (p *planner) firstGenerations(size int) (next []topology.Generation) {
 		g := topology.Generation{
 			Range: r.Range, Version: 1, Leader: r.Leader(), Run: p.incarnation(r.Leader()), Parents: []topology.GenerationID{}, Reason: "genesis",
 		}
-		if size == 1 {
+		if size.N == 1 {
 			g.Version = max(1, p.cfg.Above+1)
 		}
 		p.chooseFollowers(&g, target)
+		g.Epoch = size.Epoch // the current epoch may belong to another N (R4)
 		next = append(next, g)
 	}
 	return next

@@ -332,9 +332,9 @@ func (p *proposer) escalate(at *attempt, d *topology.Decision) bool {
 // successors returns the generations that an attempt would create now, or nil if a leader is down.
 func (p *proposer) successors(at *attempt) []topology.Generation {
 	if at.g.ID() == topology.Genesis {
-		next := p.planner.firstGenerations(at.g.ClusterSize)
-		if n := p.members.size.discovered.N; next == nil && n < at.g.ClusterSize { // the cluster has shrunk since
-			next = p.planner.firstGenerations(n)
+		next := p.planner.firstGenerations(Size{at.g.ClusterSize, at.g.Epoch})
+		if size := p.members.size.discovered; next == nil && size.N < at.g.ClusterSize { // the cluster has shrunk since
+			next = p.planner.firstGenerations(size)
 		}
 		return next
 	}

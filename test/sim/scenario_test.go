@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/data/memfs"
+	"github.com/skeinmq/skein/internal/ownership"
 	"github.com/skeinmq/skein/internal/replication/wire"
 	"github.com/skeinmq/skein/internal/token"
 	"github.com/skeinmq/skein/internal/topology"
@@ -466,4 +467,26 @@ func TestP4CutFails(t *testing.T) {
 func (s *Sim) logOf(at token.Token) topology.LogID {
 	log, _ := s.logAt(at)
 	return log
+}
+
+// O11, R4: N is lowered between the promises and the decision of genesis. The decision must not give
+// the old N the new epoch, because the larger N wins at equal epochs.
+func TestO11ScaleDownDuringGenesis(t *testing.T) {
+	script(t, stories, Config{Brokers: 4, Most: 5}, func(s *Sim) {
+		lowered := false
+		s.net.filter = func(_, _ topology.Ordinal, msg any) bool {
+			if _, ok := msg.(topology.Promise); ok && !lowered {
+				lowered = true
+				s.after(0, func() {
+					s.resize(3)
+					s.brokers[0].ownerEvent(ownership.Size{N: 3, Epoch: s.epoch}) // it is the first to know
+				})
+			}
+			return true
+		}
+		s.until("genesis is decided", 10*time.Second, func() bool { return len(s.check.gens) > 0 })
+		s.expect(lowered, "no promise was seen")
+		s.net.filter = nil
+		s.ring(30 * time.Second)
+	})
 }
