@@ -18,7 +18,8 @@ import (
 
 func TestMain(m *testing.M) { harness.Main(m) }
 
-// A suite records the outcomes of its cases on one broker. Suites run concurrently.
+// A suite records the outcomes of its cases on one broker. Suites run concurrently, except as
+// takesTurns describes.
 type suite struct {
 	name    string
 	run     func(*target)
@@ -77,13 +78,18 @@ func TestAgainstKafka(t *testing.T) {
 	t.Logf("%d of %d cases agree", agreed.Load(), total.Load())
 }
 
-// turns has a *sync.Mutex for the address of each secured broker.
+// takesTurns reports whether s must wait for the other such suites on its broker. The secured suites
+// change the same ACLs. Kafka verifies concurrent transactional writes in one internal request, and
+// a write can then get the error code meant for another write's request version.
+func (s suite) takesTurns() bool { return s.secured || strings.HasPrefix(s.name, "txn-") }
+
+// turns has a *sync.Mutex for the address of each broker.
 var turns sync.Map
 
 func compareSuite(t *testing.T, s suite, brokers *brokers, intended map[string]bool) (cases, agreed int) {
 	base := time.Now().Add(-time.Minute).UnixMilli()
 	run := func(addr string) (outcomes, error) {
-		if s.secured { // these suites change the same ACLs, so they take turns
+		if s.takesTurns() {
 			turn, _ := turns.LoadOrStore(addr, new(sync.Mutex))
 			turn.(*sync.Mutex).Lock()
 			defer turn.(*sync.Mutex).Unlock()
