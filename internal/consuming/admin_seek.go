@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"math"
 	"slices"
 	"strconv"
 	"sync"
@@ -308,8 +307,7 @@ func (ad *Admin) seekTarget(ctx context.Context, t *topology.Topic, p topology.P
 		if target, ok := c.Shifted[p]; ok {
 			return target, nil
 		}
-		from = max(from, info.Start)
-		return from + min(topology.Offset(*r.Shift), math.MaxInt64-from), nil
+		return t.MarginsOf(p).Shift(max(from, info.Start), *r.Shift), nil
 	case topology.SeekTime:
 		when, err := units.ParseTime(r.Time, time.UTC)
 		if err != nil || info.HighWatermark == 0 {

@@ -118,7 +118,7 @@ func (fe *Fetcher) resolve(ctx context.Context, t *topology.Topic, p topology.Pa
 	needsEnd := q.Kind == core.FromEnd || q.Kind == core.FromTime || q.Kind == core.FromOffset && q.Offset > end
 	var from topology.Offset
 	read := func() (err error) {
-		from, err = fe.reader.Resolve(ctx, log, q)
+		from, err = fe.reader.Resolve(ctx, log, t.MarginsOf(p), q)
 		return err
 	}
 	confirm := needsEnd || start > end || end == 0 && !fe.cfg.Cluster.Leaders.Copies(t.PartitionToken(p))

@@ -58,6 +58,16 @@ func TestA18MarginIsNeitherLagNorRecords(t *testing.T) {
 		b.Add("a", 0, client.Record{Value: fmt.Append(nil, added)})
 	}
 	b.Do("POST /v1/groups/native/seek", fmt.Sprintf(`{"topic":"a","to":"offset","offset":%d}`, l.End+importing.Margin+1), nil)
+	var page struct {
+		Records []struct{ Offset topology.Offset }
+	}
+	if b.Do("GET /v1/topic/a/partitions/0/records?last=3", "", &page); len(page.Records) != 3 || page.Records[0].Offset != last-1 {
+		t.Errorf("last=3 read %+v, want the record at %d and two new records", page.Records, last-1)
+	}
+	var seek struct{ Positions []topology.PositionChange }
+	if b.Do("POST /v1/groups/native/seek", `{"topic":"a","to":"shift","shift":-2,"dryRun":true}`, &seek); len(seek.Positions) != 1 || seek.Positions[0].To != last-1 {
+		t.Errorf("a seek back over the margin: %+v, want offset %d", seek.Positions, last-1)
+	}
 	var list struct{ Groups []topology.GroupSummary }
 	if b.Do("GET /v1/groups", "", &list); list.Groups[2].Name != "native" || list.Groups[2].Lag != 1 {
 		t.Errorf("past the margin: %+v", list.Groups)

@@ -2,6 +2,7 @@ package topology
 
 import (
 	"fmt"
+	"math"
 	"slices"
 )
 
@@ -30,6 +31,27 @@ func (m Margins) Skip(at Offset) Offset {
 		}
 	}
 	return at
+}
+
+// Shift returns the offset that lies n offsets after from, or -n before it, not counting the margins.
+// The result may be negative, and stops at the largest offset.
+func (m Margins) Shift(from Offset, n int64) Offset {
+	add := func(a, b Offset) Offset { return a + min(b, math.MaxInt64-a) }
+	to := add(from, Offset(n))
+	if n < 0 {
+		for _, run := range slices.Backward(m) {
+			if run[0] < from && to < run[1] {
+				to -= min(from, run[1]) - run[0]
+			}
+		}
+		return to
+	}
+	for _, run := range m {
+		if from < run[1] && run[0] < to && n > 0 {
+			to = add(to, run[1]-max(from, run[0]))
+		}
+	}
+	return to
 }
 
 // Add returns m with the run [from, to), which must end the log. It merges the runs that this one

@@ -3,6 +3,7 @@ package topology
 import (
 	"errors"
 	"fmt"
+	"math"
 	"testing"
 )
 
@@ -21,10 +22,19 @@ func TestMargins(t *testing.T) {
 			if got := m.Count(from, to); got != want {
 				t.Fatalf("Count(%d, %d) = %d, want %d", from, to, got, want)
 			}
+			if got := m.Shift(from, want); to > from && isRecord(to-1) && got != to {
+				t.Fatalf("Shift(%d, %d) = %d, want %d", from, want, got, to)
+			}
+			if got := m.Shift(to, -want); to > from && isRecord(from) && got != from {
+				t.Fatalf("Shift(%d, %d) = %d, want %d", to, -want, got, from)
+			}
 		}
 		if next := m.Skip(from); !isRecord(next) || m.Count(from, next) != 0 {
 			t.Errorf("Skip(%d) = %d", from, next)
 		}
+	}
+	if m.Shift(15, 0) != 15 || m.Shift(5, math.MaxInt64) != math.MaxInt64 || m.Shift(45, math.MinInt64) >= 0 {
+		t.Error("Shift is wrong for 0 or overflows")
 	}
 	if got := fmt.Sprint(m.Add(5, 50), m.Add(50, 51).Add(60, 61).Add(70, 71), m); got != "[[5 50]] [[30 40] [50 51] [60 61] [70 71]] [[10 25] [30 40]]" {
 		t.Errorf("got %s", got)

@@ -20,7 +20,7 @@ const LocalWriteWait = time.Second // less than the timeout of a proxied request
 //
 // Two followers form a quorum, so a producer can have its receipt before the leader's own write
 // finishes. Resolve waits for that write if the read may begin in it.
-func (rd *Reader) Resolve(ctx context.Context, log topology.LogID, q *core.Start) (topology.Offset, error) {
+func (rd *Reader) Resolve(ctx context.Context, log topology.LogID, margins topology.Margins, q *core.Start) (topology.Offset, error) {
 	acked := rd.cfg.Logs.HighWatermark(log)
 	needed := acked
 	switch q.Kind {
@@ -57,7 +57,7 @@ func (rd *Reader) Resolve(ctx context.Context, log topology.LogID, q *core.Start
 	case q.Last == 0:
 		return b.Stable, nil
 	}
-	return max(b.Start, b.Visible-topology.Offset(min(q.Last, int64(b.Visible)))), nil
+	return max(b.Start, margins.Shift(b.Visible, -q.Last)), nil
 }
 
 // ReadPage reads from an offset up to the limits of q or the stable offset. The caller must release
