@@ -29,9 +29,8 @@ type recordDecoder struct {
 
 // decode returns a copy of r with its key and value as JSON, or r if they name no schema.
 func (d *recordDecoder) decode(ctx context.Context, r *client.Record) (_ *client.Record, outcome core.DecodedRecord, _ error) {
-	outcome.Key.SchemaID, _ = schema.FrameID(r.Key)
-	outcome.Value.SchemaID, _ = schema.FrameID(r.Value)
-	if outcome == (core.DecodedRecord{}) {
+	key, value := namesSchema(r, r.Key, schema.KeyHeader), namesSchema(r, r.Value, schema.ValueHeader)
+	if !key && !value {
 		return r, outcome, nil
 	}
 	found, err := d.find(ctx, client.TopicPartition{Topic: r.Topic, Partition: r.Partition}, r.Offset)
@@ -41,16 +40,28 @@ func (d *recordDecoder) decode(ctx context.Context, r *client.Record) (_ *client
 	const removed = "the record has just been removed from the log"
 	decoded := *r
 	if found.KeySchemaID != 0 {
-		decoded.Key = found.Key
-	} else if outcome.Key.SchemaID != 0 {
+		decoded.Key, outcome.Key.SchemaID = found.Key, found.KeySchemaID
+	} else if key {
 		outcome.Key.Error = cmp.Or(found.KeyDecodeError, removed)
 	}
 	if found.SchemaID != 0 {
-		decoded.Value = found.Value
-	} else if outcome.Value.SchemaID != 0 {
+		decoded.Value, outcome.Value.SchemaID = found.Value, found.SchemaID
+	} else if value {
 		outcome.Value.Error = cmp.Or(found.DecodeError, removed)
 	}
 	return &decoded, outcome, nil
+}
+
+// namesSchema reports whether data, the key or the value of r, names a schema itself or in a header.
+func namesSchema(r *client.Record, data []byte, headerName string) bool {
+	var header []byte
+	for _, h := range r.Headers {
+		if h.Name == headerName {
+			header = h.Value
+		}
+	}
+	_, ok := schema.ParseFrame(data, header)
+	return ok
 }
 
 // find returns the record at an offset, or the zero value if it no longer exists.

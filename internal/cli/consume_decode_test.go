@@ -1,10 +1,13 @@
 package cli
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 
+	"github.com/google/uuid"
 	"github.com/skeinmq/skein/client"
+	"github.com/skeinmq/skein/internal/node/nodetest"
 )
 
 func TestSchemaRoundTrip(t *testing.T) {
@@ -43,4 +46,24 @@ func TestSchemaRoundTrip(t *testing.T) {
 		!strings.Contains(r.err, "offset 2 cannot be decoded") || r.code != 0 {
 		t.Errorf("exit code %d:\n%s%s", r.code, r.out, r.err)
 	}
+
+	inHeaders := func(key, value string) client.Record {
+		return client.Record{Key: []byte{2}, Value: []byte{8, 7}, Headers: []client.Header{
+			{Name: "__key_schema_id", Value: []byte(key)}, {Name: "__value_schema_id", Value: []byte(value)},
+		}}
+	}
+	b.Add("orders", 0, inHeaders("?", "?"), inHeaders(guidHeader(b, 2), guidHeader(b, 1)+"\x02\x02"))
+	r = run(t, b, "", "consume", "orders", "--decode", "--json", "-o", "4")
+	for _, want := range []string{`"keyDecodeError":"the schema header`, `"decodeError":"the schema header`, `"key":1,"keySchemaId":2`, `"value":{"id":7},"schemaId":1`} {
+		if !strings.Contains(r.out, want) {
+			t.Errorf("%s%s lacks %s", r.out, r.err, want)
+		}
+	}
+}
+
+// guidHeader returns the header value that names the schema with an id.
+func guidHeader(b *nodetest.Proxy, id int) string {
+	var found struct{ GUID uuid.UUID }
+	b.Do(fmt.Sprint("GET /registry/schemas/ids/", id), "", &found)
+	return "\x01" + string(found.GUID[:])
 }

@@ -85,11 +85,11 @@ func (r *consumer) matches(record *client.Record) (bool, error) {
 			r.status(fmt.Sprintf("Searching: found %d in %d records", r.seen, s.scanned))
 		}
 	}
-	if _, framed := schema.FrameID(record.Value); framed && !r.flags.decode && r.flags.search.contains != "" {
-		r.warn("some values start with a schema id; add --decode to search them as JSON")
+	if !r.flags.decode && r.flags.search.contains != "" && namesSchema(record, record.Value, schema.ValueHeader) {
+		r.warn("some values have a schema; add --decode to search them as JSON")
 	}
-	if _, framed := schema.FrameID(record.Key); framed && !r.flags.decode && r.flags.search.key != "" {
-		r.warn("some keys start with a schema id; add --decode to search them as JSON")
+	if !r.flags.decode && r.flags.search.key != "" && namesSchema(record, record.Key, schema.KeyHeader) {
+		r.warn("some keys have a schema; add --decode to search them as JSON")
 	}
 	s.scanned++
 	s.record = recordbatch.Record{Timestamp: record.Timestamp.UnixMilli(), Key: record.Key, Value: record.Value, Headers: s.record.Headers[:0]}

@@ -25,7 +25,7 @@ func appendJSON(dst []byte, r *client.Record, d core.DecodedRecord) []byte {
 	dst = append(dst, `,"timestamp":`...)
 	dst = strconv.AppendInt(dst, r.Timestamp.UnixMilli(), 10)
 	dst = append(dst, `,"key":`...)
-	if d.Key.SchemaID != 0 {
+	if d.Key.NamesSchema() {
 		dst = recordjson.AppendDecodedKey(dst, r.Key, d.Key.SchemaID, d.Key.Error)
 	} else {
 		dst = recordjson.AppendBytes(dst, r.Key)
@@ -49,7 +49,7 @@ func appendJSON(dst []byte, r *client.Record, d core.DecodedRecord) []byte {
 		dst = strconv.AppendInt(dst, int64(r.Deliveries), 10)
 	}
 	dst = append(dst, `,"value":`...)
-	if d.Value.SchemaID != 0 {
+	if d.Value.NamesSchema() {
 		return append(recordjson.AppendDecodedValue(dst, r.Value, d.Value.SchemaID, d.Value.Error), '}', '\n')
 	}
 	dst, isText := appendDocument(dst, r.Value)

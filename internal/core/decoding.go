@@ -17,17 +17,38 @@ type RecordDecoder interface {
 	Load(ctx context.Context)
 	// Decode appends the JSON of a ready record's key or value to dst, if it has a schema. It calls
 	// reserve with the memory that it is about to use, and returns false if reserve does.
-	Decode(dst, data []byte, reserve func(bytes int) bool) (_ []byte, _ Decoded, ok bool)
+	Decode(dst []byte, r *recordbatch.Record, part RecordPart, reserve func(bytes int) bool) (_ []byte, _ Decoded, ok bool)
 }
 
-// Decoded is the outcome of decoding a key or a value.
+// RecordPart selects the key or the value of a record.
+type RecordPart int
+
+// The parts of a record that can have a schema.
+const (
+	RecordKey RecordPart = iota
+	RecordValue
+)
+
+// Of returns the part's bytes.
+func (p RecordPart) Of(r *recordbatch.Record) []byte {
+	if p == RecordKey {
+		return r.Key
+	}
+	return r.Value
+}
+
+// Decoded is the outcome of decoding a key or a value. It is zero if the record names no schema
+// for it.
 type Decoded struct {
-	SchemaID int32  // 0 if the data names no schema
+	SchemaID int32  // may be 0 if Error is set
 	Error    string // why the data was left as stored; at most MaxDecodeErrorBytes
 }
 
 // MaxDecodeErrorBytes limits Decoded.Error.
 const MaxDecodeErrorBytes = 300
+
+// NamesSchema reports whether the data was decoded or failed to decode.
+func (d Decoded) NamesSchema() bool { return d != Decoded{} }
 
 // IsJSON reports whether the data was replaced by JSON.
 func (d Decoded) IsJSON() bool { return d.SchemaID != 0 && d.Error == "" }

@@ -11,11 +11,13 @@ import (
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/access"
 	"github.com/skeinmq/skein/internal/registry/remote"
+	"github.com/skeinmq/skein/internal/schema"
 	"github.com/skeinmq/skein/internal/topology"
 )
 
 func TestExternal(t *testing.T) {
 	const version = `{"subject":"a/b","version":2,"id":7,"schema":"\"int\""}`
+	const guids = "/schemas/guids/00000000-0000-0000-0000-00000000000"
 	var requests atomic.Int32
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		requests.Add(1)
@@ -24,10 +26,14 @@ func TestExternal(t *testing.T) {
 			fmt.Fprint(w, `["secret","a/b","a/gone"]`)
 		case "/subjects/a%2Fb/versions":
 			fmt.Fprint(w, "[2]")
-		case "/subjects/a%2Fb/versions/latest", "/subjects/a%2Fb/versions/2", "/schemas/ids/7":
+		case "/subjects/a%2Fb/versions/latest", "/subjects/a%2Fb/versions/2", "/schemas/ids/7", guids + "1", guids + "2":
 			fmt.Fprint(w, version)
 		case "/schemas/ids/7/versions":
 			fmt.Fprint(w, `[{"subject":"a/b","version":2}]`)
+		case guids + "1/ids":
+			fmt.Fprint(w, `[{"context":".other","id":3},{"context":".","id":7}]`)
+		case guids + "2/ids":
+			fmt.Fprint(w, `[{"context":".other","id":7}]`)
 		case "/config":
 			fmt.Fprint(w, `{"compatibilityLevel":"FULL"}`)
 		case "/schemas/ids/1":
@@ -62,6 +68,11 @@ func TestExternal(t *testing.T) {
 	for subject, want := range map[string]error{"a/b": nil, "other": topology.ErrNotFound} {
 		if _, err := s.Cache().InSubject(ctx, subject, 7); !errors.Is(err, want) {
 			t.Errorf("schema 7 in %s: %v", subject, err)
+		}
+	}
+	for last, want := range map[byte]error{1: nil, 2: topology.ErrInvalid, 3: topology.ErrNotFound} {
+		if got, err := s.Cache().Find(ctx, schema.Ref{GUID: [16]byte{15: last}}); !errors.Is(err, want) || err == nil && got.ID != 7 {
+			t.Errorf("GUID %d: got schema %d and %v, want %v", last, got.ID, err, want)
 		}
 	}
 	for id, want := range map[int32]error{1: topology.ErrUnavailable, 2: topology.ErrUnavailable, 3: topology.ErrUnavailable, 4: topology.ErrNotFound} {

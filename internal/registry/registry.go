@@ -51,7 +51,7 @@ type Service struct {
 // New returns a Service, which serves while Run is running.
 func New(cfg Config) *Service {
 	s := &Service{access: cfg.Access, replica: newReplica(cfg.Config), tasks: fair.NewPool("schema_tasks", maxTasks)}
-	var schemas schemacache.Source = source{s.replica}
+	var schemas schemacache.Source = source{s.replica, new(guidIndex)}
 	if cfg.External != nil {
 		s.external = &external{Client: cfg.External, access: cfg.Access}
 		schemas = s.external

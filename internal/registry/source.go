@@ -3,6 +3,7 @@ package registry
 import (
 	"context"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/skeinmq/skein/internal/core"
@@ -13,7 +14,46 @@ import (
 const recentAge = 10 * time.Second
 
 // source implements schemacache.Source.
-type source struct{ *replica }
+type source struct {
+	*replica
+	guids *guidIndex
+}
+
+// guidIndex maps the GUIDs of the most recently searched state to ids, so that records with many
+// unknown GUIDs do not each scan the registry.
+type guidIndex struct {
+	mu    sync.Mutex
+	state *subjects.State
+	ids   map[string]int32
+}
+
+// find returns 0 for an unknown GUID. An import can give a GUID several ids, of which the lowest counts.
+func (x *guidIndex) find(state *subjects.State, guid string) int32 {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	if x.state != state {
+		x.state, x.ids = state, map[string]int32{}
+		for _, v := range state.Export().Versions {
+			if g := v.EffectiveGUID(); x.ids[g] == 0 || v.ID < x.ids[g] {
+				x.ids[g] = v.ID
+			}
+		}
+	}
+	return x.ids[guid]
+}
+
+func (s source) SchemaByGUID(ctx context.Context, guid string) (int32, core.Schema, error) {
+	v, err := s.currentOrKnown(ctx, recentAge, func(state *subjects.State) bool { return s.guids.find(state, guid) != 0 })
+	if err != nil {
+		return 0, core.Schema{}, err
+	}
+	id := s.guids.find(v.State, guid)
+	if id == 0 {
+		return 0, core.Schema{}, core.SchemaNotFound.Errorf("Schema %s not found", guid)
+	}
+	found, err := v.Schema(id)
+	return id, found, err
+}
 
 func (s source) Schema(ctx context.Context, id int32) (core.Schema, error) {
 	v, err := s.currentOrKnown(ctx, recentAge, func(state *subjects.State) bool {

@@ -10,9 +10,6 @@ import (
 )
 
 const (
-	// headerBytes is the size of Confluent's framing: a zero byte and a big-endian schema id.
-	headerBytes = 5
-
 	// MaxRecordDepth limits the nesting of a record. Many JSON parsers stop at 64 levels, and a
 	// response adds four.
 	MaxRecordDepth = 60
@@ -26,16 +23,6 @@ const (
 var ErrTooLarge = errors.New("the converted record is too large")
 
 var errTooManyValues = fmt.Errorf("more than %d fields and elements", MaxValues)
-
-// FrameID returns the schema id of data in Confluent's framing. Ids are positive, so most binary
-// data that merely starts with zeros is not mistaken for a frame.
-func FrameID(data []byte) (id int32, ok bool) {
-	if len(data) < headerBytes || data[0] != 0 {
-		return 0, false
-	}
-	id = int32(binary.BigEndian.Uint32(data[1:]))
-	return max(id, 0), id > 0
-}
 
 // Encoder converts JSON documents to records of one schema. It is safe for concurrent use.
 type Encoder struct {
@@ -92,21 +79,17 @@ func (e *Encoder) Encode(dst, document []byte, limit int) ([]byte, error) {
 	})
 }
 
-// Decode appends a record in Confluent's framing to dst as compact JSON of at most limit bytes. On
-// error, dst is returned unchanged.
-func (s *Schema) Decode(dst, framed []byte, limit int) ([]byte, error) {
+// Decode appends a frame's data to dst as compact JSON of at most limit bytes. On error, dst is
+// returned unchanged.
+func (s *Schema) Decode(dst []byte, f Frame, limit int) ([]byte, error) {
 	return appendBounded(dst, limit, func(end int) ([]byte, error) {
-		if _, ok := FrameID(framed); !ok {
-			return nil, errors.New("the record does not start with a schema id")
-		}
-		payload := framed[headerBytes:]
 		switch s.format {
 		case Avro:
-			return decodeAvro(dst, s.avro.root, payload, end)
+			return decodeAvro(dst, s.avro.root, f.payload, end)
 		case Protobuf:
-			return s.proto.decode(dst, payload, end)
+			return s.proto.decode(dst, f, end)
 		}
-		v, _, err := compactJSON(payload, MaxRecordDepth)
+		v, _, err := compactJSON(f.payload, MaxRecordDepth)
 		return append(dst, v...), err
 	})
 }

@@ -58,7 +58,7 @@ func roundTrip(t testing.TB, s *schema.Schema, document string) string {
 	if err != nil {
 		t.Fatalf("Encode(%s): %v", document, err)
 	}
-	decoded, err := s.Decode([]byte("["), framed, limit)
+	decoded, err := s.Decode([]byte("["), frameOf(framed), limit)
 	if err != nil {
 		t.Fatalf("Decode(%x): %v", framed, err)
 	}
@@ -117,7 +117,7 @@ func TestAvroConversion(t *testing.T) {
 
 func TestAvroBlocksWithSizes(t *testing.T) {
 	t.Parallel()
-	got, err := parse(t, schema.Avro, `{"type":"array","items":"int"}`).Decode(nil, []byte(header+"\x03\x04\x02\x04\x02\x06\x00"), limit)
+	got, err := parse(t, schema.Avro, `{"type":"array","items":"int"}`).Decode(nil, frameOf([]byte(header+"\x03\x04\x02\x04\x02\x06\x00")), limit)
 	if string(got) != "[1,2,3]" {
 		t.Errorf("got %s, %v", got, err)
 	}
@@ -151,7 +151,7 @@ func TestProtobufConversion(t *testing.T) {
 			t.Fatal(err)
 		}
 		framed, err := e.Encode(nil, []byte(want[0]), limit)
-		if decoded, _ := s.Decode(nil, framed, limit); string(framed) != header+want[1] || string(decoded) != want[0] {
+		if decoded, _ := s.Decode(nil, frameOf(framed), limit); string(framed) != header+want[1] || string(decoded) != want[0] {
 			t.Errorf("message %q: got %x and %s, %v", message, framed, decoded, err)
 		}
 	}
@@ -301,18 +301,23 @@ func TestUndecodableRecords(t *testing.T) {
 		{schema.JSON, `{}`, `{"a":`, "invalid JSON"},
 		{schema.JSON, `{}`, `"` + strings.Repeat("a", limit) + `"`, "too large"},
 	} {
-		out, err := parse(t, c.format, c.text).Decode([]byte("kept"), []byte(header+c.payload), limit)
+		out, err := parse(t, c.format, c.text).Decode([]byte("kept"), frameOf([]byte(header+c.payload)), limit)
 		if wantError(t, err, c.want); string(out) != "kept" {
 			t.Errorf("%s: the buffer became %.20q", c.want, out)
 		}
 	}
 }
 
+func frameOf(data []byte) schema.Frame {
+	f, _ := schema.ParseFrame(data, nil)
+	return f
+}
+
 func TestFrameID(t *testing.T) {
 	t.Parallel()
 	for data, want := range map[string]int32{header: 258, header[:4]: 0, "\x01" + header: 0, "\x00\x00\x00\x00\x00a": 0, "\x00\x80\x00\x00\x01": 0} {
-		if id, ok := schema.FrameID([]byte(data)); id != want || ok != (want != 0) {
-			t.Errorf("FrameID(%q) = %d, %t", data, id, ok)
+		if f, ok := schema.ParseFrame([]byte(data), nil); f.Ref.ID != want || ok != (want != 0) {
+			t.Errorf("ParseFrame(%q) = %d, %t", data, f.Ref.ID, ok)
 		}
 	}
 }

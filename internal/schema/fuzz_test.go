@@ -86,7 +86,7 @@ func FuzzDecode(f *testing.F) {
 		f.Add(uint8(i), framed[len(header):])
 	}
 	f.Fuzz(func(t *testing.T, kind uint8, payload []byte) {
-		decoded, err := schemas[kind%3].Decode(nil, append([]byte(header), payload...), 4096)
+		decoded, err := schemas[kind%3].Decode(nil, frameOf(append([]byte(header), payload...)), 4096)
 		if noPanic(t, err); err == nil && (!json.Valid(decoded) || len(decoded) > 4096) {
 			t.Errorf("got %q", decoded)
 		}
@@ -110,7 +110,7 @@ func BenchmarkConvert(b *testing.B) {
 		})
 		b.Run(string(format)+"/decode", func(b *testing.B) {
 			for b.Loop() {
-				buf, _ = s.Decode(buf[:0], framed, limit)
+				buf, _ = s.Decode(buf[:0], frameOf(framed), limit)
 			}
 		})
 	}

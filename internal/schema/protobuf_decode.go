@@ -29,13 +29,19 @@ type protoDecoder struct {
 	err    error
 }
 
-func (p *protoSchema) decode(dst, payload []byte, end int) ([]byte, error) {
-	descriptor, payload, err := p.readMessageIndexes(payload)
+func (p *protoSchema) decode(dst []byte, f Frame, end int) ([]byte, error) {
+	var descriptor protoreflect.MessageDescriptor
+	var err error
+	if f.indexes != nil {
+		descriptor, _, err = p.readMessageIndexes(f.indexes)
+	} else {
+		descriptor, f.payload, err = p.readMessageIndexes(f.payload)
+	}
 	if err != nil {
 		return nil, err
 	}
 	d := protoDecoder{types: p.types, out: dst, end: end, values: MaxValues}
-	d.message(d.unmarshal(descriptor, payload, 0), 0)
+	d.message(d.unmarshal(descriptor, f.payload, 0), 0)
 	return d.out, d.err
 }
 

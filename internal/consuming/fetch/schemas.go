@@ -31,8 +31,8 @@ func (w *Scratch) applySchemas(run []recordbatch.Record, i int) bool {
 		w.json, w.out.Decoded = w.json[:0], w.out.Decoded[:0]
 	}
 	var d core.DecodedRecord
-	key, keyOK := w.applySchema(run[i].Key, &d.Key)
-	value, valueOK := w.applySchema(run[i].Value, &d.Value)
+	key, keyOK := w.applySchema(&run[i], core.RecordKey, &d.Key)
+	value, valueOK := w.applySchema(&run[i], core.RecordValue, &d.Value)
 	if !keyOK || !valueOK {
 		return false
 	}
@@ -41,16 +41,16 @@ func (w *Scratch) applySchemas(run []recordbatch.Record, i int) bool {
 	return true
 }
 
-func (w *Scratch) applySchema(data []byte, d *core.Decoded) (_ []byte, ok bool) {
+func (w *Scratch) applySchema(r *recordbatch.Record, part core.RecordPart, d *core.Decoded) (_ []byte, ok bool) {
 	start, peak := len(w.json), 0
-	w.json, *d, ok = w.out.mem.decoder.Decode(w.json, data, func(bytes int) bool {
+	w.json, *d, ok = w.out.mem.decoder.Decode(w.json, r, part, func(bytes int) bool {
 		// Earlier records of the run keep the smaller arrays that json has outgrown.
 		peak, w.jsonBytes = bytes, max(w.jsonBytes, 5*start+bytes)
 		return w.Reserve(0, 0)
 	})
 	if !d.IsJSON() {
 		w.undecoded += peak
-		return data, ok
+		return part.Of(r), ok
 	}
 	return w.json[start:len(w.json):len(w.json)], ok
 }

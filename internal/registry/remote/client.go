@@ -124,6 +124,26 @@ func (c *Client) Schema(ctx context.Context, id int32) (core.Schema, error) {
 	return v.withType().Schema, err
 }
 
+// SchemaByGUID returns the schema with a GUID, and its id. It finds only schemas of the default
+// context, in which this client resolves references.
+func (c *Client) SchemaByGUID(ctx context.Context, guid string) (int32, core.Schema, error) {
+	path := "/schemas/guids/" + url.PathEscape(guid)
+	v, err := get[Version](ctx, c, path)
+	if err != nil {
+		return 0, core.Schema{}, err
+	}
+	ids, err := get[[]struct {
+		Context string `json:"context"`
+		ID      int32  `json:"id"`
+	}](ctx, c, path+"/ids")
+	for _, in := range ids {
+		if err == nil && in.Context == "." && in.ID > 0 {
+			return in.ID, v.withType().Schema, nil
+		}
+	}
+	return 0, core.Schema{}, cmp.Or(err, core.InvalidSchema.Errorf("it has no id in the registry's default context"))
+}
+
 // SubjectsOf returns the subjects that have a schema.
 func (c *Client) SubjectsOf(ctx context.Context, id int32) (names []string, _ error) {
 	versions, err := get[[]core.SchemaReference](ctx, c, fmt.Sprintf("/schemas/ids/%d/versions", id))

@@ -1,5 +1,5 @@
 // Package schemacache parses the schemas of a registry together with their references, and caches
-// them by id for converting records.
+// them by id and GUID for converting records.
 package schemacache
 
 import (
@@ -39,6 +39,8 @@ type Resolver func(ctx context.Context, subject string, version int32) (core.Sch
 // Source is a registry. Its errors match topology.ErrNotFound only if it knows that a schema is absent.
 type Source interface {
 	Schema(ctx context.Context, id int32) (core.Schema, error)
+	// SchemaByGUID takes a GUID in lower case.
+	SchemaByGUID(ctx context.Context, guid string) (id int32, _ core.Schema, _ error)
 	// Resolve is a Resolver.
 	Resolve(ctx context.Context, subject string, version int32) (core.SchemaVersion, error)
 	// Contains reports whether a version of the subject that is not deleted has the id.
@@ -55,17 +57,20 @@ type Cache struct {
 	parsingBytes atomic.Int64
 
 	mu      sync.RWMutex
-	entries map[int32]entry
+	entries map[schema.Ref]entry
 	bytes   int64
 }
 
 type entry struct {
+	id      int32
 	source  core.Schema
 	refs    []schema.Reference
 	parsed  *schema.Schema // nil if err is set
 	err     error
 	expires time.Time
 }
+
+func (e entry) registered() schema.Registered { return schema.Registered{Schema: e.parsed, ID: e.id} }
 
 func (e entry) bytes() int64 {
 	if e.parsed == nil {
@@ -76,7 +81,7 @@ func (e entry) bytes() int64 {
 
 // New returns an empty Cache. r may be nil.
 func New(source Source, r prometheus.Registerer) *Cache {
-	c := &Cache{source: source, loads: make(chan struct{}, maxLoads), entries: map[int32]entry{}}
+	c := &Cache{source: source, loads: make(chan struct{}, maxLoads), entries: map[schema.Ref]entry{}}
 	c.parsing = semaphore.NewWeighted(maxParsingBytes)
 	fair.RegisterMetrics(r, "schema_parsing_bytes", maxParsingBytes, c.parsingBytes.Load)
 	fair.RegisterMetrics(r, "schema_cache_bytes", maxBytes, func() int64 {
@@ -87,19 +92,19 @@ func New(source Source, r prometheus.Registerer) *Cache {
 	return c
 }
 
-func (c *Cache) get(id int32) entry {
+func (c *Cache) get(ref schema.Ref) entry {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
-	return c.entries[id]
+	return c.entries[ref]
 }
 
 // put evicts random entries to make space.
-func (c *Cache) put(id int32, e entry) {
+func (c *Cache) put(ref schema.Ref, e entry) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if old, ok := c.entries[id]; ok {
+	if old, ok := c.entries[ref]; ok {
 		c.bytes -= old.bytes()
-		delete(c.entries, id)
+		delete(c.entries, ref)
 	}
 	c.bytes += e.bytes()
 	for victim, old := range c.entries {
@@ -109,36 +114,42 @@ func (c *Cache) put(id int32, e entry) {
 		c.bytes -= old.bytes()
 		delete(c.entries, victim)
 	}
-	c.entries[id] = e
+	c.entries[ref] = e
 }
 
-// Peek returns the result of a recent ByID, without waiting.
-func (c *Cache) Peek(id int32) (s *schema.Schema, known bool, err error) {
-	if e := c.get(id); time.Now().Before(e.expires) {
-		return e.parsed, true, e.err
+// Peek returns the result of a recent Find, without waiting.
+func (c *Cache) Peek(ref schema.Ref) (s schema.Registered, known bool, err error) {
+	if e := c.get(ref); time.Now().Before(e.expires) {
+		return e.registered(), true, e.err
 	}
-	return nil, false, nil
+	return s, false, nil
 }
 
-// ByID returns the schema with an id. While the registry is unavailable, it keeps returning a schema
-// that it has.
+// ByID is Find for an id.
 func (c *Cache) ByID(ctx context.Context, id int32) (*schema.Schema, error) {
-	if s, known, err := c.Peek(id); known {
+	s, err := c.Find(ctx, schema.Ref{ID: id})
+	return s.Schema, err
+}
+
+// Find returns the schema with an id or a GUID. While the registry is unavailable, it keeps returning
+// a schema that it has.
+func (c *Cache) Find(ctx context.Context, ref schema.Ref) (none schema.Registered, _ error) {
+	if s, known, err := c.Peek(ref); known {
 		return s, err
 	}
 	select {
 	case c.loads <- struct{}{}:
 		defer func() { <-c.loads }()
 	case <-ctx.Done():
-		return nil, fmt.Errorf("%w: schema %d was not loaded: %v", topology.ErrUnavailable, id, ctx.Err())
+		return none, fmt.Errorf("%w: schema %s was not loaded: %v", topology.ErrUnavailable, ref, ctx.Err())
 	}
 	for {
-		loaded, err, _ := c.flights.Do(fmt.Sprint(id), func() (any, error) { return c.load(ctx, id) })
+		loaded, err, _ := c.flights.Do(ref.String(), func() (any, error) { return c.load(ctx, ref) })
 		if !errors.Is(err, errAbandoned) {
-			return loaded.(*schema.Schema), err
+			return loaded.(schema.Registered), err
 		}
 		if ctx.Err() != nil {
-			return nil, fmt.Errorf("%w: schema %d was not loaded: %v", topology.ErrUnavailable, id, ctx.Err())
+			return none, fmt.Errorf("%w: schema %s was not loaded: %v", topology.ErrUnavailable, ref, ctx.Err())
 		}
 	}
 }
@@ -146,28 +157,39 @@ func (c *Cache) ByID(ctx context.Context, id int32) (*schema.Schema, error) {
 // errAbandoned means that the request which loaded a schema for others has ended.
 var errAbandoned = errors.New("abandoned")
 
-func (c *Cache) load(parent context.Context, id int32) (parsed *schema.Schema, _ error) {
-	if s, known, err := c.Peek(id); known {
+func (c *Cache) load(parent context.Context, ref schema.Ref) (none schema.Registered, _ error) {
+	if s, known, err := c.Peek(ref); known {
 		return s, err
 	}
 	ctx, cancel := context.WithTimeout(parent, loadTimeout)
 	defer cancel()
-	source, err := c.source.Schema(ctx, id)
-	if err == nil {
-		parsed, err = c.Parse(ctx, id, source, c.source.Resolve)
-	}
-	switch old := c.get(id); {
+	s, err := c.fetch(ctx, ref)
+	switch old := c.get(ref); {
 	case err == nil:
+		return s, nil
 	case parent.Err() != nil:
-		return nil, errAbandoned
+		return none, errAbandoned
 	case old.parsed != nil && errors.Is(err, topology.ErrUnavailable):
 		old.expires = time.Now().Add(hitLifetime)
-		c.put(id, old)
-		return old.parsed, nil
-	default:
-		c.put(id, entry{err: err, expires: time.Now().Add(missLifetime)})
+		c.put(ref, old)
+		return old.registered(), nil
 	}
-	return parsed, err
+	c.put(ref, entry{err: err, expires: time.Now().Add(missLifetime)})
+	return none, err
+}
+
+// fetch reads a schema from the registry, parses it and caches it under ref.
+func (c *Cache) fetch(ctx context.Context, ref schema.Ref) (s schema.Registered, err error) {
+	var source core.Schema
+	if s.ID = ref.ID; s.ID != 0 {
+		source, err = c.source.Schema(ctx, s.ID)
+	} else {
+		s.ID, source, err = c.source.SchemaByGUID(ctx, ref.GUID.String())
+	}
+	if err == nil {
+		s.Schema, err = c.newParser(c.source.Resolve).parse(ctx, ref, s.ID, source)
+	}
+	return s, err
 }
 
 // Latest returns the latest version of a subject.
@@ -176,7 +198,7 @@ func (c *Cache) Latest(ctx context.Context, subject string) (core.SchemaVersion,
 	if err != nil {
 		return v, nil, err
 	}
-	if e := c.get(v.ID); e.parsed != nil && e.source.Equal(v.Schema) && time.Now().Before(e.expires) {
+	if e := c.get(schema.Ref{ID: v.ID}); e.parsed != nil && e.source.Equal(v.Schema) && time.Now().Before(e.expires) {
 		return v, e.parsed, nil
 	}
 	parsed, err := c.Parse(ctx, v.ID, v.Schema, c.source.Resolve)
@@ -190,8 +212,8 @@ func (c *Cache) InSubject(ctx context.Context, subject string, id int32) (*schem
 	} else if !ok {
 		return nil, core.SchemaNotFound.Errorf("Schema %d is not a version of subject '%s'", id, subject)
 	}
-	if e := c.get(id); e.err != nil { // a miss from before the registration
-		c.put(id, entry{})
+	if e := c.get(schema.Ref{ID: id}); e.err != nil { // a miss from before the registration
+		c.put(schema.Ref{ID: id}, entry{})
 	}
 	return c.ByID(ctx, id)
 }
@@ -199,8 +221,11 @@ func (c *Cache) InSubject(ctx context.Context, subject string, id int32) (*schem
 // Parse parses source, which has the given id, or 0 if it is not registered. It reuses a cached
 // result only if the schema and all that it refers to are unchanged.
 func (c *Cache) Parse(ctx context.Context, id int32, source core.Schema, resolve Resolver) (*schema.Schema, error) {
-	p := parser{c, resolve, map[core.SchemaReference]*schema.Schema{}}
-	return p.parse(ctx, id, source)
+	return c.newParser(resolve).parse(ctx, schema.Ref{ID: id}, id, source)
+}
+
+func (c *Cache) newParser(resolve Resolver) parser {
+	return parser{c, resolve, map[core.SchemaReference]*schema.Schema{}}
 }
 
 type parser struct {
@@ -209,12 +234,13 @@ type parser struct {
 	seen    map[core.SchemaReference]*schema.Schema // by subject and version; nil while it is parsed
 }
 
-func (p parser) parse(ctx context.Context, id int32, source core.Schema) (*schema.Schema, error) {
+// parse caches its result under ref, unless id is 0.
+func (p parser) parse(ctx context.Context, ref schema.Ref, id int32, source core.Schema) (*schema.Schema, error) {
 	format, err := schema.ParseFormat(source.Type)
 	if err != nil {
 		return nil, invalid(err)
 	}
-	e := entry{source: source, expires: time.Now().Add(hitLifetime)}
+	e := entry{id: id, source: source, expires: time.Now().Add(hitLifetime)}
 	for _, r := range source.References {
 		target, err := p.reference(ctx, r)
 		if err != nil {
@@ -222,7 +248,7 @@ func (p parser) parse(ctx context.Context, id int32, source core.Schema) (*schem
 		}
 		e.refs = append(e.refs, schema.Reference{Name: r.Name, Schema: target})
 	}
-	if old := p.cache.get(id); old.parsed != nil && old.source.Equal(source) && slices.Equal(old.refs, e.refs) {
+	if old := p.cache.get(ref); old.parsed != nil && old.source.Equal(source) && slices.Equal(old.refs, e.refs) {
 		e.parsed = old.parsed
 	} else if e.parsed, err = p.cache.parseText(ctx, format, source.Text, e.refs); err != nil {
 		return nil, err
@@ -230,7 +256,7 @@ func (p parser) parse(ctx context.Context, id int32, source core.Schema) (*schem
 		e.parsed = e.parsed.WithoutEncoder(err)
 	}
 	if id != 0 {
-		p.cache.put(id, e)
+		p.cache.put(ref, e)
 	}
 	return e.parsed, nil
 }
@@ -269,7 +295,7 @@ func (p parser) reference(ctx context.Context, r core.SchemaReference) (*schema.
 		err = invalid(fmt.Errorf("reference %.200q names version %d of subject %.512q, which does not exist", r.Name, r.Version, r.Subject))
 	}
 	if err == nil {
-		p.seen[key], err = p.parse(ctx, v.ID, v.Schema)
+		p.seen[key], err = p.parse(ctx, schema.Ref{ID: v.ID}, v.ID, v.Schema)
 	}
 	return p.seen[key], err
 }

@@ -33,6 +33,12 @@ func (r *registry) Schema(_ context.Context, id int32) (core.Schema, error) {
 	return s, nil
 }
 
+// SchemaByGUID takes every GUID for that of schema 1.
+func (r *registry) SchemaByGUID(ctx context.Context, _ string) (int32, core.Schema, error) {
+	s, err := r.Schema(ctx, 1)
+	return 1, s, err
+}
+
 func (r *registry) Resolve(ctx context.Context, _ string, version int32) (core.SchemaVersion, error) {
 	s, err := r.Schema(ctx, version)
 	return core.SchemaVersion{ID: version, Version: version, Schema: s}, err
@@ -52,7 +58,7 @@ func TestLifetimes(t *testing.T) {
 			if !errors.Is(err, wantErr) || err == nil && s.Text() != text || r.requests != requests {
 				t.Fatalf("%s: got %v, %v after %d requests", step, s, err, r.requests)
 			}
-			if peeked, known, _ := c.Peek(1); !known || peeked != s {
+			if peeked, known, _ := c.Peek(schema.Ref{ID: 1}); !known || peeked.Schema != s {
 				t.Fatalf("%s: Peek disagrees", step)
 			}
 		}
@@ -71,6 +77,29 @@ func TestLifetimes(t *testing.T) {
 		r.down, r.schemas[1] = false, core.Schema{Text: `"long"`}
 		time.Sleep(hitLifetime)
 		want("an id that was deleted and imported again", `"long"`, nil, 4)
+	})
+}
+
+func TestLifetimesByGUID(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := &registry{schemas: map[int32]core.Schema{}}
+		c := New(r, nil)
+		want := func(step string, wantErr error, requests int) {
+			t.Helper()
+			s, err := c.Find(t.Context(), schema.Ref{GUID: [16]byte{7}})
+			if !errors.Is(err, wantErr) || err == nil && s.ID != 1 || r.requests != requests {
+				t.Fatalf("%s: got %v, %v after %d requests", step, s, err, r.requests)
+			}
+		}
+		want("a miss", topology.ErrNotFound, 1)
+		r.schemas[1] = core.Schema{Text: `"int"`}
+		want("a cached miss", topology.ErrNotFound, 1)
+		time.Sleep(missLifetime)
+		want("a hit", nil, 2)
+		want("a cached hit", nil, 2)
+		r.down = true
+		time.Sleep(hitLifetime)
+		want("an outage", nil, 3)
 	})
 }
 
@@ -100,7 +129,7 @@ func TestReferencesAreBounded(t *testing.T) {
 func TestMissesAreBounded(t *testing.T) {
 	c := New(&registry{}, nil)
 	for id := range int32(maxBytes/entryOverhead + 10) {
-		c.put(id, entry{err: topology.ErrNotFound})
+		c.put(schema.Ref{ID: id}, entry{err: topology.ErrNotFound})
 	}
 	if len(c.entries) != maxBytes/entryOverhead || c.bytes != maxBytes {
 		t.Errorf("%d entries with %d bytes", len(c.entries), c.bytes)

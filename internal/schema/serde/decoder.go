@@ -27,78 +27,93 @@ const (
 	maxPinnedBytes = 16 << 20 // of the schemas that one response keeps
 )
 
-// SchemasByID is a cache of a registry's schemas.
-type SchemasByID interface {
-	// ByID may wait for the registry. Its error matches topology.ErrNotFound if the id is unassigned.
-	ByID(ctx context.Context, id int32) (*schema.Schema, error)
-	// Peek returns the result of a recent ByID, without waiting.
-	Peek(id int32) (s *schema.Schema, known bool, err error)
+// Schemas is a cache of a registry's schemas.
+type Schemas interface {
+	// Find may wait for the registry. Its error matches topology.ErrNotFound if there is no such schema.
+	Find(ctx context.Context, ref schema.Ref) (schema.Registered, error)
+	// Peek returns the result of a recent Find, without waiting.
+	Peek(ref schema.Ref) (s schema.Registered, known bool, err error)
 }
 
 // Decoder converts framed keys and values to JSON. It is safe for concurrent use.
 type Decoder struct {
-	schemas SchemasByID
+	schemas Schemas
 	slots   chan struct{} // semaphore for lookups
 
 	mu      sync.Mutex
-	lookups map[int32]*lookup // in progress
+	lookups map[schema.Ref]*lookup // in progress
 }
 
 // lookup is a request for a schema. The other fields are set before done is closed.
 type lookup struct {
 	done   chan struct{}
-	schema *schema.Schema
+	schema schema.Registered
 	err    error
 }
 
 // NewDecoder returns a Decoder.
-func NewDecoder(schemas SchemasByID) *Decoder {
-	return &Decoder{schemas: schemas, slots: make(chan struct{}, maxLoads), lookups: map[int32]*lookup{}}
+func NewDecoder(schemas Schemas) *Decoder {
+	return &Decoder{schemas: schemas, slots: make(chan struct{}, maxLoads), lookups: map[schema.Ref]*lookup{}}
 }
 
 // Decoded is the result of Decoder.Decode. It is zero if the data names no schema.
 type Decoded struct {
-	JSON     []byte // nil if Err is set
-	SchemaID int32
+	JSON     []byte        // nil if Err is set
+	SchemaID int32         // 0 if the schema is unavailable
 	Format   schema.Format // empty if the schema is unavailable
 	Err      error
 }
 
-// Decode converts a key or a value. It may wait for the registry. The JSON is appended to dst.
-func (d *Decoder) Decode(ctx context.Context, dst, data []byte) Decoded {
-	id, ok := schema.FrameID(data)
-	if !ok {
-		return Decoded{}
+// frameOf reports whether a part of r names a schema.
+func frameOf(r *recordbatch.Record, part core.RecordPart) (schema.Frame, bool) {
+	name := schema.ValueHeader
+	if part == core.RecordKey {
+		name = schema.KeyHeader
 	}
-	s, known, err := d.schemas.Peek(id)
+	var header []byte
+	for _, h := range r.Headers {
+		if h.Key == name {
+			header = h.Value
+		}
+	}
+	return schema.ParseFrame(part.Of(r), header)
+}
+
+// Decode converts a key or a value. It may wait for the registry. The JSON is appended to dst.
+func (d *Decoder) Decode(ctx context.Context, dst []byte, r *recordbatch.Record, part core.RecordPart) Decoded {
+	f, framed := frameOf(r, part)
+	if !framed || f.Err != nil {
+		return Decoded{Err: f.Err}
+	}
+	s, known, err := d.schemas.Peek(f.Ref)
 	if !known {
-		s, err = d.load(ctx, id)
+		s, err = d.load(ctx, f.Ref)
 	}
 	if err != nil {
-		return Decoded{SchemaID: id, Err: lookupError(id, err)}
+		return Decoded{Err: lookupError(f.Ref, err)}
 	}
-	if dst, err = decode(s, dst, data, MaxDecodedBytes); err != nil {
+	if dst, err = decode(s.Schema, dst, f, MaxDecodedBytes); err != nil {
 		dst = nil
 	}
-	return Decoded{JSON: dst, SchemaID: id, Format: s.Format(), Err: err}
+	return Decoded{JSON: dst, SchemaID: s.ID, Format: s.Format(), Err: err}
 }
 
 var errSlowRegistry = fmt.Errorf("the schema registry did not respond in time: %w", topology.ErrUnavailable)
 
 // load waits for a schema. The lookup outlives ctx by at most loadTimeout, so that a registry that
 // is slower than every reader still fills the cache.
-func (d *Decoder) load(ctx context.Context, id int32) (*schema.Schema, error) {
+func (d *Decoder) load(ctx context.Context, ref schema.Ref) (schema.Registered, error) {
 	select {
 	case d.slots <- struct{}{}:
 	case <-ctx.Done():
-		return nil, errSlowRegistry
+		return schema.Registered{}, errSlowRegistry
 	}
 	d.mu.Lock()
-	l := d.lookups[id]
+	l := d.lookups[ref]
 	if l == nil {
 		l = &lookup{done: make(chan struct{})}
-		d.lookups[id] = l
-		go d.run(context.WithoutCancel(ctx), id, l)
+		d.lookups[ref] = l
+		go d.run(context.WithoutCancel(ctx), ref, l)
 	} else {
 		<-d.slots
 	}
@@ -107,30 +122,30 @@ func (d *Decoder) load(ctx context.Context, id int32) (*schema.Schema, error) {
 	case <-l.done:
 		return l.schema, l.err
 	case <-ctx.Done():
-		return nil, errSlowRegistry
+		return schema.Registered{}, errSlowRegistry
 	}
 }
 
-func (d *Decoder) run(ctx context.Context, id int32, l *lookup) {
+func (d *Decoder) run(ctx context.Context, ref schema.Ref, l *lookup) {
 	ctx, cancel := context.WithTimeout(ctx, loadTimeout)
 	defer cancel()
-	l.schema, l.err = d.schemas.ByID(ctx, id)
+	l.schema, l.err = d.schemas.Find(ctx, ref)
 	d.mu.Lock()
-	delete(d.lookups, id)
+	delete(d.lookups, ref)
 	d.mu.Unlock()
 	<-d.slots
 	close(l.done)
 }
 
-func lookupError(id int32, err error) error {
+func lookupError(ref schema.Ref, err error) error {
 	if errors.Is(err, topology.ErrNotFound) {
-		return fmt.Errorf("schema %d: %w", id, topology.ErrNotFound)
+		return fmt.Errorf("schema %s: %w", ref, topology.ErrNotFound)
 	}
-	return fmt.Errorf("schema %d could not be loaded: %w", id, err)
+	return fmt.Errorf("schema %s could not be loaded: %w", ref, err)
 }
 
-func decode(s *schema.Schema, dst, data []byte, limit int) ([]byte, error) {
-	out, err := s.Decode(dst, data, limit)
+func decode(s *schema.Schema, dst []byte, f schema.Frame, limit int) ([]byte, error) {
+	out, err := s.Decode(dst, f, limit)
 	if err == nil && !recordjson.IsPortable(out[len(dst):]) {
 		return dst, errors.New("the JSON has a number or an escape that common parsers reject")
 	}
@@ -139,54 +154,58 @@ func decode(s *schema.Schema, dst, data []byte, limit int) ([]byte, error) {
 
 // ForResponse returns a decoder for one response.
 func (d *Decoder) ForResponse() core.RecordDecoder {
-	return &responseDecoder{Decoder: d, pinned: map[int32]lookup{}}
+	return &responseDecoder{Decoder: d, pinned: map[schema.Ref]lookup{}}
 }
 
 // responseDecoder keeps the result of each lookup, so that a response makes progress even if the
 // cache has dropped it by the next attempt.
 type responseDecoder struct {
 	*Decoder
-	pinned      map[int32]lookup
+	pinned      map[schema.Ref]lookup
 	pinnedBytes int
-	missing     []int32
+	missing     []schema.Ref
 	timedOut    bool
 }
 
-func (r *responseDecoder) pin(id int32, s *schema.Schema, err error) {
+func (r *responseDecoder) pin(ref schema.Ref, s schema.Registered, err error) {
 	if err != nil {
-		err = lookupError(id, err)
+		err = lookupError(ref, err)
 	} else {
 		r.pinnedBytes += s.Size()
 	}
-	r.pinned[id] = lookup{schema: s, err: err}
+	r.pinned[ref] = lookup{schema: s, err: err}
 }
 
-// has reports whether data can be decoded without a lookup.
-func (r *responseDecoder) has(data []byte) bool {
-	id, framed := schema.FrameID(data)
-	if _, ok := r.pinned[id]; ok || !framed {
+// has reports whether a part of a record can be decoded without a lookup.
+func (r *responseDecoder) has(record *recordbatch.Record, part core.RecordPart) bool {
+	f, framed := frameOf(record, part)
+	if !framed || f.Err != nil {
 		return true
 	}
-	s, known, err := r.schemas.Peek(id)
+	ref := f.Ref
+	if _, ok := r.pinned[ref]; ok {
+		return true
+	}
+	s, known, err := r.schemas.Peek(ref)
 	if !known && r.timedOut {
 		known, err = true, errSlowRegistry
 	}
 	if known {
-		r.pin(id, s, err)
+		r.pin(ref, s, err)
 	}
 	return known
 }
 
 func (r *responseDecoder) Ready(records []recordbatch.Record) bool {
-	if key, value := r.has(records[0].Key), r.has(records[0].Value); key && value {
+	if key, value := r.has(&records[0], core.RecordKey), r.has(&records[0], core.RecordValue); key && value {
 		return true
 	}
 	// Binary data can look like a frame with a different id in each record.
 	r.missing = r.missing[:0]
 	for i := range min(len(records), maxMissing/2) {
-		for _, data := range [][]byte{records[i].Key, records[i].Value} {
-			if id, framed := schema.FrameID(data); framed {
-				r.missing = append(r.missing, id)
+		for _, part := range []core.RecordPart{core.RecordKey, core.RecordValue} {
+			if f, framed := frameOf(&records[i], part); framed && f.Err == nil {
+				r.missing = append(r.missing, f.Ref)
 			}
 		}
 	}
@@ -194,40 +213,43 @@ func (r *responseDecoder) Ready(records []recordbatch.Record) bool {
 }
 
 func (r *responseDecoder) Load(ctx context.Context) {
-	for i, id := range r.missing {
+	for i, ref := range r.missing {
 		if i >= 2 && r.pinnedBytes > maxPinnedBytes { // the first record's are needed
 			break
 		}
-		if _, ok := r.pinned[id]; ok {
+		if _, ok := r.pinned[ref]; ok {
 			continue
 		}
-		s, err := r.load(ctx, id)
+		s, err := r.load(ctx, ref)
 		if errors.Is(err, errSlowRegistry) {
 			// After the first record's schemas, the response can end instead of reporting errors.
 			r.timedOut = i < 2
 			break
 		}
-		r.pin(id, s, err)
+		r.pin(ref, s, err)
 	}
 }
 
-func (r *responseDecoder) Decode(dst, data []byte, reserve func(int) bool) ([]byte, core.Decoded, bool) {
-	id, framed := schema.FrameID(data)
+func (r *responseDecoder) Decode(dst []byte, record *recordbatch.Record, part core.RecordPart, reserve func(int) bool) ([]byte, core.Decoded, bool) {
+	f, framed := frameOf(record, part)
 	if !framed {
 		return dst, core.Decoded{}, true
 	}
-	s, err := r.pinned[id].schema, r.pinned[id].err
+	s, err := schema.Registered{}, f.Err
+	if err == nil {
+		s, err = r.pinned[f.Ref].schema, r.pinned[f.Ref].err
+	}
 	// The size of the JSON is unknown, so the limit grows until it fits.
-	for limit := 4<<10 + 4*len(data); s != nil; limit *= 8 {
+	for limit := 4<<10 + 4*f.Size(); s.Schema != nil; limit *= 8 {
 		limit = min(limit, MaxDecodedBytes)
-		if !reserve(2*limit + s.Workspace(len(data))) { // append copies as it grows
+		if !reserve(2*limit + s.Workspace(f.Size())) { // append copies as it grows
 			return dst, core.Decoded{}, false
 		}
-		if dst, err = decode(s, dst, data, limit); !errors.Is(err, schema.ErrTooLarge) || limit == MaxDecodedBytes {
+		if dst, err = decode(s.Schema, dst, f, limit); !errors.Is(err, schema.ErrTooLarge) || limit == MaxDecodedBytes {
 			break
 		}
 	}
-	d := core.Decoded{SchemaID: id}
+	d := core.Decoded{SchemaID: s.ID}
 	if err != nil {
 		text := err.Error()
 		d.Error = strings.ToValidUTF8(text[:min(len(text), core.MaxDecodeErrorBytes)], "")

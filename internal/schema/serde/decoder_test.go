@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/recordbatch"
 	"github.com/skeinmq/skein/internal/schema"
 	"github.com/skeinmq/skein/internal/schema/serde"
@@ -19,15 +20,19 @@ type slowRegistry struct {
 	finished atomic.Int32
 }
 
-func (*slowRegistry) Peek(int32) (*schema.Schema, bool, error) { return nil, false, nil }
+func (*slowRegistry) Peek(schema.Ref) (none schema.Registered, _ bool, _ error) {
+	return none, false, nil
+}
 
-func (r *slowRegistry) ByID(ctx context.Context, _ int32) (*schema.Schema, error) {
+func (r *slowRegistry) Find(ctx context.Context, ref schema.Ref) (s schema.Registered, err error) {
 	select {
 	case <-time.After(r.delay):
 		r.finished.Add(1)
-		return schema.Parse(schema.Avro, `"long"`, nil)
+		s.Schema, err = schema.Parse(schema.Avro, `"long"`, nil)
+		s.ID = ref.ID
+		return s, err
 	case <-ctx.Done():
-		return nil, ctx.Err()
+		return s, ctx.Err()
 	}
 }
 
@@ -51,7 +56,7 @@ func TestOneLoadServesAWholeBatch(t *testing.T) {
 		if n := registry.finished.Load(); n != 100 {
 			t.Errorf("%d lookups for 100 ids", n)
 		}
-		if _, _, ok := d.Decode(nil, records[0].Value, func(int) bool { return false }); ok {
+		if _, _, ok := d.Decode(nil, &records[0], core.RecordValue, func(int) bool { return false }); ok {
 			t.Error("decoded without memory")
 		}
 	})
@@ -68,10 +73,10 @@ func TestSlowLookupOutlivesItsReader(t *testing.T) {
 		if d.Load(ctx); !d.Ready(records) {
 			t.Fatal("the record still waits after the deadline")
 		}
-		if _, outcome, _ := d.Decode(nil, records[0].Value, func(int) bool { return true }); !strings.Contains(outcome.Error, "in time") {
+		if _, outcome, _ := d.Decode(nil, &records[0], core.RecordValue, func(int) bool { return true }); !strings.Contains(outcome.Error, "in time") {
 			t.Errorf("got %+v", outcome)
 		}
-		if got := shared.Decode(t.Context(), nil, records[0].Value); string(got.JSON) != "1" || registry.finished.Load() != 1 {
+		if got := shared.Decode(t.Context(), nil, &records[0], core.RecordValue); string(got.JSON) != "1" || registry.finished.Load() != 1 {
 			t.Errorf("got %+v after %d lookups", got, registry.finished.Load())
 		}
 	})

@@ -192,6 +192,7 @@ func TestJSONInJSONOut(t *testing.T) {
 			}
 		})
 	}
+	t.Run("schemas in headers", func(t *testing.T) { testHeaders(t, b) })
 }
 
 func TestProduceOptions(t *testing.T) {

@@ -125,7 +125,7 @@ func appendRecord(b []byte, r *recordbatch.Record, d core.DecodedRecord) []byte 
 	b = append(b, `,"timestamp":`...)
 	b = strconv.AppendInt(b, r.Timestamp, 10)
 	b = append(b, `,"key":`...)
-	if d.Key.SchemaID != 0 {
+	if d.Key.NamesSchema() {
 		b = recordjson.AppendDecodedKey(b, r.Key, d.Key.SchemaID, d.Key.Error)
 	} else {
 		b = recordjson.AppendBytes(b, r.Key)
@@ -144,7 +144,7 @@ func appendRecord(b []byte, r *recordbatch.Record, d core.DecodedRecord) []byte 
 		b = append(b, ']')
 	}
 	b = append(b, `],"value":`...)
-	if d.Value.SchemaID != 0 {
+	if d.Value.NamesSchema() {
 		return append(recordjson.AppendDecodedValue(b, r.Value, d.Value.SchemaID, d.Value.Error), '}')
 	}
 	b, isText := recordjson.AppendValue(b, r.Value, true)

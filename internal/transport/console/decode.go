@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/recordbatch"
 	"github.com/skeinmq/skein/internal/schema/serde"
 	"github.com/skeinmq/skein/internal/topology"
@@ -39,17 +40,21 @@ func (d *decoder) decodeAll(ctx context.Context, records []recordbatch.Record, v
 	var r decodedRecord
 	for i := range records {
 		r.Record = records[i]
-		if r.key, r.value = d.replace(ctx, &r.Key), d.replace(ctx, &r.Value); !visit(&r) {
+		r.Key, r.key = d.decode(ctx, &records[i], core.RecordKey)
+		r.Value, r.value = d.decode(ctx, &records[i], core.RecordValue)
+		if !visit(&r) {
 			return
 		}
 	}
 }
 
-func (d *decoder) replace(ctx context.Context, data *[]byte) decoding {
-	result := decoding{d.Decode(ctx, nil, *data), len(*data)}
+// decode returns a part of r as JSON, or else as stored.
+func (d *decoder) decode(ctx context.Context, r *recordbatch.Record, part core.RecordPart) ([]byte, decoding) {
+	data := part.Of(r)
+	result := decoding{d.Decode(ctx, nil, r, part), len(data)}
 	if result.JSON != nil {
-		*data = result.JSON
+		data = result.JSON
 	}
 	d.unavailable = d.unavailable || errors.Is(result.Err, topology.ErrUnavailable)
-	return result
+	return data, result
 }

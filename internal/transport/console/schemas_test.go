@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/google/uuid"
 	"github.com/skeinmq/skein/client"
 	"github.com/skeinmq/skein/internal/node/nodetest"
 )
@@ -39,6 +40,14 @@ func TestRecordsAreDecodedBeforeTheyAreSearched(t *testing.T) {
 	if page := v.want("GET /ui/topic?topic=t", 200, "schema 9: not found"); strings.Count(page, "Not decoded") != 2 {
 		t.Error("want a reason for the unknown schema and for the malformed record")
 	}
+
+	var registered struct{ GUID uuid.UUID }
+	b.Do("GET /registry/schemas/ids/1", "", &registered)
+	for _, header := range []string{"\x01" + string(registered.GUID[:]), "?"} {
+		b.Add("t", 0, client.Record{Value: []byte{0x56}, Headers: []client.Header{{Name: "__value_schema_id", Value: []byte(header)}}})
+	}
+	v.want("GET /ui/topic?topic=t&q="+url.QueryEscape(`"total": 43`), 200, "Avro, schema 1</a>, 1 B")
+	v.want("GET /ui/topic?topic=t", 200, "neither a GUID nor an id")
 
 	links, _ := v.collect("/ui/topic?topic=copy", `href="(/ui/schema\?id=1.*?)"`)
 	if len(links) != 1 {

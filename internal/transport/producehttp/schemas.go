@@ -221,6 +221,7 @@ func (c *converter) convert(e topicEncoder, r *recordbatch.Record) (err error) {
 		if r.Key, err = c.encodeKey(e.key, r.Key); err != nil {
 			return err
 		}
+		dropHeader(r, schema.KeyHeader)
 	default:
 		if r.Key, err = recordjson.PlainKey(r.Key); err != nil {
 			return fmt.Errorf("key without keySchema: %w", err)
@@ -231,8 +232,17 @@ func (c *converter) convert(e topicEncoder, r *recordbatch.Record) (err error) {
 	}
 	if r.Value != nil && e.value.Encoder != nil {
 		r.Value, err = c.encode(e.value, "value", r.Value)
+		dropHeader(r, schema.ValueHeader)
 	}
 	return err
+}
+
+// dropHeader removes a header that named the schema of an earlier encoding, as in a decoded record
+// that is posted again. Deserializers would prefer it to the id before the data.
+func dropHeader(r *recordbatch.Record, name string) {
+	if named := func(h recordbatch.RecordHeader) bool { return h.Key == name }; slices.ContainsFunc(r.Headers, named) {
+		r.Headers = slices.DeleteFunc(slices.Clone(r.Headers), named) // records can share their headers
+	}
 }
 
 // encodeKey converts a key that is JSON. Most keys arrive as text, such as partitionKey=7, so a

@@ -74,6 +74,12 @@ def exchange(topic: str, value: object, serializer: Any, deserializer: Any, quer
     assert deserializer(message.value(), context) == value
     consumer.close()
 
+    producer.produce(f"{topic}-guid", bare, headers=with_header.headers)
+    assert producer.flush(60) == 0
+    by_guid = json.loads(curl(f"{topic}-guid/partitions/0/records?offset=0&decode=true"))
+    for field in ("value", "schemaId"):
+        assert by_guid["records"][0][field] == page["records"][0][field], by_guid
+
 
 def with_reference(name: str) -> Schema:
     source, kind = SCHEMAS[name], name.upper()
