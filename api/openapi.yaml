@@ -3102,7 +3102,8 @@ components:
       name: decode
       in: query
       description: >-
-        Return keys and values in Confluent's framing as JSON. One that cannot be decoded is returned in base64,
+        Return keys and values as JSON if they name a schema, in Confluent's framing or in the header
+        `__key_schema_id` or `__value_schema_id`. One that cannot be decoded is returned in base64,
         with the reason. Requires a JSON response, which is then also a poll's default. Needs feature level 4.
       schema: { type: boolean, default: false }
     MaxRecords:
