@@ -30,6 +30,43 @@ type avroType struct {
 	size     int // of a fixed
 
 	precision, scale int // of a decimal
+
+	forms [jsonForms]int // of a union: the number of branches with each form
+}
+
+// jsonForm is a type of JSON value.
+type jsonForm int
+
+const (
+	nullForm jsonForm = iota
+	booleanForm
+	numberForm
+	stringForm
+	arrayForm
+	objectForm
+	jsonForms
+)
+
+// form returns the JSON type that values of t decode to. NaN and the infinities are exceptions.
+func (t *avroType) form() jsonForm {
+	switch t.kind {
+	case "null":
+		return nullForm
+	case "boolean":
+		return booleanForm
+	case "int", "long", "float", "double":
+		return numberForm
+	case "bytes", "fixed":
+		if t.logical == "decimal" {
+			return numberForm
+		}
+		return stringForm
+	case "string", "enum":
+		return stringForm
+	case "array":
+		return arrayForm
+	}
+	return objectForm
 }
 
 type avroField struct {
@@ -154,6 +191,7 @@ func (c *avroCompiler) compile(tree any, namespace string) (*avroType, any) {
 			var b *avroType
 			b, normal[i] = c.compile(branch, namespace)
 			t.branches, t.index[b.name] = append(t.branches, b), i
+			t.forms[b.form()]++
 		}
 		return t, normal
 	case map[string]any:

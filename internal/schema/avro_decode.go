@@ -119,7 +119,7 @@ func (d *avroDecoder) value(t *avroType, depth int) {
 		}
 	case "union":
 		if i, ok := d.choice(t, len(t.branches)); ok {
-			d.value(t.branches[i], depth)
+			d.branch(t, t.branches[i], depth)
 		}
 	case "record":
 		d.out = append(d.out, '{')
@@ -137,6 +137,52 @@ func (d *avroDecoder) value(t *avroType, depth int) {
 		d.blocks(t, depth)
 		d.out = append(d.out, '}')
 	}
+}
+
+// branch writes a value of a union, as in {"string": "a"} if the plain value is ambiguous.
+func (d *avroDecoder) branch(union, b *avroType, depth int) {
+	if !d.needsWrapper(union, b) {
+		d.value(b, depth)
+		return
+	}
+	if depth == MaxRecordDepth {
+		d.fail(tooDeep(MaxRecordDepth))
+	}
+	d.out = append(appendString(append(d.out, '{'), b.name), ':')
+	d.value(b, depth+1)
+	d.out = append(d.out, '}')
+}
+
+// needsWrapper reports whether the encoder could mistake the next value, which is of branch b, for
+// another branch or for a wrapper. It reads at most one number or map key ahead, so nested unions
+// take linear time.
+func (d *avroDecoder) needsWrapper(union, b *avroType) bool {
+	if union.forms[b.form()] > 1 {
+		return true
+	}
+	ahead := avroDecoder{in: d.in}
+	switch b.kind {
+	case "float", "double":
+		if union.forms[stringForm] > 0 {
+			ahead.value(b, 0)
+			return ahead.err == nil && jsonValue(ahead.out).isString() // NaN or an infinity
+		}
+	case "record":
+		if len(b.fields) == 1 {
+			_, isBranch := union.index[b.fields[0].name]
+			return isBranch
+		}
+	case "map":
+		// Further blocks may follow a block of one entry. The wrapper is then merely unnecessary.
+		if count := ahead.long(); count == 1 || count == -1 {
+			if count < 0 {
+				ahead.long() // the block's size
+			}
+			_, isBranch := union.index[string(ahead.take(ahead.long()))]
+			return isBranch
+		}
+	}
+	return false
 }
 
 func (d *avroDecoder) blocks(t *avroType, depth int) {

@@ -132,7 +132,7 @@ func (t *avroType) admits(v jsonValue) bool {
 
 // union writes the branch that the value names, as in {"string": "a"}, or else the first that fits.
 // A string prefers a string branch to a number that it spells, and an integer an integer branch to
-// a float that would round it.
+// a float that would round it. avroDecoder.needsWrapper relies on this order.
 func (e *avroEncoder) union(t *avroType, v jsonValue, depth int) *FieldError {
 	start := len(e.out)
 	var mismatch *FieldError
@@ -153,7 +153,7 @@ func (e *avroEncoder) union(t *avroType, v jsonValue, depth int) *FieldError {
 	}
 	for _, converting := range []bool{false, true} {
 		for i, b := range t.branches {
-			converts := b.kind == "float" || b.kind == "double" || v.isString() && (b.kind == "int" || b.kind == "long" || b.logical == "decimal")
+			converts := b.kind == "float" || b.kind == "double" || v.isString() && b.form() == numberForm
 			if b.admits(v) && (converts && !e.inDefault) == converting && try(i, v) {
 				return mismatch
 			}
@@ -324,6 +324,9 @@ func (e *avroEncoder) float(t *avroType, v jsonValue) *FieldError {
 		bits = 32
 	}
 	f, err := strconv.ParseFloat(text, bits)
+	if math.IsNaN(f) {
+		f = math.Float64frombits(0x7ff8 << 48) // as Java writes it; Go's NaN has other bits
+	}
 	switch {
 	case err != nil:
 		return fieldErrorf("%s is out of range for %s", v.describe(), t.kind)

@@ -86,10 +86,10 @@ func TestAvroConversion(t *testing.T) {
 		{`{"type":"long","logicalType":"timestamp-millis"}`, `"1970-01-01T01:00:01.5+01:00"`, "b817", `1500`},
 		{`{"type":"int","logicalType":"date"}`, `"1969-12-31"`, "01", `-1`},
 		{`{"type":"int","logicalType":"time-millis"}`, `"00:00:01"`, "d00f", `1000`},
-		{`["double","long"]`, `9007199254740993`, "028280808080808020", ""},
+		{`["double","long"]`, `9007199254740993`, "028280808080808020", `{"long":9007199254740993}`},
 		{`["double","string"]`, `"NaN"`, "02064e614e", ""},
-		{`["int","long"]`, `{"long":1}`, "0202", `1`},
-		{`["string",{"type":"map","values":"int"}]`, `{"string":1}`, "02020c737472696e670200", ""},
+		{`["int","long"]`, `{"long":1}`, "0202", ""},
+		{`["string",{"type":"map","values":"int"}]`, `{"string":1}`, "02020c737472696e670200", `{"map":{"string":1}}`},
 		{avroOrder, `{"id":1}`, "020000000000", `{"id":1,"note":null,"state":"NEW","items":[],"tags":{},"next":null}`},
 		{
 			avroOrder, ` {"items": [{"sku": "a"}], "note": {"string": "n"}, "state": "PAID", "tags": {"t": 2}, "id": 1} `,

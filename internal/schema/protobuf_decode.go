@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -157,6 +158,19 @@ func (d *protoDecoder) name(name string) {
 	d.out = append(d.out, ':')
 }
 
+// fieldName writes a name that protojson resolves to f. It tries JSON names first, and one of those
+// can equal the name of another field.
+func (d *protoDecoder) fieldName(fields protoreflect.FieldDescriptors, f protoreflect.FieldDescriptor) {
+	switch other := fields.ByJSONName(f.TextName()); {
+	case other == nil || other.Number() == f.Number():
+		d.name(f.TextName())
+	case fields.ByJSONName(f.JSONName()).Number() == f.Number():
+		d.name(f.JSONName())
+	default:
+		d.fail(fmt.Errorf("field %s has no JSON name that distinguishes it from %s", f.FullName(), other.Name()))
+	}
+}
+
 func (d *protoDecoder) text(s string) {
 	if !utf8.ValidString(s) {
 		d.fail(errInvalidUTF8)
@@ -196,10 +210,15 @@ func (d *protoDecoder) message(m protoreflect.Message, depth int) {
 		}
 		d.out = append(d.out, text...)
 	case "Value":
-		if kind := m.WhichOneof(m.Descriptor().Oneofs().Get(0)); kind != nil {
+		// The JSON of the rejected values would be read as a null_value and a string_value.
+		kind, number := m.WhichOneof(m.Descriptor().Oneofs().Get(0)), m.Get(fields.ByNumber(2)).Float()
+		switch {
+		case kind == nil:
+			d.fail(errors.New("a google.protobuf.Value has no kind"))
+		case math.IsNaN(number) || math.IsInf(number, 0):
+			d.fail(fmt.Errorf("a google.protobuf.Value holds %v, which is not a JSON number", number))
+		default:
 			d.field(kind, m.Get(kind), depth)
-		} else {
-			d.out = append(d.out, "null"...)
 		}
 	default: // the type stands for its only field
 		d.field(fields.Get(0), m.Get(fields.Get(0)), depth)
@@ -210,7 +229,7 @@ func (d *protoDecoder) fields(m protoreflect.Message, depth int) {
 	fields := m.Descriptor().Fields()
 	for i := 0; i < fields.Len() && d.err == nil; i++ {
 		if f := fields.Get(i); !f.HasPresence() || m.Has(f) {
-			d.name(f.TextName())
+			d.fieldName(fields, f)
 			d.field(f, m.Get(f), depth+1)
 		}
 	}
