@@ -275,8 +275,6 @@ func (a *app) schemasConfigCommand() *cobra.Command {
 			return Usage(c, errors.New("the subject must not be empty"))
 		}
 		switch {
-		case compatibility == "default":
-			err = resetSetting(ctx, client, settingPath("config", subject))
 		case compatibility != "":
 			err = callRegistry(ctx, client, http.MethodPut, settingPath("config", subject), map[string]string{"compatibility": compatibility}, nil)
 		case mode == "default" && subject != "":

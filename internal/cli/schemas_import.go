@@ -25,7 +25,7 @@ func (a *app) schemasImportCommand() *cobra.Command {
 	)
 	c := &cobra.Command{
 		Use: "import URL", Short: "Copy another schema registry, with the same ids and versions",
-		Long: `Copy the schemas and compatibility levels of a Confluent-compatible registry, with the same
+		Long: `Copy the schemas and configs of a Confluent-compatible registry, with the same
 ids and versions. Meanwhile this registry is in import mode, and accepts no new schemas from
 clients. Repeat the command to copy later changes.`,
 		Example: "  broker schemas import https://registry.example:8081 --source-user KEY --source-password-file secret.txt",
@@ -75,9 +75,19 @@ func (a *app) readRegistry(ctx context.Context, source *remote.Client) (set core
 	if set.Settings[""], err = source.Settings(ctx, ""); err != nil {
 		return set, err
 	}
-	for _, subject := range names {
+	aliases, err := source.Aliases(ctx)
+	if err != nil {
+		a.warn(fmt.Sprintf("aliases were skipped, because the registry did not list them: %v", err))
+	}
+	for _, subject := range slices.Compact(slices.Sorted(slices.Values(append(names, aliases...)))) {
 		if err := subjects.CheckName(subject); err != nil {
 			a.warn(fmt.Sprintf("a subject was skipped: %v", err))
+			continue
+		}
+		if set.Settings[subject], err = source.Settings(ctx, subject); err != nil {
+			return set, err
+		}
+		if set.Settings[subject].Alias != "" { // its versions would be those of the target
 			continue
 		}
 		live, err := source.Numbers(ctx, subject, false)
@@ -101,9 +111,6 @@ func (a *app) readRegistry(ctx context.Context, source *remote.Client) (set core
 				v.Deleted = !slices.Contains(live, number)
 			}
 			set.Versions = append(set.Versions, core.SchemaVersion{Subject: subject, Version: number, ID: v.ID, Schema: v.Schema, Deleted: v.Deleted})
-		}
-		if set.Settings[subject], err = source.Settings(ctx, subject); err != nil {
-			return set, err
 		}
 	}
 	return set, nil
@@ -138,13 +145,18 @@ func (a *app) writeRegistry(ctx context.Context, client *apiclient.Client, set c
 	}
 	for _, subject := range slices.Sorted(maps.Keys(set.Settings)) {
 		var err error
-		if settings := set.Settings[subject]; settings != (core.SubjectSettings{}) {
-			err = callRegistry(ctx, client, http.MethodPut, settingPath("config", subject), settings, nil)
+		if s := set.Settings[subject]; s.HasConfig() {
+			// Empty values remove what an earlier import copied.
+			err = callRegistry(ctx, client, http.MethodPut, settingPath("config", subject), map[string]any{
+				"compatibility": s.Compatibility, "normalize": s.Normalize, "alias": s.Alias, "compatibilityGroup": s.CompatibilityGroup,
+				"defaultMetadata": s.DefaultMetadata, "overrideMetadata": s.OverrideMetadata,
+				"defaultRuleSet": s.DefaultRuleSet, "overrideRuleSet": s.OverrideRuleSet,
+			}, nil)
 		} else if subject != "" { // an earlier import may have copied a level that was since reset
 			err = resetSetting(ctx, client, settingPath("config", subject))
 		}
 		if err != nil {
-			return err
+			return fmt.Errorf("config of subject %q: %w", subject, err)
 		}
 	}
 	if rejected > 0 {

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"encoding/json"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -70,6 +71,17 @@ func TestSchemas(t *testing.T) {
 	want(source, 0, "", "config a --compatibility default", "BACKWARD")
 	want(target, 0, "", from, "Imported 3 schema versions")
 	want(target, 0, "", "config a", "BACKWARD")
+
+	// An import copies options and their removal, including those of an alias, which has no versions.
+	for _, options := range []string{`"compatibilityGroup":"g","defaultMetadata":{"sensitive":["s"]}`, `"compatibilityGroup":"","defaultMetadata":{}`} {
+		var sent, copied json.RawMessage
+		source.Do("PUT /registry/config/nick", `{"alias":"a",`+options+`}`, nil)
+		want(target, 0, "", from, "Imported 3 schema versions")
+		source.Do("GET /registry/config/nick", "", &sent)
+		if target.Do("GET /registry/config/nick", "", &copied); string(sent) != string(copied) {
+			t.Errorf("imported %s as %s", sent, copied)
+		}
+	}
 
 	// Both registries now assign id 5.
 	want(target, 0, "{}", "register new - --type json", "new 1 5 JSON")

@@ -2,6 +2,7 @@ package core
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -77,8 +78,39 @@ type SubjectInfo struct {
 type SubjectSettings struct {
 	Compatibility string `json:"compatibility,omitempty"`
 	Normalize     *bool  `json:"normalize,omitempty"`
-	Mode          string `json:"mode,omitempty"`
-	Owner         string `json:"owner,omitempty"`
+	SubjectOptions
+	Mode  string `json:"mode,omitempty"`
+	Owner string `json:"owner,omitempty"`
+}
+
+// HasConfig reports whether s sets anything that belongs to Confluent's /config.
+func (s SubjectSettings) HasConfig() bool { return s != SubjectSettings{Mode: s.Mode, Owner: s.Owner} }
+
+// SubjectOptions are the settings that have the same JSON in requests, responses and storage.
+type SubjectOptions struct {
+	// Alias is the subject that this one stands for. It is never inherited.
+	Alias string `json:"alias,omitempty"`
+	// CompatibilityGroup names a metadata property. Only versions that agree on it are compared.
+	CompatibilityGroup string `json:"compatibilityGroup,omitempty"`
+	// The contract of a new version is merged over the defaults, and the overrides over the result.
+	DefaultMetadata  JSONObject `json:"defaultMetadata,omitempty"`
+	OverrideMetadata JSONObject `json:"overrideMetadata,omitempty"`
+	DefaultRuleSet   JSONObject `json:"defaultRuleSet,omitempty"`
+	OverrideRuleSet  JSONObject `json:"overrideRuleSet,omitempty"`
+}
+
+// JSONObject is like json.RawMessage, but comparable. The zero value encodes as {}.
+type JSONObject string
+
+// MarshalJSON implements json.Marshaler.
+func (o JSONObject) MarshalJSON() ([]byte, error) { return []byte(cmp.Or(o, "{}")), nil }
+
+// UnmarshalJSON implements json.Unmarshaler. It ignores null.
+func (o *JSONObject) UnmarshalJSON(text []byte) error {
+	if string(text) != "null" {
+		*o = JSONObject(text)
+	}
+	return nil
 }
 
 // SchemaSet is the contents of a registry, or a part of them.

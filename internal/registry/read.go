@@ -34,6 +34,24 @@ func (s *Service) Select(ctx context.Context, c core.Caller, op core.Operation, 
 	return list, nil
 }
 
+// Aliases returns the sorted aliases that the caller may describe, by the subject that they stand for.
+func (s *Service) Aliases(ctx context.Context, c core.Caller) (map[string][]string, error) {
+	permitted, err := s.access.Filter(c, core.OpDescribe, core.ResourceSubject)
+	if err != nil {
+		return nil, err
+	}
+	state, err := s.replica.current(ctx)
+	if err != nil {
+		return nil, err
+	}
+	aliases := state.Aliases()
+	for subject, names := range aliases {
+		slices.Sort(names)
+		aliases[subject] = slices.DeleteFunc(names, func(name string) bool { return !permitted(name) })
+	}
+	return aliases, nil
+}
+
 // ListSchemas implements core.Schemas.
 func (s *Service) ListSchemas(ctx context.Context, c core.Caller) ([]core.SchemaVersion, error) {
 	return s.Select(ctx, c, core.OpRead, "", false, true)
@@ -41,7 +59,7 @@ func (s *Service) ListSchemas(ctx context.Context, c core.Caller) ([]core.Schema
 
 // DescribeSubject implements core.Schemas.
 func (s *Service) DescribeSubject(ctx context.Context, c core.Caller, subject string) (core.SubjectInfo, error) {
-	state, err := s.read(ctx, c, core.OpRead, subject)
+	state, err := s.read(ctx, c, &subject)
 	if err != nil {
 		return core.SubjectInfo{}, err
 	}
@@ -52,7 +70,7 @@ func (s *Service) DescribeSubject(ctx context.Context, c core.Caller, subject st
 
 // Versions returns the versions of a subject in ascending order.
 func (s *Service) Versions(ctx context.Context, c core.Caller, subject string, withDeleted bool) ([]core.SchemaVersion, error) {
-	state, err := s.read(ctx, c, core.OpRead, subject)
+	state, err := s.read(ctx, c, &subject)
 	if err != nil {
 		return nil, err
 	}
@@ -61,7 +79,7 @@ func (s *Service) Versions(ctx context.Context, c core.Caller, subject string, w
 
 // Version returns a version of a subject, which may be core.LatestVersion.
 func (s *Service) Version(ctx context.Context, c core.Caller, subject string, version int32, withDeleted bool) (core.SchemaVersion, error) {
-	state, err := s.read(ctx, c, core.OpRead, subject)
+	state, err := s.read(ctx, c, &subject)
 	if err != nil {
 		return core.SchemaVersion{}, err
 	}
@@ -70,7 +88,7 @@ func (s *Service) Version(ctx context.Context, c core.Caller, subject string, ve
 
 // Referrers returns the ids of the schemas that refer to a version, in ascending order.
 func (s *Service) Referrers(ctx context.Context, c core.Caller, subject string, version int32) ([]int32, error) {
-	state, err := s.read(ctx, c, core.OpRead, subject)
+	state, err := s.read(ctx, c, &subject)
 	if err != nil {
 		return nil, err
 	}
@@ -136,12 +154,12 @@ func (s *Service) Serialize(ctx context.Context, c core.Caller, v core.SchemaVer
 // Settings returns the settings that a subject has, and those in effect for it. Anyone may read the
 // defaults, which have the subject "".
 func (s *Service) Settings(ctx context.Context, c core.Caller, subject string) (own, effective core.SubjectSettings, err error) {
-	var state *view
-	if subject == "" {
-		state, err = s.replica.current(ctx)
-	} else {
-		state, err = s.read(ctx, c, core.OpDescribe, subject)
+	if subject != "" {
+		if err := s.access.Authorize(c, core.OpDescribe, core.ResourceSubject, subject); err != nil {
+			return own, effective, err
+		}
 	}
+	state, err := s.replica.current(ctx)
 	if err == nil {
 		own, effective = state.Settings(subject)
 	}

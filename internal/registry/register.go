@@ -41,9 +41,14 @@ func (s *Service) parse(ctx context.Context, c core.Caller, state *subjects.Stat
 	}
 	v.References = slices.Clone(v.References)
 	for i, r := range v.References {
-		if err := s.access.Authorize(c, core.OpRead, core.ResourceSubject, r.Subject); err != nil {
+		err := s.access.Authorize(c, core.OpRead, core.ResourceSubject, r.Subject)
+		if err == nil {
+			err = s.follow(c, core.OpRead, state, &r.Subject)
+		}
+		if err != nil {
 			return candidate{}, err
 		}
+		v.References[i].Subject = r.Subject
 		if target, err := resolverOf(state)(ctx, r.Subject, r.Version); err == nil {
 			v.References[i].Version = target.Version
 		}
@@ -83,32 +88,64 @@ func identify(parsed *schema.Schema, source core.Schema) string {
 
 // parseNext is parse for a registration. As in Confluent's registry, a new version takes what the
 // request omits from the latest one, so that a producer which registers its schema drops no rules.
+// It then gets the defaults and overrides of the subject. An import is stored as it is.
 func (s *Service) parseNext(ctx context.Context, c core.Caller, state *subjects.State, v core.SchemaVersion, normalize bool) (candidate, error) {
 	latest, err := state.Version(v.Subject, core.LatestVersion, false)
-	if err != nil || v.ID != 0 {
-		return s.parse(ctx, c, state, v, normalize)
-	}
-	if v.Text == "" && (v.Metadata != nil || v.RuleSet != nil) {
+	if err == nil && v.ID == 0 && v.Text == "" && (v.Metadata != nil || v.RuleSet != nil) {
 		if err := s.access.Authorize(c, core.OpRead, core.ResourceSubject, v.Subject); err != nil {
 			return candidate{}, err
 		}
 		v.Type, v.Text, v.References = latest.Type, latest.Text, latest.References
 	}
 	next, err := s.parse(ctx, c, state, v, normalize)
-	if err != nil {
+	if err != nil || v.ID != 0 {
 		return next, err
 	}
-	if _, err := state.Lookup(next.SchemaVersion, false); err == nil && v.Metadata == nil && v.RuleSet == nil {
-		return next, nil
+	if v.Metadata == nil && v.RuleSet == nil {
+		if found, err := lookup(state, v, next, false, 0, merge); err == nil {
+			next.Metadata, next.RuleSet, next.Identity = found.Metadata, found.RuleSet, found.Identity
+			return next, nil
+		}
 	}
-	if v.Metadata == nil {
-		next.Metadata = latest.Metadata
+	return next.complete(state, v, inherit|merge)
+}
+
+// completion selects what is added to the contract of a request.
+type completion int
+
+const (
+	inherit completion = 1 << iota // the parts that it omits, from the latest version
+	merge                          // the subject's defaults and overrides
+)
+
+// complete returns c, which was parsed from request, with a completed contract.
+func (c candidate) complete(state *subjects.State, request core.SchemaVersion, how completion) (_ candidate, err error) {
+	if latest, err := state.Version(c.Subject, core.LatestVersion, false); err == nil && how&inherit != 0 {
+		if request.Metadata == nil {
+			c.Metadata = latest.Metadata
+		}
+		if request.RuleSet == nil {
+			c.RuleSet = latest.RuleSet
+		}
 	}
-	if v.RuleSet == nil {
-		next.RuleSet = latest.RuleSet
+	if _, settings := state.Settings(c.Subject); how&merge != 0 {
+		if c.Schema, err = subjects.MergeContract(c.Schema, settings.SubjectOptions); err != nil {
+			return candidate{SchemaVersion: core.SchemaVersion{Subject: c.Subject}}, err
+		}
 	}
-	next.Identity = identify(next.parsed, next.Schema)
-	return next, nil
+	c.Identity = identify(c.parsed, c.Schema)
+	return c, nil
+}
+
+// lookup returns the version that matches the first possible completion of c.
+func lookup(state *subjects.State, request core.SchemaVersion, c candidate, withDeleted bool, order ...completion) (found core.SchemaVersion, err error) {
+	for _, how := range order {
+		want, _ := c.complete(state, request, how) // a contract that is too large has no version
+		if found, err = state.Lookup(want.SchemaVersion, withDeleted); err == nil {
+			break
+		}
+	}
+	return found, err
 }
 
 // Register adds the schema of v to v.Subject unless it is there, and returns its version. v.ID and
@@ -122,8 +159,15 @@ func (s *Service) Register(ctx context.Context, c core.Caller, v core.SchemaVers
 	if err != nil {
 		return stored, err
 	}
-	detail := map[string]int32{}
-	err = s.change(ctx, c, "register-schema", v.Subject, detail, func(state *subjects.State) (change subjects.Change, _ error) {
+	name, detail := v.Subject, map[string]int32{}
+	err = s.change(ctx, c, "register-schema", &v.Subject, detail, func(state *subjects.State) (change subjects.Change, _ error) {
+		v.Subject = name
+		if v.ID != 0 && state.Target(name) != name { // an import must not change another subject
+			return change, core.OperationNotPermitted.Errorf("Subject %s is an alias, so nothing can be imported into it", name)
+		}
+		if err := s.follow(c, core.OpWrite, state, &v.Subject); err != nil {
+			return change, err
+		}
 		next, err := s.parseNext(ctx, c, state, v, normalize)
 		if err != nil {
 			return change, err
@@ -141,25 +185,22 @@ func (s *Service) Register(ctx context.Context, c core.Caller, v core.SchemaVers
 	return stored, err
 }
 
-// inspect calls fn with the current state and the parsed schema of v.
-func (s *Service) inspect(ctx context.Context, c core.Caller, v core.SchemaVersion, normalize bool, fn func(*subjects.State, candidate) error) error {
-	state, err := s.read(ctx, c, core.OpRead, v.Subject)
-	if err != nil {
-		return err
-	}
-	return s.task(ctx, c, func() error {
-		parsed, err := s.parse(ctx, c, state.State, v, normalize)
-		if err != nil {
-			return err
-		}
-		return fn(state.State, parsed)
-	})
-}
-
-// Lookup returns the version of v.Subject that has the schema of v.
+// Lookup returns the version of v.Subject that has the schema of v, as it is or as Register completes it.
 func (s *Service) Lookup(ctx context.Context, c core.Caller, v core.SchemaVersion, normalize, withDeleted bool) (found core.SchemaVersion, _ error) {
-	err := s.inspect(ctx, c, v, normalize, func(state *subjects.State, want candidate) (err error) {
-		found, err = state.Lookup(want.SchemaVersion, withDeleted)
+	state, err := s.read(ctx, c, &v.Subject)
+	if err != nil {
+		return found, err
+	}
+	// The last two find versions that are older than the subject's settings.
+	order := []completion{merge, inherit | merge, 0, inherit}
+	if v.Metadata == nil && v.RuleSet == nil {
+		order = []completion{0, merge, inherit | merge, inherit} // as in parseNext
+	}
+	err = s.task(ctx, c, func() error {
+		want, err := s.parse(ctx, c, state.State, v, normalize)
+		if err == nil {
+			found, err = lookup(state.State, v, want, withDeleted, order...)
+		}
 		return err
 	})
 	return found, err
@@ -168,8 +209,15 @@ func (s *Service) Lookup(ctx context.Context, c core.Caller, v core.SchemaVersio
 // Check returns the reasons why the schema of v is incompatible with a version of v.Subject. With
 // version 0 it compares the versions that Register would.
 func (s *Service) Check(ctx context.Context, c core.Caller, v core.SchemaVersion, version int32) (reasons []string, _ error) {
-	err := s.inspect(ctx, c, v, false, func(state *subjects.State, next candidate) (err error) {
-		reasons, err = s.incompatibilities(ctx, state, next, version)
+	state, err := s.read(ctx, c, &v.Subject)
+	if err != nil {
+		return nil, err
+	}
+	err = s.task(ctx, c, func() error {
+		next, err := s.parseNext(ctx, c, state.State, v, false)
+		if err == nil {
+			reasons, err = s.incompatibilities(ctx, state.State, next, version)
+		}
 		return err
 	})
 	return reasons, err
@@ -187,7 +235,14 @@ func (s *Service) incompatibilities(ctx context.Context, state *subjects.State, 
 			return nil, err
 		}
 		earlier = []core.SchemaVersion{v}
-	case len(earlier) > 0 && (!transitive || version == core.LatestVersion):
+	case len(earlier) > 0 && version == core.LatestVersion:
+		earlier = earlier[len(earlier)-1:]
+	}
+	if name := settings.CompatibilityGroup; name != "" {
+		group := subjects.Property(next.Schema, name)
+		earlier = slices.DeleteFunc(earlier, func(v core.SchemaVersion) bool { return subjects.Property(v.Schema, name) != group })
+	}
+	if len(earlier) > 0 && !transitive {
 		earlier = earlier[len(earlier)-1:]
 	}
 	if !backward && !forward {

@@ -85,12 +85,26 @@ func (s *Service) Schemas() core.Schemas {
 	return s
 }
 
-// read checks op on a subject, and returns the current state.
-func (s *Service) read(ctx context.Context, c core.Caller, op core.Operation, subject string) (*view, error) {
-	if err := s.access.Authorize(c, op, core.ResourceSubject, subject); err != nil {
+// read returns the current state if the caller may read a subject, and follows an alias.
+func (s *Service) read(ctx context.Context, c core.Caller, subject *string) (*view, error) {
+	if err := s.access.Authorize(c, core.OpRead, core.ResourceSubject, *subject); err != nil {
 		return nil, err
 	}
-	return s.replica.current(ctx)
+	state, err := s.replica.current(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return state, s.follow(c, core.OpRead, state.State, subject)
+}
+
+// follow replaces an alias with its target, and checks op on that too, so an alias grants no access.
+func (s *Service) follow(c core.Caller, op core.Operation, state *subjects.State, subject *string) error {
+	target := state.Target(*subject)
+	if target == *subject {
+		return nil
+	}
+	*subject = target
+	return s.access.Authorize(c, op, core.ResourceSubject, target)
 }
 
 // task runs fn when the caller's turn has come.
@@ -103,8 +117,8 @@ func (s *Service) task(ctx context.Context, c core.Caller, fn func() error) erro
 }
 
 // change commits the result of plan as a task. If that is not a zero change, it audits the outcome
-// with the value that detail points to.
-func (s *Service) change(ctx context.Context, c core.Caller, action, subject string, detail any, plan func(*subjects.State) (subjects.Change, error)) error {
+// with the values that subject and detail point to.
+func (s *Service) change(ctx context.Context, c core.Caller, action string, subject *string, detail any, plan func(*subjects.State) (subjects.Change, error)) error {
 	var last subjects.Change
 	err := s.task(ctx, c, func() error {
 		return s.replica.change(ctx, func(state *subjects.State) (_ subjects.Change, err error) {
@@ -116,7 +130,7 @@ func (s *Service) change(ctx context.Context, c core.Caller, action, subject str
 		s.full.Inc()
 	}
 	if !last.IsZero() {
-		s.access.Changed(c, action, subject, detail, err)
+		s.access.Changed(c, action, *subject, detail, err)
 	}
 	return err
 }
@@ -130,7 +144,12 @@ func (s *Service) Delete(ctx context.Context, c core.Caller, subject string, ver
 		Versions  []int32 `json:"versions"`
 		Permanent bool    `json:"permanent"`
 	}{Permanent: permanent}
-	err := s.change(ctx, c, "delete-schemas", subject, &deleted, func(state *subjects.State) (change subjects.Change, err error) {
+	name := subject
+	err := s.change(ctx, c, "delete-schemas", &subject, &deleted, func(state *subjects.State) (change subjects.Change, err error) {
+		subject = name
+		if err := s.follow(c, core.OpDelete, state, &subject); err != nil {
+			return change, err
+		}
 		if version == 0 {
 			change, err = state.DeleteSubject(subject, permanent)
 		} else {
@@ -153,13 +172,26 @@ func (s *Service) Configure(ctx context.Context, c core.Caller, subject string, 
 	if err != nil {
 		return before, err
 	}
-	var own core.SubjectSettings
-	err = s.change(ctx, c, "configure-schemas", subject, &own, func(state *subjects.State) (subjects.Change, error) {
+	var audited core.SubjectSettings
+	err = s.change(ctx, c, "configure-schemas", &subject, &audited, func(state *subjects.State) (subjects.Change, error) {
+		var own core.SubjectSettings
 		own, before = state.Settings(subject)
 		if err := edit(&own); err != nil {
 			return subjects.Change{}, err
 		}
+		// Converting records checks only the topic's ACLs, and follows aliases.
+		if own.Alias != "" && own.Alias != before.Alias {
+			if err := s.access.Authorize(c, core.OpRead, core.ResourceSubject, own.Alias); err != nil {
+				return subjects.Change{}, err
+			}
+		}
 		own.Owner = c.Principal
+		audited = own
+		for _, part := range []*core.JSONObject{&audited.DefaultMetadata, &audited.OverrideMetadata, &audited.DefaultRuleSet, &audited.OverrideRuleSet} {
+			if *part != "" { // contracts are large, and may have sensitive properties
+				*part = `{"redacted":true}`
+			}
+		}
 		return state.Configure(subject, own, force)
 	})
 	return before, err

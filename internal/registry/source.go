@@ -75,6 +75,9 @@ func (s source) Resolve(ctx context.Context, subject string, version int32) (cor
 	if err != nil {
 		return core.SchemaVersion{}, err
 	}
+	if !numbered { // stored references are numbered, and name no alias
+		subject = v.Target(subject)
+	}
 	return v.Version(subject, version, numbered)
 }
 
@@ -83,6 +86,6 @@ func (s source) Contains(ctx context.Context, subject string, id int32) (bool, e
 	if err != nil {
 		return false, err
 	}
-	versions, err := v.Versions(subject, false)
+	versions, err := v.Versions(v.Target(subject), false)
 	return slices.ContainsFunc(versions, func(v core.SchemaVersion) bool { return v.ID == id }), err
 }

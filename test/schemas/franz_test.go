@@ -21,6 +21,9 @@ func TestFranzGo(t *testing.T) {
 	c := connect(t, b.URL)
 	t.Run("serde", func(t *testing.T) { testSerde(t, b, c) })
 	t.Run("client", func(t *testing.T) { testClient(t, c) })
+	t.Run("compatibility group", func(t *testing.T) { testCompatibilityGroup(t, b, c) })
+	t.Run("configured contracts", func(t *testing.T) { testConfiguredContracts(t, b, c) })
+	t.Run("aliases", func(t *testing.T) { testAliases(t, b, c) })
 	t.Run("URL without /registry", func(t *testing.T) {
 		wrong, err := sr.NewClient(sr.URLs(b.URL), sr.HTTPClient(httpClient))
 		check(t, err)

@@ -37,6 +37,8 @@ func TestIDsSurviveARestore(t *testing.T) {
 	check(t, c.SetCompatibility(ctx, sr.SetCompatibility{Level: sr.CompatFull}, "orders-value")[0].Err)
 	send(t, 200, "POST", lost.URL+"/registry/subjects/contract/versions",
 		`{"schema":"\"int\"","metadata":{"properties":{"a":"<b>"}},"ruleSet":{"domainRules":[{"name":"n","type":"CEL"}]}}`)
+	const options = `"alias":"contract","compatibilityGroup":"major","overrideMetadata":{"properties":{"a":"b"}}}`
+	send(t, 200, "PUT", lost.URL+"/registry/config/nick", "{"+options)
 	const all = "/registry/schemas?deleted=true"
 	want, written := send(t, 200, "GET", lost.URL+all, ""), time.Now()
 	store, err := objectstore.Open(objectstore.Config{URL: url})
@@ -57,6 +59,7 @@ func TestIDsSurviveARestore(t *testing.T) {
 		t.Errorf("restored %s, want %s", got, want)
 	}
 	wantDecoded(t, b.URL, "orders", ids[2], `{"id":1,"f2":2}`)
+	play(t, b.URL, []step{{"GET /config/nick", "", 200, options}})
 	c = connect(t, b.URL)
 	if got := c.Compatibility(ctx, "orders-value")[0]; got.Level != sr.CompatFull {
 		t.Errorf("restored the level %+v", got)

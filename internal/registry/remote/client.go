@@ -182,9 +182,19 @@ func (c *Client) Settings(ctx context.Context, subject string) (core.SubjectSett
 	config, err := get[struct {
 		CompatibilityLevel string `json:"compatibilityLevel"`
 		Normalize          *bool  `json:"normalize"`
+		core.SubjectOptions
 	}](ctx, c, strings.TrimSuffix(subjectPath("/config/", subject), "/"))
 	if errors.Is(err, topology.ErrNotFound) {
 		err = nil
 	}
-	return core.SubjectSettings{Compatibility: config.CompatibilityLevel, Normalize: config.Normalize}, err
+	return core.SubjectSettings{Compatibility: config.CompatibilityLevel, Normalize: config.Normalize, SubjectOptions: config.SubjectOptions}, err
+}
+
+// Aliases returns the names of the aliases of all subjects. Older registries report none, or fail.
+func (c *Client) Aliases(ctx context.Context) (names []string, _ error) {
+	list, err := get[[]struct{ Aliases []string }](ctx, c, "/schemas?aliases=true&latestOnly=true&deleted=true")
+	for _, v := range list {
+		names = append(names, v.Aliases...)
+	}
+	return names, err
 }

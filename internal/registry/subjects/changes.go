@@ -201,13 +201,17 @@ func (s *State) Restore(set core.SchemaSet) (Change, error) {
 		}
 	}
 	for subject, settings := range set.Settings {
-		if err := checkSettings(subject, settings); err != nil {
+		var err error
+		if settings, err = canonicalSettings(subject, settings); err != nil {
 			return Change{}, err
 		}
 		if hasValues(settings) && !hasValues(s.settings[subject]) {
 			missing.Settings[subject] = settings
-			merged.charge(settings.Owner, settingsBytes(subject, settings))
 		}
+	}
+	merged.apply(Change{SchemaSet: core.SchemaSet{Settings: missing.Settings}})
+	if err := merged.checkAliases(); err != nil {
+		return Change{}, err
 	}
 	if merged.bytes > fair.Bound(MaxBytes) {
 		return Change{}, errFull

@@ -17,6 +17,7 @@ const (
 	maxVersions     = 10_000  // of one subject, including deleted ones
 	maxVersionBytes = 3 << 20 // as a record
 	maxSubjectBytes = 512
+	maxGroupBytes   = 512
 	entryOverhead   = 256     // bytes of field names, numbers and the identity
 	pageBytes       = 1 << 20 // after which a snapshot, an import or a Page is split
 )
@@ -58,7 +59,8 @@ func versionBytes(v core.SchemaVersion) int64 {
 }
 
 func settingsBytes(subject string, s core.SubjectSettings) int64 {
-	return entryOverhead + encodedBytes(subject, s.Owner)
+	return entryOverhead + encodedBytes(subject, s.Owner, s.Alias, s.CompatibilityGroup) +
+		int64(len(s.DefaultMetadata)+len(s.OverrideMetadata)+len(s.DefaultRuleSet)+len(s.OverrideRuleSet))
 }
 
 func (c Change) bytes() int64 {

@@ -2,6 +2,7 @@ package subjects
 
 import (
 	"cmp"
+	"errors"
 	"slices"
 	"strings"
 
@@ -40,6 +41,14 @@ func (s *State) Settings(subject string) (own, effective core.SubjectSettings) {
 		Compatibility: cmp.Or(own.Compatibility, defaults.Compatibility, "BACKWARD"),
 		Normalize:     cmp.Or(own.Normalize, defaults.Normalize),
 		Mode:          cmp.Or(own.Mode, defaults.Mode, ReadWrite),
+		SubjectOptions: core.SubjectOptions{
+			Alias:              own.Alias,
+			CompatibilityGroup: cmp.Or(own.CompatibilityGroup, defaults.CompatibilityGroup),
+			DefaultMetadata:    cmp.Or(own.DefaultMetadata, defaults.DefaultMetadata),
+			OverrideMetadata:   cmp.Or(own.OverrideMetadata, defaults.OverrideMetadata),
+			DefaultRuleSet:     cmp.Or(own.DefaultRuleSet, defaults.DefaultRuleSet),
+			OverrideRuleSet:    cmp.Or(own.OverrideRuleSet, defaults.OverrideRuleSet),
+		},
 	}
 	if defaults.Mode == ReadOnlyOverride {
 		effective.Mode = ReadOnlyOverride
@@ -63,8 +72,60 @@ func checkSettings(subject string, s core.SubjectSettings) error {
 		return core.InvalidCompatibility.Errorf("Invalid compatibility level %.40q: must be one of %s", s.Compatibility, strings.Join(levels, ", "))
 	case s.Mode != "" && !slices.Contains(modes, s.Mode):
 		return core.InvalidMode.Errorf("Invalid mode %.40q: must be one of %s", s.Mode, strings.Join(modes, ", "))
+	case len(s.CompatibilityGroup) > maxGroupBytes:
+		return core.InvalidCompatibility.Errorf("Invalid compatibilityGroup: exceeds %d bytes", maxGroupBytes)
+	case s.Alias != "" && subject == "":
+		return core.InvalidSubject.Errorf("Invalid alias: only a subject can have one")
+	case s.Alias != "":
+		return cmp.Or(CheckName(subject), CheckName(s.Alias))
 	case subject != "":
 		return CheckName(subject)
+	}
+	return nil
+}
+
+// canonicalSettings validates s, and returns it with the stored encoding of its contracts.
+func canonicalSettings(subject string, s core.SubjectSettings) (core.SubjectSettings, error) {
+	canonical := func(kind string, metadata, rules *core.JSONObject) error {
+		c, err := CanonicalContract(core.Schema{Metadata: []byte(*metadata), RuleSet: []byte(*rules)})
+		if e, ok := errors.AsType[*core.SchemaError](err); ok {
+			return e.Code.Errorf("%s (in %sMetadata or %[2]sRuleSet)", e.Message, kind)
+		}
+		*metadata, *rules = core.JSONObject(c.Metadata), core.JSONObject(c.RuleSet)
+		return err
+	}
+	err := cmp.Or(checkSettings(subject, s),
+		canonical("default", &s.DefaultMetadata, &s.DefaultRuleSet), canonical("override", &s.OverrideMetadata, &s.OverrideRuleSet))
+	return s, err
+}
+
+// Target returns the subject that an alias stands for, and any other subject as it is.
+func (s *State) Target(subject string) string { return cmp.Or(s.settings[subject].Alias, subject) }
+
+// Aliases returns the aliases of each subject that has some, in no particular order.
+func (s *State) Aliases() map[string][]string {
+	aliases := map[string][]string{}
+	for subject, settings := range s.settings {
+		if settings.Alias != "" {
+			aliases[settings.Alias] = append(aliases[settings.Alias], subject)
+		}
+	}
+	return aliases
+}
+
+// checkAliases rejects chains and loops of aliases, and an alias that would hide versions. Its errors
+// name no subject, because the caller may not be allowed to see it.
+func (s *State) checkAliases() error {
+	for subject, settings := range s.settings {
+		if settings.Alias == "" {
+			continue
+		}
+		if s.settings[settings.Alias].Alias != "" {
+			return core.OperationNotPermitted.Errorf("An alias cannot stand for itself or for another alias")
+		}
+		if _, err := s.Version(subject, core.LatestVersion, false); err == nil {
+			return core.OperationNotPermitted.Errorf("A subject that has versions cannot be an alias; delete them first")
+		}
 	}
 	return nil
 }
@@ -72,11 +133,12 @@ func checkSettings(subject string, s core.SubjectSettings) error {
 // Configure returns the change that replaces the settings of a subject. Unless force is set, import
 // mode can start only where there are no schemas.
 func (s *State) Configure(subject string, to core.SubjectSettings, force bool) (Change, error) {
-	if err := checkSettings(subject, to); err != nil {
+	to, err := canonicalSettings(subject, to)
+	if err != nil {
 		return Change{}, err
 	}
 	old, effective := s.Settings(subject)
-	if to.Compatibility != old.Compatibility || to.Normalize != old.Normalize {
+	if to.Compatibility != old.Compatibility || to.Normalize != old.Normalize || to.SubjectOptions != old.SubjectOptions {
 		if err := s.checkWritable(subject); err != nil {
 			return Change{}, err
 		}
@@ -88,12 +150,30 @@ func (s *State) Configure(subject string, to core.SubjectSettings, force bool) (
 			}
 		}
 	}
-	if hasValues(old) {
-		to.Owner = old.Owner
-	} else if !hasValues(to) {
+	if !hasValues(old) && !hasValues(to) {
 		return Change{}, nil
-	} else if err := s.admit(to.Owner, settingsBytes(subject, to)); err != nil {
-		return Change{}, err
 	}
-	return Change{SchemaSet: core.SchemaSet{Settings: map[string]core.SubjectSettings{subject: to}}}, nil
+	// The principal that enlarges the settings is charged for all of them.
+	kept := to
+	kept.Owner = old.Owner
+	if hasValues(old) && settingsBytes(subject, kept) <= settingsBytes(subject, old) {
+		to = kept
+	} else {
+		n := settingsBytes(subject, to)
+		if hasValues(old) && old.Owner == to.Owner {
+			n -= settingsBytes(subject, old)
+		}
+		if err := s.admit(to.Owner, n); err != nil {
+			return Change{}, err
+		}
+	}
+	c := Change{SchemaSet: core.SchemaSet{Settings: map[string]core.SubjectSettings{subject: to}}}
+	if to.Alias != old.Alias {
+		next := s.clone()
+		next.apply(c)
+		if err := next.checkAliases(); err != nil {
+			return Change{}, err
+		}
+	}
+	return c, nil
 }

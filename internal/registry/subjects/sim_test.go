@@ -149,7 +149,8 @@ func (s *sim) plan(b *simBroker) {
 	case n < 19:
 		c, err = b.state.DeleteSubject(subject, n%2 == 0)
 	default:
-		c, err = b.state.Configure(subject, core.SubjectSettings{Compatibility: pick("", "FULL", "NONE")}, false)
+		options := core.SubjectOptions{CompatibilityGroup: pick("", "g"), DefaultMetadata: core.JSONObject(pick("", `{"sensitive": ["<"]}`))}
+		c, err = b.state.Configure(subject, core.SubjectSettings{Compatibility: pick("", "FULL", "NONE"), SubjectOptions: options, Owner: pick("x", "y")}, false)
 	}
 	if err == nil && !c.IsZero() {
 		c.ID = fmt.Sprint("change-", len(s.proposals))

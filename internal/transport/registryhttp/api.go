@@ -15,6 +15,7 @@ const prefix = "/registry"
 // Registry is the schema registry, which checks permissions. registry.Service documents its methods.
 type Registry interface {
 	Select(ctx context.Context, c core.Caller, op core.Operation, prefix string, withDeleted, latestOnly bool) ([]core.SchemaVersion, error)
+	Aliases(ctx context.Context, c core.Caller) (map[string][]string, error)
 	Versions(ctx context.Context, c core.Caller, subject string, withDeleted bool) ([]core.SchemaVersion, error)
 	Version(ctx context.Context, c core.Caller, subject string, version int32, withDeleted bool) (core.SchemaVersion, error)
 	Referrers(ctx context.Context, c core.Caller, subject string, version int32) ([]int32, error)

@@ -29,7 +29,7 @@ type request struct {
 
 	deleted, deletedOnly, latestOnly, normalize, permanent, force, defaultToGlobal bool
 	subjectPrefix                                                                  string
-	serialized                                                                     bool
+	serialized, aliases                                                            bool
 	offset, limit                                                                  int
 }
 
@@ -42,7 +42,7 @@ func parseRequest(w http.ResponseWriter, hr *http.Request) (_ *request, err erro
 	r.subjectPrefix = strings.TrimPrefix(strings.TrimPrefix(r.subjectPrefix, ":*:"), ":.:") // all contexts, or the default one
 	for name, flag := range map[string]*bool{
 		"deleted": &r.deleted, "deletedOnly": &r.deletedOnly, "latestOnly": &r.latestOnly, "normalize": &r.normalize,
-		"permanent": &r.permanent, "force": &r.force, "defaultToGlobal": &r.defaultToGlobal,
+		"permanent": &r.permanent, "force": &r.force, "defaultToGlobal": &r.defaultToGlobal, "aliases": &r.aliases,
 	} {
 		if text := q.Get(name); text != "" {
 			if *flag, err = units.ParseBool(text); err != nil {

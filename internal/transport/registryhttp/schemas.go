@@ -42,7 +42,19 @@ func (a api) format(r *request, v core.SchemaVersion, err error) (version, error
 
 func (a api) listSchemas(r *request) (any, error) {
 	list, err := a.Select(r.ctx, r.caller, core.OpRead, r.subjectPrefix, r.deleted, r.latestOnly)
-	return page(r, list, versionOf), err
+	var aliases map[string][]string
+	if err == nil && r.aliases {
+		aliases, err = a.Aliases(r.ctx, r.caller)
+	}
+	type aliased struct {
+		version
+		Aliases []string `json:"aliases,omitempty"`
+	}
+	return page(r, list, func(v core.SchemaVersion) aliased {
+		names := aliases[v.Subject]
+		delete(aliases, v.Subject) // repeating them for each version would multiply the response
+		return aliased{versionOf(v), names}
+	}), err
 }
 
 func (a api) schemaByID(r *request) (any, error) {

@@ -2,6 +2,9 @@ package registryhttp
 
 import (
 	"cmp"
+	"encoding/json"
+	"errors"
+	"slices"
 	"strings"
 
 	"github.com/skeinmq/skein/internal/core"
@@ -11,6 +14,7 @@ import (
 type config struct {
 	Level     string `json:"compatibilityLevel"`
 	Normalize *bool  `json:"normalize,omitempty"`
+	core.SubjectOptions
 }
 
 type mode struct {
@@ -18,7 +22,7 @@ type mode struct {
 }
 
 func (r *request) requireConfig(own core.SubjectSettings) error {
-	if r.subject != "" && own.Compatibility == "" && own.Normalize == nil {
+	if r.subject != "" && !own.HasConfig() {
 		return core.SubjectHasNoConfig.Errorf("Subject '%.512s' does not have subject-level compatibility configured", r.subject)
 	}
 	return nil
@@ -34,37 +38,51 @@ func (r *request) requireMode(own core.SubjectSettings) error {
 func (a api) config(r *request) (any, error) {
 	own, effective, err := a.Settings(r.ctx, r.caller, r.subject)
 	if err == nil && !r.defaultToGlobal {
-		err = r.requireConfig(own)
+		err, effective.SubjectOptions = r.requireConfig(own), own.SubjectOptions
 	}
-	return config{effective.Compatibility, effective.Normalize}, err
+	return config{effective.Compatibility, effective.Normalize, effective.SubjectOptions}, err
 }
 
+// configFields are the members of a request that changes a config.
+var configFields = []string{
+	"compatibility", "compatibilityLevel", "normalize", "alias", "compatibilityGroup",
+	"defaultMetadata", "overrideMetadata", "defaultRuleSet", "overrideRuleSet",
+}
+
+// setConfig keeps the settings that the request omits or sets to null.
 func (a api) setConfig(r *request) (any, error) {
-	var fields map[string]any
+	var fields map[string]json.RawMessage
 	if err := r.decode(&fields); err != nil {
 		return nil, err
 	}
-	var change struct {
-		Level     string `json:"compatibility,omitempty"`
-		Normalize *bool  `json:"normalize,omitempty"`
-	}
-	for name, value := range fields {
-		text, isText := value.(string)
-		switch on, isFlag := value.(bool); {
-		case isText && (name == "compatibility" || name == "compatibilityLevel"):
-			change.Level = cmp.Or(strings.ToUpper(text), change.Level)
-		case isFlag && name == "normalize":
-			change.Normalize = &on
-		case !isBlank(value):
-			return nil, core.InvalidCompatibility.Errorf("Unsupported setting %.40q: only compatibility (a string) and normalize (true or false) can be set", name)
+	for name, text := range fields {
+		var value any
+		if known := slices.Contains(configFields, name); !known && (json.Unmarshal(text, &value) != nil || !isBlank(value)) {
+			return nil, core.InvalidCompatibility.Errorf("Unsupported setting %.40q: must be one of %s", name, strings.Join(configFields, ", "))
+		} else if !known || string(text) == "null" || string(text) == `""` && (name == "compatibility" || name == "compatibilityLevel") {
+			delete(fields, name)
 		}
 	}
-	if change.Level == "" && change.Normalize == nil {
-		return nil, core.InvalidCompatibility.Errorf("Invalid compatibility level: the body must set compatibility or normalize")
+	if len(fields) == 0 {
+		return nil, core.InvalidCompatibility.Errorf("Invalid compatibility level: the body must set one of %s", strings.Join(configFields, ", "))
 	}
+	var change struct {
+		Level         string `json:"compatibility,omitempty"`
+		OtherSpelling string `json:"compatibilityLevel,omitempty"`
+		Normalize     *bool  `json:"normalize,omitempty"`
+		core.SubjectOptions
+	}
+	body, _ := json.Marshal(fields) // decoded JSON always encodes
+	if wrong, ok := errors.AsType[*json.UnmarshalTypeError](json.Unmarshal(body, &change)); ok {
+		return nil, core.InvalidCompatibility.Errorf("Invalid setting %s: unexpected %s", strings.TrimPrefix(wrong.Field, "SubjectOptions."), wrong.Value)
+	}
+	change.Level, change.OtherSpelling = strings.ToUpper(cmp.Or(change.Level, change.OtherSpelling)), ""
 	_, err := a.Configure(r.ctx, r.caller, r.subject, false, func(s *core.SubjectSettings) error {
 		s.Compatibility, s.Normalize = cmp.Or(change.Level, s.Compatibility), cmp.Or(change.Normalize, s.Normalize)
-		return nil
+		if change.Level == "DEFAULT" { // Skein's extension: DELETE would also remove the other settings
+			s.Compatibility = ""
+		}
+		return json.Unmarshal(body, &s.SubjectOptions)
 	})
 	return change, err
 }
@@ -91,10 +109,10 @@ func (a api) resetConfig(r *request) (any, error) {
 		if r.requireConfig(*s) != nil {
 			return core.SubjectNotFound.Errorf("Subject '%.512s' not found.", r.subject)
 		}
-		s.Compatibility, s.Normalize = "", nil
+		*s = core.SubjectSettings{Mode: s.Mode}
 		return nil
 	})
-	return config{before.Compatibility, before.Normalize}, err
+	return config{before.Compatibility, before.Normalize, before.SubjectOptions}, err
 }
 
 func (a api) mode(r *request) (any, error) {
