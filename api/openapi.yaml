@@ -2380,6 +2380,7 @@ paths:
         - { $ref: "#/components/parameters/RegistryPrefix" }
         - { $ref: "#/components/parameters/RegistryDeleted" }
         - { $ref: "#/components/parameters/RegistryLatestOnly" }
+        - { name: aliases, in: query, description: Add `aliases` to the first listed version of each subject., schema: { type: boolean, default: false } }
         - { $ref: "#/components/parameters/RegistryOffset" }
         - { $ref: "#/components/parameters/RegistryLimit" }
       responses:
@@ -2791,7 +2792,7 @@ paths:
     get:
       operationId: getRegistryConfig
       tags: [schemas]
-      summary: Get the default compatibility level.
+      summary: Get the default config.
       parameters:
         - { $ref: "#/components/parameters/RegistryDefault" }
       responses:
@@ -2805,7 +2806,7 @@ paths:
     put:
       operationId: setRegistryConfig
       tags: [schemas]
-      summary: Set the default compatibility level.
+      summary: Change the default config.
       requestBody: { $ref: "#/components/requestBodies/SchemaConfig" }
       responses:
         "200":
@@ -2824,7 +2825,7 @@ paths:
     delete:
       operationId: resetRegistryConfig
       tags: [schemas]
-      summary: Reset the default compatibility level to BACKWARD.
+      summary: Remove the default config, which resets the level to BACKWARD.
       responses:
         "200":
           description: The previous settings.
@@ -2843,7 +2844,7 @@ paths:
     get:
       operationId: getSubjectConfig
       tags: [schemas]
-      summary: Get a subject's compatibility level.
+      summary: Get a subject's config.
       parameters:
         - { $ref: "#/components/parameters/RegistryDefault" }
       responses:
@@ -2858,7 +2859,7 @@ paths:
     put:
       operationId: setSubjectConfig
       tags: [schemas]
-      summary: Set a subject's compatibility level.
+      summary: Change a subject's config.
       requestBody: { $ref: "#/components/requestBodies/SchemaConfig" }
       responses:
         "200":
@@ -2877,7 +2878,7 @@ paths:
     delete:
       operationId: resetSubjectConfig
       tags: [schemas]
-      summary: Make a subject use the default compatibility level.
+      summary: Make a subject use the default config.
       responses:
         "200":
           description: The previous settings.
@@ -3384,6 +3385,7 @@ components:
               subject: { type: string }
               version: { type: integer }
         deleted: { type: boolean }
+        aliases: { type: array, items: { type: string }, description: Only in a list with `aliases=true`. }
     SchemaCheck:
       type: object
       required: [is_compatible, messages]
@@ -3396,10 +3398,16 @@ components:
         compatibility: { $ref: "#/components/schemas/SchemaCompatibility" }
         compatibilityLevel: { $ref: "#/components/schemas/SchemaCompatibility" }
         normalize: { type: boolean }
+        alias: { type: [string, "null"], description: The subject that this one stands for. An empty string removes it. }
+        compatibilityGroup: { type: [string, "null"], description: A metadata property. Only versions with the same value are compared. At most 512 bytes. }
+        defaultMetadata: { type: [object, "null"], description: "A new version's metadata is merged over it. At most 256 KiB; `{}` removes it." }
+        overrideMetadata: { type: [object, "null"], description: It is merged over a new version's metadata. }
+        defaultRuleSet: { type: [object, "null"], description: Like `defaultMetadata` for rules. }
+        overrideRuleSet: { type: [object, "null"], description: Like `overrideMetadata` for rules. }
     SchemaCompatibility:
-      description: PUT uses the field `compatibility`, and other methods return `compatibilityLevel`.
+      description: PUT uses the field `compatibility`, and other methods return `compatibilityLevel`. In PUT, `DEFAULT` removes the level.
       type: string
-      enum: [NONE, BACKWARD, BACKWARD_TRANSITIVE, FORWARD, FORWARD_TRANSITIVE, FULL, FULL_TRANSITIVE]
+      enum: [NONE, BACKWARD, BACKWARD_TRANSITIVE, FORWARD, FORWARD_TRANSITIVE, FULL, FULL_TRANSITIVE, DEFAULT]
     SchemaMode:
       type: object
       required: [mode]
