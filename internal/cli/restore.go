@@ -34,7 +34,8 @@ cluster needs no access to it. It never overwrites a topic. After an
 interruption, repeat it to resume.
 
 With --topic, it restores only those topics with their groups' offsets and the
-schemas, from the newest cut that has them.`,
+schemas that they need, from the newest cut that has them. Existing subjects
+keep their latest version and their settings.`,
 		Example: `  broker restore --from s3://acme-backups/prod
   broker restore --from s3://acme-backups/prod --at 2h --topic orders --as orders-old`,
 		Args: cobra.NoArgs,
@@ -136,8 +137,17 @@ func (a *app) printRestorePlan(p *restore.Plan, target restore.Target) error {
 		fmt.Fprintf(&text, "Accounts: users %d, tokens %d, ACLs %d, quotas %d; existing ones are kept\n",
 			len(accounts.Users), len(accounts.Tokens), len(accounts.ACLs), len(accounts.Quotas))
 	}
-	if versions := len(p.Shared.Schemas.Versions); versions > 0 {
-		fmt.Fprintf(&text, "Schemas:  %d\n", versions)
+	if versions := p.Shared.Schemas.Versions; len(versions) > 0 && p.Partial {
+		fmt.Fprintf(&text, "Schemas:  %d; existing subjects keep their latest version and settings\n", len(versions))
+		for _, v := range versions {
+			state := ""
+			if v.Deleted {
+				state = ", soft-deleted"
+			}
+			fmt.Fprintf(&text, "          %s version %d (id %d%s)\n", printableID(v.Subject), v.Version, v.ID, state)
+		}
+	} else if len(versions) > 0 {
+		fmt.Fprintf(&text, "Schemas:  %d\n", len(versions))
 	}
 	if p.Margin > 0 {
 		fmt.Fprintf(&text, "Margin:   each partition skips %d offsets at its end\n", p.Margin)

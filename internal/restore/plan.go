@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"net/http"
 	"slices"
 	"strings"
 	"time"
@@ -42,6 +43,9 @@ type Target struct {
 	Cluster string
 	Topics  []topology.Topic
 	NoStore bool // it cannot have tiered topics
+	// Schemas includes soft-deleted versions. SchemasErr matters only to a restore of schemas.
+	Schemas    []core.SchemaVersion
+	SchemasErr error
 }
 
 // Inspect returns the state of the cluster that client is connected to.
@@ -57,6 +61,7 @@ func Inspect(ctx context.Context, client *apiclient.Client) (Target, error) {
 	// Any other error of this dry run, such as a lack of permission, says nothing about the store.
 	err = client.ValidateNewTopic(ctx, apiclient.NewTopic{Name: uuid.NewString(), Partitions: 1, Config: map[string]any{"remoteStorage": true}})
 	target.NoStore = lacksStore(err)
+	_, target.SchemasErr = client.Call(ctx, http.MethodGet, "/registry/schemas?deleted=true", nil, &target.Schemas)
 	return target, nil
 }
 
@@ -113,7 +118,8 @@ type Plan struct {
 // end returns the high watermark of a restored log.
 func (p *Plan) end(l cut.Log) topology.Offset { return l.End + p.Margin }
 
-// NewPlan selects a cut and compares it with the target. It fails if a topic's name is taken (A15).
+// NewPlan selects a cut and compares it with the target. It fails if a topic's name is taken (A15),
+// or the id of a schema that it needs.
 func NewPlan(ctx context.Context, store objectstore.Store, req Request, target Target) (*Plan, error) {
 	existing := map[string]topology.Topic{}
 	for _, t := range target.Topics {
@@ -131,15 +137,9 @@ func NewPlan(ctx context.Context, store objectstore.Store, req Request, target T
 		return nil, err
 	}
 	p := &Plan{Cut: info, Shared: c.Document, Partial: req.Topics != nil, Margin: req.Margin}
-	p.Shared.Topics, p.Shared.Groups = nil, nil
+	p.Shared.Topics, p.Shared.Groups, p.Shared.Schemas = nil, nil, core.SchemaSet{}
 	if p.Partial || req.SkipAccounts {
 		p.Shared.Accounts = manifest.Accounts{}
-	}
-	if p.Partial { // the cluster is in use, and may have reset a level or mode since
-		p.Shared.Schemas.Settings = nil
-	}
-	if req.SkipSchemas {
-		p.Shared.Schemas = core.SchemaSet{}
 	}
 	if err := p.addTopics(req, c, existing); err != nil {
 		return nil, err
@@ -148,6 +148,13 @@ func NewPlan(ctx context.Context, store objectstore.Store, req Request, target T
 		if target.NoStore && t.Action == Create && t.Config.Tiered() {
 			return nil, fmt.Errorf("topic %s is tiered, and this cluster has no archive-url\n%s", t.Name, skipTieringHint)
 		}
+	}
+	if !req.SkipSchemas {
+		if err := p.addSchemas(ctx, store, c.Document.Schemas, target); err != nil {
+			return nil, err
+		}
+	} else if len(c.Document.Schemas.Versions) > 0 {
+		p.Notes = append(p.Notes, "Schemas are skipped. A record decodes with the wrong schema if this cluster has another under its id.")
 	}
 	if !req.SkipGroups {
 		p.addGroups(c.Document.Groups)

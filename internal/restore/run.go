@@ -160,14 +160,23 @@ func (r *Run) apply(ctx context.Context, doc manifest.Document) (applied receive
 	return applied, err
 }
 
-func (r *Run) applyShared(ctx context.Context) error {
-	applied, err := r.apply(ctx, r.Plan.Shared)
+func (r *Run) applyShared(ctx context.Context) (err error) {
+	doc := r.Plan.Shared
+	if r.Plan.Partial {
+		if doc.Schemas.Versions, err = r.protectSubjects(ctx, doc.Schemas.Versions); err != nil {
+			return err
+		}
+	}
+	applied, err := r.apply(ctx, doc)
 	if applied.AccountsIgnored {
 		r.Warn("authentication is off in this cluster, so users, tokens, ACLs and quotas are not restored")
 	}
 	if rejected, ok := errors.AsType[*apiclient.Error](err); ok && !transient(err) {
-		if part, _, _ := strings.Cut(rejected.Detail, ":"); part == "accounts" || part == "schemas" {
-			return fmt.Errorf("%w\nTo restore without them, use --skip %s", err, part)
+		switch part, _, _ := strings.Cut(rejected.Detail, ":"); part {
+		case "accounts":
+			return fmt.Errorf("%w\nTo restore without them, use --skip accounts", err)
+		case "schemas":
+			return fmt.Errorf("%w\n%s", err, skipSchemasHint)
 		}
 	}
 	return err

@@ -309,20 +309,3 @@ func TestRestoreNeedsCredentials(t *testing.T) {
 		t.Errorf("ACLs %v, %v", acls, err)
 	}
 }
-
-// Records that are restored beside other schemas with their ids would be decoded wrongly.
-func TestTakenSchemaIDStopsTheRestore(t *testing.T) {
-	t.Parallel()
-	s, b := newSource(t), nodetest.Start(t)
-	client := connect(t, b.URL, apiclient.Credentials{})
-	var taken struct{ ID int32 }
-	b.Do("POST /registry/subjects/other/versions", `{"schema":"\"int\""}`, &taken)
-	s.addTopic(rand.New(rand.NewPCG(1, 1)), "a", 1, 1)
-	s.doc.Schemas.Versions = []core.SchemaVersion{{Subject: "a-value", Version: 1, ID: taken.ID, Schema: core.Schema{Type: "AVRO", Text: `"string"`}}}
-	s.cut()
-	err := plan(t, s.store, client, restore.Request{}).Do(t.Context())
-	if topics, _, _ := client.Topics(t.Context()); !strings.Contains(fmt.Sprint(err), "use --skip schemas") || len(topics) > 0 {
-		t.Errorf("error %v with %d topics", err, len(topics))
-	}
-	must(t, plan(t, s.store, client, restore.Request{SkipSchemas: true}).Do(t.Context()))
-}

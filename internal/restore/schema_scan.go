@@ -1,0 +1,69 @@
+package restore
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"sync"
+
+	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/backup/cut"
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/objectstore"
+	"github.com/skeinmq/skein/internal/recordbatch"
+	"github.com/skeinmq/skein/internal/schema"
+)
+
+// usedSchemas returns the ids among candidates that the records of the pending topics use, in
+// ascending order. It reads all those records, unless there are no candidates.
+func (p *Plan) usedSchemas(ctx context.Context, store objectstore.Store, candidates map[int32]core.SchemaVersion) ([]int32, error) {
+	if len(candidates) == 0 {
+		return nil, nil
+	}
+	byGUID := map[uuid.UUID][]int32{}
+	for id, v := range candidates {
+		if guid, err := uuid.Parse(v.EffectiveGUID()); err == nil {
+			byGUID[guid] = append(byGUID[guid], id)
+		}
+	}
+	var logs []cut.Log
+	for _, t := range p.Topics {
+		if t.pending() {
+			logs = append(logs, t.Logs...)
+		}
+	}
+	var mu sync.Mutex
+	used := map[int32]bool{}
+	err := each(ctx, logs, func(ctx context.Context, l cut.Log) error {
+		var decoder recordbatch.Decoder
+		found := map[int32]bool{}
+		note := func(data []byte) {
+			if id, framed := schema.FrameID(data); framed && candidates[id].ID != 0 {
+				found[id] = true
+			}
+		}
+		err := cut.Read(ctx, store, l, l.Start, func(_ recordbatch.Header, batch []byte) error {
+			records, err := decoder.Decode(batch)
+			for _, r := range records {
+				note(r.Key)
+				note(r.Value)
+				for _, h := range r.Headers { // Confluent's serializers can put the id or the GUID here
+					if h.Key != "__key_schema_id" && h.Key != "__value_schema_id" {
+						continue
+					}
+					if note(h.Value); len(h.Value) > 16 && h.Value[0] == 1 {
+						for _, id := range byGUID[uuid.UUID(h.Value[1:17])] {
+							found[id] = true
+						}
+					}
+				}
+			}
+			return err
+		})
+		mu.Lock()
+		defer mu.Unlock()
+		maps.Copy(used, found)
+		return err
+	})
+	return slices.Sorted(maps.Keys(used)), err
+}

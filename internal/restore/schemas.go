@@ -1,0 +1,234 @@
+package restore
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"net/http"
+	"net/url"
+	"slices"
+
+	"github.com/skeinmq/skein/internal/apiclient"
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/objectstore"
+)
+
+const skipSchemasHint = "Restore into another cluster, or use --skip schemas. Records then keep their schema ids: " +
+	"they decode with the wrong schema where this cluster has another under that id, and not at all where it has none"
+
+// registry indexes the versions of a schema registry, including soft-deleted ones.
+type registry struct {
+	byID     map[int32]core.SchemaVersion
+	subjects map[string]map[int32]core.SchemaVersion // by version number
+}
+
+func newRegistry(versions []core.SchemaVersion) registry {
+	r := registry{map[int32]core.SchemaVersion{}, map[string]map[int32]core.SchemaVersion{}}
+	for _, v := range versions {
+		r.put(v)
+	}
+	return r
+}
+
+func (r registry) put(v core.SchemaVersion) {
+	if r.subjects[v.Subject] == nil {
+		r.subjects[v.Subject] = map[int32]core.SchemaVersion{}
+	}
+	r.byID[v.ID], r.subjects[v.Subject][v.Version] = v, v
+}
+
+// sameSchema compares GUIDs too, because they match for two spellings of one schema.
+func sameSchema(a, b core.SchemaVersion) bool {
+	return a.Equal(b.Schema) || a.EffectiveGUID() != "" && a.EffectiveGUID() == b.EffectiveGUID()
+}
+
+func (r registry) has(v core.SchemaVersion) bool {
+	old, ok := r.subjects[v.Subject][v.Version]
+	return ok && old.ID == v.ID && sameSchema(old, v)
+}
+
+func (r registry) checkID(v core.SchemaVersion) error {
+	if old, ok := r.byID[v.ID]; ok && !sameSchema(old, v) {
+		return fmt.Errorf("schema id %d is version %d of subject %q in the cut, but another schema in this cluster, of subject %q", v.ID, v.Version, v.Subject, old.Subject)
+	}
+	return nil
+}
+
+func (r registry) checkNumber(v core.SchemaVersion) error {
+	if old, ok := r.subjects[v.Subject][v.Version]; ok && !r.has(v) {
+		return fmt.Errorf("version %d of subject %q has schema id %d in the cut, but id %d in this cluster", v.Version, v.Subject, v.ID, old.ID)
+	}
+	return nil
+}
+
+// addSchemas plans the schemas, and fails if one that the restore needs conflicts with the target's.
+// The broker checks again, because its registry can change after the plan.
+func (p *Plan) addSchemas(ctx context.Context, store objectstore.Store, set core.SchemaSet, target Target) error {
+	if target.SchemasErr != nil && len(set.Versions) > 0 {
+		return fmt.Errorf("list the schemas of this cluster: %w\n%s", target.SchemasErr, skipSchemasHint)
+	}
+	if p.Partial {
+		return p.addTopicSchemas(ctx, store, set, target)
+	}
+	live := newRegistry(target.Schemas)
+	for _, v := range set.Versions {
+		if err := cmp.Or(live.checkID(v), live.checkNumber(v)); err != nil {
+			return fmt.Errorf("%w\n%s", err, skipSchemasHint)
+		}
+	}
+	p.Shared.Schemas = set
+	return nil
+}
+
+// addTopicSchemas selects schemas for a cluster that is in use:
+//
+//  1. A topic's key and value subjects are copied under its new name, unless the target has that subject.
+//  2. Each id that the records use, and that the target still lacks, is added to a subject that had it.
+//
+// Subject names cannot replace reading the records, because a producer may choose any subject.
+func (p *Plan) addTopicSchemas(ctx context.Context, store objectstore.Store, set core.SchemaSet, target Target) error {
+	m := merge{source: newRegistry(set.Versions), before: newRegistry(target.Schemas), after: newRegistry(target.Schemas)}
+	renamed := map[string]string{}
+	for _, t := range p.Topics {
+		if t.pending() {
+			renamed[t.Original+"-key"], renamed[t.Original+"-value"] = t.Name+"-key", t.Name+"-value"
+		}
+	}
+	doubtful := map[int32]core.SchemaVersion{} // ids that may not resolve as they did at the cut
+	for _, v := range set.Versions {
+		if _, seen := doubtful[v.ID]; (!seen || renamed[v.Subject] != "") && !m.resolves(v, map[int32]bool{}) {
+			doubtful[v.ID] = v
+		}
+	}
+	used, err := p.usedSchemas(ctx, store, doubtful)
+	if err != nil {
+		return fmt.Errorf("read the schema ids of the records: %w", err)
+	}
+	for _, v := range set.Versions {
+		if name := renamed[v.Subject]; name != "" && m.before.subjects[name] == nil {
+			if err := m.add(v, name); err != nil { // fatal below, if records use it
+				p.Notes = append(p.Notes, fmt.Sprintf("Subject %q does not get version %d, which no record uses: %v.", name, v.Version, err))
+			}
+		}
+	}
+	for _, id := range used {
+		if err := m.addID(doubtful[id]); err != nil {
+			return fmt.Errorf("the records use schema id %d, which cannot be restored: %w\n%s", id, err, skipSchemasHint)
+		}
+	}
+	// LastID keeps the target from assigning an id of the cut to another schema.
+	p.Shared.Schemas = core.SchemaSet{Versions: m.added, LastID: set.LastID}
+	return nil
+}
+
+// merge adds versions of a cut to the target's registry, without changing any subject's latest version.
+type merge struct {
+	source, before, after registry
+	added                 []core.SchemaVersion
+}
+
+// resolves reports whether the target has the id of v and all its references, with the same schemas.
+func (m *merge) resolves(v core.SchemaVersion, visited map[int32]bool) bool {
+	if visited[v.ID] {
+		return true
+	}
+	visited[v.ID] = true
+	old, ok := m.before.byID[v.ID]
+	return ok && sameSchema(old, v) && !slices.ContainsFunc(v.References, func(r core.SchemaReference) bool {
+		ref := m.source.subjects[r.Subject][r.Version]
+		return !m.before.has(ref) || !m.resolves(ref, visited)
+	})
+}
+
+// add adds v to a subject under its own version number.
+func (m *merge) add(v core.SchemaVersion, subject string) error {
+	if err := m.after.checkID(v); err != nil {
+		return err
+	}
+	v.Subject = subject
+	if err := m.after.checkNumber(v); err != nil || m.after.has(v) {
+		return err
+	}
+	if err := m.addReferences(v, map[int32]bool{}); err != nil {
+		return err
+	}
+	m.put(v)
+	return nil
+}
+
+// addID makes the id of v resolve. Records do not name a version number, so any free one will do.
+func (m *merge) addID(v core.SchemaVersion) error {
+	if err := m.after.checkID(v); err != nil {
+		return err
+	}
+	if err := m.addReferences(v, map[int32]bool{}); err != nil {
+		return err
+	}
+	if _, ok := m.after.byID[v.ID]; ok {
+		return nil
+	}
+	if m.after.checkNumber(v) != nil {
+		highest := func(r registry) int32 { return slices.Max(slices.Collect(maps.Keys(r.subjects[v.Subject]))) }
+		v.Version, v.Deleted = max(highest(m.after), highest(m.source))+1, true
+	}
+	m.put(v)
+	return nil
+}
+
+// addReferences adds the versions that v refers to, directly or not. They must keep their numbers.
+func (m *merge) addReferences(v core.SchemaVersion, visited map[int32]bool) error {
+	if visited[v.ID] {
+		return nil
+	}
+	visited[v.ID] = true
+	for _, r := range v.References {
+		ref, ok := m.source.subjects[r.Subject][r.Version]
+		if !ok {
+			return fmt.Errorf("the cut lacks version %d of subject %q", r.Version, r.Subject)
+		}
+		old, exists := m.after.subjects[r.Subject][r.Version]
+		if !exists || !sameSchema(old, ref) { // the id of an existing reference does not matter
+			if err := cmp.Or(m.after.checkID(ref), m.after.checkNumber(ref)); err != nil {
+				return fmt.Errorf("reference %q: %w", r.Name, err)
+			}
+		}
+		if err := m.addReferences(ref, visited); err != nil {
+			return err
+		}
+		if !exists {
+			m.put(ref)
+		}
+	}
+	return nil
+}
+
+// put adds v, as a soft-deleted version if the target has its subject. Its id resolves either way.
+func (m *merge) put(v core.SchemaVersion) {
+	v.Deleted = v.Deleted || m.before.subjects[v.Subject] != nil
+	m.after.put(v)
+	m.added = append(m.added, v)
+}
+
+// protectSubjects soft-deletes the planned versions of subjects that may exist after all. They were
+// registered after the plan, or the caller may not read them.
+func (r *Run) protectSubjects(ctx context.Context, versions []core.SchemaVersion) ([]core.SchemaVersion, error) {
+	versions = slices.Clone(versions)
+	absent := map[string]bool{}
+	for i, v := range versions {
+		if _, checked := absent[v.Subject]; !checked && !v.Deleted {
+			err := r.retry(ctx, func() (bool, error) {
+				_, err := r.Client.Call(ctx, http.MethodGet, "/registry/subjects/"+url.PathEscape(v.Subject)+"/versions?deleted=true", nil, nil)
+				return false, err
+			})
+			if err != nil && transient(err) {
+				return nil, err
+			}
+			if absent[v.Subject] = apiclient.StatusOf(err) == http.StatusNotFound; !absent[v.Subject] {
+				r.Warn(fmt.Sprintf("subject %q exists now, or you may not read it, so its missing versions are restored as soft-deleted", v.Subject))
+			}
+		}
+		versions[i].Deleted = v.Deleted || !absent[v.Subject]
+	}
+	return versions, nil
+}
