@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/skeinmq/skein/internal/backup/cut"
+	"github.com/skeinmq/skein/internal/core"
 )
 
 func TestRestore(t *testing.T) {
@@ -53,6 +54,25 @@ func TestRestoreOfTieredTopicWithoutStore(t *testing.T) {
 	mustRun(t, b, "", "restore", "--from=file://"+dir, "--skip=tiering", "--keep-records", "--margin=0")
 	if got := mustRun(t, b, "", "topics", "describe", "orders"); b.Count("orders") != 1 || strings.Contains(got, "remote") || strings.Contains(got, "local-retention") {
 		t.Errorf("%d records in\n%s", b.Count("orders"), got)
+	}
+}
+
+func TestRestorePlansSchemas(t *testing.T) {
+	t.Parallel()
+	b, dir := startBroker(t), storeCuts(t)
+	b.Do("POST /registry/subjects/live/versions", `{"schema":"\"int\""}`, nil)
+	addCut(t, dir, func(c *cut.Cut) {
+		schema := core.Schema{Type: "AVRO", Text: `"string"`}
+		c.Document.Schemas.Versions = []core.SchemaVersion{
+			{Subject: "orders-value", Version: 1, ID: 2, Schema: schema}, {Subject: "unrelated", Version: 1, ID: 1, Schema: schema},
+		}
+	})
+	if r := run(t, b, "", "restore", "--from=file://"+dir, "--dry-run"); r.code == 0 || !strings.Contains(r.err, "schema id 1 ") {
+		t.Errorf("got %+v, want the plan to fail", r)
+	}
+	got := mustRun(t, b, "", "restore", "--from=file://"+dir, "--dry-run", "--topic=orders", "--as=old")
+	if !strings.Contains(got, "old-value version 1 (id 2)") || strings.Contains(got, "unrelated") {
+		t.Errorf("plan:\n%s", got)
 	}
 }
 

@@ -71,11 +71,17 @@ func (p *Plan) addSchemas(ctx context.Context, store objectstore.Store, set core
 	if p.Partial {
 		return p.addTopicSchemas(ctx, store, set, target)
 	}
-	live := newRegistry(target.Schemas)
+	live, extended := newRegistry(target.Schemas), map[string]bool{}
 	for _, v := range set.Versions {
 		if err := cmp.Or(live.checkID(v), live.checkNumber(v)); err != nil {
 			return fmt.Errorf("%w\n%s", err, skipSchemasHint)
 		}
+		if live.subjects[v.Subject] != nil && !v.Deleted && !live.has(v) {
+			extended[v.Subject] = true
+		}
+	}
+	if names := slices.Sorted(maps.Keys(extended)); names != nil {
+		p.Notes = append(p.Notes, fmt.Sprintf("Existing subjects (%d, such as %q) get versions from the cut, which can become their latest. To leave them alone, use --topic.", len(names), names[0]))
 	}
 	p.Shared.Schemas = set
 	return nil

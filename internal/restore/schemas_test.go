@@ -78,6 +78,7 @@ func TestPlanSelectsSchemas(t *testing.T) {
 		topic, as     string
 		live          versions
 		want, wantErr string
+		note          string
 	}{
 		{topic: "plain", live: all[:5]},
 		{topic: "plain", live: versions{version("x", 1, 5, "x")}},
@@ -86,14 +87,14 @@ func TestPlanSelectsSchemas(t *testing.T) {
 		{topic: "named", live: all[:3], want: "named-value/2=4(deleted)"},
 		{topic: "named", as: "old", live: all[:3], want: "old-value/1=3 old-value/2=4"},
 		{topic: "named", live: versions{all[2], version("named-value", 2, 9, "x")}, want: "named-value/3=4(deleted)"},
-		{topic: "named", live: versions{version("x", 1, 3, "x")}, want: "named-value/2=4"},
+		{topic: "named", live: versions{version("x", 1, 3, "x")}, want: "named-value/2=4", note: "does not get version 1"},
 		{topic: "named", live: versions{version("x", 1, 4, "x")}, wantErr: "the records use schema id 4"},
 		{topic: "by-record", want: "base/1=1 com.Order/1=2"},
 		{topic: "by-record", live: versions{version("base", 2, 9, "x")}, want: "base/1=1(deleted) com.Order/1=2"},
 		{topic: "by-record", live: versions{version("base", 1, 9, "base")}, want: "com.Order/1=2"},
 		{topic: "by-record", live: versions{version("base", 1, 9, "x"), all[1]}, wantErr: `reference "base"`},
 		{topic: "by-header", live: all[:5], want: "other/2=6(deleted)"},
-		{live: all[:1], want: summary(all)},
+		{live: all[:5], want: summary(all), note: `"other") get versions`},
 		{live: versions{version("x", 1, 5, "x")}, wantErr: "schema id 5"},
 		{live: versions{version("other", 1, 9, "x")}, wantErr: `version 1 of subject "other"`},
 	} {
@@ -108,6 +109,8 @@ func TestPlanSelectsSchemas(t *testing.T) {
 			}
 		} else if got := p.Shared.Schemas; summary(got.Versions) != c.want || p.Partial && got.Settings != nil {
 			t.Errorf("%q into %s: %s with %v, want %s", c.topic, summary(c.live), summary(got.Versions), got.Settings, c.want)
+		} else if notes := strings.Join(p.Notes, " "); !strings.Contains(notes, c.note) {
+			t.Errorf("%q into %s: notes %q, want %q", c.topic, summary(c.live), notes, c.note)
 		}
 	}
 }
