@@ -22,7 +22,7 @@ func (p *Plan) usedSchemas(ctx context.Context, store objectstore.Store, candida
 	}
 	byGUID := map[uuid.UUID][]int32{}
 	for id, v := range candidates {
-		if guid, err := uuid.Parse(v.EffectiveGUID()); err == nil {
+		if guid, err := uuid.Parse(v.EffectiveGUID()); err == nil && guid != uuid.Nil {
 			byGUID[guid] = append(byGUID[guid], id)
 		}
 	}
@@ -37,26 +37,29 @@ func (p *Plan) usedSchemas(ctx context.Context, store objectstore.Store, candida
 	err := each(ctx, logs, func(ctx context.Context, l cut.Log) error {
 		var decoder recordbatch.Decoder
 		found := map[int32]bool{}
-		note := func(data []byte) {
-			if id, framed := schema.FrameID(data); framed && candidates[id].ID != 0 {
+		note := func(data, header []byte) {
+			frame, _ := schema.ParseFrame(data, header)
+			if _, ok := candidates[frame.Ref.ID]; ok {
+				found[frame.Ref.ID] = true
+			}
+			for _, id := range byGUID[frame.Ref.GUID] {
 				found[id] = true
 			}
 		}
 		err := cut.Read(ctx, store, l, l.Start, func(_ recordbatch.Header, batch []byte) error {
 			records, err := decoder.Decode(batch)
 			for _, r := range records {
-				note(r.Key)
-				note(r.Value)
-				for _, h := range r.Headers { // Confluent's serializers can put the id or the GUID here
-					if h.Key != "__key_schema_id" && h.Key != "__value_schema_id" {
-						continue
-					}
-					if note(h.Value); len(h.Value) > 16 && h.Value[0] == 1 {
-						for _, id := range byGUID[uuid.UUID(h.Value[1:17])] {
-							found[id] = true
-						}
+				var keyHeader, valueHeader []byte
+				for _, h := range r.Headers {
+					switch h.Key {
+					case schema.KeyHeader:
+						keyHeader = h.Value
+					case schema.ValueHeader:
+						valueHeader = h.Value
 					}
 				}
+				note(r.Key, keyHeader)
+				note(r.Value, valueHeader)
 			}
 			return err
 		})

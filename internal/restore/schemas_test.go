@@ -72,7 +72,7 @@ func TestPlanSelectsSchemas(t *testing.T) {
 	s.addRecord("plain", recordbatch.Record{Value: []byte("text")})
 	s.addRecord("named", recordbatch.Record{Value: framed(4)})
 	s.addRecord("by-record", recordbatch.Record{Key: framed(2)})
-	s.addRecord("by-header", recordbatch.Record{Headers: []recordbatch.RecordHeader{{Key: "__value_schema_id", Value: append([]byte{1}, guid[:]...)}}})
+	s.addRecord("by-header", recordbatch.Record{Value: []byte{0}, Headers: []recordbatch.RecordHeader{{Key: "__value_schema_id", Value: append([]byte{1}, guid[:]...)}}})
 	s.cut()
 	for _, c := range []struct {
 		topic, as     string
