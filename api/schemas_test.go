@@ -119,6 +119,9 @@ func (s *session) schemas() {
 		{"POST " + versions, "/subjects/m/versions", `{"schema":"\"float\""}`, 200, `"version":1,"id":200,`},
 		{"POST " + versions, "/subjects/m/versions", `{"schema":"\"double\"","metadata":{}}`, 200, `"version":4,"id":203,`},
 		{"GET /subjects/{subject}/metadata", "/subjects/m/metadata?key=a&value=1&key=b&value=2", "", 200, `"version":3,`},
+		{"POST " + versions, "/subjects/m/versions", `{"metadata":{"properties":{"c":"3"}}}`, 200, `"version":5,"id":204,`},
+		{"POST " + versions, "/subjects/m/versions", `{"metadata":{}}`, 200, `"version":6,"id":203,`},
+		{"POST " + versions, "/subjects/m/versions", `{"metadata":{}}`, 200, `"version":6,"id":203,`},
 		{"GET /subjects/{subject}/metadata", "/subjects/m/metadata?key=a&value=2", "", 404, `"error_code":40403`},
 	} {
 		if e.target != "" {

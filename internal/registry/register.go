@@ -6,6 +6,7 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 	"time"
@@ -91,7 +92,8 @@ func identify(parsed *schema.Schema, source core.Schema) string {
 // It then gets the defaults and overrides of the subject. An import is stored as it is.
 func (s *Service) parseNext(ctx context.Context, c core.Caller, state *subjects.State, v core.SchemaVersion, normalize bool) (candidate, error) {
 	latest, err := state.Version(v.Subject, core.LatestVersion, false)
-	if err == nil && v.ID == 0 && v.Text == "" && (v.Metadata != nil || v.RuleSet != nil) {
+	amends := err == nil && v.ID == 0 && v.Text == "" && (v.Metadata != nil || v.RuleSet != nil)
+	if amends {
 		if err := s.access.Authorize(c, core.OpRead, core.ResourceSubject, v.Subject); err != nil {
 			return candidate{}, err
 		}
@@ -107,7 +109,14 @@ func (s *Service) parseNext(ctx context.Context, c core.Caller, state *subjects.
 			return next, nil
 		}
 	}
-	return next.complete(state, v, inherit|merge)
+	next, err = next.complete(state, v, inherit|merge)
+	if amends && next.Version == 0 && next.Identity != latest.Identity {
+		// The result must become the latest version, even if an earlier one equals it.
+		if last, _ := state.Version(v.Subject, core.LatestVersion, true); last.Version < math.MaxInt32 {
+			next.Version = last.Version + 1
+		}
+	}
+	return next, err
 }
 
 // completion selects what is added to the contract of a request.
