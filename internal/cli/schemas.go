@@ -207,6 +207,11 @@ func (a *app) checkSchema(ctx context.Context, client *apiclient.Client, subject
 	if !verdict.Compatible {
 		return fmt.Errorf("the schema is incompatible with subject %s:\n  %s", subject, strings.Join(verdict.Messages, "\n  "))
 	}
+	var versions []int32
+	if err := callRegistry(ctx, client, http.MethodGet, versionsPath(subject), nil, &versions); apiclient.StatusOf(err) == http.StatusNotFound {
+		a.note("The schema is valid, and would create subject %s, which does not exist. Nothing was registered.", subject)
+		return nil
+	}
 	a.note("The schema is compatible with subject %s. Nothing was registered.", subject)
 	return nil
 }

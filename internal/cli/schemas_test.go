@@ -53,6 +53,7 @@ func TestSchemas(t *testing.T) {
 	want(source, 0, "", "config a --json", `{ "compatibilityLevel": "BACKWARD", "mode": "READWRITE" }`)
 	want(source, 1, `"int"`, "register a - --type avro --dry-run --json", `"is_compatible": false`)
 	want(source, 1, `"int"`, "register a - --type avro --dry-run", "cannot read the data of version 1")
+	want(source, 0, `"int"`, "register typo - --type avro --dry-run", "subject typo, which does not exist")
 	want(source, 0, "", "config a --compatibility none", "NONE")
 	want(source, 0, `syntax = "proto3"; message M {}`, "register a - --type protobuf", "a 2 4 PROTOBUF")
 	want(source, 0, "", "delete a --version 1", "Deleted version 1")
