@@ -13,16 +13,21 @@ const (
 	invoiceSchema = `{"type":"record","name":"Invoice","fields":[{"name":"total","type":"Money"}]}`
 	moneyRef      = `"references":[{"name":"Money","subject":"money","version":1}]`
 	moneyContract = `"metadata":{"properties":{"owner":"shop"}}`
+	rules         = `{"domainRules":[{"name":"r","kind":"CONDITION","mode":"READ","type":"CEL","expr":"true"}]}`
+	options       = `"compatibilityGroup":"major","defaultMetadata":{"properties":{"a":"1"}},"overrideMetadata":{"properties":{"b":"2"}},` +
+		`"defaultRuleSet":` + rules + `,"overrideRuleSet":` + rules
 )
 
 // writeSchemas stores the ids 1 to 3: a schema with a contract, a deleted version, and its incompatible
-// successor with a reference. It adds a subject's compatibility level and an ACL for the user of writeAccounts.
+// successor with a reference. It adds subjects' settings, an alias, and an ACL for the user of writeAccounts.
 func writeSchemas(t *testing.T, b *harness.Broker) {
 	b.Must(t, 200, "POST", port, "/registry/subjects/money/versions", fmt.Sprintf(`{"schema":%q,%s}`, moneySchema, moneyContract))
 	b.Must(t, 200, "POST", port, "/registry/subjects/invoices/versions", `{"schema":"\"string\""}`)
 	b.Must(t, 200, "PUT", port, "/registry/config/invoices", `{"compatibility":"NONE"}`)
 	b.Must(t, 200, "POST", port, "/registry/subjects/invoices/versions", fmt.Sprintf(`{"schema":%q,%s}`, invoiceSchema, moneyRef))
 	b.Must(t, 200, "DELETE", port, "/registry/subjects/invoices/versions/1", "")
+	b.Must(t, 200, "PUT", port, "/registry/config/bills", `{"alias":"invoices"}`)
+	b.Must(t, 200, "PUT", port, "/registry/config/planned", "{"+options+"}")
 	b.Must(t, 204, "POST", port, "/v1/acls", `{"acls":[{"principal":"alice","resource":"subject","name":"money","operation":"read"}]}`)
 }
 
@@ -39,6 +44,8 @@ func checkSchemas(t *testing.T, b *harness.Broker) {
 		{"schemas/ids/2", `"\"string\""`},
 		{"schemas/ids/3", fmt.Sprintf("%q", invoiceSchema)},
 		{"config/invoices", `"NONE"`},
+		{"config/planned", options},
+		{"subjects/bills/versions/latest", `"id":3`},
 	} {
 		wantBody(t, b, "/registry/"+c[0], c[1])
 	}
