@@ -123,6 +123,8 @@ func TestFullDisk(t *testing.T) {
 			c.Kill(1)
 			fill(t, c, 1)
 			c.Start(t, 1)
+			// The broker frees space to open its database, and cannot open it if fill takes that first.
+			c.WaitServing(t, time.Minute)
 		}
 	}
 	unfill(t, c, 1)
