@@ -3,7 +3,6 @@
 package cluster
 
 import (
-	"fmt"
 	"testing"
 	"time"
 
@@ -122,7 +121,7 @@ func TestSlowNetwork(t *testing.T) {
 	time.Sleep(long(6*time.Second, 15*time.Second)) // hangs, longer than produce-timeout
 	for i := range c.Size() {
 		began := time.Now()
-		r, err := c.Broker(i).Do("POST", harness.ProducePort, "/v1/topic/"+topic+"/messages?partitionKey=k", []byte(fmt.Sprintf(`{"n":%d}`, i)))
+		r, err := produceOnce(c.Broker(i), l.ledger)
 		if err != nil || r.Status == 200 || time.Since(began) > 20*time.Second {
 			t.Errorf("broker %d, with a data port that hangs: %d %v after %v: %s", i, r.Status, err, time.Since(began), r.Body)
 		}

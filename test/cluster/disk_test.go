@@ -117,7 +117,7 @@ func TestMajorityLost(t *testing.T) {
 	time.Sleep(3 * time.Second) // longer than failure-timeout and lease
 	for range 2 {
 		began := time.Now()
-		r, err := b.Do("POST", harness.ProducePort, "/v1/topic/"+topic+"/messages?partitionKey=k", []byte("{}"))
+		r, err := produceOnce(b, ledger)
 		took := time.Since(began)
 		switch {
 		case err != nil:

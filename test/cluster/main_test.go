@@ -97,6 +97,22 @@ func startSteady(t *testing.T, c *harness.Cluster, o harness.SteadyOptions) *loa
 	return l
 }
 
+// produceOnce sends one record and enters its outcome in the ledger. A record that times out may be stored later.
+func produceOnce(b *harness.Broker, ledger *harness.Ledger) (harness.Response, error) {
+	const key = "k"
+	seq, value := ledger.Next(key, 100)
+	r, err := b.Do("POST", harness.ProducePort, "/v1/topic/"+topic+"/messages?partitionKey="+key, []byte(value))
+	switch r.Status {
+	case 200:
+		ledger.Answer(key, seq, harness.Acked)
+	case 503:
+		ledger.Answer(key, seq, harness.Refused)
+	default:
+		ledger.Answer(key, seq, harness.Unknown)
+	}
+	return r, err
+}
+
 // stop ends the clients, waits until the cluster is whole, checks all that is stored, and gives back the longest time
 // in which no write of some range was acknowledged.
 func (l *loads) stop(t *testing.T) time.Duration {
