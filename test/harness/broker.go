@@ -340,14 +340,18 @@ next:
 	return nil
 }
 
+// portsFree connects instead of listening. A process that another test forks at the same moment would
+// inherit the listener, and keep the port until it has called exec.
 func portsFree(host string) error {
-	var err error
 	for port := AdminPort; port <= AdminPort+6; port++ {
-		l, lerr := net.Listen("tcp", net.JoinHostPort(host, strconv.Itoa(port)))
-		if lerr == nil {
-			lerr = l.Close()
+		conn, err := net.DialTimeout("tcp", net.JoinHostPort(host, strconv.Itoa(port)), time.Second)
+		if err == nil {
+			conn.Close()
+			return fmt.Errorf("%s is in use", conn.RemoteAddr())
 		}
-		err = errors.Join(err, lerr)
+		if !errors.Is(err, syscall.ECONNREFUSED) {
+			return err
+		}
 	}
-	return err
+	return nil
 }
