@@ -1,6 +1,7 @@
 package consuming
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -71,6 +72,10 @@ func (fe *Fetcher) Fetch(ctx context.Context, c core.Caller, q core.FetchRequest
 		}
 	}
 	res, body, err := fe.reader.ReadPage(ctx, &q, from)
+	if _, ok := errors.AsType[*topology.OutOfRange](err); ok { // of the local copy, which has changed since resolve
+		_, outside := fe.resolve(ctx, &t, p, &core.Start{Kind: core.FromOffset, Offset: from}, received)
+		err = cmp.Or(outside, readFailure(err))
+	}
 	if err != nil {
 		return fmt.Errorf("read %s/%d at %d: %w", t.Name, p, from, err)
 	}
@@ -111,10 +116,10 @@ func (fe *Fetcher) resolve(ctx context.Context, t *topology.Topic, p topology.Pa
 		}
 		return fe.offsetForRecordTime(ctx, t, p, data.OffsetRange{From: max(start, fe.cfg.Logs.Info(log).Start), To: end}, q.Time)
 	}
-	end := fe.cfg.Logs.Info(log).HighWatermark
 	if q.Kind == core.FromOffset && q.Offset < start {
-		return 0, fmt.Errorf("offset %d: %w", q.Offset, &topology.OutOfRange{Start: start, End: max(start, end)})
+		return 0, fe.belowStart(t, p, q.Offset)
 	}
+	end := fe.cfg.Logs.Info(log).HighWatermark
 	needsEnd := q.Kind == core.FromEnd || q.Kind == core.FromTime || q.Kind == core.FromOffset && q.Offset > end
 	var from topology.Offset
 	read := func() (err error) {
@@ -125,12 +130,29 @@ func (fe *Fetcher) resolve(ctx context.Context, t *topology.Topic, p topology.Pa
 	if !confirm {
 		err = read()
 		out, ok := errors.AsType[*topology.OutOfRange](err)
-		confirm = ok && q.Offset > out.End // this broker led when it read end, and has been deposed since
+		if ok && q.Offset < out.Start {
+			return 0, fe.belowStart(t, p, q.Offset)
+		}
+		confirm = ok // this broker led when it read end, and has been deposed since
 	}
 	if confirm {
 		err = fe.cluster.confirmed(ctx, t, p, received, read)
 	}
 	return max(from, start), err
+}
+
+// belowStart returns the error for an offset below the start that some replica reports. That is
+// *topology.OutOfRange only if this broker leads p, and its own start agrees. A follower, whether this
+// broker or a peer, may mistake an eviction for a deletion (A3).
+func (fe *Fetcher) belowStart(t *topology.Topic, p topology.Partition, at topology.Offset) error {
+	err := errBelowCopy
+	before, notLed := fe.cfg.Leadership.Lead(t.PartitionToken(p))
+	info := fe.cfg.Logs.Info(t.Log(p))
+	after, deposed := fe.cfg.Leadership.Lead(t.PartitionToken(p))
+	if notLed == nil && deposed == nil && before == after && at < info.Start {
+		err = &topology.OutOfRange{Start: info.Start, End: max(info.Start, info.HighWatermark)}
+	}
+	return fmt.Errorf("offset %d: %w", at, err)
 }
 
 // MemoryContended implements core.Fetcher.

@@ -14,6 +14,7 @@ import (
 	"github.com/skeinmq/skein/internal/recordbatch"
 	"github.com/skeinmq/skein/internal/token"
 	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/transport/codec"
 )
 
 // fakeReplicas has an in-sync follower, broker 1, in zone "b".
@@ -137,6 +138,13 @@ func (l fixedStart) Info(id topology.LogID) data.LogInfo {
 	return info
 }
 
+func (l fixedStart) Read(id topology.LogID, from topology.Offset, maxBytes int, buf []byte) (data.ReadResult, []byte, error) {
+	if info := l.Info(id); from < info.Start {
+		return data.ReadResult{Next: from}, buf, &topology.OutOfRange{Start: info.Start, End: info.End}
+	}
+	return l.Logs.Read(id, from, maxBytes, buf)
+}
+
 // The follower has learned of an eviction, but neither of the logical start nor that the topic was tiered.
 func TestA3FollowerWithoutALogicalStartAsksTheLeader(t *testing.T) {
 	r := newTestCluster(t, func(c *Config) {
@@ -155,6 +163,49 @@ func TestA3FollowerWithoutALogicalStartAsksTheLeader(t *testing.T) {
 		if rep := follower.do(t.Context(), "GET", readPath+query, "", ""); !strings.Contains(string(rep.body), "evicted") {
 			t.Errorf("HTTP read with %q: %d %s", query, rep.status, rep.body)
 		}
+	}
+}
+
+// lateStart is like fixedStart, but the eviction arrives only after the offset has been checked.
+type lateStart struct{ fixedStart }
+
+func (l lateStart) Info(id topology.LogID) data.LogInfo { return l.Logs.Info(id) }
+
+func TestA3OnlyTheLeaderReportsAnOffsetAsDeleted(t *testing.T) {
+	for name, lagging := range map[string]func(Logs) Logs{
+		"evicted before the read": func(l Logs) Logs { return fixedStart{l, 1} },
+		"evicted during the read": func(l Logs) Logs { return lateStart{fixedStart{l, 1}} },
+	} {
+		r := newTestCluster(t, func(c *Config) {
+			if c.Cluster.Self == 1 {
+				c.Logs = lagging(c.Logs)
+			}
+		})
+		follower, topic := r.brokers[1], r.topics.create("t", 1)
+		r.brokers[0].produce(topic, 0, `"evicted"`)
+		r.brokers[0].produce(topic, 0, `"local"`)
+		r.set(func() { r.down[0], r.brokers[2].peerStart = true, 1 })
+		want := func(m *clusterBroker, query string, status int) {
+			t.Helper()
+			if rep := m.do(t.Context(), "GET", readPath+query, "", ""); rep.status != status {
+				t.Errorf("%s: broker %d, %s: %d %s, want %d", name, m.self, query, rep.status, rep.body, status)
+			}
+		}
+		want(follower, "offset=0", 503)
+		want(follower, "offset=1", 200)
+		want(r.brokers[2], "offset=0", 503) // it has the follower's start from the quorum
+
+		events := core.EventsRequest{Topic: topic, Partitions: []core.PartitionPosition{{}}, Encoding: codec.FetchJSON}
+		err := follower.s.Streamer.FetchEvents(t.Context(), core.Caller{}, events, func(*core.Payload) (int, error) { return 0, nil })
+		if !errors.Is(err, topology.ErrUnavailable) {
+			t.Errorf("%s: a stream got %v, want ErrUnavailable instead of a skip", name, err)
+		}
+
+		r.lead(0, 2)
+		r.set(func() { r.brokers[2].unleased = true })
+		want(r.brokers[2], "offset=0", 503)
+		r.set(func() { r.brokers[2].unleased = false })
+		want(r.brokers[2], "offset=0", 200)
 	}
 }
 

@@ -59,7 +59,7 @@ func TestP12FollowerHidesRecordsDeletedWithoutIt(t *testing.T) {
 	follower.produce(topic, 0, `"deleted"`)
 	follower.produce(topic, 0, `"kept"`)
 	r.set(func() { follower.peerStart = 1 })
-	if rep := follower.do(t.Context(), "GET", readPath+"offset=0", "", ""); rep.status != http.StatusRequestedRangeNotSatisfiable {
+	if rep := follower.do(t.Context(), "GET", readPath+"offset=0", "", ""); rep.status != http.StatusServiceUnavailable {
 		t.Errorf("a deleted offset: %d %s", rep.status, rep.body)
 	}
 	if rep := follower.do(t.Context(), "GET", readPath, "", ""); strings.Contains(string(rep.body), "deleted") || !strings.Contains(string(rep.body), "kept") {

@@ -394,5 +394,5 @@ func (s *Streamer) readLocal(ctx context.Context, t *topology.Topic, e core.Enco
 	if len(ready) == 0 {
 		return nil, nil
 	}
-	return s.reader.ReadEvents(ctx, t, e, ready, maxBytes)
+	return s.reader.ReadEvents(ctx, t, e, ready, maxBytes, func(p topology.Partition) bool { return s.cluster.leads(*t, p) })
 }

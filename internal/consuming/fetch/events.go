@@ -17,16 +17,19 @@ const minPartitionShare = 32 << 10
 
 // ReadEvents reads about maxBytes of events from the given partitions, in order. The response is
 // nil if there are none; otherwise the caller must release it, even after an error.
-func (rd *Reader) ReadEvents(ctx context.Context, t *topology.Topic, e core.Encoding, ready []core.PartitionPosition, maxBytes int) (b *Response, err error) {
+//
+// It skips offsets outside a log only where leads reports true, because a follower knows neither
+// where the log starts (A3) nor where it ends (P12).
+func (rd *Reader) ReadEvents(ctx context.Context, t *topology.Topic, e core.Encoding, ready []core.PartitionPosition, maxBytes int, leads func(topology.Partition) bool) (b *Response, err error) {
 	queueErr := rd.Memory.Run(ctx, func(mem *Reservation) bool {
-		b, err = rd.fillEvents(ctx, t, e, ready, maxBytes, mem)
+		b, err = rd.fillEvents(ctx, t, e, ready, maxBytes, leads, mem)
 		return b != nil || mem.lacked == 0
 	})
 	return b, cmp.Or(queueErr, err)
 }
 
 // fillEvents is one attempt of ReadEvents. It releases mem unless it returns a buffer.
-func (rd *Reader) fillEvents(ctx context.Context, t *topology.Topic, e core.Encoding, ready []core.PartitionPosition, maxBytes int, mem *Reservation) (*Response, error) {
+func (rd *Reader) fillEvents(ctx context.Context, t *topology.Topic, e core.Encoding, ready []core.PartitionPosition, maxBytes int, leads func(topology.Partition) bool, mem *Reservation) (*Response, error) {
 	select {
 	case rd.reading <- struct{}{}:
 		defer func() { <-rd.reading }()
@@ -44,7 +47,7 @@ func (rd *Reader) fillEvents(ctx context.Context, t *topology.Topic, e core.Enco
 		if len(b.Bytes) >= capacity || ctx.Err() != nil {
 			break
 		}
-		if err := rd.readPartitionEvents(ctx, t, p, min(share, capacity-len(b.Bytes)), work, b); err != nil {
+		if err := rd.readPartitionEvents(ctx, t, p, min(share, capacity-len(b.Bytes)), leads, work, b); err != nil {
 			failed = err
 		}
 	}
@@ -57,12 +60,15 @@ func (rd *Reader) fillEvents(ctx context.Context, t *topology.Topic, e core.Enco
 }
 
 // readPartitionEvents appends up to about capacity bytes of events from one partition.
-func (rd *Reader) readPartitionEvents(ctx context.Context, t *topology.Topic, p core.PartitionPosition, capacity int, work *Scratch, b *Response) error {
-	log := t.Log(p.Partition)
+func (rd *Reader) readPartitionEvents(ctx context.Context, t *topology.Topic, p core.PartitionPosition, capacity int, leads func(topology.Partition) bool, work *Scratch, b *Response) error {
+	log, led := t.Log(p.Partition), leads(p.Partition)
 	for end := len(b.Bytes) + capacity; len(b.Bytes) < end; {
 		r, err := rd.Read(ctx, work, t, p.Partition, p.Next, min(capacity, 128<<10), &Slot{})
 		var out *topology.OutOfRange
 		if errors.As(err, &out) {
+			if !led || !leads(p.Partition) {
+				return fmt.Errorf("read %s/%d at %d: %w", t.Name, p.Partition, p.Next, ErrGap)
+			}
 			to, why := out.Start, core.SkipRemoved
 			if p.Next > out.Start {
 				to, why = rd.EstimateBounds(ctx, log, rd.cfg.Logs.Info(log)).Stable, core.SkipOutside

@@ -131,6 +131,10 @@ func parseFetched(body []byte) (fetched, error) {
 	return res, err
 }
 
+func errReplicating(p topology.Partition) error {
+	return fmt.Errorf("%w: partition %d is still being replicated", topology.ErrUnavailable, p)
+}
+
 // read fetches from the start of sp, and returns only the records within it.
 func (rd *reader) read(sp span, maxRecords topology.Offset, maxBytes int) (fetched, error) {
 	res, err := rd.fetch(sp.partition, fromOffset(sp.from), core.FetchLimits{MaxBytes: maxBytes, MaxRecords: int(min(sp.to-sp.from, maxRecords, math.MaxInt32))})
@@ -138,7 +142,7 @@ func (rd *reader) read(sp span, maxRecords topology.Offset, maxBytes int) (fetch
 		return fetched{next: min(out.Start, sp.to)}, nil
 	}
 	if err == nil && res.next <= sp.from {
-		err = fmt.Errorf("%w: partition %d is still being replicated", topology.ErrUnavailable, sp.partition)
+		err = errReplicating(sp.partition)
 	}
 	res.records = slices.DeleteFunc(res.records, func(r recordbatch.Record) bool { return r.Offset >= sp.to })
 	res.next = min(res.next, sp.to)
@@ -155,6 +159,13 @@ func (rd *reader) selected() (topology.Partition, *recordbatch.Record, error) {
 	res, err := rd.fetch(topology.Partition(p), fromOffset(topology.Offset(offset)), core.FetchLimits{MaxRecords: 1})
 	if err != nil {
 		return 0, nil, err
+	}
+	if res.next <= topology.Offset(offset) { // a follower's copy may end here, so ask the leader (P12)
+		if res, err = rd.fetch(topology.Partition(p), core.Start{Kind: core.FromEnd}, core.FetchLimits{MaxRecords: 1}); err != nil {
+			return 0, nil, err
+		} else if res.end > topology.Offset(offset) {
+			return 0, nil, errReplicating(topology.Partition(p))
+		}
 	}
 	if len(res.records) == 0 || res.records[0].Offset != topology.Offset(offset) {
 		return 0, nil, fmt.Errorf("record at offset %d %w", offset, topology.ErrNotFound)

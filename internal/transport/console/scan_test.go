@@ -3,6 +3,7 @@ package console
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"net/http/httptest"
@@ -96,6 +97,40 @@ func TestScanShowsEachMatchOnceAndInOrder(t *testing.T) {
 			if !slices.Equal(got, want) {
 				t.Fatalf("seed %d, from %s%s: got %q, want %q", seed, from, query, got, want)
 			}
+		}
+	}
+}
+
+// laggingCopy is a follower that has no records. Only the leader, if there is one, resolves the end.
+type laggingCopy struct {
+	core.Fetcher
+	end       topology.Offset
+	leaderErr error
+}
+
+func (l laggingCopy) Fetch(_ context.Context, _ core.Caller, r core.FetchRequest, respond core.Responder[core.FetchResult]) error {
+	var res core.FetchResult
+	if r.Start.Kind == core.FromEnd {
+		if l.leaderErr != nil {
+			return l.leaderErr
+		}
+		res.Next, res.HighWatermark = l.end, l.end
+	}
+	_, err := respond(&res)
+	return err
+}
+
+func TestRecordIsNotFoundOnlyIfTheLeaderAgrees(t *testing.T) {
+	t.Parallel()
+	in := httptest.NewRequest("GET", "/?partition=0&offset=0", nil)
+	for logs, want := range map[laggingCopy]error{
+		{}:                                   topology.ErrNotFound,
+		{end: 1}:                             topology.ErrUnavailable,
+		{leaderErr: topology.ErrUnavailable}: topology.ErrUnavailable,
+	} {
+		rd := reader{r: &request{Config: &Config{Broker: &core.Broker{Fetcher: logs}}, ctx: t.Context(), in: in, Form: in.URL.Query()}}
+		if _, _, err := rd.selected(); !errors.Is(err, want) {
+			t.Errorf("%+v: %v, want %v", logs, err, want)
 		}
 	}
 }
