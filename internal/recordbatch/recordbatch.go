@@ -3,6 +3,7 @@ package recordbatch
 import (
 	"errors"
 	"iter"
+	"slices"
 	"strings"
 
 	"github.com/skeinmq/skein/internal/topology"
@@ -51,6 +52,14 @@ func (r *Record) VisibleHeaders() iter.Seq[RecordHeader] {
 				return
 			}
 		}
+	}
+}
+
+// DropHeader removes all headers with the given key. It does not modify the old slice, which records
+// can share.
+func (r *Record) DropHeader(key string) {
+	if named := func(h RecordHeader) bool { return h.Key == key }; slices.ContainsFunc(r.Headers, named) {
+		r.Headers = slices.DeleteFunc(slices.Clone(r.Headers), named)
 	}
 }
 

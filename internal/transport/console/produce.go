@@ -73,9 +73,11 @@ func produce(r *request) (string, error) {
 	rec, err := readRecord(r)
 	if err == nil && r.Get("keyAs") == "schema" && rec.Key != nil {
 		rec.Key, err = encode(r, "key", "", rec.Key)
+		rec.DropHeader(schema.KeyHeader) // it would override the id before the data
 	}
 	if err == nil && r.Get("as") == "schema" {
 		rec.Value, err = encode(r, "value", strings.TrimSpace(r.Get("message")), rec.Value)
+		rec.DropHeader(schema.ValueHeader)
 	}
 	if err != nil {
 		return "", err

@@ -49,6 +49,23 @@ func TestRecordsAreDecodedBeforeTheyAreSearched(t *testing.T) {
 	v.want("GET /ui/topic?topic=t&q="+url.QueryEscape(`"total": 43`), 200, "Avro, schema 1</a>, 1 B")
 	v.want("GET /ui/topic?topic=t", 200, "neither a GUID nor an id")
 
+	stale := "&headers=" + url.QueryEscape("__key_schema_id: k\n__value_schema_id: v\ntrace: 1\n__value_schema_id : w")
+	for form, want := range map[string]string{
+		"keyAs=schema&as=text":   "__value_schema_id trace __value_schema_id",
+		"keyAs=text&as=schema":   "__key_schema_id trace",
+		"keyAs=schema&as=schema": "trace",
+	} {
+		v.want("POST /ui/topic/produce?topic=t key=%22k%22&value="+url.QueryEscape(`{"total":1}`)+"&"+form+stale, 200, "trace")
+		var names []string
+		stored := b.Stored("t", 0)
+		for _, h := range stored[len(stored)-1].Headers {
+			names = append(names, h.Name)
+		}
+		if got := strings.Join(names, " "); got != want {
+			t.Errorf("%s: stored the headers %q, want %q", form, got, want)
+		}
+	}
+
 	links, _ := v.collect("/ui/topic?topic=copy", `href="(/ui/schema\?id=1.*?)"`)
 	if len(links) != 1 {
 		t.Fatalf("got the links %q, want one", links)

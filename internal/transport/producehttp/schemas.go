@@ -212,7 +212,8 @@ func (c *converter) addKey(r recordbatch.Record) error {
 }
 
 // convert replaces the key, which is always JSON, and the value of r. Null stays null, so that
-// tombstones keep working.
+// tombstones keep working. It drops a header that named the schema of an earlier encoding, because
+// deserializers would prefer it to the id before the data.
 func (c *converter) convert(e topicEncoder, r *recordbatch.Record) (err error) {
 	c.records++
 	switch {
@@ -221,7 +222,7 @@ func (c *converter) convert(e topicEncoder, r *recordbatch.Record) (err error) {
 		if r.Key, err = c.encodeKey(e.key, r.Key); err != nil {
 			return err
 		}
-		dropHeader(r, schema.KeyHeader)
+		r.DropHeader(schema.KeyHeader)
 	default:
 		if r.Key, err = recordjson.PlainKey(r.Key); err != nil {
 			return fmt.Errorf("key without keySchema: %w", err)
@@ -232,17 +233,9 @@ func (c *converter) convert(e topicEncoder, r *recordbatch.Record) (err error) {
 	}
 	if r.Value != nil && e.value.Encoder != nil {
 		r.Value, err = c.encode(e.value, "value", r.Value)
-		dropHeader(r, schema.ValueHeader)
+		r.DropHeader(schema.ValueHeader)
 	}
 	return err
-}
-
-// dropHeader removes a header that named the schema of an earlier encoding, as in a decoded record
-// that is posted again. Deserializers would prefer it to the id before the data.
-func dropHeader(r *recordbatch.Record, name string) {
-	if named := func(h recordbatch.RecordHeader) bool { return h.Key == name }; slices.ContainsFunc(r.Headers, named) {
-		r.Headers = slices.DeleteFunc(slices.Clone(r.Headers), named) // records can share their headers
-	}
 }
 
 // encodeKey converts a key that is JSON. Most keys arrive as text, such as partitionKey=7, so a
