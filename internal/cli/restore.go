@@ -10,6 +10,7 @@ import (
 
 	"github.com/skeinmq/skein/internal/backup/cut"
 	"github.com/skeinmq/skein/internal/importing"
+	"github.com/skeinmq/skein/internal/objectstore"
 	"github.com/skeinmq/skein/internal/restore"
 	"github.com/skeinmq/skein/internal/topology"
 	"github.com/spf13/cobra"
@@ -103,7 +104,8 @@ func (a *app) restore(ctx context.Context, f *restoreFlags, run *restore.Run) er
 	if err != nil {
 		return explain(err, "topics")
 	}
-	if run.Plan, err = restore.NewPlan(ctx, run.Store, f.request, target); err != nil {
+	f.request.Scan = new(restore.Scan)
+	if run.Plan, err = a.planRestore(ctx, run.Store, f.request, target); err != nil {
 		return explain(err, "restore")
 	}
 	if err := a.printRestorePlan(run.Plan, target); err != nil || f.dryRun {
@@ -113,7 +115,7 @@ func (a *app) restore(ctx context.Context, f *restoreFlags, run *restore.Run) er
 		return err
 	}
 	started := a.Now()
-	if err := a.showRestoreProgress(ctx, run); errors.Is(err, restore.ErrExpired) {
+	if err := a.showProgress("Restoring", run.Progress, func() error { return run.Do(ctx) }); errors.Is(err, restore.ErrExpired) {
 		return fmt.Errorf("%w\nDelete the unfinished topics, and restore a newer cut", err)
 	} else if err != nil {
 		return fmt.Errorf("%w\nUnfinished topics reject writes. Repeat the command to resume, or delete them", explain(err, "restore"))
@@ -121,6 +123,15 @@ func (a *app) restore(ctx context.Context, f *restoreFlags, run *restore.Run) er
 	done := run.Progress()
 	_, err = fmt.Fprintf(a.Out, "Restored %d records (%s) in %s.\n", done.Records, formatBytes(done.Bytes), formatDuration(a.Now().Sub(started).Round(100*time.Millisecond)))
 	return err
+}
+
+// planRestore makes the plan, and shows the progress of request.Scan.
+func (a *app) planRestore(ctx context.Context, store objectstore.Store, request restore.Request, target restore.Target) (plan *restore.Plan, err error) {
+	err = a.showProgress("Finding schema ids", request.Scan.Progress, func() (err error) {
+		plan, err = restore.NewPlan(ctx, store, request, target)
+		return err
+	})
+	return plan, err
 }
 
 func (a *app) printRestorePlan(p *restore.Plan, target restore.Target) error {
@@ -172,15 +183,16 @@ func (a *app) printRestorePlan(p *restore.Plan, target restore.Target) error {
 	return err
 }
 
-// showRestoreProgress runs a restore, with a status line on a terminal and otherwise a line every 10 s.
-func (a *app) showRestoreProgress(ctx context.Context, run *restore.Run) error {
+// showProgress runs a step of a restore, with a status line on a terminal and otherwise a line every
+// 10 s. It shows nothing while the step has no offsets to process.
+func (a *app) showProgress(label string, progress func() restore.Progress, step func() error) error {
 	show, interval := func(line string) { a.note("%s", line) }, 10*time.Second
 	if a.Terminal(a.Err) {
 		show, interval = a.status, time.Second
 		defer a.status("")
 	}
 	done := make(chan error, 1)
-	go func() { done <- run.Do(ctx) }()
+	go func() { done <- step() }()
 	tick := time.NewTicker(interval)
 	defer tick.Stop()
 	for {
@@ -188,8 +200,9 @@ func (a *app) showRestoreProgress(ctx context.Context, run *restore.Run) error {
 		case err := <-done:
 			return err
 		case <-tick.C:
-			p := run.Progress()
-			show(fmt.Sprintf("Restoring: %d of %d offsets (%d%%), %s", p.Offsets, p.TotalOffsets, 100*p.Offsets/max(p.TotalOffsets, 1), formatBytes(p.Bytes)))
+			if p := progress(); p.TotalOffsets > 0 {
+				show(fmt.Sprintf("%s: %d of %d offsets (%d%%), %s", label, p.Offsets, p.TotalOffsets, 100*p.Offsets/p.TotalOffsets, formatBytes(p.Bytes)))
+			}
 		}
 	}
 }

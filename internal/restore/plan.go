@@ -36,6 +36,8 @@ type Request struct {
 	SkipExisting                          bool // leave out topics whose names are taken, instead of failing
 	SkipTiering                           bool // restore tiered topics as ordinary ones, for a target without a store
 	KeepRecords                           bool // restore topics without retention limits
+
+	Scan *Scan // if set, it counts the records that the plan reads
 }
 
 // Target is the state of the cluster that is restored into.
@@ -113,6 +115,8 @@ type Plan struct {
 	Partial bool
 	Margin  topology.Offset
 	Notes   []string
+
+	scan *Scan
 }
 
 // end returns the high watermark of a restored log.
@@ -136,7 +140,7 @@ func NewPlan(ctx context.Context, store objectstore.Store, req Request, target T
 	if err != nil {
 		return nil, err
 	}
-	p := &Plan{Cut: info, Shared: c.Document, Partial: req.Topics != nil, Margin: req.Margin}
+	p := &Plan{Cut: info, Shared: c.Document, Partial: req.Topics != nil, Margin: req.Margin, scan: cmp.Or(req.Scan, new(Scan))}
 	p.Shared.Topics, p.Shared.Groups, p.Shared.Schemas = nil, nil, core.SchemaSet{}
 	if p.Partial || req.SkipAccounts {
 		p.Shared.Accounts = manifest.Accounts{}

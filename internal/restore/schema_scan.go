@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/backup/cut"
@@ -12,7 +13,16 @@ import (
 	"github.com/skeinmq/skein/internal/objectstore"
 	"github.com/skeinmq/skein/internal/recordbatch"
 	"github.com/skeinmq/skein/internal/schema"
+	"github.com/skeinmq/skein/internal/topology"
 )
+
+// Scan counts the records that NewPlan reads to find their schema ids. It is safe for concurrent use.
+type Scan struct{ offsets, total, bytes atomic.Int64 }
+
+// Progress returns the offsets and bytes read so far. TotalOffsets is 0 unless the scan has begun.
+func (s *Scan) Progress() Progress {
+	return Progress{Offsets: s.offsets.Load(), TotalOffsets: s.total.Load(), Bytes: s.bytes.Load()}
+}
 
 // usedSchemas returns the ids among candidates that the records of the pending topics use, in
 // ascending order. It reads all those records, unless there are no candidates.
@@ -30,6 +40,7 @@ func (p *Plan) usedSchemas(ctx context.Context, store objectstore.Store, candida
 	for _, t := range p.Topics {
 		if t.pending() {
 			logs = append(logs, t.Logs...)
+			p.scan.total.Add(t.Offsets())
 		}
 	}
 	var mu sync.Mutex
@@ -46,7 +57,14 @@ func (p *Plan) usedSchemas(ctx context.Context, store objectstore.Store, candida
 				found[id] = true
 			}
 		}
-		err := cut.Read(ctx, store, l, l.Start, func(_ recordbatch.Header, batch []byte) error {
+		reached := l.Start
+		advance := func(to topology.Offset) {
+			p.scan.offsets.Add(int64(to - reached))
+			reached = to
+		}
+		err := cut.Read(ctx, store, l, l.Start, func(header recordbatch.Header, batch []byte) error {
+			advance(min(header.Next(), l.End))
+			p.scan.bytes.Add(int64(header.Size()))
 			records, err := decoder.Decode(batch)
 			for _, r := range records {
 				var keyHeader, valueHeader []byte
@@ -63,6 +81,9 @@ func (p *Plan) usedSchemas(ctx context.Context, store objectstore.Store, candida
 			}
 			return err
 		})
+		if err == nil {
+			advance(l.End) // the last offsets may hold no records
+		}
 		mu.Lock()
 		defer mu.Unlock()
 		maps.Copy(used, found)
