@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/go-zookeeper/zk"
@@ -50,7 +51,8 @@ type session struct {
 
 // open begins a session. lost is called, from another goroutine and perhaps often, when the ensemble does not answer or has ended the session.
 func open(s *lag.ZooKeeperSettings, log zerolog.Logger, lost func()) (*session, error) {
-	conn, events, err := zk.Connect(s.Servers, s.Timeout, zk.WithLogInfo(false), zk.WithLogger(quiet{log}), zk.WithEventCallback(func(e zk.Event) {
+	dial := zk.WithDialer(limitHandshake(net.DialTimeout, s.Timeout))
+	conn, events, err := zk.Connect(s.Servers, s.Timeout, dial, zk.WithLogInfo(false), zk.WithLogger(quiet{log}), zk.WithEventCallback(func(e zk.Event) {
 		if e.Type == zk.EventSession && (e.State == zk.StateDisconnected || e.State == zk.StateExpired || e.State == zk.StateAuthFailed) {
 			lost()
 		}
@@ -59,6 +61,34 @@ func open(s *lag.ZooKeeperSettings, log zerolog.Logger, lost func()) (*session, 
 		return nil, err
 	}
 	return &session{conn, events}, nil
+}
+
+// limitHandshake returns a dialer whose connections wait at most limit for the server's first
+// response. A server that is starting can accept a connection and never respond, and the library
+// alone would wait almost seven session timeouts before it tries again.
+func limitHandshake(dial zk.Dialer, limit time.Duration) zk.Dialer {
+	return func(network, address string, timeout time.Duration) (net.Conn, error) {
+		conn, err := dial(network, address, timeout)
+		if err != nil {
+			return nil, err
+		}
+		return &handshakeConn{Conn: conn, limit: limit}, nil
+	}
+}
+
+// handshakeConn replaces the deadline of its first read. The library sets its own for later reads.
+type handshakeConn struct {
+	net.Conn
+	limit time.Duration
+	first sync.Once
+}
+
+func (c *handshakeConn) Read(p []byte) (n int, err error) {
+	c.first.Do(func() { err = c.SetReadDeadline(time.Now().Add(c.limit)) })
+	if err != nil {
+		return 0, err
+	}
+	return c.Conn.Read(p)
 }
 
 // end closes the session, which removes what it holds, and waits for its goroutines.

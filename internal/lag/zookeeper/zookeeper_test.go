@@ -97,6 +97,19 @@ func (s *server) stop() {
 	}
 }
 
+// connect opens a session for the test's own requests. It ends with the test.
+func (s *server) connect() *session {
+	s.t.Helper()
+	settings := s.settings()
+	settings.Timeout = 10 * time.Second // the server's maximum
+	conn, err := open(&settings, zerolog.Nop(), func() {})
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	s.t.Cleanup(conn.end)
+	return conn
+}
+
 func (s *server) settings() lag.ZooKeeperSettings {
 	return lag.ZooKeeperSettings{Servers: []string{s.address}, Timeout: 4 * time.Second, Refresh: time.Second}
 }
@@ -169,16 +182,7 @@ func TestOneOfTwoHoldsTheLease(t *testing.T) {
 
 func TestOffsetsOfOldConsumers(t *testing.T) {
 	s := start(t)
-	conn, events, err := zk.Connect([]string{s.address}, 4*time.Second, zk.WithLogInfo(false))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() {
-		conn.Close()
-		for range events {
-			continue
-		}
-	}()
+	conn := s.connect()
 	put := func(path, value string) {
 		t.Helper()
 		for i := range path {
@@ -189,7 +193,7 @@ func TestOffsetsOfOldConsumers(t *testing.T) {
 			}
 		}
 		_, err := conn.Create(path, []byte(value), 0, zk.WorldACL(zk.PermAll))
-		for errors.Is(err, zk.ErrNodeExists) || errors.Is(err, zk.ErrNoServer) || errors.Is(err, zk.ErrConnectionClosed) { // it may be coming back
+		if errors.Is(err, zk.ErrNodeExists) {
 			_, err = conn.Set(path, []byte(value), -1)
 		}
 		if err != nil {
@@ -237,9 +241,11 @@ func TestOffsetsOfOldConsumers(t *testing.T) {
 	})
 	put("/consumers/old/offsets/orders/0", "100")
 	wait("a new position", func(g lag.GroupStatus, _ bool) bool { return g.Lag == 59 && len(g.Partitions[0].Window) == 2 })
+	conn.Close()
 	s.stop()
 	time.Sleep(2 * time.Second)
 	s.run()
+	conn = s.connect() // the old connection would fail requests until it has found the server again
 	put("/consumers/old/offsets/orders/1", "100")
 	wait("a position after the ensemble came back", func(g lag.GroupStatus, _ bool) bool { return len(g.Partitions) == 2 && g.Lag == 0 })
 	for _, p := range []string{"0", "1"} {
