@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/objectstore/storetest"
+	_ "github.com/skeinmq/skein/internal/testgc"
 	"github.com/skeinmq/skein/internal/topology"
 	"go.uber.org/goleak"
 )

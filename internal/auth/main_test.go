@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/skeinmq/skein/internal/recordbatch"
+	_ "github.com/skeinmq/skein/internal/testgc"
 )
 
 func TestMain(m *testing.M) {

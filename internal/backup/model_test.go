@@ -14,6 +14,7 @@ import (
 
 	"github.com/skeinmq/skein/internal/backup/cut"
 	"github.com/skeinmq/skein/internal/recordbatch"
+	_ "github.com/skeinmq/skein/internal/testgc"
 	"github.com/skeinmq/skein/internal/token"
 	"github.com/skeinmq/skein/internal/topology"
 )

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/node/nodetest"
+	_ "github.com/skeinmq/skein/internal/testgc"
 	"github.com/spf13/cobra"
 	"go.uber.org/goleak"
 )

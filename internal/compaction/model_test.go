@@ -17,6 +17,7 @@ import (
 	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/data/memfs"
 	"github.com/skeinmq/skein/internal/recordbatch"
+	_ "github.com/skeinmq/skein/internal/testgc"
 	"github.com/skeinmq/skein/internal/topology"
 )
 

@@ -19,6 +19,7 @@ import (
 
 	"github.com/skeinmq/skein/internal/httpd"
 	"github.com/skeinmq/skein/internal/recordbatch"
+	_ "github.com/skeinmq/skein/internal/testgc"
 	"github.com/skeinmq/skein/internal/topology"
 	"github.com/skeinmq/skein/internal/transport/consumehttp"
 )

@@ -3,6 +3,7 @@ package data_test
 import (
 	"testing"
 
+	_ "github.com/skeinmq/skein/internal/testgc"
 	"go.uber.org/goleak"
 )
 

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	_ "github.com/skeinmq/skein/internal/testgc"
 	"go.uber.org/goleak"
 )
 

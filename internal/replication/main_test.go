@@ -3,6 +3,7 @@ package replication
 import (
 	"testing"
 
+	_ "github.com/skeinmq/skein/internal/testgc"
 	"go.uber.org/goleak"
 )
 

@@ -14,6 +14,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/recordbatch"
+	_ "github.com/skeinmq/skein/internal/testgc"
 	"github.com/skeinmq/skein/internal/token"
 	"github.com/skeinmq/skein/internal/topics"
 	"github.com/skeinmq/skein/internal/topology"

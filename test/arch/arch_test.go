@@ -38,7 +38,7 @@ var layers = [][]string{
 }
 
 // twins stand in for the real thing in tests, so only tests import them.
-var twins = []string{"internal/data/memfs", "internal/objectstore/storetest", "internal/certs/certstest", "internal/producing/fixture", "internal/producing/producingtest", "internal/node/nodetest", "internal/upkeep/upkeeptest", "internal/transport/codec/codectest"}
+var twins = []string{"internal/data/memfs", "internal/objectstore/storetest", "internal/certs/certstest", "internal/producing/fixture", "internal/producing/producingtest", "internal/node/nodetest", "internal/upkeep/upkeeptest", "internal/transport/codec/codectest", "internal/testgc"}
 
 // pkg is what `go list -json` tells of a package.
 type pkg struct {
