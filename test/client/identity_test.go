@@ -146,6 +146,7 @@ func wantRecords(t *testing.T, b *harness.Broker, want int) {
 
 // Behind a port forward, the remote cluster advertises addresses that lead to a local one.
 func TestClustersWithTheSameBrokerNames(t *testing.T) {
+	t.Parallel()
 	local := harness.Start(t, harness.Options{})
 	remote := harness.Start(t, harness.Options{Env: map[string]string{"SKEIN_ADVERTISE": local.Host}})
 	local.CreateTopic(t, "t", 1, "")
@@ -166,6 +167,7 @@ func TestClustersWithTheSameBrokerNames(t *testing.T) {
 }
 
 func TestClusterReplacedAtTheSameAddress(t *testing.T) {
+	t.Parallel()
 	b := harness.Start(t, harness.Options{})
 	b.CreateTopic(t, "t", 1, "")
 	c := connect(t, b, client.Config{})
@@ -195,6 +197,7 @@ func TestClusterReplacedAtTheSameAddress(t *testing.T) {
 }
 
 func TestRecreatedTopic(t *testing.T) {
+	t.Parallel()
 	// A waiting read notices the deletion when its wait ends.
 	b := harness.Start(t, harness.Options{Env: map[string]string{"SKEIN_MAX_POLL_WAIT": "1s"}})
 	b.CreateTopic(t, "t", 1, "")

@@ -49,6 +49,7 @@ func limit(t *testing.T) context.Context {
 
 // TestTopicsComeAndGo: a producer goes on with a topic that is deleted and made again with other partitions.
 func TestTopicsComeAndGo(t *testing.T) {
+	t.Parallel()
 	b := startDev(t)
 	p := producer(t, b, client.ProducerConfig{})
 	send := func(key string) (client.Receipt, error) {
@@ -77,6 +78,7 @@ func TestTopicsComeAndGo(t *testing.T) {
 
 // TestTopicsThatAreNotMade: where brokers make no topics on first use the producer says so at once.
 func TestTopicsThatAreNotMade(t *testing.T) {
+	t.Parallel()
 	b := startDev(t, "SKEIN_TOPIC_AUTO_CREATE=false")
 	p := producer(t, b, client.ProducerConfig{})
 	if _, err := p.Send(limit(t), client.Record{Topic: "orders", Key: []byte("x")}); !errors.Is(err, client.ErrUnknownTopic) || !errors.Is(err, client.ErrNotWritten) {
@@ -93,6 +95,7 @@ func TestTopicsThatAreNotMade(t *testing.T) {
 
 // TestWhatIsSentIsWhatIsRead: records of all shapes through a real cluster, read as they were.
 func TestWhatIsSentIsWhatIsRead(t *testing.T) {
+	t.Parallel()
 	b := startDev(t)
 	p := producer(t, b, client.ProducerConfig{BatchBytes: 2000})
 	b.CreateTopic(t, "shapes", 3, "")
@@ -149,6 +152,7 @@ func TestWhatIsSentIsWhatIsRead(t *testing.T) {
 
 // TestBenchWithTheLibrary: what `broker bench` produces with the library is whole, by its own check.
 func TestBenchWithTheLibrary(t *testing.T) {
+	t.Parallel()
 	b := startDev(t)
 	binary, err := harness.Binary()
 	if err != nil {

@@ -106,7 +106,10 @@ func TestCommandsOfThePages(t *testing.T) {
 			continue
 		}
 		found += len(blocks)
-		for _, e := range entrances {
+		for i, e := range entrances {
+			if i > 0 && os.Getenv("SKEIN_SOAK") == "" {
+				break // each entrance needs its own cluster
+			}
 			t.Run(name+"/"+e.name, func(t *testing.T) {
 				t.Parallel()
 				runPage(t, name, blocks, e)

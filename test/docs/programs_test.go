@@ -33,7 +33,7 @@ func build(t *testing.T, binary, program string) (string, error) {
 	if err := os.WriteFile(file, []byte(program), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	cmd := exec.Command("go", "build", "-o", binary, file)
+	cmd := exec.Command("go", "build", "-ldflags=-s", "-o", binary, file)
 	cmd.Dir = harness.Root()
 	out, err := cmd.CombinedOutput()
 	return string(out), err

@@ -40,7 +40,8 @@ var Binary = sync.OnceValues(func() (string, error) {
 	}
 	buildDir = dir
 	path := filepath.Join(dir, "broker")
-	build := exec.Command("go", "build", "-o", path, "./cmd/broker")
+	// Unlike go build, go run caches the linked binary, so all test packages share one link.
+	build := exec.Command("go", "run", "-exec", "cp", "./cmd/broker", path)
 	build.Dir = Root()
 	if out, err := build.CombinedOutput(); err != nil {
 		return "", fmt.Errorf("build the broker: %w\n%s", err, out)

@@ -5,11 +5,13 @@ import (
 	"fmt"
 	"testing"
 	"time"
+
+	_ "github.com/skeinmq/skein/internal/testgc"
 )
 
 var (
 	oneSeed    = flag.Uint64("seed", 0, "replay this seed only")
-	allSeeds   = flag.Bool("all-seeds", false, "run all fixed seeds instead of the first ten of each test, and the mutations")
+	allSeeds   = flag.Bool("all-seeds", false, "run all fixed seeds instead of the first three of the long tests, and the mutations")
 	manySeeds  = flag.Int("seeds", 0, "run so many fresh seeds")
 	firstSeed  = flag.Uint64("first", 0, "first of -seeds; 0: by the clock")
 	traceLines = flag.Int("lines", 400, "lines of the trace of a failure")
@@ -52,10 +54,8 @@ func TestF10ScaleSeedsWithFlushInterval(t *testing.T) {
 // runSeeds runs the first of the fixed seeds 1 to n, or those that the flags select.
 func runSeeds(t *testing.T, n int, cfg Config) {
 	first := uint64(1)
-	if raceEnabled {
+	if raceEnabled || !*allSeeds && n > 10 {
 		n = 3
-	} else if !*allSeeds {
-		n = min(n, 10)
 	}
 	switch {
 	case *oneSeed > 0:
@@ -80,10 +80,8 @@ func runSeeds(t *testing.T, n int, cfg Config) {
 // TestRunsRepeat: the same seed gives the same run, event by event. Without it no failure could be looked at.
 func TestRunsRepeat(t *testing.T) {
 	seeds := uint64(20)
-	if raceEnabled {
+	if raceEnabled || !*allSeeds {
 		seeds = 1
-	} else if !*allSeeds {
-		seeds = 3
 	}
 	for seed := range seeds {
 		a, b := New(seed+1, Config{}), New(seed+1, Config{})
