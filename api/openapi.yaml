@@ -60,6 +60,7 @@ tags:
     description: >-
       The API of Confluent's Schema Registry. Every error also has the fields `error_code` and `message`.
       Below feature level 4 the status is 409, and with `schema-registry-url` it is 501.
+      Every route is also served under `/registry/contexts/{context}`, which selects a schema context.
   - name: lag
     description: Burrow-compatible consumer group status.
   - name: security
@@ -2353,11 +2354,54 @@ paths:
         - { $ref: "#/components/parameters/RegistryLimit" }
       responses:
         "200":
-          description: Only the default context, `.`.
+          description: The default context, `.`, and those in which the caller may describe something.
           content: { application/json: { schema: { type: array, items: { type: string } } } }
         "400": { $ref: "#/components/responses/BadRequest" }
         "401": { $ref: "#/components/responses/Unauthenticated" }
         "403": { $ref: "#/components/responses/Forbidden" }
+        "503": { $ref: "#/components/responses/Unavailable" }
+
+  /registry/contexts/{context}:
+    parameters:
+      - { name: context, in: path, required: true, schema: { type: string }, description: "A context, such as `.staging`." }
+    delete:
+      operationId: deleteSchemaContext
+      tags: [schemas]
+      summary: Delete the config and mode of a context that has no subjects.
+      responses:
+        "204": { description: The context does not exist any more. }
+        "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "421": { $ref: "#/components/responses/Misdirected" }
+        "422": { $ref: "#/components/responses/RegistryError" }
+        "500": { $ref: "#/components/responses/Internal" }
+        "503": { $ref: "#/components/responses/Unavailable" }
+        "504": { $ref: "#/components/responses/Unknown" }
+
+  /registry/exporters:
+    get:
+      operationId: listSchemaExporters
+      tags: [schemas]
+      summary: List the exporters.
+      responses:
+        "200":
+          description: An empty list, because exporters are not supported.
+          content: { application/json: { schema: { type: array, items: { type: string } } } }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+    post:
+      operationId: createSchemaExporter
+      tags: [schemas]
+      summary: Fails, because exporters are not supported.
+      responses:
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "421": { $ref: "#/components/responses/Misdirected" }
+        "422": { $ref: "#/components/responses/RegistryError" }
+        "500": { $ref: "#/components/responses/Internal" }
+        "503": { $ref: "#/components/responses/Unavailable" }
+        "504": { $ref: "#/components/responses/Unknown" }
 
   /registry/schemas/types:
     get:
@@ -2410,6 +2454,7 @@ paths:
         "401": { $ref: "#/components/responses/Unauthenticated" }
         "403": { $ref: "#/components/responses/Forbidden" }
         "404": { $ref: "#/components/responses/RegistryError" }
+        "422": { $ref: "#/components/responses/RegistryError" }
         "503": { $ref: "#/components/responses/Unavailable" }
 
   /registry/schemas/ids/{id}/schema:
@@ -2430,6 +2475,7 @@ paths:
         "401": { $ref: "#/components/responses/Unauthenticated" }
         "403": { $ref: "#/components/responses/Forbidden" }
         "404": { $ref: "#/components/responses/RegistryError" }
+        "422": { $ref: "#/components/responses/RegistryError" }
         "503": { $ref: "#/components/responses/Unavailable" }
 
   /registry/schemas/ids/{id}/subjects:
@@ -2452,6 +2498,7 @@ paths:
         "401": { $ref: "#/components/responses/Unauthenticated" }
         "403": { $ref: "#/components/responses/Forbidden" }
         "404": { $ref: "#/components/responses/RegistryError" }
+        "422": { $ref: "#/components/responses/RegistryError" }
         "503": { $ref: "#/components/responses/Unavailable" }
 
   /registry/schemas/ids/{id}/versions:
@@ -2474,6 +2521,7 @@ paths:
         "401": { $ref: "#/components/responses/Unauthenticated" }
         "403": { $ref: "#/components/responses/Forbidden" }
         "404": { $ref: "#/components/responses/RegistryError" }
+        "422": { $ref: "#/components/responses/RegistryError" }
         "503": { $ref: "#/components/responses/Unavailable" }
 
   /registry/schemas/guids/{guid}:
@@ -2493,6 +2541,7 @@ paths:
         "401": { $ref: "#/components/responses/Unauthenticated" }
         "403": { $ref: "#/components/responses/Forbidden" }
         "404": { $ref: "#/components/responses/RegistryError" }
+        "422": { $ref: "#/components/responses/RegistryError" }
         "503": { $ref: "#/components/responses/Unavailable" }
 
   /registry/schemas/guids/{guid}/ids:
@@ -2513,6 +2562,7 @@ paths:
         "401": { $ref: "#/components/responses/Unauthenticated" }
         "403": { $ref: "#/components/responses/Forbidden" }
         "404": { $ref: "#/components/responses/RegistryError" }
+        "422": { $ref: "#/components/responses/RegistryError" }
         "503": { $ref: "#/components/responses/Unavailable" }
 
   /registry/subjects:
@@ -3005,16 +3055,16 @@ components:
   parameters:
     RegistryId: { name: id, in: path, required: true, schema: { type: integer }, description: A schema id. }
     RegistryGuid: { name: guid, in: path, required: true, schema: { type: string }, description: A schema GUID. }
-    RegistrySubject: { name: subject, in: path, required: true, schema: { type: string }, description: "A subject, such as `orders-value`." }
+    RegistrySubject: { name: subject, in: path, required: true, schema: { type: string }, description: "A subject, such as `orders-value` or `:.staging:orders-value`. Config and mode also take a context, such as `:.staging:`." }
     RegistryVersion: { name: version, in: path, required: true, schema: { type: string }, description: A number or `latest`. }
     RegistryDeleted: { name: deleted, in: query, schema: { type: boolean, default: false }, description: Include soft-deleted versions. }
     RegistryDeletedOnly: { name: deletedOnly, in: query, schema: { type: boolean, default: false }, description: List only what is soft-deleted. }
     RegistryLatestOnly: { name: latestOnly, in: query, schema: { type: boolean, default: false }, description: List one version of each subject. }
-    RegistryPrefix: { name: subjectPrefix, in: query, schema: { type: string }, description: List only subjects with this prefix. }
+    RegistryPrefix: { name: subjectPrefix, in: query, schema: { type: string }, description: "List only subjects with this prefix, which may start with a context or with `:*:` for all." }
     RegistryOffset: { name: offset, in: query, schema: { type: integer }, description: Entries to skip. }
     RegistryLimit: { name: limit, in: query, schema: { type: integer }, description: "Entries to return, if positive." }
     RegistryFormat: { name: format, in: query, schema: { type: string }, description: "`serialized` returns Protobuf as a base64 file descriptor." }
-    RegistryScope: { name: subject, in: query, schema: { type: string }, description: "Ignored, because all subjects share their ids." }
+    RegistryScope: { name: subject, in: query, schema: { type: string }, description: "Selects the context of the id: a context such as `:.staging:`, a subject, or `:*:` for any." }
     RegistryNormalize: { name: normalize, in: query, schema: { type: boolean, default: false }, description: Store the normalized text. Equivalent schemas match either way. }
     RegistryVerbose: { name: verbose, in: query, schema: { type: boolean, default: false }, description: "Ignored, because reasons are always listed." }
     RegistryPermanent: { name: permanent, in: query, schema: { type: boolean, default: false }, description: Free what was soft-deleted. Its records can no longer be decoded. }

@@ -26,6 +26,9 @@ func (s *session) schemas() {
 	}{
 		{"GET ", "", "", 200, "{}"},
 		{"GET /contexts", "", "", 200, `["."]`},
+		{"DELETE /contexts/{context}", "/contexts/.unused", "", 204, ""},
+		{"GET /exporters", "", "", 200, "[]"},
+		{"POST /exporters", "", "{}", 422, "not supported"},
 		{"GET /schemas/types", "", "", 200, `"PROTOBUF"`},
 		{"GET /subjects", "", "", 200, "[]"},
 		{"GET " + versions, "/subjects/a/versions", "", 404, `"error_code":40401`},
@@ -39,7 +42,7 @@ func (s *session) schemas() {
 		{"POST " + versions, "/subjects/a/versions", `{"schema":"\"int\"","ruleSet":{"domainRules":[{}]}}`, 422, "needs a name"},
 		{"POST " + versions, "/subjects/a/versions", `{"schema":"\"int\"","ruleSet":{"newRules":[]}}`, 422, "unknown field"},
 		{"POST " + versions, "/subjects/a/versions", `{"schema":"\"int\"","metadata":{"tags":7}}`, 422, "Invalid metadata"},
-		{"POST " + versions, "/subjects/:.prod:a/versions", first, 422, `"error_code":42208`},
+		{"POST " + versions, "/subjects/:.prod:/versions", first, 422, `"error_code":42208`},
 		{"POST " + versions, "/subjects/a/versions?normalize=true", second, 200, `"version":2,"id":2,`},
 		{"POST " + versions, "/subjects/b%2Fc/versions", referrer, 200, `"subject":"b/c","version":1,"id":3,`},
 		{"POST " + versions, "/subjects/p/versions", proto, 200, `"id":4,`},

@@ -21,7 +21,7 @@ import (
 
 func (a *app) schemasCommand() *cobra.Command {
 	latest := func(client *apiclient.Client, ctx context.Context) ([]core.SchemaVersion, json.RawMessage, error) {
-		return getRegistry[[]core.SchemaVersion](ctx, client, "/schemas?latestOnly=true")
+		return getRegistry[[]core.SchemaVersion](ctx, client, "/schemas?latestOnly=true&subjectPrefix=:*:")
 	}
 	return Group("schemas", "Manage the schema registry",
 		`A subject is a sequence of schema versions. The values of the topic "orders" use the subject
@@ -77,7 +77,7 @@ func (a *app) schemasGetCommand() *cobra.Command {
 	c.Flags().BoolVar(&asJSON, "json", false, "print JSON, with the type and references")
 	c.MarkFlagsMutuallyExclusive("version", "id")
 	c.RunE = a.ask(func(ctx context.Context, client *apiclient.Client, args []string) error {
-		path := fmt.Sprint("/schemas/ids/", id)
+		path := fmt.Sprint("/schemas/ids/", id, "?subject=:*:")
 		if c.Flags().Changed("id") == (len(args) == 1) {
 			return usagef(c, "name either a subject or --id")
 		} else if len(args) == 1 {

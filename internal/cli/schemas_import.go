@@ -49,20 +49,45 @@ clients. Repeat the command to copy later changes.`,
 		if err != nil {
 			return fmt.Errorf("nothing was imported: %w", err)
 		}
-		if err := setMode(ctx, client, "", subjects.Import); err != nil {
-			return explain(err, "schemas")
+		contexts := contextsOf(slices.Collect(maps.Keys(set.Settings)))
+		for _, name := range contexts {
+			if err := setMode(ctx, client, name, subjects.Import); err != nil {
+				return explain(err, "schemas")
+			}
 		}
 		err = a.writeRegistry(ctx, client, set)
-		if err == nil && !keepMode {
-			err = setMode(ctx, client, "", subjects.ReadWrite)
+		for _, name := range slices.Backward(contexts) {
+			switch {
+			case err != nil, keepMode:
+			case name == "":
+				err = setMode(ctx, client, name, subjects.ReadWrite)
+			default:
+				err = resetSetting(ctx, client, settingPath("mode", name))
+			}
 		}
 		if err != nil {
-			return fmt.Errorf("%w\nThe registry stays in import mode. Repeat the import, or end it with 'broker schemas config --mode readwrite'", explain(err, "schemas"))
+			hint := ""
+			if len(contexts) > 1 {
+				hint = fmt.Sprintf(", and the same for each of the contexts %q", contexts[1:])
+			}
+			return fmt.Errorf("%w\nThe registry stays in import mode. Repeat the import, or end it with 'broker schemas config --mode readwrite'%s", explain(err, "schemas"), hint)
 		}
 		a.note("Imported %d schema versions.", len(set.Versions))
 		return nil
 	})
 	return c
+}
+
+// contextsOf returns the default context, and then the others that can have these subjects.
+func contextsOf(names []string) []string {
+	contexts := []string{""}
+	for _, name := range names {
+		if subjects.CheckName(name) == nil {
+			contexts = append(contexts, subjects.ContextOf(name))
+		}
+	}
+	slices.Sort(contexts)
+	return slices.Compact(contexts)
 }
 
 // readRegistry uses only requests that all Confluent-compatible registries serve.
@@ -72,14 +97,24 @@ func (a *app) readRegistry(ctx context.Context, source *remote.Client) (set core
 		return set, err
 	}
 	set.Settings = map[string]core.SubjectSettings{}
-	if set.Settings[""], err = source.Settings(ctx, ""); err != nil {
-		return set, err
+	contexts := contextsOf(names)
+	for _, name := range contexts {
+		if set.Settings[name], err = source.Settings(ctx, name); err != nil {
+			return set, err
+		}
+		aliases, err := source.Aliases(ctx, name)
+		if err != nil {
+			a.warn(fmt.Sprintf("aliases were skipped, because the registry did not list them: %v", err))
+		}
+		names = append(names, aliases...)
 	}
-	aliases, err := source.Aliases(ctx)
-	if err != nil {
-		a.warn(fmt.Sprintf("aliases were skipped, because the registry did not list them: %v", err))
+	if len(contexts) > 1 {
+		if set.Settings[subjects.GlobalContext], err = source.Settings(ctx, subjects.GlobalContext); err != nil {
+			a.warn(fmt.Sprintf("the config of %s was skipped: %v", subjects.GlobalContext, err))
+			delete(set.Settings, subjects.GlobalContext)
+		}
 	}
-	for _, subject := range slices.Compact(slices.Sorted(slices.Values(append(names, aliases...)))) {
+	for _, subject := range slices.Compact(slices.Sorted(slices.Values(names))) {
 		if err := subjects.CheckName(subject); err != nil {
 			a.warn(fmt.Sprintf("a subject was skipped: %v", err))
 			continue
@@ -178,7 +213,7 @@ func referencesFirst(versions []core.SchemaVersion) (sorted []core.SchemaVersion
 		if v, ok := pending[key]; ok {
 			delete(pending, key)
 			for _, r := range v.References {
-				visit(r.Subject, r.Version)
+				visit(subjects.Qualify(subjects.ContextOf(subject), r.Subject), r.Version)
 			}
 			sorted = append(sorted, v)
 		}

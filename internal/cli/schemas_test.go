@@ -96,7 +96,10 @@ func TestSchemas(t *testing.T) {
 	const guid = "11111111-2222-3333-4444-555555555555"
 	confluent := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		body, ok := map[string]string{
-			"/subjects": `[":.staging:x","x"]`, "/config": `{"compatibilityLevel":"FULL"}`, "/subjects/x/versions": "[3]",
+			"/subjects/:.staging:x/versions": "[1]", "/subjects/:.staging:y/versions": "[1]", "/config/:.staging:": `{"compatibilityLevel":"NONE"}`,
+			"/subjects/:.staging:x/versions/1": `{"id":100000,"schema":"{\"type\":\"fixed\",\"name\":\"X\",\"size\":1}"}`,
+			"/subjects/:.staging:y/versions/1": `{"id":100001,"schema":"[\"X\"]","references":[{"name":"X","subject":"x","version":1}]}`,
+			"/subjects":                        `[":.staging:x",":.staging:y","x"]`, "/config": `{"compatibilityLevel":"FULL"}`, "/subjects/x/versions": "[3]",
 			"/subjects/x/versions/3": `{"subject":"x","version":3,"id":100001,"guid":"` + guid + `","schema":"\"bytes\"","ruleSet":{"domainRules":[{"name":"pii","type":"ENCRYPT"}]}}`,
 		}[r.URL.Path]
 		if r.Header.Get("Authorization") != "Bearer secret" {
@@ -110,7 +113,11 @@ func TestSchemas(t *testing.T) {
 	defer confluent.Close()
 	from = "import " + confluent.URL + " --source-password-file -"
 	want(target, 1, "wrong", from, "401")
-	want(target, 0, "secret", from, "contexts are not supported")
+	want(target, 0, "secret", from, "Imported 3 schema versions")
+	want(target, 0, "", "list", ":.staging:x 1 100000 AVRO :.staging:y 1 100001 AVRO")
+	want(target, 0, "", "config :.staging:y", "NONE Mode READWRITE")
+	want(target, 0, "", "get --id 100000", "fixed")
+	want(target, 1, "", "get --id 100001", "several contexts")
 	want(target, 0, "", "versions x", "x 3 100001 AVRO")
 	want(target, 0, "", "get x --json", `"type": "ENCRYPT" } ] }, "guid": "`+guid)
 	want(target, 0, "", "config", "FULL")

@@ -388,7 +388,7 @@ func (c *collector) appendRecords(cl *claim, batches []data.Batch, t *readProgre
 				part = part[:recordbatch.Consecutive(part)]
 			}
 			part = part[:upToExcluded(part, cl.excluded)]
-			n, cost := c.fitting(part, t.many)
+			n, cost := c.fitting(cl.topic.Name, part, t.many)
 			if n > 0 {
 				before := c.body.Mark()
 				n = c.body.Append(&core.RecordRun{Topic: &cl.topic, Partition: cl.partition, Version: h.Version, Records: part[:n]})
@@ -478,9 +478,9 @@ func (c *collector) isExhausted() bool { return c.work.Exhausted() && !c.isEmpty
 
 // fitting returns how many of records go into the response, and their cost, and reserves their
 // memory. Unless many is set, the byte limit splits only the first batch of a response.
-func (c *collector) fitting(records []recordbatch.Record, many bool) (n, cost int) {
+func (c *collector) fitting(topic string, records []recordbatch.Record, many bool) (n, cost int) {
 	first := c.isEmpty()
-	for n < len(records) && n < c.records && c.work.ApplySchemas(records, n) {
+	for n < len(records) && n < c.records && c.work.ApplySchemas(topic, records, n) {
 		b := c.body.Cost(&records[n])
 		if cost+b > c.bytes && (n > 0 || !first) {
 			if first || many {

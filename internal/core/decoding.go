@@ -11,12 +11,12 @@ import (
 type RecordDecoder interface {
 	// Ready reports whether the first record can be decoded without a Load. If not, it notes the
 	// missing schemas of all the records.
-	Ready(records []recordbatch.Record) bool
+	Ready(topic string, records []recordbatch.Record) bool
 	// Load fetches the missing schemas. If ctx ends first, later records that lack one are ready
 	// too, and fail to decode.
 	Load(ctx context.Context)
-	// Decode appends the JSON of a ready record's key or value to dst, if it has a schema. It calls
-	// reserve with the memory that it is about to use, and returns false if reserve does.
+	// Decode appends the JSON of the key or value of the record that was last ready to dst, if it has a
+	// schema. It calls reserve with the memory that it is about to use, and returns false if reserve does.
 	Decode(dst []byte, r *recordbatch.Record, part RecordPart, reserve func(bytes int) bool) (_ []byte, _ Decoded, ok bool)
 }
 

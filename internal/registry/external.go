@@ -10,6 +10,8 @@ import (
 
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/registry/remote"
+	"github.com/skeinmq/skein/internal/registry/subjects"
+	"github.com/skeinmq/skein/internal/schema"
 	"github.com/skeinmq/skein/internal/topology"
 	"golang.org/x/sync/errgroup"
 )
@@ -22,8 +24,25 @@ type external struct {
 	subjects memo[int32, []string]
 }
 
+// Lookup uses only the registry's default context.
+func (e *external) Lookup(ctx context.Context, ref schema.Ref) (int32, core.Schema, error) {
+	if ref.ID == 0 {
+		return e.SchemaByGUID(ctx, ref.GUID.String())
+	}
+	found, err := e.Schema(ctx, ref.ID)
+	return ref.ID, found, err
+}
+
+func (e *external) Shared(int32) bool { return false }
+
 func (e *external) Resolve(ctx context.Context, subject string, version int32) (core.SchemaVersion, error) {
-	load := func() (remote.Version, error) { return e.Version(ctx, subject, version) }
+	load := func() (remote.Version, error) {
+		v, err := e.Version(ctx, subject, version)
+		for i, r := range v.References {
+			v.References[i].Subject = subjects.Qualify(subjects.ContextOf(v.Subject), r.Subject)
+		}
+		return v, err
+	}
 	if version != core.LatestVersion {
 		v, err := load()
 		return v.SchemaVersion, err

@@ -34,6 +34,10 @@ func TestExternal(t *testing.T) {
 			fmt.Fprint(w, `[{"context":".other","id":3},{"context":".","id":7}]`)
 		case guids + "2/ids":
 			fmt.Fprint(w, `[{"context":".other","id":7}]`)
+		case "/schemas/ids/8":
+			fmt.Fprint(w, `{"schema":"[\"X\"]","references":[{"name":"X","subject":":.other:x","version":1}]}`)
+		case "/subjects/:.other:x/versions/1":
+			fmt.Fprint(w, `{"subject":":.other:x","id":7,"schema":"{\"type\":\"fixed\",\"name\":\"X\",\"size\":1}"}`)
 		case "/config":
 			fmt.Fprint(w, `{"compatibilityLevel":"FULL"}`)
 		case "/schemas/ids/1":
@@ -69,6 +73,11 @@ func TestExternal(t *testing.T) {
 		if _, err := s.Cache().InSubject(ctx, subject, 7); !errors.Is(err, want) {
 			t.Errorf("schema 7 in %s: %v", subject, err)
 		}
+	}
+	if _, err := s.Cache().ByID(ctx, 8); err != nil {
+		t.Errorf("a reference to another context: %v", err)
+	} else if got, err := s.Cache().ByID(ctx, 7); err != nil || got.Text() != `"int"` {
+		t.Errorf("the other context's schema 7 replaced that of the default one: %v", err)
 	}
 	for last, want := range map[byte]error{1: nil, 2: topology.ErrInvalid, 3: topology.ErrNotFound} {
 		if got, err := s.Cache().Find(ctx, schema.Ref{GUID: [16]byte{15: last}}); !errors.Is(err, want) || err == nil && got.ID != 7 {

@@ -3,9 +3,9 @@ package registry
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/registry/subjects"
@@ -13,7 +13,7 @@ import (
 )
 
 // Select returns the versions of all subjects with a prefix on which the caller has op, sorted by
-// subject and version.
+// subject and version. The prefix selects a context, or subjects.AnyContext.
 func (s *Service) Select(ctx context.Context, c core.Caller, op core.Operation, prefix string, withDeleted, latestOnly bool) ([]core.SchemaVersion, error) {
 	permitted, err := s.access.Filter(c, op, core.ResourceSubject)
 	if err != nil {
@@ -24,7 +24,7 @@ func (s *Service) Select(ctx context.Context, c core.Caller, op core.Operation, 
 		return nil, err
 	}
 	list := state.Select(func(v *core.SchemaVersion) bool {
-		return (withDeleted || !v.Deleted) && strings.HasPrefix(v.Subject, prefix) && permitted(v.Subject)
+		return (withDeleted || !v.Deleted) && subjects.HasPrefix(v.Subject, prefix) && permitted(v.Subject)
 	})
 	if latestOnly {
 		slices.Reverse(list)
@@ -52,9 +52,22 @@ func (s *Service) Aliases(ctx context.Context, c core.Caller) (map[string][]stri
 	return aliases, nil
 }
 
+// Contexts returns the contexts in which the caller may describe something, and the default one.
+func (s *Service) Contexts(ctx context.Context, c core.Caller) ([]string, error) {
+	permitted, err := s.access.Filter(c, core.OpDescribe, core.ResourceSubject)
+	if err != nil {
+		return nil, err
+	}
+	state, err := s.replica.current(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return state.Contexts(permitted), nil
+}
+
 // ListSchemas implements core.Schemas.
 func (s *Service) ListSchemas(ctx context.Context, c core.Caller) ([]core.SchemaVersion, error) {
-	return s.Select(ctx, c, core.OpRead, "", false, true)
+	return s.Select(ctx, c, core.OpRead, subjects.AnyContext, false, true)
 }
 
 // DescribeSubject implements core.Schemas.
@@ -105,34 +118,43 @@ func (s *Service) Referrers(ctx context.Context, c core.Caller, subject string, 
 
 // ByID returns the versions with an id that the caller may read, including deleted ones. It fails if
 // there are none. While the leader is unavailable, it answers from this broker's copy if it can.
-func (s *Service) ByID(ctx context.Context, c core.Caller, id int32) ([]core.SchemaVersion, error) {
-	return s.matching(ctx, c, fmt.Sprint(id), func(v *core.SchemaVersion) bool { return v.ID == id })
+// subjects.State.InScope describes scope.
+func (s *Service) ByID(ctx context.Context, c core.Caller, id int32, scope string) ([]core.SchemaVersion, error) {
+	return s.matching(ctx, c, fmt.Sprint(id), scope, func(v *core.SchemaVersion) bool { return v.ID == id })
 }
 
-// ByGUID is like ByID for a GUID in lower case.
-func (s *Service) ByGUID(ctx context.Context, c core.Caller, guid string) ([]core.SchemaVersion, error) {
-	return s.matching(ctx, c, guid, func(v *core.SchemaVersion) bool { return v.EffectiveGUID() == guid })
+// ByGUID is like ByID for a GUID in lower case. The scope matters only if contexts disagree on the GUID.
+func (s *Service) ByGUID(ctx context.Context, c core.Caller, guid, scope string) ([]core.SchemaVersion, error) {
+	match := func(v *core.SchemaVersion) bool { return v.EffectiveGUID() == guid }
+	versions, err := s.matching(ctx, c, guid, subjects.AnyContext, match)
+	if errors.Is(err, errAmbiguous) {
+		return s.matching(ctx, c, guid, cmp.Or(scope, subjects.AnyContext), match)
+	}
+	return versions, err
 }
 
-func (s *Service) matching(ctx context.Context, c core.Caller, name string, match func(*core.SchemaVersion) bool) ([]core.SchemaVersion, error) {
+// matching selects the schema before it checks permissions, which must not change what an id means.
+func (s *Service) matching(ctx context.Context, c core.Caller, name, scope string, match func(*core.SchemaVersion) bool) ([]core.SchemaVersion, error) {
 	permitted, err := s.access.Filter(c, core.OpRead, core.ResourceSubject)
 	if err != nil {
 		return nil, err
 	}
-	find := func(state *subjects.State) []core.SchemaVersion {
-		return state.Select(func(v *core.SchemaVersion) bool { return match(v) && permitted(v.Subject) })
-	}
-	state, err := s.replica.currentOrKnown(ctx, 0, func(state *subjects.State) bool { return len(find(state)) > 0 })
+	find := func(state *subjects.State) []core.SchemaVersion { return state.InScope(state.Select(match), scope) }
+	readable := func(v core.SchemaVersion) bool { return permitted(v.Subject) }
+	state, err := s.replica.currentOrKnown(ctx, 0, func(state *subjects.State) bool { return slices.ContainsFunc(find(state), readable) })
 	if err != nil {
 		return nil, err
 	}
-	if versions := find(state.State); len(versions) > 0 {
-		return versions, nil
-	}
-	if len(state.Select(match)) == 0 {
+	switch versions := find(state.State); {
+	case len(versions) == 0:
 		return nil, core.SchemaNotFound.Errorf("Schema %s not found", name)
+	case !slices.ContainsFunc(versions, readable):
+		return nil, fmt.Errorf("%w: %s needs read on a subject that has schema %s", topology.ErrForbidden, cmp.Or(c.Principal, core.Anonymous), name)
+	case !subjects.Agree(versions):
+		return nil, errAmbiguous
+	default:
+		return slices.DeleteFunc(versions, func(v core.SchemaVersion) bool { return !readable(v) }), nil
 	}
-	return nil, fmt.Errorf("%w: %s needs read on a subject that has schema %s", topology.ErrForbidden, cmp.Or(c.Principal, core.Anonymous), name)
 }
 
 // Serialize returns a Protobuf schema as a base64 file descriptor, and any other as it is. The
@@ -142,7 +164,7 @@ func (s *Service) Serialize(ctx context.Context, c core.Caller, v core.SchemaVer
 		return v.Text, nil
 	}
 	err := s.task(ctx, c, func() error {
-		parsed, err := s.cache.Parse(ctx, v.ID, v.Schema, resolverOf(s.replica.latest.Load().State))
+		parsed, err := s.cache.Parse(ctx, v, resolverOf(s.replica.latest.Load().State))
 		if err == nil {
 			text = parsed.Serialized()
 		}

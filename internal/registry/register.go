@@ -35,13 +35,15 @@ func resolverOf(state *subjects.State) schemacache.Resolver {
 	}
 }
 
-// parse needs read on the subjects that v refers to. It pins references to the latest version.
+// parse needs read on the subjects that v refers to. It makes their names absolute, and pins references
+// to the latest version.
 func (s *Service) parse(ctx context.Context, c core.Caller, state *subjects.State, v core.SchemaVersion, normalize bool) (candidate, error) {
 	if len(v.References) > schema.MaxReferences {
 		return candidate{}, core.InvalidSchema.Errorf("Invalid schema: more than %d references", schema.MaxReferences)
 	}
 	v.References = slices.Clone(v.References)
 	for i, r := range v.References {
+		r.Subject = subjects.Qualify(subjects.ContextOf(v.Subject), r.Subject)
 		err := s.access.Authorize(c, core.OpRead, core.ResourceSubject, r.Subject)
 		if err == nil {
 			err = s.follow(c, core.OpRead, state, &r.Subject)
@@ -58,7 +60,7 @@ func (s *Service) parse(ctx context.Context, c core.Caller, state *subjects.Stat
 	if v.Schema, err = subjects.CanonicalContract(v.Schema); err != nil {
 		return candidate{}, err
 	}
-	parsed, err := s.cache.Parse(ctx, 0, v.Schema, resolverOf(state))
+	parsed, err := s.cache.Parse(ctx, core.SchemaVersion{Schema: v.Schema}, resolverOf(state))
 	if err != nil {
 		return candidate{}, err
 	}
@@ -97,7 +99,7 @@ func (s *Service) parseNext(ctx context.Context, c core.Caller, state *subjects.
 		if err := s.access.Authorize(c, core.OpRead, core.ResourceSubject, v.Subject); err != nil {
 			return candidate{}, err
 		}
-		v.Type, v.Text, v.References = latest.Type, latest.Text, latest.References
+		v.Type, v.Text, v.References = latest.Type, latest.Text, subjects.ExplicitReferences(latest.References)
 	}
 	next, err := s.parse(ctx, c, state, v, normalize)
 	if err != nil || v.ID != 0 {
@@ -263,7 +265,7 @@ func (s *Service) incompatibilities(ctx context.Context, state *subjects.State, 
 		if ctx.Err() != nil {
 			return nil, fmt.Errorf("%w: comparing the schema with %d versions did not finish in time", topology.ErrUnavailable, len(earlier))
 		}
-		old, err := s.cache.Parse(ctx, v.ID, v.Schema, resolverOf(state))
+		old, err := s.cache.Parse(ctx, v, resolverOf(state))
 		if err != nil {
 			return nil, fmt.Errorf("version %d: %w", v.Version, err)
 		}

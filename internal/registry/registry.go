@@ -51,7 +51,7 @@ type Service struct {
 // New returns a Service, which serves while Run is running.
 func New(cfg Config) *Service {
 	s := &Service{access: cfg.Access, replica: newReplica(cfg.Config), tasks: fair.NewPool("schema_tasks", maxTasks)}
-	var schemas schemacache.Source = source{s.replica, new(guidIndex)}
+	var schemas schemacache.Source = source{s.replica, new(refIndex)}
 	if cfg.External != nil {
 		s.external = &external{Client: cfg.External, access: cfg.Access}
 		schemas = s.external
@@ -161,10 +161,10 @@ func (s *Service) Delete(ctx context.Context, c core.Caller, subject string, ver
 	return deleted.Versions, err
 }
 
-// Configure calls edit with the settings of a subject, or with the defaults if it is "", and stores
-// the result. It returns the settings that were in effect. edit may be called more than once.
+// Configure calls edit with the settings of a subject or a context, and stores the result.
+// It returns the settings that were in effect. edit may be called more than once.
 func (s *Service) Configure(ctx context.Context, c core.Caller, subject string, force bool, edit func(*core.SubjectSettings) error) (before core.SubjectSettings, err error) {
-	if subject == "" {
+	if subjects.IsContext(subject) {
 		err = s.requireAdmin(c)
 	} else {
 		err = s.access.Authorize(c, core.OpAlter, core.ResourceSubject, subject)
@@ -195,6 +195,16 @@ func (s *Service) Configure(ctx context.Context, c core.Caller, subject string, 
 		return state.Configure(subject, own, force)
 	})
 	return before, err
+}
+
+// DeleteContext removes the settings of a context that has no versions.
+func (s *Service) DeleteContext(ctx context.Context, c core.Caller, name string) error {
+	if err := s.requireAdmin(c); err != nil {
+		return err
+	}
+	return s.change(ctx, c, "delete-schema-context", &name, nil, func(state *subjects.State) (subjects.Change, error) {
+		return state.DeleteContext(name)
+	})
 }
 
 func (s *Service) requireAdmin(c core.Caller) error {

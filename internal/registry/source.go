@@ -1,6 +1,7 @@
 package registry
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"sync"
@@ -8,62 +9,71 @@ import (
 
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/registry/subjects"
+	"github.com/skeinmq/skein/internal/schema"
 )
 
 // recentAge is how long a copy resolves ids and references without asking the leader.
 const recentAge = 10 * time.Second
 
+var errAmbiguous = core.OperationNotPermitted.Errorf("The id or GUID names different schemas in several contexts, and the subject does not select one")
+
 // source implements schemacache.Source.
 type source struct {
 	*replica
-	guids *guidIndex
+	index *refIndex
 }
 
-// guidIndex maps the GUIDs of the most recently searched state to ids, so that records with many
-// unknown GUIDs do not each scan the registry.
-type guidIndex struct {
+// refIndex maps the ids and GUIDs of the most recently searched state to versions, so that records
+// with many unknown ones do not each scan the registry.
+type refIndex struct {
 	mu    sync.Mutex
 	state *subjects.State
-	ids   map[string]int32
+	ids   map[int32][]*core.SchemaVersion
+	guids map[string][]*core.SchemaVersion
 }
 
-// find returns 0 for an unknown GUID. An import can give a GUID several ids, of which the lowest counts.
-func (x *guidIndex) find(state *subjects.State, guid string) int32 {
+func (x *refIndex) find(state *subjects.State, ref schema.Ref) (versions []core.SchemaVersion) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	if x.state != state {
-		x.state, x.ids = state, map[string]int32{}
-		for _, v := range state.Export().Versions {
-			if g := v.EffectiveGUID(); x.ids[g] == 0 || v.ID < x.ids[g] {
-				x.ids[g] = v.ID
-			}
+		x.state, x.ids, x.guids = state, map[int32][]*core.SchemaVersion{}, map[string][]*core.SchemaVersion{}
+		for v := range state.All() {
+			guid := v.EffectiveGUID()
+			x.ids[v.ID], x.guids[guid] = append(x.ids[v.ID], v), append(x.guids[guid], v)
 		}
 	}
-	return x.ids[guid]
+	found := x.ids[ref.ID]
+	if ref.ID == 0 {
+		found = x.guids[ref.GUID.String()]
+	}
+	for _, v := range found {
+		versions = append(versions, *v)
+	}
+	return state.InScope(versions, cmp.Or(ref.Scope, subjects.AnyContext))
 }
 
-func (s source) SchemaByGUID(ctx context.Context, guid string) (int32, core.Schema, error) {
-	v, err := s.currentOrKnown(ctx, recentAge, func(state *subjects.State) bool { return s.guids.find(state, guid) != 0 })
+func (s source) Lookup(ctx context.Context, ref schema.Ref) (int32, core.Schema, error) {
+	v, err := s.currentOrKnown(ctx, recentAge, func(state *subjects.State) bool { return len(s.index.find(state, ref)) > 0 })
 	if err != nil {
 		return 0, core.Schema{}, err
 	}
-	id := s.guids.find(v.State, guid)
-	if id == 0 {
-		return 0, core.Schema{}, core.SchemaNotFound.Errorf("Schema %s not found", guid)
+	versions := s.index.find(v.State, ref)
+	switch {
+	case len(versions) == 0:
+		return 0, core.Schema{}, core.SchemaNotFound.Errorf("Schema %s not found", ref)
+	case !subjects.Agree(versions):
+		return 0, core.Schema{}, errAmbiguous
 	}
-	found, err := v.Schema(id)
-	return id, found, err
+	// A GUID can have several ids, of which the lowest counts.
+	found := slices.MinFunc(versions, func(a, b core.SchemaVersion) int {
+		return cmp.Or(cmp.Compare(a.ID, b.ID), cmp.Compare(a.Subject, b.Subject))
+	})
+	return found.ID, found.Schema, nil
 }
 
-func (s source) Schema(ctx context.Context, id int32) (core.Schema, error) {
-	v, err := s.currentOrKnown(ctx, recentAge, func(state *subjects.State) bool {
-		_, err := state.Schema(id)
-		return err == nil
-	})
-	if err != nil {
-		return core.Schema{}, err
-	}
-	return v.Schema(id)
+func (s source) Shared(id int32) bool {
+	v := s.latest.Load()
+	return v != nil && v.Shared(id)
 }
 
 func (s source) Resolve(ctx context.Context, subject string, version int32) (core.SchemaVersion, error) {

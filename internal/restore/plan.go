@@ -63,7 +63,7 @@ func Inspect(ctx context.Context, client *apiclient.Client) (Target, error) {
 	// Any other error of this dry run, such as a lack of permission, says nothing about the store.
 	err = client.ValidateNewTopic(ctx, apiclient.NewTopic{Name: uuid.NewString(), Partitions: 1, Config: map[string]any{"remoteStorage": true}})
 	target.NoStore = lacksStore(err)
-	_, target.SchemasErr = client.Call(ctx, http.MethodGet, "/registry/schemas?deleted=true", nil, &target.Schemas)
+	_, target.SchemasErr = client.Call(ctx, http.MethodGet, "/registry/schemas?deleted=true&subjectPrefix=:*:", nil, &target.Schemas)
 	return target, nil
 }
 

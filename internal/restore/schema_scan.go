@@ -1,6 +1,7 @@
 package restore
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -12,6 +13,7 @@ import (
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/objectstore"
 	"github.com/skeinmq/skein/internal/recordbatch"
+	"github.com/skeinmq/skein/internal/registry/subjects"
 	"github.com/skeinmq/skein/internal/schema"
 	"github.com/skeinmq/skein/internal/topology"
 )
@@ -26,12 +28,13 @@ func (s *Scan) Progress() Progress {
 
 // usedSchemas returns the ids among candidates that the records of the pending topics use, in
 // ascending order. It reads all those records, unless there are no candidates.
-func (p *Plan) usedSchemas(ctx context.Context, store objectstore.Store, candidates map[int32]core.SchemaVersion) ([]int32, error) {
+func (p *Plan) usedSchemas(ctx context.Context, store objectstore.Store, candidates map[subjects.ScopedID]core.SchemaVersion) ([]subjects.ScopedID, error) {
 	if len(candidates) == 0 {
 		return nil, nil
 	}
-	byGUID := map[uuid.UUID][]int32{}
+	byID, byGUID := map[int32][]subjects.ScopedID{}, map[uuid.UUID][]subjects.ScopedID{}
 	for id, v := range candidates {
+		byID[v.ID] = append(byID[v.ID], id) // a record does not name its context
 		if guid, err := uuid.Parse(v.EffectiveGUID()); err == nil && guid != uuid.Nil {
 			byGUID[guid] = append(byGUID[guid], id)
 		}
@@ -44,14 +47,14 @@ func (p *Plan) usedSchemas(ctx context.Context, store objectstore.Store, candida
 		}
 	}
 	var mu sync.Mutex
-	used := map[int32]bool{}
+	used := map[subjects.ScopedID]bool{}
 	err := each(ctx, logs, func(ctx context.Context, l cut.Log) error {
 		var decoder recordbatch.Decoder
-		found := map[int32]bool{}
+		found := map[subjects.ScopedID]bool{}
 		note := func(data, header []byte) {
 			frame, _ := schema.ParseFrame(data, header)
-			if _, ok := candidates[frame.Ref.ID]; ok {
-				found[frame.Ref.ID] = true
+			for _, id := range byID[frame.Ref.ID] {
+				found[id] = true
 			}
 			for _, id := range byGUID[frame.Ref.GUID] {
 				found[id] = true
@@ -89,5 +92,7 @@ func (p *Plan) usedSchemas(ctx context.Context, store objectstore.Store, candida
 		maps.Copy(used, found)
 		return err
 	})
-	return slices.Sorted(maps.Keys(used)), err
+	return slices.SortedFunc(maps.Keys(used), func(a, b subjects.ScopedID) int {
+		return cmp.Or(cmp.Compare(a.ID, b.ID), cmp.Compare(a.Context, b.Context))
+	}), err
 }

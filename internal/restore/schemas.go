@@ -12,6 +12,7 @@ import (
 	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/objectstore"
+	"github.com/skeinmq/skein/internal/registry/subjects"
 )
 
 const skipSchemasHint = "Restore into another cluster, or use --skip schemas. Records then keep their schema ids: " +
@@ -19,14 +20,26 @@ const skipSchemasHint = "Restore into another cluster, or use --skip schemas. Re
 
 // registry indexes the versions of a schema registry, including soft-deleted ones.
 type registry struct {
-	byID     map[int32]core.SchemaVersion
+	byID     map[subjects.ScopedID]core.SchemaVersion
+	foreign  map[int32][]core.SchemaVersion          // by id, the target's versions whose id the cut lacks in their context
 	subjects map[string]map[int32]core.SchemaVersion // by version number
 }
 
 func newRegistry(versions []core.SchemaVersion) registry {
-	r := registry{map[int32]core.SchemaVersion{}, map[string]map[int32]core.SchemaVersion{}}
+	r := registry{map[subjects.ScopedID]core.SchemaVersion{}, map[int32][]core.SchemaVersion{}, map[string]map[int32]core.SchemaVersion{}}
 	for _, v := range versions {
 		r.put(v)
+	}
+	return r
+}
+
+// newTarget is newRegistry for the cluster that source is restored into.
+func newTarget(versions []core.SchemaVersion, source registry) registry {
+	r := newRegistry(versions)
+	for _, v := range versions {
+		if old, ok := source.byID[subjects.IDOf(v)]; !ok || !sameSchema(old, v) {
+			r.foreign[v.ID] = append(r.foreign[v.ID], v)
+		}
 	}
 	return r
 }
@@ -35,7 +48,7 @@ func (r registry) put(v core.SchemaVersion) {
 	if r.subjects[v.Subject] == nil {
 		r.subjects[v.Subject] = map[int32]core.SchemaVersion{}
 	}
-	r.byID[v.ID], r.subjects[v.Subject][v.Version] = v, v
+	r.byID[subjects.IDOf(v)], r.subjects[v.Subject][v.Version] = v, v
 }
 
 // sameSchema compares GUIDs too, because they match for two spellings of one schema.
@@ -48,9 +61,17 @@ func (r registry) has(v core.SchemaVersion) bool {
 	return ok && old.ID == v.ID && sameSchema(old, v)
 }
 
+// checkID also rejects an id that the target uses in another context, unless the cut does too. The
+// restored records could otherwise be decoded with that schema.
 func (r registry) checkID(v core.SchemaVersion) error {
-	if old, ok := r.byID[v.ID]; ok && !sameSchema(old, v) {
-		return fmt.Errorf("schema id %d is version %d of subject %q in the cut, but another schema in this cluster, of subject %q", v.ID, v.Version, v.Subject, old.Subject)
+	rivals := r.foreign[v.ID]
+	if old, ok := r.byID[subjects.IDOf(v)]; ok {
+		rivals = []core.SchemaVersion{old}
+	}
+	for _, old := range rivals {
+		if !sameSchema(old, v) {
+			return fmt.Errorf("schema id %d is version %d of subject %q in the cut, but another schema in this cluster, of subject %q", v.ID, v.Version, v.Subject, old.Subject)
+		}
 	}
 	return nil
 }
@@ -71,7 +92,7 @@ func (p *Plan) addSchemas(ctx context.Context, store objectstore.Store, set core
 	if p.Partial {
 		return p.addTopicSchemas(ctx, store, set, target)
 	}
-	live, extended := newRegistry(target.Schemas), map[string]bool{}
+	live, extended := newTarget(target.Schemas, newRegistry(set.Versions)), map[string]bool{}
 	for _, v := range set.Versions {
 		if err := cmp.Or(live.checkID(v), live.checkNumber(v)); err != nil {
 			return fmt.Errorf("%w\n%s", err, skipSchemasHint)
@@ -89,22 +110,29 @@ func (p *Plan) addSchemas(ctx context.Context, store objectstore.Store, set core
 
 // addTopicSchemas selects schemas for a cluster that is in use:
 //
-//  1. A topic's key and value subjects are copied under its new name, unless the target has that subject.
+//  1. A topic's key and value subjects, in every context, are copied under its new name, unless the
+//     target has that subject.
 //  2. Each id that the records use, and that the target still lacks, is added to a subject that had it.
 //
 // Subject names cannot replace reading the records, because a producer may choose any subject.
 func (p *Plan) addTopicSchemas(ctx context.Context, store objectstore.Store, set core.SchemaSet, target Target) error {
-	m := merge{source: newRegistry(set.Versions), before: newRegistry(target.Schemas), after: newRegistry(target.Schemas)}
+	source := newRegistry(set.Versions)
+	m := merge{source: source, before: newRegistry(target.Schemas), after: newTarget(target.Schemas, source)}
 	renamed := map[string]string{}
 	for _, t := range p.Topics {
 		if t.pending() {
 			renamed[t.Original+"-key"], renamed[t.Original+"-value"] = t.Name+"-key", t.Name+"-value"
 		}
 	}
-	doubtful := map[int32]core.SchemaVersion{} // ids that may not resolve as they did at the cut
+	for subject := range source.subjects {
+		if context, name := subjects.Split(subject); renamed[name] != "" {
+			renamed[subject] = context + renamed[name]
+		}
+	}
+	doubtful := map[subjects.ScopedID]core.SchemaVersion{} // ids that may not resolve as they did at the cut
 	for _, v := range set.Versions {
-		if _, seen := doubtful[v.ID]; (!seen || renamed[v.Subject] != "") && !m.resolves(v, map[int32]bool{}) {
-			doubtful[v.ID] = v
+		if _, seen := doubtful[subjects.IDOf(v)]; (!seen || renamed[v.Subject] != "") && !m.resolves(v, map[subjects.ScopedID]bool{}) {
+			doubtful[subjects.IDOf(v)] = v
 		}
 	}
 	used, err := p.usedSchemas(ctx, store, doubtful)
@@ -120,7 +148,7 @@ func (p *Plan) addTopicSchemas(ctx context.Context, store objectstore.Store, set
 	}
 	for _, id := range used {
 		if err := m.addID(doubtful[id]); err != nil {
-			return fmt.Errorf("the records use schema id %d, which cannot be restored: %w\n%s", id, err, skipSchemasHint)
+			return fmt.Errorf("the records use schema id %d, which cannot be restored: %w\n%s", id.ID, err, skipSchemasHint)
 		}
 	}
 	// LastID keeps the target from assigning an id of the cut to another schema.
@@ -135,12 +163,12 @@ type merge struct {
 }
 
 // resolves reports whether the target has the id of v and all its references, with the same schemas.
-func (m *merge) resolves(v core.SchemaVersion, visited map[int32]bool) bool {
-	if visited[v.ID] {
+func (m *merge) resolves(v core.SchemaVersion, visited map[subjects.ScopedID]bool) bool {
+	if visited[subjects.IDOf(v)] {
 		return true
 	}
-	visited[v.ID] = true
-	old, ok := m.before.byID[v.ID]
+	visited[subjects.IDOf(v)] = true
+	old, ok := m.before.byID[subjects.IDOf(v)]
 	return ok && sameSchema(old, v) && !slices.ContainsFunc(v.References, func(r core.SchemaReference) bool {
 		ref := m.source.subjects[r.Subject][r.Version]
 		return !m.before.has(ref) || !m.resolves(ref, visited)
@@ -156,7 +184,7 @@ func (m *merge) add(v core.SchemaVersion, subject string) error {
 	if err := m.after.checkNumber(v); err != nil || m.after.has(v) {
 		return err
 	}
-	if err := m.addReferences(v, map[int32]bool{}); err != nil {
+	if err := m.addReferences(v, map[subjects.ScopedID]bool{}); err != nil {
 		return err
 	}
 	m.put(v)
@@ -168,10 +196,10 @@ func (m *merge) addID(v core.SchemaVersion) error {
 	if err := m.after.checkID(v); err != nil {
 		return err
 	}
-	if err := m.addReferences(v, map[int32]bool{}); err != nil {
+	if err := m.addReferences(v, map[subjects.ScopedID]bool{}); err != nil {
 		return err
 	}
-	if _, ok := m.after.byID[v.ID]; ok {
+	if _, ok := m.after.byID[subjects.IDOf(v)]; ok {
 		return nil
 	}
 	if m.after.checkNumber(v) != nil {
@@ -183,11 +211,11 @@ func (m *merge) addID(v core.SchemaVersion) error {
 }
 
 // addReferences adds the versions that v refers to, directly or not. They must keep their numbers.
-func (m *merge) addReferences(v core.SchemaVersion, visited map[int32]bool) error {
-	if visited[v.ID] {
+func (m *merge) addReferences(v core.SchemaVersion, visited map[subjects.ScopedID]bool) error {
+	if visited[subjects.IDOf(v)] {
 		return nil
 	}
-	visited[v.ID] = true
+	visited[subjects.IDOf(v)] = true
 	for _, r := range v.References {
 		ref, ok := m.source.subjects[r.Subject][r.Version]
 		if !ok {

@@ -66,11 +66,13 @@ func TestPlanSelectsSchemas(t *testing.T) {
 		version("base", 1, 1, "base"), version("com.Order", 1, 2, "order", "base"),
 		version("named-value", 1, 3, "n1"), version("named-value", 2, 4, "n2"),
 		version("other", 1, 5, "o1"), version("other", 2, 6, "o2"),
+		version(":.a:scoped-value", 1, 20, "a"), version(":.b:com.B", 1, 20, "b"),
 	}
 	s.doc.Schemas = core.SchemaSet{Versions: all, Settings: map[string]core.SubjectSettings{"named-value": {Mode: "READONLY"}}}
 	guid := uuid.MustParse(all[5].EffectiveGUID())
 	s.addRecord("plain", recordbatch.Record{Value: []byte("text")})
 	s.addRecord("named", recordbatch.Record{Value: framed(4)})
+	s.addRecord("scoped", recordbatch.Record{Value: framed(20)})
 	s.addRecord("by-record", recordbatch.Record{Key: framed(2)})
 	s.addRecord("by-header", recordbatch.Record{Value: []byte{0}, Headers: []recordbatch.RecordHeader{{Key: "__value_schema_id", Value: append([]byte{1}, guid[:]...)}}})
 	s.cut()
@@ -94,6 +96,10 @@ func TestPlanSelectsSchemas(t *testing.T) {
 		{topic: "by-record", live: versions{version("base", 1, 9, "base")}, want: "com.Order/1=2"},
 		{topic: "by-record", live: versions{version("base", 1, 9, "x"), all[1]}, wantErr: `reference "base"`},
 		{topic: "by-header", live: all[:5], want: "other/2=6(deleted)"},
+		{topic: "scoped", as: "old", want: ":.a:old-value/1=20 :.b:com.B/1=20"},
+		{topic: "scoped", live: all[7:], want: ":.a:scoped-value/1=20"},
+		{topic: "scoped", live: versions{version("scoped-value", 1, 20, "x")}, wantErr: "the records use schema id 20"},
+		{live: versions{version(":.c:x", 1, 5, "x")}, wantErr: "schema id 5"},
 		{live: all[:5], want: summary(all), note: `"other") get versions`},
 		{live: versions{version("x", 1, 5, "x")}, wantErr: "schema id 5"},
 		{live: versions{version("other", 1, 9, "x")}, wantErr: `version 1 of subject "other"`},

@@ -23,6 +23,8 @@ const (
 type Ref struct {
 	ID   int32
 	GUID uuid.UUID
+	// Scope is a qualified subject, for an ID that several contexts of the registry have.
+	Scope string
 }
 
 func (r Ref) String() string {

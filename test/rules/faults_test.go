@@ -206,6 +206,7 @@ var faults = []fault{
 	{"G2", "internal/registry/subjects/changes.go", "ok && use.identity != v.Identity", "ok && use.identity == \"\"", "TestG2ImportKeepsTheMeaningOfIDs"},
 	{"G3", "internal/registry/subjects/changes.go", "(permanent || !v.Deleted)", "!v.Deleted", "TestFailovers"},
 	{"G4", "internal/registry/subjects/machine.go", "journal.Hold(m.journal, reply)(Page", "reply(Page", "TestFailovers"},
+	{"G5", "internal/registry/subjects/contexts.go", "return rest == name", "return rest == name && rest == subject", "TestG5SharedIDs"},
 	{"H1", "internal/consuming/poll_collect.go", "if sub.hold(p) != nil {", "if false {", "TestH1HeldRecordsAreNotRedelivered"},
 	{"H2", "internal/outbox/target.go", "if blind || from < end {", "if blind {", "TestH2NewLeaderFindsAnOldWrite"},
 	{"H2", "internal/outbox/target.go", "err == nil || isUnknown(err)", "err == nil", "TestH2WriteInDoubtIsNotRepeated"},

@@ -58,6 +58,10 @@ func TestAccess(t *testing.T) {
 		testAliasAccess(t, root, strings.Replace(root, "//admin:", "//shop:", 1))
 	})
 
+	t.Run("a context grants no access", func(t *testing.T) {
+		testContextAccess(t, root, strings.Replace(root, "//admin:", "//shop:", 1))
+	})
+
 	t.Run("Kafka's tools do not see ACLs for subjects", func(t *testing.T) {
 		cl, err := kgo.NewClient(kgo.SeedBrokers(b.KafkaAddr), kgo.SASL(plain.Auth{User: "admin", Pass: password}.AsMechanism()))
 		check(t, err)

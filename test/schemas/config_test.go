@@ -128,7 +128,7 @@ func testAliases(t *testing.T, b *nodetest.Broker, c *sr.Client) {
 		{"PUT /config/user", `{"alias":"real"}`, 422, "has versions"},
 		{"PUT /config/x", `{"alias":"x"}`, 422, "itself"},
 		{"PUT /config/x", `{"alias":"nick-value"}`, 422, "another alias"},
-		{"PUT /config/x", `{"alias":":.context:y"}`, 422, "42208"},
+		{"PUT /config/x", `{"alias":":.context:"}`, 422, "42208"},
 		{"PUT /config/x", `{"alias":"y"}`, 200, ""},
 		{"PUT /config/y", `{"alias":"z"}`, 422, "another alias"},
 		{"PUT /config/nick-value", `{"alias":""}`, 200, ""},

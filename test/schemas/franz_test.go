@@ -24,6 +24,8 @@ func TestFranzGo(t *testing.T) {
 	t.Run("compatibility group", func(t *testing.T) { testCompatibilityGroup(t, b, c) })
 	t.Run("configured contracts", func(t *testing.T) { testConfiguredContracts(t, b, c) })
 	t.Run("aliases", func(t *testing.T) { testAliases(t, b, c) })
+	t.Run("contexts", func(t *testing.T) { testContexts(t, b, c) })
+	t.Run("ids in several contexts", func(t *testing.T) { testSharedIDs(t, b, c) })
 	t.Run("URL without /registry", func(t *testing.T) {
 		wrong, err := sr.NewClient(sr.URLs(b.URL), sr.HTTPClient(httpClient))
 		check(t, err)

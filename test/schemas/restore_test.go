@@ -3,6 +3,7 @@
 package schemas
 
 import (
+	"fmt"
 	"os/exec"
 	"testing"
 	"time"
@@ -39,7 +40,11 @@ func TestIDsSurviveARestore(t *testing.T) {
 		`{"schema":"\"int\"","metadata":{"properties":{"a":"<b>"}},"ruleSet":{"domainRules":[{"name":"n","type":"CEL"}]}}`)
 	const options = `"alias":"contract","compatibilityGroup":"major","overrideMetadata":{"properties":{"a":"b"}}}`
 	send(t, 200, "PUT", lost.URL+"/registry/config/nick", "{"+options)
-	const all = "/registry/schemas?deleted=true"
+	play(t, lost.URL, []step{
+		{"PUT /mode/:.dev:", `{"mode":"IMPORT"}`, 200, ""},
+		{"POST /subjects/:.dev:other/versions", fmt.Sprintf(`{"schema":"\"int\"","id":%d}`, ids[2]), 200, ""},
+	})
+	const all = "/registry/schemas?deleted=true&subjectPrefix=:*:"
 	want, written := send(t, 200, "GET", lost.URL+all, ""), time.Now()
 	store, err := objectstore.Open(objectstore.Config{URL: url})
 	check(t, err)
@@ -59,7 +64,7 @@ func TestIDsSurviveARestore(t *testing.T) {
 		t.Errorf("restored %s, want %s", got, want)
 	}
 	wantDecoded(t, b.URL, "orders", ids[2], `{"id":1,"f2":2}`)
-	play(t, b.URL, []step{{"GET /config/nick", "", 200, options}})
+	play(t, b.URL, []step{{"GET /config/nick", "", 200, options}, {"GET /mode/:.dev:", "", 200, "IMPORT"}})
 	c = connect(t, b.URL)
 	if got := c.Compatibility(ctx, "orders-value")[0]; got.Level != sr.CompatFull {
 		t.Errorf("restored the level %+v", got)

@@ -70,6 +70,8 @@ var routeSamples = map[string]struct {
 	"POST /v1/accounts/approve":         {status: 204},
 	"PUT /v1/quotas":                    {body: `{"principal":"Cert:spare"}`, status: 204},
 
+	"DELETE /registry/contexts/{context}":                                {status: 204},
+	"POST /registry/exporters":                                           {body: "{}", status: 422},
 	"GET /registry/schemas/ids/{id}":                                     {status: 404},
 	"GET /registry/schemas/ids/{id}/schema":                              {status: 404},
 	"GET /registry/schemas/ids/{id}/subjects":                            {status: 404},
@@ -197,7 +199,7 @@ func fillRoute(route, topicID string) string {
 	}
 	return strings.NewReplacer(
 		"logs/{topic}", "logs/"+topicID, "{topic}", name, "{group}", name, "{consumer}", name, "{user}", name, "{id}", name,
-		"{subject}", name, "{version}", "1", "{link}", "missing", "{partition}", "0", "{ordinal}", "0", "{cluster}", "local", "{profile}", "cmdline",
+		"{subject}", name, "{context}", name, "{version}", "1", "{link}", "missing", "{partition}", "0", "{ordinal}", "0", "{cluster}", "local", "{profile}", "cmdline",
 	).Replace(route)
 }
 

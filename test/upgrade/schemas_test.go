@@ -19,7 +19,8 @@ const (
 )
 
 // writeSchemas stores the ids 1 to 3: a schema with a contract, a deleted version, and its incompatible
-// successor with a reference. It adds subjects' settings, an alias, and an ACL for the user of writeAccounts.
+// successor with a reference. It adds subjects' settings, an alias, a context with another schema 1, and an
+// ACL for the user of writeAccounts.
 func writeSchemas(t *testing.T, b *harness.Broker) {
 	b.Must(t, 200, "POST", port, "/registry/subjects/money/versions", fmt.Sprintf(`{"schema":%q,%s}`, moneySchema, moneyContract))
 	b.Must(t, 200, "POST", port, "/registry/subjects/invoices/versions", `{"schema":"\"string\""}`)
@@ -28,12 +29,16 @@ func writeSchemas(t *testing.T, b *harness.Broker) {
 	b.Must(t, 200, "DELETE", port, "/registry/subjects/invoices/versions/1", "")
 	b.Must(t, 200, "PUT", port, "/registry/config/bills", `{"alias":"invoices"}`)
 	b.Must(t, 200, "PUT", port, "/registry/config/planned", "{"+options+"}")
+	b.Must(t, 200, "PUT", port, "/registry/mode/:.old:", `{"mode":"IMPORT"}`)
+	b.Must(t, 200, "POST", port, "/registry/subjects/:.old:money/versions", `{"schema":"\"double\"","id":1}`)
 	b.Must(t, 204, "POST", port, "/v1/acls", `{"acls":[{"principal":"alice","resource":"subject","name":"money","operation":"read"}]}`)
 }
 
 func checkSchemas(t *testing.T, b *harness.Broker) {
 	for _, c := range [][2]string{
-		{"subjects", `["invoices","money"]`},
+		{"subjects", `[":.old:money","invoices","money"]`},
+		{"contexts/.old/schemas/ids/1", "double"},
+		{"contexts/.old/mode", "IMPORT"},
 		{"subjects/invoices/versions", `[2]`},
 		{"subjects/invoices/versions?deleted=true", `[1,2]`},
 		{"subjects/invoices/versions/2", moneyRef},

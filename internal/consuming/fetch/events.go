@@ -126,7 +126,7 @@ func appendEvents(t *topology.Topic, p *core.PartitionPosition, r *data.ReadResu
 			if list[j].Offset < p.Next {
 				continue
 			}
-			if len(b.Bytes) >= end || !work.ApplySchemas(list[j:], 0) || !work.ReserveRecords(list[j:j+1]) {
+			if len(b.Bytes) >= end || !work.ApplySchemas(t.Name, list[j:], 0) || !work.ReserveRecords(list[j:j+1]) {
 				return false
 			}
 			b.appendOne(t, p.Partition, h.Version, list[j:j+1])

@@ -201,7 +201,7 @@ func (p *page) take(c *data.Batch, work *Scratch, bytes, records *int) bool {
 		if r.Offset < p.next {
 			continue
 		}
-		if p.count > 0 && *records <= 0 || !work.ApplySchemas(list[i:], 0) {
+		if p.count > 0 && *records <= 0 || !work.ApplySchemas(p.topic.Name, list[i:], 0) {
 			return false
 		}
 		cost := p.Cost(r)

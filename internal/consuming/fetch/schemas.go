@@ -11,11 +11,11 @@ import (
 //
 // A missing schema counts as a lack of memory: a response with records ends, and one without frees
 // everything and starts again. Budget.Run loads the schema in between.
-func (w *Scratch) ApplySchemas(run []recordbatch.Record, i int) bool {
-	return w.out.newDecoder == nil || w.applySchemas(run, i)
+func (w *Scratch) ApplySchemas(topic string, run []recordbatch.Record, i int) bool {
+	return w.out.newDecoder == nil || w.applySchemas(topic, run, i)
 }
 
-func (w *Scratch) applySchemas(run []recordbatch.Record, i int) bool {
+func (w *Scratch) applySchemas(topic string, run []recordbatch.Record, i int) bool {
 	mem := w.out.mem
 	if mem.decoder == nil {
 		mem.decoder = w.out.newDecoder()
@@ -23,7 +23,7 @@ func (w *Scratch) applySchemas(run []recordbatch.Record, i int) bool {
 	if mem.Starved() || w.undecoded >= maxExpanded {
 		return false
 	}
-	if !mem.decoder.Ready(run[i:]) {
+	if !mem.decoder.Ready(topic, run[i:]) {
 		mem.lacked, mem.lacksSchemas = 1, true
 		return false
 	}

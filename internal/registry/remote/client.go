@@ -190,9 +190,9 @@ func (c *Client) Settings(ctx context.Context, subject string) (core.SubjectSett
 	return core.SubjectSettings{Compatibility: config.CompatibilityLevel, Normalize: config.Normalize, SubjectOptions: config.SubjectOptions}, err
 }
 
-// Aliases returns the names of the aliases of all subjects. Older registries report none, or fail.
-func (c *Client) Aliases(ctx context.Context) (names []string, _ error) {
-	list, err := get[[]struct{ Aliases []string }](ctx, c, "/schemas?aliases=true&latestOnly=true&deleted=true")
+// Aliases returns the names of the aliases of a context's subjects. Older registries report none, or fail.
+func (c *Client) Aliases(ctx context.Context, contextPrefix string) (names []string, _ error) {
+	list, err := get[[]struct{ Aliases []string }](ctx, c, "/schemas?aliases=true&latestOnly=true&deleted=true&subjectPrefix="+url.QueryEscape(contextPrefix))
 	for _, v := range list {
 		names = append(names, v.Aliases...)
 	}

@@ -38,9 +38,10 @@ type Resolver func(ctx context.Context, subject string, version int32) (core.Sch
 
 // Source is a registry. Its errors match topology.ErrNotFound only if it knows that a schema is absent.
 type Source interface {
-	Schema(ctx context.Context, id int32) (core.Schema, error)
-	// SchemaByGUID takes a GUID in lower case.
-	SchemaByGUID(ctx context.Context, guid string) (id int32, _ core.Schema, _ error)
+	// Lookup fails if ref can mean different schemas.
+	Lookup(ctx context.Context, ref schema.Ref) (id int32, _ core.Schema, _ error)
+	// Shared reports whether several contexts are known to have an id. It does not wait.
+	Shared(id int32) bool
 	// Resolve is a Resolver.
 	Resolve(ctx context.Context, subject string, version int32) (core.SchemaVersion, error)
 	// Contains reports whether a version of the subject that is not deleted has the id.
@@ -92,6 +93,24 @@ func New(source Source, r prometheus.Registerer) *Cache {
 	return c
 }
 
+// key drops the scope of ref unless it matters, so that all topics share an entry.
+func (c *Cache) key(ref schema.Ref) schema.Ref {
+	if !c.source.Shared(ref.ID) {
+		ref.Scope = ""
+	}
+	return ref
+}
+
+// versionKey is the key for a schema that was found by its subject and version. No lookup has that
+// key if the id may mean another schema: an external registry does not report which ids are shared.
+func (c *Cache) versionKey(subject string, id int32) schema.Ref {
+	ref := schema.Ref{ID: id, Scope: "version"}
+	if subjects.ContextOf(subject) != "" {
+		return ref
+	}
+	return c.key(ref)
+}
+
 func (c *Cache) get(ref schema.Ref) entry {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
@@ -119,7 +138,7 @@ func (c *Cache) put(ref schema.Ref, e entry) {
 
 // Peek returns the result of a recent Find, without waiting.
 func (c *Cache) Peek(ref schema.Ref) (s schema.Registered, known bool, err error) {
-	if e := c.get(ref); time.Now().Before(e.expires) {
+	if e := c.get(c.key(ref)); time.Now().Before(e.expires) {
 		return e.registered(), true, e.err
 	}
 	return s, false, nil
@@ -144,8 +163,9 @@ func (c *Cache) Find(ctx context.Context, ref schema.Ref) (none schema.Registere
 		return none, fmt.Errorf("%w: schema %s was not loaded: %v", topology.ErrUnavailable, ref, ctx.Err())
 	}
 	for {
-		loaded, err, _ := c.flights.Do(ref.String(), func() (any, error) { return c.load(ctx, ref) })
-		if !errors.Is(err, errAbandoned) {
+		key := c.key(ref)
+		loaded, err, _ := c.flights.Do(key.String()+key.Scope, func() (any, error) { return c.load(ctx, key) })
+		if !errors.Is(err, errAbandoned) && key == c.key(ref) { // the load may have found that the id is shared
 			return loaded.(schema.Registered), err
 		}
 		if ctx.Err() != nil {
@@ -181,12 +201,7 @@ func (c *Cache) load(parent context.Context, ref schema.Ref) (none schema.Regist
 // fetch reads a schema from the registry, parses it and caches it under ref.
 func (c *Cache) fetch(ctx context.Context, ref schema.Ref) (s schema.Registered, err error) {
 	var source core.Schema
-	if s.ID = ref.ID; s.ID != 0 {
-		source, err = c.source.Schema(ctx, s.ID)
-	} else {
-		s.ID, source, err = c.source.SchemaByGUID(ctx, ref.GUID.String())
-	}
-	if err == nil {
+	if s.ID, source, err = c.source.Lookup(ctx, ref); err == nil {
 		s.Schema, err = c.newParser(c.source.Resolve).parse(ctx, ref, s.ID, source)
 	}
 	return s, err
@@ -198,10 +213,10 @@ func (c *Cache) Latest(ctx context.Context, subject string) (core.SchemaVersion,
 	if err != nil {
 		return v, nil, err
 	}
-	if e := c.get(schema.Ref{ID: v.ID}); e.parsed != nil && e.source.Equal(v.Schema) && time.Now().Before(e.expires) {
+	if e := c.get(c.versionKey(v.Subject, v.ID)); e.parsed != nil && e.source.Equal(v.Schema) && time.Now().Before(e.expires) {
 		return v, e.parsed, nil
 	}
-	parsed, err := c.Parse(ctx, v.ID, v.Schema, c.source.Resolve)
+	parsed, err := c.Parse(ctx, v, c.source.Resolve)
 	return v, parsed, err
 }
 
@@ -212,16 +227,18 @@ func (c *Cache) InSubject(ctx context.Context, subject string, id int32) (*schem
 	} else if !ok {
 		return nil, core.SchemaNotFound.Errorf("Schema %d is not a version of subject '%s'", id, subject)
 	}
-	if e := c.get(schema.Ref{ID: id}); e.err != nil { // a miss from before the registration
-		c.put(schema.Ref{ID: id}, entry{})
+	ref := schema.Ref{ID: id, Scope: subjects.Explicit(subject)}
+	if key := c.key(ref); c.get(key).err != nil { // a miss from before the registration
+		c.put(key, entry{})
 	}
-	return c.ByID(ctx, id)
+	s, err := c.Find(ctx, ref)
+	return s.Schema, err
 }
 
-// Parse parses source, which has the given id, or 0 if it is not registered. It reuses a cached
+// Parse parses the schema of v, whose ID is 0 if it is not registered. It reuses a cached
 // result only if the schema and all that it refers to are unchanged.
-func (c *Cache) Parse(ctx context.Context, id int32, source core.Schema, resolve Resolver) (*schema.Schema, error) {
-	return c.newParser(resolve).parse(ctx, schema.Ref{ID: id}, id, source)
+func (c *Cache) Parse(ctx context.Context, v core.SchemaVersion, resolve Resolver) (*schema.Schema, error) {
+	return c.newParser(resolve).parse(ctx, c.versionKey(v.Subject, v.ID), v.ID, v.Schema)
 }
 
 func (c *Cache) newParser(resolve Resolver) parser {
@@ -295,7 +312,7 @@ func (p parser) reference(ctx context.Context, r core.SchemaReference) (*schema.
 		err = invalid(fmt.Errorf("reference %.200q names version %d of subject %.512q, which does not exist", r.Name, r.Version, r.Subject))
 	}
 	if err == nil {
-		p.seen[key], err = p.parse(ctx, schema.Ref{ID: v.ID}, v.ID, v.Schema)
+		p.seen[key], err = p.parse(ctx, p.cache.versionKey(v.Subject, v.ID), v.ID, v.Schema)
 	}
 	return p.seen[key], err
 }

@@ -33,11 +33,14 @@ func (r *registry) Schema(_ context.Context, id int32) (core.Schema, error) {
 	return s, nil
 }
 
-// SchemaByGUID takes every GUID for that of schema 1.
-func (r *registry) SchemaByGUID(ctx context.Context, _ string) (int32, core.Schema, error) {
-	s, err := r.Schema(ctx, 1)
-	return 1, s, err
+// Lookup takes every GUID for that of schema 1.
+func (r *registry) Lookup(ctx context.Context, ref schema.Ref) (int32, core.Schema, error) {
+	id := max(ref.ID, 1)
+	s, err := r.Schema(ctx, id)
+	return id, s, err
 }
+
+func (r *registry) Shared(int32) bool { return false }
 
 func (r *registry) Resolve(ctx context.Context, _ string, version int32) (core.SchemaVersion, error) {
 	s, err := r.Schema(ctx, version)
@@ -142,7 +145,7 @@ func TestLargeSchemasAreParsedInTurn(t *testing.T) {
 		parse := func(padding int) error {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 			defer cancel()
-			_, err := c.Parse(ctx, 0, core.Schema{Text: `"int"` + strings.Repeat(" ", padding)}, nil)
+			_, err := c.Parse(ctx, core.SchemaVersion{Schema: core.Schema{Text: `"int"` + strings.Repeat(" ", padding)}}, nil)
 			return err
 		}
 		c.parsing.TryAcquire(schema.MaxBytes) // a schema of the maximum size is being parsed

@@ -46,15 +46,15 @@ func (s *State) Register(v core.SchemaVersion, checkCompatible func() error) (no
 		if err := checkCompatible(); err != nil {
 			return none, Change{}, err
 		}
-		if v.ID = s.idOf(v.Identity); v.ID == 0 {
+		if v.ID = s.idFor(v); v.ID == 0 {
 			return none, Change{}, core.OperationNotPermitted.Errorf("All schema ids are used")
 		}
 	}
-	if use, ok := s.ids[v.ID]; ok && use.identity == v.Identity {
+	if use, ok := s.ids[IDOf(v)]; ok && use.identity == v.Identity {
 		v.Schema = use.schema
 	} else if v.GUID != "" {
-		for other := range s.all() {
-			if other.Identity != v.Identity && other.EffectiveGUID() == v.GUID {
+		for other := range s.All() {
+			if other.Identity != v.Identity && other.EffectiveGUID() == v.GUID && ContextOf(other.Subject) == ContextOf(v.Subject) {
 				return none, Change{}, core.OperationNotPermitted.Errorf("The GUID %s belongs to another schema, with id %d", v.GUID, other.ID)
 			}
 		}
@@ -85,11 +85,13 @@ func (s *State) existing(want core.SchemaVersion) (core.SchemaVersion, bool) {
 	return core.SchemaVersion{}, false
 }
 
-// idOf returns the lowest id of an equivalent schema, or else one that was never used (G2), or 0.
-func (s *State) idOf(identity string) (id int32) {
+// idFor returns the lowest id of an equivalent schema in the context of v, or else one that no context
+// ever used (G2), or 0.
+func (s *State) idFor(v core.SchemaVersion) (id int32) {
+	context := ContextOf(v.Subject)
 	for candidate, use := range s.ids {
-		if use.identity == identity && (id == 0 || candidate < id) {
-			id = candidate
+		if use.identity == v.Identity && candidate.Context == context && (id == 0 || candidate.ID < id) {
+			id = candidate.ID
 		}
 	}
 	if id == 0 && s.lastID < math.MaxInt32 {
@@ -100,7 +102,7 @@ func (s *State) idOf(identity string) (id int32) {
 
 // checkNew rejects a version that would give its id or its number a second meaning (G2).
 func (s *State) checkNew(v core.SchemaVersion) error {
-	if use, ok := s.ids[v.ID]; ok && use.identity != v.Identity {
+	if use, ok := s.ids[IDOf(v)]; ok && use.identity != v.Identity {
 		return core.OperationNotPermitted.Errorf("Overwrite new schema with id %d is not permitted: the id belongs to another schema", v.ID)
 	}
 	if old := s.find(v.Subject, v.Version); old != nil {
@@ -157,7 +159,7 @@ func (s *State) delete(subject string, versions []core.SchemaVersion, permanent 
 		return ok && s == subject
 	}
 	// A deleted referrer still decodes records by its id, so it prevents a permanent deletion (G3).
-	for v := range s.all() {
+	for v := range s.All() {
 		for _, r := range v.References {
 			if doomed(r.Subject, r.Version) && !doomed(v.Subject, v.Version) && (permanent || !v.Deleted) {
 				return Change{}, core.ReferenceExists.Errorf("One or more references exist to version %d of subject %s, such as from schema %d", r.Version, subject, v.ID)

@@ -98,14 +98,14 @@ func split(set core.SchemaSet, limit int64) []Change {
 	return changes
 }
 
-// CheckName rejects a subject that a URL or an ACL could not name.
+// CheckName rejects a subject that is not absolute, or that a URL or an ACL could not name.
 func CheckName(subject string) error {
-	switch {
+	switch context, name := Split(subject); {
 	case subject == "", len(subject) > maxSubjectBytes, !utf8.ValidString(subject), strings.ContainsFunc(subject, unicode.IsControl):
 		return core.InvalidSubject.Errorf("Invalid subject %.100q: must be 1 to %d bytes of UTF-8 without control characters", subject, maxSubjectBytes)
-	case strings.HasPrefix(subject, ":."), strings.HasPrefix(subject, ":*:"):
-		return core.InvalidSubject.Errorf("Invalid subject %q: schema contexts are not supported", subject)
-	case subject == ".", subject == "..", subject == "*":
+	case name == "", ContextOf(name) != "", context == DefaultContext, context == AnyContext, context == ":.*:":
+		return core.InvalidSubject.Errorf("Invalid subject %q: must be NAME or :.CONTEXT:NAME", subject)
+	case name == ".", name == "..", name == "*", context == GlobalContext:
 		return core.InvalidSubject.Errorf("Invalid subject %q: the name is reserved", subject)
 	}
 	return nil

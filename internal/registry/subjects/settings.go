@@ -13,7 +13,8 @@ import (
 const (
 	ReadWrite = "READWRITE"
 	ReadOnly  = "READONLY"
-	// ReadOnlyOverride on the registry also applies to subjects that have a mode of their own.
+	// ReadOnlyOverride on a context also applies to subjects that have a mode of their own. On the
+	// default context, it applies to all contexts.
 	ReadOnlyOverride = "READONLY_OVERRIDE"
 	// Import accepts only schemas with ids, and does not check their compatibility.
 	Import = "IMPORT"
@@ -33,24 +34,24 @@ func Rules(level string) (backward, forward, transitive bool) {
 
 func hasValues(s core.SubjectSettings) bool { return s != core.SubjectSettings{Owner: s.Owner} }
 
-// Settings returns the settings that a subject has, and those in effect for it. The subject "" has
-// the defaults.
+// Settings returns the settings that a subject or a context has, and those in effect for it. A subject
+// inherits from its context, and that from GlobalContext.
 func (s *State) Settings(subject string) (own, effective core.SubjectSettings) {
-	own, defaults := s.settings[subject], s.settings[""]
+	own, context, global := s.settings[subject], s.settings[ContextOf(subject)], s.settings[GlobalContext]
 	effective = core.SubjectSettings{
-		Compatibility: cmp.Or(own.Compatibility, defaults.Compatibility, "BACKWARD"),
-		Normalize:     cmp.Or(own.Normalize, defaults.Normalize),
-		Mode:          cmp.Or(own.Mode, defaults.Mode, ReadWrite),
+		Compatibility: cmp.Or(own.Compatibility, context.Compatibility, global.Compatibility, "BACKWARD"),
+		Normalize:     cmp.Or(own.Normalize, context.Normalize, global.Normalize),
+		Mode:          cmp.Or(own.Mode, context.Mode, global.Mode, ReadWrite),
 		SubjectOptions: core.SubjectOptions{
 			Alias:              own.Alias,
-			CompatibilityGroup: cmp.Or(own.CompatibilityGroup, defaults.CompatibilityGroup),
-			DefaultMetadata:    cmp.Or(own.DefaultMetadata, defaults.DefaultMetadata),
-			OverrideMetadata:   cmp.Or(own.OverrideMetadata, defaults.OverrideMetadata),
-			DefaultRuleSet:     cmp.Or(own.DefaultRuleSet, defaults.DefaultRuleSet),
-			OverrideRuleSet:    cmp.Or(own.OverrideRuleSet, defaults.OverrideRuleSet),
+			CompatibilityGroup: cmp.Or(own.CompatibilityGroup, context.CompatibilityGroup, global.CompatibilityGroup),
+			DefaultMetadata:    cmp.Or(own.DefaultMetadata, context.DefaultMetadata, global.DefaultMetadata),
+			OverrideMetadata:   cmp.Or(own.OverrideMetadata, context.OverrideMetadata, global.OverrideMetadata),
+			DefaultRuleSet:     cmp.Or(own.DefaultRuleSet, context.DefaultRuleSet, global.DefaultRuleSet),
+			OverrideRuleSet:    cmp.Or(own.OverrideRuleSet, context.OverrideRuleSet, global.OverrideRuleSet),
 		},
 	}
-	if defaults.Mode == ReadOnlyOverride {
+	if slices.Contains([]string{context.Mode, global.Mode, s.settings[""].Mode}, ReadOnlyOverride) {
 		effective.Mode = ReadOnlyOverride
 	}
 	return own, effective
@@ -74,14 +75,16 @@ func checkSettings(subject string, s core.SubjectSettings) error {
 		return core.InvalidMode.Errorf("Invalid mode %.40q: must be one of %s", s.Mode, strings.Join(modes, ", "))
 	case len(s.CompatibilityGroup) > maxGroupBytes:
 		return core.InvalidCompatibility.Errorf("Invalid compatibilityGroup: exceeds %d bytes", maxGroupBytes)
-	case s.Alias != "" && subject == "":
+	case s.Alias != "" && IsContext(subject):
 		return core.InvalidSubject.Errorf("Invalid alias: only a subject can have one")
 	case s.Alias != "":
 		return cmp.Or(CheckName(subject), CheckName(s.Alias))
-	case subject != "":
-		return CheckName(subject)
+	case subject == "", subject == GlobalContext:
+		return nil
+	case IsContext(subject):
+		return CheckName(subject + "x") // it must be able to have a subject
 	}
-	return nil
+	return CheckName(subject)
 }
 
 // canonicalSettings validates s, and returns it with the stored encoding of its contracts.
@@ -144,8 +147,8 @@ func (s *State) Configure(subject string, to core.SubjectSettings, force bool) (
 		}
 	}
 	if to.Mode == Import && effective.Mode != Import && !force {
-		for v := range s.all() {
-			if !v.Deleted && (subject == "" || subject == v.Subject) {
+		for v := range s.All() {
+			if !v.Deleted && (subject == GlobalContext || subject == ContextOf(v.Subject) || subject == v.Subject) {
 				return Change{}, core.OperationNotPermitted.Errorf("Cannot import since found existing subjects; add force=true to keep them and import anyway")
 			}
 		}

@@ -215,7 +215,7 @@ func (s *sim) append(records [][]byte) {
 }
 
 func (s *sim) checkModel() {
-	for v := range s.model.all() {
+	for v := range s.model.All() {
 		if old, ok := s.meaning[v.ID]; ok && old != v.Identity {
 			s.t.Fatalf("G2: id %d meant %s, and now %s", v.ID, old, v.Identity)
 		}

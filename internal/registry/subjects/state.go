@@ -1,4 +1,4 @@
-// Package subjects holds the contents of the schema registry and its rules (G1-G4), without clocks,
+// Package subjects holds the contents of the schema registry and its rules (G1-G5), without clocks,
 // I/O or locks. It treats schemas as text with an identity; the caller parses and compares them.
 //
 // Parsing can be slow, so it does not happen inside the replicated Machine:
@@ -37,7 +37,8 @@ func (c Change) IsZero() bool { return c.SchemaSet.IsZero() && len(c.Delete)+len
 // State is the contents of a registry. Its exported methods do not modify it.
 type State struct {
 	subjects map[string][]*core.SchemaVersion // ascending and never empty; clones share the slices
-	ids      map[int32]schemaUse
+	ids      map[ScopedID]schemaUse
+	contexts map[int32]int // by id, the number of contexts that have it
 	settings map[string]core.SubjectSettings
 	lastID   int32
 	bytes    int64            // the sum of held
@@ -52,13 +53,13 @@ type schemaUse struct {
 
 func newState() *State {
 	return &State{
-		subjects: map[string][]*core.SchemaVersion{}, ids: map[int32]schemaUse{},
+		subjects: map[string][]*core.SchemaVersion{}, ids: map[ScopedID]schemaUse{}, contexts: map[int32]int{},
 		settings: map[string]core.SubjectSettings{}, held: map[string]int64{},
 	}
 }
 
 func (s *State) clone() *State {
-	return &State{maps.Clone(s.subjects), maps.Clone(s.ids), maps.Clone(s.settings), s.lastID, s.bytes, maps.Clone(s.held)}
+	return &State{maps.Clone(s.subjects), maps.Clone(s.ids), maps.Clone(s.contexts), maps.Clone(s.settings), s.lastID, s.bytes, maps.Clone(s.held)}
 }
 
 // apply tolerates versions that are missing, because a replay can start shortly before a snapshot.
@@ -93,7 +94,10 @@ func (s *State) put(v core.SchemaVersion) {
 	s.remove(v.Subject, v.Version)
 	i, _ := s.search(v.Subject, v.Version)
 	s.subjects[v.Subject] = slices.Insert(slices.Clip(s.subjects[v.Subject]), i, &v)
-	s.ids[v.ID] = schemaUse{v.Schema, v.Identity, s.ids[v.ID].versions + 1}
+	if s.ids[IDOf(v)].versions == 0 {
+		s.contexts[v.ID]++
+	}
+	s.ids[IDOf(v)] = schemaUse{v.Schema, v.Identity, s.ids[IDOf(v)].versions + 1}
 	s.lastID = max(s.lastID, v.ID)
 	s.charge(v.Owner, versionBytes(v))
 }
@@ -108,10 +112,13 @@ func (s *State) remove(subject string, version int32) {
 	if s.subjects[subject] = slices.Concat(versions[:i], versions[i+1:]); len(versions) == 1 {
 		delete(s.subjects, subject)
 	}
-	use := s.ids[v.ID]
+	use := s.ids[IDOf(*v)]
 	use.versions--
-	if s.ids[v.ID] = use; use.versions == 0 {
-		delete(s.ids, v.ID)
+	if s.ids[IDOf(*v)] = use; use.versions == 0 {
+		delete(s.ids, IDOf(*v))
+		if s.contexts[v.ID]--; s.contexts[v.ID] == 0 {
+			delete(s.contexts, v.ID)
+		}
 	}
 	s.charge(v.Owner, -versionBytes(*v))
 }
@@ -134,8 +141,8 @@ func (s *State) find(subject string, version int32) *core.SchemaVersion {
 	return nil
 }
 
-// all yields every version, in no particular order.
-func (s *State) all() iter.Seq[*core.SchemaVersion] {
+// All yields every version, in no particular order. The caller must not modify them.
+func (s *State) All() iter.Seq[*core.SchemaVersion] {
 	return func(yield func(*core.SchemaVersion) bool) {
 		for _, versions := range s.subjects {
 			for _, v := range versions {
@@ -149,7 +156,7 @@ func (s *State) all() iter.Seq[*core.SchemaVersion] {
 
 // Select returns the versions that match, including deleted ones, sorted by subject and version.
 func (s *State) Select(match func(*core.SchemaVersion) bool) (list []core.SchemaVersion) {
-	for v := range s.all() {
+	for v := range s.All() {
 		if match(v) {
 			list = append(list, *v)
 		}
@@ -163,15 +170,6 @@ func (s *State) Select(match func(*core.SchemaVersion) bool) (list []core.Schema
 // Export returns the entire state.
 func (s *State) Export() core.SchemaSet {
 	return core.SchemaSet{Versions: s.Select(func(*core.SchemaVersion) bool { return true }), Settings: maps.Clone(s.settings), LastID: s.lastID}
-}
-
-// Schema returns the schema with an id, which lasts until all its versions are deleted permanently.
-func (s *State) Schema(id int32) (core.Schema, error) {
-	use, ok := s.ids[id]
-	if !ok {
-		return core.Schema{}, core.SchemaNotFound.Errorf("Schema %d not found", id)
-	}
-	return use.schema, nil
 }
 
 // Versions returns the versions of a subject in ascending order. It fails if there are none.

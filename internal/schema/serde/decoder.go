@@ -13,6 +13,7 @@ import (
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/recordbatch"
 	"github.com/skeinmq/skein/internal/recordjson"
+	"github.com/skeinmq/skein/internal/registry/subjects"
 	"github.com/skeinmq/skein/internal/schema"
 	"github.com/skeinmq/skein/internal/topology"
 )
@@ -64,8 +65,16 @@ type Decoded struct {
 	Err      error
 }
 
+// Scopes has the schema.Ref.Scope of a topic's keys and values, by core.RecordPart.
+type Scopes [2]string
+
+// ScopesOf returns the subjects of a topic in any context.
+func ScopesOf(topic string) Scopes {
+	return Scopes{core.RecordKey: subjects.AnyContext + topic + "-key", core.RecordValue: subjects.AnyContext + topic + "-value"}
+}
+
 // frameOf reports whether a part of r names a schema.
-func frameOf(r *recordbatch.Record, part core.RecordPart) (schema.Frame, bool) {
+func (s *Scopes) frameOf(r *recordbatch.Record, part core.RecordPart) (schema.Frame, bool) {
 	name := schema.ValueHeader
 	if part == core.RecordKey {
 		name = schema.KeyHeader
@@ -76,12 +85,14 @@ func frameOf(r *recordbatch.Record, part core.RecordPart) (schema.Frame, bool) {
 			header = h.Value
 		}
 	}
-	return schema.ParseFrame(part.Of(r), header)
+	f, framed := schema.ParseFrame(part.Of(r), header)
+	f.Ref.Scope = s[part]
+	return f, framed
 }
 
 // Decode converts a key or a value. It may wait for the registry. The JSON is appended to dst.
-func (d *Decoder) Decode(ctx context.Context, dst []byte, r *recordbatch.Record, part core.RecordPart) Decoded {
-	f, framed := frameOf(r, part)
+func (d *Decoder) Decode(ctx context.Context, dst []byte, scopes Scopes, r *recordbatch.Record, part core.RecordPart) Decoded {
+	f, framed := scopes.frameOf(r, part)
 	if !framed || f.Err != nil {
 		return Decoded{Err: f.Err}
 	}
@@ -161,6 +172,8 @@ func (d *Decoder) ForResponse() core.RecordDecoder {
 // cache has dropped it by the next attempt.
 type responseDecoder struct {
 	*Decoder
+	topic       string // of the last call of Ready
+	scopes      Scopes
 	pinned      map[schema.Ref]lookup
 	pinnedBytes int
 	missing     []schema.Ref
@@ -178,7 +191,7 @@ func (r *responseDecoder) pin(ref schema.Ref, s schema.Registered, err error) {
 
 // has reports whether a part of a record can be decoded without a lookup.
 func (r *responseDecoder) has(record *recordbatch.Record, part core.RecordPart) bool {
-	f, framed := frameOf(record, part)
+	f, framed := r.scopes.frameOf(record, part)
 	if !framed || f.Err != nil {
 		return true
 	}
@@ -196,7 +209,10 @@ func (r *responseDecoder) has(record *recordbatch.Record, part core.RecordPart) 
 	return known
 }
 
-func (r *responseDecoder) Ready(records []recordbatch.Record) bool {
+func (r *responseDecoder) Ready(topic string, records []recordbatch.Record) bool {
+	if topic != r.topic {
+		r.topic, r.scopes = topic, ScopesOf(topic)
+	}
 	if key, value := r.has(&records[0], core.RecordKey), r.has(&records[0], core.RecordValue); key && value {
 		return true
 	}
@@ -204,7 +220,7 @@ func (r *responseDecoder) Ready(records []recordbatch.Record) bool {
 	r.missing = r.missing[:0]
 	for i := range min(len(records), maxMissing/2) {
 		for _, part := range []core.RecordPart{core.RecordKey, core.RecordValue} {
-			if f, framed := frameOf(&records[i], part); framed && f.Err == nil {
+			if f, framed := r.scopes.frameOf(&records[i], part); framed && f.Err == nil {
 				r.missing = append(r.missing, f.Ref)
 			}
 		}
@@ -231,7 +247,7 @@ func (r *responseDecoder) Load(ctx context.Context) {
 }
 
 func (r *responseDecoder) Decode(dst []byte, record *recordbatch.Record, part core.RecordPart, reserve func(int) bool) ([]byte, core.Decoded, bool) {
-	f, framed := frameOf(record, part)
+	f, framed := r.scopes.frameOf(record, part)
 	if !framed {
 		return dst, core.Decoded{}, true
 	}

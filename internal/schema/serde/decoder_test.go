@@ -42,19 +42,19 @@ func TestOneLoadServesAWholeBatch(t *testing.T) {
 		d := serde.NewDecoder(registry).ForResponse()
 		var records []recordbatch.Record
 		for i := range 100 {
-			records = append(records, recordbatch.Record{Key: frame(1, "\x02"), Value: frame(1+i, "\x02")})
+			records = append(records, recordbatch.Record{Key: frame(101, "\x02"), Value: frame(1+i, "\x02")})
 		}
-		if d.Ready(records) {
+		if d.Ready("t", records) {
 			t.Fatal("ready without a schema")
 		}
 		d.Load(t.Context())
 		for i := range records {
-			if !d.Ready(records[i:]) {
+			if !d.Ready("t", records[i:]) {
 				t.Fatalf("record %d needs another load", i)
 			}
 		}
-		if n := registry.finished.Load(); n != 100 {
-			t.Errorf("%d lookups for 100 ids", n)
+		if n := registry.finished.Load(); n != 101 {
+			t.Errorf("%d lookups for 101 ids", n)
 		}
 		if _, _, ok := d.Decode(nil, &records[0], core.RecordValue, func(int) bool { return false }); ok {
 			t.Error("decoded without memory")
@@ -67,16 +67,16 @@ func TestSlowLookupOutlivesItsReader(t *testing.T) {
 		registry := &slowRegistry{delay: 3 * time.Second}
 		shared := serde.NewDecoder(registry)
 		d, records := shared.ForResponse(), []recordbatch.Record{{Value: frame(1, "\x02")}}
-		d.Ready(records)
+		d.Ready("t", records)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		if d.Load(ctx); !d.Ready(records) {
+		if d.Load(ctx); !d.Ready("t", records) {
 			t.Fatal("the record still waits after the deadline")
 		}
 		if _, outcome, _ := d.Decode(nil, &records[0], core.RecordValue, func(int) bool { return true }); !strings.Contains(outcome.Error, "in time") {
 			t.Errorf("got %+v", outcome)
 		}
-		if got := shared.Decode(t.Context(), nil, &records[0], core.RecordValue); string(got.JSON) != "1" || registry.finished.Load() != 1 {
+		if got := shared.Decode(t.Context(), nil, serde.ScopesOf("t"), &records[0], core.RecordValue); string(got.JSON) != "1" || registry.finished.Load() != 1 {
 			t.Errorf("got %+v after %d lookups", got, registry.finished.Load())
 		}
 	})

@@ -34,14 +34,15 @@ type decoder struct {
 }
 
 // decodeAll passes each record to visit, until that returns false.
-func (d *decoder) decodeAll(ctx context.Context, records []recordbatch.Record, visit func(*decodedRecord) bool) {
+func (d *decoder) decodeAll(ctx context.Context, topic string, records []recordbatch.Record, visit func(*decodedRecord) bool) {
 	ctx, cancel := context.WithDeadline(ctx, d.deadline)
 	defer cancel()
 	var r decodedRecord
+	scopes := serde.ScopesOf(topic)
 	for i := range records {
 		r.Record = records[i]
-		r.Key, r.key = d.decode(ctx, &records[i], core.RecordKey)
-		r.Value, r.value = d.decode(ctx, &records[i], core.RecordValue)
+		r.Key, r.key = d.decode(ctx, scopes, &records[i], core.RecordKey)
+		r.Value, r.value = d.decode(ctx, scopes, &records[i], core.RecordValue)
 		if !visit(&r) {
 			return
 		}
@@ -49,9 +50,9 @@ func (d *decoder) decodeAll(ctx context.Context, records []recordbatch.Record, v
 }
 
 // decode returns a part of r as JSON, or else as stored.
-func (d *decoder) decode(ctx context.Context, r *recordbatch.Record, part core.RecordPart) ([]byte, decoding) {
+func (d *decoder) decode(ctx context.Context, scopes serde.Scopes, r *recordbatch.Record, part core.RecordPart) ([]byte, decoding) {
 	data := part.Of(r)
-	result := decoding{d.Decode(ctx, nil, r, part), len(data)}
+	result := decoding{d.Decode(ctx, nil, scopes, r, part), len(data)}
 	if result.JSON != nil {
 		data = result.JSON
 	}

@@ -168,7 +168,7 @@ func (s *scan) readAhead(src *source, maxBytes int) error {
 	}
 	bytes, wanted := 0, s.maxRows-len(s.rows)
 	src.entries = make([]entry, 0, len(res.records))
-	s.decoder.decodeAll(s.r.ctx, res.records, func(rec *decodedRecord) bool {
+	s.decoder.decodeAll(s.r.ctx, s.topic.Name, res.records, func(rec *decodedRecord) bool {
 		e := entry{offset: rec.Offset, timestamp: rec.Timestamp, cost: costOf(&rec.Record)}
 		if s.match == nil || s.match(&rec.Record) {
 			e.row, wanted = new(newRecord(s.topic.Name, src.partition, rec)), wanted-1

@@ -132,6 +132,9 @@ var Routes = map[string]Permission{
 	// A schema id needs read on a subject that has it.
 	"GET /registry":                           Authenticated,
 	"GET /registry/contexts":                  Authenticated,
+	"DELETE /registry/contexts/{context}":     cluster(core.OpAlter),
+	"GET /registry/exporters":                 Authenticated,
+	"POST /registry/exporters":                Authenticated,
 	"GET /registry/schemas":                   Authenticated,
 	"GET /registry/schemas/types":             Authenticated,
 	"GET /registry/schemas/ids/{id}":          Authenticated,

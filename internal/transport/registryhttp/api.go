@@ -15,18 +15,20 @@ const prefix = "/registry"
 // Registry is the schema registry, which checks permissions. registry.Service documents its methods.
 type Registry interface {
 	Select(ctx context.Context, c core.Caller, op core.Operation, prefix string, withDeleted, latestOnly bool) ([]core.SchemaVersion, error)
+	Contexts(ctx context.Context, c core.Caller) ([]string, error)
 	Aliases(ctx context.Context, c core.Caller) (map[string][]string, error)
 	Versions(ctx context.Context, c core.Caller, subject string, withDeleted bool) ([]core.SchemaVersion, error)
 	Version(ctx context.Context, c core.Caller, subject string, version int32, withDeleted bool) (core.SchemaVersion, error)
 	Referrers(ctx context.Context, c core.Caller, subject string, version int32) ([]int32, error)
-	ByID(ctx context.Context, c core.Caller, id int32) ([]core.SchemaVersion, error)
-	ByGUID(ctx context.Context, c core.Caller, guid string) ([]core.SchemaVersion, error)
+	ByID(ctx context.Context, c core.Caller, id int32, scope string) ([]core.SchemaVersion, error)
+	ByGUID(ctx context.Context, c core.Caller, guid, scope string) ([]core.SchemaVersion, error)
 	Serialize(ctx context.Context, c core.Caller, v core.SchemaVersion) (string, error)
 
 	Register(ctx context.Context, c core.Caller, v core.SchemaVersion, normalize bool) (core.SchemaVersion, error)
 	Lookup(ctx context.Context, c core.Caller, v core.SchemaVersion, normalize, withDeleted bool) (core.SchemaVersion, error)
 	Check(ctx context.Context, c core.Caller, v core.SchemaVersion, version int32) ([]string, error)
 	Delete(ctx context.Context, c core.Caller, subject string, version int32, permanent bool) ([]int32, error)
+	DeleteContext(ctx context.Context, c core.Caller, name string) error
 
 	Settings(ctx context.Context, c core.Caller, subject string) (own, effective core.SubjectSettings, _ error)
 	Configure(ctx context.Context, c core.Caller, subject string, force bool, edit func(*core.SubjectSettings) error) (core.SubjectSettings, error)
@@ -46,7 +48,10 @@ func Register(router *httpd.Router, registry Registry) {
 		handle       func(*request) (any, error)
 	}{
 		{"GET", "", constant(struct{}{})}, // tools use it as a health check
-		{"GET", "/contexts", constant([]string{"."})},
+		{"GET", "/contexts", a.listContexts},
+		{"DELETE", "/contexts/{context}", a.deleteContext},
+		{"GET", "/exporters", constant([]string{})},
+		{"POST", "/exporters", createExporter},
 		{"GET", "/schemas/types", constant([]string{"AVRO", "JSON", "PROTOBUF"})},
 
 		{"GET", "/schemas", a.listSchemas},
@@ -109,6 +114,8 @@ func respond(w http.ResponseWriter, result any, err error) {
 		httpd.RefuseWith(w, rejection.Code.Status(), rejection.Message, map[string]any{"error_code": rejection.Code})
 	case err != nil:
 		httpd.RefuseError(w, err)
+	case result == nil:
+		w.WriteHeader(http.StatusNoContent)
 	case isRaw:
 		contentType := "application/json"
 		if schema.Type == "PROTOBUF" {

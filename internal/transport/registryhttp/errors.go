@@ -12,7 +12,8 @@ import (
 
 // Mount returns next with Confluent's fields error_code and message added to every error under
 // /registry, including those of routing and authentication. Some clients see the status of an error
-// only if it has them. If the broker uses an external registry, all those requests fail.
+// only if it has them. If the broker uses an external registry, all those requests fail. Otherwise it
+// also resolves their schema context.
 func Mount(next http.Handler, external bool) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch {
@@ -23,7 +24,11 @@ func Mount(next http.Handler, external bool) http.Handler {
 		case external:
 			httpd.Refuse(&errorWriter{ResponseWriter: w}, http.StatusNotImplemented, "the built-in schema registry is off, because schema-registry-url selects another")
 		default:
-			next.ServeHTTP(&errorWriter{ResponseWriter: w}, r)
+			if r, err := resolveContext(r); err != nil {
+				respond(&errorWriter{ResponseWriter: w}, nil, err)
+			} else {
+				next.ServeHTTP(&errorWriter{ResponseWriter: w}, r)
+			}
 		}
 	})
 }
@@ -31,7 +36,7 @@ func Mount(next http.Handler, external bool) http.Handler {
 // lacksPrefix reports whether a path belongs to Confluent's API, but is not under /registry.
 func lacksPrefix(path string) bool {
 	first, _, _ := strings.Cut(strings.TrimPrefix(path, "/"), "/")
-	return slices.Contains([]string{"subjects", "schemas", "compatibility", "config", "mode", "contexts"}, first)
+	return slices.Contains([]string{"subjects", "schemas", "compatibility", "config", "mode", "contexts", "exporters"}, first)
 }
 
 // errorWriter relies on httpd writing each problem with one call.

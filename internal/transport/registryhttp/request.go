@@ -6,11 +6,11 @@ import (
 	"errors"
 	"net/http"
 	"strconv"
-	"strings"
 
 	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/httpd"
+	"github.com/skeinmq/skein/internal/registry/subjects"
 	"github.com/skeinmq/skein/internal/units"
 )
 
@@ -24,6 +24,8 @@ type request struct {
 	ctx    context.Context
 	caller core.Caller
 
+	context     string // that the URL selected, such as ":.:", or ""
+	scope       string // of an id
 	subject     string
 	version, id int32
 
@@ -37,9 +39,10 @@ func parseRequest(w http.ResponseWriter, hr *http.Request) (_ *request, err erro
 	q := hr.URL.Query()
 	r := &request{
 		w: w, http: hr, ctx: hr.Context(), caller: httpd.CallerOf(hr), subject: hr.PathValue("subject"),
-		subjectPrefix: q.Get("subjectPrefix"), serialized: q.Get("format") == "serialized",
+		serialized: q.Get("format") == "serialized",
 	}
-	r.subjectPrefix = strings.TrimPrefix(strings.TrimPrefix(r.subjectPrefix, ":*:"), ":.:") // all contexts, or the default one
+	r.context, _ = r.ctx.Value(contextKey{}).(string)
+	r.scope, r.subjectPrefix = r.within(q.Get("subject")), subjects.Qualify("", r.within(q.Get("subjectPrefix")))
 	for name, flag := range map[string]*bool{
 		"deleted": &r.deleted, "deletedOnly": &r.deletedOnly, "latestOnly": &r.latestOnly, "normalize": &r.normalize,
 		"permanent": &r.permanent, "force": &r.force, "defaultToGlobal": &r.defaultToGlobal, "aliases": &r.aliases,

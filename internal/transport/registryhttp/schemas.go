@@ -18,8 +18,12 @@ type version struct {
 	Deleted bool `json:"deleted,omitempty"`
 }
 
-func versionOf(v core.SchemaVersion) version {
+func (r *request) versionOf(v core.SchemaVersion) version {
 	v.GUID = v.EffectiveGUID()
+	// A client resolves an unqualified reference in the context of the schema or of its URL.
+	if subjects.ContextOf(v.Subject) != "" || subjects.Qualify(r.context, "") != "" {
+		v.References = subjects.ExplicitReferences(v.References)
+	}
 	return version{v.Subject, v.Version, v.ID, v.Schema, v.Deleted}
 }
 
@@ -37,7 +41,7 @@ func (a api) format(r *request, v core.SchemaVersion, err error) (version, error
 	if err == nil && r.serialized {
 		v.Text, err = a.Serialize(r.ctx, r.caller, v)
 	}
-	return versionOf(v), err
+	return r.versionOf(v), err
 }
 
 func (a api) listSchemas(r *request) (any, error) {
@@ -53,12 +57,12 @@ func (a api) listSchemas(r *request) (any, error) {
 	return page(r, list, func(v core.SchemaVersion) aliased {
 		names := aliases[v.Subject]
 		delete(aliases, v.Subject) // repeating them for each version would multiply the response
-		return aliased{versionOf(v), names}
+		return aliased{r.versionOf(v), names}
 	}), err
 }
 
 func (a api) schemaByID(r *request) (any, error) {
-	versions, err := a.ByID(r.ctx, r.caller, r.id)
+	versions, err := a.ByID(r.ctx, r.caller, r.id, r.scope)
 	if err != nil {
 		return nil, err
 	}
@@ -72,7 +76,7 @@ func (a api) usesOfGUID(r *request) ([]core.SchemaVersion, error) {
 	if err != nil {
 		return nil, core.SchemaNotFound.Errorf("Schema %.60q not found: a GUID is a UUID", text)
 	}
-	return a.ByGUID(r.ctx, r.caller, guid.String())
+	return a.ByGUID(r.ctx, r.caller, guid.String(), r.scope)
 }
 
 func (a api) schemaByGUID(r *request) (any, error) {
@@ -86,13 +90,17 @@ func (a api) schemaByGUID(r *request) (any, error) {
 
 func (a api) idsByGUID(r *request) (any, error) {
 	versions, err := a.usesOfGUID(r)
-	slices.SortFunc(versions, func(a, b core.SchemaVersion) int { return cmp.Compare(a.ID, b.ID) })
-	versions = slices.CompactFunc(versions, func(a, b core.SchemaVersion) bool { return a.ID == b.ID })
-	return page(r, versions, func(v core.SchemaVersion) any { return map[string]any{"context": ".", "id": v.ID} }), err
+	slices.SortFunc(versions, func(a, b core.SchemaVersion) int {
+		return cmp.Or(cmp.Compare(subjects.ContextOf(a.Subject), subjects.ContextOf(b.Subject)), cmp.Compare(a.ID, b.ID))
+	})
+	versions = slices.CompactFunc(versions, func(a, b core.SchemaVersion) bool { return subjects.IDOf(a) == subjects.IDOf(b) })
+	return page(r, versions, func(v core.SchemaVersion) any {
+		return map[string]any{"context": subjects.ContextName(subjects.ContextOf(v.Subject)), "id": v.ID}
+	}), err
 }
 
 func (a api) usesOfID(r *request) ([]core.SchemaVersion, error) {
-	versions, err := a.ByID(r.ctx, r.caller, r.id)
+	versions, err := a.ByID(r.ctx, r.caller, r.id, r.scope)
 	if !r.deleted {
 		versions = slices.DeleteFunc(versions, isDeleted)
 	}
@@ -110,6 +118,9 @@ func (a api) versionsByID(r *request) (any, error) {
 }
 
 func (a api) listSubjects(r *request) (any, error) {
+	if r.context == "" && !r.http.URL.Query().Has("subjectPrefix") {
+		r.subjectPrefix = subjects.AnyContext
+	}
 	list, err := a.Select(r.ctx, r.caller, core.OpDescribe, r.subjectPrefix, r.deleted || r.deletedOnly, false)
 	if r.deletedOnly {
 		live := map[string]bool{}

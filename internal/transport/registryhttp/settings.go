@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/registry/subjects"
 )
 
 // config is the response with compatibility settings. Requests spell the level differently.
@@ -39,6 +40,9 @@ func (a api) config(r *request) (any, error) {
 	own, effective, err := a.Settings(r.ctx, r.caller, r.subject)
 	if err == nil && !r.defaultToGlobal {
 		err, effective.SubjectOptions = r.requireConfig(own), own.SubjectOptions
+	}
+	if effective.Alias != "" && subjects.ContextOf(r.subject) != "" {
+		effective.Alias = subjects.Explicit(effective.Alias)
 	}
 	return config{effective.Compatibility, effective.Normalize, effective.SubjectOptions}, err
 }
@@ -82,7 +86,11 @@ func (a api) setConfig(r *request) (any, error) {
 		if change.Level == "DEFAULT" { // Skein's extension: DELETE would also remove the other settings
 			s.Compatibility = ""
 		}
-		return json.Unmarshal(body, &s.SubjectOptions)
+		err := json.Unmarshal(body, &s.SubjectOptions)
+		if change.Alias != "" { // a name without a subject stays, and is rejected
+			s.Alias = cmp.Or(subjects.Qualify(subjects.ContextOf(r.subject), change.Alias), change.Alias)
+		}
+		return err
 	})
 	return change, err
 }

@@ -160,6 +160,22 @@ def use_contract() -> None:
         assert AvroDeserializer(registry(), rule_registry=rules)(encoded, context) == value
 
 
+def use_context() -> None:
+    scoped = {"url": f"{URL}/registry/contexts/.dev"}
+    source = SCHEMAS["avro"]
+    money = Schema(json.dumps(source["money"]), "AVRO")
+    SchemaRegistryClient(scoped).register_schema("dev-money", money)
+    reference = SchemaReference(source["name"], "dev-money", 1)
+    order = Schema(json.dumps(source["order"]), "AVRO", [reference])
+    context = SerializationContext("scoped", MessageField.VALUE)
+    encoded = AvroSerializer(SchemaRegistryClient(scoped), order)(VALUE, context)
+    # A client without the context finds the id by its subject.
+    for client in (SchemaRegistryClient(scoped), registry()):
+        assert AvroDeserializer(client)(encoded, context) == VALUE
+    assert SchemaRegistryClient(scoped).get_subjects() == [":.dev:dev-money", ":.dev:scoped-value"]
+    assert registry().get_contexts() == [".", ".dev"]
+
+
 avro, json_schema = with_reference("avro"), with_reference("json")
 exchange(
     "avro",
@@ -178,3 +194,4 @@ exchange(
 exchange_protobuf()
 manage()
 use_contract()
+use_context()
