@@ -15,7 +15,8 @@ import (
 // recentAge is how long a copy resolves ids and references without asking the leader.
 const recentAge = 10 * time.Second
 
-var errAmbiguous = core.OperationNotPermitted.Errorf("The id or GUID names different schemas in several contexts, and the subject does not select one")
+var errAmbiguous = core.OperationNotPermitted.Errorf("The id or GUID names different schemas in several contexts, and the subject does not select one; " +
+	"name a context, or make the topic's subject an alias of :.CONTEXT:SUBJECT")
 
 // source implements schemacache.Source.
 type source struct {
@@ -53,7 +54,11 @@ func (x *refIndex) find(state *subjects.State, ref schema.Ref) (versions []core.
 }
 
 func (s source) Lookup(ctx context.Context, ref schema.Ref) (int32, core.Schema, error) {
-	v, err := s.currentOrKnown(ctx, recentAge, func(state *subjects.State) bool { return len(s.index.find(state, ref)) > 0 })
+	maxAge := recentAge
+	if ref.Scope != "" { // the id is shared, and its meaning can change without a deletion
+		maxAge = 0
+	}
+	v, err := s.currentOrKnown(ctx, maxAge, func(state *subjects.State) bool { return len(s.index.find(state, ref)) > 0 })
 	if err != nil {
 		return 0, core.Schema{}, err
 	}

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/skeinmq/skein/client"
 	"github.com/skeinmq/skein/internal/node/nodetest"
@@ -115,6 +116,19 @@ func testSharedIDs(t *testing.T, b *nodetest.Broker, c *sr.Client) {
 		if !strings.Contains(got, want) {
 			t.Errorf("topic %s: got %s, want %s", topic, got, want)
 		}
+	}
+	// The cache must not keep the meaning that an earlier alias selected.
+	play(t, b.URL, []step{{"PUT /config/neither-value", `{"alias":":.y:in-y-value"}`, 200, ""}})
+	for _, field := range []string{"y", "x"} {
+		for deadline := time.Now().Add(30 * time.Second); ; time.Sleep(50 * time.Millisecond) {
+			got := send(t, 200, "GET", b.URL+"/v1/topic/neither/partitions/0/records?offset=0&decode=true", "")
+			if strings.Contains(got, `"value":{"`+field+`":1}`) {
+				break
+			} else if time.Now().After(deadline) {
+				t.Fatalf("after the alias selected context %s: %s", field, got)
+			}
+		}
+		play(t, b.URL, []step{{"PUT /config/neither-value", `{"alias":":.x:in-x-value"}`, 200, ""}})
 	}
 	b.Create("unshared", 1)
 	b.Add("unshared", 0, client.Record{Value: []byte{0, 0, 0, id >> 8, id&0xff + 1, 2}})

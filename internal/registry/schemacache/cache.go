@@ -258,6 +258,9 @@ func (p parser) parse(ctx context.Context, ref schema.Ref, id int32, source core
 		return nil, invalid(err)
 	}
 	e := entry{id: id, source: source, expires: time.Now().Add(hitLifetime)}
+	if subjects.ContextOf(ref.Scope) == subjects.AnyContext { // an alias or an import can select another context
+		e.expires = time.Now().Add(missLifetime)
+	}
 	for _, r := range source.References {
 		target, err := p.reference(ctx, r)
 		if err != nil {
