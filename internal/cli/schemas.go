@@ -15,6 +15,7 @@ import (
 
 	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/registry/subjects"
 	"github.com/skeinmq/skein/internal/schema"
 	"github.com/spf13/cobra"
 )
@@ -73,15 +74,19 @@ func (a *app) schemasGetCommand() *cobra.Command {
 		Args:    cobra.MaximumNArgs(1),
 	}
 	c.Flags().StringVar(&version, "version", "latest", "version `NUMBER` of the subject")
-	c.Flags().Int32Var(&id, "id", 0, "schema `ID`, instead of a subject")
+	c.Flags().Int32Var(&id, "id", 0, "schema `ID`; a subject or :.CONTEXT: then only selects the context")
 	c.Flags().BoolVar(&asJSON, "json", false, "print JSON, with the type and references")
 	c.MarkFlagsMutuallyExclusive("version", "id")
 	c.RunE = a.ask(func(ctx context.Context, client *apiclient.Client, args []string) error {
-		path := fmt.Sprint("/schemas/ids/", id, "?subject=:*:")
-		if c.Flags().Changed("id") == (len(args) == 1) {
-			return usagef(c, "name either a subject or --id")
-		} else if len(args) == 1 {
+		var path string
+		switch {
+		case c.Flags().Changed("id"):
+			scope := append(args, subjects.AnyContext)[0]
+			path = fmt.Sprint("/schemas/ids/", id, "?subject=", url.QueryEscape(scope))
+		case len(args) == 1:
 			path = versionsPath(args[0]) + "/" + url.PathEscape(version)
+		default:
+			return usagef(c, "name a subject or --id")
 		}
 		v, raw, err := getRegistry[core.Schema](ctx, client, path)
 		if err != nil {

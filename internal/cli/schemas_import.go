@@ -73,9 +73,31 @@ clients. Repeat the command to copy later changes.`,
 			return fmt.Errorf("%w\nThe registry stays in import mode. Repeat the import, or end it with 'broker schemas config --mode readwrite'%s", explain(err, "schemas"), hint)
 		}
 		a.note("Imported %d schema versions.", len(set.Versions))
+		a.warnSharedIDs(ctx, client)
 		return nil
 	})
 	return c
+}
+
+// warnSharedIDs reports the ids that name different schemas in several contexts (G5).
+func (a *app) warnSharedIDs(ctx context.Context, client *apiclient.Client) {
+	versions, _, err := getRegistry[[]core.SchemaVersion](ctx, client, "/schemas?deleted=true&subjectPrefix="+subjects.AnyContext)
+	if err != nil {
+		a.warn(fmt.Sprintf("could not check whether contexts share ids: %v", err))
+		return
+	}
+	first, shared := map[int32]core.SchemaVersion{}, map[int32]bool{}
+	for _, v := range versions {
+		if old, ok := first[v.ID]; !ok {
+			first[v.ID] = v
+		} else if old.GUID != v.GUID && !old.Schema.Equal(v.Schema) {
+			shared[v.ID] = true
+		}
+	}
+	if ids := slices.Sorted(maps.Keys(shared)); len(ids) > 0 {
+		a.warn(fmt.Sprintf("%d id(s), such as %d, name different schemas in several contexts. Records with them, also existing ones, "+
+			"are decoded only if their topic's subject selects the context; see \"Contexts\" in the schemas guide", len(ids), ids[0]))
+	}
 }
 
 // contextsOf returns the default context, and then the others that can have these subjects.

@@ -124,6 +124,11 @@ func (p *Plan) addTopicSchemas(ctx context.Context, store objectstore.Store, set
 			renamed[t.Original+"-key"], renamed[t.Original+"-value"] = t.Name+"-key", t.Name+"-value"
 		}
 	}
+	for _, subject := range slices.Sorted(maps.Keys(renamed)) {
+		if alias := set.Settings[subject].Alias; alias != "" {
+			p.Notes = append(p.Notes, fmt.Sprintf("Subject %q was an alias of %q, which is not restored. Unless %q is one too, records may not be decoded.", subject, alias, renamed[subject]))
+		}
+	}
 	for subject := range source.subjects {
 		if context, name := subjects.Split(subject); renamed[name] != "" {
 			renamed[subject] = context + renamed[name]

@@ -69,6 +69,7 @@ func TestPlanSelectsSchemas(t *testing.T) {
 		version(":.a:scoped-value", 1, 20, "a"), version(":.b:com.B", 1, 20, "b"),
 	}
 	s.doc.Schemas = core.SchemaSet{Versions: all, Settings: map[string]core.SubjectSettings{"named-value": {Mode: "READONLY"}}}
+	s.doc.Schemas.Settings["plain-value"] = core.SubjectSettings{SubjectOptions: core.SubjectOptions{Alias: ":.b:com.B"}}
 	guid := uuid.MustParse(all[5].EffectiveGUID())
 	s.addRecord("plain", recordbatch.Record{Value: []byte("text")})
 	s.addRecord("named", recordbatch.Record{Value: framed(4)})
@@ -82,7 +83,7 @@ func TestPlanSelectsSchemas(t *testing.T) {
 		want, wantErr string
 		note          string
 	}{
-		{topic: "plain", live: all[:5]},
+		{topic: "plain", live: all[:5], note: `"plain-value" was an alias of ":.b:com.B"`},
 		{topic: "plain", live: versions{version("x", 1, 5, "x")}},
 		{topic: "named", live: all},
 		{topic: "named", want: "named-value/1=3 named-value/2=4"},

@@ -106,7 +106,7 @@ func (p *Handler) findPartEncoder(ctx context.Context, parameter, subject string
 	}
 	switch {
 	case errors.Is(err, topology.ErrNotFound): // 404 would mean that the topic is missing
-		return e, core.Invalid("%s=%s: subject %q has no such schema; register one with 'broker schemas register'", parameter, c.version, subject)
+		return e, core.Invalid("%s=%s: subject %q has no such schema; register one with 'broker schemas register', or make the subject an alias of one in another context", parameter, c.version, subject)
 	case err != nil:
 		return e, fmt.Errorf("%s=%s: subject %q: %w", parameter, c.version, subject, err)
 	}
