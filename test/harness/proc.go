@@ -14,6 +14,13 @@ func (b *Broker) RSS(t testing.TB) int64 {
 	return b.memory(t, "VmRSS:")
 }
 
+// AnonRSS is the part of RSS that the broker has allocated. The rest is mostly pages of the
+// executable, whose number depends on the page cache.
+func (b *Broker) AnonRSS(t testing.TB) int64 {
+	t.Helper()
+	return b.memory(t, "RssAnon:")
+}
+
 // PeakRSS is the most resident memory that the broker ever had, in bytes.
 func (b *Broker) PeakRSS(t testing.TB) int64 {
 	t.Helper()
