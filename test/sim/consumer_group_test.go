@@ -44,6 +44,14 @@ func TestReplicatedConsumerGroupSeeds(t *testing.T) {
 		l.config = groupConfig(g.lookUpTopic)
 		s.storm()
 		s.heal()
+		// A broker with a restored disk exits soon after it starts (O12). Members pick brokers at random,
+		// so their sessions would keep expiring unless an operator replaces that disk.
+		s.run(3*time.Second, nil)
+		for _, b := range s.brokers {
+			if !b.up {
+				b.revive()
+			}
+		}
 		g.awaitConvergence()
 		l.stopped = true
 	}})
