@@ -137,8 +137,8 @@ func inParallel(t *testing.T, n int, f func(i int) error) {
 	}
 }
 
-// TestIdle: `broker dev` acknowledges its first record within a second of its start, and idle its brokers allocate under
-// 40 MiB and use under 5 % of a core together.
+// TestIdle: `broker dev` acknowledges its first record within a second of its start, and idle its brokers take under
+// 64 MiB, of which under 40 MiB is anonymous, and under 5 % of a core together.
 func TestIdle(t *testing.T) {
 	host := harness.FreeHost(t)
 	b := harness.Start(t, harness.Options{Args: []string{"dev"}, Host: host, NoReady: true, Env: map[string]string{"SKEIN_BIND": host}})
@@ -158,11 +158,14 @@ func TestIdle(t *testing.T) {
 	before := b.CPU(t)
 	time.Sleep(watched)
 	used := b.CPU(t) - before
-	anon := b.AnonRSS(t)
+	rss, anon := b.RSS(t), b.AnonRSS(t)
 	t.Logf("first acknowledged record %v after the start; idle: %.1f MiB resident, %.1f MiB of it anonymous, %.2f %% of a core, %d files",
-		first.Round(time.Millisecond), float64(b.RSS(t))/mib, float64(anon)/mib, 100*used.Seconds()/watched.Seconds(), b.OpenFiles(t))
+		first.Round(time.Millisecond), float64(rss)/mib, float64(anon)/mib, 100*used.Seconds()/watched.Seconds(), b.OpenFiles(t))
 	if first > time.Second {
 		t.Errorf("the first record is acknowledged after %v", first)
+	}
+	if rss >= 64*mib {
+		t.Errorf("%d MiB resident", rss/mib)
 	}
 	if anon >= 40*mib {
 		t.Errorf("%d MiB of anonymous memory", anon/mib)
