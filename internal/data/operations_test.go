@@ -518,18 +518,19 @@ func TestRunHeals(t *testing.T) {
 		t.Fatalf("append after it: %v", b.Err)
 	}
 	bad.Store(false)
-	for deadline := time.Now().Add(10 * time.Second); ; {
-		r.store.Commit([]*data.Append{b})
-		if b.Err == nil {
-			break
+	// The journal and the failed log are repaired separately, so either can recover first.
+	c := &data.Append{Log: logID(0), Version: 1, Batch: r.batch("c", 1)}
+	deadline := time.Now().Add(10 * time.Second)
+	for _, next := range []*data.Append{b, c} {
+		for r.store.Commit([]*data.Append{next}); next.Err != nil; r.store.Commit([]*data.Append{next}) {
+			if !errors.Is(next.Err, topology.ErrUnavailable) || time.Now().After(deadline) {
+				t.Fatalf("not healed: %v", next.Err)
+			}
+			time.Sleep(5 * time.Millisecond)
 		}
-		if time.Now().After(deadline) {
-			t.Fatalf("not healed: %v", b.Err)
-		}
-		time.Sleep(5 * time.Millisecond)
 	}
-	if base := r.put(logID(0), "c", 1); base != 1 {
-		t.Errorf("the round of unknown outcome is still there: next at %d", base)
+	if c.Base != 1 {
+		t.Errorf("the commit of unknown outcome is still there: next at %d", c.Base)
 	}
 	stop()
 	if err := <-done; err != nil {
