@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"path"
 	"slices"
+	"sync"
 
 	"go.yaml.in/yaml/v3"
 )
@@ -17,8 +18,13 @@ type operation struct{ Parameters []parameter }
 
 // QueryParameters returns the names of the query parameters of each operation in OpenAPI, keyed by
 // "METHOD /path". Brokers warn about every other parameter, so the document cannot fall behind
-// unnoticed.
-func QueryParameters() (map[string][]string, error) {
+// unnoticed. All callers share the result and must not modify it.
+func QueryParameters() (map[string][]string, error) { return queryParameters() }
+
+// Parsing allocates several megabytes, and `broker dev` runs several brokers in one process.
+var queryParameters = sync.OnceValues(parseQueryParameters)
+
+func parseQueryParameters() (map[string][]string, error) {
 	var doc struct {
 		Paths map[string]struct {
 			Parameters                    []parameter
