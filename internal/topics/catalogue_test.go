@@ -145,8 +145,12 @@ func TestEnsureIsSingleFlight(t *testing.T) {
 			t.Errorf("call %d made another topic", i)
 		}
 	}
-	if d.appends != 4 {
-		t.Errorf("%d records, want 4", d.appends)
+	var records topology.Offset // concurrent changes can share an append
+	for log := range d.logs {
+		records += d.end(log)
+	}
+	if records != 4 {
+		t.Errorf("%d records, want 4", records)
 	}
 }
 
