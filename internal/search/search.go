@@ -25,7 +25,8 @@ const MaxTextBytes = 4 << 10
 
 // Query selects the records that meet all of its conditions. A zero field sets no condition.
 type Query struct {
-	// Contains occurs in the value, the key or a header's value, in any case.
+	// Contains occurs in the value, the key or a header's value, in any case and with or
+	// without JSON's escapes.
 	Contains string
 	// Key is the whole key. A key that is a JSON string also matches without its quotes,
 	// and JSON also matches without its whitespace, as decoded keys have none.
@@ -45,6 +46,7 @@ type Matcher struct {
 	key       [][]byte // plain, quoted and, for JSON, compact
 	binaryKey []byte
 	lower     []byte // scratch
+	unescaped []byte // scratch
 }
 
 // New compiles q.
@@ -73,21 +75,10 @@ func New(q Query) (*Matcher, error) {
 
 var afterName = regexp.MustCompile(`": ?`)
 
-// spellingsOf returns the ways in which JSON encoders write text: with or without a space after a
-// field name, and with or without escapes. Text that is copied from indented JSON must find its record.
+// spellingsOf returns text with and without a space after a field name, as JSON encoders differ.
+// Text that is copied from indented JSON must find its record.
 func spellingsOf(text string) []string {
 	all := []string{text, afterName.ReplaceAllString(text, `":`), afterName.ReplaceAllString(text, `": `)}
-	for _, s := range all {
-		var escaped []byte
-		for _, unit := range utf16.Encode([]rune(s)) {
-			if unit < utf8.RuneSelf {
-				escaped = append(escaped, byte(unit))
-			} else {
-				escaped = fmt.Appendf(escaped, `\u%04x`, unit)
-			}
-		}
-		all = append(all, string(escaped))
-	}
 	slices.Sort(all)
 	return slices.Compact(all)
 }
@@ -112,7 +103,7 @@ func (m *Matcher) Match(r *recordbatch.Record) bool {
 	switch at := time.UnixMilli(r.Timestamp); {
 	case !q.Since.IsZero() && r.Timestamp < q.Since.UnixMilli(), !q.Until.IsZero() && !at.Before(q.Until):
 		return false
-	case q.Key != "" && !slices.ContainsFunc(m.key, func(key []byte) bool { return bytes.Equal(r.Key, key) }) && !equalsBinary(r.Key, m.binaryKey):
+	case q.Key != "" && !m.isKey(r.Key):
 		return false
 	}
 	for _, text := range q.Headers {
@@ -122,6 +113,13 @@ func (m *Matcher) Match(r *recordbatch.Record) bool {
 	}
 	return q.Contains == "" || m.contains(r.Value) || m.contains(r.Key) ||
 		slices.ContainsFunc(r.Headers, func(h recordbatch.RecordHeader) bool { return m.contains(h.Value) })
+}
+
+func (m *Matcher) isKey(key []byte) bool {
+	equals := func(text []byte) bool {
+		return slices.ContainsFunc(m.key, func(want []byte) bool { return bytes.Equal(text, want) })
+	}
+	return equals(key) || m.unescape(key) && json.Valid(key) && equals(m.unescaped) || equalsBinary(key, m.binaryKey)
 }
 
 func equalsBinary(field, want []byte) bool { return bytes.Equal(field, want) && IsBinary(field) }
@@ -141,9 +139,60 @@ func isHeader(h recordbatch.RecordHeader, text string) bool {
 }
 
 func (m *Matcher) contains(field []byte) bool {
-	lower := m.toLower(field)
-	return slices.ContainsFunc(m.spellings, func(s []byte) bool { return bytes.Contains(lower, s) }) ||
+	return m.containsText(field) || m.unescape(field) && m.containsText(m.unescaped) ||
 		m.binary != nil && bytes.Contains(field, m.binary) && IsBinary(field)
+}
+
+func (m *Matcher) containsText(text []byte) bool {
+	lower := m.toLower(text)
+	return slices.ContainsFunc(m.spellings, func(s []byte) bool { return bytes.Contains(lower, s) })
+}
+
+// unescape stores b in m.unescaped with JSON's escapes resolved, and reports whether it had any.
+// Encoders differ in what they escape: Python's all but ASCII, Go's "<" and "&", PHP's "/".
+// b need not be valid JSON.
+func (m *Matcher) unescape(b []byte) (changed bool) {
+	out := m.unescaped[:0]
+	for {
+		i := bytes.IndexByte(b, '\\')
+		if i < 0 || i == len(b)-1 {
+			break
+		}
+		out, b = append(out, b[:i]...), b[i:]
+		r, n := decodeEscape(b)
+		if utf16.IsSurrogate(r) {
+			low, more := decodeEscape(b[n:])
+			if r = utf16.DecodeRune(r, low); r != utf8.RuneError {
+				n += more
+			}
+		}
+		if n == 0 {
+			r, n = '\\', 1
+		}
+		out, b, changed = utf8.AppendRune(out, r), b[n:], changed || n > 1
+	}
+	if changed {
+		out = append(out, b...)
+	}
+	m.unescaped = out
+	return changed
+}
+
+// decodeEscape returns the code unit and length of the JSON escape that b starts with, or zeros.
+func decodeEscape(b []byte) (rune, int) {
+	if len(b) < 2 || b[0] != '\\' {
+		return 0, 0
+	}
+	if i := strings.IndexByte(`"\/bfnrt`, b[1]); i >= 0 {
+		return rune("\"\\/\b\f\n\r\t"[i]), 2
+	}
+	var unit [2]byte
+	if b[1] == 'u' && len(b) >= 6 {
+		if _, err := hex.Decode(unit[:], b[2:6]); err == nil {
+			return rune(unit[0])<<8 | rune(unit[1]), 6
+		}
+	}
+	return 0, 0
 }
 
 var lowerASCII = func() (table [256]byte) {

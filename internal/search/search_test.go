@@ -13,6 +13,7 @@ func TestMatch(t *testing.T) {
 		"compact": {Timestamp: 1000, Key: []byte("Order-1"), Value: []byte(`{"item":"Merino-Wool","city":"Köln"}`)},
 		"python":  {Timestamp: 2000, Key: []byte(`"Order-1"`), Value: []byte(`{"item": "merino-wool", "city": "K\u00f6ln"}`)},
 		"binary":  {Timestamp: 3000, Key: []byte{0, 0xff, 'a'}, Value: []byte("\x01\x02wool\xca\xfe")},
+		"escaped": {Timestamp: 5000, Key: []byte(`"K\u00f6ln"`), Value: []byte(`a\u003cb \u0026 \"c\/d\" \ud83e\uddf6 ~\\u0041 \ud83e\u00C9\x\u12\`)},
 		"headers": {Timestamp: 4000, Key: []byte("ab"), Headers: []recordbatch.RecordHeader{
 			{Key: "a=b", Value: []byte("http://x/?c=d")}, {Key: "trace", Value: []byte{0, 1}}, {Key: "null"},
 		}},
@@ -21,11 +22,17 @@ func TestMatch(t *testing.T) {
 		query Query
 		want  string
 	}{
-		{Query{}, "compact python binary headers"},
+		{Query{}, "compact python binary headers escaped"},
 		{Query{Contains: "WOOL"}, "compact python binary"},
 		{Query{Contains: `"item": "merino`}, "compact python"},
 		{Query{Contains: `"city":"Köln"`}, "compact python"},
-		{Query{Contains: "KÖLN"}, "compact"},
+		{Query{Contains: "KÖLN"}, "compact python escaped"},
+		{Query{Contains: `k\u00f6ln`}, "python escaped"},
+		{Query{Contains: `A<B & "C/D" 🧶`}, "escaped"},
+		{Query{Contains: `\u0041`}, "escaped"},
+		{Query{Contains: `~A`}, ""}, // the backslash is itself escaped
+		{Query{Contains: `é\x\u12\`}, "escaped"},
+		{Query{Key: "Köln"}, "escaped"},
 		{Query{Contains: "order-"}, "compact python"},
 		{Query{Contains: "?c="}, "headers"},
 		{Query{Contains: "CA FE"}, "binary"},
