@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"net/url"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -272,7 +273,7 @@ func (a *app) schemasConfigCommand() *cobra.Command {
 	)
 	c := &cobra.Command{
 		Use: "config [SUBJECT]", Short: "Show or change the compatibility level and mode of a subject, or the defaults",
-		Example: "  broker schemas config orders-value --compatibility full_transitive\n  broker schemas config --mode readonly",
+		Example: "  broker schemas config orders-value --compatibility full_transitive\n  broker schemas config :.staging: --mode readonly\n  broker schemas config --mode readonly",
 		Args:    cobra.MaximumNArgs(1),
 	}
 	c.Flags().StringVar(&compatibility, "compatibility", "", "`LEVEL`: backward, forward or full, optionally with _transitive; none; or default")
@@ -295,6 +296,7 @@ func (a *app) schemasConfigCommand() *cobra.Command {
 		var current struct {
 			CompatibilityLevel string `json:"compatibilityLevel"`
 			Mode               string `json:"mode"`
+			Alias              string `json:"alias,omitempty"`
 		}
 		for _, setting := range []string{"config", "mode"} {
 			if err == nil {
@@ -307,7 +309,8 @@ func (a *app) schemasConfigCommand() *cobra.Command {
 		if asJSON {
 			return a.printJSON(current)
 		}
-		return fields(a.Out, [2]string{"Compatibility", current.CompatibilityLevel}, [2]string{"Mode", current.Mode})
+		rows := [][2]string{{"Subject", subject}, {"Alias of", current.Alias}, {"Compatibility", current.CompatibilityLevel}, {"Mode", current.Mode}}
+		return fields(a.Out, slices.DeleteFunc(rows, func(row [2]string) bool { return row[1] == "" })...)
 	})
 	return c
 }

@@ -72,7 +72,7 @@ clients. Repeat the command to copy later changes.`,
 			}
 			return fmt.Errorf("%w\nThe registry stays in import mode. Repeat the import, or end it with 'broker schemas config --mode readwrite'%s", explain(err, "schemas"), hint)
 		}
-		a.note("Imported %d schema versions.", len(set.Versions))
+		a.note("All %d schema versions of the source are in this registry.", len(set.Versions))
 		a.warnSharedIDs(ctx, client)
 		return nil
 	})

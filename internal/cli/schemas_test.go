@@ -62,22 +62,23 @@ func TestSchemas(t *testing.T) {
 	from := "import " + source.URL + "/registry"
 	want(target, 1, "", "import "+source.URL, "nothing was imported")
 	want(target, 1, "", "import "+source.URL, "/registry for a Skein cluster")
-	want(target, 0, "", from+" --keep-import-mode", "Imported 3 schema versions")
+	want(target, 0, "", from+" --keep-import-mode", "All 3 schema versions")
 	want(target, 1, "{}", "register new - --type json", "import mode")
-	want(target, 0, "", from, "Imported 3 schema versions")
+	want(target, 0, "", from, "All 3 schema versions")
 	want(target, 0, "", "versions a", "a 1 (deleted) 3 AVRO a 2 4 PROTOBUF")
 	want(target, 0, "", "get --id 3", `["null","Money"]`)
 	want(target, 0, "", "get z/money --json", `"id": 2`)
 	want(target, 0, "", "config a", "NONE")
 	want(source, 0, "", "config a --compatibility default", "BACKWARD")
-	want(target, 0, "", from, "Imported 3 schema versions")
+	want(target, 0, "", from, "All 3 schema versions")
 	want(target, 0, "", "config a", "BACKWARD")
 
 	// An import copies options and their removal, including those of an alias, which has no versions.
 	for _, options := range []string{`"compatibilityGroup":"g","defaultMetadata":{"sensitive":["s"]}`, `"compatibilityGroup":"","defaultMetadata":{}`} {
 		var sent, copied json.RawMessage
 		source.Do("PUT /registry/config/nick", `{"alias":"a",`+options+`}`, nil)
-		want(target, 0, "", from, "Imported 3 schema versions")
+		want(target, 0, "", from, "All 3 schema versions")
+		want(target, 0, "", "config nick", "Subject nick Alias of a Compatibility")
 		source.Do("GET /registry/config/nick", "", &sent)
 		if target.Do("GET /registry/config/nick", "", &copied); string(sent) != string(copied) {
 			t.Errorf("imported %s as %s", sent, copied)
@@ -113,9 +114,9 @@ func TestSchemas(t *testing.T) {
 	defer confluent.Close()
 	from = "import " + confluent.URL + " --source-password-file -"
 	want(target, 1, "wrong", from, "401")
-	want(target, 0, "secret", from, "Imported 3 schema versions. Warning: 1 id(s), such as 100001,")
+	want(target, 0, "secret", from, "All 3 schema versions of the source are in this registry. Warning: 1 id(s), such as 100001,")
 	want(target, 0, "", "list", ":.staging:x 1 100000 AVRO :.staging:y 1 100001 AVRO")
-	want(target, 0, "", "config :.staging:y", "NONE Mode READWRITE")
+	want(target, 0, "", "config :.staging:y", "Subject :.staging:y Compatibility NONE Mode READWRITE")
 	want(target, 0, "", "get --id 100000", "fixed")
 	want(target, 1, "", "get --id 100001", "several contexts")
 	want(target, 0, "", "get --id 100001 :.staging:", `["X"]`)
