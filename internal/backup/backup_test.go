@@ -2,6 +2,7 @@ package backup
 
 import (
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"slices"
@@ -177,6 +178,29 @@ func TestA13CutNeedsInformedLeaders(t *testing.T) {
 		w.do(func() { w.failOver(l.token) })
 		w.next()
 		w.expect(w.load(w.cuts()[before]), l, "a")
+	})
+}
+
+// Two drivers that shared a session could end each other's pause, and overwrite each other's packs.
+func TestA13DriversShareNoSession(t *testing.T) {
+	scenario(t, func(t *testing.T, w *world, _ *modelLog) {
+		w.next()
+		l := w.brokers[0].service.leader
+		now, farAhead := time.Now(), time.Now().Add(2*l.cfg.cutTimeout())
+		for i, step := range []struct {
+			at   time.Time
+			want error
+		}{
+			{now, nil}, {now, topology.ErrUnavailable}, {now.Add(-time.Millisecond), topology.ErrUnavailable},
+			{farAhead, nil}, {now.Add(time.Millisecond), nil},
+		} {
+			before := l.current.Load()
+			_, err := l.prepare(t.Context(), prepareRequest{Time: step.at})
+			if !errors.Is(err, step.want) || (l.current.Load() == before) != (err != nil) {
+				t.Errorf("step %d: got %v, want %v", i, err, step.want)
+			}
+		}
+		w.next()
 	})
 }
 

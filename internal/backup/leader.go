@@ -160,8 +160,9 @@ func (l *leader) prepare(ctx context.Context, r prepareRequest) ([]byte, error) 
 	}
 	s := &session{at: r.Time, generations: r.Generations, pack: make(chan packRequest, 1), done: make(chan struct{})}
 	s.alive, s.end = context.WithTimeout(context.Background(), l.cfg.cutTimeout())
-	if old := l.current.Swap(s); old != nil {
-		old.end()
+	if err := l.replaceSession(s); err != nil {
+		s.end()
+		return nil, err
 	}
 	select {
 	case l.prepared <- s:
@@ -188,6 +189,21 @@ func (l *leader) prepare(ctx context.Context, r prepareRequest) ([]byte, error) 
 		return nil, err
 	}
 	return cut.Marshal(inv)
+}
+
+// replaceSession makes s current, and ends its predecessor. A time names a session and its packs, so
+// it is accepted only once: after a failover, two drivers can choose the same millisecond (A13).
+// A predecessor from a clock that was far ahead does not block later cuts.
+func (l *leader) replaceSession(s *session) error {
+	old := l.current.Load()
+	superseded := old != nil && !s.at.After(old.at) && old.at.Sub(s.at) <= l.cfg.cutTimeout()
+	if superseded || !l.current.CompareAndSwap(old, s) {
+		return fmt.Errorf("%w: another driver has begun a cut", topology.ErrUnavailable)
+	}
+	if old != nil {
+		old.end()
+	}
+	return nil
 }
 
 // isRestoring reports whether t is still being restored. Cuts leave it out, because it is incomplete.

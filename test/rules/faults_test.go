@@ -288,6 +288,7 @@ var faults = []fault{
 	{"A13", "internal/backup/leader.go", "s.paused == nil || s.paused.Err() != nil", "s.paused == nil", "TestA13ExpiredPauseMarksTheCut"},
 	{"A13", "internal/backup/leader.go", "l.cfg.Ring.Confirm(ctx, s.generations), ctx.Err()", "ctx.Err()", "TestA13CutNeedsInformedLeaders"},
 	{"A13", "internal/backup/driver.go", "cmp.Or(err, checkInventories(inventories))", "cmp.Or(err)", "TestA13CutNeedsInformedLeaders"},
+	{"A13", "internal/backup/leader.go", "!s.at.After(old.at)", "s.at.Before(old.at)", "TestA13DriversShareNoSession"},
 	{"A13", "internal/backup/leader.go", "return min(want, captured.Stable())", "return want", "TestA13CompactionWaitsForTheUpload"},
 	{"A13", "internal/backup/driver.go", "Check: !d.checked", "Check: false", "TestA13AnotherHistoryIsNotInherited"},
 	{"A14", "internal/backup/expiry.go", " && !needed[p.Name]", "", "TestA14ExpiryKeepsWhatCutsNeed"},
