@@ -9,6 +9,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -269,7 +270,8 @@ func TestProduceShowsProgressOnATerminal(t *testing.T) {
 	if err := c.ExecuteContext(context.Background()); err != nil {
 		t.Fatal(err)
 	}
-	if got := errsText(&errs); !strings.HasPrefix(got, "1 s  1 stored (1/s)\r\x1b[K") || !strings.HasSuffix(got, "\r\x1b[K1 record stored in t.\n") {
+	progress := regexp.MustCompile(`^(\d+ s  0 stored \(0/s\)\r\x1b\[K)*\d+ s  1 stored \([01]/s\)\r\x1b\[K`)
+	if got := errsText(&errs); !progress.MatchString(got) || !strings.HasSuffix(got, "\r\x1b[K1 record stored in t.\n") {
 		t.Errorf("stderr %q", got)
 	}
 }

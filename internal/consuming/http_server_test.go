@@ -232,7 +232,7 @@ func TestAClientThatDoesNotRead(t *testing.T) {
 	defer client.CloseIdleConnections()
 	poll := func(id string) int {
 		t.Helper()
-		resp, err := client.Post("http://"+addr+"/v1/consumer/poll?consumerId="+id, "", nil)
+		resp, err := client.Post("http://"+addr+"/v1/consumer/poll?maxRecords=1&consumerId="+id, "", nil)
 		if err != nil {
 			t.Fatal(err)
 		}

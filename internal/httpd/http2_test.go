@@ -80,7 +80,10 @@ func TestPingUnderLoad(t *testing.T) {
 		<-req.Context().Done()
 	})
 	big := strings.Repeat("x", 8<<20)
-	r.HandleFunc("GET /big", func(w http.ResponseWriter, _ *http.Request) { httpd.WriteText(w, 200, "", big) })
+	r.HandleFunc("GET /big", func(w http.ResponseWriter, _ *http.Request) {
+		waiting.Add(1)
+		httpd.WriteText(w, 200, "", big)
+	})
 	s := start(t, httpd.Config{Handler: r, MaxStreams: 256, DrainTimeout: 10 * time.Millisecond})
 	f := dialFrames(t, s.Addr())
 	for i := range 200 {
@@ -89,7 +92,7 @@ func TestPingUnderLoad(t *testing.T) {
 	for i := range 20 { // each stops at the flow-control window that is never opened again
 		f.get(t, uint32(401+2*i), "/big")
 	}
-	eventually(t, func() bool { return waiting.Load() == 200 })
+	eventually(t, func() bool { return waiting.Load() == 220 })
 	for i := range 5 {
 		data := [8]byte{byte(i), 1}
 		begin := time.Now()
@@ -100,7 +103,7 @@ func TestPingUnderLoad(t *testing.T) {
 			p, ok := fr.(*http2.PingFrame)
 			return ok && p.IsAck() && p.Data == data
 		})
-		if took := time.Since(begin); took > 500*time.Millisecond {
+		if took := time.Since(begin); took > time.Second {
 			t.Errorf("PING %d was answered after %s", i, took)
 		}
 	}

@@ -341,8 +341,9 @@ func TestRunnerReplicatesAndTakesOver(t *testing.T) {
 	}
 	eventually(t, "the lease", func() bool { return nodes[0].Lease(token.Min) })
 	eventually(t, "batches are given back", func() bool { return nodes[0].released.Load() == 150 })
+	eventually(t, "a follower reports its appends", func() bool { return nodes[1].appended.Load() >= 150 })
 	if n := nodes[1].appended.Load(); n != 150 {
-		t.Errorf("a follower told of %d chunks", n)
+		t.Errorf("a follower reported %d batches", n)
 	}
 	for _, s := range nodes[0].Status() {
 		for _, f := range s.Followers {

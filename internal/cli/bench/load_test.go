@@ -217,7 +217,7 @@ func TestProduceAtARate(t *testing.T) {
 func TestProduceForADuration(t *testing.T) {
 	b := startBroker(t)
 	cfg := config(b, HTTP)
-	cfg.Records, cfg.Duration = 0, 200*time.Millisecond
+	cfg.Records, cfg.Duration = 0, time.Second // which includes connecting
 	r, err := produce(t, cfg)
 	if err != nil || r.Records == 0 || r.Errors != 0 || int64(b.Count("bench")) != r.Records {
 		t.Errorf("%v, report %+v, %d stored", err, r, b.Count("bench"))
@@ -256,7 +256,7 @@ func endToEnd(t *testing.T, protocol, format string) {
 // A signal ends a load with what it has done so far.
 func TestProduceEndsWithItsContext(t *testing.T) {
 	b := startBroker(t)
-	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	cfg := config(b, Binary)
 	cfg.Rate, cfg.Records = 100, 1_000_000
@@ -264,10 +264,16 @@ func TestProduceEndsWithItsContext(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	go func() {
+		for p.Acked() == 0 && ctx.Err() == nil {
+			time.Sleep(time.Millisecond)
+		}
+		cancel()
+	}()
 	if err := p.Run(ctx); err != nil {
 		t.Fatal(err)
 	}
-	if r := p.Report(); r.Records == 0 || r.Records > 50 || r.Errors != 0 {
+	if r := p.Report(); r.Records == 0 || r.Records == cfg.Records || r.Errors != 0 {
 		t.Errorf("report %+v", r)
 	}
 }

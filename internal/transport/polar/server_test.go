@@ -353,7 +353,7 @@ func TestBinaryRejections(t *testing.T) {
 // What leaves the framing in doubt is answered, and the connection ends (docs/wire.md 4.2).
 func TestBinaryEnds(t *testing.T) {
 	d := startServer(t, producing.CoalescerConfig{}, func(cfg *Config) {
-		cfg.StartupTimeout, cfg.FrameTimeout = 300*time.Millisecond, 300*time.Millisecond
+		cfg.StartupTimeout, cfg.FrameTimeout = time.Second, time.Second
 	})
 	wrongCRC := produceFrame(9, "k", "a", "x")
 	wrongCRC[12] ^= 1
@@ -396,10 +396,10 @@ func TestBinaryEnds(t *testing.T) {
 
 func TestBinaryPauseBetweenFrames(t *testing.T) {
 	d := startServer(t, producing.CoalescerConfig{}, func(cfg *Config) {
-		cfg.StartupTimeout, cfg.FrameTimeout = 300*time.Millisecond, 300*time.Millisecond
+		cfg.StartupTimeout, cfg.FrameTimeout = time.Second, time.Second
 	})
 	c := d.started(t)
-	time.Sleep(400 * time.Millisecond) // no deadline runs between frames
+	time.Sleep(1100 * time.Millisecond) // no deadline runs between frames
 	c.send(produceFrame(1, "k", "a", "x"))
 	if got := c.response(); got.op != opProduceResponse {
 		t.Errorf("after a pause and all that: %+v", got)

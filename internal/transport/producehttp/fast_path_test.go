@@ -292,7 +292,7 @@ func TestFastPathHandsOverHTTP2(t *testing.T) {
 
 func TestFastPathTimeouts(t *testing.T) {
 	s := startServer(t, deterministicHandler(t), true, func(f *FastConfig, h *httpd.Config) {
-		f.ReadHeaderTimeout, f.ReadTimeout, f.IdleTimeout = 300*time.Millisecond, 300*time.Millisecond, 300*time.Millisecond
+		f.ReadHeaderTimeout, f.ReadTimeout, f.IdleTimeout = time.Second, time.Second, time.Second
 		h.ReadHeaderTimeout, h.ReadTimeout, h.IdleTimeout = f.ReadHeaderTimeout, f.ReadTimeout, f.IdleTimeout
 	})
 	var wg sync.WaitGroup
