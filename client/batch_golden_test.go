@@ -44,7 +44,7 @@ func TestGolden(t *testing.T) {
 	}
 }
 
-// TestGoldenOfTheBrokers reads the golden batches of internal/recordbatch.
+// TestGoldenOfTheBrokers reads the golden batches of internal/core/recordbatch.
 func TestGoldenOfTheBrokers(t *testing.T) {
 	for _, name := range []string{"plain", "zstd"} {
 		file := filepath.Join("..", "internal", "recordbatch", "testdata", name+".hex")

@@ -4,7 +4,7 @@ import (
 	"flag"
 	"testing"
 
-	_ "github.com/skeinmq/skein/internal/testgc"
+	_ "github.com/skeinmq/skein/internal/base/testgc"
 	"go.uber.org/goleak"
 )
 

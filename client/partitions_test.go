@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/client"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/node/nodetest"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
 // A running producer agrees with the broker on every key as the topic grows, and a running consumer

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/skeinmq/skein/internal/certs"
+	"github.com/skeinmq/skein/internal/base/certs"
 	"github.com/skeinmq/skein/internal/conf"
 )
 

@@ -5,8 +5,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/skeinmq/skein/internal/fair"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/base/fair"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 const (

@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/skeinmq/skein/internal/objectstore"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/archive/objectstore"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // ErrMissing means that a successful listing has no object for an offset.

@@ -6,8 +6,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
 // ledLog is what a leader knows of one log's archive. It lasts for one generation, because another

@@ -9,9 +9,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skeinmq/skein/internal/objectstore/storetest"
-	_ "github.com/skeinmq/skein/internal/testgc"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/archive/objectstore/storetest"
+	_ "github.com/skeinmq/skein/internal/base/testgc"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"go.uber.org/goleak"
 )
 

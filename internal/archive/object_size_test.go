@@ -3,7 +3,7 @@ package archive
 import (
 	"testing"
 
-	"github.com/skeinmq/skein/internal/recordbatch"
+	"github.com/skeinmq/skein/internal/core/recordbatch"
 )
 
 // Batches just below the size of a block, as Kafka's clients send by default, make blocks of two.

@@ -6,8 +6,8 @@ import (
 	"reflect"
 	"testing"
 
-	"github.com/skeinmq/skein/internal/recordbatch"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/recordbatch"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 func exampleObject() *encoder {

@@ -8,10 +8,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skeinmq/skein/internal/archive/objectstore/storetest"
+	"github.com/skeinmq/skein/internal/base/fair"
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/fair"
-	"github.com/skeinmq/skein/internal/objectstore/storetest"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // The time is that of the bubble, so the test measures only waiting for the store.

@@ -8,10 +8,10 @@ import (
 	"slices"
 	"time"
 
-	"github.com/skeinmq/skein/internal/committed"
+	"github.com/skeinmq/skein/internal/core/recordbatch"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
-	"github.com/skeinmq/skein/internal/recordbatch"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/transactions/committed"
 )
 
 // readBytes is small enough for a read to stay in the CPU cache until it is copied.

@@ -13,12 +13,12 @@ import (
 	"time"
 
 	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/archive/objectstore/storetest"
+	"github.com/skeinmq/skein/internal/base/crc32c"
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/crc32c"
+	"github.com/skeinmq/skein/internal/core/recordbatch"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
-	"github.com/skeinmq/skein/internal/objectstore/storetest"
-	"github.com/skeinmq/skein/internal/recordbatch"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
 var testLog = topology.LogID{Topic: uuid.MustParse("11111111-2222-4333-8444-555555555555"), Partition: 7}

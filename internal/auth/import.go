@@ -8,8 +8,8 @@ import (
 	"maps"
 
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/manifest"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/manifest"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // Export returns the accounts, without console sessions. They are empty if authentication is off.

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 func TestKafkaAccountFeaturesNeedLevel4(t *testing.T) {

@@ -3,8 +3,8 @@ package auth
 import (
 	"testing"
 
-	"github.com/skeinmq/skein/internal/recordbatch"
-	_ "github.com/skeinmq/skein/internal/testgc"
+	_ "github.com/skeinmq/skein/internal/base/testgc"
+	"github.com/skeinmq/skein/internal/core/recordbatch"
 )
 
 func TestMain(m *testing.M) {

@@ -12,9 +12,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/skeinmq/skein/internal/base/units"
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/topology"
-	"github.com/skeinmq/skein/internal/units"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // manager implements core.SecurityAdmin. Package access checks the caller's ACLs.

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // A console session is an API token whose ID has sessionPrefix. Every broker therefore accepts it,

@@ -4,7 +4,7 @@ import (
 	"fmt"
 
 	"github.com/skeinmq/skein/internal/cli/bench"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/spf13/cobra"
 )
 

@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"github.com/mattn/go-isatty"
-	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/links/source"
+	"github.com/skeinmq/skein/internal/transport/apiclient"
 	"github.com/spf13/cobra"
 )
 

@@ -8,8 +8,8 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/skeinmq/skein/internal/topology"
-	"github.com/skeinmq/skein/internal/upkeep"
+	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/metadata/upkeep"
 	"github.com/spf13/cobra"
 )
 

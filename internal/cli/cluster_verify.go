@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/skeinmq/skein/internal/upkeep"
+	"github.com/skeinmq/skein/internal/metadata/upkeep"
 	"github.com/spf13/cobra"
 )
 

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/skeinmq/skein/internal/apiclient"
+	"github.com/skeinmq/skein/internal/transport/apiclient"
 	"github.com/spf13/cobra"
 )
 

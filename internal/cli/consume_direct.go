@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/client"
-	"github.com/skeinmq/skein/internal/apiclient"
+	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/wait"
+	"github.com/skeinmq/skein/internal/transport/apiclient"
 )
 
 // maxFollowed bounds the partitions that are followed at once: each holds a request open.

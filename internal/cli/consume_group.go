@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/client"
-	"github.com/skeinmq/skein/internal/apiclient"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/transport/apiclient"
 )
 
 // How long a member waits for records: with --follow, and where it looks then whether that was the end.

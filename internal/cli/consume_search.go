@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/client"
-	"github.com/skeinmq/skein/internal/recordbatch"
-	"github.com/skeinmq/skein/internal/schema"
-	"github.com/skeinmq/skein/internal/search"
+	"github.com/skeinmq/skein/internal/core/recordbatch"
+	"github.com/skeinmq/skein/internal/core/search"
+	"github.com/skeinmq/skein/internal/metadata/schema"
 	"github.com/spf13/pflag"
 )
 

@@ -7,8 +7,8 @@ import (
 	"net/http"
 	"strings"
 
-	"github.com/skeinmq/skein/internal/apiclient"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/transport/apiclient"
 )
 
 // errInterrupted ends a command that a signal stopped before its work was done.

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/skeinmq/skein/internal/topology"
-	"github.com/skeinmq/skein/internal/units"
+	"github.com/skeinmq/skein/internal/base/units"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/spf13/cobra"
 )
 

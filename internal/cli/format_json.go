@@ -10,7 +10,7 @@ import (
 
 	"github.com/skeinmq/skein/client"
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/recordjson"
+	"github.com/skeinmq/skein/internal/core/recordjson"
 )
 
 // appendJSON appends the record as one line of JSON that produce --records takes. The value is JSON where it was stored

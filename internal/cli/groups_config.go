@@ -6,8 +6,8 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/skeinmq/skein/internal/topology"
-	"github.com/skeinmq/skein/internal/units"
+	"github.com/skeinmq/skein/internal/base/units"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/spf13/cobra"
 )
 

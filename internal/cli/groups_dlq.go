@@ -13,8 +13,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/skeinmq/skein/internal/apiclient"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/transport/apiclient"
 	"github.com/spf13/cobra"
 )
 

@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
+	_ "github.com/skeinmq/skein/internal/base/testgc"
 	"github.com/skeinmq/skein/internal/node/nodetest"
-	_ "github.com/skeinmq/skein/internal/testgc"
 	"github.com/spf13/cobra"
 	"go.uber.org/goleak"
 )

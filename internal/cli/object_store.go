@@ -3,8 +3,8 @@ package cli
 import (
 	"cmp"
 
-	"github.com/skeinmq/skein/internal/objectstore"
-	"github.com/skeinmq/skein/internal/units"
+	"github.com/skeinmq/skein/internal/archive/objectstore"
+	"github.com/skeinmq/skein/internal/base/units"
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 )

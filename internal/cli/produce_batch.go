@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/client"
-	"github.com/skeinmq/skein/internal/apiclient"
-	"github.com/skeinmq/skein/internal/recordjson"
+	"github.com/skeinmq/skein/internal/core/recordjson"
+	"github.com/skeinmq/skein/internal/transport/apiclient"
 )
 
 // batch is a request being built from the records of lines first to last.

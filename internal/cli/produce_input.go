@@ -10,8 +10,8 @@ import (
 	"os"
 
 	"github.com/skeinmq/skein/client"
-	"github.com/skeinmq/skein/internal/recordjson"
-	"github.com/skeinmq/skein/internal/units"
+	"github.com/skeinmq/skein/internal/base/units"
+	"github.com/skeinmq/skein/internal/core/recordjson"
 )
 
 // inputLine is a location in the input, for messages.

@@ -9,9 +9,9 @@ import (
 	"unicode/utf8"
 
 	"github.com/skeinmq/skein/client"
-	"github.com/skeinmq/skein/internal/recordbatch"
-	"github.com/skeinmq/skein/internal/recordjson"
-	"github.com/skeinmq/skein/internal/units"
+	"github.com/skeinmq/skein/internal/base/units"
+	"github.com/skeinmq/skein/internal/core/recordbatch"
+	"github.com/skeinmq/skein/internal/core/recordjson"
 )
 
 // parse appends the records in data, which is a line, a JSON document that starts at line, or a

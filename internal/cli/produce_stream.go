@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/client"
-	"github.com/skeinmq/skein/internal/apiclient"
+	"github.com/skeinmq/skein/internal/transport/apiclient"
 )
 
 // Bounds of what is sent and not answered: lines, and bytes of records.

@@ -8,7 +8,7 @@ import (
 	"sync"
 
 	"github.com/skeinmq/skein/client"
-	"github.com/skeinmq/skein/internal/apiclient"
+	"github.com/skeinmq/skein/internal/transport/apiclient"
 )
 
 // What is known of lines that failed.

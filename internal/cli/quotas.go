@@ -4,9 +4,9 @@ import (
 	"context"
 	"slices"
 
-	"github.com/skeinmq/skein/internal/apiclient"
+	"github.com/skeinmq/skein/internal/base/units"
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/units"
+	"github.com/skeinmq/skein/internal/transport/apiclient"
 	"github.com/spf13/cobra"
 )
 

@@ -8,11 +8,11 @@ import (
 	"strings"
 	"time"
 
-	"github.com/skeinmq/skein/internal/backup/cut"
-	"github.com/skeinmq/skein/internal/importing"
-	"github.com/skeinmq/skein/internal/objectstore"
-	"github.com/skeinmq/skein/internal/restore"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/archive/backup/cut"
+	"github.com/skeinmq/skein/internal/archive/objectstore"
+	"github.com/skeinmq/skein/internal/archive/restore"
+	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/producing/importing"
 	"github.com/spf13/cobra"
 )
 

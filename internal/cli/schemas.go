@@ -14,10 +14,10 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/registry/subjects"
-	"github.com/skeinmq/skein/internal/schema"
+	"github.com/skeinmq/skein/internal/metadata/registry/subjects"
+	"github.com/skeinmq/skein/internal/metadata/schema"
+	"github.com/skeinmq/skein/internal/transport/apiclient"
 	"github.com/spf13/cobra"
 )
 

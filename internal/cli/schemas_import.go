@@ -9,11 +9,11 @@ import (
 	"net/http"
 	"slices"
 
-	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/registry/remote"
-	"github.com/skeinmq/skein/internal/registry/subjects"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/metadata/registry/remote"
+	"github.com/skeinmq/skein/internal/metadata/registry/subjects"
+	"github.com/skeinmq/skein/internal/transport/apiclient"
 	"github.com/spf13/cobra"
 )
 

@@ -10,12 +10,12 @@ import (
 	"testing"
 
 	"github.com/google/uuid"
-	"github.com/skeinmq/skein/internal/httpd"
+	"github.com/skeinmq/skein/internal/core/token"
+	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/metadata/upkeep"
+	"github.com/skeinmq/skein/internal/metadata/upkeep/upkeeptest"
 	"github.com/skeinmq/skein/internal/node/nodetest"
-	"github.com/skeinmq/skein/internal/token"
-	"github.com/skeinmq/skein/internal/topology"
-	"github.com/skeinmq/skein/internal/upkeep"
-	"github.com/skeinmq/skein/internal/upkeep/upkeeptest"
+	"github.com/skeinmq/skein/internal/transport/httpd"
 )
 
 // served starts a broker whose cluster routes describe a model, which the test can damage.

@@ -9,7 +9,7 @@ import (
 	"unicode"
 
 	"github.com/skeinmq/skein/client"
-	"github.com/skeinmq/skein/internal/units"
+	"github.com/skeinmq/skein/internal/base/units"
 )
 
 // formatBytes writes n for people, with the unit of 1024 that leaves one to four digits.

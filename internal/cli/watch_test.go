@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // What changes is shown again, a failure that goes on is told once, and only the first one ends the command.

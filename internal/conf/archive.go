@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // Archive locates the object store. It converts to objectstore.Config, and contains secrets.

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // KafkaListener configures one port for Kafka clients.

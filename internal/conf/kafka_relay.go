@@ -3,7 +3,7 @@ package conf
 import (
 	"strings"
 
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // checkKafkaRelay requires the one address that relaying serves.

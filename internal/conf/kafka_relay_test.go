@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 func TestRelayedAddressesDifferOnlyInCase(t *testing.T) {

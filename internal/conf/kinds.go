@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/skeinmq/skein/internal/token"
-	"github.com/skeinmq/skein/internal/units"
+	"github.com/skeinmq/skein/internal/base/units"
+	"github.com/skeinmq/skein/internal/core/token"
 )
 
 // The functions of this file make rows of the table. Each takes the name, the default and what is allowed, the help, and

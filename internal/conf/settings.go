@@ -5,7 +5,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // Settings are the settings of one broker, checked and resolved. Sizes are in bytes.

@@ -3,7 +3,7 @@ package consuming
 import (
 	"fmt"
 
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // A consumer chooses its ack mode when it registers. In implicit mode, a request without an ack

@@ -6,7 +6,7 @@ import (
 	"fmt"
 
 	"github.com/skeinmq/skein/internal/consuming/offsets"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // DeleteGroup durably deletes a group's committed offsets, pending retries and settings.

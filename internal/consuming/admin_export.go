@@ -7,8 +7,8 @@ import (
 
 	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/consuming/offsets"
-	"github.com/skeinmq/skein/internal/manifest"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/manifest"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // ExportOffsets yields the committed offsets and retries on the partitions that this broker leads,

@@ -12,7 +12,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/skeinmq/skein/internal/consuming/offsets"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // Admin inspects and changes consumer groups across the cluster.

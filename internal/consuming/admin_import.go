@@ -5,8 +5,8 @@ import (
 	"fmt"
 
 	"github.com/skeinmq/skein/internal/consuming/offsets"
-	"github.com/skeinmq/skein/internal/manifest"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/manifest"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // ImportOffsets raises a group's committed offsets on partitions of t that this broker leads, and adds

@@ -7,10 +7,10 @@ import (
 
 	"github.com/google/uuid"
 
-	"github.com/skeinmq/skein/internal/committed"
 	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/transactions/committed"
 )
 
 // callEnds fetches log bounds for display. The request is a []uuid.UUID of topics and the response

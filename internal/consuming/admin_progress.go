@@ -6,8 +6,8 @@ import (
 	"slices"
 
 	"github.com/skeinmq/skein/internal/consuming/offsets"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
 // Progress describes a group's committed offset on a partition that this broker leads.

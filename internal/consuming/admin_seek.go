@@ -11,12 +11,12 @@ import (
 	"sync"
 	"time"
 
-	"github.com/skeinmq/skein/internal/committed"
+	"github.com/skeinmq/skein/internal/base/units"
 	"github.com/skeinmq/skein/internal/consuming/offsets"
 	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
-	"github.com/skeinmq/skein/internal/topology"
-	"github.com/skeinmq/skein/internal/units"
+	"github.com/skeinmq/skein/internal/transactions/committed"
 )
 
 // Seek moves a group's committed offsets on a topic, discards its pending retries there, and

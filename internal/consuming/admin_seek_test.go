@@ -5,7 +5,7 @@ import (
 	"math"
 	"testing"
 
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 func TestRelativeSeekAndDryRun(t *testing.T) {

@@ -9,8 +9,8 @@ import (
 	"sync/atomic"
 
 	"github.com/skeinmq/skein/internal/consuming/assign"
-	"github.com/skeinmq/skein/internal/token"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/token"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // assigner recomputes partition assignments on demand. The results live in each subscription.

@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 
 	"github.com/skeinmq/skein/internal/consuming/assign"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // The store tells of new records while it commits: that never waits for the computation of who owns what, which takes

@@ -11,7 +11,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/consuming/fetch"
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // sweepPeriod is how often a fetch or a session inspects all its partitions, for the changes that

@@ -17,11 +17,11 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/goleak"
 
-	"github.com/skeinmq/skein/internal/httpd"
-	"github.com/skeinmq/skein/internal/recordbatch"
-	_ "github.com/skeinmq/skein/internal/testgc"
-	"github.com/skeinmq/skein/internal/topology"
+	_ "github.com/skeinmq/skein/internal/base/testgc"
+	"github.com/skeinmq/skein/internal/core/recordbatch"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/transport/consumehttp"
+	"github.com/skeinmq/skein/internal/transport/httpd"
 )
 
 func TestMain(m *testing.M) {

@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // ackRouter takes acks, commits and nacks to the broker that delivered the records. A poll id names

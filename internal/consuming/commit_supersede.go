@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // In implicit mode, a request without an ack refers to the consumer's last response. No broker sees

@@ -5,7 +5,7 @@ import (
 	"context"
 
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // Coordinator implements core.Groups and core.Offsets. It finds the session of a request and

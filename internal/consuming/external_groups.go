@@ -3,9 +3,9 @@ package consuming
 import (
 	"context"
 
-	"github.com/skeinmq/skein/internal/committed"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/transactions/committed"
 )
 
 // This file serves groups whose offsets are stored elsewhere, such as Kafka groups.

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // watchers lists the feeds to notify of each partition's next append. A feed is notified once, and

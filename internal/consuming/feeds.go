@@ -9,8 +9,8 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/skeinmq/skein/internal/consuming/offsets"
-	"github.com/skeinmq/skein/internal/token"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/token"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // feedIndex notifies subscriptions when their partitions have new records.

@@ -8,9 +8,9 @@ import (
 
 	"github.com/skeinmq/skein/internal/consuming/fetch"
 	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
-	"github.com/skeinmq/skein/internal/httpd"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/transport/httpd"
 )
 
 const readPath = "/v1/topic/t/partitions/0/records?"

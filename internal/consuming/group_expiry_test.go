@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 func expireAfterAMinute(c *Config) { c.GroupRetention, c.IdleTimeout = time.Minute, time.Hour }

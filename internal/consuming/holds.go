@@ -8,7 +8,7 @@ import (
 
 	"github.com/skeinmq/skein/internal/consuming/offsets"
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // Holder is a consumer group's part in an HTTP transaction. Place turns the open deliveries of a poll

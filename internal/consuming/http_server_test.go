@@ -16,11 +16,11 @@ import (
 	"golang.org/x/net/http2"
 	"golang.org/x/net/http2/hpack"
 
-	"github.com/skeinmq/skein/internal/httpd"
-	"github.com/skeinmq/skein/internal/recordbatch"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/recordbatch"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/transport/codec"
 	"github.com/skeinmq/skein/internal/transport/codec/codectest"
+	"github.com/skeinmq/skein/internal/transport/httpd"
 )
 
 // listen serves w on a port of its own until the test ends.

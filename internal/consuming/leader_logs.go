@@ -6,10 +6,10 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/skeinmq/skein/internal/committed"
 	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/transactions/committed"
 )
 
 // LogHistory describes which generations wrote the local copy of a log, and what the copy lacks.

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // leaveNotice ends all registrations of an id up to At.

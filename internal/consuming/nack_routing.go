@@ -7,7 +7,7 @@ import (
 	"sync"
 
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // nack routes a nack to the brokers that delivered its records.

@@ -7,8 +7,8 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/skeinmq/skein/internal/consuming/offsets"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
 // listed returns the offsets of a group on the partitions that w leads.

@@ -10,8 +10,8 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/skeinmq/skein/internal/consuming/offsets"
-	"github.com/skeinmq/skein/internal/recordbatch"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/recordbatch"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // errCrash is what a crash in a fake panics with.

@@ -5,8 +5,8 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
 // logDamage logs and counts a damaged range once per group.

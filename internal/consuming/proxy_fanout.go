@@ -7,9 +7,9 @@ import (
 	"sync"
 	"time"
 
+	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/topology"
-	"github.com/skeinmq/skein/internal/wait"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // branch is one broker's result for a proxied poll.

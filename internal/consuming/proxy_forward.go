@@ -11,7 +11,7 @@ import (
 
 	"github.com/skeinmq/skein/internal/consuming/fetch"
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // forwarder sends the requests of consumers to peers, with deadlines and bounded memory.

@@ -12,9 +12,9 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/httpd"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/transport/codec"
+	"github.com/skeinmq/skein/internal/transport/httpd"
 )
 
 // A poll that a broker sent before the consumer went to another one, and that comes late, does not take back what that one has handed on.

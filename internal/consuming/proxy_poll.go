@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // pollProxy lets a consumer poll any broker. That broker serves the partitions that it leads and

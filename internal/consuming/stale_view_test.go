@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // P12: a deposed leader may still hold its lease, but it does not know the end of the log.

@@ -10,7 +10,7 @@ import (
 	"sync"
 
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // Limits on the unacknowledged events of an explicit-mode stream, per source broker.

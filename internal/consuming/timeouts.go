@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/consuming/offsets"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // With the group setting countTimeouts, a record that crashes or hangs its consumer is eventually

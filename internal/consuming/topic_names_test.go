@@ -4,7 +4,7 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // An older broker rejects all settings of a partition if one group has such a dead-letter topic.

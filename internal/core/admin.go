@@ -3,7 +3,7 @@ package core
 import (
 	"context"
 
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // TopicAdmin changes topics.

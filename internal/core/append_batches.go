@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/skeinmq/skein/internal/memory"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/base/memory"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // MaxProducerID is the highest producer ID of a client. The lowest is 1.

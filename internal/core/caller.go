@@ -5,7 +5,7 @@ import (
 	"net/netip"
 	"time"
 
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // Caller identifies the origin of an operation. The zero value is an anonymous caller in this

@@ -3,7 +3,7 @@ package core
 import (
 	"context"
 
-	"github.com/skeinmq/skein/internal/recordbatch"
+	"github.com/skeinmq/skein/internal/core/recordbatch"
 )
 
 // RecordDecoder converts the keys and values of one response to JSON, by their schemas. A response

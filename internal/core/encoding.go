@@ -1,8 +1,8 @@
 package core
 
 import (
-	"github.com/skeinmq/skein/internal/recordbatch"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/recordbatch"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // Encoding is a response format that a transport defines. The service reads records and runs the

@@ -3,7 +3,7 @@ package core
 import (
 	"syscall"
 
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // SegmentFile is a file whose batches the service has verified, unless the client does (see

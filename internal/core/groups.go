@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // Groups manages consumer group membership and delivers records to members.

@@ -1,6 +1,6 @@
 package core
 
-import "github.com/skeinmq/skein/internal/topology"
+import "github.com/skeinmq/skein/internal/core/topology"
 
 // Import is a run of batches that keep their offsets (M1), and its outcome. No client protocol can
 // request one.

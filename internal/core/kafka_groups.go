@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // KafkaGroups coordinates groups of Kafka's classic and consumer protocols. Operations on a group

@@ -8,7 +8,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // Schemas lists the contents of the schema registry, whether it is built in or external.

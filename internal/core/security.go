@@ -7,7 +7,7 @@ import (
 	"net/netip"
 	"time"
 
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // Well-known principals. Others are "User:NAME" for a password or API token, "Cert:NAME" for a

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // Streams pushes the records of a topic to a client.

@@ -9,8 +9,8 @@ import (
 
 	"github.com/google/uuid"
 
-	"github.com/skeinmq/skein/internal/cursor"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/base/binread"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // StreamPosition is the content of an event id, which a client sends back to resume a stream. It is
@@ -96,7 +96,7 @@ func ParseStreamPosition(text string) (StreamPosition, error) {
 		return StreamPosition{}, bad
 	}
 	id := StreamPosition{Group: raw[0] == positionWithGroup, Topic: [4]byte(raw[1:5])}
-	d := cursor.Uvarints{Rest: raw[5:]}
+	d := binread.Uvarints{Rest: raw[5:]}
 	if id.Group {
 		id.Consumer = d.Text(maxConsumerID)
 	}

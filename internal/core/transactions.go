@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // Transactions coordinates the transactions of Kafka producers. It needs feature level 4.

@@ -4,7 +4,7 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // The types in this file connect the partitions that take part in Kafka transactions with the

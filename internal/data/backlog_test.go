@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
 func TestBacklog(t *testing.T) {

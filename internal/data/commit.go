@@ -6,10 +6,10 @@ import (
 	"slices"
 	"time"
 
+	"github.com/skeinmq/skein/internal/core/recordbatch"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data/journal"
 	"github.com/skeinmq/skein/internal/data/segment"
-	"github.com/skeinmq/skein/internal/recordbatch"
-	"github.com/skeinmq/skein/internal/topology"
 	"golang.org/x/sync/errgroup"
 )
 

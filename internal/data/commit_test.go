@@ -4,10 +4,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skeinmq/skein/internal/core/recordbatch"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/data/memfs"
-	"github.com/skeinmq/skein/internal/recordbatch"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
 // TestManySmallBatchesFitIntoASmallJournal: a follower that catches up is given thousands of small batches of one log at once.

@@ -7,11 +7,11 @@ import (
 	"slices"
 	"time"
 
+	"github.com/skeinmq/skein/internal/core/recordbatch"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data/checkpoint"
 	"github.com/skeinmq/skein/internal/data/segment"
 	"github.com/skeinmq/skein/internal/data/spill"
-	"github.com/skeinmq/skein/internal/recordbatch"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
 // A compaction pass brings one replica of a log to its target and horizon (design.md, C1-C5):

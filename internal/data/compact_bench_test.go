@@ -5,9 +5,9 @@ import (
 	"runtime"
 	"testing"
 
+	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/data/memfs"
-	"github.com/skeinmq/skein/internal/recordbatch"
 )
 
 // BenchmarkCompact runs one pass over b.N records, two for each key, on the real file system. The

@@ -5,11 +5,11 @@ import (
 	"io"
 	"slices"
 
+	"github.com/skeinmq/skein/internal/core/recordbatch"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data/segment"
 	"github.com/skeinmq/skein/internal/data/span"
 	"github.com/skeinmq/skein/internal/data/vfs"
-	"github.com/skeinmq/skein/internal/recordbatch"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
 // This file keeps differently compacted copies of a log from being combined into one in which a

@@ -4,9 +4,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data/checkpoint"
 	"github.com/skeinmq/skein/internal/data/segment"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
 // compactionOf returns the state of a log that may be nil.

@@ -6,9 +6,9 @@ import (
 	"slices"
 	"sort"
 
+	"github.com/skeinmq/skein/internal/core/recordbatch"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
-	"github.com/skeinmq/skein/internal/recordbatch"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
 // place gives a batch its offset as a leader would: most often the end of the log, sometimes one above it (P2). next are

@@ -12,10 +12,10 @@ import (
 	"time"
 
 	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/data/memfs"
 	"github.com/skeinmq/skein/internal/data/vfs"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
 // A reboot that lost unflushed batches is told again until the disk has its new id (P5), and then no more: a disk that takes a

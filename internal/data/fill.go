@@ -5,12 +5,12 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/skeinmq/skein/internal/core/recordbatch"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data/checkpoint"
 	"github.com/skeinmq/skein/internal/data/segment"
 	"github.com/skeinmq/skein/internal/data/span"
 	"github.com/skeinmq/skein/internal/data/vfs"
-	"github.com/skeinmq/skein/internal/recordbatch"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
 // filler stores batches from other replicas below the end of a log (P6), under flushMu:

@@ -4,8 +4,8 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
 // Rounds, fills, high watermarks, checkpoints and readers at the same time: in the end all is there, and readers never saw

@@ -4,11 +4,11 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data/checkpoint"
 	"github.com/skeinmq/skein/internal/data/index"
 	"github.com/skeinmq/skein/internal/data/segment"
 	"github.com/skeinmq/skein/internal/data/span"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
 // write overwrites the damaged bytes. A crash midway affects only bytes that were already damaged.

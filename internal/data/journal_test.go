@@ -7,9 +7,9 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/data/memfs"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
 // group commits appends n group commits of one batch each and returns what the log must hold.

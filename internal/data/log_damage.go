@@ -4,9 +4,9 @@ import (
 	"slices"
 	"sort"
 
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data/segment"
 	"github.com/skeinmq/skein/internal/data/span"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
 // Damaged lists the damaged ranges of a log that this run has found, ascending and disjoint.

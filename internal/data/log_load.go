@@ -7,8 +7,8 @@ import (
 	"os"
 	"slices"
 
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data/segment"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
 // load lists the segments at first use, and compares them with the checkpoint. Bytes beyond its end

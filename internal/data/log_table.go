@@ -8,8 +8,8 @@ import (
 	"sync"
 
 	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data/checkpoint"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
 // logTable finds logs by id and topic.

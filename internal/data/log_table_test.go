@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/google/uuid"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // A log whose files are opened on a slow disk is locked meanwhile. Who lists topics waits for that, and holds up nobody who finds

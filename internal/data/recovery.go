@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data/checkpoint"
 	"github.com/skeinmq/skein/internal/data/journal"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
 // recovery restores the acknowledged state during Open. A crash at any step is safe to repeat.

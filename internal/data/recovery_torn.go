@@ -6,10 +6,10 @@ import (
 	"io"
 	"io/fs"
 
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data/index"
 	"github.com/skeinmq/skein/internal/data/journal"
 	"github.com/skeinmq/skein/internal/data/segment"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
 // replayTorn handles a corrupt last record. It is probably torn and unacknowledged, but may be

@@ -6,9 +6,9 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/data/memfs"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
 // failFiles lets the files that one log has now fail for ever, by chance at each write and at each flush: bad blocks. What

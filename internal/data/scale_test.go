@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/data/memfs"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
 // TestManyLogs holds 5,000 topics with records in two partitions and positions in one against the bounds of an idle

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data/journal"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
 // writeState is the state that commitMu guards, together with the writer fields of every log.

@@ -7,9 +7,9 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/skeinmq/skein/internal/core/token"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/discovery"
-	"github.com/skeinmq/skein/internal/token"
-	"github.com/skeinmq/skein/internal/topology"
 	"pgregory.net/rapid"
 )
 

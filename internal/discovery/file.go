@@ -14,9 +14,9 @@ import (
 	"time"
 
 	"github.com/rs/zerolog"
-	"github.com/skeinmq/skein/internal/token"
-	"github.com/skeinmq/skein/internal/topology"
-	"github.com/skeinmq/skein/internal/units"
+	"github.com/skeinmq/skein/internal/base/units"
+	"github.com/skeinmq/skein/internal/core/token"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // File is a Source that reads one host per line, in ordinal order. Blank lines and '#' comments are

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skeinmq/skein/internal/token"
+	"github.com/skeinmq/skein/internal/core/token"
 )
 
 // Everybody asks for the list of brokers, so nobody waits for it while the disk that keeps a new one hangs.

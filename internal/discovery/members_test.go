@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/rs/zerolog"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/discovery"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
 // lists is a Source of what a test sends it.

@@ -5,7 +5,7 @@ import (
 	"net"
 	"net/http"
 
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // Gossiper communicates with the other brokers. Call Init, register all listeners and handlers,

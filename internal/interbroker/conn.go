@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // dataConn implements Conn: one goroutine reads and calls the handler, and one writes what Flush leaves.

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"net"
 
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // outFrame waits to be sent.

@@ -3,7 +3,7 @@ package interbroker
 import (
 	"context"
 
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // Names of the calls that carry group membership and commits.

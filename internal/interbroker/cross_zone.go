@@ -2,7 +2,7 @@ package interbroker
 
 import (
 	"github.com/prometheus/client_golang/prometheus"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // gossipPurpose labels the bytes of the gossip port. The dialer counts both directions there.

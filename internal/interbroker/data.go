@@ -3,7 +3,7 @@ package interbroker
 import (
 	"errors"
 
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // Purpose names what a data connection is for. Each has connections of its own.

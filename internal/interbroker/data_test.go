@@ -15,7 +15,7 @@ import (
 
 	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/conf"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 func confWith(c conf.GossipConfig, heartbeat, failure time.Duration) conf.GossipConfig {

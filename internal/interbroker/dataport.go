@@ -9,9 +9,9 @@ import (
 	"net"
 	"time"
 
+	"github.com/skeinmq/skein/internal/base/wait"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/discovery"
-	"github.com/skeinmq/skein/internal/topology"
-	"github.com/skeinmq/skein/internal/wait"
 )
 
 // dataMagic starts each direction of a data connection. A frame with the hello follows.

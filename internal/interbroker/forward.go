@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // ForwardedHeader holds the ordinal of the broker that proxied a request. Client listeners must remove it

@@ -7,8 +7,8 @@ import (
 	"fmt"
 	"io"
 
-	"github.com/skeinmq/skein/internal/crc32c"
-	"github.com/skeinmq/skein/internal/memory"
+	"github.com/skeinmq/skein/internal/base/crc32c"
+	"github.com/skeinmq/skein/internal/base/memory"
 )
 
 // A frame of the data port:

@@ -10,8 +10,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/skeinmq/skein/internal/topology"
-	"github.com/skeinmq/skein/internal/wait"
+	"github.com/skeinmq/skein/internal/base/wait"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // Reasons for which a peer is down, in logs and metrics.

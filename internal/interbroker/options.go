@@ -7,8 +7,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/rs/zerolog"
-	"github.com/skeinmq/skein/internal/certs"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/base/certs"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // Versions of the peer protocol. Version 2 added a digest to the hello (O13). From then on, a release

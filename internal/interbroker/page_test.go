@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // TestThePage checks that docs/internals/interbroker.md lists every path, reason, code and JSON

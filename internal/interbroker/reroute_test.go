@@ -5,7 +5,7 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // An answer that cannot be sent ends the connection: the one who asked is told at once, and does not wait in vain.

@@ -3,7 +3,7 @@ package interbroker
 import (
 	"net"
 
-	"github.com/skeinmq/skein/internal/certs"
+	"github.com/skeinmq/skein/internal/base/certs"
 )
 
 // socketWriter sends many buffers with few system calls, with or without TLS. Once it is in use,

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/skeinmq/skein/internal/certs/certstest"
+	"github.com/skeinmq/skein/internal/base/certs/certstest"
 )
 
 func TestEncryptedWriteResumesAfterAFullSocket(t *testing.T) {

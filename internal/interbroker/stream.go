@@ -9,9 +9,9 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/skeinmq/skein/internal/base/memory"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
-	"github.com/skeinmq/skein/internal/memory"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
 // Frames of streaming connections. The one who dialed asks, the other answers.

@@ -7,8 +7,8 @@ import (
 	"net"
 	"time"
 
-	"github.com/skeinmq/skein/internal/certs"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/base/certs"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // dial connects to a port of a peer. If TLS is optional, it falls back to plaintext for a peer that

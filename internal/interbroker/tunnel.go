@@ -7,7 +7,7 @@ import (
 	"net"
 	"time"
 
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // A tunnel is a connection to the data port that carries unframed bytes after the hellos. Unlike

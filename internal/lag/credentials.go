@@ -8,8 +8,8 @@ import (
 	"os"
 	"strings"
 
-	"github.com/skeinmq/skein/internal/certs"
-	"github.com/skeinmq/skein/internal/units"
+	"github.com/skeinmq/skein/internal/base/certs"
+	"github.com/skeinmq/skein/internal/base/units"
 )
 
 // ReadText reads a password, token, certificate or template file. It converts UTF-16, and drops a

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // Source watches one cluster. Its constructor checks the settings, connects to nothing, and returns an error that names each wrong setting

@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // Config tunes a State. Zero fields mean their defaults.

@@ -11,11 +11,11 @@ import (
 	"time"
 
 	"github.com/rs/zerolog"
-	"github.com/skeinmq/skein/internal/importing"
+	"github.com/skeinmq/skein/internal/base/wait"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/links/cutover"
 	"github.com/skeinmq/skein/internal/links/source"
-	"github.com/skeinmq/skein/internal/topology"
-	"github.com/skeinmq/skein/internal/wait"
+	"github.com/skeinmq/skein/internal/producing/importing"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 )

@@ -23,13 +23,13 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/rs/zerolog"
 	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/manifest"
+	"github.com/skeinmq/skein/internal/core/token"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
-	"github.com/skeinmq/skein/internal/importing"
 	"github.com/skeinmq/skein/internal/links/source"
-	"github.com/skeinmq/skein/internal/manifest"
-	"github.com/skeinmq/skein/internal/statelog"
-	"github.com/skeinmq/skein/internal/token"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/producing/importing"
+	"github.com/skeinmq/skein/internal/replication/statelog"
 )
 
 // Catalog is the topic catalog.

@@ -11,8 +11,8 @@ import (
 
 	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/links/report"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
 const statusTimeout = 2 * time.Second

@@ -12,7 +12,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // These tests need root: they mount a small file system in memory and fill it to the last byte. A page of a mapped file

@@ -9,7 +9,7 @@ import (
 	"path/filepath"
 
 	"github.com/google/uuid"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // schema is the format version of a new directory. RaiseLevels raises it to the required feature

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	_ "github.com/skeinmq/skein/internal/testgc"
+	_ "github.com/skeinmq/skein/internal/base/testgc"
 	"go.uber.org/goleak"
 )
 

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // wal follows the write-ahead log of badger from outside. Badger maps its logs into memory at full size, but as sparse

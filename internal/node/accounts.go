@@ -2,10 +2,10 @@ package node
 
 import (
 	"github.com/skeinmq/skein/internal/auth"
+	"github.com/skeinmq/skein/internal/auth/oidc"
 	"github.com/skeinmq/skein/internal/conf"
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/oidc"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // makeAccounts also runs with authentication off: during a migration, this broker may lead the

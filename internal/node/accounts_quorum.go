@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/transport/kafka"
 )
 

@@ -7,14 +7,14 @@ import (
 
 	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/archive"
-	"github.com/skeinmq/skein/internal/backup"
+	"github.com/skeinmq/skein/internal/archive/backup"
 	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/manifest"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
-	"github.com/skeinmq/skein/internal/manifest"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/transactions/txnlog"
+	"github.com/skeinmq/skein/internal/transactions/txnlog/txnstate"
 	"github.com/skeinmq/skein/internal/transport/console"
-	"github.com/skeinmq/skein/internal/txnlog"
-	"github.com/skeinmq/skein/internal/txnlog/txnstate"
 )
 
 // archiveTotalsCall returns the receiver's archive.Totals.

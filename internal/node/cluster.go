@@ -7,10 +7,10 @@ import (
 	"slices"
 
 	"github.com/skeinmq/skein/internal/consuming"
+	"github.com/skeinmq/skein/internal/core/token"
+	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/metadata/topics"
 	"github.com/skeinmq/skein/internal/producing"
-	"github.com/skeinmq/skein/internal/token"
-	"github.com/skeinmq/skein/internal/topics"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
 // cluster adapts ownership, replication and the gossiper to the interfaces that services declare.

@@ -6,12 +6,12 @@ import (
 	"slices"
 	"time"
 
-	"github.com/skeinmq/skein/internal/compaction"
 	"github.com/skeinmq/skein/internal/consuming/fetch"
+	"github.com/skeinmq/skein/internal/core/recordbatch"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/interbroker"
 	"github.com/skeinmq/skein/internal/producing/dedup"
-	"github.com/skeinmq/skein/internal/recordbatch"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/replication/compaction"
 )
 
 func (n *node) makeCleaner() error {

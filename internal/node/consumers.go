@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/consuming"
-	"github.com/skeinmq/skein/internal/token"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/token"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/transport/consumehttp"
 )
 

@@ -1,8 +1,8 @@
 package node
 
 import (
-	"github.com/skeinmq/skein/internal/admin"
 	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/metadata/admin"
 )
 
 // makeCore collects the services behind the core interfaces. Transports receive only n.core.

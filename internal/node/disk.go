@@ -7,10 +7,10 @@ import (
 	"path/filepath"
 
 	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/data/diskspace"
 	"github.com/skeinmq/skein/internal/localdb"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
 // openDisk opens the reserve file, the local database and the log store. The latter two can release

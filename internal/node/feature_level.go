@@ -8,9 +8,9 @@ import (
 
 	"github.com/google/uuid"
 	"github.com/rs/zerolog"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/interbroker"
 	"github.com/skeinmq/skein/internal/localdb"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
 // An upgrade raises the feature level in three passes over all brokers:

@@ -3,7 +3,7 @@ package node
 import (
 	"fmt"
 
-	"github.com/skeinmq/skein/internal/httpd"
+	"github.com/skeinmq/skein/internal/transport/httpd"
 )
 
 // files divides the process's file descriptor limit. Without it, client connections could take the

@@ -5,10 +5,10 @@ import (
 	"time"
 
 	"github.com/rs/zerolog"
-	"github.com/skeinmq/skein/internal/committed"
+	"github.com/skeinmq/skein/internal/core/token"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
-	"github.com/skeinmq/skein/internal/token"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/transactions/committed"
 )
 
 // trimDelays is the time between passes over former replicas, in units of return-delay, which also

@@ -2,9 +2,9 @@ package node
 
 import (
 	"github.com/rs/zerolog"
+	"github.com/skeinmq/skein/internal/core/token"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/replication"
-	"github.com/skeinmq/skein/internal/token"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
 // healthLog logs when followers fall out of sync or recover, and when leases expire (P3, P8). A

@@ -6,8 +6,8 @@ import (
 	"testing"
 
 	"github.com/rs/zerolog"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/replication"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
 // What lasts two looks is logged once, with its end, also over a change of generations; what does not is not.

@@ -9,12 +9,12 @@ import (
 	"slices"
 
 	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/manifest"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
-	"github.com/skeinmq/skein/internal/importing"
-	"github.com/skeinmq/skein/internal/manifest"
-	"github.com/skeinmq/skein/internal/statelog"
-	"github.com/skeinmq/skein/internal/topics"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/metadata/topics"
+	"github.com/skeinmq/skein/internal/producing/importing"
+	"github.com/skeinmq/skein/internal/replication/statelog"
 )
 
 // imports is what links and restores write through.

@@ -13,12 +13,12 @@ import (
 	"github.com/skeinmq/skein/client"
 	"github.com/skeinmq/skein/internal/conf"
 	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/manifest"
+	"github.com/skeinmq/skein/internal/core/recordbatch"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/discovery"
-	"github.com/skeinmq/skein/internal/importing"
 	"github.com/skeinmq/skein/internal/localdb"
-	"github.com/skeinmq/skein/internal/manifest"
-	"github.com/skeinmq/skein/internal/recordbatch"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/producing/importing"
 	"github.com/spf13/pflag"
 )
 

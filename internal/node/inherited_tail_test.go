@@ -5,8 +5,8 @@ import (
 	"reflect"
 	"testing"
 
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
 // A new leader stores a log up to 5, and its predecessor wrote up to 8. A group that has committed

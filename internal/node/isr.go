@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/replication"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
 // A replica is in sync if two reports on the same generation say so (P13): its own, that it has all

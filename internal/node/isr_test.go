@@ -4,8 +4,8 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/replication"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
 func TestP13InSyncNeedsBothReports(t *testing.T) {

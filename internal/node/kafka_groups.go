@@ -4,11 +4,11 @@ import (
 	"context"
 
 	"github.com/google/uuid"
-	"github.com/skeinmq/skein/internal/admin"
+	"github.com/skeinmq/skein/internal/consuming/kafkagroups"
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/kafkagroups"
-	"github.com/skeinmq/skein/internal/statelog"
-	"github.com/skeinmq/skein/internal/topics"
+	"github.com/skeinmq/skein/internal/metadata/admin"
+	"github.com/skeinmq/skein/internal/metadata/topics"
+	"github.com/skeinmq/skein/internal/replication/statelog"
 )
 
 // makeKafkaGroups also runs without a Kafka listener, because peers that have one call this broker.

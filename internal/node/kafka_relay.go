@@ -5,7 +5,7 @@ import (
 	"net"
 
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // kafkaRelay implements kafka.Relay. It checks no permissions, because the target does.

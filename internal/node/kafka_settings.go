@@ -3,7 +3,7 @@ package node
 import (
 	"net"
 
-	"github.com/skeinmq/skein/internal/kafkagroups/classic"
+	"github.com/skeinmq/skein/internal/consuming/kafkagroups/groupmachine"
 	"github.com/skeinmq/skein/internal/transport/kafka"
 )
 
@@ -11,7 +11,7 @@ import (
 func (n *node) kafkaSettings(addr net.Addr) kafka.Settings {
 	s := kafka.Settings{
 		ListenAddr: addr.String(), DataDir: n.cfg.DataDir, GroupRetention: n.cfg.GroupRetention,
-		MinSessionTimeout: classic.MinSessionTimeout, MaxSessionTimeout: classic.MaxSessionTimeout, MaxOffsetMetadataBytes: classic.MaxMetadataBytes,
+		MinSessionTimeout: groupmachine.MinSessionTimeout, MaxSessionTimeout: groupmachine.MaxSessionTimeout, MaxOffsetMetadataBytes: groupmachine.MaxMetadataBytes,
 		MaxTransactionTimeout: n.cfg.TransactionMaxTimeout, TransactionalIDRetention: n.cfg.TransactionalIDRetention,
 	}
 	if !n.cfg.FlushAlways {

@@ -11,10 +11,10 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/api"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/discovery"
-	"github.com/skeinmq/skein/internal/httpd"
-	"github.com/skeinmq/skein/internal/topology"
 	"github.com/skeinmq/skein/internal/transport/adminhttp"
+	"github.com/skeinmq/skein/internal/transport/httpd"
 	"github.com/skeinmq/skein/internal/transport/polar"
 	"github.com/skeinmq/skein/internal/transport/producehttp"
 	"github.com/skeinmq/skein/internal/transport/registryhttp"

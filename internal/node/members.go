@@ -8,10 +8,10 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/rs/zerolog"
 	"github.com/skeinmq/skein/internal/conf"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/discovery"
 	"github.com/skeinmq/skein/internal/discovery/kube"
 	"github.com/skeinmq/skein/internal/ownership"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
 // sourceOf returns the source of the broker list, or nil if the list is static.

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"github.com/skeinmq/skein/internal/objectstore"
-	"github.com/skeinmq/skein/internal/wait"
+	"github.com/skeinmq/skein/internal/archive/objectstore"
+	"github.com/skeinmq/skein/internal/base/wait"
 )
 
 const storeCheckTimeout = 20 * time.Second

@@ -1,6 +1,6 @@
 package node
 
-import "github.com/skeinmq/skein/internal/outbox"
+import "github.com/skeinmq/skein/internal/transactions/outbox"
 
 func (n *node) makeOutbox() error {
 	shared := n.statelogConfig("outbox")

@@ -6,9 +6,9 @@ import (
 	"fmt"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/interbroker"
 	"github.com/skeinmq/skein/internal/producing"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
 // Send queue limits per peer connection, in bytes. Replication is also limited by its window.

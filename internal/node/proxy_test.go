@@ -9,8 +9,8 @@ import (
 	"testing"
 
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/httpd"
 	"github.com/skeinmq/skein/internal/interbroker"
+	"github.com/skeinmq/skein/internal/transport/httpd"
 )
 
 func TestPeersReceiveThePrincipalWithoutCredentials(t *testing.T) {

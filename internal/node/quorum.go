@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/skeinmq/skein/internal/token"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/token"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // logFirstCall carries a topology.LogID and returns the start of the receiver's copy.

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/replication"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
 // Records below a follower's high watermark are committed, whatever has happened since. A follower

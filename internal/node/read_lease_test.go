@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/replication"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
 // leasePair is a leader and its follower 1, on one clock.

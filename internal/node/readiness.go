@@ -9,9 +9,9 @@ import (
 
 	"github.com/skeinmq/skein/internal/auth"
 	"github.com/skeinmq/skein/internal/conf"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/ownership"
 	"github.com/skeinmq/skein/internal/replication"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
 // contactTimeouts is how long, in failure timeouts, all ranges of a broker may be without a quorum

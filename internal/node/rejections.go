@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // rejections tracks peers that reject this broker's hello. Without it, cluster status would show

@@ -4,13 +4,13 @@ import (
 	"context"
 
 	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/core/recordbatch"
+	"github.com/skeinmq/skein/internal/core/token"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/interbroker"
+	"github.com/skeinmq/skein/internal/metadata/topics"
 	"github.com/skeinmq/skein/internal/ownership"
-	"github.com/skeinmq/skein/internal/recordbatch"
 	"github.com/skeinmq/skein/internal/replication"
-	"github.com/skeinmq/skein/internal/token"
-	"github.com/skeinmq/skein/internal/topics"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
 func (n *node) makeReplication() (err error) {

@@ -1,8 +1,8 @@
 package node
 
 import (
+	"github.com/skeinmq/skein/internal/archive/restore/receiver"
 	"github.com/skeinmq/skein/internal/core/access"
-	"github.com/skeinmq/skein/internal/restore/receiver"
 )
 
 func (n *node) restoreReceiver() *receiver.Service {

@@ -10,11 +10,11 @@ import (
 	"runtime"
 
 	"github.com/rs/zerolog"
+	"github.com/skeinmq/skein/internal/archive/objectstore"
 	"github.com/skeinmq/skein/internal/conf"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/discovery"
 	"github.com/skeinmq/skein/internal/localdb"
-	"github.com/skeinmq/skein/internal/objectstore"
 	"golang.org/x/sync/errgroup"
 )
 

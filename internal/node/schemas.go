@@ -5,9 +5,9 @@ import (
 	"fmt"
 
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/registry"
-	"github.com/skeinmq/skein/internal/registry/remote"
-	"github.com/skeinmq/skein/internal/schema/serde"
+	"github.com/skeinmq/skein/internal/metadata/registry"
+	"github.com/skeinmq/skein/internal/metadata/registry/remote"
+	"github.com/skeinmq/skein/internal/metadata/schema/serde"
 )
 
 func (n *node) makeSchemas() (err error) {

@@ -3,7 +3,7 @@ package node
 import (
 	"context"
 
-	"github.com/skeinmq/skein/internal/scrub"
+	"github.com/skeinmq/skein/internal/replication/scrub"
 )
 
 func (n *node) makeScrubber() (err error) {

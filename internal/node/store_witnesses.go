@@ -11,9 +11,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/skeinmq/skein/internal/objectstore"
-	"github.com/skeinmq/skein/internal/topology"
-	"github.com/skeinmq/skein/internal/wait"
+	"github.com/skeinmq/skein/internal/archive/objectstore"
+	"github.com/skeinmq/skein/internal/base/wait"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // storeProbeCall has an empty request. The response is the sender's probe object, as the receiver

@@ -9,10 +9,10 @@ import (
 	"time"
 
 	"github.com/rs/zerolog"
+	"github.com/skeinmq/skein/internal/core/placement"
+	"github.com/skeinmq/skein/internal/core/token"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
-	"github.com/skeinmq/skein/internal/placement"
-	"github.com/skeinmq/skein/internal/token"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
 const (

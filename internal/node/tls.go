@@ -8,7 +8,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/rs/zerolog"
-	"github.com/skeinmq/skein/internal/certs"
+	"github.com/skeinmq/skein/internal/base/certs"
 	"github.com/skeinmq/skein/internal/conf"
 )
 

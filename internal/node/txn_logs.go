@@ -7,13 +7,13 @@ import (
 	"sync"
 	"time"
 
+	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/token"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
-	"github.com/skeinmq/skein/internal/statelog"
-	"github.com/skeinmq/skein/internal/token"
-	"github.com/skeinmq/skein/internal/topology"
-	"github.com/skeinmq/skein/internal/txnlog"
-	"github.com/skeinmq/skein/internal/wait"
+	"github.com/skeinmq/skein/internal/replication/statelog"
+	"github.com/skeinmq/skein/internal/transactions/txnlog"
 )
 
 func (n *node) makeTxnLogs() error {

@@ -7,9 +7,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promauto"
 	"github.com/rs/zerolog"
 	"github.com/skeinmq/skein/internal/conf"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/discovery/kube"
 	"github.com/skeinmq/skein/internal/localdb"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
 // nodeZoneKey holds the last zone that was read from the Kubernetes node.

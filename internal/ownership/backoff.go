@@ -3,7 +3,7 @@ package ownership
 import (
 	"time"
 
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // maxYieldDoublings bounds the wait after promising another broker's ballot.

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skeinmq/skein/internal/token"
+	"github.com/skeinmq/skein/internal/core/token"
 )
 
 var (

@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skeinmq/skein/internal/token"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/token"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 func (s *store) HighWatermark(log topology.LogID) topology.Offset { return s.hw[log] }

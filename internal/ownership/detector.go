@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/ownership/history"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
 const (

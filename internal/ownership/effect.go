@@ -3,7 +3,7 @@ package ownership
 import (
 	"time"
 
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // Effect is an output of a Machine. Effects are executed in order, and a Persist must complete before

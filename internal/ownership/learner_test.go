@@ -5,7 +5,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // P4: a restart applies every range's decisions again, because a crash may have come between Persist

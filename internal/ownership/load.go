@@ -9,8 +9,8 @@ import (
 	"strings"
 
 	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/ownership/pages"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
 // Ledger is stable storage. Update is atomic, and with sync it returns once it is durable (O5).

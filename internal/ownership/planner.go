@@ -4,10 +4,10 @@ import (
 	"slices"
 
 	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/core/placement"
+	"github.com/skeinmq/skein/internal/core/token"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/ownership/history"
-	"github.com/skeinmq/skein/internal/placement"
-	"github.com/skeinmq/skein/internal/token"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
 // planner holds the placement that this broker moves the cluster toward (R5), and builds the

@@ -4,8 +4,8 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/skeinmq/skein/internal/placement"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/placement"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 func level3() topology.FeatureLevel { return topology.Level3 }

@@ -4,9 +4,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/skeinmq/skein/internal/core/token"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/ownership/history"
-	"github.com/skeinmq/skein/internal/token"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
 // stableTenure is how long a broker must lead a range before its earlier losses are forgotten.

@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skeinmq/skein/internal/token"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/token"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // F1.4, O12: the leader names a returning replica's new disk in the next generation.

@@ -3,8 +3,8 @@ package ownership
 import (
 	"slices"
 
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/ownership/history"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
 // maxPruned bounds how many decisions a broker rewrites at once.

@@ -3,8 +3,8 @@ package ownership
 import (
 	"time"
 
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/ownership/history"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
 // quorumMonitor logs the generations that have lacked a quorum for a failure timeout, the brokers that

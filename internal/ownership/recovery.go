@@ -7,8 +7,8 @@ import (
 	"slices"
 
 	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/ownership/history"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
 // defaultMargin is how many offsets a forced decision skips above the highest known end of a log,

@@ -4,8 +4,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/ownership/pages"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
 // rpc sends requests and matches their responses. A request to this broker is queued and served like

@@ -5,8 +5,8 @@ import (
 	"testing"
 
 	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/ownership/pages"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
 func (r *rig) setLevel(level topology.FeatureLevel) {

@@ -4,9 +4,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/skeinmq/skein/internal/core/token"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/ownership/history"
-	"github.com/skeinmq/skein/internal/token"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
 // clusterSize tracks N, the number of brokers (R4). Ordinals from N up are decommissioning.

@@ -4,8 +4,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/skeinmq/skein/internal/placement"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/placement"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // Route is the open generation of a range and this broker's role in it.

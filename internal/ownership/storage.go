@@ -7,8 +7,8 @@ import (
 	"slices"
 
 	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/ownership/pages"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
 // Keys in stable storage. <id> is a generation's start (8 bytes, with the sign flipped so that keys

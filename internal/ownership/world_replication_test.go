@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/core/token"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/ownership/history"
-	"github.com/skeinmq/skein/internal/token"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
 // The model of replication: what a broker holds survives its crash at once, as with flush=always.

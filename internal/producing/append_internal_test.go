@@ -7,9 +7,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/skeinmq/skein/internal/core/recordbatch"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/producing/fixture"
-	"github.com/skeinmq/skein/internal/recordbatch"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
 // A record that this program makes is stored once for its key, with its key and headers, also where those it added make it

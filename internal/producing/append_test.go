@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/producing/fixture"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
 func TestHTTPResponseTimeout(t *testing.T) { // 504: the outcome is not known

@@ -3,8 +3,8 @@ package producing
 import (
 	"sync"
 
-	"github.com/skeinmq/skein/internal/memory"
-	"github.com/skeinmq/skein/internal/recordbatch"
+	"github.com/skeinmq/skein/internal/base/memory"
+	"github.com/skeinmq/skein/internal/core/recordbatch"
 )
 
 // keepBytes is the largest builder that is pooled. Builders belong to batches in flight, so an idle

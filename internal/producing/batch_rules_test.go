@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skeinmq/skein/internal/recordbatch"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/recordbatch"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // defaultLimits are the Topics of a broker with a max-record-bytes of 1,000.

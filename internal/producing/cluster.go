@@ -4,9 +4,9 @@ import (
 	"context"
 	"errors"
 
+	"github.com/skeinmq/skein/internal/core/token"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
-	"github.com/skeinmq/skein/internal/token"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
 // Replicator stores batches on a quorum of the replicas of a generation that this broker leads.

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/skeinmq/skein/internal/topology"
-	"github.com/skeinmq/skein/internal/wait"
+	"github.com/skeinmq/skein/internal/base/wait"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 const (

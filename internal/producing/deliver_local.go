@@ -7,11 +7,11 @@ import (
 	"slices"
 	"time"
 
+	"github.com/skeinmq/skein/internal/base/memory"
+	"github.com/skeinmq/skein/internal/core/recordbatch"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
-	"github.com/skeinmq/skein/internal/memory"
 	"github.com/skeinmq/skein/internal/producing/dedup"
-	"github.com/skeinmq/skein/internal/recordbatch"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
 // isGenerationOver reports whether a batch was rejected because its generation has ended.

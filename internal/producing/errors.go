@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 func isUnknown(err error) bool { return errors.Is(err, topology.ErrOutcomeUnknown) }

@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/skeinmq/skein/internal/memory"
+	"github.com/skeinmq/skein/internal/base/memory"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/producing/dedup"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
 // maxForward limits the bytes of batches in a frame, unless a single batch is larger.

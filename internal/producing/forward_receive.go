@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/skeinmq/skein/internal/memory"
+	"github.com/skeinmq/skein/internal/base/memory"
 )
 
 // inbound collects the results for the batches of one forwarded frame or local client request.

@@ -5,9 +5,9 @@ import (
 	"fmt"
 
 	"github.com/google/uuid"
-	"github.com/skeinmq/skein/internal/cursor"
-	"github.com/skeinmq/skein/internal/recordbatch"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/base/binread"
+	"github.com/skeinmq/skein/internal/core/recordbatch"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // Produce frames between brokers. Integers are big-endian, and the first byte is the kind:
@@ -88,7 +88,7 @@ type receivedBatch struct {
 }
 
 // readTopic reads a topic's ID, partition count and name.
-func readTopic(r *cursor.BigEndian) (destination, error) {
+func readTopic(r *binread.BigEndian) (destination, error) {
 	id := r.Bytes(16)
 	layout, name := topology.Layout(r.Uint16()), ""
 	name = string(r.Bytes(int(r.Uint8())))
@@ -118,7 +118,7 @@ func (t *destination) at(p int) (*destination, error) {
 // decodeForward parses a frame of batches and its generation. It validates batch headers and leaves
 // checksums to the store. Errors wrap errFrame.
 func decodeForward(frame []byte) ([]receivedBatch, topology.Version, error) {
-	r := &cursor.BigEndian{Rest: frame}
+	r := &binread.BigEndian{Rest: frame}
 	if kind := r.Uint8(); kind != frameBatches {
 		return nil, 0, fmt.Errorf("%w: kind %d", errFrame, kind)
 	}
@@ -183,7 +183,7 @@ func encodeResults(results []batchResult) []byte {
 
 // decodeResults parses the response to a frame of batches. Errors wrap errFrame.
 func decodeResults(response []byte) ([]batchResult, error) {
-	r := &cursor.BigEndian{Rest: response}
+	r := &binread.BigEndian{Rest: response}
 	if kind := r.Uint8(); kind != frameResults {
 		return nil, fmt.Errorf("%w: response of kind %d", errFrame, kind)
 	}

@@ -4,7 +4,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // groupCommit holds the batches that a pipeline writes together. It fills, closes, is sealed and is

@@ -7,8 +7,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/producing/dedup"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
 // Adding partitions changes where a request's records belong, but an idempotency key is known only

@@ -8,8 +8,8 @@ import (
 	"slices"
 
 	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/producing/dedup"
-	"github.com/skeinmq/skein/internal/topology"
 	"golang.org/x/sync/errgroup"
 )
 

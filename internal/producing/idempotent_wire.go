@@ -7,9 +7,9 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/skeinmq/skein/internal/cursor"
-	"github.com/skeinmq/skein/internal/recordbatch"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/base/binread"
+	"github.com/skeinmq/skein/internal/core/recordbatch"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // encodeIdempotent encodes iw as a frame:
@@ -60,7 +60,7 @@ func encodeIdempotent(iw *idempotentWrite) []byte {
 //
 // Errors: errFrame and those of recordList.fill.
 func decodeIdempotent(ctx context.Context, frame []byte, list *recordList) (*idempotentWrite, error) {
-	r := &cursor.BigEndian{Rest: frame}
+	r := &binread.BigEndian{Rest: frame}
 	iw := new(idempotentWrite)
 	expected := topology.Offset(-1)
 	switch kind := r.Uint8(); kind {
@@ -114,7 +114,7 @@ func encodeIdempotentResult(r idempotentResult, code resultCode) []byte {
 
 // decodeIdempotentResult parses the response to an idempotentWrite. Errors wrap errFrame.
 func decodeIdempotentResult(response []byte) (res idempotentResult, code resultCode, err error) {
-	r := &cursor.BigEndian{Rest: response}
+	r := &binread.BigEndian{Rest: response}
 	kind := r.Uint8()
 	code = resultCode(r.Uint8())
 	res = idempotentResult{base: topology.Offset(r.Uint64()), version: topology.Version(r.Uint32()), time: int64(r.Uint64()), duplicate: code == codeDuplicate}

@@ -6,12 +6,12 @@ import (
 	"net/http/httptest"
 	"testing"
 
-	"github.com/skeinmq/skein/internal/httpd"
+	_ "github.com/skeinmq/skein/internal/base/testgc"
+	"github.com/skeinmq/skein/internal/core/recordbatch"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/producing/dedup"
 	"github.com/skeinmq/skein/internal/producing/fixture"
-	"github.com/skeinmq/skein/internal/recordbatch"
-	_ "github.com/skeinmq/skein/internal/testgc"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/transport/httpd"
 	"github.com/skeinmq/skein/internal/transport/producehttp"
 	"go.uber.org/goleak"
 )

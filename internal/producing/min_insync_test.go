@@ -9,8 +9,8 @@ import (
 
 	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/producing/fixture"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
 // strictReplicas requires three copies of every record.

@@ -6,9 +6,9 @@ import (
 	"strings"
 
 	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/recordbatch"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/producing/dedup"
-	"github.com/skeinmq/skein/internal/recordbatch"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
 // Mirrors takes the batches that Kafka clients send to a topic that follows a link's source (M8).

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/skeinmq/skein/internal/token"
+	"github.com/skeinmq/skein/internal/core/token"
 )
 
 // pipelineSet holds the pipelines of one ring. It is immutable.

@@ -4,7 +4,7 @@ import (
 	"cmp"
 
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // receipts is a completed request, viewed as core.Receipts.

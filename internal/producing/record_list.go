@@ -6,9 +6,9 @@ import (
 	"time"
 	"unsafe"
 
-	"github.com/skeinmq/skein/internal/memory"
-	"github.com/skeinmq/skein/internal/recordbatch"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/base/memory"
+	"github.com/skeinmq/skein/internal/core/recordbatch"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // Memory accounting.

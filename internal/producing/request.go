@@ -7,10 +7,10 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/recordbatch"
+	"github.com/skeinmq/skein/internal/core/token"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/producing/dedup"
-	"github.com/skeinmq/skein/internal/recordbatch"
-	"github.com/skeinmq/skein/internal/token"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
 // request is the state of one Append call.

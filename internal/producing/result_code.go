@@ -5,8 +5,8 @@ import (
 	"fmt"
 
 	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/producing/dedup"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
 // resultCode is the outcome of a forwarded batch. The values are part of the peer protocol.

@@ -3,8 +3,8 @@ package producing
 import (
 	"testing"
 
-	"github.com/skeinmq/skein/internal/token"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/token"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // leaderPerPartition routes partition p of a topic to broker p+1.

@@ -3,9 +3,9 @@ package producing
 import (
 	"math"
 
+	"github.com/skeinmq/skein/internal/core/recordbatch"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/producing/dedup"
-	"github.com/skeinmq/skein/internal/recordbatch"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
 // sequencer numbers the batches that a pipeline forwards, so that the leader can drop duplicates.

@@ -3,8 +3,8 @@ package producing
 import (
 	"testing"
 
-	"github.com/skeinmq/skein/internal/recordbatch"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/recordbatch"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 func TestTimestampBoundIsCloseOrUnknown(t *testing.T) {

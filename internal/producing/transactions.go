@@ -6,12 +6,12 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/skeinmq/skein/internal/base/memory"
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/memory"
-	"github.com/skeinmq/skein/internal/recordbatch"
-	"github.com/skeinmq/skein/internal/topology"
-	"github.com/skeinmq/skein/internal/txnlog"
-	"github.com/skeinmq/skein/internal/txnlog/txnstate"
+	"github.com/skeinmq/skein/internal/core/recordbatch"
+	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/transactions/txnlog"
+	"github.com/skeinmq/skein/internal/transactions/txnlog/txnstate"
 )
 
 // Transactions is the transaction state of the logs that this broker leads. See txnlog.Service.

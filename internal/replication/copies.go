@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
-	"github.com/skeinmq/skein/internal/topology"
-	"github.com/skeinmq/skein/internal/wait"
+	"github.com/skeinmq/skein/internal/base/wait"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // A topic may require more copies than a majority before a record is acknowledged (P15). That does

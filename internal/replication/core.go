@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/skeinmq/skein/internal/token"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/token"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // Core is the replication state of one broker. It routes each event to the part that handles it.

@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
 // damageFirstBatch corrupts offset 0 of partition 0, and reads it so that the store knows.

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // T3: a topic is deleted while its batches are in flight.

@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
 // P5, O2: a fetch for a decision may use the reserve of a full disk.

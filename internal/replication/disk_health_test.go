@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data/memfs"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
 // O19: a write that finds the leader's disk full waits for the handover instead of failing.

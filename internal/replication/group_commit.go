@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
 // groupCommit is the batches of one GroupCommit. Group commits are reused, so their lifetime has two rules:

@@ -6,9 +6,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/skeinmq/skein/internal/core/token"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
-	"github.com/skeinmq/skein/internal/token"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
 // P1: each batch of a group commit has its own outcome, in every order of accepted (a), rejected (r)

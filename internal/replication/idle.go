@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // sweeper retires idle logs (P10). Only the active logs of a generation have a span. Every other log

@@ -8,7 +8,7 @@ import (
 	"sync"
 
 	"github.com/google/uuid"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // layoutCache is the Core's view of topic layouts. A layout places a log on the ring.

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // deferring returns a cluster with three acknowledged records, two of them deferred for broker 2.

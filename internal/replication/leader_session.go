@@ -4,8 +4,8 @@ import (
 	"time"
 
 	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/replication/wire"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
 // followerSession is a leader's view of one follower in one generation (P2):

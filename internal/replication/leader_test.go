@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 func TestP1MajorityAcknowledges(t *testing.T) {

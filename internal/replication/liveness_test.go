@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // O8: a follower reports a silent leader, and reports when it is heard again.

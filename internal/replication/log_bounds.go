@@ -3,8 +3,8 @@ package replication
 import (
 	"slices"
 
-	"github.com/skeinmq/skein/internal/token"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/token"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // ledAt returns the unsealed generation that this broker leads at a token, or nil. It takes no lock.

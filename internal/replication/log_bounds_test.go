@@ -3,9 +3,9 @@ package replication
 import (
 	"testing"
 
+	"github.com/skeinmq/skein/internal/core/recordbatch"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
-	"github.com/skeinmq/skein/internal/recordbatch"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
 // The log has version 1 at offsets 0 to 2, version 3 at 3 to 5, and version 4 at 6 and 7.

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // StartRequest asks a replica of a generation to advance a log's start to a committed offset (P9).

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // P9: followers learn the log start, and one that is behind it continues from there.

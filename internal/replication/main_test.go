@@ -3,7 +3,7 @@ package replication
 import (
 	"testing"
 
-	_ "github.com/skeinmq/skein/internal/testgc"
+	_ "github.com/skeinmq/skein/internal/base/testgc"
 	"go.uber.org/goleak"
 )
 

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // TestP7RandomRuns mixes delayed and lost messages, slow and failing disks, and leader changes. An

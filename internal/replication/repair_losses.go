@@ -7,8 +7,8 @@ import (
 	"sync"
 
 	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
 // lostAfter is how often all sources must lack a piece before it counts as lost (P4).

@@ -7,10 +7,10 @@ import (
 	"sync"
 	"time"
 
+	"github.com/skeinmq/skein/internal/base/wait"
+	"github.com/skeinmq/skein/internal/core/recordbatch"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
-	"github.com/skeinmq/skein/internal/recordbatch"
-	"github.com/skeinmq/skein/internal/topology"
-	"github.com/skeinmq/skein/internal/wait"
 )
 
 // windowPollEvery is how often an Append checks a full window.

@@ -6,9 +6,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skeinmq/skein/internal/core/token"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
-	"github.com/skeinmq/skein/internal/token"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
 // If its outcome were unknown, deduplication would accept the producer's next batch after it.

@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/replication/wire"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
 // outgoing is a queued frame.

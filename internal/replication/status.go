@@ -3,8 +3,8 @@ package replication
 import (
 	"time"
 
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/replication/wire"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
 // RangeStatus is the replication state of one open generation on this broker.

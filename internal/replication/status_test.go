@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // Kafka Streams empties its repartition topics all the time, also while a follower is down.

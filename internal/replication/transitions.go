@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // transitions carries out the requests of ownership in order. One that waits for the disk blocks

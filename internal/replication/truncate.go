@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/google/uuid"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // untruncated maps each log whose truncation failed to the decision to retry. Such a log takes no

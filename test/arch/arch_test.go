@@ -17,28 +17,28 @@ const module = "github.com/skeinmq/skein"
 // layers gives each package its height. An import goes strictly down, so two packages of one height never import each
 // other: siblings meet only in internal/node.
 var layers = [][]string{
-	{"internal/units", "internal/wait", "internal/crc32c", "internal/cursor", "internal/schema"},
-	{"internal/token", "internal/objectstore", "internal/certs", "client"},
-	{"internal/topology"},
-	{"internal/recordbatch", "internal/memory", "internal/fair", "internal/placement", "internal/ownership/history", "internal/ownership/pages", "internal/replication/wire", "internal/statelog/journal"},
-	{"internal/search", "internal/core"},
-	{"internal/core/access", "internal/manifest", "internal/registry/subjects", "internal/links/report", "internal/links/cutover"},
+	{"internal/base/units", "internal/base/wait", "internal/base/crc32c", "internal/base/binread", "internal/metadata/schema"},
+	{"internal/core/token", "internal/archive/objectstore", "internal/base/certs", "client"},
+	{"internal/core/topology"},
+	{"internal/core/recordbatch", "internal/base/memory", "internal/base/fair", "internal/core/placement", "internal/ownership/history", "internal/ownership/pages", "internal/replication/wire", "internal/replication/statelog/journal"},
+	{"internal/core/search", "internal/core"},
+	{"internal/core/access", "internal/core/manifest", "internal/metadata/registry/subjects", "internal/links/report", "internal/links/cutover"},
 	{"internal/data/span", "internal/data/vfs"},
 	{"internal/data/diskspace", "internal/data/index", "internal/data/journal"},
 	{"internal/data/checkpoint", "internal/data/segment"},
 	{"internal/data/spill"},
-	{"api", "internal/conf", "internal/data", "internal/discovery", "internal/httpd", "internal/lag", "internal/localdb", "internal/recordjson", "internal/upkeep"},
-	{"internal/registry/remote", "internal/registry/schemacache", "internal/schema/serde", "internal/lag/kafka", "internal/apiclient", "internal/committed"},
-	{"internal/archive", "internal/cli/bench", "internal/demo", "internal/importing", "internal/links/source", "internal/kafkagroups/consumergroup"},
-	{"internal/backup/cut", "internal/restore/receiver", "internal/consuming/assign", "internal/consuming/fetch", "internal/consuming/offsets", "internal/kafkagroups/classic", "internal/transactions/txnmachine", "internal/outbox/redo", "internal/txnlog/txnstate", "internal/statelog", "internal/transport/codec", "internal/transport/sse"},
-	{"internal/producing/dedup", "internal/restore", "internal/txnlog", "internal/transport/ingest", "internal/transport/guard"},
-	{"internal/admin", "internal/backup", "internal/links", "internal/auth", "internal/kafkagroups", "internal/transactions", "internal/oidc", "internal/outbox", "internal/transport/producehttp", "internal/transport/polar", "internal/transport/kafka", "internal/transport/consumehttp", "internal/transport/adminhttp", "internal/registry", "internal/transport/registryhttp", "internal/transport/console", "internal/lag/native", "internal/lag/notify", "internal/lag/web", "internal/cli", "internal/compaction", "internal/scrub", "internal/consuming", "internal/interbroker", "internal/ownership", "internal/producing", "internal/replication", "internal/topics", "internal/discovery/kube", "internal/lag/zookeeper"},
-	{"internal/monitor", "internal/node"},
+	{"api", "internal/conf", "internal/data", "internal/discovery", "internal/transport/httpd", "internal/lag", "internal/localdb", "internal/core/recordjson", "internal/metadata/upkeep"},
+	{"internal/metadata/registry/remote", "internal/metadata/registry/schemacache", "internal/metadata/schema/serde", "internal/lag/kafka", "internal/transport/apiclient", "internal/transactions/committed"},
+	{"internal/archive", "internal/cli/bench", "internal/cli/demo", "internal/producing/importing", "internal/links/source", "internal/consuming/kafkagroups/consumergroup"},
+	{"internal/archive/backup/cut", "internal/archive/restore/receiver", "internal/consuming/assign", "internal/consuming/fetch", "internal/consuming/offsets", "internal/consuming/kafkagroups/groupmachine", "internal/transactions/txnmachine", "internal/transactions/outbox/redo", "internal/transactions/txnlog/txnstate", "internal/replication/statelog", "internal/transport/codec", "internal/transport/sse"},
+	{"internal/producing/dedup", "internal/archive/restore", "internal/transactions/txnlog", "internal/transport/ingest", "internal/transport/guard"},
+	{"internal/metadata/admin", "internal/archive/backup", "internal/links", "internal/auth", "internal/consuming/kafkagroups", "internal/transactions", "internal/auth/oidc", "internal/transactions/outbox", "internal/transport/producehttp", "internal/transport/polar", "internal/transport/kafka", "internal/transport/consumehttp", "internal/transport/adminhttp", "internal/metadata/registry", "internal/transport/registryhttp", "internal/transport/console", "internal/lag/native", "internal/lag/notify", "internal/lag/web", "internal/cli", "internal/replication/compaction", "internal/replication/scrub", "internal/consuming", "internal/interbroker", "internal/ownership", "internal/producing", "internal/replication", "internal/metadata/topics", "internal/discovery/kube", "internal/lag/zookeeper"},
+	{"internal/lag/monitor", "internal/node"},
 	{"cmd/broker", "examples/go/http", "examples/go/kafka"},
 }
 
 // twins stand in for the real thing in tests, so only tests import them.
-var twins = []string{"internal/data/memfs", "internal/objectstore/storetest", "internal/certs/certstest", "internal/producing/fixture", "internal/producing/producingtest", "internal/node/nodetest", "internal/upkeep/upkeeptest", "internal/transport/codec/codectest", "internal/testgc"}
+var twins = []string{"internal/data/memfs", "internal/archive/objectstore/storetest", "internal/base/certs/certstest", "internal/producing/fixture", "internal/producing/producingtest", "internal/node/nodetest", "internal/metadata/upkeep/upkeeptest", "internal/transport/codec/codectest", "internal/base/testgc"}
 
 // pkg is what `go list -json` tells of a package.
 type pkg struct {
@@ -153,9 +153,9 @@ func TestNothingImportsTest(t *testing.T) {
 
 // TestTokenNeedsOnlyTheStandardLibrary: the bottom of the picture stays light, so tools of others can use it.
 func TestTokenNeedsOnlyTheStandardLibrary(t *testing.T) {
-	for _, p := range list(t, "-deps", "./internal/token") {
+	for _, p := range list(t, "-deps", "./internal/core/token") {
 		if !p.Standard && !strings.HasPrefix(p.ImportPath, module) {
-			t.Errorf("internal/token needs %s", p.ImportPath)
+			t.Errorf("internal/core/token needs %s", p.ImportPath)
 		}
 	}
 }

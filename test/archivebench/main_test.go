@@ -16,7 +16,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skeinmq/skein/internal/objectstore/storetest"
+	"github.com/skeinmq/skein/internal/archive/objectstore/storetest"
 	"github.com/skeinmq/skein/test/harness"
 	"github.com/twmb/franz-go/pkg/kgo"
 )

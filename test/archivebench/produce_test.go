@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skeinmq/skein/internal/objectstore"
-	"github.com/skeinmq/skein/internal/objectstore/storetest"
+	"github.com/skeinmq/skein/internal/archive/objectstore"
+	"github.com/skeinmq/skein/internal/archive/objectstore/storetest"
 )
 
 // BenchmarkProduceCPU compares the CPU time of three brokers with and without an archive. The two

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skeinmq/skein/internal/objectstore/storetest"
+	"github.com/skeinmq/skein/internal/archive/objectstore/storetest"
 )
 
 // BenchmarkReplaceDisk measures the time from a broker's start on an empty disk until it has all local

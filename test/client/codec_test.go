@@ -18,8 +18,8 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/client"
-	"github.com/skeinmq/skein/internal/recordbatch"
-	"github.com/skeinmq/skein/internal/token"
+	"github.com/skeinmq/skein/internal/core/recordbatch"
+	"github.com/skeinmq/skein/internal/core/token"
 	"pgregory.net/rapid"
 )
 

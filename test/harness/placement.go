@@ -5,8 +5,8 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/skeinmq/skein/internal/placement"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/placement"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // placement returns the ranges that a cluster of n brokers converges to.

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skeinmq/skein/internal/certs"
+	"github.com/skeinmq/skein/internal/base/certs"
 )
 
 // PeerName is the DNS name that identifies a broker's certificate.

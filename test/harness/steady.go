@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skeinmq/skein/internal/token"
+	"github.com/skeinmq/skein/internal/core/token"
 )
 
 // SteadyOptions size a Steady.

@@ -13,9 +13,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skeinmq/skein/internal/backup/cut"
-	"github.com/skeinmq/skein/internal/objectstore"
-	"github.com/skeinmq/skein/internal/objectstore/storetest"
+	"github.com/skeinmq/skein/internal/archive/backup/cut"
+	"github.com/skeinmq/skein/internal/archive/objectstore"
+	"github.com/skeinmq/skein/internal/archive/objectstore/storetest"
 	"github.com/skeinmq/skein/test/harness"
 	"github.com/twmb/franz-go/pkg/kgo"
 )

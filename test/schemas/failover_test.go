@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skeinmq/skein/internal/wait"
+	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/test/harness"
 	"github.com/twmb/franz-go/pkg/sr"
 )

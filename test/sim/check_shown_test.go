@@ -3,7 +3,7 @@ package sim
 import (
 	"fmt"
 
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // pin notes what somebody could read at an offset: it never changes, and stands nowhere else.

@@ -6,9 +6,9 @@ import (
 	"slices"
 
 	"github.com/google/uuid"
-	"github.com/skeinmq/skein/internal/recordbatch"
-	"github.com/skeinmq/skein/internal/token"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/recordbatch"
+	"github.com/skeinmq/skein/internal/core/token"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // checker sees everything that happens in the cluster at once, which no broker can, and ends the run when something is

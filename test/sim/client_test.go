@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/skeinmq/skein/internal/recordbatch"
-	"github.com/skeinmq/skein/internal/token"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/recordbatch"
+	"github.com/skeinmq/skein/internal/core/token"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // writer is a client that writes records of one key, one after the other: it tries each until it is acknowledged. It

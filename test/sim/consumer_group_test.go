@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/google/uuid"
-	"github.com/skeinmq/skein/internal/kafkagroups/classic"
-	"github.com/skeinmq/skein/internal/kafkagroups/consumergroup"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/consuming/kafkagroups/consumergroup"
+	"github.com/skeinmq/skein/internal/consuming/kafkagroups/groupmachine"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // TestConsumerGroupSeeds runs a group whose members restart with either protocol, through lost,
@@ -32,7 +32,7 @@ func TestConsumerGroupSeeds(t *testing.T) {
 func TestReplicatedConsumerGroupSeeds(t *testing.T) {
 	runSeeds(t, 3, Config{Brokers: 3, Faulty: 20 * time.Second, Every: 1500 * time.Millisecond, Script: func(s *Sim) {
 		l := &groupLog{s: s, id: topology.LogID{Topic: s.topics[0].id}, payloads: map[string][]byte{}, loaded: map[*broker]*groupCoordinator{}}
-		g := startConsumerGroup(s, func(request func(*classic.Machine, time.Time)) {
+		g := startConsumerGroup(s, func(request func(*groupmachine.Machine, time.Time)) {
 			if b := s.findLeader(groupToken); b != nil {
 				b.guard(func() {
 					if co := l.serve(b); co != nil {
@@ -79,13 +79,13 @@ func runOnModelLog(seed uint64, tracing bool) (trace string, err error) {
 // prefix of its last copy.
 type modelLog struct {
 	s       *Sim
-	config  classic.Config
+	config  groupmachine.Config
 	records [][]byte
-	machine *classic.Machine // nil during an election
+	machine *groupmachine.Machine // nil during an election
 	writing bool
 }
 
-func (l *modelLog) serve(request func(*classic.Machine, time.Time)) {
+func (l *modelLog) serve(request func(*groupmachine.Machine, time.Time)) {
 	if l.machine != nil {
 		request(l.machine, epoch.Add(l.s.now))
 		l.write()
@@ -93,7 +93,7 @@ func (l *modelLog) serve(request func(*classic.Machine, time.Time)) {
 }
 
 func (l *modelLog) tick() {
-	l.serve((*classic.Machine).Tick)
+	l.serve((*groupmachine.Machine).Tick)
 	l.s.after(100*time.Millisecond, l.tick)
 }
 
@@ -130,13 +130,13 @@ func (l *modelLog) failOver(unacknowledged [][]byte) {
 	}
 	l.machine, l.records = nil, append(l.records, unacknowledged...)
 	l.s.after(l.s.between(0, 500*time.Millisecond), func() {
-		l.machine = classic.New(l.config)
+		l.machine = groupmachine.New(l.config)
 		for _, r := range l.records {
 			if err := l.machine.Apply(r); err != nil {
 				l.s.fail("replay %s: %v", r, err)
 			}
 		}
-		l.serve((*classic.Machine).Start)
+		l.serve((*groupmachine.Machine).Start)
 	})
 }
 
@@ -144,16 +144,16 @@ func (l *modelLog) failOver(unacknowledged [][]byte) {
 type consumerGroup struct {
 	s *Sim
 	// serve runs a request on the coordinator, if there is one.
-	serve     func(func(*classic.Machine, time.Time))
+	serve     func(func(*groupmachine.Machine, time.Time))
 	topics    []consumergroup.Topic
 	consumers []*consumer // the current process of each
 	processes int
-	lastOwner map[classic.Partition]*consumer
+	lastOwner map[groupmachine.Partition]*consumer
 	stopped   bool
 }
 
-func startConsumerGroup(s *Sim, serve func(func(*classic.Machine, time.Time))) *consumerGroup {
-	g := &consumerGroup{s: s, serve: serve, lastOwner: map[classic.Partition]*consumer{}, consumers: make([]*consumer, 2+s.rng.IntN(3))}
+func startConsumerGroup(s *Sim, serve func(func(*groupmachine.Machine, time.Time))) *consumerGroup {
+	g := &consumerGroup{s: s, serve: serve, lastOwner: map[groupmachine.Partition]*consumer{}, consumers: make([]*consumer, 2+s.rng.IntN(3))}
 	for i, name := range []string{"a", "b"} {
 		g.topics = append(g.topics, consumergroup.Topic{Name: name, ID: uuid.UUID{byte(i + 1)}, Partitions: 1 + s.rng.IntN(5)})
 	}
@@ -213,7 +213,7 @@ func (g *consumerGroup) owners() (names string) {
 		for _, topic := range c.topics {
 			t, _ := g.lookUpTopic(topic)
 			for i := range topology.Partition(t.Partitions) {
-				p := classic.Partition{Topic: topic, Index: i}
+				p := groupmachine.Partition{Topic: topic, Index: i}
 				owner := g.lastOwner[p]
 				if owner == nil || !owner.owns(p) {
 					return ""

@@ -7,10 +7,10 @@ import (
 	"slices"
 	"time"
 
+	"github.com/skeinmq/skein/internal/consuming/kafkagroups/consumergroup"
+	"github.com/skeinmq/skein/internal/consuming/kafkagroups/groupmachine"
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/kafkagroups/classic"
-	"github.com/skeinmq/skein/internal/kafkagroups/consumergroup"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
@@ -33,10 +33,10 @@ type consumer struct {
 	classic, eager, byRanges bool
 	stopped, rejoin          bool
 
-	assigned, owned []classic.Partition
+	assigned, owned []groupmachine.Partition
 	leaseEnd        time.Duration
 	complete        bool // the next heartbeat has all fields
-	reported        []classic.Partition
+	reported        []groupmachine.Partition
 }
 
 func (g *consumerGroup) start(instance string, isClassic bool) *consumer {
@@ -58,7 +58,7 @@ func (g *consumerGroup) start(instance string, isClassic bool) *consumer {
 
 // send delivers a request, and calls then once unless the process stops. A request with repeatable
 // set may also arrive after its timeout, or twice.
-func send[T any](c *consumer, repeatable bool, request func(*classic.Machine, time.Time, classic.Reply[T]), then classic.Reply[T]) {
+func send[T any](c *consumer, repeatable bool, request func(*groupmachine.Machine, time.Time, groupmachine.Reply[T]), then groupmachine.Reply[T]) {
 	s, finished := c.g.s, false
 	if c.g.stopped {
 		return
@@ -73,11 +73,11 @@ func send[T any](c *consumer, repeatable bool, request func(*classic.Machine, ti
 		}
 	}
 	faulty := func(p float64) bool { return !s.calm && s.chance(p) }
-	arrive := func(reply classic.Reply[T]) {
-		c.g.serve(func(m *classic.Machine, now time.Time) { request(m, now, reply) })
+	arrive := func(reply groupmachine.Reply[T]) {
+		c.g.serve(func(m *groupmachine.Machine, now time.Time) { request(m, now, reply) })
 	}
 	timeout := 700 * time.Millisecond
-	if _, parks := any(then).(classic.Reply[core.KafkaJoined]); parks && s.calm {
+	if _, parks := any(then).(groupmachine.Reply[core.KafkaJoined]); parks && s.calm {
 		timeout = 2 * consumerRebalance
 	}
 	s.after(timeout, func() { finish(*new(T), topology.ErrUnavailable) })
@@ -100,7 +100,7 @@ func isTransient(err error) bool {
 	return errors.Is(err, topology.ErrUnavailable) || errors.Is(err, topology.ErrNotLeader) || errors.Is(err, core.ErrReportRequired)
 }
 
-func (c *consumer) owns(p classic.Partition) bool {
+func (c *consumer) owns(p groupmachine.Partition) bool {
 	return !c.stopped && c.g.s.now < c.leaseEnd && slices.Contains(c.owned, p)
 }
 
@@ -127,7 +127,7 @@ func (c *consumer) acquire() {
 // revoke stops to consume the other partitions, and reports whether there were any.
 func (c *consumer) revoke() bool {
 	before := len(c.owned)
-	c.owned = slices.DeleteFunc(slices.Clone(c.owned), func(p classic.Partition) bool { return !slices.Contains(c.assigned, p) })
+	c.owned = slices.DeleteFunc(slices.Clone(c.owned), func(p groupmachine.Partition) bool { return !slices.Contains(c.assigned, p) })
 	return len(c.owned) < before
 }
 
@@ -145,8 +145,8 @@ func (c *consumer) commit() {
 	t, _ := c.g.lookUpTopic(p.Topic)
 	s.after(s.between(0, 2*time.Second), func() {
 		owner := c.g.lastOwner[p]
-		c.g.serve(func(m *classic.Machine, now time.Time) {
-			m.Commit(now, "tenant", session, []classic.Offset{{Partition: p, TopicID: t.ID}}, func(_ map[classic.Partition]bool, err error) {
+		c.g.serve(func(m *groupmachine.Machine, now time.Time) {
+			m.Commit(now, "tenant", session, []groupmachine.Offset{{Partition: p, TopicID: t.ID}}, func(_ map[groupmachine.Partition]bool, err error) {
 				if err == nil && owner != c {
 					s.fail("group safety: %s committed %v in epoch %d after %s got it", c.name, p, session.Generation, owner.name)
 				}
@@ -165,11 +165,11 @@ func (c *consumer) stop() {
 		if c.id.InstanceID != "" {
 			r.Epoch = core.LeaveTemporarily
 		}
-		send(c, true, func(m *classic.Machine, now time.Time, reply classic.Reply[core.ConsumerAssignment]) {
+		send(c, true, func(m *groupmachine.Machine, now time.Time, reply groupmachine.Reply[core.ConsumerAssignment]) {
 			m.ConsumerHeartbeat(now, "tenant", r, consumergroup.Match{}, reply)
 		}, nil)
 	case c.id.InstanceID == "":
-		send(c, true, func(m *classic.Machine, now time.Time, reply classic.Reply[[]error]) {
+		send(c, true, func(m *groupmachine.Machine, now time.Time, reply groupmachine.Reply[[]error]) {
 			m.Leave(now, "g", []core.KafkaIdentity{c.id}, reply)
 		}, nil)
 	}
@@ -195,7 +195,7 @@ func (c *consumer) heartbeat() {
 		}
 	}
 	reported := c.reported
-	send(c, true, func(m *classic.Machine, now time.Time, reply classic.Reply[core.ConsumerAssignment]) {
+	send(c, true, func(m *groupmachine.Machine, now time.Time, reply groupmachine.Reply[core.ConsumerAssignment]) {
 		if c.stopped && r.Epoch == 0 && c.id.InstanceID != "" {
 			return // no coordinator could tell it from the join of a new process
 		}
@@ -231,10 +231,10 @@ func (c *consumer) heartbeat() {
 	})
 }
 
-func partitionsOf(a core.ConsumerAssignment) (list []classic.Partition) {
+func partitionsOf(a core.ConsumerAssignment) (list []groupmachine.Partition) {
 	for _, t := range a.Partitions {
 		for _, index := range t.Partitions {
-			list = append(list, classic.Partition{Topic: t.Topic, Index: topology.Partition(index)})
+			list = append(list, groupmachine.Partition{Topic: t.Topic, Index: topology.Partition(index)})
 		}
 	}
 	return list
@@ -270,7 +270,7 @@ func (c *consumer) join() {
 		Group: "g", KafkaIdentity: c.id, ProtocolType: "consumer", RequireMemberID: true, CanSkipAssignment: true,
 		SessionTimeout: consumerSession, RebalanceTimeout: consumerRebalance, Protocols: []core.KafkaProtocol{{Name: "sim", Metadata: metadata.AppendTo(nil)}},
 	}
-	send(c, false, func(m *classic.Machine, now time.Time, reply classic.Reply[core.KafkaJoined]) {
+	send(c, false, func(m *groupmachine.Machine, now time.Time, reply groupmachine.Reply[core.KafkaJoined]) {
 		if !c.stopped {
 			m.Join(now, "tenant", r, reply)
 		}
@@ -289,7 +289,7 @@ func (c *consumer) join() {
 
 // assign is a cooperative assignor. A partition that moves gets no owner in this generation.
 func (g *consumerGroup) assign(members []core.KafkaMember) map[string][]byte {
-	subscribers, owner := map[string][]string{}, map[classic.Partition]string{}
+	subscribers, owner := map[string][]string{}, map[groupmachine.Partition]string{}
 	slices.SortFunc(members, func(a, b core.KafkaMember) int { return cmp.Compare(a.MemberID, b.MemberID) })
 	for _, m := range members {
 		var metadata kmsg.ConsumerMemberMetadata
@@ -298,7 +298,7 @@ func (g *consumerGroup) assign(members []core.KafkaMember) map[string][]byte {
 			subscribers[topic] = append(subscribers[topic], m.MemberID)
 		}
 		for _, t := range metadata.OwnedPartitions {
-			owner[classic.Partition{Topic: t.Topic, Index: topology.Partition(t.Partitions[0])}] = m.MemberID
+			owner[groupmachine.Partition{Topic: t.Topic, Index: topology.Partition(t.Partitions[0])}] = m.MemberID
 		}
 	}
 	assignments := map[string][]byte{}
@@ -307,7 +307,7 @@ func (g *consumerGroup) assign(members []core.KafkaMember) map[string][]byte {
 		for _, t := range g.topics {
 			for i := 0; i < t.Partitions && len(subscribers[t.Name]) > 0; i++ {
 				to := subscribers[t.Name][i%len(subscribers[t.Name])]
-				if to == m.MemberID && cmp.Or(owner[classic.Partition{Topic: t.Name, Index: topology.Partition(i)}], to) == to {
+				if to == m.MemberID && cmp.Or(owner[groupmachine.Partition{Topic: t.Name, Index: topology.Partition(i)}], to) == to {
 					a.Topics = append(a.Topics, kmsg.ConsumerMemberAssignmentTopic{Topic: t.Name, Partitions: []int32{int32(i)}})
 				}
 			}
@@ -319,14 +319,14 @@ func (g *consumerGroup) assign(members []core.KafkaMember) map[string][]byte {
 
 func (c *consumer) sync(assignments map[string][]byte) {
 	sent, r := c.g.s.now, core.KafkaSync{KafkaSession: c.session(), Assignments: assignments}
-	send(c, false, func(m *classic.Machine, now time.Time, reply classic.Reply[core.KafkaSynced]) {
+	send(c, false, func(m *groupmachine.Machine, now time.Time, reply groupmachine.Reply[core.KafkaSynced]) {
 		m.Sync(now, "tenant", r, reply)
 	}, func(synced core.KafkaSynced, err error) {
 		if err != nil {
 			c.recover(err, func() { c.sync(assignments) })
 			return
 		}
-		c.assigned, c.leaseEnd = classic.Assigned("consumer", synced.Assignment), sent+consumerLease
+		c.assigned, c.leaseEnd = groupmachine.Assigned("consumer", synced.Assignment), sent+consumerLease
 		c.g.s.tracef(nil, "%s: generation %d: synced %v", c.name, c.epoch, c.assigned)
 		if c.acquire(); c.revoke() {
 			c.rejoin = true
@@ -341,7 +341,7 @@ func (c *consumer) classicHeartbeat() {
 		return
 	}
 	sent, session := c.g.s.now, c.session()
-	send(c, true, func(m *classic.Machine, now time.Time, reply classic.Reply[struct{}]) {
+	send(c, true, func(m *groupmachine.Machine, now time.Time, reply groupmachine.Reply[struct{}]) {
 		m.Heartbeat(now, session, reply)
 	}, func(_ struct{}, err error) {
 		if err != nil {

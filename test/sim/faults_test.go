@@ -5,9 +5,9 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data/memfs"
 	"github.com/skeinmq/skein/internal/ownership"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
 // kind is a kind of fault.

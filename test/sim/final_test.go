@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/replication"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
 // opened and closed keep the list of generations that this broker takes part in, for repair and for the checker.

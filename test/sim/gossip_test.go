@@ -4,8 +4,8 @@ import (
 	"errors"
 	"time"
 
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/ownership"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
 const (

@@ -6,12 +6,12 @@ import (
 	"time"
 
 	"github.com/google/uuid"
-	"github.com/skeinmq/skein/internal/fair"
-	"github.com/skeinmq/skein/internal/kafkagroups/classic"
-	"github.com/skeinmq/skein/internal/kafkagroups/consumergroup"
-	"github.com/skeinmq/skein/internal/statelog/journal"
-	"github.com/skeinmq/skein/internal/token"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/base/fair"
+	"github.com/skeinmq/skein/internal/consuming/kafkagroups/consumergroup"
+	"github.com/skeinmq/skein/internal/consuming/kafkagroups/groupmachine"
+	"github.com/skeinmq/skein/internal/core/token"
+	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/replication/statelog/journal"
 )
 
 // groupBug is a deliberate violation of a coordinator rule, which the simulation must detect.
@@ -23,14 +23,14 @@ const (
 	loadTooLittle groupBug = "loads without the last records"
 )
 
-// groupLog runs classic.Machine on a simulated replicated log, as statelog does on a real one.
+// groupLog runs groupmachine.Machine on a simulated replicated log, as statelog does on a real one.
 type groupLog struct {
 	s        *Sim
 	bug      groupBug
 	id       topology.LogID
-	payloads map[string][]byte // the log holds unique tags, as the checker requires
-	start    topology.Offset   // of the last committed snapshot
-	config   classic.Config    // see groupConfig
+	payloads map[string][]byte   // the log holds unique tags, as the checker requires
+	start    topology.Offset     // of the last committed snapshot
+	config   groupmachine.Config // see groupConfig
 	loaded   map[*broker]*groupCoordinator
 	stopped  bool
 }
@@ -39,7 +39,7 @@ type groupLog struct {
 const groupToken = token.Min
 
 type groupCoordinator struct {
-	*classic.Machine
+	*groupmachine.Machine
 	generation topology.GenerationID
 	batch      journal.Batch // not yet written
 }
@@ -71,18 +71,18 @@ func (l *groupLog) serve(b *broker) *groupCoordinator {
 }
 
 // groupConfig configures all machines of one log.
-func groupConfig(lookUpTopic func(string) (consumergroup.Topic, bool)) classic.Config {
+func groupConfig(lookUpTopic func(string) (consumergroup.Topic, bool)) groupmachine.Config {
 	ids := 0
-	return classic.Config{
+	return groupmachine.Config{
 		NewID:        func() string { ids++; return fmt.Sprint(ids) },
 		TopicDeleted: func(uuid.UUID) bool { return false }, LookUpTopic: lookUpTopic,
 		InitialDelay: 100 * time.Millisecond, MaxBytes: 1 << 20, SnapshotBytes: 8 << 10,
-		Members: fair.NewPool("members", 1<<20), StoresOwners: func() bool { return true }, Rejected: func(classic.Pool, string) {},
+		Members: fair.NewPool("members", 1<<20), StoresOwners: func() bool { return true }, Rejected: func(groupmachine.Pool, string) {},
 	}
 }
 
 func (l *groupLog) load(b *broker, generation topology.GenerationID) *groupCoordinator {
-	co := &groupCoordinator{generation: generation, Machine: classic.New(l.config)}
+	co := &groupCoordinator{generation: generation, Machine: groupmachine.New(l.config)}
 	begin, _ := l.s.check.made[generation].Ended(l.id)
 	if l.bug == loadTooLittle {
 		begin.End -= 2

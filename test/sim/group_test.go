@@ -9,9 +9,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skeinmq/skein/internal/consuming/kafkagroups/groupmachine"
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/kafkagroups/classic"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // TestKafkaGroupSeeds rebalances and commits through all kinds of faults (K1 to K3).
@@ -82,12 +82,12 @@ func (h *groupHistory) allCommittedSince(since time.Duration) bool {
 type groupMember struct {
 	h          *groupHistory
 	session    core.KafkaSession
-	offset     classic.Offset
+	offset     groupmachine.Offset
 	lastCommit time.Duration // in this generation
 }
 
 // groupRequest repeats a request until a coordinator responds.
-func groupRequest[T any](m *groupMember, submit func(*groupCoordinator, time.Time, classic.Reply[T]), then classic.Reply[T]) {
+func groupRequest[T any](m *groupMember, submit func(*groupCoordinator, time.Time, groupmachine.Reply[T]), then groupmachine.Reply[T]) {
 	s, finished := m.h.s, m.h.stopped
 	finish := func(value T, err error) {
 		if finished {
@@ -135,7 +135,7 @@ func (m *groupMember) join() {
 		SessionTimeout: 6 * time.Second, RebalanceTimeout: time.Second,
 		Protocols: []core.KafkaProtocol{{Name: "cooperative", Metadata: []byte{byte(m.offset.Index)}}},
 	}
-	groupRequest(m, func(co *groupCoordinator, now time.Time, reply classic.Reply[core.KafkaJoined]) {
+	groupRequest(m, func(co *groupCoordinator, now time.Time, reply groupmachine.Reply[core.KafkaJoined]) {
 		co.Join(now, "tenant", r, reply)
 	}, func(j core.KafkaJoined, err error) {
 		if m.session.MemberID = cmp.Or(j.MemberID, m.session.MemberID); m.succeeded(err) {
@@ -148,7 +148,7 @@ func (m *groupMember) join() {
 // sync assigns, if this member leads, a partition and a unique proposal id to each member.
 func (m *groupMember) sync(members []core.KafkaMember) {
 	h, s := m.h, m.h.s
-	groupRequest(m, func(co *groupCoordinator, now time.Time, reply classic.Reply[core.KafkaSynced]) {
+	groupRequest(m, func(co *groupCoordinator, now time.Time, reply groupmachine.Reply[core.KafkaSynced]) {
 		r := core.KafkaSync{KafkaSession: m.session, Assignments: map[string][]byte{}}
 		for i, p := range s.rng.Perm(len(members)) {
 			r.Assignments[members[i].MemberID] = fmt.Append([]byte{byte(p)}, s.steps)
@@ -166,16 +166,16 @@ func (m *groupMember) sync(members []core.KafkaMember) {
 		if h.assignments[generation] = cmp.Or(h.assignments[generation], proposal); h.assignments[generation] != proposal {
 			s.fail("group safety: generation %d has two assignments", generation)
 		}
-		m.offset.Partition = classic.Partition{Topic: "t", Index: topology.Partition(synced.Assignment[0])}
+		m.offset.Partition = groupmachine.Partition{Topic: "t", Index: topology.Partition(synced.Assignment[0])}
 		m.fetch()
 	})
 }
 
 func (m *groupMember) fetch() {
 	acknowledged := m.h.committed[m.offset.Index]
-	groupRequest(m, func(co *groupCoordinator, _ time.Time, reply classic.Reply[[]classic.Fetched]) {
-		co.Fetch(core.KafkaOffsetQuery{Group: "g"}, []classic.Partition{m.offset.Partition}, reply)
-	}, func(list []classic.Fetched, _ error) {
+	groupRequest(m, func(co *groupCoordinator, _ time.Time, reply groupmachine.Reply[[]groupmachine.Fetched]) {
+		co.Fetch(core.KafkaOffsetQuery{Group: "g"}, []groupmachine.Partition{m.offset.Partition}, reply)
+	}, func(list []groupmachine.Fetched, _ error) {
 		if m.offset.Offset = max(0, list[0].Offset); m.offset.Offset < acknowledged {
 			m.h.s.fail("group safety: partition %d went back from %d to %d", m.offset.Index, acknowledged, m.offset.Offset)
 		}
@@ -192,11 +192,11 @@ func (m *groupMember) consume() {
 	case !s.calm && s.chance(0.01): // restarts
 		m.succeeded(core.ErrUnknownMember)
 	case !s.calm && s.chance(0.01):
-		groupRequest(m, func(co *groupCoordinator, now time.Time, reply classic.Reply[[]error]) {
+		groupRequest(m, func(co *groupCoordinator, now time.Time, reply groupmachine.Reply[[]error]) {
 			co.Leave(now, "g", []core.KafkaIdentity{m.session.KafkaIdentity}, reply)
 		}, func([]error, error) { m.succeeded(core.ErrUnknownMember) })
 	default:
-		groupRequest(m, func(co *groupCoordinator, now time.Time, reply classic.Reply[struct{}]) {
+		groupRequest(m, func(co *groupCoordinator, now time.Time, reply groupmachine.Reply[struct{}]) {
 			co.Heartbeat(now, m.session, reply)
 		}, func(_ struct{}, err error) {
 			if m.succeeded(err) {
@@ -209,9 +209,9 @@ func (m *groupMember) consume() {
 func (m *groupMember) commit() {
 	h := m.h
 	m.offset.Offset++
-	groupRequest(m, func(co *groupCoordinator, now time.Time, reply classic.Reply[map[classic.Partition]bool]) {
-		co.Commit(now, "tenant", m.session, []classic.Offset{m.offset}, reply)
-	}, func(_ map[classic.Partition]bool, err error) {
+	groupRequest(m, func(co *groupCoordinator, now time.Time, reply groupmachine.Reply[map[groupmachine.Partition]bool]) {
+		co.Commit(now, "tenant", m.session, []groupmachine.Offset{m.offset}, reply)
+	}, func(_ map[groupmachine.Partition]bool, err error) {
 		if m.succeeded(err) {
 			h.committed[m.offset.Index], m.lastCommit = max(h.committed[m.offset.Index], m.offset.Offset), h.s.now
 			h.s.after(h.s.between(0, 400*time.Millisecond), m.fetch)

@@ -6,11 +6,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skeinmq/skein/internal/core/recordbatch"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/ownership"
-	"github.com/skeinmq/skein/internal/recordbatch"
 	"github.com/skeinmq/skein/internal/replication"
 	"github.com/skeinmq/skein/internal/replication/wire"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
 // mutation is a rule that is broken on purpose, to see that the simulator notices. The cores stay as they are: what goes in

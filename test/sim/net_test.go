@@ -4,7 +4,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 var (

@@ -3,8 +3,8 @@ package sim
 import (
 	"testing"
 
-	"github.com/skeinmq/skein/internal/recordbatch"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/recordbatch"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // TestM1PlacedSeeds races placed, sparse appends with each other and with ordinary ones.

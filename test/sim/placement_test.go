@@ -7,9 +7,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skeinmq/skein/internal/placement"
-	"github.com/skeinmq/skein/internal/token"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/placement"
+	"github.com/skeinmq/skein/internal/core/token"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // TestPlacementSeeds mixes scaling, zone loss, zone changes and a rising feature level with all

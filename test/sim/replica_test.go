@@ -8,11 +8,11 @@ import (
 	"time"
 
 	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/ownership"
 	"github.com/skeinmq/skein/internal/replication"
 	"github.com/skeinmq/skein/internal/replication/wire"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
 // replica carries out the effects of a replication core, as its runner would.

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	_ "github.com/skeinmq/skein/internal/testgc"
+	_ "github.com/skeinmq/skein/internal/base/testgc"
 )
 
 var (

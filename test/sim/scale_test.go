@@ -4,8 +4,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/ownership"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
 // resize is a wish of those who run the cluster: N becomes n. Each broker hears of it in its own time, as discovery would tell;

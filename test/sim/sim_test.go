@@ -7,10 +7,10 @@ import (
 	"time"
 
 	"github.com/google/uuid"
-	"github.com/skeinmq/skein/internal/placement"
-	"github.com/skeinmq/skein/internal/recordbatch"
-	"github.com/skeinmq/skein/internal/token"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/placement"
+	"github.com/skeinmq/skein/internal/core/recordbatch"
+	"github.com/skeinmq/skein/internal/core/token"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // Config is one kind of run. Zero fields of Draw are drawn from the seed.

@@ -6,10 +6,10 @@ import (
 	"time"
 
 	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/base/fair"
+	"github.com/skeinmq/skein/internal/consuming/kafkagroups/groupmachine"
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/fair"
-	"github.com/skeinmq/skein/internal/kafkagroups/classic"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/transactions/txnmachine"
 )
 
@@ -24,7 +24,7 @@ var theGroup = txnmachine.Participants{Groups: []string{group}}
 type cluster struct {
 	*world
 	coordinator shard[*txnmachine.Machine]
-	groups      shard[*classic.Machine]
+	groups      shard[*groupmachine.Machine]
 	partitions  []*partition
 
 	lastProducerID int64
@@ -41,8 +41,8 @@ func newCluster(w *world) *cluster {
 			MaxTimeout:    txnTimeout, Retention: time.Hour, SnapshotBytes: 2 << 10, MaxBytes: 1 << 20, Observer: c,
 		})
 	}}
-	c.groups = shard[*classic.Machine]{world: w, newMachine: func() *classic.Machine {
-		return classic.New(classic.Config{
+	c.groups = shard[*groupmachine.Machine]{world: w, newMachine: func() *groupmachine.Machine {
+		return groupmachine.New(groupmachine.Config{
 			TopicDeleted: func(uuid.UUID) bool { return false }, StoresOwners: func() bool { return true },
 			SnapshotBytes: 2 << 10, MaxBytes: 1 << 20, Members: fair.NewPool("members", 1<<20),
 		})
@@ -101,7 +101,7 @@ func (c *cluster) writeMarkers(effect any, done func(error)) {
 	txn := core.KafkaTxn{ProducerID: m.ProducerID, Number: m.Number}
 	for _, name := range todo.Groups {
 		call(c.world, func(reply func(struct{}, error)) {
-			c.groups.with(func(g *classic.Machine) { g.EndTxn(c.now, name, txn, m.Commit, reply) })
+			c.groups.with(func(g *groupmachine.Machine) { g.EndTxn(c.now, name, txn, m.Commit, reply) })
 		}, func(_ struct{}, err error) {
 			if err != nil {
 				m.Groups = append(m.Groups, name)
@@ -122,11 +122,11 @@ func (c *cluster) commitOffset(r request, reply func(struct{}, error)) {
 			reply(struct{}{}, err)
 			return
 		}
-		c.groups.with(func(g *classic.Machine) {
+		c.groups.with(func(g *groupmachine.Machine) {
 			txn := core.KafkaTxn{TransactionalID: r.TransactionalID, ProducerID: r.ProducerID, Number: number}
-			offsets := []classic.Offset{{Partition: r.txn.input(), Offset: 1}}
+			offsets := []groupmachine.Offset{{Partition: r.txn.input(), Offset: 1}}
 			g.CommitTxn(c.now, received, "", core.KafkaSession{Group: group, Generation: -1}, txn, offsets,
-				func(_ map[classic.Partition]bool, err error) { reply(struct{}{}, err) })
+				func(_ map[groupmachine.Partition]bool, err error) { reply(struct{}{}, err) })
 		})
 	})
 }

@@ -4,10 +4,10 @@ import (
 	"errors"
 	"slices"
 
+	"github.com/skeinmq/skein/internal/base/fair"
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/fair"
-	"github.com/skeinmq/skein/internal/topology"
-	"github.com/skeinmq/skein/internal/txnlog/txnstate"
+	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/transactions/txnlog/txnstate"
 )
 
 // batch takes one offset.

@@ -3,9 +3,9 @@ package txnsim
 import (
 	"errors"
 
+	"github.com/skeinmq/skein/internal/consuming/kafkagroups/groupmachine"
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/kafkagroups/classic"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/transactions/txnmachine"
 )
 
@@ -18,8 +18,8 @@ type transaction struct {
 	committed   bool // acknowledged
 }
 
-func (t *transaction) input() classic.Partition {
-	return classic.Partition{Topic: "input", Index: topology.Partition(t.id)}
+func (t *transaction) input() groupmachine.Partition {
+	return groupmachine.Partition{Topic: "input", Index: topology.Partition(t.id)}
 }
 
 // producer is one incarnation of a client.

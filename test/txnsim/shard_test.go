@@ -3,9 +3,9 @@ package txnsim
 import (
 	"time"
 
-	"github.com/skeinmq/skein/internal/statelog"
-	"github.com/skeinmq/skein/internal/statelog/journal"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/replication/statelog"
+	"github.com/skeinmq/skein/internal/replication/statelog/journal"
 )
 
 // shard models statelog.Shard and its log.

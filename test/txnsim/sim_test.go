@@ -8,9 +8,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skeinmq/skein/internal/consuming/kafkagroups/groupmachine"
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/kafkagroups/classic"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/transactions/txnmachine"
 )
 
@@ -115,9 +115,9 @@ func (c *cluster) check() {
 }
 
 func (c *cluster) isConsumed(t *transaction) bool {
-	fetched := classic.Fetched{Unstable: true}
+	fetched := groupmachine.Fetched{Unstable: true}
 	query := core.KafkaOffsetQuery{Group: group, RequireStable: true}
-	c.groups.machine.Fetch(query, []classic.Partition{t.input()}, func(list []classic.Fetched, _ error) { fetched = list[0] })
+	c.groups.machine.Fetch(query, []groupmachine.Partition{t.input()}, func(list []groupmachine.Fetched, _ error) { fetched = list[0] })
 	if fetched.Unstable {
 		c.fail("the offset of transaction %d stays pending", t.id)
 	}

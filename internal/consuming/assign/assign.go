@@ -5,7 +5,7 @@ import (
 	"math"
 	"slices"
 
-	"github.com/skeinmq/skein/internal/token"
+	"github.com/skeinmq/skein/internal/core/token"
 )
 
 // Unassigned is the owner of a partition of a group without members.

@@ -8,7 +8,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/skeinmq/skein/internal/token"
+	"github.com/skeinmq/skein/internal/core/token"
 )
 
 // partitionCounts are those a topic may have, up to 192.

@@ -4,8 +4,8 @@ import (
 	"context"
 
 	"github.com/skeinmq/skein/internal/archive"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
 // Archive holds the records between the start that Logs.Info reports and the local start (A3).

@@ -8,9 +8,9 @@ import (
 	"testing/synctest"
 
 	"github.com/klauspost/compress/zstd"
+	"github.com/skeinmq/skein/internal/core/recordbatch"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
-	"github.com/skeinmq/skein/internal/recordbatch"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
 // decadeLog is a log whose batches cover ten offsets each. A read returns one of them.

@@ -4,9 +4,9 @@ import (
 	"errors"
 	"iter"
 
+	"github.com/skeinmq/skein/internal/core/recordbatch"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
-	"github.com/skeinmq/skein/internal/recordbatch"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
 // Dense yields a stored batch in the form that native clients accept: in a native codec, outside any

@@ -7,8 +7,8 @@ import (
 	"fmt"
 
 	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
 // minPartitionShare is a partition's minimum share of a response in bytes. It avoids tiny reads

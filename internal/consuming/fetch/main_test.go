@@ -3,7 +3,7 @@ package fetch
 import (
 	"testing"
 
-	"github.com/skeinmq/skein/internal/recordbatch"
+	"github.com/skeinmq/skein/internal/core/recordbatch"
 )
 
 func TestMain(m *testing.M) {

@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/skeinmq/skein/internal/base/fair"
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/fair"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // A Budget bounds the memory of poll, read and stream responses. The size of a response is

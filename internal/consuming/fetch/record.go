@@ -6,9 +6,9 @@ import (
 	"errors"
 	"slices"
 
+	"github.com/skeinmq/skein/internal/core/recordbatch"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
-	"github.com/skeinmq/skein/internal/recordbatch"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
 // ErrNoRecord means that a record is permanently unavailable: it is below the log start, is damaged

@@ -2,7 +2,7 @@ package fetch
 
 import (
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/recordbatch"
+	"github.com/skeinmq/skein/internal/core/recordbatch"
 )
 
 // ApplySchemas replaces the key and the value of run[i] with JSON, if the response's encoding asks

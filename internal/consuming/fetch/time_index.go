@@ -11,8 +11,8 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
 // timeSpanBytes is the amount of log that one entry of a timeIndex covers.

@@ -6,11 +6,11 @@ import (
 	"sync"
 	"time"
 
-	"github.com/skeinmq/skein/internal/committed"
+	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
-	"github.com/skeinmq/skein/internal/topology"
-	"github.com/skeinmq/skein/internal/wait"
+	"github.com/skeinmq/skein/internal/transactions/committed"
 )
 
 // Transactions is the part of core.TxnLogs that readers use.

@@ -9,7 +9,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // WaitFor blocks until log has a record at from, wait elapses or the server drains. It fails only

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // A Watch reports which logs of a list have changed, at a cost that does not depend on the length of

@@ -10,7 +10,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // Key prefixes of the offset cache in the local database:

@@ -7,8 +7,8 @@ import (
 	"math"
 	"unicode/utf8"
 
-	"github.com/skeinmq/skein/internal/cursor"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/base/binread"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // Entry is a group's committed offset on a partition, with its metadata.
@@ -66,7 +66,7 @@ func DecodeEntry(b []byte) (Entry, error) {
 	if len(b) < 2 || b[0] != entryFormat {
 		return Entry{}, fmt.Errorf("%w: expected format %d", errCorruptEntry, entryFormat)
 	}
-	d := cursor.Uvarints{Rest: b[2:]}
+	d := binread.Uvarints{Rest: b[2:]}
 	p := Entry{
 		Reason:    Reason(b[1]),
 		Offset:    topology.Offset(d.Next(math.MaxInt64)),

@@ -3,7 +3,7 @@ package offsets
 import (
 	"context"
 
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // Export yields each group's offset and retries on the partitions that this broker leads. It fails if

@@ -7,8 +7,8 @@ import (
 	"math"
 	"strings"
 
-	"github.com/skeinmq/skein/internal/cursor"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/base/binread"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // Hold is a commit that waits for the outcome of a transaction (H1). A group has at most one on each
@@ -48,7 +48,7 @@ func decodeHold(b []byte) (*Hold, error) {
 	if len(b) == 0 || b[0] != holdFormat {
 		return nil, fmt.Errorf("%w: expected format %d", errHold, holdFormat)
 	}
-	d := cursor.Uvarints{Rest: b[1:]}
+	d := binread.Uvarints{Rest: b[1:]}
 	h := &Hold{Offset: topology.Offset(d.Next(math.MaxInt64)), Version: topology.Version(d.Next(math.MaxUint32))}
 	for range d.Next(uint64(len(b))) {
 		h.Retries = append(h.Retries, topology.Offset(d.Next(math.MaxInt64)))

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 const encodedHold = "\x04\xac\x02\x07\x02\x01\x05\x03key0.ab-1"

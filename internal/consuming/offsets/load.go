@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/skeinmq/skein/internal/recordbatch"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/recordbatch"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // Load loads the offsets of p for the current generation, if necessary, and returns its version.

@@ -9,9 +9,9 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"github.com/skeinmq/skein/internal/base/binread"
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/cursor"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // Retry schedules one record for redelivery after a nack or a redeliver request. Normal reads skip
@@ -64,7 +64,7 @@ func decodeRetry(b []byte) (Retry, error) {
 	if len(b) < 2 || b[0] != retryFormat || b[1] > 1 {
 		return Retry{}, fmt.Errorf("%w: expected format %d and known flags", errRetry, retryFormat)
 	}
-	d := cursor.Uvarints{Rest: b[2:]}
+	d := binread.Uvarints{Rest: b[2:]}
 	r := Retry{
 		Done:       b[1] == 1,
 		Deliveries: int(d.Next(MaxDeliveries)),

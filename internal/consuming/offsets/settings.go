@@ -7,7 +7,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // settingsFormat is the first byte of encoded settings. The group's overrides follow as JSON.

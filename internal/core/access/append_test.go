@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 func (nopAppender) AppendBatches(context.Context, core.Caller, *core.BatchesRequest) (core.PendingBatches, error) {

@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 type clusterAdmin struct {

@@ -4,9 +4,9 @@ import (
 	"sync"
 	"time"
 
+	"github.com/skeinmq/skein/internal/base/fair"
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/fair"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // AdmitConn counts c.Conn toward the caller's connections until it closes, or returns a

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // DeadLetterOwner returns the principal for whom the broker creates a group's dead-letter topic, or ""

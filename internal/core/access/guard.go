@@ -7,9 +7,9 @@ import (
 	"sync/atomic"
 
 	"github.com/rs/zerolog"
+	"github.com/skeinmq/skein/internal/base/fair"
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/fair"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"golang.org/x/time/rate"
 )
 

@@ -4,7 +4,7 @@ import (
 	"fmt"
 
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // AuthorizeRestore requires what the management of accounts does, because a restore creates users:

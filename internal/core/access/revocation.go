@@ -5,7 +5,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/skeinmq/skein/internal/wait"
+	"github.com/skeinmq/skein/internal/base/wait"
 )
 
 // recheckInterval bounds how long a stream or long poll outlives its permission.

@@ -8,7 +8,7 @@ import (
 	"reflect"
 
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 type topicAdmin struct {

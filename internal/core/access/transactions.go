@@ -6,7 +6,7 @@ import (
 	"fmt"
 
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // transactions applies Kafka's rules: a producer needs write on its transactional id, and the usual

@@ -10,9 +10,9 @@ import (
 	"slices"
 
 	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data/index"
 	"github.com/skeinmq/skein/internal/data/span"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
 // KV is the database that holds the records; localdb.DB satisfies it. It is safe for concurrent use.

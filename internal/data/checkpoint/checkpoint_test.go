@@ -9,8 +9,8 @@ import (
 	"testing"
 
 	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data/span"
-	"github.com/skeinmq/skein/internal/topology"
 	"pgregory.net/rapid"
 )
 

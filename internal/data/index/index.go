@@ -13,8 +13,8 @@ import (
 	"sort"
 	"sync"
 
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data/vfs"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
 // NoTime marks an unknown append time.

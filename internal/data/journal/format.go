@@ -3,8 +3,8 @@ package journal
 import (
 	"encoding/binary"
 
-	"github.com/skeinmq/skein/internal/crc32c"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/base/crc32c"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // The layout of journal files. Source: docs/internals/formats.md, "Commit journal".

@@ -16,7 +16,7 @@ import (
 	"strconv"
 	"sync/atomic"
 
-	"github.com/skeinmq/skein/internal/crc32c"
+	"github.com/skeinmq/skein/internal/base/crc32c"
 	"github.com/skeinmq/skein/internal/data/vfs"
 )
 

@@ -10,9 +10,9 @@ import (
 	"slices"
 	"sort"
 
-	"github.com/skeinmq/skein/internal/crc32c"
+	"github.com/skeinmq/skein/internal/base/crc32c"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data/vfs"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
 // ErrCorrupt means that a record is torn or damaged.

@@ -4,9 +4,9 @@ import (
 	"math"
 	"sync"
 
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data/index"
 	"github.com/skeinmq/skein/internal/data/vfs"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
 // maxIdleEntries limits the index entries of idle files to 24 MiB, however many files may be open.

@@ -4,8 +4,8 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data/memfs"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
 func TestCacheClosesOnlyIdleFiles(t *testing.T) {

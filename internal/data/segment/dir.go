@@ -11,9 +11,9 @@ import (
 	"strings"
 
 	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data/index"
 	"github.com/skeinmq/skein/internal/data/vfs"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
 const logsDir, segmentExt, indexExt = "logs", ".log", ".index"

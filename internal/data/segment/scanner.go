@@ -7,11 +7,11 @@ import (
 	"fmt"
 	"io"
 
+	"github.com/skeinmq/skein/internal/core/recordbatch"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data/index"
 	"github.com/skeinmq/skein/internal/data/span"
 	"github.com/skeinmq/skein/internal/data/vfs"
-	"github.com/skeinmq/skein/internal/recordbatch"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
 // ErrDamaged means that a position does not hold the expected batch: it is torn or corrupt.

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/skeinmq/skein/internal/recordbatch"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/recordbatch"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // FuzzScanner reads anything as a segment: no panic, no endless loop, and what is served is in its place.

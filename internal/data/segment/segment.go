@@ -9,8 +9,8 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data/index"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
 // Segment is one file of record batches. The log's lock guards its exported fields, except that the

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"sort"
 
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // Span is the part of a log that one generation wrote, from First up to the next span. The

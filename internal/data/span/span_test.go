@@ -4,7 +4,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"pgregory.net/rapid"
 )
 

@@ -6,10 +6,10 @@ import (
 	"testing"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data/diskspace"
 	"github.com/skeinmq/skein/internal/data/memfs"
 	"github.com/skeinmq/skein/internal/data/segment"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
 func TestSorterMergesSpilledRuns(t *testing.T) {

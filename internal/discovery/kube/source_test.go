@@ -17,9 +17,9 @@ import (
 	"testing"
 
 	"github.com/rs/zerolog"
+	"github.com/skeinmq/skein/internal/base/wait"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/discovery"
-	"github.com/skeinmq/skein/internal/topology"
-	"github.com/skeinmq/skein/internal/wait"
 )
 
 // server is an API server that knows one StatefulSet, prod/skein. Its fields other than mu are guarded by it.

@@ -16,8 +16,8 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
+	"github.com/skeinmq/skein/internal/base/units"
 	"github.com/skeinmq/skein/internal/lag"
-	"github.com/skeinmq/skein/internal/units"
 )
 
 // Where commits are read, as [lag.KafkaSettings] names it.

@@ -5,8 +5,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/lag"
-	"github.com/skeinmq/skein/internal/wait"
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 

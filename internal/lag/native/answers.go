@@ -7,8 +7,8 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/lag"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
 // Handler answers a call of another broker.

@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/lag"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
 // ring is some brokers in one process, without a wire, and what they lead.

@@ -10,9 +10,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/skeinmq/skein/internal/httpd"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/lag"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/transport/httpd"
 )
 
 // Cluster is what the API shows of one cluster. Calls may overlap.

@@ -7,8 +7,8 @@ import (
 
 	"github.com/go-zookeeper/zk"
 	"github.com/rs/zerolog"
+	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/lag"
-	"github.com/skeinmq/skein/internal/wait"
 )
 
 // Lease is a lock in ZooKeeper: of all monitors with the same servers and path, one holds it. It implements [lag.Lease].

@@ -9,8 +9,8 @@ import (
 
 	"github.com/go-zookeeper/zk"
 	"github.com/rs/zerolog"
+	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/lag"
-	"github.com/skeinmq/skein/internal/wait"
 	"golang.org/x/sync/errgroup"
 )
 

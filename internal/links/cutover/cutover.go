@@ -21,7 +21,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // Leader is what the leader of a partition knows in one generation.

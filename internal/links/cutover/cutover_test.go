@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 var seeds = flag.Uint64("seeds", 400, "number of random runs")

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // Admin inspects and ends links. Every method works on any broker, for the whole cluster. An unknown

@@ -6,9 +6,9 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/skeinmq/skein/internal/base/units"
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/recordbatch"
-	"github.com/skeinmq/skein/internal/units"
+	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/twmb/franz-go/pkg/kadm"
 )
 

@@ -17,7 +17,7 @@ import (
 	"strings"
 	"unicode/utf16"
 
-	"github.com/skeinmq/skein/internal/certs"
+	"github.com/skeinmq/skein/internal/base/certs"
 	"github.com/skeinmq/skein/internal/lag"
 	"github.com/youmark/pkcs8"
 )

@@ -11,8 +11,8 @@ import (
 	"strings"
 	"unicode/utf16"
 
+	"github.com/skeinmq/skein/internal/base/units"
 	"github.com/skeinmq/skein/internal/lag"
-	"github.com/skeinmq/skein/internal/units"
 )
 
 // properties is a Kafka client's configuration, in the spelling of the Java client or librdkafka.

@@ -12,9 +12,9 @@ import (
 	"time"
 
 	"github.com/rs/zerolog"
+	"github.com/skeinmq/skein/internal/archive/objectstore"
 	"github.com/skeinmq/skein/internal/conf"
 	"github.com/skeinmq/skein/internal/node"
-	"github.com/skeinmq/skein/internal/objectstore"
 	"github.com/spf13/pflag"
 )
 

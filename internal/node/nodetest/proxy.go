@@ -10,7 +10,7 @@ import (
 	"sync"
 
 	"github.com/skeinmq/skein/internal/discovery"
-	"github.com/skeinmq/skein/internal/httpd"
+	"github.com/skeinmq/skein/internal/transport/httpd"
 )
 
 // Fault intercepts a request. It returns true if it responded in place of the broker.

@@ -3,8 +3,8 @@ package history
 import (
 	"slices"
 
-	"github.com/skeinmq/skein/internal/token"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/token"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // A response holds at most maxDecisions decisions and, unless it holds only one, MaxEnds log ends.

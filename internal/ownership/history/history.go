@@ -15,8 +15,8 @@ import (
 	"slices"
 
 	"github.com/google/uuid"
-	"github.com/skeinmq/skein/internal/token"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/token"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // History is the graph of generations and decisions. It is not safe for concurrent use.

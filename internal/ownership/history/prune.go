@@ -3,8 +3,8 @@ package history
 import (
 	"slices"
 
-	"github.com/skeinmq/skein/internal/token"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/token"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // DropEnds replaces the i-th decision with a copy that has no log ends, and returns the copy.

@@ -3,7 +3,7 @@ package history
 import (
 	"fmt"
 
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // Validate rejects a malformed decision. Decisions come from peers and their consequences are

@@ -18,8 +18,8 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/skeinmq/skein/internal/cursor"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/base/binread"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 const (
@@ -144,7 +144,7 @@ func (c *Cache) UnpackEnds(b []byte) ([]topology.LogEnd, error)     { return unp
 
 func unpack[T any](c *Cache, packed []byte, convert func(topology.LogState) T) ([]T, error) {
 	const maxPages = 2 * 256 // a joint promise holds two sorted tables
-	in := cursor.BigEndian{Rest: packed}
+	in := binread.BigEndian{Rest: packed}
 	count := int(in.Uint32())
 	var pages [][]byte
 	var hashes []Hash

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"math"
 
-	"github.com/skeinmq/skein/internal/cursor"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/base/binread"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // A row is the binary encoding of a log's state or decided end (docs/internals/formats.md). The
@@ -81,7 +81,7 @@ func (t Table) encode() (pages [][]byte) {
 func decodeRows[T any](b []byte, expected int, convert func(topology.LogState) T) ([]T, error) {
 	list := make([]T, 0, min(expected, len(b)/minRowSize))
 	var s topology.LogState
-	for in := (cursor.Uvarints{Rest: b}); len(in.Rest) > 0; {
+	for in := (binread.Uvarints{Rest: b}); len(in.Rest) > 0; {
 		flags := in.Next(rowTopic | rowWatermark | rowGone)
 		if flags&rowTopic != 0 {
 			in.Rest = in.Rest[copy(s.Log.Topic[:], in.Rest):]

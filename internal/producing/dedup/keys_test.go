@@ -4,8 +4,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/producing/fixture"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
 // What is known of keys follows the log: what is cut is forgotten.

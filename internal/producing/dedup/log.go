@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
 // LogReader reads the local logs and reports which of their records are missing after a failover.

@@ -3,7 +3,7 @@ package dedup
 import (
 	"encoding/binary"
 
-	"github.com/skeinmq/skein/internal/recordbatch"
+	"github.com/skeinmq/skein/internal/core/recordbatch"
 )
 
 // markHeader is the hidden header on a request's first record in each batch:

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/skeinmq/skein/internal/recordbatch"
+	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"pgregory.net/rapid"
 )
 

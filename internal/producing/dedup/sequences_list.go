@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // Clients lists the unexpired client producers of a log that this broker leads in gen. It waits for

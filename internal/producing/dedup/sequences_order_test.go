@@ -4,7 +4,7 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 func TestPipelinedOrder(t *testing.T) {

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 const (

@@ -22,9 +22,9 @@ import (
 	"time"
 
 	"github.com/google/uuid"
-	"github.com/skeinmq/skein/internal/cursor"
-	"github.com/skeinmq/skein/internal/token"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/base/binread"
+	"github.com/skeinmq/skein/internal/core/token"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 const (
@@ -139,7 +139,7 @@ func Encode(b []byte, m Message) []byte {
 }
 
 // reader decodes and validates the fields of a payload.
-type reader struct{ cursor.BigEndian }
+type reader struct{ binread.BigEndian }
 
 func (r *reader) bool() bool {
 	t := r.Bytes(1)
@@ -202,7 +202,7 @@ func entries[T any](r *reader, size int, decode func() T) []T {
 
 // Decode parses a payload, which the record batches alias. All errors match ErrMalformed.
 func Decode(kind byte, payload []byte) (Message, error) {
-	r := reader{cursor.BigEndian{Rest: payload}}
+	r := reader{binread.BigEndian{Rest: payload}}
 	var m Message
 	switch kind {
 	case KindAppend:
@@ -236,7 +236,7 @@ func Decode(kind byte, payload []byte) (Message, error) {
 
 // DecodeAppend is Decode for an Append. It reuses the memory of m.
 func DecodeAppend(m *Append, payload []byte) error {
-	r := reader{cursor.BigEndian{Rest: payload}}
+	r := reader{binread.BigEndian{Rest: payload}}
 	if m.decode(&r); r.Failed || len(r.Rest) > 0 {
 		return ErrMalformed
 	}
@@ -250,7 +250,7 @@ func (m *Append) decode(r *reader) {
 		r.Failed = true
 		return
 	}
-	heads := reader{cursor.BigEndian{Rest: r.Bytes(int(n) * entrySize)}}
+	heads := reader{binread.BigEndian{Rest: r.Bytes(int(n) * entrySize)}}
 	for range n {
 		c := Entry{Log: heads.log(), Layout: topology.Layout(heads.Uint32())}
 		flags := heads.Bytes(1)[0]

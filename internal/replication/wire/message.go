@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/google/uuid"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // Message goes from a leader to a follower (Append, Heartbeat, Begin) or back (Ack, HeartbeatAck, Ends).

@@ -10,7 +10,7 @@ import (
 
 	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // entry is the state of a transactional id, and its stored record. Each record replaces the previous

@@ -10,8 +10,8 @@ import (
 
 	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/statelog/journal"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/replication/statelog/journal"
 )
 
 var (

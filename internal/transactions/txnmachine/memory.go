@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/skeinmq/skein/internal/fair"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/base/fair"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // An id is charged to the owner that last initialized it. Only growth is checked, and each id has an

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/statelog/journal"
+	"github.com/skeinmq/skein/internal/replication/statelog/journal"
 )
 
 func claimOf(p core.TxnProducer) core.ProducerEpoch {

@@ -11,13 +11,13 @@ import (
 	"testing"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"github.com/skeinmq/skein/internal/admin"
-	"github.com/skeinmq/skein/internal/committed"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/discovery"
-	"github.com/skeinmq/skein/internal/httpd"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/metadata/admin"
+	"github.com/skeinmq/skein/internal/transactions/committed"
 	"github.com/skeinmq/skein/internal/transport/adminhttp"
+	"github.com/skeinmq/skein/internal/transport/httpd"
 )
 
 func TestNewChecksItsConfig(t *testing.T) {

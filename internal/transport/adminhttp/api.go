@@ -6,11 +6,11 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/rs/zerolog"
+	"github.com/skeinmq/skein/internal/archive/restore/receiver"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/discovery"
-	"github.com/skeinmq/skein/internal/httpd"
 	"github.com/skeinmq/skein/internal/links/report"
-	"github.com/skeinmq/skein/internal/restore/receiver"
+	"github.com/skeinmq/skein/internal/transport/httpd"
 )
 
 // API serves the administration routes. Its fields must not change after Register.

@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/skeinmq/skein/internal/committed"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/transactions/committed"
 )
 
 // This broker stores partition 1 from 2 to a high watermark of 9, and a further record.

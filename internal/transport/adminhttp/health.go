@@ -6,9 +6,9 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/skeinmq/skein/internal/httpd"
-	"github.com/skeinmq/skein/internal/topology"
-	"github.com/skeinmq/skein/internal/units"
+	"github.com/skeinmq/skein/internal/base/units"
+	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/transport/httpd"
 )
 
 // readiness is the response of /healthz/ready.

@@ -3,8 +3,8 @@ package adminhttp
 import (
 	"net/http"
 
-	"github.com/skeinmq/skein/internal/httpd"
 	"github.com/skeinmq/skein/internal/links/report"
+	"github.com/skeinmq/skein/internal/transport/httpd"
 )
 
 func (a *API) registerLinks(r *httpd.Router) {

@@ -9,7 +9,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 	"github.com/rs/zerolog"
-	"github.com/skeinmq/skein/internal/httpd"
+	"github.com/skeinmq/skein/internal/transport/httpd"
 )
 
 // metricsHandler serves the metrics. A collector that fails is logged and omitted.

@@ -8,9 +8,9 @@ import (
 	"strconv"
 
 	"github.com/google/uuid"
-	"github.com/skeinmq/skein/internal/httpd"
-	"github.com/skeinmq/skein/internal/restore/receiver"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/archive/restore/receiver"
+	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/transport/httpd"
 )
 
 // maxRestoreJSON has room for all schemas of a full registry.

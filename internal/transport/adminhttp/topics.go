@@ -7,8 +7,8 @@ import (
 	"net/url"
 	"strings"
 
-	"github.com/skeinmq/skein/internal/httpd"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/transport/httpd"
 )
 
 func (a *API) listTopics(w http.ResponseWriter, r *http.Request) error {

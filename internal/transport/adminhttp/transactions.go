@@ -6,8 +6,8 @@ import (
 	"net/http"
 
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/httpd"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/transport/httpd"
 )
 
 func (a *API) listTransactions(w http.ResponseWriter, r *http.Request) error {

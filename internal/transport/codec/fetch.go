@@ -5,8 +5,8 @@ import (
 	"strconv"
 
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/recordbatch"
-	"github.com/skeinmq/skein/internal/recordjson"
+	"github.com/skeinmq/skein/internal/core/recordbatch"
+	"github.com/skeinmq/skein/internal/core/recordjson"
 )
 
 // fetchJSONEncoder encodes the records of a fetch as the JSON that follows FetchHeader.

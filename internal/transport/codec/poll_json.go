@@ -4,8 +4,8 @@ import (
 	"strconv"
 
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/recordbatch"
-	"github.com/skeinmq/skein/internal/recordjson"
+	"github.com/skeinmq/skein/internal/core/recordbatch"
+	"github.com/skeinmq/skein/internal/core/recordjson"
 )
 
 // jsonEncoder writes the plain JSON of docs/wire.md, 5.2.2: an array with one object of record

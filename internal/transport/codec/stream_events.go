@@ -4,8 +4,8 @@ import (
 	"strconv"
 
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/recordbatch"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/recordbatch"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // EventsType is the media type of stream events between brokers. See core.EventHeaderSize for the

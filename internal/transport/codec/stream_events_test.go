@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/recordbatch"
+	"github.com/skeinmq/skein/internal/core/recordbatch"
 )
 
 func FuzzStreamItems(f *testing.F) {

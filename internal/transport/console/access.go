@@ -10,9 +10,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/skeinmq/skein/internal/base/units"
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/topology"
-	"github.com/skeinmq/skein/internal/units"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // The pages for users, ACLs, tokens and quotas. Each has one form that adds an entry, and a button in

@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
-	"github.com/skeinmq/skein/internal/topology"
-	"github.com/skeinmq/skein/internal/units"
+	"github.com/skeinmq/skein/internal/base/units"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // Backups reports the state of the cluster's object store.

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/search"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/search"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 const (

@@ -14,14 +14,14 @@ import (
 	"strings"
 	"time"
 
+	"github.com/skeinmq/skein/internal/base/fair"
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/fair"
-	"github.com/skeinmq/skein/internal/httpd"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/lag"
 	"github.com/skeinmq/skein/internal/links/report"
-	"github.com/skeinmq/skein/internal/schema/serde"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/metadata/schema/serde"
 	"github.com/skeinmq/skein/internal/transport/guard"
+	"github.com/skeinmq/skein/internal/transport/httpd"
 )
 
 const (

@@ -9,9 +9,9 @@ import (
 	"strings"
 
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/recordbatch"
-	"github.com/skeinmq/skein/internal/search"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/recordbatch"
+	"github.com/skeinmq/skein/internal/core/search"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // dlqPrefix starts the headers of a dead letter. As in "broker groups dlq", a redelivery is marked

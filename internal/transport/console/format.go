@@ -6,8 +6,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/lag"
-	"github.com/skeinmq/skein/internal/token"
 )
 
 // formatCount groups the digits of a non-negative integer of any type.

@@ -7,8 +7,8 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/lag"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
 // LagSource reports the groups of one cluster. Statuses omit the topics that the caller in ctx may not

@@ -1,8 +1,8 @@
 package console
 
 import (
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/links/report"
-	"github.com/skeinmq/skein/internal/topology"
 )
 
 type linksView struct {

@@ -7,10 +7,10 @@ import (
 	"strings"
 
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/recordbatch"
-	"github.com/skeinmq/skein/internal/schema"
-	"github.com/skeinmq/skein/internal/schema/serde"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/recordbatch"
+	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/metadata/schema"
+	"github.com/skeinmq/skein/internal/metadata/schema/serde"
 )
 
 // LatestSchemas looks up schemas without checking permissions. As in the HTTP API, a client that may write

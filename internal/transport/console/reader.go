@@ -9,12 +9,12 @@ import (
 	"slices"
 	"time"
 
-	"github.com/skeinmq/skein/internal/apiclient"
+	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/recordbatch"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/recordbatch"
+	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/transport/apiclient"
 	"github.com/skeinmq/skein/internal/transport/codec"
-	"github.com/skeinmq/skein/internal/wait"
 )
 
 // fetchBytes is the size of a fetch, unless its first record is larger.

@@ -7,8 +7,8 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/skeinmq/skein/internal/search"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/search"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // Limits on what a page shows of one record.

@@ -3,8 +3,8 @@ package console
 import (
 	"math"
 
-	"github.com/skeinmq/skein/internal/token"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/token"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // paletteSize is the number of color classes in the style sheet.

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/skeinmq/skein/internal/recordbatch"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/recordbatch"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // A search is a series of requests. Each stops after about this much, and returns a cursor.

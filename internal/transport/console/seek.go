@@ -4,7 +4,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 type seekView struct {

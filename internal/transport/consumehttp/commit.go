@@ -7,8 +7,8 @@ import (
 	"net/url"
 
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/httpd"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/transport/httpd"
 )
 
 func (a *API) handleCommit(w http.ResponseWriter, r *http.Request, q url.Values) error {

@@ -11,8 +11,8 @@ import (
 	"strconv"
 
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/httpd"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/transport/httpd"
 )
 
 // PeerTransport forwards the path, query, headers and body of r to a peer, which serves it with

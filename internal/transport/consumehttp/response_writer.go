@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/httpd"
 	"github.com/skeinmq/skein/internal/transport/codec"
+	"github.com/skeinmq/skein/internal/transport/httpd"
 )
 
 // writePayload writes a whole response within WriteTimeout. No lock is held meanwhile.

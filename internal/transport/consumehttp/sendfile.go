@@ -6,7 +6,7 @@ import (
 	"syscall"
 
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/httpd"
+	"github.com/skeinmq/skein/internal/transport/httpd"
 )
 
 // canSendFile reports whether the response body reaches the socket without framing or encryption.

@@ -12,9 +12,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/skeinmq/skein/internal/certs"
+	"github.com/skeinmq/skein/internal/base/certs"
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // recheckInterval is how often open requests and binary connections are admitted again.

@@ -5,8 +5,8 @@ import (
 	"fmt"
 
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/recordbatch"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/recordbatch"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // DecodeMessages adds a record for each length-prefixed message in b, with the key, timestamp and

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // The alert on rejected writes covers "busy", which must therefore mean a fault of the broker.

@@ -9,8 +9,8 @@ import (
 	"unicode/utf8"
 
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/httpd"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/transport/httpd"
 	"github.com/twmb/franz-go/pkg/kerr"
 )
 

@@ -3,7 +3,7 @@ package kafka
 import (
 	"testing"
 
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // An older broker would reject the fields, and earlier releases accepted the configs.

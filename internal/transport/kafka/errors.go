@@ -5,7 +5,7 @@ import (
 	"errors"
 	"strings"
 
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/twmb/franz-go/pkg/kerr"
 )
 

@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/skeinmq/skein/internal/fair"
+	"github.com/skeinmq/skein/internal/base/fair"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 )

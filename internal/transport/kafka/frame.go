@@ -6,7 +6,7 @@ import (
 	"math"
 	"time"
 
-	"github.com/skeinmq/skein/internal/fair"
+	"github.com/skeinmq/skein/internal/base/fair"
 	"github.com/twmb/franz-go/pkg/kbin"
 )
 

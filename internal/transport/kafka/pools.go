@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/google/uuid"
-	"github.com/skeinmq/skein/internal/fair"
-	"github.com/skeinmq/skein/internal/httpd"
+	"github.com/skeinmq/skein/internal/base/fair"
+	"github.com/skeinmq/skein/internal/transport/httpd"
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 

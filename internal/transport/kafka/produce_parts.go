@@ -5,7 +5,7 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/transport/ingest"
 	"github.com/twmb/franz-go/pkg/kmsg"
 )

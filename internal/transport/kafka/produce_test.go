@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/client"
+	_ "github.com/skeinmq/skein/internal/base/testgc"
+	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/node/nodetest"
-	"github.com/skeinmq/skein/internal/recordbatch"
-	_ "github.com/skeinmq/skein/internal/testgc"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/httpd"
+	"github.com/skeinmq/skein/internal/transport/httpd"
 )
 
 // relayedClient opens a tunnel. It holds no credentials: the sender has verified them, and closes the

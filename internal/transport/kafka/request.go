@@ -13,9 +13,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/skeinmq/skein/internal/fair"
-	"github.com/skeinmq/skein/internal/memory"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/base/fair"
+	"github.com/skeinmq/skein/internal/base/memory"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/twmb/franz-go/pkg/kbin"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/skeinmq/skein/internal/memory"
+	"github.com/skeinmq/skein/internal/base/memory"
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 

@@ -8,7 +8,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/recordbatch"
+	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/transport/ingest"
 )
 

@@ -3,7 +3,7 @@ package polar
 import (
 	"testing"
 
-	"github.com/skeinmq/skein/internal/recordbatch"
+	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"go.uber.org/goleak"
 )
 

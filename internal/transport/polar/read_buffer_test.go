@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skeinmq/skein/internal/fair"
+	"github.com/skeinmq/skein/internal/base/fair"
 	"github.com/skeinmq/skein/internal/producing"
 	"github.com/skeinmq/skein/internal/producing/fixture"
 )

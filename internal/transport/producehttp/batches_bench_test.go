@@ -9,9 +9,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/producing"
 	"github.com/skeinmq/skein/internal/producing/fixture"
-	"github.com/skeinmq/skein/internal/recordbatch"
 )
 
 // BenchmarkBatchEndpoint posts the same 64 records of 1 KiB as text, as a compressed batch and as a plain one, over 16

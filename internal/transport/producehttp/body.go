@@ -4,8 +4,8 @@ import (
 	"io"
 	"net/http"
 
-	"github.com/skeinmq/skein/internal/httpd"
-	"github.com/skeinmq/skein/internal/memory"
+	"github.com/skeinmq/skein/internal/base/memory"
+	"github.com/skeinmq/skein/internal/transport/httpd"
 )
 
 // firstRead is the first reservation for a body. More is reserved as bytes arrive, regardless of

@@ -1,7 +1,7 @@
 package producehttp
 
 import (
-	"github.com/skeinmq/skein/internal/certs"
+	"github.com/skeinmq/skein/internal/base/certs"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/transport/guard"
 )

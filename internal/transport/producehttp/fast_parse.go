@@ -4,9 +4,9 @@ import (
 	"bytes"
 	"unsafe"
 
-	"github.com/skeinmq/skein/internal/httpd"
-	"github.com/skeinmq/skein/internal/recordjson"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/core/recordjson"
+	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/transport/httpd"
 )
 
 // verdict classifies the buffered input of a connection.

@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/skeinmq/skein/internal/httpd"
+	"github.com/skeinmq/skein/internal/transport/httpd"
 )
 
 // respond writes the response to req exactly as net/http would. It returns false if the connection is gone.

@@ -15,9 +15,9 @@ import (
 	"github.com/google/uuid"
 	"github.com/klauspost/compress/snappy"
 	"github.com/skeinmq/skein/api"
-	"github.com/skeinmq/skein/internal/httpd"
 	"github.com/skeinmq/skein/internal/producing"
 	"github.com/skeinmq/skein/internal/producing/fixture"
+	"github.com/skeinmq/skein/internal/transport/httpd"
 )
 
 func utf16LE(s string) string {

@@ -4,11 +4,11 @@ import (
 	"net/http/httptest"
 	"testing"
 
-	"github.com/skeinmq/skein/internal/httpd"
+	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/producing"
 	"github.com/skeinmq/skein/internal/producing/fixture"
 	"github.com/skeinmq/skein/internal/producing/producingtest"
-	"github.com/skeinmq/skein/internal/recordbatch"
+	"github.com/skeinmq/skein/internal/transport/httpd"
 	"go.uber.org/goleak"
 )
 

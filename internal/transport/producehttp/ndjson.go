@@ -6,8 +6,8 @@ import (
 	"fmt"
 
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/recordbatch"
-	"github.com/skeinmq/skein/internal/recordjson"
+	"github.com/skeinmq/skein/internal/core/recordbatch"
+	"github.com/skeinmq/skein/internal/core/recordjson"
 )
 
 // nextLine splits b after its first line: the bytes before the line feed, without a carriage return before that. The

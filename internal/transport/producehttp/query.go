@@ -8,10 +8,10 @@ import (
 	"time"
 
 	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/base/units"
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/recordjson"
-	"github.com/skeinmq/skein/internal/topology"
-	"github.com/skeinmq/skein/internal/units"
+	"github.com/skeinmq/skein/internal/core/recordjson"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // queryParameters are the parameters that readQuery understands. The router resolves their aliases.

@@ -7,8 +7,8 @@ import (
 	"io"
 	"strconv"
 
-	"github.com/skeinmq/skein/internal/memory"
-	"github.com/skeinmq/skein/internal/topology"
+	"github.com/skeinmq/skein/internal/base/memory"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // receiptsPiece is how much of a receipt list is held at a time. The whole list can be a hundred

@@ -7,7 +7,7 @@ import (
 	"net/http"
 
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/httpd"
+	"github.com/skeinmq/skein/internal/transport/httpd"
 )
 
 const prefix = "/registry"

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/registry/subjects"
+	"github.com/skeinmq/skein/internal/metadata/registry/subjects"
 )
 
 // contextKey is the key of the schema context that a request's URL selected, as the client would

@@ -8,10 +8,10 @@ import (
 	"strconv"
 
 	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/base/units"
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/httpd"
-	"github.com/skeinmq/skein/internal/registry/subjects"
-	"github.com/skeinmq/skein/internal/units"
+	"github.com/skeinmq/skein/internal/metadata/registry/subjects"
+	"github.com/skeinmq/skein/internal/transport/httpd"
 )
 
 // maxBodyBytes leaves space for a schema of the largest size to be escaped.

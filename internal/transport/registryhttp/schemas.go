@@ -6,7 +6,7 @@ import (
 
 	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/registry/subjects"
+	"github.com/skeinmq/skein/internal/metadata/registry/subjects"
 )
 
 // version is the JSON form of a schema.

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/registry/subjects"
+	"github.com/skeinmq/skein/internal/metadata/registry/subjects"
 )
 
 // config is the response with compatibility settings. Requests spell the level differently.

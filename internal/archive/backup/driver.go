@@ -1,0 +1,311 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/archive/backup/cut"
+	"github.com/skeinmq/skein/internal/archive/objectstore"
+	"github.com/skeinmq/skein/internal/base/wait"
+	"github.com/skeinmq/skein/internal/core/manifest"
+	"github.com/skeinmq/skein/internal/core/token"
+	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/replication/statelog"
+)
+
+// driverToken selects the broker that takes the cuts. Two drivers may overlap; their cuts are valid.
+var driverToken = token.OfString("backup")
+
+// warnAfter is longer than the failures during an election last.
+const warnAfter = 10 * time.Second
+
+// driver takes the cuts of the cluster.
+type driver struct {
+	cfg    *Config
+	calls  calls
+	status *status
+
+	newest atomic.Pointer[cut.Cut] // nil if there is none, or it is not loaded
+	repack atomic.Bool             // the next cut must have no parent
+
+	// Only run uses the remaining fields.
+	synced  bool // newest is known to be the newest cut in the store
+	checked bool // this process took newest
+}
+
+func (d *driver) leads() bool {
+	_, err := d.cfg.Cluster.Lead(driverToken)
+	return err == nil
+}
+
+// run takes a cut in every interval while this broker is the driver.
+func (d *driver) run(ctx context.Context) {
+	backoff := wait.Backoff{Min: min(4*retryInterval, d.cfg.Interval), Max: d.cfg.Interval}
+	var warnAt time.Time // when a failure is worth a warning; zero after a cut
+	for ctx.Err() == nil {
+		if changed := d.cfg.Cluster.Changed(); !d.leads() {
+			d.synced, warnAt = false, time.Time{}
+			d.newest.Store(nil)
+			select {
+			case <-changed:
+			case <-ctx.Done():
+			}
+			continue
+		}
+		began, before := time.Now(), d.newest.Load()
+		info, err := d.take(ctx)
+		if ctx.Err() != nil {
+			return
+		}
+		d.status.report(ctx, info, err)
+		if err != nil {
+			if warnAt = cmp.Or(warnAt, began.Add(warnAfter)); time.Now().After(warnAt) {
+				warnAt = time.Now().Add(time.Minute)
+				d.cfg.Logger.Warn().Err(err).Msg("failed to take a backup cut; retrying")
+			}
+			wait.Sleep(ctx, backoff.NextWithin())
+			continue
+		}
+		next := began.Add(d.cfg.Interval)
+		warnAt = time.Time{}
+		if backoff.Reset(); !info.Consistent {
+			d.cfg.Logger.Warn().Str("reason", d.newest.Load().Inconsistent).Msg("a backup cut may hold part of a transaction")
+			if before == nil || before.Inconsistent == "" { // the cause may be gone
+				next = time.Now().Add(backoff.NextWithin())
+			}
+		}
+		wait.Sleep(ctx, max(time.Until(next), time.Millisecond)) // a cut's time identifies it
+	}
+}
+
+// take takes one cut. After a failure it lists the store first, so that commits are not paused while
+// the store is down.
+func (d *driver) take(ctx context.Context) (info cut.Info, err error) {
+	if err := topology.RequireLevel(d.cfg.FeatureLevel(), topology.Level4, "a backup"); err != nil {
+		return info, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, d.cfg.cutTimeout())
+	defer cancel()
+	if !d.synced {
+		if err := d.sync(ctx); err != nil {
+			return info, err
+		}
+	}
+	d.synced = false
+	c, parent := &cut.Cut{Cluster: d.cfg.cluster(), Time: time.Now().UTC().Truncate(time.Millisecond)}, d.newest.Load()
+	if parent != nil && !c.Time.After(parent.Time) {
+		return info, fmt.Errorf("this broker's clock is behind the newest cut, from %s", cut.FormatTime(parent.Time))
+	}
+	repack := d.repack.Load()
+	if parent == nil || repack || c.Time.Sub(parent.Time) > d.cfg.Retention/2 { // it could expire before c is written (A14)
+		parent = new(cut.Cut)
+	}
+	c.Parent = parent.Time
+	if err := d.capture(ctx, c, parent); err != nil {
+		return info, err
+	}
+	if info, err = cut.Write(ctx, d.cfg.Store, c); err != nil {
+		return cut.Info{}, err
+	}
+	d.newest.Store(c)
+	d.repack.CompareAndSwap(repack, false)
+	d.synced, d.checked = true, true
+	return info, nil
+}
+
+// sync loads the newest cut of the store, which another driver may have written.
+func (d *driver) sync(ctx context.Context) error {
+	cuts, err := cut.ListOf(ctx, d.cfg.Store, d.cfg.cluster())
+	if err != nil {
+		return err
+	}
+	if len(cuts) == 0 {
+		d.newest.Store(nil)
+		return nil
+	}
+	d.status.learn(cuts)
+	info := cuts[len(cuts)-1]
+	if c := d.newest.Load(); c != nil && c.Time.Equal(info.Time) {
+		return nil
+	}
+	c, err := cut.Load(ctx, d.cfg.Store, info.Key)
+	if errors.Is(err, cut.ErrDamaged) || errors.Is(err, objectstore.ErrNotFound) {
+		d.cfg.Logger.Error().Err(err).Msg("the newest backup cut is unusable; the next one will not depend on it")
+		err = nil
+	}
+	d.newest.Store(c)
+	d.checked = false
+	return err
+}
+
+// capture runs the five steps and fills c.
+func (d *driver) capture(ctx context.Context, c, parent *cut.Cut) error {
+	leaders, err := leadersOf(d.cfg.Ring.Generations())
+	if err != nil {
+		return err
+	}
+	inventories, err := each(leaders, func(broker topology.Ordinal) (inv inventory, _ error) {
+		encoded, err := d.calls.prepare.At(ctx, broker, prepareRequest{c.Time, leaders[broker]})
+		if err == nil {
+			err = cut.Unmarshal(encoded, &inv)
+		}
+		return inv, err
+	})
+	if err := cmp.Or(err, checkInventories(inventories)); err != nil {
+		return err
+	}
+	step := func(call statelog.Call[time.Time, string]) error {
+		reasons, err := each(leaders, func(broker topology.Ordinal) (string, error) { return call.At(ctx, broker, c.Time) })
+		for broker, reason := range reasons {
+			if reason != "" && c.Inconsistent == "" {
+				c.Inconsistent = fmt.Sprintf("broker %d: %s", broker, reason)
+			}
+		}
+		return err
+	}
+	for _, call := range []statelog.Call[time.Time, string]{d.calls.pause, d.calls.offsets, d.calls.ends} { // in this order (A11)
+		if err = step(call); err != nil {
+			break
+		}
+	}
+	if err := cmp.Or(err, step(d.calls.resume)); err != nil {
+		return err
+	}
+	// A record's schema was registered before the record was written.
+	if err := d.cfg.Describe(ctx, &c.Document); err != nil {
+		return err
+	}
+	parts, err := each(leaders, func(broker topology.Ordinal) (part, error) {
+		return d.pack(ctx, broker, c.Time, parent, inventories[broker].Logs)
+	})
+	assemble(c, parts)
+	return err
+}
+
+// leadersOf groups generations by their leaders. It fails unless they cover the ring.
+func leadersOf(generations []topology.Generation) (map[topology.Ordinal][]topology.GenerationID, error) {
+	leaders := map[topology.Ordinal][]topology.GenerationID{}
+	covered := len(generations) > 0
+	for i, g := range generations {
+		covered = covered && g.End == generations[(i+1)%len(generations)].Start
+		leaders[g.Leader] = append(leaders[g.Leader], g.ID())
+	}
+	if !covered {
+		return nil, fmt.Errorf("%w: some ranges have no leader", topology.ErrUnavailable)
+	}
+	return leaders, nil
+}
+
+// each runs a function for all leaders at once. It returns the results without an error, and one error.
+func each[T any](leaders map[topology.Ordinal][]topology.GenerationID, run func(topology.Ordinal) (T, error)) (results map[topology.Ordinal]T, failed error) {
+	var mu sync.Mutex
+	var wg sync.WaitGroup
+	results = map[topology.Ordinal]T{}
+	for broker := range leaders {
+		wg.Go(func() {
+			result, err := run(broker)
+			mu.Lock()
+			defer mu.Unlock()
+			if err == nil {
+				results[broker] = result
+			} else if failed == nil {
+				failed = fmt.Errorf("broker %d: %w", broker, err)
+			}
+		})
+	}
+	wg.Wait()
+	return results, failed
+}
+
+// checkInventories fails if a leader has not learned of a partition yet, and would leave it out (A13).
+// A partition that is created later can only get records from a leader that knows it.
+func checkInventories(inventories map[topology.Ordinal]inventory) error {
+	known := map[topology.LogID]bool{}
+	for _, inv := range inventories {
+		for _, log := range inv.Logs {
+			known[log] = true
+		}
+	}
+	for _, inv := range inventories {
+		for topic, partitions := range inv.Partitions {
+			for p := range topology.Partition(partitions) {
+				if log := (topology.LogID{Topic: topic, Partition: p}); !known[log] {
+					return fmt.Errorf("%w: the leader of log %s does not know it yet", topology.ErrUnavailable, log)
+				}
+			}
+		}
+	}
+	return nil
+}
+
+// pack runs step 5 on a broker that leads the given logs.
+func (d *driver) pack(ctx context.Context, broker topology.Ordinal, at time.Time, parent *cut.Cut, logs []topology.LogID) (p part, err error) {
+	var previous []cut.Log
+	for _, id := range logs {
+		if l := parent.Log(id); l.End > 0 {
+			previous = append(previous, l)
+		}
+	}
+	cut.Sort(previous)
+	r := packRequest{Time: at, Check: !d.checked}
+	if r.Previous, err = cut.Marshal(previous); err == nil {
+		_, err = d.calls.pack.At(ctx, broker, r)
+	}
+	var encoded []byte
+	for err == nil && encoded == nil {
+		encoded, err = d.calls.result.At(ctx, broker, at)
+	}
+	if err == nil {
+		err = cut.Unmarshal(encoded, &p)
+	}
+	return p, err
+}
+
+// assemble adds the brokers' parts to c. It drops the logs and offsets of topics that c lacks.
+func assemble(c *cut.Cut, parts map[topology.Ordinal]part) {
+	var all part
+	for _, p := range parts {
+		all.Topics, all.Settings = append(all.Topics, p.Topics...), append(all.Settings, p.Settings...)
+		all.Offsets, all.Logs, all.Omitted = append(all.Offsets, p.Offsets...), append(all.Logs, p.Logs...), append(all.Omitted, p.Omitted...)
+	}
+	byID := map[string]manifest.Topic{}
+	for _, t := range all.Topics {
+		byID[t.ID] = t
+	}
+	for _, id := range all.Omitted {
+		delete(byID, id.String())
+	}
+	topicOf := func(id uuid.UUID) manifest.Topic { return byID[id.String()] }
+	c.Document.Topics = slices.SortedFunc(maps.Values(byID), func(a, b manifest.Topic) int { return cmp.Compare(a.Name, b.Name) })
+	c.Logs = slices.DeleteFunc(all.Logs, func(l cut.Log) bool { return topicOf(l.Topic).Name == "" })
+	cut.Sort(c.Logs)
+
+	groups := map[groupTopic]manifest.Group{}
+	for _, g := range all.Settings {
+		groups[groupTopic{Group: g.Name, Kafka: g.Kafka}] = g
+	}
+	for _, list := range all.Offsets {
+		key, topic := groupTopic{Group: list.Group, Kafka: list.Kafka}, topicOf(list.Topic)
+		g := groups[key]
+		for _, o := range list.Offsets {
+			if o.Topic = topic.Name; int(o.Partition) < topic.Partitions { // Kafka groups may commit any partition
+				g.Name, g.Kafka, g.Offsets = list.Group, list.Kafka, append(g.Offsets, o)
+				groups[key] = g
+			}
+		}
+	}
+	c.Document.Groups = slices.SortedFunc(maps.Values(groups), func(a, b manifest.Group) int { return cmp.Compare(a.Name, b.Name) })
+	for _, g := range c.Document.Groups {
+		slices.SortFunc(g.Offsets, func(a, b manifest.Offset) int {
+			return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
+		})
+	}
+}

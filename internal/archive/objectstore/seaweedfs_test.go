@@ -1,0 +1,57 @@
+//go:build cluster
+
+package objectstore_test
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/skeinmq/skein/internal/archive/objectstore"
+	"github.com/skeinmq/skein/internal/archive/objectstore/storetest"
+	"golang.org/x/sync/errgroup"
+)
+
+func TestSeaweedFS(t *testing.T) {
+	server := storetest.StartSeaweedFS(t)
+	newStore := func(t *testing.T) objectstore.Store { return open(t, server.Config(t.Name())) }
+	testContract(t, newStore)
+
+	t.Run("ListingOfSeveralPages", func(t *testing.T) {
+		store := newStore(t)
+		var g errgroup.Group
+		g.SetLimit(8)
+		for i := range 1100 {
+			g.Go(func() error { return store.Put(t.Context(), fmt.Sprintf("%d/%d", i%3, i)) })
+		}
+		must(t, g.Wait())
+		if n := len(keys(t, store, "")); n != 1100 {
+			t.Errorf("%d keys", n)
+		}
+	})
+
+	t.Run("WrongSettings", func(t *testing.T) {
+		for want, change := range map[string]func(*objectstore.Config){
+			"check archive-access-key": func(c *objectstore.Config) { c.AccessKey = "hunter2" },
+			"check archive-secret-key": func(c *objectstore.Config) { c.SecretKey = "hunter2" },
+			"create the bucket":        func(c *objectstore.Config) { c.URL = "s3://missing" },
+		} {
+			cfg := server.Config("wrong")
+			change(&cfg)
+			_, getErr := open(t, cfg).Get(t.Context(), "a", 0, 1)
+			_, listErr := open(t, cfg).List(t.Context(), "")
+			for _, err := range []error{getErr, listErr} {
+				if text := fmt.Sprint(err); !strings.Contains(text, want) || strings.Contains(text, "hunter2") || errors.Is(err, objectstore.ErrNotFound) {
+					t.Errorf("error %v, want %q", err, want)
+				}
+			}
+		}
+	})
+
+	t.Run("WithoutRegion", func(t *testing.T) {
+		cfg := server.Config("region")
+		cfg.Region = ""
+		must(t, objectstore.Check(t.Context(), open(t, cfg), "0"))
+	})
+}

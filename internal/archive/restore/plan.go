@@ -1,0 +1,359 @@
+// Package restore copies a cut from an object store into a running cluster (A15-A18). It runs in the
+// command, which alone reads the store, and reaches the cluster through the routes of package receiver.
+package restore
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/archive/backup/cut"
+	"github.com/skeinmq/skein/internal/archive/objectstore"
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/manifest"
+	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/transport/apiclient"
+)
+
+// Request says what to restore.
+type Request struct {
+	At      time.Time // the newest consistent cut up to this time; zero for no limit
+	Cluster string    // whose cut; needed if the store has several
+	Topics  []string  // nil for everything
+	As      string    // the new name of the only topic
+	// Margin is how many offsets each partition skips at its end. The source may have assigned them
+	// after the cut, and clients that remember them must not find other records there (A18).
+	Margin topology.Offset
+
+	SkipAccounts, SkipGroups, SkipSchemas bool
+	SkipExisting                          bool // leave out topics whose names are taken, instead of failing
+	SkipTiering                           bool // restore tiered topics as ordinary ones, for a target without a store
+	KeepRecords                           bool // restore topics without retention limits
+
+	Scan *Scan // if set, it counts the records that the plan reads
+}
+
+// Target is the state of the cluster that is restored into.
+type Target struct {
+	Cluster string
+	Topics  []topology.Topic
+	NoStore bool // it cannot have tiered topics
+	// Schemas includes soft-deleted versions. SchemasErr matters only to a restore of schemas.
+	Schemas    []core.SchemaVersion
+	SchemasErr error
+}
+
+// Inspect returns the state of the cluster that client is connected to.
+func Inspect(ctx context.Context, client *apiclient.Client) (Target, error) {
+	topics, _, err := client.Topics(ctx)
+	if err != nil {
+		return Target{}, err
+	}
+	target := Target{Cluster: client.ClusterID()}
+	for _, t := range topics {
+		target.Topics = append(target.Topics, t.Topic)
+	}
+	// Any other error of this dry run, such as a lack of permission, says nothing about the store.
+	err = client.ValidateNewTopic(ctx, apiclient.NewTopic{Name: uuid.NewString(), Partitions: 1, Config: map[string]any{"remoteStorage": true}})
+	target.NoStore = lacksStore(err)
+	_, target.SchemasErr = client.Call(ctx, http.MethodGet, "/registry/schemas?deleted=true&subjectPrefix=:*:", nil, &target.Schemas)
+	return target, nil
+}
+
+func lacksStore(err error) bool {
+	rejected, ok := errors.AsType[*apiclient.Error](err)
+	return ok && strings.Contains(rejected.Detail, "archive-url")
+}
+
+const skipTieringHint = "To keep all records of tiered topics on the disks, use --skip tiering"
+
+// Action is what a restore does with a topic.
+type Action string
+
+// The actions for a topic.
+const (
+	Create   Action = "create"
+	Resume   Action = "resume"
+	Restored Action = "already restored"
+	Skip     Action = "skip: exists"
+)
+
+// Topic is a topic of a cut, under its name in the target.
+type Topic struct {
+	manifest.Topic
+	Original string // its name in the cut
+	Action   Action
+	Logs     []cut.Log // by partition
+}
+
+// Offsets returns how many offsets the cut retains, which is at least its number of records.
+func (t *Topic) Offsets() (n int64) {
+	for _, l := range t.Logs {
+		n += int64(l.End - l.Start)
+	}
+	return n
+}
+
+func (t *Topic) pending() bool { return t.Action == Create || t.Action == Resume }
+
+// Plan is a restore that has not changed anything yet.
+type Plan struct {
+	Cut    cut.Info
+	Topics []Topic
+	// Groups have offsets only on the topics that are created or resumed.
+	Groups []manifest.Group
+	// Shared has the accounts and the schemas.
+	Shared manifest.Document
+	// Partial means that only some topics were requested, for a cluster that may be serving clients.
+	Partial bool
+	Margin  topology.Offset
+	Notes   []string
+
+	scan *Scan
+}
+
+// end returns the high watermark of a restored log.
+func (p *Plan) end(l cut.Log) topology.Offset { return l.End + p.Margin }
+
+// NewPlan selects a cut and compares it with the target. It fails if a topic's name is taken (A15),
+// or the id of a schema that it needs.
+func NewPlan(ctx context.Context, store objectstore.Store, req Request, target Target) (*Plan, error) {
+	existing := map[string]topology.Topic{}
+	for _, t := range target.Topics {
+		existing[t.Name] = t
+	}
+	cuts, err := cut.List(ctx, store)
+	if err != nil {
+		return nil, err
+	}
+	info, c, err := req.interrupted(ctx, store, cuts, existing)
+	if c == nil && err == nil {
+		info, c, err = req.selectCut(ctx, store, cuts, target.Cluster)
+	}
+	if err != nil {
+		return nil, err
+	}
+	p := &Plan{Cut: info, Shared: c.Document, Partial: req.Topics != nil, Margin: req.Margin, scan: cmp.Or(req.Scan, new(Scan))}
+	p.Shared.Topics, p.Shared.Groups, p.Shared.Schemas = nil, nil, core.SchemaSet{}
+	if p.Partial || req.SkipAccounts {
+		p.Shared.Accounts = manifest.Accounts{}
+	}
+	if err := p.addTopics(req, c, existing); err != nil {
+		return nil, err
+	}
+	for _, t := range p.Topics {
+		if target.NoStore && t.Action == Create && t.Config.Tiered() {
+			return nil, fmt.Errorf("topic %s is tiered, and this cluster has no archive-url\n%s", t.Name, skipTieringHint)
+		}
+	}
+	if !req.SkipSchemas {
+		if err := p.addSchemas(ctx, store, c.Document.Schemas, target); err != nil {
+			return nil, err
+		}
+	} else if len(c.Document.Schemas.Versions) > 0 {
+		p.Notes = append(p.Notes, "Schemas are skipped. A record decodes with the wrong schema if this cluster has another under its id.")
+	}
+	if !req.SkipGroups {
+		p.addGroups(c.Document.Groups)
+	}
+	if req.As != "" && p.Groups != nil {
+		p.Notes = append(p.Notes, fmt.Sprintf("The groups get offsets on %s, which add to their lag. To leave them alone, use --skip groups.", req.As))
+	}
+	if slices.ContainsFunc(cuts, func(i cut.Info) bool {
+		return !i.Consistent && i.Cluster == info.Cluster && i.Time.After(info.Time) && (req.At.IsZero() || !i.Time.After(req.At))
+	}) {
+		p.Notes = append(p.Notes, "Some newer cuts are inconsistent, and cannot be restored; see 'broker backups list'.")
+	}
+	if expiresSoon(cuts, info) {
+		p.Notes = append(p.Notes, "This is one of the oldest cuts. If its cluster is running, raise backup-retention there first: the restore fails if the cut expires.")
+	}
+	return p, nil
+}
+
+// expiresSoon reports whether a cut is in the oldest tenth of its cluster's history. The store does
+// not record the retention, and a history of under an hour has probably not reached it.
+func expiresSoon(cuts []cut.Info, info cut.Info) bool {
+	own, err := cut.OfCluster(cuts, info.Cluster)
+	if err != nil || len(own) == 0 {
+		return false
+	}
+	history := own[len(own)-1].Time.Sub(own[0].Time)
+	return history >= time.Hour && info.Time.Sub(own[0].Time) < history/10
+}
+
+// wanted returns the requested topics of a cut.
+func (r Request) wanted(c *cut.Cut) []manifest.Topic {
+	return slices.DeleteFunc(slices.Clone(c.Document.Topics), func(t manifest.Topic) bool {
+		return r.Topics != nil && !slices.Contains(r.Topics, t.Name)
+	})
+}
+
+// interrupted returns the cut from which a requested topic is partly restored, or nil. The newest cut
+// changes with every interval, and a repeated command must not mix two (A15).
+func (r Request) interrupted(ctx context.Context, store objectstore.Store, cuts []cut.Info, existing map[string]topology.Topic) (cut.Info, *cut.Cut, error) {
+	unfinished := map[string]bool{}
+	for _, t := range existing {
+		if t.Import.State == topology.ImportRestoring && r.At.IsZero() {
+			unfinished[t.Import.Source] = true
+		}
+	}
+	for _, info := range slices.Backward(cuts) {
+		if !unfinished[info.Key] || r.Cluster != "" && r.Cluster != info.Cluster {
+			continue
+		}
+		c, err := cut.Load(ctx, store, info.Key)
+		if err != nil {
+			return info, nil, err
+		}
+		if wanted := r.wanted(c); len(wanted) >= len(r.Topics) && slices.ContainsFunc(wanted, func(t manifest.Topic) bool {
+			have := existing[cmp.Or(r.As, t.Name)].Import
+			return have.Closed() && have.Source == info.Key && have.SourceID == t.ID
+		}) {
+			return info, c, nil
+		}
+	}
+	return cut.Info{}, nil, nil
+}
+
+// selectCut decides between the clusters of a store. A replacement cluster often backs up to the same
+// URL, so the newest cut of all may be that of the empty target. The target's own cuts are therefore
+// only used for single topics, or if there are no others.
+func (r Request) selectCut(ctx context.Context, store objectstore.Store, cuts []cut.Info, target string) (cut.Info, *cut.Cut, error) {
+	if r.Cluster == "" {
+		others := slices.DeleteFunc(slices.Clone(cuts), func(i cut.Info) bool { return i.Cluster == target })
+		if own, err := cut.OfCluster(cuts, target); err == nil && len(others) > 0 && r.Topics != nil {
+			if info, c, err := r.newest(ctx, store, own); !errors.Is(err, topology.ErrNotFound) {
+				return info, c, err
+			}
+		}
+		if only, _ := cut.OfCluster(others, ""); len(only) > 0 {
+			cuts = only
+		}
+	}
+	cuts, err := cut.OfCluster(cuts, r.Cluster)
+	if err != nil {
+		return cut.Info{}, nil, err
+	}
+	return r.newest(ctx, store, cuts)
+}
+
+// newest returns the newest consistent cut up to r.At that has all requested topics. For a deleted
+// topic, that is the last one before the deletion.
+func (r Request) newest(ctx context.Context, store objectstore.Store, cuts []cut.Info) (cut.Info, *cut.Cut, error) {
+	first, err := cut.Select(cuts, r.At)
+	if err != nil {
+		return first, nil, err
+	}
+	for _, info := range slices.Backward(cuts) {
+		if !info.Consistent || info.Time.After(first.Time) {
+			continue
+		}
+		c, err := cut.Load(ctx, store, info.Key)
+		if info != first && errors.Is(err, objectstore.ErrNotFound) {
+			break // it has expired since the listing
+		}
+		if err != nil || len(r.wanted(c)) >= len(r.Topics) {
+			return info, c, err
+		}
+	}
+	return first, nil, fmt.Errorf("%w: no consistent cut up to %s has topic %s", topology.ErrNotFound, cut.FormatTime(first.Time), strings.Join(r.Topics, " and "))
+}
+
+func (p *Plan) addTopics(req Request, c *cut.Cut, existing map[string]topology.Topic) error {
+	var taken []string
+	for _, source := range req.wanted(c) {
+		id, err := uuid.Parse(source.ID)
+		if err != nil {
+			return fmt.Errorf("%w: topic %q has no id", cut.ErrDamaged, source.Name)
+		}
+		t := Topic{Topic: source, Original: source.Name}
+		t.Name = cmp.Or(req.As, t.Name)
+		if req.KeepRecords {
+			t.Config = withoutRetention(t.Config)
+		}
+		if req.SkipTiering && t.Config.Tiered() {
+			t.Config = withoutTiering(t.Config)
+		}
+		for partition := range topology.Partition(t.Partitions) {
+			t.Logs = append(t.Logs, c.Log(topology.LogID{Topic: id, Partition: partition}))
+		}
+		have, exists := existing[t.Name]
+		switch same := have.Import.Source == p.Cut.Key && have.Import.SourceID == t.ID; {
+		case !exists:
+			t.Action = Create
+		case same && have.Import.Closed():
+			t.Action = Resume
+		case same:
+			t.Action = Restored
+		case req.SkipExisting:
+			t.Action = Skip
+		case have.Import.State == topology.ImportRestoring:
+			return fmt.Errorf("topic %s is partly restored from %s. Repeat that restore without --at while its cut exists, or delete the topic", t.Name, have.Import.Source)
+		default:
+			taken = append(taken, t.Name)
+		}
+		if live := existing[t.Original]; live.ID == id && t.pending() {
+			p.Notes = append(p.Notes, fmt.Sprintf("This is a copy of the existing topic %s. For a deleted topic of that name, use --at with a time before %s.",
+				live.Name, cut.FormatTime(live.Created)))
+		}
+		p.Topics = append(p.Topics, t)
+	}
+	if len(taken) > 0 {
+		if len(taken) > 10 {
+			taken = append(taken[:10], fmt.Sprintf("and %d more", len(taken)-10))
+		}
+		return fmt.Errorf("a restore never overwrites a topic, and these exist: %s\nUse --topic NAME --as NEW or --skip existing, or delete them", strings.Join(taken, ", "))
+	}
+	return nil
+}
+
+func withoutRetention(c topology.TopicConfig) topology.TopicConfig {
+	c.RetentionMS, c.RetentionBytes = new(int64(-1)), new(int64(-1))
+	texts := maps.Clone(c.KafkaConfigs())
+	delete(texts, "retention.ms")
+	delete(texts, "retention.bytes")
+	if c.Kafka = nil; len(texts) > 0 {
+		c.Kafka = &texts
+	}
+	return c
+}
+
+func withoutTiering(c topology.TopicConfig) topology.TopicConfig {
+	return topology.TopicPatch{
+		RemoteStorage:       topology.Change[bool]{Set: true},
+		LocalRetentionMS:    topology.Change[int64]{Set: true},
+		LocalRetentionBytes: topology.Change[int64]{Set: true},
+	}.Apply(c)
+}
+
+func (p *Plan) addGroups(groups []manifest.Group) {
+	topics := map[string]*Topic{}
+	for i := range p.Topics {
+		if t := &p.Topics[i]; t.pending() {
+			topics[t.Original] = t
+		}
+	}
+	for _, source := range groups {
+		g := manifest.Group{Name: source.Name, Kafka: source.Kafka}
+		if !p.Partial {
+			g.Settings, g.KafkaConfig = source.Settings, source.KafkaConfig
+		}
+		for _, o := range source.Offsets {
+			if t := topics[o.Topic]; t != nil && o.Partition >= 0 && int(o.Partition) < t.Partitions {
+				// A Kafka client can commit any offset, also one that does not exist.
+				o.Topic, o.Offset = t.Name, min(o.Offset, p.end(t.Logs[o.Partition]))
+				g.Offsets = append(g.Offsets, o)
+			}
+		}
+		if g.Offsets != nil || g.IsConfigured() {
+			p.Groups = append(p.Groups, g)
+		}
+	}
+}

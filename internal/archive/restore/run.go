@@ -1,0 +1,317 @@
+package restore
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/archive"
+	"github.com/skeinmq/skein/internal/archive/backup/cut"
+	"github.com/skeinmq/skein/internal/archive/objectstore"
+	"github.com/skeinmq/skein/internal/archive/restore/receiver"
+	"github.com/skeinmq/skein/internal/base/wait"
+	"github.com/skeinmq/skein/internal/core/manifest"
+	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/transport/apiclient"
+	"golang.org/x/sync/errgroup"
+)
+
+const (
+	// parallelism bounds the requests in flight. Each holds one archived object in memory.
+	parallelism = 8
+	// requestBytes bounds the batches of a request, unless a single batch is larger.
+	requestBytes = 1 << 20
+	// requestItems bounds the topics of a request, or its pairs of a group and a topic. The broker
+	// applies them one after another, within the request's timeout.
+	requestItems = 20
+)
+
+// Run executes a Plan. Set its exported fields, and call Do once.
+type Run struct {
+	Plan   *Plan
+	Store  objectstore.Store
+	Client *apiclient.Client
+	// Patience is how long a step is retried while it makes no progress.
+	Patience time.Duration
+	// Warn receives what the operator should know, from several goroutines.
+	Warn func(text string)
+
+	topics                  []*restoring // those that are not open yet
+	offsets, records, bytes atomic.Int64
+}
+
+type restoring struct {
+	*Topic
+	id      uuid.UUID          // in the target
+	margins []topology.Margins // by partition, each set by its copy
+}
+
+// Progress counts what has reached the cluster.
+type Progress struct {
+	Offsets, TotalOffsets int64 // including those of earlier runs
+	Records, Bytes        int64 // sent by this run
+}
+
+// Progress may be called while Do runs.
+func (r *Run) Progress() Progress {
+	p := Progress{Offsets: r.offsets.Load(), Records: r.records.Load(), Bytes: r.bytes.Load()}
+	for i := range r.Plan.Topics {
+		if t := &r.Plan.Topics[i]; t.pending() {
+			p.TotalOffsets += t.Offsets()
+		}
+	}
+	return p
+}
+
+// Do restores in this order (A17). After an error, a new plan for the same request resumes it.
+//
+//  1. Accounts and schemas, so that no record is readable before its ACLs and its schema exist.
+//  2. The topics, closed to writers.
+//  3. The records of all partitions.
+//  4. The groups, whose offsets may not exceed the ends of their partitions.
+//  5. Each topic is opened.
+func (r *Run) Do(ctx context.Context) error {
+	for _, step := range []func(context.Context) error{r.applyShared, r.createTopics, r.copyRecords, r.applyGroups, r.openTopics} {
+		if err := step(ctx); err != nil {
+			return r.explainMissing(ctx, err)
+		}
+	}
+	return nil
+}
+
+// ErrExpired means that the cut was deleted during the restore, which therefore cannot be resumed.
+var ErrExpired = errors.New("the cut has expired (backup-retention) or was deleted during the restore")
+
+// explainMissing tells an expired cut from a damaged one. A cut is deleted before its objects (A14).
+func (r *Run) explainMissing(ctx context.Context, err error) error {
+	if errors.Is(err, objectstore.ErrNotFound) || errors.Is(err, archive.ErrMissing) {
+		if _, gone := r.Store.Get(ctx, r.Plan.Cut.Key, 0, 1); errors.Is(gone, objectstore.ErrNotFound) {
+			return fmt.Errorf("%w: %w", ErrExpired, err)
+		}
+	}
+	return err
+}
+
+// errDiverged means that a partition is not where the last request left it, because of another run
+// or a loss of acknowledged writes.
+var errDiverged = errors.New("the partition ends at an unexpected offset")
+
+// storeError is a failed request to the store.
+type storeError struct{ error }
+
+func (e storeError) Unwrap() error { return e.error }
+
+func transient(err error) bool {
+	if _, ok := errors.AsType[storeError](err); ok {
+		return !slices.ContainsFunc([]error{objectstore.ErrNotFound, cut.ErrDamaged, archive.ErrDamaged, archive.ErrMissing},
+			func(final error) bool { return errors.Is(err, final) })
+	}
+	return errors.Is(err, errDiverged) || apiclient.OutcomeOf(err) != apiclient.Rejected
+}
+
+// retry repeats attempt after transient errors, until none has made progress for r.Patience.
+func (r *Run) retry(ctx context.Context, attempt func() (progressed bool, _ error)) error {
+	deadline := time.Now().Add(r.Patience)
+	for delay := 10 * time.Millisecond; ; delay = min(2*delay, time.Second) {
+		progressed, err := attempt()
+		if progressed {
+			deadline, delay = time.Now().Add(r.Patience), 10*time.Millisecond
+		}
+		if err == nil || !transient(err) || !time.Now().Before(deadline) {
+			return err
+		}
+		if _, lost := errors.AsType[*apiclient.ConnError](err); lost {
+			r.Client.Rotate()
+		}
+		if !wait.Sleep(ctx, delay) {
+			return ctx.Err()
+		}
+	}
+}
+
+// each calls fn for all items, some at a time, and stops at the first error.
+func each[T any](ctx context.Context, items []T, fn func(context.Context, T) error) error {
+	g, running := errgroup.WithContext(ctx)
+	g.SetLimit(parallelism)
+	for _, item := range items {
+		if running.Err() == nil {
+			g.Go(func() error { return fn(running, item) })
+		}
+	}
+	if err := g.Wait(); err != nil {
+		return err
+	}
+	return ctx.Err()
+}
+
+func (r *Run) apply(ctx context.Context, doc manifest.Document) (applied receiver.Applied, _ error) {
+	err := r.retry(ctx, func() (_ bool, err error) {
+		_, err = r.Client.Call(ctx, http.MethodPost, "/v1/restore/metadata", receiver.Metadata{Source: r.Plan.Cut.Key, Document: doc}, &applied)
+		return false, err
+	})
+	return applied, err
+}
+
+func (r *Run) applyShared(ctx context.Context) (err error) {
+	doc := r.Plan.Shared
+	if r.Plan.Partial {
+		if doc.Schemas.Versions, err = r.protectSubjects(ctx, doc.Schemas.Versions); err != nil {
+			return err
+		}
+	}
+	applied, err := r.apply(ctx, doc)
+	if applied.AccountsIgnored {
+		r.Warn("authentication is off in this cluster, so users, tokens, ACLs and quotas are not restored")
+	}
+	if rejected, ok := errors.AsType[*apiclient.Error](err); ok && !transient(err) {
+		switch part, _, _ := strings.Cut(rejected.Detail, ":"); part {
+		case "accounts":
+			return fmt.Errorf("%w\nTo restore without them, use --skip accounts", err)
+		case "schemas":
+			return fmt.Errorf("%w\n%s", err, skipSchemasHint)
+		}
+	}
+	return err
+}
+
+func (r *Run) createTopics(ctx context.Context) error {
+	for i := range r.Plan.Topics {
+		if t := &r.Plan.Topics[i]; t.pending() {
+			r.topics = append(r.topics, &restoring{Topic: t, margins: make([]topology.Margins, len(t.Logs))})
+		}
+	}
+	return each(ctx, slices.Collect(slices.Chunk(r.topics, requestItems)), func(ctx context.Context, topics []*restoring) error {
+		var doc manifest.Document
+		for _, t := range topics {
+			doc.Topics = append(doc.Topics, t.Topic.Topic)
+		}
+		applied, err := r.apply(ctx, doc)
+		for i, created := range applied.Topics[:min(len(topics), len(applied.Topics))] {
+			topics[i].id = created.ID
+		}
+		if lacksStore(err) { // the plan could not find out
+			return fmt.Errorf("%w\n%s", err, skipTieringHint)
+		}
+		return err
+	})
+}
+
+func (r *Run) copyRecords(ctx context.Context) error {
+	var partitions []*partition
+	for _, t := range r.topics {
+		for _, l := range t.Logs {
+			partitions = append(partitions, &partition{run: r, topic: t, log: l, span: receiver.Span{Topic: t.Name, TopicID: t.id, Partition: l.Partition, Start: l.Start}})
+		}
+	}
+	return each(ctx, partitions, func(ctx context.Context, p *partition) error {
+		err := r.retry(ctx, func() (bool, error) {
+			before := p.reached
+			err := p.copy(ctx)
+			return p.reached > before, err
+		})
+		if apiclient.StatusOf(err) == http.StatusConflict && r.isOpen(ctx, p.topic) {
+			p.advance(p.log.End)
+		} else if err != nil {
+			return fmt.Errorf("%s/%d: %w", p.span.Topic, p.span.Partition, err)
+		}
+		return nil
+	})
+}
+
+// isOpen reports whether a concurrent run, or the last request of an interrupted one, has finished t.
+func (r *Run) isOpen(ctx context.Context, t *restoring) bool {
+	applied, err := r.apply(ctx, manifest.Document{Topics: []manifest.Topic{t.Topic.Topic}})
+	return err == nil && len(applied.Topics) == 1 && applied.Topics[0].ID == t.id && !applied.Topics[0].Import.Closed()
+}
+
+// groupDocuments splits the groups into requests. Each names the topics of its offsets.
+func (r *Run) groupDocuments() (docs []manifest.Document) {
+	topics := map[string]*restoring{}
+	for _, t := range r.topics {
+		topics[t.Name] = t
+	}
+	add := func(g manifest.Group) *manifest.Document {
+		if len(docs) == 0 || len(docs[len(docs)-1].Groups) == requestItems {
+			docs = append(docs, manifest.Document{})
+		}
+		doc := &docs[len(docs)-1]
+		doc.Groups = append(doc.Groups, g)
+		return doc
+	}
+	for _, g := range r.Plan.Groups {
+		if g.IsConfigured() {
+			add(manifest.Group{Name: g.Name, Kafka: g.Kafka, Settings: g.Settings, KafkaConfig: g.KafkaConfig})
+		}
+		byTopic := map[string][]manifest.Offset{}
+		for _, o := range g.Offsets {
+			if g.Kafka { // Kafka's tools subtract the offset from the end, and know nothing of margins
+				o.Offset = topics[o.Topic].margins[o.Partition].Skip(o.Offset)
+			}
+			byTopic[o.Topic] = append(byTopic[o.Topic], o)
+		}
+		for name, offsets := range byTopic {
+			doc := add(manifest.Group{Name: g.Name, Kafka: g.Kafka, Offsets: offsets})
+			if !slices.ContainsFunc(doc.Topics, func(t manifest.Topic) bool { return t.Name == name }) {
+				doc.Topics = append(doc.Topics, topics[name].Topic.Topic)
+			}
+		}
+	}
+	return docs
+}
+
+// applyGroups fails a full restore if a group has members: once its topics are open, the group could
+// no longer get its offsets. In a partial one, members are expected to be consuming other topics.
+func (r *Run) applyGroups(ctx context.Context) error {
+	var mu sync.Mutex
+	var active []string
+	err := each(ctx, r.groupDocuments(), func(ctx context.Context, doc manifest.Document) error {
+		applied, err := r.apply(ctx, doc)
+		mu.Lock()
+		defer mu.Unlock()
+		active = append(active, applied.ActiveGroups...)
+		return err
+	})
+	if err != nil || active == nil {
+		return err
+	}
+	slices.Sort(active)
+	problem := "these groups have members, so their offsets are not restored: " + strings.Join(slices.Compact(active), ", ")
+	if !r.Plan.Partial {
+		return errors.New(problem + "\nStop their consumers, or use --skip groups")
+	}
+	r.Warn(problem + "; see 'broker groups seek'")
+	return nil
+}
+
+func topicPath(name string) string { return "/v1/restore/topics/" + url.PathEscape(name) }
+
+func (r *Run) openTopics(ctx context.Context) error {
+	return each(ctx, r.topics, func(ctx context.Context, t *restoring) error {
+		done := receiver.Completion{TopicID: t.id, Margins: t.margins}
+		for _, l := range t.Logs {
+			done.Ends = append(done.Ends, r.Plan.end(l))
+		}
+		r.warnOfRetention(ctx, t.Name)
+		return r.retry(ctx, func() (bool, error) {
+			_, err := r.Client.Call(ctx, http.MethodPost, topicPath(t.Name)+"/finish", done, nil)
+			return false, err
+		})
+	})
+}
+
+// warnOfRetention reports records that will expire as soon as their topic opens. They keep their append
+// times, and the target's default retention may be shorter than the source's.
+func (r *Run) warnOfRetention(ctx context.Context, topic string) {
+	info, err := r.Client.ValidateTopicUpdate(ctx, topic, 0, map[string]any{})
+	if err == nil && info.RecordsToDelete != nil && *info.RecordsToDelete > 0 {
+		r.Warn(fmt.Sprintf("topic %s has records beyond its retention limits, which the cluster now deletes; to keep them, restore it with --keep-records", topic))
+	}
+}

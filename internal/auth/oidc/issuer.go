@@ -1,0 +1,173 @@
+// Package oidc verifies JWTs from one OpenID Connect issuer, such as a Kubernetes API server.
+package oidc
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/go-jose/go-jose/v4"
+	"github.com/go-jose/go-jose/v4/jwt"
+	"github.com/rs/zerolog"
+	"github.com/skeinmq/skein/internal/base/wait"
+	"github.com/skeinmq/skein/internal/core/topology"
+	"golang.org/x/sync/semaphore"
+)
+
+const (
+	refreshInterval  = time.Minute
+	minFetchInterval = 5 * time.Second
+	fetchTimeout     = 5 * time.Second
+	maxKeyAge        = 24 * time.Hour   // how long keys are used while every fetch fails
+	clockSkew        = 30 * time.Second // allowed for exp and nbf, as in Kafka
+)
+
+var (
+	errNoKeys     = fmt.Errorf("%w: this broker has no current keys of the OIDC issuer", topology.ErrUnavailable)
+	errUnknownKey = fmt.Errorf("%w: the JWT's key is unknown, and this broker cannot fetch the issuer's keys right now", topology.ErrUnavailable)
+	errMalformed  = rejected("is malformed, or not from the configured issuer")
+	errSignature  = rejected("is not signed by the configured issuer")
+)
+
+var algorithms = []jose.SignatureAlgorithm{
+	jose.RS256, jose.RS384, jose.RS512, jose.PS256, jose.PS384, jose.PS512, jose.ES256, jose.ES384, jose.ES512, jose.EdDSA,
+}
+
+func rejected(reason string) error {
+	return fmt.Errorf("%w: the JWT %s", topology.ErrUnauthenticated, reason)
+}
+
+// Config describes an issuer. Its files are read again for every fetch.
+type Config struct {
+	URL, Audience string
+	CAFile        string // replaces the system roots if set
+	TokenFile     string // bearer token for discovery and keys, if set
+	Logger        zerolog.Logger
+}
+
+// Issuer caches an issuer's keys. Forged tokens cause at most one fetch per minFetchInterval, and a
+// withdrawn key is noticed within refreshInterval.
+type Issuer struct {
+	cfg  Config
+	keys atomic.Pointer[keySet] // never nil
+
+	fetching  *semaphore.Weighted
+	lastFetch time.Time // under fetching
+}
+
+// New checks that the files are usable. It does not contact the issuer.
+func New(cfg Config) (*Issuer, error) {
+	if _, err := newClient(cfg); err != nil {
+		return nil, err
+	}
+	i := &Issuer{cfg: cfg, fetching: semaphore.NewWeighted(1)}
+	i.keys.Store(&keySet{})
+	return i, nil
+}
+
+// Run refreshes the keys until ctx ends.
+func (i *Issuer) Run(ctx context.Context) {
+	for ok := true; ok; ok = wait.Sleep(ctx, refreshInterval) {
+		i.refresh(ctx)
+	}
+}
+
+func (i *Issuer) refresh(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, fetchTimeout)
+	defer cancel()
+	if i.fetching.Acquire(ctx, 1) != nil {
+		return
+	}
+	defer i.fetching.Release(1)
+	if time.Since(i.lastFetch) < minFetchInterval {
+		return
+	}
+	entries, err := fetchKeys(ctx, i.cfg)
+	i.lastFetch = time.Now()
+	var keys *keySet
+	if err == nil {
+		keys, err = i.keys.Load().next(entries)
+	}
+	if keys == nil {
+		i.cfg.Logger.Warn().Err(err).Msg("failed to fetch the OIDC issuer's keys; keeping the previous ones")
+		return
+	}
+	if err != nil {
+		i.cfg.Logger.Warn().Err(err).Msg("ignoring invalid keys of the OIDC issuer")
+	}
+	i.keys.Store(keys)
+}
+
+// Verify checks the signature, issuer, audience and validity period, and returns when the token stops
+// being accepted. Errors match topology.ErrUnauthenticated or ErrUnavailable, and contain nothing
+// from the token.
+func (i *Issuer) Verify(ctx context.Context, token string) (subject string, expires time.Time, _ error) {
+	jws, err := jose.ParseSignedCompact(token, algorithms)
+	if err != nil {
+		return "", time.Time{}, errMalformed
+	}
+	// The claims come first, so that only a token that could be valid causes a fetch.
+	if subject, expires, err = i.checkClaims(jws.UnsafePayloadWithoutVerification()); err == nil {
+		err = i.checkSignature(ctx, jws)
+	}
+	if err != nil {
+		return "", time.Time{}, err
+	}
+	return subject, expires, nil
+}
+
+func (i *Issuer) checkSignature(ctx context.Context, jws *jose.JSONWebSignature) error {
+	before := i.keys.Load()
+	if before.usable() && before.verifies(jws) {
+		return nil
+	}
+	// The keys may have been rotated. A client that disconnects must not waste the fetch.
+	i.refresh(context.WithoutCancel(ctx))
+	switch keys := i.keys.Load(); {
+	case !keys.usable():
+		return errNoKeys
+	case keys != before && keys.verifies(jws):
+		return nil
+	case keys != before, slices.Contains(keys.seen, jws.Signatures[0].Header.KeyID):
+		return errSignature
+	}
+	return errUnknownKey // it may have been published since the last fetch
+}
+
+func (i *Issuer) checkClaims(payload []byte) (subject string, expires time.Time, _ error) {
+	var c struct {
+		Issuer    string       `json:"iss"`
+		Subject   string       `json:"sub"`
+		Audience  jwt.Audience `json:"aud"`
+		Expiry    json.Number  `json:"exp"` // some issuers quote their dates
+		NotBefore json.Number  `json:"nbf"`
+	}
+	err := json.Unmarshal(payload, &c)
+	expires, errExpiry := parseDate(c.Expiry)
+	notBefore, errNotBefore := parseDate(cmp.Or(c.NotBefore, "0"))
+	if c.Issuer == "accounts.google.com" { // Google documents both spellings
+		c.Issuer = "https://accounts.google.com"
+	}
+	switch now := time.Now(); {
+	case errors.Join(err, errExpiry, errNotBefore) != nil, c.Issuer != i.cfg.URL:
+		err = errMalformed
+	case !c.Audience.Contains(i.cfg.Audience):
+		err = rejected(fmt.Sprintf("is not for the audience %q", i.cfg.Audience))
+	case now.After(expires.Add(clockSkew)):
+		err = rejected("has expired")
+	case now.Before(notBefore.Add(-clockSkew)):
+		err = rejected("is not valid yet")
+	}
+	return c.Subject, expires.Add(clockSkew), err
+}
+
+// parseDate clamps a NumericDate to a range that time.Unix represents.
+func parseDate(n json.Number) (time.Time, error) {
+	seconds, err := n.Float64()
+	return time.Unix(int64(min(max(seconds, 0), 1<<40)), 0), err
+}

@@ -1,0 +1,91 @@
+// Package certs provides TLS for client and peer connections, with certificates that reload while
+// the broker runs.
+package certs
+
+import (
+	"context"
+	"crypto/sha256"
+	"crypto/tls"
+	"crypto/x509"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/rs/zerolog"
+	"github.com/skeinmq/skein/internal/base/wait"
+)
+
+// reloadInterval is how often the files are read. Comparing contents, unlike watching for events,
+// works however a file is replaced, including the symlink swap of a Kubernetes volume.
+const reloadInterval = time.Second
+
+// Config names the PEM files of a Source.
+type Config struct {
+	CertFile, KeyFile string
+	CAFile            string // verifies the other side; optional unless PeerName is set
+
+	// PeerName selects mutual TLS between brokers. Both certificates must list exactly this DNS name,
+	// which distinguishes a broker from a client of the same CA.
+	PeerName string
+
+	Logger     zerolog.Logger
+	Registerer prometheus.Registerer // nil: no metrics
+}
+
+// Source holds the most recent valid contents of a set of certificate files.
+type Source struct {
+	cfg     Config
+	log     zerolog.Logger
+	metrics *metrics
+	current atomic.Pointer[snapshot]
+}
+
+// snapshot is an immutable version of the files. Each has its own session ticket keys, so a session
+// cannot be resumed after its CA was removed.
+type snapshot struct {
+	digest     [sha256.Size]byte
+	chain, cas []*x509.Certificate
+	config     *tls.Config
+	configH2   *tls.Config // also offers HTTP/2
+}
+
+// NewSource loads and validates the files.
+func NewSource(cfg Config) (*Source, error) {
+	scope := "client"
+	if cfg.PeerName != "" {
+		scope = "peer"
+	}
+	s := &Source{cfg: cfg, log: cfg.Logger.With().Str("scope", scope).Logger(), metrics: newMetrics(cfg.Registerer, scope)}
+	if err := s.reload(); err != nil {
+		return nil, err
+	}
+	return s, nil
+}
+
+// Run reloads the files until ctx ends. Invalid files leave the previous version in use.
+func (s *Source) Run(ctx context.Context) {
+	failing := false
+	for wait.Sleep(ctx, reloadInterval) {
+		err := s.reload()
+		if err == nil {
+			s.metrics.reloadFailing.Set(0)
+		} else if !failing {
+			s.log.Error().Err(err).Msg("failed to reload TLS files; keeping the previous certificates")
+			s.metrics.reloadFailing.Set(1)
+		}
+		failing = err != nil
+	}
+}
+
+func (s *Source) reload() error {
+	previous := s.current.Load()
+	next, err := s.cfg.load(previous)
+	if err != nil || next == previous {
+		return err
+	}
+	s.current.Store(next)
+	s.metrics.setExpiry("cert", next.chain)
+	s.metrics.setExpiry("ca", next.cas)
+	s.log.Info().Str("file", s.cfg.CertFile).Time("expires", next.chain[0].NotAfter).Msg("loaded TLS certificates")
+	return nil
+}

@@ -1,0 +1,175 @@
+package fair
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/skeinmq/skein/internal/core/topology"
+)
+
+// Pool counts the units that each principal holds, and admits more by the rule of Allows. It is
+// safe for concurrent use.
+type Pool struct {
+	name       string
+	limit      int64
+	rejections prometheus.Counter
+
+	mu      sync.Mutex
+	used    int64            // the sum of held
+	held    map[string]int64 // by principal; no entry is 0
+	waiting map[string]int   // blocked calls by principal; no entry is 0
+	freed   chan struct{}    // closed by the next release; nil if nobody has waited since the last
+}
+
+// NewPool returns an empty pool. name is its label in the metrics.
+func NewPool(name string, limit int64) *Pool {
+	return &Pool{name: name, limit: limit, rejections: newRejections(name), held: map[string]int64{}, waiting: map[string]int{}}
+}
+
+// Register exports the pool's metrics. r may be nil.
+func (p *Pool) Register(r prometheus.Registerer) {
+	register(r, p.name, p.limit, p.Used, p.rejections)
+}
+
+// Reserve takes n units, or nothing and returns topology.ErrBusy.
+func (p *Pool) Reserve(principal string, n int64) error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.take(principal, n) {
+		return nil
+	}
+	return p.reject(principal)
+}
+
+// Wait is Reserve, but waits for releases until the timeout expires or ctx ends.
+func (p *Pool) Wait(ctx context.Context, principal string, n int64, timeout time.Duration) error {
+	return p.wait(ctx, principal, timeout, func() bool { return p.take(principal, n) })
+}
+
+// wait calls take, with mu held, now and after each release until it succeeds.
+func (p *Pool) wait(ctx context.Context, principal string, timeout time.Duration, take func() bool) error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if take() {
+		return nil
+	}
+	p.waiting[principal]++
+	defer func() {
+		if p.waiting[principal]--; p.waiting[principal] == 0 {
+			delete(p.waiting, principal)
+		}
+	}()
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	for ctx.Err() == nil {
+		if p.freed == nil {
+			p.freed = make(chan struct{})
+		}
+		freed := p.freed
+		p.mu.Unlock()
+		select {
+		case <-freed:
+		case <-ctx.Done():
+		}
+		if p.mu.Lock(); take() {
+			return nil
+		}
+	}
+	return p.reject(principal)
+}
+
+// take reserves n units if the rule allows it. The caller holds mu, as for reject and add.
+func (p *Pool) take(principal string, n int64) bool {
+	ok := Allows(p.limit, p.used, p.held[principal], n)
+	if ok {
+		p.add(principal, n)
+	}
+	return ok
+}
+
+func (p *Pool) reject(principal string) error {
+	p.rejections.Inc()
+	return fmt.Errorf("%w: this principal has used its share of the pool %s (%d; the limit is %d)",
+		topology.ErrBusy, p.name, p.held[principal], p.limit)
+}
+
+// Charge takes n units unconditionally, for state that already exists.
+func (p *Pool) Charge(principal string, n int64) {
+	if n == 0 {
+		return
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.add(principal, n)
+}
+
+// Release returns n of the principal's units.
+func (p *Pool) Release(principal string, n int64) { p.Charge(principal, -n) }
+
+func (p *Pool) add(principal string, n int64) {
+	p.used += n
+	if held := p.held[principal] + n; held == 0 {
+		delete(p.held, principal)
+	} else {
+		p.held[principal] = held
+	}
+	if n < 0 && p.freed != nil {
+		close(p.freed)
+		p.freed = nil
+	}
+}
+
+// Allows reports whether Reserve would succeed now.
+func (p *Pool) Allows(principal string, n int64) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return Allows(p.limit, p.used, p.held[principal], n)
+}
+
+// CountRejection counts a rejection that Reserve and Wait did not see, such as an eviction.
+func (p *Pool) CountRejection() { p.rejections.Inc() }
+
+// Held returns the units that a principal holds.
+func (p *Pool) Held(principal string) int64 {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.held[principal]
+}
+
+// Largest returns the principal that holds the most, and among equals the first by name.
+func (p *Pool) Largest() (principal string, held int64) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for name, n := range p.held {
+		if n > held || n == held && name < principal {
+			principal, held = name, n
+		}
+	}
+	return principal, held
+}
+
+// Used returns the units that all principals hold.
+func (p *Pool) Used() int64 {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.used
+}
+
+// Limit returns the most that one principal may hold.
+func (p *Pool) Limit() int64 { return p.limit }
+
+// Blocks reports whether a principal is in the way of a waiting call: its own, or that of a
+// principal that holds no more than it does.
+func (p *Pool) Blocks(principal string) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for waiter := range p.waiting {
+		if p.held[waiter] <= p.held[principal] {
+			return true
+		}
+	}
+	return false
+}

@@ -1,0 +1,128 @@
+// Package demo generates the traffic of a small shop. The group "billing" keeps up with the orders
+// and rejects a few, which become dead letters. The group "analytics" stalls on the page views.
+package demo
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"math"
+	"math/rand/v2"
+	"net/http"
+	"time"
+
+	"github.com/skeinmq/skein/client"
+	"github.com/skeinmq/skein/internal/base/wait"
+	"github.com/skeinmq/skein/internal/transport/apiclient"
+	"golang.org/x/sync/errgroup"
+)
+
+const (
+	orders    = "orders"
+	pageViews = "page-views"
+	tick      = 200 * time.Millisecond
+)
+
+// Run generates traffic on the cluster at url until ctx ends or a request fails.
+func Run(ctx context.Context, url string, cr apiclient.Credentials) error {
+	if err := prepare(ctx, url, cr); err != nil {
+		return err
+	}
+	c, err := client.New(client.Config{Servers: []string{url}, ClientID: "demo", TLS: cr.TLS, User: cr.User, Password: cr.Password})
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	g, ctx := errgroup.WithContext(ctx)
+	g.Go(func() error { return produce(ctx, c) })
+	g.Go(func() error { return bill(ctx, c, "billing-1") })
+	g.Go(func() error { return bill(ctx, c, "billing-2") })
+	g.Go(func() error { return stall(ctx, c) })
+	return g.Wait()
+}
+
+func prepare(ctx context.Context, url string, cr apiclient.Credentials) error {
+	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
+	defer cancel()
+	api, err := apiclient.New(apiclient.Config{Brokers: url, Credentials: cr})
+	if err != nil {
+		return err
+	}
+	defer api.Close()
+	for err := api.Ready(ctx); err != nil; err = api.Ready(ctx) {
+		if !wait.Sleep(ctx, tick) {
+			return err
+		}
+	}
+	for _, name := range []string{orders, pageViews} {
+		_, _, err := api.CreateTopic(ctx, apiclient.NewTopic{Name: name, Partitions: 6, Config: map[string]any{"retentionMs": "1d", "partitioner": "murmur2"}})
+		if err != nil && apiclient.StatusOf(err) != http.StatusConflict {
+			return err
+		}
+	}
+	_, err = api.PatchGroup(ctx, "billing", map[string]any{"maxDeliveries": 2})
+	return err
+}
+
+func produce(ctx context.Context, c *client.Client) error {
+	p, err := c.Producer(client.ProducerConfig{})
+	if err != nil {
+		return err
+	}
+	defer p.Close(ctx)
+	products := []string{"merino-wool", "alpaca-blend", "bamboo-needles", "stitch-markers", "cotton-dk"}
+	for n := 0; wait.Sleep(ctx, tick); n++ {
+		customer, product := fmt.Appendf(nil, "customer-%d", rand.IntN(40)), products[rand.IntN(len(products))]
+		card := "valid"
+		if n%150 == 0 {
+			card = "expired"
+		}
+		records := []client.Record{{
+			Topic: orders, Key: customer, Headers: []client.Header{{Name: "source", Value: []byte("web-shop")}},
+			Value: fmt.Appendf(nil, `{"orderId":%d,"item":{"sku":%q,"quantity":%d},"card":%q}`, 1000+n, product, 1+rand.IntN(5), card),
+		}}
+		for range 8 + rand.IntN(6) + int(5*math.Sin(float64(n)/40)) {
+			view := fmt.Appendf(nil, `{"path":"/products/%s","durationMs":%d}`, product, rand.IntN(900))
+			records = append(records, client.Record{Topic: pageViews, Key: customer, Value: view})
+		}
+		if _, err := p.Send(ctx, records...); err != nil {
+			return err
+		}
+	}
+	return ctx.Err()
+}
+
+func bill(ctx context.Context, c *client.Client, id string) error {
+	consumer, err := c.Consumer(client.ConsumerConfig{Group: "billing", ID: id, Topics: []string{orders}, StartAt: client.Earliest})
+	if err != nil {
+		return err
+	}
+	defer consumer.Close(ctx)
+	for rec, err := range consumer.Records(ctx) {
+		if err != nil {
+			return err
+		}
+		if bytes.Contains(rec.Value, []byte(`"expired"`)) {
+			// A rebalance can fail the nack. The record is then redelivered anyway.
+			_ = consumer.Nack(ctx, rec, client.NackOptions{Reason: "payment declined: the card has expired"})
+		}
+	}
+	return ctx.Err()
+}
+
+// stall takes one record and never finishes it, while its session stays alive.
+func stall(ctx context.Context, c *client.Client) error {
+	consumer, err := c.Consumer(client.ConsumerConfig{
+		Group: "analytics", ID: "analytics-1", Topics: []string{pageViews}, StartAt: client.Earliest,
+		Commit: client.ManualCommit, MaxIdle: 24 * time.Hour,
+	})
+	if err != nil {
+		return err
+	}
+	defer consumer.Close(ctx)
+	if _, err := consumer.Poll(ctx, 1); err != nil {
+		return err
+	}
+	<-ctx.Done()
+	return ctx.Err()
+}

@@ -1,0 +1,33 @@
+package demo_test
+
+import (
+	"slices"
+	"sync"
+	"testing"
+
+	"github.com/skeinmq/skein/internal/cli/demo"
+	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/node/nodetest"
+	"github.com/skeinmq/skein/internal/transport/apiclient"
+)
+
+func TestOneGroupProgressesAndOneStalls(t *testing.T) {
+	b := nodetest.Start(t)
+	var wg sync.WaitGroup
+	t.Cleanup(wg.Wait)
+	wg.Go(func() {
+		if err := demo.Run(t.Context(), b.URL, apiclient.Credentials{}); t.Context().Err() == nil {
+			t.Error(err)
+		}
+	})
+	nodetest.Await(t, "billing's dead-letter topic", func() bool {
+		var list struct{ Topics []topology.Topic }
+		b.Do("GET /v1/topics", "", &list)
+		return slices.ContainsFunc(list.Topics, func(t topology.Topic) bool { return t.Name == "dlq.billing" })
+	})
+	committed := func(p topology.GroupPartition) bool { return p.Committed != nil && *p.Committed > 0 }
+	nodetest.Await(t, "a commit by billing", func() bool { return slices.ContainsFunc(b.Group("billing").Partitions, committed) })
+	if g := b.Group("analytics"); len(g.Members) != 1 || slices.ContainsFunc(g.Partitions, committed) {
+		t.Errorf("analytics should have a member and no progress: %+v", g)
+	}
+}

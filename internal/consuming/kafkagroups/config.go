@@ -1,0 +1,60 @@
+// Package kafkagroups serves Kafka consumer groups. A group's name selects a partition of
+// topology.GroupsTopic, and the leader of that partition is the group's coordinator.
+//
+// Packages classic and consumergroup make the decisions. Package statelog connects each classic.Machine to
+// its log and to the clock. Coordinator routes client requests to the machines, and Admin presents
+// Kafka groups together with native ones.
+package kafkagroups
+
+import (
+	"context"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/replication/statelog"
+	"github.com/skeinmq/skein/internal/transactions/committed"
+)
+
+// Config holds the dependencies of a Coordinator. The fields from Retention on are optional.
+type Config struct {
+	statelog.Config
+	Topics Topics
+	Native NativeGroups
+	// HighWatermark returns the committed end of the local replica of a log.
+	HighWatermark func(topology.LogID) topology.Offset
+	// TopicDeleted is false for a topic that this broker has not heard of yet.
+	TopicDeleted func(uuid.UUID) bool
+	Retention    time.Duration // of unused groups; 0 keeps them
+	MemoryBytes  int64         // limit on the groups and offsets of all shards together; default 120 MiB
+	Registerer   prometheus.Registerer
+	// TxnKnown reports whether the transaction coordinator has yet to deliver a transaction's markers.
+	TxnKnown func(context.Context, core.KafkaTxn) (bool, error)
+}
+
+// Topics is the topic catalog.
+type Topics interface {
+	Lookup(name string) (topology.Topic, bool)
+	// List returns the user topics, sorted by name.
+	List() []topology.Topic
+	// Find is like Lookup, but asks other brokers for an unknown topic.
+	Find(ctx context.Context, name string) (topology.Topic, error)
+}
+
+// NativeGroups administers the groups of the HTTP consumer API.
+type NativeGroups interface {
+	Groups(ctx context.Context) []topology.GroupSummary
+	Group(ctx context.Context, name string) (topology.GroupDetail, bool)
+	Seek(ctx context.Context, group string, r topology.SeekRequest) ([]topology.PositionChange, error)
+	DeleteGroup(ctx context.Context, group string) error
+	GroupSettings(ctx context.Context, group string) (topology.GroupSettings, error)
+	PatchGroup(ctx context.Context, group string, patch []byte) (topology.GroupSettings, error)
+	Redeliver(ctx context.Context, group string, r topology.RedeliverRequest) error
+
+	// PlanSeek resolves the targets of a seek for a group with the given committed offsets.
+	PlanSeek(ctx context.Context, group string, r topology.SeekRequest, from map[topology.Partition]topology.Offset) ([]topology.PositionChange, error)
+	// Bounds fetches the bounds of the topics' logs from their leaders.
+	Bounds(ctx context.Context, topics []topology.Topic) func(topology.LogID) committed.Bounds
+}

@@ -1,0 +1,343 @@
+package kafkagroups
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/base/wait"
+	"github.com/skeinmq/skein/internal/consuming/kafkagroups/groupmachine"
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/replication/statelog"
+)
+
+const (
+	initialDelay  = 500 * time.Millisecond
+	snapshotBytes = 2 << 20
+	writeTimeout  = 5 * time.Second
+	sweepInterval = 10 * time.Minute
+	expiryGrace   = time.Hour // after a load, so that consumers can return from an outage
+)
+
+type shard = statelog.Shard[*groupmachine.Machine]
+
+// Coordinator implements core.KafkaGroups. It is safe for concurrent use.
+type Coordinator struct {
+	cfg   *Config
+	pools *pools
+	logs  *statelog.Driver[*groupmachine.Machine]
+	calls peerCalls
+
+	regexes regexCache
+}
+
+// New returns a Coordinator, which serves while Run is running.
+func New(cfg Config) *Coordinator {
+	co := &Coordinator{cfg: &cfg}
+	co.logs = statelog.New(cfg.Config, statelog.Spec[*groupmachine.Machine]{
+		Name: "a Kafka group", Level: topology.Level3, Topic: topology.GroupsTopic, New: co.newMachine,
+	})
+	co.regexes.list = func() []topology.Topic { return cfg.Topics.List() }
+	co.regexes.running = newMatchPool()
+	co.regexes.running.Register(cfg.Registerer)
+	co.pools, co.calls = newPools(&cfg, co.fullestShard), newPeerCalls(co)
+	return co
+}
+
+func (co *Coordinator) newMachine(partition topology.Partition) *groupmachine.Machine {
+	return groupmachine.New(groupmachine.Config{
+		NewID: uuid.NewString, TopicDeleted: co.cfg.TopicDeleted, LookUpTopic: co.lookUpTopic,
+		InitialDelay: initialDelay, SnapshotBytes: snapshotBytes,
+		MaxBytes: co.pools.shardBytes, Members: co.pools.members,
+		StoresOwners: func() bool { return co.cfg.FeatureLevel() >= topology.Level4 },
+		Rejected:     func(pool groupmachine.Pool, principal string) { co.pools.rejected(pool, partition, principal) },
+	})
+}
+
+func (co *Coordinator) fullestShard() (bytes int64) {
+	for _, s := range co.logs.Shards() {
+		bytes = max(bytes, s.Bytes())
+	}
+	return bytes
+}
+
+// Run writes changes and expires members and groups until ctx ends.
+func (co *Coordinator) Run(ctx context.Context) error {
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	wg.Go(func() { co.logs.Run(ctx) })
+	for wait.Sleep(ctx, min(sweepInterval, cmp.Or(co.cfg.Retention/4, sweepInterval))) {
+		for _, s := range co.logs.Shards() {
+			_ = s.With(ctx, co.sweep) // fails for a shard that this broker cannot serve
+			if co.cfg.TxnKnown != nil {
+				co.abortLostTxns(ctx, s)
+			}
+		}
+	}
+	return nil
+}
+
+// sweep removes expired state.
+func (co *Coordinator) sweep(m *groupmachine.Machine) {
+	var expireBefore time.Time
+	if retention := co.cfg.Retention; retention > 0 && time.Since(m.Started()) > min(retention, expiryGrace) {
+		expireBefore = time.Now().Add(-retention)
+	}
+	m.Sweep(time.Now(), expireBefore)
+}
+
+// change submits a client's request that waits only for the log, not for other members.
+func change[T any](ctx context.Context, s *shard, c core.Caller, submit func(*groupmachine.Machine, groupmachine.Reply[T])) (T, error) {
+	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
+	defer cancel()
+	return statelog.Request(ctx, s, c.Received, submit)
+}
+
+// query is like change, for a request that any generation may serve.
+func query[T any](ctx context.Context, s *shard, submit func(*groupmachine.Machine, groupmachine.Reply[T])) (T, error) {
+	return change(ctx, s, core.Caller{}, submit)
+}
+
+// FindCoordinator implements core.KafkaGroups.
+func (co *Coordinator) FindCoordinator(_ context.Context, _ core.Caller, group string) (topology.Ordinal, error) {
+	return co.logs.ShardOf(group).Leader()
+}
+
+func checkGroupID(group string) error {
+	if err := topology.CheckKafkaGroupID(group); err != nil {
+		return fmt.Errorf("%w: %w", core.ErrInvalidGroupID, err)
+	}
+	return nil
+}
+
+// checkName reports whether a request may create or use a Kafka group with this name.
+func (co *Coordinator) checkName(ctx context.Context, group string) error {
+	if err := checkGroupID(group); err != nil {
+		return err
+	}
+	if err := topology.CheckName("group", group); err != nil && co.cfg.FeatureLevel() < topology.Level4 {
+		return fmt.Errorf("%w: %w", core.ErrInvalidGroupID, err) // an older coordinator would reject its members
+	}
+	if exists, err := co.exists(ctx, group); err != nil || exists {
+		return err
+	}
+	if _, native := co.cfg.Native.Group(ctx, group); native {
+		return fmt.Errorf("%w: %q is a group of the HTTP consumer API", core.ErrInconsistentProtocol, group)
+	}
+	return nil
+}
+
+// untilDraining returns a context that also ends when the caller's listener shuts down.
+func untilDraining(ctx context.Context, c core.Caller) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancel(ctx)
+	go func() {
+		select {
+		case <-c.Draining:
+			cancel()
+		case <-ctx.Done():
+		}
+	}()
+	return ctx, cancel
+}
+
+// Join implements core.KafkaGroups.
+func (co *Coordinator) Join(ctx context.Context, c core.Caller, r core.KafkaJoin) (core.KafkaJoined, error) {
+	if err := co.checkName(ctx, r.Group); err != nil {
+		return core.KafkaJoined{}, err
+	}
+	ctx, cancel := untilDraining(ctx, c)
+	defer cancel()
+	return statelog.Request(ctx, co.logs.ShardOf(r.Group), c.Received, func(m *groupmachine.Machine, reply groupmachine.Reply[core.KafkaJoined]) {
+		m.Join(time.Now(), c.Principal, r, reply)
+	})
+}
+
+// Sync implements core.KafkaGroups.
+func (co *Coordinator) Sync(ctx context.Context, c core.Caller, r core.KafkaSync) (core.KafkaSynced, error) {
+	if err := checkGroupID(r.Group); err != nil {
+		return core.KafkaSynced{}, err
+	}
+	ctx, cancel := untilDraining(ctx, c)
+	defer cancel()
+	return statelog.Request(ctx, co.logs.ShardOf(r.Group), c.Received, func(m *groupmachine.Machine, reply groupmachine.Reply[core.KafkaSynced]) {
+		m.Sync(time.Now(), c.Principal, r, reply)
+	})
+}
+
+// Heartbeat implements core.KafkaGroups.
+func (co *Coordinator) Heartbeat(ctx context.Context, _ core.Caller, s core.KafkaSession) error {
+	if err := checkGroupID(s.Group); err != nil {
+		return err
+	}
+	_, err := query(ctx, co.logs.ShardOf(s.Group), func(m *groupmachine.Machine, reply groupmachine.Reply[struct{}]) {
+		m.Heartbeat(time.Now(), s, reply)
+	})
+	return err
+}
+
+// Leave implements core.KafkaGroups.
+func (co *Coordinator) Leave(ctx context.Context, c core.Caller, group string, members []core.KafkaIdentity) ([]error, error) {
+	if err := checkGroupID(group); err != nil {
+		return nil, err
+	}
+	return change(ctx, co.logs.ShardOf(group), c, func(m *groupmachine.Machine, reply groupmachine.Reply[[]error]) {
+		m.Leave(time.Now(), group, members, reply)
+	})
+}
+
+// ListGroups implements core.KafkaGroups.
+func (co *Coordinator) ListGroups(ctx context.Context, _ core.Caller) ([]core.KafkaGroup, error) {
+	return collect(ctx, co.logs.Shards(), (*groupmachine.Machine).List)
+}
+
+// collect concatenates the replies of those shards that this broker leads. After an error it still
+// returns the replies of the others.
+func collect[T any](ctx context.Context, shards []*shard, submit func(*groupmachine.Machine, groupmachine.Reply[[]T])) (all []T, failed error) {
+	for _, s := range shards {
+		if !s.IsLeader() {
+			continue
+		}
+		part, err := query(ctx, s, submit)
+		if all = append(all, part...); err != nil && !errors.Is(err, topology.ErrNotLeader) {
+			failed = err
+		}
+	}
+	return all, failed
+}
+
+// Describe implements core.KafkaGroups.
+func (co *Coordinator) Describe(ctx context.Context, _ core.Caller, group string) (core.KafkaGroup, error) {
+	return query(ctx, co.logs.ShardOf(group), func(m *groupmachine.Machine, reply groupmachine.Reply[core.KafkaGroup]) {
+		m.Describe(group, reply)
+	})
+}
+
+// Delete implements core.KafkaGroups.
+func (co *Coordinator) Delete(ctx context.Context, c core.Caller, group string) error {
+	_, err := change(ctx, co.logs.ShardOf(group), c, func(m *groupmachine.Machine, reply groupmachine.Reply[struct{}]) {
+		m.Delete(group, reply)
+	})
+	return err
+}
+
+// resolve calls fn for each entry without an error whose partition exists, and fails the others.
+func (co *Coordinator) resolve(ctx context.Context, offsets []core.KafkaOffset, fn func(*core.KafkaOffset, topology.LogID)) error {
+	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
+	defer cancel()
+	topics := map[string]topology.Topic{}
+	for i := range offsets {
+		o := &offsets[i]
+		if o.Err != nil {
+			continue
+		}
+		t, seen := topics[o.Topic]
+		if !seen {
+			found, err := co.cfg.Topics.Find(ctx, o.Topic)
+			if err == nil {
+				t = found
+			} else if !errors.Is(err, topology.ErrUnknownTopic) && !errors.Is(err, topology.ErrInvalid) {
+				return fmt.Errorf("%w: %v", topology.ErrUnavailable, err)
+			}
+			topics[o.Topic] = t
+		}
+		if o.Partition < 0 || int(o.Partition) >= t.Partitions {
+			o.Err = topology.ErrUnknownTopic
+		} else {
+			fn(o, t.Log(o.Partition))
+		}
+	}
+	return nil
+}
+
+func partitionOf(o *core.KafkaOffset) groupmachine.Partition {
+	return groupmachine.Partition{Topic: o.Topic, Index: o.Partition}
+}
+
+// CommitOffsets implements core.KafkaGroups.
+func (co *Coordinator) CommitOffsets(ctx context.Context, c core.Caller, s core.KafkaSession, offsets []core.KafkaOffset) error {
+	return co.commit(ctx, c, s.Group, offsets, func(m *groupmachine.Machine, valid []groupmachine.Offset, reply groupmachine.Reply[map[groupmachine.Partition]bool]) {
+		m.Commit(time.Now(), c.Principal, s, valid, reply)
+	})
+}
+
+// commit submits the valid offsets, and sets Err in the others and in those that the machine rejects.
+func (co *Coordinator) commit(ctx context.Context, c core.Caller, group string, offsets []core.KafkaOffset,
+	submit func(*groupmachine.Machine, []groupmachine.Offset, groupmachine.Reply[map[groupmachine.Partition]bool])) error {
+	if err := co.checkName(ctx, group); err != nil {
+		return err
+	}
+	var valid []groupmachine.Offset
+	err := co.resolve(ctx, offsets, func(o *core.KafkaOffset, log topology.LogID) {
+		if len(o.Metadata) > groupmachine.MaxMetadataBytes {
+			o.Err = core.ErrMetadataTooLarge
+			return
+		}
+		stored := groupmachine.Offset{Partition: partitionOf(o), TopicID: log.Topic, Offset: o.Offset, LeaderEpoch: o.LeaderEpoch, Metadata: []byte(o.Metadata)}
+		if end := co.cfg.HighWatermark(log); end >= o.Offset { // otherwise this broker has no current replica
+			stored.End = end
+		}
+		valid = append(valid, stored)
+	})
+	if err != nil {
+		return err
+	}
+	rejected, err := change(ctx, co.logs.ShardOf(group), c, func(m *groupmachine.Machine, reply groupmachine.Reply[map[groupmachine.Partition]bool]) {
+		submit(m, valid, reply)
+	})
+	for i := range offsets {
+		if o := &offsets[i]; o.Err == nil && rejected[partitionOf(o)] {
+			o.Err = core.ErrOffsetsFull
+		}
+	}
+	return err
+}
+
+// FetchOffsets implements core.KafkaGroups.
+func (co *Coordinator) FetchOffsets(ctx context.Context, _ core.Caller, q core.KafkaOffsetQuery, offsets []core.KafkaOffset) ([]core.KafkaOffset, error) {
+	var partitions []groupmachine.Partition
+	if offsets != nil {
+		partitions = make([]groupmachine.Partition, len(offsets))
+	}
+	for i := range offsets {
+		partitions[i] = partitionOf(&offsets[i])
+	}
+	stored, err := query(ctx, co.logs.ShardOf(q.Group), func(m *groupmachine.Machine, reply groupmachine.Reply[[]groupmachine.Fetched]) {
+		m.Fetch(q, partitions, reply)
+	})
+	list := make([]core.KafkaOffset, len(stored))
+	for i, o := range stored {
+		list[i] = core.KafkaOffset{Topic: o.Topic, Partition: o.Index, Offset: o.Offset, LeaderEpoch: o.LeaderEpoch, Metadata: string(o.Metadata)}
+		if offsets != nil && offsets[i].Err != nil {
+			list[i] = offsets[i]
+		} else if o.Unstable {
+			list[i].Err = core.ErrUnstableOffset
+		}
+	}
+	return list, err
+}
+
+// DeleteOffsets implements core.KafkaGroups.
+func (co *Coordinator) DeleteOffsets(ctx context.Context, c core.Caller, group string, offsets []core.KafkaOffset) error {
+	if err := checkGroupID(group); err != nil {
+		return err
+	}
+	var partitions []groupmachine.Partition
+	err := co.resolve(ctx, offsets, func(o *core.KafkaOffset, _ topology.LogID) { partitions = append(partitions, partitionOf(o)) })
+	if err != nil {
+		return err
+	}
+	subscribed, err := change(ctx, co.logs.ShardOf(group), c, func(m *groupmachine.Machine, reply groupmachine.Reply[map[string]bool]) {
+		m.DeleteOffsets(group, partitions, reply)
+	})
+	for i, o := range offsets {
+		if o.Err == nil && subscribed[o.Topic] {
+			offsets[i].Err = core.ErrSubscribed
+		}
+	}
+	return err
+}

@@ -1,0 +1,194 @@
+package kafkagroups
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/skeinmq/skein/internal/consuming/kafkagroups/groupmachine"
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/transactions/committed"
+)
+
+// Progress is a group's state on the partitions that it has an offset for or is assigned. For a
+// group that was requested by name, it includes the other partitions of the same topics.
+type Progress struct {
+	groupmachine.View
+	Partitions []PartitionProgress // sorted
+}
+
+// PartitionProgress is a group's state on one partition.
+type PartitionProgress struct {
+	Topic     *topology.Topic
+	Partition topology.Partition
+	Committed *groupmachine.Offset // nil if there is none
+	Owner     string               // member id, or ""
+	Log       committed.Bounds
+}
+
+// Progress calls yield for the named group, or for all groups if name is empty, if this broker
+// coordinates them. It copies one page of groups at a time. After an error, the groups that are
+// unavailable have been left out.
+func (co *Coordinator) Progress(ctx context.Context, name string, yield func(Progress)) (failed error) {
+	r := progressReader{cfg: co.cfg, topics: map[string]*topicBounds{}}
+	if name != "" {
+		views, err := collect(ctx, []*shard{co.logs.ShardOf(name)}, func(m *groupmachine.Machine, reply groupmachine.Reply[[]groupmachine.View]) { m.View(name, reply) })
+		r.report(ctx, views, true, yield)
+		return err
+	}
+	for _, s := range co.logs.Shards() {
+		for after := ""; ; {
+			views, err := collect(ctx, []*shard{s}, func(m *groupmachine.Machine, reply groupmachine.Reply[[]groupmachine.View]) {
+				m.ViewsAfter(after, reply)
+			})
+			if failed = cmp.Or(err, failed); len(views) == 0 {
+				break
+			}
+			r.report(ctx, views, false, yield)
+			after = views[len(views)-1].Name
+		}
+	}
+	return failed
+}
+
+// progressReader looks up each topic and the bounds of its logs once.
+type progressReader struct {
+	cfg    *Config
+	topics map[string]*topicBounds // existing ones, by name
+}
+
+type topicBounds struct {
+	topology.Topic
+	bounds func(topology.LogID) committed.Bounds
+}
+
+func (r *progressReader) report(ctx context.Context, views []groupmachine.View, wholeTopics bool, yield func(Progress)) {
+	var added []topology.Topic
+	missing := new(topology.Topic)
+	lookup := func(name string) *topology.Topic {
+		if r.topics[name] == nil {
+			t, ok := r.cfg.Topics.Lookup(name)
+			if !ok {
+				return missing
+			}
+			r.topics[name], added = &topicBounds{Topic: t}, append(added, t)
+		}
+		return &r.topics[name].Topic
+	}
+	list := make([]Progress, len(views))
+	for i, v := range views {
+		list[i] = Progress{v, partitionsOf(v, lookup, wholeTopics)}
+	}
+	if len(added) > 0 {
+		bounds := r.cfg.Native.Bounds(ctx, added)
+		for _, t := range added {
+			r.topics[t.Name].bounds = bounds
+		}
+	}
+	for _, g := range list {
+		for i := range g.Partitions {
+			p := &g.Partitions[i]
+			p.Log = r.topics[p.Topic.Name].bounds(p.Topic.Log(p.Partition))
+		}
+		yield(g)
+	}
+}
+
+// partitionsOf merges a group's offsets and assignments, and omits partitions that do not exist.
+// wholeTopics adds the other partitions of the same topics.
+func partitionsOf(v groupmachine.View, lookup func(string) *topology.Topic, wholeTopics bool) (list []PartitionProgress) {
+	merged := map[groupmachine.Partition]PartitionProgress{}
+	for i, o := range v.Offsets {
+		if o.Offset >= 0 { // clients commit -1 to clear an offset
+			merged[o.Partition] = PartitionProgress{Committed: &v.Offsets[i]}
+		}
+	}
+	for _, m := range v.Members {
+		for _, p := range groupmachine.Assigned(v.ProtocolType, m.Assignment) {
+			if p.Index >= 0 && int(p.Index) < lookup(p.Topic).Partitions {
+				merged[p] = PartitionProgress{Committed: merged[p].Committed, Owner: m.MemberID}
+			}
+		}
+	}
+	if wholeTopics {
+		topics := map[string]bool{}
+		for key := range merged {
+			topics[key.Topic] = true
+		}
+		for name := range topics {
+			for i := range topology.Partition(lookup(name).Partitions) {
+				key := groupmachine.Partition{Topic: name, Index: i}
+				if _, ok := merged[key]; !ok {
+					merged[key] = PartitionProgress{}
+				}
+			}
+		}
+	}
+	for _, key := range slices.SortedFunc(maps.Keys(merged), groupmachine.Partition.Compare) {
+		p := merged[key]
+		if p.Topic, p.Partition = lookup(key.Topic), key.Index; p.Partition >= 0 && int(p.Partition) < p.Topic.Partitions {
+			list = append(list, p)
+		}
+	}
+	return list
+}
+
+func (g Progress) detail() topology.GroupDetail {
+	d := topology.GroupDetail{
+		Name: g.Name, Epoch: uint64(g.Generation), Members: []topology.GroupMember{}, Partitions: []topology.GroupPartition{},
+		Kafka: &topology.KafkaGroupInfo{State: string(g.State), ProtocolType: g.ProtocolType, Protocol: g.Protocol},
+	}
+	if g.Type == core.ConsumerGroup {
+		d.Kafka.Type = string(g.Type)
+	}
+	owned := map[string]int{}
+	for _, p := range g.Partitions {
+		owned[p.Owner]++
+		out := topology.GroupPartition{
+			Topic: p.Topic.Name, Partition: p.Partition, Token: p.Topic.PartitionToken(p.Partition), Start: p.Log.Start, End: p.Log.Visible, Owner: p.Owner,
+		}
+		if c := p.Committed; c != nil {
+			out.Committed, out.Updated = &c.Offset, new(time.UnixMilli(c.Time).UTC())
+			out.End, out.Lag = p.Log.EndFor(c.Offset), p.Log.Lag(c.Offset, p.Topic.MarginsOf(p.Partition))
+		}
+		d.Partitions = append(d.Partitions, out)
+	}
+	for _, m := range g.Members {
+		topics, _ := groupmachine.Subscription(g.ProtocolType, m.Metadata)
+		member := topology.GroupMember{
+			ID: m.MemberID, Topics: sortedSet(topics), Registered: m.Joined.UTC(), LastSeen: m.LastSeen.UTC(), Partitions: owned[m.MemberID],
+			Protocol: string(core.ClassicGroup), InstanceID: m.InstanceID,
+		}
+		if c := m.Consumer; c != nil {
+			member.Pattern, member.Away = c.Regex, c.Epoch == core.LeaveTemporarily
+			if !c.Classic {
+				member.Protocol = string(core.ConsumerGroup)
+			}
+		}
+		d.Members = append(d.Members, member)
+	}
+	slices.SortFunc(d.Members, func(a, b topology.GroupMember) int { return cmp.Compare(a.ID, b.ID) })
+	return d
+}
+
+func (g Progress) summary() topology.GroupSummary {
+	d := g.detail()
+	s := topology.GroupSummary{Name: d.Name, Members: len(d.Members), Kafka: d.Kafka}
+	for _, p := range d.Partitions {
+		s.Topics, s.Lag = append(s.Topics, p.Topic), s.Lag+p.Lag
+	}
+	for _, m := range d.Members {
+		s.Topics = append(s.Topics, m.Topics...)
+	}
+	s.Topics = sortedSet(s.Topics)
+	return s
+}
+
+// sortedSet returns the distinct names in order. The result is never nil.
+func sortedSet(names []string) []string {
+	slices.Sort(names)
+	return append([]string{}, slices.Compact(names)...)
+}

@@ -1,0 +1,81 @@
+package topology
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/skeinmq/skein/internal/base/units"
+)
+
+// Targets of a seek.
+const (
+	SeekEarliest = "earliest" // the start of the log
+	SeekLatest   = "latest"   // its high watermark
+	SeekOffset   = "offset"   // an absolute offset
+	SeekShift    = "shift"    // relative to the committed offset
+	SeekTime     = "time"     // the first record at that time or later
+)
+
+// The clocks that a time can refer to.
+const (
+	ClockAppend = "append" // when the leader appended a record; the default
+	ClockRecord = "record" // the record's timestamp, which Kafka clients search by
+)
+
+// SeekRequest moves the committed offsets of a group on one topic.
+type SeekRequest struct {
+	Topic     string     `json:"topic"`
+	Partition *Partition `json:"partition,omitempty"` // nil means all
+	To        string     `json:"to"`                  // one of the Seek constants
+	Offset    *Offset    `json:"offset,omitempty"`    // for SeekOffset
+	Shift     *int64     `json:"shift,omitempty"`     // for SeekShift; negative rewinds
+	Time      string     `json:"time,omitempty"`      // for SeekTime; see units.ParseTime
+	Clock     string     `json:"clock,omitempty"`     // for SeekTime; empty means ClockAppend
+	Force     bool       `json:"force,omitempty"`     // seek even if the group has live members
+	// DryRun only reports the changes. It belongs in the body because older brokers reject unknown
+	// fields, but ignore unknown query parameters.
+	DryRun bool `json:"dryRun,omitempty"`
+}
+
+// PositionChange is the effect of a seek on one partition.
+type PositionChange struct {
+	Topic     string    `json:"topic"`
+	Partition Partition `json:"partition"`
+	From      *Offset   `json:"from"` // nil if there was no committed offset
+	To        Offset    `json:"to"`
+	Requested *Offset   `json:"requested,omitempty"` // set if the target was outside the log and To was clamped
+}
+
+// Warnings describes how the changes that r caused may differ from what the user meant.
+func (r *SeekRequest) Warnings(changes []PositionChange) (warnings []string) {
+	clamped := 0
+	for _, c := range changes {
+		if c.Requested != nil || r.To == SeekOffset && c.To != *r.Offset { // older brokers omit Requested
+			clamped++
+		}
+	}
+	if clamped > 0 {
+		warnings = append(warnings, fmt.Sprintf("the target is outside the log on %d of %d partitions of %s; clamped to the nearest valid offset",
+			clamped, len(changes), r.Topic))
+		if r.Offset != nil && r.Offset.LooksLikeTime() {
+			warnings = append(warnings, fmt.Sprintf("%d was used as an offset, but looks like a timestamp or date", *r.Offset))
+		}
+	}
+	if warning := units.TimeWarning(r.Time); warning != "" {
+		warnings = append(warnings, warning)
+	}
+	return warnings
+}
+
+// LooksLikeTime reports whether o is also a plausible epoch timestamp or a date without separators.
+func (o Offset) LooksLikeTime() bool {
+	for _, layout := range []string{"20060102", "200601021504", "20060102150405"} {
+		if t, err := time.Parse(layout, strconv.FormatInt(int64(o), 10)); err == nil && units.PlausibleEpoch(t.Unix(), time.Second) {
+			return true
+		}
+	}
+	return slices.ContainsFunc([]time.Duration{time.Second, time.Millisecond, time.Microsecond, time.Nanosecond},
+		func(unit time.Duration) bool { return units.PlausibleEpoch(int64(o), unit) })
+}

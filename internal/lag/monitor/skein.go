@@ -1,0 +1,145 @@
+package monitor
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"regexp"
+	"time"
+
+	"github.com/skeinmq/skein/internal/lag"
+	"github.com/skeinmq/skein/internal/transport/apiclient"
+)
+
+// skein watches a Skein cluster over its HTTP API.
+type skein struct {
+	api     *apiclient.Client
+	refresh time.Duration
+}
+
+var _ lag.Dater = (*skein)(nil)
+
+func newSkein(s SkeinSettings) (*skein, error) {
+	api, err := newAPIClient(s.Brokers, s.TLS, s.Auth, apiclient.Config{Timeout: 10 * time.Second})
+	return &skein{api: api, refresh: cmp.Or(s.Refresh, 10*time.Second)}, err
+}
+
+// newAPIClient validates the connection settings. All requests of the monitor are safe to repeat,
+// and the monitor keeps running if the cluster is re-created.
+func newAPIClient(brokers []string, tls *lag.TLSSettings, auth SkeinAuth, cfg apiclient.Config) (*apiclient.Client, error) {
+	if len(brokers) == 0 {
+		return nil, &lag.SettingError{Key: "brokers", Err: errors.New("at least one HOST, HOST:PORT or URL is required")}
+	}
+	var errs []error
+	report := func(key string, err error) {
+		if err != nil {
+			errs = append(errs, &lag.SettingError{Key: key, Err: err})
+		}
+	}
+	for i, b := range brokers {
+		u, ok := apiclient.ParseBroker(b)
+		if !ok {
+			err := fmt.Errorf("invalid address %q: expected HOST, HOST:PORT or a URL", withoutUserinfo(b))
+			report(fmt.Sprintf("brokers[%d]", i), err)
+		}
+		cfg.URLs = append(cfg.URLs, u)
+	}
+	cfg.Credentials = apiclient.Credentials{User: auth.Username, Password: auth.Password, Token: auth.Token, TokenFile: auth.TokenFile}
+	if tls != nil {
+		cfg.Credentials.TLS = tls.Config(func(key string, err error) { report("tls."+key, err) })
+	}
+	if auth.PasswordFile != "" {
+		var err error
+		if cfg.Credentials.Password, err = apiclient.ReadSecret(auth.PasswordFile); auth.Password != "" {
+			err = errors.New("cannot be combined with password")
+		}
+		report("auth.password-file", err)
+	}
+	if errs == nil {
+		report("auth", cfg.Credentials.Check(brokers))
+	}
+	if errs != nil {
+		return nil, errors.Join(errs...)
+	}
+	cfg.AlwaysFailOver, cfg.Unpinned = true, true
+	return apiclient.New(cfg)
+}
+
+var userinfo = regexp.MustCompile(`^(\w+://)?[^/]*@`)
+
+// withoutUserinfo removes credentials from a broker address, which need not be a valid URL.
+func withoutUserinfo(address string) string { return userinfo.ReplaceAllString(address, "$1") }
+
+// Run implements lag.Source.
+func (s *skein) Run(ctx context.Context, out lag.Sink) error {
+	tick := time.NewTicker(s.refresh)
+	defer tick.Stop()
+	defer s.api.Close()
+	for {
+		err := s.look(ctx, out)
+		if ctx.Err() != nil {
+			return nil
+		}
+		out.Observe(lag.Health{Up: err == nil, Ready: err == nil, Err: err})
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+			return nil
+		}
+	}
+}
+
+// look asks where all groups stand. A member that stays where it is counts as one that commits the same again.
+func (s *skein) look(ctx context.Context, out lag.Sink) error {
+	groups, _, err := s.api.Groups(ctx)
+	if err != nil {
+		return err
+	}
+	known := lag.Groups{}
+	for _, g := range groups {
+		known.Groups = append(known.Groups, g.Name)
+		detail, _, err := s.api.Group(ctx, g.Name)
+		if err != nil {
+			return err
+		}
+		now := time.Now()
+		ends, commits, owners := lag.Ends{At: now}, lag.Commits{}, lag.Owners{Group: g.Name}
+		for _, p := range detail.Partitions {
+			ends.Partitions = append(ends.Partitions, lag.PartitionEnd{Topic: p.Topic, Partition: int32(p.Partition), Start: int64(p.Start), End: int64(p.End)})
+			owners.Owners = append(owners.Owners, lag.Owner{Topic: p.Topic, Partition: int32(p.Partition), Member: p.Owner})
+			if p.Committed == nil {
+				continue
+			}
+			at, end := now, int64(p.End)
+			if p.Owner == "" && p.Updated != nil {
+				at, end = *p.Updated, 0
+			}
+			commits.Commits = append(commits.Commits, lag.Commit{
+				Group: g.Name, Topic: p.Topic, Partition: int32(p.Partition), Offset: int64(*p.Committed), Time: at, Order: at.UnixMilli(), End: end,
+			})
+		}
+		out.Observe(ends, commits, owners)
+	}
+	out.Observe(known)
+	return nil
+}
+
+// Written implements [lag.Dater].
+func (s *skein) Written(ctx context.Context, at []lag.Place) ([]time.Time, error) {
+	times := make([]time.Time, len(at))
+	for i, p := range at {
+		var page struct{ Records []struct{ Timestamp int64 } }
+		path := fmt.Sprintf("/v1/topic/%s/partitions/%d/records?offset=%d&maxRecords=1", url.PathEscape(p.Topic), p.Partition, p.Offset)
+		_, err := s.api.Call(ctx, http.MethodGet, path, nil, &page)
+		if err != nil && apiclient.StatusOf(err) == 0 { // an error response concerns only this record
+			return nil, err
+		}
+		if len(page.Records) > 0 {
+			times[i] = time.UnixMilli(page.Records[0].Timestamp)
+		}
+	}
+	return times, nil
+}

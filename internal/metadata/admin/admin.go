@@ -1,0 +1,171 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/rs/zerolog"
+	"github.com/skeinmq/skein/internal/core/placement"
+	"github.com/skeinmq/skein/internal/core/token"
+	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/data"
+	"github.com/skeinmq/skein/internal/discovery"
+	"github.com/skeinmq/skein/internal/transactions/committed"
+)
+
+// Topics is the topic catalogue.
+type Topics interface {
+	// Find asks other brokers if the topic is unknown locally (T2).
+	Find(ctx context.Context, name string) (topology.Topic, error)
+	List() []topology.Topic // by name
+	EffectiveConfig(t topology.Topic) topology.TopicConfig
+	// EnsureWith creates a missing topic if auto-creation is enabled.
+	EnsureWith(ctx context.Context, name string, cfg topology.TopicConfig) (topology.Topic, error)
+	Create(ctx context.Context, name string, partitions int, cfg topology.TopicConfig) (_ topology.Topic, created bool, _ error)
+	Update(ctx context.Context, name string, patch topology.TopicPatch) (topology.Topic, error)
+	ValidateCreate(ctx context.Context, name string, partitions int, cfg topology.TopicConfig) (_ topology.Topic, isNew bool, _ error)
+	ValidateUpdate(ctx context.Context, name string, patch topology.TopicPatch) (topology.Topic, error)
+	Delete(ctx context.Context, name string) error
+}
+
+// Logs is the local log store.
+type Logs interface {
+	TopicInfo(topic uuid.UUID) map[topology.Partition]data.LogInfo
+	Damaged(log topology.LogID) []data.OffsetRange
+	DiskUsage() data.DiskUsage
+	CountExpired(log topology.LogID, limits data.Policy) (int64, error)
+
+	// These are used to compare replicas.
+	Logs() []topology.LogID // by topic and partition
+	Info(log topology.LogID) data.LogInfo
+	Compaction(log topology.LogID) topology.Compaction
+	Gaps(log topology.LogID, to topology.Offset) []data.OffsetRange
+	ReadTo(log topology.LogID, from, to topology.Offset, maxBytes int, buf []byte) (data.ReadResult, []byte, error)
+}
+
+// Groups manages consumer groups, with the errors of core.GroupAdmin.
+type Groups interface {
+	Groups(ctx context.Context) []topology.GroupSummary
+	Group(ctx context.Context, name string) (topology.GroupDetail, bool)
+	Seek(ctx context.Context, group string, r topology.SeekRequest) ([]topology.PositionChange, error)
+	DeleteGroup(ctx context.Context, group string) error
+	GroupSettings(ctx context.Context, group string) (topology.GroupSettings, error)
+	PatchGroup(ctx context.Context, group string, patch []byte) (topology.GroupSettings, error)
+	Redeliver(ctx context.Context, group string, r topology.RedeliverRequest) error
+}
+
+// Ownership reports the leaders of token ranges.
+type Ownership interface {
+	ClusterID() uuid.UUID
+	Leader(start token.Token) (topology.Generation, bool) // the open generation that covers start, as far as it is known here
+	Generations() []topology.Generation                   // committed ones, oldest first
+}
+
+// Broker describes this broker.
+type Broker struct {
+	Version string
+	Disk    uuid.UUID // id of its database (O12)
+	Run     uuid.UUID // id of this process start (O15)
+	Started time.Time
+	Ports   func() map[string]int // bound ports by listener name
+	Dir     string                // data directory
+	Flush   string                // flush policy: "always", "interval"
+
+	Settings map[string]string              // those that all brokers must share
+	Kafka    func() topology.KafkaAddresses // advertised; optional
+
+	DrainRate    int64 // bytes per second
+	DrainTimeout time.Duration
+}
+
+// Check is one condition of readiness.
+type Check struct {
+	Name  string       // what is checked, in a word or two: "topics"
+	Ready func() error // must not block
+}
+
+// Config holds the dependencies of an Admin. Topics, Logs, Groups, Ownership, Members, Levels,
+// Upgrade and PeerLogs are required.
+type Config struct {
+	Topics      Topics
+	Logs        Logs
+	Groups      Groups
+	Ownership   Ownership
+	Members     discovery.Discoverer
+	Broker      Broker
+	StoredBytes func() int64 // of all segments; nil shows 0
+	Checks      []Check      // all must pass for readiness
+	// Founding names the brokers that genesis waits for, or returns "". Optional.
+	Founding func() string
+
+	// CaughtUp is the additional check of /healthz/ready?caughtUp=true. Optional.
+	CaughtUp func(context.Context) error
+	// StopRequested reports whether the broker has received a stop signal. Optional.
+	StopRequested func() bool
+
+	// Produced counts the writes that this broker has committed. Optional.
+	Produced func() (records, bytes int64)
+	// Troubles returns further problems that need an operator. Optional.
+	Troubles func() []topology.Trouble
+
+	// Zones returns the last known zone of each broker. Optional.
+	Zones func() placement.Zones
+	// Ranges are the ranges of the ring as this broker knows them; nil shows none.
+	Ranges func() []topology.RangeStatus
+	// Ends asks partition leaders for their bounds. It omits partitions whose leader does not
+	// respond, and those without transactions that this broker leads. Optional.
+	Ends func(ctx context.Context, t topology.Topic) map[topology.Partition]committed.Bounds
+	// Archive knows the records that have left the disks. Optional.
+	Archive Archive
+	// Call makes a peer call. It is not needed on a single broker.
+	Call func(ctx context.Context, to topology.Ordinal, name string, body []byte) ([]byte, error)
+	// Decided returns the decided bounds of the logs that this broker replicates. Optional.
+	Decided func() map[topology.LogID]topology.OffsetSpan
+	// DecidedEnd is Decided for one log, or false if this broker does not replicate it. Optional.
+	DecidedEnd func(topology.LogID, topology.Layout) (topology.LogEnd, bool)
+	// Others asks the other brokers for their status. Optional.
+	Others func(ctx context.Context) []topology.BrokerStatus
+	// PeerLogs lists the logs that another broker stores.
+	PeerLogs func(ctx context.Context, o topology.Ordinal) ([]topology.Holding, error)
+	// Recover declares disks lost for good (O17). Optional.
+	Recover func(ctx context.Context, r topology.Recover) (topology.Recovered, error)
+	// Levels returns this broker's feature levels, and Upgrade raises those of the cluster.
+	Levels  func() topology.FeatureLevels
+	Upgrade func(ctx context.Context) error
+
+	Logger zerolog.Logger
+}
+
+// Admin implements core.Metadata, core.TopicAdmin, core.GroupAdmin and core.ClusterAdmin. It is
+// safe for concurrent use.
+type Admin struct {
+	cfg     Config
+	log     zerolog.Logger
+	summing chan []byte // holds the checksum buffer while no checksum runs
+}
+
+// New checks cfg.
+func New(cfg Config) (*Admin, error) {
+	if cfg.Topics == nil || cfg.Logs == nil || cfg.Groups == nil || cfg.Ownership == nil || cfg.Members == nil {
+		return nil, errors.New("admin: Topics, Logs, Groups, Ownership and Members are required")
+	}
+	if cfg.Zones == nil {
+		cfg.Zones = func() placement.Zones { return nil }
+	}
+	a := &Admin{cfg: cfg, log: cfg.Logger.With().Str("component", "admin").Logger(), summing: make(chan []byte, 1)}
+	a.summing <- nil
+	return a, nil
+}
+
+// Archive describes the archived records of logs.
+type Archive interface {
+	// Start returns the logical start of a log whose local copy begins at local (A3).
+	Start(log topology.LogID, local topology.Offset) topology.Offset
+	// ArchivedEnds lists the highest archived offset of each partition of a topic.
+	ArchivedEnds(ctx context.Context, topic uuid.UUID) (map[topology.Partition]topology.Offset, error)
+	// CountExpired returns how many evicted offsets of a led log are beyond the limits of p, given that
+	// local ones are.
+	CountExpired(log topology.LogID, p data.Policy, local int64) (int64, error)
+}

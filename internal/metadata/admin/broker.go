@@ -1,0 +1,91 @@
+package admin
+
+import (
+	"context"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/topology"
+)
+
+// DescribeBroker implements core.ClusterAdmin.
+func (a *Admin) DescribeBroker(context.Context, core.Caller) (topology.Survey, error) {
+	members := a.cfg.Members.Cluster()
+	s := topology.Survey{BrokerStatus: a.Status(), Cluster: a.cfg.Ownership.ClusterID(), Size: members.Size(), Epoch: members.Epoch}
+	s.Host = members.Hosts[s.Ordinal]
+	s.DrainRate, s.DrainTimeoutMS = a.cfg.Broker.DrainRate, a.cfg.Broker.DrainTimeout.Milliseconds()
+	s.Settings = a.cfg.Broker.Settings
+	if a.cfg.Broker.Kafka != nil {
+		s.Kafka = a.cfg.Broker.Kafka()
+	}
+	if s.Ranges == nil {
+		s.Ranges = []topology.RangeStatus{}
+	}
+	for i := range s.Ranges {
+		if s.Ranges[i].Replicas == nil {
+			s.Ranges[i].Replicas = []topology.ReplicaStatus{}
+		}
+	}
+	return s, nil
+}
+
+// Status returns this broker's status, as reported to peers.
+func (a *Admin) Status() topology.BrokerStatus {
+	b, reasons := &a.cfg.Broker, a.reasons()
+	s := topology.BrokerStatus{
+		Ordinal: a.cfg.Members.Self(), Ready: len(reasons) == 0, Reasons: reasons,
+		Version: b.Version, Disk: &b.Disk, Run: &b.Run, Started: utc(b.Started), Ports: b.Ports(),
+	}
+	s.Zone = a.cfg.Zones().Of(s.Ordinal)
+	s.StopRequested = a.cfg.StopRequested != nil && a.cfg.StopRequested()
+	if a.cfg.Ranges != nil {
+		s.Ranges = a.cfg.Ranges()
+	}
+	disk := a.storage()
+	s.Usage = &topology.BrokerUsage{StoredBytes: disk.Bytes, DiskBytes: disk.Total, FreeBytes: disk.Free}
+	if a.cfg.Produced != nil {
+		s.Usage.ProducedRecords, s.Usage.ProducedBytes = a.cfg.Produced()
+	}
+	if disk.Full {
+		s.Troubles = append(s.Troubles, topology.Trouble{
+			What: "its disk is full: writes to the ranges that it leads get 507, and it has stopped replicating",
+			Do:   "Free space: enlarge the disk, lower retention or delete a topic. The broker resumes by itself.",
+		})
+	}
+	if a.cfg.Troubles != nil {
+		s.Troubles = append(s.Troubles, a.cfg.Troubles()...)
+	}
+	return s
+}
+
+// Readiness implements core.ClusterAdmin.
+func (a *Admin) Readiness(ctx context.Context, _ core.Caller, caughtUp bool) []string {
+	reasons := a.reasons()
+	if caughtUp && len(reasons) == 0 && a.cfg.CaughtUp != nil {
+		if err := a.cfg.CaughtUp(ctx); err != nil {
+			reasons = append(reasons, "catch-up: "+err.Error())
+		}
+	}
+	return reasons
+}
+
+// reasons returns "name: error" for each failing check, never nil.
+func (a *Admin) reasons() []string {
+	reasons := []string{}
+	for _, c := range a.cfg.Checks {
+		if err := c.Ready(); err != nil {
+			reasons = append(reasons, c.Name+": "+err.Error())
+		}
+	}
+	return reasons
+}
+
+func (a *Admin) storage() core.StorageInfo {
+	usage := a.cfg.Logs.DiskUsage()
+	v := core.StorageInfo{
+		Dir: a.cfg.Broker.Dir, Total: usage.Total, Free: usage.Free, Reserve: usage.Kept, Full: usage.Full, Flush: a.cfg.Broker.Flush,
+	}
+	if a.cfg.StoredBytes != nil {
+		v.Bytes = a.cfg.StoredBytes()
+	}
+	return v
+}

@@ -1,0 +1,140 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/token"
+	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/discovery"
+)
+
+// maxGenerations limits the reported history, which grows with every restart.
+const maxGenerations = 100
+
+// statusTimeout limits the wait for other brokers.
+const statusTimeout = time.Second
+
+// DescribeCluster implements core.Metadata.
+func (a *Admin) DescribeCluster(ctx context.Context, _ core.Caller) (core.ClusterInfo, error) {
+	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
+	defer cancel()
+	members := a.cfg.Members.Cluster()
+	brokers := a.brokers(ctx, members)
+	waits := ""
+	if a.cfg.Founding != nil {
+		waits = a.cfg.Founding()
+	}
+	return core.ClusterInfo{
+		FeatureLevels: a.cfg.Levels(),
+		Waits:         waits, ClusterID: a.cfg.Ownership.ClusterID(), Size: members.Size(), Epoch: members.Epoch,
+		Brokers: brokers, Ranges: a.ranges(brokers), Generations: latest(a.cfg.Ownership.Generations()), Storage: a.storage(),
+	}, nil
+}
+
+// Generations implements core.Metadata.
+func (a *Admin) Generations(_ context.Context, _ core.Caller, at *token.Token) ([]topology.Generation, error) {
+	var list []topology.Generation
+	for _, g := range a.cfg.Ownership.Generations() {
+		if at == nil || g.Contains(*at) {
+			list = append(list, g)
+		}
+	}
+	return latest(list), nil
+}
+
+// Upgrade implements core.ClusterAdmin.
+func (a *Admin) Upgrade(ctx context.Context, _ core.Caller) (topology.FeatureLevels, error) {
+	err := a.cfg.Upgrade(ctx)
+	return a.cfg.Levels(), err
+}
+
+// latest returns the last maxGenerations elements, never nil.
+func latest(generations []topology.Generation) []topology.Generation {
+	return append([]topology.Generation{}, generations[max(0, len(generations)-maxGenerations):]...)
+}
+
+// brokers returns each broker's status by ordinal, including decommissioning brokers. An
+// unreachable broker has only its host and zone.
+func (a *Admin) brokers(ctx context.Context, members discovery.Cluster) []topology.BrokerStatus {
+	list := make([]topology.BrokerStatus, members.Size())
+	for i, host := range members.Hosts {
+		list[i] = topology.BrokerStatus{Ordinal: topology.Ordinal(i), Host: host, Reasons: []string{"it does not respond to this broker"}}
+		list[i].Zone = a.cfg.Zones().Of(topology.Ordinal(i))
+	}
+	self := a.Status()
+	for _, t := range self.Troubles {
+		if t.Peer != nil && int(*t.Peer) < len(list) {
+			list[*t.Peer].Reasons = []string{"it rejects this broker"}
+		}
+	}
+	known := []topology.BrokerStatus{self}
+	if a.cfg.Others != nil {
+		known = append(known, a.cfg.Others(ctx)...)
+	}
+	for _, b := range known {
+		host, ok := members.Host(b.Ordinal)
+		b.Host, b.Leaving = host, int(b.Ordinal) >= members.Size()
+		switch {
+		case !ok:
+		case b.Leaving:
+			list = append(list, b)
+		default:
+			list[b.Ordinal] = b
+		}
+	}
+	slices.SortFunc(list, func(a, b topology.BrokerStatus) int { return cmp.Compare(a.Ordinal, b.Ordinal) })
+	return list
+}
+
+// ranges merges the brokers' reports and removes them from brokers. For each range the latest
+// generation wins, and its leader's report is preferred. Each replica reports its own missing
+// records.
+func (a *Admin) ranges(brokers []topology.BrokerStatus) []topology.RangeStatus {
+	best := map[token.Token]topology.RangeStatus{}
+	type replica struct {
+		of topology.GenerationID
+		at topology.Ordinal
+	}
+	missing := map[replica]int64{}
+	self := a.cfg.Members.Self()
+	for i := range brokers {
+		b := &brokers[i]
+		for _, r := range b.Ranges {
+			g := r.Generation
+			for _, own := range r.Replicas {
+				if own.Ordinal == b.Ordinal {
+					missing[replica{g.ID(), b.Ordinal}] = own.Missing
+				}
+			}
+			old, ok := best[g.Start]
+			switch {
+			case !ok, g.Version > old.Generation.Version:
+			case g.Version < old.Generation.Version:
+				continue
+			case g.Leader != b.Ordinal && (b.Ordinal != self || len(old.Replicas) > 0):
+				continue
+			}
+			best[g.Start] = r
+		}
+		b.Ranges = nil
+	}
+	list := make([]topology.RangeStatus, 0, len(best))
+	for _, r := range best {
+		// Only the leader knows the state of all replicas.
+		if len(r.Replicas) == 0 || r.Replicas[0].Role != "leader" {
+			r.Replicas = []topology.ReplicaStatus{}
+		}
+		for i := range r.Replicas {
+			if n, ok := missing[replica{r.Generation.ID(), r.Replicas[i].Ordinal}]; ok {
+				r.Replicas[i].Missing = n
+			}
+		}
+		list = append(list, r)
+	}
+	slices.SortFunc(list, func(a, b topology.RangeStatus) int { return cmp.Compare(a.Generation.Start, b.Generation.Start) })
+	return list
+}

@@ -1,0 +1,83 @@
+package admin
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"slices"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/topology"
+)
+
+// Recover implements core.ClusterAdmin.
+func (a *Admin) Recover(ctx context.Context, _ core.Caller, lost []topology.Replica, margin topology.Offset) (topology.Recovered, error) {
+	if a.cfg.Recover == nil {
+		return topology.Recovered{}, fmt.Errorf("%w: this broker has no peers", topology.ErrConflict)
+	}
+	ends, err := a.highestEnds(ctx, lost)
+	if err != nil {
+		return topology.Recovered{}, err
+	}
+	done, err := a.cfg.Recover(ctx, topology.Recover{Lost: lost, Heard: ends, Margin: margin})
+	if err == nil {
+		a.log.Warn().Int("disks", len(lost)).Int("ranges", len(done.Ranges)).Int("logs", len(ends)).Msg("ranges closed by force")
+	}
+	return done, err
+}
+
+// highestEnds returns the highest end, high watermark or committed offset of each log on any
+// broker or in the archive. Every broker whose disk is not lost must respond, because it may know the highest.
+func (a *Admin) highestEnds(ctx context.Context, lost []topology.Replica) ([]topology.LogEnd, error) {
+	all := map[topology.LogID]topology.LogEnd{}
+	add := func(e topology.LogEnd) {
+		was := all[e.Log]
+		e.Start, e.End = max(e.Start, was.Start), max(e.End, was.End)
+		all[e.Log] = e
+	}
+	for o := range topology.Ordinal(a.cfg.Members.Cluster().Size()) {
+		logs, err := a.logsAt(ctx, o)
+		if err != nil && !slices.ContainsFunc(lost, func(r topology.Replica) bool { return r.Ordinal == o }) {
+			return nil, fmt.Errorf("recovery needs the log ends of broker %d: start it, or name its disk as lost: %w", o, err)
+		}
+		for i := range logs {
+			add(logs[i].LogEnd())
+		}
+	}
+	topics := map[string]topology.Topic{}
+	for _, t := range a.cfg.Topics.List() {
+		if topics[t.Name] = t; a.cfg.Archive == nil {
+			continue
+		}
+		archived, err := a.cfg.Archive.ArchivedEnds(ctx, t.ID)
+		if err != nil {
+			return nil, fmt.Errorf("%w: recovery needs the archived ends of topic %s: %w", topology.ErrUnavailable, t.Name, err)
+		}
+		for p, end := range archived {
+			add(topology.LogEnd{Log: t.Log(p), Layout: t.Layout(), End: end})
+		}
+	}
+	for _, g := range a.cfg.Groups.Groups(ctx) {
+		detail, _ := a.cfg.Groups.Group(ctx, g.Name)
+		for _, p := range detail.Partitions {
+			if t, ok := topics[p.Topic]; ok && p.Committed != nil {
+				add(topology.LogEnd{Log: t.Log(p.Partition), Layout: t.Layout(), End: *p.Committed})
+			}
+		}
+	}
+	ends := make([]topology.LogEnd, 0, len(all))
+	for _, e := range all {
+		ends = append(ends, e)
+	}
+	slices.SortFunc(ends, func(a, b topology.LogEnd) int { return topology.CompareLogs(a.Log, b.Log) })
+	return ends, nil
+}
+
+// logsAt returns all logs that a broker stores.
+func (a *Admin) logsAt(ctx context.Context, o topology.Ordinal) ([]topology.Holding, error) {
+	if o != a.cfg.Members.Self() {
+		return a.cfg.PeerLogs(ctx, o)
+	}
+	all, err := a.ListLogs(ctx, core.Caller{}, nil, math.MaxInt)
+	return all.Logs, err
+}

@@ -1,0 +1,95 @@
+package admin
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/data"
+)
+
+// ExpiredCall is the peer call that HandleExpired serves.
+const ExpiredCall = "admin/expired"
+
+// expiredQuery asks a leader how many records of its partitions are outside the given limits.
+type expiredQuery struct {
+	Topic          uuid.UUID            `json:"topic"`
+	Partitions     []topology.Partition `json:"partitions"`
+	RetentionMS    int64                `json:"retentionMs"`
+	RetentionBytes int64                `json:"retentionBytes"`
+	Margins        *[]topology.Margins  `json:"margins,omitempty"` // of the topic
+}
+
+// HandleExpired serves ExpiredCall. The response is the count as a JSON number.
+func (a *Admin) HandleExpired(ctx context.Context, _ topology.Ordinal, body []byte) ([]byte, error) {
+	var q expiredQuery
+	if err := json.Unmarshal(body, &q); err != nil {
+		return nil, err
+	}
+	limits := data.Policy{RetentionAge: time.Duration(q.RetentionMS) * time.Millisecond, RetentionBytes: q.RetentionBytes}
+	var decided map[topology.LogID]topology.OffsetSpan
+	if a.cfg.Decided != nil {
+		decided = a.cfg.Decided()
+	}
+	var total int64
+	topic := topology.Topic{Margins: q.Margins}
+	for _, p := range q.Partitions {
+		log := topology.LogID{Topic: q.Topic, Partition: p}
+		if end := a.cfg.Logs.Info(log).HighWatermark; end < decided[log].To || len(a.cfg.Logs.Gaps(log, end)) > 0 {
+			return nil, fmt.Errorf("%w: partition %d is being repaired", topology.ErrUnavailable, p)
+		}
+		start := a.cfg.Logs.Info(log).Start
+		n, err := a.cfg.Logs.CountExpired(log, limits)
+		if err == nil && a.cfg.Archive != nil {
+			var evicted int64
+			evicted, err = a.cfg.Archive.CountExpired(log, limits, n)
+			n, start = n+evicted, a.cfg.Archive.Start(log, start)
+		}
+		if err = errors.Join(err, ctx.Err()); err != nil {
+			return nil, err
+		}
+		total += topic.MarginsOf(p).Count(start, start+topology.Offset(n))
+	}
+	return json.Marshal(total)
+}
+
+// countExpired asks the leaders of t how many records are outside its effective retention limits.
+func (a *Admin) countExpired(ctx context.Context, t core.TopicInfo) (total int64, _ error) {
+	config := t.EffectiveConfig
+	if !config.Deletes() {
+		return 0, nil
+	}
+	led := map[topology.Ordinal][]topology.Partition{}
+	for p := range topology.Partition(t.Partitions) {
+		g, ok := a.cfg.Ownership.Leader(t.PartitionToken(p))
+		if !ok {
+			return 0, fmt.Errorf("partition %d has no leader", p)
+		}
+		led[g.Leader] = append(led[g.Leader], p)
+	}
+	for leader, partitions := range led {
+		body, err := json.Marshal(expiredQuery{t.ID, partitions, max(0, *config.RetentionMS), max(0, *config.RetentionBytes), t.Margins})
+		if err != nil {
+			return 0, err
+		}
+		if leader == a.cfg.Members.Self() {
+			body, err = a.HandleExpired(ctx, leader, body)
+		} else {
+			body, err = a.cfg.Call(ctx, leader, ExpiredCall, body)
+		}
+		var n int64
+		if err == nil {
+			err = json.Unmarshal(body, &n)
+		}
+		if err != nil {
+			return 0, fmt.Errorf("broker %d: %w", leader, err)
+		}
+		total += n
+	}
+	return total, nil
+}

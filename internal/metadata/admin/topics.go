@@ -1,0 +1,185 @@
+package admin
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/data"
+	"github.com/skeinmq/skein/internal/transactions/committed"
+)
+
+// ListTopics implements core.Metadata.
+func (a *Admin) ListTopics(context.Context, core.Caller) ([]core.TopicInfo, error) {
+	list := a.cfg.Topics.List()
+	infos := make([]core.TopicInfo, len(list))
+	for i, t := range list {
+		infos[i] = a.topicInfo(t)
+	}
+	return infos, nil
+}
+
+// DescribeTopic implements core.Metadata.
+func (a *Admin) DescribeTopic(ctx context.Context, _ core.Caller, name string) (core.TopicInfo, error) {
+	if err := topology.CheckTopicName(name, true); err != nil {
+		return core.TopicInfo{}, err
+	}
+	t, err := a.cfg.Topics.Find(ctx, name)
+	if err != nil {
+		return core.TopicInfo{}, err
+	}
+	return a.describe(ctx, t), nil
+}
+
+// EnsureTopic implements core.Metadata.
+func (a *Admin) EnsureTopic(ctx context.Context, c core.Caller, name string, p topology.Partitioner) (core.TopicInfo, error) {
+	var cfg topology.TopicConfig
+	if p != "" {
+		cfg.Partitioner = &p
+	}
+	t, err := a.cfg.Topics.EnsureWith(core.WithCaller(ctx, c), name, cfg)
+	if err != nil {
+		return core.TopicInfo{}, err
+	}
+	return a.describe(ctx, t), nil
+}
+
+// CreateTopic implements core.TopicAdmin.
+func (a *Admin) CreateTopic(ctx context.Context, c core.Caller, name string, partitions int, cfg topology.TopicConfig) (core.TopicInfo, bool, error) {
+	t, created, err := a.cfg.Topics.Create(core.WithCaller(ctx, c), name, partitions, cfg)
+	return a.topicInfo(t), created, err
+}
+
+// UpdateTopic implements core.TopicAdmin.
+func (a *Admin) UpdateTopic(ctx context.Context, _ core.Caller, name string, patch topology.TopicPatch) (core.TopicInfo, error) {
+	if err := topology.CheckTopicName(name, false); err != nil {
+		return core.TopicInfo{}, err
+	}
+	t, err := a.cfg.Topics.Update(ctx, name, patch)
+	return a.topicInfo(t), err
+}
+
+// ValidateCreateTopic implements core.TopicAdmin.
+func (a *Admin) ValidateCreateTopic(ctx context.Context, c core.Caller, name string, partitions int, cfg topology.TopicConfig) (core.TopicInfo, bool, error) {
+	t, isNew, err := a.cfg.Topics.ValidateCreate(core.WithCaller(ctx, c), name, partitions, cfg)
+	return a.topicInfo(t), isNew, err
+}
+
+// ValidateUpdateTopic implements core.TopicAdmin.
+func (a *Admin) ValidateUpdateTopic(ctx context.Context, _ core.Caller, name string, patch topology.TopicPatch) (core.TopicInfo, error) {
+	if err := topology.CheckTopicName(name, false); err != nil {
+		return core.TopicInfo{}, err
+	}
+	t, err := a.cfg.Topics.ValidateUpdate(ctx, name, patch)
+	if err != nil {
+		return core.TopicInfo{}, err
+	}
+	info := a.topicInfo(t)
+	if n, err := a.countExpired(ctx, info); err == nil {
+		info.RecordsToDelete = &n
+	} else {
+		a.log.Debug().Err(err).Str("topic", name).Msg("could not count the records that a change would delete")
+	}
+	return info, nil
+}
+
+// DeleteTopic implements core.TopicAdmin.
+func (a *Admin) DeleteTopic(ctx context.Context, _ core.Caller, name string) error {
+	if err := topology.CheckTopicName(name, false); err != nil {
+		return err
+	}
+	return a.cfg.Topics.Delete(ctx, name)
+}
+
+func (a *Admin) topicInfo(t topology.Topic) core.TopicInfo {
+	return core.TopicInfo{Topic: t, EffectiveConfig: a.cfg.Topics.EffectiveConfig(t)}
+}
+
+// describe reports the local offsets of each partition. It asks the leaders about partitions that
+// this broker does not replicate or is still repairing, and about those with transactions.
+func (a *Admin) describe(ctx context.Context, t topology.Topic) core.TopicInfo {
+	v := a.topicInfo(t)
+	infos, txnIndexes := a.cfg.Logs.TopicInfo(t.ID), a.cfg.Logs.TopicInfo(topology.TxnIndexTopic(t.ID))
+	leaderEnds := sync.OnceValue(func() map[topology.Partition]committed.Bounds { return a.leaderEnds(ctx, t) })
+	self := a.cfg.Members.Self()
+	v.Logs = make([]core.PartitionInfo, t.Partitions)
+	for i := range v.Logs {
+		p, l := topology.Partition(i), &v.Logs[i]
+		*l = a.partitionInfo(t, p, infos[p])
+		decided, replicates := a.decidedEnd(t, p)
+		l.Repairing = max(l.HighWatermark, decided.Start) < decided.End
+		raiseOffsets(l, decided.Start, decided.End)
+		if a.cfg.Archive != nil {
+			if start := a.cfg.Archive.Start(t.Log(p), l.Start); start < l.Start {
+				l.Start, l.Oldest = start, time.Time{} // the oldest record is not local
+			}
+		}
+		// A leader's log has nothing beyond the decided end until its own high watermark moves.
+		current := replicates && (!l.Repairing || l.Leader != nil && *l.Leader == self)
+		if current && txnIndexes[p].End == 0 {
+			continue
+		}
+		there, ok := leaderEnds()[p]
+		raiseOffsets(l, there.Start, there.HighWatermark)
+		l.EndUnknown = !ok && !current
+		if there.Stable < there.HighWatermark {
+			l.StableOffset = &there.Stable
+		}
+	}
+	return v
+}
+
+// raiseOffsets applies bounds from another source, unless they are older than those of l.
+func raiseOffsets(l *core.PartitionInfo, start, highWatermark topology.Offset) {
+	if highWatermark >= l.HighWatermark {
+		l.Start, l.HighWatermark, l.End = max(l.Start, start), highWatermark, max(l.End, highWatermark)
+	}
+}
+
+// decidedEnd returns the bounds of p at the last leader change, and whether this broker replicates p.
+func (a *Admin) decidedEnd(t topology.Topic, p topology.Partition) (_ topology.LogEnd, replicates bool) {
+	if a.cfg.DecidedEnd != nil {
+		return a.cfg.DecidedEnd(t.Log(p), t.Layout())
+	}
+	g, ok := a.cfg.Ownership.Leader(t.PartitionToken(p))
+	self := a.cfg.Members.Self()
+	return topology.LogEnd{}, !ok || g.Leader == self || slices.Contains(g.Followers, self)
+}
+
+// leaderEndsTimeout is short because clients describe topics to find leaders, which one hung broker
+// must not delay.
+const leaderEndsTimeout = 300 * time.Millisecond
+
+func (a *Admin) leaderEnds(ctx context.Context, t topology.Topic) map[topology.Partition]committed.Bounds {
+	if a.cfg.Ends == nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, leaderEndsTimeout)
+	defer cancel()
+	return a.cfg.Ends(ctx, t)
+}
+
+func (a *Admin) partitionInfo(t topology.Topic, p topology.Partition, info data.LogInfo) core.PartitionInfo {
+	v := core.PartitionInfo{
+		Partition: p, Token: int64(t.PartitionToken(p)),
+		Start: info.Start, End: info.End, HighWatermark: info.HighWatermark,
+		Bytes: info.Bytes, Segments: info.Segments, Oldest: utc(info.Oldest), Newest: utc(info.Newest),
+	}
+	if g, ok := a.cfg.Ownership.Leader(t.PartitionToken(p)); ok {
+		v.Leader, v.Generation = &g.Leader, &g.Version
+	}
+	for _, d := range a.cfg.Logs.Damaged(t.Log(p)) {
+		v.Damaged = append(v.Damaged, topology.OffsetSpan{From: d.From, To: d.To})
+	}
+	return v
+}
+
+func utc(t time.Time) time.Time {
+	if t.IsZero() {
+		return t
+	}
+	return t.UTC()
+}

@@ -1,0 +1,189 @@
+package registry
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/metadata/registry/subjects"
+)
+
+// Select returns the versions of all subjects with a prefix on which the caller has op, sorted by
+// subject and version. The prefix selects a context, or subjects.AnyContext.
+func (s *Service) Select(ctx context.Context, c core.Caller, op core.Operation, prefix string, withDeleted, latestOnly bool) ([]core.SchemaVersion, error) {
+	permitted, err := s.access.Filter(c, op, core.ResourceSubject)
+	if err != nil {
+		return nil, err
+	}
+	state, err := s.replica.current(ctx)
+	if err != nil {
+		return nil, err
+	}
+	list := state.Select(func(v *core.SchemaVersion) bool {
+		return (withDeleted || !v.Deleted) && subjects.HasPrefix(v.Subject, prefix) && permitted(v.Subject)
+	})
+	if latestOnly {
+		slices.Reverse(list)
+		list = slices.CompactFunc(list, func(a, b core.SchemaVersion) bool { return a.Subject == b.Subject })
+		slices.Reverse(list)
+	}
+	return list, nil
+}
+
+// Aliases returns the sorted aliases that the caller may describe, by the subject that they stand for.
+func (s *Service) Aliases(ctx context.Context, c core.Caller) (map[string][]string, error) {
+	permitted, err := s.access.Filter(c, core.OpDescribe, core.ResourceSubject)
+	if err != nil {
+		return nil, err
+	}
+	state, err := s.replica.current(ctx)
+	if err != nil {
+		return nil, err
+	}
+	aliases := state.Aliases()
+	for subject, names := range aliases {
+		slices.Sort(names)
+		aliases[subject] = slices.DeleteFunc(names, func(name string) bool { return !permitted(name) })
+	}
+	return aliases, nil
+}
+
+// Contexts returns the contexts in which the caller may describe something, and the default one.
+func (s *Service) Contexts(ctx context.Context, c core.Caller) ([]string, error) {
+	permitted, err := s.access.Filter(c, core.OpDescribe, core.ResourceSubject)
+	if err != nil {
+		return nil, err
+	}
+	state, err := s.replica.current(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return state.Contexts(permitted), nil
+}
+
+// ListSchemas implements core.Schemas.
+func (s *Service) ListSchemas(ctx context.Context, c core.Caller) ([]core.SchemaVersion, error) {
+	return s.Select(ctx, c, core.OpRead, subjects.AnyContext, false, true)
+}
+
+// DescribeSubject implements core.Schemas.
+func (s *Service) DescribeSubject(ctx context.Context, c core.Caller, subject string) (core.SubjectInfo, error) {
+	state, err := s.read(ctx, c, &subject)
+	if err != nil {
+		return core.SubjectInfo{}, err
+	}
+	_, settings := state.Settings(subject)
+	versions, err := state.Versions(subject, false)
+	return core.SubjectInfo{Compatibility: settings.Compatibility, Versions: versions}, err
+}
+
+// Versions returns the versions of a subject in ascending order.
+func (s *Service) Versions(ctx context.Context, c core.Caller, subject string, withDeleted bool) ([]core.SchemaVersion, error) {
+	state, err := s.read(ctx, c, &subject)
+	if err != nil {
+		return nil, err
+	}
+	return state.Versions(subject, withDeleted)
+}
+
+// Version returns a version of a subject, which may be core.LatestVersion.
+func (s *Service) Version(ctx context.Context, c core.Caller, subject string, version int32, withDeleted bool) (core.SchemaVersion, error) {
+	state, err := s.read(ctx, c, &subject)
+	if err != nil {
+		return core.SchemaVersion{}, err
+	}
+	return state.Version(subject, version, withDeleted)
+}
+
+// Referrers returns the ids of the schemas that refer to a version, in ascending order.
+func (s *Service) Referrers(ctx context.Context, c core.Caller, subject string, version int32) ([]int32, error) {
+	state, err := s.read(ctx, c, &subject)
+	if err != nil {
+		return nil, err
+	}
+	target, err := state.Version(subject, version, version != core.LatestVersion)
+	var ids []int32
+	for _, v := range state.Referrers(subject, target.Version) {
+		if !v.Deleted {
+			ids = append(ids, v.ID)
+		}
+	}
+	slices.Sort(ids)
+	return slices.Compact(ids), err
+}
+
+// ByID returns the versions with an id that the caller may read, including deleted ones. It fails if
+// there are none. While the leader is unavailable, it answers from this broker's copy if it can.
+// subjects.State.InScope describes scope.
+func (s *Service) ByID(ctx context.Context, c core.Caller, id int32, scope string) ([]core.SchemaVersion, error) {
+	return s.matching(ctx, c, fmt.Sprint(id), scope, func(v *core.SchemaVersion) bool { return v.ID == id })
+}
+
+// ByGUID is like ByID for a GUID in lower case. The scope matters only if contexts disagree on the GUID.
+func (s *Service) ByGUID(ctx context.Context, c core.Caller, guid, scope string) ([]core.SchemaVersion, error) {
+	match := func(v *core.SchemaVersion) bool { return v.EffectiveGUID() == guid }
+	versions, err := s.matching(ctx, c, guid, subjects.AnyContext, match)
+	if errors.Is(err, errAmbiguous) {
+		return s.matching(ctx, c, guid, cmp.Or(scope, subjects.AnyContext), match)
+	}
+	return versions, err
+}
+
+// matching selects the schema before it checks permissions, which must not change what an id means.
+func (s *Service) matching(ctx context.Context, c core.Caller, name, scope string, match func(*core.SchemaVersion) bool) ([]core.SchemaVersion, error) {
+	permitted, err := s.access.Filter(c, core.OpRead, core.ResourceSubject)
+	if err != nil {
+		return nil, err
+	}
+	find := func(state *subjects.State) []core.SchemaVersion { return state.InScope(state.Select(match), scope) }
+	readable := func(v core.SchemaVersion) bool { return permitted(v.Subject) }
+	state, err := s.replica.currentOrKnown(ctx, 0, func(state *subjects.State) bool { return slices.ContainsFunc(find(state), readable) })
+	if err != nil {
+		return nil, err
+	}
+	switch versions := find(state.State); {
+	case len(versions) == 0:
+		return nil, core.SchemaNotFound.Errorf("Schema %s not found", name)
+	case !slices.ContainsFunc(versions, readable):
+		return nil, fmt.Errorf("%w: %s needs read on a subject that has schema %s", topology.ErrForbidden, cmp.Or(c.Principal, core.Anonymous), name)
+	case !subjects.Agree(versions):
+		return nil, errAmbiguous
+	default:
+		return slices.DeleteFunc(versions, func(v core.SchemaVersion) bool { return !readable(v) }), nil
+	}
+}
+
+// Serialize returns a Protobuf schema as a base64 file descriptor, and any other as it is. The
+// caller must have obtained v from s.
+func (s *Service) Serialize(ctx context.Context, c core.Caller, v core.SchemaVersion) (text string, _ error) {
+	if v.Type != "PROTOBUF" {
+		return v.Text, nil
+	}
+	err := s.task(ctx, c, func() error {
+		parsed, err := s.cache.Parse(ctx, v, resolverOf(s.replica.latest.Load().State))
+		if err == nil {
+			text = parsed.Serialized()
+		}
+		return err
+	})
+	return text, err
+}
+
+// Settings returns the settings that a subject has, and those in effect for it. Anyone may read the
+// defaults, which have the subject "".
+func (s *Service) Settings(ctx context.Context, c core.Caller, subject string) (own, effective core.SubjectSettings, err error) {
+	if subject != "" {
+		if err := s.access.Authorize(c, core.OpDescribe, core.ResourceSubject, subject); err != nil {
+			return own, effective, err
+		}
+	}
+	state, err := s.replica.current(ctx)
+	if err == nil {
+		own, effective = state.Settings(subject)
+	}
+	return own, effective, err
+}

@@ -1,0 +1,106 @@
+package registry
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/metadata/registry/subjects"
+	"github.com/skeinmq/skein/internal/metadata/schema"
+)
+
+// recentAge is how long a copy resolves ids and references without asking the leader.
+const recentAge = 10 * time.Second
+
+var errAmbiguous = core.OperationNotPermitted.Errorf("The id or GUID names different schemas in several contexts, and the subject does not select one; " +
+	"name a context, or make the topic's subject an alias of :.CONTEXT:SUBJECT")
+
+// source implements schemacache.Source.
+type source struct {
+	*replica
+	index *refIndex
+}
+
+// refIndex maps the ids and GUIDs of the most recently searched state to versions, so that records
+// with many unknown ones do not each scan the registry.
+type refIndex struct {
+	mu    sync.Mutex
+	state *subjects.State
+	ids   map[int32][]*core.SchemaVersion
+	guids map[string][]*core.SchemaVersion
+}
+
+func (x *refIndex) find(state *subjects.State, ref schema.Ref) (versions []core.SchemaVersion) {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	if x.state != state {
+		x.state, x.ids, x.guids = state, map[int32][]*core.SchemaVersion{}, map[string][]*core.SchemaVersion{}
+		for v := range state.All() {
+			guid := v.EffectiveGUID()
+			x.ids[v.ID], x.guids[guid] = append(x.ids[v.ID], v), append(x.guids[guid], v)
+		}
+	}
+	found := x.ids[ref.ID]
+	if ref.ID == 0 {
+		found = x.guids[ref.GUID.String()]
+	}
+	for _, v := range found {
+		versions = append(versions, *v)
+	}
+	return state.InScope(versions, cmp.Or(ref.Scope, subjects.AnyContext))
+}
+
+func (s source) Lookup(ctx context.Context, ref schema.Ref) (int32, core.Schema, error) {
+	maxAge := recentAge
+	if ref.Scope != "" { // the id is shared, and its meaning can change without a deletion
+		maxAge = 0
+	}
+	v, err := s.currentOrKnown(ctx, maxAge, func(state *subjects.State) bool { return len(s.index.find(state, ref)) > 0 })
+	if err != nil {
+		return 0, core.Schema{}, err
+	}
+	versions := s.index.find(v.State, ref)
+	switch {
+	case len(versions) == 0:
+		return 0, core.Schema{}, core.SchemaNotFound.Errorf("Schema %s not found", ref)
+	case !subjects.Agree(versions):
+		return 0, core.Schema{}, errAmbiguous
+	}
+	// A GUID can have several ids, of which the lowest counts.
+	found := slices.MinFunc(versions, func(a, b core.SchemaVersion) int {
+		return cmp.Or(cmp.Compare(a.ID, b.ID), cmp.Compare(a.Subject, b.Subject))
+	})
+	return found.ID, found.Schema, nil
+}
+
+func (s source) Shared(id int32) bool {
+	v := s.latest.Load()
+	return v != nil && v.Shared(id)
+}
+
+func (s source) Resolve(ctx context.Context, subject string, version int32) (core.SchemaVersion, error) {
+	numbered := version != core.LatestVersion
+	v, err := s.currentOrKnown(ctx, recentAge, func(state *subjects.State) bool {
+		_, err := state.Version(subject, version, true)
+		return numbered && err == nil
+	})
+	if err != nil {
+		return core.SchemaVersion{}, err
+	}
+	if !numbered { // stored references are numbered, and name no alias
+		subject = v.Target(subject)
+	}
+	return v.Version(subject, version, numbered)
+}
+
+func (s source) Contains(ctx context.Context, subject string, id int32) (bool, error) {
+	v, err := s.current(ctx)
+	if err != nil {
+		return false, err
+	}
+	versions, err := v.Versions(v.Target(subject), false)
+	return slices.ContainsFunc(versions, func(v core.SchemaVersion) bool { return v.ID == id }), err
+}

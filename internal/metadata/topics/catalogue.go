@@ -1,0 +1,153 @@
+package topics
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
+	"github.com/skeinmq/skein/internal/core/topology"
+)
+
+// Catalogue is this broker's catalog of topics. Call New, Load and then Run. All other methods are
+// safe for concurrent use at any time. Until Load returns, lookups are incomplete and changes fail.
+type Catalogue struct {
+	cfg         *Config
+	index       *index
+	capacity    *capacity
+	departures  *departures
+	dropper     *dropper
+	view        *view
+	syncer      *syncer
+	resolver    *resolver
+	writer      *writer
+	router      *router
+	snapshotter *snapshotter
+
+	mu       sync.Mutex
+	ensuring map[string]*ensureCall // by topic name
+}
+
+// New validates config and applies its defaults. It reads nothing.
+func New(config Config) (*Catalogue, error) {
+	cfg := &config
+	if err := cfg.setDefaults(); err != nil {
+		return nil, err
+	}
+	cfg.Logger = cfg.Logger.With().Str("component", "topics").Logger()
+	placer := newPlacer(cfg)
+	c := &Catalogue{cfg: cfg, index: &index{}, capacity: newCapacity(cfg), ensuring: map[string]*ensureCall{}}
+	c.departures = &departures{cfg: cfg}
+	c.dropper = &dropper{cfg: cfg, departures: c.departures, wake: newSignal(), dropping: map[uuid.UUID]*dropState{}}
+	c.view = &view{cfg: cfg, index: c.index, placer: placer, capacity: c.capacity, dropper: c.dropper, partitions: newPartitions()}
+	c.syncer = &syncer{cfg: cfg, index: c.index, view: c.view, dropper: c.dropper, peerUp: newSignal(), leadershipChanged: newSignal()}
+	c.resolver = &resolver{cfg: cfg, index: c.index, view: c.view, queue: make(chan uuid.UUID, 64), asked: map[uuid.UUID]time.Time{}}
+	c.writer = &writer{
+		cfg: cfg, changes: registerMetrics(promauto.With(cfg.Registerer), c.index),
+		index: c.index, placer: placer, capacity: c.capacity, dropper: c.dropper, view: c.view, syncer: c.syncer,
+	}
+	c.router = &router{cfg: cfg, view: c.view, writer: c.writer}
+	c.snapshotter = &snapshotter{cfg: cfg, index: c.index, departures: c.departures, dropper: c.dropper, view: c.view, writer: c.writer}
+	return c, nil
+}
+
+func registerMetrics(f promauto.Factory, x *index) (changes *prometheus.CounterVec) {
+	f.NewGaugeFunc(prometheus.GaugeOpts{Name: "skein_topics", Help: "Number of topics, excluding internal topics."},
+		func() float64 { return float64(x.count.Load()) })
+	f.NewGaugeFunc(prometheus.GaugeOpts{Name: "skein_topic_tombstones", Help: "Number of deleted topics that this broker remembers."},
+		func() float64 { return float64(x.tombstones.Load()) })
+	return f.NewCounterVec(prometheus.CounterOpts{
+		Name: "skein_topic_changes_total", Help: "Topics created, changed and deleted through this broker.",
+	}, []string{"change"})
+}
+
+// Load reads the stored view, replays the tail of the log and drops the data of deleted topics. It
+// logs and skips damaged records, because the view may already contain their changes. In a cluster
+// it stops at the first missing record instead, and continues when this broker becomes the leader.
+func (c *Catalogue) Load(ctx context.Context) error {
+	if err := errors.Join(c.view.loadEntries(), c.departures.load()); err != nil {
+		return err
+	}
+	for _, p := range c.view.partitions {
+		if err := c.view.loadPartition(ctx, p); err != nil {
+			return err
+		}
+	}
+	c.dropper.dropDeleted(c.index)
+	c.departures.watching.Store(true)
+	c.view.loaded.Store(true)
+	c.cfg.Logger.Info().Int64("topics", c.index.count.Load()).Msg("topics loaded")
+	return nil
+}
+
+// Run synchronizes with peers, drops deleted data and takes snapshots until ctx ends.
+func (c *Catalogue) Run(ctx context.Context) error {
+	sweep := time.NewTicker(c.cfg.SweepInterval)
+	defer sweep.Stop()
+	digests := time.NewTicker(c.cfg.DigestInterval)
+	defer digests.Stop()
+	var resolving sync.WaitGroup
+	resolving.Go(func() { c.resolver.run(ctx) })
+	defer resolving.Wait()
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-sweep.C:
+			c.dropper.sweep()
+			c.snapshotter.snapshotAll(ctx)
+		case <-c.dropper.wake:
+			c.dropper.dropPending()
+		case <-c.syncer.leadershipChanged:
+			c.syncer.prepareLed(ctx)
+		case <-digests.C:
+			c.departures.watch()
+			c.syncer.replayFollowed(ctx)
+			c.syncer.compareAll(ctx)
+		case <-c.syncer.peerUp:
+			c.departures.watch()
+			c.syncer.compareAll(ctx)
+		}
+	}
+}
+
+// The calls between brokers. Bodies are JSON.
+const (
+	callChange  = "topics/change"  // request → result, at the leader of the name
+	callLearn   = "topics/learn"   // []entry → nothing
+	callDigest  = "topics/digest"  // digests → differences
+	callFind    = "topics/find"    // uuid.UUID → entry
+	callRelease = "topics/release" // releaseRequest → []uuid.UUID; needs Level4
+)
+
+// Handler serves a call from another broker.
+type Handler = func(ctx context.Context, from topology.Ordinal, body []byte) ([]byte, error)
+
+// Calls returns the handlers of the calls between brokers, by name.
+func (c *Catalogue) Calls() map[string]Handler {
+	return map[string]Handler{
+		callChange: c.router.handleChange, callLearn: c.syncer.handleLearn,
+		callDigest: c.syncer.handleDigest, callFind: c.resolver.handleFind, callRelease: c.snapshotter.handleRelease,
+	}
+}
+
+// LeadershipChanged has Run prepare the partitions that this broker now leads. It does not block.
+func (c *Catalogue) LeadershipChanged() { c.syncer.leadershipChanged.notify() }
+
+// PeerUp reports that a broker has come up, which may have newer entries. It does not block.
+func (c *Catalogue) PeerUp() { c.syncer.peerUp.notify() }
+
+// signal wakes Run. Notifications that arrive while one is pending are merged.
+type signal chan struct{}
+
+func newSignal() signal { return make(signal, 1) }
+
+func (s signal) notify() {
+	select {
+	case s <- struct{}{}:
+	default:
+	}
+}

@@ -1,0 +1,182 @@
+package topics
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/topology"
+)
+
+// Create creates a topic. A partition count of 0 and nil fields of cfg select the defaults. If the
+// topic exists with the requested settings, Create returns it with created false (T2). It returns
+// topology.ErrConflict for other settings or at a limit, ErrInvalid, or an error of the log, such as
+// ErrUnavailable, ErrDiskFull or ErrOutcomeUnknown. The call can be repeated after any error.
+//
+// The topic counts against the limits of the caller in ctx. A write in progress outlives ctx.
+func (c *Catalogue) Create(ctx context.Context, name string, partitions int, cfg topology.TopicConfig) (_ topology.Topic, created bool, _ error) {
+	if err := c.cfg.checkNew(name, partitions, cfg); err != nil {
+		return topology.Topic{}, false, err
+	}
+	if err := c.cfg.checkLocalLimits(topology.TopicConfig{}, cfg); err != nil {
+		return topology.Topic{}, false, err
+	}
+	res, err := c.router.do(ctx, request{Op: opCreate, Name: name, Partitions: partitions, Config: cfg, Principal: core.CallerFrom(ctx).Principal})
+	return res.Topic, res.IsNew, err
+}
+
+// Update changes settings or adds partitions, and returns the result. It returns
+// topology.ErrUnknownTopic, ErrInvalid or an error of the log.
+func (c *Catalogue) Update(ctx context.Context, name string, patch topology.TopicPatch) (topology.Topic, error) {
+	res, err := c.router.do(ctx, request{Op: opUpdate, Name: name, Partitions: patch.Partitions, Patch: patch})
+	return res.Topic, err
+}
+
+// Delete removes a topic with its records and committed offsets. Disk space may be freed after it
+// returns. It returns topology.ErrUnknownTopic or an error of the log.
+func (c *Catalogue) Delete(ctx context.Context, name string) error {
+	_, err := c.router.do(ctx, request{Op: opDelete, Name: name})
+	return err
+}
+
+// lead executes r as the leader of the name. A result without a write is not fenced by a seal, so a
+// quorum must confirm that no successor could have created or deleted the topic (P12).
+func (w *writer) lead(ctx context.Context, r request) (result, error) {
+	if w.cfg.singleNode() {
+		return w.execute(ctx, r)
+	}
+	received := time.Now()
+	start := w.view.partitionOf(r.Name).token()
+	version, err := w.cfg.Leadership.Lead(start)
+	if err != nil {
+		return result{}, fmt.Errorf("%s topic %q: %w", r.Op, r.Name, err)
+	}
+	res, err := w.execute(ctx, r)
+	if isRejection(err) || err == nil && (r.Op == opCreate || r.Op == opImport) && !res.IsNew {
+		if err := w.cfg.Leadership.Confirm(ctx, start, received); err != nil {
+			return result{}, fmt.Errorf("%s topic %q: %w", r.Op, r.Name, err)
+		}
+		// A later generation of this broker does not count: another leader may have written in between.
+		if current, err := w.cfg.Leadership.Lead(start); err != nil || current != version {
+			return result{}, fmt.Errorf("%s topic %q: %w: the leader changed during the request", r.Op, r.Name, topology.ErrUnavailable)
+		}
+	}
+	return res, err
+}
+
+func (w *writer) execute(ctx context.Context, r request) (result, error) {
+	switch r.Op {
+	case opFind:
+		live, err := w.change(ctx, r.Name, func(*topology.Topic) (*topology.Topic, error) { return nil, nil })
+		if err != nil || live == nil {
+			return result{}, cmp.Or(err, errUnknownTopic(r.Name))
+		}
+		return result{entry: *live}, nil
+	case opCreate:
+		return w.create(ctx, r)
+	case opUpdate:
+		return w.update(ctx, r)
+	case opImport:
+		return w.moveImport(ctx, r)
+	case opDelete:
+		return w.remove(ctx, r.Name)
+	}
+	return result{}, fmt.Errorf("%w topic operation: %q", topology.ErrInvalid, r.Op)
+}
+
+func errUnknownTopic(name string) error {
+	return fmt.Errorf("%w: %q", topology.ErrUnknownTopic, name)
+}
+
+func (w *writer) create(ctx context.Context, r request) (result, error) {
+	if err := w.cfg.checkNew(r.Name, r.Partitions, r.Config); err != nil {
+		return result{}, err
+	}
+	var t topology.Topic
+	live, err := w.change(ctx, r.Name, func(live *topology.Topic) (*topology.Topic, error) {
+		if live != nil {
+			return nil, nil
+		}
+		now := w.cfg.now()
+		t = topology.Topic{Name: r.Name, ID: uuid.New(), Partitions: r.Partitions, Config: r.Config, State: topology.TopicActive, Created: now, Updated: now}
+		t.Creator, t.KafkaLimits = w.cfg.creator(r.Principal), w.cfg.FeatureLevel() >= topology.Level4
+		t.Config = w.cfg.withPartitioner(t.Config, r.Import.State != "")
+		if t.Import = r.Import; r.Partitions == 0 {
+			t.Partitions = w.cfg.defaultPartitions()
+		}
+		return &t, nil
+	})
+	if err != nil {
+		return result{}, err
+	}
+	switch {
+	case live == nil:
+		return result{}, fmt.Errorf("create topic %q: deleted concurrently: %w", r.Name, topology.ErrUnavailable)
+	case live.ID == t.ID:
+		w.changes.WithLabelValues("create").Inc()
+		w.cfg.Logger.Info().Str("topic", r.Name).Stringer("id", live.ID).Int("partitions", live.Partitions).Msg("topic created")
+		return result{entry: *live, IsNew: true}, nil
+	}
+	if r.Import.State != "" {
+		return result{entry: *live}, nil // the importer decides whether the topic is its own
+	}
+	return result{entry: *live}, w.cfg.checkExisting(live.Topic, r.Partitions, r.Config)
+}
+
+func (w *writer) update(ctx context.Context, r request) (result, error) {
+	var t topology.Topic
+	changed := false
+	r.Patch.Partitions = r.Partitions
+	live, err := w.change(ctx, r.Name, func(live *topology.Topic) (*topology.Topic, error) {
+		if live == nil {
+			return nil, fmt.Errorf("change %q: %w", r.Name, topology.ErrUnknownTopic)
+		}
+		if err := r.checkWriter(live); err != nil {
+			return nil, err
+		}
+		var err error
+		if t, err = w.cfg.patched(*live, r.Patch); err != nil {
+			return nil, err
+		}
+		if t.Partitions == live.Partitions && t.Config.Equal(live.Config) {
+			return nil, nil
+		}
+		t.Updated, changed = w.cfg.now(), true
+		return &t, nil
+	})
+	if err != nil {
+		return result{}, err
+	}
+	if changed {
+		w.changes.WithLabelValues("update").Inc()
+		w.cfg.Logger.Info().Str("topic", r.Name).Int("partitions", t.Partitions).Interface("config", t.Config).Msg("topic changed")
+	}
+	if live == nil || live.ID != t.ID { // deleted later in the same batch
+		live = &entry{Topic: t}
+	}
+	return result{entry: *live}, nil
+}
+
+func (w *writer) remove(ctx context.Context, name string) (result, error) {
+	var t topology.Topic
+	_, err := w.change(ctx, name, func(live *topology.Topic) (*topology.Topic, error) {
+		if live == nil {
+			return nil, errUnknownTopic(name)
+		}
+		t = *live
+		t.State, t.Updated = topology.TopicDeleted, w.cfg.now()
+		return &t, nil
+	})
+	if err != nil {
+		return result{}, err
+	}
+	w.changes.WithLabelValues("delete").Inc()
+	w.cfg.Logger.Info().Str("topic", name).Stringer("id", t.ID).Msg("topic deleted")
+	if e := w.index.tombstone(t.ID); e != nil {
+		return result{entry: *e}, nil
+	}
+	return result{}, nil
+}

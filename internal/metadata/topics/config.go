@@ -1,0 +1,177 @@
+package topics
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/rs/zerolog"
+	"github.com/skeinmq/skein/internal/core/recordbatch"
+	"github.com/skeinmq/skein/internal/core/token"
+	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/data"
+)
+
+// Log reads and truncates the topic log. data.Store implements it.
+type Log interface {
+	SetStart(log topology.LogID, start topology.Offset) error
+	Info(log topology.LogID) data.LogInfo
+	Read(log topology.LogID, from topology.Offset, maxBytes int, buf []byte) (data.ReadResult, []byte, error)
+}
+
+// Appender writes to the partition of the topic log that begins at the token start. Append returns
+// the first offset once the records are readable. After topology.ErrOutcomeUnknown they may have
+// been written; after any other error they were not.
+type Appender interface {
+	Append(ctx context.Context, log topology.LogID, start token.Token, records []recordbatch.Record) (topology.Offset, error)
+}
+
+// KV stores the view. localdb.DB implements it. Updates are atomic and become durable in order.
+type KV interface {
+	Get(key []byte) ([]byte, error) // nil, nil when absent
+	Scan(prefix []byte, fn func(key, value []byte) error) error
+	Update(sync bool, fn func(put func(key, value []byte), del func(key []byte))) error
+}
+
+// Peers calls other brokers. Call preserves the sentinel errors of package topology. After any other
+// error, the peer may or may not have executed the call.
+type Peers interface {
+	Live() []topology.Ordinal // the other brokers that appear to be up
+	Call(ctx context.Context, to topology.Ordinal, name string, body []byte) ([]byte, error)
+}
+
+// Leadership describes the leader of the range that contains the token start.
+type Leadership interface {
+	// Lead returns the version under which this broker leads, or topology.ErrNotLeader or ErrUnavailable.
+	Lead(start token.Token) (topology.Version, error)
+	// Confirm returns nil if this broker still led the range at since, as confirmed by a quorum (P12).
+	Confirm(ctx context.Context, start token.Token, since time.Time) error
+	// Leader returns the leader, or topology.ErrUnavailable while there is none.
+	Leader(start token.Token) (topology.Ordinal, error)
+	// Begin returns the offset of log at which this broker's generation begins. complete reports
+	// whether each earlier record is either on this broker or permanently lost.
+	Begin(log topology.LogID, start token.Token) (begin topology.Offset, complete bool)
+}
+
+// Data is the state that the rest of the broker keeps for topics.
+type Data interface {
+	DropTopic(topic uuid.UUID) error
+	Topics() []uuid.UUID // the IDs that have data
+	// InUse returns the ids that state other than data refers to. Their tombstones stay (T6).
+	InUse(ctx context.Context) (map[uuid.UUID]bool, error)
+	// Forget drops what remains of deleted topics, before their tombstones expire.
+	Forget(ids []uuid.UUID) error
+}
+
+// Defaults apply to the settings that a topic omits.
+type Defaults struct {
+	Partitions int
+	Config     topology.TopicConfig
+	// Partitioner, if set, is stored in new topics that name none. Unlike Config, it must never apply
+	// to existing topics.
+	Partitioner topology.Partitioner
+}
+
+// Config configures a Catalogue. Log, Appender, KV and Data are required; any other zero field
+// selects its default. Without both Peers and Leadership, the catalogue runs as a single node.
+type Config struct {
+	Log        Log
+	Appender   Appender
+	KV         KV
+	Data       Data
+	Peers      Peers
+	Leadership Leadership
+	Defaults   Defaults // default 12 partitions, 7 days, no size limit, 1 MiB, 128 MiB, 24 h
+	// Partitions, if set, replaces Defaults.Partitions with a count that may follow the cluster size.
+	Partitions func() int
+	// Brokers returns the size of the cluster; nil means 1.
+	Brokers func() int
+	// FeatureLevel returns the cluster's feature level; nil means the latest.
+	FeatureLevel func() topology.FeatureLevel
+	// PartitionsAdded, if set, is called once Lookup shows that a topic has grown. It must not block.
+	PartitionsAdded func()
+
+	// Authenticated gives each principal a share of MaxTopics and MaxPartitions, from Level4 on.
+	Authenticated bool
+	// MaxPrincipalPartitions limits the partitions of one creator; 0 means its fair share.
+	MaxPrincipalPartitions int
+
+	// Archive means that the broker has an object store, which tiered topics need.
+	Archive bool
+
+	AutoCreate     bool          // Ensure creates topics
+	MaxTopics      int           // live topics; default 20000
+	MaxPartitions  int           // of all live topics; default 400000
+	MaxRecordBytes int           // upper limit of the setting maxRecordBytes; default 16 MiB
+	SnapshotAfter  int           // minimum records in a partition of the log before a snapshot; default 128
+	AppendTimeout  time.Duration // for one change; default 15s
+	SweepInterval  time.Duration // between snapshots and checks for late writes; default 30s
+	HoldTimeout    time.Duration // how long a change waits for its name to have a leader; default 4s
+	TellTimeout    time.Duration // for a broadcast, or a lookup by ID at one peer; default 300ms
+	DigestInterval time.Duration // between digest comparisons; default 5s
+
+	Now        func() time.Time // default time.Now
+	Logger     zerolog.Logger
+	Registerer prometheus.Registerer // nil: no metrics
+}
+
+func (c *Config) setDefaults() error {
+	if c.Log == nil || c.Appender == nil || c.KV == nil || c.Data == nil {
+		return errors.New("topics: Log, Appender, KV and Data are required")
+	}
+	if (c.Peers == nil) != (c.Leadership == nil) {
+		return errors.New("topics: Peers and Leadership must be set together")
+	}
+	setDefault(&c.Defaults.Partitions, topology.DefaultPartitions(1))
+	if err := topology.CheckPartitions(c.Defaults.Partitions); err != nil {
+		return err
+	}
+	if c.Partitions == nil {
+		c.Partitions = func() int { return c.Defaults.Partitions }
+	}
+	if c.Brokers == nil {
+		c.Brokers = func() int { return 1 }
+	}
+	if c.FeatureLevel == nil {
+		c.FeatureLevel = func() topology.FeatureLevel { return topology.LatestLevel }
+	}
+	c.Defaults.Config = c.Defaults.Config.Over(topology.TopicConfig{
+		RetentionMS:    new((7 * 24 * time.Hour).Milliseconds()),
+		RetentionBytes: new(int64(-1)),
+		MaxRecordBytes: new(1 << 20),
+		SegmentBytes:   new(int64(128 << 20)),
+		SegmentMS:      new((24 * time.Hour).Milliseconds()),
+
+		Partitioner:        new(topology.PartitionerRing),
+		CleanupPolicy:      new(topology.CleanupDelete),
+		DeleteRetentionMS:  new((24 * time.Hour).Milliseconds()),
+		MinCompactionLagMS: new(int64(0)),
+		TimestampType:      new(topology.CreateTime),
+	})
+	setDefault(&c.MaxTopics, 20000)
+	setDefault(&c.MaxPartitions, 400000)
+	setDefault(&c.MaxRecordBytes, 16<<20)
+	setDefault(&c.SnapshotAfter, 128)
+	setDefault(&c.AppendTimeout, 15*time.Second)
+	setDefault(&c.SweepInterval, 30*time.Second)
+	setDefault(&c.HoldTimeout, 4*time.Second)
+	setDefault(&c.TellTimeout, 300*time.Millisecond)
+	setDefault(&c.DigestInterval, 5*time.Second)
+	if c.Now == nil {
+		c.Now = time.Now
+	}
+	return topology.CheckTopicConfig(c.Defaults.Config, c.MaxRecordBytes)
+}
+
+func (c *Config) singleNode() bool { return c.Peers == nil }
+
+// now returns the time for a topic's Created and Updated fields.
+func (c *Config) now() time.Time { return c.Now().UTC().Truncate(time.Millisecond) }
+
+func setDefault[T int | time.Duration](field *T, value T) {
+	if *field <= 0 {
+		*field = value
+	}
+}

@@ -1,0 +1,222 @@
+package topics
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/core/topology"
+)
+
+// Find is like Lookup, but asks the name's leader if this broker does not know the topic (T2). It
+// returns topology.ErrUnknownTopic or the errors of Create.
+func (c *Catalogue) Find(ctx context.Context, name string) (topology.Topic, error) {
+	if t, ok := c.Lookup(name); ok {
+		return t, nil
+	}
+	if err := topology.CheckTopicName(name, true); err != nil {
+		return topology.Topic{}, err
+	}
+	if c.cfg.singleNode() && c.view.loaded.Load() {
+		return topology.Topic{}, errUnknownTopic(name)
+	}
+	res, err := c.router.do(ctx, request{Op: opFind, Name: name})
+	return res.Topic, err
+}
+
+// Renew returns the topic that now has the name of t, after a peer has reported t as deleted. It
+// returns topology.ErrUnknownTopic if there is none, or the errors of Create.
+func (c *Catalogue) Renew(ctx context.Context, t *topology.Topic) (topology.Topic, error) {
+	if now, ok := c.Lookup(t.Name); ok && now.ID != t.ID {
+		return now, nil
+	}
+	res, err := c.router.do(ctx, request{Op: opFind, Name: t.Name})
+	if !errors.Is(err, topology.ErrUnknownTopic) || c.cfg.singleNode() {
+		return res.Topic, err
+	}
+	for _, peer := range c.cfg.Peers.Live() { // fetch the tombstone, so that Ensure can create the name again
+		if c.Known(t.ID) != Known || c.resolver.fetchFrom(ctx, peer, t.ID) != nil && ctx.Err() != nil {
+			break
+		}
+	}
+	return topology.Topic{}, err
+}
+
+// DefaultPartitions returns the partition count of a topic that Ensure would create now.
+func (c *Catalogue) DefaultPartitions() int { return c.cfg.defaultPartitions() }
+
+// Ensure finds a topic or, with AutoCreate, creates it with the defaults (T2). It asks the name's
+// leader first, so concurrent calls create one topic. It returns topology.ErrInvalid for an invalid
+// name, ErrUnknownTopic without AutoCreate, or the errors of Create.
+func (c *Catalogue) Ensure(ctx context.Context, name string) (topology.Topic, error) {
+	return c.EnsureWith(ctx, name, topology.TopicConfig{})
+}
+
+// EnsureWith is like Ensure, with settings for a new topic. An existing topic may have others.
+func (c *Catalogue) EnsureWith(ctx context.Context, name string, cfg topology.TopicConfig) (topology.Topic, error) {
+	if err := topology.CheckTopicName(name, false); err != nil {
+		return topology.Topic{}, err
+	}
+	if t, ok := c.Lookup(name); ok {
+		return t, nil
+	}
+	if c.cfg.singleNode() && c.cfg.AutoCreate {
+		return c.findOrCreate(ctx, name, cfg)
+	} else if c.cfg.singleNode() {
+		return topology.Topic{}, errNoAutoCreate(name)
+	}
+	c.mu.Lock() // concurrent calls for one name share a request to its leader
+	f := c.ensuring[name]
+	if f == nil {
+		f = &ensureCall{done: make(chan struct{})}
+		c.ensuring[name] = f
+		c.mu.Unlock()
+		f.topic, f.err = c.findOrCreate(context.WithoutCancel(ctx), name, cfg)
+		c.mu.Lock()
+		delete(c.ensuring, name)
+		close(f.done)
+	}
+	c.mu.Unlock()
+	select {
+	case <-f.done:
+		return f.topic, f.err
+	case <-ctx.Done():
+		return topology.Topic{}, fmt.Errorf("look up topic %q: %w: %w", name, topology.ErrUnavailable, ctx.Err())
+	}
+}
+
+// ensureCall is a findOrCreate in flight. topic and err are valid once done is closed.
+type ensureCall struct {
+	done  chan struct{}
+	topic topology.Topic
+	err   error
+}
+
+func (c *Catalogue) findOrCreate(ctx context.Context, name string, cfg topology.TopicConfig) (topology.Topic, error) {
+	if !c.cfg.AutoCreate {
+		res, err := c.router.do(ctx, request{Op: opFind, Name: name})
+		if errors.Is(err, topology.ErrUnknownTopic) {
+			err = errNoAutoCreate(name)
+		}
+		return res.Topic, err
+	}
+	t, _, err := c.Create(ctx, name, 0, cfg)
+	if errors.Is(err, topology.ErrConflict) {
+		if existing, err := c.Find(ctx, name); err == nil { // created concurrently, with other settings
+			return existing, nil
+		}
+	}
+	return t, err
+}
+
+func errNoAutoCreate(name string) error {
+	return fmt.Errorf("%w: %q does not exist, and topic-auto-create is disabled", topology.ErrUnknownTopic, name)
+}
+
+// Learn asks the peers for an unknown topic ID in the background. It drops the request if the queue
+// is full, or if the ID was requested within the last second.
+func (c *Catalogue) Learn(id uuid.UUID) {
+	if c.cfg.singleNode() || c.Known(id) != Unknown {
+		return
+	}
+	select {
+	case c.resolver.queue <- id:
+	default:
+	}
+}
+
+// Fetch returns once the view has a topic or tombstone with that ID. It asks the leader of name, if
+// one is given, and then the peers. It returns topology.ErrUnknownTopic if none of them knows the ID.
+func (c *Catalogue) Fetch(ctx context.Context, id uuid.UUID, name string) error {
+	if c.Known(id) != Unknown || c.cfg.singleNode() {
+		return nil
+	}
+	if name != "" {
+		if _, err := c.router.do(ctx, request{Op: opFind, Name: name}); err != nil {
+			return err
+		}
+		if c.Known(id) != Unknown {
+			return nil
+		}
+	}
+	return c.resolver.fetch(ctx, id)
+}
+
+// resolver fetches entries from peers by topic ID, for messages that name no topic (T3).
+type resolver struct {
+	cfg   *Config
+	index *index
+	view  *view
+
+	queue chan uuid.UUID          // from Catalogue.Learn
+	asked map[uuid.UUID]time.Time // the last request for each ID; owned by run
+}
+
+// askInterval is the minimum time between two background requests for one ID.
+const askInterval = time.Second
+
+// run serves the queue until ctx ends. It has its own goroutine, because replication waits for it.
+func (r *resolver) run(ctx context.Context) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case id := <-r.queue:
+			now := r.cfg.Now()
+			if now.Sub(r.asked[id]) < askInterval {
+				continue
+			}
+			if len(r.asked) >= 10_000 {
+				clear(r.asked)
+			}
+			r.asked[id] = now
+			if err := r.fetch(ctx, id); err != nil {
+				r.cfg.Logger.Debug().Err(err).Stringer("id", id).Msg("topic ID is unknown to all reachable brokers")
+			}
+		}
+	}
+}
+
+// fetch asks one peer after another until the ID is known.
+func (r *resolver) fetch(ctx context.Context, id uuid.UUID) error {
+	for _, peer := range r.cfg.Peers.Live() {
+		if r.index.known(id) != Unknown {
+			return nil
+		}
+		if err := r.fetchFrom(ctx, peer, id); err != nil && ctx.Err() != nil {
+			return err
+		}
+	}
+	if r.index.known(id) == Unknown {
+		return fmt.Errorf("%w: id %s", topology.ErrUnknownTopic, id)
+	}
+	return nil
+}
+
+func (r *resolver) fetchFrom(ctx context.Context, peer topology.Ordinal, id uuid.UUID) error {
+	ctx, cancel := context.WithTimeout(ctx, r.cfg.TellTimeout)
+	defer cancel()
+	response, err := r.cfg.Peers.Call(ctx, peer, callFind, []byte(id.String()))
+	if err != nil {
+		return err
+	}
+	e, err := decodeEntry(response)
+	if err != nil {
+		return err
+	}
+	return r.view.learn(ctx, []*entry{e})
+}
+
+func (r *resolver) handleFind(_ context.Context, _ topology.Ordinal, body []byte) ([]byte, error) {
+	id, err := uuid.ParseBytes(body)
+	if err != nil {
+		return nil, fmt.Errorf("%w topic ID: %w", topology.ErrInvalid, err)
+	}
+	e := r.index.entry(id)
+	if e == nil {
+		return nil, fmt.Errorf("%w: id %s", topology.ErrUnknownTopic, id)
+	}
+	return mustMarshal(e), nil
+}

@@ -1,0 +1,183 @@
+package topics
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/base/wait"
+	"github.com/skeinmq/skein/internal/core/topology"
+)
+
+// router sends each request to the leader of its topic name (T1), which may be this broker.
+type router struct {
+	cfg    *Config
+	view   *view
+	writer *writer
+}
+
+type op string
+
+const (
+	opFind   op = "find" // returns the leader's entry, or topology.ErrUnknownTopic
+	opCreate op = "create"
+	opUpdate op = "update"
+	opDelete op = "delete"
+	opImport op = "import" // Level4: moves an import to its next state
+)
+
+// request is an operation on one topic name.
+type request struct {
+	Op         op                   `json:"op"`
+	Name       string               `json:"name"`
+	Partitions int                  `json:"partitions,omitempty"`
+	Config     topology.TopicConfig `json:"config"`
+	Patch      topology.TopicPatch  `json:"patch"`
+	Principal  string               `json:"principal,omitempty"` // of a creation; ignored below Level4
+
+	// Import is the state of a new topic, or the one that opImport expects.
+	Import topology.TopicImport `json:"import,omitzero"`
+	ID     uuid.UUID            `json:"id,omitzero"`     // of the topic that opImport expects
+	State  topology.ImportState `json:"state,omitempty"` // that opImport sets
+	// Amended, if set, has the SourceID and ProducerScopes that opImport sets.
+	Amended *topology.TopicImport `json:"amended,omitempty"`
+	Margins []topology.Margins    `json:"margins,omitempty"` // that opImport sets, if any
+}
+
+// result is the topic after a request, or its tombstone after a deletion.
+type result struct {
+	entry
+	IsNew bool `json:"made,omitempty"` // by this request
+}
+
+func decodeResult(b []byte) (result, error) {
+	e, err := decodeEntry(b)
+	if err != nil {
+		return result{}, err
+	}
+	var flag struct{ Made bool }
+	err = json.Unmarshal(b, &flag)
+	return result{entry: *e, IsNew: flag.Made}, err
+}
+
+// Pauses between attempts to reach the leader of a name.
+const (
+	firstPause = 20 * time.Millisecond
+	maxPause   = 300 * time.Millisecond
+)
+
+// errNoResponse means that the leader may or may not have executed a request.
+var errNoResponse = fmt.Errorf("%w: the topic's leader did not respond", topology.ErrOutcomeUnknown)
+
+// do executes r at the leader, and waits up to HoldTimeout while there is none. Requests are
+// idempotent, so it also retries one that got no response; for a change, until the deadline of ctx.
+func (rt *router) do(ctx context.Context, r request) (result, error) {
+	if !rt.view.loaded.Load() {
+		return result{}, errNotLoaded
+	}
+	if rt.cfg.singleNode() {
+		return rt.attempt(ctx, r)
+	}
+	unknown := false // an earlier attempt may have succeeded
+	until := time.Now().Add(rt.cfg.HoldTimeout)
+	for pause := firstPause; ; pause = min(2*pause, maxPause) {
+		res, err := rt.attempt(ctx, r)
+		switch {
+		case err == nil:
+			return res, nil
+		case unknown && r.Op == opDelete && errors.Is(err, topology.ErrUnknownTopic):
+			return result{}, nil
+		case errors.Is(err, errNoResponse):
+			unknown = true
+			if deadline, ok := ctx.Deadline(); ok && r.Op != opFind { // the leader may only be slow
+				until = deadline
+			}
+		case !retriable(err):
+			return res, err
+		}
+		if rest := time.Until(until); rest < pause || !wait.Sleep(ctx, pause) {
+			if unknown && !errors.Is(err, topology.ErrOutcomeUnknown) {
+				return result{}, fmt.Errorf("%w: %w", topology.ErrOutcomeUnknown, err)
+			}
+			return result{}, err
+		}
+	}
+}
+
+// attempt executes r once, locally or at the leader.
+func (rt *router) attempt(ctx context.Context, r request) (result, error) {
+	if err := rt.cfg.checkLevel(r); err != nil {
+		return result{}, err
+	}
+	if rt.cfg.singleNode() {
+		return rt.writer.lead(ctx, r)
+	}
+	start := rt.view.partitionOf(r.Name).token()
+	if _, err := rt.cfg.Leadership.Lead(start); err == nil {
+		return rt.writer.lead(ctx, r)
+	}
+	leader, err := rt.cfg.Leadership.Leader(start)
+	if err != nil {
+		return result{}, fmt.Errorf("%s topic %q: %w", r.Op, r.Name, err)
+	}
+	if !slices.Contains(rt.cfg.Peers.Live(), leader) {
+		return result{}, fmt.Errorf("%s topic %q: its leader, broker %d, is down: %w", r.Op, r.Name, leader, topology.ErrUnavailable)
+	}
+	callCtx, cancel := context.WithTimeout(ctx, rt.cfg.AppendTimeout)
+	defer cancel()
+	response, err := rt.cfg.Peers.Call(callCtx, leader, callChange, mustMarshal(r))
+	if isRejection(err) {
+		return result{}, err // unwrapped, as from a local leader
+	}
+	if err != nil {
+		if !isFailure(err) {
+			err = fmt.Errorf("%w: %w", errNoResponse, err)
+		}
+		return result{}, fmt.Errorf("%s topic %q at broker %d: %w", r.Op, r.Name, leader, err)
+	}
+	res, err := decodeResult(response)
+	if err != nil {
+		return result{}, fmt.Errorf("%s topic %q at broker %d: %w", r.Op, r.Name, leader, err)
+	}
+	rt.view.learn(ctx, []*entry{&res.entry})
+	return res, nil
+}
+
+// handleChange executes a peer's request. It never forwards it: the peer looks up the leader again.
+func (rt *router) handleChange(ctx context.Context, _ topology.Ordinal, body []byte) ([]byte, error) {
+	var r request
+	if err := json.Unmarshal(body, &r); err != nil {
+		return nil, fmt.Errorf("%w topic change: %w", topology.ErrInvalid, err)
+	}
+	if !rt.view.loaded.Load() {
+		return nil, errNotLoaded
+	}
+	res, err := rt.writer.lead(ctx, r)
+	if err != nil {
+		return nil, err
+	}
+	return json.Marshal(res)
+}
+
+func retriable(err error) bool {
+	return !errors.Is(err, topology.ErrOutcomeUnknown) && isAny(err, topology.ErrNotLeader, topology.ErrGenerationClosed, topology.ErrUnavailable)
+}
+
+// isRejection reports whether any leader would return err for the request.
+func isRejection(err error) bool {
+	return !errors.Is(err, topology.ErrOutcomeUnknown) && isAny(err, topology.ErrUnknownTopic, topology.ErrConflict, topology.ErrInvalid)
+}
+
+// isFailure reports whether the leader responded that it could not execute the request.
+func isFailure(err error) bool {
+	return retriable(err) || !errors.Is(err, topology.ErrOutcomeUnknown) &&
+		isAny(err, topology.ErrBusy, topology.ErrShuttingDown, topology.ErrDiskFull, topology.ErrTooLarge)
+}
+
+func isAny(err error, targets ...error) bool {
+	return slices.ContainsFunc(targets, func(target error) bool { return errors.Is(err, target) })
+}

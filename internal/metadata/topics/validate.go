@@ -1,0 +1,194 @@
+package topics
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/token"
+	"github.com/skeinmq/skein/internal/core/topology"
+)
+
+// ValidateCreate returns the topic that Create would create, without an ID, or else the existing
+// topic of that name. It uses only this broker's view.
+func (c *Catalogue) ValidateCreate(ctx context.Context, name string, partitions int, cfg topology.TopicConfig) (_ topology.Topic, isNew bool, _ error) {
+	create := request{Op: opCreate, Name: name, Partitions: partitions, Config: cfg}
+	if err := cmp.Or(c.cfg.checkNew(name, partitions, cfg), c.cfg.checkLevel(create), c.cfg.checkLocalLimits(topology.TopicConfig{}, cfg)); err != nil {
+		return topology.Topic{}, false, err
+	}
+	if t, ok := c.Lookup(name); ok {
+		return t, false, nil
+	}
+	t := topology.Topic{Name: name, Partitions: cmp.Or(partitions, c.cfg.defaultPartitions()), Config: c.cfg.withPartitioner(cfg, false), Creator: c.cfg.creator(core.CallerFrom(ctx).Principal)}
+	return t, true, c.capacity.check(chargeOf(nil, &t))
+}
+
+// ValidateUpdate returns the topic as Update would leave it.
+func (c *Catalogue) ValidateUpdate(ctx context.Context, name string, patch topology.TopicPatch) (topology.Topic, error) {
+	t, err := c.Find(ctx, name)
+	if err := cmp.Or(err, c.cfg.checkLevel(request{Op: opUpdate, Patch: patch})); err != nil {
+		return topology.Topic{}, err
+	}
+	if err := (request{Partitions: patch.Partitions}).checkWriter(&t); err != nil {
+		return t, err
+	}
+	next, err := c.cfg.patched(t, patch)
+	if err != nil {
+		return next, err
+	}
+	return next, c.capacity.check(chargeOf(&t, &next))
+}
+
+func (c *Config) checkNew(name string, partitions int, cfg topology.TopicConfig) error {
+	if err := topology.CheckTopicName(name, false); err != nil {
+		return err
+	}
+	if partitions != 0 {
+		if err := topology.CheckPartitions(partitions); err != nil {
+			return err
+		}
+	}
+	return topology.CheckTopicConfig(cfg, c.MaxRecordBytes)
+}
+
+// checkExisting rejects a creation whose settings differ from those of the live topic. Omitted
+// settings match any value, and an explicit setting matches an equal default.
+func (c *Config) checkExisting(live topology.Topic, partitions int, cfg topology.TopicConfig) error {
+	if partitions != 0 && partitions != live.Partitions {
+		return fmt.Errorf("%w: topic %q exists with %d partitions, not %d", topology.ErrConflict, live.Name, live.Partitions, partitions)
+	}
+	has := live.Config.Over(c.Defaults.Config)
+	if cfg.Over(has).Equal(has) {
+		return nil
+	}
+	a, _ := json.Marshal(has)
+	b, _ := json.Marshal(cfg)
+	return fmt.Errorf("%w: topic %q exists with the settings %s, not %s", topology.ErrConflict, live.Name, a, b)
+}
+
+// checkLevel rejects a request that older brokers would misread. It runs on the broker that
+// received the request, because an older leader would drop the fields that it does not know.
+func (c *Config) checkLevel(r request) error {
+	if r.Op == opCreate {
+		if err := topology.RequireTopicNames(c.FeatureLevel(), r.Name); err != nil {
+			return err
+		}
+	}
+	if r.Patch.Apply(r.Config).Tiered() && !c.Archive {
+		return fmt.Errorf("%w config: remoteStorage (remote.storage.enable) needs brokers with archive-url", topology.ErrInvalid)
+	}
+	if r.Import.State != "" {
+		return topology.RequireLevel(c.FeatureLevel(), topology.Level4, "importing a topic")
+	}
+	if feature := c.level4Setting(r.Patch.Apply(r.Config)); feature != "" {
+		return topology.RequireLevel(c.FeatureLevel(), topology.Level4, feature)
+	}
+	feature := cmp.Or(r.Config.Level3Setting(), r.Patch.Level3Setting())
+	switch {
+	case feature != "":
+		feature = "the topic setting " + feature
+	case r.Patch.Partitions != 0:
+		feature = "adding partitions"
+	case r.Partitions != 0 && !token.ValidSize(r.Partitions):
+		feature = "a partition count other than 1, 3, 6, 12, 24, ..."
+	default:
+		return nil
+	}
+	return topology.RequireLevel(c.FeatureLevel(), topology.Level3, feature)
+}
+
+// level4Setting names a value that an older broker would misread, or would reject in later changes.
+func (c *Config) level4Setting(cfg topology.TopicConfig) string {
+	_, fromKafka := cfg.KafkaConfigs()[topology.ConfigMaxMessageBytes]
+	switch {
+	case cfg.CleanupPolicy != nil && *cfg.CleanupPolicy == topology.CleanupNone:
+		return "a topic without a cleanup policy"
+	case cfg.RemoteStorage != nil || cfg.LocalRetentionMS != nil || cfg.LocalRetentionBytes != nil:
+		return "tiered storage"
+	case fromKafka && cfg.MaxRecordBytes != nil && *cfg.MaxRecordBytes > c.MaxRecordBytes:
+		return "max.message.bytes above max-request-bytes"
+	}
+	return ""
+}
+
+// defaultPartitions returns the default count, rounded up if older brokers would reject it.
+func (c *Config) defaultPartitions() int {
+	n := c.Partitions()
+	if !token.ValidSize(n) && c.FeatureLevel() < topology.Level3 {
+		return token.CeilSize(n)
+	}
+	return n
+}
+
+// withPartitioner adds the default partitioner to the config of a new topic. An imported topic keeps
+// the partitioner that placed its records.
+func (c *Config) withPartitioner(cfg topology.TopicConfig, imported bool) topology.TopicConfig {
+	if p := c.Defaults.Partitioner; cfg.Partitioner == nil && p != "" && !imported && c.FeatureLevel() >= topology.Level3 {
+		cfg.Partitioner = &p
+	}
+	return cfg
+}
+
+// creator returns what a new topic records of its principal. An older broker would drop the field,
+// and its digest would then never match.
+func (c *Config) creator(principal string) string {
+	if !c.Authenticated || c.FeatureLevel() < topology.Level4 {
+		return ""
+	}
+	return principal
+}
+
+// patched applies a patch to t and validates the result.
+func (c *Config) patched(t topology.Topic, patch topology.TopicPatch) (topology.Topic, error) {
+	partitioner, old := t.Partitioner(), t.Config
+	t.Config = patch.Apply(t.Config)
+	switch {
+	case t.Partitioner() != partitioner:
+		return t, fmt.Errorf("%w config: the partitioner of topic %q is %s and cannot be changed", topology.ErrInvalid, t.Name, partitioner)
+	case patch.Partitions > t.Partitions:
+		if c.FeatureLevel() >= topology.Level4 {
+			t.RecordGrowth(c.now())
+		}
+		t.InitialPartitions, t.Partitions = cmp.Or(t.InitialPartitions, t.Partitions), patch.Partitions
+	case patch.Partitions != 0 && patch.Partitions < t.Partitions:
+		return t, fmt.Errorf("%w partitions: %d; topic %q has %d, and partitions cannot be removed", topology.ErrInvalid, patch.Partitions, t.Name, t.Partitions)
+	}
+	return t, cmp.Or(topology.CheckPartitions(t.Partitions), topology.CheckTopicChange(old, t.Config, c.MaxRecordBytes), c.checkLocalLimits(old, t.Config))
+}
+
+// checkLocalLimits rejects a change that leaves a local limit above its total one, as Kafka does. It
+// exempts a limit that only the broker's defaults impose, so that they make no ordinary topic invalid.
+func (c *Config) checkLocalLimits(old, cfg topology.TopicConfig) error {
+	if err := c.localLimitConflict(cfg); err != nil {
+		// The defaults may have changed since. That must not block the change of another setting.
+		if before := c.localLimitConflict(old); before == nil || before.Error() != err.Error() {
+			return err
+		}
+	}
+	return nil
+}
+
+func (c *Config) localLimitConflict(cfg topology.TopicConfig) error {
+	e := cfg.Over(c.Defaults.Config)
+	if !e.Tiered() {
+		return nil
+	}
+	for _, l := range []struct {
+		field, kafka      string
+		own, local, total *int64
+	}{
+		{"Bytes", "bytes", cfg.LocalRetentionBytes, e.LocalRetentionBytes, e.RetentionBytes},
+		{"Ms", "ms", cfg.LocalRetentionMS, e.LocalRetentionMS, e.RetentionMS},
+	} {
+		if l.own == nil && cfg.RemoteStorage == nil || l.local == nil || l.total == nil || *l.total <= 0 {
+			continue
+		}
+		if *l.local == -1 || *l.local > *l.total {
+			return fmt.Errorf("%w config: localRetention%s (local.retention.%s) is %d; must be 1 to retention%[2]s (retention.%[3]s), which is %[5]d",
+				topology.ErrInvalid, l.field, l.kafka, *l.local, *l.total)
+		}
+	}
+	return nil
+}

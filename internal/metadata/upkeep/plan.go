@@ -1,0 +1,317 @@
+package upkeep
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/skeinmq/skein/internal/core/placement"
+	"github.com/skeinmq/skein/internal/core/token"
+	"github.com/skeinmq/skein/internal/core/topology"
+)
+
+// Plan is what a change would do.
+type Plan struct {
+	Change     string  `json:"change"`
+	Moves      []Move  `json:"moves"`
+	Risks      []Risk  `json:"risks"`      // what to see to before
+	CopyBefore int64   `json:"copyBefore"` // bytes that are copied before the first write goes to a new leader: none, ever (P2)
+	CopyAfter  int64   `json:"copyAfter"`  // bytes that repair copies in the background afterwards (P6)
+	Copies     []Copy  `json:"copies"`     // of them, by the broker that fetches
+	Groups     []Pause `json:"groups"`     // whose consumers wait a moment
+
+	Drain *Drain `json:"drain,omitempty"` // set by EstimateDrain
+}
+
+// Move is a part of the ring whose leader or replicas change.
+type Move struct {
+	token.Range
+	From     topology.Ordinal   `json:"from"` // leader now
+	To       topology.Ordinal   `json:"to"`   // leader then
+	Replicas []topology.Ordinal `json:"replicas"`
+	Logs     int                `json:"logs"`
+	Bytes    int64              `json:"bytes"` // that one replica holds of them
+}
+
+// Risk is a part of the ring that loses its majority by the change, or nearly.
+type Risk struct {
+	Where string `json:"where"`
+	What  string `json:"what"`
+	Stops bool   `json:"stops"` // writes stop: do not do it now
+}
+
+// Copy is what one broker has to fetch.
+type Copy struct {
+	Broker topology.Ordinal `json:"broker"`
+	Bytes  int64            `json:"bytes"`
+}
+
+// Pause is a consumer group some of whose partitions get another leader.
+type Pause struct {
+	Group      string `json:"group"`
+	Partitions int    `json:"partitions"` // that get another leader
+	Of         int    `json:"of"`         // all that it consumes
+}
+
+// PlanScale predicts the effects of scaling to n brokers. addedZones optionally gives the zone of
+// each new broker. Errors wrap topology.ErrInvalid.
+func PlanScale(v View, n int, addedZones ...string) (Plan, error) {
+	if n < 1 || n > token.MaxSize {
+		return Plan{}, fmt.Errorf("%w number of brokers: %d; must be from 1 to %d", topology.ErrInvalid, n, token.MaxSize)
+	}
+	open, err := v.begun()
+	if err != nil {
+		return Plan{}, err
+	}
+	zones, err := v.zonesAfter(n, addedZones)
+	if err != nil {
+		return Plan{}, err
+	}
+	p := newPlan(fmt.Sprintf("from %d to %d brokers", v.Size, n))
+	if n > v.Size && len(zones.Names()) > 0 {
+		p.Change += ", adding to zones " + strings.Join(zones[v.Size:], ", ")
+	}
+	if warning, ok := tooFewZones(zones); ok && len(zones.Names()) < len(v.zones().Names()) {
+		p.Risks = append(p.Risks, Risk{Where: "cluster", What: warning})
+	}
+	var starts []token.Token
+	for i := range open {
+		starts = append(starts, open[i].Start)
+	}
+	target := placement.New(v.FeatureLevels.Active, zones)
+	all := v.holders()
+	fetches := map[topology.Ordinal]int64{}
+	for _, piece := range target.Pieces(starts) {
+		g, _ := covering(open, piece.Start)
+		to := target.At(piece.Start).Replicas
+		logs, bytes := all.within(piece)
+		if g.Leader != to[0] || !sameMembers(members(&g), to) {
+			p.Moves = append(p.Moves, Move{Range: piece, From: g.Leader, To: to[0], Replicas: to, Logs: len(logs), Bytes: bytes})
+		}
+		for _, o := range to {
+			for _, h := range logs {
+				if n := h.Bytes - all[h.Log][o].Bytes; n > 0 {
+					fetches[o] += n
+				}
+			}
+		}
+	}
+	for i := range open {
+		p.Risks = append(p.Risks, v.scaleRisks(all, &open[i], n)...)
+	}
+	if n < placement.ReplicationFactor && n < v.Size {
+		p.Risks = append(p.Risks, Risk{Where: "cluster", What: "with fewer than three brokers, writes stop whenever one is down"})
+	}
+	p.copies(fetches)
+	p.pauses(&v, func(at token.Token) bool {
+		return slices.ContainsFunc(p.Moves, func(m Move) bool { return m.From != m.To && m.Contains(at) })
+	})
+	return p, nil
+}
+
+// PlanRestart predicts the effects of restarting one broker. Errors wrap topology.ErrInvalid.
+func PlanRestart(v View, o topology.Ordinal) (Plan, error) {
+	if o < 0 || int(o) >= v.Size {
+		return Plan{}, fmt.Errorf("%w broker: %d; must be from 0 to %d", topology.ErrInvalid, o, v.Size-1)
+	}
+	return v.planOutage(fmt.Sprintf("restart of broker %d", o), []topology.Ordinal{o})
+}
+
+// planOutage predicts the effects of some brokers going down together.
+func (v *View) planOutage(change string, down []topology.Ordinal) (Plan, error) {
+	open, err := v.begun()
+	if err != nil {
+		return Plan{}, err
+	}
+	p, all := newPlan(change), v.holders()
+	for i := range open {
+		g := &open[i]
+		if !hasAny(g, down) {
+			continue
+		}
+		if slices.Contains(down, g.Leader) {
+			logs, bytes := all.within(g.Range)
+			m := Move{Range: g.Range, From: g.Leader, To: g.Leader, Replicas: members(g), Logs: len(logs), Bytes: bytes}
+			for _, r := range g.Replicas {
+				if !slices.Contains(down, r.Ordinal) && v.serves(r) {
+					m.To = r.Ordinal
+					break
+				}
+			}
+			p.Moves = append(p.Moves, m)
+		}
+		if risk, ok := v.without(g, down); ok {
+			p.Risks = append(p.Risks, risk)
+		}
+	}
+	p.Risks = append(p.Risks, v.catchUpRisks(down)...)
+	p.pauses(v, func(at token.Token) bool {
+		return slices.ContainsFunc(p.Moves, func(m Move) bool { return m.Contains(at) })
+	})
+	return p, nil
+}
+
+// catchUpRisks lists the replicas that share a range with a broker in down and are still catching up.
+func (v *View) catchUpRisks(down []topology.Ordinal) (list []Risk) {
+	for _, r := range v.Ranges {
+		if !hasAny(&r.Generation, down) {
+			continue
+		}
+		for _, p := range r.Replicas {
+			if !slices.Contains(down, p.Ordinal) && (p.Missing > 0 || p.Connected && !p.InStep) {
+				list = append(list, Risk{Where: rangeName(r.Generation.Range), What: fmt.Sprintf("broker %d is still catching up", p.Ordinal)})
+			}
+		}
+	}
+	return list
+}
+
+// hasAny reports whether any of the brokers is a replica of g.
+func hasAny(g *topology.Generation, list []topology.Ordinal) bool {
+	return slices.ContainsFunc(g.Replicas, func(r topology.Replica) bool { return slices.Contains(list, r.Ordinal) })
+}
+
+func newPlan(change string) Plan {
+	return Plan{Change: change, Moves: []Move{}, Risks: []Risk{}, Copies: []Copy{}, Groups: []Pause{}}
+}
+
+// begun are the open generations of a cluster that has some.
+func (v *View) begun() ([]topology.Generation, error) {
+	open := v.open()
+	if v.Waits != "" || len(open) == 0 {
+		return nil, fmt.Errorf("%w: the cluster has not bootstrapped yet", topology.ErrConflict)
+	}
+	if bad := checkTiles(open); len(bad) > 0 {
+		return nil, fmt.Errorf("%w: %s: %s; see 'broker cluster verify'", topology.ErrConflict, bad[0].Where, bad[0].What)
+	}
+	return open, nil
+}
+
+func members(g *topology.Generation) []topology.Ordinal {
+	list := make([]topology.Ordinal, len(g.Replicas))
+	for i, r := range g.Replicas {
+		list[i] = r.Ordinal
+	}
+	return list
+}
+
+func sameMembers(a, b []topology.Ordinal) bool {
+	return slices.Equal(slices.Sorted(slices.Values(a)), slices.Sorted(slices.Values(b)))
+}
+
+// holders are the logs, and what each broker holds of them.
+type holders map[topology.LogID]map[topology.Ordinal]topology.Holding
+
+func (v *View) holders() holders {
+	all := holders{}
+	for o, list := range v.Logs {
+		for _, h := range list {
+			if all[h.Log] == nil {
+				all[h.Log] = map[topology.Ordinal]topology.Holding{}
+			}
+			all[h.Log][o] = h
+		}
+	}
+	return all
+}
+
+// within are the logs of a part of the ring, as the broker tells them that has most, and their bytes.
+func (all holders) within(of token.Range) (logs []topology.Holding, bytes int64) {
+	for _, by := range all {
+		var most topology.Holding
+		for _, h := range by {
+			if h.Bytes >= most.Bytes {
+				most = h
+			}
+		}
+		if of.Contains(most.Layout.Token(most.Log.Partition)) {
+			logs = append(logs, most)
+			bytes += most.Bytes
+		}
+	}
+	return logs, bytes
+}
+
+// serves tells whether a replica is there, with its disk.
+func (v *View) serves(r topology.Replica) bool {
+	s, ok := v.Surveys[r.Ordinal]
+	return ok && (s.Disk == nil || *s.Disk == r.Disk)
+}
+
+// without tells what is left of a generation when some brokers are away; false when that is no risk.
+func (v *View) without(g *topology.Generation, away []topology.Ordinal) (Risk, bool) {
+	left, need := 0, topology.Majority(len(g.Replicas))
+	var missing []topology.Ordinal
+	for _, r := range g.Replicas {
+		switch {
+		case slices.Contains(away, r.Ordinal):
+		case v.serves(r):
+			left++
+		default:
+			missing = append(missing, r.Ordinal)
+		}
+	}
+	risk := Risk{Where: rangeName(g.Range), Stops: left < need}
+	switch {
+	case left >= need && len(missing) == 0:
+		return risk, false
+	case left >= need:
+		risk.What = fmt.Sprintf("%s already down; %d of %d replicas remain, the minimum for a quorum", brokers(missing), left, len(g.Replicas))
+	case len(missing) == 0:
+		risk.What = fmt.Sprintf("%d of %d replicas remain, which is not a quorum", left, len(g.Replicas))
+	default:
+		risk.What = fmt.Sprintf("%s already down; %d of %d replicas remain, which is not a quorum", brokers(missing), left, len(g.Replicas))
+	}
+	return risk, true
+}
+
+// scaleRisks are those of a generation when the cluster has n brokers: it can only be closed by a majority, and its records must be on
+// staying brokers before the decommissioning brokers go.
+func (v *View) scaleRisks(all holders, g *topology.Generation, n int) (list []Risk) {
+	if risk, ok := v.without(g, nil); ok {
+		list = append(list, risk)
+	}
+	var leaving []topology.Ordinal
+	for _, o := range members(g) {
+		if int(o) >= n {
+			leaving = append(leaving, o)
+		}
+	}
+	if stay := len(g.Replicas) - len(leaving); len(leaving) > 0 && stay < topology.Majority(len(g.Replicas)) {
+		_, bytes := all.within(g.Range)
+		if bytes == 0 {
+			return list
+		}
+		list = append(list, Risk{Where: rangeName(g.Range), What: fmt.Sprintf(
+			"its quorum depends on %s; keep the processes and their disks until draining completes", brokers(leaving))})
+	}
+	return list
+}
+
+func (p *Plan) copies(fetches map[topology.Ordinal]int64) {
+	for o, bytes := range fetches {
+		p.CopyAfter += bytes
+		p.Copies = append(p.Copies, Copy{o, bytes})
+	}
+	slices.SortFunc(p.Copies, func(a, b Copy) int { return cmp.Compare(a.Broker, b.Broker) })
+}
+
+// pauses are the groups with live members that consume partitions that move.
+func (p *Plan) pauses(v *View, moves func(token.Token) bool) {
+	for _, g := range v.Groups {
+		pause := Pause{Group: g.Name}
+		for _, part := range g.Partitions {
+			if part.Owner == "" {
+				continue
+			}
+			pause.Of++
+			if moves(part.Token) {
+				pause.Partitions++
+			}
+		}
+		if pause.Partitions > 0 {
+			p.Groups = append(p.Groups, pause)
+		}
+	}
+}

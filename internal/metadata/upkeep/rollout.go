@@ -1,0 +1,120 @@
+package upkeep
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/skeinmq/skein/internal/core/placement"
+	"github.com/skeinmq/skein/internal/core/topology"
+)
+
+// Rollout decides when a broker has caught up after a start, and when it can stop safely. It is
+// built from one status report per responding broker; a broker without a report counts as down.
+type Rollout struct {
+	view View
+	open []topology.Generation
+}
+
+// NewRollout evaluates the status reports of a cluster of the given size.
+func NewRollout(size int, reports []topology.BrokerStatus) *Rollout {
+	v := View{Overview: topology.Overview{Size: size}, Surveys: map[topology.Ordinal]topology.Survey{}}
+	for _, s := range reports {
+		v.Surveys[s.Ordinal] = topology.Survey{BrokerStatus: s}
+	}
+	return &Rollout{view: v, open: v.open()}
+}
+
+// CaughtUp returns nil if the broker is a ready, in-sync and complete replica of all its ranges.
+func (r *Rollout) CaughtUp(broker topology.Ordinal) error {
+	err := fmt.Errorf("broker %d is not yet a replica of any range", broker)
+	for i := range r.open {
+		if replica, ok := r.open[i].Replica(broker); ok {
+			if err = r.checkReplica(&r.open[i], replica); err != nil {
+				return err
+			}
+		}
+	}
+	return err
+}
+
+// SafeToStop returns nil if every range of the broker keeps a quorum of caught-up replicas without
+// it. It also returns nil where waiting cannot help: before bootstrap, and with one or two brokers.
+func (r *Rollout) SafeToStop(broker topology.Ordinal) error {
+	if r.view.Size < placement.ReplicationFactor {
+		return nil
+	}
+	for i := range r.open {
+		g := &r.open[i]
+		if _, ok := g.Replica(broker); !ok {
+			continue
+		}
+		healthy := 0
+		cause := fmt.Errorf("%s has %d of %d replicas", rangeName(g.Range), len(g.Replicas), placement.ReplicationFactor)
+		for _, replica := range g.Replicas {
+			if replica.Ordinal == broker {
+				continue
+			}
+			if err := r.checkReplica(g, replica); err != nil {
+				cause = err
+			} else {
+				healthy++
+			}
+		}
+		if healthy < topology.Majority(len(g.Replicas)) {
+			return cause
+		}
+	}
+	return nil
+}
+
+// AllStopping reports whether every responding broker has been asked to stop.
+func (r *Rollout) AllStopping() bool {
+	for _, s := range r.view.Surveys {
+		if !s.StopRequested {
+			return false
+		}
+	}
+	return true
+}
+
+// AnyCaughtUp reports whether some broker has caught up and has not been asked to stop.
+func (r *Rollout) AnyCaughtUp() bool {
+	for broker, s := range r.view.Surveys {
+		if !s.StopRequested && r.CaughtUp(broker) == nil {
+			return true
+		}
+	}
+	return false
+}
+
+// checkReplica needs two reports: only the leader knows whether a replica is in sync in the open
+// generation, and only the replica knows what it lacks of earlier ones.
+func (r *Rollout) checkReplica(g *topology.Generation, replica topology.Replica) error {
+	broker := replica.Ordinal
+	status, up := r.view.Surveys[broker]
+	own, atLeader := r.reported(broker, g, broker), r.reported(g.Leader, g, broker)
+	switch {
+	case !up:
+		return fmt.Errorf("broker %d is not responding", broker)
+	case !status.Ready:
+		return fmt.Errorf("broker %d is not ready", broker)
+	case own.Missing > 0:
+		return fmt.Errorf("broker %d has %s of %s left to fetch", broker, count(own.Missing, "record", "records"), rangeName(g.Range))
+	case own.Missing < 0 || !r.view.serves(replica) || !atLeader.Connected || !atLeader.InStep:
+		return fmt.Errorf("broker %d is not in sync on %s", broker, rangeName(g.Range))
+	}
+	return nil
+}
+
+// reported returns the state of a replica of g according to reporter. Missing is -1 if unknown.
+func (r *Rollout) reported(reporter topology.Ordinal, g *topology.Generation, replica topology.Ordinal) topology.ReplicaStatus {
+	for _, s := range r.view.Surveys[reporter].Ranges {
+		if s.Generation.ID() != g.ID() || s.State != topology.RangeOpen {
+			continue
+		}
+		if i := slices.IndexFunc(s.Replicas, func(p topology.ReplicaStatus) bool { return p.Ordinal == replica }); i >= 0 {
+			return s.Replicas[i]
+		}
+	}
+	return topology.ReplicaStatus{Missing: -1}
+}

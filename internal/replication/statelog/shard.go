@@ -1,0 +1,314 @@
+package statelog
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/rs/zerolog"
+	"github.com/skeinmq/skein/internal/base/wait"
+	"github.com/skeinmq/skein/internal/core/recordbatch"
+	"github.com/skeinmq/skein/internal/core/token"
+	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/replication/statelog/journal"
+)
+
+const (
+	replayBytes   = 256 << 10
+	loadTimeout   = 2 * time.Second // how long a request waits for the lease and the log
+	retryInterval = 50 * time.Millisecond
+)
+
+var (
+	errLoading = fmt.Errorf("%w: the coordinator is loading its log", topology.ErrUnavailable)
+	errStale   = fmt.Errorf("%w: the leader has changed since the request arrived", topology.ErrNotLeader)
+)
+
+// Shard drives the Machine of one partition.
+type Shard[M Machine] struct {
+	cfg   *Config
+	spec  *Spec[M]
+	log   topology.LogID
+	token token.Token
+	wake  chan struct{} // signals run that there are records or an earlier timer
+	bytes atomic.Int64  // of the machine
+
+	effects  sync.WaitGroup
+	attempts chan struct{} // semaphore
+	sampled  zerolog.Logger
+
+	mu         sync.Mutex
+	stopped    bool               // run has ended, so nothing may load
+	generation topology.Version   // the last one that this broker was seen to lead
+	since      time.Time          // when that was first seen
+	machine    *M                 // of generation; nil until it is loaded
+	lifetime   context.Context    // of machine and its effects
+	end        context.CancelFunc // of lifetime
+}
+
+// Leader returns the broker that runs the machine.
+func (s *Shard[M]) Leader() (topology.Ordinal, error) { return s.cfg.Cluster.Leader(s.token) }
+
+// IsLeader reports whether this broker leads the partition.
+func (s *Shard[M]) IsLeader() bool {
+	_, err := s.cfg.Cluster.Lead(s.token)
+	return err == nil
+}
+
+// Bytes estimates the memory of the machine.
+func (s *Shard[M]) Bytes() int64 { return s.bytes.Load() }
+
+// Request submits a request to the machine and waits for the reply.
+//
+// A client's change must pass the time at which it reached this broker, and fails if that was
+// before the current generation (K5). The client may have given up on it, and made later changes
+// through another leader. Reads, and changes that may be applied in any order, pass the zero time.
+func Request[M Machine, T any](ctx context.Context, s *Shard[M], received time.Time, submit func(M, journal.Reply[T])) (zero T, _ error) {
+	type response struct {
+		value T
+		err   error
+	}
+	done := make(chan response, 1)
+	err := s.with(ctx, received, func(m M) {
+		submit(m, func(value T, err error) { done <- response{value, err} })
+	})
+	if err != nil {
+		return zero, err
+	}
+	select {
+	case r := <-done:
+		return r.value, r.err
+	case <-ctx.Done():
+		return zero, fmt.Errorf("%w: the coordinator did not respond: %v", topology.ErrUnavailable, ctx.Err())
+	}
+}
+
+// With calls fn under the lease (K1). It waits briefly if this broker is about to serve. Unlike a
+// reply, fn sees changes that are not written yet.
+func (s *Shard[M]) With(ctx context.Context, fn func(M)) error { return s.with(ctx, time.Time{}, fn) }
+
+func (s *Shard[M]) with(ctx context.Context, received time.Time, fn func(M)) error {
+	ctx, cancel := context.WithTimeout(ctx, loadTimeout)
+	defer cancel()
+	for {
+		if err := s.try(ctx, received, fn); !errors.Is(err, topology.ErrUnavailable) || !wait.Sleep(ctx, retryInterval) {
+			return err
+		}
+	}
+}
+
+func (s *Shard[M]) try(ctx context.Context, received time.Time, fn func(M)) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if err := s.load(ctx); err != nil {
+		return err
+	}
+	if !received.IsZero() && received.Before(s.since) {
+		return errStale
+	}
+	if err := (*s.machine).Journal().Admit(); err != nil {
+		return err
+	}
+	s.change(fn)
+	return nil
+}
+
+// change calls fn with the loaded machine. The caller holds mu.
+func (s *Shard[M]) change(fn func(M)) {
+	m := *s.machine
+	next := m.NextTick()
+	if fn(m); m.Journal().HasUnwritten() || !m.NextTick().Equal(next) {
+		s.signal()
+	}
+	s.settle()
+}
+
+func (s *Shard[M]) signal() {
+	select {
+	case s.wake <- struct{}{}:
+	default:
+	}
+}
+
+// enter records that this broker leads in generation. The caller holds mu.
+func (s *Shard[M]) enter(generation topology.Version) {
+	if generation != s.generation || s.since.IsZero() {
+		s.unload()
+		s.generation, s.since = generation, time.Now()
+	}
+}
+
+// load returns nil if this broker holds the lease and the machine is current. If necessary, it
+// builds the machine from the log. The caller holds mu.
+func (s *Shard[M]) load(ctx context.Context) error {
+	if err := topology.RequireLevel(s.cfg.FeatureLevel(), s.spec.Level, s.spec.Name); err != nil {
+		return fmt.Errorf("%w: %v", topology.ErrNotLeader, err)
+	}
+	if s.stopped {
+		return topology.ErrNotLeader
+	}
+	generation, err := s.cfg.Cluster.Serve(s.token)
+	if err != nil {
+		return err
+	}
+	if s.enter(generation); s.machine != nil {
+		return nil
+	}
+	begin, complete := s.cfg.Cluster.Begin(s.log, s.token)
+	if !complete {
+		return errLoading
+	}
+	m := s.spec.New(s.log.Partition)
+	defer func() {
+		if s.machine == nil {
+			m.Close(errLoading)
+		}
+	}()
+	info := s.cfg.Logs.Info(s.log)
+	if err := s.replay(ctx, m, info.Start, max(begin, info.HighWatermark)); err != nil {
+		return fmt.Errorf("%w: %v", errLoading, err)
+	}
+	if current, err := s.cfg.Cluster.Serve(s.token); err != nil || current != generation {
+		return errLoading
+	}
+	s.machine = &m
+	s.lifetime, s.end = context.WithCancel(context.Background())
+	m.Start(time.Now())
+	s.settle()
+	s.signal()
+	return nil
+}
+
+// replay applies the records in [from, to). It skips only those that no replica has (P4).
+func (s *Shard[M]) replay(ctx context.Context, m M, from, to topology.Offset) error {
+	var decoder recordbatch.Decoder
+	for from < to {
+		res, _, err := s.cfg.ReadLog(ctx, s.log, s.spec.Topic.Layout(), from, replayBytes, nil)
+		if err != nil {
+			return err
+		}
+		if res.Next <= from {
+			return fmt.Errorf("the log ends at offset %d, before %d", from, to)
+		}
+		for _, gap := range slices.Concat(res.Missing, res.Damaged) {
+			s.cfg.Logger.Error().Stringer("log", s.log).Int64("from", int64(gap.From)).Int64("to", int64(gap.To)).
+				Msg("coordinator records were lost; resuming from earlier state")
+		}
+		for _, batch := range res.Batches {
+			records, err := decoder.Decode(batch.Bytes)
+			for i := 0; err == nil && i < len(records); i++ {
+				err = m.Apply(records[i].Value)
+			}
+			if err != nil {
+				return err
+			}
+		}
+		from = res.Next
+	}
+	return nil
+}
+
+// unload discards the machine and redirects its waiting clients. The caller holds mu.
+func (s *Shard[M]) unload() {
+	if s.machine != nil {
+		s.end()
+		(*s.machine).Close(topology.ErrNotLeader)
+		s.machine = nil
+		s.bytes.Store(0)
+	}
+}
+
+// run calls step after every change and timer until ctx ends.
+func (s *Shard[M]) run(ctx context.Context) {
+	backoff := wait.Backoff{Min: retryInterval, Max: time.Minute}
+	for ctx.Err() == nil {
+		changed := s.cfg.Cluster.Changed()
+		var timer <-chan time.Time
+		if next, err := s.step(ctx); err != nil {
+			timer = time.After(backoff.Next(0))
+		} else if backoff.Reset(); !next.IsZero() {
+			timer = time.After(time.Until(next))
+		}
+		select {
+		case <-ctx.Done():
+		case <-changed:
+		case <-s.wake:
+		case <-timer:
+		}
+	}
+	s.mu.Lock()
+	s.unload()
+	s.stopped = true
+	s.mu.Unlock()
+	s.effects.Wait()
+}
+
+// step writes one batch and returns when the next timer is due. Requests that arrive during the
+// write share the next one. A leader loads its machine without waiting for a request, so that its
+// timers run. An error means that it could not do so yet.
+func (s *Shard[M]) step(ctx context.Context) (next time.Time, _ error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	generation, err := s.cfg.Cluster.Lead(s.token)
+	if err != nil {
+		s.unload()
+		return time.Time{}, nil
+	}
+	if s.enter(generation); s.machine == nil {
+		ctx, cancel := context.WithTimeout(ctx, loadTimeout)
+		defer cancel()
+		return time.Time{}, s.load(ctx) // success signals run
+	}
+	machine := s.machine
+	m := *machine
+	m.Tick(time.Now())
+	if s.settle(); m.Journal().HasUnwritten() {
+		batch := m.Journal().Unwritten()
+		s.mu.Unlock()
+		written := s.write(ctx, generation, batch)
+		if s.mu.Lock(); written {
+			m.Journal().Written(batch)
+		} else if s.machine == machine {
+			s.unload()
+		}
+	}
+	if s.machine == machine {
+		s.settle()
+	}
+	return m.NextTick(), nil
+}
+
+// write repeats an append until it succeeds, or the generation or ctx ends.
+func (s *Shard[M]) write(ctx context.Context, generation topology.Version, batch journal.Batch) bool {
+	records := make([]recordbatch.Record, len(batch.Records))
+	for i, value := range batch.Records {
+		records[i].Value = value
+	}
+	backoff := wait.Backoff{Min: retryInterval, Max: time.Second}
+	for first := true; ; first = false {
+		base, err := s.cfg.Appender.AppendIn(ctx, generation, s.log, s.token, records) // bounded by the pipeline
+		if err == nil {
+			if batch.Snapshot > 0 {
+				s.truncate(base + topology.Offset(batch.Snapshot))
+			}
+			return true
+		}
+		if current, err := s.cfg.Cluster.Lead(s.token); err != nil || current != generation || !wait.Sleep(ctx, backoff.Next(0)) {
+			return false
+		}
+		if first {
+			s.cfg.Logger.Warn().Err(err).Stringer("log", s.log).Msg("failed to write coordinator records; retrying")
+		}
+	}
+}
+
+// truncate moves the log start to a committed snapshot (P9).
+func (s *Shard[M]) truncate(start topology.Offset) {
+	if err := s.cfg.Logs.SetStart(s.log, start); err != nil {
+		s.cfg.Logger.Warn().Err(err).Stringer("log", s.log).Msg("failed to truncate a coordinator log")
+	}
+}

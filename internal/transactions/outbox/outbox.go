@@ -1,0 +1,263 @@
+// Package outbox implements core.Outbox: transactions that write to several topics and acknowledge a
+// poll in one request (H1-H4).
+//
+// The receiving broker validates and encodes the records, and submits them to the leader of the
+// partition of topology.OutboxTopic that the transaction's key selects. That leader runs a
+// redo.Machine, whose effects this package carries to the leaders of the partitions involved.
+package outbox
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"crypto/sha256"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/skeinmq/skein/internal/base/fair"
+	"github.com/skeinmq/skein/internal/base/wait"
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/token"
+	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/replication/statelog"
+	"github.com/skeinmq/skein/internal/transactions/outbox/redo"
+)
+
+// Config holds the dependencies of a Service. All but Registerer are required.
+type Config struct {
+	statelog.Config
+	Topics   Topics
+	Producer Producer
+	Holder   Holder
+	// AdmitWrite returns an error if this broker's disk has no space for n more bytes of records.
+	AdmitWrite func(n int64) error
+
+	Window        time.Duration // how long results are kept
+	LeaderTimeout time.Duration // how long a request waits for an election
+	MemoryBytes   int64         // for incomplete transactions, and as much again for results
+	Registerer    prometheus.Registerer
+}
+
+// Topics is the topic catalog.
+type Topics interface {
+	ByID(id uuid.UUID) (topology.Topic, bool)
+	// Fetch returns once this broker knows the topic or its deletion, or with topology.ErrUnknownTopic.
+	Fetch(ctx context.Context, id uuid.UUID, name string) error
+}
+
+// Producer encodes and appends batches. producing.Sealer documents its methods.
+type Producer interface {
+	Seal(ctx context.Context, c core.Caller, r *core.OutboxRequest, keyless token.Token) ([]core.SealedBatch, error)
+	CheckReplicas(ctx context.Context, t *topology.Topic, p topology.Partition, end topology.Offset, version topology.Version) error
+	Append(ctx context.Context, generation topology.Version, t *topology.Topic, p topology.Partition, batch []byte) (topology.Offset, error)
+}
+
+// Holder holds polled records. consuming.Holder documents its methods.
+type Holder interface {
+	Deliverer(pollID string) (topology.Ordinal, error)
+	Place(ctx context.Context, principal, consumerID, pollID, transaction string) ([]core.Hold, error)
+	Resolve(ctx context.Context, t *topology.Topic, h core.Hold, commit bool) error
+	List() []core.Hold
+}
+
+const (
+	minLogBytes   = 8 << 20
+	retryInterval = 50 * time.Millisecond
+)
+
+// Service implements core.Outbox. It is safe for concurrent use.
+type Service struct {
+	cfg     Config
+	driver  *statelog.Driver[*redo.Machine]
+	target  target
+	metrics *metrics
+	calls
+}
+
+// New returns a Service, which serves while Run is running.
+func New(cfg Config) *Service {
+	s := &Service{cfg: cfg, metrics: newMetrics(cfg.Registerer)}
+	s.target = target{logs: ledLogs{&s.cfg, cfg.Producer}, attempts: map[batchID]*attempt{}}
+	size := max(cfg.MemoryBytes, 4*core.MaxOutboxBytes)
+	backlog, results := fair.NewPool("http_transaction_bytes", size), fair.NewPool("http_transaction_result_bytes", size)
+	backlog.Register(cfg.Registerer)
+	results.Register(cfg.Registerer)
+	s.driver = statelog.New(cfg.Config, statelog.Spec[*redo.Machine]{
+		Name: feature, Level: topology.Level4, Topic: topology.OutboxTopic, Perform: s.perform,
+		New: func(p topology.Partition) *redo.Machine {
+			return redo.New(redo.Config{Partition: p, Window: cfg.Window, Backlog: backlog, Results: results, MinLogBytes: minLogBytes})
+		},
+	})
+	s.makeCalls()
+	return s
+}
+
+const feature = "an HTTP transaction"
+
+// Run serves until ctx ends.
+func (s *Service) Run(ctx context.Context) error {
+	var wg sync.WaitGroup
+	wg.Go(func() { s.driver.Run(ctx) })
+	wg.Go(func() { s.releaseOrphans(ctx) })
+	for wait.Sleep(ctx, time.Second) {
+		s.target.sweep()
+		s.measure(ctx)
+	}
+	wg.Wait()
+	return nil
+}
+
+// Commit implements core.Outbox.
+func (s *Service) Commit(ctx context.Context, c core.Caller, in *core.OutboxRequest) (result core.OutboxResult, err error) {
+	defer func() { s.metrics.count(result, err) }()
+	if err := topology.RequireLevel(s.cfg.FeatureLevel(), topology.Level4, feature); err != nil {
+		return result, err
+	}
+	if in.PollID != "" {
+		if _, err := s.cfg.Holder.Deliverer(in.PollID); err != nil {
+			return result, err
+		}
+	}
+	r := identify(c.Principal, in)
+	rejection := in.Rejection
+	if rejection == nil {
+		r.Batches, rejection = s.prepare(ctx, c, in, r.Key)
+	}
+	if rejection == nil {
+		return s.submitToLeader(ctx, submission{Request: r})
+	}
+	if r.Repeatable { // the first attempt may have committed before the cause of the rejection arose
+		result, err = s.submitToLeader(ctx, submission{Request: r, RepeatOnly: true})
+		if isTransient(err) {
+			return result, unavailable(err)
+		}
+		if !errors.Is(err, topology.ErrNotFound) {
+			return result, err
+		}
+	}
+	return core.OutboxResult{}, rejection
+}
+
+// identify returns a request without batches.
+func identify(principal string, in *core.OutboxRequest) redo.Request {
+	hash := func(parts ...string) string {
+		sum := sha256.Sum256([]byte(strings.Join(parts, "\x00")))
+		return base64.RawURLEncoding.EncodeToString(sum[:16])
+	}
+	r := redo.Request{
+		Digest: hash(in.ConsumerID, in.PollID, string(in.Digest[:])), Principal: principal,
+		Repeatable: true, ConsumerID: in.ConsumerID, PollID: in.PollID,
+	}
+	switch {
+	case in.IdempotencyKey != "":
+		r.Key = hash(principal, in.IdempotencyKey)
+	case in.PollID != "":
+		r.Key = hash(principal, in.ConsumerID, in.PollID)
+	default:
+		r.Key, r.Repeatable = rand.Text(), false
+	}
+	return r
+}
+
+// prepare encodes the records, and asks the leader of each partition for its floor. A partition that
+// cannot be written thus fails the request, instead of leaving it pending.
+func (s *Service) prepare(ctx context.Context, c core.Caller, in *core.OutboxRequest, key string) ([]redo.Batch, error) {
+	sealed, err := s.cfg.Producer.Seal(ctx, c, in, token.OfString(key))
+	if err != nil {
+		return nil, err
+	}
+	batches := make([]redo.Batch, len(sealed))
+	for i := range sealed {
+		batches[i].SealedBatch = sealed[i]
+	}
+	ctx, cancel := context.WithTimeout(ctx, s.cfg.LeaderTimeout)
+	defer cancel()
+	for {
+		switch err := s.setFloors(ctx, batches); {
+		case err == nil:
+			return batches, nil
+		case !isTransient(err):
+			return nil, err
+		case !wait.Sleep(ctx, retryInterval):
+			return nil, unavailable(err)
+		}
+	}
+}
+
+func (s *Service) setFloors(ctx context.Context, batches []redo.Batch) error {
+	byLeader := map[topology.Ordinal][]*redo.Batch{}
+	for i := range batches {
+		b := &batches[i]
+		leader, err := s.cfg.Cluster.Leader(b.Token)
+		if err != nil {
+			return fmt.Errorf("%s/%d: %w", b.Topic, b.Partition, err)
+		}
+		byLeader[leader] = append(byLeader[leader], b)
+	}
+	errs := make(chan error, len(byLeader))
+	for leader, batches := range byLeader {
+		go func() {
+			var q floorsRequest
+			for _, b := range batches {
+				q.Partitions, q.Bytes = append(q.Partitions, b.RoutedPartition), q.Bytes+int64(len(b.Bytes))
+			}
+			floors, err := s.floors.At(ctx, leader, q)
+			for i := range min(len(floors), len(batches)) {
+				batches[i].Floor = floors[i]
+			}
+			errs <- err
+		}()
+	}
+	var first error
+	for range byLeader {
+		first = cmp.Or(first, <-errs)
+	}
+	return first
+}
+
+// submitToLeader repeats a submission during an election, if that cannot run it twice.
+func (s *Service) submitToLeader(ctx context.Context, sub submission) (core.OutboxResult, error) {
+	shard, inDoubt := s.driver.ShardOf(sub.Key), false
+	for deadline := time.Now().Add(s.cfg.LeaderTimeout); ; {
+		var out outcome
+		leader, err := shard.Leader()
+		if err == nil {
+			out, err = s.submit.At(ctx, leader, sub)
+		}
+		inDoubt = inDoubt || err != nil && (isUnknown(err) || !isTransient(err))
+		if err == nil {
+			// A rejection is not final while a delayed earlier attempt may still be accepted.
+			if err = out.err(); err == nil || !inDoubt || sub.RepeatOnly {
+				return out.OutboxResult, err
+			}
+		} else if (sub.Repeatable || !inDoubt) && time.Now().Before(deadline) && wait.Sleep(ctx, retryInterval) {
+			continue
+		}
+		if inDoubt {
+			return core.OutboxResult{}, fmt.Errorf("%w: the transaction's coordinator did not confirm it: %v", topology.ErrOutcomeUnknown, err)
+		}
+		return core.OutboxResult{}, unavailable(err)
+	}
+}
+
+func isUnknown(err error) bool { return errors.Is(err, topology.ErrOutcomeUnknown) }
+
+func isDeposed(err error) bool {
+	return errors.Is(err, topology.ErrNotLeader) || errors.Is(err, topology.ErrUnknownTopic)
+}
+
+func isTransient(err error) bool {
+	return isUnknown(err) || errors.Is(err, topology.ErrUnavailable) || errors.Is(err, topology.ErrNotLeader) ||
+		errors.Is(err, topology.ErrShuttingDown) || errors.Is(err, context.DeadlineExceeded)
+}
+
+// unavailable hides the cause of a failure before the decision, because that is never an unknown outcome.
+func unavailable(cause error) error {
+	return fmt.Errorf("%w: the transaction was not started: %v", topology.ErrUnavailable, cause)
+}

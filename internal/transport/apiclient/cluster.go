@@ -1,0 +1,97 @@
+package apiclient
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"net/url"
+	"strconv"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/token"
+	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/discovery"
+)
+
+// Ready returns nil if the contacted broker passes its readiness probe.
+func (c *Client) Ready(ctx context.Context) error {
+	_, err := get[struct{}](ctx, c, "/healthz/ready")
+	return err
+}
+
+// Discover returns the brokers' hosts and ports.
+func (c *Client) Discover(ctx context.Context) (discovery.Answer, error) {
+	return get[discovery.Answer](ctx, c, "/v1/brokers")
+}
+
+// Cluster returns the contacted broker's view of the cluster.
+func (c *Client) Cluster(ctx context.Context) (core.ClusterInfo, json.RawMessage, error) {
+	return getRaw[core.ClusterInfo](ctx, c, "/v1/cluster")
+}
+
+// Overview returns the contacted broker's view of the ring.
+func (c *Client) Overview(ctx context.Context) (topology.Overview, error) {
+	return get[topology.Overview](ctx, c, "/v1/cluster")
+}
+
+// Generations returns the generations that covered a token or key, or all if both are empty.
+func (c *Client) Generations(ctx context.Context, token, key string) ([]topology.Generation, json.RawMessage, error) {
+	q := url.Values{}
+	if token != "" {
+		q.Set("token", token)
+	}
+	if key != "" {
+		q.Set("key", key)
+	}
+	path := "/v1/generations"
+	if len(q) > 0 {
+		path += "?" + q.Encode()
+	}
+	return getRaw[[]topology.Generation](ctx, c, path)
+}
+
+// History returns the generations that covered a token, oldest first.
+func (c *Client) History(ctx context.Context, at token.Token) ([]topology.Generation, error) {
+	return get[[]topology.Generation](ctx, c, fmt.Sprintf("/v1/generations?token=%d", at))
+}
+
+// Survey returns a broker's own status.
+func (c *Client) Survey(ctx context.Context, broker topology.Ordinal) (topology.Survey, error) {
+	return get[topology.Survey](ctx, c, fmt.Sprintf("/v1/brokers/%d", broker))
+}
+
+// Holdings returns all logs of a broker, ordered by topic id and partition.
+func (c *Client) Holdings(ctx context.Context, broker topology.Ordinal) (logs []topology.Holding, _ error) {
+	q := url.Values{"limit": {"10000"}}
+	for {
+		page, err := get[topology.Holdings](ctx, c, fmt.Sprintf("/v1/brokers/%d/logs?%s", broker, q.Encode()))
+		if err != nil {
+			return nil, err
+		}
+		logs = append(logs, page.Logs...)
+		if !page.More || len(page.Logs) == 0 {
+			return logs, nil
+		}
+		last := page.Logs[len(page.Logs)-1].Log
+		q.Set("after", last.Topic.String()+"/"+strconv.Itoa(int(last.Partition)))
+	}
+}
+
+// Sum returns the checksum of up to maxBytes of a broker's replica of a log.
+func (c *Client) Sum(ctx context.Context, broker topology.Ordinal, log topology.LogID, from, to topology.Offset, maxBytes int64) (topology.Sum, error) {
+	return get[topology.Sum](ctx, c, fmt.Sprintf("/v1/brokers/%d/logs/%s/%d/sum?from=%d&to=%d&maxBytes=%d", broker, log.Topic, log.Partition, from, to, maxBytes))
+}
+
+// Recover declares disks permanently lost. Each affected log skips margin offsets; 0 means the
+// broker's default.
+func (c *Client) Recover(ctx context.Context, lost []topology.Replica, margin int64) (r topology.Recovered, _ error) {
+	_, err := c.Call(ctx, http.MethodPost, "/v1/cluster/recover", map[string]any{"lost": lost, "margin": margin}, &r)
+	return r, err
+}
+
+// Upgrade raises the cluster to the latest feature level.
+func (c *Client) Upgrade(ctx context.Context) (levels topology.FeatureLevels, _ error) {
+	_, err := c.Call(ctx, http.MethodPost, "/v1/cluster/upgrade", struct{}{}, &levels)
+	return levels, err
+}

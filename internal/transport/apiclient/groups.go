@@ -1,0 +1,83 @@
+package apiclient
+
+import (
+	"context"
+	"encoding/json"
+	"net/http"
+	"net/url"
+
+	"github.com/skeinmq/skein/internal/core/topology"
+)
+
+func groupPath(name string) string { return "/v1/groups/" + url.PathEscape(name) }
+
+// Groups lists the consumer groups.
+func (c *Client) Groups(ctx context.Context) ([]topology.GroupSummary, json.RawMessage, error) {
+	list, raw, err := getRaw[struct{ Groups []topology.GroupSummary }](ctx, c, "/v1/groups")
+	return list.Groups, raw, err
+}
+
+// Group describes a consumer group.
+func (c *Client) Group(ctx context.Context, group string) (topology.GroupDetail, json.RawMessage, error) {
+	return getRaw[topology.GroupDetail](ctx, c, groupPath(group))
+}
+
+// Seek sets committed offsets. Status 409 means that the group has members and Force is not set.
+func (c *Client) Seek(ctx context.Context, group string, r topology.SeekRequest) ([]topology.PositionChange, error) {
+	var out struct {
+		Positions []topology.PositionChange `json:"positions"`
+	}
+	_, err := c.Call(ctx, http.MethodPost, groupPath(group)+"/seek", r, &out)
+	return out.Positions, err
+}
+
+// DeleteGroup deletes a group and its committed offsets. Status 409 means that it has members.
+func (c *Client) DeleteGroup(ctx context.Context, group string) error {
+	_, err := c.Call(ctx, http.MethodDelete, groupPath(group), nil, nil)
+	return err
+}
+
+// GroupSettings returns a group's retry and dead-letter settings.
+func (c *Client) GroupSettings(ctx context.Context, group string) (topology.GroupSettings, json.RawMessage, error) {
+	return getRaw[topology.GroupSettings](ctx, c, groupPath(group)+"/config")
+}
+
+// PatchGroup changes a group's settings. A nil value restores the default.
+func (c *Client) PatchGroup(ctx context.Context, group string, settings map[string]any) (json.RawMessage, error) {
+	var raw json.RawMessage
+	_, err := c.Call(ctx, http.MethodPatch, groupPath(group)+"/config", settings, &raw)
+	return raw, err
+}
+
+// Redeliver delivers a record to a group again. Status 410 means that it is no longer stored.
+func (c *Client) Redeliver(ctx context.Context, group string, r topology.RedeliverRequest) error {
+	_, err := c.Call(ctx, http.MethodPost, groupPath(group)+"/redeliver", r, nil)
+	return err
+}
+
+// GroupLag is the lag monitor's evaluation of a group.
+type GroupLag struct {
+	Group, Status, Cause string
+	Lag, Bytes           int64
+	Seconds              float64
+	Members              int
+	Desired              int `json:"desiredConsumers"`
+	Partitions           []PartitionLag
+}
+
+// PartitionLag is the lag monitor's evaluation of one partition.
+type PartitionLag struct {
+	Topic                 string
+	Partition             int
+	Status, Cause, Member string
+	Lag, Bytes            int64
+	Seconds               float64
+	End                   int64      `json:"logEnd"`
+	Window                []struct{} // one entry per recent commit
+}
+
+// GroupLag returns a group's lag. Status 404 means that the monitor is disabled or has not
+// evaluated the group.
+func (c *Client) GroupLag(ctx context.Context, group string) (GroupLag, json.RawMessage, error) {
+	return getRaw[GroupLag](ctx, c, groupPath(group)+"/lag")
+}

@@ -1,0 +1,37 @@
+package httpd
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/skeinmq/skein/internal/base/units"
+	"github.com/skeinmq/skein/internal/core/topology"
+)
+
+// ParseWait parses a non-negative duration in a request. A number without a unit is in
+// milliseconds. Errors match topology.ErrInvalid.
+func ParseWait(s string) (time.Duration, error) {
+	d, err := units.ParseDurationOrMillis(s)
+	if err != nil {
+		return 0, invalidValue{err}
+	}
+	if d < 0 {
+		return 0, fmt.Errorf("%w duration %.100q: must not be negative", topology.ErrInvalid, s)
+	}
+	return d, nil
+}
+
+// ParseTime parses an absolute or relative time in a request. A time without a zone is in UTC, as
+// is the result. Errors match topology.ErrInvalid.
+func ParseTime(s string) (time.Time, error) {
+	t, err := units.ParseTimeOrAgo(s, time.UTC, time.Now())
+	if err != nil {
+		return time.Time{}, invalidValue{err}
+	}
+	return t.UTC(), nil
+}
+
+// invalidValue marks a parse error as topology.ErrInvalid without changing its text.
+type invalidValue struct{ error }
+
+func (invalidValue) Is(target error) bool { return target == topology.ErrInvalid }

@@ -1,0 +1,103 @@
+package httpd
+
+import (
+	"io"
+	"net/http"
+	"time"
+
+	"github.com/skeinmq/skein/internal/base/fair"
+)
+
+// Pools bound the memory of requests by principal. Servers may share them. A nil pool has no bound.
+type Pools struct {
+	Pending   *PendingConns
+	Requests  *fair.Pool // in progress, such as long polls; a large head counts as several
+	Bodies    *fair.Pool // bytes that ReadBody has received so far
+	Responses *fair.Pool // bytes of the responses that WriteJSON and WriteText send
+}
+
+const (
+	headBytesPerRequest = 16 << 10
+	// Smaller bodies and responses are not counted.
+	freeBodyBytes     = 4 << 10
+	freeResponseBytes = 16 << 10
+
+	responseWait = 10 * time.Second // for memory
+	// A client must read responsePiece bytes of a counted response in every responseTimeout.
+	responsePiece   = 256 << 10
+	responseTimeout = 30 * time.Second
+)
+
+// Admit charges a request to its authenticated principal until the handler returns. It first waits
+// for the memory to build a response of about responseBytes, which may be fair.Unknown. Its error
+// is topology.ErrBusy.
+func Admit(w http.ResponseWriter, r *http.Request, principal string, responseBytes int64) error {
+	rw := responseOf(w)
+	if rw == nil {
+		return nil
+	}
+	rw.pending.Authenticated()
+	head := len(r.RequestURI)
+	for name, values := range r.Header {
+		for _, value := range values {
+			head += headerLineBytes + len(name) + len(value)
+		}
+	}
+	rw.request, rw.memory = rw.pools.Requests.Lease(principal), rw.pools.Responses.Lease(principal)
+	if err := rw.request.Grow(int64(1 + head/headBytesPerRequest)); err != nil {
+		return err
+	}
+	if responseBytes != fair.Unknown && responseBytes <= freeResponseBytes {
+		return nil
+	}
+	return rw.memory.Admit(r.Context(), responseBytes, responseWait)
+}
+
+// writeCounted sends a response body of the given size through write, which gets the bounds of each
+// piece. The size replaces the estimate that Admit reserved.
+func writeCounted(w http.ResponseWriter, size int, write func(from, to int) (int, error)) {
+	rw := responseOf(w)
+	if rw == nil || size <= freeResponseBytes {
+		if rw != nil {
+			rw.memory.Release()
+		}
+		_, _ = write(0, size)
+		return
+	}
+	rw.memory.Resize(int64(size))
+	rc := http.NewResponseController(w)
+	defer func() { _ = rc.SetWriteDeadline(time.Time{}) }()
+	for from := 0; from < size; from += responsePiece {
+		_ = rc.SetWriteDeadline(time.Now().Add(responseTimeout))
+		if _, err := write(from, min(from+responsePiece, size)); err != nil {
+			return
+		}
+	}
+}
+
+// countedBody charges a request body to a lease as it arrives.
+type countedBody struct {
+	src      io.Reader
+	lease    fair.Lease
+	received int64
+}
+
+// countBody returns the body of r. The caller must release its lease.
+func countBody(w http.ResponseWriter, r *http.Request) *countedBody {
+	b := &countedBody{src: r.Body}
+	// The body of a DELETE is small, and a full pool must not hide a safeguard in it.
+	if rw := responseOf(w); rw != nil && r.Method != http.MethodDelete {
+		b.lease = rw.pools.Bodies.Lease(CallerOf(r).Principal)
+	}
+	return b
+}
+
+func (b *countedBody) Read(p []byte) (int, error) {
+	n, err := b.src.Read(p)
+	if b.received += int64(n); b.received > freeBodyBytes {
+		if err := b.lease.Grow(2 * b.received); err != nil { // the buffer doubles
+			return n, err
+		}
+	}
+	return n, err
+}

@@ -1,0 +1,122 @@
+package httpd_test
+
+import (
+	"bufio"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/skeinmq/skein/internal/base/fair"
+	"github.com/skeinmq/skein/internal/transport/httpd"
+)
+
+type socket struct{ closed bool }
+
+func (s *socket) Close() error { s.closed = true; return nil }
+
+func TestOldestUnauthenticatedConnectionIsEvicted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		set := httpd.NewPendingConns(2, 1<<20, nil)
+		var client, oldest, probe, silent, newcomer socket
+		set.Add(&client).Authenticated()
+		probing := set.Add(&probe)
+		set.Add(&oldest)
+		set.Add(&silent)
+		if probe.closed {
+			t.Error("a burst of connections was evicted before it could log in")
+		}
+		time.Sleep(time.Minute)
+		probing.Begin()
+		probing.End()
+		set.Add(&newcomer)
+		if !oldest.closed || !silent.closed || client.closed || probe.closed || newcomer.closed {
+			t.Errorf("closed: %v", []socket{client, oldest, probe, silent, newcomer})
+		}
+	})
+}
+
+// sendRaw writes text to a new connection.
+func sendRaw(t *testing.T, addr, text string) net.Conn {
+	t.Helper()
+	nc, err := net.Dial("tcp", addr)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = nc.Close() })
+	_ = nc.SetDeadline(time.Now().Add(time.Minute))
+	_, _ = io.WriteString(nc, text) // fails if the connection is evicted
+	return nc
+}
+
+func statusOf(t *testing.T, nc net.Conn) int {
+	t.Helper()
+	resp, err := http.ReadResponse(bufio.NewReader(nc), nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return resp.StatusCode
+}
+
+func TestUnfinishedHeadsAreEvicted(t *testing.T) {
+	for name, fields := range map[string]string{"long": "A: " + strings.Repeat("a", 60_000), "many": strings.Repeat("A: a\r\n", 500)} {
+		t.Run(name, func(t *testing.T) {
+			s := start(t, httpd.Config{
+				Pools: httpd.Pools{Pending: httpd.NewPendingConns(100, 100_000, nil)}, ReadHeaderTimeout: time.Hour, ReadTimeout: time.Hour,
+				Handler: http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}),
+			})
+			ended := make(chan error, 2)
+			for range 2 {
+				nc := sendRaw(t, s.Addr(), "GET / HTTP/1.1\r\nHost: h\r\n"+fields)
+				go func() {
+					_, err := io.Copy(io.Discard, nc)
+					ended <- err
+				}()
+			}
+			if err, ok := (<-ended).(net.Error); ok && err.Timeout() {
+				t.Error("both connections stayed open")
+			}
+			if status := statusOf(t, sendRaw(t, s.Addr(), "GET / HTTP/1.1\r\nHost: h\r\n\r\n")); status != http.StatusOK {
+				t.Errorf("a complete request got %d", status)
+			}
+		})
+	}
+}
+
+func TestRequestsAndResponsesHaveAShare(t *testing.T) {
+	const size = 16 << 20 // more than the socket buffers
+	pools := httpd.Pools{Requests: fair.NewPool("requests", 8), Responses: fair.NewPool("responses", 4*size)}
+	admitted, text := make(chan struct{}, 16), strings.Repeat("x", size)
+	s := start(t, httpd.Config{Pools: pools, DrainTimeout: time.Millisecond, Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if err := httpd.Admit(w, r, r.Host, 0); err != nil {
+			httpd.RefuseError(w, err)
+			return
+		}
+		if r.URL.Path == "/poll" {
+			admitted <- struct{}{}
+			<-r.Context().Done()
+			return
+		}
+		httpd.WriteText(w, http.StatusOK, "", text)
+	})})
+	get := func(principal, path string) net.Conn {
+		return sendRaw(t, s.Addr(), fmt.Sprintf("GET %s HTTP/1.1\r\nHost: %s\r\n\r\n", path, principal))
+	}
+	for range 8 {
+		get("a", "/poll")
+		<-admitted
+	}
+	if status := statusOf(t, get("a", "/list")); status != http.StatusTooManyRequests {
+		t.Errorf("beyond its share, a principal got %d", status)
+	}
+	if status := statusOf(t, get("b", "/list")); status != http.StatusOK {
+		t.Errorf("another principal got %d", status)
+	}
+	if held := pools.Responses.Held("b"); held != size {
+		t.Errorf("an unread response holds %d bytes, want %d", held, size)
+	}
+}
