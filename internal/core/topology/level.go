@@ -15,11 +15,13 @@ const (
 	Level2
 	// Level3 adds balanced placement, any partition count, log compaction and the Kafka listener.
 	Level3
-	// Level4 adds the stored state and peer messages that docs/internals/formats.md marks with it.
+	// Level4 adds Kafka and HTTP transactions, tiered storage, links and the schema registry.
 	Level4
+	// Level5 adds the stored state and peer messages that docs/internals/formats.md marks with it.
+	Level5
 
 	// LatestLevel is the highest level that this release supports.
-	LatestLevel = Level4
+	LatestLevel = Level5
 )
 
 // FeatureLevels is the upgrade state of one broker: Active <= Required <= Supported. The first
