@@ -273,6 +273,14 @@ func (b *broker) List(ctx context.Context, prefix string) ([]objectstore.Object,
 	return around(ctx, b, func() ([]objectstore.Object, error) { return b.w.store.List(ctx, prefix) })
 }
 
+func (b *broker) ListPage(ctx context.Context, prefix, after string) (page []objectstore.Object, more bool, err error) {
+	_, err = around(ctx, b, func() (_ any, err error) {
+		page, more, err = b.w.store.ListPage(ctx, prefix, after)
+		return nil, err
+	})
+	return page, more, err
+}
+
 func (b *broker) Live() []topology.Ordinal {
 	return []topology.Ordinal{(b.self + 1) % 3, (b.self + 2) % 3}
 }

@@ -117,6 +117,12 @@ func testListing(t *testing.T, store objectstore.Store) {
 			t.Errorf("prefix %q: %q, want %q", prefix, got, want)
 		}
 	}
+	for after, want := range map[string]int{"": 5, "s": 5, "t/1/": 4, "t/1/0": 3, "t/3": 0} {
+		page, more, err := store.ListPage(t.Context(), "t/", after)
+		if err != nil || more || len(page) != want || want > 0 && page[0].Key != all[5-want] {
+			t.Errorf("page after %q: %+v, more %t, %v", after, page, more, err)
+		}
+	}
 	objects, err := store.List(t.Context(), "t/10/")
 	if err != nil || objects[0].Size != 6 || time.Since(objects[0].Modified).Abs() > time.Hour {
 		t.Errorf("%+v, %v", objects, err)

@@ -240,6 +240,12 @@ func (d *directory) List(ctx context.Context, prefix string) ([]Object, error) {
 	})
 }
 
+// ListPage returns one page of any size, because a directory cannot be read from a given name on.
+func (d *directory) ListPage(ctx context.Context, prefix, after string) ([]Object, bool, error) {
+	objects, err := d.List(ctx, prefix)
+	return slices.DeleteFunc(objects, func(o Object) bool { return o.Key <= after }), false, err
+}
+
 func (d *directory) Delete(ctx context.Context, key string) error {
 	_, err := request(ctx, d, "delete", key, func(context.Context) (any, error) {
 		if err := CheckKey(key); err != nil {

@@ -81,6 +81,12 @@ func (s *instrumented) List(ctx context.Context, prefix string) ([]Object, error
 	return objects, s.observe("list", started, 0, err)
 }
 
+func (s *instrumented) ListPage(ctx context.Context, prefix, after string) ([]Object, bool, error) {
+	started := time.Now()
+	page, more, err := s.store.ListPage(ctx, prefix, after)
+	return page, more, s.observe("list", started, 0, err)
+}
+
 func (s *instrumented) Delete(ctx context.Context, key string) error {
 	started := time.Now()
 	return s.observe("delete", started, 0, s.store.Delete(ctx, key))

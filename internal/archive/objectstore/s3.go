@@ -150,6 +150,34 @@ func (b *bucket) List(ctx context.Context, prefix string) ([]Object, error) {
 	return objects, nil
 }
 
+// pageKeys is the most that S3 returns for one request.
+const pageKeys = 1000
+
+func (b *bucket) ListPage(ctx context.Context, prefix, after string) (page []Object, more bool, err error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	options := minio.ListObjectsOptions{Prefix: b.prefix + prefix, Recursive: true}
+	if after != "" {
+		options.StartAfter = b.prefix + after
+	}
+	for info := range b.client.ListObjectsIter(ctx, b.name, options) {
+		if err = info.Err; err != nil {
+			break
+		}
+		if key := strings.TrimPrefix(info.Key, b.prefix); CheckKey(key) == nil && key > after {
+			page = append(page, Object{Key: key, Size: info.Size, Modified: info.LastModified})
+		}
+		if more = len(page) == pageKeys; more {
+			break
+		}
+	}
+	if err = cmp.Or(err, ctx.Err()); err != nil && len(page) == 0 { // a canceled iterator stops silently
+		return nil, false, b.explain("list", prefix, err)
+	}
+	slices.SortFunc(page, func(a, b Object) int { return strings.Compare(a.Key, b.Key) })
+	return page, more || err != nil, nil // the next page meets a lasting error again
+}
+
 func (b *bucket) Delete(ctx context.Context, key string) error {
 	err := b.request(ctx, "delete", key, func(ctx context.Context) error {
 		return b.client.RemoveObject(ctx, b.name, b.prefix+key, minio.RemoveObjectOptions{})

@@ -42,6 +42,9 @@ type Store interface {
 	Get(ctx context.Context, key string, offset, length int64) ([]byte, error)
 	// List returns all objects whose key starts with prefix, sorted by key.
 	List(ctx context.Context, prefix string) ([]Object, error)
+	// ListPage returns the first of those objects whose key is greater than after. If more is set,
+	// it has returned at least one, and others may follow. A page usually costs one request.
+	ListPage(ctx context.Context, prefix, after string) (page []Object, more bool, _ error)
 	// Delete removes an object. A missing key is not an error.
 	Delete(ctx context.Context, key string) error
 }

@@ -43,6 +43,8 @@ var ErrInjected = errors.New("injected object store fault")
 
 // Memory is an objectstore.Store in memory.
 type Memory struct {
+	PageKeys int // the size of a page of ListPage; set it before the first request
+
 	mu       sync.Mutex
 	objects  map[string]object
 	requests map[Op]int
@@ -57,7 +59,7 @@ type object struct {
 
 // NewMemory returns an empty store without faults.
 func NewMemory() *Memory {
-	return &Memory{objects: map[string]object{}, requests: map[Op]int{}, replaced: make(chan struct{})}
+	return &Memory{PageKeys: 1000, objects: map[string]object{}, requests: map[Op]int{}, replaced: make(chan struct{})}
 }
 
 // SetFaults makes choose decide the fault of each later request; nil ends all faults. choose is
@@ -165,6 +167,13 @@ func (m *Memory) List(ctx context.Context, prefix string) ([]objectstore.Object,
 	}
 	slices.SortFunc(listed, func(a, b objectstore.Object) int { return strings.Compare(a.Key, b.Key) })
 	return listed, nil
+}
+
+// ListPage implements objectstore.Store.
+func (m *Memory) ListPage(ctx context.Context, prefix, after string) ([]objectstore.Object, bool, error) {
+	listed, err := m.List(ctx, prefix)
+	listed = slices.DeleteFunc(listed, func(o objectstore.Object) bool { return o.Key <= after })
+	return listed[:min(len(listed), m.PageKeys)], len(listed) > m.PageKeys, err
 }
 
 // Delete implements objectstore.Store.
