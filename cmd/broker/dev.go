@@ -18,7 +18,7 @@ import (
 	"syscall"
 
 	"github.com/rs/zerolog"
-	"github.com/skeinmq/skein/internal/cli"
+	"github.com/skeinmq/skein/internal/cli/command"
 	"github.com/skeinmq/skein/internal/conf"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/node"
@@ -65,7 +65,7 @@ The flags and environment variables of "broker serve" also apply; see
 	cmd.Flags().BoolVar(&demo, "demo", false, "generate sample traffic, with one healthy and one stalled consumer group")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if brokers < 1 || brokers > maxDevBrokers {
-			return cli.Usage(cmd, fmt.Errorf("invalid --brokers %d: must be 1 to %d", brokers, maxDevBrokers))
+			return command.Usage(cmd, fmt.Errorf("invalid --brokers %d: must be 1 to %d", brokers, maxDevBrokers))
 		}
 		if demo {
 			cmd.Flag("lag-refresh").DefValue = "2s" // a stall shows after ten samples

@@ -11,6 +11,7 @@ import (
 	"syscall"
 
 	"github.com/skeinmq/skein/internal/cli"
+	"github.com/skeinmq/skein/internal/cli/command"
 	"github.com/skeinmq/skein/internal/node"
 	"github.com/spf13/cobra"
 )
@@ -26,12 +27,12 @@ func main() {
 	context.AfterFunc(ctx, stop) // a second signal ends the process at once
 	if err := root.ExecuteContext(ctx); err != nil {
 		fmt.Fprintln(os.Stderr, "broker: "+err.Error())
-		os.Exit(cli.ExitCode(err)) //nolint:gocritic // stop has nothing left to do
+		os.Exit(command.ExitCode(err)) //nolint:gocritic // stop has nothing left to do
 	}
 }
 
 func root() *cobra.Command {
-	cmd := cli.Group("broker", "Skein, a clustered message broker", `Skein is a message broker: a durable, ordered log, written over HTTP and read by
+	cmd := command.Group("broker", "Skein, a clustered message broker", `Skein is a message broker: a durable, ordered log, written over HTTP and read by
 consumer groups or by offset.
 
 Start one for development, then produce and consume:
@@ -60,6 +61,6 @@ In containers, "broker serve" takes all settings from the environment.`)
 		cmd.AddCommand(c)
 	}
 	cmd.AddCommand(versionCommand())
-	cli.Finish(cmd)
+	command.Finish(cmd)
 	return cmd
 }

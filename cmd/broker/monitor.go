@@ -9,7 +9,7 @@ import (
 	"syscall"
 
 	"github.com/rs/zerolog"
-	"github.com/skeinmq/skein/internal/cli"
+	"github.com/skeinmq/skein/internal/cli/command"
 	"github.com/skeinmq/skein/internal/conf"
 	"github.com/skeinmq/skein/internal/lag"
 	"github.com/skeinmq/skein/internal/lag/kafka"
@@ -48,7 +48,7 @@ Skein brokers also monitor their own groups; see "broker groups lag".`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if (config == "") == (burrow == "") {
-				return cli.Usage(cmd, errors.New("exactly one of --config and --burrow-config is required"))
+				return command.Usage(cmd, errors.New("exactly one of --config and --burrow-config is required"))
 			}
 			text, name, err := monitorSettings(config, burrow, cmd.ErrOrStderr())
 			if err != nil {

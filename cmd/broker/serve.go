@@ -6,7 +6,7 @@ import (
 
 	"github.com/mattn/go-isatty"
 	"github.com/rs/zerolog"
-	"github.com/skeinmq/skein/internal/cli"
+	"github.com/skeinmq/skein/internal/cli/command"
 	"github.com/skeinmq/skein/internal/conf"
 	"github.com/skeinmq/skein/internal/node"
 	"github.com/spf13/cobra"
@@ -31,7 +31,7 @@ SKEIN_DATA_DIR. The flag takes precedence. See docs/configuration.md for all set
 			return err
 		}
 		log := newLogger(cfg, os.Stderr)
-		for _, name := range conf.UnknownVariables(os.Environ(), cli.Variables()...) {
+		for _, name := range conf.UnknownVariables(os.Environ(), command.Variables()...) {
 			log.Warn().Str("variable", name).Msg("ignoring an unknown environment variable; check its spelling")
 		}
 		return node.Run(cmd.Context(), node.Config{Settings: cfg, Version: buildInfo().Version, Logger: log})

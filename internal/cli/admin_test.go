@@ -1,8 +1,10 @@
 package cli
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
+	"io"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -12,6 +14,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/client"
+	"github.com/skeinmq/skein/internal/cli/command"
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/node/nodetest"
 )
@@ -420,5 +423,29 @@ func TestTopicsDryRunAgreesWithApply(t *testing.T) {
 				t.Errorf("%s %s: %+v, want exit code %d", entry, mode, r, code)
 			}
 		}
+	}
+}
+
+// Ctrl-C at a question is an answer: nothing is done.
+func TestInterruptedQuestion(t *testing.T) {
+	t.Parallel()
+	b := stocked(t)
+	in, typing := io.Pipe()
+	defer typing.Close()
+	var errs strings.Builder
+	c := root(Options{In: in, Out: io.Discard, Err: &errs, Getenv: brokerEnv(b.URL), Terminal: func(any) bool { return true }})
+	c.SetArgs([]string{"topics", "delete", "orders"})
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	if err := c.ExecuteContext(ctx); command.ExitCode(err) != 130 || b.Count("orders") == 0 {
+		t.Errorf("%v, %d records left", err, b.Count("orders"))
+	}
+}
+
+func TestWatchFailsForAnUnknownGroup(t *testing.T) {
+	t.Parallel()
+	b := stocked(t)
+	if r := run(t, b, "", "groups", "lag", "nope", "--watch"); r.code != 1 || !strings.Contains(r.err, "See 'broker groups list'") {
+		t.Errorf("a group that is not there: exit code %d, %q", r.code, r.err)
 	}
 }

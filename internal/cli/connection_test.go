@@ -10,6 +10,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/skeinmq/skein/internal/cli/command"
 )
 
 // shell runs commands with its own environment against a TLS server whose whoami echoes the
@@ -51,8 +53,8 @@ func (s *shell) expect(stdin, line string, code int, want string) string {
 	c.SetArgs(strings.Fields(strings.NewReplacer("ADDR", s.addr, "CA", s.ca).Replace(line)))
 	err := c.ExecuteContext(s.t.Context())
 	got := fmt.Sprint(&out, err)
-	if ExitCode(err) != code || !strings.Contains(got, want) {
-		s.t.Errorf("%s: exit code %d, %q; want %d, %q", line, ExitCode(err), got, code, want)
+	if command.ExitCode(err) != code || !strings.Contains(got, want) {
+		s.t.Errorf("%s: exit code %d, %q; want %d, %q", line, command.ExitCode(err), got, code, want)
 	}
 	return got
 }

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	_ "github.com/skeinmq/skein/internal/base/testgc"
+	"github.com/skeinmq/skein/internal/cli/command"
 	"github.com/skeinmq/skein/internal/node/nodetest"
 	"github.com/spf13/cobra"
 	"go.uber.org/goleak"
@@ -59,8 +60,8 @@ type result struct {
 
 // root is a root with the client commands, as cmd/broker makes it.
 func root(o Options) *cobra.Command {
-	c := Group("broker", "", "", Commands(o)...)
-	Finish(c)
+	c := command.Group("broker", "", "", Commands(o)...)
+	command.Finish(c)
 	return c
 }
 
@@ -83,7 +84,7 @@ func runCtx(ctx context.Context, t *testing.T, b *nodetest.Proxy, now time.Time,
 	if err != nil {
 		errs.WriteString("broker: " + err.Error() + "\n")
 	}
-	return result{out.String(), errs.String(), ExitCode(err)}
+	return result{out.String(), errs.String(), command.ExitCode(err)}
 }
 
 func run(t *testing.T, b *nodetest.Proxy, stdin string, args ...string) result {

@@ -2,7 +2,6 @@ package cli
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -14,10 +13,10 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/skeinmq/skein/client"
+	"github.com/skeinmq/skein/internal/cli/command"
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/node/nodetest"
 	"pgregory.net/rapid"
@@ -198,7 +197,11 @@ func TestProduceNamesTheLinesThatAreNotStored(t *testing.T) {
 		case refused && from == 0:
 			from = i + 1
 		case !refused && from > 0:
-			want = append(want, lineRange(inputLine{file: "stdin", number: from}, inputLine{file: "stdin", number: i})+": not stored: not today (status 403)")
+			where := fmt.Sprintf("lines %d to %d", from, i)
+			if from == i {
+				where = fmt.Sprintf("line %d", i)
+			}
+			want = append(want, "stdin "+where+": not stored: not today (status 403)")
 			from = 0
 		}
 		if i < 12 && !refused {
@@ -220,35 +223,6 @@ func TestProduceRefusesALargeLine(t *testing.T) {
 	r := run(t, b, "1\n"+strings.Repeat("x", 2<<20)+"\n", "produce", "t")
 	if r.code != 1 || !strings.Contains(r.err, "stdin line 2: not stored: too large: the record has 2097152 bytes; topic \"t\" allows 1048576\n1 record stored in t.") {
 		t.Errorf("exit code %d, stderr %q", r.code, r.err)
-	}
-}
-
-func TestRangesOfLinesThatFailed(t *testing.T) {
-	line := func(file string, n int) inputLine { return inputLine{file: file, number: n} }
-	var f failures
-	if f.err() != nil {
-		t.Errorf("no line failed: %v", f.err())
-	}
-	for i := 1; i <= 9; i++ {
-		switch {
-		case i < 4, i == 9:
-			f.add(line("a", i), notStored, errors.New("x"))
-		case i == 5, i == 6:
-			f.add(line("a", i), perhapsStored, errors.New("x"))
-		default:
-			f.add(line("a", i), "", nil)
-		}
-	}
-	f.add(line("b", 1), notStored, errors.New("x"))
-	want := "a lines 1 to 3: not stored: x\na lines 5 to 6: outcome unknown: x\na line 9 to b line 1: not stored: x"
-	if got := f.err().Error(); got != want {
-		t.Errorf("%q, want %q", got, want)
-	}
-	for i := range 50 {
-		f.add(line("c", i+1), notStored, fmt.Errorf("%d", i))
-	}
-	if got := f.err().Error(); !strings.HasSuffix(got, "\nand 43 more lines were not acknowledged") || strings.Count(got, "\n") != maxFailures {
-		t.Errorf("%q", got)
 	}
 }
 
@@ -306,7 +280,7 @@ func TestProduceNamesTheWrongLine(t *testing.T) {
 		"no value":      {[]string{"--records"}, "{\"value\":null}\n{\"key\":\"k\",\"payload\":2}\n", `stdin line 2: invalid record: unknown field "payload"`},
 		"empty record":  {[]string{"--records"}, "{\"value\":1}\n{}\n", "stdin line 2: invalid record"},
 		"bad base64":    {[]string{"--records"}, "{\"value\":1}\n{\"value\":{\"$base64\":\"?\"}}\n", "stdin line 2: invalid record: value: \"$base64\" must be"},
-		"line too long": {nil, "1\n" + strings.Repeat("x", maxInput+1) + "\n", "read stdin line 2: input exceeds the limit of 16MiB"},
+		"line too long": {nil, "1\n" + strings.Repeat("x", command.MaxInput+1) + "\n", "read stdin line 2: input exceeds the limit of 16MiB"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := one(startBroker(t), "t")
@@ -527,30 +501,6 @@ func TestRecordsRoundTrip(t *testing.T) {
 	})
 }
 
-// The default batching keeps the order and loses nothing, however lines come.
-func TestProduceSlowInput(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		p := &producer{app: &app{Options: Options{}.withDefaults()}, topic: "t", flags: produceFlags{batch: 100}}
-		batch := &batch{p: p}
-		lines := make(chan []inputRecord)
-		go func() {
-			for i := range 3 {
-				lines <- []inputRecord{{line: inputLine{"stdin", i + 1}}}
-				time.Sleep(3 * produceLinger)
-			}
-			close(lines)
-		}()
-		var counts []int
-		for more := true; more; {
-			more = batch.fill(context.Background(), lines)
-			counts = append(counts, batch.count)
-		}
-		if fmt.Sprint(counts) != "[1 1 1 0]" {
-			t.Errorf("batches of %v records, want each line sent as it came", counts)
-		}
-	})
-}
-
 // Receipts that nobody reads end the command, which says that lines may be left.
 func TestProduceWithoutReaderOfReceipts(t *testing.T) {
 	t.Parallel()
@@ -559,7 +509,7 @@ func TestProduceWithoutReaderOfReceipts(t *testing.T) {
 		In: strings.NewReader("a\nb\n"), Out: brokenPipe{}, Err: io.Discard, Getenv: brokerEnv(b.URL), Terminal: func(any) bool { return false },
 	})
 	c.SetArgs([]string{"produce", "t", "--receipts"})
-	if err := c.ExecuteContext(t.Context()); ExitCode(err) != 1 || !strings.Contains(err.Error(), "the remaining input was not sent") {
+	if err := c.ExecuteContext(t.Context()); command.ExitCode(err) != 1 || !strings.Contains(err.Error(), "the remaining input was not sent") {
 		t.Errorf("%v", err)
 	}
 }

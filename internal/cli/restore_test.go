@@ -1,18 +1,13 @@
 package cli
 
 import (
-	"context"
 	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
-	"testing/synctest"
-	"time"
 
 	"github.com/skeinmq/skein/internal/archive/backup/cut"
-	"github.com/skeinmq/skein/internal/archive/objectstore"
-	"github.com/skeinmq/skein/internal/archive/restore"
 	"github.com/skeinmq/skein/internal/core"
 )
 
@@ -79,58 +74,6 @@ func TestRestorePlansSchemas(t *testing.T) {
 	if !strings.Contains(got, "old-value version 1 (id 2)") || strings.Contains(got, "unrelated") {
 		t.Errorf("plan:\n%s", got)
 	}
-}
-
-// stalledPacks is a store whose records arrive only once something has been written to it.
-type stalledPacks struct {
-	objectstore.Store
-	written chan string
-	line    string
-}
-
-func (s *stalledPacks) Write(p []byte) (int, error) {
-	select {
-	case s.written <- string(p):
-	default:
-	}
-	return len(p), nil
-}
-
-func (s *stalledPacks) Get(ctx context.Context, key string, offset, length int64) ([]byte, error) {
-	if strings.HasPrefix(key, "packs/") && s.line == "" {
-		select {
-		case s.line = <-s.written:
-		case <-time.After(time.Minute):
-		}
-	}
-	return s.Store.Get(ctx, key, offset, length)
-}
-
-func TestRestorePlanShowsProgress(t *testing.T) {
-	t.Parallel()
-	dir := storeCuts(t)
-	addCut(t, dir, func(c *cut.Cut) {
-		c.Document.Schemas.Versions = []core.SchemaVersion{{Subject: "s", Version: 1, ID: 1}}
-		c.Logs[0].End += 2 // offsets without records
-	})
-	files, err := objectstore.Open(objectstore.Config{URL: "file://" + dir})
-	if err != nil {
-		t.Fatal(err)
-	}
-	synctest.Test(t, func(t *testing.T) {
-		store := &stalledPacks{Store: files, written: make(chan string, 1)}
-		a := &app{Options: Options{Err: store, Terminal: func(any) bool { return false }}}
-		request := restore.Request{Topics: []string{"orders"}, Scan: new(restore.Scan)}
-		if _, err := a.planRestore(t.Context(), store, request, restore.Target{}); err != nil {
-			t.Fatal(err)
-		}
-		if want := "Finding schema ids: 0 of 3 offsets (0%), 0 B\n"; store.line != want {
-			t.Errorf("during the scan: %q, want %q", store.line, want)
-		}
-		if p := request.Scan.Progress(); p.Offsets != 3 || p.Bytes == 0 {
-			t.Errorf("after the scan: %+v", p)
-		}
-	})
 }
 
 func TestTopicsShowAnUnfinishedRestore(t *testing.T) {

@@ -152,7 +152,7 @@ func TestDryRunCountsWhatRetentionDeletes(t *testing.T) {
 	}
 	mustRun(t, b, lines, "produce", "pay", "--compression", "none", "--retry-for", "0s", "--batch", "10")
 	count := func(flags ...string) int64 {
-		var plan []topicChange
+		var plan []struct{ RecordsToDelete *int64 }
 		out := mustRun(t, b, "", append([]string{"topics", "config", "pay", "--dry-run", "--json"}, flags...)...)
 		if err := json.Unmarshal([]byte(out), &plan); err != nil || len(plan) != 1 || plan[0].RecordsToDelete == nil {
 			t.Fatalf("%v: %s (%v)", flags, out, err)

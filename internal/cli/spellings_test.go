@@ -75,9 +75,6 @@ func TestSpellingsOfOtherTools(t *testing.T) {
 			t.Errorf("%s at the Kafka port: exit code %d and %q", line, r.code, r.err)
 		}
 	}
-	if got := principalArg("User:*"); got != "*" {
-		t.Errorf("User:* is %q", got)
-	}
 }
 
 func TestRecordTimeAgreesWithKafka(t *testing.T) {

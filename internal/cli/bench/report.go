@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/skeinmq/skein/internal/cli/command"
 )
 
 // Report is the result of a run. Rates count what was acknowledged or received.
@@ -65,8 +67,8 @@ func (r *Report) WriteText(w io.Writer) error {
 		fmt.Fprintf(&out, "%-12s "+format+"\n", append([]any{name}, args...)...)
 	}
 	row(r.Kind, "%s", r.what())
-	row("records", "%s in %.2f s", Thousands(r.Records), r.Seconds)
-	row("rate", "%s messages/s, %.1f MB/s", Thousands(int64(r.PerSecond)), r.MBPerSecond)
+	row("records", "%s in %.2f s", command.Thousands(r.Records), r.Seconds)
+	row("rate", "%s messages/s, %.1f MB/s", command.Thousands(int64(r.PerSecond)), r.MBPerSecond)
 	if r.Latency != nil {
 		row(map[bool]string{true: "poll", false: "ack"}[r.Kind == "consume"], "%s", r.Latency.text())
 	}
@@ -74,11 +76,11 @@ func (r *Report) WriteText(w io.Writer) error {
 		row("end-to-end", "%s", r.EndToEnd.text())
 	}
 	if r.Reconnects > 0 {
-		row("reconnects", "%s, longest time without an acknowledgement %s ms", Thousands(r.Reconnects), short(r.Pause))
+		row("reconnects", "%s, longest time without an acknowledgement %s ms", command.Thousands(r.Reconnects), short(r.Pause))
 	}
-	row("errors", "%s", Thousands(r.Errors))
+	row("errors", "%s", command.Thousands(r.Errors))
 	for _, kind := range slices.Sorted(maps.Keys(r.ErrorKinds)) {
-		row("", "%s: %s", Thousands(r.ErrorKinds[kind]), kind)
+		row("", "%s: %s", command.Thousands(r.ErrorKinds[kind]), kind)
 	}
 	if r.CPU != nil {
 		row("cpu", "%s", r.CPU.text())
@@ -100,7 +102,7 @@ func (r *Report) what() string {
 	parts := []string{r.Topic, r.Protocol}
 	add := func(n int, format string) {
 		if n > 0 {
-			parts = append(parts, fmt.Sprintf(format, Thousands(int64(n))))
+			parts = append(parts, fmt.Sprintf(format, command.Thousands(int64(n))))
 		}
 	}
 	add(r.Size, "%s B")
@@ -155,29 +157,16 @@ func (c *CPU) text() string {
 
 func (v *Verdict) text() string {
 	if v.OK {
-		text := fmt.Sprintf("ok: %s records of %s keys, each exactly once and in order", Thousands(v.Records), Thousands(int64(v.Keys)))
+		text := fmt.Sprintf("ok: %s records of %s keys, each exactly once and in order", command.Thousands(v.Records), command.Thousands(int64(v.Keys)))
 		if v.Missing > 0 {
-			text += fmt.Sprintf("; %s that had no answer are not there", Thousands(v.Missing))
+			text += fmt.Sprintf("; %s that had no answer are not there", command.Thousands(v.Missing))
 		}
 		if v.Redelivered > 0 {
-			text += fmt.Sprintf(" (%s delivered again)", Thousands(v.Redelivered))
+			text += fmt.Sprintf(" (%s delivered again)", command.Thousands(v.Redelivered))
 		}
 		return text
 	}
 	return fmt.Sprintf("FAILED: %s records, %s missing, %s twice, %s out of order, %s offsets skipped, %s delivered again, %s of others",
-		Thousands(v.Records), Thousands(v.Missing), Thousands(v.Duplicates), Thousands(v.Disordered), Thousands(v.Skipped),
-		Thousands(v.Redelivered), Thousands(v.Foreign))
-}
-
-// Thousands writes n with a comma after each thousand.
-func Thousands(n int64) string {
-	s := strconv.FormatInt(n, 10)
-	sign := ""
-	if n < 0 {
-		sign, s = "-", s[1:]
-	}
-	for i := len(s) - 3; i > 0; i -= 3 {
-		s = s[:i] + "," + s[i:]
-	}
-	return sign + s
+		command.Thousands(v.Records), command.Thousands(v.Missing), command.Thousands(v.Duplicates), command.Thousands(v.Disordered), command.Thousands(v.Skipped),
+		command.Thousands(v.Redelivered), command.Thousands(v.Foreign))
 }

@@ -1,0 +1,177 @@
+package accounts
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/skeinmq/skein/internal/base/units"
+	"github.com/skeinmq/skein/internal/cli/command"
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/transport/apiclient"
+	"github.com/spf13/cobra"
+)
+
+func (a commands) aclsCommand() *cobra.Command {
+	return command.Group("acls", "Manage access control lists",
+		`An operation needs a matching allow and no matching deny. A PRINCIPAL is a user name,
+Cert:NAME, OIDC:SUBJECT, ANONYMOUS, or '*' for everyone who is authenticated.`,
+		command.List(a.conn, "acls", (*apiclient.Client).ACLs, aclTable),
+		a.aclChangeCommand("add", "Allow or deny operations", (*apiclient.Client).AddACLs),
+		a.aclChangeCommand("remove", "Remove the ACLs that the same flags added", (*apiclient.Client).RemoveACLs))
+}
+
+// principalArg returns the spelling that brokers list. A plain name is a user.
+func principalArg(arg string) string {
+	if arg != core.AnyPrincipal && !strings.Contains(arg, ":") {
+		arg = "User:" + arg
+	}
+	if strings.EqualFold(arg, "User:*") { // Kafka's spelling
+		return core.AnyPrincipal
+	}
+	if strings.EqualFold(arg, core.Anonymous) {
+		return core.Anonymous
+	}
+	kind, name, _ := strings.Cut(arg, ":")
+	if kind, err := units.ParseEnum(kind, "User", "Cert", "OIDC"); err == nil {
+		return kind + ":" + name
+	}
+	return arg
+}
+
+func aclTable(acls []core.ACL) *command.Table {
+	columns := []string{"PRINCIPAL", "EFFECT", "OPERATION", "RESOURCE", "MATCH", "NAME"}
+	if slices.ContainsFunc(acls, func(acl core.ACL) bool { return acl.Host != "" }) {
+		columns = append(columns, "HOST")
+	}
+	t := command.NewTable(columns...)
+	for _, acl := range acls {
+		effect, match := "allow", "literal"
+		if acl.Deny {
+			effect = "deny"
+		}
+		if acl.Prefix {
+			match = "prefix"
+		}
+		op := string(acl.Operation)
+		if acl.ExcludeConfigs {
+			op += "(no-configs)"
+		}
+		cells := []string{acl.Principal, effect, op, string(acl.Resource), match, acl.Name, cmp.Or(acl.Host, "*")}
+		t.Row(cells[:len(columns)]...)
+	}
+	return t
+}
+
+func (a commands) aclChangeCommand(verb, short string, apply func(*apiclient.Client, context.Context, []core.ACL) error) *cobra.Command {
+	var f aclFlags
+	c := &cobra.Command{
+		Use: verb + " PRINCIPAL", Short: short,
+		Example: fmt.Sprintf(`  broker acls %s shop --producer --topic orders
+  broker acls %[1]s billing --consumer --topic orders --group billing
+  broker acls %[1]s Cert:etl --operation all --topic etl. --prefix`, verb),
+		Args: cobra.ExactArgs(1),
+	}
+	c.RunE = a.conn.Run(func(ctx context.Context, client *apiclient.Client, args []string) error {
+		acls, err := f.expand(principalArg(args[0]))
+		if err != nil {
+			return command.Usage(c, err)
+		}
+		for _, name := range slices.Concat(f.groups, f.transactionalIDs, f.subjects) {
+			if strings.Contains(name, ",") {
+				a.Warn(fmt.Sprintf("%q is one name, because such names may contain commas; repeat the flag for several", name))
+			}
+		}
+		if err := apply(client, ctx, acls); err != nil {
+			return command.Explain(err, "acls")
+		}
+		return aclTable(acls).Write(a.Out)
+	})
+	fs := c.Flags()
+	fs.StringSliceVarP(&f.topics, "topic", "t", nil, "topic `NAME`, or '*' for all (repeatable)")
+	fs.StringArrayVarP(&f.groups, "group", "g", nil, "group `NAME`, or '*' for all (repeatable)")
+	fs.StringArrayVar(&f.transactionalIDs, "transactional-id", nil, "Kafka transactional `ID`, or '*' for all (repeatable)")
+	fs.StringArrayVar(&f.subjects, "subject", nil, "schema registry subject `NAME`, or '*' for all (repeatable)")
+	fs.BoolVar(&f.cluster, "cluster", false, "apply --operation to the cluster")
+	fs.BoolVar(&f.prefix, "prefix", false, "treat names and ids as prefixes")
+	fs.StringSliceVar(&f.operations, "operation", nil, "read, write, create, delete, alter, describe, alter-configs, describe-configs or all (repeatable)")
+	fs.BoolVar(&f.producer, "producer", false, "shortcut for write and create on the topics, write on the transactional ids, and read and write on the subjects")
+	fs.BoolVar(&f.consumer, "consumer", false, "shortcut for read on the topics, groups and subjects")
+	fs.StringVar(&f.host, "host", "", "apply only to clients with this IP `ADDRESS`, or in this CIDR network")
+	fs.BoolVar(&f.deny, "deny", false, "deny instead of allow")
+	return c
+}
+
+type aclFlags struct {
+	topics, groups, operations []string
+	transactionalIDs, subjects []string
+	producer, consumer         bool
+	cluster, prefix, deny      bool
+	host                       string
+}
+
+func (f aclFlags) check() error {
+	switch {
+	case len(f.topics)+len(f.groups)+len(f.transactionalIDs)+len(f.subjects) == 0 && !f.cluster:
+		return errors.New("--topic, --group, --transactional-id, --subject or --cluster is required")
+	case (f.producer || f.consumer) == (len(f.operations) > 0):
+		return errors.New("use either --operation or the shortcuts --producer and --consumer")
+	case f.cluster && len(f.operations) == 0:
+		return errors.New("--cluster needs --operation")
+	case f.consumer && (len(f.topics) == 0 || len(f.groups) == 0):
+		return errors.New("--consumer needs --topic and --group; to read without a group, use --operation read")
+	case f.producer && !f.consumer && len(f.groups) > 0:
+		return errors.New("--producer does not apply to --group")
+	case f.consumer && !f.producer && len(f.transactionalIDs) > 0:
+		return errors.New("--consumer does not apply to --transactional-id")
+	}
+	for _, name := range slices.Concat(f.topics, f.groups, f.transactionalIDs, f.subjects) {
+		if name == "" || strings.HasSuffix(name, "*") && (name != "*" || f.prefix) {
+			return fmt.Errorf("invalid name %q: use a full name, a prefix with --prefix, or '*' alone", name)
+		}
+	}
+	return nil
+}
+
+// expand returns one ACL for each resource and operation.
+func (f aclFlags) expand(principal string) (acls []core.ACL, _ error) {
+	if err := f.check(); err != nil {
+		return nil, err
+	}
+	add := func(op core.Operation, resource core.ResourceType, names ...string) {
+		for _, name := range names {
+			acls = append(acls, core.ACL{Principal: principal, Resource: resource, Name: name, Prefix: f.prefix && name != "", Operation: op, Deny: f.deny, Host: f.host})
+		}
+	}
+	if f.producer {
+		add(core.OpWrite, core.ResourceTopic, f.topics...)
+		add(core.OpCreate, core.ResourceTopic, f.topics...)
+		add(core.OpWrite, core.ResourceTransactionalID, f.transactionalIDs...)
+		add(core.OpWrite, core.ResourceSubject, f.subjects...)
+	}
+	if f.producer || f.consumer {
+		add(core.OpRead, core.ResourceSubject, f.subjects...)
+	}
+	if f.consumer {
+		add(core.OpRead, core.ResourceTopic, f.topics...)
+		add(core.OpRead, core.ResourceGroup, f.groups...)
+	}
+	for _, text := range f.operations {
+		op, err := units.ParseEnum(text, core.OpRead, core.OpWrite, core.OpCreate, core.OpDelete, core.OpAlter, core.OpDescribe,
+			core.OpAlterConfigs, core.OpDescribeConfigs, core.OpAll)
+		if err != nil {
+			return nil, fmt.Errorf("--operation: %w", err)
+		}
+		add(op, core.ResourceTopic, f.topics...)
+		add(op, core.ResourceGroup, f.groups...)
+		add(op, core.ResourceTransactionalID, f.transactionalIDs...)
+		add(op, core.ResourceSubject, f.subjects...)
+		if f.cluster {
+			add(op, core.ResourceCluster, "")
+		}
+	}
+	return acls, nil
+}

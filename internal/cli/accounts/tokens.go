@@ -1,0 +1,72 @@
+package accounts
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+	"time"
+
+	"github.com/skeinmq/skein/internal/cli/command"
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/transport/apiclient"
+	"github.com/spf13/cobra"
+)
+
+func (a commands) tokensCommand() *cobra.Command {
+	list := command.List(a.conn, "tokens", (*apiclient.Client).Tokens, func(tokens []core.TokenInfo) *command.Table {
+		t := command.NewTable("ID", "USER", "EXPIRES", "DESCRIPTION")
+		for _, token := range tokens {
+			t.Row(token.ID, token.User, token.Expires.UTC().Format(time.RFC3339), strconv.Quote(token.Description))
+		}
+		return t
+	})
+	return command.Group("tokens", "Manage API tokens", "An API token has the permissions of its user until it expires or is revoked.",
+		list, a.tokensCreateCommand(), a.tokensRevokeCommand())
+}
+
+func (a commands) tokensCreateCommand() *cobra.Command {
+	var (
+		description string
+		ttl         time.Duration
+		asJSON      bool
+	)
+	c := &cobra.Command{
+		Use: "create USER", Short: "Create a token and print its secret",
+		Example: `  broker tokens create shop --ttl 7d --description "nightly import" > token.txt`,
+		Args:    cobra.ExactArgs(1),
+	}
+	c.RunE = a.conn.Run(func(ctx context.Context, client *apiclient.Client, args []string) error {
+		if ttl <= 0 {
+			return command.Usagef(c, "--ttl must be greater than 0")
+		}
+		token, err := client.CreateToken(ctx, args[0], description, ttl)
+		if err != nil {
+			return command.Explain(err, "user "+args[0])
+		}
+		if asJSON {
+			return a.PrintJSON(token)
+		}
+		a.Notef("Token %s expires at %s. Its secret is shown only once.", token.ID, token.Expires.UTC().Format(time.RFC3339))
+		_, err = fmt.Fprintln(a.Out, token.Secret)
+		return err
+	})
+	c.Flags().StringVar(&description, "description", "", "what the token is for")
+	c.Flags().Var(command.DurationFlag(&ttl, 30*24*time.Hour), "ttl", "how long the token is valid")
+	c.Flags().BoolVar(&asJSON, "json", false, "print JSON")
+	return c
+}
+
+func (a commands) tokensRevokeCommand() *cobra.Command {
+	return &cobra.Command{
+		Use: "revoke ID", Aliases: []string{"delete", "rm"}, Short: "Revoke a token",
+		Example: `  broker tokens revoke "$(jq -r .id token.json)"`,
+		Args:    cobra.ExactArgs(1),
+		RunE: a.conn.Run(func(ctx context.Context, client *apiclient.Client, args []string) error {
+			if err := client.RevokeToken(ctx, args[0]); err != nil {
+				return command.Explain(err, "token")
+			}
+			a.Notef("Revoked the token.")
+			return nil
+		}),
+	}
+}

@@ -1,0 +1,98 @@
+package accounts
+
+import (
+	"context"
+	"crypto/rand"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/skeinmq/skein/internal/cli/command"
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/transport/apiclient"
+	"github.com/spf13/cobra"
+)
+
+func (a commands) whoamiCommand() *cobra.Command {
+	return &cobra.Command{
+		Use: "whoami", Short: "Print the principal that your credentials identify",
+		Example: `  broker whoami --context prod`,
+		Args:    cobra.NoArgs,
+		RunE: a.conn.Run(func(ctx context.Context, client *apiclient.Client, _ []string) error {
+			principal, err := client.WhoAmI(ctx)
+			if err != nil {
+				return command.Explain(err, "whoami")
+			}
+			_, err = fmt.Fprintln(a.Out, principal)
+			return err
+		}),
+	}
+}
+
+func (a commands) usersCommand() *cobra.Command {
+	list := command.List(a.conn, "users", (*apiclient.Client).Users, func(users []core.UserInfo) *command.Table {
+		t := command.NewTable("NAME", "UPDATED")
+		for _, u := range users {
+			t.Row(u.Name, u.Updated.UTC().Format(time.RFC3339))
+		}
+		return t
+	})
+	return command.Group("users", "Manage users",
+		`Users log in with a password or an API token. Grant them access with "broker acls add".`,
+		list, a.passwordCommand("create", "Create a user", false), a.passwordCommand("passwd", "Change a user's password", true),
+		a.usersDeleteCommand())
+}
+
+// passwordCommand sets the password of a new or an existing user. The API does not distinguish the
+// two, so the command checks first: a typo must not reset a password or add an account.
+func (a commands) passwordCommand(verb, short string, wantExisting bool) *cobra.Command {
+	var file string
+	c := &cobra.Command{
+		Use: verb + " USER", Short: short,
+		Long:    short + ". Without --new-password-file, a random password is printed to stdout.",
+		Example: fmt.Sprintf("  broker users %s alice > alice.txt\n  broker users %[1]s alice --new-password-file alice.txt", verb),
+		Args:    cobra.ExactArgs(1),
+	}
+	c.Flags().StringVar(&file, "new-password-file", "", "`FILE` with the password to set; - for stdin")
+	c.RunE = a.conn.Run(func(ctx context.Context, client *apiclient.Client, args []string) (err error) {
+		name, password := args[0], rand.Text()
+		if c.Flags().Changed("new-password-file") {
+			if password, err = a.ReadSecret(file); err != nil {
+				return command.Usagef(c, "--new-password-file: %w", err)
+			}
+		}
+		users, _, err := client.Users(ctx)
+		switch exists := slices.ContainsFunc(users, func(u core.UserInfo) bool { return u.Name == name }); {
+		case err != nil:
+			return command.Explain(err, "users")
+		case exists && !wantExisting:
+			return fmt.Errorf("user %s already exists; change its password with 'broker users passwd'", name)
+		case !exists && wantExisting:
+			return fmt.Errorf("unknown user %s; see 'broker users list'", name)
+		}
+		if err := client.PutUser(ctx, name, password); err != nil {
+			return command.Explain(err, "user "+name)
+		}
+		a.Notef("Saved user %s.", name)
+		if file == "" {
+			_, err = fmt.Fprintln(a.Out, password)
+		}
+		return err
+	})
+	return c
+}
+
+func (a commands) usersDeleteCommand() *cobra.Command {
+	return &cobra.Command{
+		Use: "delete USER", Aliases: []string{"rm"}, Short: "Delete a user with its tokens, ACLs and quota",
+		Example: `  broker users delete alice`,
+		Args:    cobra.ExactArgs(1),
+		RunE: a.conn.Run(func(ctx context.Context, client *apiclient.Client, args []string) error {
+			if err := client.DeleteUser(ctx, args[0]); err != nil {
+				return command.Explain(err, "user "+args[0])
+			}
+			a.Notef("Deleted user %s.", args[0])
+			return nil
+		}),
+	}
+}

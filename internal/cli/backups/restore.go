@@ -1,0 +1,209 @@
+package backups
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/skeinmq/skein/internal/archive/backup/cut"
+	"github.com/skeinmq/skein/internal/archive/objectstore"
+	"github.com/skeinmq/skein/internal/archive/restore"
+	"github.com/skeinmq/skein/internal/cli/command"
+	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/producing/importing"
+	"github.com/spf13/cobra"
+)
+
+type restoreFlags struct {
+	from        storeFlags
+	request     restore.Request
+	at          string
+	skip        []string
+	yes, dryRun bool
+	patience    time.Duration
+}
+
+func (a commands) restoreCommand() *cobra.Command {
+	var f restoreFlags
+	c := &cobra.Command{
+		Use: "restore", Short: "Restore a cluster or a topic from a backup",
+		Long: `Copy a cut from an object store into a running cluster of any size: topics with
+their offsets, groups, accounts and schemas. This command reads the store, so the
+cluster needs no access to it. It never overwrites a topic. After an
+interruption, repeat it to resume.
+
+With --topic, it restores only those topics with their groups' offsets and the
+schemas that they need, from the newest cut that has them. Existing subjects
+keep their latest version and their settings.`,
+		Example: `  broker restore --from s3://acme-backups/prod
+  broker restore --from s3://acme-backups/prod --at 2h --topic orders --as orders-old`,
+		Args: cobra.NoArgs,
+		RunE: func(c *cobra.Command, _ []string) error {
+			if err := a.parseRestore(&f); err != nil {
+				return command.Usagef(c, "%w", err)
+			}
+			store, err := a.openStore(c, &f.from)
+			if err != nil {
+				return err
+			}
+			client, err := a.conn.Client(c)
+			if err != nil {
+				return err
+			}
+			return a.restore(c.Context(), &f, &restore.Run{Store: store, Client: client, Patience: f.patience, Warn: a.Warn})
+		},
+	}
+	flags := c.Flags()
+	f.from.register(flags)
+	flags.StringVar(&f.at, "at", "", "restore the newest consistent cut up to this `TIME`, or this long ago")
+	flags.StringVar(&f.request.Cluster, "cluster", "", "`ID` of the cluster that took the backup, if the store has several")
+	flags.StringArrayVar(&f.request.Topics, "topic", nil, "restore only this `TOPIC`; repeatable")
+	flags.StringVar(&f.request.As, "as", "", "new `NAME` of the topic")
+	flags.StringSliceVar(&f.skip, "skip", nil, "`PARTS` to leave out: accounts, groups, schemas, tiering, or existing for topics whose names are taken")
+	flags.BoolVar(&f.request.KeepRecords, "keep-records", false, "restore topics with unlimited retention")
+	flags.Int64Var((*int64)(&f.request.Margin), "margin", importing.Margin, "`OFFSETS` that each partition skips at its end, so that lost ones are not reused")
+	flags.BoolVar(&f.dryRun, "dry-run", false, "only show the plan")
+	flags.BoolVarP(&f.yes, "yes", "y", false, "do not ask for confirmation")
+	command.WaitFlag(c, &f.patience)
+	return c
+}
+
+func (a commands) parseRestore(f *restoreFlags) (err error) {
+	r := &f.request
+	if f.at != "" {
+		if r.At, err = a.ParseTime("at", f.at); err != nil {
+			return err
+		}
+	}
+	if r.Margin < 0 || r.Margin > 1e12 {
+		return fmt.Errorf("invalid --margin %d: must be 0 to 1000000000000", r.Margin)
+	}
+	r.Topics = command.Distinct(r.Topics)
+	if r.As != "" {
+		if len(r.Topics) != 1 {
+			return errors.New("--as needs exactly one --topic")
+		}
+		if err := topology.CheckTopicName(r.As, false); err != nil {
+			return fmt.Errorf("--as: %w", err)
+		}
+	}
+	parts := map[string]*bool{"accounts": &r.SkipAccounts, "groups": &r.SkipGroups, "schemas": &r.SkipSchemas, "tiering": &r.SkipTiering, "existing": &r.SkipExisting}
+	for _, part := range f.skip {
+		if parts[part] == nil {
+			return fmt.Errorf("invalid --skip %q: must be accounts, groups, schemas, tiering or existing", part)
+		}
+		*parts[part] = true
+	}
+	return nil
+}
+
+func (a commands) restore(ctx context.Context, f *restoreFlags, run *restore.Run) error {
+	target, err := restore.Inspect(ctx, run.Client)
+	if err != nil {
+		return command.Explain(err, "topics")
+	}
+	f.request.Scan = new(restore.Scan)
+	if run.Plan, err = a.planRestore(ctx, run.Store, f.request, target); err != nil {
+		return command.Explain(err, "restore")
+	}
+	if err := a.printRestorePlan(run.Plan, target); err != nil || f.dryRun {
+		return err
+	}
+	if err := a.Confirm(ctx, f.yes, "Restore?"); err != nil {
+		return err
+	}
+	started := a.Now()
+	if err := a.showProgress("Restoring", run.Progress, func() error { return run.Do(ctx) }); errors.Is(err, restore.ErrExpired) {
+		return fmt.Errorf("%w\nDelete the unfinished topics, and restore a newer cut", err)
+	} else if err != nil {
+		return fmt.Errorf("%w\nUnfinished topics reject writes. Repeat the command to resume, or delete them", command.Explain(err, "restore"))
+	}
+	done := run.Progress()
+	_, err = fmt.Fprintf(a.Out, "Restored %d records (%s) in %s.\n", done.Records, command.FormatBytes(done.Bytes), command.FormatDuration(a.Now().Sub(started).Round(100*time.Millisecond)))
+	return err
+}
+
+// planRestore makes the plan, and shows the progress of request.Scan.
+func (a commands) planRestore(ctx context.Context, store objectstore.Store, request restore.Request, target restore.Target) (plan *restore.Plan, err error) {
+	err = a.showProgress("Finding schema ids", request.Scan.Progress, func() (err error) {
+		plan, err = restore.NewPlan(ctx, store, request, target)
+		return err
+	})
+	return plan, err
+}
+
+func (a commands) printRestorePlan(p *restore.Plan, target restore.Target) error {
+	var text strings.Builder
+	fmt.Fprintf(&text, "Cut:      %s (%s ago) of cluster %s\n", cut.FormatTime(p.Cut.Time), a.Ago(p.Cut.Time), command.PrintableID(p.Cut.Cluster))
+	fmt.Fprintf(&text, "Target:   cluster %s at %s\n", target.Cluster, a.conn.Brokers)
+	var groups []string
+	for _, g := range p.Groups {
+		groups = append(groups, g.Name)
+	}
+	slices.Sort(groups)
+	fmt.Fprintf(&text, "Groups:   %d\n", len(slices.Compact(groups)))
+	if accounts := p.Shared.Accounts; !accounts.IsZero() {
+		fmt.Fprintf(&text, "Accounts: users %d, tokens %d, ACLs %d, quotas %d; existing ones are kept\n",
+			len(accounts.Users), len(accounts.Tokens), len(accounts.ACLs), len(accounts.Quotas))
+	}
+	if versions := p.Shared.Schemas.Versions; len(versions) > 0 && p.Partial {
+		fmt.Fprintf(&text, "Schemas:  %d; existing subjects keep their latest version and settings\n", len(versions))
+		for _, v := range versions {
+			state := ""
+			if v.Deleted {
+				state = ", soft-deleted"
+			}
+			fmt.Fprintf(&text, "          %s version %d (id %d%s)\n", command.PrintableID(v.Subject), v.Version, v.ID, state)
+		}
+	} else if len(versions) > 0 {
+		fmt.Fprintf(&text, "Schemas:  %d\n", len(versions))
+	}
+	if p.Margin > 0 {
+		fmt.Fprintf(&text, "Margin:   each partition skips %d offsets at its end\n", p.Margin)
+	}
+	t := command.NewTable("TOPIC", ">PARTITIONS", ">OFFSETS", "ACTION")
+	for _, topic := range p.Topics {
+		action := string(topic.Action)
+		if topic.Name != topic.Original {
+			action += " from " + topic.Original
+		}
+		t.Row(command.PrintableID(topic.Name), command.Decimal(topic.Partitions), command.Decimal(topic.Offsets()), action)
+	}
+	if len(p.Topics) == 0 {
+		text.WriteString("The cut has no topics.\n")
+	} else {
+		_ = t.Write(&text) // a Builder never fails
+	}
+	for _, note := range p.Notes {
+		fmt.Fprintln(&text, note)
+	}
+	_, err := fmt.Fprint(a.Out, text.String())
+	return err
+}
+
+// showProgress runs a step of a restore, with a status line on a terminal and otherwise a line every
+// 10 s. It shows nothing while the step has no offsets to process.
+func (a commands) showProgress(label string, progress func() restore.Progress, step func() error) error {
+	show, interval := func(line string) { a.Notef("%s", line) }, 10*time.Second
+	if a.Terminal(a.Err) {
+		show, interval = a.Status, time.Second
+		defer a.Status("")
+	}
+	done := make(chan error, 1)
+	go func() { done <- step() }()
+	tick := time.NewTicker(interval)
+	defer tick.Stop()
+	for {
+		select {
+		case err := <-done:
+			return err
+		case <-tick.C:
+			if p := progress(); p.TotalOffsets > 0 {
+				show(fmt.Sprintf("%s: %d of %d offsets (%d%%), %s", label, p.Offsets, p.TotalOffsets, 100*p.Offsets/p.TotalOffsets, command.FormatBytes(p.Bytes)))
+			}
+		}
+	}
+}

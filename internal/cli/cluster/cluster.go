@@ -1,0 +1,286 @@
+// Package cluster implements "broker cluster". It fetches and prints; package upkeep computes plans,
+// verification results and the losses of a recovery.
+package cluster
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/skeinmq/skein/internal/cli/command"
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/transport/apiclient"
+	"github.com/spf13/cobra"
+)
+
+// errNotReady makes cluster status fail when a broker does not do its work, for health checks.
+var errNotReady = errors.New("not every broker is ready")
+
+type commands struct {
+	*command.Env
+	conn *command.Connection
+}
+
+// Command returns "broker cluster".
+func Command(env *command.Env, conn *command.Connection) *cobra.Command {
+	a := commands{env, conn}
+	return command.Group("cluster", "Inspect and manage the cluster", `Inspect and manage the cluster. State is reported by the contacted broker.`,
+		a.clusterStatusCommand(), a.clusterRingCommand(), a.clusterGenerationsCommand(), a.clusterVerifyCommand(), a.clusterPlanCommand(),
+		a.clusterRecoverCommand(), a.clusterUpgradeCommand())
+}
+
+func (a commands) clusterStatusCommand() *cobra.Command {
+	var v command.WatchFlags
+	c := &cobra.Command{
+		Use: "status", Short: "Show brokers, leaders and replica state",
+		Long: `Show each broker's readiness, each range's leader and replica lag, and the disk
+usage of the contacted broker. The exit code is 1 if that broker is unreachable
+or any broker is not ready.`,
+		Example: `  broker cluster status
+  broker cluster status --watch
+  broker cluster status --json | jq .storage.free`,
+		Args: cobra.NoArgs,
+		RunE: a.conn.Run(func(ctx context.Context, client *apiclient.Client, _ []string) error {
+			ready := true
+			err := a.Show(ctx, v, func() (command.Snapshot, error) {
+				cluster, raw, err := client.Cluster(ctx)
+				if err != nil {
+					return command.Snapshot{}, command.Explain(err, "cluster")
+				}
+				ready = !slices.ContainsFunc(cluster.Brokers, func(b topology.BrokerStatus) bool { return !b.Ready && !b.Leaving })
+				return command.Snapshot{JSON: raw, State: stableState(cluster), Print: func() error { return a.describeCluster(cluster) }}, nil
+			})
+			if err == nil && !ready && !v.Watch {
+				return errNotReady
+			}
+			return err
+		}),
+	}
+	v.Register(c, time.Second)
+	return c
+}
+
+// stableState clears the fields that change constantly, so that --watch ignores them. It modifies
+// the replicas in place.
+func stableState(cluster core.ClusterInfo) core.ClusterInfo {
+	cluster.Storage.Free, cluster.Storage.Bytes, cluster.Storage.Total = 0, 0, 0
+	for _, r := range cluster.Ranges {
+		for i := range r.Replicas {
+			r.Replicas[i].LastHeard = time.Time{}
+		}
+	}
+	return cluster
+}
+
+func (a commands) clusterRingCommand() *cobra.Command {
+	var v command.WatchFlags
+	c := &cobra.Command{
+		Use: "ring", Short: "Show the ring's ranges and their leaders",
+		Long: `Show each range in ring order: its tokens, leader and followers, and the version,
+age and cause of its current generation (genesis, failover, return, restart,
+goodbye or new disk).`,
+		Example: `  broker cluster ring
+  broker cluster ring --watch --json`,
+		Args: cobra.NoArgs,
+		RunE: a.conn.Run(func(ctx context.Context, client *apiclient.Client, _ []string) error {
+			return a.Show(ctx, v, func() (command.Snapshot, error) {
+				cluster, raw, err := client.Cluster(ctx)
+				if err != nil {
+					return command.Snapshot{}, command.Explain(err, "cluster")
+				}
+				var whole struct {
+					Ranges json.RawMessage `json:"ranges"`
+				}
+				if err := json.Unmarshal(raw, &whole); err != nil {
+					return command.Snapshot{}, err
+				}
+				return command.Snapshot{JSON: whole.Ranges, State: stableState(cluster).Ranges, Print: func() error { return a.describeRing(cluster.Ranges) }}, nil
+			})
+		}),
+	}
+	v.Register(c, time.Second)
+	return c
+}
+
+func (a commands) clusterGenerationsCommand() *cobra.Command {
+	var (
+		v          command.WatchFlags
+		token, key string
+	)
+	c := &cobra.Command{
+		Use: "generations", Short: "Show the leadership history of a token or key",
+		Long: `Show the generations that covered a token or partition key, oldest first, with
+their parents, leader, followers, time, deciding broker and cause. Without --token
+or --key, show the generations of the whole ring.`,
+		Example: `  broker cluster generations --key customer-17
+  broker cluster generations --token -3074457345618258603 --json`,
+		Args: cobra.NoArgs,
+		RunE: a.conn.Run(func(ctx context.Context, client *apiclient.Client, _ []string) error {
+			return a.Show(ctx, v, func() (command.Snapshot, error) {
+				list, raw, err := client.Generations(ctx, token, key)
+				if err != nil {
+					return command.Snapshot{}, command.Explain(err, "generations")
+				}
+				return command.Snapshot{JSON: raw, State: list, Print: func() error { return a.describeGenerations(list) }}, nil
+			})
+		}),
+	}
+	c.Flags().StringVar(&token, "token", "", "show only generations that cover this token")
+	c.Flags().StringVar(&key, "key", "", "show only generations that cover this partition key")
+	c.MarkFlagsMutuallyExclusive("token", "key")
+	v.Register(c, time.Second)
+	return c
+}
+
+func (a commands) describeRing(ranges []topology.RangeStatus) error {
+	t := command.NewTable(">FROM TOKEN", ">TO", ">LEADER", "FOLLOWERS", ">VERSION", "STATE", ">SINCE", "WHY")
+	for _, r := range ranges {
+		g := r.Generation
+		t.Row(command.Decimal(g.Start), command.Decimal(g.End), command.Decimal(g.Leader), ordinals(g.Followers), command.Decimal(g.Version), stateText(r), a.Ago(time.UnixMilli(g.Timestamp)), g.Reason)
+	}
+	return t.Write(a.Out)
+}
+
+func (a commands) describeGenerations(list []topology.Generation) error {
+	t := command.NewTable("DECIDED", ">FROM TOKEN", ">VERSION", ">LEADER", "FOLLOWERS", ">BY", "WHY", "PARENTS", "TX")
+	for _, g := range list {
+		parents := make([]string, len(g.Parents))
+		for i, p := range g.Parents {
+			parents[i] = command.Decimal(p.Start) + "@" + command.Decimal(p.Version)
+		}
+		t.Row(command.FormatTime(time.UnixMilli(g.Timestamp)), command.Decimal(g.Start), command.Decimal(g.Version), command.Decimal(g.Leader), ordinals(g.Followers),
+			command.Decimal(g.TxLeader), g.Reason, strings.Join(parents, " "), g.Tx.String())
+	}
+	return t.Write(a.Out)
+}
+
+func ordinals(list []topology.Ordinal) string {
+	texts := make([]string, len(list))
+	for i, o := range list {
+		texts[i] = command.Decimal(o)
+	}
+	return strings.Join(texts, " ")
+}
+
+func stateText(r topology.RangeStatus) string {
+	if r.Waits == "" {
+		return r.State
+	}
+	return r.State + ": " + r.Waits
+}
+
+// replicasText tells how the replicas of a range stand, leader first.
+func replicasText(r topology.RangeStatus) string {
+	texts := make([]string, 0, len(r.Replicas))
+	for _, p := range r.Replicas {
+		text := command.Decimal(p.Ordinal)
+		switch {
+		case p.Role == "leader":
+			text += " leads"
+		case !p.Connected:
+			text += " disconnected"
+		case p.InStep:
+			text += " in sync"
+		default:
+			text += fmt.Sprintf(" lags %d records, %s", p.LagRecords, command.FormatBytes(p.LagBytes))
+		}
+		if p.Missing > 0 {
+			text += fmt.Sprintf(" (repairing %d older records)", p.Missing)
+		}
+		texts = append(texts, text)
+	}
+	if len(texts) == 0 {
+		return "-"
+	}
+	return strings.Join(texts, ", ")
+}
+
+func (a commands) describeCluster(cluster core.ClusterInfo) error {
+	out := bufio.NewWriter(a.Out)
+	s := cluster.Storage
+	disk := fmt.Sprintf("%s free, including %s reserved", command.FormatBytes(s.Free), command.FormatBytes(s.Reserve))
+	if s.Full {
+		disk += "; FULL: writes are rejected until space is freed"
+	}
+	about := [][2]string{
+		{"Cluster", cluster.ClusterID.String()}, {"Brokers", command.Decimal(cluster.Size)}, {"Epoch", command.Decimal(cluster.Epoch)},
+		{"Data", fmt.Sprintf("%s in %s, flush %s", command.FormatBytes(s.Bytes), s.Dir, s.Flush)}, {"Disk", disk},
+	}
+	if l := cluster.FeatureLevels; l.Active < l.Supported && cluster.Waits == "" {
+		about = append(about, [2]string{"Upgrade", fmt.Sprintf(`feature level %d of %d; run "broker cluster upgrade" once all brokers are updated`, l.Active, l.Supported)})
+	}
+	if cluster.Waits != "" {
+		about[0] = [2]string{"Cluster", "not formed yet; waiting for " + cluster.Waits}
+	}
+	if err := command.WriteFields(out, about...); err != nil {
+		return err
+	}
+	fmt.Fprintln(out)
+	zoned := slices.ContainsFunc(cluster.Brokers, func(b topology.BrokerStatus) bool { return b.Zone != "" })
+	columns := func(ordinal, host, zone string, rest ...string) []string {
+		if zoned {
+			return append([]string{ordinal, host, zone}, rest...)
+		}
+		return append([]string{ordinal, host}, rest...)
+	}
+	t := command.NewTable(columns(">ORDINAL", "HOST", "ZONE", "READY", "VERSION", ">UP", "PORTS")...)
+	for _, b := range cluster.Brokers {
+		ready := "yes"
+		switch {
+		case b.Leaving:
+			ready = strings.Join(b.Reasons, "; ") // "leaving: " and what it waits for
+		case !b.Ready:
+			ready = "no: " + strings.Join(b.Reasons, "; ")
+		}
+		t.Row(columns(command.Decimal(b.Ordinal), b.Host, cmp.Or(b.Zone, "-"), ready, b.Version, a.Ago(b.Started), portsText(b.Ports))...)
+	}
+	if err := t.Write(out); err != nil {
+		return err
+	}
+	for _, b := range cluster.Brokers {
+		for _, t := range b.Troubles {
+			fmt.Fprintf(out, "\nbroker %d: %s\n    %s\n", b.Ordinal, t.What, t.Do)
+		}
+	}
+	if len(cluster.Ranges) > 0 {
+		fmt.Fprintln(out)
+		t := command.NewTable(">FROM TOKEN", ">LEADER", ">VERSION", "STATE", ">SINCE", "WHY", "REPLICAS")
+		for _, r := range cluster.Ranges {
+			g := r.Generation
+			t.Row(command.Decimal(g.Start), command.Decimal(g.Leader), command.Decimal(g.Version), stateText(r), a.Ago(time.UnixMilli(g.Timestamp)), g.Reason, replicasText(r))
+		}
+		if err := t.Write(out); err != nil {
+			return err
+		}
+	}
+	if err := out.Flush(); err != nil || len(cluster.Ranges) == 0 || !a.Terminal(a.Out) {
+		return err
+	}
+	_, err := fmt.Fprint(a.Out, rangeLegend)
+	return err
+}
+
+// rangeLegend follows the ranges of cluster status on a terminal. Scripts get only the table.
+const rangeLegend = `
+Each row is a range: a share of all topics' partitions, with one leader. A partition
+belongs to the range that holds its token, a 64-bit position on the hash ring.
+VERSION counts the range's leadership terms; SINCE and WHY describe the latest.
+'broker topics describe TOPIC' shows the leader of each partition.
+`
+
+// portsText lists ports by number.
+func portsText(ports map[string]int) string {
+	names := slices.SortedFunc(maps.Keys(ports), func(a, b string) int { return cmp.Or(ports[a]-ports[b], strings.Compare(a, b)) })
+	for i, name := range names {
+		names[i] = fmt.Sprintf("%s %d", name, ports[name])
+	}
+	return strings.Join(names, ", ")
+}

@@ -1,0 +1,23 @@
+package cluster
+
+import (
+	"reflect"
+	"testing"
+	"time"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/topology"
+)
+
+func TestWatchIgnoresHeartbeatsAndDiskUsage(t *testing.T) {
+	state := func(tick, lag int64) core.ClusterInfo {
+		replica := topology.ReplicaStatus{LastHeard: time.Unix(tick, 0), LagRecords: lag}
+		return stableState(core.ClusterInfo{
+			Ranges:  []topology.RangeStatus{{Replicas: []topology.ReplicaStatus{replica}}},
+			Storage: core.StorageInfo{Free: tick, Bytes: tick},
+		})
+	}
+	if !reflect.DeepEqual(state(1, 0), state(2, 0)) || reflect.DeepEqual(state(1, 0), state(1, 5)) {
+		t.Error("only replica lag should count as a change")
+	}
+}

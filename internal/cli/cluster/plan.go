@@ -1,0 +1,163 @@
+package cluster
+
+import (
+	"bufio"
+	"errors"
+	"fmt"
+	"io"
+	"strconv"
+	"strings"
+
+	"github.com/skeinmq/skein/internal/cli/command"
+	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/metadata/upkeep"
+	"github.com/spf13/cobra"
+)
+
+func (a commands) clusterPlanCommand() *cobra.Command {
+	var copyRate int64
+	var zones []string
+	scale := planCommand(a, planned[int]{
+		parse: parseInteger,
+		use:   "scale N", short: "Preview scaling to N brokers", example: "  broker cluster plan scale 6\n  broker cluster plan scale 3 --copy-rate 250MiB --json",
+		long: `Preview scaling to N brokers: which ranges get new leaders and replicas, and how
+much data is copied. When scaling down, estimate the drain time and warn if it
+exceeds the brokers' drain-timeout.`,
+		plan: func(v upkeep.View, n int) (upkeep.Plan, error) {
+			p, err := upkeep.PlanScale(v, n, zones...)
+			if err == nil {
+				p.EstimateDrain(v, n, copyRate)
+			}
+			return p, err
+		},
+	})
+	scale.Flags().Var(command.BytesFlag(&copyRate, upkeep.DefaultCopyRate), "copy-rate", "bytes per second that one broker can copy, for the drain estimate")
+	scale.Flags().StringSliceVar(&zones, "zones", nil, "zones of the added brokers, in order (default: each joins the smallest zone)")
+	scale.PreRunE = func(c *cobra.Command, _ []string) error {
+		if copyRate <= 0 {
+			return command.Usagef(c, "invalid --copy-rate: must be greater than 0")
+		}
+		return nil
+	}
+	return command.Group("plan", "Preview a cluster change", `Preview a cluster change without applying it: which ranges move or risk losing
+quorum, how much data is copied, and which consumer groups pause.`,
+		scale,
+		planCommand(a, planned[int]{
+			parse: parseInteger,
+			use:   "restart ORDINAL", short: "Preview restarting a broker", example: "  broker cluster plan restart 2",
+			long: `Preview restarting a broker: which brokers take over its ranges, and whether
+those ranges keep accepting writes.`,
+			plan: func(v upkeep.View, n int) (upkeep.Plan, error) { return upkeep.PlanRestart(v, topology.Ordinal(n)) },
+		}),
+		planCommand(a, planned[string]{
+			parse: func(zone string) (string, error) { return zone, nil },
+			use:   "zone-loss ZONE", short: "Preview losing a zone", example: "  broker cluster plan zone-loss eu-west-1a",
+			long: `Preview losing every broker in a zone: which brokers take over, and whether all
+ranges keep accepting writes.`,
+			plan: upkeep.PlanZoneLoss,
+		}))
+}
+
+// planned describes a plan subcommand with one argument of type T.
+type planned[T any] struct {
+	use, short, long, example string
+	parse                     func(string) (T, error)
+	plan                      func(upkeep.View, T) (upkeep.Plan, error)
+}
+
+func parseInteger(text string) (int, error) {
+	n, err := strconv.Atoi(text)
+	if err != nil {
+		return 0, errors.New("must be an integer")
+	}
+	return n, nil
+}
+
+func planCommand[T any](a commands, p planned[T]) *cobra.Command {
+	var asJSON bool
+	c := &cobra.Command{
+		Use: p.use, Short: p.short, Long: p.long, Example: p.example, Args: cobra.ExactArgs(1),
+		RunE: func(c *cobra.Command, args []string) error {
+			arg, err := p.parse(args[0])
+			if err != nil {
+				return command.Usagef(c, "invalid argument %q: %v", args[0], err)
+			}
+			client, err := a.conn.Client(c)
+			if err != nil {
+				return err
+			}
+			ctx := c.Context()
+			view, err := upkeep.Look(ctx, client)
+			if err != nil {
+				return command.Explain(err, "cluster")
+			}
+			plan, err := p.plan(view, arg)
+			if err != nil {
+				return err
+			}
+			if asJSON {
+				return a.PrintJSON(plan)
+			}
+			return a.describePlan(&plan)
+		},
+	}
+	c.Flags().BoolVar(&asJSON, "json", false, "print JSON")
+	return c
+}
+
+func (a commands) describePlan(p *upkeep.Plan) error {
+	out := bufio.NewWriter(a.Out)
+	fmt.Fprintf(out, "Plan: %s\n\n", p.Change)
+	if err := describeMoves(out, p.Moves); err != nil {
+		return err
+	}
+	for _, r := range p.Risks {
+		mark := "Warning"
+		if r.Stops {
+			mark = "WRITES STOP"
+		}
+		fmt.Fprintf(out, "%s: %s: %s\n", mark, r.Where, r.What)
+	}
+	if len(p.Risks) == 0 {
+		fmt.Fprintln(out, "Every range keeps its quorum.")
+	}
+	fmt.Fprintf(out, "Copied before the first write: %s. Copied afterwards, by repair: %s", command.FormatBytes(p.CopyBefore), command.FormatBytes(p.CopyAfter))
+	texts := make([]string, len(p.Copies))
+	for i, c := range p.Copies {
+		texts[i] = fmt.Sprintf("broker %d %s", c.Broker, command.FormatBytes(c.Bytes))
+	}
+	if len(texts) > 0 {
+		fmt.Fprintf(out, " (%s)", strings.Join(texts, ", "))
+	}
+	fmt.Fprintln(out, ".")
+	if d := p.Drain; d != nil {
+		fmt.Fprintf(out, "Estimated drain time: %ds (drain-timeout is %ds).\n", d.Seconds, d.TimeoutSeconds)
+	}
+	for _, g := range p.Groups {
+		fmt.Fprintf(out, "Group %s pauses briefly on %d of its %d partitions.\n", g.Group, g.Partitions, g.Of)
+	}
+	if len(p.Groups) == 0 {
+		fmt.Fprintln(out, "No consumer group is affected.")
+	}
+	return out.Flush()
+}
+
+func describeMoves(out io.Writer, moves []upkeep.Move) error {
+	if len(moves) == 0 {
+		fmt.Fprintln(out, "No range moves.")
+		return nil
+	}
+	t := command.NewTable(">FROM TOKEN", ">TO", "LEADER", "REPLICAS", ">LOGS", ">DATA")
+	for _, m := range moves {
+		leader := strconv.Itoa(int(m.From))
+		if m.To != m.From {
+			leader += " -> " + strconv.Itoa(int(m.To))
+		}
+		t.Row(strconv.FormatInt(int64(m.Start), 10), strconv.FormatInt(int64(m.End), 10), leader, ordinalsOf(m.Replicas), strconv.Itoa(m.Logs), command.FormatBytes(m.Bytes))
+	}
+	if err := t.Write(out); err != nil {
+		return err
+	}
+	_, err := fmt.Fprintln(out)
+	return err
+}

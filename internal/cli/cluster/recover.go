@@ -1,0 +1,149 @@
+package cluster
+
+import (
+	"bufio"
+	"cmp"
+	"fmt"
+	"io"
+	"strconv"
+	"strings"
+
+	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/cli/command"
+	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/metadata/upkeep"
+	"github.com/spf13/cobra"
+)
+
+func (a commands) clusterRecoverCommand() *cobra.Command {
+	var (
+		lost   []string
+		margin int64
+		yes    bool
+		asJSON bool
+	)
+	c := &cobra.Command{
+		Use: "recover", Short: "Recover ranges that have permanently lost their quorum",
+		Long: `A range that has lost a majority of its replicas rejects writes until they return.
+If their disks are permanently lost, this command resumes the range on the
+surviving replicas. Records stored only on the lost disks are lost.
+
+Without --lost it changes nothing: it shows the unavailable replicas, the expected
+data loss and the command to confirm. A disk declared lost can never rejoin;
+restart its broker with an empty data directory.`,
+		Example: `  broker cluster recover
+  broker cluster recover --lost 1=5f0c6e5e-0f0b-4f39-9d0e-6f9d2f6a1c11 --lost 2=0b7f3a52-77a1-4b8e-8f37-52a3c6de90aa`,
+		Args: cobra.NoArgs,
+		RunE: func(c *cobra.Command, _ []string) error {
+			replicas, err := parseLost(lost)
+			if err != nil {
+				return command.Usage(c, err)
+			}
+			if margin < 0 {
+				return command.Usagef(c, "invalid --margin %d: must not be negative", margin)
+			}
+			client, err := a.conn.Client(c)
+			if err != nil {
+				return err
+			}
+			ctx := c.Context()
+			view, err := upkeep.Look(ctx, client)
+			if err != nil {
+				return command.Explain(err, "cluster")
+			}
+			away, losses, err := upkeep.Losses(view, replicas)
+			if err != nil {
+				return err
+			}
+			if len(replicas) == 0 {
+				if asJSON {
+					return a.PrintJSON(map[string]any{"away": append([]topology.Replica{}, away...), "losses": append([]upkeep.Loss{}, losses...)})
+				}
+				return a.proposeRecovery(away, losses)
+			}
+			if err := describeLosses(a.Err, losses); err != nil {
+				return err
+			}
+			if err := a.Confirm(ctx, yes, "Declare these disks permanently lost?"); err != nil {
+				return err
+			}
+			done, err := client.Recover(ctx, replicas, margin)
+			if err != nil {
+				return command.Explain(err, "cluster")
+			}
+			if asJSON {
+				return a.PrintJSON(done)
+			}
+			_, err = fmt.Fprintf(a.Out, "Recovering %d ranges on the surviving replicas; check progress with 'broker cluster status'.\n"+
+				"Restart the affected brokers with empty data directories, then run 'broker cluster verify'.\n", len(done.Ranges))
+			return err
+		},
+	}
+	c.Flags().StringSliceVar(&lost, "lost", nil, "`ORDINAL=DISK` of a permanently lost replica (repeatable)")
+	c.Flags().Int64Var(&margin, "margin", 0, "offset gap that prevents offset reuse (default 1000000)")
+	c.Flags().BoolVarP(&yes, "yes", "y", false, "skip the confirmation prompt")
+	c.Flags().BoolVar(&asJSON, "json", false, "print JSON")
+	return c
+}
+
+func parseLost(texts []string) ([]topology.Replica, error) {
+	var list []topology.Replica
+	for _, text := range texts {
+		ordinal, disk, _ := strings.Cut(text, "=")
+		n, err := strconv.ParseUint(ordinal, 10, 31)
+		id, idErr := uuid.Parse(disk)
+		if err != nil || idErr != nil {
+			return nil, fmt.Errorf("invalid --lost %q: expected ORDINAL=DISK, as printed by 'broker cluster recover'", text)
+		}
+		list = append(list, topology.Replica{Ordinal: topology.Ordinal(n), Disk: id})
+	}
+	return list, nil
+}
+
+// proposeRecovery shows what would be lost, and how to go on.
+func (a commands) proposeRecovery(away []topology.Replica, losses []upkeep.Loss) error {
+	if len(losses) == 0 {
+		text := "Every range has a majority of its replicas: there is nothing to recover."
+		if len(away) > 0 {
+			text += "\nRestart a broker that lost its disk with an empty data directory; it is repaired from the other replicas."
+		}
+		_, err := fmt.Fprintln(a.Out, text)
+		return err
+	}
+	out := bufio.NewWriter(a.Out)
+	if err := describeLosses(out, losses); err != nil {
+		return err
+	}
+	fmt.Fprint(out, "\nNothing was changed. If any of these disks can be restored, start its broker instead. If they are permanently lost, run:\n\n  broker cluster recover")
+	fmt.Fprint(out, a.conn.GivenFlags())
+	for _, r := range away {
+		fmt.Fprintf(out, " --lost %d=%s", r.Ordinal, r.Disk)
+	}
+	fmt.Fprintln(out)
+	return out.Flush()
+}
+
+func describeLosses(out io.Writer, losses []upkeep.Loss) error {
+	if len(losses) == 0 {
+		_, err := fmt.Fprintln(out, "No range loses its quorum; the disks are only barred from rejoining.")
+		return err
+	}
+	t := command.NewTable("RANGE", "LEFT", ">LOGS", ">KNOWN TO BE LOST", "THEN")
+	for _, l := range losses {
+		then := "resumes"
+		switch {
+		case len(l.Left) == 0:
+			then = "unrecoverable: no surviving replica"
+		case len(l.Absent) > 0:
+			then = "waits for " + ordinalsOf(l.Absent)
+		}
+		t.Row(l.Range, ordinalsOf(l.Left), strconv.Itoa(l.Logs), strconv.FormatInt(l.Missing, 10)+" records", then)
+	}
+	if err := t.Write(out); err != nil {
+		return err
+	}
+	_, err := fmt.Fprintln(out, "Recently acknowledged records that no surviving replica knows about are also lost.")
+	return err
+}
+
+func ordinalsOf(list []topology.Ordinal) string { return cmp.Or(ordinals(list), "-") }

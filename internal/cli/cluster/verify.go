@@ -1,0 +1,97 @@
+package cluster
+
+import (
+	"bufio"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/skeinmq/skein/internal/cli/command"
+	"github.com/skeinmq/skein/internal/metadata/upkeep"
+	"github.com/spf13/cobra"
+)
+
+// errFindings makes cluster verify fail when something is wrong.
+var errFindings = errors.New("cluster verification failed")
+
+func (a commands) clusterVerifyCommand() *cobra.Command {
+	var (
+		asJSON bool
+		quick  bool
+		rate   int64
+		wait   time.Duration
+	)
+	c := &cobra.Command{
+		Use: "verify", Short: "Verify the ring, generations and replica consistency",
+		Long: `Verify that the brokers agree, that the ranges cover the ring and have a quorum,
+and that all replicas hold identical copies of every retained record. Brokers
+checksum their logs at no more than --rate; no records are transferred. Each
+problem is printed with a remedy, and the exit code is 1 if there are any.`,
+		Example: `  broker cluster verify
+  broker cluster verify --quick
+  broker cluster verify --rate 200MiB --json`,
+		Args: cobra.NoArgs,
+		RunE: func(c *cobra.Command, _ []string) error {
+			if rate < 1<<10 {
+				return command.Usagef(c, "invalid --rate %s: must be at least 1KiB", command.FormatBytes(rate))
+			}
+			client, err := a.conn.Client(c)
+			if err != nil {
+				return err
+			}
+			ctx := c.Context()
+			opt := upkeep.Options{Rate: rate, Patience: wait}
+			if quick {
+				opt.Rate = 0
+			}
+			if a.Terminal(a.Err) {
+				opt.Progress = func(done, all int) { a.Status(fmt.Sprintf("comparing log %d of %d", done+1, all)) }
+			}
+			report, err := upkeep.Verify(ctx, client, opt)
+			a.Status("")
+			if err != nil {
+				return command.Explain(err, "cluster")
+			}
+			if asJSON {
+				err = a.PrintJSON(report)
+			} else {
+				err = a.describeReport(&report, quick)
+			}
+			if err == nil && len(report.Findings) > 0 {
+				return errFindings
+			}
+			return err
+		},
+	}
+	c.Flags().BoolVar(&asJSON, "json", false, "print JSON")
+	c.Flags().BoolVar(&quick, "quick", false, "check only brokers, ring and generations; do not read records")
+	c.Flags().Var(command.BytesFlag(&rate, 64<<20), "rate", "total read rate of all brokers, in bytes per second")
+	c.Flags().Var(command.DurationFlag(&wait, 5*time.Second), "wait", "how long to retry transient failures, such as a leader change")
+	return c
+}
+
+func (a commands) describeReport(r *upkeep.Report, quick bool) error {
+	out := bufio.NewWriter(a.Out)
+	for _, f := range r.Findings {
+		fmt.Fprintf(out, "%s: %s\n    %s\n", f.Where, f.What, f.Do)
+	}
+	for _, note := range r.Notes {
+		fmt.Fprintf(out, "Note: %s.\n", note)
+	}
+	if len(r.Findings)+len(r.Notes) > 0 {
+		fmt.Fprintln(out)
+	}
+	fmt.Fprintf(out, "Checked: %d brokers, %d ranges", r.Brokers, r.Ranges)
+	if !quick {
+		fmt.Fprintf(out, ", %d records of %d logs on all replicas (%s read)", r.Records, r.Logs, command.FormatBytes(r.Bytes))
+	}
+	switch n := len(r.Findings); n {
+	case 0:
+		fmt.Fprint(out, ". No problems found.\n")
+	case 1:
+		fmt.Fprint(out, ". 1 problem found.\n")
+	default:
+		fmt.Fprintf(out, ". %d problems found.\n", n)
+	}
+	return out.Flush()
+}

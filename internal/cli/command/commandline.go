@@ -1,0 +1,118 @@
+package command
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"os/signal"
+	"strconv"
+	"strings"
+	"syscall"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+)
+
+// helpWidth is how wide the help of flags is, in characters.
+const helpWidth = 110
+
+// usageError is a command line that makes no sense: nothing was done.
+type usageError struct {
+	command string // "broker produce"
+	err     error
+}
+
+func (e *usageError) Error() string {
+	return fmt.Sprintf("%v\nSee '%s --help'.", e.err, e.command)
+}
+
+func (e *usageError) Unwrap() error { return e.err }
+
+// Usage marks err as one of the command line of c: it ends the process with status 2, and names the help.
+func Usage(c *cobra.Command, err error) error { return &usageError{command: c.CommandPath(), err: err} }
+
+func Usagef(c *cobra.Command, format string, args ...any) error {
+	return Usage(c, fmt.Errorf(format, args...))
+}
+
+// Finish gives root and all below it the errors and the help that all commands have.
+func Finish(root *cobra.Command) {
+	root.SilenceErrors, root.SilenceUsage = true, true
+	root.SetFlagErrorFunc(func(c *cobra.Command, err error) error { return Usage(c, withEquivalent(c, flagError(err))) })
+	root.SetUsageTemplate(strings.NewReplacer(
+		".FlagUsages", ".FlagUsagesWrapped "+strconv.Itoa(helpWidth),
+		"{{if .Runnable}}", "{{if not .HasAvailableSubCommands}}", // a Group runs only to show its help
+	).Replace(root.UsageTemplate()))
+	finishArgs(root)
+}
+
+func finishArgs(c *cobra.Command) {
+	checkFlags(c.Flags())
+	checkFlags(c.PersistentFlags())
+	if check := c.Args; check != nil {
+		c.Args = func(c *cobra.Command, args []string) error {
+			if err := checkSplitValues(c, args); err != nil {
+				return err
+			}
+			if check(c, args) != nil {
+				return Usage(c, argsError(c, args))
+			}
+			return checkMissingDashes(c, args)
+		}
+	}
+	for _, sub := range c.Commands() {
+		finishArgs(sub)
+	}
+}
+
+// flagError says what is wrong with the value of a flag, without the words of the functions that read it.
+func flagError(err error) error {
+	var wrong *pflag.InvalidValueError
+	if !errors.As(err, &wrong) {
+		return err
+	}
+	var number *strconv.NumError
+	switch cause := errors.Unwrap(wrong); {
+	case !errors.As(cause, &number):
+		return fmt.Errorf("--%s: %w", wrong.GetFlag().Name, cause)
+	case number.Func == "ParseBool":
+		return fmt.Errorf("invalid --%s %q: must be true or false", wrong.GetFlag().Name, wrong.GetValue())
+	case errors.Is(cause, strconv.ErrRange):
+		return fmt.Errorf("invalid --%s %s: out of range", wrong.GetFlag().Name, wrong.GetValue())
+	}
+	return fmt.Errorf("invalid --%s %q: not a valid number", wrong.GetFlag().Name, wrong.GetValue())
+}
+
+// argsError says which arguments c takes, as its usage line names them.
+func argsError(c *cobra.Command, args []string) error {
+	_, takes, _ := strings.Cut(c.Use, " ")
+	switch {
+	case takes == "" || strings.HasPrefix(takes, "-"):
+		return fmt.Errorf("unexpected argument %q: '%s' takes only flags", args[0], c.CommandPath())
+	case len(args) == 0:
+		return fmt.Errorf("missing argument %s; usage: %s %s", strings.Trim(strings.Fields(takes)[0], "."), c.CommandPath(), takes)
+	}
+	return fmt.Errorf("unexpected argument %q; usage: %s %s", args[len(args)-1], c.CommandPath(), takes)
+}
+
+// endWithPipe makes a write to a closed pipe fail instead of ending the process, so that a member can leave its group, and takes
+// that failure for the end: head and its like have what they want.
+func endWithPipe(c *cobra.Command) {
+	if run := c.RunE; run != nil {
+		c.RunE = func(c *cobra.Command, args []string) error {
+			broken := make(chan os.Signal, 1)
+			signal.Notify(broken, syscall.SIGPIPE)
+			defer signal.Stop(broken)
+			err := run(c, args)
+			var output *fs.PathError // a connection that breaks is none
+			if errors.As(err, &output) && errors.Is(output, syscall.EPIPE) {
+				return nil
+			}
+			return err
+		}
+	}
+	for _, sub := range c.Commands() {
+		endWithPipe(sub)
+	}
+}

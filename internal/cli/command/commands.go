@@ -1,0 +1,72 @@
+package command
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+
+	"github.com/skeinmq/skein/internal/transport/apiclient"
+	"github.com/spf13/cobra"
+)
+
+// List returns "broker GROUP list", which prints a table or the broker's JSON.
+func List[T any](conn *Connection, group string, list func(*apiclient.Client, context.Context) ([]T, json.RawMessage, error), format func([]T) *Table) *cobra.Command {
+	var asJSON bool
+	c := &cobra.Command{
+		Use: "list", Aliases: []string{"ls"}, Short: "List " + group,
+		Example: "  broker " + group + " list --json",
+		Args:    cobra.NoArgs,
+		RunE: conn.Run(func(ctx context.Context, client *apiclient.Client, _ []string) error {
+			items, raw, err := list(client, ctx)
+			if err != nil {
+				return Explain(err, group)
+			}
+			if asJSON {
+				return conn.env.PrintJSON(raw)
+			}
+			return format(items).Write(conn.env.Out)
+		}),
+	}
+	c.Flags().BoolVar(&asJSON, "json", false, "print JSON")
+	return c
+}
+
+// DescribeEach prints the result of get for each name, as JSON or as text separated by empty lines.
+// kind is a noun such as "topic".
+func DescribeEach[T any](env *Env, kind string, names []string, asJSON bool, get func(name string) (T, json.RawMessage, error), text func(T) error) error {
+	for i, name := range names {
+		v, raw, err := get(name)
+		switch {
+		case err != nil:
+			return Explain(err, kind+" "+name)
+		case asJSON:
+			err = env.PrintJSON(raw)
+		default:
+			if i > 0 {
+				fmt.Fprintln(env.Out)
+			}
+			err = text(v)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Group makes a command that only holds others: alone it shows its help, with anything unknown it fails.
+func Group(use, short, long string, subs ...*cobra.Command) *cobra.Command {
+	c := &cobra.Command{
+		Use: use, Short: short, Long: long,
+		RunE: func(c *cobra.Command, args []string) error {
+			if len(args) == 0 {
+				return c.Help()
+			}
+			return Usage(c, unknownCommand(c, args[0]))
+		},
+		Args:                       cobra.ArbitraryArgs,
+		SuggestionsMinimumDistance: 2,
+	}
+	c.AddCommand(subs...)
+	return c
+}

@@ -1,0 +1,159 @@
+package command
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/skeinmq/skein/internal/transport/apiclient"
+	"github.com/spf13/cobra"
+)
+
+// Env is the process that a command runs in: its standard streams, environment variables and clock.
+// Results go to Out, and notes, warnings and progress to Err. The methods that write to Err are safe
+// for concurrent use.
+type Env struct {
+	In       io.Reader
+	Out, Err io.Writer
+	Getenv   func(string) string
+	Now      func() time.Time
+	Terminal func(any) bool // reports whether In, Out or Err is a terminal
+
+	warned    sync.Map   // keys of the warnings already printed
+	errMu     sync.Mutex // guards writes to Err, and hasStatus
+	hasStatus bool       // the last line of Err is a status line
+}
+
+// Notef writes a line for people to stderr.
+func (env *Env) Notef(format string, args ...any) {
+	env.errMu.Lock()
+	defer env.errMu.Unlock()
+	env.clearStatus()
+	fmt.Fprintf(env.Err, format+"\n", args...)
+}
+
+// Warn prints a warning to stderr, unless the same text has been printed before.
+func (env *Env) Warn(text string) { env.WarnOnce(text, text) }
+
+// WarnOnce prints only the first warning with a given key.
+func (env *Env) WarnOnce(key, text string) {
+	if _, repeated := env.warned.LoadOrStore(key, true); !repeated {
+		env.Notef("Warning: %s", text)
+	}
+}
+
+// Status shows a line on a terminal that the next one takes the place of; "" takes it away.
+func (env *Env) Status(line string) {
+	env.errMu.Lock()
+	defer env.errMu.Unlock()
+	env.clearStatus()
+	if line != "" {
+		fmt.Fprint(env.Err, line)
+		env.hasStatus = true
+	}
+}
+
+func (env *Env) clearStatus() {
+	if env.hasStatus {
+		fmt.Fprint(env.Err, "\r\x1b[K")
+		env.hasStatus = false
+	}
+}
+
+// PrintJSON writes v, indented, as one document.
+func (env *Env) PrintJSON(v any) error {
+	b, err := json.Marshal(v)
+	if err != nil {
+		return fmt.Errorf("encode the result: %w", err)
+	}
+	var out bytes.Buffer
+	if err := json.Indent(&out, b, "", "  "); err != nil {
+		return fmt.Errorf("encode the result: %w", err)
+	}
+	out.WriteByte('\n')
+	_, err = env.Out.Write(out.Bytes())
+	return err
+}
+
+// Open opens an input file; "-" is stdin.
+func (env *Env) Open(name string) (io.ReadCloser, error) {
+	if name == "-" {
+		return io.NopCloser(env.In), nil
+	}
+	return os.Open(name)
+}
+
+// InputName is the name of an input file in messages.
+func InputName(name string) string {
+	if name == "-" {
+		return "stdin"
+	}
+	return name
+}
+
+// MaxInput bounds one line or whole file, in bytes: the default of max-request-bytes.
+const MaxInput = 16 << 20
+
+// ReadSecret reads a file, or for "-" one line of stdin. The remaining input stays unread.
+func (env *Env) ReadSecret(name string) (string, error) {
+	if name != "-" {
+		return apiclient.ReadSecret(name)
+	}
+	if env.Terminal(env.In) {
+		return "", errors.New("stdin is a terminal, which would display the secret; use a pipe or a file")
+	}
+	var line []byte
+	for b := make([]byte, 1); len(line) <= apiclient.MaxSecretBytes; line = append(line, b[0]) {
+		if _, err := io.ReadFull(env.In, b); err == io.EOF || b[0] == '\n' {
+			break
+		} else if err != nil {
+			return "", fmt.Errorf("read a secret from stdin: %w", err)
+		}
+	}
+	secret := strings.TrimPrefix(strings.TrimSuffix(string(line), "\r"), "\ufeff")
+	if secret == "" || len(line) > apiclient.MaxSecretBytes {
+		return "", fmt.Errorf("expected a secret of 1 to %d bytes on stdin", apiclient.MaxSecretBytes)
+	}
+	return secret, nil
+}
+
+// Confirm asks a person, where one is there.
+func (env *Env) Confirm(ctx context.Context, yes bool, question string) error {
+	if yes || !env.Terminal(env.In) || !env.Terminal(env.Err) {
+		return nil
+	}
+	fmt.Fprintf(env.Err, "%s [y/N] ", question)
+	answers := make(chan string, 1)
+	go func() { // a read of a terminal cannot be interrupted: it may stay behind, and ends with the process
+		answer, _ := bufio.NewReader(env.In).ReadString('\n')
+		answers <- answer
+	}()
+	select {
+	case <-ctx.Done():
+		fmt.Fprintln(env.Err)
+		return fmt.Errorf("%w: no changes were made", ErrInterrupted)
+	case answer := <-answers:
+		if word := strings.ToLower(strings.TrimSpace(answer)); word == "y" || word == "yes" {
+			return nil
+		}
+		if !strings.HasSuffix(answer, "\n") {
+			fmt.Fprintln(env.Err)
+		}
+		return errors.New("canceled; enter y or pass --yes to confirm")
+	}
+}
+
+// WarnUnused warns about a flag that was given but has no effect in this use of the command.
+func (env *Env) WarnUnused(c *cobra.Command, name, when string) {
+	if c.Flags().Changed(name) {
+		env.Warn(fmt.Sprintf("--%s has no effect %s", name, when))
+	}
+}

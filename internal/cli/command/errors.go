@@ -1,0 +1,111 @@
+package command
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"strings"
+
+	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/transport/apiclient"
+)
+
+// ErrInterrupted ends a command that a signal stopped before its work was done.
+var ErrInterrupted = errors.New("interrupted")
+
+// ExitCode is the exit code for the error of a command: 0 none, 2 a wrong command line, 130 interrupted before the work
+// was done, 1 anything else.
+func ExitCode(err error) int {
+	var usage *usageError
+	switch {
+	case err == nil:
+		return 0
+	case errors.As(err, &usage):
+		return 2
+	case errors.Is(err, ErrInterrupted):
+		return 130
+	}
+	return 1
+}
+
+// Explain adds to err what to do next, where that can be told from the kind of error. what names the thing that was
+// asked for ("topic orders").
+func Explain(err error, what string) error {
+	var conn *apiclient.ConnError
+	var refused *apiclient.Error
+	switch {
+	case err == nil:
+		return nil
+	case apiclient.IsTLSFailure(err):
+		return fmt.Errorf("%w\nCheck that the broker uses TLS, that --ca-file holds its CA, and that its certificate names this host", err)
+	case errors.As(err, &conn) && !conn.Sent:
+		return fmt.Errorf("%w\nStart a broker with 'broker dev', or set its address with --broker HOST:PORT or SKEIN_BROKER", err)
+	case errors.Is(err, context.Canceled):
+		return ErrInterrupted
+	case errors.As(err, &refused):
+		if hint := hintFor(refused, what); hint != "" {
+			return fmt.Errorf("%s: %w\n%s", what, err, hint)
+		}
+		return fmt.Errorf("%s: %w", what, err)
+	}
+	return err
+}
+
+func hintFor(e *apiclient.Error, what string) string {
+	kind, name, _ := strings.Cut(what, " ")
+	if kind == "group" && strings.Contains(e.Detail, topology.ErrUnknownTopic.Error()) {
+		kind, name = "topic", "NAME"
+	}
+	switch e.Status {
+	case http.StatusUnauthorized:
+		return "Check your credentials: --user with --password-file, --token-file, --cert-file or --context"
+	case http.StatusForbidden:
+		return "See 'broker whoami'; an administrator can grant access with 'broker acls add'"
+	case http.StatusNotFound:
+		switch kind {
+		case "topic":
+			return fmt.Sprintf("See 'broker topics list', or create it with 'broker topics create %s'", name)
+		case "group":
+			return "See 'broker groups list'"
+		case "transaction":
+			return "See 'broker transactions list --all'"
+		}
+	case http.StatusUnprocessableEntity:
+		if !strings.HasPrefix(e.Path, "/registry/") {
+			return "The idempotency key was used with different input or flags; use a new key"
+		}
+	case http.StatusTooManyRequests, http.StatusServiceUnavailable:
+		return "Retry shortly, and check 'broker cluster status'"
+	case http.StatusInsufficientStorage:
+		return "The broker's disk is full: free space, lower a topic's retention ('broker topics config') or delete a topic; see 'broker cluster status'"
+	case http.StatusMisdirectedRequest:
+		return "Another broker is the leader: add it with --broker HOST:PORT,HOST:PORT"
+	case http.StatusInternalServerError:
+		return "Internal broker error: see the broker's log"
+	}
+	return ""
+}
+
+// ErrNothingChanged ends the report of a command that found mistakes before its first change.
+var ErrNothingChanged = errors.New("nothing was changed")
+
+// CheckEach calls check for every item, so that a command reports all mistakes before it acts.
+func CheckEach[T any](items []T, check func(T) error) (failed error) {
+	for _, item := range items {
+		err := check(item)
+		failed = errors.Join(failed, err)
+		if _, unreachable := errors.AsType[*apiclient.ConnError](err); unreachable {
+			break
+		}
+	}
+	if failed != nil {
+		return errors.Join(failed, ErrNothingChanged)
+	}
+	return nil
+}
+
+func FirstLine(err error) string {
+	line, _, _ := strings.Cut(err.Error(), "\n")
+	return line
+}

@@ -1,0 +1,133 @@
+package command
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"github.com/skeinmq/skein/internal/base/units"
+)
+
+// FormatBytes writes n for people, with the unit of 1024 that leaves one to four digits.
+func FormatBytes(n int64) string {
+	if n < 1<<10 {
+		return strconv.FormatInt(n, 10) + " B"
+	}
+	v := float64(n)
+	for _, unit := range []string{"KiB", "MiB", "GiB"} {
+		v /= 1 << 10
+		if v < 1000 {
+			return fmt.Sprintf("%.*f %s", decimals(v), v, unit)
+		}
+	}
+	return fmt.Sprintf("%.1f TiB", v/(1<<10))
+}
+
+func decimals(v float64) int {
+	if v < 100 {
+		return 1
+	}
+	return 0
+}
+
+// FormatDuration writes a duration for people: days where it has some, no zero units.
+func FormatDuration(d time.Duration) string {
+	sign := ""
+	if d < 0 {
+		sign, d = "-", -d
+	}
+	day := 24 * time.Hour
+	out := ""
+	if d >= day {
+		out = strconv.Itoa(int(d/day)) + "d"
+		if d %= day; d == 0 {
+			return sign + out
+		}
+	}
+	s := d.String()
+	if strings.HasSuffix(s, "m0s") {
+		s = strings.TrimSuffix(s, "0s")
+	}
+	if strings.HasSuffix(s, "h0m") {
+		s = strings.TrimSuffix(s, "0m")
+	}
+	return sign + out + s
+}
+
+// ParseTime parses the value of a time flag, and warns if it is an implausible number.
+func (env *Env) ParseTime(flag, value string) (time.Time, error) {
+	t, err := units.ParseTimeOrAgo(value, time.Local, env.Now())
+	if err != nil {
+		return t, fmt.Errorf("--%s: %w", flag, err)
+	}
+	if warning := units.TimeWarning(value); warning != "" {
+		env.Warn("--" + flag + " " + warning)
+	}
+	return t, nil
+}
+
+// Ago is how long before now t was, to the second.
+func (env *Env) Ago(t time.Time) string {
+	if t.IsZero() {
+		return "-"
+	}
+	return FormatDuration(max(0, env.Now().Sub(t)).Round(time.Second))
+}
+
+func FormatTime(t time.Time) string {
+	if t.IsZero() {
+		return "-"
+	}
+	return t.UTC().Format(time.RFC3339)
+}
+
+// Optional writes a number that may not be known.
+func Optional[T any](n *T) string {
+	if n == nil {
+		return "-"
+	}
+	return Decimal(*n)
+}
+
+// PrintableID quotes an id that a terminal would not show as it is. Kafka accepts any string.
+func PrintableID(id string) string {
+	if !utf8.ValidString(id) || strings.HasPrefix(id, `"`) || strings.ContainsFunc(id, func(r rune) bool { return !strconv.IsPrint(r) }) {
+		return strconv.Quote(id)
+	}
+	return id
+}
+
+// Thousands writes n with a comma after each thousand.
+func Thousands(n int64) string {
+	s := strconv.FormatInt(n, 10)
+	sign := ""
+	if n < 0 {
+		sign, s = "-", s[1:]
+	}
+	for i := len(s) - 3; i > 0; i -= 3 {
+		s = s[:i] + "," + s[i:]
+	}
+	return sign + s
+}
+
+// Progress tells a counter's total and what it gained since the line before.
+type Progress struct{ last int64 }
+
+func (p *Progress) Text(what string, now int64) string {
+	gained := now - p.last
+	p.last = now
+	return fmt.Sprintf("%s %s (%s/s)", Thousands(now), what, Thousands(gained))
+}
+
+// Distinct returns names without repetitions, in their order.
+func Distinct(names []string) (once []string) {
+	for _, name := range names {
+		if !slices.Contains(once, name) {
+			once = append(once, name)
+		}
+	}
+	return once
+}

@@ -1,0 +1,487 @@
+package groups
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/base64"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/skeinmq/skein/internal/cli/command"
+	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/transport/apiclient"
+	"github.com/spf13/cobra"
+)
+
+// Headers of dead letters (docs/http-api.md), and that of the mark that a letter was sent back: a record in the same partition
+// that names its offset.
+const (
+	dlqPrefix     = "skein-dlq-"
+	dlqGroup      = dlqPrefix + "group"
+	dlqTopic      = dlqPrefix + "topic"
+	dlqPartition  = dlqPrefix + "partition"
+	dlqOffset     = dlqPrefix + "offset"
+	dlqDeliveries = dlqPrefix + "deliveries"
+	dlqReason     = dlqPrefix + "reason"
+	dlqTopicID    = dlqPrefix + "topic-id"
+	dlqOmitted    = dlqPrefix + "omitted"
+	dlqSentBack   = dlqPrefix + "sent-back"
+)
+
+// letter is a dead letter: where it lies, and where the record was.
+type letter struct {
+	Partition  int             `json:"partition"`
+	Offset     int64           `json:"offset"`
+	Timestamp  int64           `json:"timestamp"`
+	Origin     letterOrigin    `json:"origin"`
+	Deliveries int             `json:"deliveries"`
+	Reason     string          `json:"reason"`
+	Key        apiclient.Value `json:"key"`
+	SentBack   bool            `json:"sentBack"`
+
+	record  apiclient.Record
+	topicID string // of the source topic
+	omitted bool   // the record was too large to copy
+}
+
+type letterOrigin struct {
+	Topic     string `json:"topic"`
+	Partition int    `json:"partition"`
+	Offset    int64  `json:"offset"`
+}
+
+func (l *letter) at() string {
+	return strconv.Itoa(l.Partition) + ":" + strconv.FormatInt(l.Offset, 10)
+}
+
+func (o letterOrigin) String() string { return fmt.Sprintf("%s/%d@%d", o.Topic, o.Partition, o.Offset) }
+
+func (a commands) groupsDLQCommand() *cobra.Command {
+	d := dlq{topicIDs: map[string]string{}}
+	c := &cobra.Command{
+		Use: "dlq GROUP", Short: "List or redeliver a group's dead letters",
+		Long: `List a group's dead letters: records that reached its delivery limit. Each is
+identified by its PARTITION:OFFSET in the dead-letter topic.
+
+--redeliver delivers the original record to the group again and resets its
+delivery count. It leaves a marker in the dead-letter topic, so repeating the
+command skips that letter. If the original record no longer exists, --produce
+appends a copy to the source topic, where every group will receive it.`,
+		Example: `  broker groups dlq billing
+  broker groups dlq billing --json | jq -r '.[] | select(.sentBack | not) | .reason'
+  broker groups dlq billing --redeliver --offset 3:17 --offset 4:2
+  broker groups dlq billing --redeliver --all --produce`,
+		Args: cobra.ExactArgs(1), ValidArgsFunction: a.conn.CompleteGroups(1),
+		RunE: func(c *cobra.Command, args []string) error {
+			d.group = args[0]
+			switch {
+			case d.redeliver && !d.all && len(d.offsets) == 0:
+				return command.Usagef(c, "--redeliver requires --all or --offset")
+			case d.all && len(d.offsets) > 0:
+				return command.Usagef(c, "--all and --offset are mutually exclusive")
+			case !d.redeliver && (d.all || len(d.offsets) > 0 || d.produce):
+				return command.Usagef(c, "--all, --offset and --produce require --redeliver")
+			}
+			if err := d.parseOffsets(); err != nil {
+				return command.Usage(c, err)
+			}
+			client, err := a.conn.Client(c)
+			if err != nil {
+				return err
+			}
+			d.client = client
+			ctx := c.Context()
+			letters, err := d.letters(ctx)
+			if err != nil {
+				return err
+			}
+			defer a.warnOtherLetters(ctx, d)
+			if d.redeliver {
+				return a.sendBack(ctx, &d, letters)
+			}
+			return a.printLetters(&d, letters)
+		},
+	}
+	f := c.Flags()
+	f.StringVarP(&d.topic, "topic", "t", "", "dead-letter topic (default: the group's setting)")
+	f.BoolVar(&d.redeliver, "redeliver", false, "redeliver dead letters to the group")
+	f.StringArrayVar(&d.offsets, "offset", nil, "`PARTITION:OFFSET` of a dead letter to redeliver; may be repeated")
+	f.BoolVar(&d.all, "all", false, "select all dead letters not yet redelivered")
+	f.BoolVar(&d.produce, "produce", false, "produce a copy if the original record no longer exists")
+	f.BoolVar(&d.asJSON, "json", false, "print JSON, including redelivered letters")
+	command.CompleteFlag(c, "topic", a.conn.CompleteTopics(0))
+	return c
+}
+
+// warnOtherLetters reports the group's dead letters that are not in the listed topic.
+func (a commands) warnOtherLetters(ctx context.Context, d dlq) {
+	group, _, err := d.client.Group(ctx, d.group)
+	if err != nil && apiclient.StatusOf(err) != 404 {
+		a.Notef("Warning: could not check for unwritten dead letters: %v", err)
+	}
+	a.warnStuckLetters(group)
+	if d.topic == topology.DeadLetterCycleTopic {
+		return
+	}
+	d.topic = topology.DeadLetterCycleTopic
+	if letters, err := d.letters(ctx); err != nil {
+		a.Notef("Warning: could not check topic %s: %v", d.topic, err)
+	} else if slices.ContainsFunc(letters, func(l letter) bool { return !l.SentBack }) {
+		a.Notef("Warning: some dead letters were diverted to break a cycle; list them with --topic %s.", d.topic)
+	}
+}
+
+// dlq is one run of the command.
+type dlq struct {
+	client    *apiclient.Client
+	group     string
+	topic     string
+	offsets   []string
+	wanted    map[string]bool   // P:O
+	topicIDs  map[string]string // of source topics, by name
+	redeliver bool
+	all       bool
+	produce   bool
+	asJSON    bool
+}
+
+func (d *dlq) parseOffsets() error {
+	d.wanted = map[string]bool{}
+	for _, text := range d.offsets {
+		p, o, ok := strings.Cut(text, ":")
+		partition, err := strconv.ParseUint(p, 10, 31)
+		offset, err2 := strconv.ParseUint(o, 10, 63)
+		if !ok || err != nil || err2 != nil {
+			return fmt.Errorf("invalid --offset %q: must be PARTITION:OFFSET, as in the LETTER column", text)
+		}
+		d.wanted[fmt.Sprintf("%d:%d", partition, offset)] = true
+	}
+	return nil
+}
+
+// letters reads the dead letters of the group, in the order of their partitions.
+func (d *dlq) letters(ctx context.Context) ([]letter, error) {
+	if d.topic == "" {
+		settings, _, err := d.client.GroupSettings(ctx, d.group)
+		if err != nil {
+			return nil, command.Explain(err, "group "+d.group)
+		}
+		d.topic = settings.DeadLetterTopic
+	}
+	topic, _, err := d.client.Topic(ctx, d.topic)
+	if apiclient.StatusOf(err) == 404 {
+		return nil, nil // there never was one
+	}
+	if err != nil {
+		return nil, command.Explain(err, "topic "+d.topic)
+	}
+	var all []letter
+	for p := range topic.Partitions {
+		list, err := d.partition(ctx, p)
+		if err != nil {
+			return nil, command.Explain(err, "topic "+d.topic)
+		}
+		all = append(all, list...)
+	}
+	return all, nil
+}
+
+// partition reads one partition of the topic of dead letters up to its present end.
+func (d *dlq) partition(ctx context.Context, p int) ([]letter, error) {
+	var list []letter
+	back := map[int64]bool{}
+	end, err := d.end(ctx, p)
+	if err != nil {
+		return nil, err
+	}
+	request := apiclient.RecordsRequest{Topic: d.topic, Partition: p, Wait: catchUp}
+	for next := int64(0); next < end; {
+		page, err := d.client.Records(ctx, request)
+		if err != nil {
+			return nil, err
+		}
+		if page.Next == next {
+			return nil, fmt.Errorf("the broker is still replicating partition %d; try again", p)
+		}
+		next = page.Next
+		for i := range page.Records {
+			l, sentBack := d.read(p, &page.Records[i])
+			if sentBack >= 0 {
+				back[sentBack] = true
+			} else if l != nil {
+				list = append(list, *l)
+			}
+		}
+		request.From = &page.Next
+	}
+	for i := range list {
+		list[i].SentBack = back[list[i].Offset]
+	}
+	return list, nil
+}
+
+// catchUp is how long the asked broker may take to hear of what its leader has.
+const catchUp = 3 * time.Second
+
+// end is where a partition ends, by its leader: a mark that another broker has not heard of yet would be missed.
+func (d *dlq) end(ctx context.Context, p int) (int64, error) {
+	beyond := int64(1) << 62 // only a leader says that there is nothing there
+	_, err := d.client.Records(ctx, apiclient.RecordsRequest{Topic: d.topic, Partition: p, From: &beyond})
+	var refused *apiclient.Error
+	if errors.As(err, &refused) && refused.HighWatermark != nil {
+		return int64(*refused.HighWatermark), nil
+	}
+	if err == nil {
+		err = fmt.Errorf("cannot find the end of partition %d: a read at offset %d unexpectedly succeeded", p, beyond)
+	}
+	return 0, err
+}
+
+// read makes a letter of a record; nil when it is none of the group. sentBack is the letter that it marks, or -1.
+func (d *dlq) read(p int, r *apiclient.Record) (_ *letter, sentBack int64) {
+	h := map[string]string{}
+	for _, header := range r.Headers {
+		if b, err := header.Value.Bytes(); err == nil && strings.HasPrefix(header.Key, dlqPrefix) {
+			h[header.Key] = string(b)
+		}
+	}
+	if h[dlqGroup] != d.group {
+		return nil, -1
+	}
+	if v, ok := h[dlqSentBack]; ok {
+		n, err := strconv.ParseInt(v, 10, 64)
+		if err != nil || n < 0 {
+			return nil, -1
+		}
+		return nil, n
+	}
+	l := &letter{Partition: p, Offset: r.Offset, Timestamp: r.Timestamp, Reason: h[dlqReason], Key: r.Key, record: *r}
+	l.Origin.Topic, l.topicID, l.omitted = h[dlqTopic], h[dlqTopicID], h[dlqOmitted] != ""
+	var err1, err2 error
+	l.Origin.Partition, err1 = strconv.Atoi(h[dlqPartition])
+	l.Origin.Offset, err2 = strconv.ParseInt(h[dlqOffset], 10, 64)
+	l.Deliveries, _ = strconv.Atoi(h[dlqDeliveries])
+	if err1 != nil || err2 != nil {
+		return nil, -1 // not written by a broker
+	}
+	return l, -1
+}
+
+func (a commands) printLetters(d *dlq, letters []letter) error {
+	if d.asJSON {
+		if letters == nil {
+			letters = []letter{}
+		}
+		return a.PrintJSON(letters)
+	}
+	t := command.NewTable("LETTER", "ORIGIN", ">DELIVERIES", "KEY", "REASON")
+	open := 0
+	for i := range letters {
+		l := &letters[i]
+		if l.SentBack {
+			continue
+		}
+		open++
+		t.Row(l.at(), l.Origin.String(), strconv.Itoa(l.Deliveries), keyText(l.Key), oneLine(l.Reason))
+	}
+	switch {
+	case len(letters) == 0:
+		a.Notef("Group %s has no dead letters in topic %s.", d.group, d.topic)
+	case open == 0:
+		a.Notef("All %d dead letters of group %s in topic %s have been redelivered.", len(letters), d.group, d.topic)
+	}
+	if err := t.Write(a.Out); err != nil {
+		return err
+	}
+	if open > 0 && a.Terminal(a.Err) {
+		a.Notef("Redeliver them with 'broker groups dlq %s --redeliver --all', or select some with --offset.", d.group)
+	}
+	return nil
+}
+
+func keyText(v apiclient.Value) string {
+	b, err := v.Bytes()
+	if err != nil || b == nil {
+		return "-"
+	}
+	return oneLine(string(b))
+}
+
+// oneLine keeps a text from breaking a table.
+func oneLine(s string) string {
+	q := strconv.Quote(s)
+	return strings.ReplaceAll(q[1:len(q)-1], `\"`, `"`)
+}
+
+// sent is what became of a letter.
+type sent struct {
+	Letter string       `json:"letter"`
+	Origin letterOrigin `json:"origin"`
+	Result string       `json:"result"`
+}
+
+// Results of a redelivery. Scripts match on them in the JSON output.
+const (
+	resultSent     = "sent back"
+	resultBefore   = "was sent back before"
+	resultProduced = "produced again"
+	resultGone     = "gone: its record is not stored any more (--produce)"
+)
+
+func (a commands) sendBack(ctx context.Context, d *dlq, letters []letter) error {
+	unknown := maps.Clone(d.wanted)
+	for i := range letters {
+		delete(unknown, letters[i].at())
+	}
+	if len(unknown) > 0 {
+		return fmt.Errorf("group %s has no dead letter in topic %s at %s; %w",
+			d.group, d.topic, strings.Join(slices.Sorted(maps.Keys(unknown)), ", "), command.ErrNothingChanged)
+	}
+	results := []sent{}
+	gone := false
+	var failed error
+	for i := range letters {
+		l := &letters[i]
+		if !d.all && !d.wanted[l.at()] || d.all && l.SentBack {
+			continue
+		}
+		result, err := d.sendOne(ctx, l)
+		if err != nil {
+			failed = errors.Join(failed, fmt.Errorf("dead letter %s: %w", l.at(), command.Explain(err, "group "+d.group)))
+			if apiclient.StatusOf(err)/100 == 4 || errors.Is(err, errOmitted) {
+				continue // the other letters may still succeed
+			}
+			break
+		}
+		gone = gone || result == resultGone
+		results = append(results, sent{l.at(), l.Origin, result})
+	}
+	var err error
+	switch {
+	case d.asJSON:
+		err = a.PrintJSON(results)
+	case len(results) == 0 && failed == nil && d.all:
+		a.Notef("Group %s has no dead letters in topic %s left to redeliver.", d.group, d.topic)
+	case len(results) > 0:
+		t := command.NewTable("LETTER", "ORIGIN", "RESULT")
+		for _, r := range results {
+			t.Row(r.Letter, r.Origin.String(), r.Result)
+		}
+		err = t.Write(a.Out)
+	}
+	if err == nil {
+		err = failed
+	}
+	if err == nil && gone {
+		err = errors.New("some original records no longer exist; use --produce to append copies to their topics")
+	}
+	return err
+}
+
+// originExists reports whether the source topic of l exists. In a topic that was deleted and
+// recreated, the same offset holds an unrelated record.
+func (d *dlq) originExists(ctx context.Context, l *letter) (bool, error) {
+	if l.topicID == "" {
+		return true, nil // written by an older broker
+	}
+	id, known := d.topicIDs[l.Origin.Topic]
+	if !known {
+		topic, _, err := d.client.Topic(ctx, l.Origin.Topic)
+		if err != nil && apiclient.StatusOf(err) != 404 {
+			return false, err
+		}
+		id = topic.ID.String()
+		d.topicIDs[l.Origin.Topic] = id
+	}
+	return id == l.topicID, nil
+}
+
+// sendOne redelivers a letter and then marks it, so a crash in between duplicates it instead of
+// losing it.
+func (d *dlq) sendOne(ctx context.Context, l *letter) (string, error) {
+	if l.SentBack {
+		return resultBefore, nil
+	}
+	result := resultSent
+	exists, err := d.originExists(ctx, l)
+	if err != nil {
+		return "", err
+	}
+	if exists {
+		err = d.client.Redeliver(ctx, d.group, topology.RedeliverRequest{
+			Topic: l.Origin.Topic, Partition: topology.Partition(l.Origin.Partition), Offset: topology.Offset(l.Origin.Offset),
+		})
+	}
+	if status := apiclient.StatusOf(err); !exists || status == 410 || status == 404 {
+		if !d.produce {
+			return resultGone, nil
+		}
+		result, err = resultProduced, d.produceAgain(ctx, l)
+	}
+	if err != nil {
+		return "", err
+	}
+	return result, d.mark(ctx, l)
+}
+
+// wrapped is the form of bytes that stands for any.
+func wrapped(b []byte) any {
+	if b == nil {
+		return nil
+	}
+	return map[string]string{"$base64": base64.StdEncoding.EncodeToString(b)}
+}
+
+var errOmitted = errors.New("the record was too large to copy into the dead letter, and the original no longer exists")
+
+// produceAgain appends the record of a letter to its source topic, without the dead-letter headers.
+func (d *dlq) produceAgain(ctx context.Context, l *letter) error {
+	if l.omitted {
+		return errOmitted
+	}
+	key, err := l.record.Key.Bytes()
+	if err != nil {
+		return err
+	}
+	value, err := l.record.Bytes()
+	if err != nil {
+		return err
+	}
+	headers := [][2]any{}
+	for _, h := range l.record.Headers {
+		if strings.HasPrefix(h.Key, dlqPrefix) {
+			continue
+		}
+		b, err := h.Value.Bytes()
+		if err != nil {
+			return err
+		}
+		headers = append(headers, [2]any{h.Key, wrapped(b)})
+	}
+	return d.store(ctx, l, "produce", apiclient.ProduceRequest{Topic: l.Origin.Topic}, map[string]any{"key": wrapped(key), "headers": headers, "value": wrapped(value)})
+}
+
+// mark notes in the topic of dead letters that a letter was sent back.
+func (d *dlq) mark(ctx context.Context, l *letter) error {
+	return d.store(ctx, l, "mark", apiclient.ProduceRequest{Topic: d.topic, Partition: &l.Partition}, map[string]any{
+		"headers": [][2]any{{dlqGroup, d.group}, {dlqSentBack, strconv.FormatInt(l.Offset, 10)}}, "value": nil,
+	})
+}
+
+func (d *dlq) store(ctx context.Context, l *letter, what string, r apiclient.ProduceRequest, record map[string]any) error {
+	body, err := json.Marshal(record)
+	if err != nil {
+		return err
+	}
+	r.ContentType, r.Body = apiclient.TypeRecords, body
+	// Hashing keeps a long topic name within the key limit. The timestamp tells recreated topics apart.
+	r.IdempotencyKey = fmt.Sprintf("dlq-%s:%x:%s:%d", what, sha256.Sum256([]byte(d.topic)), l.at(), l.Timestamp)
+	_, err = d.client.Produce(ctx, r)
+	return err
+}

@@ -1,0 +1,190 @@
+// Package groups implements "broker groups": members, lag, committed offsets, retry settings and
+// dead letters of consumer groups.
+package groups
+
+import (
+	"bufio"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+
+	"github.com/skeinmq/skein/internal/cli/command"
+	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/transport/apiclient"
+	"github.com/spf13/cobra"
+)
+
+type commands struct {
+	*command.Env
+	conn *command.Connection
+}
+
+// Command returns "broker groups".
+func Command(env *command.Env, conn *command.Connection) *cobra.Command {
+	a := commands{env, conn}
+	c := command.Group("groups", "Inspect and manage consumer groups",
+		`Inspect and manage consumer groups. A group's members share the partitions of
+its topics, and the group has one committed offset per partition.`,
+		a.groupsListCommand(), a.groupsDescribeCommand(), a.groupsLagCommand(), a.groupsSeekCommand(), a.groupsConfigCommand(), a.groupsDLQCommand(), a.groupsDeleteCommand())
+	c.Aliases = []string{"group"}
+	return c
+}
+
+func (a commands) groupsListCommand() *cobra.Command {
+	var asJSON bool
+	c := &cobra.Command{
+		Use: "list", Aliases: []string{"ls"}, Short: "List groups with their member count and lag",
+		Example: `  broker groups list
+  broker groups list --json | jq -r '.groups[] | select(.lag > 1000) | .name'`,
+		Args: cobra.NoArgs,
+		RunE: a.conn.Run(func(ctx context.Context, client *apiclient.Client, _ []string) error {
+			groups, raw, err := client.Groups(ctx)
+			if err != nil {
+				return command.Explain(err, "groups")
+			}
+			if asJSON {
+				return a.PrintJSON(raw)
+			}
+			t := command.NewTable("NAME", ">MEMBERS", ">LAG", "TOPICS")
+			for _, g := range groups {
+				t.Row(g.Name, strconv.Itoa(g.Members), strconv.FormatInt(g.Lag, 10), strings.Join(g.Topics, ","))
+			}
+			return t.Write(a.Out)
+		}),
+	}
+	c.Flags().BoolVar(&asJSON, "json", false, "print JSON")
+	return c
+}
+
+func (a commands) groupsDescribeCommand() *cobra.Command {
+	var asJSON bool
+	c := &cobra.Command{
+		Use: "describe GROUP...", Short: "Show a group's members, committed offsets and lag",
+		Example: `  broker groups describe billing
+  broker groups describe billing --json | jq '[.partitions[].lag] | add'`,
+		Args: cobra.MinimumNArgs(1), ValidArgsFunction: a.conn.CompleteGroups(0),
+		RunE: a.conn.Run(func(ctx context.Context, client *apiclient.Client, names []string) error {
+			get := func(name string) (topology.GroupDetail, json.RawMessage, error) { return client.Group(ctx, name) }
+			return command.DescribeEach(a.Env, "group", names, asJSON, get, a.describeGroup)
+		}),
+	}
+	c.Flags().BoolVar(&asJSON, "json", false, "print JSON")
+	return c
+}
+
+func (a commands) describeGroup(group topology.GroupDetail) error {
+	out := bufio.NewWriter(a.Out)
+	var lag int64
+	for _, p := range group.Partitions {
+		lag += p.Lag
+	}
+	rows := [][2]string{{"Name", group.Name}, {"Members", strconv.Itoa(len(group.Members))}, {"Lag", command.Thousands(lag)}}
+	if k := group.Kafka; k != nil {
+		rows = append(rows, [2]string{"Protocol", strings.TrimSpace("kafka " + k.ProtocolType + " " + k.Protocol)}, [2]string{"State", k.State})
+		if k.Type != "" {
+			rows = append(rows, [2]string{"Type", k.Type + " (KIP-848)"})
+		}
+	}
+	if err := command.WriteFields(out, rows...); err != nil {
+		return err
+	}
+	if len(group.Members) > 0 {
+		fmt.Fprintln(out)
+		if err := a.memberTable(group).Write(out); err != nil {
+			return err
+		}
+	}
+	if len(group.Partitions) > 0 {
+		fmt.Fprintln(out)
+		t := command.NewTable("TOPIC", ">PARTITION", ">COMMITTED", ">END", ">LAG", ">RETRIES", "MEMBER")
+		for _, p := range group.Partitions {
+			t.Row(p.Topic, strconv.Itoa(int(p.Partition)), command.Optional(p.Committed), strconv.FormatInt(int64(p.End), 10),
+				strconv.FormatInt(p.Lag, 10), strconv.Itoa(p.Retries), p.Owner)
+		}
+		if err := t.Write(out); err != nil {
+			return err
+		}
+	}
+	defer a.warnStuckLetters(group)
+	return out.Flush()
+}
+
+func (a commands) memberTable(group topology.GroupDetail) *command.Table {
+	columns := []string{"MEMBER", ">PARTITIONS", "TOPICS", ">IDLE"}
+	if group.Kafka != nil {
+		columns = append(columns, "PROTOCOL", "INSTANCE", "PATTERN", "NOTE")
+	}
+	t := command.NewTable(columns...)
+	for _, m := range group.Members {
+		note := ""
+		if m.Away {
+			note = "stopped"
+		}
+		cells := []string{
+			m.ID, strconv.Itoa(m.Partitions), strings.Join(m.Topics, ","), a.Ago(m.LastSeen),
+			m.Protocol, command.PrintableID(m.InstanceID), command.PrintableID(m.Pattern), note,
+		}
+		t.Row(cells[:len(columns)]...)
+	}
+	return t
+}
+
+// warnStuckLetters reports the dead letters that the brokers have failed to write.
+func (a commands) warnStuckLetters(group topology.GroupDetail) {
+	for _, p := range group.Partitions {
+		if p.StuckDeadLetters > 0 {
+			a.Notef("Warning: %d dead letter(s) from %s/%d could not be written yet: %s", p.StuckDeadLetters, p.Topic, p.Partition, p.DeadLetterError)
+		}
+	}
+}
+
+// liveHint says what to do about a group that is in use.
+func liveHint(err error, how string) error {
+	if apiclient.StatusOf(err) == 409 {
+		return fmt.Errorf("%w\nStop its members first (see 'broker groups describe'), %s", err, how)
+	}
+	return err
+}
+
+func checkGroupDeletion(ctx context.Context, client *apiclient.Client, name string) error {
+	group, _, err := client.Group(ctx, name)
+	if err == nil && len(group.Members) > 0 {
+		return fmt.Errorf("group %s has live members; stop them, or wait for their sessions to time out", name)
+	}
+	return command.Explain(err, "group "+name)
+}
+
+func (a commands) groupsDeleteCommand() *cobra.Command {
+	var yes bool
+	c := &cobra.Command{
+		Use: "delete GROUP...", Aliases: []string{"rm"}, Short: "Delete groups and their committed offsets",
+		Long: `Delete groups with their committed offsets, pending retries and settings. A group
+with live members cannot be deleted. On a terminal, asks for confirmation.`,
+		Example: `  broker groups delete billing --yes`,
+		Args:    cobra.MinimumNArgs(1), ValidArgsFunction: a.conn.CompleteGroups(0),
+		RunE: a.conn.Run(func(ctx context.Context, client *apiclient.Client, names []string) error {
+			if names = command.Distinct(names); len(names) > 1 {
+				if err := command.CheckEach(names, func(name string) error { return checkGroupDeletion(ctx, client, name) }); err != nil {
+					return err
+				}
+			}
+			if err := a.Confirm(ctx, yes, "Delete "+strings.Join(names, ", ")+" and all committed offsets?"); err != nil {
+				return err
+			}
+			var failed error
+			for _, name := range names {
+				if err := client.DeleteGroup(ctx, name); err != nil {
+					failed = errors.Join(failed, command.Explain(liveHint(err, "or wait for their sessions to time out"), "group "+name))
+					continue
+				}
+				fmt.Fprintf(a.Out, "Group %s deleted.\n", name)
+			}
+			return failed
+		}),
+	}
+	c.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation")
+	return c
+}

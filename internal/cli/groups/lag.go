@@ -1,0 +1,97 @@
+package groups
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"strconv"
+	"time"
+
+	"github.com/skeinmq/skein/internal/cli/command"
+	"github.com/skeinmq/skein/internal/transport/apiclient"
+	"github.com/spf13/cobra"
+)
+
+func (a commands) groupsLagCommand() *cobra.Command {
+	var v command.WatchFlags
+	c := &cobra.Command{
+		Use: "lag [GROUP]", Short: "Show consumer lag and status",
+		Long: `Show the lag status of all groups, or of one group and its partitions:
+
+  OK      keeping up or catching up
+  WARN    committing, but lag is growing
+  ERR     at least one partition has one of the following statuses
+  STOP    no recent commits although there is lag
+  STALL   committing the same offset repeatedly
+  REWIND  the committed offset moved backward`,
+		Example: `  broker groups lag
+  broker groups lag billing --watch
+  broker groups lag billing --json | jq .seconds`,
+		Args: cobra.MaximumNArgs(1), ValidArgsFunction: a.conn.CompleteGroups(1),
+		RunE: a.conn.Run(func(ctx context.Context, client *apiclient.Client, names []string) error {
+			return a.Show(ctx, v, func() (command.Snapshot, error) {
+				if len(names) == 0 {
+					return a.lagOfAll(ctx, client)
+				}
+				return a.lagOf(ctx, client, names[0])
+			})
+		}),
+	}
+	v.Register(c, 2*time.Second)
+	return c
+}
+
+func (a commands) lagOfAll(ctx context.Context, client *apiclient.Client) (command.Snapshot, error) {
+	groups, _, err := client.Groups(ctx)
+	if err != nil {
+		return command.Snapshot{}, command.Explain(err, "groups")
+	}
+	list := make([]json.RawMessage, 0, len(groups))
+	t := command.NewTable("NAME", "STATUS", ">LAG", ">SECONDS", ">MEMBERS", "CAUSE")
+	for _, g := range groups {
+		verdict, raw, err := client.GroupLag(ctx, g.Name)
+		switch {
+		case apiclient.StatusOf(err) == 404:
+			t.Row(g.Name, "-", strconv.FormatInt(g.Lag, 10), "-", strconv.Itoa(g.Members), "no committed offsets yet")
+			continue
+		case err != nil:
+			return command.Snapshot{}, command.Explain(err, "group "+g.Name)
+		}
+		list = append(list, raw)
+		t.Row(g.Name, verdict.Status, strconv.FormatInt(verdict.Lag, 10), seconds(verdict.Seconds), strconv.Itoa(verdict.Members), verdict.Cause)
+	}
+	return command.Snapshot{JSON: map[string]any{"groups": list}, State: t, Print: func() error { return t.Write(a.Out) }}, nil
+}
+
+func (a commands) lagOf(ctx context.Context, client *apiclient.Client, name string) (command.Snapshot, error) {
+	g, raw, err := client.GroupLag(ctx, name)
+	if err != nil {
+		return command.Snapshot{}, command.Explain(err, "group "+name)
+	}
+	return command.Snapshot{JSON: raw, State: g, Print: func() error { return a.describeLag(g) }}, nil
+}
+
+func (a commands) describeLag(g apiclient.GroupLag) error {
+	rows := [][2]string{{"Name", g.Group}, {"Status", g.Status}, {"Lag", command.Thousands(g.Lag)}, {"Seconds", seconds(g.Seconds)}, {"Members", strconv.Itoa(g.Members)}}
+	if g.Desired > 0 {
+		rows = append(rows, [2]string{"Desired members", strconv.Itoa(g.Desired)})
+	}
+	if g.Cause != "" {
+		rows = append(rows, [2]string{"Cause", g.Cause})
+	}
+	if err := command.WriteFields(a.Out, rows...); err != nil {
+		return err
+	}
+	fmt.Fprintln(a.Out)
+	t := command.NewTable("TOPIC", ">PARTITION", "STATUS", ">LAG", ">BYTES", ">SECONDS", ">END", "MEMBER", "CAUSE")
+	for _, p := range g.Partitions {
+		if len(p.Window) == 0 {
+			p.Cause = "no committed offset"
+		}
+		t.Row(p.Topic, strconv.Itoa(p.Partition), p.Status, strconv.FormatInt(p.Lag, 10), strconv.FormatInt(p.Bytes, 10), seconds(p.Seconds),
+			strconv.FormatInt(p.End, 10), p.Member, p.Cause)
+	}
+	return t.Write(a.Out)
+}
+
+func seconds(s float64) string { return strconv.FormatFloat(s, 'f', 1, 64) }

@@ -1,0 +1,206 @@
+package groups
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/skeinmq/skein/internal/base/units"
+	"github.com/skeinmq/skein/internal/cli/command"
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/transport/apiclient"
+	"github.com/spf13/cobra"
+)
+
+func (a commands) groupsSeekCommand() *cobra.Command {
+	var topics []string
+	var partition int
+	var to, datetime string
+	var clock command.ClockFlag
+	var force, dryRun, asJSON bool
+	c := &cobra.Command{
+		Use: "seek GROUP --topic TOPIC --to TARGET", Short: "Reset the committed offsets of a group",
+		Long: `Reset a group's committed offsets on a topic and discard its pending retries
+there. TARGET is one of:
+
+  earliest    the oldest retained record
+  latest      the end of the log, skipping all existing records
+  N           offset N
+  +N, -N      N records after or before the committed offset of each partition
+  TIME        the first record at or after that time: RFC 3339, a date
+              (2026-03-01), @ and epoch milliseconds, or a duration ago (2h)
+
+A time is compared with when records were appended. With --time record it is
+compared with their timestamps, as by kafka-consumer-groups.sh.
+
+A target outside the log is clamped, with a warning. An offset outside the log
+is rejected instead if it looks like a timestamp or --partition is given.
+
+The command fails while the group has live members. With --force, they continue
+from the new offsets on their next poll. Kafka groups cannot be forced.`,
+		Example: `  broker groups seek billing --topic orders --to earliest
+  broker groups seek billing --topic orders --to 2026-03-01T08:00:00Z
+  broker groups seek billing --topic orders --to 2h --dry-run
+  broker groups seek billing --topic orders --partition 3 --to 1200
+  broker groups seek billing --topic orders --partition 3 --to +1`,
+		Args: cobra.ExactArgs(1), ValidArgsFunction: a.conn.CompleteGroups(1),
+		RunE: func(c *cobra.Command, args []string) error {
+			if datetime != "" {
+				t, err := units.ParseTime(datetime, time.UTC)
+				if err != nil {
+					return command.Usagef(c, "--to-datetime: %w", err)
+				}
+				if to != "" {
+					return command.Usagef(c, "--to-datetime cannot be used with --to")
+				}
+				to, clock.Record = t.Format(time.RFC3339Nano), clock.Record || !clock.Given
+			}
+			request, err := a.seekRequest(strings.TrimSpace(to))
+			if err != nil {
+				return command.Usage(c, err)
+			}
+			if request.To == topology.SeekTime {
+				request.Clock = clock.Wire()
+			} else {
+				a.WarnUnused(c, "time", "unless --to is a time")
+			}
+			if len(topics) == 0 {
+				return command.Usagef(c, "--topic is required")
+			}
+			if c.Flags().Changed("partition") {
+				if partition < 0 || partition > math.MaxInt32 {
+					return command.Usagef(c, "invalid --partition %d: out of range", partition)
+				}
+				request.Partition = new(topology.Partition(partition))
+			}
+			request.Force, request.DryRun = force, dryRun
+			client, err := a.conn.Client(c)
+			if err != nil {
+				return err
+			}
+			changes, err := a.seek(c.Context(), client, args[0], topics, request)
+			if err == nil || len(changes) > 0 {
+				err = errors.Join(err, a.printChanges(changes, asJSON))
+			}
+			if err == nil && dryRun {
+				a.Notef("Dry run: no offsets were changed.")
+			}
+			return err
+		},
+	}
+	f := c.Flags()
+	f.StringArrayVarP(&topics, "topic", "t", nil, "topic to seek on; may be repeated")
+	f.IntVarP(&partition, "partition", "p", 0, "seek only this partition (default: all)")
+	f.StringVar(&to, "to", "", "`TARGET`: earliest, latest, an offset, +N, -N or a time")
+	f.StringVar(&datetime, "to-datetime", "", "seek to a `TIME` as Kafka's tools do: by record timestamps, and in UTC unless it has a zone")
+	clock.Register(c, "--to")
+	f.BoolVar(&dryRun, "dry-run", false, "show the new offsets without changing anything")
+	f.BoolVar(&force, "force", false, "seek even if the group has live members")
+	f.BoolVar(&asJSON, "json", false, "print JSON")
+	command.CompleteFlag(c, "topic", a.conn.CompleteTopics(0))
+	command.CompleteFlag(c, "to", command.Words("earliest", "latest"))
+	return c
+}
+
+// seekRequest parses --to.
+func (a commands) seekRequest(to string) (topology.SeekRequest, error) {
+	if to == "" {
+		return topology.SeekRequest{}, errors.New("--to is required: earliest, latest, an offset, +N, -N or a time")
+	}
+	if end, err := units.ParseEnum(to, topology.SeekEarliest, topology.SeekLatest); err == nil {
+		return topology.SeekRequest{To: end}, nil
+	}
+	if n, err := strconv.ParseInt(to, 10, 64); err == nil {
+		if to[0] == '+' || to[0] == '-' {
+			return topology.SeekRequest{To: topology.SeekShift, Shift: &n}, nil
+		}
+		return topology.SeekRequest{To: topology.SeekOffset, Offset: new(topology.Offset(n))}, nil
+	}
+	t, err := units.ParseTimeOrAgo(to, time.Local, a.Now())
+	if err != nil {
+		return topology.SeekRequest{}, fmt.Errorf("invalid --to %q: must be earliest, latest, an offset, +N, -N or a time (2026-03-01T08:00:00Z, @1772352000000, 15m)", to)
+	}
+	if warning := units.TimeWarning(to); warning != "" {
+		a.Warn(warning)
+	} else if t.After(a.Now()) {
+		a.Notef("Warning: %s is in the future, so the target is the end of the log", command.FormatTime(t))
+	}
+	return topology.SeekRequest{To: topology.SeekTime, Time: t.UTC().Format(time.RFC3339Nano)}, nil
+}
+
+// seek applies request once to each topic. With an error it returns the changes already made.
+func (a commands) seek(ctx context.Context, client *apiclient.Client, group string, topics []string, request topology.SeekRequest) ([]topology.PositionChange, error) {
+	if request.Offset != nil && request.Offset.LooksLikeTime() {
+		if err := a.checkAmbiguousOffset(ctx, client, topics, int64(*request.Offset)); err != nil {
+			return nil, err
+		}
+	}
+	if topics = command.Distinct(topics); len(topics) > 1 && !request.DryRun {
+		err := command.CheckEach(topics, func(topic string) error {
+			preview := request
+			preview.Topic, preview.DryRun = topic, true
+			if _, err := client.Seek(ctx, group, preview); !isTooOldForDryRun(err) {
+				return command.Explain(err, "group "+group)
+			}
+			_, _, err := client.Topic(ctx, topic)
+			return command.Explain(err, "topic "+topic)
+		})
+		if err != nil {
+			return nil, err
+		}
+	}
+	changes := []topology.PositionChange{}
+	for _, topic := range topics {
+		request.Topic = topic
+		moved, err := client.Seek(ctx, group, request)
+		if isTooOldForDryRun(err) {
+			return changes, fmt.Errorf("the broker is too old for --dry-run, --time record and relative seeks: %w", err)
+		}
+		if err != nil {
+			return changes, command.Explain(liveHint(err, "or use --force unless it is a Kafka group"), "group "+group)
+		}
+		for _, warning := range request.Warnings(moved) {
+			a.Warn(warning)
+		}
+		changes = append(changes, moved...)
+	}
+	return changes, nil
+}
+
+// isTooOldForDryRun reports whether the broker rejected a field of a newer release.
+func isTooOldForDryRun(err error) bool {
+	return apiclient.StatusOf(err) == 400 && strings.Contains(err.Error(), "unknown field")
+}
+
+// checkAmbiguousOffset accepts a number that looks like a time only if every topic has that offset.
+func (a commands) checkAmbiguousOffset(ctx context.Context, client *apiclient.Client, topics []string, n int64) error {
+	const hint = "write a time as @MILLISECONDS or 2026-03-01"
+	for _, name := range topics {
+		topic, _, err := client.Topic(ctx, name)
+		if err != nil {
+			return command.Explain(err, "topic "+name)
+		}
+		if !slices.ContainsFunc(topic.Logs, func(l core.PartitionInfo) bool { return int64(l.Start) <= n && n <= int64(l.HighWatermark) }) {
+			return fmt.Errorf("--to %d looks like a timestamp or date, and topic %s has no such offset; %s", n, name, hint)
+		}
+	}
+	a.Notef("Using %d as an offset; %s.", n, hint)
+	return nil
+}
+
+func (a commands) printChanges(changes []topology.PositionChange, asJSON bool) error {
+	if asJSON {
+		return a.PrintJSON(changes)
+	}
+	t := command.NewTable("TOPIC", ">PARTITION", ">FROM", ">TO")
+	for _, p := range changes {
+		t.Row(p.Topic, strconv.Itoa(int(p.Partition)), command.Optional(p.From), strconv.FormatInt(int64(p.To), 10))
+	}
+	return t.Write(a.Out)
+}

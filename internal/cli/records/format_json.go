@@ -1,0 +1,91 @@
+package records
+
+import (
+	"bytes"
+	"encoding/json"
+	"regexp"
+	"slices"
+	"strconv"
+	"unicode/utf8"
+
+	"github.com/skeinmq/skein/client"
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/recordjson"
+)
+
+// appendJSON appends the record as one line of JSON that produce --records takes. The value is JSON where it was stored
+// as JSON (put on one line), a string where it is other text, which "text" tells.
+func appendJSON(dst []byte, r *client.Record, d core.DecodedRecord) []byte {
+	dst = append(dst, `{"topic":`...)
+	dst = recordjson.AppendString(dst, []byte(r.Topic))
+	dst = append(dst, `,"partition":`...)
+	dst = strconv.AppendInt(dst, int64(r.Partition), 10)
+	dst = append(dst, `,"offset":`...)
+	dst = strconv.AppendInt(dst, r.Offset, 10)
+	dst = append(dst, `,"timestamp":`...)
+	dst = strconv.AppendInt(dst, r.Timestamp.UnixMilli(), 10)
+	dst = append(dst, `,"key":`...)
+	if d.Key.NamesSchema() {
+		dst = recordjson.AppendDecodedKey(dst, r.Key, d.Key.SchemaID, d.Key.Error)
+	} else {
+		dst = recordjson.AppendBytes(dst, r.Key)
+	}
+	if len(r.Headers) > 0 {
+		dst = append(dst, `,"headers":[`...)
+		for i, h := range r.Headers {
+			if i > 0 {
+				dst = append(dst, ',')
+			}
+			dst = append(dst, '[')
+			dst = recordjson.AppendBytes(dst, []byte(h.Name))
+			dst = append(dst, ',')
+			dst = recordjson.AppendBytes(dst, h.Value)
+			dst = append(dst, ']')
+		}
+		dst = append(dst, ']')
+	}
+	if r.Deliveries > 1 {
+		dst = append(dst, `,"deliveries":`...)
+		dst = strconv.AppendInt(dst, int64(r.Deliveries), 10)
+	}
+	dst = append(dst, `,"value":`...)
+	if d.Value.NamesSchema() {
+		return append(recordjson.AppendDecodedValue(dst, r.Value, d.Value.SchemaID, d.Value.Error), '}', '\n')
+	}
+	dst, isText := appendDocument(dst, r.Value)
+	if isText {
+		dst = append(dst, `,"text":true`...)
+	}
+	return append(dst, '}', '\n')
+}
+
+// appendDocument is like recordjson.AppendValue, but it writes JSON on one line and does not limit
+// its depth or its numbers.
+func appendDocument(dst, value []byte) (_ []byte, isText bool) {
+	switch {
+	case value == nil:
+		return append(dst, "null"...), false
+	case !utf8.Valid(value):
+		return recordjson.AppendBase64(dst, value), false
+	case !json.Valid(value), hasHalfPair(value):
+		return recordjson.AppendString(dst, value), true
+	case recordjson.IsAmbiguous(value):
+		return recordjson.AppendBase64(dst, value), false
+	case bytes.IndexByte(value, '\n') < 0 && bytes.IndexByte(value, '\r') < 0:
+		return append(dst, value...), false
+	}
+	out := bytes.NewBuffer(dst)
+	if err := json.Compact(out, value); err != nil { // not of valid JSON
+		return recordjson.AppendBase64(dst, value), false
+	}
+	return out.Bytes(), false
+}
+
+// escapes are those of a JSON string that matter for hasHalfPair: \uXXXX that is half of a surrogate pair, if it stands alone.
+var escapes = regexp.MustCompile(`\\[^u]|\\u[dD][89abAB]..\\u[dD][c-fC-F]..|\\u[dD][89a-fA-F]..`)
+
+// hasHalfPair tells whether valid JSON has half of a surrogate pair in a string: jq and others refuse that, and all that follows.
+func hasHalfPair(value []byte) bool {
+	return bytes.Contains(value, []byte(`\u`)) &&
+		slices.ContainsFunc(escapes.FindAll(value, -1), func(e []byte) bool { return len(e) == len(`\uXXXX`) })
+}

@@ -1,0 +1,111 @@
+package topics
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/skeinmq/skein/internal/cli/command"
+	"github.com/skeinmq/skein/internal/transport/apiclient"
+	"github.com/spf13/cobra"
+)
+
+func (a commands) topicsApplyCommand() *cobra.Command {
+	var files []string
+	var dryRun, asJSON bool
+	c := &cobra.Command{
+		Use: "apply -f FILE", Short: "Create and update topics from a YAML or JSON file",
+		Long: `Create the topics in a YAML or JSON file and update the settings of those that
+exist. Topics and settings that the file omits are unchanged; "default" restores
+the broker's default. A YAML file may hold several documents separated by "---".
+A higher partition count adds partitions, which moves keys between partitions.
+Every topic is checked before the first is changed.
+
+  topics:
+    - name: orders
+      partitions: 12
+      config:
+        retention: 7d          # or retentionMs: 604800000
+        retentionBytes: 10GiB
+        maxRecordBytes: 1MiB
+        segmentBytes: 128MiB
+        segmentAge: 24h        # or segmentMs
+    - name: audit
+      config: {retention: none}`,
+		Example: `  broker topics apply -f topics.yaml --dry-run
+  broker topics apply -f topics.yaml
+  cat topics.yaml | broker topics apply -f -`,
+		Args: cobra.NoArgs,
+		RunE: func(c *cobra.Command, _ []string) error {
+			if len(files) == 0 {
+				return command.Usagef(c, "--file is required; use - for stdin")
+			}
+			wanted, err := a.readTopicsFiles(files)
+			if err != nil {
+				return err
+			}
+			client, err := a.conn.Client(c)
+			if err != nil {
+				return err
+			}
+			changes, err := planTopics(c.Context(), client, wanted, true)
+			if err != nil {
+				return err
+			}
+			if dryRun {
+				return a.printPlan(changes, asJSON)
+			}
+			return a.applyTopics(c.Context(), client, wanted, changes, asJSON)
+		},
+	}
+	c.Flags().StringArrayVarP(&files, "file", "f", nil, "YAML or JSON `FILE`; - is stdin (repeatable)")
+	c.Flags().BoolVar(&dryRun, "dry-run", false, "show the changes and how many records they would delete, without applying them")
+	c.Flags().BoolVar(&asJSON, "json", false, "print the changes as JSON")
+	return c
+}
+
+// readTopicsFiles returns the topics of all files. A topic may be defined only once.
+func (a commands) readTopicsFiles(files []string) (all []wantedTopic, _ error) {
+	definedIn := map[string]string{}
+	for _, file := range command.Distinct(files) {
+		topics, err := a.readTopicsFile(file)
+		if err != nil {
+			return nil, err
+		}
+		for _, t := range topics {
+			if other, ok := definedIn[t.name]; ok {
+				return nil, fmt.Errorf("topic %s is defined in both %s and %s", t.name, command.InputName(other), command.InputName(file))
+			}
+			definedIn[t.name] = file
+		}
+		all = append(all, topics...)
+	}
+	return all, nil
+}
+
+// applyTopics makes the planned changes; changes[i] belongs to wanted[i].
+func (a commands) applyTopics(ctx context.Context, client *apiclient.Client, wanted []wantedTopic, changes []topicChange, asJSON bool) error {
+	applied := []topicChange{}
+	var failed error
+	for i, change := range changes {
+		var err error
+		switch change.Action {
+		case "create":
+			_, _, err = client.CreateTopic(ctx, wanted[i].newTopic())
+		case "change":
+			_, err = client.UpdateTopic(ctx, change.Name, change.Partitions, change.Config)
+		}
+		if err != nil {
+			failed = errors.Join(failed, command.Explain(err, "topic "+change.Name))
+			continue
+		}
+		applied = append(applied, change)
+		if !asJSON {
+			fmt.Fprintln(a.Out, change.text(false))
+		}
+	}
+	if asJSON {
+		return errors.Join(failed, a.PrintJSON(applied))
+	}
+	return failed
+}

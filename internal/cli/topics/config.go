@@ -1,0 +1,119 @@
+package topics
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/skeinmq/skein/internal/cli/command"
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/transport/apiclient"
+	"github.com/spf13/cobra"
+)
+
+func (a commands) topicsConfigCommand() *cobra.Command {
+	var partitions int
+	var dryRun, asJSON bool
+	var settings settingFlags
+	c := &cobra.Command{
+		Use: "config TOPIC...", Short: "Show or change topic settings",
+		Long: `Show topic settings, after applying any given as flags. The value "default"
+restores the broker's default, and "none" removes a limit. Every topic is
+checked before the first is changed.
+
+A lower retention limit deletes records within seconds. --dry-run says how many.
+
+--partitions adds partitions. Existing records stay where they are, so a key's
+new records may be consumed before its older ones.`,
+		Example: `  broker topics config orders
+  broker topics config orders --retention 3d --retention-bytes none
+  broker topics config orders --retention-bytes 10GiB --dry-run
+  broker topics config orders --partitions 24
+  broker topics config orders payments --max-record-bytes default`,
+		Args: cobra.MinimumNArgs(1), ValidArgsFunction: a.conn.CompleteTopics(0),
+		RunE: func(c *cobra.Command, names []string) error {
+			patch, err := settings.patch(c)
+			if err == nil && c.Flags().Changed("partitions") {
+				err = topology.CheckPartitions(partitions)
+			}
+			if err != nil {
+				return command.Usage(c, err)
+			}
+			changing := len(patch) > 0 || partitions != 0
+			if dryRun && !changing {
+				return command.Usagef(c, "--dry-run needs a setting to change")
+			}
+			var wanted []wantedTopic
+			for _, name := range command.Distinct(names) {
+				if err := topology.CheckTopicName(name, !changing); err != nil {
+					return command.Usage(c, err)
+				}
+				wanted = append(wanted, wantedTopic{name: name, partitions: partitions, config: patch})
+			}
+			client, err := a.conn.Client(c)
+			if err != nil {
+				return err
+			}
+			if dryRun {
+				changes, err := planTopics(c.Context(), client, wanted, false)
+				if err != nil {
+					return err
+				}
+				return a.printPlan(changes, asJSON)
+			}
+			if changing && len(wanted) > 1 {
+				if _, err := planTopics(c.Context(), client, wanted, false); err != nil {
+					return err
+				}
+			}
+			return a.configureTopics(c.Context(), client, wanted, asJSON)
+		},
+	}
+	c.Flags().BoolVar(&asJSON, "json", false, "print the topic's overrides and effective settings as JSON")
+	c.Flags().BoolVar(&dryRun, "dry-run", false, "show the changes and how many records they would delete, without applying them")
+	c.Flags().IntVarP(&partitions, "partitions", "p", 0, "raise the partition count to this number")
+	settings.register(c, true)
+	return c
+}
+
+func (a commands) configureTopics(ctx context.Context, client *apiclient.Client, wanted []wantedTopic, asJSON bool) error {
+	for i, w := range wanted {
+		if len(w.config) > 0 || w.partitions != 0 {
+			if _, err := client.UpdateTopic(ctx, w.name, w.partitions, w.config); err != nil {
+				return command.Explain(err, "topic "+w.name)
+			}
+		}
+		topic, _, err := client.Topic(ctx, w.name)
+		if err != nil {
+			return command.Explain(err, "topic "+w.name)
+		}
+		if w.partitions != 0 {
+			a.Notef("Topic %s now has %d partitions. Adding partitions moves most keys; existing records stay in place.", w.name, topic.Partitions)
+		}
+		if err := a.showConfig(topic, asJSON, len(wanted) > 1, i > 0); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (a commands) showConfig(topic core.TopicInfo, asJSON, named, gap bool) error {
+	if asJSON {
+		return a.PrintJSON(struct {
+			Name      string               `json:"name"`
+			Config    topology.TopicConfig `json:"config"`
+			Effective topology.TopicConfig `json:"effectiveConfig"`
+		}{topic.Name, topic.Config, topic.EffectiveConfig})
+	}
+	head := ""
+	if gap {
+		head = "\n"
+	}
+	if named {
+		head += topic.Name + "\n"
+	}
+	if _, err := fmt.Fprint(a.Out, head); err != nil {
+		return err
+	}
+	return command.WriteFields(a.Out, configRows(topic)...)
+}

@@ -1,0 +1,182 @@
+package topics
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/skeinmq/skein/internal/cli/command"
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/token"
+	"github.com/skeinmq/skein/internal/transport/apiclient"
+)
+
+// topicChange is one step of a plan. It is also the JSON output of apply and of dry runs.
+type topicChange struct {
+	Name       string         `json:"name"`
+	Action     string         `json:"action"`               // create, change, none
+	Partitions int            `json:"partitions,omitempty"` // the new count if partitions are added
+	Config     map[string]any `json:"config,omitempty"`
+
+	// RecordsToDelete counts the records outside the new retention limits. It is nil if the limits
+	// stay as they are, or if the broker could not count.
+	RecordsToDelete *int64 `json:"recordsToDelete,omitempty"`
+	// RecordsToCompact counts the records that the change exposes to compaction.
+	RecordsToCompact int64 `json:"recordsToCompact,omitempty"`
+
+	changesRetention bool
+	records          int64 // in the topic now
+}
+
+// planTopics returns the change for each wanted topic, after the broker has validated all of them.
+func planTopics(ctx context.Context, client *apiclient.Client, wanted []wantedTopic, create bool) ([]topicChange, error) {
+	changes := []topicChange{}
+	var created []apiclient.NewTopic
+	err := command.CheckEach(wanted, func(w wantedTopic) error {
+		var change topicChange
+		current, _, err := client.Topic(ctx, w.name)
+		if create && apiclient.StatusOf(err) == http.StatusNotFound {
+			change = topicChange{Name: w.name, Action: "create", Config: withoutNull(w.config)}
+			created = append(created, w.newTopic())
+			err = client.ValidateNewTopic(ctx, w.newTopic())
+		} else if err == nil {
+			change, err = planUpdate(ctx, client, current, w)
+		}
+		changes = append(changes, change)
+		return command.Explain(err, "topic "+w.name)
+	})
+	if err == nil {
+		err = checkTotalPartitions(ctx, client, created)
+	}
+	return changes, err
+}
+
+// checkTotalPartitions checks that new topics fit the partition limits together, by validating one
+// topic as large as all of them. It counts only the partitions that were asked for explicitly.
+func checkTotalPartitions(ctx context.Context, client *apiclient.Client, topics []apiclient.NewTopic) error {
+	total := 0
+	for _, t := range topics {
+		total += t.Partitions
+	}
+	if len(topics) < 2 || total == 0 {
+		return nil
+	}
+	err := client.ValidateNewTopic(ctx, apiclient.NewTopic{Name: topics[0].Name, Partitions: min(total, token.MaxSize)})
+	if err != nil && strings.Contains(err.Error(), "max-partitions") {
+		return errors.Join(fmt.Errorf("the new topics have %d partitions together: %w", total, err), command.ErrNothingChanged)
+	}
+	return nil
+}
+
+func (w wantedTopic) newTopic() apiclient.NewTopic {
+	return apiclient.NewTopic{Name: w.name, Partitions: w.partitions, Config: withoutNull(w.config)}
+}
+
+func planUpdate(ctx context.Context, client *apiclient.Client, current core.TopicInfo, w wantedTopic) (topicChange, error) {
+	change := topicChange{Name: w.name, Action: "none", records: recordCount(current)}
+	if w.partitions != 0 && w.partitions < current.Partitions {
+		return change, fmt.Errorf("topic %s has %d partitions, but %d are specified; partitions cannot be removed", w.name, current.Partitions, w.partitions)
+	}
+	if p := w.config["partitioner"]; p == nil { // the default applies only at creation
+		w.config = maps.Clone(w.config)
+		delete(w.config, "partitioner")
+	} else if p != string(current.Partitioner()) {
+		return change, fmt.Errorf("the partitioner of topic %q is %s and cannot be changed", w.name, current.Partitioner())
+	}
+	if w.partitions > current.Partitions {
+		change.Partitions = w.partitions
+	}
+	if change.Config = difference(w.config, configValues(current.Config)); len(change.Config) == 0 && change.Partitions == 0 {
+		return change, nil
+	}
+	change.Action = "change"
+	after, err := client.ValidateTopicUpdate(ctx, w.name, change.Partitions, change.Config)
+	for field := range change.Config {
+		if field == "retentionMs" || field == "retentionBytes" || field == "cleanupPolicy" {
+			change.changesRetention, change.RecordsToDelete = true, after.RecordsToDelete
+		}
+	}
+	if change.RecordsToDelete != nil {
+		change.records = max(change.records, *change.RecordsToDelete) // a replica under repair reports too few
+	}
+	if after.EffectiveConfig.Compacts() && !current.EffectiveConfig.Compacts() {
+		change.RecordsToCompact = change.records
+	}
+	return change, err
+}
+
+func recordCount(topic core.TopicInfo) (n int64) {
+	for _, l := range topic.Logs {
+		n += topic.RecordsIn(l)
+	}
+	return n
+}
+
+// printPlan prints the result of a dry run.
+func (a commands) printPlan(changes []topicChange, asJSON bool) error {
+	if asJSON {
+		return a.PrintJSON(changes)
+	}
+	for _, c := range changes {
+		lines := []string{c.text(true)}
+		switch {
+		case c.RecordsToDelete != nil && *c.RecordsToDelete == 0:
+			lines = append(lines, fmt.Sprintf("  This would delete 0 of its %s records.", command.Thousands(c.records)))
+		case c.RecordsToDelete != nil:
+			lines = append(lines, fmt.Sprintf("  This would delete up to %s of its %s records.", command.Thousands(*c.RecordsToDelete), command.Thousands(c.records)))
+		case c.changesRetention:
+			lines = append(lines, fmt.Sprintf("  The cluster could not count how many of its %s records this would delete.", command.Thousands(c.records)))
+		}
+		if c.RecordsToCompact > 0 {
+			lines = append(lines, fmt.Sprintf("  Compaction would delete up to %s records, keeping the last of each key.", command.Thousands(c.RecordsToCompact)))
+		}
+		if _, err := fmt.Fprintln(a.Out, strings.Join(lines, "\n")); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// difference returns the settings of wanted that differ from now.
+func difference(wanted, now map[string]any) map[string]any {
+	patch := map[string]any{}
+	for field, value := range wanted {
+		current, set := now[field]
+		if (value == nil && set) || (value != nil && (!set || value != current)) {
+			patch[field] = value
+		}
+	}
+	return patch
+}
+
+func (c topicChange) text(dryRun bool) string {
+	word := map[string]string{"create": "created", "change": "changed", "none": "unchanged"}[c.Action]
+	if dryRun && c.Action != "none" {
+		word = "would be " + word
+	}
+	line := fmt.Sprintf("Topic %s %s", c.Name, word)
+	var parts []string
+	if c.Partitions != 0 {
+		parts = append(parts, "partitions "+command.Decimal(c.Partitions))
+	}
+	for _, field := range slices.Sorted(maps.Keys(c.Config)) {
+		for _, s := range topicSettings {
+			if s.field != field {
+				continue
+			}
+			text := "default"
+			if value := c.Config[field]; value != nil {
+				text = s.show(value)
+			}
+			parts = append(parts, s.flag+" "+text)
+		}
+	}
+	if len(parts) > 0 {
+		line += ": " + strings.Join(parts, ", ")
+	}
+	return line + "."
+}

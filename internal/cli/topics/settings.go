@@ -1,0 +1,262 @@
+package topics
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/skeinmq/skein/internal/base/units"
+	"github.com/skeinmq/skein/internal/cli/command"
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/spf13/cobra"
+)
+
+// setting is one setting of a topic: how it is named on the command line, in files and in the API.
+type setting struct {
+	flag   string // retention-bytes
+	kafka  string // retention.bytes; "" if Kafka has no config with the same meaning
+	field  string // retentionBytes: of the API, and in files
+	plain  string // retention: in files, with a unit; "" the field itself takes units
+	bytes  bool   // a size; else a duration that the API has in ms
+	limits bool   // may be "none", -1 in the API
+	zero   bool   // may be 0
+	onOff  bool   // true or false
+	tiers  bool   // of tiering, and shown only where it has a value
+	help   string
+}
+
+var topicSettings = []setting{
+	{flag: "retention", kafka: "retention.ms", field: "retentionMs", plain: "retention", limits: true, help: "delete records older than this: 12h, 7d, none"},
+	{flag: "retention-bytes", kafka: "retention.bytes", field: "retentionBytes", bytes: true, limits: true, help: "size per partition above which the oldest segments are deleted: 10GiB, none"},
+	{flag: "max-record-bytes", field: "maxRecordBytes", bytes: true, help: "maximum record size, including key and headers: 1MiB"},
+	{flag: "segment-bytes", kafka: "segment.bytes", field: "segmentBytes", bytes: true, help: "roll a segment at this size: 128MiB"},
+	{flag: "segment-age", kafka: "segment.ms", field: "segmentMs", plain: "segmentAge", help: "roll a segment at this age: 24h"},
+	{flag: "partitioner", field: "partitioner", help: "hash of keys, fixed at creation: ring, murmur2, crc32, fnv1a"},
+	{flag: "cleanup-policy", kafka: "cleanup.policy", field: "cleanupPolicy", help: `how old records are discarded: delete, compact, "compact,delete", none`},
+	{flag: "delete-retention", kafka: "delete.retention.ms", field: "deleteRetentionMs", plain: "deleteRetention", zero: true, help: "how long compaction keeps a tombstone: 24h"},
+	{flag: "compaction-lag", kafka: "min.compaction.lag.ms", field: "minCompactionLagMs", plain: "compactionLag", zero: true, help: "minimum age of a record before it is compacted: 1h"},
+	{flag: "timestamp-type", kafka: "message.timestamp.type", field: "timestampType", help: "source of record timestamps: CreateTime, LogAppendTime"},
+	{flag: "remote-storage", kafka: "remote.storage.enable", field: "remoteStorage", onOff: true, tiers: true, help: "let archived records leave the disks: true, false"},
+	{flag: "local-retention", kafka: "local.retention.ms", field: "localRetentionMs", plain: "localRetention", limits: true, tiers: true, help: "with remote storage, keep records on the disks this long: 6h, none"},
+	{flag: "local-retention-bytes", kafka: "local.retention.bytes", field: "localRetentionBytes", bytes: true, limits: true, tiers: true, help: "with remote storage, keep this much per partition on the disks: 1GiB, none"},
+}
+
+func settingByName(flag string) setting {
+	for _, s := range topicSettings {
+		if s.flag == flag {
+			return s
+		}
+	}
+	panic("cli: no topic setting is named " + flag)
+}
+
+// findSetting returns the setting with a name in any of its spellings.
+func findSetting(name string) (setting, error) {
+	var known []string
+	for _, s := range topicSettings {
+		if name != "" && slices.Contains([]string{s.field, s.plain, s.flag, s.kafka}, name) {
+			return s, nil
+		}
+		if known = append(known, s.field); s.plain != "" {
+			known = append(known, s.plain)
+		}
+	}
+	slices.Sort(known)
+	hint := ""
+	if name == topology.ConfigMaxMessageBytes {
+		return setting{}, errors.New("this limits a Kafka batch, and is set with Kafka's tools; max-record-bytes limits a record")
+	} else if strings.Contains(name, ".") {
+		hint = "; set Kafka's other configs with its own tools, such as kafka-configs.sh"
+	}
+	return setting{}, fmt.Errorf("unknown setting; expected one of %s%s", strings.Join(known, ", "), hint)
+}
+
+// parseAs is parse for a value that was given under a name. Only a name that says so takes
+// milliseconds without a unit.
+func (s setting) parseAs(name, text string) (any, error) {
+	if n, err := strconv.ParseInt(text, 10, 64); err == nil && n > 0 && (strings.HasSuffix(name, "Ms") || strings.HasSuffix(name, ".ms")) {
+		return n, nil
+	}
+	return s.parse(text)
+}
+
+// parse reads a value. nil is the broker's default.
+func (s setting) parse(text string) (any, error) {
+	switch {
+	case strings.EqualFold(strings.TrimSpace(text), "default"):
+		return nil, nil
+	case topology.SettingKeywords[s.field] != nil:
+		return topology.ParseSettingKeyword(s.field, text)
+	case s.onOff:
+		return topology.ParseSettingSwitch(text)
+	case units.IsUnlimited(text):
+		if s.limits {
+			return int64(-1), nil
+		}
+		return nil, fmt.Errorf("invalid value %q: this setting cannot be unlimited", text)
+	}
+	var n int64
+	if s.bytes {
+		size, err := units.ParseSize(text)
+		if err != nil {
+			return nil, err
+		}
+		n = size
+	} else {
+		d, err := units.ParseDuration(text)
+		if err != nil {
+			return nil, err
+		}
+		n = d.Milliseconds()
+	}
+	if n < 0 || n == 0 && !s.zero {
+		return nil, fmt.Errorf("invalid value %q: must be greater than 0", text)
+	}
+	return n, nil
+}
+
+// show writes a value as parse reads it.
+func (s setting) show(value any) string {
+	n, isNumber := value.(int64)
+	switch {
+	case !isNumber:
+		return fmt.Sprint(value)
+	case n < 0:
+		return "none"
+	case s.bytes && n < 1<<10:
+		return strconv.FormatInt(n, 10) + "B"
+	case s.bytes:
+		return units.FormatSize(n)
+	}
+	return command.FormatDuration(time.Duration(n) * time.Millisecond)
+}
+
+// settingFlags are the flags of all topic settings on one command.
+type settingFlags struct {
+	values map[string]*settingValue
+	pairs  []string // of --config
+}
+
+// settingValue is the unparsed value of a setting's flag.
+type settingValue struct {
+	setting
+	text string
+}
+
+func (v *settingValue) String() string        { return v.text }
+func (v *settingValue) Set(text string) error { v.text = text; return nil }
+
+func (v *settingValue) Type() string {
+	switch {
+	case v.bytes:
+		return "size"
+	case v.plain != "":
+		return "duration"
+	case v.field == "cleanupPolicy":
+		return "policy"
+	}
+	return "string"
+}
+
+func (f *settingFlags) register(c *cobra.Command, change bool) {
+	f.values = map[string]*settingValue{}
+	for _, s := range topicSettings {
+		help := s.help
+		if change {
+			help += ", default"
+		}
+		f.values[s.flag] = &settingValue{setting: s}
+		c.Flags().Var(f.values[s.flag], s.flag, help)
+	}
+	c.Flags().StringArrayVarP(&f.pairs, "config", "c", nil, "a setting as `NAME=VALUE`, also under Kafka's name: retention.ms=3600000 (repeatable)")
+}
+
+// patch is the config that the given flags ask for.
+func (f *settingFlags) patch(c *cobra.Command) (map[string]any, error) {
+	patch := map[string]any{}
+	for _, s := range topicSettings {
+		if !c.Flags().Changed(s.flag) {
+			continue
+		}
+		value, err := s.parse(f.values[s.flag].text)
+		if err != nil {
+			return nil, fmt.Errorf("--%s: %w", s.flag, err)
+		}
+		patch[s.field] = value
+	}
+	for _, pair := range f.pairs {
+		name, text, ok := strings.Cut(pair, "=")
+		if !ok || strings.Contains(text, "=") {
+			return nil, fmt.Errorf("invalid --config %q: write one NAME=VALUE, and repeat the flag for more", pair)
+		}
+		name = strings.TrimSpace(name)
+		s, err := findSetting(name)
+		if _, twice := patch[s.field]; twice {
+			err = errors.New("set twice")
+		} else if err == nil {
+			patch[s.field], err = s.parseAs(name, strings.TrimSpace(text))
+		}
+		if err != nil {
+			return nil, fmt.Errorf("--config %s: %w", name, err)
+		}
+	}
+	return patch, nil
+}
+
+// withoutNull is the config without what stays at its default, for a topic that is new.
+func withoutNull(config map[string]any) map[string]any {
+	out := map[string]any{}
+	for name, value := range config {
+		if value != nil {
+			out[name] = value
+		}
+	}
+	return out
+}
+
+// configValues returns the settings of a config by field, as int64, bool or string.
+func configValues(config any) map[string]any {
+	b, err := json.Marshal(config)
+	if err != nil {
+		return nil
+	}
+	values := map[string]json.RawMessage{}
+	if json.Unmarshal(b, &values) != nil {
+		return nil
+	}
+	out := map[string]any{}
+	for field, value := range values {
+		if n, err := strconv.ParseInt(string(value), 10, 64); err == nil {
+			out[field] = n
+		} else if on, err := strconv.ParseBool(string(value)); err == nil {
+			out[field] = on
+		} else {
+			out[field] = strings.Trim(string(value), `"`)
+		}
+	}
+	return out
+}
+
+// configRows shows what holds for a topic, and what of it the topic sets itself.
+func configRows(topic core.TopicInfo) [][2]string {
+	own, all := configValues(topic.Config), configValues(topic.EffectiveConfig)
+	var rows [][2]string
+	for _, s := range topicSettings {
+		text := "default"
+		if value, ok := all[s.field]; ok {
+			text = s.show(value)
+			if _, set := own[s.field]; !set {
+				text += "  (default)"
+			}
+		} else if s.tiers {
+			continue
+		}
+		rows = append(rows, [2]string{s.flag, text})
+	}
+	return rows
+}

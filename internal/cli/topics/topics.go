@@ -1,0 +1,308 @@
+// Package topics implements "broker topics". A command that changes several topics has the broker
+// validate all of them before it changes the first.
+package topics
+
+import (
+	"bufio"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/skeinmq/skein/internal/cli/command"
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/transport/apiclient"
+	"github.com/spf13/cobra"
+)
+
+type commands struct {
+	*command.Env
+	conn *command.Connection
+}
+
+// Command returns "broker topics".
+func Command(env *command.Env, conn *command.Connection) *cobra.Command {
+	a := commands{env, conn}
+	c := command.Group("topics", "Manage topics",
+		`Manage topics. A topic is a named, partitioned log of records. Create one here,
+or let the broker create it on the first produce request.`,
+		a.topicsListCommand(), a.topicsDescribeCommand(), a.topicsCreateCommand(), a.topicsDeleteCommand(),
+		a.topicsConfigCommand(), a.topicsApplyCommand())
+	c.Aliases = []string{"topic"}
+	return c
+}
+
+func (a commands) topicsListCommand() *cobra.Command {
+	var asJSON, internal bool
+	c := &cobra.Command{
+		Use: "list", Aliases: []string{"ls"}, Short: "List topics",
+		Example: `  broker topics list
+  broker topics list --json | jq -r '.topics[].name'`,
+		Args: cobra.NoArgs,
+		RunE: a.conn.Run(func(ctx context.Context, client *apiclient.Client, _ []string) error {
+			topics, raw, err := client.Topics(ctx)
+			if err != nil {
+				return command.Explain(err, "topics")
+			}
+			if asJSON {
+				return a.PrintJSON(raw)
+			}
+			t := command.NewTable("NAME", ">PARTITIONS", ">RETENTION", "ID")
+			for _, topic := range topics {
+				if internal || !topology.IsInternalTopic(topic.Name) {
+					t.Row(topic.Name, command.Decimal(topic.Partitions), retentionOf(topic), topic.ID.String())
+				}
+			}
+			if n := len(slices.DeleteFunc(topics, func(t core.TopicInfo) bool { return t.Import.State != topology.ImportRestoring })); n > 0 {
+				defer a.Notef("Topics with an unfinished restore: %d, such as %s. They reject writes until 'broker restore' completes.", n, topics[0].Name)
+			}
+			return t.Write(a.Out)
+		}),
+	}
+	c.Flags().BoolVar(&asJSON, "json", false, "print JSON")
+	c.Flags().BoolVar(&internal, "internal", false, "include internal topics")
+	return c
+}
+
+func retentionOf(t core.TopicInfo) string {
+	config := t.EffectiveConfig
+	switch {
+	case config.Deletes():
+	case config.Compacts():
+		return "by compaction"
+	default:
+		return "none"
+	}
+	var parts []string
+	if config.RetentionMS != nil && *config.RetentionMS >= 0 {
+		parts = append(parts, settingByName("retention").show(*config.RetentionMS))
+	}
+	if config.RetentionBytes != nil && *config.RetentionBytes >= 0 {
+		parts = append(parts, settingByName("retention-bytes").show(*config.RetentionBytes))
+	}
+	switch {
+	case len(parts) > 0:
+		return strings.Join(parts, ", ")
+	case config.RetentionMS == nil:
+		return "default"
+	}
+	return "none"
+}
+
+func (a commands) topicsDescribeCommand() *cobra.Command {
+	var asJSON bool
+	c := &cobra.Command{
+		Use: "describe TOPIC...", Short: "Show a topic with its settings and partitions",
+		Example: `  broker topics describe orders
+  broker topics describe orders --json | jq '[.logs[].highWatermark] | add'`,
+		Args: cobra.MinimumNArgs(1), ValidArgsFunction: a.conn.CompleteTopics(0),
+		RunE: a.conn.Run(func(ctx context.Context, client *apiclient.Client, names []string) error {
+			get := func(name string) (core.TopicInfo, json.RawMessage, error) { return client.Topic(ctx, name) }
+			return command.DescribeEach(a.Env, "topic", names, asJSON, get, a.describeTopic)
+		}),
+	}
+	c.Flags().BoolVar(&asJSON, "json", false, "print JSON")
+	return c
+}
+
+func (a commands) describeTopic(topic core.TopicInfo) error {
+	out := bufio.NewWriter(a.Out)
+	var size int64
+	for _, l := range topic.Logs {
+		size += l.Bytes
+	}
+	rows := [][2]string{
+		{"Name", topic.Name}, {"Id", topic.ID.String()}, {"Partitions", command.Decimal(topic.Partitions)},
+		{"Records", command.Thousands(recordCount(topic))}, {"Size", command.FormatBytes(size)}, {"Created", command.FormatTime(topic.Created)},
+	}
+	if topic.Creator != "" {
+		rows = append(rows, [2]string{"Creator", topic.Creator})
+	}
+	rows = append(rows, configRows(topic)...)
+	if err := command.WriteFields(out, rows...); err != nil {
+		return err
+	}
+	fmt.Fprintln(out)
+	t := command.NewTable(">PARTITION", ">LEADER", ">GENERATION", ">START", ">END", ">RECORDS", ">SIZE", ">SEGMENTS")
+	for _, l := range topic.Logs {
+		t.Row(command.Decimal(l.Partition), command.Optional(l.Leader), command.Optional(l.Generation), command.Decimal(l.Start),
+			command.Decimal(l.HighWatermark), command.Decimal(topic.RecordsIn(l)), command.FormatBytes(l.Bytes), command.Decimal(l.Segments))
+	}
+	if err := t.Write(out); err != nil {
+		return err
+	}
+	if topic.Import.State == topology.ImportRestoring {
+		fmt.Fprintln(out, "Its restore is unfinished: it may lack records, and rejects writes until 'broker restore' completes.")
+	}
+	for _, l := range topic.Logs {
+		if l.EndUnknown {
+			fmt.Fprintf(out, "Partition %d: its leader did not respond, so it may have more records.\n", l.Partition)
+		}
+		if l.StableOffset != nil {
+			fmt.Fprintf(out, "Partition %d: an open transaction holds readers at offset %d; see 'broker transactions list'.\n", l.Partition, *l.StableOffset)
+		}
+		for _, d := range l.Damaged {
+			fmt.Fprintf(out, "Partition %d: records %d to %d are damaged on disk and are skipped.\n", l.Partition, d.From, d.To-1)
+		}
+	}
+	return out.Flush()
+}
+
+func (a commands) topicsCreateCommand() *cobra.Command {
+	var partitions int
+	var asJSON bool
+	var settings settingFlags
+	c := &cobra.Command{
+		Use: "create TOPIC...", Short: "Create topics",
+		Long: `Create topics. An existing topic is an error only if its settings differ.
+
+The partition count determines each key's partition and limits how many group
+members can consume in parallel. 'broker topics config --partitions' raises it.`,
+		Example: `  broker topics create orders
+  broker topics create events --partitions 24 --retention 3d --retention-bytes 10GiB
+  broker topics create audit --retention none`,
+		Args: cobra.MinimumNArgs(1),
+		RunE: func(c *cobra.Command, names []string) error {
+			config, err := settings.patch(c)
+			if err != nil {
+				return command.Usage(c, err)
+			}
+			if err := checkNewTopics(c, names, partitions); err != nil {
+				return err
+			}
+			client, err := a.conn.Client(c)
+			if err != nil {
+				return err
+			}
+			ctx := c.Context()
+			var topics []apiclient.NewTopic
+			for _, name := range command.Distinct(names) {
+				topics = append(topics, apiclient.NewTopic{Name: name, Partitions: partitions, Config: withoutNull(config)})
+			}
+			if len(topics) > 1 {
+				if err := checkCreations(ctx, client, topics); err != nil {
+					return err
+				}
+			}
+			for _, t := range topics {
+				topic, created, err := client.CreateTopic(ctx, t)
+				if err != nil {
+					return command.Explain(conflictHint(err, t.Name), "topic "+t.Name)
+				}
+				if err := a.reportTopic(topic, changeWord(created), asJSON); err != nil {
+					return err
+				}
+			}
+			return nil
+		},
+	}
+	c.Flags().IntVarP(&partitions, "partitions", "p", 0, "partition count, 1 to 12288 (0 or omitted: the broker's setting)")
+	c.Flags().BoolVar(&asJSON, "json", false, "print the topics as JSON")
+	settings.register(c, false)
+	return c
+}
+
+func checkNewTopics(c *cobra.Command, names []string, partitions int) error {
+	for _, name := range names {
+		if err := topology.CheckTopicName(name, false); err != nil {
+			return command.Usage(c, err)
+		}
+	}
+	if partitions != 0 {
+		if err := topology.CheckPartitions(partitions); err != nil {
+			return command.Usage(c, err)
+		}
+	}
+	return nil
+}
+
+// checkCreations returns the errors that creating the topics would return.
+func checkCreations(ctx context.Context, client *apiclient.Client, topics []apiclient.NewTopic) error {
+	var missing []apiclient.NewTopic
+	err := command.CheckEach(topics, func(t apiclient.NewTopic) error {
+		if _, _, err := client.Topic(ctx, t.Name); err == nil {
+			_, _, err = client.CreateTopic(ctx, t) // only compares the settings
+			return command.Explain(conflictHint(err, t.Name), "topic "+t.Name)
+		}
+		missing = append(missing, t)
+		return command.Explain(client.ValidateNewTopic(ctx, t), "topic "+t.Name)
+	})
+	if err != nil {
+		return err
+	}
+	return checkTotalPartitions(ctx, client, missing)
+}
+
+// conflictHint says what to do about a topic that exists with other settings.
+func conflictHint(err error, name string) error {
+	if apiclient.StatusOf(err) == 409 && strings.Contains(err.Error(), "exists with") {
+		return fmt.Errorf("%w\nSee 'broker topics describe %s'; change settings with 'broker topics config %s'", err, name, name)
+	}
+	return err
+}
+
+func changeWord(created bool) string {
+	if created {
+		return "created"
+	}
+	return "exists"
+}
+
+// reportTopic says what became of a topic.
+func (a commands) reportTopic(topic core.TopicInfo, what string, asJSON bool) error {
+	if asJSON {
+		return a.PrintJSON(topic)
+	}
+	_, err := fmt.Fprintf(a.Out, "Topic %s %s: %d partitions, retention %s.\n", topic.Name, what, topic.Partitions, retentionOf(topic))
+	return err
+}
+
+func (a commands) topicsDeleteCommand() *cobra.Command {
+	var yes, ifExists bool
+	c := &cobra.Command{
+		Use: "delete TOPIC...", Aliases: []string{"rm"}, Short: "Delete topics, their records and committed offsets",
+		Long: `Delete topics, including their records and every group's committed offsets on
+them. This cannot be undone. On a terminal the command asks for confirmation.`,
+		Example: `  broker topics delete orders --yes`,
+		Args:    cobra.MinimumNArgs(1), ValidArgsFunction: a.conn.CompleteTopics(0),
+		RunE: a.conn.Run(func(ctx context.Context, client *apiclient.Client, names []string) error {
+			if names = command.Distinct(names); len(names) > 1 {
+				if err := command.CheckEach(names, func(name string) error { return checkDeletion(ctx, client, name, ifExists) }); err != nil {
+					return err
+				}
+			}
+			if err := a.Confirm(ctx, yes, "Delete "+strings.Join(names, ", ")+" with all records?"); err != nil {
+				return err
+			}
+			var failed error
+			for _, name := range names {
+				err := client.DeleteTopic(ctx, name)
+				switch {
+				case err == nil:
+					fmt.Fprintf(a.Out, "Topic %s deleted.\n", name)
+				case ifExists && apiclient.StatusOf(err) == 404:
+				default:
+					failed = errors.Join(failed, command.Explain(err, "topic "+name))
+				}
+			}
+			return failed
+		}),
+	}
+	c.Flags().BoolVarP(&yes, "yes", "y", false, "skip the confirmation prompt")
+	c.Flags().BoolVar(&ifExists, "if-exists", false, "ignore topics that do not exist")
+	return c
+}
+
+func checkDeletion(ctx context.Context, client *apiclient.Client, name string, ifExists bool) error {
+	if err := topology.CheckTopicName(name, false); err != nil {
+		return err
+	}
+	_, _, err := client.Topic(ctx, name)
+	if ifExists && apiclient.StatusOf(err) == 404 {
+		return nil
+	}
+	return command.Explain(err, "topic "+name)
+}
