@@ -13,7 +13,8 @@ import (
 func TestUpgradeListsTheConfigsThatStartToApply(t *testing.T) {
 	t.Parallel()
 	b := nodetest.Start(t).Proxy()
-	if got := mustRun(t, b, "", "cluster", "upgrade", "--dry-run"); got != "The cluster is at feature level 4.\n" {
+	const upgraded = "The cluster is at feature level 5.\n"
+	if got := mustRun(t, b, "", "cluster", "upgrade", "--dry-run"); got != upgraded {
 		t.Errorf("at the latest level:\n%s", got)
 	}
 	b.Inject(func(w http.ResponseWriter, r *http.Request) bool {
@@ -34,7 +35,7 @@ func TestUpgradeListsTheConfigsThatStartToApply(t *testing.T) {
 	if slices.Contains(b.Requests(), "POST /v1/cluster/upgrade") {
 		t.Error("a dry run upgraded the cluster")
 	}
-	if got := mustRun(t, b, "", "cluster", "upgrade"); !strings.HasSuffix(got, list+"The cluster is at feature level 4.\n") {
+	if got := mustRun(t, b, "", "cluster", "upgrade"); !strings.HasSuffix(got, list+upgraded) {
 		t.Errorf("upgrade:\n%s", got)
 	}
 }
