@@ -180,8 +180,8 @@ type Cluster struct {
 	Remote      fetch.Remote
 
 	// Standalone promises that no other broker exists while this one runs. Initial offsets are then
-	// stored sparsely, the offset cache is authoritative, nothing is proxied, and records that are
-	// missing locally are lost.
+	// stored sparsely, the offset cache is trusted once it has been compared with the logs, nothing is
+	// proxied, and records that are missing locally are lost. It waives no check of a lease or a log.
 	Standalone bool
 }
 

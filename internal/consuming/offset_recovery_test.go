@@ -11,6 +11,7 @@ import (
 
 	"github.com/skeinmq/skein/internal/consuming/offsets"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
+	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
@@ -363,3 +364,38 @@ func TestLargeCaches(t *testing.T) {
 }
 
 var _ Logs = (*fakeLogs)(nil)
+
+// openingGeneration is a single broker whose generation is not open until open is set.
+type openingGeneration struct {
+	clusterOfOne
+	open *bool
+}
+
+func (g openingGeneration) Begin(topology.LogID, token.Token) (topology.Offset, bool) {
+	return 0, *g.open
+}
+
+// After a crash, the high watermarks are those of the last checkpoint until the generation opens. A
+// cache that agrees with them may still lack commits.
+func TestStandaloneCacheIsNotTrustedBeforeTheGenerationOpens(t *testing.T) {
+	w := newTestBroker(t)
+	topic := w.topics.create("t", 1)
+	tp := w.s.store.Topic(topic)
+	if _, err := w.s.store.Load(tp, 0); err != nil {
+		t.Fatal(err)
+	}
+	w.s.store.Set(tp, 0, "g", offsets.Change{Entry: offsets.Entry{Offset: 7}})
+	w.flush()
+
+	open := false
+	cfg := *w.s.cfg
+	cfg.Cluster.Generations = openingGeneration{open: &open}
+	_, store := newStorage(&cfg, w.s.metrics)
+	if list, err := store.List(t.Context(), "", true); !errors.Is(err, topology.ErrUnavailable) {
+		t.Errorf("before the generation opens: %v, %v; want ErrUnavailable", list, err)
+	}
+	open = true
+	if list, err := store.List(t.Context(), "", true); err != nil || len(list) != 1 {
+		t.Errorf("afterwards: %v, %v; want one offset", list, err)
+	}
+}

@@ -3,9 +3,9 @@ package node
 import (
 	"context"
 	"encoding/json"
-	"fmt"
 
 	"github.com/google/uuid"
+
 	"github.com/skeinmq/skein/internal/archive"
 	"github.com/skeinmq/skein/internal/archive/backup"
 	"github.com/skeinmq/skein/internal/core"
@@ -66,15 +66,7 @@ func (r backupRing) Generations() (list []topology.Generation) {
 }
 
 func (r backupRing) Confirm(ctx context.Context, ids []topology.GenerationID) error {
-	if !r.n.members.isSingleNode() {
-		return r.confirmLed(ctx, ids)
-	}
-	for _, id := range ids {
-		if !r.leadsGeneration(id) {
-			return fmt.Errorf("%w: this broker does not lead all ranges yet", topology.ErrUnavailable)
-		}
-	}
-	return nil
+	return r.confirmLed(ctx, ids)
 }
 
 // backupLogs implements backup.Logs.

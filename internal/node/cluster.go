@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"time"
 
 	"github.com/skeinmq/skein/internal/consuming"
 	"github.com/skeinmq/skein/internal/core/token"
@@ -37,13 +38,20 @@ func (c cluster) Lead(start token.Token) (topology.Version, error) { return c.n.
 // Serve is like Lead but also requires a valid lease (P8).
 func (c cluster) Serve(start token.Token) (topology.Version, error) {
 	v, err := c.n.owner.Lead(start)
-	if err == nil && !c.n.replica.Lease(start) {
+	if err == nil && !c.n.replica.Lease(start) && !c.renewOwnLease(start) {
 		if c.n.replica.LeaseRenewable(start) {
 			return v, consuming.ErrLeaseRenewing
 		}
 		err = fmt.Errorf("%w: no recent response from a quorum, or the previous leader's lease has not expired", topology.ErrUnavailable)
 	}
 	return v, err
+}
+
+// renewOwnLease renews the lease of a generation without followers, which needs no round trip. A
+// single broker thus serves at once after a pause of its process.
+func (c cluster) renewOwnLease(start token.Token) bool {
+	route, _ := c.Route(start)
+	return len(route.Generation.Replicas) == 1 && c.Confirm(context.Background(), start, time.Now()) == nil && c.n.replica.Lease(start)
 }
 
 // Leader returns the leader of the range that contains start.

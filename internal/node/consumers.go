@@ -1,12 +1,7 @@
 package node
 
 import (
-	"context"
-	"time"
-
 	"github.com/skeinmq/skein/internal/consuming"
-	"github.com/skeinmq/skein/internal/core/token"
-	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/transport/consumehttp"
 )
 
@@ -14,10 +9,7 @@ func (n *node) makeConsumers() (err error) {
 	c := cluster{n}
 	view := consuming.Cluster{
 		Self: n.members.Self(), Lease: c, Quorum: c, Leaders: c, Generations: c, Peers: c, Remote: c,
-		Gossiper: n.gossip, Forwarder: consumehttp.PeerClient{Transport: c},
-	}
-	if n.members.isSingleNode() {
-		view.Standalone, view.Lease, view.Quorum, view.Generations = true, soleLeader{c}, soleLeader{c}, soleLeader{c}
+		Gossiper: n.gossip, Forwarder: consumehttp.PeerClient{Transport: c}, Standalone: n.members.isSingleNode(),
 	}
 	n.consumers, err = consuming.New(consuming.Config{
 		Topics: n.catalogue, Logs: n.clientLogs(), Archive: evictedLogs{n}, Transactions: n.txnLogs, Appender: n.coalescer, KV: n.db, Leadership: n.owner,
@@ -42,17 +34,3 @@ func (n *node) consumerAPI() *consumehttp.API {
 		Compress: n.cfg.PollCompression == "zstd", MaxIdleTimeout: n.cfg.ConsumerIdleTimeout,
 	})
 }
-
-// soleLeader is the leadership of a static single node. No other broker can hold a lease or have
-// written a log, so it serves groups as soon as it leads.
-type soleLeader struct{ cluster }
-
-func (l soleLeader) Serve(start token.Token) (topology.Version, error) { return l.Lead(start) }
-
-func (soleLeader) Confirm(context.Context, token.Token, time.Time) error { return nil }
-
-func (soleLeader) LogStart(context.Context, topology.LogID, token.Token) (topology.Offset, error) {
-	return 0, nil
-}
-
-func (soleLeader) Begin(topology.LogID, token.Token) (topology.Offset, bool) { return 0, true }

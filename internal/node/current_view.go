@@ -66,7 +66,7 @@ func (g currentGroups) confirmUnknown(ctx context.Context, operation func() erro
 	if err := g.n.quorum.checkConnected(); err != nil {
 		return err
 	}
-	if err := operation(); !errors.Is(err, topology.ErrUnknownGroup) || g.n.members.isSingleNode() {
+	if err := operation(); !errors.Is(err, topology.ErrUnknownGroup) {
 		return err
 	}
 	confirming, cancel := context.WithTimeout(ctx, confirmTimeout)

@@ -29,14 +29,10 @@ func (n *node) makeKafkaGroups() error {
 
 // statelogConfig returns the dependencies of a replicated state machine.
 func (n *node) statelogConfig(component string) statelog.Config {
-	cfg := statelog.Config{
+	return statelog.Config{
 		Self: n.members.Self(), Cluster: cluster{n}, Logs: n.store, Appender: n.coalescer, ReadLog: n.consumers.ReadLog,
 		FeatureLevel: n.featureLevel, Gate: &n.commitGate, Logger: n.component(component),
 	}
-	if n.members.isSingleNode() {
-		cfg.Cluster = soleLeader{cluster{n}}
-	}
-	return cfg
 }
 
 func (n *node) servesKafka() bool { return n.cfg.Kafka.Enabled || n.cfg.KafkaExternal.Enabled }

@@ -29,7 +29,7 @@ func (n *node) makeLag() (err error) {
 		source.kafka = n.kafkaGroups
 	}
 	cfg := native.Config{
-		Self: n.members.Self(), Look: source.standings, Settled: n.allLed, Refresh: n.cfg.LagRefresh,
+		Self: n.members.Self(), Peers: cluster{n}, Look: source.standings, Settled: n.allLed, Refresh: n.cfg.LagRefresh,
 		MaxWindows: n.cfg.LagMaxPartitions, Registerer: n.registry,
 		HasID: func(topic string, id [16]byte) bool {
 			t, ok := n.catalogue.ByID(uuid.UUID(id))
@@ -38,9 +38,6 @@ func (n *node) makeLag() (err error) {
 		PeersReadGob: func() bool { return n.featureLevel() >= topology.Level3 },
 		File:         filepath.Join(n.cfg.DataDir, "lag"), Logger: n.component("lag"),
 		State: lag.Config{Cluster: n.cfg.LagCluster, Limits: lag.Limits{StopAfterLeast: n.cfg.LagStopLeast, StopAfterMost: n.cfg.LagStopMost}},
-	}
-	if !n.members.isSingleNode() {
-		cfg.Peers = cluster{n}
 	}
 	if n.lag, err = native.New(cfg); err != nil {
 		return err

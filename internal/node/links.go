@@ -31,9 +31,6 @@ func (n *node) makeLinks() (err error) {
 		Converter: LinkConverter, Catalog: n.imports.metadata, Importer: n.imports.records, Led: importLogs{cluster{n}},
 		Confirm: cluster{n}.Confirm, ClusterID: n.owner.ClusterID, Registerer: n.registry, FetchMemory: n.cfg.MemoryBudget / 2,
 	}
-	if n.members.isSingleNode() {
-		cfg.Confirm = soleLeader{}.Confirm
-	}
 	if n.guard != nil {
 		cfg.Authorize = func(c core.Caller, op core.Operation) error {
 			return n.guard.Authorizer.Authorize(c, op, core.ResourceCluster, "")

@@ -36,9 +36,6 @@ func (l ledLogs) Lost(log topology.LogID, at topology.Offset) (topology.Offset, 
 // decidedEnd returns the decided bounds of a log that this broker replicates, without a tail that
 // is lost for good (P4).
 func (n *node) decidedEnd(log topology.LogID, layout topology.Layout) (topology.LogEnd, bool) {
-	if n.members.isSingleNode() {
-		return topology.LogEnd{}, true
-	}
 	e, ok := n.replica.DecidedEnd(log, layout)
 	if held := n.store.Info(log).HighWatermark; held < e.End {
 		if to, lost := n.replica.Lost(log, held); lost && to >= e.End {
@@ -74,7 +71,12 @@ func (l consumedLogs) Read(log topology.LogID, from topology.Offset, maxBytes in
 	if atEnd := err == nil && r.Next == from && len(r.Batches) == 0; !atEnd && (!errors.As(err, &out) || from < out.End) {
 		return r, buf, err
 	}
-	if begin, ok := l.Begin(log); ok {
+	begin, leads := l.Begin(log)
+	switch {
+	case !leads:
+	case from < begin && from < l.Store.HighWatermark(log): // the generation opened after the first read
+		return l.Store.Read(log, from, maxBytes, buf)
+	default:
 		r, err = readInheritedTail(from, begin, err)
 	}
 	return r, buf, err

@@ -156,8 +156,8 @@ func (n *node) serving() []serving {
 
 const firstLeadTimeout = 10 * time.Second
 
-// awaitLead delays the listeners of a single-node cluster until the broker leads, which takes two
-// database writes. Larger clusters do not wait, because an election can take arbitrarily long.
+// awaitLead delays the listeners of a single-node cluster until the broker leads and has replayed
+// its topics and accounts. Larger clusters do not wait, because an election can take arbitrarily long.
 func (n *node) awaitLead(ctx context.Context) {
 	if n.members.size() > 1 || n.members.isRemoved() {
 		return
@@ -168,6 +168,7 @@ func (n *node) awaitLead(ctx context.Context) {
 	defer tick.Stop()
 	for {
 		if _, err := (cluster{n}).Serve(token.Min); err == nil && n.replica.HasInternalLogs(token.Min) && n.accounts.Ready() == nil {
+			n.catalogue.ReplayLed(ctx)
 			return
 		}
 		select {

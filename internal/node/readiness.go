@@ -73,9 +73,6 @@ func (w *quorumWatch) countPeers() (stopped, unreachable int) {
 // checkReady is the readiness check. A starting broker passes while it only waits for brokers that
 // are not running: their start may depend on its readiness, and no other broker could serve.
 func (w *quorumWatch) checkReady() error {
-	if w.n.members.isSingleNode() {
-		return nil
-	}
 	if !w.reachesQuorum() {
 		if stopped, unreachable := w.countPeers(); !w.joined.Load() && stopped > 0 && unreachable == 0 {
 			return nil

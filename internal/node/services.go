@@ -125,14 +125,10 @@ func (d deletedTopics) Forget(topics []uuid.UUID) error {
 }
 
 func (n *node) makeServices() (err error) {
-	confirm := cluster{n}.Confirm
-	if n.members.isSingleNode() {
-		confirm = nil
-	}
 	n.producer, err = producing.NewProducer(producing.ProducerConfig{
 		Coalescer: n.coalescer, Topics: n.catalogue, MaxRequestBytes: int64(n.cfg.MaxRequestBytes),
 		Idempotency:  dedup.KeysConfig{Window: n.cfg.IdempotencyWindow, Keys: n.cfg.IdempotencyKeys},
-		FeatureLevel: n.featureLevel, Confirm: confirm, Transactions: n.txnLogs, LogicalStart: evictedLogs{n}.Start,
+		FeatureLevel: n.featureLevel, Confirm: cluster{n}.Confirm, Transactions: n.txnLogs, LogicalStart: evictedLogs{n}.Start,
 		Mirrors: func() producing.Mirrors { return n.links },
 		Logger:  n.log, Registerer: n.registry,
 	})

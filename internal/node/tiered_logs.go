@@ -18,9 +18,6 @@ import (
 // clientLogs returns the logs as clients see them: with the tail that a new leader has inherited, and
 // with their logical starts (A3).
 func (n *node) clientLogs() tieredLogs {
-	if n.members.isSingleNode() {
-		return tieredLogs{n.store, evictedLogs{n}}
-	}
 	return tieredLogs{consumedLogs{ledLogs{n.store, n}}, evictedLogs{n}}
 }
 
@@ -136,15 +133,11 @@ func (e evictedLogs) TieredEnd(log topology.LogID) (topology.Offset, error) {
 
 // checkLease fails unless this broker knows of every deletion of the log's records.
 func (e evictedLogs) checkLease(log topology.LogID) error {
-	serve := cluster(e).Serve
-	if e.n.members.isSingleNode() {
-		serve = cluster(e).Lead
-	}
 	t, ok := e.n.catalogue.ByID(log.Topic)
 	if !ok {
 		return topology.ErrUnknownTopic
 	}
-	if _, err := serve(t.PartitionToken(log.Partition)); err != nil {
+	if _, err := cluster(e).Serve(t.PartitionToken(log.Partition)); err != nil {
 		return fmt.Errorf("%w: only the leader reads the archive", fetch.ErrGap)
 	}
 	return nil

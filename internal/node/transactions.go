@@ -12,9 +12,6 @@ func (n *node) makeTransactions() error {
 		MaxTimeout: n.cfg.TransactionMaxTimeout, Retention: n.cfg.TransactionalIDRetention,
 		MemoryBytes: n.cfg.TransactionMemory, Registerer: n.registry,
 	}
-	if n.members.isSingleNode() {
-		cfg.Confirm = soleLeader{}.Confirm
-	}
 	n.transactions = transactions.New(cfg)
 	n.handleCalls(n.transactions.Calls())
 	return nil

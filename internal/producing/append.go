@@ -29,8 +29,8 @@ type ProducerConfig struct {
 	FeatureLevel    func() topology.FeatureLevel // of the cluster; default LevelUnknown
 	Transactions    Transactions                 // nil: transactional batches are rejected
 
-	// Confirm returns nil if this broker still led the range at since (P12). It is nil on a broker
-	// without peers.
+	// Confirm returns nil if this broker still led the range at since (P12). Every broker sets it,
+	// with or without peers.
 	Confirm func(ctx context.Context, start token.Token, since time.Time) error
 
 	// LogicalStart returns the start of a log whose local copy begins at local (A3). It is nil if no

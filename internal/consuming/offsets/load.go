@@ -2,7 +2,6 @@ package offsets
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 
@@ -164,7 +163,7 @@ func (s *Store) LoadTopic(tp *Topic) ([]topology.Partition, error) {
 		switch {
 		case err == nil:
 			led = append(led, p)
-		case !errors.Is(err, topology.ErrNotLeader) && s.cfg.Standalone:
+		case s.cfg.Standalone:
 			return nil, err
 		}
 	}
@@ -248,11 +247,16 @@ func (s *Store) refreshCache(ctx context.Context, strict bool) error {
 		}
 		positions := topology.PositionsTopic(t.ID)
 		for p := range topology.Partition(t.Partitions) {
-			end := s.cfg.Logs.Info(topology.LogID{Topic: positions, Partition: p}).HighWatermark
+			log := topology.LogID{Topic: positions, Partition: p}
+			begin, whole := s.cfg.Generations.Begin(log, t.PartitionToken(p))
+			if !whole { // until the generation opens, the high watermark is that of the last checkpoint
+				return fmt.Errorf("list committed offsets: %w: %w", topology.ErrUnavailable, ErrCatchingUp)
+			}
+			end := max(begin, s.cfg.Logs.Info(log).HighWatermark)
 			if at, ok := applied[t.Log(p)]; end == 0 || ok && at == end {
 				continue
 			}
-			if _, err := s.Load(s.Topic(t), p); err != nil && !errors.Is(err, topology.ErrNotLeader) {
+			if _, err := s.Load(s.Topic(t), p); err != nil {
 				return err
 			}
 		}

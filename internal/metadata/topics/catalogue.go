@@ -137,6 +137,10 @@ func (c *Catalogue) Calls() map[string]Handler {
 // LeadershipChanged has Run prepare the partitions that this broker now leads. It does not block.
 func (c *Catalogue) LeadershipChanged() { c.syncer.leadershipChanged.notify() }
 
+// ReplayLed returns once the view has applied the partitions that this broker leads, as far as they
+// are readable. Load applies them only up to the checkpointed high watermark.
+func (c *Catalogue) ReplayLed(ctx context.Context) { c.syncer.replayLed(ctx) }
+
 // PeerUp reports that a broker has come up, which may have newer entries. It does not block.
 func (c *Catalogue) PeerUp() { c.syncer.peerUp.notify() }
 

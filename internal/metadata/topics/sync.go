@@ -88,8 +88,12 @@ func (s *syncer) handleLearn(ctx context.Context, _ topology.Ordinal, body []byt
 
 // prepareLed prepares the partitions that this broker leads. The next change retries a failure.
 func (s *syncer) prepareLed(ctx context.Context) {
-	s.eachPartition(ctx, true, "topic metadata partition is not writable yet", func(p *partition) error { return s.view.prepare(ctx, p) })
+	s.replayLed(ctx)
 	s.dropper.dropPending()
+}
+
+func (s *syncer) replayLed(ctx context.Context) {
+	s.eachPartition(ctx, true, "topic metadata partition is not writable yet", func(p *partition) error { return s.view.prepare(ctx, p) })
 }
 
 // replayFollowed replays the partitions that are led elsewhere, so that a new leader has little to do.
