@@ -119,7 +119,7 @@ func describeTopic(t *topology.Topic, brokers []map[string]localStatus) report.T
 	for i := range topology.Partition(t.Partitions) {
 		p, ok := known[i]
 		if !ok {
-			p = report.Partition{Partition: i, Problem: "no leader reports on the partition"}
+			p = report.Partition{Partition: i, Problem: report.NoLeader}
 		}
 		topic.Partitions = append(topic.Partitions, p)
 	}

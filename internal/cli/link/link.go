@@ -345,12 +345,14 @@ func describeLoss(topic string, partitions []report.Partition) string {
 	var text strings.Builder
 	for _, p := range partitions {
 		fmt.Fprintf(&text, "  %s/%d: ", topic, p.Partition)
+		if p.Problem != report.NoLeader {
+			fmt.Fprintf(&text, "mirrored up to offset %d; ", p.End)
+		}
 		if p.SourceEnd == nil {
 			text.WriteString("the source's end is unknown; whatever was not mirrored is lost\n")
 			continue
 		}
-		fmt.Fprintf(&text, "mirrored up to offset %d; loses %d known offsets, and what the source stored after %s\n",
-			p.End, p.Lag(), p.Contact.UTC().Format(time.RFC3339))
+		fmt.Fprintf(&text, "loses %d known offsets, and what the source stored after %s\n", p.Lag(), p.Contact.UTC().Format(time.RFC3339))
 	}
 	return text.String()
 }

@@ -85,6 +85,9 @@ type Partition struct {
 	Margin topology.OffsetSpan `json:"margin,omitzero"`
 }
 
+// NoLeader is the Problem of a partition whose End is unknown.
+const NoLeader = "no leader reports on the partition"
+
 // Lag returns the offsets that are known to be missing.
 func (p Partition) Lag() int64 {
 	if p.SourceEnd == nil {
