@@ -3491,10 +3491,10 @@ components:
         active: { type: array, items: { type: string }, description: Groups that have members in this cluster. }
     Margins:
       type: array
-      description: By partition, the runs of offsets that restores and failovers skipped. They do not count as records or lag.
+      description: By partition, the runs of offsets that restores, failovers and recoveries skipped. They do not count as records or lag.
       items:
         type: [array, "null"]
-        maxItems: 4
+        maxItems: 64
         items: { type: array, minItems: 2, maxItems: 2, items: { type: integer, format: int64 }, description: "The first offset, and the one after the last." }
     LinkPartition:
       type: object

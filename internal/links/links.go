@@ -28,6 +28,7 @@ import (
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/links/source"
+	"github.com/skeinmq/skein/internal/metadata/margins"
 	"github.com/skeinmq/skein/internal/producing/importing"
 	"github.com/skeinmq/skein/internal/replication/statelog"
 )
@@ -47,6 +48,7 @@ type Config struct {
 	Links     []source.Link
 	Converter source.Converter
 	Catalog   Catalog
+	Margins   margins.Recorder
 	Importer  *importing.Importer
 	Led       importing.Logs
 	// FetchMemory is the bytes for fetched batches, of which each link gets an equal share.

@@ -24,7 +24,6 @@ const (
 	concurrentTopics = 32
 	askInterval      = 10 * time.Millisecond
 	maxMargin        = 1 << 40
-	maxEmptyBatches  = 64 // that a failover reads at the end of a partition
 )
 
 // question asks a leader about some partitions. The state of the topic selects what: whether they are
@@ -333,19 +332,9 @@ func (s *Service) skipMargin(ctx context.Context, t *topology.Topic, p topology.
 	if err := part.SkipTo(max(part.Next(), a.End+topology.Offset(a.Lag())) + margin); err != nil {
 		return a, err
 	}
-	a.Margin = topology.OffsetSpan{From: s.recordsEnd(ctx, t, p, part.Committed()), To: part.Next()}
-	return a, s.cfg.Importer.Flush(ctx, part)
-}
-
-// recordsEnd steps back from end over the empty batches that stand for transaction markers, or for the
-// margin of an earlier attempt. It stops at a batch that it cannot read, which only overstates lag.
-func (s *Service) recordsEnd(ctx context.Context, t *topology.Topic, p topology.Partition, end topology.Offset) topology.Offset {
-	for i := 0; i < maxEmptyBatches && end > 0; i++ {
-		res, _, err := s.cfg.ReadLog(ctx, t.Log(p), t.Layout(), end-1, 1, nil)
-		if err != nil || len(res.Batches) == 0 || res.Batches[0].Header.Records > 0 || res.Batches[0].Header.BaseOffset >= end {
-			break
-		}
-		end = res.Batches[0].Header.BaseOffset
+	a.Margin = topology.OffsetSpan{From: s.cfg.Margins.RecordsEnd(ctx, t, p, part.Committed()), To: part.Next()}
+	if a.SourceEnd == nil { // after a restart, End may include the margin of an earlier attempt
+		a.End = min(a.End, a.Margin.From)
 	}
-	return end
+	return a, s.cfg.Importer.Flush(ctx, part)
 }

@@ -189,8 +189,20 @@ func (y *syncer) copyMetadata(ctx context.Context) (result synced, _ error) {
 			result.Groups = append(result.Groups, g.Name)
 		}
 	}
-	result.Problems = append(result.Problems, y.stragglers(ctx, d.Topics)...)
+	result.Problems = slices.Concat(result.Problems, y.copyMargins(ctx, d.Topics), y.stragglers(ctx, d.Topics))
 	return result, nil
+}
+
+// copyMargins includes the topics that are open, which may have reached a margin since the last sync.
+func (y *syncer) copyMargins(ctx context.Context, atSource []manifest.Topic) (problems []string) {
+	for _, want := range atSource {
+		if t, _ := y.s.cfg.Catalog.Lookup(want.Name); t.Import.Source == y.Name && want.Margins != nil {
+			if err := y.s.cfg.Margins.Copy(ctx, t, *want.Margins); err != nil {
+				problems = append(problems, fmt.Sprintf("topic %s: copy its margins: %v", t.Name, err))
+			}
+		}
+	}
+	return problems
 }
 
 // amendImports records the topic IDs that the source has gained, and its producer scopes. Unless a

@@ -28,7 +28,7 @@ func (n *node) makeLinks() (err error) {
 		Config: statelog.Config{
 			Self: n.members.Self(), Cluster: cluster{n}, ReadLog: n.consumers.ReadLog, FeatureLevel: n.featureLevel, Logger: n.component("links"),
 		},
-		Converter: LinkConverter, Catalog: n.imports.metadata, Importer: n.imports.records, Led: importLogs{cluster{n}},
+		Converter: LinkConverter, Margins: n.margins(), Catalog: n.imports.metadata, Importer: n.imports.records, Led: importLogs{cluster{n}},
 		Confirm: cluster{n}.Confirm, ClusterID: n.owner.ClusterID, Registerer: n.registry, FetchMemory: n.cfg.MemoryBudget / 2,
 	}
 	if n.guard != nil {

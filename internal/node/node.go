@@ -28,6 +28,7 @@ import (
 	"github.com/skeinmq/skein/internal/links"
 	"github.com/skeinmq/skein/internal/localdb"
 	"github.com/skeinmq/skein/internal/metadata/admin"
+	"github.com/skeinmq/skein/internal/metadata/margins"
 	"github.com/skeinmq/skein/internal/metadata/registry"
 	"github.com/skeinmq/skein/internal/metadata/schema/serde"
 	"github.com/skeinmq/skein/internal/metadata/topics"
@@ -99,6 +100,7 @@ type node struct {
 	decoder        *serde.Decoder
 	imports        imports
 	links          *links.Service
+	skipped        margins.Queue
 	backups        *backup.Service // nil if no cuts are taken
 	commitGate     statelog.Gate
 	decommissioner *decommissioner
@@ -169,7 +171,7 @@ func (n *node) serve(ctx context.Context) error {
 		n.awaitStopBarrier,
 		n.essential(n.coalescer.Run),
 		n.essential(n.txnLogs.Run),
-		n.essential(parallel(n.catalogue.Run, n.accounts.Run, n.consumers.Run, n.kafkaGroups.Run, n.transactions.Run, n.outbox.Run, n.schemas.Run, n.runLag, n.sampleThroughput, n.cleaner.Run, n.runArchiver, n.runScrubber, n.trimFormerReplicas)),
+		n.essential(parallel(n.catalogue.Run, n.accounts.Run, n.consumers.Run, n.kafkaGroups.Run, n.transactions.Run, n.outbox.Run, n.schemas.Run, n.runLag, n.sampleThroughput, n.cleaner.Run, n.runArchiver, n.runScrubber, n.recordMargins, n.trimFormerReplicas)),
 		n.essential(n.producer.Run),
 		n.essential(n.links.Run),
 		n.essential(n.runBackups),

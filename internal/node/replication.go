@@ -23,6 +23,7 @@ func (n *node) makeReplication() (err error) {
 		Window:   n.cfg.ReplicationWindow, Lease: n.cfg.Lease, Heartbeat: n.cfg.HeartbeatInterval,
 		FailureTimeout: n.cfg.FailureTimeout, RepairRate: n.cfg.RepairRate, FlushOnSeal: !n.cfg.FlushAlways, Now: n.now,
 		DrainRate: n.drainRate,
+		Skipped:   n.skipped.Add,
 		Level:     func() topology.FeatureLevel { return n.levels.stored().Active },
 		Release:   func(batch []byte) { n.coalescer.Release(batch) },
 		OnAppended: func(log topology.LogID, h recordbatch.Header, batch []byte) {

@@ -28,7 +28,7 @@ var layers = [][]string{
 	{"internal/data/checkpoint", "internal/data/segment"},
 	{"internal/data/spill"},
 	{"api", "internal/conf", "internal/data", "internal/discovery", "internal/transport/httpd", "internal/lag", "internal/localdb", "internal/core/recordjson", "internal/metadata/upkeep"},
-	{"internal/metadata/registry/remote", "internal/metadata/registry/schemacache", "internal/metadata/schema/serde", "internal/lag/kafka", "internal/transport/apiclient", "internal/transactions/committed"},
+	{"internal/metadata/registry/remote", "internal/metadata/registry/schemacache", "internal/metadata/schema/serde", "internal/lag/kafka", "internal/transport/apiclient", "internal/transactions/committed", "internal/metadata/margins"},
 	{"internal/archive", "internal/cli/command", "internal/cli/demo", "internal/producing/importing", "internal/links/source", "internal/consuming/kafkagroups/consumergroup"},
 	{"internal/archive/backup/cut", "internal/archive/restore/receiver", "internal/consuming/assign", "internal/consuming/fetch", "internal/consuming/offsets", "internal/consuming/kafkagroups/groupmachine", "internal/transactions/txnmachine", "internal/transactions/outbox/redo", "internal/transactions/txnlog/txnstate", "internal/replication/statelog", "internal/transport/codec", "internal/transport/sse"},
 	{"internal/producing/dedup", "internal/archive/restore", "internal/transactions/txnlog", "internal/transport/ingest", "internal/transport/guard"},

@@ -10,6 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/test/harness"
 )
 
@@ -64,6 +66,19 @@ func TestRecover(t *testing.T) {
 	if out, ok := command(t, b, append(confirm[1:], "--yes")...); !ok {
 		t.Fatalf("recover: %s", out)
 	}
+	harness.Eventually(t, 30*time.Second, "the margins count neither as records nor as lag", func() bool {
+		var info core.TopicInfo
+		var list struct{ Groups []topology.GroupSummary }
+		b.MustJSON(t, &info, "GET", harness.AdminPort, "/v1/topics/"+topic, "")
+		b.MustJSON(t, &list, "GET", harness.AdminPort, "/v1/groups", "")
+		var records int64
+		for p, old := range before {
+			if records += int64(len(old)); len(info.MarginsOf(topology.Partition(p))) == 0 || info.RecordsIn(info.Logs[p]) != int64(len(old)) {
+				return false
+			}
+		}
+		return len(list.Groups) == 1 && list.Groups[0].Lag <= records
+	})
 
 	load = harness.StartSteady(c, ledger, harness.SteadyOptions{Topic: topic, Name: "new", Retry: true})
 	harness.Eventually(t, 30*time.Second, "the one that is left takes writes", func() bool { return load.Acked() > 200 })

@@ -188,6 +188,7 @@ var faults = []fault{
 	{"A17", "internal/archive/restore/run.go", "r.applyGroups, r.openTopics", "r.openTopics, r.applyGroups", "TestA17TopicsStayClosedAfterAFailure"},
 	{"A18", "internal/archive/restore/plan.go", "l.End + p.Margin", "l.End", "TestA18NewRecordsTakeNoOffsetOfTheSource"},
 	{"A18", "internal/archive/restore/partition.go", "Add(recordsEnd, ", "Add(p.log.End, ", "TestA18MarginIsNeitherLagNorRecords"},
+	{"A18", "internal/metadata/margins/margins.go", "{ return run[1] }", "{ return run[0] }", "TestA18CopiedMarginCoversNoRecord"},
 	{"M1", leader, "a.Placed && a.Base != l.next", "a.Placed && a.Base > l.next", "TestM1PlacedAppendNeedsTheNextOffset"},
 	{"M2", "internal/producing/importing/importing.go", "next: info.HighWatermark", "next: info.End", "TestM2ResumesAtTheHighWatermark"},
 	{"M3", "internal/core/topology/topic_import.go", "i.State != ImportDone", "i.State == ImportFollowing", "TestM3OnlyAFinishedImportIsOpen"},

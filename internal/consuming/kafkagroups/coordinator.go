@@ -260,6 +260,9 @@ func partitionOf(o *core.KafkaOffset) groupmachine.Partition {
 
 // CommitOffsets implements core.KafkaGroups.
 func (co *Coordinator) CommitOffsets(ctx context.Context, c core.Caller, s core.KafkaSession, offsets []core.KafkaOffset) error {
+	if s.MemberID == "" && s.ClientHost != "" { // from a Kafka client, and possibly a tool
+		co.countBack(ctx, offsets)
+	}
 	return co.commit(ctx, c, s.Group, offsets, func(m *groupmachine.Machine, valid []groupmachine.Offset, reply groupmachine.Reply[map[groupmachine.Partition]bool]) {
 		m.Commit(time.Now(), c.Principal, s, valid, reply)
 	})
@@ -316,6 +319,8 @@ func (co *Coordinator) FetchOffsets(ctx context.Context, _ core.Caller, q core.K
 			list[i] = offsets[i]
 		} else if o.Unstable {
 			list[i].Err = core.ErrUnstableOffset
+		} else {
+			co.skipMargin(&list[i], o.TopicID)
 		}
 	}
 	return list, err

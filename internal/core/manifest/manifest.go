@@ -29,7 +29,7 @@ type Topic struct {
 	ID         string               `json:"id,omitempty"` // at the source
 	Partitions int                  `json:"partitions"`
 	Config     topology.TopicConfig `json:"config"`
-	// Margins are those of the topic in a backup. Apply ignores them.
+	// Margins are those of the topic at the source. Apply ignores them.
 	Margins *[]topology.Margins `json:"margins,omitempty"`
 }
 

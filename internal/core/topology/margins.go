@@ -1,18 +1,27 @@
 package topology
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"slices"
 )
 
-// Margins lists the runs of offsets [from, to) of one partition that restores and link failovers have
-// skipped (A18), in ascending order. They hold no records, so counts of records and lag leave them
-// out. Nothing else depends on them: readers skip the empty batches in the log.
+// Margins lists the runs of offsets [from, to) of one partition that restores, link failovers and
+// recoveries have skipped (A18), in ascending order. Counts of records and lag leave them out, and
+// Kafka groups resume after them. A run must therefore never cover a record.
 type Margins [][2]Offset
 
-// maxMargins bounds the margins of a partition, and thereby the size of a catalog entry.
-const maxMargins = 4
+// A catalog entry keeps topicMargins runs in all, but minMargins to maxMargins for each partition.
+// Below Level5, no partition has more than minMargins.
+const (
+	minMargins   = 4
+	maxMargins   = 64
+	topicMargins = 8192
+)
+
+// MarginsConfig is the topic config in which a link reads the source's Topic.Margins, as JSON.
+const MarginsConfig = "skein.margins"
 
 // Count returns how many offsets of [from, to) lie outside the margins.
 func (m Margins) Count(from, to Offset) int64 {
@@ -55,7 +64,7 @@ func (m Margins) Shift(from Offset, n int64) Offset {
 }
 
 // Add returns m with the run [from, to), which must end the log. It merges the runs that this one
-// touches, and forgets the oldest if there are too many.
+// touches, and forgets the oldest if minMargins or more remain.
 func (m Margins) Add(from, to Offset) Margins {
 	for len(m) > 0 && m[len(m)-1][1] >= from {
 		from, m = min(from, m[len(m)-1][0]), m[:len(m)-1]
@@ -63,7 +72,24 @@ func (m Margins) Add(from, to Offset) Margins {
 	if from >= to {
 		return m
 	}
-	return append(slices.Clone(m[max(0, len(m)-maxMargins+1):]), [2]Offset{from, to})
+	if len(m) >= minMargins {
+		m = m[1:]
+	}
+	return append(slices.Clip(m), [2]Offset{from, to})
+}
+
+// union returns the offsets of m and other, with the runs that touch merged.
+func (m Margins) union(other Margins) (all Margins) {
+	runs := slices.Concat(m, other)
+	slices.SortFunc(runs, func(a, b [2]Offset) int { return cmp.Compare(a[0], b[0]) })
+	for _, run := range runs {
+		if n := len(all); n > 0 && run[0] <= all[n-1][1] {
+			all[n-1][1] = max(all[n-1][1], run[1])
+		} else if run[0] < run[1] {
+			all = append(all, run)
+		}
+	}
+	return all
 }
 
 // Check returns ErrInvalid unless m fits a log that ends at end.
@@ -84,4 +110,23 @@ func (t *Topic) MarginsOf(p Partition) Margins {
 		return nil
 	}
 	return (*t.Margins)[p]
+}
+
+// AddMargins merges runs, which are indexed by partition, into t.Margins and reports whether that has
+// changed. It forgets the oldest runs if there are too many. Copies of t are not affected.
+func (t *Topic) AddMargins(added []Margins) (changed bool) {
+	keep := min(max(topicMargins/max(1, t.Partitions), minMargins), maxMargins)
+	all := make([]Margins, t.Partitions)
+	for p := range all {
+		old := t.MarginsOf(Partition(p))
+		if all[p] = old; p < len(added) && len(added[p]) > 0 {
+			merged := old.union(added[p])
+			all[p] = merged[max(0, len(merged)-keep):]
+			changed = changed || !slices.Equal(all[p], old)
+		}
+	}
+	if changed {
+		t.Margins = &all
+	}
+	return changed
 }

@@ -119,7 +119,7 @@ type Topic struct {
 	KafkaLimits bool `json:"kafkaLimits,omitempty"`
 	// Import is set on a topic that a link or a restore created.
 	Import TopicImport `json:"import,omitzero"`
-	// Margins is indexed by partition, and set when an import opens the topic. Use MarginsOf.
+	// Margins is indexed by partition. Use MarginsOf and AddMargins.
 	Margins *[]Margins `json:"margins,omitempty"`
 }
 

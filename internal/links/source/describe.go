@@ -2,6 +2,7 @@ package source
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -141,6 +142,10 @@ func (s *Source) describeTopics(ctx context.Context, d *Description, found map[s
 			d.skein = d.skein || c.Key == "partitioner" // every release reports it, and Kafka does not
 			if c.Key == topology.ProducerScopesConfig {
 				d.ProducerScopes[t.Name] = c.MaybeValue()
+			} else if c.Key == topology.MarginsConfig {
+				if err := json.Unmarshal([]byte(c.MaybeValue()), &t.Margins); err != nil {
+					d.problem("topic %s: read its margins: %v", t.Name, err)
+				}
 			} else if c.Value != nil && (c.Source == kmsg.ConfigSourceDynamicTopicConfig || slices.Contains(essentialConfigs, c.Key)) {
 				configs[c.Key] = *c.Value
 			}

@@ -46,6 +46,11 @@ func (a *Admin) highestEnds(ctx context.Context, lost []topology.Replica) ([]top
 	}
 	topics := map[string]topology.Topic{}
 	for _, t := range a.cfg.Topics.List() {
+		for p := range topology.Partition(t.Partitions) {
+			if m := t.MarginsOf(p); len(m) > 0 { // which must never get a record (A18)
+				add(topology.LogEnd{Log: t.Log(p), Layout: t.Layout(), End: m[len(m)-1][1]})
+			}
+		}
 		if topics[t.Name] = t; a.cfg.Archive == nil {
 			continue
 		}

@@ -81,6 +81,8 @@ func (w *writer) execute(ctx context.Context, r request) (result, error) {
 		return w.update(ctx, r)
 	case opImport:
 		return w.moveImport(ctx, r)
+	case opMargin:
+		return w.addMargins(ctx, r)
 	case opDelete:
 		return w.remove(ctx, r.Name)
 	}

@@ -3,7 +3,6 @@ package topics
 import (
 	"context"
 	"fmt"
-	"slices"
 
 	"github.com/skeinmq/skein/internal/core/topology"
 )
@@ -80,9 +79,7 @@ func (w *writer) moveImport(ctx context.Context, r request) (result, error) {
 		}
 		t := *live
 		t.Import, t.Updated, written = next, w.cfg.now(), true
-		if slices.ContainsFunc(r.Margins, func(m topology.Margins) bool { return len(m) > 0 }) {
-			t.Margins = &r.Margins
-		}
+		t.AddMargins(r.Margins)
 		return &t, nil
 	})
 	if err != nil {

@@ -28,6 +28,7 @@ const (
 	opUpdate op = "update"
 	opDelete op = "delete"
 	opImport op = "import" // Level4: moves an import to its next state
+	opMargin op = "margin" // Level5: adds margins
 )
 
 // request is an operation on one topic name.
@@ -41,11 +42,11 @@ type request struct {
 
 	// Import is the state of a new topic, or the one that opImport expects.
 	Import topology.TopicImport `json:"import,omitzero"`
-	ID     uuid.UUID            `json:"id,omitzero"`     // of the topic that opImport expects
+	ID     uuid.UUID            `json:"id,omitzero"`     // of the topic that opImport or opMargin expects
 	State  topology.ImportState `json:"state,omitempty"` // that opImport sets
 	// Amended, if set, has the SourceID and ProducerScopes that opImport sets.
 	Amended *topology.TopicImport `json:"amended,omitempty"`
-	Margins []topology.Margins    `json:"margins,omitempty"` // that opImport sets, if any
+	Margins []topology.Margins    `json:"margins,omitempty"` // that opImport or opMargin adds
 }
 
 // result is the topic after a request, or its tombstone after a deletion.

@@ -71,6 +71,9 @@ func (c *Config) checkExisting(live topology.Topic, partitions int, cfg topology
 // checkLevel rejects a request that older brokers would misread. It runs on the broker that
 // received the request, because an older leader would drop the fields that it does not know.
 func (c *Config) checkLevel(r request) error {
+	if r.Op == opMargin {
+		return topology.RequireLevel(c.FeatureLevel(), topology.Level5, "recording margins")
+	}
 	if r.Op == opCreate {
 		if err := topology.RequireTopicNames(c.FeatureLevel(), r.Name); err != nil {
 			return err

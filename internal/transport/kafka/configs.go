@@ -3,6 +3,7 @@ package kafka
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -76,6 +77,10 @@ func (a configsAPI) entries(ctx context.Context, c *call, r configResource) ([]c
 		if c.software == topology.LinkSoftware {
 			scopes := strings.Trim(c.caller.Principal+"\n"+t.Import.ProducerScopes, "\n")
 			entries = append(entries, configEntry{Name: topology.ProducerScopesConfig, Value: &scopes, ReadOnly: true, Source: kmsg.ConfigSourceDefaultConfig})
+			if t.Margins != nil { // links use a flexible version, whose strings may exceed 32 KiB
+				margins, _ := json.Marshal(t.Margins) // numbers always encode
+				entries = append(entries, configEntry{Name: topology.MarginsConfig, Value: new(string(margins)), ReadOnly: true, Source: kmsg.ConfigSourceDefaultConfig})
+			}
 		}
 		return entries, nil
 	case !slices.Contains(configResourceTypes, r.kind):

@@ -146,6 +146,7 @@ func (o Offset) repeats(old Offset) bool {
 // Fetched is the result of Fetch for one partition.
 type Fetched struct {
 	Partition
+	TopicID     uuid.UUID
 	Offset      topology.Offset
 	LeaderEpoch int32
 	Metadata    []byte
@@ -174,7 +175,7 @@ func (m *Machine) Fetch(q core.KafkaOffsetQuery, partitions []Partition, reply R
 		if !ok || m.cfg.TopicDeleted(o.TopicID) || unstable {
 			o = &Offset{Partition: p, Offset: -1, LeaderEpoch: -1}
 		}
-		list = append(list, Fetched{p, o.Offset, o.LeaderEpoch, o.Metadata, unstable})
+		list = append(list, Fetched{p, o.TopicID, o.Offset, o.LeaderEpoch, o.Metadata, unstable})
 	}
 	hold(m, reply)(list, nil)
 }

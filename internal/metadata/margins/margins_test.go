@@ -1,0 +1,86 @@
+package margins
+
+import (
+	"context"
+	"fmt"
+	"testing"
+
+	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/core/recordbatch"
+	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/data"
+)
+
+// cluster has one topic, whose only partition has records at [0, 10), a transaction marker at 10 and
+// an empty batch at [11, 100).
+type cluster struct {
+	topic  topology.Topic
+	writes int
+	err    error // of a write
+}
+
+var deleted = uuid.UUID{2}
+
+func (c *cluster) IsDeleted(id uuid.UUID) bool { return id == deleted }
+
+func (c *cluster) ByID(id uuid.UUID) (topology.Topic, bool) { return c.topic, id == c.topic.ID }
+
+func (c *cluster) AddMargins(_ context.Context, _ *topology.Topic, margins []topology.Margins) error {
+	if c.writes++; c.err == nil {
+		c.topic.AddMargins(margins)
+	}
+	return c.err
+}
+
+func readLog(_ context.Context, _ topology.LogID, _ topology.Layout, from topology.Offset, _ int, _ []byte) (data.ReadResult, []byte, error) {
+	h := recordbatch.Header{Records: 10}
+	var err error
+	switch {
+	case from == 10:
+		h, err = recordbatch.ParseHeader(recordbatch.AppendMarker(nil, 1, 0, true, 0))
+		h.BaseOffset = 10
+	case from > 10 && from < 100:
+		h, err = recordbatch.ParseHeader(recordbatch.AppendHole(nil, from, 100, 0)) // clipped, as by the store
+	case from >= 100:
+		err = &topology.OutOfRange{End: 100}
+	}
+	return data.ReadResult{Batches: []data.Batch{{Header: h}}}, nil, err
+}
+
+func newRecorder(level topology.FeatureLevel) (Recorder, *cluster) {
+	c := &cluster{topic: topology.Topic{ID: uuid.UUID{1}, Partitions: 1}}
+	return Recorder{Catalog: c, ReadLog: readLog, FeatureLevel: func() topology.FeatureLevel { return level }}, c
+}
+
+func TestA18CopiedMarginCoversNoRecord(t *testing.T) {
+	r, c := newRecorder(topology.Level5)
+	// The source lost offsets 5 to 9 after they were mirrored, and the mirror has not reached the second run.
+	for range 2 {
+		if err := r.Copy(t.Context(), c.topic, []topology.Margins{{{5, 100}, {200, 300}}, {{1, 2}}}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if got := fmt.Sprint(c.topic.MarginsOf(0)); got != "[[10 100]]" || c.writes != 1 {
+		t.Errorf("margins %s after %d writes, want [[10 100]] after one", got, c.writes)
+	}
+}
+
+func TestQueuedRunsAreRecordedOnce(t *testing.T) {
+	r, c := newRecorder(topology.Level4)
+	var q Queue
+	q.Add(c.topic.Log(0), 11, 500)
+	q.Add(topology.LogID{Topic: deleted}, 1, 2)
+	r.drain(t.Context(), &q)
+	if c.writes != 0 {
+		t.Error("a write below level 5")
+	}
+	r.FeatureLevel = func() topology.FeatureLevel { return topology.Level5 }
+	for _, c.err = range []error{topology.ErrUnavailable, nil} {
+		r.drain(t.Context(), &q)
+	}
+	q.Add(c.topic.Log(0), 11, 500) // after a restart
+	r.drain(t.Context(), &q)
+	if got := fmt.Sprint(c.topic.MarginsOf(0)); got != "[[10 500]]" || c.writes != 2 || len(q.runs) > 0 {
+		t.Errorf("margins %s after %d writes, with %v left; want [[10 500]] after two", got, c.writes, q.runs)
+	}
+}

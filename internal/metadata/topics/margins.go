@@ -1,0 +1,34 @@
+package topics
+
+import (
+	"context"
+
+	"github.com/skeinmq/skein/internal/core/topology"
+)
+
+// AddMargins records runs of offsets without records, indexed by partition (A18). It can be repeated,
+// and needs Level5.
+func (c *Catalogue) AddMargins(ctx context.Context, t *topology.Topic, margins []topology.Margins) error {
+	_, err := c.router.do(ctx, request{Op: opMargin, Name: t.Name, ID: t.ID, Margins: margins})
+	return err
+}
+
+func (w *writer) addMargins(ctx context.Context, r request) (result, error) {
+	live, err := w.change(ctx, r.Name, func(live *topology.Topic) (*topology.Topic, error) {
+		if live == nil || live.ID != r.ID {
+			return nil, nil
+		}
+		t := *live
+		if t.Updated = w.cfg.now(); !t.AddMargins(r.Margins) {
+			return nil, nil
+		}
+		return &t, nil
+	})
+	if err != nil {
+		return result{}, err
+	}
+	if live == nil || live.ID != r.ID {
+		return result{}, errUnknownTopic(r.Name)
+	}
+	return result{entry: *live}, nil
+}
