@@ -31,6 +31,20 @@ func TestArchiveKeysComeFromASecret(t *testing.T) {
 	}
 }
 
+func TestArchiveWithAPrivateCA(t *testing.T) {
+	for _, others := range []string{"", managed, "links: {secret: links}"} {
+		env, pod := archiveOf(t, release{}.upgrade(t, chart,
+			"archive: {url: 's3://b', workloadIdentity: true, hostStyle: true, caSecret: store-ca, encryption: alias/k}\n"+others))
+		if fmt.Sprint(env) != "[CA_FILE=/etc/skein/archive-ca/ca.crt ENCRYPTION=alias/k HOST_STYLE=true URL=s3://b WORKLOAD_IDENTITY=true]" ||
+			!slices.Contains(pod.Containers[0].VolumeMounts, corev1.VolumeMount{Name: "archive-ca", MountPath: "/etc/skein/archive-ca", ReadOnly: true}) ||
+			!slices.ContainsFunc(pod.Volumes, func(v corev1.Volume) bool { // the Secret's private key stays out
+				return v.Name == "archive-ca" && v.Secret.SecretName == "store-ca" && len(v.Secret.Items) == 1
+			}) {
+			t.Errorf("%v, volumes %v", env, pod.Volumes)
+		}
+	}
+}
+
 func TestArchiveWithWorkloadIdentity(t *testing.T) {
 	r := release{}.upgrade(t, chart, "archive: {url: 's3://b', workloadIdentity: true}\nserviceAccount: {annotations: {eks.amazonaws.com/role-arn: role}}")
 	env, _ := archiveOf(t, r)
@@ -61,6 +75,8 @@ func TestIncompleteArchiveValues(t *testing.T) {
 		"archive: {url: 'file:///tmp'}":                               "url",
 		"archive: {url: 's3://key:secret@b', secret: k}":              "url",
 		"archive: {secret: k}":                                        "need archive.url",
+		"archive: {caSecret: k}":                                      "need archive.url",
+		"settings: {archive-session-token: s}":                        "use archive.secret",
 		"settings: {archive-secret-key: s}":                           "use archive.secret",
 	} {
 		if _, err := Chart(chart, "skein", "prod", values(t, text)); err == nil || !strings.Contains(err.Error(), want) {

@@ -11,10 +11,14 @@ import (
 
 // Archive locates the object store. It converts to objectstore.Config, and contains secrets.
 type Archive struct {
-	URL                  string // empty without an object store
-	Endpoint, Region     string
-	AccessKey, SecretKey string
-	WorkloadIdentity     bool
+	URL              string // empty without an object store
+	Endpoint, Region string
+
+	HostStyle          bool
+	CAFile, Encryption string
+
+	AccessKey, SecretKey, SessionToken string
+	WorkloadIdentity                   bool
 }
 
 var archiveSettings = section("Object storage", everyone,
@@ -25,10 +29,19 @@ var archiveSettings = section("Object storage", everyone,
 		func(s *Settings) *string { return &s.Archive.Endpoint }),
 	text("archive-region", "", "a region", "Region of the bucket. By default the broker asks the store.",
 		func(s *Settings) *string { return &s.Archive.Region }),
+	onOff("archive-host-style", "false", "Address the bucket as a subdomain of `archive-endpoint`, for a store that rejects path-style URLs.",
+		func(s *Settings) *bool { return &s.Archive.HostStyle }),
+	text("archive-ca-file", "", "a PEM file", "CAs that verify the certificate of `archive-endpoint`, instead of the system's.",
+		func(s *Settings) *string { return &s.Archive.CAFile }),
+	text("archive-encryption", "", "`AES256`, `aws:kms`, or the id, ARN or alias of a KMS key",
+		"Server-side encryption that each upload asks for. By default the bucket decides.",
+		func(s *Settings) *string { return &s.Archive.Encryption }),
 	secret(text("archive-access-key", "", "any text", "Access key id for an `s3://` store.",
 		func(s *Settings) *string { return &s.Archive.AccessKey })),
 	secret(text("archive-secret-key", "", "any text", "Secret of `archive-access-key`. Prefer the variable: other users of the machine can see flags.",
 		func(s *Settings) *string { return &s.Archive.SecretKey })),
+	secret(text("archive-session-token", "", "any text", "Session token of a temporary `archive-access-key`. The broker cannot renew it.",
+		func(s *Settings) *string { return &s.Archive.SessionToken })),
 	onOff("archive-workload-identity", "false", "Use AWS workload identity instead of keys: IRSA, EKS Pod Identity, an ECS task role "+
 		"or the instance metadata service.", func(s *Settings) *bool { return &s.Archive.WorkloadIdentity }),
 	automatic("0 for no backups", duration("backup-interval", "30s", 100*time.Millisecond, 6*time.Hour,

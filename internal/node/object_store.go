@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -15,7 +16,7 @@ const storeCheckTimeout = 20 * time.Second
 // openObjectStore sets n.objects if the broker has an object store. It sends no request.
 func (n *node) openObjectStore() (err error) {
 	if n.objects == nil && n.cfg.Archive.URL != "" {
-		if n.objects, err = objectstore.Open(objectstore.Config(n.cfg.Archive)); err != nil {
+		if n.objects, err = objectstore.OpenWithLogger(objectstore.Config(n.cfg.Archive), n.component("objectstore")); err != nil {
 			return err
 		}
 	}
@@ -50,7 +51,11 @@ func (n *node) checkObjectStore(ctx context.Context) error {
 			log.Info().Msg("object store is usable")
 			return nil
 		}
-		log.Error().Err(err).Msg("object store is unusable; backups and tiering are stalled")
+		if errors.Is(err, objectstore.ErrCannotDelete) {
+			log.Error().Err(err).Msg("object store rejects deletions; backups and tiering work, but nothing expires")
+		} else {
+			log.Error().Err(err).Msg("object store is unusable; backups and tiering are stalled")
+		}
 		if !wait.Sleep(ctx, delay) {
 			return nil
 		}

@@ -18,8 +18,8 @@ const module = "github.com/skeinmq/skein"
 // other: siblings meet only in internal/node.
 var layers = [][]string{
 	{"internal/base/units", "internal/base/wait", "internal/base/crc32c", "internal/base/binread", "internal/metadata/schema"},
-	{"internal/core/token", "internal/archive/objectstore", "internal/base/certs", "client"},
-	{"internal/core/topology"},
+	{"internal/core/token", "internal/base/certs", "client"},
+	{"internal/archive/objectstore", "internal/core/topology"},
 	{"internal/interbroker/call", "internal/core/recordbatch", "internal/base/memory", "internal/base/fair", "internal/core/placement", "internal/ownership/history", "internal/ownership/pages", "internal/replication/wire", "internal/replication/statelog/journal"},
 	{"internal/core/search", "internal/core"},
 	{"internal/core/access", "internal/core/manifest", "internal/metadata/registry/subjects", "internal/links/report", "internal/links/cutover"},

@@ -32,6 +32,12 @@ archive:
   # The server of an S3-compatible store. Empty for Amazon S3.
   endpoint: ""
   region: ""
+  # Address the bucket as a subdomain of the endpoint.
+  hostStyle: false
+  # An existing Secret whose ca.crt verifies the endpoint. Restart the brokers after a change.
+  caSecret: ""
+  # Server-side encryption: AES256, aws:kms or a KMS key. Empty for the bucket's default.
+  encryption: ""
   # An existing Secret with the keys accessKey and secretKey. Restart the brokers after a change.
   secret: ""
   # Use IRSA (see serviceAccount.annotations), EKS Pod Identity or the node's role.

@@ -81,7 +81,7 @@ func testRanges(t *testing.T, store objectstore.Store) {
 		}
 	}
 	for _, r := range [][2]int64{{0, 11}, {8, 3}, {10, 1}, {11, objectstore.ToEnd}, {11, 0}, {-1, 1}} {
-		if got, err := store.Get(t.Context(), "a/b", r[0], r[1]); err == nil || errors.Is(err, objectstore.ErrNotFound) {
+		if got, err := store.Get(t.Context(), "a/b", r[0], r[1]); err == nil || r[0] >= 0 && !errors.Is(err, objectstore.ErrShort) {
 			t.Errorf("range %v: %q, %v", r, got, err)
 		}
 	}

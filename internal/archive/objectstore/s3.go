@@ -3,37 +3,38 @@ package objectstore
 import (
 	"cmp"
 	"context"
-	"encoding/base64"
-	"encoding/binary"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"net/url"
 	"slices"
 	"strings"
-	"sync"
-	"time"
 
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
+	"github.com/minio/minio-go/v7/pkg/encrypt"
 	"github.com/minio/minio-go/v7/pkg/s3utils"
-	"github.com/skeinmq/skein/internal/base/crc32c"
+	"github.com/rs/zerolog"
 )
-
-// identityTimeout bounds a request for temporary credentials, during which all requests wait.
-const identityTimeout = 10 * time.Second
 
 // bucket is a prefix in an S3-compatible bucket.
 type bucket struct {
-	client *minio.Core
-	name   string
-	prefix string            // empty, or ends in a slash
-	redact *strings.Replacer // removes the keys from the text of responses
+	client     *minio.Core
+	name       string
+	prefix     string // empty, or ends in a slash
+	keys       *keySource
+	encryption encrypt.ServerSide // nil for the bucket's default
+	log        zerolog.Logger
+
+	probing      chan struct{} // a lock that guards verification
+	verification verification  // empty until a probe has succeeded
 }
 
-func openBucket(u *url.URL, cfg Config) (Store, error) {
-	b := &bucket{name: u.Host, redact: strings.NewReplacer()}
+func openBucket(u *url.URL, cfg Config, profile *awsProfile, log zerolog.Logger) (Store, error) {
+	b := &bucket{name: u.Host, log: log, probing: make(chan struct{}, 1)}
 	if s3utils.CheckValidBucketName(b.name) != nil || u.Port() != "" {
 		return nil, errors.New("invalid archive URL: s3:// must be followed by a bucket name; the server belongs in archive-endpoint")
 	}
@@ -48,21 +49,28 @@ func openBucket(u *url.URL, cfg Config) (Store, error) {
 		endpoint.User != nil || strings.Trim(endpoint.Path, "/")+endpoint.RawQuery+endpoint.Fragment != "" {
 		return nil, errors.New("invalid archive-endpoint: must be https://host[:port] or http://host[:port]")
 	}
-	// Callers retry with their own backoff, so a failure is reported after about a second.
-	options := &minio.Options{Secure: endpoint.Scheme == "https", Region: cfg.Region, MaxRetries: 3}
-	if options.Transport, err = newTransport(options.Secure); err != nil {
+	if b.keys, err = newKeySource(cfg, profile); err != nil {
 		return nil, err
 	}
-	switch {
-	case cfg.WorkloadIdentity && cfg.AccessKey+cfg.SecretKey != "":
-		return nil, errors.New("archive-workload-identity cannot be combined with archive-access-key and archive-secret-key")
-	case cfg.WorkloadIdentity:
-		options.Creds = credentials.New(&credentials.IAM{Region: cfg.Region, Client: &http.Client{Timeout: identityTimeout}})
-	case cfg.AccessKey == "" || cfg.SecretKey == "":
-		return nil, errors.New("an s3:// URL needs SKEIN_ARCHIVE_ACCESS_KEY and SKEIN_ARCHIVE_SECRET_KEY, or SKEIN_ARCHIVE_WORKLOAD_IDENTITY=true")
+	// Callers retry with their own backoff, so a failure is reported after about a second.
+	options := &minio.Options{Secure: endpoint.Scheme == "https", Region: cfg.Region, Creds: credentials.New(b.keys), MaxRetries: 3}
+	if options.Transport, err = newTransport(options.Secure, cfg.CAFile); err != nil {
+		return nil, err
+	}
+	if cfg.HostStyle {
+		if net.ParseIP(endpoint.Hostname()) != nil {
+			return nil, errors.New("archive-host-style needs a host name in archive-endpoint, not an IP address")
+		}
+		options.BucketLookup = minio.BucketLookupDNS
+	}
+	switch key := strings.TrimSpace(cfg.Encryption); strings.ToLower(key) {
+	case "":
+	case "aes256":
+		b.encryption = encrypt.NewSSE()
+	case "aws:kms":
+		b.encryption, _ = encrypt.NewSSEKMS("", nil) // only a context can be invalid
 	default:
-		options.Creds = credentials.NewStaticV4(cfg.AccessKey, cfg.SecretKey, "")
-		b.redact = strings.NewReplacer(cfg.SecretKey, "[secret key]", cfg.AccessKey, "[access key]")
+		b.encryption, _ = encrypt.NewSSEKMS(key, nil)
 	}
 	if b.client, err = minio.NewCore(endpoint.Host, options); err != nil {
 		return nil, fmt.Errorf("invalid archive-endpoint: %w", err)
@@ -70,65 +78,52 @@ func openBucket(u *url.URL, cfg Config) (Store, error) {
 	return b, nil
 }
 
-// Put sends one request with a CRC-32C for the store to verify. The payload is unsigned, because
-// SHA-256 or MD5 would cost more CPU than the rest of archiving; the signature covers the checksum.
-func (b *bucket) Put(ctx context.Context, key string, parts ...[]byte) error {
-	return b.request(ctx, "put", key, func(ctx context.Context) error {
-		var crc uint32
-		var size int64
-		for _, part := range parts {
-			crc, size = crc32c.Update(crc, part), size+int64(len(part))
-		}
-		body := &partsReader{parts: parts}
-		defer body.release()
-		checksum := base64.StdEncoding.EncodeToString(binary.BigEndian.AppendUint32(nil, crc))
-		_, err := b.client.PutObject(ctx, b.name, b.prefix+key, io.NewSectionReader(body, 0, size), size, "", "",
-			minio.PutObjectOptions{DisableContentSha256: true, UserMetadata: map[string]string{"X-Amz-Checksum-Crc32c": checksum}})
-		return err
-	})
-}
-
-func (b *bucket) Get(ctx context.Context, key string, offset, length int64) ([]byte, error) {
-	var data []byte
-	err := b.request(ctx, "get", key, func(ctx context.Context) error {
-		var options minio.GetObjectOptions
-		switch {
-		case offset < 0:
-			return fmt.Errorf("invalid offset %d", offset)
-		case length == 0: // HTTP has no empty range
-			listed, err := b.List(ctx, key)
-			if err != nil || len(listed) == 0 || listed[0].Key != key {
-				return cmp.Or(err, ErrNotFound)
-			}
-			_, err = CheckRange(offset, 0, listed[0].Size)
-			return err
-		case length > 0:
-			options.Set("Range", fmt.Sprintf("bytes=%d-%d", offset, offset+length-1))
-		case offset > 0:
-			options.Set("Range", fmt.Sprintf("bytes=%d-", offset))
-		}
-		body, info, header, err := b.client.GetObject(ctx, b.name, b.prefix+key, options)
-		if err != nil {
-			return err
-		}
-		defer body.Close()
-		switch {
-		case offset > 0 && !strings.HasPrefix(header.Get("Content-Range"), fmt.Sprintf("bytes %d-", offset)):
-			return errors.New("the store ignored the requested range")
-		case length > 0 && info.Size != length:
-			return fmt.Errorf("the store returned %d bytes at offset %d instead of %d", info.Size, offset, length)
-		case info.Size < 0:
-			data, err = io.ReadAll(body)
-		default:
-			data = make([]byte, info.Size)
-			_, err = io.ReadFull(body, data)
-		}
+func (b *bucket) Get(ctx context.Context, key string, offset, length int64) (data []byte, err error) {
+	err = b.request(ctx, "get", key, func(ctx context.Context) (err error) {
+		data, err = b.download(ctx, key, offset, length)
 		return err
 	})
 	if err != nil {
 		return nil, err
 	}
 	return data, nil
+}
+
+func (b *bucket) download(ctx context.Context, key string, offset, length int64) ([]byte, error) {
+	var options minio.GetObjectOptions
+	switch {
+	case offset < 0:
+		return nil, fmt.Errorf("invalid offset %d", offset)
+	case length == 0: // HTTP has no empty range
+		listed, err := b.List(ctx, key)
+		if err != nil || len(listed) == 0 || listed[0].Key != key {
+			return nil, cmp.Or(err, ErrNotFound)
+		}
+		_, err = CheckRange(offset, 0, listed[0].Size)
+		return nil, err
+	case length > 0:
+		options.Set("Range", fmt.Sprintf("bytes=%d-%d", offset, offset+length-1))
+	case offset > 0:
+		options.Set("Range", fmt.Sprintf("bytes=%d-", offset))
+	}
+	body, info, header, err := b.client.GetObject(ctx, b.name, b.prefix+key, options)
+	if err != nil {
+		return nil, err
+	}
+	defer body.Close()
+	switch {
+	case offset > 0 && !strings.HasPrefix(header.Get("Content-Range"), fmt.Sprintf("bytes %d-", offset)):
+		return nil, errors.New("the store ignored the requested range")
+	case info.Size >= 0 && info.Size < length:
+		return nil, fmt.Errorf("%w: %d bytes at offset %d instead of %d", ErrShort, info.Size, offset, length)
+	case length > 0 && info.Size != length:
+		return nil, fmt.Errorf("the store returned %d bytes at offset %d instead of %d", info.Size, offset, length)
+	case info.Size < 0:
+		return io.ReadAll(body)
+	}
+	data := make([]byte, info.Size)
+	_, err = io.ReadFull(body, data)
+	return data, err
 }
 
 func (b *bucket) List(ctx context.Context, prefix string) ([]Object, error) {
@@ -203,18 +198,32 @@ func (b *bucket) request(ctx context.Context, op, key string, send func(context.
 // remedies tell an operator what to change after an S3 error code.
 var remedies = map[string]string{
 	"NoSuchBucket":                 "create the bucket, or correct the URL",
-	"InvalidAccessKeyId":           "check archive-access-key",
+	"InvalidAccessKeyId":           "check archive-access-key; a temporary key also needs archive-session-token",
 	"SignatureDoesNotMatch":        "check archive-secret-key",
-	"AccessDenied":                 "the credentials need permission to list the bucket, and to get, put and delete objects under the prefix",
+	"ExpiredToken":                 "renew the temporary credentials",
+	"InvalidToken":                 "check archive-session-token",
+	"PathStyleDomainForbidden":     "set archive-host-style",
+	"SecondLevelDomainForbidden":   "set archive-host-style",
 	"AuthorizationHeaderMalformed": "check archive-region",
 	"PermanentRedirect":            "check archive-region and archive-endpoint",
 	"RequestTimeTooSkewed":         "correct this machine's clock",
 }
 
+// permissions are the remedies for AccessDenied, by operation.
+var permissions = map[string]string{
+	"list":   "the credentials need s3:ListBucket",
+	"get":    "the credentials need s3:GetObject, and kms:Decrypt if the object has a KMS key",
+	"put":    "the credentials need s3:PutObject, and kms:GenerateDataKey with a KMS key; the bucket's policy may also require archive-encryption",
+	"delete": "the credentials need s3:DeleteObject",
+}
+
 // explain drops minio's error response after taking its text, because stores quote the access key.
 func (b *bucket) explain(op, key string, err error) error {
 	response, ok := errors.AsType[minio.ErrorResponse](err)
+	_, untrusted := errors.AsType[x509.UnknownAuthorityError](err)
 	switch {
+	case untrusted:
+		return fmt.Errorf("%s %s: %w; name the CA of the store in archive-ca-file", op, key, err)
 	case !ok:
 		return fmt.Errorf("%s %s: %w", op, key, err)
 	case response.StatusCode == http.StatusNotFound && response.XMLName.Local == "":
@@ -222,43 +231,14 @@ func (b *bucket) explain(op, key string, err error) error {
 		return fmt.Errorf("%s %s: status 404 without an S3 error; check archive-endpoint", op, key)
 	case response.Code == minio.NoSuchKey:
 		return fmt.Errorf("%s %s: %w", op, key, ErrNotFound)
+	case response.StatusCode == http.StatusRequestedRangeNotSatisfiable:
+		return fmt.Errorf("%s %s: %w", op, key, ErrShort)
 	}
-	text := fmt.Sprintf("%s (%s)", strings.TrimSuffix(b.redact.Replace(response.Error()), "."), response.Code)
-	if remedy := remedies[response.Code]; remedy != "" {
+	text := fmt.Sprintf("%s (%s)", strings.TrimSuffix(b.keys.redact(response.Error()), "."), response.Code)
+	if response.Code == minio.AccessDenied {
+		text += "; " + permissions[op]
+	} else if remedy := remedies[response.Code]; remedy != "" {
 		text += "; " + remedy
 	}
 	return fmt.Errorf("%s %s in bucket %s: %s", op, key, b.name, text)
-}
-
-// partsReader reads the concatenation of its parts until they are released. net/http may read a
-// request body after the request has returned, when the caller is free to reuse the parts.
-type partsReader struct {
-	mu    sync.Mutex
-	parts [][]byte
-	next  int   // index of the part at which the last read ended
-	start int64 // offset of parts[next]
-}
-
-func (r *partsReader) ReadAt(p []byte, offset int64) (n int, _ error) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if offset < r.start {
-		r.next, r.start = 0, 0
-	}
-	for ; r.next < len(r.parts); r.next++ {
-		part := r.parts[r.next]
-		if skip := offset + int64(n) - r.start; skip < int64(len(part)) {
-			if n += copy(p[n:], part[skip:]); n == len(p) {
-				return n, nil
-			}
-		}
-		r.start += int64(len(part))
-	}
-	return n, io.ErrUnexpectedEOF
-}
-
-func (r *partsReader) release() {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.parts = nil
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/rs/zerolog"
 	"github.com/skeinmq/skein/internal/archive/objectstore"
 	"github.com/skeinmq/skein/internal/archive/objectstore/storetest"
 	"golang.org/x/sync/errgroup"
@@ -46,6 +47,15 @@ func TestSeaweedFS(t *testing.T) {
 					t.Errorf("error %v, want %q", err, want)
 				}
 			}
+		}
+	})
+
+	t.Run("Checksums", func(t *testing.T) {
+		var logged strings.Builder
+		store, err := objectstore.OpenWithLogger(server.Config("checksums"), zerolog.New(&logged))
+		must(t, errors.Join(err, objectstore.Check(t.Context(), store, "0")))
+		if t.Log(&logged); strings.Contains(logged.String(), "reading back") {
+			t.Error("the probe recognizes neither checksum")
 		}
 	})
 

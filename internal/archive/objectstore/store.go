@@ -10,11 +10,16 @@ import (
 	"net/url"
 	"strings"
 	"time"
+
+	"github.com/rs/zerolog"
 )
 
 // ErrNotFound means that the store responded, and has no such key. A missing bucket or directory is
 // a different error, because it says nothing about the object.
 var ErrNotFound = errors.New("object not found")
+
+// ErrShort means that an object ends before the requested range does.
+var ErrShort = errors.New("the object is shorter than expected")
 
 // ToEnd is the length that makes Get read the rest of an object.
 const ToEnd = -1
@@ -55,7 +60,11 @@ type Config struct {
 	Endpoint string // http or https URL; empty for Amazon S3
 	Region   string // empty to ask the store
 
-	AccessKey, SecretKey string
+	HostStyle  bool   // the bucket is a subdomain of the endpoint, instead of the first element of the path
+	CAFile     string // PEM certificates that verify the endpoint; empty for the system's
+	Encryption string // AES256, aws:kms or a KMS key; empty for the bucket's default
+
+	AccessKey, SecretKey, SessionToken string
 	// WorkloadIdentity takes credentials from the AWS environment, which includes the instance
 	// metadata service. Without it, nothing but the endpoint is contacted.
 	WorkloadIdentity bool
@@ -63,7 +72,14 @@ type Config struct {
 
 // Open validates cfg and returns its store. It sends no request. Its errors do not quote URLs, which
 // may contain misplaced credentials.
-func Open(cfg Config) (Store, error) {
+func Open(cfg Config) (Store, error) { return OpenWithLogger(cfg, zerolog.Nop()) }
+
+// OpenWithLogger is like Open. The store logs a warning if it finds that the server does not verify
+// uploads in the usual way.
+func OpenWithLogger(cfg Config, log zerolog.Logger) (Store, error) { return open(cfg, nil, log) }
+
+// open uses profile, which may be nil, if cfg has no credentials.
+func open(cfg Config, profile *awsProfile, log zerolog.Logger) (Store, error) {
 	u, err := url.Parse(cfg.URL)
 	switch {
 	case err != nil || u.Scheme != "s3" && u.Scheme != "file":
@@ -73,7 +89,7 @@ func Open(cfg Config) (Store, error) {
 	case u.Scheme == "file":
 		return openDirectory(u)
 	}
-	return openBucket(u, cfg)
+	return openBucket(u, cfg, profile, log)
 }
 
 // CheckKey returns an error if key is not valid in a Store.
@@ -87,7 +103,7 @@ func CheckKey(key string) error {
 // CheckRange returns the number of bytes that Get reads from an object of the given size.
 func CheckRange(offset, length, size int64) (int64, error) {
 	if offset < 0 || offset > size || length > size-offset {
-		return 0, fmt.Errorf("%d bytes at offset %d are outside an object of %d bytes", max(length, 0), offset, size)
+		return 0, fmt.Errorf("%w: %d bytes at offset %d are outside its %d bytes", ErrShort, max(length, 0), offset, size)
 	}
 	if length < 0 {
 		return size - offset, nil

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -33,6 +32,10 @@ func TestOpenNamesWhatIsWrongWithoutQuotingIt(t *testing.T) {
 		{URL: "s3://bucket", Endpoint: "http://a:hunter2@127.0.0.1"}: "invalid archive-endpoint",
 		{URL: "s3://bucket", Endpoint: local}:                        "needs SKEIN_ARCHIVE_ACCESS_KEY",
 		{URL: "s3://bucket", Endpoint: local, SecretKey: "hunter2"}:  "needs SKEIN_ARCHIVE_ACCESS_KEY",
+
+		{URL: "s3://bucket", Endpoint: local, AccessKey: "a", SecretKey: "s", HostStyle: true}:                    "not an IP address",
+		{URL: "s3://bucket", Endpoint: local, AccessKey: "a", SecretKey: "s", CAFile: "ca.crt"}:                   "needs an https",
+		{URL: "s3://bucket", Endpoint: "https://127.0.0.1:1", AccessKey: "a", SecretKey: "s", CAFile: "store.go"}: "no PEM certificate",
 
 		{URL: "s3://bucket", Endpoint: local, SecretKey: "hunter2", WorkloadIdentity: true}: "cannot be combined",
 	} {
@@ -76,23 +79,12 @@ func mockS3(t *testing.T, handler http.HandlerFunc) objectstore.Store {
 	return open(t, objectstore.Config{URL: "s3://bucket/p", Endpoint: server.URL, Region: "r", AccessKey: "AKIDEXAMPLE", SecretKey: "hunter2"})
 }
 
-func TestUploadHasOnlyASignedCRC(t *testing.T) {
-	store := mockS3(t, func(w http.ResponseWriter, r *http.Request) {
-		body, _ := io.ReadAll(r.Body)
-		got := []string{r.URL.Path, string(body), r.Header.Get("X-Amz-Checksum-Crc32c"), r.Header.Get("X-Amz-Content-Sha256"), r.Header.Get("Content-Md5")}
-		if fmt.Sprint(got) != "[/bucket/p/k 123456789 4waSgw== UNSIGNED-PAYLOAD ]" || !strings.Contains(r.Header.Get("Authorization"), "x-amz-checksum-crc32c") {
-			t.Errorf("%q with the headers %v", got, r.Header)
-		}
-	})
-	must(t, store.Put(t.Context(), "k", []byte("1234"), []byte("56789")))
-}
-
 func TestErrorsOfTheStoreHideTheKeys(t *testing.T) {
 	store := mockS3(t, func(w http.ResponseWriter, r *http.Request) {
 		w.WriteHeader(http.StatusForbidden)
 		fmt.Fprint(w, "<Error><Code>InvalidAccessKeyId</Code><Message>AKIDEXAMPLE and hunter2 are unknown.</Message></Error>")
 	})
-	const want = "put checks/0 in bucket bucket: [access key] and [secret key] are unknown (InvalidAccessKeyId); check archive-access-key"
+	const want = "put checks/0 in bucket bucket: [access key] and [secret key] are unknown (InvalidAccessKeyId); check archive-access-key; a temporary key also needs archive-session-token"
 	if err := objectstore.Check(t.Context(), store, "0"); fmt.Sprint(err) != want {
 		t.Errorf("error %v", err)
 	}

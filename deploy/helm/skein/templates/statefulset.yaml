@@ -204,7 +204,7 @@ spec:
           secret:
             secretName: {{ quote $secret }}
             defaultMode: 288 # 0440
-            {{- if eq $dir "client-ca" }}
+            {{- if hasSuffix "-ca" $dir }}
             items: [{key: ca.crt, path: ca.crt}]
             {{- end }}
         {{- end }}

@@ -1,0 +1,173 @@
+package objectstore
+
+import (
+	"bytes"
+	"context"
+	"crypto/md5"
+	"crypto/rand"
+	"encoding/base64"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"regexp"
+	"sync"
+
+	"github.com/minio/minio-go/v7"
+	"github.com/skeinmq/skein/internal/base/crc32c"
+)
+
+// A verification is a way to find out that an upload was damaged. Records leave the disks once they
+// are uploaded, so every Put uses one. The payload is unsigned, because SHA-256 would cost more CPU
+// than the rest of archiving; the signature covers the checksum.
+type verification string
+
+// The verifications, cheapest first.
+const (
+	byCRC     verification = "CRC-32C"
+	byMD5     verification = "Content-MD5"
+	byReading verification = "reading back"
+)
+
+func (b *bucket) Put(ctx context.Context, key string, parts ...[]byte) error {
+	return b.request(ctx, "put", key, func(ctx context.Context) error {
+		v, err := b.chooseVerification(ctx)
+		if err != nil {
+			return err
+		}
+		stored, err := b.upload(ctx, key, parts, v, parts)
+		// A response without an ETag may not come from the server that the probe has tested.
+		if err != nil || v != byReading && stored.ETag != "" {
+			return err
+		}
+		return b.readBack(ctx, key, parts)
+	})
+}
+
+// upload sends parts with the checksum of summed, in one request.
+func (b *bucket) upload(ctx context.Context, key string, parts [][]byte, v verification, summed [][]byte) (minio.UploadInfo, error) {
+	options := minio.PutObjectOptions{DisableContentSha256: true, ServerSideEncryption: b.encryption}
+	var contentMD5 string
+	switch v {
+	case byCRC:
+		var crc uint32
+		for _, part := range summed {
+			crc = crc32c.Update(crc, part)
+		}
+		options.UserMetadata = map[string]string{"X-Amz-Checksum-Crc32c": base64.StdEncoding.EncodeToString(binary.BigEndian.AppendUint32(nil, crc))}
+	case byMD5:
+		sum := md5.New()
+		for _, part := range summed {
+			sum.Write(part)
+		}
+		contentMD5 = base64.StdEncoding.EncodeToString(sum.Sum(nil))
+	}
+	var size int64
+	for _, part := range parts {
+		size += int64(len(part))
+	}
+	body := &partsReader{parts: parts}
+	defer body.release()
+	return b.client.PutObject(ctx, b.name, b.prefix+key, io.NewSectionReader(body, 0, size), size, contentMD5, "", options)
+}
+
+// readBack compares an object with what was uploaded. It deletes an object that differs, because
+// whoever lists it would take it for a successful upload.
+func (b *bucket) readBack(ctx context.Context, key string, parts [][]byte) error {
+	rest, err := b.download(ctx, key, 0, ToEnd)
+	if err != nil {
+		return fmt.Errorf("the upload is unverified: %v", b.explain("get", key, err)) // hides ErrNotFound
+	}
+	same := true
+	for i := 0; same && i < len(parts); i++ {
+		rest, same = bytes.CutPrefix(rest, parts[i])
+	}
+	if !same || len(rest) > 0 {
+		return errors.Join(errors.New("the store has other bytes than were uploaded"), b.Delete(ctx, key))
+	}
+	return nil
+}
+
+// chooseVerification probes the server until it has a result, which it keeps.
+func (b *bucket) chooseVerification(ctx context.Context) (_ verification, err error) {
+	select {
+	case b.probing <- struct{}{}:
+		defer func() { <-b.probing }()
+	case <-ctx.Done():
+		return "", ctx.Err()
+	}
+	if b.verification == "" {
+		if b.verification, err = b.probe(ctx); err == nil && b.verification != byCRC {
+			b.log.Warn().Str("instead", string(b.verification)).Msg("object store does not verify CRC-32C checksums; uploads use a slower check")
+		}
+	}
+	return b.verification, err
+}
+
+// checksumMismatch matches the errors for a wrong checksum, whose codes differ between servers.
+var checksumMismatch = regexp.MustCompile(`(?i)digest|checksum|md5`)
+
+// probe returns the first verification for which the server accepts a right checksum and rejects a
+// wrong one. Servers variously ignore, echo or reject the headers that they do not implement.
+func (b *bucket) probe(ctx context.Context) (verification, error) {
+	key, content, other := checksPrefix+"checksum-"+rand.Text(), [][]byte{[]byte("right")}, [][]byte{[]byte("wrong")}
+	written := false
+	defer func() {
+		if written {
+			_ = b.Delete(ctx, key) // Check reports a store that cannot delete
+		}
+	}()
+	for _, v := range []verification{byCRC, byMD5} {
+		_, err := b.upload(ctx, key, content, v, content)
+		if err == nil {
+			written = true
+			_, err = b.upload(ctx, key, content, v, other)
+			if response := minio.ToErrorResponse(err); checksumMismatch.MatchString(response.Code + response.Message) {
+				return v, nil
+			}
+		}
+		status := minio.ToErrorResponse(err).StatusCode
+		if err != nil && (status == 0 || status == http.StatusTooManyRequests || status >= http.StatusBadGateway) {
+			return "", err // an outage says nothing about checksums
+		}
+	}
+	if _, err := b.upload(ctx, key, content, byReading, nil); err != nil {
+		return "", err
+	}
+	written = true
+	return byReading, nil
+}
+
+// partsReader reads the concatenation of its parts until they are released. net/http may read a
+// request body after the request has returned, when the caller is free to reuse the parts.
+type partsReader struct {
+	mu    sync.Mutex
+	parts [][]byte
+	next  int   // index of the part at which the last read ended
+	start int64 // offset of parts[next]
+}
+
+func (r *partsReader) ReadAt(p []byte, offset int64) (n int, _ error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if offset < r.start {
+		r.next, r.start = 0, 0
+	}
+	for ; r.next < len(r.parts); r.next++ {
+		part := r.parts[r.next]
+		if skip := offset + int64(n) - r.start; skip < int64(len(part)) {
+			if n += copy(p[n:], part[skip:]); n == len(p) {
+				return n, nil
+			}
+		}
+		r.start += int64(len(part))
+	}
+	return n, io.ErrUnexpectedEOF
+}
+
+func (r *partsReader) release() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.parts = nil
+}
