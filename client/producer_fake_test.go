@@ -1,6 +1,7 @@
 package client
 
 import (
+	"context"
 	"encoding/binary"
 	"encoding/json"
 	"fmt"
@@ -13,6 +14,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/skeinmq/skein/internal/base/memnet"
 )
 
 // produceFake answers what a producer asks brokers, each on an address of its own, as docs/http-api.md says. All brokers share
@@ -61,7 +64,8 @@ type fakeProducer struct {
 	stored map[int32][2]int64 // sequence: offset, count
 }
 
-func newProduceFake(t testing.TB, brokers int) *produceFake {
+// newStoppedFake returns brokers that do not listen yet.
+func newStoppedFake(t testing.TB, brokers int) *produceFake {
 	f := &produceFake{
 		t: t, topics: map[string]*fakeTopic{}, autoCreate: 6, requests: map[string]int{}, inFlight: map[string]int{},
 		servers: make([]*http.Server, brokers), ports: make([]net.Listener, brokers), produced: make([]int, brokers),
@@ -69,6 +73,34 @@ func newProduceFake(t testing.TB, brokers int) *produceFake {
 	for i := range brokers {
 		f.hosts = append(f.hosts, fmt.Sprintf("127.82.1.%d", i+1))
 	}
+	t.Cleanup(func() {
+		for i := range brokers {
+			f.down(i)
+		}
+	})
+	return f
+}
+
+// newBubbleFake connects a client to one broker in memory, for a test under synctest.
+func newBubbleFake(t *testing.T) (*produceFake, *Client) {
+	var network memnet.Network
+	f := newStoppedFake(t, 1)
+	f.port = 9250
+	l, err := network.Listen(f.addr(0))
+	if err != nil {
+		t.Fatal(err)
+	}
+	f.serve(0, l)
+	c := newTestClient(t, Config{Servers: []string{f.addr(0)}})
+	dial := func(ctx context.Context, _, addr string) (net.Conn, error) {
+		return network.Dial(ctx, "127.0.0.1", addr)
+	}
+	c.transport.DialContext, c.producing.DialContext = dial, dial
+	return f, c
+}
+
+func newProduceFake(t testing.TB, brokers int) *produceFake {
+	f := newStoppedFake(t, brokers)
 	for f.port == 0 {
 		l, err := net.Listen("tcp", net.JoinHostPort(f.hosts[0], "0"))
 		if err != nil {
@@ -86,11 +118,6 @@ func newProduceFake(t testing.TB, brokers int) *produceFake {
 			}
 		}
 	}
-	t.Cleanup(func() {
-		for i := range brokers {
-			f.down(i)
-		}
-	})
 	return f
 }
 

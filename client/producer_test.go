@@ -10,6 +10,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -452,28 +453,33 @@ func TestAfterTimeoutTheOutcomeIsTold(t *testing.T) {
 		"answers lost":   {fakeAct{refuse: 504}, ErrOutcomeUnknown},
 	} {
 		t.Run(name, func(t *testing.T) {
-			f := newProduceFake(t, 1)
-			f.create("orders", 1)
-			var fine atomic.Bool
-			f.before = func(int, string, int) fakeAct {
-				if fine.Load() {
-					return fakeAct{}
+			synctest.Test(t, func(t *testing.T) {
+				f, client := newBubbleFake(t)
+				f.create("orders", 1)
+				var fine atomic.Bool
+				f.before = func(int, string, int) fakeAct {
+					if fine.Load() {
+						return fakeAct{}
+					}
+					return c.act
 				}
-				return c.act
-			}
-			p := newTestProducer(t, f, ProducerConfig{Timeout: 450 * time.Millisecond})
-			ctx := inTime(t, 10*time.Second)
-			_, err := p.Send(ctx, Record{Topic: "orders"})
-			if !errors.Is(err, c.want) || errors.Is(err, ErrNotWritten) && errors.Is(err, ErrOutcomeUnknown) {
-				t.Errorf("%v is not %v", err, c.want)
-			}
-			if !strings.Contains(err.Error(), "orders/0") || !strings.Contains(err.Error(), "450ms") {
-				t.Errorf("%v", err)
-			}
-			fine.Store(true)
-			if _, err := p.Send(ctx, Record{Topic: "orders"}); err != nil {
-				t.Errorf("the next: %v", err)
-			}
+				p, err := client.Producer(ProducerConfig{Timeout: 450 * time.Millisecond})
+				if err != nil {
+					t.Fatal(err)
+				}
+				ctx := inTime(t, 10*time.Second)
+				_, err = p.Send(ctx, Record{Topic: "orders"})
+				if !errors.Is(err, c.want) || errors.Is(err, ErrNotWritten) && errors.Is(err, ErrOutcomeUnknown) {
+					t.Errorf("%v is not %v", err, c.want)
+				}
+				if !strings.Contains(err.Error(), "orders/0") || !strings.Contains(err.Error(), "450ms") {
+					t.Errorf("%v", err)
+				}
+				fine.Store(true)
+				if _, err := p.Send(ctx, Record{Topic: "orders"}); err != nil {
+					t.Errorf("the next: %v", err)
+				}
+			})
 		})
 	}
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/rs/zerolog"
+	"github.com/skeinmq/skein/internal/base/memnet"
 	"github.com/skeinmq/skein/internal/conf"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
@@ -54,6 +55,13 @@ func newWorld(t *testing.T, n int) *world {
 		w.hosts = append(w.hosts, fmt.Sprintf("127.0.0.%d", i+1))
 	}
 	w.cfg.GossipPort, w.cfg.DataPort = w.freePort(), w.freePort()
+	return w
+}
+
+// newBubbleWorld connects n brokers in memory, for a test under synctest.
+func newBubbleWorld(t *testing.T, n int) *world {
+	w := newWorld(t, n)
+	w.faults.memory = &memnet.Network{}
 	return w
 }
 
@@ -124,6 +132,9 @@ func (w *world) start(o int, s setup) *node {
 	s.options.Logger = zerolog.New(n.log)
 	s.options.Registerer = n.reg
 	s.options.Dial = w.faults.dialer(w.hosts[o])
+	if w.faults.memory != nil {
+		s.options.Listen = w.faults.memory.Listen
+	}
 	n.gossiper = newGossiper(cfg, disc, nil, s.datalog, s.options)
 	info := topology.BrokerInfo{Ordinal: topology.Ordinal(ordinal), Host: w.hosts[o], Disk: diskOf(o), Run: n.run, Start: w.starts.Add(1), Size: len(w.hosts), Epoch: 1}
 	if s.info != nil {
@@ -251,6 +262,8 @@ func sum(t *testing.T, reg *prometheus.Registry, name string, values ...string) 
 
 // faults is the network: each dialed connection goes through it.
 type faults struct {
+	memory *memnet.Network // nil selects TCP
+
 	mu     sync.Mutex
 	conns  []*faultyConn
 	refuse map[string]bool // host dialed
@@ -268,11 +281,11 @@ func (f *faults) dialer(from string) func(ctx context.Context, addr string) (net
 		if no {
 			return nil, errRefused
 		}
-		nc, err := (&net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(from)}}).DialContext(ctx, "tcp", addr)
+		nc, err := f.dial(ctx, from, addr)
 		if err != nil {
 			return nil, err
 		}
-		c := &faultyConn{TCPConn: nc.(*net.TCPConn), from: from, to: addr, open: make(chan struct{}), gone: make(chan struct{})}
+		c := &faultyConn{Conn: nc, from: from, to: addr, open: make(chan struct{}), gone: make(chan struct{})}
 		close(c.open)
 		f.mu.Lock()
 		defer f.mu.Unlock()
@@ -284,14 +297,21 @@ func (f *faults) dialer(from string) func(ctx context.Context, addr string) (net
 	}
 }
 
+func (f *faults) dial(ctx context.Context, from, addr string) (net.Conn, error) {
+	if f.memory != nil {
+		return f.memory.Dial(ctx, from, addr)
+	}
+	return (&net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(from)}}).DialContext(ctx, "tcp", addr)
+}
+
 // cut resets the connections that which holds for.
 func (f *faults) cut(which func(c *faultyConn) bool) (n int) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, c := range f.conns {
 		if which(c) && !c.isGone() {
-			_ = c.SetLinger(0)
-			_ = c.TCPConn.Close()
+			_ = c.Conn.(*net.TCPConn).SetLinger(0)
+			_ = c.Conn.Close()
 			n++
 		}
 	}
@@ -325,7 +345,7 @@ func (f *faults) setRefuse(host string, on bool) {
 
 // faultyConn is a connection that can hang.
 type faultyConn struct {
-	*net.TCPConn
+	net.Conn
 	from, to string
 
 	mu     sync.Mutex
@@ -355,6 +375,17 @@ func (c *faultyConn) setOpen(on bool) {
 	}
 }
 
+func (c *faultyConn) isOpen() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	select {
+	case <-c.open:
+		return true
+	default:
+		return false
+	}
+}
+
 func (c *faultyConn) pass() bool {
 	c.mu.Lock()
 	open := c.open
@@ -368,7 +399,7 @@ func (c *faultyConn) pass() bool {
 }
 
 func (c *faultyConn) Read(b []byte) (int, error) {
-	n, err := c.TCPConn.Read(b)
+	n, err := c.Conn.Read(b)
 	if !c.pass() {
 		return 0, net.ErrClosed
 	}
@@ -376,10 +407,15 @@ func (c *faultyConn) Read(b []byte) (int, error) {
 }
 
 func (c *faultyConn) Write(b []byte) (int, error) {
+	// A blocked writer holds a mutex of HTTP/2, and a wait for a mutex stops a bubble's clock. A stalled
+	// connection in memory therefore loses the bytes.
+	if _, tcp := c.Conn.(*net.TCPConn); !tcp && !c.isOpen() {
+		return len(b), nil
+	}
 	if !c.pass() {
 		return 0, net.ErrClosed
 	}
-	return c.TCPConn.Write(b)
+	return c.Conn.Write(b)
 }
 
 func (c *faultyConn) Close() error {
@@ -389,7 +425,7 @@ func (c *faultyConn) Close() error {
 		close(c.gone)
 	}
 	c.mu.Unlock()
-	return c.TCPConn.Close()
+	return c.Conn.Close()
 }
 
 func (n *node) GossipAddr() string { return n.bound(0) }

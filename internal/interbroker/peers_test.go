@@ -9,9 +9,11 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/google/uuid"
@@ -89,7 +91,15 @@ func TestARestartIsNoticedByItsHello(t *testing.T) {
 
 // O14: a peer that hangs is a peer that is down; and it holds up nobody else.
 func TestAPeerThatHangsIsDown(t *testing.T) {
-	w := newWorld(t, 3)
+	// http2 keeps channels in a global sync.Pool, and a channel must not enter or leave a bubble.
+	emptyPools := func() { runtime.GC(); runtime.GC() }
+	emptyPools()
+	defer emptyPools()
+	synctest.Test(t, testAPeerThatHangsIsDown)
+}
+
+func testAPeerThatHangsIsDown(t *testing.T) {
+	w := newBubbleWorld(t, 3)
 	w.cfg = confWith(w.cfg, 20*time.Millisecond, time.Second)
 	nodes := w.startAll(setup{before: func(g *gossiper) {
 		g.HandleCall("echo", func(_ context.Context, _ topology.Ordinal, b []byte) ([]byte, error) { return b, nil })
@@ -106,7 +116,9 @@ func TestAPeerThatHangsIsDown(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	t.Logf("20 calls past the hanging peer took %s", time.Since(began))
+	if d := time.Since(began); d > 0 {
+		t.Errorf("calls to another peer waited %s for the one that hangs", d)
+	}
 	eventually(t, "down", func() bool { return nodes[0].events.has("down", nodes[2]) })
 	if err := <-called; !errors.Is(err, topology.ErrOutcomeUnknown) || !errors.Is(err, ErrPeerDown) {
 		t.Errorf("the call in flight: %v", err)

@@ -200,12 +200,15 @@ func TestFetchLongPoll(t *testing.T) {
 		if got := fetchedOffsets(t, fetchPartitions(t, cl, req)[0]); len(got) != 1 {
 			t.Fatalf("an expired wait returned offsets %v", got)
 		}
+		const fetches = `skein_kafka_requests_total{api="Fetch"}`
+		before := b.Metric(fetches)
 		req.MaxWaitMillis = 30_000
 		responses := make(chan kmsg.Response, 1)
 		go func() {
 			resp, _ := cl.SeedBrokers()[0].Request(t.Context(), req)
 			responses <- resp
 		}()
+		nodetest.Await(t, "the fetch to arrive", func() bool { return b.Metric(fetches) > before })
 		select {
 		case <-responses:
 			t.Fatal("the fetch returned less than its minimum")

@@ -2,9 +2,6 @@ package kafka_test
 
 import (
 	"fmt"
-	"io"
-	"net/http"
-	"strings"
 	"testing"
 
 	"github.com/skeinmq/skein/internal/core"
@@ -40,13 +37,7 @@ func TestDefaultPartitioner(t *testing.T) {
 			}
 		}
 
-		resp, err := http.Get("http://" + b.MetricsAddr + "/metrics")
-		if err != nil {
-			t.Fatal(err)
-		}
-		metrics, _ := io.ReadAll(resp.Body)
-		resp.Body.Close()
-		if agrees := strings.Contains(string(metrics), "\nskein_produce_partitioner_mismatches_total 0\n"); agrees != (want.kafka == "murmur2") {
+		if agrees := b.Metric("skein_produce_partitioner_mismatches_total") == 0; agrees != (want.kafka == "murmur2") {
 			t.Errorf("%s: franz-go counts as agreeing = %v", setting, agrees)
 		}
 	}
