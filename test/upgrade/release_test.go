@@ -29,7 +29,8 @@ type release struct {
 var releases = []release{
 	{commit: "e50e5cd", level: topology.Level1}, // 0.1.0
 	{commit: "26f937b", level: topology.Level2, formatOnly: true},
-	{commit: "726e448", level: topology.Level3}, // 0.2.0
+	{commit: "726e448", level: topology.Level3},  // 0.2.0
+	{commit: "d4824ad0", level: topology.Level4}, // 0.3.0
 }
 
 // upgradePath describes a cluster that origin created and that old runs at origin's level.

@@ -74,6 +74,9 @@ func testRollingUpgrade(t *testing.T, path upgradePath) {
 	if level >= topology.Level3 {
 		options.Env["SKEIN_KAFKA_PORT"] = fmt.Sprint(harness.KafkaPort)
 	}
+	if level >= topology.Level4 {
+		maps.Copy(options.Env, level4Env(t))
+	}
 	c := harness.StartCluster(t, options)
 	flags := cliFlags(c, options.Security)
 	writeDataset(t, c.Broker(0))
@@ -83,6 +86,9 @@ func testRollingUpgrade(t *testing.T, path upgradePath) {
 	}
 	if level >= topology.Level3 {
 		workloads = append(workloads, startKafkaLoad(t, c, options.Security))
+	}
+	if level >= topology.Level4 {
+		workloads = append(workloads, startLevel4Load(t, c, options.Env))
 	}
 	c.Broker(0).CreateTopic(t, topic, partitions, "")
 	ledger, ranges := harness.NewLedger(), c.RangesOf(t, topic)

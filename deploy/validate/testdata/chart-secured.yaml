@@ -9,7 +9,7 @@ metadata:
     app.kubernetes.io/instance: skein
     app.kubernetes.io/version: "dev"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: skein-0.2.0
+    helm.sh/chart: skein-0.3.0
 automountServiceAccountToken: false
 ---
 apiVersion: rbac.authorization.k8s.io/v1
@@ -21,7 +21,7 @@ metadata:
     app.kubernetes.io/instance: skein
     app.kubernetes.io/version: "dev"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: skein-0.2.0
+    helm.sh/chart: skein-0.3.0
 rules:
   - apiGroups: [apps]
     resources: [statefulsets]
@@ -37,7 +37,7 @@ metadata:
     app.kubernetes.io/instance: skein
     app.kubernetes.io/version: "dev"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: skein-0.2.0
+    helm.sh/chart: skein-0.3.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -58,7 +58,7 @@ metadata:
     app.kubernetes.io/instance: skein
     app.kubernetes.io/version: "dev"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: skein-0.2.0
+    helm.sh/chart: skein-0.3.0
 spec:
   selfSigned: {}
 ---
@@ -71,7 +71,7 @@ metadata:
     app.kubernetes.io/instance: skein
     app.kubernetes.io/version: "dev"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: skein-0.2.0
+    helm.sh/chart: skein-0.3.0
 spec:
   secretName: skein-peer-tls-ca
   commonName: skein-peer-tls-ca
@@ -91,7 +91,7 @@ metadata:
     app.kubernetes.io/instance: skein
     app.kubernetes.io/version: "dev"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: skein-0.2.0
+    helm.sh/chart: skein-0.3.0
 spec:
   ca:
     secretName: skein-peer-tls-ca
@@ -105,7 +105,7 @@ metadata:
     app.kubernetes.io/instance: skein
     app.kubernetes.io/version: "dev"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: skein-0.2.0
+    helm.sh/chart: skein-0.3.0
 spec:
   secretName: skein-peer-tls
   privateKey: {algorithm: ECDSA, rotationPolicy: Always}
@@ -128,7 +128,7 @@ metadata:
     app.kubernetes.io/instance: skein
     app.kubernetes.io/version: "dev"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: skein-0.2.0
+    helm.sh/chart: skein-0.3.0
 spec:
   secretName: skein-tls
   privateKey: {algorithm: ECDSA, rotationPolicy: Always}
@@ -162,7 +162,7 @@ metadata:
     app.kubernetes.io/instance: skein
     app.kubernetes.io/version: "dev"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: skein-0.2.0
+    helm.sh/chart: skein-0.3.0
 spec:
   podSelector:
     matchLabels:
@@ -206,7 +206,7 @@ metadata:
     app.kubernetes.io/instance: skein
     app.kubernetes.io/version: "dev"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: skein-0.2.0
+    helm.sh/chart: skein-0.3.0
 spec:
   type: ClusterIP
   selector:
@@ -239,7 +239,7 @@ metadata:
     app.kubernetes.io/instance: skein
     app.kubernetes.io/version: "dev"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: skein-0.2.0
+    helm.sh/chart: skein-0.3.0
 spec:
   selector:
     app.kubernetes.io/name: skein
@@ -282,7 +282,7 @@ metadata:
     app.kubernetes.io/instance: skein
     app.kubernetes.io/version: "dev"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: skein-0.2.0
+    helm.sh/chart: skein-0.3.0
   annotations:
     skein/chart-replicas: "3"
     skein/security: required
@@ -496,7 +496,7 @@ metadata:
     app.kubernetes.io/instance: skein
     app.kubernetes.io/version: "dev"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: skein-0.2.0
+    helm.sh/chart: skein-0.3.0
 spec:
   selector:
     matchLabels:

@@ -9,7 +9,7 @@ metadata:
     app.kubernetes.io/instance: orders
     app.kubernetes.io/version: "1.2.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: skein-0.2.0
+    helm.sh/chart: skein-0.3.0
 automountServiceAccountToken: false
 ---
 apiVersion: rbac.authorization.k8s.io/v1
@@ -21,7 +21,7 @@ metadata:
     app.kubernetes.io/instance: orders
     app.kubernetes.io/version: "1.2.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: skein-0.2.0
+    helm.sh/chart: skein-0.3.0
 rules:
   - apiGroups: [apps]
     resources: [statefulsets]
@@ -37,7 +37,7 @@ metadata:
     app.kubernetes.io/instance: orders
     app.kubernetes.io/version: "1.2.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: skein-0.2.0
+    helm.sh/chart: skein-0.3.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -55,7 +55,7 @@ metadata:
     app.kubernetes.io/instance: orders
     app.kubernetes.io/version: "1.2.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: skein-0.2.0
+    helm.sh/chart: skein-0.3.0
 rules:
   - apiGroups: [""]
     resources: [nodes]
@@ -70,7 +70,7 @@ metadata:
     app.kubernetes.io/instance: orders
     app.kubernetes.io/version: "1.2.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: skein-0.2.0
+    helm.sh/chart: skein-0.3.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -91,7 +91,7 @@ metadata:
     app.kubernetes.io/instance: orders
     app.kubernetes.io/version: "1.2.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: skein-0.2.0
+    helm.sh/chart: skein-0.3.0
     release: prometheus
 spec:
   selector:
@@ -111,7 +111,7 @@ metadata:
     app.kubernetes.io/instance: orders
     app.kubernetes.io/version: "1.2.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: skein-0.2.0
+    helm.sh/chart: skein-0.3.0
     grafana_dashboard: "1"
 data:
   skein.json: |-
@@ -681,7 +681,7 @@ metadata:
     app.kubernetes.io/instance: orders
     app.kubernetes.io/version: "1.2.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: skein-0.2.0
+    helm.sh/chart: skein-0.3.0
 spec:
   podSelector:
     matchLabels:
@@ -716,7 +716,7 @@ metadata:
     app.kubernetes.io/instance: orders
     app.kubernetes.io/version: "1.2.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: skein-0.2.0
+    helm.sh/chart: skein-0.3.0
   annotations:
     example.com/internal: "true"
 spec:
@@ -751,7 +751,7 @@ metadata:
     app.kubernetes.io/instance: orders
     app.kubernetes.io/version: "1.2.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: skein-0.2.0
+    helm.sh/chart: skein-0.3.0
 spec:
   selector:
     app.kubernetes.io/name: skein
@@ -794,7 +794,7 @@ metadata:
     app.kubernetes.io/instance: orders
     app.kubernetes.io/version: "1.2.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: skein-0.2.0
+    helm.sh/chart: skein-0.3.0
   annotations:
     skein/chart-replicas: ""
 spec:
@@ -975,7 +975,7 @@ metadata:
     app.kubernetes.io/instance: orders
     app.kubernetes.io/version: "1.2.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: skein-0.2.0
+    helm.sh/chart: skein-0.3.0
 spec:
   selector:
     matchLabels:

@@ -9,7 +9,7 @@ metadata:
     app.kubernetes.io/instance: skein
     app.kubernetes.io/version: "dev"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: skein-0.2.0
+    helm.sh/chart: skein-0.3.0
 automountServiceAccountToken: false
 ---
 apiVersion: rbac.authorization.k8s.io/v1
@@ -21,7 +21,7 @@ metadata:
     app.kubernetes.io/instance: skein
     app.kubernetes.io/version: "dev"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: skein-0.2.0
+    helm.sh/chart: skein-0.3.0
 rules:
   - apiGroups: [apps]
     resources: [statefulsets]
@@ -37,7 +37,7 @@ metadata:
     app.kubernetes.io/instance: skein
     app.kubernetes.io/version: "dev"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: skein-0.2.0
+    helm.sh/chart: skein-0.3.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -58,7 +58,7 @@ metadata:
     app.kubernetes.io/instance: skein
     app.kubernetes.io/version: "dev"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: skein-0.2.0
+    helm.sh/chart: skein-0.3.0
 spec:
   podSelector:
     matchLabels:
@@ -93,7 +93,7 @@ metadata:
     app.kubernetes.io/instance: skein
     app.kubernetes.io/version: "dev"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: skein-0.2.0
+    helm.sh/chart: skein-0.3.0
 spec:
   type: ClusterIP
   selector:
@@ -126,7 +126,7 @@ metadata:
     app.kubernetes.io/instance: skein
     app.kubernetes.io/version: "dev"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: skein-0.2.0
+    helm.sh/chart: skein-0.3.0
 spec:
   selector:
     app.kubernetes.io/name: skein
@@ -169,7 +169,7 @@ metadata:
     app.kubernetes.io/instance: skein
     app.kubernetes.io/version: "dev"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: skein-0.2.0
+    helm.sh/chart: skein-0.3.0
   annotations:
     skein/chart-replicas: "3"
 spec:
@@ -318,7 +318,7 @@ metadata:
     app.kubernetes.io/instance: skein
     app.kubernetes.io/version: "dev"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: skein-0.2.0
+    helm.sh/chart: skein-0.3.0
 spec:
   selector:
     matchLabels:
