@@ -6,6 +6,7 @@ import (
 	"github.com/skeinmq/skein/internal/conf"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/interbroker/call"
 )
 
 // makeAccounts also runs with authentication off: during a migration, this broker may lead the
@@ -15,7 +16,7 @@ func (n *node) makeAccounts() (err error) {
 	cfg := auth.Config{
 		Enabled: s.Enabled(), Optional: s.Mode == conf.AuthOptional,
 		AdminPasswordFile: s.AdminPasswordFile, MaxStaleness: s.MaxStaleness,
-		Self: n.members.Self(), Log: consumedLogs{ledLogs{n.store, n}}, Appender: n.coalescer,
+		Self: n.members.Self(), Log: n.logs.Consumed(), Appender: n.coalescer,
 		Cluster: cluster{n}, FeatureLevel: n.featureLevel, Logger: n.component("auth"), Registerer: n.registry,
 		Authorize: func(c core.Caller, op core.Operation) error {
 			return n.guard.Authorizer.Authorize(c, op, core.ResourceCluster, "")
@@ -38,6 +39,7 @@ func (n *node) makeAccounts() (err error) {
 	if n.accounts, err = auth.New(cfg); err != nil {
 		return err
 	}
+	n.accountsEnd = call.New(n.calls, "accounts/end", cluster{n}.accountsEnd)
 	n.handleCalls(n.accounts.Calls())
 	return nil
 }
@@ -48,5 +50,5 @@ func (n *node) adoptAccounts() error {
 	if n.store.Info(topology.AccountsTopic.Log(0)).End == 0 {
 		return nil
 	}
-	return n.levels.raise(topology.FeatureLevels{Active: topology.Level2, Required: topology.Level2})
+	return n.levels.Raise(topology.FeatureLevels{Active: topology.Level2, Required: topology.Level2})
 }

@@ -7,8 +7,10 @@ import (
 	"time"
 
 	"github.com/google/uuid"
+
 	"github.com/skeinmq/skein/internal/archive"
 	"github.com/skeinmq/skein/internal/base/wait"
+	"github.com/skeinmq/skein/internal/consuming/logview"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/token"
@@ -17,7 +19,7 @@ import (
 )
 
 func (n *node) makeArchiver() error {
-	logs := &archivedLogs{consumedLogs: consumedLogs{ledLogs{n.store, n}}, pressed: map[topology.Ordinal]time.Time{}}
+	logs := &archivedLogs{Consumed: n.logs.Consumed(), n: n, pressed: map[topology.Ordinal]time.Time{}}
 	logs.witnesses = newStoreWitnesses(n)
 	n.archiver = archive.New(archive.Config{
 		Store: n.objects, Logs: logs, Cluster: archiveCluster{n},
@@ -25,6 +27,7 @@ func (n *node) makeArchiver() error {
 		CacheBytes: max(n.cfg.ReadMemoryBudget/2, 4<<20),
 		Logger:     n.component("archive"), Registerer: n.registry,
 	})
+	n.logs.Archiver = n.archiver
 	n.gossip.HandleCall(diskPressureCall, func(_ context.Context, from topology.Ordinal, _ []byte) ([]byte, error) {
 		logs.press(from)
 		return nil, nil
@@ -81,7 +84,8 @@ func (c archiveCluster) OldestCut(ctx context.Context) (archive.Cut, error) {
 
 // archivedLogs implements archive.Logs.
 type archivedLogs struct {
-	consumedLogs
+	logview.Consumed
+	n         *node
 	witnesses *storeWitnesses
 
 	mu      sync.Mutex
@@ -118,7 +122,7 @@ func (l *archivedLogs) Led() (led []archive.Log) {
 }
 
 func (l *archivedLogs) Info(log topology.LogID) data.LogInfo {
-	info := l.consumedLogs.Info(log)
+	info := l.Consumed.Info(log)
 	info.HighWatermark = max(info.HighWatermark, l.HighWatermark(log))
 	return info
 }
@@ -128,22 +132,22 @@ func (l *archivedLogs) Outcomes(ctx context.Context, log topology.LogID, from, t
 }
 
 func (l *archivedLogs) ReadRange(ctx context.Context, log topology.LogID, from, to topology.Offset, maxBytes int, buf []byte) (data.ReadResult, []byte, error) {
-	if err := l.n.checkCopy(log); err != nil {
+	if err := l.CheckCopy(log); err != nil {
 		return data.ReadResult{}, buf, err
 	}
 	if start := l.Store.Info(log).Start; from < start {
 		return data.ReadResult{}, buf, &topology.OutOfRange{Start: start, End: to}
 	}
 	local, buf, err := l.ReadTo(log, from, to, maxBytes, buf)
-	if batches := contiguous(local.Batches, from); err == nil && len(batches) > 0 {
+	if batches := logview.Contiguous(local.Batches, from); err == nil && len(batches) > 0 {
 		return data.ReadResult{Batches: batches, Next: batches[len(batches)-1].Header.Next()}, buf, nil
 	}
-	if l.n.members.isSingleNode() && err == nil && len(local.Batches) > 0 { // no other copy exists
+	if l.n.members.IsSingleNode() && err == nil && len(local.Batches) > 0 { // no other copy exists
 		return data.ReadResult{Next: local.Batches[0].Header.BaseOffset}, buf, nil
-	} else if l.n.members.isSingleNode() {
+	} else if l.n.members.IsSingleNode() {
 		return local, buf, err
 	}
-	return producerLogs{l.ledLogs}.ReadRemote(ctx, log, from, to, maxBytes, buf)
+	return l.ReadRemote(ctx, log, from, to, maxBytes, buf)
 }
 
 func (l *archivedLogs) TimestampBound(log topology.LogID, h recordbatch.Header) (int64, bool) {
@@ -161,7 +165,7 @@ func (l *archivedLogs) Compaction(log topology.LogID) topology.Compaction {
 }
 
 func (l *archivedLogs) LogicalStart(log topology.LogID) (topology.Offset, bool) {
-	end := l.n.startsEnd(log)
+	end := l.n.logs.Evicted().StartsEnd(log)
 	return max(end-1, 0), end > 0
 }
 
@@ -170,21 +174,23 @@ func (l *archivedLogs) SetLogicalStart(ctx context.Context, log topology.LogID, 
 	if !ok {
 		return topology.ErrUnknownTopic
 	}
-	from := l.n.startsEnd(log)
+	from := l.n.logs.Evicted().StartsEnd(log)
 	if err := l.n.coalescer.SkipTo(ctx, generation, log.Starts(), t.PartitionToken(log.Partition), from, start+1); err != nil {
 		return fmt.Errorf("set the logical start of %s/%d to %d: %w", t.Name, log.Partition, start, err)
 	}
 	return l.SetStart(log.Starts(), min(from, l.Store.Info(log.Starts()).HighWatermark)) // only its end matters
 }
 
+const confirmStartTimeout = 10 * time.Second
+
 func (l *archivedLogs) ConfirmStart(ctx context.Context, log topology.LogID, start topology.Offset) error {
 	t, ok := l.n.catalogue.ByID(log.Topic)
 	if !ok {
 		return topology.ErrUnknownTopic
 	}
-	ctx, cancel := context.WithTimeout(ctx, producerStateTimeout)
+	ctx, cancel := context.WithTimeout(ctx, confirmStartTimeout)
 	defer cancel()
-	return logStarts{l.n}.advanceLocal(ctx, &t, log.Partition, start)
+	return l.n.starts.Advance(ctx, &t, log.Partition, start)
 }
 
 func (l *archivedLogs) MayExpire(log topology.LogID, want topology.Offset) topology.Offset {

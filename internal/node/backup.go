@@ -2,7 +2,6 @@ package node
 
 import (
 	"context"
-	"encoding/json"
 
 	"github.com/google/uuid"
 
@@ -12,25 +11,23 @@ import (
 	"github.com/skeinmq/skein/internal/core/manifest"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
+	"github.com/skeinmq/skein/internal/interbroker/call"
 	"github.com/skeinmq/skein/internal/transactions/txnlog"
 	"github.com/skeinmq/skein/internal/transactions/txnlog/txnstate"
 	"github.com/skeinmq/skein/internal/transport/console"
 )
 
-// archiveTotalsCall returns the receiver's archive.Totals.
-const archiveTotalsCall = "archive/totals"
-
 // makeBackups leaves n.backups nil if no cuts are taken.
 func (n *node) makeBackups() error {
-	n.gossip.HandleCall(archiveTotalsCall, func(context.Context, topology.Ordinal, []byte) ([]byte, error) {
-		return json.Marshal(n.archiver.Totals())
+	n.archiveTotals = call.New(n.calls, "archive/totals", func(context.Context, *struct{}) (archive.Totals, error) {
+		return n.archiver.Totals(), nil
 	})
 	if n.objects == nil || n.cfg.BackupInterval == 0 {
 		return nil
 	}
 	n.backups = backup.New(backup.Config{
 		Config: n.statelogConfig("backup"), Store: n.objects, Ring: backupRing{cluster{n}}, Topics: n.catalogue,
-		Led: backupLogs{&archivedLogs{consumedLogs: consumedLogs{ledLogs{n.store, n}}}}, Groups: backupGroups{n},
+		Led: backupLogs{&archivedLogs{Consumed: n.logs.Consumed(), n: n}}, Groups: backupGroups{n},
 		Draining: []backup.Coordinator{n.transactions, n.outbox}, Describe: n.describeForBackup,
 		Interval: n.cfg.BackupInterval, Retention: n.cfg.BackupRetention, Registerer: n.registry,
 	})
@@ -66,7 +63,7 @@ func (r backupRing) Generations() (list []topology.Generation) {
 }
 
 func (r backupRing) Confirm(ctx context.Context, ids []topology.GenerationID) error {
-	return r.confirmLed(ctx, ids)
+	return r.n.leadership.ConfirmLed(ctx, ids)
 }
 
 // backupLogs implements backup.Logs.
@@ -144,7 +141,6 @@ func (v backupView) Cuts() console.Cuts {
 }
 
 func (v backupView) Archive(ctx context.Context, broker topology.Ordinal) (console.Archive, error) {
-	var totals archive.Totals
-	err := v.callJSON(ctx, broker, archiveTotalsCall, nil, &totals)
+	totals, err := v.n.archiveTotals.At(ctx, broker, nil)
 	return console.Archive(totals), err
 }

@@ -7,7 +7,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/skeinmq/skein/internal/consuming"
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/metadata/topics"
@@ -37,22 +36,22 @@ func (c cluster) Lead(start token.Token) (topology.Version, error) { return c.n.
 
 // Serve is like Lead but also requires a valid lease (P8).
 func (c cluster) Serve(start token.Token) (topology.Version, error) {
-	v, err := c.n.owner.Lead(start)
-	if err == nil && !c.n.replica.Lease(start) && !c.renewOwnLease(start) {
-		if c.n.replica.LeaseRenewable(start) {
-			return v, consuming.ErrLeaseRenewing
-		}
-		err = fmt.Errorf("%w: no recent response from a quorum, or the previous leader's lease has not expired", topology.ErrUnavailable)
-	}
-	return v, err
+	return c.n.leadership.Serve(start)
 }
 
-// renewOwnLease renews the lease of a generation without followers, which needs no round trip. A
-// single broker thus serves at once after a pause of its process.
-func (c cluster) renewOwnLease(start token.Token) bool {
-	route, _ := c.Route(start)
-	return len(route.Generation.Replicas) == 1 && c.Confirm(context.Background(), start, time.Now()) == nil && c.n.replica.Lease(start)
+// Confirm returns nil if this broker leads the range that contains start, and has every write that
+// was acknowledged before since (P12).
+func (c cluster) Confirm(ctx context.Context, start token.Token, since time.Time) error {
+	return c.n.replica.Confirm(ctx, start, since)
 }
+
+// LogStart implements consuming.Quorum.
+func (c cluster) LogStart(ctx context.Context, log topology.LogID, start token.Token) (topology.Offset, error) {
+	return c.n.starts.Highest(ctx, log, start)
+}
+
+// InSync implements kafka.Cluster.
+func (c cluster) InSync() map[topology.GenerationID][]topology.Ordinal { return c.n.isr.InSync() }
 
 // Leader returns the leader of the range that contains start.
 func (c cluster) Leader(start token.Token) (topology.Ordinal, error) {
@@ -88,17 +87,7 @@ func (c cluster) Copies(start token.Token) bool {
 // Begin returns the first offset of log in the generation that this broker leads, and whether the
 // earlier records are present locally.
 func (c cluster) Begin(log topology.LogID, start token.Token) (topology.Offset, bool) {
-	layout := c.n.catalogue.Layout(log.Topic)
-	if layout == 0 {
-		return 0, false
-	}
-	begin, ok := c.n.replica.Begin(log, layout)
-	if end := c.n.store.Info(log).HighWatermark; end < begin {
-		if to, lost := c.n.replica.Lost(log, end); lost && to >= begin {
-			begin = end // the offsets in between are lost for good (P4)
-		}
-	}
-	return begin, ok && c.n.replica.HasInternalLogs(start)
+	return c.n.logs.Led().ReplayEnd(log, start)
 }
 
 // Live returns the peers that are up, including those being decommissioned.

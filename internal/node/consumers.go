@@ -8,11 +8,11 @@ import (
 func (n *node) makeConsumers() (err error) {
 	c := cluster{n}
 	view := consuming.Cluster{
-		Self: n.members.Self(), Lease: c, Quorum: c, Leaders: c, Generations: c, Peers: c, Remote: c,
-		Gossiper: n.gossip, Forwarder: consumehttp.PeerClient{Transport: c}, Standalone: n.members.isSingleNode(),
+		Self: n.members.Self(), Lease: c, Quorum: c, Leaders: c, Generations: c, Peers: c, Remote: n.logs.Remote(),
+		Gossiper: n.gossip, Forwarder: consumehttp.PeerClient{Transport: c}, Standalone: n.members.IsSingleNode(),
 	}
 	n.consumers, err = consuming.New(consuming.Config{
-		Topics: n.catalogue, Logs: n.clientLogs(), Archive: evictedLogs{n}, Transactions: n.txnLogs, Appender: n.coalescer, KV: n.db, Leadership: n.owner,
+		Topics: n.catalogue, Logs: n.logs.Client(), Archive: n.logs.Evicted(), Transactions: n.txnLogs, Appender: n.coalescer, KV: n.db, Leadership: n.owner,
 		Cluster:     view,
 		IdleTimeout: n.cfg.ConsumerIdleTimeout, RejoinGrace: n.cfg.RejoinGrace, MaxWait: n.cfg.MaxPollWait, MaxBytes: n.cfg.MaxPollBytes,
 		ResponseMemory: n.cfg.ReadMemoryBudget, MaxRecordBytes: n.cfg.MaxRecordBytes,

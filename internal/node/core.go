@@ -7,18 +7,14 @@ import (
 
 // makeCore collects the services behind the core interfaces. Transports receive only n.core.
 func (n *node) makeCore() (err error) {
-	n.rollout = &rolloutGate{n: n}
 	if n.admin, err = n.makeAdmin(); err != nil {
 		return err
 	}
-	n.rollout.localStatus = n.admin.Status
 	n.gossip.HandleCall(admin.ExpiredCall, n.admin.HandleExpired)
-	n.gossip.HandleCall(logStartCall, logStarts{n}.handle)
-	n.gossip.HandleCall(readLeaseCall, cluster{n}.handleReadLease)
 	n.core = core.Broker{
 		Appender: n.producer, Outbox: n.outbox,
 		Fetcher: n.consumers.Fetcher, Streams: n.consumers.Streamer,
-		Logs:   n.consumers.LeaderLogs(n.store, logStarts{n}, &followerReads{cluster: cluster{n}}),
+		Logs:   n.consumers.LeaderLogs(n.store, logStarts{n}, n.leases),
 		Groups: n.consumers.Coordinator, Offsets: n.consumers.Coordinator, KafkaGroups: n.kafkaGroups,
 		Metadata: currentMetadata{n.admin, &n.quorum}, TopicAdmin: n.admin, GroupAdmin: currentGroups{n.admin, n}, ClusterAdmin: n.admin,
 		SecurityAdmin: n.accounts, Transactions: n.transactions,

@@ -2,20 +2,14 @@ package node
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
-	"golang.org/x/sync/errgroup"
 )
-
-// confirmCall carries a []topology.GenerationID and returns null if the receiver can confirm them.
-const confirmCall = "cluster/confirm"
 
 const (
 	confirmTimeout = 2 * time.Second // long enough for an election
@@ -72,7 +66,7 @@ func (g currentGroups) confirmUnknown(ctx context.Context, operation func() erro
 	confirming, cancel := context.WithTimeout(ctx, confirmTimeout)
 	defer cancel()
 	for {
-		err := cluster{g.n}.confirmAll(confirming)
+		err := g.n.leadership.ConfirmAll(confirming)
 		if err == nil {
 			return operation()
 		}
@@ -80,46 +74,4 @@ func (g currentGroups) confirmUnknown(ctx context.Context, operation func() erro
 			return fmt.Errorf("%w: cannot tell whether the group exists: %v", topology.ErrUnavailable, err)
 		}
 	}
-}
-
-// confirmAll returns nil if every range has a confirmed leader (P12) that can read its internal logs.
-func (c cluster) confirmAll(ctx context.Context) error {
-	byLeader := map[topology.Ordinal][]topology.GenerationID{}
-	for _, r := range c.n.owner.Routes() {
-		byLeader[r.Generation.Leader] = append(byLeader[r.Generation.Leader], r.Generation.ID())
-	}
-	if len(byLeader) == 0 {
-		return errors.New("no leader has been elected yet")
-	}
-	var calls errgroup.Group
-	for leader, ids := range byLeader {
-		if peer, up := c.n.gossip.Peer(leader); !up || peer.Levels.Supported >= topology.Level4 {
-			calls.Go(func() error { return c.callJSON(ctx, leader, confirmCall, ids, new(any)) })
-		}
-	}
-	return calls.Wait()
-}
-
-func (c cluster) handleConfirm(ctx context.Context, _ topology.Ordinal, body []byte) ([]byte, error) {
-	var ids []topology.GenerationID
-	if err := json.Unmarshal(body, &ids); err != nil {
-		return nil, fmt.Errorf("%w peer request: %w", topology.ErrInvalid, err)
-	}
-	if err := c.confirmLed(ctx, ids); err != nil {
-		return nil, err
-	}
-	return []byte("null"), nil
-}
-
-// confirmLed returns nil if this broker can serve the generations, and a quorum of each confirms it.
-func (c cluster) confirmLed(ctx context.Context, ids []topology.GenerationID) error {
-	received := time.Now()
-	if slices.ContainsFunc(ids, func(id topology.GenerationID) bool {
-		v, err := c.Serve(id.Start)
-		return err != nil || v != id.Version || !c.n.replica.HasInternalLogs(id.Start) || c.Confirm(ctx, id.Start, received) != nil ||
-			!c.leadsGeneration(id) // or a later generation may have confirmed
-	}) {
-		return fmt.Errorf("%w: broker %d cannot serve all of its ranges", topology.ErrUnavailable, c.n.members.Self())
-	}
-	return nil
 }

@@ -35,7 +35,7 @@ func (n *node) makeImports() error {
 type importLogs struct{ cluster }
 
 func (l importLogs) Info(log topology.LogID) data.LogInfo {
-	return l.n.clientLogs().Info(log)
+	return l.n.logs.Client().Info(log)
 }
 
 func (l importLogs) Import(ctx context.Context, list []core.Import) { l.n.producer.Import(ctx, list) }

@@ -99,7 +99,7 @@ func (c kafkaCluster) TopicName(id uuid.UUID) string {
 	return ""
 }
 
-func (c kafkaCluster) CutOff() bool { return len(c.Live())+1 < topology.Majority(c.n.members.size()) }
+func (c kafkaCluster) CutOff() bool { return len(c.Live())+1 < topology.Majority(c.n.members.Size()) }
 
 // Brokers includes the peers that are down while this broker reaches no majority. Clients forget
 // brokers that are not listed, and could not find the rest of the cluster again.
@@ -109,7 +109,7 @@ func (c kafkaCluster) Brokers() []kafka.Broker {
 }
 
 func (c kafkaCluster) DownBrokers() []kafka.Broker {
-	return c.brokers(func(o topology.Ordinal, up bool) bool { return !up && int(o) < c.n.members.size() })
+	return c.brokers(func(o topology.Ordinal, up bool) bool { return !up && int(o) < c.n.members.Size() })
 }
 
 func (c kafkaCluster) brokers(keep func(o topology.Ordinal, up bool) bool) (brokers []kafka.Broker) {

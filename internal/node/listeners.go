@@ -2,7 +2,6 @@ package node
 
 import (
 	"context"
-	"encoding/json"
 	"net"
 	"net/http"
 	"net/netip"
@@ -11,7 +10,6 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/api"
-	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/discovery"
 	"github.com/skeinmq/skein/internal/transport/adminhttp"
 	"github.com/skeinmq/skein/internal/transport/httpd"
@@ -122,9 +120,6 @@ func (n *node) registerRoutes(client, produce, consume, metrics *httpd.Router) {
 	registryhttp.Register(client, n.schemas)
 	n.registerLag(client)
 	n.gossip.HandleForward(fromPeers(client))
-	n.gossip.HandleCall(statusCall, func(context.Context, topology.Ordinal, []byte) ([]byte, error) {
-		return json.Marshal(n.admin.Status())
-	})
 	n.handleCalls(n.catalogue.Calls())
 	n.gossip.RegisterConsumerInfoListener(n.consumers)
 	n.handleCalls(n.consumers.Calls())
@@ -165,25 +160,25 @@ func (n *node) discoveryPorts() discovery.Ports {
 // last.
 func (n *node) runListeners(ctx context.Context) error {
 	n.awaitLead(ctx)
-	if n.startedEmpty && n.members.size() == 1 && !n.members.isRemoved() {
-		if err := n.levels.activateNewCluster(); err != nil {
+	if n.startedEmpty && n.members.Size() == 1 && !n.members.IsRemoved() {
+		if err := n.levels.ActivateNewCluster(); err != nil {
 			return err
 		}
 	}
 	delayed, stop := context.WithCancel(context.WithoutCancel(ctx))
 	defer stop()
 	go func() {
-		left := n.decommissioner.awaitRemoval(ctx)
-		n.rollout.awaitSafeStop(delayed)
+		left := n.decommissioner.AwaitRemoval(ctx)
+		n.rollout.AwaitSafeStop(delayed)
 		n.stopping.Store(true)
 		n.log.Info().Dur("delay", n.cfg.ShutdownDelay).Msg("broker is shutting down")
 		var asked sync.WaitGroup
 		if !left {
-			asked.Go(func() { n.members.refresh(delayed) })
+			asked.Go(func() { n.members.Refresh(delayed) })
 		}
 		n.handOver(delayed)
 		asked.Wait()
-		n.decommissioner.awaitShutdownDelay(delayed, left)
+		n.decommissioner.AwaitShutdownDelay(delayed, left)
 		stop()
 	}()
 	return layered(delayed,

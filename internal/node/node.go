@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/rs/zerolog"
+
 	"github.com/skeinmq/skein/internal/archive"
 	"github.com/skeinmq/skein/internal/archive/backup"
 	"github.com/skeinmq/skein/internal/archive/objectstore"
@@ -19,11 +20,14 @@ import (
 	"github.com/skeinmq/skein/internal/conf"
 	"github.com/skeinmq/skein/internal/consuming"
 	"github.com/skeinmq/skein/internal/consuming/kafkagroups"
+	"github.com/skeinmq/skein/internal/consuming/logview"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/access"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/discovery"
 	"github.com/skeinmq/skein/internal/interbroker"
+	"github.com/skeinmq/skein/internal/interbroker/call"
 	"github.com/skeinmq/skein/internal/lag/native"
 	"github.com/skeinmq/skein/internal/links"
 	"github.com/skeinmq/skein/internal/localdb"
@@ -32,10 +36,12 @@ import (
 	"github.com/skeinmq/skein/internal/metadata/registry"
 	"github.com/skeinmq/skein/internal/metadata/schema/serde"
 	"github.com/skeinmq/skein/internal/metadata/topics"
+	"github.com/skeinmq/skein/internal/node/lifecycle"
 	"github.com/skeinmq/skein/internal/ownership"
 	"github.com/skeinmq/skein/internal/producing"
 	"github.com/skeinmq/skein/internal/replication"
 	"github.com/skeinmq/skein/internal/replication/compaction"
+	"github.com/skeinmq/skein/internal/replication/reads"
 	"github.com/skeinmq/skein/internal/replication/scrub"
 	"github.com/skeinmq/skein/internal/replication/statelog"
 	"github.com/skeinmq/skein/internal/transactions"
@@ -65,9 +71,8 @@ type node struct {
 	gossip     interbroker.Gossiper
 	replica    *replication.Runner
 	owner      *ownership.Runner
-	members    *membership
-	levels     *featureLevels
-	surplus    *surplusCopies
+	members    *lifecycle.Membership
+	levels     *lifecycle.Levels
 	coalescer  *producing.Coalescer
 	producer   *producing.Producer
 	catalogue  *topics.Catalogue
@@ -81,10 +86,8 @@ type node struct {
 	acls       *access.Guard // likewise
 	tls        tlsEndpoints
 	loaded     chan struct{} // closed once the catalogue is loaded
-	rollout    *rolloutGate
+	rollout    *lifecycle.Rollout
 	quorum     quorumWatch
-	isr        isrCache
-	readGrants readGrants
 	stopping   atomic.Bool // shutdown has begun, so readiness fails
 	files      files
 	rejections rejections
@@ -103,7 +106,19 @@ type node struct {
 	skipped        margins.Queue
 	backups        *backup.Service // nil if no cuts are taken
 	commitGate     statelog.Gate
-	decommissioner *decommissioner
+	decommissioner *lifecycle.Decommissioner
+	formerReplicas *lifecycle.FormerReplicas
+
+	logs       *logview.Sources
+	leadership *reads.Leadership
+	isr        *reads.ISR
+	leases     *reads.Leases
+	starts     *reads.Starts
+
+	calls         *call.Set // of this package, and of those that have no set of their own
+	status        call.Call[call.None, topology.BrokerStatus]
+	accountsEnd   call.Call[*struct{}, accountsEnd]
+	archiveTotals call.Call[*struct{}, archive.Totals]
 
 	runArchiver func(context.Context) error
 
@@ -121,10 +136,10 @@ func openNode(cfg Config, members discovery.Discoverer, lock *localdb.DirLock) (
 		loaded: make(chan struct{}), broken: make(chan struct{}),
 	}
 	n.quorum.n = n
-	n.members = &membership{Discoverer: members, log: n.log}
-	n.members.dynamic, _ = members.(*discovery.Members)
+	n.members = &lifecycle.Membership{Discoverer: members, Logger: n.log}
+	n.members.Dynamic, _ = members.(*discovery.Members)
 	n.registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
-	n.members.registerMetrics(n.registry)
+	n.members.RegisterMetrics(n.registry)
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, n.close())
@@ -140,8 +155,9 @@ func openNode(cfg Config, members discovery.Discoverer, lock *localdb.DirLock) (
 		n.log.Warn().Msg(warning)
 	}
 	for _, step := range []func() error{
-		n.openObjectStore, n.openDisk, n.makeGossip, n.makeReplication, n.makeOwnership, n.makeWriter, n.makeCatalogue, n.makeTxnLogs,
-		n.makeArchiver, n.makeCleaner, n.makeScrubber, n.makeAccounts, n.makeServices, n.makeKafkaGroups, n.makeImports, n.makeTransactions, n.makeOutbox, n.makeLag, n.makeCore, n.makeSchemas, n.makeLinks, n.makeBackups, n.openListeners, n.openKafka, n.openGossip,
+		n.openObjectStore, n.openDisk, n.makeGossip, n.makeReplication, n.makeOwnership, n.makeReads, n.makeWriter, n.makeCatalogue, n.makeTxnLogs,
+		n.makeArchiver, n.makeCleaner, n.makeScrubber, n.makeAccounts, n.makeServices, n.makeKafkaGroups, n.makeImports, n.makeTransactions, n.makeOutbox, n.makeLag, n.makeLifecycle, n.makeCore,
+		n.makeSchemas, n.makeLinks, n.makeBackups, n.openListeners, n.openKafka, n.openGossip,
 	} {
 		if err := step(); err != nil {
 			return nil, err
@@ -167,11 +183,11 @@ func (n *node) serve(ctx context.Context) error {
 	return layered(ctx,
 		n.essential(parallel(n.store.Run, n.watchDatabase, n.tls.reload, n.checkObjectStore)),
 		n.essential(n.replica.Run),
-		n.essential(parallel(n.owner.Run, n.runGossip, n.watchRoutes, n.members.watch)),
+		n.essential(parallel(n.owner.Run, n.runGossip, n.watchRoutes, n.members.Watch)),
 		n.awaitStopBarrier,
 		n.essential(n.coalescer.Run),
 		n.essential(n.txnLogs.Run),
-		n.essential(parallel(n.catalogue.Run, n.accounts.Run, n.consumers.Run, n.kafkaGroups.Run, n.transactions.Run, n.outbox.Run, n.schemas.Run, n.runLag, n.sampleThroughput, n.cleaner.Run, n.runArchiver, n.runScrubber, n.recordMargins, n.trimFormerReplicas)),
+		n.essential(parallel(n.catalogue.Run, n.accounts.Run, n.consumers.Run, n.kafkaGroups.Run, n.transactions.Run, n.outbox.Run, n.schemas.Run, n.runLag, n.sampleThroughput, n.cleaner.Run, n.runArchiver, n.runScrubber, n.recordMargins, n.formerReplicas.Run)),
 		n.essential(n.producer.Run),
 		n.essential(n.links.Run),
 		n.essential(n.runBackups),

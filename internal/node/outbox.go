@@ -4,7 +4,7 @@ import "github.com/skeinmq/skein/internal/transactions/outbox"
 
 func (n *node) makeOutbox() error {
 	shared := n.statelogConfig("outbox")
-	shared.Logs = searchedLogs{n.store, evictedLogs{n}}
+	shared.Logs = n.logs.Searched()
 	n.outbox = outbox.New(outbox.Config{
 		Config: shared,
 		Topics: n.catalogue, Producer: n.producer.Sealer(n.catalogue.DefaultPartitions), Holder: n.consumers.Holder, AdmitWrite: n.store.Admit,

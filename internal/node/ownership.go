@@ -12,6 +12,7 @@ import (
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/interbroker"
 	"github.com/skeinmq/skein/internal/ownership"
+	"github.com/skeinmq/skein/internal/replication/reads"
 )
 
 func (n *node) makeOwnership() error {
@@ -39,7 +40,7 @@ func (n *node) makeOwnership() error {
 			Self: n.members.Self(), Host: host, Disk: id.Disk, Run: n.run, Start: id.Start,
 			Size: members.Size(), Epoch: members.Epoch, Above: n.store.HighestVersion(),
 			Version: n.version, ReadyFrom: n.started.UnixMilli(), Zone: strings.ToLower(zone),
-			Level:       func() topology.FeatureLevel { return n.levels.stored().Active },
+			Level:       func() topology.FeatureLevel { return n.levels.Stored().Active },
 			Logs:        n.replica,
 			Rand:        rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64())),
 			ReturnDelay: n.cfg.ReturnDelay, Lease: n.cfg.Lease, FailureTimeout: n.cfg.FailureTimeout,
@@ -51,17 +52,12 @@ func (n *node) makeOwnership() error {
 	if err != nil {
 		return err
 	}
-	n.members.owner = n.owner
-	n.decommissioner = &decommissioner{
-		cfg: &n.cfg, log: n.log, members: n.members, disk: id.Disk, store: n.store, owner: n.owner,
-		peerStatuses: cluster{n}.peerStatuses, abort: n.broken,
-	}
+	n.members.Owner = n.owner
 	if members.Size() == 2 {
 		n.log.Warn().Msg("a two-broker cluster rejects writes while either broker is down; use three to tolerate a failure")
 	}
 	n.startedEmpty = n.owner.Self().New && n.store.HighestVersion() == 0
 	n.connectOwnership()
-	n.makeSurplusCopies()
 	n.gossip.SetNeighbors(n.neighbors())
 	n.gossip.SetDigest(n.owner.Digest)
 	n.gossip.HandleRefused(func(by topology.Ordinal, reason, detail string) {
@@ -97,7 +93,7 @@ func (n *node) watchRoutes(ctx context.Context) error {
 	defer timer.Stop()
 	var last []serving
 	var pieces []token.Range
-	health, sampled := newHealthLog(n.component("replication")), time.Time{}
+	health, sampled := reads.NewHealthLog(n.component("replication")), time.Time{}
 	for {
 		changed := n.owner.Changed()
 		if now := n.owner.Pieces(); !slices.Equal(now, pieces) {
@@ -113,7 +109,7 @@ func (n *node) watchRoutes(ctx context.Context) error {
 		if time.Since(sampled) >= watchSettled {
 			sampled = time.Now()
 			ranges := n.replica.Status()
-			health.observe(ranges)
+			health.Observe(ranges)
 			n.quorum.observe(ranges)
 		}
 		if slices.ContainsFunc(last, serving.unsettled) {
@@ -159,7 +155,7 @@ const firstLeadTimeout = 10 * time.Second
 // awaitLead delays the listeners of a single-node cluster until the broker leads and has replayed
 // its topics and accounts. Larger clusters do not wait, because an election can take arbitrarily long.
 func (n *node) awaitLead(ctx context.Context) {
-	if n.members.size() > 1 || n.members.isRemoved() {
+	if n.members.Size() > 1 || n.members.IsRemoved() {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, firstLeadTimeout)
@@ -183,7 +179,7 @@ const handOverTimeout = 5 * time.Second
 
 // handOver announces the shutdown and waits for other brokers to lead this broker's ranges (O8).
 func (n *node) handOver(ctx context.Context) {
-	if n.stopBarrier != nil || n.members.size() == 1 && !n.members.isRemoved() {
+	if n.stopBarrier != nil || n.members.Size() == 1 && !n.members.IsRemoved() {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, handOverTimeout)

@@ -6,8 +6,11 @@ import (
 	"fmt"
 
 	"github.com/prometheus/client_golang/prometheus"
+
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/interbroker"
+	"github.com/skeinmq/skein/internal/interbroker/call"
+	"github.com/skeinmq/skein/internal/node/lifecycle"
 	"github.com/skeinmq/skein/internal/producing"
 )
 
@@ -25,7 +28,9 @@ func (n *node) makeGossip() error {
 	n.gossip = interbroker.NewGossiper(n.cfg.Gossip(), n.members, n.db, n.store, interbroker.Options{
 		Logger: n.log, Registerer: n.registry, CrossZone: crossZone, TLS: n.tls.peer,
 	})
-	n.levels = &featureLevels{db: n.db, gossip: n.gossip, members: n.members, live: cluster{n}.Live, replicas: cluster{n}.Replicas, log: n.log}
+	n.calls = call.NewSet(n.members.Self(), n.gossip)
+	n.levels = &lifecycle.Levels{DB: n.db, Peers: n.gossip, Members: n.members, Live: cluster{n}.Live, Replicas: cluster{n}.Replicas, Logger: n.log}
+	n.levels.Register(n.calls)
 	n.gossip.RegisterReroutedMessageListener(forwardingQueue, n.receive)
 	return n.gossip.Init()
 }
@@ -33,10 +38,7 @@ func (n *node) makeGossip() error {
 // openGossip binds the peer ports. They bypass client authentication, so a broker that
 // authenticates clients and cannot have peers leaves them closed.
 func (n *node) openGossip() error {
-	n.gossip.HandleCall(accountsEndCall, cluster{n}.handleAccountsEnd)
-	n.gossip.HandleCall(logFirstCall, cluster{n}.handleLogFirst)
-	n.gossip.HandleCall(confirmCall, cluster{n}.handleConfirm)
-	n.gossip.HandleCall(replicasCall, cluster{n}.handleReplicas)
+	n.handleCalls(n.calls.Calls())
 	n.gossip.RegisterHostUpDownListener(peerWatcher{n})
 	if n.cfg.Auth.Enabled() && !mayHavePeers(n.cfg) {
 		return nil

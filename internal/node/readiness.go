@@ -58,7 +58,7 @@ func (w *quorumWatch) reachesQuorum() bool {
 
 // countPeers classifies the listed brokers that are not up.
 func (w *quorumWatch) countPeers() (stopped, unreachable int) {
-	for o := range topology.Ordinal(w.n.members.size()) {
+	for o := range topology.Ordinal(w.n.members.Size()) {
 		switch {
 		case w.n.gossip.IsHostUp(o):
 		case w.n.gossip.IsHostStopped(o):

@@ -19,12 +19,12 @@ func (n *node) makeReplication() (err error) {
 		Store: n.store, Ledger: n.db, Owner: owner{n}, Topics: knownTopics{n}, Streams: streams{n.gossip},
 		Holders:  func(of token.Range) []topology.Ordinal { return n.owner.Holders(of) },
 		GivenUp:  func(o topology.Ordinal) bool { return n.owner.AllDisksLost(o) },
-		Departed: func(o topology.Ordinal) bool { return int(o) >= n.members.size() && !n.gossip.IsHostUp(o) },
+		Departed: func(o topology.Ordinal) bool { return int(o) >= n.members.Size() && !n.gossip.IsHostUp(o) },
 		Window:   n.cfg.ReplicationWindow, Lease: n.cfg.Lease, Heartbeat: n.cfg.HeartbeatInterval,
 		FailureTimeout: n.cfg.FailureTimeout, RepairRate: n.cfg.RepairRate, FlushOnSeal: !n.cfg.FlushAlways, Now: n.now,
 		DrainRate: n.drainRate,
 		Skipped:   n.skipped.Add,
-		Level:     func() topology.FeatureLevel { return n.levels.stored().Active },
+		Level:     func() topology.FeatureLevel { return n.levels.Stored().Active },
 		Release:   func(batch []byte) { n.coalescer.Release(batch) },
 		OnAppended: func(log topology.LogID, h recordbatch.Header, batch []byte) {
 			n.coalescer.OnAppended(log, h, batch)
@@ -39,7 +39,7 @@ func (n *node) makeReplication() (err error) {
 
 // drainRate returns drain-rate while a decommissioning peer is running, and 0 otherwise.
 func (n *node) drainRate() int64 {
-	for o := n.members.size(); o < n.members.Cluster().Known(); o++ {
+	for o := n.members.Size(); o < n.members.Cluster().Known(); o++ {
 		if n.gossip.IsHostUp(topology.Ordinal(o)) {
 			return n.cfg.DrainRate
 		}

@@ -110,7 +110,7 @@ func run(ctx context.Context, cfg Config, members discovery.Discoverer, lock *lo
 		})
 	}
 	if err = n.serve(ctx); err == nil {
-		err = n.decommissioner.err
+		err = n.decommissioner.Err()
 	}
 	err = cmp.Or(err, n.close())
 	n.log.Info().Err(err).Msg("broker has stopped")

@@ -5,11 +5,14 @@ import (
 	"time"
 
 	"github.com/google/uuid"
+
 	"github.com/skeinmq/skein/internal/base/fair"
+	"github.com/skeinmq/skein/internal/consuming/logview"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/metadata/topics"
 	"github.com/skeinmq/skein/internal/producing"
 	"github.com/skeinmq/skein/internal/producing/dedup"
+	"github.com/skeinmq/skein/internal/replication/reads"
 )
 
 func (n *node) makeWriter() (err error) {
@@ -21,17 +24,21 @@ func (n *node) makeWriter() (err error) {
 	if n.cfg.Auth.Enabled() { // one principal may fill the budget with unfinished uploads
 		reserve = fair.Bound(n.cfg.MemoryBudget) - n.cfg.MemoryBudget
 	}
+	producers := &logview.Producers{Led: n.logs.Led()}
 	n.coalescer, err = producing.NewCoalescer(producing.CoalescerConfig{
 		Replicator: n.replica,
-		Replicas:   ledReplicas{n},
-		Router:     cluster{n},
-		Forwarder:  forwarder{n.gossip},
-		PeerUp:     n.gossip.IsHostUp,
-		Near:       cluster{n}.nearForKeyless(),
-		Self:       n.members.Self(),
-		Size:       n.members.Cluster().Size(),
-		Grows:      n.members.dynamic != nil,
-		Logs:       producerLogs{ledLogs{n.store, n}},
+		Replicas: reads.MinInSync{CopyCounter: n.replica, ISR: n.isr, Setting: func(topic uuid.UUID) int {
+			t, _ := n.catalogue.ByID(topic)
+			return n.catalogue.Rules(t).MinInSyncReplicas()
+		}},
+		Router:    cluster{n},
+		Forwarder: forwarder{n.gossip},
+		PeerUp:    n.gossip.IsHostUp,
+		Near:      cluster{n}.nearForKeyless(),
+		Self:      n.members.Self(),
+		Size:      n.members.Cluster().Size(),
+		Grows:     n.members.Dynamic != nil,
+		Logs:      producers,
 		Known: func(topic uuid.UUID) bool {
 			_, ok := n.catalogue.ByID(topic)
 			return ok
@@ -50,6 +57,7 @@ func (n *node) makeWriter() (err error) {
 		ProduceTimeout: n.cfg.ProduceTimeout,
 		Logger:         n.log, Registerer: n.registry,
 	})
+	producers.Append = n.coalescer.Append
 	return err
 }
 
@@ -77,6 +85,7 @@ func (n *node) makeCatalogue() (err error) {
 		MaxRecordBytes: n.cfg.MaxRequestBytes,
 		Logger:         n.log, Registerer: n.registry,
 	})
+	n.logs.Topics = n.catalogue
 	return err
 }
 
@@ -94,7 +103,7 @@ type deletedTopics struct{ n *node }
 func (d deletedTopics) Topics() []uuid.UUID { return d.n.store.Topics() }
 
 func (d deletedTopics) DropTopic(topic uuid.UUID) error {
-	d.n.readGrants.addDeletion(topic, d.n.now())
+	d.n.leases.TopicDeleted(topic)
 	if err := d.n.consumers.ForgetTopic(topic); err != nil {
 		return err
 	}
@@ -128,7 +137,7 @@ func (n *node) makeServices() (err error) {
 	n.producer, err = producing.NewProducer(producing.ProducerConfig{
 		Coalescer: n.coalescer, Topics: n.catalogue, MaxRequestBytes: int64(n.cfg.MaxRequestBytes),
 		Idempotency:  dedup.KeysConfig{Window: n.cfg.IdempotencyWindow, Keys: n.cfg.IdempotencyKeys},
-		FeatureLevel: n.featureLevel, Confirm: cluster{n}.Confirm, Transactions: n.txnLogs, LogicalStart: evictedLogs{n}.Start,
+		FeatureLevel: n.featureLevel, Confirm: cluster{n}.Confirm, Transactions: n.txnLogs, LogicalStart: n.logs.Evicted().Start,
 		Mirrors: func() producing.Mirrors { return n.links },
 		Logger:  n.log, Registerer: n.registry,
 	})

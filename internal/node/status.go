@@ -1,46 +1,26 @@
 package node
 
 import (
-	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
-	"slices"
-	"sync"
 	"time"
 
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/interbroker/call"
 	"github.com/skeinmq/skein/internal/metadata/admin"
 	"github.com/skeinmq/skein/internal/ownership"
 	"github.com/skeinmq/skein/internal/replication"
 	"github.com/skeinmq/skein/internal/transport/adminhttp"
 )
 
-// statusCall names the peer call that returns a topology.BrokerStatus.
-const statusCall = "cluster/status"
-
 // peerStatuses queries all live peers concurrently and omits those that fail.
-func (c cluster) peerStatuses(ctx context.Context) []topology.BrokerStatus {
-	var (
-		mu   sync.Mutex
-		list []topology.BrokerStatus
-		all  sync.WaitGroup
-	)
-	for _, to := range c.Live() {
-		all.Go(func() {
-			body, err := c.Call(ctx, to, statusCall, nil)
-			var s topology.BrokerStatus
-			if err != nil || json.Unmarshal(body, &s) != nil || s.Ordinal != to {
-				return
-			}
-			mu.Lock()
-			defer mu.Unlock()
-			list = append(list, s)
-		})
+func (c cluster) peerStatuses(ctx context.Context) (list []topology.BrokerStatus) {
+	for _, r := range c.n.status.AtEach(ctx, c.Live(), call.None{}) {
+		if r.Err == nil && r.Value.Ordinal == r.Broker {
+			list = append(list, r.Value)
+		}
 	}
-	all.Wait()
-	slices.SortFunc(list, func(a, b topology.BrokerStatus) int { return cmp.Compare(a.Ordinal, b.Ordinal) })
 	return list
 }
 
@@ -111,7 +91,7 @@ func (h history) Leader(start token.Token) (topology.Generation, bool) {
 
 func (n *node) makeAdmin() (*admin.Admin, error) {
 	return admin.New(admin.Config{
-		Topics: n.catalogue, Logs: n.store, Archive: evictedLogs{n}, Groups: n.groupAdmin(), Ownership: history{n.owner}, Members: n.members,
+		Topics: n.catalogue, Logs: n.store, Archive: n.logs.Evicted(), Groups: n.groupAdmin(), Ownership: history{n.owner}, Members: n.members,
 		Broker: admin.Broker{
 			Version: n.version, Disk: n.db.Identity().Disk, Run: n.run, Started: n.started,
 			Ports: func() map[string]int {
@@ -131,11 +111,11 @@ func (n *node) makeAdmin() (*admin.Admin, error) {
 			Settings: n.cfg.Shared(), Kafka: func() topology.KafkaAddresses { return n.listeners.kafka.advertised },
 			DrainRate: max(n.cfg.DrainRate, n.cfg.RepairRate), DrainTimeout: n.cfg.DrainTimeout,
 		},
-		CaughtUp: n.rollout.checkCaughtUp, StopRequested: n.rollout.stopRequested.Load,
+		CaughtUp: n.rollout.CheckCaughtUp, StopRequested: n.rollout.StopRequested,
 		Checks: []admin.Check{
 			{Name: "topics", Ready: n.topicsReady}, {Name: "accounts", Ready: n.accountsReady},
 			{Name: "quorum", Ready: n.quorum.checkReady},
-			{Name: "shutdown", Ready: n.notStopping}, {Name: "leaving", Ready: n.decommissioner.notLeaving},
+			{Name: "shutdown", Ready: n.notStopping}, {Name: "leaving", Ready: n.decommissioner.NotLeaving},
 		},
 		Produced:    n.coalescer.Produced,
 		StoredBytes: n.store.Bytes,
@@ -143,15 +123,15 @@ func (n *node) makeAdmin() (*admin.Admin, error) {
 		Founding:    n.owner.BootstrapStatus,
 		Ranges:      cluster{n}.ranges,
 		Decided:     n.replica.Decided,
-		DecidedEnd:  n.decidedEnd,
+		DecidedEnd:  n.logs.Led().DecidedEnd,
 		Others:      cluster{n}.peerStatuses,
 		Troubles:    n.rejections.troubles,
 		Ends:        n.consumers.Admin.Ends,
 		Call:        cluster{n}.Call,
 		PeerLogs:    adminhttp.Forwarder(n.proxy).Logs,
 		Recover:     n.owner.Recover,
-		Levels:      n.levels.stored,
-		Upgrade:     n.levels.upgrade,
+		Levels:      n.levels.Stored,
+		Upgrade:     n.levels.Upgrade,
 		Logger:      n.log,
 	})
 }

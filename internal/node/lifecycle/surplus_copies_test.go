@@ -1,15 +1,17 @@
-package node
+package lifecycle
 
 import (
 	"context"
 	"testing"
 
 	"github.com/google/uuid"
+
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/data/memfs"
+	"github.com/skeinmq/skein/internal/interbroker/call"
 )
 
 // storeWith returns a store whose log has committed records at the given offsets.
@@ -38,15 +40,16 @@ func TestP6SurplusCopyNeedsThreeConfirmations(t *testing.T) {
 	topic := topology.Topic{ID: uuid.New(), Partitions: 1}
 	log := topic.Log(0)
 	for _, state := range []string{"whole", "gap", "behind", "down", "replica moved on", "range moved again", "replica again"} {
-		var brokers [4]surplusCopies
+		var brokers [4]SurplusCopies
 		var versions [4]topology.Version
-		call := func(ctx context.Context, to topology.Ordinal, _ string, body []byte) ([]byte, error) {
+		var sets [4]*call.Set
+		peers := transport(func(ctx context.Context, to topology.Ordinal, name string, body []byte) ([]byte, error) {
 			if to == 2 {
 				switch state {
 				case "gap":
-					brokers[2].store = storeWith(t, log, 1)
+					brokers[2].Store = storeWith(t, log, 1)
 				case "behind":
-					brokers[2].store = storeWith(t, log, 0)
+					brokers[2].Store = storeWith(t, log, 0)
 				case "down":
 					return nil, topology.ErrUnavailable
 				case "replica moved on":
@@ -55,20 +58,22 @@ func TestP6SurplusCopyNeedsThreeConfirmations(t *testing.T) {
 					versions[3]++
 				}
 			}
-			return brokers[to].handle(ctx, 3, body)
-		}
+			return sets[to].Calls()[name](ctx, 3, body)
+		})
 		for o := range topology.Ordinal(4) {
-			brokers[o] = surplusCopies{self: o, store: storeWith(t, log, 0, 1), call: call, open: func(token.Token) (topology.Generation, bool) {
+			brokers[o] = SurplusCopies{Self: o, Store: storeWith(t, log, 0, 1), Open: func(token.Token) (topology.Generation, bool) {
 				return topology.Generation{Version: versions[o], Replicas: []topology.Replica{{Ordinal: 0}, {Ordinal: 1}, {Ordinal: 2}}}, true
 			}}
+			sets[o] = call.NewSet(o, peers)
+			brokers[o].Register(sets[o])
 		}
 		for o := range brokers {
-			brokers[o].complete = func(log topology.LogID, end topology.Offset) bool { return len(brokers[o].store.Gaps(log, end)) == 0 }
-			brokers[o].unlessReplica = func(_ context.Context, _ token.Token, fn func() bool) bool {
+			brokers[o].Complete = func(log topology.LogID, end topology.Offset) bool { return len(brokers[o].Store.Gaps(log, end)) == 0 }
+			brokers[o].UnlessReplica = func(_ context.Context, _ token.Token, fn func() bool) bool {
 				return state != "replica again" && fn()
 			}
-			brokers[o].drop(t.Context(), []topology.Topic{topic})
-			if dropped := brokers[o].store.Info(log).Bytes == 0; dropped != (o == 3 && state == "whole") {
+			brokers[o].Drop(t.Context(), []topology.Topic{topic})
+			if dropped := brokers[o].Store.Info(log).Bytes == 0; dropped != (o == 3 && state == "whole") {
 				t.Errorf("%s: broker %d dropped its copy: %t", state, o, dropped)
 			}
 		}

@@ -1,14 +1,13 @@
-package node
+package reads
 
 import (
-	"context"
-	"encoding/json"
 	"maps"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/google/uuid"
+
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/replication"
 )
@@ -24,12 +23,9 @@ import (
 //
 // Asking a majority for each read, as P12 does, would add a round trip between zones to every fetch.
 
-// readLeaseCall has no request body and returns a readLease.
-const readLeaseCall = "logs/read-lease"
-
 const (
 	readLeaseTerm  = 400 * time.Millisecond
-	readLeaseRetry = 50 * time.Millisecond // after a refusal
+	readLeaseRetry = 50 * time.Millisecond // after a rejection
 
 	// A lease lists the topics deleted within recentDeletion, by when a follower that keeps up has
 	// compared its catalog with a peer's.
@@ -118,17 +114,6 @@ func (g *readGrants) retain(leads func(topology.GenerationID) bool) {
 	maps.DeleteFunc(g.followers, func(k grantKey, _ *readGrant) bool { return !leads(k.generation) })
 }
 
-func (c cluster) leadsGeneration(id topology.GenerationID) bool {
-	v, err := c.Lead(id.Start)
-	return err == nil && v == id.Version
-}
-
-func (c cluster) handleReadLease(_ context.Context, from topology.Ordinal, _ []byte) ([]byte, error) {
-	c.n.replica.ServesReads(from)
-	c.n.readGrants.retain(c.leadsGeneration)
-	return json.Marshal(c.n.readGrants.grant(from, keptUpIn(replicaReports(c.n.replica.Status()), from), c.n.now()))
-}
-
 // keptUpIn returns the generations in which a leader's reports say that a follower keeps up.
 func keptUpIn(reports []replicaReport, follower topology.Ordinal) (ids []topology.GenerationID) {
 	for _, r := range reports {
@@ -137,22 +122,6 @@ func keptUpIn(reports []replicaReport, follower topology.Ordinal) (ids []topolog
 		}
 	}
 	return ids
-}
-
-// requestReadLease returns an empty lease if the leader does not respond. It takes no context, because
-// fetches share the result.
-func (c cluster) requestReadLease(leader topology.Ordinal) (lease readLease) {
-	ctx, cancel := context.WithTimeout(context.Background(), isrTimeout)
-	defer cancel()
-	switch peer, up := c.n.gossip.Peer(leader); {
-	case !up:
-	case peer.Levels.Supported < topology.Level4: // it lacks the call
-		reports, _ := c.replicaReportsOf(ctx, leader)
-		lease.Generations = keptUpIn(reports, c.n.members.Self())
-	case c.callJSON(ctx, leader, readLeaseCall, nil, &lease) != nil:
-		return readLease{}
-	}
-	return lease
 }
 
 // heldLease is a follower's latest read lease from one leader.

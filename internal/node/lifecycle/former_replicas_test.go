@@ -1,4 +1,4 @@
-package node
+package lifecycle
 
 import (
 	"context"
@@ -13,8 +13,8 @@ import (
 	"github.com/skeinmq/skein/internal/transactions/committed"
 )
 
-// P9: of a log of which this broker is no replica any more it keeps what its leader has, and no more. What is copied here is reported by the
-// leader of its generation, and where nobody tells anything all stays.
+// A former replica trims its copy to the leader's start (P9). It leaves alone the logs that it still
+// replicates, and those whose leader does not respond.
 func TestOldCopiesBeginWhereTheirLeadersSay(t *testing.T) {
 	fs := memfs.New(1, 1<<30)
 	store, err := data.Open(data.Config{Dir: "/data", FS: fs, KV: memfs.NewKV(fs), Replicated: true, SegmentBytes: 1000})
@@ -35,11 +35,11 @@ func TestOldCopiesBeginWhereTheirLeadersSay(t *testing.T) {
 			}
 		}
 	}
-	copies := formerReplicas{
-		store:  store,
-		topics: func() []topology.Topic { return []topology.Topic{topic} },
-		old:    func(start token.Token) bool { return topic.PartitionOf(start) != copied },
-		ends: func(context.Context, topology.Topic) map[topology.Partition]committed.Bounds {
+	copies := FormerReplicas{
+		Store:  store,
+		Topics: func() []topology.Topic { return []topology.Topic{topic} },
+		Moved:  func(start token.Token) bool { return topic.PartitionOf(start) != copied },
+		Ends: func(context.Context, topology.Topic) map[topology.Partition]committed.Bounds {
 			return map[topology.Partition]committed.Bounds{copied: {Start: 9}, trimmed: {Start: 7}, emptied: {Start: 500}, unwritten: {Start: 3}}
 		},
 	}

@@ -1,4 +1,4 @@
-package node
+package reads
 
 import (
 	"github.com/rs/zerolog"
@@ -7,9 +7,9 @@ import (
 	"github.com/skeinmq/skein/internal/replication"
 )
 
-// healthLog logs when followers fall out of sync or recover, and when leases expire (P3, P8). A
+// HealthLog logs when followers fall out of sync or recover, and when leases expire (P3, P8). A
 // follower must lag in two consecutive samples, because under load it is always slightly behind.
-type healthLog struct {
+type HealthLog struct {
 	log    zerolog.Logger
 	known  map[followerKey]*followerState
 	leases map[topology.GenerationID]lease
@@ -27,12 +27,13 @@ type followerState struct {
 	warned bool // the warning was logged
 }
 
-func newHealthLog(log zerolog.Logger) *healthLog {
-	return &healthLog{log: log, known: map[followerKey]*followerState{}, leases: map[topology.GenerationID]lease{}}
+// NewHealthLog returns a HealthLog for one goroutine.
+func NewHealthLog(log zerolog.Logger) *HealthLog {
+	return &HealthLog{log: log, known: map[followerKey]*followerState{}, leases: map[topology.GenerationID]lease{}}
 }
 
-// observe compares ranges with the previous sample.
-func (s *healthLog) observe(ranges []replication.RangeStatus) {
+// Observe compares ranges with the previous sample.
+func (s *HealthLog) Observe(ranges []replication.RangeStatus) {
 	seen, led := map[followerKey]*followerState{}, map[topology.GenerationID]lease{}
 	for i := range ranges {
 		r := &ranges[i]
@@ -64,7 +65,7 @@ func (s *healthLog) observe(ranges []replication.RangeStatus) {
 	s.known, s.leases = seen, led
 }
 
-func (s *healthLog) follower(r *replication.RangeStatus, f *replication.FollowerStatus, was *followerState) {
+func (s *HealthLog) follower(r *replication.RangeStatus, f *replication.FollowerStatus, was *followerState) {
 	id := r.Generation.ID()
 	line := func(l *zerolog.Event) *zerolog.Event {
 		return l.Int64("token", int64(id.Start)).Uint32("version", uint32(id.Version)).Int("peer", int(f.Ordinal))

@@ -1,4 +1,4 @@
-package node
+package logview
 
 import (
 	"math/rand/v2"
@@ -6,14 +6,13 @@ import (
 	"testing"
 
 	"github.com/google/uuid"
+
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
-	"github.com/skeinmq/skein/internal/discovery"
 	"github.com/skeinmq/skein/internal/ownership"
 )
 
-// P6: after a cluster has grown fast none of the replicas of a range may hold what is old yet: it is read from those that were replicas
-// before. What the others hold of other ranges is of no use.
+// After rapid growth, only the former replicas of a range may have its old records (P6).
 func TestOldRecordsAreReadFromThoseWhoWereReplicas(t *testing.T) {
 	gen := func(r token.Range, v topology.Version, replicas ...topology.Ordinal) topology.Generation {
 		g := topology.Generation{Range: r, Version: v, Leader: replicas[0]}
@@ -35,12 +34,8 @@ func TestOldRecordsAreReadFromThoseWhoWereReplicas(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	members, err := discovery.NewStatic(3, []string{"a", "b", "c", "d", "e", "f", "g", "h", "i"})
-	if err != nil {
-		t.Fatal(err)
-	}
 	for start, want := range map[token.Token][]topology.Ordinal{-1: {4, 5, 0, 1, 2}, 1: {6, 7, 8, 0, 1, 2}} {
-		if got := (cluster{&node{owner: owner, members: &membership{Discoverer: members}}}).holders(start); !slices.Equal(got, want) {
+		if got := (&Sources{Self: 3, Ownership: owner}).Remote().Holders(start); !slices.Equal(got, want) {
 			t.Errorf("what starts at %d is read from %v, want %v", start, got, want)
 		}
 	}

@@ -1,4 +1,4 @@
-package node
+package lifecycle
 
 import (
 	"context"
@@ -12,38 +12,39 @@ import (
 
 	"github.com/google/uuid"
 	"github.com/rs/zerolog"
+
 	"github.com/skeinmq/skein/internal/conf"
 	"github.com/skeinmq/skein/internal/core/topology"
-	"github.com/skeinmq/skein/internal/data"
-	"github.com/skeinmq/skein/internal/ownership"
 )
 
-// decommissioner keeps a removed broker running until other brokers have replaced it (O10).
-type decommissioner struct {
-	cfg          *conf.Settings
-	log          zerolog.Logger
-	members      *membership
-	disk         uuid.UUID
-	store        *data.Store
-	owner        *ownership.Runner
-	peerStatuses func(context.Context) []topology.BrokerStatus
-	abort        <-chan struct{} // closed when a component that draining needs has stopped
+// Decommissioner keeps a removed broker running until other brokers have replaced it (O10).
+type Decommissioner struct {
+	Settings     *conf.Settings
+	Logger       zerolog.Logger
+	Members      *Membership
+	Disk         uuid.UUID
+	HasRecords   func() bool                                   // of any generation
+	PeerStatuses func(context.Context) []topology.BrokerStatus // of the peers that respond
+	Abort        <-chan struct{}                               // closed when a component that draining needs has stopped
 
 	blockers atomic.Pointer[string] // why it has not finished
 	err      error                  // set before the listeners close if it timed out
 }
 
+// Err returns an error if draining timed out. Call it after AwaitShutdownDelay has returned.
+func (d *Decommissioner) Err() error { return d.err }
+
 // wasEverReplica distinguishes a removed broker from a new one that the cluster has yet to list.
-func (d *decommissioner) wasEverReplica() bool {
-	return d.store.HighestVersion() > 0 || slices.ContainsFunc(d.owner.Generations(), func(g topology.Generation) bool {
-		r, ok := g.Replica(d.members.Self())
-		return ok && r.Disk == d.disk
+func (d *Decommissioner) wasEverReplica() bool {
+	return d.HasRecords() || slices.ContainsFunc(d.Members.Owner.Generations(), func(g topology.Generation) bool {
+		r, ok := g.Replica(d.Members.Self())
+		return ok && r.Disk == d.Disk
 	})
 }
 
-// notLeaving is a readiness check.
-func (d *decommissioner) notLeaving() error {
-	if !d.members.isRemoved() {
+// NotLeaving is a readiness check.
+func (d *Decommissioner) NotLeaving() error {
+	if !d.Members.IsRemoved() {
 		return nil
 	}
 	if why := d.blockers.Load(); why != nil && *why != "" {
@@ -52,21 +53,21 @@ func (d *decommissioner) notLeaving() error {
 	return errors.New("handing over to the remaining brokers")
 }
 
-// awaitRemoval blocks until ctx ends or this broker has been removed and drained.
-func (d *decommissioner) awaitRemoval(ctx context.Context) (left bool) {
-	if d.members.dynamic == nil {
+// AwaitRemoval blocks until ctx ends or this broker has been removed and drained.
+func (d *Decommissioner) AwaitRemoval(ctx context.Context) (left bool) {
+	if d.Members.Dynamic == nil {
 		<-ctx.Done()
 		return false
 	}
 	logWaiting := sync.OnceFunc(func() {
-		d.log.Warn().Int64("epoch", d.members.Cluster().Epoch).Int64("clusterEpoch", d.owner.Self().Epoch).
+		d.Logger.Warn().Int64("epoch", d.Members.Cluster().Epoch).Int64("clusterEpoch", d.Members.Owner.Self().Epoch).
 			Msg("waiting to join: the cluster's broker list has a higher epoch and omits this broker; update it on the other brokers")
 	})
 	for {
-		listChanged, ringChanged := d.members.dynamic.Changed(), d.owner.Changed()
+		listChanged, ringChanged := d.Members.Dynamic.Changed(), d.Members.Owner.Changed()
 		switch {
-		case !d.members.isRemoved():
-		case !d.members.dynamic.Beyond() && !d.wasEverReplica():
+		case !d.Members.IsRemoved():
+		case !d.Members.Dynamic.Beyond() && !d.wasEverReplica():
 			logWaiting()
 		case d.drain():
 			return true
@@ -80,16 +81,16 @@ func (d *decommissioner) awaitRemoval(ctx context.Context) (left bool) {
 	}
 }
 
-// awaitShutdownDelay waits for the shutdown delay or the end of ctx. A broker that learns of its
+// AwaitShutdownDelay waits for the shutdown delay or the end of ctx. A broker that learns of its
 // removal during the delay drains first.
-func (d *decommissioner) awaitShutdownDelay(ctx context.Context, left bool) {
-	wait := time.NewTimer(d.cfg.ShutdownDelay)
+func (d *Decommissioner) AwaitShutdownDelay(ctx context.Context, left bool) {
+	wait := time.NewTimer(d.Settings.ShutdownDelay)
 	defer wait.Stop()
 	for {
 		var listChanged, ringChanged <-chan struct{}
-		if d.members.dynamic != nil && !left {
-			listChanged, ringChanged = d.members.dynamic.Changed(), d.owner.Changed()
-			left = d.members.isRemoved() && d.drain()
+		if d.Members.Dynamic != nil && !left {
+			listChanged, ringChanged = d.Members.Dynamic.Changed(), d.Members.Owner.Changed()
+			left = d.Members.IsRemoved() && d.drain()
 		}
 		select {
 		case <-wait.C:
@@ -110,53 +111,53 @@ const (
 // drain waits until other brokers have replaced this one (O10) and copied its data (P6). After the
 // drain timeout it sets d.err and gives up. It returns false if the broker is listed again. It
 // takes no context, because SIGTERM must not interrupt it.
-func (d *decommissioner) drain() bool {
+func (d *Decommissioner) drain() bool {
 	began := time.Now()
-	d.log.Info().Dur("timeout", d.cfg.DrainTimeout).Msg("decommissioning started")
+	d.Logger.Info().Dur("timeout", d.Settings.DrainTimeout).Msg("decommissioning started")
 	tick := time.NewTicker(drainCheckInterval)
 	defer tick.Stop()
 	for logged := began; ; {
-		if !d.members.isRemoved() {
-			d.log.Info().Msg("decommissioning canceled; the broker is listed again")
+		if !d.Members.IsRemoved() {
+			d.Logger.Info().Msg("decommissioning canceled; the broker is listed again")
 			return false
 		}
 		why := d.drainBlockers()
 		d.blockers.Store(&why)
 		switch now := time.Now(); {
 		case why == "":
-			d.log.Info().Dur("took", now.Sub(began)).Msg("broker has left the cluster; its data is fully replicated")
-			if err := d.members.dynamic.Left(); err != nil {
-				d.log.Error().Err(err).Msg("failed to persist decommission state; will recheck on restart")
+			d.Logger.Info().Dur("took", now.Sub(began)).Msg("broker has left the cluster; its data is fully replicated")
+			if err := d.Members.Dynamic.Left(); err != nil {
+				d.Logger.Error().Err(err).Msg("failed to persist decommission state; will recheck on restart")
 			}
 			return true
-		case now.Sub(began) >= d.cfg.DrainTimeout:
-			d.err = fmt.Errorf("decommissioning timed out after %s: %s; keep %s and restart the broker to resume", d.cfg.DrainTimeout, why, d.cfg.DataDir)
+		case now.Sub(began) >= d.Settings.DrainTimeout:
+			d.err = fmt.Errorf("decommissioning timed out after %s: %s; keep %s and restart the broker to resume", d.Settings.DrainTimeout, why, d.Settings.DataDir)
 			return true
 		case now.Sub(logged) >= drainLogInterval:
 			logged = now
-			d.log.Info().Str("waits", why).Msg("decommissioning in progress")
+			d.Logger.Info().Str("waits", why).Msg("decommissioning in progress")
 		}
 		select {
 		case <-tick.C:
-		case <-d.abort:
+		case <-d.Abort:
 			return true
 		}
 	}
 }
 
 // drainBlockers describes why this broker must keep running. It returns "" once it may exit.
-func (d *decommissioner) drainBlockers() string {
-	if !d.owner.Released() {
+func (d *Decommissioner) drainBlockers() string {
+	if !d.Members.Owner.Released() {
 		return "it is still a replica, or some brokers have not learned of its replacement"
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
 	reported := map[topology.Ordinal]topology.BrokerStatus{}
-	for _, s := range d.peerStatuses(ctx) {
+	for _, s := range d.PeerStatuses(ctx) {
 		reported[s.Ordinal] = s
 	}
 	var out []string
-	size := d.members.size()
+	size := d.Members.Size()
 	for o := range topology.Ordinal(size) {
 		s, ok := reported[o]
 		if !ok {

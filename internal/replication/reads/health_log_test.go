@@ -1,4 +1,4 @@
-package node
+package reads
 
 import (
 	"bytes"
@@ -13,11 +13,11 @@ import (
 // What lasts two looks is logged once, with its end, also over a change of generations; what does not is not.
 func TestStepsAreLogged(t *testing.T) {
 	var out bytes.Buffer
-	s := newHealthLog(zerolog.New(&out))
+	s := NewHealthLog(zerolog.New(&out))
 	version := topology.Version(1)
 	look := func(inStep, lease bool) {
 		g := topology.Generation{Version: version}
-		s.observe([]replication.RangeStatus{
+		s.Observe([]replication.RangeStatus{
 			{Generation: g, Role: "leader", Lease: lease, Followers: []replication.FollowerStatus{{Ordinal: 2, Connected: true, InSync: inStep, Lag: 7}}},
 			{Generation: topology.Generation{Version: 9}, Role: "follower"},
 		})

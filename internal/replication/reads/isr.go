@@ -1,8 +1,7 @@
-package node
+package reads
 
 import (
 	"context"
-	"encoding/json"
 	"maps"
 	"slices"
 	"sync"
@@ -10,7 +9,9 @@ import (
 	"time"
 
 	"github.com/google/uuid"
+
 	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/interbroker/call"
 	"github.com/skeinmq/skein/internal/replication"
 )
 
@@ -19,9 +20,6 @@ import (
 //
 // Reports are fetched on demand and cached briefly, so a cluster without Kafka clients pays nothing.
 // The cache is void once a generation changes or a peer goes down, comes up or restarts.
-
-// replicasCall has no request body and returns a []replicaReport.
-const replicasCall = "cluster/replicas"
 
 const (
 	isrRefreshAfter = 500 * time.Millisecond
@@ -55,7 +53,7 @@ func replicaReports(ranges []replication.RangeStatus) (reports []replicaReport) 
 	return reports
 }
 
-// reportsFromStatus derives the reports of a broker that lacks replicasCall.
+// reportsFromStatus derives the reports of a broker whose release cannot send them.
 func reportsFromStatus(status *topology.BrokerStatus) (reports []replicaReport) {
 	for _, s := range status.Ranges {
 		if s.State != topology.RangeOpen {
@@ -90,10 +88,19 @@ func inSyncReplicas(reports map[topology.Ordinal][]replicaReport) map[topology.G
 	return isr
 }
 
-// isrCache holds the latest isrSnapshot.
-type isrCache struct {
+// ISR reports the in-sync replicas of all ranges.
+type ISR struct {
+	cfg        *Config
+	reports    call.Call[null, []replicaReport]
 	refreshing sync.Mutex
 	latest     atomic.Pointer[isrSnapshot]
+}
+
+// NewISR returns an ISR with an empty cache.
+func NewISR(cfg *Config) *ISR {
+	return &ISR{cfg: cfg, reports: call.New(cfg.Calls, "cluster/replicas", func(context.Context, null) ([]replicaReport, error) {
+		return replicaReports(cfg.Replication.Status()), nil
+	})}
 }
 
 // isrSnapshot is immutable. routes and peers were read before the reports were requested.
@@ -108,70 +115,55 @@ func (s *isrSnapshot) validFor(now *isrSnapshot, maxAge time.Duration) bool {
 	return s != nil && s.routes == now.routes && maps.Equal(s.peers, now.peers) && time.Since(s.taken) < maxAge
 }
 
-func (c cluster) newISRSnapshot() *isrSnapshot {
-	s := &isrSnapshot{routes: c.Changed(), peers: map[topology.Ordinal]uuid.UUID{}}
-	for _, o := range c.Live() {
-		peer, _ := c.n.gossip.Peer(o)
+func (i *ISR) newSnapshot() *isrSnapshot {
+	s := &isrSnapshot{routes: i.cfg.Ownership.Changed(), peers: map[topology.Ordinal]uuid.UUID{}}
+	for _, o := range i.cfg.Live() {
+		peer, _ := i.cfg.Peers.Peer(o)
 		s.peers[o] = peer.Run
 	}
 	return s
 }
 
-// InSync implements kafka.Cluster.
-func (c cluster) InSync() map[topology.GenerationID][]topology.Ordinal {
-	cache, next := &c.n.isr, c.newISRSnapshot()
-	if s := cache.latest.Load(); s.validFor(next, isrRefreshAfter) {
+// InSync returns the in-sync replicas of each open generation. Callers share the result.
+func (i *ISR) InSync() map[topology.GenerationID][]topology.Ordinal {
+	next := i.newSnapshot()
+	if s := i.latest.Load(); s.validFor(next, isrRefreshAfter) {
 		return s.inSync
 	}
-	if !cache.refreshing.TryLock() {
-		if s := cache.latest.Load(); s.validFor(next, isrMaxAge) {
+	if !i.refreshing.TryLock() {
+		if s := i.latest.Load(); s.validFor(next, isrMaxAge) {
 			return s.inSync
 		}
-		cache.refreshing.Lock()
+		i.refreshing.Lock()
 	}
-	defer cache.refreshing.Unlock()
-	next = c.newISRSnapshot()
-	if s := cache.latest.Load(); s.validFor(next, isrRefreshAfter) {
+	defer i.refreshing.Unlock()
+	next = i.newSnapshot()
+	if s := i.latest.Load(); s.validFor(next, isrRefreshAfter) {
 		return s.inSync
 	}
-	next.inSync = inSyncReplicas(c.fetchReplicaReports(next.peers))
+	next.inSync = inSyncReplicas(i.fetchReports(slices.Collect(maps.Keys(next.peers))))
 	next.taken = time.Now()
-	cache.latest.Store(next)
+	i.latest.Store(next)
 	return next.inSync
 }
 
-// fetchReplicaReports omits the peers that fail. It takes no context, because requests share the result.
-func (c cluster) fetchReplicaReports(peers map[topology.Ordinal]uuid.UUID) map[topology.Ordinal][]replicaReport {
+// fetchReports omits the peers that fail. It takes no context, because requests share the result.
+func (i *ISR) fetchReports(peers []topology.Ordinal) map[topology.Ordinal][]replicaReport {
 	ctx, cancel := context.WithTimeout(context.Background(), isrTimeout)
 	defer cancel()
-	var (
-		mu    sync.Mutex
-		calls sync.WaitGroup
-	)
-	reports := map[topology.Ordinal][]replicaReport{c.n.members.Self(): replicaReports(c.n.replica.Status())}
-	for o := range peers {
-		calls.Go(func() {
-			if list, err := c.replicaReportsOf(ctx, o); err == nil {
-				mu.Lock()
-				defer mu.Unlock()
-				reports[o] = list
-			}
-		})
+	reports := map[topology.Ordinal][]replicaReport{i.cfg.Self: replicaReports(i.cfg.Replication.Status())}
+	for _, r := range call.Each(peers, func(o topology.Ordinal) ([]replicaReport, error) { return i.reportsOf(ctx, o) }) {
+		if r.Err == nil {
+			reports[r.Broker] = r.Value
+		}
 	}
-	calls.Wait()
 	return reports
 }
 
-func (c cluster) replicaReportsOf(ctx context.Context, o topology.Ordinal) (reports []replicaReport, err error) {
-	if peer, _ := c.n.gossip.Peer(o); peer.Levels.Supported < topology.Level4 {
-		var status topology.BrokerStatus
-		err = c.callJSON(ctx, o, statusCall, nil, &status)
+func (i *ISR) reportsOf(ctx context.Context, o topology.Ordinal) ([]replicaReport, error) {
+	if peer, _ := i.cfg.Peers.Peer(o); peer.Levels.Supported < topology.Level4 {
+		status, err := i.cfg.Status.At(ctx, o, call.None{})
 		return reportsFromStatus(&status), err
 	}
-	err = c.callJSON(ctx, o, replicasCall, nil, &reports)
-	return reports, err
-}
-
-func (c cluster) handleReplicas(context.Context, topology.Ordinal, []byte) ([]byte, error) {
-	return json.Marshal(replicaReports(c.n.replica.Status()))
+	return i.reports.At(ctx, o, nil)
 }

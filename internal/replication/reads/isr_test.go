@@ -1,8 +1,10 @@
-package node
+package reads
 
 import (
 	"slices"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/replication"
@@ -53,4 +55,23 @@ func TestInSyncFromStatusOfOlderBrokers(t *testing.T) {
 	if got := inSyncReplicas(reports)[g.ID()]; !slices.Equal(got, []topology.Ordinal{0, 2}) {
 		t.Errorf("ISR = %v, want [0 2]", got)
 	}
+}
+
+func TestP13CacheIsVoidOnceAPeerIsDown(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newFakeCluster(3)
+		want := func(when string, isr ...topology.Ordinal) {
+			t.Helper()
+			if got := c.brokers[0].isr.InSync()[c.generation.ID()]; !slices.Equal(got, isr) {
+				t.Errorf("%s: ISR = %v, want %v", when, got, isr)
+			}
+		}
+		want("healthy", 0, 1, 2)
+		c.brokers[1].down = true
+		want("a follower is down", 0, 2)
+		c.brokers[2].lagging = true
+		want("cached", 0, 2)
+		time.Sleep(isrRefreshAfter)
+		want("the other one lags", 0)
+	})
 }

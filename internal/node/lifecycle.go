@@ -1,0 +1,109 @@
+package node
+
+import (
+	"context"
+
+	"github.com/google/uuid"
+	"github.com/rs/zerolog"
+
+	"github.com/skeinmq/skein/internal/conf"
+	"github.com/skeinmq/skein/internal/core/token"
+	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/discovery"
+	"github.com/skeinmq/skein/internal/discovery/kube"
+	"github.com/skeinmq/skein/internal/interbroker"
+	"github.com/skeinmq/skein/internal/node/lifecycle"
+)
+
+// sourceOf returns the source of the broker list, or nil if the list is static.
+func sourceOf(cfg *conf.Settings, log zerolog.Logger) (discovery.Source, error) {
+	switch {
+	case cfg.BrokersFile != "":
+		return &discovery.File{Path: cfg.BrokersFile, Logger: log}, nil
+	case cfg.StatefulSet != "":
+		return kube.New(kube.Config{StatefulSet: cfg.StatefulSet, Logger: log})
+	}
+	return nil, nil
+}
+
+// defaultPartitions returns the partition count for a new topic that does not specify one.
+func (n *node) defaultPartitions() int {
+	if n.cfg.DefaultPartitions > 0 {
+		return n.cfg.DefaultPartitions
+	}
+	return topology.DefaultPartitions(n.members.Cluster().Size())
+}
+
+// featureLevel returns the active feature level. It does not block.
+func (n *node) featureLevel() topology.FeatureLevel {
+	level := n.levels.Stored().Active
+	if level < topology.LatestLevel && n.owner.ClusterID() == uuid.Nil {
+		return topology.LevelUnknown
+	}
+	return level
+}
+
+// connectOwnership registers ownership with the gossiper and adds the levels to what they exchange.
+func (n *node) connectOwnership() {
+	n.gossip.SetSelf(func() topology.BrokerInfo {
+		self := n.owner.Self()
+		self.Levels, self.Kafka = n.levels.Stored(), n.listeners.kafka.advertised
+		return self
+	})
+	n.gossip.SetAdmission(func(peer topology.BrokerInfo) error {
+		if err := n.owner.Admit(peer); err != nil {
+			return err
+		}
+		return n.levels.Adopt(peer, n.owner.ClusterID())
+	})
+	n.gossip.RegisterGenListener(func(ctx context.Context, from topology.Ordinal, req any) (any, error) {
+		if d, ok := req.(topology.Digest); ok {
+			if err := n.levels.Adopt(d.Broker, n.owner.ClusterID()); err != nil {
+				return nil, err
+			}
+		}
+		return n.owner.Handle(ctx, from, req)
+	})
+}
+
+// levelPeers adds the levels to outgoing digests.
+type levelPeers struct {
+	interbroker.Gossiper
+	levels *lifecycle.Levels
+}
+
+func (p levelPeers) Digest(ctx context.Context, to topology.Ordinal, d topology.Digest) (topology.Digest, error) {
+	if err := p.levels.AddTo(&d); err != nil {
+		return topology.Digest{}, err
+	}
+	return p.Gossiper.Digest(ctx, to, d)
+}
+
+func (n *node) makeLifecycle() error {
+	c := cluster{n}
+	n.decommissioner = &lifecycle.Decommissioner{
+		Settings: &n.cfg, Logger: n.log, Members: n.members, Disk: n.db.Identity().Disk, PeerStatuses: c.peerStatuses, Abort: n.broken,
+		HasRecords: func() bool { return n.store.HighestVersion() > 0 },
+	}
+	n.rollout = &lifecycle.Rollout{
+		Members: n.members, Started: n.started, StopTimeout: n.cfg.ShutdownQuorumTimeout, Stopping: &n.stopping, Abort: n.broken, Logger: n.log,
+		Statuses: func(ctx context.Context) []topology.BrokerStatus {
+			return append(c.peerStatuses(ctx), n.admin.Status())
+		},
+	}
+	n.formerReplicas = &lifecycle.FormerReplicas{
+		Store: n.store, Topics: n.catalogue.List, Ends: n.consumers.Admin.Ends, Logger: n.log,
+		Moved: func(start token.Token) bool {
+			_, err := c.Leader(start)
+			return err == nil && !c.Copies(start)
+		},
+		MayDrop: func() bool { return n.featureLevel() >= topology.Level3 && !n.members.IsRemoved() },
+		Surplus: &lifecycle.SurplusCopies{
+			Self: n.members.Self(), Store: n.store, Open: history{n.owner}.Leader, Logger: n.log,
+			UnlessReplica: n.replica.UnlessReplica, Complete: n.replica.Complete,
+		},
+		ReturnDelay: n.cfg.ReturnDelay,
+	}
+	n.formerReplicas.Surplus.Register(n.calls)
+	return nil
+}

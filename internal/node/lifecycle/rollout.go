@@ -1,0 +1,114 @@
+package lifecycle
+
+import (
+	"context"
+	"math/rand/v2"
+	"sync/atomic"
+	"time"
+
+	"github.com/rs/zerolog"
+
+	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/metadata/upkeep"
+)
+
+const (
+	rolloutStatusTimeout = time.Second
+	stopCheckInterval    = 250 * time.Millisecond
+	stopLogInterval      = 5 * time.Second
+
+	// A broker that reaches no peer may only be connecting. It waits this long before concluding
+	// that no broker has caught up, or that all brokers are stopping.
+	peerConnectGrace  = 10 * time.Second
+	fullShutdownGrace = 3 * time.Second
+)
+
+// Rollout keeps a rolling restart from taking down two replicas of a range at once.
+type Rollout struct {
+	Members     *Membership
+	Statuses    func(context.Context) []topology.BrokerStatus // of this broker and the peers that respond
+	Started     time.Time
+	StopTimeout time.Duration   // shutdown-quorum-timeout
+	Stopping    *atomic.Bool    // makes readiness fail, which peers see in this broker's status
+	Abort       <-chan struct{} // closed when a component that replication needs has stopped
+	Logger      zerolog.Logger
+
+	caughtUp      atomic.Bool // at some point since the start
+	stopRequested atomic.Bool
+}
+
+// StopRequested reports whether AwaitSafeStop has been called.
+func (g *Rollout) StopRequested() bool { return g.stopRequested.Load() }
+
+func (g *Rollout) observe(ctx context.Context) *upkeep.Rollout {
+	ctx, cancel := context.WithTimeout(ctx, rolloutStatusTimeout)
+	defer cancel()
+	return upkeep.NewRollout(g.Members.Size(), g.Statuses(ctx))
+}
+
+// CheckCaughtUp is the readiness check that paces a rolling restart. It must not leave a load
+// balancer without endpoints, so it passes for good once the broker has caught up, and also
+// passes while no other broker could take the traffic.
+func (g *Rollout) CheckCaughtUp(ctx context.Context) error {
+	if g.caughtUp.Load() {
+		return nil
+	}
+	state := g.observe(ctx)
+	err := state.CaughtUp(g.Members.Self())
+	if err == nil {
+		g.caughtUp.Store(true)
+	} else if time.Since(g.Started) >= peerConnectGrace && !state.AnyCaughtUp() {
+		return nil
+	}
+	return err
+}
+
+// AwaitSafeStop postpones a shutdown, for at most shutdown-quorum-timeout, until the other replicas
+// can do without this broker. A decommissioning broker does not wait here, because it drains.
+//
+// The wait is part of SIGTERM handling, not a preStop hook, so that it works under any supervisor.
+func (g *Rollout) AwaitSafeStop(ctx context.Context) {
+	g.stopRequested.Store(true)
+	if g.StopTimeout == 0 {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, g.StopTimeout)
+	defer cancel()
+	var logged time.Time
+	for sawStaying := time.Now(); !g.Members.IsRemoved(); {
+		state := g.observe(ctx)
+		blocker := state.SafeToStop(g.Members.Self())
+		if blocker == nil {
+			if blocker = g.claimStop(ctx); blocker == nil {
+				return
+			}
+		}
+		if !state.AllStopping() {
+			sawStaying = time.Now()
+		} else if time.Since(sawStaying) >= fullShutdownGrace {
+			g.Logger.Info().Msg("all reachable brokers are stopping; not waiting for quorum")
+			return
+		}
+		if time.Since(logged) >= stopLogInterval {
+			logged = time.Now()
+			g.Logger.Warn().AnErr("reason", blocker).Msg("postponing shutdown until the other replicas have caught up")
+		}
+		select {
+		case <-time.After(stopCheckInterval + rand.N(stopCheckInterval)):
+		case <-g.Abort:
+			return
+		case <-ctx.Done():
+			g.Logger.Error().AnErr("reason", blocker).Msg("shutdown-quorum-timeout expired; ranges may lose quorum")
+			return
+		}
+	}
+}
+
+// claimStop marks this broker unready and then checks its peers again. Of two brokers that do so
+// concurrently, at least one sees the other's mark and backs off, so they never both stop.
+func (g *Rollout) claimStop(ctx context.Context) error {
+	g.Stopping.Store(true)
+	err := g.observe(ctx).SafeToStop(g.Members.Self())
+	g.Stopping.Store(err == nil)
+	return err
+}

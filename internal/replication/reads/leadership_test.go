@@ -1,0 +1,38 @@
+package reads
+
+import (
+	"errors"
+	"testing"
+
+	"github.com/skeinmq/skein/internal/core/topology"
+)
+
+func TestP12EveryRangeNeedsAConfirmedLeader(t *testing.T) {
+	for name, harm := range map[string]func(*fakeCluster){
+		"healthy":       nil,
+		"leader down":   func(c *fakeCluster) { c.brokers[0].down = true },
+		"lease expired": func(c *fakeCluster) { c.brokers[0].unleased = true },
+		"reelected":     func(c *fakeCluster) { c.brokers[0].onConfirm = func() { c.generation.Version++ } },
+	} {
+		c := newFakeCluster(3)
+		if harm != nil {
+			harm(c)
+		}
+		if err := c.brokers[1].leadership.ConfirmAll(t.Context()); errors.Is(err, topology.ErrUnavailable) != (harm != nil) {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
+
+// A single broker renews a lapsed lease on demand, but still waits for that of its previous run (P8).
+func TestSingleBrokerServesOnlyUnderALease(t *testing.T) {
+	b := newFakeCluster(1).brokers[0]
+	b.unleased = true
+	if _, err := b.leadership.Serve(testToken); !errors.Is(err, topology.ErrUnavailable) {
+		t.Errorf("before the lease begins: %v, want ErrUnavailable", err)
+	}
+	b.onConfirm = func() { b.unleased = false }
+	if _, err := b.leadership.Serve(testToken); err != nil {
+		t.Errorf("after a pause: %v", err)
+	}
+}

@@ -1,0 +1,173 @@
+package reads
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/skeinmq/skein/internal/base/wait"
+	"github.com/skeinmq/skein/internal/core/token"
+	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/interbroker/call"
+	"github.com/skeinmq/skein/internal/replication"
+)
+
+const (
+	logStartRetry = 20 * time.Millisecond
+	// logStartGrace is how long a majority waits for the other live replicas, which also serve reads.
+	logStartGrace = 500 * time.Millisecond
+	// replicaTimeout limits the wait for one replica, so that a hung one leaves time to ask the next.
+	replicaTimeout = 500 * time.Millisecond
+)
+
+// Starts advances log starts on a majority of the replicas, and reads them from one (P9).
+type Starts struct {
+	cfg    *Config
+	grants *readGrants
+	store  call.Call[replication.StartRequest, call.None]
+	first  call.Call[topology.LogID, topology.Offset]
+}
+
+// NewStarts takes a function that returns the start of this broker's copy of a log.
+func NewStarts(cfg *Config, leases *Leases, local func(topology.LogID) topology.Offset) *Starts {
+	return &Starts{
+		cfg: cfg, grants: &leases.grants,
+		store: call.New(cfg.Calls, "logs/start", func(_ context.Context, req replication.StartRequest) (call.None, error) {
+			return call.None{}, cfg.Replication.StoreStart(req)
+		}),
+		first: call.New(cfg.Calls, "logs/first", func(_ context.Context, log topology.LogID) (topology.Offset, error) {
+			return local(log), nil
+		}),
+	}
+}
+
+// Highest returns the highest start of log on enough peers to form a majority with this broker. A
+// requested start is on a majority, so any majority knows it (P12). Stopped replicas are excused,
+// which keeps the records of a last survivor readable.
+func (s *Starts) Highest(ctx context.Context, log topology.LogID, start token.Token) (highest topology.Offset, _ error) {
+	route, known := s.cfg.Ownership.Route(start)
+	missing, stopped := topology.Majority(len(route.Generation.Replicas)), 0
+	if _, ok := route.Generation.Replica(s.cfg.Self); ok {
+		missing--
+	}
+	for _, r := range route.Generation.Replicas {
+		if missing == 0 || r.Ordinal == s.cfg.Self {
+			continue
+		}
+		if first, err := s.startAt(ctx, r.Ordinal, log); err == nil {
+			highest, missing = max(highest, first), missing-1
+		} else if s.cfg.Peers.IsHostStopped(r.Ordinal) {
+			stopped++
+		}
+	}
+	if !known || missing > stopped {
+		return 0, fmt.Errorf("%w: this broker cannot reach a quorum of the partition's replicas", topology.ErrUnavailable)
+	}
+	return highest, nil
+}
+
+func (s *Starts) startAt(ctx context.Context, o topology.Ordinal, log topology.LogID) (topology.Offset, error) {
+	switch peer, up := s.cfg.Peers.Peer(o); {
+	case !up:
+		return 0, topology.ErrUnavailable
+	case peer.Levels.Supported < topology.Level4: // it lacks the call
+		return 0, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, replicaTimeout)
+	defer cancel()
+	return s.first.At(ctx, o, log)
+}
+
+// Advance raises the local start of a partition that this broker leads. It needs feature level 3.
+// The followers store the start first, so that this broker never reports one that its successor
+// could lack.
+func (s *Starts) Advance(ctx context.Context, t *topology.Topic, p topology.Partition, start topology.Offset) error {
+	route, ok := s.cfg.Ownership.Route(t.PartitionToken(p))
+	if !ok || !route.Here {
+		return topology.ErrNotLeader
+	}
+	req := replication.StartRequest{Gen: route.Generation.ID(), Log: t.Log(p), Start: start}
+	confirmed, err := s.storeOnFollowers(ctx, &route.Generation, req)
+	if err != nil {
+		return err
+	}
+	if err := s.retry(ctx, req.Gen, func() error { return s.cfg.Replication.StoreStart(req) }); err != nil {
+		return err
+	}
+	return s.awaitReadLeases(ctx, &route.Generation, confirmed, req)
+}
+
+// awaitReadLeases returns once the followers that have not confirmed req cannot serve the deleted
+// records any more (P14).
+func (s *Starts) awaitReadLeases(ctx context.Context, g *topology.Generation, confirmed []topology.Ordinal, req replication.StartRequest) error {
+	s.grants.retain(s.cfg.leads)
+	now := s.cfg.Now()
+	var left time.Duration
+	for _, r := range g.Replicas {
+		if r.Ordinal == g.Leader || slices.Contains(confirmed, r.Ordinal) {
+			continue
+		}
+		if expires := s.grants.addStart(r.Ordinal, req, now); !s.cfg.Peers.IsHostStopped(r.Ordinal) {
+			left = max(left, expires.Sub(now))
+		}
+	}
+	if left > 0 && !wait.Sleep(ctx, left+left/10) { // the follower's clock may be slower
+		return fmt.Errorf("%w: %w", topology.ErrOutcomeUnknown, ctx.Err())
+	}
+	return nil
+}
+
+// storeOnFollowers returns the followers that confirm, if they form a majority with this broker.
+func (s *Starts) storeOnFollowers(ctx context.Context, g *topology.Generation, req replication.StartRequest) (confirmed []topology.Ordinal, _ error) {
+	var calls sync.WaitGroup
+	defer calls.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	results, asked := make(chan call.Result[call.None], len(g.Replicas)), 0
+	for _, r := range g.Replicas {
+		if _, up := s.cfg.Peers.Peer(r.Ordinal); !up || r.Ordinal == g.Leader {
+			continue
+		}
+		asked++
+		calls.Go(func() {
+			results <- call.Result[call.None]{Broker: r.Ordinal, Err: s.retry(ctx, req.Gen, func() error {
+				_, err := s.store.At(ctx, r.Ordinal, req)
+				return err
+			})}
+		})
+	}
+	missing, failure := len(g.Replicas)/2, topology.ErrUnavailable
+	for range asked {
+		r := <-results
+		if r.Err != nil {
+			failure = r.Err
+			continue
+		}
+		confirmed = append(confirmed, r.Broker)
+		if missing--; missing == 0 {
+			time.AfterFunc(logStartGrace, cancel)
+		}
+	}
+	if missing > 0 {
+		return nil, fmt.Errorf("store the log start on a majority: %w", failure)
+	}
+	return confirmed, nil
+}
+
+// retry calls store until it succeeds, ctx ends or this broker stops leading gen.
+func (s *Starts) retry(ctx context.Context, gen topology.GenerationID, store func() error) error {
+	for {
+		err := store()
+		if err == nil {
+			return nil
+		}
+		if !s.cfg.leads(gen) {
+			return topology.ErrNotLeader
+		}
+		if !wait.Sleep(ctx, logStartRetry) {
+			return fmt.Errorf("%w: %w", topology.ErrOutcomeUnknown, err)
+		}
+	}
+}
