@@ -49,7 +49,7 @@ func (r *testCluster) dropCallsTo(broker topology.Ordinal) (restore func()) {
 func TestExplicitModeCommitsOnlyByName(t *testing.T) {
 	for entry := range 3 {
 		r := newTestCluster(t)
-		topic, b := r.topics.create("t", 1), r.brokers[entry]
+		topic, b := r.topics.Create("t", 1), r.brokers[entry]
 		r.brokers[1].mustCall(200, "register", explicitQuery, "")
 		b.produce(topic, 0, "1", "2", "3")
 		for _, b := range r.brokers {
@@ -94,7 +94,7 @@ func TestExplicitModeNeverDegrades(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := newTestCluster(t)
-			topic, b := r.topics.create("t", 1), r.brokers[0]
+			topic, b := r.topics.Create("t", 1), r.brokers[0]
 			setup(r)
 			b.produce(topic, 0, "1")
 			b.want(b.poll("c"), "t@0=1")
@@ -105,7 +105,7 @@ func TestExplicitModeNeverDegrades(t *testing.T) {
 }
 
 func TestExplicitModeRequiresFeatureLevel(t *testing.T) {
-	w := newTestBroker(t, func(c *Config) { c.FeatureLevel = func() topology.FeatureLevel { return topology.Level1 } })
+	w := newTestBroker(t, func(c *testConfig) { c.FeatureLevel = func() topology.FeatureLevel { return topology.Level1 } })
 	if detail := w.mustCall(409, "register", explicitQuery, "").detail(); !strings.Contains(detail, "cluster upgrade") {
 		t.Errorf("the error gives no remedy: %s", detail)
 	}
@@ -121,7 +121,7 @@ func TestExplicitRegistrationForms(t *testing.T) {
 		{"consumerId=c&group=g&topic=t", `{"ackMode":"explicit","onNewGroup":1}`},
 	} {
 		w := newTestBroker(t)
-		topic := w.topics.create("t", 1)
+		topic := w.topics.Create("t", 1)
 		w.produce(topic, 0, "1")
 		w.produce(topic, 0, "2")
 		conn, closeConn := w.conn()
@@ -140,7 +140,7 @@ func TestExplicitRegistrationForms(t *testing.T) {
 }
 
 func TestRegistrationErrorsGiveARemedy(t *testing.T) {
-	w := newTestBroker(t, func(c *Config) { c.MaxConsumers = 1 })
+	w := newTestBroker(t, func(c *testConfig) { c.MaxConsumers = 1 })
 	w.register("c", "billing", "", "t")
 	conn, closeConn := w.conn()
 	defer closeConn()
@@ -165,7 +165,7 @@ func TestHeartbeatKeepsAResponseOpen(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newTestCluster(t)
 		defer r.run()()
-		topic, b := r.topics.create("t", 1), r.brokers[0]
+		topic, b := r.topics.Create("t", 1), r.brokers[0]
 		b.mustCall(200, "register", explicitQuery+"&idleTimeout=10s", "")
 		b.produce(topic, 0, "1")
 		id := b.poll("c").header.Get(pollIDHeader)
@@ -182,7 +182,7 @@ func TestHeartbeatKeepsAResponseOpen(t *testing.T) {
 
 func TestPooledProxyConnection(t *testing.T) {
 	w := newTestBroker(t)
-	w.produce(w.topics.create("t", 1), 0, "1")
+	w.produce(w.topics.Create("t", 1), 0, "1")
 	conn, closeConn := w.conn()
 	defer closeConn()
 	send := func(client, verb, body string) reply {
@@ -201,7 +201,7 @@ func TestPooledProxyConnection(t *testing.T) {
 
 func TestPollDefaults(t *testing.T) {
 	w := newTestBroker(t)
-	topic := w.topics.create("t", 1)
+	topic := w.topics.Create("t", 1)
 	w.produce(topic, 0, "1")
 	w.produce(topic, 0, "2")
 	w.register("c", "g", earliest, "t")

@@ -30,7 +30,7 @@ func TestDeleteGroupReachesAll(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := newTestCluster(t)
-			topic := r.topics.create("t", 12)
+			topic := r.topics.Create("t", 12)
 			m := r.brokers[0]
 			m.register("c", "g", earliest, "t")
 			r.produceAll(topic, "v")
@@ -120,7 +120,7 @@ func TestSeekThroughAnyBroker(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := newTestCluster(t)
-			topic := r.topics.create("t", 12)
+			topic := r.topics.Create("t", 12)
 			r.produceAll(topic, "v")
 			c.cut(r)
 			if c.heals != nil {
@@ -151,7 +151,7 @@ func TestSeekThroughAnyBroker(t *testing.T) {
 // Section 7: every broker shows where a group stands, and how far it is behind, also one that holds nothing of the topic.
 func TestGroupsAreShownWhereNothingIsHeld(t *testing.T) {
 	r := newTestCluster(t)
-	topic := r.topics.create("t", 12)
+	topic := r.topics.Create("t", 12)
 	m := r.brokers[0]
 	m.register("c", "g", earliest, "t")
 	r.produceAll(topic, "v")
@@ -191,7 +191,7 @@ func TestGroupsAreShownWhereNothingIsHeld(t *testing.T) {
 // may know it.
 func TestReadAboveWhatIsKnown(t *testing.T) {
 	r := newTestCluster(t)
-	topic := r.topics.create("t", 1)
+	topic := r.topics.Create("t", 1)
 	r.produceAll(topic, "v")
 	const path = "/v1/topic/t/partitions/0/records?offset="
 	get := func(m *clusterBroker, offset string) int {
@@ -216,7 +216,7 @@ func TestReadAboveWhatIsKnown(t *testing.T) {
 // T2: a broker that does not know a topic asks before it refuses a read.
 func TestReadOfATopicThatIsNotKnownHere(t *testing.T) {
 	r := newTestCluster(t)
-	topic := r.topics.create("t", 1)
+	topic := r.topics.Create("t", 1)
 	r.produceAll(topic, "v")
 	r.set(func() { r.brokers[1].ignorant = true })
 	for name, want := range map[string]int{"t": http.StatusOK, "none": http.StatusNotFound} {
@@ -231,7 +231,7 @@ func TestReadOfATopicThatIsNotKnownHere(t *testing.T) {
 func TestCommitLostWithItsGeneration(t *testing.T) {
 	for _, query := range []string{"", "&ack="} {
 		r := newTestCluster(t)
-		topic := r.topics.create("t", 1)
+		topic := r.topics.Create("t", 1)
 		m := r.brokers[0]
 		m.register("c", "g", earliest, "t")
 		m.flush()
@@ -241,18 +241,18 @@ func TestCommitLostWithItsGeneration(t *testing.T) {
 		if query != "" {
 			query += rep.header.Get(pollIDHeader)
 		}
-		r.logs.mu.Lock()
-		r.logs.failAppend = func(topology.LogID) error { return topology.ErrGenerationClosed }
-		r.logs.mu.Unlock()
+		r.logs.Locked(func() {
+			r.logs.FailAppend = func(topology.LogID) error { return topology.ErrGenerationClosed }
+		})
 		commit := func() int {
 			return m.do(t.Context(), "POST", "/v1/consumer/commit?consumerId=c"+query, "", "").status
 		}
 		if got := commit(); got == 204 {
 			t.Errorf("a commit that is not written answers %d", got)
 		}
-		r.logs.mu.Lock()
-		r.logs.failAppend = nil
-		r.logs.mu.Unlock()
+		r.logs.Locked(func() {
+			r.logs.FailAppend = nil
+		})
 		r.lead(0, 0) // under the next version
 		for range 2 {
 			if got := commit(); got == 204 && m.committed("g", topic, 0) != 1 {
@@ -267,8 +267,8 @@ func TestCommitLostWithItsGeneration(t *testing.T) {
 func TestLogOfAClientThatIsGone(t *testing.T) {
 	for _, gone := range []bool{false, true} {
 		var log lines
-		r := newTestCluster(t, func(cfg *Config) { cfg.Logger = zerolog.New(&log) })
-		r.topics.create("t", 12)
+		r := newTestCluster(t, func(cfg *testConfig) { cfg.Logger = zerolog.New(&log) })
+		r.topics.Create("t", 12)
 		r.brokers[0].register("c", "g", earliest, "t")
 		r.set(func() {
 			r.fault = func(_ topology.Ordinal, name string) error {

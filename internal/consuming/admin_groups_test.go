@@ -16,7 +16,7 @@ import (
 func TestGroupsAreDescribed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newTestBroker(t)
-		a, b := w.topics.create("a", 3), w.topics.create("b", 1)
+		a, b := w.topics.Create("a", 3), w.topics.Create("b", 1)
 		for p := range topology.Partition(2) {
 			w.produce(a, p, `1`, `2`)
 			w.produce(a, p, `3`)
@@ -78,7 +78,7 @@ func TestGroupsAreDescribed(t *testing.T) {
 func TestSeek(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newTestBroker(t)
-		topic := w.topics.create("t", 2)
+		topic := w.topics.Create("t", 2)
 		began := time.Now()
 		for i := range 4 {
 			w.produce(topic, 0, fmt.Sprint(i))
@@ -139,7 +139,7 @@ func TestSeek(t *testing.T) {
 
 func TestWrongSeeks(t *testing.T) {
 	w := newTestBroker(t)
-	w.topics.create("t", 3)
+	w.topics.Create("t", 3)
 	minus, one, three, below := topology.Offset(-1), topology.Offset(1), topology.Partition(3), topology.Partition(-1)
 	zero := topology.Partition(0)
 	w.register("m", "g", earliest, "t")
@@ -172,7 +172,7 @@ func TestWrongSeeks(t *testing.T) {
 
 func TestDeleteGroup(t *testing.T) {
 	w := newTestBroker(t)
-	topic := w.topics.create("t", 3)
+	topic := w.topics.Create("t", 3)
 	for p := range topology.Partition(3) {
 		w.produce(topic, p, `1`, `2`)
 	}
@@ -189,7 +189,7 @@ func TestDeleteGroup(t *testing.T) {
 	if err := w.s.Admin.DeleteGroup(t.Context(), "g"); err != nil {
 		t.Fatal(err)
 	}
-	w.kv.forget()
+	w.kv.Forget()
 	w.restart()
 	if groups := w.s.Admin.Groups(t.Context()); len(groups) != 1 || groups[0].Name != "other" {
 		t.Errorf("groups after the deletion: %+v", groups)

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skeinmq/skein/internal/consuming/groupadmin"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
@@ -17,7 +18,7 @@ func progress(t *testing.T, s *Service) (lines []string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	slices.SortFunc(list, func(a, b Progress) int {
+	slices.SortFunc(list, func(a, b groupadmin.Progress) int {
 		return cmp.Or(cmp.Compare(a.Group, b.Group), cmp.Compare(a.Partition, b.Partition))
 	})
 	for _, p := range list {
@@ -31,8 +32,8 @@ func progress(t *testing.T, s *Service) (lines []string) {
 
 func TestProgress(t *testing.T) {
 	w := newTestBroker(t)
-	w.topics.create("idle", 24)
-	topic := w.topics.create("t", 3)
+	w.topics.Create("idle", 24)
+	topic := w.topics.Create("t", 3)
 	w.produce(topic, 0, "1", "2")
 	w.produce(topic, 1, "3")
 	if got := progress(t, w.s); got != nil || len(w.s.store.LoadedTopics()) != 0 {
@@ -56,7 +57,7 @@ func TestProgress(t *testing.T) {
 	if got := progress(t, w.s); !slices.Equal(got, want) {
 		t.Errorf("after a restart: %q, want %q", got, want)
 	}
-	w.topics.delete(topic.ID)
+	w.topics.Delete(topic.ID)
 	if got := progress(t, w.s); got != nil {
 		t.Errorf("the topic is gone: %q", got)
 	}
@@ -65,8 +66,8 @@ func TestProgress(t *testing.T) {
 // TestProgressKnowsWhatCommitsReached: the end at the moment of the commit, not that of the look.
 func TestProgressKnowsWhatCommitsReached(t *testing.T) {
 	now := time.Unix(1_700_000_000, 0)
-	w := newTestBroker(t, func(c *Config) { c.Now = func() time.Time { return now } })
-	topic := w.topics.create("t", 1)
+	w := newTestBroker(t, func(c *testConfig) { c.Now = func() time.Time { return now } })
+	topic := w.topics.Create("t", 1)
 	w.register("c", "g", earliest, "t")
 	w.register("d", "h", earliest, "t")
 	w.produce(topic, 0, "1", "2")
@@ -74,7 +75,7 @@ func TestProgressKnowsWhatCommitsReached(t *testing.T) {
 	w.produce(topic, 0, "3")
 	w.poll("c") // commits the first two, while the third waits
 	w.produce(topic, 0, "4", "5")
-	committed := func() Progress {
+	committed := func() groupadmin.Progress {
 		t.Helper()
 		list, err := listProgress(t, w.s, "g")
 		if err != nil || len(list) != 1 || list[0].Group != "g" {
@@ -104,7 +105,7 @@ func TestProgressKnowsWhatCommitsReached(t *testing.T) {
 
 func TestProgressOfWhatIsLedHere(t *testing.T) {
 	r := newTestCluster(t)
-	topic := r.brokers[0].topics.create("t", 3)
+	topic := r.brokers[0].topics.Create("t", 3)
 	r.produceAll(topic, "v")
 	r.brokers[0].register("c", "g", earliest, "t")
 	r.drain("c", func(i int) *clusterBroker { return r.brokers[i%3] }, true, 6)
@@ -126,7 +127,7 @@ func TestProgressOfWhatIsLedHere(t *testing.T) {
 	}
 }
 
-func listProgress(t *testing.T, s *Service, group string) (list []Progress, _ error) {
-	err := s.Admin.Progress(t.Context(), group, func(p Progress) { list = append(list, p) })
+func listProgress(t *testing.T, s *Service, group string) (list []groupadmin.Progress, _ error) {
+	err := s.Admin.Progress(t.Context(), group, func(p groupadmin.Progress) { list = append(list, p) })
 	return list, err
 }

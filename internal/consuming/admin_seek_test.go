@@ -10,7 +10,7 @@ import (
 
 func TestRelativeSeekAndDryRun(t *testing.T) {
 	r := newTestCluster(t)
-	topic, w := r.topics.create("t", 3), r.brokers[0]
+	topic, w := r.topics.Create("t", 3), r.brokers[0]
 	for range 10 {
 		r.produceAll(topic, "1")
 	}

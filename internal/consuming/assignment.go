@@ -148,7 +148,7 @@ func (as *assigner) compute(g *group) {
 		for i, f := range feeds {
 			topics[i].Owners = as.assign(f.sub.name, counts[i], topics[i].Members)
 		}
-		if as.cfg.FeatureLevel() >= topology.Level3 { // all brokers must compute the same result
+		if as.cluster.FeatureLevel() >= topology.Level3 { // all brokers must compute the same result
 			assign.Balance(topics)
 		} else {
 			as.unbalanced.Store(true)
@@ -166,7 +166,7 @@ func (as *assigner) compute(g *group) {
 
 // rebalanceAfterUpgrade invalidates the assignments that were computed below Level3.
 func (as *assigner) rebalanceAfterUpgrade(members *membership) {
-	if as.cfg.FeatureLevel() < topology.Level3 || !as.unbalanced.Swap(false) {
+	if as.cluster.FeatureLevel() < topology.Level3 || !as.unbalanced.Swap(false) {
 		return
 	}
 	for _, g := range members.liveGroups() {

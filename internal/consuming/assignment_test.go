@@ -15,7 +15,7 @@ import (
 func TestAdvancesDoNotWaitForAssignments(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newTestBroker(t)
-		topic := w.topics.create("t", 12_288)
+		topic := w.topics.Create("t", 12_288)
 		computed, advanced := 0, 0
 		w.s.assigner.assign = func(name string, partitions int, members []string) []int32 {
 			computed++
@@ -60,7 +60,7 @@ func TestAdvancesDoNotWaitForAssignments(t *testing.T) {
 func TestAssignmentsOfManyPollsAreMerged(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newTestBroker(t)
-		topic := w.topics.create("t", 192)
+		topic := w.topics.Create("t", 192)
 		for p := range topology.Partition(192) {
 			w.produce(topic, p, `1`)
 		}
@@ -98,12 +98,12 @@ func TestAssignmentsOfManyPollsAreMerged(t *testing.T) {
 // A topic that goes while its owners are computed does not come back with them.
 func TestATopicThatGoesWhileItIsAssigned(t *testing.T) {
 	w := newTestBroker(t)
-	topic := w.topics.create("t", 3)
+	topic := w.topics.Create("t", 3)
 	w.produce(topic, 0, `1`)
 	w.register("c", "g", earliest, "t")
 	w.s.assigner.assign = func(name string, partitions int, members []string) []int32 {
 		w.s.assigner.assign = assign.Partitions
-		w.topics.delete(topic.ID)
+		w.topics.Delete(topic.ID)
 		if err := w.s.ForgetTopic(topic.ID); err != nil {
 			t.Error(err)
 		}
@@ -112,7 +112,7 @@ func TestATopicThatGoesWhileItIsAssigned(t *testing.T) {
 	if r := w.poll("c"); r.status != 204 {
 		t.Errorf("poll of a deleted topic: %d %s", r.status, r.body)
 	}
-	topic = w.topics.create("t", 12)
+	topic = w.topics.Create("t", 12)
 	w.produce(topic, 11, `2`)
 	w.want(w.poll("c"), "t@0=2")
 }

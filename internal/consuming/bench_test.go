@@ -6,6 +6,7 @@ import (
 	"net/http/httptest"
 	"testing"
 
+	"github.com/skeinmq/skein/internal/consuming/consumingtest"
 	"github.com/skeinmq/skein/internal/consuming/offsets"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -15,7 +16,7 @@ import (
 
 // endlessLogs serve the same batch at all offsets, from memory, so that what is measured is this package.
 type endlessLogs struct {
-	*fakeLogs
+	*consumingtest.Logs
 	topic   topology.Topic
 	batch   data.Batch
 	records topology.Offset
@@ -39,19 +40,19 @@ func newEndlessLogs(topic topology.Topic, size int) *endlessLogs {
 	if err != nil {
 		panic(err)
 	}
-	return &endlessLogs{newFakeLogs(), topic, data.Batch{Header: h, Bytes: batch}, topology.Offset(n)}
+	return &endlessLogs{consumingtest.NewLogs(), topic, data.Batch{Header: h, Bytes: batch}, topology.Offset(n)}
 }
 
 func (e *endlessLogs) Info(id topology.LogID) data.LogInfo {
 	if id.Topic != e.topic.ID {
-		return e.fakeLogs.Info(id)
+		return e.Logs.Info(id)
 	}
 	return data.LogInfo{End: 1 << 40, HighWatermark: 1 << 40, Version: 1}
 }
 
 func (e *endlessLogs) Read(id topology.LogID, from topology.Offset, _ int, buf []byte) (data.ReadResult, []byte, error) {
 	if id.Topic != e.topic.ID {
-		return e.fakeLogs.Read(id, from, 1, buf)
+		return e.Logs.Read(id, from, 1, buf)
 	}
 	base := from - from%e.records
 	buf = append(buf[:0], e.batch.Bytes...)
@@ -85,11 +86,11 @@ func BenchmarkPoll(b *testing.B) {
 			{"binary", "", "none"}, {"binary-zstd", "", "zstd"}, {"json", "application/json", "none"}, {"records", codec.RecordsType, "none"},
 		} {
 			b.Run(fmt.Sprintf("%s/%d", c.name, size), func(b *testing.B) {
-				topics := &fakeTopics{}
-				topic := topics.create("t", 12)
+				topics := &consumingtest.Topics{}
+				topic := topics.Create("t", 12)
 				logs := newEndlessLogs(topic, size)
-				w := &testBroker{t: b, topics: topics, logs: logs.fakeLogs, kv: newFakeKV(), lead: &fakeLead{version: 1}}
-				w.cfg = Config{Topics: w.topics, Logs: logs, Appender: logs, KV: w.kv, Leadership: w.lead}
+				w := &testBroker{t: b, topics: topics, logs: logs.Logs, kv: consumingtest.NewKV(), lead: &fakeLead{version: 1}}
+				w.cfg = testConfig{Topics: w.topics, Logs: logs, Config: Config{Appender: logs, KV: w.kv}, viewConfig: viewConfig{Leadership: w.lead}}
 				w.http.Compress = c.compression == "zstd"
 				w.open()
 				w.register("c", "g", earliest, "t")
@@ -117,7 +118,7 @@ func BenchmarkPoll(b *testing.B) {
 // BenchmarkCommit is what moving one position costs until it is to be written, with a thousand groups beside.
 func BenchmarkCommit(b *testing.B) {
 	w := newTestBroker(b)
-	topic := w.topics.create("t", 1)
+	topic := w.topics.Create("t", 1)
 	w.produce(topic, 0, "v")
 	tp := w.s.store.Topic(topic)
 	for i := range 1000 {
@@ -132,7 +133,7 @@ func BenchmarkCommit(b *testing.B) {
 // BenchmarkAdvance is what a group costs the store for each round: with and without a poll that waits.
 func BenchmarkAdvance(b *testing.B) {
 	w := newTestBroker(b)
-	topic := w.topics.create("t", 12)
+	topic := w.topics.Create("t", 12)
 	for g := range 10 {
 		w.register(fmt.Sprint("c", g), fmt.Sprint("g", g), latest, "t")
 	}
@@ -150,7 +151,7 @@ func BenchmarkEmptyPoll(b *testing.B) {
 			names := make([]string, topics)
 			for i := range names {
 				names[i] = fmt.Sprint("topic-", i)
-				w.topics.create(names[i], 24)
+				w.topics.Create(names[i], 24)
 			}
 			w.register("c", "g", latest, names...)
 			req := httptest.NewRequest(http.MethodPost, "/v1/consumer/poll?consumerId=c", nil)

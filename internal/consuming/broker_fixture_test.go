@@ -15,9 +15,14 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/rs/zerolog"
 	"go.uber.org/goleak"
 
 	_ "github.com/skeinmq/skein/internal/base/testgc"
+	"github.com/skeinmq/skein/internal/consuming/clusterview"
+	"github.com/skeinmq/skein/internal/consuming/consumingtest"
+	"github.com/skeinmq/skein/internal/consuming/offsets"
+	"github.com/skeinmq/skein/internal/consuming/read"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/transport/consumehttp"
@@ -29,22 +34,63 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m)
 }
 
+// testConfig configures a Service together with its view of the cluster and its read service.
+type testConfig struct {
+	Config
+	viewConfig
+	readConfig
+
+	// These hide the fields of the same name above.
+	Topics interface {
+		offsets.Topics
+		clusterview.Topics
+	}
+	Logs   Logs
+	Logger zerolog.Logger
+}
+
+type (
+	viewConfig = clusterview.Config
+	readConfig = read.Config
+)
+
+// newService wires a Service as package node does.
+func (c testConfig) newService(t testing.TB, peers consumehttp.PeerClient) *Service {
+	t.Helper()
+	view, reads, cfg, registry := c.viewConfig, c.readConfig, c.Config, prometheus.NewRegistry()
+	var err error
+	view.Topics, view.Logs, view.Logger = c.Topics, c.Logs, c.Logger
+	if cfg.Cluster, err = clusterview.New(view); err != nil {
+		t.Fatal(err)
+	}
+	reads.Cluster, reads.Forwarder, reads.Logger, reads.Registerer = cfg.Cluster, peers, c.Logger, registry
+	if cfg.Reads, err = read.New(reads); err != nil {
+		t.Fatal(err)
+	}
+	cfg.Topics, cfg.Logs, cfg.Forwarder, cfg.Logger, cfg.Registerer = c.Topics, c.Logs, peers, c.Logger, registry
+	s, err := New(cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return s
+}
+
 // testBroker is a broker reduced to what this package sees of it.
 type testBroker struct {
 	t      testing.TB
-	topics *fakeTopics
-	logs   *fakeLogs
-	kv     *fakeKV
+	topics *consumingtest.Topics
+	logs   *consumingtest.Logs
+	kv     *consumingtest.KV
 	lead   *fakeLead
 	s      *Service
 	h      http.Handler
-	cfg    Config
+	cfg    testConfig
 	http   consumehttp.Config
 }
 
-func newTestBroker(t testing.TB, change ...func(*Config)) *testBroker {
-	w := &testBroker{t: t, topics: &fakeTopics{}, logs: newFakeLogs(), kv: newFakeKV(), lead: &fakeLead{version: 1}}
-	w.cfg = Config{Topics: w.topics, Logs: w.logs, Appender: w.logs, KV: w.kv, Leadership: w.lead}
+func newTestBroker(t testing.TB, change ...func(*testConfig)) *testBroker {
+	w := &testBroker{t: t, topics: &consumingtest.Topics{}, logs: consumingtest.NewLogs(), kv: consumingtest.NewKV(), lead: &fakeLead{version: 1}}
+	w.cfg = testConfig{Topics: w.topics, Logs: w.logs, Config: Config{Appender: w.logs, KV: w.kv}, viewConfig: viewConfig{Leadership: w.lead}}
 	for _, fn := range change {
 		fn(&w.cfg)
 	}
@@ -56,20 +102,17 @@ func newTestBroker(t testing.TB, change ...func(*Config)) *testBroker {
 func (w *testBroker) open() {
 	w.t.Helper()
 	cfg := w.cfg
-	cfg.Registerer = prometheus.NewRegistry()
 	one := clusterOfOne{Leadership: cfg.Leadership}
-	cfg.Cluster = Cluster{Lease: one, Quorum: one, Leaders: one, Generations: one, Peers: one, Gossiper: gossiper{one}, Forwarder: consumehttp.PeerClient{}, Remote: one, Standalone: true}
-	s, err := New(cfg)
-	if err != nil {
-		w.t.Fatal(err)
-	}
+	cfg.Lease, cfg.Quorum, cfg.Leaders, cfg.Peers, cfg.Standalone = one, one, one, one, true
+	cfg.Generations, cfg.Gossiper, cfg.Remote = one, gossiper{one}, one
+	s := cfg.newService(w.t, consumehttp.PeerClient{})
 	w.s, w.h = s, w.router(s)
 }
 
 // router serves s over the HTTP transport.
 func (w *testBroker) router(s *Service) http.Handler {
 	cfg, r := w.http, httpd.NewRouter()
-	cfg.Groups, cfg.Offsets, cfg.Fetcher, cfg.Streams = s.Coordinator, s.Coordinator, s.Fetcher, s.Streamer
+	cfg.Groups, cfg.Offsets, cfg.Fetcher, cfg.Streams = s.Coordinator, s.Coordinator, s.reads, s.Streamer
 	consumehttp.New(cfg).Register(r)
 	return r
 }
@@ -77,8 +120,8 @@ func (w *testBroker) router(s *Service) http.Handler {
 // restart is a crash, or a clean stop if flush was called before, and a start under the next generation.
 func (w *testBroker) restart() {
 	w.t.Helper()
-	w.logs.restart()
-	w.lead.set(w.logs.version, nil)
+	w.logs.Restart()
+	w.lead.set(w.logs.Version, nil)
 	w.open()
 }
 
@@ -120,7 +163,7 @@ func (w *testBroker) produce(t topology.Topic, p topology.Partition, values ...s
 	for i, v := range values {
 		records[i] = recordbatch.Record{Timestamp: 1_700_000_000_000 + int64(i), Key: []byte("k"), Value: []byte(v)}
 	}
-	w.logs.add(t.Log(p), records...)
+	w.logs.Add(t.Log(p), records...)
 }
 
 // reply is an answer to a request.
@@ -255,4 +298,27 @@ func (w *testBroker) withWriteTimeout(d time.Duration) *testBroker {
 	w.http.WriteTimeout = d
 	w.h = w.router(w.s)
 	return w
+}
+
+// reservedMemory returns the bytes reserved for local and proxied responses.
+func (w *testBroker) reservedMemory() int64 {
+	return w.s.reader.Memory.Used() + w.s.reads.Proxied.Used()
+}
+
+// queuedForMemory returns the number of requests that wait for memory.
+func (w *testBroker) queuedForMemory() int64 {
+	return w.s.reader.Memory.Queued() + w.s.reads.Proxied.Queued()
+}
+
+// gauge returns the value of a gauge without labels.
+func (w *testBroker) gauge(name string) float64 {
+	w.t.Helper()
+	families, err := w.s.cfg.Registerer.(prometheus.Gatherer).Gather()
+	for _, f := range families {
+		if f.GetName() == name {
+			return f.GetMetric()[0].GetGauge().GetValue()
+		}
+	}
+	w.t.Fatalf("no metric %s: %v", name, err)
+	return 0
 }

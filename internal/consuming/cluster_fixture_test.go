@@ -15,9 +15,10 @@ import (
 	"time"
 
 	"github.com/google/uuid"
-	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/skeinmq/skein/internal/base/wait"
+	"github.com/skeinmq/skein/internal/consuming/clusterview"
+	"github.com/skeinmq/skein/internal/consuming/consumingtest"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -29,8 +30,8 @@ import (
 // testCluster is three services over one replicated store, and what they see of each other.
 type testCluster struct {
 	t       testing.TB
-	topics  *fakeTopics
-	logs    *fakeLogs
+	topics  *consumingtest.Topics
+	logs    *consumingtest.Logs
 	brokers []*clusterBroker
 
 	mu      sync.Mutex
@@ -70,9 +71,9 @@ type clusterBroker struct {
 	copied    map[topology.LogID]topology.Offset  // unless empty: it is none any more, and has what lies below
 }
 
-// knownTopics is the catalogue as one broker knows it.
+// knownTopics is the catalogue as one broker knows it. Find still succeeds, because it asks the leader.
 type knownTopics struct {
-	*fakeTopics
+	*consumingtest.Topics
 	m *clusterBroker
 }
 
@@ -83,28 +84,22 @@ func (k knownTopics) Lookup(name string) (topology.Topic, bool) {
 	if ignorant {
 		return topology.Topic{}, false
 	}
-	return k.fakeTopics.Lookup(name)
+	return k.Topics.Lookup(name)
 }
 
-// Find implements TopicFinder: somebody else knows.
-func (k knownTopics) Find(_ context.Context, name string) (topology.Topic, error) {
-	if t, ok := k.fakeTopics.Lookup(name); ok {
-		return t, nil
-	}
-	return topology.Topic{}, topology.ErrUnknownTopic
-}
-
-func newTestCluster(t testing.TB, change ...func(*Config)) *testCluster {
+func newTestCluster(t testing.TB, change ...func(*testConfig)) *testCluster {
 	r := &testCluster{
-		t: t, topics: &fakeTopics{}, logs: newFakeLogs(), leaders: [3]topology.Ordinal{0, 1, 2}, version: [3]topology.Version{1, 1, 1},
+		t: t, topics: &consumingtest.Topics{}, logs: consumingtest.NewLogs(), leaders: [3]topology.Ordinal{0, 1, 2}, version: [3]topology.Version{1, 1, 1},
 		begins: map[topology.LogID]topology.Offset{}, down: map[topology.Ordinal]bool{},
 	}
 	for i := range 3 {
 		m := &clusterBroker{r: r, self: topology.Ordinal(i), missing: map[topology.LogID]data.OffsetRange{}, broken: map[topology.LogID]data.OffsetRange{}}
-		m.testBroker = &testBroker{t: t, topics: r.topics, logs: r.logs, kv: newFakeKV()}
-		m.cfg = Config{RetryTimeout: 300 * time.Millisecond, AckGrace: time.Millisecond, Topics: knownTopics{r.topics, m}, Logs: m, Appender: m, KV: m.kv, Leadership: m, Cluster: Cluster{
-			Self: m.self, Lease: m, Quorum: m, Leaders: m, Generations: m, Peers: m, Gossiper: gossiper{m}, Forwarder: consumehttp.PeerClient{Transport: m}, Remote: m,
-		}}
+		m.testBroker = &testBroker{t: t, topics: r.topics, logs: r.logs, kv: consumingtest.NewKV()}
+		m.cfg = testConfig{
+			Topics: knownTopics{r.topics, m}, Logs: m, readConfig: readConfig{Remote: m},
+			Config:     Config{AckGrace: time.Millisecond, Appender: m, KV: m.kv, Generations: m, Gossiper: gossiper{m}},
+			viewConfig: viewConfig{RetryTimeout: 300 * time.Millisecond, Self: m.self, Leadership: m, Lease: m, Quorum: m, Leaders: m, Peers: m},
+		}
 		for _, fn := range change {
 			fn(&m.cfg)
 		}
@@ -124,12 +119,7 @@ func newTestCluster(t testing.TB, change ...func(*Config)) *testCluster {
 
 // open makes a service on what its database and the logs hold.
 func (m *clusterBroker) open() {
-	cfg := m.cfg
-	cfg.Registerer = prometheus.NewRegistry()
-	s, err := New(cfg)
-	if err != nil {
-		m.t.Fatal(err)
-	}
+	s := m.cfg.newService(m.t, consumehttp.PeerClient{Transport: m})
 	router := m.router(s)
 	m.r.set(func() { m.s, m.h = s, router })
 }
@@ -145,11 +135,11 @@ func (r *testCluster) lead(third int, to topology.Ordinal) {
 	r.set(func() {
 		r.leaders[third] = to
 		r.version[third]++
-		r.logs.mu.Lock()
-		defer r.logs.mu.Unlock()
-		for id, l := range r.logs.logs {
-			r.begins[id] = l.end
-		}
+		r.logs.Locked(func() {
+			for id, l := range r.logs.ByID {
+				r.begins[id] = l.End
+			}
+		})
 	})
 	for _, m := range r.brokers {
 		m.s.LeadershipChanged()
@@ -193,7 +183,7 @@ func (m *clusterBroker) Serve(start token.Token) (topology.Version, error) {
 	defer m.r.mu.Unlock()
 	v, err := m.leadLocked(start)
 	if err == nil && time.Now().Before(m.renewedAt) {
-		return v, ErrLeaseRenewing
+		return v, clusterview.ErrLeaseRenewing
 	}
 	if err == nil && m.unleased {
 		return 0, topology.ErrUnavailable
@@ -448,4 +438,10 @@ func wantOnce(t testing.TB, got map[string]int, want int) {
 			t.Errorf("%s came %d times", v, n)
 		}
 	}
+}
+
+func (*clusterBroker) ReadHeaders(topology.LogID, data.HeaderRead) []data.Batch { return nil }
+
+func (m *clusterBroker) HighWatermark(id topology.LogID) topology.Offset {
+	return m.Info(id).HighWatermark
 }

@@ -64,7 +64,7 @@ func TestOnlyWhatIsAckedIsPassed(t *testing.T) {
 				refused: map[place3]bool{}, rng: rand.New(rand.NewPCG(seed, 5)), trace: []string{fmt.Sprint("seed ", seed)},
 			}
 			defer m.end()
-			m.topic = m.r.topics.create("t", ringPartitions)
+			m.topic = m.r.topics.Create("t", ringPartitions)
 			if _, err := m.r.brokers[0].s.Admin.PatchGroup(t.Context(), "g", []byte(`{"maxDeliveries":0}`)); err != nil {
 				t.Fatal(err)
 			}
@@ -201,7 +201,7 @@ func (m *ringModel) disturb() {
 	case 2:
 		m.logf("broker %d restarts", b.self)
 		b.s.cancelParkedPolls()
-		b.kv.forget()
+		b.kv.Forget()
 		b.open()
 		for third, leader := range m.r.leaders {
 			if leader == b.self {
@@ -237,9 +237,9 @@ func (m *ringModel) failAppends(unable, unknown bool) {
 			return nil
 		}
 	}
-	m.r.logs.mu.Lock()
-	defer m.r.logs.mu.Unlock()
-	m.r.logs.failAppend, m.r.logs.lost = some(unable, topology.ErrUnavailable), some(unknown, topology.ErrOutcomeUnknown)
+	m.r.logs.Locked(func() {
+		m.r.logs.FailAppend, m.r.logs.Lost = some(unable, topology.ErrUnavailable), some(unknown, topology.ErrOutcomeUnknown)
+	})
 }
 
 // dealtWith notes that a member acks what it has up to an answer, or of one partition what lies up to an offset in those.

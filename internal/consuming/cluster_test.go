@@ -29,7 +29,7 @@ func TestPollThroughAnyBroker(t *testing.T) {
 		} {
 			t.Run(fmt.Sprintf("%s, acks %v", name, acks), func(t *testing.T) {
 				r := newTestCluster(t)
-				topic := r.topics.create("t", 12)
+				topic := r.topics.Create("t", 12)
 				r.brokers[0].register("c", "g", earliest, "t")
 				for _, m := range r.brokers {
 					if _, err := m.s.members.find(consumerKey{ID: "c"}, nil); err != nil {
@@ -69,7 +69,7 @@ func (r *testCluster) quiet(id string) {
 // its behalf does not take back what that has given it, nor commit it.
 func TestPollingEachBrokerItself(t *testing.T) {
 	r := newTestCluster(t)
-	topic := r.topics.create("t", 12)
+	topic := r.topics.Create("t", 12)
 	r.brokers[0].register("c", "g", earliest, "t")
 	for _, m := range r.brokers {
 		m.poll("c")
@@ -103,7 +103,7 @@ func TestPollingEachBrokerItself(t *testing.T) {
 // Two members at different brokers: all brokers give each partition to the same one of them.
 func TestMembersAreTheSameEverywhere(t *testing.T) {
 	r := newTestCluster(t)
-	topic := r.topics.create("t", 12)
+	topic := r.topics.Create("t", 12)
 	r.brokers[0].register("b", "g", earliest, "t")
 	r.brokers[2].register("a", "g", earliest, "t")
 	var first []string
@@ -135,7 +135,7 @@ func TestMembersAreTheSameEverywhere(t *testing.T) {
 func TestMembershipIsRepaired(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newTestCluster(t)
-		r.topics.create("t", 12)
+		r.topics.Create("t", 12)
 		stop := r.run()
 		defer func() { stop() }()
 		synctest.Wait() // they have asked one another
@@ -205,7 +205,7 @@ func TestMembershipIsRepaired(t *testing.T) {
 func TestMembersThatLeaveSoonerWhenSilent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newTestCluster(t)
-		r.topics.create("t", 12)
+		r.topics.Create("t", 12)
 		stop := r.run()
 		defer func() { stop() }()
 		r.brokers[0].register("patient", "g", earliest, "t")
@@ -240,7 +240,7 @@ func TestMembersThatLeaveSoonerWhenSilent(t *testing.T) {
 func TestQuietMembersAreRarelyGossiped(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newTestCluster(t)
-		r.topics.create("t", 12)
+		r.topics.Create("t", 12)
 		stop := r.run()
 		defer stop()
 		const members = 30
@@ -287,7 +287,7 @@ func TestQuietMembersAreRarelyGossiped(t *testing.T) {
 func TestLongPollThroughAnotherBroker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newTestCluster(t)
-		topic := r.topics.create("t", 1)
+		topic := r.topics.Create("t", 1)
 		r.brokers[2].register("c", "g", earliest, "t")
 		done := make(chan reply)
 		go func() { done <- r.brokers[2].poll("c", "wait=20s", "ack=none") }()
@@ -312,7 +312,7 @@ func TestLongPollThroughAnotherBroker(t *testing.T) {
 // What a client has not got whole comes again, also where another broker had it.
 func TestCutResponseOfAnotherBroker(t *testing.T) {
 	r := newTestCluster(t)
-	topic := r.topics.create("t", 1)
+	topic := r.topics.Create("t", 1)
 	r.brokers[1].register("c", "g", earliest, "t")
 	r.brokers[0].produce(topic, 0, "1")
 	req := httptest.NewRequest("POST", "/v1/consumer/poll?consumerId=c", nil)
@@ -347,7 +347,7 @@ func (c *cutBody) Write([]byte) (int, error) { return 0, errors.New("the client 
 func TestLossyCluster(t *testing.T) {
 	for seed := range uint64(8) {
 		r := newTestCluster(t)
-		topic := r.topics.create("t", 12)
+		topic := r.topics.Create("t", 12)
 		r.brokers[0].register("c", "g", earliest, "t")
 		n := seed
 		lossy := func(topology.Ordinal, string) error {
@@ -392,7 +392,7 @@ func FuzzPeerCalls(f *testing.F) {
 	f.Add(callSettle, []byte(`{"id":"c","durable":true}`))
 	f.Fuzz(func(t *testing.T, name string, body []byte) {
 		r := newTestCluster(t)
-		r.topics.create("t", 3)
+		r.topics.Create("t", 3)
 		if h := peerHandlers(r.brokers[0].s)[name]; h != nil {
 			_, _ = h(t.Context(), 1, body)
 		}
@@ -408,7 +408,7 @@ func FuzzPeerCalls(f *testing.F) {
 // leaders of all of them.
 func TestAdminOfAllBrokers(t *testing.T) {
 	r := newTestCluster(t)
-	topic := r.topics.create("t", 12)
+	topic := r.topics.Create("t", 12)
 	r.produceAll(topic, "a")
 	r.produceAll(topic, "b")
 	r.brokers[0].register("c", "g", earliest, "t")
@@ -468,7 +468,7 @@ func TestAdminOfAllBrokers(t *testing.T) {
 // leads, and nothing is asked of others for it.
 func TestConnectionsGetWhatTheirBrokerLeads(t *testing.T) {
 	r := newTestCluster(t)
-	topic := r.topics.create("t", 12)
+	topic := r.topics.Create("t", 12)
 	r.produceAll(topic, "v")
 	got := map[string]int{}
 	for i, m := range r.brokers {
@@ -504,7 +504,7 @@ func TestConnectionsGetWhatTheirBrokerLeads(t *testing.T) {
 func TestNewestPollWinsEverywhere(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newTestCluster(t)
-		topic := r.topics.create("t", 12)
+		topic := r.topics.Create("t", 12)
 		r.brokers[2].register("c", "g", earliest, "t")
 		older, newer := make(chan reply), make(chan reply)
 		go func() { older <- r.brokers[2].poll("c", "wait=20s", "ack=none") }()
@@ -535,7 +535,7 @@ func TestNewestPollWinsEverywhere(t *testing.T) {
 // docs/wire.md: a goodbye is answered 200 whoever else does not answer, and says where a commit is not known to be done.
 func TestLeaveWhileABrokerIsSilent(t *testing.T) {
 	r := newTestCluster(t)
-	r.topics.create("t", 12)
+	r.topics.Create("t", 12)
 	r.brokers[0].register("c", "g", earliest, "t")
 	r.set(func() {
 		r.fault = func(to topology.Ordinal, call string) error {

@@ -8,6 +8,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/skeinmq/skein/internal/consuming/clusterview"
 	"github.com/skeinmq/skein/internal/consuming/offsets"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -17,7 +18,6 @@ import (
 // passes checkHeld, and commitOffset then writes it to the offset store.
 type committer struct {
 	*env
-	settings *settingsStore
 	assigner *assigner
 
 	events eventAcker
@@ -231,8 +231,8 @@ func (cm *committer) checkHeld(d *delivery, ses *session) error {
 	if ses.closed || !d.isCurrent() {
 		return core.ErrRevoked
 	}
-	v, err := cm.cluster.lease(d.start)
-	if errors.Is(err, ErrLeaseRenewing) {
+	v, err := cm.cluster.Lease.Serve(d.start)
+	if errors.Is(err, clusterview.ErrLeaseRenewing) {
 		err = nil // the offset log fences the commit, and a rejection would cause duplicates
 	}
 	switch {

@@ -26,7 +26,7 @@ func TestCommitsInParts(t *testing.T) {
 		for _, polled := range []int{0, 1} {
 			t.Run(fmt.Sprintf("polled at %d, committed at %d", polled, asked), func(t *testing.T) {
 				r := newTestCluster(t)
-				topic := r.topics.create("t", 1)
+				topic := r.topics.Create("t", 1)
 				m := r.brokers[asked]
 				r.brokers[0].register("c", "g", earliest, "t")
 				r.brokers[0].produce(topic, 0, "1", "2", "3")
@@ -62,7 +62,7 @@ func TestCommitsInParts(t *testing.T) {
 // A commit that failed is no success when it is asked for again, as long as the answer is open.
 func TestCommitAgainAfterAFailure(t *testing.T) {
 	r := newTestCluster(t)
-	topic := r.topics.create("t", 1)
+	topic := r.topics.Create("t", 1)
 	r.brokers[1].register("c", "g", earliest, "t")
 	r.brokers[0].produce(topic, 0, "1", "2")
 	r.brokers[1].want(r.brokers[1].poll("c", "ack=none"), "t@0=1", "t@1=2")
@@ -91,7 +91,7 @@ func TestCommitAgainAfterAFailure(t *testing.T) {
 // A broker may have handed on an answer and not know that the consumer polled others since, which commits then are about.
 func TestCommitAfterPollsElsewhere(t *testing.T) {
 	r := newTestCluster(t)
-	topic := r.topics.create("t", 1)
+	topic := r.topics.Create("t", 1)
 	r.brokers[0].register("c", "g", earliest, "t")
 	r.brokers[0].produce(topic, 0, "1", "2")
 	r.brokers[1].poll("c", "ack=none")
@@ -118,7 +118,7 @@ func TestRegisteredAgain(t *testing.T) {
 			for next := range 3 {
 				t.Run(fmt.Sprintf("polled at %d, registered at %d, then asks %d", polled, registered, next), func(t *testing.T) {
 					r := newTestCluster(t)
-					topic := r.topics.create("t", 1)
+					topic := r.topics.Create("t", 1)
 					r.brokers[0].register("c", "g", earliest, "t")
 					r.brokers[0].produce(topic, 0, "1", "2")
 					id := r.brokers[polled].poll("c").header.Get(pollIDHeader)
@@ -151,7 +151,7 @@ func TestRegisteredAgain(t *testing.T) {
 // One that registers again, as after a 409 of one broker, and names its answers, gets nothing twice.
 func TestRegisteredAgainWithAck(t *testing.T) {
 	r := newTestCluster(t)
-	topic := r.topics.create("t", 1)
+	topic := r.topics.Create("t", 1)
 	r.brokers[0].register("c", "g", earliest, "t")
 	r.brokers[0].produce(topic, 0, "1", "2")
 	id := r.brokers[1].poll("c", "ack=none").header.Get(pollIDHeader)
@@ -168,7 +168,7 @@ func TestNackOfTheLastResponse(t *testing.T) {
 		for polled := range 3 {
 			t.Run(fmt.Sprintf("polled at %d, nacked at %d", polled, asked), func(t *testing.T) {
 				r := newTestCluster(t)
-				topic := r.topics.create("t", 1)
+				topic := r.topics.Create("t", 1)
 				r.brokers[0].register("c", "g", earliest, "t")
 				r.brokers[0].produce(topic, 0, "1", "2")
 				r.brokers[asked].poll("c", "ack=none") // an older answer, which it may remember
@@ -190,7 +190,7 @@ func TestNackOfTheLastResponse(t *testing.T) {
 
 func TestRejectedCommitFailsAgain(t *testing.T) {
 	r := newTestCluster(t)
-	topic, b := r.topics.create("t", 1), r.brokers[0]
+	topic, b := r.topics.Create("t", 1), r.brokers[0]
 	b.register("c", "g", earliest, "t")
 	b.produce(topic, 0, "1")
 	id := b.poll("c").header.Get(pollIDHeader)

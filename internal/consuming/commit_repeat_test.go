@@ -13,7 +13,7 @@ import (
 func TestRepeatedCommitWaitsForAStalledWrite(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newTestBroker(t)
-		topic := w.topics.create("t", 1)
+		topic := w.topics.Create("t", 1)
 		w.register("c", "g", earliest, "t")
 		w.produce(topic, 0, "1")
 		id := w.poll("c").id()
@@ -23,7 +23,7 @@ func TestRepeatedCommitWaitsForAStalledWrite(t *testing.T) {
 			defer cancel()
 			return w.do(ctx, "POST", "/v1/consumer/commit?consumerId=c&ack="+id, "", "").status
 		}
-		w.logs.hold = make(chan struct{})
+		w.logs.Hold = make(chan struct{})
 		go func() { _ = w.s.store.FlushDirty(t.Context()) }()
 		synctest.Wait()
 		for attempt := range 2 {
@@ -31,7 +31,7 @@ func TestRepeatedCommitWaitsForAStalledWrite(t *testing.T) {
 				t.Errorf("attempt %d returned %d before the offset was written", attempt, status)
 			}
 		}
-		close(w.logs.hold)
+		close(w.logs.Hold)
 		synctest.Wait()
 		if status := commit(); status != http.StatusNoContent {
 			t.Errorf("got %d after the write", status)
@@ -41,7 +41,7 @@ func TestRepeatedCommitWaitsForAStalledWrite(t *testing.T) {
 
 func TestRepeatedAckOfAPartlyCommittedResponse(t *testing.T) {
 	w := newTestBroker(t)
-	topic := w.topics.create("t", 2)
+	topic := w.topics.Create("t", 2)
 	w.register("c", "g", earliest, "t")
 	for p := range topology.Partition(2) {
 		w.produce(topic, p, "1")

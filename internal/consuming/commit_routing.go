@@ -74,7 +74,7 @@ func (ar *ackRouter) commitResponse(ctx context.Context, ses *session, q core.Ac
 func (ar *ackRouter) commitOnLeave(ctx context.Context, ses *session, ack core.Ack) error {
 	var unsettled error
 	if ack.Kind == core.AckLast {
-		soon, cancel := context.WithTimeout(ctx, ar.cfg.PeerTimeout)
+		soon, cancel := context.WithTimeout(ctx, ar.cluster.PeerTimeout)
 		_, unsettled = ar.settlePeers(soon, ses, settleRequest{Durable: true})
 		cancel()
 		if errors.Is(unsettled, errNoQuorum) {

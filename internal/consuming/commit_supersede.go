@@ -97,9 +97,9 @@ func (ar *ackRouter) supersedeEverywhere(ctx context.Context, ses *session, acke
 	if ses.soleEntry.Swap(true) && acked != core.AckRepeated && acked != core.AckUnknown {
 		return
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), ar.cfg.PeerTimeout)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), ar.cluster.PeerTimeout)
 	defer cancel()
-	ar.cluster.broadcast(ctx, ar.cluster.call(callSupersede), supersedeRequest{ses.key(), ar.advanceEpoch(ses)}, func(peer topology.Ordinal, _ []byte, err error) {
+	ar.cluster.Broadcast(ctx, ar.cluster.Sender(callSupersede), supersedeRequest{ses.key(), ar.advanceEpoch(ses)}, func(peer topology.Ordinal, _ []byte, err error) {
 		if err != nil { // see step 3, which also covers brokers that predate this call
 			ar.log.Debug().Err(err).Int("peer", int(peer)).Str("consumer", ses.id).Msg("cannot supersede responses at a peer")
 		}

@@ -34,7 +34,7 @@ func TestImplicitCommitSkipsSupersededResponses(t *testing.T) {
 					synctest.Test(t, func(t *testing.T) {
 						r := newTestCluster(t)
 						first, second, third := r.brokers[route/9], r.brokers[route/3%3], r.brokers[route%3]
-						topic := r.topics.create("t", 3)
+						topic := r.topics.Create("t", 3)
 						first.register("c", "g", earliest, "t")
 						first.produce(topic, 0, "0")
 						first.want(first.poll("c", "ack=none"), "t@0=0")
@@ -62,7 +62,7 @@ func TestReleaseThatABrokerMissed(t *testing.T) {
 	for _, release := range []string{"poll", "commit"} {
 		for entry := range 3 {
 			r := newTestCluster(t)
-			topic, b := r.topics.create("t", 1), r.brokers[0]
+			topic, b := r.topics.Create("t", 1), r.brokers[0]
 			b.register("c", "g", earliest, "t")
 			b.produce(topic, 0, "0")
 			b.want(b.poll("c"), "t@0=0")
@@ -78,7 +78,7 @@ func TestReleaseThatABrokerMissed(t *testing.T) {
 func TestBareNackReachesTheLastResponse(t *testing.T) {
 	for entry := range 3 {
 		r := newTestCluster(t)
-		topic := r.topics.create("t", 3)
+		topic := r.topics.Create("t", 3)
 		r.brokers[0].register("c", "g", earliest, "t")
 		r.brokers[0].produce(topic, 0, "0")
 		r.brokers[0].want(r.brokers[0].poll("c"), "t@0=0")
@@ -97,7 +97,7 @@ func TestBareNackAfterABrokerMissedAPoll(t *testing.T) {
 		for entry := range 3 {
 			t.Run(fmt.Sprintf("%s/%d", ack, entry), func(t *testing.T) {
 				r := newTestCluster(t)
-				topic, old, b := r.topics.create("t", 3), r.brokers[0], r.brokers[1]
+				topic, old, b := r.topics.Create("t", 3), r.brokers[0], r.brokers[1]
 				old.register("c", "g", earliest, "t")
 				old.produce(topic, 0, "0")
 				old.want(old.poll("c"), "t@0=0")
@@ -117,7 +117,7 @@ func TestBareNackAfterABrokerMissedAPoll(t *testing.T) {
 
 func TestBareNackOfALocalPollStaysLocal(t *testing.T) {
 	r := newTestCluster(t)
-	topic, a, b := r.topics.create("t", 3), r.brokers[0], r.brokers[1]
+	topic, a, b := r.topics.Create("t", 3), r.brokers[0], r.brokers[1]
 	a.register("c", "g", earliest, "t")
 	a.produce(topic, 0, "0")
 	b.produce(topic, 1, "1")
@@ -130,7 +130,7 @@ func TestBareNackOfALocalPollStaysLocal(t *testing.T) {
 
 func TestPartialCommitAfterABrokerMissedARelease(t *testing.T) {
 	r := newTestCluster(t)
-	topic, b := r.topics.create("t", 1), r.brokers[0]
+	topic, b := r.topics.Create("t", 1), r.brokers[0]
 	b.register("c", "g", earliest, "t")
 	b.produce(topic, 0, "0")
 	b.want(b.poll("c"), "t@0=0")

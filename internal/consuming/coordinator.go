@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 
+	"github.com/skeinmq/skein/internal/consuming/groupadmin"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
@@ -19,7 +20,7 @@ type Coordinator struct {
 	dispatcher *dispatcher
 	acks       *ackRouter
 	proxy      *pollProxy
-	admin      *Admin
+	admin      *groupadmin.Admin
 }
 
 // Join implements core.Groups.
@@ -55,7 +56,7 @@ func (co *Coordinator) Poll(ctx context.Context, c core.Caller, r core.PollReque
 	}
 	defer leave()
 	q := &pollQuery{PollRequest: r}
-	q.Clamp(co.cfg.limits())
+	q.Clamp(co.reads.Limits)
 	if c.Via == nil && ses.explicit.Load() { // only implicit-mode clients expect one batch per partition
 		q.Batching = cmp.Or(q.Batching, core.BatchesAll)
 	}
@@ -128,7 +129,7 @@ func (co *Coordinator) Committed(ctx context.Context, _ core.Caller, group strin
 	if err := topology.CheckName("group", group); err != nil {
 		return nil, err
 	}
-	stored, err := co.admin.listOffsets(ctx, group)
+	stored, err := co.admin.ListOffsets(ctx, group)
 	for _, p := range stored {
 		list = append(list, core.PartitionOffset{Topic: p.Topic.Name, Partition: p.Partition, Offset: p.Offset})
 	}
@@ -203,8 +204,4 @@ func (co *Coordinator) session(ctx context.Context, c core.Consumer) (ses *sessi
 // shouldProxy reports whether a request also covers partitions that peers lead.
 func (co *Coordinator) shouldProxy(ctx context.Context, ses *session) bool {
 	return !co.cfg.Cluster.Standalone && ses.conn == nil && !fromPeer(ctx)
-}
-
-func (c *Config) limits() core.FetchLimits {
-	return core.FetchLimits{Wait: c.MaxWait, MaxBytes: c.MaxBytes, MaxRecords: c.MaxRecords}
 }

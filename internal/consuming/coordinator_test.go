@@ -15,7 +15,7 @@ import (
 
 func TestCoreOperationsNeedNoTransport(t *testing.T) {
 	w := newTestBroker(t)
-	topic := w.topics.create("t", 1)
+	topic := w.topics.Create("t", 1)
 	w.produce(topic, 0, "1", "2")
 	ctx, caller, consumer, groups := t.Context(), core.Caller{}, core.Consumer{ID: "c"}, w.s.Coordinator
 	join := core.JoinRequest{ID: "c", Group: "g", Topics: []string{"t"}, Policy: core.ResetEarliest, Explicit: true}
@@ -46,7 +46,7 @@ func TestCoreOperationsNeedNoTransport(t *testing.T) {
 	if want := []core.PartitionOffset{{Topic: "t", Offset: 2}}; err != nil || !slices.Equal(got, want) {
 		t.Errorf("committed offsets are %v (%v), want %v", got, err, want)
 	}
-	if err := w.s.Fetcher.Fetch(ctx, caller, core.FetchRequest{Topic: topic, Partition: 1}, nil); !errors.Is(err, topology.ErrInvalid) {
+	if err := w.s.reads.Fetch(ctx, caller, core.FetchRequest{Topic: topic, Partition: 1}, nil); !errors.Is(err, topology.ErrInvalid) {
 		t.Errorf("fetch of an unknown partition: %v", err)
 	}
 }

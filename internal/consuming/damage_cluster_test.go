@@ -14,7 +14,7 @@ import (
 func TestDamagedRecordsComeFromReplicas(t *testing.T) {
 	r := newTestCluster(t)
 	m := r.brokers[0]
-	topic := r.topics.create("t", 1)
+	topic := r.topics.Create("t", 1)
 	m.register("c", "g", earliest, "t")
 	for _, v := range []string{"0", "1", "2", "3", "4", "5"} {
 		m.produce(topic, 0, v)
@@ -46,7 +46,7 @@ func TestDamagedRecordsComeFromReplicas(t *testing.T) {
 func TestDamagedPositionsComeFromOthers(t *testing.T) {
 	for _, missing := range []bool{false, true} {
 		r := newTestCluster(t)
-		topic := r.topics.create("t", 1)
+		topic := r.topics.Create("t", 1)
 		r.brokers[0].register("c", "g", latest, "t")
 		r.brokers[0].produce(topic, 0, "0")
 		r.brokers[0].produce(topic, 0, "1")
@@ -80,7 +80,7 @@ func TestDamagedPositionsComeFromOthers(t *testing.T) {
 // newDamagedCluster returns a cluster that has lost the first of the given records of topic t.
 func newDamagedCluster(t *testing.T, records int) *testCluster {
 	r := newTestCluster(t)
-	topic, m := r.topics.create("t", 1), r.brokers[0]
+	topic, m := r.topics.Create("t", 1), r.brokers[0]
 	for i := range records {
 		m.produce(topic, 0, fmt.Sprint(i))
 	}

@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/skeinmq/skein/internal/consuming/deadletter"
 	"github.com/skeinmq/skein/internal/consuming/offsets"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -39,7 +40,7 @@ func (w *testBroker) configureGroup(group, patch string) {
 // broker react. It returns the topic and the poll ID.
 func (w *testBroker) nackValues(settings string, values ...string) (topology.Topic, string) {
 	w.t.Helper()
-	topic := w.topics.create("t", 1)
+	topic := w.topics.Create("t", 1)
 	w.configureGroup("g", settings)
 	w.register("c", "g", earliest, "t")
 	w.produce(topic, 0, values...)
@@ -67,9 +68,9 @@ func TestStuckDeadLettersAreVisibleAndBlockNoOthers(t *testing.T) {
 			}
 			return nil
 		}}
-		r := newTestCluster(t, func(c *Config) { c.DeadLetters = yard })
+		r := newTestCluster(t, func(c *testConfig) { c.DeadLetters = yard })
 		defer r.run()()
-		const stuck = 3 * deadLetterFailures
+		const stuck = 50 // several times the failures that end a pass
 		r.brokers[0].nackValues(`{"maxDeliveries":1}`, append(slices.Repeat([]string{"stuck"}, stuck), "1", "2")...)
 		check := func(written int, want topology.DeadLetterStatus) {
 			t.Helper()
@@ -80,7 +81,7 @@ func TestStuckDeadLettersAreVisibleAndBlockNoOthers(t *testing.T) {
 		}
 		check(2, topology.DeadLetterStatus{StuckDeadLetters: stuck, DeadLetterError: "no leader"})
 		repaired.Store(true)
-		time.Sleep(3 * deadLetterRetryDelay)
+		time.Sleep(6 * time.Second) // three attempts
 		check(stuck+2, topology.DeadLetterStatus{})
 	})
 }
@@ -93,10 +94,10 @@ func TestOversizedDeadLetterBecomesReference(t *testing.T) {
 			}
 			return nil
 		}}
-		w := newTestBroker(t, func(c *Config) { c.DeadLetters = yard })
+		w := newTestBroker(t, func(c *testConfig) { c.DeadLetters = yard })
 		defer w.run()()
 		w.nackValues(`{"maxDeliveries":1}`, "huge")
-		if yard.count() != 1 || letterHeader(yard.letters[0], dlqOmitted) != "5" || letterHeader(yard.letters[0], dlqOffset) != "0" {
+		if yard.count() != 1 || letterHeader(yard.letters[0], deadletter.HeaderOmitted) != "5" || letterHeader(yard.letters[0], deadletter.HeaderOffset) != "0" {
 			t.Errorf("dead letters: %+v", yard.letters)
 		}
 	})
@@ -118,11 +119,11 @@ func TestDeadLetterCyclesEnd(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				yard := &filteredLetters{}
-				w := newTestBroker(t, func(c *Config) { c.DeadLetters = yard })
-				topics := map[string]topology.Topic{"a": w.topics.create("a", 1), "b": w.topics.create("b", 1), sink: w.topics.create(sink, 1)}
+				w := newTestBroker(t, func(c *testConfig) { c.DeadLetters = yard })
+				topics := map[string]topology.Topic{"a": w.topics.Create("a", 1), "b": w.topics.Create("b", 1), sink: w.topics.Create(sink, 1)}
 				yard.before = func(name string, r recordbatch.Record) error {
 					topic := topics[name]
-					w.logs.add(topic.Log(0), r)
+					w.logs.Add(topic.Log(0), r)
 					return nil
 				}
 				defer w.run()()
@@ -131,7 +132,7 @@ func TestDeadLetterCyclesEnd(t *testing.T) {
 					w.register(source, source, earliest, source)
 				}
 				_ = yard.before("a", recordbatch.Record{Value: []byte("1"), Headers: []recordbatch.RecordHeader{
-					dlqHeader(dlqPath, tc.path), dlqHeader(dlqPrefix+"sent-back", 0),
+					{Key: deadletter.HeaderPath, Value: []byte(tc.path)}, {Key: deadletter.HeaderSentBack, Value: []byte("0")},
 				}})
 				for range 5 {
 					for source := range tc.targets {
@@ -144,7 +145,7 @@ func TestDeadLetterCyclesEnd(t *testing.T) {
 				if yard.count() == 0 || !slices.Equal(yard.topics, tc.want) || w.s.store.PendingRetries() != 0 {
 					t.Fatalf("written to %v, want %v and no pending retry", yard.topics, tc.want)
 				}
-				if letterHeader(yard.letters[0], dlqPrefix+"sent-back") != "" {
+				if letterHeader(yard.letters[0], deadletter.HeaderSentBack) != "" {
 					t.Error("the letter kept a header that hides it from the CLI")
 				}
 			})
@@ -172,7 +173,7 @@ func TestRepeatedNackWritesOneDeadLetter(t *testing.T) {
 func TestFailoverAfterDeadLetterWrite(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		yard := &filteredLetters{}
-		r := newTestCluster(t, func(c *Config) { c.DeadLetters = yard })
+		r := newTestCluster(t, func(c *testConfig) { c.DeadLetters = yard })
 		var writes atomic.Int32
 		yard.before = func(string, recordbatch.Record) error {
 			if writes.Add(1) == 1 {
@@ -182,7 +183,7 @@ func TestFailoverAfterDeadLetterWrite(t *testing.T) {
 		}
 		defer r.run()()
 		r.brokers[0].nackValues(`{"maxDeliveries":1}`, "1")
-		time.Sleep(3 * loadRetriesDelay)
+		time.Sleep(15 * time.Second) // three times the delay of the background load
 		if writes.Load() != 2 || yard.count() != 1 {
 			t.Errorf("%d writes stored %d dead letters, want 2 and 1", writes.Load(), yard.count())
 		}
@@ -203,7 +204,7 @@ func TestRetentionDeadLettersPendingRetries(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				yard := &graveyard{fail: tc.fail}
 				var skew atomic.Int64
-				w := newTestBroker(t, withGraveyard(yard), func(c *Config) {
+				w := newTestBroker(t, withGraveyard(yard), func(c *testConfig) {
 					c.Now = func() time.Time { return time.Now().Add(time.Duration(skew.Load())) }
 				})
 				stop := w.run()
@@ -241,7 +242,7 @@ func TestDefaultDeadLetterTopicIsValidAndDistinct(t *testing.T) {
 
 func TestNackAcceptsBOMAndDays(t *testing.T) {
 	w := newTestBroker(t)
-	topic := w.topics.create("t", 1)
+	topic := w.topics.Create("t", 1)
 	w.produce(topic, 0, "0")
 	w.register("c", "g", earliest, "t")
 	_, id := w.pollRecords("c", "none")

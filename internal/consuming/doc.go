@@ -1,9 +1,10 @@
-// Package consuming implements consumer groups, fetches and streams behind the interfaces of
-// package core. It opens no connections, stores no records and does not decide leadership.
+// Package consuming implements native consumer groups behind the interfaces of package core: their
+// members, deliveries and commits, which share one lock per group. It opens no connections, stores no
+// records and does not decide leadership.
 //
 // # Components
 //
-// Service assembles these types. Packages assign, fetch and offsets lie below them.
+// Service assembles these types.
 //
 //	Coordinator  coordinator.go      entry point of every group request
 //	registrar    registration.go     joins, and membership gossip
@@ -13,11 +14,18 @@
 //	committer    commit.go, nack.go  commits and nacks of local deliveries
 //	pollProxy    proxy_*.go          polls that span brokers
 //	ackRouter    *_routing.go        commits and nacks that span brokers
-//	redelivery   redelivery.go       due retries and dead letters
 //	Holder       holds.go            commits that wait for an HTTP transaction
-//	Fetcher      fetcher.go          reads without a group
-//	Streamer     stream*.go          streams, with or without a group
-//	Admin        admin_*.go          describe, seek, delete and lag
+//	Streamer     stream_*.go         streams with a group
+//
+// The packages below it know nothing of sessions or of the lock.
+//
+//	groupadmin   describe, seek, delete and lag
+//	redelivery   due retries; it writes dead letters with package deadletter
+//	groupstate   settings, accounting and expiry
+//	offsets      storage of committed offsets and retries
+//	assign       assignment of partitions to members
+//	read         reads without a group, on top of package fetch
+//	clusterview  topics, leaders and calls to peers
 //
 // # A poll
 //
@@ -46,7 +54,7 @@
 //
 // # Locks
 //
-// The order is subscription.binding, settingsStore.mu, membership.mu, group.mu, and then the
-// in-memory locks of package offsets. From membership.mu on, no lock is held during I/O or while an
-// assignment is computed.
+// The order is subscription.binding, the lock of groupstate.Settings, membership.mu, group.mu, and
+// then the in-memory locks of package offsets. From membership.mu on, no lock is held during I/O or
+// while an assignment is computed.
 package consuming

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/base/fair"
+	"github.com/skeinmq/skein/internal/consuming/groupstate"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
@@ -34,7 +35,7 @@ func (w *testBroker) expectAs(status int, principal, target string) reply {
 
 func TestConsumerIDsAreScopedByPrincipal(t *testing.T) {
 	r := newTestCluster(t)
-	r.produceAll(r.topics.create("t", 3), "1")
+	r.produceAll(r.topics.Create("t", 3), "1")
 	r.brokers[0].expectAs(200, "a", "register?consumerId=x&group=a.g&topic=t")
 	r.brokers[1].expectAs(409, "b", "poll?consumerId=x")
 	r.brokers[1].expectAs(400, "b", "register?consumerId=x&group=a.g&topic=t")
@@ -59,8 +60,8 @@ func TestConsumerIDsAreScopedByPrincipal(t *testing.T) {
 }
 
 func TestConsumerIDsAreGlobalBelowLevel4(t *testing.T) {
-	r := newTestCluster(t, func(c *Config) { c.FeatureLevel = func() topology.FeatureLevel { return topology.Level3 } })
-	r.topics.create("t", 3)
+	r := newTestCluster(t, func(c *testConfig) { c.FeatureLevel = func() topology.FeatureLevel { return topology.Level3 } })
+	r.topics.Create("t", 3)
 	r.brokers[0].expectAs(200, "a", "register?consumerId=x&group=a.g&topic=t")
 	r.brokers[1].expectAs(400, "b", "register?consumerId=x&group=b.g&topic=t")
 
@@ -77,8 +78,8 @@ func TestConsumerIDsAreGlobalBelowLevel4(t *testing.T) {
 }
 
 func TestConsumerSlotsHaveAShare(t *testing.T) {
-	r := newTestCluster(t, func(c *Config) { c.MaxConsumers = 20 })
-	r.topics.create("t", 3)
+	r := newTestCluster(t, func(c *testConfig) { c.MaxConsumers = 20 })
+	r.topics.Create("t", 3)
 	for i := range 20 {
 		r.brokers[i%3].expectAs(200, "a", fmt.Sprintf("register?consumerId=%d&group=a.g&topic=t", i))
 	}
@@ -113,8 +114,8 @@ func TestSubscriptionsHaveAShare(t *testing.T) {
 
 func TestGroupOffsetsHaveAShareThatSurvivesARestart(t *testing.T) {
 	const groups = 20
-	w := newTestBroker(t, func(c *Config) { c.MaxOffsets, c.RetryTimeout = groups*(6+topicWeight), time.Millisecond })
-	w.topics.create("t", 6)
+	w := newTestBroker(t, func(c *testConfig) { c.MaxOffsets, c.RetryTimeout = groups*(6+4), time.Millisecond }) // a topic counts as 4
+	w.topics.Create("t", 6)
 	for i := range groups {
 		w.expectAs(200, "a", fmt.Sprintf("register?consumerId=c&group=a.%d&topic=t", i))
 		w.expectAs(200, "a", "goodbye?consumerId=c")
@@ -125,16 +126,16 @@ func TestGroupOffsetsHaveAShareThatSurvivesARestart(t *testing.T) {
 	if _, err := w.s.Admin.PatchGroup(asA, "a.more", []byte(`{"maxDeliveries":3}`)); !errors.Is(err, topology.ErrBusy) || !errors.Is(seekErr, topology.ErrBusy) {
 		t.Errorf("settings: %v; seek: %v; want both to be rejected", err, seekErr)
 	}
-	if err := w.s.ledger.save(); err != nil {
+	if err := w.s.ledger.Save(); err != nil {
 		t.Fatal(err)
 	}
 	w.flush()
 	w.restart()
-	if err := w.s.ledger.load(); err != nil {
+	if err := w.s.ledger.Load(); err != nil {
 		t.Fatal(err)
 	}
 	w.expectAs(200, "a", "register?consumerId=old&group=a.0&topic=t")
-	w.s.ledger.recount()
+	w.s.ledger.Recount()
 	w.expectAs(429, "a", "register?consumerId=c&group=a.more&topic=t")
 	w.expectAs(200, "a", "register?consumerId=other&group=a.1&topic=t")
 	w.expectAs(200, "b", "register?consumerId=c&group=b.0&topic=t")
@@ -144,14 +145,14 @@ func TestGroupOffsetsHaveAShareThatSurvivesARestart(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	w.s.ledger.recount()
+	w.s.ledger.Recount()
 	w.expectAs(200, "a", "register?consumerId=c&group=a.more&topic=t")
 }
 
 func TestRegistrationFailsIfAPeerIsFull(t *testing.T) {
 	r := newTestCluster(t)
-	r.topics.create("t", 3)
-	full := r.brokers[2].s.ledger.offsets
+	r.topics.Create("t", 3)
+	full := r.brokers[2].s.ledger.Offsets
 	full.Charge("a", full.Limit())
 	r.brokers[0].expectAs(429, "a", "register?consumerId=c&group=g&topic=t")
 	r.brokers[1].expectAs(409, "a", "poll?consumerId=c")
@@ -159,13 +160,13 @@ func TestRegistrationFailsIfAPeerIsFull(t *testing.T) {
 
 func TestRetriesHaveAShare(t *testing.T) {
 	w := newTestBroker(t)
-	w.s.ledger.retries = fair.NewPool("small", 20*retryBytes)
-	w.produce(w.topics.create("t", 1), 0, "1")
+	w.s.ledger.Retries = fair.NewPool("small", 20*groupstate.RetryBytes)
+	w.produce(w.topics.Create("t", 1), 0, "1")
 	nack := func(principal, group string) int {
 		w.expectAs(200, principal, "register?consumerId="+group+"&group="+group+"&topic=t&onNewGroup="+earliest)
 		id := w.expectAs(200, principal, "poll?consumerId="+group).header.Get("Skein-Poll-Id")
 		err := w.s.Coordinator.Nack(t.Context(), core.Caller{Principal: principal}, core.Consumer{ID: group}, core.NackRequest{Ack: id})
-		w.s.ledger.recount()
+		w.s.ledger.Recount()
 		if err != nil {
 			return 0
 		}
@@ -182,8 +183,8 @@ func TestRetriesHaveAShare(t *testing.T) {
 
 func TestGroupListSumsLagAtEveryLevel(t *testing.T) {
 	for _, level := range []topology.FeatureLevel{topology.Level3, topology.Level4} {
-		r := newTestCluster(t, func(c *Config) { c.FeatureLevel = func() topology.FeatureLevel { return level } })
-		topic := r.topics.create("t", 6)
+		r := newTestCluster(t, func(c *testConfig) { c.FeatureLevel = func() topology.FeatureLevel { return level } })
+		topic := r.topics.Create("t", 6)
 		r.produceAll(topic, "1")
 		r.brokers[0].register("c", "g", latest, "t")
 		r.produceAll(topic, "2")

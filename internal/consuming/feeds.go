@@ -34,12 +34,11 @@ func (fi *feedIndex) advanced(log topology.LogID, _ topology.Offset) {
 	if len(fs) == 0 && fi.unbound.Load() > 0 {
 		notify(fi.rebind)
 	}
-	fi.reader.Advanced(log)
 }
 
 // isFollower reports whether another broker leads p, in which case no local poll waits for it.
 func (fi *feedIndex) isFollower(f *feed, p topology.Partition) bool {
-	_, err := fi.cfg.Leadership.Lead(f.layout.Token(p))
+	_, err := fi.cluster.Leadership.Lead(f.layout.Token(p))
 	return errors.Is(err, topology.ErrNotLeader)
 }
 
@@ -53,7 +52,7 @@ func (fi *feedIndex) clear(f *feed, p topology.Partition) {
 // ignore clears the ready bit of p, which a peer leads, until LeadershipChanged sets it again.
 func (fi *feedIndex) ignore(f *feed, p topology.Partition, start token.Token) {
 	fi.clear(f, p)
-	if _, err := fi.cluster.lease(start); !errors.Is(err, topology.ErrNotLeader) {
+	if _, err := fi.cluster.Lease.Serve(start); !errors.Is(err, topology.ErrNotLeader) {
 		f.set(p) // leadership arrived concurrently; restore the bit
 	}
 }

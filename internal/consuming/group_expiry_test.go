@@ -10,7 +10,7 @@ import (
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
-func expireAfterAMinute(c *Config) { c.GroupRetention, c.IdleTimeout = time.Minute, time.Hour }
+func expireAfterAMinute(c *testConfig) { c.GroupRetention, c.IdleTimeout = time.Minute, time.Hour }
 
 // visit joins and leaves a group on topic t.
 func (w *testBroker) visit(group string) {
@@ -23,7 +23,7 @@ func (w *testBroker) visit(group string) {
 func (w *testBroker) wantGroupsAfter(d time.Duration, want ...string) {
 	w.t.Helper()
 	time.Sleep(d)
-	stored, err := w.s.Admin.listOffsets(w.t.Context(), "")
+	stored, err := w.s.Admin.ListOffsets(w.t.Context(), "")
 	var got []string
 	for _, p := range stored {
 		got = append(got, p.Group)
@@ -37,7 +37,7 @@ func TestIdleGroupsExpire(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newTestCluster(t, expireAfterAMinute)
 		defer r.run()()
-		r.topics.create("t", 1)
+		r.topics.Create("t", 1)
 		w := r.brokers[0]
 		w.configureGroup("idle", `{"maxDeliveries":9}`)
 		for _, group := range []string{"idle", "cron", "remote"} {
@@ -53,7 +53,7 @@ func TestIdleGroupsExpire(t *testing.T) {
 		w.wantGroupsAfter(59*time.Second, "remote")
 		w.wantGroupsAfter(20 * time.Second)
 		for _, b := range r.brokers {
-			if set, _ := b.s.settings.get("idle"); set != topology.DefaultGroupSettings("idle") {
+			if set, _ := b.s.settings.Get("idle"); set != topology.DefaultGroupSettings("idle") {
 				t.Errorf("broker %d kept the settings %+v", b.self, set)
 			}
 			if reading, _ := b.kv.Get([]byte(activityPrefix + "idle")); reading != nil {
@@ -67,7 +67,7 @@ func TestGroupExpiryNeedsEveryBroker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newTestCluster(t, expireAfterAMinute)
 		defer r.run()()
-		r.topics.create("t", 1)
+		r.topics.Create("t", 1)
 		w := r.brokers[0]
 		w.visit("g")
 		r.set(func() { r.down[2] = true })
@@ -91,7 +91,7 @@ func TestGroupExpiryNeedsEveryBroker(t *testing.T) {
 func TestIdleTimeSurvivesRestartAndExcludesDowntime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newTestBroker(t, expireAfterAMinute)
-		w.topics.create("t", 1)
+		w.topics.Create("t", 1)
 		stop := w.run()
 		w.visit("idle")
 		w.register("c", "active", earliest, "t")
@@ -114,7 +114,7 @@ func TestIdleTimeSurvivesRestartAndExcludesDowntime(t *testing.T) {
 func TestUnwrittenDeadLetterDelaysExpiry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		yard := &graveyard{fail: topology.ErrUnavailable}
-		w := newTestBroker(t, withGraveyard(yard), func(c *Config) { c.GroupRetention = time.Minute })
+		w := newTestBroker(t, withGraveyard(yard), func(c *testConfig) { c.GroupRetention = time.Minute })
 		defer w.run()()
 		w.nackValues(`{"maxDeliveries":1}`, "1")
 		w.wantGroupsAfter(5*time.Minute, "g")

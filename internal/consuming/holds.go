@@ -128,7 +128,7 @@ func (h *Holder) Resolve(ctx context.Context, t *topology.Topic, hold core.Hold,
 		return err
 	}
 	l := tp.Partition(hold.Partition)
-	if current, err := h.cluster.lease(hold.Token); err != nil { // a former leader may never have seen the hold
+	if current, err := h.cluster.Lease.Serve(hold.Token); err != nil { // a former leader may never have seen the hold
 		return err
 	} else if current != loaded {
 		return offsets.ErrStale

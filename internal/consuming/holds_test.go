@@ -17,10 +17,10 @@ type holdTest struct {
 }
 
 func newHoldTest(t *testing.T) *holdTest {
-	r := newTestCluster(t, func(c *Config) {
+	r := newTestCluster(t, func(c *testConfig) {
 		c.FeatureLevel, c.IdleTimeout = func() topology.FeatureLevel { return topology.Level4 }, time.Hour
 	})
-	h := &holdTest{r, r.brokers[0], r.topics.create("t", 1)}
+	h := &holdTest{r, r.brokers[0], r.topics.Create("t", 1)}
 	h.produce(h.topic, 0, "0", "1", "2")
 	h.request(200, "PUT", "/v1/consumer/register?consumerId=c&group=g&topic=t&from=earliest&ackMode=explicit", "")
 	return h
@@ -156,8 +156,8 @@ func TestHoldSettlesOnlyDeliveredRetries(t *testing.T) {
 func TestFailedHoldIsReleased(t *testing.T) {
 	h := newHoldTest(t)
 	id := h.receive("maxRecords=1", "t@0=0")
-	h.r.logs.lost = func(topology.LogID) error { return topology.ErrOutcomeUnknown }
+	h.r.logs.Lost = func(topology.LogID) error { return topology.ErrOutcomeUnknown }
 	h.cannotPlace(id, topology.ErrUnavailable)
-	h.r.logs.lost = nil
+	h.r.logs.Lost = nil
 	h.receive("maxRecords=1", "t@0=0")
 }

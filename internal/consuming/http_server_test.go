@@ -64,7 +64,7 @@ func (w *testBroker) fill(t topology.Topic, batches, records, size int) {
 			for i := range list {
 				list[i] = recordbatch.Record{Timestamp: 1, Value: noise(size, byte(c+i))}
 			}
-			w.logs.add(t.Log(p), list...)
+			w.logs.Add(t.Log(p), list...)
 		}
 	}
 }
@@ -83,7 +83,7 @@ func TestBinaryPollsOverTheWire(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			w := newTestBroker(t)
 			defer client.CloseIdleConnections()
-			topic := w.topics.create("a-topic", 12)
+			topic := w.topics.Create("a-topic", 12)
 			w.fill(topic, 3, 50, 1000)
 			url := "http://" + w.listen()
 			post := func(path, body string) (*http.Response, []byte) {
@@ -130,10 +130,10 @@ func TestBinaryPollsOverTheWire(t *testing.T) {
 func TestHeadsOfItemsStayInOneFrame(t *testing.T) {
 	w := newTestBroker(t)
 	name := strings.Repeat("n", 249)
-	topic := w.topics.create(name, 48)
+	topic := w.topics.Create(name, 48)
 	for p := range topology.Partition(48) { // the head of the second item lies across the first border of a frame
 		size := codec.FrameBytes - 100 - (2 + 14 + 249 + 12) - (rawFrameHead + rawBlockHead + binaryRecordHead)
-		w.logs.add(topic.Log(p), recordbatch.Record{Value: noise(size-int(p)*61, byte(p))})
+		w.logs.Add(topic.Log(p), recordbatch.Record{Value: noise(size-int(p)*61, byte(p))})
 	}
 	w.register("c", "g", earliest, name)
 	conn, err := net.Dial("tcp", w.listen())
@@ -206,11 +206,11 @@ func framesOf(t *testing.T, conn net.Conn, path string) (frames [][]byte) {
 // A client that does not read is cut off, alone: the others are served meanwhile, and its records come again. A
 // connection that was answered in time is not cut later.
 func TestAClientThatDoesNotRead(t *testing.T) {
-	w := newTestBroker(t, func(c *Config) {
+	w := newTestBroker(t, func(c *testConfig) {
 		c.MaxBytes = 32 << 20
 		c.ResponseMemory = 1 << 30
 	}).withWriteTimeout(300 * time.Millisecond)
-	topic := w.topics.create("t", 12)
+	topic := w.topics.Create("t", 12)
 	w.fill(topic, 1, 20, 64<<10) // 15 MiB: more than the kernel takes
 	w.register("stuck", "g", earliest, "t")
 	addr := w.listen()
@@ -226,7 +226,7 @@ func TestAClientThatDoesNotRead(t *testing.T) {
 	if _, err := io.ReadFull(conn, make([]byte, 100)); err != nil { // the answer has begun
 		t.Fatal(err)
 	}
-	other := w.topics.create("other", 1)
+	other := w.topics.Create("other", 1)
 	w.produce(other, 0, `1`)
 	client := &http.Client{Transport: &http.Transport{}}
 	defer client.CloseIdleConnections()
@@ -246,7 +246,7 @@ func TestAClientThatDoesNotRead(t *testing.T) {
 	if status := poll("quick"); status != 200 {
 		t.Errorf("another member: %d", status)
 	}
-	for w.s.reservedMemory() > 0 {
+	for w.reservedMemory() > 0 {
 		time.Sleep(5 * time.Millisecond) // until the deadline
 	}
 	if at := w.committed("g", topic, 0); at > 0 {

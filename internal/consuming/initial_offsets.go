@@ -201,7 +201,7 @@ type topicHistory struct {
 // consumedEarlier reports whether a group had offsets on t before it registered at since.
 func (bd *binder) consumedEarlier(ctx context.Context, group string, t topology.Topic, since time.Time) (bool, error) {
 	c := historyCall{Group: group, Topic: t.ID, Since: since.UnixMilli()}
-	if bd.cluster.leads(t, 0) {
+	if bd.cluster.Leads(t, 0) {
 		return bd.consumedEarlierLocal(t, &c)
 	}
 	leader, err := bd.cfg.Cluster.Leaders.Leader(t.PartitionToken(0))
@@ -212,7 +212,7 @@ func (bd *binder) consumedEarlier(ctx context.Context, group string, t topology.
 	if err != nil {
 		return false, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, bd.cfg.PeerTimeout)
+	ctx, cancel := context.WithTimeout(ctx, bd.cluster.PeerTimeout)
 	defer cancel()
 	reply, err := bd.cfg.Cluster.Peers.Call(ctx, leader, callHistory, body)
 	var was bool

@@ -18,7 +18,7 @@ import (
 // P8: without a lease no records and no commits, and the lease is checked again just before the answer is written.
 func TestLease(t *testing.T) {
 	r := newTestCluster(t)
-	topic := r.topics.create("t", 1) // led by broker 0
+	topic := r.topics.Create("t", 1) // led by broker 0
 	m := r.brokers[0]
 	m.register("c", "g", earliest, "t")
 	m.produce(topic, 0, "1", "2")
@@ -35,7 +35,7 @@ func TestLease(t *testing.T) {
 	r.set(func() { m.unleased = false })
 	m.want(m.poll("c"), "t@0=1", "t@1=2") // delivered again
 	m.produce(topic, 0, "3")
-	r.logs.failRead = func(topology.LogID) error { // the lease ends while records are read
+	r.logs.FailRead = func(topology.LogID) error { // the lease ends while records are read
 		r.set(func() { m.unleased = true })
 		return nil
 	}
@@ -55,7 +55,7 @@ func (m *clusterBroker) want(rep reply, values ...string) {
 // never by the reset policy before. What was committed is not delivered again, what was not is.
 func TestLeadershipMoves(t *testing.T) {
 	r := newTestCluster(t)
-	topic := r.topics.create("t", 1)
+	topic := r.topics.Create("t", 1)
 	r.brokers[0].produce(topic, 0, "0")
 	r.brokers[0].produce(topic, 0, "1")
 	r.brokers[0].produce(topic, 0, "2")
@@ -113,8 +113,8 @@ func TestDeferredInitialOffset(t *testing.T) {
 func testLateDecision(t *testing.T, off time.Duration) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newTestCluster(t)
-		r.logs.off = off
-		topic := r.topics.create("t", 1)
+		r.logs.ClockSkew = off
+		topic := r.topics.Create("t", 1)
 		r.brokers[0].produce(topic, 0, "0")
 		r.brokers[0].produce(topic, 0, "1")
 		time.Sleep(time.Minute)
@@ -131,7 +131,7 @@ func testLateDecision(t *testing.T, off time.Duration) {
 // P2, P4: what this broker lacks comes from another replica. While none sends it, it is not passed over.
 func TestMissingRecordsComeFromReplicas(t *testing.T) {
 	r := newTestCluster(t)
-	topic := r.topics.create("t", 1)
+	topic := r.topics.Create("t", 1)
 	m := r.brokers[0]
 	for i := range 6 {
 		m.produce(topic, 0, fmt.Sprint(i))
@@ -178,11 +178,9 @@ func TestMissingRecordsComeFromReplicas(t *testing.T) {
 func TestTopicThatIsLearnedLate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newTestCluster(t)
-		topic := r.topics.create("t", 1)
+		topic := r.topics.Create("t", 1)
 		topic.Created = time.Now()
-		r.topics.mu.Lock()
-		r.topics.byID[topic.ID] = topic
-		r.topics.mu.Unlock()
+		r.topics.Update(topic)
 		r.set(func() { r.brokers[0].ignorant = true })
 		r.brokers[0].produce(topic, 0, "0")
 		r.brokers[0].produce(topic, 0, "1")
@@ -196,7 +194,7 @@ func TestTopicThatIsLearnedLate(t *testing.T) {
 		// But one that was made after the registration is.
 		r.brokers[1].register("d", "h", latest, "u")
 		time.Sleep(5 * time.Second)
-		fresh := r.topics.create("u", 1)
+		fresh := r.topics.Create("u", 1)
 		r.brokers[0].produce(fresh, 0, "7")
 		r.brokers[1].want(r.brokers[1].poll("d"), "u@0=7")
 	})
@@ -205,7 +203,7 @@ func TestTopicThatIsLearnedLate(t *testing.T) {
 // A read of a log that this broker has nothing of goes to the leader.
 func TestReadElsewhere(t *testing.T) {
 	r := newTestCluster(t)
-	topic := r.topics.create("t", 1)
+	topic := r.topics.Create("t", 1)
 	m := r.brokers[1]
 	r.set(func() { m.bare = true })
 	r.brokers[0].produce(topic, 0, "1", "2")
@@ -223,7 +221,7 @@ func TestReadElsewhere(t *testing.T) {
 func TestReadThroughAFormerReplica(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newTestCluster(t)
-		topic := r.topics.create("t", 1)
+		topic := r.topics.Create("t", 1)
 		m := r.brokers[1]
 		r.brokers[0].produce(topic, 0, "1", "2")
 		r.set(func() { m.copied = map[topology.LogID]topology.Offset{topic.Log(0): 2} })
@@ -255,9 +253,9 @@ func TestReadThroughAFormerReplica(t *testing.T) {
 func TestGroupOfABrokerThatWasStandalone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newTestCluster(t)
-		topic := r.topics.create("t", 12)
+		topic := r.topics.Create("t", 12)
 		alone := &testBroker{t: t, topics: r.topics, logs: r.logs, kv: r.brokers[0].kv}
-		alone.cfg = Config{Topics: r.topics, Logs: r.logs, Appender: r.logs, KV: alone.kv, Leadership: &fakeLead{version: 1}}
+		alone.cfg = testConfig{Topics: r.topics, Logs: r.logs, Config: Config{Appender: r.logs, KV: alone.kv}, viewConfig: viewConfig{Leadership: &fakeLead{version: 1}}}
 		alone.open()
 		alone.register("c", "g", latest, "t")
 		r.produceAll(topic, "v")

@@ -19,7 +19,7 @@ import (
 func TestLongPolls(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newTestBroker(t)
-		topic := w.topics.create("t", 3)
+		topic := w.topics.Create("t", 3)
 		w.register("c", "g", earliest, "t")
 		started := time.Now()
 		got := make(chan reply, 1)
@@ -59,8 +59,8 @@ func TestLongPolls(t *testing.T) {
 func TestLongPollsThatIdleDoNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newTestBroker(t)
-		topic := w.topics.create("t", 24)
-		other := w.topics.create("other", 1)
+		topic := w.topics.Create("t", 24)
+		other := w.topics.Create("other", 1)
 		for p := range topology.Partition(24) {
 			w.produce(topic, p, `1`)
 		}
@@ -68,12 +68,12 @@ func TestLongPollsThatIdleDoNothing(t *testing.T) {
 		got := make(chan reply, 1)
 		go func() { got <- w.poll("c", "wait=30s") }()
 		synctest.Wait()
-		before, _ := w.logs.counts()
+		before, _ := w.logs.Counts()
 		for range 100 {
 			w.produce(other, 0, `x`)
 		}
 		time.Sleep(29 * time.Second)
-		if reads, _ := w.logs.counts(); reads != before {
+		if reads, _ := w.logs.Counts(); reads != before {
 			t.Errorf("%d reads while nothing came", reads-before)
 		}
 		<-got
@@ -84,7 +84,7 @@ func TestLongPollsThatIdleDoNothing(t *testing.T) {
 func TestLongPollsOfSeveralMembers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newTestBroker(t)
-		topic := w.topics.create("t", 1)
+		topic := w.topics.Create("t", 1)
 		w.register("a", "g", earliest, "t")
 		w.register("b", "g", earliest, "t")
 		type named struct {
@@ -113,7 +113,7 @@ func TestLongPollsOfSeveralMembers(t *testing.T) {
 func TestANewerPollTakesOver(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newTestBroker(t)
-		topic := w.topics.create("t", 1)
+		topic := w.topics.Create("t", 1)
 		w.register("c", "g", earliest, "t")
 		older, newer := make(chan reply, 1), make(chan reply, 1)
 		go func() { older <- w.poll("c", "wait=30s") }()
@@ -140,7 +140,7 @@ func TestLongPollsOfAnUnknownTopic(t *testing.T) {
 		go func() { got <- w.poll("c", "wait=30s") }()
 		synctest.Wait()
 		time.Sleep(3100 * time.Millisecond)
-		topic := w.topics.create("later", 3)
+		topic := w.topics.Create("later", 3)
 		w.produce(topic, 1, `1`)
 		w.want(<-got, "later@0=1")
 		if d := time.Since(started); d > 3150*time.Millisecond {
@@ -153,7 +153,7 @@ func TestLongPollsOfAnUnknownTopic(t *testing.T) {
 func TestLeaveEndsAWaitingPoll(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newTestBroker(t)
-		w.topics.create("t", 1)
+		w.topics.Create("t", 1)
 		w.register("c", "g", earliest, "t")
 		got := make(chan reply, 1)
 		go func() { got <- w.poll("c", "wait=30s") }()
@@ -168,10 +168,10 @@ func TestLeaveEndsAWaitingPoll(t *testing.T) {
 // docs/wire.md, section 5: idle consumers leave, and learn it by 409; one that waits in a long poll is not idle.
 func TestIdleConsumersLeave(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newTestBroker(t, func(c *Config) { c.IdleTimeout = 10 * time.Second })
+		w := newTestBroker(t, func(c *testConfig) { c.IdleTimeout = 10 * time.Second })
 		stop := w.run()
 		defer stop()
-		topic := w.topics.create("t", 1)
+		topic := w.topics.Create("t", 1)
 		w.produce(topic, 0, `1`)
 		w.register("idle", "g", earliest, "t")
 		w.register("waits", "h", latest, "t")
@@ -203,9 +203,9 @@ func TestIdleConsumersLeave(t *testing.T) {
 // end.
 func TestCommitsAreGathered(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newTestBroker(t, func(c *Config) { c.CommitInterval = 200 * time.Millisecond })
+		w := newTestBroker(t, func(c *testConfig) { c.CommitInterval = 200 * time.Millisecond })
 		stop := w.run()
-		topic := w.topics.create("t", 12)
+		topic := w.topics.Create("t", 12)
 		for p := range topology.Partition(12) {
 			for range 20 {
 				w.produce(topic, p, `1`)
@@ -215,7 +215,7 @@ func TestCommitsAreGathered(t *testing.T) {
 			w.register("c-"+g, g, earliest, "t")
 		}
 		time.Sleep(time.Second)
-		_, before := w.logs.counts()
+		_, before := w.logs.Counts()
 		for range 10 { // within one interval
 			for _, g := range []string{"g1", "g2", "g3"} {
 				w.poll("c-" + g)
@@ -223,7 +223,7 @@ func TestCommitsAreGathered(t *testing.T) {
 			time.Sleep(10 * time.Millisecond)
 		}
 		time.Sleep(250 * time.Millisecond)
-		if _, n := w.logs.counts(); n-before != 12 {
+		if _, n := w.logs.Counts(); n-before != 12 {
 			t.Errorf("%d writes for 27 commits of 12 partitions, want one for each partition", n-before)
 		}
 		w.poll("c-g1")
@@ -241,19 +241,19 @@ func TestCommitsAreGathered(t *testing.T) {
 func TestACommitOfManyPartitionsIsOneRound(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newTestBroker(t)
-		topic := w.topics.create("t", 12)
+		topic := w.topics.Create("t", 12)
 		for p := range topology.Partition(12) {
 			w.produce(topic, p, `1`)
 		}
 		w.register("c", "g", earliest, "t")
 		w.poll("c")
 		hold := make(chan struct{})
-		w.logs.hold = hold
-		_, before := w.logs.counts()
+		w.logs.Hold = hold
+		_, before := w.logs.Counts()
 		got := make(chan reply, 1)
 		go func() { got <- w.do(context.Background(), "POST", "/v1/consumer/commit?consumerId=c", "", "") }()
 		synctest.Wait()
-		if _, n := w.logs.counts(); n-before != 12 {
+		if _, n := w.logs.Counts(); n-before != 12 {
 			t.Errorf("%d appends in flight, want 12", n-before)
 		}
 		close(hold)
@@ -267,14 +267,14 @@ func TestACommitOfManyPartitionsIsOneRound(t *testing.T) {
 func TestALogThatHangs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newTestBroker(t)
-		topic := w.topics.create("t", 1)
+		topic := w.topics.Create("t", 1)
 		for range 3 {
 			w.produce(topic, 0, `1`)
 		}
 		w.register("c", "g", earliest, "t")
 		w.register("d", "h", earliest, "t")
 		w.poll("c")
-		w.logs.hold = make(chan struct{})
+		w.logs.Hold = make(chan struct{})
 		got := make(chan reply, 1)
 		go func() { got <- w.do(context.Background(), "POST", "/v1/consumer/commit?consumerId=c", "", "") }()
 		synctest.Wait()
@@ -284,7 +284,7 @@ func TestALogThatHangs(t *testing.T) {
 		if r := <-got; r.status != 504 || time.Since(started) > 10*time.Second {
 			t.Errorf("%d %s after %s", r.status, r.body, time.Since(started))
 		}
-		w.logs.hold = nil
+		w.logs.Hold = nil
 		w.flush()
 		if at := w.committed("g", topic, 0); at != 1 {
 			t.Errorf("committed %d, want 1", at)
@@ -296,7 +296,7 @@ func TestALogThatHangs(t *testing.T) {
 func TestASlowReader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newTestBroker(t)
-		topic := w.topics.create("t", 12)
+		topic := w.topics.Create("t", 12)
 		for p := range topology.Partition(12) {
 			for range 20 {
 				w.produce(topic, p, fmt.Sprintf(`"%s"`, strings.Repeat("x", 500)))
@@ -333,7 +333,7 @@ func TestASlowReader(t *testing.T) {
 		}
 		close(slow.release)
 		<-done
-		if n := w.s.reservedMemory(); n != 0 {
+		if n := w.reservedMemory(); n != 0 {
 			t.Errorf("%d bytes of answers are still counted", n)
 		}
 	})
@@ -343,7 +343,7 @@ func TestASlowReader(t *testing.T) {
 func TestTheNextPollWaitsForTheLastWrite(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newTestBroker(t)
-		topic := w.topics.create("t", 1)
+		topic := w.topics.Create("t", 1)
 		w.produce(topic, 0, `1`)
 		w.produce(topic, 0, `2`)
 		w.register("c", "g", earliest, "t")
@@ -361,13 +361,13 @@ func TestTheNextPollWaitsForTheLastWrite(t *testing.T) {
 
 // The more memory slow readers hold, the smaller are the answers that others get; all get some.
 func TestManySlowReaders(t *testing.T) {
-	w := newTestBroker(t, func(c *Config) { c.ResponseMemory = 64 << 10 })
+	w := newTestBroker(t, func(c *testConfig) { c.ResponseMemory = 64 << 10 })
 	slow := occupy(w.s.reader.Memory, 44<<10)
 	if n := occupy(w.s.reader.Memory, 0).ResponseBytes(1 << 20); n != 512 {
 		t.Errorf("response of %d bytes, want an eighth of what is left for large responses", n)
 	}
 	slow.Resize(48 << 10)
-	topic := w.topics.create("t", 3)
+	topic := w.topics.Create("t", 3)
 	for p := range topology.Partition(3) {
 		w.produce(topic, p, `"longer than half of 32 bytes"`, `"longer than half of 32 bytes"`)
 	}
@@ -383,7 +383,7 @@ func TestManySlowReaders(t *testing.T) {
 func TestLargePollsNeedACatchUpSlot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newTestBroker(t)
-		large, small := w.topics.create("large", 1), w.topics.create("small", 1)
+		large, small := w.topics.Create("large", 1), w.topics.Create("small", 1)
 		w.fill(large, 20, 60, 1000)
 		w.produce(small, 0, "1")
 		w.register("l", "l", earliest, "large")

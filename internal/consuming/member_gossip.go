@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/consuming/assign"
+	"github.com/skeinmq/skein/internal/consuming/clusterview"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -124,18 +125,18 @@ func (rg *registrar) reportLiveness(ctx context.Context) {
 		if ctx.Err() != nil {
 			return
 		}
-		rg.cluster.notifyAll(ctx, rg.cfg.Cluster.Gossiper.SendConsumerGroups, part, rg.members.applyLeaves)
+		rg.cluster.NotifyAll(ctx, rg.cfg.Gossiper.SendConsumerGroups, part, rg.members.applyLeaves)
 	}
 }
 
 // compareMembers exchanges member lists with those of two random peers whose digest differs.
 func (rg *registrar) compareMembers(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, rg.cfg.PeerTimeout)
+	ctx, cancel := context.WithTimeout(ctx, rg.cluster.PeerTimeout)
 	defer cancel()
 	var differ []topology.Ordinal
 	peers := slices.Clone(rg.cfg.Cluster.Peers.Live())
 	rand.Shuffle(len(peers), func(i, j int) { peers[i], peers[j] = peers[j], peers[i] })
-	multicast(ctx, peers[:min(2, len(peers))], rg.cluster.call(callDigest), rg.digest(), func(peer topology.Ordinal, reply []byte, err error) {
+	clusterview.Multicast(ctx, peers[:min(2, len(peers))], rg.cluster.Sender(callDigest), rg.digest(), func(peer topology.Ordinal, reply []byte, err error) {
 		if same := false; err == nil && json.Unmarshal(reply, &same) == nil && !same {
 			differ = append(differ, peer)
 		}
@@ -152,7 +153,7 @@ func (rg *registrar) exchange(ctx context.Context, peer topology.Ordinal) {
 		if err != nil {
 			panic(fmt.Sprintf("consuming: members are not JSON: %v", err)) // plain structs
 		}
-		reply, err := rg.cfg.Cluster.Gossiper.SendConsumerGroups(ctx, peer, body)
+		reply, err := rg.cfg.Gossiper.SendConsumerGroups(ctx, peer, body)
 		if err != nil {
 			rg.log.Debug().Err(err).Int("peer", int(peer)).Msg("failed to send members to peer")
 			return
@@ -194,9 +195,9 @@ func (rg *registrar) memberInfos(which func(*session) bool) []memberInfo {
 }
 
 func (rg *registrar) fetchMembers(ctx context.Context, peer topology.Ordinal) error {
-	ctx, cancel := context.WithTimeout(ctx, rg.cfg.PeerTimeout)
+	ctx, cancel := context.WithTimeout(ctx, rg.cluster.PeerTimeout)
 	defer cancel()
-	reply, err := rg.cfg.Cluster.Gossiper.SendConsumerGroups(ctx, peer, []byte("null"))
+	reply, err := rg.cfg.Gossiper.SendConsumerGroups(ctx, peer, []byte("null"))
 	if err != nil {
 		return err
 	}

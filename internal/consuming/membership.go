@@ -10,16 +10,18 @@ import (
 	"sync"
 	"time"
 
+	"github.com/skeinmq/skein/internal/consuming/groupstate"
 	"github.com/skeinmq/skein/internal/core"
 )
 
 // membership is the table of groups and sessions on this broker. It does no I/O.
 type membership struct {
 	*env
-	idle   *idleClock
-	feeds  *feedIndex
-	probes *prober
-	pools  memberPools
+	idle     *groupstate.IdleClock
+	assigner *assigner
+	feeds    *feedIndex
+	probes   *prober
+	pools    memberPools
 
 	mu           sync.RWMutex
 	groups       map[string]*group // those with members
@@ -85,16 +87,6 @@ func (ms *membership) liveGroups() []*group {
 	return list
 }
 
-func (ms *membership) liveMembers(name string) int {
-	g := ms.group(name)
-	if g == nil {
-		return 0
-	}
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return g.live()
-}
-
 func (ms *membership) subscriptions() []*subscription {
 	var all []*subscription
 	for _, g := range ms.liveGroups() {
@@ -119,15 +111,15 @@ func (ms *membership) counts() (groups, sessions int) {
 	return len(ms.groups), len(ms.byID) + len(ms.byConn)
 }
 
-// touchGroups marks all groups that have members as active.
-func (ms *membership) touchGroups() {
+// TouchGroups marks all groups that have members as active.
+func (ms *membership) TouchGroups() {
 	ms.mu.RLock()
 	defer ms.mu.RUnlock()
 	for name := range ms.groups {
-		ms.idle.touch(name)
+		ms.idle.Touch(name)
 	}
 	for _, l := range ms.expired { // the next poll on the connection rejoins the group
-		ms.idle.touch(l.Group)
+		ms.idle.Touch(l.Group)
 	}
 }
 
@@ -281,7 +273,7 @@ func (ms *membership) detach(ses *session) (gone bool, off func()) {
 func (ms *membership) dropEmpty(g *group) {
 	if len(g.members) == 0 && ms.groups[g.name] == g {
 		delete(ms.groups, g.name)
-		ms.idle.touch(g.name)
+		ms.idle.Touch(g.name)
 	}
 }
 

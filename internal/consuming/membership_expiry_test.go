@@ -12,10 +12,10 @@ import (
 )
 
 // clocked is a world whose clock is moved by hand.
-func clocked(t *testing.T, change ...func(*Config)) (w *testBroker, pass func(time.Duration)) {
+func clocked(t *testing.T, change ...func(*testConfig)) (w *testBroker, pass func(time.Duration)) {
 	var mu sync.Mutex
 	now := time.UnixMilli(1_700_000_000_000)
-	change = append(change, func(c *Config) {
+	change = append(change, func(c *testConfig) {
 		c.IdleTimeout = 10 * time.Second
 		c.Now = func() time.Time {
 			mu.Lock()
@@ -46,7 +46,7 @@ func (w *testBroker) pollConn(ctx context.Context) reply {
 // docs/wire.md, section 5: clients that register for a connection do so once. Whoever was idle for too long is served on.
 func TestAConnectionThatWasIdleGoesOn(t *testing.T) {
 	w, pass := clocked(t)
-	topic := w.topics.create("t", 1)
+	topic := w.topics.Create("t", 1)
 	w.produce(topic, 0, `1`)
 	w.produce(topic, 0, `2`)
 	conn, closed := w.conn()
@@ -81,8 +81,8 @@ func TestAConnectionThatWasIdleGoesOn(t *testing.T) {
 
 // What is kept of an idle connection ends with the connection, and with what its client says next.
 func TestWhatIsKeptOfIdleConnections(t *testing.T) {
-	w, pass := clocked(t, func(c *Config) { c.MaxConsumers = 3 })
-	w.topics.create("t", 1)
+	w, pass := clocked(t, func(c *testConfig) { c.MaxConsumers = 3 })
+	w.topics.Create("t", 1)
 	idle := func() (ctx context.Context, closed func()) {
 		ctx, closed = w.conn()
 		w.registerConn(ctx, "c", 1, "t")
@@ -134,7 +134,7 @@ func TestATopicThatCameWhileAConnectionWasIdle(t *testing.T) {
 	w.registerConn(conn, "c", 0, "t")
 	pass(11 * time.Second)
 	w.s.members.expireIdle()
-	topic := w.topics.create("t", 1)
+	topic := w.topics.Create("t", 1)
 	w.produce(topic, 0, `1`)
 	w.produce(topic, 0, `2`)
 	w.want(w.pollConn(conn), "t@0=1")
@@ -143,7 +143,7 @@ func TestATopicThatCameWhileAConnectionWasIdle(t *testing.T) {
 // An idle connection whose registration fails is registered by a later poll.
 func TestAConnectionThatCannotBeRegisteredAgainYet(t *testing.T) {
 	w, pass := clocked(t)
-	topic := w.topics.create("t", 1)
+	topic := w.topics.Create("t", 1)
 	conn, closed := w.conn()
 	w.registerConn(conn, "c", 1, "t")
 	pass(11 * time.Second)
@@ -164,7 +164,7 @@ func TestAConnectionThatCannotBeRegisteredAgainYet(t *testing.T) {
 // Requests at the same time over a connection that was idle are one registration.
 func TestRequestsConcurrentlyOverAnIdleConnection(t *testing.T) {
 	w, pass := clocked(t)
-	w.topics.create("t", 1)
+	w.topics.Create("t", 1)
 	conn, closed := w.conn()
 	defer closed()
 	w.registerConn(conn, "c", 1, "t")
@@ -189,7 +189,7 @@ func TestRequestsConcurrentlyOverAnIdleConnection(t *testing.T) {
 // Polls at the same time over one connection do not starve one another: each round of them gets records.
 func TestPollsConcurrentlyOverOneConnection(t *testing.T) {
 	w := newTestBroker(t)
-	topic := w.topics.create("t", 12)
+	topic := w.topics.Create("t", 12)
 	conn, closed := w.conn()
 	defer closed()
 	w.registerConn(conn, "a", 1, "t")

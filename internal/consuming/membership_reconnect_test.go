@@ -29,8 +29,8 @@ func TestAMemberThatComesBackHasItsPartitions(t *testing.T) {
 		back bool
 	}{"within the grace": {2 * time.Second, true}, "too late": {3 * time.Second, false}} {
 		t.Run(name, func(t *testing.T) {
-			w, pass := clocked(t, func(c *Config) { c.RejoinGrace = 3 * time.Second; c.IdleTimeout = time.Minute })
-			topic := w.topics.create("t", 12)
+			w, pass := clocked(t, func(c *testConfig) { c.RejoinGrace = 3 * time.Second; c.IdleTimeout = time.Minute })
+			topic := w.topics.Create("t", 12)
 			a, closeA := w.conn()
 			b, closeB := w.conn()
 			defer closeB()
@@ -74,8 +74,8 @@ func TestAMemberThatComesBackHasItsPartitions(t *testing.T) {
 
 // A goodbye moves the partitions at once, and a member that is away is no live one to those who seek and delete.
 func TestDisconnectedMemberIsNotLive(t *testing.T) {
-	w, pass := clocked(t, func(c *Config) { c.RejoinGrace = 3 * time.Second })
-	topic := w.topics.create("t", 3)
+	w, pass := clocked(t, func(c *testConfig) { c.RejoinGrace = 3 * time.Second })
+	topic := w.topics.Create("t", 3)
 	for p := range topology.Partition(3) {
 		w.produce(topic, p, "1")
 	}

@@ -18,9 +18,9 @@ import (
 // wantMemoryReleased fails the test if a reservation outlives its request.
 func (w *testBroker) wantMemoryReleased() {
 	w.t.Helper()
-	for deadline := time.Now().Add(5 * time.Second); w.s.reservedMemory() != 0; time.Sleep(time.Millisecond) {
+	for deadline := time.Now().Add(5 * time.Second); w.reservedMemory() != 0; time.Sleep(time.Millisecond) {
 		if time.Now().After(deadline) {
-			w.t.Errorf("%d bytes are still reserved", w.s.reservedMemory())
+			w.t.Errorf("%d bytes are still reserved", w.reservedMemory())
 			return
 		}
 	}
@@ -86,16 +86,16 @@ func TestEveryReaderReservesMemory(t *testing.T) {
 					r := newTestCluster(t)
 					r.set(func() { r.brokers[1].bare = true })
 					w := r.brokers[broker]
-					w.produce(r.topics.create("t", 1), 0, value)
+					w.produce(r.topics.Create("t", 1), 0, value)
 					w.register("c", "g", earliest, "t")
-					m := []*fetch.Budget{w.s.reader.Memory, w.s.peers.memory}[broker]
+					m := []*fetch.Budget{w.s.reader.Memory, w.s.reads.Proxied}[broker]
 					others := occupy(m, m.Limit)
 					var wg sync.WaitGroup
 					defer wg.Wait()
 					resume := make(chan struct{})
 					c := w.stall(&wg, request, resume)
 					defer c.disconnect()
-					if held := w.s.reservedMemory() - m.Limit; m.Queued() != 1 || held != 0 {
+					if held := w.reservedMemory() - m.Limit; m.Queued() != 1 || held != 0 {
 						t.Errorf("%d requests are queued and hold %d bytes, want 1 and 0", m.Queued(), held)
 					}
 					others.Release()
@@ -105,8 +105,8 @@ func TestEveryReaderReservesMemory(t *testing.T) {
 					}
 					close(resume)
 					synctest.Wait()
-					if n := strings.Count(c.Body.String(), value); n != 1 || w.s.reservedMemory() != 0 {
-						t.Errorf("the record arrived %d times; %d bytes remain reserved", n, w.s.reservedMemory())
+					if n := strings.Count(c.Body.String(), value); n != 1 || w.reservedMemory() != 0 {
+						t.Errorf("the record arrived %d times; %d bytes remain reserved", n, w.reservedMemory())
 					}
 				})
 			})
@@ -117,7 +117,7 @@ func TestEveryReaderReservesMemory(t *testing.T) {
 func TestPollWithoutMemoryIsRejectedAndSkipsNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newTestBroker(t)
-		w.produce(w.topics.create("t", 1), 0, "1")
+		w.produce(w.topics.Create("t", 1), 0, "1")
 		w.register("c", "g", earliest, "t")
 		others := occupy(w.s.reader.Memory, w.s.reader.Memory.Limit)
 		rep := w.poll("c")
@@ -131,9 +131,9 @@ func TestPollWithoutMemoryIsRejectedAndSkipsNothing(t *testing.T) {
 
 func TestStalledReadersDoNotStarveOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newTestBroker(t, func(c *Config) { c.ResponseMemory = 8 << 20 })
-		w.produce(w.topics.create("large", 1), 0, strings.Repeat("x", 200_000))
-		w.produce(w.topics.create("small", 1), 0, "1")
+		w := newTestBroker(t, func(c *testConfig) { c.ResponseMemory = 8 << 20 })
+		w.produce(w.topics.Create("large", 1), 0, strings.Repeat("x", 200_000))
+		w.produce(w.topics.Create("small", 1), 0, "1")
 		const large = "/v1/topic/large/partitions/0/records"
 		var wg sync.WaitGroup
 		defer wg.Wait()
@@ -147,8 +147,8 @@ func TestStalledReadersDoNotStarveOthers(t *testing.T) {
 		for range 32 {
 			w.stall(&wg, "GET "+large, resume)
 		}
-		if w.s.Fetcher.queuedForMemory() == 0 || w.s.reservedMemory() > w.s.reader.Memory.Limit {
-			t.Errorf("%d requests queued, %d bytes reserved", w.s.Fetcher.queuedForMemory(), w.s.reservedMemory())
+		if w.queuedForMemory() == 0 || w.reservedMemory() > w.s.reader.Memory.Limit {
+			t.Errorf("%d requests queued, %d bytes reserved", w.queuedForMemory(), w.reservedMemory())
 		}
 		began := time.Now()
 		if rep := w.do(t.Context(), "GET", "/v1/topic/small/partitions/0/records", "", ""); rep.status != http.StatusOK || time.Since(began) != 0 {

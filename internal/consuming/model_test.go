@@ -62,7 +62,7 @@ func checkModel(t *testing.T, least int, steps ...string) {
 		if _, err := m.w.s.Admin.PatchGroup(context.Background(), "g", []byte(`{"maxDeliveries":0}`)); err != nil {
 			rt.Fatal(err)
 		}
-		m.topic = m.w.topics.create("t", 3)
+		m.topic = m.w.topics.Create("t", 3)
 		for range rapid.IntRange(least, 80).Draw(rt, "steps") {
 			m.step()
 			m.check()
@@ -119,10 +119,10 @@ func (m *model) step() {
 		m.w.flush()
 	case "restart":
 		if rapid.Bool().Draw(m.t, "power cut") {
-			m.w.kv.forget()
+			m.w.kv.Forget()
 		}
 		m.w.restart()
-		m.w.s.settings.fetchMissing(context.Background())
+		m.w.s.settings.FetchMissing(context.Background())
 		clear(m.members)
 	}
 }
@@ -284,7 +284,7 @@ func (m *model) drain() {
 func TestMembersConcurrently(t *testing.T) {
 	w := newTestBroker(t)
 	stop := w.run()
-	topic := w.topics.create("t", 12)
+	topic := w.topics.Create("t", 12)
 	const records = 60
 	var mu sync.Mutex
 	seen := map[string]bool{}
@@ -356,7 +356,7 @@ func TestMembersConcurrently(t *testing.T) {
 	close(done)
 	wg.Wait()
 	stop()
-	if n := w.s.reservedMemory(); n != 0 {
+	if n := w.reservedMemory(); n != 0 {
 		t.Errorf("%d bytes of answers are still counted", n)
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/skeinmq/skein/internal/consuming/groupstate"
 	"github.com/skeinmq/skein/internal/consuming/offsets"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -55,17 +56,6 @@ func (d *delivery) has(offset topology.Offset) bool {
 	}
 	return d.cursor.committed <= offset
 }
-
-// errRetryLimit matches topology.ErrBusy without its message about memory.
-var errRetryLimit error = retryLimitError{}
-
-type retryLimitError struct{}
-
-// Error implements error.
-func (retryLimitError) Error() string { return "too many pending retries" }
-
-// Is makes it a topology.ErrBusy, HTTP 429.
-func (retryLimitError) Is(target error) bool { return target == topology.ErrBusy }
 
 // nack schedules records of open responses for redelivery, all or none, and returns once that is on
 // a quorum.
@@ -188,7 +178,7 @@ func (cm *committer) wholeResponse(ses *session, responses []*response, n core.N
 
 func (cm *committer) retryLimitExceeded(group string, d *delivery, n int) error {
 	return fmt.Errorf("nack: %d records of group %q would await redelivery on %s/%d and the limit is %d (max-retries): %w; commit, or wait for redeliveries",
-		n, group, d.sub.name, d.partition, cm.cfg.MaxRetries, errRetryLimit)
+		n, group, d.sub.name, d.partition, cm.cfg.MaxRetries, groupstate.ErrRetryLimit)
 }
 
 // checkRetryLimit rejects a nack that would exceed MaxRetries on any partition, or the principal's
@@ -200,15 +190,15 @@ func (cm *committer) checkRetryLimit(ses *session, list []nackTarget) error {
 		l := d.sub.offsets.Partition(d.partition)
 		if old := l.Retry(group, list[i].offset); old == nil {
 			added[l]++
-			bytes += retryBytes + len(list[i].reason)
+			bytes += groupstate.RetryBytes + len(list[i].reason)
 		} else {
-			bytes += max(0, len(list[i].reason)-max(len(old.Reason), reasonAllowance))
+			bytes += max(0, len(list[i].reason)-max(len(old.Reason), groupstate.ReasonAllowance))
 		}
 		if n := added[l] + l.RetryEntries(group); added[l] > 0 && n > cm.cfg.MaxRetries {
 			return cm.retryLimitExceeded(group, d, n)
 		}
 	}
-	return cm.ledger.addRetries(ses.owner, group, int64(bytes))
+	return cm.ledger.AddRetries(ses.owner, group, int64(bytes))
 }
 
 // scheduleRetry schedules the redelivery of a nacked record. The caller holds group.mu.
@@ -229,7 +219,7 @@ func (cm *committer) scheduleRetry(ses *session, f *nackTarget) *offsets.Log {
 	default:
 		r.Deliveries = 1
 	}
-	set, _ := cm.settings.get(group)
+	set, _ := cm.settings.Get(group)
 	delay, given, _ := core.ParseNackDelay(f.delay)
 	if !given {
 		delay = set.Delay(r.Deliveries)

@@ -21,7 +21,7 @@ func TestNackThroughAnyBroker(t *testing.T) {
 	for name, ack := range map[string]bool{"with ack": true, "without ack": false} {
 		t.Run(name, func(t *testing.T) {
 			r := newTestCluster(t)
-			topic := r.topics.create("t", 3)
+			topic := r.topics.Create("t", 3)
 			r.brokers[0].register("c", "g", earliest, "t")
 			r.produceAll(topic, "v")
 			rejected := map[string]int{}
@@ -63,8 +63,8 @@ func TestNackThroughAnyBroker(t *testing.T) {
 // P8: a nack that was answered is there whoever leads next, and one that no leader can store is not answered as if it were.
 func TestNackSurvivesItsLeader(t *testing.T) {
 	now := time.Now()
-	r := newTestCluster(t, func(c *Config) { c.Now = func() time.Time { return now } })
-	topic := r.topics.create("t", 1)
+	r := newTestCluster(t, func(c *testConfig) { c.Now = func() time.Time { return now } })
+	topic := r.topics.Create("t", 1)
 	r.brokers[0].register("c", "g", earliest, "t")
 	r.brokers[0].produce(topic, 0, "0", "1", "2")
 	_, id := r.brokers[1].pollRecords("c", "none")
@@ -84,13 +84,13 @@ func TestNackSurvivesItsLeader(t *testing.T) {
 	got, id = r.brokers[0].pollRecords("c", "none")
 	r.brokers[0].wantRecords(got, "1=1x2")
 	// The log takes no writes: the nack is not answered, and is tried again.
-	r.logs.mu.Lock()
-	r.logs.failAppend = func(topology.LogID) error { return topology.ErrUnavailable }
-	r.logs.mu.Unlock()
+	r.logs.Locked(func() {
+		r.logs.FailAppend = func(topology.LogID) error { return topology.ErrUnavailable }
+	})
 	mustStatus(t, r.brokers[0].nack("c", id, "1h", "t/0@1"), 503)
-	r.logs.mu.Lock()
-	r.logs.failAppend = nil
-	r.logs.mu.Unlock()
+	r.logs.Locked(func() {
+		r.logs.FailAppend = nil
+	})
 	mustStatus(t, r.brokers[0].nack("c", id, "1h", "t/0@1"), 204)
 	r.lead(0, 0)
 	if detail, _ := r.brokers[2].s.Admin.Group(t.Context(), "g"); detail.Partitions[0].Retries != 1 {
@@ -104,7 +104,7 @@ func TestNackSurvivesItsLeader(t *testing.T) {
 func TestRetryWakesLongPolls(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newTestCluster(t)
-		topic := r.topics.create("t", 1)
+		topic := r.topics.Create("t", 1)
 		stop := r.run()
 		defer stop()
 		r.brokers[2].register("c", "g", earliest, "t")
@@ -154,7 +154,7 @@ func TestSettingsOfGroups(t *testing.T) {
 			t.Helper()
 			for _, m := range r.brokers {
 				for i, g := range groups {
-					if set, known := m.s.settings.get(g); !known || set.MaxDeliveries != 10+i {
+					if set, known := m.s.settings.Get(g); !known || set.MaxDeliveries != 10+i {
 						t.Errorf("broker %d has %+v of group %s (known %v)", m.self, set, g, known)
 					}
 					if set, err := m.s.Admin.GroupSettings(t.Context(), g); err != nil || set.MaxDeliveries != 10+i {
@@ -171,7 +171,7 @@ func TestSettingsOfGroups(t *testing.T) {
 		check()
 		stop()
 		for _, m := range r.brokers {
-			m.kv.forget()
+			m.kv.Forget()
 			m.open()
 		}
 		stop = r.run()
@@ -189,7 +189,7 @@ func TestSettingsOfGroups(t *testing.T) {
 		}
 		time.Sleep(time.Second)
 		for _, m := range r.brokers {
-			if set, _ := m.s.settings.get("a"); set.MaxDeliveries != 5 {
+			if set, _ := m.s.settings.Get("a"); set.MaxDeliveries != 5 {
 				t.Errorf("broker %d has %+v of a deleted group", m.self, set)
 			}
 		}
@@ -199,7 +199,7 @@ func TestSettingsOfGroups(t *testing.T) {
 // The form of stored batches tells what is left out, and a retry is an item of one record.
 func TestItemsOfRetries(t *testing.T) {
 	w := newTestBroker(t)
-	topic := w.topics.create("t", 1)
+	topic := w.topics.Create("t", 1)
 	w.register("c", "g", earliest, "t")
 	w.produce(topic, 0, "0", "1", "2", "3")
 	_, id := w.pollRecords("c", "none")
@@ -230,7 +230,7 @@ func TestItemsOfRetries(t *testing.T) {
 // What is sent back to a group comes in its stream, also below what the client says that it has got.
 func TestRetriesInStreams(t *testing.T) {
 	r := newTestCluster(t)
-	topic := r.topics.create("orders", 3)
+	topic := r.topics.Create("orders", 3)
 	addrs := r.listen3()
 	defer r.run()()
 	s, _ := openStream(t, addrs[0], "/v1/topic/orders/stream?group=g&from=earliest&consumerId=c", "")
@@ -263,7 +263,7 @@ func TestRetriesInStreams(t *testing.T) {
 // P2: a record that its leader does not hold yet is not gone. It comes again once it is there.
 func TestRetryThatItsLeaderLacks(t *testing.T) {
 	r := newTestCluster(t)
-	topic := r.topics.create("t", 1)
+	topic := r.topics.Create("t", 1)
 	m := r.brokers[0]
 	m.register("c", "g", earliest, "t")
 	m.produce(topic, 0, "0", "1")

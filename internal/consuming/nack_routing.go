@@ -46,7 +46,7 @@ func (ar *ackRouter) nackLast(ctx context.Context, ses *session, n core.NackRequ
 		failed = nil
 	}
 	r := settleRequest{consumerKey: ses.key(), Epoch: ses.currentEpoch(), Nack: &n}
-	ar.cluster.broadcast(ctx, ar.cfg.Cluster.Gossiper.SendConsumerCommit, r, func(peer topology.Ordinal, reply []byte, err error) {
+	ar.cluster.Broadcast(ctx, ar.cfg.Gossiper.SendConsumerCommit, r, func(peer topology.Ordinal, reply []byte, err error) {
 		switch {
 		case err != nil:
 			failed = fmt.Errorf("nack: broker %d: %w: %w", peer, topology.ErrUnavailable, err)
@@ -92,7 +92,7 @@ func (ar *ackRouter) nackByLeader(ctx context.Context, ses *session, n core.Nack
 			return fmt.Errorf("%w nack: offset %d of %.250s/%d is not among this consumer's unacknowledged records", topology.ErrInvalid, r.Offset, r.Topic, r.Partition)
 		}
 		leader := ar.cfg.Cluster.Self
-		if !ar.cluster.leads(t, r.Partition) {
+		if !ar.cluster.Leads(t, r.Partition) {
 			var err error
 			if leader, err = ar.cfg.Cluster.Leaders.Leader(t.PartitionToken(r.Partition)); err != nil {
 				return fmt.Errorf("nack of %s/%d: %w", t.Name, r.Partition, err)

@@ -14,6 +14,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/skeinmq/skein/internal/consuming/deadletter"
 	"github.com/skeinmq/skein/internal/consuming/offsets"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
@@ -62,7 +63,7 @@ func (g *graveyard) count() int {
 	return len(g.letters)
 }
 
-func withGraveyard(g *graveyard) func(*Config) { return func(c *Config) { c.DeadLetters = g } }
+func withGraveyard(g *graveyard) func(*testConfig) { return func(c *testConfig) { c.DeadLetters = g } }
 
 // nack refuses records of an answer: "topic/partition@offset".
 func (w *testBroker) nack(id, ack, delay string, records ...string) reply {
@@ -144,7 +145,7 @@ func mustStatus(t testing.TB, r reply, want int) {
 func TestNack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newTestBroker(t)
-		topic := w.topics.create("t", 1)
+		topic := w.topics.Create("t", 1)
 		stop := w.run()
 		defer stop()
 		w.register("c", "g", earliest, "t")
@@ -191,8 +192,8 @@ func TestNack(t *testing.T) {
 
 // Everything that is no record of the open answer is refused, and nothing of the request is done then.
 func TestNackIsRejected(t *testing.T) {
-	w := newTestBroker(t, func(c *Config) { c.MaxRetries = 3 })
-	topic := w.topics.create("t", 3)
+	w := newTestBroker(t, func(c *testConfig) { c.MaxRetries = 3 })
+	topic := w.topics.Create("t", 3)
 	w.register("c", "g", earliest, "t")
 	mustStatus(t, w.nack("nobody", "", "", "t/0@0"), 409)
 	mustStatus(t, w.nack("c", "", "", "t/0@0"), 409) // nothing is open
@@ -248,7 +249,7 @@ func TestNackIsRejected(t *testing.T) {
 // A consumer that its connection stands for refuses records over that connection, and loses what it has open with it.
 func TestNackByConnection(t *testing.T) {
 	w := newTestBroker(t)
-	topic := w.topics.create("t", 1)
+	topic := w.topics.Create("t", 1)
 	ctx, closed := w.conn()
 	if r := w.do(ctx, "POST", "/v1/consumer/register", "", `{"id":"c","group":"g","topics":["t"],"onNewGroup":1}`); r.status != 200 {
 		t.Fatalf("register: %d %s", r.status, r.body)
@@ -270,7 +271,7 @@ func TestNackByConnection(t *testing.T) {
 // What was given to another member since, and even committed there, is 409 and not a record that was never there.
 func TestNackOfWhatAnotherMemberHas(t *testing.T) {
 	w := newTestBroker(t)
-	topic := w.topics.create("t", 1)
+	topic := w.topics.Create("t", 1)
 	w.register("c", "g", earliest, "t")
 	w.produce(topic, 0, "0", "1", "2", "3")
 	_, id := w.pollRecords("c", "none")
@@ -304,13 +305,13 @@ func (w *testBroker) owner(group, topic string, p int) string {
 func TestNackSurvivesRestarts(t *testing.T) {
 	for _, cut := range []bool{false, true} {
 		w := newTestBroker(t)
-		topic := w.topics.create("t", 1)
+		topic := w.topics.Create("t", 1)
 		w.register("c", "g", earliest, "t")
 		w.produce(topic, 0, "0", "1", "2")
 		_, id := w.pollRecords("c", "none")
 		mustStatus(t, w.nack("c", id, "1h", "t/0@1"), 204)
 		if cut {
-			w.kv.forget()
+			w.kv.Forget()
 		} else {
 			w.flush()
 		}
@@ -333,7 +334,7 @@ func TestNackSurvivesRestarts(t *testing.T) {
 		got, id = w.pollRecords("d", "none")
 		w.wantRecords(got, "1=1x2")
 		mustStatus(t, w.do(context.Background(), "POST", "/v1/consumer/commit?consumerId=d&ack="+id, "", ""), 204)
-		w.kv.forget()
+		w.kv.Forget()
 		w.restart()
 		w.register("d", "g", earliest, "t")
 		got, _ = w.pollRecords("d", "none")
@@ -344,7 +345,7 @@ func TestNackSurvivesRestarts(t *testing.T) {
 // A retry that is dealt with before the position has passed its record is not delivered with the others again.
 func TestRetryBeforeTheOffset(t *testing.T) {
 	w := newTestBroker(t)
-	topic := w.topics.create("t", 1)
+	topic := w.topics.Create("t", 1)
 	w.register("c", "g", earliest, "t")
 	w.produce(topic, 0, "0", "1", "2")
 	_, id := w.pollRecords("c", "none")
@@ -370,7 +371,7 @@ func TestRetryBeforeTheOffset(t *testing.T) {
 // A commit that lists those of the records which came again that are dealt with says nothing of the others, and nothing of the position.
 func TestCommitOfRecordsThatCameAgain(t *testing.T) {
 	w := newTestBroker(t)
-	topic := w.topics.create("t", 1)
+	topic := w.topics.Create("t", 1)
 	w.register("c", "g", earliest, "t")
 	w.produce(topic, 0, "0", "1", "2")
 	_, id := w.pollRecords("c", "none")
@@ -396,7 +397,7 @@ func TestCommitOfRecordsThatCameAgain(t *testing.T) {
 // A partial commit settles retries like other records.
 func TestPartialCommitOfRetries(t *testing.T) {
 	w := newTestBroker(t)
-	topic := w.topics.create("t", 1)
+	topic := w.topics.Create("t", 1)
 	w.register("c", "g", earliest, "t")
 	w.produce(topic, 0, "0", "1", "2")
 	_, id := w.pollRecords("c", "none")
@@ -429,34 +430,21 @@ func TestPartialCommitOfRetries(t *testing.T) {
 	w.wantRecords(got, "4=4x3")
 }
 
-// Brokers tell each other, and themselves, again and again what groups have set. What was seen before a change takes nothing back.
-func TestStaleSettings(t *testing.T) {
-	w := newTestBroker(t)
-	late := w.s.settings.snapshots(settingsPartitions())
-	if _, err := w.s.Admin.PatchGroup(t.Context(), "g", []byte(`{"maxDeliveries":3}`)); err != nil {
-		t.Fatal(err)
-	}
-	w.s.settings.merge(late)
-	if set, known := w.s.settings.get("g"); !known || set.MaxDeliveries != 3 {
-		t.Errorf("%+v, %v", set, known)
-	}
-}
-
 // After maxDeliveries deliveries a record goes to the topic of dead letters, with where it was and why; until it is there its
 // retry stays.
 func TestDeadLetters(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		yard := &graveyard{fail: topology.ErrUnknownTopic}
 		w := newTestBroker(t, withGraveyard(yard))
-		topic := w.topics.create("t", 1)
+		topic := w.topics.Create("t", 1)
 		stop := w.run()
 		defer stop()
 		if _, err := w.s.Admin.PatchGroup(t.Context(), "g", []byte(`{"maxDeliveries":2,"retryDelay":"10ms"}`)); err != nil {
 			t.Fatal(err)
 		}
 		w.register("c", "g", earliest, "t")
-		w.logs.add(topic.Log(0), recordbatch.Record{Timestamp: 77, Key: []byte("k"), Value: []byte("v"), Headers: []recordbatch.RecordHeader{
-			{Key: "a", Value: []byte("b")}, {Key: dlqGroup, Value: []byte("older")},
+		w.logs.Add(topic.Log(0), recordbatch.Record{Timestamp: 77, Key: []byte("k"), Value: []byte("v"), Headers: []recordbatch.RecordHeader{
+			{Key: "a", Value: []byte("b")}, {Key: deadletter.HeaderGroup, Value: []byte("older")},
 		}})
 		w.produce(topic, 0, "1")
 		_, id := w.pollRecords("c", "none")
@@ -482,8 +470,8 @@ func TestDeadLetters(t *testing.T) {
 		got, _ = w.pollRecords("c", id)
 		w.wantRecords(got)
 		want := map[string]string{
-			"a": "b", dlqGroup: "g", dlqTopic: "t", dlqPartition: "0", dlqOffset: "0", dlqTimestamp: "77", dlqDeliveries: "2", dlqReason: "because",
-			dlqTopicID: topic.ID.String(), dlqPath: "t,dlq.g", dlqGenuine: "",
+			"a": "b", deadletter.HeaderGroup: "g", deadletter.HeaderTopic: "t", deadletter.HeaderPartition: "0", deadletter.HeaderOffset: "0", deadletter.HeaderTimestamp: "77", deadletter.HeaderDeliveries: "2", deadletter.HeaderReason: "because",
+			deadletter.HeaderTopicID: topic.ID.String(), deadletter.HeaderPath: "t,dlq.g", dlqGenuine: "",
 		}
 		letter := yard.letters[0]
 		if string(letter.Key) != "k" || string(letter.Value) != "v" || yard.topics[0] != "dlq.g" || len(letter.Headers) != len(want) {
@@ -517,7 +505,7 @@ func TestDeadLettersOfAGroupWithoutMembers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		yard := &graveyard{fail: errors.New("nobody leads")}
 		w := newTestBroker(t, withGraveyard(yard))
-		topic := w.topics.create("t", 1)
+		topic := w.topics.Create("t", 1)
 		stop := w.run()
 		if _, err := w.s.Admin.PatchGroup(t.Context(), "g", []byte(`{"maxDeliveries":1}`)); err != nil {
 			t.Fatal(err)
@@ -530,7 +518,7 @@ func TestDeadLettersOfAGroupWithoutMembers(t *testing.T) {
 		stop()
 		for _, cut := range []bool{false, true} {
 			if cut {
-				w.kv.forget()
+				w.kv.Forget()
 				yard.set(func() { yard.fail = nil })
 			}
 			w.restart()
@@ -549,7 +537,7 @@ func TestDeadLetterBeforeTheOffset(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		yard := &graveyard{}
 		w := newTestBroker(t, withGraveyard(yard))
-		topic := w.topics.create("t", 1)
+		topic := w.topics.Create("t", 1)
 		stop := w.run()
 		if _, err := w.s.Admin.PatchGroup(t.Context(), "g", []byte(`{"maxDeliveries":1,"deadLetterTopic":"bad"}`)); err != nil {
 			t.Fatal(err)
@@ -573,7 +561,7 @@ func TestDeadLetterBeforeTheOffset(t *testing.T) {
 // A seek and the deletion of a group drop what waits; a topic that is deleted takes it along.
 func TestRetriesEndWithSeekDeleteAndTopic(t *testing.T) {
 	w := newTestBroker(t)
-	topic := w.topics.create("t", 1)
+	topic := w.topics.Create("t", 1)
 	begin := func() {
 		t.Helper()
 		w.register("c", "g", earliest, "t")
@@ -604,7 +592,7 @@ func TestRetriesEndWithSeekDeleteAndTopic(t *testing.T) {
 		t.Errorf("settings of a deleted group: %+v, %v", set, err)
 	}
 	w.flush()
-	for k := range w.kv.entries {
+	for k := range w.kv.Entries {
 		if strings.HasPrefix(k, offsets.AuxPrefix) {
 			t.Errorf("the database still has %q", k)
 		}
@@ -615,11 +603,11 @@ func TestRetriesEndWithSeekDeleteAndTopic(t *testing.T) {
 	w.wantRecords(got, "0=0", "1=1", "2=2")
 	begin()
 	w.flush()
-	w.topics.delete(topic.ID)
+	w.topics.Delete(topic.ID)
 	if err := w.s.ForgetTopic(topic.ID); err != nil {
 		t.Fatal(err)
 	}
-	for k := range w.kv.entries {
+	for k := range w.kv.Entries {
 		if strings.HasPrefix(k, offsets.AuxPrefix+string(topic.ID[:])) || strings.HasPrefix(k, offsets.CachePrefix+string(topic.ID[:])) {
 			t.Errorf("the database still has %q", k)
 		}
@@ -629,7 +617,7 @@ func TestRetriesEndWithSeekDeleteAndTopic(t *testing.T) {
 // A record that waits and is removed by retention, or damaged, is dropped and counted: the group goes on.
 func TestRetryOfARecordThatIsGone(t *testing.T) {
 	w := newTestBroker(t)
-	topic := w.topics.create("t", 1)
+	topic := w.topics.Create("t", 1)
 	w.register("c", "g", earliest, "t")
 	w.produce(topic, 0, "0")
 	w.produce(topic, 0, "1")
@@ -639,7 +627,7 @@ func TestRetryOfARecordThatIsGone(t *testing.T) {
 	if err := w.logs.SetStart(topic.Log(0), 1); err != nil {
 		t.Fatal(err)
 	}
-	w.logs.damage(topic.Log(0), 1)
+	w.logs.Damage(topic.Log(0), 1)
 	got, id := w.pollRecords("c", id)
 	w.wantRecords(got, "2=2x2")
 	got, _ = w.pollRecords("c", id)
@@ -651,8 +639,8 @@ func TestRetryOfARecordThatIsGone(t *testing.T) {
 
 // Snapshots hold what waits, and a view that an earlier version left behind is built again from the log.
 func TestRetriesInSnapshotsAndOldCaches(t *testing.T) {
-	w := newTestBroker(t, func(c *Config) { c.SnapshotAfter = 4 })
-	topic := w.topics.create("t", 1)
+	w := newTestBroker(t, func(c *testConfig) { c.SnapshotAfter = 4 })
+	topic := w.topics.Create("t", 1)
 	w.register("c", "g", earliest, "t")
 	for i := range 8 {
 		w.produce(topic, 0, strconv.Itoa(i))
@@ -679,12 +667,12 @@ func TestRetriesInSnapshotsAndOldCaches(t *testing.T) {
 	}
 	w.flush()
 	check()
-	w.kv.forget()
+	w.kv.Forget()
 	check()
 	// As an earlier version saves it: no entries of retries, and an applied offset without the mark.
 	w.flush()
 	_ = w.kv.Update(true, func(put func(key, value []byte), del func(key []byte)) {
-		for k := range w.kv.entries {
+		for k := range w.kv.Entries {
 			if strings.HasPrefix(k, offsets.AuxPrefix) {
 				del([]byte(k))
 			}
@@ -699,15 +687,15 @@ func TestRetryOfALostTail(t *testing.T) {
 	for name, grows := range map[string]bool{"looked for at once": false, "looked for later": true} {
 		t.Run(name, func(t *testing.T) {
 			w := newTestBroker(t)
-			topic := w.topics.create("t", 1)
+			topic := w.topics.Create("t", 1)
 			w.produce(topic, 0, "0")
 			w.produce(topic, 0, "1")
 			w.produce(topic, 0, "2")
 			w.register("c", "g", earliest, "t")
 			_, id := w.pollRecords("c", "none")
 			mustStatus(t, w.nack("c", id, "0", "t/0@2"), 204)
-			l := w.logs.logs[topic.Log(0)]
-			l.batches, l.end = l.batches[:1], 1
+			l := w.logs.ByID[topic.Log(0)]
+			l.Batches, l.End = l.Batches[:1], 1
 			w.restart()
 			w.register("c", "g", earliest, "t")
 			if !grows {

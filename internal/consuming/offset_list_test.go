@@ -6,6 +6,7 @@ import (
 
 	"github.com/google/uuid"
 
+	"github.com/skeinmq/skein/internal/consuming/consumingtest"
 	"github.com/skeinmq/skein/internal/consuming/offsets"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
@@ -24,7 +25,7 @@ func (w *testBroker) listed(group string) []offsets.GroupOffset {
 func TestListedOffsetHoldsDuringAFlush(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newTestBroker(t)
-		topic := w.topics.create("t", 1)
+		topic := w.topics.Create("t", 1)
 		w.register("c", "g", earliest, "t")
 		w.produce(topic, 0, "0")
 		w.want(w.poll("c"), "t@0=0")
@@ -36,10 +37,10 @@ func TestListedOffsetHoldsDuringAFlush(t *testing.T) {
 			}
 		}
 		check("before")
-		w.logs.hold = make(chan struct{})
+		w.logs.Hold = make(chan struct{})
 		go w.s.store.FlushOrRetry(t.Context())
 		check("during")
-		close(w.logs.hold)
+		close(w.logs.Hold)
 		check("after")
 	})
 }
@@ -58,8 +59,8 @@ func (l inspectedLogs) Info(log topology.LogID) data.LogInfo {
 func TestListSkipsTopicsWithoutOffsets(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var idle topology.Topic
-		w := newTestBroker(t, func(c *Config) {
-			idle = c.Topics.(*fakeTopics).create("idle", 1)
+		w := newTestBroker(t, func(c *testConfig) {
+			idle = c.Topics.(*consumingtest.Topics).Create("idle", 1)
 			c.Logs = inspectedLogs{c.Logs, func(topic uuid.UUID) {
 				if topic == topology.PositionsTopic(idle.ID) {
 					t.Error("inspected a topic that no group has consumed")
@@ -67,7 +68,7 @@ func TestListSkipsTopicsWithoutOffsets(t *testing.T) {
 			}}
 		})
 		w.produce(idle, 0, "0")
-		w.produce(w.topics.create("t", 1), 0, "0")
+		w.produce(w.topics.Create("t", 1), 0, "0")
 		w.register("c", "g", earliest, "t")
 		w.want(w.poll("c"), "t@0=0")
 		w.poll("c")

@@ -9,6 +9,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/skeinmq/skein/internal/consuming/consumingtest"
 	"github.com/skeinmq/skein/internal/consuming/offsets"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/token"
@@ -72,20 +73,20 @@ type placed struct {
 func TestPositionsSurviveCrashesAnywhere(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		h := &history{logs: map[topology.LogID][]recordbatch.Record{}}
-		w := newTestBroker(t, func(c *Config) { c.SnapshotAfter = 8 })
+		w := newTestBroker(t, func(c *testConfig) { c.SnapshotAfter = 8 })
 		w.cfg.Appender = appendFunc(func(ctx context.Context, a appendArgs) (topology.Offset, error) {
 			// A crash before the append leaves nothing, one after it leaves the record.
-			w.logs.step("before append")
+			w.logs.Step("before append")
 			h.note(a.id, a.records)
-			base := w.logs.add(a.id, a.records...)
-			w.logs.step("after append")
+			base := w.logs.Add(a.id, a.records...)
+			w.logs.Step("after append")
 			if a.lost {
 				return 0, topology.ErrOutcomeUnknown
 			}
 			return base, nil
 		}, func() bool { return rapid.IntRange(0, 9).Draw(rt, "lost") == 0 })
 		w.open()
-		topic := w.topics.create("t", 2)
+		topic := w.topics.Create("t", 2)
 		for p := range topology.Partition(2) {
 			w.produce(topic, p, `1`)
 		}
@@ -95,7 +96,7 @@ func TestPositionsSurviveCrashesAnywhere(t *testing.T) {
 				panic(errCrash)
 			}
 		}
-		w.logs.crash, w.kv.crash = crash, crash
+		w.logs.Crash, w.kv.Crash = crash, crash
 		acked := map[placed]topology.Offset{}
 		next := topology.Offset(1)
 		cover := func() *offsets.Topic {
@@ -150,7 +151,7 @@ func TestPositionsSurviveCrashesAnywhere(t *testing.T) {
 				continue
 			}
 			if rapid.Bool().Draw(rt, "power cut") {
-				w.kv.forget()
+				w.kv.Forget()
 			}
 			w.restart()
 			tp := cover()
@@ -188,8 +189,8 @@ type appendArgs struct {
 
 // Snapshots keep a positions log small and change nothing.
 func TestSnapshotsKeepOffsetsLogsSmall(t *testing.T) {
-	w := newTestBroker(t, func(c *Config) { c.SnapshotAfter = 10 })
-	topic := w.topics.create("t", 1)
+	w := newTestBroker(t, func(c *testConfig) { c.SnapshotAfter = 10 })
+	topic := w.topics.Create("t", 1)
 	w.produce(topic, 0, `1`)
 	tp := w.s.store.Topic(topic)
 	if _, err := w.s.store.Load(tp, 0); err != nil {
@@ -205,7 +206,7 @@ func TestSnapshotsKeepOffsetsLogsSmall(t *testing.T) {
 	if n := info.End - info.Start; n > 80 || n < 4 {
 		t.Errorf("the log has %d records of 4 groups", n)
 	}
-	w.kv.forget() // the log alone says it all
+	w.kv.Forget() // the log alone says it all
 	w.restart()
 	if at := w.committed("once", topic, 0); at != 7 {
 		t.Errorf("a group that committed once is at %d, want 7", at)
@@ -220,7 +221,7 @@ func TestSnapshotsKeepOffsetsLogsSmall(t *testing.T) {
 // F14.1: positions that cannot be read are not "none": polls fail instead of taking the reset policy.
 func TestOffsetsThatCannotBeRead(t *testing.T) {
 	w := newTestBroker(t)
-	topic := w.topics.create("t", 1)
+	topic := w.topics.Create("t", 1)
 	for range 5 {
 		w.produce(topic, 0, `1`)
 	}
@@ -229,24 +230,24 @@ func TestOffsetsThatCannotBeRead(t *testing.T) {
 	w.poll("c")
 	w.flush()
 	w.restart()
-	w.logs.failRead = func(id topology.LogID) error {
+	w.logs.FailRead = func(id topology.LogID) error {
 		if id == topic.Log(0).Positions() {
 			return errors.New("i/o error")
 		}
 		return nil
 	}
-	w.kv.forget()
+	w.kv.Forget()
 	r := w.do(context.Background(), "PUT", "/v1/consumer/register?consumerId=c&group=g&topic=t&onNewGroup=startFromLatest", "", "")
 	if r.status != 503 {
 		t.Errorf("register: %d %s", r.status, r.body)
 	}
-	w.logs.failRead = nil
-	w.kv.fail = errors.New("database is broken")
+	w.logs.FailRead = nil
+	w.kv.Fail = errors.New("database is broken")
 	r = w.do(context.Background(), "PUT", "/v1/consumer/register?consumerId=c&group=g&topic=t&onNewGroup=startFromLatest", "", "")
 	if r.status != 503 {
 		t.Errorf("register: %d %s", r.status, r.body)
 	}
-	w.kv.fail = nil
+	w.kv.Fail = nil
 	w.register("c", "g", latest, "t")
 	w.want(w.poll("c"), "t@1=1")
 }
@@ -254,7 +255,7 @@ func TestOffsetsThatCannotBeRead(t *testing.T) {
 // A damaged batch of a positions log costs the positions in it, and no others.
 func TestDamagedOffsets(t *testing.T) {
 	w := newTestBroker(t)
-	topic := w.topics.create("t", 1)
+	topic := w.topics.Create("t", 1)
 	w.produce(topic, 0, `1`)
 	tp := w.s.store.Topic(topic)
 	if _, err := w.s.store.Load(tp, 0); err != nil {
@@ -264,8 +265,8 @@ func TestDamagedOffsets(t *testing.T) {
 		w.s.store.Set(tp, 0, g, offsets.Change{Entry: offsets.Entry{Offset: topology.Offset(i + 1)}})
 		w.flush()
 	}
-	w.logs.damage(topic.Log(0).Positions(), 2)
-	w.kv.forget()
+	w.logs.Damage(topic.Log(0).Positions(), 2)
+	w.kv.Forget()
 	w.restart()
 	if a, b := w.committed("a", topic, 0), w.committed("b", topic, 0); a != 1 || b != 2 {
 		t.Errorf("a is at %d, b at %d, want 1 and 2", a, b)
@@ -275,7 +276,7 @@ func TestDamagedOffsets(t *testing.T) {
 // A view that is ahead of its log, which a power cut has shortened, is not used (F14.3).
 func TestAViewAheadOfItsLog(t *testing.T) {
 	w := newTestBroker(t)
-	topic := w.topics.create("t", 1)
+	topic := w.topics.Create("t", 1)
 	w.produce(topic, 0, `1`, `2`, `3`)
 	tp := w.s.store.Topic(topic)
 	if _, err := w.s.store.Load(tp, 0); err != nil {
@@ -285,8 +286,8 @@ func TestAViewAheadOfItsLog(t *testing.T) {
 		w.s.store.Set(tp, 0, "g", offsets.Change{Entry: offsets.Entry{Offset: topology.Offset(i + 1)}})
 		w.flush()
 	}
-	l := w.logs.logs[topic.Log(0).Positions()]
-	l.batches, l.end = l.batches[:1], 1
+	l := w.logs.ByID[topic.Log(0).Positions()]
+	l.Batches, l.End = l.Batches[:1], 1
 	w.restart()
 	if at := w.committed("g", topic, 0); at != 1 {
 		t.Errorf("the group is at %d, the log says 1", at)
@@ -298,22 +299,22 @@ func TestManyTopics(t *testing.T) {
 	w := newTestBroker(t)
 	value := offsets.AppendEntry(nil, offsets.Entry{Offset: 1, Version: 1, Reason: offsets.ByPoll, Member: "c"})
 	for i := range 5000 {
-		topic := w.topics.create(fmt.Sprintf("topic-%d", i), 24)
-		w.logs.add(topic.Log(0), recordbatch.Record{Value: []byte("x")}, recordbatch.Record{Value: []byte("y")})
-		w.logs.add(topic.Log(0).Positions(), recordbatch.Record{Key: []byte("g"), Value: value})
+		topic := w.topics.Create(fmt.Sprintf("topic-%d", i), 24)
+		w.logs.Add(topic.Log(0), recordbatch.Record{Value: []byte("x")}, recordbatch.Record{Value: []byte("y")})
+		w.logs.Add(topic.Log(0).Positions(), recordbatch.Record{Key: []byte("g"), Value: value})
 	}
 	w.restart()
-	if reads, _ := w.logs.counts(); reads != 0 || w.kv.updates != 0 || len(w.s.store.LoadedTopics()) != 0 {
+	if reads, _ := w.logs.Counts(); reads != 0 || w.kv.Updates != 0 || len(w.s.store.LoadedTopics()) != 0 {
 		t.Errorf("%d reads and %d topics loaded at the start", reads, len(w.s.store.LoadedTopics()))
 	}
 	groups := w.s.Admin.Groups(t.Context())
 	if len(groups) != 1 || groups[0].Name != "g" || groups[0].Lag != 5000 || len(groups[0].Topics) != 5000 {
 		t.Errorf("groups: %d, %+v", len(groups), groups[0].Lag)
 	}
-	reads, _ := w.logs.counts()
+	reads, _ := w.logs.Counts()
 	w.restart() // the views are in the local database now
 	w.s.Admin.Groups(t.Context())
-	if again, _ := w.logs.counts(); again != reads {
+	if again, _ := w.logs.Counts(); again != reads {
 		t.Errorf("%d reads to list the groups after another start", again-reads)
 	}
 	if n := len(w.s.store.LoadedTopics()); n != 0 {
@@ -325,7 +326,7 @@ func TestManyTopics(t *testing.T) {
 func TestLargeCaches(t *testing.T) {
 	for crashAt := range 12 {
 		w := newTestBroker(t)
-		topic := w.topics.create("t", 1)
+		topic := w.topics.Create("t", 1)
 		w.produce(topic, 0, `1`)
 		tp := w.s.store.Topic(topic)
 		if _, err := w.s.store.Load(tp, 0); err != nil {
@@ -342,7 +343,7 @@ func TestLargeCaches(t *testing.T) {
 			if round == 1 {
 				countdown = crashAt
 			}
-			w.kv.crash = func(string) {
+			w.kv.Crash = func(string) {
 				if countdown--; countdown == 0 {
 					panic(errCrash)
 				}
@@ -352,7 +353,7 @@ func TestLargeCaches(t *testing.T) {
 					t.Error(err)
 				}
 			})
-			w.kv.crash = nil
+			w.kv.Crash = nil
 		}
 		w.restart()
 		for _, i := range []int{0, 1500, 2999} {
@@ -363,7 +364,7 @@ func TestLargeCaches(t *testing.T) {
 	}
 }
 
-var _ Logs = (*fakeLogs)(nil)
+var _ Logs = (*consumingtest.Logs)(nil)
 
 // openingGeneration is a single broker whose generation is not open until open is set.
 type openingGeneration struct {
@@ -379,7 +380,7 @@ func (g openingGeneration) Begin(topology.LogID, token.Token) (topology.Offset, 
 // cache that agrees with them may still lack commits.
 func TestStandaloneCacheIsNotTrustedBeforeTheGenerationOpens(t *testing.T) {
 	w := newTestBroker(t)
-	topic := w.topics.create("t", 1)
+	topic := w.topics.Create("t", 1)
 	tp := w.s.store.Topic(topic)
 	if _, err := w.s.store.Load(tp, 0); err != nil {
 		t.Fatal(err)
@@ -389,8 +390,12 @@ func TestStandaloneCacheIsNotTrustedBeforeTheGenerationOpens(t *testing.T) {
 
 	open := false
 	cfg := *w.s.cfg
-	cfg.Cluster.Generations = openingGeneration{open: &open}
-	_, store := newStorage(&cfg, w.s.metrics)
+	cfg.Generations, cfg.Registerer = openingGeneration{open: &open}, nil
+	restarted, err := New(cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	store := restarted.store
 	if list, err := store.List(t.Context(), "", true); !errors.Is(err, topology.ErrUnavailable) {
 		t.Errorf("before the generation opens: %v, %v; want ErrUnavailable", list, err)
 	}

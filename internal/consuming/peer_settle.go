@@ -39,7 +39,7 @@ type settleResponse struct {
 // afterwards unless the error is errNoQuorum.
 func (ar *ackRouter) settlePeers(ctx context.Context, ses *session, r settleRequest) (direct []topology.Ordinal, failed error) {
 	r.consumerKey, r.Epoch = ses.key(), ses.currentEpoch()
-	timeout := ar.cfg.PeerTimeout
+	timeout := ar.cluster.PeerTimeout
 	if r.Durable {
 		timeout = ar.cfg.AppendTimeout
 	}
@@ -48,7 +48,7 @@ func (ar *ackRouter) settlePeers(ctx context.Context, ses *session, r settleRequ
 	var responded []topology.Ordinal
 	var explicit *memberInfo
 	epoch := r.Epoch
-	ar.cluster.broadcast(ctx, ar.cfg.Cluster.Gossiper.SendConsumerCommit, r, func(peer topology.Ordinal, reply []byte, err error) {
+	ar.cluster.Broadcast(ctx, ar.cfg.Gossiper.SendConsumerCommit, r, func(peer topology.Ordinal, reply []byte, err error) {
 		var a settleResponse
 		if err == nil && len(reply) > 0 {
 			err = json.Unmarshal(reply, &a)
@@ -68,7 +68,7 @@ func (ar *ackRouter) settlePeers(ctx context.Context, ses *session, r settleRequ
 		failed = errors.Join(failed, ar.registrar.adopt(ctx, *explicit))
 	}
 	switch {
-	case ar.cluster.isQuorum(responded):
+	case ar.cluster.IsQuorum(responded):
 		return direct, failed
 	case failed == nil:
 		return direct, errNoQuorum
@@ -86,7 +86,7 @@ func (ar *ackRouter) settlePartial(ctx context.Context, ses *session, part core.
 	defer cancel()
 	var failed error
 	for _, peer := range ar.cfg.Cluster.Peers.Live() {
-		reply, err := ar.cfg.Cluster.Gossiper.SendConsumerCommit(ctx, peer, body)
+		reply, err := ar.cfg.Gossiper.SendConsumerCommit(ctx, peer, body)
 		switch {
 		case err != nil:
 			failed = fmt.Errorf("commit: broker %d: %w: %w", peer, topology.ErrUnavailable, err)
@@ -249,7 +249,10 @@ func (ar *ackRouter) directPollWindow(ses *session, since time.Time) time.Durati
 	case ses.latest == nil || ses.latest.proxied:
 		return 0 // no direct response to protect
 	case ses.lastDirectPoll.After(since):
-		return max(directPollGrace, ar.cfg.MaxWait)
+		return max(directPollGrace, ar.reads.Limits.Wait)
 	}
 	return ses.lastDirectPoll.Add(directPollGrace).Sub(now)
 }
+
+// errNoQuorum means that too few brokers responded to rule out a newer registration.
+var errNoQuorum = fmt.Errorf("%w: a majority of brokers did not respond", topology.ErrUnavailable)

@@ -7,8 +7,10 @@ import (
 	"slices"
 	"time"
 
+	"github.com/skeinmq/skein/internal/consuming/clusterview"
 	"github.com/skeinmq/skein/internal/consuming/fetch"
 	"github.com/skeinmq/skein/internal/consuming/offsets"
+	"github.com/skeinmq/skein/internal/consuming/redelivery"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
@@ -16,15 +18,12 @@ import (
 // dispatcher serves polls from the partitions that this broker leads.
 type dispatcher struct {
 	*env
-	settings   *settingsStore
 	assigner   *assigner
 	feeds      *feedIndex
 	commits    *committer
 	probes     *prober
 	binder     *binder
-	redelivery *redelivery
-
-	logged seenSet // damaged ranges
+	redelivery *redelivery.Scheduler
 }
 
 // pollQuery is a clamped poll request with the hooks that the proxy needs.
@@ -249,7 +248,7 @@ func (dp *dispatcher) gatherInto(ctx context.Context, ses *session, number uint6
 		}
 	}()
 	c.collect(ctx)
-	p.records, p.renewing = q.MaxRecords-c.records, errors.Is(c.notLed, ErrLeaseRenewing)
+	p.records, p.renewing = q.MaxRecords-c.records, errors.Is(c.notLed, clusterview.ErrLeaseRenewing)
 	p.damaged = slices.Compact(append(p.damaged, c.damaged...))
 	var err error
 	p.response, p.outcome, err = c.finish(ctx)
@@ -283,7 +282,7 @@ func (dp *dispatcher) respond(respond core.Responder[core.PollResult], ses *sess
 func (dp *dispatcher) send(respond core.Responder[core.PollResult], ses *session, res *core.PollResult) bool {
 	res.Explicit = ses.explicit.Load()
 	n, err := respond(res)
-	if dp.metrics.responded(n, err); err != nil {
+	if dp.reads.Responded(n, err); err != nil {
 		dp.metrics.responseAborted()
 	}
 	return err == nil
@@ -306,7 +305,7 @@ func (dp *dispatcher) markWritten(ses *session, a *response, complete bool) {
 func (dp *dispatcher) stillLeading(a *response) error {
 	for i := range a.deliveries {
 		d := &a.deliveries[i]
-		v, err := dp.cluster.lease(d.start)
+		v, err := dp.cluster.Lease.Serve(d.start)
 		if err == nil && v != d.cursor.version {
 			err = topology.ErrNotLeader
 		}

@@ -36,7 +36,7 @@ func (r reply) itemValues(t testing.TB) []string {
 // and its records are committed like those of any other.
 func TestPollOfStoredBatches(t *testing.T) {
 	w := newTestBroker(t)
-	topic := w.topics.create("t", 3)
+	topic := w.topics.Create("t", 3)
 	w.register("c", "g", earliest, "t")
 	w.produce(topic, 1, "a", "b", "c")
 	w.produce(topic, 1, "d", "e")
@@ -67,7 +67,7 @@ func TestPollOfStoredBatches(t *testing.T) {
 // A group of three brokers: through one of them a client gets all, and with local=true what that one leads.
 func TestStoredBatchesOfEachBroker(t *testing.T) {
 	r := newTestCluster(t)
-	topic := r.topics.create("t", 12)
+	topic := r.topics.Create("t", 12)
 	r.brokers[0].register("c", "g", earliest, "t")
 	r.produceAll(topic, "v")
 	seen := map[string]int{}
@@ -105,7 +105,7 @@ func TestStoredBatchesOfEachBroker(t *testing.T) {
 // Skein-Assignment is the same at all brokers, and another one when members come.
 func TestAssignmentReportsARebalance(t *testing.T) {
 	r := newTestCluster(t)
-	r.topics.create("t", 12)
+	r.topics.Create("t", 12)
 	r.brokers[0].register("a", "g", earliest, "t")
 	assignment := func(m *clusterBroker, id string) string {
 		return m.pollItems(id, "local=true").header.Get(assignmentHeader)

@@ -86,7 +86,7 @@ func newCollector(dp *dispatcher, ses *session, number uint64, body *fetch.Respo
 func (c *collector) release() { c.work.Release() }
 
 func (c *collector) collect(ctx context.Context) {
-	settings, _ := c.dp.settings.get(c.ses.group.name)
+	settings, _ := c.dp.settings.Get(c.ses.group.name)
 	if c.isolating = settings.CountTimeouts; c.isolating {
 		defer c.isolate(ctx)()
 	}
@@ -191,7 +191,7 @@ func (c *collector) claimPartition(sub *subscription, p topology.Partition) (cla
 	if c.probe != nil && (c.probe.sub != sub || c.probe.partition != p) {
 		return claim{}, false
 	}
-	version, err := c.dp.cluster.lease(sub.topic.PartitionToken(p))
+	version, err := c.dp.cluster.Lease.Serve(sub.topic.PartitionToken(p))
 	if err != nil {
 		if !c.dp.cfg.Cluster.Standalone && errors.Is(err, topology.ErrNotLeader) {
 			c.dp.feeds.ignore(sub.feed, p, sub.topic.PartitionToken(p))
@@ -513,7 +513,7 @@ func (c *collector) recordDelivery(cl *claim, t *readProgress, end topology.Offs
 	}
 	if len(t.retries) > 0 {
 		c.recordRetries(cl, t)
-		c.dp.metrics.delivered(len(t.retries), 0)
+		c.dp.reads.Delivered(len(t.retries), 0)
 		c.ses.scanFrom = cl.after
 	}
 	if t.next == cl.from {
@@ -552,7 +552,7 @@ func (c *collector) recordDelivery(cl *claim, t *readProgress, end topology.Offs
 	}
 	sub.moveTo(cl.partition, cur, t.next)
 	c.response.deliveries = append(c.response.deliveries, d)
-	c.dp.metrics.delivered(t.records, t.bytes)
+	c.dp.reads.Delivered(t.records, t.bytes)
 	c.ses.scanFrom = cl.after
 }
 
@@ -631,7 +631,7 @@ func (c *collector) claimRetries(cl *claim) {
 	cl.due, cl.excluded = l.Due(group, c.dp.cfg.Now().UnixMilli())
 	cl.due = slices.DeleteFunc(cl.due, func(r *offsets.Retry) bool {
 		_, out := cl.cursor.retries[r.Offset]
-		if dead, undecided := c.dp.settings.isDead(offsets.RetryQueue{Log: l, Group: group}, r); out || dead || undecided {
+		if dead, undecided := c.dp.settings.IsDead(offsets.RetryQueue{Log: l, Group: group}, r); out || dead || undecided {
 			return true
 		}
 		if c.withholds(r) {
@@ -691,7 +691,7 @@ func (c *collector) fillRetries(ctx context.Context, cl *claim, t *readProgress)
 		switch {
 		case errors.Is(err, fetch.ErrNoRecord):
 			if l := cl.offsets.Lookup(cl.partition); l != nil && l.Retry(c.ses.group.name, r.Offset) == r {
-				c.dp.redelivery.dropRetry(l, c.ses.group.name, &cl.topic, r)
+				c.dp.redelivery.DropRetry(l, c.ses.group.name, &cl.topic, r)
 			}
 		case err != nil:
 			c.fail(fmt.Errorf("read %s/%d at %d: %w", cl.topic.Name, cl.partition, r.Offset, err))
@@ -703,6 +703,6 @@ func (c *collector) fillRetries(ctx context.Context, cl *claim, t *readProgress)
 func (c *collector) recordDamage(cl *claim, ranges []data.OffsetRange) {
 	for _, r := range ranges {
 		c.damaged = append(c.damaged, core.LostRange{Topic: cl.topic.Name, Partition: cl.partition, From: r.From, To: r.To})
-		c.dp.logDamage(c.ses.group.name, cl.topic.Name, cl.partition, r)
+		c.dp.reads.LogDamage(c.ses.group.name, cl.topic.Name, cl.partition, r)
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/consuming/assign"
+	"github.com/skeinmq/skein/internal/consuming/consumingtest"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/transport/codec/codectest"
@@ -27,7 +28,7 @@ func (w *testBroker) pollBinary(id, extra string) reply {
 func TestLongPollsGoOnBehindWhatTheySkip(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newTestBroker(t)
-		topic := w.topics.create("t", 1)
+		topic := w.topics.Create("t", 1)
 		w.register("c", "g", earliest, "t")
 		w.produce(topic, 0, "", "x")
 		started := time.Now()
@@ -52,7 +53,7 @@ func TestLongPollsGoOnBehindWhatTheySkip(t *testing.T) {
 
 // hookedLogs calls a function before one read.
 type hookedLogs struct {
-	*fakeLogs
+	*consumingtest.Logs
 	before atomic.Pointer[func()]
 }
 
@@ -60,15 +61,15 @@ func (h *hookedLogs) Read(id topology.LogID, from topology.Offset, maxBytes int,
 	if fn := h.before.Swap(nil); fn != nil {
 		(*fn)()
 	}
-	return h.fakeLogs.Read(id, from, maxBytes, buf)
+	return h.Logs.Read(id, from, maxBytes, buf)
 }
 
 // A partition changes hands while its old owner reads it: the new owner, whose poll waits already, gets the records.
 func TestAPartitionThatMovesWhileItIsRead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := &hookedLogs{}
-		w := newTestBroker(t, func(c *Config) { h.fakeLogs = c.Logs.(*fakeLogs); c.Logs = h })
-		topic := w.topics.create("t", 1)
+		w := newTestBroker(t, func(c *testConfig) { h.Logs = c.Logs.(*consumingtest.Logs); c.Logs = h })
+		topic := w.topics.Create("t", 1)
 		old, next := "a", "b0"
 		for i := 0; assign.Partitions("t", 1, []string{old, next})[0] != 1; i++ {
 			next = fmt.Sprint("b", i)
@@ -97,8 +98,8 @@ func TestAPartitionThatMovesWhileItIsRead(t *testing.T) {
 func TestAMemberThatLeavesWhileItReads(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := &hookedLogs{}
-		w := newTestBroker(t, func(c *Config) { h.fakeLogs = c.Logs.(*fakeLogs); c.Logs = h })
-		topic := w.topics.create("t", 1)
+		w := newTestBroker(t, func(c *testConfig) { h.Logs = c.Logs.(*consumingtest.Logs); c.Logs = h })
+		topic := w.topics.Create("t", 1)
 		w.register("a", "g", earliest, "t")
 		w.register("b", "g", earliest, "t")
 		owner, other := "a", "b"
@@ -121,7 +122,7 @@ func TestAMemberThatLeavesWhileItReads(t *testing.T) {
 // An answer has as many items as its count holds; the rest comes with the next one.
 func TestMoreItemsThanAResponseHolds(t *testing.T) {
 	w := newTestBroker(t)
-	topic := w.topics.create("t", 1)
+	topic := w.topics.Create("t", 1)
 	const records = 70_000
 	values := make([]string, 2*records)
 	for i := range values {
@@ -143,15 +144,15 @@ func TestMoreItemsThanAResponseHolds(t *testing.T) {
 // A log that lost its tail grows past the position that a group had: nothing of what comes is skipped.
 func TestAnOffsetBeyondTheEnd(t *testing.T) {
 	w := newTestBroker(t)
-	topic := w.topics.create("t", 1)
+	topic := w.topics.Create("t", 1)
 	w.register("c", "g", latest, "t")
 	for range 10 {
 		w.produce(topic, 0, `0`)
 	}
 	w.pollAll("c")
 	w.flush()
-	l := w.logs.logs[topic.Log(0)]
-	l.batches, l.end = l.batches[:5], 5
+	l := w.logs.ByID[topic.Log(0)]
+	l.Batches, l.End = l.Batches[:5], 5
 	w.restart()
 	w.register("c", "g", latest, "t")
 	if n := w.pollAll("c"); n != 0 {
@@ -171,7 +172,7 @@ func TestAnOffsetBeyondTheEnd(t *testing.T) {
 // Answers without records have an id too: it can be acknowledged, and commits nothing that came later.
 func TestPollIDsOfEmptyResponses(t *testing.T) {
 	w := newTestBroker(t)
-	topic := w.topics.create("t", 1)
+	topic := w.topics.Create("t", 1)
 	w.register("c", "g", earliest, "t")
 	empty := w.poll("c").header.Get("Skein-Poll-Id")
 	if empty == "" {
@@ -196,7 +197,7 @@ func TestPollIDsOfEmptyResponses(t *testing.T) {
 // P8: without the lease commits are refused, with what to do next: once another one leads, it is no use to try again.
 func TestCommitsWithoutLeadership(t *testing.T) {
 	w := newTestBroker(t)
-	topic := w.topics.create("t", 1)
+	topic := w.topics.Create("t", 1)
 	w.produce(topic, 0, `1`)
 	w.register("c", "g", earliest, "t")
 	for _, c := range []struct {
@@ -229,9 +230,9 @@ func TestARegistrationForManyTopics(t *testing.T) {
 		names := make([]string, 100)
 		for i := range names {
 			names[i] = fmt.Sprint("topic-", i)
-			w.topics.create(names[i], 3)
+			w.topics.Create(names[i], 3)
 		}
-		w.logs.failAppend = func(topology.LogID) error { time.Sleep(10 * time.Millisecond); return nil }
+		w.logs.FailAppend = func(topology.LogID) error { time.Sleep(10 * time.Millisecond); return nil }
 		started := time.Now()
 		w.register("c", "g", earliest, names...)
 		if d := time.Since(started); d != 40*time.Millisecond {
@@ -243,7 +244,7 @@ func TestARegistrationForManyTopics(t *testing.T) {
 // The lag in the list of groups is that of their partitions, with those that have no stored position.
 func TestTheLagOfAGroup(t *testing.T) {
 	w := newTestBroker(t)
-	topic := w.topics.create("t", 3)
+	topic := w.topics.Create("t", 3)
 	for p := range topology.Partition(3) {
 		w.produce(topic, p, `1`, `2`)
 	}
@@ -264,7 +265,7 @@ func TestTheLagOfAGroup(t *testing.T) {
 // comes back over another connection.
 func TestAnAnswerThatNobodyReadIsDeliveredAgain(t *testing.T) {
 	w := newTestBroker(t)
-	topic := w.topics.create("t", 1)
+	topic := w.topics.Create("t", 1)
 	w.produce(topic, 0, `1`)
 	w.produce(topic, 0, `2`)
 	w.register("c", "g", earliest, "t")

@@ -21,7 +21,7 @@ func (dp *dispatcher) respondAndFollow(ctx context.Context, respond core.Respond
 	if err != nil || !q.Follow {
 		return dp.respond(respond, ses, p, err)
 	}
-	if settings, _ := dp.settings.get(ses.group.name); settings.CountTimeouts {
+	if settings, _ := dp.settings.Get(ses.group.name); settings.CountTimeouts {
 		return dp.respond(respond, ses, p, nil) // more open records would hide the one that fails
 	}
 	q.MaxBytes = min(q.MaxBytes, fetch.CatchUpBytes)

@@ -35,7 +35,7 @@ func TestFollowingPollEnds(t *testing.T) {
 		t.Run(tc.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				w := newTestBroker(t)
-				topic := w.topics.create("t", 1)
+				topic := w.topics.Create("t", 1)
 				w.register("c", "g", earliest, "t")
 				w.produce(topic, 0, "1")
 				req := core.PollRequest{
@@ -78,7 +78,7 @@ func TestFollowingPollEnds(t *testing.T) {
 func TestLongPollWaitsForLeaseRenewal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newTestCluster(t)
-		topic, m := r.topics.create("t", 1), r.brokers[0]
+		topic, m := r.topics.Create("t", 1), r.brokers[0]
 		m.register("c", "g", earliest, "t")
 		m.produce(topic, 0, "1", "2")
 		first := m.poll("c", "maxRecords=1")

@@ -23,7 +23,7 @@ func (w *testBroker) want(r reply, values ...string) {
 // docs/wire.md, 5.2: polling again commits, one batch for each partition and poll.
 func TestPollingAgainCommits(t *testing.T) {
 	w := newTestBroker(t)
-	topic := w.topics.create("t", 1)
+	topic := w.topics.Create("t", 1)
 	w.register("c", "g", earliest, "t")
 	w.produce(topic, 0, `1`, `2`)
 	w.produce(topic, 0, `3`)
@@ -52,7 +52,7 @@ func TestPollingAgainCommits(t *testing.T) {
 // docs/internals/design.md, section 7: ack names the answer, none gives it back.
 func TestPollIDs(t *testing.T) {
 	w := newTestBroker(t)
-	topic := w.topics.create("t", 1)
+	topic := w.topics.Create("t", 1)
 	w.register("c", "g", earliest, "t")
 	for _, v := range []string{`1`, `2`, `3`} {
 		w.produce(topic, 0, v)
@@ -90,7 +90,7 @@ func TestPollIDs(t *testing.T) {
 // F14.2: what was not written to its end counts as not delivered.
 func TestAnAnswerThatWasCutOffIsDeliveredAgain(t *testing.T) {
 	w := newTestBroker(t)
-	topic := w.topics.create("t", 1)
+	topic := w.topics.Create("t", 1)
 	w.register("c", "g", earliest, "t")
 	w.produce(topic, 0, `1`)
 	w.produce(topic, 0, `2`)
@@ -107,7 +107,7 @@ func TestAnAnswerThatWasCutOffIsDeliveredAgain(t *testing.T) {
 // docs/internals/design.md, section 7; docs/wire.md, 5.2: an origin is a connection or an id, another one rewinds.
 func TestAnotherSessionRewinds(t *testing.T) {
 	w := newTestBroker(t)
-	topic := w.topics.create("t", 1)
+	topic := w.topics.Create("t", 1)
 	for _, v := range []string{`1`, `2`, `3`} {
 		w.produce(topic, 0, v)
 	}
@@ -157,7 +157,7 @@ func TestPollsAndCommitsOfUnknownConsumers(t *testing.T) {
 // docs/wire.md, 5.2: at most one batch for each partition, visited round robin across polls, up to maxBytes.
 func TestPollsGoRoundThePartitions(t *testing.T) {
 	w := newTestBroker(t)
-	a, b := w.topics.create("a", 3), w.topics.create("b", 1)
+	a, b := w.topics.Create("a", 3), w.topics.Create("b", 1)
 	w.register("c", "g", earliest, "a", "b")
 	value := `"` + strings.Repeat("x", 998) + `"`
 	for range 2 {
@@ -196,7 +196,7 @@ func TestPollsGoRoundThePartitions(t *testing.T) {
 // docs/wire.md, 5.2: clients that take what they get count on one batch at a time where few records wait, and keep up where many do.
 func TestManyWaitingBatchesComeTogether(t *testing.T) {
 	w := newTestBroker(t)
-	topic := w.topics.create("t", 2)
+	topic := w.topics.Create("t", 2)
 	w.register("c", "g", earliest, "t")
 	w.produce(topic, 1, `"of another partition"`)
 	const written = backlogThreshold + 44
@@ -217,7 +217,7 @@ func TestManyWaitingBatchesComeTogether(t *testing.T) {
 
 func TestBoundsOfAPoll(t *testing.T) {
 	w := newTestBroker(t)
-	topic := w.topics.create("t", 1)
+	topic := w.topics.Create("t", 1)
 	w.register("c", "g", earliest, "t")
 	w.produce(topic, 0, `1`, `2`, `3`, `4`, `5`)
 	w.want(w.poll("c", "maxRecords=2"), "t@0=1", "t@1=2")
@@ -239,7 +239,7 @@ func TestBoundsOfAPoll(t *testing.T) {
 // begins at the committed one.
 func TestPartitionsThatChangeHands(t *testing.T) {
 	w := newTestBroker(t)
-	topic := w.topics.create("t", 12)
+	topic := w.topics.Create("t", 12)
 	for p := range topology.Partition(12) {
 		w.produce(topic, p, `1`)
 		w.produce(topic, p, `2`)
@@ -295,7 +295,7 @@ func TestPartitionsThatChangeHands(t *testing.T) {
 
 func TestAMemberWithoutPartitions(t *testing.T) {
 	w := newTestBroker(t)
-	topic := w.topics.create("t", 1)
+	topic := w.topics.Create("t", 1)
 	w.produce(topic, 0, `1`)
 	w.register("a", "g", earliest, "t")
 	w.register("b", "g", earliest, "t")
@@ -312,7 +312,7 @@ func TestAMemberWithoutPartitions(t *testing.T) {
 // Goodbye commits what the last answer delivered.
 func TestLeaveCommits(t *testing.T) {
 	w := newTestBroker(t)
-	topic := w.topics.create("t", 1)
+	topic := w.topics.Create("t", 1)
 	w.produce(topic, 0, `1`)
 	w.register("a", "g", earliest, "t")
 	w.want(w.poll("a"), "t@0=1")
@@ -328,7 +328,7 @@ func TestLeaveCommits(t *testing.T) {
 // Commits of polls are gathered: until they are written, a crash delivers again; it never skips.
 func TestCommitsOfPollsAreWrittenLater(t *testing.T) {
 	w := newTestBroker(t)
-	topic := w.topics.create("t", 1)
+	topic := w.topics.Create("t", 1)
 	w.produce(topic, 0, `1`)
 	w.produce(topic, 0, `2`)
 	w.produce(topic, 0, `3`)
@@ -345,7 +345,7 @@ func TestCommitsOfPollsAreWrittenLater(t *testing.T) {
 // A manual commit is durable when it is answered, together with what polls committed before.
 func TestManualCommitsAreDurable(t *testing.T) {
 	w := newTestBroker(t)
-	topic := w.topics.create("t", 2)
+	topic := w.topics.Create("t", 2)
 	w.produce(topic, 0, `1`)
 	w.produce(topic, 0, `2`)
 	w.produce(topic, 1, `1`)
@@ -367,7 +367,7 @@ func TestManualCommitsAreDurable(t *testing.T) {
 
 func TestCommitByPollIDAndByOffset(t *testing.T) {
 	w := newTestBroker(t)
-	topic := w.topics.create("t", 2)
+	topic := w.topics.Create("t", 2)
 	w.produce(topic, 0, `1`, `2`, `3`)
 	w.register("c", "g", earliest, "t")
 	r := w.poll("c")
@@ -410,11 +410,11 @@ func TestCommitByPollIDAndByOffset(t *testing.T) {
 // A commit whose log fails is refused, and written when the log is back.
 func TestCommitsThatFail(t *testing.T) {
 	w := newTestBroker(t)
-	topic := w.topics.create("t", 1)
+	topic := w.topics.Create("t", 1)
 	w.produce(topic, 0, `1`)
 	w.register("c", "g", earliest, "t")
 	w.poll("c")
-	w.logs.failAppend = func(topology.LogID) error { return fmt.Errorf("commit: %w", topology.ErrUnavailable) }
+	w.logs.FailAppend = func(topology.LogID) error { return fmt.Errorf("commit: %w", topology.ErrUnavailable) }
 	r := w.do(context.Background(), "POST", "/v1/consumer/commit?consumerId=c", "", "")
 	if r.status != 503 || r.header.Get("Retry-After") == "" {
 		t.Errorf("commit without a log: %d %s", r.status, r.body)
@@ -422,7 +422,7 @@ func TestCommitsThatFail(t *testing.T) {
 	if err := w.s.store.FlushDirty(t.Context()); !errors.Is(err, topology.ErrUnavailable) {
 		t.Errorf("flush: %v", err)
 	}
-	w.logs.failAppend = nil
+	w.logs.FailAppend = nil
 	w.flush()
 	w.restart()
 	if at := w.committed("g", topic, 0); at != 1 {
@@ -434,18 +434,18 @@ func TestCommitsThatFail(t *testing.T) {
 // finds nothing left to write.
 func TestCommitsAfterOffsetsWereGivenUp(t *testing.T) {
 	w := newTestBroker(t)
-	topic := w.topics.create("t", 1)
+	topic := w.topics.Create("t", 1)
 	w.produce(topic, 0, `1`)
 	w.register("c", "g", earliest, "t")
 	ack := "ack=" + w.poll("c").header.Get(pollIDHeader)
 	if r := w.poll("c", ack); r.header.Get(ackHeader) != string(core.AckCommitted) {
 		t.Fatalf("the ack: %v", r.header)
 	}
-	w.logs.failAppend = func(topology.LogID) error { return fmt.Errorf("append: %w", topology.ErrNotLeader) }
+	w.logs.FailAppend = func(topology.LogID) error { return fmt.Errorf("append: %w", topology.ErrNotLeader) }
 	if err := w.s.store.FlushDirty(t.Context()); !errors.Is(err, topology.ErrNotLeader) {
 		t.Errorf("flush: %v", err)
 	}
-	w.logs.failAppend = nil
+	w.logs.FailAppend = nil
 	if r := w.do(context.Background(), "POST", "/v1/consumer/commit?consumerId=c&"+ack, "", ""); r.status == 204 {
 		t.Error("a commit of what was never written is confirmed")
 	}
@@ -460,7 +460,7 @@ func TestCommitsAfterOffsetsWereGivenUp(t *testing.T) {
 // P8: without the lease nothing is served, and the answer says why.
 func TestPollsWithoutLeadership(t *testing.T) {
 	w := newTestBroker(t)
-	topic := w.topics.create("t", 1)
+	topic := w.topics.Create("t", 1)
 	w.produce(topic, 0, `1`)
 	w.register("c", "g", earliest, "t")
 	w.lead.set(1, topology.ErrNotLeader)
@@ -481,12 +481,12 @@ func TestPollsWithoutLeadership(t *testing.T) {
 
 func TestPollsThatCannotRead(t *testing.T) {
 	w := newTestBroker(t)
-	topic := w.topics.create("t", 2)
+	topic := w.topics.Create("t", 2)
 	w.produce(topic, 0, `1`)
 	w.produce(topic, 1, `2`)
 	w.register("c", "g", earliest, "t")
 	bad := topic.Log(0)
-	w.logs.failRead = func(id topology.LogID) error {
+	w.logs.FailRead = func(id topology.LogID) error {
 		if id == bad {
 			return fmt.Errorf("i/o error: %w", topology.ErrUnavailable)
 		}
@@ -496,20 +496,20 @@ func TestPollsThatCannotRead(t *testing.T) {
 	if r := w.poll("c"); r.status != 503 {
 		t.Errorf("poll of a log that cannot be read: %d %s", r.status, r.body)
 	}
-	w.logs.failRead = nil
+	w.logs.FailRead = nil
 	w.want(w.poll("c"), "t@0=1")
 }
 
 // docs/internals/design.md, section 5: damage is skipped and named.
 func TestDamagedRecordsAreSkipped(t *testing.T) {
 	w := newTestBroker(t)
-	topic := w.topics.create("t", 1)
+	topic := w.topics.Create("t", 1)
 	w.produce(topic, 0, `1`)
 	w.produce(topic, 0, `2`, `3`)
 	w.produce(topic, 0, `4`)
 	w.produce(topic, 0, `5`)
-	w.logs.damage(topic.Log(0), 1)
-	w.logs.damage(topic.Log(0), 4)
+	w.logs.Damage(topic.Log(0), 1)
+	w.logs.Damage(topic.Log(0), 4)
 	w.register("c", "g", earliest, "t")
 	w.want(w.poll("c"), "t@0=1")
 	r := w.poll("c")
@@ -531,7 +531,7 @@ func TestDamagedRecordsAreSkipped(t *testing.T) {
 func TestOffsetsBelowTheLog(t *testing.T) {
 	for _, policy := range []string{earliest, "", latest} {
 		w := newTestBroker(t)
-		topic := w.topics.create("t", 1)
+		topic := w.topics.Create("t", 1)
 		for i := range 5 {
 			w.produce(topic, 0, fmt.Sprint(i))
 		}
@@ -553,7 +553,7 @@ func TestOffsetsBelowTheLog(t *testing.T) {
 // alone, took a poll. Through another broker too.
 func TestPollsOfAllBatches(t *testing.T) {
 	r := newTestCluster(t)
-	topic := r.topics.create("t", 3)
+	topic := r.topics.Create("t", 3)
 	r.brokers[0].register("c", "g", earliest, "t")
 	for i := range 40 {
 		r.brokers[1].produce(topic, 1, strconv.Itoa(i))

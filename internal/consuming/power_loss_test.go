@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skeinmq/skein/internal/consuming/consumingtest"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -50,7 +51,7 @@ type storeWorld struct {
 }
 
 func newStoreWorld(t *testing.T, seed uint64) *storeWorld {
-	w := &storeWorld{testBroker: &testBroker{t: t, topics: &fakeTopics{}, lead: &fakeLead{}}, fs: memfs.New(seed, 64<<20)}
+	w := &storeWorld{testBroker: &testBroker{t: t, topics: &consumingtest.Topics{}, lead: &fakeLead{}}, fs: memfs.New(seed, 64<<20)}
 	w.kv = memfs.NewKV(w.fs)
 	w.start()
 	return w
@@ -68,8 +69,9 @@ func (w *storeWorld) start() {
 	}
 	w.store = store
 	w.lead.version++
-	w.cfg = Config{
-		Topics: w.topics, Logs: store, Appender: &storeAppender{store: store, lead: w.lead}, KV: w.kv, Leadership: w.lead, SnapshotAfter: 12,
+	w.cfg = testConfig{
+		Topics: w.topics, Logs: store, viewConfig: viewConfig{Leadership: w.lead},
+		Config: Config{Appender: &storeAppender{store: store, lead: w.lead}, KV: w.kv, SnapshotAfter: 12},
 	}
 	w.open()
 }
@@ -84,7 +86,7 @@ func TestCommitsSurvivePowerCuts(t *testing.T) {
 	for seed := range uint64(seeds) {
 		r := rand.New(rand.NewPCG(seed, 3))
 		w := newStoreWorld(t, seed)
-		topic := w.topics.create("t", 1)
+		topic := w.topics.Create("t", 1)
 		stored, delivered, acked := 0, 0, topology.Offset(0)
 		for range 12 {
 			w.fs.CrashAt(20 + r.IntN(400))
@@ -185,7 +187,7 @@ func TestNacksSurvivePowerCuts(t *testing.T) {
 	for seed := range uint64(seeds) {
 		r := rand.New(rand.NewPCG(seed, 5))
 		w := newStoreWorld(t, seed)
-		topic := w.topics.create("t", 1)
+		topic := w.topics.Create("t", 1)
 		stored, rejected := 0, map[int]bool{}
 		for range 8 {
 			w.fs.CrashAt(40 + r.IntN(400))

@@ -18,7 +18,7 @@ func (r reply) id() string { return r.header.Get(pollIDHeader) }
 // A client that reads ahead has several answers open, and acks them one after the other.
 func TestPrefetch(t *testing.T) {
 	w := newTestBroker(t)
-	topic := w.topics.create("t", 3)
+	topic := w.topics.Create("t", 3)
 	w.register("c", "g", earliest, "t")
 	for _, v := range []string{"1", "2", "3", "4"} {
 		w.produce(topic, 1, v)
@@ -61,7 +61,7 @@ func TestPrefetch(t *testing.T) {
 // What ahead refuses.
 func TestPrefetchNamesResponses(t *testing.T) {
 	w := newTestBroker(t)
-	w.topics.create("t", 3)
+	w.topics.Create("t", 3)
 	w.register("c", "g", earliest, "t")
 	for _, q := range []string{"ahead=x", "ack=none&ahead=", "ack=none&ahead=" + strings.Repeat("x", 65), "ack=none&ahead=a,,b"} {
 		if r := w.poll("c", q); r.status != http.StatusBadRequest || !strings.Contains(r.detail(), "ahead") {
@@ -73,7 +73,7 @@ func TestPrefetchNamesResponses(t *testing.T) {
 // However many answers are open, the memory of them is bounded, and the last ack commits all.
 func TestManyPrefetchedResponses(t *testing.T) {
 	w := newTestBroker(t)
-	topic := w.topics.create("t", 3)
+	topic := w.topics.Create("t", 3)
 	w.register("c", "g", earliest, "t")
 	ids := []string{"none"}
 	for i := range 3 * maxPrefetched {
@@ -111,7 +111,7 @@ func TestManyPrefetchedResponses(t *testing.T) {
 // A consumer that commits a partition rarely, or refuses a record late, names an answer that was put together with others since.
 func TestPartsOfOldResponses(t *testing.T) {
 	w := newTestBroker(t)
-	topic := w.topics.create("t", 2)
+	topic := w.topics.Create("t", 2)
 	w.register("c", "g", earliest, "t")
 	for _, v := range []string{"0", "1", "2", "3"} {
 		w.produce(topic, 0, v)
@@ -139,11 +139,11 @@ func TestPartsOfOldResponses(t *testing.T) {
 // Damaged records behind open ones are not passed before those are committed.
 func TestDamageBehindOpenRecords(t *testing.T) {
 	w := newTestBroker(t)
-	topic := w.topics.create("t", 1)
+	topic := w.topics.Create("t", 1)
 	w.register("c", "g", earliest, "t")
 	w.produce(topic, 0, "1")
 	w.produce(topic, 0, "lost")
-	w.logs.damage(topic.Log(0), 1)
+	w.logs.Damage(topic.Log(0), 1)
 	first := w.poll("c", "ack=none", "maxRecords=1")
 	if got := first.values(t); !slices.Equal(got, []string{"t@0=1"}) {
 		t.Fatalf("got %q", got)
@@ -165,7 +165,7 @@ func TestDamageBehindOpenRecords(t *testing.T) {
 func TestPrefetchOfThreeBrokers(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		r := newTestCluster(t)
-		topic := r.topics.create("t", 6)
+		topic := r.topics.Create("t", 6)
 		r.brokers[0].register("c", "g", earliest, "t")
 		local := rapid.Bool().Draw(rt, "local")
 		type open struct {

@@ -15,7 +15,7 @@ import (
 func TestPollsOfAllBrokersConcurrently(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newTestCluster(t)
-		topic := r.topics.create("t", 3)
+		topic := r.topics.Create("t", 3)
 		r.brokers[0].register("c", "g", earliest, "t")
 		waiting := make(chan reply)
 		for _, b := range r.brokers[1:] {
@@ -63,7 +63,7 @@ func TestPollsOfAllBrokersConcurrently(t *testing.T) {
 // leaves it to others.
 func TestLeaveCommitsTheLastResponseOnly(t *testing.T) {
 	r := newTestCluster(t)
-	topic := r.topics.create("t", 3)
+	topic := r.topics.Create("t", 3)
 	r.brokers[0].register("c", "g", earliest, "t")
 	r.brokers[0].produce(topic, 0, "0")
 	r.brokers[0].want(r.brokers[0].poll("c", "ack=none"), "t@0=0")
@@ -89,7 +89,7 @@ func TestLeaveCommitsTheLastResponseOnly(t *testing.T) {
 // that: it hears of it with the next request, and commits nothing.
 func TestARegistrationThatDidNotArrive(t *testing.T) {
 	r := newTestCluster(t)
-	topic := r.topics.create("t", 3)
+	topic := r.topics.Create("t", 3)
 	r.brokers[1].register("c", "g", earliest, "t")
 	r.brokers[0].produce(topic, 0, "0")
 	r.brokers[0].want(r.brokers[0].poll("c"), "t@0=0")
@@ -115,7 +115,7 @@ func TestARegistrationThatDidNotArrive(t *testing.T) {
 // A broker that is cut off cannot tell the others of a registration, and the consumer may ask them next: so it takes none.
 func TestRegistrationAtABrokerThatIsCutOff(t *testing.T) {
 	r := newTestCluster(t)
-	topic := r.topics.create("t", 1)
+	topic := r.topics.Create("t", 1)
 	r.brokers[0].register("c", "g", earliest, "t")
 	r.brokers[0].produce(topic, 0, "0")
 	r.brokers[0].want(r.brokers[0].poll("c"), "t@0=0") // and the process is killed
@@ -137,7 +137,7 @@ func TestRegistrationAtABrokerThatIsCutOff(t *testing.T) {
 // for dealt with.
 func TestRegistrationWhileABrokerWasDown(t *testing.T) {
 	r := newTestCluster(t)
-	topic := r.topics.create("t", 1)
+	topic := r.topics.Create("t", 1)
 	r.brokers[0].register("c", "g", earliest, "t")
 	r.brokers[0].produce(topic, 0, "0")
 	r.brokers[2].want(r.brokers[2].poll("c"), "t@0=0") // and the process is killed
@@ -152,7 +152,7 @@ func TestRegistrationWhileABrokerWasDown(t *testing.T) {
 func TestDelayedRegistration(t *testing.T) {
 	for polled := range 2 { // 0 leads, 1 hands on
 		r := newTestCluster(t)
-		topic := r.topics.create("t", 1)
+		topic := r.topics.Create("t", 1)
 		r.brokers[0].register("c", "g", earliest, "t")
 		r.brokers[0].produce(topic, 0, "0")
 		r.brokers[polled].want(r.brokers[polled].poll("c", "ack=none"), "t@0=0")
@@ -176,7 +176,7 @@ func TestPollElsewhereThanBefore(t *testing.T) {
 	for _, acks := range []bool{true, false} {
 		synctest.Test(t, func(t *testing.T) {
 			r := newTestCluster(t)
-			topic := r.topics.create("t", 1)
+			topic := r.topics.Create("t", 1)
 			r.brokers[0].register("c", "g", earliest, "t")
 			r.brokers[0].produce(topic, 0, "1")
 			ack := func(rep reply) []string {
@@ -212,7 +212,7 @@ func TestPollElsewhereThanBefore(t *testing.T) {
 func TestSlowPollsOfEachBroker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newTestCluster(t)
-		topic := r.topics.create("t", 1)
+		topic := r.topics.Create("t", 1)
 		r.brokers[0].register("c", "g", earliest, "t")
 		waiting := make(chan reply)
 		go func() { waiting <- r.brokers[1].poll("c", "wait=10s") }()

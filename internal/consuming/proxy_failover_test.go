@@ -29,7 +29,7 @@ func TestLongPollFollowsTheLeader(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				r := newTestCluster(t)
-				topic := r.topics.create("t", 1)
+				topic := r.topics.Create("t", 1)
 				r.brokers[2].register("c", "g", earliest, "t")
 				if c.before != nil {
 					c.before(r)
@@ -55,7 +55,7 @@ func TestLongPollFollowsTheLeader(t *testing.T) {
 func TestLongPollFollowsTheMembers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newTestCluster(t)
-		topic := r.topics.create("t", 1)
+		topic := r.topics.Create("t", 1)
 		r.brokers[2].register("a", "g", earliest, "t")
 		r.brokers[2].register("b", "g", earliest, "t")
 		owner := r.brokers[2].owner("g", "t", 0)
@@ -86,7 +86,7 @@ func TestLongPollWaitsForTheLeader(t *testing.T) {
 			t.Run(fmt.Sprintf("%s, through broker %d", name, through), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					r := newTestCluster(t)
-					topic := r.topics.create("t", 3)
+					topic := r.topics.Create("t", 3)
 					r.brokers[2].register("c", "g", earliest, "t")
 					r.lead(0, 0)
 					r.set(func() { change(r.brokers[0], true) })
@@ -112,7 +112,7 @@ func TestLongPollWaitsForTheLeader(t *testing.T) {
 func TestLongPollEndsInTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newTestCluster(t)
-		r.topics.create("t", 1)
+		r.topics.Create("t", 1)
 		r.brokers[2].register("c", "g", earliest, "t")
 		done := make(chan reply)
 		began := time.Now()
@@ -149,7 +149,7 @@ func (m *clusterBroker) owner(group, topic string, p int) string {
 func TestMembersAreKnownWhenBrokersMeet(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newTestCluster(t)
-		r.topics.create("t", 3)
+		r.topics.Create("t", 3)
 		r.set(func() { r.down[1] = true })
 		r.brokers[0].register("c", "g", earliest, "t")
 		stop := r.run()

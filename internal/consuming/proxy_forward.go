@@ -1,15 +1,14 @@
 package consuming
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"strconv"
 	"sync/atomic"
-	"time"
 
 	"github.com/skeinmq/skein/internal/consuming/fetch"
+	"github.com/skeinmq/skein/internal/consuming/read"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
@@ -18,14 +17,8 @@ import (
 type forwarder struct {
 	*env
 
-	// memory is separate from the budget for local responses, so that brokers never wait for each
-	// other in a cycle.
-	memory   *fetch.Budget
 	sequence atomic.Int64 // of the last proxied poll
 }
-
-// forwardGrace is how long a peer may take to respond, beyond the requested wait.
-const forwardGrace = 2 * time.Second
 
 // peerResult is a peer's response to a poll.
 type peerResult struct {
@@ -35,39 +28,6 @@ type peerResult struct {
 
 // release frees the memory reserved for the payload.
 func (a *peerResult) release() { a.mem.Release() }
-
-// withBudget runs a repeatable request for records at a peer, within the budget for proxied responses.
-// request returns the size of its response. The caller must release the reservation.
-//
-// A long poll cannot hold memory while it waits, and an unread response would be buffered outside
-// the budget. A response that does not fit is therefore discarded, and requested again once its
-// size is reserved. limits is adjusted before each attempt.
-func (fw *forwarder) withBudget(ctx context.Context, limits *core.FetchLimits, request func(ctx context.Context, reserve func(int) error) (int, error)) (held *fetch.Reservation, err error) {
-	maxBytes := limits.MaxBytes
-	queueErr := fw.memory.Run(ctx, func(mem *fetch.Reservation) bool {
-		if mem.Held() > 0 {
-			limits.Wait = 0
-		}
-		limits.MaxBytes = mem.ResponseBytes(maxBytes)
-		ctx, cancel := context.WithTimeout(ctx, limits.Wait+forwardGrace)
-		defer cancel()
-		var size int
-		size, err = request(ctx, func(size int) error {
-			if !mem.Grow(size, size > fetch.SmallResponse) {
-				return fetch.ErrNoMemory
-			}
-			return nil
-		})
-		if err != nil {
-			mem.Release()
-			return !errors.Is(err, fetch.ErrNoMemory)
-		}
-		mem.Resize(size)
-		held = mem
-		return true
-	})
-	return held, cmp.Or(queueErr, err)
-}
 
 // poll polls a peer for ses, releasing the responses there that the client has not prefetched.
 func (fw *forwarder) poll(ctx context.Context, peer topology.Ordinal, ses *session, q *pollQuery) (peerResult, error) {
@@ -84,9 +44,9 @@ func (fw *forwarder) poll(ctx context.Context, peer topology.Ordinal, ses *sessi
 // pollOnce sends r to a peer. The caller must release a response that has records.
 func (fw *forwarder) pollOnce(ctx context.Context, peer topology.Ordinal, ses *session, r core.PollRequest) (a peerResult, err error) {
 	r.Consumer = core.Consumer{ID: ses.id}
-	a.mem, err = fw.withBudget(ctx, &r.FetchLimits, func(ctx context.Context, reserve func(int) error) (_ int, err error) {
+	a.mem, err = fw.reads.WithBudget(ctx, &r.FetchLimits, func(ctx context.Context, reserve func(int) error) (_ int, err error) {
 		r.Sequence = fw.nextSequence()
-		a.PollResult, err = fw.cfg.Cluster.Forwarder.Poll(ctx, peer, r, reserve)
+		a.PollResult, err = fw.cfg.Forwarder.Poll(ctx, peer, r, reserve)
 		return a.Len(), err
 	})
 	return a, err
@@ -94,9 +54,9 @@ func (fw *forwarder) pollOnce(ctx context.Context, peer topology.Ordinal, ses *s
 
 // ack commits response id at peer, as a poll there would. On failure the records are redelivered.
 func (fw *forwarder) ack(ctx context.Context, peer topology.Ordinal, ses *session, id string, ahead []string) core.AckResult {
-	ctx, cancel := context.WithTimeout(ctx, forwardGrace)
+	ctx, cancel := context.WithTimeout(ctx, read.ForwardGrace)
 	defer cancel()
-	a, err := fw.cfg.Cluster.Forwarder.Poll(ctx, peer, core.PollRequest{
+	a, err := fw.cfg.Forwarder.Poll(ctx, peer, core.PollRequest{
 		Consumer: core.Consumer{ID: ses.id}, Ack: core.Ack{Kind: core.AckID, ID: id, Prefetched: ahead}, AckOnly: true, Sequence: fw.nextSequence(),
 	}, nil)
 	if err != nil || a.Ack == "" {
@@ -108,19 +68,19 @@ func (fw *forwarder) ack(ctx context.Context, peer topology.Ordinal, ses *sessio
 
 // commit forwards a commit to peer. The poll id may be empty if part names offsets.
 func (fw *forwarder) commit(ctx context.Context, peer topology.Ordinal, ses *session, id string, part core.PartialCommit) (rejected []string, err error) {
-	ctx, cancel := context.WithTimeout(ctx, fw.cfg.AppendTimeout+forwardGrace)
+	ctx, cancel := context.WithTimeout(ctx, fw.cfg.AppendTimeout+read.ForwardGrace)
 	defer cancel()
 	r := core.CommitRequest{Consumer: core.Consumer{ID: ses.id}, Part: part}
 	if id != "" {
 		r.Ack = core.Ack{Kind: core.AckID, ID: id}
 	}
-	return fw.cfg.Cluster.Forwarder.Commit(ctx, peer, r)
+	return fw.cfg.Forwarder.Commit(ctx, peer, r)
 }
 
 func (fw *forwarder) nack(ctx context.Context, peer topology.Ordinal, ses *session, n core.NackRequest) error {
-	ctx, cancel := context.WithTimeout(ctx, fw.cfg.AppendTimeout+forwardGrace)
+	ctx, cancel := context.WithTimeout(ctx, fw.cfg.AppendTimeout+read.ForwardGrace)
 	defer cancel()
-	return fw.cfg.Cluster.Forwarder.Nack(ctx, peer, core.Consumer{ID: ses.id}, n)
+	return fw.cfg.Forwarder.Nack(ctx, peer, core.Consumer{ID: ses.id}, n)
 }
 
 // introduce registers ses with a peer that does not know it.
@@ -129,9 +89,9 @@ func (fw *forwarder) introduce(ctx context.Context, peer topology.Ordinal, ses *
 	if err != nil {
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, fw.cfg.PeerTimeout)
+	ctx, cancel := context.WithTimeout(ctx, fw.cluster.PeerTimeout)
 	defer cancel()
-	_, _ = fw.cfg.Cluster.Gossiper.SendConsumerRegister(ctx, peer, body) // the next poll reports any failure
+	_, _ = fw.cfg.Gossiper.SendConsumerRegister(ctx, peer, body) // the next poll reports any failure
 }
 
 // reportDropped asks a peer to release a response that was not relayed. A poll through another
@@ -150,9 +110,9 @@ func (fw *forwarder) reportDropped(ses *session, id string) {
 		return
 	}
 	go func() {
-		ctx, cancel := context.WithTimeout(context.Background(), fw.cfg.PeerTimeout)
+		ctx, cancel := context.WithTimeout(context.Background(), fw.cluster.PeerTimeout)
 		defer cancel()
-		_, _ = fw.cfg.Cluster.Gossiper.SendConsumerCommit(ctx, peer, body) // on failure, the next poll releases it
+		_, _ = fw.cfg.Gossiper.SendConsumerCommit(ctx, peer, body) // on failure, the next poll releases it
 	}()
 }
 

@@ -69,3 +69,17 @@ func (px *pollProxy) isOvertaken(ctx context.Context, ses *session, ahead []stri
 	}
 	return late
 }
+
+// noPeer marks a request that came directly from a client.
+const noPeer topology.Ordinal = -1
+
+// peerOf returns the broker that forwarded the request, or noPeer.
+func peerOf(ctx context.Context) topology.Ordinal {
+	if via := core.CallerFrom(ctx).Via; via != nil {
+		return *via
+	}
+	return noPeer
+}
+
+// fromPeer reports whether another broker forwarded the request.
+func fromPeer(ctx context.Context) bool { return core.CallerFrom(ctx).Via != nil }

@@ -31,7 +31,7 @@ func TestDelayedPollWaitsForTheAck(t *testing.T) {
 		t.Run(tc.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				r := newTestCluster(t, patient)
-				topic := r.topics.create("t", 1)
+				topic := r.topics.Create("t", 1)
 				r.brokers[0].register("c", "g", earliest, "t")
 				r.brokers[0].produce(topic, 0, "0")
 				var turns atomic.Int64
@@ -77,7 +77,7 @@ func TestDelayedPollWaitsForTheAck(t *testing.T) {
 func TestDroppedResponseIsReleasedAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newTestCluster(t, patient)
-		topic := r.topics.create("t", 1)
+		topic := r.topics.Create("t", 1)
 		r.brokers[0].register("c", "g", earliest, "t")
 		ack := ""
 		for i := range 2 { // through two brokers, so that they know that it asks more than one
@@ -113,7 +113,7 @@ func TestDroppedResponseIsReleasedAtOnce(t *testing.T) {
 }
 
 // patient has polls wait for acks as long as they do by default.
-func patient(c *Config) { c.AckGrace = 0 }
+func patient(c *testConfig) { c.AckGrace = 0 }
 
 func ackOr(id string) string {
 	if id == "" {
@@ -126,7 +126,7 @@ func ackOr(id string) string {
 func TestPrefetchWaitsForNoAck(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newTestCluster(t, patient)
-		topic := r.topics.create("t", 1)
+		topic := r.topics.Create("t", 1)
 		r.brokers[0].register("c", "g", earliest, "t")
 		r.brokers[0].produce(topic, 0, "0", "1")
 		first := r.brokers[1].poll("c", "ack=none", "maxRecords=1")

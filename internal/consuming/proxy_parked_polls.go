@@ -143,7 +143,7 @@ func (fw *forwarder) resumeOrStart(peer topology.Ordinal, ses *session, q *pollQ
 	}
 	st.byPeer[peer] = p
 	ask := *q
-	ask.Wait = fw.cfg.MaxWait
+	ask.Wait = fw.reads.Limits.Wait
 	ask.OnSent = func() { p.sent.Store(true) }
 	go func() {
 		defer cancel()

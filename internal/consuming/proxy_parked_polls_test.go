@@ -21,7 +21,7 @@ import (
 func TestPollsAtTheTailStay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newTestCluster(t)
-		topic := r.topics.create("t", 3)
+		topic := r.topics.Create("t", 3)
 		asked := map[topology.Ordinal]int{}
 		r.set(func() {
 			r.fault = func(to topology.Ordinal, name string) error {
@@ -68,7 +68,7 @@ func TestPollsAtTheTailStay(t *testing.T) {
 func TestOldPollIsNotResumed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newTestCluster(t)
-		topic := r.topics.create("t", 3)
+		topic := r.topics.Create("t", 3)
 		r.brokers[0].register("c", "g", earliest, "t")
 		ses, err := r.brokers[0].s.members.find(consumerKey{ID: "c"}, nil)
 		if err != nil {
@@ -96,7 +96,7 @@ func TestOldPollIsNotResumed(t *testing.T) {
 // A poll of another broker that comes late, behind a newer one, does not give back what that has delivered.
 func TestDelayedPollOfAnotherBroker(t *testing.T) {
 	r := newTestCluster(t)
-	topic := r.topics.create("t", 1)
+	topic := r.topics.Create("t", 1)
 	r.brokers[0].register("c", "g", earliest, "t")
 	r.brokers[0].produce(topic, 0, "0")
 	poll := func(n int, ack string) *http.Response {
@@ -125,7 +125,7 @@ func TestDelayedPollOfAnotherBroker(t *testing.T) {
 func TestNoResponseOfAPollThatWasOvertaken(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newTestCluster(t)
-		topic := r.topics.create("t", 3)
+		topic := r.topics.Create("t", 3)
 		r.brokers[0].register("c", "g", earliest, "t")
 		got := map[string]int{}
 		take := func(rep reply) (ack string) {
@@ -171,7 +171,7 @@ func TestNoResponseOfAPollThatWasOvertaken(t *testing.T) {
 func TestAPollThatIsNotSentYetIsNotLeftWaiting(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newTestCluster(t)
-		topic := r.topics.create("t", 3)
+		topic := r.topics.Create("t", 3)
 		r.brokers[0].register("c", "g", earliest, "t")
 		r.set(func() {
 			r.fault = func(to topology.Ordinal, name string) error { // that would end what it has left waiting
@@ -207,7 +207,7 @@ func TestAPollThatIsNotSentYetIsNotLeftWaiting(t *testing.T) {
 func TestAnAckCountsThoughAnotherPollHasCome(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newTestCluster(t)
-		topic := r.topics.create("t", 1)
+		topic := r.topics.Create("t", 1)
 		r.brokers[0].register("c", "g", earliest, "t")
 		r.brokers[0].produce(topic, 0, "0")
 		first := r.brokers[1].poll("c", "ack=none")

@@ -44,12 +44,12 @@ func (rg *registrar) register(ctx context.Context, r registration) (known bool, 
 		return false, err
 	}
 	if r.Explicit && !r.fromPeer { // a Level1 broker would drop the mode and commit implicitly
-		if err := topology.RequireLevel(rg.cfg.FeatureLevel(), topology.Level2, "ackMode=explicit"); err != nil {
+		if err := topology.RequireLevel(rg.cluster.FeatureLevel(), topology.Level2, "ackMode=explicit"); err != nil {
 			return false, err
 		}
 	}
 	if !r.fromPeer {
-		if err := topology.RequireTopicNames(rg.cfg.FeatureLevel(), r.Topics...); err != nil {
+		if err := topology.RequireTopicNames(rg.cluster.FeatureLevel(), r.Topics...); err != nil {
 			return false, err
 		}
 	}
@@ -118,9 +118,9 @@ func (rg *registrar) announce(ctx context.Context, key consumerKey) error {
 // It returns topology.ErrBusy if a peer has no capacity, since that peer would not serve the consumer.
 func (rg *registrar) replicate(ctx context.Context, info *memberInfo) error {
 	var full error
-	err := rg.cluster.retry(ctx, func() error {
+	err := rg.cluster.Retry(ctx, func() error {
 		var accepted []topology.Ordinal
-		if accepted, full = rg.sendRegistration(ctx, info); full == nil && !rg.cluster.isQuorum(accepted) {
+		if accepted, full = rg.sendRegistration(ctx, info); full == nil && !rg.cluster.IsQuorum(accepted) {
 			return fmt.Errorf("%w: this broker cannot replicate the registration to a majority; try another broker", topology.ErrUnavailable)
 		}
 		return nil
@@ -138,8 +138,8 @@ func (rg *registrar) sendRegistration(ctx context.Context, info *memberInfo) (re
 	for range registerAttempts {
 		missed := false
 		full = nil
-		call, cancel := context.WithTimeout(context.WithoutCancel(ctx), rg.cfg.PeerTimeout)
-		rg.cluster.broadcast(call, rg.cfg.Cluster.Gossiper.SendConsumerRegister, info, func(peer topology.Ordinal, _ []byte, err error) {
+		call, cancel := context.WithTimeout(context.WithoutCancel(ctx), rg.cluster.PeerTimeout)
+		rg.cluster.Broadcast(call, rg.cfg.Gossiper.SendConsumerRegister, info, func(peer topology.Ordinal, _ []byte, err error) {
 			if err == nil {
 				reported = append(reported, peer)
 			} else if errors.Is(err, topology.ErrBusy) {
@@ -166,7 +166,7 @@ func (rg *registrar) announceLeave(ctx context.Context, ses *session) {
 	}
 	g := leaveNotice{consumerKey: ses.key(), At: max(rg.cfg.Now().UnixMilli(), ses.registeredMS()), Failed: ses.hasFailed()}
 	rg.members.addTombstone(g)
-	rg.cluster.notifyAll(ctx, rg.cfg.Cluster.Gossiper.SendConsumerUnregister, g, nil)
+	rg.cluster.NotifyAll(ctx, rg.cfg.Gossiper.SendConsumerUnregister, g, nil)
 }
 
 // fetchMember asks peers for a consumer that is unknown here, for example after a restart. Without
@@ -176,7 +176,7 @@ func (rg *registrar) fetchMember(ctx context.Context, key consumerKey) error {
 	if fromPeer(ctx) || len(key.ID) > offsets.MaxMemberName {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, rg.cfg.PeerTimeout)
+	ctx, cancel := context.WithTimeout(ctx, rg.cluster.PeerTimeout)
 	defer cancel()
 	call, request := callMember, any(key.ID)
 	if rg.scopesIDs() {
@@ -198,7 +198,7 @@ func (rg *registrar) fetchMember(ctx context.Context, key consumerKey) error {
 			return nil
 		}
 	}
-	if !rg.cluster.isQuorum(responded) {
+	if !rg.cluster.IsQuorum(responded) {
 		return fmt.Errorf("consumer %q is not known here: %w", key.ID, errNoQuorum)
 	}
 	return nil

@@ -45,7 +45,7 @@ func TestRegistrations(t *testing.T) {
 		"too many topics":        {"PUT", "consumerId=c" + strings.Repeat("&topic=a", 21), "", 400, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := newTestBroker(t, func(c *Config) { c.MaxTopics = 20 })
+			w := newTestBroker(t, func(c *testConfig) { c.MaxTopics = 20 })
 			w.register("known", "g", "", "a", "b")
 			conn, closed := w.conn()
 			defer closed()
@@ -69,7 +69,7 @@ func TestRegistrations(t *testing.T) {
 
 func TestAConnectionRegistersAgain(t *testing.T) {
 	w := newTestBroker(t)
-	a, b := w.topics.create("a", 1), w.topics.create("b", 1)
+	a, b := w.topics.Create("a", 1), w.topics.Create("b", 1)
 	w.produce(a, 0, `1`)
 	w.produce(a, 0, `2`)
 	w.produce(b, 0, `3`)
@@ -98,7 +98,7 @@ func TestAConnectionRegistersAgain(t *testing.T) {
 }
 
 func TestTooManyConsumers(t *testing.T) {
-	w := newTestBroker(t, func(c *Config) { c.MaxConsumers = 2 })
+	w := newTestBroker(t, func(c *testConfig) { c.MaxConsumers = 2 })
 	w.register("a", "g", "", "t")
 	w.register("b", "g", "", "t")
 	r := w.do(context.Background(), "PUT", "/v1/consumer/register?consumerId=c&topic=t", "", "")
@@ -131,7 +131,7 @@ func TestInitialOffset(t *testing.T) {
 			var topic topology.Topic
 			produce := func() { w.produce(topic, 0, `1`) }
 			if c.before >= 0 {
-				topic = w.topics.create("t", 3)
+				topic = w.topics.Create("t", 3)
 			}
 			for range c.before {
 				produce()
@@ -141,7 +141,7 @@ func TestInitialOffset(t *testing.T) {
 				if r := w.poll("c"); r.status != 204 {
 					t.Fatalf("poll of an unknown topic: %d", r.status)
 				}
-				topic = w.topics.create("t", 3)
+				topic = w.topics.Create("t", 3)
 			}
 			produce()
 			if got := w.pollAll("c"); got != c.want {
@@ -170,7 +170,7 @@ func TestInitialOffsetIsDecidedOnce(t *testing.T) {
 	for _, first := range []string{earliest, latest, ""} {
 		for _, later := range []string{earliest, latest, ""} {
 			w := newTestBroker(t)
-			topic := w.topics.create("t", 6)
+			topic := w.topics.Create("t", 6)
 			for range 3 {
 				w.produce(topic, 0, `0`)
 			}
@@ -194,16 +194,16 @@ func TestInitialOffsetIsDecidedOnce(t *testing.T) {
 // Lots of partitions cost nothing before they are used: one stored position for a group and topic.
 func TestARegistrationStoresFewOffsets(t *testing.T) {
 	w := newTestBroker(t)
-	topic := w.topics.create("t", 768)
+	topic := w.topics.Create("t", 768)
 	for p := range topology.Partition(5) {
 		w.produce(topic, p, `1`, `2`)
 	}
 	w.register("e", "earliest", earliest, "t")
-	if _, n := w.logs.counts(); n != 1 {
+	if _, n := w.logs.Counts(); n != 1 {
 		t.Errorf("%d positions stored for a group that begins at the beginning, want 1", n)
 	}
 	w.register("l", "latest", latest, "t")
-	if _, n := w.logs.counts(); n != 1+5 {
+	if _, n := w.logs.Counts(); n != 1+5 {
 		t.Errorf("%d positions stored for a group that begins at the end of 5 logs", n-1)
 	}
 	if n := len(w.s.store.Topic(topic).Loaded()); n != 5 {
@@ -214,9 +214,9 @@ func TestARegistrationStoresFewOffsets(t *testing.T) {
 // A registration that cannot be stored is refused: the next one must not find another "latest".
 func TestARegistrationThatCannotBeStored(t *testing.T) {
 	w := newTestBroker(t)
-	topic := w.topics.create("t", 1)
+	topic := w.topics.Create("t", 1)
 	w.produce(topic, 0, `1`, `2`)
-	w.logs.failAppend = func(topology.LogID) error { return fmt.Errorf("append: %w", topology.ErrDiskFull) }
+	w.logs.FailAppend = func(topology.LogID) error { return fmt.Errorf("append: %w", topology.ErrDiskFull) }
 	r := w.do(context.Background(), "PUT", "/v1/consumer/register?consumerId=c&topic=t", "", "")
 	if r.status != 507 {
 		t.Errorf("register: %d %s", r.status, r.body)
@@ -224,7 +224,7 @@ func TestARegistrationThatCannotBeStored(t *testing.T) {
 	if r := w.poll("c"); r.status != 409 {
 		t.Errorf("poll after a refused registration: %d", r.status)
 	}
-	w.logs.failAppend = nil
+	w.logs.FailAppend = nil
 	w.produce(topic, 0, `3`)
 	w.register("c", "default", latest, "t")
 	w.want(w.poll("c"), "t@2=3")
@@ -233,19 +233,19 @@ func TestARegistrationThatCannotBeStored(t *testing.T) {
 // T3: a re-created topic shares nothing with the old one, and is new to the groups that registered before it came.
 func TestADeletedTopic(t *testing.T) {
 	w := newTestBroker(t)
-	old := w.topics.create("t", 1)
+	old := w.topics.Create("t", 1)
 	w.produce(old, 0, `1`)
 	w.produce(old, 0, `2`)
 	w.register("c", "g", earliest, "t")
 	w.poll("c")
 	w.poll("c")
 	w.flush()
-	w.topics.delete(old.ID)
+	w.topics.Delete(old.ID)
 	if err := w.s.ForgetTopic(old.ID); err != nil {
 		t.Fatal(err)
 	}
-	if len(w.kv.entries) != 0 {
-		t.Errorf("the local database still has %d entries", len(w.kv.entries))
+	if len(w.kv.Entries) != 0 {
+		t.Errorf("the local database still has %d entries", len(w.kv.Entries))
 	}
 	if r := w.poll("c"); r.status != 204 {
 		t.Errorf("poll of a deleted topic: %d %s", r.status, r.body)
@@ -253,12 +253,12 @@ func TestADeletedTopic(t *testing.T) {
 	if r := w.do(context.Background(), "POST", "/v1/consumer/commit?consumerId=c", "", ""); r.status != 204 {
 		t.Errorf("commit on a deleted topic: %d %s", r.status, r.body)
 	}
-	_, before := w.logs.counts()
+	_, before := w.logs.Counts()
 	w.flush()
-	if _, n := w.logs.counts(); n != before {
+	if _, n := w.logs.Counts(); n != before {
 		t.Error("a position was written to a log of a deleted topic")
 	}
-	fresh := w.topics.create("t", 3)
+	fresh := w.topics.Create("t", 3)
 	w.produce(fresh, 2, `3`)
 	w.want(w.poll("c"), "t@0=3")
 }

@@ -13,6 +13,7 @@ import (
 	"time"
 	"weak"
 
+	"github.com/skeinmq/skein/internal/consuming/consumingtest"
 	"github.com/skeinmq/skein/internal/consuming/offsets"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -23,7 +24,7 @@ import (
 func TestACommitByOffsetWhileTheResponseIsWritten(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newTestBroker(t)
-		topic := w.topics.create("t", 1)
+		topic := w.topics.Create("t", 1)
 		w.produce(topic, 0, `1`, `2`)
 		w.register("c", "g", earliest, "t")
 		slow := newSlowWriter()
@@ -52,7 +53,7 @@ func TestACommitByOffsetWhileTheResponseIsWritten(t *testing.T) {
 // A commit over another connection than the poll waits for the client's machine to confirm the answer.
 func TestCommitsOverAnotherConnection(t *testing.T) {
 	w := newTestBroker(t)
-	topic := w.topics.create("t", 1)
+	topic := w.topics.Create("t", 1)
 	w.register("c", "g", earliest, "t")
 	addr := w.listen()
 	post := func(client *http.Client, path, body string) int {
@@ -94,12 +95,12 @@ func TestARegistrationThatIsCutShort(t *testing.T) {
 	const partitions = 6
 	for stored := range partitions + 1 {
 		w := newTestBroker(t)
-		topic := w.topics.create("t", partitions)
+		topic := w.topics.Create("t", partitions)
 		for p := range topology.Partition(partitions) {
 			w.produce(topic, p, `0`, `0`)
 		}
 		var appends atomic.Int64
-		w.logs.failAppend = func(topology.LogID) error {
+		w.logs.FailAppend = func(topology.LogID) error {
 			if appends.Add(1) > int64(stored) {
 				return topology.ErrUnavailable
 			}
@@ -110,7 +111,7 @@ func TestARegistrationThatIsCutShort(t *testing.T) {
 			t.Errorf("register with %d of %d positions stored: %d", stored, partitions, r.status)
 		}
 		w.restart()
-		w.logs.failAppend = nil
+		w.logs.FailAppend = nil
 		w.register("c", "g", latest, "t")
 		for p := range topology.Partition(partitions) {
 			w.produce(topic, p, `1`)
@@ -123,13 +124,13 @@ func TestARegistrationThatIsCutShort(t *testing.T) {
 
 // countedTopics counts the topics that are looked up by name.
 type countedTopics struct {
-	*fakeTopics
+	*consumingtest.Topics
 	lookups atomic.Int64
 }
 
 func (c *countedTopics) Lookup(name string) (topology.Topic, bool) {
 	c.lookups.Add(1)
-	return c.fakeTopics.Lookup(name)
+	return c.Topics.Lookup(name)
 }
 
 // Traffic on topics that nobody consumes does not have all groups looked at, again and again, for the one that waits for
@@ -137,10 +138,10 @@ func (c *countedTopics) Lookup(name string) (topology.Topic, bool) {
 func TestTrafficOnOtherTopics(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		topics := &countedTopics{}
-		w := newTestBroker(t, func(c *Config) { topics.fakeTopics = c.Topics.(*fakeTopics); c.Topics = topics })
+		w := newTestBroker(t, func(c *testConfig) { topics.Topics = c.Topics.(*consumingtest.Topics); c.Topics = topics })
 		stop := w.run()
 		defer stop()
-		busy := w.topics.create("busy", 1)
+		busy := w.topics.Create("busy", 1)
 		w.register("c", "g", latest, "later")
 		before := topics.lookups.Load()
 		for range 500 {
@@ -156,12 +157,12 @@ func TestTrafficOnOtherTopics(t *testing.T) {
 // T3: whoever still holds a topic that was deleted does not bring its positions back.
 func TestADeletedTopicDoesNotComeBack(t *testing.T) {
 	w := newTestBroker(t)
-	topic := w.topics.create("t", 1)
+	topic := w.topics.Create("t", 1)
 	w.register("c", "g", earliest, "t")
 	w.flush()
 	w.restart()
 	held := w.s.store.Topic(topic)
-	w.topics.delete(topic.ID)
+	w.topics.Delete(topic.ID)
 	if err := w.s.ForgetTopic(topic.ID); err != nil {
 		t.Fatal(err)
 	}
@@ -178,7 +179,7 @@ func TestADeletedTopicDoesNotComeBack(t *testing.T) {
 	if n := len(w.s.store.LoadedTopics()); n != 0 {
 		t.Errorf("%d topics have positions in memory", n)
 	}
-	if n := len(w.kv.entries); n != 0 {
+	if n := len(w.kv.Entries); n != 0 {
 		t.Errorf("the local database has %d entries", n)
 	}
 	if n := w.s.store.Backlog(); n != 0 {
@@ -189,7 +190,7 @@ func TestADeletedTopicDoesNotComeBack(t *testing.T) {
 // A topic that is named twice is one subscription, which ends with the last member that has it.
 func TestTopicsThatAreNamedTwice(t *testing.T) {
 	w := newTestBroker(t)
-	topic := w.topics.create("t", 1)
+	topic := w.topics.Create("t", 1)
 	w.register("a", "g", earliest, "t", "u", "t")
 	w.register("b", "g", earliest, "t")
 	g := w.s.members.groups["g"]
@@ -215,7 +216,7 @@ type trackedEncoder struct{ core.Encoder }
 func TestPollsThatWaitHoldNoBuffers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newTestBroker(t)
-		topic := w.topics.create("t", 1)
+		topic := w.topics.Create("t", 1)
 		w.register("c", "g", earliest, "t")
 		var encoders []weak.Pointer[trackedEncoder]
 		tracked := core.Encoding{New: func(b *core.Buffer) core.Encoder {
@@ -245,7 +246,7 @@ func TestPollsThatWaitHoldNoBuffers(t *testing.T) {
 				got <- p
 			}()
 			synctest.Wait()
-			if n := held(); n != 0 || w.s.reservedMemory() != 0 {
+			if n := held(); n != 0 || w.reservedMemory() != 0 {
 				t.Errorf("round %d: %d buffers are held by a poll that waits", i, n)
 			}
 			w.produce(topic, 0, fmt.Sprint(i))
@@ -261,7 +262,7 @@ func TestPollsThatWaitHoldNoBuffers(t *testing.T) {
 
 func TestAppendsSkipGroupsThatDoNotPoll(t *testing.T) {
 	w := newTestBroker(t)
-	topic := w.topics.create("t", 1)
+	topic := w.topics.Create("t", 1)
 	for _, name := range []string{"active", "idle", "late"} {
 		w.register(name, name, earliest, "t")
 	}

@@ -9,37 +9,40 @@ import (
 	"github.com/google/uuid"
 	"github.com/rs/zerolog"
 
-	"github.com/skeinmq/skein/internal/base/fair"
 	"github.com/skeinmq/skein/internal/consuming/assign"
+	"github.com/skeinmq/skein/internal/consuming/clusterview"
 	"github.com/skeinmq/skein/internal/consuming/fetch"
+	"github.com/skeinmq/skein/internal/consuming/groupadmin"
+	"github.com/skeinmq/skein/internal/consuming/groupstate"
 	"github.com/skeinmq/skein/internal/consuming/offsets"
+	"github.com/skeinmq/skein/internal/consuming/read"
+	"github.com/skeinmq/skein/internal/consuming/redelivery"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // env holds the dependencies that all components share. It does not change after New.
 type env struct {
-	cfg     *Config
-	log     zerolog.Logger
-	metrics *metrics
-	cluster *clusterView
-	store   *offsets.Store
-	reader  *fetch.Reader
-	ledger  *groupLedger
+	cfg      *Config
+	log      zerolog.Logger
+	metrics  *metrics
+	cluster  *clusterview.View
+	reads    *read.Service
+	store    *offsets.Store
+	reader   *fetch.Reader
+	ledger   *groupstate.Ledger
+	settings *groupstate.Settings
 }
 
-// Service assembles the consumer side of a broker and runs its background work. Its exported
+// Service assembles the native consumer groups of a broker and runs its background work. Its exported
 // components serve requests. All methods are safe for concurrent use.
 type Service struct {
 	Coordinator *Coordinator
 	Streamer    *Streamer
-	Fetcher     *Fetcher
-	Admin       *Admin
+	Admin       *groupadmin.Admin
 	Holder      *Holder
 
 	*env
-	idle       *idleClock
-	settings   *settingsStore
 	assigner   *assigner
 	feeds      *feedIndex
 	commits    *committer
@@ -47,12 +50,12 @@ type Service struct {
 	members    *membership
 	binder     *binder
 	registrar  *registrar
-	redelivery *redelivery
+	redelivery *redelivery.Scheduler
 	dispatcher *dispatcher
 	peers      *forwarder
 	acks       *ackRouter
 	proxy      *pollProxy
-	expiry     *expirer
+	expiry     *groupstate.Expirer
 }
 
 // New validates cfg and returns a Service. It subscribes to cfg.Logs but starts no goroutines.
@@ -60,38 +63,44 @@ func New(cfg Config) (*Service, error) {
 	if err := cfg.applyDefaults(); err != nil {
 		return nil, err
 	}
-	e := &env{cfg: &cfg, log: cfg.Logger, cluster: &clusterView{cfg: &cfg, log: cfg.Logger}}
+	e := &env{cfg: &cfg, log: cfg.Logger, cluster: cfg.Cluster, reads: cfg.Reads, reader: cfg.Reads.Reader}
 	s := &Service{env: e}
 	e.metrics = newMetrics(cfg.Registerer, s)
-	e.reader, e.store = newStorage(&cfg, e.metrics)
-	e.ledger = newGroupLedger(&cfg, e.store)
+	e.store = offsets.New(offsets.Config{
+		Topics: cfg.Topics, Logs: cfg.Logs, Appender: cfg.Appender, KV: cfg.KV, Leadership: cfg.Cluster.Leadership,
+		Generations: cfg.Generations, ReadLog: e.reader.ReadLog, Standalone: cfg.Cluster.Standalone,
+		AppendTimeout: cfg.AppendTimeout, SnapshotAfter: cfg.SnapshotAfter,
+		OnWrite: e.metrics.offsetWrite, OnSnapshot: e.metrics.snapshots.Inc, Logger: cfg.Logger,
+	})
+	state := groupstate.New(groupstate.Config{
+		Cluster: cfg.Cluster, Store: e.store, KV: cfg.KV,
+		Retention: cfg.GroupRetention, IdleTimeout: cfg.IdleTimeout, AppendTimeout: cfg.AppendTimeout,
+		MaxOffsets: cfg.MaxOffsets, MaxRetries: cfg.MaxRetries, Now: cfg.Now, Logger: cfg.Logger, Registerer: cfg.Registerer,
+	})
+	e.ledger, e.settings = state.Ledger, state.Settings
 
 	// Each component uses only earlier ones, except that event ids lead back to their stream.
-	s.idle = &idleClock{env: e, touched: map[string]struct{}{}}
-	s.settings = &settingsStore{env: e}
 	s.assigner = &assigner{env: e, assign: assign.Partitions}
 	s.feeds = &feedIndex{env: e, rebind: make(chan struct{}, 1)}
-	s.commits = &committer{env: e, settings: s.settings, assigner: s.assigner}
-	s.probes = &prober{env: e, settings: s.settings, assigner: s.assigner, commits: s.commits}
+	s.commits = &committer{env: e, assigner: s.assigner}
+	s.probes = &prober{env: e, assigner: s.assigner, commits: s.commits}
 	s.members = &membership{
-		env: e, idle: s.idle, feeds: s.feeds, probes: s.probes, pools: newMemberPools(cfg.MaxConsumers, cfg.Registerer),
+		env: e, idle: state.Idle, assigner: s.assigner, feeds: s.feeds, probes: s.probes,
+		pools:  newMemberPools(cfg.MaxConsumers, cfg.Registerer),
 		groups: map[string]*group{}, byID: map[consumerKey]*session{}, lastByID: map[string]*session{}, byConn: map[core.Conn]*session{},
 		expired: map[core.Conn]*expiredSession{}, disconnected: map[*session]time.Time{}, tombstones: map[consumerKey]tombstone{},
 	}
 	s.binder = &binder{env: e, feeds: s.feeds, members: s.members}
 	s.registrar = &registrar{env: e, members: s.members, binder: s.binder, peerUp: make(chan struct{}, 1)}
-	s.redelivery = &redelivery{
-		env: e, settings: s.settings, feeds: s.feeds,
-		leadershipChanged: make(chan struct{}, 1),
-	}
+	s.redelivery = redelivery.New(redelivery.Config{
+		Cluster: cfg.Cluster, Store: e.store, Reader: e.reader, Settings: e.settings, DeadLetters: cfg.DeadLetters,
+		OnDue: s.feeds.retriesDue, Now: cfg.Now, Logger: cfg.Logger, Registerer: cfg.Registerer,
+	})
 	s.dispatcher = &dispatcher{
-		env: e, settings: s.settings, assigner: s.assigner, feeds: s.feeds, commits: s.commits,
+		env: e, assigner: s.assigner, feeds: s.feeds, commits: s.commits,
 		probes: s.probes, binder: s.binder, redelivery: s.redelivery,
 	}
-	s.peers = &forwarder{env: e, memory: fetch.NewBudget(cfg.ResponseMemory / 2)}
-	s.peers.memory.Register(cfg.Registerer, "proxied_read_bytes")
-	s.reader.Memory.Register(cfg.Registerer, "read_bytes")
-	fair.RegisterMetrics(cfg.Registerer, "catch_up_reads", int64(cap(s.reader.CatchUp)), func() int64 { return int64(len(s.reader.CatchUp)) })
+	s.peers = &forwarder{env: e}
 	s.acks = &ackRouter{
 		env: e, assigner: s.assigner, commits: s.commits, members: s.members, registrar: s.registrar,
 		dispatcher: s.dispatcher, peers: s.peers,
@@ -100,27 +109,21 @@ func New(cfg Config) (*Service, error) {
 		env: e, assigner: s.assigner, commits: s.commits, binder: s.binder, dispatcher: s.dispatcher,
 		peers: s.peers, acks: s.acks,
 	}
-	s.Admin = &Admin{
-		env: e, idle: s.idle, settings: s.settings, assigner: s.assigner, members: s.members,
-	}
-	s.expiry = &expirer{
-		env: e, idle: s.idle, settings: s.settings, members: s.members, redelivery: s.redelivery,
-		admin: s.Admin,
-	}
-	s.Fetcher = &Fetcher{env: e, peers: s.peers}
+	s.Admin = groupadmin.New(groupadmin.Config{
+		Cluster: cfg.Cluster, Reads: cfg.Reads, Store: e.store, State: state, Members: s.members,
+		MaxRetries: cfg.MaxRetries, Now: cfg.Now, Logger: cfg.Logger,
+	})
+	s.expiry = state.Expirer(s.members)
 	s.Streamer = &Streamer{
 		env: e, commits: s.commits, probes: s.probes, members: s.members, registrar: s.registrar,
-		dispatcher: s.dispatcher, peers: s.peers, fetcher: s.Fetcher,
-		open: fair.NewPool("streams", int64(cfg.Streams.Max)), groupStreams: map[string]*groupStream{},
+		dispatcher: s.dispatcher, peers: s.peers, groupStreams: map[string]*groupStream{},
 	}
-	s.Streamer.open.Register(cfg.Registerer)
 	s.Coordinator = &Coordinator{
 		env: e, assigner: s.assigner, commits: s.commits, members: s.members, registrar: s.registrar,
 		dispatcher: s.dispatcher, acks: s.acks, proxy: s.proxy, admin: s.Admin,
 	}
 	s.Holder = &Holder{env: e, assigner: s.assigner, commits: s.commits, members: s.members}
 	s.commits.events = s.Streamer
-	s.Admin.reloads.Store(1)
 	cfg.Logs.OnAdvance(s.feeds.advanced)
 	return s, nil
 }
@@ -133,21 +136,6 @@ const (
 	finalTimeout   = 10 * time.Second      // for the flush at shutdown
 )
 
-func newStorage(cfg *Config, m *metrics) (*fetch.Reader, *offsets.Store) {
-	read := fetch.Config{Logs: cfg.Logs, Transactions: cfg.Transactions, Memory: cfg.ResponseMemory, MaxRecordBytes: cfg.MaxRecordBytes}
-	read.Archive = cfg.Archive
-	if !cfg.Cluster.Standalone {
-		read.Remote = cfg.Cluster.Remote
-	}
-	reader := fetch.NewReader(read)
-	return reader, offsets.New(offsets.Config{
-		Topics: cfg.Topics, Logs: cfg.Logs, Appender: cfg.Appender, KV: cfg.KV, Leadership: cfg.Leadership,
-		Generations: cfg.Cluster.Generations, ReadLog: reader.ReadLog, Standalone: cfg.Cluster.Standalone,
-		AppendTimeout: cfg.AppendTimeout, SnapshotAfter: cfg.SnapshotAfter,
-		OnWrite: m.offsetWrite, OnSnapshot: m.snapshot, Logger: cfg.Logger,
-	})
-}
-
 // notify signals c, which has capacity 1, without blocking.
 func notify(c chan struct{}) {
 	select {
@@ -159,10 +147,10 @@ func notify(c chan struct{}) {
 // BeforeRetain returns how far retention may move the start of log toward start. Records that
 // await redelivery are dead-lettered first.
 func (s *Service) BeforeRetain(log topology.LogID, start topology.Offset) topology.Offset {
-	return s.redelivery.beforeRetain(log, start)
+	return s.redelivery.BeforeRetain(log, start)
 }
 
-// Wake makes the readers of a log try again.
+// Wake makes the polls of a log try again.
 func (s *Service) Wake(log topology.LogID) { s.feeds.advanced(log, 0) }
 
 // Run flushes commits, expires idle consumers, binds new topics and compacts offsets logs until ctx
@@ -171,11 +159,10 @@ func (s *Service) Wake(log topology.LogID) { s.feeds.advanced(log, 0) }
 func (s *Service) Run(ctx context.Context) error {
 	var spreading sync.WaitGroup
 	spreading.Go(func() { s.registrar.run(ctx) })
-	spreading.Go(func() { s.settings.run(ctx) })
-	spreading.Go(func() { s.redelivery.run(ctx) })
-	spreading.Go(func() { s.redelivery.loadRetries(ctx) })
-	spreading.Go(func() { s.expiry.run(ctx) })
-	spreading.Go(func() { s.ledger.run(ctx) })
+	spreading.Go(func() { s.settings.Run(ctx) })
+	spreading.Go(func() { s.redelivery.Run(ctx) })
+	spreading.Go(func() { s.expiry.Run(ctx) })
+	spreading.Go(func() { s.ledger.Run(ctx) })
 	defer spreading.Wait()
 	sweep := time.NewTicker(sweepInterval)
 	defer sweep.Stop()
@@ -242,17 +229,15 @@ func (s *Service) ForgetTopic(topic uuid.UUID) error {
 	for _, f := range s.feeds.byTopic.of(topic) {
 		s.feeds.detachIfDeleted(f.sub)
 	}
-	s.reader.ForgetTopic(topic)
 	return s.store.ForgetTopic(topic)
 }
 
 // LeadershipChanged reports that the leader or generation of some range has changed. Groups resume
 // from their committed offsets, so unacknowledged records are redelivered. It does not block.
 func (s *Service) LeadershipChanged() {
-	s.Admin.reloads.Store(progressReloads)
-	notify(s.redelivery.leadershipChanged)
+	s.Admin.LeadershipChanged()
+	s.redelivery.LeadershipChanged()
 	s.binder.wakeAll()
-	s.reader.WakeAll()
 }
 
 // PeerUp reports that a peer has come up. It wakes waiting polls and triggers membership gossip. It
@@ -261,9 +246,6 @@ func (s *Service) PeerUp() {
 	notify(s.registrar.peerUp)
 	s.LeadershipChanged()
 }
-
-// reservedMemory returns the bytes reserved for local and proxied responses.
-func (s *Service) reservedMemory() int64 { return s.reader.Memory.Used() + s.peers.memory.Used() }
 
 func (s *Service) cancelParkedPolls() {
 	for _, ses := range s.members.sessionsByID() {

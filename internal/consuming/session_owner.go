@@ -2,7 +2,6 @@ package consuming
 
 import (
 	"context"
-	"errors"
 	"slices"
 
 	"github.com/skeinmq/skein/internal/core"
@@ -25,7 +24,7 @@ func (ses *session) key() consumerKey    { return consumerKey{ses.id, ses.owner}
 func (r *registration) key() consumerKey { return consumerKey{r.ID, r.owner} }
 func (m *memberInfo) key() consumerKey   { return consumerKey{m.ID, m.Owner} }
 
-func (e *env) scopesIDs() bool { return e.cfg.FeatureLevel() >= topology.Level4 }
+func (e *env) scopesIDs() bool { return e.cluster.FeatureLevel() >= topology.Level4 }
 
 // sameID returns the session that has the id of key in its scope, or nil. The caller holds mu.
 func (ms *membership) sameID(key consumerKey) *session {
@@ -104,11 +103,4 @@ func (ms *membership) checkOwner(r *registration, old *session) error {
 		return core.ErrRegisteredDifferently.WithHint("consumer id %q or this connection is in use by another principal", r.ID)
 	}
 	return nil
-}
-
-// lostAccess reports whether ctx ended because the caller's credentials or permissions are no longer
-// valid, or cannot be verified.
-func lostAccess(ctx context.Context) bool {
-	err := context.Cause(ctx)
-	return errors.Is(err, topology.ErrForbidden) || errors.Is(err, topology.ErrUnauthenticated) || errors.Is(err, topology.ErrUnavailable)
 }

@@ -2,8 +2,6 @@ package consuming
 
 import (
 	"errors"
-	"net/http"
-	"strings"
 	"testing"
 
 	"github.com/skeinmq/skein/internal/core"
@@ -22,7 +20,7 @@ func TestP12ReelectedLeaderReportsNoStaleEnd(t *testing.T) {
 
 func wantNoEnd(t *testing.T, disturb func(leader *clusterBroker)) {
 	r := newTestCluster(t)
-	r.produceAll(r.topics.create("t", 1), "v")
+	r.produceAll(r.topics.Create("t", 1), "v")
 	leader := r.brokers[0]
 	r.set(func() { disturb(leader) })
 	for query, want := range map[string]int{"offset=0": 200, "offset=2": 503, "last=1": 503, "time=2099-01-01T00:00:00Z": 503} {
@@ -31,7 +29,7 @@ func wantNoEnd(t *testing.T, disturb func(leader *clusterBroker)) {
 		}
 	}
 
-	ctx, logs := t.Context(), leader.s.LeaderLogs(nil, nil, nil)
+	ctx, logs := t.Context(), leader.s.reads.LeaderLogs(nil, nil, nil)
 	ref := core.PartitionRef{Topic: "t", LeaderEpoch: core.NoEpoch}
 	fetched := []core.PartitionFetch{{PartitionRef: ref, Offset: 2, MaxBytes: 1}}
 	release, err := logs.FetchBatches(ctx, core.Caller{}, core.BatchFetch{Partitions: fetched, MaxBytes: 1})
@@ -43,7 +41,7 @@ func wantNoEnd(t *testing.T, disturb func(leader *clusterBroker)) {
 	errs := map[string]error{"fetch": fetched[0].Err}
 	_, errs["latest offset"] = logs.FindOffset(ctx, core.Caller{}, ref, core.TimeLatest)
 	_, errs["delete records"] = logs.DeleteRecords(ctx, core.Caller{}, ref, 2)
-	_, errs["stream"] = leader.s.Fetcher.ListOffsets(ctx, core.Caller{}, topic, []topology.Partition{0}, core.Start{Kind: core.FromOffset, Offset: 2})
+	_, errs["stream"] = leader.s.reads.ListOffsets(ctx, core.Caller{}, topic, []topology.Partition{0}, core.Start{Kind: core.FromOffset, Offset: 2})
 	_, errs["seek"] = leader.s.Admin.Seek(ctx, "g", topology.SeekRequest{Topic: "t", To: topology.SeekLatest, DryRun: true})
 	errs["redeliver"] = leader.s.Admin.Redeliver(ctx, "g", topology.RedeliverRequest{Topic: "t", Offset: 2})
 	for name, err := range errs {
@@ -53,33 +51,14 @@ func wantNoEnd(t *testing.T, disturb func(leader *clusterBroker)) {
 	}
 }
 
-func TestP12FollowerHidesRecordsDeletedWithoutIt(t *testing.T) {
-	r := newTestCluster(t)
-	follower, topic := r.brokers[1], r.topics.create("t", 1)
-	follower.produce(topic, 0, `"deleted"`)
-	follower.produce(topic, 0, `"kept"`)
-	r.set(func() { follower.peerStart = 1 })
-	if rep := follower.do(t.Context(), "GET", readPath+"offset=0", "", ""); rep.status != http.StatusServiceUnavailable {
-		t.Errorf("a deleted offset: %d %s", rep.status, rep.body)
-	}
-	if rep := follower.do(t.Context(), "GET", readPath, "", ""); strings.Contains(string(rep.body), "deleted") || !strings.Contains(string(rep.body), "kept") {
-		t.Errorf("from the start: %d %s", rep.status, rep.body)
-	}
-	if err := follower.s.Streamer.checkResumed(t.Context(), &topic, []core.PartitionPosition{{}}); !errors.Is(err, topology.ErrUnavailable) {
-		t.Errorf("resuming a stream at a deleted offset: %v", err)
-	}
-	r.set(func() { r.down[follower.self] = true })
-	if rep := follower.do(t.Context(), "GET", readPath+"offset=1", "", ""); rep.status != http.StatusServiceUnavailable {
-		t.Errorf("while isolated: %d %s", rep.status, rep.body)
-	}
-}
-
 func TestSeekFindsTopicThatIsUnknownHere(t *testing.T) {
 	r := newTestCluster(t)
-	r.produceAll(r.topics.create("t", 1), "v")
+	r.produceAll(r.topics.Create("t", 1), "v")
 	m := r.brokers[1]
 	r.set(func() { m.ignorant = true })
 	if _, err := m.s.Admin.Seek(t.Context(), "g", topology.SeekRequest{Topic: "t", To: topology.SeekLatest}); err != nil {
 		t.Error(err)
 	}
 }
+
+const readPath = "/v1/topic/t/partitions/0/records?"

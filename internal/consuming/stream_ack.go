@@ -72,7 +72,7 @@ func (g *groupStream) commitRuns(ctx context.Context, source topology.Ordinal, r
 	// A partial commit is all or nothing, so each partition gets its own.
 	seen := map[topology.Partition]bool{}
 	for _, r := range slices.Backward(runs) {
-		at := core.PartitionOffset{Topic: g.st.topic.Name, Partition: r.partition, Offset: r.offset}
+		at := core.PartitionOffset{Topic: g.st.Topic.Name, Partition: r.partition, Offset: r.offset}
 		part := core.PartialCommit{Records: []core.PartitionOffset{at}}
 		if !r.retry {
 			if seen[r.partition] {
@@ -99,14 +99,14 @@ func isRevoked(err error) bool {
 
 // commitPoll commits all or part of a response of source. It fails if any partition is rejected.
 func (g *groupStream) commitPoll(ctx context.Context, source topology.Ordinal, pollID string, part core.PartialCommit) (err error) {
-	s, ses := g.st.s, g.session()
+	s, ses := g.s, g.session()
 	var rejected []string
 	switch {
-	case source == s.cluster.self():
+	case source == s.cluster.Self:
 		var list []delivery
 		list, err = s.commits.commit(ctx, ses, core.Ack{Kind: core.AckID, ID: pollID}, part)
 		rejected = partitionNames(list)
-	case !s.cluster.isUp(source):
+	case !s.cluster.IsUp(source):
 		return core.ErrRevoked
 	default:
 		rejected, err = s.peers.commit(ctx, source, ses, pollID, part)
@@ -164,8 +164,8 @@ func (s *Streamer) nackEvent(ctx context.Context, ses *session, n core.NackReque
 		return fmt.Errorf("%w: event %s is already acknowledged or nacked", topology.ErrConflict, n.Ack)
 	}
 	n.Ack = run.pollID
-	n.Records = []core.NackRecord{{Topic: g.st.topic.Name, Partition: run.partition, Offset: run.offsetOf(event)}}
-	if source == s.cluster.self() {
+	n.Records = []core.NackRecord{{Topic: g.st.Topic.Name, Partition: run.partition, Offset: run.offsetOf(event)}}
+	if source == s.cluster.Self {
 		err = s.commits.nack(ctx, ses, n)
 	} else {
 		err = s.peers.nack(ctx, source, ses, n)

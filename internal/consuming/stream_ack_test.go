@@ -66,7 +66,7 @@ func (w *testBroker) wantAck(status int, verb, id, body string) {
 func TestExplicitStreamWindowAndReconnect(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newTestBroker(t)
-		topic := w.topics.create("t", 1)
+		topic := w.topics.Create("t", 1)
 		w.produce(topic, 0, "0", "1", "2", "3", "4", "5")
 		r, _ := w.pipeStream(explicitStream+"&maxUnacked=3", "")
 		events := r.arrived()
@@ -96,7 +96,7 @@ func TestExplicitStreamNack(t *testing.T) {
 			ring := newTestCluster(t)
 			defer ring.run()()
 			w, other := ring.brokers[broker], ring.brokers[2]
-			w.produce(ring.topics.create("t", 1), 0, "0", "1")
+			w.produce(ring.topics.Create("t", 1), 0, "0", "1")
 			r, _ := w.pipeStream(explicitStream+"&maxUnacked=1", "")
 			other.wantAck(204, "nack", r.next().id, `{"delay":"2s"}`)
 			r.want("0@1=1")
@@ -117,7 +117,7 @@ func TestExplicitStreamNack(t *testing.T) {
 func TestExplicitStreamAckFarBehind(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newTestBroker(t)
-		topic := w.topics.create("t", 1)
+		topic := w.topics.Create("t", 1)
 		r, _ := w.pipeStream(explicitStream, "")
 		var ids []string
 		for range 2 * maxPrefetched {
@@ -144,9 +144,9 @@ func TestExplicitStreamRandomSequences(t *testing.T) {
 }
 
 func runExplicitStream(t *testing.T, rng *rand.Rand) {
-	ring := newTestCluster(t, func(c *Config) { c.RejoinGrace = time.Second })
+	ring := newTestCluster(t, func(c *testConfig) { c.RejoinGrace = time.Second })
 	defer ring.run()()
-	topic := ring.topics.create("t", 6)
+	topic := ring.topics.Create("t", 6)
 	broker := func() *clusterBroker { return ring.brokers[rng.IntN(3)] }
 	target := fmt.Sprint(explicitStream, "&maxUnacked=", 1+rng.IntN(8))
 	r, disconnect := broker().pipeStream(target, "")
@@ -199,7 +199,7 @@ func runExplicitStream(t *testing.T, rng *rand.Rand) {
 
 func TestExplicitStreamRejectsBadParameters(t *testing.T) {
 	w := newTestBroker(t)
-	w.topics.create("t", 1)
+	w.topics.Create("t", 1)
 	for query, want := range map[string]string{
 		"group=g&ackMode=explicit":                   "requires a consumerId",
 		"group=g&ackMode=never":                      "explicit or implicit",
@@ -214,7 +214,7 @@ func TestExplicitStreamRejectsBadParameters(t *testing.T) {
 
 func TestEventSourceSurvivesTransientErrors(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newTestBroker(t, func(c *Config) { c.Streams.Max = 2 })
+		w := newTestBroker(t, func(c *testConfig) { c.Streams.Max = 2 })
 		want := func(agent, query, last string, status int, text string) {
 			t.Helper()
 			req := httptest.NewRequest("GET", "/v1/topic/t/stream"+query, nil)
@@ -227,7 +227,7 @@ func TestEventSourceSurvivesTransientErrors(t *testing.T) {
 		want(script, "", "", 404, "detail")
 		want(browser, "", "", 200, "event: unavailable\nid: "+sse.AwaitedTopicID+"\n")
 
-		w.produce(w.topics.create("t", 1), 0, "0", "1")
+		w.produce(w.topics.Create("t", 1), 0, "0", "1")
 		group, _ := w.pipeStream("/v1/topic/t/stream?group=g", sse.AwaitedTopicID)
 		group.want("0@0=0", "0@1=1")
 		free, _ := w.pipeStream("/v1/topic/t/stream", sse.AwaitedTopicID)

@@ -25,7 +25,7 @@ func (r *testCluster) listen3() (addrs []string) {
 // A stream goes through any broker, also one that has nothing of the topic, and over a change of leaders.
 func TestStreamThroughAnyBroker(t *testing.T) {
 	r := newTestCluster(t)
-	topic := r.topics.create("orders", 6)
+	topic := r.topics.Create("orders", 6)
 	r.set(func() { r.brokers[1].bare, r.leaders[1] = true, 2 })
 	addrs := r.listen3()
 	r.produceAll(topic, "a")
@@ -73,7 +73,7 @@ func TestStreamThroughAnyBroker(t *testing.T) {
 // The end is where the leader says: a follower may not know of it yet.
 func TestStreamBeginsWhereItsLeaderStands(t *testing.T) {
 	r := newTestCluster(t)
-	topic := r.topics.create("orders", 3)
+	topic := r.topics.Create("orders", 3)
 	r.produceAll(topic, "a")
 	r.set(func() { r.brokers[0].bare, r.leaders[0] = true, 1 })
 	addrs := r.listen3()
@@ -135,7 +135,7 @@ func (r *testCluster) members(group string) int {
 // Streams of one group share its partitions, whichever broker each goes through, and commit what their clients have.
 func TestStreamsOfAGroup(t *testing.T) {
 	r := newTestCluster(t)
-	topic := r.topics.create("orders", 6)
+	topic := r.topics.Create("orders", 6)
 	addrs := r.listen3()
 	defer r.run()()
 	a, _ := openStream(t, addrs[0], "/v1/topic/orders/stream?group=g&from=earliest", "")
@@ -214,8 +214,8 @@ func TestStreamsOfAGroup(t *testing.T) {
 
 // Who connects again with the id of the last event gets nothing twice, though it was not committed yet.
 func TestStreamOfAGroupResumes(t *testing.T) {
-	r := newTestCluster(t, func(cfg *Config) { cfg.RejoinGrace = 3 * time.Second })
-	topic := r.topics.create("orders", 3)
+	r := newTestCluster(t, func(cfg *testConfig) { cfg.RejoinGrace = 3 * time.Second })
+	topic := r.topics.Create("orders", 3)
 	addrs := r.listen3()
 	defer r.run()()
 	s, _ := openStream(t, addrs[0], "/v1/topic/orders/stream?group=g&from=earliest", "")
@@ -249,11 +249,11 @@ func TestStreamOfAGroupResumes(t *testing.T) {
 // What has come to the machine of a client is not committed before the client had time to read it: one that dies before that has not
 // got it, and the next member does.
 func TestStreamOfAClientThatDiesBeforeItReads(t *testing.T) {
-	r := newTestCluster(t, func(cfg *Config) {
+	r := newTestCluster(t, func(cfg *testConfig) {
 		cfg.Now = func() time.Time { return time.Unix(1_700_000_000, 0) } // no time passes
 		cfg.RejoinGrace = time.Millisecond
 	})
-	topic := r.topics.create("orders", 1)
+	topic := r.topics.Create("orders", 1)
 	addrs := r.listen3()
 	defer r.run()()
 	client, err := net.Dial("tcp", addrs[0])
@@ -293,7 +293,7 @@ func TestStreamOfAClientThatDiesBeforeItReads(t *testing.T) {
 // A record that was refused comes in a stream of the group, with the number of its delivery, whoever has refused it.
 func TestStreamShowsNackedRecords(t *testing.T) {
 	r := newTestCluster(t)
-	topic := r.topics.create("orders", 3)
+	topic := r.topics.Create("orders", 3)
 	r.produceAll(topic, "a")
 	addrs := r.listen3()
 	defer r.run()()

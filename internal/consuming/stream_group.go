@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/base/wait"
+	"github.com/skeinmq/skein/internal/consuming/read"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
@@ -20,9 +21,30 @@ import (
 // implicit mode, a later poll commits what the TCP peer has acknowledged, whether or not the client
 // has processed it. Explicit mode is described in stream_ack.go.
 
+// Streamer implements core.Streams. It leaves the streams without a group to package read.
+type Streamer struct {
+	*env
+	commits    *committer
+	probes     *prober
+	members    *membership
+	registrar  *registrar
+	dispatcher *dispatcher
+	peers      *forwarder
+
+	mu           sync.RWMutex
+	groupStreams map[string]*groupStream // by streamKey
+}
+
+// FetchEvents implements core.Streams.
+func (s *Streamer) FetchEvents(ctx context.Context, c core.Caller, r core.EventsRequest, respond core.Responder[core.Payload]) error {
+	return s.reads.FetchEvents(ctx, c, r, respond)
+}
+
 // groupStream is a stream with a group.
 type groupStream struct {
-	st         *stream
+	s          *Streamer
+	conn       core.Conn // nil for in-process callers
+	st         *read.Stream
 	reg        registration
 	cancel     func()        // ends the stream when it is superseded
 	superseded chan struct{} // closed by takeOver
@@ -55,8 +77,8 @@ const (
 // returns true if it did not. Leaving at once could race with the next stream and cause its records
 // to be redelivered.
 func (g *groupStream) awaitReconnect(ctx context.Context, ses *session) (gone bool) {
-	g.st.releaseSlot()
-	timer := time.NewTimer(g.st.s.cfg.RejoinGrace)
+	g.st.ReleaseSlot()
+	timer := time.NewTimer(g.s.cfg.RejoinGrace)
 	defer timer.Stop()
 	select {
 	case <-timer.C:
@@ -79,7 +101,7 @@ func streamKey(owner, group, consumer string) string {
 
 // join registers the consumer and keeps it from expiring.
 func (g *groupStream) join(ctx context.Context) error {
-	s := g.st.s
+	s := g.s
 	for {
 		if _, err := s.registrar.register(ctx, g.reg); err != nil {
 			return err
@@ -123,11 +145,11 @@ func (g *groupStream) session() *session {
 
 // loops polls this broker and all live peers until ctx ends.
 func (g *groupStream) loops(ctx context.Context) {
-	s := g.st.s
+	s := g.s
 	var running sync.WaitGroup
 	defer running.Wait()
-	running.Go(func() { g.poll(ctx, s.cluster.self(), g.pollLocal) })
-	tick := time.NewTicker(streamCheckInterval)
+	running.Go(func() { g.poll(ctx, s.cluster.Self, g.pollLocal) })
+	tick := time.NewTicker(read.StreamCheckInterval)
 	defer tick.Stop()
 	for {
 		for _, peer := range s.cfg.Cluster.Peers.Live() {
@@ -143,12 +165,12 @@ func (g *groupStream) loops(ctx context.Context) {
 		}
 		select {
 		case <-tick.C:
-			if !g.st.topicExists() {
-				g.st.finish(endTopic)
+			if !g.st.TopicExists() {
+				g.st.Finish(read.EndTopic)
 			}
 			if g.window != nil {
 				if !g.session().isNewestStream(g.started) { // with a full window, no poll would notice
-					g.st.finish(endSuperseded)
+					g.st.Finish(read.EndSuperseded)
 				}
 				_ = g.commitAcked(ctx) // retries acks that failed; the client has had the error
 			}
@@ -168,7 +190,7 @@ type streamBatchResult struct {
 
 // poll is the loop that polls one broker.
 func (g *groupStream) poll(ctx context.Context, o topology.Ordinal, ask func(context.Context, *pollQuery) (streamBatchResult, error)) {
-	s := g.st.s
+	s := g.s
 	var (
 		open  string    // id of the newest written, uncommitted response
 		since time.Time // when the first of those was written
@@ -177,11 +199,11 @@ func (g *groupStream) poll(ctx context.Context, o topology.Ordinal, ask func(con
 	)
 	for ctx.Err() == nil {
 		q := pollQuery{PollRequest: core.PollRequest{
-			FetchLimits: core.FetchLimits{Wait: streamWait, MaxBytes: streamBatch},
-			Encoding:    g.st.encoding, Batching: core.BatchesAll, Ack: core.Ack{Kind: core.AckNone},
+			FetchLimits: core.FetchLimits{Wait: read.StreamWait, MaxBytes: read.StreamBatch},
+			Encoding:    g.st.Encoding, Batching: core.BatchesAll, Ack: core.Ack{Kind: core.AckNone},
 			StreamStart: g.started,
 		}}
-		q.Clamp(s.cfg.limits())
+		q.Clamp(s.reads.Limits)
 		if g.window != nil {
 			free := g.window.awaitCapacity(ctx, o)
 			if free == 0 {
@@ -221,15 +243,15 @@ func (g *groupStream) poll(ctx context.Context, o topology.Ordinal, ask func(con
 			return
 		case err != nil:
 			s.log.Debug().Err(err).Int("peer", int(o)).Str("consumer", g.reg.ID).Msg("stream poll failed")
-			if !s.cluster.isUp(o) {
+			if !s.cluster.IsUp(o) {
 				g.mu.Lock()
 				delete(g.running, o)
 				g.mu.Unlock()
 				return
 			}
-			wait.Sleep(ctx, streamRetryDelay)
+			wait.Sleep(ctx, read.StreamRetryDelay)
 		case p.reason == core.PollSuperseded:
-			g.st.finish(endSuperseded)
+			g.st.Finish(read.EndSuperseded)
 			g.cancel() // further polls would disturb the newer request
 			return
 		case p.done != nil:
@@ -243,12 +265,12 @@ func (g *groupStream) poll(ctx context.Context, o topology.Ordinal, ask func(con
 			}
 			open = p.id
 		case len(p.body) > 0: // skip events need no ack
-			if !g.st.deliver(ctx, p.body) {
+			if !g.st.Deliver(ctx, p.body) {
 				return
 			}
-			wait.Sleep(ctx, streamRetryDelay) // a failing read may report the same range again
-		case s.cfg.Now().Sub(asked) < streamRetryDelay/4: // returned without waiting; avoid a busy loop
-			wait.Sleep(ctx, streamRetryDelay)
+			wait.Sleep(ctx, read.StreamRetryDelay) // a failing read may report the same range again
+		case s.cfg.Now().Sub(asked) < read.StreamRetryDelay/4: // returned without waiting; avoid a busy loop
+			wait.Sleep(ctx, read.StreamRetryDelay)
 		}
 	}
 }
@@ -257,22 +279,22 @@ func (g *groupStream) poll(ctx context.Context, o topology.Ordinal, ask func(con
 func (g *groupStream) deliver(ctx context.Context, source topology.Ordinal, p *streamBatchResult) bool {
 	if g.window == nil {
 		g.wrote(source, p.body)
-		return g.st.deliver(ctx, p.body)
+		return g.st.Deliver(ctx, p.body)
 	}
 	g.window.writing.Lock()
 	defer g.window.writing.Unlock()
 	g.window.add(source, p.id, p.body)
-	return ctx.Err() == nil && g.st.deliver(ctx, p.body) // a dropped batch must not be followed by another
+	return ctx.Err() == nil && g.st.Deliver(ctx, p.body) // a dropped batch must not be followed by another
 }
 
 // confirmed reports whether the client's TCP stack has acknowledged all written bytes. After
 // ackWait it pauses for that, because a busy connection would otherwise never commit.
 func (g *groupStream) confirmed(ctx context.Context, since time.Time) bool {
-	conn := g.st.conn
+	conn := g.conn
 	if conn == nil || conn.Received() {
 		return true
 	}
-	if g.st.s.cfg.Now().Sub(since) < ackWait {
+	if g.s.cfg.Now().Sub(since) < ackWait {
 		return false
 	}
 	for range ackPause / (10 * time.Millisecond) {
@@ -287,7 +309,7 @@ func (g *groupStream) confirmed(ctx context.Context, since time.Time) bool {
 }
 
 func (g *groupStream) pollLocal(ctx context.Context, q *pollQuery) (streamBatchResult, error) {
-	s, ses := g.st.s, g.session()
+	s, ses := g.s, g.session()
 	if !ses.isNewestStream(g.started) {
 		return streamBatchResult{reason: core.PollSuperseded}, nil
 	}
@@ -296,7 +318,7 @@ func (g *groupStream) pollLocal(ctx context.Context, q *pollQuery) (streamBatchR
 	case errors.Is(err, core.ErrNotRegistered):
 		if err := g.rejoin(ctx, ses); err != nil && ctx.Err() == nil && !errors.Is(err, topology.ErrUnavailable) {
 			s.log.Debug().Err(err).Str("consumer", g.reg.ID).Msg("failed to re-register stream consumer")
-			g.st.finish(endError)
+			g.st.Finish(read.EndError)
 		}
 		return streamBatchResult{}, err
 	case err != nil:
@@ -329,7 +351,7 @@ func withDamage(b []byte, list []core.LostRange) []byte {
 }
 
 func (g *groupStream) pollPeer(ctx context.Context, peer topology.Ordinal, q *pollQuery) (streamBatchResult, error) {
-	s, r := g.st.s, q.PollRequest
+	s, r := g.s, q.PollRequest
 	r.AcksByID = g.window != nil // a peer that does not know the ack mode must not commit implicitly
 	a, err := s.peers.pollOnce(ctx, peer, g.session(), r)
 	if errors.Is(err, core.ErrPeerConflict) {
@@ -374,9 +396,9 @@ func (g *groupStream) committed(o topology.Ordinal) {
 	clear(g.open[o])
 }
 
-// take implements streamTracker. If the group resumes within a range that the client reported as
+// Take implements read.Tracker. If the group resumes within a range that the client reported as
 // received, the rest of that range is skipped once.
-func (g *groupStream) take(it core.Event) bool {
+func (g *groupStream) Take(it core.Event) bool {
 	if it.Kind == core.EventRetry {
 		return true
 	}
@@ -400,23 +422,34 @@ func (g *groupStream) take(it core.Event) bool {
 	return show
 }
 
-// moved implements streamTracker.
-func (g *groupStream) moved(topology.Partition, topology.Offset) {}
+// Moved implements read.Tracker.
+func (g *groupStream) Moved(topology.Partition, topology.Offset) {}
 
-// appendID implements streamTracker.
-func (g *groupStream) appendID(b []byte) []byte {
+// AppendID implements read.Tracker.
+func (g *groupStream) AppendID(b []byte) []byte {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	b, g.scratch = g.id.Append(b, g.scratch)
 	return b
 }
 
-func (s *Streamer) streamGroup(request context.Context, st *stream, q *core.StreamRequest) error {
+// Stream implements core.Streams.
+func (s *Streamer) Stream(request context.Context, c core.Caller, q core.StreamRequest, sink core.StreamSink) error {
+	if q.Group == "" {
+		return s.reads.Stream(request, c, q, sink)
+	}
+	request = core.WithCaller(request, c)
+	st, err := s.reads.OpenStream(c, &q, sink)
+	if err != nil {
+		return err
+	}
+	defer st.ReleaseSlot()
 	g := &groupStream{
-		st: st, id: core.StreamPosition{Group: true, Topic: core.TopicPrefix(st.topic.ID)}, received: map[topology.Partition]core.PartitionPosition{},
+		s: s, conn: c.Conn, st: st,
+		id: core.StreamPosition{Group: true, Topic: core.TopicPrefix(st.Topic.ID)}, received: map[topology.Partition]core.PartitionPosition{},
 		open: map[topology.Ordinal]map[topology.Partition]struct{}{}, running: map[topology.Ordinal]struct{}{},
 	}
-	if st.resumed = q.Resume != nil; st.resumed {
+	if q.Resume != nil {
 		for _, p := range q.Resume.Partitions {
 			g.received[p.Partition] = p
 		}
@@ -436,35 +469,36 @@ func (s *Streamer) streamGroup(request context.Context, st *stream, q *core.Stre
 	g.cancel = cancel
 	g.started = s.cfg.Now().UnixNano()
 	g.superseded = make(chan struct{})
-	if st.tracker = g; q.Explicit {
-		g.window = newAckWindow(s.cluster.self(), min(cmp.Or(q.MaxUnacked, defaultMaxUnacked), highestMaxUnacked))
-		st.tracker = g.window
+	var tracker read.Tracker = g
+	if q.Explicit {
+		g.window = newAckWindow(s.cluster.Self, min(cmp.Or(q.MaxUnacked, defaultMaxUnacked), highestMaxUnacked))
+		tracker = g.window
 	}
 	g.reg.owner = core.CallerFrom(ctx).Principal
 	s.takeOver(q.Group, consumer, g)
 	defer s.unregister(q.Group, consumer, g)
-	g.reg.JoinRequest = core.JoinRequest{ID: consumer, Group: q.Group, Topics: []string{st.topic.Name}, Policy: q.Policy, Explicit: q.Explicit}
+	g.reg.JoinRequest = core.JoinRequest{ID: consumer, Group: q.Group, Topics: []string{st.Topic.Name}, Policy: q.Policy, Explicit: q.Explicit}
 	if err := g.join(ctx); err != nil {
 		return err
 	}
-	why := st.run(ctx, g.loops)
+	why := st.Run(ctx, tracker, q.Resume != nil, g.loops)
 	select {
 	case <-g.superseded:
-		why = endSuperseded
-	case why = <-st.end: // raced with the end of ctx
+		why = read.EndSuperseded
+	case why = <-st.Finished(): // raced with the end of ctx
 	default:
 	}
-	s.metrics.streamEnded(why)
+	st.CountEnd(why)
 	g.mu.Lock()
 	ses, leave := g.ses, g.leave
 	g.mu.Unlock()
 	leave()
-	if why == endClient && !g.awaitReconnect(request, ses) || why == endSuperseded {
+	if why == read.EndClient && !g.awaitReconnect(request, ses) || why == read.EndSuperseded {
 		return nil // another request continues the membership
 	}
 	bye, done := context.WithTimeout(context.WithoutCancel(request), goodbyeTimeout)
 	defer done()
-	if why == endClient {
+	if why == read.EndClient {
 		s.probes.sessionFailed(ses)
 	}
 	s.members.remove(ses, "its stream ended")

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skeinmq/skein/internal/consuming/read"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/transport/httpd"
@@ -190,7 +191,7 @@ func (r *reader) ended() (comment string) {
 
 func TestStreamWithoutGroup(t *testing.T) {
 	w := newTestBroker(t)
-	topic := w.topics.create("orders", 3)
+	topic := w.topics.Create("orders", 3)
 	w.produce(topic, 0, "0", "1")
 	w.produce(topic, 2, "{\n\"a\":\r\n2}")
 	addr := w.listen()
@@ -221,9 +222,9 @@ func TestStreamWithoutGroup(t *testing.T) {
 }
 
 func TestStreamRejections(t *testing.T) {
-	w := newTestBroker(t, func(c *Config) { c.Streams.Partitions, c.Streams.Max = 6, 1 })
-	topic := w.topics.create("orders", 6)
-	w.topics.create("wide", 12)
+	w := newTestBroker(t, func(c *testConfig) { c.Streams.Partitions, c.Streams.Max = 6, 1 })
+	topic := w.topics.Create("orders", 6)
+	w.topics.Create("wide", 12)
 	w.produce(topic, 0, "0")
 	other := (&core.StreamPosition{Topic: [4]byte{1, 2, 3, 4}}).String()
 	ofGroup := (&core.StreamPosition{Group: true, Topic: core.TopicPrefix(topic.ID)}).String()
@@ -283,7 +284,7 @@ func TestStreamRejections(t *testing.T) {
 
 func TestStreamSkipsWhatIsGone(t *testing.T) {
 	w := newTestBroker(t)
-	topic := w.topics.create("orders", 1)
+	topic := w.topics.Create("orders", 1)
 	w.produce(topic, 0, "0", "1")
 	w.produce(topic, 0, "2")
 	w.produce(topic, 0, "3")
@@ -292,7 +293,7 @@ func TestStreamSkipsWhatIsGone(t *testing.T) {
 	if err := w.logs.SetStart(topic.Log(0), 2); err != nil {
 		t.Fatal(err)
 	}
-	w.logs.damage(topic.Log(0), 2)
+	w.logs.Damage(topic.Log(0), 2)
 	r, _ := openStream(t, addr, "/v1/topic/orders/stream", first)
 	for _, want := range []string{
 		`{"topic":"orders","partition":0,"from":1,"to":2,"reason":"removed"}`, `{"topic":"orders","partition":0,"from":2,"to":3,"reason":"damaged"}`,
@@ -312,15 +313,15 @@ func TestStreamSkipsWhatIsGone(t *testing.T) {
 	w.produce(topic, 0, "4")
 	r2.want("0@4=4")
 
-	w.topics.delete(topic.ID)
-	if why := r2.ended(); why != endTopic {
+	w.topics.Delete(topic.ID)
+	if why := r2.ended(); why != read.EndTopic {
 		t.Errorf("the stream of a topic that is gone ends with %q", why)
 	}
 }
 
 func TestStreamHeartbeatsAndDrain(t *testing.T) {
 	w := newTestBroker(t)
-	w.topics.create("orders", 3)
+	w.topics.Create("orders", 3)
 	// A read timeout must not end a stream: the client sends nothing more.
 	s, err := httpd.New(httpd.Config{Addr: "127.0.0.1:0", Handler: w.h, DrainTimeout: 5 * time.Second, ReadTimeout: 50 * time.Millisecond})
 	if err != nil {
@@ -365,7 +366,7 @@ func TestStreamHeartbeatsAndDrain(t *testing.T) {
 
 func TestStreamOverHTTP2(t *testing.T) {
 	w := newTestBroker(t)
-	topic := w.topics.create("orders", 1)
+	topic := w.topics.Create("orders", 1)
 	addr := w.listen()
 	tr := &http.Transport{}
 	tr.Protocols = new(http.Protocols)
@@ -388,7 +389,7 @@ func TestStreamOverHTTP2(t *testing.T) {
 // A client that does not read holds one batch, and is cut off; others are not held up.
 func TestStreamToOneThatDoesNotRead(t *testing.T) {
 	w := newTestBroker(t).withWriteTimeout(time.Second)
-	topic := w.topics.create("orders", 1)
+	topic := w.topics.Create("orders", 1)
 	w.fill(topic, 64, 4, 64<<10)
 	addr := w.listen()
 	conn, err := net.Dial("tcp", addr)
@@ -404,11 +405,11 @@ func TestStreamToOneThatDoesNotRead(t *testing.T) {
 	for range 256 {
 		r.next()
 	}
-	if held := w.s.reservedMemory(); held > 2*streamBatch+256<<10 {
+	if held := w.reservedMemory(); held > 2*read.StreamBatch+256<<10 {
 		t.Errorf("streams hold %d bytes", held)
 	}
 	deadline := time.Now().Add(10 * time.Second)
-	for w.s.Streamer.open.Used() > 1 {
+	for w.gauge("skein_consume_streams") > 1 {
 		if time.Now().After(deadline) {
 			t.Fatal("the one that does not read is not cut off")
 		}

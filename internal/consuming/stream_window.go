@@ -26,7 +26,7 @@ const eventIDMarker = ".s"
 func isEventID(id string) bool { return strings.Contains(id, eventIDMarker) }
 
 // ackWindow numbers the events of an explicit-mode stream from 1 and remembers the records behind
-// those that are not committed yet. It is the streamTracker of such a stream.
+// those that are not committed yet. It is the read.Tracker of such a stream.
 type ackWindow struct {
 	prefix string // of event ids: "<broker>.s<random>-"
 	limit  int    // on pending events per source
@@ -184,19 +184,19 @@ func (w *ackWindow) rejectedSince(event int64) bool {
 	return w.rejected >= event
 }
 
-// take implements streamTracker.
-func (w *ackWindow) take(core.Event) bool {
+// Take implements read.Tracker.
+func (w *ackWindow) Take(core.Event) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.sent++
 	return true
 }
 
-// moved implements streamTracker.
-func (w *ackWindow) moved(topology.Partition, topology.Offset) {}
+// Moved implements read.Tracker.
+func (w *ackWindow) Moved(topology.Partition, topology.Offset) {}
 
-// appendID implements streamTracker.
-func (w *ackWindow) appendID(b []byte) []byte {
+// AppendID implements read.Tracker.
+func (w *ackWindow) AppendID(b []byte) []byte {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return strconv.AppendInt(append(b, w.prefix...), w.sent, 10)

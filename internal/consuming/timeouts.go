@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/skeinmq/skein/internal/consuming/clusterview"
 	"github.com/skeinmq/skein/internal/consuming/offsets"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
@@ -145,7 +146,6 @@ type probeCall struct {
 // prober counts session timeouts as failed deliveries and isolates the records that cause them.
 type prober struct {
 	*env
-	settings *settingsStore
 	assigner *assigner
 	commits  *committer
 }
@@ -157,7 +157,7 @@ func (pb *prober) heldPartitions(ses *session) (held []heldPartition) {
 			if c.holder != ses || c.next == c.committed && len(c.retries) == 0 || sub.hold(p) != nil {
 				continue
 			}
-			if v, err := pb.cluster.lease(sub.topic.PartitionToken(p)); (err == nil || errors.Is(err, ErrLeaseRenewing)) && v == c.version {
+			if v, err := pb.cluster.Lease.Serve(sub.topic.PartitionToken(p)); (err == nil || errors.Is(err, clusterview.ErrLeaseRenewing)) && v == c.version {
 				held = append(held, heldPartition{sub, p, c})
 			}
 		}
@@ -169,7 +169,7 @@ func (pb *prober) heldPartitions(ses *session) (held []heldPartition) {
 // them for redelivery. It does nothing without countTimeouts. The caller holds group.mu.
 func (pb *prober) countTimeout(ses *session) {
 	group := ses.group.name
-	set, _ := pb.settings.get(group)
+	set, _ := pb.settings.Get(group)
 	if !set.CountTimeouts {
 		return
 	}
@@ -223,7 +223,7 @@ func (pb *prober) sessionFailed(ses *session) {
 func (pb *prober) dueSuspect(l *offsets.Log, group string, now int64) *offsets.Retry {
 	due, _ := l.Due(group, now)
 	for _, r := range due {
-		if dead, _ := pb.settings.isDead(offsets.RetryQueue{Log: l, Group: group}, r); !dead && r.Reason == timeoutReason {
+		if dead, _ := pb.settings.IsDead(offsets.RetryQueue{Log: l, Group: group}, r); !dead && r.Reason == timeoutReason {
 			return r
 		}
 	}
@@ -256,10 +256,10 @@ func (pb *prober) nextProbe(ses *session) *probe {
 // waitsForPeers reports whether another broker objects to a delivery to ses. Unreachable brokers
 // are ignored, so that they cannot stall the consumer.
 func (pb *prober) waitsForPeers(ctx context.Context, ses *session, claim bool) (wait bool) {
-	ctx, cancel := context.WithTimeout(ctx, pb.cfg.PeerTimeout)
+	ctx, cancel := context.WithTimeout(ctx, pb.cluster.PeerTimeout)
 	defer cancel()
 	call := probeCall{Group: ses.group.name, Member: ses.id, Claim: claim, Proxy: peerOf(ctx)}
-	pb.cluster.broadcast(ctx, pb.cluster.call(callProbe), call, func(_ topology.Ordinal, response []byte, err error) {
+	pb.cluster.Broadcast(ctx, pb.cluster.Sender(callProbe), call, func(_ topology.Ordinal, response []byte, err error) {
 		wait = wait || err == nil && string(response) == "true"
 	})
 	return wait

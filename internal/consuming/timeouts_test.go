@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/skeinmq/skein/internal/consuming/deadletter"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/transport/codec"
 )
@@ -17,8 +18,8 @@ func TestTimeoutsCountOnlyWhenEnabled(t *testing.T) {
 	for enabled, want := range map[bool][]string{false: {"0=0", "0=0", "0=0"}, true: {"0=0", "0=0x2", "1=1"}} {
 		synctest.Test(t, func(t *testing.T) {
 			yard := &graveyard{}
-			w := newTestBroker(t, withGraveyard(yard), func(c *Config) { c.IdleTimeout = 2 * time.Second })
-			w.produce(w.topics.create("t", 1), 0, "0", "1")
+			w := newTestBroker(t, withGraveyard(yard), func(c *testConfig) { c.IdleTimeout = 2 * time.Second })
+			w.produce(w.topics.Create("t", 1), 0, "0", "1")
 			w.configureGroup("g", fmt.Sprintf(`{"maxDeliveries":2,"countTimeouts":%t}`, enabled))
 			for _, record := range want {
 				stop := w.run()
@@ -39,7 +40,7 @@ func TestTimeoutsCountOnlyWhenEnabled(t *testing.T) {
 
 func TestOrderlyReleaseIsNoTimeout(t *testing.T) {
 	w := newTestBroker(t)
-	w.produce(w.topics.create("t", 1), 0, "0", "1")
+	w.produce(w.topics.Create("t", 1), 0, "0", "1")
 	w.configureGroup("g", `{"countTimeouts":true}`)
 	for range 2 {
 		w.register("c", "g", earliest, "t")
@@ -57,7 +58,7 @@ func TestOrderlyReleaseIsNoTimeout(t *testing.T) {
 
 func TestClosedConnectionCountsAsCrash(t *testing.T) {
 	w := newTestBroker(t)
-	w.produce(w.topics.create("t", 1), 0, "0")
+	w.produce(w.topics.Create("t", 1), 0, "0")
 	w.configureGroup("g", `{"countTimeouts":true}`)
 	for _, want := range []string{"0=0", "0=0x2", "0=0x3"} {
 		ctx, closed := w.conn()
@@ -68,7 +69,7 @@ func TestClosedConnectionCountsAsCrash(t *testing.T) {
 }
 
 func TestCountTimeoutsRequiresFeatureLevel(t *testing.T) {
-	w := newTestBroker(t, func(c *Config) { c.FeatureLevel = func() topology.FeatureLevel { return topology.Level1 } })
+	w := newTestBroker(t, func(c *testConfig) { c.FeatureLevel = func() topology.FeatureLevel { return topology.Level1 } })
 	if _, err := w.s.Admin.PatchGroup(t.Context(), "g", []byte(`{"countTimeouts":true}`)); err == nil {
 		t.Error("countTimeouts was accepted although an older broker would drop it")
 	}
@@ -83,9 +84,9 @@ func TestOnlyPoisonRecordsAreDeadLettered(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				rng := rand.New(rand.NewPCG(seed, 0))
 				yard := &graveyard{}
-				r := newTestCluster(t, withGraveyard(yard), func(c *Config) { c.IdleTimeout, c.MaxRetries = 4*time.Second, 10 })
+				r := newTestCluster(t, withGraveyard(yard), func(c *testConfig) { c.IdleTimeout, c.MaxRetries = 4*time.Second, 10 })
 				defer r.run()()
-				topic, w := r.topics.create("t", 6), r.brokers[0]
+				topic, w := r.topics.Create("t", 6), r.brokers[0]
 				pending, poisons := map[string]bool{}, 0
 				for p := range topology.Partition(6) {
 					values := make([]string, []int{1, 2, 70}[rng.IntN(3)])
@@ -135,8 +136,8 @@ func TestOnlyPoisonRecordsAreDeadLettered(t *testing.T) {
 					}
 				}
 				for _, letter := range yard.letters[:yard.count()] {
-					if string(letter.Value) != "poison" || letterHeader(letter, dlqReason) != timeoutReason {
-						t.Errorf("dead letter %q: %s", letter.Value, letterHeader(letter, dlqReason))
+					if string(letter.Value) != "poison" || letterHeader(letter, deadletter.HeaderReason) != timeoutReason {
+						t.Errorf("dead letter %q: %s", letter.Value, letterHeader(letter, deadletter.HeaderReason))
 					}
 				}
 			})
@@ -149,10 +150,10 @@ func TestStreamDisconnectCountsAsCrash(t *testing.T) {
 		for _, away := range []time.Duration{time.Second, 10 * time.Second} {
 			synctest.Test(t, func(t *testing.T) {
 				yard := &graveyard{}
-				r := newTestCluster(t, withGraveyard(yard), func(c *Config) { c.RejoinGrace = 5 * time.Second })
+				r := newTestCluster(t, withGraveyard(yard), func(c *testConfig) { c.RejoinGrace = 5 * time.Second })
 				defer r.run()()
 				w := r.brokers[broker]
-				w.produce(r.topics.create("t", 1), 0, "0", "1")
+				w.produce(r.topics.Create("t", 1), 0, "0", "1")
 				w.configureGroup("g", `{"maxDeliveries":1,"countTimeouts":true}`)
 				for _, want := range [][]string{{"0@0=0", "0@1=1"}, {"0@0=0"}, {"0@1=1"}} {
 					time.Sleep(away)

@@ -59,7 +59,7 @@ func (bd *binder) bind(ctx context.Context, sub *subscription) error {
 	if err != nil {
 		return err
 	}
-	if err := bd.ledger.addTopic(sub.creator, g.name, tp, len(led)); err != nil {
+	if err := bd.ledger.AddTopic(sub.creator, g.name, tp, len(led)); err != nil {
 		return err
 	}
 	if !bd.cfg.Cluster.Standalone {

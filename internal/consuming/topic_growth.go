@@ -4,7 +4,6 @@ import (
 	"context"
 	"time"
 
-	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
@@ -31,21 +30,4 @@ func (bd *binder) extend(ctx context.Context, sub *subscription, t topology.Topi
 		}
 	}
 	bd.feeds.attach(sub, t, tp)
-}
-
-// addPartitions extends a stream of all partitions if the topic has grown.
-func (f *partitionStream) addPartitions() {
-	s := f.st.s
-	t, _ := s.cfg.Topics.ByID(f.st.topic.ID)
-	if t.Partitions > s.cfg.Streams.Partitions {
-		f.st.finish(endError) // the reconnect is rejected with the limit
-		return
-	}
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	for p := len(f.id.Partitions); p < t.Partitions; p++ {
-		f.id.Partitions = append(f.id.Partitions, core.PartitionPosition{Partition: topology.Partition(p)})
-		f.sources = append(f.sources, s.cluster.self())
-		notify(f.running[s.cluster.self()].changed)
-	}
 }

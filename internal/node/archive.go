@@ -23,7 +23,7 @@ func (n *node) makeArchiver() error {
 	logs.witnesses = newStoreWitnesses(n)
 	n.archiver = archive.New(archive.Config{
 		Store: n.objects, Logs: logs, Cluster: archiveCluster{n},
-		Arrived:    func(log topology.LogID) { n.consumers.Wake(log) },
+		Arrived:    func(log topology.LogID) { n.consumers.Wake(log); n.reads.Reader.Advanced(log) },
 		CacheBytes: max(n.cfg.ReadMemoryBudget/2, 4<<20),
 		Logger:     n.component("archive"), Registerer: n.registry,
 	})

@@ -45,7 +45,7 @@ func (c cluster) Confirm(ctx context.Context, start token.Token, since time.Time
 	return c.n.replica.Confirm(ctx, start, since)
 }
 
-// LogStart implements consuming.Quorum.
+// LogStart implements clusterview.Quorum.
 func (c cluster) LogStart(ctx context.Context, log topology.LogID, start token.Token) (topology.Offset, error) {
 	return c.n.starts.Highest(ctx, log, start)
 }

@@ -2,27 +2,37 @@ package node
 
 import (
 	"github.com/skeinmq/skein/internal/consuming"
+	"github.com/skeinmq/skein/internal/consuming/clusterview"
+	"github.com/skeinmq/skein/internal/consuming/read"
 	"github.com/skeinmq/skein/internal/transport/consumehttp"
 )
 
 func (n *node) makeConsumers() (err error) {
 	c := cluster{n}
-	view := consuming.Cluster{
-		Self: n.members.Self(), Lease: c, Quorum: c, Leaders: c, Generations: c, Peers: c, Remote: n.logs.Remote(),
-		Gossiper: n.gossip, Forwarder: consumehttp.PeerClient{Transport: c}, Standalone: n.members.IsSingleNode(),
+	logs, peers, log := n.logs.Client(), consumehttp.PeerClient{Transport: c}, n.component("consuming")
+	view, err := clusterview.New(clusterview.Config{
+		Self: n.members.Self(), Topics: n.catalogue, Logs: logs, Leadership: n.owner, Lease: c, Quorum: c, Leaders: c, Peers: c,
+		Standalone: n.members.IsSingleNode(), FeatureLevel: n.featureLevel, RetryTimeout: n.cfg.ProduceTimeout, Logger: log,
+	})
+	if err != nil {
+		return err
+	}
+	n.reads, err = read.New(read.Config{
+		Cluster: view, Forwarder: peers, Remote: n.logs.Remote(), Archive: n.logs.Evicted(), Transactions: n.txnLogs,
+		MaxWait: n.cfg.MaxPollWait, MaxBytes: n.cfg.MaxPollBytes, ResponseMemory: n.cfg.ReadMemoryBudget, MaxRecordBytes: n.cfg.MaxRecordBytes,
+		Streams: read.StreamConfig{Max: n.cfg.MaxStreams, Partitions: n.cfg.StreamPartitions, Heartbeat: n.cfg.StreamHeartbeat},
+		Logger:  log, Registerer: n.registry,
+	})
+	if err != nil {
+		return err
 	}
 	n.consumers, err = consuming.New(consuming.Config{
-		Topics: n.catalogue, Logs: n.logs.Client(), Archive: n.logs.Evicted(), Transactions: n.txnLogs, Appender: n.coalescer, KV: n.db, Leadership: n.owner,
-		Cluster:     view,
-		IdleTimeout: n.cfg.ConsumerIdleTimeout, RejoinGrace: n.cfg.RejoinGrace, MaxWait: n.cfg.MaxPollWait, MaxBytes: n.cfg.MaxPollBytes,
-		ResponseMemory: n.cfg.ReadMemoryBudget, MaxRecordBytes: n.cfg.MaxRecordBytes,
-		RetryTimeout: n.cfg.ProduceTimeout, CommitInterval: n.cfg.CommitInterval,
-		Streams: consuming.StreamConfig{
-			Max: n.cfg.MaxStreams, Partitions: n.cfg.StreamPartitions, Heartbeat: n.cfg.StreamHeartbeat,
-		},
+		Cluster: view, Reads: n.reads, Topics: n.catalogue, Logs: logs, Appender: n.coalescer, KV: n.db,
+		Generations: c, Gossiper: n.gossip, Forwarder: peers,
+		IdleTimeout: n.cfg.ConsumerIdleTimeout, RejoinGrace: n.cfg.RejoinGrace, CommitInterval: n.cfg.CommitInterval,
 		MaxRetries: n.cfg.MaxRetries, MaxOffsets: n.cfg.MaxGroupOffsets, DeadLetters: deadLetterWriter{n},
-		GroupRetention: n.cfg.GroupRetention, FeatureLevel: n.featureLevel, CheckGroupName: n.checkNativeGroupName,
-		Logger: n.component("consuming"), Registerer: n.registry,
+		GroupRetention: n.cfg.GroupRetention, CheckGroupName: n.checkNativeGroupName,
+		Logger: log, Registerer: n.registry,
 	})
 	return err
 }

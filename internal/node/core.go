@@ -13,8 +13,8 @@ func (n *node) makeCore() (err error) {
 	n.gossip.HandleCall(admin.ExpiredCall, n.admin.HandleExpired)
 	n.core = core.Broker{
 		Appender: n.producer, Outbox: n.outbox,
-		Fetcher: n.consumers.Fetcher, Streams: n.consumers.Streamer,
-		Logs:   n.consumers.LeaderLogs(n.store, logStarts{n}, n.leases),
+		Fetcher: n.reads, Streams: n.consumers.Streamer,
+		Logs:   n.reads.LeaderLogs(n.store, logStarts{n}, n.leases),
 		Groups: n.consumers.Coordinator, Offsets: n.consumers.Coordinator, KafkaGroups: n.kafkaGroups,
 		Metadata: currentMetadata{n.admin, &n.quorum}, TopicAdmin: n.admin, GroupAdmin: currentGroups{n.admin, n}, ClusterAdmin: n.admin,
 		SecurityAdmin: n.accounts, Transactions: n.transactions,

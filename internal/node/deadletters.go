@@ -11,7 +11,7 @@ import (
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
-// deadLetterWriter implements consuming.DeadLetters.
+// deadLetterWriter implements deadletter.Writer.
 type deadLetterWriter struct{ n *node }
 
 // Write creates a missing topic regardless of topic-auto-create, which applies to producers.

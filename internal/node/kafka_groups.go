@@ -30,7 +30,7 @@ func (n *node) makeKafkaGroups() error {
 // statelogConfig returns the dependencies of a replicated state machine.
 func (n *node) statelogConfig(component string) statelog.Config {
 	return statelog.Config{
-		Self: n.members.Self(), Cluster: cluster{n}, Logs: n.store, Appender: n.coalescer, ReadLog: n.consumers.ReadLog,
+		Self: n.members.Self(), Cluster: cluster{n}, Logs: n.store, Appender: n.coalescer, ReadLog: n.reads.Reader.ReadLog,
 		FeatureLevel: n.featureLevel, Gate: &n.commitGate, Logger: n.component(component),
 	}
 }

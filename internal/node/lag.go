@@ -7,7 +7,9 @@ import (
 	"time"
 
 	"github.com/google/uuid"
+
 	"github.com/skeinmq/skein/internal/consuming"
+	"github.com/skeinmq/skein/internal/consuming/groupadmin"
 	"github.com/skeinmq/skein/internal/consuming/kafkagroups"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -92,7 +94,7 @@ type lagSource struct {
 func (l lagSource) standings(ctx context.Context, group string, yield func(native.Standing)) error {
 	now := time.Now().UnixMilli() // taken first, so that any missed commit is newer
 	backlogs := backlogs{}
-	report := func(p consuming.Progress) {
+	report := func(p groupadmin.Progress) {
 		// A commit stores the high watermark, which includes markers and open transactions.
 		reached := min(p.Reached, p.End)
 		s := native.Standing{
@@ -115,7 +117,7 @@ func (l lagSource) standings(ctx context.Context, group string, yield func(nativ
 
 // kafkaProgress yields the committed offsets of the Kafka groups that this broker coordinates.
 // An empty group selects all. Unavailable groups are left to the next sample.
-func (l lagSource) kafkaProgress(ctx context.Context, group string, yield func(consuming.Progress)) {
+func (l lagSource) kafkaProgress(ctx context.Context, group string, yield func(groupadmin.Progress)) {
 	if l.kafka == nil {
 		return
 	}
@@ -128,7 +130,7 @@ func (l lagSource) kafkaProgress(ctx context.Context, group string, yield func(c
 		defer patience.Reset(time.Second)
 		for _, p := range g.Partitions {
 			if c := p.Committed; c != nil {
-				yield(consuming.Progress{
+				yield(groupadmin.Progress{
 					Group: g.Name, Topic: *p.Topic, Partition: p.Partition, Member: p.Owner, Owner: g.Owner,
 					Offset: c.Offset, Committed: c.Time, Reached: c.End, Start: p.Log.Start, End: p.Log.Visible,
 				})

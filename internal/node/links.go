@@ -26,7 +26,7 @@ var LinkConverter = source.Converter{
 func (n *node) makeLinks() (err error) {
 	cfg := links.Config{
 		Config: statelog.Config{
-			Self: n.members.Self(), Cluster: cluster{n}, ReadLog: n.consumers.ReadLog, FeatureLevel: n.featureLevel, Logger: n.component("links"),
+			Self: n.members.Self(), Cluster: cluster{n}, ReadLog: n.reads.Reader.ReadLog, FeatureLevel: n.featureLevel, Logger: n.component("links"),
 		},
 		Converter: LinkConverter, Margins: n.margins(), Catalog: n.imports.metadata, Importer: n.imports.records, Led: importLogs{cluster{n}},
 		Confirm: cluster{n}.Confirm, ClusterID: n.owner.ClusterID, Registerer: n.registry, FetchMemory: n.cfg.MemoryBudget / 2,

@@ -21,6 +21,7 @@ import (
 	"github.com/skeinmq/skein/internal/consuming"
 	"github.com/skeinmq/skein/internal/consuming/kafkagroups"
 	"github.com/skeinmq/skein/internal/consuming/logview"
+	"github.com/skeinmq/skein/internal/consuming/read"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/access"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -76,6 +77,7 @@ type node struct {
 	coalescer  *producing.Coalescer
 	producer   *producing.Producer
 	catalogue  *topics.Catalogue
+	reads      *read.Service
 	consumers  *consuming.Service
 	lag        *native.Monitor // nil if disabled
 	admin      *admin.Admin

@@ -105,6 +105,7 @@ func (n *node) watchRoutes(ctx context.Context) error {
 			n.gossip.SetNeighbors(n.neighbors())
 			n.catalogue.LeadershipChanged()
 			n.consumers.LeadershipChanged()
+			n.reads.Reader.WakeAll()
 		}
 		if time.Since(sampled) >= watchSettled {
 			sampled = time.Now()

@@ -99,6 +99,7 @@ func (w peerWatcher) OnHostUp(b topology.BrokerInfo) {
 	w.n.owner.PeerSeen(b)
 	w.n.catalogue.PeerUp()
 	w.n.consumers.PeerUp()
+	w.n.reads.Reader.WakeAll()
 }
 
 func (w peerWatcher) OnHostDown(b topology.BrokerInfo) { w.n.owner.PeerDown(b.Ordinal) }

@@ -30,7 +30,7 @@ func (n *node) makeReads() error {
 	return nil
 }
 
-// logStarts implements consuming.LogStarts.
+// logStarts implements read.LogStarts.
 type logStarts struct{ n *node }
 
 // AdvanceStart is advance for clients (M3).

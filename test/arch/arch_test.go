@@ -32,6 +32,9 @@ var layers = [][]string{
 	{"internal/archive", "internal/cli/command", "internal/cli/demo", "internal/producing/importing", "internal/links/source", "internal/consuming/kafkagroups/consumergroup"},
 	{"internal/archive/backup/cut", "internal/archive/restore/receiver", "internal/consuming/assign", "internal/consuming/fetch", "internal/consuming/offsets", "internal/consuming/kafkagroups/groupmachine", "internal/transactions/txnmachine", "internal/transactions/outbox/redo", "internal/transactions/txnlog/txnstate", "internal/replication/statelog", "internal/transport/codec", "internal/transport/sse"},
 	{"internal/producing/dedup", "internal/archive/restore", "internal/transactions/txnlog", "internal/transport/ingest", "internal/transport/guard"},
+	{"internal/consuming/clusterview", "internal/consuming/deadletter"},
+	{"internal/consuming/read", "internal/consuming/groupstate"},
+	{"internal/consuming/groupadmin", "internal/consuming/redelivery"},
 	{"internal/metadata/admin", "internal/archive/backup", "internal/links", "internal/auth", "internal/consuming/kafkagroups", "internal/transactions", "internal/auth/oidc", "internal/transactions/outbox", "internal/transport/producehttp", "internal/transport/polar", "internal/transport/kafka", "internal/transport/consumehttp", "internal/transport/adminhttp", "internal/metadata/registry", "internal/transport/registryhttp", "internal/transport/console", "internal/lag/native", "internal/lag/notify", "internal/lag/web", "internal/replication/compaction", "internal/replication/scrub", "internal/consuming", "internal/interbroker", "internal/ownership", "internal/producing", "internal/replication", "internal/metadata/topics", "internal/discovery/kube", "internal/lag/zookeeper"},
 	{"internal/cli/accounts", "internal/cli/backups", "internal/cli/bench", "internal/cli/cluster", "internal/cli/groups", "internal/cli/link", "internal/cli/records", "internal/cli/schemas", "internal/cli/topics", "internal/cli/transactions"},
 	{"internal/replication/reads", "internal/consuming/logview", "internal/node/lifecycle"},
@@ -40,7 +43,7 @@ var layers = [][]string{
 }
 
 // twins stand in for the real thing in tests, so only tests import them.
-var twins = []string{"internal/data/memfs", "internal/archive/objectstore/storetest", "internal/base/certs/certstest", "internal/producing/fixture", "internal/producing/producingtest", "internal/node/nodetest", "internal/metadata/upkeep/upkeeptest", "internal/transport/codec/codectest", "internal/base/testgc", "internal/base/memnet"}
+var twins = []string{"internal/consuming/consumingtest", "internal/data/memfs", "internal/archive/objectstore/storetest", "internal/base/certs/certstest", "internal/producing/fixture", "internal/producing/producingtest", "internal/node/nodetest", "internal/metadata/upkeep/upkeeptest", "internal/transport/codec/codectest", "internal/base/testgc", "internal/base/memnet"}
 
 // pkg is what `go list -json` tells of a package.
 type pkg struct {

@@ -13,25 +13,12 @@ import (
 	"strings"
 	"time"
 
+	"github.com/spf13/cobra"
+
 	"github.com/skeinmq/skein/internal/cli/command"
+	"github.com/skeinmq/skein/internal/consuming/deadletter"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/transport/apiclient"
-	"github.com/spf13/cobra"
-)
-
-// Headers of dead letters (docs/http-api.md), and that of the mark that a letter was sent back: a record in the same partition
-// that names its offset.
-const (
-	dlqPrefix     = "skein-dlq-"
-	dlqGroup      = dlqPrefix + "group"
-	dlqTopic      = dlqPrefix + "topic"
-	dlqPartition  = dlqPrefix + "partition"
-	dlqOffset     = dlqPrefix + "offset"
-	dlqDeliveries = dlqPrefix + "deliveries"
-	dlqReason     = dlqPrefix + "reason"
-	dlqTopicID    = dlqPrefix + "topic-id"
-	dlqOmitted    = dlqPrefix + "omitted"
-	dlqSentBack   = dlqPrefix + "sent-back"
 )
 
 // letter is a dead letter: where it lies, and where the record was.
@@ -247,26 +234,26 @@ func (d *dlq) end(ctx context.Context, p int) (int64, error) {
 func (d *dlq) read(p int, r *apiclient.Record) (_ *letter, sentBack int64) {
 	h := map[string]string{}
 	for _, header := range r.Headers {
-		if b, err := header.Value.Bytes(); err == nil && strings.HasPrefix(header.Key, dlqPrefix) {
+		if b, err := header.Value.Bytes(); err == nil && strings.HasPrefix(header.Key, deadletter.HeaderPrefix) {
 			h[header.Key] = string(b)
 		}
 	}
-	if h[dlqGroup] != d.group {
+	if h[deadletter.HeaderGroup] != d.group {
 		return nil, -1
 	}
-	if v, ok := h[dlqSentBack]; ok {
+	if v, ok := h[deadletter.HeaderSentBack]; ok {
 		n, err := strconv.ParseInt(v, 10, 64)
 		if err != nil || n < 0 {
 			return nil, -1
 		}
 		return nil, n
 	}
-	l := &letter{Partition: p, Offset: r.Offset, Timestamp: r.Timestamp, Reason: h[dlqReason], Key: r.Key, record: *r}
-	l.Origin.Topic, l.topicID, l.omitted = h[dlqTopic], h[dlqTopicID], h[dlqOmitted] != ""
+	l := &letter{Partition: p, Offset: r.Offset, Timestamp: r.Timestamp, Reason: h[deadletter.HeaderReason], Key: r.Key, record: *r}
+	l.Origin.Topic, l.topicID, l.omitted = h[deadletter.HeaderTopic], h[deadletter.HeaderTopicID], h[deadletter.HeaderOmitted] != ""
 	var err1, err2 error
-	l.Origin.Partition, err1 = strconv.Atoi(h[dlqPartition])
-	l.Origin.Offset, err2 = strconv.ParseInt(h[dlqOffset], 10, 64)
-	l.Deliveries, _ = strconv.Atoi(h[dlqDeliveries])
+	l.Origin.Partition, err1 = strconv.Atoi(h[deadletter.HeaderPartition])
+	l.Origin.Offset, err2 = strconv.ParseInt(h[deadletter.HeaderOffset], 10, 64)
+	l.Deliveries, _ = strconv.Atoi(h[deadletter.HeaderDeliveries])
 	if err1 != nil || err2 != nil {
 		return nil, -1 // not written by a broker
 	}
@@ -455,7 +442,7 @@ func (d *dlq) produceAgain(ctx context.Context, l *letter) error {
 	}
 	headers := [][2]any{}
 	for _, h := range l.record.Headers {
-		if strings.HasPrefix(h.Key, dlqPrefix) {
+		if strings.HasPrefix(h.Key, deadletter.HeaderPrefix) {
 			continue
 		}
 		b, err := h.Value.Bytes()
@@ -470,7 +457,7 @@ func (d *dlq) produceAgain(ctx context.Context, l *letter) error {
 // mark notes in the topic of dead letters that a letter was sent back.
 func (d *dlq) mark(ctx context.Context, l *letter) error {
 	return d.store(ctx, l, "mark", apiclient.ProduceRequest{Topic: d.topic, Partition: &l.Partition}, map[string]any{
-		"headers": [][2]any{{dlqGroup, d.group}, {dlqSentBack, strconv.FormatInt(l.Offset, 10)}}, "value": nil,
+		"headers": [][2]any{{deadletter.HeaderGroup, d.group}, {deadletter.HeaderSentBack, strconv.FormatInt(l.Offset, 10)}}, "value": nil,
 	})
 }
 

@@ -1,56 +1,142 @@
-package consuming
+// Package clusterview is what the consuming packages know of the cluster: its topics, who leads each
+// partition, and how to call the other brokers. It keeps no state.
+//
+// A broker's knowledge of a partition has three strengths. One that Leads may write the partition's
+// internal logs. One that HoldsLease may also serve groups (P8). Only a Confirmed read may report
+// that an offset does not exist yet (P12).
+package clusterview
 
 import (
+	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
 	"time"
 
+	"github.com/google/uuid"
 	"github.com/rs/zerolog"
 
-	"github.com/skeinmq/skein/internal/base/wait"
-	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/consuming/fetch"
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
 )
 
-// clusterView reports leadership and sends calls to peers.
-type clusterView struct {
-	cfg *Config
-	log zerolog.Logger
+// Config configures a View. All interfaces are required; any other zero field selects its default.
+type Config struct {
+	Self       topology.Ordinal
+	Topics     Topics
+	Logs       Logs
+	Leadership Leadership
+	Lease      Lease
+	Quorum     Quorum
+	Leaders    Leaders
+	Peers      Peers
+
+	// Standalone promises that no other broker exists while this one runs. Initial offsets are then
+	// stored sparsely, the offset cache is trusted once it has been compared with the logs, nothing is
+	// proxied, and records that are missing locally are lost. It waives no check of a lease or a log.
+	Standalone bool
+	// FeatureLevel returns the cluster's feature level; nil means the latest.
+	FeatureLevel func() topology.FeatureLevel
+
+	RetryTimeout time.Duration  // wait for a leader (seek) or a quorum (registration); default 4s
+	PeerTimeout  time.Duration  // for broadcasts to peers; default 1s
+	Logger       zerolog.Logger // the zero Logger discards
 }
 
-// noPeer marks a request that came directly from a client.
-const noPeer topology.Ordinal = -1
+// Topics is the topic catalog, without deleted topics. Only Find may block.
+type Topics interface {
+	Lookup(name string) (topology.Topic, bool)
+	ByID(id uuid.UUID) (topology.Topic, bool)
+	List() []topology.Topic
+	// Find asks the leader of the name before it returns topology.ErrUnknownTopic (T2).
+	Find(ctx context.Context, name string) (topology.Topic, error)
+}
 
-// peerOf returns the broker that forwarded the request, or noPeer.
-func peerOf(ctx context.Context) topology.Ordinal {
-	if via := core.CallerFrom(ctx).Via; via != nil {
-		return *via
+// Logs is this broker's record store.
+type Logs interface {
+	fetch.Logs
+	// OnAdvance registers a high watermark callback. It must be called before the store runs.
+	OnAdvance(fn func(log topology.LogID, highWatermark topology.Offset))
+}
+
+// Leadership returns the generation version in which this broker leads the range that contains start.
+//
+// Errors: topology.ErrNotLeader, topology.ErrUnavailable.
+type Leadership interface {
+	Lead(start token.Token) (topology.Version, error)
+}
+
+// Lease checks that this broker holds the leader's lease, which serving groups requires (P8).
+//
+// Errors: topology.ErrNotLeader if another broker leads, topology.ErrUnavailable without a lease.
+type Lease interface {
+	Serve(start token.Token) (topology.Version, error)
+}
+
+// Quorum consults the replicas of the range that contains start (P12). All errors match
+// topology.ErrUnavailable.
+type Quorum interface {
+	// Confirm returns nil if this broker leads the range and knows of every write that was
+	// acknowledged before since. A lease alone does not prove that.
+	Confirm(ctx context.Context, start token.Token, since time.Time) error
+	// LogStart returns the highest start of log on enough peers to form a majority with this broker.
+	LogStart(ctx context.Context, log topology.LogID, start token.Token) (topology.Offset, error)
+}
+
+// Leaders locates the range that contains start. Leader returns topology.ErrUnavailable while the
+// range has no leader.
+type Leaders interface {
+	Leader(start token.Token) (topology.Ordinal, error)
+	// Replicas returns every broker known to replicate any range, including brokers that are down.
+	Replicas() []topology.Ordinal
+	// Copies reports whether this broker replicates the range. A former replica may still have old
+	// records but receives no new ones.
+	Copies(start token.Token) bool
+}
+
+// View is this broker's view of the cluster. It is immutable.
+type View struct{ Config }
+
+// New validates cfg and returns a View.
+func New(cfg Config) (*View, error) {
+	if slices.Contains([]any{cfg.Topics, cfg.Logs, cfg.Leadership, cfg.Lease, cfg.Quorum, cfg.Leaders, cfg.Peers}, nil) {
+		return nil, errors.New("clusterview: all interfaces of Config are required")
 	}
-	return noPeer
+	if cfg.FeatureLevel == nil {
+		cfg.FeatureLevel = func() topology.FeatureLevel { return topology.LatestLevel }
+	}
+	cfg.RetryTimeout, cfg.PeerTimeout = cmp.Or(cfg.RetryTimeout, 4*time.Second), cmp.Or(cfg.PeerTimeout, time.Second)
+	return &View{cfg}, nil
 }
 
-// fromPeer reports whether another broker forwarded the request.
-func fromPeer(ctx context.Context) bool { return core.CallerFrom(ctx).Via != nil }
-
-func (cv *clusterView) self() topology.Ordinal {
-	return cv.cfg.Cluster.Self
+// FindTopic returns the topic with the given name, which may be internal. It asks the leader of the
+// name before it reports that a topic does not exist (T2).
+func (v *View) FindTopic(ctx context.Context, name string) (topology.Topic, error) {
+	if err := topology.CheckTopicName(name, true); err != nil {
+		return topology.Topic{}, err
+	}
+	if t, ok := v.Topics.Lookup(name); ok {
+		return t, nil
+	}
+	if name == topology.TopicsTopic.Name {
+		return topology.TopicsTopic, nil
+	}
+	return v.Topics.Find(ctx, name)
 }
 
-// leads reports whether this broker leads p, and therefore owns its committed offsets.
-func (cv *clusterView) leads(t topology.Topic, p topology.Partition) bool {
-	_, err := cv.cfg.Leadership.Lead(t.PartitionToken(p))
+// Leads reports whether this broker leads p, and therefore owns its committed offsets.
+func (v *View) Leads(t topology.Topic, p topology.Partition) bool {
+	_, err := v.Leadership.Lead(t.PartitionToken(p))
 	return err == nil
 }
 
-func (cv *clusterView) leadsAll(t topology.Topic) bool {
+// LeadsAll reports whether this broker leads every partition of t.
+func (v *View) LeadsAll(t topology.Topic) bool {
 	for p := range topology.Partition(t.Partitions) {
-		if !cv.leads(t, p) {
+		if !v.Leads(t, p) {
 			return false
 		}
 	}
@@ -61,85 +147,77 @@ func (cv *clusterView) leadsAll(t topology.Topic) bool {
 // from a quorum recently (P8). The version that Serve returns with it is valid.
 var ErrLeaseRenewing = fmt.Errorf("%w: the leader is renewing its lease", topology.ErrUnavailable)
 
-// lease returns the generation version of the range that contains start, or an error unless this
-// broker may serve groups on it now (P8).
-func (cv *clusterView) lease(start token.Token) (topology.Version, error) {
-	return cv.cfg.Cluster.Lease.Serve(start)
-}
-
-// holdsLease reports whether this broker's state for p is authoritative.
-func (cv *clusterView) holdsLease(t *topology.Topic, p topology.Partition) bool {
-	_, err := cv.lease(t.PartitionToken(p))
+// HoldsLease reports whether this broker's state for p is authoritative.
+func (v *View) HoldsLease(t *topology.Topic, p topology.Partition) bool {
+	_, err := v.Lease.Serve(t.PartitionToken(p))
 	return err == nil
 }
 
-var errNotConfirmed = fmt.Errorf("%w: this broker does not lead the partition, or its leader has just changed", topology.ErrUnavailable)
+// ErrNotConfirmed means that this broker cannot vouch for the end of a log.
+var ErrNotConfirmed = fmt.Errorf("%w: this broker does not lead the partition, or its leader has just changed", topology.ErrUnavailable)
 
-// confirmed runs read while this broker leads p and knows of every write that was acknowledged before
+// Confirmed runs read while this broker leads p and knows of every write that was acknowledged before
 // since. Any report that an offset does not exist yet must rest on such a read (P12).
 //
 // What a broker knows of a log's end holds for one generation only. If that ends before read returns,
 // the result is topology.ErrUnavailable, even if this broker leads the next one too.
-func (cv *clusterView) confirmed(ctx context.Context, t *topology.Topic, p topology.Partition, since time.Time, read func() error) error {
+func (v *View) Confirmed(ctx context.Context, t *topology.Topic, p topology.Partition, since time.Time, read func() error) error {
 	start := t.PartitionToken(p)
-	before, err := cv.cfg.Leadership.Lead(start)
+	before, err := v.Leadership.Lead(start)
 	if err != nil {
-		return errNotConfirmed
+		return ErrNotConfirmed
 	}
-	if err := cv.cfg.Cluster.Quorum.Confirm(ctx, start, since); err != nil {
+	if err := v.Quorum.Confirm(ctx, start, since); err != nil {
 		return err
 	}
 	readErr := read()
-	if after, err := cv.cfg.Leadership.Lead(start); err != nil || after != before {
-		return errNotConfirmed
+	if after, err := v.Leadership.Lead(start); err != nil || after != before {
+		return ErrNotConfirmed
 	}
 	return readErr
 }
 
-// confirmedInfo returns the bounds of p as read by a confirmed leader.
-func (cv *clusterView) confirmedInfo(ctx context.Context, t *topology.Topic, p topology.Partition, since time.Time) (info data.LogInfo, _ error) {
-	err := cv.confirmed(ctx, t, p, since, func() error {
-		info = cv.cfg.Logs.Info(t.Log(p))
+// ConfirmedInfo returns the bounds of p as read by a confirmed leader.
+func (v *View) ConfirmedInfo(ctx context.Context, t *topology.Topic, p topology.Partition, since time.Time) (info data.LogInfo, _ error) {
+	err := v.Confirmed(ctx, t, p, since, func() error {
+		info = v.Logs.Info(t.Log(p))
 		return nil
 	})
 	return info, err
 }
 
-// logStart returns a start of p that reflects every acknowledged deletion of records (P12).
-func (cv *clusterView) logStart(ctx context.Context, t *topology.Topic, p topology.Partition) (start topology.Offset, err error) {
-	if !cv.holdsLease(t, p) {
-		start, err = cv.cfg.Cluster.Quorum.LogStart(ctx, t.Log(p), t.PartitionToken(p))
+// LogStart returns a start of p that reflects every acknowledged deletion of records (P12).
+func (v *View) LogStart(ctx context.Context, t *topology.Topic, p topology.Partition) (start topology.Offset, err error) {
+	if !v.HoldsLease(t, p) {
+		start, err = v.Quorum.LogStart(ctx, t.Log(p), t.PartitionToken(p))
 	}
-	return max(start, cv.cfg.Logs.Info(t.Log(p)).Start), err
+	return max(start, v.Logs.Info(t.Log(p)).Start), err
 }
 
-// isUp reports whether o is this broker or a live peer.
-func (cv *clusterView) isUp(o topology.Ordinal) bool {
-	return o == cv.cfg.Cluster.Self || slices.Contains(cv.cfg.Cluster.Peers.Live(), o)
+// IsUp reports whether o is this broker or a live peer.
+func (v *View) IsUp(o topology.Ordinal) bool {
+	return o == v.Self || slices.Contains(v.Peers.Live(), o)
 }
 
-// isQuorum reports whether others and this broker form a majority of all replica brokers.
-func (cv *clusterView) isQuorum(others []topology.Ordinal) bool {
-	all := cv.cfg.Cluster.Leaders.Replicas()
+// IsQuorum reports whether others and this broker form a majority of all replica brokers.
+func (v *View) IsQuorum(others []topology.Ordinal) bool {
+	all := v.Leaders.Replicas()
 	n := 0
 	for _, o := range all {
-		if o == cv.cfg.Cluster.Self || slices.Contains(others, o) {
+		if o == v.Self || slices.Contains(others, o) {
 			n++
 		}
 	}
 	return 2*n > len(all) || len(all) == 0
 }
 
-// errNoQuorum means that too few brokers responded to rule out a newer registration.
-var errNoQuorum = fmt.Errorf("%w: a majority of brokers did not respond", topology.ErrUnavailable)
-
-// checkLeadersUp fails unless every partition has a live leader, so that all offsets are reachable.
-func (cv *clusterView) checkLeadersUp() error {
-	live := cv.cfg.Cluster.Peers.Live()
-	for _, t := range cv.cfg.Topics.List() {
+// CheckLeadersUp fails unless every partition has a live leader, so that all offsets are reachable.
+func (v *View) CheckLeadersUp() error {
+	live := v.Peers.Live()
+	for _, t := range v.Topics.List() {
 		for p := range topology.Partition(t.Partitions) {
-			leader, err := cv.cfg.Cluster.Leaders.Leader(t.PartitionToken(p))
-			if err == nil && leader != cv.cfg.Cluster.Self && !slices.Contains(live, leader) {
+			leader, err := v.Leaders.Leader(t.PartitionToken(p))
+			if err == nil && leader != v.Self && !slices.Contains(live, leader) {
 				err = fmt.Errorf("leader (broker %d) is down: %w", leader, topology.ErrUnavailable)
 			}
 			if err != nil {
@@ -150,88 +228,22 @@ func (cv *clusterView) checkLeadersUp() error {
 	return nil
 }
 
-// isFullyUp reports whether all replicas are up and all partitions have a leader.
-func (cv *clusterView) isFullyUp() bool {
-	return cv.coversReplicas(cv.cfg.Cluster.Peers.Live()) && cv.checkLeadersUp() == nil
+// IsFullyUp reports whether all replicas are up and all partitions have a leader.
+func (v *View) IsFullyUp() bool {
+	return v.CoversReplicas(v.Peers.Live()) && v.CheckLeadersUp() == nil
 }
 
-// coversReplicas reports whether peers and this broker include every replica.
-func (cv *clusterView) coversReplicas(peers []topology.Ordinal) bool {
-	c := cv.cfg.Cluster
-	return !slices.ContainsFunc(c.Leaders.Replicas(), func(o topology.Ordinal) bool {
-		return o != c.Self && !slices.Contains(peers, o)
+// CoversReplicas reports whether peers and this broker include every replica.
+func (v *View) CoversReplicas(peers []topology.Ordinal) bool {
+	return !slices.ContainsFunc(v.Leaders.Replicas(), func(o topology.Ordinal) bool {
+		return o != v.Self && !slices.Contains(peers, o)
 	})
 }
 
-// peerCall sends one kind of message to a peer.
-type peerCall func(ctx context.Context, to topology.Ordinal, body []byte) ([]byte, error)
-
-// call returns the sender of a named call.
-func (cv *clusterView) call(name string) peerCall {
-	return func(ctx context.Context, to topology.Ordinal, body []byte) ([]byte, error) {
-		return cv.cfg.Cluster.Peers.Call(ctx, to, name, body)
+// LiveLeader returns the leader of a range, or nil unless that is a live peer.
+func (v *View) LiveLeader(start token.Token) *topology.Ordinal {
+	if leader, err := v.Leaders.Leader(start); err == nil && leader != v.Self && v.IsUp(leader) {
+		return &leader
 	}
-}
-
-// broadcast calls all live peers concurrently and passes their responses to take, one at a time.
-func (cv *clusterView) broadcast(ctx context.Context, send peerCall, v any, take func(peer topology.Ordinal, reply []byte, err error)) {
-	multicast(ctx, cv.cfg.Cluster.Peers.Live(), send, v, take)
-}
-
-func multicast(ctx context.Context, peers []topology.Ordinal, send peerCall, v any, take func(peer topology.Ordinal, reply []byte, err error)) {
-	body, err := json.Marshal(v)
-	if err != nil {
-		panic(fmt.Sprintf("consuming: %T is not JSON: %v", v, err)) // plain structs
-	}
-	var (
-		wg sync.WaitGroup
-		mu sync.Mutex
-	)
-	for _, peer := range peers {
-		wg.Go(func() {
-			reply, err := send(ctx, peer, body)
-			mu.Lock()
-			defer mu.Unlock()
-			take(peer, reply, err)
-		})
-	}
-	wg.Wait()
-}
-
-// notifyAll broadcasts v and waits briefly for the responses, even if ctx is canceled. Periodic
-// gossip makes up for lost messages.
-func (cv *clusterView) notifyAll(ctx context.Context, send peerCall, v any, onResponse func([]byte)) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cv.cfg.PeerTimeout)
-	defer cancel()
-	cv.broadcast(ctx, send, v, func(peer topology.Ordinal, response []byte, err error) {
-		if err != nil {
-			cv.log.Debug().Err(err).Int("peer", int(peer)).Type("call", v).Msg("failed to notify peer")
-		} else if onResponse != nil {
-			onResponse(response)
-		}
-	})
-}
-
-// retryDelay is the pause between the attempts of retry.
-const retryDelay = 50 * time.Millisecond
-
-// retry calls fn until it succeeds or fails for good, for up to RetryTimeout.
-func (cv *clusterView) retry(ctx context.Context, fn func() error) error {
-	for until := cv.cfg.Now().Add(cv.cfg.RetryTimeout); ; {
-		err := fn()
-		if err == nil || !isRetryable(err) || !cv.cfg.Now().Before(until) || !wait.Sleep(ctx, retryDelay) {
-			return err
-		}
-	}
-}
-
-// isRetryable reports whether an idempotent operation should be retried after err. That includes
-// unknown outcomes.
-func isRetryable(err error) bool {
-	for _, final := range []error{topology.ErrInvalid, topology.ErrConflict, topology.ErrUnknownTopic, topology.ErrUnknownGroup} {
-		if errors.Is(err, final) {
-			return false
-		}
-	}
-	return true
+	return nil
 }

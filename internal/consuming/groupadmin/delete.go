@@ -1,11 +1,10 @@
-package consuming
+package groupadmin
 
 import (
 	"context"
 	"errors"
 	"fmt"
 
-	"github.com/skeinmq/skein/internal/consuming/offsets"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
@@ -14,11 +13,11 @@ import (
 // Errors: topology.ErrConflict while the group has live members, topology.ErrUnknownGroup, and
 // those of the Appender.
 func (ad *Admin) DeleteGroup(ctx context.Context, name string) error {
-	if ad.members.liveMembers(name) > 0 {
+	if ad.cfg.Members.LiveMembers(name) > 0 {
 		return fmt.Errorf("%w: group %q has live members", topology.ErrConflict, name)
 	}
 	found := false // by any attempt
-	err := ad.cluster.retry(ctx, func() error {
+	err := ad.cfg.Cluster.Retry(ctx, func() error {
 		once, err := ad.deleteOnce(ctx, name)
 		found = found || once
 		return err
@@ -31,7 +30,7 @@ func (ad *Admin) DeleteGroup(ctx context.Context, name string) error {
 
 // deleteOnce is one attempt of DeleteGroup. found reports whether any broker had the group.
 func (ad *Admin) deleteOnce(ctx context.Context, name string) (found bool, err error) {
-	if err := ad.cluster.checkLeadersUp(); err != nil {
+	if err := ad.cfg.Cluster.CheckLeadersUp(); err != nil {
 		return false, fmt.Errorf("delete group %q: %w", name, err)
 	}
 	err = ad.deleteLocal(ctx, name)
@@ -40,7 +39,7 @@ func (ad *Admin) deleteOnce(ctx context.Context, name string) (found bool, err e
 		return false, err
 	}
 	err = nil
-	ad.cluster.broadcast(ctx, ad.cluster.call(callDeleteGroup), name, func(peer topology.Ordinal, _ []byte, failed error) {
+	ad.cfg.Cluster.Broadcast(ctx, ad.cfg.Cluster.Sender(callDeleteGroup), name, func(peer topology.Ordinal, _ []byte, failed error) {
 		switch {
 		case failed == nil:
 			found = true
@@ -53,20 +52,20 @@ func (ad *Admin) deleteOnce(ctx context.Context, name string) (found bool, err e
 
 // deleteLocal is DeleteGroup for the partitions that this broker leads.
 func (ad *Admin) deleteLocal(ctx context.Context, name string) error {
-	stored, err := ad.store.List(ctx, name, true)
+	stored, err := ad.cfg.Store.List(ctx, name, true)
 	if err != nil {
 		return err
 	}
 	for _, p := range stored {
-		if _, err := ad.store.Load(ad.store.Topic(*p.Topic), p.Partition); err != nil {
+		if _, err := ad.cfg.Store.Load(ad.cfg.Store.Topic(*p.Topic), p.Partition); err != nil {
 			return err
 		}
 	}
-	logs, err := ad.deleteOffsets(name, stored)
+	logs, err := ad.cfg.Members.DeleteOffsets(name, stored)
 	if err != nil {
 		return err
 	}
-	found, err := ad.settings.delete(ctx, name)
+	found, err := ad.cfg.State.Settings.Delete(ctx, name)
 	if err != nil {
 		return err
 	}
@@ -76,24 +75,7 @@ func (ad *Admin) deleteLocal(ctx context.Context, name string) error {
 	if len(logs) == 0 {
 		return nil
 	}
-	return ad.store.Flush(ctx, logs)
-}
-
-// deleteOffsets deletes stored in memory unless the group has members. It blocks joins meanwhile.
-func (ad *Admin) deleteOffsets(name string, stored []offsets.GroupOffset) ([]*offsets.Log, error) {
-	if ad.members.liveMembers(name) == 0 {
-		ad.members.evictDisconnected(name)
-	}
-	g, unlock := ad.members.lockGroup(name)
-	defer unlock()
-	if g != nil {
-		return nil, fmt.Errorf("%w: group %q has live members", topology.ErrConflict, name)
-	}
-	logs := make([]*offsets.Log, 0, len(stored))
-	for _, p := range stored {
-		logs = append(logs, ad.store.Set(ad.store.Topic(*p.Topic), p.Partition, name, offsets.Change{Deleted: true}))
-	}
-	return logs, nil
+	return ad.cfg.Store.Flush(ctx, logs)
 }
 
 func (ad *Admin) handleDeleteGroup(ctx context.Context, _ topology.Ordinal, name string) ([]byte, error) {

@@ -1,11 +1,10 @@
-package consuming
+package groupadmin
 
 import (
 	"context"
-	"fmt"
-	"slices"
 
 	"github.com/google/uuid"
+
 	"github.com/skeinmq/skein/internal/consuming/offsets"
 	"github.com/skeinmq/skein/internal/core/manifest"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -14,7 +13,7 @@ import (
 // ExportOffsets yields the committed offsets and retries on the partitions that this broker leads,
 // without their topic's name. It fails instead of leaving any out.
 func (ad *Admin) ExportOffsets(ctx context.Context, yield func(group string, topic uuid.UUID, o manifest.Offset)) error {
-	return ad.store.Export(ctx, func(group string, log topology.LogID, e offsets.Entry, retries []*offsets.Retry) {
+	return ad.cfg.Store.Export(ctx, func(group string, log topology.LogID, e offsets.Entry, retries []*offsets.Retry) {
 		o := manifest.Offset{Partition: log.Partition, Offset: e.Offset}
 		for _, r := range retries {
 			o.Retries = append(o.Retries, manifest.Retry(*r))
@@ -24,18 +23,4 @@ func (ad *Admin) ExportOffsets(ctx context.Context, yield func(group string, top
 }
 
 // ExportSettings returns the changed settings of the groups whose names this broker leads.
-func (ad *Admin) ExportSettings() (groups []manifest.Group, _ error) {
-	led := slices.DeleteFunc(settingsPartitions(), func(p topology.Partition) bool { return !ad.cluster.leads(topology.TopicsTopic, p) })
-	snapshots := ad.settings.snapshots(led)
-	if len(snapshots) < len(led) {
-		return nil, fmt.Errorf("%w: the group settings are not loaded yet", topology.ErrUnavailable)
-	}
-	for _, s := range snapshots {
-		for name, change := range s.Groups {
-			if change != (topology.GroupSettingsChange{}) {
-				groups = append(groups, manifest.Group{Name: name, Settings: &change})
-			}
-		}
-	}
-	return groups, nil
-}
+func (ad *Admin) ExportSettings() ([]manifest.Group, error) { return ad.cfg.State.Settings.Export() }

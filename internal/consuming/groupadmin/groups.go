@@ -1,4 +1,4 @@
-package consuming
+package groupadmin
 
 import (
 	"context"
@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"github.com/google/uuid"
@@ -15,63 +14,13 @@ import (
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
-// Admin inspects and changes consumer groups across the cluster.
-type Admin struct {
-	*env
-	idle     *idleClock
-	settings *settingsStore
-	assigner *assigner
-	members  *membership
-
-	reloads atomic.Int32 // calls of Progress that must still load all partitions
-}
-
 // groupView collects the data for Admin.Group.
 type groupView struct {
-	ad         *Admin
 	at         map[topology.LogID]offsets.GroupOffset
 	topics     map[string]topology.Topic
 	hasOffsets map[string]bool // by topic; its partitions without an offset are at the log start
 	owners     map[topology.LogID]string
 	ends       logBounds
-}
-
-// live adds the members of g and their assignments.
-func (v *groupView) live(g *group, detail *topology.GroupDetail) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	subs := g.sortedSubs()
-	for _, sub := range subs {
-		v.ad.assigner.reassign(sub)
-	}
-	detail.Epoch = g.epoch
-	v.owners = map[topology.LogID]string{}
-	count := map[string]int{}
-	for _, sub := range subs {
-		if !sub.bound {
-			continue
-		}
-		v.topics[sub.name] = sub.topic
-		for p := range topology.Partition(sub.topic.Partitions) {
-			if owner := sub.owners.of(p); owner != "" {
-				v.owners[sub.topic.Log(p)] = owner
-				count[owner]++
-			}
-		}
-	}
-	for _, id := range slices.Sorted(maps.Keys(g.members)) {
-		m := g.members[id]
-		view := topology.GroupMember{ID: id, Topics: slices.Sorted(maps.Keys(m.topics)), Partitions: count[id]}
-		for _, ses := range slices.Concat(m.sessions, m.disconnected) {
-			if view.Registered.IsZero() || ses.registered.Before(view.Registered) {
-				view.Registered = ses.registered
-			}
-			if seen := ses.liveness.last(); seen.After(view.LastSeen) {
-				view.LastSeen = seen
-			}
-		}
-		detail.Members = append(detail.Members, view)
-	}
 }
 
 func (v *groupView) partitions() []topology.GroupPartition {
@@ -104,23 +53,24 @@ func (v *groupView) partitions() []topology.GroupPartition {
 // offsets for. ok is false if it has neither members nor offsets. Unreadable offsets are logged and
 // omitted.
 func (ad *Admin) Group(ctx context.Context, name string) (_ topology.GroupDetail, ok bool) {
-	stored, err := ad.listOffsets(ctx, name)
+	stored, err := ad.ListOffsets(ctx, name)
 	if err != nil && ctx.Err() == nil {
-		ad.log.Error().Err(err).Str("group", name).Msg("failed to read committed offsets for group description")
+		ad.cfg.Logger.Error().Err(err).Str("group", name).Msg("failed to read committed offsets for group description")
 	}
-	v := groupView{ad: ad, at: map[topology.LogID]offsets.GroupOffset{}, topics: map[string]topology.Topic{}, hasOffsets: map[string]bool{}}
+	v := groupView{at: map[topology.LogID]offsets.GroupOffset{}, topics: map[string]topology.Topic{}, hasOffsets: map[string]bool{}}
 	for _, p := range stored {
 		v.at[p.Topic.Log(p.Partition)] = p
 		v.topics[p.Topic.Name] = *p.Topic
 		v.hasOffsets[p.Topic.Name] = true
 	}
-	detail := topology.GroupDetail{Name: name, Members: []topology.GroupMember{}}
-	live := ad.members.group(name)
-	if live == nil && len(stored) == 0 {
+	live, ok := ad.cfg.Members.Describe(name)
+	detail := topology.GroupDetail{Name: name, Epoch: live.Epoch, Members: append([]topology.GroupMember{}, live.Members...)}
+	if !ok && len(stored) == 0 {
 		return detail, false
 	}
-	if live != nil {
-		v.live(live, &detail)
+	v.owners = live.Owners
+	for _, t := range live.Topics {
+		v.topics[t.Name] = t
 	}
 	v.ends = ad.logBounds(ctx, slices.Collect(maps.Values(v.topics)))
 	detail.Partitions = v.partitions()
@@ -135,11 +85,11 @@ func (ad *Admin) GroupSettings(ctx context.Context, group string) (topology.Grou
 	if err := topology.CheckName("group", group); err != nil {
 		return topology.GroupSettings{}, err
 	}
-	c, err := ad.settings.patch(ctx, group, nil)
+	c, err := ad.cfg.State.Settings.Patch(ctx, group, nil)
 	if err == nil {
 		return c.Over(topology.DefaultGroupSettings(group)), nil
 	}
-	if have, known := ad.settings.get(group); known {
+	if have, known := ad.cfg.State.Settings.Get(group); known {
 		return have, nil
 	}
 	return topology.GroupSettings{}, fmt.Errorf("settings of group %q: %w", group, err)
@@ -157,17 +107,17 @@ func (ad *Admin) PatchGroup(ctx context.Context, group string, body []byte) (top
 		return topology.GroupSettings{}, err
 	}
 	if requested.CountTimeouts != nil && *requested.CountTimeouts {
-		if err := topology.RequireLevel(ad.cfg.FeatureLevel(), topology.Level2, "countTimeouts"); err != nil {
+		if err := topology.RequireLevel(ad.cfg.Cluster.FeatureLevel(), topology.Level2, "countTimeouts"); err != nil {
 			return topology.GroupSettings{}, err
 		}
 	}
 	if requested.DeadLetterTopic != nil {
-		if err := topology.RequireTopicNames(ad.cfg.FeatureLevel(), *requested.DeadLetterTopic); err != nil {
+		if err := topology.RequireTopicNames(ad.cfg.Cluster.FeatureLevel(), *requested.DeadLetterTopic); err != nil {
 			return topology.GroupSettings{}, err
 		}
 	}
-	ad.idle.touch(group)
-	c, err := ad.settings.patch(ctx, group, body)
+	ad.cfg.State.Idle.Touch(group)
+	c, err := ad.cfg.State.Settings.Patch(ctx, group, body)
 	if err != nil {
 		return topology.GroupSettings{}, fmt.Errorf("settings of group %q: %w", group, err)
 	}
@@ -186,10 +136,10 @@ type offsetInfo struct {
 	topology.DeadLetterStatus
 }
 
-// listOffsets returns a group's committed offsets on existing topics, from this broker and its
+// ListOffsets returns a group's committed offsets on existing topics, from this broker and its
 // peers. An empty name selects all groups.
-func (ad *Admin) listOffsets(ctx context.Context, name string) ([]offsets.GroupOffset, error) {
-	list, err := ad.store.List(ctx, name, false)
+func (ad *Admin) ListOffsets(ctx context.Context, name string) ([]offsets.GroupOffset, error) {
+	list, err := ad.cfg.Store.List(ctx, name, false)
 	if err != nil {
 		return list, err
 	}
@@ -200,20 +150,20 @@ func (ad *Admin) listOffsets(ctx context.Context, name string) ([]offsets.GroupO
 
 // listPeerOffsets returns the offsets on partitions that peers lead, omitting unreachable peers.
 func (ad *Admin) listPeerOffsets(client context.Context, name string) []offsets.GroupOffset {
-	ctx, cancel := context.WithTimeout(client, ad.cfg.PeerTimeout)
+	ctx, cancel := context.WithTimeout(client, ad.cfg.Cluster.PeerTimeout)
 	defer cancel()
 	var list []offsets.GroupOffset
-	ad.cluster.broadcast(ctx, ad.cluster.call(callListOffsets), name, func(peer topology.Ordinal, reply []byte, err error) {
+	ad.cfg.Cluster.Broadcast(ctx, ad.cfg.Cluster.Sender(callListOffsets), name, func(peer topology.Ordinal, reply []byte, err error) {
 		var infos []offsetInfo
 		if err == nil {
 			err = json.Unmarshal(reply, &infos)
 		}
 		if err != nil && client.Err() == nil {
-			ad.log.Warn().Err(err).Int("peer", int(peer)).Msg("failed to fetch committed offsets from peer; group list is incomplete")
+			ad.cfg.Logger.Warn().Err(err).Int("peer", int(peer)).Msg("failed to fetch committed offsets from peer; group list is incomplete")
 		}
 		for _, i := range infos {
-			t, ok := ad.cfg.Topics.ByID(i.Topic)
-			if !ok || i.Partition < 0 || int(i.Partition) >= t.Partitions || i.Offset < 0 || ad.cluster.leads(t, i.Partition) {
+			t, ok := ad.cfg.Cluster.Topics.ByID(i.Topic)
+			if !ok || i.Partition < 0 || int(i.Partition) >= t.Partitions || i.Offset < 0 || ad.cfg.Cluster.Leads(t, i.Partition) {
 				continue
 			}
 			list = append(list, offsets.GroupOffset{
@@ -230,7 +180,7 @@ func (ad *Admin) listPeerOffsets(client context.Context, name string) []offsets.
 }
 
 func (ad *Admin) handleListOffsets(ctx context.Context, _ topology.Ordinal, name string) ([]byte, error) {
-	list, err := ad.store.List(ctx, name, false)
+	list, err := ad.cfg.Store.List(ctx, name, false)
 	if err != nil {
 		return nil, err
 	}

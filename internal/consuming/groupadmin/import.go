@@ -1,10 +1,12 @@
-package consuming
+package groupadmin
 
 import (
 	"context"
 	"fmt"
 
+	"github.com/skeinmq/skein/internal/consuming/groupstate"
 	"github.com/skeinmq/skein/internal/consuming/offsets"
+	"github.com/skeinmq/skein/internal/consuming/read"
 	"github.com/skeinmq/skein/internal/core/manifest"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
@@ -15,33 +17,32 @@ func (ad *Admin) ImportOffsets(ctx context.Context, group string, t topology.Top
 	if err := topology.CheckName("group", group); err != nil {
 		return err
 	}
-	tp := ad.store.Topic(t)
+	tp := ad.cfg.Store.Topic(t)
 	for _, o := range list {
-		if err := checkPartitions(&t, o.Partition); err != nil {
+		if err := read.CheckPartitions(&t, o.Partition); err != nil {
 			return err
 		}
-		if _, err := ad.store.Load(tp, o.Partition); err != nil {
+		if _, err := ad.cfg.Store.Load(tp, o.Partition); err != nil {
 			return fmt.Errorf("import offsets on %s/%d: %w", t.Name, o.Partition, err)
 		}
 	}
-	if err := ad.ledger.addTopic("", group, tp, t.Partitions); err != nil {
+	if err := ad.cfg.State.Ledger.AddTopic("", group, tp, t.Partitions); err != nil {
 		return err
 	}
-	logs, err := ad.importInMemory(group, tp, list)
+	var logs []*offsets.Log
+	var err error
+	if !ad.cfg.Members.WhileEmpty(group, func() { logs, err = ad.importInMemory(group, tp, list) }) {
+		return manifest.ErrActiveGroup
+	}
 	if err != nil {
 		return err
 	}
-	return ad.store.Flush(ctx, logs)
+	return ad.cfg.Store.Flush(ctx, logs)
 }
 
-// importInMemory blocks joins, as a seek does.
+// importInMemory applies list and returns the logs to flush. The caller blocks joins, as for a seek.
 func (ad *Admin) importInMemory(group string, tp *offsets.Topic, list []manifest.Offset) (logs []*offsets.Log, _ error) {
-	g, unlock := ad.members.lockGroup(group)
-	defer unlock()
-	if g != nil {
-		return nil, manifest.ErrActiveGroup
-	}
-	ad.idle.touch(group)
+	ad.cfg.State.Idle.Touch(group)
 	for _, o := range list {
 		l := tp.Partition(o.Partition)
 		logs = append(logs, l) // an earlier attempt may not be durable yet
@@ -50,16 +51,16 @@ func (ad *Admin) importInMemory(group string, tp *offsets.Topic, list []manifest
 			continue
 		}
 		if !ok || stored.Offset < o.Offset {
-			ad.store.Set(tp, o.Partition, group, offsets.Change{Entry: offsets.Entry{Offset: o.Offset, Timestamp: ad.cfg.Now().UnixMilli(), Reason: offsets.BySeek}})
+			ad.cfg.Store.Set(tp, o.Partition, group, offsets.Change{Entry: offsets.Entry{Offset: o.Offset, Timestamp: ad.cfg.Now().UnixMilli(), Reason: offsets.BySeek}})
 		}
 		for _, r := range o.Retries {
 			if l.Retry(group, r.Offset) != nil {
 				continue
 			}
-			if err := ad.ledger.addRetries(ad.ledger.ownerOf(group), group, retryBytes+int64(len(r.Reason))); err != nil {
+			if err := ad.cfg.State.Ledger.AddRetries(ad.cfg.State.Ledger.OwnerOf(group), group, groupstate.RetryBytes+int64(len(r.Reason))); err != nil {
 				return nil, err
 			}
-			ad.store.SetRetry(l, group, r.Offset, &offsets.Retry{Offset: r.Offset, Deliveries: r.Deliveries, Due: r.Due, FailedAt: r.FailedAt, Done: r.Done, Reason: r.Reason})
+			ad.cfg.Store.SetRetry(l, group, r.Offset, &offsets.Retry{Offset: r.Offset, Deliveries: r.Deliveries, Due: r.Due, FailedAt: r.FailedAt, Done: r.Done, Reason: r.Reason})
 		}
 	}
 	return logs, nil

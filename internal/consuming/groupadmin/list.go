@@ -1,4 +1,4 @@
-package consuming
+package groupadmin
 
 import (
 	"context"
@@ -31,25 +31,25 @@ func consumed(log committed.Bounds, at offsets.GroupOffset) int64 {
 func (ad *Admin) Groups(ctx context.Context) []topology.GroupSummary {
 	totals, err := ad.localTotals(ctx)
 	if err != nil {
-		ad.log.Error().Err(err).Msg("failed to read committed offsets; listing only groups with members")
+		ad.cfg.Logger.Error().Err(err).Msg("failed to read committed offsets; listing only groups with members")
 	} else {
 		totals = append(totals, ad.peerTotals(ctx)...)
 	}
 	topics := map[uuid.UUID]topology.Topic{}
 	for _, total := range totals {
-		if t, ok := ad.cfg.Topics.ByID(total.Topic); ok {
+		if t, ok := ad.cfg.Cluster.Topics.ByID(total.Topic); ok {
 			topics[t.ID] = t
 		}
 	}
-	type seen struct {
+	type summary struct {
 		topics  map[string]bool
 		members int
 		lag     int64
 	}
-	groups := map[string]*seen{}
-	of := func(name string) *seen {
+	groups := map[string]*summary{}
+	of := func(name string) *summary {
 		if groups[name] == nil {
-			groups[name] = &seen{topics: map[string]bool{}}
+			groups[name] = &summary{topics: map[string]bool{}}
 		}
 		return groups[name]
 	}
@@ -67,14 +67,12 @@ func (ad *Admin) Groups(ctx context.Context) []topology.GroupSummary {
 		}
 		g.lag -= total.Consumed
 	}
-	for _, live := range ad.members.liveGroups() {
-		g := of(live.name)
-		live.mu.Lock()
-		g.members = len(live.members)
-		for name := range live.subs {
+	for _, live := range ad.cfg.Members.Summaries() {
+		g := of(live.Name)
+		g.members = live.Members
+		for _, name := range live.Topics {
 			g.topics[name] = true
 		}
-		live.mu.Unlock()
 	}
 	list := make([]topology.GroupSummary, 0, len(groups))
 	for _, name := range slices.Sorted(maps.Keys(groups)) {
@@ -88,9 +86,9 @@ func (ad *Admin) Groups(ctx context.Context) []topology.GroupSummary {
 
 func (ad *Admin) localTotals(ctx context.Context) (totals []topicTotal, _ error) {
 	sums := map[topicTotal]int64{}
-	err := ad.store.Scan(ctx, "", false, func(part []offsets.GroupOffset) {
+	err := ad.cfg.Store.Scan(ctx, "", false, func(part []offsets.GroupOffset) {
 		log := part[0].Topic.Log(part[0].Partition)
-		info := ad.reader.EstimateBounds(ctx, log, ad.cfg.Logs.Info(log))
+		info := ad.cfg.Reads.Reader.EstimateBounds(ctx, log, ad.cfg.Cluster.Logs.Info(log))
 		for _, p := range part {
 			sums[topicTotal{Group: p.Group, Topic: p.Topic.ID}] += consumed(info, p)
 		}
@@ -115,18 +113,18 @@ func (ad *Admin) handleTotals(ctx context.Context, _ topology.Ordinal, _ []byte)
 
 // peerTotals omits unreachable peers. While two brokers both claim a partition, it counts twice.
 func (ad *Admin) peerTotals(client context.Context) (totals []topicTotal) {
-	if ad.cfg.FeatureLevel() < topology.Level4 {
+	if ad.cfg.Cluster.FeatureLevel() < topology.Level4 {
 		return ad.totalsOf(client, ad.listPeerOffsets(client, ""))
 	}
-	ctx, cancel := context.WithTimeout(client, 2*ad.cfg.PeerTimeout)
+	ctx, cancel := context.WithTimeout(client, 2*ad.cfg.Cluster.PeerTimeout)
 	defer cancel()
-	ad.cluster.broadcast(ctx, ad.cluster.call(callTotals), nil, func(peer topology.Ordinal, reply []byte, err error) {
+	ad.cfg.Cluster.Broadcast(ctx, ad.cfg.Cluster.Sender(callTotals), nil, func(peer topology.Ordinal, reply []byte, err error) {
 		var part []topicTotal
 		if err == nil {
 			err = json.Unmarshal(reply, &part)
 		}
 		if totals = append(totals, part...); err != nil && client.Err() == nil {
-			ad.log.Warn().Err(err).Int("peer", int(peer)).Msg("failed to fetch committed offsets from peer; group list is incomplete")
+			ad.cfg.Logger.Warn().Err(err).Int("peer", int(peer)).Msg("failed to fetch committed offsets from peer; group list is incomplete")
 		}
 	})
 	return totals

@@ -1,4 +1,4 @@
-package consuming
+package groupadmin
 
 import (
 	"context"
@@ -7,6 +7,7 @@ import (
 
 	"github.com/google/uuid"
 
+	"github.com/skeinmq/skein/internal/consuming/clusterview"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
@@ -42,7 +43,7 @@ func (l partitionBounds) bounds() committed.Bounds {
 // logBounds holds log bounds as reported by the leaders. For other logs it falls back to the local
 // bounds, which lag on a follower and are zero on a broker that is not a replica.
 type logBounds struct {
-	logs     Logs
+	logs     clusterview.Logs
 	reported map[topology.LogID]partitionBounds
 }
 
@@ -79,14 +80,14 @@ func (ad *Admin) Ends(ctx context.Context, t topology.Topic) map[topology.Partit
 
 // logBounds fetches the bounds of the topics' partitions from their leaders.
 func (ad *Admin) logBounds(ctx context.Context, topics []topology.Topic) logBounds {
-	e := logBounds{logs: ad.cfg.Logs, reported: map[topology.LogID]partitionBounds{}}
+	e := logBounds{logs: ad.cfg.Cluster.Logs, reported: map[topology.LogID]partitionBounds{}}
 	known := make(map[uuid.UUID]topology.Topic, len(topics))
 	ids := make([]uuid.UUID, 0, len(topics))
 	for _, t := range topics {
 		if _, twice := known[t.ID]; twice {
 			continue
 		}
-		if known[t.ID] = t; !ad.cluster.leadsAll(t) {
+		if known[t.ID] = t; !ad.cfg.Cluster.LeadsAll(t) {
 			ids = append(ids, t.ID)
 		}
 		for _, l := range ad.ledBounds(ctx, t) {
@@ -98,15 +99,15 @@ func (ad *Admin) logBounds(ctx context.Context, topics []topology.Topic) logBoun
 	if len(ids) == 0 {
 		return e
 	}
-	ctx, cancel := context.WithTimeout(ctx, ad.cfg.PeerTimeout)
+	ctx, cancel := context.WithTimeout(ctx, ad.cfg.Cluster.PeerTimeout)
 	defer cancel()
-	ad.cluster.broadcast(ctx, ad.cluster.call(callEnds), ids, func(peer topology.Ordinal, reply []byte, err error) {
+	ad.cfg.Cluster.Broadcast(ctx, ad.cfg.Cluster.Sender(callEnds), ids, func(peer topology.Ordinal, reply []byte, err error) {
 		var list []topicBounds
 		if err == nil {
 			err = json.Unmarshal(reply, &list)
 		}
 		if err != nil {
-			ad.log.Debug().Err(err).Int("peer", int(peer)).Msg("failed to fetch log bounds from leader; reporting local bounds")
+			ad.cfg.Logger.Debug().Err(err).Int("peer", int(peer)).Msg("failed to fetch log bounds from leader; reporting local bounds")
 		}
 		for _, of := range list {
 			t, ok := known[of.Topic]
@@ -124,10 +125,10 @@ func (ad *Admin) logBounds(ctx context.Context, topics []topology.Topic) logBoun
 // ledBounds returns the bounds of the partitions of t that this broker leads.
 func (ad *Admin) ledBounds(ctx context.Context, t topology.Topic) (list []partitionBounds) {
 	for p := range topology.Partition(t.Partitions) {
-		if !ad.cluster.leads(t, p) {
+		if !ad.cfg.Cluster.Leads(t, p) {
 			continue
 		}
-		b := ad.reader.EstimateBounds(ctx, t.Log(p), ad.cfg.Logs.Info(t.Log(p)))
+		b := ad.cfg.Reads.Reader.EstimateBounds(ctx, t.Log(p), ad.cfg.Cluster.Logs.Info(t.Log(p)))
 		l := partitionBounds{Partition: p, Start: b.Start, End: b.HighWatermark}
 		if b.Transactional {
 			l.Transactions = new(b.TxnBounds)
@@ -140,7 +141,7 @@ func (ad *Admin) ledBounds(ctx context.Context, t topology.Topic) (list []partit
 func (ad *Admin) handleEnds(ctx context.Context, _ topology.Ordinal, ids []uuid.UUID) ([]byte, error) {
 	list := []topicBounds{}
 	for _, id := range ids {
-		t, ok := ad.cfg.Topics.ByID(id)
+		t, ok := ad.cfg.Cluster.Topics.ByID(id)
 		if !ok {
 			continue
 		}
@@ -153,4 +154,9 @@ func (ad *Admin) handleEnds(ctx context.Context, _ topology.Ordinal, ids []uuid.
 		}
 	}
 	return json.Marshal(list)
+}
+
+// Bounds fetches the bounds of the topics' logs from their leaders.
+func (ad *Admin) Bounds(ctx context.Context, topics []topology.Topic) func(topology.LogID) committed.Bounds {
+	return ad.logBounds(ctx, topics).info
 }

@@ -1,4 +1,4 @@
-package consuming
+package groupadmin
 
 import (
 	"context"
@@ -34,14 +34,14 @@ const progressReloads = 3
 // full scans after a leadership change.
 func (ad *Admin) Progress(ctx context.Context, only string, yield func(Progress)) error {
 	if left := ad.reloads.Load(); left > 0 {
-		if err := ad.store.LoadAll(ctx); err != nil {
+		if err := ad.cfg.Store.LoadAll(ctx); err != nil {
 			return fmt.Errorf("load committed offsets: %w", err)
 		}
 		if only == "" { // a burst of single-group queries must not use up the reloads
 			ad.reloads.CompareAndSwap(left, left-1)
 		}
 	}
-	for _, tp := range ad.store.LoadedTopics() {
+	for _, tp := range ad.cfg.Store.LoadedTopics() {
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
@@ -58,13 +58,13 @@ func (ad *Admin) progressOn(ctx context.Context, tp *offsets.Topic, only string,
 	}
 	known := make([]bool, t.Partitions) // offsets are loaded; a new leader may lack them
 	for p := range known {
-		_, err := ad.store.Load(tp, topology.Partition(p))
+		_, err := ad.cfg.Store.Load(tp, topology.Partition(p))
 		known[p] = err == nil
 	}
 	committed := make([]map[string]offsets.Entry, t.Partitions)
 	began := map[string]int64{} // each group's oldest commit time, for partitions without an offset
 	for _, l := range tp.Loaded() {
-		if !ad.store.IsLed(l) || int(l.Source.Partition) >= t.Partitions {
+		if !ad.cfg.Store.IsLed(l) || int(l.Source.Partition) >= t.Partitions {
 			continue
 		}
 		committed[l.Source.Partition] = l.Entries(only)
@@ -74,7 +74,7 @@ func (ad *Admin) progressOn(ctx context.Context, tp *offsets.Topic, only string,
 			}
 		}
 	}
-	now, ok := ad.cfg.Topics.ByID(t.ID)
+	now, ok := ad.cfg.Cluster.Topics.ByID(t.ID)
 	if !ok || now.State == topology.TopicDeleted {
 		return
 	}
@@ -82,16 +82,16 @@ func (ad *Admin) progressOn(ctx context.Context, tp *offsets.Topic, only string,
 	infos := make([]data.LogInfo, t.Partitions) // HighWatermark is the visible end
 	for p := range topology.Partition(t.Partitions) {
 		if known[p] || committed[p] != nil {
-			infos[p] = ad.cfg.Logs.Info(t.Log(p))
-			if b := ad.reader.EstimateBounds(ctx, t.Log(p), infos[p]); b.Transactional {
+			infos[p] = ad.cfg.Cluster.Logs.Info(t.Log(p))
+			if b := ad.cfg.Reads.Reader.EstimateBounds(ctx, t.Log(p), infos[p]); b.Transactional {
 				infos[p].HighWatermark = b.Visible
 			} else { // records on a quorum count even if this broker has not written them yet
-				infos[p].HighWatermark = max(b.HighWatermark, ad.cfg.Logs.HighWatermark(t.Log(p)))
+				infos[p].HighWatermark = max(b.HighWatermark, ad.cfg.Cluster.Logs.HighWatermark(t.Log(p)))
 			}
 		}
 	}
 	for group, oldest := range began {
-		owner := ad.ledger.ownerOf(group)
+		owner := ad.cfg.State.Ledger.OwnerOf(group)
 		for p := range topology.Partition(t.Partitions) {
 			info := &infos[p]
 			pos, stored := committed[p][group]
@@ -101,25 +101,11 @@ func (ad *Admin) progressOn(ctx context.Context, tp *offsets.Topic, only string,
 			if !stored {
 				pos.Timestamp = oldest
 			}
+			member, _ := ad.cfg.Members.Owner(group, t.Name, p)
 			yield(Progress{
 				Group: group, Topic: t, Partition: p, Offset: pos.Offset, Committed: pos.Timestamp, Reached: pos.End, CaughtUp: pos.CaughtUp,
-				Start: info.Start, End: info.HighWatermark, Member: ad.lastOwner(group, t.Name, p), Owner: owner,
+				Start: info.Start, End: info.HighWatermark, Member: member, Owner: owner,
 			})
 		}
 	}
-}
-
-// lastOwner returns the owner of p in the group's last computed assignment, or "".
-func (ad *Admin) lastOwner(group, topic string, p topology.Partition) string {
-	g := ad.members.group(group)
-	if g == nil {
-		return ""
-	}
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	sub := g.subs[topic]
-	if sub == nil || !sub.bound {
-		return ""
-	}
-	return ownerOf(sub.owners.byIndex, sub.owners.members, p)
 }

@@ -1,13 +1,16 @@
-package consuming
+package groupadmin
 
 import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/skeinmq/skein/internal/consuming/fetch"
+	"github.com/skeinmq/skein/internal/consuming/groupstate"
 	"github.com/skeinmq/skein/internal/consuming/offsets"
+	"github.com/skeinmq/skein/internal/consuming/read"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
@@ -23,17 +26,17 @@ func (ad *Admin) Redeliver(ctx context.Context, group string, r topology.Redeliv
 	if err := topology.CheckTopicName(r.Topic, false); err != nil {
 		return err
 	}
-	t, err := ad.resolveTopic(ctx, r.Topic)
+	t, err := ad.cfg.Cluster.FindTopic(ctx, r.Topic)
 	if err != nil {
 		return fmt.Errorf("redeliver: %w", err)
 	}
-	if err := checkPartitions(&t, r.Partition); err != nil {
+	if err := read.CheckPartitions(&t, r.Partition); err != nil {
 		return err
 	}
 	if r.Offset < 0 {
 		return fmt.Errorf("%w offset %d: must be 0 or greater", topology.ErrInvalid, r.Offset)
 	}
-	if ad.cluster.leads(t, r.Partition) {
+	if ad.cfg.Cluster.Leads(t, r.Partition) {
 		return ad.redeliverLocal(ctx, group, t, r)
 	}
 	leader, err := ad.cfg.Cluster.Leaders.Leader(t.PartitionToken(r.Partition))
@@ -60,7 +63,7 @@ func (ad *Admin) handleRedeliver(ctx context.Context, _ topology.Ordinal, c rede
 	if err := topology.CheckName("group", c.Group); err != nil {
 		return nil, err
 	}
-	t, ok := ad.cfg.Topics.Lookup(c.Request.Topic)
+	t, ok := ad.cfg.Cluster.Topics.Lookup(c.Request.Topic)
 	if !ok || c.Request.Partition < 0 || int(c.Request.Partition) >= t.Partitions {
 		return nil, fmt.Errorf("%w redeliver: partition %d of topic %.250q", topology.ErrInvalid, c.Request.Partition, c.Request.Topic)
 	}
@@ -68,12 +71,12 @@ func (ad *Admin) handleRedeliver(ctx context.Context, _ topology.Ordinal, c rede
 }
 
 func (ad *Admin) redeliverLocal(ctx context.Context, group string, t topology.Topic, r topology.RedeliverRequest) error {
-	info, err := ad.cluster.confirmedInfo(ctx, &t, r.Partition, time.Now())
+	info, err := ad.cfg.Cluster.ConfirmedInfo(ctx, &t, r.Partition, time.Now())
 	if err != nil {
 		return fmt.Errorf("redeliver: %w", err)
 	}
-	tp := ad.store.Topic(t)
-	if _, err := ad.store.Load(tp, r.Partition); err != nil {
+	tp := ad.cfg.Store.Topic(t)
+	if _, err := ad.cfg.Store.Load(tp, r.Partition); err != nil {
 		return fmt.Errorf("redeliver: %w", err)
 	}
 	if r.Offset < info.Start || r.Offset >= info.HighWatermark {
@@ -81,42 +84,25 @@ func (ad *Admin) redeliverLocal(ctx context.Context, group string, t topology.To
 	}
 	l := tp.Partition(r.Partition)
 	if _, ok := l.Get(group); !ok {
-		if !ad.knowsTopic(group, tp) {
+		_, subscribed := ad.cfg.Members.Owner(group, t.Name, r.Partition)
+		if !subscribed && !slices.ContainsFunc(tp.Loaded(), func(l *offsets.Log) bool { _, ok := l.Get(group); return ok }) {
 			return fmt.Errorf("redeliver: group %q has not consumed topic %q: %w", group, t.Name, topology.ErrUnknownGroup)
 		}
-		ad.store.Set(tp, r.Partition, group, offsets.Change{Entry: offsets.Entry{Offset: info.Start, Timestamp: ad.cfg.Now().UnixMilli(), Reason: offsets.ByRegister}})
+		ad.cfg.Store.Set(tp, r.Partition, group, offsets.Change{Entry: offsets.Entry{Offset: info.Start, Timestamp: ad.cfg.Now().UnixMilli(), Reason: offsets.ByRegister}})
 	}
 	if l.Retry(group, r.Offset) == nil && l.RetryEntries(group) >= ad.cfg.MaxRetries {
-		return fmt.Errorf("redeliver: %d records of group %q await redelivery on %s/%d and the limit is %d (max-retries): %w", l.RetryEntries(group), group, t.Name, r.Partition, ad.cfg.MaxRetries, errRetryLimit)
+		return fmt.Errorf("redeliver: %d records of group %q await redelivery on %s/%d and the limit is %d (max-retries): %w", l.RetryEntries(group), group, t.Name, r.Partition, ad.cfg.MaxRetries, groupstate.ErrRetryLimit)
 	}
 	if l.Retry(group, r.Offset) == nil {
-		if err := ad.ledger.addRetries(ad.ledger.ownerOf(group), group, retryBytes); err != nil {
+		if err := ad.cfg.State.Ledger.AddRetries(ad.cfg.State.Ledger.OwnerOf(group), group, groupstate.RetryBytes); err != nil {
 			return fmt.Errorf("redeliver: %w", err)
 		}
 	}
-	ad.idle.touch(group)
+	ad.cfg.State.Idle.Touch(group)
 	now := ad.cfg.Now().UnixMilli()
-	ad.store.SetRetry(l, group, r.Offset, &offsets.Retry{Offset: r.Offset, Due: now, FailedAt: now})
-	if err := ad.store.Flush(ctx, []*offsets.Log{l}); err != nil {
+	ad.cfg.Store.SetRetry(l, group, r.Offset, &offsets.Retry{Offset: r.Offset, Due: now, FailedAt: now})
+	if err := ad.cfg.Store.Flush(ctx, []*offsets.Log{l}); err != nil {
 		return fmt.Errorf("redeliver: %w", err)
 	}
 	return nil
-}
-
-// knowsTopic reports whether a group subscribes to the topic or has an offset for it on this
-// broker.
-func (ad *Admin) knowsTopic(group string, tp *offsets.Topic) bool {
-	for _, l := range tp.Loaded() {
-		if _, ok := l.Get(group); ok {
-			return true
-		}
-	}
-	g := ad.members.group(group)
-	if g == nil {
-		return false
-	}
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	sub := g.subs[tp.Topic.Name]
-	return sub != nil && sub.bound
 }

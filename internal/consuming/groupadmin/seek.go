@@ -1,4 +1,4 @@
-package consuming
+package groupadmin
 
 import (
 	"cmp"
@@ -12,7 +12,9 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/base/units"
+	"github.com/skeinmq/skein/internal/consuming/clusterview"
 	"github.com/skeinmq/skein/internal/consuming/offsets"
+	"github.com/skeinmq/skein/internal/consuming/read"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
@@ -60,10 +62,10 @@ func (ad *Admin) checkSeek(ctx context.Context, group string, r *topology.SeekRe
 	if err := normalizeSeek(r); err != nil {
 		return topology.Topic{}, nil, fmt.Errorf("%w seek: %w", topology.ErrInvalid, err)
 	}
-	if err := ad.checkClock(r.Clock == topology.ClockRecord); err != nil {
+	if err := ad.cfg.Reads.CheckClock(r.Clock == topology.ClockRecord); err != nil {
 		return topology.Topic{}, nil, err
 	}
-	t, err := ad.resolveTopic(ctx, r.Topic)
+	t, err := ad.cfg.Cluster.FindTopic(ctx, r.Topic)
 	if err != nil {
 		return t, nil, fmt.Errorf("seek: %w", err)
 	}
@@ -74,7 +76,7 @@ func (ad *Admin) checkSeek(ctx context.Context, group string, r *topology.SeekRe
 		}
 		return t, all, nil
 	}
-	return t, []topology.Partition{*r.Partition}, checkPartitions(&t, *r.Partition)
+	return t, []topology.Partition{*r.Partition}, read.CheckPartitions(&t, *r.Partition)
 }
 
 // normalizeSeek validates the target of r and rewrites it in the spelling that all brokers accept.
@@ -106,8 +108,8 @@ func normalizeSeek(r *topology.SeekRequest) (err error) {
 // that fails may have moved some partitions. Unless it is relative, it is safe to repeat.
 func (ad *Admin) seekAtLeaders(ctx context.Context, t topology.Topic, call seekCall) ([]topology.PositionChange, error) {
 	r := call.Request
-	if err := ad.rejectIfLive(call.Group, r.Force || r.DryRun); err != nil {
-		return nil, err
+	if n := ad.cfg.Members.LiveMembers(call.Group); n > 0 && !r.Force && !r.DryRun {
+		return nil, liveMembersError(call.Group, n)
 	}
 	if r.To == topology.SeekShift && !r.DryRun {
 		preview := call
@@ -122,7 +124,7 @@ func (ad *Admin) seekAtLeaders(ctx context.Context, t topology.Topic, call seekC
 		}
 	}
 	changes := make([]topology.PositionChange, 0, len(call.Partitions))
-	err := ad.cluster.retry(ctx, func() error {
+	err := ad.cfg.Cluster.Retry(ctx, func() error {
 		done, rest, err := ad.seekOnce(ctx, t, call)
 		changes, call.Partitions = append(changes, done...), rest
 		return err
@@ -143,7 +145,7 @@ func (ad *Admin) seekOnce(ctx context.Context, t topology.Topic, call seekCall) 
 	byLeader := map[topology.Ordinal][]topology.Partition{}
 	for _, p := range call.Partitions {
 		leader := ad.cfg.Cluster.Self
-		if !ad.cluster.leads(t, p) {
+		if !ad.cfg.Cluster.Leads(t, p) {
 			var unknown error
 			if leader, unknown = ad.cfg.Cluster.Leaders.Leader(t.PartitionToken(p)); unknown != nil {
 				rest, err = append(rest, p), fmt.Errorf("seek on %s/%d: %w", t.Name, p, unknown)
@@ -168,7 +170,7 @@ func (ad *Admin) seekOnce(ctx context.Context, t topology.Topic, call seekCall) 
 				return
 			}
 			rest = append(rest, list...)
-			if err == nil || isRetryable(err) {
+			if err == nil || clusterview.IsRetryable(err) {
 				err = failed // prefer a permanent error
 			}
 		})
@@ -190,7 +192,7 @@ func (ad *Admin) seekAt(ctx context.Context, leader topology.Ordinal, c seekCall
 		name = callPreviewSeek
 	}
 	reply, err := ad.cfg.Cluster.Peers.Call(ctx, leader, name, body)
-	if err != nil && !isRetryable(err) {
+	if err != nil && !clusterview.IsRetryable(err) {
 		return nil, err
 	}
 	if err != nil {
@@ -231,10 +233,10 @@ func (ad *Admin) seekLocal(ctx context.Context, t topology.Topic, call seekCall)
 	received := time.Now()
 	bounds := make(map[topology.Partition]data.LogInfo, len(partitions))
 	for _, p := range partitions {
-		info, err := ad.cluster.confirmedInfo(ctx, &t, p, received)
+		info, err := ad.cfg.Cluster.ConfirmedInfo(ctx, &t, p, received)
 		if err == nil && (r.To == topology.SeekLatest || r.To == topology.SeekTime) {
 			var b committed.Bounds
-			b, err = ad.reader.Bounds(ctx, t.Log(p), info)
+			b, err = ad.cfg.Reads.Reader.Bounds(ctx, t.Log(p), info)
 			info.HighWatermark = b.Stable // the group must not miss part of an open transaction
 		}
 		if err != nil {
@@ -242,8 +244,8 @@ func (ad *Admin) seekLocal(ctx context.Context, t topology.Topic, call seekCall)
 		}
 		bounds[p] = info
 	}
-	tp := ad.store.Topic(t)
-	list, err := ad.store.LoadTopic(tp)
+	tp := ad.cfg.Store.Topic(t)
+	list, err := ad.cfg.Store.LoadTopic(tp)
 	if err != nil {
 		return nil, err
 	}
@@ -252,7 +254,7 @@ func (ad *Admin) seekLocal(ctx context.Context, t topology.Topic, call seekCall)
 		led[p] = true
 	}
 	if (r.Partition != nil || r.To == topology.SeekShift) && len(call.From) == 0 && !slices.ContainsFunc(list, func(p topology.Partition) bool {
-		_, ok := ad.store.Get(tp, p, group)
+		_, ok := ad.cfg.Store.Get(tp, p, group)
 		return ok
 	}) {
 		return nil, fmt.Errorf("%w seek: group %q has no committed offsets on topic %q; seek all partitions to an absolute target first", topology.ErrInvalid, group, t.Name)
@@ -263,7 +265,7 @@ func (ad *Admin) seekLocal(ctx context.Context, t topology.Topic, call seekCall)
 			return nil, fmt.Errorf("seek on %s/%d: %w", t.Name, p, topology.ErrNotLeader)
 		}
 		info := bounds[p]
-		from, stored := ad.store.Get(tp, p, group)
+		from, stored := ad.cfg.Store.Get(tp, p, group)
 		if call.From != nil {
 			from.Offset, stored = call.From[p]
 		}
@@ -283,7 +285,7 @@ func (ad *Admin) seekLocal(ctx context.Context, t topology.Topic, call seekCall)
 	if r.DryRun {
 		return changes, nil
 	}
-	if err := ad.ledger.addTopic(call.Principal, group, tp, t.Partitions); err != nil {
+	if err := ad.cfg.State.Ledger.AddTopic(call.Principal, group, tp, t.Partitions); err != nil {
 		return nil, err
 	}
 	if err := ad.moveAll(ctx, group, tp, changes, r.Force); err != nil {
@@ -314,74 +316,46 @@ func (ad *Admin) seekTarget(ctx context.Context, t *topology.Topic, p topology.P
 			return 0, err
 		}
 		if r.Clock == topology.ClockRecord {
-			return ad.offsetForRecordTime(ctx, t, p, data.OffsetRange{From: info.Start, To: info.HighWatermark}, when)
+			return ad.cfg.Reads.OffsetForRecordTime(ctx, t, p, data.OffsetRange{From: info.Start, To: info.HighWatermark}, when)
 		}
-		at, err := ad.cfg.Logs.OffsetForTime(t.Log(p), when)
+		at, err := ad.cfg.Cluster.Logs.OffsetForTime(t.Log(p), when)
 		return min(max(at, info.Start), info.HighWatermark), err
 	}
 	return info.Start, nil
 }
 
-// moveAll durably applies changes and fills in their previous offsets.
-func (ad *Admin) moveAll(ctx context.Context, name string, tp *offsets.Topic, changes []topology.PositionChange, force bool) error {
-	logs, err := ad.moveInMemory(name, tp, changes, force)
-	if err != nil {
-		return err
-	}
-	return ad.store.Flush(ctx, logs)
-}
-
-// moveInMemory applies changes while joins are blocked. A member that read the old offset would
-// otherwise commit over the new one.
-func (ad *Admin) moveInMemory(name string, tp *offsets.Topic, changes []topology.PositionChange, force bool) ([]*offsets.Log, error) {
-	g, unlock := ad.members.lockGroup(name)
-	defer unlock()
-	if g != nil {
-		return ad.moveLive(g, tp, changes, force)
-	}
-	return ad.moveEach(name, tp, changes, nil), nil
-}
-
-// moveLive applies changes to a group with members, which resume at the new offsets.
-func (ad *Admin) moveLive(g *group, tp *offsets.Topic, changes []topology.PositionChange, force bool) ([]*offsets.Log, error) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if n := g.live(); n > 0 && !force {
-		return nil, liveMembersError(g.name, n)
-	}
-	sub := g.subs[tp.Topic.Name]
-	if sub != nil && (!sub.bound || sub.topic.ID != tp.Topic.ID) {
-		sub = nil
-	}
-	logs := ad.moveEach(g.name, tp, changes, sub)
-	g.wakeAll()
-	return logs, nil
-}
-
-func (ad *Admin) moveEach(name string, tp *offsets.Topic, changes []topology.PositionChange, sub *subscription) []*offsets.Log {
-	now := ad.cfg.Now().UnixMilli()
+// moveAll durably applies changes and fills in their previous offsets. Joins are blocked meanwhile,
+// because a member that read the old offset would commit over the new one.
+func (ad *Admin) moveAll(ctx context.Context, group string, tp *offsets.Topic, changes []topology.PositionChange, force bool) error {
 	logs := make([]*offsets.Log, 0, len(changes))
-	for i := range changes {
-		c := &changes[i]
-		if before, ok := ad.store.Get(tp, c.Partition, name); ok {
-			c.From = &before.Offset
+	live := ad.cfg.Members.Seek(group, &tp.Topic, changes, force, func() {
+		now := ad.cfg.Now().UnixMilli()
+		for i := range changes {
+			c := &changes[i]
+			if before, ok := ad.cfg.Store.Get(tp, c.Partition, group); ok {
+				c.From = &before.Offset
+			}
+			logs = append(logs, ad.cfg.Store.Set(tp, c.Partition, group, offsets.Change{Entry: offsets.Entry{Offset: c.To, Timestamp: now, Reason: offsets.BySeek}}))
 		}
-		logs = append(logs, ad.store.Set(tp, c.Partition, name, offsets.Change{Entry: offsets.Entry{Offset: c.To, Timestamp: now, Reason: offsets.BySeek}}))
-		if sub != nil {
-			sub.seek(c.Partition, c.To)
-		}
+	})
+	if live > 0 {
+		return liveMembersError(group, live)
 	}
-	return logs
-}
-
-func (ad *Admin) rejectIfLive(group string, force bool) error {
-	if n := ad.members.liveMembers(group); n > 0 && !force {
-		return liveMembersError(group, n)
-	}
-	return nil
+	return ad.cfg.Store.Flush(ctx, logs)
 }
 
 // liveMembersError rejects a seek because a live member could overwrite the new offsets.
 func liveMembersError(group string, members int) error {
 	return fmt.Errorf(`%w: group %q has live members (%d); stop them or set "force": true`, topology.ErrConflict, group, members)
+}
+
+// PlanSeek is a dry run of Seek for a group whose committed offsets are stored elsewhere, such as a
+// Kafka group. from holds those offsets.
+func (ad *Admin) PlanSeek(ctx context.Context, group string, r topology.SeekRequest, from map[topology.Partition]topology.Offset) ([]topology.PositionChange, error) {
+	t, partitions, err := ad.checkSeek(ctx, group, &r)
+	if err != nil {
+		return nil, err
+	}
+	r.DryRun = true
+	return ad.seekAtLeaders(ctx, t, seekCall{Group: group, Partitions: partitions, Request: r, From: from})
 }

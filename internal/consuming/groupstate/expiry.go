@@ -1,4 +1,4 @@
-package consuming
+package groupstate
 
 import (
 	"context"
@@ -10,11 +10,12 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/base/wait"
+	"github.com/skeinmq/skein/internal/consuming/clusterview"
 	"github.com/skeinmq/skein/internal/consuming/offsets"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
-// With Config.GroupRetention set, groups without members are deleted:
+// With Config.Retention set, groups without members are deleted:
 //
 //  1. Each broker keeps an idle clock, which advances only while every replica is reachable and
 //     every partition has a leader. Downtime, network partitions and wall-clock jumps age no group.
@@ -45,52 +46,66 @@ const (
 	groupsPerCall     = 1000 // in one expireCall
 )
 
-// expirer deletes groups that have been idle for Config.GroupRetention.
-type expirer struct {
-	*env
-	idle       *idleClock
-	settings   *settingsStore
-	members    *membership
-	redelivery *redelivery
-	admin      *Admin
+// Members is the table of the consumers on this broker.
+type Members interface {
+	// TouchGroups calls IdleClock.Touch for every group that has members.
+	TouchGroups()
+	// WhileEmpty runs fn while no consumer can join the group. If the group has members, it returns
+	// false instead. fn must not do I/O.
+	WhileEmpty(group string, fn func()) bool
+	// DeleteOffsets deletes stored in memory, and returns the logs to flush. It fails with
+	// topology.ErrConflict if the group has live members.
+	DeleteOffsets(group string, stored []offsets.GroupOffset) ([]*offsets.Log, error)
 }
 
-// run runs the idle clock and deletes idle groups until ctx ends.
-func (ex *expirer) run(ctx context.Context) {
+// Expirer deletes groups that have been idle for Config.Retention.
+type Expirer struct {
+	cfg      *Config
+	idle     *IdleClock
+	settings *Settings
+	members  Members
+}
+
+// Expirer returns the Expirer of the groups in s.
+func (s *State) Expirer(members Members) *Expirer {
+	return &Expirer{cfg: s.Idle.cfg, idle: s.Idle, settings: s.Settings, members: members}
+}
+
+// Run runs the idle clock and deletes idle groups until ctx ends.
+func (ex *Expirer) Run(ctx context.Context) {
 	if err := ex.idle.load(); err != nil {
-		ex.log.Error().Err(err).Msg("failed to load group activity; groups will not expire")
+		ex.cfg.Logger.Error().Err(err).Msg("failed to load group activity; groups will not expire")
 		return
 	}
-	if ex.cfg.GroupRetention <= 0 {
+	if ex.cfg.Retention <= 0 {
 		return
 	}
-	interval := min(max(ex.cfg.GroupRetention/50, 50*time.Millisecond), 10*time.Second)
+	interval := min(max(ex.cfg.Retention/50, 50*time.Millisecond), 10*time.Second)
 	for tick := 1; ctx.Err() == nil; tick++ {
 		var elapsed time.Duration
-		if wait.Sleep(ctx, interval) && ex.cluster.isFullyUp() {
+		if wait.Sleep(ctx, interval) && ex.cfg.Cluster.IsFullyUp() {
 			elapsed = interval
 		}
-		ex.members.touchGroups()
+		ex.members.TouchGroups()
 		err := ex.idle.advance(elapsed) // also saves the last activity at shutdown
 		if err == nil && elapsed > 0 && tick%ticksPerExpiry == 0 {
 			err = ex.propose(ctx)
 		}
 		if err != nil && ctx.Err() == nil {
-			ex.log.Warn().Err(err).Msg("failed to expire idle groups; will retry")
+			ex.cfg.Logger.Warn().Err(err).Msg("failed to expire idle groups; will retry")
 		}
 	}
 }
 
 // isIdle reports whether this broker has seen no activity of a group for the retention period.
 // After a restart, members first get a session timeout to return: a crash loses the last tick.
-func (ex *expirer) isIdle(name string) bool {
-	g, unlock := ex.members.lockGroup(name)
-	defer unlock()
-	return g == nil && ex.idle.hasExpired(name)
+func (ex *Expirer) isIdle(name string) (idle bool) {
+	ex.members.WhileEmpty(name, func() { idle = ex.idle.hasExpired(name) })
+	return idle
 }
 
 // propose deletes the groups with offsets on this broker that all brokers find idle.
-func (ex *expirer) propose(ctx context.Context) error {
+func (ex *Expirer) propose(ctx context.Context) error {
 	stored, err := ex.storedByGroup(ctx)
 	if err != nil {
 		return err
@@ -109,8 +124,8 @@ func (ex *expirer) propose(ctx context.Context) error {
 }
 
 // storedByGroup returns the committed offsets on the partitions that this broker leads.
-func (ex *expirer) storedByGroup(ctx context.Context) (map[string][]offsets.GroupOffset, error) {
-	list, err := ex.store.List(ctx, "", true)
+func (ex *Expirer) storedByGroup(ctx context.Context) (map[string][]offsets.GroupOffset, error) {
+	list, err := ex.cfg.Store.List(ctx, "", true)
 	stored := map[string][]offsets.GroupOffset{}
 	for _, p := range list {
 		stored[p.Group] = append(stored[p.Group], p)
@@ -120,14 +135,14 @@ func (ex *expirer) storedByGroup(ctx context.Context) (map[string][]offsets.Grou
 
 // expirable filters groups in place, keeping those that are idle here and have neither a recent
 // commit nor an unwritten dead letter.
-func (ex *expirer) expirable(groups []string, stored map[string][]offsets.GroupOffset) []string {
-	cutoff := ex.cfg.Now().Add(-ex.cfg.GroupRetention).UnixMilli()
+func (ex *Expirer) expirable(groups []string, stored map[string][]offsets.GroupOffset) []string {
+	cutoff := ex.cfg.Now().Add(-ex.cfg.Retention).UnixMilli()
 	needed := func(p offsets.GroupOffset) bool {
-		tp := ex.store.Topic(*p.Topic)
-		if _, err := ex.store.Load(tp, p.Partition); err != nil || p.Timestamp > cutoff {
+		tp := ex.cfg.Store.Topic(*p.Topic)
+		if _, err := ex.cfg.Store.Load(tp, p.Partition); err != nil || p.Timestamp > cutoff {
 			return true
 		}
-		letters, undecided := ex.redelivery.pendingLetters(offsets.RetryQueue{Log: tp.Partition(p.Partition), Group: p.Group})
+		letters, undecided := ex.settings.PendingLetters(offsets.RetryQueue{Log: tp.Partition(p.Partition), Group: p.Group})
 		return len(letters) > 0 || undecided
 	}
 	return slices.DeleteFunc(groups, func(name string) bool {
@@ -136,7 +151,7 @@ func (ex *expirer) expirable(groups []string, stored map[string][]offsets.GroupO
 }
 
 // expireOnPeers sends call to all other brokers and returns the groups that all of them agreed on.
-func (ex *expirer) expireOnPeers(ctx context.Context, call expireCall) (agreed []string, err error) {
+func (ex *Expirer) expireOnPeers(ctx context.Context, call expireCall) (agreed []string, err error) {
 	if len(call.Groups) == 0 {
 		return call.Groups, nil
 	}
@@ -144,7 +159,7 @@ func (ex *expirer) expireOnPeers(ctx context.Context, call expireCall) (agreed [
 	defer cancel()
 	agreed = slices.Clone(call.Groups)
 	var asked []topology.Ordinal
-	ex.cluster.broadcast(ctx, ex.cluster.call(callExpire), call, func(peer topology.Ordinal, response []byte, failed error) {
+	ex.cfg.Cluster.Broadcast(ctx, ex.cfg.Cluster.Sender(callExpire), call, func(peer topology.Ordinal, response []byte, failed error) {
 		var idle []string
 		if failed == nil {
 			failed = json.Unmarshal(response, &idle)
@@ -155,13 +170,13 @@ func (ex *expirer) expireOnPeers(ctx context.Context, call expireCall) (agreed [
 		asked = append(asked, peer)
 		agreed = slices.DeleteFunc(agreed, func(name string) bool { return !slices.Contains(idle, name) })
 	})
-	if !ex.cluster.coversReplicas(asked) {
+	if !ex.cfg.Cluster.CoversReplicas(asked) {
 		return nil, err
 	}
 	return agreed, err
 }
 
-func (ex *expirer) handleExpire(ctx context.Context, _ topology.Ordinal, call expireCall) ([]byte, error) {
+func (ex *Expirer) handleExpire(ctx context.Context, _ topology.Ordinal, call expireCall) ([]byte, error) {
 	stored, err := ex.storedByGroup(ctx)
 	if err != nil {
 		return nil, err
@@ -176,18 +191,23 @@ func (ex *expirer) handleExpire(ctx context.Context, _ topology.Ordinal, call ex
 }
 
 // deleteExpired deletes the offsets, retries and settings of groups from the partitions led here.
-func (ex *expirer) deleteExpired(ctx context.Context, groups []string, stored map[string][]offsets.GroupOffset) error {
+func (ex *Expirer) deleteExpired(ctx context.Context, groups []string, stored map[string][]offsets.GroupOffset) error {
 	var failed error
 	for _, name := range groups {
-		if _, err := ex.admin.deleteOffsets(name, stored[name]); err != nil {
+		if _, err := ex.members.DeleteOffsets(name, stored[name]); err != nil {
 			continue // a member has just joined
 		}
-		if _, err := ex.settings.delete(ctx, name); err != nil {
+		if _, err := ex.settings.Delete(ctx, name); err != nil {
 			failed = err
 		}
 		if n := len(stored[name]); n > 0 {
-			ex.log.Info().Str("group", name).Int("partitions", n).Msg("idle group expired")
+			ex.cfg.Logger.Info().Str("group", name).Int("partitions", n).Msg("idle group expired")
 		}
 	}
-	return errors.Join(failed, ex.store.FlushDirty(ctx))
+	return errors.Join(failed, ex.cfg.Store.FlushDirty(ctx))
+}
+
+// AddCalls adds the handler of callExpire to calls.
+func (ex *Expirer) AddCalls(calls map[string]clusterview.Handler) {
+	calls[callExpire] = clusterview.Decoded(ex.handleExpire)
 }

@@ -1,4 +1,4 @@
-package consuming
+package groupstate
 
 import (
 	"encoding/binary"
@@ -9,21 +9,20 @@ import (
 	"time"
 )
 
-// idleClock tracks when groups were last active on this broker (see group_expiry.go).
-type idleClock struct {
-	*env
+// IdleClock tracks when groups were last active on this broker (see expiry.go).
+type IdleClock struct {
+	cfg *Config
 
 	mu       sync.Mutex // no other lock is acquired under it
 	clock    time.Duration
 	started  time.Duration            // clock when this process loaded it
 	readings map[string]time.Duration // never earlier than the group's last activity
 	touched  map[string]struct{}      // active since the last tick
-
 }
 
-// touch restarts the retention period of a group.
-func (ic *idleClock) touch(name string) {
-	if ic.cfg.GroupRetention <= 0 {
+// Touch restarts the retention period of a group.
+func (ic *IdleClock) Touch(name string) {
+	if ic.cfg.Retention <= 0 {
 		return
 	}
 	ic.mu.Lock()
@@ -33,9 +32,9 @@ func (ic *idleClock) touch(name string) {
 
 // load restores the idle clock and the readings. With expiry disabled it deletes them, since
 // they would be out of date by the time it is enabled again.
-func (ic *idleClock) load() error {
-	if ic.cfg.GroupRetention <= 0 {
-		return ic.store.DeletePrefix([]byte(activityPrefix))
+func (ic *IdleClock) load() error {
+	if ic.cfg.Retention <= 0 {
+		return ic.cfg.Store.DeletePrefix([]byte(activityPrefix))
 	}
 	readings := map[string]time.Duration{}
 	err := ic.cfg.KV.Scan([]byte(activityPrefix), func(key, value []byte) error {
@@ -56,13 +55,12 @@ func (ic *idleClock) load() error {
 }
 
 // advance updates the readings and then the clock, in the database before memory.
-func (ic *idleClock) advance(elapsed time.Duration) error {
-
+func (ic *IdleClock) advance(elapsed time.Duration) error {
 	ic.mu.Lock()
 	clock := ic.clock + elapsed
 	changes := map[string]time.Duration{} // 0 deletes the reading
 	for name, reading := range ic.readings {
-		if clock-reading > ic.cfg.GroupRetention {
+		if clock-reading > ic.cfg.Retention {
 			changes[name] = 0
 		}
 	}
@@ -70,7 +68,7 @@ func (ic *idleClock) advance(elapsed time.Duration) error {
 		if ic.readings[name] > clock {
 			delete(ic.touched, name)
 		} else { // a reading ahead of the clock saves an active group a write on every tick
-			changes[name] = clock + ic.cfg.GroupRetention/20
+			changes[name] = clock + ic.cfg.Retention/20
 		}
 	}
 	ic.mu.Unlock()
@@ -101,8 +99,8 @@ func (ic *idleClock) advance(elapsed time.Duration) error {
 }
 
 // hasExpired reports whether the last activity of a group is older than the retention period.
-func (ic *idleClock) hasExpired(name string) bool {
-	retention := ic.cfg.GroupRetention
+func (ic *IdleClock) hasExpired(name string) bool {
+	retention := ic.cfg.Retention
 	ic.mu.Lock()
 	defer ic.mu.Unlock()
 	_, touched := ic.touched[name]

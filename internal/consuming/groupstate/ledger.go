@@ -1,4 +1,4 @@
-package consuming
+package groupstate
 
 import (
 	"context"
@@ -16,7 +16,7 @@ import (
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
-// groupLedger charges the stored state of groups on this broker to principals:
+// Ledger charges the stored state of groups on this broker to principals:
 //
 //  1. A request that adds state reserves it first. The whole group is then charged to the request's
 //     principal. Nothing else is checked, so an existing group can always be joined and can commit.
@@ -24,11 +24,11 @@ import (
 //     recount of the offset store picks that up.
 //  3. The owner of each group is saved in the local database. If it is lost, the group counts as
 //     anonymous until its next registration.
-type groupLedger struct {
-	cfg              *Config
-	store            *offsets.Store
-	offsets, retries *fair.Pool
-	fullLog          zerolog.Logger
+type Ledger struct {
+	Offsets, Retries *fair.Pool // in units of Config.MaxOffsets, and in bytes
+
+	cfg     *Config
+	fullLog zerolog.Logger
 
 	mu      sync.Mutex // no other lock is acquired under it, except those of the pools
 	groups  map[string]*groupAccount
@@ -48,67 +48,56 @@ const (
 	topicWeight    = 4  // each topic of a group
 	settingsWeight = 16 // a group's settings, which every broker caches
 
-	reasonAllowance = 64                    // a shorter reason of a repeated nack needs no reservation
-	retryBytes      = 256 + reasonAllowance // estimated memory of a retry, without its reason
+	ReasonAllowance = 64                    // a shorter reason of a repeated nack needs no reservation
+	RetryBytes      = 256 + ReasonAllowance // estimated memory of a retry, without its reason
 
 	// ownerPrefix and a group's name form the local database key of its owner.
 	ownerPrefix = "o/"
 	// ownerRetention is how long the owner of a group without state on this broker is kept, in
 	// case this broker comes to lead its partitions.
 	ownerRetention = 24 * time.Hour
+	// recountInterval is the interval of recounts while requests add state.
+	recountInterval = time.Second
 	// idleRecount is the interval of recounts while no request adds state.
 	idleRecount = 30 * time.Second
 )
 
-func newGroupLedger(cfg *Config, store *offsets.Store) *groupLedger {
-	gl := &groupLedger{
-		cfg: cfg, store: store,
-		offsets: fair.NewPool("group_offsets", int64(cfg.MaxOffsets)),
-		retries: fair.NewPool("retry_bytes", int64(max(cfg.MaxRetries, 1000))<<15), // 32 MiB by default
-		fullLog: cfg.Logger.Sample(&zerolog.BurstSampler{Burst: 3, Period: time.Minute}),
-		groups:  map[string]*groupAccount{}, holders: map[string]bool{}, unsaved: map[string]bool{},
-	}
-	gl.offsets.Register(cfg.Registerer)
-	gl.retries.Register(cfg.Registerer)
-	return gl
-}
-
 // addOffsets reserves n units of Config.MaxOffsets for a group. With n = 0 it never fails, and only
 // assigns a group that has no owner.
-func (gl *groupLedger) addOffsets(principal, group string, n int64) error {
+func (gl *Ledger) addOffsets(principal, group string, n int64) error {
 	if err := gl.add(principal, group, n, 0); err != nil {
 		return fmt.Errorf("no capacity for more offsets of group %q; delete unused groups, or raise max-group-offsets: %w", group, err)
 	}
 	return nil
 }
 
-// addTopic reserves a group's offsets on some partitions of a topic, unless it has any there.
-func (gl *groupLedger) addTopic(principal, group string, tp *offsets.Topic, partitions int) error {
+// AddTopic reserves a group's offsets on some partitions of a topic, unless it has any there.
+func (gl *Ledger) AddTopic(principal, group string, tp *offsets.Topic, partitions int) error {
 	if partitions == 0 || slices.ContainsFunc(tp.Loaded(), func(l *offsets.Log) bool { return l.Has(group) }) {
 		return gl.addOffsets(principal, group, 0)
 	}
 	return gl.addOffsets(principal, group, int64(partitions+topicWeight))
 }
 
-// addRetries reserves memory for retries of a group.
-func (gl *groupLedger) addRetries(principal, group string, bytes int64) error {
+// AddRetries reserves memory for retries of a group.
+func (gl *Ledger) AddRetries(principal, group string, bytes int64) error {
 	if bytes > 0 && gl.add(principal, group, 0, bytes) != nil {
-		return fmt.Errorf("%w in all groups of this principal; commit, or wait for redeliveries", errRetryLimit)
+		return fmt.Errorf("%w in all groups of this principal; commit, or wait for redeliveries", ErrRetryLimit)
 	}
 	return nil
 }
 
 // add reserves either offsets or retries.
-func (gl *groupLedger) add(principal, group string, offsets, retries int64) error {
+func (gl *Ledger) add(principal, group string, offsets, retries int64) error {
 	gl.mu.Lock()
 	defer gl.mu.Unlock()
 	a := gl.groups[group]
 	if a == nil {
 		a = &groupAccount{}
 	}
-	pool, growth, size := gl.offsets, offsets, a.offsets
+	pool, growth, size := gl.Offsets, offsets, a.offsets
 	if retries > 0 {
-		pool, growth, size = gl.retries, retries, a.retries
+		pool, growth, size = gl.Retries, retries, a.retries
 	}
 	if growth == 0 && (a.owner != "" || principal == "" || size == 0 && !pool.Allows(principal, 1)) {
 		return nil
@@ -132,8 +121,8 @@ func (gl *groupLedger) add(principal, group string, offsets, retries int64) erro
 	return nil
 }
 
-// ownerOf returns the principal that a group is charged to.
-func (gl *groupLedger) ownerOf(group string) string {
+// OwnerOf returns the principal that a group is charged to.
+func (gl *Ledger) OwnerOf(group string) string {
 	gl.mu.Lock()
 	defer gl.mu.Unlock()
 	if a := gl.groups[group]; a != nil {
@@ -142,31 +131,31 @@ func (gl *groupLedger) ownerOf(group string) string {
 	return ""
 }
 
-// run recounts the pools and saves the owners until ctx ends.
-func (gl *groupLedger) run(ctx context.Context) {
-	if err := gl.load(); err != nil {
+// Run recounts the pools and saves the owners until ctx ends.
+func (gl *Ledger) Run(ctx context.Context) {
+	if err := gl.Load(); err != nil {
 		gl.cfg.Logger.Warn().Err(err).Msg("failed to load the owners of groups; they count as anonymous until they are used")
 	}
 	for last := (time.Time{}); ctx.Err() == nil; {
-		wait.Sleep(ctx, sweepInterval)
+		wait.Sleep(ctx, recountInterval)
 		gl.mu.Lock()
 		changed := gl.changed
 		gl.changed = false
 		gl.mu.Unlock()
 		if changed || time.Since(last) > idleRecount {
 			last = time.Now()
-			gl.recount()
+			gl.Recount()
 		}
-		if err := gl.save(); err != nil {
+		if err := gl.Save(); err != nil {
 			gl.fullLog.Warn().Err(err).Msg("failed to save the owners of groups; will retry")
 		}
 	}
 }
 
-// recount sets both pools to what the offset store holds.
-func (gl *groupLedger) recount() {
+// Recount sets both pools to what the offset store holds.
+func (gl *Ledger) Recount() {
 	began := gl.cfg.Now()
-	usage := gl.store.Usage()
+	usage := gl.cfg.Store.Usage()
 	gl.mu.Lock()
 	defer gl.mu.Unlock()
 	for group := range usage {
@@ -179,7 +168,7 @@ func (gl *groupLedger) recount() {
 		switch u, stored := usage[group]; {
 		case a.counted.After(began): // its latest reservation is newer than usage
 		case stored:
-			a.offsets, a.retries, a.counted = int64(u.Partitions+u.Topics*topicWeight), int64(u.Retries*retryBytes+u.ReasonBytes), began
+			a.offsets, a.retries, a.counted = int64(u.Partitions+u.Topics*topicWeight), int64(u.Retries*RetryBytes+u.ReasonBytes), began
 			if u.HasSettings {
 				a.offsets += settingsWeight
 			}
@@ -199,15 +188,16 @@ func (gl *groupLedger) recount() {
 	}
 	// State from before the limit must not take the reserve from other principals.
 	for principal := range gl.holders {
-		gl.offsets.Charge(principal, min(offsets[principal], gl.offsets.Limit())-gl.offsets.Held(principal))
-		gl.retries.Charge(principal, min(retries[principal], gl.retries.Limit())-gl.retries.Held(principal))
+		gl.Offsets.Charge(principal, min(offsets[principal], gl.Offsets.Limit())-gl.Offsets.Held(principal))
+		gl.Retries.Charge(principal, min(retries[principal], gl.Retries.Limit())-gl.Retries.Held(principal))
 		if offsets[principal] == 0 {
 			delete(gl.holders, principal)
 		}
 	}
 }
 
-func (gl *groupLedger) load() error {
+// Load restores the saved owners of groups.
+func (gl *Ledger) Load() error {
 	return gl.cfg.KV.Scan([]byte(ownerPrefix), func(key, owner []byte) error {
 		gl.mu.Lock()
 		defer gl.mu.Unlock()
@@ -221,9 +211,10 @@ func (gl *groupLedger) load() error {
 // ownersPerUpdate keeps a database transaction below 64 KiB.
 const ownersPerUpdate = 64
 
-func (gl *groupLedger) save() error {
+// Save stores the owners that have changed, from feature level 4 on.
+func (gl *Ledger) Save() error {
 	gl.mu.Lock()
-	if gl.cfg.FeatureLevel() < topology.Level4 {
+	if gl.cfg.Cluster.FeatureLevel() < topology.Level4 {
 		maps.DeleteFunc(gl.unsaved, func(group string, _ bool) bool { return gl.groups[group] == nil })
 		gl.mu.Unlock()
 		return nil
@@ -234,7 +225,7 @@ func (gl *groupLedger) save() error {
 	for part := range slices.Chunk(groups, ownersPerUpdate) {
 		err := gl.cfg.KV.Update(false, func(put func(key, value []byte), del func(key []byte)) {
 			for _, group := range part {
-				if owner := gl.ownerOf(group); owner != "" {
+				if owner := gl.OwnerOf(group); owner != "" {
 					put([]byte(ownerPrefix+group), []byte(owner))
 				} else {
 					del([]byte(ownerPrefix + group))
@@ -252,3 +243,14 @@ func (gl *groupLedger) save() error {
 	}
 	return nil
 }
+
+// ErrRetryLimit matches topology.ErrBusy without its message about memory.
+var ErrRetryLimit error = retryLimitError{}
+
+type retryLimitError struct{}
+
+// Error implements error.
+func (retryLimitError) Error() string { return "too many pending retries" }
+
+// Is makes it a topology.ErrBusy, HTTP 429.
+func (retryLimitError) Is(target error) bool { return target == topology.ErrBusy }

@@ -1,4 +1,4 @@
-package consuming
+package groupstate
 
 import (
 	"context"
@@ -12,22 +12,37 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/base/wait"
+	"github.com/skeinmq/skein/internal/consuming/clusterview"
 	"github.com/skeinmq/skein/internal/consuming/offsets"
 	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/manifest"
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
-// settingsStore stores and distributes group settings. They are entries in the offsets logs of the
+// Settings stores and distributes group settings. They are entries in the offsets logs of the
 // metadata topic. The group name selects a partition, whose leader decides and broadcasts each
 // change at once and again periodically.
-type settingsStore struct {
-	*env
+type Settings struct {
+	cfg    *Config
+	ledger *Ledger
 
 	known settingsCache
 	mu    sync.Mutex // held while settings are changed, until they are durable
 
 	retries wait.Streak // of loading the settings
+}
+
+// Peer calls for settings. Bodies are JSON.
+const (
+	callSettings      = "consumers/settings"       // settingsCall → topology.GroupSettingsChange
+	callKnownSettings = "consumers/known-settings" // []settingsSnapshot → nothing; null → []settingsSnapshot
+)
+
+// AddCalls adds the handlers of the peer calls for settings to calls.
+func (ss *Settings) AddCalls(calls map[string]clusterview.Handler) {
+	calls[callSettings] = clusterview.Decoded(ss.handleSettings)
+	calls[callKnownSettings] = clusterview.Decoded(ss.handleSnapshots)
 }
 
 // settingsPartition returns the metadata partition that stores the settings of group.
@@ -71,7 +86,7 @@ func (t *settingsSnapshot) before(o *settingsSnapshot) bool {
 }
 
 // merge stores the snapshots that are not outdated and reports whether anything changed.
-func (k *settingsCache) merge(list []settingsSnapshot) (news bool) {
+func (k *settingsCache) merge(list []settingsSnapshot) (changed bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if k.partitions == nil {
@@ -82,10 +97,10 @@ func (k *settingsCache) merge(list []settingsSnapshot) (news bool) {
 		if ok && t.before(&old) {
 			continue
 		}
-		news = news || !ok || !reflect.DeepEqual(old.Groups, t.Groups)
+		changed = changed || !ok || !reflect.DeepEqual(old.Groups, t.Groups)
 		k.partitions[t.Partition] = t
 	}
-	return news
+	return changed
 }
 
 func settingsPartitions() []topology.Partition {
@@ -97,36 +112,43 @@ func settingsPartitions() []topology.Partition {
 }
 
 // Leaders rebroadcast all settings every settingsInterval. A broker requests missing ones every
-// settingsRetryDelay.
+// SettingsRetryDelay.
 const (
 	settingsInterval   = 10 * time.Second
-	settingsRetryDelay = time.Second
+	SettingsRetryDelay = time.Second
 )
 
-// get returns a group's effective settings from the cache. known is false until the first snapshot
+// Get returns a group's effective settings from the cache. known is false until the first snapshot
 // of its partition arrives.
-func (ss *settingsStore) get(group string) (_ topology.GroupSettings, known bool) {
+func (ss *Settings) Get(group string) (_ topology.GroupSettings, known bool) {
 	c, known := ss.known.of(group)
 	return c.Over(topology.DefaultGroupSettings(group)), known
 }
 
-// isDead reports whether r must be dead-lettered instead of redelivered. undecided means that this
+// IsDead reports whether r must be dead-lettered instead of redelivered. undecided means that this
 // depends on group settings that the broker has not received yet.
-func (ss *settingsStore) isDead(w offsets.RetryQueue, r *offsets.Retry) (dead, undecided bool) {
-	set, known := ss.get(w.Group)
+func (ss *Settings) IsDead(w offsets.RetryQueue, r *offsets.Retry) (dead, undecided bool) {
+	set, known := ss.Get(w.Group)
 	dead = set.MaxDeliveries > 0 && (r.Deliveries >= set.MaxDeliveries || w.Log.IsExpiring(r))
 	return dead && known, dead && !known
 }
 
-func (ss *settingsStore) patch(ctx context.Context, group string, patch []byte) (topology.GroupSettingsChange, error) {
+// PendingLetters returns the unwritten dead letters of w, least recently attempted first. undecided
+// is as for IsDead.
+func (ss *Settings) PendingLetters(w offsets.RetryQueue) (letters []offsets.PendingLetter, undecided bool) {
+	return w.DeadLetters(ss.cfg.Now().UnixMilli(), ss.IsDead)
+}
+
+// Patch applies a JSON patch at the leader of the group's settings, and returns them once they are on
+// a quorum. An empty patch only reads them.
+func (ss *Settings) Patch(ctx context.Context, group string, patch []byte) (topology.GroupSettingsChange, error) {
 	p := settingsPartition(group)
-	start := topology.TopicsTopic.PartitionToken(p)
 	call := settingsCall{Group: group, Patch: patch, Principal: core.CallerFrom(ctx).Principal}
-	if ss.cluster.leads(topology.TopicsTopic, p) {
+	if ss.cfg.Cluster.Leads(topology.TopicsTopic, p) {
 		return ss.patchLocal(ctx, call)
 	}
 	var c topology.GroupSettingsChange
-	leader, err := ss.cfg.Cluster.Leaders.Leader(start)
+	leader, err := ss.cfg.Cluster.Leaders.Leader(topology.TopicsTopic.PartitionToken(p))
 	if err != nil {
 		return c, err
 	}
@@ -144,7 +166,7 @@ func (ss *settingsStore) patch(ctx context.Context, group string, patch []byte) 
 	return c, nil
 }
 
-func (ss *settingsStore) handleSettings(ctx context.Context, _ topology.Ordinal, call settingsCall) ([]byte, error) {
+func (ss *Settings) handleSettings(ctx context.Context, _ topology.Ordinal, call settingsCall) ([]byte, error) {
 	if err := topology.CheckName("group", call.Group); err != nil {
 		return nil, err
 	}
@@ -155,12 +177,12 @@ func (ss *settingsStore) handleSettings(ctx context.Context, _ topology.Ordinal,
 	return json.Marshal(c)
 }
 
-// patchLocal is patch on the leader of the settings partition.
-func (ss *settingsStore) patchLocal(ctx context.Context, call settingsCall) (topology.GroupSettingsChange, error) {
+// patchLocal is Patch on the leader of the settings partition.
+func (ss *Settings) patchLocal(ctx context.Context, call settingsCall) (topology.GroupSettingsChange, error) {
 	group, patch := call.Group, call.Patch
 	p := settingsPartition(group)
-	tp := ss.store.Topic(topology.TopicsTopic)
-	if _, err := ss.store.Load(tp, p); err != nil {
+	tp := ss.cfg.Store.Topic(topology.TopicsTopic)
+	if _, err := ss.cfg.Store.Load(tp, p); err != nil {
 		return topology.GroupSettingsChange{}, err
 	}
 	ss.mu.Lock()
@@ -186,25 +208,25 @@ func (ss *settingsStore) patchLocal(ctx context.Context, call settingsCall) (top
 }
 
 // write durably stores or deletes a group's settings, then broadcasts them. The caller holds mu.
-func (ss *settingsStore) write(ctx context.Context, tp *offsets.Topic, p topology.Partition, group string, c offsets.Change) error {
-	l := ss.store.Set(tp, p, group+offsets.SettingsSuffix, c)
-	if err := ss.store.Flush(ctx, []*offsets.Log{l}); err != nil {
+func (ss *Settings) write(ctx context.Context, tp *offsets.Topic, p topology.Partition, group string, c offsets.Change) error {
+	l := ss.cfg.Store.Set(tp, p, group+offsets.SettingsSuffix, c)
+	if err := ss.cfg.Store.Flush(ctx, []*offsets.Log{l}); err != nil {
 		return err
 	}
-	reported := ss.snapshots([]topology.Partition{p})
-	ss.merge(reported)
-	ss.cluster.notifyAll(ctx, ss.cluster.call(callKnownSettings), reported, nil)
+	list := ss.snapshots([]topology.Partition{p})
+	ss.merge(list)
+	ss.cfg.Cluster.NotifyAll(ctx, ss.cfg.Cluster.Sender(callKnownSettings), list, nil)
 	return nil
 }
 
-// delete removes a group's settings if this broker leads them, and reports whether any existed.
-func (ss *settingsStore) delete(ctx context.Context, group string) (found bool, err error) {
+// Delete removes a group's settings if this broker leads them, and reports whether any existed.
+func (ss *Settings) Delete(ctx context.Context, group string) (found bool, err error) {
 	p := settingsPartition(group)
-	if !ss.cluster.leads(topology.TopicsTopic, p) {
+	if !ss.cfg.Cluster.Leads(topology.TopicsTopic, p) {
 		return false, nil
 	}
-	tp := ss.store.Topic(topology.TopicsTopic)
-	if _, err := ss.store.Load(tp, p); err != nil {
+	tp := ss.cfg.Store.Topic(topology.TopicsTopic)
+	if _, err := ss.cfg.Store.Load(tp, p); err != nil {
 		return false, err
 	}
 	ss.mu.Lock()
@@ -220,39 +242,39 @@ func (ss *settingsStore) delete(ctx context.Context, group string) (found bool, 
 }
 
 // snapshots returns a snapshot of each given partition that this broker leads and can load.
-func (ss *settingsStore) snapshots(partitions []topology.Partition) []settingsSnapshot {
-	tp := ss.store.Topic(topology.TopicsTopic)
+func (ss *Settings) snapshots(partitions []topology.Partition) []settingsSnapshot {
+	tp := ss.cfg.Store.Topic(topology.TopicsTopic)
 	var list []settingsSnapshot
 	for _, p := range partitions {
-		if !ss.cluster.leads(topology.TopicsTopic, p) {
+		if !ss.cfg.Cluster.Leads(topology.TopicsTopic, p) {
 			continue
 		}
-		v, err := ss.store.Load(tp, p)
+		v, err := ss.cfg.Store.Load(tp, p)
 		if err != nil {
-			ss.log.WithLevel(ss.retries.Fail()).Err(err).Int32("partition", int32(p)).Msg("group settings are not loaded yet")
+			ss.cfg.Logger.WithLevel(ss.retries.Fail()).Err(err).Int32("partition", int32(p)).Msg("group settings are not loaded yet")
 			continue
 		}
-		reported := settingsSnapshot{Partition: p, Groups: map[string]topology.GroupSettingsChange{}, Version: v, Sequence: ss.known.sequence.Add(1)}
+		snapshot := settingsSnapshot{Partition: p, Groups: map[string]topology.GroupSettingsChange{}, Version: v, Sequence: ss.known.sequence.Add(1)}
 		if l := tp.Lookup(p); l != nil {
 			for _, key := range l.SettingsKeys() {
 				group := key[:len(key)-len(offsets.SettingsSuffix)]
 				if c, err := offsets.StoredSettings(l, group); err == nil {
-					reported.Groups[group] = c
+					snapshot.Groups[group] = c
 				}
 			}
 		}
-		list = append(list, reported)
+		list = append(list, snapshot)
 	}
 	return list
 }
 
-func (ss *settingsStore) merge(list []settingsSnapshot) {
+func (ss *Settings) merge(list []settingsSnapshot) {
 	if ss.known.merge(list) {
-		ss.store.RecheckRetries() // the delivery limit may have changed
+		ss.cfg.Store.RecheckRetries() // the delivery limit may have changed
 	}
 }
 
-func (ss *settingsStore) handleSnapshots(_ context.Context, from topology.Ordinal, list []settingsSnapshot) ([]byte, error) {
+func (ss *Settings) handleSnapshots(_ context.Context, from topology.Ordinal, list []settingsSnapshot) ([]byte, error) {
 	if list == nil { // null requests this broker's snapshots
 		return json.Marshal(ss.snapshots(settingsPartitions()))
 	}
@@ -265,7 +287,7 @@ func (ss *settingsStore) handleSnapshots(_ context.Context, from topology.Ordina
 		}
 	}
 	list = slices.DeleteFunc(list, func(t settingsSnapshot) bool {
-		if t.Partition < 0 || int(t.Partition) >= topology.TopicsTopic.Partitions || ss.cluster.leads(topology.TopicsTopic, t.Partition) {
+		if t.Partition < 0 || int(t.Partition) >= topology.TopicsTopic.Partitions || ss.cfg.Cluster.Leads(topology.TopicsTopic, t.Partition) {
 			return true
 		}
 		leader, err := ss.cfg.Cluster.Leaders.Leader(topology.TopicsTopic.PartitionToken(t.Partition))
@@ -275,20 +297,20 @@ func (ss *settingsStore) handleSnapshots(_ context.Context, from topology.Ordina
 	return nil, nil
 }
 
-// run broadcasts settings and fetches missing ones until ctx ends.
-func (ss *settingsStore) run(ctx context.Context) {
-	tick := time.NewTicker(settingsRetryDelay)
+// Run broadcasts settings and fetches missing ones until ctx ends.
+func (ss *Settings) Run(ctx context.Context) {
+	tick := time.NewTicker(SettingsRetryDelay)
 	defer tick.Stop()
-	var reported time.Time
+	var broadcastAt time.Time
 	for {
-		if now := ss.cfg.Now(); now.Sub(reported) >= settingsInterval {
-			reported = now
+		if now := ss.cfg.Now(); now.Sub(broadcastAt) >= settingsInterval {
+			broadcastAt = now
 			if list := ss.snapshots(settingsPartitions()); len(list) > 0 {
 				ss.merge(list)
-				ss.cluster.notifyAll(ctx, ss.cluster.call(callKnownSettings), list, nil)
+				ss.cfg.Cluster.NotifyAll(ctx, ss.cfg.Cluster.Sender(callKnownSettings), list, nil)
 			}
 		}
-		ss.fetchMissing(ctx)
+		ss.FetchMissing(ctx)
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
@@ -297,34 +319,50 @@ func (ss *settingsStore) run(ctx context.Context) {
 	}
 }
 
-// fetchMissing loads uncached settings partitions from their leaders.
-func (ss *settingsStore) fetchMissing(ctx context.Context) {
-	var lacks []topology.Partition
+// FetchMissing loads uncached settings partitions from their leaders.
+func (ss *Settings) FetchMissing(ctx context.Context) {
+	var missing []topology.Partition
 	ss.known.mu.RLock()
 	for _, p := range settingsPartitions() {
 		if _, ok := ss.known.partitions[p]; !ok {
-			lacks = append(lacks, p)
+			missing = append(missing, p)
 		}
 	}
 	ss.known.mu.RUnlock()
-	if len(lacks) == 0 {
+	if len(missing) == 0 {
 		return
 	}
-	ss.merge(ss.snapshots(lacks))
+	ss.merge(ss.snapshots(missing))
 	var peers []topology.Ordinal
-	for _, p := range lacks {
-		leader, err := ss.cfg.Cluster.Leaders.Leader(topology.TopicsTopic.PartitionToken(p))
-		if err == nil && leader != ss.cfg.Cluster.Self && !slices.Contains(peers, leader) && slices.Contains(ss.cfg.Cluster.Peers.Live(), leader) {
-			peers = append(peers, leader)
+	for _, p := range missing {
+		if leader := ss.cfg.Cluster.LiveLeader(topology.TopicsTopic.PartitionToken(p)); leader != nil && !slices.Contains(peers, *leader) {
+			peers = append(peers, *leader)
 		}
 	}
 	for _, peer := range peers {
-		call, cancel := context.WithTimeout(ctx, ss.cfg.PeerTimeout)
+		call, cancel := context.WithTimeout(ctx, ss.cfg.Cluster.PeerTimeout)
 		reply, err := ss.cfg.Cluster.Peers.Call(call, peer, callKnownSettings, []byte("null"))
 		cancel()
 		var list []settingsSnapshot
 		if err == nil && json.Unmarshal(reply, &list) == nil {
-			ss.merge(slices.DeleteFunc(list, func(t settingsSnapshot) bool { return !slices.Contains(lacks, t.Partition) }))
+			ss.merge(slices.DeleteFunc(list, func(t settingsSnapshot) bool { return !slices.Contains(missing, t.Partition) }))
 		}
 	}
+}
+
+// Export returns the changed settings of the groups whose names this broker leads.
+func (ss *Settings) Export() (groups []manifest.Group, _ error) {
+	led := slices.DeleteFunc(settingsPartitions(), func(p topology.Partition) bool { return !ss.cfg.Cluster.Leads(topology.TopicsTopic, p) })
+	snapshots := ss.snapshots(led)
+	if len(snapshots) < len(led) {
+		return nil, fmt.Errorf("%w: the group settings are not loaded yet", topology.ErrUnavailable)
+	}
+	for _, s := range snapshots {
+		for name, change := range s.Groups {
+			if change != (topology.GroupSettingsChange{}) {
+				groups = append(groups, manifest.Group{Name: name, Settings: &change})
+			}
+		}
+	}
+	return groups, nil
 }

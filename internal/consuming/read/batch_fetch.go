@@ -1,4 +1,4 @@
-package consuming
+package read
 
 import (
 	"cmp"
@@ -18,7 +18,10 @@ import (
 // nothing signals: an expired lease, a revoked permission, retention, a follower that falls behind.
 const sweepPeriod = time.Second
 
-// fetchState is what a core.FetchSession keeps between fetches.
+// recheckDelay is how often a waiting fetch inspects the partitions that are unavailable.
+const recheckDelay = 50 * time.Millisecond
+
+// fetchState is the state that a core.FetchSession keeps between fetches.
 type fetchState struct {
 	*fetch.Watch                  // its slots are the indexes of the partitions
 	reads        []*partitionRead // by index; set only for the active partitions of a running fetch
@@ -72,7 +75,7 @@ func (ll *LeaderLogs) FetchBatches(ctx context.Context, c core.Caller, r core.Ba
 	f := batchFetch{LeaderLogs: ll, BatchFetch: r}
 	f.begin()
 	defer f.end()
-	deadline := time.Now().Add(min(r.Wait, ll.cfg.MaxWait))
+	deadline := time.Now().Add(min(r.Wait, ll.reads.Limits.Wait))
 	for {
 		now := time.Now()
 		f.collectChanges(now)
@@ -202,7 +205,7 @@ func (f *batchFetch) refresh(ctx context.Context, now time.Time) []*fetch.BatchR
 		}
 		p.ReadFrom = nil
 		if live != r.Topic {
-			if _, ok := f.cfg.Topics.ByID(r.Topic.ID); !ok {
+			if _, ok := f.cluster.Topics.ByID(r.Topic.ID); !ok {
 				p.Err = topology.ErrUnknownTopic
 				continue
 			}
@@ -241,7 +244,7 @@ func (f *batchFetch) locate(ctx context.Context, view ReplicaView, r *partitionR
 	if f.Followers && errors.Is(err, topology.ErrNotLeader) {
 		if l, err = f.follow(view, t, p); err != nil && f.Zone != "" {
 			// An error alone does not make every client leave a follower.
-			p.ReadFrom = f.cluster.liveLeader(t.PartitionToken(p.Partition))
+			p.ReadFrom = f.cluster.LiveLeader(t.PartitionToken(p.Partition))
 		}
 		return l, err
 	}
@@ -251,7 +254,7 @@ func (f *batchFetch) locate(ctx context.Context, view ReplicaView, r *partitionR
 	if err != nil {
 		return l, err
 	}
-	if f.Followers && f.Zone != "" && !f.deletions.covers(l.id, p.Offset) && !f.isBelowCopy(l.id, p.Offset) {
+	if f.Followers && f.Zone != "" && !f.deletions.covers(l.id, p.Offset) && !f.reads.isBelowCopy(l.id, p.Offset) {
 		if follower, ok := view.InZone(t.PartitionToken(p.Partition), f.Zone); ok {
 			p.ReadFrom = new(follower)
 			return l, nil
@@ -272,7 +275,7 @@ func (f *batchFetch) awaitLocalWrite(ctx context.Context, l *ledLog, r *partitio
 	if r.acked == 0 {
 		if r.acked = l.highWatermark; l.readable < l.highWatermark {
 			_ = f.reader.WaitFor(ctx, l.id, l.highWatermark-1, time.Until(deadline)) // the result shows below
-			l.readable = max(l.readable, f.cfg.Logs.Info(l.id).HighWatermark)
+			l.readable = max(l.readable, f.cluster.Logs.Info(l.id).HighWatermark)
 		}
 	}
 	offset := r.p.Offset
@@ -311,7 +314,7 @@ func (f *batchFetch) read(ctx context.Context, now time.Time) (*fetch.Batches, e
 
 func (f *batchFetch) recheckInterval() time.Duration {
 	if len(f.due) > 0 {
-		return retryDelay
+		return recheckDelay
 	}
 	return time.Until(f.state.swept.Add(sweepPeriod))
 }
@@ -344,9 +347,9 @@ func (f *batchFetch) finish(batches *fetch.Batches) {
 		p, r := &f.Partitions[i], f.state.reads[i]
 		p.Files, p.Batches, p.Next = r.Files, r.Runs, r.Next
 		for _, lost := range r.Damaged {
-			f.dispatcher.logDamage("", p.Topic, p.Partition, lost)
+			f.reads.LogDamage("", p.Topic, p.Partition, lost)
 		}
 	}
-	f.metrics.delivered(batches.Records, batches.Size)
-	f.metrics.responded(batches.Size, nil)
+	f.reads.Delivered(batches.Records, batches.Size)
+	f.reads.Responded(batches.Size, nil)
 }

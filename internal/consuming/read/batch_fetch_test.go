@@ -1,4 +1,4 @@
-package consuming
+package read
 
 import (
 	"errors"
@@ -8,18 +8,17 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/skeinmq/skein/internal/consuming/clusterview"
+	"github.com/skeinmq/skein/internal/consuming/consumingtest"
 	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
 )
 
-// The fake logs have no files.
-func (*fakeLogs) ReadHeaders(topology.LogID, data.HeaderRead) []data.Batch      { return nil }
-func (*clusterBroker) ReadHeaders(topology.LogID, data.HeaderRead) []data.Batch { return nil }
-
 // countedLogs counts the lookups of log bounds.
 type countedLogs struct {
-	Logs
+	clusterview.Logs
 	n *atomic.Int64
 }
 
@@ -61,8 +60,8 @@ func fetchAgain(t *testing.T, logs *LeaderLogs, r *core.BatchFetch) (served []in
 func TestFetchSessionInspectsOnlyWhatChanged(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var inspected atomic.Int64
-		w := newTestBroker(t, func(c *Config) { c.Logs = countedLogs{c.Logs, &inspected} })
-		topic, logs := w.topics.create("t", 300), w.s.LeaderLogs(nil, nil, nil)
+		w := newTestBroker(t, func(c *testConfig) { c.Logs = countedLogs{c.Logs, &inspected} })
+		topic, logs := w.topics.Create("t", 300), w.s.LeaderLogs(nil, nil, nil)
 		r := idleSession(t, logs, 300)
 		want := func(what string, wait time.Duration, partitions ...int) {
 			t.Helper()
@@ -101,13 +100,13 @@ func TestFetchSessionNoticesFailuresOfIdlePartitions(t *testing.T) {
 		"expired lease":      {func(r *testCluster) { r.set(func() { r.brokers[0].unleased = true }) }, topology.ErrUnavailable, 10 * time.Second},
 		"deleted topic": {func(r *testCluster) {
 			topic, _ := r.topics.Lookup("t")
-			r.topics.delete(topic.ID)
-			_ = r.brokers[0].s.ForgetTopic(topic.ID)
+			r.topics.Delete(topic.ID)
+			r.brokers[0].s.Reader.ForgetTopic(topic.ID)
 		}, topology.ErrUnknownTopic, 0},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			cluster := newTestCluster(t)
-			cluster.topics.create("t", 1)
+			cluster.topics.Create("t", 1)
 			logs := cluster.brokers[0].s.LeaderLogs(nil, nil, nil)
 			r := idleSession(t, logs, 1)
 			tc.change(cluster)
@@ -115,5 +114,34 @@ func TestFetchSessionNoticesFailuresOfIdlePartitions(t *testing.T) {
 				t.Errorf("%s: got %v after %v", name, r.Partitions[0].Err, took)
 			}
 		})
+	}
+}
+
+// changingLease is valid in generation 1 for one check, and then returns its fields.
+type changingLease struct {
+	version topology.Version
+	err     error
+	checked bool
+}
+
+func (l *changingLease) Serve(token.Token) (topology.Version, error) {
+	if !l.checked {
+		l.checked = true
+		return 1, nil
+	}
+	return l.version, l.err
+}
+
+func TestInspectDistinguishesLeaseLapseFromLeaderChange(t *testing.T) {
+	for want, lease := range map[error]*changingLease{
+		nil:                          {version: 1},
+		clusterview.ErrLeaseRenewing: {version: 1, err: clusterview.ErrLeaseRenewing},
+		topology.ErrNotLeader:        {version: 2},
+	} {
+		ll := LeaderLogs{cluster: &clusterview.View{Config: clusterview.Config{Logs: consumingtest.NewLogs(), Lease: lease}}}
+		_, err := ll.inspect(&topology.Topic{Partitions: 1}, core.PartitionRef{LeaderEpoch: core.NoEpoch})
+		if !errors.Is(err, want) {
+			t.Errorf("got %v, want %v", err, want)
+		}
 	}
 }

@@ -1,4 +1,4 @@
-package consuming
+package read
 
 import (
 	"fmt"
@@ -9,14 +9,14 @@ import (
 	"github.com/skeinmq/skein/internal/data"
 )
 
-// logDamage logs and counts a damaged range once per group.
-func (dp *dispatcher) logDamage(group, topic string, p topology.Partition, r data.OffsetRange) {
+// LogDamage logs and counts a damaged range once per group, which is empty for a read without one.
+func (s *Service) LogDamage(group, topic string, p topology.Partition, r data.OffsetRange) {
 	key := strings.Join([]string{group, topic, fmt.Sprintf("%d:%d-%d", p, r.From, r.To)}, "\x00")
-	if !dp.logged.first(key) {
+	if !s.damageLogged.first(key) {
 		return
 	}
-	dp.metrics.damaged(int64(r.To - r.From))
-	dp.log.Error().Str("group", group).Str("topic", topic).Int32("partition", int32(p)).Int64("from", int64(r.From)).
+	s.metrics.damaged.Add(float64(r.To - r.From))
+	s.cfg.Logger.Error().Str("group", group).Str("topic", topic).Int32("partition", int32(p)).Int64("from", int64(r.From)).
 		Int64("to", int64(r.To)).Msg("skipping damaged records")
 }
 

@@ -1,11 +1,14 @@
-package consuming
+package read
 
 import (
+	"errors"
+	"net/http"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/skeinmq/skein/internal/consuming/clusterview"
 	"github.com/skeinmq/skein/internal/consuming/fetch"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -15,15 +18,9 @@ import (
 
 const readPath = "/v1/topic/t/partitions/0/records?"
 
-func (f *fakeLogs) HighWatermark(id topology.LogID) topology.Offset { return f.Info(id).HighWatermark }
-
-func (m *clusterBroker) HighWatermark(id topology.LogID) topology.Offset {
-	return m.Info(id).HighWatermark
-}
-
 // fixedWatermark knows one high watermark, whatever the log holds.
 type fixedWatermark struct {
-	Logs
+	clusterview.Logs
 	at topology.Offset
 }
 
@@ -36,12 +33,12 @@ func (l fixedWatermark) Info(id topology.LogID) data.LogInfo {
 }
 
 func TestLaggingFollowerReturnsAcknowledgedRecord(t *testing.T) {
-	r := newTestCluster(t, func(c *Config) {
-		if c.Cluster.Self == 1 {
+	r := newTestCluster(t, func(c *testConfig) {
+		if c.Self == 1 {
 			c.Logs = fixedWatermark{c.Logs, 1}
 		}
 	})
-	follower, topic := r.brokers[1], r.topics.create("t", 1)
+	follower, topic := r.brokers[1], r.topics.Create("t", 1)
 	follower.produce(topic, 0, `"old"`)
 	follower.produce(topic, 0, `"new"`)
 	for _, query := range []string{"offset=1", "offset=1&wait=1ms", "last=1"} {
@@ -54,8 +51,8 @@ func TestLaggingFollowerReturnsAcknowledgedRecord(t *testing.T) {
 func TestLeaderReadWaitsForItsOwnWrite(t *testing.T) {
 	for _, query := range []string{"offset=0", "offset=1", "last=1", ""} {
 		synctest.Test(t, func(t *testing.T) {
-			w := newTestBroker(t, func(c *Config) { c.Logs = fixedWatermark{c.Logs, 2} })
-			topic := w.topics.create("t", 1)
+			w := newTestBroker(t, func(c *testConfig) { c.Logs = fixedWatermark{c.Logs, 2} })
+			topic := w.topics.Create("t", 1)
 			if rep := w.do(t.Context(), "GET", readPath+"offset=1", "", ""); rep.status != 503 {
 				t.Errorf("while the write hangs: %d %s", rep.status, rep.body)
 			}
@@ -69,9 +66,9 @@ func TestLeaderReadWaitsForItsOwnWrite(t *testing.T) {
 
 func TestReadersDetectRecreatedTopic(t *testing.T) {
 	r := newTestCluster(t)
-	old := r.topics.create("t", 3)
-	r.topics.delete(old.ID)
-	id := r.topics.create("t", 1).ID.String()
+	old := r.topics.Create("t", 3)
+	r.topics.Delete(old.ID)
+	id := r.topics.Create("t", 1).ID.String()
 	oldEvent := core.StreamPosition{Topic: core.TopicPrefix(old.ID)}
 	for _, w := range r.brokers {
 		for _, c := range []struct {
@@ -81,15 +78,36 @@ func TestReadersDetectRecreatedTopic(t *testing.T) {
 			{readPath, "", 200},
 			{readPath + "topicId=" + id, "", 200},
 			{readPath + "topicId=x", "", 400},
-			{readPath + "offset=9&topicId=" + old.ID.String(), reasonTopicChanged, 409},
-			{"/v1/topic/t/partitions/2/records?topicId=" + old.ID.String(), reasonTopicChanged, 409},
-			{"/v1/topic/t/stream?topicId=" + old.ID.String(), reasonTopicChanged, 409},
-			{"/v1/topic/t/stream?lastEventId=" + oldEvent.String(), reasonTopicChanged, 400},
+			{readPath + "offset=9&topicId=" + old.ID.String(), "topic-changed", 409},
+			{"/v1/topic/t/partitions/2/records?topicId=" + old.ID.String(), "topic-changed", 409},
+			{"/v1/topic/t/stream?topicId=" + old.ID.String(), "topic-changed", 409},
+			{"/v1/topic/t/stream?lastEventId=" + oldEvent.String(), "topic-changed", 400},
 		} {
 			rep := w.do(t.Context(), "GET", c.target, "", "")
-			if rep.status != c.status || rep.header.Get(httpd.ReasonHeader) != c.reason || rep.header.Get(topicIDHeader) != id {
+			if rep.status != c.status || rep.header.Get(httpd.ReasonHeader) != c.reason || rep.header.Get("Skein-Topic-Id") != id {
 				t.Errorf("broker %d, %s: %d %v %s", w.self, c.target, rep.status, rep.header, rep.body)
 			}
 		}
+	}
+}
+
+func TestP12FollowerHidesRecordsDeletedWithoutIt(t *testing.T) {
+	r := newTestCluster(t)
+	follower, topic := r.brokers[1], r.topics.Create("t", 1)
+	follower.produce(topic, 0, `"deleted"`)
+	follower.produce(topic, 0, `"kept"`)
+	r.set(func() { follower.peerStart = 1 })
+	if rep := follower.do(t.Context(), "GET", readPath+"offset=0", "", ""); rep.status != http.StatusServiceUnavailable {
+		t.Errorf("a deleted offset: %d %s", rep.status, rep.body)
+	}
+	if rep := follower.do(t.Context(), "GET", readPath, "", ""); strings.Contains(string(rep.body), "deleted") || !strings.Contains(string(rep.body), "kept") {
+		t.Errorf("from the start: %d %s", rep.status, rep.body)
+	}
+	if err := follower.s.checkResumed(t.Context(), &topic, []core.PartitionPosition{{}}); !errors.Is(err, topology.ErrUnavailable) {
+		t.Errorf("resuming a stream at a deleted offset: %v", err)
+	}
+	r.set(func() { r.down[follower.self] = true })
+	if rep := follower.do(t.Context(), "GET", readPath+"offset=1", "", ""); rep.status != http.StatusServiceUnavailable {
+		t.Errorf("while isolated: %d %s", rep.status, rep.body)
 	}
 }

@@ -1,4 +1,4 @@
-package consuming
+package read
 
 import (
 	"context"
@@ -52,7 +52,7 @@ func (w *testBroker) page(query string) pageOf {
 func TestReadsWithoutAGroup(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newTestBroker(t)
-		topic := w.topics.create("t", 3)
+		topic := w.topics.Create("t", 3)
 		began := time.Now()
 		for i := range 6 {
 			w.produce(topic, 1, fmt.Sprint(2*i), fmt.Sprint(2*i+1))
@@ -118,7 +118,7 @@ func TestReadsWithoutAGroup(t *testing.T) {
 func TestReadsWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newTestBroker(t)
-		topic := w.topics.create("t", 3)
+		topic := w.topics.Create("t", 3)
 		started := time.Now()
 		got := make(chan pageOf, 1)
 		go func() { got <- w.page("wait=20s") }()
@@ -134,7 +134,7 @@ func TestReadsWait(t *testing.T) {
 		if p := w.page("offset=1&wait=3s"); len(p.Records) != 0 || p.Next != 1 || time.Since(started) != 3*time.Second {
 			t.Errorf("%+v after %s", p, time.Since(started))
 		}
-		if n, logs := w.s.reader.Waiting(); n != 0 || logs != 0 {
+		if n, logs := w.s.Reader.Waiting(); n != 0 || logs != 0 {
 			t.Errorf("%d reads still wait", n)
 		}
 	})
@@ -144,15 +144,15 @@ func TestReadsWait(t *testing.T) {
 func TestReadsWaitForATopicThatIsDeleted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newTestBroker(t)
-		topic := w.topics.create("t", 3)
+		topic := w.topics.Create("t", 3)
 		for _, again := range []bool{true, false} {
 			w.produce(topic, 1, `0`)
 			got := make(chan reply, 1)
 			go func() { got <- w.read("offset=1&wait=20s") }()
 			synctest.Wait()
-			w.topics.delete(topic.ID)
+			w.topics.Delete(topic.ID)
 			if again {
-				topic = w.topics.create("t", 3)
+				topic = w.topics.Create("t", 3)
 			}
 			if r := <-got; r.status != 404 {
 				t.Errorf("made again: %v: %d %s, want 404", again, r.status, r.body)
@@ -163,11 +163,11 @@ func TestReadsWaitForATopicThatIsDeleted(t *testing.T) {
 
 func TestReadsNameDamage(t *testing.T) {
 	w := newTestBroker(t)
-	topic := w.topics.create("t", 3)
+	topic := w.topics.Create("t", 3)
 	w.produce(topic, 1, `0`)
 	w.produce(topic, 1, `1`, `2`)
 	w.produce(topic, 1, `3`)
-	w.logs.damage(topic.Log(1), 1)
+	w.logs.Damage(topic.Log(1), 1)
 	p := w.page("")
 	if len(p.Records) != 2 || p.Next != 4 || len(p.Damaged) != 1 || p.Damaged[0].From != 1 || p.Damaged[0].To != 3 {
 		t.Errorf("%+v", p)
@@ -177,7 +177,7 @@ func TestReadsNameDamage(t *testing.T) {
 // Batches are handed out as they are stored.
 func TestReadsOfBatches(t *testing.T) {
 	w := newTestBroker(t)
-	topic := w.topics.create("t", 3)
+	topic := w.topics.Create("t", 3)
 	for range 3 {
 		w.produce(topic, 1, strings.Repeat("x", 200), "y")
 	}

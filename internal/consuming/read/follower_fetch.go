@@ -1,4 +1,4 @@
-package consuming
+package read
 
 import (
 	"fmt"
@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/skeinmq/skein/internal/consuming/offsets"
+	"github.com/skeinmq/skein/internal/consuming/clusterview"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -45,9 +45,9 @@ var errBelowCopy = fmt.Errorf("%w: only the leader knows whether the offset was 
 
 // isBelowCopy reports whether an offset is below the local copy of a log. Only the leader knows whether
 // it was deleted or evicted, because a follower may not know that the log was ever tiered (A3).
-func (e *env) isBelowCopy(log topology.LogID, at topology.Offset) bool {
-	local, _ := e.cfg.Archive.LocalStart(log)
-	return at < max(local, e.cfg.Logs.Info(log).Start)
+func (s *Service) isBelowCopy(log topology.LogID, at topology.Offset) bool {
+	local, _ := s.cfg.Archive.LocalStart(log)
+	return at < max(local, s.cluster.Logs.Info(log).Start)
 }
 
 // follow returns the committed part of this follower's copy of p. Only the leader knows where the log
@@ -60,14 +60,14 @@ func (ll *LeaderLogs) follow(view ReplicaView, t *topology.Topic, p *core.Partit
 	if err := checkEpoch(p.LeaderEpoch, followed.Version); err != nil {
 		return ledLog{}, err
 	}
-	info := ll.cfg.Logs.Info(t.Log(p.Partition))
+	info := ll.cluster.Logs.Info(t.Log(p.Partition))
 	start := max(info.Start, followed.Start)
-	local, tiered := ll.cfg.Archive.LocalStart(t.Log(p.Partition))
+	local, tiered := ll.reads.cfg.Archive.LocalStart(t.Log(p.Partition))
 	if p.Offset < max(local, start) {
 		return ledLog{}, errBelowCopy
 	}
 	// followed.Start is a local start, and a new replica knows it before its own copy has one.
-	if tiered || start > 0 && ll.cfg.Archive.IsTiered(t.Log(p.Partition)) {
+	if tiered || start > 0 && ll.reads.cfg.Archive.IsTiered(t.Log(p.Partition)) {
 		start = info.Start
 	}
 	committed := max(start, info.HighWatermark)
@@ -80,14 +80,6 @@ func (ll *LeaderLogs) follow(view ReplicaView, t *topology.Topic, p *core.Partit
 	return ledLog{start: start, highWatermark: committed, readable: committed}, nil
 }
 
-// liveLeader returns the leader of a range, or nil unless that is a live peer.
-func (cv *clusterView) liveLeader(start token.Token) *topology.Ordinal {
-	if leader, err := cv.cfg.Cluster.Leaders.Leader(start); err == nil && leader != cv.self() && cv.isUp(leader) {
-		return &leader
-	}
-	return nil
-}
-
 // pendingDeletions holds the requested log starts that followers may have stored without the leader,
 // which stores them last (P9). After a failed request that lasts indefinitely. The leader serves the
 // offsets below such a start itself, because the follower would send the client straight back.
@@ -97,7 +89,7 @@ type pendingDeletions struct {
 }
 
 // begin records a requested start, and forgets those of deleted topics.
-func (d *pendingDeletions) begin(log topology.LogID, start topology.Offset, topics offsets.Topics) {
+func (d *pendingDeletions) begin(log topology.LogID, start topology.Offset, topics clusterview.Topics) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.starts == nil {

@@ -1,4 +1,4 @@
-package consuming
+package read
 
 import (
 	"context"
@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/skeinmq/skein/internal/consuming/clusterview"
 	"github.com/skeinmq/skein/internal/consuming/fetch"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
@@ -57,12 +58,12 @@ func fetchOne(t *testing.T, logs *LeaderLogs, r core.BatchFetch, offset topology
 
 // followerWithTail returns a cluster whose broker 1 stores three records and knows two to be committed.
 func followerWithTail(t *testing.T) *testCluster {
-	r := newTestCluster(t, func(c *Config) {
-		if c.Cluster.Self == 1 {
+	r := newTestCluster(t, func(c *testConfig) {
+		if c.Self == 1 {
 			c.Logs = fixedWatermark{c.Logs, 2}
 		}
 	})
-	topic := r.topics.create("t", 1)
+	topic := r.topics.Create("t", 1)
 	for range 3 {
 		r.brokers[0].produce(topic, 0, `"v"`)
 	}
@@ -110,8 +111,8 @@ func (c tieredCopy) LocalStart(topology.LogID) (topology.Offset, bool) { return 
 
 func TestA3FollowerSendsEvictedOffsetsToTheLeader(t *testing.T) {
 	for name, tc := range map[string]struct{ local, decided topology.Offset }{"evicted here": {2, 0}, "new replica": {0, 2}} {
-		r := newTestCluster(t, func(c *Config) { c.Archive = tieredCopy{local: tc.local} })
-		topic := r.topics.create("t", 1)
+		r := newTestCluster(t, func(c *testConfig) { c.Archive = tieredCopy{local: tc.local} })
+		topic := r.topics.Create("t", 1)
 		for range 3 {
 			r.brokers[0].produce(topic, 0, `"v"`)
 		}
@@ -128,7 +129,7 @@ func TestA3FollowerSendsEvictedOffsetsToTheLeader(t *testing.T) {
 
 // fixedStart is a copy of the logs that begins at an offset.
 type fixedStart struct {
-	Logs
+	clusterview.Logs
 	at topology.Offset
 }
 
@@ -147,12 +148,12 @@ func (l fixedStart) Read(id topology.LogID, from topology.Offset, maxBytes int, 
 
 // The follower has learned of an eviction, but neither of the logical start nor that the topic was tiered.
 func TestA3FollowerWithoutALogicalStartAsksTheLeader(t *testing.T) {
-	r := newTestCluster(t, func(c *Config) {
-		if c.Cluster.Self == 1 {
+	r := newTestCluster(t, func(c *testConfig) {
+		if c.Self == 1 {
 			c.Logs = fixedStart{c.Logs, 1}
 		}
 	})
-	follower, topic := r.brokers[1], r.topics.create("t", 1)
+	follower, topic := r.brokers[1], r.topics.Create("t", 1)
 	r.brokers[0].produce(topic, 0, `"evicted"`)
 	r.brokers[0].produce(topic, 0, `"local"`)
 	p, _ := fetchOne(t, follower.s.LeaderLogs(nil, nil, fakeReplicas{}), core.BatchFetch{Followers: true, Zone: "b"}, 0)
@@ -172,20 +173,20 @@ type lateStart struct{ fixedStart }
 func (l lateStart) Info(id topology.LogID) data.LogInfo { return l.Logs.Info(id) }
 
 func TestA3OnlyTheLeaderReportsAnOffsetAsDeleted(t *testing.T) {
-	for name, lagging := range map[string]func(Logs) Logs{
-		"evicted before the read": func(l Logs) Logs { return fixedStart{l, 1} },
-		"evicted during the read": func(l Logs) Logs { return lateStart{fixedStart{l, 1}} },
+	for name, lagging := range map[string]func(clusterview.Logs) clusterview.Logs{
+		"evicted before the read": func(l clusterview.Logs) clusterview.Logs { return fixedStart{l, 1} },
+		"evicted during the read": func(l clusterview.Logs) clusterview.Logs { return lateStart{fixedStart{l, 1}} },
 	} {
-		r := newTestCluster(t, func(c *Config) {
-			if c.Cluster.Self == 1 {
+		r := newTestCluster(t, func(c *testConfig) {
+			if c.Self == 1 {
 				c.Logs = lagging(c.Logs)
 			}
 		})
-		follower, topic := r.brokers[1], r.topics.create("t", 1)
+		follower, topic := r.brokers[1], r.topics.Create("t", 1)
 		r.brokers[0].produce(topic, 0, `"evicted"`)
 		r.brokers[0].produce(topic, 0, `"local"`)
 		r.set(func() { r.down[0], r.brokers[2].peerStart = true, 1 })
-		want := func(m *clusterBroker, query string, status int) {
+		want := func(m *testBroker, query string, status int) {
 			t.Helper()
 			if rep := m.do(t.Context(), "GET", readPath+query, "", ""); rep.status != status {
 				t.Errorf("%s: broker %d, %s: %d %s, want %d", name, m.self, query, rep.status, rep.body, status)
@@ -196,7 +197,7 @@ func TestA3OnlyTheLeaderReportsAnOffsetAsDeleted(t *testing.T) {
 		want(r.brokers[2], "offset=0", 503) // it has the follower's start from the quorum
 
 		events := core.EventsRequest{Topic: topic, Partitions: []core.PartitionPosition{{}}, Encoding: codec.FetchJSON}
-		err := follower.s.Streamer.FetchEvents(t.Context(), core.Caller{}, events, func(*core.Payload) (int, error) { return 0, nil })
+		err := follower.s.FetchEvents(t.Context(), core.Caller{}, events, func(*core.Payload) (int, error) { return 0, nil })
 		if !errors.Is(err, topology.ErrUnavailable) {
 			t.Errorf("%s: a stream got %v, want ErrUnavailable instead of a skip", name, err)
 		}
@@ -242,8 +243,8 @@ func TestRedirectsDoNotAwaitTheLongPoll(t *testing.T) {
 func TestBatchFetchSeesAcknowledgedRecords(t *testing.T) {
 	for offset := range topology.Offset(2) {
 		synctest.Test(t, func(t *testing.T) {
-			w := newTestBroker(t, func(c *Config) { c.Logs = fixedWatermark{c.Logs, 2} })
-			topic, logs := w.topics.create("t", 1), w.s.LeaderLogs(nil, nil, nil)
+			w := newTestBroker(t, func(c *testConfig) { c.Logs = fixedWatermark{c.Logs, 2} })
+			topic, logs := w.topics.Create("t", 1), w.s.LeaderLogs(nil, nil, nil)
 			w.produce(topic, 0, `"stored"`)
 			if p, _ := fetchOne(t, logs, core.BatchFetch{}, 1); !errors.Is(p.Err, topology.ErrUnavailable) {
 				t.Errorf("while the write hangs: %v", p.Err)

@@ -1,4 +1,4 @@
-package consuming
+package read
 
 import (
 	"cmp"
@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/skeinmq/skein/internal/consuming/clusterview"
+	"github.com/skeinmq/skein/internal/consuming/fetch"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
@@ -25,17 +27,18 @@ type LogStarts interface {
 
 // LeaderLogs implements core.Logs.
 type LeaderLogs struct {
-	*env
-	history    LogHistory
-	starts     LogStarts
-	replicas   Replicas
-	dispatcher *dispatcher
-	deletions  pendingDeletions
+	reads     *Service
+	cluster   *clusterview.View
+	reader    *fetch.Reader
+	history   LogHistory
+	starts    LogStarts
+	replicas  Replicas
+	deletions pendingDeletions
 }
 
 // LeaderLogs returns a core.Logs that shares the reader and the memory budget of s.
 func (s *Service) LeaderLogs(history LogHistory, starts LogStarts, replicas Replicas) *LeaderLogs {
-	return &LeaderLogs{env: s.env, history: history, starts: starts, replicas: replicas, dispatcher: s.dispatcher}
+	return &LeaderLogs{reads: s, cluster: s.cluster, reader: s.Reader, history: history, starts: starts, replicas: replicas}
 }
 
 // ledLog is the state of a partition while this broker held its lease. No later leader reports a
@@ -53,10 +56,10 @@ func (l *ledLog) info() data.LogInfo { return data.LogInfo{Start: l.start, HighW
 
 // confirm updates l so that it includes every write that was acknowledged before since (P12).
 func (ll *LeaderLogs) confirm(ctx context.Context, l *ledLog, since time.Time) error {
-	return ll.cluster.confirmed(ctx, l.topic, l.id.Partition, since, func() error {
+	return ll.cluster.Confirmed(ctx, l.topic, l.id.Partition, since, func() error {
 		current, err := ll.inspect(l.topic, core.PartitionRef{Partition: l.id.Partition, LeaderEpoch: core.NoEpoch})
 		if err != nil || current.epoch != l.epoch {
-			return errNotConfirmed
+			return clusterview.ErrNotConfirmed
 		}
 		*l = current
 		return nil
@@ -82,7 +85,7 @@ var errGroupsTopic = fmt.Errorf("%w: the records of %s are internal", topology.E
 // findTopic returns the topic with the given name, or nil. It hides the topic catalog, whose
 // records no client may delete.
 func (ll *LeaderLogs) findTopic(name string) *topology.Topic {
-	if t, ok := ll.cfg.Topics.Lookup(name); ok && t.ID != topology.TopicsTopic.ID {
+	if t, ok := ll.cluster.Topics.Lookup(name); ok && t.ID != topology.TopicsTopic.ID {
 		return &t
 	}
 	return nil
@@ -94,18 +97,18 @@ func (ll *LeaderLogs) inspect(t *topology.Topic, p core.PartitionRef) (ledLog, e
 		return ledLog{}, topology.ErrUnknownTopic
 	}
 	token, id := t.PartitionToken(p.Partition), t.Log(p.Partition)
-	version, err := ll.cluster.lease(token)
+	version, err := ll.cluster.Lease.Serve(token)
 	if err = cmp.Or(err, checkEpoch(p.LeaderEpoch, version)); err != nil {
 		return ledLog{}, err
 	}
 	// Info includes the history that this broker lacks only for as long as it leads.
-	info := ll.cfg.Logs.Info(id)
-	if after, err := ll.cluster.lease(token); err != nil || after != version {
+	info := ll.cluster.Logs.Info(id)
+	if after, err := ll.cluster.Lease.Serve(token); err != nil || after != version {
 		return ledLog{}, cmp.Or(err, topology.ErrNotLeader)
 	}
 	return ledLog{
 		topic: t, id: id, epoch: int32(version), start: info.Start, readable: info.HighWatermark,
-		highWatermark: max(info.HighWatermark, ll.cfg.Logs.HighWatermark(id)),
+		highWatermark: max(info.HighWatermark, ll.cluster.Logs.HighWatermark(id)),
 	}, nil
 }
 
@@ -171,12 +174,12 @@ func (ll *LeaderLogs) FindOffset(ctx context.Context, c core.Caller, p core.Part
 // findTierBound serves the special timestamps of tiered storage.
 func (ll *LeaderLogs) findTierBound(l ledLog, timestamp int64) (core.FoundOffset, error) {
 	if timestamp == core.TimeEarliestLocal {
-		local, _ := ll.cfg.Archive.LocalStart(l.id)
+		local, _ := ll.reads.cfg.Archive.LocalStart(l.id)
 		l.start = max(l.start, local)
 		return core.FoundOffset{Offset: l.start, Timestamp: -1, LeaderEpoch: ll.startEpoch(&l)}, nil
 	}
 	found := core.NoOffset
-	switch end, err := ll.cfg.Archive.TieredEnd(l.id); {
+	switch end, err := ll.reads.cfg.Archive.TieredEnd(l.id); {
 	case err != nil:
 		return found, err
 	case timestamp == core.TimeEarliestPendingUpload:
@@ -239,7 +242,7 @@ func (ll *LeaderLogs) DeleteRecords(ctx context.Context, _ core.Caller, p core.P
 		before = max(before, l.start) // still replicated: retention moves the start on the leader first
 	}
 	if err = ll.checkOffset(ctx, &l, before, received); err == nil && before > 0 {
-		ll.deletions.begin(l.id, before, ll.cfg.Topics)
+		ll.deletions.begin(l.id, before, ll.cluster.Topics)
 		if err = ll.starts.AdvanceStart(ctx, l.topic, p.Partition, before); err == nil {
 			ll.deletions.finish(l.id, before)
 			ll.reader.Advanced(l.id)

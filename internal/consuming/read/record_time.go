@@ -1,4 +1,4 @@
-package consuming
+package read
 
 import (
 	"context"
@@ -9,18 +9,18 @@ import (
 	"github.com/skeinmq/skein/internal/data"
 )
 
-// checkClock rejects record time while an older leader would use the append time instead.
-func (e *env) checkClock(recordTime bool) error {
+// CheckClock rejects record time while an older leader would use the append time instead.
+func (s *Service) CheckClock(recordTime bool) error {
 	if !recordTime {
 		return nil
 	}
-	return topology.RequireLevel(e.cfg.FeatureLevel(), topology.Level4, "starting at a record timestamp")
+	return topology.RequireLevel(s.cluster.FeatureLevel(), topology.Level4, "starting at a record timestamp")
 }
 
-// offsetForRecordTime returns the first record within bounds whose timestamp is at or after when, as
+// OffsetForRecordTime returns the first record within bounds whose timestamp is at or after when, as
 // Kafka's ListOffsets does, or else the end of bounds.
-func (e *env) offsetForRecordTime(ctx context.Context, t *topology.Topic, p topology.Partition, bounds data.OffsetRange, when time.Time) (topology.Offset, error) {
-	found, err := e.reader.FindTime(ctx, t, p, bounds, max(0, when.UnixMilli())) // negative values are special
+func (s *Service) OffsetForRecordTime(ctx context.Context, t *topology.Topic, p topology.Partition, bounds data.OffsetRange, when time.Time) (topology.Offset, error) {
+	found, err := s.Reader.FindTime(ctx, t, p, bounds, max(0, when.UnixMilli())) // negative values are special
 	switch {
 	case err != nil:
 		return 0, readFailure(err)

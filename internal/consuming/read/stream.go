@@ -1,4 +1,4 @@
-package consuming
+package read
 
 import (
 	"cmp"
@@ -6,89 +6,69 @@ import (
 	"errors"
 	"fmt"
 	"sync"
-	"sync/atomic"
 	"time"
 
-	"github.com/skeinmq/skein/internal/base/fair"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
-// Streamer implements core.Streams.
-type Streamer struct {
-	*env
-	commits    *committer
-	probes     *prober
-	members    *membership
-	registrar  *registrar
-	dispatcher *dispatcher
-	peers      *forwarder
-	fetcher    *Fetcher
-
-	open     *fair.Pool
-	rotation atomic.Uint32 // selects the first partition of FetchEvents
-
-	mu           sync.RWMutex
-	groupStreams map[string]*groupStream // by streamKey
+// StreamConfig configures streams. A zero field selects its default.
+//
+// A stream has one fetch loop per source broker, which waits until its batch of events is written
+// before fetching more. A slow client therefore holds one batch per broker, and an idle stream
+// holds no buffer.
+type StreamConfig struct {
+	Max        int           // concurrent streams; default 1,000
+	Partitions int           // limit per stream without a group; default 256
+	Heartbeat  time.Duration // interval on an idle stream; default 15s
 }
 
-// Stream implements core.Streams.
-func (s *Streamer) Stream(ctx context.Context, c core.Caller, q core.StreamRequest, sink core.StreamSink) error {
-	ctx = core.WithCaller(ctx, c)
-	if err := checkPartitions(&q.Topic, q.Partitions...); err != nil {
-		return err
-	}
-	if err := s.fetcher.checkClock(q.Start.RecordTime); err != nil {
-		return err
+// Stream is an open stream. Only the goroutine in Run writes to its sink.
+type Stream struct {
+	Topic       topology.Topic
+	Encoding    core.Encoding
+	ReleaseSlot func() // stops counting the stream toward StreamConfig.Max; idempotent
+
+	s         *Service
+	out       core.StreamSink
+	heartbeat time.Duration
+	batches   chan eventBatch
+	end       chan string // reason to end the stream; capacity 1
+}
+
+// OpenStream validates q and admits a stream. The caller must call its ReleaseSlot.
+func (s *Service) OpenStream(c core.Caller, q *core.StreamRequest, sink core.StreamSink) (*Stream, error) {
+	if err := cmp.Or(CheckPartitions(&q.Topic, q.Partitions...), s.CheckClock(q.Start.RecordTime)); err != nil {
+		return nil, err
 	}
 	if len(q.Partitions) > s.cfg.Streams.Partitions {
-		return fmt.Errorf("%w stream: topic %q has %d partitions and the limit per stream is %d (stream-partitions); select some with partition=0&partition=1",
+		return nil, fmt.Errorf("%w stream: topic %q has %d partitions and the limit per stream is %d (stream-partitions); select some with partition=0&partition=1",
 			topology.ErrInvalid, q.Topic.Name, len(q.Partitions), s.cfg.Streams.Partitions)
 	}
-	if s.open.Reserve(c.Principal, 1) != nil {
-		return fmt.Errorf("%w (max-streams %d)", errTooManyStreams, s.cfg.Streams.Max)
+	if s.streams.Reserve(c.Principal, 1) != nil {
+		return nil, fmt.Errorf("%w (max-streams %d)", errTooManyStreams, s.cfg.Streams.Max)
 	}
-	free := sync.OnceFunc(func() { s.open.Release(c.Principal, 1) })
-	defer free()
-	st := &stream{
-		releaseSlot: free, s: s, out: sink, encoding: q.Encoding, conn: c.Conn, topic: q.Topic,
-		heartbeat: cmp.Or(q.Heartbeat, s.cfg.Streams.Heartbeat), batches: make(chan eventBatch), end: make(chan string, 1),
-	}
-	if q.Group != "" {
-		return s.streamGroup(ctx, st, &q)
-	}
-	return s.streamPartitions(ctx, st, &q)
+	return &Stream{
+		Topic: q.Topic, Encoding: q.Encoding, ReleaseSlot: sync.OnceFunc(func() { s.streams.Release(c.Principal, 1) }),
+		s: s, out: sink, heartbeat: cmp.Or(q.Heartbeat, s.cfg.Streams.Heartbeat), batches: make(chan eventBatch), end: make(chan string, 1),
+	}, nil
 }
 
 // errTooManyStreams means that the principal has used its share of StreamConfig.Max. It maps to HTTP 429.
 var errTooManyStreams = fmt.Errorf("too many open streams: %w", topology.ErrBusy)
 
 const (
-	streamBatch = 256 << 10 // record bytes per eventBatch
-	// streamWait is the long-poll wait of a fetch loop. It is below the timeout for peer calls.
-	streamWait = 25 * time.Second
-	// streamCheckInterval is how often a stream rechecks leaders, live peers and its topic.
-	streamCheckInterval = 500 * time.Millisecond
-	// streamRetryDelay is the pause before retrying an unavailable broker.
-	streamRetryDelay = 200 * time.Millisecond
+	// StreamBatch limits the record bytes that a fetch loop delivers at once.
+	StreamBatch = 256 << 10
+	// StreamWait is the long-poll wait of a fetch loop. It is below the timeout for peer calls.
+	StreamWait = 25 * time.Second
+	// StreamCheckInterval is how often a stream rechecks leaders, live peers and its topic.
+	StreamCheckInterval = 500 * time.Millisecond
+	// StreamRetryDelay is the pause before retrying an unavailable broker.
+	StreamRetryDelay = 200 * time.Millisecond
 	// streamOpenTimeout bounds the retries to resolve start offsets during a leader change.
 	streamOpenTimeout = 3 * time.Second
 )
-
-// stream is an open stream. Only the goroutine in run writes to out.
-type stream struct {
-	s           *Streamer
-	out         core.StreamSink
-	encoding    core.Encoding
-	conn        core.Conn // nil for in-process callers
-	topic       topology.Topic
-	heartbeat   time.Duration
-	batches     chan eventBatch
-	end         chan string // reason to end the stream; capacity 1
-	tracker     streamTracker
-	releaseSlot func() // stops counting it toward max-streams
-	resumed     bool   // the client's last id stays valid until the first event
-}
 
 // eventBatch passes events from a fetch loop to the writer. body must stay valid until done reports
 // whether it was written.
@@ -97,37 +77,38 @@ type eventBatch struct {
 	done chan<- bool
 }
 
-// streamTracker tracks a stream's position. It is safe for concurrent use.
-type streamTracker interface {
-	// take advances past a record and reports whether to send it.
-	take(it core.Event) bool
-	// moved records that p continues at next.
-	moved(p topology.Partition, next topology.Offset)
-	// appendID appends the id of the current event.
-	appendID(b []byte) []byte
+// Tracker tracks a stream's position. It is safe for concurrent use.
+type Tracker interface {
+	// Take advances past a record and reports whether to send it.
+	Take(it core.Event) bool
+	// Moved records that p continues at next.
+	Moved(p topology.Partition, next topology.Offset)
+	// AppendID appends the id of the current event.
+	AppendID(b []byte) []byte
 }
 
 // Reasons for the end of a stream, used as metric labels.
 const (
-	endClient     = "client"     // the client disconnected
-	endSlow       = "slow"       // the client stopped reading
-	endDraining   = "draining"   // this broker is shutting down
-	endSuperseded = "superseded" // by a newer request of the same consumer
-	endTopic      = "topic"      // the topic was deleted
-	endError      = "error"
+	EndClient     = "client"     // the client disconnected
+	EndSlow       = "slow"       // the client stopped reading
+	EndDraining   = "draining"   // this broker is shutting down
+	EndSuperseded = "superseded" // by a newer request of the same consumer
+	EndTopic      = "topic"      // the topic was deleted
+	EndError      = "error"
 )
 
-// run writes event batches until the client disconnects, the broker drains or a fetch loop ends the
-// stream. It starts loops after the response header is written; loops must return promptly when its
-// context ends.
-func (st *stream) run(ctx context.Context, loops func(ctx context.Context)) (why string) {
-	if st.out.Open(st.tracker.appendID, st.s.metrics.streamedBytes, st.resumed) != nil {
-		return endClient
+// Run writes event batches until the client disconnects, the broker drains or a fetch loop ends the
+// stream, and returns the reason. It starts loops after the response header is written; loops must
+// return promptly when its context ends. If resumed is set, the client's last event id stays valid
+// until the first event.
+func (st *Stream) Run(ctx context.Context, tracker Tracker, resumed bool, loops func(ctx context.Context)) (why string) {
+	if st.out.Open(tracker.AppendID, func(n int) { st.s.metrics.eventBytes.Add(float64(n)) }, resumed) != nil {
+		return EndClient
 	}
 	defer func(request context.Context) {
 		if lostAccess(request) { // not a client failure, and no reconnect is expected
 			_ = st.out.Comment(context.Cause(request).Error())
-			why = endError
+			why = EndError
 		}
 	}(ctx)
 	ctx, cancel := context.WithCancel(ctx)
@@ -140,7 +121,7 @@ func (st *stream) run(ctx context.Context, loops func(ctx context.Context)) (why
 	for {
 		select {
 		case b := <-st.batches:
-			err := st.write(b.body)
+			err := st.write(b.body, tracker)
 			b.done <- err == nil
 			if err != nil {
 				return writeFailureReason(ctx, err)
@@ -156,9 +137,9 @@ func (st *stream) run(ctx context.Context, loops func(ctx context.Context)) (why
 			return why
 		case <-core.CallerFrom(ctx).Draining:
 			_ = st.out.Comment("broker is shutting down; reconnect")
-			return endDraining
+			return EndDraining
 		case <-ctx.Done():
-			return endClient
+			return EndClient
 		}
 	}
 }
@@ -167,13 +148,13 @@ func (st *stream) run(ctx context.Context, loops func(ctx context.Context)) (why
 func writeFailureReason(ctx context.Context, err error) string {
 	var t interface{ Timeout() bool }
 	if ctx.Err() == nil && errors.As(err, &t) && t.Timeout() {
-		return endSlow
+		return EndSlow
 	}
-	return endClient
+	return EndClient
 }
 
 // write sends the events in body to the sink and flushes it.
-func (st *stream) write(body []byte) error {
+func (st *Stream) write(body []byte, tracker Tracker) error {
 	records := 0
 	for len(body) > 0 {
 		it, rest, err := core.NextEvent(body)
@@ -183,28 +164,28 @@ func (st *stream) write(body []byte) error {
 		body = rest
 		switch it.Kind {
 		case core.EventRecord, core.EventRetry:
-			if !st.tracker.take(it) {
+			if !tracker.Take(it) {
 				continue
 			}
 			records++
 			err = st.out.Record(it.Data)
 		case core.EventAdvance:
-			st.tracker.moved(it.Partition, it.Offset)
+			tracker.Moved(it.Partition, it.Offset)
 		case core.EventSkipped:
 			from, reason := it.Skipped()
-			st.tracker.moved(it.Partition, it.Offset)
-			err = st.out.Skipped(core.LostRange{Topic: st.topic.Name, Partition: it.Partition, From: from, To: it.Offset}, reason)
+			tracker.Moved(it.Partition, it.Offset)
+			err = st.out.Skipped(core.LostRange{Topic: st.Topic.Name, Partition: it.Partition, From: from, To: it.Offset}, reason)
 		}
 		if err != nil {
 			return err
 		}
 	}
-	st.s.metrics.streamed(records)
+	st.s.metrics.events.Add(float64(records))
 	return st.out.Flush()
 }
 
-// deliver passes events to the writer, waits, and reports whether they were written.
-func (st *stream) deliver(ctx context.Context, body []byte) bool {
+// Deliver passes events to the writer, waits, and reports whether they were written.
+func (st *Stream) Deliver(ctx context.Context, body []byte) bool {
 	done := make(chan bool, 1)
 	select {
 	case st.batches <- eventBatch{body, done}:
@@ -214,15 +195,29 @@ func (st *stream) deliver(ctx context.Context, body []byte) bool {
 	}
 }
 
-// finish ends the stream. The first reason wins.
-func (st *stream) finish(why string) {
+// Finish ends the stream. The first reason wins.
+func (st *Stream) Finish(why string) {
 	select {
 	case st.end <- why:
 	default:
 	}
 }
 
-func (st *stream) topicExists() bool {
-	_, ok := st.s.cfg.Topics.ByID(st.topic.ID)
-	return ok || st.topic.ID == topology.TopicsTopic.ID
+// Finished receives the reason that was passed to Finish, unless Run has returned it.
+func (st *Stream) Finished() <-chan string { return st.end }
+
+// CountEnd counts the end of the stream in the metrics.
+func (st *Stream) CountEnd(why string) { st.s.metrics.streamsEnded.WithLabelValues(why).Inc() }
+
+// TopicExists reports whether the stream's topic has not been deleted.
+func (st *Stream) TopicExists() bool {
+	_, ok := st.s.cluster.Topics.ByID(st.Topic.ID)
+	return ok || st.Topic.ID == topology.TopicsTopic.ID
+}
+
+// lostAccess reports whether ctx ended because the caller's credentials or permissions are no longer
+// valid, or cannot be verified.
+func lostAccess(ctx context.Context) bool {
+	err := context.Cause(ctx)
+	return errors.Is(err, topology.ErrForbidden) || errors.Is(err, topology.ErrUnauthenticated) || errors.Is(err, topology.ErrUnavailable)
 }

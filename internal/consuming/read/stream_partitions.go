@@ -1,4 +1,4 @@
-package consuming
+package read
 
 import (
 	"context"
@@ -19,7 +19,7 @@ import (
 
 // partitionStream is the state of a stream without a group.
 type partitionStream struct {
-	st  *stream
+	st  *Stream
 	all bool // see core.StreamRequest.AllPartitions
 
 	mu      sync.Mutex
@@ -39,7 +39,7 @@ type sourceLoop struct {
 func (f *partitionStream) loops(ctx context.Context) {
 	var running sync.WaitGroup
 	defer running.Wait()
-	tick := time.NewTicker(streamCheckInterval)
+	tick := time.NewTicker(StreamCheckInterval)
 	defer tick.Stop()
 	for {
 		for _, o := range f.assign() {
@@ -52,8 +52,8 @@ func (f *partitionStream) loops(ctx context.Context) {
 		select {
 		case <-f.recheck:
 		case <-tick.C:
-			if !f.st.topicExists() {
-				f.st.finish(endTopic)
+			if !f.st.TopicExists() {
+				f.st.Finish(EndTopic)
 			} else if f.all {
 				f.addPartitions()
 			}
@@ -66,17 +66,17 @@ func (f *partitionStream) loops(ctx context.Context) {
 // assign selects the source of each partition. It notifies the affected loops and returns the
 // brokers that need a new one.
 func (f *partitionStream) assign() (start []topology.Ordinal) {
-	s, t := f.st.s, &f.st.topic
+	s, t := f.st.s, &f.st.Topic
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	changed := map[topology.Ordinal]bool{}
 	if len(f.running) == 0 {
-		changed[s.cluster.self()] = true
+		changed[s.cluster.Self] = true
 	}
 	for i := range f.id.Partitions {
 		p := &f.id.Partitions[i]
 		o := f.sources[i]
-		if log := t.Log(p.Partition); o == s.cluster.self() && s.cfg.Logs.Info(log).HighWatermark > p.Next && !s.isBelowCopy(log, p.Next) {
+		if log := t.Log(p.Partition); o == s.cluster.Self && s.cluster.Logs.Info(log).HighWatermark > p.Next && !s.isBelowCopy(log, p.Next) {
 			continue // local records remain
 		}
 		if to, err := s.sourceOf(t, p.Partition); err == nil && to != o {
@@ -111,27 +111,27 @@ func (f *partitionStream) part(o topology.Ordinal) core.StreamPosition {
 func (f *partitionStream) readLoop(ctx context.Context, o topology.Ordinal, l *sourceLoop) {
 	for turn := 0; ctx.Err() == nil; turn++ {
 		var err error
-		if o == f.st.s.cluster.self() {
+		if o == f.st.s.cluster.Self {
 			err = f.readLocal(ctx, l, turn)
 		} else {
 			err = f.readPeer(ctx, o, l)
 		}
 		if err != nil {
-			wait.Sleep(ctx, streamRetryDelay)
+			wait.Sleep(ctx, StreamRetryDelay)
 		}
 	}
 }
 
 // readLocal delivers one batch of local events, waiting for it if necessary.
 func (f *partitionStream) readLocal(ctx context.Context, l *sourceLoop, turn int) error {
-	s, t := f.st.s, &f.st.topic
-	wake, stop := s.reader.WatchTopic(t.ID)
+	s, t := f.st.s, &f.st.Topic
+	wake, stop := s.Reader.WatchTopic(t.ID)
 	defer stop()
 	for {
-		part := f.part(s.cluster.self())
-		b, err := s.readLocal(ctx, t, f.st.encoding, part.Partitions, streamBatch, turn)
+		part := f.part(s.cluster.Self)
+		b, err := s.readLocal(ctx, t, f.st.Encoding, part.Partitions, StreamBatch, turn)
 		if b != nil {
-			f.st.deliver(ctx, b.Bytes)
+			f.st.Deliver(ctx, b.Bytes)
 			b.Release()
 		}
 		f.caughtUp()
@@ -152,7 +152,7 @@ func (f *partitionStream) readLocal(ctx context.Context, l *sourceLoop, turn int
 
 // caughtUp triggers assign, which moves exhausted partitions to their leaders.
 func (f *partitionStream) caughtUp() {
-	if len(f.st.s.cfg.Cluster.Peers.Live()) > 0 {
+	if len(f.st.s.cluster.Peers.Live()) > 0 {
 		notify(f.recheck)
 	}
 }
@@ -168,43 +168,42 @@ func (f *partitionStream) readPeer(ctx context.Context, o topology.Ordinal, l *s
 		}
 		return nil
 	}
-	asked, cancel := context.WithCancel(ctx)
+	request, cancel := context.WithCancel(ctx)
 	defer cancel()
-	got := make(chan error, 1)
+	result := make(chan error, 1)
 	var events []byte
 	var mem *fetch.Reservation
 	defer func() { mem.Release() }()
 	go func() {
 		var err error
-		r := core.EventsRequest{FetchLimits: core.FetchLimits{Wait: streamWait, MaxBytes: streamBatch}, Topic: f.st.topic, Partitions: part.Partitions, Encoding: f.st.encoding}
-		mem, err = s.peers.withBudget(asked, &r.FetchLimits, func(ctx context.Context, reserve func(int) error) (_ int, err error) {
-			events, err = s.cfg.Cluster.Forwarder.FetchEvents(ctx, o, r, reserve)
+		r := core.EventsRequest{FetchLimits: core.FetchLimits{Wait: StreamWait, MaxBytes: StreamBatch}, Topic: f.st.Topic, Partitions: part.Partitions, Encoding: f.st.Encoding}
+		mem, err = s.WithBudget(request, &r.FetchLimits, func(ctx context.Context, reserve func(int) error) (_ int, err error) {
+			events, err = s.cfg.Forwarder.FetchEvents(ctx, o, r, reserve)
 			return len(events), err
 		})
-		got <- err
+		result <- err
 	}()
 	select {
-	case err := <-got:
+	case err := <-result:
 		if err != nil {
 			return err
 		}
 	case <-l.changed:
 		cancel()
-		<-got
+		<-result
 		return nil
 	case <-ctx.Done():
-		cancel()
-		<-got
+		<-result
 		return nil
 	}
 	if len(events) > 0 {
-		f.st.deliver(ctx, events)
+		f.st.Deliver(ctx, events)
 	}
 	return nil
 }
 
-// take implements streamTracker.
-func (f *partitionStream) take(it core.Event) bool {
+// Take implements Tracker.
+func (f *partitionStream) Take(it core.Event) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	i, ok := f.id.Find(it.Partition)
@@ -215,8 +214,8 @@ func (f *partitionStream) take(it core.Event) bool {
 	return true
 }
 
-// moved implements streamTracker.
-func (f *partitionStream) moved(p topology.Partition, next topology.Offset) {
+// Moved implements Tracker.
+func (f *partitionStream) Moved(p topology.Partition, next topology.Offset) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if i, ok := f.id.Find(p); ok {
@@ -224,76 +223,81 @@ func (f *partitionStream) moved(p topology.Partition, next topology.Offset) {
 	}
 }
 
-// appendID implements streamTracker.
-func (f *partitionStream) appendID(b []byte) []byte {
+// AppendID implements Tracker.
+func (f *partitionStream) AppendID(b []byte) []byte {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	b, f.scratch = f.id.Append(b, f.scratch)
 	return b
 }
 
-// streamPartitions serves a stream without a group.
-func (s *Streamer) streamPartitions(ctx context.Context, st *stream, q *core.StreamRequest) error {
-	places, err := s.startOffsets(ctx, &st.topic, q)
+// Stream implements core.Streams for a request without a group.
+func (s *Service) Stream(ctx context.Context, c core.Caller, q core.StreamRequest, sink core.StreamSink) error {
+	ctx = core.WithCaller(ctx, c)
+	st, err := s.OpenStream(c, &q, sink)
 	if err != nil {
 		return err
 	}
-	f := &partitionStream{st: st, all: q.AllPartitions, id: core.StreamPosition{Topic: core.TopicPrefix(st.topic.ID), Partitions: places}, running: map[topology.Ordinal]*sourceLoop{}, recheck: make(chan struct{}, 1)}
-	f.sources = make([]topology.Ordinal, len(places))
-	for i := range f.sources {
-		f.sources[i] = s.cluster.self()
+	defer st.ReleaseSlot()
+	positions, err := s.startOffsets(ctx, &st.Topic, &q)
+	if err != nil {
+		return err
 	}
-	st.tracker = f
-	s.metrics.streamEnded(st.run(ctx, f.loops))
+	f := &partitionStream{st: st, all: q.AllPartitions, id: core.StreamPosition{Topic: core.TopicPrefix(st.Topic.ID), Partitions: positions}, running: map[topology.Ordinal]*sourceLoop{}, recheck: make(chan struct{}, 1)}
+	f.sources = make([]topology.Ordinal, len(positions))
+	for i := range f.sources {
+		f.sources[i] = s.cluster.Self
+	}
+	st.CountEnd(st.Run(ctx, f, false, f.loops))
 	return nil
 }
 
 // startOffsets returns the first offset to read in each partition.
-func (s *Streamer) startOffsets(ctx context.Context, t *topology.Topic, q *core.StreamRequest) ([]core.PartitionPosition, error) {
-	places := make([]core.PartitionPosition, 0, len(q.Partitions))
+func (s *Service) startOffsets(ctx context.Context, t *topology.Topic, q *core.StreamRequest) ([]core.PartitionPosition, error) {
+	positions := make([]core.PartitionPosition, 0, len(q.Partitions))
 	var open []topology.Partition
 	for _, p := range q.Partitions {
 		if q.Resume != nil {
 			if i, ok := q.Resume.Find(p); ok {
-				places = append(places, q.Resume.Partitions[i])
+				positions = append(positions, q.Resume.Partitions[i])
 				continue
 			}
 			if q.AllPartitions && t.InitialPartitions != 0 && int(p) >= t.InitialPartitions { // added since
-				places = append(places, core.PartitionPosition{Partition: p})
+				positions = append(positions, core.PartitionPosition{Partition: p})
 				continue
 			}
 		}
 		open = append(open, p)
 	}
-	for until := s.cfg.Now().Add(streamOpenTimeout); ; {
+	for until := time.Now().Add(streamOpenTimeout); ; {
 		found, err := s.resolveOffsets(ctx, t, open, &q.Start)
 		if err == nil {
-			err = s.checkResumed(ctx, t, places)
+			err = s.checkResumed(ctx, t, positions)
 		}
 		if err == nil {
-			places = append(places, found...)
+			positions = append(positions, found...)
 			break
 		}
-		if !errors.Is(err, topology.ErrUnavailable) || s.cfg.Now().After(until) || !wait.Sleep(ctx, streamRetryDelay) {
+		if !errors.Is(err, topology.ErrUnavailable) || time.Now().After(until) || !wait.Sleep(ctx, StreamRetryDelay) {
 			return nil, fmt.Errorf("stream of %s: %w", t.Name, err)
 		}
 	}
-	slices.SortFunc(places, func(a, b core.PartitionPosition) int { return int(a.Partition) - int(b.Partition) })
-	return places, nil
+	slices.SortFunc(positions, func(a, b core.PartitionPosition) int { return int(a.Partition) - int(b.Partition) })
+	return positions, nil
 }
 
 // checkResumed fails while this broker would deliver records that were deleted without its knowledge.
-func (s *Streamer) checkResumed(ctx context.Context, t *topology.Topic, places []core.PartitionPosition) error {
-	for _, p := range places {
+func (s *Service) checkResumed(ctx context.Context, t *topology.Topic, positions []core.PartitionPosition) error {
+	for _, p := range positions {
 		log := t.Log(p.Partition)
-		if p.Next >= s.cfg.Logs.Info(log).HighWatermark {
+		if p.Next >= s.cluster.Logs.Info(log).HighWatermark {
 			continue
 		}
-		start, err := s.cluster.logStart(ctx, t, p.Partition)
+		start, err := s.cluster.LogStart(ctx, t, p.Partition)
 		if err != nil {
 			return err
 		}
-		if start > max(p.Next, s.cfg.Logs.Info(log).Start) {
+		if start > max(p.Next, s.cluster.Logs.Info(log).Start) {
 			return fmt.Errorf("%w: this broker has not applied the start of partition %d yet", topology.ErrUnavailable, p.Partition)
 		}
 	}
@@ -301,7 +305,7 @@ func (s *Streamer) checkResumed(ctx context.Context, t *topology.Topic, places [
 }
 
 // resolveOffsets resolves from at the source broker of each partition.
-func (s *Streamer) resolveOffsets(ctx context.Context, t *topology.Topic, list []topology.Partition, from *core.Start) ([]core.PartitionPosition, error) {
+func (s *Service) resolveOffsets(ctx context.Context, t *topology.Topic, list []topology.Partition, from *core.Start) ([]core.PartitionPosition, error) {
 	byPeer := map[topology.Ordinal][]topology.Partition{}
 	for _, p := range list {
 		o, err := s.sourceOf(t, p)
@@ -312,50 +316,48 @@ func (s *Streamer) resolveOffsets(ctx context.Context, t *topology.Topic, list [
 	}
 	var out []core.PartitionPosition
 	for o, part := range byPeer {
-		var places []core.PartitionPosition
+		var positions []core.PartitionPosition
 		var err error
-		if o == s.cluster.self() {
-			places, err = s.fetcher.ListOffsets(ctx, core.CallerFrom(ctx), *t, part, *from)
+		if o == s.cluster.Self {
+			positions, err = s.ListOffsets(ctx, core.CallerFrom(ctx), *t, part, *from)
 		} else {
-			call, cancel := context.WithTimeout(ctx, forwardGrace)
-			places, err = s.cfg.Cluster.Forwarder.ListOffsets(call, o, *t, part, *from)
+			call, cancel := context.WithTimeout(ctx, ForwardGrace)
+			positions, err = s.cfg.Forwarder.ListOffsets(call, o, *t, part, *from)
 			cancel()
 		}
 		if err != nil {
 			return nil, err
 		}
-		out = append(out, places...)
+		out = append(out, positions...)
 	}
 	return out, nil
 }
 
 // sourceOf returns the live leader of p, or else this broker if it has records of p.
-func (s *Streamer) sourceOf(t *topology.Topic, p topology.Partition) (topology.Ordinal, error) {
-	c := s.cfg.Cluster
-	leader, err := c.Leaders.Leader(t.PartitionToken(p))
-	if err == nil && (leader == c.Self || slices.Contains(c.Peers.Live(), leader)) {
+func (s *Service) sourceOf(t *topology.Topic, p topology.Partition) (topology.Ordinal, error) {
+	if leader, err := s.cluster.Leaders.Leader(t.PartitionToken(p)); err == nil && s.cluster.IsUp(leader) {
 		return leader, nil
 	}
-	if s.cfg.Logs.Info(t.Log(p)).End > 0 {
-		return c.Self, nil
+	if s.cluster.Logs.Info(t.Log(p)).End > 0 {
+		return s.cluster.Self, nil
 	}
 	return 0, fmt.Errorf("%w: partition %d of topic %q has no live leader", topology.ErrUnavailable, p, t.Name)
 }
 
 // FetchEvents implements core.Streams.
-func (s *Streamer) FetchEvents(ctx context.Context, c core.Caller, r core.EventsRequest, respond core.Responder[core.Payload]) error {
+func (s *Service) FetchEvents(ctx context.Context, c core.Caller, r core.EventsRequest, respond core.Responder[core.Payload]) error {
 	ctx = core.WithCaller(ctx, c)
-	r.Clamp(core.FetchLimits{Wait: streamWait, MaxBytes: streamBatch})
+	r.Clamp(core.FetchLimits{Wait: StreamWait, MaxBytes: StreamBatch})
 	t := &r.Topic
-	wake, stop := s.reader.WatchTopic(t.ID)
+	wake, stop := s.Reader.WatchTopic(t.ID)
 	defer stop()
-	over := time.NewTimer(r.Wait)
-	defer over.Stop()
+	timeout := time.NewTimer(r.Wait)
+	defer timeout.Stop()
 	for {
 		b, err := s.readLocal(ctx, t, r.Encoding, r.Partitions, r.MaxBytes, int(s.rotation.Add(1)))
 		if b != nil {
 			defer b.Release()
-			s.metrics.responded(respond(new(b.Payload())))
+			s.Responded(respond(new(b.Payload())))
 			return nil
 		}
 		if err != nil {
@@ -364,29 +366,29 @@ func (s *Streamer) FetchEvents(ctx context.Context, c core.Caller, r core.Events
 		select {
 		case <-wake:
 			continue
-		case <-over.C:
+		case <-timeout.C:
 		case <-core.CallerFrom(ctx).Draining:
 		case <-ctx.Done():
 		}
-		s.metrics.responded(respond(&core.Payload{}))
+		s.Responded(respond(&core.Payload{}))
 		return nil
 	}
 }
 
-// readLocal reads about maxBytes of events from places; turn rotates the first partition. The
+// readLocal reads about maxBytes of events from positions; turn rotates the first partition. The
 // response is nil if there are none; otherwise the caller must release it, even after an error.
-func (s *Streamer) readLocal(ctx context.Context, t *topology.Topic, e core.Encoding, places []core.PartitionPosition, maxBytes, turn int) (b *fetch.Response, err error) {
+func (s *Service) readLocal(ctx context.Context, t *topology.Topic, e core.Encoding, positions []core.PartitionPosition, maxBytes, turn int) (b *fetch.Response, err error) {
 	var ready []core.PartitionPosition
 	now := time.Now()
-	for i := range places {
-		p := places[(i+turn)%len(places)]
-		info := s.cfg.Logs.Info(t.Log(p.Partition))
+	for i := range positions {
+		p := positions[(i+turn)%len(positions)]
+		info := s.cluster.Logs.Info(t.Log(p.Partition))
 		if p.Next < info.HighWatermark {
-			if p.Next < s.reader.EstimateBounds(ctx, t.Log(p.Partition), info).Stable {
+			if p.Next < s.Reader.EstimateBounds(ctx, t.Log(p.Partition), info).Stable {
 				ready = append(ready, p)
 			}
-		} else if p.Next > info.End && s.cluster.holdsLease(t, p.Partition) {
-			if info, err := s.cluster.confirmedInfo(ctx, t, p.Partition, now); err == nil && p.Next > info.End {
+		} else if p.Next > info.End && s.cluster.HoldsLease(t, p.Partition) {
+			if info, err := s.cluster.ConfirmedInfo(ctx, t, p.Partition, now); err == nil && p.Next > info.End {
 				ready = append(ready, p)
 			}
 		}
@@ -394,5 +396,30 @@ func (s *Streamer) readLocal(ctx context.Context, t *topology.Topic, e core.Enco
 	if len(ready) == 0 {
 		return nil, nil
 	}
-	return s.reader.ReadEvents(ctx, t, e, ready, maxBytes, func(p topology.Partition) bool { return s.cluster.leads(*t, p) })
+	return s.Reader.ReadEvents(ctx, t, e, ready, maxBytes, func(p topology.Partition) bool { return s.cluster.Leads(*t, p) })
+}
+
+// addPartitions extends a stream of all partitions if the topic has grown.
+func (f *partitionStream) addPartitions() {
+	s := f.st.s
+	t, _ := s.cluster.Topics.ByID(f.st.Topic.ID)
+	if t.Partitions > s.cfg.Streams.Partitions {
+		f.st.Finish(EndError) // the reconnect is rejected with the limit
+		return
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for p := len(f.id.Partitions); p < t.Partitions; p++ {
+		f.id.Partitions = append(f.id.Partitions, core.PartitionPosition{Partition: topology.Partition(p)})
+		f.sources = append(f.sources, s.cluster.Self)
+		notify(f.running[s.cluster.Self].changed)
+	}
+}
+
+// notify signals c, which has capacity 1, without blocking.
+func notify(c chan struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
 }

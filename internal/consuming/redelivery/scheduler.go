@@ -1,22 +1,75 @@
-package consuming
+// Package redelivery acts on the pending retries of native consumer groups, which package offsets
+// stores. It reports the retries that become due, and dead-letters those that have reached their
+// group's delivery limit or that retention is about to delete.
+package redelivery
 
 import (
 	"context"
 	"sync"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
+	"github.com/rs/zerolog"
+
 	"github.com/skeinmq/skein/internal/base/wait"
+	"github.com/skeinmq/skein/internal/consuming/clusterview"
+	"github.com/skeinmq/skein/internal/consuming/deadletter"
+	"github.com/skeinmq/skein/internal/consuming/fetch"
+	"github.com/skeinmq/skein/internal/consuming/groupstate"
 	"github.com/skeinmq/skein/internal/consuming/offsets"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
-// redelivery wakes polls when retries become due, and dead-letters the exhausted ones.
-type redelivery struct {
-	*env
-	settings *settingsStore
-	feeds    *feedIndex
+// Config configures a Scheduler. All fields but DeadLetters, Logger and Registerer are required.
+type Config struct {
+	Cluster     *clusterview.View
+	Store       *offsets.Store
+	Reader      *fetch.Reader
+	Settings    *groupstate.Settings
+	DeadLetters deadletter.Writer        // if nil, dead letters stay pending
+	OnDue       func(offsets.RetryQueue) // wakes the consumers of a queue that has due retries
 
+	Now        func() time.Time
+	Logger     zerolog.Logger
+	Registerer prometheus.Registerer
+}
+
+// Scheduler wakes polls when retries become due, and dead-letters the exhausted ones. It is safe for
+// concurrent use.
+type Scheduler struct {
+	cfg               Config
 	leadershipChanged chan struct{}
+
+	written, cycles, dropped prometheus.Counter // documented in docs/metrics.md
+}
+
+// New returns a Scheduler. It starts no goroutines.
+func New(cfg Config) *Scheduler {
+	auto := promauto.With(cfg.Registerer)
+	counter := func(name, help string) prometheus.Counter {
+		return auto.NewCounter(prometheus.CounterOpts{Namespace: "skein", Name: name, Help: help})
+	}
+	auto.NewGaugeFunc(prometheus.GaugeOpts{
+		Namespace: "skein", Name: "group_retries", Help: "Records awaiting redelivery on the partitions that this broker leads.",
+	}, func() float64 { return float64(cfg.Store.PendingRetries()) })
+	auto.NewGaugeFunc(prometheus.GaugeOpts{
+		Namespace: "skein", Name: "dead_letters_stuck", Help: "Dead letters whose last write attempt failed, on the partitions that this broker leads.",
+	}, func() float64 { return float64(cfg.Store.StuckLetters()) })
+	return &Scheduler{
+		cfg: cfg, leadershipChanged: make(chan struct{}, 1),
+		written: counter("dead_letters_total", "Records written to dead-letter topics."),
+		cycles:  counter("dead_letter_cycles_total", "Dead letters diverted to the topic dlq-cycles because they would have returned to a topic they came from."),
+		dropped: counter("retries_dropped_total", "Pending retries dropped because the record was removed, is damaged, or cannot be represented in the poll's encoding."),
+	}
+}
+
+// LeadershipChanged schedules loading the retries of newly led partitions. It does not block.
+func (s *Scheduler) LeadershipChanged() {
+	select {
+	case s.leadershipChanged <- struct{}{}:
+	default:
+	}
 }
 
 // retryBatchWindow batches notifications for retries that become due at about the same time.
@@ -26,21 +79,22 @@ const retryBatchWindow = 5 * time.Millisecond
 // that members poll load first.
 const loadRetriesDelay = 5 * time.Second
 
-// run wakes polls when retries become due and starts dead-letter passes, until ctx ends.
-func (rv *redelivery) run(ctx context.Context) {
+// Run wakes polls when retries become due and starts dead-letter passes, until ctx ends.
+func (s *Scheduler) Run(ctx context.Context) {
 	var (
-		storing sync.WaitGroup
+		running sync.WaitGroup
 		passes  sync.Map // the RetryQueue with a dead-letter pass in progress
 		slots   = make(chan struct{}, deadLetterWidth)
 	)
-	defer storing.Wait()
+	defer running.Wait()
+	running.Go(func() { s.loadRetries(ctx) })
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for soon := true; ; {
 		select {
 		case <-ctx.Done():
 			return
-		case <-rv.store.RetriesChanged():
+		case <-s.cfg.Store.RetriesChanged():
 			if !soon {
 				soon = true
 				timer.Reset(retryBatchWindow)
@@ -49,22 +103,22 @@ func (rv *redelivery) run(ctx context.Context) {
 		case <-timer.C:
 		}
 		soon = false
-		now := rv.cfg.Now().UnixMilli()
-		due, next := rv.store.TakeDue(now)
+		now := s.cfg.Now().UnixMilli()
+		due, next := s.cfg.Store.TakeDue(now)
 		for _, w := range due {
-			rv.feeds.retriesDue(w)
-			if _, running := passes.Load(w); running || len(slots) == cap(slots) {
-				rv.store.Reschedule(w, now+deadLetterBusy.Milliseconds())
+			s.cfg.OnDue(w)
+			if _, busy := passes.Load(w); busy || len(slots) == cap(slots) {
+				s.cfg.Store.Reschedule(w, now+deadLetterBusy.Milliseconds())
 				continue
 			}
 			slots <- struct{}{}
 			passes.Store(w, nil)
-			storing.Go(func() {
-				delay := rv.writeDeadLetters(ctx, w)
+			running.Go(func() {
+				delay := s.writeDeadLetters(ctx, w)
 				passes.Delete(w)
 				<-slots
 				if delay > 0 {
-					rv.store.Reschedule(w, rv.cfg.Now().Add(delay).UnixMilli())
+					s.cfg.Store.Reschedule(w, s.cfg.Now().Add(delay).UnixMilli())
 				}
 			})
 		}
@@ -74,28 +128,28 @@ func (rv *redelivery) run(ctx context.Context) {
 
 // loadRetries loads the retries of the partitions that this broker leads, until ctx ends, so that
 // the dead letters of groups without members are also written.
-func (rv *redelivery) loadRetries(ctx context.Context) {
+func (s *Scheduler) loadRetries(ctx context.Context) {
 	for wait.Sleep(ctx, loadRetriesDelay) {
-		if err := rv.store.LoadRetries(ctx); err != nil && ctx.Err() == nil {
-			rv.log.Warn().Err(err).Msg("failed to load pending retries; will retry")
+		if err := s.cfg.Store.LoadRetries(ctx); err != nil && ctx.Err() == nil {
+			s.cfg.Logger.Warn().Err(err).Msg("failed to load pending retries; will retry")
 			continue
 		}
 		select {
-		case <-rv.leadershipChanged:
+		case <-s.leadershipChanged:
 		case <-ctx.Done():
 			return
 		}
 	}
 }
 
-// dropRetry forgets a retry whose record is gone.
-func (rv *redelivery) dropRetry(l *offsets.Log, group string, t *topology.Topic, r *offsets.Retry) {
-	rv.metrics.retryDropped()
-	rv.log.Warn().Str("group", group).Str("topic", t.Name).Int32("partition", int32(l.Source.Partition)).Int64("offset", int64(r.Offset)).
+// DropRetry forgets a retry whose record is gone.
+func (s *Scheduler) DropRetry(l *offsets.Log, group string, t *topology.Topic, r *offsets.Retry) {
+	s.dropped.Inc()
+	s.cfg.Logger.Warn().Str("group", group).Str("topic", t.Name).Int32("partition", int32(l.Source.Partition)).Int64("offset", int64(r.Offset)).
 		Msg("dropped pending retry: the record is no longer readable")
-	if r.Offset >= rv.cfg.Logs.Info(l.Source).HighWatermark { // the log lost its tail, so the offset will be reused
-		rv.store.SetRetry(l, group, r.Offset, nil)
+	if r.Offset >= s.cfg.Cluster.Logs.Info(l.Source).HighWatermark { // the log lost its tail, so the offset will be reused
+		s.cfg.Store.SetRetry(l, group, r.Offset, nil)
 		return
 	}
-	rv.store.SettleRetry(l, group, r)
+	s.cfg.Store.SettleRetry(l, group, r)
 }

@@ -9,13 +9,13 @@ import (
 
 	"github.com/google/uuid"
 
-	"github.com/skeinmq/skein/internal/consuming"
+	"github.com/skeinmq/skein/internal/consuming/read"
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/interbroker/call"
 )
 
-// Leases grants read leases on a leader and holds them on a follower. It implements consuming.Replicas.
+// Leases grants read leases on a leader and holds them on a follower. It implements read.Replicas.
 type Leases struct {
 	cfg    *Config
 	isr    *ISR
@@ -60,7 +60,7 @@ func (l *Leases) request(leader topology.Ordinal) (lease readLease) {
 }
 
 // View returns the view for one pass over the partitions of a fetch.
-func (l *Leases) View() consuming.ReplicaView { return &replicaView{Leases: l, since: l.cfg.Now()} }
+func (l *Leases) View() read.ReplicaView { return &replicaView{Leases: l, since: l.cfg.Now()} }
 
 type replicaView struct {
 	*Leases
@@ -70,15 +70,15 @@ type replicaView struct {
 
 var errNoReadLease = fmt.Errorf("%w: the leader has not confirmed that this follower is in sync", topology.ErrUnavailable)
 
-func (v *replicaView) Follow(t *topology.Topic, p topology.Partition) (consuming.Followed, error) {
+func (v *replicaView) Follow(t *topology.Topic, p topology.Partition) (read.Followed, error) {
 	log, at := t.Log(p), t.PartitionToken(p)
 	if !v.copies(at) {
-		return consuming.Followed{}, topology.ErrNotLeader
+		return read.Followed{}, topology.ErrNotLeader
 	}
 	route, _ := v.cfg.Ownership.Route(at)
 	id, decided, ok := v.cfg.Replication.Followed(log, t.Layout())
 	if !ok || id != route.Generation.ID() {
-		return consuming.Followed{}, errNoReadLease
+		return read.Followed{}, errNoReadLease
 	}
 	leader := route.Generation.Leader
 	held, ok := v.held.Load(leader)
@@ -87,9 +87,9 @@ func (v *replicaView) Follow(t *topology.Topic, p topology.Partition) (consuming
 	}
 	start, ok := held.(*heldLease).check(id, log, v.since, v.cfg.Now, func() readLease { return v.request(leader) })
 	if !ok {
-		return consuming.Followed{}, errNoReadLease
+		return read.Followed{}, errNoReadLease
 	}
-	return consuming.Followed{Version: id.Version, Start: max(start, decided.Start), Begin: decided.End}, nil
+	return read.Followed{Version: id.Version, Start: max(start, decided.Start), Begin: decided.End}, nil
 }
 
 func (v *replicaView) InZone(start token.Token, zone string) (topology.Ordinal, bool) {

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/skeinmq/skein/internal/consuming"
+	"github.com/skeinmq/skein/internal/consuming/clusterview"
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/interbroker/call"
@@ -35,7 +35,7 @@ func (l *Leadership) Serve(start token.Token) (topology.Version, error) {
 	v, err := l.cfg.Ownership.Lead(start)
 	if err == nil && !l.cfg.Replication.Lease(start) && !l.renewOwnLease(start) {
 		if l.cfg.Replication.LeaseRenewable(start) {
-			return v, consuming.ErrLeaseRenewing
+			return v, clusterview.ErrLeaseRenewing
 		}
 		err = fmt.Errorf("%w: no recent response from a quorum, or the previous leader's lease has not expired", topology.ErrUnavailable)
 	}

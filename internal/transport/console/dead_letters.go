@@ -8,16 +8,15 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/skeinmq/skein/internal/consuming/deadletter"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/search"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
-// dlqPrefix starts the headers of a dead letter. As in "broker groups dlq", a redelivery is marked
-// by a later record in the same partition, whose sent-back header has the letter's offset.
-const dlqPrefix = "skein-dlq-"
-
+// deadLetter describes a letter. As in "broker groups dlq", a redelivery is marked by a later record
+// in the same partition, whose sent-back header has the letter's offset.
 type deadLetter struct {
 	Origin                    topology.RedeliverRequest
 	Group, Reason, Deliveries string
@@ -31,7 +30,7 @@ func (l *deadLetter) OriginURL() string {
 
 func dlqHeader(rec *recordbatch.Record, name string) string {
 	for _, h := range slices.Backward(rec.Headers) {
-		if h.Key == dlqPrefix+name {
+		if h.Key == name {
 			return string(h.Value)
 		}
 	}
@@ -39,15 +38,15 @@ func dlqHeader(rec *recordbatch.Record, name string) string {
 }
 
 func parseDeadLetter(rec *recordbatch.Record) *deadLetter {
-	p, badPartition := strconv.ParseInt(dlqHeader(rec, "partition"), 10, 32)
-	offset, badOffset := strconv.ParseInt(dlqHeader(rec, "offset"), 10, 64)
+	p, badPartition := strconv.ParseInt(dlqHeader(rec, deadletter.HeaderPartition), 10, 32)
+	offset, badOffset := strconv.ParseInt(dlqHeader(rec, deadletter.HeaderOffset), 10, 64)
 	if badPartition != nil || badOffset != nil {
 		return nil
 	}
 	return &deadLetter{
-		Origin: topology.RedeliverRequest{Topic: dlqHeader(rec, "topic"), Partition: topology.Partition(p), Offset: topology.Offset(offset)},
-		Group:  dlqHeader(rec, "group"), Reason: dlqHeader(rec, "reason"), Deliveries: dlqHeader(rec, "deliveries"),
-		topicID: dlqHeader(rec, "topic-id"),
+		Origin: topology.RedeliverRequest{Topic: dlqHeader(rec, deadletter.HeaderTopic), Partition: topology.Partition(p), Offset: topology.Offset(offset)},
+		Group:  dlqHeader(rec, deadletter.HeaderGroup), Reason: dlqHeader(rec, deadletter.HeaderReason), Deliveries: dlqHeader(rec, deadletter.HeaderDeliveries),
+		topicID: dlqHeader(rec, deadletter.HeaderTopicID),
 	}
 }
 
@@ -80,7 +79,7 @@ func showDeadLetters(r *request) (any, error) {
 		return v, err
 	}
 	for i, row := range v.Rows { // the row itself shows what these headers say
-		v.Rows[i].Headers = slices.DeleteFunc(row.Headers, func(h header) bool { return strings.HasPrefix(h.Name, dlqPrefix) })
+		v.Rows[i].Headers = slices.DeleteFunc(row.Headers, func(h header) bool { return strings.HasPrefix(h.Name, deadletter.HeaderPrefix) })
 	}
 	return v, findRedelivered(s.reader, v.Rows)
 }
@@ -106,8 +105,8 @@ func findRedelivered(rd *reader, letters []record) error {
 			}
 			for _, rec := range res.records {
 				budget -= costOf(&rec)
-				offset, err := strconv.ParseInt(dlqHeader(&rec, "sent-back"), 10, 64)
-				if l := byOffset[topology.Offset(offset)]; err == nil && l != nil && dlqHeader(&rec, "group") == l.Group {
+				offset, err := strconv.ParseInt(dlqHeader(&rec, deadletter.HeaderSentBack), 10, 64)
+				if l := byOffset[topology.Offset(offset)]; err == nil && l != nil && dlqHeader(&rec, deadletter.HeaderGroup) == l.Group {
 					l.Redelivered = true
 				}
 			}
@@ -145,8 +144,8 @@ func redeliver(r *request) (string, error) {
 		return "", err
 	}
 	mark := recordbatch.Record{Timestamp: core.NoTimestamp, Headers: []recordbatch.RecordHeader{
-		{Key: dlqPrefix + "group", Value: []byte(l.Group)},
-		{Key: dlqPrefix + "sent-back", Value: strconv.AppendInt(nil, int64(rec.Offset), 10)},
+		{Key: deadletter.HeaderGroup, Value: []byte(l.Group)},
+		{Key: deadletter.HeaderSentBack, Value: strconv.AppendInt(nil, int64(rec.Offset), 10)},
 	}}
 	_, err = r.Broker.Appender.Append(r.ctx, r.Caller, &core.AppendRequest{
 		Topic: s.topic.Name, TopicID: s.topic.ID, Partition: p, HasPartition: true, Records: core.Records{mark},

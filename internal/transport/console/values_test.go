@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/skeinmq/skein/internal/consuming/deadletter"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/lag"
@@ -27,7 +28,7 @@ func TestLongHeadersAreShortened(t *testing.T) {
 	long := head + "é is split by the limit"
 	rec.Headers = []recordbatch.RecordHeader{{Key: long}}
 	for name, value := range map[string]string{"partition": "0", "offset": "0", "reason": long, "topic": long, "deliveries": long} {
-		rec.Headers = append(rec.Headers, recordbatch.RecordHeader{Key: dlqPrefix + name, Value: []byte(value)})
+		rec.Headers = append(rec.Headers, recordbatch.RecordHeader{Key: deadletter.HeaderPrefix + name, Value: []byte(value)})
 	}
 	r := newRecord("t", 0, &rec)
 	for i, got := range []string{r.Headers[0].Name, r.Letter.Reason, r.Letter.Origin.Topic, r.Letter.Deliveries} {

@@ -22,7 +22,7 @@ type PeerTransport interface {
 }
 
 // PeerClient proxies consumer operations to other brokers over the routes that API serves. It
-// implements consuming.Forwarder. Encoded records pass through unchanged.
+// implements consuming.Forwarder and read.Forwarder. Encoded records pass through unchanged.
 type PeerClient struct{ Transport PeerTransport }
 
 // Poll proxies a poll.

@@ -1,0 +1,54 @@
+// Package groupstate keeps the state of a native consumer group that outlives its members, apart from
+// its offsets: its Settings, the principal that it is charged to (Ledger), and its last activity
+// (IdleClock), by which the Expirer deletes it.
+package groupstate
+
+import (
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/rs/zerolog"
+
+	"github.com/skeinmq/skein/internal/base/fair"
+	"github.com/skeinmq/skein/internal/consuming/clusterview"
+	"github.com/skeinmq/skein/internal/consuming/offsets"
+)
+
+// Config configures a State. All fields but Retention, Logger and Registerer are required.
+type Config struct {
+	Cluster *clusterview.View
+	Store   *offsets.Store
+	KV      offsets.KV // keys begin with a/ or o/
+
+	Retention     time.Duration // how long a group without members is kept; 0 means forever
+	IdleTimeout   time.Duration // of a consumer's session
+	AppendTimeout time.Duration // for a peer to delete expired groups
+	MaxOffsets    int           // committed offsets of all groups on this broker
+	MaxRetries    int           // pending retries per group and partition
+
+	Now        func() time.Time
+	Logger     zerolog.Logger
+	Registerer prometheus.Registerer
+}
+
+// State holds the components, which are safe for concurrent use. The caller runs Settings, Ledger and
+// an Expirer.
+type State struct {
+	Settings *Settings
+	Ledger   *Ledger
+	Idle     *IdleClock
+}
+
+// New returns a State. It starts no goroutines.
+func New(cfg Config) *State {
+	ledger := &Ledger{
+		cfg:     &cfg,
+		Offsets: fair.NewPool("group_offsets", int64(cfg.MaxOffsets)),
+		Retries: fair.NewPool("retry_bytes", int64(max(cfg.MaxRetries, 1000))<<15), // 32 MiB by default
+		fullLog: cfg.Logger.Sample(&zerolog.BurstSampler{Burst: 3, Period: time.Minute}),
+		groups:  map[string]*groupAccount{}, holders: map[string]bool{}, unsaved: map[string]bool{},
+	}
+	ledger.Offsets.Register(cfg.Registerer)
+	ledger.Retries.Register(cfg.Registerer)
+	return &State{Settings: &Settings{cfg: &cfg, ledger: ledger}, Ledger: ledger, Idle: &IdleClock{cfg: &cfg, touched: map[string]struct{}{}}}
+}

@@ -1,0 +1,58 @@
+package read
+
+import (
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
+
+	"github.com/skeinmq/skein/internal/base/fair"
+)
+
+// metrics are documented in docs/metrics.md. They also work with a nil Registerer.
+type metrics struct {
+	records, recordBytes, responseBytes, damaged, events, eventBytes prometheus.Counter
+	streamsEnded                                                     *prometheus.CounterVec
+}
+
+func newMetrics(r prometheus.Registerer, s *Service) metrics {
+	auto := promauto.With(r)
+	counter := func(name, help string) prometheus.Counter {
+		return auto.NewCounter(prometheus.CounterOpts{Namespace: "skein", Subsystem: "consume", Name: name, Help: help})
+	}
+	gauge := func(name, help string, fn func() int64) {
+		auto.NewGaugeFunc(prometheus.GaugeOpts{Namespace: "skein", Subsystem: "consume", Name: name, Help: help}, func() float64 { return float64(fn()) })
+	}
+	local := s.Reader.Memory
+	local.Register(r, "read_bytes")
+	s.Proxied.Register(r, "proxied_read_bytes")
+	s.streams.Register(r)
+	fair.RegisterMetrics(r, "catch_up_reads", int64(cap(s.Reader.CatchUp)), func() int64 { return int64(len(s.Reader.CatchUp)) })
+	gauge("streams", "Open streams.", s.streams.Used)
+	gauge("answers_in_flight_bytes", "Bytes reserved for responses that are being built or written.",
+		func() int64 { return local.Used() + s.Proxied.Used() })
+	gauge("memory_queued_requests", "Polls, reads and streams that are waiting for response memory.",
+		func() int64 { return local.Queued() + s.Proxied.Queued() })
+	return metrics{
+		records:       counter("records_total", "Records delivered to groups, including redeliveries."),
+		recordBytes:   counter("record_bytes_total", "Bytes of records delivered to groups, before response encoding."),
+		responseBytes: counter("answer_bytes_total", "Body bytes of completely written poll and read responses."),
+		damaged:       counter("damaged_records_total", "Records skipped because they are damaged on disk, counted once for each group."),
+		events:        counter("stream_events_total", "Records sent in streams."),
+		eventBytes:    counter("stream_bytes_total", "Bytes sent in streams."),
+		streamsEnded: auto.NewCounterVec(prometheus.CounterOpts{
+			Namespace: "skein", Subsystem: "consume", Name: "streams_ended_total", Help: "Ended streams by reason: client, slow, draining, superseded, topic, error.",
+		}, []string{"why"}),
+	}
+}
+
+// Delivered counts records that were delivered, and their size before encoding.
+func (s *Service) Delivered(records, bytes int) {
+	s.metrics.records.Add(float64(records))
+	s.metrics.recordBytes.Add(float64(bytes))
+}
+
+// Responded counts the result of a core.Responder.
+func (s *Service) Responded(bytes int, err error) {
+	if err == nil {
+		s.metrics.responseBytes.Add(float64(bytes))
+	}
+}
