@@ -1,0 +1,85 @@
+package client
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"net/url"
+	"time"
+)
+
+// SeekTarget is the destination of [Consumer.Seek]. Create one with [ToEarliest], [ToLatest],
+// [ToOffset] or [ToTime].
+type SeekTarget struct {
+	to     string
+	offset int64
+	time   time.Time
+}
+
+// ToEarliest seeks to the oldest retained record.
+func ToEarliest() SeekTarget { return SeekTarget{to: "earliest"} }
+
+// ToLatest seeks to the end of each partition.
+func ToLatest() SeekTarget { return SeekTarget{to: "latest"} }
+
+// ToOffset seeks to the same offset in each partition.
+func ToOffset(offset int64) SeekTarget { return SeekTarget{to: "offset", offset: offset} }
+
+// ToTime seeks to the first records stored at or after t.
+func ToTime(t time.Time) SeekTarget { return SeekTarget{to: "time", time: t} }
+
+// Seek resets the group's committed offsets on the given partitions of topic, or on all of them if
+// none are given. This includes partitions assigned to other members. The offsets are stored when
+// Seek returns nil. This member discards its prefetched records, and records that any member
+// received before the seek can no longer be committed.
+func (k *Consumer) Seek(ctx context.Context, topic string, to SeekTarget, partitions ...int32) error {
+	if _, ok := k.topicName([]byte(topic)); !ok {
+		return invalid("Seek: the consumer is not subscribed to topic %q", topic)
+	}
+	if to.to == "" || to.offset < 0 {
+		return invalid("Seek: the target must be ToEarliest, ToLatest, ToTime or a non-negative ToOffset")
+	}
+	body := map[string]any{"topic": topic, "to": to.to, "force": true}
+	switch to.to {
+	case "offset":
+		body["offset"] = to.offset
+	case "time":
+		body["time"] = to.time.UTC().Format(time.RFC3339Nano)
+	}
+	if len(partitions) == 0 {
+		return k.seek(ctx, topic, -1, body)
+	}
+	for _, p := range partitions {
+		body["partition"] = p
+		if err := k.seek(ctx, topic, p, body); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// seek moves one partition, or all where it is -1.
+func (k *Consumer) seek(ctx context.Context, topic string, partition int32, body map[string]any) error {
+	b, _ := json.Marshal(body) // strings and numbers only
+	_, err := k.c.send(ctx, anySeed, &call{
+		method: http.MethodPost, path: "/v1/groups/" + url.PathEscape(k.cfg.Group) + "/seek",
+		header: http.Header{"Content-Type": {"application/json"}}, body: b,
+	})
+	if err != nil {
+		return fmt.Errorf("client: seek %s: %w", topic, err)
+	}
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.tick++
+	for tp, p := range k.places {
+		if tp.Topic == topic && (partition < 0 || tp.Partition == partition) {
+			p.void, p.handed, p.followed, p.committed, p.asked = k.tick, -1, -1, -1, nil
+			p.durability = durability{}
+		}
+	}
+	for _, s := range k.sources {
+		s.signal()
+	}
+	return nil
+}
