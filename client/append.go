@@ -14,35 +14,40 @@ import (
 	"unicode/utf8"
 )
 
-// OffsetConflict is the error of [Client.AppendAt] if the partition does not end at the expected
+// An OffsetConflict is returned by [Client.AppendAt] if the partition does not end at the expected
 // offset. It matches [ErrNotWritten].
 type OffsetConflict struct {
+	// Expected is the offset that was passed to AppendAt.
 	Expected int64
+
 	// End is the partition's next offset. Read up to it and append there, not after the last record:
 	// offsets such as those of transaction markers hold no record.
 	End int64
 }
 
+// Error returns a message with both offsets.
 func (e *OffsetConflict) Error() string {
 	return fmt.Sprintf("client: the partition ends at offset %d, not at %d", e.End, e.Expected)
 }
 
-// Is reports whether target is ErrNotWritten.
+// Is reports whether target is [ErrNotWritten].
 func (e *OffsetConflict) Is(target error) bool { return target == ErrNotWritten }
 
 // AppendAt writes all records to a partition if the first one gets the given offset, and otherwise
 // writes none and returns an [*OffsetConflict]. Of several writers at one offset, exactly one
-// succeeds. It returns the offset for the next call. The records' Topic and Partition are ignored.
+// succeeds. AppendAt returns the offset for the next call. The records' Topic and Partition are
+// ignored.
 //
-// It retries transient failures without duplicates until ctx ends, for at most Config.RequestTimeout.
-// The error then matches [ErrNotWritten] or [ErrOutcomeUnknown]. It needs feature level 4.
+// It retries transient failures without duplicates until ctx is done or [Config.RequestTimeout] has
+// passed. Every error matches [ErrNotWritten] or [ErrOutcomeUnknown]. The cluster must be at
+// feature level 4 or higher.
 func (c *Client) AppendAt(ctx context.Context, topic string, partition int32, offset int64, records ...Record) (next int64, err error) {
 	body, err := encodeAppend(topic, partition, offset, records)
 	if err != nil {
 		return 0, &notSentError{err}
 	}
 	request := &call{
-		method: http.MethodPost, path: "/v1/topic/" + url.PathEscape(topic) + "/messages", body: body, within: attemptTime, produce: true,
+		method: http.MethodPost, path: "/v1/topic/" + url.PathEscape(topic) + "/messages", body: body, timeout: attemptTimeout, produce: true,
 		query: url.Values{"partition": {strconv.Itoa(int(partition))}, "expectedOffset": {strconv.FormatInt(offset, 10)}},
 		header: http.Header{
 			"Content-Type": {"application/vnd.skein.records+json"}, "Accept": {"application/json"}, "Idempotency-Key": {rand.Text()},
@@ -51,11 +56,11 @@ func (c *Client) AppendAt(ctx context.Context, topic string, partition int32, of
 	ctx, cancel := context.WithTimeout(ctx, c.cfg.RequestTimeout)
 	defer cancel()
 	failure := &sendError{topic: topic, partition: partition, outcome: ErrNotWritten}
-	for pauses := (backoff{}); ; {
-		a, err := c.sendToLeader(ctx, topic, partition, request)
+	for retries := (backoff{}); ; {
+		res, err := c.sendToLeader(ctx, topic, partition, request)
 		if err == nil {
 			var receipts []struct{ Offset int64 }
-			if json.Unmarshal(a.body, &receipts) != nil || len(receipts) != len(records) || receipts[0].Offset != offset {
+			if json.Unmarshal(res.body, &receipts) != nil || len(receipts) != len(records) || receipts[0].Offset != offset {
 				failure.outcome, failure.err = ErrOutcomeUnknown, errors.New("the broker ignored expectedOffset; upgrade it")
 				return 0, failure
 			}
@@ -68,7 +73,7 @@ func (c *Client) AppendAt(ctx context.Context, topic string, partition int32, of
 		if failure.err = err; errors.Is(err, ErrOutcomeUnknown) {
 			failure.outcome = ErrOutcomeUnknown
 		}
-		if !errors.Is(err, ErrUnavailable) || pauses.wait(ctx, err) != nil {
+		if !errors.Is(err, ErrUnavailable) || retries.wait(ctx, err) != nil {
 			return 0, failure
 		}
 		c.refresh()
@@ -76,7 +81,7 @@ func (c *Client) AppendAt(ctx context.Context, topic string, partition int32, of
 }
 
 // sendToLeader sends a request for a partition to its leader, if that is known.
-func (c *Client) sendToLeader(ctx context.Context, topic string, partition int32, request *call) (*answer, error) {
+func (c *Client) sendToLeader(ctx context.Context, topic string, partition int32, request *call) (*response, error) {
 	to := anySeed
 	if t, err := c.topic(ctx, topic); errors.Is(err, ErrTopicChanged) {
 		return nil, err

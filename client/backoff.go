@@ -7,38 +7,38 @@ import (
 	"time"
 )
 
-// backoff is how long to wait before one more attempt: twice as long each time, between half of it and all of it, so that
-// many clients do not come back at once. The zero backoff starts at 20 ms and ends at 2 s.
+// backoff computes retry delays. The delay doubles after each failure, and is drawn from its upper
+// half so that clients do not retry in step. The zero value starts at 20 ms and is capped at 2 s.
 type backoff struct {
-	first, most time.Duration
-	failures    int
+	initial, limit time.Duration
+	failures       int
 }
 
 // next returns the delay before the next attempt. After a quota or rate limit it is at least Retry-After.
 func (b *backoff) next(err error) time.Duration {
-	first, most := b.first, b.most
+	first, limit := b.initial, b.limit
 	if first == 0 {
 		first = 20 * time.Millisecond
 	}
-	if most == 0 {
-		most = 2 * time.Second
+	if limit == 0 {
+		limit = 2 * time.Second
 	}
-	d := min(first<<min(b.failures, 20), most)
+	d := min(first<<min(b.failures, 20), limit)
 	b.failures++
 	d = d/2 + rand.N(d/2+1)
-	if asked := retryAfter(err); isStatus(err, http.StatusTooManyRequests) && reasonOf(err) != "busy" {
-		d += asked
-	} else if asked > 0 {
+	if requested := retryAfter(err); isStatus(err, http.StatusTooManyRequests) && reasonOf(err) != "busy" {
+		d += requested
+	} else if requested > 0 {
 		// A full buffer or a failover usually clears sooner than the whole seconds in the header.
-		d = max(d, min(asked, most)/4)
+		d = max(d, min(requested, limit)/4)
 	}
 	return d
 }
 
-// reset is told of a success.
+// reset returns to the initial delay after a success.
 func (b *backoff) reset() { b.failures = 0 }
 
-// wait pauses for next and returns early, with its error, when ctx ends.
+// wait sleeps for the next delay. It returns the context's error if ctx ends first.
 func (b *backoff) wait(ctx context.Context, err error) error { return pause(ctx, b.next(err)) }
 
 // pause waits for d or until ctx ends.

@@ -12,7 +12,7 @@ import (
 	"github.com/klauspost/compress/zstd"
 )
 
-// Positions in the header of a stored batch, its bounds and attributes: docs/internals/formats.md, "Chunk".
+// The field offsets, limits and attributes of a record batch. See docs/internals/formats.md.
 const (
 	atBaseOffset      = 0
 	atLength          = 8
@@ -27,34 +27,35 @@ const (
 	atProducerEpoch   = 51
 	atBaseSequence    = 53
 	atCount           = 57
-	batchHeader       = 61
+	batchHeaderSize   = 61
 
-	beforeLength = 12 // bytes that the length does not count
-	batchMagic   = 2
+	lengthPrefixSize = 12 // leading bytes that the length field does not count
+	batchMagic       = 2
 
-	maxBatch     = 64 << 20 // bytes of a batch, and of its records when unpacked
-	maxCount     = 1 << 20  // records
+	maxBatch     = 64 << 20 // bytes of a batch, and of its decompressed records
+	maxCount     = 1 << 20  // records per batch
 	minRecord    = 7        // bytes of an encoded record
-	minHeader    = 2        // bytes of an encoded header of a record
-	maxHeaders   = 1 << 20  // of all records of a batch
+	minHeader    = 2        // bytes of an encoded record header
+	maxHeaders   = 1 << 20  // record headers per batch
 	codecMask    = 7
 	codecNone    = 0
 	codecZstd    = 4
-	flagLogTime  = 1 << 3  // all records have the highest timestamp
-	flagStamped  = 1 << 13 // of the broker: the highest timestamp is none, but when the broker appended the batch
-	flagIdem     = 1 << 14 // of the broker
+	flagLogTime  = 1 << 3  // every record has the batch's maximum timestamp
+	flagStamped  = 1 << 13 // set by the broker: the maximum timestamp is the append time
+	flagIdem     = 1 << 14 // set by the broker
 	hiddenPrefix = "__skein."
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// errCorrupt means bytes that are no stored batch.
+// errCorrupt means that bytes are not a valid record batch.
 var errCorrupt = errors.New("client: corrupt batch")
 
-// decodeBatches calls fn with each record of the whole batches in b, in order, until fn fails; hidden headers of the broker
-// are left out. Topic, Partition and Deliveries are the caller's to set. The records and what they hold belong to the
-// receiver: they alias buffers of their batch, or b where it is not compressed. Memory is bounded by 64 MiB for each batch,
-// whatever it claims. Errors: of fn, or errCorrupt, also where b ends within a batch.
+// decodeBatches calls fn for each record in b, in order, and stops at fn's first error. It omits
+// the broker's hidden headers and does not set Topic, Partition or Deliveries. fn may keep the
+// records, which alias the decompressed batch, or b if the batch is not compressed. A batch expands
+// to at most 64 MiB, whatever its header claims. An invalid or truncated batch is reported as
+// errCorrupt.
 func decodeBatches(b []byte, fn func(*Record) error) error {
 	for len(b) > 0 {
 		records, size, err := decodeBatch(b)
@@ -71,7 +72,7 @@ func decodeBatches(b []byte, fn func(*Record) error) error {
 	return nil
 }
 
-// batchInfo is the header of a batch, as far as readers need it.
+// batchInfo holds the header fields that readers need.
 type batchInfo struct {
 	size       int // of the whole batch
 	base       int64
@@ -82,24 +83,24 @@ type batchInfo struct {
 	count      int
 }
 
-// parseBatch reads the header at the front of b, checks its bounds and the checksum of the batch.
+// parseBatch parses the header at the front of b, and verifies its limits and the batch's checksum.
 func parseBatch(b []byte) (batchInfo, error) {
-	h, err := parseHead(b)
+	h, err := parseHeader(b)
 	if err == nil && crc32.Checksum(b[atAttributes:h.size], castagnoli) != binary.BigEndian.Uint32(b[atCRC:]) {
 		err = fmt.Errorf("%w: checksum mismatch", errCorrupt)
 	}
 	return h, err
 }
 
-// parseHead is parseBatch without the checksum.
-func parseHead(b []byte) (batchInfo, error) {
-	if len(b) < batchHeader {
+// parseHeader is parseBatch without the checksum.
+func parseHeader(b []byte) (batchInfo, error) {
+	if len(b) < batchHeaderSize {
 		return batchInfo{}, fmt.Errorf("%w: truncated header of %d bytes", errCorrupt, len(b))
 	}
 	length := int32(binary.BigEndian.Uint32(b[atLength:]))
 	count := int32(binary.BigEndian.Uint32(b[atCount:]))
 	h := batchInfo{
-		size:       beforeLength + int(length),
+		size:       lengthPrefixSize + int(length),
 		base:       int64(binary.BigEndian.Uint64(b[atBaseOffset:])),
 		generation: binary.BigEndian.Uint32(b[atGeneration:]),
 		attributes: binary.BigEndian.Uint16(b[atAttributes:]),
@@ -110,7 +111,7 @@ func parseHead(b []byte) (batchInfo, error) {
 	switch {
 	case b[atMagic] != batchMagic:
 		return h, fmt.Errorf("%w: magic %d is not %d", errCorrupt, b[atMagic], batchMagic)
-	case length < batchHeader-beforeLength || h.size > maxBatch:
+	case length < batchHeaderSize-lengthPrefixSize || h.size > maxBatch:
 		return h, fmt.Errorf("%w: length %d", errCorrupt, length)
 	case h.size > len(b):
 		return h, fmt.Errorf("%w: truncated to %d of %d bytes", errCorrupt, len(b), h.size)
@@ -124,17 +125,17 @@ func parseHead(b []byte) (batchInfo, error) {
 	return h, nil
 }
 
-// decodeBatch reads the batch at the front of b, and tells how long it is.
+// decodeBatch returns the records and the size of the batch at the front of b.
 func decodeBatch(b []byte) ([]Record, int, error) {
 	h, err := parseBatch(b)
 	if err != nil {
 		return nil, 0, err
 	}
-	raw := b[batchHeader:h.size:h.size]
+	raw := b[batchHeaderSize:h.size:h.size]
 	switch codec := h.attributes & codecMask; codec {
 	case codecNone:
 	case codecZstd:
-		if raw, err = unpack(raw); err != nil {
+		if raw, err = decompress(raw); err != nil {
 			return nil, 0, err
 		}
 	default:
@@ -163,10 +164,10 @@ func decodeBatch(b []byte) ([]Record, int, error) {
 	return records, h.size, nil
 }
 
-// recordDecoder reads the records of one batch from what is left of its bytes.
+// recordDecoder decodes the records of one batch. b holds the remaining bytes.
 type recordDecoder struct {
 	b       []byte
-	headers int // of all records so far
+	headers int // total so far
 	last    []Header
 }
 
@@ -176,7 +177,7 @@ func (d *recordDecoder) record(r *Record, delta, baseTime int64) (ms int64, ok b
 	if !ok || size < minRecord-1 || size > int64(len(d.b)) {
 		return 0, false
 	}
-	b := d.b[1:size:size] // without the attributes, which mean nothing
+	b := d.b[1:size:size] // skip the unused attributes byte
 	d.b = d.b[size:]
 	ms, ok1 := varint(&b)
 	at, ok2 := varint(&b)
@@ -207,7 +208,7 @@ func (d *recordDecoder) readHeaders(b *[]byte, n int) ([]Header, bool) {
 			return nil, false
 		}
 		h := Header{Value: value}
-		if i < len(d.last) && d.last[i].Name == string(name) { // they mostly repeat
+		if i < len(d.last) && d.last[i].Name == string(name) { // names usually repeat; reuse the string
 			h.Name = d.last[i].Name
 		} else {
 			h.Name = string(name)
@@ -223,7 +224,7 @@ func (d *recordDecoder) readHeaders(b *[]byte, n int) ([]Header, bool) {
 	return headers, true
 }
 
-// varint takes a zigzag varint from the front of b.
+// varint consumes a zigzag varint from the front of b.
 func varint(b *[]byte) (int64, bool) {
 	if p := *b; len(p) > 0 && p[0] < 0x80 { // most are one byte
 		*b = p[1:]
@@ -237,7 +238,7 @@ func varint(b *[]byte) (int64, bool) {
 	return v, true
 }
 
-// varbytes takes a length and as many bytes from the front of b; nil for length -1.
+// varbytes consumes a length-prefixed byte string from the front of b. Length -1 yields nil.
 func varbytes(b *[]byte) ([]byte, bool) {
 	n, ok := varint(b)
 	if !ok || n < -1 || n > int64(len(*b)) {
@@ -251,7 +252,7 @@ func varbytes(b *[]byte) ([]byte, bool) {
 	return v, true
 }
 
-// appendRecord appends a record, the delta-th of its batch.
+// appendRecord appends the encoding of r, whose index in its batch is delta.
 func appendRecord(p []byte, r *Record, timestampDelta, delta int64) []byte {
 	size := 1 + varintLen(timestampDelta) + varintLen(delta) + varbytesLen(r.Key) + varbytesLen(r.Value) + varintLen(int64(len(r.Headers)))
 	for i := range r.Headers {
@@ -296,21 +297,21 @@ func appendVarbytes(p, b []byte) []byte {
 	return append(binary.AppendVarint(p, int64(len(b))), b...)
 }
 
-// batchMeta is what the header of a batch says of its records.
+// batchMeta holds the header fields that summarize a batch's records.
 type batchMeta struct {
 	count    int
 	baseTime int64
 	maxTime  int64
 }
 
-// batchSize is the size of the batch at the front of b, as its header says.
-func batchSize(b []byte) int { return beforeLength + int(binary.BigEndian.Uint32(b[atLength:])) }
+// batchSize returns the size that the header at the front of b declares.
+func batchSize(b []byte) int { return lengthPrefixSize + int(binary.BigEndian.Uint32(b[atLength:])) }
 
-// seal writes the header to the first batchHeader bytes of batch, which holds the records after it. It is of no producer and
-// has no checksum before it is signed.
-func seal(batch []byte, m batchMeta, codec uint16) {
+// writeHeader fills the first batchHeaderSize bytes of batch, except for the fields that
+// writeProducer sets.
+func writeHeader(batch []byte, m batchMeta, codec uint16) {
 	binary.BigEndian.PutUint64(batch[atBaseOffset:], 0)
-	binary.BigEndian.PutUint32(batch[atLength:], uint32(len(batch)-beforeLength))
+	binary.BigEndian.PutUint32(batch[atLength:], uint32(len(batch)-lengthPrefixSize))
 	binary.BigEndian.PutUint32(batch[atGeneration:], 0)
 	batch[atMagic] = batchMagic
 	binary.BigEndian.PutUint16(batch[atAttributes:], codec)
@@ -320,15 +321,17 @@ func seal(batch []byte, m batchMeta, codec uint16) {
 	binary.BigEndian.PutUint32(batch[atCount:], uint32(m.count))
 }
 
-// sign writes who made a batch and the sequence number of its first record, and the checksum anew.
-func sign(batch []byte, producer int64, epoch int16, sequence int32) {
+// writeProducer sets the producer ID, epoch and base sequence of a batch, and recomputes its
+// checksum.
+func writeProducer(batch []byte, producer int64, epoch int16, sequence int32) {
 	binary.BigEndian.PutUint64(batch[atProducerID:], uint64(producer))
 	binary.BigEndian.PutUint16(batch[atProducerEpoch:], uint16(epoch))
 	binary.BigEndian.PutUint32(batch[atBaseSequence:], uint32(sequence))
 	binary.BigEndian.PutUint32(batch[atCRC:], crc32.Checksum(batch[atAttributes:], castagnoli))
 }
 
-// zstdWindow is how far back the encoder looks. It comes before the level in the options: then blocks have 128 KiB.
+// zstdWindow is the encoder's window size. Its option must precede the level, so that blocks have
+// 128 KiB.
 const zstdWindow = 256 << 10
 
 var (
@@ -349,15 +352,15 @@ var (
 	}}
 )
 
-// pack appends src to dst as a zstd frame that tells its size.
-func pack(dst, src []byte) []byte {
+// compress appends src to dst as a zstd frame that declares its content size.
+func compress(dst, src []byte) []byte {
 	e := encoders.Get().(*zstd.Encoder)
 	defer encoders.Put(e)
 	return e.EncodeAll(src, dst)
 }
 
-// unpack returns the content of a zstd frame, at most maxBatch bytes.
-func unpack(src []byte) ([]byte, error) {
+// decompress returns the content of a zstd frame, at most maxBatch bytes.
+func decompress(src []byte) ([]byte, error) {
 	var h zstd.Header
 	if err := h.Decode(src); err != nil {
 		return nil, fmt.Errorf("%w: zstd: %w", errCorrupt, err)

@@ -7,8 +7,8 @@ import (
 )
 
 // sealed is a batch of some records, as a producer makes it.
-func sealed(records []Record, compress bool) []byte {
-	batch := make([]byte, batchHeader)
+func sealed(records []Record, compressed bool) []byte {
+	batch := make([]byte, batchHeaderSize)
 	var most int64
 	for i := range records {
 		ms := records[i].Timestamp.UnixMilli()
@@ -16,14 +16,14 @@ func sealed(records []Record, compress bool) []byte {
 		batch = appendRecord(batch, &records[i], ms-1700000000000, int64(i))
 	}
 	m := batchMeta{count: len(records), baseTime: 1700000000000, maxTime: most}
-	if !compress {
-		seal(batch, m, codecNone)
-		sign(batch, 7, 1, 42)
+	if !compressed {
+		writeHeader(batch, m, codecNone)
+		writeProducer(batch, 7, 1, 42)
 		return batch
 	}
-	packed := pack(make([]byte, batchHeader), batch[batchHeader:])
-	seal(packed, m, codecZstd)
-	sign(packed, 7, 1, 42)
+	packed := compress(make([]byte, batchHeaderSize), batch[batchHeaderSize:])
+	writeHeader(packed, m, codecZstd)
+	writeProducer(packed, 7, 1, 42)
 	return packed
 }
 
@@ -92,10 +92,10 @@ func FuzzDecodeBatches(f *testing.F) {
 	f.Add(sealed(someRecords(), true))
 	f.Add(one[:len(one)-1])
 	f.Fuzz(func(t *testing.T, b []byte) {
-		if len(b) >= batchHeader { // so that mutations get past the checksum
-			size := beforeLength + int(int32(uint32(b[atLength])<<24|uint32(b[atLength+1])<<16|uint32(b[atLength+2])<<8|uint32(b[atLength+3])))
-			if size >= batchHeader && size <= len(b) {
-				sign(b[:size], 1, 1, 1)
+		if len(b) >= batchHeaderSize { // so that mutations get past the checksum
+			size := lengthPrefixSize + int(int32(uint32(b[atLength])<<24|uint32(b[atLength+1])<<16|uint32(b[atLength+2])<<8|uint32(b[atLength+3])))
+			if size >= batchHeaderSize && size <= len(b) {
+				writeProducer(b[:size], 1, 1, 1)
 			}
 		}
 		records, err := decodeAll(b)

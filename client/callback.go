@@ -8,35 +8,37 @@ import (
 	"sync"
 )
 
-// callers are the goroutines that call back functions of the program, by their ids, and for whom. Some calls wait for callbacks: one
-// that comes from a callback would wait for itself, for ever, and is refused instead.
-type callers struct{ by sync.Map }
+// callbackRegistry tracks the goroutines that are running application callbacks. Calls such as
+// Flush wait for callbacks, so from a callback they would deadlock; they return an error instead.
+type callbackRegistry struct{ owners sync.Map }
 
-// enter notes that the goroutine calls back for whom, a *producerTopic or a *Consumer, until leave is called.
-func (c *callers) enter(whom any) (leave func()) {
-	id := goroutine()
-	before, nested := c.by.Swap(id, whom)
+// enter registers this goroutine as running the callbacks of owner, a *producerTopic or a
+// *Consumer, until leave is called.
+func (c *callbackRegistry) enter(owner any) (leave func()) {
+	id := goroutineID()
+	before, nested := c.owners.Swap(id, owner)
 	return func() {
-		if nested { // as OnLost within the Close of a consumer, which a callback of a send calls
-			c.by.Store(id, before)
+		if nested { // for example OnLost, when a send callback closes a consumer
+			c.owners.Store(id, before)
 			return
 		}
-		c.by.Delete(id)
+		c.owners.Delete(id)
 	}
 }
 
-// whom is for whom this goroutine calls back; nil: it does not.
-func (c *callers) whom() any {
-	whom, _ := c.by.Load(goroutine())
-	return whom
+// owner returns the owner of the callback that this goroutine is running, or nil.
+func (c *callbackRegistry) owner() any {
+	owner, _ := c.owners.Load(goroutineID())
+	return owner
 }
 
-func errWithin(what string) error {
-	return fmt.Errorf("client: %w %s: calling it from a callback would deadlock; use a separate goroutine", ErrInvalid, what)
+func errInCallback(op string) error {
+	return fmt.Errorf("client: %w %s: calling it from a callback would deadlock; use a separate goroutine", ErrInvalid, op)
 }
 
-// goroutine is the id of this goroutine, which the runtime tells in a stack trace only: "goroutine 18 [running]:".
-func goroutine() uint64 {
+// goroutineID returns the current goroutine's ID. The runtime exposes it only in a stack trace:
+// "goroutine 18 [running]:".
+func goroutineID() uint64 {
 	var b [64]byte
 	text, _, _ := bytes.Cut(bytes.TrimPrefix(b[:runtime.Stack(b[:], false)], []byte("goroutine ")), []byte(" "))
 	id, _ := strconv.ParseUint(string(text), 10, 64)

@@ -157,7 +157,7 @@ func TestErrorsOfSendsThatEnd(t *testing.T) {
 		awaitThat(t, "the producer has tried", func() bool {
 			p.mu.Lock()
 			defer p.mu.Unlock()
-			return p.topics["orders"] != nil && p.topics["orders"].trouble != nil
+			return p.topics["orders"] != nil && p.topics["orders"].lastErr != nil
 		})
 		cancel()
 		close(failed)

@@ -24,34 +24,36 @@ import (
 	"unicode/utf8"
 )
 
-// DefaultPort is used for servers that are given without a port.
+// DefaultPort is the port of a server in [Config.Servers] that has neither a port nor the scheme
+// https.
 const DefaultPort = 9250
 
 // Via selects how requests are routed to brokers.
 type Via int
 
 const (
-	// Direct connects to each partition's leader at the address advertised by GET /v1/brokers, and
-	// falls back to Config.Servers if that address is unreachable.
+	// Direct connects to each partition's leader at its advertised address, and falls back to
+	// [Config.Servers] if that address is unreachable or leads to another broker.
 	Direct Via = iota
-	// Through connects only to Config.Servers. Use it when the brokers are behind a proxy.
+	// Through connects only to [Config.Servers]. Use it when the brokers are behind a proxy.
 	Through
 )
 
-// Config configures a [Client]. Servers is required. Zero values select the defaults.
+// A Config configures a [Client]. Servers is required. The zero value of any other field selects
+// its default.
 type Config struct {
 	// Servers lists bootstrap brokers or proxies as "host", "host:port", "http://host:port" or
 	// "https://host:port". The default port is 9250, or 443 for https. One reachable server is
 	// enough; list several to start while some brokers are down.
 	Servers []string
-	// ClientID identifies this process in generated consumer IDs. The default combines the host
-	// name, the process ID and a random suffix.
+	// ClientID is the prefix of generated consumer IDs: at most 200 bytes of UTF-8 without control
+	// characters. The default combines the host name, the process ID and a random suffix.
 	ClientID string
-	// Via defaults to Direct. If any server is https, direct connections use TLS too, and brokers
-	// without TLS are reached through Servers.
+	// Via selects how requests reach the brokers. The default is Direct. If any server is https,
+	// direct connections use TLS too, and brokers without TLS are reached through Servers.
 	Via Via
 	// TLS configures connections to https servers and their brokers, including a client
-	// certificate. If nil, the system roots are used.
+	// certificate. It does not turn on TLS for other servers. If nil, the system roots are used.
 	TLS *tls.Config
 
 	// User and Password authenticate with HTTP Basic. Set at most one of User, Token and TokenFile.
@@ -60,20 +62,29 @@ type Config struct {
 	User, Password string
 	// Token is an API token or a JWT.
 	Token string
-	// TokenFile holds a token and is read for each request, so the token can be replaced at any
-	// time, as Kubernetes does with a projected service-account token.
+	// TokenFile names a file of at most 64 KiB that holds a token. It is read for each request, so
+	// the token can be replaced at any time, as Kubernetes does with a projected service-account
+	// token. While the file is unreadable or empty, the previous token is used.
 	TokenFile string
 
-	DialTimeout    time.Duration // default 3s
-	RequestTimeout time.Duration // per request, excluding the wait of a long poll; default 30s
-	MaxAnswerBytes int64         // maximum response size; default 64 MiB
+	// DialTimeout limits the time to connect, and separately the TLS handshake. The default is 3
+	// seconds.
+	DialTimeout time.Duration
 
-	// Proxy selects a proxy for each request, as in [http.Transport]. The default is no proxy; use
-	// [http.ProxyFromEnvironment] to honor the environment variables.
+	// RequestTimeout limits each request, excluding the wait of a long poll. It also limits a whole
+	// call of Transact or AppendAt, including its retries. The default is 30 seconds.
+	RequestTimeout time.Duration
+
+	// MaxAnswerBytes limits the size of a response. A larger one fails with ErrTooLarge. The default
+	// is 64 MiB.
+	MaxAnswerBytes int64
+
+	// Proxy selects a proxy for each request, as in http.Transport. The default is no proxy; use
+	// http.ProxyFromEnvironment to honor the environment variables.
 	Proxy func(*http.Request) (*url.URL, error)
 
-	// Logger receives retries and warnings. If it is nil they are discarded, except that a
-	// re-created topic is reported to slog.Default.
+	// Logger receives retries, broker warnings and reports of lost records that were skipped. If it
+	// is nil they are discarded, except that a re-created topic is reported to slog.Default.
 	Logger *slog.Logger
 
 	// ClusterID is the UUID of the only cluster that the client may use; see ErrClusterMismatch.
@@ -85,35 +96,36 @@ type Config struct {
 	PinTopics bool
 }
 
-// Client holds the connections and metadata for one cluster. Create one per process and share it
-// among producers and consumers. It is safe for concurrent use.
+// A Client holds the connections and metadata for one cluster. Create one per process with [New],
+// and share it among producers and consumers. A Client is safe for concurrent use by multiple
+// goroutines.
 type Client struct {
 	cfg       Config
 	log       *slog.Logger
 	transport *http.Transport
-	// producing is the connection pool for produce requests. A broker moves a connection off its
-	// fast path at the first request of another kind.
-	producing *http.Transport
-	creds     credentials
-	meta      metadata
-	links     links
-	identity  identity
-	tasks     tasks
-	callers   callers
+	// produceTransport is the connection pool for produce requests. A broker moves a connection off
+	// its fast path at the first request of another kind.
+	produceTransport *http.Transport
+	creds            credentials
+	meta             metadata
+	endpoints        endpoints
+	identity         identity
+	tasks            tasks
+	callbacks        callbackRegistry
 
 	mu        sync.Mutex
-	consumers map[*Consumer]struct{} // under mu: those that are not closed
+	consumers map[*Consumer]struct{} // open consumers; guarded by mu
 }
 
-// New returns a client without connecting; use [Client.Ping] to check connectivity. Configuration
-// errors wrap [ErrInvalid].
+// New returns a client for the given configuration. It does not connect; use [Client.Ping] to check
+// connectivity. An error matches [ErrInvalid].
 func New(cfg Config) (*Client, error) {
 	seeds, err := parseServers(cfg.Servers)
 	if err != nil {
 		return nil, err
 	}
 	if cfg.ClientID == "" {
-		cfg.ClientID = madeUpID()
+		cfg.ClientID = generateClientID()
 	}
 	if err := checkName("ClientID", cfg.ClientID, 200); err != nil {
 		return nil, err
@@ -137,30 +149,33 @@ func New(cfg Config) (*Client, error) {
 	if err := c.creds.init(cfg, seeds); err != nil {
 		return nil, err
 	}
-	c.transport, c.producing = newTransport(cfg), newTransport(cfg)
+	c.transport, c.produceTransport = newTransport(cfg), newTransport(cfg)
 	c.tasks.init()
 	c.meta.init()
 	c.identity = identity{cluster: cfg.ClusterID, foreign: map[string]string{}, topics: map[string]string{}}
-	c.links.init(seeds, mathrand.IntN(len(seeds)))
+	c.endpoints.init(seeds, mathrand.IntN(len(seeds)))
 	return c, nil
 }
 
-// Close stops background work and closes all connections. Open consumers get up to 3 seconds to
-// close. Pending sends fail with [ErrClosed], so close producers first.
+// Close closes the client's consumers, stops its background work and closes its connections.
+// Consumers get up to 3 seconds to commit and leave their groups; their errors are only logged.
+// Close does not wait for pending sends, which fail with [ErrClosed], so close producers first.
 //
-// Close may be called more than once. From a callback, it returns an error and closes nothing.
+// Close may be called more than once. It returns an error only when called from a callback: the
+// error matches [ErrInvalid], and nothing is closed.
 func (c *Client) Close() error {
-	if c.callers.whom() != nil {
-		return errWithin("Client.Close")
+	if c.callbacks.owner() != nil {
+		return errInCallback("Client.Close")
 	}
 	c.closeConsumers()
 	c.tasks.stop()
 	c.transport.CloseIdleConnections()
-	c.producing.CloseIdleConnections()
+	c.produceTransport.CloseIdleConnections()
 	return nil
 }
 
-// closeConsumers has members leave their groups: others do not wait for the brokers to notice.
+// closeConsumers closes all consumers, so that their groups rebalance without waiting for a session
+// timeout.
 func (c *Client) closeConsumers() {
 	c.mu.Lock()
 	list := slices.Collect(maps.Keys(c.consumers))
@@ -178,8 +193,9 @@ func (c *Client) closeConsumers() {
 	wg.Wait()
 }
 
-// Ping tries each server once and returns nil as soon as one is ready. Otherwise the error explains
-// why none was.
+// Ping returns nil as soon as one broker reports that it is ready. It makes one attempt per server,
+// and per broker that the client has already reached directly. If all fail, the error joins their
+// failures.
 func (c *Client) Ping(ctx context.Context) error {
 	var failed []error
 	for range c.candidates() {
@@ -195,12 +211,12 @@ func (c *Client) Ping(ctx context.Context) error {
 	return errors.Join(failed...)
 }
 
-// overTLS begins the addresses that are reached so. All others are host:port.
-const overTLS = "https://"
+// httpsPrefix marks the addresses that use TLS. All others are plain host:port.
+const httpsPrefix = "https://"
 
-func isTLS(addr string) bool { return strings.HasPrefix(addr, overTLS) }
+func isTLS(addr string) bool { return strings.HasPrefix(addr, httpsPrefix) }
 
-// parseServers are the addresses, each as host:port, with overTLS in front where it is to be so.
+// parseServers normalizes each server to host:port, with httpsPrefix if it uses TLS.
 func parseServers(servers []string) ([]string, error) {
 	if len(servers) == 0 {
 		return nil, invalid(`Servers: at least one "host" or "host:port" is required`)
@@ -215,7 +231,7 @@ func parseServers(servers []string) ([]string, error) {
 			switch strings.ToLower(scheme) {
 			case "http":
 			case "https":
-				prefix, port = overTLS, "443"
+				prefix, port = httpsPrefix, "443"
 			default:
 				return nil, invalid("Servers: %q: the scheme must be http or https", s)
 			}
@@ -238,15 +254,16 @@ func parseServers(servers []string) ([]string, error) {
 	return seeds, nil
 }
 
-// checkName refuses what brokers refuse as the name of a consumer or a group.
-func checkName(field, name string, most int) error {
-	if name == "" || len(name) > most || !utf8.ValidString(name) || strings.ContainsFunc(name, func(r rune) bool { return r < 0x20 || r == 0x7f }) {
-		return invalid("%s: %q; must be 1 to %d bytes of UTF-8 without control characters", field, name, most)
+// checkName validates a consumer ID or group name as brokers do.
+func checkName(field, name string, limit int) error {
+	if name == "" || len(name) > limit || !utf8.ValidString(name) ||
+		strings.ContainsFunc(name, func(r rune) bool { return r < 0x20 || r == 0x7f }) {
+		return invalid("%s: %q; must be 1 to %d bytes of UTF-8 without control characters", field, name, limit)
 	}
 	return nil
 }
 
-// checkTopic refuses what can be no topic.
+// checkTopic validates a topic name as brokers do.
 func checkTopic(name string) error {
 	const allowed = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-"
 	if name == "" || len(name) > 249 || name == "." || name == ".." || strings.Trim(name, allowed) != "" {
@@ -255,8 +272,8 @@ func checkTopic(name string) error {
 	return nil
 }
 
-// madeUpID is an id that no other process has.
-func madeUpID() string {
+// generateClientID returns an ID that is unique to this process.
+func generateClientID() string {
 	host, err := os.Hostname()
 	if err != nil || host == "" {
 		host = "client"
@@ -275,36 +292,37 @@ func madeUpID() string {
 	return fmt.Sprintf("%s-%d-%s", host, os.Getpid(), hex.EncodeToString(random[:]))
 }
 
-// tasks are the goroutines of a client. They end with it.
+// tasks owns the background goroutines of a client.
 type tasks struct {
-	life context.Context // ends with Close
-	end  context.CancelFunc
+	ctx    context.Context // canceled by Close
+	cancel context.CancelFunc
 
 	mu     sync.Mutex
-	closed bool           // under mu: nothing starts any more
-	wg     sync.WaitGroup // Add under mu
+	closed bool           // no new task may start; guarded by mu
+	wg     sync.WaitGroup // Add is called with mu held
 }
 
-func (t *tasks) init() { t.life, t.end = context.WithCancel(context.Background()) }
+func (t *tasks) init() { t.ctx, t.cancel = context.WithCancel(context.Background()) }
 
-// start runs f until it ends; f ends soon after its context does. It reports false once the client is closed.
+// start runs f in a goroutine, or reports false if the client is closed. f must return soon after
+// its context ends.
 func (t *tasks) start(f func(ctx context.Context)) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.closed {
 		return false
 	}
-	t.wg.Go(func() { f(t.life) })
+	t.wg.Go(func() { f(t.ctx) })
 	return true
 }
 
-// stop ends all and waits for it.
+// stop cancels all tasks and waits for them.
 func (t *tasks) stop() {
 	t.mu.Lock()
 	t.closed = true
 	t.mu.Unlock()
-	t.end()
+	t.cancel()
 	t.wg.Wait()
 }
 
-func (t *tasks) ended() bool { return t.life.Err() != nil }
+func (t *tasks) stopped() bool { return t.ctx.Err() != nil }

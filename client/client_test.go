@@ -207,10 +207,10 @@ func TestAnAddressThatBecomesAnotherBrokers(t *testing.T) {
 	go func() { _ = other.Serve(l) }()
 	defer func() { _ = other.Close() }()
 	grow := func() { // as if half a minute had passed
-		c.links.mu.Lock()
-		defer c.links.mu.Unlock()
-		for _, k := range c.links.byKey {
-			k.seen = k.seen.Add(-linkAge)
+		c.endpoints.mu.Lock()
+		defer c.endpoints.mu.Unlock()
+		for _, k := range c.endpoints.byKey {
+			k.probed = k.probed.Add(-reprobeInterval)
 		}
 	}
 	grow()
@@ -291,7 +291,7 @@ func TestRefreshesAreFew(t *testing.T) {
 	f.mu.Lock()
 	n := f.requests["GET /v1/brokers"]
 	f.mu.Unlock()
-	if most := 2 + int(time.Since(start)/metaPause); n < 2 || n > most {
+	if most := 2 + int(time.Since(start)/minRefreshInterval); n < 2 || n > most {
 		t.Errorf("%d look-ups in %s", n, time.Since(start))
 	}
 }
@@ -426,7 +426,7 @@ func FuzzAnswers(f *testing.F) {
 	f.Add([]byte(`{"length":1,"names":["a"],"ordinals":[0],"clientPort":9250,"self":0}`))
 	f.Add([]byte(`{"name":"a","id":"x","partitions":3,"logs":[{"partition":2,"leader":1},{"partition":-1,"leader":null}]}`))
 	f.Add([]byte(`[{"partition":0,"offset":7,"records":2,"generation":1,"duplicate":true}]`))
-	l := &lane{p: &Producer{c: &Client{}}, topic: &producerTopic{name: "a"}}
+	l := &partitionQueue{p: &Producer{c: &Client{}}, topic: &producerTopic{name: "a"}}
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if set, err := parseBrokers(b, false); err == nil && len(set.ordinals) != len(set.names) {
 			t.Errorf("%+v", set)
@@ -434,10 +434,10 @@ func FuzzAnswers(f *testing.F) {
 		if topic, err := parseTopic("a", b); err == nil && len(topic.leaders) != topic.partitions {
 			t.Errorf("%+v", topic)
 		}
-		pt := &part{lane: l, batches: []*batch{{count: 2}}}
+		pt := &part{queue: l, batches: []*batch{{count: 2}}}
 		if err := readReceipts(b, []*part{pt}); err == nil && len(pt.receipts) != 1 {
 			t.Errorf("%+v", pt.receipts)
 		}
-		_ = refusal(&http.Response{StatusCode: 400, Header: http.Header{"Content-Type": {"application/problem+json"}}}, b)
+		_ = parseError(&http.Response{StatusCode: 400, Header: http.Header{"Content-Type": {"application/problem+json"}}}, b)
 	})
 }

@@ -19,52 +19,67 @@ import (
 type Start int
 
 const (
-	Latest   Start = iota // only new records
-	Earliest              // the oldest retained record
+	Latest   Start = iota // start at the end, and receive only new records
+	Earliest              // start at the oldest retained record
 )
 
 // CommitMode selects how a consumer commits offsets.
 type CommitMode int
 
 const (
-	// AutoCommit treats records as processed when the application asks for more, by continuing the
-	// iteration or calling Poll again. They are committed shortly afterwards, at the latest by
-	// Close. The records returned last are not committed, because the application may have stopped
-	// after failing on them. Call Commit before Close to avoid their redelivery.
+	// AutoCommit treats a record as processed when the application asks for the next one, by
+	// continuing the iteration or calling Poll again. Processed records are committed within a few
+	// seconds, and by Close. The records returned last are not committed, because the application
+	// may have stopped after failing on them. Call Commit before Close to avoid their redelivery.
 	AutoCommit CommitMode = iota
-	// ManualCommit commits only when the application calls Commit.
+	// ManualCommit commits only when the application calls [Consumer.Commit]. Use it to process
+	// records in parallel.
 	ManualCommit
 )
 
-// ConsumerConfig configures a [Consumer]. Group and Topics are required. Zero values select the
-// defaults.
+// A ConsumerConfig configures a [Consumer]. Group and Topics are required. The zero value of any
+// other field selects its default.
 type ConsumerConfig struct {
-	Group  string   // members of a group share its partitions and committed offsets
-	Topics []string // a missing topic is consumed once it is created
+	// Group names the consumer group, whose members share partitions and committed offsets.
+	Group string
+
+	// Topics lists 1 to 1000 topics. A missing topic is consumed once it is created.
+	Topics []string
+
 	// ID identifies the member and must be unique among live consumers of all groups. A member that
 	// rejoins promptly with the same ID keeps its partitions. The default is Config.ClientID with a
 	// random suffix.
-	ID      string
-	StartAt Start
-	Commit  CommitMode
+	ID string
 
-	MaxWait  time.Duration // how long Poll and each fetch wait for records; default 10s, max 30s
-	MaxBytes int           // stored bytes per response; default 2 MiB, the brokers' default limit
+	// StartAt applies to partitions on which the group has no committed offset. The default is
+	// Latest.
+	StartAt Start
+
+	// Commit selects when offsets are committed. The default is AutoCommit.
+	Commit CommitMode
+
+	// MaxWait is how long Poll, and each background fetch, waits for records. The default is 10
+	// seconds and the maximum 30 seconds.
+	MaxWait time.Duration
+
+	// MaxBytes limits the stored bytes per response, and must not exceed Config.MaxAnswerBytes.
+	// The default is 2 MiB, which is also the brokers' default limit.
+	MaxBytes int
 
 	// MaxIdle limits the processing time between requests for records. A member that exceeds it
 	// leaves the group, so that its partitions are reassigned, and rejoins on its next request. The
-	// default is 5m.
+	// default is 5 minutes.
 	MaxIdle time.Duration
 
 	// SessionTimeout is how long brokers wait for an unresponsive member, such as a killed process,
 	// before reassigning its partitions. The client keeps the session alive in the background, even
-	// during slow processing. The default is 45s and the minimum 30s. Brokers cap it at their
-	// consumer-idle-timeout (2 minutes by default).
+	// during slow processing. The default is 45 seconds and the minimum 30 seconds. Brokers cap
+	// it at their consumer-idle-timeout (2 minutes by default).
 	SessionTimeout time.Duration
 
-	// OnAssigned and OnLost report partitions that this member gains and loses, including on Close.
-	// Do not commit in OnLost: the next owner may already have started. The callbacks run one at a
-	// time and must not block or close the consumer.
+	// OnAssigned and OnLost, if not nil, are called with the partitions that this member gains and
+	// loses, including on Close. Do not commit in OnLost: the next owner may already have started.
+	// The callbacks run one at a time and must not block or close the consumer.
 	OnAssigned func([]TopicPartition)
 	OnLost     func([]TopicPartition)
 }
@@ -74,17 +89,17 @@ const (
 	defaultMaxIdle = 5 * time.Minute
 
 	defaultSessionTimeout = 45 * time.Second
-	leastSessionTimeout   = 30 * time.Second
-	mostMaxWait           = 30 * time.Second
-	mostTopics            = 1000
+	minSessionTimeout     = 30 * time.Second
+	maxWaitLimit          = 30 * time.Second
+	maxTopics             = 1000
 )
 
 func (cfg *ConsumerConfig) check(c *Client) error {
 	if err := checkName("Group", cfg.Group, 255); err != nil {
 		return err
 	}
-	if len(cfg.Topics) == 0 || len(cfg.Topics) > mostTopics {
-		return invalid("Topics: got %d; must list 1 to %d topics", len(cfg.Topics), mostTopics)
+	if len(cfg.Topics) == 0 || len(cfg.Topics) > maxTopics {
+		return invalid("Topics: got %d; must list 1 to %d topics", len(cfg.Topics), maxTopics)
 	}
 	for _, t := range cfg.Topics {
 		if err := checkTopic(t); err != nil {
@@ -105,8 +120,8 @@ func (cfg *ConsumerConfig) check(c *Client) error {
 	if cfg.Commit != AutoCommit && cfg.Commit != ManualCommit {
 		return invalid("Commit: %d; must be AutoCommit or ManualCommit", cfg.Commit)
 	}
-	if cfg.MaxWait < 0 || cfg.MaxWait > mostMaxWait || cfg.MaxBytes < 0 {
-		return invalid("MaxWait: %v, MaxBytes: %d; neither may be negative, and MaxWait must be at most %v", cfg.MaxWait, cfg.MaxBytes, mostMaxWait)
+	if cfg.MaxWait < 0 || cfg.MaxWait > maxWaitLimit || cfg.MaxBytes < 0 {
+		return invalid("MaxWait: %v, MaxBytes: %d; neither may be negative, and MaxWait must be at most %v", cfg.MaxWait, cfg.MaxBytes, maxWaitLimit)
 	}
 	if int64(cfg.MaxBytes) > c.cfg.MaxAnswerBytes {
 		return invalid("MaxBytes: %d; Config.MaxAnswerBytes allows at most %d", cfg.MaxBytes, c.cfg.MaxAnswerBytes)
@@ -115,8 +130,8 @@ func (cfg *ConsumerConfig) check(c *Client) error {
 		return invalid("MaxIdle: %v; must be positive, or 0 for the default", cfg.MaxIdle)
 	}
 	cfg.MaxWait = cmp.Or(cfg.MaxWait, defaultMaxWait)
-	if cfg.SessionTimeout != 0 && cfg.SessionTimeout < leastSessionTimeout {
-		return invalid("SessionTimeout: %v; must be at least %v, or 0 for the default", cfg.SessionTimeout, leastSessionTimeout)
+	if cfg.SessionTimeout != 0 && cfg.SessionTimeout < minSessionTimeout {
+		return invalid("SessionTimeout: %v; must be at least %v, or 0 for the default", cfg.SessionTimeout, minSessionTimeout)
 	}
 	cfg.MaxIdle = cmp.Or(cfg.MaxIdle, defaultMaxIdle)
 	cfg.SessionTimeout = cmp.Or(cfg.SessionTimeout, defaultSessionTimeout)
@@ -126,74 +141,78 @@ func (cfg *ConsumerConfig) check(c *Client) error {
 	return nil
 }
 
-// Consumer is a member of a consumer group. It delivers the records of its assigned partitions at
-// least once. Offsets are committed only for records returned to the application, and a departing
-// member's uncommitted records go to another member. Each partition is delivered in order, and
-// redelivery restarts at the committed offset.
+// A Consumer is a member of a consumer group. Create one with [Client.Consumer], and release it
+// with [Consumer.Close].
+//
+// It delivers the records of its assigned partitions at least once. Offsets are committed only for
+// records returned to the application, and a departing member's uncommitted records go to another
+// member. Each partition is delivered in order, except for nacked records, and redelivery restarts
+// at the committed offset.
 //
 // Only one goroutine at a time may receive records with [Consumer.Records] or [Consumer.Poll]; a
-// concurrent call fails. The other methods are safe for concurrent use.
+// concurrent call fails with [ErrInvalid]. The other methods are safe for concurrent use.
 type Consumer struct {
-	c    *Client
-	cfg  ConsumerConfig
-	log  *slog.Logger
-	feed chan *chunk   // from the sources, each in its order
-	read chan struct{} // gets an element when an answer was handed on to the end
-	ends chan struct{} // closed with the consumer, or when it has failed for good
-	// rebalance asks for a look at the assignment, at that broker.
-	rebalance chan target
-	stop      context.CancelFunc
-	stopped   chan struct{} // closed when all that was started has ended
-	leaving   chan struct{} // holds an element while a Close says goodbye
-	left      atomic.Bool   // one says it, or has; set with a place in leaving
-	begun     time.Time
-	heard     atomic.Int64  // when a broker answered a poll last, ns since begun
-	looking   atomic.Bool   // topics are looked up in the background
-	sawDamage atomic.Bool   // an unverified batch was damaged, so brokers must verify what they send
-	back      chan struct{} // gets an element when a member that is away is to come back
+	c       *Client
+	cfg     ConsumerConfig
+	log     *slog.Logger
+	feed    chan *fetchedBatch // decoded batches, in order for each source
+	decoded chan struct{}      // signaled when a response has been fed completely
+	done    chan struct{}      // closed by Close or by a permanent failure
+	// rebalance requests a lookup of the assignment at the given broker.
+	rebalance    chan target
+	stop         context.CancelFunc
+	stopped      chan struct{} // closed when all goroutines have returned
+	leaveLock    chan struct{} // a mutex, held while Close leaves the group
+	left         atomic.Bool   // Close has begun to leave; set with leaveLock held
+	started      time.Time
+	lastResponse atomic.Int64  // time of the last poll response, in ns since started
+	lookingUp    atomic.Bool   // a background topic lookup is running
+	sawDamage    atomic.Bool   // an unverified batch was damaged, so brokers must verify what they send
+	rejoin       chan struct{} // signaled when an idle member should rejoin
 
-	mu      sync.Mutex
-	places  map[TopicPartition]*place
-	sources map[target]*source
-	cur     *chunk   // being handed out
-	given   []*chunk // handed out to the end, and no call has followed
-	owned   []TopicPartition
-	tick    uint64    // numbers the polls
-	reading int       // answers that are not handed on to the end
-	failure error     // why ends is closed; ErrClosed for Close
-	taking  bool      // a call waits for records, or is about to return some
-	took    time.Time // when the last one returned
-	away    bool      // it has left the group, or is about to, since nobody calls
+	mu          sync.Mutex
+	partitions  map[TopicPartition]*partitionState
+	sources     map[target]*source
+	cur         *fetchedBatch   // the batch whose records are being returned
+	returned    []*fetchedBatch // fully returned, but not yet marked as processed
+	owned       []TopicPartition
+	pollSeq     uint64    // sequence number of the latest poll
+	decoding    int       // responses that have not been fed completely
+	failure     error     // why done is closed; ErrClosed after Close
+	receiving   bool      // a Records or Poll call is in progress
+	lastReceive time.Time // when the last such call returned
+	idle        bool      // MaxIdle was exceeded, so the member has left or is leaving
 }
 
-// place is where a consumer stands on a partition. Its fields are under Consumer.mu.
-type place struct {
+// partitionState is a consumer's progress on one partition. Consumer.mu guards its fields.
+type partitionState struct {
 	TopicPartition
 	durability
-	giver     *giver    // whose records are delivered; what another one has left is dropped
-	from      *held     // the answer that was handed out last, of this place
-	handed    int64     // records below were handed out
-	followed  int64     // and another call came after them
-	committed int64     // as far as is known; -1 when it is not
-	asked     *position // the highest that a commit asked for since the records were delivered; nil: none
-	void      uint64    // records of polls before this tick are not delivered any more
-	corrupt   int       // failures to read what is stored at corruptAt, in a row
-	corruptAt int64
-	turn      chan struct{} // not under mu: holds an element while a commit is under way, see inTurn
+	origin         *origin          // the broker whose records are delivered; those of others are dropped
+	response       *pendingResponse // the response from which records were last returned
+	returned       int64            // records below this offset were returned
+	processed      int64            // records below this offset were followed by another call
+	committed      int64            // the last known committed offset, or -1
+	requested      *commitTarget    // the highest commit requested since the last rewind, or nil
+	minPollSeq     uint64           // records from earlier polls are dropped
+	decodeFailures int              // consecutive failures to decode the batch at corruptAt
+	corruptAt      int64
+	commitLock     chan struct{} // a mutex, held during a commit; see withCommitLocks
 }
 
-// Consumer returns a group member that registers and fetches in the background, retrying
-// unreachable brokers. Errors wrap [ErrInvalid] for a bad configuration, or [ErrClosed].
+// Consumer returns a new member of a consumer group. The member registers and fetches in the
+// background and retries unreachable brokers, so a broker's rejection is reported by
+// [Consumer.Records] or [Consumer.Poll]. An error matches [ErrInvalid] or [ErrClosed].
 func (c *Client) Consumer(cfg ConsumerConfig) (*Consumer, error) {
 	if err := cfg.check(c); err != nil {
 		return nil, err
 	}
 	k := &Consumer{
 		c: c, cfg: cfg, log: c.log.With("group", cfg.Group, "consumer", cfg.ID),
-		feed: make(chan *chunk), read: make(chan struct{}, 1), ends: make(chan struct{}), rebalance: make(chan target, 1),
-		stopped: make(chan struct{}), leaving: make(chan struct{}, 1),
-		begun: time.Now(), took: time.Now(), back: make(chan struct{}, 1),
-		places: map[TopicPartition]*place{}, sources: map[target]*source{},
+		feed: make(chan *fetchedBatch), decoded: make(chan struct{}, 1), done: make(chan struct{}), rebalance: make(chan target, 1),
+		stopped: make(chan struct{}), leaveLock: make(chan struct{}, 1),
+		started: time.Now(), lastReceive: time.Now(), rejoin: make(chan struct{}, 1),
+		partitions: map[TopicPartition]*partitionState{}, sources: map[target]*source{},
 	}
 	started := make(chan context.CancelFunc, 1)
 	if !c.tasks.start(func(ctx context.Context) {
@@ -202,7 +221,7 @@ func (c *Client) Consumer(cfg ConsumerConfig) (*Consumer, error) {
 		defer cancel()
 		started <- cancel
 		k.run(ctx)
-		k.fail(fmt.Errorf("client: consumer: %w", ErrClosed)) // with the client
+		k.fail(fmt.Errorf("client: consumer: %w", ErrClosed)) // the client was closed
 	}) {
 		return nil, fmt.Errorf("client: consumer: %w", ErrClosed)
 	}
@@ -213,30 +232,31 @@ func (c *Client) Consumer(cfg ConsumerConfig) (*Consumer, error) {
 	return k, nil
 }
 
-// ID returns the member ID.
+// ID returns the member's ID: [ConsumerConfig.ID], or the generated default.
 func (k *Consumer) ID() string { return k.cfg.ID }
 
-// Assignment returns the member's last known partitions in sorted order. It returns nil before the
-// first response from a broker.
+// Assignment returns the member's last known partitions, sorted by topic and partition. It returns
+// nil before the first assignment is known and after the member has left its group.
 func (k *Consumer) Assignment() []TopicPartition {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return slices.Clone(k.owned)
 }
 
-// closeGrace is how long Close takes though its context has ended.
+// closeGrace is the time that Close allows itself if its context is already done.
 const closeGrace = 3 * time.Second
 
 // Close leaves the group. With [AutoCommit] it first durably commits the processed records.
 // Uncommitted records are redelivered to the next owner of their partition. An error means that
-// some offsets may not be committed; the consumer is closed regardless. If ctx is already done, for
-// example because it ended the iteration, Close allows itself 3 seconds.
+// some offsets may not be committed, or that the member stays in the group until its session times
+// out; it delivers no more records regardless. If ctx is already done, for example because it ended
+// the iteration, Close allows itself 3 seconds.
 //
-// Later calls return nil once the first has finished. From OnAssigned or OnLost, Close returns
-// [ErrInvalid] and closes nothing.
+// Later calls return nil once the first has finished. From OnAssigned or OnLost, Close returns an
+// error that matches [ErrInvalid] and closes nothing.
 func (k *Consumer) Close(ctx context.Context) error {
-	if k.c.callers.whom() == k {
-		return errWithin("Consumer.Close")
+	if k.c.callbacks.owner() == k {
+		return errInCallback("Consumer.Close")
 	}
 	if ctx.Err() != nil {
 		var cancel context.CancelFunc
@@ -251,18 +271,18 @@ func (k *Consumer) Close(ctx context.Context) error {
 		return fmt.Errorf("client: close consumer: %w", ctx.Err())
 	}
 	select {
-	case k.leaving <- struct{}{}:
+	case k.leaveLock <- struct{}{}:
 	case <-ctx.Done():
 		return fmt.Errorf("client: close consumer: %w", ctx.Err())
 	}
-	err := k.sayGoodbye(ctx)
-	<-k.leaving
+	err := k.commitAndLeave(ctx)
+	<-k.leaveLock
 	k.loseAll()
 	return err
 }
 
-// sayGoodbye commits and leaves the group, once. The caller has a place in leaving.
-func (k *Consumer) sayGoodbye(ctx context.Context) error {
+// commitAndLeave commits and leaves the group on its first call. The caller holds leaveLock.
+func (k *Consumer) commitAndLeave(ctx context.Context) error {
 	if k.left.Swap(true) {
 		return nil
 	}
@@ -274,12 +294,12 @@ func (k *Consumer) sayGoodbye(ctx context.Context) error {
 		k.mu.Lock()
 		owed := k.processedProgress()
 		k.mu.Unlock()
-		failed = k.settleCommit(owed, k.commitFollowed(ctx, nil))
+		failed = k.settleCommit(owed, k.commitProcessed(ctx, nil))
 	}
 	return errors.Join(failed, k.goodbye(ctx))
 }
 
-// fail ends the taking of records with err, unless it has ended before.
+// fail stops the delivery of records with err. It reports false if delivery had already stopped.
 func (k *Consumer) fail(err error) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -287,22 +307,24 @@ func (k *Consumer) fail(err error) bool {
 		return false
 	}
 	k.failure = err
-	close(k.ends)
+	close(k.done)
 	return true
 }
 
-// place is that of a partition; topic is one of the configuration. The caller holds mu.
-func (k *Consumer) place(topic string, partition int32) *place {
+// stateOf returns the state of a partition, creating it if needed. topic must be one of cfg.Topics.
+// The caller holds mu.
+func (k *Consumer) stateOf(topic string, partition int32) *partitionState {
 	at := TopicPartition{topic, partition}
-	p := k.places[at]
+	p := k.partitions[at]
 	if p == nil {
-		p = &place{TopicPartition: at, handed: -1, followed: -1, committed: -1, turn: make(chan struct{}, 1)}
-		k.places[at] = p
+		p = &partitionState{TopicPartition: at, returned: -1, processed: -1, committed: -1, commitLock: make(chan struct{}, 1)}
+		k.partitions[at] = p
 	}
 	return p
 }
 
-// topicName is the name as a string of the configuration, so that none is made for each answer.
+// topicName returns the element of cfg.Topics that equals name, which saves an allocation per
+// response.
 func (k *Consumer) topicName(name []byte) (string, bool) {
 	i, ok := slices.BinarySearchFunc(k.cfg.Topics, name, func(t string, name []byte) int { return strings.Compare(t, string(name)) })
 	if !ok {

@@ -12,27 +12,27 @@ import (
 	"time"
 )
 
-// position is where a commit moves the group to on a partition, or one record that was delivered again.
-type position struct {
-	place  *place
-	from   *held // the answer that it is in; positions in it say nothing of later ones
-	offset int64
-	retry  *span // nil for a position
+// commitTarget is an offset to commit on a partition, or one redelivered record to settle.
+type commitTarget struct {
+	partition *partitionState
+	response  *pendingResponse // the response that delivered it
+	offset    int64
+	retry     *span // the redelivered record; nil for an offset
 }
 
-func (p *position) progress() progress {
+func (p *commitTarget) progress() progress {
 	if p.retry != nil {
 		return p.retry.progress()
 	}
-	return progress{place: p.place}
+	return progress{partition: p.partition}
 }
 
-// isOpen tells whether there is anything to commit. The caller holds Consumer.mu.
-func (p *position) isOpen() bool {
+// isPending reports whether p still needs a commit. The caller holds Consumer.mu.
+func (p *commitTarget) isPending() bool {
 	if p.retry != nil {
 		return p.retry.state != retryCommitted
 	}
-	return p.offset > p.place.committed
+	return p.offset > p.partition.committed
 }
 
 // Commit commits each given record and all earlier records of its partition. With no records, it
@@ -42,86 +42,92 @@ func (p *position) isOpen() bool {
 //
 // If a partition has been reassigned or has changed leader, its records are redelivered and the
 // error matches [ErrNotWritten]. Other partitions are still committed. The failure is reported
-// once: a later Commit with no records covers only the records returned since. After
-// [ErrUnavailable] or a context error, a retry still covers the earlier records.
+// once: a later Commit with no records covers only the records returned since.
+//
+// Commit retries transient failures for about 10 seconds. After [ErrUnavailable] or a context
+// error, another call still covers the earlier records.
 func (k *Consumer) Commit(ctx context.Context, records ...*Record) error {
 	k.mu.Lock()
 	var err error
-	var list []position
+	var list []commitTarget
 	var owed map[progress]int64
 	if len(records) == 0 {
-		list, owed = k.handed(retryHanded), k.owedProgress()
+		list, owed = k.targets(retryReturned), k.owedProgress()
 	} else {
-		list, err = k.positionsOf(records)
+		list, err = k.targetsOf(records)
 		owed = make(map[progress]int64, len(list))
 		for _, p := range list {
 			owed[p.progress()] = p.offset
 		}
 	}
 	k.mu.Unlock()
-	return k.sinceClosed("commit", errors.Join(err, k.settleCommit(owed, k.commitEach(ctx, list))))
+	return k.explainClosed("commit", errors.Join(err, k.settleCommit(owed, k.commitEach(ctx, list))))
 }
 
-// sinceClosed is what err of a call means when Close has left the group: brokers say only that they do not know the consumer.
-func (k *Consumer) sinceClosed(what string, err error) error {
+// explainClosed rewrites the error of a call that came after Close left the group. Brokers report
+// only that the consumer is unknown.
+func (k *Consumer) explainClosed(op string, err error) error {
 	if isStatus(err, http.StatusConflict) && k.left.Load() {
-		return fmt.Errorf("client: %s: %w: the consumer left its group, so the records will be redelivered: %w", what, ErrClosed, ErrNotWritten)
+		return fmt.Errorf("client: %s: %w: the consumer left its group, so the records will be redelivered: %w", op, ErrClosed, ErrNotWritten)
 	}
 	return err
 }
 
-// positionsOf are the positions after records. The caller holds mu.
-func (k *Consumer) positionsOf(records []*Record) (list []position, err error) {
-	most := map[*place]int64{}
+// targetsOf returns the targets that commit the given records. The caller holds mu.
+func (k *Consumer) targetsOf(records []*Record) (list []commitTarget, err error) {
+	limit := map[*partitionState]int64{}
 	for _, r := range records {
 		if r == nil {
 			return nil, invalid("Commit: a record is nil")
 		}
-		p := k.places[TopicPartition{r.Topic, r.Partition}]
+		p := k.partitions[TopicPartition{r.Topic, r.Partition}]
 		if r.Deliveries > 1 {
-			if h, sp := k.answerWith(r); h != nil {
-				list = append(list, position{sp.place, h, sp.next, sp})
+			if resp, sp := k.responseWith(r); resp != nil {
+				list = append(list, commitTarget{sp.partition, resp, sp.next, sp})
 				continue
 			}
-		} else if p != nil && p.giver != nil && r.Offset < p.handed {
-			most[p] = max(most[p], r.Offset+1)
+		} else if p != nil && p.origin != nil && r.Offset < p.returned {
+			limit[p] = max(limit[p], r.Offset+1)
 			continue
 		}
-		err = errors.Join(err, fmt.Errorf("client: commit of %s/%d@%d: the consumer no longer holds the record, so it will be redelivered: %w", r.Topic, r.Partition, r.Offset, ErrNotWritten))
+		err = errors.Join(err, fmt.Errorf("client: commit of %s/%d@%d: the consumer no longer holds the record, so it will be redelivered: %w",
+			r.Topic, r.Partition, r.Offset, ErrNotWritten))
 	}
-	for p, offset := range most {
-		list = append(list, position{p, p.from, offset, nil})
+	for p, offset := range limit {
+		list = append(list, commitTarget{p, p.response, offset, nil})
 	}
-	for _, again := range k.retries(retryHanded) {
-		if again.offset <= most[again.place] {
+	for _, again := range k.retryTargets(retryReturned) {
+		if again.offset <= limit[again.partition] {
 			list = append(list, again)
 		}
 	}
 	return list, err
 }
 
-// handed are the positions after all that was handed out, or that was followed by another call too. The caller holds mu.
-func (k *Consumer) handed(state retryState) (list []position) {
-	for _, p := range k.places {
-		offset := p.handed
-		if state == retryFollowed {
-			offset = p.followed
+// targets returns the targets that commit all returned records, or with retryProcessed all
+// processed ones. The caller holds mu.
+func (k *Consumer) targets(state retryState) (list []commitTarget) {
+	for _, p := range k.partitions {
+		offset := p.returned
+		if state == retryProcessed {
+			offset = p.processed
 		}
-		if p.giver != nil && p.from != nil && offset > 0 {
-			list = append(list, position{p, p.from, offset, nil})
+		if p.origin != nil && p.response != nil && offset > 0 {
+			list = append(list, commitTarget{p, p.response, offset, nil})
 		}
 	}
-	return append(list, k.retries(state)...)
+	return append(list, k.retryTargets(state)...)
 }
 
-// retries are the records that came again and have come so far. The caller holds mu.
-func (k *Consumer) retries(state retryState) (list []position) {
+// retryTargets returns the redelivered records that have reached the given state. The caller holds
+// mu.
+func (k *Consumer) retryTargets(state retryState) (list []commitTarget) {
 	for _, s := range k.sources {
-		for _, g := range s.givers {
-			for _, h := range g.held {
-				for i := range h.spans {
-					if sp := &h.spans[i]; sp.retry && sp.state >= state && sp.place.giver == g {
-						list = append(list, position{sp.place, h, sp.next, sp})
+		for _, o := range s.origins {
+			for _, resp := range o.pending {
+				for i := range resp.spans {
+					if sp := &resp.spans[i]; sp.retry && sp.state >= state && sp.partition.origin == o {
+						list = append(list, commitTarget{sp.partition, resp, sp.next, sp})
 					}
 				}
 			}
@@ -130,73 +136,79 @@ func (k *Consumer) retries(state retryState) (list []position) {
 	return list
 }
 
-// commitFollowed commits all that is consumed of what a source holds, durably; nil: all sources.
-func (k *Consumer) commitFollowed(ctx context.Context, s *source) error {
+// commitProcessed durably commits the processed records of s, or of all sources if s is nil.
+func (k *Consumer) commitProcessed(ctx context.Context, s *source) error {
 	k.mu.Lock()
-	list := slices.DeleteFunc(k.handed(retryFollowed), func(p position) bool { return s != nil && p.place.giver.src != s })
+	list := slices.DeleteFunc(k.targets(retryProcessed), func(p commitTarget) bool { return s != nil && p.partition.origin.src != s })
 	k.mu.Unlock()
 	return k.commitEach(ctx, list)
 }
 
-// commitOld commits what is consumed of answers that came some time ago: who takes long over an answer does not begin again with
-// its first record after a crash.
+// commitOld commits the processed records of responses older than autoCommitInterval, so that a
+// slow consumer does not repeat a whole response after a crash.
 func (k *Consumer) commitOld(ctx context.Context) {
 	k.mu.Lock()
-	list := k.handed(retryFollowed)
+	list := k.targets(retryProcessed)
 	k.mu.Unlock()
-	err := k.inTurn(ctx, list, func(until time.Time) error {
+	err := k.withCommitLocks(ctx, list, func(until time.Time) error {
 		k.mu.Lock()
-		byGiver := byGiver(slices.DeleteFunc(list, func(p position) bool {
-			return time.Since(p.from.since) < autoCommit || p.place.giver == nil || !slices.Contains(p.place.giver.held, p.from) // taken back, or committed by a poll
+		groups := byOrigin(slices.DeleteFunc(list, func(p commitTarget) bool {
+			// A response that is no longer pending was revoked, or committed by a poll.
+			return time.Since(p.response.received) < autoCommitInterval || p.partition.origin == nil ||
+				!slices.Contains(p.partition.origin.pending, p.response)
 		}))
 		k.mu.Unlock()
-		return k.commitAll(ctx, byGiver, until)
+		return k.commitAll(ctx, groups, until)
 	})
 	if err = errors.Join(err, k.confirmOld(ctx)); err != nil && ctx.Err() == nil {
 		k.log.Debug("failed to commit processed records; will retry", "error", err)
 	}
 }
 
-// autoCommit is how old an answer is of which the first part is committed, before all of it is consumed.
-const autoCommit = 5 * time.Second
+// autoCommitInterval is the age at which the processed part of a response is committed.
+const autoCommitInterval = 5 * time.Second
 
-// byGiver are the positions that are to be committed, by who has to. The caller holds Consumer.mu.
-func byGiver(list []position) map[*giver][]position {
-	m := map[*giver][]position{}
+// byOrigin groups the pending targets by the broker that must commit them. The caller holds
+// Consumer.mu.
+func byOrigin(list []commitTarget) map[*origin][]commitTarget {
+	m := map[*origin][]commitTarget{}
 	for _, p := range list {
-		if p.isOpen() && p.place.giver != nil {
-			m[p.place.giver] = append(m[p.place.giver], p)
+		if p.isPending() && p.partition.origin != nil {
+			m[p.partition.origin] = append(m[p.partition.origin], p)
 		}
 	}
 	return m
 }
 
-// commitEach commits positions, at each broker what that gave, and waits for what polls have committed before.
-func (k *Consumer) commitEach(ctx context.Context, list []position) error {
-	return k.inTurn(ctx, list, func(until time.Time) error { return k.commitNow(ctx, list, until) })
+// commitEach commits each target at the broker that delivered it, and waits until the offsets that
+// polls have acknowledged are durable.
+func (k *Consumer) commitEach(ctx context.Context, list []commitTarget) error {
+	return k.withCommitLocks(ctx, list, func(until time.Time) error { return k.commitLocked(ctx, list, until) })
 }
 
-// inTurn calls commit once no other commit of the partitions in list is under way. Brokers refuse a position below the one they
-// have, so of two that overtake each other on the way one would fail, and its records would come again. What is asked for meanwhile
-// goes with the next one, see newest. commit is told until when to try, which counts from now.
-func (k *Consumer) inTurn(ctx context.Context, list []position, commit func(until time.Time) error) error {
-	until := time.Now().Add(commitTries)
-	places := make([]*place, len(list))
+// withCommitLocks calls commit once no other commit of the partitions in list is in flight. Brokers
+// reject an offset below the committed one, so if two commits overtook each other, one would fail
+// and its records would be redelivered. Commits that wait are merged into the next request; see
+// newest. commit receives its retry deadline, which includes the wait.
+func (k *Consumer) withCommitLocks(ctx context.Context, list []commitTarget, commit func(until time.Time) error) error {
+	until := time.Now().Add(commitRetryTimeout)
+	partitions := make([]*partitionState, len(list))
 	k.mu.Lock()
 	for i, p := range list {
-		places[i] = p.place
-		if p.retry == nil && (p.place.asked == nil || p.place.asked.offset < p.offset) {
-			p.place.asked = &p
+		partitions[i] = p.partition
+		if p.retry == nil && (p.partition.requested == nil || p.partition.requested.offset < p.offset) {
+			p.partition.requested = &p
 		}
 	}
 	k.mu.Unlock()
-	slices.SortFunc(places, func(a, b *place) int { return compareTP(a.TopicPartition, b.TopicPartition) }) // so that no two wait for each other
-	timeout := time.NewTimer(commitTries)
+	// A fixed lock order prevents deadlock.
+	slices.SortFunc(partitions, func(a, b *partitionState) int { return compareTP(a.TopicPartition, b.TopicPartition) })
+	timeout := time.NewTimer(commitRetryTimeout)
 	defer timeout.Stop()
-	for _, p := range slices.Compact(places) {
+	for _, p := range slices.Compact(partitions) {
 		select {
-		case p.turn <- struct{}{}:
-			defer func() { <-p.turn }()
+		case p.commitLock <- struct{}{}:
+			defer func() { <-p.commitLock }()
 		case <-timeout.C:
 			return fmt.Errorf("client: commit of %s/%d: %w: earlier commits are still in flight", p.Topic, p.Partition, ErrUnavailable)
 		case <-ctx.Done():
@@ -206,96 +218,99 @@ func (k *Consumer) inTurn(ctx context.Context, list []position, commit func(unti
 	return commit(until)
 }
 
-// newest is p, or where a commit that waits for its turn asks for a later one of the same partition, that. The caller holds
-// Consumer.mu.
-func (p position) newest() position {
-	if a := p.place.asked; p.retry == nil && a != nil && a.offset > p.offset && p.place.giver != nil && slices.Contains(p.place.giver.held, a.from) {
+// newest returns p, or a higher target on the same partition that a waiting commit has requested.
+// The caller holds Consumer.mu.
+func (p commitTarget) newest() commitTarget {
+	if a := p.partition.requested; p.retry == nil && a != nil && a.offset > p.offset && p.partition.origin != nil &&
+		slices.Contains(p.partition.origin.pending, a.response) {
 		return *a
 	}
 	return p
 }
 
-// commitNow is commitEach when it is its turn.
-func (k *Consumer) commitNow(ctx context.Context, list []position, until time.Time) error {
+// commitLocked is commitEach with the commit locks held.
+func (k *Consumer) commitLocked(ctx context.Context, list []commitTarget, until time.Time) error {
 	k.mu.Lock()
 	lost := error(nil)
-	list = slices.DeleteFunc(list, func(p position) bool {
-		if !p.isOpen() || p.place.giver != nil && slices.Contains(p.place.giver.held, p.from) {
+	list = slices.DeleteFunc(list, func(p commitTarget) bool {
+		if !p.isPending() || p.partition.origin != nil && slices.Contains(p.partition.origin.pending, p.response) {
 			return false
 		}
-		lost = errTakenBack
-		p.giveUp()
+		lost = errRevoked
+		p.abandon()
 		return true
 	})
-	byGiver := byGiver(list)
+	groups := byOrigin(list)
 	for _, s := range k.sources {
-		for _, g := range s.givers {
-			if _, ok := byGiver[g]; !ok && len(g.unconfirmed) > 0 {
-				byGiver[g] = nil
+		for _, o := range s.origins {
+			if _, ok := groups[o]; !ok && len(o.unconfirmed) > 0 {
+				groups[o] = nil
 			}
 		}
 	}
 	k.mu.Unlock()
-	return errors.Join(lost, k.commitAll(ctx, byGiver, until))
+	return errors.Join(lost, k.commitAll(ctx, groups, until))
 }
 
-// giveUp notes that a position cannot be committed, for its records come again: it is not tried with the next commit of all that was
-// handed out. Whatever of its place is fetched and not handed out yet is dropped, in later answers too, since a commit there would
-// pass over what comes again; and the answers with any of it are not acked. The caller holds Consumer.mu.
-func (p *position) giveUp() {
+// abandon records that p cannot be committed because its records will be redelivered, so later
+// commits skip it. The partition's prefetched records are dropped, in later responses too, because
+// committing them would skip the redelivered ones. Responses with dropped records are never
+// acknowledged. The caller holds Consumer.mu.
+func (p *commitTarget) abandon() {
 	if p.retry != nil {
-		p.retry.gone = true
-		p.from.spoiled = true
+		p.retry.abandoned = true
+		p.response.incomplete = true
 		return
 	}
-	p.place.asked = nil
-	if p.place.from == p.from {
-		p.place.from = nil
+	p.partition.requested = nil
+	if p.partition.response == p.response {
+		p.partition.response = nil
 	}
-	if p.place.giver == nil {
+	if p.partition.origin == nil {
 		return
 	}
-	for _, h := range p.place.giver.held {
-		for i := range h.spans {
-			if sp := &h.spans[i]; sp.place == p.place && !sp.retry {
-				sp.gone, h.spoiled = true, true
+	for _, resp := range p.partition.origin.pending {
+		for i := range resp.spans {
+			if sp := &resp.spans[i]; sp.partition == p.partition && !sp.retry {
+				sp.abandoned, resp.incomplete = true, true
 			}
 		}
 	}
 }
 
-func (k *Consumer) commitAll(ctx context.Context, byGiver map[*giver][]position, until time.Time) error {
-	failed := make(chan error, len(byGiver))
-	for g, list := range byGiver {
-		go func() { failed <- k.commitAt(ctx, g, list, until) }()
+func (k *Consumer) commitAll(ctx context.Context, groups map[*origin][]commitTarget, until time.Time) error {
+	failed := make(chan error, len(groups))
+	for o, list := range groups {
+		go func() { failed <- k.commitAt(ctx, o, list, until) }()
 	}
 	var all error
-	for range byGiver {
+	for range groups {
 		all = errors.Join(all, <-failed)
 	}
 	return all
 }
 
-// commitAt commits positions of what one broker gave. Where it refuses them together each is tried alone.
-func (k *Consumer) commitAt(ctx context.Context, g *giver, list []position, until time.Time) error {
+// commitAt commits targets at their broker. If it rejects a request with several, each is tried
+// separately.
+func (k *Consumer) commitAt(ctx context.Context, o *origin, list []commitTarget, until time.Time) error {
 	if len(list) == 0 {
-		return k.commitOnce(ctx, g, nil, until)
+		return k.commitWithRetry(ctx, o, nil, until)
 	}
 	var all error
-	for _, part := range parts(list) {
-		err := k.commitOnce(ctx, g, part, until)
-		var refused *Error
+	for _, part := range splitByResponse(list) {
+		err := k.commitWithRetry(ctx, o, part, until)
+		var rejected *Error
 		switch {
-		case len(part) > 1 && errors.As(err, &refused): // of one of them, perhaps
+		case len(part) > 1 && errors.As(err, &rejected): // only one target may be at fault
 			err = nil
 			for i := range part {
-				err = errors.Join(err, k.commitAt(ctx, g, part[i:i+1], until))
+				err = errors.Join(err, k.commitAt(ctx, o, part[i:i+1], until))
 			}
-		case len(part) == 1 && errors.As(err, &refused):
-			// It is another's by now, or was given by a leader that is none any more. Or it is too long until it can be stored: to have its
-			// records come again is right in any case.
+		case len(part) == 1 && errors.As(err, &rejected):
+			// The partition was reassigned, its leader changed, or the offset cannot be stored in
+			// time. Redelivery is correct in each case.
 			k.mu.Lock()
-			part[0].giveUp()
+			part[0].abandon()
 			k.mu.Unlock()
 		}
 		all = errors.Join(all, err)
@@ -303,20 +318,20 @@ func (k *Consumer) commitAt(ctx context.Context, g *giver, list []position, unti
 	return all
 }
 
-// parts divides positions into those that one request may commit: records that came again are looked for in the answer that it
-// names, so each answer with such has a request of its own.
-func parts(list []position) (parts [][]position) {
-	var others []position
-	byAnswer := map[*held]int{} // index in parts
+// splitByResponse divides targets into requests. The broker looks up a redelivered record in the
+// response that the request names, so each response with such records needs its own request.
+func splitByResponse(list []commitTarget) (parts [][]commitTarget) {
+	var others []commitTarget
+	byResponse := map[*pendingResponse]int{} // index in parts
 	for _, p := range list {
 		if p.retry == nil {
 			others = append(others, p)
 			continue
 		}
-		i, ok := byAnswer[p.from]
+		i, ok := byResponse[p.response]
 		if !ok {
 			i = len(parts)
-			byAnswer[p.from], parts = i, append(parts, nil)
+			byResponse[p.response], parts = i, append(parts, nil)
 		}
 		parts[i] = append(parts[i], p)
 	}
@@ -326,21 +341,21 @@ func parts(list []position) (parts [][]position) {
 	return parts
 }
 
-// commitOnce is commitTogether, again where a poll has acked something meanwhile: then the answer that was named may be known
-// no more.
-func (k *Consumer) commitOnce(ctx context.Context, g *giver, list []position, until time.Time) error {
+// commitWithRetry calls sendCommit, and repeats it after a conflict if a poll acknowledged a
+// response meanwhile: the broker may then have forgotten the response that the request named.
+func (k *Consumer) commitWithRetry(ctx context.Context, o *origin, list []commitTarget, until time.Time) error {
 	for {
 		k.mu.Lock()
-		acking, acked := g.acking, g.acked
+		acking, acked := o.acking, o.acked
 		k.mu.Unlock()
-		err := k.commitTogether(ctx, g, list, until)
+		err := k.sendCommit(ctx, o, list, until)
 		if !isStatus(err, http.StatusConflict) {
 			return err
 		}
 		k.mu.Lock()
-		same := g.acking == acking && g.acked == acked
+		same := o.acking == acking && o.acked == acked
 		if same {
-			clear(g.unconfirmed) // the broker may have discarded them, and reports that only once
+			clear(o.unconfirmed) // the broker may have discarded them, and reports that only once
 		}
 		k.mu.Unlock()
 		if same {
@@ -349,109 +364,109 @@ func (k *Consumer) commitOnce(ctx context.Context, g *giver, list []position, un
 	}
 }
 
-type wirePosition struct {
+type wireOffset struct {
 	Topic     string `json:"topic"`
 	Partition int32  `json:"partition"`
 	Offset    int64  `json:"offset"`
 }
 
-// errTakenBack means that a commit came too late.
-var errTakenBack = fmt.Errorf("client: commit: the records were revoked and will be redelivered: %w", ErrNotWritten)
+// errRevoked means that the records of a commit had already been scheduled for redelivery.
+var errRevoked = fmt.Errorf("client: commit: the records were revoked and will be redelivered: %w", ErrNotWritten)
 
-// commitTogether commits positions with one request. What passes by itself is tried again for a while.
-func (k *Consumer) commitTogether(ctx context.Context, g *giver, list []position, until time.Time) error {
+// sendCommit commits targets with one request, and retries transient failures until the given time.
+func (k *Consumer) sendCommit(ctx context.Context, o *origin, list []commitTarget, until time.Time) error {
 	var body struct {
-		Positions []wirePosition `json:"positions,omitempty"`
-		Records   []wirePosition `json:"records"` // that came again; never nil: the positions are not about those
+		Positions []wireOffset `json:"positions,omitempty"`
+		Records   []wireOffset `json:"records"` // redelivered; never nil, or Positions would cover them
 	}
-	body.Records = []wirePosition{}
+	body.Records = []wireOffset{}
 	newest := -1
-	var sent []position
+	var sent []commitTarget
 	k.mu.Lock()
-	acking := slices.Index(g.held, g.acking) // a poll is about to commit up to there, or just has
+	acking := slices.Index(o.pending, o.acking) // the poll in flight acknowledges the responses up to this one
 	for _, p := range list {
-		if p.isOpen() {
+		if p.isPending() {
 			p = p.newest()
 		}
-		in := slices.Index(g.held, p.from)
-		if p.isOpen() && (in < 0 || in > acking) {
+		in := slices.Index(o.pending, p.response)
+		if p.isPending() && (in < 0 || in > acking) {
 			sent = append(sent, p)
 			if p.retry != nil {
-				body.Records = append(body.Records, wirePosition{p.place.Topic, p.place.Partition, p.offset - 1})
+				body.Records = append(body.Records, wireOffset{p.partition.Topic, p.partition.Partition, p.offset - 1})
 			} else {
-				body.Positions = append(body.Positions, wirePosition{p.place.Topic, p.place.Partition, p.offset})
+				body.Positions = append(body.Positions, wireOffset{p.partition.Topic, p.partition.Partition, p.offset})
 			}
 			newest = max(newest, in)
 		}
 	}
 	ack := ""
 	if newest >= 0 {
-		ack = g.held[newest].id
+		ack = o.pending[newest].id
 	}
-	acked := maps.Clone(g.unconfirmed)
+	acked := maps.Clone(o.unconfirmed)
 	k.mu.Unlock()
 	switch {
 	case len(sent) == 0:
-		return k.awaitCommitted(ctx, g, until)
+		return k.awaitCommitted(ctx, o, until)
 	case ack == "":
-		return errTakenBack
+		return errRevoked
 	}
 	b, _ := json.Marshal(body) // strings and numbers only
-	a, err := k.sendFor(ctx, g, until, &call{
+	res, err := k.sendFor(ctx, o, until, &call{
 		method: http.MethodPost, path: "/v1/consumer/commit", query: url.Values{"consumerId": {k.cfg.ID}, "ack": {ack}},
 		header: http.Header{"Content-Type": {"application/json"}}, body: b,
 	})
 	if err != nil {
 		return fmt.Errorf("client: commit: %w", err)
 	}
-	if refused := a.header.Values("Skein-Refused"); len(refused) > 0 {
-		return fmt.Errorf("client: commit of %v: reassigned to another member: %w", refused, ErrNotWritten)
+	if rejected := res.header.Values("Skein-Refused"); len(rejected) > 0 {
+		return fmt.Errorf("client: commit of %v: reassigned to another member: %w", rejected, ErrNotWritten)
 	}
 	k.mu.Lock()
-	g.confirm(acked)
+	o.confirm(acked)
 	k.mu.Unlock()
 	if len(sent) < len(list) {
-		err = k.awaitCommitted(ctx, g, until) // the poll that is about to commit the others may never have arrived
+		err = k.awaitCommitted(ctx, o, until) // the poll that acknowledges the others may have been lost
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	for _, p := range sent {
 		if p.retry != nil {
 			p.retry.state = retryCommitted
-		} else if p.place.giver == g {
-			p.place.committed = max(p.place.committed, p.offset)
+		} else if p.partition.origin == o {
+			p.partition.committed = max(p.partition.committed, p.offset)
 		}
 		p.progress().confirm(p.offset)
 	}
-	g.src.signal()
+	o.src.signal()
 	return err
 }
 
-// awaitCommitted waits until what polls have committed at a broker is durable.
-func (k *Consumer) awaitCommitted(ctx context.Context, g *giver, until time.Time) error {
+// awaitCommitted waits until the offsets that polls have acknowledged at a broker are durable.
+func (k *Consumer) awaitCommitted(ctx context.Context, o *origin, until time.Time) error {
 	k.mu.Lock()
-	ack, acked := g.acked, maps.Clone(g.unconfirmed)
+	ack, acked := o.acked, maps.Clone(o.unconfirmed)
 	// The broker forgets an acknowledged response when the poll in flight acknowledges the next one.
-	acking := slices.Clone(g.held[:slices.Index(g.held, g.acking)+1])
+	acking := slices.Clone(o.pending[:slices.Index(o.pending, o.acking)+1])
 	k.mu.Unlock()
 	if len(acking) > 0 {
 		ack = acking[len(acking)-1].id
 	} else if len(acked) == 0 {
 		return nil
 	}
-	a, err := k.sendFor(ctx, g, until, &call{
+	res, err := k.sendFor(ctx, o, until, &call{
 		method: http.MethodPost, path: "/v1/consumer/commit", query: url.Values{"consumerId": {k.cfg.ID}, "ack": {ack}},
 	})
 	if err != nil {
 		return fmt.Errorf("client: commit: %w", err)
 	}
-	refused := a.header.Values("Skein-Refused")
+	rejected := res.header.Values("Skein-Refused")
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	g.confirm(acked)
-	for _, h := range acking {
-		for i := range h.spans {
-			if sp := &h.spans[i]; !slices.Contains(refused, fmt.Sprintf("%s/%d", sp.place.Topic, sp.place.Partition)) {
+	o.confirm(acked)
+	for _, resp := range acking {
+		for i := range resp.spans {
+			if sp := &resp.spans[i]; !slices.Contains(rejected, fmt.Sprintf("%s/%d", sp.partition.Topic, sp.partition.Partition)) {
 				sp.progress().confirm(sp.next)
 			}
 		}
@@ -459,8 +474,7 @@ func (k *Consumer) awaitCommitted(ctx context.Context, g *giver, until time.Time
 	return nil
 }
 
-// commitTries is how long a commit or nack is tried again that cannot be done now.
 const (
-	commitTries = 10 * time.Second
-	commitTime  = 5 * time.Second // for one attempt; brokers hold it for 4 s while a leader is missing
+	commitRetryTimeout   = 10 * time.Second // of a commit or nack
+	commitAttemptTimeout = 5 * time.Second  // brokers hold a request for 4 s while a leader is missing
 )

@@ -13,7 +13,7 @@ func TestNothingIsPassedOverWhereABatchIsDamaged(t *testing.T) {
 	f.create("t", 1)
 	const made = 42
 	for i := range made { // large ones, so that the consumer reads ahead
-		f.produce("t", 0, fmt.Sprint(i, strings.Repeat("x", largeAnswer)))
+		f.produce("t", 0, fmt.Sprint(i, strings.Repeat("x", largeResponseBytes)))
 	}
 	f.do(func() { f.damage = 14 })
 	k := f.consumer(f.client())

@@ -23,47 +23,47 @@ type durability struct {
 
 // progress identifies a partition's committed offset, or the settlement of one redelivered record.
 type progress struct {
-	place *place
-	retry int64 // the offset after that record, or 0
+	partition *partitionState
+	retry     int64 // the offset after that record, or 0
 }
 
 func (sp *span) progress() progress {
 	if sp.retry {
-		return progress{sp.place, sp.next}
+		return progress{sp.partition, sp.next}
 	}
-	return progress{place: sp.place}
+	return progress{partition: sp.partition}
 }
 
 // confirm records that p is durable up to offset.
 func (p progress) confirm(offset int64) {
 	if p.retry != 0 {
-		delete(p.place.owedRetries, p.retry)
+		delete(p.partition.owedRetries, p.retry)
 	} else {
-		p.place.durable = max(p.place.durable, offset)
+		p.partition.durable = max(p.partition.durable, offset)
 	}
 }
 
-// confirm records that a commit request succeeded. It covers acked, which g.unconfirmed held before
+// confirm records that a commit request succeeded. It covers acked, which o.unconfirmed held before
 // the request was sent.
-func (g *giver) confirm(acked map[progress]int64) {
+func (o *origin) confirm(acked map[progress]int64) {
 	for p, offset := range acked {
-		p.confirm(min(offset, p.place.committed)) // which a rewind has reset
-		if g.unconfirmed[p] == offset {
-			delete(g.unconfirmed, p)
+		p.confirm(min(offset, p.partition.committed)) // a rewind resets committed
+		if o.unconfirmed[p] == offset {
+			delete(o.unconfirmed, p)
 		}
 	}
-	g.unconfirmedSince = time.Now()
+	o.unconfirmedSince = time.Now()
 }
 
 // confirmOld confirms old acknowledgements, so that a later broker failure does not leave them in
 // doubt.
 func (k *Consumer) confirmOld(ctx context.Context) error {
-	old := map[*giver][]position{}
+	old := map[*origin][]commitTarget{}
 	k.mu.Lock()
 	for _, s := range k.sources {
-		for _, g := range s.givers {
-			if len(g.unconfirmed) > 0 && time.Since(g.unconfirmedSince) >= autoCommit {
-				old[g] = nil
+		for _, o := range s.origins {
+			if len(o.unconfirmed) > 0 && time.Since(o.unconfirmedSince) >= autoCommitInterval {
+				old[o] = nil
 			}
 		}
 	}
@@ -74,9 +74,9 @@ func (k *Consumer) confirmOld(ctx context.Context) error {
 // owedProgress returns everything that a Commit with no records must make durable.
 func (k *Consumer) owedProgress() map[progress]int64 {
 	owed := map[progress]int64{}
-	for _, p := range k.places {
+	for _, p := range k.partitions {
 		if p.owed > p.durable {
-			owed[progress{place: p}] = p.owed
+			owed[progress{partition: p}] = p.owed
 		}
 		for next := range p.owedRetries {
 			owed[progress{p, next}] = next
@@ -91,11 +91,11 @@ func (k *Consumer) processedProgress() map[progress]int64 {
 	owed := k.owedProgress()
 	for p, offset := range owed {
 		switch {
-		case p.place.void != 0 && !slices.Contains(k.owned, p.place.TopicPartition):
+		case p.partition.minPollSeq != 0 && !slices.Contains(k.owned, p.partition.TopicPartition):
 			delete(owed, p)
 		case p.retry == 0:
-			owed[p] = min(offset, p.place.followed)
-		case p.place.owedRetries[p.retry].state < retryFollowed:
+			owed[p] = min(offset, p.partition.processed)
+		case p.partition.owedRetries[p.retry].state < retryProcessed:
 			delete(owed, p)
 		}
 	}
@@ -108,20 +108,20 @@ func (k *Consumer) settleCommit(owed map[progress]int64, err error) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	maps.DeleteFunc(owed, func(p progress, offset int64) bool {
-		return p.retry == 0 && offset <= p.place.durable || p.retry != 0 && p.place.owedRetries[p.retry] == nil
+		return p.retry == 0 && offset <= p.partition.durable || p.retry != 0 && p.partition.owedRetries[p.retry] == nil
 	})
 	if len(owed) == 0 || errors.Is(err, ErrUnavailable) || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) {
 		return err
 	}
 	for p, offset := range owed {
 		if p.retry != 0 {
-			delete(p.place.owedRetries, p.retry)
-		} else if p.place.owed <= offset {
-			p.place.owed = 0
+			delete(p.partition.owedRetries, p.retry)
+		} else if p.partition.owed <= offset {
+			p.partition.owed = 0
 		}
 	}
 	if err == nil {
-		return errTakenBack
+		return errRevoked
 	}
 	return err
 }

@@ -20,23 +20,23 @@ var errDeposed = &Error{
 // sendFor sends a commit or nack to the broker that delivered the records, directly if possible. It
 // retries transient failures until the given time. A deposed broker may be dead or silent, so it
 // gets a single attempt through a server.
-func (k *Consumer) sendFor(ctx context.Context, g *giver, until time.Time, c *call) (*answer, error) {
-	c.within = commitTime
+func (k *Consumer) sendFor(ctx context.Context, o *origin, until time.Time, c *call) (*response, error) {
+	c.timeout = commitAttemptTimeout
 	leading, cancel := context.WithCancel(ctx)
 	defer cancel()
 	watch := time.AfterFunc(deposedCheck, func() {
-		if k.awaitDeposed(leading, g.ordinal) {
-			g.deposed.Store(true)
+		if k.awaitDeposed(leading, o.ordinal) {
+			o.deposed.Store(true)
 			cancel()
 		}
 	})
 	defer watch.Stop()
 	var b backoff
-	for !g.deposed.Load() {
-		to, _ := g.src.target(leading) // anySeed after an error
-		a, err := k.c.send(leading, to, c)
+	for !o.deposed.Load() {
+		to, _ := o.src.target(leading) // anySeed after an error
+		res, err := k.c.send(leading, to, c)
 		if !errors.Is(err, ErrUnavailable) || isStatus(err, http.StatusMisdirectedRequest) || time.Now().After(until) {
-			return a, err
+			return res, err
 		}
 		k.c.refresh()
 		if _ = b.wait(leading, err); ctx.Err() != nil {
@@ -46,18 +46,18 @@ func (k *Consumer) sendFor(ctx context.Context, g *giver, until time.Time, c *ca
 			break
 		}
 	}
-	a, err := k.c.send(ctx, anySeed, c)
+	res, err := k.c.send(ctx, anySeed, c)
 	if isStatus(err, http.StatusServiceUnavailable) {
 		err = errDeposed
 	}
-	return a, err
+	return res, err
 }
 
 // awaitDeposed refreshes the metadata until it shows that other brokers lead all subscribed
 // partitions. It returns false if ctx ends first.
 func (k *Consumer) awaitDeposed(ctx context.Context, ordinal int32) bool {
 	for ordinal >= 0 && ctx.Err() == nil {
-		if k.c.lookUp().wait(ctx) == nil && k.ledByOthers(ctx, ordinal) {
+		if k.c.startRefresh().wait(ctx) == nil && k.ledByOthers(ctx, ordinal) {
 			return true
 		}
 		_ = pause(ctx, deposedCheck)
@@ -68,7 +68,7 @@ func (k *Consumer) awaitDeposed(ctx context.Context, ordinal int32) bool {
 // ledByOthers requires a fresh description of every subscribed topic that exists.
 func (k *Consumer) ledByOthers(ctx context.Context, ordinal int32) (confirmed bool) {
 	for _, name := range k.cfg.Topics {
-		t, err := k.c.askTopic(ctx, anySeed, name)
+		t, err := k.c.fetchTopic(ctx, anySeed, name)
 		if isStatus(err, http.StatusNotFound) && !k.hasReceived(name) {
 			continue
 		}
@@ -83,7 +83,7 @@ func (k *Consumer) ledByOthers(ctx context.Context, ordinal int32) (confirmed bo
 func (k *Consumer) hasReceived(topic string) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	for at := range k.places {
+	for at := range k.partitions {
 		if at.Topic == topic {
 			return true
 		}

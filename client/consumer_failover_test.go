@@ -76,7 +76,7 @@ func TestRetriedCommitToDeposedBrokerFails(t *testing.T) {
 				t.Run(fmt.Sprintf("mode=%v,%s,%s", mode, fault, cleanup), func(t *testing.T) {
 					f, k, record := strandedConsumer(t, mode)
 					k.mu.Lock()
-					g := k.sources[anySeed].givers["0"]
+					g := k.sources[anySeed].origins["0"]
 					k.mu.Unlock()
 					g.deposed.Store(true) // skips deposedCheck
 					f.failCommits(fault)
@@ -86,9 +86,9 @@ func TestRetriedCommitToDeposedBrokerFails(t *testing.T) {
 					f.failCommits("503")
 					switch cleanup { // what the consumer may do in the background
 					case "forget":
-						g.src.forget()
+						g.src.revokeAll()
 					case "startOver":
-						g.src.startOver(t.Context())
+						g.src.reset(t.Context())
 					}
 					wantFinal(t, k.Commit(t.Context()))
 					wantFinal(t, k.Commit(t.Context(), record))
@@ -113,9 +113,9 @@ func TestLostPollAcknowledgementIsReported(t *testing.T) {
 				s := k.sources[anySeed]
 				k.mu.Unlock()
 				if noticed == "by a poll" {
-					s.forget()
+					s.revokeAll()
 				} else {
-					s.startOver(t.Context())
+					s.reset(t.Context())
 				}
 				wantFinal(t, commit(k, record))
 				if err := k.Commit(t.Context()); err != nil {
@@ -130,12 +130,12 @@ func TestConfirmedAcknowledgementSurvivesItsBroker(t *testing.T) {
 	f, k, record := strandedConsumer(t, AutoCommit)
 	f.do(func() { f.fault = nil })
 	k.mu.Lock()
-	g := k.sources[anySeed].givers["0"]
-	g.unconfirmedSince = time.Now().Add(-autoCommit)
+	g := k.sources[anySeed].origins["0"]
+	g.unconfirmedSince = time.Now().Add(-autoCommitInterval)
 	k.mu.Unlock()
 	k.commitOld(t.Context())
 	f.failCommits("409")
-	g.src.forget()
+	g.src.revokeAll()
 	if err := errors.Join(k.Commit(t.Context()), k.Commit(t.Context(), record), k.Close(t.Context())); err != nil {
 		t.Error(err)
 	}

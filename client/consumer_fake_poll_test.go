@@ -188,7 +188,7 @@ func (f *groupFake) gather(broker int, id string) (body []byte, number int, s *g
 			excluded = binary.BigEndian.AppendUint64(excluded, uint64(o))
 			if !f.isOut(tp, o) {
 				body = appendItem(body, &item{
-					topic: []byte(tp.Topic), partition: tp.Partition, generation: 1, first: o, next: o + 1, deliveries: 2, chunks: p.batch(o, o+1),
+					topic: []byte(tp.Topic), partition: tp.Partition, generation: 1, first: o, next: o + 1, deliveries: 2, batches: p.batch(o, o+1),
 				})
 				a.again[tp] = append(a.again[tp], o)
 			}
@@ -207,7 +207,7 @@ func (f *groupFake) gather(broker int, id string) (body []byte, number int, s *g
 			chunks[len(chunks)-1]++
 		}
 		body = appendItem(body, &item{
-			topic: []byte(tp.Topic), partition: tp.Partition, generation: 1, first: p.next, next: next, deliveries: 1, excluded: excluded, chunks: chunks,
+			topic: []byte(tp.Topic), partition: tp.Partition, generation: 1, first: p.next, next: next, deliveries: 1, excluded: excluded, batches: chunks,
 		})
 		p.next = next
 		a.upTo[tp] = [2]int64{int64(p.turn), next}

@@ -35,7 +35,7 @@ func (f *followPolicy) enabled() bool { return f.frequent >= followAfter && f.la
 
 // delivered records a delivery of the given size.
 func (f *followPolicy) delivered(now time.Time, bytes int) {
-	if f.frequent++; now.Sub(f.last) > followGap || bytes >= largeAnswer {
+	if f.frequent++; now.Sub(f.last) > followGap || bytes >= largeResponseBytes {
 		f.frequent = 0
 	}
 	f.last = now
@@ -53,10 +53,10 @@ func (f *followPolicy) followed(delay time.Duration) {
 // readDeliveries passes each frame of body to deliver as an ordinary poll response, whose header is
 // valid only during the call. limit bounds the size of a frame. It returns how much longer the first
 // frame was in transit than the fastest one.
-func readDeliveries(body io.Reader, limit int64, deliver func(*answer) error) (delay time.Duration, _ error) {
+func readDeliveries(body io.Reader, limit int64, deliver func(*response) error) (delay time.Duration, _ error) {
 	var prefix [12]byte
 	var first time.Time
-	a := &answer{header: http.Header{}}
+	res := &response{header: http.Header{}}
 	for {
 		if _, err := io.ReadFull(body, prefix[:]); err == io.EOF && !first.IsZero() {
 			return delay, nil
@@ -73,19 +73,19 @@ func readDeliveries(body io.Reader, limit int64, deliver func(*answer) error) (d
 		if err != nil {
 			return 0, err
 		}
-		clear(a.header)
-		a.header.Set("Content-Type", itemsType)
+		clear(res.header)
+		res.header.Set("Content-Type", itemsType)
 		for line := range strings.SplitSeq(string(frame[:headerBytes]), "\n") {
 			name, value, ok := strings.Cut(line, ": ")
 			if !ok {
 				return 0, fmt.Errorf("%w: invalid delivery header %.40q", errItem, line)
 			}
-			a.header.Add(name, value)
+			res.header.Add(name, value)
 		}
-		if a.status, a.body = http.StatusOK, frame[headerBytes:]; itemBytes == 0 {
-			a.status = http.StatusNoContent
+		if res.status, res.body = http.StatusOK, frame[headerBytes:]; itemBytes == 0 {
+			res.status = http.StatusNoContent
 		}
-		if err := deliver(a); err != nil {
+		if err := deliver(res); err != nil {
 			return 0, err
 		}
 	}

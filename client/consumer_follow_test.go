@@ -21,7 +21,7 @@ func TestIncompleteDeliveryIsNotUsed(t *testing.T) {
 	frame := deliveryFrame(0, "Skein-Poll-Id: a-1", "items")
 	for n := range 2 * len(frame) {
 		got := 0
-		_, err := readDeliveries(strings.NewReader((frame + frame)[:n]), 100, func(*answer) error { got++; return nil })
+		_, err := readDeliveries(strings.NewReader((frame + frame)[:n]), 100, func(*response) error { got++; return nil })
 		if got != n/len(frame) || (err == nil) != (n == len(frame)) {
 			t.Errorf("%d bytes: %d deliveries, error %v", n, got, err)
 		}
@@ -45,14 +45,14 @@ func TestFollowingPausesBehindBufferingProxy(t *testing.T) {
 		respond := func(gap time.Duration) { // the frames were sent 200 ms apart
 			body := deliveryFrame(0, "A: b", "items") + deliveryFrame(200, "A: b", "")
 			for range bufferedAfter {
-				delay, err := readDeliveries(strings.NewReader(body), 100, func(*answer) error { time.Sleep(gap); return nil })
+				delay, err := readDeliveries(strings.NewReader(body), 100, func(*response) error { time.Sleep(gap); return nil })
 				if err != nil {
 					t.Fatal(err)
 				}
 				f.followed(delay)
 			}
 		}
-		expect("backlog", largeAnswer, false)
+		expect("backlog", largeResponseBytes, false)
 		respond(200 * time.Millisecond)
 		expect("unbuffered", 100, true)
 		respond(0)

@@ -16,33 +16,35 @@ import (
 )
 
 const (
-	lookAgain   = time.Second      // between two looks at which brokers there are
-	signOfLife  = 12 * time.Second // without a poll, as where one takes long over what it was given, until it registers again
-	lifeTick    = 10 * time.Second // between two looks at that; both together are well below leastSessionTimeout
-	unreachable = 5 * time.Second  // how long a leader may be out of reach before all is fetched through the servers
+	sourceCheckInterval    = time.Second      // between checks of the broker list
+	heartbeatAfter         = 12 * time.Second // a member without a poll response for this long registers again
+	heartbeatCheckInterval = 10 * time.Second // with heartbeatAfter, well below minSessionTimeout
+	directRouteGrace       = 5 * time.Second  // until an unreachable leader makes all polls go through the seeds
 )
 
-// run keeps the member in its group, until ctx ends. One that nobody takes records from for long is away until somebody does.
+// run maintains the group membership until ctx ends. A member that exceeds MaxIdle leaves, and
+// rejoins when the application asks for records again.
 func (k *Consumer) run(ctx context.Context) {
 	for k.join(ctx) && k.serve(ctx) {
 		select {
-		case <-k.back:
+		case <-k.rejoin:
 		case <-ctx.Done():
 			return
-		case <-k.ends:
+		case <-k.done:
 			return
 		}
 		k.mu.Lock()
-		k.away = false
+		k.idle = false
 		select {
-		case <-k.back: // of a call since
+		case <-k.rejoin: // discard a signal that was sent meanwhile
 		default:
 		}
 		k.mu.Unlock()
 	}
 }
 
-// join registers the member. It reports false when that is over.
+// join registers the member, with retries. It reports false if ctx ends or the failure is
+// permanent.
 func (k *Consumer) join(ctx context.Context) bool {
 	var b backoff
 	for {
@@ -61,28 +63,29 @@ func (k *Consumer) join(ctx context.Context) bool {
 	}
 }
 
-// serve keeps a source for each broker, until it is over, or reports true when it has left the group.
+// serve runs the sources, heartbeats and automatic commits until the consumer stops. It reports
+// true if the member left the group because it exceeded MaxIdle.
 func (k *Consumer) serve(ctx context.Context) (left bool) {
 	var commits sync.WaitGroup
 	defer commits.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var committing atomic.Bool
-	tick := time.NewTicker(lookAgain)
-	defer tick.Stop()
-	life := time.NewTicker(lifeTick)
-	defer life.Stop()
+	ticker := time.NewTicker(sourceCheckInterval)
+	defer ticker.Stop()
+	heartbeat := time.NewTicker(heartbeatCheckInterval)
+	defer heartbeat.Stop()
 	defer k.stopSources(nil)
-	var missing time.Time // since when some leader is out of reach
-	k.lookAround(ctx, &missing)
+	var missing time.Time // when a leader became unreachable
+	k.updateSources(ctx, &missing)
 	for {
 		select {
 		case <-ctx.Done():
 			return false
-		case <-k.ends:
+		case <-k.done:
 			return false
-		case <-tick.C:
-			if k.isStuck() {
+		case <-ticker.C:
+			if k.exceededMaxIdle() {
 				k.leave(ctx)
 				return true
 			}
@@ -92,9 +95,9 @@ func (k *Consumer) serve(ctx context.Context) (left bool) {
 					committing.Store(false)
 				})
 			}
-			k.lookAround(ctx, &missing)
-		case <-life.C:
-			if time.Since(k.begun)-time.Duration(k.heard.Load()) < signOfLife {
+			k.updateSources(ctx, &missing)
+		case <-heartbeat.C:
+			if time.Since(k.started)-time.Duration(k.lastResponse.Load()) < heartbeatAfter {
 				continue
 			}
 			if err := k.register(ctx, anySeed); k.isFatal(err) {
@@ -103,7 +106,7 @@ func (k *Consumer) serve(ctx context.Context) (left bool) {
 		case at := <-k.rebalance:
 			if err := k.lookUpAssignment(ctx, at); err != nil && ctx.Err() == nil {
 				k.log.Debug("failed to fetch the assignment", "error", err)
-				_ = pause(ctx, metaPause)
+				_ = pause(ctx, minRefreshInterval)
 				select {
 				case k.rebalance <- anySeed:
 				default:
@@ -113,15 +116,16 @@ func (k *Consumer) serve(ctx context.Context) (left bool) {
 	}
 }
 
-// isStuck tells whether nobody has taken records for too long. Then the member is away.
-func (k *Consumer) isStuck() bool {
+// exceededMaxIdle reports whether the application has not asked for records within MaxIdle, and
+// sets k.idle accordingly.
+func (k *Consumer) exceededMaxIdle() bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	k.away = !k.taking && time.Since(k.took) > k.cfg.MaxIdle
-	return k.away
+	k.idle = !k.receiving && time.Since(k.lastReceive) > k.cfg.MaxIdle
+	return k.idle
 }
 
-// leave gives up the partitions, and what was fetched of them.
+// leave gives up the member's partitions and drops their prefetched records.
 func (k *Consumer) leave(ctx context.Context) {
 	k.log.Warn("MaxIdle exceeded; leaving the group until the application requests more records", "allowed", k.cfg.MaxIdle)
 	k.stopSources(func(target) bool { return true })
@@ -131,20 +135,20 @@ func (k *Consumer) leave(ctx context.Context) {
 	k.loseAll()
 }
 
-// loseAll tells that no partition is this member's any more.
+// loseAll clears the assignment and calls OnLost.
 func (k *Consumer) loseAll() {
 	k.mu.Lock()
 	lost := k.owned
 	k.owned = nil
 	k.mu.Unlock()
 	if len(lost) > 0 && k.cfg.OnLost != nil {
-		k.tell(k.cfg.OnLost, lost)
+		k.notify(k.cfg.OnLost, lost)
 	}
 }
 
-// tell calls a function of the program.
-func (k *Consumer) tell(f func([]TopicPartition), list []TopicPartition) {
-	defer k.c.callers.enter(k)()
+// notify runs an application callback.
+func (k *Consumer) notify(f func([]TopicPartition), list []TopicPartition) {
+	defer k.c.callbacks.enter(k)()
 	f(list)
 }
 
@@ -154,7 +158,8 @@ func (k *Consumer) isFatal(err error) bool {
 		errors.Is(err, ErrClusterMismatch) || errors.Is(err, ErrTopicChanged) || isDenied(err)
 }
 
-// register makes this a member of its group, at that broker, which tells the others. It changes nothing for one that is known.
+// register joins the group at the given broker, which notifies the others. For a known member it
+// acts as a heartbeat.
 func (k *Consumer) register(ctx context.Context, to target) error {
 	q := url.Values{"consumerId": {k.cfg.ID}, "group": {k.cfg.Group}, "topic": k.cfg.Topics, "onNewGroup": {"startFromLatest"},
 		"idleTimeout": {strconv.FormatInt(k.cfg.SessionTimeout.Milliseconds(), 10)}}
@@ -165,20 +170,20 @@ func (k *Consumer) register(ctx context.Context, to target) error {
 	return err
 }
 
-// goodbye ends the membership, wherever that was known.
+// goodbye removes the member from its group on all brokers.
 func (k *Consumer) goodbye(ctx context.Context) error {
 	q := url.Values{"consumerId": {k.cfg.ID}, "commit": {"false"}}
 	_, err := k.c.send(ctx, anySeed, &call{method: http.MethodPost, path: "/v1/consumer/goodbye", query: q})
 	if isStatus(err, http.StatusConflict) {
-		return nil // it is no member
+		return nil // already removed
 	}
 	return err
 }
 
-// lookAround starts and stops sources as brokers come and go: one for each broker where those that lead something can be reached
-// directly, else one through the servers of the configuration.
-func (k *Consumer) lookAround(ctx context.Context, missing *time.Time) {
-	want, settled := k.wanted(ctx)
+// updateSources starts and stops sources as brokers come and go. There is one per broker if all
+// leaders are directly reachable, and otherwise a single one through the seeds.
+func (k *Consumer) updateSources(ctx context.Context, missing *time.Time) {
+	want, settled := k.wantedSources(ctx)
 	if ctx.Err() != nil {
 		return
 	}
@@ -195,8 +200,8 @@ func (k *Consumer) lookAround(ctx context.Context, missing *time.Time) {
 		if missing.IsZero() {
 			*missing = time.Now()
 		}
-		if time.Since(*missing) < unreachable {
-			return // it may be down, and others lead in a moment
+		if time.Since(*missing) < directRouteGrace {
+			return // the leader may be down, and about to be replaced
 		}
 	}
 	if len(want) == 0 {
@@ -208,8 +213,9 @@ func (k *Consumer) lookAround(ctx context.Context, missing *time.Time) {
 	}
 }
 
-// wanted are the sources that there should be. settled tells that no leader is out of reach.
-func (k *Consumer) wanted(ctx context.Context) (want []target, settled bool) {
+// wantedSources returns the targets that should have a source. settled reports whether every leader
+// is reachable.
+func (k *Consumer) wantedSources(ctx context.Context) (want []target, settled bool) {
 	through := []target{anySeed}
 	if k.c.cfg.Via == Through {
 		return through, true
@@ -239,14 +245,15 @@ func (k *Consumer) wanted(ctx context.Context) (want []target, settled bool) {
 		}
 	}
 	want = want[:0]
-	for _, o := range set.ordinals { // also those that are down: they may come back
+	for _, o := range set.ordinals { // include brokers that are down, since they may return
 		want = append(want, target(o))
 	}
 	return want, true
 }
 
-// lookUpTopics asks for the topics that are not known yet. It waits for that only where it is to: a consumer of hundreds of topics
-// need not know who leads them to begin with brokers that all can be reached.
+// lookUpTopics looks up the subscribed topics that are not cached, in the background unless wait is
+// set. If all brokers are reachable, a consumer of hundreds of topics can start without knowing
+// their leaders.
 func (k *Consumer) lookUpTopics(ctx context.Context, wait bool) {
 	var unknown []string
 	for _, name := range k.cfg.Topics {
@@ -258,10 +265,10 @@ func (k *Consumer) lookUpTopics(ctx context.Context, wait bool) {
 	case len(unknown) == 0:
 	case wait:
 		k.c.lookUpTopics(ctx, unknown)
-	case k.looking.CompareAndSwap(false, true):
+	case k.lookingUp.CompareAndSwap(false, true):
 		k.c.tasks.start(func(ctx context.Context) {
 			k.c.lookUpTopics(ctx, unknown)
-			k.looking.Store(false)
+			k.lookingUp.Store(false)
 		})
 	}
 }
@@ -275,7 +282,7 @@ func (k *Consumer) verifyTopics(ctx context.Context, at target) error {
 		return nil
 	}
 	for _, name := range k.cfg.Topics {
-		if _, err := k.c.askTopic(ctx, at, name); err != nil && !isStatus(err, http.StatusNotFound) {
+		if _, err := k.c.fetchTopic(ctx, at, name); err != nil && !isStatus(err, http.StatusNotFound) {
 			return err
 		}
 	}
@@ -294,7 +301,8 @@ func (k *Consumer) startSource(ctx context.Context, to target) {
 	go s.run(ctx)
 }
 
-// stopSources stops those that match, or all for good. What they hold is delivered again, but for what was consumed.
+// stopSources stops the sources that match, and their unprocessed records are redelivered. If match
+// is nil, it stops all sources but keeps their state for the final commit.
 func (k *Consumer) stopSources(match func(target) bool) {
 	var list []*source
 	k.mu.Lock()
@@ -311,7 +319,7 @@ func (k *Consumer) stopSources(match func(target) bool) {
 			continue
 		}
 		ctx, cancel := context.WithTimeout(context.Background(), k.c.cfg.RequestTimeout)
-		s.startOver(ctx)
+		s.reset(ctx)
 		cancel()
 		k.mu.Lock()
 		delete(k.sources, s.to)
@@ -319,9 +327,10 @@ func (k *Consumer) stopSources(match func(target) bool) {
 	}
 }
 
-// lookUpAssignment asks which partitions are this member's now, and tells those who want to know.
+// lookUpAssignment fetches the member's assignment, and calls OnLost and OnAssigned with the
+// changes.
 func (k *Consumer) lookUpAssignment(ctx context.Context, at target) error {
-	a, err := k.c.send(ctx, at, &call{method: http.MethodGet, path: "/v1/groups/" + url.PathEscape(k.cfg.Group)})
+	res, err := k.c.send(ctx, at, &call{method: http.MethodGet, path: "/v1/groups/" + url.PathEscape(k.cfg.Group)})
 	if err != nil {
 		return err
 	}
@@ -332,7 +341,7 @@ func (k *Consumer) lookUpAssignment(ctx context.Context, at target) error {
 			Owner     string
 		}
 	}
-	if err := json.Unmarshal(a.body, &group); err != nil {
+	if err := json.Unmarshal(res.body, &group); err != nil {
 		return err
 	}
 	owned := []TopicPartition{}
@@ -345,10 +354,10 @@ func (k *Consumer) lookUpAssignment(ctx context.Context, at target) error {
 	k.mu.Lock()
 	gained, lost := without(owned, k.owned), without(k.owned, owned)
 	k.owned = owned
-	k.tick++
+	k.pollSeq++
 	for _, tp := range lost {
-		if p := k.places[tp]; p != nil {
-			p.void = k.tick // whoever has it now begins at the position
+		if p := k.partitions[tp]; p != nil {
+			p.minPollSeq = k.pollSeq // the next owner starts at the committed offset
 		}
 	}
 	k.mu.Unlock()
@@ -356,10 +365,10 @@ func (k *Consumer) lookUpAssignment(ctx context.Context, at target) error {
 		k.log.Info("assignment changed", "gained", len(gained), "lost", len(lost), "now", len(owned))
 	}
 	if len(lost) > 0 && k.cfg.OnLost != nil {
-		k.tell(k.cfg.OnLost, lost)
+		k.notify(k.cfg.OnLost, lost)
 	}
 	if len(gained) > 0 && k.cfg.OnAssigned != nil {
-		k.tell(k.cfg.OnAssigned, gained)
+		k.notify(k.cfg.OnAssigned, gained)
 	}
 	return nil
 }
@@ -368,7 +377,7 @@ func compareTP(a, b TopicPartition) int {
 	return cmp.Or(strings.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
 }
 
-// without is what of a is not in b; both are sorted.
+// without returns the elements of a that are not in b. Both are sorted.
 func without(a, b []TopicPartition) (list []TopicPartition) {
 	for _, tp := range a {
 		if _, ok := slices.BinarySearchFunc(b, tp, compareTP); !ok {

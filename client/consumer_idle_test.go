@@ -164,7 +164,7 @@ func TestOneGoroutineTakesRecords(t *testing.T) {
 		_, err := k.Poll(t.Context(), 10)
 		first <- err
 	}()
-	awaitThat(t, "the first waits", func() bool { k.mu.Lock(); defer k.mu.Unlock(); return k.taking })
+	awaitThat(t, "the first waits", func() bool { k.mu.Lock(); defer k.mu.Unlock(); return k.receiving })
 	if _, err := k.Poll(t.Context(), 10); !errors.Is(err, ErrInvalid) {
 		t.Errorf("the second: %v", err)
 	}
@@ -191,7 +191,7 @@ func TestTheConsumedPartOfAnAnswerIsCommitted(t *testing.T) {
 	k := f.consumer(f.client())
 	l.take(k, 4)
 	k.mu.Lock()
-	k.cur.from.since = k.cur.from.since.Add(-autoCommit) // as if it were so old
+	k.cur.response.received = k.cur.response.received.Add(-autoCommitInterval) // as if it were so old
 	k.mu.Unlock()
 	awaitThat(t, "those that were followed are committed", func() bool { return f.committed("t") == 3 })
 	l.take(k, 7)

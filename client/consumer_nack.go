@@ -18,19 +18,22 @@ type NackOptions struct {
 
 // Nack reports that r could not be processed. After a delay, the record is redelivered individually
 // to the partition's owner with Deliveries incremented. Once it reaches the group's delivery limit,
-// it goes to the dead-letter topic. The nack is durable when Nack returns nil.
+// it goes to the dead-letter topic. The nack is durable when Nack returns nil. Transient failures
+// are retried for about 10 seconds.
 //
 // The committed offset can move past a nacked record, so later records are not delayed, even those
-// with the same key. A record cannot be nacked after the response containing it was committed.
+// with the same key. Call Nack before asking for more records or committing r: once the response
+// that held r is committed, Nack fails with [ErrNotWritten].
 func (k *Consumer) Nack(ctx context.Context, r *Record, o NackOptions) error {
 	if r == nil || o.Delay < 0 {
 		return invalid("Nack: the record is nil, or the delay %v is negative", o.Delay)
 	}
 	k.mu.Lock()
-	h, _ := k.answerWith(r)
+	resp, _ := k.responseWith(r)
 	k.mu.Unlock()
-	if h == nil {
-		return fmt.Errorf("client: nack of %s/%d@%d: the record was already committed or will be redelivered: %w", r.Topic, r.Partition, r.Offset, ErrNotWritten)
+	if resp == nil {
+		return fmt.Errorf("client: nack of %s/%d@%d: the record was already committed or will be redelivered: %w",
+			r.Topic, r.Partition, r.Offset, ErrNotWritten)
 	}
 	type wireRecord struct {
 		Topic     string `json:"topic"`
@@ -42,13 +45,13 @@ func (k *Consumer) Nack(ctx context.Context, r *Record, o NackOptions) error {
 		Records []wireRecord `json:"records"`
 		Delay   string       `json:"delay,omitempty"`
 		Reason  string       `json:"reason,omitempty"`
-	}{h.id, []wireRecord{{r.Topic, r.Partition, r.Offset}}, delayText(o.Delay), o.Reason})
-	_, err := k.sendFor(ctx, h.giver, time.Now().Add(commitTries), &call{
+	}{resp.id, []wireRecord{{r.Topic, r.Partition, r.Offset}}, delayText(o.Delay), o.Reason})
+	_, err := k.sendFor(ctx, resp.origin, time.Now().Add(commitRetryTimeout), &call{
 		method: http.MethodPost, path: "/v1/consumer/nack", query: url.Values{"consumerId": {k.cfg.ID}},
 		header: http.Header{"Content-Type": {"application/json"}}, body: body,
 	})
 	if err != nil {
-		return k.sinceClosed("nack", fmt.Errorf("client: nack of %s/%d@%d: %w", r.Topic, r.Partition, r.Offset, err))
+		return k.explainClosed("nack", fmt.Errorf("client: nack of %s/%d@%d: %w", r.Topic, r.Partition, r.Offset, err))
 	}
 	return nil
 }
@@ -60,16 +63,18 @@ func delayText(d time.Duration) string {
 	return fmt.Sprintf("%dms", max(1, d.Milliseconds()))
 }
 
-// answerWith is the newest answer in hand that delivered r. The caller holds mu.
-func (k *Consumer) answerWith(r *Record) (*held, *span) {
+// responseWith returns the newest pending response that delivered r, and r's span in it. The caller
+// holds mu.
+func (k *Consumer) responseWith(r *Record) (*pendingResponse, *span) {
 	for _, s := range k.sources {
-		for _, g := range s.givers {
-			for _, h := range slices.Backward(g.held) {
-				i := slices.IndexFunc(h.spans, func(s span) bool {
-					return s.place.Partition == r.Partition && s.first <= r.Offset && r.Offset < s.next && s.retry == (r.Deliveries > 1) && s.place.Topic == r.Topic
+		for _, o := range s.origins {
+			for _, resp := range slices.Backward(o.pending) {
+				i := slices.IndexFunc(resp.spans, func(s span) bool {
+					return s.partition.Partition == r.Partition && s.first <= r.Offset && r.Offset < s.next &&
+						s.retry == (r.Deliveries > 1) && s.partition.Topic == r.Topic
 				})
 				if i >= 0 {
-					return h, &h.spans[i]
+					return resp, &resp.spans[i]
 				}
 			}
 		}

@@ -7,13 +7,13 @@ import (
 	"time"
 )
 
-// Records iterates over the records of the assigned partitions until ctx is done:
+// Records returns an iterator over the records of the assigned partitions. It waits for new records
+// until ctx is done.
 //
-//	for rec, err := range consumer.Records(ctx) { … }
-//
-// Unreachable brokers are logged and retried. A context error or a permanent broker error is
-// yielded once, with a nil record, and ends the iteration. Closing the consumer ends it without an
-// error.
+// Transient failures are logged and retried. A context error or a permanent failure is yielded
+// once, with a nil record, and ends the iteration. Closing the consumer ends it without an error;
+// closing the client may yield [ErrClosed]. After a context error or a break, another call
+// continues with the next record.
 //
 // The caller owns the records and may keep them. However, a record shares memory with its batch,
 // which can hold thousands of others, so copy any data that you retain for long.
@@ -22,7 +22,7 @@ func (k *Consumer) Records(ctx context.Context) iter.Seq2[*Record, error] {
 		for {
 			r, err := k.next(ctx)
 			switch {
-			case errors.Is(err, ErrClosed) && !k.c.tasks.ended():
+			case errors.Is(err, ErrClosed) && !k.c.tasks.stopped():
 				return
 			case err != nil:
 				yield(nil, err)
@@ -35,12 +35,15 @@ func (k *Consumer) Records(ctx context.Context) iter.Seq2[*Record, error] {
 	}
 }
 
-// Poll waits up to MaxWait for a record, then returns the available records, limited to most. If
-// none arrive it returns no records and a nil error. With [AutoCommit], the next call marks these
-// records as processed. See [Consumer.Records] for errors and memory sharing.
-func (k *Consumer) Poll(ctx context.Context, most int) ([]*Record, error) {
-	if most < 1 {
-		return nil, invalid("Poll: %d records; must be at least 1", most)
+// Poll waits up to [ConsumerConfig.MaxWait] for a record, then returns at most limit of those that
+// are available. If none arrives it returns no records and a nil error. limit must be positive.
+// With [AutoCommit], the next call marks the returned records as processed.
+//
+// Poll fails with [ErrClosed] once the consumer is closed. See [Consumer.Records] for other errors
+// and for how records share memory.
+func (k *Consumer) Poll(ctx context.Context, limit int) ([]*Record, error) {
+	if limit < 1 {
+		return nil, invalid("Poll: %d records; must be at least 1", limit)
 	}
 	waiting, cancel := context.WithTimeout(ctx, k.cfg.MaxWait)
 	defer cancel()
@@ -51,106 +54,107 @@ func (k *Consumer) Poll(ctx context.Context, most int) ([]*Record, error) {
 		}
 		return nil, err
 	}
-	list := append(make([]*Record, 0, min(most, 1024)), first)
-	for len(list) < most {
+	list := append(make([]*Record, 0, min(limit, 1024)), first)
+	for len(list) < limit {
 		k.mu.Lock()
-		r, err := k.hand(ctx, false)
+		r, err := k.nextRecord(ctx, false)
 		if r == nil || err != nil {
-			break // the error comes again with the next call
+			break // the next call returns the error
 		}
 		list = append(list, r)
 	}
 	return list, nil
 }
 
-// next is the next record. To ask for it says that those before it are done with.
+// next marks all returned records as processed, and waits for the next one.
 func (k *Consumer) next(ctx context.Context) (*Record, error) {
 	k.mu.Lock()
-	if k.taking {
+	if k.receiving {
 		k.mu.Unlock()
 		return nil, invalid("Records or Poll: another goroutine is already receiving records")
 	}
-	k.taking = true
-	if k.away {
+	k.receiving = true
+	if k.idle {
 		select {
-		case k.back <- struct{}{}:
+		case k.rejoin <- struct{}{}:
 		default:
 		}
 	}
-	k.follow()
-	r, err := k.hand(ctx, true)
+	k.markProcessed()
+	r, err := k.nextRecord(ctx, true)
 	k.mu.Lock()
-	k.taking, k.took = false, time.Now()
+	k.receiving, k.lastReceive = false, time.Now()
 	k.mu.Unlock()
 	return r, err
 }
 
-// follow notes that the caller is done with all that was handed out. The caller holds mu.
-func (k *Consumer) follow() {
-	for i, c := range k.given {
+// markProcessed marks all returned records as processed. The caller holds mu.
+func (k *Consumer) markProcessed() {
+	for i, b := range k.returned {
 		switch {
-		case c.retry:
-			c.span.state = max(c.span.state, retryFollowed)
-		case c.isWanted():
-			c.place.followed = c.next
+		case b.retry:
+			b.span.state = max(b.span.state, retryProcessed)
+		case b.isWanted():
+			b.partition.processed = b.next
 		}
-		k.finish(c)
-		k.given[i] = nil
+		k.finish(b)
+		k.returned[i] = nil
 	}
-	k.given = k.given[:0]
-	if c := k.cur; c != nil && c.at > 0 && !c.retry && c.isWanted() {
-		c.place.followed = c.place.handed
+	k.returned = k.returned[:0]
+	if b := k.cur; b != nil && b.returned > 0 && !b.retry && b.isWanted() {
+		b.partition.processed = b.partition.returned
 	}
 }
 
-// hand hands out the next record. Without wait it returns nil when none has been fetched. The caller holds mu, which is released.
-func (k *Consumer) hand(ctx context.Context, wait bool) (*Record, error) {
+// nextRecord returns the next record. Without wait, it returns nil if none has been fetched. The
+// caller holds mu, and nextRecord releases it.
+func (k *Consumer) nextRecord(ctx context.Context, wait bool) (*Record, error) {
 	for {
-		if c := k.cur; c != nil && !c.isWanted() {
-			k.drop(c)
+		if b := k.cur; b != nil && !b.isWanted() {
+			k.drop(b)
 			k.cur = nil
-		} else if c != nil {
+		} else if b != nil {
 			if k.failure != nil || ctx.Err() != nil {
 				break
 			}
-			r := &c.records[c.at]
-			if c.at++; c.at == len(c.records) {
-				k.given, k.cur = append(k.given, c), nil
+			r := &b.records[b.returned]
+			if b.returned++; b.returned == len(b.records) {
+				k.returned, k.cur = append(k.returned, b), nil
 			}
 			switch {
-			case c.retry:
-				c.span.state = retryHanded
-				if c.place.owedRetries == nil {
-					c.place.owedRetries = map[int64]*span{}
+			case b.retry:
+				b.span.state = retryReturned
+				if b.partition.owedRetries == nil {
+					b.partition.owedRetries = map[int64]*span{}
 				}
-				c.place.owedRetries[c.span.next] = c.span
+				b.partition.owedRetries[b.span.next] = b.span
 			case k.cur == nil:
-				c.place.handed, c.place.owed = c.next, max(c.place.owed, c.next)
+				b.partition.returned, b.partition.owed = b.next, max(b.partition.owed, b.next)
 			default:
-				c.place.handed, c.place.owed = r.Offset+1, max(c.place.owed, r.Offset+1)
+				b.partition.returned, b.partition.owed = r.Offset+1, max(b.partition.owed, r.Offset+1)
 			}
 			k.mu.Unlock()
 			return r, nil
 		}
-		reading := k.reading > 0
+		reading := k.decoding > 0
 		k.mu.Unlock()
-		var c *chunk
+		var b *fetchedBatch
 		if !wait && !reading {
 			return nil, nil
 		}
 		select {
-		case c = <-k.feed:
-		case <-k.read:
+		case b = <-k.feed:
+		case <-k.decoded:
 			k.mu.Lock()
 			continue
-		case <-k.ends:
+		case <-k.done:
 		case <-ctx.Done():
 		}
 		k.mu.Lock()
-		if c == nil {
+		if b == nil {
 			break
 		}
-		k.begin(c)
+		k.begin(b)
 	}
 	err := k.failure
 	k.mu.Unlock()
@@ -160,40 +164,40 @@ func (k *Consumer) hand(ctx context.Context, wait bool) (*Record, error) {
 	return nil, err
 }
 
-// begin makes c the chunk that is handed out. The caller holds mu.
-func (k *Consumer) begin(c *chunk) {
-	k.cur = c
-	p := c.place
-	if c.retry || !c.isWanted() {
+// begin makes b the current batch. The caller holds mu.
+func (k *Consumer) begin(b *fetchedBatch) {
+	k.cur = b
+	p := b.partition
+	if b.retry || !b.isWanted() {
 		return
 	}
-	p.from = c.from
-	if c.first < p.durable { // the group was reset, or the topic re-created
+	p.response = b.response
+	if b.first < p.durable { // the group was reset, or the topic re-created
 		p.durability = durability{}
 	}
-	if p.handed == c.first {
+	if p.returned == b.first {
 		return
 	}
-	if c.first < p.handed || p.handed < 0 {
-		p.committed, p.asked = -1, nil // it was taken back to there
+	if b.first < p.returned || p.returned < 0 {
+		p.committed, p.requested = -1, nil // the broker rewound the partition
 	}
-	p.handed, p.followed = c.first, c.first
+	p.returned, p.processed = b.first, b.first
 }
 
-// isWanted tells whether the records of c are still to be handed out. The caller holds Consumer.mu.
-func (c *chunk) isWanted() bool {
-	return !c.from.dead && !c.span.gone && c.place.giver == c.from.giver && c.tick >= c.place.void
+// isWanted reports whether the records of b should still be returned. The caller holds Consumer.mu.
+func (b *fetchedBatch) isWanted() bool {
+	return !b.response.revoked && !b.span.abandoned && b.partition.origin == b.response.origin && b.pollSeq >= b.partition.minPollSeq
 }
 
-// finish notes that c is consumed. The caller holds mu.
-func (k *Consumer) finish(c *chunk) {
-	if c.from.left--; c.from.left == 0 {
-		c.from.giver.src.signal()
+// finish records that b no longer delays the acknowledgement of its response. The caller holds mu.
+func (k *Consumer) finish(b *fetchedBatch) {
+	if b.response.unprocessed--; b.response.unprocessed == 0 {
+		b.response.origin.src.signal()
 	}
 }
 
-// drop leaves out what was not handed out of c: the answer must not be acked. The caller holds mu.
-func (k *Consumer) drop(c *chunk) {
-	c.from.spoiled = true
-	k.finish(c)
+// drop discards the rest of b, so its response must not be acknowledged. The caller holds mu.
+func (k *Consumer) drop(b *fetchedBatch) {
+	b.response.incomplete = true
+	k.finish(b)
 }

@@ -9,74 +9,76 @@ import (
 	"time"
 )
 
-// arrived is an answer whose records are to be handed on.
-type arrived struct {
-	items []item
-	held  *held
-	tick  uint64
+// queuedResponse is a poll response that waits to be decoded.
+type queuedResponse struct {
+	items    []item
+	response *pendingResponse
+	pollSeq  uint64
 }
 
-// pump hands on the records of one answer after the other, until ctx ends. So the next one is on its way meanwhile.
-func (s *source) pump(ctx context.Context) {
+// decodeLoop decodes responses in order and feeds their batches to the consumer until ctx ends. It
+// runs beside the poll loop, so that the next poll overlaps decoding.
+func (s *source) decodeLoop(ctx context.Context) {
 	for {
-		var a arrived
+		var res queuedResponse
 		select {
-		case a = <-s.answers:
+		case res = <-s.responses:
 		case <-ctx.Done():
 			return
 		}
-		if s.k.isBehind(a.held) {
-			s.k.doneReading() // it stays unread, until all that is held comes again
+		if s.k.followsIncomplete(res.response) {
+			s.k.doneDecoding() // skipped; the source resets, and the broker redelivers it
 			continue
 		}
 		var err error
-		for i := range a.items {
-			if err = s.takeItem(ctx, &a.items[i], a.held, &a.held.spans[i], a.tick); err != nil {
+		for i := range res.items {
+			if err = s.feedItem(ctx, &res.items[i], res.response, &res.response.spans[i], res.pollSeq); err != nil {
 				break
 			}
 		}
 		s.k.mu.Lock()
-		a.held.left--
+		res.response.unprocessed--
 		if err != nil {
-			a.held.spoiled = true
+			res.response.incomplete = true
 		}
 		s.k.mu.Unlock()
-		s.k.doneReading()
+		s.k.doneDecoding()
 		s.signal()
 	}
 }
 
-// isBehind tells whether something of an answer before h was left out: to hand on h would pass over it.
-func (k *Consumer) isBehind(h *held) bool {
+// followsIncomplete reports whether an earlier response had records dropped. Delivering pending
+// would skip over them.
+func (k *Consumer) followsIncomplete(pending *pendingResponse) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	before := h.giver.held[:max(0, slices.Index(h.giver.held, h))]
-	return slices.ContainsFunc(before, func(o *held) bool { return o.spoiled })
+	before := pending.origin.pending[:max(0, slices.Index(pending.origin.pending, pending))]
+	return slices.ContainsFunc(before, func(o *pendingResponse) bool { return o.incomplete })
 }
 
-// doneReading notes that an answer was handed on to the end, or will not be.
-func (k *Consumer) doneReading() {
+// doneDecoding records that a response has been fed completely or discarded.
+func (k *Consumer) doneDecoding() {
 	k.mu.Lock()
-	k.reading--
+	k.decoding--
 	k.mu.Unlock()
 	select {
-	case k.read <- struct{}{}:
+	case k.decoded <- struct{}{}:
 	default:
 	}
 }
 
-// hold notes an answer, which is to be handed on.
-func (s *source) hold(a *answer) ([]item, *held, error) {
-	if !isItems(a.header.Get("Content-Type")) {
-		return nil, nil, fmt.Errorf("%w: unexpected content type %q", errItem, a.header.Get("Content-Type"))
+// track parses the items of a poll response and adds it to the pending responses of its origin.
+func (s *source) track(res *response) ([]item, *pendingResponse, error) {
+	if !isItems(res.header.Get("Content-Type")) {
+		return nil, nil, fmt.Errorf("%w: unexpected content type %q", errItem, res.header.Get("Content-Type"))
 	}
-	id := a.header.Get("Skein-Poll-Id")
+	id := res.header.Get("Skein-Poll-Id")
 	end := strings.LastIndexByte(id, '-')
 	if end < 0 {
 		return nil, nil, fmt.Errorf("%w: invalid poll ID %q", errItem, id)
 	}
 	var items []item
-	for b := a.body; len(b) > 0; {
+	for b := res.body; len(b) > 0; {
 		it, rest, err := parseItem(b)
 		if err != nil {
 			return nil, nil, err
@@ -90,68 +92,74 @@ func (s *source) hold(a *answer) ([]item, *held, error) {
 	k := s.k
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	g := s.givers[broker]
-	if g == nil {
-		g = &giver{src: s, ordinal: -1}
+	o := s.origins[broker]
+	if o == nil {
+		o = &origin{src: s, ordinal: -1}
 		if ordinal, err := strconv.ParseInt(broker, 10, 32); err == nil {
-			g.ordinal = int32(ordinal)
+			o.ordinal = int32(ordinal)
 		}
-		s.givers[broker] = g
+		s.origins[broker] = o
 	}
-	g.deposed.Store(false)
-	if nonce := id[:end]; g.nonce != nonce {
-		g.kill()
-		g.nonce, g.acked = nonce, ""
+	o.deposed.Store(false)
+	if nonce := id[:end]; o.nonce != nonce {
+		o.revoke()
+		o.nonce, o.acked = nonce, ""
 	}
-	h := &held{id: id, since: time.Now(), giver: g, left: 1, large: len(a.body) >= largeAnswer, spans: make([]span, 0, len(items))}
+	pending := &pendingResponse{
+		id: id, received: time.Now(), origin: o, unprocessed: 1,
+		large: len(res.body) >= largeResponseBytes, spans: make([]span, 0, len(items)),
+	}
 	for i := range items {
 		it := &items[i]
 		topic, ok := k.topicName(it.topic)
 		if !ok {
 			return nil, nil, fmt.Errorf("%w: not subscribed to topic %q", errItem, it.topic)
 		}
-		p := k.place(topic, it.partition)
-		p.giver = g
-		h.spans = append(h.spans, span{place: p, first: it.first, next: it.next, retry: it.deliveries > 1})
+		p := k.stateOf(topic, it.partition)
+		p.origin = o
+		pending.spans = append(pending.spans, span{partition: p, first: it.first, next: it.next, retry: it.deliveries > 1})
 	}
-	g.held = append(g.held, h)
-	k.reading++
-	return items, h, nil
+	o.pending = append(o.pending, pending)
+	k.decoding++
+	return items, pending, nil
 }
 
-// takeItem hands on the records of an item, batch by batch.
-func (s *source) takeItem(ctx context.Context, it *item, h *held, sp *span, tick uint64) error {
+// feedItem decodes an item and feeds its batches to the consumer.
+func (s *source) feedItem(ctx context.Context, it *item, pending *pendingResponse, sp *span, pollSeq uint64) error {
 	at := it.first
-	for b := it.chunks; len(b) > 0; {
+	for b := it.batches; len(b) > 0; {
 		records, size, err := decodeBatch(b)
 		next := it.next
 		if err == nil {
 			last := &records[len(records)-1]
 			next = min(next, last.Offset+1)
-		} else if size, next, err = s.k.corrupt(sp.place, b, at, it.next, err); err != nil {
+		} else if size, next, err = s.k.handleCorrupt(sp.partition, b, at, it.next, err); err != nil {
 			return err
 		}
 		b = b[size:]
-		records = it.pick(records)
+		records = it.filter(records)
 		if len(b) == 0 {
 			next = it.next
 		}
 		if len(records) == 0 {
-			continue // the next one, or the end of the answer, takes the position over it
+			continue // the next batch, or the response's acknowledgement, covers these offsets
 		}
 		for i := range records {
 			r := &records[i]
-			r.Topic, r.Partition, r.Deliveries = sp.place.Topic, sp.place.Partition, it.deliveries
+			r.Topic, r.Partition, r.Deliveries = sp.partition.Topic, sp.partition.Partition, it.deliveries
 		}
-		c := &chunk{records: records, place: sp.place, first: at, next: next, from: h, tick: tick, span: sp, retry: sp.retry}
-		if at = next; !s.k.add(c) {
+		batch := &fetchedBatch{
+			records: records, partition: sp.partition, first: at, next: next, response: pending,
+			pollSeq: pollSeq, span: sp, retry: sp.retry,
+		}
+		if at = next; !s.k.add(batch) {
 			return nil
 		}
 		select {
-		case s.k.feed <- c:
+		case s.k.feed <- batch:
 		case <-ctx.Done():
 			s.k.mu.Lock()
-			s.k.drop(c)
+			s.k.drop(batch)
 			s.k.mu.Unlock()
 			return ctx.Err()
 		}
@@ -159,33 +167,34 @@ func (s *source) takeItem(ctx context.Context, it *item, h *held, sp *span, tick
 	return nil
 }
 
-// add counts a chunk that is on its way. It reports false when nobody wants it any more.
-func (k *Consumer) add(c *chunk) bool {
+// add counts a batch as unprocessed. It reports false if its response has been revoked.
+func (k *Consumer) add(batch *fetchedBatch) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if c.from.dead {
+	if batch.response.revoked {
 		return false
 	}
-	c.from.left++
+	batch.response.unprocessed++
 	return true
 }
 
-// patience is how often a batch that cannot be read is asked for again before it is left out.
-const patience = 3
+// maxDecodeAttempts is how often an undecodable batch is fetched before it is skipped.
+const maxDecodeAttempts = 3
 
-// corrupt decides about a batch that cannot be read: it is asked for again, since it may have been damaged on the way, and left
-// out in the end: then it tells its size, and the offset after it.
-func (k *Consumer) corrupt(p *place, b []byte, at, end int64, err error) (size int, next int64, _ error) {
+// handleCorrupt handles an undecodable batch at the front of b. The damage may have happened in
+// transit, so at first it returns err and the batch is fetched again. After maxDecodeAttempts it
+// returns the bytes to skip and the next offset.
+func (k *Consumer) handleCorrupt(p *partitionState, b []byte, at, end int64, err error) (size int, next int64, _ error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if p.corruptAt != at {
-		p.corruptAt, p.corrupt = at, 0
+		p.corruptAt, p.decodeFailures = at, 0
 	}
-	if p.corrupt++; p.corrupt < patience {
+	if p.decodeFailures++; p.decodeFailures < maxDecodeAttempts {
 		return 0, 0, err
 	}
 	size, next = len(b), end
-	if h, headErr := parseHead(b); headErr == nil {
+	if h, headErr := parseHeader(b); headErr == nil {
 		size, next = h.size, min(end, h.base+int64(h.count))
 	}
 	k.log.Error("skipping unreadable records", "topic", p.Topic, "partition", p.Partition, "from", at, "to", next, "error", err)

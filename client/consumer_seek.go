@@ -9,30 +9,36 @@ import (
 	"time"
 )
 
-// SeekTarget is the destination of [Consumer.Seek]. Create one with [ToEarliest], [ToLatest],
-// [ToOffset] or [ToTime].
+// A SeekTarget is the destination of [Consumer.Seek]. Create one with [ToEarliest], [ToLatest],
+// [ToOffset] or [ToTime]. The zero value is invalid.
 type SeekTarget struct {
 	to     string
 	offset int64
 	time   time.Time
 }
 
-// ToEarliest seeks to the oldest retained record.
+// ToEarliest returns a target at the oldest retained record of each partition.
 func ToEarliest() SeekTarget { return SeekTarget{to: "earliest"} }
 
-// ToLatest seeks to the end of each partition.
+// ToLatest returns a target at the end of each partition.
 func ToLatest() SeekTarget { return SeekTarget{to: "latest"} }
 
-// ToOffset seeks to the same offset in each partition.
+// ToOffset returns a target at the same offset in each partition. An offset outside a partition's
+// log is clamped to the log if Seek applies to the whole topic, and fails with [ErrInvalid] if Seek
+// names partitions.
 func ToOffset(offset int64) SeekTarget { return SeekTarget{to: "offset", offset: offset} }
 
-// ToTime seeks to the first records stored at or after t.
+// ToTime returns a target at the first records stored at or after t, by the broker's clock.
 func ToTime(t time.Time) SeekTarget { return SeekTarget{to: "time", time: t} }
 
 // Seek resets the group's committed offsets on the given partitions of topic, or on all of them if
-// none are given. This includes partitions assigned to other members. The offsets are stored when
-// Seek returns nil. This member discards its prefetched records, and records that any member
-// received before the seek can no longer be committed.
+// none are given. This includes partitions assigned to other members. The consumer must be
+// subscribed to topic. The offsets are stored when Seek returns nil. This member discards its
+// prefetched records, and records that any member received before the seek can no longer be
+// committed.
+//
+// Seek does not retry. It moves the given partitions one at a time, so after an error the earlier
+// ones have moved.
 func (k *Consumer) Seek(ctx context.Context, topic string, to SeekTarget, partitions ...int32) error {
 	if _, ok := k.topicName([]byte(topic)); !ok {
 		return invalid("Seek: the consumer is not subscribed to topic %q", topic)
@@ -59,7 +65,7 @@ func (k *Consumer) Seek(ctx context.Context, topic string, to SeekTarget, partit
 	return nil
 }
 
-// seek moves one partition, or all where it is -1.
+// seek moves one partition, or all if partition is -1.
 func (k *Consumer) seek(ctx context.Context, topic string, partition int32, body map[string]any) error {
 	b, _ := json.Marshal(body) // strings and numbers only
 	_, err := k.c.send(ctx, anySeed, &call{
@@ -71,10 +77,10 @@ func (k *Consumer) seek(ctx context.Context, topic string, partition int32, body
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	k.tick++
-	for tp, p := range k.places {
+	k.pollSeq++
+	for tp, p := range k.partitions {
 		if tp.Topic == topic && (partition < 0 || tp.Partition == partition) {
-			p.void, p.handed, p.followed, p.committed, p.asked = k.tick, -1, -1, -1, nil
+			p.minPollSeq, p.returned, p.processed, p.committed, p.requested = k.pollSeq, -1, -1, -1, nil
 			p.durability = durability{}
 		}
 	}

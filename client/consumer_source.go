@@ -16,33 +16,44 @@ import (
 	"time"
 )
 
-// source fetches from one broker what that leads, or from all of them through the servers of the configuration. It reads one
-// answer ahead of the one that is being consumed where there is much, and acks an answer once all of it was.
+// source polls one broker for the partitions that it leads, or polls all partitions through a seed.
+// A record passes through these steps:
+//
+//  1. run polls. track registers the response as a pendingResponse of its origin, the broker that
+//     served it.
+//  2. decodeLoop decodes the response into fetchedBatches and sends them on Consumer.feed.
+//  3. Consumer.nextRecord returns the record to the application.
+//  4. The application's next call marks the record as processed.
+//  5. Once all records of a response are processed, and with ManualCommit committed, the next poll
+//     acknowledges it.
+//
+// After a large response, the source prefetches one more while the first is processed. A response
+// with dropped records is never acknowledged: the source resets and the broker redelivers them.
 type source struct {
 	k      *Consumer
 	to     target
-	wake   chan struct{} // gets an element when what can be asked may have changed
+	wake   chan struct{} // signaled when another poll may have become possible
 	cancel context.CancelFunc
-	done   chan struct{} // closed when it has ended
-	// answers are those that are to be handed on.
-	answers chan arrived
+	done   chan struct{} // closed when run returns
+	// responses carries poll responses from run to decodeLoop.
+	responses chan queuedResponse
 	// assignment is the last verified assignment hash. Only run uses it.
 	assignment string
 	follow     followPolicy // only run uses it
 
-	// Under Consumer.mu.
-	givers map[string]*giver // by broker
-	dry    bool              // reading ahead brought nothing
+	// Guarded by Consumer.mu.
+	origins map[string]*origin // by broker
+	drained bool               // the last prefetch returned no records
 }
 
-// giver is a broker that gives answers. Its fields are under Consumer.mu.
-type giver struct {
-	src   *source
-	nonce string  // begins the ids of its answers; a new one means that it has forgotten the others
-	held  []*held // answers that are neither acked nor dead, oldest first
-	acked string  // the last one that was
-	// acking is the one that the poll under way acks, with those before it.
-	acking *held
+// origin is a broker that has served poll responses. Consumer.mu guards its fields.
+type origin struct {
+	src     *source
+	nonce   string             // prefix of its poll IDs; a change means that it forgot earlier responses
+	pending []*pendingResponse // neither acknowledged nor revoked, oldest first
+	acked   string             // ID of the last acknowledged response
+	// acking is the response that the poll in flight acknowledges, with all earlier ones.
+	acking *pendingResponse
 	// unconfirmed holds the offsets that polls acknowledged, and that may not be durable yet.
 	unconfirmed      map[progress]int64
 	unconfirmedSince time.Time
@@ -51,66 +62,66 @@ type giver struct {
 	deposed atomic.Bool // it leads no subscribed partition; reset by its next delivery
 }
 
-// held is an answer that was not acked. Its fields are under Consumer.mu.
-type held struct {
-	id      string
-	since   time.Time
-	giver   *giver
-	spans   []span
-	left    int  // chunks that are not consumed, and one while it is read
-	large   bool // there is likely to be more
-	dead    bool // its records come again, so they are not handed out
-	spoiled bool // some of its records were not handed out, so it must not be acked
+// pendingResponse is a poll response that has not been acknowledged. Consumer.mu guards its fields.
+type pendingResponse struct {
+	id          string
+	received    time.Time
+	origin      *origin
+	spans       []span
+	unprocessed int  // batches, plus one while the response is being decoded
+	large       bool // the broker probably has more records
+	revoked     bool // its records will be redelivered, so they are not returned
+	incomplete  bool // some records were dropped, so it must not be acknowledged
 }
 
-// span is a run of records in an answer.
+// span is a range of offsets of one partition in a response.
 type span struct {
-	place       *place
+	partition   *partitionState
 	first, next int64
-	retry       bool // of one record that was refused before: it says nothing of the position
-	gone        bool // a commit of it was refused: it comes again
+	retry       bool // one redelivered record, which does not move the committed offset
+	abandoned   bool // its commit was rejected, so it will be redelivered
 	state       retryState
 }
 
-// retryState is how far a record that was refused before has come.
+// retryState is the progress of a redelivered record.
 type retryState uint8
 
 const (
 	retryFetched retryState = iota
-	retryHanded
-	retryFollowed // by another call
+	retryReturned
+	retryProcessed
 	retryCommitted
 )
 
-// chunk is a batch of records on its way to whoever takes them.
-type chunk struct {
+// fetchedBatch is a decoded batch on its way to the application.
+type fetchedBatch struct {
 	records     []Record
-	place       *place
-	first, next int64 // the position is next once all of it is consumed
-	from        *held
-	tick        uint64 // of the poll
+	partition   *partitionState
+	first, next int64 // next is the offset to commit once all records are processed
+	response    *pendingResponse
+	pollSeq     uint64 // of the poll that fetched it
 	span        *span
-	retry       bool // as span says
-	at          int  // records handed out
+	retry       bool // copy of span.retry
+	returned    int  // number of records returned so far
 }
 
-// largeAnswer is how many bytes tell that there is more to come.
-const largeAnswer = 128 << 10
+// largeResponseBytes is the response size that suggests a backlog.
+const largeResponseBytes = 128 << 10
 
-// request is what a source is to ask next.
-type request struct {
-	tick  uint64
-	ack   *held    // and all before it of that giver; nil: none
-	ahead []string // the newest answers in hand
-	wait  time.Duration
+// pollRequest is the next action of a source.
+type pollRequest struct {
+	pollSeq uint64
+	ack     *pendingResponse // acknowledged with all earlier responses of its origin; may be nil
+	ahead   []string         // ID of the newest pending response of each origin
+	wait    time.Duration
 	// unverified allows the broker to send batches without reading them.
 	unverified bool
-	// spoiled tells that something of an answer was not handed out: what was is committed one by one, and the rest comes again.
-	spoiled bool
+	// reset replaces the poll, because a response is incomplete. See source.reset.
+	reset bool
 }
 
-// toldFailures is how many failures of polls in a row pass before one is told as a warning.
-const toldFailures = 8
+// warnAfterFailures is the number of consecutive failed polls before a warning is logged.
+const warnAfterFailures = 8
 
 // failoverRetry caps the backoff while a broker may be about to take over partitions.
 const failoverRetry = 100 * time.Millisecond
@@ -119,7 +130,10 @@ const failoverRetry = 100 * time.Millisecond
 var errNoRoute = errors.New("not directly reachable")
 
 func newSource(k *Consumer, to target) *source {
-	return &source{k: k, to: to, wake: make(chan struct{}, 1), done: make(chan struct{}), answers: make(chan arrived, maxDeliveries), givers: map[string]*giver{}}
+	return &source{
+		k: k, to: to, wake: make(chan struct{}, 1), done: make(chan struct{}),
+		responses: make(chan queuedResponse, maxDeliveries), origins: map[string]*origin{},
+	}
 }
 
 func (s *source) signal() {
@@ -129,16 +143,16 @@ func (s *source) signal() {
 	}
 }
 
-// run fetches until ctx ends.
+// run polls until ctx ends or a failure is permanent.
 func (s *source) run(ctx context.Context) {
 	defer close(s.done)
 	var pump sync.WaitGroup
-	pump.Go(func() { s.pump(ctx) })
+	pump.Go(func() { s.decodeLoop(ctx) })
 	defer func() {
 		pump.Wait()
-		for len(s.answers) > 0 {
-			<-s.answers
-			s.k.doneReading()
+		for len(s.responses) > 0 {
+			<-s.responses
+			s.k.doneDecoding()
 		}
 	}()
 	var b backoff
@@ -151,8 +165,8 @@ func (s *source) run(ctx context.Context) {
 			}
 			continue
 		}
-		if r.spoiled {
-			s.startOver(ctx)
+		if r.reset {
+			s.reset(ctx)
 			continue
 		}
 		err := s.poll(ctx, &r)
@@ -168,7 +182,7 @@ func (s *source) run(ctx context.Context) {
 			return
 		}
 		level := slog.LevelDebug
-		if b.failures == toldFailures {
+		if b.failures == warnAfterFailures {
 			level = slog.LevelWarn
 		}
 		s.k.log.Log(ctx, level, "poll failed; will retry", "broker", int(s.to), "failures", b.failures+1, "error", err)
@@ -180,83 +194,84 @@ func (s *source) run(ctx context.Context) {
 	}
 }
 
-// next says what to ask, if it is time to.
-func (s *source) next() (request, bool) {
+// next returns the next request, or false if the source must wait for the application.
+func (s *source) next() (pollRequest, bool) {
 	k := s.k
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	r := request{wait: k.cfg.MaxWait}
+	r := pollRequest{wait: k.cfg.MaxWait}
 	unread, acks, large := 0, 0, false
-	for _, g := range s.givers {
-		if len(g.held) == 0 {
+	for _, o := range s.origins {
+		if len(o.pending) == 0 {
 			continue
 		}
-		k.letGo(g)
-		var ack *held
-		for i, h := range g.held {
-			if h.left > 0 {
+		k.dropSettled(o)
+		var ack *pendingResponse
+		for i, pending := range o.pending {
+			if pending.unprocessed > 0 {
 				unread++
-				large = large || h.large
-			} else if h.spoiled {
-				return request{spoiled: true}, true
+				large = large || pending.large
+			} else if pending.incomplete {
+				return pollRequest{reset: true}, true
 			}
-			if (i == 0 || ack == g.held[i-1]) && k.isDone(h) {
-				ack = h
+			if (i == 0 || ack == o.pending[i-1]) && k.isDone(pending) {
+				ack = pending
 			}
 		}
 		if ack != nil {
 			r.ack = ack
 			acks++
 		}
-		r.ahead = append(r.ahead, g.held[len(g.held)-1].id)
+		r.ahead = append(r.ahead, o.pending[len(o.pending)-1].id)
 	}
 	slices.Sort(r.ahead)
 	switch {
-	case unread == 0 && acks > 1, unread == 1 && large && !s.dry:
+	case unread == 0 && acks > 1, unread == 1 && large && !s.drained:
 		r.wait = 0
 	case unread > 0:
 		return r, false
 	}
 	if unread == 0 {
-		s.dry = false
+		s.drained = false
 	}
 	if r.ack != nil {
-		r.ack.giver.acking = r.ack
+		r.ack.origin.acking = r.ack
 	}
-	k.tick++
-	r.tick = k.tick
+	k.pollSeq++
+	r.pollSeq = k.pollSeq
 	return r, true
 }
 
-// letGo forgets answers that are done and wait behind one that is not, as where the last record of a quiet partition was refused, or is not
-// committed for long. Of those that follow each other the last one stays: its ack is about all. The caller holds mu.
-func (k *Consumer) letGo(g *giver) {
+// dropSettled bounds the pending responses that are done but wait behind one that is not, as when
+// the last record of a quiet partition stays uncommitted. Of each consecutive run it keeps the
+// last, whose acknowledgement covers the others. The caller holds mu.
+func (k *Consumer) dropSettled(o *origin) {
 	if k.cfg.Commit == AutoCommit {
-		return // what is consumed is committed with the answer
+		return // a processed response is always done
 	}
-	for i := len(g.held) - 2; i >= 0; i-- {
-		if k.isDone(g.held[i]) && k.isDone(g.held[i+1]) {
-			g.held = slices.Delete(g.held, i, i+1)
+	for i := len(o.pending) - 2; i >= 0; i-- {
+		if k.isDone(o.pending[i]) && k.isDone(o.pending[i+1]) {
+			o.pending = slices.Delete(o.pending, i, i+1)
 		}
 	}
 }
 
-// isDone tells whether an answer may be acked. What another broker has delivered since is nothing to wait for: the broker leaves it
-// out. The caller holds mu.
-func (k *Consumer) isDone(h *held) bool {
-	if h.left > 0 || h.spoiled {
+// isDone reports whether a response may be acknowledged. It ignores partitions that another broker
+// has delivered since, as the broker does. The caller holds mu.
+func (k *Consumer) isDone(pending *pendingResponse) bool {
+	if pending.unprocessed > 0 || pending.incomplete {
 		return false
 	}
-	return k.cfg.Commit == AutoCommit || !slices.ContainsFunc(h.spans, func(s span) bool {
-		committed := s.place.committed >= s.next
+	return k.cfg.Commit == AutoCommit || !slices.ContainsFunc(pending.spans, func(s span) bool {
+		committed := s.partition.committed >= s.next
 		if s.retry {
 			committed = s.state == retryCommitted
 		}
-		return !committed && s.place.giver == h.giver
+		return !committed && s.partition.origin == pending.origin
 	})
 }
 
-// target is how to reach the broker now.
+// target returns the route to the source's broker, or an error if it is not directly reachable.
 func (s *source) target(ctx context.Context) (target, error) {
 	if s.to == anySeed {
 		return anySeed, nil
@@ -264,15 +279,15 @@ func (s *source) target(ctx context.Context) (target, error) {
 	if t := s.k.c.route(ctx, int32(s.to)); t != anySeed {
 		return t, nil
 	}
-	return anySeed, &lostError{what: "poll", err: fmt.Errorf("broker %d is %w", s.to, errNoRoute)}
+	return anySeed, &transportError{op: "poll", err: fmt.Errorf("broker %d is %w", s.to, errNoRoute)}
 }
 
-// errAgain means that an answer brought nothing because of something that passes by itself.
+// errAgain means that a poll returned no records for a transient reason.
 type errAgain string
 
 func (e errAgain) Error() string { return "client: no records available: " + string(e) }
 
-func (s *source) poll(ctx context.Context, r *request) error {
+func (s *source) poll(ctx context.Context, r *pollRequest) error {
 	to, err := s.target(ctx)
 	if err != nil {
 		return err
@@ -305,8 +320,8 @@ func (s *source) poll(ctx context.Context, r *request) error {
 			if resp.StatusCode != http.StatusOK || resp.Header.Get("Content-Type") != deliveriesMedia {
 				return readBounded(resp, k.c.cfg.MaxAnswerBytes)
 			}
-			delay, err := readDeliveries(resp.Body, k.c.cfg.MaxAnswerBytes, func(a *answer) error {
-				rejected = s.receive(ctx, to, r, a)
+			delay, err := readDeliveries(resp.Body, k.c.cfg.MaxAnswerBytes, func(res *response) error {
+				rejected = s.receive(ctx, to, r, res)
 				return rejected
 			})
 			if s.follow.followed(delay); rejected != nil {
@@ -315,10 +330,10 @@ func (s *source) poll(ctx context.Context, r *request) error {
 			return nil, err
 		}
 	}
-	asked := time.Now()
-	a, err := k.c.send(ctx, to, c)
+	requested := time.Now()
+	res, err := k.c.send(ctx, to, c)
 	if isStatus(err, http.StatusConflict) {
-		s.forget()
+		s.revokeAll()
 		if err := k.register(ctx, to); err != nil {
 			return err
 		}
@@ -328,19 +343,19 @@ func (s *source) poll(ctx context.Context, r *request) error {
 		k.c.refresh()
 		return err
 	}
-	if c.read != nil && a.header.Get("Content-Type") == deliveriesMedia {
+	if c.read != nil && res.header.Get("Content-Type") == deliveriesMedia {
 		return rejected
 	}
-	if err := s.receive(ctx, to, r, a); err != nil || a.status == http.StatusOK {
+	if err := s.receive(ctx, to, r, res); err != nil || res.status == http.StatusOK {
 		return err
 	}
-	switch reason := a.header.Get("Skein-Reason"); {
+	switch reason := res.header.Get("Skein-Reason"); {
 	case reason == "not-leader", reason == "shutting-down":
 		k.c.refresh()
 		return errAgain(reason)
 	case r.wait == 0:
-		s.setDry()
-	case reason == "superseded", a.header.Get("Retry-After") != "" && time.Since(asked) < r.wait/2:
+		s.setDrained()
+	case reason == "superseded", res.header.Get("Retry-After") != "" && time.Since(requested) < r.wait/2:
 		return errAgain(cmp.Or(reason, "the long poll returned early"))
 	}
 	return nil
@@ -348,41 +363,41 @@ func (s *source) poll(ctx context.Context, r *request) error {
 
 // receive handles a poll response, or one delivery of a following poll. After an error, no later
 // delivery of that poll may be used.
-func (s *source) receive(ctx context.Context, to target, r *request, a *answer) error {
+func (s *source) receive(ctx context.Context, to target, r *pollRequest, res *response) error {
 	k, now := s.k, time.Now()
-	k.heard.Store(int64(now.Sub(k.begun)))
+	k.lastResponse.Store(int64(now.Sub(k.started)))
 	if r.ack != nil {
-		s.acked(r.ack, a.header.Get("Skein-Ack"))
+		s.acked(r.ack, res.header.Get("Skein-Ack"))
 		r.ack = nil
 	}
-	if err := s.noteAssignment(ctx, a.header.Get("Skein-Assignment"), to); err != nil {
+	if err := s.observeAssignment(ctx, res.header.Get("Skein-Assignment"), to); err != nil {
 		return err
 	}
-	for _, d := range a.header.Values("Skein-Damaged") {
+	for _, d := range res.header.Values("Skein-Damaged") {
 		k.log.Warn("skipping lost records", "range", d)
 	}
-	if a.status != http.StatusOK {
+	if res.status != http.StatusOK {
 		return nil
 	}
 	// A damaged response is dropped whole, like a lost one, so that no returned record is revoked.
 	// The broker verifies the redelivery, finds the damage and reads from another replica.
 	if r.unverified {
-		if err := verifyItems(a.body); err != nil {
+		if err := verifyItems(res.body); err != nil {
 			k.sawDamage.Store(true)
 			k.log.Warn("received a damaged batch; brokers will verify from now on", "broker", int(s.to), "error", err)
 			return err
 		}
 	}
-	items, h, err := s.hold(a)
+	items, pending, err := s.track(res)
 	if err != nil {
 		return err
 	}
-	s.follow.delivered(now, len(a.body))
+	s.follow.delivered(now, len(res.body))
 	select {
-	case s.answers <- arrived{items, h, r.tick}: // blocks only behind discarded responses
+	case s.responses <- queuedResponse{items, pending, r.pollSeq}: // blocks only behind discarded responses
 		return nil
 	case <-ctx.Done():
-		k.doneReading()
+		k.doneDecoding()
 		return ctx.Err()
 	}
 }
@@ -392,24 +407,24 @@ func isStatus(err error, status int) bool {
 	return errors.As(err, &e) && e.Status == status
 }
 
-func (s *source) setDry() {
+func (s *source) setDrained() {
 	s.k.mu.Lock()
 	defer s.k.mu.Unlock()
-	s.dry = true
+	s.drained = true
 }
 
-// acked notes what became of an ack, for h and what was held before it.
-func (s *source) acked(h *held, result string) {
+// acked applies the result of acknowledging pending and all earlier responses of its origin.
+func (s *source) acked(pending *pendingResponse, result string) {
 	k := s.k
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	g := h.giver
-	n := slices.Index(g.held, h) + 1
-	list := g.held[:n]
-	g.held = slices.Clone(g.held[n:])
-	g.acked, g.acking = h.id, nil
-	if len(g.unconfirmed) == 0 {
-		g.unconfirmed, g.unconfirmedSince = map[progress]int64{}, time.Now()
+	o := pending.origin
+	n := slices.Index(o.pending, pending) + 1
+	list := o.pending[:n]
+	o.pending = slices.Clone(o.pending[n:])
+	o.acked, o.acking = pending.id, nil
+	if len(o.unconfirmed) == 0 {
+		o.unconfirmed, o.unconfirmedSince = map[progress]int64{}, time.Now()
 	}
 	switch result {
 	case "committed", "repeated":
@@ -419,52 +434,54 @@ func (s *source) acked(h *held, result string) {
 				switch {
 				case sp.retry:
 					sp.state = retryCommitted
-				case sp.place.giver == g:
-					sp.place.committed = max(sp.place.committed, sp.next)
+				case sp.partition.origin == o:
+					sp.partition.committed = max(sp.partition.committed, sp.next)
 				}
 				if k.cfg.Commit == AutoCommit { // otherwise commit requests came first
-					g.unconfirmed[sp.progress()] = sp.next
+					o.unconfirmed[sp.progress()] = sp.next
 				}
 			}
 		}
 	case "unknown":
 		k.log.Info("broker no longer tracks a poll response; its records will be redelivered", "broker", int(s.to))
-		g.kill()
+		o.revoke()
 	default:
 		k.log.Debug("partitions were reassigned before their records were committed", "broker", int(s.to))
 	}
 }
 
-// forget notes that the broker does not know this consumer.
-func (s *source) forget() {
+// revokeAll revokes the pending responses of all origins.
+func (s *source) revokeAll() {
 	s.k.mu.Lock()
 	defer s.k.mu.Unlock()
-	for _, g := range s.givers {
-		g.kill()
+	for _, o := range s.origins {
+		o.revoke()
 	}
 }
 
-// kill drops what is held: it comes again. The caller holds Consumer.mu.
-func (g *giver) kill() {
-	for _, h := range g.held {
-		h.dead = true
+// revoke drops the pending responses, whose records will be redelivered. The caller holds
+// Consumer.mu.
+func (o *origin) revoke() {
+	for _, pending := range o.pending {
+		pending.revoked = true
 	}
-	g.held, g.unconfirmed, g.acking = nil, nil, nil
+	o.pending, o.unconfirmed, o.acking = nil, nil, nil
 }
 
-// startOver commits what was handed out of the answers that are held, and has the rest delivered again.
-func (s *source) startOver(ctx context.Context) {
+// reset revokes all pending responses so that they are redelivered. With AutoCommit it first
+// commits their processed records.
+func (s *source) reset(ctx context.Context) {
 	if s.k.cfg.Commit == AutoCommit {
-		if err := s.k.commitFollowed(ctx, s); err != nil {
+		if err := s.k.commitProcessed(ctx, s); err != nil {
 			s.k.log.Debug("failed to commit processed records; they will be redelivered", "broker", int(s.to), "error", err)
 		}
 	}
-	s.forget()
+	s.revokeAll()
 }
 
-// noteAssignment handles the assignment hash of a poll response. The hash changes on a rebalance
+// observeAssignment handles the assignment hash of a poll response. The hash changes on a rebalance
 // and when a topic is re-created. After an error the response must be discarded.
-func (s *source) noteAssignment(ctx context.Context, hash string, to target) error {
+func (s *source) observeAssignment(ctx context.Context, hash string, to target) error {
 	if hash == "" || hash == s.assignment {
 		return nil
 	}

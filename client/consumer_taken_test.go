@@ -14,8 +14,8 @@ func (k *Consumer) heldAnswers() (n int) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	for _, s := range k.sources {
-		for _, g := range s.givers {
-			n += len(g.held)
+		for _, g := range s.origins {
+			n += len(g.pending)
 		}
 	}
 	return n
@@ -189,7 +189,7 @@ func TestARefusedCommitPassesOverNothing(t *testing.T) {
 	f.create("t", 1)
 	const made = 100
 	for i := range made { // large ones, so that the consumer reads ahead
-		f.produce("t", 0, fmt.Sprint(i, strings.Repeat("x", largeAnswer/7)))
+		f.produce("t", 0, fmt.Sprint(i, strings.Repeat("x", largeResponseBytes/7)))
 	}
 	k := f.consumer(f.client(), func(c *ConsumerConfig) { c.Commit = ManualCommit })
 	for taken := 0; taken < 23; { // the last of them from the middle of an answer

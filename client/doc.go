@@ -1,29 +1,96 @@
 // Package client is the Go client for the Skein message broker.
 //
-// A [Client] discovers the cluster from one or more bootstrap addresses. It connects directly to
-// each partition's leader when it can, and through the bootstrap addresses otherwise. Producers,
-// consumers and readers share its connections:
+// A [Client] discovers a cluster from one or more addresses. Create one per process; its
+// producers, consumers and reads share its connections:
 //
-//   - A [Producer] writes records synchronously, or asynchronously with batching and backpressure.
-//     It preserves order per key, retries without duplicates and returns a [Receipt] per record.
-//   - A [Consumer] joins a consumer group, fetches from the partition leaders and commits offsets.
-//     Delivery is at least once.
-//   - [Client.Read] follows one partition without a group.
+//	c, err := client.New(client.Config{Servers: []string{"localhost:9250"}})
+//	if err != nil {
+//		return err
+//	}
+//	defer c.Close()
 //
-// # Errors and retries
+// # Producing
 //
-// Calls retry across broker failures, leader changes and scaling until their context is done or
-// their own timeout expires. Use [errors.Is] to tell [ErrNotWritten] from [ErrOutcomeUnknown], and
-// [errors.As] with [Error] to inspect a broker's response.
+// A [Producer] batches records, keeps those of each key in order, and retries without creating
+// duplicates. [Producer.Send] waits until the records are acknowledged:
+//
+//	p, err := c.Producer(client.ProducerConfig{})
+//	if err != nil {
+//		return err
+//	}
+//	defer p.Close(ctx)
+//	receipts, err := p.Send(ctx, client.Record{Topic: "orders", Key: key, Value: value})
+//
+// For higher throughput, [Producer.SendAsync] returns once a record is buffered and reports the
+// result to a callback.
+//
+// # Consuming
+//
+// A [Consumer] is a member of a consumer group, whose members share the partitions of their topics.
+// Delivery is at least once. By default, a record counts as processed when the loop asks for the
+// next one, and is committed soon afterwards:
+//
+//	k, err := c.Consumer(client.ConsumerConfig{
+//		Group: "billing", Topics: []string{"orders"}, StartAt: client.Earliest,
+//	})
+//	if err != nil {
+//		return err
+//	}
+//	defer k.Close(ctx)
+//	for rec, err := range k.Records(ctx) {
+//		if err != nil {
+//			return err
+//		}
+//		handle(rec)
+//	}
+//
+// [ManualCommit] leaves commits to [Consumer.Commit], and [Consumer.Nack] schedules a failed record
+// for redelivery. [Client.Read] reads one partition from an offset or a time, without a group.
+//
+// # Atomic writes
+//
+// [Client.Transact] writes records to several topics, all or none. [Client.Process] consumes,
+// transforms and produces records exactly once. [Client.AppendAt] writes only if a partition ends
+// at an expected offset.
+//
+// # Errors
+//
+// Errors are wrapped, and one error can match several of the package's sentinel errors, so test them
+// with [errors.Is]. The error of a failed write tells whether it is safe to repeat:
+//
+//   - [ErrNotWritten]: nothing was written.
+//   - [ErrOutcomeUnknown]: the records may have been written, so sending them again may duplicate
+//     them.
+//
+// Other sentinels give the cause, such as [ErrUnavailable] for a transient failure and [ErrInvalid]
+// for one that a retry cannot fix. If a broker rejected the request, [errors.As] yields an [*Error]
+// with its status and explanation.
+//
+// # Retries
+//
+// The client retries transient failures, including broker failures and leader changes:
+//
+//	Send, SendAsync               for ProducerConfig.Timeout, 2 minutes by default
+//	Transact, AppendAt            for Config.RequestTimeout, 30 seconds by default
+//	Commit, Nack                  for about 10 seconds
+//	Records, Poll, Read, Process  until the context is done
+//	Ping, GrowTopic, Seek         not at all
+//
+// Retries are reported only to [Config.Logger].
 //
 // # Concurrency
 //
-// Clients, producers and consumers are safe for concurrent use unless documented otherwise. Send
-// callbacks and functions in a configuration must not block, because they stall their caller.
+// Clients, producers and consumers are safe for concurrent use by multiple goroutines, except that
+// only one goroutine at a time may receive records from a consumer. Send callbacks and the functions
+// in a configuration run on the client's goroutines or with its locks held, so they must not block.
 //
 // # Protocol
 //
-// The client uses HTTP/1.1 on port 9250. Records travel as Kafka record batches (magic 2), which
-// brokers store without re-encoding. The package imports no broker code, and its only third-party
-// dependency is a zstd codec.
+// The client uses HTTP/1.1 on port 9250. It connects directly to each partition's leader when it
+// can, and through [Config.Servers] otherwise. Producers and consumers exchange Kafka record batches
+// (magic 2), which brokers store without re-encoding. The package imports no broker code, and its
+// only third-party dependency is a zstd codec.
+//
+// Some methods need a feature level. A cluster's level rises when its operator runs "broker cluster
+// upgrade" after updating all brokers; new clusters start at the latest level.
 package client

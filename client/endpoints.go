@@ -10,120 +10,120 @@ import (
 	"time"
 )
 
-// links tracks which advertised broker addresses are usable. Behind a port mapping an address may
+// endpoints tracks which advertised broker addresses are usable. Behind a port mapping an address may
 // lead to another broker or cluster, so it is used only after a probe has found the expected
 // cluster id, ordinal and broker list there.
-type links struct {
+type endpoints struct {
 	seeds []string
 
 	mu    sync.Mutex
-	byKey map[linkKey]*link // under mu
-	first int               // under mu: index of the seed that is asked first
+	byKey map[endpointKey]*endpoint // guarded by mu
+	first int                       // index of the seed to try first; guarded by mu
 
-	silent      string // under mu: the address that candidates lists last until silentUntil
-	silentUntil time.Time
+	unresponsive      string // listed last by candidates until unresponsiveUntil; guarded by mu
+	unresponsiveUntil time.Time
 }
 
-type linkKey struct {
+type endpointKey struct {
 	ordinal int32
 	addr    string
 }
 
-// link is the way to one broker. Its fields are under links.mu.
-type link struct {
-	open     bool          // it answered as itself
-	seen     time.Time     // when it was asked who it is last
-	ever     bool          // it did so at some time
-	failures int           // in a row
-	retry    time.Time     // when not open: not to be tried before
-	probing  chan struct{} // not nil while it is tried; closed then
+// endpoint is the state of one broker's advertised address. endpoints.mu guards its fields.
+type endpoint struct {
+	open     bool          // a probe found the expected broker, and no request has failed since
+	probed   time.Time     // start of the last probe
+	everOpen bool          // it has been open before
+	failures int           // consecutive
+	retryAt  time.Time     // earliest next probe while it is not open
+	probing  chan struct{} // closed when the running probe ends; nil if there is none
 }
 
 const (
-	linkAge      = 30 * time.Second       // after which an address that is used is asked again who it is
-	probeTimeout = time.Second            // for an address to answer
-	probePause   = 250 * time.Millisecond // how long a request waits for that
+	reprobeInterval = 30 * time.Second // between probes of an address in use
+	probeTimeout    = time.Second
+	probeWait       = 250 * time.Millisecond // how long a request waits for an address's first probe
 )
 
-func (l *links) init(seeds []string, first int) {
-	l.seeds, l.byKey, l.first = seeds, map[linkKey]*link{}, first
+func (es *endpoints) init(seeds []string, first int) {
+	es.seeds, es.byKey, es.first = seeds, map[endpointKey]*endpoint{}, first
 }
 
-func (l *links) of(k linkKey) *link {
-	if l.byKey[k] == nil {
-		if len(l.byKey) > 4096 { // brokers came and went
-			clear(l.byKey)
+func (es *endpoints) get(e endpointKey) *endpoint {
+	if es.byKey[e] == nil {
+		if len(es.byKey) > 4096 { // bound the entries of brokers that are gone
+			clear(es.byKey)
 		}
-		l.byKey[k] = &link{}
+		es.byKey[e] = &endpoint{}
 	}
-	return l.byKey[k]
+	return es.byKey[e]
 }
 
-// failed notes what came of an exchange with a broker, and reports whether that closed the way to it.
-func (l *links) failed(ordinal int32, addr string, err error) bool {
-	var lost *lostError
+// failed closes an endpoint if err is a transport failure, and reports whether it was open.
+func (es *endpoints) failed(ordinal int32, addr string, err error) bool {
+	var lost *transportError
 	if err == nil || !errors.As(err, &lost) || errors.Is(err, context.Canceled) || errors.Is(err, ErrClosed) {
 		return false
 	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	k := l.of(linkKey{ordinal, addr})
-	if k.open {
-		k.close()
+	es.mu.Lock()
+	defer es.mu.Unlock()
+	e := es.get(endpointKey{ordinal, addr})
+	if e.open {
+		e.close()
 		return true
 	}
 	return false
 }
 
-// close remembers that the address did not answer. An address that did at some time is tried again soon.
-func (k *link) close() {
-	first, most := 5*time.Second, time.Minute
-	if k.ever {
-		first, most = 250*time.Millisecond, time.Second // a restarted broker leads again within seconds
+// close marks the address as unusable and schedules the next probe, sooner if it has worked before.
+func (e *endpoint) close() {
+	first, limit := 5*time.Second, time.Minute
+	if e.everOpen {
+		first, limit = 250*time.Millisecond, time.Second // a restarted broker leads again within seconds
 	}
-	k.open = false
-	k.retry = time.Now().Add(min(first<<min(k.failures, 10), most))
-	k.failures++
+	e.open = false
+	e.retryAt = time.Now().Add(min(first<<min(e.failures, 10), limit))
+	e.failures++
 }
 
-// candidates are the addresses that anySeed stands for, the best first.
+// candidates returns the addresses that anySeed stands for, in the order to try them.
 func (c *Client) candidates() []string {
 	set := c.meta.known()
-	c.links.mu.Lock()
-	defer c.links.mu.Unlock()
-	list := slices.Concat(c.links.seeds[c.links.first:], c.links.seeds[:c.links.first])
+	c.endpoints.mu.Lock()
+	defer c.endpoints.mu.Unlock()
+	list := slices.Concat(c.endpoints.seeds[c.endpoints.first:], c.endpoints.seeds[:c.endpoints.first])
 	if c.cfg.Via == Direct && set != nil {
 		for _, o := range set.ordinals {
 			addr := set.addrs[o]
-			if k := c.links.byKey[linkKey{o, addr}]; k != nil && k.open && !slices.Contains(list, addr) {
+			if e := c.endpoints.byKey[endpointKey{o, addr}]; e != nil && e.open && !slices.Contains(list, addr) {
 				list = append(list, addr)
 			}
 		}
 	}
-	if i := slices.Index(list, c.links.silent); i >= 0 && time.Now().Before(c.links.silentUntil) {
-		list = append(slices.Delete(list, i, i+1), c.links.silent)
+	if i := slices.Index(list, c.endpoints.unresponsive); i >= 0 && time.Now().Before(c.endpoints.unresponsiveUntil) {
+		list = append(slices.Delete(list, i, i+1), c.endpoints.unresponsive)
 	}
 	return list
 }
 
 // timedOut makes addr the last candidate for a while, even if it is the only seed.
-func (l *links) timedOut(addr string) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.silent, l.silentUntil = addr, time.Now().Add(linkAge)
+func (es *endpoints) timedOut(addr string) {
+	es.mu.Lock()
+	defer es.mu.Unlock()
+	es.unresponsive, es.unresponsiveUntil = addr, time.Now().Add(reprobeInterval)
 }
 
-// pass is told that a server did not serve, so that the next one is asked first from now on.
-func (l *links) pass(addr string) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.seeds[l.first] == addr {
-		l.first = (l.first + 1) % len(l.seeds)
+// skipSeed moves on to the next seed if addr, which has just failed, is the current one.
+func (es *endpoints) skipSeed(addr string) {
+	es.mu.Lock()
+	defer es.mu.Unlock()
+	if es.seeds[es.first] == addr {
+		es.first = (es.first + 1) % len(es.seeds)
 	}
 }
 
-// route is how to reach the broker of that ordinal best: directly, if it can be reached so, else anySeed. It waits a moment
-// for the first contact with a broker.
+// route returns the broker itself if it is directly reachable, and otherwise anySeed. It waits up
+// to probeWait for the first probe of an address.
 func (c *Client) route(ctx context.Context, ordinal int32) target {
 	if c.cfg.Via != Direct || ordinal < 0 {
 		return anySeed
@@ -132,84 +132,85 @@ func (c *Client) route(ctx context.Context, ordinal int32) target {
 	if !ok {
 		return anySeed
 	}
-	key := linkKey{ordinal, addr}
-	c.links.mu.Lock()
-	k := c.links.of(key)
-	if k.open {
-		if k.probing == nil && time.Since(k.seen) > linkAge { // its name may lead to another machine by now
-			c.startProbe(key, k)
+	key := endpointKey{ordinal, addr}
+	c.endpoints.mu.Lock()
+	e := c.endpoints.get(key)
+	if e.open {
+		if e.probing == nil && time.Since(e.probed) > reprobeInterval { // its name may now resolve to another machine
+			c.startProbe(key, e)
 		}
-		c.links.mu.Unlock()
+		c.endpoints.mu.Unlock()
 		return target(ordinal)
 	}
-	if time.Now().Before(k.retry) {
-		c.links.mu.Unlock()
+	if time.Now().Before(e.retryAt) {
+		c.endpoints.mu.Unlock()
 		return anySeed
 	}
-	probing, first := k.probing, !k.ever && k.failures == 0
+	probing, first := e.probing, !e.everOpen && e.failures == 0
 	if probing == nil {
-		probing = c.startProbe(key, k)
+		probing = c.startProbe(key, e)
 	}
-	c.links.mu.Unlock()
+	c.endpoints.mu.Unlock()
 	if !first {
-		return anySeed // the probe goes on meanwhile
+		return anySeed // the probe continues in the background
 	}
-	t := time.NewTimer(probePause)
+	t := time.NewTimer(probeWait)
 	defer t.Stop()
 	select {
 	case <-probing:
 	case <-t.C:
 	case <-ctx.Done():
 	}
-	c.links.mu.Lock()
-	defer c.links.mu.Unlock()
-	if k.open {
+	c.endpoints.mu.Lock()
+	defer c.endpoints.mu.Unlock()
+	if e.open {
 		return target(ordinal)
 	}
 	return anySeed
 }
 
-// startProbe has an address asked who it is. The channel is closed after that. The caller holds links.mu.
-func (c *Client) startProbe(key linkKey, k *link) chan struct{} {
+// startProbe starts a probe and returns a channel that is closed when it ends. The caller holds
+// endpoints.mu.
+func (c *Client) startProbe(key endpointKey, e *endpoint) chan struct{} {
 	probing := make(chan struct{})
-	k.probing, k.seen = probing, time.Now()
-	if !c.tasks.start(func(ctx context.Context) { c.probe(ctx, key, k) }) {
-		k.probing = nil
+	e.probing, e.probed = probing, time.Now()
+	if !c.tasks.start(func(ctx context.Context) { c.probe(ctx, key, e) }) {
+		e.probing = nil
 		close(probing)
 	}
 	return probing
 }
 
-// probe verifies the broker at an address. It closes an open link only if a different broker
+// probe verifies the broker at an address. It closes an open endpoint only if a different broker
 // responds: requests detect outages themselves, and broker lists differ briefly during a resize.
-func (c *Client) probe(ctx context.Context, key linkKey, k *link) {
+func (c *Client) probe(ctx context.Context, key endpointKey, e *endpoint) {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	a, err := c.exchangeVerified(ctx, key.addr, &call{method: http.MethodGet, path: brokersPath})
+	res, err := c.exchangeVerified(ctx, key.addr, &call{method: http.MethodGet, path: brokersPath})
 	var d discovery
 	if err == nil {
-		err = json.Unmarshal(a.body, &d)
+		err = json.Unmarshal(res.body, &d)
 	}
 	set := c.meta.known()
 	named := err == nil && d.Self != nil && *d.Self == key.ordinal && set != nil
-	itself := named && slices.Equal(d.Names, set.names)
-	if err == nil && !itself {
+	verified := named && slices.Equal(d.Names, set.names)
+	if err == nil && !verified {
 		c.log.Debug("address belongs to a different broker", "broker", key.ordinal, "address", key.addr)
 	}
-	c.links.mu.Lock()
-	defer c.links.mu.Unlock()
+	c.endpoints.mu.Lock()
+	defer c.endpoints.mu.Unlock()
 	switch {
-	case itself:
-		k.open, k.ever, k.failures = true, true, 0
+	case verified:
+		e.open, e.everOpen, e.failures = true, true, 0
 	case errors.Is(err, ErrClusterMismatch):
 		c.log.Info("advertised address belongs to another cluster; not using it", "broker", key.ordinal, "address", key.addr)
-		k.close()
-	case !k.open:
-		k.close()
+		e.close()
+	case !e.open:
+		e.close()
 	case err == nil && !(named && slices.ContainsFunc(d.Names, func(name string) bool { return slices.Contains(set.names, name) })):
 		c.log.Info("address now belongs to a different broker; not using it", "broker", key.ordinal, "address", key.addr)
-		k.close()
+		e.close()
 	}
-	close(k.probing)
-	k.probing = nil
+	close(e.probing)
+	e.probing = nil
 }

@@ -7,13 +7,16 @@ import (
 	"time"
 )
 
-// Sentinel errors for [errors.Is]. An error can match several: a 503 response matches both
-// ErrUnavailable and ErrNotWritten.
+// These errors classify the failures of this package. They are always wrapped, so test for them
+// with [errors.Is]. An error can match several: a 503 response matches both ErrUnavailable and
+// ErrNotWritten.
 var (
 	// ErrNotWritten means that the operation had no effect, so a retry cannot create duplicates.
+	// For a commit, it means that the records will be redelivered.
 	ErrNotWritten = errors.New("not written")
-	// ErrOutcomeUnknown means that the operation may or may not have taken effect, because the
-	// response was lost or timed out.
+	// ErrOutcomeUnknown means that the operation may or may not have taken effect: the response was
+	// lost or timed out, or had status 500, 502 or 504. Sending the records again may duplicate
+	// them.
 	ErrOutcomeUnknown = errors.New("outcome unknown")
 	// ErrTooLarge means that a record, batch or response exceeds the limit named in the error.
 	ErrTooLarge = errors.New("too large")
@@ -21,7 +24,9 @@ var (
 	ErrUnknownTopic = errors.New("unknown topic")
 	// ErrClosed means that the client, producer or consumer is closed.
 	ErrClosed = errors.New("closed")
-	// ErrUnavailable indicates a transient failure.
+	// ErrUnavailable means that the failure is transient: a broker is unreachable, overloaded or
+	// out of disk space, a partition has no leader, or a quota is exceeded. A later attempt may
+	// succeed.
 	ErrUnavailable = errors.New("unavailable")
 	// ErrInvalid means that the request or configuration is invalid, so retrying cannot help. The
 	// error names the allowed values.
@@ -44,7 +49,8 @@ func invalid(format string, args ...any) error {
 	return fmt.Errorf("client: %w "+format, append([]any{ErrInvalid}, args...)...)
 }
 
-// Error is an error response from a broker.
+// An Error is an error response from a broker, or from a proxy in front of it. Use [errors.As] to
+// obtain it from a returned error.
 type Error struct {
 	Status     int           // HTTP status code
 	Title      string        // HTTP status text
@@ -52,10 +58,11 @@ type Error struct {
 	Reason     string        // machine-readable cause (Skein-Reason); often empty
 	RetryAfter time.Duration // suggested retry delay; 0 if the broker gave none
 
-	header http.Header // of the answer
-	end    *int64      // of a read outside of a partition: where that ends
+	header http.Header // of the response
+	end    *int64      // the partition's end offset, if the response reports it
 }
 
+// Error returns the status, reason and detail as text.
 func (e *Error) Error() string {
 	text := fmt.Sprintf("client: broker returned status %d", e.Status)
 	if e.Reason != "" {
@@ -67,7 +74,17 @@ func (e *Error) Error() string {
 	return text + " " + e.Title
 }
 
-// Is maps the HTTP status to this package's sentinel errors. See "Statuses" in docs/http-api.md.
+// Is reports whether the response's status matches one of this package's sentinel errors:
+//
+//	400, 405, 415, 422, 431    ErrInvalid
+//	401                        ErrUnauthenticated
+//	403                        ErrForbidden
+//	404                        ErrUnknownTopic
+//	413                        ErrTooLarge and ErrInvalid
+//	408, 421, 429, 5xx         ErrUnavailable
+//
+// In addition, 500, 502 and 504 match [ErrOutcomeUnknown], and every other status matches
+// [ErrNotWritten].
 func (e *Error) Is(target error) bool {
 	switch target {
 	case ErrNotWritten:
@@ -98,24 +115,24 @@ func (e *Error) Is(target error) bool {
 	return false
 }
 
-// lostError is an exchange that ended without an answer.
-type lostError struct {
-	what string // method and path
+// transportError is a request that ended without a usable response.
+type transportError struct {
+	op   string // method and path
 	addr string
-	sent bool // something of the request may have arrived
+	sent bool // part of the request may have reached the broker
 	err  error
 }
 
-func (e *lostError) Error() string {
+func (e *transportError) Error() string {
 	if e.addr == "" {
-		return fmt.Sprintf("client: %s: %v", e.what, e.err)
+		return fmt.Sprintf("client: %s: %v", e.op, e.err)
 	}
-	return fmt.Sprintf("client: %s at %s: %v", e.what, e.addr, e.err)
+	return fmt.Sprintf("client: %s at %s: %v", e.op, e.addr, e.err)
 }
 
-func (e *lostError) Unwrap() error { return e.err }
+func (e *transportError) Unwrap() error { return e.err }
 
-func (e *lostError) Is(target error) bool {
+func (e *transportError) Is(target error) bool {
 	switch target {
 	case ErrUnavailable:
 		return true

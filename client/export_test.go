@@ -28,5 +28,5 @@ func (e *exampleTB) end() {
 func (p *Producer) InFlight(topic string) int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.topics[topic].underWay
+	return p.topics[topic].inFlight
 }

@@ -42,7 +42,8 @@ type identity struct {
 	topics  map[string]string // name -> latest id, or the first id with Config.PinTopics
 }
 
-// ClusterID returns the id of the cluster that the client is pinned to, or "" if it is not known yet.
+// ClusterID returns the ID of the cluster that the client is pinned to, or "" if it is not known
+// yet. See [Config.ClusterID].
 func (c *Client) ClusterID() string {
 	c.identity.mu.Lock()
 	defer c.identity.mu.Unlock()
@@ -67,11 +68,11 @@ func retryable(r *call, err error) error {
 	if !errors.As(err, &m) {
 		return err
 	}
-	return &lostError{what: r.String(), addr: m.addr, err: fmt.Errorf("the address belongs to cluster %s, not %s", m.got, m.want)}
+	return &transportError{op: r.String(), addr: m.addr, err: fmt.Errorf("the address belongs to cluster %s, not %s", m.got, m.want)}
 }
 
 // exchangeVerified is exchange with the checks described at identity.
-func (c *Client) exchangeVerified(ctx context.Context, addr string, r *call) (*answer, error) {
+func (c *Client) exchangeVerified(ctx context.Context, addr string, r *call) (*response, error) {
 	id := &c.identity
 	discovering := r.path == brokersPath
 	id.mu.Lock()
@@ -81,17 +82,17 @@ func (c *Client) exchangeVerified(ctx context.Context, addr string, r *call) (*a
 		return nil, &mismatchError{addr, other, pinned}
 	}
 
-	a, err := c.exchange(ctx, addr, r)
-	got := responseHeader(a, err).Get(headerClusterID)
+	res, err := c.exchange(ctx, addr, r)
+	got := responseHeader(res, err).Get(headerClusterID)
 	if reasonOf(err) == reasonClusterMismatch {
 		return nil, &mismatchError{addr, got, c.ClusterID()}
 	}
 	discovered := discovering && err == nil
 	if discovered && got == "" {
-		got = c.askClusterID(ctx, addr, a)
+		got = c.fetchClusterID(ctx, addr, res)
 	}
 
-	configured := slices.Contains(c.links.seeds, addr)
+	configured := slices.Contains(c.endpoints.seeds, addr)
 	id.mu.Lock()
 	defer id.mu.Unlock()
 	if configured {
@@ -102,28 +103,32 @@ func (c *Client) exchangeVerified(ctx context.Context, addr string, r *call) (*a
 		delete(id.foreign, addr)
 	case got == "" || id.cluster == "":
 		if discovered && !configured {
-			return nil, &lostError{what: r.String(), addr: addr, err: errors.New("cannot verify the broker's cluster")}
+			return nil, &transportError{op: r.String(), addr: addr, err: errors.New("cannot verify the broker's cluster")}
 		}
 	case discovering:
 		id.foreign[addr] = got
 		return nil, &mismatchError{addr, got, id.cluster}
 	default:
 		// The request left before a concurrent one pinned another cluster.
-		return nil, &lostError{what: r.String(), addr: addr, sent: true, err: fmt.Errorf("the response is from cluster %s, not %s", got, id.cluster)}
+		return nil, &transportError{
+			op: r.String(), addr: addr, sent: true,
+			err: fmt.Errorf("the response is from cluster %s, not %s", got, id.cluster),
+		}
 	}
-	return a, err
+	return res, err
 }
 
-// askClusterID fetches the cluster id of a broker whose discovery response has no id header. It
+// fetchClusterID fetches the cluster id of a broker whose discovery response has no id header. It
 // returns "" if the id is not available.
-func (c *Client) askClusterID(ctx context.Context, addr string, discovered *answer) string {
+func (c *Client) fetchClusterID(ctx context.Context, addr string, discovered *response) string {
 	var d discovery
 	if json.Unmarshal(discovered.body, &d) != nil || d.Self == nil {
 		return ""
 	}
-	a, err := c.exchange(ctx, addr, &call{method: http.MethodGet, path: brokersPath + "/" + strconv.Itoa(int(*d.Self)), within: probeTimeout})
+	path := brokersPath + "/" + strconv.Itoa(int(*d.Self))
+	res, err := c.exchange(ctx, addr, &call{method: http.MethodGet, path: path, timeout: probeTimeout})
 	var broker struct{ ClusterID string }
-	if err != nil || json.Unmarshal(a.body, &broker) != nil || broker.ClusterID == noClusterID {
+	if err != nil || json.Unmarshal(res.body, &broker) != nil || broker.ClusterID == noClusterID {
 		return ""
 	}
 	return broker.ClusterID

@@ -35,7 +35,7 @@ func TestClusterCheckWithoutTheHeader(t *testing.T) {
 		want    error
 	}{{"replacement", ErrClusterMismatch}, {"remote", nil}} {
 		seedCluster.Store(step.cluster)
-		if refresh, ping := c.lookUp().wait(ctx), c.Ping(ctx); !errors.Is(refresh, step.want) || !errors.Is(ping, step.want) {
+		if refresh, ping := c.startRefresh().wait(ctx), c.Ping(ctx); !errors.Is(refresh, step.want) || !errors.Is(ping, step.want) {
 			t.Errorf("%s: refresh: %v; ping: %v; want %v", step.cluster, refresh, ping, step.want)
 		}
 	}

@@ -7,22 +7,23 @@ import (
 	"mime"
 )
 
-// itemsMedia is the form of polls: items with chunks as they are stored (docs/internals/formats.md, "Items of a poll").
+// itemsMedia is the media type of poll responses, whose items hold record batches as stored. See
+// "Items of a poll" in docs/internals/formats.md.
 const itemsMedia = "application/vnd.skein.recordbatch"
 
 // itemsType is the content type as brokers spell it.
 const itemsType = itemsMedia + "; framing=items"
 
-// item is a run of records of one partition in an answer to a poll.
+// item holds consecutive records of one partition in a poll response.
 type item struct {
 	topic      []byte
 	partition  int32
 	generation uint32
-	first      int64 // records outside of [first, next) are no part of it
+	first      int64 // records outside [first, next) are not delivered
 	next       int64
 	deliveries int
-	excluded   []byte // offsets in [first, next) that are no part of it, ascending, 8 bytes each
-	chunks     []byte // whole batches
+	excluded   []byte // offsets in [first, next) that are not delivered; ascending, 8 bytes each
+	batches    []byte // complete record batches
 }
 
 var errItem = errors.New("client: malformed poll response")
@@ -62,7 +63,7 @@ func parseItem(b []byte) (it item, rest []byte, err error) {
 	case uint64(length) > uint64(len(b)):
 		return it, nil, fmt.Errorf("%w: item truncated to %d of %d bytes", errItem, len(b), length)
 	}
-	it.chunks = b[:length:length]
+	it.batches = b[:length:length]
 	return it, b[length:], nil
 }
 
@@ -85,13 +86,13 @@ func verifyItems(body []byte) error {
 // item's generation, and consecutive offsets that include [first, next).
 func (it *item) verify() error {
 	next := it.first
-	for b := it.chunks; len(b) > 0; {
+	for b := it.batches; len(b) > 0; {
 		h, err := parseBatch(b)
 		if err != nil {
 			return err
 		}
 		// The first batch may start early. If damage made it so, the offsets end too early as well.
-		early := len(b) == len(it.chunks) && h.base < next && next < h.base+int64(h.count)
+		early := len(b) == len(it.batches) && h.base < next && next < h.base+int64(h.count)
 		if h.base != next && !early || h.generation != it.generation {
 			return fmt.Errorf("%w: offset %d and generation %d instead of %d and %d", errCorrupt, h.base, h.generation, next, it.generation)
 		}
@@ -103,8 +104,8 @@ func (it *item) verify() error {
 	return nil
 }
 
-// leavesOut tells whether the record at offset is excluded.
-func (it *item) leavesOut(offset int64) bool {
+// excludes reports whether offset is in it.excluded.
+func (it *item) excludes(offset int64) bool {
 	for b := it.excluded; len(b) > 0; b = b[8:] {
 		if int64(binary.BigEndian.Uint64(b)) == offset {
 			return true
@@ -113,8 +114,8 @@ func (it *item) leavesOut(offset int64) bool {
 	return false
 }
 
-// pick are those of the records of a batch of it that are delivered. It keeps the slice.
-func (it *item) pick(records []Record) []Record {
+// filter returns the records of one of the item's batches that are delivered. It reuses the slice.
+func (it *item) filter(records []Record) []Record {
 	for len(records) > 0 && records[0].Offset < it.first {
 		records = records[1:]
 	}
@@ -126,14 +127,14 @@ func (it *item) pick(records []Record) []Record {
 	}
 	kept := records[:0]
 	for i := range records {
-		if !it.leavesOut(records[i].Offset) {
+		if !it.excludes(records[i].Offset) {
 			kept = append(kept, records[i])
 		}
 	}
 	return kept
 }
 
-// isItems tells whether an answer is in the form of items.
+// isItems reports whether a response with this content type holds items.
 func isItems(contentType string) bool {
 	if contentType == itemsType {
 		return true

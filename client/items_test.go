@@ -23,8 +23,8 @@ func appendItem(b []byte, it *item) []byte {
 	b = binary.BigEndian.AppendUint16(b, uint16(it.deliveries))
 	b = binary.BigEndian.AppendUint16(b, uint16(len(it.excluded)/8))
 	b = append(b, it.excluded...)
-	b = binary.BigEndian.AppendUint32(b, uint32(len(it.chunks)))
-	return append(b, it.chunks...)
+	b = binary.BigEndian.AppendUint32(b, uint32(len(it.batches)))
+	return append(b, it.batches...)
 }
 
 // itemValues reads an answer: "topic/partition@offset=value", with what is special of an item before its records.
@@ -35,12 +35,12 @@ func itemValues(b []byte) (list []string, err error) {
 			return nil, err
 		}
 		list = append(list, fmt.Sprint("g", it.generation, " x", it.deliveries))
-		for c := it.chunks; len(c) > 0; {
+		for c := it.batches; len(c) > 0; {
 			records, size, err := decodeBatch(c)
 			if err != nil {
 				return nil, err
 			}
-			for _, r := range it.pick(records) {
+			for _, r := range it.filter(records) {
 				list = append(list, fmt.Sprintf("%s/%d@%d=%s", it.topic, it.partition, r.Offset, r.Value))
 			}
 			c = c[size:]
@@ -85,7 +85,7 @@ func TestItemsOfBrokersAreRead(t *testing.T) {
 func TestEveryBitOfAnItemIsVerified(t *testing.T) {
 	p := &groupPart{records: slices.Repeat([][]byte{[]byte("value")}, 20)}
 	for _, chunks := range [][]byte{p.batch(5, 17), slices.Concat(p.batch(5, 7), p.batch(7, 10), p.batch(10, 17))} {
-		it := item{topic: []byte("t"), deliveries: 1, generation: 1, first: 5, next: 17, chunks: chunks}
+		it := item{topic: []byte("t"), deliveries: 1, generation: 1, first: 5, next: 17, batches: chunks}
 		verify := func() error { return verifyItems(appendItem(nil, &it)) }
 		if err := verify(); err != nil {
 			t.Fatal(err)
@@ -103,8 +103,8 @@ func TestEveryBitOfAnItemIsVerified(t *testing.T) {
 // FuzzItems: no panic and no memory from an unchecked length; what is read gives the same bytes when written again.
 func FuzzItems(f *testing.F) {
 	one := sealed(someRecords(), false)
-	f.Add(appendItem(nil, &item{topic: []byte("t"), partition: 1, generation: 2, next: 4, deliveries: 1, chunks: one}))
-	f.Add(appendItem(nil, &item{topic: []byte("t"), first: 1, next: 4, deliveries: 3, excluded: make([]byte, 16), chunks: one}))
+	f.Add(appendItem(nil, &item{topic: []byte("t"), partition: 1, generation: 2, next: 4, deliveries: 1, batches: one}))
+	f.Add(appendItem(nil, &item{topic: []byte("t"), first: 1, next: 4, deliveries: 3, excluded: make([]byte, 16), batches: one}))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		var again []byte
 		for rest := b; len(rest) > 0; {
@@ -113,13 +113,13 @@ func FuzzItems(f *testing.F) {
 				return
 			}
 			again, rest = appendItem(again, &it), next
-			for c := it.chunks; len(c) > 0; {
+			for c := it.batches; len(c) > 0; {
 				records, size, err := decodeBatch(c)
 				if err != nil {
 					break
 				}
-				for _, r := range it.pick(records) {
-					if r.Offset < it.first || r.Offset >= it.next || it.leavesOut(r.Offset) {
+				for _, r := range it.filter(records) {
+					if r.Offset < it.first || r.Offset >= it.next || it.excludes(r.Offset) {
 						t.Fatalf("offset %d is no part of the item", r.Offset)
 					}
 				}

@@ -16,21 +16,21 @@ import (
 	"time"
 )
 
-// brokerSet is what GET /v1/brokers said. It does not change once made.
+// brokerSet is the parsed response of GET /v1/brokers. It is immutable.
 type brokerSet struct {
 	ordinals []int32          // in ring order
-	names    []string         // likewise
+	names    []string         // in ring order
 	addrs    map[int32]string // host:port by ordinal
 }
 
-// topicInfo is what GET /v1/topics/{topic} said. It does not change once made.
+// topicInfo is the parsed response of GET /v1/topics/{topic}. It is immutable.
 type topicInfo struct {
 	name           string
-	id             string // a topic that was deleted and made again has another
+	id             string // changes when the topic is deleted and re-created
 	partitions     int
 	partitioner    string
-	leaders        []int32 // by partition: ordinal, -1 where none is known
-	maxRecordBytes int     // 0: not told
+	leaders        []int32 // ordinal by partition; -1 if unknown
+	maxRecordBytes int     // 0 if the broker did not report it
 }
 
 // differs reports whether other is a re-created topic that partitions keys differently.
@@ -65,49 +65,49 @@ func parseBrokers(body []byte, secure bool) (*brokerSet, error) {
 	for i, o := range d.Ordinals {
 		s.addrs[o] = net.JoinHostPort(d.Names[i], strconv.Itoa(d.ClientPort))
 		if secure {
-			s.addrs[o] = overTLS + s.addrs[o]
+			s.addrs[o] = httpsPrefix + s.addrs[o]
 		}
 	}
 	return s, nil
 }
 
 const (
-	metaAge      = 30 * time.Second       // what is older is looked up again, in the background
-	metaPause    = 100 * time.Millisecond // between two look-ups
-	metaIdle     = 10 * time.Minute       // a topic that nobody asked for in that time is forgotten
-	metaParallel = 4                      // topics that are looked up at a time
-	lookTime     = 5 * time.Second        // for one look-up
+	metadataMaxAge     = 30 * time.Second // older metadata is refreshed in the background
+	minRefreshInterval = 100 * time.Millisecond
+	topicIdleTimeout   = 10 * time.Minute // a topic that is unused for this long is evicted
+	maxParallelLookups = 4
+	lookupTimeout      = 5 * time.Second
 
-	quickLookTime = 300 * time.Millisecond // for the first attempt of a refresh
+	quickLookupTimeout = 300 * time.Millisecond // for the first attempt of a refresh
 )
 
-// metadata is what the client knows of the cluster.
+// metadata caches the cluster's brokers and the topics in use. mu guards the fields below it.
 type metadata struct {
 	growths atomic.Uint64 // counts added partitions, so that producers notice them without taking mu
 	latency atomic.Int64  // duration of the last successful request for the broker list
 
-	mu     sync.Mutex
-	set    *brokerSet             // under mu, nil at first
-	at     time.Time              // under mu: when the last round began
-	topics map[string]*topicEntry // under mu
-	ahead  time.Duration          // under mu: by how much the clock of the brokers is before ours, where that is much; else 0
-	round  *flight                // under mu: the round that is running or waits for its time; nil: none
+	mu         sync.Mutex
+	set        *brokerSet // nil before the first refresh
+	refreshed  time.Time  // start of the last refresh
+	topics     map[string]*topicEntry
+	clockSkew  time.Duration // the brokers' clock minus ours; 0 if within clockTolerance
+	refreshing *lookup       // the running or scheduled refresh, or nil
 }
 
-// topicEntry is a topic that somebody asked for. Its fields are under metadata.mu.
+// topicEntry is a cached topic. metadata.mu guards its fields.
 type topicEntry struct {
-	info  *topicInfo // nil: not known
-	asked time.Time
-	look  *flight // nil: none is running
+	info   *topicInfo // nil if unknown
+	used   time.Time
+	lookup *lookup // the running lookup, or nil
 }
 
-// flight is a look-up that several may wait for.
-type flight struct {
+// lookup is a metadata request that several callers may wait for.
+type lookup struct {
 	done chan struct{}
-	err  error // once done is closed
+	err  error // valid once done is closed
 }
 
-func (f *flight) wait(ctx context.Context) error {
+func (f *lookup) wait(ctx context.Context) error {
 	select {
 	case <-f.done:
 		return f.err
@@ -132,16 +132,17 @@ func (m *metadata) addr(ordinal int32) (string, bool) {
 	return "", false
 }
 
-// brokers are the brokers of the cluster, as they were at most half a minute ago where they could be asked.
+// brokers returns the cached broker list, and refreshes it in the background if it is stale. It
+// waits only if there is none yet.
 func (c *Client) brokers(ctx context.Context) (*brokerSet, error) {
 	m := &c.meta
 	m.mu.Lock()
-	set, stale := m.set, time.Since(m.at) > metaAge
+	set, stale := m.set, time.Since(m.refreshed) > metadataMaxAge
 	m.mu.Unlock()
 	if set != nil && !stale {
 		return set, nil
 	}
-	f := c.lookUp()
+	f := c.startRefresh()
 	if set != nil {
 		return set, nil
 	}
@@ -151,47 +152,49 @@ func (c *Client) brokers(ctx context.Context) (*brokerSet, error) {
 	return m.known(), nil
 }
 
-// refresh says that something did not stand where it should: the brokers and the topics in use are looked up again, soon.
-func (c *Client) refresh() { c.lookUp() }
+// refresh schedules a refresh of the brokers and the topics in use, after a sign that they are
+// stale.
+func (c *Client) refresh() { c.startRefresh() }
 
-// lookUp starts a round, at most one each metaPause, or joins the one that has not begun.
-func (c *Client) lookUp() *flight {
+// startRefresh returns the running or scheduled refresh, or schedules one. Refreshes start at least
+// minRefreshInterval apart.
+func (c *Client) startRefresh() *lookup {
 	m := &c.meta
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.round != nil {
-		return m.round
+	if m.refreshing != nil {
+		return m.refreshing
 	}
-	f := &flight{done: make(chan struct{})}
-	pauseFor := metaPause - time.Since(m.at)
-	m.at = time.Now().Add(max(pauseFor, 0))
+	f := &lookup{done: make(chan struct{})}
+	pauseFor := minRefreshInterval - time.Since(m.refreshed)
+	m.refreshed = time.Now().Add(max(pauseFor, 0))
 	started := c.tasks.start(func(ctx context.Context) {
 		if pauseFor > 0 && pause(ctx, pauseFor) != nil {
-			m.land(f, ErrClosed)
+			m.finishRefresh(f, ErrClosed)
 			return
 		}
-		m.land(f, c.lookAround(ctx))
+		m.finishRefresh(f, c.refreshMetadata(ctx))
 	})
 	if !started {
 		f.err = ErrClosed
 		close(f.done)
 		return f
 	}
-	m.round = f
+	m.refreshing = f
 	return f
 }
 
-func (m *metadata) land(f *flight, err error) {
+func (m *metadata) finishRefresh(f *lookup, err error) {
 	m.mu.Lock()
-	m.round = nil
+	m.refreshing = nil
 	m.mu.Unlock()
 	f.err = err
 	close(f.done)
 }
 
-// lookAround asks for the brokers and for the topics in use.
-func (c *Client) lookAround(ctx context.Context) error {
-	set, err := c.askBrokers(ctx)
+// refreshMetadata fetches the brokers and the topics in use, and evicts unused topics.
+func (c *Client) refreshMetadata(ctx context.Context) error {
+	set, err := c.fetchBrokers(ctx)
 	if err != nil {
 		c.log.Debug("failed to refresh the broker list", "error", err)
 		return err
@@ -206,7 +209,7 @@ func (c *Client) lookAround(ctx context.Context) error {
 	}
 	var names []string
 	for name, e := range m.topics {
-		if time.Since(e.asked) > metaIdle && e.look == nil {
+		if time.Since(e.used) > topicIdleTimeout && e.lookup == nil {
 			delete(m.topics, name)
 			continue
 		}
@@ -217,11 +220,12 @@ func (c *Client) lookAround(ctx context.Context) error {
 	return nil
 }
 
-// lookUpTopics asks for topics, several at a time. Whoever needs one that fails asks again.
+// lookUpTopics looks up topics concurrently. It ignores errors, because a caller that needs a topic
+// repeats the lookup.
 func (c *Client) lookUpTopics(ctx context.Context, names []string) {
 	work := make(chan string)
 	var wg sync.WaitGroup
-	for range min(metaParallel, len(names)) {
+	for range min(maxParallelLookups, len(names)) {
 		wg.Go(func() {
 			for name := range work {
 				_ = c.lookUpTopic(name).wait(ctx)
@@ -235,46 +239,47 @@ func (c *Client) lookUpTopics(ctx context.Context, names []string) {
 	wg.Wait()
 }
 
-// clockTolerance is how far clocks may be apart without consequences. Brokers refuse batches that were made an hour after now.
+// clockTolerance is the clock skew that needs no correction. Brokers reject batches whose
+// timestamps are more than an hour in the future.
 const clockTolerance = 10 * time.Minute
 
-// noteClock compares the clock of a broker with ours.
-func (m *metadata) noteClock(date string, now time.Time) {
+// observeClock updates clockSkew from the Date header of a response.
+func (m *metadata) observeClock(date string, now time.Time) {
 	at, err := http.ParseTime(date)
 	if err != nil {
 		return
 	}
-	ahead := at.Sub(now.Round(0))
-	if ahead.Abs() < clockTolerance {
-		ahead = 0
+	skew := at.Sub(now.Round(0))
+	if skew.Abs() < clockTolerance {
+		skew = 0
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.ahead = ahead
+	m.clockSkew = skew
 }
 
-// clock is what is to be added to our clock, so that brokers take it for now.
-func (m *metadata) clock() time.Duration {
+// skew returns the duration to add to the local clock to obtain the brokers' time.
+func (m *metadata) skew() time.Duration {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.ahead
+	return m.clockSkew
 }
 
-func (c *Client) askBrokers(ctx context.Context) (*brokerSet, error) {
+func (c *Client) fetchBrokers(ctx context.Context) (*brokerSet, error) {
 	var first error
-	timeouts := slices.Repeat([]time.Duration{lookTime}, len(c.candidates()))
+	timeouts := slices.Repeat([]time.Duration{lookupTimeout}, len(c.candidates()))
 	if len(timeouts) > 1 && c.meta.known() != nil {
 		// The broker whose silence caused this refresh may be the first candidate. A new TLS
 		// connection takes up to four round trips.
-		timeouts = slices.Insert(timeouts, 0, min(lookTime, quickLookTime+4*time.Duration(c.meta.latency.Load())))
+		timeouts = slices.Insert(timeouts, 0, min(lookupTimeout, quickLookupTimeout+4*time.Duration(c.meta.latency.Load())))
 	}
 	for _, timeout := range timeouts {
 		began := time.Now()
-		a, err := c.send(ctx, anySeed, &call{method: http.MethodGet, path: brokersPath, within: timeout})
+		res, err := c.send(ctx, anySeed, &call{method: http.MethodGet, path: brokersPath, timeout: timeout})
 		if err == nil {
 			c.meta.latency.Store(int64(time.Since(began)))
-			c.meta.noteClock(a.header.Get("Date"), time.Now())
-			return parseBrokers(a.body, slices.ContainsFunc(c.links.seeds, isTLS))
+			c.meta.observeClock(res.header.Get("Date"), time.Now())
+			return parseBrokers(res.body, slices.ContainsFunc(c.endpoints.seeds, isTLS))
 		}
 		if isDenied(err) {
 			return nil, err
@@ -289,8 +294,8 @@ func (c *Client) askBrokers(ctx context.Context) (*brokerSet, error) {
 	return nil, first
 }
 
-// topic is what is known of a topic. One that is not known is asked for; then an error is of that one attempt, and is
-// ErrUnknownTopic where there is none of that name (a broker that has just started may err).
+// topic returns a topic's cached metadata, or looks it up once. The error matches ErrUnknownTopic
+// if the topic does not exist, which a broker that has just started may report wrongly.
 func (c *Client) topic(ctx context.Context, name string) (*topicInfo, error) {
 	if _, err := c.brokers(ctx); err != nil {
 		return nil, err
@@ -302,7 +307,7 @@ func (c *Client) topic(ctx context.Context, name string) (*topicInfo, error) {
 		e = &topicEntry{}
 		m.topics[name] = e
 	}
-	e.asked = time.Now()
+	e.used = time.Now()
 	info := e.info
 	m.mu.Unlock()
 	if info != nil {
@@ -319,22 +324,22 @@ func (c *Client) topic(ctx context.Context, name string) (*topicInfo, error) {
 	return e.info, nil
 }
 
-// lookUpTopic asks for one topic, or joins who does.
-func (c *Client) lookUpTopic(name string) *flight {
+// lookUpTopic starts a lookup of a topic, or returns the one that is running.
+func (c *Client) lookUpTopic(name string) *lookup {
 	m := &c.meta
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	e := m.topics[name]
 	if e == nil {
-		e = &topicEntry{asked: time.Now()}
+		e = &topicEntry{used: time.Now()}
 		m.topics[name] = e
 	}
-	if e.look != nil {
-		return e.look
+	if e.lookup != nil {
+		return e.lookup
 	}
-	f := &flight{done: make(chan struct{})}
+	f := &lookup{done: make(chan struct{})}
 	started := c.tasks.start(func(ctx context.Context) {
-		info, err := c.askTopic(ctx, anySeed, name)
+		info, err := c.fetchTopic(ctx, anySeed, name)
 		m.mu.Lock()
 		switch {
 		case err == nil && e.info != nil && info.grewTo(e.info): // the broker is behind
@@ -346,7 +351,7 @@ func (c *Client) lookUpTopic(name string) *flight {
 		case errors.Is(err, ErrUnknownTopic):
 			e.info = nil
 		}
-		e.look = nil
+		e.lookup = nil
 		m.mu.Unlock()
 		f.err = err
 		close(f.done)
@@ -356,23 +361,23 @@ func (c *Client) lookUpTopic(name string) *flight {
 		close(f.done)
 		return f
 	}
-	e.look = f
+	e.lookup = f
 	return f
 }
 
-func (c *Client) askTopic(ctx context.Context, to target, name string) (*topicInfo, error) {
-	a, err := c.send(ctx, to, &call{method: http.MethodGet, path: "/v1/topics/" + url.PathEscape(name), within: lookTime})
+func (c *Client) fetchTopic(ctx context.Context, to target, name string) (*topicInfo, error) {
+	res, err := c.send(ctx, to, &call{method: http.MethodGet, path: "/v1/topics/" + url.PathEscape(name), timeout: lookupTimeout})
 	if err != nil {
 		return nil, err
 	}
-	info, err := parseTopic(name, a.body)
+	info, err := parseTopic(name, res.body)
 	if err != nil {
 		return nil, err
 	}
 	return info, c.observeTopic(name, info.id)
 }
 
-// parseTopic reads the description of a topic.
+// parseTopic parses the body of GET /v1/topics/{topic}.
 func parseTopic(name string, body []byte) (*topicInfo, error) {
 	var d struct {
 		ID              string
@@ -403,8 +408,8 @@ func parseTopic(name string, body []byte) (*topicInfo, error) {
 	return t, nil
 }
 
-// leads notes who leads a partition, as an answer said; -1 says that nobody is known to.
-func (m *metadata) leads(topic string, partition, ordinal int32) {
+// setLeader records the partition leader that a response named; -1 means unknown.
+func (m *metadata) setLeader(topic string, partition, ordinal int32) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	e := m.topics[topic]
@@ -417,19 +422,19 @@ func (m *metadata) leads(topic string, partition, ordinal int32) {
 	e.info = &info
 }
 
-// leader is what is known of a topic without asking, and who leads a partition of it; -1, nil when nothing is. What is old is
-// looked up in the background.
+// leader returns a partition's cached leader, or -1, and its topic's cached metadata, or nil. It
+// never waits, and refreshes stale metadata in the background.
 func (c *Client) leader(topic string, partition int32) (int32, *topicInfo) {
 	m := &c.meta
 	now := time.Now()
 	m.mu.Lock()
-	stale := now.Sub(m.at) > metaAge
+	stale := now.Sub(m.refreshed) > metadataMaxAge
 	e := m.topics[topic]
 	if e == nil {
 		e = &topicEntry{}
 		m.topics[topic] = e
 	}
-	e.asked = now
+	e.used = now
 	info := e.info
 	m.mu.Unlock()
 	if stale {

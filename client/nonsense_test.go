@@ -149,7 +149,7 @@ func TestNonsenseForAWhile(t *testing.T) {
 
 // Long answers are read whole, and short ones are not waited for, whatever they announce.
 func TestAnswersOfAllSizes(t *testing.T) {
-	for _, n := range []int{0, 1, trusted - 1, trusted, trusted + 1, 2 * trusted, 5*trusted + 7} {
+	for _, n := range []int{0, 1, maxPreallocBytes - 1, maxPreallocBytes, maxPreallocBytes + 1, 2 * maxPreallocBytes, 5*maxPreallocBytes + 7} {
 		want := bytes.Repeat([]byte("skein"), n/5+1)[:n]
 		for _, announced := range []int64{int64(n), -1} {
 			got, err := readBounded(&http.Response{ContentLength: announced, Body: io.NopCloser(bytes.NewReader(want))}, 64<<20)

@@ -8,7 +8,8 @@ import (
 )
 
 // GrowTopic raises a topic's partition count to partitions. It does nothing if the topic already
-// has that many, and fails with ErrInvalid if it has more. It is safe to retry.
+// has that many, and fails with [ErrInvalid] if it has more. It makes one attempt, and is safe to
+// repeat.
 //
 // Existing records stay where they are, so a key's new records may be consumed before its older
 // ones. Producers of other clients switch to the new count within about 30 seconds.

@@ -12,8 +12,8 @@ import (
 	"time"
 )
 
-// ProcessConfig configures [Client.Process]. Group and Topics are required. Fields other than
-// MaxRecords are as in [ConsumerConfig].
+// A ProcessConfig configures [Client.Process]. Group and Topics are required. Fields other than
+// MaxRecords have the same meaning and defaults as in [ConsumerConfig].
 type ProcessConfig struct {
 	Group          string
 	Topics         []string
@@ -21,7 +21,8 @@ type ProcessConfig struct {
 	StartAt        Start
 	SessionTimeout time.Duration
 
-	// MaxRecords limits the input of one transaction, whose output must fit into 4 MiB. The default is 500.
+	// MaxRecords limits the input records of one transaction, whose output must fit into 4 MiB. The
+	// default is 500.
 	MaxRecords int
 }
 
@@ -30,13 +31,15 @@ const (
 	processBytes          = 1 << 20 // of input per transaction
 )
 
-// Process joins a group and passes each batch of its records to transform. It writes the returned
-// records and commits the batch in one transaction, so each input has its outputs exactly once,
-// whichever client or broker fails. transform itself may see a record again, so its other effects
-// must be repeatable. Outputs follow the rules of [Client.Transact].
+// Process joins a group and passes each batch of its records to transform, one batch at a time. It
+// writes the returned records and commits the batch in one transaction, so each input has its
+// outputs exactly once, whichever client or broker fails. transform itself may see a record again,
+// so its other effects must be repeatable. It may return no records. Outputs follow the rules of
+// [Client.Transact].
 //
-// Process retries transient failures. It leaves the group and returns when ctx ends, transform fails
-// or a broker rejects a request for good. It needs feature level 4.
+// Process retries transient failures, and always returns a non-nil error after leaving the group:
+// the context's error, the error of transform, or a permanent failure. The cluster must be at
+// feature level 4 or higher.
 func (c *Client) Process(ctx context.Context, cfg ProcessConfig, transform func(context.Context, []*Record) ([]Record, error)) error {
 	member := ConsumerConfig{Group: cfg.Group, Topics: cfg.Topics, ID: cfg.ID, StartAt: cfg.StartAt, SessionTimeout: cfg.SessionTimeout}
 	if err := member.check(c); err != nil {
@@ -53,7 +56,7 @@ func (c *Client) Process(ctx context.Context, cfg ProcessConfig, transform func(
 	defer cancel()
 	heartbeats.Go(func() { p.keepAlive(ctx) })
 
-	for registered, pauses := false, (backoff{}); ; {
+	for registered, retries := false, (backoff{}); ; {
 		var err error
 		if registered {
 			registered, err = p.step(ctx)
@@ -68,12 +71,12 @@ func (c *Client) Process(ctx context.Context, cfg ProcessConfig, transform func(
 		case ctx.Err() != nil:
 			return ctx.Err()
 		case err == nil:
-			pauses.reset()
+			retries.reset()
 		case !errors.Is(err, ErrUnavailable) || errors.Is(err, ErrClosed):
 			return fmt.Errorf("client: process: %w", err)
 		default:
 			c.log.Info("failed to process records; will retry", "group", cfg.Group, "error", err)
-			_ = pauses.wait(ctx, err)
+			_ = retries.wait(ctx, err)
 		}
 	}
 }
@@ -81,8 +84,8 @@ func (c *Client) Process(ctx context.Context, cfg ProcessConfig, transform func(
 // transformError keeps an error of the application from being retried.
 type transformError struct{ error }
 
-// processor is a group member in explicit mode with one poll at a time. A [Consumer] hands out records
-// across responses and brokers, while a transaction acknowledges exactly one response.
+// processor is a group member in explicit mode with one poll at a time. A [Consumer] returns
+// records across responses and brokers, while a transaction acknowledges exactly one response.
 type processor struct {
 	c          *Client
 	cfg        ConsumerConfig
@@ -110,7 +113,7 @@ func (p *processor) register(ctx context.Context) error {
 
 // keepAlive keeps the session from expiring during a slow transform. The next poll notices failures.
 func (p *processor) keepAlive(ctx context.Context) {
-	for pause(ctx, leastSessionTimeout/6) == nil {
+	for pause(ctx, minSessionTimeout/6) == nil {
 		_, _ = p.c.send(ctx, anySeed, p.request("heartbeat", url.Values{}))
 	}
 }
@@ -129,18 +132,18 @@ func (p *processor) step(ctx context.Context) (registered bool, _ error) {
 		"wait": {p.cfg.MaxWait.String()}, "maxRecords": {strconv.Itoa(p.maxRecords)}, "maxBytes": {strconv.Itoa(processBytes)},
 	})
 	poll.header, poll.wait = http.Header{"Accept": {itemsMedia}}, p.cfg.MaxWait
-	a, err := p.c.send(ctx, anySeed, poll)
+	res, err := p.c.send(ctx, anySeed, poll)
 	switch {
 	case isStatus(err, http.StatusConflict):
 		return false, nil
 	case err != nil:
 		return true, err
-	case a.status == http.StatusNoContent && a.header.Get("Retry-After") != "":
+	case res.status == http.StatusNoContent && res.header.Get("Retry-After") != "":
 		return true, pause(ctx, time.Second/4)
-	case a.status == http.StatusNoContent:
+	case res.status == http.StatusNoContent:
 		return true, nil
 	}
-	inputs, err := decodeItems(a.body)
+	inputs, err := decodeItems(res.body)
 	if err != nil {
 		return true, err
 	}
@@ -148,7 +151,7 @@ func (p *processor) step(ctx context.Context) (registered bool, _ error) {
 	if err != nil {
 		return true, transformError{err}
 	}
-	_, err = p.c.transact(ctx, url.Values{"consumerId": {p.cfg.ID}, "ack": {a.header.Get("Skein-Poll-Id")}}, outputs)
+	_, err = p.c.transact(ctx, url.Values{"consumerId": {p.cfg.ID}, "ack": {res.header.Get("Skein-Poll-Id")}}, outputs)
 	if e, ok := errors.AsType[*Error](err); ok && e.Reason == "poll-lost" {
 		return true, nil
 	}
@@ -163,8 +166,8 @@ func decodeItems(body []byte) (records []*Record, _ error) {
 			return nil, err
 		}
 		topic := string(it.topic)
-		err = decodeBatches(it.chunks, func(r *Record) error {
-			if it.first <= r.Offset && r.Offset < it.next && !it.leavesOut(r.Offset) {
+		err = decodeBatches(it.batches, func(r *Record) error {
+			if it.first <= r.Offset && r.Offset < it.next && !it.excludes(r.Offset) {
 				r.Topic, r.Partition, r.Deliveries = topic, it.partition, it.deliveries
 				records = append(records, new(*r))
 			}

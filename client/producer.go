@@ -15,11 +15,11 @@ import (
 type Compression int
 
 const (
-	Zstd Compression = iota // fastest level; skipped for batches that shrink by less than 10%
-	None
+	Zstd Compression = iota // zstd's fastest level; skipped for batches that shrink by less than 10%
+	None                    // no compression
 )
 
-// ProducerConfig configures a [Producer]. Zero values select the defaults.
+// A ProducerConfig configures a [Producer]. The zero value of each field selects its default.
 type ProducerConfig struct {
 	// Linger is how long a record waits to be batched. With the default, 0, an idle producer sends it
 	// immediately. A few milliseconds reduce client and broker overhead when many records arrive one
@@ -31,29 +31,36 @@ type ProducerConfig struct {
 	// (one if Linger is set). A full request, Flush or Close ends the latter wait.
 	Linger time.Duration
 	// BatchBytes is the target batch size before compression. A larger record gets its own batch.
-	// The default is 64 KiB.
+	// The default is 64 KiB and the maximum 16 MiB.
 	BatchBytes int
-	// MaxRequestBytes limits the uncompressed size of a request. The default is 1 MiB.
+	// MaxRequestBytes limits the uncompressed size of a request, although a request has at least
+	// one batch. It must be between BatchBytes and 64 MiB. The default is 1 MiB, or BatchBytes if
+	// that is larger.
 	MaxRequestBytes int
-	// MaxBuffered limits the bytes of unacknowledged records. Sends block at the limit. The default
-	// is 32 MiB.
+	// MaxBuffered limits the bytes of unacknowledged records. At the limit, sends block and proceed
+	// in arrival order. A larger record is accepted when the buffer is empty. The default is 32
+	// MiB.
 	MaxBuffered int
 	// MaxRequests limits the requests in flight. Each partition has at most one. The default is 64.
 	MaxRequests int
+
+	// Compression selects the codec. The default is Zstd.
 	Compression Compression
-	// Timeout is how long the producer retries a record before reporting an error. The default is 2
-	// minutes.
+
+	// Timeout is how long the producer retries a record before reporting an error. It must be
+	// greater than Linger. The default is 2 minutes and the maximum 12 hours.
 	Timeout time.Duration
 
-	// Partitioner returns a partition in [0, partitions). The default hashes the key as brokers and
-	// other clients do, and spreads keyless records over the least busy partitions, a batch at a
-	// time. Partitioner blocks other sends, so it must be fast and must not call the producer.
+	// Partitioner returns a partition in [0, partitions). The default hashes the key with the
+	// topic's partitioner, as brokers and other clients do. It spreads records without a key, or
+	// with an empty one, over the least busy partitions, a batch at a time. Partitioner blocks
+	// other sends, so it must be fast and must not call the producer.
 	Partitioner func(r *Record, partitions int) int32
 	// Manual sends each record to Record.Partition. It cannot be combined with Partitioner.
 	Manual bool
 }
 
-func (cfg *ProducerConfig) fill() error {
+func (cfg *ProducerConfig) validate() error {
 	for _, f := range []struct {
 		name  string
 		value int64
@@ -87,76 +94,83 @@ func (cfg *ProducerConfig) fill() error {
 	return nil
 }
 
-// Producer writes records. It preserves send order within each partition, and therefore for each
-// key. Its retries are idempotent: brokers deduplicate batches by producer ID and sequence number.
-// All methods are safe for concurrent use.
+// A Producer writes records to any number of topics. Create one with [Client.Producer], and release
+// it with [Producer.Close]. A Producer is safe for concurrent use by multiple goroutines.
+//
+// It preserves send order within each partition, and therefore for each key. Its retries are
+// idempotent: brokers deduplicate batches by producer ID and sequence number. A record that the
+// application sends again is stored again. A missing topic is created, if the brokers allow it.
 type Producer struct {
-	c     *Client
-	cfg   ProducerConfig
-	id    int64 // by which brokers know the producer
-	slots chan struct{}
-	life  context.Context // ends with Close or the client; lanes fail what they have then
-	end   context.CancelFunc
-	gone  chan struct{} // closed when Close is done
-	wg    sync.WaitGroup
+	c      *Client
+	cfg    ProducerConfig
+	id     int64 // the producer ID in batch headers
+	slots  chan struct{}
+	ctx    context.Context // canceled by Close or with the client; pending sends then fail
+	cancel context.CancelFunc
+	done   chan struct{} // closed when Close returns
+	wg     sync.WaitGroup
 
-	mu      sync.Mutex
-	closed  bool                      // under mu: no record is taken any more
-	topics  map[string]*producerTopic // under mu
-	room    room                      // under mu
-	changed chan struct{}             // under mu: closed when something was answered; nil: nobody waits
-	flushes int                       // under mu: nothing lingers while it is not 0
-	moves   int                       // under mu: how often records were taken from their partitions to be placed anew
+	mu           sync.Mutex
+	closed       bool // guarded by mu, like the fields below
+	topics       map[string]*producerTopic
+	buffer       bufferLimit
+	changed      chan struct{} // closed when records complete; nil if nobody waits
+	flushes      int           // running flushes, which suspend Linger
+	repartitions int           // counts reassignments of queued records to partitions
 }
 
-// Producer returns a new producer without connecting. Errors wrap [ErrInvalid] or [ErrClosed].
+// Producer returns a new producer. It does not connect. An error matches [ErrInvalid] or
+// [ErrClosed].
 func (c *Client) Producer(cfg ProducerConfig) (*Producer, error) {
-	if err := cfg.fill(); err != nil {
+	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
 	p := &Producer{
 		c: c, cfg: cfg, id: newProducerID(),
 		slots:  make(chan struct{}, cfg.MaxRequests),
-		gone:   make(chan struct{}),
+		done:   make(chan struct{}),
 		topics: map[string]*producerTopic{},
-		room:   room{most: cfg.MaxBuffered},
+		buffer: bufferLimit{limit: cfg.MaxBuffered},
 	}
-	p.life, p.end = context.WithCancel(c.tasks.life)
-	// The client's Close waits for what the producer still has to say.
+	p.ctx, p.cancel = context.WithCancel(c.tasks.ctx)
+	// This task makes Client.Close wait for the producer's callbacks.
 	if !c.tasks.start(func(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			p.abort()
-		case <-p.gone:
+		case <-p.done:
 		}
 	}) {
-		p.end()
+		p.cancel()
 		return nil, fmt.Errorf("client: Producer: %w", ErrClosed)
 	}
 	return p, nil
 }
 
-// newProducerID is an id that no other producer has: 1 to 2^61-1, which brokers leave to clients.
+// newProducerID returns a random ID from 1 to 2^61-1, the range that brokers reserve for clients.
 func newProducerID() int64 { return 1 + rand.Int64N(1<<61-1) }
 
-// SendAsync queues r for sending. It blocks while MaxBuffered bytes are unacknowledged; ctx applies
-// only to that wait. The caller may reuse r and its slices once SendAsync returns.
+// SendAsync queues r for sending. It blocks while [ProducerConfig.MaxBuffered] bytes are
+// unacknowledged; ctx applies only to that wait. The caller may reuse r and its slices once
+// SendAsync returns.
 //
 // If SendAsync returns nil, it calls done (which may be nil) exactly once, with a receipt or a
-// final error. Callbacks for a partition run in send order and must not block, because they stall
-// that partition. To send from a callback, start a goroutine, since SendAsync may block.
+// final error that matches [ErrNotWritten] or [ErrOutcomeUnknown]. Callbacks for a partition run in
+// send order and must not block, because they stall that partition. Those for different partitions
+// may run concurrently. To send from a callback, start a goroutine, since SendAsync may block.
 //
 // If SendAsync returns an error, done is not called. The error matches [ErrNotWritten] and one of
-// [ErrInvalid], [ErrTooLarge], [ErrClosed] or the context's error.
+// [ErrInvalid], [ErrTooLarge], [ErrClosed] or the context's error. Until the topic's metadata is
+// known, an oversized record or an invalid partition is reported to done instead.
 func (p *Producer) SendAsync(ctx context.Context, r Record, done func(Receipt, error)) error {
-	if err := p.handOver(ctx, &r, done); err != nil {
+	if err := p.enqueue(ctx, &r, done); err != nil {
 		return &notSentError{err}
 	}
 	return nil
 }
 
-// handOver is SendAsync.
-func (p *Producer) handOver(ctx context.Context, r *Record, done func(Receipt, error)) error {
+// enqueue implements SendAsync.
+func (p *Producer) enqueue(ctx context.Context, r *Record, done func(Receipt, error)) error {
 	if err := ctx.Err(); err != nil {
 		return fmt.Errorf("client: send: %w", err)
 	}
@@ -165,14 +179,14 @@ func (p *Producer) handOver(ctx context.Context, r *Record, done func(Receipt, e
 	}
 	cost := r.size() + recordCost
 	p.mu.Lock()
-	if !p.closed && !p.room.take(cost) {
-		if err := p.awaitRoom(ctx, cost); err != nil { // unlocks p.mu meanwhile
+	if !p.closed && !p.buffer.tryAcquire(cost) {
+		if err := p.awaitBuffer(ctx, cost); err != nil { // unlocks p.mu meanwhile
 			p.mu.Unlock()
 			return err
 		}
 	}
 	err := error(nil)
-	if p.closed || p.life.Err() != nil { // or the client is, and what it gives up makes room
+	if p.closed || p.ctx.Err() != nil { // closing the client fails pending sends, which frees buffer space
 		err = fmt.Errorf("client: send: %w", ErrClosed)
 	} else {
 		err = p.accept(r, done, cost)
@@ -181,8 +195,8 @@ func (p *Producer) handOver(ctx context.Context, r *Record, done func(Receipt, e
 	return err
 }
 
-// accept puts a record into the batch of its partition, or aside while that is not known. Room was taken for it, and is
-// given back on an error. p.mu is held.
+// accept adds a record to its partition's batch, or parks it until the topic's metadata is known.
+// On an error it releases the record's buffer space. p.mu must be held.
 func (p *Producer) accept(r *Record, done func(Receipt, error), cost int) error {
 	t, err := p.topic(r.Topic)
 	if err == nil {
@@ -190,85 +204,86 @@ func (p *Producer) accept(r *Record, done func(Receipt, error), cost int) error 
 			t.park(r, done, cost)
 			return nil
 		}
-		err = t.place(r, done, cost)
+		err = t.enqueue(r, done, cost)
 	}
 	if err != nil {
-		p.room.give(cost)
+		p.buffer.release(cost)
 	}
 	return err
 }
 
-// Send writes records and waits for the results. It returns one receipt per record. A zero
-// [Receipt] marks a record that is not known to be written; err then joins the failures, and may
-// match both [ErrNotWritten] and [ErrOutcomeUnknown].
+// Send writes records and waits for the results. It returns one receipt per record, in the same
+// order. The records are not written atomically; see [Client.Transact] for that. A zero [Receipt]
+// marks a record that is not known to be written; err then joins the failures, and may match both
+// [ErrNotWritten] and [ErrOutcomeUnknown].
 //
 // If ctx is done first, pending sends continue and their outcome is unknown. Calling Send from a
-// callback for the same topic returns [ErrInvalid].
+// callback for the same topic fails with [ErrInvalid].
 func (p *Producer) Send(ctx context.Context, records ...Record) (receipts []Receipt, err error) {
-	if t := p.isCalling(); t != nil && slices.ContainsFunc(records, func(r Record) bool { return r.Topic == t.name }) {
-		return make([]Receipt, len(records)), &notSentError{errWithin("Send")}
+	if t := p.callbackTopic(); t != nil && slices.ContainsFunc(records, func(r Record) bool { return r.Topic == t.name }) {
+		return make([]Receipt, len(records)), &notSentError{errInCallback("Send")}
 	}
-	s := &sending{receipts: make([]Receipt, len(records)), left: 1, done: make(chan struct{})}
+	s := &syncSend{receipts: make([]Receipt, len(records)), pending: 1, done: make(chan struct{})}
 	for i := range records {
 		s.add()
-		if err := p.SendAsync(ctx, records[i], func(r Receipt, err error) { s.answer(i, r, err) }); err != nil {
-			s.answer(i, Receipt{}, err)
+		if err := p.SendAsync(ctx, records[i], func(r Receipt, err error) { s.complete(i, r, err) }); err != nil {
+			s.complete(i, Receipt{}, err)
 			if ctx.Err() != nil || errors.Is(err, ErrClosed) {
 				break
 			}
 		}
 	}
-	s.answer(-1, Receipt{}, nil)
+	s.complete(-1, Receipt{}, nil)
 	select {
 	case <-s.done:
 		return s.result(nil)
 	case <-ctx.Done():
 	}
 	select {
-	case <-s.done: // both at a time
+	case <-s.done: // prefer the results if both are ready
 		return s.result(nil)
 	default:
-		return s.result(&sendError{outcome: ErrOutcomeUnknown, err: p.whyNot(ctx.Err(), records)})
+		return s.result(&sendError{outcome: ErrOutcomeUnknown, err: p.withLastFailure(ctx.Err(), records)})
 	}
 }
 
-// isCalling is the topic for whose records this goroutine calls back; nil: it is none of the producer's.
-func (p *Producer) isCalling() *producerTopic {
-	if t, _ := p.c.callers.whom().(*producerTopic); t != nil && t.p == p {
+// callbackTopic returns the topic of p whose callback this goroutine is running, or nil.
+func (p *Producer) callbackTopic() *producerTopic {
+	if t, _ := p.c.callbacks.owner().(*producerTopic); t != nil && t.p == p {
 		return t
 	}
 	return nil
 }
 
-// whyNot adds to err, with which the wait for records has ended, what the brokers, or the lack of them, have said last.
-func (p *Producer) whyNot(err error, records []Record) error {
+// withLastFailure adds to a context error the last failed attempt for one of the records' topics.
+func (p *Producer) withLastFailure(err error, records []Record) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for i := range records {
-		if t := p.topics[records[i].Topic]; t != nil && t.trouble != nil {
-			return fmt.Errorf("%w; last failed attempt: %v", err, t.trouble)
+		if t := p.topics[records[i].Topic]; t != nil && t.lastErr != nil {
+			return fmt.Errorf("%w; last failed attempt: %v", err, t.lastErr)
 		}
 	}
 	return err
 }
 
-// sending is a Send that waits.
-type sending struct {
+// syncSend collects the results of one Send.
+type syncSend struct {
 	done chan struct{}
 
 	mu       sync.Mutex
 	receipts []Receipt
-	errs     []error // each of them once
-	left     int     // answers that are missing, and one while records are handed over
+	errs     []error // without duplicates
+	pending  int     // outstanding results, plus one while records are being queued
 }
 
-func (s *sending) add() {
+func (s *syncSend) add() {
 	s.mu.Lock()
-	s.left++
+	s.pending++
 	s.mu.Unlock()
 }
 
-func (s *sending) answer(i int, r Receipt, err error) {
+func (s *syncSend) complete(i int, r Receipt, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
@@ -277,13 +292,13 @@ func (s *sending) answer(i int, r Receipt, err error) {
 	case err != nil && !slices.ContainsFunc(s.errs, func(e error) bool { return e.Error() == err.Error() }):
 		s.errs = append(s.errs, err)
 	}
-	if s.left--; s.left == 0 {
+	if s.pending--; s.pending == 0 {
 		close(s.done)
 	}
 }
 
-// result is what there is now. Answers that come later do not touch it.
-func (s *sending) result(err error) ([]Receipt, error) {
+// result returns a copy of the results so far, which later completions do not modify.
+func (s *syncSend) result(err error) ([]Receipt, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if err != nil {
@@ -297,21 +312,22 @@ func (s *sending) result(err error) ([]Receipt, error) {
 
 // Flush sends lingering batches and waits until all earlier sends and their callbacks have
 // completed. It returns the context's error if ctx is done first; send errors go only to the
-// callbacks. Calling Flush from a callback returns [ErrInvalid].
+// callbacks. Calling Flush from a callback fails with [ErrInvalid].
 func (p *Producer) Flush(ctx context.Context) error {
-	if p.isCalling() != nil {
-		return errWithin("Flush")
+	if p.callbackTopic() != nil {
+		return errInCallback("Flush")
 	}
 	return p.flush(ctx)
 }
 
-// flush is Flush.
+// flush implements Flush, without the check for callbacks.
 func (p *Producer) flush(ctx context.Context) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.flushes++
 	defer func() { p.flushes-- }()
-	// Records that wait for their topic are behind a mark of their own first.
+	// Parked records are in no queue yet, so first wait until they have been assigned or have
+	// failed.
 	parked := map[*producerTopic]int{}
 	for _, t := range p.topics {
 		if len(t.parked) > 0 {
@@ -329,38 +345,40 @@ func (p *Producer) flush(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	for moves := -1; moves != p.moves; { // what was placed anew is under other marks
-		moves = p.moves
-		if err := p.awaitLanes(ctx); err != nil {
+	for moves := -1; moves != p.repartitions; { // repartitioned records are in other queues
+		moves = p.repartitions
+		if err := p.awaitQueues(ctx); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// awaitLanes waits until what the lanes have now is answered, or was placed anew. p.mu is held, but not while it waits.
-func (p *Producer) awaitLanes(ctx context.Context) error {
-	marks := map[*lane]int64{}
+// awaitQueues waits until the records now queued have completed or been repartitioned. p.mu must be
+// held, and is released while waiting.
+func (p *Producer) awaitQueues(ctx context.Context) error {
+	marks := map[*partitionQueue]int64{}
 	for _, t := range p.topics {
-		for _, l := range t.lanes {
-			if l != nil && l.answered < l.accepted {
-				marks[l] = l.accepted
-				l.hurry()
+		for _, q := range t.queues {
+			if q != nil && q.completed < q.accepted {
+				marks[q] = q.accepted
+				q.wakeSender()
 			}
 		}
 	}
 	return p.await(ctx, func() bool {
-		for l, n := range marks {
-			if l.answered < n {
+		for q, n := range marks {
+			if q.completed < n {
 				return false
 			}
-			delete(marks, l)
+			delete(marks, q)
 		}
 		return true
 	})
 }
 
-// await waits until done says so; it looks again whenever something was answered. p.mu is held, but not while it waits.
+// await waits until done reports true, and calls it again after each broadcast. p.mu must be held,
+// and is released while waiting.
 func (p *Producer) await(ctx context.Context, done func() bool) error {
 	for !done() {
 		if p.changed == nil {
@@ -379,44 +397,47 @@ func (p *Producer) await(ctx context.Context, done func() bool) error {
 	return nil
 }
 
-// tell wakes those that await. p.mu is held.
-func (p *Producer) tell() {
+// broadcast wakes all callers of await. p.mu must be held.
+func (p *Producer) broadcast() {
 	if p.changed != nil {
 		close(p.changed)
 		p.changed = nil
 	}
 }
 
-// Close stops accepting records and waits for pending sends. If ctx is done first, the remaining
-// sends fail with [ErrClosed] and Close returns the context's error. All callbacks have finished
-// when Close returns. From a callback, it returns [ErrInvalid] and closes nothing.
+// Close stops accepting records and waits for pending sends, whose errors go only to their
+// callbacks. If ctx is done first, the remaining sends fail with [ErrClosed] and Close returns the
+// context's error. All callbacks have finished when Close returns.
+//
+// Close may be called more than once. From a callback, it fails with [ErrInvalid] and closes
+// nothing.
 func (p *Producer) Close(ctx context.Context) error {
-	if p.isCalling() != nil {
-		return errWithin("Producer.Close")
+	if p.callbackTopic() != nil {
+		return errInCallback("Producer.Close")
 	}
 	p.mu.Lock()
 	first := !p.closed
-	p.shut()
+	p.stopAccepting()
 	p.mu.Unlock()
 	err := p.flush(ctx)
 	p.abort()
 	if first {
-		close(p.gone)
+		close(p.done)
 	}
 	return err
 }
 
-// shut takes no more records, and turns away those that wait for room. p.mu is held.
-func (p *Producer) shut() {
+// stopAccepting rejects new records and those that wait for buffer space. p.mu must be held.
+func (p *Producer) stopAccepting() {
 	p.closed = true
-	p.room.shut()
+	p.buffer.close()
 }
 
-// abort answers all that there is with ErrClosed, and waits for it.
+// abort fails all pending sends with ErrClosed and waits for their callbacks.
 func (p *Producer) abort() {
 	p.mu.Lock()
-	p.shut()
+	p.stopAccepting()
 	p.mu.Unlock()
-	p.end()
+	p.cancel()
 	p.wg.Wait()
 }

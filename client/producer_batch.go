@@ -6,33 +6,33 @@ import (
 )
 
 const (
-	minPack    = 512         // bytes of records below which compression is not tried
-	batchGrace = time.Second // a batch that waits takes no records that are younger than its first by more
-	keepBuffer = 256 << 10   // a larger buffer is reused only if its batch filled a quarter of it
+	minCompressBytes = 512         // smaller batches are not compressed
+	maxBatchSpan     = time.Second // longest time between a batch's first and last record, unless Linger is longer
+	keepBuffer       = 256 << 10   // a larger buffer is reused only if its batch filled a quarter of it
 )
 
-// batch is records of one partition that are stored together, in their order.
+// batch holds encoded records of one partition, in send order.
 type batch struct {
-	bytes    []byte // room for the header, then records
-	done     []func(Receipt, error)
-	count    int
-	cost     int           // of its records, in the room of the producer
-	born     time.Time     // of its first record
-	ahead    time.Duration // to be added to our clock
-	baseTime int64         // ms
-	maxTime  int64
+	bytes     []byte // space for the header, then the records
+	done      []func(Receipt, error)
+	count     int
+	cost      int           // buffer space that its records hold
+	created   time.Time     // when its first record was added
+	clockSkew time.Duration // added to the local clock for default timestamps
+	baseTime  int64         // Unix milliseconds
+	maxTime   int64
 }
 
 var batches = sync.Pool{New: func() any { return new(batch) }}
 
-func newBatch(now time.Time, ahead time.Duration) *batch {
+func newBatch(now time.Time, skew time.Duration) *batch {
 	b := batches.Get().(*batch)
-	b.bytes = append(b.bytes[:0], make([]byte, batchHeader)...)
-	b.born, b.ahead, b.baseTime = now, ahead, now.Add(ahead).UnixMilli()
+	b.bytes = append(b.bytes[:0], make([]byte, batchHeaderSize)...)
+	b.created, b.clockSkew, b.baseTime = now, skew, now.Add(skew).UnixMilli()
 	return b
 }
 
-// free gives the buffers of b to other batches.
+// free returns b to the pool.
 func (b *batch) free() {
 	if cap(b.bytes) > max(keepBuffer, 4*len(b.bytes)) {
 		return
@@ -47,8 +47,8 @@ func (b *batch) add(r *Record, now time.Time, done func(Receipt, error), cost in
 	switch {
 	case !r.Timestamp.IsZero():
 		ms = r.Timestamp.UnixMilli()
-	case now != b.born:
-		ms = now.Add(b.ahead).UnixMilli()
+	case now != b.created:
+		ms = now.Add(b.clockSkew).UnixMilli()
 	}
 	if b.count == 0 || ms > b.maxTime {
 		b.maxTime = ms
@@ -59,32 +59,32 @@ func (b *batch) add(r *Record, now time.Time, done func(Receipt, error), cost in
 	b.cost += cost
 }
 
-// size is that of its records, before compression.
-func (b *batch) size() int { return len(b.bytes) - batchHeader }
+// size returns the bytes of the records before compression.
+func (b *batch) size() int { return len(b.bytes) - batchHeaderSize }
 
-// sealed appends b to dst as it is sent, without its signature.
-func (b *batch) sealed(dst []byte, compress *payoff) []byte {
+// encode appends the wire encoding of b to dst. The caller then sets the fields of writeProducer.
+func (b *batch) encode(dst []byte, stats *compressionStats) []byte {
 	m := batchMeta{count: b.count, baseTime: b.baseTime, maxTime: b.maxTime}
-	start, raw := len(dst), b.bytes[batchHeader:]
-	if len(raw) >= minPack && compress.try() {
-		dst = pack(append(dst, b.bytes[:batchHeader]...), raw)
-		paid := len(dst)-start-batchHeader <= len(raw)-len(raw)/10
-		compress.note(paid)
-		if paid {
-			seal(dst[start:], m, codecZstd)
+	start, raw := len(dst), b.bytes[batchHeaderSize:]
+	if len(raw) >= minCompressBytes && stats.try() {
+		dst = compress(append(dst, b.bytes[:batchHeaderSize]...), raw)
+		effective := len(dst)-start-batchHeaderSize <= len(raw)-len(raw)/10
+		stats.observe(effective)
+		if effective {
+			writeHeader(dst[start:], m, codecZstd)
 			return dst
 		}
 		dst = dst[:start]
 	}
 	dst = append(dst, b.bytes...)
-	seal(dst[start:], m, codecNone)
+	writeHeader(dst[start:], m, codecNone)
 	return dst
 }
 
-// records are those of b. They alias it.
+// records decodes the records of b, which alias it.
 func (b *batch) records() []Record {
-	seal(b.bytes, batchMeta{count: b.count, baseTime: b.baseTime, maxTime: b.maxTime}, codecNone)
-	sign(b.bytes, -1, -1, -1)
+	writeHeader(b.bytes, batchMeta{count: b.count, baseTime: b.baseTime, maxTime: b.maxTime}, codecNone)
+	writeProducer(b.bytes, -1, -1, -1)
 	records, _, err := decodeBatch(b.bytes)
 	if err != nil {
 		panic("client: cannot decode a locally built batch: " + err.Error())
@@ -92,30 +92,30 @@ func (b *batch) records() []Record {
 	return records
 }
 
-// split makes two batches of b, which is used up. It has two records or more.
+// split divides b, which must have at least two records, into two batches, and frees it.
 func (b *batch) split() []*batch {
-	halves := []*batch{newBatch(b.born, b.ahead), newBatch(b.born, b.ahead)}
+	halves := []*batch{newBatch(b.created, b.clockSkew), newBatch(b.created, b.clockSkew)}
 	for i, r := range b.records() {
-		halves[min(1, 2*i/b.count)].add(&r, b.born, b.done[i], r.size()+recordCost)
+		halves[min(1, 2*i/b.count)].add(&r, b.created, b.done[i], r.size()+recordCost)
 	}
 	b.free()
 	return halves
 }
 
-// payoff remembers whether compression pays for the records of a topic. After some batches for which it did not it is tried
-// only now and then, until it pays again. nil never tries.
-type payoff struct {
+// compressionStats tracks whether a topic's records compress well. After several batches that did
+// not, compression is tried only occasionally until one does. A nil value never compresses.
+type compressionStats struct {
 	mu     sync.Mutex
-	misses int // tries in a row that did not pay
-	skip   int // batches to let pass
+	misses int // consecutive batches that did not compress well
+	skip   int // batches to send uncompressed before the next try
 }
 
 const (
-	payoffMisses = 4
-	payoffPause  = 64
+	maxCompressionMisses = 4
+	compressionBackoff   = 64
 )
 
-func (p *payoff) try() bool {
+func (p *compressionStats) try() bool {
 	if p == nil {
 		return false
 	}
@@ -128,14 +128,14 @@ func (p *payoff) try() bool {
 	return true
 }
 
-func (p *payoff) note(paid bool) {
+func (p *compressionStats) observe(effective bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if paid {
+	if effective {
 		p.misses = 0
 		return
 	}
-	if p.misses++; p.misses >= payoffMisses {
-		p.skip = payoffPause
+	if p.misses++; p.misses >= maxCompressionMisses {
+		p.skip = compressionBackoff
 	}
 }

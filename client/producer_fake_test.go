@@ -95,7 +95,7 @@ func newBubbleFake(t *testing.T) (*produceFake, *Client) {
 	dial := func(ctx context.Context, _, addr string) (net.Conn, error) {
 		return network.Dial(ctx, "127.0.0.1", addr)
 	}
-	c.transport.DialContext, c.producing.DialContext = dial, dial
+	c.transport.DialContext, c.produceTransport.DialContext = dial, dial
 	return f, c
 }
 
@@ -247,7 +247,7 @@ func (f *produceFake) produce(broker int, w http.ResponseWriter, r *http.Request
 	}
 	now := time.Now().Add(f.clock)
 	for b := body; len(b) > 0; {
-		h, err := parseHead(b)
+		h, err := parseHeader(b)
 		if made := time.UnixMilli(h.baseTime); err != nil || made.Before(now.Add(-24*time.Hour)) || made.After(now.Add(time.Hour)) {
 			refuse(w, 400, "", fmt.Sprintf("a batch of %s, now it is %s: %v", made, now, err))
 			return

@@ -9,209 +9,210 @@ import (
 // maxBatches is the broker's limit on the batches of one partition in a request.
 const maxBatches = 64
 
-// lane queues the batches of one partition, and has at most one request in flight. Producer.mu
+// partitionQueue queues the batches of one partition, and has at most one request in flight. Producer.mu
 // guards its fields, except where noted.
-type lane struct {
+type partitionQueue struct {
 	p         *Producer
 	topic     *producerTopic
 	partition int32
 
-	open    *batch   // takes records; nil: none
-	queue   []*batch // closed, oldest first
-	waiting int      // bytes of open and queue
+	open    *batch   // accepts records; may be nil
+	closed  []*batch // oldest first
+	waiting int      // bytes in open and closed
 	busy    bool     // waiting in sender, or in flight
-	sender  *sender  // the one that it joined last
+	sender  *sender  // the sender that it joined last
 	failing bool     // its last request needed a retry
 
-	accepted, answered int64 // records
+	accepted, completed int64 // records
 
-	// Owned by the goroutine that has the lane in flight.
+	// Owned by the goroutine that has the queue in flight.
 
 	separateUntil time.Time // it shares no request before this time
 
-	producer int64
-	epoch    int16
-	next     int32      // sequence number of the next record
-	placed   *topicInfo // by which what is under way was placed
-	back     []*batch   // of what was under way: not written, and to be placed anew
-	compress *payoff
+	producer      int64
+	epoch         int16
+	sequence      int32      // of the next record
+	partitionedBy *topicInfo // the metadata by which the records in flight were partitioned
+	requeue       []*batch   // batches that were not written, and must be repartitioned
+	compression   *compressionStats
 }
 
-func newLane(t *producerTopic, partition int32) *lane {
-	l := &lane{p: t.p, topic: t, partition: partition, producer: t.p.id}
+func newPartitionQueue(t *producerTopic, partition int32) *partitionQueue {
+	q := &partitionQueue{p: t.p, topic: t, partition: partition, producer: t.p.id}
 	if t.p.cfg.Compression == Zstd {
-		l.compress = &t.payoff
+		q.compression = &t.compression
 	}
-	return l
+	return q
 }
 
-// add puts a record into the open batch and sees that it is sent. p.mu is held.
-func (l *lane) add(r *Record, done func(Receipt, error), cost int) {
+// add appends a record to the open batch and schedules the queue. p.mu must be held.
+func (q *partitionQueue) add(r *Record, done func(Receipt, error), cost int) {
 	now := time.Now()
-	if l.open != nil && !l.fits(cost, now) {
-		l.close()
+	if q.open != nil && !q.fits(cost, now) {
+		q.closeBatch()
 	}
-	if l.open == nil {
-		l.open = newBatch(now, l.p.c.meta.clock())
+	if q.open == nil {
+		q.open = newBatch(now, q.p.c.meta.skew())
 	}
-	before := l.open.size()
-	l.open.add(r, now, done, cost)
-	l.waiting += l.open.size() - before
-	l.accepted++
-	if l.open.size() >= l.p.cfg.BatchBytes {
-		l.close()
+	before := q.open.size()
+	q.open.add(r, now, done, cost)
+	q.waiting += q.open.size() - before
+	q.accepted++
+	if q.open.size() >= q.p.cfg.BatchBytes {
+		q.closeBatch()
 	}
-	l.schedule()
+	q.schedule()
 }
 
-// schedule passes an idle lane that has records to a sender. p.mu must be held.
-func (l *lane) schedule() {
-	t := l.topic
-	if l.busy || t.next != nil || l.open == nil && len(l.queue) == 0 {
+// schedule passes an idle queue that has records to a sender. p.mu must be held.
+func (q *partitionQueue) schedule() {
+	t := q.topic
+	if q.busy || t.next != nil || q.open == nil && len(q.closed) == 0 {
 		return
 	}
-	switch leader := t.info.leaders[l.partition]; {
-	case leader < 0 || l.failing || time.Now().Before(l.separateUntil):
-		l.sender = newSender(t)
+	switch leader := t.info.leaders[q.partition]; {
+	case leader < 0 || q.failing || time.Now().Before(q.separateUntil):
+		q.sender = newSender(t)
 	case t.senders[leader] == nil:
-		l.sender = newSender(t)
-		t.senders[leader] = l.sender
+		q.sender = newSender(t)
+		t.senders[leader] = q.sender
 	default:
-		l.sender = t.senders[leader]
+		q.sender = t.senders[leader]
 	}
-	l.busy = true
-	l.sender.add(l)
-	if len(l.queue) > 0 {
-		l.hurry()
+	q.busy = true
+	q.sender.add(q)
+	if len(q.closed) > 0 {
+		q.wakeSender()
 	}
 }
 
-// release ends the lane's request and schedules the next one. p.mu must be held.
-func (l *lane) release(retried bool) {
-	l.queue = slices.Insert(l.queue, 0, l.back...)
-	l.back, l.busy, l.failing = nil, false, retried
-	l.topic.returned()
-	l.schedule()
-	l.hurry() // its records may be older than those that the sender waits for
+// release ends the queue's request and schedules the next one. p.mu must be held.
+func (q *partitionQueue) release(retried bool) {
+	q.closed = slices.Insert(q.closed, 0, q.requeue...)
+	q.requeue, q.busy, q.failing = nil, false, retried
+	q.topic.requestDone()
+	q.schedule()
+	q.wakeSender() // its records may be older than those that the sender waits for
 }
 
-// fits tells whether the open batch takes one more record. p.mu is held.
-func (l *lane) fits(cost int, now time.Time) bool {
-	b := l.open
-	return b.size()+cost <= l.p.cfg.BatchBytes && b.count < maxCount && now.Sub(b.born) <= max(batchGrace, l.p.cfg.Linger)
+// fits reports whether the open batch can take another record. p.mu must be held.
+func (q *partitionQueue) fits(cost int, now time.Time) bool {
+	b := q.open
+	return b.size()+cost <= q.p.cfg.BatchBytes && b.count < maxCount && now.Sub(b.created) <= max(maxBatchSpan, q.p.cfg.Linger)
 }
 
-// close takes no more records into the open batch. p.mu is held.
-func (l *lane) close() {
-	l.queue = append(l.queue, l.open)
-	l.open = nil
-	l.hurry()
+// closeBatch closes the open batch. p.mu must be held.
+func (q *partitionQueue) closeBatch() {
+	q.closed = append(q.closed, q.open)
+	q.open = nil
+	q.wakeSender()
 }
 
-// hurry makes the lane's sender check whether a request is due. p.mu must be held.
-func (l *lane) hurry() {
-	if l.busy {
-		l.sender.signal()
+// wakeSender makes the queue's sender check whether a request is due. p.mu must be held.
+func (q *partitionQueue) wakeSender() {
+	if q.busy {
+		q.sender.signal()
 	}
 }
 
 // take removes the batches for the next request. If there are none, or the topic is about to be
-// repartitioned, the lane becomes idle. p.mu must be held.
-func (l *lane) take() []*batch {
-	if l.topic.next != nil {
-		l.busy = false
+// repartitioned, the queue becomes idle. p.mu must be held.
+func (q *partitionQueue) take() []*batch {
+	if q.topic.next != nil {
+		q.busy = false
 		return nil
 	}
 	n, bytes := 0, 0
-	for _, b := range l.queue {
-		// Batches of one request stand or fall together, so they are of about one age.
-		if n > 0 && (bytes+b.size() > l.p.cfg.MaxRequestBytes || n == maxBatches || b.born.Sub(l.queue[0].born) > batchGrace) {
+	for _, b := range q.closed {
+		// The batches of a request time out together, so they must be of similar age.
+		if n > 0 && (bytes+b.size() > q.p.cfg.MaxRequestBytes || n == maxBatches || b.created.Sub(q.closed[0].created) > maxBatchSpan) {
 			break
 		}
 		bytes += b.size()
 		n++
 	}
-	l.placed = l.topic.info
-	taken := slices.Clone(l.queue[:n])
-	if b := l.open; n == len(l.queue) && b != nil && (n == 0 || n < maxBatches && bytes+b.size() <= l.p.cfg.MaxRequestBytes &&
-		b.born.Sub(taken[0].born) <= batchGrace) {
+	q.partitionedBy = q.topic.info
+	taken := slices.Clone(q.closed[:n])
+	if b := q.open; n == len(q.closed) && b != nil && (n == 0 || n < maxBatches && bytes+b.size() <= q.p.cfg.MaxRequestBytes &&
+		b.created.Sub(taken[0].created) <= maxBatchSpan) {
 		taken = append(taken, b)
 		bytes += b.size()
-		l.open = nil
+		q.open = nil
 	}
-	l.queue = slices.Delete(l.queue, 0, n)
-	l.waiting -= bytes
-	l.busy = len(taken) > 0
-	if !l.busy {
+	q.closed = slices.Delete(q.closed, 0, n)
+	q.waiting -= bytes
+	q.busy = len(taken) > 0
+	if !q.busy {
 		return nil
 	}
-	l.topic.underWay++
+	q.topic.inFlight++
 	return taken
 }
 
 // deliver writes pt and completes its records. It splits batches that the broker rejects as
 // invalid, so that only the invalid records fail.
-func (l *lane) deliver(pt *part) {
+func (q *partitionQueue) deliver(pt *part) {
 	batches := pt.batches
-	err := l.store(pt)
+	err := q.sendWithRetry(pt)
 	if err == nil {
 		pt.acknowledge()
 		return
 	}
-	l.renew()
-	there := true
-	if refused(err) {
+	q.bumpEpoch()
+	exists := true
+	if isRejected(err) {
 		var moved bool
-		if there, moved = l.exists(err); moved {
-			l.back = append(l.back, batches...)
+		if exists, moved = q.checkPartition(err); moved {
+			q.requeue = append(q.requeue, batches...)
 			return
 		}
 	}
-	if refused(err) && there && (len(batches) > 1 || batches[0].count > 1) {
+	if isRejected(err) && exists && (len(batches) > 1 || batches[0].count > 1) {
 		if len(batches) == 1 {
 			batches = batches[0].split()
 		}
 		for _, b := range batches {
-			if len(l.back) > 0 { // behind what was before it
-				l.back = append(l.back, b)
+			if len(q.requeue) > 0 { // keep the order behind requeued batches
+				q.requeue = append(q.requeue, b)
 				continue
 			}
-			single := &part{lane: l, batches: []*batch{b}}
+			single := &part{queue: q, batches: []*batch{b}}
 			encodeParts(nil, []*part{single})
-			l.deliver(single)
+			q.deliver(single)
 		}
 		return
 	}
 	for _, b := range batches {
-		l.answer(b, Receipt{}, err)
+		q.complete(b, Receipt{}, err)
 	}
 }
 
-// exists asks whether the topic still has the partition. Where it was made again with another number of them, what is under way
-// has moved: it is placed anew, before all that waits.
-func (l *lane) exists(err error) (there, moved bool) {
-	_ = l.p.c.lookUpTopic(l.topic.name).wait(l.p.life)
-	_, info := l.p.c.leader(l.topic.name, l.partition)
+// checkPartition refreshes the topic after a rejection and reports whether the partition exists.
+// moved means that the topic was re-created with another partitioning: the batches in flight must
+// then be repartitioned, ahead of the queued ones.
+func (q *partitionQueue) checkPartition(err error) (exists, moved bool) {
+	_ = q.p.c.lookUpTopic(q.topic.name).wait(q.p.ctx)
+	_, info := q.p.c.leader(q.topic.name, q.partition)
 	if info == nil {
 		return true, false
 	}
-	if !l.placed.differs(info) && !errors.Is(err, errMadeAgain) {
-		return int(l.partition) < info.partitions, false
+	if !q.partitionedBy.differs(info) && !errors.Is(err, errRepartitioned) {
+		return int(q.partition) < info.partitions, false
 	}
-	l.p.mu.Lock()
-	defer l.p.mu.Unlock()
-	l.topic.next = info
+	q.p.mu.Lock()
+	defer q.p.mu.Unlock()
+	q.topic.next = info
 	return false, true
 }
 
-// answer tells the records of a batch what became of it. r is the receipt of the first.
-func (l *lane) answer(b *batch, r Receipt, err error) {
-	p := l.p
+// complete runs the callbacks of a batch and frees it. r is the receipt of its first record.
+func (q *partitionQueue) complete(b *batch, r Receipt, err error) {
+	p := q.p
 	p.mu.Lock()
 	if err == nil {
-		l.topic.trouble = nil
+		q.topic.lastErr = nil
 	}
-	p.room.give(b.cost)
+	p.buffer.release(b.cost)
 	p.mu.Unlock()
 	for _, done := range b.done {
 		if done != nil {
@@ -222,8 +223,8 @@ func (l *lane) answer(b *batch, r Receipt, err error) {
 		}
 	}
 	p.mu.Lock()
-	l.answered += int64(b.count)
-	p.tell()
+	q.completed += int64(b.count)
+	p.broadcast()
 	p.mu.Unlock()
 	b.free()
 }

@@ -12,12 +12,12 @@ import (
 	"time"
 )
 
-// combinePause is how long lanes send separately after a broker rejected their combined request.
+// combinePause is how long queues send separately after a broker rejected their combined request.
 const combinePause = 30 * time.Second
 
 // part is one partition's share of a request, and its outcome so far.
 type part struct {
-	lane    *lane
+	queue   *partitionQueue
 	batches []*batch
 	body    []byte // the encoded batches
 
@@ -26,7 +26,7 @@ type part struct {
 	unknown  bool      // an attempt may have written some of the batches
 }
 
-func (pt *part) deadline() time.Time { return pt.batches[0].born.Add(pt.lane.p.cfg.Timeout) }
+func (pt *part) deadline() time.Time { return pt.batches[0].created.Add(pt.queue.p.cfg.Timeout) }
 
 // encodeParts returns the request body for parts, reusing buf.
 func encodeParts(buf []byte, parts []*part) []byte {
@@ -38,26 +38,26 @@ func encodeParts(buf []byte, parts []*part) []byte {
 	}
 	buf = slices.Grow(buf[:0], size)
 	for _, pt := range parts {
-		if pt.lane.next > maxSequence {
-			pt.lane.renew()
+		if pt.queue.sequence > maxSequence {
+			pt.queue.bumpEpoch()
 		}
 		start := len(buf)
 		for _, b := range pt.batches {
-			buf = b.sealed(buf, pt.lane.compress)
+			buf = b.encode(buf, pt.queue.compression)
 		}
 		pt.body = buf[start:]
-		pt.sign()
+		pt.assignSequences()
 	}
 	return buf
 }
 
-// sign numbers the encoded batches, starting at the lane's next sequence number.
-func (pt *part) sign() {
-	l, body := pt.lane, pt.body
-	sequence := l.next
+// assignSequences numbers the encoded batches, starting at the queue's next sequence number.
+func (pt *part) assignSequences() {
+	q, body := pt.queue, pt.body
+	sequence := q.sequence
 	for _, b := range pt.batches {
 		size := batchSize(body)
-		sign(body[:size], l.producer, l.epoch, sequence)
+		writeProducer(body[:size], q.producer, q.epoch, sequence)
 		body = body[size:]
 		sequence += int32(b.count)
 	}
@@ -66,21 +66,21 @@ func (pt *part) sign() {
 // acknowledge completes the records of a written part.
 func (pt *part) acknowledge() {
 	for i, b := range pt.batches {
-		pt.lane.next += int32(b.count)
-		pt.lane.answer(b, pt.receipts[i], nil)
+		pt.queue.sequence += int32(b.count)
+		pt.queue.complete(b, pt.receipts[i], nil)
 	}
 }
 
-// retry completes a part whose first attempt failed, and releases its lane.
+// retry completes a part whose first attempt failed, and releases its queue.
 func (pt *part) retry() {
-	l, p := pt.lane, pt.lane.p
-	defer p.c.callers.enter(l.topic)()
-	p.takeSlot()
-	l.deliver(pt)
-	p.giveSlot()
+	q, p := pt.queue, pt.queue.p
+	defer p.c.callbacks.enter(q.topic)()
+	p.acquireSlot()
+	q.deliver(pt)
+	p.releaseSlot()
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	l.release(true)
+	q.release(true)
 }
 
 // firstAttempt sends parts in one request and records the outcome in each.
@@ -92,16 +92,16 @@ func (p *Producer) firstAttempt(body []byte, parts []*part) {
 	if len(parts) > 1 {
 		timeout /= 2 // if one partition hangs, the others need time for a retry
 	}
-	ctx, cancel := context.WithTimeout(p.life, timeout)
+	ctx, cancel := context.WithTimeout(p.ctx, timeout)
 	defer cancel()
 	if ctx.Err() != nil {
 		return
 	}
 	err := p.attempt(ctx, body, parts...)
 	for _, pt := range parts {
-		if len(parts) > 1 && refused(err) {
+		if len(parts) > 1 && isRejected(err) {
 			// Either the broker predates batchPartitions, or one of the partitions is at fault.
-			pt.lane.separateUntil = time.Now().Add(combinePause)
+			pt.queue.separateUntil = time.Now().Add(combinePause)
 		} else {
 			pt.err = err
 		}
@@ -111,40 +111,40 @@ func (p *Producer) firstAttempt(body []byte, parts []*part) {
 // attempt sends one request to the leader of the first part, and sets the receipts of the parts
 // that were written. It gives up early if that leader changes.
 func (p *Producer) attempt(ctx context.Context, body []byte, parts ...*part) error {
-	c, l := p.c, parts[0].lane
-	ordinal, topic := c.leader(l.topic.name, l.partition)
-	if topic == nil || l.placed.differs(topic) {
-		topic = l.placed // the broker must reject records that were partitioned for another topic
+	c, q := p.c, parts[0].queue
+	ordinal, topic := c.leader(q.topic.name, q.partition)
+	if topic == nil || q.partitionedBy.differs(topic) {
+		topic = q.partitionedBy // the broker must reject records that were partitioned for another topic
 	}
 	to := c.route(ctx, ordinal)
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	if to != anySeed {
-		watch := l.watch(ctx, int32(to), cancel)
+		watch := q.watch(ctx, int32(to), cancel)
 		defer watch.Stop()
 	}
 	query := url.Values{"topicId": {topic.id}}
 	if len(parts) == 1 {
-		query.Set("partition", strconv.Itoa(int(l.partition)))
+		query.Set("partition", strconv.Itoa(int(q.partition)))
 	} else {
 		var list []byte
 		for _, pt := range parts {
 			for range pt.batches {
-				list = strconv.AppendInt(append(list, ','), int64(pt.lane.partition), 10)
+				list = strconv.AppendInt(append(list, ','), int64(pt.queue.partition), 10)
 			}
 		}
 		query.Set("batchPartitions", string(list[1:]))
 	}
-	a, err := c.send(ctx, to, &call{
-		method: http.MethodPost, path: "/v1/topic/" + url.PathEscape(l.topic.name) + "/messages", query: query,
-		header: produceHeader, body: body, within: attemptTime, produce: true,
+	res, err := c.send(ctx, to, &call{
+		method: http.MethodPost, path: "/v1/topic/" + url.PathEscape(q.topic.name) + "/messages", query: query,
+		header: produceHeader, body: body, timeout: attemptTimeout, produce: true,
 	})
-	l.noteLeader(responseHeader(a, err))
+	q.observeLeader(responseHeader(res, err))
 	if err != nil {
 		return err
 	}
-	if err := readReceipts(a.body, parts); err != nil {
-		return &lostError{what: "malformed produce response", sent: true, err: err}
+	if err := readReceipts(res.body, parts); err != nil {
+		return &transportError{op: "malformed produce response", sent: true, err: err}
 	}
 	return nil
 }
@@ -172,7 +172,7 @@ func readReceipts(body []byte, parts []*part) error {
 		return fmt.Errorf("%d receipts for %d batches", len(results), batches)
 	}
 	for _, pt := range parts {
-		l := pt.lane
+		q := pt.queue
 		receipts := make([]Receipt, 0, len(pt.batches))
 		for i, b := range pt.batches {
 			switch r := &results[i]; {
@@ -180,15 +180,15 @@ func readReceipts(body []byte, parts []*part) error {
 				return errors.New(r.Error)
 			case r.Error != "":
 				pt.unknown = pt.unknown || r.OutcomeUnknown
-			case r.Records != b.count || r.Partition != l.partition:
-				return fmt.Errorf("receipt for %d records in partition %d, expected %d in partition %d", r.Records, r.Partition, b.count, l.partition)
+			case r.Records != b.count || r.Partition != q.partition:
+				return fmt.Errorf("receipt for %d records in partition %d, expected %d in partition %d", r.Records, r.Partition, b.count, q.partition)
 			default:
 				pt.unknown = true // in case another batch of the part failed
-				receipts = append(receipts, Receipt{Topic: l.topic.name, Partition: r.Partition, Offset: r.Offset, Generation: r.Generation, Duplicate: r.Duplicate})
+				receipts = append(receipts, Receipt{Topic: q.topic.name, Partition: r.Partition, Offset: r.Offset, Generation: r.Generation, Duplicate: r.Duplicate})
 			}
 		}
 		if leader := results[0].Leader; leader != nil {
-			l.p.c.meta.leads(l.topic.name, l.partition, *leader)
+			q.p.c.meta.setLeader(q.topic.name, q.partition, *leader)
 		}
 		if len(receipts) == len(pt.batches) {
 			pt.receipts = receipts

@@ -11,23 +11,23 @@ import (
 )
 
 const (
-	batchType    = "application/vnd.skein.recordbatch"
-	attemptTime  = 10 * time.Second // for one attempt; brokers hold a request for 4 s while a leader is missing
-	watchPause   = time.Second      // after which an attempt asks whether its broker still leads
-	maxSequence  = 1 << 30          // beyond it a lane begins again from 0, in a new epoch
-	reasonStale  = "stale-sequence"
-	reasonGap    = "sequence-gap"
-	headerLeader = "Skein-Leader"
+	batchType        = "application/vnd.skein.recordbatch"
+	attemptTimeout   = 10 * time.Second // brokers hold a request for 4 s while a leader is missing
+	leaderCheckDelay = time.Second      // until an attempt checks whether its broker still leads
+	maxSequence      = 1 << 30          // beyond it, a queue restarts at 0 in a new epoch
+	reasonStale      = "stale-sequence"
+	reasonGap        = "sequence-gap"
+	headerLeader     = "Skein-Leader"
 )
 
-// produceHeader is that of each request. Nobody changes it.
+// produceHeader is shared by all produce requests and must not be modified.
 var produceHeader = http.Header{"Content-Type": {batchType}, "Accept": {"application/json"}, "User-Agent": {"skein-go"}}
 
-// sendError is why a record is not known to be stored. What is known of the outcome goes before what the last attempt says:
-// one that was certainly not written says nothing of those before it.
+// sendError explains why a record is not known to be written. Its outcome covers all attempts, and
+// overrides that of err: a last attempt that wrote nothing does not rule out an earlier one.
 type sendError struct {
 	topic     string
-	partition int32 // -1: not known
+	partition int32 // -1 if unknown
 	outcome   error // ErrNotWritten or ErrOutcomeUnknown
 	after     time.Duration
 	err       error // of the last attempt
@@ -54,37 +54,40 @@ func (e *sendError) Is(target error) bool {
 	return errors.Is(e.err, target)
 }
 
-// As finds the refusal of the broker.
+// As exposes the broker's [Error] from the last attempt.
 func (e *sendError) As(target any) bool { return errors.As(e.err, target) }
 
-// notSentError is why a record was not even sent: that it is not written needs no words.
+// notSentError is a failure before any request was sent. It matches ErrNotWritten, and leaves the
+// message unchanged.
 type notSentError struct{ error }
 
 func (e *notSentError) Unwrap() error        { return e.error }
 func (e *notSentError) Is(target error) bool { return target == ErrNotWritten }
 
-// refused says that brokers do not store records as they are, now or later, and have not.
-func refused(err error) bool {
+// isRejected reports whether a broker wrote nothing and rejected the records as invalid.
+func isRejected(err error) bool {
 	return errors.Is(err, ErrNotWritten) && errors.Is(err, ErrInvalid)
 }
 
-// renew begins a new epoch: brokers forget what of the last one is missing, and refuse what of it is still on its way.
-func (l *lane) renew() {
-	l.next = 0
-	if l.epoch++; l.epoch == math.MaxInt16 {
-		l.producer, l.epoch = newProducerID(), 0
+// bumpEpoch restarts the sequence numbers in a new epoch. Brokers then ignore gaps in the old
+// epoch, and reject its requests that are still in transit.
+func (q *partitionQueue) bumpEpoch() {
+	q.sequence = 0
+	if q.epoch++; q.epoch == math.MaxInt16 {
+		q.producer, q.epoch = newProducerID(), 0
 	}
 }
 
-// store sends pt until it is written, is rejected for good or times out. The caller holds a slot.
-func (l *lane) store(pt *part) error {
-	p := l.p
-	ctx, cancel := context.WithDeadline(p.life, pt.deadline())
+// sendWithRetry sends pt until it is written, fails permanently or times out. The caller holds a
+// request slot.
+func (q *partitionQueue) sendWithRetry(pt *part) error {
+	p := q.p
+	ctx, cancel := context.WithDeadline(p.ctx, pt.deadline())
 	defer cancel()
-	var pauses backoff
+	var retries backoff
 	unknown, last := pt.unknown, error(nil)
 	fail := func(err error) error {
-		e := &sendError{topic: l.topic.name, partition: l.partition, outcome: ErrNotWritten, err: err}
+		e := &sendError{topic: q.topic.name, partition: q.partition, outcome: ErrNotWritten, err: err}
 		if unknown {
 			e.outcome = ErrOutcomeUnknown
 		}
@@ -93,7 +96,7 @@ func (l *lane) store(pt *part) error {
 	for err := pt.err; ; err = nil {
 		if err == nil && ctx.Err() != nil {
 			switch {
-			case p.life.Err() != nil:
+			case p.ctx.Err() != nil:
 				return fail(ErrClosed)
 			case last == nil:
 				last = fmt.Errorf("%w: still queued", ErrUnavailable)
@@ -110,40 +113,40 @@ func (l *lane) store(pt *part) error {
 		reason := reasonOf(err)
 		switch {
 		case reason == reasonGap || reason == reasonStale && !unknown:
-			// The leader does not know what came before, or something else. Nothing of this is stored; nor will it be: what is
-			// still on its way is of an older epoch then.
-			p.c.log.Warn("resetting a partition's sequence number", "topic", l.topic.name, "partition", l.partition, "reason", reason)
-			l.renew()
-			pt.sign()
+			// The leader's sequence state differs from ours, and it has not written these batches.
+			// The new epoch fences any attempt that is still in transit.
+			p.c.log.Warn("resetting a partition's sequence number", "topic", q.topic.name, "partition", q.partition, "reason", reason)
+			q.bumpEpoch()
+			pt.assignSequences()
 		case reason == reasonTopicChanged:
 			// Either the client's metadata or the broker's is stale. Refresh ours and retry.
-			if err := p.c.lookUpTopic(l.topic.name).wait(ctx); errors.Is(err, ErrTopicChanged) {
+			if err := p.c.lookUpTopic(q.topic.name).wait(ctx); errors.Is(err, ErrTopicChanged) {
 				return fail(err)
 			}
-			if l.isAnother() {
-				return fail(errMadeAgain)
+			if q.topicDiffers() {
+				return fail(errRepartitioned)
 			}
 		case errors.Is(err, ErrOutcomeUnknown):
 			unknown = true
-		case isStatus(err, http.StatusNotFound) && l.isMade(ctx):
-			// It was deleted and made again, and the leader is the last to know.
+		case isStatus(err, http.StatusNotFound) && q.topicExists(ctx):
+			// The topic was re-created, and the leader has not learned of it yet.
 		case reason == reasonStale, !errors.Is(err, ErrUnavailable):
 			return fail(err)
 		}
-		if !unknown && l.isAnother() {
-			return fail(errMadeAgain)
+		if !unknown && q.topicDiffers() {
+			return fail(errRepartitioned)
 		}
 		if ctx.Err() == nil || last == nil {
 			last = err
 		}
-		p.c.log.Debug("retrying a send", "topic", l.topic.name, "partition", l.partition, "error", err)
+		p.c.log.Debug("retrying a send", "topic", q.topic.name, "partition", q.partition, "error", err)
 		p.mu.Lock()
-		l.topic.trouble = last
+		q.topic.lastErr = last
 		p.mu.Unlock()
 		p.c.refresh()
-		p.giveSlot()
-		_ = pauses.wait(ctx, err)
-		p.takeSlot()
+		p.releaseSlot()
+		_ = retries.wait(ctx, err)
+		p.acquireSlot()
 	}
 }
 
@@ -155,35 +158,37 @@ func reasonOf(err error) string {
 	return ""
 }
 
-// errMadeAgain means that the topic is another one now: what is not stored belongs to other partitions.
-var errMadeAgain = fmt.Errorf("client: %w: the topic was re-created with a different partition count or partitioner", ErrInvalid)
+// errRepartitioned means that the topic was re-created, so unwritten records belong to other
+// partitions.
+var errRepartitioned = fmt.Errorf("client: %w: the topic was re-created with a different partition count or partitioner", ErrInvalid)
 
-// isMade tells whether the topic exists, made as by a first produce where brokers do so. What cannot be found out is tried again.
-func (l *lane) isMade(ctx context.Context) bool {
-	_ = l.p.c.lookUpTopic(l.topic.name).wait(ctx)
-	_, err := l.p.c.ensureTopic(ctx, l.topic.name)
+// topicExists reports whether the topic exists, after auto-creating it if brokers allow that. It
+// reports true after a transient failure, so that the send is retried.
+func (q *partitionQueue) topicExists(ctx context.Context) bool {
+	_ = q.p.c.lookUpTopic(q.topic.name).wait(ctx)
+	_, err := q.p.c.ensureTopic(ctx, q.topic.name)
 	return err == nil || !errors.Is(err, ErrUnknownTopic) && !errors.Is(err, ErrInvalid) && !isDenied(err)
 }
 
-// isAnother tells whether the topic has another number of partitions by now.
-func (l *lane) isAnother() bool {
-	_, info := l.p.c.leader(l.topic.name, l.partition)
-	return info != nil && l.placed.differs(info)
+// topicDiffers reports whether the topic was re-created with another partitioning.
+func (q *partitionQueue) topicDiffers() bool {
+	_, info := q.p.c.leader(q.topic.name, q.partition)
+	return info != nil && q.partitionedBy.differs(info)
 }
 
-// watch ends an attempt at a broker that leads the partition no longer, as others say, and perhaps does not even answer. It
-// looks until ctx ends.
-func (l *lane) watch(ctx context.Context, ordinal int32, cancel context.CancelCauseFunc) *time.Timer {
+// watch cancels an attempt once the metadata names another leader, because the old one may never
+// respond. It keeps checking until ctx ends.
+func (q *partitionQueue) watch(ctx context.Context, ordinal int32, cancel context.CancelCauseFunc) *time.Timer {
 	set := make(chan struct{})
 	var t *time.Timer
-	t = time.AfterFunc(watchPause, func() {
+	t = time.AfterFunc(leaderCheckDelay, func() {
 		<-set
-		if now, _ := l.p.c.leader(l.topic.name, l.partition); now >= 0 && now != ordinal {
+		if now, _ := q.p.c.leader(q.topic.name, q.partition); now >= 0 && now != ordinal {
 			cancel(errLeaderMoved)
 		}
 		if ctx.Err() == nil {
-			l.p.c.refresh()
-			t.Reset(watchPause / 2)
+			q.p.c.refresh()
+			t.Reset(leaderCheckDelay / 2)
 		}
 	})
 	close(set)
@@ -192,9 +197,9 @@ func (l *lane) watch(ctx context.Context, ordinal int32, cancel context.CancelCa
 
 var errLeaderMoved = errors.New("the partition leader changed")
 
-// noteLeader learns from an answer who leads the partition.
-func (l *lane) noteLeader(h http.Header) {
+// observeLeader records the leader that a response names.
+func (q *partitionQueue) observeLeader(h http.Header) {
 	if o, err := strconv.ParseInt(h.Get(headerLeader), 10, 32); err == nil && o >= 0 {
-		l.p.c.meta.leads(l.topic.name, l.partition, int32(o))
+		q.p.c.meta.setLeader(q.topic.name, q.partition, int32(o))
 	}
 }

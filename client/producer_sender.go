@@ -18,26 +18,27 @@ const (
 
 // sender combines the partitions of a topic that have the same leader into requests.
 //
-//  1. A lane that has records and no request in flight waits in its leader's sender.
-//  2. Once one waiting lane is due, all go into one request, as far as they fit.
-//  3. That request is sent once. A lane that fails leaves the sender and retries by itself with the
-//     same sequence numbers, so the error handling of lane.store applies to one partition at a time.
-//  4. The lane then uses a private sender until a first attempt succeeds, so that an unavailable
+//  1. A queue that has records and no request in flight waits in its leader's sender.
+//  2. Once one waiting queue is due, all go into one request, as far as they fit.
+//  3. That request is sent once. A queue that fails leaves the sender and retries by itself with
+//     the same sequence numbers, so sendWithRetry handles the errors of one partition at a time.
+//  4. The queue then uses a private sender until a first attempt succeeds, so that an unavailable
 //     partition delays the others only once.
 //
-// A lane is in at most one request, which keeps its records in order. Producer.mu guards all fields.
+// A queue is in at most one request, which keeps its records in order. Producer.mu guards all
+// fields.
 type sender struct {
 	topic    *producerTopic
-	lanes    []*lane // waiting, oldest first; one goroutine waits in run while there are any
+	queues   []*partitionQueue // waiting, oldest first; one goroutine waits in run while there are any
 	inFlight int
 	wake     chan struct{}
 }
 
 func newSender(t *producerTopic) *sender { return &sender{topic: t, wake: make(chan struct{}, 1)} }
 
-// add queues a lane for the next request. p.mu must be held.
-func (s *sender) add(l *lane) {
-	if s.lanes = append(s.lanes, l); len(s.lanes) == 1 {
+// add enlists a queue for the next request. p.mu must be held.
+func (s *sender) add(q *partitionQueue) {
+	if s.queues = append(s.queues, q); len(s.queues) == 1 {
 		s.topic.p.wg.Go(s.run)
 	}
 }
@@ -55,20 +56,20 @@ var bodies = sync.Pool{New: func() any { return new([]byte) }}
 
 const maxPooledBody = 8 << 20
 
-// run sends one request and completes its lanes.
+// run sends one request and completes its queues.
 func (s *sender) run() {
 	p := s.topic.p
 	s.linger()
-	p.takeSlot()
+	p.acquireSlot()
 	parts := s.take()
 	if len(parts) == 0 {
-		p.giveSlot()
+		p.releaseSlot()
 		return
 	}
 	body := bodies.Get().(*[]byte)
 	*body = encodeParts(*body, parts)
 	p.firstAttempt(*body, parts)
-	p.giveSlot()
+	p.releaseSlot()
 
 	var written []*part
 	for _, pt := range parts {
@@ -86,23 +87,23 @@ func (s *sender) run() {
 }
 
 // complete runs the callbacks of each written part in its own goroutine, because one may block. It
-// releases the lanes together, so that they share the next request, except for those whose
+// releases the queues together, so that they share the next request, except for those whose
 // callbacks take longer than callbackGrace.
 func (s *sender) complete(written []*part) {
 	p := s.topic.p
-	finished := make(chan *lane, len(written))
+	finished := make(chan *partitionQueue, len(written))
 	for _, pt := range written {
 		p.wg.Go(func() {
-			defer func() { finished <- pt.lane }()
-			defer p.c.callers.enter(s.topic)()
+			defer func() { finished <- pt.queue }()
+			defer p.c.callbacks.enter(s.topic)()
 			pt.acknowledge()
 		})
 	}
-	var prompt []*lane
+	var prompt []*partitionQueue
 	for grace := time.After(callbackGrace); grace != nil && len(prompt) < len(written); {
 		select {
-		case l := <-finished:
-			prompt = append(prompt, l)
+		case q := <-finished:
+			prompt = append(prompt, q)
 		case <-grace:
 			grace = nil
 		}
@@ -110,14 +111,14 @@ func (s *sender) complete(written []*part) {
 	p.mu.Lock()
 	s.inFlight--
 	s.signal()
-	for _, l := range prompt {
-		l.release(false)
+	for _, q := range prompt {
+		q.release(false)
 	}
 	p.mu.Unlock()
 	for range len(written) - len(prompt) {
-		l := <-finished
+		q := <-finished
 		p.mu.Lock()
-		l.release(false)
+		q.release(false)
 		p.mu.Unlock()
 	}
 }
@@ -125,7 +126,7 @@ func (s *sender) complete(written []*part) {
 // linger waits until a request is due or the producer is aborted.
 func (s *sender) linger() {
 	p := s.topic.p
-	for p.life.Err() == nil {
+	for p.ctx.Err() == nil {
 		p.mu.Lock()
 		delay := s.delay(time.Now())
 		p.mu.Unlock()
@@ -135,7 +136,7 @@ func (s *sender) linger() {
 		select {
 		case <-time.After(delay):
 		case <-s.wake:
-		case <-p.life.Done():
+		case <-p.ctx.Done():
 		}
 	}
 }
@@ -147,17 +148,17 @@ func (s *sender) delay(now time.Time) time.Duration {
 		return 0
 	}
 	oldest, bytes, wait := now, 0, p.cfg.Linger
-	for _, l := range s.lanes {
-		first := l.open
-		if len(l.queue) > 0 {
-			first, wait = l.queue[0], 0
+	for _, q := range s.queues {
+		first := q.open
+		if len(q.closed) > 0 {
+			first, wait = q.closed[0], 0
 		}
-		if first != nil && first.born.Before(oldest) {
-			oldest = first.born
+		if first != nil && first.created.Before(oldest) {
+			oldest = first.created
 		}
-		bytes += l.waiting
+		bytes += q.waiting
 	}
-	if s.inFlight >= s.window() && bytes < p.cfg.MaxRequestBytes && len(s.lanes) < maxRequestBatches {
+	if s.inFlight >= s.window() && bytes < p.cfg.MaxRequestBytes && len(s.queues) < maxRequestBatches {
 		wait = max(wait, min(maxWindowWait, p.cfg.Timeout/4))
 	}
 	return wait - now.Sub(oldest)
@@ -173,34 +174,34 @@ func (s *sender) window() int {
 	return 2
 }
 
-// take removes the batches of the next request from the waiting lanes, and returns them in
+// take removes the batches of the next request from the waiting queues, and returns them in
 // partition order.
 func (s *sender) take() (parts []*part) {
 	t, p := s.topic, s.topic.p
 	_, info := p.c.leader(t.name, 0)
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	t.learn(info)
+	t.update(info)
 	n, bytes, batches := 0, 0, 0
-	for _, l := range s.lanes {
-		bytes, batches = bytes+l.waiting, batches+len(l.queue)+1
-		if len(parts) > 0 && (bytes+batches*batchHeader > p.cfg.MaxRequestBytes || batches > maxRequestBatches) {
+	for _, q := range s.queues {
+		bytes, batches = bytes+q.waiting, batches+len(q.closed)+1
+		if len(parts) > 0 && (bytes+batches*batchHeaderSize > p.cfg.MaxRequestBytes || batches > maxRequestBatches) {
 			break
 		}
 		n++
-		if taken := l.take(); len(taken) > 0 {
-			parts = append(parts, &part{lane: l, batches: taken})
+		if taken := q.take(); len(taken) > 0 {
+			parts = append(parts, &part{queue: q, batches: taken})
 		}
 	}
-	if s.lanes = slices.Delete(s.lanes, 0, n); len(s.lanes) > 0 {
+	if s.queues = slices.Delete(s.queues, 0, n); len(s.queues) > 0 {
 		p.wg.Go(s.run)
 	}
 	if len(parts) > 0 {
 		s.inFlight++
 	}
-	slices.SortFunc(parts, func(a, b *part) int { return cmp.Compare(a.lane.partition, b.lane.partition) })
+	slices.SortFunc(parts, func(a, b *part) int { return cmp.Compare(a.queue.partition, b.queue.partition) })
 	return parts
 }
 
-func (p *Producer) takeSlot() { p.slots <- struct{}{} }
-func (p *Producer) giveSlot() { <-p.slots }
+func (p *Producer) acquireSlot() { p.slots <- struct{}{} }
+func (p *Producer) releaseSlot() { <-p.slots }

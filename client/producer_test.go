@@ -438,8 +438,8 @@ func TestSendsWaitForRoom(t *testing.T) {
 	if err := p.Flush(inTime(t, 10*time.Second)); err != nil || answered.Load() != 3 {
 		t.Errorf("%d answered, %v", answered.Load(), err)
 	}
-	if p.room.taken != 0 {
-		t.Errorf("%d bytes are still taken", p.room.taken)
+	if p.buffer.used != 0 {
+		t.Errorf("%d bytes are still taken", p.buffer.used)
 	}
 }
 
@@ -623,7 +623,7 @@ func TestClose(t *testing.T) {
 		awaitThat(t, "a send waits for room", func() bool {
 			p.mu.Lock()
 			defer p.mu.Unlock()
-			return len(p.room.waiting) == 1
+			return len(p.buffer.waiting) == 1
 		})
 		end(p)
 		if err := <-waits; !errors.Is(err, ErrClosed) {

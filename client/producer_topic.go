@@ -19,7 +19,7 @@ const (
 	maxHeaderName    = 255
 )
 
-// check refuses a record that no broker stores, whatever its topic.
+// check validates a record against the limits that do not depend on its topic.
 func (p *Producer) check(r *Record) error {
 	if len(r.Headers) > maxRecordHeaders {
 		return invalid("headers: %d exceed the limit of %d", len(r.Headers), maxRecordHeaders)
@@ -37,28 +37,28 @@ func (p *Producer) check(r *Record) error {
 	return nil
 }
 
-// producerTopic is what a producer has for one topic. Its fields are under Producer.mu.
+// producerTopic is a producer's state for one topic. Producer.mu guards its fields.
 type producerTopic struct {
 	p        *Producer
 	name     string
-	info     *topicInfo        // nil: not known yet
-	next     *topicInfo        // by which all is placed anew, as soon as nothing is under way; nil: nothing changes
+	info     *topicInfo        // nil until the metadata is known
+	next     *topicInfo        // if not nil, records are repartitioned by it once no request is in flight
 	growths  uint64            // last seen value of metadata.growths
-	underWay int               // lanes with a request
-	lanes    []*lane           // by partition, nil where nothing was sent to yet
+	inFlight int               // queues with a request
+	queues   []*partitionQueue // by partition; nil until first used
 	senders  map[int32]*sender // by leader
 	parked   []parkedRecord
-	trouble  error // of the last attempt to store or look up something, nil when that went well
-	unparked int   // how often parked records were placed or answered
+	lastErr  error // of the last produce request or lookup; nil after a success
+	unparked int   // counts the times that parked records were assigned or failed
 
-	sticky *lane   // of records without a key, as long as its batch is open
-	order  []int32 // partitions, so that neighbours have different leaders; nil: not computed yet
-	turn   int     // in order
+	sticky *partitionQueue // receives keyless records while its batch is open
+	order  []int32         // partitions, alternating between leaders; nil until computed
+	cursor int             // index in order
 
-	payoff payoff
+	compression compressionStats
 }
 
-// parkedRecord waits until the partitions of its topic are known.
+// parkedRecord is a record that waits for its topic's metadata.
 type parkedRecord struct {
 	record Record // a copy
 	done   func(Receipt, error)
@@ -66,7 +66,7 @@ type parkedRecord struct {
 	since  time.Time
 }
 
-// topic is what there is for a topic, made on first use. p.mu is held.
+// topic returns the state of a topic, creating it on first use. p.mu must be held.
 func (p *Producer) topic(name string) (*producerTopic, error) {
 	if t := p.topics[name]; t != nil {
 		return t, nil
@@ -79,7 +79,7 @@ func (p *Producer) topic(name string) (*producerTopic, error) {
 	return t, nil
 }
 
-// park keeps a record until its topic is known. p.mu is held.
+// park keeps a copy of a record until its topic's metadata is known. p.mu must be held.
 func (t *producerTopic) park(r *Record, done func(Receipt, error), cost int) {
 	kept := *r
 	kept.Key, kept.Value = bytes.Clone(r.Key), bytes.Clone(r.Value)
@@ -94,24 +94,25 @@ func (t *producerTopic) park(r *Record, done func(Receipt, error), cost int) {
 	}
 }
 
-// resolve finds out the partitions of a topic, creating it where brokers do so on first use, and places what is parked.
+// resolve looks up the topic, auto-creating it if brokers allow that, and assigns the parked
+// records to partitions. It fails them after a permanent error or their Timeout.
 func (t *producerTopic) resolve() {
-	p, pauses := t.p, backoff{}
-	defer p.c.callers.enter(t)()
+	p, retries := t.p, backoff{}
+	defer p.c.callbacks.enter(t)()
 	for {
-		info, err := p.c.ensureTopic(p.life, t.name)
+		info, err := p.c.ensureTopic(p.ctx, t.name)
 		if err == nil {
 			p.mu.Lock()
-			t.trouble = nil
-			t.learn(info)
+			t.lastErr = nil
+			t.update(info)
 			parked := t.takeParked(len(t.parked))
 			failed := map[int]error{}
-			ahead := p.c.meta.clock()
+			skew := p.c.meta.skew()
 			for i := range parked {
 				if parked[i].record.Timestamp.IsZero() {
-					parked[i].record.Timestamp = parked[i].since.Add(ahead)
+					parked[i].record.Timestamp = parked[i].since.Add(skew)
 				}
-				if err := t.place(&parked[i].record, parked[i].done, parked[i].cost); err != nil {
+				if err := t.enqueue(&parked[i].record, parked[i].done, parked[i].cost); err != nil {
 					failed[i] = err
 				}
 			}
@@ -121,13 +122,13 @@ func (t *producerTopic) resolve() {
 					parked[i].fail(p, &notSentError{err})
 				}
 			}
-			t.told()
+			t.signalUnparked()
 			return
 		}
 		var failed []parkedRecord
-		final := isDenied(err) || errors.Is(err, ErrInvalid) || errors.Is(err, ErrUnknownTopic) || errors.Is(err, ErrClusterMismatch) || p.life.Err() != nil
+		final := isDenied(err) || errors.Is(err, ErrInvalid) || errors.Is(err, ErrUnknownTopic) || errors.Is(err, ErrClusterMismatch) || p.ctx.Err() != nil
 		p.mu.Lock()
-		t.trouble = err
+		t.lastErr = err
 		n := len(t.parked)
 		if !final {
 			n = slices.IndexFunc(t.parked, func(r parkedRecord) bool { return time.Since(r.since) < p.cfg.Timeout })
@@ -140,42 +141,42 @@ func (t *producerTopic) resolve() {
 		}
 		left := len(t.parked)
 		p.mu.Unlock()
-		if p.life.Err() != nil {
+		if p.ctx.Err() != nil {
 			err = ErrClosed
 		}
 		for _, r := range failed {
 			r.fail(p, &sendError{topic: t.name, partition: -1, outcome: ErrNotWritten, err: err})
 		}
 		if len(failed) > 0 {
-			t.told()
+			t.signalUnparked()
 			if left == 0 {
 				return
 			}
 		}
 		p.c.log.Debug("failed to fetch topic metadata", "topic", t.name, "error", err)
-		_ = pauses.wait(p.life, err)
+		_ = retries.wait(p.ctx, err)
 	}
 }
 
-// takeParked takes the first n. p.mu is held.
+// takeParked removes and returns the n oldest parked records. p.mu must be held.
 func (t *producerTopic) takeParked(n int) []parkedRecord {
 	taken := t.parked[:n:n]
 	t.parked = slices.Clone(t.parked[n:])
 	return taken
 }
 
-// told says that what was taken is placed or answered.
-func (t *producerTopic) told() {
+// signalUnparked notifies Flush that the records from takeParked were assigned or have failed.
+func (t *producerTopic) signalUnparked() {
 	t.p.mu.Lock()
 	t.unparked++
-	t.p.tell()
+	t.p.broadcast()
 	t.p.mu.Unlock()
 }
 
-// fail answers a record that never came to a batch.
+// fail completes a record that is in no batch with err.
 func (r *parkedRecord) fail(p *Producer, err error) {
 	p.mu.Lock()
-	p.room.give(r.cost)
+	p.buffer.release(r.cost)
 	p.mu.Unlock()
 	if r.done != nil {
 		r.done(Receipt{}, err)
@@ -192,47 +193,49 @@ func (c *Client) ensureTopic(ctx context.Context, name string) (*topicInfo, erro
 		return nil, err
 	}
 	info, err = c.topic(ctx, name)
-	if errors.Is(err, ErrUnknownTopic) { // another broker answered, which does not know yet
+	if errors.Is(err, ErrUnknownTopic) { // the lookup reached a broker that does not know it yet
 		err = fmt.Errorf("client: %w: topic %q was just created", ErrUnavailable, name)
 	}
 	return info, err
 }
 
-// learn takes note of what is known of the topic now. Where it was made again with another number of partitions, nothing more
-// is sent until what is under way has come back: it goes before what waits. p.mu is held.
-func (t *producerTopic) learn(info *topicInfo) {
+// update applies new metadata. If the topic was re-created with another partitioning, sending stops
+// until the requests in flight have ended, because their records precede the queued ones. p.mu must
+// be held.
+func (t *producerTopic) update(info *topicInfo) {
 	switch {
 	case info == nil || t.info == info || t.info != nil && info.grewTo(t.info):
 	case t.next != nil:
 		t.next = info
 	case t.info == nil || !t.info.differs(info):
 		t.adopt(info)
-	case t.underWay > 0:
+	case t.inFlight > 0:
 		t.next = info
 	default:
 		t.adopt(info)
-		t.move()
+		t.repartition()
 	}
 }
 
-// returned says that a lane has no request any more. p.mu is held.
-func (t *producerTopic) returned() {
-	if t.underWay--; t.underWay > 0 || t.next == nil {
+// requestDone records the end of a queue's request, and repartitions after the last if that is due.
+// p.mu must be held.
+func (t *producerTopic) requestDone() {
+	if t.inFlight--; t.inFlight > 0 || t.next == nil {
 		return
 	}
 	info := t.next
 	t.next = nil
 	t.adopt(info)
-	t.move()
+	t.repartition()
 }
 
-// adopt goes by info from now on. p.mu is held.
+// adopt makes info the current metadata. p.mu must be held.
 func (t *producerTopic) adopt(info *topicInfo) {
 	again := t.info != nil && t.info.id != info.id
 	moved := t.info == nil || again || !slices.Equal(t.info.leaders, info.leaders)
 	t.info = info
-	if len(t.lanes) < info.partitions {
-		t.lanes = append(t.lanes, make([]*lane, info.partitions-len(t.lanes))...)
+	if len(t.queues) < info.partitions {
+		t.queues = append(t.queues, make([]*partitionQueue, info.partitions-len(t.queues))...)
 	}
 	if again {
 		t.sticky = nil
@@ -242,35 +245,37 @@ func (t *producerTopic) adopt(info *topicInfo) {
 	}
 }
 
-// move places what waits anew: the topic was made again, with another number of partitions. Records of one key lie in one
-// lane, so they keep their order. p.mu is held.
-func (t *producerTopic) move() {
+// repartition reassigns all queued records after the topic was re-created with another
+// partitioning. The records of a key are all in one queue, so they keep their order. p.mu must be
+// held.
+func (t *producerTopic) repartition() {
 	var waiting [][]*batch
-	for _, l := range t.lanes {
-		if l == nil {
+	for _, q := range t.queues {
+		if q == nil {
 			continue
 		}
-		if l.open != nil {
-			l.queue = append(l.queue, l.open)
+		if q.open != nil {
+			q.closed = append(q.closed, q.open)
 		}
-		waiting = append(waiting, l.queue)
-		for _, b := range l.queue {
-			l.answered += int64(b.count) // somewhere else
+		waiting = append(waiting, q.closed)
+		for _, b := range q.closed {
+			q.completed += int64(b.count) // the new queues count them again
 		}
-		l.open, l.queue, l.waiting = nil, nil, 0
+		q.open, q.closed, q.waiting = nil, nil, 0
 	}
-	t.replace(slices.Concat(waiting...))
+	t.reassign(slices.Concat(waiting...))
 }
 
-// replace places the records of batches, which are used up, by what is known of the topic now. p.mu is held.
-func (t *producerTopic) replace(list []*batch) {
-	t.p.moves++
-	t.p.tell()
+// reassign enqueues the records of the batches by the current metadata, and frees the batches. p.mu
+// must be held.
+func (t *producerTopic) reassign(list []*batch) {
+	t.p.repartitions++
+	t.p.broadcast()
 	var failed []func()
 	for _, b := range list {
 		for i, r := range b.records() {
 			cost, done := r.size()+recordCost, b.done[i]
-			if err := t.place(&r, done, cost); err != nil {
+			if err := t.enqueue(&r, done, cost); err != nil {
 				failed = append(failed, func() { (&parkedRecord{done: done, cost: cost}).fail(t.p, &notSentError{err}) })
 			}
 		}
@@ -278,7 +283,7 @@ func (t *producerTopic) replace(list []*batch) {
 	}
 	if len(failed) > 0 {
 		t.p.wg.Go(func() {
-			defer t.p.c.callers.enter(t)()
+			defer t.p.c.callbacks.enter(t)()
 			for _, f := range failed {
 				f()
 			}
@@ -286,41 +291,20 @@ func (t *producerTopic) replace(list []*batch) {
 	}
 }
 
-// spread orders partitions so that those of each leader are as far apart as can be.
-func spread(leaders []int32) []int32 {
-	byLeader := map[int32][]int32{}
-	var known []int32
-	for p, l := range leaders {
-		if byLeader[l] == nil {
-			known = append(known, l)
-		}
-		byLeader[l] = append(byLeader[l], int32(p))
+// enqueue adds a record to the open batch of its partition. t.info must be known, and p.mu held.
+func (t *producerTopic) enqueue(r *Record, done func(Receipt, error), cost int) error {
+	if size, limit := r.size(), t.info.maxRecordBytes; limit > 0 && size > limit {
+		return fmt.Errorf("client: %w: the record has %d bytes; topic %q allows %d", ErrTooLarge, size, t.name, limit)
 	}
-	order := make([]int32, 0, len(leaders))
-	for i := 0; len(order) < len(leaders); i++ {
-		for _, l := range known {
-			if i < len(byLeader[l]) {
-				order = append(order, byLeader[l][i])
-			}
-		}
-	}
-	return order
-}
-
-// place puts a record into the open batch of its partition. The topic is known. p.mu is held.
-func (t *producerTopic) place(r *Record, done func(Receipt, error), cost int) error {
-	if size, most := r.size(), t.info.maxRecordBytes; most > 0 && size > most {
-		return fmt.Errorf("client: %w: the record has %d bytes; topic %q allows %d", ErrTooLarge, size, t.name, most)
-	}
-	l, err := t.choose(r, cost)
+	q, err := t.chooseQueue(r, cost)
 	if err != nil {
 		return err
 	}
-	l.add(r, done, cost)
+	q.add(r, done, cost)
 	return nil
 }
 
-func (t *producerTopic) choose(r *Record, cost int) (*lane, error) {
+func (t *producerTopic) chooseQueue(r *Record, cost int) (*partitionQueue, error) {
 	if growths := t.p.c.meta.growths.Load(); growths != t.growths {
 		t.growths = growths
 		if _, info := t.p.c.leader(t.name, 0); info != nil && t.info.grewTo(info) {
@@ -332,7 +316,7 @@ func (t *producerTopic) choose(r *Record, cost int) (*lane, error) {
 	case t.p.cfg.Manual:
 		partition = r.Partition
 	case t.p.cfg.Partitioner != nil:
-		shown := *r // so that only here a record is on the heap
+		shown := *r // a copy, so that r escapes to the heap only on this path
 		partition = t.p.cfg.Partitioner(&shown, n)
 	case len(r.Key) > 0:
 		hash := partitioners[t.info.partitioner]
@@ -347,40 +331,61 @@ func (t *producerTopic) choose(r *Record, cost int) (*lane, error) {
 		t.p.c.refresh() // the partition may be new
 		return nil, invalid("partition: %d; topic %q has partitions 0 to %d", partition, t.name, n-1)
 	}
-	return t.lane(partition), nil
+	return t.queue(partition), nil
 }
 
-func (t *producerTopic) lane(partition int32) *lane {
-	if t.lanes[partition] == nil {
-		t.lanes[partition] = newLane(t, partition)
+func (t *producerTopic) queue(partition int32) *partitionQueue {
+	if t.queues[partition] == nil {
+		t.queues[partition] = newPartitionQueue(t, partition)
 	}
-	return t.lanes[partition]
+	return t.queues[partition]
 }
 
-// keyless is the partition of a record without a key: that of the last one while its batch is open, else the next one where
-// nothing is under way, else that with the least waiting.
-func (t *producerTopic) keyless(cost int) *lane {
+// keyless chooses the queue for a record without a key: the previous one while its batch is open,
+// otherwise the next idle one, otherwise the one with the fewest queued bytes.
+func (t *producerTopic) keyless(cost int) *partitionQueue {
 	if t.sticky != nil && t.sticky.open != nil && t.sticky.fits(cost, time.Now()) {
 		return t.sticky
 	}
 	if t.order == nil {
 		t.order = spread(t.info.leaders)
-		if t.turn == 0 || t.turn >= len(t.order) {
-			t.turn = rand.IntN(len(t.order))
+		if t.cursor == 0 || t.cursor >= len(t.order) {
+			t.cursor = rand.IntN(len(t.order))
 		}
 	}
-	var best *lane
+	var best *partitionQueue
 	for range t.order {
-		t.turn = (t.turn + 1) % len(t.order)
-		l := t.lane(t.order[t.turn])
-		if !l.busy && t.info.leaders[l.partition] >= 0 {
-			best = l
+		t.cursor = (t.cursor + 1) % len(t.order)
+		q := t.queue(t.order[t.cursor])
+		if !q.busy && t.info.leaders[q.partition] >= 0 {
+			best = q
 			break
 		}
-		if best == nil || l.waiting < best.waiting {
-			best = l
+		if best == nil || q.waiting < best.waiting {
+			best = q
 		}
 	}
 	t.sticky = best
 	return best
+}
+
+// spread orders partitions round-robin by leader.
+func spread(leaders []int32) []int32 {
+	byLeader := map[int32][]int32{}
+	var known []int32
+	for p, leader := range leaders {
+		if byLeader[leader] == nil {
+			known = append(known, leader)
+		}
+		byLeader[leader] = append(byLeader[leader], int32(p))
+	}
+	order := make([]int32, 0, len(leaders))
+	for i := 0; len(order) < len(leaders); i++ {
+		for _, leader := range known {
+			if i < len(byLeader[leader]) {
+				order = append(order, byLeader[leader][i])
+			}
+		}
+	}
+	return order
 }

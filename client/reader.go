@@ -12,14 +12,15 @@ import (
 	"time"
 )
 
-// ReadFrom selects where [Client.Read] starts. Create one with [FromEarliest], [FromLatest],
-// [FromOffset], [FromTime], [FromRecordTime] or [FromLast]. The zero value is FromEarliest.
+// A ReadFrom selects where [Client.Read] starts and stops. Create one with [FromEarliest],
+// [FromLatest], [FromOffset], [FromTime], [FromRecordTime] or [FromLast]. The zero value is
+// FromEarliest().
 type ReadFrom struct {
 	kind  readKind
 	n     int64 // offset, or how many records before the end
 	time  time.Time
 	toEnd bool
-	bytes int // of an answer, as stored; 0: what brokers give
+	bytes int // stored bytes per response; 0 selects the broker's default
 }
 
 type readKind uint8
@@ -32,45 +33,54 @@ const (
 	readLast
 )
 
-// FromEarliest starts at the oldest retained record.
+// FromEarliest returns a ReadFrom that starts at the oldest retained record.
 func FromEarliest() ReadFrom { return ReadFrom{} }
 
-// FromLatest starts at the end of the partition.
+// FromLatest returns a ReadFrom that starts at the end of the partition.
 func FromLatest() ReadFrom { return ReadFrom{kind: readLast} }
 
-// FromOffset starts at offset, or at the oldest retained record if offset has expired. The end
-// offset of the partition is valid; a higher offset fails with [ErrInvalid].
+// FromOffset returns a ReadFrom that starts at offset, or at the oldest retained record if offset
+// has expired. The end offset of the partition is valid; a higher offset makes Read fail with
+// [ErrInvalid].
 func FromOffset(offset int64) ReadFrom { return ReadFrom{kind: readOffset, n: offset} }
 
-// FromTime starts at the first records stored at or after t, by the broker's clock.
+// FromTime returns a ReadFrom that starts at the first records stored at or after t, by the
+// broker's clock.
 func FromTime(t time.Time) ReadFrom { return ReadFrom{kind: readTime, time: t} }
 
-// FromRecordTime starts at the first record whose timestamp is at or after t, as Kafka clients do.
-// It needs brokers at feature level 4.
+// FromRecordTime returns a ReadFrom that starts at the first record whose timestamp is at or after
+// t, as Kafka clients do. The cluster must be at feature level 4 or higher.
 func FromRecordTime(t time.Time) ReadFrom { return ReadFrom{kind: readRecordTime, time: t} }
 
-// FromLast starts n records before the end.
+// FromLast returns a ReadFrom that starts n offsets before the end, or at the oldest retained
+// record. Read yields fewer than n existing records if some of those offsets hold none, as after
+// compaction.
 func FromLast(n int64) ReadFrom { return ReadFrom{kind: readLast, n: n} }
 
-// ToEnd makes Read stop at the end offset that the partition had when Read started.
+// ToEnd returns a copy of f that makes Read stop at the end offset that the partition had when the
+// iteration started.
 func (f ReadFrom) ToEnd() ReadFrom {
 	f.toEnd = true
 	return f
 }
 
-// MaxBytes limits the stored bytes per response, although a response has at least one batch. The
-// default is 2 MiB, which is also the brokers' default limit. Read buffers about two responses, so
-// lower the limit when reading many partitions concurrently.
+// MaxBytes returns a copy of f that limits the stored bytes per response, although a response has
+// at least one batch. The default is 2 MiB, which is also the brokers' default limit. Read buffers
+// about two responses, so lower the limit when reading many partitions concurrently.
 func (f ReadFrom) MaxBytes(n int) ReadFrom {
 	f.bytes = n
 	return f
 }
 
-// Read iterates over the records of a partition without a consumer group. It follows the partition
-// until ctx ends and then yields the context's error; with ToEnd it stops at the current end. It
-// retries unreachable brokers, follows leader changes, and logs and skips records that are lost or
-// expired. A permanent error is yielded and ends the iteration: ErrUnknownTopic if the topic is
-// deleted, even if a new topic has taken its name.
+// Read returns an iterator over the records of a partition, in offset order. It uses no consumer
+// group and commits nothing, and each iteration starts again at from. It follows the partition
+// until ctx is done and then yields the context's error; with [ReadFrom.ToEnd] it stops at the
+// current end.
+//
+// Read retries transient failures, follows leader changes, and logs and skips records that are lost
+// or expired. A permanent failure is yielded once, with a nil record, and ends the iteration. It
+// matches [ErrUnknownTopic] if the topic is missing or is deleted, even if a new topic has taken
+// its name.
 //
 // See [Consumer.Records] for how records share memory.
 func (c *Client) Read(ctx context.Context, topic string, partition int32, from ReadFrom) iter.Seq2[*Record, error] {
@@ -89,12 +99,12 @@ func (c *Client) Read(ctx context.Context, topic string, partition int32, from R
 		for {
 			p := <-ahead
 			if p.err != nil {
-				ahead = closed
+				ahead = noMorePages
 				yield(nil, p.err)
 				return
 			}
-			if r.isOver() {
-				ahead = closed
+			if r.atEnd() {
+				ahead = noMorePages
 			} else {
 				ahead = r.fetch(ctx)
 			}
@@ -105,7 +115,7 @@ func (c *Client) Read(ctx context.Context, topic string, partition int32, from R
 					}
 				}
 			}
-			if ahead == closed {
+			if ahead == noMorePages {
 				return
 			}
 		}
@@ -119,42 +129,42 @@ func checkRead(topic string, partition int32, from ReadFrom) error {
 	return checkTopic(topic)
 }
 
-// closed is what no page comes from.
-var closed = func() chan page {
+// noMorePages is a closed channel that stands for the prefetch after the last page.
+var noMorePages = func() chan page {
 	ch := make(chan page)
 	close(ch)
 	return ch
 }()
 
-// reader is where a Read stands. One request at a time uses it.
+// reader is the state of one Read. One request at a time uses it.
 type reader struct {
-	c         *Client
-	topic     string
-	partition int32
-	from      ReadFrom
-	id        string // of the topic that next belongs to; "" until a broker reports it
-	cachedID  string // from metadata, which may be stale; for brokers that report no id
-	next      int64  // the offset to go on at; -1 while it is not known
-	sure      bool   // next was told by a broker
-	end       int64  // where to stop; -1: nowhere
-	corrupt   int    // failures to decode what is at next, in a row
+	c              *Client
+	topic          string
+	partition      int32
+	from           ReadFrom
+	id             string // of the topic that next belongs to; "" until a broker reports it
+	cachedID       string // from metadata, which may be stale; for brokers that report no id
+	next           int64  // the next offset to read; -1 until it is known
+	confirmed      bool   // a broker reported next
+	end            int64  // the offset to stop at, or -1 to follow
+	decodeFailures int    // consecutive failures to decode the batch at next
 }
 
-// page is some records.
+// page is the result of one fetch.
 type page struct {
 	batches [][]Record
 	err     error
 }
 
-func (r *reader) isOver() bool { return r.end >= 0 && r.next >= r.end }
+func (r *reader) atEnd() bool { return r.end >= 0 && r.next >= r.end }
 
-// begin fetches the first page, once it is known where the end is.
+// begin starts to fetch the first page, after looking up the partition's end if that is needed.
 func (r *reader) begin(ctx context.Context) chan page {
-	return r.work(func() page {
+	return r.async(func() page {
 		end := int64(-1)
 		if r.from.toEnd || r.from.kind == readLast {
 			err := r.retry(ctx, func() (err error) {
-				end, err = r.askEnd(ctx)
+				end, err = r.fetchEnd(ctx)
 				return err
 			})
 			if err != nil {
@@ -175,11 +185,11 @@ func (r *reader) begin(ctx context.Context) chan page {
 }
 
 func (r *reader) fetch(ctx context.Context) chan page {
-	return r.work(func() page { return r.page(ctx) })
+	return r.async(func() page { return r.page(ctx) })
 }
 
-// work does f meanwhile. The channel gets what comes of it.
-func (r *reader) work(f func() page) chan page {
+// async runs f in the background and returns a channel for its result.
+func (r *reader) async(f func() page) chan page {
 	ch := make(chan page, 1)
 	if !r.c.tasks.start(func(context.Context) { ch <- f() }) {
 		ch <- page{err: fmt.Errorf("client: read: %w", ErrClosed)}
@@ -187,7 +197,7 @@ func (r *reader) work(f func() page) chan page {
 	return ch
 }
 
-// retry does f until it succeeds, or fails in a way that does not pass by itself.
+// retry calls f until it succeeds, fails permanently or ctx ends.
 func (r *reader) retry(ctx context.Context, f func() error) error {
 	var b backoff
 	for {
@@ -209,21 +219,21 @@ func (r *reader) retry(ctx context.Context, f func() error) error {
 	}
 }
 
-// page fetches the next records, and waits for some where none are there yet. It is empty when there were none in time, or
-// when all that was there is lost.
+// page fetches the next records with a long poll. The page is empty if none arrived in time, or if
+// all were lost.
 func (r *reader) page(ctx context.Context) (p page) {
-	if r.isOver() {
+	if r.atEnd() {
 		return page{}
 	}
 	p.err = r.retry(ctx, func() (err error) {
-		p.batches, err = r.try(ctx)
+		p.batches, err = r.read(ctx)
 		return err
 	})
 	return p
 }
 
-func (r *reader) try(ctx context.Context) ([][]Record, error) {
-	q, wait := url.Values{}, time.Duration(0) // until it is known where to go on: where nothing is stored that may be the end
+func (r *reader) read(ctx context.Context) ([][]Record, error) {
+	q, wait := url.Values{}, time.Duration(0) // do not wait before the start offset is known: it may be the end
 	if r.next >= 0 {
 		q.Set("offset", strconv.FormatInt(r.next, 10))
 		wait = defaultMaxWait
@@ -233,25 +243,25 @@ func (r *reader) try(ctx context.Context) ([][]Record, error) {
 			q.Set("clock", "record")
 		}
 	}
-	a, err := r.ask(ctx, q, wait)
+	res, err := r.send(ctx, q, wait)
 	if r.next >= 0 && isStatus(err, http.StatusRequestedRangeNotSatisfiable) {
-		return nil, r.outside(ctx, err)
+		return nil, r.handleOutOfRange(ctx, err)
 	}
 	if err != nil {
 		return nil, err
 	}
-	next, err := nextOffset(a)
+	next, err := nextOffset(res)
 	if err != nil {
 		return nil, err
 	}
-	for _, d := range a.header.Values("Skein-Damaged") {
+	for _, d := range res.header.Values("Skein-Damaged") {
 		r.c.log.Warn("skipping lost records", "range", d)
 	}
-	return r.decode(a.body, next)
+	return r.decode(res.body, next)
 }
 
-// ask sends one read, to the leader if it is known. The first response pins the topic id.
-func (r *reader) ask(ctx context.Context, q url.Values, wait time.Duration) (*answer, error) {
+// send sends one read, to the leader if it is known. The first response pins the topic id.
+func (r *reader) send(ctx context.Context, q url.Values, wait time.Duration) (*response, error) {
 	to := anySeed
 	if t, err := r.c.topic(ctx, r.topic); errors.Is(err, ErrTopicChanged) || isDenied(err) {
 		return nil, err
@@ -269,24 +279,24 @@ func (r *reader) ask(ctx context.Context, q url.Values, wait time.Duration) (*an
 	if r.id = cmp.Or(r.id, r.c.pinnedTopic(r.topic)); r.id != "" {
 		q.Set("topicId", r.id)
 	}
-	a, err := r.c.send(ctx, to, &call{
+	res, err := r.c.send(ctx, to, &call{
 		method: http.MethodGet, path: "/v1/topic/" + url.PathEscape(r.topic) + "/partitions/" + strconv.Itoa(int(r.partition)) + "/records",
 		query: q, header: http.Header{"Accept": {itemsMedia}}, wait: wait,
 	})
 	if reasonOf(err) == reasonTopicChanged {
 		return nil, topicChanged(r.topic)
 	}
-	r.id = cmp.Or(r.id, responseHeader(a, err).Get(headerTopicID))
-	return a, err
+	r.id = cmp.Or(r.id, responseHeader(res, err).Get(headerTopicID))
+	return res, err
 }
 
-// beyondAll is above the end of any partition.
-const beyondAll = 1 << 62
+// beyondAnyEnd is above the end of any partition.
+const beyondAnyEnd = 1 << 62
 
-// askEnd is the end of the partition, as its leader knows it: others may not have heard of the latest records, but they do not
-// refuse an offset for being above the end by themselves.
-func (r *reader) askEnd(ctx context.Context) (int64, error) {
-	_, err := r.ask(ctx, url.Values{"offset": {strconv.FormatInt(beyondAll, 10)}}, 0)
+// fetchEnd returns the partition's end offset according to its leader. A follower may lag, but only
+// the leader rejects an offset as being beyond the end.
+func (r *reader) fetchEnd(ctx context.Context) (int64, error) {
+	_, err := r.send(ctx, url.Values{"offset": {strconv.FormatInt(beyondAnyEnd, 10)}}, 0)
 	var e *Error
 	switch {
 	case err == nil:
@@ -297,55 +307,56 @@ func (r *reader) askEnd(ctx context.Context) (int64, error) {
 	return 0, err
 }
 
-func nextOffset(a *answer) (int64, error) {
-	next, err := strconv.ParseInt(a.header.Get("Skein-Next-Offset"), 10, 64)
+func nextOffset(res *response) (int64, error) {
+	next, err := strconv.ParseInt(res.header.Get("Skein-Next-Offset"), 10, 64)
 	if err != nil || next < 0 {
-		return 0, fmt.Errorf("client: missing or invalid Skein-Next-Offset in the response: %q", a.header.Get("Skein-Next-Offset"))
+		return 0, fmt.Errorf("client: missing or invalid Skein-Next-Offset in the response: %q", res.header.Get("Skein-Next-Offset"))
 	}
 	return next, nil
 }
 
-// outside decides what becomes of an offset that the partition does not have: below its start, Read goes on there. Above its end
-// it was wrong from the beginning, or a leader lacks for the moment what was read already, or this is another topic.
-func (r *reader) outside(ctx context.Context, refused error) error {
-	end, err := r.askEnd(ctx)
+// handleOutOfRange handles an offset that the partition does not have. Below the log start, the
+// read continues at the start. Beyond the end, the caller's offset was invalid, or a new leader
+// temporarily lacks records that were already read, or the topic was re-created.
+func (r *reader) handleOutOfRange(ctx context.Context, rejected error) error {
+	end, err := r.fetchEnd(ctx)
 	switch {
 	case err != nil:
 		return err
 	case r.next <= end:
-		if r.sure {
+		if r.confirmed {
 			r.c.log.Warn("records were removed before they were read", "topic", r.topic, "partition", r.partition, "from", r.next)
 		}
 		r.next, r.from.kind = -1, readStart
 		return errRemoved
-	case r.sure:
+	case r.confirmed:
 		if t, err := r.c.topic(ctx, r.topic); err == nil && r.id == "" && t.id != r.cachedID {
 			return topicChanged(r.topic)
 		}
 		return fmt.Errorf("client: the partition ends at %d, but was already read up to %d: %w", end, r.next, ErrUnavailable)
 	}
-	return fmt.Errorf("%w: the partition ends at %d: %w", refused, end, ErrInvalid)
+	return fmt.Errorf("%w: the partition ends at %d: %w", rejected, end, ErrInvalid)
 }
 
-// errRemoved has a read tried again elsewhere.
+// errRemoved makes a read retry from the log start.
 var errRemoved = fmt.Errorf("client: the offset was removed: %w", ErrUnavailable)
 
-// decode reads batches, the first of which may begin before the offset that was asked for.
+// decode decodes the batches of a response. The first may begin before the requested offset.
 func (r *reader) decode(b []byte, next int64) (all [][]Record, err error) {
 	from := r.next
 	for len(b) > 0 {
 		records, size, err := decodeBatch(b)
 		if err != nil {
-			if len(all) > 0 { // those first
+			if len(all) > 0 { // return the intact batches first
 				last := all[len(all)-1]
 				next = last[len(last)-1].Offset + 1
 				break
 			}
-			if r.corrupt++; r.corrupt < patience {
+			if r.decodeFailures++; r.decodeFailures < maxDecodeAttempts {
 				return nil, err
 			}
 			size = len(b)
-			if h, headErr := parseHead(b); headErr == nil {
+			if h, headErr := parseHeader(b); headErr == nil {
 				size = h.size
 			}
 			r.c.log.Error("skipping unreadable records", "topic", r.topic, "partition", r.partition, "from", from, "error", err)
@@ -369,6 +380,6 @@ func (r *reader) decode(b []byte, next int64) (all [][]Record, err error) {
 			all = append(all, records)
 		}
 	}
-	r.corrupt, r.next, r.sure = 0, next, true
+	r.decodeFailures, r.next, r.confirmed = 0, next, true
 	return all, nil
 }

@@ -2,22 +2,26 @@ package client
 
 import "time"
 
-// Header is a record header. Names may repeat. A nil Value is null, which differs from empty. Names
-// that begin with "__skein." are reserved for the broker.
+// A Header is a name and value attached to a [Record]. Names may repeat. A nil Value is null, which
+// differs from empty.
+//
+// A record may have up to 100 headers. A name is 1 to 255 bytes of UTF-8 without control
+// characters, and names that begin with "__skein." are reserved for the broker.
 type Header struct {
 	Name  string
 	Value []byte
 }
 
-// Record is a produced or consumed record. Key and Value may hold any bytes. A nil slice is null,
-// which differs from empty.
+// A Record is a produced or consumed record. Key and Value may hold any bytes. A nil slice is null,
+// which differs from empty. The topic's max-record-bytes setting limits the total size of the key,
+// value and headers.
 type Record struct {
 	Topic   string
-	Key     []byte // records with the same key stay in order; nil means no key
+	Key     []byte // records with the same non-empty key go to one partition, in order
 	Value   []byte
 	Headers []Header
 	// Timestamp has millisecond precision. When producing, the zero value means now. The brokers'
-	// clock is used if the local clock differs from it by minutes.
+	// clock is used if the local clock differs from it by 10 minutes or more.
 	Timestamp time.Time
 
 	// Partition is set on consumed records. Producers use it only with ProducerConfig.Manual.
@@ -26,8 +30,8 @@ type Record struct {
 	// The remaining fields are set only on consumed records.
 
 	Offset     int64  // within the partition
-	Generation uint32 // generation in which the record was written
-	Deliveries int    // delivery count in the group: 1 at first, higher after a Nack
+	Generation uint32 // the leadership term in which it was written; Kafka's leader epoch
+	Deliveries int    // 1 at first and from Read; higher when the group retries the record
 }
 
 // Header returns the value of the first header with the given name, and whether it exists.
@@ -40,7 +44,7 @@ func (r *Record) Header(name string) (value []byte, ok bool) {
 	return nil, false
 }
 
-// size is what brokers bound as the size of a record.
+// size returns the bytes that count toward a topic's max-record-bytes.
 func (r *Record) size() int {
 	n := len(r.Key) + len(r.Value)
 	for i := range r.Headers {
@@ -49,16 +53,16 @@ func (r *Record) size() int {
 	return n
 }
 
-// Receipt is the location of a written record.
+// A Receipt is the location of a written record.
 type Receipt struct {
 	Topic      string
 	Partition  int32
 	Offset     int64
-	Generation uint32 // generation in which the record was written
+	Generation uint32 // as in Record
 	Duplicate  bool   // an earlier attempt wrote the record, but its response was lost
 }
 
-// TopicPartition identifies a partition of a topic.
+// A TopicPartition identifies a partition of a topic.
 type TopicPartition struct {
 	Topic     string
 	Partition int32

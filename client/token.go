@@ -6,8 +6,8 @@ import (
 	"math/bits"
 )
 
-// maxParts is the largest number of equal parts that the ring is cut into, and partWidth the width of one of so many
-// (docs/wire.md 6.2).
+// maxParts is the largest number of equal parts that the ring is divided into, and partWidth is the
+// width of each (docs/wire.md 6.2).
 const (
 	maxParts  = 12288
 	partWidth = math.MaxUint64 / maxParts
@@ -37,7 +37,7 @@ func tokenOf(key []byte) int64 {
 			k2 ^= extended << (8 * (i - 8))
 		}
 	}
-	h1 ^= bits.RotateLeft64(k1*c1, 31) * c2 // nothing where the tail is empty
+	h1 ^= bits.RotateLeft64(k1*c1, 31) * c2 // no effect if the tail is empty
 	h2 ^= bits.RotateLeft64(k2*c2, 33) * c1
 
 	h1 ^= uint64(len(key))

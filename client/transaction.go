@@ -10,26 +10,29 @@ import (
 	"net/url"
 )
 
-// TransactionResult describes a committed transaction.
+// A TransactionResult describes a committed transaction.
 type TransactionResult struct {
-	// Pending means that a partition is unavailable. The cluster writes its records when it returns.
+	// Pending means that a partition is unavailable. The transaction is committed nevertheless, and
+	// the cluster writes the remaining records when the partition returns.
 	Pending bool
 	Writes  []TransactionWrite // one for each partition
 }
 
-// TransactionWrite locates a transaction's records in one partition. Their offsets are consecutive.
+// A TransactionWrite locates a transaction's records in one partition. Their offsets are
+// consecutive.
 type TransactionWrite struct {
 	TopicPartition
-	Records int
+	Records int   // number of records
 	Offset  int64 // of the first record; -1 if they are pending, or if the topic was deleted first
 }
 
-// Transact writes all records exactly once, or none. They may belong to several topics, and are routed
-// by key: Record.Partition is ignored. Their JSON encoding, in which keys and values are base64, is
-// limited to 4 MiB.
+// Transact writes all records exactly once, or none. They may belong to several topics, and are
+// routed by key: Record.Partition is ignored. There must be at least one. Their JSON encoding, in
+// which keys and values are base64, is limited to 4 MiB.
 //
-// It retries transient failures without duplicates until ctx ends, for at most Config.RequestTimeout.
-// The error then matches [ErrNotWritten] or [ErrOutcomeUnknown]. It needs feature level 4.
+// It retries transient failures without duplicates until ctx is done or [Config.RequestTimeout] has
+// passed. Every error matches [ErrNotWritten] or [ErrOutcomeUnknown]. The cluster must be at
+// feature level 4 or higher.
 func (c *Client) Transact(ctx context.Context, records ...Record) (TransactionResult, error) {
 	if len(records) == 0 {
 		return TransactionResult{}, &notSentError{invalid("Transact: no records")}
@@ -57,31 +60,31 @@ func (c *Client) transact(ctx context.Context, ack url.Values, records []Record)
 	ctx, cancel := context.WithTimeout(ctx, c.cfg.RequestTimeout)
 	defer cancel()
 	failure := &sendError{partition: -1, outcome: ErrNotWritten}
-	for pauses := (backoff{}); ; {
-		a, err := c.send(ctx, anySeed, request)
+	for retries := (backoff{}); ; {
+		res, err := c.send(ctx, anySeed, request)
 		if err == nil {
-			return parseTransaction(a)
+			return parseTransaction(res)
 		}
 		if failure.err = err; errors.Is(err, ErrOutcomeUnknown) {
 			failure.outcome = ErrOutcomeUnknown
 		}
-		if !errors.Is(err, ErrUnavailable) || pauses.wait(ctx, err) != nil {
+		if !errors.Is(err, ErrUnavailable) || retries.wait(ctx, err) != nil {
 			return result, failure
 		}
 	}
 }
 
-func parseTransaction(a *answer) (result TransactionResult, _ error) {
+func parseTransaction(res *response) (result TransactionResult, _ error) {
 	var response struct {
 		Writes []struct {
 			TransactionWrite
 			Offset *int64
 		}
 	}
-	if err := json.Unmarshal(a.body, &response); err != nil {
+	if err := json.Unmarshal(res.body, &response); err != nil {
 		return result, fmt.Errorf("client: %w: malformed response to a transaction: %v", ErrOutcomeUnknown, err)
 	}
-	result.Pending = a.status == http.StatusAccepted
+	result.Pending = res.status == http.StatusAccepted
 	for _, w := range response.Writes {
 		if w.TransactionWrite.Offset = -1; w.Offset != nil {
 			w.TransactionWrite.Offset = *w.Offset

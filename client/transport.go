@@ -19,21 +19,22 @@ import (
 	"time"
 )
 
-// target is where a call goes: the ordinal of a broker, to be reached directly, or anySeed.
+// target is the destination of a call: the ordinal of a directly reachable broker, or anySeed.
 type target int32
 
-// anySeed is one of the servers of the configuration, or a broker that is known to be reachable, in turn.
+// anySeed tries the seeds, which are the addresses in Config.Servers, and then the brokers known to
+// be reachable.
 const anySeed target = -1
 
-// call is a request.
+// call is an HTTP request to a broker.
 type call struct {
-	method string
-	path   string // escaped
-	query  url.Values
-	header http.Header // not modified
-	body   []byte
-	wait   time.Duration // how much longer than RequestTimeout the answer may take
-	within time.Duration // instead of RequestTimeout, where that is longer; 0: RequestTimeout
+	method  string
+	path    string // escaped
+	query   url.Values
+	header  http.Header // not modified
+	body    []byte
+	wait    time.Duration // long-poll time, added to RequestTimeout
+	timeout time.Duration // replaces RequestTimeout if it is shorter and not 0
 
 	produce bool                                 // use the connection pool for produce requests
 	read    func(*http.Response) ([]byte, error) // reads the body instead of readBounded; may be nil
@@ -41,25 +42,25 @@ type call struct {
 
 func (r *call) String() string { return r.method + " " + r.path }
 
-// time is how long the exchange may take.
-func (r *call) time(cfg *Config) time.Duration {
-	if r.within > 0 && r.within < cfg.RequestTimeout {
-		return r.within
+// timeLimit returns the time allowed for one exchange.
+func (r *call) timeLimit(cfg *Config) time.Duration {
+	if r.timeout > 0 && r.timeout < cfg.RequestTimeout {
+		return r.timeout
 	}
 	return cfg.RequestTimeout + r.wait
 }
 
-// answer is what a broker said, with a status below 400. The body is the caller's.
-type answer struct {
+// response is a successful HTTP response. The caller owns the body.
+type response struct {
 	status int
 	header http.Header
 	body   []byte
 }
 
 // responseHeader returns the headers of a response or rejection, or nil if there was neither.
-func responseHeader(a *answer, err error) http.Header {
+func responseHeader(res *response, err error) http.Header {
 	if err == nil {
-		return a.header
+		return res.header
 	}
 	if e, ok := errors.AsType[*Error](err); ok {
 		return e.header
@@ -81,7 +82,7 @@ func newTransport(cfg Config) *http.Transport {
 		DialContext:            dial,
 		TLSClientConfig:        cfg.TLS.Clone(),
 		TLSHandshakeTimeout:    cfg.DialTimeout,
-		DisableCompression:     true, // batches are compressed as they are
+		DisableCompression:     true, // batches are already compressed
 		MaxIdleConns:           512,
 		MaxIdleConnsPerHost:    64,
 		IdleConnTimeout:        90 * time.Second, // brokers close theirs after 2 minutes
@@ -114,29 +115,30 @@ func http1() *http.Protocols {
 }
 
 // send performs one request. For anySeed it moves on to the next address if one is unreachable or
-// in another cluster; it never retries otherwise. It returns *Error for a rejection, *lostError,
-// ErrClosed, or ErrClusterMismatch if every configured server is in another cluster.
-func (c *Client) send(ctx context.Context, to target, r *call) (*answer, error) {
+// in another cluster; it never retries otherwise. It returns *Error for a rejection,
+// *transportError, ErrClosed, or ErrClusterMismatch if every configured server is in another
+// cluster.
+func (c *Client) send(ctx context.Context, to target, r *call) (*response, error) {
 	if to != anySeed {
 		addr, ok := c.meta.addr(int32(to))
 		if !ok {
-			return nil, &lostError{what: r.String(), err: fmt.Errorf("unknown broker %d", to)}
+			return nil, &transportError{op: r.String(), err: fmt.Errorf("unknown broker %d", to)}
 		}
-		a, err := c.exchangeVerified(ctx, addr, r)
+		res, err := c.exchangeVerified(ctx, addr, r)
 		err = retryable(r, err)
-		if c.links.failed(int32(to), addr, err) {
+		if c.endpoints.failed(int32(to), addr, err) {
 			c.refresh()
 		}
-		return a, err
+		return res, err
 	}
 	var first, mismatch error
 	foreignSeeds := 0
 	for _, addr := range c.candidates() {
-		a, err := c.exchangeVerified(ctx, addr, r)
+		res, err := c.exchangeVerified(ctx, addr, r)
 		if err == nil {
-			return a, nil
+			return res, nil
 		}
-		if errors.Is(err, ErrClusterMismatch) && slices.Contains(c.links.seeds, addr) {
+		if errors.Is(err, ErrClusterMismatch) && slices.Contains(c.endpoints.seeds, addr) {
 			c.log.Debug("server belongs to another cluster", "address", addr)
 			mismatch = err
 			foreignSeeds++
@@ -149,35 +151,36 @@ func (c *Client) send(ctx context.Context, to target, r *call) (*answer, error) 
 			return nil, err
 		}
 		if errors.Is(err, context.DeadlineExceeded) {
-			c.links.timedOut(addr)
+			c.endpoints.timedOut(addr)
 		}
 		if errors.Is(err, ErrUnavailable) {
-			c.links.pass(addr)
+			c.endpoints.skipSeed(addr)
 		}
-		if lost := (*lostError)(nil); !errors.As(err, &lost) || lost.sent {
+		if lost := (*transportError)(nil); !errors.As(err, &lost) || lost.sent {
 			return nil, err
 		}
 	}
-	if foreignSeeds == len(c.links.seeds) {
+	if foreignSeeds == len(c.endpoints.seeds) {
 		return nil, mismatch
 	}
 	return nil, first
 }
 
-// exchange sends r to addr and reads the answer. It ends with ctx, with the client, or when the time is over.
-func (c *Client) exchange(ctx context.Context, addr string, r *call) (*answer, error) {
-	what := r.String()
-	if c.tasks.ended() {
-		return nil, fmt.Errorf("client: %s: %w", what, ErrClosed)
+// exchange sends r to addr and reads the response. It gives up when ctx ends, the client is closed
+// or r's time limit has passed.
+func (c *Client) exchange(ctx context.Context, addr string, r *call) (*response, error) {
+	op := r.String()
+	if c.tasks.stopped() {
+		return nil, fmt.Errorf("client: %s: %w", op, ErrClosed)
 	}
 	connected := false // the request may have gone out
-	ctx, cancel := context.WithTimeout(ctx, r.time(&c.cfg))
+	ctx, cancel := context.WithTimeout(ctx, r.timeLimit(&c.cfg))
 	defer cancel()
-	defer context.AfterFunc(c.tasks.life, cancel)()
+	defer context.AfterFunc(c.tasks.ctx, cancel)()
 	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { connected = true }})
 
 	scheme, host := "http", addr
-	if rest, found := strings.CutPrefix(addr, overTLS); found {
+	if rest, found := strings.CutPrefix(addr, httpsPrefix); found {
 		scheme, host = "https", rest
 	}
 	path, err := url.PathUnescape(r.path)
@@ -205,11 +208,11 @@ func (c *Client) exchange(ctx context.Context, addr string, r *call) (*answer, e
 	}
 	transport := c.transport
 	if r.produce {
-		transport = c.producing
+		transport = c.produceTransport
 	}
 	resp, err := transport.RoundTrip(req)
 	if err != nil {
-		return nil, c.lost(ctx, what, addr, connected && !dialing(err), err)
+		return nil, c.exchangeError(ctx, op, addr, connected && !isDialError(err), err)
 	}
 	defer resp.Body.Close()
 	for _, warning := range resp.Header.Values("Skein-Warning") {
@@ -225,30 +228,30 @@ func (c *Client) exchange(ctx context.Context, addr string, r *call) (*answer, e
 	case errors.Is(err, ErrTooLarge):
 		return nil, err
 	case err != nil:
-		return nil, c.lost(ctx, what, addr, true, err)
+		return nil, c.exchangeError(ctx, op, addr, true, err)
 	case resp.StatusCode >= 400:
-		return nil, refusal(resp, body)
+		return nil, parseError(resp, body)
 	case resp.StatusCode < 200 || resp.StatusCode >= 300:
 		elsewhere := ""
 		if to := resp.Header.Get("Location"); to != "" {
 			elsewhere = fmt.Sprintf(" to %q: redirects are not followed; put the target address in Servers", to)
 		}
-		return nil, c.lost(ctx, what, addr, false, fmt.Errorf("unexpected status %s%s", resp.Status, elsewhere))
+		return nil, c.exchangeError(ctx, op, addr, false, fmt.Errorf("unexpected status %s%s", resp.Status, elsewhere))
 	}
-	return &answer{status: resp.StatusCode, header: resp.Header, body: body}, nil
+	return &response{status: resp.StatusCode, header: resp.Header, body: body}, nil
 }
 
-// dialing says that no connection was made. The transport may have had one before, that was idle and proved to be closed; it
-// only dials then when nothing of the request can have arrived.
-func dialing(err error) bool {
+// isDialError reports whether err is a failure to connect. The transport may have tried a stale
+// idle connection first, but it redials only if none of the request was written.
+func isDialError(err error) bool {
 	var op *net.OpError
 	return errors.As(err, &op) && op.Op == "dial"
 }
 
-// lost is the error of an exchange without an answer.
-func (c *Client) lost(ctx context.Context, what, addr string, sent bool, err error) error {
+// exchangeError returns the error for an exchange that ended without a response.
+func (c *Client) exchangeError(ctx context.Context, op, addr string, sent bool, err error) error {
 	switch {
-	case c.tasks.ended():
+	case c.tasks.stopped():
 		err = ErrClosed
 	case errors.Is(ctx.Err(), context.DeadlineExceeded):
 		err = fmt.Errorf("response timed out: %w", context.DeadlineExceeded)
@@ -258,11 +261,12 @@ func (c *Client) lost(ctx context.Context, what, addr string, sent bool, err err
 			err = fmt.Errorf("%w: %w", err, cause)
 		}
 	}
-	return &lostError{what: what, addr: addr, sent: sent, err: err}
+	return &transportError{op: op, addr: addr, sent: sent, err: err}
 }
 
-// trusted is how much memory is made ready for an answer before any of it has come.
-const trusted = 4 << 20
+// maxPreallocBytes bounds the memory that is allocated for a body on the strength of its
+// Content-Length.
+const maxPreallocBytes = 4 << 20
 
 // readBounded reads a body of at most limit bytes.
 func readBounded(resp *http.Response, limit int64) ([]byte, error) {
@@ -270,9 +274,9 @@ func readBounded(resp *http.Response, limit int64) ([]byte, error) {
 		return nil, fmt.Errorf("client: %w: the response has %d bytes; MaxAnswerBytes allows %d", ErrTooLarge, resp.ContentLength, limit)
 	}
 	if resp.ContentLength >= 0 {
-		b := make([]byte, min(resp.ContentLength, trusted))
+		b := make([]byte, min(resp.ContentLength, maxPreallocBytes))
 		n, err := io.ReadFull(resp.Body, b)
-		for err == nil && int64(n) < resp.ContentLength { // what is announced comes, so far
+		for err == nil && int64(n) < resp.ContentLength { // double the buffer as data arrives
 			var more int
 			b = append(b, make([]byte, min(resp.ContentLength-int64(n), int64(n)))...)
 			more, err = io.ReadFull(resp.Body, b[n:])
@@ -287,8 +291,8 @@ func readBounded(resp *http.Response, limit int64) ([]byte, error) {
 	return b, err
 }
 
-// refusal is the error of an answer with a status of 400 or more.
-func refusal(resp *http.Response, body []byte) *Error {
+// parseError converts a response with status 400 or higher.
+func parseError(resp *http.Response, body []byte) *Error {
 	e := &Error{Status: resp.StatusCode, Title: http.StatusText(resp.StatusCode), Reason: resp.Header.Get("Skein-Reason"), header: resp.Header}
 	if s, err := strconv.Atoi(resp.Header.Get("Retry-After")); err == nil && s >= 0 {
 		e.RetryAfter = time.Duration(min(s, 3600)) * time.Second
@@ -310,7 +314,7 @@ func refusal(resp *http.Response, body []byte) *Error {
 	return e
 }
 
-// retryAfter is what an error says of when to ask again; 0 when it does not.
+// retryAfter returns the Retry-After delay of err, or 0.
 func retryAfter(err error) time.Duration {
 	var e *Error
 	if errors.As(err, &e) {
