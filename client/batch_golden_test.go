@@ -47,7 +47,7 @@ func TestGolden(t *testing.T) {
 // TestGoldenOfTheBrokers reads the golden batches of internal/core/recordbatch.
 func TestGoldenOfTheBrokers(t *testing.T) {
 	for _, name := range []string{"plain", "zstd"} {
-		file := filepath.Join("..", "internal", "recordbatch", "testdata", name+".hex")
+		file := filepath.Join("..", "internal", "core", "recordbatch", "testdata", name+".hex")
 		records := checkGolden(t, file, readHex(t, file), goldenRecords()) // with a hidden header more
 		for i, r := range records {
 			if r.Offset != 1<<40+int64(i) || r.Generation != 9 {
