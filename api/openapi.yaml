@@ -4353,6 +4353,7 @@ components:
         ready: { type: boolean }
         reasons: { type: array, items: { type: string } }
         zone: { type: string, description: "The broker's last known zone. Omitted if it has none." }
+        formerDisks: { type: array, items: { $ref: "#/components/schemas/UUID" }, description: The ids that the disk had before power losses. }
         stopRequested: { type: boolean, description: The broker has received a stop signal. It stays ready while it postpones its shutdown. }
         usage: { $ref: "#/components/schemas/BrokerUsage" }
         leaving: { type: boolean, description: The broker is decommissioning and handing over its data. `reasons` lists the remaining work. }
@@ -4406,6 +4407,7 @@ components:
         size: { type: integer, minimum: 1 }
         epoch: { type: integer, minimum: 0 }
         zone: { type: string, description: "The broker's last known zone. Omitted if it has none." }
+        formerDisks: { type: array, items: { $ref: "#/components/schemas/UUID" }, description: The ids that the disk had before power losses. }
         stopRequested: { type: boolean, description: The broker has received a stop signal. It stays ready while it postpones its shutdown. }
         usage: { $ref: "#/components/schemas/BrokerUsage" }
         drainRate: { type: integer, format: int64, description: Bytes per second that this broker fetches while another is decommissioning. }
@@ -4512,6 +4514,7 @@ components:
             `open`: the leader accepts writes. `between`: writes wait for a leader election. `waiting`: no
             broker can currently lead the range.
         waits: { type: string, description: What the range is waiting for. }
+        powerLoss: { type: string, format: date-time, description: "When the range last resumed after a majority of its replicas lost power under `flush=interval`. Omitted if it never did." }
         replicas:
           description: Replica state as seen by the leader. Empty if the leader did not respond.
           type: array

@@ -116,9 +116,12 @@ func (c *committer) commit(appends []*Append) {
 	if c.cfg.Flush == FlushAlways {
 		c.writeJournal()
 	}
+	var unflushed []*log
 	for i := range c.parts {
 		if p := &c.parts[i]; p.err == nil {
-			c.publish(p)
+			if c.publish(p); p.log.needsFlush(p.next) {
+				unflushed = append(unflushed, p.log)
+			}
 		}
 	}
 	moved := c.finish()
@@ -126,6 +129,9 @@ func (c *committer) commit(appends []*Append) {
 		c.checkpoints.flushMu.Unlock()
 	}
 	c.writes.commitMu.Unlock()
+	if len(unflushed) > 0 {
+		c.checkpoints.flushAppends(unflushed, appends)
+	}
 	c.metrics.commits.Observe(time.Since(began).Seconds())
 	if c.cfg.Replicated {
 		for _, m := range moved {

@@ -57,6 +57,7 @@ type Config struct {
 	Replicated    bool                           // SetHighWatermark sets the high watermark; otherwise it is the log end
 	Retains       func(topology.LogID) bool      // whether Retain may move a log's start (P9); nil means always
 	FlushInterval time.Duration                  // longest time a batch is unflushed with FlushInterval; default 200ms
+	MaxUnflushed  topology.Offset                // with FlushInterval, bounds a log's unflushed offsets and enables needsFlush; 0 means no bound
 	SegmentBytes  int64                          // default 128 MiB
 	SegmentAge    time.Duration                  // default 24h
 	IndexInterval int                            // bytes of a segment between index entries; default 64 KiB

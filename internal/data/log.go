@@ -32,7 +32,8 @@ type log struct {
 	mu         sync.Mutex
 	start      topology.Offset // start <= end
 	end        topology.Offset
-	gaps       span.Gaps // offsets never stored here; a segment begins where a gap ends
+	flushed    topology.Offset // the log is synced up to here; at most end
+	gaps       span.Gaps       // offsets never stored here; a segment begins where a gap ends
 	spans      span.Table
 	oldest     int64           // append time of the first batch kept, ms; noTime when not known
 	newest     int64           // append time of the last batch, ms

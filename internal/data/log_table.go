@@ -33,7 +33,7 @@ func (t *logTable) restore(id topology.LogID, n checkpoint.Log) {
 	t.env.events.totalBytes.Add(n.Bytes)
 	l := &log{
 		env: t.env,
-		id:  id, start: n.Start, end: n.End, gaps: n.Gaps, spans: n.Spans, oldest: n.Oldest, newest: n.Newest,
+		id:  id, start: n.Start, end: n.End, flushed: n.End, gaps: n.Gaps, spans: n.Spans, oldest: n.Oldest, newest: n.Newest,
 		bytes: n.Bytes, segCount: n.Segments, last: n.Last, roll: n.Roll, lsn: n.LSN, truncating: n.Truncating,
 	}
 	l.hw.raise(n.HighWatermark)

@@ -146,8 +146,8 @@ func (p *Pin) Load(pos int64, n int, base topology.Offset) ([]byte, error) {
 // one version that holds offsets from from on and below to, and adds it to pins. The result stands
 // for the whole run: it has no Bytes, and its header has only the offsets, version and size.
 //
-// The run has only batches in a native codec, because the client decodes no others, and none of a
-// transaction, which need filtering. It ends at an index entry, so its cost does not depend on the
+// The run has only batches in a native codec, because the client decodes no others, and none that
+// is sparse or of a transaction, which need filtering. It ends at an index entry, so its cost does not depend on the
 // number of batches if they were appended since the store opened. If ok is false the caller must use
 // Read, which also finds and reports any damage.
 func (s *Store) Locate(id topology.LogID, from, to topology.Offset, maxBytes int, pins *Pins) (_ Batch, ok bool) {
@@ -203,7 +203,7 @@ func (s *Store) Locate(id topology.LogID, from, to topology.Offset, maxBytes int
 }
 
 // sendable reports whether Locate may include a batch.
-func sendable(h recordbatch.Header) bool { return h.Native() && !h.Transactional() }
+func sendable(h recordbatch.Header) bool { return h.Native() && !h.Transactional() && !h.Sparse() }
 
 // nativeRange is the latest run of appended batches that are sendable. A rewrite invalidates it.
 type nativeRange struct {

@@ -114,6 +114,9 @@ func (rec *recovery) recordReboot(now bool) error {
 	if rec.unclean = now || marked; err != nil || !now {
 		return err
 	}
+	for _, l := range rec.logs.all() { // the records below a higher one may be lost on all replicas
+		l.hw.at.Store(int64(min(l.hw.get(), l.end)))
+	}
 	return rec.db.PutRebooted()
 }
 

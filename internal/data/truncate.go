@@ -37,6 +37,11 @@ func (s *Store) SetStart(id topology.LogID, start topology.Offset) error {
 		}
 		return fmt.Errorf("set the start of %s to %d: %w", id, start, &OutOfRange{})
 	}
+	if id.IsInternal() { // the snapshot that replaces the removed records must survive a power failure
+		if err := s.Flush(id, maxOffset); err != nil {
+			return fmt.Errorf("set the start of %s to %d: %w", id, start, err)
+		}
+	}
 	s.checkpoints.flushMu.Lock()
 	defer s.checkpoints.flushMu.Unlock()
 	return s.truncator.setStarts([]*log{l}, []topology.Offset{start})
@@ -287,7 +292,7 @@ func (l *log) truncateInMemory(end topology.Offset, pos int64, ragged bool) []*s
 	}
 	l.segs = l.segs[:keep:keep]
 	l.gaps.Remove(end, l.end)
-	l.end = end
+	l.end, l.flushed = end, min(l.flushed, end)
 	l.rewrites++
 	l.spans.Truncate(end)
 	l.refreshTail()

@@ -100,6 +100,7 @@ func (w *writeState) recordFlushed(list []*logFlush) error {
 			fs.seg.Synced = max(fs.seg.Synced, fs.size)
 			fs.seg.Fresh = false
 		}
+		f.log.flushed = f.state.End
 		f.log.mu.Unlock()
 		if f.newDir {
 			f.log.newDir = false

@@ -22,6 +22,7 @@ type GenerationProposeMessage struct {
 	Size     int                   `json:"size,omitempty"`
 	Epoch    int64                 `json:"epoch,omitempty"`
 	Missing  []byte                `json:"missing,omitempty"`
+	Forced   bool                  `json:"forced,omitempty"`
 	Decision *topology.Decision    `json:"decision,omitempty"` // of an Accept
 }
 
@@ -45,7 +46,7 @@ var errMessage = errors.New("malformed message")
 
 // proposeMessage puts p on the wire.
 func proposeMessage(p topology.Propose) (GenerationProposeMessage, error) {
-	m := GenerationProposeMessage{ExpectedTx: p.ExpectedTx, Closing: p.Closing, Ballot: &p.Ballot, Size: p.Size, Epoch: p.Epoch, Missing: p.Missing}
+	m := GenerationProposeMessage{ExpectedTx: p.ExpectedTx, Closing: p.Closing, Ballot: &p.Ballot, Size: p.Size, Epoch: p.Epoch, Missing: p.Missing, Forced: p.Forced}
 	if len(p.Closing) == 0 {
 		return m, fmt.Errorf("%w: proposal closes no generation", errMessage)
 	}
@@ -60,7 +61,7 @@ func proposeMessage(p topology.Propose) (GenerationProposeMessage, error) {
 
 // propose is the inverse of proposeMessage.
 func (m GenerationProposeMessage) propose() (topology.Propose, error) {
-	p := topology.Propose{Closing: m.Closing, ExpectedTx: m.ExpectedTx, Size: m.Size, Epoch: m.Epoch, Missing: m.Missing}
+	p := topology.Propose{Closing: m.Closing, ExpectedTx: m.ExpectedTx, Size: m.Size, Epoch: m.Epoch, Missing: m.Missing, Forced: m.Forced}
 	if m.Ballot == nil || len(m.Closing) == 0 || m.Generation == nil && m.Generation2 != nil || m.Generation2 == nil && len(m.More) > 0 {
 		return p, fmt.Errorf("%w: proposal requires a ballot and the generations to close", errMessage)
 	}

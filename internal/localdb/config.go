@@ -45,6 +45,8 @@ type Identity struct {
 	Schema  int              `json:"schema"`  // required feature level; repeated in the SCHEMA file
 
 	Level topology.FeatureLevel `json:"level,omitempty"` // active feature level; 0 means Level1
+
+	Former []uuid.UUID `json:"former,omitempty"` // the ids that RenewDisk has replaced (O21)
 }
 
 // Client is what callers that take the database as a whole need of it. DB implements it; packages inside declare the few

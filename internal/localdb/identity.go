@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -93,7 +94,7 @@ func (db *DB) RenewDisk() (uuid.UUID, error) {
 	db.identityMu.Lock()
 	defer db.identityMu.Unlock()
 	id := db.Identity()
-	id.Disk = uuid.New()
+	id.Disk, id.Former = uuid.New(), append(slices.Clip(id.Former), id.Disk)
 	if err := db.setIdentity(id); err != nil {
 		return uuid.Nil, fmt.Errorf("local database: renew disk id: %w", err)
 	}

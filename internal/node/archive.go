@@ -138,6 +138,9 @@ func (l *archivedLogs) ReadRange(ctx context.Context, log topology.LogID, from, 
 	if start := l.Store.Info(log).Start; from < start {
 		return data.ReadResult{}, buf, &topology.OutOfRange{Start: start, End: to}
 	}
+	if err := l.Flush(log, to); err != nil { // after a power loss, the archive would differ from the log (A8)
+		return data.ReadResult{}, buf, err
+	}
 	local, buf, err := l.ReadTo(log, from, to, maxBytes, buf)
 	if batches := logview.Contiguous(local.Batches, from); err == nil && len(batches) > 0 {
 		return data.ReadResult{Batches: batches, Next: batches[len(batches)-1].Header.Next()}, buf, nil

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 
 	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/consuming/offsets"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/data/diskspace"
@@ -45,6 +46,7 @@ func (n *node) openDisk() error {
 		KV:            n.db,
 		Flush:         n.flush(),
 		FlushInterval: n.cfg.FlushInterval,
+		MaxUnflushed:  topology.PowerLossMargin,
 		SegmentBytes:  n.cfg.SegmentBytes,
 		SegmentAge:    n.cfg.SegmentAge,
 		Reserve:       reserve,
@@ -63,6 +65,15 @@ func (n *node) openDisk() error {
 	if err != nil || !n.store.UncleanReboot() {
 		return err
 	}
+	return n.renewDisk()
+}
+
+// renewDisk follows a power loss under flush=interval. The disk may have lost acknowledged records,
+// so it takes a new id (P5).
+func (n *node) renewDisk() error {
+	if err := offsets.DiscardCachesBeyond(n.db, func(log topology.LogID) topology.Offset { return n.store.Info(log).End }); err != nil {
+		return err
+	}
 	disk, err := n.db.RenewDisk()
 	if err != nil {
 		return err
@@ -71,8 +82,18 @@ func (n *node) openDisk() error {
 		return err
 	}
 	n.log.Warn().Stringer("disk", disk).
-		Msg("unclean reboot with flush=interval; unflushed records are lost and the disk counts as new")
+		Msg("unclean reboot with flush=interval; the disk keeps its flushed records and takes a new id")
 	return nil
+}
+
+// importingTopics lists the topics whose offsets belong to a link's source or a backup (M3).
+func (n *node) importingTopics() (ids []uuid.UUID) {
+	for _, t := range n.catalogue.List() {
+		if t.Import.Closed() {
+			ids = append(ids, t.ID)
+		}
+	}
+	return ids
 }
 
 func databaseDir(dataDir string) string { return filepath.Join(dataDir, "db") }

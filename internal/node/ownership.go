@@ -23,7 +23,7 @@ func (n *node) makeOwnership() error {
 	id, members := n.db.Identity(), n.members.Cluster()
 	if len(state.Decisions)+len(state.Disks) == 0 && n.store.HighestVersion() > 0 { // the database is lost, the logs are not
 		if members.Size() > 1 {
-			return fmt.Errorf("%s holds records, but its database has no cluster metadata: start this broker with an empty data directory to restore it from its replicas", n.cfg.DataDir)
+			return fmt.Errorf("%s holds records, but its database has no cluster metadata: move its contents elsewhere, and start this broker with an empty data directory to restore it from its replicas", n.cfg.DataDir)
 		}
 		n.adoptTopics()
 		if err := n.adoptAccounts(); err != nil {
@@ -41,6 +41,8 @@ func (n *node) makeOwnership() error {
 			Size: members.Size(), Epoch: members.Epoch, Above: n.store.HighestVersion(),
 			Version: n.version, ReadyFrom: n.started.UnixMilli(), Zone: strings.ToLower(zone),
 			Level:       func() topology.FeatureLevel { return n.levels.Stored().Active },
+			Former:      ownership.InferFormer(state, topology.Replica{Ordinal: n.members.Self(), Disk: id.Disk}, id.Former, n.replica.Stores),
+			Importing:   n.importingTopics,
 			Logs:        n.replica,
 			Rand:        rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64())),
 			ReturnDelay: n.cfg.ReturnDelay, Lease: n.cfg.Lease, FailureTimeout: n.cfg.FailureTimeout,

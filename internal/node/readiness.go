@@ -25,6 +25,7 @@ var errCutOff = fmt.Errorf("%w: this broker cannot reach a quorum of any range",
 type quorumWatch struct {
 	n       *node
 	joined  atomic.Bool               // it has reached a quorum since it started
+	resumed atomic.Bool               // and that quorum had its disks
 	contact atomic.Pointer[time.Time] // when replication last worked; nil before the first sample
 }
 
@@ -79,11 +80,30 @@ func (w *quorumWatch) checkReady() error {
 		}
 		return errCutOff
 	}
+	if ranges := w.n.owner.Ranges(); len(ranges) > 0 && !slices.ContainsFunc(ranges, func(r ownership.RangeInfo) bool { return r.Waits == "" }) {
+		if !w.resumed.Load() && w.awaitsLaterPods() {
+			return nil
+		}
+		return fmt.Errorf("%w: no range has a quorum (%s)", topology.ErrUnavailable, ranges[0].Waits)
+	}
+	w.resumed.Store(true)
 	limit := contactTimeouts*w.n.cfg.FailureTimeout + w.n.cfg.Lease
 	if at := w.contact.Load(); at != nil && time.Since(*at) > limit {
 		return fmt.Errorf("%w: none of this broker's ranges has a leader with a quorum", topology.ErrUnavailable)
 	}
 	return nil
+}
+
+// awaitsLaterPods reports whether the only missing brokers are pods that a StatefulSet with ordered
+// starts creates once this one is ready. After a power loss, a majority must wait for them (O21).
+func (w *quorumWatch) awaitsLaterPods() bool {
+	stopped, unreachable := w.countPeers()
+	for o := range topology.Ordinal(w.n.members.Size() - stopped) {
+		if !w.n.gossip.IsHostUp(o) {
+			return false
+		}
+	}
+	return w.n.cfg.StatefulSet != "" && stopped > 0 && unreachable == 0
 }
 
 // checkConnected fails if the cluster may be making progress without this broker.

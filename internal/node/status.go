@@ -40,7 +40,7 @@ func (c cluster) ranges() []topology.RangeStatus {
 	var list []topology.RangeStatus
 	for _, r := range c.n.owner.Ranges() {
 		g := r.Generation
-		out := topology.RangeStatus{Generation: g, State: topology.RangeOpen, Waits: r.Waits}
+		out := topology.RangeStatus{Generation: g, State: topology.RangeOpen, Waits: r.Waits, PowerLoss: c.n.owner.PowerLoss(g.Range)}
 		switch {
 		case r.Waits != "":
 			out.State = topology.RangeWaiting
@@ -93,7 +93,7 @@ func (n *node) makeAdmin() (*admin.Admin, error) {
 	return admin.New(admin.Config{
 		Topics: n.catalogue, Logs: n.store, Archive: n.logs.Evicted(), Groups: n.groupAdmin(), Ownership: history{n.owner}, Members: n.members,
 		Broker: admin.Broker{
-			Version: n.version, Disk: n.db.Identity().Disk, Run: n.run, Started: n.started,
+			Version: n.version, Disk: n.db.Identity().Disk, FormerDisks: n.owner.Digest().Former, Run: n.run, Started: n.started,
 			Ports: func() map[string]int {
 				ports := map[string]int{
 					"client": n.cfg.ClientPort, "producer": n.cfg.ProducerPort, "consumer": n.cfg.ConsumerPort,

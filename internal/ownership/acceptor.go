@@ -93,8 +93,9 @@ type rejection struct {
 	text    string
 }
 
-// checkAll returns nil if this broker may vote on closing the generations together.
-func (a *acceptor) checkAll(from topology.Ordinal, closing []topology.Generation) *rejection {
+// checkAll returns nil if this broker may vote on closing the generations together. asHeir lets it
+// vote for a former id of its disk (O21).
+func (a *acceptor) checkAll(from topology.Ordinal, closing []topology.Generation, asHeir bool) *rejection {
 	if len(closing) != 1 && len(closing) != 2 {
 		return &rejection{outcome: topology.OutcomeFailed, text: fmt.Sprintf("cannot close %d generations at once", len(closing))}
 	}
@@ -102,14 +103,14 @@ func (a *acceptor) checkAll(from topology.Ordinal, closing []topology.Generation
 		return &rejection{outcome: topology.OutcomeFailed, text: "generations are not adjacent"}
 	}
 	for i := range closing {
-		if no := a.check(from, &closing[i]); no != nil {
+		if no := a.check(from, &closing[i], asHeir); no != nil {
 			return no
 		}
 	}
 	return nil
 }
 
-func (a *acceptor) check(from topology.Ordinal, g *topology.Generation) *rejection {
+func (a *acceptor) check(from topology.Ordinal, g *topology.Generation, asHeir bool) *rejection {
 	id := g.ID()
 	switch known := a.history.Generation(id); {
 	case a.history.ClosedBy(id) != nil:
@@ -130,7 +131,7 @@ func (a *acceptor) check(from topology.Ordinal, g *topology.Generation) *rejecti
 	default:
 		g = known
 	}
-	if !a.members.votes(g) {
+	if !a.members.votes(g) && !(asHeir && id != topology.Genesis && a.members.inherits(g)) {
 		return &rejection{outcome: topology.OutcomeNotReplica, text: fmt.Sprintf("disk %v of broker %d", a.cfg.Disk, a.cfg.Self)}
 	}
 	return nil
@@ -164,7 +165,7 @@ func generationIDs(gens []topology.Generation) (ids []topology.GenerationID) {
 
 // propose handles the first phase (O1).
 func (a *acceptor) propose(from caller, p topology.Propose) {
-	if no := a.checkAll(from.broker, p.Closing); no != nil {
+	if no := a.checkAll(from.broker, p.Closing, p.Forced); no != nil {
 		a.rpc.reply(from, topology.Promise{Outcome: no.outcome, Ballot: p.Ballot, Have: no.have, Known: no.known, Text: no.text})
 		return
 	}
@@ -283,7 +284,7 @@ func (a *acceptor) responseTo(w sealWaiter) (p topology.Promise, ready bool) {
 // accept handles the second phase (O2). Accepting also promises the ballot and seals (F3).
 func (a *acceptor) accept(from caller, p topology.Accept) {
 	b := p.Decision.Ballot
-	if no := a.checkAll(from.broker, p.Closing); no != nil {
+	if no := a.checkAll(from.broker, p.Closing, true); no != nil { // an heir has lost records, but no vote
 		a.rpc.reply(from, topology.Accepted{Outcome: no.outcome, Ballot: b, Have: no.have, Known: no.known, Text: no.text})
 		return
 	}

@@ -26,6 +26,7 @@ type attempt struct {
 	place  int                  // index of g in closing()
 	split  topology.Ordinal     // the broker that gets a part of g (O9), or noSplit
 	forced bool                 // all remaining replicas must promise and accept (O17)
+	heirs  []topology.Replica   // of a forced attempt: the superseded replicas whose heirs vote (O21)
 	reason string
 
 	ballot     topology.Ballot
@@ -80,6 +81,9 @@ func (at *attempt) generationOf(log topology.LogID, layout topology.Layout) topo
 	}
 	return at.g.ID()
 }
+
+// resumes reports whether the attempt follows a power loss, and needs every replica or its heir (O21).
+func (at *attempt) resumes() bool { return at.reason == topology.ReasonPowerLoss }
 
 func (at *attempt) isPresent(r topology.Replica) bool { return at.present[r.Ordinal] == r.Disk }
 

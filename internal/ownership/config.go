@@ -20,6 +20,10 @@ type Config struct {
 	Epoch int64            // of Size (R4)
 	Above topology.Version // highest version in the logs; a single node that lost its ledger starts above it
 
+	Former    []uuid.UUID        // ids that the database had before power losses (O21)
+	Margin    topology.Offset    // offsets that a log skips after one; default topology.PowerLossMargin
+	Importing func() []uuid.UUID // returns the topics that skip none, without blocking (M3)
+
 	Version   string // of the program, for BrokerInfo
 	ReadyFrom int64
 
@@ -47,6 +51,10 @@ func (c Config) withDefaults() Config {
 	c.FinishWait, c.BackOff = cmp.Or(c.FinishWait, 300*time.Millisecond), cmp.Or(c.BackOff, 50*time.Millisecond)
 	c.ReturnDelay, c.Lease = cmp.Or(c.ReturnDelay, 3*time.Second), cmp.Or(c.Lease, time.Second)
 	c.FailureTimeout, c.DigestInterval = cmp.Or(c.FailureTimeout, time.Second), cmp.Or(c.DigestInterval, time.Second)
+	c.Margin = cmp.Or(c.Margin, topology.PowerLossMargin)
+	if c.Importing == nil {
+		c.Importing = func() []uuid.UUID { return nil }
+	}
 	if c.Level == nil {
 		c.Level = func() topology.FeatureLevel { return topology.Level1 }
 	}

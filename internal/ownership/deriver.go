@@ -147,7 +147,7 @@ func (r *deriver) collect(part *topology.Decision) {
 		return
 	}
 	if slices.ContainsFunc(v.decision.Next, func(g topology.Generation) bool {
-		return history.Overlap(g.Range, current.Range) && g.Version >= current.Version && r.members.votes(&g)
+		return history.Overlap(g.Range, current.Range) && g.Version >= current.Version && r.members.holds(&g)
 	}) {
 		return // this broker may have to open g, which takes the original ends
 	}
@@ -159,7 +159,7 @@ func (r *deriver) collect(part *topology.Decision) {
 		return
 	}
 	d := v.decision
-	d.Ends, d.NoEnds, v.truncating = slices.Clone(v.ends), false, true
+	d.Ends, d.NoEnds, d.Margin, v.truncating = slices.Clone(v.ends), false, 0, true
 	for i := range d.Ends { // where the span was deleted, only the committed records stay
 		d.Ends[i].End = max(d.Ends[i].End, r.cfg.Logs.HighWatermark(d.Ends[i].Log))
 	}

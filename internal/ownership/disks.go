@@ -135,7 +135,7 @@ func (d *diskRegistry) rejectSelf(why error) {
 
 // advise adds the remedy for a rejected disk.
 func advise(why error) error {
-	return fmt.Errorf("%w; start this broker with an empty data directory to restore it from its replicas", why)
+	return fmt.Errorf("%w; move the data directory's contents elsewhere, and start this broker with an empty data directory to restore it from its replicas", why)
 }
 
 // RejectionError converts the text of a peer's rejection to an error that wraps its sentinel, if any.

@@ -34,7 +34,7 @@ type gossiper struct {
 func (g *gossiper) digest() topology.Digest {
 	d := topology.Digest{
 		Broker: g.members.self(), Open: slices.Clone(g.history.OpenIDs()), Pinned: g.pinned(), Cut: g.learner.allTruncated(),
-		Zones: g.planner.absentZones(), Unwritable: g.members.unwritable,
+		Zones: g.planner.absentZones(), Unwritable: g.members.unwritable, Former: g.cfg.Former,
 	}
 	for _, disk := range g.members.disks.list() {
 		if disk.Superseded {
@@ -142,7 +142,7 @@ func (g *gossiper) peerSeen(info topology.BrokerInfo) {
 func (g *gossiper) receive(from topology.Ordinal, d topology.Digest) {
 	if p := g.members.livePeer(from); d.Broker.Ordinal == from && p != nil && p.info.Run == d.Broker.Run {
 		g.peerSeen(d.Broker)
-		p.report = peerReport{at: g.now, size: Size{d.Broker.Size, d.Broker.Epoch}, open: d.Open, pinned: d.Pinned, truncated: d.Cut}
+		p.report = peerReport{at: g.now, size: Size{d.Broker.Size, d.Broker.Epoch}, open: d.Open, pinned: d.Pinned, truncated: d.Cut, former: d.Former}
 		p.unwritable = d.Unwritable
 	} else {
 		g.members.size.observe(d.Broker.Size, d.Broker.Epoch)

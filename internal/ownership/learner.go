@@ -114,6 +114,10 @@ func (l *learner) learn(d topology.Decision, pollsFrom time.Time) error {
 			fields = append(fields, Field{"pollsAfter", wait.Seconds()})
 		}
 		l.log(Info, "generation committed", fields...)
+		if g.Reason == topology.ReasonPowerLoss && h.IsOpen(g.ID()) && l.members.votes(g) {
+			l.log(Warn, "range resumed after a power loss; records and committed offsets of the last flush-interval may be lost",
+				about(g.ID(), Field{"skippedOffsets", int64(l.cfg.Margin)})...)
+		}
 	}
 	l.apply(&d)
 	for i := range d.Next {
@@ -135,7 +139,7 @@ func (l *learner) checkDuplicate(known, d *topology.Decision) {
 // needsEnds reports whether this broker replicates a successor of d or may hold records that d ends.
 // A disk that is newer than d holds none, and the brokers that knew the ends may be gone (O10).
 func (l *learner) needsEnds(d *topology.Decision) bool {
-	return slices.ContainsFunc(d.Next, func(g topology.Generation) bool { return l.members.votes(&g) }) ||
+	return slices.ContainsFunc(d.Next, func(g topology.Generation) bool { return l.members.holds(&g) }) ||
 		slices.ContainsFunc(d.Closes, func(id topology.GenerationID) bool {
 			return slices.ContainsFunc(l.history.Replicas(id), func(r topology.Replica) bool {
 				return r.Ordinal == l.cfg.Self && (r.Disk == l.cfg.Disk || id.Version <= l.cfg.Above)
@@ -152,9 +156,9 @@ func (l *learner) apply(d *topology.Decision) {
 	}
 }
 
-// open opens g in replication if this broker is one of its replicas.
+// open opens g in replication if this broker is one of its replicas, or the heir of one (O21).
 func (l *learner) open(g *topology.Generation, pollsFrom time.Time) {
-	if !l.members.votes(g) {
+	if !l.members.holds(g) {
 		return
 	}
 	d := l.history.CreatedBy(g.ID())

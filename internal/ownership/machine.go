@@ -141,6 +141,9 @@ func (m *Machine) start() {
 	if m.size.n() == 2 {
 		m.log(Warn, "a two-broker cluster rejects writes while either broker is down; use three to tolerate a failure")
 	}
+	for _, disk := range m.cfg.Former {
+		m.persist(m.disks.supersede(topology.Replica{Ordinal: m.cfg.Self, Disk: disk}))
+	}
 	m.learner.migrate(m.obsolete)
 	m.acceptor.dropForeignGenesis()
 	m.learner.replay()

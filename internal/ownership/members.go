@@ -2,6 +2,7 @@ package ownership
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -38,6 +39,7 @@ type peerReport struct {
 	size      Size
 	open      []topology.GenerationID
 	pinned    []topology.Ordinal // decommissioning brokers that must not exit yet, under size
+	former    []uuid.UUID        // earlier ids of its disk (O21)
 	truncated bool               // its logs were truncated for every decision that it knew
 }
 
@@ -130,13 +132,19 @@ func (m *members) whyUnavailable(r topology.Replica) string {
 func (m *members) available(r topology.Replica) bool { return m.whyUnavailable(r) == "" }
 
 // votes reports whether this broker is a replica of g with the named disk (O12). A single node has no
-// other copy, so it continues with any disk; but once the cluster has grown, g may be long closed.
+// other copy, so it continues with a replaced disk; but once the cluster has grown, g may be long closed.
 func (m *members) votes(g *topology.Generation) bool {
 	r, ok := g.Replica(m.cfg.Self)
-	if d := m.history.CreatedBy(g.ID()); d != nil && d.NoEnds && len(g.Replicas) > 1 {
-		return false // g is closed, and this broker does not know where its spans begin (O20)
+	if !m.knowsBegins(g) || slices.Contains(m.cfg.Former, r.Disk) {
+		return false
 	}
 	return ok && (r.Disk == m.cfg.Disk || len(g.Replicas) == 1 && m.size.n() == 1)
+}
+
+// knowsBegins reports whether this broker knows where the spans of g begin. If not, g is closed (O20).
+func (m *members) knowsBegins(g *topology.Generation) bool {
+	d := m.history.CreatedBy(g.ID())
+	return d == nil || !d.NoEnds || len(g.Replicas) == 1
 }
 
 // leads reports whether this incarnation is the leader of g (O15).
@@ -218,7 +226,13 @@ func (m *members) waitingFor(g *topology.Generation) string {
 	}
 	var missing []string
 	for _, r := range g.Replicas {
-		if why := m.whyUnavailable(r); why != "" {
+		why := m.whyUnavailable(r)
+		if m.hasHeir(r) {
+			why = "restarted after a power loss"
+		} else if r.Ordinal == m.cfg.Self && !m.votes(g) && r != m.ownDisk() {
+			why = "disk was replaced"
+		}
+		if why != "" {
 			missing = append(missing, fmt.Sprintf("broker %d: %s", r.Ordinal, why))
 		}
 	}

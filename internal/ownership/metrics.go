@@ -36,7 +36,7 @@ func newMetrics(to prometheus.Registerer) *metrics {
 // reasons are the values of the reason label. Free-text reasons count as "lost".
 var reasons = map[string]bool{
 	"genesis": true, "restart": true, "failover": true, "return": true, "goodbye": true, "new disk": true, "finish": true,
-	"split": true, "join": true, "drain": true, "replicas": true, "recover": true,
+	"split": true, "join": true, "drain": true, "replicas": true, "recover": true, topology.ReasonPowerLoss: true,
 }
 
 func (m *metrics) decided(d *topology.Decision) {

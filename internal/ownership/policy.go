@@ -61,8 +61,12 @@ func (p *policy) run() {
 }
 
 func (p *policy) consider(g *topology.Generation) {
+	if p.shouldResume(g) {
+		p.proposer.start(&attempt{g: *g, reason: topology.ReasonPowerLoss, split: noSplit, forced: true, heirs: p.members.heirs(g)})
+		return
+	}
 	if p.recovery.shouldForce(g) {
-		p.proposer.start(&attempt{g: *g, reason: "recover", split: noSplit, forced: true})
+		p.proposer.start(&attempt{g: *g, reason: "recover", split: noSplit, forced: true, heirs: p.members.heirs(g)})
 		return
 	}
 	if !p.members.hasQuorum(g) || p.members.departing() { // R4

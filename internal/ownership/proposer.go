@@ -81,17 +81,25 @@ func (p *proposer) callTimeout(at *attempt) time.Duration {
 	return p.cfg.ProposeTimeout * time.Duration(1+min(p.backoff.failures(at.g.ID()), 4))
 }
 
-// quorum returns how many votes an attempt needs. A forced one needs all remaining replicas (O17).
+// quorum returns how many votes an attempt needs. A forced one needs all remaining replicas and
+// live heirs (O17). Without an operator's word, no replica may be missing (O21).
 func (p *proposer) quorum(at *attempt) int {
-	if left, lost := p.members.remaining(&at.g); at.forced && lost {
-		return left
+	if at.resumes() {
+		return len(at.g.Replicas)
+	}
+	if _, lost := p.members.remaining(&at.g); at.forced && lost {
+		return max(1, countReplicas(&at.g, func(r topology.Replica) bool { return at.counts(p.members.disks, r) }))
 	}
 	return p.members.quorum(&at.g)
 }
 
-// countVotes ignores the votes of disks that have been superseded meanwhile (O12).
-func countVotes[V any](disks *diskRegistry, g *topology.Generation, votes map[topology.Ordinal]V) int {
-	return countReplicas(g, func(r topology.Replica) bool { _, ok := votes[r.Ordinal]; return ok && !disks.superseded(r) })
+// counts reports whether a replica has a vote. One that has been superseded meanwhile has none (O12).
+func (at *attempt) counts(disks *diskRegistry, r topology.Replica) bool {
+	return !disks.superseded(r) || slices.Contains(at.heirs, r)
+}
+
+func countVotes[V any](disks *diskRegistry, at *attempt, votes map[topology.Ordinal]V) int {
+	return countReplicas(&at.g, func(r topology.Replica) bool { _, ok := votes[r.Ordinal]; return ok && at.counts(disks, r) })
 }
 
 // broadcast starts a voting phase. Peers come first, so that they work while this broker persists.
@@ -99,7 +107,7 @@ func (p *proposer) broadcast(at *attempt, ph phase, send func(*attempt, topology
 	at.phase, at.deadline = ph, p.now.Add(p.callTimeout(at)+3*p.cfg.ProposeTimeout)
 	clear(at.excluded)
 	for _, r := range at.g.Replicas {
-		if why := p.members.whyUnavailable(r); why != "" {
+		if why := p.members.whyUnavailable(r); why != "" && !(at.forced && p.members.hasHeir(r)) {
 			at.excluded[r.Ordinal] = why
 		} else if r.Ordinal != p.cfg.Self {
 			send(at, r.Ordinal)
@@ -143,7 +151,7 @@ func (p *proposer) requestPromises(at *attempt) {
 
 func (p *proposer) sendPropose(at *attempt, to topology.Ordinal) {
 	size := p.members.size.current()
-	req := topology.Propose{Closing: at.closing(), Next: p.successors(at), Ballot: at.ballot, Size: size.N, Epoch: size.Epoch}
+	req := topology.Propose{Closing: at.closing(), Next: p.successors(at), Ballot: at.ballot, Size: size.N, Epoch: size.Epoch, Forced: at.forced}
 	if at.g.Tx != uuid.Nil {
 		req.ExpectedTx = &at.g.Tx
 	}
@@ -213,7 +221,7 @@ func (p *proposer) failIfHopeless(at *attempt) {
 // checkPromises ends the first phase if the promises suffice.
 func (p *proposer) checkPromises(at *attempt) {
 	g := &at.g
-	if at.phase != proposing || countVotes(p.members.disks, g, at.promises) < p.quorum(at) {
+	if at.phase != proposing || countVotes(p.members.disks, at, at.promises) < p.quorum(at) {
 		return
 	}
 	if at.graceUntil.IsZero() {
@@ -325,7 +333,11 @@ func (p *proposer) escalate(at *attempt, d *topology.Decision) bool {
 		}
 	}
 	p.fail(at, "a joint decision was accepted")
-	p.start(&attempt{g: at.g, with: with, place: slices.Index(d.Closes, at.g.ID()), reason: "finish", split: noSplit, forced: at.forced})
+	joint := &attempt{g: at.g, with: with, place: slices.Index(d.Closes, at.g.ID()), reason: "finish", split: noSplit}
+	if at.forced {
+		joint.forced, joint.heirs, joint.reason = true, at.heirs, at.reason
+	}
+	p.start(joint)
 	return true
 }
 
@@ -433,9 +445,12 @@ func (p *proposer) decide(at *attempt, next []topology.Generation) {
 	}
 	at.decision, at.pollsFrom = d, p.leaseExpiry(at.leaseLeft())
 	var pieces map[topology.Ordinal][]topology.Piece
-	if at.forced { // there is no replica to copy from
+	switch {
+	case at.resumes(): // repair copies the tails
+		p.addMargins(at, d)
+	case at.forced: // there is no replica to copy from
 		d.Ends = p.recovery.forcedEnds(&at.g, d.Ends, at.promises)
-	} else {
+	default:
 		pieces = at.planCopies(p.history, p.quorum(at))
 	}
 	if len(at.shortages) == 0 {
@@ -490,7 +505,7 @@ func (p *proposer) sendAccept(at *attempt, to topology.Ordinal) {
 			p.exclude(at, to, "replica accepted another ballot")
 		default:
 			at.accepts[to] = true
-			if countVotes(p.members.disks, &at.g, at.accepts) >= p.quorum(at) {
+			if countVotes(p.members.disks, at, at.accepts) >= p.quorum(at) {
 				p.commit(at)
 			}
 		}

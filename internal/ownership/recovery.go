@@ -43,7 +43,7 @@ func (r *recovery) start(req topology.Recover) (resp topology.Recovered) {
 		r.lost[id] = d.Superseded
 	}
 	for _, g := range r.history.Open() {
-		if left, lost := r.members.remaining(g); lost && left == 0 {
+		if left, lost := r.members.remaining(g); lost && left+len(r.members.heirs(g)) == 0 {
 			resp.Gone = append(resp.Gone, g.ID())
 		} else if lost {
 			resp.Ranges = append(resp.Ranges, g.ID())
@@ -68,6 +68,8 @@ func (r *recovery) validate(req topology.Recover) string {
 	for _, lost := range req.Lost {
 		_, seen := r.members.disks.known[lost.Disk]
 		switch p := r.members.livePeer(lost.Ordinal); {
+		case r.members.hasHeir(lost):
+			return fmt.Sprintf("broker %d is up and still has the data of disk %v", lost.Ordinal, lost.Disk)
 		case lost == r.ownDisk():
 			return "this broker's own disk is named as lost"
 		case p != nil && p.info.Disk == lost.Disk:
@@ -87,12 +89,12 @@ func (r *recovery) validate(req topology.Recover) string {
 // shouldForce reports whether the request covers g and all its remaining replicas are up. A range
 // that loses its majority later needs another request.
 func (r *recovery) shouldForce(g *topology.Generation) bool {
-	if !r.requested() || r.members.departing() {
+	if !r.requested() || r.members.departing() || r.members.lostPower(g) {
 		return false
 	}
 	named := countReplicas(g, func(replica topology.Replica) bool { return r.lost[replica.Disk] })
 	left, _ := r.members.remaining(g)
-	return named >= topology.Majority(len(g.Replicas)) && left > 0 && r.members.liveVoters(g) == left
+	return named >= topology.Majority(len(g.Replicas)) && left+len(r.members.heirs(g)) > 0 && r.members.liveVoters(g) == left
 }
 
 // forcedEnds raises the ends of g above every offset known to any broker, plus the margin.

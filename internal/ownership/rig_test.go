@@ -20,17 +20,18 @@ import (
 
 // rig is one machine with stable storage, driven by hand. Broker o has disk diskOf(o) and run runOf(o).
 type rig struct {
-	t     *testing.T
-	self  topology.Ordinal
-	size  int
-	epoch int64
-	disk  uuid.UUID
-	run   uuid.UUID
-	above topology.Version
-	kept  map[string][]byte
-	m     *Machine
-	now   time.Time
-	id    uint64
+	t      *testing.T
+	self   topology.Ordinal
+	size   int
+	epoch  int64
+	disk   uuid.UUID
+	former []uuid.UUID
+	run    uuid.UUID
+	above  topology.Version
+	kept   map[string][]byte
+	m      *Machine
+	now    time.Time
+	id     uint64
 
 	states    map[topology.GenerationID][]topology.LogState // told when sealed
 	leaseLeft time.Duration
@@ -112,7 +113,7 @@ func (r *rig) start() {
 	if err != nil {
 		r.t.Fatal(err)
 	}
-	r.m = NewMachine(Config{Self: r.self, Disk: r.disk, Run: r.run, Start: 1, Size: r.size, Epoch: r.epoch, Above: r.above, Rand: rand.New(rand.NewPCG(1, 2))}, st)
+	r.m = NewMachine(Config{Self: r.self, Disk: r.disk, Former: r.former, Run: r.run, Start: 1, Size: r.size, Epoch: r.epoch, Above: r.above, Rand: rand.New(rand.NewPCG(1, 2))}, st)
 	r.calls, r.out, r.seals = nil, nil, nil
 	r.step(Tick{})
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/core/placement"
@@ -149,6 +150,16 @@ func (r *Runner) Holders(of token.Range) []topology.Ordinal {
 		}
 	}
 	return list
+}
+
+// PowerLoss returns when a part of a range last resumed after a power loss (O21), or the zero time.
+func (r *Runner) PowerLoss(of token.Range) time.Time {
+	for _, g := range slices.Backward(r.view.Load().generations) {
+		if g.Reason == topology.ReasonPowerLoss && history.Overlap(g.Range, of) {
+			return time.UnixMilli(g.Timestamp).UTC()
+		}
+	}
+	return time.Time{}
 }
 
 // AllDisksLost reports whether all known disks of a broker are superseded (O12, O17).

@@ -101,7 +101,7 @@ func TestT3DecisionWithoutADeletedTopic(t *testing.T) {
 		return nodes[1].store.HighWatermark(testLog(0)) == 1 && nodes[1].store.Info(testLog(0)).End == 1
 	})
 	next := nodeGeneration(nodes, 2, 1)
-	done := nodes[1].local.truncate(&topology.Decision{Closes: []topology.GenerationID{g.ID()}, Next: []topology.Generation{next}}, nil)
+	done := nodes[1].local.truncate(&Truncate{Decision: topology.Decision{Closes: []topology.GenerationID{g.ID()}, Next: []topology.Generation{next}}})
 	if end := nodes[1].store.Info(testLog(0)).End; len(done.Failed) > 0 || end != 1 {
 		t.Errorf("%v cannot be cut, and the log ends at %d", done.Failed, end)
 	}

@@ -242,6 +242,7 @@ type Truncate struct {
 	ID       uint64
 	Decision topology.Decision
 	Only     []topology.LogEnd // unless nil, no other log needs to be examined (P10)
+	Blocked  []topology.LogID  // await an earlier truncation, so they get no margin (O21)
 }
 
 // Flush makes everything stored durable, whatever the flush policy.

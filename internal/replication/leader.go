@@ -194,8 +194,9 @@ func (ld *leader) close(g *generation, d *topology.Decision) {
 	}
 	for _, l := range g.active {
 		end, _ := d.Ended(l.log)
+		recordsEnd := d.RecordsEnd(end)
 		if d.NoEnds {
-			end.End = l.hw
+			end.End, recordsEnd = l.hw, l.hw
 		}
 		if end.End > l.hw {
 			l.hw = end.End
@@ -203,7 +204,7 @@ func (ld *leader) close(g *generation, d *topology.Decision) {
 		}
 		for _, b := range l.pending {
 			b.stored = true
-			if b.next <= end.End {
+			if b.next <= recordsEnd {
 				ld.commits.finish(b, nil)
 			} else {
 				ld.commits.finish(b, undecidedError(l, d))

@@ -84,6 +84,14 @@ func (ll *localLogs) survey(e *Survey) Surveyed {
 	return Surveyed{ID: e.ID, Logs: local, Partial: !all}
 }
 
+// Stores reports whether this broker has a log in a range.
+func (r *Runner) Stores(of token.Range) bool {
+	return slices.ContainsFunc(r.cfg.Store.Logs(), func(log topology.LogID) bool {
+		layout := r.local.layouts.of(log.Topic)
+		return layout.Places(log.Partition) && of.Contains(layout.Token(log.Partition))
+	})
+}
+
 // endsInGap reports whether a log that ends at to has no record in [from, to).
 func (ll *localLogs) endsInGap(log topology.LogID, from, to topology.Offset) bool {
 	gaps := ll.cfg.Store.Gaps(log, to)
@@ -111,8 +119,10 @@ func (ll *localLogs) describe(log topology.LogID, layout topology.Layout, versio
 	return h
 }
 
-// truncate truncates the logs that d closes to their decided ends (P4).
-func (ll *localLogs) truncate(d *topology.Decision, only []topology.LogEnd) (done Truncated) {
+// truncate truncates the logs that a decision closes to their decided ends (P4), and fills their
+// margins (O21).
+func (ll *localLogs) truncate(e *Truncate) (done Truncated) {
+	d := &e.Decision
 	if d.NoEnds {
 		return done
 	}
@@ -120,26 +130,33 @@ func (ll *localLogs) truncate(d *topology.Decision, only []topology.LogEnd) (don
 	for _, id := range d.Closes {
 		closed = max(closed, id.Version)
 	}
-	if ll.replay.skips(ll.cfg.Store, d, closed) {
+	if ll.replay.skips(ll.cfg.Store, d, closed) && d.Margin == 0 {
 		return done
 	}
+	var margins []topology.LogEnd
 	for _, g := range d.Next {
-		logs, all := ll.logsOf(g.Range, only)
+		logs, all := ll.logsOf(g.Range, e.Only)
 		done.Partial = done.Partial || !all
 		for _, l := range logs {
 			end, ok := d.Ended(l.Log)
 			if !ok && ll.cfg.Store.HighWatermark(l.Log) > 0 {
 				continue // a decision omits a committed log only if its topic is deleted (O2, T3)
 			}
-			if ok && ll.cfg.Store.Info(l.Log).Version <= closed {
+			info := ll.cfg.Store.Info(l.Log)
+			if ok && info.Version <= closed {
 				done.Ended = append(done.Ended, end)
 			}
-			if err := ll.truncateLog(l.Log, closed, end.End); err != nil {
+			if err := ll.truncateLog(l.Log, closed, TruncationPoint(d, end, info.End)); err != nil {
 				ll.log.Error().Err(err).Stringer("topic", l.Log.Topic).Int32("partition", int32(l.Log.Partition)).
 					Msg("failed to truncate a log to the end of its generation; log is rejecting appends")
 				done.Failed = append(done.Failed, l.Log)
+			} else if d.Margin > 0 && !slices.Contains(e.Blocked, l.Log) {
+				margins = append(margins, end)
 			}
 		}
+	}
+	if err := FillMargins(ll.cfg.Store, d, closed, margins); err != nil {
+		ll.log.Warn().Err(err).Msg("failed to write the margin of a log; leaving it to repair")
 	}
 	return done
 }

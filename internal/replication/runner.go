@@ -237,7 +237,7 @@ func (r *Runner) dispatch(effects []Effect) {
 			r.disk.do(func(context.Context) { r.step(r.local.survey(e)) })
 		case *Truncate:
 			r.disk.do(func(context.Context) {
-				done := r.local.truncate(&e.Decision, e.Only)
+				done := r.local.truncate(e)
 				done.ID = e.ID
 				r.step(done)
 			})

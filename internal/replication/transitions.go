@@ -186,7 +186,7 @@ func (g *generation) loadSpan(h LocalLog) {
 	if h.End > l.durable {
 		l.next, l.queued, l.durable = h.End, h.End, h.End
 	}
-	if g.role == roleFollower {
+	if g.role != roleLeader {
 		l.hw = max(l.hw, h.HighWatermark) // may exceed the local end: other replicas have those records
 	}
 }
@@ -204,7 +204,7 @@ func (t *transitions) startClose(d topology.Decision) {
 		return
 	}
 	t.awaited, t.succession = t.step.nextID(), t.succeed(&d)
-	t.step.emit(&Truncate{ID: t.awaited, Decision: d, Only: t.succession.changed})
+	t.step.emit(&Truncate{ID: t.awaited, Decision: d, Only: t.succession.changed, Blocked: t.truncator.blocked(nil)})
 }
 
 // truncated closes the generations of the decision at the head of the queue.

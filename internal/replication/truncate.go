@@ -65,7 +65,17 @@ func (t *truncator) retry() {
 		}
 	}
 	t.retryID, t.retried = t.step.nextID(), d
-	t.step.emit(&Truncate{ID: t.retryID, Decision: d})
+	t.step.emit(&Truncate{ID: t.retryID, Decision: d, Blocked: t.blocked(&d)})
+}
+
+// blocked lists the untruncated logs, except those that wait for the given decision.
+func (t *truncator) blocked(except *topology.Decision) (list []topology.LogID) {
+	for log, d := range t.untruncated {
+		if except == nil || d.Tx != except.Tx {
+			list = append(list, log)
+		}
+	}
+	return list
 }
 
 func (t *truncator) retryDone(ev Truncated) {

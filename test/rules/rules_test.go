@@ -168,6 +168,19 @@ func TestSimulatorFindsUseAfterRelease(t *testing.T) {
 	}
 }
 
+// TestSimulatorFindsReusedOffsets resumes after a power loss without a margin (O21).
+func TestSimulatorFindsReusedOffsets(t *testing.T) {
+	if !*mutate || raceEnabled {
+		t.Skip("needs -mutate, which CI sets, and no race detector")
+	}
+	const sim = "test/sim"
+	i := slices.IndexFunc(faults, func(f fault) bool { return f.test == "TestO21MarginFollowsTheKnownOffsets" })
+	out, passes := run(t, build(t, filepath.Dir(faults[i].file), sim), sim, fmt.Sprint(i), "TestO21BlackoutSeeds")
+	if passes || !strings.Contains(out, "(O21)") {
+		t.Errorf("the simulator does not report the missing margin:\n%.2000s", out)
+	}
+}
+
 // TestSimulatorFindsUncommittedFollowerReads lets a follower take its own log end for committed (P14).
 func TestSimulatorFindsUncommittedFollowerReads(t *testing.T) {
 	if !*mutate || raceEnabled {

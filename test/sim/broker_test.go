@@ -41,6 +41,7 @@ type broker struct {
 	asleep      []func() // what happened during a pause
 	slowDisk    time.Duration
 	uncut       int           // cuts that failed
+	forgetful   bool          // its release recorded no former disk ids
 	lazy        bool          // it flushes no segments in the background
 	crashIn     int           // effects until the process ends; 0 never
 	skew        time.Duration // of its clock
@@ -170,6 +171,7 @@ func (b *broker) start() {
 		Rand: rand.New(rand.NewPCG(s.rng.Uint64(), 7)), Above: b.store.HighestVersion(),
 		Zone: b.zone, ReadyFrom: b.now().UnixMilli(), Level: func() topology.FeatureLevel { return b.level },
 		History: s.cfg.History, PagedFrom: s.cfg.PagedFrom, Logs: spanLogs{b},
+		Former: b.formerDisks(st), Margin: simMargin,
 	}, st)
 	b.startReplica()
 	b.startPipelines()
@@ -178,10 +180,9 @@ func (b *broker) start() {
 	b.every(50*time.Millisecond, func() { b.ownerEvent(ownership.Tick{}) })
 	if s.cfg.Interval {
 		b.every(50*time.Millisecond, func() {
-			if err := b.store.Checkpoint(); err != nil {
-				s.tracef(b, "checkpoint: %v", err)
+			if !b.lazy || !s.cfg.Blackouts {
+				b.flush()
 			}
-			b.diskCrashed()
 		})
 	}
 	b.every(time.Second, func() {
@@ -222,6 +223,7 @@ func (b *broker) openStore() bool {
 	store, err := data.Open(data.Config{
 		Flush: flush, Dir: "/data", FS: d.fs, KV: d.kv, Now: b.now, Replicated: true,
 		SegmentBytes: s.cfg.SegmentBytes, IndexInterval: 1024, JournalBytes: 64 << 10, ReserveBytes: 16 << 10, MaxOpenFiles: 64,
+		MaxUnflushed: simMargin,
 	}.Sequential())
 	if err != nil {
 		b.stillborn(err)

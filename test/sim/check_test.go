@@ -28,6 +28,7 @@ type checker struct {
 	ended     map[topology.LogID]topology.Offset            // highest decided ends
 	proved    map[topology.LogID]topology.Offset            // high watermarks that were found on a majority
 	acks      int
+	lost      map[string]bool // values that a power loss destroyed (O21)
 	dec       recordbatch.Decoder
 	buf       []byte
 }
@@ -73,6 +74,7 @@ func newChecker(s *Sim) *checker {
 		where:     map[string]place{},
 		disks:     map[uuid.UUID]*disk{},
 		ended:     map[topology.LogID]topology.Offset{},
+		lost:      map[string]bool{},
 		proved:    map[topology.LogID]topology.Offset{},
 	}
 }
@@ -115,7 +117,9 @@ func (c *checker) decided(b *broker, d topology.Decision) {
 		c.gens[g.ID()], c.made[g.ID()] = g, &d
 	}
 	c.checkTree(d)
-	if d.Forced {
+	if d.Next[0].Reason == topology.ReasonPowerLoss {
+		c.lostPower(d)
+	} else if d.Forced {
 		s.forced = append(s.forced, d)
 	}
 	s.lastDecision = s.now

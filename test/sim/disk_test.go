@@ -3,9 +3,11 @@ package sim
 import (
 	"encoding/binary"
 	"encoding/json"
+	"slices"
 
 	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/data/memfs"
 )
 
@@ -20,6 +22,9 @@ type disk struct {
 	seen  map[topology.Ordinal]uint64        // highest start that each peer has met
 	held  map[topology.LogID]topology.Offset // durable end of each log, as the store has told; kept when the disk is lost
 	marks map[topology.LogID]topology.Offset // highest high watermark that this disk has shown
+
+	former  []uuid.UUID                     // earlier ids (O21)
+	flushed map[topology.LogID]data.LogInfo // as of the last periodic flush
 
 	tombstones map[uuid.UUID]bool // topics whose deletion the broker has learned (T3)
 }
@@ -40,8 +45,9 @@ func (d *disk) copy(seed uint64) *disk {
 }
 
 type identity struct {
-	Disk  uuid.UUID `json:"disk"`
-	Start uint64    `json:"start"`
+	Disk   uuid.UUID   `json:"disk"`
+	Start  uint64      `json:"start"`
+	Former []uuid.UUID `json:"former,omitempty"`
 }
 
 var identityKey = []byte("m/identity")
@@ -64,7 +70,7 @@ func (d *disk) begin(s *Sim) error {
 
 // renew gives the disk a new id: it counts as another one (P5), which nobody has met, and which no other is a copy of.
 func (d *disk) renew(s *Sim) error {
-	err := d.setIdentity(identity{Disk: s.uuid(), Start: d.start})
+	err := d.setIdentity(identity{Disk: s.uuid(), Start: d.start, Former: append(slices.Clip(d.former), d.id)})
 	if err == nil {
 		d.old, d.seen = false, map[topology.Ordinal]uint64{}
 	}
@@ -77,7 +83,7 @@ func (d *disk) setIdentity(id identity) error {
 		return err
 	}
 	err = d.kv.Update(true, func(put func(key, value []byte), _ func(key []byte)) { put(identityKey, text) })
-	d.id, d.start = id.Disk, id.Start
+	d.id, d.start, d.former = id.Disk, id.Start, id.Former
 	return err
 }
 

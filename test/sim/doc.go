@@ -66,7 +66,7 @@
 //	F7   genesis                         TestO11GenesisWaitsForAll, TestO11GenesisIsFinishedByAnother; ownership TestF7Genesis and others
 //	F8   what a seal covers              seeds [noSeal, sealLate, ackUnstored]; replication TestO1F8SealWaitsForWhatIsInFlight
 //	F9   copy above the high watermark   TestF9WhatOnlyTheOldLeaderHoldsIsCopied [noCopy]
-//	F10  flush=interval                  TestF10SeedsWithFlushInterval; replication TestP5SealFlushes
+//	F10  flush=interval                  TestF10SeedsWithFlushInterval, TestO21BlackoutSeeds; replication TestP5SealFlushes
 //	F11  identity of topics              package topics; replication TestP2… (unknown topics are learned here too)
 //	F12  versions                        seeds; ownership TestF12Versions
 //	F13  unknown generations             TestF13FrameOfAGenerationThatIsNotKnown; ownership TestF13ParentsFirst

@@ -32,6 +32,8 @@ const (
 	everybody                // all machines lose their power at once
 	resize                   // N changes; only where it may
 	kinds
+
+	blackout // a majority or more loses power; only with Config.Blackouts
 )
 
 // storm lets faults come by chance for a while.
@@ -40,7 +42,7 @@ func (s *Sim) storm() {
 	if len(s.brokers) == 1 || s.cfg.Most > s.cfg.Brokers {
 		s.lossBudget = 0
 	}
-	if s.chance(0.8) {
+	if s.chance(0.8) || s.cfg.Blackouts {
 		s.run(10*time.Second, func() bool { return s.genesisDone() }) // else the first decision is made in the storm
 	}
 	until := s.now + s.cfg.Faulty
@@ -141,6 +143,8 @@ func (s *Sim) fault() {
 			}
 			s.resize(n)
 		}
+	case blackout:
+		s.blackout(d)
 	case everybody:
 		for _, b := range s.brokers {
 			b.crash(true)
@@ -192,6 +196,9 @@ func (b *broker) comeBack(d time.Duration) {
 // mayLose takes a disk from the budget: what P7 promises holds while fewer than a majority are lost, counted since repair
 // has completed last.
 func (s *Sim) mayLose(*broker) bool {
+	if s.cfg.Blackouts {
+		return s.genesisKnown()
+	}
 	if s.oneLeft && s.notRing() != "" {
 		return false // a decision may be on its way that names one replica only, and whoever finds it must finish it
 	}

@@ -184,7 +184,7 @@ func (s *Sim) final() {
 		}
 		for _, v := range a.values {
 			p, ok := c.where[v]
-			if a.fate == acked && !ok {
+			if a.fate == acked && !ok && !c.lost[v] {
 				s.fail("%s was acknowledged at %d of %s and is nowhere", v, a.base, s.logName(a.log))
 			}
 			if a.fate == refused && ok {

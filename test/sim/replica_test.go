@@ -215,7 +215,7 @@ func (r *replica) do(eff replication.Effect) {
 		}))
 	case *replication.Truncate:
 		id, d := e.ID, e.Decision
-		s.after(b.diskDelay(), b.guard(func() { r.cut(id, d, e.Only) }))
+		s.after(b.diskDelay(), b.guard(func() { r.cut(id, d, e.Only, e.Blocked) }))
 	case *replication.Flush:
 		id := e.ID
 		s.after(b.diskDelay(), b.guard(func() {
@@ -402,10 +402,10 @@ func (r *replica) held(log topology.LogID, version topology.Version, begin topol
 }
 
 // cut cuts what lies beyond decided ends (P4).
-func (r *replica) cut(id uint64, d topology.Decision, only []topology.LogEnd) {
+func (r *replica) cut(id uint64, d topology.Decision, only []topology.LogEnd, blocked []topology.LogID) {
 	b, s := r.b, r.b.s
 	var failed []topology.LogID
-	var ended []topology.LogEnd
+	var ended, margins []topology.LogEnd
 	if d.NoEnds {
 		r.step(replication.Truncated{ID: id})
 		return
@@ -427,7 +427,10 @@ func (r *replica) cut(id uint64, d topology.Decision, only []topology.LogEnd) {
 		if ok && s.mutation != endedNotMarked {
 			ended = append(ended, e)
 		}
-		if info.End <= e.End || r.vacant(log, e.End) {
+		if !slices.Contains(blocked, log) {
+			margins = append(margins, e)
+		}
+		if e.End = replication.TruncationPoint(&d, e, info.End); info.End <= e.End || r.vacant(log, e.End) {
 			continue
 		}
 		b.disk.held[log] = min(b.disk.held[log], e.End) // also when it fails midway
@@ -445,6 +448,13 @@ func (r *replica) cut(id uint64, d topology.Decision, only []topology.LogEnd) {
 			continue
 		}
 		s.tracef(b, "cut %s from %d to %d", s.logName(log), info.End, e.End)
+	}
+	margins = slices.DeleteFunc(margins, func(e topology.LogEnd) bool { return slices.Contains(failed, e.Log) })
+	if err := replication.FillMargins(b.store, &d, version, margins); err != nil {
+		s.tracef(b, "margins: %v", err)
+	}
+	if b.diskCrashed() {
+		return
 	}
 	r.step(replication.Truncated{ID: id, Failed: failed, Ended: ended})
 }

@@ -31,6 +31,7 @@ type Config struct {
 	SegmentBytes int64
 	Window       int64 // P3
 	Interval     bool  // flush=interval: what is acknowledged may be in page caches only (P5)
+	Blackouts    bool  // with Interval: any number of brokers may lose power, and no disk is lost (O21)
 	JSON         bool  // messages are sent as they would be over the wire
 	Placed       bool  // most writers use placed, sparse appends
 	Churn        bool  // topics come and go, and writers pipeline and send malformed batches

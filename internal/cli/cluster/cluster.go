@@ -9,6 +9,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"maps"
 	"slices"
 	"strings"
@@ -23,6 +24,9 @@ import (
 
 // errNotReady makes cluster status fail when a broker does not do its work, for health checks.
 var errNotReady = errors.New("not every broker is ready")
+
+// errNoQuorum makes it fail when a range cannot elect a leader, even if all brokers are ready.
+var errNoQuorum = errors.New("not every range has a quorum")
 
 type commands struct {
 	*command.Env
@@ -42,30 +46,49 @@ func (a commands) clusterStatusCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "status", Short: "Show brokers, leaders and replica state",
 		Long: `Show each broker's readiness, each range's leader and replica lag, and the disk
-usage of the contacted broker. The exit code is 1 if that broker is unreachable
-or any broker is not ready.`,
+usage of the contacted broker. The exit code is 1 if that broker is unreachable,
+any broker is not ready, or any range waits for a quorum.`,
 		Example: `  broker cluster status
   broker cluster status --watch
   broker cluster status --json | jq .storage.free`,
 		Args: cobra.NoArgs,
 		RunE: a.conn.Run(func(ctx context.Context, client *apiclient.Client, _ []string) error {
-			ready := true
+			var unhealthy error
 			err := a.Show(ctx, v, func() (command.Snapshot, error) {
 				cluster, raw, err := client.Cluster(ctx)
 				if err != nil {
 					return command.Snapshot{}, command.Explain(err, "cluster")
 				}
-				ready = !slices.ContainsFunc(cluster.Brokers, func(b topology.BrokerStatus) bool { return !b.Ready && !b.Leaving })
+				unhealthy = checkHealth(cluster)
 				return command.Snapshot{JSON: raw, State: stableState(cluster), Print: func() error { return a.describeCluster(cluster) }}, nil
 			})
-			if err == nil && !ready && !v.Watch {
-				return errNotReady
+			if err == nil && !v.Watch {
+				return unhealthy
 			}
 			return err
 		}),
 	}
 	v.Register(c, time.Second)
 	return c
+}
+
+func checkHealth(cluster core.ClusterInfo) error {
+	switch {
+	case slices.ContainsFunc(cluster.Brokers, func(b topology.BrokerStatus) bool { return !b.Ready && !b.Leaving }):
+		return errNotReady
+	case slices.ContainsFunc(cluster.Ranges, func(r topology.RangeStatus) bool { return r.State == topology.RangeWaiting }):
+		return errNoQuorum
+	}
+	return nil
+}
+
+// describePowerLoss says what the latest power loss may have cost, for a week.
+func describePowerLoss(out io.Writer, ranges []topology.RangeStatus) {
+	latest := slices.MaxFunc(ranges, func(a, b topology.RangeStatus) int { return a.PowerLoss.Compare(b.PowerLoss) }).PowerLoss
+	if time.Since(latest) < 7*24*time.Hour {
+		fmt.Fprintf(out, "\nResumed after a power loss at %s. Records and committed offsets of the last flush-interval\n"+
+			"before it may be lost. The affected partitions skipped %d offsets, so none is reused.\n", latest.Format(time.RFC3339), topology.PowerLossMargin)
+	}
 }
 
 // stableState clears the fields that change constantly, so that --watch ignores them. It modifies
@@ -260,6 +283,7 @@ func (a commands) describeCluster(cluster core.ClusterInfo) error {
 		if err := t.Write(out); err != nil {
 			return err
 		}
+		describePowerLoss(out, cluster.Ranges)
 	}
 	if err := out.Flush(); err != nil || len(cluster.Ranges) == 0 || !a.Terminal(a.Out) {
 		return err

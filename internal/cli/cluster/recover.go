@@ -30,7 +30,8 @@ surviving replicas. Records stored only on the lost disks are lost.
 
 Without --lost it changes nothing: it shows the unavailable replicas, the expected
 data loss and the command to confirm. A disk declared lost can never rejoin;
-restart its broker with an empty data directory.`,
+keep it, and give its broker a new data directory. After a power loss, start all
+brokers instead: they resume by themselves.`,
 		Example: `  broker cluster recover
   broker cluster recover --lost 1=5f0c6e5e-0f0b-4f39-9d0e-6f9d2f6a1c11 --lost 2=0b7f3a52-77a1-4b8e-8f37-52a3c6de90aa`,
 		Args: cobra.NoArgs,
@@ -74,8 +75,12 @@ restart its broker with an empty data directory.`,
 			if asJSON {
 				return a.PrintJSON(done)
 			}
+			if len(done.Gone) > 0 {
+				return fmt.Errorf("%d ranges have no surviving replica and stay unavailable, and %d are recovering; "+
+					"keep every data directory, because it may hold the only copy", len(done.Gone), len(done.Ranges))
+			}
 			_, err = fmt.Fprintf(a.Out, "Recovering %d ranges on the surviving replicas; check progress with 'broker cluster status'.\n"+
-				"Restart the affected brokers with empty data directories, then run 'broker cluster verify'.\n", len(done.Ranges))
+				"Start the affected brokers with new data directories and keep the old ones, then run 'broker cluster verify'.\n", len(done.Ranges))
 			return err
 		},
 	}
@@ -105,7 +110,7 @@ func (a commands) proposeRecovery(away []topology.Replica, losses []upkeep.Loss)
 	if len(losses) == 0 {
 		text := "Every range has a majority of its replicas: there is nothing to recover."
 		if len(away) > 0 {
-			text += "\nRestart a broker that lost its disk with an empty data directory; it is repaired from the other replicas."
+			text += "\nStart the missing brokers with their data. One whose disk is gone is repaired from the other replicas."
 		}
 		_, err := fmt.Fprintln(a.Out, text)
 		return err

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
 	"time"
 
 	"github.com/skeinmq/skein/internal/base/wait"
@@ -17,9 +16,6 @@ import (
 type Transactions struct {
 	Consumed
 	FlushAlways bool // every write is flushed before it is acknowledged
-
-	syncMu   sync.Mutex
-	syncedAt time.Time // when the last successful Sync began to flush
 }
 
 // Begin is like Led.Begin, for the given generation only.
@@ -30,7 +26,7 @@ func (s *Transactions) Begin(log topology.LogID, at token.Token, gen topology.Ve
 // Horizon returns the offset below which compaction has left no transactional batch (C3).
 func (s *Transactions) Horizon(log topology.LogID) topology.Offset { return s.Compaction(log).Horizon }
 
-// Sync flushes the whole store, so the calls that wait for one flush share the next.
+// Sync makes a log durable up to end.
 func (s *Transactions) Sync(ctx context.Context, log topology.LogID, end topology.Offset) error {
 	if s.FlushAlways {
 		return nil
@@ -41,18 +37,7 @@ func (s *Transactions) Sync(ctx context.Context, log topology.LogID, end topolog
 			return fmt.Errorf("%w: offset %d of %s is not stored here yet", topology.ErrUnavailable, end-1, log)
 		}
 	}
-	storedAt := time.Now()
-	s.syncMu.Lock()
-	defer s.syncMu.Unlock()
-	if s.syncedAt.After(storedAt) {
-		return nil
-	}
-	began := time.Now()
-	if err := s.Store.Checkpoint(); err != nil {
-		return err
-	}
-	s.syncedAt = began
-	return nil
+	return s.Store.Flush(log, end)
 }
 
 // ReadCommitted returns contiguous batches from any replica, or else the end of a lost range.

@@ -22,6 +22,8 @@ type BrokerStatus struct {
 	Ports    map[string]int `json:"ports,omitempty"`
 	Ranges   []RangeStatus  `json:"ranges,omitempty"` // of the ring, as this broker knows them
 
+	// FormerDisks lists the ids that Disk had before power losses (O21).
+	FormerDisks []uuid.UUID `json:"formerDisks,omitempty"`
 	// StopRequested is set from the stop signal on. A broker that postpones its shutdown stays ready.
 	StopRequested bool `json:"stopRequested,omitempty"`
 	// Usage is nil for a broker that is unreachable or too old to report it.
@@ -57,6 +59,9 @@ type RangeStatus struct {
 	State      string          `json:"state"`
 	Waits      string          `json:"waits,omitempty"` // for whom or what, in words
 	Replicas   []ReplicaStatus `json:"replicas"`        // as the leader sees them; empty where that is not known
+
+	// PowerLoss is when the range last resumed after a power loss that may have lost records (O21).
+	PowerLoss time.Time `json:"powerLoss,omitzero"`
 }
 
 // ReplicaStatus is how a replica of a generation stands.

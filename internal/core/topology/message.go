@@ -11,6 +11,9 @@ type Propose struct {
 	Size       int          `json:"size"`                 // N and its epoch as the proposer sees them (R4)
 	Epoch      int64        `json:"epoch"`
 
+	// Forced is set if all remaining replicas must promise. Only then do heirs take part (O17, O21).
+	Forced bool `json:"forced,omitempty"`
+
 	// Missing holds the hashes of the pages that the promise must carry in full.
 	Missing []byte `json:"missing,omitempty"`
 }
@@ -133,6 +136,9 @@ type Digest struct {
 
 	// Superseded are the disks that may never vote or acknowledge again, by ordinal (O12, O17).
 	Superseded []Replica `json:"superseded,omitempty"`
+
+	// Former lists the ids that the sender's disk had before power losses (O21).
+	Former []uuid.UUID `json:"former,omitempty"`
 
 	// Pinned are those ordinals beyond N that must not go yet: an open generation names them, or a decision that was accepted
 	// or is being made and may be decided yet (O10).

@@ -73,6 +73,8 @@ type Broker struct {
 	Dir     string                // data directory
 	Flush   string                // flush policy: "always", "interval"
 
+	FormerDisks []uuid.UUID // ids that Disk had before power losses (O21)
+
 	Settings map[string]string              // those that all brokers must share
 	Kafka    func() topology.KafkaAddresses // advertised; optional
 

@@ -33,7 +33,7 @@ func (a *Admin) Status() topology.BrokerStatus {
 	b, reasons := &a.cfg.Broker, a.reasons()
 	s := topology.BrokerStatus{
 		Ordinal: a.cfg.Members.Self(), Ready: len(reasons) == 0, Reasons: reasons,
-		Version: b.Version, Disk: &b.Disk, Run: &b.Run, Started: utc(b.Started), Ports: b.Ports(),
+		Version: b.Version, Disk: &b.Disk, FormerDisks: b.FormerDisks, Run: &b.Run, Started: utc(b.Started), Ports: b.Ports(),
 	}
 	s.Zone = a.cfg.Zones().Of(s.Ordinal)
 	s.StopRequested = a.cfg.StopRequested != nil && a.cfg.StopRequested()

@@ -116,7 +116,8 @@ func (v *view) merge(ctx context.Context, e *entry) error {
 
 // commit stores d and the applied offset in one transaction, and then makes d visible.
 func (v *view) commit(p *partition, d delta, applied topology.Offset) error {
-	err := v.cfg.KV.Update(false, func(put func(key, value []byte), del func(key []byte)) {
+	imported := d.live != nil && d.live.Import.State != "" // its state decides on the margin after a power loss (O21)
+	err := v.cfg.KV.Update(imported, func(put func(key, value []byte), del func(key []byte)) {
 		if d.removed != nil {
 			del(liveKey(d.removed.Name))
 		}

@@ -339,7 +339,7 @@ func (c *comparison) closedByForce(ctx context.Context, s *subject) (bool, error
 	if c.forced == nil {
 		c.forced = map[token.Token]bool{}
 	}
-	c.forced[g.Start] = slices.ContainsFunc(history, func(g topology.Generation) bool { return g.Reason == "recover" })
+	c.forced[g.Start] = slices.ContainsFunc(history, func(g topology.Generation) bool { return g.Reason == "recover" || g.Reason == topology.ReasonPowerLoss })
 	return c.forced[g.Start], nil
 }
 

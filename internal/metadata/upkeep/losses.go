@@ -28,7 +28,7 @@ func Losses(v View, lost []topology.Replica) (away []topology.Replica, losses []
 	known := map[topology.Replica]bool{}
 	for i := range open {
 		for _, r := range open[i].Replicas {
-			if !known[r] && !v.serves(r) {
+			if !known[r] && !v.holds(r) {
 				away = append(away, r)
 			}
 			known[r] = true
@@ -39,7 +39,7 @@ func Losses(v View, lost []topology.Replica) (away []topology.Replica, losses []
 		switch {
 		case !known[r]:
 			return away, nil, fmt.Errorf("%w disk: no range uses disk %s of broker %d", topology.ErrInvalid, r.Disk, r.Ordinal)
-		case v.serves(r):
+		case v.holds(r):
 			return away, nil, fmt.Errorf("%w disk: broker %d is running with disk %s", topology.ErrInvalid, r.Ordinal, r.Disk)
 		}
 	}
@@ -60,20 +60,29 @@ func Losses(v View, lost []topology.Replica) (away []topology.Replica, losses []
 	return away, losses, nil
 }
 
+// holds reports whether the broker of r responds and has that disk, perhaps under the new id that it
+// took after a power loss (O21).
+func (v *View) holds(r topology.Replica) bool {
+	return v.serves(r) || slices.Contains(v.Surveys[r.Ordinal].FormerDisks, r.Disk)
+}
+
 func (v *View) loss(all holders, g *topology.Generation, lost []topology.Replica) (Loss, bool) {
 	l := Loss{Range: rangeName(g.Range), Left: []topology.Ordinal{}, Absent: []topology.Ordinal{}}
-	gone := 0
+	gone, rebooted := 0, 0
 	for _, r := range g.Replicas {
 		switch {
 		case slices.Contains(lost, r):
 			gone++
-		case v.serves(r):
+		case v.holds(r):
 			l.Left = append(l.Left, r.Ordinal)
+			if !v.serves(r) {
+				rebooted++
+			}
 		default:
 			l.Absent = append(l.Absent, r.Ordinal)
 		}
 	}
-	if gone < topology.Majority(len(g.Replicas)) {
+	if gone == 0 || gone+rebooted < topology.Majority(len(g.Replicas)) {
 		return l, false
 	}
 	logs, _ := all.within(g.Range)

@@ -32,7 +32,7 @@ const (
 // checkRing tells what is wrong with brokers, ring and generations.
 func checkRing(v *View) []Finding {
 	if v.Waits != "" {
-		return []Finding{{Kind: kindCluster, Where: "cluster", What: "not bootstrapped; waiting for " + v.Waits, Do: "Start all brokers with the same list and empty data directories."}}
+		return []Finding{{Kind: kindCluster, Where: "cluster", What: "not bootstrapped; waiting for " + v.Waits, Do: "Start all brokers with the same list."}}
 	}
 	list := append(checkBrokers(v), checkSettings(v)...)
 	open := v.open()
@@ -154,6 +154,11 @@ func (v *View) checkGeneration(g *topology.Generation) (list []Finding) {
 	}
 	if len(replaced) >= topology.Majority(len(g.Replicas)) { // nothing of what else is wrong passes before that is seen to
 		list = nil
+		if !slices.ContainsFunc(g.Replicas, func(r topology.Replica) bool { return slices.Contains(replaced, r.Ordinal) && !v.holds(r) }) {
+			add(kindGeneration, "Start all brokers and keep their data; the range then resumes by itself. If a disk is lost, see 'broker cluster recover'.",
+				"%s lost power; rejecting writes", brokers(replaced))
+			return list
+		}
 		add(kindGeneration, "Run 'broker cluster recover' to see what was lost and how to resume.",
 			"the disks of %s were replaced; quorum lost, rejecting writes", brokers(replaced))
 		return list

@@ -27,6 +27,11 @@ func (s *Service) checkpoint(ctx context.Context, l *ledLog) error {
 	c := l.index.Checkpoint()
 	l.mu.Unlock()
 
+	if c.End > l.begin { // with flush=interval, the checkpoint could otherwise outlast its records
+		if err := s.cfg.Store.Sync(ctx, l.id, c.End); err != nil {
+			return err
+		}
+	}
 	end, err := s.store(ctx, l, c)
 	if err != nil {
 		return err
