@@ -168,16 +168,26 @@ func (k block) verify(o Object, bytes []byte, visit func(recordbatch.Header, []b
 // ReadObject downloads o and visits its batches in order, each after it is verified. It returns the
 // first error of visit, or one that matches ErrDamaged.
 func ReadObject(ctx context.Context, store objectstore.Store, log topology.LogID, o Object, visit func(h recordbatch.Header, batch []byte) error) error {
+	_, err := readBlocks(ctx, store, log, o, o.First, visit)
+	return err
+}
+
+// readBlocks is ReadObject without the blocks that end by from. It also returns the offset from which
+// o may be intact after the error, which is o.Next if nothing is left.
+func readBlocks(ctx context.Context, store objectstore.Store, log topology.LogID, o Object, from topology.Offset, visit func(recordbatch.Header, []byte) error) (topology.Offset, error) {
 	bytes, err := store.Get(ctx, o.Key(log), 0, o.Size)
 	if err != nil {
-		return err
+		return o.Next, err
 	}
+	next := o.Next
 	blocks, err := parseIndex(o, bytes)
 	for i := 0; err == nil && i < len(blocks); i++ {
-		err = blocks[i].verify(o, bytes[blocks[i].pos:][:blocks[i].size], visit)
+		if k := blocks[i]; k.next > from {
+			next, err = k.next, k.verify(o, bytes[k.pos:][:k.size], visit)
+		}
 	}
 	if errors.Is(err, ErrDamaged) {
-		return fmt.Errorf("%s: %w", o.Key(log), err)
+		err = fmt.Errorf("%s: %w", o.Key(log), err)
 	}
-	return err
+	return next, err
 }
