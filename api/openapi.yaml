@@ -2036,6 +2036,7 @@ paths:
         - { name: topicId, in: query, required: true, description: The topic's id in this cluster., schema: { type: string, format: uuid } }
         - { name: from, in: query, description: The first offset of the range., schema: { type: integer, format: int64, minimum: 0, default: 0 } }
         - { name: to, in: query, description: The offset after the range., schema: { type: integer, format: int64, minimum: 0, default: 0 } }
+        - { name: lost, in: query, description: How many offsets at the end of the range are lost in the backup. They become a margin. Needs feature level 5., schema: { type: integer, format: int64, minimum: 0, default: 0 } }
         - { name: start, in: query, description: The partition's first readable offset., schema: { type: integer, format: int64, minimum: 0, default: 0 } }
       requestBody:
         description: Stored record batches in ascending order, of at most `memory-budget` bytes.

@@ -66,7 +66,7 @@ func TestBackupsListAndVerify(t *testing.T) {
 		t.Fatal(err)
 	}
 	for args, want := range map[string]string{
-		"verify " + from:                      "orders/1: packs/c1/1772355480000-0-0: backup is damaged",
+		"verify " + from:                      "orders/1: offsets 0 to 0: packs/c1/1772355480000-0-0: backup is damaged",
 		"verify --at=150s " + from:            "1 of 2 partitions cannot be restored",
 		"verify --at=1h " + from:              "the oldest is from 2026-03-01T08:57:00.000Z",
 		"verify --at=soon " + from:            "--at",
@@ -103,6 +103,12 @@ func TestVerifyDoesNotPassOnTheEmptyReplacement(t *testing.T) {
 	t.Parallel()
 	dir := storeCuts(t)
 	addCut(t, dir, func(c *cut.Cut) { *c = cut.Cut{Cluster: "c2", Time: now} })
+	if r := run(t, nil, "", "backups", "list", "--last=1", "--from=file://"+dir); r.code != 0 || !strings.Contains(r.err, `"c1" from`) {
+		t.Errorf("the list hides a cluster: %+v", r)
+	}
+	if got := mustRun(t, nil, "", "backups", "list", "--cluster=c1", "--from=file://"+dir); strings.Count(got, " c1\n") != 3 || strings.Contains(got, "c2") {
+		t.Errorf("the cuts of c1:\n%s", got)
+	}
 	for _, c := range []struct {
 		cluster string
 		code    int

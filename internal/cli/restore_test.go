@@ -1,14 +1,18 @@
 package cli
 
 import (
+	"encoding/json"
 	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
 
+	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/archive/backup/cut"
+	"github.com/skeinmq/skein/internal/archive/restore"
 	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/manifest"
 )
 
 func TestRestore(t *testing.T) {
@@ -34,6 +38,44 @@ func TestRestore(t *testing.T) {
 		if r := run(t, b, "", append([]string{"restore", from}, strings.Fields(args)...)...); r.code == 0 || !strings.Contains(r.err, want) {
 			t.Errorf("%s: %+v, want %q", args, r, want)
 		}
+	}
+}
+
+func TestRestoreOfADamagedTopicGivesAdviceThatWorks(t *testing.T) {
+	t.Parallel()
+	b, dir := startBroker(t), storeCuts(t)
+	addCut(t, dir, func(c *cut.Cut) {
+		c.Logs[0].End, c.Logs[0].Extents = 5, append(c.Logs[0].Extents, cut.Extent{Pack: "1-0-0", Size: 100, Next: 5})
+		c.Document.Topics = append(c.Document.Topics, manifest.Topic{Name: "intact", ID: uuid.NewString(), Partitions: 1})
+	})
+	args := []string{"restore", "--from=file://" + dir, "--at=0s", "--keep-records", "--json"}
+	type report struct {
+		Topics []restore.Result
+		DryRun bool
+		Error  string
+	}
+	parse := func(text string) (r report) {
+		if err := json.Unmarshal([]byte(text), &r); err != nil {
+			t.Fatalf("%v in %s", err, text)
+		}
+		return r
+	}
+	if got := parse(mustRun(t, b, "", append(args, "--dry-run")...)); !got.DryRun || got.Topics[0].Action != restore.Create || got.Topics[0].Restored {
+		t.Errorf("dry run: %+v", got)
+	}
+	failed := run(t, b, "", args...)
+	if got := parse(failed.out); failed.code != 1 || !strings.Contains(failed.err, "orders/1: offsets 1 to 4: get packs/c1/1-0-0: object not found") ||
+		got.Topics[0].Restored || !got.Topics[1].Restored || got.Error == "" {
+		t.Fatalf("got %+v", failed)
+	}
+	advice := regexp.MustCompile(`change --at to (\S+) and repeat the command with (\S+),`).FindStringSubmatch(failed.err)
+	args[2] = "--at=" + advice[1]
+	salvaged := run(t, b, "", append(args, advice[2])...)
+	if salvaged.code != 0 || !strings.Contains(salvaged.err, "consumers skip them:\n  orders/1: offsets 1 to 4") {
+		t.Fatalf("got %+v", salvaged)
+	}
+	if got := parse(salvaged.out).Topics[0]; !got.Restored || got.Records != 1 || len(got.Lost) != 1 || got.Lost[0].To != 5 || len(b.Stored("orders", 1)) != 1 {
+		t.Errorf("got %+v", got)
 	}
 }
 

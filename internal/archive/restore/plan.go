@@ -36,6 +36,8 @@ type Request struct {
 	SkipExisting                          bool // leave out topics whose names are taken, instead of failing
 	SkipTiering                           bool // restore tiered topics as ordinary ones, for a target without a store
 	KeepRecords                           bool // restore topics without retention limits
+	Salvage                               bool // skip the holes of a damaged topic, instead of leaving it closed
+	Pin                                   bool // keep the cut from expiring until Plan.Release
 
 	Scan *Scan // if set, it counts the records that the plan reads
 }
@@ -44,7 +46,8 @@ type Request struct {
 type Target struct {
 	Cluster string
 	Topics  []topology.Topic
-	NoStore bool // it cannot have tiered topics
+	NoStore bool                  // it cannot have tiered topics
+	Level   topology.FeatureLevel // 0 if unknown
 	// Schemas includes soft-deleted versions. SchemasErr matters only to a restore of schemas.
 	Schemas    []core.SchemaVersion
 	SchemasErr error
@@ -59,6 +62,9 @@ func Inspect(ctx context.Context, client *apiclient.Client) (Target, error) {
 	target := Target{Cluster: client.ClusterID()}
 	for _, t := range topics {
 		target.Topics = append(target.Topics, t.Topic)
+	}
+	if cluster, _, err := client.Cluster(ctx); err == nil { // otherwise only the brokers check the level
+		target.Level = cluster.FeatureLevels.Active
 	}
 	// Any other error of this dry run, such as a lack of permission, says nothing about the store.
 	err = client.ValidateNewTopic(ctx, apiclient.NewTopic{Name: uuid.NewString(), Partitions: 1, Config: map[string]any{"remoteStorage": true}})
@@ -113,10 +119,19 @@ type Plan struct {
 	Shared manifest.Document
 	// Partial means that only some topics were requested, for a cluster that may be serving clients.
 	Partial bool
+	Salvage bool
 	Margin  topology.Offset
 	Notes   []string
 
-	scan *Scan
+	scan    *Scan
+	release func() // nil without a pin
+}
+
+// Release lets the cut expire again.
+func (p *Plan) Release() {
+	if p.release != nil {
+		p.release()
+	}
 }
 
 // end returns the high watermark of a restored log.
@@ -124,7 +139,12 @@ func (p *Plan) end(l cut.Log) topology.Offset { return l.End + p.Margin }
 
 // NewPlan selects a cut and compares it with the target. It fails if a topic's name is taken (A15),
 // or the id of a schema that it needs.
-func NewPlan(ctx context.Context, store objectstore.Store, req Request, target Target) (*Plan, error) {
+func NewPlan(ctx context.Context, store objectstore.Store, req Request, target Target) (_ *Plan, err error) {
+	if req.Salvage && target.Level != 0 {
+		if err := topology.RequireLevel(target.Level, topology.Level5, "--salvage"); err != nil {
+			return nil, err
+		}
+	}
 	existing := map[string]topology.Topic{}
 	for _, t := range target.Topics {
 		existing[t.Name] = t
@@ -135,12 +155,12 @@ func NewPlan(ctx context.Context, store objectstore.Store, req Request, target T
 	}
 	info, c, err := req.interrupted(ctx, store, cuts, existing)
 	if c == nil && err == nil {
-		info, c, err = req.selectCut(ctx, store, cuts, target.Cluster)
+		info, c, err = req.selectCut(ctx, store, cuts, target)
 	}
 	if err != nil {
 		return nil, err
 	}
-	p := &Plan{Cut: info, Shared: c.Document, Partial: req.Topics != nil, Margin: req.Margin, scan: cmp.Or(req.Scan, new(Scan))}
+	p := &Plan{Cut: info, Shared: c.Document, Partial: req.Topics != nil, Salvage: req.Salvage, Margin: req.Margin, scan: cmp.Or(req.Scan, new(Scan))}
 	p.Shared.Topics, p.Shared.Groups, p.Shared.Schemas = nil, nil, core.SchemaSet{}
 	if p.Partial || req.SkipAccounts {
 		p.Shared.Accounts = manifest.Accounts{}
@@ -152,6 +172,17 @@ func NewPlan(ctx context.Context, store objectstore.Store, req Request, target T
 		if target.NoStore && t.Action == Create && t.Config.Tiered() {
 			return nil, fmt.Errorf("topic %s is tiered, and this cluster has no archive-url\n%s", t.Name, skipTieringHint)
 		}
+	}
+	if req.Pin {
+		if p.release, err = cut.Pin(ctx, store, info); err != nil {
+			p.Notes = append(p.Notes, fmt.Sprintf("Warning: the restore fails if the cut expires meanwhile, and cannot prevent that: %v. "+
+				"If the cut is old and its cluster is running, raise backup-retention there first.", err))
+		}
+		defer func() {
+			if err != nil {
+				p.Release()
+			}
+		}()
 	}
 	if !req.SkipSchemas {
 		if err := p.addSchemas(ctx, store, c.Document.Schemas, target); err != nil {
@@ -171,99 +202,7 @@ func NewPlan(ctx context.Context, store objectstore.Store, req Request, target T
 	}) {
 		p.Notes = append(p.Notes, "Some newer cuts are inconsistent, and cannot be restored; see 'broker backups list'.")
 	}
-	if expiresSoon(cuts, info) {
-		p.Notes = append(p.Notes, "This is one of the oldest cuts. If its cluster is running, raise backup-retention there first: the restore fails if the cut expires.")
-	}
 	return p, nil
-}
-
-// expiresSoon reports whether a cut is in the oldest tenth of its cluster's history. The store does
-// not record the retention, and a history of under an hour has probably not reached it.
-func expiresSoon(cuts []cut.Info, info cut.Info) bool {
-	own, err := cut.OfCluster(cuts, info.Cluster)
-	if err != nil || len(own) == 0 {
-		return false
-	}
-	history := own[len(own)-1].Time.Sub(own[0].Time)
-	return history >= time.Hour && info.Time.Sub(own[0].Time) < history/10
-}
-
-// wanted returns the requested topics of a cut.
-func (r Request) wanted(c *cut.Cut) []manifest.Topic {
-	return slices.DeleteFunc(slices.Clone(c.Document.Topics), func(t manifest.Topic) bool {
-		return r.Topics != nil && !slices.Contains(r.Topics, t.Name)
-	})
-}
-
-// interrupted returns the cut from which a requested topic is partly restored, or nil. The newest cut
-// changes with every interval, and a repeated command must not mix two (A15).
-func (r Request) interrupted(ctx context.Context, store objectstore.Store, cuts []cut.Info, existing map[string]topology.Topic) (cut.Info, *cut.Cut, error) {
-	unfinished := map[string]bool{}
-	for _, t := range existing {
-		if t.Import.State == topology.ImportRestoring && r.At.IsZero() {
-			unfinished[t.Import.Source] = true
-		}
-	}
-	for _, info := range slices.Backward(cuts) {
-		if !unfinished[info.Key] || r.Cluster != "" && r.Cluster != info.Cluster {
-			continue
-		}
-		c, err := cut.Load(ctx, store, info.Key)
-		if err != nil {
-			return info, nil, err
-		}
-		if wanted := r.wanted(c); len(wanted) >= len(r.Topics) && slices.ContainsFunc(wanted, func(t manifest.Topic) bool {
-			have := existing[cmp.Or(r.As, t.Name)].Import
-			return have.Closed() && have.Source == info.Key && have.SourceID == t.ID
-		}) {
-			return info, c, nil
-		}
-	}
-	return cut.Info{}, nil, nil
-}
-
-// selectCut decides between the clusters of a store. A replacement cluster often backs up to the same
-// URL, so the newest cut of all may be that of the empty target. The target's own cuts are therefore
-// only used for single topics, or if there are no others.
-func (r Request) selectCut(ctx context.Context, store objectstore.Store, cuts []cut.Info, target string) (cut.Info, *cut.Cut, error) {
-	if r.Cluster == "" {
-		others := slices.DeleteFunc(slices.Clone(cuts), func(i cut.Info) bool { return i.Cluster == target })
-		if own, err := cut.OfCluster(cuts, target); err == nil && len(others) > 0 && r.Topics != nil {
-			if info, c, err := r.newest(ctx, store, own); !errors.Is(err, topology.ErrNotFound) {
-				return info, c, err
-			}
-		}
-		if only, _ := cut.OfCluster(others, ""); len(only) > 0 {
-			cuts = only
-		}
-	}
-	cuts, err := cut.OfCluster(cuts, r.Cluster)
-	if err != nil {
-		return cut.Info{}, nil, err
-	}
-	return r.newest(ctx, store, cuts)
-}
-
-// newest returns the newest consistent cut up to r.At that has all requested topics. For a deleted
-// topic, that is the last one before the deletion.
-func (r Request) newest(ctx context.Context, store objectstore.Store, cuts []cut.Info) (cut.Info, *cut.Cut, error) {
-	first, err := cut.Select(cuts, r.At)
-	if err != nil {
-		return first, nil, err
-	}
-	for _, info := range slices.Backward(cuts) {
-		if !info.Consistent || info.Time.After(first.Time) {
-			continue
-		}
-		c, err := cut.Load(ctx, store, info.Key)
-		if info != first && errors.Is(err, objectstore.ErrNotFound) {
-			break // it has expired since the listing
-		}
-		if err != nil || len(r.wanted(c)) >= len(r.Topics) {
-			return info, c, err
-		}
-	}
-	return first, nil, fmt.Errorf("%w: no consistent cut up to %s has topic %s", topology.ErrNotFound, cut.FormatTime(first.Time), strings.Join(r.Topics, " and "))
 }
 
 func (p *Plan) addTopics(req Request, c *cut.Cut, existing map[string]topology.Topic) error {

@@ -12,8 +12,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/google/uuid"
-	"github.com/skeinmq/skein/internal/archive"
 	"github.com/skeinmq/skein/internal/archive/backup/cut"
 	"github.com/skeinmq/skein/internal/archive/objectstore"
 	"github.com/skeinmq/skein/internal/archive/restore/receiver"
@@ -44,25 +42,28 @@ type Run struct {
 	// Warn receives what the operator should know, from several goroutines.
 	Warn func(text string)
 
-	topics                  []*restoring // those that are not open yet
-	offsets, records, bytes atomic.Int64
+	topics         []*restoring // those that this run has yet to open, until it finds them damaged
+	byName         map[string]*restoring
+	offsets, bytes atomic.Int64
 }
 
 type restoring struct {
 	*Topic
-	id      uuid.UUID          // in the target
-	margins []topology.Margins // by partition, each set by its copy
+	created    topology.Topic     // in the target
+	margins    []topology.Margins // by partition, each set by its copy
+	partitions []*partition
+	open       bool
 }
 
 // Progress counts what has reached the cluster.
 type Progress struct {
 	Offsets, TotalOffsets int64 // including those of earlier runs
-	Records, Bytes        int64 // sent by this run
+	Bytes                 int64 // sent by this run
 }
 
 // Progress may be called while Do runs.
 func (r *Run) Progress() Progress {
-	p := Progress{Offsets: r.offsets.Load(), Records: r.records.Load(), Bytes: r.bytes.Load()}
+	p := Progress{Offsets: r.offsets.Load(), Bytes: r.bytes.Load()}
 	for i := range r.Plan.Topics {
 		if t := &r.Plan.Topics[i]; t.pending() {
 			p.TotalOffsets += t.Offsets()
@@ -78,27 +79,23 @@ func (r *Run) Progress() Progress {
 //  3. The records of all partitions.
 //  4. The groups, whose offsets may not exceed the ends of their partitions.
 //  5. Each topic is opened.
+//
+// A topic with a hole stays closed unless the plan salvages it, and the others go on. The error then
+// matches ErrIncomplete, and Results has the holes.
 func (r *Run) Do(ctx context.Context) error {
 	for _, step := range []func(context.Context) error{r.applyShared, r.createTopics, r.copyRecords, r.applyGroups, r.openTopics} {
 		if err := step(ctx); err != nil {
-			return r.explainMissing(ctx, err)
+			return err
 		}
+	}
+	if len(r.topics) < len(r.byName) {
+		return fmt.Errorf("%w, so %d of %d topics are unfinished and reject writes", ErrIncomplete, len(r.byName)-len(r.topics), len(r.Plan.Topics))
 	}
 	return nil
 }
 
-// ErrExpired means that the cut was deleted during the restore, which therefore cannot be resumed.
-var ErrExpired = errors.New("the cut has expired (backup-retention) or was deleted during the restore")
-
-// explainMissing tells an expired cut from a damaged one. A cut is deleted before its objects (A14).
-func (r *Run) explainMissing(ctx context.Context, err error) error {
-	if errors.Is(err, objectstore.ErrNotFound) || errors.Is(err, archive.ErrMissing) {
-		if _, gone := r.Store.Get(ctx, r.Plan.Cut.Key, 0, 1); errors.Is(gone, objectstore.ErrNotFound) {
-			return fmt.Errorf("%w: %w", ErrExpired, err)
-		}
-	}
-	return err
-}
+// ErrIncomplete means that a restore has finished all but the damaged topics.
+var ErrIncomplete = errors.New("the backup is damaged")
 
 // errDiverged means that a partition is not where the last request left it, because of another run
 // or a loss of acknowledged writes.
@@ -111,8 +108,7 @@ func (e storeError) Unwrap() error { return e.error }
 
 func transient(err error) bool {
 	if _, ok := errors.AsType[storeError](err); ok {
-		return !slices.ContainsFunc([]error{objectstore.ErrNotFound, cut.ErrDamaged, archive.ErrDamaged, archive.ErrMissing},
-			func(final error) bool { return errors.Is(err, final) })
+		return !errors.Is(err, cut.ErrExpired)
 	}
 	return errors.Is(err, errDiverged) || apiclient.OutcomeOf(err) != apiclient.Rejected
 }
@@ -183,9 +179,11 @@ func (r *Run) applyShared(ctx context.Context) (err error) {
 }
 
 func (r *Run) createTopics(ctx context.Context) error {
+	r.byName = map[string]*restoring{}
 	for i := range r.Plan.Topics {
 		if t := &r.Plan.Topics[i]; t.pending() {
-			r.topics = append(r.topics, &restoring{Topic: t, margins: make([]topology.Margins, len(t.Logs))})
+			r.byName[t.Name] = &restoring{Topic: t, margins: make([]topology.Margins, len(t.Logs))}
+			r.topics = append(r.topics, r.byName[t.Name])
 		}
 	}
 	return each(ctx, slices.Collect(slices.Chunk(r.topics, requestItems)), func(ctx context.Context, topics []*restoring) error {
@@ -195,7 +193,7 @@ func (r *Run) createTopics(ctx context.Context) error {
 		}
 		applied, err := r.apply(ctx, doc)
 		for i, created := range applied.Topics[:min(len(topics), len(applied.Topics))] {
-			topics[i].id = created.ID
+			topics[i].created = created
 		}
 		if lacksStore(err) { // the plan could not find out
 			return fmt.Errorf("%w\n%s", err, skipTieringHint)
@@ -208,13 +206,23 @@ func (r *Run) copyRecords(ctx context.Context) error {
 	var partitions []*partition
 	for _, t := range r.topics {
 		for _, l := range t.Logs {
-			partitions = append(partitions, &partition{run: r, topic: t, log: l, span: receiver.Span{Topic: t.Name, TopicID: t.id, Partition: l.Partition, Start: l.Start}})
+			p := &partition{run: r, topic: t, log: l, span: receiver.Span{Topic: t.Name, TopicID: t.created.ID, Partition: l.Partition, Start: l.Start}}
+			if t.created.Import.Closed() { // its only margins are holes
+				for _, run := range t.created.MarginsOf(l.Partition) {
+					p.holes = append(p.holes, cut.Hole{From: run[0], To: run[1], Cause: errSkippedEarlier})
+				}
+			}
+			t.partitions = append(t.partitions, p)
 		}
+		partitions = append(partitions, t.partitions...)
 	}
-	return each(ctx, partitions, func(ctx context.Context, p *partition) error {
+	err := each(ctx, partitions, func(ctx context.Context, p *partition) error {
 		err := r.retry(ctx, func() (bool, error) {
 			before := p.reached
 			err := p.copy(ctx)
+			if p.stopped {
+				return false, nil
+			}
 			return p.reached > before, err
 		})
 		if apiclient.StatusOf(err) == http.StatusConflict && r.isOpen(ctx, p.topic) {
@@ -224,12 +232,18 @@ func (r *Run) copyRecords(ctx context.Context) error {
 		}
 		return nil
 	})
+	r.topics = slices.DeleteFunc(r.topics, func(t *restoring) bool {
+		return slices.ContainsFunc(t.partitions, func(p *partition) bool { return p.stopped })
+	})
+	return err
 }
+
+var errSkippedEarlier = errors.New("skipped by an earlier run")
 
 // isOpen reports whether a concurrent run, or the last request of an interrupted one, has finished t.
 func (r *Run) isOpen(ctx context.Context, t *restoring) bool {
 	applied, err := r.apply(ctx, manifest.Document{Topics: []manifest.Topic{t.Topic.Topic}})
-	return err == nil && len(applied.Topics) == 1 && applied.Topics[0].ID == t.id && !applied.Topics[0].Import.Closed()
+	return err == nil && len(applied.Topics) == 1 && applied.Topics[0].ID == t.created.ID && !applied.Topics[0].Import.Closed()
 }
 
 // groupDocuments splits the groups into requests. Each names the topics of its offsets.
@@ -252,6 +266,9 @@ func (r *Run) groupDocuments() (docs []manifest.Document) {
 		}
 		byTopic := map[string][]manifest.Offset{}
 		for _, o := range g.Offsets {
+			if topics[o.Topic] == nil { // it is damaged
+				continue
+			}
 			if g.Kafka { // Kafka's tools subtract the offset from the end, and know nothing of margins
 				o.Offset = topics[o.Topic].margins[o.Partition].Skip(o.Offset)
 			}
@@ -283,7 +300,14 @@ func (r *Run) applyGroups(ctx context.Context) error {
 		return err
 	}
 	slices.Sort(active)
-	problem := "these groups have members, so their offsets are not restored: " + strings.Join(slices.Compact(active), ", ")
+	active = slices.Compact(active)
+	// The consumers of the topics that an earlier run has opened need not stop for the other topics.
+	if slices.ContainsFunc(r.Plan.Topics, func(t Topic) bool { return t.Action == Restored }) &&
+		!slices.ContainsFunc(r.Plan.Groups, func(g manifest.Group) bool { return g.Offsets != nil && slices.Contains(active, g.Name) }) {
+		r.Warn("these groups have members, and keep their current settings: " + strings.Join(active, ", "))
+		return nil
+	}
+	problem := "these groups have members, so their offsets are not restored: " + strings.Join(active, ", ")
 	if !r.Plan.Partial {
 		return errors.New(problem + "\nStop their consumers, or use --skip groups")
 	}
@@ -295,13 +319,14 @@ func topicPath(name string) string { return "/v1/restore/topics/" + url.PathEsca
 
 func (r *Run) openTopics(ctx context.Context) error {
 	return each(ctx, r.topics, func(ctx context.Context, t *restoring) error {
-		done := receiver.Completion{TopicID: t.id, Margins: t.margins}
+		done := receiver.Completion{TopicID: t.created.ID, Margins: t.margins}
 		for _, l := range t.Logs {
 			done.Ends = append(done.Ends, r.Plan.end(l))
 		}
 		r.warnOfRetention(ctx, t.Name)
 		return r.retry(ctx, func() (bool, error) {
 			_, err := r.Client.Call(ctx, http.MethodPost, topicPath(t.Name)+"/finish", done, nil)
+			t.open = err == nil
 			return false, err
 		})
 	})

@@ -18,6 +18,7 @@ import (
 	"testing"
 
 	"github.com/skeinmq/skein/client"
+	"github.com/skeinmq/skein/internal/archive/backup/cut"
 	"github.com/skeinmq/skein/internal/archive/objectstore"
 	"github.com/skeinmq/skein/internal/archive/objectstore/storetest"
 	"github.com/skeinmq/skein/internal/archive/restore"
@@ -220,15 +221,15 @@ func TestA17TopicsStayClosedAfterAFailure(t *testing.T) {
 	}
 	intact, err := s.store.Get(t.Context(), pack, 0, objectstore.ToEnd)
 	must(t, errors.Join(err, s.store.Delete(t.Context(), pack)))
-	fails("not found")
+	fails("damaged")
 	expiring := plan(t, s.store, client, restore.Request{})
-	if err := expiring.Do(t.Context()); errors.Is(err, restore.ErrExpired) {
+	if err := expiring.Do(t.Context()); errors.Is(err, cut.ErrExpired) {
 		t.Errorf("the cut exists: %v", err)
 	}
 	expiring = plan(t, s.store, client, restore.Request{})
 	stored, err := s.store.Get(t.Context(), info.Key, 0, objectstore.ToEnd)
 	must(t, errors.Join(err, s.store.Delete(t.Context(), info.Key)))
-	if err := expiring.Do(t.Context()); !errors.Is(err, restore.ErrExpired) || s.checkOpenTopics(b) > 0 {
+	if err := expiring.Do(t.Context()); !errors.Is(err, cut.ErrExpired) || s.checkOpenTopics(b) > 0 {
 		t.Errorf("error %v, want an expired cut and a closed topic", err)
 	}
 	must(t, s.store.Put(t.Context(), info.Key, stored))

@@ -65,7 +65,7 @@ func (p *Plan) usedSchemas(ctx context.Context, store objectstore.Store, candida
 			p.scan.offsets.Add(int64(to - reached))
 			reached = to
 		}
-		err := cut.Read(ctx, store, l, l.Start, func(header recordbatch.Header, batch []byte) error {
+		err := cut.Salvage(ctx, store, l, l.Start, func(header recordbatch.Header, batch []byte) error {
 			advance(min(header.Next(), l.End))
 			p.scan.bytes.Add(int64(header.Size()))
 			records, err := decoder.Decode(batch)
@@ -83,7 +83,7 @@ func (p *Plan) usedSchemas(ctx context.Context, store objectstore.Store, candida
 				note(r.Value, valueHeader)
 			}
 			return err
-		})
+		}, func(cut.Hole) error { return nil }) // the run reports it
 		if err == nil {
 			advance(l.End) // the last offsets may hold no records
 		}

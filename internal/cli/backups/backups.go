@@ -44,9 +44,10 @@ These commands read the store and need no broker.`,
 
 func (a commands) backupsListCommand() *cobra.Command {
 	var (
-		from   storeFlags
-		last   uint
-		asJSON bool
+		from    storeFlags
+		cluster string
+		last    uint
+		asJSON  bool
 	)
 	c := &cobra.Command{
 		Use: "list", Aliases: []string{"ls"}, Short: "List the cuts, oldest first",
@@ -60,6 +61,13 @@ func (a commands) backupsListCommand() *cobra.Command {
 			all, err := cut.List(c.Context(), store)
 			if err != nil {
 				return err
+			}
+			if own, err := cut.OfCluster(all, cluster); err == nil {
+				all = own
+			} else if cluster != "" {
+				return err
+			} else { // the newest cuts of one cluster may hide all those of another
+				defer a.Notef("Note: %v", err)
 			}
 			shown := append([]cut.Info{}, all...)
 			if last > 0 && uint(len(all)) > last {
@@ -80,6 +88,7 @@ func (a commands) backupsListCommand() *cobra.Command {
 		},
 	}
 	from.register(c.Flags())
+	c.Flags().StringVar(&cluster, "cluster", "", "show only the cuts of the cluster with this `ID`")
 	c.Flags().UintVar(&last, "last", 20, "show only the newest `N` cuts; 0 shows all")
 	c.Flags().BoolVar(&asJSON, "json", false, "print JSON")
 	return c
@@ -128,7 +137,7 @@ damaged or cannot be read.`,
 				err = a.printVerifiedCut(v)
 			}
 			if err == nil && len(v.Problems) > 0 {
-				err = fmt.Errorf("%d of %d partitions cannot be restored", len(v.Problems), v.Partitions)
+				err = fmt.Errorf("%d of %d partitions cannot be restored", v.damaged, v.Partitions)
 			}
 			return err
 		},
@@ -151,6 +160,8 @@ type verifiedCut struct {
 	Groups     int      `json:"groups"`
 	Users      int      `json:"users"`
 	Problems   []string `json:"problems"`
+
+	damaged int // partitions
 }
 
 // verifiedAtOnce bounds the partitions that are read at once. Each holds one object in memory.
@@ -192,15 +203,21 @@ func (a commands) verifyCut(ctx context.Context, store objectstore.Store, cluste
 			reads.Go(func() error {
 				var records, bytes int64
 				l := c.Log(topology.LogID{Topic: id, Partition: p})
-				err := cut.Read(ctx, store, l, 0, func(h recordbatch.Header, batch []byte) error {
-					records, bytes = records+min(int64(h.Records), int64(h.Next()-l.Start)), bytes+int64(len(batch))
-					return nil
-				})
+				var problems []string
+				problem := func(err error) { problems = append(problems, fmt.Sprintf("%s/%d: %v", t.Name, p, err)) }
+				err := cut.Salvage(ctx, store, l, 0, func(h recordbatch.Header, batch []byte) error {
+					n, err := cut.CountFrom(h, batch, l.Start)
+					records, bytes = records+n, bytes+int64(len(batch))
+					return err
+				}, func(h cut.Hole) error { problem(h); return nil })
+				if err = errors.Join(idErr, err); err != nil {
+					problem(err)
+				}
 				mu.Lock()
 				defer mu.Unlock()
 				v.Records, v.Bytes = v.Records+records, v.Bytes+bytes
-				if err = errors.Join(idErr, err); err != nil {
-					v.Problems = append(v.Problems, fmt.Sprintf("%s/%d: %v", t.Name, p, err))
+				if problems != nil {
+					v.Problems, v.damaged = append(v.Problems, problems...), v.damaged+1
 				}
 				if a.Terminal(a.Err) {
 					a.Status("Verified " + command.FormatBytes(v.Bytes))
@@ -211,6 +228,9 @@ func (a commands) verifyCut(ctx context.Context, store objectstore.Store, cluste
 	}
 	err = reads.Wait()
 	a.Status("")
+	if err == nil && v.damaged > 0 {
+		err = cut.CheckExists(ctx, store, info)
+	}
 	slices.Sort(v.Problems)
 	return v, err
 }

@@ -1,11 +1,14 @@
 package backups
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/skeinmq/skein/internal/archive/backup/cut"
@@ -18,12 +21,12 @@ import (
 )
 
 type restoreFlags struct {
-	from        storeFlags
-	request     restore.Request
-	at          string
-	skip        []string
-	yes, dryRun bool
-	patience    time.Duration
+	from                storeFlags
+	request             restore.Request
+	at                  string
+	skip                []string
+	yes, dryRun, asJSON bool
+	patience            time.Duration
 }
 
 func (a commands) restoreCommand() *cobra.Command {
@@ -33,7 +36,8 @@ func (a commands) restoreCommand() *cobra.Command {
 		Long: `Copy a cut from an object store into a running cluster of any size: topics with
 their offsets, groups, accounts and schemas. This command reads the store, so the
 cluster needs no access to it. It never overwrites a topic. After an
-interruption, repeat it to resume.
+interruption, repeat it to resume. If the backup of a topic is damaged, it
+restores the other topics and exits with 1.
 
 With --topic, it restores only those topics with their groups' offsets and the
 schemas that they need, from the newest cut that has them. Existing subjects
@@ -53,7 +57,7 @@ keep their latest version and their settings.`,
 			if err != nil {
 				return err
 			}
-			return a.restore(c.Context(), &f, &restore.Run{Store: store, Client: client, Patience: f.patience, Warn: a.Warn})
+			return a.restore(c.Context(), &f, &restore.Run{Store: store, Client: client, Patience: f.patience})
 		},
 	}
 	flags := c.Flags()
@@ -65,6 +69,8 @@ keep their latest version and their settings.`,
 	flags.StringSliceVar(&f.skip, "skip", nil, "`PARTS` to leave out: accounts, groups, schemas, tiering, or existing for topics whose names are taken")
 	flags.BoolVar(&f.request.KeepRecords, "keep-records", false, "restore topics with unlimited retention")
 	flags.Int64Var((*int64)(&f.request.Margin), "margin", importing.Margin, "`OFFSETS` that each partition skips at its end, so that lost ones are not reused")
+	flags.BoolVar(&f.request.Salvage, "salvage", false, "restore the intact records of a damaged topic, and list the lost offsets")
+	flags.BoolVar(&f.asJSON, "json", false, "print the plan and the result as JSON")
 	flags.BoolVar(&f.dryRun, "dry-run", false, "only show the plan")
 	flags.BoolVarP(&f.yes, "yes", "y", false, "do not ask for confirmation")
 	command.WaitFlag(c, &f.patience)
@@ -105,25 +111,115 @@ func (a commands) restore(ctx context.Context, f *restoreFlags, run *restore.Run
 	if err != nil {
 		return command.Explain(err, "topics")
 	}
-	f.request.Scan = new(restore.Scan)
+	f.request.Scan, f.request.Pin = new(restore.Scan), !f.dryRun
 	if run.Plan, err = a.planRestore(ctx, run.Store, f.request, target); err != nil {
 		return command.Explain(err, "restore")
 	}
-	if err := a.printRestorePlan(run.Plan, target); err != nil || f.dryRun {
+	defer run.Plan.Release()
+	people := a.Out
+	if f.asJSON {
+		people = a.Err
+	}
+	if err := a.printRestorePlan(people, run.Plan, target); err != nil {
 		return err
 	}
-	if err := a.Confirm(ctx, f.yes, "Restore?"); err != nil {
-		return err
+	var mu sync.Mutex
+	var warnings []string
+	run.Warn = func(text string) {
+		a.Warn(text)
+		mu.Lock()
+		defer mu.Unlock()
+		warnings = append(warnings, "Warning: "+text)
 	}
-	started := a.Now()
-	if err := a.showProgress("Restoring", run.Progress, func() error { return run.Do(ctx) }); errors.Is(err, restore.ErrExpired) {
-		return fmt.Errorf("%w\nDelete the unfinished topics, and restore a newer cut", err)
-	} else if err != nil {
-		return fmt.Errorf("%w\nUnfinished topics reject writes. Repeat the command to resume, or delete them", command.Explain(err, "restore"))
+	if !f.dryRun {
+		if err := a.Confirm(ctx, f.yes, "Restore?"); err != nil {
+			return err
+		}
+		started := a.Now()
+		err = a.showProgress("Restoring", run.Progress, func() error { return run.Do(ctx) })
+		err = a.reportRestore(people, f, run, a.Now().Sub(started), err)
 	}
-	done := run.Progress()
-	_, err = fmt.Fprintf(a.Out, "Restored %d records (%s) in %s.\n", done.Records, command.FormatBytes(done.Bytes), command.FormatDuration(a.Now().Sub(started).Round(100*time.Millisecond)))
+	if f.asJSON {
+		return errors.Join(err, a.PrintJSON(newRestoreReport(run, target, f.dryRun, warnings, err)))
+	}
 	return err
+}
+
+// reportRestore prints what a run has done, and adds advice to its error.
+func (a commands) reportRestore(w io.Writer, f *restoreFlags, run *restore.Run, took time.Duration, err error) error {
+	var records, bytes int64
+	var lost, damaged strings.Builder
+	earlier := ""
+	for _, t := range run.Results() {
+		records, bytes = records+t.Records, bytes+t.Bytes
+		if t.Action == restore.Resume || t.Action == restore.Restored {
+			earlier = ", not counting those of earlier runs"
+		}
+		list := &damaged
+		if t.Restored {
+			list = &lost
+		}
+		for _, l := range t.Lost {
+			fmt.Fprintf(list, "\n  %s/%d: offsets %d to %d: %s", command.PrintableID(t.Name), l.Partition, l.From, l.To-1, l.Cause)
+		}
+	}
+	if lost.Len() > 0 {
+		a.Warn("these offsets are lost, and consumers skip them:" + lost.String())
+	}
+	if err == nil || errors.Is(err, restore.ErrIncomplete) {
+		_, failed := fmt.Fprintf(w, "Restored %d records (%s) in %s%s.\n", records, command.FormatBytes(bytes), command.FormatDuration(took.Round(100*time.Millisecond)), earlier)
+		err = cmp.Or(err, failed)
+	}
+	at, repeat := cut.FormatTime(run.Plan.Cut.Time), "repeat the command"
+	if f.at != "" && f.at != at { // a duration would select a later cut next time
+		repeat = "change --at to " + at + " and " + repeat
+	}
+	switch {
+	case err == nil:
+		return nil
+	case errors.Is(err, restore.ErrIncomplete):
+		return fmt.Errorf("%w:%s\nTo list all damage, run 'broker backups verify --cluster %s --at %s' on this store.\n"+
+			"To restore the intact records, %s with --salvage, or without it if you can bring the objects back.\n"+
+			"To try another cut, delete the unfinished topics and use --topic with --at", err, &damaged, command.PrintableID(run.Plan.Cut.Cluster), at, repeat)
+	case errors.Is(err, cut.ErrExpired):
+		return fmt.Errorf("%w\nDelete the unfinished topics, and restore them from a newer cut", err)
+	}
+	return fmt.Errorf("%w\nUnfinished topics reject writes. To resume, %s; or delete them", command.Explain(err, "restore"), repeat)
+}
+
+// restoreReport is the output of --json.
+type restoreReport struct {
+	Cut     cut.Info         `json:"cut"`
+	Target  string           `json:"target"`
+	DryRun  bool             `json:"dryRun"`
+	Margin  topology.Offset  `json:"margin"`
+	Topics  []restore.Result `json:"topics"`
+	Groups  []string         `json:"groups"`
+	Users   int              `json:"users"`
+	Schemas int              `json:"schemas"`
+	Notes   []string         `json:"notes"`
+	Error   string           `json:"error,omitempty"`
+}
+
+func newRestoreReport(run *restore.Run, target restore.Target, dryRun bool, warnings []string, err error) restoreReport {
+	p := run.Plan
+	r := restoreReport{
+		Cut: p.Cut, Target: target.Cluster, DryRun: dryRun, Margin: p.Margin, Topics: run.Results(), Groups: groupNames(p),
+		Users: len(p.Shared.Accounts.Users), Schemas: len(p.Shared.Schemas.Versions), Notes: append(append([]string{}, p.Notes...), warnings...),
+	}
+	if err != nil {
+		r.Error = err.Error()
+	}
+	return r
+}
+
+func groupNames(p *restore.Plan) []string {
+	names := []string{}
+	for _, g := range p.Groups {
+		names = append(names, g.Name)
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
 }
 
 // planRestore makes the plan, and shows the progress of request.Scan.
@@ -135,16 +231,11 @@ func (a commands) planRestore(ctx context.Context, store objectstore.Store, requ
 	return plan, err
 }
 
-func (a commands) printRestorePlan(p *restore.Plan, target restore.Target) error {
+func (a commands) printRestorePlan(w io.Writer, p *restore.Plan, target restore.Target) error {
 	var text strings.Builder
 	fmt.Fprintf(&text, "Cut:      %s (%s ago) of cluster %s\n", cut.FormatTime(p.Cut.Time), a.Ago(p.Cut.Time), command.PrintableID(p.Cut.Cluster))
 	fmt.Fprintf(&text, "Target:   cluster %s at %s\n", target.Cluster, a.conn.Brokers)
-	var groups []string
-	for _, g := range p.Groups {
-		groups = append(groups, g.Name)
-	}
-	slices.Sort(groups)
-	fmt.Fprintf(&text, "Groups:   %d\n", len(slices.Compact(groups)))
+	fmt.Fprintf(&text, "Groups:   %d\n", len(groupNames(p)))
 	if accounts := p.Shared.Accounts; !accounts.IsZero() {
 		fmt.Fprintf(&text, "Accounts: users %d, tokens %d, ACLs %d, quotas %d; existing ones are kept\n",
 			len(accounts.Users), len(accounts.Tokens), len(accounts.ACLs), len(accounts.Quotas))
@@ -180,7 +271,7 @@ func (a commands) printRestorePlan(p *restore.Plan, target restore.Target) error
 	for _, note := range p.Notes {
 		fmt.Fprintln(&text, note)
 	}
-	_, err := fmt.Fprint(a.Out, text.String())
+	_, err := fmt.Fprint(w, text.String())
 	return err
 }
 

@@ -77,11 +77,12 @@ func spanOf(r *http.Request) (receiver.Span, error) {
 	}
 	from, fromErr := number(q, "from", 0, 0, math.MaxInt64)
 	to, toErr := number(q, "to", 0, 0, math.MaxInt64)
+	lost, lostErr := number(q, "lost", 0, 0, math.MaxInt64)
 	start, startErr := number(q, "start", 0, 0, math.MaxInt64)
 	return receiver.Span{
 		Topic: r.PathValue("topic"), TopicID: id, Partition: topology.Partition(partition),
-		From: topology.Offset(from), To: topology.Offset(to), Start: topology.Offset(start),
-	}, cmp.Or(fromErr, toErr, startErr)
+		From: topology.Offset(from), To: topology.Offset(to), Lost: topology.Offset(lost), Start: topology.Offset(start),
+	}, cmp.Or(fromErr, toErr, lostErr, startErr)
 }
 
 func (a *API) finishRestore(w http.ResponseWriter, r *http.Request) error {

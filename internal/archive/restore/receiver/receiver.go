@@ -31,6 +31,7 @@ type Catalog interface {
 	manifest.Target
 	Find(ctx context.Context, name string) (topology.Topic, error)
 	Renew(ctx context.Context, t *topology.Topic) (topology.Topic, error)
+	AddMargins(ctx context.Context, t *topology.Topic, margins []topology.Margins) error
 	FinishImport(ctx context.Context, t *topology.Topic, margins []topology.Margins) (topology.Topic, error)
 }
 
@@ -150,6 +151,8 @@ type Span struct {
 	Partition topology.Partition
 	// The request holds all records of [From, To). Its first batch may begin below From.
 	From, To topology.Offset
+	// Lost is how many offsets at the end of the span have lost their records in the backup.
+	Lost topology.Offset
 	// Start is the partition's first readable offset.
 	Start topology.Offset
 }
@@ -182,6 +185,10 @@ func (s *Service) restoring(ctx context.Context, c core.Caller, span Span) (topo
 		err = core.Invalid("partition %d: must be 0 to %d", span.Partition, t.Partitions-1)
 	case span.From > span.To:
 		err = core.Invalid("offsets: from %d is above to %d", span.From, span.To)
+	case span.Lost > span.To-span.From:
+		err = core.Invalid("lost %d: must not exceed the %d offsets of the request", span.Lost, span.To-span.From)
+	case span.Lost > 0:
+		err = topology.RequireLevel(s.FeatureLevel(), topology.Level5, "salvaging a damaged backup")
 	}
 	return t, err
 }
@@ -200,8 +207,17 @@ func (s *Service) AppendRecords(ctx context.Context, c core.Caller, span Span, b
 	if p.Next() < span.From { // the offsets between would become a hole (A16)
 		return Progress{p.Next()}, nil
 	}
+	gap := span.To - span.Lost
+	skips := span.Lost > 0 && p.Next() <= gap
 	if err := add(p, span, batches); err != nil {
 		return Progress{}, err
+	}
+	if skips { // recorded first, so that no later run finishes the topic without knowing of it (A16)
+		margins := make([]topology.Margins, span.Partition+1)
+		margins[span.Partition] = topology.Margins{{gap, span.To}}
+		if err := s.Catalog.AddMargins(ctx, &t, margins); err != nil {
+			return Progress{}, err
+		}
 	}
 	err = s.Importer.Flush(ctx, p)
 	if _, raced := errors.AsType[*topology.OffsetMismatch](err); raced { // with an earlier attempt that is still in flight
@@ -219,8 +235,8 @@ func add(p *importing.Partition, span Span, batches []byte) error {
 		switch {
 		case err != nil:
 			return core.Invalid("batch after offset %d: %v", max(next, span.From), err)
-		case h.BaseOffset < next || h.Next() <= h.BaseOffset || h.Next() > span.To:
-			return core.Invalid("batch at offset %d: batches must ascend, and end by offset %d", h.BaseOffset, span.To)
+		case h.BaseOffset < next || h.Next() <= h.BaseOffset || h.Next() > span.To-span.Lost:
+			return core.Invalid("batch at offset %d: batches must ascend, and end by offset %d", h.BaseOffset, span.To-span.Lost)
 		case h.Control():
 			return core.Invalid("batch at offset %d: it is a transaction marker", h.BaseOffset)
 		}
@@ -228,6 +244,9 @@ func add(p *importing.Partition, span Span, batches []byte) error {
 			return err
 		}
 		next, batches = h.Next(), batches[h.Size():]
+	}
+	if span.Lost > 0 { // older records than the current time follow
+		return p.SkipTo(span.To)
 	}
 	return p.SkipToNow(span.To)
 }

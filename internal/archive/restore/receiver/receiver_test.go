@@ -140,3 +140,9 @@ func TestInvalidRequestsWriteNothing(t *testing.T) {
 		b.expect(err, "status 400")
 	}
 }
+
+func TestLostOffsetsMustLieInTheSpan(t *testing.T) {
+	b := startTarget(t)
+	query := url.Values{"topicId": {b.id.String()}, "to": {"5"}, "lost": {"6"}}
+	b.expect(b.client.PostBinary(t.Context(), "/v1/restore/topics/t/partitions/0", query, nil, nil), "must not exceed the 5 offsets")
+}
