@@ -46,6 +46,7 @@ func (r *testCluster) dropCallsTo(broker topology.Ordinal) (restore func()) {
 	return func() { r.set(func() { r.fault = nil }) }
 }
 
+// D4: at every broker, a request that names no response or offset commits nothing.
 func TestExplicitModeCommitsOnlyByName(t *testing.T) {
 	for entry := range 3 {
 		r := newTestCluster(t)

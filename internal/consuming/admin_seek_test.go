@@ -55,3 +55,20 @@ func TestRelativeSeekAndDryRun(t *testing.T) {
 		}
 	}
 }
+
+// The member still owns the partition, and its response is still open. Only the rewind voids it.
+func TestD2AckDoesNotUndoASeek(t *testing.T) {
+	w := newTestBroker(t)
+	topic := w.topics.Create("t", 1)
+	w.register("c", "g", earliest, "t")
+	w.produce(topic, 0, "0", "1")
+	id := w.poll("c").id()
+	if _, err := w.s.Admin.Seek(t.Context(), "g", topology.SeekRequest{Topic: "t", To: topology.SeekEarliest, Force: true}); err != nil {
+		t.Fatal(err)
+	}
+	mustStatus(t, w.do(t.Context(), "POST", "/v1/consumer/commit?consumerId=c&ack="+id, "", ""), 409)
+	if at := w.committed("g", topic, 0); at != 0 {
+		t.Errorf("committed %d, want the offset of the seek", at)
+	}
+	w.want(w.poll("c"), "t@0=0", "t@1=1")
+}

@@ -30,7 +30,7 @@ type eventAcker interface {
 }
 
 // commit commits the response that ack refers to, or part of it, and returns once that and the
-// session's earlier commits are durable. It returns the deliveries that ses no longer holds. If
+// session's earlier commits are durable (D3). It returns the deliveries that ses no longer holds. If
 // that is all of them, the error is core.ErrRevoked or a lease error.
 //
 // Other errors: core.ErrNotRegistered, core.ErrUnknownPoll, topology.ErrInvalid, and those of the
@@ -222,7 +222,7 @@ func (cm *committer) commitOffset(ses *session, d *delivery, offset topology.Off
 	ses.markUnflushed(l)
 }
 
-// checkHeld returns nil if ses may still commit d. core.ErrRevoked is final: the records were
+// checkHeld returns nil if ses may still commit d (D2). core.ErrRevoked is final: the records were
 // released, or the partition has a new owner, leader or generation, and they will be redelivered.
 // topology.ErrUnavailable means that this broker has no lease now, or that a transaction holds earlier
 // records (H1). The caller holds group.mu.

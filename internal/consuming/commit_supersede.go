@@ -10,7 +10,7 @@ import (
 
 // In implicit mode, a request without an ack refers to the consumer's last response. No broker sees
 // all of a consumer's polls, so each keeps its own candidate (session.latest or session.relayed), and
-// such a request commits the candidates of all brokers. That is safe under one invariant:
+// such a request commits the candidates of all brokers. That is safe under one invariant (D6):
 //
 //	every candidate is either the last response or already acknowledged.
 //

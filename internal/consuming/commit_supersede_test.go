@@ -25,7 +25,7 @@ func (m *clusterBroker) askFirst(leader int) {
 }
 
 // The consumer declines a response from partition 0 and then accepts one from partition 1. Whichever
-// brokers the three requests go to, partition 0 must stay uncommitted.
+// brokers the three requests go to, partition 0 must stay uncommitted (D6).
 func TestImplicitCommitSkipsSupersededResponses(t *testing.T) {
 	for _, decline := range []string{"ack=none", "ack=2.expired-1", "ack=none&ahead=2.expired-1"} {
 		for _, accept := range []string{"commit", "goodbye", "poll"} {

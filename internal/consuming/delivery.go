@@ -58,7 +58,7 @@ const (
 
 // received reports whether the client is known to have a. That requires a direct response that is
 // fully written and not stale, and either a request on the same connection or confirmation of all
-// bytes on the original one (F14.2). The caller holds group.mu.
+// bytes on the original one (D5). The caller holds group.mu.
 func (a *response) received(conn core.Conn) bool {
 	return a.state == written && !a.proxied && !a.stale && (a.conn == conn || a.conn == nil || a.conn.Received())
 }

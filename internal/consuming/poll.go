@@ -288,7 +288,7 @@ func (dp *dispatcher) send(respond core.Responder[core.PollResult], ses *session
 	return err == nil
 }
 
-// markWritten records the end of the write of a, and releases its records if it was incomplete.
+// markWritten records the end of the write of a, and releases its records if it was incomplete (D1).
 func (dp *dispatcher) markWritten(ses *session, a *response, complete bool) {
 	g := ses.group
 	g.mu.Lock()

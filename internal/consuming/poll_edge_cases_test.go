@@ -261,7 +261,7 @@ func TestTheLagOfAGroup(t *testing.T) {
 	}
 }
 
-// F14.2: an answer that the kernel took but the client never read counts as not delivered, also for a consumer that
+// D5, F14.2: a response that the kernel took but the client never read counts as not delivered, also for a consumer that
 // comes back over another connection.
 func TestAnAnswerThatNobodyReadIsDeliveredAgain(t *testing.T) {
 	w := newTestBroker(t)

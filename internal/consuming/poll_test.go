@@ -87,7 +87,7 @@ func TestPollIDs(t *testing.T) {
 	}
 }
 
-// F14.2: what was not written to its end counts as not delivered.
+// D1, F14.2: a response that was not written completely counts as not delivered.
 func TestAnAnswerThatWasCutOffIsDeliveredAgain(t *testing.T) {
 	w := newTestBroker(t)
 	topic := w.topics.Create("t", 1)
@@ -342,7 +342,7 @@ func TestCommitsOfPollsAreWrittenLater(t *testing.T) {
 	w.want(w.poll("c"), "t@1=2")
 }
 
-// A manual commit is durable when it is answered, together with what polls committed before.
+// D3: a commit is durable when it returns, together with the earlier commits by polls.
 func TestManualCommitsAreDurable(t *testing.T) {
 	w := newTestBroker(t)
 	topic := w.topics.Create("t", 2)

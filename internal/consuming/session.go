@@ -165,7 +165,7 @@ func (ses *session) currentEpoch() int64 {
 	return ses.epoch
 }
 
-// lacksAck reports whether a relies on an implicit acknowledgement that ses does not allow.
+// lacksAck reports whether a relies on an implicit acknowledgement that ses does not allow (D4).
 func (ses *session) lacksAck(a core.Ack) bool { return a.Kind == core.AckLast && ses.explicit.Load() }
 
 // liveness tracks the requests of a consumer, to decide when its session expires.

@@ -1,0 +1,13 @@
+package rules
+
+// These faults break the rules for the acknowledgements and commits of native consumer groups.
+func init() {
+	faults = append(faults, []fault{
+		{"D1", "internal/consuming/poll.go", "if complete {", "if true {", "TestAnAnswerThatWasCutOffIsDeliveredAgain"},
+		{"D2", "internal/consuming/commit.go", "ses.closed || !d.isCurrent()", "ses.closed", "TestD2AckDoesNotUndoASeek"},
+		{"D3", "internal/consuming/commit.go", "err = cm.store.Flush(ctx, logs)", "", "TestManualCommitsAreDurable"},
+		{"D4", "internal/consuming/session.go", "a.Kind == core.AckLast && ses.explicit.Load()", "false", "TestExplicitModeCommitsOnlyByName"},
+		{"D5", "internal/consuming/delivery.go", " && (a.conn == conn || a.conn == nil || a.conn.Received())", "", "TestAnAnswerThatNobodyReadIsDeliveredAgain"},
+		{"D6", "internal/consuming/commit_routing.go", "ar.supersedeEverywhere(ctx, ses, acked)", "", "TestImplicitCommitSkipsSupersededResponses"},
+	}...)
+}
