@@ -42,7 +42,7 @@ func (cm *committer) commit(ctx context.Context, ses *session, ack core.Ack, par
 	g := ses.group
 	g.mu.Lock()
 	if ack.Kind == core.AckLast && !ses.explicit.Load() {
-		if err := ses.awaitReceived(ctx); err != nil {
+		if err := ses.awaitReceipt(ctx, &ses.latest); err != nil {
 			g.mu.Unlock()
 			return nil, err
 		}

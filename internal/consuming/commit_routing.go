@@ -174,7 +174,7 @@ func (ar *ackRouter) locate(ctx context.Context, ses *session, q core.Ack, forge
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if q.Kind == core.AckLast {
-		if err := ses.awaitRelayed(ctx); err != nil {
+		if err := ses.awaitReceipt(ctx, &ses.relayed); err != nil {
 			return "", 0, false, err
 		}
 	}
@@ -211,26 +211,6 @@ func ignoreConflict(err error) error {
 		return nil
 	}
 	return err
-}
-
-// awaitRelayed is awaitReceived for the relayed response. The caller holds group.mu, which is
-// released while waiting.
-func (ses *session) awaitRelayed(ctx context.Context) error {
-	g := ses.group
-	if a := ses.relayed; a != nil && a.state == writing {
-		g.mu.Unlock()
-		err := a.awaitWritten(ctx)
-		g.mu.Lock()
-		if err != nil {
-			return err
-		}
-	}
-	if a := ses.relayed; a != nil && a.state == written && !a.stale && !a.received(core.CallerFrom(ctx).Conn) {
-		g.mu.Unlock()
-		a.waitReceived(ctx, receiveGrace)
-		g.mu.Lock()
-	}
-	return nil
 }
 
 // hasDirectResponse reports whether this broker's latest open response went directly to the consumer

@@ -1,6 +1,7 @@
 package consuming
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -59,26 +60,20 @@ func (c *Config) applyDefaults() error {
 	if c.Cluster == nil || c.Reads == nil || slices.Contains([]any{c.Topics, c.Logs, c.Appender, c.KV, c.Generations, c.Gossiper, c.Forwarder}, nil) {
 		return errors.New("consuming: Cluster, Reads, Topics, Logs, Appender, KV, Generations, Gossiper and Forwarder are required")
 	}
-	setDefault(&c.IdleTimeout, 2*time.Minute)
-	setDefault(&c.CommitInterval, 200*time.Millisecond)
-	setDefault(&c.MaxConsumers, 20_000)
-	setDefault(&c.MaxTopics, 10_000)
-	setDefault(&c.AppendTimeout, 10*time.Second)
-	setDefault(&c.SnapshotAfter, 4096)
-	setDefault(&c.GossipInterval, min(3*time.Second, c.IdleTimeout/4))
-	setDefault(&c.AckGrace, 500*time.Millisecond)
-	setDefault(&c.MaxRetries, 1000)
-	setDefault(&c.MaxOffsets, 250_000)
+	c.IdleTimeout = cmp.Or(c.IdleTimeout, 2*time.Minute)
+	c.CommitInterval = cmp.Or(c.CommitInterval, 200*time.Millisecond)
+	c.MaxConsumers = cmp.Or(c.MaxConsumers, 20_000)
+	c.MaxTopics = cmp.Or(c.MaxTopics, 10_000)
+	c.AppendTimeout = cmp.Or(c.AppendTimeout, 10*time.Second)
+	c.SnapshotAfter = cmp.Or(c.SnapshotAfter, 4096)
+	c.GossipInterval = cmp.Or(c.GossipInterval, min(3*time.Second, c.IdleTimeout/4))
+	c.AckGrace = cmp.Or(c.AckGrace, 500*time.Millisecond)
+	c.MaxRetries = cmp.Or(c.MaxRetries, 1000)
+	c.MaxOffsets = cmp.Or(c.MaxOffsets, 250_000)
 	if c.Now == nil {
 		c.Now = time.Now
 	}
 	return nil
-}
-
-func setDefault[T ~int | ~int64](field *T, value T) {
-	if *field <= 0 {
-		*field = value
-	}
 }
 
 // Forwarder runs core operations on a peer, which serves them from its own partitions. reserve is

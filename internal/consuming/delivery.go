@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/consuming/offsets"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/token"
@@ -308,11 +309,12 @@ const writeGrace = time.Second
 // previous response. Delayed ACKs take 40 ms, and longer on slow networks.
 const receiveGrace = 300 * time.Millisecond
 
-// awaitReceived waits briefly for confirmation that the client has the latest response. It fails
-// only if ctx ends. The caller holds group.mu, which is released while waiting.
-func (ses *session) awaitReceived(ctx context.Context) error {
+// awaitReceipt waits briefly for confirmation that the client has the response in slot, which is
+// ses.latest or ses.relayed. It fails only if ctx ends. The caller holds group.mu, which is released
+// while waiting.
+func (ses *session) awaitReceipt(ctx context.Context, slot **response) error {
 	g := ses.group
-	if a := ses.latest; a != nil && a.state == writing {
+	if a := *slot; a != nil && a.state == writing {
 		g.mu.Unlock()
 		err := a.awaitWritten(ctx)
 		g.mu.Lock()
@@ -320,29 +322,22 @@ func (ses *session) awaitReceived(ctx context.Context) error {
 			return err
 		}
 	}
-	if a := ses.latest; a != nil && a.state == written && !a.proxied && !a.stale && !a.received(core.CallerFrom(ctx).Conn) {
+	if a := *slot; a != nil && a.state == written && !a.proxied && !a.stale && !a.received(core.CallerFrom(ctx).Conn) {
 		g.mu.Unlock()
-		a.waitReceived(ctx, receiveGrace)
+		awaitTCPAck(ctx, a.conn, receiveGrace)
 		g.mu.Lock()
 	}
 	return nil
 }
 
-// waitReceived waits up to d for the client's TCP stack to confirm a, which is fully written.
-func (a *response) waitReceived(ctx context.Context, d time.Duration) {
-	end := time.NewTimer(d)
-	defer end.Stop()
-	look := time.NewTicker(10 * time.Millisecond)
-	defer look.Stop()
-	for !a.conn.Received() {
-		select {
-		case <-look.C:
-		case <-end.C:
-			return
-		case <-ctx.Done():
-			return
+// awaitTCPAck reports whether the client's TCP stack confirms all bytes written to conn within d.
+func awaitTCPAck(ctx context.Context, conn core.Conn, d time.Duration) bool {
+	for end := time.Now().Add(d); !conn.Received(); {
+		if !time.Now().Before(end) || !wait.Sleep(ctx, 10*time.Millisecond) {
+			return false
 		}
 	}
+	return true
 }
 
 // recordResult records whether the given poll returned no records.

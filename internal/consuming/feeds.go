@@ -140,19 +140,13 @@ func (fi *feedIndex) unbind(sub *subscription) {
 // feeds maps topics to their feeds. Reads are lock-free.
 type feeds struct {
 	mu      sync.Mutex
-	byTopic sync.Map // uuid.UUID to *atomic.Pointer[[]*feed]; changed under mu
+	byTopic sync.Map // uuid.UUID to an immutable []*feed; changed under mu
 }
 
 func (fs *feeds) of(topic uuid.UUID) []*feed {
-	v, ok := fs.byTopic.Load(topic)
-	if !ok {
-		return nil
-	}
-	list := v.(*atomic.Pointer[[]*feed]).Load()
-	if list == nil {
-		return nil
-	}
-	return *list
+	v, _ := fs.byTopic.Load(topic)
+	list, _ := v.([]*feed)
+	return list
 }
 
 func (fs *feeds) add(topic uuid.UUID, f *feed) {
@@ -166,16 +160,9 @@ func (fs *feeds) remove(topic uuid.UUID, f *feed) {
 func (fs *feeds) change(topic uuid.UUID, fn func([]*feed) []*feed) {
 	fs.mu.Lock()
 	defer fs.mu.Unlock()
-	v, _ := fs.byTopic.LoadOrStore(topic, new(atomic.Pointer[[]*feed]))
-	p := v.(*atomic.Pointer[[]*feed])
-	var old []*feed
-	if list := p.Load(); list != nil {
-		old = slices.Clone(*list)
-	}
-	list := fn(old)
-	if len(list) == 0 {
+	if list := fn(slices.Clone(fs.of(topic))); len(list) > 0 {
+		fs.byTopic.Store(topic, list)
+	} else {
 		fs.byTopic.Delete(topic)
-		return
 	}
-	p.Store(&list)
 }

@@ -3,6 +3,7 @@ package consuming
 import (
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 )
@@ -143,11 +144,7 @@ func (g *group) subscribers(topic string) []string {
 
 // sortedSubs lists the subscriptions in the order of their topics. The caller holds mu.
 func (g *group) sortedSubs() []*subscription {
-	list := make([]*subscription, 0, len(g.subs))
-	for _, name := range slices.Sorted(maps.Keys(g.subs)) {
-		list = append(list, g.subs[name])
-	}
-	return list
+	return slices.SortedFunc(maps.Values(g.subs), func(a, b *subscription) int { return strings.Compare(a.name, b.name) })
 }
 
 // live counts the members that have an open session. The caller holds mu.

@@ -79,12 +79,7 @@ func (ms *membership) lockGroup(name string) (g *group, unlock func()) {
 func (ms *membership) liveGroups() []*group {
 	ms.mu.RLock()
 	defer ms.mu.RUnlock()
-	list := make([]*group, 0, len(ms.groups))
-	for _, g := range ms.groups {
-		list = append(list, g)
-	}
-	slices.SortFunc(list, func(a, b *group) int { return strings.Compare(a.name, b.name) })
-	return list
+	return slices.SortedFunc(maps.Values(ms.groups), func(a, b *group) int { return strings.Compare(a.name, b.name) })
 }
 
 func (ms *membership) subscriptions() []*subscription {

@@ -2,6 +2,8 @@ package consuming
 
 import (
 	"context"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/skeinmq/skein/internal/core"
@@ -10,21 +12,13 @@ import (
 // expireIdle removes idle sessions, and expired disconnections and tombstones.
 func (ms *membership) expireIdle() {
 	now := ms.cfg.Now()
-	var idle []*session
 	ms.mu.RLock()
-	for _, ses := range ms.byID {
-		if ses.liveness.isIdle(now, ms.cfg.IdleTimeout) {
-			idle = append(idle, ses)
-		}
-	}
-	for _, ses := range ms.byConn {
-		if ses.liveness.isIdle(now, ms.cfg.IdleTimeout) {
-			idle = append(idle, ses)
-		}
-	}
+	sessions := slices.AppendSeq(slices.Collect(maps.Values(ms.byID)), maps.Values(ms.byConn))
 	ms.mu.RUnlock()
-	for _, ses := range idle {
-		ms.expireSession(ses, now)
+	for _, ses := range sessions {
+		if ses.liveness.isIdle(now, ms.cfg.IdleTimeout) {
+			ms.expireSession(ses, now)
+		}
 	}
 	ms.expireDisconnected(now)
 	ms.expireTombstones()

@@ -82,8 +82,6 @@ func (m *metrics) polled(o core.PollOutcome, waited time.Duration) {
 	}
 }
 
-func (m *metrics) responseAborted() { m.aborted.Inc() }
-
 func (m *metrics) committed(why offsets.Reason, done, rejected int) {
 	by := "poll"
 	if why == offsets.ByCommit {
@@ -101,11 +99,7 @@ func (m *metrics) offsetWrite(err error) {
 	m.writes.WithLabelValues("ok").Inc()
 }
 
-func (m *metrics) reset() { m.resets.Inc() }
-
 func (m *metrics) reassigned(moved int) {
 	m.rebalances.Inc()
 	m.moved.Add(float64(moved))
 }
-
-func (m *metrics) nacked(records int) { m.nacks.Add(float64(records)) }

@@ -85,7 +85,7 @@ func (cm *committer) nack(ctx context.Context, ses *session, n core.NackRequest)
 func (cm *committer) nackInMemory(ctx context.Context, ses *session, n core.NackRequest) ([]*offsets.Log, error) {
 	byLast := n.Ack == "" && len(n.Records) == 0
 	if byLast {
-		if err := ses.awaitReceived(ctx); err != nil {
+		if err := ses.awaitReceipt(ctx, &ses.latest); err != nil {
 			return nil, err
 		}
 	}
@@ -116,7 +116,7 @@ func (cm *committer) nackInMemory(ctx context.Context, ses *session, n core.Nack
 	for i := range list {
 		logs[cm.scheduleRetry(ses, &list[i])] = struct{}{}
 	}
-	cm.metrics.nacked(len(list))
+	cm.metrics.nacks.Add(float64(len(list)))
 	return slices.Collect(maps.Keys(logs)), nil
 }
 

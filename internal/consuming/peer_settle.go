@@ -188,7 +188,7 @@ func (ar *ackRouter) settleLocal(ctx context.Context, ses *session, durable bool
 	}
 	g := ses.group
 	g.mu.Lock()
-	if err := ses.awaitReceived(ctx); err != nil {
+	if err := ses.awaitReceipt(ctx, &ses.latest); err != nil {
 		g.mu.Unlock()
 		return err
 	}

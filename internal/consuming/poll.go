@@ -177,7 +177,7 @@ func (dp *dispatcher) applyAck(ctx context.Context, ses *session, ack core.Ack) 
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if ack.Kind == core.AckLast {
-		if err := ses.awaitReceived(ctx); err != nil {
+		if err := ses.awaitReceipt(ctx, &ses.latest); err != nil {
 			return "", err
 		}
 	}
@@ -283,7 +283,7 @@ func (dp *dispatcher) send(respond core.Responder[core.PollResult], ses *session
 	res.Explicit = ses.explicit.Load()
 	n, err := respond(res)
 	if dp.reads.Responded(n, err); err != nil {
-		dp.metrics.responseAborted()
+		dp.metrics.aborted.Inc()
 	}
 	return err == nil
 }

@@ -349,7 +349,7 @@ func (c *collector) reset(ctx context.Context, cl *claim, t *readProgress, out *
 	c.dp.log.Warn().Str("group", c.ses.group.name).Str("topic", cl.topic.Name).Int32("partition", int32(cl.partition)).
 		Int64("position", int64(t.next)).Int64("offset", int64(to)).Int64("start", int64(out.Start)).Int64("end", int64(out.End)).
 		Msg("committed offset is out of range; resetting it")
-	c.dp.metrics.reset()
+	c.dp.metrics.resets.Inc()
 	t.next = to
 	if t.records == 0 {
 		t.base, t.reset = to, true
@@ -679,11 +679,7 @@ func contains(offsets []topology.Offset, at topology.Offset) bool {
 // fillRetries appends the due retries, each as a separate delivery.
 func (c *collector) fillRetries(ctx context.Context, cl *claim, t *readProgress) {
 	for _, r := range cl.due {
-		if c.full {
-			t.more = true
-			return
-		}
-		if ctx.Err() != nil {
+		if c.full || ctx.Err() != nil {
 			t.more = true
 			return
 		}

@@ -90,15 +90,12 @@ func (px *pollProxy) awaitDirectPolls(ctx context.Context, ses *session, q *poll
 		if rest > q.Wait {
 			return false
 		}
-		t := time.NewTimer(rest)
 		select {
-		case <-t.C:
+		case <-time.After(rest):
 			q.Wait -= rest
 		case <-core.CallerFrom(ctx).Draining:
-			t.Stop()
 			return false
 		case <-ctx.Done():
-			t.Stop()
 			return false
 		}
 	}

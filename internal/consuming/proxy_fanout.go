@@ -22,6 +22,11 @@ type branch struct {
 	records bool
 }
 
+// isUnreached reports whether b is the result of a peer that could not serve its partitions.
+func (b *branch) isUnreached() bool {
+	return !b.local && !b.records && (b.err != nil || b.remote.Outcome == core.PollNotLeader)
+}
+
 // fanout runs one poll across brokers.
 type fanout struct {
 	px   *pollProxy
@@ -45,9 +50,6 @@ func (a *fanout) recordDamage(ranges []core.LostRange) {
 	}
 }
 
-// fanoutStatus summarizes the branches that returned no records.
-type fanoutStatus struct{ unreached bool }
-
 // run polls the leaders of the consumer's partitions, and restarts if they change during the wait.
 // unreached reports that some partitions were unavailable.
 func (a *fanout) run(ctx context.Context) (b branch, peers []topology.Ordinal, unreached bool) {
@@ -58,7 +60,7 @@ func (a *fanout) run(ctx context.Context) (b branch, peers []topology.Ordinal, u
 			now, lacks := a.px.leadersFor(a.ses)
 			return lacks != missing || !slices.Equal(now, peers)
 		}
-		b, left := a.pollAll(ctx, peers)
+		b, unreached := a.pollAll(ctx, peers)
 		if rest := until.Sub(a.px.cfg.Now()); b.polled.leadersChanged && rest > 0 && ctx.Err() == nil {
 			if a.ses.isNewest(b.polled.number) {
 				a.q.Wait = rest
@@ -66,13 +68,13 @@ func (a *fanout) run(ctx context.Context) (b branch, peers []topology.Ordinal, u
 			}
 			b.polled = pollResult{outcome: core.PollSuperseded}
 		}
-		return b, peers, missing || left.unreached
+		return b, peers, missing || unreached
 	}
 }
 
 // pollAll tries one broker and, if it has no records, all of them concurrently. It returns the
-// first branch with records, or else the local branch.
-func (a *fanout) pollAll(ctx context.Context, peers []topology.Ordinal) (branch, fanoutStatus) {
+// first branch with records, or else the local branch. unreached reports that a peer could not serve.
+func (a *fanout) pollAll(ctx context.Context, peers []topology.Ordinal) (_ branch, unreached bool) {
 	g := a.ses.group
 	g.mu.Lock()
 	turn, tail := a.ses.rotation%(len(peers)+1), a.ses.atTail
@@ -86,16 +88,15 @@ func (a *fanout) pollAll(ctx context.Context, peers []topology.Ordinal) (branch,
 	switch {
 	case a.tail:
 	case first.records, len(peers) == 0 && a.q.Wait == 0, ctx.Err() != nil, first.local && first.polled.outcome == core.PollSuperseded:
-		return first, fanoutStatus{}
+		return first, false
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	var left fanoutStatus
 	results := make(chan branch)
 	n := 0
 	for i := range len(peers) + 1 {
 		if i == turn && a.q.Wait == 0 {
-			left.add(&first)
+			unreached = first.isUnreached()
 			continue
 		}
 		n++
@@ -118,7 +119,7 @@ func (a *fanout) pollAll(ctx context.Context, peers []topology.Ordinal) (branch,
 		case b.local && (b.polled.leadersChanged || b.polled.outcome == core.PollDraining) && !best.records:
 			cancel()
 		}
-		left.add(&b)
+		unreached = unreached || b.isUnreached()
 		if b.local && !best.records {
 			best = b
 		}
@@ -126,7 +127,7 @@ func (a *fanout) pollAll(ctx context.Context, peers []topology.Ordinal) (branch,
 	if !best.records && !best.local {
 		best = branch{local: true, polled: pollResult{outcome: core.PollEmpty}}
 	}
-	return best, left
+	return best, unreached
 }
 
 // A response smaller than tailBytes that took longer than tailWait is a tail read.
@@ -195,11 +196,5 @@ func (a *fanout) drop(b *branch) {
 	} else {
 		a.px.dispatcher.markWritten(a.ses, b.polled.response, false)
 		b.polled.body.Release()
-	}
-}
-
-func (l *fanoutStatus) add(b *branch) {
-	if !b.local && !b.records && (b.err != nil || b.remote.Outcome == core.PollNotLeader) {
-		l.unreached = true
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"strconv"
+	"strings"
 	"sync/atomic"
 
 	"github.com/skeinmq/skein/internal/consuming/fetch"
@@ -139,11 +140,7 @@ func prefetchedFrom(a core.Ack, peer topology.Ordinal) []string {
 
 // brokerOf returns the broker that issued a poll id or event id.
 func brokerOf(id string) (topology.Ordinal, bool) {
-	for i := range len(id) {
-		if id[i] == '.' {
-			n, err := strconv.ParseUint(id[:i], 10, 31)
-			return topology.Ordinal(n), err == nil
-		}
-	}
-	return 0, false
+	ordinal, _, found := strings.Cut(id, ".")
+	n, err := strconv.ParseUint(ordinal, 10, 31)
+	return topology.Ordinal(n), found && err == nil
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
@@ -40,7 +41,7 @@ const ackCheckInterval = 5 * time.Millisecond
 // obsolete. It does not wait for the responses in ahead, which the client has and which stay open.
 func (px *pollProxy) isOvertaken(ctx context.Context, ses *session, ahead []string) bool {
 	from, began := peerOf(ctx), px.cfg.Now()
-	waits := func() (wait, late bool) {
+	waits := func() (pending, late bool) {
 		g := ses.group
 		g.mu.Lock()
 		defer g.mu.Unlock()
@@ -53,21 +54,14 @@ func (px *pollProxy) isOvertaken(ctx context.Context, ses *session, ahead []stri
 		}
 		return px.cfg.Now().Sub(a.created) < px.cfg.AckGrace, false
 	}
-	wait, late := waits()
-	if !wait {
-		return late
-	}
-	look := time.NewTicker(ackCheckInterval)
-	defer look.Stop()
-	for wait {
-		select {
-		case <-look.C:
-		case <-ctx.Done():
+	for {
+		if pending, late := waits(); !pending {
+			return late
+		}
+		if !wait.Sleep(ctx, ackCheckInterval) {
 			return true
 		}
-		wait, late = waits()
 	}
-	return late
 }
 
 // noPeer marks a request that came directly from a client.

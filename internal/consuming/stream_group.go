@@ -290,22 +290,7 @@ func (g *groupStream) deliver(ctx context.Context, source topology.Ordinal, p *s
 // confirmed reports whether the client's TCP stack has acknowledged all written bytes. After
 // ackWait it pauses for that, because a busy connection would otherwise never commit.
 func (g *groupStream) confirmed(ctx context.Context, since time.Time) bool {
-	conn := g.conn
-	if conn == nil || conn.Received() {
-		return true
-	}
-	if g.s.cfg.Now().Sub(since) < ackWait {
-		return false
-	}
-	for range ackPause / (10 * time.Millisecond) {
-		if !wait.Sleep(ctx, 10*time.Millisecond) {
-			return false
-		}
-		if conn.Received() {
-			return true
-		}
-	}
-	return false
+	return g.conn == nil || g.conn.Received() || g.s.cfg.Now().Sub(since) >= ackWait && awaitTCPAck(ctx, g.conn, ackPause)
 }
 
 func (g *groupStream) pollLocal(ctx context.Context, q *pollQuery) (streamBatchResult, error) {

@@ -4,9 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
 	"sync/atomic"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -91,25 +92,14 @@ func (bd *binder) bindAll(ctx context.Context, subs []*subscription) error {
 	if len(subs) == 1 {
 		return bd.bind(ctx, subs[0])
 	}
-	var (
-		wg     sync.WaitGroup
-		next   atomic.Int64
-		failed atomic.Pointer[error]
-	)
-	for range min(len(subs), bindWidth) {
-		wg.Go(func() {
-			for i := int(next.Add(1)) - 1; i < len(subs) && failed.Load() == nil; i = int(next.Add(1)) - 1 {
-				if err := bd.bind(ctx, subs[i]); err != nil {
-					failed.CompareAndSwap(nil, &err)
-				}
-			}
-		})
+	binds, failed := errgroup.WithContext(context.Background())
+	binds.SetLimit(bindWidth)
+	for _, sub := range subs {
+		if failed.Err() == nil {
+			binds.Go(func() error { return bd.bind(ctx, sub) })
+		}
 	}
-	wg.Wait()
-	if err := failed.Load(); err != nil {
-		return *err
-	}
-	return nil
+	return binds.Wait()
 }
 
 // bindIfNew binds sub if its topic now exists.
@@ -165,4 +155,29 @@ func (bd *binder) wakeAll() {
 // new to the group, even if this broker has only just learned of it.
 func (bd *binder) predates(t topology.Topic, since time.Time) bool {
 	return !t.Created.IsZero() && t.Created.Before(since.Add(-clockSkew))
+}
+
+// PartitionsAdded reports that some topic has grown. It does not block.
+func (s *Service) PartitionsAdded() {
+	s.binder.grown.Store(true)
+	notify(s.feeds.rebind)
+}
+
+// extend adds the partitions of t from first on to a bound subscription. The group reads them from
+// the start, whatever its reset policy (T5). The caller holds sub.binding.
+func (bd *binder) extend(ctx context.Context, sub *subscription, t topology.Topic, first topology.Partition, since time.Time) {
+	tp := bd.store.Topic(t)
+	if !bd.cfg.Cluster.Standalone { // there, a missing offset already means the start
+		var led []topology.Partition
+		for p := first; int(p) < t.Partitions; p++ {
+			if _, err := bd.store.Load(tp, p); err == nil {
+				led = append(led, p)
+			}
+		}
+		start := func(log topology.LogID) (topology.Offset, error) { return bd.cfg.Logs.Info(log).Start, nil }
+		if err := bd.initEach(ctx, sub.group.name, since, tp, led, start); err != nil {
+			bd.log.Warn().Err(err).Str("group", sub.group.name).Str("topic", t.Name).Msg("failed to store initial offsets; will retry")
+		}
+	}
+	bd.feeds.attach(sub, t, tp)
 }

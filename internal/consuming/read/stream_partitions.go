@@ -23,16 +23,11 @@ type partitionStream struct {
 	all bool // see core.StreamRequest.AllPartitions
 
 	mu      sync.Mutex
-	id      core.StreamPosition // under mu
-	scratch []byte              // under mu
-	sources []topology.Ordinal  // under mu: source broker for each of id.Partitions
-	running map[topology.Ordinal]*sourceLoop
-	recheck chan struct{} // signaled to recompute sources
-}
-
-// sourceLoop is the handle of one broker's readLoop.
-type sourceLoop struct {
-	changed chan struct{} // signaled when its partitions change
+	id      core.StreamPosition                // under mu
+	scratch []byte                             // under mu
+	sources []topology.Ordinal                 // under mu: source broker for each of id.Partitions
+	running map[topology.Ordinal]chan struct{} // under mu: signaled when the partitions of that readLoop change
+	recheck chan struct{}                      // signaled to recompute sources
 }
 
 // loops runs a readLoop for each source broker until ctx ends.
@@ -43,11 +38,11 @@ func (f *partitionStream) loops(ctx context.Context) {
 	defer tick.Stop()
 	for {
 		for _, o := range f.assign() {
-			l := &sourceLoop{changed: make(chan struct{}, 1)}
+			changed := make(chan struct{}, 1)
 			f.mu.Lock()
-			f.running[o] = l
+			f.running[o] = changed
 			f.mu.Unlock()
-			running.Go(func() { f.readLoop(ctx, o, l) })
+			running.Go(func() { f.readLoop(ctx, o, changed) })
 		}
 		select {
 		case <-f.recheck:
@@ -85,8 +80,8 @@ func (f *partitionStream) assign() (start []topology.Ordinal) {
 		}
 	}
 	for o := range changed {
-		if l := f.running[o]; l != nil {
-			notify(l.changed)
+		if loop := f.running[o]; loop != nil {
+			notify(loop)
 		} else {
 			start = append(start, o)
 		}
@@ -108,13 +103,13 @@ func (f *partitionStream) part(o topology.Ordinal) core.StreamPosition {
 }
 
 // readLoop reads from broker o until ctx ends.
-func (f *partitionStream) readLoop(ctx context.Context, o topology.Ordinal, l *sourceLoop) {
+func (f *partitionStream) readLoop(ctx context.Context, o topology.Ordinal, changed <-chan struct{}) {
 	for turn := 0; ctx.Err() == nil; turn++ {
 		var err error
 		if o == f.st.s.cluster.Self {
-			err = f.readLocal(ctx, l, turn)
+			err = f.readLocal(ctx, changed, turn)
 		} else {
-			err = f.readPeer(ctx, o, l)
+			err = f.readPeer(ctx, o, changed)
 		}
 		if err != nil {
 			wait.Sleep(ctx, StreamRetryDelay)
@@ -123,7 +118,7 @@ func (f *partitionStream) readLoop(ctx context.Context, o topology.Ordinal, l *s
 }
 
 // readLocal delivers one batch of local events, waiting for it if necessary.
-func (f *partitionStream) readLocal(ctx context.Context, l *sourceLoop, turn int) error {
+func (f *partitionStream) readLocal(ctx context.Context, changed <-chan struct{}, turn int) error {
 	s, t := f.st.s, &f.st.Topic
 	wake, stop := s.Reader.WatchTopic(t.ID)
 	defer stop()
@@ -143,7 +138,7 @@ func (f *partitionStream) readLocal(ctx context.Context, l *sourceLoop, turn int
 		}
 		select {
 		case <-wake:
-		case <-l.changed:
+		case <-changed:
 		case <-ctx.Done():
 			return nil
 		}
@@ -158,12 +153,12 @@ func (f *partitionStream) caughtUp() {
 }
 
 // readPeer long-polls broker o and delivers the events. It returns early if its partitions change.
-func (f *partitionStream) readPeer(ctx context.Context, o topology.Ordinal, l *sourceLoop) error {
+func (f *partitionStream) readPeer(ctx context.Context, o topology.Ordinal, changed <-chan struct{}) error {
 	s := f.st.s
 	part := f.part(o)
 	if len(part.Partitions) == 0 {
 		select {
-		case <-l.changed:
+		case <-changed:
 		case <-ctx.Done():
 		}
 		return nil
@@ -188,7 +183,7 @@ func (f *partitionStream) readPeer(ctx context.Context, o topology.Ordinal, l *s
 		if err != nil {
 			return err
 		}
-	case <-l.changed:
+	case <-changed:
 		cancel()
 		<-result
 		return nil
@@ -243,7 +238,7 @@ func (s *Service) Stream(ctx context.Context, c core.Caller, q core.StreamReques
 	if err != nil {
 		return err
 	}
-	f := &partitionStream{st: st, all: q.AllPartitions, id: core.StreamPosition{Topic: core.TopicPrefix(st.Topic.ID), Partitions: positions}, running: map[topology.Ordinal]*sourceLoop{}, recheck: make(chan struct{}, 1)}
+	f := &partitionStream{st: st, all: q.AllPartitions, id: core.StreamPosition{Topic: core.TopicPrefix(st.Topic.ID), Partitions: positions}, running: map[topology.Ordinal]chan struct{}{}, recheck: make(chan struct{}, 1)}
 	f.sources = make([]topology.Ordinal, len(positions))
 	for i := range f.sources {
 		f.sources[i] = s.cluster.Self
@@ -412,7 +407,7 @@ func (f *partitionStream) addPartitions() {
 	for p := len(f.id.Partitions); p < t.Partitions; p++ {
 		f.id.Partitions = append(f.id.Partitions, core.PartitionPosition{Partition: topology.Partition(p)})
 		f.sources = append(f.sources, s.cluster.Self)
-		notify(f.running[s.cluster.Self].changed)
+		notify(f.running[s.cluster.Self])
 	}
 }
 
