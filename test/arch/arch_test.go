@@ -48,6 +48,7 @@ var twins = []string{"internal/consuming/consumingtest", "internal/data/memfs", 
 // pkg is what `go list -json` tells of a package.
 type pkg struct {
 	ImportPath   string
+	Doc          string
 	Standard     bool
 	Imports      []string
 	TestImports  []string
@@ -60,7 +61,7 @@ func (p pkg) allImports() []string { return slices.Concat(p.Imports, p.TestImpor
 // list asks the go command, with the build tags of all tests so that no file is left out.
 func list(t *testing.T, args ...string) []pkg {
 	t.Helper()
-	cmd := exec.Command("go", append([]string{"list", "-e", "-json=ImportPath,Standard,Imports,TestImports,XTestImports,Module", "-tags=console,faults,cluster,kafka,zookeeper"}, args...)...)
+	cmd := exec.Command("go", append([]string{"list", "-e", "-json=ImportPath,Doc,Standard,Imports,TestImports,XTestImports,Module", "-tags=console,faults,cluster,kafka,zookeeper"}, args...)...)
 	cmd.Dir = filepath.Join("..", "..")
 	cmd.Stderr = os.Stderr
 	out, err := cmd.Output()
@@ -91,30 +92,28 @@ func within(imports []string) []string {
 	return slices.Compact(in)
 }
 
-// ARCHITECTURE.md has exactly one row for each package outside test/.
+// ARCHITECTURE.md has a row for each folder of internal/, and package comments hold the rest.
 func TestPackagesAreDocumented(t *testing.T) {
 	page, err := os.ReadFile(filepath.Join("..", "..", "ARCHITECTURE.md"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	rows := map[string]int{}
+	var rows, folders []string
 	for line := range strings.Lines(string(page)) {
-		if cell, ok := strings.CutPrefix(line, "| `"); ok {
+		if cell, ok := strings.CutPrefix(line, "| `internal/"); ok {
 			name, _, _ := strings.Cut(cell, "`")
-			rows[name]++
+			rows = append(rows, name)
 		}
 	}
-	for _, p := range list(t, "./...") {
-		name := strings.TrimPrefix(p.ImportPath, module+"/")
-		if n := rows[name]; n > 1 || n == 0 && !strings.HasPrefix(name, "test/") {
-			t.Errorf("%s has %d rows, want one", name, n)
+	for _, p := range list(t, "./internal/...") {
+		folder, _, _ := strings.Cut(strings.TrimPrefix(p.ImportPath, module+"/internal/"), "/")
+		folders = append(folders, folder)
+		if p.Doc == "" {
+			t.Errorf("%s has no package comment", p.ImportPath)
 		}
-		delete(rows, name)
 	}
-	for name := range rows {
-		if !strings.HasPrefix(name, "test/") { // modules of their own, for one
-			t.Errorf("the row of %s is of no package", name)
-		}
+	if folders = slices.Compact(folders); !slices.Equal(rows, folders) {
+		t.Errorf("ARCHITECTURE.md lists %v, and internal/ has %v", rows, folders)
 	}
 }
 

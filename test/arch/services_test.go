@@ -7,13 +7,14 @@ import (
 )
 
 // services make the broker's decisions. The rules below include their subpackages.
-var services = []string{"admin", "auth", "consuming", "data", "kafkagroups", "localdb", "ownership", "producing", "replication", "topics", "transactions"}
+var services = []string{"auth", "consuming", "data", "localdb", "metadata/admin", "metadata/topics", "ownership", "producing", "replication", "transactions"}
+
+// oidc is the one subpackage of a service that uses HTTP: it fetches an issuer's keys.
+const oidc = "auth/oidc"
 
 // under reports whether path is one of the named internal packages or a subpackage of one.
 func under(path string, names ...string) bool {
-	rel, ok := strings.CutPrefix(path, module+"/internal/")
-	top, _, _ := strings.Cut(rel, "/")
-	return ok && slices.Contains(names, top)
+	return slices.ContainsFunc(names, func(name string) bool { return strings.HasPrefix(path+"/", module+"/internal/"+name+"/") })
 }
 
 func TestServicesAndTransportsMeetOnlyInCore(t *testing.T) {
@@ -23,8 +24,8 @@ func TestServicesAndTransportsMeetOnlyInCore(t *testing.T) {
 			continue
 		}
 		for _, to := range p.Imports {
-			http := strings.Contains(to, "net/http") || to == "net/url" || under(to, "httpd", "transport")
-			if http && (under(from, services...) || under(from, "core")) {
+			http := strings.Contains(to, "net/http") || to == "net/url" || under(to, "transport")
+			if http && !under(from, oidc) && (under(from, services...) || under(from, "core")) {
 				t.Errorf("service %s imports %s", from, to)
 			}
 			if under(from, "transport", "core") && under(to, services...) {
