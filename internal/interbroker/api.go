@@ -60,7 +60,7 @@ type Gossiper interface {
 	StreamFile(ctx context.Context, peers []topology.Ordinal, topic *topology.TopicDataID, from, to topology.Offset,
 		maxBytes int, buf []byte) (StreamResult, []byte, error)
 
-	// Call invokes a named handler on a peer.
+	// Call implements call.Transport. Services use it only through that package.
 	Call(ctx context.Context, to topology.Ordinal, name string, body []byte) ([]byte, error)
 	// HandleCall registers a handler. Names consist of letters, digits, '-', '_' and '/'.
 	HandleCall(name string, h CallHandler)

@@ -10,13 +10,16 @@ import (
 
 // Call implements Gossiper. A call to this broker runs its handler directly.
 func (g *gossiper) Call(ctx context.Context, to topology.Ordinal, name string, body []byte) ([]byte, error) {
+	if _, ok := ctx.Deadline(); !ok {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, g.opt.CallTimeout)
+		defer cancel()
+	}
 	if to == g.me {
 		h := g.calls[name]
 		if h == nil {
 			return nil, fmt.Errorf("unknown call %q", name)
 		}
-		ctx, cancel := context.WithTimeout(ctx, g.opt.CallTimeout)
-		defer cancel()
 		return h(ctx, to, body)
 	}
 	if !callName(name) {

@@ -258,3 +258,19 @@ func TestForwardToAPeerThatGoes(t *testing.T) {
 		t.Errorf("outcome %v", err)
 	}
 }
+
+func TestCallKeepsADeadlineBeyondTheDefault(t *testing.T) {
+	nodes := newWorld(t, 2).startAll(setup{before: func(g *gossiper) {
+		g.HandleCall("deadline", func(ctx context.Context, _ topology.Ordinal, _ []byte) ([]byte, error) {
+			if deadline, _ := ctx.Deadline(); time.Until(deadline) < time.Minute {
+				return nil, fmt.Errorf("the handler has only %v", time.Until(deadline))
+			}
+			return nil, nil
+		})
+	}})
+	ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+	defer cancel()
+	if _, err := nodes[0].Call(ctx, 1, "deadline", nil); err != nil {
+		t.Error(err)
+	}
+}

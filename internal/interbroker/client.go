@@ -221,13 +221,11 @@ func lost(ctx context.Context, to topology.Ordinal, what string, cause error) er
 	return fmt.Errorf("%s: broker %d: %w: %w (%w)", what, to, topology.ErrOutcomeUnknown, ErrPeerDown, cause)
 }
 
-// post sends a call and returns the response body. name labels the metrics.
+// post sends a call and returns the response body. ctx must have a deadline. name labels the metrics.
 func (ps *peerSet) post(ctx context.Context, to topology.Ordinal, name, path string, body []byte, limit int) ([]byte, error) {
 	if len(body) > limit {
 		return nil, fmt.Errorf("%s: body of %d bytes exceeds the limit of %d: %w", name, len(body), limit, topology.ErrTooLarge)
 	}
-	ctx, cancel := context.WithTimeout(ctx, ps.opt.CallTimeout)
-	defer cancel()
 	began := time.Now()
 	if err := ctx.Err(); err != nil {
 		return nil, notSent(to, name, err)

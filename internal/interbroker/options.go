@@ -9,6 +9,7 @@ import (
 	"github.com/rs/zerolog"
 	"github.com/skeinmq/skein/internal/base/certs"
 	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/interbroker/call"
 )
 
 // Versions of the peer protocol. Version 2 added a digest to the hello (O13). From then on, a release
@@ -24,7 +25,7 @@ type Options struct {
 	Registerer prometheus.Registerer         // nil: no metrics
 	CrossZone  map[string]prometheus.Counter // bytes that cross zones, by Purpose or "gossip"; may be nil
 
-	CallTimeout     time.Duration // of a call whose context has no earlier deadline; default 5s
+	CallTimeout     time.Duration // of an ownership request, and of a named call without a deadline; default 5s
 	ForwardTimeout  time.Duration // of a forwarded request; default 2m
 	DataIdleTimeout time.Duration // of a data connection to a peer that is no neighbor; default 30s
 	MaxFrameBytes   int           // of the payload of a frame; default 64 MiB
@@ -40,7 +41,7 @@ type Options struct {
 
 func (o *Options) setDefaults() {
 	if o.CallTimeout <= 0 {
-		o.CallTimeout = 5 * time.Second
+		o.CallTimeout = call.Timeout
 	}
 	if o.ForwardTimeout <= 0 {
 		o.ForwardTimeout = 2 * time.Minute

@@ -8,6 +8,9 @@
 //	...
 //	thing, err := s.describe.AtLeader(ctx, call.Read, shard, name)
 //
+// Timeouts nest by construction: the context of a handler ends shortly before its caller gives up.
+// However long a handler is prepared to wait, the caller therefore gets its response or its error.
+//
 // A call's name and the JSON encoding of its two types are wire format. test/peercalls pins them,
 // and docs/internals/interbroker.md describes them.
 package call
@@ -22,11 +25,16 @@ import (
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
-// leaderTimeout bounds a call that runs on this broker, and AtLeader with its retries.
-const leaderTimeout = 8 * time.Second
+const (
+	// Timeout bounds an attempt at a peer, unless the call has its own.
+	Timeout = 5 * time.Second
+	// leaderTimeout bounds AtLeader with its retries, and an attempt on this broker.
+	leaderTimeout = 8 * time.Second
+)
 
-// Transport carries an encoded call to a peer. Its error is topology.ErrUnavailable if the call did
-// not arrive, topology.ErrOutcomeUnknown if it may have, and otherwise the handler's.
+// Transport carries an encoded call and the deadline of ctx to a peer. Its error is
+// topology.ErrUnavailable if the call did not arrive, topology.ErrOutcomeUnknown if it may have, and
+// otherwise the handler's.
 type Transport interface {
 	Call(ctx context.Context, to topology.Ordinal, name string, body []byte) ([]byte, error)
 }
@@ -64,6 +72,8 @@ type Call[Req, Resp any] struct {
 	set  *Set
 	name string
 	run  func(context.Context, topology.Ordinal, Req) (Resp, error)
+
+	timeout time.Duration
 }
 
 // New adds a call to set. The name must be a constant.
@@ -78,22 +88,45 @@ func NewFrom[Req, Resp any](set *Set, name string, run func(ctx context.Context,
 		if err != nil {
 			return nil, fmt.Errorf("%w peer request: %w", topology.ErrInvalid, err)
 		}
+		if deadline := ReplyBy(ctx); !deadline.IsZero() {
+			var cancel context.CancelFunc
+			ctx, cancel = context.WithDeadline(ctx, deadline)
+			defer cancel()
+		}
 		resp, err := run(ctx, from, req)
 		if err != nil {
 			return nil, err
 		}
 		return encode(resp)
 	}
-	return Call[Req, Resp]{set, name, run}
+	return Call[Req, Resp]{set, name, run, Timeout}
+}
+
+// WithTimeout returns c with another limit on each attempt, for an operation that needs longer.
+func (c Call[Req, Resp]) WithTimeout(d time.Duration) Call[Req, Resp] {
+	c.timeout = d
+	return c
+}
+
+// ReplyBy returns when work must end for its result to be delivered before the deadline of ctx, or
+// the zero time if ctx has none.
+func ReplyBy(ctx context.Context) time.Time {
+	deadline, ok := ctx.Deadline()
+	if !ok {
+		return time.Time{}
+	}
+	return deadline.Add(-min(time.Until(deadline)/10, 500*time.Millisecond))
 }
 
 // At makes one attempt at a broker. If that is this broker, req and the response are not copied.
 func (c Call[Req, Resp]) At(ctx context.Context, broker topology.Ordinal, req Req) (zero Resp, _ error) {
-	ctx, cancel := context.WithTimeout(ctx, leaderTimeout)
-	defer cancel()
 	if broker == c.set.self {
+		ctx, cancel := context.WithTimeout(ctx, max(c.timeout, leaderTimeout))
+		defer cancel()
 		return c.run(ctx, broker, req)
 	}
+	ctx, cancel := context.WithTimeout(ctx, c.timeout)
+	defer cancel()
 	body, err := encode(req)
 	if err == nil {
 		body, err = c.set.transport.Call(ctx, broker, c.name, body)

@@ -136,3 +136,30 @@ func TestRetryKeepsAnUnknownOutcome(t *testing.T) {
 		}
 	}
 }
+
+// A handler that waits for longer than its caller is still heard, also through a second hop.
+func TestHandlerEndsBeforeItsCaller(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var set *Set
+		set = NewSet(0, transportFunc(func(ctx context.Context, _ topology.Ordinal, name string, body []byte) ([]byte, error) {
+			response, err := set.Calls()[name](ctx, 0, body)
+			if time.Sleep(10 * time.Millisecond); ctx.Err() != nil {
+				return nil, topology.ErrOutcomeUnknown
+			}
+			return response, err
+		}))
+		patient := New(set, "patient", func(ctx context.Context, _ None) (time.Duration, error) {
+			began := time.Now()
+			<-ctx.Done()
+			return time.Since(began), nil
+		})
+		relay := New(set, "relay", func(ctx context.Context, _ None) (time.Duration, error) { return patient.At(ctx, 2, None{}) })
+		for want, c := range map[time.Duration]Call[None, time.Duration]{
+			4500 * time.Millisecond: patient, 4050 * time.Millisecond: relay, 59500 * time.Millisecond: patient.WithTimeout(time.Minute),
+		} {
+			if got, err := c.At(t.Context(), 1, None{}); got != want || err != nil {
+				t.Errorf("%s waited for %v, with error %v; want %v", c.name, got, err, want)
+			}
+		}
+	})
+}
