@@ -26,7 +26,8 @@ const (
 const retryInterval = 50 * time.Millisecond
 
 // Retry calls attempt until it succeeds, its error is not Retryable, ctx ends or window has passed.
-// The window does not interrupt an attempt.
+// The window does not interrupt an attempt. A write in doubt is repeated up to the deadline of ctx
+// instead, if there is one, because its leader may only be slow.
 //
 // Once an attempt at a write has an Unknown outcome, later attempts get inDoubt, and only success
 // ends the doubt: the first may have been applied, or may still be. Any other result then matches
@@ -39,6 +40,9 @@ func Retry(ctx context.Context, kind Kind, window time.Duration, attempt func(in
 			return nil
 		}
 		inDoubt = inDoubt || kind != Read && Unknown(err)
+		if last, ok := ctx.Deadline(); ok && inDoubt {
+			deadline = last
+		}
 		if Retryable(err) && !(inDoubt && kind == AtMostOnce) && time.Now().Before(deadline) && wait.Sleep(ctx, retryInterval) {
 			continue
 		}

@@ -6,11 +6,10 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/google/uuid"
-	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/interbroker/call"
 )
 
 // router sends each request to the leader of its topic name (T1), which may be this broker.
@@ -65,48 +64,29 @@ func decodeResult(b []byte) (result, error) {
 	return result{entry: *e, IsNew: flag.Made}, err
 }
 
-// Pauses between attempts to reach the leader of a name.
-const (
-	firstPause = 20 * time.Millisecond
-	maxPause   = 300 * time.Millisecond
-)
-
 // errNoResponse means that the leader may or may not have executed a request.
 var errNoResponse = fmt.Errorf("%w: the topic's leader did not respond", topology.ErrOutcomeUnknown)
 
 // do executes r at the leader, and waits up to HoldTimeout while there is none. Requests are
 // idempotent, so it also retries one that got no response; for a change, until the deadline of ctx.
-func (rt *router) do(ctx context.Context, r request) (result, error) {
+func (rt *router) do(ctx context.Context, r request) (res result, _ error) {
 	if !rt.view.loaded.Load() {
 		return result{}, errNotLoaded
 	}
 	if rt.cfg.singleNode() {
 		return rt.attempt(ctx, r)
 	}
-	unknown := false // an earlier attempt may have succeeded
-	until := time.Now().Add(rt.cfg.HoldTimeout)
-	for pause := firstPause; ; pause = min(2*pause, maxPause) {
-		res, err := rt.attempt(ctx, r)
-		switch {
-		case err == nil:
-			return res, nil
-		case unknown && r.Op == opDelete && errors.Is(err, topology.ErrUnknownTopic):
-			return result{}, nil
-		case errors.Is(err, errNoResponse):
-			unknown = true
-			if deadline, ok := ctx.Deadline(); ok && r.Op != opFind { // the leader may only be slow
-				until = deadline
-			}
-		case !retriable(err):
-			return res, err
-		}
-		if rest := time.Until(until); rest < pause || !wait.Sleep(ctx, pause) {
-			if unknown && !errors.Is(err, topology.ErrOutcomeUnknown) {
-				return result{}, fmt.Errorf("%w: %w", topology.ErrOutcomeUnknown, err)
-			}
-			return result{}, err
-		}
+	kind := call.Idempotent
+	if r.Op == opFind {
+		kind = call.Read
 	}
+	err := call.Retry(ctx, kind, rt.cfg.HoldTimeout, func(inDoubt bool) (err error) {
+		if res, err = rt.attempt(ctx, r); inDoubt && r.Op == opDelete && errors.Is(err, topology.ErrUnknownTopic) {
+			return nil
+		}
+		return err
+	})
+	return res, err
 }
 
 // attempt executes r once, locally or at the leader.
@@ -135,7 +115,7 @@ func (rt *router) attempt(ctx context.Context, r request) (result, error) {
 		return result{}, err // unwrapped, as from a local leader
 	}
 	if err != nil {
-		if !isFailure(err) {
+		if call.Unknown(err) {
 			err = fmt.Errorf("%w: %w", errNoResponse, err)
 		}
 		return result{}, fmt.Errorf("%s topic %q at broker %d: %w", r.Op, r.Name, leader, err)
@@ -164,21 +144,7 @@ func (rt *router) handleChange(ctx context.Context, _ topology.Ordinal, body []b
 	return json.Marshal(res)
 }
 
-func retriable(err error) bool {
-	return !errors.Is(err, topology.ErrOutcomeUnknown) && isAny(err, topology.ErrNotLeader, topology.ErrGenerationClosed, topology.ErrUnavailable)
-}
-
 // isRejection reports whether any leader would return err for the request.
 func isRejection(err error) bool {
-	return !errors.Is(err, topology.ErrOutcomeUnknown) && isAny(err, topology.ErrUnknownTopic, topology.ErrConflict, topology.ErrInvalid)
-}
-
-// isFailure reports whether the leader responded that it could not execute the request.
-func isFailure(err error) bool {
-	return retriable(err) || !errors.Is(err, topology.ErrOutcomeUnknown) &&
-		isAny(err, topology.ErrBusy, topology.ErrShuttingDown, topology.ErrDiskFull, topology.ErrTooLarge)
-}
-
-func isAny(err error, targets ...error) bool {
-	return slices.ContainsFunc(targets, func(target error) bool { return errors.Is(err, target) })
+	return !call.Unknown(err) && (errors.Is(err, topology.ErrUnknownTopic) || errors.Is(err, topology.ErrConflict) || errors.Is(err, topology.ErrInvalid))
 }

@@ -2,14 +2,16 @@ package topics_test
 
 import (
 	"context"
+	"errors"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/metadata/topics"
 )
 
-// A call to a peer ends after 5 s, whatever the caller's deadline.
+// An attempt at a peer ends after 5 s, whatever the caller's deadline.
 func TestDeletionWaitsForASlowLeaderUntilItsDeadline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t)
@@ -29,4 +31,36 @@ func TestDeletionWaitsForASlowLeaderUntilItsDeadline(t *testing.T) {
 			t.Error(err)
 		}
 	})
+}
+
+// failingAfterALoss loses the response to the first change, and fails the later ones with err.
+type failingAfterALoss struct {
+	topics.Peers
+	err  error
+	lost bool
+}
+
+func (p *failingAfterALoss) Call(ctx context.Context, to topology.Ordinal, name string, body []byte) ([]byte, error) {
+	if p.lost {
+		return nil, p.err
+	}
+	_, _ = p.Peers.Call(ctx, to, name, body)
+	p.lost = true
+	return nil, topology.ErrOutcomeUnknown
+}
+
+func TestChangeStaysUnknownAfterALostResponse(t *testing.T) {
+	for _, later := range []error{
+		topology.ErrShuttingDown, topology.ErrBusy, topology.ErrDiskFull, topology.ErrTooLarge,
+		topology.ErrConflict, topology.ErrInvalid, topology.ErrUnavailable, topology.ErrNotLeader,
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			c := newCluster(t)
+			c.brokers[1].open(func(cfg *topics.Config) { cfg.Peers = &failingAfterALoss{Peers: cfg.Peers, err: later} })
+			_, _, err := c.brokers[1].cat.Create(t.Context(), "a", 3, topology.TopicConfig{})
+			if _, created := c.brokers[0].cat.Lookup("a"); !created || !errors.Is(err, topology.ErrOutcomeUnknown) {
+				t.Errorf("a lost response, then %q: got %v, want an unknown outcome; the topic exists: %t", later, err, created)
+			}
+		})
+	}
 }

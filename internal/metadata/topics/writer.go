@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/skeinmq/skein/internal/base/wait"
@@ -29,6 +30,9 @@ type writer struct {
 // maxBatch limits the changes in one write to the log.
 const maxBatch = 128
 
+// capacityPause is how long a change waits for others to settle their reservations.
+const capacityPause = 20 * time.Millisecond
+
 // decider returns the record to write for a topic name, or nil for no change. live is the current
 // topic of that name, or nil.
 type decider func(live *topology.Topic) (*topology.Topic, error)
@@ -49,7 +53,7 @@ type pendingChange struct {
 func (w *writer) change(ctx context.Context, name string, decide decider) (*entry, error) {
 	for {
 		live, err := w.changeOnce(ctx, name, decide)
-		if !errors.Is(err, errCapacityPending) || !wait.Sleep(ctx, firstPause) {
+		if !errors.Is(err, errCapacityPending) || !wait.Sleep(ctx, capacityPause) {
 			return live, err
 		}
 	}
