@@ -11,6 +11,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/interbroker/call"
 	"github.com/skeinmq/skein/internal/transactions/txnmachine"
 )
 
@@ -34,7 +35,7 @@ func (co *Coordinator) List(ctx context.Context, _ core.Caller, f core.TxnFilter
 			}
 		}
 		for r := (pageRequest{Shard: topology.Partition(p), Unfinished: f.Unfinished}); ; {
-			page, err := co.calls.list.at(ctx, s, r)
+			page, err := co.calls.list.at(ctx, call.Read, s, r)
 			if err != nil {
 				return nil, err
 			}
@@ -63,22 +64,22 @@ func (co *Coordinator) page(ctx context.Context, r pageRequest) ([]core.Transact
 
 // Describe implements core.Transactions.
 func (co *Coordinator) Describe(ctx context.Context, _ core.Caller, id string) (core.Transaction, error) {
-	return co.callWithID(ctx, co.calls.describe, id)
+	return co.callWithID(ctx, co.calls.describe, call.Read, id)
 }
 
 // Abort implements core.Transactions.
 func (co *Coordinator) Abort(ctx context.Context, _ core.Caller, id string) (core.Transaction, error) {
-	return co.callWithID(ctx, co.calls.abort, id)
+	return co.callWithID(ctx, co.calls.abort, call.Idempotent, id)
 }
 
-func (co *Coordinator) callWithID(ctx context.Context, c call[string, core.Transaction], id string) (core.Transaction, error) {
+func (co *Coordinator) callWithID(ctx context.Context, c coordinatorCall[string, core.Transaction], kind call.Kind, id string) (core.Transaction, error) {
 	if err := checkID(id); err != nil {
 		return core.Transaction{}, err
 	}
 	if co.checkLevel() != nil {
 		return core.Transaction{}, core.ErrUnknownTransaction
 	}
-	return c.at(ctx, co.logs.ShardOf(id), id)
+	return c.at(ctx, kind, co.logs.ShardOf(id), id)
 }
 
 func (co *Coordinator) describe(ctx context.Context, id string) (core.Transaction, error) {
@@ -119,7 +120,7 @@ func (co *Coordinator) AbortAt(ctx context.Context, _ core.Caller, p core.Produc
 		return err
 	}
 	r := producerRequest{p, txnmachine.Participants{Logs: []topology.LogID{t.Log(partition)}}}
-	if _, err = co.calls.abortProducer.at(ctx, co.shard(partitionOfProducer(p.ID)), r); errors.Is(err, core.ErrNoOpenTransaction) {
+	if _, err = co.calls.abortProducer.at(ctx, call.Idempotent, co.shard(partitionOfProducer(p.ID)), r); errors.Is(err, core.ErrNoOpenTransaction) {
 		return core.ErrTxnState
 	}
 	return err

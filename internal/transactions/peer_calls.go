@@ -8,17 +8,18 @@ import (
 
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/interbroker/call"
 	"github.com/skeinmq/skein/internal/replication/statelog"
 )
 
 // peerCalls are the operations that a broker runs at a coordinator.
 type peerCalls struct {
 	handlers        statelog.Handlers
-	join            call[joinRequest, core.TxnNumber]
-	unfinished      call[producerRequest, core.TxnNumber]
-	list            call[pageRequest, []core.Transaction]
-	describe, abort call[string, core.Transaction]
-	abortProducer   call[producerRequest, core.Transaction]
+	join            coordinatorCall[joinRequest, core.TxnNumber]
+	unfinished      coordinatorCall[producerRequest, core.TxnNumber]
+	list            coordinatorCall[pageRequest, []core.Transaction]
+	describe, abort coordinatorCall[string, core.Transaction]
+	abortProducer   coordinatorCall[producerRequest, core.Transaction]
 }
 
 func newPeerCalls(co *Coordinator) peerCalls {
@@ -50,13 +51,13 @@ type response[T any] struct {
 	Rejected string `json:"rejected,omitempty"`
 }
 
-// call is a statelog.Call that keeps the errors in rejections.
-type call[Req, Resp any] struct {
+// coordinatorCall is a statelog.Call that keeps the errors in rejections.
+type coordinatorCall[Req, Resp any] struct {
 	statelog.Call[Req, response[Resp]]
 }
 
-func newCall[Req, Resp any](cfg *statelog.Config, handlers statelog.Handlers, name string, run func(context.Context, Req) (Resp, error)) call[Req, Resp] {
-	return call[Req, Resp]{statelog.NewCall(cfg, handlers, name, func(ctx context.Context, req Req) (response[Resp], error) {
+func newCall[Req, Resp any](cfg *statelog.Config, handlers statelog.Handlers, name string, run func(context.Context, Req) (Resp, error)) coordinatorCall[Req, Resp] {
+	return coordinatorCall[Req, Resp]{statelog.NewCall(cfg, handlers, name, func(ctx context.Context, req Req) (response[Resp], error) {
 		result, err := run(ctx, req)
 		for code, rejection := range rejections {
 			if errors.Is(err, rejection) {
@@ -68,11 +69,13 @@ func newCall[Req, Resp any](cfg *statelog.Config, handlers statelog.Handlers, na
 }
 
 // at runs the call at the leader of s.
-func (c call[Req, Resp]) at(ctx context.Context, s *shard, req Req) (zero Resp, _ error) {
-	resp, err := c.AtLeader(ctx, s, req)
+func (c coordinatorCall[Req, Resp]) at(ctx context.Context, kind call.Kind, s *shard, req Req) (zero Resp, _ error) {
+	resp, err := c.AtLeader(ctx, kind, s, req)
 	switch rejection := rejections[resp.Rejected]; {
 	case errors.Is(err, topology.ErrTooLarge):
 		return zero, err
+	case errors.Is(err, topology.ErrOutcomeUnknown):
+		return zero, fmt.Errorf("%w: %w: %v", topology.ErrOutcomeUnknown, core.ErrTxnCoordinator, err)
 	case err != nil:
 		return zero, fmt.Errorf("%w: %v", core.ErrTxnCoordinator, err)
 	case rejection != nil:

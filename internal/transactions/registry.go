@@ -7,6 +7,7 @@ import (
 
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/interbroker/call"
 	"github.com/skeinmq/skein/internal/transactions/txnmachine"
 )
 
@@ -18,13 +19,13 @@ func (co *Coordinator) Join(ctx context.Context, p core.TxnProducer, logs []topo
 // Unfinished implements core.TxnRegistry.
 func (co *Coordinator) Unfinished(ctx context.Context, producerID int64, log topology.LogID) (core.TxnNumber, error) {
 	r := producerRequest{core.ProducerEpoch{ID: producerID}, txnmachine.Participants{Logs: []topology.LogID{log}}}
-	return co.calls.unfinished.at(ctx, co.shard(partitionOfProducer(producerID)), r)
+	return co.calls.unfinished.at(ctx, call.Read, co.shard(partitionOfProducer(producerID)), r)
 }
 
 // IsUnfinished reports whether a transaction is open or still writing its markers.
 func (co *Coordinator) IsUnfinished(ctx context.Context, txn core.KafkaTxn) (bool, error) {
 	r := producerRequest{Producer: core.ProducerEpoch{ID: txn.ProducerID}}
-	number, err := co.calls.unfinished.at(ctx, co.shard(partitionOfProducer(txn.ProducerID)), r)
+	number, err := co.calls.unfinished.at(ctx, call.Read, co.shard(partitionOfProducer(txn.ProducerID)), r)
 	return number == txn.Number, err
 }
 
@@ -42,7 +43,8 @@ func (co *Coordinator) register(ctx context.Context, r joinRequest) (core.TxnNum
 	if err := co.checkLevel(); err != nil {
 		return 0, err
 	}
-	return co.calls.join.at(ctx, co.logs.ShardOf(r.Producer.TransactionalID), r)
+	// The caller writes nothing unless the join succeeds, so a lost response leaves no write in doubt.
+	return co.calls.join.at(ctx, call.Read, co.logs.ShardOf(r.Producer.TransactionalID), r)
 }
 
 func (co *Coordinator) join(ctx context.Context, received time.Time, r joinRequest) (core.TxnNumber, error) {

@@ -12,6 +12,7 @@ import (
 	"github.com/skeinmq/skein/internal/consuming/kafkagroups/groupmachine"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/interbroker/call"
 	"github.com/skeinmq/skein/internal/replication/statelog"
 )
 
@@ -66,7 +67,7 @@ func (a Admin) isKafka(ctx context.Context, group string) (bool, error) {
 	if a.co.cfg.FeatureLevel() < topology.Level3 {
 		return false, nil
 	}
-	return a.co.calls.exists.AtLeader(ctx, a.co.logs.ShardOf(group), group)
+	return a.co.calls.exists.AtLeader(ctx, call.Read, a.co.logs.ShardOf(group), group)
 }
 
 // targetsKafka is isKafka, except that an existing native group takes precedence, as in Group. Its
@@ -118,7 +119,7 @@ func (a Admin) Group(ctx context.Context, name string) (topology.GroupDetail, bo
 	if ok || a.co.cfg.FeatureLevel() < topology.Level3 {
 		return native, ok
 	}
-	d, err := a.co.calls.describe.AtLeader(ctx, a.co.logs.ShardOf(name), name)
+	d, err := a.co.calls.describe.AtLeader(ctx, call.Read, a.co.logs.ShardOf(name), name)
 	return d, err == nil
 }
 
@@ -129,7 +130,7 @@ func (a Admin) Seek(ctx context.Context, group string, r topology.SeekRequest) (
 	} else if !kafka {
 		return a.NativeGroups.Seek(ctx, group, r)
 	}
-	d, err := a.co.calls.describe.AtLeader(ctx, a.co.logs.ShardOf(group), group)
+	d, err := a.co.calls.describe.AtLeader(ctx, call.Read, a.co.logs.ShardOf(group), group)
 	if err != nil {
 		return nil, err
 	}
@@ -141,7 +142,7 @@ func (a Admin) Seek(ctx context.Context, group string, r topology.SeekRequest) (
 	}
 	changes, err := a.PlanSeek(ctx, group, r, from)
 	if err == nil && !r.DryRun {
-		_, err = a.co.calls.move.AtLeader(ctx, a.co.logs.ShardOf(group), moveRequest{group, changes})
+		_, err = a.co.calls.move.AtLeader(ctx, call.Idempotent, a.co.logs.ShardOf(group), moveRequest{group, changes})
 	}
 	return changes, err
 }
@@ -153,7 +154,7 @@ func (a Admin) DeleteGroup(ctx context.Context, group string) error {
 	} else if !kafka {
 		return a.NativeGroups.DeleteGroup(ctx, group)
 	}
-	_, err := a.co.calls.delete.AtLeader(ctx, a.co.logs.ShardOf(group), group)
+	_, err := a.co.calls.delete.AtLeader(ctx, call.Idempotent, a.co.logs.ShardOf(group), group)
 	return err
 }
 

@@ -9,6 +9,7 @@ import (
 	"github.com/skeinmq/skein/internal/consuming/kafkagroups/groupmachine"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/interbroker/call"
 )
 
 // ConsumerHeartbeat implements core.KafkaGroups.
@@ -93,7 +94,7 @@ func (co *Coordinator) GroupConfig(ctx context.Context, _ core.Caller, group str
 	if err := topology.CheckKafkaGroupID(group); err != nil || co.cfg.FeatureLevel() < topology.Level4 {
 		return core.KafkaGroupConfig{}, err
 	}
-	return co.calls.config.AtLeader(ctx, co.logs.ShardOf(group), group)
+	return co.calls.config.AtLeader(ctx, call.Read, co.logs.ShardOf(group), group)
 }
 
 func (co *Coordinator) config(ctx context.Context, group string) (core.KafkaGroupConfig, error) {
@@ -116,7 +117,7 @@ func (co *Coordinator) AlterGroupConfig(ctx context.Context, c core.Caller, grou
 	if err := topology.CheckKafkaGroupID(group); err != nil {
 		return err
 	}
-	_, err := co.calls.configure.AtLeader(ctx, co.logs.ShardOf(group), configRequest{group, c.Principal, patch})
+	_, err := co.calls.configure.AtLeader(ctx, call.Idempotent, co.logs.ShardOf(group), configRequest{group, c.Principal, patch})
 	return err
 }
 

@@ -8,6 +8,7 @@ import (
 	"github.com/skeinmq/skein/internal/consuming/kafkagroups/groupmachine"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/interbroker/call"
 )
 
 // maxTxnAge is the longest transaction timeout. The sweep inquires about older pending offsets.
@@ -26,7 +27,7 @@ func (co *Coordinator) CommitTxnOffsets(ctx context.Context, c core.Caller, s co
 // EndTxn delivers a transaction's marker to the group's coordinator, which applies or drops the
 // pending offsets (X9). It may be called on any broker, and must be repeated until it succeeds.
 func (co *Coordinator) EndTxn(ctx context.Context, group string, txn core.KafkaTxn, commit bool) error {
-	_, err := co.calls.endTxn.AtLeader(ctx, co.logs.ShardOf(group), txnMarker{group, txn.ProducerID, txn.Number, commit})
+	_, err := co.calls.endTxn.AtLeader(ctx, call.Idempotent, co.logs.ShardOf(group), txnMarker{group, txn.ProducerID, txn.Number, commit})
 	return err
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/interbroker/call"
 	"github.com/skeinmq/skein/internal/metadata/registry/subjects"
 	"github.com/skeinmq/skein/internal/replication/statelog"
 	"github.com/skeinmq/skein/internal/replication/statelog/journal"
@@ -83,7 +84,7 @@ func (r *replica) current(ctx context.Context) (*view, error) {
 	}
 	for {
 		v := &view{sync: r.syncs.Add(1), asOf: time.Now()}
-		page, err := r.since.AtLeader(ctx, r.shard, r.copy.Position())
+		page, err := r.since.AtLeader(ctx, call.Read, r.shard, r.copy.Position())
 		if err != nil {
 			return nil, unavailable(err)
 		}

@@ -3,12 +3,11 @@ package statelog
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"time"
 
-	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/interbroker/call"
 )
 
 // callTimeout bounds a call, including its retries during an election.
@@ -58,19 +57,15 @@ func (c Call[Req, Resp]) At(ctx context.Context, broker topology.Ordinal, req Re
 }
 
 // AtLeader runs the call on the leader of a Shard, and waits for one to be elected.
-func (c Call[Req, Resp]) AtLeader(ctx context.Context, shard interface {
-	Leader() (topology.Ordinal, error)
-}, req Req) (resp Resp, _ error) {
+func (c Call[Req, Resp]) AtLeader(ctx context.Context, kind call.Kind, shard call.Led, req Req) (resp Resp, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	for {
+	err := call.Retry(ctx, kind, callTimeout, func(bool) error {
 		leader, err := shard.Leader()
 		if err == nil {
 			resp, err = c.At(ctx, leader, req)
 		}
-		transient := errors.Is(err, topology.ErrUnavailable) || errors.Is(err, topology.ErrNotLeader) || errors.Is(err, topology.ErrOutcomeUnknown)
-		if !transient || !wait.Sleep(ctx, retryInterval) {
-			return resp, err
-		}
-	}
+		return err
+	})
+	return resp, err
 }

@@ -26,6 +26,11 @@ const (
 var (
 	errLoading = fmt.Errorf("%w: the coordinator is loading its log", topology.ErrUnavailable)
 	errStale   = fmt.Errorf("%w: the leader has changed since the request arrived", topology.ErrNotLeader)
+
+	// A request that the machine has taken may be stored although it fails. These errors also match
+	// the cause, for Kafka's clients, which then look for the coordinator and repeat the request.
+	errDeposed  = fmt.Errorf("%w: %w: the coordinator changed during the request", topology.ErrOutcomeUnknown, topology.ErrNotLeader)
+	errTimedOut = fmt.Errorf("%w: %w: the coordinator did not respond", topology.ErrOutcomeUnknown, topology.ErrUnavailable)
 )
 
 // Shard drives the Machine of one partition.
@@ -83,7 +88,7 @@ func Request[M Machine, T any](ctx context.Context, s *Shard[M], received time.T
 	case r := <-done:
 		return r.value, r.err
 	case <-ctx.Done():
-		return zero, fmt.Errorf("%w: the coordinator did not respond: %v", topology.ErrUnavailable, ctx.Err())
+		return zero, fmt.Errorf("%w: %v", errTimedOut, ctx.Err())
 	}
 }
 
@@ -216,7 +221,7 @@ func (s *Shard[M]) replay(ctx context.Context, m M, from, to topology.Offset) er
 func (s *Shard[M]) unload() {
 	if s.machine != nil {
 		s.end()
-		(*s.machine).Close(topology.ErrNotLeader)
+		(*s.machine).Close(errDeposed)
 		s.machine = nil
 		s.bytes.Store(0)
 	}

@@ -180,3 +180,27 @@ func TestLoadsWithoutARequest(t *testing.T) {
 		}
 	})
 }
+
+// Once the machine has a change, neither a deadline nor a failover shows that it was not stored.
+func TestSubmittedRequestHasAnUnknownOutcome(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := &fakeLeader{failures: 1000}
+		s := f.start(t)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		_, err := Request(ctx, s, time.Time{}, func(m stateless, reply journal.Reply[struct{}]) {
+			m.log.Add("record")
+			journal.Hold(m.log, reply)(struct{}{}, nil)
+		})
+		if !errors.Is(err, topology.ErrOutcomeUnknown) || !errors.Is(err, topology.ErrUnavailable) {
+			t.Errorf("after its deadline: got %v", err)
+		}
+		waiting := make(chan error)
+		go func() { waiting <- writeRecord(t, s, time.Time{}) }()
+		synctest.Wait()
+		f.change(func() { f.generation = 9 })
+		if err := <-waiting; !errors.Is(err, topology.ErrOutcomeUnknown) || !errors.Is(err, topology.ErrNotLeader) {
+			t.Errorf("after a failover: got %v", err)
+		}
+	})
+}
