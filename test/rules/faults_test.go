@@ -231,6 +231,7 @@ var faults = []fault{
 	{"H2", "internal/transactions/outbox/target.go", "err == nil || isUnknown(err)", "err == nil", "TestH2WriteInDoubtIsNotRepeated"},
 	{"H3", "internal/consuming/offsets/commit.go", "return 3", "return 0", "TestH3HoldIsRemovedLast"},
 	{"H3", "internal/transactions/outbox/redo/machine.go", "case m.byKey[t.Key] != t:", "case false:", "TestH3LateHoldsDecideNothing"},
+	{"H4", "internal/transactions/outbox/outbox.go", "case sub.Repeatable || call.Unknown(err):", "case call.Unknown(err):", "TestH4OnlyTheCoordinatorSaysNotStarted"},
 	{"H4", "internal/transactions/outbox/redo/machine.go", "journal.Hold(m.log, reply)(", "reply(", "TestH4PendingIsReportedOnlyAfterTheDecisionIsStored"},
 	{"K1", "internal/replication/statelog/shard.go", "generation, err := s.cfg.Cluster.Serve(", "generation, err := s.cfg.Cluster.Lead(", "TestK1ServesOnlyWithLeaseAndLog"},
 	{"K1", "internal/replication/statelog/shard.go", "AppendIn(ctx, generation,", "AppendIn(ctx, 0,", "TestK1RepeatsWritesInItsGeneration"},

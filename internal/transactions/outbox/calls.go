@@ -11,6 +11,7 @@ import (
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
+	"github.com/skeinmq/skein/internal/interbroker/call"
 	"github.com/skeinmq/skein/internal/replication/statelog"
 	"github.com/skeinmq/skein/internal/replication/statelog/journal"
 	"github.com/skeinmq/skein/internal/transactions/outbox/redo"
@@ -125,10 +126,10 @@ func (r rejected) Error() string   { return r.detail }
 func (r rejected) Unwrap() []error { return r.kinds }
 
 func (s *Service) handleSubmit(ctx context.Context, sub submission) (outcome, error) {
-	submitted := false
+	sub.ReplyBy = call.ReplyBy(ctx)
 	result, err := statelog.Decide(ctx, s.driver.ShardOf(sub.Key), time.Time{}, func(m *redo.Machine, reply journal.Reply[core.OutboxResult]) {
-		if submitted = true; sub.RepeatOnly {
-			m.Repeat(time.Now(), sub.Key, sub.Digest, reply)
+		if sub.RepeatOnly {
+			m.Repeat(time.Now(), sub.Request, reply)
 		} else {
 			m.Submit(time.Now(), sub.Request, reply)
 		}
@@ -139,9 +140,6 @@ func (s *Service) handleSubmit(ctx context.Context, sub submission) (outcome, er
 				return outcome{Rejection: name, Detail: err.Error()}, nil
 			}
 		}
-	}
-	if err != nil && submitted {
-		err = fmt.Errorf("%w: %v", topology.ErrOutcomeUnknown, err)
 	}
 	return outcome{OutboxResult: result}, err
 }

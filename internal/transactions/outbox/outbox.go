@@ -25,6 +25,7 @@ import (
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/interbroker/call"
 	"github.com/skeinmq/skein/internal/replication/statelog"
 	"github.com/skeinmq/skein/internal/transactions/outbox/redo"
 )
@@ -66,10 +67,7 @@ type Holder interface {
 	List() []core.Hold
 }
 
-const (
-	minLogBytes   = 8 << 20
-	retryInterval = 50 * time.Millisecond
-)
+const minLogBytes = 8 << 20
 
 // Service implements core.Outbox. It is safe for concurrent use.
 type Service struct {
@@ -132,11 +130,8 @@ func (s *Service) Commit(ctx context.Context, c core.Caller, in *core.OutboxRequ
 	if rejection == nil {
 		return s.submitToLeader(ctx, submission{Request: r})
 	}
-	if r.Repeatable { // the first attempt may have committed before the cause of the rejection arose
+	if r.Batches = nil; r.Repeatable { // the first attempt may have committed before the cause of the rejection arose
 		result, err = s.submitToLeader(ctx, submission{Request: r, RepeatOnly: true})
-		if isTransient(err) {
-			return result, unavailable(err)
-		}
 		if !errors.Is(err, topology.ErrNotFound) {
 			return result, err
 		}
@@ -178,16 +173,11 @@ func (s *Service) prepare(ctx context.Context, c core.Caller, in *core.OutboxReq
 	}
 	ctx, cancel := context.WithTimeout(ctx, s.cfg.LeaderTimeout)
 	defer cancel()
-	for {
-		switch err := s.setFloors(ctx, batches); {
-		case err == nil:
-			return batches, nil
-		case !isTransient(err):
-			return nil, err
-		case !wait.Sleep(ctx, retryInterval):
-			return nil, unavailable(err)
-		}
+	err = call.Retry(ctx, call.Read, s.cfg.LeaderTimeout, func(bool) error { return s.setFloors(ctx, batches) })
+	if call.Retryable(err) {
+		err = unavailable(err)
 	}
+	return batches, err
 }
 
 func (s *Service) setFloors(ctx context.Context, batches []redo.Batch) error {
@@ -222,39 +212,40 @@ func (s *Service) setFloors(ctx context.Context, batches []redo.Batch) error {
 }
 
 // submitToLeader repeats a submission during an election, if that cannot run it twice.
+//
+// Only the coordinator knows whether a repeatable request has committed before. Without its response
+// the outcome is unknown, even if this submission was never sent (H4).
 func (s *Service) submitToLeader(ctx context.Context, sub submission) (core.OutboxResult, error) {
-	shard, inDoubt := s.driver.ShardOf(sub.Key), false
-	for deadline := time.Now().Add(s.cfg.LeaderTimeout); ; {
-		var out outcome
-		leader, err := shard.Leader()
+	kind := call.AtMostOnce
+	if sub.RepeatOnly {
+		kind = call.Read
+	} else if sub.Repeatable {
+		kind = call.Idempotent
+	}
+	var out outcome
+	err := call.Retry(ctx, kind, s.cfg.LeaderTimeout, func(inDoubt bool) error {
+		leader, err := s.driver.ShardOf(sub.Key).Leader()
 		if err == nil {
 			out, err = s.submit.At(ctx, leader, sub)
 		}
-		inDoubt = inDoubt || err != nil && (isUnknown(err) || !isTransient(err))
-		if err == nil {
-			// A rejection is not final while a delayed earlier attempt may still be accepted.
-			if err = out.err(); err == nil || !inDoubt || sub.RepeatOnly {
-				return out.OutboxResult, err
-			}
-		} else if (sub.Repeatable || !inDoubt) && time.Now().Before(deadline) && wait.Sleep(ctx, retryInterval) {
-			continue
+		if err == nil && inDoubt && out.Rejection != "" { // a delayed earlier attempt may still be accepted
+			return errors.New(out.Detail)
 		}
-		if inDoubt {
-			return core.OutboxResult{}, fmt.Errorf("%w: the transaction's coordinator did not confirm it: %v", topology.ErrOutcomeUnknown, err)
-		}
-		return core.OutboxResult{}, unavailable(err)
+		return err
+	})
+	switch {
+	case err == nil:
+		return out.OutboxResult, out.err()
+	case sub.Repeatable || call.Unknown(err):
+		return core.OutboxResult{}, fmt.Errorf("%w: the transaction's coordinator did not confirm it: %v", topology.ErrOutcomeUnknown, err)
 	}
+	return core.OutboxResult{}, unavailable(err)
 }
 
 func isUnknown(err error) bool { return errors.Is(err, topology.ErrOutcomeUnknown) }
 
 func isDeposed(err error) bool {
 	return errors.Is(err, topology.ErrNotLeader) || errors.Is(err, topology.ErrUnknownTopic)
-}
-
-func isTransient(err error) bool {
-	return isUnknown(err) || errors.Is(err, topology.ErrUnavailable) || errors.Is(err, topology.ErrNotLeader) ||
-		errors.Is(err, topology.ErrShuttingDown) || errors.Is(err, context.DeadlineExceeded)
 }
 
 // unavailable hides the cause of a failure before the decision, because that is never an unknown outcome.

@@ -29,7 +29,7 @@ import (
 	"github.com/skeinmq/skein/internal/replication/statelog/journal"
 )
 
-// Patience is how long a request waits for its transaction to complete.
+// Patience is how long a request waits for its transaction to complete, at most.
 const Patience = 5 * time.Second
 
 // Config configures a Machine. The machines of a broker share the pools.
@@ -51,6 +51,9 @@ type Request struct {
 	ConsumerID string  `json:"consumer,omitempty"`
 	PollID     string  `json:"poll,omitempty"`
 	Batches    []Batch `json:"batches,omitempty"`
+
+	// ReplyBy, if set, ends the wait before Patience does, so that the caller is still listening.
+	ReplyBy time.Time `json:"-"`
 }
 
 // Batch holds the records for one partition.
@@ -173,7 +176,7 @@ func (m *Machine) Close(err error) {
 // effect. After any other error the outcome is unknown.
 func (m *Machine) Submit(now time.Time, r Request, reply journal.Reply[core.OutboxResult]) {
 	if m.byKey[r.Key] != nil {
-		m.Repeat(now, r.Key, r.Digest, reply)
+		m.Repeat(now, r, reply)
 		return
 	}
 	t := &transaction{record: record{Request: r}}
@@ -182,7 +185,7 @@ func (m *Machine) Submit(now time.Time, r Request, reply journal.Reply[core.Outb
 		return
 	}
 	m.byKey[r.Key] = t
-	m.wait(now, t, false, reply)
+	m.wait(now, r.ReplyBy, t, false, reply)
 	if r.PollID == "" {
 		m.decide(t, now)
 		return
@@ -205,17 +208,17 @@ type Rejection struct{ error }
 
 func (r Rejection) Unwrap() error { return r.error }
 
-// Repeat responds as for the transaction with the given key, or rejects with topology.ErrNotFound.
-func (m *Machine) Repeat(now time.Time, key, digest string, reply journal.Reply[core.OutboxResult]) {
-	switch t := m.byKey[key]; {
+// Repeat responds as for the transaction with the key of r, or rejects with topology.ErrNotFound.
+func (m *Machine) Repeat(now time.Time, r Request, reply journal.Reply[core.OutboxResult]) {
+	switch t := m.byKey[r.Key]; {
 	case t == nil:
 		reply(core.OutboxResult{}, Rejection{topology.ErrNotFound})
-	case t.Digest != digest:
+	case t.Digest != r.Digest:
 		reply(core.OutboxResult{}, Rejection{core.ErrKeyReused})
 	case t.Completed != 0:
 		reply(core.OutboxResult{Duplicate: true, Receipts: t.Receipts}, nil)
 	default:
-		m.wait(now, t, true, reply)
+		m.wait(now, r.ReplyBy, t, true, reply)
 	}
 }
 
@@ -318,10 +321,17 @@ func (m *Machine) abandon(t *transaction, err error) {
 	}
 }
 
-func (m *Machine) wait(now time.Time, t *transaction, duplicate bool, reply journal.Reply[core.OutboxResult]) {
+func (m *Machine) wait(now, replyBy time.Time, t *transaction, duplicate bool, reply journal.Reply[core.OutboxResult]) {
 	w := &waiter{t, now.Add(Patience), duplicate, reply}
+	if !replyBy.IsZero() && replyBy.Before(w.deadline) {
+		w.deadline = replyBy
+	}
 	t.waiters = append(slices.DeleteFunc(t.waiters, func(w *waiter) bool { return w.reply == nil }), w)
-	m.waiters = append(m.waiters, w)
+	at := len(m.waiters)
+	for at > 0 && w.deadline.Before(m.waiters[at-1].deadline) {
+		at--
+	}
+	m.waiters = slices.Insert(m.waiters, at, w)
 }
 
 // respond replies to w unless that has happened.
@@ -355,7 +365,7 @@ func (m *Machine) NextTick() (next time.Time) {
 	return next
 }
 
-var errUndecided = fmt.Errorf("%w: the transaction could not be decided within %s", topology.ErrUnavailable, Patience)
+var errUndecided = fmt.Errorf("%w: the transaction could not be decided in time", topology.ErrUnavailable)
 
 // Tick implements statelog.Machine.
 func (m *Machine) Tick(now time.Time) {

@@ -133,3 +133,13 @@ func TestRecordFormat(t *testing.T) {
 		}
 	}
 }
+
+func TestPendingIsReportedBeforeTheCallerGivesUp(t *testing.T) {
+	d := newDriver(1<<20, 1<<20)
+	patient, hurried := d.submit("a", "k", ""), false
+	d.flush()
+	d.Repeat(d.now, Request{Key: "k", Digest: "d", ReplyBy: d.now.Add(time.Second)}, func(r core.OutboxResult, _ error) { hurried = r.Pending })
+	if d.advance(time.Second); !hurried || patient.received {
+		t.Errorf("after a second, the request with a deadline is pending: %t; the other has a response: %t", hurried, patient.received)
+	}
+}
