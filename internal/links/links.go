@@ -27,10 +27,10 @@ import (
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
+	"github.com/skeinmq/skein/internal/interbroker/call"
 	"github.com/skeinmq/skein/internal/links/source"
 	"github.com/skeinmq/skein/internal/metadata/margins"
 	"github.com/skeinmq/skein/internal/producing/importing"
-	"github.com/skeinmq/skein/internal/replication/statelog"
 )
 
 // Catalog is the topic catalog.
@@ -42,9 +42,23 @@ type Catalog interface {
 	AmendImport(ctx context.Context, t *topology.Topic, amended topology.TopicImport) (topology.Topic, error)
 }
 
-// Config configures a Service. Of statelog.Config it uses Self, Cluster, ReadLog, FeatureLevel and Logger.
+// Cluster reports leadership and carries calls to peers.
+type Cluster interface {
+	call.Transport
+	Leader(start token.Token) (topology.Ordinal, error)
+	Lead(start token.Token) (topology.Version, error)
+	Live() []topology.Ordinal
+}
+
+// Config configures a Service.
 type Config struct {
-	statelog.Config
+	Self    topology.Ordinal
+	Cluster Cluster
+	// ReadLog reads a log, taking the ranges that are missing locally from other replicas.
+	ReadLog      func(ctx context.Context, log topology.LogID, layout topology.Layout, from topology.Offset, maxBytes int, buf []byte) (data.ReadResult, []byte, error)
+	FeatureLevel func() topology.FeatureLevel
+	Logger       zerolog.Logger
+
 	Links     []source.Link
 	Converter source.Converter
 	Catalog   Catalog
@@ -63,31 +77,28 @@ type Config struct {
 
 // Service runs the links of one broker, and implements report.Admin.
 type Service struct {
-	cfg      Config
-	links    map[string]*link
-	metrics  *metrics
-	handlers statelog.Handlers
+	cfg     Config
+	links   map[string]*link
+	metrics *metrics
 
-	statusCall statelog.Call[struct{}, map[string]localStatus]
-	syncCall   statelog.Call[string, synced]
-	askCall    statelog.Call[question, []answer]
+	*call.Set
+	statusCall call.Call[struct{}, map[string]localStatus]
+	syncCall   call.Call[string, synced]
+	askCall    call.Call[question, []answer]
 }
 
 // New returns a Service. It contacts no source.
 func New(cfg Config) *Service {
-	s := &Service{cfg: cfg, links: map[string]*link{}, handlers: statelog.Handlers{}}
+	s := &Service{cfg: cfg, links: map[string]*link{}, Set: call.NewSet(cfg.Self, cfg.Cluster)}
 	s.metrics = newMetrics(s, cfg.Registerer)
-	s.statusCall = statelog.NewCall(&s.cfg.Config, s.handlers, "links/status", s.localStatus)
-	s.syncCall = statelog.NewCall(&s.cfg.Config, s.handlers, "links/sync", s.syncHere)
-	s.askCall = statelog.NewCall(&s.cfg.Config, s.handlers, "links/ask", s.answer)
+	s.statusCall = call.New(s.Set, "links/status", s.localStatus)
+	s.syncCall = call.New(s.Set, "links/sync", s.syncHere)
+	s.askCall = call.New(s.Set, "links/ask", s.answer)
 	for _, l := range cfg.Links {
 		s.links[l.Name] = newLink(s, l)
 	}
 	return s
 }
-
-// Calls returns the handlers of the calls between brokers.
-func (s *Service) Calls() statelog.Handlers { return s.handlers }
 
 // Run runs the links until ctx ends.
 func (s *Service) Run(ctx context.Context) error {

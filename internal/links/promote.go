@@ -6,12 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/interbroker/call"
 	"github.com/skeinmq/skein/internal/links/cutover"
 	"github.com/skeinmq/skein/internal/links/report"
 	"github.com/skeinmq/skein/internal/producing/importing"
@@ -213,25 +213,19 @@ func (s *Service) ask(ctx context.Context, q question) (answers []answer) {
 			byLeader[leader] = append(byLeader[leader], p)
 		}
 	}
-	var mu sync.Mutex
-	var calls sync.WaitGroup
-	for leader, partitions := range byLeader {
-		calls.Go(func() {
-			q := q
-			q.Partitions = partitions
-			got, err := s.askCall.At(ctx, leader, q)
-			mu.Lock()
-			defer mu.Unlock()
-			for i, p := range partitions {
-				if err == nil && len(got) == len(partitions) {
-					answers = append(answers, got[i])
-				} else {
-					answers = append(answers, answer{Partition: p, Problem: fmt.Sprintf("broker %d: %v", leader, err)})
-				}
-			}
-		})
+	for _, r := range call.EachOf(byLeader, func(leader topology.Ordinal, partitions []topology.Partition) ([]answer, error) {
+		q := q
+		q.Partitions = partitions
+		return s.askCall.At(ctx, leader, q)
+	}) {
+		if r.Err == nil && len(r.Value) == len(byLeader[r.Broker]) {
+			answers = append(answers, r.Value...)
+			continue
+		}
+		for _, p := range byLeader[r.Broker] {
+			answers = append(answers, answer{Partition: p, Problem: fmt.Sprintf("broker %d: %v", r.Broker, r.Err)})
+		}
 	}
-	calls.Wait()
 	return answers
 }
 

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/google/uuid"
@@ -93,13 +92,10 @@ func (s *Service) collect(ctx context.Context) []map[string]localStatus {
 	}
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
-	brokers := append(s.cfg.Cluster.Live(), s.cfg.Self)
-	all := make([]map[string]localStatus, len(brokers))
-	var calls sync.WaitGroup
-	for i, broker := range brokers {
-		calls.Go(func() { all[i], _ = s.statusCall.At(ctx, broker, struct{}{}) }) // describeTopic reports what is missing
+	var all []map[string]localStatus
+	for _, r := range s.statusCall.AtEach(ctx, append(s.cfg.Cluster.Live(), s.cfg.Self), struct{}{}) {
+		all = append(all, r.Value) // describeTopic reports what is missing
 	}
-	calls.Wait()
 	return all
 }
 

@@ -11,10 +11,9 @@ import (
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/links/report"
 	"github.com/skeinmq/skein/internal/links/source"
-	"github.com/skeinmq/skein/internal/replication/statelog"
 )
 
-type leadsAll struct{ statelog.Cluster }
+type leadsAll struct{ Cluster }
 
 func (leadsAll) Lead(token.Token) (topology.Version, error) { return 1, nil }
 
@@ -32,7 +31,7 @@ func (m *moves) MoveImport(_ context.Context, t *topology.Topic, state topology.
 func TestAbandonedPromotionEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		catalog := &moves{}
-		y := &New(Config{Config: statelog.Config{Cluster: leadsAll{}}, Links: []source.Link{{Name: "old"}}, Catalog: catalog}).links["old"].syncer
+		y := &New(Config{Cluster: leadsAll{}, Links: []source.Link{{Name: "old"}}, Catalog: catalog}).links["old"].syncer
 		var seen map[draining]time.Time
 		for i, epoch := range []int{1, 3, 3} { // a new attempt gets its own time
 			seen = y.resumeAbandoned(t.Context(), []topology.Topic{{Import: topology.TopicImport{State: topology.ImportDraining, Epoch: epoch}}}, seen)

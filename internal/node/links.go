@@ -5,7 +5,6 @@ import (
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/links"
 	"github.com/skeinmq/skein/internal/links/source"
-	"github.com/skeinmq/skein/internal/replication/statelog"
 	"github.com/skeinmq/skein/internal/transport/kafka"
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
@@ -25,9 +24,7 @@ var LinkConverter = source.Converter{
 // makeLinks also runs without a links file, because a failover must work after a link was removed.
 func (n *node) makeLinks() (err error) {
 	cfg := links.Config{
-		Config: statelog.Config{
-			Self: n.members.Self(), Cluster: cluster{n}, ReadLog: n.reads.Reader.ReadLog, FeatureLevel: n.featureLevel, Logger: n.component("links"),
-		},
+		Self: n.members.Self(), Cluster: cluster{n}, ReadLog: n.reads.Reader.ReadLog, FeatureLevel: n.featureLevel, Logger: n.component("links"),
 		Converter: LinkConverter, Margins: n.margins(), Catalog: n.imports.metadata, Importer: n.imports.records, Led: importLogs{cluster{n}},
 		Confirm: cluster{n}.Confirm, ClusterID: n.owner.ClusterID, Registerer: n.registry, FetchMemory: n.cfg.MemoryBudget / 2,
 	}

@@ -3,15 +3,12 @@ package node
 import (
 	"github.com/skeinmq/skein/internal/consuming/logview"
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/replication/statelog"
 	"github.com/skeinmq/skein/internal/transactions/txnlog"
 )
 
 func (n *node) makeTxnLogs() error {
 	n.txnLogs = txnlog.New(txnlog.Config{
-		Config: statelog.Config{
-			Self: n.members.Self(), Cluster: cluster{n}, Appender: n.coalescer, FeatureLevel: n.featureLevel, Logger: n.component("txnlog"),
-		},
+		Self: n.members.Self(), Cluster: cluster{n}, Appender: n.coalescer, FeatureLevel: n.featureLevel, Logger: n.component("txnlog"),
 		Store: &logview.Transactions{Consumed: n.logs.Consumed(), FlushAlways: n.cfg.FlushAlways}, Topics: n.catalogue, Markers: n.coalescer, Registry: n.txnRegistry,
 		LogicalStart: n.logs.Evicted().Start, MaxOpen: n.cfg.MaxProducers, Registerer: n.registry,
 	})

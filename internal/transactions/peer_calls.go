@@ -9,12 +9,11 @@ import (
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/interbroker/call"
-	"github.com/skeinmq/skein/internal/replication/statelog"
 )
 
 // peerCalls are the operations that a broker runs at a coordinator.
 type peerCalls struct {
-	handlers        statelog.Handlers
+	*call.Set
 	join            coordinatorCall[joinRequest, core.TxnNumber]
 	unfinished      coordinatorCall[producerRequest, core.TxnNumber]
 	list            coordinatorCall[pageRequest, []core.Transaction]
@@ -23,21 +22,21 @@ type peerCalls struct {
 }
 
 func newPeerCalls(co *Coordinator) peerCalls {
-	cfg, handlers := &co.cfg.Config, statelog.Handlers{}
+	set := call.NewSet(co.cfg.Self, co.cfg.Cluster)
 	join := func(ctx context.Context, r joinRequest) (core.TxnNumber, error) { return co.join(ctx, time.Time{}, r) }
 	return peerCalls{
-		handlers:      handlers,
-		join:          newCall(cfg, handlers, "transactions/join", join),
-		unfinished:    newCall(cfg, handlers, "transactions/unfinished", co.unfinished),
-		list:          newCall(cfg, handlers, "transactions/list", co.page),
-		describe:      newCall(cfg, handlers, "transactions/describe", co.describe),
-		abort:         newCall(cfg, handlers, "transactions/abort", co.abort),
-		abortProducer: newCall(cfg, handlers, "transactions/abort-producer", co.abortProducer),
+		Set:           set,
+		join:          newCall(set, "transactions/join", join),
+		unfinished:    newCall(set, "transactions/unfinished", co.unfinished),
+		list:          newCall(set, "transactions/list", co.page),
+		describe:      newCall(set, "transactions/describe", co.describe),
+		abort:         newCall(set, "transactions/abort", co.abort),
+		abortProducer: newCall(set, "transactions/abort-producer", co.abortProducer),
 	}
 }
 
 // Calls returns the handlers of the calls between brokers.
-func (co *Coordinator) Calls() statelog.Handlers { return co.calls.handlers }
+func (co *Coordinator) Calls() call.Handlers { return co.calls.Calls() }
 
 // rejections names the errors that a response carries. A failed call would lose their identity, and
 // be repeated if they are transient.
@@ -51,13 +50,13 @@ type response[T any] struct {
 	Rejected string `json:"rejected,omitempty"`
 }
 
-// coordinatorCall is a statelog.Call that keeps the errors in rejections.
+// coordinatorCall is a call.Call that keeps the errors in rejections.
 type coordinatorCall[Req, Resp any] struct {
-	statelog.Call[Req, response[Resp]]
+	call.Call[Req, response[Resp]]
 }
 
-func newCall[Req, Resp any](cfg *statelog.Config, handlers statelog.Handlers, name string, run func(context.Context, Req) (Resp, error)) coordinatorCall[Req, Resp] {
-	return coordinatorCall[Req, Resp]{statelog.NewCall(cfg, handlers, name, func(ctx context.Context, req Req) (response[Resp], error) {
+func newCall[Req, Resp any](set *call.Set, name string, run func(context.Context, Req) (Resp, error)) coordinatorCall[Req, Resp] {
+	return coordinatorCall[Req, Resp]{call.New(set, name, func(ctx context.Context, req Req) (response[Resp], error) {
 		result, err := run(ctx, req)
 		for code, rejection := range rejections {
 			if errors.Is(err, rejection) {

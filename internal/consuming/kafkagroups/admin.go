@@ -6,14 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/skeinmq/skein/internal/consuming/kafkagroups/groupmachine"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/interbroker/call"
-	"github.com/skeinmq/skein/internal/replication/statelog"
 )
 
 // nameCheckTimeout limits how long an unavailable coordinator delays a native consumer.
@@ -27,37 +25,37 @@ type Admin struct {
 
 // peerCalls holds the operations that other brokers run on a group's coordinator.
 type peerCalls struct {
-	handlers statelog.Handlers
+	*call.Set
 
-	exists   statelog.Call[string, bool]
-	list     statelog.Call[struct{}, []topology.GroupSummary]
-	describe statelog.Call[string, topology.GroupDetail]
-	move     statelog.Call[moveRequest, struct{}]
-	delete   statelog.Call[string, struct{}]
-	endTxn   statelog.Call[txnMarker, struct{}]
+	exists   call.Call[string, bool]
+	list     call.Call[struct{}, []topology.GroupSummary]
+	describe call.Call[string, topology.GroupDetail]
+	move     call.Call[moveRequest, struct{}]
+	delete   call.Call[string, struct{}]
+	endTxn   call.Call[txnMarker, struct{}]
 
-	config    statelog.Call[string, core.KafkaGroupConfig]
-	configure statelog.Call[configRequest, struct{}]
+	config    call.Call[string, core.KafkaGroupConfig]
+	configure call.Call[configRequest, struct{}]
 }
 
 func newPeerCalls(co *Coordinator) peerCalls {
-	cfg, handlers := &co.cfg.Config, statelog.Handlers{}
+	set := call.NewSet(co.cfg.Self, co.cfg.Cluster)
 	return peerCalls{
-		handlers: handlers,
-		exists:   statelog.NewCall(cfg, handlers, "kafka-groups/exists", co.exists),
-		list:     statelog.NewCall(cfg, handlers, "kafka-groups/list", co.summaries),
-		describe: statelog.NewCall(cfg, handlers, "kafka-groups/describe", co.detail),
-		move:     statelog.NewCall(cfg, handlers, "kafka-groups/move", co.move),
-		delete:   statelog.NewCall(cfg, handlers, "kafka-groups/delete", co.remove),
-		endTxn:   statelog.NewCall(cfg, handlers, "kafka-groups/end-txn", co.endTxn),
+		Set:      set,
+		exists:   call.New(set, "kafka-groups/exists", co.exists),
+		list:     call.New(set, "kafka-groups/list", co.summaries),
+		describe: call.New(set, "kafka-groups/describe", co.detail),
+		move:     call.New(set, "kafka-groups/move", co.move),
+		delete:   call.New(set, "kafka-groups/delete", co.remove),
+		endTxn:   call.New(set, "kafka-groups/end-txn", co.endTxn),
 
-		config:    statelog.NewCall(cfg, handlers, "kafka-groups/config", co.config),
-		configure: statelog.NewCall(cfg, handlers, "kafka-groups/configure", co.configure),
+		config:    call.New(set, "kafka-groups/config", co.config),
+		configure: call.New(set, "kafka-groups/configure", co.configure),
 	}
 }
 
 // Calls returns the handlers of the calls between brokers.
-func (co *Coordinator) Calls() statelog.Handlers { return co.calls.handlers }
+func (co *Coordinator) Calls() call.Handlers { return co.calls.Calls() }
 
 // Admin returns the administration of both kinds of groups.
 func (co *Coordinator) Admin() Admin { return Admin{co.cfg.Native, co} }
@@ -96,19 +94,11 @@ func (a Admin) Groups(ctx context.Context) []topology.GroupSummary {
 	if cfg.FeatureLevel() < topology.Level3 {
 		return list
 	}
-	brokers := append(cfg.Cluster.Live(), cfg.Self)
-	parts := make([][]topology.GroupSummary, len(brokers))
-	var wg sync.WaitGroup
-	for i, broker := range brokers {
-		wg.Go(func() {
-			var err error
-			if parts[i], err = a.co.calls.list.At(ctx, broker, struct{}{}); err != nil && ctx.Err() == nil {
-				cfg.Logger.Warn().Err(err).Int("peer", int(broker)).Msg("failed to list Kafka groups; group list is incomplete")
-			}
-		})
+	for _, r := range a.co.calls.list.AtEach(ctx, append(cfg.Cluster.Live(), cfg.Self), struct{}{}) {
+		if list = append(list, r.Value...); r.Err != nil && ctx.Err() == nil {
+			cfg.Logger.Warn().Err(r.Err).Int("peer", int(r.Broker)).Msg("failed to list Kafka groups; group list is incomplete")
+		}
 	}
-	wg.Wait()
-	list = append(list, slices.Concat(parts...)...)
 	slices.SortStableFunc(list, func(x, y topology.GroupSummary) int { return cmp.Compare(x.Name, y.Name) })
 	return slices.CompactFunc(list, func(x, y topology.GroupSummary) bool { return x.Name == y.Name })
 }

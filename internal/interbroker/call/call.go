@@ -19,6 +19,8 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -184,6 +186,11 @@ func Each[T any](brokers []topology.Ordinal, attempt func(topology.Ordinal) (T, 
 	}
 	wg.Wait()
 	return results
+}
+
+// EachOf is Each for work that is grouped by broker. The results are ordered by broker.
+func EachOf[W, T any](work map[topology.Ordinal]W, attempt func(topology.Ordinal, W) (T, error)) []Result[T] {
+	return Each(slices.Sorted(maps.Keys(work)), func(broker topology.Ordinal) (T, error) { return attempt(broker, work[broker]) })
 }
 
 func encode(v any) ([]byte, error) {

@@ -11,6 +11,7 @@ import (
 	"github.com/skeinmq/skein/internal/base/fair"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/interbroker/call"
 	"github.com/skeinmq/skein/internal/metadata/registry/remote"
 	"github.com/skeinmq/skein/internal/metadata/registry/schemacache"
 	"github.com/skeinmq/skein/internal/metadata/registry/subjects"
@@ -72,7 +73,7 @@ func (s *Service) Run(ctx context.Context) error {
 }
 
 // Calls returns the handlers of calls from other brokers.
-func (s *Service) Calls() statelog.Handlers { return s.replica.handlers }
+func (s *Service) Calls() call.Handlers { return s.replica.calls.Calls() }
 
 // Cache returns the parsed schemas, for converting records. It checks no permissions.
 func (s *Service) Cache() *schemacache.Cache { return s.cache }

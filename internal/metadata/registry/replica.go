@@ -8,7 +8,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/interbroker/call"
 	"github.com/skeinmq/skein/internal/metadata/registry/subjects"
@@ -22,17 +21,16 @@ const (
 	// leaderTimeout bounds a read or a change, including its retries during an election.
 	leaderTimeout  = 8 * time.Second
 	refreshTimeout = 2 * time.Second
-	retryInterval  = 50 * time.Millisecond
 )
 
 // replica is this broker's copy of the registry, and its connection to the leader.
 type replica struct {
-	cfg      statelog.Config
-	driver   *statelog.Driver[*subjects.Machine]
-	shard    *statelog.Shard[*subjects.Machine]
-	handlers statelog.Handlers
-	since    statelog.Call[string, subjects.Page]
-	commit   statelog.Call[subjects.Proposal, subjects.Verdict]
+	cfg    statelog.Config
+	driver *statelog.Driver[*subjects.Machine]
+	shard  *statelog.Shard[*subjects.Machine]
+	calls  *call.Set
+	since  call.Call[string, subjects.Page]
+	commit call.Call[subjects.Proposal, subjects.Verdict]
 
 	syncing chan struct{} // a lock on copy that a context can interrupt
 	copy    subjects.Copy
@@ -49,16 +47,16 @@ type view struct {
 }
 
 func newReplica(cfg statelog.Config) *replica {
-	r := &replica{cfg: cfg, handlers: statelog.Handlers{}, syncing: make(chan struct{}, 1)}
+	r := &replica{cfg: cfg, calls: call.NewSet(cfg.Self, cfg.Cluster), syncing: make(chan struct{}, 1)}
 	r.driver = statelog.New(cfg, statelog.Spec[*subjects.Machine]{
 		Name: feature, Level: topology.Level4, Topic: topology.SchemasTopic,
 		New: func(topology.Partition) *subjects.Machine { return subjects.NewMachine(minLogBytes) },
 	})
 	r.shard = r.driver.Shards()[0]
-	r.since = statelog.NewCall(&r.cfg, r.handlers, "registry/since", func(ctx context.Context, position string) (subjects.Page, error) {
+	r.since = call.New(r.calls, "registry/since", func(ctx context.Context, position string) (subjects.Page, error) {
 		return statelog.Request(ctx, r.shard, time.Time{}, func(m *subjects.Machine, reply journal.Reply[subjects.Page]) { m.Since(position, reply) })
 	})
-	r.commit = statelog.NewCall(&r.cfg, r.handlers, "registry/commit", func(ctx context.Context, p subjects.Proposal) (subjects.Verdict, error) {
+	r.commit = call.New(r.calls, "registry/commit", func(ctx context.Context, p subjects.Proposal) (subjects.Verdict, error) {
 		return statelog.Request(ctx, r.shard, time.Time{}, func(m *subjects.Machine, reply journal.Reply[subjects.Verdict]) { m.Commit(p, reply) })
 	})
 	return r
@@ -137,24 +135,26 @@ func (r *replica) change(ctx context.Context, plan func(*subjects.State) (subjec
 	return fmt.Errorf("%w: other changes to the schema registry kept overtaking this one", topology.ErrBusy)
 }
 
-// propose repeats p until it has a verdict. Every error is topology.ErrOutcomeUnknown.
+// propose repeats p until it has a verdict. Every error is topology.ErrOutcomeUnknown, because a leader
+// of 0.3.0 reports a proposal that it may have stored as unavailable.
 func (r *replica) propose(ctx context.Context, p subjects.Proposal) (committed bool, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, leaderTimeout)
 	defer cancel()
-	for first := true; ; first = false {
-		var verdict subjects.Verdict
+	var verdict subjects.Verdict
+	attempts := 0
+	err := call.Retry(ctx, call.Idempotent, leaderTimeout, func(bool) error {
+		attempts++
 		leader, err := r.shard.Leader()
 		if err == nil {
 			verdict, err = r.commit.At(ctx, leader, p)
 		}
-		switch {
-		case err == nil && (first || verdict != subjects.Forgotten):
-			return verdict == subjects.Committed, nil
-		case err == nil:
-			err = errors.New("its log was compacted meanwhile")
-		case wait.Sleep(ctx, retryInterval):
-			continue
-		}
+		return err
+	})
+	if err == nil && attempts > 1 && verdict == subjects.Forgotten {
+		err = errors.New("its log was compacted meanwhile")
+	}
+	if err != nil {
 		return false, fmt.Errorf("%w: the leader of the schema registry did not confirm the change: %v", topology.ErrOutcomeUnknown, err)
 	}
+	return verdict == subjects.Committed, nil
 }

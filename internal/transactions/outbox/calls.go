@@ -18,67 +18,67 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
+// submitTimeout leaves a coordinator time to load its log, and then all of its patience.
+const submitTimeout = redo.Patience + 3*time.Second
+
 // calls are the calls between brokers (docs/internals/interbroker.md).
 type calls struct {
-	handlers statelog.Handlers
-	floors   statelog.Call[floorsRequest, []topology.Offset]
-	submit   statelog.Call[submission, outcome]
-	hold     statelog.Call[redo.PlaceHolds, []core.Hold]
-	write    statelog.Call[redo.Write, redo.WriteResult]
-	commit   statelog.Call[core.Hold, struct{}]
-	needs    statelog.Call[core.Hold, bool]
+	*call.Set
+	floors call.Call[floorsRequest, []topology.Offset]
+	submit call.Call[submission, outcome]
+	hold   call.Call[redo.PlaceHolds, []core.Hold]
+	write  call.Call[redo.Write, redo.WriteResult]
+	commit call.Call[core.Hold, struct{}]
+	needs  call.Call[core.Hold, bool]
 }
 
 func (s *Service) makeCalls() {
-	cfg, handlers := &s.cfg.Config, statelog.Handlers{}
+	set := call.NewSet(s.cfg.Self, s.cfg.Cluster)
 	s.calls = calls{
-		handlers: handlers,
-		floors:   statelog.NewCall(cfg, handlers, "outbox/floors", s.handleFloors),
-		submit:   statelog.NewCall(cfg, handlers, "outbox/submit", s.handleSubmit),
-		hold:     statelog.NewCall(cfg, handlers, "outbox/hold", s.handleHold),
-		write:    statelog.NewCall(cfg, handlers, "outbox/write", s.handleWrite),
-		commit:   statelog.NewCall(cfg, handlers, "outbox/commit", s.handleCommit),
-		needs:    statelog.NewCall(cfg, handlers, "outbox/needs", s.handleNeeds),
+		Set:    set,
+		floors: call.New(set, "outbox/floors", s.handleFloors),
+		submit: call.New(set, "outbox/submit", s.handleSubmit).WithTimeout(submitTimeout),
+		hold:   call.New(set, "outbox/hold", s.handleHold),
+		write:  call.New(set, "outbox/write", s.handleWrite),
+		commit: call.New(set, "outbox/commit", s.handleCommit),
+		needs:  call.New(set, "outbox/needs", s.handleNeeds),
 	}
 }
 
-// Calls returns the handlers of calls from other brokers.
-func (s *Service) Calls() statelog.Handlers { return s.handlers }
-
 // perform makes one attempt at an effect of a machine.
-func (s *Service) perform(ctx context.Context, call any) error {
-	switch call := call.(type) {
+func (s *Service) perform(ctx context.Context, effect any) error {
+	switch effect := effect.(type) {
 	case *redo.PlaceHolds:
-		call.Holds, call.Err = s.placeHolds(ctx, *call)
+		effect.Holds, effect.Err = s.placeHolds(ctx, *effect)
 		return nil
 	case *redo.Write:
-		leader, err := s.cfg.Cluster.Leader(call.Token)
+		leader, err := s.cfg.Cluster.Leader(effect.Token)
 		if err == nil {
-			call.Result, err = s.write.At(ctx, leader, *call)
+			effect.Result, err = s.write.At(ctx, leader, *effect)
 		}
-		if err == nil && call.Result.Blind {
+		if err == nil && effect.Result.Blind {
 			s.metrics.blind.Inc()
-			s.cfg.Logger.Warn().Str("topic", call.Topic).Int32("partition", int32(call.Partition)).
+			s.cfg.Logger.Warn().Str("topic", effect.Topic).Int32("partition", int32(effect.Partition)).
 				Msg("records were removed before a transaction's write was confirmed; it may be written twice")
 		}
 		return err
 	case *redo.CommitHold:
-		leader, err := s.cfg.Cluster.Leader(call.Token)
+		leader, err := s.cfg.Cluster.Leader(effect.Token)
 		if err == nil {
-			_, err = s.commit.At(ctx, leader, call.Hold)
+			_, err = s.commit.At(ctx, leader, effect.Hold)
 		}
 		return err
 	}
-	panic(fmt.Sprintf("outbox: unknown effect %T", call))
+	panic(fmt.Sprintf("outbox: unknown effect %T", effect))
 }
 
 // placeHolds fails with topology.ErrInvalid, ErrConflict or ErrUnavailable.
-func (s *Service) placeHolds(ctx context.Context, call redo.PlaceHolds) ([]core.Hold, error) {
-	broker, err := s.cfg.Holder.Deliverer(call.PollID)
+func (s *Service) placeHolds(ctx context.Context, effect redo.PlaceHolds) ([]core.Hold, error) {
+	broker, err := s.cfg.Holder.Deliverer(effect.PollID)
 	if err != nil {
 		return nil, err
 	}
-	holds, err := s.hold.At(ctx, broker, call)
+	holds, err := s.hold.At(ctx, broker, effect)
 	switch {
 	case err == nil, errors.Is(err, topology.ErrConflict), errors.Is(err, topology.ErrInvalid):
 		return holds, err

@@ -190,23 +190,18 @@ func (s *Service) setFloors(ctx context.Context, batches []redo.Batch) error {
 		}
 		byLeader[leader] = append(byLeader[leader], b)
 	}
-	errs := make(chan error, len(byLeader))
-	for leader, batches := range byLeader {
-		go func() {
-			var q floorsRequest
-			for _, b := range batches {
-				q.Partitions, q.Bytes = append(q.Partitions, b.RoutedPartition), q.Bytes+int64(len(b.Bytes))
-			}
-			floors, err := s.floors.At(ctx, leader, q)
-			for i := range min(len(floors), len(batches)) {
-				batches[i].Floor = floors[i]
-			}
-			errs <- err
-		}()
-	}
 	var first error
-	for range byLeader {
-		first = cmp.Or(first, <-errs)
+	for _, r := range call.EachOf(byLeader, func(leader topology.Ordinal, batches []*redo.Batch) ([]topology.Offset, error) {
+		var q floorsRequest
+		for _, b := range batches {
+			q.Partitions, q.Bytes = append(q.Partitions, b.RoutedPartition), q.Bytes+int64(len(b.Bytes))
+		}
+		return s.floors.At(ctx, leader, q)
+	}) {
+		for i := range min(len(r.Value), len(byLeader[r.Broker])) {
+			byLeader[r.Broker][i].Floor = r.Value[i]
+		}
+		first = cmp.Or(first, r.Err)
 	}
 	return first
 }

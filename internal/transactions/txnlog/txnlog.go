@@ -16,13 +16,14 @@ import (
 
 	"github.com/google/uuid"
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/rs/zerolog"
 	"github.com/skeinmq/skein/internal/base/fair"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
-	"github.com/skeinmq/skein/internal/replication/statelog"
+	"github.com/skeinmq/skein/internal/interbroker/call"
 	"github.com/skeinmq/skein/internal/transactions/txnlog/txnstate"
 )
 
@@ -40,8 +41,12 @@ const (
 
 // Config holds the dependencies of a Service.
 type Config struct {
-	// Config is needed except for Logs and ReadLog.
-	statelog.Config
+	Self         topology.Ordinal
+	Cluster      Cluster
+	Appender     Appender
+	FeatureLevel func() topology.FeatureLevel
+	Logger       zerolog.Logger
+
 	Store   Store
 	Topics  Topics
 	Markers MarkerAppender
@@ -53,6 +58,19 @@ type Config struct {
 	// MaxOpen bounds the pairs of an open transaction and a log.
 	MaxOpen    int
 	Registerer prometheus.Registerer // nil: no metrics
+}
+
+// Cluster reports leadership and carries calls to peers.
+type Cluster interface {
+	call.Transport
+	Leader(start token.Token) (topology.Ordinal, error)
+	// Lead returns the generation in which this broker leads the range of start.
+	Lead(start token.Token) (topology.Version, error)
+}
+
+// Appender writes records to an internal log in the given generation only.
+type Appender interface {
+	AppendIn(ctx context.Context, generation topology.Version, log topology.LogID, start token.Token, records []recordbatch.Record) (topology.Offset, error)
 }
 
 // Store reads the logs that this broker leads.
@@ -86,9 +104,9 @@ type Service struct {
 	scans     chan struct{}
 	abandoned prometheus.Counter
 
-	handlers     statelog.Handlers
-	outcomesCall statelog.Call[outcomesRequest, core.TxnOutcomes]
-	markersCall  statelog.Call[markersRequest, []topology.LogID]
+	*call.Set
+	outcomesCall call.Call[outcomesRequest, core.TxnOutcomes]
+	markersCall  call.Call[markersRequest, []topology.LogID]
 
 	mu   sync.RWMutex
 	logs map[topology.LogID]*ledLog // under mu
@@ -118,17 +136,14 @@ type ledLog struct {
 func New(cfg Config) *Service {
 	s := &Service{
 		cfg: cfg, pool: fair.NewPool("open_transactions", int64(cfg.MaxOpen)), scans: make(chan struct{}, maxScans),
-		handlers: statelog.Handlers{}, logs: map[topology.LogID]*ledLog{},
+		Set: call.NewSet(cfg.Self, cfg.Cluster), logs: map[topology.LogID]*ledLog{},
 	}
 	s.jobs.ctx, s.jobs.cancel = context.WithCancel(context.Background())
-	s.outcomesCall = statelog.NewCall(&s.cfg.Config, s.handlers, "transactions/outcomes", s.localOutcomes)
-	s.markersCall = statelog.NewCall(&s.cfg.Config, s.handlers, "transactions/markers", s.localMarkers)
+	s.outcomesCall = call.New(s.Set, "transactions/outcomes", s.localOutcomes)
+	s.markersCall = call.New(s.Set, "transactions/markers", s.localMarkers)
 	s.registerMetrics()
 	return s
 }
-
-// Calls returns the handlers of the calls between brokers.
-func (s *Service) Calls() statelog.Handlers { return s.handlers }
 
 func (s *Service) tokenOf(log topology.LogID) (token.Token, error) {
 	layout := s.cfg.Topics.Layout(log.Topic)

@@ -12,7 +12,6 @@ import (
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
-	"github.com/skeinmq/skein/internal/replication/statelog"
 )
 
 var testLog = topology.LogID{Topic: uuid.UUID{1}}
@@ -20,9 +19,9 @@ var testLog = topology.LogID{Topic: uuid.UUID{1}}
 // world is one log, its index and a coordinator around a Service. Only one goroutine uses it at a
 // time, because the tests wait for every job that they cause.
 type world struct {
-	statelog.Cluster // only Lead and Leader are used
-	t                *testing.T
-	s                *Service
+	Cluster // only Lead and Leader are used
+	t       *testing.T
+	s       *Service
 
 	gen         topology.Version
 	log, index  memoryLog
@@ -53,8 +52,8 @@ type coordinated struct {
 func newWorld(t *testing.T, maxOpen int) *world {
 	w := &world{t: t, gen: 1, producers: map[int64]*coordinated{}, afterAnswer: func() {}, fault: func() error { return nil }}
 	w.s = New(Config{
-		Config: statelog.Config{Cluster: w, Appender: w, Logger: zerolog.Nop(), FeatureLevel: func() topology.FeatureLevel { return topology.Level4 }},
-		Store:  worldStore{w}, Topics: w, Markers: w, Registry: func() core.TxnRegistry { return w }, MaxOpen: maxOpen,
+		Cluster: w, Appender: w, Logger: zerolog.Nop(), FeatureLevel: func() topology.FeatureLevel { return topology.Level4 },
+		Store: worldStore{w}, Topics: w, Markers: w, Registry: func() core.TxnRegistry { return w }, MaxOpen: maxOpen,
 	})
 	t.Cleanup(w.s.jobs.stop)
 	return w

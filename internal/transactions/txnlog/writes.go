@@ -11,6 +11,7 @@ import (
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/interbroker/call"
 	"github.com/skeinmq/skein/internal/transactions/txnlog/txnstate"
 )
 
@@ -128,20 +129,14 @@ func (s *Service) WriteMarkers(ctx context.Context, m core.TxnMarker, logs []top
 			byLeader[leader] = append(byLeader[leader], log)
 		}
 	}
-	var mu sync.Mutex
-	var calls sync.WaitGroup
-	for leader, logs := range byLeader {
-		calls.Go(func() {
-			left, err := s.markersCall.At(ctx, leader, markersRequest{m, logs})
-			if err != nil {
-				left = logs
-			}
-			mu.Lock()
-			defer mu.Unlock()
-			failed = append(failed, left...)
-		})
+	for _, r := range call.EachOf(byLeader, func(leader topology.Ordinal, logs []topology.LogID) ([]topology.LogID, error) {
+		return s.markersCall.At(ctx, leader, markersRequest{m, logs})
+	}) {
+		if r.Err != nil {
+			r.Value = byLeader[r.Broker]
+		}
+		failed = append(failed, r.Value...)
 	}
-	calls.Wait()
 	return failed
 }
 
