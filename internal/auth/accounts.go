@@ -29,6 +29,7 @@ import (
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
+	"github.com/skeinmq/skein/internal/interbroker/call"
 )
 
 // Log reads a log that this broker leads. Info and Read include records of earlier generations
@@ -53,7 +54,7 @@ type Cluster interface {
 	Leader(start token.Token) (topology.Ordinal, error)
 	Replicas() []topology.Ordinal
 	Live() []topology.Ordinal
-	Call(ctx context.Context, to topology.Ordinal, name string, body []byte) ([]byte, error)
+	call.Transport
 }
 
 // Issuer verifies JWTs.
@@ -130,7 +131,7 @@ func (a *Accounts) Run(ctx context.Context) error {
 }
 
 // Calls returns the peer call handlers by name.
-func (a *Accounts) Calls() map[string]Handler { return a.store.handlers }
+func (a *Accounts) Calls() call.Handlers { return a.store.calls.Calls() }
 
 // Ready fails until the accounts have been loaded once.
 func (a *Accounts) Ready() error {

@@ -8,20 +8,13 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/interbroker/call"
 	"golang.org/x/sync/semaphore"
-)
-
-// Peer calls.
-const (
-	callRead    = "accounts/read"    // known digest -> the document, or nothing if unchanged
-	callSwap    = "accounts/swap"    // old digest and new document -> nothing
-	callRefresh = "accounts/refresh" // returns after the receiver has read from the leader
 )
 
 const (
@@ -42,14 +35,15 @@ var (
 // approved the accounts. It matches topology.ErrUnavailable.
 var ErrReviewRequired = fmt.Errorf("%w: recent changes to users and ACLs may be lost; admin must review them and run 'broker accounts approve'", topology.ErrUnavailable)
 
-// Handler serves a peer call.
-type Handler = func(ctx context.Context, from topology.Ordinal, body []byte) ([]byte, error)
-
 // store keeps this broker's copy of the document and sends changes to the leader.
 type store struct {
-	cfg      *Config
-	log      documentLog
-	handlers map[string]Handler
+	cfg *Config
+	log documentLog
+
+	calls       *call.Set
+	readCall    call.Call[call.Raw, call.Raw]   // known digest -> the document, or nothing if unchanged
+	swapCall    call.Call[call.Raw, call.None]  // old digest and new document
+	refreshCall call.Call[call.None, call.None] // returns after the receiver has read from the leader
 
 	refreshing *semaphore.Weighted // orders reads, so that the copy never goes back in time
 	changing   *semaphore.Weighted
@@ -67,7 +61,10 @@ func newStore(cfg *Config) *store {
 		cfg: cfg, log: documentLog{cfg: cfg},
 		refreshing: semaphore.NewWeighted(1), changing: semaphore.NewWeighted(1),
 	}
-	s.handlers = map[string]Handler{callRead: s.handleRead, callSwap: s.handleSwap, callRefresh: s.handleRefresh}
+	s.calls = call.NewSet(cfg.Self, cfg.Cluster)
+	s.readCall = call.New(s.calls, "accounts/read", s.handleRead)
+	s.swapCall = call.New(s.calls, "accounts/swap", s.handleSwap)
+	s.refreshCall = call.New(s.calls, "accounts/refresh", s.handleRefresh)
 	return s
 }
 
@@ -146,7 +143,7 @@ func (s *store) refresh(ctx context.Context) (_ *snapshot, err error) {
 	}
 	encoded := emptyDocument // level 1 stores nothing, and its leader may be an older release
 	if s.cfg.FeatureLevel() != topology.Level1 {
-		if encoded, err = s.callLeader(ctx, callRead, known); err != nil {
+		if encoded, err = atLeader(ctx, s, s.readCall, known); err != nil {
 			return nil, err
 		}
 	}
@@ -159,15 +156,13 @@ func (s *store) refresh(ctx context.Context) (_ *snapshot, err error) {
 	return next.snapshot, nil
 }
 
-func (s *store) callLeader(ctx context.Context, name string, body []byte) ([]byte, error) {
+// atLeader makes one attempt at the leader of the accounts log.
+func atLeader[Resp any](ctx context.Context, s *store, c call.Call[call.Raw, Resp], body call.Raw) (zero Resp, _ error) {
 	leader, err := s.cfg.Cluster.Leader(logToken)
 	if err != nil {
-		return nil, err
+		return zero, err
 	}
-	if leader == s.cfg.Self {
-		return s.handlers[name](ctx, leader, body)
-	}
-	return s.cfg.Cluster.Call(ctx, leader, name, body)
+	return c.At(ctx, leader, body)
 }
 
 // change commits edit, which may run more than once, and waits briefly for the live brokers.
@@ -178,10 +173,7 @@ func (s *store) change(ctx context.Context, edit func(*document) error) error {
 	if s.changing.Acquire(ctx, 1) != nil {
 		return errConcurrent
 	}
-	err := s.tryChange(ctx, edit)
-	for retriable(err) && time.Now().Before(deadline) && wait.Sleep(ctx, retryInterval) {
-		err = s.tryChange(ctx, edit)
-	}
+	err := call.Retry(ctx, call.AtMostOnce, time.Until(deadline), func(bool) error { return s.tryChange(ctx, edit) })
 	s.changing.Release(1)
 	if err == nil {
 		s.notify(ctx)
@@ -211,21 +203,12 @@ func (s *store) tryChange(ctx context.Context, edit func(*document) error) error
 	if len(encoded) > maxDocumentBytes {
 		return fmt.Errorf("%w: users, tokens, ACLs and quotas would exceed their limit of %d MiB", topology.ErrConflict, maxDocumentBytes>>20)
 	}
-	_, err = s.callLeader(ctx, callSwap, append(old.digest[:], encoded...))
-	if err == nil || retriable(err) || isAny(err, topology.ErrConflict, topology.ErrDiskFull, topology.ErrOutcomeUnknown) {
-		return err
-	}
-	return fmt.Errorf("%w: %w", topology.ErrOutcomeUnknown, err)
+	_, err = atLeader(ctx, s, s.swapCall, append(old.digest[:], encoded...))
+	return err
 }
 
 func (s *store) needsDecoySeed(d *document) bool {
 	return d.DecoySeed == nil && len(d.Users) > 0 && !d.Unreviewed && s.cfg.FeatureLevel() >= topology.Level4
-}
-
-// retriable reports whether nothing was written and another attempt may succeed.
-func retriable(err error) bool {
-	return !errors.Is(err, topology.ErrOutcomeUnknown) &&
-		isAny(err, topology.ErrUnavailable, topology.ErrNotLeader, topology.ErrGenerationClosed, topology.ErrShuttingDown)
 }
 
 func isAny(err error, targets ...error) bool {
@@ -241,15 +224,10 @@ func isAny(err error, targets ...error) bool {
 func (s *store) notify(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, notifyTimeout)
 	defer cancel()
-	var wg sync.WaitGroup
-	for _, peer := range s.cfg.Cluster.Live() {
-		wg.Go(func() { _, _ = s.cfg.Cluster.Call(ctx, peer, callRefresh, nil) })
-	}
-	_, _ = s.handleRefresh(ctx, s.cfg.Self, nil)
-	wg.Wait()
+	s.refreshCall.AtEach(ctx, append(s.cfg.Cluster.Live(), s.cfg.Self), call.None{})
 }
 
-func (s *store) handleRead(_ context.Context, _ topology.Ordinal, known []byte) ([]byte, error) {
+func (s *store) handleRead(_ context.Context, known call.Raw) (call.Raw, error) {
 	h, err := s.log.read()
 	if err != nil || bytes.Equal(known, h.digest[:]) {
 		return nil, err
@@ -257,23 +235,22 @@ func (s *store) handleRead(_ context.Context, _ topology.Ordinal, known []byte) 
 	return h.document, nil
 }
 
-func (s *store) handleSwap(ctx context.Context, _ topology.Ordinal, body []byte) ([]byte, error) {
+func (s *store) handleSwap(ctx context.Context, body call.Raw) (none call.None, _ error) {
 	if !s.cfg.Enabled {
-		return nil, s.cfg.errDisabled()
+		return none, s.cfg.errDisabled()
 	}
 	if len(body) <= sha256.Size {
-		return nil, fmt.Errorf("%w accounts change: truncated", topology.ErrInvalid)
+		return none, fmt.Errorf("%w accounts change: truncated", topology.ErrInvalid)
 	}
-	return nil, s.log.swap(ctx, digest(body), body[sha256.Size:])
+	return none, s.log.swap(ctx, digest(body), body[sha256.Size:])
 }
 
 // handleRefresh retries briefly, so that a late lease renewal (P8) does not delay a revocation.
-func (s *store) handleRefresh(ctx context.Context, _ topology.Ordinal, _ []byte) ([]byte, error) {
+func (s *store) handleRefresh(ctx context.Context, none call.None) (call.None, error) {
 	ctx, cancel := context.WithTimeout(ctx, notifyTimeout)
 	defer cancel()
-	for {
-		if _, err := s.refresh(ctx); err == nil || !wait.Sleep(ctx, retryInterval) {
-			return nil, err
-		}
-	}
+	return none, call.Retry(ctx, call.Read, notifyTimeout, func(bool) error {
+		_, err := s.refresh(ctx)
+		return err
+	})
 }

@@ -23,7 +23,7 @@ func (n *node) makeCleaner() error {
 		Logger: n.component("compaction"), Registerer: n.registry,
 	})
 	n.logs.CheckCopy = n.cleaner.CheckCopy
-	n.gossip.HandleCall(compaction.Call, n.cleaner.Handle)
+	n.handleCalls(n.cleaner.Calls())
 	return nil
 }
 

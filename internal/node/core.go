@@ -2,7 +2,6 @@ package node
 
 import (
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/metadata/admin"
 )
 
 // makeCore collects the services behind the core interfaces. Transports receive only n.core.
@@ -10,7 +9,7 @@ func (n *node) makeCore() (err error) {
 	if n.admin, err = n.makeAdmin(); err != nil {
 		return err
 	}
-	n.gossip.HandleCall(admin.ExpiredCall, n.admin.HandleExpired)
+	n.handleCalls(n.admin.Calls())
 	n.core = core.Broker{
 		Appender: n.producer, Outbox: n.outbox,
 		Fetcher: n.reads, Streams: n.consumers.Streamer,

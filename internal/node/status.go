@@ -127,7 +127,7 @@ func (n *node) makeAdmin() (*admin.Admin, error) {
 		Others:      cluster{n}.peerStatuses,
 		Troubles:    n.rejections.troubles,
 		Ends:        n.consumers.Admin.Ends,
-		Call:        cluster{n}.Call,
+		Peers:       cluster{n},
 		PeerLogs:    adminhttp.Forwarder(n.proxy).Logs,
 		Recover:     n.owner.Recover,
 		Levels:      n.levels.Stored,

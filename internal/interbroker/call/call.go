@@ -54,6 +54,9 @@ type Set struct {
 	handlers  Handlers
 }
 
+// NoSelf stands for this broker in the Set of a service that only calls peers.
+const NoSelf topology.Ordinal = -1
+
 // NewSet returns an empty Set for the broker self.
 func NewSet(self topology.Ordinal, transport Transport) *Set {
 	return &Set{self, transport, Handlers{}}

@@ -2,56 +2,12 @@ package native
 
 import (
 	"context"
-	"encoding/json"
-	"fmt"
 	"slices"
-	"sync"
 
 	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/interbroker/call"
 	"github.com/skeinmq/skein/internal/lag"
 )
-
-// Handler answers a call of another broker.
-type Handler = func(ctx context.Context, from topology.Ordinal, body []byte) ([]byte, error)
-
-// Calls are the calls of other brokers that this one answers, by name.
-func (m *Monitor) Calls() map[string]Handler {
-	named := func(answer func(ctx context.Context, group string) any) Handler {
-		return func(ctx context.Context, _ topology.Ordinal, body []byte) ([]byte, error) {
-			var group string
-			if err := json.Unmarshal(body, &group); err != nil {
-				return nil, fmt.Errorf("%w group name: %w", topology.ErrInvalid, err)
-			}
-			return json.Marshal(answer(ctx, group))
-		}
-	}
-	return map[string]Handler{
-		callStandings:    m.receiver(json.Unmarshal),
-		callStandingsGob: m.receiver(decodeGob),
-		callSampled:      m.handleSampled,
-		callGroup:        named(func(ctx context.Context, group string) any { g, _ := m.judgeNow(ctx, group); return g }),
-		callWindows: named(func(_ context.Context, group string) any {
-			if w, ok := m.state.Windows(group); ok {
-				return w
-			}
-			return nil
-		}),
-		callStands: func(ctx context.Context, _ topology.Ordinal, body []byte) ([]byte, error) {
-			var group string
-			if err := json.Unmarshal(body, &group); err != nil || group == "" {
-				return nil, fmt.Errorf("%w group name: %.250q", topology.ErrInvalid, body)
-			}
-			list, err := m.sample(ctx, group)
-			if err != nil {
-				return nil, err
-			}
-			return json.Marshal(list)
-		},
-		callGroups: func(context.Context, topology.Ordinal, []byte) ([]byte, error) {
-			return json.Marshal(m.judged())
-		},
-	}
-}
 
 // judges tells whether this broker judges a group.
 func (m *Monitor) judges(group string, live []topology.Ordinal) bool {
@@ -70,23 +26,9 @@ func (m *Monitor) Groups(ctx context.Context) []string {
 	if m.cfg.Peers == nil {
 		return all
 	}
-	var (
-		wg sync.WaitGroup
-		mu sync.Mutex
-	)
-	for _, peer := range m.cfg.Peers.Live() {
-		wg.Go(func() {
-			answer, err := m.call(ctx, peer, callGroups, nil)
-			var part []string
-			if err != nil || json.Unmarshal(answer, &part) != nil {
-				return
-			}
-			mu.Lock()
-			defer mu.Unlock()
-			all = append(all, part...)
-		})
+	for _, r := range m.groupsCall.AtEach(ctx, m.cfg.Peers.Live(), call.None{}) {
+		all = append(all, r.Value...)
 	}
-	wg.Wait()
 	slices.Sort(all)
 	return slices.Compact(all)
 }
@@ -106,60 +48,21 @@ func (m *Monitor) judgeNow(ctx context.Context, group string) (lag.GroupStatus, 
 }
 
 // standsNow gathers where a group stands on all partitions.
-func (m *Monitor) standsNow(ctx context.Context, group string) []Standing {
-	var (
-		wg  sync.WaitGroup
-		mu  sync.Mutex
-		all []Standing
-	)
-	add := func(part []Standing, err error) {
-		if err != nil {
-			m.cfg.Logger.Debug().Err(err).Str("group", group).Msg("cannot fetch group offsets from a broker")
-		}
-		mu.Lock()
-		defer mu.Unlock()
-		all = append(all, part...)
-	}
+func (m *Monitor) standsNow(ctx context.Context, group string) (all []Standing) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout/2) // whoever asks for the verdict waits too
 	defer cancel()
-	if m.cfg.Peers != nil {
-		body, err := json.Marshal(group)
-		if err != nil {
-			return nil
-		}
-		for _, peer := range m.cfg.Peers.Live() {
-			wg.Go(func() {
-				answer, err := m.call(ctx, peer, callStands, body)
-				var part []Standing
-				if err == nil {
-					err = json.Unmarshal(answer, &part)
-				}
-				add(part, err)
-			})
+	for _, r := range m.standsCall.AtEach(ctx, m.live(), group) {
+		if all = append(all, r.Value...); r.Err != nil {
+			m.cfg.Logger.Debug().Err(r.Err).Str("group", group).Msg("cannot fetch group offsets from a broker")
 		}
 	}
-	add(m.sample(ctx, group))
-	wg.Wait()
 	return slices.DeleteFunc(all, func(s Standing) bool { return s.Group != group })
 }
 
 // Group is the verdict on a group now, by whoever judges it. ok is false when nobody knows it.
 func (m *Monitor) Group(ctx context.Context, group string) (lag.GroupStatus, bool) {
 	for _, o := range m.holders(group, m.live()) {
-		var g lag.GroupStatus
-		if o == m.cfg.Self {
-			g, _ = m.judgeNow(ctx, group)
-		} else {
-			body, err := json.Marshal(group)
-			if err != nil {
-				break
-			}
-			answer, err := m.call(ctx, o, callGroup, body)
-			if err != nil || json.Unmarshal(answer, &g) != nil {
-				continue
-			}
-		}
-		if g.Status != lag.NotFound {
+		if g, err := m.groupCall.At(ctx, o, group); err == nil && g.Status != lag.NotFound {
 			return g, true
 		}
 	}

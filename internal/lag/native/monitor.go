@@ -3,7 +3,6 @@ package native
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"hash/fnv"
@@ -16,12 +15,12 @@ import (
 	"sync"
 	"time"
 
-	"github.com/rs/zerolog"
-
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
+	"github.com/rs/zerolog"
 	"github.com/skeinmq/skein/internal/base/fair"
 	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/interbroker/call"
 	"github.com/skeinmq/skein/internal/lag"
 )
 
@@ -50,7 +49,7 @@ type Standing struct {
 // Peers carries calls to the other brokers.
 type Peers interface {
 	Live() []topology.Ordinal // the others that are up
-	Call(ctx context.Context, to topology.Ordinal, name string, body []byte) ([]byte, error)
+	call.Transport
 }
 
 // Config tunes a Monitor.
@@ -68,11 +67,12 @@ type Config struct {
 	MaxWindows int                   // group-partition pairs that this broker monitors; default 30,000
 	Registerer prometheus.Registerer // optional
 
-	PeersReadGob func() bool // whether all peers know callStandingsGob; nil means false
+	PeersReadGob func() bool // whether all peers know lag/standings-gob; nil means false
 }
 
 // Monitor judges groups. All methods may be called from any goroutine.
 type Monitor struct {
+	peerCalls
 	cfg   Config
 	state *lag.State
 	now   func() time.Time
@@ -87,15 +87,6 @@ type Monitor struct {
 	windows int               // of the monitored groups
 	saved   int64
 }
-
-// The calls between brokers. Bodies are JSON.
-const (
-	callStandings = "lag/standings" // []Standing → nothing
-	callStands    = "lag/stands"    // name of a group → []Standing, on what is led there
-	callWindows   = "lag/windows"   // name of a group → lag.GroupWindows, null when it is not held there
-	callGroup     = "lag/group"     // name of a group → lag.GroupStatus
-	callGroups    = "lag/groups"    // nothing → names of groups that are judged there
-)
 
 const (
 	callTimeout  = 2 * time.Second
@@ -121,6 +112,7 @@ func New(cfg Config) (*Monitor, error) {
 		return nil, err
 	}
 	m := &Monitor{cfg: cfg, state: state, now: cfg.State.Now, heard: map[string]*heard{}}
+	m.peerCalls = newPeerCalls(m)
 	m.fullLog = cfg.Logger.Sample(&zerolog.BurstSampler{Burst: 1, Period: 10 * time.Minute})
 	m.rejections = fair.RegisterMetrics(cfg.Registerer, "lag_partitions", int64(cfg.MaxWindows), func() int64 {
 		windows, _ := m.usage()
@@ -230,12 +222,6 @@ func (m *Monitor) sample(ctx context.Context, group string) (list []Standing, _ 
 	return list, err
 }
 
-func (m *Monitor) call(ctx context.Context, to topology.Ordinal, name string, body []byte) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
-	defer cancel()
-	return m.cfg.Peers.Call(ctx, to, name, body)
-}
-
 // forget lets go what nobody has told of for a while, unless whoever could tell is away, and topics that are gone.
 func (m *Monitor) forget() {
 	m.mu.Lock()
@@ -338,14 +324,8 @@ func (m *Monitor) adopt(ctx context.Context, group string) {
 	if m.cfg.Peers == nil {
 		return
 	}
-	body, err := json.Marshal(group)
-	if err != nil {
-		return
-	}
 	for _, peer := range m.cfg.Peers.Live() {
-		answer, err := m.call(ctx, peer, callWindows, body)
-		var w *lag.GroupWindows
-		if err == nil && json.Unmarshal(answer, &w) == nil && w != nil {
+		if w, _ := m.windowsCall.At(ctx, peer, group); w != nil {
 			m.state.Adopt(*w)
 		}
 	}

@@ -4,14 +4,9 @@ import (
 	"bytes"
 	"context"
 	"encoding/gob"
-	"encoding/json"
-	"fmt"
 
 	"github.com/skeinmq/skein/internal/core/topology"
 )
-
-// callStandingsGob is callStandings with a gob body, which is much cheaper to decode than JSON.
-const callStandingsGob = "lag/standings-gob"
 
 // standingsPerCall keeps a call below the size limit for peer calls, even with the longest names.
 const standingsPerCall = 4096
@@ -59,29 +54,12 @@ func (r *reporter) flush(ctx context.Context, to topology.Ordinal) {
 }
 
 // send reports at most standingsPerCall standings to a peer that holds their groups.
-func (m *Monitor) send(ctx context.Context, to topology.Ordinal, list []Standing) error {
+func (m *Monitor) send(ctx context.Context, to topology.Ordinal, list []Standing) (err error) {
 	var body bytes.Buffer
-	name, encode := callStandings, json.NewEncoder(&body).Encode
-	if m.cfg.PeersReadGob != nil && m.cfg.PeersReadGob() {
-		name, encode = callStandingsGob, gob.NewEncoder(&body).Encode
+	if m.cfg.PeersReadGob == nil || !m.cfg.PeersReadGob() {
+		_, err = m.standingsCall.At(ctx, to, list)
+	} else if err = gob.NewEncoder(&body).Encode(list); err == nil {
+		_, err = m.standingsGobCall.At(ctx, to, body.Bytes())
 	}
-	if err := encode(list); err != nil {
-		return err
-	}
-	_, err := m.call(ctx, to, name, body.Bytes())
 	return err
 }
-
-// receiver returns the handler for one encoding of send.
-func (m *Monitor) receiver(decode func([]byte, any) error) Handler {
-	return func(ctx context.Context, _ topology.Ordinal, body []byte) ([]byte, error) {
-		var list []Standing
-		if err := decode(body, &list); err != nil {
-			return nil, fmt.Errorf("%w group offsets: %w", topology.ErrInvalid, err)
-		}
-		m.take(ctx, list)
-		return nil, nil
-	}
-}
-
-func decodeGob(b []byte, v any) error { return gob.NewDecoder(bytes.NewReader(b)).Decode(v) }

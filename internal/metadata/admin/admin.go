@@ -12,6 +12,7 @@ import (
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/discovery"
+	"github.com/skeinmq/skein/internal/interbroker/call"
 	"github.com/skeinmq/skein/internal/transactions/committed"
 )
 
@@ -121,8 +122,8 @@ type Config struct {
 	Ends func(ctx context.Context, t topology.Topic) map[topology.Partition]committed.Bounds
 	// Archive knows the records that have left the disks. Optional.
 	Archive Archive
-	// Call makes a peer call. It is not needed on a single broker.
-	Call func(ctx context.Context, to topology.Ordinal, name string, body []byte) ([]byte, error)
+	// Peers is not needed on a single broker.
+	Peers call.Transport
 	// Decided returns the decided bounds of the logs that this broker replicates. Optional.
 	Decided func() map[topology.LogID]topology.OffsetSpan
 	// DecidedEnd is Decided for one log, or false if this broker does not replicate it. Optional.
@@ -146,6 +147,9 @@ type Admin struct {
 	cfg     Config
 	log     zerolog.Logger
 	summing chan []byte // holds the checksum buffer while no checksum runs
+
+	*call.Set
+	expiredCall call.Call[expiredQuery, int64]
 }
 
 // New checks cfg.
@@ -158,6 +162,8 @@ func New(cfg Config) (*Admin, error) {
 	}
 	a := &Admin{cfg: cfg, log: cfg.Logger.With().Str("component", "admin").Logger(), summing: make(chan []byte, 1)}
 	a.summing <- nil
+	a.Set = call.NewSet(cfg.Members.Self(), cfg.Peers)
+	a.expiredCall = call.New(a.Set, "admin/expired", a.handleExpired)
 	return a, nil
 }
 

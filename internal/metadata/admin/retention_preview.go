@@ -2,7 +2,6 @@ package admin
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"time"
@@ -13,9 +12,6 @@ import (
 	"github.com/skeinmq/skein/internal/data"
 )
 
-// ExpiredCall is the peer call that HandleExpired serves.
-const ExpiredCall = "admin/expired"
-
 // expiredQuery asks a leader how many records of its partitions are outside the given limits.
 type expiredQuery struct {
 	Topic          uuid.UUID            `json:"topic"`
@@ -25,12 +21,8 @@ type expiredQuery struct {
 	Margins        *[]topology.Margins  `json:"margins,omitempty"` // of the topic
 }
 
-// HandleExpired serves ExpiredCall. The response is the count as a JSON number.
-func (a *Admin) HandleExpired(ctx context.Context, _ topology.Ordinal, body []byte) ([]byte, error) {
-	var q expiredQuery
-	if err := json.Unmarshal(body, &q); err != nil {
-		return nil, err
-	}
+// handleExpired counts the records that q selects.
+func (a *Admin) handleExpired(ctx context.Context, q expiredQuery) (int64, error) {
 	limits := data.Policy{RetentionAge: time.Duration(q.RetentionMS) * time.Millisecond, RetentionBytes: q.RetentionBytes}
 	var decided map[topology.LogID]topology.OffsetSpan
 	if a.cfg.Decided != nil {
@@ -41,7 +33,7 @@ func (a *Admin) HandleExpired(ctx context.Context, _ topology.Ordinal, body []by
 	for _, p := range q.Partitions {
 		log := topology.LogID{Topic: q.Topic, Partition: p}
 		if end := a.cfg.Logs.Info(log).HighWatermark; end < decided[log].To || len(a.cfg.Logs.Gaps(log, end)) > 0 {
-			return nil, fmt.Errorf("%w: partition %d is being repaired", topology.ErrUnavailable, p)
+			return 0, fmt.Errorf("%w: partition %d is being repaired", topology.ErrUnavailable, p)
 		}
 		start := a.cfg.Logs.Info(log).Start
 		n, err := a.cfg.Logs.CountExpired(log, limits)
@@ -51,11 +43,11 @@ func (a *Admin) HandleExpired(ctx context.Context, _ topology.Ordinal, body []by
 			n, start = n+evicted, a.cfg.Archive.Start(log, start)
 		}
 		if err = errors.Join(err, ctx.Err()); err != nil {
-			return nil, err
+			return 0, err
 		}
 		total += topic.MarginsOf(p).Count(start, start+topology.Offset(n))
 	}
-	return json.Marshal(total)
+	return total, nil
 }
 
 // countExpired asks the leaders of t how many records are outside its effective retention limits.
@@ -73,19 +65,7 @@ func (a *Admin) countExpired(ctx context.Context, t core.TopicInfo) (total int64
 		led[g.Leader] = append(led[g.Leader], p)
 	}
 	for leader, partitions := range led {
-		body, err := json.Marshal(expiredQuery{t.ID, partitions, max(0, *config.RetentionMS), max(0, *config.RetentionBytes), t.Margins})
-		if err != nil {
-			return 0, err
-		}
-		if leader == a.cfg.Members.Self() {
-			body, err = a.HandleExpired(ctx, leader, body)
-		} else {
-			body, err = a.cfg.Call(ctx, leader, ExpiredCall, body)
-		}
-		var n int64
-		if err == nil {
-			err = json.Unmarshal(body, &n)
-		}
+		n, err := a.expiredCall.At(ctx, leader, expiredQuery{t.ID, partitions, max(0, *config.RetentionMS), max(0, *config.RetentionBytes), t.Margins})
 		if err != nil {
 			return 0, fmt.Errorf("broker %d: %w", leader, err)
 		}

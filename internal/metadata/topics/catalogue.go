@@ -9,12 +9,13 @@ import (
 	"github.com/google/uuid"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
-	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/interbroker/call"
 )
 
 // Catalogue is this broker's catalog of topics. Call New, Load and then Run. All other methods are
 // safe for concurrent use at any time. Until Load returns, lookups are incomplete and changes fail.
 type Catalogue struct {
+	*call.Set
 	cfg         *Config
 	index       *index
 	capacity    *capacity
@@ -51,6 +52,13 @@ func New(config Config) (*Catalogue, error) {
 	}
 	c.router = &router{cfg: cfg, view: c.view, writer: c.writer}
 	c.snapshotter = &snapshotter{cfg: cfg, index: c.index, departures: c.departures, dropper: c.dropper, view: c.view, writer: c.writer}
+
+	c.Set = call.NewSet(call.NoSelf, cfg.Peers)
+	c.router.changeCall = call.New(c.Set, "topics/change", c.router.handleChange)
+	c.syncer.learnCall = call.New(c.Set, "topics/learn", c.syncer.handleLearn)
+	c.syncer.digestCall = call.New(c.Set, "topics/digest", c.syncer.handleDigest)
+	c.resolver.findCall = call.New(c.Set, "topics/find", c.resolver.handleFind)
+	c.snapshotter.releaseCall = call.New(c.Set, "topics/release", c.snapshotter.handleRelease)
 	return c, nil
 }
 
@@ -111,26 +119,6 @@ func (c *Catalogue) Run(ctx context.Context) error {
 			c.departures.watch()
 			c.syncer.compareAll(ctx)
 		}
-	}
-}
-
-// The calls between brokers. Bodies are JSON.
-const (
-	callChange  = "topics/change"  // request → result, at the leader of the name
-	callLearn   = "topics/learn"   // []entry → nothing
-	callDigest  = "topics/digest"  // digests → differences
-	callFind    = "topics/find"    // uuid.UUID → entry
-	callRelease = "topics/release" // releaseRequest → []uuid.UUID; needs Level4
-)
-
-// Handler serves a call from another broker.
-type Handler = func(ctx context.Context, from topology.Ordinal, body []byte) ([]byte, error)
-
-// Calls returns the handlers of the calls between brokers, by name.
-func (c *Catalogue) Calls() map[string]Handler {
-	return map[string]Handler{
-		callChange: c.router.handleChange, callLearn: c.syncer.handleLearn,
-		callDigest: c.syncer.handleDigest, callFind: c.resolver.handleFind, callRelease: c.snapshotter.handleRelease,
 	}
 }
 

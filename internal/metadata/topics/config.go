@@ -12,6 +12,7 @@ import (
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
+	"github.com/skeinmq/skein/internal/interbroker/call"
 )
 
 // Log reads and truncates the topic log. data.Store implements it.
@@ -35,11 +36,10 @@ type KV interface {
 	Update(sync bool, fn func(put func(key, value []byte), del func(key []byte))) error
 }
 
-// Peers calls other brokers. Call preserves the sentinel errors of package topology. After any other
-// error, the peer may or may not have executed the call.
+// Peers calls other brokers.
 type Peers interface {
 	Live() []topology.Ordinal // the other brokers that appear to be up
-	Call(ctx context.Context, to topology.Ordinal, name string, body []byte) ([]byte, error)
+	call.Transport
 }
 
 // Leadership describes the leader of the range that contains the token start.

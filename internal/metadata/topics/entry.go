@@ -21,44 +21,32 @@ func decodeTopic(value []byte) (topology.Topic, error) {
 	if err := json.Unmarshal(value, &t); err != nil {
 		return t, fmt.Errorf("%w topic metadata record: %w", topology.ErrInvalid, err)
 	}
-	if err := topology.CheckTopicName(t.Name, true); err != nil {
-		return t, err
-	}
-	if t.ID == uuid.Nil || t.State != topology.TopicActive && t.State != topology.TopicDeleted {
-		return t, fmt.Errorf("%w record of topic %q: id %s, state %q", topology.ErrInvalid, t.Name, t.ID, t.State)
-	}
-	if !t.Layout().Valid() {
-		return t, fmt.Errorf("%w record of topic %q: %d partitions with layout %d", topology.ErrInvalid, t.Name, t.Partitions, t.Layout())
-	}
-	return t, topology.CheckPartitions(t.Partitions)
+	return t, (&entry{Topic: t}).check()
 }
 
 // decodeEntry decodes and validates an entry from the view or from a peer.
-func decodeEntry(value []byte) (*entry, error) {
-	t, err := decodeTopic(value)
-	if err != nil {
-		return nil, err
+func decodeEntry(value []byte) (e *entry, _ error) {
+	if err := json.Unmarshal(value, &e); err != nil {
+		return nil, fmt.Errorf("%w topic metadata record: %w", topology.ErrInvalid, err)
 	}
-	var at struct{ Next topology.Offset }
-	if err := json.Unmarshal(value, &at); err != nil || at.Next < 0 {
-		return nil, fmt.Errorf("%w entry of topic %q: next %d", topology.ErrInvalid, t.Name, at.Next)
-	}
-	return &entry{Topic: t, Next: at.Next}, nil
+	return e, e.check()
 }
 
-func decodeEntries(body []byte) ([]*entry, error) {
-	var raw []json.RawMessage
-	if err := json.Unmarshal(body, &raw); err != nil {
-		return nil, fmt.Errorf("%w topics: %w", topology.ErrInvalid, err)
+// check returns topology.ErrInvalid for a malformed entry, or for nil.
+func (e *entry) check() error {
+	if e == nil {
+		return fmt.Errorf("%w topic metadata record: null", topology.ErrInvalid)
 	}
-	list := make([]*entry, len(raw))
-	for i, b := range raw {
-		var err error
-		if list[i], err = decodeEntry(b); err != nil {
-			return nil, err
-		}
+	if err := topology.CheckTopicName(e.Name, true); err != nil {
+		return err
 	}
-	return list, nil
+	if e.ID == uuid.Nil || e.State != topology.TopicActive && e.State != topology.TopicDeleted || e.Next < 0 {
+		return fmt.Errorf("%w record of topic %q: id %s, state %q, next %d", topology.ErrInvalid, e.Name, e.ID, e.State, e.Next)
+	}
+	if !e.Layout().Valid() {
+		return fmt.Errorf("%w record of topic %q: %d partitions with layout %d", topology.ErrInvalid, e.Name, e.Partitions, e.Layout())
+	}
+	return topology.CheckPartitions(e.Partitions)
 }
 
 // hash identifies the entry's content. It ignores Next, which differs between brokers.

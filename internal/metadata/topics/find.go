@@ -1,6 +1,7 @@
 package topics
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -8,6 +9,7 @@ import (
 
 	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/interbroker/call"
 )
 
 // Find is like Lookup, but asks the name's leader if this broker does not know the topic (T2). It
@@ -150,6 +152,8 @@ type resolver struct {
 	index *index
 	view  *view
 
+	findCall call.Call[call.Raw, *entry] // the request is the ID as text
+
 	queue chan uuid.UUID          // from Catalogue.Learn
 	asked map[uuid.UUID]time.Time // the last request for each ID; owned by run
 }
@@ -198,18 +202,14 @@ func (r *resolver) fetch(ctx context.Context, id uuid.UUID) error {
 func (r *resolver) fetchFrom(ctx context.Context, peer topology.Ordinal, id uuid.UUID) error {
 	ctx, cancel := context.WithTimeout(ctx, r.cfg.TellTimeout)
 	defer cancel()
-	response, err := r.cfg.Peers.Call(ctx, peer, callFind, []byte(id.String()))
-	if err != nil {
-		return err
-	}
-	e, err := decodeEntry(response)
-	if err != nil {
+	e, err := r.findCall.At(ctx, peer, call.Raw(id.String()))
+	if err = cmp.Or(err, e.check()); err != nil {
 		return err
 	}
 	return r.view.learn(ctx, []*entry{e})
 }
 
-func (r *resolver) handleFind(_ context.Context, _ topology.Ordinal, body []byte) ([]byte, error) {
+func (r *resolver) handleFind(_ context.Context, body call.Raw) (*entry, error) {
 	id, err := uuid.ParseBytes(body)
 	if err != nil {
 		return nil, fmt.Errorf("%w topic ID: %w", topology.ErrInvalid, err)
@@ -218,5 +218,5 @@ func (r *resolver) handleFind(_ context.Context, _ topology.Ordinal, body []byte
 	if e == nil {
 		return nil, fmt.Errorf("%w: id %s", topology.ErrUnknownTopic, id)
 	}
-	return mustMarshal(e), nil
+	return e, nil
 }

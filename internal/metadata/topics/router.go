@@ -1,8 +1,8 @@
 package topics
 
 import (
+	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -17,6 +17,8 @@ type router struct {
 	cfg    *Config
 	view   *view
 	writer *writer
+
+	changeCall call.Call[request, result]
 }
 
 type op string
@@ -52,16 +54,6 @@ type request struct {
 type result struct {
 	entry
 	IsNew bool `json:"made,omitempty"` // by this request
-}
-
-func decodeResult(b []byte) (result, error) {
-	e, err := decodeEntry(b)
-	if err != nil {
-		return result{}, err
-	}
-	var flag struct{ Made bool }
-	err = json.Unmarshal(b, &flag)
-	return result{entry: *e, IsNew: flag.Made}, err
 }
 
 // errNoResponse means that the leader may or may not have executed a request.
@@ -110,17 +102,13 @@ func (rt *router) attempt(ctx context.Context, r request) (result, error) {
 	}
 	callCtx, cancel := context.WithTimeout(ctx, rt.cfg.AppendTimeout)
 	defer cancel()
-	response, err := rt.cfg.Peers.Call(callCtx, leader, callChange, mustMarshal(r))
+	res, err := rt.changeCall.At(callCtx, leader, r)
 	if isRejection(err) {
 		return result{}, err // unwrapped, as from a local leader
 	}
-	if err != nil {
-		if call.Unknown(err) {
-			err = fmt.Errorf("%w: %w", errNoResponse, err)
-		}
-		return result{}, fmt.Errorf("%s topic %q at broker %d: %w", r.Op, r.Name, leader, err)
+	if call.Unknown(err) || err == nil && res.check() != nil {
+		err = fmt.Errorf("%w: %v", errNoResponse, cmp.Or(err, res.check()))
 	}
-	res, err := decodeResult(response)
 	if err != nil {
 		return result{}, fmt.Errorf("%s topic %q at broker %d: %w", r.Op, r.Name, leader, err)
 	}
@@ -129,19 +117,11 @@ func (rt *router) attempt(ctx context.Context, r request) (result, error) {
 }
 
 // handleChange executes a peer's request. It never forwards it: the peer looks up the leader again.
-func (rt *router) handleChange(ctx context.Context, _ topology.Ordinal, body []byte) ([]byte, error) {
-	var r request
-	if err := json.Unmarshal(body, &r); err != nil {
-		return nil, fmt.Errorf("%w topic change: %w", topology.ErrInvalid, err)
-	}
+func (rt *router) handleChange(ctx context.Context, r request) (result, error) {
 	if !rt.view.loaded.Load() {
-		return nil, errNotLoaded
+		return result{}, errNotLoaded
 	}
-	res, err := rt.writer.lead(ctx, r)
-	if err != nil {
-		return nil, err
-	}
-	return json.Marshal(res)
+	return rt.writer.lead(ctx, r)
 }
 
 // isRejection reports whether any leader would return err for the request.

@@ -2,12 +2,12 @@ package topics
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"slices"
 
 	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/interbroker/call"
 )
 
 // snapshotter bounds the log and the tombstones (T6). When a partition of the log has twice as many
@@ -32,6 +32,8 @@ type snapshotter struct {
 	dropper    *dropper
 	view       *view
 	writer     *writer
+
+	releaseCall call.Call[releaseRequest, []uuid.UUID] // needs Level4
 }
 
 // snapshotAll snapshots the partitions that this broker leads, where that is due.
@@ -153,7 +155,9 @@ func (s *snapshotter) releasedByAll(ctx context.Context, r releaseRequest) (map[
 	for ids := range slices.Chunk(r.IDs, maxReleaseIDs) {
 		ids, err := s.release(ctx, releaseRequest{r.Partition, r.Hash, ids})
 		for i := 0; i < len(peers) && err == nil && len(ids) > 0; i++ {
-			ids, err = s.releaseAt(ctx, peers[i], releaseRequest{r.Partition, r.Hash, ids})
+			if ids, err = s.releaseCall.At(ctx, peers[i], releaseRequest{r.Partition, r.Hash, ids}); err != nil {
+				err = fmt.Errorf("broker %d: %w", peers[i], err)
+			}
 		}
 		if err != nil {
 			return nil, err
@@ -165,28 +169,14 @@ func (s *snapshotter) releasedByAll(ctx context.Context, r releaseRequest) (map[
 	return released, nil
 }
 
-func (s *snapshotter) releaseAt(ctx context.Context, peer topology.Ordinal, r releaseRequest) (released []uuid.UUID, _ error) {
-	response, err := s.cfg.Peers.Call(ctx, peer, callRelease, mustMarshal(r))
-	if err != nil {
-		return nil, fmt.Errorf("broker %d: %w", peer, err)
-	}
-	err = json.Unmarshal(response, &released)
-	return released, err
-}
-
-func (s *snapshotter) handleRelease(ctx context.Context, _ topology.Ordinal, body []byte) ([]byte, error) {
-	var r releaseRequest
-	if err := json.Unmarshal(body, &r); err != nil || r.Partition < 0 || int(r.Partition) >= len(s.view.partitions) {
-		return nil, fmt.Errorf("%w tombstone release for partition %d: %v", topology.ErrInvalid, r.Partition, err)
+func (s *snapshotter) handleRelease(ctx context.Context, r releaseRequest) ([]uuid.UUID, error) {
+	if r.Partition < 0 || int(r.Partition) >= len(s.view.partitions) {
+		return nil, fmt.Errorf("%w tombstone release for partition %d", topology.ErrInvalid, r.Partition)
 	}
 	if !s.view.loaded.Load() {
 		return nil, errNotLoaded
 	}
-	released, err := s.release(ctx, r)
-	if err != nil {
-		return nil, err
-	}
-	return json.Marshal(released)
+	return s.release(ctx, r)
 }
 
 // release returns the tombstones of r that this broker can do without, now and after a crash. It

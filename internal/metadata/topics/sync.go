@@ -6,10 +6,10 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
-	"sync"
 
 	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/interbroker/call"
 )
 
 // syncer keeps the view current with the rest of the cluster:
@@ -23,6 +23,9 @@ type syncer struct {
 	index   *index
 	view    *view
 	dropper *dropper
+
+	learnCall  call.Call[[]*entry, call.None]
+	digestCall call.Call[[]digest, []difference]
 
 	retries                   wait.Streak
 	peerUp, leadershipChanged signal
@@ -61,29 +64,25 @@ func (s *syncer) broadcast(ctx context.Context, changed []topology.Topic) {
 	if s.cfg.singleNode() || len(entries) == 0 {
 		return
 	}
-	body := mustMarshal(entries)
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), s.cfg.TellTimeout)
 	defer cancel()
-	var wg sync.WaitGroup
-	for _, peer := range s.cfg.Peers.Live() {
-		wg.Go(func() {
-			if _, err := s.cfg.Peers.Call(ctx, peer, callLearn, body); err != nil {
-				s.cfg.Logger.Debug().Err(err).Int("peer", int(peer)).Msg("failed to notify a broker of a topic change; it will sync later")
-			}
-		})
+	for _, r := range s.learnCall.AtEach(ctx, s.cfg.Peers.Live(), entries) {
+		if r.Err != nil {
+			s.cfg.Logger.Debug().Err(r.Err).Int("peer", int(r.Broker)).Msg("failed to notify a broker of a topic change; it will sync later")
+		}
 	}
-	wg.Wait()
 }
 
-func (s *syncer) handleLearn(ctx context.Context, _ topology.Ordinal, body []byte) ([]byte, error) {
-	list, err := decodeEntries(body)
-	if err != nil {
-		return nil, err
+func (s *syncer) handleLearn(ctx context.Context, list []*entry) (none call.None, _ error) {
+	for _, e := range list {
+		if err := e.check(); err != nil {
+			return none, err
+		}
 	}
 	if !s.view.loaded.Load() {
-		return nil, errNotLoaded
+		return none, errNotLoaded
 	}
-	return nil, s.view.learn(ctx, list)
+	return none, s.view.learn(ctx, list)
 }
 
 // prepareLed prepares the partitions that this broker leads. The next change retries a failure.
@@ -203,15 +202,7 @@ func (s *syncer) sendDigests(ctx context.Context, peer topology.Ordinal, ask map
 	}
 	ctx, cancel := context.WithTimeout(ctx, s.cfg.DigestInterval)
 	defer cancel()
-	response, err := s.cfg.Peers.Call(ctx, peer, callDigest, mustMarshal(list))
-	if err != nil {
-		return nil, err
-	}
-	var diffs []difference
-	if err := json.Unmarshal(response, &diffs); err != nil {
-		return nil, fmt.Errorf("%w digest response: %w", topology.ErrInvalid, err)
-	}
-	return diffs, nil
+	return s.digestCall.At(ctx, peer, list)
 }
 
 // mergeDifference returns the highest Next of the entries, or -1.
@@ -230,10 +221,9 @@ func (s *syncer) mergeDifference(ctx context.Context, diff difference) (topology
 	return last, nil
 }
 
-func (s *syncer) handleDigest(ctx context.Context, _ topology.Ordinal, body []byte) ([]byte, error) {
-	var list []digest
-	if err := json.Unmarshal(body, &list); err != nil || len(list) > len(s.view.partitions) {
-		return nil, fmt.Errorf("%w topic digests: %v", topology.ErrInvalid, err)
+func (s *syncer) handleDigest(ctx context.Context, list []digest) ([]difference, error) {
+	if len(list) > len(s.view.partitions) {
+		return nil, fmt.Errorf("%w topic digests: %d", topology.ErrInvalid, len(list))
 	}
 	if !s.view.loaded.Load() {
 		return nil, errNotLoaded
@@ -253,7 +243,7 @@ func (s *syncer) handleDigest(ctx context.Context, _ topology.Ordinal, body []by
 		}
 		p.unlock()
 	}
-	return json.Marshal(diffs)
+	return diffs, nil
 }
 
 // differenceTo lists the entries that the sender of d may lack, and charges them to budget. A page

@@ -18,6 +18,7 @@ import (
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
+	"github.com/skeinmq/skein/internal/interbroker/call"
 	"github.com/skeinmq/skein/internal/transactions/committed"
 )
 
@@ -36,7 +37,7 @@ type Cluster interface {
 	Placement(log topology.LogID) (Placement, bool)
 	// Lost returns the end of the permanently lost range at an offset (P4).
 	Lost(log topology.LogID, at topology.Offset) (topology.Offset, bool)
-	Call(ctx context.Context, to topology.Ordinal, name string, body []byte) ([]byte, error)
+	call.Transport
 }
 
 // Transactions is the part of core.TxnLogs that compaction uses.
@@ -66,6 +67,9 @@ type Cleaner struct {
 	pending  prometheus.Gauge
 	failures prometheus.Counter
 
+	*call.Set
+	exchangeCall call.Call[status, status]
+
 	logs    map[topology.LogID]*logState // owned by Step
 	checked sync.Map                     // LogID to the Version in which CheckCopy last succeeded
 }
@@ -83,8 +87,8 @@ const retryPause = 30 * time.Second
 // New returns a Cleaner. The caller must route the peer call named Call to Handle.
 func New(cfg Config) *Cleaner {
 	metrics := promauto.With(cfg.Registerer)
-	return &Cleaner{
-		cfg: cfg, logs: map[topology.LogID]*logState{},
+	c := &Cleaner{
+		cfg: cfg, Set: call.NewSet(call.NoSelf, cfg.Cluster), logs: map[topology.LogID]*logState{},
 		pending: metrics.NewGauge(prometheus.GaugeOpts{
 			Name: "skein_compaction_pending_logs", Help: "Logs whose compaction pass is waiting for repair, an idempotency window or a retry.",
 		}),
@@ -92,6 +96,8 @@ func New(cfg Config) *Cleaner {
 			Name: "skein_compaction_failures_total", Help: "Failed attempts to compact a log.",
 		}),
 	}
+	c.exchangeCall = call.New(c.Set, "compaction/exchange", c.handleExchange)
+	return c
 }
 
 // Run calls Step until ctx ends. The pause grows with the number of logs, which bounds the idle cost.

@@ -2,7 +2,6 @@ package compaction
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -11,16 +10,13 @@ import (
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
-// Call names the peer call in which two brokers exchange their status of a log. Each adopts the
-// higher target and horizon, so calls may be repeated or reordered.
-const Call = "compaction/exchange"
-
 const callTimeout = 2 * time.Second
 
 // errPeer means that a peer did not respond to an exchange.
 var errPeer = fmt.Errorf("%w: no compaction status from a peer", topology.ErrUnavailable)
 
-// status is the request and the response of Call.
+// status is the request and the response of an exchange. Each broker adopts the higher target and
+// horizon, so exchanges may be repeated or reordered.
 type status struct {
 	Log     topology.LogID  `json:"log"`
 	Target  topology.Offset `json:"target"`
@@ -33,43 +29,33 @@ func (c *Cleaner) status(log topology.LogID) status {
 	return status{Log: log, Target: own.Target, Horizon: own.Horizon, Expired: c.cfg.Store.ExpiredTombstones(log)}
 }
 
-// adopt decodes a peer's status and takes over its target and horizon.
-func (c *Cleaner) adopt(body []byte) (peer status, _ error) {
-	if err := json.Unmarshal(body, &peer); err != nil {
-		return peer, err
-	}
+// adopt takes over a peer's target and horizon.
+func (c *Cleaner) adopt(peer status) error {
 	p, known := c.cfg.Cluster.Placement(peer.Log)
 	if !known && peer.Target > 0 {
-		return peer, topology.ErrUnknownTopic // a message never creates the log of an unknown topic (T3)
+		return topology.ErrUnknownTopic // a message never creates the log of an unknown topic (T3)
 	}
 	if !p.Replica && c.cfg.Store.Info(peer.Log).End == 0 {
-		return peer, nil // this broker has no copy
+		return nil // this broker has no copy
 	}
-	return peer, c.cfg.Store.AdvanceCompaction(peer.Log, peer.Target, peer.Horizon)
+	return c.cfg.Store.AdvanceCompaction(peer.Log, peer.Target, peer.Horizon)
 }
 
-// Handle serves Call.
-func (c *Cleaner) Handle(_ context.Context, _ topology.Ordinal, body []byte) ([]byte, error) {
-	peer, err := c.adopt(body)
-	if err != nil {
-		return nil, err
-	}
+func (c *Cleaner) handleExchange(_ context.Context, peer status) (status, error) {
+	err := c.adopt(peer)
 	own := c.status(peer.Log)
 	own.Target, own.Horizon = max(own.Target, peer.Target), max(own.Horizon, peer.Horizon)
-	return json.Marshal(own)
+	return own, err
 }
 
 func (c *Cleaner) exchange(ctx context.Context, log topology.LogID, to topology.Ordinal) (status, error) {
-	body, err := json.Marshal(c.status(log))
-	if err != nil {
-		return status{}, err
-	}
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	if body, err = c.cfg.Cluster.Call(ctx, to, Call, body); err != nil {
-		return status{}, fmt.Errorf("%w: %w", errPeer, err)
+	peer, err := c.exchangeCall.At(ctx, to, c.status(log))
+	if err != nil {
+		return peer, fmt.Errorf("%w: %w", errPeer, err)
 	}
-	return c.adopt(body)
+	return peer, c.adopt(peer)
 }
 
 // CheckCopy must succeed before consumers read the local copy of a compacted log (C5). Once per

@@ -99,9 +99,9 @@ func (b *broker) Placement(topology.LogID) (compaction.Placement, bool) {
 
 func (b *broker) Lost(topology.LogID, topology.Offset) (topology.Offset, bool) { return 0, false }
 
-func (b *broker) Call(ctx context.Context, to topology.Ordinal, _ string, body []byte) ([]byte, error) {
+func (b *broker) Call(ctx context.Context, to topology.Ordinal, name string, body []byte) ([]byte, error) {
 	b.m.calls++
-	return b.m.brokers[to].cleaner.Handle(ctx, b.ordinal, body)
+	return b.m.brokers[to].cleaner.Calls()[name](ctx, b.ordinal, body)
 }
 
 func (b *broker) append(base topology.Offset, batch []byte) {

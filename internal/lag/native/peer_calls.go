@@ -1,0 +1,76 @@
+package native
+
+import (
+	"bytes"
+	"context"
+	"encoding/gob"
+	"fmt"
+
+	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/interbroker/call"
+	"github.com/skeinmq/skein/internal/lag"
+)
+
+// peerCalls are the calls between monitors. A string is the name of a group.
+type peerCalls struct {
+	*call.Set
+	standingsCall    call.Call[[]Standing, call.None]
+	standingsGobCall call.Call[call.Raw, call.None]       // much cheaper to decode than JSON
+	standsCall       call.Call[string, []Standing]        // on the partitions led there
+	windowsCall      call.Call[string, *lag.GroupWindows] // nil if the group is not held there
+	groupCall        call.Call[string, lag.GroupStatus]
+	groupsCall       call.Call[call.None, []string]         // the groups that are judged there
+	sampledCall      call.Call[[]string, []lag.GroupStatus] // as of the last refresh
+}
+
+func newPeerCalls(m *Monitor) peerCalls {
+	set := call.NewSet(m.cfg.Self, m.cfg.Peers)
+	return peerCalls{
+		Set:              set,
+		standingsCall:    call.New(set, "lag/standings", m.handleStandings).WithTimeout(callTimeout),
+		standingsGobCall: call.New(set, "lag/standings-gob", m.handleStandingsGob).WithTimeout(callTimeout),
+		standsCall:       call.New(set, "lag/stands", m.handleStands).WithTimeout(callTimeout),
+		windowsCall:      call.New(set, "lag/windows", m.handleWindows).WithTimeout(callTimeout),
+		groupCall:        call.New(set, "lag/group", m.handleGroup).WithTimeout(callTimeout),
+		groupsCall:       call.New(set, "lag/groups", m.handleGroups).WithTimeout(callTimeout),
+		sampledCall:      call.New(set, "lag/sampled", m.handleSampled).WithTimeout(callTimeout),
+	}
+}
+
+func (m *Monitor) handleStandings(ctx context.Context, list []Standing) (call.None, error) {
+	m.take(ctx, list)
+	return call.None{}, nil
+}
+
+func (m *Monitor) handleStandingsGob(ctx context.Context, body call.Raw) (call.None, error) {
+	var list []Standing
+	if err := gob.NewDecoder(bytes.NewReader(body)).Decode(&list); err != nil {
+		return call.None{}, fmt.Errorf("%w group offsets: %w", topology.ErrInvalid, err)
+	}
+	return m.handleStandings(ctx, list)
+}
+
+func (m *Monitor) handleStands(ctx context.Context, group string) ([]Standing, error) {
+	if group == "" {
+		return nil, fmt.Errorf("%w group name: empty", topology.ErrInvalid)
+	}
+	return m.sample(ctx, group)
+}
+
+func (m *Monitor) handleWindows(_ context.Context, group string) (*lag.GroupWindows, error) {
+	if w, ok := m.state.Windows(group); ok {
+		return &w, nil
+	}
+	return nil, nil
+}
+
+func (m *Monitor) handleGroup(ctx context.Context, group string) (lag.GroupStatus, error) {
+	g, _ := m.judgeNow(ctx, group)
+	return g, nil
+}
+
+func (m *Monitor) handleGroups(context.Context, call.None) ([]string, error) { return m.judged(), nil }
+
+func (m *Monitor) handleSampled(_ context.Context, groups []string) ([]lag.GroupStatus, error) {
+	return m.state.Select(groups), nil
+}
