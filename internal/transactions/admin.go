@@ -67,9 +67,10 @@ func (co *Coordinator) Describe(ctx context.Context, _ core.Caller, id string) (
 	return co.callWithID(ctx, co.calls.describe, call.Read, id)
 }
 
-// Abort implements core.Transactions.
+// Abort implements core.Transactions. It is not repeated after a lost response: that would report
+// that nothing is open, or abort the next transaction.
 func (co *Coordinator) Abort(ctx context.Context, _ core.Caller, id string) (core.Transaction, error) {
-	return co.callWithID(ctx, co.calls.abort, call.Idempotent, id)
+	return co.callWithID(ctx, co.calls.abort, call.AtMostOnce, id)
 }
 
 func (co *Coordinator) callWithID(ctx context.Context, c coordinatorCall[string, core.Transaction], kind call.Kind, id string) (core.Transaction, error) {
@@ -120,7 +121,7 @@ func (co *Coordinator) AbortAt(ctx context.Context, _ core.Caller, p core.Produc
 		return err
 	}
 	r := producerRequest{p, txnmachine.Participants{Logs: []topology.LogID{t.Log(partition)}}}
-	if _, err = co.calls.abortProducer.at(ctx, call.Idempotent, co.shard(partitionOfProducer(p.ID)), r); errors.Is(err, core.ErrNoOpenTransaction) {
+	if _, err = co.calls.abortProducer.at(ctx, call.AtMostOnce, co.shard(partitionOfProducer(p.ID)), r); errors.Is(err, core.ErrNoOpenTransaction) {
 		return core.ErrTxnState
 	}
 	return err
