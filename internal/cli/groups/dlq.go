@@ -16,7 +16,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/skeinmq/skein/internal/cli/command"
-	"github.com/skeinmq/skein/internal/consuming/deadletter"
+	"github.com/skeinmq/skein/internal/core/deadletter"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/transport/apiclient"
 )
