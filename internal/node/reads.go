@@ -26,7 +26,7 @@ func (n *node) makeReads() error {
 		HasArchive: n.objects != nil, FeatureLevel: n.featureLevel, Serve: n.leadership.Serve,
 	}
 	n.leases = reads.NewLeases(cfg, n.isr, c.Copies)
-	n.starts = reads.NewStarts(cfg, n.leases, func(log topology.LogID) topology.Offset { return n.logs.Client().Info(log).Start })
+	n.starts = reads.NewStarts(cfg, n.leases, n.logs.Evicted())
 	return nil
 }
 

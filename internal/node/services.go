@@ -105,6 +105,7 @@ func (d deletedTopics) Topics() []uuid.UUID { return d.n.store.Topics() }
 func (d deletedTopics) DropTopic(topic uuid.UUID) error {
 	d.n.leases.TopicDeleted(topic)
 	d.n.reads.Reader.ForgetTopic(topic)
+	d.n.logs.Evicted().ForgetTopic(topic)
 	if err := d.n.consumers.ForgetTopic(topic); err != nil {
 		return err
 	}

@@ -365,3 +365,33 @@ func TestTieredTopicNeedsASharedStore(t *testing.T) {
 	c.awaitEviction()
 	c.checkReads("g")
 }
+
+// With an archive, followers cannot tell a deletion from an eviction by themselves (A3).
+func TestFollowersReportDeletionsBesideAnArchive(t *testing.T) {
+	t.Parallel()
+	c := startTiered(t)
+	c.Broker(0).CreateTopic(t, "plain", 1, "")
+	for range 10 {
+		c.Broker(0).MustProduce(t, "plain", "key", "1")
+	}
+	deleted, err := kadm.NewClient(c.kafka()).DeleteRecords(t.Context(), kadm.OffsetsList{{Topic: "plain", At: 4}}.Offsets())
+	check(t, err)
+	check(t, deleted.Error())
+	c.WaitAlike(t, "plain")
+	wantEarliest := func() {
+		t.Helper()
+		for _, b := range c.Live() {
+			var r harness.Response
+			harness.Eventually(t, time.Minute, "the broker serves a read and describes the start as 4", func() bool {
+				r, _ = b.Do("GET", harness.AdminPort, "/v1/topic/plain/partitions/0/records?maxRecords=1", nil)
+				return r.Status != http.StatusServiceUnavailable && b.Topic(t, "plain").Logs[0].Start == 4
+			})
+			if !strings.Contains(r.Body, `"offset":4,`) {
+				t.Errorf("earliest at broker %d: %d %s; want offset 4", c.Ordinal(b), r.Status, r.Body)
+			}
+		}
+	}
+	wantEarliest()
+	c.Kill(c.Broker(0).Topic(t, "plain").Logs[0].Leader)
+	wantEarliest()
+}

@@ -38,6 +38,8 @@ type Sources struct {
 	FeatureLevel func() topology.FeatureLevel
 	Serve        func(start token.Token) (topology.Version, error)   // fails without the lease (P8)
 	CheckCopy    func(ctx context.Context, log topology.LogID) error // fails if it may hold deleted keys (C5)
+
+	deleted deletedOffsets
 }
 
 // Topics is the topic catalog.

@@ -91,14 +91,15 @@ func (e Evicted) logicalStart(log topology.LogID, local topology.Offset) (_ topo
 	if end := e.StartsEnd(log); end > 0 {
 		return min(end-1, local), true
 	}
-	// A follower that is catching up can learn of an eviction before the logical start that preceded it.
-	// The topic's own setting counts even if this broker lacks archive-url.
 	t, ok := e.src.Topics.ByID(log.Topic)
-	if _, _, tiered = e.src.Topics.LocalRetention(&t); !ok || !tiered && !t.Config.Tiered() || t.ID == topology.TopicsTopic.ID {
+	if !ok || !e.mayBeTiered(&t) {
 		return 0, false
 	}
-	_, leads := e.src.Replication.Inherited(log, t.Layout())
-	return 0, !leads
+	if _, leads := e.src.Replication.Inherited(log, t.Layout()); leads {
+		return 0, false
+	}
+	deleted := e.src.deleted.below(log)
+	return deleted, deleted < local
 }
 
 // LocalStart returns the start of the local copy if the log may have evicted records.

@@ -112,18 +112,22 @@ func (a *Admin) describe(ctx context.Context, t topology.Topic) core.TopicInfo {
 		decided, replicates := a.decidedEnd(t, p)
 		l.Repairing = max(l.HighWatermark, decided.Start) < decided.End
 		raiseOffsets(l, decided.Start, decided.End)
+		local, oldest := l.Start, l.Oldest
 		if a.cfg.Archive != nil {
-			if start := a.cfg.Archive.Start(t.Log(p), l.Start); start < l.Start {
-				l.Start, l.Oldest = start, time.Time{} // the oldest record is not local
+			if l.Start = a.cfg.Archive.Start(t.Log(p), local); l.Start < local {
+				l.Oldest = time.Time{} // the oldest record is not local
 			}
 		}
 		// A leader's log has nothing beyond the decided end until its own high watermark moves.
-		current := replicates && (!l.Repairing || l.Leader != nil && *l.Leader == self)
-		if current && txnIndexes[p].End == 0 {
+		leads := l.Leader != nil && *l.Leader == self
+		current := replicates && (!l.Repairing || leads)
+		if current && txnIndexes[p].End == 0 && (leads || l.Start == local) { // a follower's logical start may be too low (A3)
 			continue
 		}
 		there, ok := leaderEnds()[p]
-		raiseOffsets(l, there.Start, there.HighWatermark)
+		if raiseOffsets(l, there.Start, there.HighWatermark); l.Start >= local {
+			l.Oldest = oldest
+		}
 		l.EndUnknown = !ok && !current
 		if there.Stable < there.HighWatermark {
 			l.StableOffset = &there.Stable

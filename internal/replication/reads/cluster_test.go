@@ -38,6 +38,9 @@ type fakeBroker struct {
 	onConfirm     func()
 	start         atomic.Int64
 
+	hasArchive         bool
+	startsEnd, deleted topology.Offset
+
 	leadership *Leadership
 	isr        *ISR
 	leases     *Leases
@@ -51,7 +54,7 @@ func newFakeCluster(size int) *fakeCluster {
 		cfg := &Config{Self: o, Ownership: b, Replication: b, Peers: c, Calls: b.calls, Live: b.live, Now: time.Now}
 		b.leadership, b.isr = NewLeadership(cfg), NewISR(cfg)
 		b.leases = NewLeases(cfg, b.isr, func(token.Token) bool { return true })
-		b.starts = NewStarts(cfg, b.leases, func(topology.LogID) topology.Offset { return topology.Offset(b.start.Load()) })
+		b.starts = NewStarts(cfg, b.leases, b)
 		c.brokers = append(c.brokers, b)
 		c.generation.Replicas = append(c.generation.Replicas, topology.Replica{Ordinal: o})
 	}
@@ -122,3 +125,10 @@ func (b *fakeBroker) StoreStart(req replication.StartRequest) error {
 	b.start.Store(int64(req.Start))
 	return nil
 }
+
+func (b *fakeBroker) AssumedStart(topology.LogID) topology.Offset {
+	return topology.Offset(b.start.Load())
+}
+func (b *fakeBroker) MayBeEvicted(topology.LogID, topology.Offset) bool   { return b.hasArchive }
+func (b *fakeBroker) StoredStartsEnd(topology.LogID) topology.Offset      { return b.startsEnd }
+func (b *fakeBroker) MarkDeleted(_ topology.LogID, start topology.Offset) { b.deleted = start }

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/base/wait"
-	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/interbroker/call"
 	"github.com/skeinmq/skein/internal/replication"
@@ -18,66 +17,31 @@ const (
 	logStartRetry = 20 * time.Millisecond
 	// logStartGrace is how long a majority waits for the other live replicas, which also serve reads.
 	logStartGrace = 500 * time.Millisecond
-	// replicaTimeout limits the wait for one replica, so that a hung one leaves time to ask the next.
-	replicaTimeout = 500 * time.Millisecond
 )
 
 // Starts advances log starts on a majority of the replicas, and reads them from one (P9).
 type Starts struct {
-	cfg    *Config
-	grants *readGrants
-	store  call.Call[replication.StartRequest, call.None]
-	first  call.Call[topology.LogID, topology.Offset]
+	cfg            *Config
+	grants         *readGrants
+	local          LocalStarts
+	store          call.Call[replication.StartRequest, call.None]
+	first, logical call.Call[topology.LogID, topology.Offset]
 }
 
-// NewStarts takes a function that returns the start of this broker's copy of a log.
-func NewStarts(cfg *Config, leases *Leases, local func(topology.LogID) topology.Offset) *Starts {
+// NewStarts returns a Starts that makes deletions wait for the given leases.
+func NewStarts(cfg *Config, leases *Leases, local LocalStarts) *Starts {
 	return &Starts{
-		cfg: cfg, grants: &leases.grants,
+		cfg: cfg, grants: &leases.grants, local: local,
 		store: call.New(cfg.Calls, "logs/start", func(_ context.Context, req replication.StartRequest) (call.None, error) {
 			return call.None{}, cfg.Replication.StoreStart(req)
 		}),
 		first: call.New(cfg.Calls, "logs/first", func(_ context.Context, log topology.LogID) (topology.Offset, error) {
-			return local(log), nil
+			return local.AssumedStart(log), nil
+		}),
+		logical: call.New(cfg.Calls, "logs/logical-start", func(_ context.Context, log topology.LogID) (topology.Offset, error) {
+			return local.StoredStartsEnd(log), nil
 		}),
 	}
-}
-
-// Highest returns the highest start of log on enough peers to form a majority with this broker. A
-// requested start is on a majority, so any majority knows it (P12). Stopped replicas are excused,
-// which keeps the records of a last survivor readable.
-func (s *Starts) Highest(ctx context.Context, log topology.LogID, start token.Token) (highest topology.Offset, _ error) {
-	route, known := s.cfg.Ownership.Route(start)
-	missing, stopped := topology.Majority(len(route.Generation.Replicas)), 0
-	if _, ok := route.Generation.Replica(s.cfg.Self); ok {
-		missing--
-	}
-	for _, r := range route.Generation.Replicas {
-		if missing == 0 || r.Ordinal == s.cfg.Self {
-			continue
-		}
-		if first, err := s.startAt(ctx, r.Ordinal, log); err == nil {
-			highest, missing = max(highest, first), missing-1
-		} else if s.cfg.Peers.IsHostStopped(r.Ordinal) {
-			stopped++
-		}
-	}
-	if !known || missing > stopped {
-		return 0, fmt.Errorf("%w: this broker cannot reach a quorum of the partition's replicas", topology.ErrUnavailable)
-	}
-	return highest, nil
-}
-
-func (s *Starts) startAt(ctx context.Context, o topology.Ordinal, log topology.LogID) (topology.Offset, error) {
-	switch peer, up := s.cfg.Peers.Peer(o); {
-	case !up:
-		return 0, topology.ErrUnavailable
-	case peer.Levels.Supported < topology.Level4: // it lacks the call
-		return 0, nil
-	}
-	ctx, cancel := context.WithTimeout(ctx, replicaTimeout)
-	defer cancel()
-	return s.first.At(ctx, o, log)
 }
 
 // Advance raises the local start of a partition that this broker leads. It needs feature level 3.

@@ -22,20 +22,3 @@ func TestP9LeaderStoresAStartOnlyAfterAMajority(t *testing.T) {
 		}
 	})
 }
-
-func TestP12StartNeedsAMajorityOfRunningReplicas(t *testing.T) {
-	c := newFakeCluster(3)
-	want := func(when string, start topology.Offset, wantErr error) {
-		t.Helper()
-		if got, err := c.brokers[2].starts.Highest(t.Context(), testLog, testToken); got != start || !errors.Is(err, wantErr) {
-			t.Errorf("%s: start %d, %v; want %d, %v", when, got, err, start, wantErr)
-		}
-	}
-	c.brokers[1].start.Store(7)
-	c.brokers[0].down = true
-	want("without the leader", 7, nil)
-	c.brokers[1].down = true
-	want("cut off", 0, topology.ErrUnavailable)
-	c.brokers[0].stopped, c.brokers[1].stopped = true, true
-	want("last survivor", 0, nil)
-}
