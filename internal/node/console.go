@@ -7,7 +7,6 @@ import (
 
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
-	"github.com/skeinmq/skein/internal/lag"
 	"github.com/skeinmq/skein/internal/transport/adminhttp"
 	"github.com/skeinmq/skein/internal/transport/console"
 )
@@ -25,7 +24,7 @@ func (n *node) withConsole(api http.Handler) http.Handler {
 		cfg.Backups = backupView{cluster{n}}
 	}
 	if n.lag != nil {
-		cfg.Lag = map[string]console.LagSource{n.cfg.LagCluster: lagView{n}}
+		cfg.Lag = map[string]console.LagSource{n.cfg.LagCluster: n.lagView()}
 	}
 	return console.Mount(cfg, api)
 }
@@ -45,9 +44,4 @@ func (n *node) sampleThroughput(ctx context.Context) error {
 		return info.Brokers
 	})
 	return nil
-}
-
-// History includes hidden topics. The console charts only those that are in the group's status.
-func (v lagView) History(ctx context.Context, group string) lag.History {
-	return v.n.lag.History(ctx, group)
 }

@@ -1,0 +1,102 @@
+// Package local connects the lag monitor to the broker that it runs in. Source feeds it with the
+// offsets of both kinds of group, and View presents its results to the routes and the console.
+package local
+
+import (
+	"context"
+	"time"
+
+	"github.com/skeinmq/skein/internal/consuming/groupadmin"
+	"github.com/skeinmq/skein/internal/consuming/kafkagroups"
+	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/data"
+	"github.com/skeinmq/skein/internal/lag/native"
+)
+
+// Source supplies the lag monitor with this broker's committed offsets.
+type Source struct {
+	Store  *data.Store
+	Native NativeGroups
+	Kafka  *kafkagroups.Coordinator // nil without a Kafka listener
+}
+
+// NativeGroups is implemented by *groupadmin.Admin.
+type NativeGroups interface {
+	Progress(ctx context.Context, group string, yield func(groupadmin.Progress)) error
+}
+
+// Standings yields committed offsets and backlogs on the partitions led here, and those of the
+// Kafka groups coordinated here. An empty group selects all groups.
+func (l Source) Standings(ctx context.Context, group string, yield func(native.Standing)) error {
+	now := time.Now().UnixMilli() // taken first, so that any missed commit is newer
+	backlogs := backlogs{}
+	report := func(p groupadmin.Progress) {
+		// A commit stores the high watermark, which includes markers and open transactions.
+		reached := min(p.Reached, p.End)
+		s := native.Standing{
+			Group: p.Group, Topic: p.Topic.Name, TopicID: p.Topic.ID, Partitions: int32(p.Topic.Partitions), Partition: int32(p.Partition),
+			Offset: int64(p.Offset), Committed: p.Committed, Reached: int64(reached), CaughtUp: p.CaughtUp,
+			Start: int64(p.Start), End: int64(p.End), Member: p.Member, Owner: p.Owner, At: now,
+			Margins: p.Topic.MarginsOf(p.Partition),
+		}
+		if next := s.Margins.Skip(p.Offset); next < p.End {
+			s.Bytes, s.Since = backlogs.of(l.Store, p.Topic.Log(p.Partition), next)
+		}
+		yield(s)
+	}
+	if err := l.Native.Progress(ctx, group, report); err != nil {
+		return err
+	}
+	l.kafkaProgress(ctx, group, report)
+	return nil
+}
+
+// kafkaProgress yields the committed offsets of the Kafka groups that this broker coordinates.
+// An empty group selects all. Unavailable groups are left to the next sample.
+func (l Source) kafkaProgress(ctx context.Context, group string, yield func(groupadmin.Progress)) {
+	if l.Kafka == nil {
+		return
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	patience := time.AfterFunc(time.Second, cancel) // for each page of groups
+	defer patience.Stop()
+	_ = l.Kafka.Progress(ctx, group, func(g kafkagroups.Progress) {
+		patience.Stop()
+		defer patience.Reset(time.Second)
+		for _, p := range g.Partitions {
+			if c := p.Committed; c != nil {
+				yield(groupadmin.Progress{
+					Group: g.Name, Topic: *p.Topic, Partition: p.Partition, Member: p.Owner, Owner: g.Owner,
+					Offset: c.Offset, Committed: c.Time, Reached: c.End, Start: p.Log.Start, End: p.Log.Visible,
+				})
+			}
+		}
+	})
+}
+
+// backlogs caches Store.Backlog, which reads the log, for groups at the same offset.
+type backlogs map[logOffset]struct{ bytes, since int64 }
+
+const maxCachedBacklogs = 1 << 15
+
+type logOffset struct {
+	log    topology.LogID
+	offset topology.Offset
+}
+
+// of returns the bytes from offset on and the append time there, in Unix ms. If they are unknown it
+// returns zeros, and the monitor estimates the age.
+func (c backlogs) of(store *data.Store, log topology.LogID, offset topology.Offset) (bytes, since int64) {
+	b, ok := c[logOffset{log, offset}]
+	if !ok {
+		if bytes, since, err := store.Backlog(log, offset); err == nil && !since.IsZero() {
+			b.bytes, b.since = bytes, since.UnixMilli()
+		}
+		if len(c) == maxCachedBacklogs {
+			clear(c)
+		}
+		c[logOffset{log, offset}] = b
+	}
+	return b.bytes, b.since
+}

@@ -1,0 +1,179 @@
+package local
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/data"
+	"github.com/skeinmq/skein/internal/lag"
+	"github.com/skeinmq/skein/internal/lag/native"
+	"github.com/skeinmq/skein/internal/transactions/committed"
+	"github.com/skeinmq/skein/internal/transport/guard"
+)
+
+// View implements web.Cluster across all brokers. It hides the topics and groups that the caller in
+// a context may not describe.
+type View struct {
+	Cluster string // its name in the routes
+	Monitor *native.Monitor
+	Store   *data.Store
+	Catalog Catalog
+	Admin   GroupAdmin
+	Ends    func(ctx context.Context, t topology.Topic) map[topology.Partition]committed.Bounds // from the leaders
+	Guard   *guard.Guard                                                                        // nil if authentication is off
+}
+
+// Catalog lists the topics.
+type Catalog interface {
+	List() []topology.Topic
+	Lookup(name string) (topology.Topic, bool)
+}
+
+// GroupAdmin describes the groups of all protocols.
+type GroupAdmin interface {
+	Groups(ctx context.Context) []topology.GroupSummary
+	Group(ctx context.Context, name string) (topology.GroupDetail, bool)
+}
+
+// visible returns the names that the caller may describe.
+func (v View) visible(ctx context.Context, resource core.ResourceType, names []string) []string {
+	return slices.DeleteFunc(slices.Clone(names), func(name string) bool { return v.hides(ctx, resource, name) })
+}
+
+func (v View) hides(ctx context.Context, resource core.ResourceType, name string) bool {
+	return v.Guard != nil && !v.Guard.Authorizer.Permits(core.CallerFrom(ctx), core.OpDescribe, resource, name)
+}
+
+// Topics returns the names of the topics.
+func (v View) Topics(ctx context.Context) []string {
+	var names []string
+	for _, t := range v.Catalog.List() {
+		names = append(names, t.Name)
+	}
+	return v.visible(ctx, core.ResourceTopic, names)
+}
+
+// TopicEnds returns the high watermark of each partition.
+func (v View) TopicEnds(ctx context.Context, name string) ([]int64, bool) {
+	t, ok := v.Catalog.Lookup(name)
+	if !ok {
+		return nil, false
+	}
+	reported := v.Ends(ctx, t)
+	ends := make([]int64, t.Partitions)
+	for p := range ends {
+		of := topology.Partition(p)
+		ends[p] = int64(max(reported[of].HighWatermark, v.Store.Info(t.Log(of)).HighWatermark))
+	}
+	return ends, true
+}
+
+// Groups returns the names of the monitored groups.
+func (v View) Groups(ctx context.Context) []string {
+	return v.visible(ctx, core.ResourceGroup, v.Monitor.Groups(ctx))
+}
+
+// GroupsOf returns the names of the groups that consume a topic.
+func (v View) GroupsOf(ctx context.Context, topic string) []string {
+	var names []string
+	for _, g := range v.Admin.Groups(ctx) {
+		if slices.Contains(g.Topics, topic) {
+			names = append(names, g.Name)
+		}
+	}
+	return v.visible(ctx, core.ResourceGroup, names)
+}
+
+// Group returns the status of a group that has committed offsets.
+func (v View) Group(ctx context.Context, group string) (lag.GroupStatus, bool) {
+	g, ok := v.Monitor.Group(ctx, group)
+	g = v.withoutHiddenTopics(ctx, g)
+	v.completeEnds(ctx, group, g.Partitions)
+	return g, ok
+}
+
+// completeEnds takes from the group's description the ends that samples lack: those of partitions
+// without a commit, and those after the markers and aborted records that the group has committed.
+func (v View) completeEnds(ctx context.Context, group string, partitions []lag.PartitionStatus) {
+	type key struct {
+		topic     string
+		partition int32
+	}
+	incomplete := map[key]*lag.PartitionStatus{}
+	for i, p := range partitions {
+		if last, ok := p.Committed(); !ok || last.Offset > p.LogEnd {
+			incomplete[key{p.Topic, p.Partition}] = &partitions[i]
+		}
+	}
+	if len(incomplete) == 0 {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	detail, _ := v.Admin.Group(ctx, group)
+	for _, described := range detail.Partitions {
+		if p := incomplete[key{described.Topic, int32(described.Partition)}]; p != nil {
+			p.LogEnd = max(p.LogEnd, int64(described.End))
+		}
+	}
+}
+
+// ListedView also reports the groups without commits, which Burrow's API treats as unknown.
+type ListedView struct{ View }
+
+// Group returns the status of any group that exists.
+func (v ListedView) Group(ctx context.Context, group string) (lag.GroupStatus, bool) {
+	if g, ok := v.View.Group(ctx, group); ok {
+		return g, true
+	}
+	detail, ok := v.Admin.Group(ctx, group)
+	g := lag.GroupStatus{Cluster: v.Cluster, Group: group, Members: len(detail.Members), Partitions: []lag.PartitionStatus{}}
+	for _, p := range detail.Partitions {
+		ok = ok && p.Committed == nil // otherwise the monitor has missed the group, and its status is unknown
+		g.Partitions = append(g.Partitions, lag.PartitionStatus{
+			Topic: p.Topic, Partition: int32(p.Partition), Status: lag.OK, Member: p.Owner,
+			LogStart: int64(p.Start), LogEnd: int64(p.End), Lag: p.Lag, Window: []lag.Slot{},
+		})
+	}
+	lag.Summarize(&g, false)
+	g = v.withoutHiddenTopics(ctx, g)
+	g.Cause = "no committed offsets yet"
+	return g, ok
+}
+
+// Sampled returns the status of groups as of the latest sample.
+func (v View) Sampled(ctx context.Context, groups []string) (list []lag.GroupStatus) {
+	for _, g := range v.Monitor.Sampled(ctx, groups) {
+		list = append(list, v.withoutHiddenTopics(ctx, g))
+	}
+	return list
+}
+
+func (v View) withoutHiddenTopics(ctx context.Context, g lag.GroupStatus) lag.GroupStatus {
+	hidden := func(p lag.PartitionStatus) bool { return v.hides(ctx, core.ResourceTopic, p.Topic) }
+	if slices.ContainsFunc(g.Partitions, hidden) {
+		g = lag.GroupStatus{Cluster: g.Cluster, Group: g.Group, Unmonitored: g.Unmonitored, Partitions: slices.DeleteFunc(slices.Clone(g.Partitions), hidden)}
+		members := map[string]bool{}
+		for _, p := range g.Partitions {
+			members[p.Member] = true
+		}
+		delete(members, "")
+		g.Members = len(members)
+		lag.Summarize(&g, false)
+	}
+	return g
+}
+
+// Forget drops the windows of a group, or of one of its topics.
+func (v View) Forget(_ context.Context, group, topic string) { v.Monitor.Forget(group, topic) }
+
+// Intervals returns the number of commits in a window.
+func (v View) Intervals() int { return v.Monitor.Intervals() }
+
+// History includes hidden topics. The console charts only those that are in the group's status.
+func (v View) History(ctx context.Context, group string) lag.History {
+	return v.Monitor.History(ctx, group)
+}
