@@ -58,7 +58,7 @@ func (c *SurplusCopies) isOpen(id topology.GenerationID) bool {
 }
 
 // holdsLocal returns one result for each log of req.
-func (c *SurplusCopies) holdsLocal(_ context.Context, req holdsRequest) ([]bool, error) {
+func (c *SurplusCopies) holdsLocal(ctx context.Context, req holdsRequest) ([]bool, error) {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
 	open, holds := c.isOpen(req.Generation), make([]bool, len(req.Logs))
