@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 
 	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/conf"
 	"github.com/skeinmq/skein/internal/consuming/offsets"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
@@ -36,7 +37,7 @@ func (n *node) openDisk() error {
 		Logger:      n.component("localdb"), Registerer: n.registry,
 	})
 	if errors.Is(err, localdb.ErrDamaged) {
-		return fmt.Errorf("%w; no records were changed; %s", err, n.damageRemedy())
+		return fmt.Errorf("%w; no records were changed; %s", err, damageRemedy(n.cfg.DataDir, n.members.Cluster().Size() > 1 || n.members.Self() > 0))
 	}
 	if err != nil {
 		return err
@@ -44,7 +45,7 @@ func (n *node) openDisk() error {
 	n.store, err = data.Open(data.Config{
 		Dir:           dir,
 		KV:            n.db,
-		Flush:         n.flush(),
+		Flush:         flushPolicy(&n.cfg),
 		FlushInterval: n.cfg.FlushInterval,
 		MaxUnflushed:  topology.PowerLossMargin,
 		SegmentBytes:  n.cfg.SegmentBytes,
@@ -87,8 +88,8 @@ func (n *node) renewDisk() error {
 }
 
 // importingTopics lists the topics whose offsets belong to a link's source or a backup (M3).
-func (n *node) importingTopics() (ids []uuid.UUID) {
-	for _, t := range n.catalogue.List() {
+func importingTopics(topics []topology.Topic) (ids []uuid.UUID) {
+	for _, t := range topics {
 		if t.Import.Closed() {
 			ids = append(ids, t.ID)
 		}
@@ -99,16 +100,16 @@ func (n *node) importingTopics() (ids []uuid.UUID) {
 func databaseDir(dataDir string) string { return filepath.Join(dataDir, "db") }
 
 // damageRemedy tells the operator how to recover from a damaged local database.
-func (n *node) damageRemedy() string {
-	if n.members.Cluster().Size() > 1 || n.members.Self() > 0 {
-		return fmt.Sprintf("move the contents of %s elsewhere and restart to restore this broker from its replicas", n.cfg.DataDir)
+func damageRemedy(dataDir string, replicated bool) string {
+	if replicated {
+		return fmt.Sprintf("move the contents of %s elsewhere and restart to restore this broker from its replicas", dataDir)
 	}
 	return fmt.Sprintf("move %s elsewhere and restart to rebuild it from the logs under a new cluster ID, "+
-		"or restore a backup of the whole data directory", databaseDir(n.cfg.DataDir))
+		"or restore a backup of the whole data directory", databaseDir(dataDir))
 }
 
-func (n *node) flush() data.FlushPolicy {
-	if n.cfg.FlushAlways {
+func flushPolicy(cfg *conf.Settings) data.FlushPolicy {
+	if cfg.FlushAlways {
 		return data.FlushAlways
 	}
 	return data.FlushInterval

@@ -9,6 +9,7 @@ import (
 	"sync"
 
 	"github.com/google/uuid"
+	"github.com/rs/zerolog"
 	"github.com/skeinmq/skein/internal/conf"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/transport/kafka"
@@ -47,7 +48,7 @@ func (n *node) openKafka() (err error) {
 				Partitions: n.defaultPartitions, Config: n.catalogue.EffectiveConfig(topology.Topic{}), AutoCreate: n.cfg.TopicAutoCreate,
 				Partitioner: n.cfg.DefaultPartitioner,
 			},
-			Settings:  n.kafkaSettings(k.sockets[i].Addr()),
+			Settings:  kafkaSettings(&n.cfg, k.sockets[i].Addr()),
 			FetchZstd: n.cfg.KafkaFetchZstd, FetchVerifyAlways: n.cfg.KafkaFetchVerify == "always",
 			Guard: n.guard, SCRAM: n.accounts, TLS: n.tls.client,
 			Budget: n.coalescer.Budget(), Pools: n.listeners.pools.kafka, MaxRequestBytes: n.cfg.MaxRequestBytes,
@@ -124,18 +125,18 @@ func (c kafkaCluster) brokers(keep func(o topology.Ordinal, up bool) bool) (brok
 }
 
 // warnAboutKafkaAddresses logs mistakes that neither broker can detect from its own settings.
-func (n *node) warnAboutKafkaAddresses(peer topology.BrokerInfo) {
-	for i, own := range n.listeners.kafka.advertised {
+func warnAboutKafkaAddresses(log zerolog.Logger, advertised, peerHas [2]string, peer topology.Ordinal, relay bool) {
+	for i, own := range advertised {
 		switch {
 		case own == "":
-		case slices.Contains(peer.Kafka[:], own) && i == 1 && n.cfg.KafkaExternal.Relay:
-			n.log.Warn().Int("peer", int(peer.Ordinal)).Str("address", own).
+		case slices.Contains(peerHas[:], own) && i == 1 && relay:
+			log.Warn().Int("peer", int(peer)).Str("address", own).
 				Msg("another broker advertises an identical Kafka address, which older librdkafka clients cannot use; advertise a host name")
-		case slices.Contains(peer.Kafka[:], own):
-			n.log.Warn().Int("peer", int(peer.Ordinal)).Str("address", own).
+		case slices.Contains(peerHas[:], own):
+			log.Warn().Int("peer", int(peer)).Str("address", own).
 				Msg("another broker advertises the same Kafka address; clients cannot reach both")
-		case peer.Kafka[i] == "":
-			n.log.Warn().Int("peer", int(peer.Ordinal)).Str("address", own).
+		case peerHas[i] == "":
+			log.Warn().Int("peer", int(peer)).Str("address", own).
 				Msg("another broker lacks this Kafka listener; clients cannot reach the partitions that it leads")
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/conf"
 	"github.com/skeinmq/skein/internal/consuming/kafkagroups"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/metadata/admin"
@@ -35,18 +36,18 @@ func (n *node) statelogConfig(component string) statelog.Config {
 	}
 }
 
-func (n *node) servesKafka() bool { return n.cfg.Kafka.Enabled || n.cfg.KafkaExternal.Enabled }
+func servesKafka(cfg *conf.Settings) bool { return cfg.Kafka.Enabled || cfg.KafkaExternal.Enabled }
 
 // groupAdmin administers the groups of all enabled protocols.
 func (n *node) groupAdmin() admin.Groups {
-	if n.servesKafka() {
+	if servesKafka(&n.cfg) {
 		return n.kafkaGroups.Admin()
 	}
 	return n.consumers.Admin
 }
 
 func (n *node) checkNativeGroupName(ctx context.Context, group string) error {
-	if n.servesKafka() {
+	if servesKafka(&n.cfg) {
 		return n.kafkaGroups.Admin().CheckNativeName(ctx, group)
 	}
 	return nil

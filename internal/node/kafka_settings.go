@@ -3,19 +3,20 @@ package node
 import (
 	"net"
 
+	"github.com/skeinmq/skein/internal/conf"
 	"github.com/skeinmq/skein/internal/consuming/kafkagroups/groupmachine"
 	"github.com/skeinmq/skein/internal/transport/kafka"
 )
 
 // kafkaSettings returns the settings that the Kafka listener at addr reports as broker configs.
-func (n *node) kafkaSettings(addr net.Addr) kafka.Settings {
+func kafkaSettings(cfg *conf.Settings, addr net.Addr) kafka.Settings {
 	s := kafka.Settings{
-		ListenAddr: addr.String(), DataDir: n.cfg.DataDir, GroupRetention: n.cfg.GroupRetention,
+		ListenAddr: addr.String(), DataDir: cfg.DataDir, GroupRetention: cfg.GroupRetention,
 		MinSessionTimeout: groupmachine.MinSessionTimeout, MaxSessionTimeout: groupmachine.MaxSessionTimeout, MaxOffsetMetadataBytes: groupmachine.MaxMetadataBytes,
-		MaxTransactionTimeout: n.cfg.TransactionMaxTimeout, TransactionalIDRetention: n.cfg.TransactionalIDRetention,
+		MaxTransactionTimeout: cfg.TransactionMaxTimeout, TransactionalIDRetention: cfg.TransactionalIDRetention,
 	}
-	if !n.cfg.FlushAlways {
-		s.FlushInterval = n.cfg.FlushInterval
+	if !cfg.FlushAlways {
+		s.FlushInterval = cfg.FlushInterval
 	}
 	return s
 }

@@ -1,7 +1,6 @@
 package node
 
 import (
-	"context"
 	"path/filepath"
 	"slices"
 
@@ -22,7 +21,7 @@ func (n *node) makeLag() (err error) {
 		return nil
 	}
 	source := local.Source{Store: n.store, Native: n.consumers.Admin}
-	if n.servesKafka() {
+	if servesKafka(&n.cfg) {
 		source.Kafka = n.kafkaGroups
 	}
 	cfg := native.Config{
@@ -43,15 +42,6 @@ func (n *node) makeLag() (err error) {
 	collector := web.NewCollector(n.lag)
 	collector.OmitPartitions = !n.cfg.LagPartitionMetrics
 	return n.registry.Register(collector)
-}
-
-// runLag runs the monitor until ctx ends.
-func (n *node) runLag(ctx context.Context) error {
-	if n.lag == nil {
-		<-ctx.Done()
-		return nil
-	}
-	return n.lag.Run(ctx)
 }
 
 // registerLag adds the monitor's routes to r.

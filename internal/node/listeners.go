@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/api"
+	"github.com/skeinmq/skein/internal/conf"
 	"github.com/skeinmq/skein/internal/discovery"
 	"github.com/skeinmq/skein/internal/transport/adminhttp"
 	"github.com/skeinmq/skein/internal/transport/httpd"
@@ -123,7 +124,7 @@ func (n *node) registerRoutes(client, produce, consume, metrics *httpd.Router) {
 	n.handleCalls(n.catalogue.Calls())
 	n.gossip.RegisterConsumerInfoListener(n.consumers)
 	n.handleCalls(n.consumers.Calls())
-	client.Handle("GET /v1/brokers", discovery.Handler(n.members, n.discoveryPorts()))
+	client.Handle("GET /v1/brokers", discovery.Handler(n.members, discoveryPorts(&n.cfg)))
 	client.Handle("GET /status", adminhttp.Status(adminhttp.StatusClient, n.cfg.ClientPort, func() bool { return n.topicsReady() == nil }))
 	produce.Handle("GET /status", adminhttp.Status(adminhttp.StatusProducer, n.cfg.ProducerPort, nil))
 	status := adminhttp.Status(adminhttp.StatusConsumer, n.cfg.ConsumerPort, nil)
@@ -149,9 +150,9 @@ func (n *node) openBinary() (err error) {
 	return n.listeners.binary.Listen()
 }
 
-func (n *node) discoveryPorts() discovery.Ports {
+func discoveryPorts(cfg *conf.Settings) discovery.Ports {
 	return discovery.Ports{
-		Producer: n.cfg.ProducerPort, ProducerBinary: n.cfg.ProducerBinaryPort, Consumer: n.cfg.ConsumerPort, Client: n.cfg.ClientPort,
+		Producer: cfg.ProducerPort, ProducerBinary: cfg.ProducerBinaryPort, Consumer: cfg.ConsumerPort, Client: cfg.ClientPort,
 	}
 }
 

@@ -189,7 +189,7 @@ func (n *node) serve(ctx context.Context) error {
 		n.awaitStopBarrier,
 		n.essential(n.coalescer.Run),
 		n.essential(n.txnLogs.Run),
-		n.essential(parallel(n.catalogue.Run, n.accounts.Run, n.consumers.Run, n.kafkaGroups.Run, n.transactions.Run, n.outbox.Run, n.schemas.Run, n.runLag, n.sampleThroughput, n.cleaner.Run, n.runArchiver, n.runScrubber, n.recordMargins, n.formerReplicas.Run)),
+		n.essential(parallel(n.catalogue.Run, n.accounts.Run, n.consumers.Run, n.kafkaGroups.Run, n.transactions.Run, n.outbox.Run, n.schemas.Run, optional(n.lag != nil, n.lag.Run), n.sampleThroughput, n.cleaner.Run, n.runArchiver, optional(n.scrubber != nil, n.scrubber.Run), n.recordMargins, n.formerReplicas.Run)),
 		n.essential(n.producer.Run),
 		n.essential(n.links.Run),
 		n.essential(n.runBackups),
@@ -230,4 +230,15 @@ func (n *node) close() error {
 		return fmt.Errorf("close broker %d: %w", n.members.Self(), err)
 	}
 	return nil
+}
+
+// optional returns run, or for a component that is turned off a function that only waits.
+func optional(enabled bool, run func(context.Context) error) func(context.Context) error {
+	if enabled {
+		return run
+	}
+	return func(ctx context.Context) error {
+		<-ctx.Done()
+		return nil
+	}
 }

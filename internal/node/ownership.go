@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/interbroker"
@@ -42,7 +43,7 @@ func (n *node) makeOwnership() error {
 			Version: n.version, ReadyFrom: n.started.UnixMilli(), Zone: strings.ToLower(zone),
 			Level:       func() topology.FeatureLevel { return n.levels.Stored().Active },
 			Former:      ownership.InferFormer(state, topology.Replica{Ordinal: n.members.Self(), Disk: id.Disk}, id.Former, n.replica.Stores),
-			Importing:   n.importingTopics,
+			Importing:   func() []uuid.UUID { return importingTopics(n.catalogue.List()) },
 			Logs:        n.replica,
 			Rand:        rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64())),
 			ReturnDelay: n.cfg.ReturnDelay, Lease: n.cfg.Lease, FailureTimeout: n.cfg.FailureTimeout,
@@ -60,7 +61,7 @@ func (n *node) makeOwnership() error {
 	}
 	n.startedEmpty = n.owner.Self().New && n.store.HighestVersion() == 0
 	n.connectOwnership()
-	n.gossip.SetNeighbors(n.neighbors())
+	n.gossip.SetNeighbors(neighbors(n.owner.Routes(), n.members.Self()))
 	n.gossip.SetDigest(n.owner.Digest)
 	n.gossip.HandleRefused(func(by topology.Ordinal, reason, detail string) {
 		n.rejections.record(by, reason, detail)
@@ -104,7 +105,7 @@ func (n *node) watchRoutes(ctx context.Context) error {
 		}
 		if now := n.serving(); !slices.Equal(now, last) {
 			last = now
-			n.gossip.SetNeighbors(n.neighbors())
+			n.gossip.SetNeighbors(neighbors(n.owner.Routes(), n.members.Self()))
 			n.catalogue.LeadershipChanged()
 			n.consumers.LeadershipChanged()
 			n.reads.Reader.WakeAll()

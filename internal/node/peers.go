@@ -11,6 +11,7 @@ import (
 	"github.com/skeinmq/skein/internal/interbroker"
 	"github.com/skeinmq/skein/internal/interbroker/call"
 	"github.com/skeinmq/skein/internal/node/lifecycle"
+	"github.com/skeinmq/skein/internal/ownership"
 	"github.com/skeinmq/skein/internal/producing"
 )
 
@@ -60,10 +61,10 @@ func (n *node) runGossip(ctx context.Context) error {
 	return nil
 }
 
-// neighbors returns the replicas of the ranges that this broker replicates.
-func (n *node) neighbors() (list []topology.Ordinal) {
-	for _, route := range n.owner.Routes() {
-		if _, ok := route.Generation.Replica(n.members.Self()); ok {
+// neighbors returns the replicas of the ranges that self replicates.
+func neighbors(routes []ownership.Route, self topology.Ordinal) (list []topology.Ordinal) {
+	for _, route := range routes {
+		if _, ok := route.Generation.Replica(self); ok {
 			for _, r := range route.Generation.Replicas {
 				list = append(list, r.Ordinal)
 			}
@@ -95,7 +96,7 @@ func (f forwarder) Forward(ctx context.Context, to topology.Ordinal, frame [][]b
 type peerWatcher struct{ n *node }
 
 func (w peerWatcher) OnHostUp(b topology.BrokerInfo) {
-	w.n.warnAboutKafkaAddresses(b)
+	warnAboutKafkaAddresses(w.n.log, w.n.listeners.kafka.advertised, b.Kafka, b.Ordinal, w.n.cfg.KafkaExternal.Relay)
 	w.n.owner.PeerSeen(b)
 	w.n.catalogue.PeerUp()
 	w.n.consumers.PeerUp()

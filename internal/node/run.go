@@ -99,7 +99,7 @@ func run(ctx context.Context, cfg Config, members discovery.Discoverer, lock *lo
 	if err != nil {
 		return err
 	}
-	n.log.Info().Str("version", n.version).Str("dir", n.cfg.DataDir).Str("flush", n.flush().String()).
+	n.log.Info().Str("version", n.version).Str("dir", n.cfg.DataDir).Str("flush", flushPolicy(&n.cfg).String()).
 		Stringer("disk", n.db.Identity().Disk).Stringer("run", n.run).
 		Int64("memoryLimit", memoryLimit).Int("processors", runtime.GOMAXPROCS(0)).Msg("broker is starting")
 	if cfg.Opened != nil {

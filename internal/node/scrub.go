@@ -1,8 +1,6 @@
 package node
 
 import (
-	"context"
-
 	"github.com/skeinmq/skein/internal/replication/scrub"
 )
 
@@ -14,12 +12,4 @@ func (n *node) makeScrubber() (err error) {
 		})
 	}
 	return err
-}
-
-func (n *node) runScrubber(ctx context.Context) error {
-	if n.scrubber == nil {
-		<-ctx.Done()
-		return nil
-	}
-	return n.scrubber.Run(ctx)
 }

@@ -107,7 +107,7 @@ func (n *node) makeAdmin() (*admin.Admin, error) {
 				}
 				return ports
 			},
-			Dir: n.cfg.DataDir, Flush: n.flush().String(),
+			Dir: n.cfg.DataDir, Flush: flushPolicy(&n.cfg).String(),
 			Settings: n.cfg.Shared(), Kafka: func() topology.KafkaAddresses { return n.listeners.kafka.advertised },
 			DrainRate: max(n.cfg.DrainRate, n.cfg.RepairRate), DrainTimeout: n.cfg.DrainTimeout,
 		},
