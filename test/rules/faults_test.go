@@ -199,7 +199,7 @@ var faults = []fault{
 	{"A15", "internal/archive/restore/receiver/receiver.go", " || t.Import.SourceID != want.ID", "", "TestA15OnlyItsOwnTopicsTakeRecords"},
 	{"A15", "internal/archive/restore/select.go", "ownWanted = err != nil || len(r.wanted(c)) > 0", "ownWanted = false", "TestA15PlanNeverGuessesBetweenClusters"},
 	{"A15", "internal/archive/restore/select.go", "len(choices[name]) > 1", "false", "TestA15PlanNeverGuessesBetweenTopicsOfOneName"},
-	{"A16", "internal/archive/restore/receiver/receiver.go", "if skips {", "if skips && false {", "TestA16SalvageSurvivesAnInterruption"},
+	{"A16", "internal/archive/restore/receiver/receiver.go", "if skips {", "if skips && false {", "TestA16LostOffsetsBecomeAMargin"},
 	{"A16", "internal/archive/restore/partition.go", "!p.run.Plan.Salvage", "false", "TestA16A17DamagedTopicStaysClosedUntilSalvaged"},
 	{"A16", "internal/archive/restore/receiver/receiver.go", "p.Next() < span.From", "false", "TestA16SpanAfterMissingOffsetsWritesNothing"},
 	{"A17", "internal/archive/restore/receiver/receiver.go", " || ends[p] < want", " || want < 0", "TestA17IncompleteTopicStaysClosed"},

@@ -141,8 +141,13 @@ func TestInvalidRequestsWriteNothing(t *testing.T) {
 	}
 }
 
-func TestLostOffsetsMustLieInTheSpan(t *testing.T) {
+func TestA16LostOffsetsBecomeAMargin(t *testing.T) {
 	b := startTarget(t)
 	query := url.Values{"topicId": {b.id.String()}, "to": {"5"}, "lost": {"6"}}
 	b.expect(b.client.PostBinary(t.Context(), "/v1/restore/topics/t/partitions/0", query, nil, nil), "must not exceed the 5 offsets")
+	query.Set("lost", "3")
+	b.expect(b.client.PostBinary(t.Context(), "/v1/restore/topics/t/partitions/0", query, nil, nil), "<nil>")
+	var topic topology.Topic
+	b.Do("GET /v1/topics/t", "", &topic)
+	b.expect(topic.MarginsOf(0), "[[2 5]]")
 }
