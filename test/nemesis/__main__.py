@@ -11,6 +11,7 @@ import tempfile
 from pathlib import Path
 
 from . import scenario
+from .configs import CONFIGS
 
 ROOT_VARIABLE = "NEMESIS_ROOT"  # set for the process inside the namespace
 PASSED, VIOLATION, FAILED_TO_RUN = 0, 1, 2
@@ -29,13 +30,20 @@ def parse_arguments() -> scenario.Options:
     parser.add_argument("seconds", type=float, help="how long to start new rounds of faults")
     parser.add_argument("--calm", action="store_true", help="inject no faults")
     parser.add_argument(
-        "--tiered",
-        action="store_true",
-        help="keep one second on the disks, and the rest in a faulty S3 store; needs SeaweedFS's "
-        "weed in the PATH or in SKEIN_WEED",
+        "--config",
+        choices=CONFIGS,
+        default="three",
+        help="single has no broker list; three (the default) scales up to five brokers; interval "
+        "has flush=interval; tiered keeps one second on the disks and the rest in a faulty S3 "
+        "store, and needs SeaweedFS's weed in the PATH or in SKEIN_WEED",
     )
     parser.add_argument(
-        "--sabotage", action="store_true", help="wipe three disks at once, which must be noticed"
+        "--tiered", dest="config", action="store_const", const="tiered", help="--config tiered"
+    )
+    parser.add_argument(
+        "--sabotage",
+        action="store_true",
+        help="wipe up to three disks at once, which must be noticed",
     )
     return scenario.Options(**vars(parser.parse_args()))
 

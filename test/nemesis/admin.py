@@ -8,7 +8,6 @@ from confluent_kafka.admin import AdminClient
 from confluent_kafka.cimpl import NewPartitions
 
 from . import kafka_wire
-from .cluster import HOSTS
 from .history import EVENTS, TRIMMED
 from .workload import KAFKA_CONFIG, Workload
 
@@ -51,11 +50,12 @@ class Admin:
 
     def _delete_records(self) -> None:
         history, log = self.w.history, random.choice(self.w.logs(TRIMMED))
-        offset = history.end(log) - 600  # keeps the records that a producer may still retry
+        # The newest records stay, because a producer may still retry them.
+        offset = max(history.offsets(log)[:-600], default=0)
         if offset <= history.deletable[log]:
             return
         history.deletable[log] = offset
-        for host in HOSTS:
+        for host in self.w.cluster.hosts():
             if kafka_wire.delete_records(host, log, offset):
                 history.raise_floor("start", log, offset)
                 history.counts["DeleteRecords"] += 1

@@ -16,9 +16,10 @@ def say(text: str) -> None:
 
 
 def eventually(condition: Callable[[], object], seconds: float) -> bool:
-    deadline = now() + seconds
+    deadline, pause = now() + seconds, 0.3
     while not condition():
         if now() > deadline:
             return False
-        time.sleep(0.3)
+        time.sleep(pause)
+        pause = min(pause * 1.5, 2)  # some conditions read everything
     return True

@@ -1,5 +1,6 @@
 """Broker processes, their disks and the links between them."""
 
+import base64
 import http.client
 import json
 import os
@@ -8,10 +9,12 @@ import shutil
 import signal
 import subprocess
 import threading
+import uuid
 from pathlib import Path
 from typing import Any, NamedTuple
 
 from .clock import say
+from .configs import Config
 from .history import History
 
 HOSTS = [f"127.0.0.{i + 1}" for i in range(5)]
@@ -24,6 +27,18 @@ NEW_DISK_IS_FULL = b"db/SCHEMA: no space left on device\n"
 
 # Each broker runs under a group id of its own, by which nftables marks the connections it dials.
 FIRST_GID = 61000
+
+ADMIN_PASSWORD = "password of admin"
+
+# Runs a command in a mount namespace of its own, in which the file $0 is the machine's boot id.
+WITH_BOOT_ID = 'mount --bind "$0" /proc/sys/kernel/random/boot_id && exec "$@"'
+
+
+def basic_auth(user: str, password: str) -> dict[str, str]:
+    return {"Authorization": "Basic " + base64.b64encode(f"{user}:{password}".encode()).decode()}
+
+
+ADMIN = basic_auth("admin", ADMIN_PASSWORD)
 
 
 def nft(command: str) -> None:
@@ -41,10 +56,17 @@ class Cluster:
     """Up to five brokers, each with a tmpfs for its disk."""
 
     def __init__(
-        self, binary: str, root: Path, settings: dict[str, str], zones: bool, history: History
+        self,
+        binary: str,
+        root: Path,
+        config: Config,
+        settings: dict[str, str],
+        zones: bool,
+        history: History,
     ) -> None:
         self.binary = binary
         self.root = root
+        self.config = config
         self.settings = settings
         self.zones = zones
         self.history = history
@@ -57,12 +79,23 @@ class Cluster:
         nft("add table ip t")
         nft("add chain ip t cuts { type filter hook input priority 0; }")
         nft("add chain ip t mark_dialer { type filter hook output priority 0; }")
-        for i in range(len(HOSTS)):
+        (root / "admin").write_text(ADMIN_PASSWORD)
+        for i in range(max(config.sizes)):
+            self.reboot(i)
             self.disk(i).mkdir()
             mount = ["mount", "-t", "tmpfs", "-o", f"size={DISK_MIB}m", "tmpfs", str(self.disk(i))]
             subprocess.run(mount, check=True)
             dialed = f"tcp dport {{ {PEER_PORTS} }} meta skgid {FIRST_GID + i}"
             nft(f"add rule ip t mark_dialer {dialed} ct mark set {i + 1}")
+
+    def hosts(self) -> list[str]:
+        return HOSTS[: self.size]
+
+    def reboot(self, i: int) -> None:
+        """Gives a broker another boot id from its next start on."""
+        draft = self.root / "boot.new"
+        draft.write_text(f"{uuid.uuid4()}\n")
+        draft.rename(self.root / f"boot{i}")
 
     def disk(self, i: int) -> Path:
         return self.root / f"disk{i}"
@@ -132,12 +165,14 @@ class Cluster:
         headers: dict[str, str] | None = None,
     ) -> Response:
         """Sends one request to a random broker. A dict is sent as JSON."""
-        host = random.choice(HOSTS[: self.size])
+        host = random.choice(self.hosts())
+        if not path.startswith("/registry/"):
+            path = "/v1" + path
         if isinstance(body, dict):
             body = json.dumps(body)
         connection = http.client.HTTPConnection(host, HTTP_PORT, timeout=6)
         try:
-            connection.request(method, "/v1" + path, body, headers or {})
+            connection.request(method, path, body, headers or {})
             response = connection.getresponse()
             data = response.read()
             decoded = json.loads(data) if data[:1] in (b"{", b"[") else data
@@ -154,7 +189,7 @@ class Cluster:
             return f"{leaving} did not leave"
         verify = ["timeout", "60", self.binary, "cluster", "verify", "--broker", HOSTS[0]]
         result = subprocess.run(verify, capture_output=True, text=True)
-        if result.returncode == 0 and f"{self.size} brokers" in result.stdout:
+        if result.returncode == 0 and f"{self.size} broker" in result.stdout:
             return ""
         return (result.stdout + result.stderr)[:1500] or "timed out"
 
@@ -168,17 +203,23 @@ class Cluster:
 
     def _start(self, i: int) -> None:
         settings = {
-            "SKEIN_ORDINAL": str(i),
-            "SKEIN_BROKERS_FILE": str(self.root / "brokers"),
+            "SKEIN_AUTH": "optional",  # only the clients of the users log in
+            "SKEIN_ADMIN_PASSWORD_FILE": str(self.root / "admin"),
             "SKEIN_DATA_DIR": str(self.data_dir(i)),
             "SKEIN_KAFKA_PORT": str(KAFKA_PORT),
             "SKEIN_TOPIC_AUTO_CREATE": "false",
             "SKEIN_PPROF": "true",
+            "SKEIN_FLUSH": self.config.flush,
             "SKEIN_ZONE": "abc"[i % 3] if self.zones else "",
         }
+        if self.config.alone:
+            settings["SKEIN_BIND"] = HOSTS[0]
+        else:
+            settings |= {"SKEIN_ORDINAL": str(i), "SKEIN_BROKERS_FILE": str(self.root / "brokers")}
+        machine = ["unshare", "--mount", "sh", "-c", WITH_BOOT_ID, str(self.root / f"boot{i}")]
         with open(self.root / f"broker{i}.log", "ab") as log:
             self.processes[i] = subprocess.Popen(
-                [self.binary, "serve"],
+                [*machine, self.binary, "serve"],
                 env=settings | self.settings | dict(os.environ),
                 stdout=log,
                 stderr=log,

@@ -12,6 +12,8 @@ from .cluster import DATA_PORT, DISK_MIB, HOSTS, PEER_PORTS, Cluster
 from .history import History
 from .store import Fault, Store
 
+Step = Callable[[], object]
+
 
 class Nemesis:
     """Each fault returns a description for the log, and adds its own end to `undo`."""
@@ -24,19 +26,18 @@ class Nemesis:
         self.history = history
         self.rng = random.Random(seed)
         self.sabotage = sabotage
-        self.undo: list[Callable[[], object]] = []
+        self.unflushed = cluster.config.flush == "interval"
+        self.undo: list[Step] = []
 
     def run_round(self) -> None:
         """Overlaps two to four faults. At most one destroys data: the guarantees allow no more."""
-        kills = [self.kill_one, self.kill_one, self.kill_two, self.kill_all, self.kill_zone]
-        pauses = [self.pause, self.pause]
-        cuts = [self.bridge, self.one_way, self.one_way, self.data_ports]
-        others = [self.full_disk, self.scale, self.scale, self.scale]
-        faults = self.rng.sample(kills + pauses + cuts + others, self.rng.randint(2, 3))
-        if self.sabotage or self.rng.random() < 0.6:
+        common, losses = self._menu()
+        faults = self.rng.sample(common, self.rng.randint(2, 3))
+        if self.sabotage or self.rng.random() < (0.9 if self.unflushed else 0.6):
             at = self.rng.randrange(len(faults) + 1)
-            loss = self.wipe if self.sabotage else self.rng.choice([self.wipe, self.damage])
-            faults.insert(at, loss)
+            faults.insert(at, self.wipe if self.sabotage else self.rng.choice(losses))
+        if self.cluster.config.alone:  # its only protection is its own recovery
+            faults.insert(0, self.kill_often)
         if self.store:
             faults.insert(self.rng.randrange(len(faults) + 1), self.disturb_store)
 
@@ -52,6 +53,23 @@ class Nemesis:
             time.sleep(self.rng.choice([0, 0.5, 2]))
         self.history.counts["rounds"] += 1
 
+    def _menu(self) -> tuple[list[Step], list[Step]]:
+        """Returns the faults that the configuration must survive together, and only one of."""
+        config = self.cluster.config
+        if config.alone:
+            return [self.kill_one, self.kill_all, self.pause, self.full_disk], [self.reboot_all]
+        common = [self.kill_one, self.kill_one, self.kill_two, self.kill_all, self.kill_zone]
+        common += [self.pause, self.pause, self.full_disk]
+        common += [self.bridge, self.one_way, self.one_way, self.data_ports]
+        if len(config.sizes) > 1:
+            common += [self.scale] * 3
+        losses = [self.wipe, self.damage]
+        if self.unflushed:
+            losses += [self.reboot_one, self.reboot_two, self.reboot_all] * 2
+        else:
+            common += [self.reboot_all]
+        return common, losses
+
     def kill_one(self) -> object:
         return self._kill(self._pick(1))
 
@@ -66,6 +84,23 @@ class Nemesis:
         victims = self._kill(sorted(self.cluster.processes))
         self.cluster.revive(victims)
         return victims
+
+    def kill_often(self) -> object:
+        """Kills all brokers several times, some of them during the start."""
+        pauses = [self.rng.choice([0.1, 1, 2, 2, 3]) for _ in range(8)]
+        for seconds in pauses:
+            self.kill_all()
+            time.sleep(seconds)
+        return pauses
+
+    def reboot_one(self) -> object:
+        return self._reboot(self._pick(1))
+
+    def reboot_two(self) -> object:
+        return self._reboot(self._pick(2))
+
+    def reboot_all(self) -> object:
+        return self._reboot(self._brokers())
 
     def pause(self) -> object:
         [i] = self._pick(1)
@@ -107,16 +142,15 @@ class Nemesis:
         return [fault.value for fault in faults]
 
     def scale(self) -> object:
-        self.cluster.resize(self.rng.choice([n for n in (3, 4, 5) if n != self.cluster.size]))
+        sizes = self.cluster.config.sizes
+        self.cluster.resize(self.rng.choice([n for n in sizes if n != self.cluster.size]))
         return self.cluster.size
 
     def wipe(self) -> object:
         victims = self._kill(self._pick(3 if self.sabotage else 1))
         for i in victims:
             self.cluster.wipe(i)
-        if self.rng.random() < 0.7:
-            self.undo.pop()()  # restart now instead of at the end of the round
-        return victims
+        return self._usually_restart(victims)
 
     def damage(self) -> object:
         """Overwrites eight bytes in each of four segments of one broker."""
@@ -130,8 +164,25 @@ class Nemesis:
                 file.write(self.rng.randbytes(8))
         return i, [str(path)[-36:] for path in damaged]
 
+    def _brokers(self) -> list[int]:
+        return sorted(set(self.cluster.processes) | self.cluster.killed)
+
     def _pick(self, n: int) -> list[int]:
-        return self.rng.sample(sorted(set(self.cluster.processes) | self.cluster.killed), n)
+        brokers = self._brokers()
+        return self.rng.sample(brokers, min(n, len(brokers)))
+
+    def _reboot(self, victims: list[int]) -> list[int]:
+        for i in self._kill(victims):
+            self.cluster.reboot(i)
+        if self.unflushed and (len(victims) > 1 or self.cluster.config.alone):
+            self.history.counts["power losses"] += 1
+        return self._usually_restart(victims)
+
+    def _usually_restart(self, victims: list[int]) -> list[int]:
+        """May undo the last kill now instead of at the end of the round."""
+        if self.rng.random() < 0.7:
+            self.undo.pop()()
+        return victims
 
     def _kill(self, victims: list[int]) -> list[int]:
         for i in victims:

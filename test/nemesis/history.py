@@ -13,6 +13,12 @@ EVENTS = "events"  # gains partitions, and is read by both groups
 TABLE = "table"  # is compacted
 TRIMMED = "trimmed"  # loses its oldest records to DeleteRecords
 TOMBSTONE_SECONDS = 4  # how long TABLE keeps a tombstone
+MARGIN = 1_000_000  # the offsets that a partition skips after a power loss; no run writes as many
+
+
+def dense(offset: int) -> int:
+    """Returns the offset that a record would have without margins."""
+    return offset % MARGIN
 
 
 class Log(NamedTuple):
@@ -59,7 +65,8 @@ class Scan(NamedTuple):
 
 
 # A floor is a value that a client has seen and that no later response may go below. Floors are
-# named "end", "latest" and "start", or after a group for its committed offsets.
+# named after one of BOUNDS, or after a group for its committed offsets.
+BOUNDS = ("end", "latest", "start")
 Floors = dict[tuple[str, Log], int]
 
 
@@ -97,6 +104,11 @@ class History:
         """Returns the offset after the highest one that any client has seen."""
         return self.floors.get(("end", log), 0)
 
+    def offsets(self, log: Log) -> list[int]:
+        """Returns the offsets of the records that any client has seen, in order."""
+        with self.lock:
+            return sorted(self.records[log])
+
     def raise_floor(self, name: str, log: Log, value: int) -> None:
         with self.lock:
             self.floors[name, log] = max(self.floors.get((name, log), 0), value)
@@ -108,7 +120,9 @@ class History:
 
     def check_floor(self, before: Floors, name: str, log: Log, value: int, source: str) -> None:
         self.counts[f"{name} checks"] += 1
-        if value < before.get((name, log), 0):
+        floor = before.get((name, log), 0)
+        # A group's offsets at both ends of a margin mean the same.
+        if value < floor and (name in BOUNDS or dense(value) != dense(floor)):
             detail = f"{log}: {value} after {before[name, log]} ({source})"
             self.violate(f"{name} went back", detail)
 
@@ -126,7 +140,8 @@ class History:
 
     def check_groups(self) -> None:
         for (group, log), offsets in list(self.processed.items()):
-            if skipped := set(range(max(offsets, default=0))) - offsets:
+            processed = set(map(dense, offsets))
+            if skipped := set(range(max(processed, default=0))) - processed:
                 detail = f"{group} {log}: {len(skipped)} from {min(skipped)}"
                 self.violate("a group skipped records", detail)
 

@@ -29,6 +29,13 @@ def committed_offsets(host: str, group: str, logs: list[Log]) -> dict[Log, int]:
     return {Log(topic, p): offset for p, offset, _, error in response if not error}
 
 
+def commit(host: str, group: str, log: Log, offset: int) -> bool:
+    """Commits from outside the group, and reports whether the broker confirmed it."""
+    member = struct.pack(">i", -1) + _string("") + struct.pack(">q", -1)
+    offsets = _one_topic(log.topic, [struct.pack(">iq", log.partition, offset) + _string("")])
+    return (log.partition, 0) in _request(host, 8, 2, _string(group) + member + offsets, 1, ">ih")
+
+
 def delete_records(host: str, log: Log, offset: int) -> bool:
     """Reports whether the broker confirmed that the log now starts at offset."""
     body = _one_topic(log.topic, [struct.pack(">iq", log.partition, offset)])

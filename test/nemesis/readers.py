@@ -9,7 +9,7 @@ from confluent_kafka import Consumer, KafkaError, TopicPartition
 
 from . import kafka_wire
 from .clock import now
-from .history import EVENTS, TABLE, TRIMMED, Log, Record, Scan
+from .history import EVENTS, TABLE, TRIMMED, Log, Record, Scan, dense
 from .workload import KAFKA_CONFIG, Workload
 
 FATAL_FETCH_ERRORS = (
@@ -34,6 +34,18 @@ def read_page(w: Workload, log: Log, offset: int | None, limit: int) -> dict[str
     for record in page["records"]:
         w.history.observe("read (HTTP)", log, record["offset"], Record.from_json(record))
     return dict(page)
+
+
+def read_json(w: Workload, log: Log) -> dict[int, Any]:
+    """Returns a partition's values by offset. A failed request leaves them incomplete."""
+    values: dict[int, Any] = {}
+    path, offset = f"/topic/{log.topic}/partitions/{log.partition}/records", 0
+    while (page := w.cluster.http("GET", f"{path}?offset={offset}")).status == 200:
+        values.update({r["offset"]: r["value"] for r in page.body["records"]})
+        if page.body["next"] == offset:
+            break
+        offset = page.body["next"]
+    return values
 
 
 def scan_http(w: Workload, log: Log) -> tuple[int, dict[int, Record]] | None:
@@ -70,7 +82,7 @@ def receive(w: Workload, consumer: Consumer, source: str) -> tuple[Log, int] | N
 def scan_kafka(w: Workload, consumer: Consumer, log: Log) -> None:
     """Reads for a short time: a compacted partition from its start, others from any offset."""
     began, end, compacted = now(), w.history.end(log), log.topic == TABLE
-    first = position = 0 if compacted else random.randrange(end + 1)
+    first = position = 0 if compacted else random.choice(w.history.offsets(log) or [0])
     offsets: list[int] = []
     consumer.assign([TopicPartition(log.topic, log.partition, first)])
     while now() < began + 3 and len(offsets) < 1500 and position < end:
@@ -82,7 +94,8 @@ def scan_kafka(w: Workload, consumer: Consumer, log: Log) -> None:
 
     if compacted and offsets:
         w.history.scans.append(Scan(log, now() - began, position, set(offsets)))
-    if offsets != (sorted(set(offsets)) if compacted else list(range(first, first + len(offsets)))):
+    steps = [dense(offset) - dense(first) for offset in offsets]
+    if steps != (sorted(set(steps)) if compacted else list(range(len(steps)))):
         w.history.violate("a fetch skipped or repeated", f"{log} from {first}")
 
 

@@ -9,12 +9,16 @@ from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
-from . import groups, readers, transfers, writers
+from . import groups, margins, readers, transfers, writers
 from .admin import Admin
 from .clock import eventually, now, say
 from .cluster import HOSTS, Cluster
+from .configs import CONFIGS
 from .faults import Nemesis
 from .history import EVENTS, TABLE, TRIMMED, History, Log, Record
+from .receipts import Receipts
+from .registers import Offsets, Users
+from .schemas import Schemas
 from .store import BROKER_SETTINGS, Store
 from .tiering import Tiering
 from .workload import Workload
@@ -26,42 +30,41 @@ class Options:
     seed: int
     seconds: float
     calm: bool
-    tiered: bool
+    config: str
     sabotage: bool
 
 
 def run(options: Options, root: Path) -> History:
-    history = History()
-    settings = {
-        "SKEIN_FLUSH": "interval" if options.seed % 3 == 0 else "always",
-        "SKEIN_RETURN_DELAY": "3s" if options.seed % 4 == 0 else "500ms",
-    }
+    history, config = History(), CONFIGS[options.config]
+    settings = {"SKEIN_RETURN_DELAY": "3s" if options.seed % 4 == 0 else "500ms"}
     zones = options.seed % 2 == 0
-    say(f"seed {options.seed}, {settings}, zones {zones}")
-    store = Store(root, history) if options.tiered else None
+    say(f"{options.config}, seed {options.seed}, {settings}, zones {zones}")
+    store = Store(root, history) if config.tiered else None
     if store:
         settings |= BROKER_SETTINGS
-    last_round = now() + options.seconds
-    cluster = Cluster(options.binary, root, settings, zones, history)
+    cluster = Cluster(options.binary, root, config, settings, zones, history)
     w = Workload(cluster, history, recovery_seconds=15 if options.sabotage else 150)
     nemesis = Nemesis(cluster, store, history, options.seed, options.sabotage)
     tiering = Tiering(w)
     try:
-        cluster.resize(3)
+        cluster.resize(config.sizes[0])
         w.create_topics()
-        writing = _start_clients(w)
+        margins.create_groups(w)
+        writing, client_checks = _start_clients(w)
         for host in HOSTS if store else []:
             _repeat(history, partial(tiering.watch, host), lambda: w.running)
-        time.sleep(options.seconds if options.calm else 8)
+        last_round = now() + options.seconds
+        time.sleep(options.seconds if options.calm else 5)
         while not options.calm:  # at least one round, however slow the start was
             nemesis.run_round()
             _await_recovery(w)
             if now() >= last_round or "no recovery" in history.violations:
                 break
         w.writing = False
+        deadline = now() + w.recovery_seconds + 10
         for thread in writing:
-            thread.join(w.recovery_seconds + 10)
-        _final_checks(w)
+            thread.join(max(0, deadline - now()))
+        _final_checks(w, client_checks)
         if store:
             tiering.check()
     finally:
@@ -70,13 +73,14 @@ def run(options: Options, root: Path) -> History:
             cluster.send(i, signal.SIGKILL)
 
     history.counts["compacted scans"] = len(history.scans)
+    history.counts["CPU seconds of the clients"] = round(time.process_time())
     counts = dict(sorted(history.counts.items()))
     print(json.dumps({"seed": options.seed, **counts, "violations": history.violations}))
     return history
 
 
-def _start_clients(w: Workload) -> list[threading.Thread]:
-    """Returns the threads that end when writing ends."""
+def _start_clients(w: Workload) -> tuple[list[threading.Thread], list[Callable[[], None]]]:
+    """Returns the threads that end when writing ends, and the final checks of their clients."""
 
     def supervise() -> None:
         w.cluster.supervise()
@@ -87,7 +91,8 @@ def _start_clients(w: Workload) -> list[threading.Thread]:
         groups.check_committed_offsets(w, host)
         time.sleep(0.5)
 
-    admin = Admin(w)
+    admin, offsets, users = Admin(w), Offsets(w), Users(w)
+    schemas, receipts = Schemas(w), Receipts(w)
     while_writing: list[Callable[[], None]] = [
         partial(writers.kafka_writer, w, "k1", "none", [EVENTS, TRIMMED]),
         partial(writers.kafka_writer, w, "k2", "lz4", [EVENTS, TABLE, TABLE, TRIMMED]),
@@ -96,6 +101,11 @@ def _start_clients(w: Workload) -> list[threading.Thread]:
         partial(transfers.clerk, w),
         admin.trim_and_grow,
         admin.recreate_topic,
+        offsets.move_native,
+        offsets.move_kafka,
+        users.change,
+        schemas.register,
+        receipts.transact,
     ]
     until_the_end: list[Callable[[], None]] = [
         supervise,
@@ -106,11 +116,12 @@ def _start_clients(w: Workload) -> list[threading.Thread]:
         *(partial(transfers.kafka_teller, w, name) for name in ("t1", "t2")),
         *(partial(transfers.http_teller, w, name) for name in ("t3", "t4")),
         partial(transfers.auditor, w),
-        *(partial(check_offsets, host) for host in HOSTS),
+        *(partial(check_offsets, host) for host in HOSTS[: max(w.cluster.config.sizes)]),
     ]
     for step in until_the_end:
         _repeat(w.history, step, lambda: w.running)
-    return [_repeat(w.history, step, lambda: w.writing) for step in while_writing]
+    threads = [_repeat(w.history, step, lambda: w.writing) for step in while_writing]
+    return threads, [offsets.check, users.check, schemas.check, receipts.check]
 
 
 def _repeat(
@@ -141,13 +152,16 @@ def _await_recovery(w: Workload) -> None:
     say(f"recovery took {now() - healed:.1f} s")
 
 
-def _final_checks(w: Workload) -> None:
+def _final_checks(w: Workload, client_checks: list[Callable[[], None]]) -> None:
     if not eventually(lambda: not groups.behind(w), w.recovery_seconds):
         w.history.violate("no recovery", f"groups are behind: {groups.behind(w)}")
     for log in w.logs():
         w.history.check_log(log, *_final_read(w, log))
     w.history.check_groups()
     transfers.check(w)
+    for check in [*client_checks, partial(margins.check, w)]:
+        if "no recovery" not in w.history.violations:  # or each would wait in vain
+            check()
     if not eventually(lambda: not w.cluster.problems(), 30):
         w.history.violate("verify is not clean", w.cluster.problems())
 

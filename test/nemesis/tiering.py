@@ -6,7 +6,6 @@ import time
 from collections import defaultdict
 
 from .clock import eventually
-from .cluster import HOSTS
 from .store import BROKER_SETTINGS
 from .workload import Workload
 
@@ -37,7 +36,7 @@ class Tiering:
             history.violate("no cold reads", "the run did not read from the archive")
 
         def cut_is_recent() -> bool:
-            ages = (_metrics(h).get("skein_backup_cut_age_seconds") for h in HOSTS[: cluster.size])
+            ages = (_metrics(h).get("skein_backup_cut_age_seconds") for h in cluster.hosts())
             return any(age is not None and age < 10 for age in ages)
 
         if not eventually(cut_is_recent, self.w.recovery_seconds):

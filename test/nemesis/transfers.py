@@ -15,6 +15,7 @@ from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 from .clock import eventually, now
 from .history import Log
 from .ledger import HTTP_TELLERS, KAFKA_TELLERS, LOGS, ORDERS, PARTITIONS, Entry
+from .readers import read_json
 from .workload import KAFKA_CONFIG, Workload
 
 ACCOUNTS = 20
@@ -177,18 +178,11 @@ def auditor(w: Workload) -> None:
 
 
 def _read_all(w: Workload) -> dict[tuple[Log, int], Entry]:
-    """Reads over HTTP. A failed request leaves the result incomplete, which the checks notice."""
-    entries = {}
-    for log in LOGS:
-        path, offset = f"/topic/{log.topic}/partitions/{log.partition}/records", 0
-        while (page := w.cluster.http("GET", f"{path}?offset={offset}")).status == 200:
-            for r in page.body["records"]:
-                at = log, r["offset"]
-                entries[at] = w.ledger.observe("transfers (HTTP)", *at, r["value"])
-            if page.body["next"] == offset:
-                break
-            offset = page.body["next"]
-    return entries
+    return {
+        (log, offset): w.ledger.observe("transfers (HTTP)", log, offset, value)
+        for log in LOGS
+        for offset, value in read_json(w, log).items()
+    }
 
 
 def _ends(isolation: str) -> dict[Log, int]:

@@ -1,12 +1,19 @@
 """The topics, and the state that all clients share."""
 
+import itertools
 import sys
 from typing import Any
+
+from confluent_kafka import Producer
 
 from .clock import eventually
 from .cluster import HOSTS, Cluster
 from .history import EVENTS, TABLE, TOMBSTONE_SECONDS, TRIMMED, History, Log
 from .ledger import CREDITS, DEBITS, ORDERS, PARTITIONS, Ledger
+
+QUIET, QUIET_PARTITIONS, QUIET_RECORDS = "quiet", 3, 200  # is written only before the faults
+RECEIPT_LOGS = [Log("receipts", p) for p in range(3)]
+WIDE, WIDE_PARTITIONS = "wide", 1000  # makes a single broker's start slow, which widens its races
 
 KAFKA_CONFIG: dict[str, Any] = {
     "bootstrap.servers": ",".join(HOSTS[:3]),
@@ -33,10 +40,30 @@ class Workload:
             self._create(name, partitions)
         for name in (ORDERS, DEBITS, CREDITS):
             self._create(name, PARTITIONS)
+        self._create(RECEIPT_LOGS[0].topic, len(RECEIPT_LOGS))
+        self._fill(QUIET, QUIET_PARTITIONS, QUIET_RECORDS)
+        if self.cluster.config.alone:
+            self._fill(WIDE, WIDE_PARTITIONS, 1)
+
+    def create_native_group(self, name: str) -> None:
+        """Commits offset 0 on every partition of QUIET."""
+        seek = {"topic": QUIET, "to": "earliest"}
+        if not eventually(
+            lambda: self.cluster.http("POST", f"/groups/{name}/seek", seek).status == 200, 60
+        ):
+            sys.exit(f"group {name} could not be created")
 
     def logs(self, *topics: str) -> list[Log]:
         """Returns the partitions of the given topics, or of all."""
         return [Log(t, p) for t in topics or self.partitions for p in range(self.partitions[t])]
+
+    def _fill(self, name: str, partitions: int, records: int) -> None:
+        self._create(name, partitions)
+        producer = Producer(KAFKA_CONFIG | {"enable.idempotence": True})
+        for partition, _ in itertools.product(range(partitions), range(records)):
+            producer.produce(name, b"x", partition=partition)
+        if producer.flush(60):
+            sys.exit(f"topic {name} could not be written")
 
     def _create(self, name: str, partitions: int) -> None:
         config: dict[str, Any] = {"segmentBytes": 1 << 18}
