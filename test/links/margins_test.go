@@ -2,6 +2,8 @@ package links
 
 import (
 	"fmt"
+	"io"
+	"net/http"
 	"strings"
 	"testing"
 
@@ -89,6 +91,13 @@ func TestMarginsOfFailoverAndFailback(t *testing.T) {
 	check("after the failback", back.Broker, 0)
 	back.Add("t", 0, client.Record{Value: []byte("new")})
 	check("after a new record", back.Broker, 1)
+
+	page, err := http.Get(back.URL + "/ui/group/seek?group=behind&topic=t&to=latest")
+	must(t, err)
+	defer page.Body.Close()
+	if html, _ := io.ReadAll(page.Body); !strings.Contains(string(html), "Skips 7<") {
+		t.Errorf("the console's preview of a seek:\n%s", html)
+	}
 
 	// --shift-by subtracts from the committed offset. Offsets of lost records move no group back.
 	for committed, want := range map[int64]int64{10 + margin - 3: 7, 10 + margin - 50: 0, 60: 10 + margin} {

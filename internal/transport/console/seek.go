@@ -16,16 +16,19 @@ type seekView struct {
 	Changes  list[seekRow]
 }
 
-type seekRow struct{ topology.PositionChange }
+type seekRow struct {
+	topology.PositionChange
+	margins topology.Margins
+}
 
 func (c seekRow) Effect() badge {
 	switch {
 	case c.From == nil:
 		return badge{"First offset", ""}
 	case c.To < *c.From:
-		return badge{"Replays " + formatCount(*c.From-c.To), "warn"}
+		return badge{"Replays " + formatCount(c.margins.Count(c.To, *c.From)), "warn"}
 	case c.To > *c.From:
-		return badge{"Skips " + formatCount(c.To-*c.From), "bad"}
+		return badge{"Skips " + formatCount(c.margins.Count(*c.From, c.To)), "bad"}
 	}
 	return badge{"Unchanged", ""}
 }
@@ -69,9 +72,10 @@ func showSeek(r *request) (any, error) {
 	}
 	req.DryRun, req.Force = true, true
 	changes, err := r.Broker.GroupAdmin.SeekGroup(r.ctx, r.Caller, g.Name, req)
+	t, _ := r.Broker.Metadata.DescribeTopic(r.ctx, r.Caller, req.Topic) // without it, margins count as records
 	rows := make([]seekRow, len(changes))
 	for i, c := range changes {
-		rows[i] = seekRow{c}
+		rows[i] = seekRow{c, t.MarginsOf(c.Partition)}
 	}
 	v.Time, v.Warnings, v.Changes = req.Time, req.Warnings(changes), paginate(r, rows)
 	return v, err
