@@ -84,8 +84,8 @@ type Config struct {
 	GivenUp func(topology.Ordinal) bool
 	// Departed reports whether a broker was removed from the cluster and is no longer running. Optional.
 	Departed func(topology.Ordinal) bool
-	// Skipped is told of offsets of user topics that a recovery has left without records (A18). It must
-	// not block. Optional.
+	// Skipped is told of offsets of user topics that a recovery or a power loss has left without records
+	// (A18). It must not block. Optional.
 	Skipped func(log topology.LogID, from, to topology.Offset)
 
 	Now func() time.Time // runs through suspends and never goes back (P8); default BootClock()

@@ -158,6 +158,11 @@ func (ll *localLogs) truncate(e *Truncate) (done Truncated) {
 	if err := FillMargins(ll.cfg.Store, d, closed, margins); err != nil {
 		ll.log.Warn().Err(err).Msg("failed to write the margin of a log; leaving it to repair")
 	}
+	for _, end := range margins {
+		if from := d.RecordsEnd(end); from < end.End && ll.cfg.Skipped != nil {
+			ll.cfg.Skipped(end.Log, from, end.End)
+		}
+	}
 	return done
 }
 

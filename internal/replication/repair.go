@@ -235,7 +235,7 @@ func (r *repairer) repairGap(ctx context.Context, l *repairLog, gap data.OffsetR
 			r.log.Error().Stringer("topic", l.log.Topic).Int32("partition", int32(l.log.Partition)).
 				Int64("from", int64(piece.From)).Int64("to", int64(piece.To)).Msg("records lost; no broker has a copy")
 			for _, run := range within(neverStored, piece) { // damaged records may become readable again
-				if !l.internal && !l.log.IsStarts() && r.cfg.Skipped != nil {
+				if !l.log.IsInternal() && r.cfg.Skipped != nil {
 					r.cfg.Skipped(l.log, run.From, run.To)
 				}
 			}
