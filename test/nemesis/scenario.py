@@ -121,7 +121,13 @@ def _start_clients(w: Workload) -> tuple[list[threading.Thread], list[Callable[[
     for step in until_the_end:
         _repeat(w.history, step, lambda: w.running)
     threads = [_repeat(w.history, step, lambda: w.writing) for step in while_writing]
-    return threads, [offsets.check, users.check, schemas.check, receipts.check]
+    return threads, [
+        offsets.check,
+        users.check,
+        schemas.check,
+        receipts.check,
+        lambda: margins.check(w),
+    ]
 
 
 def _repeat(
@@ -159,7 +165,7 @@ def _final_checks(w: Workload, client_checks: list[Callable[[], None]]) -> None:
         w.history.check_log(log, *_final_read(w, log))
     w.history.check_groups()
     transfers.check(w)
-    for check in [*client_checks, partial(margins.check, w)]:
+    for check in client_checks:
         if "no recovery" not in w.history.violations:  # or each would wait in vain
             check()
     if not eventually(lambda: not w.cluster.problems(), 30):
