@@ -10,6 +10,7 @@ import (
 
 	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/interbroker/call"
 )
 
 // Peers sends calls to other brokers. Call preserves the errors of package topology for errors.Is.
@@ -86,13 +87,18 @@ func (v *View) NotifyAll(ctx context.Context, send Sender, request any, onRespon
 // retryDelay is the pause between the attempts of Retry.
 const retryDelay = 50 * time.Millisecond
 
-// Retry calls fn until it succeeds or fails for good, for up to RetryTimeout.
+// Retry calls fn until it succeeds or fails for good, for up to RetryTimeout. Once an attempt has
+// an unknown outcome, so does every failure.
 func (v *View) Retry(ctx context.Context, fn func() error) error {
-	for until := time.Now().Add(v.RetryTimeout); ; {
+	for until, inDoubt := time.Now().Add(v.RetryTimeout), false; ; {
 		err := fn()
 		if err == nil || !IsRetryable(err) || !time.Now().Before(until) || !wait.Sleep(ctx, retryDelay) {
+			if inDoubt && err != nil && !call.Unknown(err) {
+				err = fmt.Errorf("%w: an attempt was not confirmed, and the last one failed: %v", topology.ErrOutcomeUnknown, err)
+			}
 			return err
 		}
+		inDoubt = inDoubt || call.Unknown(err)
 	}
 }
 
