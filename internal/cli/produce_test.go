@@ -513,3 +513,16 @@ func TestProduceWithoutReaderOfReceipts(t *testing.T) {
 		t.Errorf("%v", err)
 	}
 }
+
+func TestProduceStaysUnknownAfterARejectedRetry(t *testing.T) {
+	t.Parallel()
+	b := one(startBroker(t), "t")
+	first, later := failing(1, 504), failing(100, 400)
+	b.Inject(func(w http.ResponseWriter, r *http.Request) bool { return first(w, r) || later(w, r) })
+	for _, flags := range [][]string{{"--idempotency-key", "k"}, nil} {
+		if r := run(t, b, "1\n", append([]string{"produce", "t"}, flags...)...); r.code != 1 || !strings.Contains(r.err, "stdin line 1: outcome unknown") {
+			t.Errorf("%v: exit code %d, stderr %q", flags, r.code, r.err)
+		}
+		first = failing(1, 504)
+	}
+}

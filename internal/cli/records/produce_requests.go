@@ -89,12 +89,18 @@ func (p *producer) sendConditional(ctx context.Context, lines <-chan []inputReco
 	return fmt.Errorf("with --expected-offset the input is one request, and must not exceed %d bytes as JSON", command.MaxInput)
 }
 
-func (p *producer) retry(ctx context.Context, request apiclient.ProduceRequest) (apiclient.ProduceResult, error) {
-	deadline := p.Now().Add(p.flags.retryFor)
+func (p *producer) retry(ctx context.Context, request apiclient.ProduceRequest) (_ apiclient.ProduceResult, failure error) {
+	deadline, inDoubt := p.Now().Add(p.flags.retryFor), false
+	defer func() {
+		if inDoubt {
+			failure = apiclient.AfterUnknown(failure)
+		}
+	}()
 	pause := wait.Backoff{Min: 100 * time.Millisecond, Max: 5 * time.Second}
 	for {
 		result, err := p.attempt(ctx, request)
 		outcome := apiclient.OutcomeOf(err)
+		inDoubt = inDoubt || outcome == apiclient.Unknown
 		if outcome == apiclient.Stored || outcome == apiclient.Rejected || ctx.Err() != nil {
 			return result, err
 		}

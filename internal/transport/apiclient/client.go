@@ -143,13 +143,19 @@ type response struct {
 }
 
 // do sends r to the current broker and fails over to the others. It returns *Error for a status
-// other than 2xx and *ConnError if no broker responded.
-func (c *Client) do(ctx context.Context, r request) (*response, error) {
+// other than 2xx and *ConnError if no broker responded. A write whose response was lost stays Unknown.
+func (c *Client) do(ctx context.Context, r request) (_ *response, failure error) {
 	// The broker drops an empty path segment, which would select another route.
 	if path, _, _ := strings.Cut(r.path, "?"); path != "/" && strings.Contains(path+"/", "//") {
 		return nil, errors.New("the name must not be empty")
 	}
 	var last error
+	inDoubt := false
+	defer func() {
+		if inDoubt && r.method != http.MethodGet {
+			failure = AfterUnknown(failure)
+		}
+	}()
 	first, n := c.current.Load(), int64(len(c.cfg.URLs))
 	for i := range n {
 		at := (first + i) % n
@@ -160,7 +166,7 @@ func (c *Client) do(ctx context.Context, r request) (*response, error) {
 		case StatusOf(err) == http.StatusPreconditionFailed: // this address is in another cluster
 			last = cmp.Or(last, err)
 		case c.canFailOver(r, err):
-			last = err
+			last, inDoubt = err, inDoubt || OutcomeOf(err) == Unknown
 		default:
 			return nil, err
 		}

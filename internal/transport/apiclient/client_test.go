@@ -50,7 +50,8 @@ func TestOutcomes(t *testing.T) {
 		"421":                          {&Error{Status: 421}, NotWritten},
 		"422":                          {&Error{Status: 422}, Rejected},
 		"429":                          {fmt.Errorf("wrapped: %w", &Error{Status: 429}), NotWritten},
-		"500":                          {&Error{Status: 500}, Rejected},
+		"500":                          {&Error{Status: 500}, Unknown},
+		"502":                          {&Error{Status: 502}, Unknown},
 		"503":                          {&Error{Status: 503}, NotWritten},
 		"504":                          {&Error{Status: 504}, Unknown},
 		"507":                          {&Error{Status: 507}, NotWritten},
@@ -205,4 +206,21 @@ func FuzzDecodeAnswers(f *testing.F) {
 			}
 		}
 	})
+}
+
+func TestWriteStaysUnknownAtTheNextBroker(t *testing.T) {
+	silent := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }))
+	defer silent.Close()
+	for _, status := range []int{http.StatusServiceUnavailable, http.StatusNotFound} {
+		next := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(status) }))
+		defer next.Close()
+		c, err := New(Config{Brokers: silent.URL + "," + next.URL})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer c.Close()
+		if _, err := c.Transact(t.Context(), TransactRequest{IdempotencyKey: "k"}); OutcomeOf(err) != Unknown || StatusOf(err) != status {
+			t.Errorf("a lost response, then %d: got outcome %d with %v", status, OutcomeOf(err), err)
+		}
+	}
 }

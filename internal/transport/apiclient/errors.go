@@ -62,6 +62,20 @@ const (
 	Rejected                  // a retry would fail in the same way
 )
 
+// inDoubtError is the failure of a write after an attempt with an unknown outcome.
+type inDoubtError struct{ error }
+
+func (e inDoubtError) Unwrap() error { return e.error }
+
+// AfterUnknown marks err as the last error of a write that an earlier attempt may have applied. Its
+// outcome is Unknown, whatever that last attempt says.
+func AfterUnknown(err error) error {
+	if err == nil {
+		return nil
+	}
+	return inDoubtError{err}
+}
+
 // OutcomeOf classifies the error of a write.
 func OutcomeOf(err error) Outcome {
 	var rejected *Error
@@ -69,11 +83,13 @@ func OutcomeOf(err error) Outcome {
 	switch {
 	case err == nil:
 		return Stored
+	case errors.As(err, new(inDoubtError)):
+		return Unknown
 	case errors.As(err, &rejected):
 		switch rejected.Status {
 		case http.StatusMisdirectedRequest, http.StatusTooManyRequests, http.StatusServiceUnavailable, http.StatusInsufficientStorage:
 			return NotWritten
-		case http.StatusGatewayTimeout:
+		case http.StatusInternalServerError, http.StatusBadGateway, http.StatusGatewayTimeout:
 			return Unknown
 		}
 		return Rejected
