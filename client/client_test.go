@@ -332,6 +332,9 @@ func TestAnswersAreBounded(t *testing.T) {
 		if _, err := c.send(t.Context(), anySeed, &call{method: "GET", path: "/"}); !errors.Is(err, ErrTooLarge) {
 			t.Errorf("chunked %t: %v", chunked.Load(), err)
 		}
+		if _, err := c.Transact(t.Context(), Record{Topic: "t"}); !errors.Is(err, ErrTooLarge) || !errors.Is(err, ErrOutcomeUnknown) {
+			t.Errorf("the receipts of a write, chunked %t: %v", chunked.Load(), err)
+		}
 		chunked.Store(true)
 	}
 }

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net/http"
@@ -32,15 +33,22 @@ func (k *Consumer) sendFor(ctx context.Context, o *origin, until time.Time, c *c
 	})
 	defer watch.Stop()
 	var b backoff
+	var lost error // of an attempt that may have succeeded
 	for !o.deposed.Load() {
 		to, _ := o.src.target(leading) // anySeed after an error
 		res, err := k.c.send(leading, to, c)
-		if !errors.Is(err, ErrUnavailable) || isStatus(err, http.StatusMisdirectedRequest) || time.Now().After(until) {
+		if !errors.Is(err, ErrUnavailable) || isStatus(err, http.StatusMisdirectedRequest) {
 			return res, err
+		}
+		if errors.Is(err, ErrOutcomeUnknown) {
+			lost = err
+		}
+		if time.Now().After(until) {
+			return nil, cmp.Or(lost, err)
 		}
 		k.c.refresh()
 		if _ = b.wait(leading, err); ctx.Err() != nil {
-			return nil, err
+			return nil, cmp.Or(lost, err)
 		}
 		if leading.Err() != nil {
 			break

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"strings"
 	"testing"
 	"time"
 )
@@ -138,5 +139,27 @@ func TestConfirmedAcknowledgementSurvivesItsBroker(t *testing.T) {
 	g.src.revokeAll()
 	if err := errors.Join(k.Commit(t.Context()), k.Commit(t.Context(), record), k.Close(t.Context())); err != nil {
 		t.Error(err)
+	}
+}
+
+func TestCommitStaysUnknownAfterALostResponse(t *testing.T) {
+	f, k, _ := strandedConsumer(t, ManualCommit)
+	faults := []string{"504"}
+	f.do(func() {
+		f.fault = func(_ int, r *http.Request) (fault string) {
+			if r.URL.Path == "/v1/consumer/commit" && len(faults) > 0 {
+				fault, faults = faults[0], faults[1:]
+			} else if strings.HasPrefix(r.URL.Path, "/v1/consumer/") {
+				fault = "503"
+			}
+			return fault
+		}
+	})
+	k.mu.Lock()
+	g := k.sources[anySeed].origins["0"]
+	k.mu.Unlock()
+	_, err := k.sendFor(t.Context(), g, time.Now().Add(500*time.Millisecond), &call{method: http.MethodPost, path: "/v1/consumer/commit"})
+	if !errors.Is(err, ErrOutcomeUnknown) || errors.Is(err, ErrNotWritten) {
+		t.Errorf("got %v, want an unknown outcome", err)
 	}
 }

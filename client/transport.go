@@ -225,6 +225,8 @@ func (c *Client) exchange(ctx context.Context, addr string, r *call) (*response,
 		body, err = readBounded(resp, c.cfg.MaxAnswerBytes)
 	}
 	switch {
+	case errors.Is(err, ErrTooLarge) && r.produce:
+		return nil, fmt.Errorf("%w: %w", err, ErrOutcomeUnknown)
 	case errors.Is(err, ErrTooLarge):
 		return nil, err
 	case err != nil:
