@@ -22,15 +22,16 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// Options are what the commands take from their surroundings. The zero value is that of a process.
+// Options replace parts of the process, for tests. The zero value uses the real ones.
 type Options struct {
 	In       io.Reader           // default os.Stdin
 	Out, Err io.Writer           // default os.Stdout, os.Stderr
 	Getenv   func(string) string // default os.Getenv
 	Now      func() time.Time    // default time.Now
-	Terminal func(any) bool      // tells whether In, Out or Err is a terminal
+	Terminal func(any) bool      // reports whether In, Out or Err is a terminal
 
-	// LinkConverter is required by "broker link check". It is the broker's own.
+	// LinkConverter translates a link source's metadata as the broker would. "broker link check"
+	// requires it.
 	LinkConverter source.Converter
 }
 

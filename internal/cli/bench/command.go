@@ -20,7 +20,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// errCheckFailed makes a bench fail whose check found something.
+// errCheckFailed fails a benchmark whose verification found a problem.
 var errCheckFailed = errors.New("check failed: records are missing, duplicated or out of order")
 
 type commands struct {
@@ -38,7 +38,7 @@ to about half its size. Use --pid to measure brokers on the same machine.`,
 		a.benchProduceCommand(), a.benchConsumeCommand(), a.benchEndToEndCommand())
 }
 
-// benchFlags are the flags of all bench commands; each registers its own.
+// benchFlags holds the flags of all bench commands. Each command registers those that it uses.
 type benchFlags struct {
 	topic       string
 	partitions  int
@@ -96,7 +96,8 @@ func (f *benchFlags) registerConsume(c *cobra.Command, format string, members in
 	command.CompleteFlag(c, "format", command.Words(Library, PollBinary, PollRecords))
 }
 
-// produceConfig fills in what the flags leave open. Addrs come later.
+// produceConfig validates the flags and applies their defaults. The caller sets Addrs and
+// Credentials.
 func (f *benchFlags) produceConfig(c *cobra.Command) (ProduceConfig, error) {
 	connections := map[string]int{Binary: 2, Library: 1, HTTP: 64, NDJSON: 8}
 	batch := map[string]int{Binary: 16, Library: 1, HTTP: 1, NDJSON: 100}
@@ -145,7 +146,7 @@ func (f *benchFlags) produceConfig(c *cobra.Command) (ProduceConfig, error) {
 	}, nil
 }
 
-// consumeConfig fills in what the flags leave open, with a client for each member.
+// consumeConfig validates the flags, applies their defaults and creates a client for each member.
 func (a commands) consumeConfig(c *cobra.Command, f *benchFlags) (ConsumeConfig, error) {
 	if f.group == "" {
 		f.group = "bench-" + strings.ToLower(rand.Text()[:8])
@@ -178,7 +179,7 @@ func closeAll(clients []*apiclient.Client) {
 	}
 }
 
-// prepare makes sure that the topic exists and finds the produce ports.
+// prepare creates the topic if it is missing, and returns the addresses to produce to.
 func (a commands) prepare(ctx context.Context, c *cobra.Command, f *benchFlags) (addrs []string, err error) {
 	client, err := a.conn.Client(c)
 	if err != nil {
@@ -215,15 +216,16 @@ func (a commands) produceCredentials() apiclient.Credentials {
 	return cr
 }
 
-// produceAddrs are the produce ports of all brokers. A broker that is alone is reached where it was asked.
-func produceAddrs(d discovery.Answer, asked string, binary bool) []string {
+// produceAddrs returns the produce listeners of all brokers. A single broker is reached at the host
+// that served the discovery request.
+func produceAddrs(d discovery.Answer, contacted string, binary bool) []string {
 	port := d.Producer
 	if binary {
 		port = d.ProducerBinary
 	}
 	hosts := d.Names
 	if d.Length <= 1 || len(hosts) == 0 {
-		hosts = []string{asked}
+		hosts = []string{contacted}
 	}
 	addrs := make([]string, len(hosts))
 	for i, host := range hosts {
@@ -232,14 +234,14 @@ func produceAddrs(d discovery.Answer, asked string, binary bool) []string {
 	return addrs
 }
 
-// load is a run that can be watched.
+// load is a benchmark run.
 type load struct {
-	run    func(context.Context) error
-	report func() *Report
-	tell   func(seconds float64) string // one line of progress
+	run      func(context.Context) error
+	report   func() *Report
+	progress func(seconds float64) string // returns a progress line
 }
 
-// measure runs l with a line of progress each second where a person watches, and prints the result.
+// measure runs l and prints its report. On a terminal it prints a progress line every second.
 func (a commands) measure(ctx context.Context, f *benchFlags, l load) error {
 	meter, err := StartMeter(f.pids)
 	if err != nil {
@@ -287,7 +289,7 @@ func (a commands) watch(l load, done <-chan error) error {
 		case err := <-done:
 			return err
 		case <-tick:
-			a.Notef("%s", l.tell(time.Since(began).Seconds()))
+			a.Notef("%s", l.progress(time.Since(began).Seconds()))
 		}
 	}
 }

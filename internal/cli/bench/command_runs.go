@@ -47,7 +47,7 @@ Each key uses one connection, so 'bench consume --check' can verify its order.`,
 				return command.Usage(c, err)
 			}
 			var rate command.Progress
-			return a.measure(ctx, f, load{run: p.Run, report: p.Report, tell: func(s float64) string {
+			return a.measure(ctx, f, load{run: p.Run, report: p.Report, progress: func(s float64) string {
 				return fmt.Sprintf("%.0f s  %s, %s errors", s, rate.Text("acknowledged", p.Acked()), command.Thousands(p.Failed()))
 			}})
 		},
@@ -97,7 +97,7 @@ from each leader. With --format binary or records they poll a single broker.
 				return command.Explain(err, "group "+f.group)
 			}
 			var rate command.Progress
-			err = a.measure(ctx, f, load{run: consumer.Run, report: consumer.Report, tell: func(s float64) string {
+			err = a.measure(ctx, f, load{run: consumer.Run, report: consumer.Report, progress: func(s float64) string {
 				return fmt.Sprintf("%.0f s  %s", s, rate.Text("received", consumer.Records()))
 			}})
 			if err == nil && f.records > 0 && consumer.Records() < f.records && ctx.Err() == nil {
@@ -155,7 +155,7 @@ broker. Use --protocol client --format client to measure the Go client library.`
 				return command.Usage(c, err)
 			}
 			var sent, received command.Progress
-			return a.measure(ctx, f, load{run: e.Run, report: e.Report, tell: func(s float64) string {
+			return a.measure(ctx, f, load{run: e.Run, report: e.Report, progress: func(s float64) string {
 				return fmt.Sprintf("%.0f s  %s, %s, %s errors", s, sent.Text("acknowledged", e.Acked()), received.Text("received", e.Received()), command.Thousands(e.Failed()))
 			}})
 		},

@@ -14,10 +14,10 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// helpWidth is how wide the help of flags is, in characters.
+// helpWidth is the column at which flag descriptions wrap.
 const helpWidth = 110
 
-// usageError is a command line that makes no sense: nothing was done.
+// usageError is an invalid command line. The command has done nothing.
 type usageError struct {
 	command string // "broker produce"
 	err     error
@@ -29,14 +29,16 @@ func (e *usageError) Error() string {
 
 func (e *usageError) Unwrap() error { return e.err }
 
-// Usage marks err as one of the command line of c: it ends the process with status 2, and names the help.
+// Usage marks err as a mistake in the command line of c. The message then points to c's help, and
+// the exit code is 2.
 func Usage(c *cobra.Command, err error) error { return &usageError{command: c.CommandPath(), err: err} }
 
 func Usagef(c *cobra.Command, format string, args ...any) error {
 	return Usage(c, fmt.Errorf(format, args...))
 }
 
-// Finish gives root and all below it the errors and the help that all commands have.
+// Finish installs the shared argument checks, error messages and usage template on root and all its
+// subcommands. Call it once the tree is complete.
 func Finish(root *cobra.Command) {
 	root.SilenceErrors, root.SilenceUsage = true, true
 	root.SetFlagErrorFunc(func(c *cobra.Command, err error) error { return Usage(c, withEquivalent(c, flagError(err))) })
@@ -66,7 +68,8 @@ func finishArgs(c *cobra.Command) {
 	}
 }
 
-// flagError says what is wrong with the value of a flag, without the words of the functions that read it.
+// flagError rewrites pflag's error for an invalid value, so that it does not name strconv
+// functions.
 func flagError(err error) error {
 	var wrong *pflag.InvalidValueError
 	if !errors.As(err, &wrong) {
@@ -84,7 +87,7 @@ func flagError(err error) error {
 	return fmt.Errorf("invalid --%s %q: not a valid number", wrong.GetFlag().Name, wrong.GetValue())
 }
 
-// argsError says which arguments c takes, as its usage line names them.
+// argsError describes missing or extra arguments, using the usage line of c.
 func argsError(c *cobra.Command, args []string) error {
 	_, takes, _ := strings.Cut(c.Use, " ")
 	switch {
@@ -96,8 +99,9 @@ func argsError(c *cobra.Command, args []string) error {
 	return fmt.Errorf("unexpected argument %q; usage: %s %s", args[len(args)-1], c.CommandPath(), takes)
 }
 
-// endWithPipe makes a write to a closed pipe fail instead of ending the process, so that a member can leave its group, and takes
-// that failure for the end: head and its like have what they want.
+// endWithPipe makes c and its subcommands treat a closed stdout as success, as when piped into
+// head. It catches SIGPIPE so that the write fails instead of killing the process, and a consumer
+// can still leave its group.
 func endWithPipe(c *cobra.Command) {
 	if run := c.RunE; run != nil {
 		c.RunE = func(c *cobra.Command, args []string) error {
@@ -105,7 +109,7 @@ func endWithPipe(c *cobra.Command) {
 			signal.Notify(broken, syscall.SIGPIPE)
 			defer signal.Stop(broken)
 			err := run(c, args)
-			var output *fs.PathError // a connection that breaks is none
+			var output *fs.PathError // excludes EPIPE on a network connection
 			if errors.As(err, &output) && errors.Is(output, syscall.EPIPE) {
 				return nil
 			}

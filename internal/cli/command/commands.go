@@ -54,7 +54,8 @@ func DescribeEach[T any](env *Env, kind string, names []string, asJSON bool, get
 	return nil
 }
 
-// Group makes a command that only holds others: alone it shows its help, with anything unknown it fails.
+// Group returns a command that only holds subcommands. Without arguments it prints its help, and it
+// rejects an unknown subcommand.
 func Group(use, short, long string, subs ...*cobra.Command) *cobra.Command {
 	c := &cobra.Command{
 		Use: use, Short: short, Long: long,

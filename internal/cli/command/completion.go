@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// completionTimeout bounds what a key press in a shell may cost.
+// completionTimeout bounds how long a shell waits for completions.
 const completionTimeout = time.Second
 
 type Completer = func(c *cobra.Command, args []string, prefix string) ([]string, cobra.ShellCompDirective)
@@ -73,14 +73,14 @@ func without(names, given []string, prefix string) []string {
 	return out
 }
 
-// CompleteFlag sets how the value of a flag is completed. The flag exists.
+// CompleteFlag sets the completion of a flag's value. It panics if c has no such flag.
 func CompleteFlag(c *cobra.Command, flag string, f Completer) {
 	if err := c.RegisterFlagCompletionFunc(flag, f); err != nil {
 		panic("cli: completion of a flag that " + c.Name() + " does not have: " + err.Error())
 	}
 }
 
-// Words completes a fixed list of words.
+// Words returns a Completer for a fixed list of words.
 func Words(list ...string) Completer {
 	return func(*cobra.Command, []string, string) ([]string, cobra.ShellCompDirective) {
 		return list, cobra.ShellCompDirectiveNoFileComp

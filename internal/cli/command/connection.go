@@ -27,7 +27,8 @@ type Connection struct {
 // NewConnection returns a Connection that takes its defaults from env and prints warnings there.
 func NewConnection(env *Env) *Connection { return &Connection{env: env} }
 
-// Attach adds what all client commands have: flags, and a quiet end when nobody reads their output any more.
+// Attach gives a top-level command and its subcommands the connection flags, the shared flag
+// checks, and a quiet exit when stdout is closed.
 func (conn *Connection) Attach(top *cobra.Command) {
 	endWithPipe(top)
 	top.PersistentPreRunE = func(c *cobra.Command, _ []string) error {
@@ -55,7 +56,7 @@ func (conn *Connection) Client(c *cobra.Command) (*apiclient.Client, error) {
 	return client, nil
 }
 
-// Run makes the RunE of a command that needs no more than its arguments and a client.
+// Run returns the RunE of a command that has nothing to validate before it needs a client.
 func (conn *Connection) Run(run func(ctx context.Context, client *apiclient.Client, args []string) error) func(*cobra.Command, []string) error {
 	return func(c *cobra.Command, args []string) error {
 		client, err := conn.Client(c)
@@ -66,7 +67,7 @@ func (conn *Connection) Run(run func(ctx context.Context, client *apiclient.Clie
 	}
 }
 
-// connect sets conn.broker and conn.credentials on its first call.
+// connect sets Brokers and Credentials on its first call.
 func (conn *Connection) connect(c *cobra.Command) error {
 	if conn.Brokers != "" {
 		return nil

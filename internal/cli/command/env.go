@@ -32,7 +32,7 @@ type Env struct {
 	hasStatus bool       // the last line of Err is a status line
 }
 
-// Notef writes a line for people to stderr.
+// Notef prints an informational line to Err.
 func (env *Env) Notef(format string, args ...any) {
 	env.errMu.Lock()
 	defer env.errMu.Unlock()
@@ -40,7 +40,7 @@ func (env *Env) Notef(format string, args ...any) {
 	fmt.Fprintf(env.Err, format+"\n", args...)
 }
 
-// Warn prints a warning to stderr, unless the same text has been printed before.
+// Warn prints a warning to Err, unless the same text has been printed before.
 func (env *Env) Warn(text string) { env.WarnOnce(text, text) }
 
 // WarnOnce prints only the first warning with a given key.
@@ -50,7 +50,8 @@ func (env *Env) WarnOnce(key, text string) {
 	}
 }
 
-// Status shows a line on a terminal that the next one takes the place of; "" takes it away.
+// Status prints a line that the next write to Err erases; "" only erases. Err must be a terminal
+// unless line is "".
 func (env *Env) Status(line string) {
 	env.errMu.Lock()
 	defer env.errMu.Unlock()
@@ -68,7 +69,7 @@ func (env *Env) clearStatus() {
 	}
 }
 
-// PrintJSON writes v, indented, as one document.
+// PrintJSON prints v to Out as indented JSON.
 func (env *Env) PrintJSON(v any) error {
 	b, err := json.Marshal(v)
 	if err != nil {
@@ -91,7 +92,7 @@ func (env *Env) Open(name string) (io.ReadCloser, error) {
 	return os.Open(name)
 }
 
-// InputName is the name of an input file in messages.
+// InputName returns the name of an input file for messages.
 func InputName(name string) string {
 	if name == "-" {
 		return "stdin"
@@ -99,7 +100,8 @@ func InputName(name string) string {
 	return name
 }
 
-// MaxInput bounds one line or whole file, in bytes: the default of max-request-bytes.
+// MaxInput limits an input line or a whole input file, in bytes. It is the default of
+// max-request-bytes.
 const MaxInput = 16 << 20
 
 // ReadSecret reads a file, or for "-" one line of stdin. The remaining input stays unread.
@@ -125,14 +127,15 @@ func (env *Env) ReadSecret(name string) (string, error) {
 	return secret, nil
 }
 
-// Confirm asks a person, where one is there.
+// Confirm asks a yes-or-no question and returns an error unless the user agrees. It asks nothing if
+// yes is set or the command is not run on a terminal.
 func (env *Env) Confirm(ctx context.Context, yes bool, question string) error {
 	if yes || !env.Terminal(env.In) || !env.Terminal(env.Err) {
 		return nil
 	}
 	fmt.Fprintf(env.Err, "%s [y/N] ", question)
 	answers := make(chan string, 1)
-	go func() { // a read of a terminal cannot be interrupted: it may stay behind, and ends with the process
+	go func() { // a terminal read cannot be canceled, so this may last until the process exits
 		answer, _ := bufio.NewReader(env.In).ReadString('\n')
 		answers <- answer
 	}()

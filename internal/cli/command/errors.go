@@ -11,11 +11,11 @@ import (
 	"github.com/skeinmq/skein/internal/transport/apiclient"
 )
 
-// ErrInterrupted ends a command that a signal stopped before its work was done.
+// ErrInterrupted means that a signal stopped a command before it finished.
 var ErrInterrupted = errors.New("interrupted")
 
-// ExitCode is the exit code for the error of a command: 0 none, 2 a wrong command line, 130 interrupted before the work
-// was done, 1 anything else.
+// ExitCode returns the exit code for a command's error: 0 for nil, 2 for a usage error, 130 for
+// ErrInterrupted and 1 otherwise.
 func ExitCode(err error) int {
 	var usage *usageError
 	switch {
@@ -29,11 +29,11 @@ func ExitCode(err error) int {
 	return 1
 }
 
-// Explain adds to err what to do next, where that can be told from the kind of error. what names the thing that was
-// asked for ("topic orders").
+// Explain adds a hint on what to do next, if the kind of error suggests one. what names the subject
+// of the request, such as "topic orders".
 func Explain(err error, what string) error {
 	var conn *apiclient.ConnError
-	var refused *apiclient.Error
+	var rejected *apiclient.Error
 	switch {
 	case err == nil:
 		return nil
@@ -43,8 +43,8 @@ func Explain(err error, what string) error {
 		return fmt.Errorf("%w\nStart a broker with 'broker dev', or set its address with --broker HOST:PORT or SKEIN_BROKER", err)
 	case errors.Is(err, context.Canceled):
 		return ErrInterrupted
-	case errors.As(err, &refused):
-		if hint := hintFor(refused, what); hint != "" {
+	case errors.As(err, &rejected):
+		if hint := hintFor(rejected, what); hint != "" {
 			return fmt.Errorf("%s: %w\n%s", what, err, hint)
 		}
 		return fmt.Errorf("%s: %w", what, err)

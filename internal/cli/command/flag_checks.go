@@ -12,7 +12,7 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// checkedFlag wraps every flag that takes one value, to catch the slips that pflag accepts: a
+// checkedFlag wraps every flag that takes one value, to catch the mistakes that pflag accepts: a
 // second value, which would replace the first, and a value with a space in it, whose second half
 // would become an argument.
 type checkedFlag struct {

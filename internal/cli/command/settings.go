@@ -25,7 +25,7 @@ func Variables() []string {
 	return names
 }
 
-// settings says how to reach a cluster. It comes from flags, the environment or a context.
+// settings describe how to reach a cluster. They come from flags, the environment or a context.
 type settings struct {
 	Broker       string `json:"broker,omitempty"`
 	CAFile       string `json:"caFile,omitempty"`

@@ -67,5 +67,5 @@ func WriteFields(w io.Writer, pairs ...[2]string) error {
 	return err
 }
 
-// Decimal formats an integer of any type as a cell.
+// Decimal formats an integer of any type.
 func Decimal(n any) string { return fmt.Sprintf("%d", n) }

@@ -11,7 +11,7 @@ import (
 	"github.com/skeinmq/skein/internal/base/units"
 )
 
-// FormatBytes writes n for people, with the unit of 1024 that leaves one to four digits.
+// FormatBytes formats a size in binary units, rounded to at most four digits.
 func FormatBytes(n int64) string {
 	if n < 1<<10 {
 		return strconv.FormatInt(n, 10) + " B"
@@ -33,7 +33,7 @@ func decimals(v float64) int {
 	return 0
 }
 
-// FormatDuration writes a duration for people: days where it has some, no zero units.
+// FormatDuration formats d with days, and without trailing zero units.
 func FormatDuration(d time.Duration) string {
 	sign := ""
 	if d < 0 {
@@ -69,7 +69,7 @@ func (env *Env) ParseTime(flag, value string) (time.Time, error) {
 	return t, nil
 }
 
-// Ago is how long before now t was, to the second.
+// Ago formats the time since t to the second, or "-" for the zero time.
 func (env *Env) Ago(t time.Time) string {
 	if t.IsZero() {
 		return "-"
@@ -84,7 +84,7 @@ func FormatTime(t time.Time) string {
 	return t.UTC().Format(time.RFC3339)
 }
 
-// Optional writes a number that may not be known.
+// Optional formats an integer, or "-" for nil.
 func Optional[T any](n *T) string {
 	if n == nil {
 		return "-"
@@ -100,7 +100,7 @@ func PrintableID(id string) string {
 	return id
 }
 
-// Thousands writes n with a comma after each thousand.
+// Thousands formats n with commas as thousands separators.
 func Thousands(n int64) string {
 	s := strconv.FormatInt(n, 10)
 	sign := ""
@@ -113,7 +113,7 @@ func Thousands(n int64) string {
 	return sign + s
 }
 
-// Progress tells a counter's total and what it gained since the line before.
+// Progress formats a counter that is sampled once a second.
 type Progress struct{ last int64 }
 
 func (p *Progress) Text(what string, now int64) string {

@@ -12,7 +12,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// WatchFlags is how a command shows what it sees: once, or again and again.
+// WatchFlags holds the --json, --watch and --interval flags of a command that uses [Env.Show].
 type WatchFlags struct {
 	json     bool
 	Watch    bool
@@ -25,23 +25,24 @@ func (v *WatchFlags) Register(c *cobra.Command, every time.Duration) {
 	c.Flags().Var(DurationFlag(&v.interval, every), "interval", "refresh interval for --watch")
 }
 
-// minInterval is the shortest between two looks.
+// minInterval is the lowest value of --interval.
 const minInterval = 100 * time.Millisecond
 
-// Snapshot is what a command saw.
+// A Snapshot is one observation of the state that a command shows.
 type Snapshot struct {
-	JSON  any          // for --json
-	State any          // what must differ to be told as a change
-	Print func() error // prints it for people, to Out
+	JSON  any          // printed with --json
+	State any          // compared with the previous State to detect a change
+	Print func() error // prints the text form to Env.Out
 }
 
-// Show shows what ask sees, once or until ctx ends. When the first look fails that is the error; later ones are tried again.
-func (env *Env) Show(ctx context.Context, v WatchFlags, ask func() (Snapshot, error)) error {
+// Show prints the result of fetch: once, or with --watch until ctx ends. Only a failure of the
+// first fetch is returned; later ones are reported and retried.
+func (env *Env) Show(ctx context.Context, v WatchFlags, fetch func() (Snapshot, error)) error {
 	if v.interval < minInterval {
 		return fmt.Errorf("invalid --interval %s: must be at least %s", FormatDuration(v.interval), FormatDuration(minInterval))
 	}
 	if !v.Watch {
-		s, err := ask()
+		s, err := fetch()
 		if err != nil {
 			return err
 		}
@@ -55,7 +56,7 @@ func (env *Env) Show(ctx context.Context, v WatchFlags, ask func() (Snapshot, er
 	var last any
 	failure := ""
 	for {
-		s, err := ask()
+		s, err := fetch()
 		switch {
 		case ctx.Err() != nil:
 			return nil
@@ -78,8 +79,8 @@ func (env *Env) Show(ctx context.Context, v WatchFlags, ask func() (Snapshot, er
 	}
 }
 
-// refresh shows s in the place of what was there before: on a terminal always, for the ages in it; elsewhere it is added, unless
-// it is the same.
+// refresh prints one snapshot of --watch. A terminal is always redrawn, so that ages stay current.
+// Other output is appended to, and only after a change.
 func (env *Env) refresh(v WatchFlags, s Snapshot, same bool) error {
 	switch {
 	case v.json && !same:
@@ -89,10 +90,10 @@ func (env *Env) refresh(v WatchFlags, s Snapshot, same bool) error {
 	}
 	out, head := env.Out, env.Now().Format(time.TimeOnly)+"\n"
 	if env.Terminal(out) {
-		head = "\x1b[H\x1b[2J" // to the corner, and clear
+		head = "\x1b[H\x1b[2J" // move the cursor home and clear the screen
 	}
 	page := bytes.NewBufferString(head)
-	env.Out = page // at once, so that nothing flickers
+	env.Out = page // a single write avoids flicker
 	err := s.Print()
 	env.Out = out
 	if err != nil {

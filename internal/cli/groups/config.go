@@ -105,11 +105,11 @@ func (a commands) printSettings(raw json.RawMessage) error {
 	if err := json.Unmarshal(raw, &s); err != nil {
 		return fmt.Errorf("decode group settings: %w", err)
 	}
-	most := strconv.Itoa(s.MaxDeliveries)
+	limit := strconv.Itoa(s.MaxDeliveries)
 	if s.MaxDeliveries == 0 {
-		most = "0 (unlimited)"
+		limit = "0 (unlimited)"
 	}
-	return command.WriteFields(a.Out, [2]string{"Max deliveries", most}, [2]string{"Retry delay", command.FormatDuration(time.Duration(s.RetryDelay))},
+	return command.WriteFields(a.Out, [2]string{"Max deliveries", limit}, [2]string{"Retry delay", command.FormatDuration(time.Duration(s.RetryDelay))},
 		[2]string{"Retry delay max", command.FormatDuration(time.Duration(s.RetryDelayMax))}, [2]string{"Dead letter topic", s.DeadLetterTopic},
 		[2]string{"Count timeouts", strconv.FormatBool(s.CountTimeouts)})
 }

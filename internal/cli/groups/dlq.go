@@ -21,8 +21,8 @@ import (
 	"github.com/skeinmq/skein/internal/transport/apiclient"
 )
 
-// letter is a dead letter: where it lies, and where the record was.
-type letter struct {
+// deadLetter is a record of the dead-letter topic, with the location of its original.
+type deadLetter struct {
 	Partition  int             `json:"partition"`
 	Offset     int64           `json:"offset"`
 	Timestamp  int64           `json:"timestamp"`
@@ -43,7 +43,7 @@ type letterOrigin struct {
 	Offset    int64  `json:"offset"`
 }
 
-func (l *letter) at() string {
+func (l *deadLetter) id() string {
 	return strconv.Itoa(l.Partition) + ":" + strconv.FormatInt(l.Offset, 10)
 }
 
@@ -90,7 +90,7 @@ appends a copy to the source topic, where every group will receive it.`,
 			}
 			defer a.warnOtherLetters(ctx, d)
 			if d.redeliver {
-				return a.sendBack(ctx, &d, letters)
+				return a.redeliver(ctx, &d, letters)
 			}
 			return a.printLetters(&d, letters)
 		},
@@ -119,18 +119,18 @@ func (a commands) warnOtherLetters(ctx context.Context, d dlq) {
 	d.topic = topology.DeadLetterCycleTopic
 	if letters, err := d.letters(ctx); err != nil {
 		a.Notef("Warning: could not check topic %s: %v", d.topic, err)
-	} else if slices.ContainsFunc(letters, func(l letter) bool { return !l.SentBack }) {
+	} else if slices.ContainsFunc(letters, func(l deadLetter) bool { return !l.SentBack }) {
 		a.Notef("Warning: some dead letters were diverted to break a cycle; list them with --topic %s.", d.topic)
 	}
 }
 
-// dlq is one run of the command.
+// dlq is one run of "groups dlq".
 type dlq struct {
 	client    *apiclient.Client
 	group     string
 	topic     string
 	offsets   []string
-	wanted    map[string]bool   // P:O
+	wanted    map[string]bool   // the letters that --offset names, by id
 	topicIDs  map[string]string // of source topics, by name
 	redeliver bool
 	all       bool
@@ -152,8 +152,8 @@ func (d *dlq) parseOffsets() error {
 	return nil
 }
 
-// letters reads the dead letters of the group, in the order of their partitions.
-func (d *dlq) letters(ctx context.Context) ([]letter, error) {
+// letters returns the group's dead letters, in partition order.
+func (d *dlq) letters(ctx context.Context) ([]deadLetter, error) {
 	if d.topic == "" {
 		settings, _, err := d.client.GroupSettings(ctx, d.group)
 		if err != nil {
@@ -163,14 +163,14 @@ func (d *dlq) letters(ctx context.Context) ([]letter, error) {
 	}
 	topic, _, err := d.client.Topic(ctx, d.topic)
 	if apiclient.StatusOf(err) == 404 {
-		return nil, nil // there never was one
+		return nil, nil // the topic is created with the first dead letter
 	}
 	if err != nil {
 		return nil, command.Explain(err, "topic "+d.topic)
 	}
-	var all []letter
+	var all []deadLetter
 	for p := range topic.Partitions {
-		list, err := d.partition(ctx, p)
+		list, err := d.readPartition(ctx, p)
 		if err != nil {
 			return nil, command.Explain(err, "topic "+d.topic)
 		}
@@ -179,15 +179,15 @@ func (d *dlq) letters(ctx context.Context) ([]letter, error) {
 	return all, nil
 }
 
-// partition reads one partition of the topic of dead letters up to its present end.
-func (d *dlq) partition(ctx context.Context, p int) ([]letter, error) {
-	var list []letter
+// readPartition reads one partition of the dead-letter topic up to its current end.
+func (d *dlq) readPartition(ctx context.Context, p int) ([]deadLetter, error) {
+	var list []deadLetter
 	back := map[int64]bool{}
 	end, err := d.end(ctx, p)
 	if err != nil {
 		return nil, err
 	}
-	request := apiclient.RecordsRequest{Topic: d.topic, Partition: p, Wait: catchUp}
+	request := apiclient.RecordsRequest{Topic: d.topic, Partition: p, Wait: replicationWait}
 	for next := int64(0); next < end; {
 		page, err := d.client.Records(ctx, request)
 		if err != nil {
@@ -198,7 +198,7 @@ func (d *dlq) partition(ctx context.Context, p int) ([]letter, error) {
 		}
 		next = page.Next
 		for i := range page.Records {
-			l, sentBack := d.read(p, &page.Records[i])
+			l, sentBack := d.parse(p, &page.Records[i])
 			if sentBack >= 0 {
 				back[sentBack] = true
 			} else if l != nil {
@@ -213,16 +213,17 @@ func (d *dlq) partition(ctx context.Context, p int) ([]letter, error) {
 	return list, nil
 }
 
-// catchUp is how long the asked broker may take to hear of what its leader has.
-const catchUp = 3 * time.Second
+// replicationWait is how long the contacted broker may take to catch up with the leader.
+const replicationWait = 3 * time.Second
 
-// end is where a partition ends, by its leader: a mark that another broker has not heard of yet would be missed.
+// end returns a partition's end offset according to its leader. A follower may lag, so a recent
+// marker would be missed.
 func (d *dlq) end(ctx context.Context, p int) (int64, error) {
-	beyond := int64(1) << 62 // only a leader says that there is nothing there
+	beyond := int64(1) << 62 // only the leader rejects an offset as out of range
 	_, err := d.client.Records(ctx, apiclient.RecordsRequest{Topic: d.topic, Partition: p, From: &beyond})
-	var refused *apiclient.Error
-	if errors.As(err, &refused) && refused.HighWatermark != nil {
-		return int64(*refused.HighWatermark), nil
+	var rejected *apiclient.Error
+	if errors.As(err, &rejected) && rejected.HighWatermark != nil {
+		return int64(*rejected.HighWatermark), nil
 	}
 	if err == nil {
 		err = fmt.Errorf("cannot find the end of partition %d: a read at offset %d unexpectedly succeeded", p, beyond)
@@ -230,8 +231,9 @@ func (d *dlq) end(ctx context.Context, p int) (int64, error) {
 	return 0, err
 }
 
-// read makes a letter of a record; nil when it is none of the group. sentBack is the letter that it marks, or -1.
-func (d *dlq) read(p int, r *apiclient.Record) (_ *letter, sentBack int64) {
+// parse returns the dead letter in r, or nil if r is not one of the group's. If r is a marker,
+// sentBack is the offset of the letter that it marks, and otherwise -1.
+func (d *dlq) parse(p int, r *apiclient.Record) (_ *deadLetter, sentBack int64) {
 	h := map[string]string{}
 	for _, header := range r.Headers {
 		if b, err := header.Value.Bytes(); err == nil && strings.HasPrefix(header.Key, deadletter.HeaderPrefix) {
@@ -248,7 +250,7 @@ func (d *dlq) read(p int, r *apiclient.Record) (_ *letter, sentBack int64) {
 		}
 		return nil, n
 	}
-	l := &letter{Partition: p, Offset: r.Offset, Timestamp: r.Timestamp, Reason: h[deadletter.HeaderReason], Key: r.Key, record: *r}
+	l := &deadLetter{Partition: p, Offset: r.Offset, Timestamp: r.Timestamp, Reason: h[deadletter.HeaderReason], Key: r.Key, record: *r}
 	l.Origin.Topic, l.topicID, l.omitted = h[deadletter.HeaderTopic], h[deadletter.HeaderTopicID], h[deadletter.HeaderOmitted] != ""
 	var err1, err2 error
 	l.Origin.Partition, err1 = strconv.Atoi(h[deadletter.HeaderPartition])
@@ -260,10 +262,10 @@ func (d *dlq) read(p int, r *apiclient.Record) (_ *letter, sentBack int64) {
 	return l, -1
 }
 
-func (a commands) printLetters(d *dlq, letters []letter) error {
+func (a commands) printLetters(d *dlq, letters []deadLetter) error {
 	if d.asJSON {
 		if letters == nil {
-			letters = []letter{}
+			letters = []deadLetter{}
 		}
 		return a.PrintJSON(letters)
 	}
@@ -275,7 +277,7 @@ func (a commands) printLetters(d *dlq, letters []letter) error {
 			continue
 		}
 		open++
-		t.Row(l.at(), l.Origin.String(), strconv.Itoa(l.Deliveries), keyText(l.Key), oneLine(l.Reason))
+		t.Row(l.id(), l.Origin.String(), strconv.Itoa(l.Deliveries), keyText(l.Key), oneLine(l.Reason))
 	}
 	switch {
 	case len(letters) == 0:
@@ -300,14 +302,14 @@ func keyText(v apiclient.Value) string {
 	return oneLine(string(b))
 }
 
-// oneLine keeps a text from breaking a table.
+// oneLine escapes control characters, which would break a table.
 func oneLine(s string) string {
 	q := strconv.Quote(s)
 	return strings.ReplaceAll(q[1:len(q)-1], `\"`, `"`)
 }
 
-// sent is what became of a letter.
-type sent struct {
+// redelivery is the result for one dead letter.
+type redelivery struct {
 	Letter string       `json:"letter"`
 	Origin letterOrigin `json:"origin"`
 	Result string       `json:"result"`
@@ -321,33 +323,33 @@ const (
 	resultGone     = "gone: its record is not stored any more (--produce)"
 )
 
-func (a commands) sendBack(ctx context.Context, d *dlq, letters []letter) error {
+func (a commands) redeliver(ctx context.Context, d *dlq, letters []deadLetter) error {
 	unknown := maps.Clone(d.wanted)
 	for i := range letters {
-		delete(unknown, letters[i].at())
+		delete(unknown, letters[i].id())
 	}
 	if len(unknown) > 0 {
 		return fmt.Errorf("group %s has no dead letter in topic %s at %s; %w",
 			d.group, d.topic, strings.Join(slices.Sorted(maps.Keys(unknown)), ", "), command.ErrNothingChanged)
 	}
-	results := []sent{}
+	results := []redelivery{}
 	gone := false
 	var failed error
 	for i := range letters {
 		l := &letters[i]
-		if !d.all && !d.wanted[l.at()] || d.all && l.SentBack {
+		if !d.all && !d.wanted[l.id()] || d.all && l.SentBack {
 			continue
 		}
-		result, err := d.sendOne(ctx, l)
+		result, err := d.redeliverOne(ctx, l)
 		if err != nil {
-			failed = errors.Join(failed, fmt.Errorf("dead letter %s: %w", l.at(), command.Explain(err, "group "+d.group)))
+			failed = errors.Join(failed, fmt.Errorf("dead letter %s: %w", l.id(), command.Explain(err, "group "+d.group)))
 			if apiclient.StatusOf(err)/100 == 4 || errors.Is(err, errOmitted) {
 				continue // the other letters may still succeed
 			}
 			break
 		}
 		gone = gone || result == resultGone
-		results = append(results, sent{l.at(), l.Origin, result})
+		results = append(results, redelivery{l.id(), l.Origin, result})
 	}
 	var err error
 	switch {
@@ -373,7 +375,7 @@ func (a commands) sendBack(ctx context.Context, d *dlq, letters []letter) error 
 
 // originExists reports whether the source topic of l exists. In a topic that was deleted and
 // recreated, the same offset holds an unrelated record.
-func (d *dlq) originExists(ctx context.Context, l *letter) (bool, error) {
+func (d *dlq) originExists(ctx context.Context, l *deadLetter) (bool, error) {
 	if l.topicID == "" {
 		return true, nil // written by an older broker
 	}
@@ -389,9 +391,9 @@ func (d *dlq) originExists(ctx context.Context, l *letter) (bool, error) {
 	return id == l.topicID, nil
 }
 
-// sendOne redelivers a letter and then marks it, so a crash in between duplicates it instead of
-// losing it.
-func (d *dlq) sendOne(ctx context.Context, l *letter) (string, error) {
+// redeliverOne redelivers a letter and then marks it, so a crash in between duplicates it instead
+// of losing it.
+func (d *dlq) redeliverOne(ctx context.Context, l *deadLetter) (string, error) {
 	if l.SentBack {
 		return resultBefore, nil
 	}
@@ -417,8 +419,8 @@ func (d *dlq) sendOne(ctx context.Context, l *letter) (string, error) {
 	return result, d.mark(ctx, l)
 }
 
-// wrapped is the form of bytes that stands for any.
-func wrapped(b []byte) any {
+// base64Value returns the JSON record format's encoding of arbitrary bytes.
+func base64Value(b []byte) any {
 	if b == nil {
 		return nil
 	}
@@ -428,7 +430,7 @@ func wrapped(b []byte) any {
 var errOmitted = errors.New("the record was too large to copy into the dead letter, and the original no longer exists")
 
 // produceAgain appends the record of a letter to its source topic, without the dead-letter headers.
-func (d *dlq) produceAgain(ctx context.Context, l *letter) error {
+func (d *dlq) produceAgain(ctx context.Context, l *deadLetter) error {
 	if l.omitted {
 		return errOmitted
 	}
@@ -449,26 +451,26 @@ func (d *dlq) produceAgain(ctx context.Context, l *letter) error {
 		if err != nil {
 			return err
 		}
-		headers = append(headers, [2]any{h.Key, wrapped(b)})
+		headers = append(headers, [2]any{h.Key, base64Value(b)})
 	}
-	return d.store(ctx, l, "produce", apiclient.ProduceRequest{Topic: l.Origin.Topic}, map[string]any{"key": wrapped(key), "headers": headers, "value": wrapped(value)})
+	return d.store(ctx, l, "produce", apiclient.ProduceRequest{Topic: l.Origin.Topic}, map[string]any{"key": base64Value(key), "headers": headers, "value": base64Value(value)})
 }
 
-// mark notes in the topic of dead letters that a letter was sent back.
-func (d *dlq) mark(ctx context.Context, l *letter) error {
+// mark writes the marker that records a letter's redelivery.
+func (d *dlq) mark(ctx context.Context, l *deadLetter) error {
 	return d.store(ctx, l, "mark", apiclient.ProduceRequest{Topic: d.topic, Partition: &l.Partition}, map[string]any{
 		"headers": [][2]any{{deadletter.HeaderGroup, d.group}, {deadletter.HeaderSentBack, strconv.FormatInt(l.Offset, 10)}}, "value": nil,
 	})
 }
 
-func (d *dlq) store(ctx context.Context, l *letter, what string, r apiclient.ProduceRequest, record map[string]any) error {
+func (d *dlq) store(ctx context.Context, l *deadLetter, what string, r apiclient.ProduceRequest, record map[string]any) error {
 	body, err := json.Marshal(record)
 	if err != nil {
 		return err
 	}
 	r.ContentType, r.Body = apiclient.TypeRecords, body
 	// Hashing keeps a long topic name within the key limit. The timestamp tells recreated topics apart.
-	r.IdempotencyKey = fmt.Sprintf("dlq-%s:%x:%s:%d", what, sha256.Sum256([]byte(d.topic)), l.at(), l.Timestamp)
+	r.IdempotencyKey = fmt.Sprintf("dlq-%s:%x:%s:%d", what, sha256.Sum256([]byte(d.topic)), l.id(), l.Timestamp)
 	_, err = d.client.Produce(ctx, r)
 	return err
 }

@@ -141,8 +141,8 @@ func (a commands) warnStuckLetters(group topology.GroupDetail) {
 	}
 }
 
-// liveHint says what to do about a group that is in use.
-func liveHint(err error, how string) error {
+// liveMembersHint adds a hint to the error for a group that has live members.
+func liveMembersHint(err error, how string) error {
 	if apiclient.StatusOf(err) == 409 {
 		return fmt.Errorf("%w\nStop its members first (see 'broker groups describe'), %s", err, how)
 	}
@@ -177,7 +177,7 @@ with live members cannot be deleted. On a terminal, asks for confirmation.`,
 			var failed error
 			for _, name := range names {
 				if err := client.DeleteGroup(ctx, name); err != nil {
-					failed = errors.Join(failed, command.Explain(liveHint(err, "or wait for their sessions to time out"), "group "+name))
+					failed = errors.Join(failed, command.Explain(liveMembersHint(err, "or wait for their sessions to time out"), "group "+name))
 					continue
 				}
 				fmt.Fprintf(a.Out, "Group %s deleted.\n", name)

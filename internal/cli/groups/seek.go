@@ -163,7 +163,7 @@ func (a commands) seek(ctx context.Context, client *apiclient.Client, group stri
 			return changes, fmt.Errorf("the broker is too old for --dry-run, --time record and relative seeks: %w", err)
 		}
 		if err != nil {
-			return changes, command.Explain(liveHint(err, "or use --force unless it is a Kafka group"), "group "+group)
+			return changes, command.Explain(liveMembersHint(err, "or use --force unless it is a Kafka group"), "group "+group)
 		}
 		for _, warning := range request.Warnings(moved) {
 			a.Warn(warning)

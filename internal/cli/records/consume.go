@@ -120,16 +120,16 @@ Format placeholders:
 	return c
 }
 
-// start says where reading begins.
-type start struct {
+// startPoint is where reading starts. The zero value is the earliest record.
+type startPoint struct {
 	latest bool
 	time   *time.Time
-	offset *int64 // negative: that many before the end
+	offset *int64 // if negative, relative to the end
 
 	recordTime bool // time refers to record timestamps instead of append times
 }
 
-func (s start) String() string {
+func (s startPoint) String() string {
 	switch {
 	case s.offset != nil:
 		return fmt.Sprintf("offset %d", *s.offset)
@@ -142,57 +142,58 @@ func (s start) String() string {
 }
 
 // parseEnd parses earliest, latest and their synonyms.
-func parseEnd(s string) (_ start, known bool) {
+func parseEnd(s string) (_ startPoint, known bool) {
 	end, err := units.ParseEnum(s, units.Earliest, units.Latest)
-	return start{latest: end == units.Latest}, err == nil
+	return startPoint{latest: end == units.Latest}, err == nil
 }
 
-// parseOffset reads --offset.
-func parseOffset(s string) (start, error) {
+// parseOffset parses --offset.
+func parseOffset(s string) (startPoint, error) {
 	if end, known := parseEnd(s); known {
 		return end, nil
 	}
 	n, err := strconv.ParseInt(s, 10, 64)
 	if err != nil {
-		return start{}, fmt.Errorf("invalid offset %q: use N, -N (from the end), earliest or latest; use --from for times", s)
+		return startPoint{}, fmt.Errorf("invalid offset %q: use N, -N (from the end), earliest or latest; use --from for times", s)
 	}
-	return start{offset: &n}, nil
+	return startPoint{offset: &n}, nil
 }
 
 // parseStart parses --from.
-func (a commands) parseStart(s string) (start, error) {
+func (a commands) parseStart(s string) (startPoint, error) {
 	if end, known := parseEnd(s); known {
 		return end, nil
 	}
 	t, err := a.ParseTime("from", s)
 	if err != nil {
-		return start{}, fmt.Errorf("%w; earliest and latest are also accepted", err)
+		return startPoint{}, fmt.Errorf("%w; earliest and latest are also accepted", err)
 	}
-	return start{time: &t}, nil
+	return startPoint{time: &t}, nil
 }
 
 // consumer is one run of consume.
 type consumer struct {
 	commands
-	flags  consumeFlags
-	topics []string
-	start  start
-	form   appender
-	client *apiclient.Client // for where topics and groups stand
-	lib    *client.Client    // for records
-	out    *bufio.Writer
-	buf    []byte
-	seen   int64 // records printed
+	flags   consumeFlags
+	topics  []string
+	start   startPoint
+	format  appender
+	client  *apiclient.Client // for topic and group metadata
+	lib     *client.Client    // for records
+	out     *bufio.Writer
+	buf     []byte
+	printed int64 // number of records
 
 	decoder recordDecoder
 	decoded core.DecodedRecord // of the record that is being printed
 	search  *recordSearch      // nil without search flags
 }
 
-// errEnough ends a run that has printed -n records. errOutput means that nobody reads the output any more.
+// errLimitReached ends a run at --num or --scan-limit. errOutput wraps a failure to write the
+// output.
 var (
-	errEnough = errors.New("enough records")
-	errOutput = errors.New("cannot write the output")
+	errLimitReached = errors.New("enough records")
+	errOutput       = errors.New("cannot write the output")
 )
 
 func (a commands) consume(c *cobra.Command, f consumeFlags, topics []string) error {
@@ -218,37 +219,37 @@ func (a commands) consume(c *cobra.Command, f consumeFlags, topics []string) err
 	err = plainEnd(err)
 	switch {
 	case errors.Is(err, errOutput) && errors.Is(err, syscall.EPIPE):
-		return nil // head and its like have what they want
+		return nil // the reader, such as head, has all it wants
 	case errors.Is(err, errOutput):
-		return r.flush() // the same error, once
-	case errors.Is(err, errEnough), err != nil && ctx.Err() != nil && errors.Is(err, context.Canceled):
+		return r.flush() // repeats the write error, without the errors joined to it
+	case errors.Is(err, errLimitReached), err != nil && ctx.Err() != nil && errors.Is(err, context.Canceled):
 		return nil
 	case err != nil:
 		what := "topic " + topics[0]
 		if f.group != "" && apiclient.StatusOf(err) != 404 {
 			what = "group " + f.group
 		}
-		var missing *noTopic
+		var missing *unknownTopicError
 		if errors.As(err, &missing) {
 			what = "topic " + missing.name
 		}
 		return command.Explain(err, what)
 	}
-	if f.number > 0 && r.seen < f.number && ctx.Err() == nil {
-		a.Notef("Reached the end after %d of %d records; use --follow to wait for more.", r.seen, f.number)
+	if f.number > 0 && r.printed < f.number && ctx.Err() == nil {
+		a.Notef("Reached the end after %d of %d records; use --follow to wait for more.", r.printed, f.number)
 	}
 	return nil
 }
 
 // plainEnd is plain for the end of a run, whose own errors stay.
 func plainEnd(err error) error {
-	if errors.Is(err, errEnough) || errors.Is(err, errOutput) {
+	if errors.Is(err, errLimitReached) || errors.Is(err, errOutput) {
 		return err
 	}
-	return plain(err)
+	return convertError(err)
 }
 
-// newConsumer checks the flags.
+// newConsumer validates the flags.
 func (a commands) newConsumer(f consumeFlags, topics []string) (*consumer, error) {
 	for _, topic := range topics {
 		if err := topology.CheckTopicName(topic, f.group == ""); err != nil {
@@ -277,7 +278,7 @@ func (a commands) newConsumer(f consumeFlags, topics []string) (*consumer, error
 	} else if err := topology.CheckName("consumer id", f.id); err != nil {
 		return nil, err
 	}
-	r := &consumer{commands: a, flags: f, topics: topics, form: appendLine, out: bufio.NewWriterSize(a.Out, 64<<10)}
+	r := &consumer{commands: a, flags: f, topics: topics, format: appendLine, out: bufio.NewWriterSize(a.Out, 64<<10)}
 	var err error
 	if r.start, err = a.parseStart(f.from); err != nil {
 		return nil, err
@@ -288,20 +289,20 @@ func (a commands) newConsumer(f consumeFlags, topics []string) (*consumer, error
 			return nil, fmt.Errorf("--offset: %w", err)
 		}
 	}
-	if f.beginning && r.start != (start{}) {
+	if f.beginning && r.start != (startPoint{}) {
 		return nil, errors.New("--from-beginning conflicts with the given --from or --offset")
 	}
 	if f.json || f.format == "json" {
-		r.form = func(dst []byte, record *client.Record) []byte { return appendJSON(dst, record, r.decoded) }
+		r.format = func(dst []byte, record *client.Record) []byte { return appendJSON(dst, record, r.decoded) }
 	} else if f.format != "" {
-		if r.form, err = parseFormat(f.format); err != nil {
+		if r.format, err = parseFormat(f.format); err != nil {
 			return nil, fmt.Errorf("--format: %w", err)
 		}
 	}
 	return r, r.prepareSearch()
 }
 
-// memberID is a name that no other member has, and that tells where it runs.
+// memberID returns a unique consumer ID that names the host and process.
 func memberID() string {
 	host, err := os.Hostname()
 	if err != nil || topology.CheckName("host", host) != nil || len(host) > 64 {
@@ -310,7 +311,7 @@ func memberID() string {
 	return fmt.Sprintf("%s-%d-%s", host, os.Getpid(), strings.ToLower(rand.Text()[:6]))
 }
 
-// print prints a record. errEnough: it was the last one wanted.
+// print prints a record unless a search excludes it. It returns errLimitReached after the last one.
 func (r *consumer) print(ctx context.Context, record *client.Record) error {
 	record, err := r.decode(ctx, record)
 	if err != nil {
@@ -319,18 +320,18 @@ func (r *consumer) print(ctx context.Context, record *client.Record) error {
 	if ok, err := r.matches(record); !ok {
 		return err
 	}
-	r.buf = r.form(r.buf[:0], record)
+	r.buf = r.format(r.buf[:0], record)
 	if _, err := r.out.Write(r.buf); err != nil {
 		return fmt.Errorf("%w: %w", errOutput, err)
 	}
-	r.seen++
-	if r.flags.number > 0 && r.seen >= r.flags.number {
-		return errEnough
+	r.printed++
+	if r.flags.number > 0 && r.printed >= r.flags.number {
+		return errLimitReached
 	}
 	return nil
 }
 
-// flush hands the output on.
+// flush writes the buffered output.
 func (r *consumer) flush() error {
 	if err := r.out.Flush(); err != nil {
 		return fmt.Errorf("%w: %w", errOutput, err)
@@ -338,11 +339,11 @@ func (r *consumer) flush() error {
 	return nil
 }
 
-// want is how many records to take next.
-func (r *consumer) want() int {
+// pollLimit returns the number of records to ask for in the next poll.
+func (r *consumer) pollLimit() int {
 	n := int64(r.flags.maxRecords)
 	if r.flags.number > 0 {
-		n = min(n, r.flags.number-r.seen)
+		n = min(n, r.flags.number-r.printed)
 	}
 	return int(n)
 }

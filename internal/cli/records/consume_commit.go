@@ -9,21 +9,21 @@ import (
 	"github.com/skeinmq/skein/internal/cli/command"
 )
 
-// committer commits printed records while others are printed: one request after the other, each for all that was printed
-// meanwhile.
+// committer commits printed records in the background, so that printing need not wait. It has one
+// commit in flight, and the next covers everything printed meanwhile.
 type committer struct {
 	k    *client.Consumer
 	env  *command.Env
-	wake chan struct{} // holds one element while there is something to do
-	done chan struct{} // closed when the goroutine has ended
-	lost error         // the final error of the last commit; read after done
+	wake chan struct{} // signaled when there is work
+	done chan struct{} // closed when run returns
+	lost error         // the permanent error of the last commit; read after done
 
-	mu     sync.Mutex
-	last   map[client.TopicPartition]*client.Record // under mu: printed and not committed, the last of each partition
-	again  []*client.Record                         // under mu: likewise, those that were delivered again
-	busy   bool                                     // under mu: a commit is under way
-	idle   chan struct{}                            // under mu: closed when it and all that waits are done; nil: nobody waits
-	closed bool                                     // under mu
+	mu          sync.Mutex
+	last        map[client.TopicPartition]*client.Record // the last printed, uncommitted record of each partition
+	redelivered []*client.Record                         // printed redeliveries, which are committed individually
+	busy        bool                                     // a commit is in flight
+	idle        chan struct{}                            // closed when all is committed or a commit fails; nil if nobody waits
+	closed      bool
 }
 
 func newCommitter(k *client.Consumer, env *command.Env) *committer {
@@ -32,13 +32,13 @@ func newCommitter(k *client.Consumer, env *command.Env) *committer {
 	return c
 }
 
-// add is told of records that were printed.
+// add schedules printed records for a commit.
 func (c *committer) add(records []*client.Record) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, r := range records {
 		if r.Deliveries > 1 {
-			c.again = append(c.again, r)
+			c.redelivered = append(c.redelivered, r)
 		} else {
 			c.last[client.TopicPartition{Topic: r.Topic, Partition: r.Partition}] = r
 		}
@@ -53,16 +53,16 @@ func (c *committer) signal() {
 	}
 }
 
-// take takes what is to be committed.
+// take removes and returns the records to commit, and reports whether the committer is closed.
 func (c *committer) take() (list []*client.Record, end bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	list = c.again
+	list = c.redelivered
 	for _, r := range c.last {
 		list = append(list, r)
 	}
 	clear(c.last)
-	c.again = nil
+	c.redelivered = nil
 	if c.busy = len(list) > 0; !c.busy && c.idle != nil {
 		close(c.idle)
 		c.idle = nil
@@ -70,14 +70,15 @@ func (c *committer) take() (list []*client.Record, end bool) {
 	return list, c.closed
 }
 
-// run commits until close. A commit under way is bounded, so that a broker that is away does not hold up the end for long.
+// run commits until close. Each commit has a timeout, so that an unreachable broker cannot delay
+// the exit for long.
 func (c *committer) run() {
 	defer close(c.done)
 	for range c.wake {
 		for {
 			list, end := c.take()
 			if end {
-				c.putBack(list)
+				c.requeue(list)
 				return
 			}
 			if len(list) == 0 {
@@ -93,10 +94,10 @@ func (c *committer) run() {
 				c.lost = err
 			case errors.Is(err, client.ErrNotWritten) && !errors.Is(err, client.ErrUnavailable):
 				c.lost = err
-				c.env.Notef("Some printed records will be redelivered: %s", command.FirstLine(plain(err)))
+				c.env.Notef("Some printed records will be redelivered: %s", command.FirstLine(convertError(err)))
 			default:
-				c.putBack(list) // for the next commit, with what is printed until then
-				c.env.Notef("Printed records are not committed yet: %s", command.FirstLine(plain(err)))
+				c.requeue(list) // retried with the next commit
+				c.env.Notef("Printed records are not committed yet: %s", command.FirstLine(convertError(err)))
 			}
 			if err != nil {
 				break
@@ -105,15 +106,16 @@ func (c *committer) run() {
 	}
 }
 
-// putBack keeps records that are not committed, but for those that later ones stand for.
-func (c *committer) putBack(list []*client.Record) {
+// requeue takes back uncommitted records, except those that a later record of their partition
+// covers.
+func (c *committer) requeue(list []*client.Record) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.busy = false
 	for _, r := range list {
 		at := client.TopicPartition{Topic: r.Topic, Partition: r.Partition}
 		if r.Deliveries > 1 {
-			c.again = append(c.again, r)
+			c.redelivered = append(c.redelivered, r)
 		} else if c.last[at] == nil {
 			c.last[at] = r
 		}
@@ -124,10 +126,10 @@ func (c *committer) putBack(list []*client.Record) {
 	}
 }
 
-// settle waits until what was added is committed, or a commit has failed.
+// settle waits until all added records are committed or a commit has failed.
 func (c *committer) settle(ctx context.Context) {
 	c.mu.Lock()
-	if !c.busy && len(c.last)+len(c.again) == 0 {
+	if !c.busy && len(c.last)+len(c.redelivered) == 0 {
 		c.mu.Unlock()
 		return
 	}
@@ -143,7 +145,7 @@ func (c *committer) settle(ctx context.Context) {
 	}
 }
 
-// close ends the goroutine and commits the rest.
+// close stops the goroutine and commits the remaining records.
 func (c *committer) close(ctx context.Context) error {
 	c.mu.Lock()
 	c.closed = true

@@ -16,17 +16,18 @@ import (
 	"github.com/skeinmq/skein/internal/transport/apiclient"
 )
 
-// maxFollowed bounds the partitions that are followed at once: each holds a request open.
+// maxFollowed limits the partitions of --follow without a group, because each holds a request open.
 const maxFollowed = 256
 
-// Bounds of what is held of all partitions while they are merged, as stored, and of an answer for one.
+// mergeBytes is the budget for the stored bytes that all partitions buffer during a merge. A
+// partition's share of it determines its response size, within these limits.
 const (
-	mergeBytes  = 64 << 20
-	leastAnswer = 64 << 10
-	mostAnswer  = 2 << 20
+	mergeBytes       = 64 << 20
+	minResponseBytes = 64 << 10
+	maxResponseBytes = 2 << 20
 )
 
-// flushPause is how long a record that was followed may wait for others before it is handed on.
+// flushPause is how long --follow buffers a record, so that a burst is written at once.
 const flushPause = 2 * time.Millisecond
 
 // partitionReader reads one partition without a group.
@@ -34,16 +35,17 @@ type partitionReader struct {
 	r         *consumer
 	topic     string
 	partition int
-	index     int // among the readers
+	index     int // breaks ties between equal timestamps
 	from      client.ReadFrom
-	empty     bool // nothing is stored from there on yet
+	empty     bool // the read starts at the end, so there is nothing to merge
 
 	next func() (*client.Record, error, bool)
 	stop func()
-	head *client.Record // the next one to print; nil at the end
+	head *client.Record // the next record to print; nil at the end
 }
 
-// readDirect reads partitions by offset: first what is stored, merged by time, then with --follow what comes.
+// readDirect reads without a group: first the existing records, merged by timestamp, and then with
+// --follow the new ones.
 func (r *consumer) readDirect(ctx context.Context) error {
 	readers, err := r.openPartitions(ctx)
 	if err != nil {
@@ -66,7 +68,7 @@ func (r *consumer) readDirect(ctx context.Context) error {
 	return r.followAll(ctx, readers)
 }
 
-// openPartitions finds the partitions to read and where each read begins and ends.
+// openPartitions returns a reader for each selected partition.
 func (r *consumer) openPartitions(ctx context.Context) ([]*partitionReader, error) {
 	var readers []*partitionReader
 	for _, topic := range r.topics {
@@ -86,7 +88,7 @@ func (r *consumer) openPartitions(ctx context.Context) ([]*partitionReader, erro
 				continue
 			}
 			p := &partitionReader{r: r, topic: topic, partition: int(log.Partition), index: len(readers)}
-			if err := p.begin(ctx, log); err != nil {
+			if err := p.resolveStart(ctx, log); err != nil {
 				return nil, err
 			}
 			readers = append(readers, p)
@@ -95,8 +97,8 @@ func (r *consumer) openPartitions(ctx context.Context) ([]*partitionReader, erro
 	return readers, nil
 }
 
-// begin is where the read of a log begins. An offset that is not there is moved to the nearest that is, and that is said.
-func (p *partitionReader) begin(ctx context.Context, log core.PartitionInfo) error {
+// resolveStart sets p.from. It clamps an offset outside the log, with a note.
+func (p *partitionReader) resolveStart(ctx context.Context, log core.PartitionInfo) error {
 	s := p.r.start
 	switch {
 	case s.recordTime:
@@ -110,52 +112,53 @@ func (p *partitionReader) begin(ctx context.Context, log core.PartitionInfo) err
 	case *s.offset < 0:
 		p.from = client.FromLast(-*s.offset)
 	default:
-		if *s.offset > int64(log.HighWatermark) { // as the broker that was asked knows; the leader may know of more
-			if err := p.bounds(ctx, &log, *s.offset); err != nil {
+		if *s.offset > int64(log.HighWatermark) { // the contacted broker may lag behind the leader
+			if err := p.fetchBounds(ctx, &log, *s.offset); err != nil {
 				return err
 			}
 		}
 		offset := min(max(*s.offset, int64(log.Start)), int64(log.HighWatermark))
 		if offset != *s.offset {
-			p.r.Notef("Partition %d of %s %s; starting at offset %d.", log.Partition, p.topic, extent(log), offset)
+			p.r.Notef("Partition %d of %s %s; starting at offset %d.", log.Partition, p.topic, describeOffsets(log), offset)
 		}
 		p.from = client.FromOffset(offset)
 	}
 	return nil
 }
 
-// bounds asks which offsets a log has, by reading at one that it probably does not have.
-func (p *partitionReader) bounds(ctx context.Context, log *core.PartitionInfo, offset int64) error {
-	answer, err := p.r.client.Records(ctx, apiclient.RecordsRequest{Topic: p.topic, Partition: p.partition, From: &offset, MaxRecords: 1})
-	var refused *apiclient.Error
+// fetchBounds updates the start and end of log by reading at offset, which is probably out of
+// range.
+func (p *partitionReader) fetchBounds(ctx context.Context, log *core.PartitionInfo, offset int64) error {
+	page, err := p.r.client.Records(ctx, apiclient.RecordsRequest{Topic: p.topic, Partition: p.partition, From: &offset, MaxRecords: 1})
+	var rejected *apiclient.Error
 	switch {
 	case err == nil:
-		log.Start, log.HighWatermark = answer.Start, answer.HighWatermark
-	case errors.As(err, &refused) && refused.Start != nil && refused.HighWatermark != nil:
-		log.Start, log.HighWatermark = *refused.Start, *refused.HighWatermark
+		log.Start, log.HighWatermark = page.Start, page.HighWatermark
+	case errors.As(err, &rejected) && rejected.Start != nil && rejected.HighWatermark != nil:
+		log.Start, log.HighWatermark = *rejected.Start, *rejected.HighWatermark
 	default:
 		return err
 	}
 	return nil
 }
 
-// extent says which offsets a log has.
-func extent(log core.PartitionInfo) string {
+// describeOffsets describes the offsets that a log holds.
+func describeOffsets(log core.PartitionInfo) string {
 	if log.Start == log.HighWatermark {
 		return fmt.Sprintf("is empty (next offset %d)", log.HighWatermark)
 	}
 	return fmt.Sprintf("has offsets %d to %d", log.Start, log.HighWatermark-1)
 }
 
-// open begins to read what is stored already, unless that is nothing.
-func (p *partitionReader) open(ctx context.Context, answer int) {
+// open starts to read the existing records, in responses of at most maxBytes.
+func (p *partitionReader) open(ctx context.Context, maxBytes int) {
 	p.next, p.stop = func() (*client.Record, error, bool) { return nil, nil, false }, func() {}
 	if !p.empty {
-		p.next, p.stop = iter.Pull2(p.r.lib.Read(ctx, p.topic, int32(p.partition), p.from.ToEnd().MaxBytes(answer)))
+		p.next, p.stop = iter.Pull2(p.r.lib.Read(ctx, p.topic, int32(p.partition), p.from.ToEnd().MaxBytes(maxBytes)))
 	}
 }
 
-// advance makes the next record the head; nil at the end.
+// advance moves head to the next record.
 func (p *partitionReader) advance() error {
 	record, err, ok := p.next()
 	if err != nil {
@@ -168,26 +171,26 @@ func (p *partitionReader) advance() error {
 	return nil
 }
 
-// heads is a heap of partitions by the timestamp of their next record.
-type heads []*partitionReader
+// mergeHeap orders partitions by the timestamp of their next record.
+type mergeHeap []*partitionReader
 
-func (h heads) Len() int      { return len(h) }
-func (h heads) Swap(i, j int) { h[i], h[j] = h[j], h[i] }
-func (h heads) Less(i, j int) bool {
+func (h mergeHeap) Len() int      { return len(h) }
+func (h mergeHeap) Swap(i, j int) { h[i], h[j] = h[j], h[i] }
+func (h mergeHeap) Less(i, j int) bool {
 	a, b := h[i], h[j]
 	if d := a.head.Timestamp.Compare(b.head.Timestamp); d != 0 {
 		return d < 0
 	}
 	return a.index < b.index
 }
-func (h *heads) Push(x any) { *h = append(*h, x.(*partitionReader)) }
-func (h *heads) Pop() any {
+func (h *mergeHeap) Push(x any) { *h = append(*h, x.(*partitionReader)) }
+func (h *mergeHeap) Pop() any {
 	last := (*h)[len(*h)-1]
 	*h = (*h)[:len(*h)-1]
 	return last
 }
 
-// advanceAll finds the first records, of several partitions at a time.
+// advanceAll fetches the first record of each partition, several at a time.
 func advanceAll(readers []*partitionReader) error {
 	slots := make(chan struct{}, 16)
 	failed := make([]error, len(readers))
@@ -208,20 +211,20 @@ func advanceAll(readers []*partitionReader) error {
 	return nil
 }
 
-// merge prints what is stored, always the oldest of the next records of all partitions.
+// merge prints the existing records, always taking the oldest head of all partitions.
 func (r *consumer) merge(ctx context.Context, readers []*partitionReader) (err error) {
 	defer func() { err = errors.Join(err, r.flush()) }()
 	ctx, cancel := context.WithCancel(ctx)
-	answer := min(mostAnswer, max(leastAnswer, mergeBytes/2/max(1, len(readers))))
+	maxBytes := min(maxResponseBytes, max(minResponseBytes, mergeBytes/2/max(1, len(readers))))
 	for _, p := range readers {
-		p.open(ctx, answer)
+		p.open(ctx, maxBytes)
 		defer p.stop()
 	}
-	defer cancel() // before they stop
+	defer cancel() // runs before the deferred stops
 	if err := advanceAll(readers); err != nil {
 		return err
 	}
-	var h heads
+	var h mergeHeap
 	for _, p := range readers {
 		if p.head != nil {
 			h = append(h, p)
@@ -246,14 +249,14 @@ func (r *consumer) merge(ctx context.Context, readers []*partitionReader) (err e
 	return nil
 }
 
-// follower prints what comes in any partition.
+// follower prints the new records of all partitions as they arrive.
 type follower struct {
 	r      *consumer
 	cancel context.CancelFunc
 
 	mu      sync.Mutex
-	failed  error // under mu: why it ends
-	pending bool  // under mu: something is printed and not handed on, which is about to be
+	failed  error // the error that ended the run
+	pending bool  // a flush is scheduled
 }
 
 // growthCheckInterval is how often --follow looks for added partitions.
@@ -301,7 +304,7 @@ func (f *follower) fail(err error) {
 	f.end(err)
 }
 
-// end ends it with the first error. mu is held.
+// end stops all partitions and keeps the first error. mu must be held.
 func (f *follower) end(err error) {
 	if f.failed == nil {
 		f.failed = err
@@ -309,18 +312,18 @@ func (f *follower) end(err error) {
 	f.cancel()
 }
 
-// follow reads on where the merge ended. What is out of range there was in it before: a broker that leads only now may not know
-// yet, so that is tried again for a while.
+// follow continues where the merge ended. That offset was valid, but a new leader may briefly
+// report it as out of range, so this error is retried for a while.
 func (f *follower) follow(ctx context.Context, p *partitionReader) error {
 	pause := wait.Backoff{Min: 200 * time.Millisecond, Max: 2 * time.Second}
 	for since := time.Now(); ; {
-		came, err := f.read(ctx, p)
-		var refused *client.Error
-		if came {
+		received, err := f.read(ctx, p)
+		var rejected *client.Error
+		if received {
 			since = time.Now()
 			pause.Reset()
 		}
-		if !errors.As(err, &refused) || refused.Status != http.StatusRequestedRangeNotSatisfiable || time.Since(since) > endPatience {
+		if !errors.As(err, &rejected) || rejected.Status != http.StatusRequestedRangeNotSatisfiable || time.Since(since) > deliveryTimeout {
 			return err
 		}
 		if !wait.Sleep(ctx, pause.Next(0)) {
@@ -329,21 +332,21 @@ func (f *follower) follow(ctx context.Context, p *partitionReader) error {
 	}
 }
 
-func (f *follower) read(ctx context.Context, p *partitionReader) (came bool, _ error) {
+func (f *follower) read(ctx context.Context, p *partitionReader) (received bool, _ error) {
 	for record, err := range f.r.lib.Read(ctx, p.topic, int32(p.partition), p.from) {
 		if err != nil {
-			return came, err
+			return received, err
 		}
-		came = true
+		received = true
 		p.from = client.FromOffset(record.Offset + 1)
 		if !f.print(ctx, record) {
-			return came, nil
+			return received, nil
 		}
 	}
-	return came, nil
+	return received, nil
 }
 
-// print prints a record; false: no more are wanted.
+// print prints a record and reports whether to continue.
 func (f *follower) print(ctx context.Context, record *client.Record) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()

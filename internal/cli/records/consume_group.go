@@ -14,20 +14,20 @@ import (
 	"github.com/skeinmq/skein/internal/transport/apiclient"
 )
 
-// How long a member waits for records: with --follow, and where it looks then whether that was the end.
+// How long a poll waits: with --follow, and otherwise before checking for the end of the topics.
 const (
 	followWait = 20 * time.Second
 	endWait    = 500 * time.Millisecond
 )
 
-// leaveTimeout bounds the last commit and the goodbye.
+// leaveTimeout bounds each commit, and the last commit together with leaving the group.
 const leaveTimeout = 5 * time.Second
 
-// endPatience is how long records may not come that are there, before a run without --follow ends over them.
-const endPatience = 30 * time.Second
+// deliveryTimeout is how long a run waits for records that are known to exist before it fails.
+const deliveryTimeout = 30 * time.Second
 
-// readGroup reads as a member of the group. What is printed is committed, so the delivery is at least once
-// (docs/internals/design.md, section 7).
+// readGroup reads as a group member. It commits records after printing them, so delivery is at
+// least once (docs/internals/design.md, section 7).
 func (r *consumer) readGroup(ctx context.Context) (err error) {
 	if err := r.checkTopics(ctx); err != nil {
 		return err
@@ -54,23 +54,24 @@ func (r *consumer) readGroup(ctx context.Context) (err error) {
 	}
 	commits := newCommitter(k, r.Env)
 	defer func() { err = errors.Join(err, r.leave(ctx, k, commits)) }()
-	if err := r.poll(ctx, k, commits); !errors.Is(err, errEnough) { // whether that is committed is what counts
+	if err := r.poll(ctx, k, commits); !errors.Is(err, errLimitReached) { // at the limit, the final commit decides the result
 		return err
 	}
 	return nil
 }
 
-// noTopic is the refusal of a topic that does not exist.
-type noTopic struct {
+// unknownTopicError names the missing topic among several.
+type unknownTopicError struct {
 	name string
 	err  error
 }
 
-func (e *noTopic) Error() string { return e.err.Error() }
+func (e *unknownTopicError) Error() string { return e.err.Error() }
 
-func (e *noTopic) Unwrap() error { return e.err }
+func (e *unknownTopicError) Unwrap() error { return e.err }
 
-// checkTopics says that topics do not exist, for which a consumer would wait; and that no broker answers.
+// checkTopics fails if no broker responds or, without --follow, if a topic is missing. The library
+// would wait in both cases.
 func (r *consumer) checkTopics(ctx context.Context) error {
 	for _, topic := range r.topics {
 		_, _, err := r.client.Topic(ctx, topic)
@@ -78,7 +79,7 @@ func (r *consumer) checkTopics(ctx context.Context) error {
 		case err != nil && apiclient.StatusOf(err) == http.StatusNotFound && r.flags.follow:
 			r.Notef("Topic %s does not exist yet; waiting for it.", topic)
 		case err != nil && apiclient.StatusOf(err) == http.StatusNotFound:
-			return &noTopic{topic, err}
+			return &unknownTopicError{topic, err}
 		case err != nil:
 			return err
 		}
@@ -86,42 +87,42 @@ func (r *consumer) checkTopics(ctx context.Context) error {
 	return nil
 }
 
-// poll prints what comes until it is enough.
+// poll prints records until --num, the end of the topics or the end of ctx.
 func (r *consumer) poll(ctx context.Context, k *client.Consumer, commits *committer) error {
-	var dry time.Time // since when nothing came
+	var idleSince time.Time // the first of the current empty polls
 	for {
-		records, err := k.Poll(ctx, r.want())
+		records, err := k.Poll(ctx, r.pollLimit())
 		switch {
 		case ctx.Err() != nil:
 			return nil
 		case err != nil:
 			return err
 		case len(records) > 0:
-			dry = time.Time{}
-			if err := r.printAll(ctx, records); err != nil && !errors.Is(err, errEnough) {
+			idleSince = time.Time{}
+			if err := r.printAll(ctx, records); err != nil && !errors.Is(err, errLimitReached) {
 				return err
 			}
 			commits.add(records)
-			if r.flags.number > 0 && r.seen >= r.flags.number {
-				return errEnough
+			if r.flags.number > 0 && r.printed >= r.flags.number {
+				return errLimitReached
 			}
 		case !r.flags.follow:
-			if dry.IsZero() {
-				dry = time.Now()
+			if idleSince.IsZero() {
+				idleSince = time.Now()
 			}
 			commits.settle(ctx)
-			if end, err := r.atEnd(ctx, dry); err != nil || end {
+			if end, err := r.atEnd(ctx, idleSince); err != nil || end {
 				return err
 			}
 		}
 	}
 }
 
-// printAll prints records and hands the output on. errEnough comes with the last one.
+// printAll prints records and flushes the output. It returns errLimitReached if they reach --num.
 func (r *consumer) printAll(ctx context.Context, records []*client.Record) error {
 	var end error
 	for _, record := range records {
-		if end = r.print(ctx, record); end != nil && !errors.Is(end, errEnough) {
+		if end = r.print(ctx, record); end != nil && !errors.Is(end, errLimitReached) {
 			return end
 		}
 	}
@@ -131,15 +132,15 @@ func (r *consumer) printAll(ctx context.Context, records []*client.Record) error
 	return end
 }
 
-// atEnd tells whether the group has nothing more for this member, and says so where that is for lack of partitions. That a poll
-// brought nothing does not tell: the brokers may be busy finding out who leads. dry is since when nothing came.
-func (r *consumer) atEnd(ctx context.Context, dry time.Time) (bool, error) {
+// atEnd reports whether this member's partitions have no lag. An empty poll does not show that,
+// because the brokers may be electing a leader. idleSince is when the polls became empty.
+func (r *consumer) atEnd(ctx context.Context, idleSince time.Time) (bool, error) {
 	group, _, err := r.client.Group(ctx, r.flags.group)
 	if err != nil || !slices.ContainsFunc(group.Members, func(m topology.GroupMember) bool { return m.ID == r.flags.id }) {
 		if err != nil && apiclient.StatusOf(err) != http.StatusNotFound && apiclient.OutcomeOf(err) == apiclient.Rejected {
 			return false, err
 		}
-		return false, nil // not a member yet, as this broker knows
+		return false, nil // this broker does not know the member yet
 	}
 	own, others, retries, behind := 0, 0, 0, int64(0)
 	for _, p := range group.Partitions {
@@ -150,7 +151,7 @@ func (r *consumer) atEnd(ctx context.Context, dry time.Time) (bool, error) {
 			retries += p.Retries
 			if p.Committed != nil {
 				behind += p.Lag
-			} else if !r.start.latest { // the group is new, and its beginning is not stored yet
+			} else if !r.start.latest { // a new group, whose start offset is not stored yet
 				behind += int64(p.End - p.Start)
 			}
 		case p.Owner != "":
@@ -160,32 +161,32 @@ func (r *consumer) atEnd(ctx context.Context, dry time.Time) (bool, error) {
 	switch {
 	case own == 0 && others > 0:
 		r.Notef("Nothing to read: all partitions are assigned to other members; see 'broker groups describe %s'.", r.flags.group)
-	case behind > 0 && time.Since(dry) < endPatience:
+	case behind > 0 && time.Since(idleSince) < deliveryTimeout:
 		return false, nil
 	case behind > 0:
 		return true, fmt.Errorf("%d pending records were not delivered within %s; see 'broker groups describe %s' and 'broker cluster status'",
-			behind, command.FormatDuration(endPatience), r.flags.group)
+			behind, command.FormatDuration(deliveryTimeout), r.flags.group)
 	case retries > 0:
 		r.Notef("%d nacked records await redelivery; use --follow to wait for them.", retries)
 	}
 	return true, nil
 }
 
-// leave commits what was printed and takes the member out of the group.
+// leave commits the printed records and leaves the group.
 func (r *consumer) leave(ctx context.Context, k *client.Consumer, commits *committer) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), leaveTimeout)
 	defer cancel()
 	var failed error
 	if err := commits.close(ctx); err != nil {
-		failed = fmt.Errorf("the last printed records were not committed and will be redelivered: %w", plain(err))
+		failed = fmt.Errorf("the last printed records were not committed and will be redelivered: %w", convertError(err))
 	}
 	if err := k.Close(ctx); err != nil && failed == nil {
-		r.Notef("Could not leave the group; the session will time out: %s", command.FirstLine(plain(err)))
+		r.Notef("Could not leave the group; the session will time out: %s", command.FirstLine(convertError(err)))
 	}
 	return failed
 }
 
-// startGroup puts a group that has no position on a topic yet to the time of --from. Where it has one, it goes on there.
+// startGroup seeks the group to the time of --from on each topic where it has no committed offset.
 func (r *consumer) startGroup(ctx context.Context) error {
 	if r.start.time == nil {
 		return nil
@@ -194,14 +195,14 @@ func (r *consumer) startGroup(ctx context.Context) error {
 	if err != nil && apiclient.StatusOf(err) != http.StatusNotFound {
 		return err
 	}
-	placed := map[string]bool{}
+	committed := map[string]bool{}
 	for _, p := range group.Partitions {
 		if p.Committed != nil {
-			placed[p.Topic] = true
+			committed[p.Topic] = true
 		}
 	}
 	for _, topic := range r.topics {
-		if placed[topic] {
+		if committed[topic] {
 			r.Notef("Group %s has committed offsets on %s, so --from is ignored. Use 'broker groups seek' to reset them.", r.flags.group, topic)
 			continue
 		}

@@ -67,14 +67,14 @@ func (r *consumer) prepareSearch() (err error) {
 	return err
 }
 
-// matches reports whether to print a record. It returns errEnough at the scan limit.
+// matches reports whether to print a record. It returns errLimitReached at the scan limit.
 func (r *consumer) matches(record *client.Record) (bool, error) {
 	s := r.search
 	if s == nil {
 		return true, nil
 	}
 	if s.atLimit = s.scanned > 0 && s.scanned == r.flags.search.scanLimit; s.atLimit {
-		return false, errEnough
+		return false, errLimitReached
 	}
 	if time.Since(s.reported) >= progressInterval {
 		s.reported = time.Now()
@@ -82,7 +82,7 @@ func (r *consumer) matches(record *client.Record) (bool, error) {
 			return false, err
 		}
 		if r.Terminal(r.Err) {
-			r.Status(fmt.Sprintf("Searching: found %d in %d records", r.seen, s.scanned))
+			r.Status(fmt.Sprintf("Searching: found %d in %d records", r.printed, s.scanned))
 		}
 	}
 	if !r.flags.decode && r.flags.search.contains != "" && namesSchema(record, record.Value, schema.ValueHeader) {
@@ -108,10 +108,10 @@ func (r *consumer) reportSearch(complete bool) {
 	switch s := r.search; {
 	case s == nil || s.scanned == 0 && !complete:
 	case s.atLimit:
-		r.Notef("Found %d in %d records; stopped at --scan-limit.", r.seen, s.scanned)
+		r.Notef("Found %d in %d records; stopped at --scan-limit.", r.printed, s.scanned)
 	case complete:
-		r.Notef("Found %d in %d records.", r.seen, s.scanned)
+		r.Notef("Found %d in %d records.", r.printed, s.scanned)
 	default:
-		r.Notef("Found %d in %d records; stopped before the end.", r.seen, s.scanned)
+		r.Notef("Found %d in %d records; stopped before the end.", r.printed, s.scanned)
 	}
 }

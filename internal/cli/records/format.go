@@ -17,7 +17,7 @@ type appender func(dst []byte, r *client.Record) []byte
 // rpkModifier matches a placeholder with one of rpk's modifiers, which would be printed as text.
 var rpkModifier = regexp.MustCompile(`^(h\{.*?\}|.\{(hex|base64|unpack|ascii|number|big|little|byte|bool|json|go|strftime).*?\})`)
 
-// parseFormat compiles a format of kcat's kind. Its tokens are listed in docs/cli.md.
+// parseFormat compiles a kcat-style format string. docs/cli.md lists its placeholders.
 func parseFormat(format string) (appender, error) {
 	var parts []appender
 	literal := []byte(nil)
@@ -82,7 +82,7 @@ var formatTokens = map[byte]appender{
 	'h': appendHeaders,
 }
 
-// length is that of b, -1 for null.
+// length returns len(b), or -1 for null.
 func length(b []byte) int64 {
 	if b == nil {
 		return -1
@@ -100,7 +100,7 @@ func appendHeaders(dst []byte, r *client.Record) []byte {
 	return dst
 }
 
-// appendLine appends the value and a newline: the default form.
+// appendLine is the default format: the value and a newline.
 func appendLine(dst []byte, r *client.Record) []byte {
 	return append(append(dst, r.Value...), '\n')
 }

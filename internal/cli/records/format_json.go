@@ -13,8 +13,8 @@ import (
 	"github.com/skeinmq/skein/internal/core/recordjson"
 )
 
-// appendJSON appends the record as one line of JSON that produce --records takes. The value is JSON where it was stored
-// as JSON (put on one line), a string where it is other text, which "text" tells.
+// appendJSON appends the record as one line of JSON that "produce --records" accepts. A JSON value
+// is embedded; other text becomes a string, marked by "text":true.
 func appendJSON(dst []byte, r *client.Record, d core.DecodedRecord) []byte {
 	dst = append(dst, `{"topic":`...)
 	dst = recordjson.AppendString(dst, []byte(r.Topic))
@@ -67,7 +67,7 @@ func appendDocument(dst, value []byte) (_ []byte, isText bool) {
 		return append(dst, "null"...), false
 	case !utf8.Valid(value):
 		return recordjson.AppendBase64(dst, value), false
-	case !json.Valid(value), hasHalfPair(value):
+	case !json.Valid(value), hasLoneSurrogate(value):
 		return recordjson.AppendString(dst, value), true
 	case recordjson.IsAmbiguous(value):
 		return recordjson.AppendBase64(dst, value), false
@@ -75,17 +75,19 @@ func appendDocument(dst, value []byte) (_ []byte, isText bool) {
 		return append(dst, value...), false
 	}
 	out := bytes.NewBuffer(dst)
-	if err := json.Compact(out, value); err != nil { // not of valid JSON
+	if err := json.Compact(out, value); err != nil { // unreachable, since value is valid
 		return recordjson.AppendBase64(dst, value), false
 	}
 	return out.Bytes(), false
 }
 
-// escapes are those of a JSON string that matter for hasHalfPair: \uXXXX that is half of a surrogate pair, if it stands alone.
+// escapes matches JSON escapes so that a surrogate pair is one match, and a lone surrogate is a
+// match of six bytes.
 var escapes = regexp.MustCompile(`\\[^u]|\\u[dD][89abAB]..\\u[dD][c-fC-F]..|\\u[dD][89a-fA-F]..`)
 
-// hasHalfPair tells whether valid JSON has half of a surrogate pair in a string: jq and others refuse that, and all that follows.
-func hasHalfPair(value []byte) bool {
+// hasLoneSurrogate reports whether valid JSON has an unpaired surrogate in a string. jq and other
+// parsers stop at one.
+func hasLoneSurrogate(value []byte) bool {
 	return bytes.Contains(value, []byte(`\u`)) &&
 		slices.ContainsFunc(escapes.FindAll(value, -1), func(e []byte) bool { return len(e) == len(`\uXXXX`) })
 }

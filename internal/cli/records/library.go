@@ -24,44 +24,45 @@ func (a commands) library(cfg client.Config, retryFor time.Duration) (*client.Cl
 	cfg.Servers, cfg.RequestTimeout, cfg.Proxy = a.conn.Servers(), a.conn.Timeout, http.ProxyFromEnvironment
 	cr := a.conn.Credentials
 	cfg.TLS, cfg.User, cfg.Password, cfg.Token, cfg.TokenFile = cr.TLS, cr.User, cr.Password, cr.Token, cr.TokenFile
-	cfg.Logger = slog.New(&notes{env: a.Env, retryFor: retryFor, told: &toldNotes{at: map[string]time.Time{}}})
+	cfg.Logger = slog.New(&logHandler{env: a.Env, retryFor: retryFor, told: &toldNotes{at: map[string]time.Time{}}})
 	lib, err := client.New(cfg)
 	if err != nil {
-		return nil, fmt.Errorf("--broker: %w", plain(err))
+		return nil, fmt.Errorf("--broker: %w", convertError(err))
 	}
 	return lib, nil
 }
 
-// plain gives an error of the library the form that those of package apiclient have, so that both are explained alike.
-func plain(err error) error {
-	var refused *client.Error
+// convertError converts an error of the client library to apiclient's types, which command.Explain
+// understands.
+func convertError(err error) error {
+	var rejected *client.Error
 	var op *net.OpError
 	switch {
 	case err == nil, errors.Is(err, context.Canceled):
 		return err
-	case errors.As(err, &refused):
-		return &apiclient.Error{Status: refused.Status, Detail: cmp.Or(refused.Detail, refused.Title), Reason: refused.Reason, RetryAfter: refused.RetryAfter}
+	case errors.As(err, &rejected):
+		return &apiclient.Error{Status: rejected.Status, Detail: cmp.Or(rejected.Detail, rejected.Title), Reason: rejected.Reason, RetryAfter: rejected.RetryAfter}
 	case errors.As(err, &op) && op.Op == "dial" && op.Addr != nil:
 		return &apiclient.ConnError{Broker: op.Addr.String(), Err: op.Err}
 	}
-	return plainError{err}
+	return unprefixedError{err}
 }
 
-// plainError is an error of the library without the name of its package.
-type plainError struct{ error }
+// unprefixedError removes the package name from the library's messages.
+type unprefixedError struct{ error }
 
-func (e plainError) Error() string { return strings.ReplaceAll(e.error.Error(), "client: ", "") }
+func (e unprefixedError) Error() string { return strings.ReplaceAll(e.error.Error(), "client: ", "") }
 
-func (e plainError) Unwrap() error { return e.error }
+func (e unprefixedError) Unwrap() error { return e.error }
 
-// How often people are told of what is tried again.
+// The minimum intervals between notes about retries.
 const (
-	notePause  = time.Second      // between two of them
-	noteRepeat = 15 * time.Second // between two alike
+	notePause  = time.Second      // any two
+	noteRepeat = 15 * time.Second // two of the same kind
 )
 
-// notes tells people what the library mends by itself: what it warns of always, what it tries again now and then.
-type notes struct {
+// logHandler turns the library's log into notes. It prints every warning, and rate-limits retries.
+type logHandler struct {
 	env      *command.Env
 	retryFor time.Duration // 0 is unlimited
 	attrs    []slog.Attr
@@ -72,22 +73,22 @@ type notes struct {
 type toldNotes struct {
 	mu   sync.Mutex
 	last time.Time            // under mu
-	at   map[string]time.Time // under mu: when each was told, by its text without numbers: brokers and partitions fail alike
+	at   map[string]time.Time // by text without digits, so that brokers and partitions share an entry
 }
 
-func (n *notes) Enabled(context.Context, slog.Level) bool { return true }
+func (n *logHandler) Enabled(context.Context, slog.Level) bool { return true }
 
-func (n *notes) WithGroup(string) slog.Handler { return n }
+func (n *logHandler) WithGroup(string) slog.Handler { return n }
 
-func (n *notes) WithAttrs(attrs []slog.Attr) slog.Handler {
-	return &notes{env: n.env, retryFor: n.retryFor, attrs: append(append([]slog.Attr(nil), n.attrs...), attrs...), told: n.told}
+func (n *logHandler) WithAttrs(attrs []slog.Attr) slog.Handler {
+	return &logHandler{env: n.env, retryFor: n.retryFor, attrs: append(append([]slog.Attr(nil), n.attrs...), attrs...), told: n.told}
 }
 
-func (n *notes) Handle(_ context.Context, r slog.Record) error {
+func (n *logHandler) Handle(_ context.Context, r slog.Record) error {
 	var failure error
 	rest := ""
 	damaged, warning := "", ""
-	triedAgain := false
+	retrying := false
 	r.Attrs(func(a slog.Attr) bool {
 		switch err, isError := a.Value.Any().(error); {
 		case isError:
@@ -97,7 +98,7 @@ func (n *notes) Handle(_ context.Context, r slog.Record) error {
 		case a.Key == "warning":
 			warning = a.Value.String()
 		case a.Key == "failures":
-			triedAgain = true
+			retrying = true
 		default:
 			rest += fmt.Sprintf(" %s=%v", a.Key, a.Value)
 		}
@@ -108,20 +109,20 @@ func (n *notes) Handle(_ context.Context, r slog.Record) error {
 		n.env.Warn(warning)
 	case damaged != "":
 		n.env.Notef("Records %s are damaged on disk and were skipped.", damaged)
-	case triedAgain && r.Level >= slog.LevelWarn: // it lasts
-		n.again(command.FirstLine(plain(failure)) + "; see 'broker cluster status'")
+	case retrying && r.Level >= slog.LevelWarn: // the failure persists
+		n.noteRetry(command.FirstLine(convertError(failure)) + "; see 'broker cluster status'")
 	case r.Level >= slog.LevelWarn && failure != nil:
-		n.env.Notef("%s:%s: %s", capital(r.Message), rest, command.FirstLine(plain(failure)))
+		n.env.Notef("%s:%s: %s", capital(r.Message), rest, command.FirstLine(convertError(failure)))
 	case r.Level >= slog.LevelWarn:
 		n.env.Notef("%s:%s", capital(r.Message), rest)
 	case failure != nil && !errors.Is(failure, context.Canceled) && !errors.Is(failure, client.ErrClosed) &&
 		!errors.Is(failure, client.ErrUnauthenticated) && !errors.Is(failure, client.ErrForbidden):
-		n.again(command.FirstLine(plain(failure)))
+		n.noteRetry(command.FirstLine(convertError(failure)))
 	}
 	return nil
 }
 
-func (n *notes) again(text string) {
+func (n *logHandler) noteRetry(text string) {
 	kind := strings.Map(func(r rune) rune {
 		if unicode.IsDigit(r) {
 			return -1
@@ -135,11 +136,11 @@ func (n *notes) again(text string) {
 		return
 	}
 	n.told.last, n.told.at[kind] = now, now
-	patience := ""
+	limit := ""
 	if n.retryFor > 0 {
-		patience = " for up to " + command.FormatDuration(n.retryFor)
+		limit = " for up to " + command.FormatDuration(n.retryFor)
 	}
-	n.env.Notef("%s; retrying%s", text, patience)
+	n.env.Notef("%s; retrying%s", text, limit)
 }
 
 func capital(s string) string {

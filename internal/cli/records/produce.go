@@ -23,14 +23,14 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// Bounds of one request of produce where it makes them itself: what comes first closes it.
+// The limits of a batch when produce sends HTTP requests itself. The first one reached closes it.
 const (
 	defaultBatch  = 1000
 	maxBatchBytes = 1 << 20
-	produceLinger = 5 * time.Millisecond // wait for more lines once there is one
+	produceLinger = 5 * time.Millisecond // counted from the batch's first record
 )
 
-// maxRetry is how long a producer of the library tries at most.
+// maxRetry is the library's limit on ProducerConfig.Timeout.
 const maxRetry = 12 * time.Hour
 
 // produceFlags are the flags of produce.
@@ -169,7 +169,7 @@ func (a commands) produce(c *cobra.Command, f produceFlags, topic string, files 
 	if err == nil && ctx.Err() != nil && !p.interactive {
 		err = fmt.Errorf("%w: the remaining input was not stored", command.ErrInterrupted)
 	}
-	if errors.As(err, &lines) && errors.Is(err, command.ErrInterrupted) { // for explain, which goes by what one error is
+	if errors.As(err, &lines) && errors.Is(err, command.ErrInterrupted) { // keep the list of lines, which Explain might drop
 		return fmt.Errorf("%w\n%s", err, p.summary())
 	}
 	if err != nil {
@@ -194,14 +194,14 @@ type producer struct {
 	decoder     recordjson.Decoder // used only by the goroutine that reads the input
 	topicID     string             // of the topic that sendRequests writes to; "" until known
 	timestamp   time.Time
-	interactive bool // a person types the lines: a signal is the normal end
+	interactive bool // stdin is a terminal, so a signal is a normal end
 	stored      atomic.Int64
 	batches     int
 	duplicates  int64
 	keys        func(batch int) string
 }
 
-// newProducer checks the flags.
+// newProducer validates the flags.
 func (a commands) newProducer(f produceFlags, topic string) (*producer, error) {
 	if err := topology.CheckTopicName(topic, false); err != nil {
 		return nil, err
@@ -209,14 +209,14 @@ func (a commands) newProducer(f produceFlags, topic string) (*producer, error) {
 	if !f.batchSet {
 		f.batch = defaultBatch
 	}
-	forms := 0
+	formats := 0
 	for _, on := range []bool{f.ndjson, f.records, f.whole} {
 		if on {
-			forms++
+			formats++
 		}
 	}
 	switch {
-	case forms > 1:
+	case formats > 1:
 		return nil, errors.New("--ndjson, --records and --whole are mutually exclusive")
 	case f.key != "" && f.delimiter != "":
 		return nil, errors.New("--key and --key-delimiter are mutually exclusive")
@@ -284,7 +284,7 @@ func (p *producer) summary() string {
 	return text + "."
 }
 
-// run sends all input. After the end of ctx it stops reading, and sends what was read.
+// run sends all input. When ctx ends, it stops reading and sends what it has read.
 func (p *producer) run(ctx context.Context, files []string) error {
 	if len(files) == 0 {
 		files = []string{"-"}
@@ -300,16 +300,16 @@ func (p *producer) run(ctx context.Context, files []string) error {
 	done := make(chan error, 1)
 	go func() { done <- in.read(readCtx, files) }()
 
-	// A read of stdin cannot be interrupted: when the signal comes the reader may stay behind in it, and ends with the
-	// process.
-	end := p.progress()
+	// A read of stdin cannot be canceled, so after a signal the reader may last until the process
+	// exits.
+	stopProgress := p.progress()
 	var err error
 	if p.flags.conditional {
 		err = p.sendConditional(ctx, lines, done)
 	} else {
 		err = p.sendAll(ctx, lines)
 	}
-	end()
+	stopProgress()
 	if err != nil {
 		return err
 	}
@@ -319,8 +319,9 @@ func (p *producer) run(ctx context.Context, files []string) error {
 	return <-done
 }
 
-// sendAll sends lines the way that the flags ask for. Sequence numbers hold for one run: to repeat a run as a whole, or to try a
-// record just once, takes requests.
+// sendAll chooses between the library and HTTP requests. The library's sequence numbers deduplicate
+// only within one run, and it always retries, so --idempotency-key and --retry-for 0s need
+// requests.
 func (p *producer) sendAll(ctx context.Context, lines <-chan []inputRecord) error {
 	if p.flags.idempotencyKey != "" || p.flags.retryFor == 0 || p.hasSchemas() {
 		return p.sendRequests(ctx, lines)
@@ -328,7 +329,7 @@ func (p *producer) sendAll(ctx context.Context, lines <-chan []inputRecord) erro
 	return p.stream(ctx, lines)
 }
 
-// sendRequests batches lines and sends the batches one after the other, which keeps the order of a key through retries.
+// sendRequests sends one batch at a time, which keeps each key in order across retries.
 func (p *producer) sendRequests(ctx context.Context, lines <-chan []inputRecord) error {
 	b := &batch{p: p}
 	for {
@@ -347,13 +348,14 @@ func (p *producer) hasSchemas() bool { return p.flags.schemas != apiclient.Schem
 
 func (p *producer) wantsReceipts() bool { return p.flags.receipts || p.flags.json }
 
-// receiptOutput is where receipts go. That nobody reads them is no end like others: lines are left that are not stored.
+// receiptOutput makes a closed stdout an error. Other commands exit quietly then, but produce would
+// leave input unsent.
 type receiptOutput struct{ io.Writer }
 
 func (o receiptOutput) Write(b []byte) (int, error) {
 	n, err := o.Writer.Write(b)
 	if err != nil {
-		err = fmt.Errorf("cannot print receipts; the remaining input was not sent: %v", err) // not %w: it is no quiet end
+		err = fmt.Errorf("cannot print receipts; the remaining input was not sent: %v", err) // not %w, which would expose EPIPE
 	}
 	return n, err
 }
@@ -371,8 +373,8 @@ func (p *producer) printReceipt(r apiclient.Receipt) error {
 	return err
 }
 
-// progress tells a person how far a long input is, each second. The result ends it.
-func (p *producer) progress() (end func()) {
+// progress shows a status line on a terminal, updated every second until stop is called.
+func (p *producer) progress() (stopProgress func()) {
 	if !p.Terminal(p.Err) || p.interactive {
 		return func() {}
 	}

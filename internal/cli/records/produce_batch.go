@@ -69,7 +69,7 @@ func (b *batch) add(in *inputRecord) {
 	b.count++
 }
 
-// encode appends one line of the records shape.
+// encode appends r as one line of the JSON record format.
 func (b *batch) encode(r *client.Record) {
 	b.body = append(b.body, '{')
 	if r.Key != nil {
@@ -104,7 +104,7 @@ func (b *batch) encode(r *client.Record) {
 	b.body = append(b.body, "}\n"...)
 }
 
-// request is the request that stores the batch.
+// request returns the produce request for the batch.
 func (b *batch) request(idempotencyKey string) apiclient.ProduceRequest {
 	f := &b.p.flags
 	r := apiclient.ProduceRequest{

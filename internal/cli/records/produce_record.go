@@ -120,7 +120,7 @@ func isQuotedJSON(value []byte) bool {
 // or with one in a URL.
 var colonHeader = regexp.MustCompile(`^[^:=]+:([^=]*$| ?[A-Za-z]+://)`)
 
-// parseHeaders reads NAME=VALUE and NAME:VALUE pairs.
+// parseHeaders parses NAME=VALUE and NAME:VALUE pairs.
 func parseHeaders(pairs []string) ([]client.Header, error) {
 	var headers []client.Header
 	for _, pair := range pairs {

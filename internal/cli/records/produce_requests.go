@@ -16,11 +16,11 @@ import (
 	"github.com/skeinmq/skein/internal/transport/apiclient"
 )
 
-// lastWords bounds the sending of what was read before a signal.
-const lastWords = 10 * time.Second
+// drainTimeout bounds sending the records that were read before a signal.
+const drainTimeout = 10 * time.Second
 
-// idempotencyKeys gives the key of each batch, from 0: the user's own, which the first batch has as it is, or fresh
-// ones.
+// idempotencyKeys returns a function that gives the key of each batch, numbered from 0. The first
+// batch uses the user's key unchanged. Without one, the keys are random.
 func idempotencyKeys(own string) (func(int) string, error) {
 	prefix := own
 	if own == "" {
@@ -38,15 +38,15 @@ func idempotencyKeys(own string) (func(int) string, error) {
 	}, nil
 }
 
-// send stores a batch, trying again for as long as that makes sense and flags.retryFor allows.
+// send stores a batch, retrying transient failures for --retry-for.
 func (p *producer) send(ctx context.Context, b *batch) error {
 	if b.count == 0 {
 		return nil
 	}
-	// A signal stops the reading; a batch on its way is finished.
+	// A signal stops the reading, but a batch in flight is finished.
 	sendCtx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
-	stop := context.AfterFunc(ctx, func() { time.AfterFunc(lastWords, cancel) })
+	stop := context.AfterFunc(ctx, func() { time.AfterFunc(drainTimeout, cancel) })
 	defer stop()
 
 	request := b.request(p.keys(p.batches))
@@ -144,14 +144,14 @@ func (p *producer) attempt(ctx context.Context, request apiclient.ProduceRequest
 }
 
 func retryAfter(err error) time.Duration {
-	var refused *apiclient.Error
-	if errors.As(err, &refused) {
-		return refused.RetryAfter
+	var rejected *apiclient.Error
+	if errors.As(err, &rejected) {
+		return rejected.RetryAfter
 	}
 	return 0
 }
 
-// sendError says which input is concerned, and for certain whether it may be stored.
+// sendError names the input lines of a failed batch, and whether they may be stored.
 func (p *producer) sendError(b *batch, err error) error {
 	state := notStored
 	if e, ok := errors.AsType[*apiclient.Error](err); ok && e.Record > 0 && e.Record <= len(b.lines) {
@@ -159,12 +159,12 @@ func (p *producer) sendError(b *batch, err error) error {
 		return fmt.Errorf("%s: %s\n%s: %s", b.lines[e.Record-1].where(), reason, lineRange(b.first, b.last), state)
 	}
 	if apiclient.OutcomeOf(err) == apiclient.Unknown {
-		state = perhapsStored
+		state = outcomeUnknown
 		if p.flags.idempotencyKey != "" {
 			state += " (rerun with the same --idempotency-key to retry safely)"
 		}
 	} else if b.count > 1 && !p.flags.conditional && apiclient.OutcomeOf(err) == apiclient.Rejected {
-		// All or nothing per partition (docs/http-api.md): others may have been stored.
+		// A request is atomic only per partition (docs/http-api.md), so some may be stored.
 		state = "not all stored"
 	}
 	return fmt.Errorf("%s: %s: %w", lineRange(b.first, b.last), state, err)

@@ -9,14 +9,15 @@ import (
 	"github.com/skeinmq/skein/internal/transport/apiclient"
 )
 
-// Bounds of what is sent and not answered: lines, and bytes of records.
+// The limits on unacknowledged records: their number and their bytes.
 const (
-	maxUnanswered = 100_000
-	maxBuffered   = 8 << 20
+	maxUnacked  = 100_000
+	maxBuffered = 8 << 20
 )
 
-// stream sends lines as they come, to several partitions at a time, in the order of each key. It ends at the first line that
-// fails: those that are on their way then may be stored.
+// stream sends records through the library, which writes to several partitions at once and keeps
+// each key in order. It stops at the first failed record; those already in flight may still be
+// stored.
 func (p *producer) stream(ctx context.Context, lines <-chan []inputRecord) error {
 	compression := client.Zstd
 	if p.flags.compression == "none" {
@@ -26,41 +27,41 @@ func (p *producer) stream(ctx context.Context, lines <-chan []inputRecord) error
 	if err != nil {
 		return err
 	}
-	// A signal stops the reading; what was read is sent.
+	// A signal stops the reading, but records already read are sent.
 	sendCtx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
-	stop := context.AfterFunc(ctx, func() { time.AfterFunc(lastWords, cancel) })
+	stop := context.AfterFunc(ctx, func() { time.AfterFunc(drainTimeout, cancel) })
 	defer stop()
 
-	most := maxUnanswered
+	limit := maxUnacked
 	if p.flags.batchSet {
-		most = p.flags.batch
+		limit = p.flags.batch
 	}
-	s := &sending{p: p, send: send, window: newWindow(most), broken: make(chan struct{}), done: make(chan struct{})}
+	s := &asyncSend{p: p, send: send, window: newWindow(limit), broken: make(chan struct{}), done: make(chan struct{})}
 	go s.collect()
 	s.sendLines(ctx, sendCtx, lines)
-	_ = send.Close(sendCtx) // what it could not send is answered so
+	_ = send.Close(sendCtx) // each unsent record reports its own error
 	s.window.end()
 	<-s.done
 	return errors.Join(s.failures.err(), s.output)
 }
 
-// sending is one run of stream.
-type sending struct {
+// asyncSend is one run of stream.
+type asyncSend struct {
 	p      *producer
 	send   *client.Producer
 	window *window
-	broken chan struct{} // closed when a line has failed, or the output has
-	done   chan struct{} // closed when all lines are collected
+	broken chan struct{} // closed when a record or the output has failed
+	done   chan struct{} // closed when collect returns
 
-	// Of collect, until done.
+	// Owned by collect until done is closed.
 	failures failures
 	output   error
 }
 
 // sendLines sends records until the input ends or one fails. After ctx ends it sends only those
 // that have already been read.
-func (s *sending) sendLines(ctx, sendCtx context.Context, lines <-chan []inputRecord) {
+func (s *asyncSend) sendLines(ctx, sendCtx context.Context, lines <-chan []inputRecord) {
 	for open := true; open; {
 		var run []inputRecord
 		select {
@@ -81,7 +82,7 @@ func (s *sending) sendLines(ctx, sendCtx context.Context, lines <-chan []inputRe
 	}
 }
 
-func (s *sending) isBroken() bool {
+func (s *asyncSend) isBroken() bool {
 	select {
 	case <-s.broken:
 		return true
@@ -90,19 +91,20 @@ func (s *sending) isBroken() bool {
 	}
 }
 
-func (s *sending) sendRecord(ctx context.Context, line inputLine, r client.Record) {
+func (s *asyncSend) sendRecord(ctx context.Context, line inputLine, r client.Record) {
 	if r.Timestamp.IsZero() {
-		r.Timestamp = s.p.Now() // here, so that the receipt can tell
+		r.Timestamp = s.p.Now() // set here, so that the receipt can include it
 	}
 	n := s.window.add(line, r.Timestamp.UnixMilli())
-	err := s.send.SendAsync(ctx, r, func(receipt client.Receipt, err error) { s.window.answer(n, receipt, err) })
+	err := s.send.SendAsync(ctx, r, func(receipt client.Receipt, err error) { s.window.complete(n, receipt, err) })
 	if err != nil {
-		s.window.answer(n, client.Receipt{}, err)
+		s.window.complete(n, client.Receipt{}, err)
 	}
 }
 
-// collect takes the answers in the order of the lines: it counts them, and prints receipts.
-func (s *sending) collect() {
+// collect processes the results in input order: it counts them, records failures and prints
+// receipts.
+func (s *asyncSend) collect() {
 	defer close(s.done)
 	p := s.p
 	var taken []slot
@@ -118,26 +120,26 @@ func (s *sending) collect() {
 			p.stored.Add(1)
 			if s.output == nil && p.wantsReceipts() {
 				r := t.receipt
-				s.wrote(p.printReceipt(apiclient.Receipt{
+				s.checkOutput(p.printReceipt(apiclient.Receipt{
 					Topic: r.Topic, Partition: int(r.Partition), Offset: r.Offset, Generation: int64(r.Generation), Timestamp: t.timestamp,
 				}))
 			}
 		}
 		if s.output == nil {
-			s.wrote(p.out.Flush())
+			s.checkOutput(p.out.Flush())
 		}
 	}
 }
 
-// stop has no more lines sent.
-func (s *sending) stop() {
+// stop makes sendLines return.
+func (s *asyncSend) stop() {
 	if !s.isBroken() {
 		close(s.broken)
 	}
 }
 
-// wrote is told how the printing of receipts went.
-func (s *sending) wrote(err error) {
+// checkOutput stops the run if printing receipts has failed.
+func (s *asyncSend) checkOutput(err error) {
 	if err != nil {
 		s.output = err
 		s.stop()

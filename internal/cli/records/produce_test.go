@@ -21,7 +21,7 @@ func TestRangesOfLinesThatFailed(t *testing.T) {
 		case i < 4, i == 9:
 			f.add(line("a", i), notStored, errors.New("x"))
 		case i == 5, i == 6:
-			f.add(line("a", i), perhapsStored, errors.New("x"))
+			f.add(line("a", i), outcomeUnknown, errors.New("x"))
 		default:
 			f.add(line("a", i), "", nil)
 		}

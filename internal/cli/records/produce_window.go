@@ -12,61 +12,62 @@ import (
 	"github.com/skeinmq/skein/internal/transport/apiclient"
 )
 
-// What is known of lines that failed.
+// The outcomes of failed lines.
 const (
-	notStored     = "not stored"
-	perhapsStored = "outcome unknown"
+	notStored      = "not stored"
+	outcomeUnknown = "outcome unknown"
 )
 
-// window holds the lines that are sent, in their order, until they and all before them are answered.
+// window holds the records in flight in input order, each until it and all earlier ones have
+// completed. mu guards the fields below it.
 type window struct {
-	most int
+	limit int
 
 	mu      sync.Mutex
-	changed *sync.Cond // with mu
-	slots   []slot     // under mu: slots[0] is line number first
+	changed *sync.Cond
+	slots   []slot // slots[0] has the sequence number first
 	first   int
-	ended   bool // under mu: no more are added
+	ended   bool // no more records will be added
 }
 
-// slot is a line that was sent.
+// slot is a record in the window, and its result.
 type slot struct {
 	line      inputLine
-	timestamp int64 // ms since the epoch
-	answered  bool
+	timestamp int64 // Unix milliseconds
+	done      bool
 	receipt   client.Receipt
 	err       error
 }
 
-func newWindow(most int) *window {
-	w := &window{most: most}
+func newWindow(limit int) *window {
+	w := &window{limit: limit}
 	w.changed = sync.NewCond(&w.mu)
 	return w
 }
 
-// add takes a line in once there is room, and gives its number.
+// add waits for a free slot and returns the record's sequence number.
 func (w *window) add(line inputLine, timestamp int64) int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for len(w.slots) >= w.most {
+	for len(w.slots) >= w.limit {
 		w.changed.Wait()
 	}
 	w.slots = append(w.slots, slot{line: line, timestamp: timestamp})
 	return w.first + len(w.slots) - 1
 }
 
-// answer says what became of a line.
-func (w *window) answer(n int, receipt client.Receipt, err error) {
+// complete stores the result of record n.
+func (w *window) complete(n int, receipt client.Receipt, err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	s := &w.slots[n-w.first]
-	s.answered, s.receipt, s.err = true, receipt, err
+	s.done, s.receipt, s.err = true, receipt, err
 	if n == w.first {
 		w.changed.Broadcast()
 	}
 }
 
-// end says that no more lines come.
+// end signals that no more records will be added.
 func (w *window) end() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -74,15 +75,16 @@ func (w *window) end() {
 	w.changed.Broadcast()
 }
 
-// take waits for answers to the first lines and takes them out; none: all are answered, and no more come.
+// take waits until the oldest record has completed, and removes the completed prefix. It returns no
+// slots once the window has ended and is empty.
 func (w *window) take(into []slot) []slot {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for len(w.slots) == 0 && !w.ended || len(w.slots) > 0 && !w.slots[0].answered {
+	for len(w.slots) == 0 && !w.ended || len(w.slots) > 0 && !w.slots[0].done {
 		w.changed.Wait()
 	}
 	n := 0
-	for n < len(w.slots) && w.slots[n].answered && n < maxTaken {
+	for n < len(w.slots) && w.slots[n].done && n < maxTaken {
 		n++
 	}
 	into = append(into[:0], w.slots[:n]...)
@@ -92,10 +94,10 @@ func (w *window) take(into []slot) []slot {
 	return into
 }
 
-// maxTaken bounds what is taken at a time.
+// maxTaken bounds the slots that one take returns.
 const maxTaken = 1024
 
-// lineRange names the lines from first to last.
+// lineRange describes the lines from first to last.
 func lineRange(first, last inputLine) string {
 	switch {
 	case first.file == last.file && first.number == last.number:
@@ -106,14 +108,15 @@ func lineRange(first, last inputLine) string {
 	return fmt.Sprintf("%s to %s", first.where(), last.where())
 }
 
-// maxFailures is how many line ranges are told one by one.
+// maxFailures is the number of line ranges that an error lists.
 const maxFailures = 10
 
-// failures are the lines that are not known to be stored, those together that follow each other and failed alike.
+// failures collects the lines that are not known to be stored. Consecutive lines with the same
+// error form one range.
 type failures struct {
-	list  []failure
-	more  int64 // lines beyond them
-	after bool  // the line before the next one failed too
+	list    []failure
+	more    int64 // failed lines beyond maxFailures ranges
+	inRange bool  // the previous line failed
 }
 
 type failure struct {
@@ -122,17 +125,17 @@ type failure struct {
 	err         error
 }
 
-// add takes the next line in: one that is stored ends a range.
+// add records the result of the next line. A stored line ends the current range.
 func (f *failures) add(line inputLine, state string, err error) {
 	if err == nil {
-		f.after = false
+		f.inRange = false
 		return
 	}
-	if n := len(f.list); f.after && n > 0 && f.more == 0 && f.list[n-1].state == state && f.list[n-1].err.Error() == err.Error() {
+	if n := len(f.list); f.inRange && n > 0 && f.more == 0 && f.list[n-1].state == state && f.list[n-1].err.Error() == err.Error() {
 		f.list[n-1].last = line
 		return
 	}
-	f.after = true
+	f.inRange = true
 	if len(f.list) == maxFailures {
 		f.more++
 		return
@@ -140,7 +143,7 @@ func (f *failures) add(line inputLine, state string, err error) {
 	f.list = append(f.list, failure{line, line, state, err})
 }
 
-// err is nil when there are none.
+// err returns nil if no line has failed.
 func (f *failures) err() error {
 	if len(f.list) == 0 {
 		return nil
@@ -148,7 +151,7 @@ func (f *failures) err() error {
 	return &failedLines{*f}
 }
 
-// failedLines is the error of a run of which some lines are not stored.
+// failedLines is the error of a run in which some lines failed.
 type failedLines struct{ failures }
 
 func (e *failedLines) Error() string {
@@ -164,22 +167,22 @@ func (e *failedLines) Error() string {
 
 func (e *failedLines) Unwrap() error { return e.list[0].err }
 
-// stateOf tells what an error says of a record, and gives the error the form for people. A producer that has tried for long says
-// so with what the last attempt met.
+// stateOf returns a failed record's outcome and the error to show for it. After a timeout, that
+// includes the failure of the last attempt.
 func (p *producer) stateOf(err error) (string, error) {
 	if err == nil {
 		return "", nil
 	}
 	state := notStored
 	if errors.Is(err, client.ErrOutcomeUnknown) {
-		state = perhapsStored
+		state = outcomeUnknown
 	}
-	shown := plain(err)
-	var refused *client.Error
+	shown := convertError(err)
+	var rejected *client.Error
 	switch {
 	case errors.Is(err, client.ErrClosed), errors.Is(err, context.Canceled):
 		shown = command.ErrInterrupted
-	case errors.As(err, &refused) && apiclient.OutcomeOf(shown) == apiclient.Rejected:
+	case errors.As(err, &rejected) && apiclient.OutcomeOf(shown) == apiclient.Rejected:
 	case errors.Is(err, client.ErrUnavailable), errors.Is(err, client.ErrOutcomeUnknown):
 		shown = fmt.Errorf("gave up after %s: %w", command.FormatDuration(p.flags.retryFor), shown)
 	}

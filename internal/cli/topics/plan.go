@@ -38,13 +38,13 @@ func planTopics(ctx context.Context, client *apiclient.Client, wanted []wantedTo
 	var created []apiclient.NewTopic
 	err := command.CheckEach(wanted, func(w wantedTopic) error {
 		var change topicChange
-		current, _, err := client.Topic(ctx, w.name)
+		existing, _, err := client.Topic(ctx, w.name)
 		if create && apiclient.StatusOf(err) == http.StatusNotFound {
 			change = topicChange{Name: w.name, Action: "create", Config: withoutNull(w.config)}
 			created = append(created, w.newTopic())
 			err = client.ValidateNewTopic(ctx, w.newTopic())
 		} else if err == nil {
-			change, err = planUpdate(ctx, client, current, w)
+			change, err = planUpdate(ctx, client, existing, w)
 		}
 		changes = append(changes, change)
 		return command.Explain(err, "topic "+w.name)
@@ -76,21 +76,21 @@ func (w wantedTopic) newTopic() apiclient.NewTopic {
 	return apiclient.NewTopic{Name: w.name, Partitions: w.partitions, Config: withoutNull(w.config)}
 }
 
-func planUpdate(ctx context.Context, client *apiclient.Client, current core.TopicInfo, w wantedTopic) (topicChange, error) {
-	change := topicChange{Name: w.name, Action: "none", records: recordCount(current)}
-	if w.partitions != 0 && w.partitions < current.Partitions {
-		return change, fmt.Errorf("topic %s has %d partitions, but %d are specified; partitions cannot be removed", w.name, current.Partitions, w.partitions)
+func planUpdate(ctx context.Context, client *apiclient.Client, existing core.TopicInfo, w wantedTopic) (topicChange, error) {
+	change := topicChange{Name: w.name, Action: "none", records: recordCount(existing)}
+	if w.partitions != 0 && w.partitions < existing.Partitions {
+		return change, fmt.Errorf("topic %s has %d partitions, but %d are specified; partitions cannot be removed", w.name, existing.Partitions, w.partitions)
 	}
 	if p := w.config["partitioner"]; p == nil { // the default applies only at creation
 		w.config = maps.Clone(w.config)
 		delete(w.config, "partitioner")
-	} else if p != string(current.Partitioner()) {
-		return change, fmt.Errorf("the partitioner of topic %q is %s and cannot be changed", w.name, current.Partitioner())
+	} else if p != string(existing.Partitioner()) {
+		return change, fmt.Errorf("the partitioner of topic %q is %s and cannot be changed", w.name, existing.Partitioner())
 	}
-	if w.partitions > current.Partitions {
+	if w.partitions > existing.Partitions {
 		change.Partitions = w.partitions
 	}
-	if change.Config = difference(w.config, configValues(current.Config)); len(change.Config) == 0 && change.Partitions == 0 {
+	if change.Config = difference(w.config, configValues(existing.Config)); len(change.Config) == 0 && change.Partitions == 0 {
 		return change, nil
 	}
 	change.Action = "change"
@@ -103,7 +103,7 @@ func planUpdate(ctx context.Context, client *apiclient.Client, current core.Topi
 	if change.RecordsToDelete != nil {
 		change.records = max(change.records, *change.RecordsToDelete) // a replica under repair reports too few
 	}
-	if after.EffectiveConfig.Compacts() && !current.EffectiveConfig.Compacts() {
+	if after.EffectiveConfig.Compacts() && !existing.EffectiveConfig.Compacts() {
 		change.RecordsToCompact = change.records
 	}
 	return change, err
@@ -141,12 +141,12 @@ func (a commands) printPlan(changes []topicChange, asJSON bool) error {
 	return nil
 }
 
-// difference returns the settings of wanted that differ from now.
-func difference(wanted, now map[string]any) map[string]any {
+// difference returns the settings in wanted that differ from current.
+func difference(wanted, current map[string]any) map[string]any {
 	patch := map[string]any{}
 	for field, value := range wanted {
-		current, set := now[field]
-		if (value == nil && set) || (value != nil && (!set || value != current)) {
+		existing, set := current[field]
+		if (value == nil && set) || (value != nil && (!set || value != existing)) {
 			patch[field] = value
 		}
 	}
@@ -170,7 +170,7 @@ func (c topicChange) text(dryRun bool) string {
 			}
 			text := "default"
 			if value := c.Config[field]; value != nil {
-				text = s.show(value)
+				text = s.format(value)
 			}
 			parts = append(parts, s.flag+" "+text)
 		}

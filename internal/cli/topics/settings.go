@@ -16,34 +16,34 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// setting is one setting of a topic: how it is named on the command line, in files and in the API.
+// setting describes a topic setting and its names on the command line, in files and in the API.
 type setting struct {
-	flag   string // retention-bytes
-	kafka  string // retention.bytes; "" if Kafka has no config with the same meaning
-	field  string // retentionBytes: of the API, and in files
-	plain  string // retention: in files, with a unit; "" the field itself takes units
-	bytes  bool   // a size; else a duration that the API has in ms
-	limits bool   // may be "none", -1 in the API
-	zero   bool   // may be 0
-	onOff  bool   // true or false
-	tiers  bool   // of tiering, and shown only where it has a value
-	help   string
+	flag           string // retention-bytes
+	kafka          string // retention.bytes; "" if Kafka has no config with the same meaning
+	field          string // retentionBytes; in the API and in files
+	unitName       string // retention; a duration's name in files when its value has a unit
+	bytes          bool   // a size, rather than a duration in milliseconds
+	mayBeUnlimited bool   // accepts "none", which is -1 in the API
+	mayBeZero      bool   // accepts 0
+	onOff          bool   // a boolean
+	tiering        bool   // shown only if it has a value
+	help           string
 }
 
 var topicSettings = []setting{
-	{flag: "retention", kafka: "retention.ms", field: "retentionMs", plain: "retention", limits: true, help: "delete records older than this: 12h, 7d, none"},
-	{flag: "retention-bytes", kafka: "retention.bytes", field: "retentionBytes", bytes: true, limits: true, help: "size per partition above which the oldest segments are deleted: 10GiB, none"},
+	{flag: "retention", kafka: "retention.ms", field: "retentionMs", unitName: "retention", mayBeUnlimited: true, help: "delete records older than this: 12h, 7d, none"},
+	{flag: "retention-bytes", kafka: "retention.bytes", field: "retentionBytes", bytes: true, mayBeUnlimited: true, help: "size per partition above which the oldest segments are deleted: 10GiB, none"},
 	{flag: "max-record-bytes", field: "maxRecordBytes", bytes: true, help: "maximum record size, including key and headers: 1MiB"},
 	{flag: "segment-bytes", kafka: "segment.bytes", field: "segmentBytes", bytes: true, help: "roll a segment at this size: 128MiB"},
-	{flag: "segment-age", kafka: "segment.ms", field: "segmentMs", plain: "segmentAge", help: "roll a segment at this age: 24h"},
+	{flag: "segment-age", kafka: "segment.ms", field: "segmentMs", unitName: "segmentAge", help: "roll a segment at this age: 24h"},
 	{flag: "partitioner", field: "partitioner", help: "hash of keys, fixed at creation: ring, murmur2, crc32, fnv1a"},
 	{flag: "cleanup-policy", kafka: "cleanup.policy", field: "cleanupPolicy", help: `how old records are discarded: delete, compact, "compact,delete", none`},
-	{flag: "delete-retention", kafka: "delete.retention.ms", field: "deleteRetentionMs", plain: "deleteRetention", zero: true, help: "how long compaction keeps a tombstone: 24h"},
-	{flag: "compaction-lag", kafka: "min.compaction.lag.ms", field: "minCompactionLagMs", plain: "compactionLag", zero: true, help: "minimum age of a record before it is compacted: 1h"},
+	{flag: "delete-retention", kafka: "delete.retention.ms", field: "deleteRetentionMs", unitName: "deleteRetention", mayBeZero: true, help: "how long compaction keeps a tombstone: 24h"},
+	{flag: "compaction-lag", kafka: "min.compaction.lag.ms", field: "minCompactionLagMs", unitName: "compactionLag", mayBeZero: true, help: "minimum age of a record before it is compacted: 1h"},
 	{flag: "timestamp-type", kafka: "message.timestamp.type", field: "timestampType", help: "source of record timestamps: CreateTime, LogAppendTime"},
-	{flag: "remote-storage", kafka: "remote.storage.enable", field: "remoteStorage", onOff: true, tiers: true, help: "let archived records leave the disks: true, false"},
-	{flag: "local-retention", kafka: "local.retention.ms", field: "localRetentionMs", plain: "localRetention", limits: true, tiers: true, help: "with remote storage, keep records on the disks this long: 6h, none"},
-	{flag: "local-retention-bytes", kafka: "local.retention.bytes", field: "localRetentionBytes", bytes: true, limits: true, tiers: true, help: "with remote storage, keep this much per partition on the disks: 1GiB, none"},
+	{flag: "remote-storage", kafka: "remote.storage.enable", field: "remoteStorage", onOff: true, tiering: true, help: "let archived records leave the disks: true, false"},
+	{flag: "local-retention", kafka: "local.retention.ms", field: "localRetentionMs", unitName: "localRetention", mayBeUnlimited: true, tiering: true, help: "with remote storage, keep records on the disks this long: 6h, none"},
+	{flag: "local-retention-bytes", kafka: "local.retention.bytes", field: "localRetentionBytes", bytes: true, mayBeUnlimited: true, tiering: true, help: "with remote storage, keep this much per partition on the disks: 1GiB, none"},
 }
 
 func settingByName(flag string) setting {
@@ -59,11 +59,11 @@ func settingByName(flag string) setting {
 func findSetting(name string) (setting, error) {
 	var known []string
 	for _, s := range topicSettings {
-		if name != "" && slices.Contains([]string{s.field, s.plain, s.flag, s.kafka}, name) {
+		if name != "" && slices.Contains([]string{s.field, s.unitName, s.flag, s.kafka}, name) {
 			return s, nil
 		}
-		if known = append(known, s.field); s.plain != "" {
-			known = append(known, s.plain)
+		if known = append(known, s.field); s.unitName != "" {
+			known = append(known, s.unitName)
 		}
 	}
 	slices.Sort(known)
@@ -85,7 +85,7 @@ func (s setting) parseAs(name, text string) (any, error) {
 	return s.parse(text)
 }
 
-// parse reads a value. nil is the broker's default.
+// parse parses a value. nil selects the broker's default.
 func (s setting) parse(text string) (any, error) {
 	switch {
 	case strings.EqualFold(strings.TrimSpace(text), "default"):
@@ -95,7 +95,7 @@ func (s setting) parse(text string) (any, error) {
 	case s.onOff:
 		return topology.ParseSettingSwitch(text)
 	case units.IsUnlimited(text):
-		if s.limits {
+		if s.mayBeUnlimited {
 			return int64(-1), nil
 		}
 		return nil, fmt.Errorf("invalid value %q: this setting cannot be unlimited", text)
@@ -114,14 +114,14 @@ func (s setting) parse(text string) (any, error) {
 		}
 		n = d.Milliseconds()
 	}
-	if n < 0 || n == 0 && !s.zero {
+	if n < 0 || n == 0 && !s.mayBeZero {
 		return nil, fmt.Errorf("invalid value %q: must be greater than 0", text)
 	}
 	return n, nil
 }
 
-// show writes a value as parse reads it.
-func (s setting) show(value any) string {
+// format formats a value so that parse accepts it.
+func (s setting) format(value any) string {
 	n, isNumber := value.(int64)
 	switch {
 	case !isNumber:
@@ -155,7 +155,7 @@ func (v *settingValue) Type() string {
 	switch {
 	case v.bytes:
 		return "size"
-	case v.plain != "":
+	case v.unitName != "":
 		return "duration"
 	case v.field == "cleanupPolicy":
 		return "policy"
@@ -176,7 +176,7 @@ func (f *settingFlags) register(c *cobra.Command, change bool) {
 	c.Flags().StringArrayVarP(&f.pairs, "config", "c", nil, "a setting as `NAME=VALUE`, also under Kafka's name: retention.ms=3600000 (repeatable)")
 }
 
-// patch is the config that the given flags ask for.
+// patch returns the config changes that the given flags request.
 func (f *settingFlags) patch(c *cobra.Command) (map[string]any, error) {
 	patch := map[string]any{}
 	for _, s := range topicSettings {
@@ -208,7 +208,8 @@ func (f *settingFlags) patch(c *cobra.Command) (map[string]any, error) {
 	return patch, nil
 }
 
-// withoutNull is the config without what stays at its default, for a topic that is new.
+// withoutNull returns config without the entries that select a default, which a new topic does not
+// need.
 func withoutNull(config map[string]any) map[string]any {
 	out := map[string]any{}
 	for name, value := range config {
@@ -242,18 +243,18 @@ func configValues(config any) map[string]any {
 	return out
 }
 
-// configRows shows what holds for a topic, and what of it the topic sets itself.
+// configRows returns a topic's effective settings, and marks those that are defaults.
 func configRows(topic core.TopicInfo) [][2]string {
 	own, all := configValues(topic.Config), configValues(topic.EffectiveConfig)
 	var rows [][2]string
 	for _, s := range topicSettings {
 		text := "default"
 		if value, ok := all[s.field]; ok {
-			text = s.show(value)
+			text = s.format(value)
 			if _, set := own[s.field]; !set {
 				text += "  (default)"
 			}
-		} else if s.tiers {
+		} else if s.tiering {
 			continue
 		}
 		rows = append(rows, [2]string{s.flag, text})

@@ -78,10 +78,10 @@ func retentionOf(t core.TopicInfo) string {
 	}
 	var parts []string
 	if config.RetentionMS != nil && *config.RetentionMS >= 0 {
-		parts = append(parts, settingByName("retention").show(*config.RetentionMS))
+		parts = append(parts, settingByName("retention").format(*config.RetentionMS))
 	}
 	if config.RetentionBytes != nil && *config.RetentionBytes >= 0 {
-		parts = append(parts, settingByName("retention-bytes").show(*config.RetentionBytes))
+		parts = append(parts, settingByName("retention-bytes").format(*config.RetentionBytes))
 	}
 	switch {
 	case len(parts) > 0:
@@ -236,7 +236,7 @@ func checkCreations(ctx context.Context, client *apiclient.Client, topics []apic
 	return checkTotalPartitions(ctx, client, missing)
 }
 
-// conflictHint says what to do about a topic that exists with other settings.
+// conflictHint adds a hint to the error for a topic that exists with other settings.
 func conflictHint(err error, name string) error {
 	if apiclient.StatusOf(err) == 409 && strings.Contains(err.Error(), "exists with") {
 		return fmt.Errorf("%w\nSee 'broker topics describe %s'; change settings with 'broker topics config %s'", err, name, name)
@@ -251,7 +251,7 @@ func changeWord(created bool) string {
 	return "exists"
 }
 
-// reportTopic says what became of a topic.
+// reportTopic prints the result of creating a topic.
 func (a commands) reportTopic(topic core.TopicInfo, what string, asJSON bool) error {
 	if asJSON {
 		return a.PrintJSON(topic)
