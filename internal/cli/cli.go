@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"io"
 	"os"
 	"slices"
@@ -53,15 +54,7 @@ func Commands(o Options) []*cobra.Command {
 }
 
 func (o Options) withDefaults() Options {
-	if o.In == nil {
-		o.In = os.Stdin
-	}
-	if o.Out == nil {
-		o.Out = os.Stdout
-	}
-	if o.Err == nil {
-		o.Err = os.Stderr
-	}
+	o.In, o.Out, o.Err = cmp.Or[io.Reader](o.In, os.Stdin), cmp.Or[io.Writer](o.Out, os.Stdout), cmp.Or[io.Writer](o.Err, os.Stderr)
 	if o.Getenv == nil {
 		o.Getenv = os.Getenv
 	}

@@ -247,9 +247,12 @@ func (a commands) measure(ctx context.Context, f *benchFlags, l load) error {
 	if err != nil {
 		return fmt.Errorf("--pid: %w", err)
 	}
-	done := make(chan error, 1)
-	go func() { done <- l.run(ctx) }()
-	err = a.watch(l, done)
+	stop := func() {}
+	if a.Terminal(a.Err) {
+		stop = command.Every(time.Second, func(elapsed time.Duration) { a.Notef("%s", l.progress(elapsed.Seconds())) })
+	}
+	err = l.run(ctx)
+	stop()
 	report := l.report()
 	if report.CPU, _ = meter.Stop(report.Records); report.Records == 0 && err != nil {
 		return command.Explain(err, "bench")
@@ -273,23 +276,4 @@ func (a commands) measure(ctx context.Context, f *benchFlags, l load) error {
 		return errCheckFailed
 	}
 	return nil
-}
-
-// watch waits for the end of a run.
-func (a commands) watch(l load, done <-chan error) error {
-	var tick <-chan time.Time
-	if a.Terminal(a.Err) {
-		ticker := time.NewTicker(time.Second)
-		defer ticker.Stop()
-		tick = ticker.C
-	}
-	began := time.Now()
-	for {
-		select {
-		case err := <-done:
-			return err
-		case <-tick:
-			a.Notef("%s", l.progress(time.Since(began).Seconds()))
-		}
-	}
 }

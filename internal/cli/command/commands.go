@@ -9,8 +9,11 @@ import (
 	"github.com/spf13/cobra"
 )
 
+// A Lister is a method of the API client that returns a list, and the same as the broker's JSON.
+type Lister[T any] = func(*apiclient.Client, context.Context) ([]T, json.RawMessage, error)
+
 // List returns "broker GROUP list", which prints a table or the broker's JSON.
-func List[T any](conn *Connection, group string, list func(*apiclient.Client, context.Context) ([]T, json.RawMessage, error), format func([]T) *Table) *cobra.Command {
+func List[T any](conn *Connection, group string, list Lister[T], format func([]T) *Table) *cobra.Command {
 	var asJSON bool
 	c := &cobra.Command{
 		Use: "list", Aliases: []string{"ls"}, Short: "List " + group,
@@ -31,27 +34,34 @@ func List[T any](conn *Connection, group string, list func(*apiclient.Client, co
 	return c
 }
 
-// DescribeEach prints the result of get for each name, as JSON or as text separated by empty lines.
-// kind is a noun such as "topic".
-func DescribeEach[T any](env *Env, kind string, names []string, asJSON bool, get func(name string) (T, json.RawMessage, error), text func(T) error) error {
-	for i, name := range names {
-		v, raw, err := get(name)
-		switch {
-		case err != nil:
-			return Explain(err, kind+" "+name)
-		case asJSON:
-			err = env.PrintJSON(raw)
-		default:
-			if i > 0 {
-				fmt.Fprintln(env.Out)
+// Describe completes c as a command that prints the result of get for each of its arguments: as JSON,
+// or as text separated by empty lines. kind is a noun such as "topic".
+func Describe[T any](conn *Connection, c *cobra.Command, kind string,
+	get func(*apiclient.Client, context.Context, string) (T, json.RawMessage, error), text func(T) error,
+) *cobra.Command {
+	asJSON := c.Flags().Bool("json", false, "print JSON")
+	c.Args = cobra.MinimumNArgs(1)
+	c.RunE = conn.Run(func(ctx context.Context, client *apiclient.Client, names []string) error {
+		for i, name := range names {
+			v, raw, err := get(client, ctx, name)
+			switch {
+			case err != nil:
+				return Explain(err, kind+" "+name)
+			case *asJSON:
+				err = conn.env.PrintJSON(raw)
+			default:
+				if i > 0 {
+					fmt.Fprintln(conn.env.Out)
+				}
+				err = text(v)
 			}
-			err = text(v)
+			if err != nil {
+				return err
+			}
 		}
-		if err != nil {
-			return err
-		}
-	}
-	return nil
+		return nil
+	})
+	return c
 }
 
 // Group returns a command that only holds subcommands. Without arguments it prints its help, and it

@@ -2,9 +2,12 @@ package command
 
 import (
 	"context"
+	"slices"
 	"strings"
 	"time"
 
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/transport/apiclient"
 	"github.com/spf13/cobra"
 )
@@ -12,33 +15,21 @@ import (
 // completionTimeout bounds how long a shell waits for completions.
 const completionTimeout = time.Second
 
+// A Completer returns the shell completions of an argument or a flag value.
 type Completer = func(c *cobra.Command, args []string, prefix string) ([]string, cobra.ShellCompDirective)
 
-// CompleteTopics completes names of topics, at most limit of them (0: no limit).
+// CompleteTopics completes topic names, for at most limit arguments; 0 is unlimited.
 func (conn *Connection) CompleteTopics(limit int) Completer {
-	return conn.CompleteNames(limit, func(ctx context.Context, client *apiclient.Client) ([]string, error) {
-		topics, _, err := client.Topics(ctx)
-		names := make([]string, len(topics))
-		for i, t := range topics {
-			names[i] = t.Name
-		}
-		return names, err
-	})
+	return CompleteNames(conn, limit, (*apiclient.Client).Topics, func(t core.TopicInfo) string { return t.Name })
 }
 
-// CompleteGroups completes names of groups.
+// CompleteGroups is like CompleteTopics, for group names.
 func (conn *Connection) CompleteGroups(limit int) Completer {
-	return conn.CompleteNames(limit, func(ctx context.Context, client *apiclient.Client) ([]string, error) {
-		groups, _, err := client.Groups(ctx)
-		names := make([]string, len(groups))
-		for i, g := range groups {
-			names[i] = g.Name
-		}
-		return names, err
-	})
+	return CompleteNames(conn, limit, (*apiclient.Client).Groups, func(g topology.GroupSummary) string { return g.Name })
 }
 
-func (conn *Connection) CompleteNames(limit int, list func(context.Context, *apiclient.Client) ([]string, error)) Completer {
+// CompleteNames completes the names of the listed items, except those already given.
+func CompleteNames[T any](conn *Connection, limit int, list Lister[T], name func(T) string) Completer {
 	return func(c *cobra.Command, args []string, prefix string) ([]string, cobra.ShellCompDirective) {
 		if limit > 0 && len(args) >= limit {
 			return nil, cobra.ShellCompDirectiveNoFileComp
@@ -50,27 +41,15 @@ func (conn *Connection) CompleteNames(limit int, list func(context.Context, *api
 		defer client.Close()
 		ctx, cancel := context.WithTimeout(context.Background(), completionTimeout)
 		defer cancel()
-		names, err := list(ctx, client)
-		if err != nil {
-			return nil, cobra.ShellCompDirectiveNoFileComp
+		items, _, _ := list(client, ctx) // after an error there is nothing to offer
+		var names []string
+		for _, item := range items {
+			if n := name(item); strings.HasPrefix(n, prefix) && !slices.Contains(args, n) {
+				names = append(names, n)
+			}
 		}
-		return without(names, args, prefix), cobra.ShellCompDirectiveNoFileComp
+		return names, cobra.ShellCompDirectiveNoFileComp
 	}
-}
-
-// without are the names that begin with prefix and are not given yet.
-func without(names, given []string, prefix string) []string {
-	skip := make(map[string]bool, len(given))
-	for _, name := range given {
-		skip[name] = true
-	}
-	var out []string
-	for _, name := range names {
-		if strings.HasPrefix(name, prefix) && !skip[name] {
-			out = append(out, name)
-		}
-	}
-	return out
 }
 
 // CompleteFlag sets the completion of a flag's value. It panics if c has no such flag.

@@ -2,7 +2,7 @@
 //
 //   - [Env] is the process: streams, environment and clock, with notes, warnings and prompts.
 //   - [Connection] turns flags, environment variables and stored contexts into an API client.
-//   - [Group], [List], [DescribeEach] and [Env.Show] are the recurring shapes of a command.
+//   - [Group], [List], [Describe] and [Env.Show] are the recurring shapes of a command.
 //   - [Finish], [Usage], [Explain] and [ExitCode] give all commands the same errors.
 //   - [Table] and the Format functions print values.
 package command

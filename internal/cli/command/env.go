@@ -160,3 +160,22 @@ func (env *Env) WarnUnused(c *cobra.Command, name, when string) {
 		env.Warn(fmt.Sprintf("--%s has no effect %s", name, when))
 	}
 }
+
+// Every calls f at each interval, from another goroutine, with the time since Every was called. stop
+// returns once f is no longer running.
+func Every(interval time.Duration, f func(elapsed time.Duration)) (stop func()) {
+	ctx, cancel := context.WithCancel(context.Background())
+	var running sync.WaitGroup
+	began := time.Now()
+	running.Go(func() {
+		for tick := time.Tick(interval); ; {
+			select {
+			case <-tick:
+				f(time.Since(began))
+			case <-ctx.Done():
+				return
+			}
+		}
+	})
+	return func() { cancel(); running.Wait() }
+}

@@ -11,53 +11,38 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// durationFlag is a pflag.Value that also takes days and weeks.
-type durationFlag struct{ d *time.Duration }
+// unitFlag is a pflag.Value for a number with a unit.
+type unitFlag[T any] struct {
+	value  *T
+	kind   string
+	parse  func(string) (T, error)
+	format func(T) string
+}
 
+func (f unitFlag[T]) String() string { return f.format(*f.value) }
+func (f unitFlag[T]) Type() string   { return f.kind }
+
+func (f unitFlag[T]) Set(s string) (err error) {
+	*f.value, err = f.parse(s)
+	return err
+}
+
+// DurationFlag sets *d to def and returns a flag value for it that also accepts days and weeks.
 func DurationFlag(d *time.Duration, def time.Duration) pflag.Value {
 	*d = def
-	return durationFlag{d}
+	return unitFlag[time.Duration]{d, "duration", units.ParseDuration, FormatDuration}
 }
 
-func (f durationFlag) String() string {
-	if f.d == nil {
-		return ""
-	}
-	return FormatDuration(*f.d)
-}
-
-func (f durationFlag) Set(s string) (err error) {
-	*f.d, err = units.ParseDuration(s)
-	return err
-}
-
-func (f durationFlag) Type() string { return "duration" }
-
-// bytesFlag is a pflag.Value that takes sizes such as 64KiB.
-type bytesFlag struct{ n *int64 }
-
+// BytesFlag sets *n to def and returns a flag value for it that accepts sizes such as 64KiB.
 func BytesFlag(n *int64, def int64) pflag.Value {
 	*n = def
-	return bytesFlag{n}
+	return unitFlag[int64]{n, "size", units.ParseSize, units.FormatSize}
 }
-
-func (f bytesFlag) String() string {
-	if f.n == nil {
-		return ""
-	}
-	return units.FormatSize(*f.n)
-}
-
-func (f bytesFlag) Set(s string) (err error) {
-	*f.n, err = units.ParseSize(s)
-	return err
-}
-
-func (f bytesFlag) Type() string { return "size" }
 
 // ClockFlag is --time, which selects the clock that another flag's time refers to.
 type ClockFlag struct{ Record, Given bool }
 
+// Register adds --time to c. other names the flag that holds the time.
 func (f *ClockFlag) Register(c *cobra.Command, other string) {
 	c.Flags().Var(f, "time", "what a time in "+other+" is compared with: append (when the broker stored a record) or record (its timestamp, as in Kafka)")
 	CompleteFlag(c, "time", Words(topology.ClockAppend, topology.ClockRecord))
@@ -83,6 +68,7 @@ func (f *ClockFlag) Set(s string) error {
 	return nil
 }
 
+// WaitFlag adds --wait, the time for which a command retries.
 func WaitFlag(c *cobra.Command, limit *time.Duration) {
 	c.Flags().Var(DurationFlag(limit, 2*time.Minute), "wait", "how long to keep trying; 0s tries once")
 }

@@ -5,7 +5,6 @@ package groups
 import (
 	"bufio"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"strconv"
@@ -34,45 +33,26 @@ its topics, and the group has one committed offset per partition.`,
 }
 
 func (a commands) groupsListCommand() *cobra.Command {
-	var asJSON bool
-	c := &cobra.Command{
-		Use: "list", Aliases: []string{"ls"}, Short: "List groups with their member count and lag",
-		Example: `  broker groups list
-  broker groups list --json | jq -r '.groups[] | select(.lag > 1000) | .name'`,
-		Args: cobra.NoArgs,
-		RunE: a.conn.Run(func(ctx context.Context, client *apiclient.Client, _ []string) error {
-			groups, raw, err := client.Groups(ctx)
-			if err != nil {
-				return command.Explain(err, "groups")
-			}
-			if asJSON {
-				return a.PrintJSON(raw)
-			}
-			t := command.NewTable("NAME", ">MEMBERS", ">LAG", "TOPICS")
-			for _, g := range groups {
-				t.Row(g.Name, strconv.Itoa(g.Members), strconv.FormatInt(g.Lag, 10), strings.Join(g.Topics, ","))
-			}
-			return t.Write(a.Out)
-		}),
-	}
-	c.Flags().BoolVar(&asJSON, "json", false, "print JSON")
+	c := command.List(a.conn, "groups", (*apiclient.Client).Groups, func(groups []topology.GroupSummary) *command.Table {
+		t := command.NewTable("NAME", ">MEMBERS", ">LAG", "TOPICS")
+		for _, g := range groups {
+			t.Row(g.Name, strconv.Itoa(g.Members), strconv.FormatInt(g.Lag, 10), strings.Join(g.Topics, ","))
+		}
+		return t
+	})
+	c.Short = "List groups with their member count and lag"
+	c.Example = `  broker groups list
+  broker groups list --json | jq -r '.groups[] | select(.lag > 1000) | .name'`
 	return c
 }
 
 func (a commands) groupsDescribeCommand() *cobra.Command {
-	var asJSON bool
-	c := &cobra.Command{
+	return command.Describe(a.conn, &cobra.Command{
 		Use: "describe GROUP...", Short: "Show a group's members, committed offsets and lag",
 		Example: `  broker groups describe billing
   broker groups describe billing --json | jq '[.partitions[].lag] | add'`,
-		Args: cobra.MinimumNArgs(1), ValidArgsFunction: a.conn.CompleteGroups(0),
-		RunE: a.conn.Run(func(ctx context.Context, client *apiclient.Client, names []string) error {
-			get := func(name string) (topology.GroupDetail, json.RawMessage, error) { return client.Group(ctx, name) }
-			return command.DescribeEach(a.Env, "group", names, asJSON, get, a.describeGroup)
-		}),
-	}
-	c.Flags().BoolVar(&asJSON, "json", false, "print JSON")
-	return c
+		ValidArgsFunction: a.conn.CompleteGroups(0),
+	}, "group", (*apiclient.Client).Group, a.describeGroup)
 }
 
 func (a commands) describeGroup(group topology.GroupDetail) error {
@@ -88,25 +68,17 @@ func (a commands) describeGroup(group topology.GroupDetail) error {
 			rows = append(rows, [2]string{"Type", k.Type + " (KIP-848)"})
 		}
 	}
-	if err := command.WriteFields(out, rows...); err != nil {
-		return err
-	}
+	fmt.Fprint(out, command.Fields(rows...))
 	if len(group.Members) > 0 {
-		fmt.Fprintln(out)
-		if err := a.memberTable(group).Write(out); err != nil {
-			return err
-		}
+		fmt.Fprint(out, "\n", a.memberTable(group))
 	}
 	if len(group.Partitions) > 0 {
-		fmt.Fprintln(out)
 		t := command.NewTable("TOPIC", ">PARTITION", ">COMMITTED", ">END", ">LAG", ">RETRIES", "MEMBER")
 		for _, p := range group.Partitions {
 			t.Row(p.Topic, strconv.Itoa(int(p.Partition)), command.Optional(p.Committed), strconv.FormatInt(int64(p.End), 10),
 				strconv.FormatInt(p.Lag, 10), strconv.Itoa(p.Retries), p.Owner)
 		}
-		if err := t.Write(out); err != nil {
-			return err
-		}
+		fmt.Fprint(out, "\n", t)
 	}
 	defer a.warnStuckLetters(group)
 	return out.Flush()

@@ -79,10 +79,6 @@ func (a commands) describeLag(g apiclient.GroupLag) error {
 	if g.Cause != "" {
 		rows = append(rows, [2]string{"Cause", g.Cause})
 	}
-	if err := command.WriteFields(a.Out, rows...); err != nil {
-		return err
-	}
-	fmt.Fprintln(a.Out)
 	t := command.NewTable("TOPIC", ">PARTITION", "STATUS", ">LAG", ">BYTES", ">SECONDS", ">END", "MEMBER", "CAUSE")
 	for _, p := range g.Partitions {
 		if len(p.Window) == 0 {
@@ -91,7 +87,8 @@ func (a commands) describeLag(g apiclient.GroupLag) error {
 		t.Row(p.Topic, strconv.Itoa(p.Partition), p.Status, strconv.FormatInt(p.Lag, 10), strconv.FormatInt(p.Bytes, 10), seconds(p.Seconds),
 			strconv.FormatInt(p.End, 10), p.Member, p.Cause)
 	}
-	return t.Write(a.Out)
+	_, err := fmt.Fprint(a.Out, command.Fields(rows...), "\n", t)
+	return err
 }
 
 func seconds(s float64) string { return strconv.FormatFloat(s, 'f', 1, 64) }

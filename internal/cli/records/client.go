@@ -24,7 +24,7 @@ func (a commands) library(cfg client.Config, retryFor time.Duration) (*client.Cl
 	cfg.Servers, cfg.RequestTimeout, cfg.Proxy = a.conn.Servers(), a.conn.Timeout, http.ProxyFromEnvironment
 	cr := a.conn.Credentials
 	cfg.TLS, cfg.User, cfg.Password, cfg.Token, cfg.TokenFile = cr.TLS, cr.User, cr.Password, cr.Token, cr.TokenFile
-	cfg.Logger = slog.New(&logHandler{env: a.Env, retryFor: retryFor, told: &toldNotes{at: map[string]time.Time{}}})
+	cfg.Logger = slog.New(&logHandler{env: a.Env, retryFor: retryFor, at: map[string]time.Time{}})
 	lib, err := client.New(cfg)
 	if err != nil {
 		return nil, fmt.Errorf("--broker: %w", convertError(err))
@@ -65,24 +65,17 @@ const (
 type logHandler struct {
 	env      *command.Env
 	retryFor time.Duration // 0 is unlimited
-	attrs    []slog.Attr
-	told     *toldNotes
-}
 
-// toldNotes is shared by the handlers that come from one.
-type toldNotes struct {
 	mu   sync.Mutex
-	last time.Time            // under mu
-	at   map[string]time.Time // by text without digits, so that brokers and partitions share an entry
+	last time.Time            // of the last note about a retry
+	at   map[string]time.Time // the same by text without digits, so that brokers and partitions share an entry
 }
 
 func (n *logHandler) Enabled(context.Context, slog.Level) bool { return true }
 
 func (n *logHandler) WithGroup(string) slog.Handler { return n }
 
-func (n *logHandler) WithAttrs(attrs []slog.Attr) slog.Handler {
-	return &logHandler{env: n.env, retryFor: n.retryFor, attrs: append(append([]slog.Attr(nil), n.attrs...), attrs...), told: n.told}
-}
+func (n *logHandler) WithAttrs([]slog.Attr) slog.Handler { return n }
 
 func (n *logHandler) Handle(_ context.Context, r slog.Record) error {
 	var failure error
@@ -129,13 +122,13 @@ func (n *logHandler) noteRetry(text string) {
 		}
 		return r
 	}, text)
-	n.told.mu.Lock()
-	defer n.told.mu.Unlock()
+	n.mu.Lock()
+	defer n.mu.Unlock()
 	now := time.Now()
-	if now.Sub(n.told.last) < notePause || now.Sub(n.told.at[kind]) < noteRepeat {
+	if now.Sub(n.last) < notePause || now.Sub(n.at[kind]) < noteRepeat {
 		return
 	}
-	n.told.last, n.told.at[kind] = now, now
+	n.last, n.at[kind] = now, now
 	limit := ""
 	if n.retryFor > 0 {
 		limit = " for up to " + command.FormatDuration(n.retryFor)

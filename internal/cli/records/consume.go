@@ -129,18 +129,6 @@ type startPoint struct {
 	recordTime bool // time refers to record timestamps instead of append times
 }
 
-func (s startPoint) String() string {
-	switch {
-	case s.offset != nil:
-		return fmt.Sprintf("offset %d", *s.offset)
-	case s.time != nil:
-		return s.time.Format(time.RFC3339Nano)
-	case s.latest:
-		return "latest"
-	}
-	return "earliest"
-}
-
 // parseEnd parses earliest, latest and their synonyms.
 func parseEnd(s string) (_ startPoint, known bool) {
 	end, err := units.ParseEnum(s, units.Earliest, units.Latest)
@@ -216,7 +204,9 @@ func (a commands) consume(c *cobra.Command, f consumeFlags, topics []string) err
 		err = r.readDirect(ctx)
 		r.reportSearch(err == nil && ctx.Err() == nil)
 	}
-	err = plainEnd(err)
+	if !errors.Is(err, errLimitReached) && !errors.Is(err, errOutput) {
+		err = convertError(err)
+	}
 	switch {
 	case errors.Is(err, errOutput) && errors.Is(err, syscall.EPIPE):
 		return nil // the reader, such as head, has all it wants
@@ -239,14 +229,6 @@ func (a commands) consume(c *cobra.Command, f consumeFlags, topics []string) err
 		a.Notef("Reached the end after %d of %d records; use --follow to wait for more.", r.printed, f.number)
 	}
 	return nil
-}
-
-// plainEnd is plain for the end of a run, whose own errors stay.
-func plainEnd(err error) error {
-	if errors.Is(err, errLimitReached) || errors.Is(err, errOutput) {
-		return err
-	}
-	return convertError(err)
 }
 
 // newConsumer validates the flags.

@@ -1,6 +1,7 @@
 package records
 
 import (
+	"cmp"
 	"container/heap"
 	"context"
 	"errors"
@@ -158,17 +159,10 @@ func (p *partitionReader) open(ctx context.Context, maxBytes int) {
 	}
 }
 
-// advance moves head to the next record.
-func (p *partitionReader) advance() error {
-	record, err, ok := p.next()
-	if err != nil {
-		return err
-	}
-	if !ok {
-		record = nil
-	}
-	p.head = record
-	return nil
+// advance moves head to the next record, or to nil at the end.
+func (p *partitionReader) advance() (err error) {
+	p.head, err, _ = p.next()
+	return err
 }
 
 // mergeHeap orders partitions by the timestamp of their next record.
@@ -203,12 +197,7 @@ func advanceAll(readers []*partitionReader) error {
 		})
 	}
 	group.Wait()
-	for _, err := range failed {
-		if err != nil {
-			return err
-		}
-	}
-	return nil
+	return cmp.Or(failed...)
 }
 
 // merge prints the existing records, always taking the oldest head of all partitions.

@@ -208,7 +208,7 @@ func (r *consumer) startGroup(ctx context.Context) error {
 		}
 		seek := topology.SeekRequest{Topic: topic, To: topology.SeekTime, Time: r.start.time.UTC().Format(time.RFC3339Nano), Clock: r.flags.clock.Wire()}
 		if _, err := r.client.Seek(ctx, r.flags.group, seek); err != nil {
-			return fmt.Errorf("start at %s: %w", r.start, err)
+			return fmt.Errorf("start at %s: %w", r.start.time.Format(time.RFC3339Nano), err)
 		}
 	}
 	return nil

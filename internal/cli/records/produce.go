@@ -374,28 +374,13 @@ func (p *producer) printReceipt(r apiclient.Receipt) error {
 }
 
 // progress shows a status line on a terminal, updated every second until stop is called.
-func (p *producer) progress() (stopProgress func()) {
+func (p *producer) progress() (stop func()) {
 	if !p.Terminal(p.Err) || p.interactive {
 		return func() {}
 	}
-	stop, done := make(chan struct{}), make(chan struct{})
-	go func() {
-		defer close(done)
-		tick := time.NewTicker(time.Second)
-		defer tick.Stop()
-		var rate command.Progress
-		for seconds := 1; ; seconds++ {
-			select {
-			case <-tick.C:
-				p.Status(fmt.Sprintf("%d s  %s", seconds, rate.Text("stored", p.stored.Load())))
-			case <-stop:
-				p.Status("")
-				return
-			}
-		}
-	}()
-	return func() {
-		close(stop)
-		<-done
-	}
+	var rate command.Progress
+	stopTicks := command.Every(time.Second, func(elapsed time.Duration) {
+		p.Status(fmt.Sprintf("%d s  %s", elapsed/time.Second, rate.Text("stored", p.stored.Load())))
+	})
+	return func() { stopTicks(); p.Status("") }
 }

@@ -164,16 +164,12 @@ func (c topicChange) text(dryRun bool) string {
 		parts = append(parts, "partitions "+command.Decimal(c.Partitions))
 	}
 	for _, field := range slices.Sorted(maps.Keys(c.Config)) {
-		for _, s := range topicSettings {
-			if s.field != field {
-				continue
-			}
-			text := "default"
-			if value := c.Config[field]; value != nil {
-				text = s.format(value)
-			}
-			parts = append(parts, s.flag+" "+text)
+		s, _ := findSetting(field) // every field of a change comes from topicSettings
+		text := "default"
+		if value := c.Config[field]; value != nil {
+			text = s.format(value)
 		}
+		parts = append(parts, s.flag+" "+text)
 	}
 	if len(parts) > 0 {
 		line += ": " + strings.Join(parts, ", ")

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -211,13 +212,9 @@ func (f *settingFlags) patch(c *cobra.Command) (map[string]any, error) {
 // withoutNull returns config without the entries that select a default, which a new topic does not
 // need.
 func withoutNull(config map[string]any) map[string]any {
-	out := map[string]any{}
-	for name, value := range config {
-		if value != nil {
-			out[name] = value
-		}
-	}
-	return out
+	config = maps.Clone(config)
+	maps.DeleteFunc(config, func(_ string, value any) bool { return value == nil })
+	return config
 }
 
 // configValues returns the settings of a config by field, as int64, bool or string.

@@ -5,7 +5,6 @@ package topics
 import (
 	"bufio"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -93,19 +92,12 @@ func retentionOf(t core.TopicInfo) string {
 }
 
 func (a commands) topicsDescribeCommand() *cobra.Command {
-	var asJSON bool
-	c := &cobra.Command{
+	return command.Describe(a.conn, &cobra.Command{
 		Use: "describe TOPIC...", Short: "Show a topic with its settings and partitions",
 		Example: `  broker topics describe orders
   broker topics describe orders --json | jq '[.logs[].highWatermark] | add'`,
-		Args: cobra.MinimumNArgs(1), ValidArgsFunction: a.conn.CompleteTopics(0),
-		RunE: a.conn.Run(func(ctx context.Context, client *apiclient.Client, names []string) error {
-			get := func(name string) (core.TopicInfo, json.RawMessage, error) { return client.Topic(ctx, name) }
-			return command.DescribeEach(a.Env, "topic", names, asJSON, get, a.describeTopic)
-		}),
-	}
-	c.Flags().BoolVar(&asJSON, "json", false, "print JSON")
-	return c
+		ValidArgsFunction: a.conn.CompleteTopics(0),
+	}, "topic", (*apiclient.Client).Topic, a.describeTopic)
 }
 
 func (a commands) describeTopic(topic core.TopicInfo) error {
@@ -122,18 +114,13 @@ func (a commands) describeTopic(topic core.TopicInfo) error {
 		rows = append(rows, [2]string{"Creator", topic.Creator})
 	}
 	rows = append(rows, configRows(topic)...)
-	if err := command.WriteFields(out, rows...); err != nil {
-		return err
-	}
-	fmt.Fprintln(out)
+	fmt.Fprint(out, command.Fields(rows...))
 	t := command.NewTable(">PARTITION", ">LEADER", ">GENERATION", ">START", ">END", ">RECORDS", ">SIZE", ">SEGMENTS")
 	for _, l := range topic.Logs {
 		t.Row(command.Decimal(l.Partition), command.Optional(l.Leader), command.Optional(l.Generation), command.Decimal(l.Start),
 			command.Decimal(l.HighWatermark), command.Decimal(topic.RecordsIn(l)), command.FormatBytes(l.Bytes), command.Decimal(l.Segments))
 	}
-	if err := t.Write(out); err != nil {
-		return err
-	}
+	fmt.Fprint(out, "\n", t)
 	if topic.Import.State == topology.ImportRestoring {
 		fmt.Fprintln(out, "Its restore is unfinished: it may lack records, and rejects writes until 'broker restore' completes.")
 	}

@@ -62,28 +62,18 @@ func transactionTimeout(t core.Transaction) string {
 }
 
 func (a commands) completeTransactions() command.Completer {
-	return a.conn.CompleteNames(0, func(ctx context.Context, client *apiclient.Client) (ids []string, _ error) {
-		list, _, err := client.Transactions(ctx, false)
-		for _, t := range list {
-			ids = append(ids, t.ID)
-		}
-		return ids, err
-	})
+	open := func(client *apiclient.Client, ctx context.Context) ([]core.Transaction, json.RawMessage, error) {
+		return client.Transactions(ctx, false)
+	}
+	return command.CompleteNames(a.conn, 0, open, func(t core.Transaction) string { return t.ID })
 }
 
 func (a commands) transactionsDescribeCommand() *cobra.Command {
-	var asJSON bool
-	c := &cobra.Command{
+	return command.Describe(a.conn, &cobra.Command{
 		Use: "describe ID...", Short: "Show a transaction's state, partitions and groups",
-		Example: `  broker transactions describe billing-0`,
-		Args:    cobra.MinimumNArgs(1), ValidArgsFunction: a.completeTransactions(),
-		RunE: a.conn.Run(func(ctx context.Context, client *apiclient.Client, ids []string) error {
-			get := func(id string) (core.Transaction, json.RawMessage, error) { return client.Transaction(ctx, id) }
-			return command.DescribeEach(a.Env, "transaction", ids, asJSON, get, a.describeTransaction)
-		}),
-	}
-	c.Flags().BoolVar(&asJSON, "json", false, "print JSON")
-	return c
+		Example:           `  broker transactions describe billing-0`,
+		ValidArgsFunction: a.completeTransactions(),
+	}, "transaction", (*apiclient.Client).Transaction, a.describeTransaction)
 }
 
 func (a commands) describeTransaction(t core.Transaction) error {
@@ -96,18 +86,13 @@ func (a commands) describeTransaction(t core.Transaction) error {
 	if len(t.Groups) > 0 {
 		rows = append(rows, [2]string{"Groups", strings.Join(t.Groups, ",")})
 	}
-	if err := command.WriteFields(out, rows...); err != nil {
-		return err
-	}
+	fmt.Fprint(out, command.Fields(rows...))
 	if len(t.Partitions) > 0 {
-		fmt.Fprintln(out)
 		partitions := command.NewTable("TOPIC", ">PARTITION")
 		for _, p := range t.Partitions {
 			partitions.Row(p.Topic, command.Decimal(p.Partition))
 		}
-		if err := partitions.Write(out); err != nil {
-			return err
-		}
+		fmt.Fprint(out, "\n", partitions)
 	}
 	return out.Flush()
 }
