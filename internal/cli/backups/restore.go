@@ -283,18 +283,11 @@ func (a commands) showProgress(label string, progress func() restore.Progress, s
 		show, interval = a.Status, time.Second
 		defer a.Status("")
 	}
-	done := make(chan error, 1)
-	go func() { done <- step() }()
-	tick := time.NewTicker(interval)
-	defer tick.Stop()
-	for {
-		select {
-		case err := <-done:
-			return err
-		case <-tick.C:
-			if p := progress(); p.TotalOffsets > 0 {
-				show(fmt.Sprintf("%s: %d of %d offsets (%d%%), %s", label, p.Offsets, p.TotalOffsets, 100*p.Offsets/p.TotalOffsets, command.FormatBytes(p.Bytes)))
-			}
+	stop := command.Every(interval, func(time.Duration) {
+		if p := progress(); p.TotalOffsets > 0 {
+			show(fmt.Sprintf("%s: %d of %d offsets (%d%%), %s", label, p.Offsets, p.TotalOffsets, 100*p.Offsets/p.TotalOffsets, command.FormatBytes(p.Bytes)))
 		}
-	}
+	})
+	defer stop()
+	return step()
 }

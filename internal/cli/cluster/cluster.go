@@ -22,7 +22,8 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// errNotReady makes cluster status fail when a broker does not do its work, for health checks.
+// errNotReady fails "cluster status" if a broker is not ready, so that it can serve as a health
+// check.
 var errNotReady = errors.New("not every broker is ready")
 
 // errNoQuorum makes it fail when a range cannot elect a leader, even if all brokers are ready.
@@ -200,7 +201,7 @@ func stateText(r topology.RangeStatus) string {
 	return r.State + ": " + r.Waits
 }
 
-// replicasText tells how the replicas of a range stand, leader first.
+// replicasText describes the replication state of a range's replicas, leader first.
 func replicasText(r topology.RangeStatus) string {
 	texts := make([]string, 0, len(r.Replicas))
 	for _, p := range r.Replicas {
@@ -243,9 +244,7 @@ func (a commands) describeCluster(cluster core.ClusterInfo) error {
 	if cluster.Waits != "" {
 		about[0] = [2]string{"Cluster", "not formed yet; waiting for " + cluster.Waits}
 	}
-	if err := command.WriteFields(out, about...); err != nil {
-		return err
-	}
+	fmt.Fprint(out, command.Fields(about...))
 	fmt.Fprintln(out)
 	zoned := slices.ContainsFunc(cluster.Brokers, func(b topology.BrokerStatus) bool { return b.Zone != "" })
 	columns := func(ordinal, host, zone string, rest ...string) []string {
@@ -265,9 +264,7 @@ func (a commands) describeCluster(cluster core.ClusterInfo) error {
 		}
 		t.Row(columns(command.Decimal(b.Ordinal), b.Host, cmp.Or(b.Zone, "-"), ready, b.Version, a.Ago(b.Started), portsText(b.Ports))...)
 	}
-	if err := t.Write(out); err != nil {
-		return err
-	}
+	fmt.Fprint(out, t)
 	for _, b := range cluster.Brokers {
 		for _, t := range b.Troubles {
 			fmt.Fprintf(out, "\nbroker %d: %s\n    %s\n", b.Ordinal, t.What, t.Do)
@@ -280,9 +277,7 @@ func (a commands) describeCluster(cluster core.ClusterInfo) error {
 			g := r.Generation
 			t.Row(command.Decimal(g.Start), command.Decimal(g.Leader), command.Decimal(g.Version), stateText(r), a.Ago(time.UnixMilli(g.Timestamp)), g.Reason, replicasText(r))
 		}
-		if err := t.Write(out); err != nil {
-			return err
-		}
+		fmt.Fprint(out, t)
 		describePowerLoss(out, cluster.Ranges)
 	}
 	if err := out.Flush(); err != nil || len(cluster.Ranges) == 0 || !a.Terminal(a.Out) {

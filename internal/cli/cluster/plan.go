@@ -4,7 +4,6 @@ import (
 	"bufio"
 	"errors"
 	"fmt"
-	"io"
 	"strconv"
 	"strings"
 
@@ -108,9 +107,7 @@ func planCommand[T any](a commands, p planned[T]) *cobra.Command {
 func (a commands) describePlan(p *upkeep.Plan) error {
 	out := bufio.NewWriter(a.Out)
 	fmt.Fprintf(out, "Plan: %s\n\n", p.Change)
-	if err := describeMoves(out, p.Moves); err != nil {
-		return err
-	}
+	fmt.Fprintln(out, movesText(p.Moves))
 	for _, r := range p.Risks {
 		mark := "Warning"
 		if r.Stops {
@@ -142,10 +139,9 @@ func (a commands) describePlan(p *upkeep.Plan) error {
 	return out.Flush()
 }
 
-func describeMoves(out io.Writer, moves []upkeep.Move) error {
+func movesText(moves []upkeep.Move) string {
 	if len(moves) == 0 {
-		fmt.Fprintln(out, "No range moves.")
-		return nil
+		return "No range moves."
 	}
 	t := command.NewTable(">FROM TOKEN", ">TO", "LEADER", "REPLICAS", ">LOGS", ">DATA")
 	for _, m := range moves {
@@ -155,9 +151,5 @@ func describeMoves(out io.Writer, moves []upkeep.Move) error {
 		}
 		t.Row(strconv.FormatInt(int64(m.Start), 10), strconv.FormatInt(int64(m.End), 10), leader, ordinalsOf(m.Replicas), strconv.Itoa(m.Logs), command.FormatBytes(m.Bytes))
 	}
-	if err := t.Write(out); err != nil {
-		return err
-	}
-	_, err := fmt.Fprintln(out)
-	return err
+	return t.String()
 }

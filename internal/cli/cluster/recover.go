@@ -105,7 +105,7 @@ func parseLost(texts []string) ([]topology.Replica, error) {
 	return list, nil
 }
 
-// proposeRecovery shows what would be lost, and how to go on.
+// proposeRecovery prints the expected data loss and the command that confirms it.
 func (a commands) proposeRecovery(away []topology.Replica, losses []upkeep.Loss) error {
 	if len(losses) == 0 {
 		text := "Every range has a majority of its replicas: there is nothing to recover."

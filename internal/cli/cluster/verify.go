@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// errFindings makes cluster verify fail when something is wrong.
+// errFindings fails "cluster verify" if it found a problem.
 var errFindings = errors.New("cluster verification failed")
 
 func (a commands) clusterVerifyCommand() *cobra.Command {
