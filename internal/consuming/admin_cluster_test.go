@@ -40,7 +40,11 @@ func TestDeleteGroupReachesAll(t *testing.T) {
 			}
 			m.do(t.Context(), "POST", "/v1/consumer/goodbye?consumerId=c", "", "")
 			c.cut(r)
-			if err := m.s.Admin.DeleteGroup(t.Context(), "g"); !errors.Is(err, topology.ErrUnavailable) {
+			want := topology.ErrUnavailable
+			if name == "a leader has not all positions" { // the other leaders have deleted theirs
+				want = topology.ErrOutcomeUnknown
+			}
+			if err := m.s.Admin.DeleteGroup(t.Context(), "g"); !errors.Is(err, want) {
 				t.Errorf("deleted while some positions could not be: %v", err)
 			}
 			c.mend(r)
@@ -107,6 +111,18 @@ func TestSeekThroughAnyBroker(t *testing.T) {
 					}
 				})
 			}, nil, errors.New("moved 8 partitions, but partitions [4 5 6 7] may not have moved"), 8,
+		},
+		"one leader rejects the seek after the others have moved": {
+			func(r *testCluster) {
+				r.set(func() {
+					r.fault = func(to topology.Ordinal, call string) error {
+						if call == callSeek && to == 1 {
+							return topology.ErrUnavailable
+						}
+						return nil
+					}
+				})
+			}, nil, topology.ErrOutcomeUnknown, 8,
 		},
 		"only one leader knows of a live member": {
 			func(r *testCluster) {

@@ -22,8 +22,11 @@ func (ad *Admin) DeleteGroup(ctx context.Context, name string) error {
 		found = found || once
 		return err
 	})
-	if err == nil && !found {
-		err = fmt.Errorf("%w: %q", topology.ErrUnknownGroup, name)
+	switch {
+	case err == nil && !found:
+		return fmt.Errorf("%w: %q", topology.ErrUnknownGroup, name)
+	case err != nil && found:
+		return partlyDone(err)
 	}
 	return err
 }

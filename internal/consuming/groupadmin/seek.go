@@ -130,13 +130,22 @@ func (ad *Admin) seekAtLeaders(ctx context.Context, t topology.Topic, call seekC
 		return err
 	})
 	if err != nil && len(changes) > 0 && !r.DryRun {
-		err = fmt.Errorf("moved %d partitions, but partitions %v may not have moved: %w", len(changes), call.Partitions, err)
+		err = fmt.Errorf("moved %d partitions, but partitions %v may not have moved: %w", len(changes), call.Partitions, partlyDone(err))
 	}
 	if err != nil {
 		return nil, err
 	}
 	slices.SortFunc(changes, func(a, b topology.PositionChange) int { return int(a.Partition) - int(b.Partition) })
 	return changes, nil
+}
+
+// partlyDone converts the transient failure of an operation that has had an effect elsewhere. As it
+// is, the error would say that nothing was written, and a repeated relative seek would move twice.
+func partlyDone(err error) error {
+	if !clusterview.IsRetryable(err) || errors.Is(err, topology.ErrOutcomeUnknown) {
+		return err
+	}
+	return fmt.Errorf("%w: %v", topology.ErrOutcomeUnknown, err)
 }
 
 // seekOnce calls the partitions' leaders concurrently. rest lists the partitions that may not have
@@ -170,6 +179,9 @@ func (ad *Admin) seekOnce(ctx context.Context, t topology.Topic, call seekCall) 
 				return
 			}
 			rest = append(rest, list...)
+			if errors.Is(err, topology.ErrOutcomeUnknown) {
+				failed = partlyDone(failed)
+			}
 			if err == nil || clusterview.IsRetryable(err) {
 				err = failed // prefer a permanent error
 			}
