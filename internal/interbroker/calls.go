@@ -8,13 +8,18 @@ import (
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
+// withDeadline limits a call whose caller has set no deadline.
+func (g *gossiper) withDeadline(ctx context.Context) (context.Context, context.CancelFunc) {
+	if _, ok := ctx.Deadline(); ok {
+		return ctx, func() {}
+	}
+	return context.WithTimeout(ctx, g.opt.CallTimeout)
+}
+
 // Call implements Gossiper. A call to this broker runs its handler directly.
 func (g *gossiper) Call(ctx context.Context, to topology.Ordinal, name string, body []byte) ([]byte, error) {
-	if _, ok := ctx.Deadline(); !ok {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, g.opt.CallTimeout)
-		defer cancel()
-	}
+	ctx, cancel := g.withDeadline(ctx)
+	defer cancel()
 	if to == g.me {
 		h := g.calls[name]
 		if h == nil {

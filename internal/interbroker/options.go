@@ -25,7 +25,7 @@ type Options struct {
 	Registerer prometheus.Registerer         // nil: no metrics
 	CrossZone  map[string]prometheus.Counter // bytes that cross zones, by Purpose or "gossip"; may be nil
 
-	CallTimeout     time.Duration // of an ownership request, and of a named call without a deadline; default 5s
+	CallTimeout     time.Duration // of a call whose context has no deadline; default 5s
 	ForwardTimeout  time.Duration // of a forwarded request; default 2m
 	DataIdleTimeout time.Duration // of a data connection to a peer that is no neighbor; default 30s
 	MaxFrameBytes   int           // of the payload of a frame; default 64 MiB

@@ -139,7 +139,7 @@ func send[Resp any](ctx context.Context, g *gossiper, to topology.Ordinal, name,
 	if err != nil {
 		return resp, fmt.Errorf("%s: %w", name, err)
 	}
-	ctx, cancel := context.WithTimeout(ctx, g.opt.CallTimeout)
+	ctx, cancel := g.withDeadline(ctx)
 	defer cancel()
 	answer, err := g.peers.post(ctx, to, name, path, body, limit)
 	if err != nil {

@@ -204,7 +204,7 @@ func (l *link) sendTo(ctx context.Context, broker int32, wake signal) {
 // claimForwards returns a request with the next batch of each partition that a broker leads.
 func (l *link) claimForwards(broker int32) (*kmsg.ProduceRequest, map[*mirror]*forward) {
 	req, sent, topics := kmsg.NewPtrProduceRequest(), map[*mirror]*forward{}, map[string]int{}
-	req.Acks, req.TimeoutMillis = -1, int32(forwardTimeout.Milliseconds())
+	req.Acks, req.TimeoutMillis = -1, int32((forwardTimeout - time.Second).Milliseconds()) // so that the response arrives
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	size := 0
