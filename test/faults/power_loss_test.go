@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"net/http"
 	"strconv"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -47,7 +48,7 @@ func testPowerLoss(t *testing.T, flush, fs string, size int) {
 		Env: map[string]string{"SKEIN_KAFKA_PORT": strconv.Itoa(harness.KafkaPort), "SKEIN_FLUSH": flush, "SKEIN_FLUSH_INTERVAL": "500ms"},
 	})
 	lossy := flush == "interval"
-	states := []durableState{&schemaIDs{}, &topicNames{}, &kafkaCommits{}, &nativeCommits{}, &httpTransactions{}, &kafkaTransactions{epoch: -1}}
+	states := []durableState{&schemaIDs{}, &gossipedTopics{}, &kafkaCommits{}, &nativeCommits{}, &httpTransactions{}, &kafkaTransactions{epoch: -1}}
 	if lossy {
 		states = append(states[:2], &lossyCommits{}, &lossyTransactions{kafkaTransactions{epoch: -1}})
 	}
@@ -204,6 +205,17 @@ func (l *offsetLedger) check(t *testing.T, b kafkaBroker, lossy bool) {
 			}
 		}
 	}
+}
+
+// gossipedTopics waits for the list, which a broker serves from its own view. That view is not
+// synced, and catches up with the topic log's leaders after a restart (T1).
+type gossipedTopics struct{ topicNames }
+
+func (gossipedTopics) check(t *testing.T, b kafkaBroker, round int) {
+	harness.Eventually(t, 30*time.Second, fmt.Sprintf("only round%d is listed", round), func() bool {
+		list := b.Must(t, http.StatusOK, "GET", harness.AdminPort, "/v1/topics", "").Body
+		return strings.Contains(list, fmt.Sprintf(`"round%d"`, round)) && strings.Count(list, `"round`) == 1
+	})
 }
 
 // lossyCommits may fall back to an earlier round. A native group must read on beyond each margin.
