@@ -42,7 +42,7 @@ func (db *DB) compact() {
 	if count < compactAlways {
 		need += compactMargin
 	}
-	if db.checkFree(need) != nil { // the owner of the disk is not asked: a compaction is no reason to give up a reserve
+	if db.checkSteady(need) != nil { // the owner of the disk is not asked: a compaction is no reason to give up a reserve
 		db.log.Debug().Int64("bytes", need).Msg("not enough free space to compact the local database")
 		return
 	}

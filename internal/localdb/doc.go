@@ -31,9 +31,9 @@
 // process killed while several full logs waited to become tables (that takes milliseconds each) needs more, from the owner
 // of the disk (Config.EnsureSpace); without it Open fails with topology.ErrDiskFull, and nothing is lost.
 //
-// One gap stays: badger gives no hand in making a table, so another process that takes several MiB in the few
-// milliseconds between that look at the disk and the last page of the table can still end this one. Nothing is lost then:
-// the log holds all of it.
+// Badger offers no way to preallocate a table. On a nearly full disk, DB.checkSteady therefore watches the free space
+// first, and fails while another process is taking it. One that starts to do so within the few milliseconds in which
+// the table is written can still end this process. Nothing is lost then: the log holds all of it.
 //
 // # Cost
 //

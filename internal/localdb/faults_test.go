@@ -143,6 +143,34 @@ func TestWritesWhileTheDiskIsRefilled(t *testing.T) {
 	checkStored(t, db, "g", 100)
 }
 
+// Another program takes every byte as soon as it is released. The database must not hand badger
+// space that is about to vanish.
+func TestReleasedSpaceIsTakenAtOnce(t *testing.T) {
+	dir := mountSmall(t, 32)
+	db := openDB(t, filepath.Join(dir, "db"))
+	foreign, err := os.OpenFile(fill(t, dir), os.O_WRONLY|os.O_APPEND, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		for block := make([]byte, 64<<10); ; {
+			if _, err := foreign.Write(block); errors.Is(err, os.ErrClosed) {
+				return
+			}
+		}
+	}()
+	stored := untilFull(t, db, "key")
+	mustClose(t, db)
+	_ = foreign.Close()
+	<-done
+	if err := os.Remove(foreign.Name()); err != nil {
+		t.Fatal(err)
+	}
+	checkStored(t, openDB(t, filepath.Join(dir, "db")), "key", stored)
+}
+
 // TestKilledOnFullDisk: a process that was killed on a full disk starts again on it: the ballast gives the space.
 func TestKilledOnFullDisk(t *testing.T) {
 	if dir := os.Getenv("LOCALDB_FULL"); dir != "" {

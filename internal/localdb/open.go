@@ -23,6 +23,7 @@ import (
 type DB struct {
 	dir         string // of Config
 	kv          string // folder of badger in it
+	copyOnWrite bool   // see vfs.Space
 	log         zerolog.Logger
 	ensureSpace func(int64) error
 	metrics     *metrics
@@ -147,6 +148,18 @@ func (db *DB) prepare() ([]string, error) {
 	if err := os.MkdirAll(db.kv, 0o750); err != nil {
 		return nil, err
 	}
+	space, err := diskSpace(db.kv)
+	if err != nil {
+		return nil, err
+	}
+	if db.copyOnWrite = space.CopyOnWrite; db.copyOnWrite {
+		if err := overwriteInPlace(db.kv); err != nil {
+			db.log.Warn().Err(err).Str("dir", db.kv).Msg("cannot disable copy-on-write; a full disk may crash the broker")
+		}
+		if space.Free > 8*ballastBytes { // an older release allocated one extent, which cannot shrink
+			_ = os.Remove(db.ballastPath())
+		}
+	}
 	// The directories must be durable before the witness refers to their contents.
 	if err := errors.Join(syncDir(db.dir), syncDir(filepath.Dir(db.dir))); err != nil {
 		return nil, err
@@ -170,7 +183,7 @@ func (db *DB) prepare() ([]string, error) {
 		tables += tableBound(size)
 	}
 	// Each log left by a process that did not close is flushed to a table, and a new log begins.
-	if err := db.reclaimSpace(tables + walSpace + 64<<10); err != nil {
+	if err := db.reclaimForTable(tables + walSpace + 64<<10); err != nil {
 		return nil, err
 	}
 	return logs, allocateDiscard(db.kv)
@@ -249,7 +262,7 @@ func (db *DB) shut() (err error) {
 		return nil // what badger logs to keeps db alive, and with it the open lock file
 	}
 	if db.badger != nil {
-		if err = db.reclaimSpace(tableBound(db.wal.used)); err != nil {
+		if err = db.reclaimForTable(tableBound(db.wal.used)); err != nil {
 			db.log.Warn().Err(err).Msg("not enough free space to flush the local database; keeping its write-ahead log")
 			err = db.badger.Sync()
 		} else {

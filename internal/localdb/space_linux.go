@@ -4,29 +4,26 @@ import (
 	"errors"
 	"os"
 
+	"github.com/skeinmq/skein/internal/data/vfs"
 	"golang.org/x/sys/unix"
 )
 
-// freeBytes is what is free for this process on the file system of dir.
-func freeBytes(dir string) (int64, error) {
-	var s unix.Statfs_t
-	for {
-		err := unix.Statfs(dir, &s)
-		if !errors.Is(err, unix.EINTR) {
-			return int64(s.Bavail) * int64(s.Bsize), err
-		}
-	}
-}
+// diskSpace describes the file system of dir.
+func diskSpace(dir string) (vfs.Space, error) { return vfs.OS{}.Space(dir) }
+
+// overwriteInPlace keeps the preallocated space of new files in dir valid for more than one write.
+func overwriteInPlace(dir string) error { return vfs.DisableCopyOnWrite(dir) }
 
 // allocate takes space on disk for the first size bytes of f. With keepSize the file does not grow: the space is there for
 // when it does. It reports false when the file system cannot do that.
 func allocate(f *os.File, size int64, keepSize bool) (bool, error) {
-	mode := uint32(0)
-	if keepSize {
-		mode = unix.FALLOC_FL_KEEP_SIZE
-	}
 	for {
-		err := unix.Fallocate(int(f.Fd()), mode, 0, size)
+		var err error
+		if keepSize {
+			err = unix.Fallocate(int(f.Fd()), unix.FALLOC_FL_KEEP_SIZE, 0, size)
+		} else {
+			err = vfs.Fallocate(int(f.Fd()), size)
+		}
 		switch {
 		case errors.Is(err, unix.EINTR):
 			continue

@@ -7,10 +7,14 @@ import (
 	"math"
 	"os"
 	"syscall"
+
+	"github.com/skeinmq/skein/internal/data/vfs"
 )
 
-// freeBytes is not known here: any space is assumed.
-func freeBytes(string) (int64, error) { return math.MaxInt64, nil }
+// diskSpace is not known here: any space is assumed.
+func diskSpace(string) (vfs.Space, error) { return vfs.Space{Free: math.MaxInt64}, nil }
+
+func overwriteInPlace(string) error { return nil }
 
 // allocate cannot take space here.
 func allocate(*os.File, int64, bool) (bool, error) { return false, nil }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/data/vfs"
 )
 
 // wal follows the write-ahead log of badger from outside. Badger maps its logs into memory at full size, but as sparse
@@ -113,6 +114,9 @@ func (db *DB) allocateManifest() error {
 // the full one to a table. It refuses with topology.ErrDiskFull.
 func (db *DB) makeWay(n int64) error {
 	if db.wal.used < memTable { // badger looks whether the log is full before it writes, so this write goes to it
+		if db.copyOnWrite { // before Linux 6.17, btrfs wants free space for a mapped page even if it is preallocated
+			return db.reclaimSpace(n + vfs.ExtentBytes)
+		}
 		return db.requestSpace(0)
 	}
 	return db.prepareRotation(n)
@@ -134,7 +138,7 @@ func (db *DB) prepareRotation(n int64) error {
 	if err := db.nextWAL(); err != nil {
 		return err
 	}
-	return db.checkFree(tableSpace + restartSpace + n)
+	return db.checkSteady(tableSpace + restartSpace + n)
 }
 
 // returnBallast takes back borrowed space before another program does. If badger is still flushing
@@ -217,6 +221,32 @@ func (db *DB) requestSpace(n int64) error {
 	return nil
 }
 
+// freeBytes returns how much this process can write to the file system of dir.
+func freeBytes(dir string) (int64, error) {
+	space, err := diskSpace(dir)
+	return space.Usable(), err
+}
+
+// Badger writes a table within milliseconds of checkSteady. With less than steadyBelow to spare, the
+// free space is first watched for steadyFor.
+const (
+	steadyBelow = 64 << 20
+	steadyFor   = 50 * time.Millisecond
+)
+
+// checkSteady is checkFree before badger writes a table, which cannot be preallocated. It also fails
+// if the disk fills so fast that the n bytes may be gone by then. A program that retries on a full
+// disk thus takes released space while that is still an error, and not a SIGBUS.
+func (db *DB) checkSteady(n int64) error {
+	before, err := freeBytes(db.kv)
+	if err != nil || before < n || before-n >= steadyBelow {
+		return db.checkFree(n)
+	}
+	time.Sleep(steadyFor)
+	after, _ := freeBytes(db.kv) // checkFree reports an error
+	return db.checkFree(n + 2*max(0, before-after))
+}
+
 // checkFree refuses when the file system has less than n bytes free.
 func (db *DB) checkFree(n int64) error {
 	free, err := freeBytes(db.kv)
@@ -261,6 +291,14 @@ func (db *DB) reclaimSpace(n int64) error {
 	return db.checkFree(n)
 }
 
+// reclaimForTable is reclaimSpace for files that badger is about to create.
+func (db *DB) reclaimForTable(n int64) error {
+	if err := db.reclaimSpace(n); err != nil {
+		return err
+	}
+	return db.checkSteady(n)
+}
+
 // giveBallast cuts the ballast by what is missing to n free bytes, no more: the rest is for the next time.
 func (db *DB) giveBallast(n int64) error {
 	free, err := freeBytes(db.kv)
@@ -276,8 +314,15 @@ func (db *DB) giveBallast(n int64) error {
 	if err != nil {
 		return err
 	}
-	if err := f.Truncate(max(0, info.Size()-(n-free)-ballastSlack)); err != nil {
+	size := max(0, info.Size()-(n-free)-ballastSlack)
+	if db.copyOnWrite {
+		size -= size % vfs.ExtentBytes
+	}
+	if err := f.Truncate(size); err != nil {
 		return err
+	}
+	if db.copyOnWrite {
+		return vfs.OS{}.SyncAll(db.dir)
 	}
 	return f.Sync() // some file systems free the blocks only then
 }

@@ -101,6 +101,10 @@ func Open(cfg Config) (*Reserve, error) {
 	if r.held > r.hold && r.file.Truncate(r.hold) == nil {
 		r.held = r.hold
 	}
+	// An older release allocated one extent, of which a truncation would free nothing.
+	if space.CopyOnWrite && space.Free > 2*cfg.Bytes && r.file.Truncate(0) == nil {
+		r.held = 0
+	}
 	r.Refresh()
 	if err := r.fs.SyncDir(r.dir); err != nil {
 		return nil, errors.Join(fmt.Errorf("open the reserve: %w", err), r.file.Close())
@@ -128,10 +132,10 @@ func (r *Reserve) refresh(n int64) {
 		space.Free -= missing
 	}
 	// The last quarter makes the next deletion possible, so it is restored from any free space.
-	if missing := r.hold/4 - r.held; missing > 0 && space.Free-missing >= r.slack+2*lastSlack && time.Since(r.lent) > lentFor &&
+	if missing := r.hold/4 - r.held; missing > 0 && space.Usable()-missing >= r.slack+2*lastSlack && time.Since(r.lent) > lentFor &&
 		r.file.Allocate(r.hold/4) == nil {
 		r.held = r.hold / 4
-		space.Free -= missing
+		space.Free, space.Privileged = max(0, space.Free-missing), min(space.Privileged, space.Usable()-missing)
 	}
 	r.observe(space)
 	was := r.full
@@ -191,7 +195,7 @@ func (r *Reserve) EnsureLast(n int64) error {
 	if err == nil || r.held == 0 {
 		return err
 	}
-	if err := r.shrink(min(r.held, n+lastSlack-r.last.Free)); err != nil {
+	if err := r.shrink(min(r.held, n+lastSlack-r.last.Usable())); err != nil {
 		return err
 	}
 	return r.checkFree(n)
@@ -199,10 +203,10 @@ func (r *Reserve) EnsureLast(n int64) error {
 
 // ensure frees n bytes, but does not shrink the reserve file below keep.
 func (r *Reserve) ensure(n, keep int64) error {
-	if err := r.measure(); err != nil || r.last.Free >= n+r.slack {
+	if err := r.measure(); err != nil || r.last.Usable() >= n+r.slack {
 		return err
 	}
-	if give := min(r.held-keep, max(r.piece, n+r.slack-r.last.Free)); give > 0 {
+	if give := min(r.held-keep, max(r.piece, n+r.slack-r.last.Usable())); give > 0 {
 		if err := r.shrink(give); err != nil {
 			return err
 		}
@@ -211,12 +215,18 @@ func (r *Reserve) ensure(n, keep int64) error {
 }
 
 func (r *Reserve) shrink(n int64) error {
+	if r.last.CopyOnWrite {
+		n += (r.held - n) % vfs.ExtentBytes
+	}
 	if err := r.file.Truncate(r.held - n); err != nil {
 		return errors.Join(fmt.Errorf("%w: cannot shrink the reserve file", topology.ErrDiskFull), err)
 	}
 	r.held -= n
 	r.full = true
 	r.logger.Warn().Int64("bytes", n).Int64("reserve", r.held).Msg("disk full; released part of the reserve")
+	if r.last.CopyOnWrite {
+		_ = r.fs.SyncAll(r.dir) // if it fails, the measurement shows no new space
+	}
 	return r.measure()
 }
 
@@ -231,8 +241,8 @@ func (r *Reserve) measure() error {
 
 // checkFree returns an error unless n bytes were free at the last check.
 func (r *Reserve) checkFree(n int64) error {
-	if r.last.Free < n {
-		return fmt.Errorf("%w: %d bytes free and the reserve is exhausted", topology.ErrDiskFull, r.last.Free)
+	if r.last.Usable() < n {
+		return fmt.Errorf("%w: %d bytes free and the reserve is exhausted", topology.ErrDiskFull, r.last.Usable())
 	}
 	return nil
 }

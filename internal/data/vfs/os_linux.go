@@ -66,16 +66,6 @@ func syncfsReportsErrors(release string) bool {
 	return err == nil && (major > 5 || major == 5 && minor >= 8)
 }
 
-// Space implements FS.
-func (OS) Space(name string) (Space, error) {
-	var st unix.Statfs_t
-	if err := unix.Statfs(name, &st); err != nil {
-		return Space{}, fmt.Errorf("statfs %s: %w", name, err)
-	}
-	size := int64(st.Bsize)
-	return Space{Total: int64(st.Blocks) * size, Free: int64(st.Bavail) * size}, nil
-}
-
 func (o *OSFile) Sync() error { return o.retry("fdatasync", unix.Fdatasync) }
 
 // retry repeats a system call while signals interrupt it, as they do on tmpfs.
@@ -124,7 +114,7 @@ func advance(bufs [][]byte, n int) [][]byte {
 }
 
 func (o *OSFile) Allocate(size int64) error {
-	err := o.retry("fallocate", func(fd int) error { return unix.Fallocate(fd, 0, 0, size) })
+	err := o.retry("fallocate", func(fd int) error { return Fallocate(fd, size) })
 	if errors.Is(err, unix.EOPNOTSUPP) || errors.Is(err, unix.ENOSYS) {
 		return o.fill(size)
 	}

@@ -68,8 +68,22 @@ type Entry struct {
 	Dir  bool
 }
 
-// Space is the size of a file system, and the bytes that an unprivileged process may still use.
-type Space struct{ Total, Free int64 }
+// Space describes a file system, in bytes.
+type Space struct {
+	Total      int64
+	Free       int64 // available to an unprivileged process
+	Privileged int64 // available in addition, because this process runs as root
+
+	// CopyOnWrite is set for btrfs. An overwrite needs new space there, and truncation frees only whole
+	// extents, at the next SyncAll.
+	CopyOnWrite bool
+}
+
+// Usable returns how many bytes this process can still write.
+func (s Space) Usable() int64 { return s.Free + s.Privileged }
+
+// ExtentBytes is the size of the extents that OSFile.Allocate creates on a copy-on-write file system.
+const ExtentBytes = 64 << 10
 
 // RemoveIfExists removes a file, if there is one.
 func RemoveIfExists(fsys FS, name string) error {
