@@ -28,7 +28,7 @@ var layers = [][]string{
 	{"internal/data/checkpoint", "internal/data/segment"},
 	{"internal/data/spill"},
 	{"api", "internal/conf", "internal/data", "internal/discovery", "internal/transport/httpd", "internal/lag", "internal/localdb", "internal/core/recordjson", "internal/metadata/upkeep"},
-	{"internal/metadata/registry/remote", "internal/metadata/registry/schemacache", "internal/metadata/schema/serde", "internal/lag/kafka", "internal/transport/apiclient", "internal/transactions/committed", "internal/metadata/margins"},
+	{"internal/archive/claim", "internal/metadata/registry/remote", "internal/metadata/registry/schemacache", "internal/metadata/schema/serde", "internal/lag/kafka", "internal/transport/apiclient", "internal/transactions/committed", "internal/metadata/margins"},
 	{"internal/archive", "internal/cli/command", "internal/cli/demo", "internal/producing/importing", "internal/links/source", "internal/consuming/kafkagroups/consumergroup"},
 	{"internal/archive/backup/cut", "internal/archive/restore/receiver", "internal/consuming/assign", "internal/consuming/fetch", "internal/consuming/offsets", "internal/consuming/kafkagroups/groupmachine", "internal/transactions/txnmachine", "internal/transactions/outbox/redo", "internal/transactions/txnlog/txnstate", "internal/replication/statelog", "internal/transport/codec", "internal/transport/sse"},
 	{"internal/producing/dedup", "internal/archive/restore", "internal/transactions/txnlog", "internal/transport/ingest", "internal/transport/guard"},
@@ -38,6 +38,7 @@ var layers = [][]string{
 	{"internal/metadata/admin", "internal/archive/backup", "internal/links", "internal/auth", "internal/consuming/kafkagroups", "internal/transactions", "internal/auth/oidc", "internal/transactions/outbox", "internal/transport/producehttp", "internal/transport/polar", "internal/transport/kafka", "internal/transport/consumehttp", "internal/transport/adminhttp", "internal/metadata/registry", "internal/transport/registryhttp", "internal/transport/console", "internal/lag/native", "internal/lag/notify", "internal/lag/web", "internal/replication/compaction", "internal/replication/scrub", "internal/consuming", "internal/interbroker", "internal/ownership", "internal/producing", "internal/replication", "internal/metadata/topics", "internal/discovery/kube", "internal/lag/zookeeper"},
 	{"internal/cli/accounts", "internal/cli/backups", "internal/cli/bench", "internal/cli/cluster", "internal/cli/groups", "internal/cli/link", "internal/cli/records", "internal/cli/schemas", "internal/cli/topics", "internal/cli/transactions"},
 	{"internal/replication/reads", "internal/consuming/logview", "internal/node/lifecycle", "internal/lag/local"},
+	{"internal/archive/source"},
 	{"internal/cli", "internal/lag/monitor", "internal/node"},
 	{"cmd/broker", "examples/go/http", "examples/go/kafka"},
 }
