@@ -159,6 +159,7 @@ func TestAnswers(t *testing.T) {
 	t.Run("lag", func(t *testing.T) { s.t = t; s.lag() })
 	t.Run("transactions", func(t *testing.T) { s.t = t; s.transactions() })
 	t.Run("cluster", func(t *testing.T) { s.t = t; s.cluster() })
+	t.Run("backups", func(t *testing.T) { s.t = t; s.backups() })
 	t.Run("restore", func(t *testing.T) { s.t = t; s.restore() })
 	t.Run("links", func(t *testing.T) { s.t = t; s.links() })
 	t.Run("schemas", func(t *testing.T) { s.t = t; s.schemas() })
@@ -493,8 +494,10 @@ func (s *session) upkeep() {
 		{sum, topics + "/0/sum?from=5&to=0", nil, "", 400, "must be from 5 to"},
 		{sum, topics + "/x/sum", nil, "", 400, "non-negative integer"},
 		{sum, "/v1/brokers/0/logs/orders/0/sum", nil, "", 400, "must be a UUID"},
-		{"POST /v1/cluster/upgrade", "", nil, "", 200, `"active":4`},
+		{"POST /v1/cluster/upgrade", "", nil, "", 200, `"active":5`},
 		{recover, "", json, `{"lost":[]}`, 400, "no disk is named"},
+		{"POST /v1/backups", "", nil, "", 409, "backups are off"},
+		{"POST /v1/backups/adopt", "", nil, "", 409, "no archive-url"},
 	} {
 		s.do(e)
 	}

@@ -1851,6 +1851,63 @@ paths:
         "503": { $ref: "#/components/responses/Unavailable" }
         "504": { $ref: "#/components/responses/Unknown" }
 
+  /v1/backups:
+    post:
+      operationId: createBackup
+      tags: [cluster]
+      summary: Take a backup cut now, and wait for it.
+      description: |
+        The cut has everything that was acknowledged before the request. It is consistent, and the store has all of its objects.
+        This can take minutes while records are being uploaded. Returns 503 with the cause if attempts fail for ten seconds.
+      responses:
+        "200":
+          description: The cut can be restored.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [key, cluster, time, consistent, bytes]
+                properties:
+                  key: { type: string, description: The key of the cut in the store. }
+                  cluster: { type: string, format: uuid }
+                  time: { type: string, format: date-time }
+                  consistent: { type: boolean }
+                  bytes: { type: integer, description: "The size of the cut, without records." }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "409":
+          description: Backups are off, or the feature level is below 5.
+          content:
+            application/problem+json:
+              schema: { $ref: "#/components/schemas/Problem" }
+        "421": { $ref: "#/components/responses/Misdirected" }
+        "500": { $ref: "#/components/responses/Internal" }
+        "503": { $ref: "#/components/responses/Unavailable" }
+        "504": { $ref: "#/components/responses/Unknown" }
+
+  /v1/backups/adopt:
+    post:
+      operationId: adoptStore
+      tags: [cluster]
+      summary: Make the brokers' object store this cluster's own.
+      description: |
+        Needed after a move to another store, or after the data directories were restored from a copy. Any other copy of the cluster
+        loses the store, and this one deletes what it does not need. Safe to repeat.
+      responses:
+        "204":
+          description: The cluster owns the store.
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "409":
+          description: The broker has no store, or other brokers use another one.
+          content:
+            application/problem+json:
+              schema: { $ref: "#/components/schemas/Problem" }
+        "421": { $ref: "#/components/responses/Misdirected" }
+        "500": { $ref: "#/components/responses/Internal" }
+        "503": { $ref: "#/components/responses/Unavailable" }
+        "504": { $ref: "#/components/responses/Unknown" }
+
   /v1/links:
     get:
       operationId: listLinks

@@ -3,12 +3,15 @@ package archive
 import (
 	"cmp"
 	"context"
+	"errors"
 	"strconv"
 	"strings"
 	"sync"
 	"time"
 
 	"github.com/google/uuid"
+	"github.com/rs/zerolog"
+	"github.com/skeinmq/skein/internal/archive/claim"
 	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
@@ -21,7 +24,9 @@ const (
 	maxRetryDelay  = 30 * time.Second
 	requestTimeout = 2 * time.Minute
 	concurrentLogs = 16 // per loop
-	uploadBuffers  = 2  // of up to 17 MiB each, or more for a larger batch
+	// warnInterval is how long work must have failed before it is worth a warning, and the least time
+	// between two. Briefer failures are routine, as during a leader change.
+	warnInterval = 30 * time.Second
 )
 
 // An Archiver uploads, evicts, expires and deletes the records of the logs that this broker leads,
@@ -34,7 +39,8 @@ const (
 // the store (A6). The second begins a transfer, which makes the requests that the log needs:
 //
 //  1. List the log's objects, once per generation and again after any surprise (A2).
-//  2. Upload from the archived end, if enough is pending or something waits for it (A1).
+//  2. Upload from the archived end, if enough is pending, something waits for it (A1), or the
+//     store has lost objects (A20).
 //  3. List the objects that an eviction relies on (A4).
 //  4. Upload a base of a compacted log (A10), and delete what nothing needs (A7).
 //
@@ -46,11 +52,12 @@ type Archiver struct {
 	metrics  *metrics
 	cache    *cache
 	sweeper  *sweeper
-	encoders chan *encoder // the idle ones, which bound the uploads
+	encoders *encoders
 	small    smallUploads
 	starts   [64]startLock
 	wake     chan struct{} // has the second loop run early
-	failures wait.Streak
+	epoch    int64         // of the claim; only refresh uses it
+	warnings zerolog.Sampler
 
 	mu   sync.RWMutex
 	logs map[topology.LogID]*ledLog
@@ -60,12 +67,10 @@ type Archiver struct {
 func New(cfg Config) *Archiver {
 	cfg.CacheBytes, cfg.UploadBytes = cmp.Or(cfg.CacheBytes, 32<<20), cmp.Or(cfg.UploadBytes, 8<<20)
 	cfg.CleanInterval = cmp.Or(cfg.CleanInterval, 5*time.Minute)
-	a := &Archiver{cfg: cfg, encoders: make(chan *encoder, uploadBuffers), wake: make(chan struct{}, 1)}
-	for range uploadBuffers {
-		a.encoders <- new(encoder)
-	}
-	a.metrics = newMetrics(cfg.Registerer, a.Totals)
-	a.cache, a.sweeper = newCache(&a.cfg), &sweeper{cfg: &a.cfg}
+	a := &Archiver{cfg: cfg, encoders: newEncoders(cfg.MemoryLimit), wake: make(chan struct{}, 1)}
+	a.warnings = &zerolog.BurstSampler{Burst: 1, Period: warnInterval}
+	a.metrics = newMetrics(cfg.Registerer, a.Totals, a.encoders)
+	a.cache, a.sweeper = newCache(&a.cfg), &sweeper{cfg: &a.cfg, loading: make(chan struct{}, 1)}
 	return a
 }
 
@@ -79,9 +84,13 @@ func (a *Archiver) Run(ctx context.Context) error {
 		loops.Go(func() { a.runTransfers(ctx) })
 		loops.Go(func() { a.cache.run(ctx) })
 		loops.Go(func() {
-			for wait.Sleep(ctx, min(a.cfg.CleanInterval, idleInterval)) {
-				a.freeIdleEncoders()
-				a.report(ctx, "delete", topology.LogID{}, a.sweeper.step(ctx))
+			for succeeded := time.Now(); wait.Sleep(ctx, min(a.cfg.CleanInterval, idleInterval)); {
+				a.encoders.freeIdle()
+				if err := a.sweeper.step(ctx); err != nil {
+					a.report(ctx, "delete", topology.LogID{}, err, succeeded)
+				} else {
+					succeeded = time.Now()
+				}
 			}
 		})
 	}
@@ -92,12 +101,18 @@ func (a *Archiver) Run(ctx context.Context) error {
 		var steps errgroup.Group
 		steps.SetLimit(concurrentLogs)
 		for _, l := range a.ledLogs() {
-			if a.plan(l) {
-				steps.Go(func() error {
-					a.report(ctx, "retain", l.id, a.moveStarts(ctx, l))
-					return nil
-				})
+			if !a.plan(l) {
+				l.retainedAt = began
+				continue
 			}
+			steps.Go(func() error {
+				if err := a.moveStarts(ctx, l); err != nil {
+					a.report(ctx, "retain", l.id, err, l.retainedAt)
+				} else {
+					l.retainedAt = began
+				}
+				return nil
+			})
 		}
 		_ = steps.Wait() // the steps report their errors
 		a.wakeTransfers()
@@ -109,14 +124,18 @@ func (a *Archiver) Run(ctx context.Context) error {
 
 // refresh adopts the current leaderships and settings.
 func (a *Archiver) refresh() {
-	led := a.cfg.Logs.Led()
+	led, before := a.cfg.Logs.Led(), a.epoch
+	a.epoch = a.cfg.Claim.Epoch()
 	logs := make(map[topology.LogID]*ledLog, len(led))
 	for _, settings := range led {
 		l := a.lookup(settings.ID)
 		if l == nil || l.generation != settings.Generation {
-			l = &ledLog{id: settings.ID, generation: settings.Generation}
+			l = &ledLog{id: settings.ID, generation: settings.Generation, retainedAt: time.Now()}
 		}
 		l.mu.Lock()
+		if a.epoch != before {
+			l.stale, l.retryAt = true, time.Time{}
+		}
 		l.settings, logs[l.id] = settings, l
 		l.mu.Unlock()
 	}
@@ -141,12 +160,18 @@ func (a *Archiver) wakeTransfers() {
 	}
 }
 
-// report counts and logs the failure of background work, which is always retried.
-func (a *Archiver) report(ctx context.Context, operation string, log topology.LogID, err error) {
-	if err != nil && ctx.Err() == nil {
-		a.metrics.errors.WithLabelValues(operation).Inc()
-		a.cfg.Logger.WithLevel(a.failures.Fail()).Err(err).Str("operation", operation).Stringer("log", log).Msg("archiving failed; will retry")
+// report counts and logs the failure of background work, which is always retried. It has not
+// succeeded since the given time.
+func (a *Archiver) report(ctx context.Context, operation string, log topology.LogID, err error, since time.Time) {
+	if ctx.Err() != nil {
+		return
 	}
+	level := zerolog.DebugLevel
+	if time.Since(since) >= warnInterval && a.warnings.Sample(zerolog.WarnLevel) {
+		level = zerolog.WarnLevel
+	}
+	a.metrics.errors.WithLabelValues(operation).Inc()
+	a.cfg.Logger.WithLevel(level).Err(err).Str("operation", operation).Stringer("log", log).Msg("archiving failed; will retry")
 }
 
 // bounds returns the logical and the local start of a log.
@@ -161,14 +186,35 @@ func (a *Archiver) bounds(log topology.LogID) (start, local topology.Offset) {
 // State returns the extent of a log's archive. It reports false unless this broker leads the log and
 // knows its objects.
 func (a *Archiver) State(log topology.LogID) (State, bool) {
-	start, local := a.bounds(log)
 	l := a.lookup(log)
 	if l == nil {
 		return State{}, false
 	}
 	l.mu.Lock()
+	s, known := State{End: l.end, Base: l.base}, l.listed && !l.diverged
+	if l.needsBase() {
+		s = State{}
+	}
+	l.mu.Unlock()
+	start, local := a.bounds(log) // second, because retention moves the end past offsets that no object holds
+	s.Start, s.End = start, max(s.End, local)
+	return s, known
+}
+
+// Recheck reports that the store has no object for an offset of a log (A20). Unless the leader knows
+// that, it lists the log again. It then uploads what the disks still have.
+func (a *Archiver) Recheck(log topology.LogID, missing topology.Offset) {
+	l := a.lookup(log)
+	if l == nil {
+		return
+	}
+	l.mu.Lock()
 	defer l.mu.Unlock()
-	return State{Start: start, End: max(l.end, local), Base: l.base}, l.listed && !l.diverged
+	if i := l.search(missing); i < len(l.cover) && l.cover[i].First <= missing {
+		l.stale = true
+	}
+	l.repairTo = max(l.repairTo, missing+1)
+	a.wakeTransfers()
 }
 
 // Horizon returns the highest offset up to want below which compaction may remove tombstones (A9).
@@ -198,6 +244,10 @@ func (a *Archiver) ArchivedEnds(ctx context.Context, topic uuid.UUID) (map[topol
 		return nil, nil
 	}
 	stored, err := a.cfg.Store.List(ctx, topicPrefix(topic))
+	// A recovery has no majority to confirm the claim, so only a store that is known to be wrong stops it.
+	if verdict := a.cfg.Claim.Confirm(ctx); errors.Is(verdict, claim.ErrOtherStore) {
+		return nil, verdict
+	}
 	ends := map[topology.Partition]topology.Offset{}
 	for _, s := range stored {
 		dir, name, _ := strings.Cut(strings.TrimPrefix(s.Key, topicPrefix(topic)), "/")

@@ -24,6 +24,7 @@ type Limits struct {
 type Log struct {
 	ID         topology.LogID
 	Generation topology.Version
+	Replicas   []topology.Replica
 	Retention  Limits // of the whole log
 	Tiered     bool   // archived records may leave the disks
 	Local      Limits // of the local copy, if Tiered
@@ -71,13 +72,35 @@ type Cluster interface {
 	// Sweeps reports whether this broker removes the objects of deleted topics. Usually one does.
 	Sweeps() bool
 	OldestCut(ctx context.Context) (Cut, error)
+	// NewestCut returns the time of the newest backup that this broker knows of, or zero.
+	NewestCut() time.Time
 }
 
-// Config configures an Archiver. Logs and Cluster are required.
+// Claim tells whether the store is the cluster's own (A19). Its methods are those of claim.Store.
+type Claim interface {
+	Confirm(ctx context.Context) error
+	Shared(replicas []topology.Replica) error
+	Epoch() int64
+}
+
+// Owned runs read, which draws conclusions from the store's contents, between two confirmations of
+// the claim. A volume that is mounted or unmounted meanwhile fails one of them.
+func Owned(ctx context.Context, claim Claim, read func() error) error {
+	if err := claim.Confirm(ctx); err != nil {
+		return err
+	}
+	if err := read(); err != nil {
+		return err
+	}
+	return claim.Confirm(ctx)
+}
+
+// Config configures an Archiver. Claim, Logs and Cluster are required.
 type Config struct {
 	// Store is nil if the broker has no archive. The Archiver then only applies retention to the logs
-	// that were tiered earlier.
+	// that were tiered earlier. Put and Delete must fail unless Claim holds.
 	Store   objectstore.Store
+	Claim   Claim
 	Logs    Logs
 	Cluster Cluster
 	// Arrived is called when a Read that returned ErrPending may succeed. It must not block.
@@ -86,6 +109,8 @@ type Config struct {
 	CacheBytes int64 // for blocks that consumers read; default 32 MiB
 	// UploadBytes is the unarchived size at which a log is uploaded; default 8 MiB.
 	UploadBytes int64
+	// MemoryLimit is that of the process, or 0. Uploads use up to an eighth of it (see newEncoders).
+	MemoryLimit int64
 	// CleanInterval is the time between searches for deletable objects; default 5 minutes.
 	CleanInterval time.Duration
 

@@ -61,15 +61,15 @@ type sweeper struct {
 	mu     sync.Mutex
 	marked map[uuid.UUID]bool // immutable
 
-	cutMu sync.Mutex // held while the cut is loaded
-	cut   Cut
-	cutAt time.Time
+	loading chan struct{} // a lock that guards the cut
+	cut     Cut
+	cutAt   time.Time
 }
 
 // oldestCut caches the cut. An older one than necessary only keeps more.
 func (s *sweeper) oldestCut(ctx context.Context) (Cut, error) {
-	s.cutMu.Lock()
-	defer s.cutMu.Unlock()
+	s.loading <- struct{}{}
+	defer func() { <-s.loading }()
 	if time.Since(s.cutAt) >= s.cfg.CleanInterval {
 		cut, err := s.cfg.Cluster.OldestCut(ctx)
 		if err != nil {
@@ -127,7 +127,9 @@ func (s *sweeper) mark(ctx context.Context) (err error) {
 	marked := map[uuid.UUID]bool{}
 	for _, t := range s.cfg.Cluster.Deleted() {
 		if marked[t.ID] = s.marked[t.ID]; !marked[t.ID] && err == nil {
-			err = s.cfg.Store.Put(ctx, fmt.Sprintf("%s%s_%d", s.prefix(), t.ID, t.Updated.UnixMilli()))
+			// A clock that was behind must not date the deletion before a cut that has the topic (A21).
+			at := max(t.Updated.UnixMilli(), s.cfg.Cluster.NewestCut().UnixMilli())
+			err = s.cfg.Store.Put(ctx, fmt.Sprintf("%s%s_%d", s.prefix(), t.ID, at))
 			marked[t.ID] = err == nil
 		}
 	}

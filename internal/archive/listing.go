@@ -36,12 +36,16 @@ type Cut struct {
 
 // List returns the objects of a log. It ignores keys that no broker wrote.
 func List(ctx context.Context, store objectstore.Store, log topology.LogID) (Listing, error) {
-	prefix := logPrefix(log)
-	stored, err := store.List(ctx, prefix)
+	stored, err := store.List(ctx, LogPrefix(log))
 	if err != nil {
 		return nil, err
 	}
-	l := make(Listing, 0, len(stored))
+	return ParseListing(log, stored), nil
+}
+
+// ParseListing returns the objects of a log among the keys under its LogPrefix.
+func ParseListing(log topology.LogID, stored []objectstore.Object) Listing {
+	l, prefix := make(Listing, 0, len(stored)), LogPrefix(log)
 	for _, s := range stored {
 		if o, ok := parseName(strings.TrimPrefix(s.Key, prefix)); ok {
 			o.Size = s.Size
@@ -49,7 +53,7 @@ func List(ctx context.Context, store objectstore.Store, log topology.LogID) (Lis
 		}
 	}
 	slices.SortFunc(l, compareObjects)
-	return l, nil
+	return l
 }
 
 func compareObjects(a, b Object) int {
@@ -82,6 +86,14 @@ func (l Listing) chain(from topology.Offset) (chain Listing, end topology.Offset
 	return chain, end
 }
 
+// end returns the highest offset that the objects reach, with or without holes.
+func (l Listing) end() (end topology.Offset) {
+	for _, o := range l {
+		end = max(end, o.Next)
+	}
+	return end
+}
+
 // End returns the archived end of a log with the given start: the first offset from there on that
 // no ordinary object holds.
 func (l Listing) End(start topology.Offset) topology.Offset {
@@ -103,4 +115,24 @@ func (l Listing) Cover(base, from, to topology.Offset) (cover []Object, _ error)
 		}
 	}
 	return cover, nil
+}
+
+// Missing returns the first and the last of the offsets that make Cover fail, if there are any.
+func (l Listing) Missing(base, from, to topology.Offset) (first, last topology.Offset, found bool) {
+	for _, part := range []struct{ base, to topology.Offset }{{base, min(base, to)}, {0, to}} {
+		for objects := l.of(part.base); from < part.to; {
+			o := Object{First: part.to}
+			if len(objects) > 0 {
+				o, objects = objects[0], objects[1:]
+			}
+			if o.First > from {
+				if !found {
+					first = from
+				}
+				last, found = min(o.First, part.to)-1, true
+			}
+			from = max(from, min(max(o.First, o.Next), part.to))
+		}
+	}
+	return first, last, found
 }

@@ -15,21 +15,29 @@ import (
 type ledLog struct {
 	id         topology.LogID
 	generation topology.Version
+	retainedAt time.Time // when moving the starts last did not fail; only the first loop uses it
 
 	mu       sync.Mutex // guards the rest; never held during I/O
 	settings Log
 	busy     bool      // a transfer is running
 	retryAt  time.Time // no transfer before, after a failure
 	failures int       // consecutive
+	failedAt time.Time // when the first of them began
+	// failedUploads counts the consecutive requests that have failed to store an object.
+	failedUploads int
 
 	listed   bool // listing is set
 	stale    bool // the store may differ from listing
 	diverged bool // A8
 	listing  Listing
-	cover    Listing // the objects that reads use; First and Next ascend
-	bytes    int64   // of the batches in cover
+	partial  *partialListing // in progress, or nil
+	cover    Listing         // the objects that reads use; First and Next ascend
+	bytes    int64           // of the batches in cover
 	base     topology.Offset
 	end      topology.Offset // the archived end
+
+	repairTo   topology.Offset     // the offsets below it were archived once (A20)
+	compaction topology.Compaction // at the last step; zero unless the log is compacted and never evicted
 
 	backlog backlog
 	due     time.Time // since when an upload is due, or zero
@@ -51,6 +59,27 @@ type backlog struct {
 	bytes    int64
 	since    time.Time // the append time of its first batch; zero if it is empty or unknown
 	logBytes int64     // the size of the local copy at the last estimate
+}
+
+// partialListing is the objects up to a key. It outlasts a transfer, so that a long listing resumes.
+type partialListing struct {
+	objects Listing
+	after   string
+}
+
+// needsBase reports whether uploading from the archived end would give a wrong archive, because
+// compaction has since removed records that the objects around the hole rely on (A20).
+func (l *ledLog) needsBase() bool {
+	return l.end < max(l.compaction.Horizon, min(l.repairTo, l.compaction.Cleaned))
+}
+
+// confirmTo returns the offset below which eviction waits for a listing. Under disk pressure that is
+// everything, so that producers need not wait for another request.
+func (l *ledLog) confirmTo() topology.Offset {
+	if l.settings.Pressed {
+		return l.end
+	}
+	return l.evictTo
 }
 
 // setListing replaces the listing. start is the logical start, and local the local one.

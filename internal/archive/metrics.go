@@ -36,7 +36,7 @@ type metrics struct {
 	errors                              *prometheus.CounterVec
 }
 
-func newMetrics(r prometheus.Registerer, totals func() Totals) *metrics {
+func newMetrics(r prometheus.Registerer, totals func() Totals, encoders *encoders) *metrics {
 	with := promauto.With(r)
 	gauge := func(name, help string, value func(Totals) float64) {
 		with.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, func() float64 { return value(totals()) })
@@ -52,6 +52,8 @@ func newMetrics(r prometheus.Registerer, totals func() Totals) *metrics {
 		func(t Totals) float64 { return t.Lag.Seconds() })
 	gauge("skein_archive_diverged_logs", "Partitions that are neither archived nor evicted, because the archive has other records at the same offsets.",
 		func(t Totals) float64 { return float64(t.Diverged) })
+	with.NewGaugeFunc(prometheus.GaugeOpts{Name: "skein_archive_uploads", Help: "Archive uploads in progress: at most 2 to 8, by the memory limit."},
+		func() float64 { return float64(len(encoders.inUse)) })
 	m := &metrics{
 		uploaded:   counter("skein_archive_uploaded_bytes_total", "Bytes of objects that were added to the archive."),
 		evicted:    counter("skein_archive_evicted_offsets_total", "Offsets that left the disks and stay readable from the archive."),

@@ -46,10 +46,11 @@ type Object struct {
 
 func topicPrefix(topic uuid.UUID) string { return "topics/" + topic.String() + "/" }
 
-func logPrefix(log topology.LogID) string { return "topics/" + log.String() + "/" }
+// LogPrefix returns the prefix of the keys of a log.
+func LogPrefix(log topology.LogID) string { return "topics/" + log.String() + "/" }
 
 // Key returns the key of o in the store.
-func (o Object) Key(log topology.LogID) string { return logPrefix(log) + o.name() }
+func (o Object) Key(log topology.LogID) string { return LogPrefix(log) + o.name() }
 
 func (o Object) name() string {
 	name := fmt.Sprintf(nameFormat, o.First, o.Next, o.Version, o.CRC, o.MaxAppendTime, o.MaxTimestamp)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"maps"
 	"sync"
 	"time"
@@ -218,15 +219,15 @@ func (a *Archiver) evict(ctx context.Context, l *ledLog, s Log) (err error) {
 	l.mu.Lock()
 	l.evictTo, l.evictFor = want, s.Local
 	archived := l.confirmed
-	if s.Pressed { // the store has acknowledged these, and waiting for it again would stop producers
-		archived = l.end
-	}
-	if l.diverged || l.stale && !s.Pressed {
+	if l.diverged || l.stale {
 		archived = 0
 	}
 	l.mu.Unlock()
 	if want = min(want, archived); want <= info.Start {
 		return nil
+	}
+	if err := a.cfg.Claim.Shared(s.Replicas); err != nil {
+		return fmt.Errorf("cannot evict: %w", err)
 	}
 	if want, err = a.cfg.Logs.MayEvict(ctx, s, want); err != nil || want <= info.Start {
 		return err

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/skeinmq/skein/internal/archive/objectstore"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
 )
@@ -46,8 +47,14 @@ func (s *smallUploads) take(now time.Time) bool {
 func (a *Archiver) measure(l *ledLog, info data.LogInfo) {
 	l.mu.Lock()
 	l.follow(info.Start)
-	b, end, listed := l.backlog, l.end, l.listed
+	b, end, listed, compacted := l.backlog, l.end, l.listed, l.settings.Compacted
 	l.mu.Unlock()
+	var compaction topology.Compaction
+	if compacted {
+		if start, local := a.bounds(l.id); start == local {
+			compaction = a.cfg.Logs.Compaction(l.id)
+		}
+	}
 	switch {
 	case !listed || end >= info.HighWatermark:
 		b = backlog{}
@@ -59,7 +66,7 @@ func (a *Archiver) measure(l *ledLog, info data.LogInfo) {
 	b.from, b.logBytes = end, info.Bytes
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.end == end {
+	if l.compaction = compaction; l.end == end {
 		l.backlog = b
 	}
 }
@@ -81,6 +88,7 @@ func (a *Archiver) nextTransfer(l *ledLog, now time.Time) (_ transfer, ok bool) 
 	t, pending := transfer{log: l}, l.backlog
 	awaited := max(l.evictTo, l.horizon) > l.end
 	upload := pending.bytes >= a.cfg.UploadBytes || awaited && pending.bytes >= smallBytes ||
+		l.listed && min(l.repairTo, info.HighWatermark) > l.end ||
 		!pending.since.IsZero() && now.Sub(pending.since) > maxUnarchivedAge
 	if unknown := !l.listed && info.HighWatermark > 0; !upload && !unknown {
 		l.due = time.Time{}
@@ -90,13 +98,15 @@ func (a *Archiver) nextTransfer(l *ledLog, now time.Time) (_ transfer, ok bool) 
 	switch {
 	case l.busy || now.Before(l.retryAt):
 		return t, false
-	case !l.listed || l.stale || l.diverged:
+	case !l.listed || l.stale || l.diverged || l.partial != nil:
 		if t.operation, t.run = "list", a.list; !l.settings.Tiered {
 			t.since = now // consumers may be waiting for the others
 		}
 		return t, info.HighWatermark > 0
-	case min(l.evictTo, l.end) > max(l.confirmed, info.Start) && (l.evictTo <= l.end || l.confirmed <= info.Start):
+	case min(l.confirmTo(), l.end) > max(l.confirmed, info.Start) && (l.confirmTo() <= l.end || l.confirmed <= info.Start):
 		t.operation, t.run = "list", a.confirm
+	case l.needsBase():
+		t.operation, t.run = "upload", a.uploadBase
 	case upload || awaited:
 		t.operation, t.run, t.rationed, t.since = "upload", a.uploadTail, !upload, cmp.Or(pending.since, now)
 	case l.settings.Compacted && l.bytes > 2*(info.Bytes+a.cfg.UploadBytes) && (l.buildsBase > 0 || now.After(l.cleanAt)):
@@ -111,7 +121,7 @@ func (a *Archiver) nextTransfer(l *ledLog, now time.Time) (_ transfer, ok bool) 
 func (a *Archiver) runTransfers(ctx context.Context) {
 	var running sync.WaitGroup
 	defer running.Wait()
-	slots := make(chan struct{}, concurrentLogs)
+	slots := make(chan struct{}, concurrentLogs+cap(a.encoders.inUse))
 	for {
 		select {
 		case <-a.wake:
@@ -150,7 +160,7 @@ func (a *Archiver) runTransfers(ctx context.Context) {
 var errNoProgress = errors.New("nothing to transfer yet")
 
 func (a *Archiver) execute(ctx context.Context, t transfer) {
-	l, err := t.log, errNoProgress
+	l, err, began := t.log, errNoProgress, time.Now()
 	if a.lookup(l.id) == l {
 		bounded, cancel := context.WithTimeout(ctx, requestTimeout)
 		err = t.run(bounded, l)
@@ -159,37 +169,61 @@ func (a *Archiver) execute(ctx context.Context, t transfer) {
 	a.measure(l, a.cfg.Logs.Info(l.id))
 	l.mu.Lock()
 	l.busy = false
-	more := l.backlog.bytes >= a.cfg.UploadBytes || l.evictTo > l.confirmed && t.operation == "upload" || l.buildsBase > 0
+	more := l.backlog.bytes >= a.cfg.UploadBytes || max(l.confirmTo(), l.evictTo) > l.confirmed && t.operation == "upload" ||
+		l.buildsBase > 0
 	switch {
+	case err == nil && t.operation == "list" && l.failedUploads > 0: // they would never count as lasting
 	case err == nil:
-		l.failures = 0
+		l.failures, l.failedUploads = 0, 0
 	case err == errNoProgress && !t.rationed:
 		l.retryAt, err, more = time.Now().Add(stepInterval), nil, false
 	default:
+		if l.failures == 0 {
+			l.failedAt = began
+		}
 		l.retryAt, l.failures = time.Now().Add(min(stepInterval<<min(l.failures, 5), maxRetryDelay)), l.failures+1
 	}
+	failedAt := l.failedAt
 	l.mu.Unlock()
 	if err == nil && more {
 		a.wakeTransfers()
-	} else if err != errNoProgress {
-		a.report(ctx, t.operation, l.id, err)
+	} else if err != nil && err != errNoProgress {
+		a.report(ctx, t.operation, l.id, err, failedAt)
 	}
 }
 
-// list loads the objects of a log (A2).
+// list loads the objects of a log (A2), or continues to.
 func (a *Archiver) list(ctx context.Context, l *ledLog) error {
-	listing, err := List(ctx, a.cfg.Store, l.id)
-	if err != nil {
-		return err
+	l.mu.Lock()
+	if l.partial == nil {
+		l.partial, l.stale, l.confirmed = new(partialListing), false, 0
 	}
-	err = a.compare(ctx, l.id, listing.of(0))
+	p := l.partial
+	l.mu.Unlock()
+	for before, more := p.after, true; more; {
+		page, next, err := a.cfg.Store.ListPage(ctx, LogPrefix(l.id), p.after)
+		if err != nil && ctx.Err() != nil && p.after != before {
+			return errNoProgress // it is merely long
+		} else if err != nil {
+			return err
+		}
+		if more = next; len(page) > 0 {
+			p.objects, p.after = append(p.objects, ParseListing(l.id, page)...), page[len(page)-1].Key
+		}
+	}
+	listing := p.objects
+	slices.SortFunc(listing, compareObjects)
+	err := a.compare(ctx, l.id, listing.of(0))
 	if err != nil && !errors.Is(err, errDiverged) {
 		return err
 	}
 	start, local := a.bounds(l.id)
 	l.mu.Lock()
 	first := err != nil && !l.diverged
-	l.stale, l.diverged, l.confirmed = false, err != nil, 0
+	if l.repairTo = max(l.repairTo, l.end, listing.of(0).end()); err != nil || l.diverged {
+		l.repairTo = 0 // those offsets belong to another history
+	}
+	l.partial, l.diverged = nil, err != nil
 	l.setListing(listing, start, local)
 	l.mu.Unlock()
 	if first {
@@ -231,7 +265,7 @@ func (a *Archiver) compare(ctx context.Context, log topology.LogID, objects List
 func (a *Archiver) confirm(ctx context.Context, l *ledLog) error {
 	_, local := a.bounds(l.id)
 	l.mu.Lock()
-	to := min(l.evictTo, l.end)
+	to := min(l.confirmTo(), l.end)
 	needed := l.cover[l.search(local):min(l.search(max(local, to-1))+1, len(l.cover))]
 	l.mu.Unlock()
 	if len(needed) == 0 || to <= local { // the next object may then lie beyond a hole
@@ -241,7 +275,11 @@ func (a *Archiver) confirm(ctx context.Context, l *ledLog) error {
 	for len(prefix) > len(last) || prefix != last[:len(prefix)] {
 		prefix = prefix[:len(prefix)-1]
 	}
-	stored, err := a.cfg.Store.List(ctx, prefix)
+	var stored []objectstore.Object
+	err := Owned(ctx, a.cfg.Claim, func() (err error) {
+		stored, err = a.cfg.Store.List(ctx, prefix)
+		return err
+	})
 	if err != nil {
 		return err
 	}

@@ -1,6 +1,7 @@
 package archive
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,6 +13,7 @@ import (
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/transactions/committed"
+	"golang.org/x/sync/errgroup"
 )
 
 // readBytes is small enough for a read to stay in the CPU cache until it is copied.
@@ -33,29 +35,18 @@ type encoder struct {
 	}
 }
 
-// freeIdleEncoders releases the buffers that no upload has used lately. A sync.Pool would drop them
-// between two uploads, and allocating one costs more than filling it.
-func (a *Archiver) freeIdleEncoders() {
-	for range uploadBuffers {
-		select {
-		case e := <-a.encoders:
-			if time.Since(e.used) > idleInterval {
-				e = new(encoder)
-			}
-			a.encoders <- e
-		default:
-		}
-	}
-}
-
-// uploadTail uploads one object from the archived end.
+// uploadTail uploads from the archived end. A log with a backlog uploads several objects at once, as
+// far as no other log waits for an encoder.
 func (a *Archiver) uploadTail(ctx context.Context, l *ledLog) error {
 	info := a.cfg.Logs.Info(l.id)
 	l.mu.Lock()
 	l.follow(info.Start)
-	from := l.end
+	from, objects := l.end, 1
+	if l.repairTo <= l.end && !l.settings.Compacted { // a failure leaves a hole, which would cost a base
+		objects = int(l.backlog.bytes / (maxBlocks * blockBytes))
+	}
 	l.mu.Unlock()
-	return a.upload(ctx, l, 0, from, info.HighWatermark)
+	return a.upload(ctx, l, 0, from, info.HighWatermark, min(objects, cap(a.encoders.inUse)))
 }
 
 // uploadBase uploads the next object of a base: a copy of the compacted part of the log, which
@@ -64,7 +55,9 @@ func (a *Archiver) uploadBase(ctx context.Context, l *ledLog) error {
 	start, local := a.bounds(l.id)
 	cleaned := a.cfg.Logs.Compaction(l.id).Cleaned
 	l.mu.Lock()
-	if l.buildsBase == 0 {
+	if l.buildsBase == 0 && l.needsBase() {
+		l.buildsBase = cleaned
+	} else if l.buildsBase == 0 {
 		l.buildsBase = min(cleaned, l.end)
 	}
 	base := l.buildsBase
@@ -77,45 +70,60 @@ func (a *Archiver) uploadBase(ctx context.Context, l *ledLog) error {
 	if useless {
 		return a.clean(ctx, l)
 	}
-	return a.upload(ctx, l, base, from, base)
+	return a.upload(ctx, l, base, from, base, 1)
 }
 
-// upload stores a leading part of the offsets [from, to) as one object.
-func (a *Archiver) upload(ctx context.Context, l *ledLog, base, from, to topology.Offset) error {
-	var e *encoder
-	select {
-	case e = <-a.encoders:
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-	next := new(encoder)
-	defer func() { a.encoders <- next }()
-	reuse := func() {
-		if cap(e.buf) <= 2*maxBlocks*blockBytes && cap(e.read) <= 2*blockBytes {
-			next.buf, next.read, next.used = e.buf[:0], e.read, time.Now()
+// upload stores a leading part of the offsets [from, to) as one object, or concurrently as up to the
+// given number.
+func (a *Archiver) upload(ctx context.Context, l *ledLog, base, from, to topology.Offset, objects int) error {
+	var puts errgroup.Group
+	first := from // of the first object, whose batch may begin below it
+	e, err := a.encoders.get(ctx)
+	for n := 1; e != nil; n++ {
+		e.Base, e.logs, e.log = base, a.cfg.Logs, l
+		if err = e.encode(ctx, from, to); err != nil || len(e.blocks) == 0 {
+			if a.encoders.release(e, true); n == 1 {
+				return cmp.Or(err, errNoProgress)
+			}
+			break
+		}
+		encoded, more := e, n < objects && e.full()
+		first, from, e = min(first, e.First), e.Next, nil
+		puts.Go(func() error { return a.put(ctx, l, encoded) })
+		if more {
+			e = a.encoders.tryGet()
 		}
 	}
-	e.Base, e.logs, e.log = base, a.cfg.Logs, l
-	if err := e.encode(ctx, from, to); err != nil {
-		return err
-	}
-	if len(e.blocks) == 0 {
-		reuse()
-		return errNoProgress
-	}
-	e.finish()
-	o := e.Object
-	if err := a.cfg.Store.Put(ctx, o.Key(l.id), e.buf); err != nil {
+	if failed := puts.Wait(); failed != nil { // the objects may exist, so the keys from the first on are listed
 		l.mu.Lock()
-		l.stale = true // it may exist
-		l.mu.Unlock()
-		return err // e is not reused, because an HTTP transport may still be reading its buffer
+		defer l.mu.Unlock()
+		below := slices.DeleteFunc(slices.Clone(l.listing.of(0)), func(o Object) bool { return o.First >= first })
+		l.partial = &partialListing{below, fmt.Sprintf("%s%020d", LogPrefix(l.id), first)}
+		return failed
 	}
-	reuse()
-	a.metrics.uploaded.Add(float64(o.Size))
+	return err
+}
+
+// put stores the object that e holds, and releases e.
+func (a *Archiver) put(ctx context.Context, l *ledLog, e *encoder) error {
+	e.finish()
+	o, began := e.Object, time.Now()
+	l.mu.Lock()
+	timeout := a.encoders.patience() << min(l.failedUploads, 5)
+	l.mu.Unlock()
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	err := a.cfg.Store.Put(ctx, o.Key(l.id), e.buf)
+	a.encoders.release(e, err == nil) // an abandoned request may still be reading its buffer
 	start, local := a.bounds(l.id)
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	if err != nil {
+		l.failedUploads++
+		return err
+	}
+	a.encoders.observe(time.Since(began))
+	a.metrics.uploaded.Add(float64(o.Size))
 	l.due = time.Time{}
 	i, _ := slices.BinarySearchFunc(l.listing, o, compareObjects)
 	l.setListing(slices.Concat(l.listing[:i], Listing{o}, l.listing[i:]), start, local)

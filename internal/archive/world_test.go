@@ -44,6 +44,9 @@ type world struct {
 	cuts       []Cut           // oldest first; nil if backups are off
 	deleted    []topology.Topic
 	leaders    []*leader
+	foreign    error // the verdict of the claim
+	unshared   error
+	epoch      int64
 }
 
 type stored struct {
@@ -81,7 +84,7 @@ func (w *world) elect(change ...func(*Config)) *leader {
 	defer w.mu.Unlock()
 	w.generation++
 	l := &leader{world: w, term: w.generation, local: w.start, knownEnd: w.end, knownStarts: w.starts}
-	cfg := Config{Store: w.store, Logs: leaderLogs{l}, Cluster: leaderLogs{l}, Arrived: func(topology.LogID) {}, UploadBytes: 4 << 10, CleanInterval: 5 * time.Second}
+	cfg := Config{Store: w.store, Claim: leaderLogs{l}, Logs: leaderLogs{l}, Cluster: leaderLogs{l}, Arrived: func(topology.LogID) {}, UploadBytes: 4 << 10, CleanInterval: 5 * time.Second}
 	for _, f := range change {
 		f(&cfg)
 	}
@@ -396,6 +399,33 @@ func (v leaderLogs) MayEvict(_ context.Context, _ Log, want topology.Offset) (to
 
 func (v leaderLogs) ID() uuid.UUID { return uuid.Max }
 func (v leaderLogs) Sweeps() bool  { return true }
+
+func (v leaderLogs) Confirm(context.Context) error {
+	l, unlock := v.lock()
+	defer unlock()
+	return l.foreign
+}
+
+func (v leaderLogs) Shared([]topology.Replica) error {
+	l, unlock := v.lock()
+	defer unlock()
+	return l.unshared
+}
+
+func (v leaderLogs) Epoch() int64 {
+	l, unlock := v.lock()
+	defer unlock()
+	return l.world.epoch
+}
+
+func (v leaderLogs) NewestCut() (newest time.Time) {
+	l, unlock := v.lock()
+	defer unlock()
+	for _, c := range l.cuts {
+		newest = c.Time
+	}
+	return newest
+}
 
 func (v leaderLogs) Deleted() []topology.Topic {
 	l, unlock := v.lock()

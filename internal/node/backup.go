@@ -2,18 +2,16 @@ package node
 
 import (
 	"context"
-
-	"github.com/google/uuid"
+	"fmt"
 
 	"github.com/skeinmq/skein/internal/archive"
 	"github.com/skeinmq/skein/internal/archive/backup"
-	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/archive/backup/cut"
+	"github.com/skeinmq/skein/internal/archive/source"
 	"github.com/skeinmq/skein/internal/core/manifest"
 	"github.com/skeinmq/skein/internal/core/topology"
-	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/interbroker/call"
 	"github.com/skeinmq/skein/internal/transactions/txnlog"
-	"github.com/skeinmq/skein/internal/transactions/txnlog/txnstate"
 	"github.com/skeinmq/skein/internal/transport/console"
 )
 
@@ -25,12 +23,14 @@ func (n *node) makeBackups() error {
 	if n.objects == nil || n.cfg.BackupInterval == 0 {
 		return nil
 	}
+	a := n.archiving
 	n.backups = backup.New(backup.Config{
-		Config: n.statelogConfig("backup"), Store: n.objects, Ring: backupRing{cluster{n}}, Topics: n.catalogue,
-		Led: backupLogs{&archivedLogs{Consumed: n.logs.Consumed(), n: n}}, Groups: backupGroups{n},
+		Config: n.statelogConfig("backup"), Store: a.claim, Claim: a.claim, Ring: a.cluster, Topics: n.catalogue,
+		Led: source.CutLogs{Logs: a.logs, Archiver: n.archiver}, Groups: backupGroups{n}, Uptime: n.now,
 		Draining: []backup.Coordinator{n.transactions, n.outbox}, Describe: n.describeForBackup,
 		Interval: n.cfg.BackupInterval, Retention: n.cfg.BackupRetention, Registerer: n.registry,
 	})
+	a.cluster.Backups = n.backups
 	n.handleCalls(n.backups.Calls())
 	return nil
 }
@@ -48,51 +48,6 @@ func (n *node) describeForBackup(ctx context.Context, doc *manifest.Document) (e
 		doc.Schemas, err = n.schemas.Export(ctx)
 	}
 	return err
-}
-
-// backupRing implements backup.Ring.
-type backupRing struct{ cluster }
-
-func (r backupRing) ClusterID() uuid.UUID { return r.n.owner.ClusterID() }
-
-func (r backupRing) Generations() (list []topology.Generation) {
-	for _, route := range r.n.owner.Routes() {
-		list = append(list, route.Generation)
-	}
-	return list
-}
-
-func (r backupRing) Confirm(ctx context.Context, ids []topology.GenerationID) error {
-	return r.n.leadership.ConfirmLed(ctx, ids)
-}
-
-// backupLogs implements backup.Logs.
-type backupLogs struct{ *archivedLogs }
-
-func (l backupLogs) Snapshot(ctx context.Context, log topology.LogID) (topology.Offset, []txnstate.Open, error) {
-	return l.n.txnLogs.Snapshot(ctx, log, l.Info(log).HighWatermark)
-}
-
-func (l backupLogs) Outcomes(ctx context.Context, log topology.LogID, from, to topology.Offset) (core.TxnOutcomes, error) {
-	return l.n.txnLogs.Aborts(ctx, log, from, to)
-}
-
-func (l backupLogs) Archive(log topology.LogID) (archive.State, bool) {
-	if state, listed := l.n.archiver.State(log); listed {
-		return state, true
-	}
-	local := l.Info(log).Start // first, because a log has a logical start before it is evicted
-	if start, ok := l.LogicalStart(log); ok {
-		return archive.State{Start: start, End: max(start, local)}, false
-	}
-	return archive.State{Start: local, End: local}, false
-}
-
-func (l backupLogs) Local(log topology.LogID) data.LogInfo { return l.n.store.Info(log) }
-
-func (l backupLogs) BytesFrom(log topology.LogID, from topology.Offset) int64 {
-	bytes, _, _ := l.Backlog(log, from) // the read that follows reports an error
-	return bytes
 }
 
 // compactionLimits keeps compaction from overtaking a cut (A13).
@@ -129,15 +84,26 @@ func (g backupGroups) Settings(ctx context.Context) ([]manifest.Group, error) {
 	return append(native, kafka...), err
 }
 
-// backupView implements console.Backups.
-type backupView struct{ cluster }
+// backupView implements console.Backups and adminhttp.Backups.
+type backupView struct{ n *node }
+
+func (v backupView) Create(ctx context.Context) (cut.Info, error) {
+	if v.n.backups == nil {
+		return cut.Info{}, fmt.Errorf("%w: backups are off; they need archive-url, and a backup-interval above 0", topology.ErrConflict)
+	}
+	return v.n.backups.Create(ctx)
+}
+
+func (v backupView) Adopt(ctx context.Context) error { return v.n.archiving.claim.Adopt(ctx) }
 
 func (v backupView) Cuts() console.Cuts {
-	if v.n.backups == nil {
-		return console.Cuts{}
+	c := console.Cuts{Store: v.n.archiving.claim.Err()}
+	if v.n.backups != nil {
+		s := v.n.backups.Status()
+		c.Interval, c.Retention = v.n.cfg.BackupInterval, v.n.cfg.BackupRetention
+		c.Newest, c.Consistent, c.Age, c.Damaged, c.Damage, c.Error = s.Newest, s.Consistent, s.Age, s.Damaged, s.Damage, s.Error
 	}
-	s := v.n.backups.Status()
-	return console.Cuts{Interval: v.n.cfg.BackupInterval, Retention: v.n.cfg.BackupRetention, Newest: s.Newest, Consistent: s.Consistent, Error: s.Error}
+	return c
 }
 
 func (v backupView) Archive(ctx context.Context, broker topology.Ordinal) (console.Archive, error) {

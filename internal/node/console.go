@@ -21,7 +21,7 @@ func (n *node) withConsole(api http.Handler) http.Handler {
 		Searches: console.NewSearchPool(runtime.GOMAXPROCS(0), n.registry),
 	}
 	if n.objects != nil {
-		cfg.Backups = backupView{cluster{n}}
+		cfg.Backups = backupView{n}
 	}
 	if n.lag != nil {
 		cfg.Lag = map[string]console.LagSource{n.cfg.LagCluster: n.lagView()}

@@ -122,6 +122,7 @@ type node struct {
 	accountsEnd   call.Call[*struct{}, accountsEnd]
 	archiveTotals call.Call[*struct{}, archive.Totals]
 
+	archiving   archiving
 	runArchiver func(context.Context) error
 
 	startedEmpty bool   // the data directory was new at this start

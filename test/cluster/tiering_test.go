@@ -355,7 +355,7 @@ func TestTieredTopicNeedsASharedStore(t *testing.T) {
 	}})
 	c.Broker(0).CreateTopic(t, tieredTopic, 1, `{"remoteStorage":true,"localRetentionMs":1}`)
 	c.produce(c.kafka(), 10, true)
-	harness.Eventually(t, time.Minute, "the leader reports that it cannot evict", func() bool {
+	harness.Eventually(t, time.Minute, "the leader reports that it cannot archive", func() bool {
 		return c.Broker(c.log().Leader).Metric(t, "skein_archive_errors_total") >= 2
 	})
 	c.Kill(0, 1, 2)

@@ -139,6 +139,8 @@ tests:
     input_series:
       - {series: 'up{job="skein"}', values: 1x20}
       - {series: 'skein_backup_cut_age_seconds{job="skein"}', values: 9999x20}
+      - {series: 'skein_backup_damaged_partitions{job="skein"}', values: 0x5 2x15}
+      - {series: 'skein_object_store_owned{job="skein"}', values: 1x5 0x15}
       - {series: 'skein_archive_lag_seconds{job="skein"}', values: 0+60x20}
       - {series: 'skein_archive_unreadable_total{job="skein"}', values: 0x5 1x15}
     promql_expr_test:
@@ -146,6 +148,8 @@ tests:
         eval_time: 18m
         exp_samples:
           - {labels: '{alertname="SkeinBackupOverdue"}', value: 1}
+          - {labels: '{alertname="SkeinBackupDamaged"}', value: 1}
+          - {labels: '{alertname="SkeinObjectStoreNotOwned"}', value: 1}
           - {labels: '{alertname="SkeinArchiveBehind"}', value: 1}
           - {labels: '{alertname="SkeinArchiveDamaged"}', value: 1}
 

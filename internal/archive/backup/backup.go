@@ -1,5 +1,5 @@
 // Package backup continuously copies a cluster to an object store (docs/internals/design.md,
-// A11-A14). Package cut defines what it stores.
+// A11-A14, A20, A21). Package cut defines what it stores.
 //
 // The leader of a fixed token, the driver, takes a cut in five steps. It begins each one after every
 // leader has finished the one before:
@@ -11,7 +11,8 @@
 //  5. Pack. Each leader uploads the records that neither the archive nor the previous cut has, and
 //     confirms that it has led the same generations throughout. The driver then writes the cut.
 //
-// No request goes to the store between steps 2 and 4, and other writes never wait.
+// No request goes to the store between steps 2 and 4, and other writes never wait. A cut counts
+// only while audits find all of its objects in the store.
 //
 // Deriving a consistent cut afterwards would need no pause, but it would need the history of every
 // committed offset and the participants of every transaction, which no log keeps.
@@ -30,15 +31,17 @@ import (
 	"github.com/skeinmq/skein/internal/core/manifest"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
+	"github.com/skeinmq/skein/internal/interbroker/call"
 	"github.com/skeinmq/skein/internal/replication/statelog"
 	"github.com/skeinmq/skein/internal/transactions/txnlog/txnstate"
 )
 
-// Config holds the dependencies of a Service. All but Registerer are required.
+// Config holds the dependencies of a Service. All but Now and Registerer are required.
 type Config struct {
 	// Config is needed except for Logs, Appender and ReadLog.
 	statelog.Config
-	Store    objectstore.Store
+	Store    objectstore.Store // Put and Delete must fail unless Claim holds
+	Claim    archive.Claim
 	Ring     Ring
 	Topics   Topics
 	Led      Logs
@@ -46,6 +49,9 @@ type Config struct {
 	Draining []Coordinator // those that Config.Gate pauses
 	// Describe adds the accounts and schemas to a document.
 	Describe func(ctx context.Context, doc *manifest.Document) error
+
+	Now    func() time.Time // the wall clock; default time.Now
+	Uptime func() time.Time // a clock that never steps, and advances during suspend
 
 	Interval, Retention time.Duration
 	Registerer          prometheus.Registerer
@@ -80,6 +86,8 @@ type Logs interface {
 	// Archive returns the extent of the log's archive. Unless that is listed, End is the local start
 	// and Base is unknown.
 	Archive(log topology.LogID) (_ archive.State, listed bool)
+	// Recheck is that of archive.Archiver.
+	Recheck(log topology.LogID, missing topology.Offset)
 	// Local describes this broker's copy.
 	Local(log topology.LogID) data.LogInfo
 	// BytesFrom returns the size of that copy from an offset on, or 0 if it cannot be read.
@@ -105,30 +113,44 @@ type Coordinator interface {
 // Service takes part in cuts, and drives them while it leads driverToken. It is safe for concurrent
 // use.
 type Service struct {
-	cfg      Config
-	handlers statelog.Handlers
-	leader   *leader
-	driver   *driver
-	status   *status
+	*call.Set
+	cfg    Config
+	leader *leader
+	driver *driver
+	status *status
+	create call.Call[ticket, createResponse]
 }
 
 // New returns a Service, which serves while Run is running.
 func New(cfg Config) *Service {
-	s := &Service{cfg: cfg, handlers: statelog.Handlers{}}
-	s.status = newStatus(&s.cfg, s.handlers)
+	if cfg.Now == nil {
+		cfg.Now = time.Now
+	}
+	s := &Service{cfg: cfg, Set: call.NewSet(cfg.Self, cfg.Cluster)}
+	s.status = newStatus(&s.cfg, s.Set)
 	s.leader = &leader{cfg: &s.cfg, metrics: s.status.metrics, prepared: make(chan *session)}
-	s.driver = &driver{cfg: &s.cfg, calls: s.leader.register(s.handlers), status: s.status}
+	demand := newDemand()
+	s.driver = &driver{
+		cfg: &s.cfg, calls: s.leader.register(s.Set), leader: s.leader, status: s.status, demand: demand, clock: steadyClock{cfg: &s.cfg},
+	}
+	s.driver.auditor = &auditor{
+		cfg: &s.cfg, status: s.status, wake: make(chan struct{}, 1), running: make(chan struct{}, 1), cutSoon: func() { notify(demand.wake) },
+	}
+	s.create = call.New(s.Set, "backup/create", func(_ context.Context, t ticket) (createResponse, error) {
+		if !s.driver.leads() {
+			return createResponse{}, topology.ErrNotLeader
+		}
+		return demand.poll(t), nil
+	})
 	return s
 }
-
-// Calls returns the handlers of the calls between brokers.
-func (s *Service) Calls() statelog.Handlers { return s.handlers }
 
 // Run takes and expires cuts until ctx ends.
 func (s *Service) Run(ctx context.Context) error {
 	var wg sync.WaitGroup
 	wg.Go(func() { s.leader.run(ctx) })
-	wg.Go(func() { s.driver.runCollector(ctx) })
+	wg.Go(func() { (&collector{driver: s.driver}).run(ctx) })
+	wg.Go(func() { s.driver.auditor.run(ctx) })
 	s.driver.run(ctx)
 	wg.Wait()
 	return nil

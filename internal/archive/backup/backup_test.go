@@ -316,19 +316,6 @@ func TestA14ExpiryKeepsWhatCutsNeed(t *testing.T) {
 	})
 }
 
-func TestMissingPackIsUploadedAgain(t *testing.T) {
-	scenario(t, func(t *testing.T, w *world, l *modelLog) {
-		w.produce(l, 0, "a")
-		for name := range w.next().Packs() {
-			if err := w.store.Delete(t.Context(), "packs/"+clusterID.String()+"/"+name); err != nil {
-				t.Fatal(err)
-			}
-		}
-		time.Sleep(2 * w.retention / collections)
-		w.expect(w.next(), l, "a")
-	})
-}
-
 func TestRingMustBeCovered(t *testing.T) {
 	var generations []topology.Generation
 	for _, r := range token.Ranges(3) {

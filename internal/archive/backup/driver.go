@@ -7,18 +7,18 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/archive"
 	"github.com/skeinmq/skein/internal/archive/backup/cut"
 	"github.com/skeinmq/skein/internal/archive/objectstore"
 	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/core/manifest"
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
-	"github.com/skeinmq/skein/internal/replication/statelog"
+	"github.com/skeinmq/skein/internal/interbroker/call"
 )
 
 // driverToken selects the broker that takes the cuts. Two drivers may overlap; their cuts are valid.
@@ -29,24 +29,32 @@ const warnAfter = 10 * time.Second
 
 // driver takes the cuts of the cluster.
 type driver struct {
-	cfg    *Config
-	calls  calls
-	status *status
+	cfg     *Config
+	calls   calls
+	leader  *leader
+	status  *status
+	auditor *auditor
+	demand  *demand
 
 	newest atomic.Pointer[cut.Cut] // nil if there is none, or it is not loaded
-	repack atomic.Bool             // the next cut must have no parent
 
 	// Only run uses the remaining fields.
-	synced  bool // newest is known to be the newest cut in the store
-	checked bool // this process took newest
+	clock   steadyClock
+	synced  bool  // newest is known to be the newest cut in the store
+	epoch   int64 // of the claim, when that was so
+	checked bool  // this process took newest
+	repack  bool  // the next cut must have no parent
 }
+
+// Leader implements call.Led.
+func (d *driver) Leader() (topology.Ordinal, error) { return d.cfg.Cluster.Leader(driverToken) }
 
 func (d *driver) leads() bool {
 	_, err := d.cfg.Cluster.Lead(driverToken)
 	return err == nil
 }
 
-// run takes a cut in every interval while this broker is the driver.
+// run takes a cut in every interval, and on demand, while this broker is the driver.
 func (d *driver) run(ctx context.Context) {
 	backoff := wait.Backoff{Min: min(4*retryInterval, d.cfg.Interval), Max: d.cfg.Interval}
 	var warnAt time.Time // when a failure is worth a warning; zero after a cut
@@ -54,71 +62,124 @@ func (d *driver) run(ctx context.Context) {
 		if changed := d.cfg.Cluster.Changed(); !d.leads() {
 			d.synced, warnAt = false, time.Time{}
 			d.newest.Store(nil)
+			_, _ = d.auditor.offer(nil) // without a cut there is nothing to vouch for
 			select {
 			case <-changed:
 			case <-ctx.Done():
 			}
 			continue
 		}
-		began, before := time.Now(), d.newest.Load()
-		info, err := d.take(ctx)
+		began, before, wanted := time.Now(), d.newest.Load(), d.demand.begin()
+		t, err := d.take(ctx)
 		if ctx.Err() != nil {
 			return
 		}
-		d.status.report(ctx, info, err)
+		if d.report(ctx, t, err); wanted {
+			d.demand.end(d.verify(ctx, t, err))
+		}
+		next := began.Add(d.cfg.Interval)
 		if err != nil {
 			if warnAt = cmp.Or(warnAt, began.Add(warnAfter)); time.Now().After(warnAt) {
 				warnAt = time.Now().Add(time.Minute)
 				d.cfg.Logger.Warn().Err(err).Msg("failed to take a backup cut; retrying")
 			}
-			wait.Sleep(ctx, backoff.NextWithin())
+			sleepUntil(ctx, time.Now().Add(backoff.NextWithin()), d.demand.wake)
 			continue
 		}
-		next := began.Add(d.cfg.Interval)
 		warnAt = time.Time{}
-		if backoff.Reset(); !info.Consistent {
-			d.cfg.Logger.Warn().Str("reason", d.newest.Load().Inconsistent).Msg("a backup cut may hold part of a transaction")
+		if backoff.Reset(); t.Inconsistent != "" {
+			d.cfg.Logger.Warn().Str("reason", t.Inconsistent).Msg("a backup cut may hold part of a transaction")
 			if before == nil || before.Inconsistent == "" { // the cause may be gone
 				next = time.Now().Add(backoff.NextWithin())
 			}
 		}
-		wait.Sleep(ctx, max(time.Until(next), time.Millisecond)) // a cut's time identifies it
+		sleepUntil(ctx, next, d.demand.wake)
 	}
+}
+
+// report publishes the result of an attempt.
+func (d *driver) report(ctx context.Context, t *taken, err error) {
+	var newest time.Time
+	outcome, problem := "inconsistent", ""
+	if err == nil {
+		var vouched bool
+		if vouched, err = d.auditor.offer(t); vouched {
+			d.status.vouch(t)
+			err = nil
+		}
+		newest = t.Time
+		d.status.metrics.cutBytes.Set(float64(t.info.Bytes))
+	}
+	if err != nil {
+		outcome, problem = "failed", err.Error()
+	} else if t.info.Consistent {
+		outcome = "consistent"
+	}
+	d.status.metrics.cuts.WithLabelValues(outcome).Inc()
+	d.status.attempted(newest, problem)
+	d.status.publish(ctx)
+}
+
+// verify returns the result of an attempt for Create.
+func (d *driver) verify(ctx context.Context, t *taken, err error) (cut.Info, error) {
+	if err != nil {
+		return cut.Info{}, err
+	}
+	if t.Inconsistent != "" {
+		return cut.Info{}, fmt.Errorf("the cut may hold part of a transaction: %s", t.Inconsistent)
+	}
+	return t.info, d.auditor.audit(ctx)
 }
 
 // take takes one cut. After a failure it lists the store first, so that commits are not paused while
 // the store is down.
-func (d *driver) take(ctx context.Context) (info cut.Info, err error) {
+func (d *driver) take(ctx context.Context) (_ *taken, err error) {
 	if err := topology.RequireLevel(d.cfg.FeatureLevel(), topology.Level4, "a backup"); err != nil {
-		return info, err
+		return nil, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, d.cfg.cutTimeout())
 	defer cancel()
-	if !d.synced {
-		if err := d.sync(ctx); err != nil {
-			return info, err
+	if epoch := d.cfg.Claim.Epoch(); !d.synced || epoch != d.epoch {
+		if err := archive.Owned(ctx, d.cfg.Claim, func() error { return d.sync(ctx) }); err != nil {
+			return nil, err
 		}
+		d.epoch = epoch
 	}
 	d.synced = false
-	c, parent := &cut.Cut{Cluster: d.cfg.cluster(), Time: time.Now().UTC().Truncate(time.Millisecond)}, d.newest.Load()
-	if parent != nil && !c.Time.After(parent.Time) {
-		return info, fmt.Errorf("this broker's clock is behind the newest cut, from %s", cut.FormatTime(parent.Time))
-	}
-	repack := d.repack.Load()
-	if parent == nil || repack || c.Time.Sub(parent.Time) > d.cfg.Retention/2 { // it could expire before c is written (A14)
+	t, parent := &taken{began: d.cfg.Uptime()}, d.newest.Load()
+	t.Cut = &cut.Cut{Cluster: d.cfg.cluster(), Time: d.nextTime(parent)}
+	repairs := d.auditor.takeRepairs()
+	d.repack = d.repack || repairs.packs
+	if parent == nil || d.repack || t.Time.Sub(parent.Time) > d.cfg.Retention/2 { // it could expire before t is written (A14)
 		parent = new(cut.Cut)
 	}
-	c.Parent = parent.Time
-	if err := d.capture(ctx, c, parent); err != nil {
-		return info, err
+	t.Parent = parent.Time
+	if err := d.capture(ctx, t.Cut, parent, repairs.objects); err != nil {
+		return nil, err
 	}
-	if info, err = cut.Write(ctx, d.cfg.Store, c); err != nil {
-		return cut.Info{}, err
+	if t.info, err = cut.Write(ctx, d.cfg.Store, t.Cut); err != nil {
+		return nil, err
 	}
-	d.newest.Store(c)
-	d.repack.CompareAndSwap(repack, false)
-	d.synced, d.checked = true, true
-	return info, nil
+	d.newest.Store(t.Cut)
+	d.synced, d.checked, d.repack = true, true, false
+	return t, nil
+}
+
+// nextTime returns the time of a cut that begins now. It is later than the newest cut and the last
+// attempt, whichever clock is wrong, so that the order of the cuts is the true one (A21).
+func (d *driver) nextTime(newest *cut.Cut) time.Time {
+	now := d.clock.now().Truncate(time.Millisecond)
+	at := now
+	if newest != nil && !at.After(newest.Time) {
+		at = newest.Time.Add(time.Millisecond)
+	}
+	if s := d.leader.current.Load(); s != nil && s.supersedes(at, d.cfg.cutTimeout()) {
+		at = s.at.Add(time.Millisecond)
+	}
+	if ahead := at.Sub(now); ahead > time.Minute {
+		d.status.warnings.Warn().Stringer("ahead", ahead).Msg("the clock is behind the newest backup cut; new cuts are dated just after that one")
+	}
+	return at
 }
 
 // sync loads the newest cut of the store, which another driver may have written.
@@ -131,8 +192,8 @@ func (d *driver) sync(ctx context.Context) error {
 		d.newest.Store(nil)
 		return nil
 	}
-	d.status.learn(cuts)
 	info := cuts[len(cuts)-1]
+	d.status.attempted(info.Time, d.status.get().Error)
 	if c := d.newest.Load(); c != nil && c.Time.Equal(info.Time) {
 		return nil
 	}
@@ -147,7 +208,7 @@ func (d *driver) sync(ctx context.Context) error {
 }
 
 // capture runs the five steps and fills c.
-func (d *driver) capture(ctx context.Context, c, parent *cut.Cut) error {
+func (d *driver) capture(ctx context.Context, c, parent *cut.Cut, missing []missingOffset) error {
 	leaders, err := leadersOf(d.cfg.Ring.Generations())
 	if err != nil {
 		return err
@@ -162,8 +223,8 @@ func (d *driver) capture(ctx context.Context, c, parent *cut.Cut) error {
 	if err := cmp.Or(err, checkInventories(inventories)); err != nil {
 		return err
 	}
-	step := func(call statelog.Call[time.Time, string]) error {
-		reasons, err := each(leaders, func(broker topology.Ordinal) (string, error) { return call.At(ctx, broker, c.Time) })
+	step := func(next call.Call[time.Time, string]) error {
+		reasons, err := each(leaders, func(broker topology.Ordinal) (string, error) { return next.At(ctx, broker, c.Time) })
 		for broker, reason := range reasons {
 			if reason != "" && c.Inconsistent == "" {
 				c.Inconsistent = fmt.Sprintf("broker %d: %s", broker, reason)
@@ -171,8 +232,8 @@ func (d *driver) capture(ctx context.Context, c, parent *cut.Cut) error {
 		}
 		return err
 	}
-	for _, call := range []statelog.Call[time.Time, string]{d.calls.pause, d.calls.offsets, d.calls.ends} { // in this order (A11)
-		if err = step(call); err != nil {
+	for _, next := range []call.Call[time.Time, string]{d.calls.pause, d.calls.offsets, d.calls.ends} { // in this order (A11)
+		if err = step(next); err != nil {
 			break
 		}
 	}
@@ -184,7 +245,7 @@ func (d *driver) capture(ctx context.Context, c, parent *cut.Cut) error {
 		return err
 	}
 	parts, err := each(leaders, func(broker topology.Ordinal) (part, error) {
-		return d.pack(ctx, broker, c.Time, parent, inventories[broker].Logs)
+		return d.pack(ctx, broker, c.Time, parent, inventories[broker].Logs, missing)
 	})
 	assemble(c, parts)
 	return err
@@ -206,22 +267,14 @@ func leadersOf(generations []topology.Generation) (map[topology.Ordinal][]topolo
 
 // each runs a function for all leaders at once. It returns the results without an error, and one error.
 func each[T any](leaders map[topology.Ordinal][]topology.GenerationID, run func(topology.Ordinal) (T, error)) (results map[topology.Ordinal]T, failed error) {
-	var mu sync.Mutex
-	var wg sync.WaitGroup
 	results = map[topology.Ordinal]T{}
-	for broker := range leaders {
-		wg.Go(func() {
-			result, err := run(broker)
-			mu.Lock()
-			defer mu.Unlock()
-			if err == nil {
-				results[broker] = result
-			} else if failed == nil {
-				failed = fmt.Errorf("broker %d: %w", broker, err)
-			}
-		})
+	for _, r := range call.Each(slices.Sorted(maps.Keys(leaders)), run) {
+		if r.Err == nil {
+			results[r.Broker] = r.Value
+		} else if failed == nil {
+			failed = fmt.Errorf("broker %d: %w", r.Broker, r.Err)
+		}
 	}
-	wg.Wait()
 	return results, failed
 }
 
@@ -247,7 +300,7 @@ func checkInventories(inventories map[topology.Ordinal]inventory) error {
 }
 
 // pack runs step 5 on a broker that leads the given logs.
-func (d *driver) pack(ctx context.Context, broker topology.Ordinal, at time.Time, parent *cut.Cut, logs []topology.LogID) (p part, err error) {
+func (d *driver) pack(ctx context.Context, broker topology.Ordinal, at time.Time, parent *cut.Cut, logs []topology.LogID, missing []missingOffset) (p part, err error) {
 	var previous []cut.Log
 	for _, id := range logs {
 		if l := parent.Log(id); l.End > 0 {
@@ -255,7 +308,7 @@ func (d *driver) pack(ctx context.Context, broker topology.Ordinal, at time.Time
 		}
 	}
 	cut.Sort(previous)
-	r := packRequest{Time: at, Check: !d.checked}
+	r := packRequest{Time: at, Check: !d.checked, Missing: missing}
 	if r.Previous, err = cut.Marshal(previous); err == nil {
 		_, err = d.calls.pack.At(ctx, broker, r)
 	}

@@ -2,6 +2,7 @@ package backup
 
 import (
 	"context"
+	"fmt"
 	"maps"
 	"slices"
 	"time"
@@ -15,54 +16,108 @@ import (
 // collections is how often expired cuts are deleted within the retention.
 const collections = 24
 
-// runCollector deletes expired cuts and packs while this broker is the driver.
-func (d *driver) runCollector(ctx context.Context) {
-	for wait.Sleep(ctx, max(d.cfg.Interval, min(d.cfg.Retention/collections, time.Hour))) {
-		if !d.leads() {
+// A collector deletes expired cuts, packs and pins while this broker is the driver. It never reads
+// the wall clock, which may be wrong (A21).
+type collector struct {
+	*driver
+	seen map[string]time.Time // since when each key of the last collection has been listed
+}
+
+func (c *collector) run(ctx context.Context) {
+	for wait.Sleep(ctx, max(c.cfg.Interval, min(c.cfg.Retention/collections, time.Hour))) {
+		if !c.leads() {
 			continue
 		}
-		if err := d.collect(ctx); err != nil && ctx.Err() == nil {
-			d.cfg.Logger.Warn().Err(err).Msg("failed to delete expired backups")
+		if err := c.collect(ctx); err != nil && ctx.Err() == nil {
+			c.cfg.Logger.Warn().Err(err).Msg("failed to delete expired backups")
 		}
 	}
 }
 
 // collect deletes the expired cuts, and then the packs that no other cut needs (A14).
-func (d *driver) collect(ctx context.Context) error {
-	store, cluster := d.cfg.Store, d.cfg.cluster()
-	expired, newest := time.Now().Add(-d.cfg.Retention), d.newest.Load()
-	cuts, err := cut.ListOf(ctx, store, cluster)
+func (c *collector) collect(ctx context.Context) error {
+	store, cluster := c.cfg.Store, c.cfg.cluster()
+	var cuts []cut.Info
+	var packs []cut.Pack
+	var pins []cut.StoredPin
+	err := archive.Owned(ctx, c.cfg.Claim, func() (err error) {
+		if cuts, err = cut.ListOf(ctx, store, cluster); err == nil {
+			packs, err = cut.ListPacks(ctx, store, cluster)
+		}
+		if err == nil { // last, so that a restore has the least time to pin a cut unnoticed
+			pins, err = cut.ListPins(ctx, store, cluster)
+		}
+		return err
+	})
 	if err != nil {
 		return err
 	}
-	consistent, _ := cut.Select(cuts, time.Time{})
-	kept := map[int64]bool{} // by time in ms
-	needed := map[string]bool{}
-	for i, info := range cuts {
-		if info.Time.Before(expired) && i < len(cuts)-1 && info != consistent {
-			if err := store.Delete(ctx, info.Key); err != nil {
-				return err
-			}
-			continue
+	now, before := time.Now(), c.seen
+	c.seen = map[string]time.Time{}
+	listedFor := func(key string) time.Duration {
+		since, ok := before[key]
+		if !ok {
+			since = now
 		}
-		// A cut refers only to its own packs and to those of its parent, so few cuts must be read.
-		if kept[info.Time.UnixMilli()] = true; !info.Parent.IsZero() && !kept[info.Parent.UnixMilli()] {
-			c, err := cut.Load(ctx, store, info.Key)
+		c.seen[key] = since
+		return now.Sub(since)
+	}
+
+	var garbage []string
+	kept := map[int64]bool{} // cuts, by time in ms
+	pinned := map[int64]bool{}
+	for _, p := range pins {
+		if listedFor(fmt.Sprint(p.Key, p.Modified.UnixNano())) < cut.PinLifetime {
+			pinned[p.Cut.UnixMilli()] = true
+		} else {
+			garbage = append(garbage, p.Key)
+		}
+	}
+	// A cut is at least as old as its successor plus the time between the two. That time counts for
+	// two intervals at most, because it may be a step of the clock.
+	var expired time.Time // of the newest cut that is older than the retention
+	var age time.Duration
+	for i, info := range slices.Backward(cuts) {
+		if i < len(cuts)-1 {
+			age += min(cuts[i+1].Time.Sub(info.Time), 2*c.cfg.Interval)
+		}
+		if age = max(age, listedFor(info.Key)); age >= c.cfg.Retention && expired.IsZero() {
+			expired = info.Time
+		}
+	}
+	consistent, _ := cut.Select(cuts, time.Time{})
+	for i, info := range cuts {
+		if ms := info.Time.UnixMilli(); info.Time.After(expired) || i == len(cuts)-1 || info == consistent || pinned[ms] {
+			kept[ms] = true
+		} else {
+			garbage = append(garbage, info.Key)
+		}
+	}
+	packs = slices.DeleteFunc(packs, func(p cut.Pack) bool {
+		return listedFor(p.Key) < c.cfg.Retention && p.Time.After(expired) || kept[p.Time.UnixMilli()]
+	})
+	for _, key := range garbage {
+		if err := store.Delete(ctx, key); err != nil {
+			return err
+		}
+	}
+
+	// A cut refers only to its own packs and to those of its parent, so few cuts must be read.
+	needed := map[string]bool{}
+	if newest := c.newest.Load(); newest != nil { // the next parent, even if the store has lost it
+		needed = newest.Packs()
+	}
+	for _, info := range cuts {
+		if kept[info.Time.UnixMilli()] && !info.Parent.IsZero() && !kept[info.Parent.UnixMilli()] {
+			loaded, err := cut.Load(ctx, store, info.Key)
 			if err != nil {
 				return err
 			}
-			maps.Copy(needed, c.Packs())
+			maps.Copy(needed, loaded.Packs())
 		}
 	}
-	packs, err := cut.ListPacks(ctx, store, cluster)
-	if err != nil {
-		return err
-	}
-	if newest != nil && kept[newest.Time.UnixMilli()] {
-		d.checkPacks(newest, packs)
-	}
 	for _, p := range packs {
-		if p.Time.Before(expired) && !kept[p.Time.UnixMilli()] && !needed[p.Name] {
+		if !needed[p.Name] {
 			if err := store.Delete(ctx, p.Key); err != nil {
 				return err
 			}
@@ -71,32 +126,22 @@ func (d *driver) collect(ctx context.Context) error {
 	return nil
 }
 
-// checkPacks keeps later cuts from inheriting a pack that something else has deleted.
-func (d *driver) checkPacks(c *cut.Cut, stored []cut.Pack) {
-	missing := c.Packs()
-	for _, p := range stored {
-		delete(missing, p.Name)
-	}
-	if len(missing) > 0 {
-		d.repack.Store(true)
-		d.cfg.Logger.Error().Int("packs", len(missing)).Str("first", slices.Min(slices.Collect(maps.Keys(missing)))).
-			Msg("packs of the newest backup cut are missing from the store; the next cut uploads their records again")
-	}
-}
-
 // Oldest returns what the retained cuts need of the archive (A7). Without a cut, that is everything.
-func (s *Service) Oldest(ctx context.Context) (archive.Cut, error) {
-	cuts, err := cut.ListOf(ctx, s.cfg.Store, s.cfg.cluster())
-	if err != nil || len(cuts) == 0 {
-		return archive.Cut{}, err
-	}
-	c, err := cut.Load(ctx, s.cfg.Store, cuts[0].Key)
-	if err != nil {
-		return archive.Cut{}, err
-	}
-	oldest := archive.Cut{Time: c.Time, Logs: map[topology.LogID]archive.State{}}
-	for _, l := range c.Logs {
-		oldest.Logs[l.LogID] = archive.State{Start: l.Start, End: l.Archived, Base: l.Base}
-	}
-	return oldest, nil
+func (s *Service) Oldest(ctx context.Context) (oldest archive.Cut, _ error) {
+	err := archive.Owned(ctx, s.cfg.Claim, func() error {
+		cuts, err := cut.ListOf(ctx, s.cfg.Store, s.cfg.cluster())
+		if err != nil || len(cuts) == 0 {
+			return err
+		}
+		c, err := cut.Load(ctx, s.cfg.Store, cuts[0].Key)
+		if err != nil {
+			return err
+		}
+		oldest = archive.Cut{Time: c.Time, Logs: map[topology.LogID]archive.State{}}
+		for _, l := range c.Logs {
+			oldest.Logs[l.LogID] = archive.State{Start: l.Start, End: l.Archived, Base: l.Base}
+		}
+		return nil
+	})
+	return oldest, err
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/skeinmq/skein/internal/archive/backup/cut"
 	"github.com/skeinmq/skein/internal/core/manifest"
 	"github.com/skeinmq/skein/internal/core/topology"
-	"github.com/skeinmq/skein/internal/replication/statelog"
+	"github.com/skeinmq/skein/internal/interbroker/call"
 )
 
 const (
@@ -35,6 +35,7 @@ type leader struct {
 // session is a broker's state for one cut. A newer session ends it.
 type session struct {
 	at          time.Time
+	began       time.Time // by this broker
 	generations []topology.GenerationID
 	alive       context.Context // the session's lifetime
 	end         context.CancelFunc
@@ -69,6 +70,8 @@ type (
 		Previous []byte    `json:"previous"` // []cut.Log: the receiver's logs in the parent
 		// Check is set if the parent was read from the store, so the logs may have another history.
 		Check bool `json:"check,omitempty"`
+		// Missing lists the logs in which an audit has found a hole (A20).
+		Missing []missingOffset `json:"missing,omitempty"`
 	}
 	// part is a broker's share of a cut.
 	part struct {
@@ -93,16 +96,15 @@ type (
 // calls are the steps of a cut, which its time identifies. A string result says why the cut is
 // inconsistent, and is normally empty.
 type calls struct {
-	prepare                      statelog.Call[prepareRequest, []byte]
-	pause, offsets, ends, resume statelog.Call[time.Time, string]
-	pack                         statelog.Call[packRequest, struct{}]
-	result                       statelog.Call[time.Time, []byte] // nil until the packs are uploaded
+	prepare                      call.Call[prepareRequest, []byte]
+	pause, offsets, ends, resume call.Call[time.Time, string]
+	pack                         call.Call[packRequest, struct{}]
+	result                       call.Call[time.Time, []byte] // nil until the packs are uploaded
 }
 
-func (l *leader) register(h statelog.Handlers) calls {
-	cfg := &l.cfg.Config
-	step := func(name string, run func(context.Context, *session) (string, error)) statelog.Call[time.Time, string] {
-		return statelog.NewCall(cfg, h, name, func(ctx context.Context, at time.Time) (string, error) {
+func (l *leader) register(set *call.Set) calls {
+	step := func(name string, run func(context.Context, *session) (string, error)) call.Call[time.Time, string] {
+		return call.New(set, name, func(ctx context.Context, at time.Time) (string, error) {
 			s, err := l.session(at)
 			if err != nil {
 				return "", err
@@ -113,13 +115,13 @@ func (l *leader) register(h statelog.Handlers) calls {
 		})
 	}
 	return calls{
-		prepare: statelog.NewCall(cfg, h, "backup/prepare", l.prepare),
+		prepare: call.New(set, "backup/prepare", l.prepare),
 		pause:   step("backup/pause", l.pause),
 		offsets: step("backup/offsets", l.captureOffsets),
 		ends:    step("backup/ends", l.captureEnds),
 		resume:  step("backup/resume", l.resume),
-		pack:    statelog.NewCall(cfg, h, "backup/pack", l.startPacking),
-		result:  statelog.NewCall(cfg, h, "backup/result", l.result),
+		pack:    call.New(set, "backup/pack", l.startPacking),
+		result:  call.New(set, "backup/result", l.result),
 	}
 }
 
@@ -158,7 +160,7 @@ func (l *leader) prepare(ctx context.Context, r prepareRequest) ([]byte, error) 
 	if err := l.cfg.Ring.Confirm(ctx, r.Generations); err != nil {
 		return nil, err
 	}
-	s := &session{at: r.Time, generations: r.Generations, pack: make(chan packRequest, 1), done: make(chan struct{})}
+	s := &session{at: r.Time, began: time.Now(), generations: r.Generations, pack: make(chan packRequest, 1), done: make(chan struct{})}
 	s.alive, s.end = context.WithTimeout(context.Background(), l.cfg.cutTimeout())
 	if err := l.replaceSession(s); err != nil {
 		s.end()
@@ -193,17 +195,21 @@ func (l *leader) prepare(ctx context.Context, r prepareRequest) ([]byte, error) 
 
 // replaceSession makes s current, and ends its predecessor. A time names a session and its packs, so
 // it is accepted only once: after a failover, two drivers can choose the same millisecond (A13).
-// A predecessor from a clock that was far ahead does not block later cuts.
+// A predecessor from a clock that was far ahead does not block later cuts, and none does for longer
+// than a cut's timeout.
 func (l *leader) replaceSession(s *session) error {
 	old := l.current.Load()
-	superseded := old != nil && !s.at.After(old.at) && old.at.Sub(s.at) <= l.cfg.cutTimeout()
-	if superseded || !l.current.CompareAndSwap(old, s) {
+	if old != nil && old.supersedes(s.at, l.cfg.cutTimeout()) || !l.current.CompareAndSwap(old, s) {
 		return fmt.Errorf("%w: another driver has begun a cut", topology.ErrUnavailable)
 	}
 	if old != nil {
 		old.end()
 	}
 	return nil
+}
+
+func (s *session) supersedes(at time.Time, timeout time.Duration) bool {
+	return !at.After(s.at) && (at.Equal(s.at) || s.at.Sub(at) <= timeout && time.Since(s.began) <= timeout)
 }
 
 // isRestoring reports whether t is still being restored. Cuts leave it out, because it is incomplete.
@@ -335,6 +341,9 @@ func (l *leader) finish(ctx context.Context, s *session, r packRequest) (_ []byt
 	}
 	if p.Settings, err = l.cfg.Groups.Settings(ctx); err != nil {
 		return nil, err
+	}
+	for _, m := range r.Missing {
+		l.cfg.Led.Recheck(m.LogID, m.Offset)
 	}
 	var parent cut.Cut
 	if err := cut.Unmarshal(r.Previous, &parent.Logs); err != nil {

@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"flag"
 	"fmt"
@@ -28,16 +29,20 @@ var (
 // faults, and compares every stored cut with what the clients had done.
 func TestA11A12A13A14Model(t *testing.T) {
 	t.Parallel()
-	seeds := []uint64{1, 2}
+	forSeeds(t, []uint64{1, 2}, runModel)
+}
+
+// forSeeds runs a model with its fixed seeds, or with those that the flags ask for.
+func forSeeds(t *testing.T, seeds []uint64, run func(*testing.T, uint64)) {
 	if *seedFlag != 0 {
 		seeds = []uint64{*seedFlag}
 	} else if n := *seedsFlag; n > 0 || os.Getenv("SKEIN_SOAK") != "" {
-		for range max(n, 50) {
+		for range cmp.Or(n, 50) {
 			seeds = append(seeds, rand.Uint64())
 		}
 	}
 	for _, seed := range seeds {
-		if !t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) { synctest.Test(t, func(t *testing.T) { runModel(t, seed) }) }) {
+		if !t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) { synctest.Test(t, func(t *testing.T) { run(t, seed) }) }) {
 			return
 		}
 	}

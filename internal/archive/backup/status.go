@@ -7,34 +7,47 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"github.com/skeinmq/skein/internal/archive/backup/cut"
-	"github.com/skeinmq/skein/internal/replication/statelog"
+	"github.com/rs/zerolog"
+	"github.com/skeinmq/skein/internal/interbroker/call"
 )
 
 // Status is what a broker has learned from the driver.
 type Status struct {
-	Newest     time.Time `json:"newest,omitzero"`     // the time of the newest cut; zero if unknown
-	Consistent time.Time `json:"consistent,omitzero"` // likewise, of the newest consistent one
-	Error      string    `json:"error,omitempty"`     // of the latest attempt
+	Newest time.Time `json:"newest,omitzero"` // the time of the newest cut; zero if unknown
+	Error  string    `json:"error,omitempty"` // of the latest attempt
+	Verdict
+}
+
+// Verdict is the latest word on whether the cluster can be restored (A20). At most one of Consistent
+// and Damaged is set.
+type Verdict struct {
+	// Consistent is the time of the newest cut that counts: it is consistent, and an audit vouches for it.
+	Consistent time.Time `json:"consistent,omitzero"`
+	Damaged    int       `json:"damaged,omitempty"` // partitions of the newest cut that lack objects
+	Damage     string    `json:"damage,omitempty"`  // describes one of them
+	// Age is the time since that cut began or that damage was found, by no wall clock (A21). It is 0
+	// without a verdict, and from release 0.3.0.
+	Age time.Duration `json:"age,omitempty"`
 }
 
 // status spreads the driver's results, so that every broker can report them if the driver is gone.
 type status struct {
-	cfg     *Config
-	metrics *metrics
-	call    statelog.Call[Status, struct{}]
+	cfg      *Config
+	metrics  *metrics
+	call     call.Call[Status, struct{}]
+	warnings zerolog.Logger // sampled
+	losses   zerolog.Logger
 
 	mu    sync.Mutex
 	known Status
+	since time.Time // of known.Verdict, by Config.Uptime
 }
 
-func newStatus(cfg *Config, handlers statelog.Handlers) *status {
-	st := &status{cfg: cfg}
+func newStatus(cfg *Config, calls *call.Set) *status {
+	sampled := func() zerolog.Logger { return cfg.Logger.Sample(&zerolog.BurstSampler{Burst: 1, Period: time.Minute}) }
+	st := &status{cfg: cfg, warnings: sampled(), losses: sampled()}
 	st.metrics = newMetrics(cfg.Registerer, st.get)
-	st.call = statelog.NewCall(&cfg.Config, handlers, "backup/status", func(_ context.Context, s Status) (struct{}, error) {
-		st.merge(s)
-		return struct{}{}, nil
-	})
+	st.call = call.New(calls, "backup/status", st.receive)
 	return st
 }
 
@@ -44,43 +57,60 @@ func (s *Service) Status() Status { return s.status.get() }
 func (st *status) get() Status {
 	st.mu.Lock()
 	defer st.mu.Unlock()
-	return st.known
+	s := st.known
+	if !st.since.IsZero() {
+		s.Age = max(1, st.cfg.Uptime().Sub(st.since))
+	}
+	return s
 }
 
-func (st *status) merge(s Status) {
+func (st *status) receive(_ context.Context, s Status) (struct{}, error) {
+	st.attempted(s.Newest, s.Error)
+	if age := st.cfg.Now().Sub(s.Consistent); s.Age == 0 && !s.Consistent.IsZero() && age > -stepSize {
+		s.Age = max(1, age) // a cut from the future has no known age
+	}
+	if s.Age > 0 {
+		st.decide(s.Verdict, st.cfg.Uptime().Add(-s.Age))
+	}
+	return struct{}{}, nil
+}
+
+// attempted records the time of the newest cut, unless that is zero, and the latest error.
+func (st *status) attempted(newest time.Time, problem string) {
 	st.mu.Lock()
 	defer st.mu.Unlock()
-	if st.known.Error = s.Error; s.Newest.After(st.known.Newest) {
-		st.known.Newest = s.Newest
-	}
-	if s.Consistent.After(st.known.Consistent) {
-		st.known.Consistent = s.Consistent
+	if st.known.Error = problem; !newest.IsZero() {
+		st.known.Newest = newest
 	}
 }
 
-// learn adopts a listing, which is not empty.
-func (st *status) learn(cuts []cut.Info) {
-	consistent, _ := cut.Select(cuts, time.Time{})
-	st.merge(Status{Newest: cuts[len(cuts)-1].Time, Consistent: consistent.Time, Error: st.get().Error})
+// decide adopts a verdict unless a later one is known.
+func (st *status) decide(v Verdict, since time.Time) {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	if since.After(st.since) {
+		st.known.Verdict, st.since = v, since
+	}
 }
 
-// report publishes the result of an attempt. A broker that misses it gets the next.
-func (st *status) report(ctx context.Context, info cut.Info, err error) {
-	s, outcome := Status{Newest: info.Time}, "inconsistent"
-	if err != nil {
-		s.Error, outcome = err.Error(), "failed"
-	} else if st.metrics.cutBytes.Set(float64(info.Bytes)); info.Consistent {
-		s.Consistent, outcome = info.Time, "consistent"
+// vouch lets a cut count, if it is consistent.
+func (st *status) vouch(t *taken) {
+	if t.info.Consistent {
+		st.decide(Verdict{Consistent: t.Time}, t.began)
 	}
-	st.merge(s)
-	st.metrics.cuts.WithLabelValues(outcome).Inc()
+}
+
+func (st *status) damaged(partitions int, damage string) {
+	st.decide(Verdict{Damaged: partitions, Damage: damage}, st.cfg.Uptime())
+	st.losses.Error().Int("partitions", partitions).Str("first", damage).
+		Msg("the store has lost objects of the newest backup cut; uploading again what the disks still have")
+}
+
+// publish sends the status to the live brokers. One that misses it gets the next.
+func (st *status) publish(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
-	var wg sync.WaitGroup
-	for _, peer := range st.cfg.Cluster.Live() {
-		wg.Go(func() { _, _ = st.call.At(ctx, peer, st.get()) })
-	}
-	wg.Wait()
+	st.call.AtEach(ctx, st.cfg.Cluster.Live(), st.get())
 }
 
 type metrics struct {
@@ -110,15 +140,18 @@ func newMetrics(r prometheus.Registerer, status func() Status) *metrics {
 		m.cuts.WithLabelValues(outcome)
 	}
 	age := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-		Name: "skein_backup_cut_age_seconds", Help: "Age of the newest consistent cut that this broker knows of; +Inf if there is none.",
+		Name: "skein_backup_cut_age_seconds", Help: "Age of the newest consistent cut that this broker knows to be restorable; +Inf if there is none.",
 	}, func() float64 {
-		if at := status().Consistent; !at.IsZero() {
-			return max(0, time.Since(at).Seconds())
+		if s := status(); !s.Consistent.IsZero() {
+			return s.Age.Seconds()
 		}
 		return math.Inf(1)
 	})
+	damaged := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "skein_backup_damaged_partitions", Help: "Partitions of the newest cut that cannot be restored, because the store has lost objects.",
+	}, func() float64 { return float64(status().Damaged) })
 	if r != nil {
-		r.MustRegister(m.cuts, m.cutBytes, m.packBytes, m.pause, age)
+		r.MustRegister(m.cuts, m.cutBytes, m.packBytes, m.pause, age, damaged)
 	}
 	return m
 }

@@ -1,11 +1,13 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -27,6 +29,7 @@ import (
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
+	"github.com/skeinmq/skein/internal/interbroker/call"
 	"github.com/skeinmq/skein/internal/replication/statelog"
 	"github.com/skeinmq/skein/internal/transactions/txnlog/txnstate"
 )
@@ -49,6 +52,7 @@ type world struct {
 	logs        map[topology.LogID]*modelLog
 	offsets     map[string]topology.Offset // by group, on the first log
 	applying    map[string]int             // decided transactions that are not complete, by coordinator key
+	archives    *archiveModel              // if set, brokers have real claims and Archivers
 	faultRate   int                        // one in so many calls and requests fails; 0 for none
 }
 
@@ -61,34 +65,47 @@ type modelLog struct {
 }
 
 func newWorld(t testing.TB, seed uint64, interval, retention time.Duration) *world {
+	w := stoppedWorld(t, seed, interval, retention)
+	w.start()
+	return w
+}
+
+func stoppedWorld(t testing.TB, seed uint64, interval, retention time.Duration) *world {
 	w := &world{
 		t: t, store: storetest.NewMemory(), interval: interval, retention: retention, rand: rand.New(rand.NewPCG(seed, 0)),
 		changed: make(chan struct{}), logs: map[topology.LogID]*modelLog{}, offsets: map[string]topology.Offset{}, applying: map[string]int{},
 	}
 	for i, r := range token.Ranges(3) {
 		w.generations = append(w.generations, topology.Generation{Range: r, Leader: topology.Ordinal(i), Version: 1})
-		w.brokers = append(w.brokers, &broker{w: w, self: topology.Ordinal(i), rand: rand.New(rand.NewPCG(seed, uint64(i+1)))})
+		w.brokers = append(w.brokers, &broker{w: w, self: topology.Ordinal(i), stop: func() {}, rand: rand.New(rand.NewPCG(seed, uint64(i+1)))})
 	}
-	w.start()
 	t.Cleanup(w.stop)
 	return w
 }
 
 func (w *world) start() {
 	for _, b := range w.brokers {
-		b.service = New(Config{
+		cfg := Config{
 			Config: statelog.Config{
-				Self: b.self, Cluster: b, Gate: &b.gate, FeatureLevel: func() topology.FeatureLevel { return topology.Level4 },
+				Self: b.self, Cluster: b, Gate: &b.gate, FeatureLevel: func() topology.FeatureLevel { return topology.Level5 },
 				Logger: zerolog.New(io.Discard).Hook(w),
 			},
-			Store: b, Ring: b, Topics: catalog{b}, Led: b, Groups: b, Draining: []Coordinator{b},
+			Store: b, Claim: ownStore{}, Now: b.now, Uptime: time.Now, Ring: b, Topics: catalog{b}, Led: b, Groups: b, Draining: []Coordinator{b},
 			Describe: func(context.Context, *manifest.Document) error { return nil }, Interval: w.interval, Retention: w.retention,
-		})
+		}
+		b.handlers, b.loops = call.Handlers{}, nil
+		if w.archives != nil {
+			w.archives.equip(b, &cfg)
+		}
+		b.service = New(cfg)
+		maps.Copy(b.handlers, b.service.Calls())
 	}
 	for _, b := range w.brokers {
 		ctx, cancel := context.WithCancel(context.Background())
 		var running sync.WaitGroup
-		running.Go(func() { _ = b.service.Run(ctx) })
+		for _, run := range append(b.loops, b.service.Run) {
+			running.Go(func() { _ = run(ctx) })
+		}
 		b.stop = func() { cancel(); running.Wait() }
 	}
 }
@@ -214,6 +231,8 @@ type broker struct {
 	w                *world
 	self             topology.Ordinal
 	service          *Service
+	handlers         call.Handlers
+	loops            []func(context.Context) error // besides that of service
 	stop             func()
 	gate             statelog.Gate
 
@@ -221,7 +240,33 @@ type broker struct {
 	rand       *rand.Rand
 	blindUntil time.Time // it knows no topic, as on a new disk
 	stall      time.Duration
+	skew       time.Duration     // of its wall clock
+	mounted    *storetest.Memory // replaces the world's store, unless it is nil
 }
+
+// ownStore is a claim that always holds.
+type ownStore struct{}
+
+func (ownStore) Confirm(context.Context) error   { return nil }
+func (ownStore) Shared([]topology.Replica) error { return nil }
+func (ownStore) Epoch() int64                    { return 0 }
+
+func (b *broker) now() (t time.Time) {
+	b.w.do(func() { t = time.Now().Add(b.skew) })
+	return t
+}
+
+func (b *broker) store() (s *storetest.Memory) {
+	b.w.do(func() { s = cmp.Or(b.mounted, b.w.store) })
+	return s
+}
+
+func (b *broker) Leader(at token.Token) (leader topology.Ordinal, _ error) {
+	b.w.do(func() { leader = b.w.generation(at).Leader })
+	return leader, nil
+}
+
+func (b *broker) Recheck(topology.LogID, topology.Offset) {}
 
 var errInjected = errors.New("injected fault")
 
@@ -252,30 +297,30 @@ func around[T any](ctx context.Context, b *broker, operation func() (T, error)) 
 
 func (b *broker) Call(ctx context.Context, to topology.Ordinal, name string, body []byte) ([]byte, error) {
 	peer := b.w.brokers[to]
-	return around(ctx, peer, func() ([]byte, error) { return peer.service.Calls()[name](ctx, b.self, body) })
+	return around(ctx, peer, func() ([]byte, error) { return peer.handlers[name](ctx, b.self, body) })
 }
 
 func (b *broker) Put(ctx context.Context, key string, parts ...[]byte) error {
-	_, err := around(ctx, b, func() (any, error) { return nil, b.w.store.Put(ctx, key, parts...) })
+	_, err := around(ctx, b, func() (any, error) { return nil, b.store().Put(ctx, key, parts...) })
 	return err
 }
 
 func (b *broker) Delete(ctx context.Context, key string) error {
-	_, err := around(ctx, b, func() (any, error) { return nil, b.w.store.Delete(ctx, key) })
+	_, err := around(ctx, b, func() (any, error) { return nil, b.store().Delete(ctx, key) })
 	return err
 }
 
 func (b *broker) Get(ctx context.Context, key string, offset, length int64) ([]byte, error) {
-	return around(ctx, b, func() ([]byte, error) { return b.w.store.Get(ctx, key, offset, length) })
+	return around(ctx, b, func() ([]byte, error) { return b.store().Get(ctx, key, offset, length) })
 }
 
 func (b *broker) List(ctx context.Context, prefix string) ([]objectstore.Object, error) {
-	return around(ctx, b, func() ([]objectstore.Object, error) { return b.w.store.List(ctx, prefix) })
+	return around(ctx, b, func() ([]objectstore.Object, error) { return b.store().List(ctx, prefix) })
 }
 
 func (b *broker) ListPage(ctx context.Context, prefix, after string) (page []objectstore.Object, more bool, err error) {
 	_, err = around(ctx, b, func() (_ any, err error) {
-		page, more, err = b.w.store.ListPage(ctx, prefix, after)
+		page, more, err = b.store().ListPage(ctx, prefix, after)
 		return nil, err
 	})
 	return page, more, err

@@ -152,7 +152,7 @@ func (b *bucket) ListPage(ctx context.Context, prefix, after string) (page []Obj
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	options := minio.ListObjectsOptions{Prefix: b.prefix + prefix, Recursive: true}
-	if after != "" {
+	if after != "" && strings.HasPrefix(after, prefix) { // otherwise SeaweedFS ignores the prefix
 		options.StartAfter = b.prefix + after
 	}
 	for info := range b.client.ListObjectsIter(ctx, b.name, options) {

@@ -5,6 +5,7 @@ package objectstore_test
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -29,6 +30,21 @@ func TestSeaweedFS(t *testing.T) {
 		must(t, g.Wait())
 		if n := len(keys(t, store, "")); n != 1100 {
 			t.Errorf("%d keys", n)
+		}
+		all := keys(t, store, "")
+		for _, after := range []string{"", "0/", "1/", "1/10", "1/5", "2/", "3/"} {
+			var got []string
+			for at, more := after, true; more; {
+				page, next, err := store.ListPage(t.Context(), "", at)
+				must(t, err)
+				for _, o := range page {
+					got, at = append(got, o.Key), o.Key
+				}
+				more = next
+			}
+			if want := slices.DeleteFunc(slices.Clone(all), func(key string) bool { return key <= after }); !slices.Equal(got, want) {
+				t.Errorf("%d keys after %q, want %d", len(got), after, len(want))
+			}
 		}
 	})
 

@@ -34,10 +34,10 @@ func Commands(env *command.Env, conn *command.Connection) []*cobra.Command {
 }
 
 func (a commands) backupsCommand() *cobra.Command {
-	c := command.Group("backups", "List and verify backups",
-		`List and verify the cuts in an object store. A cut is a cluster at one moment.
-These commands read the store and need no broker.`,
-		a.backupsListCommand(), a.backupsVerifyCommand())
+	c := command.Group("backups", "Create, list and verify backups",
+		`Manage the cuts in an object store. A cut is a cluster at one moment.
+"list" and "verify" read the store and need no broker.`,
+		a.backupsCreateCommand(), a.backupsListCommand(), a.backupsVerifyCommand(), a.backupsAdoptCommand())
 	c.Aliases = []string{"backup"}
 	return c
 }

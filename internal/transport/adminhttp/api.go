@@ -21,6 +21,7 @@ type API struct {
 	Cluster  core.ClusterAdmin
 	Security core.SecurityAdmin
 	Links    report.Admin
+	Backups  Backups
 	Restore  *receiver.Service
 
 	Transactions core.Transactions
@@ -66,6 +67,7 @@ func (a *API) Register(r *httpd.Router) {
 	}
 	a.registerSecurity(r)
 	a.registerLinks(r)
+	a.registerBackups(r)
 	a.registerRestore(r)
 	a.registerHealth(r)
 }

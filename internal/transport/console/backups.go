@@ -19,6 +19,10 @@ type Backups interface {
 type Cuts struct {
 	Interval, Retention time.Duration // Interval is 0 if no cuts are taken
 	Newest, Consistent  time.Time     // zero if unknown
+	Age                 time.Duration // of Consistent
+	Damaged             int           // partitions of the newest cut that cannot be restored
+	Damage              string        // describes one of them
+	Store               error         // why this broker does not accept the store, or nil
 	Error               string        // of the latest attempt
 }
 
@@ -39,7 +43,6 @@ type backupsView struct {
 	Cuts
 	HasStore bool
 	Health   badge
-	Age      float64 // of Consistent, in seconds
 	Brokers  []archiveRow
 	Total    archiveRow
 	Partial  bool // some broker is missing from Total
@@ -70,13 +73,14 @@ func showBackups(r *request) (any, error) {
 		return &backupsView{}, nil
 	}
 	v := &backupsView{HasStore: true, Cuts: r.Backups.Cuts()}
-	v.Age = time.Since(v.Consistent).Seconds()
 	switch {
 	case v.Interval == 0:
 		v.Health = badge{"Off", "warn"}
+	case v.Damaged > 0:
+		v.Health = badge{"Damaged", "bad"}
 	case v.Consistent.IsZero():
 		v.Health = badge{"No cut known", "bad"}
-	case time.Since(v.Consistent) > max(lateIntervals*v.Interval, lateAfter):
+	case v.Age > max(lateIntervals*v.Interval, lateAfter):
 		v.Health = badge{"Overdue", "bad"}
 	default:
 		v.Health = badge{"Current", "ok"}

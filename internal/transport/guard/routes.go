@@ -125,6 +125,9 @@ var Routes = map[string]Permission{
 	"POST /v1/links/{link}/promote":  cluster(core.OpAlter),
 	"POST /v1/links/{link}/failover": cluster(core.OpAlter),
 
+	"POST /v1/backups":       cluster(core.OpAlter),
+	"POST /v1/backups/adopt": cluster(core.OpAlter),
+
 	"POST /v1/restore/metadata":                              cluster(core.OpAlter),
 	"POST /v1/restore/topics/{topic}/partitions/{partition}": cluster(core.OpAlter),
 	"POST /v1/restore/topics/{topic}/finish":                 cluster(core.OpAlter),

@@ -196,6 +196,23 @@ groups:
           summary: The cluster has taken no consistent backup for fifteen minutes.
           runbook_url: https://github.com/skeinmq/skein/blob/main/docs/troubleshooting.md#backups-fail-or-fall-behind
 
+      # A loss that the brokers can repair is gone before this fires.
+      - alert: SkeinBackupDamaged
+        expr: max by (namespace, service) (skein_backup_damaged_partitions{job="skein"}) > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: The object store has lost objects, and {{ $value }} partitions of the newest backup cannot be restored.
+          runbook_url: https://github.com/skeinmq/skein/blob/main/docs/troubleshooting.md#backups-fail-or-fall-behind
+
+      - alert: SkeinObjectStoreNotOwned
+        expr: skein_object_store_owned{job="skein"} == 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: A broker does not recognize its object store, so it neither backs up nor evicts.
+          runbook_url: https://github.com/skeinmq/skein/blob/main/docs/troubleshooting.md#backups-fail-or-fall-behind
+
       - alert: SkeinArchiveBehind
         expr: skein_archive_lag_seconds{job="skein"} > 300
         for: 10m

@@ -27,7 +27,8 @@ type Extent struct {
 	Next topology.Offset `json:"next"`
 }
 
-func packsPrefix(cluster string) string { return "packs/" + cluster + "/" }
+// PacksPrefix returns what precedes the name of a pack in its key.
+func PacksPrefix(cluster string) string { return "packs/" + cluster + "/" }
 
 // extentChecksum covers the header fields that a batch's own checksum omits, and the log's id.
 func extentChecksum(log topology.LogID, batches []byte) uint32 {
@@ -82,7 +83,7 @@ func (p *Packer) Flush(ctx context.Context) error {
 	if len(p.buf) == 0 {
 		return nil
 	}
-	if err := p.store.Put(ctx, packsPrefix(p.cluster)+p.name(), p.buf); err != nil {
+	if err := p.store.Put(ctx, PacksPrefix(p.cluster)+p.name(), p.buf); err != nil {
 		return err
 	}
 	p.packs, p.Bytes, p.buf, p.begin = p.packs+1, p.Bytes+int64(len(p.buf)), p.buf[:0], 0
@@ -127,15 +128,15 @@ func (c *Cut) checkNewPacks(ctx context.Context, store objectstore.Store) error 
 		delete(missing, p.Name)
 	}
 	for name := range missing {
-		return fmt.Errorf("%s%s was uploaded but is not listed; all brokers must use the same store", packsPrefix(c.Cluster), name)
+		return fmt.Errorf("%s%s was uploaded but is not listed; all brokers must use the same store", PacksPrefix(c.Cluster), name)
 	}
 	return nil
 }
 
 func listPacks(ctx context.Context, store objectstore.Store, cluster, stem string) (packs []Pack, _ error) {
-	objects, err := store.List(ctx, packsPrefix(cluster)+stem)
+	objects, err := store.List(ctx, PacksPrefix(cluster)+stem)
 	for _, o := range objects {
-		name := strings.TrimPrefix(o.Key, packsPrefix(cluster))
+		name := strings.TrimPrefix(o.Key, PacksPrefix(cluster))
 		var ms, broker, number int64
 		_, _ = fmt.Sscanf(name, "%d-%d-%d", &ms, &broker, &number) // the comparison rejects a failure
 		if name == fmt.Sprintf("%d-%d-%d", ms, broker, number) {
@@ -147,7 +148,7 @@ func listPacks(ctx context.Context, store objectstore.Store, cluster, stem strin
 
 // read downloads and verifies an extent of l, and visits its batches.
 func (e Extent) read(ctx context.Context, store objectstore.Store, l Log, visit Visitor) error {
-	key := packsPrefix(l.cluster) + e.Pack
+	key := PacksPrefix(l.cluster) + e.Pack
 	if e.Pos < 0 || e.Size < crcBytes || e.Size > 2*packBytes+recordbatch.MaxSize {
 		return fmt.Errorf("%s: %w: invalid extent of %d bytes at %d", key, ErrDamaged, e.Size, e.Pos)
 	}

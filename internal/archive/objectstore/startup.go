@@ -1,0 +1,44 @@
+package objectstore
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/rs/zerolog"
+	"github.com/skeinmq/skein/internal/base/wait"
+)
+
+const checkTimeout = 20 * time.Second
+
+// CheckUntilUsable logs what is wrong with a store until a Check succeeds or ctx ends. A broker serves
+// meanwhile: a restart during an outage of the bucket, or after its keys were revoked, must not take
+// replicas away.
+func CheckUntilUsable(ctx context.Context, store Store, name string, log zerolog.Logger, registry prometheus.Registerer) {
+	passed := prometheus.NewGauge(prometheus.GaugeOpts{
+		Name: "skein_object_store_check_passed",
+		Help: "1 once this broker has written, listed, read and deleted an object in the store since it started.",
+	})
+	registry.MustRegister(passed)
+	for delay := time.Second; ; delay = min(2*delay, 30*time.Second) {
+		check, cancel := context.WithTimeout(ctx, checkTimeout)
+		err := Check(check, store, name)
+		cancel()
+		switch {
+		case ctx.Err() != nil:
+			return
+		case err == nil:
+			passed.Set(1)
+			log.Info().Msg("object store is usable")
+			return
+		case errors.Is(err, ErrCannotDelete):
+			log.Error().Err(err).Msg("object store rejects deletions; backups and tiering work, but nothing expires")
+		default:
+			log.Error().Err(err).Msg("object store is unusable; backups and tiering are stalled")
+		}
+		if !wait.Sleep(ctx, delay) {
+			return
+		}
+	}
+}
