@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"encoding/json"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -14,6 +15,7 @@ import (
 	"github.com/skeinmq/skein/internal/core/manifest"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/node/nodetest"
 )
 
 // storeCuts writes three cuts of a topic with one record to a directory. The last is inconsistent.
@@ -133,5 +135,22 @@ func TestBackupsListExplainsAnEmptyStore(t *testing.T) {
 	t.Parallel()
 	if r := run(t, nil, "", "backups", "list", "--json", "--from=file://"+t.TempDir()); r.code != 0 || r.out != "[]\n" || !strings.Contains(r.err, "no cuts") {
 		t.Errorf("got %+v", r)
+	}
+}
+
+func TestAdoptNeedsConfirmationWithoutATerminal(t *testing.T) {
+	t.Parallel()
+	b := nodetest.Start(t).Proxy()
+	if got := run(t, b, "", "backups", "adopt"); got.code == 0 || !strings.Contains(got.err, "--yes") || len(b.Requests()) > 0 {
+		t.Errorf("%+v after the requests %v", got, b.Requests())
+	}
+}
+
+func TestRestoreReportsAFailedPlanAsJSON(t *testing.T) {
+	t.Parallel()
+	got := run(t, nodetest.Start(t).Proxy(), "", "restore", "--from=file://"+t.TempDir(), "--json")
+	var report struct{ Error string }
+	if err := json.Unmarshal([]byte(got.out), &report); err != nil || got.code != 1 || report.Error == "" {
+		t.Errorf("%+v: %v", got, err)
 	}
 }

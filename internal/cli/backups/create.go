@@ -2,7 +2,9 @@ package backups
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/skeinmq/skein/internal/archive/backup/cut"
 	"github.com/skeinmq/skein/internal/cli/command"
@@ -22,6 +24,9 @@ The cut expires like any other. This needs feature level 5.`,
 		RunE: a.conn.Run(func(ctx context.Context, client *apiclient.Client, _ []string) error {
 			var info cut.Info
 			if err := client.CreateBackup(ctx, &info); err != nil {
+				if strings.Contains(err.Error(), "broker backups adopt") { // it names its remedy, and a retry cannot help
+					return err
+				}
 				return command.Explain(err, "cluster")
 			}
 			if asJSON {
@@ -48,6 +53,9 @@ it on a copy whose original is still in use.`,
 		Example: `  broker backups adopt --yes`,
 		Args:    cobra.NoArgs,
 		RunE: a.conn.Run(func(ctx context.Context, client *apiclient.Client, _ []string) error {
+			if !yes && !(a.Terminal(a.In) && a.Terminal(a.Err)) {
+				return errors.New("any other copy of this cluster would lose the store; pass --yes to confirm")
+			}
 			if err := a.Confirm(ctx, yes, "Any other copy of this cluster loses the store, and may lose its records there. Adopt it?"); err != nil {
 				return err
 			}
@@ -58,6 +66,6 @@ it on a copy whose original is still in use.`,
 			return err
 		}),
 	}
-	c.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation")
+	c.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation; required without a terminal")
 	return c
 }

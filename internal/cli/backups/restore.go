@@ -109,11 +109,11 @@ func (a commands) parseRestore(f *restoreFlags) (err error) {
 func (a commands) restore(ctx context.Context, f *restoreFlags, run *restore.Run) error {
 	target, err := restore.Inspect(ctx, run.Client)
 	if err != nil {
-		return command.Explain(err, "topics")
+		return a.failedPlan(f, command.Explain(err, "topics"))
 	}
 	f.request.Scan, f.request.Pin = new(restore.Scan), !f.dryRun
 	if run.Plan, err = a.planRestore(ctx, run.Store, f.request, target); err != nil {
-		return command.Explain(err, "restore")
+		return a.failedPlan(f, command.Explain(err, "restore"))
 	}
 	defer run.Plan.Release()
 	people := a.Out
@@ -141,6 +141,14 @@ func (a commands) restore(ctx context.Context, f *restoreFlags, run *restore.Run
 	}
 	if f.asJSON {
 		return errors.Join(err, a.PrintJSON(newRestoreReport(run, target, f.dryRun, warnings, err)))
+	}
+	return err
+}
+
+// failedPlan returns err, which --json also prints.
+func (a commands) failedPlan(f *restoreFlags, err error) error {
+	if f.asJSON {
+		return errors.Join(err, a.PrintJSON(map[string]string{"error": err.Error()}))
 	}
 	return err
 }
@@ -178,7 +186,7 @@ func (a commands) reportRestore(w io.Writer, f *restoreFlags, run *restore.Run, 
 	case err == nil:
 		return nil
 	case errors.Is(err, restore.ErrIncomplete):
-		return fmt.Errorf("%w:%s\nTo list all damage, run 'broker backups verify --cluster %s --at %s' on this store.\n"+
+		return fmt.Errorf("%w:%s\nTo list all damage, run 'broker backups verify --cluster %s --at %s' with the same store flags.\n"+
 			"To restore the intact records, %s with --salvage, or without it if you can bring the objects back.\n"+
 			"To try another cut, delete the unfinished topics and use --topic with --at", err, &damaged, command.PrintableID(run.Plan.Cut.Cluster), at, repeat)
 	case errors.Is(err, cut.ErrExpired):
