@@ -154,7 +154,7 @@ var table = slices.Concat(
 		partitions("default-partitions", "0", "Partition count for topics created without one.",
 			func(s *Settings) *int { return &s.DefaultPartitions }),
 		choice("default-partitioner", "auto", []string{"auto", "ring", "murmur2", "crc32", "fnv1a"},
-			"[Partitioner](producing.md#choose-a-partitioner) for topics created without one. `auto` is `murmur2` through the Kafka port, and otherwise `ring`.",
+			"Partitioner for topics created without one ([producing.md](producing.md#choose-a-partitioner)). `auto` is `murmur2` through the Kafka port, and otherwise `ring`.",
 			func(s *Settings, word string) {
 				if s.DefaultPartitioner = topology.Partitioner(word); word == "auto" {
 					s.DefaultPartitioner = ""
