@@ -27,7 +27,7 @@ import (
 // hidden header, which is the brokers'.
 func TestGoldenBatches(t *testing.T) {
 	for _, name := range []string{"plain", "zstd"} {
-		ours := decodeFile(t, filepath.Join("..", "..", "internal", "recordbatch", "testdata", name+".hex"))
+		ours := decodeFile(t, filepath.Join("..", "..", "internal", "core", "recordbatch", "testdata", name+".hex"))
 		theirs := decodeFile(t, filepath.Join("..", "..", "client", "testdata", "batch-"+name+".hex"))
 		if len(ours) != len(theirs) {
 			t.Fatalf("%s: %d and %d records", name, len(ours), len(theirs))

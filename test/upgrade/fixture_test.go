@@ -38,6 +38,9 @@ func TestFixtures(t *testing.T) {
 				withAuth(t, dir, checkSchemas)
 				withArchive(t, dir, checkTiered)
 			}
+			if version >= 5 {
+				withArchive(t, dir, checkCopyAdoptsItsStore)
+			}
 			b := harness.Start(t, harness.Options{Dir: dir, Env: datasetEnv})
 			wantLevel(t, b, version)
 			checkDataset(t, b)

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -89,4 +90,12 @@ func checkTiered(ctx context.Context, t *testing.T, b *harness.Broker, cl *kgo.C
 	if n := b.Metric(t, "skein_archive_diverged_logs"); n != 0 {
 		t.Errorf("%v logs differ from their archives", n)
 	}
+}
+
+// checkCopyAdoptsItsStore relies on the markers in the fixture's store: the extracted directory is a
+// copy, which owns nothing until an operator says so (A19).
+func checkCopyAdoptsItsStore(_ context.Context, t *testing.T, b *harness.Broker, _ *kgo.Client) {
+	harness.Eventually(t, time.Minute, "the copy is recognized", func() bool { return strings.Contains(b.Log(), "another copy") })
+	b.Must(t, 204, "POST", port, "/v1/backups/adopt", "")
+	harness.Eventually(t, time.Minute, "the copy owns the store", func() bool { return b.Metric(t, "skein_object_store_owned") == 1 })
 }
