@@ -64,7 +64,7 @@ func (st *status) get() Status {
 	return s
 }
 
-func (st *status) receive(_ context.Context, s Status) (struct{}, error) {
+func (st *status) receive(ctx context.Context, s Status) (struct{}, error) {
 	st.attempted(s.Newest, s.Error)
 	if age := st.cfg.Now().Sub(s.Consistent); s.Age == 0 && !s.Consistent.IsZero() && age > -stepSize {
 		s.Age = max(1, age) // a cut from the future has no known age
