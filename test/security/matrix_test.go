@@ -98,6 +98,8 @@ var routeSamples = map[string]struct {
 	"PUT /registry/mode/{subject}":                                       {body: `{"mode":"READWRITE"}`},
 	"DELETE /registry/mode/{subject}":                                    {status: 404},
 
+	"POST /v1/backups":                                       {status: 409},
+	"POST /v1/backups/adopt":                                 {status: 409},
 	"POST /v1/restore/metadata":                              {body: `{"source":"cuts/spare"}`},
 	"POST /v1/restore/topics/{topic}/partitions/{partition}": {query: "?topicId=00000000-0000-4000-8000-000000000001", status: 409},
 	"POST /v1/restore/topics/{topic}/finish":                 {body: "{}", status: 409},
