@@ -104,7 +104,9 @@ class Cluster:
         return self.disk(i) / "skein"
 
     def wipe(self, i: int) -> None:
+        """Replaces a disk. A new one has free space, which an empty data directory needs."""
         shutil.rmtree(self.data_dir(i), ignore_errors=True)
+        (self.disk(i) / "filler").unlink(missing_ok=True)
 
     def send(self, i: int, sig: signal.Signals) -> None:
         with self.lock:
