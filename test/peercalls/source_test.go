@@ -13,7 +13,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
-	"strings"
 	"testing"
 )
 
@@ -26,9 +25,6 @@ type source struct {
 	fset  *token.FileSet
 	files []*ast.File
 }
-
-// dir returns the package's directory below internal.
-func (s source) dir() string { return strings.TrimPrefix(s.Path(), internal) }
 
 // load type-checks the broker's packages that can reach a peer. Their imports come from the build cache.
 func load(t *testing.T, root string) (sources []source) {

@@ -3,6 +3,7 @@
 package upgrade
 
 import (
+	"encoding/json"
 	"fmt"
 	"math"
 	"path/filepath"
@@ -65,19 +66,28 @@ func (l *level4Load) finish(t *testing.T) {
 	})
 	binary, err := harness.Binary()
 	mustAll(t, err)
-	run(t, "", binary, "backups", "verify", "--archive-url", l.storeAt)
+	run(t, "", binary, "backups", "verify", "--from", l.storeAt)
 
-	l.c.WaitAlike(t, "ledger")
 	var want []string
 	for i := 1; i <= l.steps; i++ {
 		want = append(want, fmt.Sprint(i))
-		wantBody(t, l.c.Broker(0), fmt.Sprintf("/registry/schemas/ids/%d", i), fmt.Sprintf(`\"size\":%d}`, i))
+		wantBody(t, l.c.Broker(0), fmt.Sprintf("/registry/subjects/s%d/versions/1", i), fmt.Sprintf(`\"size\":%d}`, i))
 	}
 	for _, b := range l.c.Live() {
 		var got []string
-		for _, r := range b.ReadAll(t, "ledger", 1)[0] {
-			got = append(got, string(r.Value))
-		}
+		var next int64
+		harness.Eventually(t, settle, b.Host+" serves the evicted records", func() bool { // a download may be pending
+			var page harness.ReadAnswer
+			r, err := b.Do("GET", port, fmt.Sprint("/v1/topic/ledger/partitions/0/records?offset=", next), nil)
+			if err != nil || r.Status != 200 || json.Unmarshal([]byte(r.Body), &page) != nil {
+				return false
+			}
+			for _, record := range page.Records {
+				got = append(got, string(record.Value))
+			}
+			next = page.Next
+			return next >= int64(l.steps) && next >= page.HighWatermark
+		})
 		if strings.Join(got, " ") != strings.Join(want, " ") {
 			t.Errorf("%s has the transactions %v, want %v", b.Host, got, want)
 		}
