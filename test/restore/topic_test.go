@@ -105,7 +105,7 @@ func TestTopics(t *testing.T) {
 		t.Log(output(t, c.command(nil, restore("--topic", "history")...)))
 		harness.Eventually(t, timeout, "the restored topic to leave the disks", func() bool { return c.sum(evicted) >= 2*300*topicPartitions })
 		c.checkRecords("history", history)
-		startCluster(t, 1).fails("archive-url", restore("--topic", "history")...)
+		startCluster(t, 1).fails("archive-url", restore("--topic", "history", "--at", "0s")...) // two topics have had this name
 	})
 
 	// The command and a broker are killed after a few requests. Newer cuts have more records.
