@@ -36,13 +36,15 @@ func (l Consumed) Read(log topology.LogID, from topology.Offset, maxBytes int, b
 		return r, buf, err
 	}
 	begin, leads := l.Begin(log)
-	switch {
-	case !leads:
-	case from < begin && from < l.Store.HighWatermark(log): // the generation opened after the first read
-		return l.Store.Read(log, from, maxBytes, buf)
-	default:
-		r, err = readInheritedTail(from, begin, err)
+	if !leads {
+		return r, buf, err
 	}
+	if from < begin { // the generation may have opened after the first read
+		if r, buf, err = l.Store.Read(log, from, maxBytes, buf); err == nil && (r.Next > from || len(r.Batches) > 0) {
+			return r, buf, nil
+		}
+	}
+	r, err = readInheritedTail(from, begin, err)
 	return r, buf, err
 }
 
