@@ -128,7 +128,7 @@ var faults = []fault{
 	{"P3", runnerPeers, "return hole.From == e.From", "return false", "TestP3DamageDoesNotStallCatchUp"},
 	{"P4", repair, "case r.cfg.Departed(source):", "case false:", "TestP4DamageWithoutACopyIsLost"},
 	{"P4", repair, "if departed {", "if departed && false {", "TestP4DamageWithoutACopyIsLost"},
-	{"P4", leader, "if b.next <= recordsEnd {", "if true {", "TestP4DecisionResolvesWhatWasInFlight"},
+	{"P4", leader, "if b.next <= recordsEnd {", "if b.next <= recordsEnd || true {", "TestP4DecisionResolvesWhatWasInFlight"},
 	{"P4", leader, "ld.untruncated.has(a.Log) || l.stale {", "false {", "TestP4LeaderOfAnUntruncatedLog"},
 	{"O21", acceptor, "p.Closing, p.Forced)", "p.Closing, true)", "TestO21HeirPromisesOnlyToAForcedBallot"},
 	{"O21", proposer, "return len(at.g.Replicas)\n", "return topology.Majority(len(at.g.Replicas))\n", "TestO21EveryReplicaMustPromise"},
