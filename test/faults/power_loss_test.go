@@ -50,7 +50,7 @@ func testPowerLoss(t *testing.T, flush, fs string, size int) {
 	lossy := flush == "interval"
 	states := []durableState{&schemaIDs{}, &gossipedTopics{}, &kafkaCommits{}, &nativeCommits{}, &httpTransactions{}, &kafkaTransactions{epoch: -1}}
 	if lossy {
-		states = append(states[:2], &lossyCommits{}, &lossyTransactions{kafkaTransactions{epoch: -1}})
+		states = append(states[:2], &lossyCommits{survived: map[string]int64{}}, &lossyTransactions{kafkaTransactions{epoch: -1}})
 	}
 	ledger := &offsetLedger{}
 	for cuts := 0; !t.Failed(); cuts++ {
@@ -218,8 +218,12 @@ func (gossipedTopics) check(t *testing.T, b kafkaBroker, round int) {
 	})
 }
 
-// lossyCommits may fall back to an earlier round. A native group must read on beyond each margin.
-type lossyCommits struct{ kafkaCommits }
+// lossyCommits may fall back to an earlier round, or lose a group's first commit, but keeps what has
+// survived a cut. A native group must read on beyond each margin.
+type lossyCommits struct {
+	kafkaCommits
+	survived map[string]int64 // by Kafka group
+}
 
 func (c lossyCommits) change(t *testing.T, b kafkaBroker, round int) {
 	b.MustProduce(t, "consumed", "key", strconv.Itoa(round))
@@ -232,12 +236,14 @@ func (c lossyCommits) change(t *testing.T, b kafkaBroker, round int) {
 	c.kafkaCommits.change(t, b, round)
 }
 
-func (lossyCommits) check(t *testing.T, b kafkaBroker, round int) {
+func (c lossyCommits) check(t *testing.T, b kafkaBroker, round int) {
 	for group, r := range kadm.NewClient(b.kafka).FetchManyOffsets(t.Context(), kafkaGroups...) {
 		noError(t, r.Err)
-		if got, ok := r.Fetched.Lookup("wide", 0); !ok || got.At < 1 || got.At > int64(round+1) {
-			t.Errorf("Kafka group %s has offset %d, want one that it committed", group, got.At)
+		got, _ := r.Fetched.Lookup("wide", 0) // 0 if there is none
+		if got.At < c.survived[group] || got.At > int64(round+1) {
+			t.Errorf("Kafka group %s has offset %d, want %d to %d", group, got.At, c.survived[group], round+1)
 		}
+		c.survived[group] = got.At
 	}
 }
 
