@@ -30,6 +30,15 @@ type disk struct {
 	full  bool
 }
 
+// snapshots orders the copies of disks with the writes of running brokers.
+var snapshots sync.Mutex
+
+func snapshotOf(disks []disk) []disk {
+	snapshots.Lock()
+	defer snapshots.Unlock()
+	return slices.Clone(disks)
+}
+
 // cluster is a set of brokers in a synctest bubble. Its fields change only while they are stopped.
 type cluster struct {
 	t       *testing.T
@@ -54,7 +63,7 @@ func inBubble(t *testing.T, brokers int, test func(c *cluster, store *storetest.
 }
 
 func newCluster(t *testing.T, disks []disk) *cluster {
-	c := &cluster{t: t, disks: slices.Clone(disks), stop: func() {}}
+	c := &cluster{t: t, disks: snapshotOf(disks), stop: func() {}}
 	t.Cleanup(func() { c.stop() })
 	return c
 }
@@ -155,6 +164,8 @@ type db struct{ *disk }
 func (d db) Get([]byte) ([]byte, error) { return d.value, nil }
 
 func (d db) Update(_ bool, fn func(put func(key, value []byte), del func(key []byte))) error {
+	snapshots.Lock()
+	defer snapshots.Unlock()
 	if d.full {
 		return topology.ErrDiskFull
 	}
@@ -245,7 +256,7 @@ func TestPeersVouchForOneDisk(t *testing.T) {
 	} {
 		inBubble(t, 3, func(c *cluster, store *storetest.Memory) {
 			c.start(store).want(nil)
-			snapshot := c.disks[1]
+			snapshot := snapshotOf(c.disks)[1]
 			time.Sleep(3 * roundInterval)
 			c.stop()
 			change(c, snapshot)
