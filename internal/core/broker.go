@@ -11,6 +11,9 @@ type Broker struct {
 	Offsets  Offsets
 	Metadata Metadata
 
+	Queues      Queues
+	QueueLeases QueueLeases
+
 	KafkaGroups  KafkaGroups
 	Transactions Transactions
 

@@ -40,7 +40,8 @@ type RecordRun struct {
 	Version   topology.Version
 	Records   []recordbatch.Record
 
-	Deliveries int // delivery count including this one for a retry; otherwise 0
+	Deliveries int    // delivery count including this one for a retry or a queue; otherwise 0
+	Receipt    string // of the only record, if a queue has leased it
 }
 
 // Mark is a position in a Buffer.

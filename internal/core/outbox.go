@@ -26,12 +26,15 @@ const (
 	MaxOutboxPartitions = 1000
 )
 
-// OutboxRequest is a transaction. It needs records, a poll, or both.
+// OutboxRequest is a transaction. It needs records, something to acknowledge, or both.
 type OutboxRequest struct {
 	Topics []OutboxRecords // with distinct names
 	// ConsumerID and PollID name the response to acknowledge. Both or neither are set.
 	ConsumerID, PollID string
-	IdempotencyKey     string
+	// Queue and Receipts name the leases to acknowledge instead. If one is lost, the error is ErrLeaseLost.
+	Queue          string
+	Receipts       []string
+	IdempotencyKey string
 	// Digest identifies the records, to tell a repetition from a reuse of the key or poll.
 	Digest    [32]byte
 	BodyBytes int
@@ -101,6 +104,7 @@ type SealedBatch struct {
 type Hold struct {
 	RoutedPartition
 	Group       string `json:"group"`
-	Transaction string `json:"transaction"` // its key
-	PollID      string `json:"poll"`
+	Transaction string `json:"transaction"`     // its key
+	PollID      string `json:"poll"`            // for a queue, a digest of the receipts
+	Queue       bool   `json:"queue,omitempty"` // Group is a queue
 }

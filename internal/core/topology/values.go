@@ -72,7 +72,7 @@ func (l LogID) IsStarts() bool { return l.Topic.Version() == startsVersion }
 // WithCompanions returns a topic's ID, followed by those of the internal logs that share its layout
 // and lifetime.
 func WithCompanions(topic uuid.UUID) []uuid.UUID {
-	return []uuid.UUID{topic, PositionsTopic(topic), ProducersTopic(topic), TxnIndexTopic(topic), StartsTopic(topic)}
+	return []uuid.UUID{topic, PositionsTopic(topic), ProducersTopic(topic), TxnIndexTopic(topic), StartsTopic(topic), LedgersTopic(topic)}
 }
 
 // Replica is one member of a generation: the broker and the disk it votes and acknowledges with (O12).

@@ -23,7 +23,7 @@ func (a *Admin) ListLogs(_ context.Context, _ core.Caller, after *topology.LogID
 		positions bool
 	}
 	topics := map[uuid.UUID]known{}
-	for _, t := range append(a.cfg.Topics.List(), topology.TopicsTopic, topology.AccountsTopic, topology.GroupsTopic, topology.TransactionStateTopic, topology.OutboxTopic, topology.SchemasTopic) {
+	for _, t := range append(a.cfg.Topics.List(), topology.TopicsTopic, topology.AccountsTopic, topology.GroupsTopic, topology.TransactionStateTopic, topology.OutboxTopic, topology.SchemasTopic, topology.QueuesTopic) {
 		topics[t.ID], topics[topology.PositionsTopic(t.ID)] = known{t, false}, known{t, true}
 	}
 	page := topology.Holdings{Logs: []topology.Holding{}}

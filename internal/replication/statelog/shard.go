@@ -39,7 +39,7 @@ type Shard[M Machine] struct {
 	spec  *Spec[M]
 	log   topology.LogID
 	token token.Token
-	wake  chan struct{} // signals run that there are records or an earlier timer
+	wake  chan struct{} // signals Run that there are records or an earlier timer
 	bytes atomic.Int64  // of the machine
 
 	effects  sync.WaitGroup
@@ -47,7 +47,7 @@ type Shard[M Machine] struct {
 	sampled  zerolog.Logger
 
 	mu         sync.Mutex
-	stopped    bool               // run has ended, so nothing may load
+	stopped    bool               // Run has ended, so nothing may load
 	generation topology.Version   // the last one that this broker was seen to lead
 	since      time.Time          // when that was first seen
 	machine    *M                 // of generation; nil until it is loaded
@@ -227,8 +227,8 @@ func (s *Shard[M]) unload() {
 	}
 }
 
-// run calls step after every change and timer until ctx ends.
-func (s *Shard[M]) run(ctx context.Context) {
+// Run calls step after every change and timer until ctx ends.
+func (s *Shard[M]) Run(ctx context.Context) {
 	backoff := wait.Backoff{Min: retryInterval, Max: time.Minute}
 	for ctx.Err() == nil {
 		changed := s.cfg.Cluster.Changed()
@@ -266,7 +266,7 @@ func (s *Shard[M]) step(ctx context.Context) (next time.Time, _ error) {
 	if s.enter(generation); s.machine == nil {
 		ctx, cancel := context.WithTimeout(ctx, loadTimeout)
 		defer cancel()
-		return time.Time{}, s.load(ctx) // success signals run
+		return time.Time{}, s.load(ctx) // success signals Run
 	}
 	machine := s.machine
 	m := *machine

@@ -104,14 +104,19 @@ type Driver[M Machine] struct {
 // New returns a Driver, which serves while Run is running.
 func New[M Machine](cfg Config, spec Spec[M]) *Driver[M] {
 	d := &Driver[M]{topic: spec.Topic}
-	sampled := cfg.Logger.Sample(&zerolog.BurstSampler{Burst: 3, Period: time.Minute})
 	for p := range topology.Partition(spec.Topic.Partitions) {
-		d.shards = append(d.shards, &Shard[M]{
-			cfg: &cfg, spec: &spec, log: spec.Topic.Log(p), token: spec.Topic.PartitionToken(p), wake: make(chan struct{}, 1),
-			attempts: make(chan struct{}, maxAttempts), sampled: sampled,
-		})
+		d.shards = append(d.shards, NewShard(&cfg, &spec, p))
 	}
 	return d
+}
+
+// NewShard returns the Shard of one partition, for an owner that opens them on demand. It serves
+// while Run is running.
+func NewShard[M Machine](cfg *Config, spec *Spec[M], p topology.Partition) *Shard[M] {
+	return &Shard[M]{
+		cfg: cfg, spec: spec, log: spec.Topic.Log(p), token: spec.Topic.PartitionToken(p), wake: make(chan struct{}, 1),
+		attempts: make(chan struct{}, maxAttempts), sampled: cfg.Logger.Sample(&zerolog.BurstSampler{Burst: 3, Period: time.Minute}),
+	}
 }
 
 // Run loads the machines that this broker leads, fires their timers and writes their records until
@@ -119,7 +124,7 @@ func New[M Machine](cfg Config, spec Spec[M]) *Driver[M] {
 func (d *Driver[M]) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	for _, s := range d.shards {
-		wg.Go(func() { s.run(ctx) })
+		wg.Go(func() { s.Run(ctx) })
 	}
 	wg.Wait()
 }

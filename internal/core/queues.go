@@ -1,0 +1,196 @@
+package core
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/core/recordbatch"
+	"github.com/skeinmq/skein/internal/core/topology"
+)
+
+// Queues serves work queues (Q1-Q9) from any broker. A queue that does not exist yields
+// topology.ErrUnknownGroup. All operations need topology.Level5.
+type Queues interface {
+	// Receive leases records. It creates the queue or adds the topic if necessary, but fails with
+	// topology.ErrUnknownTopic if the topic does not exist. It either returns an error or calls respond
+	// once. If respond fails, the records are released.
+	Receive(ctx context.Context, c Caller, r ReceiveRequest, respond Responder[ReceiveResult]) error
+	// Settle acknowledges, nacks or extends leases, and returns the receipts that no longer hold one.
+	// If that is all of them, the error is ErrLeaseLost. It is safe to repeat.
+	Settle(ctx context.Context, c Caller, r SettleRequest) (lost []string, err error)
+
+	// ChangeQueue creates or changes a queue, and returns once every partition has the change. After
+	// topology.ErrOutcomeUnknown the change may still take effect.
+	ChangeQueue(ctx context.Context, c Caller, r QueueChange) (_ topology.Queue, created bool, _ error)
+	// DeleteQueue deletes a queue and its state. It fails with ErrQueueInUse if it has Kafka members.
+	DeleteQueue(ctx context.Context, c Caller, name string) error
+	// FindQueue returns a definition, which may be ConfigOnly.
+	FindQueue(ctx context.Context, c Caller, name string) (topology.Queue, error)
+	// DescribeQueue fails with topology.ErrUnavailable if a partition has no leader.
+	DescribeQueue(ctx context.Context, c Caller, name string) (topology.QueueStatus, error)
+	// ListQueues returns all queues by name, without their partitions.
+	ListQueues(ctx context.Context, c Caller) ([]topology.QueueStatus, error)
+	// QueueEntries returns up to limit of the oldest entries, in any state if state is empty.
+	QueueEntries(ctx context.Context, c Caller, name string, state topology.QueueState, limit int) ([]topology.QueueEntry, error)
+}
+
+// Limits of the requests to a queue.
+const (
+	MaxReceipts        = 1000 // in a response or a SettleRequest; also the limit of QueueEntries
+	MaxHeldReceipts    = 500  // in a transaction
+	MaxQueueTopics     = 1000
+	MaxQueueKafkaBytes = 4096 // of Queue.KafkaConfigs
+)
+
+// Errors of Queues. Both match topology.ErrConflict.
+var (
+	ErrLeaseLost  = fmt.Errorf("%w: the lease was lost", topology.ErrConflict)
+	ErrQueueInUse = fmt.Errorf("%w: the queue is in use", topology.ErrConflict)
+)
+
+// ReceiveRequest asks for records of one topic. MaxRecords defaults to 1.
+type ReceiveRequest struct {
+	FetchLimits
+	Queue, Topic string
+	Lease        time.Duration // 0 means the queue's
+	// Encoding gets each record as a run of its own, with RecordRun.Receipt and Deliveries.
+	Encoding Encoding
+}
+
+// ReceiveResult is the response to a ReceiveRequest.
+type ReceiveResult struct {
+	Payload // set if there are records
+	Records int
+}
+
+// Verdict is what a worker does with a lease. Brokers exchange these numbers.
+type Verdict uint8
+
+// Verdicts.
+const (
+	VerdictAck     Verdict = iota
+	VerdictNack            // redeliver after a delay, unless the deliveries are used up
+	VerdictDead            // dead-letter now
+	VerdictExtend          // move the deadline
+	VerdictRelease         // redeliver after Settlement.Delay or at once, and do not count this delivery
+	VerdictExpire          // end the lease as its deadline would
+)
+
+// Settlement is a verdict with its parameters.
+type Settlement struct {
+	Verdict Verdict `json:"verdict"`
+	// Delay is the wait before the redelivery, or the new lease from now. nil means the queue's setting.
+	Delay  *time.Duration `json:"delay,omitempty"`
+	Reason string         `json:"reason,omitempty"` // of a failure; at most MaxNackReason bytes
+}
+
+// SettleRequest applies one Settlement to up to MaxReceipts receipts.
+type SettleRequest struct {
+	Queue    string
+	Receipts []string
+	Settlement
+}
+
+// QueueChangeMode says how a QueueChange treats an existing or a missing queue.
+type QueueChangeMode uint8
+
+// Modes of a QueueChange. Brokers exchange these numbers.
+const (
+	QueueUpdate QueueChangeMode = iota // the queue must exist
+	QueueCreate                        // topology.ErrConflict if it exists and differs
+	QueueEnsure                        // create it or change it
+)
+
+// QueueChange is a change to the definition of a queue. An invalid one changes nothing.
+type QueueChange struct {
+	Name string          `json:"name"`
+	Mode QueueChangeMode `json:"mode"`
+	// Settings is a patch for topology.QueueSettings.Patched. It may be empty.
+	Settings json.RawMessage `json:"settings,omitempty"`
+
+	// Topics replaces the queue's topics unless it is nil. The state of a removed topic is dropped.
+	Topics       *[]string `json:"topics,omitempty"`
+	AddTopics    []string  `json:"addTopics,omitempty"`
+	RemoveTopics []string  `json:"removeTopics,omitempty"`
+	// Starts resets partitions to an offset, which drops their entries, and adds their topics. Without
+	// Force it fails with ErrQueueInUse while the queue has leases or Kafka members.
+	Starts []PartitionOffset `json:"starts,omitempty"`
+	Force  bool              `json:"force,omitempty"`
+
+	Kafka        bool               `json:"kafka,omitempty"`        // a new queue gets Kafka's defaults
+	KafkaConfigs map[string]*string `json:"kafkaConfigs,omitempty"` // nil removes one
+	ConfigOnly   bool               `json:"configOnly,omitempty"`   // the change does not end Queue.ConfigOnly
+	ValidateOnly bool               `json:"validateOnly,omitempty"`
+}
+
+// QueueLeases serves the partitions of queues that this broker leads, for Kafka's share sessions and
+// for push. Nothing is proxied, and no queue is created. A partition fails with
+// topology.ErrUnknownTopic, ErrUnknownGroup (the queue does not exist or lacks the topic),
+// ErrNotLeader, ErrUnavailable or ErrOutcomeUnknown.
+type QueueLeases interface {
+	// Lease fills in the results of r.Partitions, and waits up to r.Wait while there are neither
+	// records nor errors. The results are valid until release, which the caller must call unless there
+	// is an error.
+	Lease(ctx context.Context, c Caller, r *LeaseRequest) (release func(), err error)
+	// SettleOffsets applies the verdicts of each partition, and sets its Err. If the holder lacks any of
+	// a partition's leases, that is ErrLeaseLost and nothing changes there.
+	SettleOffsets(ctx context.Context, c Caller, queue string, holder LeaseHolder, partitions []PartitionSettlement)
+}
+
+// LeaseHolder identifies the owner of leases that have no receipts.
+type LeaseHolder struct {
+	ID uint64 // not 0
+	// Session means that the leases end at their deadline, and are released if the partition moves to
+	// another broker.
+	Session bool
+}
+
+// LeaseRequest asks for records from several partitions. MaxRecords is strict. The first record may
+// exceed MaxBytes.
+type LeaseRequest struct {
+	FetchLimits
+	Queue      string
+	Holder     LeaseHolder
+	Lease      time.Duration        // 0 means the queue's
+	Lacks      recordbatch.CodecSet // batches in these codecs are decompressed
+	Partitions []PartitionLease
+}
+
+// PartitionLease is the request and the result for one partition of a LeaseRequest.
+type PartitionLease struct {
+	TopicID   uuid.UUID          `json:"-"`
+	Partition topology.Partition `json:"partition"`
+	// Err invalidates the results. A partition that already has an error is skipped.
+	Err error `json:"-"`
+	// Batches are valid Kafka batches in ascending order, without hidden headers. They can hold
+	// records that were not leased, and must not be modified.
+	Batches [][]byte      `json:"batches"`
+	Runs    []LeasedRun   `json:"runs"` // sorted and disjoint; every offset has a record
+	Lease   time.Duration `json:"-"`    // the duration that applies, also without records
+}
+
+// LeasedRun is the leased offsets [From, To).
+type LeasedRun struct {
+	From       topology.Offset `json:"from"`
+	To         topology.Offset `json:"to"`
+	Deliveries int             `json:"deliveries"` // including this one
+}
+
+// PartitionSettlement is the request and the result for one partition of SettleOffsets.
+type PartitionSettlement struct {
+	TopicID   uuid.UUID
+	Partition topology.Partition
+	Runs      []SettledRun // sorted and disjoint
+	// Close expires the holder's other leases in the partition, even if Runs fail. They keep their counts.
+	Close bool
+	Err   error // a partition that already has an error is skipped
+}
+
+// SettledRun is a Settlement of the offsets [From, To).
+type SettledRun struct {
+	From, To topology.Offset
+	Settlement
+}

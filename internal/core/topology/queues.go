@@ -1,0 +1,276 @@
+package topology
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/google/uuid"
+
+	"github.com/skeinmq/skein/internal/base/units"
+)
+
+// QueuesTopic is the internal log of the definitions of work queues. It needs Level5. A name has the
+// same coordinator here as in GroupsTopic.
+var QueuesTopic = Topic{
+	Name:       "@queues",
+	ID:         uuid.MustParse("9d1f6c47-2b8e-5c31-a4d0-6e7b35c8f105"),
+	Partitions: GroupsTopic.Partitions,
+	State:      TopicActive,
+}
+
+// LedgersTopic returns the ID of the logs that hold the state of all queues on a topic's partitions.
+// They need Level5.
+func LedgersTopic(topic uuid.UUID) uuid.UUID { return uuid.NewSHA1(topic, []byte("ledgers")) }
+
+// Record headers that delay delivery to a queue (Q7).
+const (
+	HeaderDelay     = "skein-delay"      // a duration from the append time
+	HeaderDeliverAt = "skein-deliver-at" // RFC 3339, or Unix ms
+)
+
+// Values of QueueSettings.Ordering.
+const (
+	OrderingNone = "none"
+	OrderingKey  = "key"
+)
+
+// Bounds of QueueSettings.
+const (
+	MinLease        = Duration(time.Second)
+	MaxLease        = Duration(12 * time.Hour)
+	MaxQueueEntries = 50_000 // unsettled records that a queue tracks in one partition
+	maxFilters      = 16
+	maxFilterBytes  = 255
+)
+
+// QueueSettings say how a queue delivers records.
+type QueueSettings struct {
+	// From is where the queue starts in a topic that is added to it: earliest, latest, a time, or a
+	// duration before that moment.
+	From            string   `json:"from"`
+	Lease           Duration `json:"lease"`
+	MaxDeliveries   int      `json:"maxDeliveries"` // 0 means unlimited
+	MaxLeased       int      `json:"maxLeased"`     // per partition
+	RetryDelay      Duration `json:"retryDelay"`    // after the first nack; doubles with each delivery
+	RetryDelayMax   Duration `json:"retryDelayMax"`
+	DeadLetterTopic string   `json:"deadLetterTopic"` // empty drops dead records
+	Ordering        string   `json:"ordering"`
+	Delays          bool     `json:"delays"` // honor HeaderDelay and HeaderDeliverAt
+	Filter          []string `json:"filter"` // required headers, as NAME or NAME=VALUE
+	Push            string   `json:"push"`   // the name of a webhook
+	Paused          bool     `json:"paused"`
+}
+
+// DefaultQueueSettings returns the settings of a new queue. One that a Kafka client creates behaves
+// like Kafka's share groups.
+func DefaultQueueSettings(queue string, kafka bool) QueueSettings {
+	g := DefaultGroupSettings(queue)
+	s := QueueSettings{
+		From: SeekLatest, Lease: Duration(30 * time.Second), MaxDeliveries: g.MaxDeliveries, MaxLeased: 2000,
+		RetryDelayMax: g.RetryDelayMax, Ordering: OrderingNone, Filter: []string{},
+	}
+	if !kafka {
+		s.From, s.RetryDelay, s.DeadLetterTopic, s.Delays = SeekEarliest, g.RetryDelay, g.DeadLetterTopic, true
+	}
+	return s
+}
+
+// Patched returns s after a JSON merge patch, in which null restores the value in defaults. Errors
+// wrap ErrInvalid and name the field.
+func (s QueueSettings) Patched(patch []byte, defaults QueueSettings) (QueueSettings, error) {
+	var fields map[string]json.RawMessage
+	if len(bytes.TrimSpace(patch)) > 0 && (json.Unmarshal(patch, &fields) != nil || fields == nil) {
+		return s, fmt.Errorf(`%w queue settings %.100q: expected a JSON object such as {"maxDeliveries":5}`, ErrInvalid, patch)
+	}
+	const duration = `a duration such as "500ms", "5m" or "1d"`
+	for _, name := range slices.Sorted(maps.Keys(fields)) {
+		var ok bool
+		var allowed string
+		switch v := fields[name]; name {
+		case "from":
+			ok, allowed = set(&s.From, v, defaults.From), "a string"
+		case "lease":
+			ok, allowed = set(&s.Lease, v, defaults.Lease), duration
+		case "maxDeliveries":
+			ok, allowed = set(&s.MaxDeliveries, v, defaults.MaxDeliveries), "an integer"
+		case "maxLeased":
+			ok, allowed = set(&s.MaxLeased, v, defaults.MaxLeased), "an integer"
+		case "retryDelay":
+			ok, allowed = set(&s.RetryDelay, v, defaults.RetryDelay), duration
+		case "retryDelayMax":
+			ok, allowed = set(&s.RetryDelayMax, v, defaults.RetryDelayMax), duration
+		case "deadLetterTopic":
+			ok, allowed = set(&s.DeadLetterTopic, v, defaults.DeadLetterTopic), "a topic name"
+		case "ordering":
+			ok, allowed = set(&s.Ordering, v, defaults.Ordering), `"none" or "key"`
+		case "delays":
+			ok, allowed = set(&s.Delays, v, defaults.Delays), "true or false"
+		case "filter":
+			ok, allowed = set(&s.Filter, v, defaults.Filter), `a list of headers such as ["type=image"]`
+		case "push":
+			ok, allowed = set(&s.Push, v, defaults.Push), "the name of a webhook"
+		case "paused":
+			ok, allowed = set(&s.Paused, v, defaults.Paused), "true or false"
+		default:
+			return s, fmt.Errorf("%w queue setting %.100q: must be one of topics, from, lease, maxDeliveries, maxLeased, retryDelay, "+
+				"retryDelayMax, deadLetterTopic, ordering, delays, filter, push, paused", ErrInvalid, name)
+		}
+		if !ok {
+			return s, fmt.Errorf("%w %s %.100s: must be %s", ErrInvalid, name, fields[name], allowed)
+		}
+	}
+	if fields["retryDelayMax"] == nil {
+		s.RetryDelayMax = max(s.RetryDelayMax, s.RetryDelay)
+	}
+	return s, s.Check()
+}
+
+func set[T any](field *T, value json.RawMessage, fallback T) bool {
+	var v *T
+	if json.Unmarshal(value, &v) != nil {
+		return false
+	}
+	if *field = fallback; v != nil {
+		*field = *v
+	}
+	return true
+}
+
+// Check returns ErrInvalid for a setting that is out of range.
+func (s *QueueSettings) Check() error {
+	badFilter := func(h string) bool { return h == "" || len(h) > maxFilterBytes }
+	switch _, err := s.Start(time.Now()); {
+	case err != nil:
+		return err
+	case s.MaxLeased < 1 || s.MaxLeased > MaxQueueEntries:
+		return fmt.Errorf("%w maxLeased %d: must be between 1 and %d", ErrInvalid, s.MaxLeased, MaxQueueEntries)
+	case s.Ordering != OrderingNone && s.Ordering != OrderingKey:
+		return fmt.Errorf(`%w ordering %.100q: must be "none" or "key"`, ErrInvalid, s.Ordering)
+	case len(s.Filter) > maxFilters || slices.ContainsFunc(s.Filter, badFilter):
+		return fmt.Errorf("%w filter: must be at most %d headers of 1 to %d bytes", ErrInvalid, maxFilters, maxFilterBytes)
+	case len(s.Push) > 255:
+		return CheckName("push", s.Push)
+	}
+	if err := CheckLease(time.Duration(s.Lease)); err != nil {
+		return err
+	}
+	retries := s.Retries()
+	if retries.DeadLetterTopic == "" {
+		retries.DeadLetterTopic = DeadLetterCycleTopic // any valid name
+	}
+	return retries.Check()
+}
+
+// CheckLease returns ErrInvalid for the duration of a lease that is out of range.
+func CheckLease(d time.Duration) error {
+	if d := Duration(d); d < MinLease || d > MaxLease {
+		return fmt.Errorf("%w lease %s: must be between %s and %s", ErrInvalid, d, MinLease, MaxLease)
+	}
+	return nil
+}
+
+// Retries returns the settings that a queue shares with native groups.
+func (s *QueueSettings) Retries() GroupSettings {
+	return GroupSettings{s.MaxDeliveries, s.RetryDelay, s.RetryDelayMax, s.DeadLetterTopic, true}
+}
+
+// Start returns the seek that From stands for, without a topic.
+func (s *QueueSettings) Start(now time.Time) (SeekRequest, error) {
+	if s.From == SeekEarliest || s.From == SeekLatest {
+		return SeekRequest{To: s.From}, nil
+	}
+	at, err := units.ParseTimeOrAgo(s.From, time.UTC, now)
+	if err != nil {
+		return SeekRequest{}, fmt.Errorf(`%w from %.100q: must be "earliest", "latest", a time, or a duration such as "1h"`, ErrInvalid, s.From)
+	}
+	return SeekRequest{To: SeekTime, Time: at.UTC().Format(time.RFC3339Nano), Clock: ClockRecord}, nil
+}
+
+// Queue is the definition of a work queue. A Kafka share group is a queue.
+type Queue struct {
+	Name   string    `json:"name"`
+	ID     uuid.UUID `json:"id"`     // a queue that is created again gets a new one
+	Topics []string  `json:"topics"` // sorted
+	QueueSettings
+	Creator string `json:"creator,omitempty"` // the principal that its memory is charged to
+
+	Kafka        bool              `json:"kafka,omitempty"`        // it was created with Kafka's defaults
+	KafkaConfigs map[string]string `json:"kafkaConfigs,omitempty"` // as a Kafka client wrote them
+	// ConfigOnly means that only Kafka configs were set for the name. Such a queue is not listed, and
+	// another kind of group can have its name.
+	ConfigOnly bool `json:"configOnly,omitempty"`
+}
+
+// QueueCounts counts the records of a queue.
+type QueueCounts struct {
+	Backlog int64 `json:"backlog"` // ready, leased or not yet examined
+	Leased  int64 `json:"leased"`
+	Delayed int64 `json:"delayed"` // waiting for their delay or a retry
+	// Retrying counts the unsettled records whose last delivery failed.
+	Retrying      int64   `json:"retrying"`
+	OldestSeconds float64 `json:"oldestSeconds"` // how long the oldest record of Backlog has been due
+
+	// The totals count since the queue was created.
+	Acked int64 `json:"acked"`
+	Dead  int64 `json:"dead"` // given up, whether or not there is a dead-letter topic
+	Lost  int64 `json:"lost"` // offsets that were deleted from the topic before they were settled
+	DeadLetterStatus
+}
+
+// Add adds the counts of another partition.
+func (c *QueueCounts) Add(o *QueueCounts) {
+	c.Backlog, c.Leased, c.Delayed, c.Retrying = c.Backlog+o.Backlog, c.Leased+o.Leased, c.Delayed+o.Delayed, c.Retrying+o.Retrying
+	c.Acked, c.Dead, c.Lost, c.OldestSeconds = c.Acked+o.Acked, c.Dead+o.Dead, c.Lost+o.Lost, max(c.OldestSeconds, o.OldestSeconds)
+	c.StuckDeadLetters, c.DeadLetterError = c.StuckDeadLetters+o.StuckDeadLetters, max(c.DeadLetterError, o.DeadLetterError)
+}
+
+// QueuePartition is where a queue stands in a partition.
+type QueuePartition struct {
+	Topic     string    `json:"topic"`
+	Partition Partition `json:"partition"`
+	QueueCounts
+	Start Offset `json:"start"` // the lowest unsettled offset, or End
+	End   Offset `json:"end"`   // of the committed records
+	// Limit names the limit that stops deliveries or the scan: maxLeased, entries or queue-memory.
+	Limit string `json:"limit,omitempty"`
+	// LastReceive is when a worker last asked the partition's leader for records.
+	LastReceive time.Time `json:"lastReceive,omitzero"`
+}
+
+// QueueStatus is a queue with its counts.
+type QueueStatus struct {
+	Queue
+	QueueCounts
+	Partitions []QueuePartition `json:"partitions,omitempty"` // by topic and partition
+	// Incomplete means that the counts omit partitions without a leader. Only a list sets it.
+	Incomplete bool `json:"incomplete,omitempty"`
+}
+
+// QueueState is the state of an unsettled record.
+type QueueState string
+
+// States of a QueueEntry.
+const (
+	StateReady   QueueState = "ready"
+	StateLeased  QueueState = "leased"
+	StateWaiting QueueState = "waiting" // for its delay or a retry
+	StateHeld    QueueState = "held"    // by a transaction
+	StateDead    QueueState = "dead"    // its dead letter is not written yet
+)
+
+// QueueEntry is an unsettled record that a queue has examined.
+type QueueEntry struct {
+	Topic      string     `json:"topic"`
+	Partition  Partition  `json:"partition"`
+	Offset     Offset     `json:"offset"`
+	State      QueueState `json:"state"`
+	Deliveries int        `json:"deliveries"`
+	Since      time.Time  `json:"since"`                // its append time, or the end of its delay
+	Due        time.Time  `json:"due,omitzero"`         // when its lease or its wait ends
+	Reason     string     `json:"reason,omitempty"`     // of its last failure
+	Successors int        `json:"successors,omitempty"` // later records of its key that wait for it
+}
