@@ -108,3 +108,12 @@ func TestLeases(t *testing.T) {
 		}
 	})
 }
+
+func TestEveryLimitHasAUsableReserve(t *testing.T) {
+	for limit := int64(1); limit <= 20; limit++ {
+		p := NewPool("p", limit)
+		if fill(p, "greedy"); fill(p, "light") == 0 || p.Used() > Bound(limit) {
+			t.Errorf("with a limit of %d, the second principal holds %d of %d units", limit, p.Held("light"), p.Used())
+		}
+	}
+}

@@ -16,7 +16,8 @@ func reserve(limit int64) int64 { return (limit + 3) / 4 }
 //
 // The heaviest principal is therefore stopped first, and a lighter one can still grow. Successive
 // greedy principals get 100%, 15%, 4.5%, 1.9% and 1% of the limit. A principal that holds nothing
-// may also take up to half of what is free, so that its first request fits.
+// may also take up to half of what is free, so that its first request fits, and the last unit, which
+// is the whole reserve of a limit below 5.
 //
 // Equal shares would need eviction, because principals arrive after the pool has filled. A linear
 // threshold would exhaust the reserve exponentially, after a few greedy principals.
@@ -28,7 +29,7 @@ func Allows(limit, used, held, n int64) bool {
 	if free < 0 || held+n > limit {
 		return false
 	}
-	if held == 0 && n <= free {
+	if held == 0 && n <= max(free, 1) {
 		return true
 	}
 	left := float64(free) / float64(reserve(limit))
