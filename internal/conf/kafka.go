@@ -52,7 +52,7 @@ var kafkaSettings = []Setting{
 	duration("transactional-id-retention", "7d", time.Second, 3650*day, "How long a transactional id without an open transaction is kept.",
 		func(s *Settings) *time.Duration { return &s.TransactionalIDRetention }),
 	size("transaction-memory", "60MiB", 1<<20, 1<<40, "Memory for transactional ids, about 800 bytes each, in 12 equal shards. "+
-		"At the limit, a new id replaces those of its principal that have been idle for an hour, or is rejected.",
+		"At the limit, a new id replaces those of its principal that have been idle for an hour, or for a minute after at most one transaction.",
 		func(s *Settings) *int64 { return &s.TransactionMemory }),
 }
 

@@ -307,6 +307,40 @@ func TestMemoryIsSharedFairly(t *testing.T) {
 	}
 }
 
+// Flink's sink takes a new id for each subtask and checkpoint. The memory holds about 80 ids.
+func TestSingleUseIDsMakeSpaceForTheirSuccessors(t *testing.T) {
+	f := newFixture(t)
+	must := func(_ core.ProducerEpoch, err error) {
+		if err != nil {
+			t.Fatalf("with %d ids: %v", len(f.entries), err)
+		}
+	}
+	run := func(id string, transactions int) {
+		for range max(transactions, 1) {
+			f.Init(f.now, "flink", core.TxnInit{TxnProducer: core.TxnProducer{TransactionalID: id, ProducerID: -1, Epoch: -1}, Timeout: time.Minute}, must)
+			if f.write(); transactions == 0 {
+				return
+			}
+			p := core.TxnProducer{TransactionalID: id, ProducerID: f.entries[id].Producer.ID, Epoch: f.entries[id].Producer.Epoch}
+			f.Join(f.now, p, Participants{Logs: []topology.LogID{logA}}, true, func(_ Joined, err error) { must(core.NoProducer, err) })
+			f.End(f.now, core.TxnEnd{TxnProducer: p, Commit: true}, must)
+			f.write()
+			f.effects[0].Done(f.now) // the markers
+			f.effects = nil
+		}
+	}
+	run("regular", 2)
+	for checkpoint := range 100 {
+		for subtask := range 10 {
+			run(fmt.Sprint(subtask, "-", checkpoint), subtask%2) // a subtask without records opens no transaction
+		}
+		f.advance(10 * time.Second)
+	}
+	if f.entries["regular"] == nil {
+		t.Error("an id with several transactions was forgotten within an hour")
+	}
+}
+
 func FuzzApply(f *testing.F) {
 	f.Add([]byte(`{"id":"tx","producer":{"id":7,"epoch":3},"timeoutMs":1,"state":"Ongoing","number":2,"groups":["g"]}`))
 	f.Add([]byte(`{"id":"tx","state":"PrepareCommit","marker":{"id":7},"partitions":{"01000000-0000-0000-0000-000000000000":[1]}}`))

@@ -20,10 +20,12 @@ const (
 	// maxParticipantBytes bounds a record, which lists all participants.
 	maxParticipantBytes = 256 << 10
 
-	// An owner that has used its share loses the ids that have been idle for evictAfter. Some clients,
-	// such as Flink, take a new id for each transaction.
-	evictAfter    = time.Hour
-	evictInterval = 10 * time.Second
+	// An owner that has used its share loses its ids that have been idle for evictAfter, oldest first.
+	// Some clients, such as Flink, take a new id for each transaction, so an id that has had at most
+	// one can go after evictSingleUseAfter.
+	evictAfter          = time.Hour
+	evictSingleUseAfter = time.Minute
+	evictInterval       = time.Second
 )
 
 var (
@@ -85,11 +87,14 @@ func (m *Machine) admit(now time.Time, e *entry) error {
 	}
 	growth := e.size() - e.charged.bytes
 	if !allows(e.Owner, growth) && now.Sub(mem.evictedAt) >= evictInterval {
-		mem.evictedAt = now
-		// Free enough for the requests of the next interval too.
+		// Free enough for many more requests, and pause if there is little to free.
 		m.expire(func(old *entry) bool {
-			return old.ID != e.ID && old.idleFor(now, evictAfter) && !allows(old.Owner, growth+m.cfg.MaxBytes/16)
+			idle := old.idleFor(now, evictAfter) || old.Number <= 1 && old.idleFor(now, evictSingleUseAfter)
+			return old.ID != e.ID && idle && !allows(old.Owner, growth+m.cfg.MaxBytes/16)
 		})
+		if !allows(e.Owner, growth+m.cfg.MaxBytes/32) {
+			mem.evictedAt = now
+		}
 	}
 	if !allows(e.Owner, growth) {
 		m.cfg.Observer.Rejected(e.Owner)
