@@ -260,6 +260,7 @@ var faults = []fault{
 	{"X4", "internal/transactions/txnmachine/requests.go", "if outcome == Fenced {", "if false {", "TestX4SuccessorFencesForGood"},
 	{"X4", "internal/transactions/txnmachine/requests.go", "e.Producer.Epoch == math.MaxInt16", "e.Producer.Epoch == math.MinInt16", "TestX4EpochOverflow"},
 	{"X8", "internal/transactions/txnmachine/machine.go", "e.Started = min(e.Started, now.UnixMilli())", "e.Started = now.UnixMilli()", "TestX8TimeoutSurvivesFailover"},
+	{"K6", "internal/consuming/kafkagroups/consumergroup/heartbeat.go", "g.shareMatches(mb, admit)", "", "TestK6MembersWithOnePatternChangeTogether"},
 	{"K6", "internal/consuming/kafkagroups/consumergroup/group.go", "if mb.target = mb.Assigned; len", "if len", "TestK6TargetsAreBalancedAndSticky"},
 	{"K7", "internal/consuming/kafkagroups/consumergroup/heartbeat.go", "case r.Epoch < mb.ReportEpoch:", "case false:", "TestK7DelayedReportReleasesNothing"},
 	{"K7", "internal/consuming/kafkagroups/consumergroup/reconcile.go", "if g.owners[gr.partition] == nil {", "if g.owners[gr.partition] != mb {", "TestK7GrantFollowsRevocation"},

@@ -73,7 +73,16 @@ func (d *driver) expect(got, want any) {
 
 // send returns the assignment as "t01 u0", "-" if the response has none, or the error.
 func (d *driver) send(r core.ConsumerHeartbeat) (core.ConsumerAssignment, any) {
-	a, err := d.g.Heartbeat(d.now, &r, Match{}, func(bytes int) bool { return bytes <= d.maxBytes })
+	var match Match // any regular expression matches all topics
+	if r.Regex != nil {
+		match.Regex = *r.Regex
+		for name := range d.topics {
+			if r.MayDescribe == nil || r.MayDescribe(name) {
+				match.Topics = TopicSet(append(match.Topics, name))
+			}
+		}
+	}
+	a, err := d.g.Heartbeat(d.now, &r, match, func(bytes int) bool { return bytes <= d.maxBytes })
 	if d.advance(0); err != nil {
 		return a, err
 	} else if a.Partitions == nil {
@@ -342,4 +351,45 @@ func TestRepeatedBatchLeavesOneOwner(t *testing.T) {
 	d.log = append(d.log, d.log[0]) // restores a
 	d.failOver()
 	d.expect(b.brief(), "")
+}
+
+func TestK6MembersWithOnePatternChangeTogether(t *testing.T) {
+	for _, assignor := range []string{Uniform, Range} {
+		for _, event := range []string{"a new topic", "a new ACL"} {
+			d, allowed := newDriver(t), event != "a new ACL"
+			d.setTopic("t", 12)
+			if !allowed {
+				d.setTopic("u", 12)
+			}
+			var clients []*client
+			for i := range 6 {
+				c := d.client(fmt.Sprint(i))
+				c.Regex, c.Assignor, c.MayDescribe = new(".*"), assignor, func(topic string) bool { return topic == "t" || allowed }
+				clients = append(clients, c)
+			}
+			d.settle(clients...)
+			d.setTopic("u", 12)
+			allowed = true
+			for _, c := range slices.Concat(clients, clients) {
+				before := grantsOf(c.Owned)
+				c.beat()
+				if _, lost := before.split(grantsOf(c.Owned)); len(lost) > 0 || len(grantsOf(c.Owned)) != 4 {
+					t.Fatalf("%s, %s: member %s lost %v and has %v", assignor, event, c.MemberID, lost.ByTopic(), c.Owned)
+				}
+			}
+			bytes := d.g.Bytes()
+			d.failOver()
+			d.expect(d.g.Bytes(), bytes)
+		}
+	}
+}
+
+func TestSharedMatchesRespectACLs(t *testing.T) {
+	d := newDriver(t)
+	a, b := d.client("a"), d.client("b")
+	a.Regex, b.Regex, b.MayDescribe = new(".*"), new(".*"), func(topic string) bool { return topic == "t" }
+	d.settle(a, b)
+	d.setTopic("u", 4)
+	a.beat()
+	d.expect(fmt.Sprint(d.g.members["b"].Matched), "[t]")
 }

@@ -36,8 +36,15 @@ func (g *Group) Heartbeat(now time.Time, r *core.ConsumerHeartbeat, match Match,
 	}
 	newProcess := mb == nil || mb.ID != r.MemberID || mb.Away
 	current := !newProcess && r.Epoch == mb.Epoch
+	epoch := g.epoch
 	if mb, err = g.enroll(now, mb, settingsAfter(mb, r, match), admit); err != nil {
 		return core.ConsumerAssignment{}, err
+	}
+	if mb.mayDescribe = r.MayDescribe; mb.mayDescribe == nil {
+		mb.mayDescribe = func(string) bool { return true }
+	}
+	if g.epoch != epoch && mb.Regex != "" {
+		g.shareMatches(mb, admit)
 	}
 	g.touch(now, mb)
 	g.refresh(now, admit)
@@ -74,6 +81,32 @@ func (g *Group) Heartbeat(now time.Time, r *core.ConsumerHeartbeat, match Match,
 		result.Partitions = mb.Assigned.ByTopic()
 	}
 	return result, nil
+}
+
+// shareMatches updates the members that have the same regular expression as from, within the epoch
+// that from has raised. If each waited for its own heartbeat, the first would get all partitions of a
+// new topic, and give up those of other topics to make up for them.
+func (g *Group) shareMatches(from *Member, admit Admit) {
+	updates, growth := map[*Member]Settings{}, 0
+	for _, mb := range g.members {
+		if mb.Regex != from.Regex || mb.mayDescribe == nil || slices.Equal(mb.Matched, from.Matched) {
+			continue
+		}
+		s := mb.Settings
+		s.Matched = TopicSet(slices.DeleteFunc(slices.Concat(mb.Matched, from.Matched), func(topic string) bool { return !mb.mayDescribe(topic) }))
+		if !slices.Equal(s.Matched, mb.Matched) {
+			updates[mb], growth = s, growth+s.size()-mb.size()
+		}
+	}
+	if len(updates) == 0 || !admit(g.Bytes()+growth) {
+		return
+	}
+	for mb, s := range updates {
+		mb.Settings = s
+		g.markChanged(mb)
+	}
+	g.memberBytes += growth
+	g.dropUnusedTopics()
 }
 
 func grantsOf(topics []core.KafkaPartitions) (gs Grants) {

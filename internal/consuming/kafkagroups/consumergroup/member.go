@@ -91,6 +91,9 @@ type Member struct {
 	deadline  time.Time // for revoking, or for a classic member's next join or sync; zero if none
 	confirmed bool      // the member has reported exactly Assigned
 	askReport bool      // a report that may have been outdated had none of Revoking
+
+	// mayDescribe is the filter of its last heartbeat, or nil if this coordinator has had none.
+	mayDescribe func(topic string) bool
 }
 
 type partition struct {
