@@ -38,7 +38,7 @@ var simpleUserName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._@+-]{0,127}$`)
 // operations lists what can be granted on each resource type.
 var operations = map[core.ResourceType][]core.Operation{
 	core.ResourceTopic:           {core.OpAll, core.OpRead, core.OpWrite, core.OpCreate, core.OpDelete, core.OpAlter, core.OpDescribe, core.OpAlterConfigs, core.OpDescribeConfigs},
-	core.ResourceGroup:           {core.OpAll, core.OpRead, core.OpDelete, core.OpAlter, core.OpDescribe},
+	core.ResourceGroup:           {core.OpAll, core.OpRead, core.OpDelete, core.OpAlter, core.OpDescribe, core.OpAlterConfigs, core.OpDescribeConfigs},
 	core.ResourceTransactionalID: {core.OpAll, core.OpWrite, core.OpDescribe},
 	core.ResourceSubject:         {core.OpAll, core.OpRead, core.OpWrite, core.OpDelete, core.OpAlter, core.OpDescribe},
 	core.ResourceCluster:         {core.OpAll, core.OpCreate, core.OpAlter, core.OpDescribe, core.OpAlterConfigs, core.OpDescribeConfigs},

@@ -129,6 +129,9 @@ func addToTxnCases(t *target) {
 		t.check(fmt.Sprint("partitions v", v), v, x.addPartitions(topic, 0, 1))
 		t.check(fmt.Sprint("partitions, fenced v", v), v, x.plus(1).addPartitions(topic, 0))
 	}
+	for _, pattern := range []string{".*open", "open", "", "("} {
+		list(fmt.Sprintf("list by the pattern %q", pattern), 2, kmsg.ListTransactionsRequest{DurationFilterMillis: -1, TransactionalIDPattern: &pattern})
+	}
 	t.check("describe", 0, x.describe())
 	t.check("partition twice", 3, x.addPartitions(topic, 0, 0))
 	t.check("no partitions", 3, x.addPartitions(topic))

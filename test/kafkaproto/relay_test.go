@@ -16,6 +16,7 @@ import (
 	"github.com/skeinmq/skein/test/harness"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
 const relayedPartitions = 12
@@ -134,6 +135,8 @@ func TestRelayThroughLeaderChanges(t *testing.T) {
 		r.expect(cl, "committed: true")
 	}
 	r.checkAdmin(kadm.NewClient(r.client(forward)))
+	r.checkExporter(forward)
+	r.checkExporter([]int{2, 1, 1})
 
 	r.Resize(t, 4, time.Minute)
 	exchange("scaled up")
@@ -168,6 +171,27 @@ func (r *relayed) checkAdmin(admin *kadm.Client) {
 		if !slices.ContainsFunc(broker.Configs, func(c kadm.Config) bool { return c.Key == "node.id" && c.MaybeValue() == broker.Name }) {
 			t.Errorf("broker %s is described as another: %v", broker.Name, broker.Err)
 		}
+	}
+}
+
+// checkExporter lists and describes the groups of each broker, as kafka_exporter does.
+func (r *relayed) checkExporter(entries []int) {
+	t, ctx, cl := r.t, r.context(), r.client(entries, kgo.ClientID("kafka_exporter"))
+	defer cl.Close()
+	var described []string
+	for _, b := range must(kadm.NewClient(cl).BrokerMetadata(ctx))(t).Brokers {
+		broker, describe := cl.Broker(int(b.NodeID)), kmsg.NewPtrDescribeGroupsRequest()
+		for _, g := range must(kmsg.NewPtrListGroupsRequest().RequestWith(ctx, broker))(t).Groups {
+			describe.Groups = append(describe.Groups, g.Group)
+		}
+		for _, g := range must(describe.RequestWith(ctx, broker))(t).Groups {
+			if described = append(described, g.Group); g.Group == "classic" && g.ErrorCode != 0 {
+				t.Errorf("the description has the error code %d", g.ErrorCode)
+			}
+		}
+	}
+	if slices.Sort(described); !slices.Equal(described, []string{"classic", "kip848"}) {
+		t.Errorf("the exporter described %q", described)
 	}
 }
 

@@ -3,8 +3,6 @@ package kafkagroups
 import (
 	"context"
 	"fmt"
-	"regexp"
-	"regexp/syntax"
 	"runtime"
 	"slices"
 	"strings"
@@ -12,18 +10,12 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/base/fair"
+	"github.com/skeinmq/skein/internal/base/pattern"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 const (
-	// maxRegexSize limits a regular expression in bytes, and also with its repetitions written out.
-	// The time of a match grows with it.
-	maxRegexSize = 16 << 10
-	// maxUnicodeTerms limits the terms that can denote thousands of characters, each of which takes
-	// milliseconds to parse. Topic names are ASCII, so no subscription needs many.
-	maxUnicodeTerms = 16
-
 	matchTimeout   = time.Second // for all topics
 	matchLifetime  = time.Second
 	maxCachedBytes = 4 << 20
@@ -42,8 +34,7 @@ type regexCache struct {
 	bytes   int                 // of matches
 }
 
-// newMatchPool admits a match for every other processor. 5 is the smallest limit whose reserve has
-// space for a second principal.
+// newMatchPool admits a match for every other processor, and at least 5.
 func newMatchPool() *fair.Pool {
 	return fair.NewPool("kafka_pattern_matches", int64(max(5, runtime.GOMAXPROCS(0)/2)))
 }
@@ -77,7 +68,7 @@ func (c *regexCache) match(ctx context.Context, principal, regex string) ([]stri
 		return matched, nil
 	}
 
-	re, err := compileRegex(regex)
+	re, err := pattern.Compile(regex)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %v", core.ErrInvalidRegex, err)
 	}
@@ -102,40 +93,4 @@ func (c *regexCache) match(ctx context.Context, principal, regex string) ([]stri
 		matches[regex] = matched
 	}
 	return matched, nil
-}
-
-// unicodeTerm matches a Unicode class, a code point escape or a character outside ASCII.
-var unicodeTerm = regexp.MustCompile(`\\[pP]|\\x\{|[^[:ascii:]]`)
-
-// compileRegex compiles RE2 syntax, anchored at both ends.
-func compileRegex(regex string) (*regexp.Regexp, error) {
-	if len(regex) > maxRegexSize {
-		return nil, fmt.Errorf("longer than %d bytes", maxRegexSize)
-	}
-	if len(unicodeTerm.FindAllStringIndex(regex, maxUnicodeTerms+1)) > maxUnicodeTerms {
-		return nil, fmt.Errorf("more than %d Unicode classes or characters; topic names are ASCII", maxUnicodeTerms)
-	}
-	parsed, err := syntax.Parse(regex, syntax.Perl)
-	if err != nil {
-		return nil, err
-	}
-	if expandedSize(parsed) > maxRegexSize {
-		return nil, fmt.Errorf("longer than %d bytes with its repetitions written out", maxRegexSize)
-	}
-	// parsed.String would close an open \Q, but it takes milliseconds for each negated class.
-	if re, err := regexp.Compile(`\A(?:` + regex + `)\z`); err == nil {
-		return re, nil
-	}
-	return regexp.Compile(`\A(?:` + regex + `\E)\z`)
-}
-
-func expandedSize(re *syntax.Regexp) int {
-	size := 1
-	if re.Op == syntax.OpLiteral {
-		size = len(re.Rune)
-	}
-	for _, sub := range re.Sub {
-		size += expandedSize(sub)
-	}
-	return size * max(1, re.Min, re.Max)
 }

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/skeinmq/skein/internal/base/pattern"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
@@ -24,7 +25,7 @@ func TestRegexMatchesWholeNames(t *testing.T) {
 			t.Errorf("%s: got %v, %v; want %s", regex, got, err, want)
 		}
 	}
-	for _, regex := range []string{"[", "a)|(b", "(?=a)", "\xff", strings.Repeat("a{1000}", 17), strings.Repeat("a", maxRegexSize+1),
+	for _, regex := range []string{"[", "a)|(b", "(?=a)", "\xff", strings.Repeat("a{1000}", 17), strings.Repeat("a", pattern.MaxSize+1),
 		strings.Repeat(`\pL`, 17), "(?i)" + strings.Repeat(`[B-\x{1e942}]`, 17), "(?i)" + strings.Repeat("[B-\U0001e942]", 17)} {
 		if _, err := c.match(t.Context(), "", regex); !errors.Is(err, core.ErrInvalidRegex) {
 			t.Errorf("%.20s: got %v", regex, err)
@@ -35,7 +36,7 @@ func TestRegexMatchesWholeNames(t *testing.T) {
 // Printing a parsed expression takes milliseconds for each negated class, and so seconds for this one.
 func TestRegexIsCompiledAsWritten(t *testing.T) {
 	regex := strings.Repeat(`\S`, 2000)
-	re, err := compileRegex(regex)
+	re, err := pattern.Compile(regex)
 	if err != nil || !strings.Contains(re.String(), regex) {
 		t.Errorf("the expression was rewritten or rejected: %v", err)
 	}

@@ -53,7 +53,13 @@ func (w kafkaGroups) ConsumerHeartbeat(ctx context.Context, c core.Caller, r cor
 	if err != nil {
 		return core.ConsumerAssignment{}, err
 	}
-	r.MayDescribe = func(topic string) bool { return !gr.hidesTopic(topic) }
+	// The group keeps this function until the member's next heartbeat, so it follows changes of ACLs.
+	r.MayDescribe = func(topic string) bool {
+		if current, err := w.g.grantsOf(c); err == nil {
+			return !current.hidesTopic(topic)
+		}
+		return !gr.hidesTopic(topic)
+	}
 	for _, topic := range r.Topics {
 		if gr.hidesTopic(topic) {
 			return core.ConsumerAssignment{}, fmt.Errorf("%w: %w", core.ErrHiddenTopic, w.g.deny(c, core.OpDescribe, core.ResourceTopic, topic))
@@ -139,14 +145,14 @@ func (w kafkaGroups) Delete(ctx context.Context, c core.Caller, group string) er
 }
 
 func (w kafkaGroups) GroupConfig(ctx context.Context, c core.Caller, group string) (core.KafkaGroupConfig, error) {
-	if err := w.g.Authorize(c, core.OpDescribe, core.ResourceGroup, group); err != nil {
+	if err := w.g.Authorize(c, core.OpDescribeConfigs, core.ResourceGroup, group); err != nil {
 		return core.KafkaGroupConfig{}, err
 	}
 	return w.next.GroupConfig(ctx, c, group)
 }
 
 func (w kafkaGroups) AlterGroupConfig(ctx context.Context, c core.Caller, group string, patch core.KafkaGroupConfigPatch) error {
-	if err := w.g.Authorize(c, core.OpAlter, core.ResourceGroup, group); err != nil {
+	if err := w.g.Authorize(c, core.OpAlterConfigs, core.ResourceGroup, group); err != nil {
 		return err
 	}
 	err := w.next.AlterGroupConfig(ctx, c, group, patch)

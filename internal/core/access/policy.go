@@ -71,10 +71,12 @@ func effectOf(acl core.ACL) effect {
 	if acl.Resource == core.ResourceCluster {
 		ops |= listsOf(acl, ops)
 	}
-	if !acl.ExcludeConfigs && ops&canDescribe != 0 {
+	// In 0.3.0, describe and alter on a group covered its configs, whoever had added the ACL.
+	withConfigs := !acl.ExcludeConfigs || acl.Resource == core.ResourceGroup
+	if withConfigs && ops&canDescribe != 0 {
 		ops |= canDescribeConfigs
 	}
-	if !acl.ExcludeConfigs && ops&canAlter != 0 {
+	if withConfigs && ops&canAlter != 0 {
 		ops |= canAlterConfigs
 	}
 	if acl.Deny {

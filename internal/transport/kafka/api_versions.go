@@ -62,7 +62,11 @@ func (t apiTable) advertise(s *session, level topology.FeatureLevel) *kmsg.ApiVe
 		if level < t[key].level || kmsg.Key(key) == kmsg.ConsumerGroupHeartbeat && s.hidesHeartbeat(level) {
 			continue
 		}
-		resp.ApiKeys = append(resp.ApiKeys, kmsg.ApiVersionsResponseApiKey{ApiKey: key, MinVersion: t[key].min, MaxVersion: t[key].max})
+		highest := t[key].max
+		if kmsg.Key(key) == kmsg.ListTransactions && level < topology.Level5 { // a relay passes it on to 0.3.0
+			highest = 1
+		}
+		resp.ApiKeys = append(resp.ApiKeys, kmsg.ApiVersionsResponseApiKey{ApiKey: key, MinVersion: t[key].min, MaxVersion: highest})
 	}
 	return resp
 }

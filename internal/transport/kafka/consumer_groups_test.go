@@ -55,14 +55,20 @@ func TestConsumerProtocolRespectsACLs(t *testing.T) {
 	expect("describe without the topic", describe().ErrorCode, kerr.TopicAuthorizationFailed)
 	expect("configure", configure(), kerr.GroupAuthorizationFailed)
 
-	allow(core.OpAlter, core.ResourceGroup, "g")
+	allow(core.OpAlterConfigs, core.ResourceGroup, "g")
 	allow(core.OpDescribe, core.ResourceTopic, "orders")
-	expect("configure with alter", configure(), nil)
+	expect("configure with alter-configs", configure(), nil)
 	brief := request[*kmsg.ConsumerGroupHeartbeatResponse](t, app, &kmsg.ConsumerGroupHeartbeatRequest{
 		Group: "g", MemberID: "a", MemberEpoch: matching.MemberEpoch, RebalanceTimeoutMillis: -1,
 	})
 	if expect("describe", describe().ErrorCode, nil); brief.HeartbeatIntervalMillis != 700 {
 		t.Errorf("got %+v, want an interval of 700 ms", brief)
+	}
+
+	withOperations := &kmsg.ConsumerGroupDescribeRequest{Groups: []string{"g"}, IncludeAuthorizedOperations: true}
+	const operations = 1<<kmsg.ACLOperationRead | 1<<kmsg.ACLOperationDescribe | 1<<kmsg.ACLOperationDescribeConfigs | 1<<kmsg.ACLOperationAlterConfigs
+	if got := request[*kmsg.ConsumerGroupDescribeResponse](t, app, withOperations).Groups[0].AuthorizedOperations; got != operations {
+		t.Errorf("the authorized operations are %b, want %b", got, operations)
 	}
 
 	// The regex now matches.

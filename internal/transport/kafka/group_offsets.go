@@ -126,7 +126,7 @@ func (g groupOffsetAPI) fetchGroup(ctx context.Context, c *call, all *kmsg.Offse
 	for topic, run := range offsetsByTopic(offsets) {
 		out := kmsg.OffsetFetchResponseGroupTopic{Topic: topic}
 		for _, o := range run {
-			if errors.Is(o.Err, core.ErrUnstableOffset) && c.librdkafkaSince(1, 6) {
+			if errors.Is(o.Err, core.ErrUnstableOffset) && c.librdkafkaSince(1, 6) && req.Topics != nil { // a consumer names its topics
 				o.Offset = librdkafkaStoredOffset
 			}
 			out.Partitions = append(out.Partitions, kmsg.OffsetFetchResponseGroupTopicPartition{

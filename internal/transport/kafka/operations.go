@@ -15,6 +15,7 @@ var operationsOf = map[core.ResourceType]map[kmsg.ACLOperation]core.Operation{
 	},
 	core.ResourceGroup: {
 		kmsg.ACLOperationRead: core.OpRead, kmsg.ACLOperationDelete: core.OpDelete, kmsg.ACLOperationDescribe: core.OpDescribe,
+		kmsg.ACLOperationAlterConfigs: core.OpAlterConfigs, kmsg.ACLOperationDescribeConfigs: core.OpDescribeConfigs,
 	},
 	core.ResourceCluster: {
 		kmsg.ACLOperationCreate: core.OpCreate,

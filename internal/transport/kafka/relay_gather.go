@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"hash/crc32"
+	"sync/atomic"
 	"time"
 
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -56,12 +58,14 @@ func gathered[R kmsg.Response](s *Server, local api, unavailable *kerr.Error, me
 // gatherLists makes the listener's lists cover the cluster.
 func (s *Server) gatherLists() {
 	groups, transactions, logDirs := int16(kmsg.ListGroups), int16(kmsg.ListTransactions), int16(kmsg.DescribeLogDirs)
-	s.apis[groups] = gathered(s, s.apis[groups], kerr.CoordinatorLoadInProgress,
+	local := s.apis[groups]
+	s.apis[groups] = gathered(s, local, kerr.CoordinatorLoadInProgress,
 		func(all, one *kmsg.ListGroupsResponse, _ topology.Ordinal) int16 {
 			all.Groups = append(all.Groups, one.Groups...)
 			return one.ErrorCode
 		},
 		func(r *kmsg.ListGroupsResponse, code int16) { r.ErrorCode = code })
+	s.apis[groups] = s.listInTurns(local, s.apis[groups])
 	s.apis[transactions] = gathered(s, s.apis[transactions], kerr.CoordinatorLoadInProgress,
 		func(all, one *kmsg.ListTransactionsResponse, _ topology.Ordinal) int16 {
 			all.TransactionStates, all.UnknownStateFilters = append(all.TransactionStates, one.TransactionStates...), one.UnknownStateFilters
@@ -77,6 +81,34 @@ func (s *Server) gatherLists() {
 			return one.ErrorCode
 		},
 		func(r *kmsg.DescribeLogDirsResponse, code int16) { r.ErrorCode = code })
+}
+
+// exporterClientID is the fixed client id of kafka_exporter.
+const exporterClientID = "kafka_exporter"
+
+// listInTurns serves ListGroups to kafka_exporter, which sends one to each broker, describes the
+// result on the same connection, and fails its scrape if a group occurs twice. A principal's requests
+// get the groups of each broker in turn, so as many requests as there are brokers yield each group
+// once, whichever brokers they reach. Other clients get the whole list, because concurrent callers
+// that shared the turns would each miss some groups.
+func (s *Server) listInTurns(local, whole api) api {
+	var turns [1024]atomic.Uint32 // by a hash of the principal
+	wrapped := whole
+	wrapped.start = func(ctx context.Context, c *call, req kmsg.Request) finisher {
+		brokers := s.cfg.Cluster.Brokers()
+		if c.clientID != exporterClientID || len(brokers) == 0 {
+			return whole.start(ctx, c, req)
+		}
+		turn := turns[crc32.ChecksumIEEE([]byte(c.caller.Principal))%uint32(len(turns))].Add(1)
+		to := brokers[turn%uint32(len(brokers))].Ordinal
+		if to == s.cfg.Self {
+			return local.start(ctx, c, req)
+		}
+		return func() (kmsg.Response, error) { // the exporter ignores error codes, but not a disconnect
+			return s.askPeer(ctx, to, c.session, req, new(maxGatheredBytes))
+		}
+	}
+	return wrapped
 }
 
 // askPeer sends one request on behalf of a client, and subtracts the size of the response from left.

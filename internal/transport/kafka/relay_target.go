@@ -56,7 +56,7 @@ func readTarget(h header, prefix []byte) (t target, complete bool) {
 	req := kmsg.RequestForKey(h.key) // known, or the connection would have closed
 	req.SetVersion(h.version)
 	r := prefixReader{Reader: kbin.Reader{Src: prefix}}
-	r.string() // the client id is never compact
+	clientID := r.string() // never compact
 	r.flexible = req.IsFlexible()
 	r.skipTags()
 
@@ -100,6 +100,10 @@ func readTarget(h header, prefix []byte) (t target, complete bool) {
 		t = r.firstName(groupCoordinator, v >= 8)
 	case kmsg.DescribeGroups, kmsg.ConsumerGroupDescribe, kmsg.DeleteGroups:
 		t = r.firstName(groupCoordinator, true)
+	case kmsg.ListGroups:
+		if clientID == exporterClientID { // one broker must count the turns; see listInTurns
+			t = target{kind: groupCoordinator, name: clientID}
+		}
 	case kmsg.TxnOffsetCommit:
 		r.string() // transactional id
 		t = r.firstName(groupCoordinator, false)

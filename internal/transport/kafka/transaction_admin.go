@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/skeinmq/skein/internal/base/pattern"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -33,15 +34,30 @@ var (
 	}
 )
 
+// idMatchTimeout bounds the matching of a pattern against all transactional ids of a broker.
+const idMatchTimeout = 2 * time.Second
+
 // transactionAdminAPI lists, describes and aborts transactions.
 type transactionAdminAPI struct{ cfg *Config }
 
 func (a transactionAdminAPI) apis() []api {
-	return fromLevel(topology.Level4, timed(0, 1, a.list), timed(0, 0, a.describe), timed(0, 1, a.writeMarkers))
+	return fromLevel(topology.Level4, timed(0, 2, a.list), timed(0, 0, a.describe), timed(0, 1, a.writeMarkers))
 }
 
 func (a transactionAdminAPI) list(ctx context.Context, c *call, req *kmsg.ListTransactionsRequest) kmsg.Response {
 	all, err := a.cfg.Core.Transactions.List(ctx, c.caller, core.TxnFilter{Local: true})
+	if text := emptyIfNull(req.TransactionalIDPattern); text != "" && err == nil {
+		re, invalid := pattern.Compile(text)
+		if invalid != nil {
+			return &kmsg.ListTransactionsResponse{ErrorCode: kerr.InvalidRegularExpression.Code}
+		}
+		matching, cancel := context.WithTimeout(ctx, idMatchTimeout)
+		defer cancel()
+		all = slices.DeleteFunc(all, func(t core.Transaction) bool { return matching.Err() != nil || !re.MatchString(t.ID) })
+		if matching.Err() != nil {
+			all, err = nil, topology.ErrUnavailable
+		}
+	}
 	resp := &kmsg.ListTransactionsResponse{ErrorCode: listTransactionErrors.code(err)}
 	states := map[core.TxnState]bool{}
 	for _, name := range req.StateFilters {

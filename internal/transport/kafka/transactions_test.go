@@ -73,6 +73,19 @@ func TestTransactionCoordinator(t *testing.T) {
 			t.Errorf("second abort: %v", err)
 		}
 	})
+	run("pattern", func(t *testing.T, producer func(...kgo.Opt) *kgo.Client, _ func() core.TxnState) {
+		cl := producer()
+		beginTransaction(t, cl, "pattern", "v")
+		for pattern, want := range map[string]string{"pat.*": "1 <nil>", "pat": "0 <nil>", "(": fmt.Sprint("0 ", kerr.InvalidRegularExpression)} {
+			resp, err := cl.Broker(0).Request(t.Context(), &kmsg.ListTransactionsRequest{DurationFilterMillis: -1, TransactionalIDPattern: &pattern})
+			if err != nil {
+				t.Fatal(err)
+			}
+			if list := resp.(*kmsg.ListTransactionsResponse); fmt.Sprint(len(list.TransactionStates), " ", kerr.ErrorForCode(list.ErrorCode)) != want {
+				t.Errorf("%q: got %+v, want %s", pattern, list, want)
+			}
+		}
+	})
 	run("timeout", func(t *testing.T, producer func(...kgo.Opt) *kgo.Client, state func() core.TxnState) {
 		cl := producer(kgo.TransactionTimeout(50 * time.Millisecond))
 		id, epoch, err := cl.ProducerID(t.Context())
