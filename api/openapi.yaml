@@ -3950,6 +3950,7 @@ components:
             sourceId: { type: string, description: The topic's ID there. }
             producerScopes: { type: string, description: "The principals, one per line, by which a Skein source scopes the IDs of forwarded producers." }
             epoch: { type: integer, description: Counts the changes of state. }
+        importEnds: { type: array, items: { $ref: "#/components/schemas/Offset" }, description: "By partition, the end of the mirror when a link opened the topic." }
         margins: { $ref: "#/components/schemas/Margins" }
         kafkaLimits: { type: boolean, description: "Set on topics created at feature level 4 or later. Older topics also accept larger batches and later timestamps from Kafka clients." }
         config: { $ref: "#/components/schemas/TopicConfig" }

@@ -118,10 +118,16 @@ type SchemaSet struct {
 	Versions []SchemaVersion            `json:"versions,omitempty"`
 	Settings map[string]SubjectSettings `json:"settings,omitempty"` // by subject; "" has the defaults
 	LastID   int32                      `json:"lastId,omitempty"`   // the highest ID ever assigned
+	// Retired has the subject, ID and identity of each schema whose last version was deleted permanently.
+	// The retired IDs up to ForgottenID are no longer listed.
+	Retired     []SchemaVersion `json:"retired,omitempty"`
+	ForgottenID int32           `json:"forgottenId,omitempty"`
 }
 
 // IsZero reports whether s is empty.
-func (s SchemaSet) IsZero() bool { return len(s.Versions)+len(s.Settings) == 0 && s.LastID == 0 }
+func (s SchemaSet) IsZero() bool {
+	return len(s.Versions)+len(s.Settings)+len(s.Retired) == 0 && s.LastID == 0 && s.ForgottenID == 0
+}
 
 // SchemaCode is an error code of Confluent's Schema Registry API.
 type SchemaCode int

@@ -3,7 +3,6 @@ package schemas
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"net/http"
@@ -11,7 +10,6 @@ import (
 
 	"github.com/skeinmq/skein/internal/cli/command"
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/metadata/registry/remote"
 	"github.com/skeinmq/skein/internal/metadata/registry/subjects"
 	"github.com/skeinmq/skein/internal/transport/apiclient"
@@ -46,11 +44,11 @@ clients. Repeat the command to copy later changes.`,
 			return command.Usagef(c, "invalid URL: %w", err)
 		}
 		defer source.Close()
-		set, err := a.readRegistry(ctx, source)
+		set, err := source.Export(ctx, a.Warn)
 		if err != nil {
 			return fmt.Errorf("nothing was imported: %w", err)
 		}
-		contexts := contextsOf(slices.Collect(maps.Keys(set.Settings)))
+		contexts := remote.ContextsOf(slices.Collect(maps.Keys(set.Settings)))
 		for _, name := range contexts {
 			if err := setMode(ctx, client, name, subjects.Import); err != nil {
 				return command.Explain(err, "schemas")
@@ -99,79 +97,6 @@ func (a commands) warnSharedIDs(ctx context.Context, client *apiclient.Client) {
 		a.Warn(fmt.Sprintf("%d id(s), such as %d, name different schemas in several contexts. Records with them, also existing ones, "+
 			"are decoded only if their topic's subject selects the context; see \"Contexts\" in the schemas guide", len(ids), ids[0]))
 	}
-}
-
-// contextsOf returns the default context, and then the others that can have these subjects.
-func contextsOf(names []string) []string {
-	contexts := []string{""}
-	for _, name := range names {
-		if subjects.CheckName(name) == nil {
-			contexts = append(contexts, subjects.ContextOf(name))
-		}
-	}
-	slices.Sort(contexts)
-	return slices.Compact(contexts)
-}
-
-// readRegistry uses only requests that all Confluent-compatible registries serve.
-func (a commands) readRegistry(ctx context.Context, source *remote.Client) (set core.SchemaSet, _ error) {
-	names, err := source.Subjects(ctx, true)
-	if err != nil {
-		return set, err
-	}
-	set.Settings = map[string]core.SubjectSettings{}
-	contexts := contextsOf(names)
-	for _, name := range contexts {
-		if set.Settings[name], err = source.Settings(ctx, name); err != nil {
-			return set, err
-		}
-		aliases, err := source.Aliases(ctx, name)
-		if err != nil {
-			a.Warn(fmt.Sprintf("aliases were skipped, because the registry did not list them: %v", err))
-		}
-		names = append(names, aliases...)
-	}
-	if len(contexts) > 1 {
-		if set.Settings[subjects.GlobalContext], err = source.Settings(ctx, subjects.GlobalContext); err != nil {
-			a.Warn(fmt.Sprintf("the config of %s was skipped: %v", subjects.GlobalContext, err))
-			delete(set.Settings, subjects.GlobalContext)
-		}
-	}
-	for _, subject := range slices.Compact(slices.Sorted(slices.Values(names))) {
-		if err := subjects.CheckName(subject); err != nil {
-			a.Warn(fmt.Sprintf("a subject was skipped: %v", err))
-			continue
-		}
-		if set.Settings[subject], err = source.Settings(ctx, subject); err != nil {
-			return set, err
-		}
-		if set.Settings[subject].Alias != "" { // its versions would be those of the target
-			continue
-		}
-		live, err := source.Numbers(ctx, subject, false)
-		if err != nil && !errors.Is(err, topology.ErrNotFound) {
-			return set, err
-		}
-		all, err := source.Numbers(ctx, subject, true)
-		if err != nil {
-			return set, err
-		}
-		for _, number := range all {
-			v, err := source.Version(ctx, subject, number)
-			if err != nil {
-				return set, err
-			}
-			// A version above the live ones may have been registered between the two requests.
-			if v.Deleted = !slices.Contains(live, number); v.Deleted {
-				if live, err = source.Numbers(ctx, subject, false); err != nil && !errors.Is(err, topology.ErrNotFound) {
-					return set, err
-				}
-				v.Deleted = !slices.Contains(live, number)
-			}
-			set.Versions = append(set.Versions, core.SchemaVersion{Subject: subject, Version: number, ID: v.ID, Schema: v.Schema, Deleted: v.Deleted})
-		}
-	}
-	return set, nil
 }
 
 // writeRegistry continues after a schema is rejected, so that one run reports all such schemas.

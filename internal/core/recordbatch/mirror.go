@@ -15,8 +15,10 @@ import (
 // append time is its highest timestamp, within [earliest, now], so that retention goes on where the
 // source left off. With LogAppendTime that field is the records' timestamp, and does not change.
 //
+// inspect is called with all records of a valid batch, and must not keep them.
+//
 // Errors: ErrCorrupt, ErrUnknownCodec. dst is then unchanged.
-func (d *Decoder) Mirror(dst []byte, h Header, batch []byte, from topology.Offset, earliest, now int64) ([]byte, Header, error) {
+func (d *Decoder) Mirror(dst []byte, h Header, batch []byte, from topology.Offset, earliest, now int64, inspect func([]Record)) ([]byte, Header, error) {
 	const transactional = 0x10
 	id := h.Attributes & codecMask
 	if id > codecZstd {
@@ -44,6 +46,7 @@ func (d *Decoder) Mirror(dst []byte, h Header, batch []byte, from topology.Offse
 	if err != nil {
 		return dst[:start], h, err
 	}
+	inspect(records)
 
 	rebuild, highest := h.BaseOffset < from || !isPortable(id, body, len(raw)), int64(-1)
 	for i := range records {

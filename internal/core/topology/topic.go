@@ -119,6 +119,9 @@ type Topic struct {
 	KafkaLimits bool `json:"kafkaLimits,omitempty"`
 	// Import is set on a topic that a link or a restore created.
 	Import TopicImport `json:"import,omitzero"`
+	// ImportEnds has the offset up to which a link had mirrored each partition when it opened the topic.
+	// It needs Level5.
+	ImportEnds *[]Offset `json:"importEnds,omitempty"`
 	// Margins is indexed by partition. Use MarginsOf and AddMargins.
 	Margins *[]Margins `json:"margins,omitempty"`
 }

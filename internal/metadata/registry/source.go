@@ -50,7 +50,12 @@ func (x *refIndex) find(state *subjects.State, ref schema.Ref) (versions []core.
 	for _, v := range found {
 		versions = append(versions, *v)
 	}
-	return state.InScope(versions, cmp.Or(ref.Scope, subjects.AnyContext))
+	// A record may have been written with a retired schema of another context (G5).
+	versions = state.InScope(append(versions, state.Retired(ref.ID)...), cmp.Or(ref.Scope, subjects.AnyContext))
+	if subjects.Agree(versions) {
+		versions = slices.DeleteFunc(versions, func(v core.SchemaVersion) bool { return v.Version == 0 })
+	}
+	return versions
 }
 
 func (s source) Lookup(ctx context.Context, ref schema.Ref) (int32, core.Schema, error) {

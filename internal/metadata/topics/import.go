@@ -38,6 +38,12 @@ func (c *Catalogue) FinishImport(ctx context.Context, t *topology.Topic, margins
 	return res.Topic, err
 }
 
+// FinishMirror is FinishImport for a link, and also records the end of each mirror partition.
+func (c *Catalogue) FinishMirror(ctx context.Context, t *topology.Topic, margins []topology.Margins, ends []topology.Offset) (topology.Topic, error) {
+	res, err := c.router.do(ctx, request{Op: opImport, Name: t.Name, ID: t.ID, Import: t.Import, State: topology.ImportDone, Margins: margins, Ends: ends})
+	return res.Topic, err
+}
+
 // AmendImport sets the SourceID and ProducerScopes of the import of t. It fails like MoveImport.
 func (c *Catalogue) AmendImport(ctx context.Context, t *topology.Topic, amended topology.TopicImport) (topology.Topic, error) {
 	res, err := c.router.do(ctx, request{Op: opImport, Name: t.Name, ID: t.ID, Import: t.Import, State: t.Import.State, Amended: &amended})
@@ -80,6 +86,9 @@ func (w *writer) moveImport(ctx context.Context, r request) (result, error) {
 		t := *live
 		t.Import, t.Updated, written = next, w.cfg.now(), true
 		t.AddMargins(r.Margins)
+		if r.Ends != nil && w.cfg.FeatureLevel() >= topology.Level5 {
+			t.ImportEnds = &r.Ends
+		}
 		return &t, nil
 	})
 	if err != nil {

@@ -48,6 +48,7 @@ type request struct {
 	// Amended, if set, has the SourceID and ProducerScopes that opImport sets.
 	Amended *topology.TopicImport `json:"amended,omitempty"`
 	Margins []topology.Margins    `json:"margins,omitempty"` // that opImport or opMargin adds
+	Ends    []topology.Offset     `json:"ends,omitempty"`    // that opImport records as ImportEnds
 }
 
 // result is the topic after a request, or its tombstone after a deletion.

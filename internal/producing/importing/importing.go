@@ -68,6 +68,8 @@ type Partition struct {
 	Topic      topology.Topic
 	Index      topology.Partition
 	Generation topology.Version
+	// Observe, if set, sees the records that AddKafka decodes. It must not keep them.
+	Observe func([]recordbatch.Record)
 
 	im        *Importer
 	committed topology.Offset
@@ -168,16 +170,35 @@ func (p *Partition) AddKafka(h recordbatch.Header, batch []byte) error {
 		return err
 	}
 	d := <-p.im.decoders
-	buf, stored, err := d.Mirror(p.buf, h, batch, p.next, p.newest, now)
-	if d.Held() > flushBytes {
-		d = new(recordbatch.Decoder)
-	}
-	p.im.decoders <- d
+	buf, stored, err := d.Mirror(p.buf, h, batch, p.next, p.newest, now, func(records []recordbatch.Record) {
+		if p.Observe != nil {
+			p.Observe(records)
+		}
+	})
+	p.im.release(d)
 	if p.buf = buf; err != nil {
 		return fmt.Errorf("batch at offset %d: %w", h.BaseOffset, err)
 	}
 	p.next, p.newest = stored.Next(), max(p.newest, min(stored.AppendTime(), now))
 	return nil
+}
+
+// Decode calls inspect with the records of a batch, as AddKafka would see them, and adds nothing.
+func (p *Partition) Decode(h recordbatch.Header, batch []byte, inspect func([]recordbatch.Record)) error {
+	if h.Records == 0 {
+		return nil
+	}
+	d := <-p.im.decoders
+	defer p.im.release(d)
+	_, _, err := d.Mirror(nil, h, batch, h.BaseOffset, 0, 0, inspect)
+	return err
+}
+
+func (im *Importer) release(d *recordbatch.Decoder) {
+	if d.Held() > flushBytes {
+		d = new(recordbatch.Decoder)
+	}
+	im.decoders <- d
 }
 
 // AdvanceStart deletes the records below start, or below Committed if that is lower.

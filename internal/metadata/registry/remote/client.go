@@ -4,6 +4,7 @@ package remote
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -35,7 +36,10 @@ type Client struct {
 }
 
 // New validates cfg. It opens no connection.
-func New(cfg Config) (*Client, error) {
+func New(cfg Config) (*Client, error) { return NewTLS(cfg, nil) }
+
+// NewTLS is New with a TLS configuration, or nil for the default one.
+func NewTLS(cfg Config, config *tls.Config) (*Client, error) {
 	u, err := url.Parse(cfg.URL)
 	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || strings.ContainsAny(cfg.URL, "@?#") {
 		return nil, errors.New("must be an http or https URL without credentials or a query")
@@ -44,6 +48,7 @@ func New(cfg Config) (*Client, error) {
 	return &Client{cfg, &http.Client{
 		Transport: &http.Transport{
 			Proxy: http.ProxyFromEnvironment, MaxConnsPerHost: maxConnections, MaxIdleConnsPerHost: maxConnections, IdleConnTimeout: time.Minute,
+			TLSClientConfig: config,
 		},
 		Timeout: requestTimeout,
 		// A registry must not direct requests, and their credentials, to another address.
@@ -88,10 +93,18 @@ func get[T any](ctx context.Context, c *Client, path string) (v T, _ error) {
 	case json.Unmarshal(body, &rejection) == nil && rejection.Code/100 == http.StatusNotFound: // a plain 404 means a wrong URL
 		return v, rejection.Code.Errorf("%.600s", rejection.Message)
 	case resp.StatusCode == http.StatusNotFound:
-		return v, fail("status 404 Not Found; check the URL's path, which is /registry for a Skein cluster")
+		return v, StatusError{fail("status 404 Not Found; check the URL's path, which is /registry for a Skein cluster"), resp.StatusCode}
 	}
-	return v, fail("status %d %s", resp.StatusCode, http.StatusText(resp.StatusCode))
+	return v, StatusError{fail("status %d %s", resp.StatusCode, http.StatusText(resp.StatusCode)), resp.StatusCode}
 }
+
+// StatusError is a failure with an HTTP response.
+type StatusError struct {
+	error
+	Status int
+}
+
+func (e StatusError) Unwrap() error { return e.error }
 
 // Version is a version as a registry describes it.
 type Version struct {

@@ -24,7 +24,7 @@ import (
 const (
 	maxBytes      = 32 << 20
 	entryOverhead = 512 // bytes
-	// An id can be deleted permanently and then imported with another schema, so hits expire too.
+	// An id can be deleted permanently, and an external registry may reuse it, so hits expire too.
 	hitLifetime  = time.Minute
 	missLifetime = time.Second
 	loadTimeout  = 10 * time.Second

@@ -105,6 +105,9 @@ func (s *State) checkNew(v core.SchemaVersion) error {
 	if use, ok := s.ids[IDOf(v)]; ok && use.identity != v.Identity {
 		return core.OperationNotPermitted.Errorf("Overwrite new schema with id %d is not permitted: the id belongs to another schema", v.ID)
 	}
+	if err := s.checkRetired(v); err != nil {
+		return err
+	}
 	if old := s.find(v.Subject, v.Version); old != nil {
 		return core.OperationNotPermitted.Errorf("Version %d of subject %s already exists, with id %d", v.Version, v.Subject, old.ID)
 	}
@@ -218,6 +221,7 @@ func (s *State) Restore(set core.SchemaSet) (Change, error) {
 	if merged.bytes > fair.Bound(MaxBytes) {
 		return Change{}, errFull
 	}
+	missing.Retired, missing.ForgottenID = merged.missingRetired(set, len(missing.Versions) == 0)
 	if last := max(merged.lastID, set.LastID); last > s.lastID {
 		missing.LastID = last
 	}

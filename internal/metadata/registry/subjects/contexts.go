@@ -85,8 +85,8 @@ type ScopedID struct {
 // IDOf returns the id of v in its context.
 func IDOf(v core.SchemaVersion) ScopedID { return ScopedID{ContextOf(v.Subject), v.ID} }
 
-// Shared reports whether several contexts have an id.
-func (s *State) Shared(id int32) bool { return s.contexts[id] > 1 }
+// Shared reports whether several contexts have or had an id.
+func (s *State) Shared(id int32) bool { return s.contexts[id]+len(s.Retired(id)) > 1 }
 
 // Agree reports whether all versions have equivalent schemas.
 func Agree(versions []core.SchemaVersion) bool {

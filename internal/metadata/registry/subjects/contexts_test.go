@@ -33,7 +33,7 @@ func TestG5SharedIDs(t *testing.T) {
 			if got := s.InScope(same, Explicit(context)); !Agree(got) || got[0].Identity != v.Identity {
 				t.Fatalf("the id of %+v has %+v in its context", v, got)
 			}
-			shared := slices.ContainsFunc(same, func(other core.SchemaVersion) bool { return IDOf(other) != IDOf(*v) })
+			shared := slices.ContainsFunc(same, func(other core.SchemaVersion) bool { return IDOf(other) != IDOf(*v) }) || len(s.Retired(v.ID)) > 0
 			if s.Shared(v.ID) != shared || snapshot.Shared(v.ID) != shared {
 				t.Fatalf("Shared(%d) is not %t with %+v", v.ID, shared, same)
 			}

@@ -2,6 +2,7 @@ package subjects
 
 import (
 	"errors"
+	"slices"
 	"strings"
 	"unicode"
 	"unicode/utf8"
@@ -65,7 +66,7 @@ func settingsBytes(subject string, s core.SubjectSettings) int64 {
 
 func (c Change) bytes() int64 {
 	n := entryOverhead + encodedBytes(c.Subject) + 12*int64(len(c.Delete)+len(c.Remove))
-	for _, v := range c.Versions {
+	for _, v := range slices.Concat(c.Versions, c.Retired) {
 		n += versionBytes(v)
 	}
 	for subject, s := range c.Settings {
@@ -76,7 +77,7 @@ func (c Change) bytes() int64 {
 
 // split divides set into changes of about limit bytes. The first reserves all its ids.
 func split(set core.SchemaSet, limit int64) []Change {
-	changes, size := []Change{{SchemaSet: core.SchemaSet{LastID: set.LastID}}}, int64(0)
+	changes, size := []Change{{SchemaSet: core.SchemaSet{LastID: set.LastID, ForgottenID: set.ForgottenID}}}, int64(0)
 	next := func(n int64) *Change {
 		if size >= limit {
 			changes, size = append(changes, Change{}), 0
@@ -87,6 +88,10 @@ func split(set core.SchemaSet, limit int64) []Change {
 	for _, v := range set.Versions {
 		c := next(versionBytes(v))
 		c.Versions = append(c.Versions, v)
+	}
+	for _, v := range set.Retired {
+		c := next(versionBytes(v))
+		c.Retired = append(c.Retired, v)
 	}
 	for subject, s := range set.Settings {
 		c := next(settingsBytes(subject, s))

@@ -144,6 +144,10 @@ func (s *sim) plan(b *simBroker) {
 		}
 		v.Identity = fmt.Sprint(v.Schema)
 		_, c, err = b.state.Register(v, func() error { return nil })
+	case n < 9: // another registry's version, whose id may have had any meaning here
+		v := core.SchemaVersion{Subject: subject, Version: version, ID: 1 + s.rng.Int32N(b.state.lastID+1), Schema: core.Schema{Type: "AVRO", Text: fmt.Sprint(s.rng.IntN(8))}}
+		v.Identity = fmt.Sprint(v.Schema)
+		_, c, err = b.state.Follow(v, true)
 	case n < 14:
 		c, err = b.state.DeleteVersion(subject, version, n%2 == 0)
 	case n < 19:

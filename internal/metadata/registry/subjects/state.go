@@ -43,6 +43,7 @@ type State struct {
 	lastID   int32
 	bytes    int64            // the sum of held
 	held     map[string]int64 // by owner
+	retired  retiredIDs
 }
 
 type schemaUse struct {
@@ -54,16 +55,17 @@ type schemaUse struct {
 func newState() *State {
 	return &State{
 		subjects: map[string][]*core.SchemaVersion{}, ids: map[ScopedID]schemaUse{}, contexts: map[int32]int{},
-		settings: map[string]core.SubjectSettings{}, held: map[string]int64{},
+		settings: map[string]core.SubjectSettings{}, held: map[string]int64{}, retired: retiredIDs{byID: map[int32][]core.SchemaVersion{}},
 	}
 }
 
 func (s *State) clone() *State {
-	return &State{maps.Clone(s.subjects), maps.Clone(s.ids), maps.Clone(s.contexts), maps.Clone(s.settings), s.lastID, s.bytes, maps.Clone(s.held)}
+	return &State{maps.Clone(s.subjects), maps.Clone(s.ids), maps.Clone(s.contexts), maps.Clone(s.settings), s.lastID, s.bytes, maps.Clone(s.held), s.retired.clone()}
 }
 
 // apply tolerates versions that are missing, because a replay can start shortly before a snapshot.
 func (s *State) apply(c Change) {
+	s.applyRetired(c.SchemaSet)
 	for _, v := range c.Versions {
 		s.put(v)
 	}
@@ -75,7 +77,10 @@ func (s *State) apply(c Change) {
 		}
 	}
 	for _, version := range c.Remove {
-		s.remove(c.Subject, version)
+		if v := s.find(c.Subject, version); v != nil {
+			s.remove(c.Subject, version)
+			s.retire(*v)
+		}
 	}
 	for subject, settings := range c.Settings {
 		if old, ok := s.settings[subject]; ok {
@@ -98,6 +103,7 @@ func (s *State) put(v core.SchemaVersion) {
 		s.contexts[v.ID]++
 	}
 	s.ids[IDOf(v)] = schemaUse{v.Schema, v.Identity, s.ids[IDOf(v)].versions + 1}
+	s.retired.drop(IDOf(v))
 	s.lastID = max(s.lastID, v.ID)
 	s.charge(v.Owner, versionBytes(v))
 }
@@ -169,7 +175,10 @@ func (s *State) Select(match func(*core.SchemaVersion) bool) (list []core.Schema
 
 // Export returns the entire state.
 func (s *State) Export() core.SchemaSet {
-	return core.SchemaSet{Versions: s.Select(func(*core.SchemaVersion) bool { return true }), Settings: maps.Clone(s.settings), LastID: s.lastID}
+	return core.SchemaSet{
+		Versions: s.Select(func(*core.SchemaVersion) bool { return true }), Settings: maps.Clone(s.settings), LastID: s.lastID,
+		Retired: s.retired.list(), ForgottenID: s.retired.forgotten,
+	}
 }
 
 // Versions returns the versions of a subject in ascending order. It fails if there are none.

@@ -141,7 +141,8 @@ func TestStoredFormat(t *testing.T) {
 		}
 	}
 	const want = `{"versions":[{"subject":"a","version":1,"id":4,"schemaType":"AVRO","schema":"\"int\"","deleted":true,"identity":"i","owner":"User:x"}],` +
-		`"settings":{"":{"compatibility":"FULL","normalize":true,"mode":"READONLY"}},"lastId":9}`
+		`"settings":{"":{"compatibility":"FULL","normalize":true,"mode":"READONLY"}},"lastId":9,` +
+		`"retired":[{"subject":"a","version":0,"id":5,"schemaType":"","schema":"","identity":"j"}]}`
 	if got, _ := json.Marshal(m.state.Export()); string(got) != want {
 		t.Errorf("got  %s\nwant %s", got, want)
 	}
