@@ -19,6 +19,7 @@ func (s *session) accounts() {
 	s.url = nodetest.Start(s.t, "--auth=required", "--admin-password-file="+file).URL
 	defer s.http.CloseIdleConnections()
 	h := []string{"Content-Type", asJSON, "Authorization", "Basic " + base64.StdEncoding.EncodeToString([]byte("admin:hunter2"))}
+	alice := []string{"Content-Type", asJSON, "Authorization", "Basic " + base64.StdEncoding.EncodeToString([]byte("alice:hunter2"))}
 
 	var token struct{ ID, Secret string }
 	_, body := s.do(exchange{"POST /v1/tokens", "", h, `{"ttl":"7d"}`, 201, `"user":"admin"`})
@@ -37,6 +38,9 @@ func (s *session) accounts() {
 		{put, "/v1/users/admin", h, `{"password":"x"}`, 400, "reserved"},
 		{put, "/v1/users/ANONYMOUS", h, `{"password":"x"}`, 400, "reserved"},
 		{"GET /v1/users", "", h, "", 200, "alice"},
+		{"POST /v1/tokens", "", alice, `{}`, 201, `"id":"own-`},
+		{"POST /v1/tokens", "", alice, `{"ttl":"61m"}`, 403, "above 1h"},
+		{"POST /v1/tokens", "", alice, `{"user":"admin","ttl":"1m"}`, 403, "alter"},
 		{"POST /v1/tokens", "", h, `{"user":"bob"}`, 400, "does not exist"},
 		{"POST /v1/tokens", "", h, `{"ttl":"0s"}`, 400, "positive"},
 		{"POST /v1/tokens", "", h, `{"ttl":"3651d"}`, 400, "3650d"},

@@ -59,11 +59,11 @@ func (d *document) editable() document {
 	return c
 }
 
-// putUser also ends the user's console sessions.
+// putUser also ends the user's console sessions and own tokens.
 func (d *document) putUser(name string, u user) {
 	u.Updated = time.Now().UTC().Truncate(time.Second)
 	d.Users[name] = u
-	maps.DeleteFunc(d.Tokens, func(_ string, t apiToken) bool { return t.isSessionOf(name) })
+	maps.DeleteFunc(d.Tokens, func(_ string, t apiToken) bool { return t.isSessionOf(name) || t.User == name && t.isOwn() })
 }
 
 // deleteUser also revokes the user's tokens.

@@ -94,7 +94,7 @@ func (m manager) ListUsers(_ context.Context, c core.Caller) (list []core.UserIn
 	return list, nil
 }
 
-// PutUser keeps an existing user's tokens, but ends the user's console sessions.
+// PutUser keeps an existing user's tokens, but ends the user's console sessions and own tokens.
 func (m manager) PutUser(ctx context.Context, c core.Caller, name, password string) error {
 	if err := cmp.Or(m.admit(c), checkUserName(name), m.requireLevel4(level4Principal(userPrefix+name))); err != nil {
 		return err
@@ -190,7 +190,7 @@ func (m manager) CreateToken(ctx context.Context, c core.Caller, user, descripti
 	err := m.change(ctx, c, func(d *document) error {
 		count := 0
 		for _, t := range d.Tokens {
-			if t.User == user && !t.isSessionOf(user) {
+			if t.User == user && !t.isSessionOf(user) && !t.isOwn() {
 				count++
 			}
 		}
@@ -237,7 +237,7 @@ func (m manager) RevokeToken(ctx context.Context, c core.Caller, id string) erro
 		if _, ok := d.Tokens[id]; !ok {
 			return fmt.Errorf("token ID %w", topology.ErrNotFound)
 		}
-		delete(d.Tokens, id)
+		d.revokeToken(id)
 		return nil
 	})
 }

@@ -198,6 +198,9 @@ type SecurityAdmin interface {
 	ListTokens(ctx context.Context, c Caller) ([]TokenInfo, error)
 	// CreateToken returns the secret, which cannot be retrieved again.
 	CreateToken(ctx context.Context, c Caller, user, description string, ttl time.Duration) (_ TokenInfo, secret string, _ error)
+	// CreateOwnToken is CreateToken for a user who may not manage accounts. The token is short-lived,
+	// ends with the credentials that created it, and cannot create tokens.
+	CreateOwnToken(ctx context.Context, c Caller, description string, ttl time.Duration) (_ TokenInfo, secret string, _ error)
 	RevokeToken(ctx context.Context, c Caller, id string) error
 
 	ListACLs(ctx context.Context, c Caller) ([]ACL, error)

@@ -63,7 +63,7 @@ var routeSamples = map[string]struct {
 	"POST /v1/links/{link}/failover":    {body: "{}", status: 404},
 	"PUT /v1/users/{user}":              {body: `{"password":"a spare password"}`, status: 204},
 	"DELETE /v1/users/{user}":           {status: 404},
-	"POST /v1/tokens":                   {body: `{"user":"user1"}`, status: 201},
+	"POST /v1/tokens":                   {body: `{"ttl":"1ms"}`, status: 201},
 	"DELETE /v1/tokens/{id}":            {status: 404},
 	"POST /v1/acls":                     {body: spareACL, status: 204},
 	"POST /v1/acls/remove":              {body: spareACL, status: 204},

@@ -36,7 +36,7 @@ func (a commands) tokensCreateCommand() *cobra.Command {
 		Args:    cobra.ExactArgs(1),
 	}
 	c.RunE = a.conn.Run(func(ctx context.Context, client *apiclient.Client, args []string) error {
-		if ttl <= 0 {
+		if ttl <= 0 && c.Flags().Changed("ttl") {
 			return command.Usagef(c, "--ttl must be greater than 0")
 		}
 		token, err := client.CreateToken(ctx, args[0], description, ttl)
@@ -51,7 +51,7 @@ func (a commands) tokensCreateCommand() *cobra.Command {
 		return err
 	})
 	c.Flags().StringVar(&description, "description", "", "what the token is for")
-	c.Flags().Var(command.DurationFlag(&ttl, 30*24*time.Hour), "ttl", "how long the token is valid")
+	c.Flags().Var(command.DurationFlag(&ttl, 0), "ttl", "how long the token is valid (default 30d; for a user without alter on the cluster 15m, and at most 1h)")
 	c.Flags().BoolVar(&asJSON, "json", false, "print JSON")
 	return c
 }

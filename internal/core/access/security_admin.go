@@ -3,6 +3,7 @@ package access
 import (
 	"context"
 	"crypto"
+	"strings"
 	"time"
 
 	"github.com/skeinmq/skein/internal/core"
@@ -73,11 +74,21 @@ func (w securityAdmin) ListTokens(ctx context.Context, c core.Caller) ([]core.To
 }
 
 func (w securityAdmin) CreateToken(ctx context.Context, c core.Caller, user, description string, ttl time.Duration) (core.TokenInfo, string, error) {
+	if c.Principal == "User:"+user && !w.g.Permits(c, core.OpAlter, core.ResourceCluster, "") {
+		return w.CreateOwnToken(ctx, c, description, ttl)
+	}
 	if err := w.g.Authorize(c, core.OpAlter, core.ResourceCluster, ""); err != nil {
 		return core.TokenInfo{}, "", err
 	}
 	info, secret, err := w.next.CreateToken(ctx, c, user, description, ttl)
 	w.g.audit.changed(c, "create-token", user, info, err)
+	return info, secret, err
+}
+
+// CreateOwnToken needs no permission, because the token has only those of its creator.
+func (w securityAdmin) CreateOwnToken(ctx context.Context, c core.Caller, description string, ttl time.Duration) (core.TokenInfo, string, error) {
+	info, secret, err := w.next.CreateOwnToken(ctx, c, description, ttl)
+	w.g.audit.changed(c, "create-token", strings.TrimPrefix(c.Principal, "User:"), info, err)
 	return info, secret, err
 }
 

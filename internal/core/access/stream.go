@@ -63,7 +63,7 @@ func (s *pacedSink) Record(data []byte) error {
 func (s *pacedSink) pause(delay time.Duration) error {
 	err := s.next.Flush()
 	if err == nil && delay == maxRetryAfter {
-		err = s.next.Comment("") // the stream cannot send its own heartbeat meanwhile
+		err = s.next.Comment("throttled") // not a heartbeat, whose id would pass the record that is waiting
 	}
 	if err != nil {
 		return err

@@ -51,9 +51,12 @@ type NewToken struct {
 	Secret string `json:"secret"`
 }
 
-// CreateToken creates an API token for user.
+// CreateToken creates an API token for user. A ttl of 0 selects the broker's default.
 func (c *Client) CreateToken(ctx context.Context, user, description string, ttl time.Duration) (token NewToken, err error) {
-	body := map[string]string{"user": user, "description": description, "ttl": ttl.String()}
+	body := map[string]string{"user": user, "description": description}
+	if ttl != 0 {
+		body["ttl"] = ttl.String()
+	}
 	_, err = c.Call(ctx, http.MethodPost, "/v1/tokens", body, &token)
 	return token, err
 }
