@@ -99,7 +99,7 @@ func (s *session) check(e exchange, req *http.Request, resp *http.Response, body
 		Options: &openapi3filter.Options{AuthenticationFunc: openapi3filter.NoopAuthenticationFunc, ExcludeRequestBody: req.Header.Get("Content-Type") != "application/json", MultiError: true},
 	}
 	if resp.StatusCode < 300 {
-		if err := openapi3filter.ValidateRequest(context.Background(), in); err != nil {
+		if err := openapi3filter.ValidateRequest(context.Background(), withSafeParameters(in)); err != nil {
 			s.t.Errorf("%s %s: the request does not fit the document: %v", e.op, e.target, err)
 		}
 	}
@@ -113,6 +113,23 @@ func (s *session) check(e exchange, req *http.Request, resp *http.Response, body
 	if resp.StatusCode != http.StatusNoContent && resp.ContentLength != int64(len(body)) && path != "/metrics" && resp.Header.Get("Content-Type") != "text/event-stream" {
 		s.t.Errorf("%s: Content-Length %d of %d bytes", e.op, resp.ContentLength, len(body))
 	}
+}
+
+// withSafeParameters adds the parameters that the document requires to keep generated clients safe,
+// and that brokers let other clients omit.
+func withSafeParameters(in *openapi3filter.RequestValidationInput) *openapi3filter.RequestValidationInput {
+	if !strings.HasPrefix(in.Route.Path, "/v1/consumer/") {
+		return in
+	}
+	safe := *in
+	safe.Request = in.Request.Clone(in.Request.Context())
+	safe.QueryParams = in.Request.URL.Query()
+	for name, value := range map[string]string{"ack": "none", "format": "json"} {
+		if !safe.QueryParams.Has(name) {
+			safe.QueryParams.Set(name, value)
+		}
+	}
+	return &safe
 }
 
 // pathParams are the segments of an escaped path at the names of a pattern.
@@ -132,7 +149,9 @@ func init() {
 	for _, media := range []string{"text/html", "application/openmetrics-text", "application/vnd.polar.consumermessage", "application/vnd.skein.recordbatch", "text/event-stream"} {
 		openapi3filter.RegisterBodyDecoder(media, asText)
 	}
-	openapi3filter.RegisterBodyDecoder("application/vnd.skein.records+json", openapi3filter.RegisteredBodyDecoder("application/json"))
+	for _, media := range []string{asRecords, "application/vnd.skein.poll+json"} {
+		openapi3filter.RegisterBodyDecoder(media, openapi3filter.RegisteredBodyDecoder(asJSON))
+	}
 }
 
 // Media types of answers.

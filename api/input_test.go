@@ -49,6 +49,7 @@ func TestInputOfRegistration(t *testing.T) {
 	expect(t, b, register+"?consumerId=d&topic=t&idleTimeout=1h", `{"group":"g"}`, "200 OK", "in the body were ignored", "exceeds")
 	expect(t, b, register+"?consumerId=e&topic=t", `{"ackMode":`, "200 OK", "body was ignored")
 	expect(t, b, register+"?group=h", `{"id":"f","topics":["t"],"ackMode":"explicit"}`, "200 OK", "in the query were ignored")
+	b.Create("u", 1)
 	if h := expect(t, b, register+"?consumerId=i&topic=t&topic=u&idleTimeout=2m", "", "200 OK"); h.Get("Skein-Warning") != "" {
 		t.Errorf("unexpected warning: %v", h)
 	}

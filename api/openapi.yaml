@@ -22,7 +22,7 @@ info:
     parameter names ignore case, `_`, `-` and `.`, and common aliases such as `key` and `groupId` work.
     Unknown parameters are ignored. They are reported in a `Skein-Warning` response header, as is other input
     that is accepted but suspicious. However, a write gets 400 for a dry-run parameter that it does not
-    implement, and a DELETE for a `topic` or `partition` parameter.
+    implement, a DELETE for a `topic` or `partition` parameter, and a reader for a filter that it lacks.
 
     A cross-origin browser request that changes state, including a group stream, gets 403 with `Skein-Reason:
     cross-origin` unless its origin is listed in allowed-origins (or, for streams, stream-origins).
@@ -140,6 +140,13 @@ paths:
             The ID that the topic must have. A recreated topic gets 409 with `Skein-Reason: topic-changed`. A missing
             topic gets 404 and is not created.
           schema: { $ref: "#/components/schemas/UUID" }
+        - name: keepHeaders
+          in: query
+          description: >-
+            Request headers to store as record headers, separated by commas, such as a webhook's signature. Their
+            names are lowercased. A body that is one record then keeps its exact bytes. `Authorization`,
+            `Proxy-Authorization` and `Cookie` get 400.
+          schema: { type: string }
         - name: Idempotency-Key
           in: header
           description: >-
@@ -159,39 +166,24 @@ paths:
           schema: { type: string, enum: [identity, gzip, x-gzip, zstd, deflate, snappy, x-snappy-framed] }
       requestBody:
         required: true
-        description: >-
+        description: |
           Must not be empty. The body is limited by max-request-bytes (16 MiB) and each record by
-          max-record-bytes (1 MiB).
-        content:
-          application/x-ndjson:
-            schema:
-              description: >-
-                One JSON value per line. Blank lines are skipped, and an invalid line rejects the request. Aliases include
-                application/ndjson, application/jsonl and application/jsonlines.
-              type: string
-          application/vnd.skein.records+json:
-            schema:
-              description: RecordInput objects, arrays of them, or poll and read responses, separated by any white space.
-              type: string
-          application/cloudevents-batch+json:
-            schema:
-              description: A JSON array of structured CloudEvents. Each becomes one record.
-              type: string
-          application/vnd.skein.recordbatch:
-            schema:
-              description: >-
-                1 to 64 concatenated record batches (magic 2) for each partition in the query. They are
-                validated and stored without re-encoding. Batches with a producer ID (1 to 2^61-1), epoch and
-                base sequence are deduplicated.
-              type: string
-          application/vnd.polar.producer.frames:
-            schema:
-              description: A sequence of records, each prefixed with its 4-byte big-endian length.
-              type: string
+          max-record-bytes (1 MiB). It is stored as one record, unless `split` is set or it has one of these types:
+
+          - `application/x-ndjson`: one JSON value per line. Blank lines are skipped, and an invalid line rejects the
+            request. Aliases include application/ndjson, application/jsonl and application/jsonlines.
+          - `application/vnd.skein.records+json`: RecordInput objects, arrays of them, or poll and read responses,
+            separated by any white space.
+          - `application/cloudevents-batch+json`: a JSON array of structured CloudEvents.
+          - `application/vnd.skein.recordbatch`: 1 to 64 concatenated record batches (magic 2) for each partition in
+            the query. They are validated and stored without re-encoding. Batches with a producer ID (1 to 2^61-1),
+            epoch and base sequence are deduplicated.
+          - `application/vnd.polar.producer.frames`: records, each prefixed with its 4-byte big-endian length.
+        content: # Generators send the first type, and cannot choose among several JSON types.
+          application/json:
+            schema: { $ref: "#/components/schemas/Value" }
           "*/*":
-            schema:
-              description: The body is stored as one record, unless `split` is set.
-              type: string
+            schema: { type: string }
       responses:
         "200":
           description: The records were written, except for batches that have a BatchFailure.
@@ -319,14 +311,14 @@ paths:
       requestBody:
         description: Up to 4 MiB, for up to 1,000 partitions. It may be empty with `ack`.
         content:
-          application/vnd.skein.records+json:
+          application/json:
+            schema: { type: array, items: { $ref: "#/components/schemas/RecordInput" } }
+          "*/*":
             schema:
               description: >-
-                RecordInput objects or arrays of them, separated by any white space. Each has a `topic`, and may
-                have a `partition`.
+                RecordInput objects or arrays of them, separated by any white space. Multipart bodies and the other
+                record encodings get 400.
               type: string
-          "*/*":
-            schema: { type: string, description: The same. Multipart bodies and the other record encodings get 400. }
       responses:
         "200":
           description: The records are written and the poll is acknowledged.
@@ -450,20 +442,27 @@ paths:
       tags: [consume]
       summary: Poll for records.
       description: |
-        With `ack=ID`, a poll commits that response. With `ack=none` it commits nothing, and unacknowledged
-        records are redelivered. Without `ack`, it commits the previous response in implicit mode and behaves
-        like `ack=none` in explicit mode.
+        Start with `ack=none`, which commits nothing and redelivers unacknowledged records. After processing a
+        response, send its `pollId` as `ack`, which commits it.
 
-        The first media type in `Accept` selects the encoding. Unlisted types get the binary encoding.
         Parameters other than `consumerId` may also be sent in a JSON or form body; the query takes precedence.
       parameters:
         - $ref: "#/components/parameters/ConsumerID"
+        - name: format
+          in: query
+          required: true
+          description: >-
+            Selects application/vnd.skein.poll+json, which has the poll id in its body and never commits without
+            `ack`. A client that sets `Accept` and reads Skein-Poll-Id may omit it. The first media type then
+            selects the encoding, and an unlisted one gets the binary encoding.
+          schema: { type: string, enum: [json] }
         - $ref: "#/components/parameters/Wait"
         - $ref: "#/components/parameters/MaxBytes"
         - $ref: "#/components/parameters/MaxRecords"
         - $ref: "#/components/parameters/Ack"
         - $ref: "#/components/parameters/Ahead"
         - $ref: "#/components/parameters/Decode"
+        - $ref: "#/components/parameters/Raw"
         - $ref: "#/components/parameters/Chunks"
         - $ref: "#/components/parameters/Local"
         - name: Skein-Verify
@@ -485,6 +484,8 @@ paths:
             Skein-Damaged: { $ref: "#/components/headers/Damaged" }
             Cache-Control: { $ref: "#/components/headers/NoStore" }
           content:
+            application/vnd.skein.poll+json:
+              schema: { $ref: "#/components/schemas/PollResult" }
             application/json:
               schema:
                 type: array
@@ -682,6 +683,7 @@ paths:
       parameters:
         - $ref: "#/components/parameters/Topic"
         - $ref: "#/components/parameters/Decode"
+        - $ref: "#/components/parameters/Raw"
         - name: partition
           in: path
           required: true
@@ -766,10 +768,21 @@ paths:
       parameters:
         - $ref: "#/components/parameters/Topic"
         - $ref: "#/components/parameters/Decode"
+        - $ref: "#/components/parameters/Raw"
         - name: from
           in: query
-          description: Where to start. With `group`, applies only to a new group.
-          schema: { type: string, enum: [latest, earliest], default: latest }
+          description: >-
+            Where to start: `latest` (the default), `earliest` or, without `group`, a time such as `15m`. With `group`,
+            applies only to a new group.
+          schema: { type: string }
+        - name: key
+          in: query
+          description: Send only records with this key. Not allowed with `group`. Needs feature level 5.
+          schema: { type: string, minLength: 1, maxLength: 4096 }
+        - name: header
+          in: query
+          description: Send only records with all of these headers, each `NAME` or `NAME=VALUE`. Otherwise like `key`.
+          schema: { type: array, maxItems: 100, items: { type: string, minLength: 1, maxLength: 4096 } }
         - name: offset
           in: query
           description: First offset to read. Requires a single partition. Not allowed with `group`.
@@ -787,6 +800,7 @@ paths:
           schema: { type: array, items: { type: integer, minimum: 0 } }
         - name: group
           in: query
+          description: Also send `ackMode=explicit`, or records are committed before they are processed.
           schema: { type: string }
         - name: consumerId
           in: query
@@ -1654,7 +1668,11 @@ paths:
       operationId: createToken
       tags: [security]
       summary: Create an API token.
-      description: A token has its user's permissions. Each user can have 100. Only `admin` can create one for `admin`.
+      description: |
+        A token has its user's permissions. Each user can have 100. Only `admin` can create one for `admin`.
+
+        A user without `alter` on the cluster can create up to 100 more for itself, each for at most an hour. Such a
+        token cannot create tokens, and ends with the password or API token that created it.
       requestBody:
         required: true
         content:
@@ -3215,6 +3233,13 @@ components:
         `__key_schema_id` or `__value_schema_id`. One that cannot be decoded is returned in base64,
         with the reason. Requires a JSON response, which is then also a poll's default. Needs feature level 4.
       schema: { type: boolean, default: false }
+    Raw:
+      name: raw
+      in: query
+      description: >-
+        Return each value with its exact bytes instead of as embedded JSON: UTF-8 as a string with `"text": true`,
+        and other bytes in base64. Makes JSON a poll's default. Not allowed with `decode`. Needs feature level 5.
+      schema: { type: boolean, default: false }
     MaxRecords:
       name: maxRecords
       in: query
@@ -3223,9 +3248,11 @@ components:
     Ack:
       name: ack
       in: query
+      required: true
       description: >-
-        The Skein-Poll-Id of the response to commit, or none. A commit also accepts an event id of an explicit-mode
-        stream, which covers that event and all earlier ones; in a nack it covers only that event.
+        The poll id of a response that has been processed and is to be committed, or `none`. A commit also accepts an
+        event id of an explicit-mode stream, which covers that event and all earlier ones. For PolarStreams clients,
+        brokers accept a request without it; in implicit mode that commits the last response, seen or not.
       schema: { type: string, minLength: 1, maxLength: 64 }
 
     ExpectedTopicID:
@@ -3473,7 +3500,7 @@ components:
         path: { type: string, description: "The field at fault, such as $.items[2].price." }
     SchemaVersion:
       type: object
-      anyOf: [{ required: [schema] }, { required: [metadata] }, { required: [ruleSet] }]
+      description: Has at least one of `schema`, `metadata` and `ruleSet`.
       properties:
         subject: { type: string }
         guid: { type: string, description: A request sets it only in import mode. }
@@ -3626,7 +3653,7 @@ components:
               partition: { type: integer, minimum: 0 }
               records: { type: integer, minimum: 1 }
               offset: { type: integer, format: int64, minimum: 0, description: Of the first record. Absent until they are written. }
-              dropped: { type: boolean, const: true, description: The topic was deleted before they were written. }
+              dropped: { type: boolean, description: The topic was deleted before they were written. }
     BatchReceipt:
       description: The location of a written record batch.
       type: object
@@ -3652,42 +3679,25 @@ components:
         outcomeUnknown: { type: boolean, description: Whether the batch may have been written. }
       additionalProperties: false
 
-    Bytes:
-      description: A UTF-8 string, null, or base64 for other bytes.
-      anyOf:
-        - type: string
-        - type: "null"
-        - type: object
-          required: [$base64]
-          properties:
-            $base64: { type: string, contentEncoding: base64 }
-          additionalProperties: false
+    Value:
+      description: Any JSON.
+    Bytes: # Not a union, because generated TypeScript clients turn the strings of one into empty objects.
+      description: 'A UTF-8 string, null, or {"$base64": "..."} for other bytes. In a request, also a number or boolean.'
     RecordInput:
       description: |
         One record of application/vnd.skein.records+json. The value is any JSON, which is stored as its text, or
-        {"$text": "..."} (these characters), {"$base64": "..."} (these bytes), or null (no value). The fields that polls,
-        reads and streams add, such as topic, partition and offset, are ignored. Any other field is an error.
+        {"$text": "..."} (these characters), {"$base64": "..."} (these bytes), or null (no value). Produce ignores the
+        fields that polls, reads and streams add, such as topic, partition and offset. Any other field is an error.
       type: object
       required: [value]
       properties:
-        key:
-          anyOf: [{ $ref: "#/components/schemas/BytesInput" }, { type: [object, array], description: Only with keySchema. }]
-        value: true
+        topic: { type: string, description: Required in a transaction. }
+        partition: { type: integer, minimum: 0, description: Only in a transaction. }
+        key: { description: "Bytes; with keySchema, any JSON." }
+        value: { $ref: "#/components/schemas/Value" }
         text: { type: boolean, description: Store a string value without its quotes. }
-        headers:
-          anyOf:
-            - type: object
-              additionalProperties: { $ref: "#/components/schemas/BytesInput" }
-            - type: array
-              items:
-                anyOf:
-                  - $ref: "#/components/schemas/HeaderPair"
-                  - type: object
-                    properties: { key: { type: string }, value: { $ref: "#/components/schemas/BytesInput" } }
-        timestamp: { type: [integer, string], description: Milliseconds since the epoch or RFC 3339. }
-    BytesInput:
-      description: Numbers and booleans are stored as written.
-      anyOf: [{ $ref: "#/components/schemas/Bytes" }, { type: [number, boolean] }]
+        headers: { description: 'Bytes by name: {"name": V}, or to repeat a name [["name", V]] or [{"key": "name", "value": V}].' }
+        timestamp: { description: "Milliseconds since the epoch, or an RFC 3339 string." }
     HeaderPair:
       type: array
       minItems: 2
@@ -3707,8 +3717,8 @@ components:
         headers:
           type: array
           items: { $ref: "#/components/schemas/HeaderPair" }
-        value: true
-        text: { const: true, description: "The value is plain text, not JSON." }
+        value: { $ref: "#/components/schemas/Value" }
+        text: { type: boolean, description: "The value is plain text, not JSON." }
         schemaId: { type: integer, minimum: 1, description: The value is JSON that was decoded with this schema. }
         keySchemaId: { type: integer, minimum: 1, description: The key is JSON that was decoded with this schema. }
         decodeError: { type: string, description: "Why the value, which names a schema, was left in base64." }
@@ -3721,10 +3731,19 @@ components:
       properties:
         topic: { type: string }
         token: { $ref: "#/components/schemas/Token" }
-        rangeIndex: { const: 0 }
+        rangeIndex: { type: integer, description: Always 0. }
         version: { type: integer, minimum: 1 }
         startOffset: { type: string, pattern: "^[0-9]+$", description: Offset of the first value. }
-        values: { type: array, minItems: 1 }
+        values: { type: array, minItems: 1, items: { $ref: "#/components/schemas/Value" } }
+      additionalProperties: false
+    PollResult:
+      type: object
+      required: [pollId, batches]
+      properties:
+        pollId: { type: string, description: Send it as `ack` once all the records are processed. }
+        batches:
+          type: array
+          items: { $ref: "#/components/schemas/RecordsChunk" }
       additionalProperties: false
     RecordsChunk:
       description: Records of one partition in order.
@@ -4331,8 +4350,8 @@ components:
       additionalProperties: false
       properties:
         user: { type: string, description: Defaults to the caller. }
-        description: { type: string, description: At most 512 bytes. }
-        ttl: { type: string, default: 30d, description: Lifetime of at most 3650d. }
+        description: { type: string, description: At most 512 bytes; 64 without `alter` on the cluster. }
+        ttl: { type: string, description: "Lifetime: 30d by default and at most 3650d; without `alter` on the cluster, 15m and 1h." }
     APIToken:
       type: object
       additionalProperties: false

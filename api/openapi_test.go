@@ -20,6 +20,14 @@ func document(t *testing.T) *openapi3.T {
 	if err != nil {
 		t.Fatal(err)
 	}
+	// A schema without a type allows null, but the validator rejects it.
+	for _, schema := range doc.Components.Schemas {
+		for _, s := range append(slices.Collect(maps.Values(schema.Value.Properties)), schema) {
+			if v := s.Value; v.Type == nil && v.AnyOf == nil && v.OneOf == nil && v.AllOf == nil {
+				v.Type = &openapi3.Types{"null", "boolean", "number", "string", "array", "object"}
+			}
+		}
+	}
 	return doc
 }
 

@@ -54,12 +54,15 @@ func (d Decoded) NamesSchema() bool { return d != Decoded{} }
 func (d Decoded) IsJSON() bool { return d.SchemaID != 0 && d.Error == "" }
 
 // DecodedRecord is the outcome of decoding a record.
-type DecodedRecord struct{ Key, Value Decoded }
+type DecodedRecord struct {
+	Key, Value Decoded
+	Raw        bool // the value must not be embedded as JSON; see Encoding.Raw
+}
 
 // DecodedAt returns the outcome for record i of the run that is being appended.
 func (b *Buffer) DecodedAt(i int) DecodedRecord {
 	if i < len(b.Decoded) {
 		return b.Decoded[i]
 	}
-	return DecodedRecord{}
+	return DecodedRecord{Raw: b.Raw}
 }

@@ -14,6 +14,12 @@ type Encoding struct {
 	New func(*Buffer) Encoder
 	// NewDecoder, if set, returns the decoder for a response. It excludes a BatchEncoder.
 	NewDecoder func() RecordDecoder
+	// Raw makes a JSON encoding write values as text or base64, so that their exact bytes survive a
+	// client's JSON parser.
+	Raw bool
+	// Filter is the query that selects the records which New's encoder keeps, or empty. A service only
+	// passes it on, with a proxied request.
+	Filter string
 	// SendFile allows the response of a BatchEncoder to have Payload.Files.
 	SendFile bool
 	// ClientVerifies allows those files to be unverified, and a BatchRun to span several batches.
@@ -81,6 +87,7 @@ type Buffer struct {
 	Items   []int  // index in Bytes of each item written so far
 	Files   FileRanges
 	Decoded []DecodedRecord // for the run that is being appended; empty without Encoding.NewDecoder
+	Raw     bool            // see Encoding.Raw
 }
 
 // Len returns the size of the response so far.

@@ -39,7 +39,7 @@ func NewResponse(e core.Encoding) *Response {
 	b := responses.Get().(*Response)
 	b.Bytes, b.Scratch, b.Items = b.Bytes[:0], b.Scratch[:0], b.Items[:0]
 	b.Encoder, b.sendFile, b.clientVerifies = e.New(&b.Buffer), e.SendFile, e.ClientVerifies
-	b.newDecoder = e.NewDecoder
+	b.newDecoder, b.Raw = e.NewDecoder, e.Raw
 	return b
 }
 

@@ -121,12 +121,14 @@ func (st *Stream) Run(ctx context.Context, tracker Tracker, resumed bool, loops 
 	for {
 		select {
 		case b := <-st.batches:
-			err := st.write(b.body, tracker)
+			records, err := st.write(b.body, tracker)
 			b.done <- err == nil
 			if err != nil {
 				return writeFailureReason(ctx, err)
 			}
-			beat.Reset(st.heartbeat)
+			if records > 0 { // a filter may pass nothing for a long time
+				beat.Reset(st.heartbeat)
+			}
 		case <-beat.C:
 			if err := st.out.Comment(""); err != nil {
 				return writeFailureReason(ctx, err)
@@ -153,13 +155,12 @@ func writeFailureReason(ctx context.Context, err error) string {
 	return EndClient
 }
 
-// write sends the events in body to the sink and flushes it.
-func (st *Stream) write(body []byte, tracker Tracker) error {
-	records := 0
+// write sends the events in body to the sink, flushes it, and returns the number of records.
+func (st *Stream) write(body []byte, tracker Tracker) (records int, _ error) {
 	for len(body) > 0 {
 		it, rest, err := core.NextEvent(body)
 		if err != nil {
-			return err
+			return 0, err
 		}
 		body = rest
 		switch it.Kind {
@@ -177,11 +178,11 @@ func (st *Stream) write(body []byte, tracker Tracker) error {
 			err = st.out.Skipped(core.LostRange{Topic: st.Topic.Name, Partition: it.Partition, From: from, To: it.Offset}, reason)
 		}
 		if err != nil {
-			return err
+			return 0, err
 		}
 	}
 	st.s.metrics.events.Add(float64(records))
-	return st.out.Flush()
+	return records, st.out.Flush()
 }
 
 // Deliver passes events to the writer, waits, and reports whether they were written.

@@ -32,6 +32,13 @@ func AppendValue(b, value []byte, exact bool) (_ []byte, isText bool) {
 	return AppendString(b, value), true
 }
 
+// AppendRawValue is like AppendValue, but treats JSON as text, so that a parser keeps its exact bytes.
+func AppendRawValue(b, value []byte) (_ []byte, isText bool) {
+	start := len(b)
+	b = AppendBytes(b, value)
+	return b, b[start] == '"'
+}
+
 // AppendBytes appends what is a text mostly: null, a string, or {"$base64":"…"} where p is not UTF-8.
 func AppendBytes(b, p []byte) []byte {
 	switch {

@@ -1,6 +1,7 @@
 package codec
 
 import (
+	"slices"
 	"strconv"
 
 	"github.com/skeinmq/skein/internal/core"
@@ -41,7 +42,9 @@ func (f *jsonEncoder) Append(r *core.RecordRun) int {
 		if i > 0 {
 			b = append(b, ',')
 		}
-		if f.DecodedAt(i).Value.Error != "" {
+		if f.Raw {
+			b = recordjson.AppendBytes(b, r.Records[i].Value)
+		} else if f.DecodedAt(i).Value.Error != "" {
 			b = recordjson.AppendBase64(b, r.Records[i].Value)
 		} else {
 			b, _ = recordjson.AppendValue(b, r.Records[i].Value, false)
@@ -69,6 +72,15 @@ func newRecordsEncoder(b *core.Buffer) core.Encoder {
 	f := &recordsEncoder{Buffer: b}
 	f.Bytes = append(f.Bytes, '[')
 	return f
+}
+
+// PollEnvelopeType is the media type of a poll response that has its id in the body.
+const PollEnvelopeType = "application/vnd.skein.poll+json"
+
+// WithPollID wraps a response of PollRecordsJSON in an object that also has the poll id.
+func WithPollID(p core.Payload, id string) core.Payload {
+	head := append(recordjson.AppendString([]byte(`{"pollId":`), []byte(id)), `,"batches":`...)
+	return core.Payload{ContentType: PollEnvelopeType, Parts: slices.Concat([][]byte{head}, p.Parts, [][]byte{{'}'}})}
 }
 
 // recordOverhead estimates the bytes that JSON adds to a record.
@@ -147,7 +159,12 @@ func appendRecord(b []byte, r *recordbatch.Record, d core.DecodedRecord) []byte 
 	if d.Value.NamesSchema() {
 		return append(recordjson.AppendDecodedValue(b, r.Value, d.Value.SchemaID, d.Value.Error), '}')
 	}
-	b, isText := recordjson.AppendValue(b, r.Value, true)
+	var isText bool
+	if d.Raw {
+		b, isText = recordjson.AppendRawValue(b, r.Value)
+	} else {
+		b, isText = recordjson.AppendValue(b, r.Value, true)
+	}
 	if isText {
 		b = append(b, `,"text":true`...)
 	}

@@ -5,6 +5,7 @@ import (
 
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
+	"github.com/skeinmq/skein/internal/core/search"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
@@ -15,6 +16,7 @@ const EventsType = "application/vnd.skein.events"
 // eventEncoder encodes records as stream events.
 type eventEncoder struct {
 	*core.Buffer
+	filter *search.Matcher // nil keeps all records
 }
 
 func (f *eventEncoder) Cost(r *recordbatch.Record) int {
@@ -26,6 +28,10 @@ func (f *eventEncoder) Append(r *core.RecordRun) int {
 		f.Items = append(f.Items, len(f.Bytes))
 	}
 	for i := range r.Records {
+		if f.filter != nil && !f.filter.Match(&r.Records[i]) {
+			f.Bytes = core.AppendAdvance(f.Bytes, r.Partition, r.Records[i].Offset+1)
+			continue
+		}
 		f.Bytes = appendRecordEvent(f.Bytes, r.Topic.Name, r.Partition, r.Version, r.Deliveries, &r.Records[i], f.DecodedAt(i))
 	}
 	return len(r.Records)
@@ -34,6 +40,16 @@ func (f *eventEncoder) Append(r *core.RecordRun) int {
 func (f *eventEncoder) Finish() (string, [][]byte) { return EventsType, [][]byte{f.Bytes} }
 
 func newEventEncoder(b *core.Buffer) core.Encoder { return &eventEncoder{Buffer: b} }
+
+// FilterEvents returns a replacement for Events.New whose encoder passes over the records that q does
+// not select. q must not name hidden headers.
+func FilterEvents(q search.Query) (func(*core.Buffer) core.Encoder, error) {
+	_, err := search.New(q)
+	return func(b *core.Buffer) core.Encoder {
+		filter, _ := search.New(q) // each response needs its own
+		return &eventEncoder{Buffer: b, filter: filter}
+	}, err
+}
 
 // appendRecordEvent appends an event with the record's JSON, extended by its location:
 //

@@ -37,9 +37,8 @@ type Config struct {
 	Fetcher core.Fetcher
 	Streams core.Streams
 
-	// NewDecoder serves decode=true, and requires FeatureLevel. If it is nil, the option is rejected.
-	NewDecoder   func() core.RecordDecoder
-	FeatureLevel func() topology.FeatureLevel
+	NewDecoder   func() core.RecordDecoder    // serves decode=true; nil rejects it
+	FeatureLevel func() topology.FeatureLevel // required for decode, raw and stream filters
 
 	Compress       bool          // compress binary poll responses with zstd
 	WriteTimeout   time.Duration // for a client to read one response; default 2m

@@ -2,6 +2,7 @@ package consumehttp
 
 import (
 	"cmp"
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -9,6 +10,7 @@ import (
 	"net/url"
 	"slices"
 	"strconv"
+	"time"
 
 	"github.com/skeinmq/skein/internal/base/units"
 	"github.com/skeinmq/skein/internal/core"
@@ -32,6 +34,7 @@ func (a *API) handleJoin(w http.ResponseWriter, r *http.Request, q url.Values) e
 	if limit := a.cfg.MaxIdleTimeout; limit > 0 && reg.IdleTimeout > limit {
 		httpd.Warn(w, fmt.Sprintf("idleTimeout %s exceeds consumer-idle-timeout; using %s", units.FormatDuration(reg.IdleTimeout), units.FormatDuration(limit)))
 	}
+	a.warnOfMissingTopics(w, r, reg.Topics)
 	mode, text := implicitMode, "OK"
 	if reg.Explicit {
 		mode = explicitMode
@@ -42,6 +45,18 @@ func (a *API) handleJoin(w http.ResponseWriter, r *http.Request, q url.Values) e
 	w.Header().Set(ackModeHeader, mode)
 	writeText(w, text)
 	return nil
+}
+
+// warnOfMissingTopics points out the first topic that may be misspelled. It gives up if the catalog is slow.
+func (a *API) warnOfMissingTopics(w http.ResponseWriter, r *http.Request, topics []string) {
+	ctx, cancel := context.WithTimeout(r.Context(), 250*time.Millisecond)
+	defer cancel()
+	for _, topic := range topics {
+		if _, err := a.cfg.Fetcher.FindTopic(ctx, httpd.CallerOf(r), topic); errors.Is(err, topology.ErrUnknownTopic) {
+			httpd.Warn(w, fmt.Sprintf("topic %q does not exist; the consumer gets its records once it is created", topic))
+			return
+		}
+	}
 }
 
 // handleHeartbeat resets the consumer's idle timer. It neither commits nor releases records.

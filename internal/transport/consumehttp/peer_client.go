@@ -146,6 +146,7 @@ func (c PeerClient) ListOffsets(ctx context.Context, to topology.Ordinal, t topo
 func (c PeerClient) FetchEvents(ctx context.Context, to topology.Ordinal, r core.EventsRequest, reserve func(int) error) ([]byte, error) {
 	q, id := encodeLimits(r.FetchLimits), core.StreamPosition{Topic: core.TopicPrefix(r.Topic.ID), Partitions: r.Partitions}
 	q.Set(positionParam, id.String())
+	encodeFilter(q, r.Encoding)
 	encodeDecode(q, r.Encoding)
 	a, err := c.roundTrip(ctx, to, http.MethodGet, streamPath(&r.Topic), q, "", nil, reserve)
 	if err != nil {

@@ -15,7 +15,7 @@ import (
 )
 
 func (a *API) handlePoll(w http.ResponseWriter, r *http.Request, q url.Values) error {
-	if err := readBodyOptions(w, r, q, "ack", "wait", "maxRecords", "maxBytes", "chunks", "ahead", "local", decodeParam); err != nil {
+	if err := readBodyOptions(w, r, q, "ack", "wait", "maxRecords", "maxBytes", "chunks", "ahead", "local", decodeParam, rawParam, "format"); err != nil {
 		return err
 	}
 	req, err := parsePoll(q)
@@ -24,7 +24,17 @@ func (a *API) handlePoll(w http.ResponseWriter, r *http.Request, q url.Values) e
 	}
 	caller, accept := httpd.CallerOf(r), firstType(r.Header.Get("Accept"))
 	req.Consumer = consumerOf(r, q)
-	if decode, _ := parseBool(q, decodeParam, false); decode && (accept == "" || accept == "*/*") {
+	decode, _ := parseBool(q, decodeParam, false)
+	raw, _ := parseBool(q, rawParam, false)
+	// Generated clients choose their own Accept header, and drop the headers of a response.
+	enveloped := q.Has("format") || accept == codec.PollEnvelopeType
+	if q.Has("format") && q.Get("format") != "json" {
+		return core.Invalid("format %.40q: must be json", q.Get("format"))
+	}
+	if enveloped && req.Ack.Kind == core.AckLast {
+		req.Ack.Kind = core.AckNone
+	}
+	if enveloped || (decode || raw) && (accept == "" || accept == "*/*") {
 		accept = codec.RecordsType
 	}
 	a.selectEncoding(accept, &req)
@@ -40,7 +50,7 @@ func (a *API) handlePoll(w http.ResponseWriter, r *http.Request, q url.Values) e
 		return err
 	}
 	byID, bare := req.Consumer.ID != "", req.Ack.Kind == core.AckLast
-	req.Follow = req.Local && !bare && req.Wait > 0 && r.Header.Get("Accept") == deliveriesType
+	req.Follow = req.Local && !bare && !enveloped && req.Wait > 0 && r.Header.Get("Accept") == deliveriesType
 	req.Encoding.SendFile = canSendFile(r) && !req.Follow
 	req.Encoding.ClientVerifies = accept == codec.BatchType && r.Header.Get(verifyHeader) == "client"
 	var frames *deliveryWriter
@@ -63,6 +73,9 @@ func (a *API) handlePoll(w http.ResponseWriter, r *http.Request, q url.Values) e
 		if p.Outcome != core.PollRecords {
 			writeEmptyPoll(w, p)
 			return 0, nil
+		}
+		if enveloped {
+			return a.writePayload(w, r, codec.WithPollID(p.Payload, p.ID))
 		}
 		return a.writePayload(w, r, p.Payload)
 	}))

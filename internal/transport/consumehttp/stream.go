@@ -1,6 +1,7 @@
 package consumehttp
 
 import (
+	"cmp"
 	"fmt"
 	"net/http"
 	"time"
@@ -54,12 +55,17 @@ func (a *API) serveStream(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	if err := a.applyDecode(values, &q.Encoding); err != nil {
+	if err := cmp.Or(a.applyDecode(values, &q.Encoding), a.applyFilter(values, &q.Encoding)); err != nil {
 		return err
 	}
 	out := &streamOutput{responseWriter: a.newResponseWriter(w, r), timeout: a.cfg.WriteTimeout, explicit: q.Explicit}
 	defer func() { _ = out.rc.SetWriteDeadline(time.Time{}) }()
-	return a.cfg.Streams.Stream(r.Context(), httpd.CallerOf(r), q, sse.NewWriter(out))
+	events := sse.NewWriter(out)
+	events.Filtered = q.Encoding.Filter != ""
+	if sse.IsEventSource(r) && q.Group == "" {
+		events.Warn(w.Header().Values(httpd.WarningHeader))
+	}
+	return a.cfg.Streams.Stream(r.Context(), httpd.CallerOf(r), q, events)
 }
 
 // streamOutput is the connection of an event stream.
@@ -137,7 +143,7 @@ func (a *API) servePeerStream(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	req := core.EventsRequest{FetchLimits: limits, Topic: t, Partitions: id.Partitions, Encoding: codec.Events}
-	if err := a.applyDecode(q, &req.Encoding); err != nil {
+	if err := cmp.Or(a.applyDecode(q, &req.Encoding), a.applyFilter(q, &req.Encoding)); err != nil {
 		return err
 	}
 	return a.cfg.Streams.FetchEvents(r.Context(), httpd.CallerOf(r), req, func(p *core.Payload) (int, error) {

@@ -32,6 +32,12 @@ func acceptsEvents(accept []string) bool {
 // parseStream parses the query of a stream. last is the Last-Event-ID header.
 func parseStream(q url.Values, last string, t *topology.Topic) (sq core.StreamRequest, err error) {
 	sq.Topic, sq.Encoding = *t, codec.Events
+	if _, err := parsePolicy(q.Get("from")); err != nil && !q.Has("time") {
+		if _, err := httpd.ParseTime(q.Get("from")); err == nil && strings.Trim(q.Get("from"), "0123456789") != "" { // a number may mean an offset
+			q["time"] = q["from"]
+			q.Del("from")
+		}
+	}
 	if v := q.Get("heartbeat"); v != "" {
 		if sq.Heartbeat, err = httpd.ParseWait(v); err != nil {
 			return sq, fmt.Errorf("heartbeat: %w", err)
@@ -58,7 +64,7 @@ func parseStream(q url.Values, last string, t *topology.Topic) (sq core.StreamRe
 		}
 	}
 	if sq.Policy, err = parsePolicy(q.Get("from")); err != nil {
-		return sq, fmt.Errorf("%w from %q: must be earliest or latest", topology.ErrInvalid, q.Get("from"))
+		return sq, fmt.Errorf("%w from %q: must be earliest or latest, or a time such as 15m", topology.ErrInvalid, q.Get("from"))
 	}
 	switch {
 	case last == sse.AwaitedTopicID:

@@ -58,6 +58,9 @@ func deny(w http.ResponseWriter, r *http.Request, err error) {
 	if errors.Is(err, topology.ErrUnauthenticated) && (eventSource || r.Header.Get("Sec-Fetch-Mode") != "") {
 		w.Header().Set("WWW-Authenticate", httpd.BearerChallenge) // Basic would open a login dialog
 	}
+	if _, missing := r.Cookie(tokenCookie); eventSource && missing != nil && errors.Is(err, topology.ErrUnauthenticated) {
+		err = fmt.Errorf("%w; no %s cookie arrived: a page on another site, such as http://localhost, must use fetch with an Authorization header", err, tokenCookie)
+	}
 	httpd.RefuseError(w, err)
 }
 

@@ -2,6 +2,7 @@ package httpd
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -21,7 +22,7 @@ func (f Fields) Text(name string) (text string) {
 }
 
 // Resolve applies the rules for query parameters to f. It returns the fields in names, with aliases
-// renamed, and warns about the others. A request for a dry run fails with topology.ErrInvalid.
+// renamed, and warns about the others. A request for a dry run or a filter fails with topology.ErrInvalid.
 func (f Fields) Resolve(w http.ResponseWriter, names ...string) (Fields, error) {
 	known := Fields{}
 	for _, name := range names {
@@ -32,7 +33,7 @@ func (f Fields) Resolve(w http.ResponseWriter, names ...string) (Fields, error) 
 	for _, name := range slices.Sorted(maps.Keys(f)) {
 		switch canonical := canonicalName(name, names); {
 		case canonical == "":
-			if err := checkDryRun(name, f.Text(name)); err != nil {
+			if err := cmp.Or(checkDryRun(name, f.Text(name)), checkFilter(name, names)); err != nil {
 				return nil, err
 			}
 			if len(w.Header()[WarningHeader]) < maxWarnings {

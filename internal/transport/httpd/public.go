@@ -55,7 +55,7 @@ func (r *Router) Public(p Policy) *Router {
 					return
 				}
 				allowCookies(w.Header())
-				if writes(path, req) && rejectSafeguards(w, req, names) {
+				if writes(path, req) && rejectSafeguards(w, req, names) || rejectFilters(w, req, names) {
 					return
 				}
 				warnAboutHeaders(w, req.Header)

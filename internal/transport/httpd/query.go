@@ -17,6 +17,8 @@ var parameterAliases = map[string][]string{
 	"consumergroup":   {"group"},
 	"consumer":        {"consumerId"},
 	"topics":          {"topic"},
+	"headers":         {"header"},
+	"keepheader":      {"keepHeaders"},
 	"from":            {"onNewGroup"},
 	"onnewgroup":      {"from"},
 	"autooffsetreset": {"onNewGroup", "from"},
@@ -73,7 +75,7 @@ func resolveQuery(w http.ResponseWriter, r *http.Request, names []string) *http.
 
 // isList reports whether a parameter of r may be repeated.
 func isList(r *http.Request, name string) bool {
-	return name == "topic" || name == "ahead" || name == "partition" && r.Pattern == streamPath ||
+	return name == "topic" || name == "ahead" || name == "header" || name == "keepHeaders" || name == "partition" && r.Pattern == streamPath ||
 		(name == "key" || name == "value") && strings.HasPrefix(r.URL.Path, "/registry/")
 }
 

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"regexp"
 	"slices"
 
 	"github.com/skeinmq/skein/internal/base/units"
@@ -61,4 +62,36 @@ func checkDryRun(name, value string) error {
 		return nil
 	}
 	return fmt.Errorf(`%w parameter %.40q: only seeks and topic changes support a dry run, with "dryRun": true in the body; nothing was changed`, topology.ErrInvalid, name)
+}
+
+// filterName matches the folded names of parameters that ask for only some records.
+var filterName = regexp.MustCompile(`^(header|filter|where|match|contains|grep|search)|^(partition|record|message)?key(s|prefix|filter)?(\[|$)|^(q|query|value)$`)
+
+// checkFilter returns an error if name, which is not among a route's parameters, tries to select the
+// records that the route returns. Ignoring it would return the others too.
+func checkFilter(name string, names []string) error {
+	if !slices.Contains(names, "decode") && !slices.Contains(names, "onNewGroup") { // the route neither reads nor subscribes
+		return nil
+	}
+	switch folded := foldName(name); {
+	case folded == "last", folded == "tail":
+		return fmt.Errorf("%w parameter %.40q: only a read of one partition takes last; a stream can start at a time, as in from=15m", topology.ErrInvalid, name)
+	case filterName.MatchString(folded):
+		return fmt.Errorf("%w parameter %.40q: not a filter of this route; only a stream without a group filters, with key=KEY and header=NAME=VALUE", topology.ErrInvalid, name)
+	}
+	return nil
+}
+
+// rejectFilters responds with 400, and returns true, if checkFilter fails for a parameter of r.
+func rejectFilters(w http.ResponseWriter, r *http.Request, names []string) bool {
+	if KnownQuery(r.URL.RawQuery, names) {
+		return false
+	}
+	for name := range r.URL.Query() {
+		if err := checkFilter(name, names); err != nil && !slices.Contains(names, name) {
+			RefuseError(w, err)
+			return true
+		}
+	}
+	return false
 }

@@ -102,7 +102,7 @@ func (h *fastHead) requestLine(line []byte) bool {
 	path, query, _ := bytes.Cut(target, []byte{'?'})
 	h.query = query
 	h.topic, ok = bytes.CutSuffix(path, []byte(fastPath))
-	return ok && topology.CheckTopicName(view(h.topic), false) == nil && httpd.KnownQuery(view(query), queryParameters)
+	return ok && !bytes.Contains(query, []byte(keepHeadersParam)) && topology.CheckTopicName(view(h.topic), false) == nil && httpd.KnownQuery(view(query), queryParameters)
 }
 
 // field parses one header field. It returns false if the field requires net/http.

@@ -51,7 +51,9 @@ func (p *Handler) Register(r *httpd.Router) {
 	r.HandleFunc("POST /v1/topic/{topic}/messages", p.serve)
 	r.HandleFunc("GET /v1/topic/{topic}/messages", func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Allow", "OPTIONS, POST")
-		httpd.Refuse(w, http.StatusMethodNotAllowed, "Producer server doesn't allow getting topic messages")
+		httpd.RefuseWith(w, http.StatusMethodNotAllowed, "Producer server doesn't allow getting topic messages", map[string]any{
+			"hint": "read with GET /v1/topic/TOPIC/stream?from=earliest or GET /v1/topic/TOPIC/partitions/0/records",
+		})
 	})
 	r.HandleFunc("POST /v1/topic/messages", func(w http.ResponseWriter, _ *http.Request) {
 		p.counters[ingest.Invalid].Inc()

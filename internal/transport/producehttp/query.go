@@ -16,7 +16,7 @@ import (
 
 // queryParameters are the parameters that readQuery understands. The router resolves their aliases.
 var queryParameters = slices.Concat(
-	[]string{"partitionKey", "partition", "expectedOffset", "batchPartitions", "timestamp", "split"}, schemaParameters, []string{"topicId"},
+	[]string{"partitionKey", "partition", "expectedOffset", "batchPartitions", "timestamp", "split"}, schemaParameters, []string{"topicId", keepHeadersParam},
 )
 
 // readQuery parses a raw query. The first non-empty value of a parameter wins.
@@ -81,6 +81,8 @@ func (r *request) setParameter(name, value string) (err error) {
 		r.ExpectedOffset = new(topology.Offset(n))
 	case slices.Contains(schemaParameters, name):
 		return r.schemas.set(name, value)
+	case name == keepHeadersParam:
+		return r.addKeepHeaders(value)
 	case name == "topicId" && r.TopicID == uuid.Nil:
 		if r.TopicID, err = uuid.Parse(value); err != nil {
 			return core.Invalid("topicId %.40q: must be a UUID", value)

@@ -16,8 +16,8 @@ import (
 )
 
 // readRecordHeaders turns HTTP headers into record headers, in this order: the W3C trace context,
-// CloudEvents attributes, Skein-Header and Skein-Header-NAME. HTTP does not preserve the case or
-// order of names, so they are lowercased and sorted.
+// CloudEvents attributes, those in keepHeaders, Skein-Header and Skein-Header-NAME. HTTP does not
+// preserve the case or order of names, so they are lowercased and sorted.
 func (r *request) readRecordHeaders(h http.Header) error {
 	for _, field := range h["Skein-Header"] {
 		if err := r.addHeader(field); err != nil {
@@ -41,7 +41,51 @@ func (r *request) readRecordHeaders(h http.Header) error {
 		}
 		r.traceHeaders = r.derivedHeaders
 	}
-	return r.readCloudEvent(h)
+	if err := r.readCloudEvent(h); err != nil {
+		return err
+	}
+	return r.readKeptHeaders(h)
+}
+
+// keepHeadersParam lists the request headers that become record headers. The fast path discards
+// headers, so it leaves a request with this parameter to net/http.
+const keepHeadersParam = "keepHeaders"
+
+func (r *request) addKeepHeaders(list string) error {
+	for name := range strings.SplitSeq(strings.ToLower(list), ",") {
+		switch name = strings.TrimSpace(name); {
+		case name == "", strings.ContainsFunc(name, func(c rune) bool { return c >= utf8.RuneSelf || c == '*' || !fieldNameBytes[c] }), len(r.keepHeaders) == recordjson.MaxHeaders:
+			return core.Invalid("%s %.100q: must be up to %d header names, separated by commas", keepHeadersParam, list, recordjson.MaxHeaders)
+		case name == "authorization", name == "proxy-authorization", name == "cookie":
+			return core.Invalid("%s: %s holds credentials, which every reader of the topic would get", keepHeadersParam, name)
+		}
+		r.keepHeaders = append(r.keepHeaders, name)
+	}
+	return nil
+}
+
+// readKeptHeaders adds the headers in keepHeaders. They count as derived, because the sender of a
+// webhook signs each retry anew.
+func (r *request) readKeptHeaders(h http.Header) error {
+	if r.keepHeaders != nil && (r.kind == bodyOpaque || r.kind == bodyEvent) {
+		r.split = splitNone // a signature covers the exact bytes
+	}
+	for _, name := range r.keepHeaders {
+		if hasHeader(r.headers, name) {
+			continue
+		}
+		values := h.Values(name)
+		if values == nil {
+			r.warn(fmt.Sprintf("%s: the request has no header %.60q", keepHeadersParam, name))
+		}
+		for _, value := range values {
+			if err := r.insertHeader(r.derivedHeaders, name, value); err != nil {
+				return err
+			}
+			r.derivedHeaders++
+		}
+	}
+	return nil
 }
 
 // isBinaryEvent reports whether a request is a CloudEvent with its attributes in HTTP headers.

@@ -111,8 +111,8 @@ func (r *request) checkBatchOptions() error {
 	switch {
 	case !r.HasPartition && r.BatchPartitions == nil:
 		return core.Invalid("query: %s requires the partition parameter", typeBatches)
-	case r.key != nil || r.timestamp != core.NoTimestamp || len(r.headers) > 0:
-		return core.Invalid("request: %s carries the key, timestamp and headers in each record; partitionKey, timestamp and Skein-Header are not allowed", typeBatches)
+	case r.key != nil || r.timestamp != core.NoTimestamp || len(r.headers) > 0 || r.keepHeaders != nil:
+		return core.Invalid("request: %s carries the key, timestamp and headers in each record; partitionKey, timestamp, keepHeaders and Skein-Header are not allowed", typeBatches)
 	}
 	return nil
 }

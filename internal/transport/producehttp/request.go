@@ -44,8 +44,9 @@ type request struct {
 	key            []byte // nil if absent
 	timestamp      int64  // in ms, or core.NoTimestamp
 	headers        []recordbatch.RecordHeader
-	traceHeaders   int // headers[:traceHeaders] are the trace context
-	derivedHeaders int // headers[:derivedHeaders] are the trace context and CloudEvents attributes
+	keepHeaders    []string // in lower case
+	traceHeaders   int      // headers[:traceHeaders] are the trace context
+	derivedHeaders int      // headers[:derivedHeaders] are the trace context, CloudEvents attributes and kept headers
 	body           []byte
 	warnings       []string
 	schemas        schemaChoice

@@ -1,6 +1,7 @@
 package sse
 
 import (
+	"encoding/json"
 	"fmt"
 	"strings"
 
@@ -27,6 +28,10 @@ type Output interface {
 
 // Writer encodes a stream as server-sent events.
 type Writer struct {
+	// Filtered adds the current id to heartbeats, so that a client that reconnects does not make the
+	// broker read the records that did not match again.
+	Filtered bool
+
 	out      Output
 	appendID func([]byte) []byte
 	wrote    func(int)
@@ -35,6 +40,15 @@ type Writer struct {
 
 // NewWriter returns a sink that writes to out.
 func NewWriter(out Output) *Writer { return &Writer{out: out} }
+
+// Warn sends each text as a "warning" event, because an EventSource cannot read response headers. It
+// must precede Open.
+func (w *Writer) Warn(texts []string) {
+	for _, text := range texts {
+		detail, _ := json.Marshal(text) // a string always marshals
+		w.buf = fmt.Appendf(w.buf, "event: warning\ndata: {\"detail\":%s}\n\n", detail)
+	}
+}
 
 // Open implements core.StreamSink.
 func (w *Writer) Open(appendID func([]byte) []byte, wrote func(int), resumed bool) error {
@@ -70,6 +84,9 @@ func (w *Writer) Skipped(r core.LostRange, reason string) error {
 
 // Comment implements core.StreamSink.
 func (w *Writer) Comment(text string) error {
+	if w.Filtered && text == "" {
+		w.buf = append(w.appendID(append(w.buf, "id: "...)), '\n')
+	}
 	w.buf = append(w.buf, strings.TrimSpace(": "+text)+"\n\n"...)
 	return w.Flush()
 }
