@@ -104,6 +104,7 @@ type Settings struct {
 	CommitInterval      time.Duration // commits by polls are written at most this often
 	GroupRetention      time.Duration // a group without members is deleted after this long; 0: never
 	MaxGroupOffsets     int           // of HTTP consumer groups on one broker
+	QueueMemory         int64         // for the definitions and entries of queues
 	MaxRetries          int           // records of a group and partition that wait to be delivered again
 	PollCompression     string        // of binary polls: none or zstd
 	LagMaxPartitions    int           // group-partition pairs that one broker monitors

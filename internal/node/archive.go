@@ -22,9 +22,7 @@ func (n *node) makeArchiver() (err error) {
 		Views: n.logs, Topics: n.catalogue, Owner: n.owner, Writer: n.coalescer, Transactions: n.txnLogs, Calls: n.calls,
 		Live: cluster{n}.Live, Replicas: cluster{n}.Replicas, Peer: n.gossip.Peer, IsSingleNode: n.members.IsSingleNode,
 		ConfirmLed: n.leadership.ConfirmLed, AdvanceStart: n.starts.Advance, IdempotencyWindow: n.cfg.IdempotencyWindow,
-		BeforeRetain: func(log topology.LogID, want topology.Offset) topology.Offset {
-			return n.consumers.BeforeRetain(log, want)
-		},
+		BeforeRetain: n.beforeRetain,
 	})
 	a.cluster = a.logs.Cluster()
 	a.claim, err = claim.New(claim.Config{

@@ -16,7 +16,7 @@ func (n *node) makeCore() (err error) {
 		Logs:   n.reads.LeaderLogs(n.store, logStarts{n}, n.leases),
 		Groups: n.consumers.Coordinator, Offsets: n.consumers.Coordinator, KafkaGroups: n.kafkaGroups,
 		Metadata: currentMetadata{n.admin, &n.quorum}, TopicAdmin: n.admin, GroupAdmin: currentGroups{n.admin, n}, ClusterAdmin: n.admin,
-		SecurityAdmin: n.accounts, Transactions: n.transactions,
+		SecurityAdmin: n.accounts, Transactions: n.transactions, Queues: n.queues, QueueLeases: n.queues,
 	}
 	if n.cfg.Auth.Enabled() {
 		n.restrictAccess()

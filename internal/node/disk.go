@@ -59,7 +59,7 @@ func (n *node) openDisk() error {
 			if !n.archiver.MayRetain(log, start) {
 				return 0
 			}
-			return n.consumers.BeforeRetain(log, start)
+			return n.beforeRetain(log, start)
 		},
 		Logger: n.log, Registerer: n.registry,
 	})

@@ -2,11 +2,13 @@ package node
 
 import (
 	"context"
+	"fmt"
 
 	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/conf"
 	"github.com/skeinmq/skein/internal/consuming/kafkagroups"
 	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/metadata/admin"
 	"github.com/skeinmq/skein/internal/metadata/topics"
 	"github.com/skeinmq/skein/internal/replication/statelog"
@@ -21,6 +23,7 @@ func (n *node) makeKafkaGroups() error {
 		TxnKnown: func(ctx context.Context, txn core.KafkaTxn) (bool, error) {
 			return n.transactions.IsUnfinished(ctx, txn)
 		},
+		IsQueue:   func(ctx context.Context, name string) (bool, error) { return n.queues.Exists(ctx, name) },
 		Retention: n.cfg.GroupRetention, MemoryBytes: n.cfg.KafkaGroupMemory, Registerer: n.registry,
 	}
 	n.kafkaGroups = kafkagroups.New(cfg)
@@ -46,7 +49,14 @@ func (n *node) groupAdmin() admin.Groups {
 	return n.consumers.Admin
 }
 
+// checkNativeGroupName permits a name while its coordinator is unavailable, so that native consumers do
+// not depend on it.
 func (n *node) checkNativeGroupName(ctx context.Context, group string) error {
+	ctx, cancel := context.WithTimeout(ctx, kafkagroups.NameCheckTimeout)
+	defer cancel()
+	if isQueue, _ := n.queues.Exists(ctx, group); isQueue {
+		return fmt.Errorf("%w: %q is a queue; use another name, or delete the queue first", topology.ErrConflict, group)
+	}
 	if servesKafka(&n.cfg) {
 		return n.kafkaGroups.Admin().CheckNativeName(ctx, group)
 	}

@@ -86,3 +86,23 @@ func (rd *Reader) CopyRecord(ctx context.Context, t *topology.Topic, p topology.
 	})
 	return out, cmp.Or(queueErr, err)
 }
+
+// CopyBatches is like Read, but returns batches that the caller owns and must account for. It fails with
+// ErrPending instead of waiting for the archive.
+func (rd *Reader) CopyBatches(ctx context.Context, t *topology.Topic, p topology.Partition, from topology.Offset, maxBytes int) (out data.ReadResult, err error) {
+	queueErr := rd.Memory.Run(ctx, func(mem *Reservation) bool {
+		work := new(Response).Begin(mem)
+		defer work.Release()
+		var r Result
+		work.NoWait = true
+		if r, err = rd.Read(ctx, work, t, p, from, maxBytes, &Slot{}); err != nil {
+			return !mem.Starved()
+		}
+		out = data.ReadResult{Next: r.Next, Damaged: r.Damaged, Missing: r.Missing}
+		for _, b := range r.Batches {
+			out.Batches = append(out.Batches, data.Batch{Header: b.Header, Bytes: slices.Clone(b.Bytes)})
+		}
+		return true
+	})
+	return out, cmp.Or(queueErr, err)
+}

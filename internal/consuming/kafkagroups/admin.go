@@ -14,8 +14,8 @@ import (
 	"github.com/skeinmq/skein/internal/interbroker/call"
 )
 
-// nameCheckTimeout limits how long an unavailable coordinator delays a native consumer.
-const nameCheckTimeout = 500 * time.Millisecond
+// NameCheckTimeout limits how long an unavailable coordinator delays a native consumer.
+const NameCheckTimeout = 500 * time.Millisecond
 
 // Admin extends the administration of native groups to the Kafka groups of the whole cluster.
 type Admin struct {
@@ -80,7 +80,7 @@ func (a Admin) targetsKafka(ctx context.Context, group string) (bool, error) {
 // CheckNativeName returns topology.ErrConflict if a Kafka group has the name. It permits the name
 // while the coordinator is unavailable, so that native consumers do not depend on it.
 func (a Admin) CheckNativeName(ctx context.Context, group string) error {
-	ctx, cancel := context.WithTimeout(ctx, nameCheckTimeout)
+	ctx, cancel := context.WithTimeout(ctx, NameCheckTimeout)
 	defer cancel()
 	if kafka, _ := a.isKafka(ctx, group); kafka {
 		return fmt.Errorf("%w: %q is a Kafka consumer group; use another name, or delete the group first", topology.ErrConflict, group)

@@ -30,6 +30,8 @@ type Config struct {
 	Retention    time.Duration // of unused groups; 0 keeps them
 	MemoryBytes  int64         // limit on the groups and offsets of all shards together; default 120 MiB
 	Registerer   prometheus.Registerer
+	// IsQueue reports whether a work queue has the name.
+	IsQueue func(ctx context.Context, name string) (bool, error)
 	// TxnKnown reports whether the transaction coordinator has yet to deliver a transaction's markers.
 	TxnKnown func(context.Context, core.KafkaTxn) (bool, error)
 }

@@ -129,7 +129,14 @@ func (co *Coordinator) checkName(ctx context.Context, group string) error {
 	if _, native := co.cfg.Native.Group(ctx, group); native {
 		return fmt.Errorf("%w: %q is a group of the HTTP consumer API", core.ErrInconsistentProtocol, group)
 	}
-	return nil
+	if co.cfg.IsQueue == nil {
+		return nil
+	}
+	isQueue, err := co.cfg.IsQueue(ctx, group)
+	if isQueue {
+		return fmt.Errorf("%w: %q is a queue or share group", core.ErrInconsistentProtocol, group)
+	}
+	return err
 }
 
 // untilDraining returns a context that also ends when the caller's listener shuts down.

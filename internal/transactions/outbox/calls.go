@@ -74,6 +74,13 @@ func (s *Service) perform(ctx context.Context, effect any) error {
 
 // placeHolds fails with topology.ErrInvalid, ErrConflict or ErrUnavailable.
 func (s *Service) placeHolds(ctx context.Context, effect redo.PlaceHolds) ([]core.Hold, error) {
+	if effect.Queue != "" {
+		holds, err := s.cfg.Queues.Place(ctx, effect.Queue, effect.Leases, effect.Transaction, effect.PollID)
+		if err != nil && !errors.Is(err, topology.ErrConflict) {
+			err = unavailable(err)
+		}
+		return holds, err
+	}
 	broker, err := s.cfg.Holder.Deliverer(effect.PollID)
 	if err != nil {
 		return nil, err
@@ -209,6 +216,9 @@ func (s *Service) resolve(ctx context.Context, h core.Hold, commit bool) error {
 	if err != nil {
 		return unlessDeleted(err)
 	}
+	if h.Queue {
+		return s.cfg.Queues.Resolve(ctx, t, h, commit)
+	}
 	return s.cfg.Holder.Resolve(ctx, t, h, commit)
 }
 
@@ -234,7 +244,7 @@ const (
 // until ctx ends. It asks about those that it sees twice.
 func (s *Service) releaseOrphans(ctx context.Context) {
 	for seen := map[core.Hold]bool{}; wait.Sleep(ctx, orphanInterval); {
-		holds := s.cfg.Holder.List()
+		holds := append(s.cfg.Holder.List(), s.cfg.Queues.List()...)
 		s.metrics.holds.Set(float64(len(holds)))
 		current := make(map[core.Hold]bool, len(holds))
 		var inquiries errgroup.Group

@@ -14,6 +14,7 @@ import (
 	"encoding/base64"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -36,6 +37,7 @@ type Config struct {
 	Topics   Topics
 	Producer Producer
 	Holder   Holder
+	Queues   QueueHolder
 	// AdmitWrite returns an error if this broker's disk has no space for n more bytes of records.
 	AdmitWrite func(n int64) error
 
@@ -63,6 +65,14 @@ type Producer interface {
 type Holder interface {
 	Deliverer(pollID string) (topology.Ordinal, error)
 	Place(ctx context.Context, principal, consumerID, pollID, transaction string) ([]core.Hold, error)
+	Resolve(ctx context.Context, t *topology.Topic, h core.Hold, commit bool) error
+	List() []core.Hold
+}
+
+// QueueHolder holds leased records. queues.Holder documents its methods.
+type QueueHolder interface {
+	Check(queue string, receipts []string) error
+	Place(ctx context.Context, queue string, receipts []string, transaction, digest string) ([]core.Hold, error)
 	Resolve(ctx context.Context, t *topology.Topic, h core.Hold, commit bool) error
 	List() []core.Hold
 }
@@ -122,6 +132,16 @@ func (s *Service) Commit(ctx context.Context, c core.Caller, in *core.OutboxRequ
 			return result, err
 		}
 	}
+	if in.Queue != "" {
+		if err := s.cfg.Queues.Check(in.Queue, in.Receipts); err != nil {
+			return result, err
+		}
+		defer func() {
+			if errors.Is(err, core.ErrRevoked) {
+				err = rejected{err.Error(), []error{core.ErrLeaseLost}}
+			}
+		}()
+	}
 	r := identify(c.Principal, in)
 	rejection := in.Rejection
 	if rejection == nil {
@@ -145,15 +165,16 @@ func identify(principal string, in *core.OutboxRequest) redo.Request {
 		sum := sha256.Sum256([]byte(strings.Join(parts, "\x00")))
 		return base64.RawURLEncoding.EncodeToString(sum[:16])
 	}
-	r := redo.Request{
-		Digest: hash(in.ConsumerID, in.PollID, string(in.Digest[:])), Principal: principal,
-		Repeatable: true, ConsumerID: in.ConsumerID, PollID: in.PollID,
+	r := redo.Request{Principal: principal, Repeatable: true, ConsumerID: in.ConsumerID, PollID: in.PollID, Queue: in.Queue, Leases: in.Receipts}
+	if in.Queue != "" { // the receipts stand for a poll
+		r.PollID = hash(slices.Sorted(slices.Values(in.Receipts))...)
 	}
+	r.Digest = hash(r.ConsumerID, r.PollID, string(in.Digest[:]))
 	switch {
 	case in.IdempotencyKey != "":
 		r.Key = hash(principal, in.IdempotencyKey)
-	case in.PollID != "":
-		r.Key = hash(principal, in.ConsumerID, in.PollID)
+	case r.PollID != "":
+		r.Key = hash(principal, r.ConsumerID, r.PollID)
 	default:
 		r.Key, r.Repeatable = rand.Text(), false
 	}

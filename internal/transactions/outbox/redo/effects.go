@@ -13,6 +13,9 @@ type PlaceHolds struct {
 	Principal   string `json:"principal,omitempty"`
 	ConsumerID  string `json:"consumer"`
 	PollID      string `json:"poll"`
+	// Queue and Leases are those of the Request. The coordinator then calls the partitions' leaders itself.
+	Queue  string   `json:"-"`
+	Leases []string `json:"-"`
 
 	Holds []core.Hold `json:"-"`
 	Err   error       `json:"-"`

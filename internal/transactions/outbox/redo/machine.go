@@ -51,6 +51,9 @@ type Request struct {
 	ConsumerID string  `json:"consumer,omitempty"`
 	PollID     string  `json:"poll,omitempty"`
 	Batches    []Batch `json:"batches,omitempty"`
+	// Queue and Leases, its receipts, replace the consumer until the decision. PollID is their digest.
+	Queue  string   `json:"queue,omitempty"`
+	Leases []string `json:"leases,omitempty"`
 
 	// ReplyBy, if set, ends the wait before Patience does, so that the caller is still listening.
 	ReplyBy time.Time `json:"-"`
@@ -190,14 +193,14 @@ func (m *Machine) Submit(now time.Time, r Request, reply journal.Reply[core.Outb
 		m.decide(t, now)
 		return
 	}
-	call := &PlaceHolds{Transaction: r.Key, Principal: r.Principal, ConsumerID: r.ConsumerID, PollID: r.PollID}
+	call := &PlaceHolds{Transaction: r.Key, Principal: r.Principal, ConsumerID: r.ConsumerID, PollID: r.PollID, Queue: r.Queue, Leases: r.Leases}
 	m.log.Send(call, func(now time.Time) {
 		switch {
 		case m.byKey[t.Key] != t: // abandoned, so its holds may have been released
 		case call.Err != nil:
 			m.abandon(t, call.Err)
 		default:
-			t.Holds = call.Holds
+			t.Holds, t.Queue, t.Leases = call.Holds, "", nil
 			m.decide(t, now)
 		}
 	})

@@ -1,0 +1,220 @@
+package queues
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"reflect"
+	"slices"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/consuming/queues/catalog"
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/topology"
+)
+
+// plan returns the definition that r makes of old, which may be nil or Deleted. That is old itself if
+// nothing changes, and otherwise has the given revision.
+func (s *Service) plan(ctx context.Context, old *catalog.Definition, revision int64, r *changeRequest) (result changeResult, err error) {
+	exists := old != nil && !old.Deleted
+	d := &catalog.Definition{Queue: topology.Queue{
+		Name: r.Name, ID: uuid.New(), Creator: r.Principal, Kafka: r.Kafka, ConfigOnly: true, QueueSettings: topology.DefaultQueueSettings(r.Name, r.Kafka),
+	}}
+	switch {
+	case r.Delete && old != nil && old.Deleted: // a repeat
+		return changeResult{Definition: old}, nil
+	case exists:
+		*d = *old
+	case r.Mode == core.QueueUpdate:
+		return result, unknownQueue(r.Name)
+	case old != nil:
+		d.Dropped = old.Dropped
+	}
+	if r.Delete || len(r.Starts) > 0 && !r.Force && exists {
+		if result.InUse, err = s.inUse(ctx, old, r.Starts); err != nil || result.InUse != "" {
+			return result, err
+		}
+	}
+	if r.Delete {
+		d.Deleted, d.Topics, d.Subscriptions, d.Dropped = true, nil, nil, slices.Concat(d.Dropped, d.Subscriptions)
+	} else if err := s.edit(ctx, d, revision, r); err != nil {
+		return result, err
+	}
+	if exists && reflect.DeepEqual(d, old) {
+		return changeResult{Definition: old}, nil
+	}
+	if result.Created = !d.ConfigOnly && (!exists || old.ConfigOnly); result.Created {
+		err = s.cfg.CheckName(ctx, r.Name)
+	}
+	if err == nil && !r.Delete && d.Push != "" && s.cfg.CheckPush != nil && (!exists || d.Push != old.Push || !slices.Equal(d.Topics, old.Topics)) {
+		err = s.cfg.CheckPush(&d.Queue)
+	}
+	d.Revision, d.Synced, result.Definition = revision, false, d
+	return result, err
+}
+
+// inUse returns why a queue must not be deleted or, if there are starts, reset. "" means that it may.
+func (s *Service) inUse(ctx context.Context, d *catalog.Definition, starts []core.PartitionOffset) (string, error) {
+	if s.cfg.HasMembers != nil && s.cfg.HasMembers(d.Name) {
+		return "it has Kafka members; stop them first", nil
+	} else if len(starts) == 0 {
+		return "", nil
+	}
+	found, err := s.inspectQueue(ctx, d, inspectRequest{})
+	for _, p := range found.Partitions {
+		if p.Leased > 0 && slices.ContainsFunc(starts, func(o core.PartitionOffset) bool { return o.Topic == p.Topic && o.Partition == p.Partition }) {
+			return "it has leased records; stop its workers first, or use force", nil
+		}
+	}
+	return "", err
+}
+
+// edit applies r to d. It modifies nothing that d shares with the stored definition.
+func (s *Service) edit(ctx context.Context, d *catalog.Definition, revision int64, r *changeRequest) (err error) {
+	before, defaults := d.QueueSettings, topology.DefaultQueueSettings(d.Name, d.Kafka)
+	mustMatch := r.Mode == core.QueueCreate && !d.ConfigOnly
+	if mustMatch {
+		d.QueueSettings = defaults
+	}
+	if d.QueueSettings, err = d.Patched(r.Settings, defaults); err != nil {
+		return err
+	}
+	topics := d.Topics
+	if r.Topics != nil {
+		topics = *r.Topics
+	}
+	topics = slices.Concat(topics, r.AddTopics)
+	for _, start := range r.Starts {
+		topics = append(topics, start.Topic)
+	}
+	slices.Sort(topics)
+	topics = slices.DeleteFunc(slices.Compact(topics), func(name string) bool { return slices.Contains(r.RemoveTopics, name) })
+	switch {
+	case len(topics) > core.MaxQueueTopics:
+		return fmt.Errorf("%w topics: got %d; the limit is %d", topology.ErrInvalid, len(topics), core.MaxQueueTopics)
+	case mustMatch && (!reflect.DeepEqual(d.QueueSettings, before) || !slices.Equal(topics, d.Topics)):
+		return fmt.Errorf("%w: queue %q exists with other topics or settings; update it instead", topology.ErrConflict, d.Name)
+	case len(d.Topics) > 0 && (d.Ordering != before.Ordering || d.Delays != before.Delays || !slices.Equal(d.Filter, before.Filter)):
+		return fmt.Errorf("%w: ordering, delays and filter are fixed once a queue has a topic; create another queue", topology.ErrConflict)
+	}
+	d.ConfigOnly = d.ConfigOnly && r.ConfigOnly && len(topics) == 0
+	if err := editKafkaConfigs(d, r.KafkaConfigs); err != nil {
+		return err
+	}
+	return s.editTopics(ctx, d, revision, topics, r.Starts)
+}
+
+func editKafkaConfigs(d *catalog.Definition, patch map[string]*string) error {
+	configs, size := map[string]string{}, 0
+	maps.Copy(configs, d.KafkaConfigs)
+	for name, value := range patch {
+		if delete(configs, name); value != nil {
+			configs[name] = *value
+		}
+	}
+	for name, value := range configs {
+		size += len(name) + len(value)
+	}
+	if d.KafkaConfigs = nil; size > core.MaxQueueKafkaBytes {
+		return fmt.Errorf("%w group configs: %d bytes long; the limit is %d", topology.ErrInvalid, size, core.MaxQueueKafkaBytes)
+	} else if len(configs) > 0 {
+		d.KafkaConfigs = configs
+	}
+	return nil
+}
+
+// editTopics gives d the sorted topics, and resets it to starts.
+func (s *Service) editTopics(ctx context.Context, d *catalog.Definition, revision int64, topics []string, starts []core.PartitionOffset) error {
+	var subscriptions []catalog.Subscription
+	for _, name := range topics {
+		var sub catalog.Subscription
+		if i, had := slices.BinarySearch(d.Topics, name); had {
+			sub = d.Subscriptions[i]
+			s.follow(&sub, revision)
+		} else if err := s.subscribe(ctx, &sub, d, name, revision); err != nil {
+			return err
+		} else {
+			d.Dropped = slices.DeleteFunc(slices.Clone(d.Dropped), func(old catalog.Subscription) bool { return old.ID == sub.ID })
+		}
+		moved := map[topology.Partition]catalog.Start{}
+		for _, start := range starts {
+			if start.Topic != name {
+				continue
+			} else if start.Partition < 0 || int(start.Partition) >= sub.Partitions || start.Offset < 0 {
+				return fmt.Errorf("%w start: %s has no offset %d in partition %d", topology.ErrInvalid, name, start.Offset, start.Partition)
+			} else if len(moved) == 0 {
+				maps.Copy(moved, sub.Starts)
+			}
+			moved[start.Partition], sub.Starts = catalog.Start{Offset: start.Offset, Reset: revision}, moved
+		}
+		subscriptions = append(subscriptions, sub)
+	}
+	for _, sub := range d.Subscriptions {
+		if !slices.Contains(topics, sub.Topic) {
+			d.Dropped = append(slices.Clip(d.Dropped), sub)
+		}
+	}
+	d.Topics, d.Subscriptions = append([]string{}, topics...), subscriptions
+	return nil
+}
+
+// subscribe decides where d starts in a topic that it did not have.
+func (s *Service) subscribe(ctx context.Context, sub *catalog.Subscription, d *catalog.Definition, name string, revision int64) error {
+	if err := topology.CheckTopicName(name, false); err != nil {
+		return fmt.Errorf("topics: %w", err)
+	}
+	t, err := s.findTopic(ctx, name)
+	if err != nil {
+		return err
+	}
+	*sub = catalog.Subscription{Topic: name, ID: t.ID, Created: t.Created, Partitions: t.Partitions, Reset: revision}
+	seek, err := d.Start(time.Now())
+	if seek.Topic = name; err != nil || seek.To == topology.SeekEarliest {
+		return err
+	}
+	changes, err := s.cfg.PlanSeek(ctx, d.Name, seek, nil)
+	sub.Starts = map[topology.Partition]catalog.Start{}
+	for _, c := range changes {
+		sub.Starts[c.Partition] = catalog.Start{Offset: c.To, Reset: revision}
+	}
+	return err
+}
+
+// follow updates sub if its topic has grown or was created again, and reports whether it has. The
+// queue starts at the beginning of those partitions.
+func (s *Service) follow(sub *catalog.Subscription, revision int64) bool {
+	switch t, ok := s.cfg.Topics.Lookup(sub.Topic); {
+	case ok && t.ID == sub.ID && t.Partitions > sub.Partitions:
+		sub.Partitions = t.Partitions
+	case ok && t.ID != sub.ID && (s.cfg.TopicDeleted(sub.ID) || t.Created.After(sub.Created)): // or this broker's catalog is behind
+		*sub = catalog.Subscription{Topic: t.Name, ID: t.ID, Created: t.Created, Partitions: t.Partitions, Reset: revision}
+	default:
+		return false
+	}
+	return true
+}
+
+// Seek moves a queue, which drops the entries of the partitions that it moves.
+func (s *Service) Seek(ctx context.Context, queue string, r topology.SeekRequest) ([]topology.PositionChange, error) {
+	status, err := s.DescribeQueue(ctx, core.Caller{}, queue)
+	if err != nil {
+		return nil, err
+	}
+	from := map[topology.Partition]topology.Offset{}
+	for _, p := range status.Partitions {
+		if p.Topic == r.Topic {
+			from[p.Partition] = p.Start
+		}
+	}
+	changes, err := s.cfg.PlanSeek(ctx, queue, r, from)
+	if err != nil || r.DryRun {
+		return changes, err
+	}
+	change := core.QueueChange{Name: queue, Force: r.Force}
+	for _, c := range changes {
+		change.Starts = append(change.Starts, core.PartitionOffset{Topic: c.Topic, Partition: c.Partition, Offset: c.To})
+	}
+	_, _, err = s.ChangeQueue(ctx, core.Caller{}, change)
+	return changes, err
+}

@@ -1,0 +1,62 @@
+package queues
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/skeinmq/skein/internal/consuming/fetch"
+	"github.com/skeinmq/skein/internal/consuming/queues/ledger"
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/deadletter"
+	"github.com/skeinmq/skein/internal/core/topology"
+)
+
+// writeLetter makes one attempt at a dead letter. A record that no longer exists needs none.
+func (s *Service) writeLetter(ctx context.Context, log topology.LogID, l *ledger.Letter) error {
+	t, err := s.topic(ctx, topicRef{TopicID: log.Topic})
+	if err != nil || l.Queue.DeadLetterTopic == "" {
+		return err
+	}
+	record, err := s.cfg.Reads.Reader.CopyRecord(core.WithCaller(ctx, core.Caller{Principal: l.Queue.Creator}), t, log.Partition, l.Offset)
+	if errors.Is(err, fetch.ErrNoRecord) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	record.DropHeader(topology.HeaderDelay) // a queue on the dead-letter topic must not wait again
+	record.DropHeader(topology.HeaderDeliverAt)
+	letter := deadletter.Letter{
+		Group: l.Queue.Name, Topic: t, Partition: log.Partition, Offset: l.Offset, Record: &record,
+		Deliveries: l.Deliveries, Reason: l.Reason, FailedAt: l.FailedAt,
+	}
+	_, err = letter.Write(ctx, s.cfg.DeadLetters, l.Queue.DeadLetterTopic)
+	return err
+}
+
+// BeforeRetain is called before retention moves the start of log, and returns how far it may move now.
+// Delivered and delayed records below start are dead-lettered first, unless the disk is full: only
+// retention can free the space.
+func (s *Service) BeforeRetain(log topology.LogID, start topology.Offset) topology.Offset {
+	t, ok := s.cfg.Topics.ByID(log.Topic)
+	if !ok || t.ID != log.Topic || s.cfg.FeatureLevel() < topology.Level5 || !s.hasLedger(&t, log.Partition) {
+		return start
+	}
+	ctx, cancel := context.WithTimeout(s.tasks.ctx, recheckInterval)
+	defer cancel()
+	allowed := start
+	pt, err := s.open(&t, log.Partition)
+	if err == nil {
+		err = pt.shard.With(ctx, func(m *ledger.Machine) {
+			for _, q := range m.Queues(time.Now()) {
+				allowed = min(allowed, q.Retain(start))
+			}
+		})
+	}
+	if s.cfg.AdmitWrite(1) != nil {
+		return start
+	} else if err != nil {
+		return 0
+	}
+	return allowed
+}

@@ -1,0 +1,90 @@
+package ledger
+
+import (
+	"time"
+
+	"github.com/skeinmq/skein/internal/core/topology"
+)
+
+const (
+	maxWriting  = 16 // letters of a queue at once
+	letterRetry = time.Second
+	// maxRetentionHold is how long an unwritten letter keeps its record from retention.
+	maxRetentionHold = 24 * time.Hour
+
+	reasonRetention = "the topic's retention ended before the record was acknowledged"
+)
+
+// Letter is the journal.Effect that writes a dead letter. Its driver reports failure in Err, because a
+// later attempt must use the queue's later settings.
+type Letter struct {
+	Queue      *topology.Queue
+	Offset     topology.Offset
+	Deliveries int
+	Reason     string
+	FailedAt   int64 // Unix ms; the same in every attempt
+
+	Err error
+}
+
+// letters tracks the dead entries of a queue.
+type letters struct {
+	queued  []*entry // not being written
+	writing int
+	blocked bool   // until Machine.retryLetters
+	err     string // of the last attempt
+}
+
+// kill gives up on a record (Q5).
+func (q *Queue) kill(e *entry, reason string) {
+	q.totals.Dead++
+	if f := e.fields; q.DeadLetterTopic == "" {
+		q.settle(e)
+	} else {
+		f.State, f.Due, f.Reason = dead, q.m.now, reason
+		q.set(e, f)
+	}
+}
+
+// startLetters writes the next dead letters, once their entries are stored as dead.
+func (q *Queue) startLetters() {
+	for l := &q.letters; len(l.queued) > 0 && l.writing < maxWriting && !l.blocked; l.writing++ {
+		q.flush()
+		e := l.queued[0]
+		l.queued[0], l.queued = nil, l.queued[1:]
+		call := &Letter{Queue: &q.Queue, Offset: e.offset, Deliveries: int(e.Deliveries), Reason: e.Reason, FailedAt: e.Due}
+		q.m.log.Send(call, func(now time.Time) {
+			if q.m.Queue(now, q.Name) != q {
+				return // it was reset or deleted
+			}
+			if l.writing, l.err = l.writing-1, ""; call.Err == nil {
+				q.settle(e)
+			} else {
+				l.queued, l.blocked, l.err = append(l.queued, e), true, call.Err.Error()
+				if q.m.retryLetters.IsZero() {
+					q.m.retryLetters = now.Add(letterRetry)
+				}
+			}
+			q.commit()
+		})
+	}
+}
+
+// Retain gives up on the delivered and the delayed records below start, and returns how far retention
+// may go before their letters are written. Other records will count as lost.
+func (q *Queue) Retain(start topology.Offset) topology.Offset {
+	allowed := start
+	for _, e := range q.sortedEntries() {
+		if e.offset >= start {
+			break
+		}
+		if e.State == leased || e.State == waiting || e.State == ready && e.Deliveries > 0 {
+			q.kill(e, reasonRetention)
+		}
+		if e.State == dead && q.m.now-e.Due < maxRetentionHold.Milliseconds() {
+			allowed = min(allowed, e.offset)
+		}
+	}
+	q.commit()
+	return allowed
+}

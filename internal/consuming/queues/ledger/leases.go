@@ -1,0 +1,225 @@
+package ledger
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/topology"
+)
+
+// reasonExpired is the reason of a delivery whose lease has expired.
+const reasonExpired = "the lease expired"
+
+// Grant is the outcome of reading the records of a Plan.
+type Grant struct {
+	Reset   int64             // of the Plan's Definition
+	Offsets []topology.Offset // to lease, ascending
+	Holder  core.LeaseHolder
+	Lease   time.Duration // 0 means the queue's
+
+	Gone     []topology.Offset // permanently without a record (Q3)
+	LogStart topology.Offset
+}
+
+// Lease leases those offsets of g that are still ready (Q2).
+func (q *Queue) Lease(g *Grant) (runs []core.LeasedRun) {
+	if g.Reset != q.Reset || q.Paused {
+		return nil
+	}
+	for _, offset := range g.Gone {
+		if e := q.entries[offset]; e != nil && e.State == ready {
+			if q.settle(e); offset < g.LogStart {
+				q.totals.Lost++
+			}
+		}
+	}
+	for _, offset := range g.Offsets {
+		e := q.entries[offset]
+		if e == nil || e.State != ready {
+			continue
+		}
+		f := e.fields
+		f.State, f.Lease, f.Nacked, f.Session, f.Due = leased, g.Holder.ID, false, 0, q.deadline(g.Lease)
+		if f.Deliveries++; g.Holder.Session {
+			f.Session = int32(q.m.cfg.Self) + 1
+		}
+		q.set(e, f)
+		if n := len(runs) - 1; n >= 0 && runs[n].To == offset && runs[n].Deliveries == int(f.Deliveries) {
+			runs[n].To++
+		} else {
+			runs = append(runs, core.LeasedRun{From: offset, To: offset + 1, Deliveries: int(f.Deliveries)})
+		}
+	}
+	q.commit()
+	return runs
+}
+
+// deadline rounds up, so that no lease is shorter than it was granted.
+func (q *Queue) deadline(lease time.Duration) int64 {
+	return q.m.now + 1 + cmp.Or(lease, time.Duration(q.Definition.Lease)).Milliseconds()
+}
+
+// Ref identifies a delivery.
+type Ref struct {
+	Offset topology.Offset `json:"offset"`
+	Lease  uint64          `json:"lease"`
+}
+
+// current returns the entry of a delivery until its record is leased again, held or dead (Q2).
+func (q *Queue) current(r Ref) *entry {
+	if e := q.entries[r.Offset]; e != nil && e.Lease == r.Lease && r.Lease != 0 && e.State != held && e.State != dead {
+		return e
+	}
+	return nil
+}
+
+// Settle applies s to each delivery, and returns the indexes of those that are lost.
+func (q *Queue) Settle(refs []Ref, s core.Settlement) (lost []int) {
+	for i, r := range refs {
+		e, other := q.current(r), q.entries[r.Offset]
+		isSettled := other == nil && r.Offset < q.next || other != nil && other.State == seeking
+		switch {
+		case s.Verdict == core.VerdictExtend && (e == nil || e.Nacked):
+			lost = append(lost, i)
+		case e != nil:
+			q.apply(e, s)
+		case isSettled:
+		case s.Verdict != core.VerdictAck && other != nil && other.State == dead && other.Lease == r.Lease: // a repeat
+		default:
+			lost = append(lost, i)
+		}
+	}
+	q.commit()
+	return lost
+}
+
+// SettleRuns applies all runs if holder has all of their leases, and otherwise none. With close, it
+// then expires the holder's other leases.
+func (q *Queue) SettleRuns(holder core.LeaseHolder, runs []core.SettledRun, close bool) (ok bool) {
+	if ok = q.holdsAll(holder, runs); ok {
+		for _, r := range runs {
+			for offset := r.From; offset < r.To; offset++ {
+				q.apply(q.entries[offset], r.Settlement)
+			}
+		}
+	}
+	if close {
+		own := slices.DeleteFunc(slices.Clone(q.m.timers), func(e *entry) bool { return e.queue != q || e.State != leased || e.Lease != holder.ID })
+		slices.SortFunc(own, byOffset)
+		for _, e := range own {
+			q.expire(e)
+		}
+	}
+	q.commit()
+	return ok
+}
+
+func (q *Queue) holdsAll(holder core.LeaseHolder, runs []core.SettledRun) bool {
+	for i, r := range runs {
+		if i > 0 && r.From < runs[i-1].To {
+			return false
+		}
+		for offset := r.From; offset < r.To; offset++ {
+			if e := q.current(Ref{offset, holder.ID}); e == nil || e.Nacked || holder.Session && e.State != leased {
+				return false
+			}
+		}
+	}
+	return true
+}
+
+// apply carries out a verdict on a current delivery (Q5).
+func (q *Queue) apply(e *entry, s core.Settlement) {
+	f, retries := e.fields, q.Retries()
+	var delay time.Duration
+	if s.Delay != nil {
+		delay = *s.Delay
+	} else if s.Verdict == core.VerdictNack {
+		delay = retries.Delay(int(f.Deliveries))
+	}
+	switch v := s.Verdict; {
+	case v == core.VerdictAck:
+		q.totals.Acked++
+		q.settle(e)
+	case v == core.VerdictDead:
+		q.kill(e, s.Reason)
+	case f.Nacked: // a repeat
+	case v == core.VerdictExtend:
+		f.State, f.Due = leased, q.deadline(delay)
+		q.set(e, f)
+	case v == core.VerdictRelease:
+		q.release(e, delay)
+	case v == core.VerdictExpire:
+		q.expire(e)
+	case q.isLast(e):
+		q.kill(e, s.Reason)
+	default:
+		f.Nacked, f.Reason = true, s.Reason
+		q.readyAfter(e, f, delay)
+	}
+}
+
+func (q *Queue) isLast(e *entry) bool {
+	return q.MaxDeliveries > 0 && int(e.Deliveries) >= q.MaxDeliveries
+}
+
+func (q *Queue) expire(e *entry) {
+	if f := e.fields; q.isLast(e) {
+		q.kill(e, reasonExpired)
+	} else {
+		f.Expired, f.Reason = true, reasonExpired
+		q.readyAfter(e, f, 0)
+	}
+}
+
+// release ends a delivery without counting it.
+func (q *Queue) release(e *entry, delay time.Duration) {
+	f := e.fields
+	f.Nacked, f.Deliveries, f.Hold = true, f.Deliveries-1, ""
+	q.readyAfter(e, f, delay)
+}
+
+// readyAfter gives e the fields f, and makes it ready after a delay.
+func (q *Queue) readyAfter(e *entry, f fields, delay time.Duration) {
+	if f.State, f.Due = ready, 0; delay > 0 {
+		f.State, f.Due = waiting, q.deadline(delay)
+	}
+	q.set(e, f)
+}
+
+// Hold reserves all deliveries for a transaction, or none if one is lost (Q9). They neither expire nor
+// take a verdict until Resolve.
+func (q *Queue) Hold(id string, refs []Ref) bool {
+	if slices.ContainsFunc(refs, func(r Ref) bool { e := q.current(r); return e == nil || e.Nacked }) {
+		return false
+	}
+	for _, r := range refs {
+		if e := q.current(r); e != nil { // nil for a repeated receipt
+			f := e.fields
+			f.State, f.Hold, f.Due = held, id, 0
+			q.set(e, f)
+		}
+	}
+	q.commit()
+	return true
+}
+
+// Resolve acknowledges or releases the records of a hold, if it still exists.
+func (q *Queue) Resolve(id string, commit bool) {
+	for _, e := range q.holds[id] {
+		if commit {
+			q.apply(e, core.Settlement{Verdict: core.VerdictAck})
+		} else {
+			e.Lease = 0 // or a retry could hold it again, and a late release would undo that
+			q.release(e, 0)
+		}
+	}
+	delete(q.holds, id)
+	q.commit()
+}
+
+// Holds returns the ids of the holds, sorted.
+func (q *Queue) Holds() []string { return slices.Sorted(maps.Keys(q.holds)) }

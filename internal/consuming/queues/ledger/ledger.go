@@ -1,0 +1,247 @@
+// Package ledger is the state of all work queues on one partition, as a pure state machine on
+// statelog (Q1-Q9). It never reads a record: its driver reports what the log holds.
+//
+// A queue has next, the first offset that it has not examined, and an entry for each unsettled record
+// below next. A receive takes four steps, and the driver reads the log between them:
+//
+//  1. Plan returns the ready offsets, and where to scan if there are too few.
+//  2. Examine turns the records from next on into entries.
+//  3. Lease takes the ready entries whose records the driver has read.
+//  4. Settle later removes an entry, or makes it wait, ready or dead.
+//
+// Only unsettled records take state, so one that is stuck blocks no other (Q4). A window of offsets,
+// as Kafka has, would need no entries for delayed records, but stops at the oldest unsettled one.
+package ledger
+
+import (
+	"container/heap"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/skeinmq/skein/internal/base/fair"
+	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/replication/statelog/journal"
+)
+
+const (
+	// failoverGrace is how long open leases last, at least, after a leader has started (Q2).
+	failoverGrace = 5 * time.Second
+	// deletionMemory is how long a deleted queue's revision is kept, to reject delayed definitions (Q8).
+	deletionMemory = time.Hour
+)
+
+// Config configures a Machine. All fields are required.
+type Config struct {
+	Self        topology.Ordinal
+	Memory      *fair.Pool // shared by the machines of a broker, and charged to each queue's creator
+	MinLogBytes int        // before a snapshot
+	// OnReady is called when Plan may have more for a queue. It must not block or call the Machine.
+	OnReady func(queue string)
+}
+
+// Definition is a queue's definition, as it applies to one partition. It is immutable.
+type Definition struct {
+	topology.Queue       // without Topics
+	Revision       int64 `json:"revision"` // grows with every change; at least the Unix ms of the change
+	// Reset is the revision that last moved the queue to Start in this partition.
+	Reset   int64           `json:"reset"`
+	Start   topology.Offset `json:"start"`
+	Deleted bool            `json:"deleted,omitempty"`
+}
+
+// Machine implements statelog.Machine. It is not safe for concurrent use.
+type Machine struct {
+	cfg    Config
+	log    *journal.Journal
+	queues map[string]*Queue // with the deleted ones that are still remembered
+	number int64             // of the last record
+	parts  [][]run           // during the replay, the leading parts of a queue's state
+	bytes  int64
+	now    int64 // Unix ms, of the current operation
+
+	timers       timers
+	retryLetters time.Time // when failed dead letters are tried again; zero if there are none
+}
+
+// Queue is the state of one queue. It is valid only during the operation that obtained it.
+type Queue struct {
+	*Definition
+	m       *Machine
+	next    topology.Offset
+	entries map[topology.Offset]*entry
+	totals  totals
+
+	storedNext topology.Offset // next, as of the last record
+	dirty      []*entry        // changed since the last record
+	rewound    bool            // the replay found that records were lost
+	woken      bool            // OnReady is due
+
+	// The remaining fields are derived from the entries.
+	ready          []*entry // by offset
+	leased         int      // or held
+	keys           map[uint64]*entry
+	seeking        map[*entry]bool
+	holds          map[string][]*entry
+	letters        letters
+	rescanNewest   bool
+	bytes, charged int64
+}
+
+// New returns a Machine without queues.
+func New(cfg Config) *Machine {
+	m := &Machine{cfg: cfg, queues: map[string]*Queue{}}
+	m.log = journal.New(cfg.MinLogBytes, m.snapshot)
+	return m
+}
+
+// Journal implements statelog.Machine.
+func (m *Machine) Journal() *journal.Journal { return m.log }
+
+// Bytes implements statelog.Machine.
+func (m *Machine) Bytes() int { return int(m.bytes) }
+
+// Queue returns the named queue for an operation at the given time, or nil.
+func (m *Machine) Queue(now time.Time, name string) *Queue {
+	m.now = now.UnixMilli()
+	if q := m.queues[name]; q != nil && !q.Deleted {
+		return q
+	}
+	return nil
+}
+
+// Queues returns all queues by name, for an operation at the given time.
+func (m *Machine) Queues(now time.Time) []*Queue {
+	m.now = now.UnixMilli()
+	return slices.DeleteFunc(m.sorted(), func(q *Queue) bool { return q.Deleted })
+}
+
+func (m *Machine) sorted() (list []*Queue) {
+	for _, name := range slices.Sorted(maps.Keys(m.queues)) {
+		list = append(list, m.queues[name])
+	}
+	return list
+}
+
+// Define creates, changes, resets or deletes a queue, unless it has a later revision (Q8). A reset
+// continues from restored if that is set.
+func (m *Machine) Define(now time.Time, d *Definition, restored *State) {
+	m.now = now.UnixMilli()
+	q := m.queues[d.Name]
+	switch {
+	case q != nil && q.Revision >= d.Revision:
+		return
+	case q != nil && !q.Deleted && !d.Deleted && q.Reset == d.Reset:
+		q.Definition = d
+	default:
+		if q != nil {
+			q.close()
+		}
+		if restored == nil {
+			restored = &State{Next: d.Start}
+		}
+		q = m.install(d, restored)
+		q.index()
+	}
+	q.woken = true
+	q.writeState()
+	q.commit()
+}
+
+// Start implements statelog.Machine.
+func (m *Machine) Start(now time.Time) {
+	// Even after records were lost, no number is used again.
+	m.number, m.parts = max(m.number, now.UnixMicro()), nil
+	for _, q := range m.Queues(now) {
+		if q.index(); q.rewound {
+			q.writeState()
+		}
+		for _, e := range q.sortedEntries() {
+			switch f := e.fields; {
+			case f.State != leased:
+			case f.Session != 0 && f.Session != int32(m.cfg.Self)+1 && q.Ordering != topology.OrderingKey:
+				q.release(e, 0) // a Kafka client drops its acknowledgements when a partition moves
+			default:
+				f.Due = max(f.Due, m.now+failoverGrace.Milliseconds())
+				q.set(e, f)
+			}
+		}
+		q.woken = true
+		q.publish()
+	}
+}
+
+// Close implements statelog.Machine.
+func (m *Machine) Close(err error) {
+	for _, q := range m.queues {
+		m.cfg.Memory.Release(q.Creator, q.charged)
+		q.charged = 0
+	}
+	m.log.Abort(err)
+}
+
+// close drops the entries of a queue that is being replaced.
+func (q *Queue) close() {
+	q.m.timers = slices.DeleteFunc(q.m.timers, func(e *entry) bool { return e.queue == q })
+	for i, e := range q.m.timers {
+		e.timer = int32(i)
+	}
+	heap.Init(&q.m.timers)
+	q.entries, q.bytes = nil, 0
+	q.recharge()
+}
+
+// NextTick implements statelog.Machine.
+func (m *Machine) NextTick() time.Time {
+	if len(m.timers) > 0 && (m.retryLetters.IsZero() || m.timers[0].Due < m.retryLetters.UnixMilli()) {
+		return time.UnixMilli(m.timers[0].Due)
+	}
+	return m.retryLetters
+}
+
+// Tick implements statelog.Machine. It writes nothing that a successor would derive.
+func (m *Machine) Tick(now time.Time) {
+	if next := m.NextTick(); next.IsZero() || now.Before(next) {
+		return
+	}
+	retry := !m.retryLetters.IsZero() && !now.Before(m.retryLetters)
+	if retry {
+		m.retryLetters = time.Time{}
+	}
+	for m.now = now.UnixMilli(); len(m.timers) > 0 && m.timers[0].Due <= m.now; {
+		if e := m.timers[0]; e.State == leased {
+			e.queue.expire(e)
+		} else {
+			e.queue.readyAfter(e, e.fields, 0)
+		}
+	}
+	for _, q := range m.Queues(now) {
+		q.letters.blocked = q.letters.blocked && !retry
+		q.publish()
+	}
+}
+
+// commit ends an operation whose changes must be stored before its response.
+func (q *Queue) commit() {
+	q.flush()
+	q.publish()
+}
+
+// publish ends an operation.
+func (q *Queue) publish() {
+	q.startLetters()
+	q.recharge()
+	if q.woken {
+		q.woken = false
+		q.m.cfg.OnReady(q.Name)
+	}
+}
+
+func (q *Queue) recharge() {
+	if growth := q.bytes - q.charged; growth > 0 {
+		q.m.cfg.Memory.Charge(q.Creator, growth)
+	} else if growth < 0 {
+		q.m.cfg.Memory.Release(q.Creator, -growth)
+	}
+	q.m.bytes, q.charged = q.m.bytes+q.bytes-q.charged, q.bytes
+}

@@ -1,0 +1,225 @@
+package ledger
+
+import (
+	"fmt"
+
+	"github.com/skeinmq/skein/internal/core/topology"
+)
+
+const (
+	// MaxPage is the most records of a Page.
+	MaxPage = 1024
+	// minEntries is how many entries a queue may have even when the memory is full.
+	minEntries = 16
+	// maxSuccessors is how many later records of a key are remembered (Q6).
+	maxSuccessors = 1024
+)
+
+// Limits that Plan and Status report.
+const (
+	LimitLeased  = "maxLeased"
+	LimitEntries = "entries"
+	LimitMemory  = "queue-memory"
+)
+
+// Plan is what a queue can deliver now, and what it must read to deliver more.
+type Plan struct {
+	*Definition
+	Ready []topology.Offset // the oldest ready entries
+	Alone bool              // Ready is one record, which must not share a response (Q5)
+	Limit string            // the limit that was reached, if any
+
+	// Examine takes up to Room records from Next on. Short of them are needed to fill the response.
+	Next        topology.Offset
+	Room, Short int
+	// Rescan, unless it is negative, is where Reexamine must look for the next records of some keys.
+	Rescan topology.Offset
+}
+
+// Page is the records that a queue delivers from the offsets [From, To). The other offsets have no
+// record, or one that the filter rejects.
+type Page struct {
+	Reset    int64 // of the Plan's Definition
+	From, To topology.Offset
+	Records  []Seen
+	Lost     int64 // offsets that were deleted or damaged
+}
+
+// Seen describes a record.
+type Seen struct {
+	Offset topology.Offset
+	Since  int64  // Unix ms: its append time, or the end of its delay (Q7). It waits until then.
+	Key    uint64 // a hash; 0 outside key order
+}
+
+// Plan plans a response of up to want records.
+func (q *Queue) Plan(want int) Plan {
+	p := Plan{Definition: q.Definition, Next: q.next, Rescan: q.rescan()}
+	if p.Room, p.Limit = q.room(); q.leased >= q.MaxLeased {
+		p.Limit = LimitLeased
+	}
+	if want = min(want, q.MaxLeased-q.leased); q.Paused || want <= 0 {
+		return p
+	}
+	p.Short = max(0, want-len(q.ready))
+	for _, e := range q.ready[:want-p.Short] {
+		// A record that makes workers crash must not use up the deliveries of its neighbors.
+		alone := e.Expired && q.MaxDeliveries > 0 && int(e.Deliveries) >= q.MaxDeliveries-2
+		if !alone || len(p.Ready) == 0 {
+			p.Ready, p.Alone = append(p.Ready, e.offset), alone
+		}
+		if alone {
+			p.Short = 0
+			break
+		}
+	}
+	return p
+}
+
+// room returns how many records may be examined, and if that is none, the limit.
+func (q *Queue) room() (int, string) {
+	n := min(topology.MaxQueueEntries-len(q.entries), MaxPage)
+	switch {
+	case n <= 0:
+		return 0, LimitEntries
+	case q.m.bytes < q.m.cfg.Memory.Limit()/4 && q.m.cfg.Memory.Allows(q.Creator, int64(n)*entryBytes):
+		return n, ""
+	case len(q.entries) < minEntries:
+		return minEntries - len(q.entries), ""
+	}
+	return 0, LimitMemory
+}
+
+// rescan alternates between two of the keys that lack their next record: the oldest, whose pass serves
+// all others, and the newest, which would otherwise wait for that pass.
+func (q *Queue) rescan() topology.Offset {
+	from := topology.Offset(-1)
+	for e := range q.seeking {
+		if from < 0 || e.known > from == q.rescanNewest {
+			from = e.known
+		}
+	}
+	return from
+}
+
+// Examine advances next over p, unless the queue has moved since its Plan.
+func (q *Queue) Examine(p *Page) {
+	if p.Reset != q.Reset || p.From != q.next {
+		return
+	}
+	remember := q.mayRemember()
+	for _, r := range p.Records {
+		first := q.keys[r.Key]
+		if first == nil {
+			q.add(r)
+			continue
+		}
+		if complete := len(first.successors) == int(first.Behind); complete && !q.remember(first, r, remember) {
+			first.known = r.Offset
+		}
+		first.Behind++
+		q.touch(first)
+	}
+	q.next, q.totals.Lost = p.To, q.totals.Lost+p.Lost
+	if len(q.ready) == 0 { // otherwise the record of the lease includes these changes
+		q.flush()
+	}
+	q.publish()
+}
+
+// Reexamine finds the next records of keys in p, which starts at Plan.Rescan.
+func (q *Queue) Reexamine(p *Page) {
+	if p.Reset != q.Reset {
+		return
+	}
+	to, remember, full := min(p.To, q.next), q.mayRemember(), map[*entry]bool{}
+	searches := func(e *entry) bool { return len(e.successors) < int(e.Behind) && p.From <= e.known && !full[e] }
+	for _, r := range p.Records {
+		if e := q.keys[r.Key]; e != nil && searches(e) && e.known <= r.Offset && r.Offset < to {
+			if e.known = r.Offset; q.remember(e, r, remember) {
+				e.known++
+			} else {
+				full[e] = true
+			}
+		}
+	}
+	for _, e := range q.keys {
+		if !searches(e) {
+			continue
+		}
+		if e.known = max(e.known, to); e.known >= q.next { // the others were compacted or deleted
+			e.Behind = int32(len(e.successors))
+			q.touch(e)
+		}
+	}
+	for e := range q.seeking {
+		if len(e.successors) > 0 || e.Behind == 0 {
+			q.settle(e)
+		}
+	}
+	q.rescanNewest = !q.rescanNewest
+	q.publish()
+}
+
+// mayRemember leaves most of the memory to entries.
+func (q *Queue) mayRemember() bool {
+	pool := q.m.cfg.Memory
+	return q.m.bytes < pool.Limit()/16 && pool.Used() < pool.Limit()/2
+}
+
+// remember adds r to the successors of e if it may. A seeking entry always takes one.
+func (q *Queue) remember(e *entry, r Seen, may bool) bool {
+	if n := len(e.successors); n >= maxSuccessors || !may && (n > 0 || e.State != seeking) {
+		return false
+	}
+	e.successors = append(e.successors, r)
+	q.bytes += successorBytes
+	return true
+}
+
+// add gives a record an entry. A redelivered record has one already, and joins its key.
+func (q *Queue) add(r Seen) *entry {
+	e, f := q.entries[r.Offset], fields{State: ready, Since: r.Since, Key: r.Key}
+	if e != nil {
+		e.Key, q.keys[r.Key] = r.Key, e
+		q.touch(e)
+		return e
+	}
+	if r.Since > q.m.now {
+		f.State, f.Due = waiting, r.Since
+	}
+	e = &entry{queue: q, offset: r.Offset}
+	q.entries[r.Offset] = e
+	q.set(e, f)
+	return e
+}
+
+// settle removes e, and passes its key to the next record of that key (Q6).
+func (q *Queue) settle(e *entry) {
+	if e.Behind > 0 && len(e.successors) == 0 {
+		q.set(e, fields{State: seeking, Since: e.Since, Key: e.Key, Behind: e.Behind})
+		return
+	}
+	behind, successors := e.Behind, e.successors
+	if q.set(e, fields{}); behind > 0 {
+		next := q.add(successors[0])
+		next.Behind, next.successors, next.known = behind-1, successors[1:], e.known
+		q.bytes += successorBytes * int64(len(next.successors))
+	}
+}
+
+// Redeliver makes a settled record ready again, outside key order. An unsettled one is left alone.
+func (q *Queue) Redeliver(offset topology.Offset) error {
+	switch e := q.entries[offset]; {
+	case e != nil && (e.State == seeking || e.State == dead):
+		return fmt.Errorf("%w: the record is still being settled", topology.ErrUnavailable)
+	case e != nil, offset >= q.next:
+		return nil
+	}
+	if n, limit := q.room(); n == 0 {
+		return fmt.Errorf("%w: the queue has too many unsettled records (%s)", topology.ErrBusy, limit)
+	}
+	q.add(Seen{Offset: offset, Since: q.m.now})
+	q.commit()
+	return nil
+}

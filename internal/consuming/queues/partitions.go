@@ -1,0 +1,210 @@
+package queues
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/skeinmq/skein/internal/base/wait"
+	"github.com/skeinmq/skein/internal/consuming/queues/ledger"
+	"github.com/skeinmq/skein/internal/core/token"
+	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/replication/statelog"
+	"github.com/skeinmq/skein/internal/replication/statelog/journal"
+)
+
+// errNoQueue means that a ledger does not have a queue. Only its coordinator knows whether it exists.
+var errNoQueue = fmt.Errorf("%w: the partition's leader does not have the queue", topology.ErrUnknownGroup)
+
+// partition is the ledger of a data partition that this broker leads, or has led.
+type partition struct {
+	shard   *statelog.Shard[*ledger.Machine]
+	log     topology.LogID // of the records
+	token   token.Token
+	stop    context.CancelFunc
+	mayHold atomic.Bool // a transaction may hold records
+	cursors sync.Map    // *cursor by queue
+}
+
+type partitionSet struct {
+	mu   sync.RWMutex
+	open map[topology.LogID]*partition
+}
+
+func (ps *partitionSet) all() []*partition {
+	ps.mu.RLock()
+	defer ps.mu.RUnlock()
+	return slices.Collect(maps.Values(ps.open))
+}
+
+// open returns the ledger of a partition, and starts its shard if necessary.
+func (s *Service) open(t *topology.Topic, p topology.Partition) (*partition, error) {
+	ps := &s.partitions
+	ps.mu.RLock()
+	pt := ps.open[t.Log(p)]
+	ps.mu.RUnlock()
+	if pt != nil {
+		return pt, nil
+	}
+	if p < 0 || int(p) >= t.Partitions {
+		return nil, fmt.Errorf("%w: this broker does not know partition %d of %s", topology.ErrUnavailable, p, t.Name)
+	}
+	if _, err := s.cfg.Cluster.Lead(t.PartitionToken(p)); err != nil {
+		return nil, err
+	}
+	ps.mu.Lock()
+	defer ps.mu.Unlock()
+	if pt = ps.open[t.Log(p)]; pt != nil {
+		return pt, nil
+	}
+	pt = &partition{log: t.Log(p), token: t.PartitionToken(p)}
+	pt.shard = statelog.NewShard(&s.cfg.Config, &statelog.Spec[*ledger.Machine]{
+		Name: feature, Level: topology.Level5, Topic: topology.Topic{ID: topology.LedgersTopic(t.ID), FixedLayout: t.Layout()},
+		Perform: func(ctx context.Context, effect any) error {
+			l := effect.(*ledger.Letter)
+			l.Err = s.writeLetter(ctx, pt.log, l)
+			return nil
+		},
+		New: func(topology.Partition) *ledger.Machine {
+			pt.mayHold.Store(true)
+			return ledger.New(ledger.Config{
+				Self: s.cfg.Self, Memory: s.memory, MinLogBytes: minLogBytes, OnReady: func(queue string) { s.feeds.mark(pt.log, queue) },
+			})
+		},
+	}, p)
+	ctx, stop := context.WithCancel(s.tasks.ctx)
+	if pt.stop = stop; !s.tasks.start(func(context.Context) { pt.shard.Run(ctx) }) {
+		stop()
+		return nil, topology.ErrShuttingDown
+	}
+	ps.open[pt.log] = pt
+	return pt, nil
+}
+
+// hasLedger reports whether a queue was ever defined on a partition that this broker leads.
+func (s *Service) hasLedger(t *topology.Topic, p topology.Partition) bool {
+	log := topology.LogID{Topic: topology.LedgersTopic(t.ID), Partition: p}
+	begin, _ := s.cfg.Cluster.Begin(log, t.PartitionToken(p))
+	return begin > 0 || s.cfg.Logs.Info(log).End > 0
+}
+
+// followLeadership keeps the ledgers that this broker leads open, so that their timers run, until ctx
+// ends. It looks again at growing intervals after a change, because a new leader may still be copying
+// the logs.
+func (s *Service) followLeadership(ctx context.Context) {
+	for backoff := (wait.Backoff{Min: 250 * time.Millisecond, Max: 30 * time.Second}); ; {
+		changed := s.cfg.Cluster.Changed()
+		if s.cfg.FeatureLevel() >= topology.Level5 {
+			s.closeAndOpen()
+		}
+		select {
+		case <-changed:
+			backoff.Reset()
+		case <-time.After(backoff.Next(0)):
+		case <-ctx.Done():
+		}
+		if !wait.Sleep(ctx, 50*time.Millisecond) { // changes come in bursts
+			return
+		}
+	}
+}
+
+func (s *Service) closeAndOpen() {
+	for _, pt := range s.partitions.all() {
+		// Only another leader proves that the generation is over. Otherwise a second shard could replay
+		// the log while an append of the first is in flight.
+		leader, err := pt.shard.Leader()
+		if _, exists := s.cfg.Topics.ByID(pt.log.Topic); !exists || err == nil && leader != s.cfg.Self {
+			pt.stop()
+			s.partitions.mu.Lock()
+			delete(s.partitions.open, pt.log)
+			s.partitions.mu.Unlock()
+			pt.expireCursors(true)
+		}
+	}
+	for _, t := range s.cfg.Topics.List() {
+		if !s.cfg.HasLogs(topology.LedgersTopic(t.ID)) {
+			continue
+		}
+		for p := range topology.Partition(t.Partitions) {
+			if _, err := s.cfg.Cluster.Lead(t.PartitionToken(p)); err == nil && s.hasLedger(&t, p) {
+				_, _ = s.open(&t, p) // a request or the next pass tries again
+			}
+		}
+	}
+}
+
+// eachServed calls fn for the open ledgers whose lease this broker holds.
+func (s *Service) eachServed(fn func(*partition, *topology.Topic)) {
+	for _, pt := range s.partitions.all() {
+		t, exists := s.cfg.Topics.ByID(pt.log.Topic)
+		if _, err := s.cfg.Cluster.Serve(pt.token); exists && err == nil {
+			fn(pt, &t)
+		}
+	}
+}
+
+// with calls fn with a queue. fn sees changes that are not stored yet.
+func (pt *partition) with(ctx context.Context, queue string, fn func(*ledger.Queue)) error {
+	failure := errNoQueue
+	err := pt.shard.With(ctx, func(m *ledger.Machine) {
+		if q := m.Queue(time.Now(), queue); q != nil {
+			failure = nil
+			fn(q)
+		}
+	})
+	if err != nil {
+		return err
+	}
+	return failure
+}
+
+// pending is the outcome of a change to a ledger.
+type pending <-chan error
+
+// wait returns nil once the change, and every earlier one, is on a quorum (Q1).
+func (p pending) wait(ctx context.Context) error {
+	select {
+	case err := <-p:
+		return err
+	case <-ctx.Done():
+		return fmt.Errorf("%w: the queue's state was not stored in time", topology.ErrOutcomeUnknown)
+	}
+}
+
+// submit calls fn with a queue, or with nil if the ledger does not have it. Changes to several
+// partitions that are submitted before the first wait share a commit.
+func (pt *partition) submit(ctx context.Context, queue string, fn func(*ledger.Machine, *ledger.Queue)) pending {
+	done := make(chan error, 1)
+	err := pt.shard.With(ctx, func(m *ledger.Machine) {
+		fn(m, m.Queue(time.Now(), queue))
+		journal.Hold(m.Journal(), func(_ struct{}, err error) { done <- err })(struct{}{}, nil)
+	})
+	if err != nil {
+		done <- err
+	}
+	return done
+}
+
+// submitTo is like partition.submit, and opens the ledger first.
+func (s *Service) submitTo(ctx context.Context, t *topology.Topic, p topology.Partition, queue string, fn func(*ledger.Machine, *ledger.Queue)) pending {
+	pt, err := s.open(t, p)
+	if err != nil {
+		failed := make(chan error, 1)
+		failed <- err
+		return failed
+	}
+	return pt.submit(ctx, queue, fn)
+}
+
+// waitAll returns the first error, but prefers an unknown outcome.
+func waitAll(ctx context.Context, changes []pending) (failure error) {
+	for _, change := range changes {
+		failure = worse(failure, change.wait(ctx))
+	}
+	return failure
+}

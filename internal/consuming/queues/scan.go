@@ -1,0 +1,168 @@
+package queues
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"hash/fnv"
+	"strconv"
+	"time"
+
+	"github.com/skeinmq/skein/internal/base/units"
+	"github.com/skeinmq/skein/internal/consuming/fetch"
+	"github.com/skeinmq/skein/internal/consuming/queues/ledger"
+	"github.com/skeinmq/skein/internal/core/recordbatch"
+	"github.com/skeinmq/skein/internal/core/search"
+	"github.com/skeinmq/skein/internal/core/topology"
+)
+
+const (
+	// scanSlice is how long a request scans one partition without finding a ready record.
+	scanSlice = 100 * time.Millisecond
+	// fillRounds is how many pages it scans to fill a response that has a record.
+	fillRounds = 4
+	// appendSlack is how far, in ms, a batch's append time can lie before the arrival of its records.
+	appendSlack = 100
+)
+
+// errScanning means that no record is ready yet, but the scan is not at the end.
+var errScanning = fmt.Errorf("%w: the queue is still scanning the partition for a deliverable record", topology.ErrUnavailable)
+
+// prepare scans until want records are ready, and returns the last plan (Q3). idle means that none is,
+// and that the feed will be marked when that changes.
+func (c *cursor) prepare(ctx context.Context, want int) (plan ledger.Plan, idle bool, _ error) {
+	var page, again *ledger.Page
+	for round, size, began := 0, 0, time.Now(); ; round++ {
+		err := c.pt.with(ctx, c.queue, func(q *ledger.Queue) {
+			if again != nil {
+				q.Reexamine(again)
+			}
+			if page != nil {
+				q.Examine(page)
+			}
+			plan = q.Plan(want)
+		})
+		if err != nil {
+			return plan, false, err
+		}
+		if c.owner != plan.Creator {
+			c.clear()
+			c.owner = plan.Creator
+		}
+		if found := len(plan.Ready) > 0; found && (round >= fillRounds || plan.Short == 0 && (round > 0 || plan.Rescan < 0)) {
+			return plan, false, nil
+		} else if !found && round > 0 && time.Since(began) > scanSlice {
+			return plan, false, errScanning
+		}
+		var rescanErr error
+		if page, again = nil, nil; plan.Rescan >= 0 {
+			again, rescanErr = c.page(ctx, plan.Definition, plan.Rescan, plan.Next, 4*ledger.MaxPage)
+		}
+		if plan.Short > 0 && plan.Room > 0 {
+			if end := c.end(ctx, plan.Next); end > plan.Next {
+				size = min(plan.Room, max(plan.Short, 8*size)) // filters, delays and keys pass over records
+				page, err = c.page(ctx, plan.Definition, plan.Next, end, size)
+			}
+		}
+		switch err = cmp.Or(err, rescanErr); {
+		case page != nil || again != nil:
+		case len(plan.Ready) > 0:
+			return plan, false, nil
+		default: // free memory and the end of an open transaction mark nothing
+			return plan, err == nil && (plan.Short == 0 || c.s.cfg.Records.HighWatermark(c.pt.log) <= plan.Next), err
+		}
+	}
+}
+
+// end returns where a committed read from next stops. Two followers form a quorum, so a producer can
+// have its receipt before the leader's own write finishes.
+func (c *cursor) end(ctx context.Context, next topology.Offset) topology.Offset {
+	reader := c.s.cfg.Reads.Reader
+	if c.s.cfg.Records.HighWatermark(c.pt.log) > next {
+		_ = reader.WaitFor(ctx, c.pt.log, next, fetch.LocalWriteWait) // End reports what has arrived
+	}
+	return reader.End(ctx, c.pt.log, next)
+}
+
+// page describes up to size records of the offsets [from, end). It returns nil if it can read none.
+func (c *cursor) page(ctx context.Context, d *ledger.Definition, from, end topology.Offset, size int) (*ledger.Page, error) {
+	p := &ledger.Page{Reset: d.Reset, From: from, To: from}
+	var filter *search.Matcher
+	if len(d.Filter) > 0 {
+		filter, _ = search.New(search.Query{Headers: d.Filter}) // the settings are valid
+	}
+	plain := filter == nil && !d.Delays && d.Ordering != topology.OrderingKey
+	now := time.Now().UnixMilli()
+	for c.readBytes = readSize(size); size > 0 && p.To < end; {
+		sp, err := c.spanAt(ctx, p.To)
+		if err == nil && plain && sp.Header.Records > 0 && !sp.Header.Sparse() {
+			for since := min(sp.Header.AppendTime(), now); size > 0 && p.To < sp.to; p.To, size = p.To+1, size-1 {
+				p.Records = append(p.Records, ledger.Seen{Offset: p.To, Since: since})
+			}
+			continue
+		}
+		var records []recordbatch.Record
+		if err == nil {
+			records, err = c.decode(ctx, sp, p.To)
+		}
+		if err != nil && p.To == from {
+			return nil, err
+		} else if err != nil {
+			break
+		}
+		if sp.lost {
+			p.Lost += c.topic.MarginsOf(c.pt.log.Partition).Count(p.To, sp.to)
+		}
+		if p.To = sp.to; len(records) > size {
+			p.To, records = records[size].Offset, records[:size]
+		}
+		for i := range records {
+			if r := &records[i]; filter == nil || filter.Match(r) {
+				p.Records = append(p.Records, describe(d, r, sp.Header.AppendTime(), now))
+			}
+		}
+		size -= max(1, len(records))
+	}
+	return p, nil
+}
+
+// readSize returns the size of a log read for about n records.
+func readSize(n int) int { return min(max(n<<10, 32<<10), fetch.ReadBytes) }
+
+// describe applies the queue's ordering (Q6) and delays (Q7) to a record. Times are Unix ms.
+func describe(d *ledger.Definition, r *recordbatch.Record, appended, now int64) ledger.Seen {
+	seen := ledger.Seen{Offset: r.Offset, Since: min(appended, now)}
+	if d.Ordering == topology.OrderingKey && r.Key != nil {
+		h := fnv.New64a()
+		_, _ = h.Write(r.Key) // never fails
+		seen.Key = max(h.Sum64(), 1)
+	}
+	for _, h := range r.Headers {
+		switch {
+		case !d.Delays:
+		case h.Key == topology.HeaderDelay:
+			if delay, err := units.ParseDurationOrMillis(string(h.Value)); err == nil && delay > 0 {
+				arrived := max(appended, min(r.Timestamp, appended+appendSlack))
+				seen.Since = max(seen.Since, arrived+1+delay.Milliseconds()) // rounded up
+			}
+		case h.Key == topology.HeaderDeliverAt:
+			const year10000 = 253402300800000
+			if ms, err := strconv.ParseInt(string(h.Value), 10, 64); err == nil && ms < year10000 {
+				seen.Since = max(seen.Since, ms)
+			} else if at, err := time.Parse(time.RFC3339Nano, string(h.Value)); err == nil && at.UnixMilli() < year10000-1 {
+				seen.Since = max(seen.Since, at.Add(time.Millisecond-1).UnixMilli())
+			}
+		}
+	}
+	return seen
+}
+
+// scan is cursor.prepare for a caller that takes no records.
+func (s *Service) scan(ctx context.Context, pt *partition, t *topology.Topic, queue string, want int) (plan ledger.Plan, idle bool, _ error) {
+	c, err := s.lockCursor(ctx, pt, t, queue)
+	if err != nil {
+		return plan, false, err
+	}
+	defer c.unlock()
+	return c.prepare(ctx, want)
+}

@@ -1,0 +1,210 @@
+package queues
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+	"unicode/utf8"
+
+	"github.com/skeinmq/skein/internal/consuming/queues/ledger"
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/interbroker/call"
+)
+
+// Settle implements core.Queues.
+func (s *Service) Settle(ctx context.Context, _ core.Caller, r core.SettleRequest) (lost []string, _ error) {
+	receipts, err := parseReceipts(r.Queue, r.Receipts, core.MaxReceipts)
+	if err = cmp.Or(s.check(r.Queue), err, checkSettlement(&r.Settlement)); err != nil {
+		return nil, err
+	}
+	indexes, err := s.settleAll(ctx, call.Idempotent, settleRequest{Queue: r.Queue, Settlement: r.Settlement}, receipts)
+	if err != nil {
+		return nil, err
+	}
+	for _, i := range indexes {
+		lost = append(lost, r.Receipts[i])
+	}
+	if len(lost) == len(receipts) {
+		return lost, fmt.Errorf("%w: the record was delivered again, dead-lettered or reset", core.ErrLeaseLost)
+	}
+	return lost, nil
+}
+
+func checkSettlement(s *core.Settlement) error {
+	switch {
+	case len(s.Reason) > core.MaxNackReason || !utf8.ValidString(s.Reason):
+		return fmt.Errorf("%w reason: %d bytes long; must be valid UTF-8 of at most %d bytes", topology.ErrInvalid, len(s.Reason), core.MaxNackReason)
+	case s.Delay == nil:
+	case s.Verdict == core.VerdictExtend:
+		return topology.CheckLease(*s.Delay)
+	case *s.Delay < 0 || *s.Delay > time.Duration(topology.MaxRetryDelay):
+		return fmt.Errorf("%w delay %s: must be between 0s and %s", topology.ErrInvalid, topology.Duration(*s.Delay), topology.MaxRetryDelay)
+	}
+	return nil
+}
+
+// settleRequest applies a settlement to leases of one leader. With Hold or Redeliver it does that instead.
+type settleRequest struct {
+	Queue string `json:"queue"`
+	core.Settlement
+	Hold       string          `json:"hold,omitempty"`
+	Redeliver  bool            `json:"redeliver,omitempty"`
+	Partitions []partitionRefs `json:"partitions"`
+}
+
+type partitionRefs struct {
+	topicRef
+	Partition topology.Partition `json:"partition"`
+	Refs      []ledger.Ref       `json:"refs"`
+
+	topic   *topology.Topic
+	indexes []int // of Refs among the request's receipts
+}
+
+// groupReceipts groups receipts by partition. Those of deleted topics are lost.
+func (s *Service) groupReceipts(receipts []receipt) (groups []*partitionRefs, lost []int, _ error) {
+	byLog := map[topology.LogID]*partitionRefs{}
+	for i, r := range receipts {
+		g := byLog[r.log]
+		if g == nil {
+			t, ok := s.cfg.Topics.ByID(r.log.Topic)
+			if !ok && !s.cfg.TopicDeleted(r.log.Topic) {
+				return nil, nil, fmt.Errorf("%w: this broker does not know the topic of a receipt", topology.ErrUnavailable)
+			} else if !ok || t.ID != r.log.Topic || !t.Layout().Places(r.log.Partition) {
+				lost = append(lost, i)
+				continue
+			}
+			g = &partitionRefs{topicRef: topicRef{t.Name, t.ID}, Partition: r.log.Partition, topic: &t}
+			byLog[r.log], groups = g, append(groups, g)
+		}
+		g.Refs, g.indexes = append(g.Refs, r.Ref), append(g.indexes, i)
+	}
+	return groups, lost, nil
+}
+
+// settleAll runs r at the leaders of the receipts, and returns the indexes of those that are lost.
+// During an election it repeats the part that was not confirmed.
+func (s *Service) settleAll(ctx context.Context, kind call.Kind, r settleRequest, receipts []receipt) (lost []int, _ error) {
+	ctx, cancel := context.WithTimeout(ctx, call.Timeout+leaderWait)
+	defer cancel()
+	var left []*partitionRefs
+	grouped, applied := false, false
+	err := call.Retry(ctx, kind, leaderWait, func(bool) (failure error) {
+		if !grouped {
+			if left, lost, failure = s.groupReceipts(receipts); failure != nil {
+				return failure
+			}
+		}
+		byLeader := map[topology.Ordinal][]*partitionRefs{}
+		groups := left
+		grouped, left = true, nil
+		for _, g := range groups {
+			if leader, err := s.cfg.Cluster.Leader(g.topic.PartitionToken(g.Partition)); err != nil {
+				left, failure = append(left, g), err
+			} else {
+				byLeader[leader] = append(byLeader[leader], g)
+			}
+		}
+		for _, result := range call.EachOf(byLeader, func(leader topology.Ordinal, groups []*partitionRefs) ([]int, error) {
+			r := r
+			for _, g := range groups {
+				r.Partitions = append(r.Partitions, *g)
+			}
+			return s.settle.At(ctx, leader, r)
+		}) {
+			var indexes []int
+			for _, g := range byLeader[result.Broker] {
+				if indexes = append(indexes, g.indexes...); result.Err != nil {
+					left = append(left, g)
+				}
+			}
+			for _, i := range result.Value {
+				lost = append(lost, indexes[i])
+			}
+			failure, applied = worse(failure, result.Err), applied || result.Err == nil
+		}
+		return failure
+	})
+	if err != nil && applied && !call.Unknown(err) {
+		err = fmt.Errorf("%w: only some of the receipts were applied: %v", topology.ErrOutcomeUnknown, err)
+	}
+	slices.Sort(lost)
+	return lost, err
+}
+
+// worse returns the first error, but prefers an unknown outcome.
+func worse(first, second error) error {
+	if first == nil || call.Unknown(second) && !call.Unknown(first) {
+		return second
+	}
+	return first
+}
+
+// handleSettle returns the indexes of the lost leases, counted across the partitions.
+func (s *Service) handleSettle(ctx context.Context, r settleRequest) (lost []int, failure error) {
+	var changes []pending
+	first, applied := 0, false
+	for _, g := range r.Partitions {
+		var gone []int
+		for i := range g.Refs {
+			gone = append(gone, i)
+		}
+		t, err := s.topic(ctx, g.topicRef)
+		if err == nil && r.Redeliver {
+			_, err = s.cfg.Reads.Reader.CopyRecord(ctx, t, g.Partition, g.Refs[0].Offset) // it must still exist
+		}
+		if err == nil {
+			changes = append(changes, s.submitTo(ctx, t, g.Partition, r.Queue, func(_ *ledger.Machine, q *ledger.Queue) {
+				switch applied = true; {
+				case q == nil:
+				case r.Redeliver:
+					gone, err = nil, q.Redeliver(g.Refs[0].Offset)
+				case r.Hold == "":
+					gone = q.Settle(g.Refs, r.Settlement)
+				case q.Hold(r.Hold, g.Refs):
+					gone = nil
+					s.partitions.holds(t.Log(g.Partition))
+				}
+			}))
+		}
+		if !errors.Is(err, topology.ErrUnknownTopic) {
+			failure = worse(failure, err)
+		}
+		for _, i := range gone {
+			lost = append(lost, first+i)
+		}
+		first += len(g.Refs)
+	}
+	if failure = worse(failure, waitAll(ctx, changes)); failure == nil {
+		return lost, nil
+	} else if applied && len(r.Partitions) > 1 && !call.Unknown(failure) {
+		failure = fmt.Errorf("%w: only some of the receipts were applied: %v", topology.ErrOutcomeUnknown, failure)
+	}
+	return nil, failure
+}
+
+// Redeliver delivers a settled record to a queue again, outside key order.
+func (s *Service) Redeliver(ctx context.Context, queue string, r topology.RedeliverRequest) error {
+	q, err := s.FindQueue(ctx, core.Caller{}, queue)
+	if err != nil {
+		return err
+	}
+	t, err := s.findTopic(ctx, r.Topic)
+	switch {
+	case err != nil:
+		return err
+	case !slices.Contains(q.Topics, r.Topic):
+		return fmt.Errorf("%w: queue %q does not read topic %q", topology.ErrConflict, queue, r.Topic)
+	case r.Partition < 0 || int(r.Partition) >= t.Partitions || r.Offset < 0:
+		return fmt.Errorf("%w record: %s has no offset %d in partition %d", topology.ErrInvalid, r.Topic, r.Offset, r.Partition)
+	}
+	lost, err := s.settleAll(ctx, call.Idempotent, settleRequest{Queue: queue, Redeliver: true}, []receipt{{t.Log(r.Partition), ledger.Ref{Offset: r.Offset}}})
+	if err == nil && len(lost) > 0 {
+		return errOutdated
+	}
+	return err
+}

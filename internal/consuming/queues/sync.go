@@ -1,0 +1,147 @@
+package queues
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/skeinmq/skein/internal/consuming/queues/catalog"
+	"github.com/skeinmq/skein/internal/consuming/queues/ledger"
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/interbroker/call"
+	"github.com/skeinmq/skein/internal/replication/statelog"
+)
+
+// defineRequest copies a definition to the ledgers of some partitions of one topic.
+type defineRequest struct {
+	topicRef
+	Definition ledger.Definition                    `json:"definition"`
+	Starts     map[topology.Partition]catalog.Start `json:"starts"`
+	Restored   map[topology.Partition]*ledger.State `json:"restored,omitempty"`
+}
+
+func newDefineRequest(d *catalog.Definition, sub *catalog.Subscription, dropped bool) defineRequest {
+	r := defineRequest{
+		topicRef: topicRef{sub.Topic, sub.ID}, Definition: ledger.Definition{Queue: d.Queue, Revision: d.Revision},
+		Starts: map[topology.Partition]catalog.Start{},
+	}
+	if r.Definition.Topics = nil; dropped {
+		r.Definition.Queue, r.Definition.Deleted = topology.Queue{Name: d.Name}, true
+	}
+	return r
+}
+
+// sync makes one attempt to copy d to all of its ledgers, and marks it as synced if that succeeds.
+func (s *Service) sync(ctx context.Context, d *catalog.Definition) (failure error) {
+	for i, sub := range slices.Concat(d.Subscriptions, d.Dropped) {
+		failure = cmp.Or(failure, s.syncTopic(ctx, d, &sub, i >= len(d.Subscriptions), nil))
+	}
+	if failure != nil {
+		return failure
+	}
+	return s.catalogs.ShardOf(d.Name).With(ctx, func(m *catalog.Machine) { m.MarkSynced(d) })
+}
+
+func (s *Service) syncTopic(ctx context.Context, d *catalog.Definition, sub *catalog.Subscription, dropped bool, restored map[topology.Partition]*ledger.State) (failure error) {
+	t, err := s.topic(ctx, topicRef{sub.Topic, sub.ID})
+	if errors.Is(err, topology.ErrUnknownTopic) {
+		return nil // its ledgers went with it
+	} else if err != nil {
+		return err
+	}
+	byLeader := map[topology.Ordinal]defineRequest{}
+	for p := range topology.Partition(max(t.Partitions, sub.Partitions)) {
+		leader, err := s.cfg.Cluster.Leader(t.PartitionToken(p))
+		if failure = cmp.Or(failure, err); err != nil {
+			continue
+		}
+		r, ok := byLeader[leader]
+		if !ok {
+			r = newDefineRequest(d, sub, dropped)
+			r.Restored = map[topology.Partition]*ledger.State{}
+			byLeader[leader] = r
+		}
+		if r.Starts[p] = sub.StartOf(p); restored[p] != nil {
+			r.Restored[p] = restored[p]
+		}
+	}
+	for _, r := range call.EachOf(byLeader, func(leader topology.Ordinal, r defineRequest) (call.None, error) { return s.define.At(ctx, leader, r) }) {
+		failure = cmp.Or(failure, r.Err)
+	}
+	return failure
+}
+
+func (s *Service) handleDefine(ctx context.Context, r defineRequest) (none call.None, _ error) {
+	t, err := s.topic(ctx, r.topicRef)
+	if errors.Is(err, topology.ErrUnknownTopic) {
+		return none, nil
+	} else if err != nil {
+		return none, err
+	}
+	var changes []pending
+	for p, start := range r.Starts {
+		d := r.Definition
+		d.Reset, d.Start = start.Reset, max(start.Offset, s.cfg.Records.Info(t.Log(p)).Start)
+		changes = append(changes, s.submitTo(ctx, t, p, d.Name, func(m *ledger.Machine, _ *ledger.Queue) { m.Define(time.Now(), &d, r.Restored[p]) }))
+	}
+	return none, waitAll(ctx, changes)
+}
+
+// pull gets a queue's definition for the partitions of t that this broker leads. A leader never guesses
+// where a queue starts (Q8).
+func (s *Service) pull(ctx context.Context, c core.Caller, t *topology.Topic, queue string, create bool) error {
+	_, err, _ := s.pulls.Do(fmt.Sprint(t.ID, create, queue), func() (_ any, err error) {
+		var d *catalog.Definition
+		if create {
+			change := core.QueueChange{Name: queue, Mode: core.QueueEnsure, AddTopics: []string{t.Name}}
+			result, failure := s.submitChange(ctx, changeRequest{QueueChange: change, Principal: c.Principal, Pull: true})
+			d, err = result.Definition, failure
+		} else {
+			d, err = s.definition(ctx, queue)
+		}
+		if err != nil {
+			return nil, err
+		}
+		i := slices.Index(d.Topics, t.Name)
+		if i < 0 {
+			return nil, fmt.Errorf("%w: queue %q does not read topic %q", topology.ErrUnknownGroup, queue, t.Name)
+		} else if d.Subscriptions[i].ID != t.ID {
+			return nil, errOutdated
+		}
+		r := newDefineRequest(d, &d.Subscriptions[i], false)
+		for p := range topology.Partition(t.Partitions) {
+			if _, err := s.cfg.Cluster.Lead(t.PartitionToken(p)); err == nil {
+				r.Starts[p] = d.Subscriptions[i].StartOf(p)
+			}
+		}
+		return s.handleDefine(ctx, r)
+	})
+	return err
+}
+
+// reconcile finishes the changes that did not reach every ledger, and follows topics that have grown or
+// were created again.
+func (s *Service) reconcile(ctx context.Context) {
+	if !slices.ContainsFunc(s.catalogs.Shards(), func(shard *statelog.Shard[*catalog.Machine]) bool { return shard.Bytes() > 0 }) {
+		return
+	}
+	listing, cancel := context.WithTimeout(ctx, call.Timeout)
+	defer cancel()
+	definitions, _, _ := s.coordinated(listing) // the other shards have their turn next time
+	for _, d := range definitions {
+		attempt, cancel := context.WithTimeout(ctx, call.Timeout)
+		var err error
+		if slices.ContainsFunc(d.Subscriptions, func(sub catalog.Subscription) bool { return s.follow(&sub, 0) }) {
+			_, err = s.handleChange(attempt, changeRequest{QueueChange: core.QueueChange{Name: d.Name, ConfigOnly: true}})
+		} else if !d.Synced {
+			err = s.sync(attempt, d)
+		}
+		if cancel(); err != nil {
+			s.cfg.Logger.Debug().Err(err).Str("queue", d.Name).Msg("cannot update the partitions of a queue; will retry")
+		}
+	}
+}

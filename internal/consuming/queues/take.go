@@ -1,0 +1,169 @@
+package queues
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/skeinmq/skein/internal/consuming/queues/ledger"
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/recordbatch"
+	"github.com/skeinmq/skein/internal/core/topology"
+)
+
+// take is one request's leases on the partitions that this broker leads.
+type take struct {
+	s      *Service
+	caller core.Caller
+	queue  string
+	holder core.LeaseHolder
+	lease  time.Duration // 0 means the queue's
+	lacks  recordbatch.CodecSet
+	create bool // the queue, or its subscription
+
+	records, bytes int // that may still be taken
+	leased         []leasedPartition
+}
+
+type leasedPartition struct {
+	*core.PartitionLease
+	stored pending
+}
+
+func (tk *take) isFull() bool { return tk.records <= 0 || tk.bytes <= 0 }
+
+// from leases the ready records of a partition if its feed marks it, and fills in result.
+func (tk *take) from(ctx context.Context, t *topology.Topic, f *feed, result *core.PartitionLease) {
+	mark, lease := f.markOf(result.Partition)
+	if result.Lease = cmp.Or(tk.lease, lease); mark == 0 || tk.isFull() {
+		return
+	}
+	result.Err = tk.tryFrom(ctx, t, f, mark, result)
+	if !errors.Is(result.Err, errNoQueue) {
+		return
+	}
+	if result.Err = tk.s.pull(ctx, tk.caller, t, tk.queue, tk.create); result.Err != nil {
+		tk.s.feeds.drop(t.ID, tk.queue)
+	} else if result.Err = tk.tryFrom(ctx, t, f, mark, result); errors.Is(result.Err, errNoQueue) {
+		result.Err = errOutdated
+	}
+}
+
+func (tk *take) tryFrom(ctx context.Context, t *topology.Topic, f *feed, mark uint32, result *core.PartitionLease) error {
+	pt, err := tk.s.open(t, result.Partition)
+	if err != nil {
+		return err
+	}
+	c, err := tk.s.lockCursor(ctx, pt, t, tk.queue)
+	if err != nil {
+		return err
+	}
+	defer c.unlock()
+	for {
+		plan, idle, err := c.prepare(ctx, tk.records)
+		if err != nil {
+			return err
+		}
+		f.visited(result.Partition, mark, time.Duration(plan.Lease), idle)
+		if result.Lease = cmp.Or(tk.lease, time.Duration(plan.Lease)); len(plan.Ready) == 0 || plan.Alone && len(tk.leased) > 0 {
+			return nil
+		}
+		g := &ledger.Grant{Reset: plan.Reset, Holder: tk.holder, Lease: tk.lease, LogStart: tk.s.cfg.Records.Info(pt.log).Start}
+		batches, size, err := tk.read(ctx, c, plan.Ready, g)
+		if len(g.Offsets)+len(g.Gone) == 0 {
+			return err
+		}
+		stored := pt.submit(ctx, tk.queue, func(_ *ledger.Machine, q *ledger.Queue) {
+			if q != nil {
+				result.Runs = q.Lease(g)
+			}
+		})
+		if len(result.Runs) == 0 { // the records were gone, or acknowledged late
+			if ctx.Err() != nil {
+				return errScanning
+			}
+			continue
+		}
+		result.Batches, tk.leased = batches, append(tk.leased, leasedPartition{result, stored})
+		if tk.records, tk.bytes = tk.records-len(g.Offsets), tk.bytes-size; plan.Alone {
+			tk.records = 0
+		}
+		return nil
+	}
+}
+
+// read returns batches with the records at the given offsets, as far as they fit or can be read, and
+// adds those offsets to g.
+func (tk *take) read(ctx context.Context, c *cursor, offsets []topology.Offset, g *ledger.Grant) (batches [][]byte, size int, _ error) {
+	fits := func(n int) bool { return size+n <= tk.bytes || len(tk.leased)+len(g.Offsets) == 0 }
+	var builder recordbatch.Builder
+	for c.readBytes = readSize(len(offsets)); len(offsets) > 0; {
+		sp, err := c.spanAt(ctx, offsets[0])
+		if err != nil {
+			return batches, size, err
+		}
+		n, _ := slices.BinarySearch(offsets, sp.to)
+		wanted, h := offsets[:n], sp.Header
+		if offsets = offsets[n:]; sp.read != nil && wanted[n-1] == sp.read.spans[len(sp.read.spans)-1].to-1 {
+			defer c.drop(sp.read) // the queue has passed it
+		}
+		if h.Records > 0 && 2*n > int(h.Records) && !h.Sparse() && !h.Idempotent() && !tk.lacks.Has(h.Codec()) {
+			if cost := max(len(sp.Bytes), recordbatch.DecodedSize(h, sp.Bytes)); size+cost <= tk.bytes {
+				batches, size, g.Offsets = append(batches, sp.Bytes), size+cost, append(g.Offsets, wanted...)
+				continue
+			}
+		}
+		records, err := c.decode(ctx, sp, wanted[0])
+		if err != nil {
+			return batches, size, err
+		}
+		var picked []recordbatch.Record
+		for _, offset := range wanted {
+			for len(records) > 0 && records[0].Offset < offset {
+				records = records[1:]
+			}
+			if len(records) == 0 || records[0].Offset != offset {
+				g.Gone = append(g.Gone, offset)
+				continue
+			}
+			r := records[0]
+			if h.Idempotent() {
+				r.Headers = slices.Collect(records[0].VisibleHeaders())
+			}
+			if !fits(r.Bytes()) {
+				offsets = nil
+				break
+			}
+			picked, size, g.Offsets = append(picked, r), size+r.Bytes(), append(g.Offsets, offset)
+		}
+		if len(picked) > 0 {
+			h.Attributes &^= recordbatch.FlagIdempotent
+			batch, _ := builder.Rebuild(nil, h.Covering(picked[0].Offset, picked[len(picked)-1].Offset+1).WithCodec(recordbatch.Uncompressed), picked)
+			batches = append(batches, batch)
+		}
+	}
+	return batches, size, nil
+}
+
+// finish waits until the leases are stored (Q1), and returns the partitions whose leases are.
+func (tk *take) finish(ctx context.Context) (stored []core.PartitionLease, failure error) {
+	for _, l := range tk.leased {
+		if l.Err = l.stored.wait(ctx); l.Err == nil {
+			stored = append(stored, *l.PartitionLease)
+		} else {
+			l.Batches, l.Runs, failure = nil, nil, l.Err
+		}
+	}
+	return stored, failure
+}
+
+func batchBytes(partitions []core.PartitionLease) (n int) {
+	for _, p := range partitions {
+		for _, b := range p.Batches {
+			n += len(b)
+		}
+	}
+	return n
+}

@@ -1,0 +1,36 @@
+package node
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/consuming/queues"
+	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/metadata/topics"
+)
+
+func (n *node) makeQueues() error {
+	n.queues = queues.New(queues.Config{
+		Config: n.statelogConfig("queues"),
+		Topics: n.catalogue, Records: n.logs.Client(), Reads: n.reads, DeadLetters: deadLetterWriter{n}, MemoryBytes: n.cfg.QueueMemory,
+		HasLogs:      func(id uuid.UUID) bool { return len(n.store.TopicInfo(id)) > 0 },
+		TopicDeleted: func(id uuid.UUID) bool { return n.catalogue.Known(id) == topics.Deleted },
+		AdmitWrite:   n.store.Admit, CheckName: n.checkQueueName, PlanSeek: n.consumers.Admin.PlanSeek,
+		Registerer: n.registry,
+	})
+	n.handleCalls(n.queues.Calls())
+	return nil
+}
+
+func (n *node) checkQueueName(ctx context.Context, name string) error {
+	if _, native := n.consumers.Admin.Group(ctx, name); native {
+		return fmt.Errorf("%w: %q is a consumer group; use another name, or delete the group first", topology.ErrConflict, name)
+	}
+	return n.kafkaGroups.Admin().CheckNativeName(ctx, name)
+}
+
+// beforeRetain lets groups and queues dead-letter the records that retention is about to delete.
+func (n *node) beforeRetain(log topology.LogID, start topology.Offset) topology.Offset {
+	return min(n.consumers.BeforeRetain(log, start), n.queues.BeforeRetain(log, start))
+}
