@@ -177,6 +177,7 @@ func TestAnswers(t *testing.T) {
 	t.Run("kafka transactions", func(t *testing.T) { s.t = t; s.kafkaTransactions() })
 	t.Run("lag", func(t *testing.T) { s.t = t; s.lag() })
 	t.Run("transactions", func(t *testing.T) { s.t = t; s.transactions() })
+	t.Run("queues", func(t *testing.T) { s.t = t; s.queues() })
 	t.Run("cluster", func(t *testing.T) { s.t = t; s.cluster() })
 	t.Run("backups", func(t *testing.T) { s.t = t; s.backups() })
 	t.Run("restore", func(t *testing.T) { s.t = t; s.restore() })

@@ -48,6 +48,11 @@ tags:
     description: Append records to topics.
   - name: consume
     description: Consume records in a consumer group, with offsets stored by the broker.
+  - name: queues
+    description: >-
+      Work queues, whose workers lease single records. They need feature level 5. A queue has the ACLs of the group
+      with its name. Receive, ack, nack and extend take each parameter in the query, a JSON object or a form, and
+      reject unknown ones.
   - name: read
     description: Read a partition without a group.
   - name: topics
@@ -124,6 +129,16 @@ paths:
             outside the years 1990 to 2199 gets a Skein-Warning.
           schema:
             anyOf: [{ type: integer, format: int64, minimum: 0 }, { type: string }]
+        - name: delay
+          in: query
+          description: >-
+            Queues deliver the records this long after they are stored: a duration such as `30s`, below the topic's
+            retention. Sets the record header `skein-delay`. Consumer groups ignore it. Needs feature level 5.
+          schema: { type: string }
+        - name: deliverAt
+          in: query
+          description: Instead of `delay`, a time in RFC 3339 or milliseconds since the epoch. Sets `skein-deliver-at`.
+          schema: { type: string }
         - name: split
           in: query
           description: >-
@@ -271,7 +286,7 @@ paths:
     post:
       operationId: transact
       tags: [produce]
-      summary: Write records to several topics and acknowledge a poll, exactly once.
+      summary: Write records to several topics and acknowledge a poll or a queue's records, exactly once.
       description: |
         Either all records are written and the poll is acknowledged, or nothing happens. Needs feature level 4.
         Records follow the rules of a produce request, and those without a key go to one partition of their topic.
@@ -280,7 +295,7 @@ paths:
 
         After 200 or 202 the transaction is committed. After any 4xx status, 503 or 507, this request had no
         effect. After 500 or 504 the outcome is unknown: repeat the request at any broker, which is safe if it
-        has `ack` or an Idempotency-Key.
+        has `ack`, `receipt` or an Idempotency-Key.
       parameters:
         - name: consumerId
           in: query
@@ -290,6 +305,14 @@ paths:
           in: query
           description: The Skein-Poll-Id of the response to acknowledge. Requires `consumerId`.
           schema: { type: string, minLength: 1, maxLength: 255 }
+        - name: queue
+          in: query
+          description: The queue whose records are acknowledged, instead of `consumerId`. Needs feature level 5.
+          schema: { type: string, minLength: 1, maxLength: 255 }
+        - name: receipt
+          in: query
+          description: The receipts of those records. Requires `queue`.
+          schema: { type: array, maxItems: 500, items: { type: string } }
         - $ref: "#/components/parameters/Schema"
         - $ref: "#/components/parameters/KeySchema"
         - $ref: "#/components/parameters/ProtoMessage"
@@ -345,8 +368,8 @@ paths:
         "408": { $ref: "#/components/responses/Timeout" }
         "409":
           description: >-
-            The consumer no longer holds all records of the poll, or is not registered: poll again. Also returned
-            below feature level 4.
+            The consumer no longer holds all records of the poll, or is not registered: poll again. With `queue`, a
+            lease was lost (Skein-Reason `lease-lost`). Also returned below the feature level.
           content:
             application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
         "413": { $ref: "#/components/responses/TooLarge" }
@@ -361,6 +384,289 @@ paths:
         "503": { $ref: "#/components/responses/Unavailable" }
         "504": { $ref: "#/components/responses/Unknown" }
         "507": { $ref: "#/components/responses/DiskFull" }
+
+  /v1/queues/{queue}/receive:
+    parameters:
+      - $ref: "#/components/parameters/Queue"
+    post:
+      operationId: receive
+      tags: [queues]
+      summary: Lease records from a queue.
+      description: >-
+        Creates the queue, or adds the topic to it, if necessary. The topic must exist. No other worker gets a
+        record during its lease. Unless it is acknowledged, it is delivered again afterwards.
+      parameters:
+        - { name: topic, in: query, required: true, description: The topic to receive from., schema: { type: string } }
+        - name: maxRecords
+          in: query
+          description: Maximum number of records in the response.
+          schema: { type: integer, minimum: 1, maximum: 1000, default: 1 }
+        - $ref: "#/components/parameters/MaxBytes"
+        - $ref: "#/components/parameters/Wait"
+        - $ref: "#/components/parameters/Lease"
+        - $ref: "#/components/parameters/Decode"
+        - $ref: "#/components/parameters/Raw"
+      responses:
+        "200":
+          description: The leased records.
+          content:
+            application/json:
+              schema: { type: array, items: { $ref: "#/components/schemas/QueueRecord" } }
+        "204": { description: No record was ready within `wait`. }
+        "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "404": { $ref: "#/components/responses/NotFound" }
+        "409": { $ref: "#/components/responses/QueueConflict" }
+        "413": { $ref: "#/components/responses/TooLarge" }
+        "415": { $ref: "#/components/responses/UnsupportedEncoding" }
+        "421": { $ref: "#/components/responses/Misdirected" }
+        "429": { $ref: "#/components/responses/Busy" }
+        "500": { $ref: "#/components/responses/Internal" }
+        "503": { $ref: "#/components/responses/Unavailable" }
+        "504": { $ref: "#/components/responses/Unknown" }
+        "507": { $ref: "#/components/responses/DiskFull" }
+
+  /v1/queues/{queue}/ack:
+    parameters:
+      - $ref: "#/components/parameters/Queue"
+    post:
+      operationId: ackRecords
+      tags: [queues]
+      summary: Acknowledge leased records.
+      description: The records are not delivered again. Repeating the request is harmless.
+      parameters:
+        - $ref: "#/components/parameters/QueueReceipt"
+      requestBody:
+        required: false
+        content:
+          application/json: { schema: { $ref: "#/components/schemas/QueueAck" } }
+      responses:
+        "200":
+          description: Some leases were lost. The request applied to the others.
+          content:
+            application/json: { schema: { $ref: "#/components/schemas/LostReceipts" } }
+        "204": { description: The request applied to all receipts. }
+        "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "404": { $ref: "#/components/responses/NotFound" }
+        "409": { $ref: "#/components/responses/QueueConflict" }
+        "413": { $ref: "#/components/responses/TooLarge" }
+        "415": { $ref: "#/components/responses/UnsupportedEncoding" }
+        "421": { $ref: "#/components/responses/Misdirected" }
+        "429": { $ref: "#/components/responses/Busy" }
+        "500": { $ref: "#/components/responses/Internal" }
+        "503": { $ref: "#/components/responses/Unavailable" }
+        "504": { $ref: "#/components/responses/Unknown" }
+        "507": { $ref: "#/components/responses/DiskFull" }
+
+  /v1/queues/{queue}/nack:
+    parameters:
+      - $ref: "#/components/parameters/Queue"
+    post:
+      operationId: nackRecords
+      tags: [queues]
+      summary: Report that leased records have failed.
+      description: Each is delivered again after a delay, or dead-lettered after `maxDeliveries`. Repeating the request is harmless.
+      parameters:
+        - $ref: "#/components/parameters/QueueReceipt"
+        - { name: delay, in: query, description: As in the body., schema: { type: string } }
+        - { name: reason, in: query, description: As in the body., schema: { type: string } }
+        - { name: dead, in: query, description: As in the body., schema: { type: boolean } }
+      requestBody:
+        required: false
+        content:
+          application/json: { schema: { $ref: "#/components/schemas/QueueNack" } }
+      responses:
+        "200":
+          description: Some leases were lost. The request applied to the others.
+          content:
+            application/json: { schema: { $ref: "#/components/schemas/LostReceipts" } }
+        "204": { description: The request applied to all receipts. }
+        "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "404": { $ref: "#/components/responses/NotFound" }
+        "409": { $ref: "#/components/responses/QueueConflict" }
+        "413": { $ref: "#/components/responses/TooLarge" }
+        "415": { $ref: "#/components/responses/UnsupportedEncoding" }
+        "421": { $ref: "#/components/responses/Misdirected" }
+        "429": { $ref: "#/components/responses/Busy" }
+        "500": { $ref: "#/components/responses/Internal" }
+        "503": { $ref: "#/components/responses/Unavailable" }
+        "504": { $ref: "#/components/responses/Unknown" }
+        "507": { $ref: "#/components/responses/DiskFull" }
+
+  /v1/queues/{queue}/extend:
+    parameters:
+      - $ref: "#/components/parameters/Queue"
+    post:
+      operationId: extendLeases
+      tags: [queues]
+      summary: Move the deadline of leases.
+      description: A lease can be extended even after its deadline, until its record is delivered again.
+      parameters:
+        - $ref: "#/components/parameters/QueueReceipt"
+        - $ref: "#/components/parameters/Lease"
+      requestBody:
+        required: false
+        content:
+          application/json: { schema: { $ref: "#/components/schemas/QueueExtend" } }
+      responses:
+        "200":
+          description: Some leases were lost. The request applied to the others.
+          content:
+            application/json: { schema: { $ref: "#/components/schemas/LostReceipts" } }
+        "204": { description: The request applied to all receipts. }
+        "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "404": { $ref: "#/components/responses/NotFound" }
+        "409": { $ref: "#/components/responses/QueueConflict" }
+        "413": { $ref: "#/components/responses/TooLarge" }
+        "415": { $ref: "#/components/responses/UnsupportedEncoding" }
+        "421": { $ref: "#/components/responses/Misdirected" }
+        "429": { $ref: "#/components/responses/Busy" }
+        "500": { $ref: "#/components/responses/Internal" }
+        "503": { $ref: "#/components/responses/Unavailable" }
+        "504": { $ref: "#/components/responses/Unknown" }
+        "507": { $ref: "#/components/responses/DiskFull" }
+
+  /v1/queues:
+    get:
+      operationId: listQueues
+      tags: [queues]
+      summary: List queues with their settings and counts.
+      responses:
+        "200":
+          description: The queues by name, without their partitions.
+          content:
+            application/json: { schema: { $ref: "#/components/schemas/QueueList" } }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "409": { $ref: "#/components/responses/QueueConflict" }
+        "429": { $ref: "#/components/responses/Busy" }
+        "503": { $ref: "#/components/responses/Unavailable" }
+
+  /v1/queues/{queue}:
+    parameters:
+      - $ref: "#/components/parameters/Queue"
+    get:
+      operationId: describeQueue
+      tags: [queues]
+      summary: Get a queue's settings and counts.
+      description: Fails with 503 while one of its partitions has no leader.
+      responses:
+        "200":
+          description: The queue.
+          content:
+            application/json: { schema: { $ref: "#/components/schemas/QueueStatus" } }
+        "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "404": { $ref: "#/components/responses/NotFound" }
+        "409": { $ref: "#/components/responses/QueueConflict" }
+        "429": { $ref: "#/components/responses/Busy" }
+        "503": { $ref: "#/components/responses/Unavailable" }
+    put:
+      operationId: createQueue
+      tags: [queues]
+      summary: Create a queue, unless it exists with these settings.
+      requestBody:
+        required: false
+        content:
+          application/json: { schema: { $ref: "#/components/schemas/QueueChange" } }
+      responses:
+        "200":
+          description: The queue already exists.
+          content:
+            application/json: { schema: { $ref: "#/components/schemas/Queue" } }
+        "201":
+          description: The queue was created.
+          content:
+            application/json: { schema: { $ref: "#/components/schemas/Queue" } }
+        "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "404": { $ref: "#/components/responses/NotFound" }
+        "409": { $ref: "#/components/responses/QueueConflict" }
+        "413": { $ref: "#/components/responses/TooLarge" }
+        "415": { $ref: "#/components/responses/UnsupportedEncoding" }
+        "421": { $ref: "#/components/responses/Misdirected" }
+        "429": { $ref: "#/components/responses/Busy" }
+        "500": { $ref: "#/components/responses/Internal" }
+        "503": { $ref: "#/components/responses/Unavailable" }
+        "504": { $ref: "#/components/responses/Unknown" }
+        "507": { $ref: "#/components/responses/DiskFull" }
+    patch:
+      operationId: patchQueue
+      tags: [queues]
+      summary: Change a queue's settings or topics.
+      description: Omitted fields are unchanged, and null restores a setting's default.
+      requestBody:
+        required: true
+        content:
+          application/json: { schema: { $ref: "#/components/schemas/QueueChange" } }
+      responses:
+        "200":
+          description: The changed queue.
+          content:
+            application/json: { schema: { $ref: "#/components/schemas/Queue" } }
+        "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "404": { $ref: "#/components/responses/NotFound" }
+        "409": { $ref: "#/components/responses/QueueConflict" }
+        "413": { $ref: "#/components/responses/TooLarge" }
+        "415": { $ref: "#/components/responses/UnsupportedEncoding" }
+        "421": { $ref: "#/components/responses/Misdirected" }
+        "429": { $ref: "#/components/responses/Busy" }
+        "500": { $ref: "#/components/responses/Internal" }
+        "503": { $ref: "#/components/responses/Unavailable" }
+        "504": { $ref: "#/components/responses/Unknown" }
+        "507": { $ref: "#/components/responses/DiskFull" }
+    delete:
+      operationId: deleteQueue
+      tags: [queues]
+      summary: Delete a queue with its leases and progress.
+      description: The topics keep their records. The next receive creates the queue again, and starts over.
+      responses:
+        "204": { description: The queue was deleted. }
+        "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "404": { $ref: "#/components/responses/NotFound" }
+        "409": { $ref: "#/components/responses/QueueConflict" }
+        "421": { $ref: "#/components/responses/Misdirected" }
+        "429": { $ref: "#/components/responses/Busy" }
+        "500": { $ref: "#/components/responses/Internal" }
+        "503": { $ref: "#/components/responses/Unavailable" }
+        "504": { $ref: "#/components/responses/Unknown" }
+        "507": { $ref: "#/components/responses/DiskFull" }
+
+  /v1/queues/{queue}/records:
+    parameters:
+      - $ref: "#/components/parameters/Queue"
+    get:
+      operationId: listQueueRecords
+      tags: [queues]
+      summary: List the oldest unsettled records that a queue has examined.
+      parameters:
+        - { name: state, in: query, description: List only this state., schema: { $ref: "#/components/schemas/QueueState" } }
+        - { name: limit, in: query, description: Maximum number of records., schema: { type: integer, minimum: 1, maximum: 1000, default: 100 } }
+      responses:
+        "200":
+          description: The records, without their content.
+          content:
+            application/json: { schema: { $ref: "#/components/schemas/QueueEntryList" } }
+        "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "404": { $ref: "#/components/responses/NotFound" }
+        "409": { $ref: "#/components/responses/QueueConflict" }
+        "429": { $ref: "#/components/responses/Busy" }
+        "503": { $ref: "#/components/responses/Unavailable" }
 
   /v1/consumer/register:
     put:
@@ -3161,6 +3467,22 @@ components:
       required: true
       description: 1 to 255 bytes of UTF-8 without control characters.
       schema: { type: string }
+    Queue:
+      name: queue
+      in: path
+      required: true
+      description: 1 to 255 bytes of UTF-8 without control characters. Queues and groups share their names.
+      schema: { type: string }
+    QueueReceipt:
+      name: receipt
+      in: query
+      description: Receipts from receive. The query and the body together have 1 to 1,000.
+      schema: { type: array, items: { type: string } }
+    Lease:
+      name: lease
+      in: query
+      description: The duration of the lease from now, `1s` to `12h`. Defaults to the queue's `lease`.
+      schema: { type: string }
     TransactionalId:
       name: id
       in: path
@@ -3411,7 +3733,13 @@ components:
       content:
         application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
     NotFound:
-      description: The topic or group does not exist. The request had no effect.
+      description: The topic, group or queue does not exist. The request had no effect.
+      content:
+        application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
+    QueueConflict:
+      description: >-
+        All leases were lost (Skein-Reason `lease-lost`), the queue has other settings or Kafka members, a consumer
+        group has its name, or the feature level is below 5. The request had no effect.
       content:
         application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
     AccountNotFound:
@@ -3494,6 +3822,7 @@ components:
         status: { type: integer, minimum: 400, maximum: 599 }
         detail: { type: string, description: Human-readable cause and allowed values. }
         hint: { type: string, description: The cause and the remedy of an error whose detail is a fixed string. }
+        lost: { type: array, items: { type: string }, description: The receipts whose leases were lost. }
         record: { type: integer, minimum: 1, description: "The record that violates its schema, counted from 1." }
         part: { type: string, enum: [key, value], description: The part of that record. }
         schemaId: { type: integer, minimum: 1, description: The schema that it violates. }
@@ -4207,6 +4536,142 @@ components:
               reason: { type: string, description: Overrides the request's value for this record., maxLength: 1024 }
         delay: { type: string, description: "Delay before redelivery (`5s`, or milliseconds), up to 168h. Defaults to the group's retry settings." }
         reason: { type: string, description: Why processing failed. A dead letter carries the last reason., maxLength: 1024 }
+    QueueRecord:
+      description: A leased record. The fields from `offset` on are those of Record.
+      type: object
+      required: [receipt, topic, partition, deliveries, offset, timestamp, key, headers, value]
+      properties:
+        receipt: { type: string, description: "Identifies the lease in ack, nack, extend and transactions. Safe in URLs." }
+        topic: { type: string }
+        partition: { type: integer, minimum: 0 }
+        deliveries: { type: integer, minimum: 1, description: Includes this one. }
+        offset: { $ref: "#/components/schemas/Offset" }
+        timestamp: { type: integer, format: int64 }
+        key: { $ref: "#/components/schemas/Value" }
+        headers: { type: array, items: { $ref: "#/components/schemas/HeaderPair" } }
+        value: { $ref: "#/components/schemas/Value" }
+        text: { type: boolean }
+        schemaId: { type: integer }
+        keySchemaId: { type: integer }
+        decodeError: { type: string }
+        keyDecodeError: { type: string }
+      additionalProperties: false
+    QueueAck:
+      type: object
+      properties:
+        receipts: { type: array, items: { type: string } }
+    QueueNack:
+      type: object
+      properties:
+        receipts: { type: array, items: { type: string } }
+        delay: { type: string, description: "The wait before the next delivery, up to `168h`. Defaults to the queue's backoff." }
+        reason: { type: string, maxLength: 1024, description: Why processing failed. A dead letter carries the last reason. }
+        dead: { type: boolean, description: Dead-letter the records at once. Not allowed with `delay`. }
+    QueueExtend:
+      type: object
+      properties:
+        receipts: { type: array, items: { type: string } }
+        lease: { type: string, description: As in the query. }
+    LostReceipts:
+      type: object
+      required: [lost]
+      properties:
+        lost: { type: array, items: { type: string }, description: "Receipts of records that were delivered again, or are dead." }
+    QueueSettings:
+      description: docs/jobs.md lists the defaults. `ordering`, `delays` and `filter` are fixed once the queue has a topic.
+      type: object
+      properties:
+        from: { type: string, description: "Where the queue starts in a topic that is added: `earliest`, `latest`, a time, or a duration ago." }
+        lease: { type: string, description: "The default duration of a lease, `1s` to `12h`." }
+        maxDeliveries: { type: integer, minimum: 0, maximum: 1000, description: Deliveries after which a record is dead-lettered. 0 is unlimited. }
+        maxLeased: { type: integer, minimum: 1, maximum: 50000, description: Open leases per partition. }
+        retryDelay: { type: string, description: The wait after the first nack. It doubles with each delivery. }
+        retryDelayMax: { type: string, description: The longest such wait. }
+        deadLetterTopic: { type: string, description: "Created on first use. If it is empty, dead records are dropped and counted." }
+        ordering: { type: string, enum: [none, key], description: "With `key`, a record waits until the earlier ones of its key are settled." }
+        delays: { type: boolean, description: Honor the record headers `skein-delay` and `skein-deliver-at`. }
+        filter: { type: array, maxItems: 16, items: { type: string }, description: "Required headers, each `NAME` or `NAME=VALUE`. Other records are skipped." }
+        push: { type: string, description: The name of a webhook in webhooks-file that receives the records. }
+        paused: { type: boolean, description: Deliver nothing. }
+    QueueChange:
+      allOf:
+        - $ref: "#/components/schemas/QueueSettings"
+        - type: object
+          properties:
+            topics: { type: array, maxItems: 1000, items: { type: string }, description: Replaces the queue's topics. A removed topic's progress is dropped. }
+    Queue:
+      allOf:
+        - $ref: "#/components/schemas/QueueSettings"
+        - type: object
+          required: [name, id, topics]
+          properties:
+            name: { type: string }
+            id: { $ref: "#/components/schemas/UUID" }
+            topics: { type: array, items: { type: string } }
+            creator: { type: string, description: The principal that its memory is charged to. }
+            kafka: { type: boolean, description: "A Kafka client created it, with Kafka's defaults." }
+            kafkaConfigs: { type: object, additionalProperties: { type: string } }
+    QueueCounts:
+      type: object
+      required: [backlog, leased, delayed, retrying, oldestSeconds, acked, dead, lost]
+      properties:
+        backlog: { type: integer, format: int64, description: "Records that are ready, leased or not yet examined." }
+        leased: { type: integer, format: int64 }
+        delayed: { type: integer, format: int64, description: Records that wait for their delay or a retry. }
+        retrying: { type: integer, format: int64, description: Unsettled records whose last delivery failed. }
+        oldestSeconds: { type: number, description: How long the oldest record of the backlog has been due. }
+        acked: { type: integer, format: int64, description: "The total since the queue was created, like `dead` and `lost`." }
+        dead: { type: integer, format: int64 }
+        lost: { type: integer, format: int64, description: Records that were deleted from the topic before they were settled. }
+        stuckDeadLetters: { type: integer, description: Dead letters that could not be written yet. }
+        deadLetterError: { type: string }
+    QueuePartition:
+      allOf:
+        - $ref: "#/components/schemas/QueueCounts"
+        - type: object
+          required: [topic, partition, start, end]
+          properties:
+            topic: { type: string }
+            partition: { type: integer, minimum: 0 }
+            start: { type: integer, format: int64, description: "The lowest unsettled offset, or `end`." }
+            end: { $ref: "#/components/schemas/Offset" }
+            limit: { type: string, description: "The limit that stops deliveries: `maxLeased`, `entries` or `queue-memory`." }
+            lastReceive: { $ref: "#/components/schemas/Time" }
+    QueueStatus:
+      allOf:
+        - $ref: "#/components/schemas/Queue"
+        - $ref: "#/components/schemas/QueueCounts"
+        - type: object
+          properties:
+            partitions: { type: array, items: { $ref: "#/components/schemas/QueuePartition" } }
+            incomplete: { type: boolean, description: "In a list, the counts omit partitions without a leader." }
+    QueueList:
+      type: object
+      required: [queues]
+      properties:
+        queues: { type: array, items: { $ref: "#/components/schemas/QueueStatus" } }
+    QueueState:
+      description: "`waiting` is for a delay or a retry, `held` by a transaction, and `dead` until the dead letter is written."
+      type: string
+      enum: [ready, leased, waiting, held, dead]
+    QueueEntry:
+      type: object
+      required: [topic, partition, offset, state, deliveries, since]
+      properties:
+        topic: { type: string }
+        partition: { type: integer, minimum: 0 }
+        offset: { $ref: "#/components/schemas/Offset" }
+        state: { $ref: "#/components/schemas/QueueState" }
+        deliveries: { type: integer, minimum: 0 }
+        since: { type: string, format: date-time, description: "When it was stored, or the end of its delay." }
+        due: { type: string, format: date-time, description: When its lease or its wait ends. }
+        reason: { type: string, description: Of its last failure. }
+        successors: { type: integer, description: Later records of its key that wait for it. }
+    QueueEntryList:
+      type: object
+      required: [records]
+      properties:
+        records: { type: array, items: { $ref: "#/components/schemas/QueueEntry" } }
     GroupSettings:
       type: object
       required: [maxDeliveries, retryDelay, retryDelayMax, deadLetterTopic, countTimeouts]

@@ -63,6 +63,9 @@ type AppendRequest struct {
 	// ExpectedOffset, if set, is the offset that the first record must get. Otherwise Append fails
 	// with *topology.OffsetMismatch. It requires Records for one partition, and excludes Stream.
 	ExpectedOffset *topology.Offset
+	// Delay, if set, is how long the headers of Records delay their delivery to queues (Q7). It needs
+	// topology.Level5, and must end within the topic's retention.
+	Delay *time.Duration
 
 	Records RecordSource
 	// SameKey promises that all Records have the same key, which saves sorting them by partition.

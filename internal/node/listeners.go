@@ -16,6 +16,7 @@ import (
 	"github.com/skeinmq/skein/internal/transport/httpd"
 	"github.com/skeinmq/skein/internal/transport/polar"
 	"github.com/skeinmq/skein/internal/transport/producehttp"
+	"github.com/skeinmq/skein/internal/transport/queuehttp"
 	"github.com/skeinmq/skein/internal/transport/registryhttp"
 )
 
@@ -110,6 +111,7 @@ func (n *node) registerRoutes(client, produce, consume, metrics *httpd.Router) {
 	for _, r := range []*httpd.Router{client, consume} {
 		n.consumerAPI().Register(r)
 	}
+	(&queuehttp.API{Queues: n.core.Queues, Reads: n.consumerAPI()}).Register(client)
 	adminAPI := &adminhttp.API{
 		Metadata: n.core.Metadata, Topics: n.core.TopicAdmin, Groups: n.core.GroupAdmin, Cluster: n.core.ClusterAdmin,
 		Security: n.core.SecurityAdmin, Links: n.links, Restore: n.restoreReceiver(), Transactions: n.core.Transactions,

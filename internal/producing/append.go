@@ -136,6 +136,9 @@ func (p *Producer) prepare(ctx context.Context, req *request) (err error) {
 	if err := p.checkTopicID(ctx, req); err != nil {
 		return err
 	}
+	if err := p.checkDelay(ctx, req); err != nil {
+		return err
+	}
 	req.workspace = &p.cfg.Coalescer.workspace
 	known := req.topic.ID != uuid.Nil
 	limit := p.cfg.Topics.EffectiveMaxRecordBytes(req.topic) + req.slack

@@ -23,6 +23,8 @@ type Topics interface {
 	// Renew resolves the name of a topic that another broker reports as deleted. It fails like
 	// Ensure.
 	Renew(ctx context.Context, t *topology.Topic) (topology.Topic, error)
+	// EffectiveConfig returns the topic's settings with the defaults applied.
+	EffectiveConfig(t topology.Topic) topology.TopicConfig
 	// EffectiveMaxRecordBytes returns the topic's limit on a record's key, value and headers
 	// together.
 	EffectiveMaxRecordBytes(t topology.Topic) int

@@ -48,6 +48,12 @@ var routeSamples = map[string]struct {
 	"POST /v1/consumer/heartbeat":       {query: memberQuery, status: 204},
 	"POST /v1/consumer/goodbye":         {query: memberQuery},
 	"POST /v1/consumer/nack":            {query: memberQuery, status: 409},
+	"POST /v1/queues/{queue}/receive":   {query: "?topic=app-idle", status: 204},
+	"POST /v1/queues/{queue}/ack":       {query: "?receipt=malformed", status: 400},
+	"POST /v1/queues/{queue}/nack":      {query: "?receipt=malformed", status: 400},
+	"POST /v1/queues/{queue}/extend":    {query: "?receipt=malformed", status: 400},
+	"PATCH /v1/queues/{queue}":          {body: "{}"},
+	"DELETE /v1/queues/{queue}":         {status: 404},
 	"POST /v1/topics":                   {body: `{"name":"app","partitions":1}`},
 	"PATCH /v1/topics/{topic}":          {body: `{"config":{"retentionMs":86400000}}`},
 	"DELETE /v1/topics/{topic}":         {status: 404},
@@ -114,6 +120,7 @@ func (p *probe) testMatrix(t *testing.T) {
 	p.await(t, 401, expired, "GET /v1/whoami")
 	http2 := newLogin(t, p.security.ClientTLS(t, ""), true) // saves a handshake after each 401
 	topicID := p.brokers[0].Topic(t, "app").ID
+	p.expect(t, 201, p.admin, p.brokers[0].Addr(harness.AdminPort), "PUT /v1/queues/app-queue", "")
 
 	for _, route := range slices.Sorted(maps.Keys(guard.Routes)) {
 		t.Run(route, func(t *testing.T) {
@@ -201,7 +208,7 @@ func fillRoute(route, topicID string) string {
 	}
 	return strings.NewReplacer(
 		"logs/{topic}", "logs/"+topicID, "{topic}", name, "{group}", name, "{consumer}", name, "{user}", name, "{id}", name,
-		"{subject}", name, "{context}", name, "{version}", "1", "{link}", "missing", "{partition}", "0", "{ordinal}", "0", "{cluster}", "local", "{profile}", "cmdline",
+		"{queue}", name+"-queue", "{subject}", name, "{context}", name, "{version}", "1", "{link}", "missing", "{partition}", "0", "{ordinal}", "0", "{cluster}", "local", "{profile}", "cmdline",
 	).Replace(route)
 }
 

@@ -109,15 +109,7 @@ func (w groupAdmin) authorizePatch(ctx context.Context, c core.Caller, group str
 	if err := change.Patch(patch); err != nil || change.DeadLetterTopic == nil {
 		return err
 	}
-	target := *change.DeadLetterTopic
-	if err := w.g.Authorize(c, core.OpWrite, core.ResourceTopic, target); err != nil {
-		return err
-	}
-	_, err := w.topics.FindTopic(ctx, c, target)
-	if errors.Is(err, topology.ErrUnknownTopic) {
-		err = w.g.Authorize(c, core.OpCreate, core.ResourceTopic, target)
-	}
-	if err != nil {
+	if err := w.g.authorizeDeadLetters(ctx, c, w.topics, *change.DeadLetterTopic); err != nil {
 		return err
 	}
 	d, err := w.next.DescribeGroup(ctx, c, group)
@@ -136,9 +128,26 @@ func (w groupAdmin) authorizePatch(ctx context.Context, c core.Caller, group str
 	for _, m := range d.Members {
 		sources = append(sources, m.Topics...)
 	}
+	return w.g.authorizeSources(c, group, sources)
+}
+
+// authorizeDeadLetters checks that the caller may write to target, and create it if it is missing.
+func (g *Guard) authorizeDeadLetters(ctx context.Context, c core.Caller, topics core.Fetcher, target string) error {
+	if err := g.Authorize(c, core.OpWrite, core.ResourceTopic, target); err != nil {
+		return err
+	}
+	_, err := topics.FindTopic(ctx, c, target)
+	if errors.Is(err, topology.ErrUnknownTopic) {
+		err = g.Authorize(c, core.OpCreate, core.ResourceTopic, target)
+	}
+	return err
+}
+
+// authorizeSources checks that the caller may read all the topics of a group.
+func (g *Guard) authorizeSources(c core.Caller, group string, sources []string) error {
 	for _, topic := range sources {
-		if !w.g.Permits(c, core.OpRead, core.ResourceTopic, topic) {
-			return w.g.deny(c, core.OpRead, "every topic of group", group) // the topic may be hidden
+		if !g.Permits(c, core.OpRead, core.ResourceTopic, topic) {
+			return g.deny(c, core.OpRead, "every topic of group", group) // the topic may be hidden
 		}
 	}
 	return nil

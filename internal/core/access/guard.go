@@ -61,6 +61,7 @@ func (g *Guard) Wrap(b core.Broker, subs Subscriptions) core.Broker {
 		Streams:       streams{g, b.Streams},
 		Groups:        members,
 		Offsets:       members,
+		Queues:        queues{g, b.Queues, b.Fetcher},
 		KafkaGroups:   kafkaGroups{g, b.KafkaGroups},
 		Transactions:  transactions{g, b.Transactions},
 		Metadata:      metadata{g, b.Metadata},

@@ -29,7 +29,7 @@ func TestEveryOperationIsDeniedByDefault(t *testing.T) {
 	} {
 		for field, service := range reflect.ValueOf(tc.g.Wrap(core.Broker{}, nil)).Fields() {
 			for m := range field.Type.Methods() {
-				filtered := tc.want == topology.ErrForbidden && (m.Name == "ListTopics" || m.Name == "ListGroups" || field.Name == "Transactions" && m.Name == "List")
+				filtered := tc.want == topology.ErrForbidden && (m.Name == "ListTopics" || m.Name == "ListGroups" || m.Name == "ListQueues" || field.Name == "Transactions" && m.Name == "List")
 				filtered = filtered || m.Name == "FetchBatches"                      // see TestFetchBatchesAuthorizesEachTopic
 				filtered = filtered || m.Name == "AppendBatches" && tc.g != unloaded // see append_test.go
 				if filtered || m.Name == "Readiness" || m.Name == "MemoryContended" || m.Name == "Touch" {

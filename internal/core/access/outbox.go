@@ -21,12 +21,17 @@ func (o outbox) Commit(ctx context.Context, c core.Caller, r *core.OutboxRequest
 	if err != nil {
 		return core.OutboxResult{}, err
 	}
-	if len(r.Topics) == 0 && r.ConsumerID == "" { // no ACL would be consulted
+	if len(r.Topics) == 0 && r.ConsumerID == "" && r.Queue == "" { // no ACL would be consulted
 		return core.OutboxResult{}, o.g.deny(c, core.OpWrite, core.ResourceTopic, "")
 	}
 	for _, t := range r.Topics {
 		if !gr.on(core.ResourceTopic, t.Topic).has(core.OpWrite) {
 			return core.OutboxResult{}, o.g.deny(c, core.OpWrite, core.ResourceTopic, t.Topic)
+		}
+	}
+	if r.Queue != "" {
+		if err := o.g.authorizeConsume(c, r.Queue); err != nil {
+			return core.OutboxResult{}, err
 		}
 	}
 	checked := *r

@@ -129,7 +129,7 @@ func (d *Decoder) object(emit func(recordbatch.Record) error, inEnvelope bool) e
 			field, err = hasPartition, d.partition(seen)
 		case "offset":
 			field, err = hasOffset, s.skip()
-		case "generation", "deliveries", "token", "rangeIndex", "version", "startOffset", "start", "highWatermark", "next", "damaged":
+		case "generation", "deliveries", "receipt", "token", "rangeIndex", "version", "startOffset", "start", "highWatermark", "next", "damaged":
 			err = s.skip()
 		case "schemaId", "keySchemaId", "decodeError", "keyDecodeError":
 			if err = s.skip(); !d.Schemas {

@@ -33,6 +33,10 @@ func group(op core.Operation) Permission {
 	return Permission{Operation: op, Resource: core.ResourceGroup, PathValue: "group"}
 }
 
+func queue(op core.Operation) Permission {
+	return Permission{Operation: op, Resource: core.ResourceGroup, PathValue: "queue"}
+}
+
 func transaction(op core.Operation) Permission {
 	return Permission{Operation: op, Resource: core.ResourceTransactionalID, PathValue: "id"}
 }
@@ -77,6 +81,17 @@ var Routes = map[string]Permission{
 	"POST /v1/consumer/nack":      consume,
 	"POST /v1/consumer/heartbeat": consume,
 	"POST /v1/consumer/goodbye":   consume,
+
+	"POST /v1/queues/{queue}/receive": queue(core.OpRead),
+	"POST /v1/queues/{queue}/ack":     queue(core.OpRead),
+	"POST /v1/queues/{queue}/nack":    queue(core.OpRead),
+	"POST /v1/queues/{queue}/extend":  queue(core.OpRead),
+	"GET /v1/queues":                  Authenticated,
+	"GET /v1/queues/{queue}":          queue(core.OpDescribe),
+	"GET /v1/queues/{queue}/records":  queue(core.OpDescribe),
+	"PUT /v1/queues/{queue}":          queue(core.OpAlter),
+	"PATCH /v1/queues/{queue}":        queue(core.OpAlter),
+	"DELETE /v1/queues/{queue}":       queue(core.OpDelete),
 
 	"GET /v1/topics":            Authenticated,
 	"POST /v1/topics":           create,

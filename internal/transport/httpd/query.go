@@ -24,12 +24,14 @@ var parameterAliases = map[string][]string{
 	"autooffsetreset": {"onNewGroup", "from"},
 	"limit":           {"maxRecords"},
 	"maxpollrecords":  {"maxRecords"},
+	"receipts":        {"receipt"},
 }
 
 // parameterHints maps a folded name to the parameter to suggest for it.
 var parameterHints = map[string]string{
 	"timeout": "wait", "time": "timestamp", "ts": "timestamp", "timestamp": "time", "since": "time",
 	"from": "offset", "id": "consumerId", "clientid": "consumerId", "count": "maxRecords", "max": "maxRecords",
+	"delayseconds": "delay", "delayms": "delay",
 }
 
 var nameSeparators = strings.NewReplacer("_", "", "-", "", ".", "")
@@ -75,7 +77,7 @@ func resolveQuery(w http.ResponseWriter, r *http.Request, names []string) *http.
 
 // isList reports whether a parameter of r may be repeated.
 func isList(r *http.Request, name string) bool {
-	return name == "topic" || name == "ahead" || name == "header" || name == "keepHeaders" || name == "partition" && r.Pattern == streamPath ||
+	return slices.Contains([]string{"topic", "ahead", "header", "keepHeaders", "receipt"}, name) || name == "partition" && r.Pattern == streamPath ||
 		(name == "key" || name == "value") && strings.HasPrefix(r.URL.Path, "/registry/")
 }
 

@@ -29,6 +29,9 @@ const (
 	ReasonThrottled       = "throttled"
 )
 
+// ReasonLeaseLost accompanies core.ErrLeaseLost.
+const ReasonLeaseLost = "lease-lost"
+
 // Challenges of a 401 response. RefuseError offers both, unless the caller has set one.
 const (
 	basicChallenge  = `Basic realm="skein", charset="UTF-8"`

@@ -16,7 +16,8 @@ import (
 
 // queryParameters are the parameters that readQuery understands. The router resolves their aliases.
 var queryParameters = slices.Concat(
-	[]string{"partitionKey", "partition", "expectedOffset", "batchPartitions", "timestamp", "split"}, schemaParameters, []string{"topicId", keepHeadersParam},
+	[]string{"partitionKey", "partition", "expectedOffset", "batchPartitions", "timestamp", delayParam, deliverAtParam, "split"},
+	schemaParameters, []string{"topicId", keepHeadersParam},
 )
 
 // readQuery parses a raw query. The first non-empty value of a parameter wins.
@@ -29,11 +30,12 @@ func (r *request) readQuery(query string) error {
 		if err != nil {
 			return core.Invalid("query: %w", err)
 		}
-		// An unset variable in a script must not turn off a condition or a schema.
-		if value == "" && name != "expectedOffset" && name != "schema" && name != "keySchema" || !slices.Contains(queryParameters, name) {
+		// An unset variable in a script must not turn off a condition, a schema or a delay.
+		strict := name == "expectedOffset" || name == "schema" || name == "keySchema" || name == delayParam || name == deliverAtParam
+		if value == "" && !strict || !slices.Contains(queryParameters, name) {
 			continue
 		}
-		if name == "timestamp" {
+		if name == "timestamp" || name == deliverAtParam {
 			value = keepZoneSign(value)
 		}
 		if value, err = url.QueryUnescape(value); err != nil {
@@ -69,6 +71,8 @@ func (r *request) setParameter(name, value string) (err error) {
 		return r.setBatchPartitions(value)
 	case name == "timestamp" && r.timestamp == core.NoTimestamp:
 		return r.setTimestamp(value)
+	case name == delayParam, name == deliverAtParam:
+		return r.setDelay(name, value)
 	case name == "split" && r.split == "":
 		if r.split, err = units.ParseEnum(value, splitLines, splitArray, splitNone); err != nil {
 			return core.Invalid("split: %w", err)

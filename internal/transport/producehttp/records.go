@@ -109,6 +109,8 @@ func hasHeader(headers []recordbatch.RecordHeader, name string) bool {
 // checkBatchOptions rejects options that do not go with encoded batches.
 func (r *request) checkBatchOptions() error {
 	switch {
+	case r.Delay != nil:
+		return core.Invalid("delay: not allowed with %s; give each record the header skein-delay", typeBatches)
 	case !r.HasPartition && r.BatchPartitions == nil:
 		return core.Invalid("query: %s requires the partition parameter", typeBatches)
 	case r.key != nil || r.timestamp != core.NoTimestamp || len(r.headers) > 0 || r.keepHeaders != nil:

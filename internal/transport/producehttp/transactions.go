@@ -24,11 +24,13 @@ func (p *Handler) RegisterTransactions(r *httpd.Router, outbox core.Outbox) {
 	r.HandleFunc("POST /v1/transactions", func(w http.ResponseWriter, hr *http.Request) {
 		result, err := limited.transact(hr, outbox)
 		if errors.Is(err, core.ErrKeyReused) {
-			httpd.Refuse(w, http.StatusUnprocessableEntity, "the Idempotency-Key or the poll belongs to a transaction with other content")
+			httpd.Refuse(w, http.StatusUnprocessableEntity, "the Idempotency-Key or the acknowledgement belongs to a transaction with other content")
 			return
 		} else if err != nil {
 			if errors.Is(err, core.ErrRevoked) || errors.Is(err, core.ErrNotRegistered) {
 				w.Header().Set(httpd.ReasonHeader, "poll-lost")
+			} else if errors.Is(err, core.ErrLeaseLost) {
+				w.Header().Set(httpd.ReasonHeader, httpd.ReasonLeaseLost)
 			}
 			if _, ok := errors.AsType[*schemaViolation](err); ok {
 				writeError(w, err)
@@ -77,7 +79,7 @@ func (p *Handler) transact(hr *http.Request, outbox core.Outbox) (none core.Outb
 	}
 	if err := p.decodeTransaction(req, in, p.transactionConverter(hr.Context(), caller, req, schemas)); err != nil {
 		// An earlier attempt may have committed before the schemas changed.
-		mayRepeat := len(schemas) > 0 && (in.IdempotencyKey != "" || in.PollID != "")
+		mayRepeat := len(schemas) > 0 && (in.IdempotencyKey != "" || in.PollID != "" || in.Queue != "")
 		if !mayRepeat || errors.Is(err, topology.ErrForbidden) || req.listTopics(in) != nil || schemas.checkTopics(in.Topics) != nil {
 			return none, err
 		}
@@ -86,8 +88,8 @@ func (p *Handler) transact(hr *http.Request, outbox core.Outbox) (none core.Outb
 	if err := schemas.checkTopics(in.Topics); err != nil {
 		return none, err
 	}
-	if len(in.Topics) == 0 && in.PollID == "" {
-		return none, core.Invalid("body: no records; only a transaction with ack may be empty")
+	if len(in.Topics) == 0 && in.PollID == "" && in.Queue == "" {
+		return none, core.Invalid("body: no records; only a transaction with ack or receipt may be empty")
 	}
 	sum := sha256.New()
 	for _, h := range req.headers[req.derivedHeaders:] { // a retry has a new traceparent
@@ -115,9 +117,9 @@ func (r *request) readTransaction(hr *http.Request, schemas transactionSchemas) 
 			if err := schemas.add(name, values); err != nil {
 				return nil, err
 			}
-		} else if name != "consumerId" && name != "ack" {
-			return nil, core.Invalid("query parameter %.40q: a transaction takes only consumerId, ack and those for schemas; "+
-				"each record has its own topic, partition, key and timestamp", name)
+		} else if name != "consumerId" && name != "ack" && name != "queue" && name != "receipt" {
+			return nil, core.Invalid("query parameter %.40q: a transaction takes only consumerId, ack, queue, receipt and those for schemas; "+
+				"each record has its own topic, partition, key, timestamp and skein-delay header", name)
 		}
 	}
 	// A value that is missing or empty, as from an unset shell variable, must not drop the acknowledgement.
@@ -131,6 +133,14 @@ func (r *request) readTransaction(hr *http.Request, schemas transactionSchemas) 
 			return nil, err
 		}
 		if err := topology.CheckName("ack", in.PollID); err != nil {
+			return nil, err
+		}
+	}
+	if in.Queue, in.Receipts = query.Get("queue"), query["receipt"]; query.Has("queue") || query.Has("receipt") {
+		if len(query["queue"]) != 1 || len(in.Receipts) == 0 || len(in.Receipts) > core.MaxHeldReceipts || len(polls) > 0 {
+			return nil, core.Invalid("query: pass queue once and receipt 1 to %d times, without consumerId and ack", core.MaxHeldReceipts)
+		}
+		if err := topology.CheckName("queue", in.Queue); err != nil {
 			return nil, err
 		}
 	}

@@ -1,0 +1,160 @@
+package access
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"slices"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/topology"
+)
+
+// queues wraps core.Queues. A queue has the ACLs of the group with its name.
+type queues struct {
+	g      *Guard
+	next   core.Queues
+	topics core.Fetcher
+}
+
+func (w queues) Receive(ctx context.Context, c core.Caller, r core.ReceiveRequest, respond core.Responder[core.ReceiveResult]) error {
+	check := func() error { return w.g.authorizeConsume(c, r.Queue, r.Topic) }
+	return whilePermitted(ctx, check, func(ctx context.Context) error {
+		respond, err := meterFetch(w.g, c, &r.FetchLimits, respond)
+		if err != nil {
+			return err
+		}
+		return w.next.Receive(ctx, c, r, respond)
+	})
+}
+
+// Settle checks no topic. A receipt cannot be guessed, and only a reader of its topic has received it.
+func (w queues) Settle(ctx context.Context, c core.Caller, r core.SettleRequest) ([]string, error) {
+	if err := w.g.authorizeConsume(c, r.Queue); err != nil {
+		return nil, err
+	}
+	return w.next.Settle(ctx, c, r)
+}
+
+// ChangeQueue needs alter for settings. Otherwise it needs what a group does: read to subscribe or seek,
+// and delete to drop a topic's state.
+func (w queues) ChangeQueue(ctx context.Context, c core.Caller, r core.QueueChange) (topology.Queue, bool, error) {
+	op := core.OpRead
+	switch {
+	case len(r.KafkaConfigs) > 0 && r.Topics == nil:
+		op = core.OpAlterConfigs // alter includes it
+	case len(r.Settings) > 0 || r.Topics != nil:
+		op = core.OpAlter
+	case len(r.RemoveTopics) > 0:
+		op = core.OpDelete
+	}
+	gr, err := w.g.require(c, op, core.ResourceGroup, r.Name)
+	if err == nil {
+		err = w.authorizeTopics(ctx, c, &r)
+	}
+	if err != nil {
+		return topology.Queue{}, false, err
+	}
+	q, created, err := w.next.ChangeQueue(ctx, c, r)
+	if !r.ValidateOnly && (op != core.OpRead || len(r.Starts) > 0) {
+		w.g.audit.changed(c, "change-queue", r.Name, r, err)
+	}
+	q.Topics = without(q.Topics, gr.hidesTopic)
+	return q, created, err
+}
+
+// authorizeTopics requires read on the topics that a change names. One that replaces the queue's topics,
+// or sends their records elsewhere, requires it on all of them.
+func (w queues) authorizeTopics(ctx context.Context, c core.Caller, r *core.QueueChange) error {
+	named := slices.Concat(r.AddTopics, r.RemoveTopics)
+	if r.Topics != nil {
+		named = append(named, *r.Topics...)
+	}
+	for _, start := range r.Starts {
+		named = append(named, start.Topic)
+	}
+	if err := w.g.authorizeRead(c, named...); err != nil {
+		return err
+	}
+	var targets map[string]any               // a struct would also match other spellings, and the last would win
+	_ = json.Unmarshal(r.Settings, &targets) // the service rejects malformed settings
+	letters, _ := targets["deadLetterTopic"].(string)
+	push, _ := targets["push"].(string)
+	if letters != "" {
+		if err := w.g.authorizeDeadLetters(ctx, c, w.topics, letters); err != nil {
+			return err
+		}
+	} else if push == "" && r.Topics == nil {
+		return nil
+	}
+	q, err := w.next.FindQueue(ctx, c, r.Name)
+	if err != nil && !errors.Is(err, topology.ErrUnknownGroup) {
+		return err
+	}
+	return w.g.authorizeSources(c, r.Name, q.Topics)
+}
+
+func (w queues) DeleteQueue(ctx context.Context, c core.Caller, name string) error {
+	if err := w.g.Authorize(c, core.OpDelete, core.ResourceGroup, name); err != nil {
+		return err
+	}
+	err := w.next.DeleteQueue(ctx, c, name)
+	w.g.audit.changed(c, "delete-queue", name, nil, err)
+	return err
+}
+
+func (w queues) FindQueue(ctx context.Context, c core.Caller, name string) (topology.Queue, error) {
+	gr, err := w.g.require(c, core.OpDescribeConfigs, core.ResourceGroup, name)
+	if err != nil {
+		return topology.Queue{}, err
+	}
+	q, err := w.next.FindQueue(ctx, c, name)
+	q.Topics = without(q.Topics, gr.hidesTopic)
+	return q, err
+}
+
+func (w queues) DescribeQueue(ctx context.Context, c core.Caller, name string) (topology.QueueStatus, error) {
+	gr, err := w.g.require(c, core.OpDescribe, core.ResourceGroup, name)
+	if err != nil {
+		return topology.QueueStatus{}, err
+	}
+	s, err := w.next.DescribeQueue(ctx, c, name)
+	if slices.ContainsFunc(s.Topics, gr.hidesTopic) {
+		s.Topics, s.QueueCounts = without(s.Topics, gr.hidesTopic), topology.QueueCounts{}
+		s.Partitions = without(s.Partitions, func(p topology.QueuePartition) bool { return gr.hidesTopic(p.Topic) })
+		for i := range s.Partitions {
+			s.Add(&s.Partitions[i].QueueCounts)
+		}
+	}
+	return s, err
+}
+
+func (w queues) ListQueues(ctx context.Context, c core.Caller) ([]topology.QueueStatus, error) {
+	gr, err := w.g.requireList(c, core.ResourceGroup)
+	if err != nil {
+		return nil, err
+	}
+	list, err := w.next.ListQueues(ctx, c)
+	list = without(list, func(s topology.QueueStatus) bool { return !gr.on(core.ResourceGroup, s.Name).has(core.OpDescribe) })
+	for i := range list {
+		s := &list[i]
+		if !slices.ContainsFunc(s.Topics, gr.hidesTopic) {
+			continue
+		}
+		s.Topics, s.QueueCounts = without(s.Topics, gr.hidesTopic), topology.QueueCounts{}
+		if len(s.Topics) > 0 {
+			visible, err := w.DescribeQueue(ctx, c, s.Name)
+			s.QueueCounts, s.Incomplete = visible.QueueCounts, err != nil
+		}
+	}
+	return list, err
+}
+
+func (w queues) QueueEntries(ctx context.Context, c core.Caller, name string, state topology.QueueState, limit int) ([]topology.QueueEntry, error) {
+	gr, err := w.g.require(c, core.OpDescribe, core.ResourceGroup, name)
+	if err != nil {
+		return nil, err
+	}
+	list, err := w.next.QueueEntries(ctx, c, name, state, limit)
+	return without(list, func(e topology.QueueEntry) bool { return gr.hidesTopic(e.Topic) }), err
+}

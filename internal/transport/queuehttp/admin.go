@@ -1,0 +1,96 @@
+package queuehttp
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"net/http"
+	"strconv"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/transport/httpd"
+)
+
+func (a *API) list(w http.ResponseWriter, r *http.Request) error {
+	list, err := a.Queues.ListQueues(r.Context(), httpd.CallerOf(r))
+	for i := range list {
+		fillLists(&list[i].Queue)
+	}
+	return respond(w, http.StatusOK, map[string]any{"queues": orEmpty(list)}, err)
+}
+
+func (a *API) describe(w http.ResponseWriter, r *http.Request) error {
+	status, err := a.Queues.DescribeQueue(r.Context(), httpd.CallerOf(r), r.PathValue("queue"))
+	fillLists(&status.Queue)
+	return respond(w, http.StatusOK, status, err)
+}
+
+// change serves PUT and PATCH.
+func (a *API) change(w http.ResponseWriter, r *http.Request) error {
+	if r.URL.RawQuery != "" {
+		return core.Invalid(`query: send the settings as a JSON body, such as {"topics":["jobs"],"ordering":"key"}`)
+	}
+	body, release, err := httpd.ReadBody(w, r, maxBodyBytes)
+	if err != nil {
+		return err
+	}
+	defer release()
+	change := core.QueueChange{Name: r.PathValue("queue"), Mode: core.QueueUpdate}
+	if r.Method == http.MethodPut {
+		change.Mode = core.QueueCreate
+	}
+	fields := httpd.Fields{}
+	if change.Mode == core.QueueUpdate || len(bytes.TrimSpace(body)) > 0 {
+		if err := httpd.DecodeJSON(body, &fields); err != nil {
+			return err
+		}
+	}
+	if topics := fields["topics"]; topics != nil && json.Unmarshal(topics, &change.Topics) != nil {
+		return core.Invalid(`topics %.100s: must be an array of names such as ["jobs"]`, topics)
+	}
+	delete(fields, "topics")
+	change.Settings, _ = json.Marshal(fields) // they were just decoded
+	queue, created, err := a.Queues.ChangeQueue(r.Context(), httpd.CallerOf(r), change)
+	fillLists(&queue)
+	if created {
+		return respond(w, http.StatusCreated, queue, err)
+	}
+	return respond(w, http.StatusOK, queue, err)
+}
+
+func (a *API) delete(w http.ResponseWriter, r *http.Request) error {
+	err := a.Queues.DeleteQueue(r.Context(), httpd.CallerOf(r), r.PathValue("queue"))
+	if err == nil {
+		w.WriteHeader(http.StatusNoContent)
+	}
+	return err
+}
+
+func (a *API) entries(w http.ResponseWriter, r *http.Request) error {
+	q := r.URL.Query()
+	limit, err := strconv.Atoi(cmp.Or(q.Get("limit"), "100"))
+	if err != nil || limit < 1 || limit > core.MaxReceipts {
+		return core.Invalid("limit %.40q: must be between 1 and %d", q.Get("limit"), core.MaxReceipts)
+	}
+	list, err := a.Queues.QueueEntries(r.Context(), httpd.CallerOf(r), r.PathValue("queue"), topology.QueueState(q.Get("state")), limit)
+	return respond(w, http.StatusOK, map[string]any{"records": orEmpty(list)}, err)
+}
+
+// respond writes v as JSON, unless err is set.
+func respond(w http.ResponseWriter, status int, v any, err error) error {
+	if err == nil {
+		httpd.WriteJSON(w, status, v)
+	}
+	return err
+}
+
+func fillLists(q *topology.Queue) { q.Topics, q.Filter = orEmpty(q.Topics), orEmpty(q.Filter) }
+
+// orEmpty makes a nil slice encode as [] instead of null.
+func orEmpty[T any](list []T) []T {
+	if list == nil {
+		return []T{}
+	}
+	return list
+}

@@ -1,0 +1,101 @@
+package queuehttp
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/transport/httpd"
+)
+
+// maxBodyBytes is enough for core.MaxReceipts receipts, or for core.MaxQueueTopics names.
+const maxBodyBytes = 512 << 10
+
+// receiptOption is the only option that may have several values.
+const receiptOption = "receipt"
+
+// readOptions returns the options in the query and the body of a worker's request. It rejects any that
+// is unknown, empty or ambiguous: an ack that ignored "delay" or "dead" would discard a failed record.
+func readOptions(w http.ResponseWriter, r *http.Request, names ...string) (url.Values, error) {
+	options, err := url.ParseQuery(r.URL.RawQuery)
+	if err != nil {
+		return nil, core.Invalid("query: %w", err)
+	}
+	if r.ContentLength != 0 {
+		body, release, err := httpd.ReadBody(w, r, maxBodyBytes)
+		if err != nil {
+			return nil, err
+		}
+		defer release()
+		if err := addBody(options, bytes.TrimSpace(body)); err != nil {
+			return nil, err
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(options)) {
+		switch values := options[name]; {
+		case !slices.Contains(names, name):
+			return nil, core.Invalid("parameter %.40q: this request takes only %s; nothing was changed", name, strings.Join(names, ", "))
+		case name != "reason" && slices.Contains(values, ""):
+			return nil, core.Invalid("%s: must not be empty", name)
+		case name != receiptOption && len(slices.Compact(values)) > 1:
+			return nil, core.Invalid("%s: must have one value", name)
+		}
+	}
+	return options, nil
+}
+
+// addBody adds the fields of a JSON object or a form. The content type does not tell them apart,
+// because curl -d calls both a form.
+func addBody(options url.Values, body []byte) error {
+	if len(body) == 0 || body[0] != '{' && body[0] != '[' {
+		form, err := url.ParseQuery(string(body))
+		if err != nil || len(body) > 0 && !bytes.Contains(body, []byte("=")) {
+			return core.Invalid("body: must be a JSON object or a form")
+		}
+		for name, values := range form {
+			options[name] = append(options[name], values...)
+		}
+		return nil
+	}
+	var fields httpd.Fields
+	if err := httpd.DecodeJSON(body, &fields); err != nil {
+		return err
+	}
+	for name, value := range fields {
+		switch {
+		case string(value) == "null": // generated clients send it for a field that is not set
+		case name == "receipts":
+			var receipts []string
+			if json.Unmarshal(value, &receipts) != nil {
+				return core.Invalid("receipts: must be an array of strings")
+			}
+			options[receiptOption] = append(options[receiptOption], receipts...)
+		default:
+			options.Add(name, fields.Text(name))
+		}
+	}
+	return nil
+}
+
+// parseDuration returns nil for an option that is absent.
+func parseDuration(w http.ResponseWriter, options url.Values, name string) (*time.Duration, error) {
+	if !options.Has(name) {
+		return nil, nil
+	}
+	d, err := httpd.ParseWait(options.Get(name))
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", name, err)
+	}
+	if n, err := strconv.Atoi(options.Get(name)); err == nil && 0 < n && n < 1000 {
+		httpd.Warn(w, fmt.Sprintf("%s=%d is in milliseconds; for seconds, write %ds", name, n, n))
+	}
+	return &d, nil
+}
