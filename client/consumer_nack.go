@@ -12,7 +12,7 @@ import (
 
 // NackOptions controls the redelivery of a nacked record.
 type NackOptions struct {
-	Delay  time.Duration // time until redelivery; 0 uses the group's retry settings
+	Delay  time.Duration // time until redelivery; 0 uses the retry settings of the group or queue
 	Reason string        // human-readable cause, stored with the retry and its dead letter
 }
 

@@ -47,6 +47,14 @@
 // [ManualCommit] leaves commits to [Consumer.Commit], and [Consumer.Nack] schedules a failed record
 // for redelivery. [Client.Read] reads one partition from an offset or a time, without a group.
 //
+// # Work queues
+//
+// [Client.Work] runs a function for each record of a topic. Unlike in a group, any number of workers
+// can share a partition, and a slow or failing record delays no other:
+//
+//	err := c.Work(ctx, client.WorkConfig{Queue: "resize", Topic: "images", Concurrency: 8},
+//		func(ctx context.Context, job *client.Job) error { return resize(ctx, job.Value) })
+//
 // # Atomic writes
 //
 // [Client.Transact] writes records to several topics, all or none. [Client.Process] consumes,
@@ -70,11 +78,11 @@
 //
 // The client retries transient failures, including broker failures and leader changes:
 //
-//	Send, SendAsync               for ProducerConfig.Timeout, 2 minutes by default
-//	Transact, AppendAt            for Config.RequestTimeout, 30 seconds by default
-//	Commit, Nack                  for about 10 seconds
-//	Records, Poll, Read, Process  until the context is done
-//	Ping, GrowTopic, Seek         not at all
+//	Send, SendAsync                     for ProducerConfig.Timeout, 2 minutes by default
+//	Transact, AppendAt, a Job's methods for Config.RequestTimeout, 30 seconds by default
+//	Commit, Nack                        for about 10 seconds
+//	Records, Poll, Read, Process, Work  until the context is done
+//	Ping, GrowTopic, Seek, Receive      not at all
 //
 // Retries are reported only to [Config.Logger].
 //

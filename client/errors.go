@@ -43,6 +43,8 @@ var (
 	// ErrForbidden means that the ACLs do not permit the operation (status 403). The client does
 	// not retry.
 	ErrForbidden = errors.New("forbidden")
+	// ErrLeaseLost means that a [Job]'s record has been delivered again or dead-lettered.
+	ErrLeaseLost = errors.New("the lease was lost")
 )
 
 func invalid(format string, args ...any) error {
@@ -98,7 +100,9 @@ func (e *Error) Is(target error) bool {
 	case ErrTooLarge:
 		return e.Status == http.StatusRequestEntityTooLarge
 	case ErrUnknownTopic:
-		return e.Status == http.StatusNotFound
+		return e.Status == http.StatusNotFound && e.Reason != "unknown-queue"
+	case ErrLeaseLost:
+		return e.Reason == "lease-lost" || e.Reason == "unknown-queue"
 	case ErrUnavailable:
 		switch e.Status {
 		case http.StatusMisdirectedRequest, http.StatusTooManyRequests, http.StatusRequestTimeout, http.StatusInsufficientStorage:

@@ -57,19 +57,29 @@ func (c *Client) transact(ctx context.Context, ack url.Values, records []Record)
 	if ack == nil {
 		request.header.Set("Idempotency-Key", rand.Text())
 	}
+	res, err := c.sendRepeatable(ctx, request)
+	if err != nil {
+		return result, err
+	}
+	return parseTransaction(res)
+}
+
+// sendRepeatable retries a write that is safe to repeat, for up to RequestTimeout. Once an attempt has an
+// unknown outcome, so has the error.
+func (c *Client) sendRepeatable(ctx context.Context, request *call) (*response, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.cfg.RequestTimeout)
 	defer cancel()
 	failure := &sendError{partition: -1, outcome: ErrNotWritten}
 	for retries := (backoff{}); ; {
 		res, err := c.send(ctx, anySeed, request)
 		if err == nil {
-			return parseTransaction(res)
+			return res, nil
 		}
 		if failure.err = err; errors.Is(err, ErrOutcomeUnknown) {
 			failure.outcome = ErrOutcomeUnknown
 		}
 		if !errors.Is(err, ErrUnavailable) || retries.wait(ctx, err) != nil {
-			return result, failure
+			return nil, failure
 		}
 	}
 }
