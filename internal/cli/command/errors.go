@@ -54,7 +54,7 @@ func Explain(err error, what string) error {
 
 func hintFor(e *apiclient.Error, what string) string {
 	kind, name, _ := strings.Cut(what, " ")
-	if kind == "group" && strings.Contains(e.Detail, topology.ErrUnknownTopic.Error()) {
+	if (kind == "group" || kind == "queue") && strings.Contains(e.Detail, topology.ErrUnknownTopic.Error()) {
 		kind, name = "topic", "NAME"
 	}
 	switch e.Status {
@@ -66,8 +66,8 @@ func hintFor(e *apiclient.Error, what string) string {
 		switch kind {
 		case "topic":
 			return fmt.Sprintf("See 'broker topics list', or create it with 'broker topics create %s'", name)
-		case "group":
-			return "See 'broker groups list'"
+		case "group", "queue":
+			return "See 'broker " + kind + "s list'"
 		case "transaction":
 			return "See 'broker transactions list --all'"
 		}

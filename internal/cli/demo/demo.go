@@ -1,5 +1,6 @@
 // Package demo generates the traffic of a small shop. The group "billing" keeps up with the orders
-// and rejects a few, which become dead letters. The group "analytics" stalls on the page views.
+// and rejects a few, which become dead letters. The group "analytics" stalls on the page views. The
+// queue "shipping" packs the orders, and retries some.
 package demo
 
 import (
@@ -37,6 +38,7 @@ func Run(ctx context.Context, url string, cr apiclient.Credentials) error {
 	g.Go(func() error { return produce(ctx, c) })
 	g.Go(func() error { return bill(ctx, c, "billing-1") })
 	g.Go(func() error { return bill(ctx, c, "billing-2") })
+	g.Go(func() error { return c.Work(ctx, shipping, ship) })
 	g.Go(func() error { return stall(ctx, c) })
 	return g.Wait()
 }
@@ -108,6 +110,20 @@ func bill(ctx context.Context, c *client.Client, id string) error {
 		}
 	}
 	return ctx.Err()
+}
+
+var shipping = client.WorkConfig{Queue: "shipping", Topic: orders, Concurrency: 8, StopTimeout: time.Millisecond}
+
+func ship(ctx context.Context, job *client.Job) error {
+	switch {
+	case bytes.Contains(job.Value, []byte(`"expired"`)):
+		return job.DeadLetter(ctx, "the order is not paid")
+	case !wait.Sleep(ctx, rand.N(10*tick)):
+		return ctx.Err()
+	case rand.IntN(20) == 0:
+		return job.Nack(ctx, client.NackOptions{Delay: 15 * time.Second, Reason: "the label printer is jammed"})
+	}
+	return nil
 }
 
 // stall takes one record and never finishes it, while its session stays alive.

@@ -205,7 +205,7 @@ func (a commands) consume(c *cobra.Command, f consumeFlags, topics []string) err
 		r.reportSearch(err == nil && ctx.Err() == nil)
 	}
 	if !errors.Is(err, errLimitReached) && !errors.Is(err, errOutput) {
-		err = convertError(err)
+		err = command.ConvertError(err)
 	}
 	switch {
 	case errors.Is(err, errOutput) && errors.Is(err, syscall.EPIPE):

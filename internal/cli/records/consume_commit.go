@@ -94,10 +94,10 @@ func (c *committer) run() {
 				c.lost = err
 			case errors.Is(err, client.ErrNotWritten) && !errors.Is(err, client.ErrUnavailable):
 				c.lost = err
-				c.env.Notef("Some printed records will be redelivered: %s", command.FirstLine(convertError(err)))
+				c.env.Notef("Some printed records will be redelivered: %s", command.FirstLine(command.ConvertError(err)))
 			default:
 				c.requeue(list) // retried with the next commit
-				c.env.Notef("Printed records are not committed yet: %s", command.FirstLine(convertError(err)))
+				c.env.Notef("Printed records are not committed yet: %s", command.FirstLine(command.ConvertError(err)))
 			}
 			if err != nil {
 				break

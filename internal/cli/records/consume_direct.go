@@ -56,7 +56,7 @@ func (r *consumer) readDirect(ctx context.Context) error {
 		return fmt.Errorf("--follow without a group is limited to %d partitions, got %d; use --partition or --group", maxFollowed, len(readers))
 	}
 	// A partition is read by several calls of Read, whose offsets must all refer to one topic.
-	if r.lib, err = r.library(client.Config{ClusterID: r.client.ClusterID(), PinTopics: true}, 0); err != nil {
+	if r.lib, err = r.conn.Library(client.Config{ClusterID: r.client.ClusterID(), PinTopics: true}, 0); err != nil {
 		return err
 	}
 	defer r.lib.Close()

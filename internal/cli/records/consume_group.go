@@ -44,7 +44,7 @@ func (r *consumer) readGroup(ctx context.Context) (err error) {
 	if r.flags.follow {
 		config.MaxWait = followWait
 	}
-	if r.lib, err = r.library(client.Config{ClusterID: r.client.ClusterID()}, 0); err != nil {
+	if r.lib, err = r.conn.Library(client.Config{ClusterID: r.client.ClusterID()}, 0); err != nil {
 		return err
 	}
 	defer r.lib.Close()
@@ -178,10 +178,10 @@ func (r *consumer) leave(ctx context.Context, k *client.Consumer, commits *commi
 	defer cancel()
 	var failed error
 	if err := commits.close(ctx); err != nil {
-		failed = fmt.Errorf("the last printed records were not committed and will be redelivered: %w", convertError(err))
+		failed = fmt.Errorf("the last printed records were not committed and will be redelivered: %w", command.ConvertError(err))
 	}
 	if err := k.Close(ctx); err != nil && failed == nil {
-		r.Notef("Could not leave the group; the session will time out: %s", command.FirstLine(convertError(err)))
+		r.Notef("Could not leave the group; the session will time out: %s", command.FirstLine(command.ConvertError(err)))
 	}
 	return failed
 }

@@ -48,6 +48,7 @@ type produceFlags struct {
 	conditional    bool
 	nullEmpty      bool
 	timestamp      string
+	delay          time.Duration
 	receipts       bool
 	json           bool
 	idempotencyKey string
@@ -130,6 +131,7 @@ A missing topic is created, unless auto-creation is disabled.`,
 	fs.Int64Var(&f.expectedOffset, "expected-offset", 0, "store all records only if the first one gets `OFFSET`, and otherwise none")
 	fs.BoolVarP(&f.nullEmpty, "null-empty", "Z", false, "send empty values as null")
 	fs.StringVar(&f.timestamp, "timestamp", "", "timestamp for all records: RFC 3339, a date or epoch milliseconds (default: now)")
+	fs.Var(command.DurationFlag(&f.delay, 0), "delay", "have queues deliver the records this long after they are stored")
 	fs.BoolVar(&f.receipts, "receipts", false, "print the partition and offset of each record")
 	fs.BoolVar(&f.json, "json", false, "print receipts as JSON lines")
 	fs.StringVar(&f.idempotencyKey, "idempotency-key", "", "deduplicate reruns of the same input within the broker's idempotency window")
@@ -153,7 +155,7 @@ func (a commands) produce(c *cobra.Command, f produceFlags, topic string, files 
 		return err
 	}
 	defer p.client.Close()
-	if p.lib, err = a.library(client.Config{}, f.retryFor); err != nil {
+	if p.lib, err = a.conn.Library(client.Config{}, f.retryFor); err != nil {
 		return command.Usage(c, err)
 	}
 	defer p.lib.Close()
@@ -232,6 +234,8 @@ func (a commands) newProducer(f produceFlags, topic string) (*producer, error) {
 		return nil, fmt.Errorf("invalid --expected-offset %d: must not be negative", f.expectedOffset)
 	case f.conditional && f.batchSet:
 		return nil, errors.New("--expected-offset sends all records in one request, and cannot be used with --batch")
+	case f.delay < 0:
+		return nil, fmt.Errorf("invalid --delay %s: must not be negative", command.FormatDuration(f.delay))
 	case f.number < 0:
 		return nil, fmt.Errorf("invalid --num %d: must not be negative", f.number)
 	case f.retryFor < 0 || f.retryFor > maxRetry:
@@ -321,9 +325,9 @@ func (p *producer) run(ctx context.Context, files []string) error {
 
 // sendAll chooses between the library and HTTP requests. The library's sequence numbers deduplicate
 // only within one run, and it always retries, so --idempotency-key and --retry-for 0s need
-// requests.
+// requests. So does --delay, which the broker then checks against the topic's retention.
 func (p *producer) sendAll(ctx context.Context, lines <-chan []inputRecord) error {
-	if p.flags.idempotencyKey != "" || p.flags.retryFor == 0 || p.hasSchemas() {
+	if p.flags.idempotencyKey != "" || p.flags.retryFor == 0 || p.hasSchemas() || p.flags.delay > 0 {
 		return p.sendRequests(ctx, lines)
 	}
 	return p.stream(ctx, lines)

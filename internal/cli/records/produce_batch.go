@@ -109,7 +109,7 @@ func (b *batch) request(idempotencyKey string) apiclient.ProduceRequest {
 	f := &b.p.flags
 	r := apiclient.ProduceRequest{
 		Topic: b.p.topic, Body: b.body, ContentType: apiclient.TypeRecords, IdempotencyKey: idempotencyKey,
-		Receipts: b.p.wantsReceipts(), Schemas: f.schemas,
+		Receipts: b.p.wantsReceipts(), Schemas: f.schemas, Delay: f.delay,
 	}
 	if f.compression != "none" {
 		r.Compression = f.compression

@@ -177,7 +177,7 @@ func (p *producer) stateOf(err error) (string, error) {
 	if errors.Is(err, client.ErrOutcomeUnknown) {
 		state = outcomeUnknown
 	}
-	shown := convertError(err)
+	shown := command.ConvertError(err)
 	var rejected *client.Error
 	switch {
 	case errors.Is(err, client.ErrClosed), errors.Is(err, context.Canceled):

@@ -9,6 +9,7 @@ import (
 	"net/url"
 	"strconv"
 	"sync"
+	"time"
 
 	"github.com/klauspost/compress/zstd"
 )
@@ -37,6 +38,7 @@ type ProduceRequest struct {
 	Compression    string   // content encoding: "", "gzip" or "zstd"
 	Receipts       bool
 	Schemas        SchemaChoice
+	Delay          time.Duration // of the delivery to queues; optional
 }
 
 // Receipt is the location of a stored record.
@@ -73,6 +75,9 @@ func (c *Client) Produce(ctx context.Context, r ProduceRequest) (ProduceResult, 
 	}
 	if r.Timestamp != nil {
 		q.Set("timestamp", strconv.FormatInt(*r.Timestamp*1000, 10))
+	}
+	if r.Delay > 0 {
+		q.Set("delay", r.Delay.String())
 	}
 	h := http.Header{}
 	h.Set("Content-Type", r.ContentType)

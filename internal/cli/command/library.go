@@ -1,4 +1,4 @@
-package records
+package command
 
 import (
 	"cmp"
@@ -14,27 +14,26 @@ import (
 	"unicode"
 
 	"github.com/skeinmq/skein/client"
-	"github.com/skeinmq/skein/internal/cli/command"
 	"github.com/skeinmq/skein/internal/transport/apiclient"
 )
 
-// library creates the client that produces and consumes records, from cfg and the common flags.
-// It must be called after connect.
-func (a commands) library(cfg client.Config, retryFor time.Duration) (*client.Client, error) {
-	cfg.Servers, cfg.RequestTimeout, cfg.Proxy = a.conn.Servers(), a.conn.Timeout, http.ProxyFromEnvironment
-	cr := a.conn.Credentials
+// Library creates the client that produces and consumes records, from cfg and the common flags.
+// It must be called after Client.
+func (conn *Connection) Library(cfg client.Config, retryFor time.Duration) (*client.Client, error) {
+	cfg.Servers, cfg.RequestTimeout, cfg.Proxy = conn.Servers(), conn.Timeout, http.ProxyFromEnvironment
+	cr := conn.Credentials
 	cfg.TLS, cfg.User, cfg.Password, cfg.Token, cfg.TokenFile = cr.TLS, cr.User, cr.Password, cr.Token, cr.TokenFile
-	cfg.Logger = slog.New(&logHandler{env: a.Env, retryFor: retryFor, at: map[string]time.Time{}})
+	cfg.Logger = slog.New(&logHandler{env: conn.env, retryFor: retryFor, at: map[string]time.Time{}})
 	lib, err := client.New(cfg)
 	if err != nil {
-		return nil, fmt.Errorf("--broker: %w", convertError(err))
+		return nil, fmt.Errorf("--broker: %w", ConvertError(err))
 	}
 	return lib, nil
 }
 
-// convertError converts an error of the client library to apiclient's types, which command.Explain
+// ConvertError converts an error of the client library to apiclient's types, which Explain
 // understands.
-func convertError(err error) error {
+func ConvertError(err error) error {
 	var rejected *client.Error
 	var op *net.OpError
 	switch {
@@ -63,7 +62,7 @@ const (
 
 // logHandler turns the library's log into notes. It prints every warning, and rate-limits retries.
 type logHandler struct {
-	env      *command.Env
+	env      *Env
 	retryFor time.Duration // 0 is unlimited
 
 	mu   sync.Mutex
@@ -103,14 +102,14 @@ func (n *logHandler) Handle(_ context.Context, r slog.Record) error {
 	case damaged != "":
 		n.env.Notef("Records %s are damaged on disk and were skipped.", damaged)
 	case retrying && r.Level >= slog.LevelWarn: // the failure persists
-		n.noteRetry(command.FirstLine(convertError(failure)) + "; see 'broker cluster status'")
+		n.noteRetry(FirstLine(ConvertError(failure)) + "; see 'broker cluster status'")
 	case r.Level >= slog.LevelWarn && failure != nil:
-		n.env.Notef("%s:%s: %s", capital(r.Message), rest, command.FirstLine(convertError(failure)))
+		n.env.Notef("%s:%s: %s", capital(r.Message), rest, FirstLine(ConvertError(failure)))
 	case r.Level >= slog.LevelWarn:
 		n.env.Notef("%s:%s", capital(r.Message), rest)
 	case failure != nil && !errors.Is(failure, context.Canceled) && !errors.Is(failure, client.ErrClosed) &&
 		!errors.Is(failure, client.ErrUnauthenticated) && !errors.Is(failure, client.ErrForbidden):
-		n.noteRetry(command.FirstLine(convertError(failure)))
+		n.noteRetry(FirstLine(ConvertError(failure)))
 	}
 	return nil
 }
@@ -131,7 +130,7 @@ func (n *logHandler) noteRetry(text string) {
 	n.last, n.at[kind] = now, now
 	limit := ""
 	if n.retryFor > 0 {
-		limit = " for up to " + command.FormatDuration(n.retryFor)
+		limit = " for up to " + FormatDuration(n.retryFor)
 	}
 	n.env.Notef("%s; retrying%s", text, limit)
 }

@@ -1,0 +1,130 @@
+// Package queues implements "broker queues": managing work queues, and working on their records.
+package queues
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/skeinmq/skein/internal/cli/command"
+	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/transport/apiclient"
+	"github.com/spf13/cobra"
+)
+
+type commands struct {
+	*command.Env
+	conn *command.Connection
+}
+
+// Command returns "broker queues".
+func Command(env *command.Env, conn *command.Connection) *cobra.Command {
+	a := commands{env, conn}
+	c := command.Group("queues", "Manage work queues and run their jobs",
+		`Manage work queues and run their jobs. A queue leases each record of its topics
+to one worker at a time, retries failures, and dead-letters records that keep
+failing. 'broker groups seek' and 'broker groups dlq' also take a queue.`,
+		a.listCommand(), a.describeCommand(), a.createCommand(), a.configCommand(), a.deleteCommand(),
+		a.receiveCommand(), a.ackCommand(), a.nackCommand(), a.workCommand())
+	c.Aliases = []string{"queue"}
+	return c
+}
+
+func (a commands) completeQueues(limit int) command.Completer {
+	return command.CompleteNames(a.conn, limit, (*apiclient.Client).Queues, func(q topology.QueueStatus) string { return q.Name })
+}
+
+// explain adds a hint to the error of a request for a queue.
+func explain(err error, queue string) error { return command.Explain(err, "queue "+queue) }
+
+// countsTable returns a table whose rows start with these headings, and continue with counts.
+func countsTable(headings ...string) *command.Table {
+	return command.NewTable(append(headings, ">BACKLOG", ">LEASED", ">DELAYED", ">ACKED", ">DEAD", ">OLDEST", "NOTE")...)
+}
+
+func counts(c topology.QueueCounts, note string, cells ...string) []string {
+	for _, n := range []int64{c.Backlog, c.Leased, c.Delayed, c.Acked, c.Dead} {
+		cells = append(cells, command.Decimal(n))
+	}
+	if c.Lost > 0 {
+		note += fmt.Sprintf("; %d lost to retention", c.Lost)
+	}
+	if c.StuckDeadLetters > 0 {
+		note += fmt.Sprintf("; %d dead letters not written: %s", c.StuckDeadLetters, c.DeadLetterError)
+	}
+	return append(cells, command.FormatDuration(time.Duration(c.OldestSeconds)*time.Second), strings.TrimPrefix(note, "; "))
+}
+
+func (a commands) listCommand() *cobra.Command {
+	return command.List(a.conn, "queues", (*apiclient.Client).Queues, func(queues []topology.QueueStatus) *command.Table {
+		t := countsTable("NAME", "TOPICS")
+		for _, q := range queues {
+			note := ""
+			if q.Paused {
+				note = "paused"
+			}
+			if q.Incomplete {
+				note += "; omits partitions without a leader"
+			}
+			t.Row(counts(q.QueueCounts, note, command.PrintableID(q.Name), strings.Join(q.Topics, ","))...)
+		}
+		return t
+	})
+}
+
+func (a commands) describeCommand() *cobra.Command {
+	return command.Describe(a.conn, &cobra.Command{
+		Use: "describe QUEUE...", Short: "Show a queue's settings, and its counts in each partition",
+		Example:           "  broker queues describe resize --json | jq .backlog",
+		ValidArgsFunction: a.completeQueues(0),
+	}, "queue", (*apiclient.Client).Queue, func(q topology.QueueStatus) error {
+		t := countsTable("TOPIC", ">PARTITION")
+		for _, p := range q.Partitions {
+			if p.Limit != "" {
+				p.Limit = "limited by " + p.Limit
+			}
+			t.Row(counts(p.QueueCounts, p.Limit, p.Topic, command.Decimal(p.Partition))...)
+		}
+		t.Row(counts(q.QueueCounts, "", "Total", "")...)
+		_, err := fmt.Fprint(a.Out, settingsTable(q.Queue), "\n", t)
+		return err
+	})
+}
+
+func (a commands) deleteCommand() *cobra.Command {
+	var yes bool
+	c := &cobra.Command{
+		Use: "delete QUEUE...", Aliases: []string{"rm"}, Short: "Delete queues with their leases and progress",
+		Long: `Delete queues with their leases and progress. The topics keep their records. A
+worker that is still running creates its queue again with the default settings,
+and starts over. On a terminal, asks for confirmation.`,
+		Example: "  broker queues delete resize --yes",
+		Args:    cobra.MinimumNArgs(1), ValidArgsFunction: a.completeQueues(0),
+		RunE: a.conn.Run(func(ctx context.Context, client *apiclient.Client, names []string) (failed error) {
+			if names = command.Distinct(names); len(names) > 1 {
+				failed = command.CheckEach(names, func(name string) error {
+					_, _, err := client.Queue(ctx, name)
+					return explain(err, name)
+				})
+			}
+			if failed == nil {
+				failed = a.Confirm(ctx, yes, "Delete "+strings.Join(names, ", ")+" and all progress?")
+			}
+			if failed != nil {
+				return failed
+			}
+			for _, name := range names {
+				_, err := client.Call(ctx, http.MethodDelete, apiclient.QueuePath(name), nil, nil)
+				if failed = errors.Join(failed, explain(err, name)); err == nil {
+					fmt.Fprintf(a.Out, "Queue %s deleted.\n", name)
+				}
+			}
+			return failed
+		}),
+	}
+	c.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation")
+	return c
+}

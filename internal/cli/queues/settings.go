@@ -1,0 +1,139 @@
+package queues
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"strconv"
+	"strings"
+
+	"github.com/skeinmq/skein/internal/base/units"
+	"github.com/skeinmq/skein/internal/cli/command"
+	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/transport/apiclient"
+	"github.com/spf13/cobra"
+)
+
+// settings are the flags that set one field each. The broker checks the ranges.
+var settings = []struct {
+	flag, field, usage string
+	parse              func(string) (any, error)
+}{
+	{"from", "from", "`START` in a topic that is added: earliest, latest, a time or a duration ago", text},
+	{"lease", "lease", "`DURATION` of a lease, unless the worker chooses one", duration},
+	{"max-deliveries", "maxDeliveries", "dead-letter a record after `N` deliveries; 0 is unlimited", integer},
+	{"max-leased", "maxLeased", "at most `N` open leases per partition", integer},
+	{"retry-delay", "retryDelay", "`DURATION` before the first redelivery; doubles after each nack", duration},
+	{"retry-delay-max", "retryDelayMax", "maximum `DURATION` between deliveries", duration},
+	{"dead-letter-topic", "deadLetterTopic", "`TOPIC` that receives dead letters; none drops them", name},
+	{"ordering", "ordering", "`ORDER` of deliveries: none, or key for one record of a key at a time", text},
+	{"delays", "delays", "honor the delays of records; `VALUE` is true or false", boolean},
+	{"push", "push", "`NAME` of the webhook that receives the records, or none", name},
+	{"paused", "paused", "deliver nothing; `VALUE` is true or false", boolean},
+}
+
+func text(s string) (any, error)    { return s, nil }
+func boolean(s string) (any, error) { return units.ParseBool(s) }
+
+func name(s string) (any, error) {
+	if s == "none" {
+		return "", nil
+	}
+	return s, nil
+}
+
+func duration(s string) (any, error) {
+	d, err := units.ParseDuration(s)
+	return topology.Duration(d), err
+}
+
+func integer(s string) (any, error) {
+	if n, err := strconv.Atoi(s); err == nil {
+		return n, nil
+	}
+	return nil, fmt.Errorf("%q is not an integer", s)
+}
+
+func (a commands) createCommand() *cobra.Command {
+	return a.withSettings(http.MethodPut, &cobra.Command{
+		Use: "create QUEUE", Short: "Create a queue",
+		Long: `Create a queue. It is an error only if it exists with other settings. A queue
+with the default settings needs no creation: its first worker creates it.`,
+		Example: "  broker queues create billing --topic orders --ordering key --max-deliveries 10",
+	})
+}
+
+func (a commands) configCommand() *cobra.Command {
+	return a.withSettings(http.MethodPatch, &cobra.Command{
+		Use: "config QUEUE", Short: "Show or change a queue's settings",
+		Long: `Show or change a queue's settings. The value "default" resets one. --ordering,
+--delays and --filter are fixed once the queue has a topic. --topic replaces the
+queue's topics, and drops its progress in the others.`,
+		Example: `  broker queues config billing --lease 5m --retry-delay default
+  broker queues config billing --paused`,
+		ValidArgsFunction: a.completeQueues(1),
+	})
+}
+
+// withSettings completes c as a command that sends its flags with method, and prints the queue.
+func (a commands) withSettings(method string, c *cobra.Command) *cobra.Command {
+	f := c.Flags()
+	for _, s := range settings {
+		f.String(s.flag, "", s.usage)
+	}
+	f.Lookup("delays").NoOptDefVal, f.Lookup("paused").NoOptDefVal = "true", "true"
+	topics := f.StringSliceP("topic", "t", nil, "`TOPIC` whose records the queue delivers (repeatable)")
+	filter := f.StringArray("filter", nil, "deliver only records with this header: `NAME` or NAME=VALUE (repeatable)")
+	asJSON := f.Bool("json", false, "print JSON")
+	command.CompleteFlag(c, "topic", a.conn.CompleteTopics(0))
+	c.Args = cobra.ExactArgs(1)
+	c.RunE = func(c *cobra.Command, args []string) (err error) {
+		body := map[string]any{}
+		for _, s := range settings {
+			if value := f.Lookup(s.flag).Value.String(); value == "default" {
+				body[s.field] = nil
+			} else if value != "" {
+				if body[s.field], err = s.parse(value); err != nil {
+					return command.Usagef(c, "--%s: %w", s.flag, err)
+				}
+			}
+		}
+		for field, list := range map[string][]string{"topics": *topics, "filter": *filter} {
+			if len(list) > 0 {
+				body[field] = list
+			}
+		}
+		client, err := a.conn.Client(c)
+		if err != nil {
+			return err
+		}
+		var raw json.RawMessage
+		if len(body) == 0 && method == http.MethodPatch {
+			_, raw, err = client.Queue(c.Context(), args[0])
+		} else {
+			_, err = client.Call(c.Context(), method, apiclient.QueuePath(args[0]), body, &raw)
+		}
+		var q topology.Queue
+		if err = cmp.Or(explain(err, args[0]), json.Unmarshal(raw, &q)); err != nil {
+			return err
+		} else if *asJSON {
+			return a.PrintJSON(q)
+		}
+		return settingsTable(q).Write(a.Out)
+	}
+	return c
+}
+
+func settingsTable(q topology.Queue) *command.Table {
+	t := command.Fields()
+	for _, row := range [][2]any{
+		{"Name", command.PrintableID(q.Name)}, {"Topics", strings.Join(q.Topics, ",")}, {"From", q.From}, {"Lease", q.Lease},
+		{"Max deliveries", q.MaxDeliveries}, {"Max leased", q.MaxLeased}, {"Retry delay", q.RetryDelay}, {"Retry delay max", q.RetryDelayMax},
+		{"Dead letter topic", q.DeadLetterTopic}, {"Ordering", q.Ordering}, {"Delays", q.Delays},
+		{"Filter", command.PrintableID(strings.Join(q.Filter, " "))}, {"Push", q.Push}, {"Paused", q.Paused},
+	} {
+		t.Row(fmt.Sprint(row[0]), cmp.Or(fmt.Sprint(row[1]), "none"))
+	}
+	return t
+}

@@ -1,0 +1,138 @@
+package queues
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"syscall"
+	"time"
+
+	"github.com/skeinmq/skein/client"
+	"github.com/skeinmq/skein/internal/cli/command"
+	"github.com/skeinmq/skein/internal/transport/apiclient"
+	"github.com/spf13/cobra"
+)
+
+const (
+	exitDeadLetter = 65 // EX_DATAERR of sysexits.h
+	// killDelay is how long a command has after SIGTERM, and how long its children may keep its output open.
+	killDelay      = 5 * time.Second
+	maxKeyVariable = 32 << 10 // a longer variable could keep the command from starting
+)
+
+func (a commands) workCommand() *cobra.Command {
+	var cfg client.WorkConfig
+	c := &cobra.Command{
+		Use: "work QUEUE --topic TOPIC -- COMMAND...", Short: "Run a command for each record",
+		Long: `Run a command for each record, with the value on its stdin, and extend the lease
+while it runs. Exit status 0 acknowledges the record, 65 dead-letters it, and any
+other retries it. The last line of stderr becomes the reason of a failure.
+
+The command gets SKEIN_JOB_TOPIC, SKEIN_JOB_PARTITION, SKEIN_JOB_OFFSET,
+SKEIN_JOB_DELIVERIES, SKEIN_JOB_RECEIPT and, unless the key has a NUL byte or over
+32 KiB, SKEIN_JOB_KEY. It gets SIGTERM if its lease is lost.
+
+After a signal, no more records are received, and running commands may finish.`,
+		Example: `  broker queues work resize --topic jobs --concurrency 8 -- ./resize.sh
+  broker queues work mail --topic signups -- sh -c 'jq -r .address | xargs ./welcome'`,
+		Args: cobra.MinimumNArgs(1), ValidArgsFunction: a.completeQueues(1),
+		RunE: func(c *cobra.Command, args []string) error {
+			if c.ArgsLenAtDash() != 1 || len(args) == 1 {
+				return command.Usagef(c, `give one queue, then "--" and the command to run`)
+			}
+			if cfg.Concurrency < 1 || cfg.MaxJobs < 0 || cfg.Lease <= 0 || cfg.StopTimeout <= 0 {
+				return command.Usagef(c, "--concurrency, --num, --lease and --stop-timeout must be positive")
+			}
+			if _, err := exec.LookPath(args[1]); err != nil {
+				return command.Usage(c, err)
+			}
+			cfg.Queue = args[0]
+			return a.work(c, cfg, args[1:])
+		},
+	}
+	a.topicFlag(c, &cfg.Topic)
+	f := c.Flags()
+	f.IntVarP(&cfg.Concurrency, "concurrency", "c", 1, "run up to `N` commands at a time")
+	f.IntVarP(&cfg.MaxJobs, "num", "n", 0, "exit after `N` deliveries (default: no limit)")
+	f.Var(command.DurationFlag(&cfg.Lease, 30*time.Second), "lease", "how long the records of a crashed worker wait for another")
+	f.Var(command.DurationFlag(&cfg.StopTimeout, 30*time.Second), "stop-timeout", "how long commands may continue after a signal")
+	return c
+}
+
+func (a commands) work(c *cobra.Command, cfg client.WorkConfig, argv []string) error {
+	api, err := a.conn.Client(c)
+	if err != nil {
+		return err
+	}
+	defer api.Close()
+	if _, err := api.Discover(c.Context()); apiclient.IsTLSFailure(err) { // the library would retry forever
+		return explain(err, cfg.Queue)
+	}
+	lib, err := a.conn.Library(client.Config{}, 0)
+	if err != nil {
+		return command.Usage(c, err)
+	}
+	defer lib.Close()
+	ctx, stop := context.WithCancelCause(c.Context())
+	defer stop(nil)
+	err = lib.Work(ctx, cfg, func(ctx context.Context, job *client.Job) error {
+		var stderr lastLine
+		cmd := jobCommand(ctx, job, argv)
+		cmd.Stdout, cmd.Stderr = a.Out, io.MultiWriter(&stderr, a.Err)
+		if err := cmd.Start(); err != nil {
+			if ctx.Err() == nil {
+				stop(err) // it would fail every record
+			}
+			return err
+		}
+		err := cmd.Wait()
+		if err == nil || errors.Is(err, exec.ErrWaitDelay) { // after SIGTERM, even status 0 is an error
+			return nil
+		}
+		a.Notef("Record %s/%d@%d failed on delivery %d: %v", job.Topic, job.Partition, job.Offset, job.Deliveries, err)
+		if line := stderr.String(); line != "" {
+			err = fmt.Errorf("%w: %s", err, line)
+		}
+		if cmd.ProcessState.ExitCode() == exitDeadLetter {
+			return job.DeadLetter(ctx, err.Error())
+		}
+		return err
+	})
+	switch {
+	case c.Context().Err() != nil && errors.Is(err, context.Canceled):
+		return nil // a signal is how a worker normally ends
+	case ctx.Err() != nil && c.Context().Err() == nil:
+		return context.Cause(ctx)
+	}
+	return explain(command.ConvertError(err), cfg.Queue)
+}
+
+func jobCommand(ctx context.Context, job *client.Job, argv []string) *exec.Cmd {
+	cmd := exec.CommandContext(ctx, argv[0], argv[1:]...)
+	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
+	cmd.Stdin, cmd.WaitDelay = bytes.NewReader(job.Value), killDelay
+	cmd.Env = append(os.Environ(), "SKEIN_JOB_TOPIC="+job.Topic, "SKEIN_JOB_PARTITION="+command.Decimal(job.Partition),
+		"SKEIN_JOB_OFFSET="+command.Decimal(job.Offset), "SKEIN_JOB_DELIVERIES="+command.Decimal(job.Deliveries), "SKEIN_JOB_RECEIPT="+job.Receipt)
+	if len(job.Key) <= maxKeyVariable && bytes.IndexByte(job.Key, 0) < 0 {
+		cmd.Env = append(cmd.Env, "SKEIN_JOB_KEY="+string(job.Key))
+	}
+	return cmd
+}
+
+// lastLine is a Writer that keeps the end of its last line.
+type lastLine struct{ tail []byte }
+
+func (l *lastLine) Write(p []byte) (int, error) {
+	l.tail = append(l.tail, p...)
+	l.tail = l.tail[max(0, len(l.tail)-512):]
+	return len(p), nil
+}
+
+func (l *lastLine) String() string {
+	text := bytes.TrimSpace(l.tail)
+	return string(text[bytes.LastIndexByte(text, '\n')+1:])
+}
