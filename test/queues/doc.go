@@ -1,0 +1,2 @@
+// Package queues tests work queues through HTTP and the Go client, on one broker and on three.
+package queues
