@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/skeinmq/skein/internal/archive"
 	"github.com/skeinmq/skein/internal/archive/backup"
@@ -75,13 +76,21 @@ func (g backupGroups) KafkaOffsets(ctx context.Context, visit backup.OffsetVisit
 	return g.n.kafkaGroups.ExportOffsets(ctx, visit)
 }
 
+func (g backupGroups) QueueLedgers(ctx context.Context, visit backup.LedgerVisitor) error {
+	return g.n.queues.ExportLedgers(ctx, visit)
+}
+
 func (g backupGroups) Settings(ctx context.Context) ([]manifest.Group, error) {
 	native, err := g.n.consumers.Admin.ExportSettings()
 	if err != nil {
 		return nil, err
 	}
+	queues, err := g.n.queues.ExportDefinitions(ctx)
+	if err != nil {
+		return nil, err
+	}
 	kafka, err := g.n.kafkaGroups.ExportConfigs(ctx)
-	return append(native, kafka...), err
+	return slices.Concat(native, kafka, queues), err
 }
 
 // backupView implements console.Backups and adminhttp.Backups.

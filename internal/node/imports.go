@@ -69,6 +69,9 @@ func (t *importTarget) Ends(ctx context.Context, topic *topology.Topic) (ends []
 }
 
 func (t *importTarget) ImportGroup(ctx context.Context, g manifest.Group) error {
+	if g.Queue != nil {
+		return t.n.queues.Import(ctx, g)
+	}
 	if g.Kafka {
 		coordinator, err := t.n.kafkaGroups.FindCoordinator(ctx, core.Caller{}, g.Name)
 		if err != nil {

@@ -97,10 +97,14 @@ type Logs interface {
 // An OffsetVisitor receives a committed offset, whose Topic is not set.
 type OffsetVisitor = func(group string, topic uuid.UUID, o manifest.Offset)
 
+// A LedgerVisitor is an OffsetVisitor for work queues.
+type LedgerVisitor = func(queue *topology.Queue, topic uuid.UUID, o manifest.Offset)
+
 // Groups exports the group state that this broker leads. Each method fails unless it has all of it.
 type Groups interface {
 	NativeOffsets(ctx context.Context, visit OffsetVisitor) error
 	KafkaOffsets(ctx context.Context, visit OffsetVisitor) error
+	QueueLedgers(ctx context.Context, visit LedgerVisitor) error
 	Settings(ctx context.Context) ([]manifest.Group, error)
 }
 

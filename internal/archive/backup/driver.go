@@ -343,11 +343,18 @@ func assemble(c *cut.Cut, parts map[topology.Ordinal]part) {
 
 	groups := map[groupTopic]manifest.Group{}
 	for _, g := range all.Settings {
-		groups[groupTopic{Group: g.Name, Kafka: g.Kafka}] = g
+		key := groupTopic{Group: g.Name, Kafka: g.Kafka}
+		if g.Queue != nil {
+			key.Queue = g.Queue.ID
+		}
+		groups[key] = g
 	}
 	for _, list := range all.Offsets {
-		key, topic := groupTopic{Group: list.Group, Kafka: list.Kafka}, topicOf(list.Topic)
+		key, topic := groupTopic{Group: list.Group, Kafka: list.Kafka, Queue: list.Queue}, topicOf(list.Topic)
 		g := groups[key]
+		if list.Queue != uuid.Nil && g.Queue == nil { // the queue was deleted during the cut
+			continue
+		}
 		for _, o := range list.Offsets {
 			if o.Topic = topic.Name; int(o.Partition) < topic.Partitions { // Kafka groups may commit any partition
 				g.Name, g.Kafka, g.Offsets = list.Group, list.Kafka, append(g.Offsets, o)

@@ -89,6 +89,7 @@ type (
 	groupTopic struct {
 		Group string    `json:"group"`
 		Kafka bool      `json:"kafka,omitempty"`
+		Queue uuid.UUID `json:"queue,omitzero"` // the ID of a work queue
 		Topic uuid.UUID `json:"topic"`
 	}
 )
@@ -247,11 +248,16 @@ func (l *leader) captureOffsets(ctx context.Context, s *session) (string, error)
 	offsets := map[groupTopic][]manifest.Offset{}
 	collect := func(kafka bool) OffsetVisitor {
 		return func(group string, topic uuid.UUID, o manifest.Offset) {
-			key := groupTopic{group, kafka, topic}
+			key := groupTopic{Group: group, Kafka: kafka, Topic: topic}
 			offsets[key] = append(offsets[key], o)
 		}
 	}
-	if err := errors.Join(l.cfg.Groups.KafkaOffsets(ctx, collect(true)), l.cfg.Groups.NativeOffsets(ctx, collect(false))); err != nil {
+	ledgers := func(queue *topology.Queue, topic uuid.UUID, o manifest.Offset) {
+		key := groupTopic{Group: queue.Name, Queue: queue.ID, Topic: topic}
+		offsets[key] = append(offsets[key], o)
+	}
+	groups := l.cfg.Groups
+	if err := errors.Join(groups.KafkaOffsets(ctx, collect(true)), groups.NativeOffsets(ctx, collect(false)), groups.QueueLedgers(ctx, ledgers)); err != nil {
 		return "", err
 	}
 	s.offsets = nil

@@ -453,6 +453,8 @@ func (b *broker) KafkaOffsets(_ context.Context, visit OffsetVisitor) error {
 	return nil
 }
 
+func (b *broker) QueueLedgers(context.Context, LedgerVisitor) error { return nil }
+
 func (b *broker) Settings(context.Context) ([]manifest.Group, error) { return nil, nil }
 
 func (b *broker) Drain(ctx context.Context) error {

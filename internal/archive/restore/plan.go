@@ -194,6 +194,14 @@ func NewPlan(ctx context.Context, store objectstore.Store, req Request, target T
 	if !req.SkipGroups {
 		p.addGroups(c.Document.Groups)
 	}
+	if manifest.HasQueues(p.Groups) && target.Level != 0 {
+		if err := topology.RequireLevel(target.Level, topology.Level5, "restoring queues"); err != nil {
+			return nil, err
+		}
+	}
+	if slices.ContainsFunc(p.Groups, func(g manifest.Group) bool { return g.Queue != nil && g.Queue.Push != "" }) {
+		p.Notes = append(p.Notes, "Queues that push to a webhook are restored paused.")
+	}
 	if req.As != "" && p.Groups != nil {
 		p.Notes = append(p.Notes, fmt.Sprintf("The groups get offsets on %s, which add to their lag. To leave them alone, use --skip groups.", req.As))
 	}
@@ -280,7 +288,7 @@ func (p *Plan) addGroups(groups []manifest.Group) {
 		}
 	}
 	for _, source := range groups {
-		g := manifest.Group{Name: source.Name, Kafka: source.Kafka}
+		g := manifest.Group{Name: source.Name, Kafka: source.Kafka, Queue: source.Queue}
 		if !p.Partial {
 			g.Settings, g.KafkaConfig = source.Settings, source.KafkaConfig
 		}
@@ -291,7 +299,7 @@ func (p *Plan) addGroups(groups []manifest.Group) {
 				g.Offsets = append(g.Offsets, o)
 			}
 		}
-		if g.Offsets != nil || g.IsConfigured() {
+		if g.Offsets != nil || g.IsConfigured() && !p.Partial {
 			p.Groups = append(p.Groups, g)
 		}
 	}

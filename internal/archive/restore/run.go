@@ -246,15 +246,22 @@ func (r *Run) isOpen(ctx context.Context, t *restoring) bool {
 	return err == nil && len(applied.Topics) == 1 && applied.Topics[0].ID == t.created.ID && !applied.Topics[0].Import.Closed()
 }
 
+// maxLedgerBytes is the size of the queues' states at which a request takes no further one.
+const maxLedgerBytes = 1 << 20
+
 // groupDocuments splits the groups into requests. Each names the topics of its offsets.
 func (r *Run) groupDocuments() (docs []manifest.Document) {
 	topics := map[string]*restoring{}
 	for _, t := range r.topics {
 		topics[t.Name] = t
 	}
+	ledgerBytes := 0 // in the last request
 	add := func(g manifest.Group) *manifest.Document {
-		if len(docs) == 0 || len(docs[len(docs)-1].Groups) == requestItems {
-			docs = append(docs, manifest.Document{})
+		if len(docs) == 0 || len(docs[len(docs)-1].Groups) == requestItems || ledgerBytes > maxLedgerBytes {
+			docs, ledgerBytes = append(docs, manifest.Document{}), 0
+		}
+		for _, o := range g.Offsets {
+			ledgerBytes += len(o.Ledger)
 		}
 		doc := &docs[len(docs)-1]
 		doc.Groups = append(doc.Groups, g)
@@ -262,7 +269,7 @@ func (r *Run) groupDocuments() (docs []manifest.Document) {
 	}
 	for _, g := range r.Plan.Groups {
 		if g.IsConfigured() {
-			add(manifest.Group{Name: g.Name, Kafka: g.Kafka, Settings: g.Settings, KafkaConfig: g.KafkaConfig})
+			add(manifest.Group{Name: g.Name, Kafka: g.Kafka, Settings: g.Settings, KafkaConfig: g.KafkaConfig, Queue: g.Queue})
 		}
 		byTopic := map[string][]manifest.Offset{}
 		for _, o := range g.Offsets {
@@ -275,9 +282,15 @@ func (r *Run) groupDocuments() (docs []manifest.Document) {
 			byTopic[o.Topic] = append(byTopic[o.Topic], o)
 		}
 		for name, offsets := range byTopic {
-			doc := add(manifest.Group{Name: g.Name, Kafka: g.Kafka, Offsets: offsets})
-			if !slices.ContainsFunc(doc.Topics, func(t manifest.Topic) bool { return t.Name == name }) {
-				doc.Topics = append(doc.Topics, topics[name].Topic.Topic)
+			for len(offsets) > 0 {
+				n, size := 0, 0
+				for ; n < len(offsets) && size <= maxLedgerBytes; n++ {
+					size += len(offsets[n].Ledger)
+				}
+				doc := add(manifest.Group{Name: g.Name, Kafka: g.Kafka, Queue: g.Queue, Offsets: offsets[:n]})
+				if offsets = offsets[n:]; !slices.ContainsFunc(doc.Topics, func(t manifest.Topic) bool { return t.Name == name }) {
+					doc.Topics = append(doc.Topics, topics[name].Topic.Topic)
+				}
 			}
 		}
 	}

@@ -24,12 +24,18 @@ func (s *Service) plan(ctx context.Context, old *catalog.Definition, revision in
 	switch {
 	case r.Delete && old != nil && old.Deleted: // a repeat
 		return changeResult{Definition: old}, nil
+	case exists && r.Restore != nil && old.Push != "" && !old.Paused:
+		return changeResult{InUse: "it is pushing"}, nil
 	case exists:
 		*d = *old
 	case r.Mode == core.QueueUpdate:
 		return result, unknownQueue(r.Name)
 	case old != nil:
 		d.Dropped = old.Dropped
+	}
+	if q := r.Restore; q != nil && !exists {
+		d.QueueSettings, d.Creator, d.Kafka, d.KafkaConfigs = q.QueueSettings, q.Creator, q.Kafka, q.KafkaConfigs
+		d.Paused = d.Paused || d.Push != ""
 	}
 	if r.Delete || len(r.Starts) > 0 && !r.Force && exists {
 		if result.InUse, err = s.inUse(ctx, old, r.Starts); err != nil || result.InUse != "" {
@@ -47,7 +53,7 @@ func (s *Service) plan(ctx context.Context, old *catalog.Definition, revision in
 	if result.Created = !d.ConfigOnly && (!exists || old.ConfigOnly); result.Created {
 		err = s.cfg.CheckName(ctx, r.Name)
 	}
-	if err == nil && !r.Delete && d.Push != "" && s.cfg.CheckPush != nil && (!exists || d.Push != old.Push || !slices.Equal(d.Topics, old.Topics)) {
+	if err == nil && !r.Delete && r.Restore == nil && d.Push != "" && s.cfg.CheckPush != nil && (!exists || d.Push != old.Push || !slices.Equal(d.Topics, old.Topics)) {
 		err = s.cfg.CheckPush(&d.Queue)
 	}
 	d.Revision, d.Synced, result.Definition = revision, false, d
@@ -95,7 +101,7 @@ func (s *Service) edit(ctx context.Context, d *catalog.Definition, revision int6
 		return fmt.Errorf("%w topics: got %d; the limit is %d", topology.ErrInvalid, len(topics), core.MaxQueueTopics)
 	case mustMatch && (!reflect.DeepEqual(d.QueueSettings, before) || !slices.Equal(topics, d.Topics)):
 		return fmt.Errorf("%w: queue %q exists with other topics or settings; update it instead", topology.ErrConflict, d.Name)
-	case len(d.Topics) > 0 && (d.Ordering != before.Ordering || d.Delays != before.Delays || !slices.Equal(d.Filter, before.Filter)):
+	case len(d.Topics) > 0 && !selectsAlike(&d.QueueSettings, &before):
 		return fmt.Errorf("%w: ordering, delays and filter are fixed once a queue has a topic; create another queue", topology.ErrConflict)
 	}
 	d.ConfigOnly = d.ConfigOnly && r.ConfigOnly && len(topics) == 0
@@ -170,7 +176,7 @@ func (s *Service) subscribe(ctx context.Context, sub *catalog.Subscription, d *c
 	}
 	*sub = catalog.Subscription{Topic: name, ID: t.ID, Created: t.Created, Partitions: t.Partitions, Reset: revision}
 	seek, err := d.Start(time.Now())
-	if seek.Topic = name; err != nil || seek.To == topology.SeekEarliest {
+	if seek.Topic = name; err != nil || seek.To == topology.SeekEarliest || t.Import.State == topology.ImportRestoring {
 		return err
 	}
 	changes, err := s.cfg.PlanSeek(ctx, d.Name, seek, nil)

@@ -39,7 +39,7 @@ func (s *Service) writeLetter(ctx context.Context, log topology.LogID, l *ledger
 // retention can free the space.
 func (s *Service) BeforeRetain(log topology.LogID, start topology.Offset) topology.Offset {
 	t, ok := s.cfg.Topics.ByID(log.Topic)
-	if !ok || t.ID != log.Topic || s.cfg.FeatureLevel() < topology.Level5 || !s.hasLedger(&t, log.Partition) {
+	if !ok || t.ID != log.Topic || s.cfg.FeatureLevel() < topology.Level5 || !s.hasLedger(&t, topology.LedgersTopic(t.ID), log.Partition) {
 		return start
 	}
 	ctx, cancel := context.WithTimeout(s.tasks.ctx, recheckInterval)

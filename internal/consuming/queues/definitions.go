@@ -29,6 +29,8 @@ type changeRequest struct {
 	Delete    bool   `json:"delete,omitempty"`
 	Pull      bool   `json:"pull,omitempty"`   // a leader asks, and applies the result itself
 	Resync    bool   `json:"resync,omitempty"` // copy the definition to the ledgers even if they should have it
+	// Restore, if set, has the settings for a queue that does not exist yet.
+	Restore *topology.Queue `json:"restore,omitempty"`
 }
 
 type changeResult struct {

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/consuming/queues/ledger"
 	"github.com/skeinmq/skein/internal/core/token"
@@ -85,9 +86,10 @@ func (s *Service) open(t *topology.Topic, p topology.Partition) (*partition, err
 	return pt, nil
 }
 
-// hasLedger reports whether a queue was ever defined on a partition that this broker leads.
-func (s *Service) hasLedger(t *topology.Topic, p topology.Partition) bool {
-	log := topology.LogID{Topic: topology.LedgersTopic(t.ID), Partition: p}
+// hasLedger reports whether a queue was ever defined on a partition that this broker leads. ledgers is
+// the topic's topology.LedgersTopic.
+func (s *Service) hasLedger(t *topology.Topic, ledgers uuid.UUID, p topology.Partition) bool {
+	log := topology.LogID{Topic: ledgers, Partition: p}
 	begin, _ := s.cfg.Cluster.Begin(log, t.PartitionToken(p))
 	return begin > 0 || s.cfg.Logs.Info(log).End > 0
 }
@@ -127,11 +129,12 @@ func (s *Service) closeAndOpen() {
 		}
 	}
 	for _, t := range s.cfg.Topics.List() {
-		if !s.cfg.HasLogs(topology.LedgersTopic(t.ID)) {
+		ledgers := topology.LedgersTopic(t.ID)
+		if !s.cfg.HasLogs(ledgers) {
 			continue
 		}
 		for p := range topology.Partition(t.Partitions) {
-			if _, err := s.cfg.Cluster.Lead(t.PartitionToken(p)); err == nil && s.hasLedger(&t, p) {
+			if _, err := s.cfg.Cluster.Lead(t.PartitionToken(p)); err == nil && s.hasLedger(&t, ledgers, p) {
 				_, _ = s.open(&t, p) // a request or the next pass tries again
 			}
 		}

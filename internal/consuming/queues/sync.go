@@ -86,7 +86,11 @@ func (s *Service) handleDefine(ctx context.Context, r defineRequest) (none call.
 	for p, start := range r.Starts {
 		d := r.Definition
 		d.Reset, d.Start = start.Reset, max(start.Offset, s.cfg.Records.Info(t.Log(p)).Start)
-		changes = append(changes, s.submitTo(ctx, t, p, d.Name, func(m *ledger.Machine, _ *ledger.Queue) { m.Define(time.Now(), &d, r.Restored[p]) }))
+		changes = append(changes, s.submitTo(ctx, t, p, d.Name, func(m *ledger.Machine, _ *ledger.Queue) {
+			if m.Define(time.Now(), &d); r.Restored[p] != nil {
+				m.Restore(&d, r.Restored[p])
+			}
+		}))
 	}
 	return none, waitAll(ctx, changes)
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"time"
 
@@ -38,6 +39,10 @@ func (tk *take) isFull() bool { return tk.records <= 0 || tk.bytes <= 0 }
 func (tk *take) from(ctx context.Context, t *topology.Topic, f *feed, result *core.PartitionLease) {
 	mark, lease := f.markOf(result.Partition)
 	if result.Lease = cmp.Or(tk.lease, lease); mark == 0 || tk.isFull() {
+		return
+	}
+	if t.Import.State == topology.ImportRestoring { // its queues have not got their state yet
+		result.Err = fmt.Errorf("%w: topic %s is being restored", topology.ErrUnavailable, t.Name)
 		return
 	}
 	result.Err = tk.tryFrom(ctx, t, f, mark, result)

@@ -9,6 +9,7 @@ package manifest
 import (
 	"bytes"
 	"encoding/json"
+	"slices"
 	"unicode/utf8"
 
 	"github.com/skeinmq/skein/internal/core"
@@ -42,11 +43,18 @@ type Group struct {
 	Settings *topology.GroupSettingsChange `json:"settings,omitempty"`
 	// KafkaConfig is what a Kafka group has changed.
 	KafkaConfig core.KafkaGroupConfig `json:"kafkaConfig,omitzero"`
+	// Queue is set for a work queue, without its topics. It needs topology.Level5.
+	Queue *topology.Queue `json:"queue,omitempty"`
 }
 
 // IsConfigured reports whether g has settings or a config to import.
 func (g Group) IsConfigured() bool {
-	return g.Settings != nil || g.KafkaConfig != core.KafkaGroupConfig{}
+	return g.Settings != nil || g.Queue != nil || g.KafkaConfig != core.KafkaGroupConfig{}
+}
+
+// HasQueues reports whether any of the groups is a work queue.
+func HasQueues(groups []Group) bool {
+	return slices.ContainsFunc(groups, func(g Group) bool { return g.Queue != nil })
 }
 
 // Offset is a committed offset. It has no leader epoch, because a Java consumer stops reading if
@@ -57,6 +65,7 @@ type Offset struct {
 	Offset    topology.Offset    `json:"offset"`
 	Metadata  Metadata           `json:"metadata,omitempty"` // Kafka groups only
 	Retries   []Retry            `json:"retries,omitempty"`  // native groups only
+	Ledger    json.RawMessage    `json:"ledger,omitempty"`   // queues only: their unsettled records
 }
 
 // Metadata is the bytes that a Kafka client has committed with an offset. In JSON it is a string if

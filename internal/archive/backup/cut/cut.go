@@ -96,7 +96,8 @@ func (c *Cut) Log(id topology.LogID) Log {
 	return l
 }
 
-const format = 1
+// format is the highest one. Only a cut with queues has it, because release 0.3.0 would restore them as groups.
+const format = 2
 
 type stored struct {
 	Format int `json:"format"`
@@ -108,7 +109,11 @@ func Write(ctx context.Context, store objectstore.Store, c *Cut) (Info, error) {
 	if err := c.checkNewPacks(ctx, store); err != nil {
 		return Info{}, err
 	}
-	encoded, err := Marshal(stored{format, c})
+	s := stored{1, c}
+	if manifest.HasQueues(c.Document.Groups) {
+		s.Format = format
+	}
+	encoded, err := Marshal(s)
 	if err != nil {
 		return Info{}, err
 	}
@@ -139,7 +144,7 @@ func decode(encoded []byte) (*Cut, error) {
 	if s.Format > format {
 		return nil, fmt.Errorf("the cut has format %d, which needs a newer release", s.Format)
 	}
-	if err != nil || s.Format != format {
+	if err != nil || s.Format < 1 {
 		return nil, fmt.Errorf("%w: %w", ErrDamaged, cmp.Or(err, errors.New("no format")))
 	}
 	for i := range s.Logs {

@@ -123,26 +123,33 @@ func (m *Machine) sorted() (list []*Queue) {
 	return list
 }
 
-// Define creates, changes, resets or deletes a queue, unless it has a later revision (Q8). A reset
-// continues from restored if that is set.
-func (m *Machine) Define(now time.Time, d *Definition, restored *State) {
+// Define creates, changes, resets or deletes a queue, unless it has a later revision (Q8).
+func (m *Machine) Define(now time.Time, d *Definition) {
 	m.now = now.UnixMilli()
-	q := m.queues[d.Name]
-	switch {
+	switch q := m.queues[d.Name]; {
 	case q != nil && q.Revision >= d.Revision:
-		return
 	case q != nil && !q.Deleted && !d.Deleted && q.Reset == d.Reset:
-		q.Definition = d
+		q.Definition, q.woken = d, true
+		q.writeState()
+		q.commit()
 	default:
-		if q != nil {
-			q.close()
-		}
-		if restored == nil {
-			restored = &State{Next: d.Start}
-		}
-		q = m.install(d, restored)
-		q.index()
+		m.replace(d, &State{Next: d.Start})
 	}
+}
+
+// Restore gives a queue the state from a backup, unless it was reset since d.
+func (m *Machine) Restore(d *Definition, s *State) {
+	if q := m.queues[d.Name]; q != nil && !q.Deleted && q.Reset == d.Reset {
+		m.replace(q.Definition, s)
+	}
+}
+
+func (m *Machine) replace(d *Definition, s *State) {
+	if old := m.queues[d.Name]; old != nil {
+		old.close()
+	}
+	q := m.install(d, s)
+	q.index()
 	q.woken = true
 	q.writeState()
 	q.commit()

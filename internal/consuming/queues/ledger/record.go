@@ -1,6 +1,7 @@
 package ledger
 
 import (
+	"encoding/json"
 	"fmt"
 	"slices"
 
@@ -56,16 +57,34 @@ func (q *Queue) state(entries []*entry) State {
 	return s
 }
 
-// Export returns the state for a backup. Its leases have ended, but keep their counts.
-func (q *Queue) Export() State {
+// Export returns the state for a backup, and the lowest unsettled offset. Leases and holds have ended
+// in it, but keep their counts.
+func (q *Queue) Export() (_ State, lowest topology.Offset) {
 	s := q.state(q.sortedEntries())
+	lowest = s.Next
 	for i := range s.Runs {
 		f := &s.Runs[i].fields
 		if f.Lease, f.Session, f.Hold = 0, 0, ""; f.State == leased || f.State == held {
 			f.State, f.Due = ready, 0
 		}
+		lowest = min(lowest, s.Runs[i].Offset)
 	}
-	return s
+	return s, lowest
+}
+
+// ParseState decodes a result of Export that a client has sent.
+func ParseState(encoded []byte) (*State, error) {
+	s, entries := new(State), topology.Offset(0)
+	valid := json.Unmarshal(encoded, s) == nil && s.Next >= 0
+	for _, r := range s.Runs {
+		entries += r.More + 1
+		valid = valid && r.Offset >= 0 && r.More >= 0 && r.More < s.Next-r.Offset && entries > 0 && entries <= 2*topology.MaxQueueEntries &&
+			r.Behind >= 0 && (r.Key != 0 || r.Behind == 0) && slices.Contains([]state{ready, waiting, dead, seeking}, r.State)
+	}
+	if !valid {
+		return nil, fmt.Errorf("%w ledger: not the state of a queue in a backup", topology.ErrInvalid)
+	}
+	return s, nil
 }
 
 // flush writes the changes since the last record, if there are any.

@@ -1,0 +1,101 @@
+package queues
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/consuming/queues/ledger"
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/manifest"
+	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/interbroker/call"
+)
+
+// ExportLedgers visits each queue on each partition that this broker leads, and fails unless it has
+// all of them (A11). The offset is the lowest unsettled one.
+func (s *Service) ExportLedgers(ctx context.Context, visit func(queue *topology.Queue, topic uuid.UUID, o manifest.Offset)) error {
+	if s.cfg.FeatureLevel() < topology.Level5 {
+		return nil
+	}
+	for _, t := range s.cfg.Topics.List() {
+		ledgers := topology.LedgersTopic(t.ID)
+		for p := range topology.Partition(t.Partitions) {
+			if _, err := s.cfg.Cluster.Lead(t.PartitionToken(p)); err != nil || !s.hasLedger(&t, ledgers, p) {
+				continue
+			}
+			pt, err := s.open(&t, p)
+			if err == nil {
+				err = pt.shard.With(ctx, func(m *ledger.Machine) {
+					for _, q := range m.Queues(time.Now()) {
+						state, lowest := q.Export()
+						encoded, _ := json.Marshal(state) // numbers and strings always encode
+						visit(&q.Queue, t.ID, manifest.Offset{Partition: p, Offset: lowest, Ledger: encoded})
+					}
+				})
+			}
+			if err != nil && !s.cfg.TopicDeleted(t.ID) {
+				return fmt.Errorf("queues of %s/%d: %w", t.Name, p, err)
+			}
+		}
+	}
+	return nil
+}
+
+// ExportDefinitions returns the queues that this broker coordinates, without their offsets.
+func (s *Service) ExportDefinitions(ctx context.Context) (groups []manifest.Group, _ error) {
+	definitions, _, err := s.coordinated(ctx)
+	for _, d := range definitions {
+		if queue := d.Queue; !d.Deleted {
+			queue.Topics = nil // the offsets name them
+			groups = append(groups, manifest.Group{Name: d.Name, Queue: &queue})
+		}
+	}
+	return groups, err
+}
+
+// Import creates the queue g unless it exists, and gives it its offsets on topics that are being
+// restored. A queue that pushes is created paused, and one that is pushing now is left alone.
+func (s *Service) Import(ctx context.Context, g manifest.Group) error {
+	r := changeRequest{QueueChange: core.QueueChange{Name: g.Name, Mode: core.QueueEnsure, Force: true, ConfigOnly: g.Queue.ConfigOnly}, Restore: g.Queue}
+	restored := map[string]map[topology.Partition]*ledger.State{}
+	for _, o := range g.Offsets {
+		state, err := ledger.ParseState(o.Ledger)
+		if err != nil {
+			return err
+		}
+		if restored[o.Topic] == nil {
+			restored[o.Topic] = map[topology.Partition]*ledger.State{}
+		}
+		restored[o.Topic][o.Partition] = state
+		r.Starts = append(r.Starts, core.PartitionOffset{Topic: o.Topic, Partition: o.Partition, Offset: o.Offset})
+	}
+	result, err := s.submitChange(ctx, r)
+	if result.InUse != "" {
+		return manifest.ErrActiveGroup
+	} else if err != nil {
+		return err
+	}
+	d := result.Definition
+	if !selectsAlike(&d.QueueSettings, &g.Queue.QueueSettings) {
+		return nil // the entries would mean something else, so it starts at the lowest one
+	}
+	return call.Retry(ctx, call.Read, leaderWait, func(bool) error {
+		for _, sub := range d.Subscriptions {
+			if restored[sub.Topic] == nil {
+				continue
+			} else if err := s.syncTopic(ctx, d, &sub, false, restored[sub.Topic]); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
+// selectsAlike reports whether two queues give the same records an entry.
+func selectsAlike(a, b *topology.QueueSettings) bool {
+	return a.Ordering == b.Ordering && a.Delays == b.Delays && slices.Equal(a.Filter, b.Filter)
+}

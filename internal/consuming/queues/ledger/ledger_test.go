@@ -1,0 +1,250 @@
+package ledger
+
+import (
+	"encoding/json"
+	"errors"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/skeinmq/skein/internal/base/fair"
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/topology"
+)
+
+func withRecords(t *testing.T, settings string, keys ...uint64) *world {
+	w := newWorld(t, settings)
+	for _, key := range keys {
+		w.produce(key, 0)
+	}
+	return w
+}
+
+func TestQ1RepeatedRecordsAreSkipped(t *testing.T) {
+	w := withRecords(t, "", 0)
+	first := len(w.log)
+	w.settle(w.receive(0)[0], core.VerdictAck)
+	w.write()
+	w.log = append(w.log, w.log[first]) // the lease, from a repetition of the batch
+	w.load()
+	w.advance(time.Hour)
+	w.receive()
+}
+
+func TestQ1IncompleteStepIsIgnored(t *testing.T) {
+	w := newWorld(t, "")
+	for i := range 3 * runsPerRecord {
+		w.produce(0, time.Duration(i+1)*time.Millisecond)
+	}
+	w.prepare(1, MaxPage)
+	w.failover()
+	w.check(w.status().Delayed == 3*runsPerRecord, "a step of several records was not replayed")
+	w.q().writeState()
+	w.log = append(w.log, w.m.Journal().Unwritten().Records[:2]...)
+	w.load()
+	w.define(2, 2, "")
+	w.load()
+	w.check(len(w.q().entries) == 0, "the parts of an incomplete step were added to the next one")
+}
+
+func TestQ1LostRecordsSettleNothing(t *testing.T) {
+	w := withRecords(t, "", 0)
+	first := len(w.log)
+	w.receive(0)
+	w.produce(0, 0)
+	w.settle(w.receive(1)[0], core.VerdictAck)
+	w.write()
+	w.log = slices.Delete(w.log, first, first+1)
+	w.load()
+	w.failover()
+	w.receive(0, 1)
+}
+
+func TestQ2ReceiptLastsUntilTheNextLease(t *testing.T) {
+	w := withRecords(t, "", 0, 0)
+	first := w.receive(0, 1)
+	w.advance(30 * time.Second)
+	w.receive()
+	w.advance(time.Millisecond)
+	w.check(w.settle(first[0], core.VerdictAck) && w.settle(first[0], core.VerdictAck), "a late ack or its repetition failed")
+	second := w.receive(1)[0]
+	for _, v := range []core.Verdict{core.VerdictAck, core.VerdictNack, core.VerdictDead, core.VerdictExtend} {
+		w.check(!w.settle(first[1], v), "an earlier receipt still works")
+	}
+	w.check(w.settle(second, core.VerdictNack) && w.settle(second, core.VerdictNack), "a nack or its repetition failed")
+	w.check(!w.settle(second, core.VerdictExtend) && !w.settle(first[0], core.VerdictExtend), "a lease that has ended was extended")
+}
+
+func TestQ2NewLeaderExtendsLeases(t *testing.T) {
+	w := withRecords(t, "", 0)
+	w.receive(0)
+	w.now = w.now.Add(time.Hour)
+	w.failover()
+	w.advance(failoverGrace - time.Millisecond)
+	w.receive()
+	w.advance(time.Millisecond)
+	w.check(w.receive(0)[0].count == 2, "the count did not survive")
+}
+
+func TestQ2SessionLeasesEndWhenThePartitionMoves(t *testing.T) {
+	w := withRecords(t, "", 0)
+	w.lease(w.prepare(1, 1), true)
+	w.failover()
+	w.receive()
+	w.self++
+	w.failover()
+	w.check(w.receive(0)[0].count == 1, "the released delivery was counted")
+}
+
+func TestQ3OffsetsWithoutRecordsAreSettled(t *testing.T) {
+	w := withRecords(t, `{"ordering":"key"}`, 1, 1)
+	p := w.prepare(10, 10)
+	w.q().Lease(&Grant{Reset: p.Reset, Gone: p.Ready, LogStart: 1})
+	w.receive(1)
+	w.check(w.status().Lost == 1, "the deleted record was not counted")
+}
+
+func TestQ4StuckRecordBlocksNoOther(t *testing.T) {
+	w := withRecords(t, `{"maxLeased":2}`, make([]uint64, 3000)...)
+	list := w.receive(0, 1)
+	w.receive()
+	for offset := topology.Offset(2); offset < 3000; offset++ {
+		w.woken = false
+		w.settle(list[len(list)-1], core.VerdictAck)
+		w.check(w.woken, "receivers were not woken below the limit")
+		list = w.receive(offset)
+	}
+}
+
+func TestQ4FullMemoryLeavesEveryQueueSomeEntries(t *testing.T) {
+	w := withRecords(t, `{"maxLeased":100}`, make([]uint64, 100)...)
+	w.pool.Charge("greedy", fair.Bound(w.pool.Limit()))
+	p := w.prepare(100, MaxPage)
+	w.check(len(p.Ready) == minEntries && p.Limit == LimitMemory, "the scan ignored the pool")
+}
+
+func TestQ5FailuresBackOffAndEndInALetter(t *testing.T) {
+	w := withRecords(t, `{"maxDeliveries":3}`, 0)
+	for _, delay := range []time.Duration{time.Second, 2 * time.Second} {
+		w.settle(w.receive(0)[0], core.VerdictNack)
+		w.advance(delay)
+		w.receive()
+		w.advance(time.Millisecond)
+	}
+	last := w.receive(0)[0]
+	w.check(w.settle(last, core.VerdictNack) && w.settle(last, core.VerdictNack) && !w.settle(last, core.VerdictAck), "verdicts on a dead record")
+	w.writeLetters(errors.New("disk full"))
+	w.check(w.status().StuckDeadLetters == 1 && w.q().Retain(1) == 0, "the record was given up without its letter")
+	w.failover()
+	w.check(len(w.writeLetters(nil)) == 1 && w.status().Start == 1 && w.status().Dead == 1, "the new leader did not write the letter")
+}
+
+func TestQ5SuspectsAreDeliveredAlone(t *testing.T) {
+	w := withRecords(t, "", 0, 0)
+	for range 3 {
+		w.receive(0, 1)
+		w.advance(time.Minute)
+	}
+	w.receive(0)
+	w.receive(1)
+}
+
+func TestQ5RetentionDeadLettersDeliveredAndDelayedRecords(t *testing.T) {
+	w := withRecords(t, "", 0)
+	w.receive(0)
+	w.produce(0, time.Hour)
+	w.produce(0, 0)
+	w.prepare(1, MaxPage)
+	w.check(w.q().Retain(3) == 0 && slices.Equal(w.writeLetters(nil), []topology.Offset{0, 1}) && w.q().Retain(3) == 3, "retention")
+}
+
+func TestQ6StuckKeyTakesOneEntry(t *testing.T) {
+	w := withRecords(t, `{"ordering":"key"}`, slices.Repeat([]uint64{1}, 3*maxSuccessors)...)
+	w.produce(2, 0)
+	head := w.receive(0, 3*maxSuccessors)[0]
+	w.check(len(w.q().entries) == 2 && w.status().Backlog == 3*maxSuccessors+1, "successors have entries, or are not counted")
+	for offset := topology.Offset(1); offset < 3*maxSuccessors; offset++ {
+		if w.settle(head, core.VerdictAck); offset == 2*maxSuccessors+7 {
+			w.failover()
+		}
+		head = w.receive(offset)[0]
+	}
+}
+
+func TestQ7DelayedRecordDelaysOnlyItsKey(t *testing.T) {
+	w := newWorld(t, `{"ordering":"key"}`)
+	w.produce(1, time.Minute)
+	w.produce(1, 0)
+	w.produce(2, 0)
+	w.settle(w.receive(2)[0], core.VerdictAck)
+	w.failover()
+	w.advance(time.Minute - time.Millisecond)
+	w.receive()
+	w.advance(time.Millisecond)
+	w.receive(0)
+}
+
+func TestQ8OlderDefinitionsAreIgnored(t *testing.T) {
+	w := withRecords(t, "", 0)
+	stale := w.prepare(1, 1)
+	w.define(3, 3, "")
+	w.prepare(1, 1)
+	w.check(len(w.lease(stale, false)) == 0, "a plan from before the reset was used")
+	w.settle(w.receive(0)[0], core.VerdictAck)
+	w.define(2, 2, "")
+	w.define(4, 3, `{"maxDeliveries":9}`)
+	w.receive()
+	w.m.Define(w.now, &Definition{Queue: topology.Queue{Name: "q"}, Revision: 6, Deleted: true})
+	w.failover()
+	if w.define(5, 5, ""); w.q() != nil {
+		t.Fatal("a delayed definition revived a deleted queue")
+	}
+}
+
+func TestQ9HoldsOutlastLeasesAndVoidTheirReceipts(t *testing.T) {
+	w := withRecords(t, "", 0, 0)
+	list := w.receive(0, 1)
+	refs := []Ref{list[0].Ref}
+	w.check(!w.q().Hold("a", []Ref{list[0].Ref, {Offset: 1, Lease: 99}}) && w.q().Hold("a", refs), "a hold is not all or nothing")
+	w.check(!w.q().Hold("b", refs) && !w.settle(list[0], core.VerdictAck), "a held record took another verdict")
+	w.failover()
+	w.advance(time.Hour)
+	w.settle(w.receive(1)[0], core.VerdictAck)
+	w.q().Resolve("a", false)
+	w.check(!w.q().Hold("a", refs) && !w.settle(list[0], core.VerdictAck), "a released receipt still works")
+	w.check(w.q().Hold("c", []Ref{w.receive(0)[0].Ref}), "the next delivery cannot be held")
+	w.q().Resolve("a", false)
+	w.q().Resolve("c", true)
+	w.check(w.status().Acked == 2 && w.status().Backlog == 0, "the commit did not acknowledge")
+}
+
+// The stored encoding must stay readable.
+func TestStoredFormat(t *testing.T) {
+	w := &world{t: t, now: time.UnixMilli(1000), pool: fair.NewPool("test", 1<<20), records: make([]Seen, 9), log: [][]byte{
+		[]byte(`{"number":1,"queue":"q","definition":{"name":"q","lease":"30s","maxLeased":9,"revision":7,"reset":7,"start":2},"next":2}`),
+		[]byte(`{"number":2,"next":0,"runs":[{"offset":2,"more":1,"state":2,"deliveries":1,"since":5,"due":9000,"lease":18446744073709551615}]}`),
+		[]byte(`{"number":3,"queue":"q","parts":1,"from":2,"next":8,"acked":1,"runs":[{"offset":3},{"offset":4,"state":3,"due":9000,"key":1,"behind":2}]}`),
+	}}
+	w.load()
+	s := w.status()
+	w.check(s.Backlog == 2 && s.Leased == 1 && s.Delayed == 3 && s.Acked == 1 && w.settle(delivery{Ref: Ref{2, 1<<64 - 1}}, core.VerdictExtend), "replay")
+}
+
+func FuzzParseState(f *testing.F) {
+	f.Add(`{"next":9,"runs":[{"offset":2,"more":1,"state":1},{"offset":5,"state":6,"key":1,"behind":2}]}`)
+	f.Add(`{"next":9223372036854775807,"runs":[{"offset":2,"more":9000000000,"state":1}]}`)
+	f.Add(`{"next":9,"runs":[{"offset":2,"state":4,"hold":"x"}]}`)
+	f.Fuzz(func(t *testing.T, encoded string) {
+		s, err := ParseState([]byte(encoded))
+		if err != nil {
+			return
+		}
+		w := newWorld(t, "")
+		w.m.Restore(w.q().Definition, s)
+		exported, _ := w.q().Export()
+		again, _ := json.Marshal(exported)
+		if _, err := ParseState(again); err != nil {
+			t.Fatalf("%s: %v", again, err)
+		}
+	})
+}

@@ -1,0 +1,159 @@
+package ledger
+
+import (
+	"errors"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/skeinmq/skein/internal/base/fair"
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/replication/statelog/journal"
+)
+
+// world stands in for the driver: it has a partition's records, the ledger's log and a clock.
+type world struct {
+	t       *testing.T
+	now     time.Time
+	pool    *fair.Pool
+	self    topology.Ordinal
+	m       *Machine
+	woken   bool
+	records []Seen // by offset
+	log     [][]byte
+	letters []journal.Effect
+	leases  uint64
+}
+
+func newWorld(t *testing.T, settings string) *world {
+	w := &world{t: t, now: time.UnixMilli(1_800_000_000_000), pool: fair.NewPool("test", 64<<20)}
+	w.load()
+	w.define(1, 1, settings)
+	return w
+}
+
+func (w *world) define(revision, reset int64, settings string) {
+	defaults := topology.DefaultQueueSettings("q", false)
+	s, err := defaults.Patched([]byte(settings), defaults)
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	w.m.Define(w.now, &Definition{Queue: topology.Queue{Name: "q", QueueSettings: s}, Revision: revision, Reset: reset})
+	w.write()
+}
+
+// load starts a new leader from the log.
+func (w *world) load() {
+	if w.m != nil {
+		w.m.Close(errors.New("deposed"))
+	}
+	w.m, w.letters = New(Config{Self: w.self, Memory: w.pool, MinLogBytes: 4 << 10, OnReady: func(string) { w.woken = true }}), nil
+	for _, r := range w.log {
+		if err := w.m.Apply(r); err != nil {
+			w.t.Fatal(err)
+		}
+	}
+	w.m.Start(w.now)
+}
+
+// write stores the unwritten records. After a snapshot, the log starts in its batch.
+func (w *world) write() {
+	j := w.m.Journal()
+	b := j.Unwritten()
+	if b.Snapshot > 0 {
+		w.log = nil
+	}
+	w.log = append(w.log, b.Records[b.Snapshot/2:]...)
+	j.Written(b)
+	w.letters = append(w.letters, j.Effects()...)
+}
+
+func (w *world) failover() {
+	w.write()
+	w.load()
+}
+
+func (w *world) q() *Queue { return w.m.Queue(w.now, "q") }
+
+func (w *world) advance(d time.Duration) {
+	w.now = w.now.Add(d)
+	w.m.Tick(w.now)
+}
+
+func (w *world) produce(key uint64, delay time.Duration) {
+	w.records = append(w.records, Seen{Offset: topology.Offset(len(w.records)), Since: w.now.Add(delay).UnixMilli(), Key: key})
+}
+
+func (w *world) page(p Plan, from, to topology.Offset) *Page {
+	to = min(to, topology.Offset(len(w.records)))
+	return &Page{Reset: p.Reset, From: from, To: to, Records: w.records[from:to]}
+}
+
+// prepare scans in pages of up to size records, until want are ready or nothing is left.
+func (w *world) prepare(want, size int) Plan {
+	for {
+		switch p := w.q().Plan(want); {
+		case p.Rescan >= 0:
+			w.q().Reexamine(w.page(p, p.Rescan, min(p.Next, p.Rescan+topology.Offset(size))))
+		case p.Short > 0 && p.Room > 0 && int(p.Next) < len(w.records):
+			w.q().Examine(w.page(p, p.Next, p.Next+topology.Offset(min(p.Room, size))))
+		default:
+			return p
+		}
+	}
+}
+
+type delivery struct {
+	Ref
+	count int
+}
+
+func (w *world) lease(p Plan, session bool) (list []delivery) {
+	w.leases++
+	for _, run := range w.q().Lease(&Grant{Reset: p.Reset, Offsets: p.Ready, Holder: core.LeaseHolder{ID: w.leases, Session: session}}) {
+		for offset := run.From; offset < run.To; offset++ {
+			list = append(list, delivery{Ref{offset, w.leases}, run.Deliveries})
+		}
+	}
+	return list
+}
+
+// receive expects a response of up to 10 records to have exactly the given offsets.
+func (w *world) receive(want ...topology.Offset) []delivery {
+	w.t.Helper()
+	list := w.lease(w.prepare(10, MaxPage), false)
+	if !slices.EqualFunc(list, want, func(d delivery, offset topology.Offset) bool { return d.Offset == offset }) {
+		w.t.Fatalf("received %v, want the offsets %v", list, want)
+	}
+	return list
+}
+
+func (w *world) settle(d delivery, v core.Verdict) (ok bool) {
+	return len(w.q().Settle([]Ref{d.Ref}, core.Settlement{Verdict: v})) == 0
+}
+
+// writeLetters completes the letters that have started, and returns their offsets unless they fail.
+func (w *world) writeLetters(failure error) (written []topology.Offset) {
+	w.write()
+	letters := w.letters
+	w.letters = nil
+	for _, e := range letters {
+		if e.Call.(*Letter).Err = failure; failure == nil {
+			written = append(written, e.Call.(*Letter).Offset)
+		}
+		e.Done(w.now)
+	}
+	return written
+}
+
+func (w *world) status() topology.QueuePartition {
+	return w.q().Status(0, topology.Offset(len(w.records)), nil)
+}
+
+func (w *world) check(ok bool, what string) {
+	w.t.Helper()
+	if !ok {
+		w.t.Fatalf("%s; the entries are %+v", what, w.q().Entries("", 20))
+	}
+}
