@@ -21,7 +21,7 @@ func TestRestoreKeepsCountsOrderAndDueTimes(t *testing.T) {
 	old.Create("jobs", 2)
 	old.change(core.QueueChange{Settings: []byte(`{"ordering":"key","maxDeliveries":9}`)})
 	old.add(0, "a1", "b1", "a2")
-	old.Add("jobs", 1, client.Record{Value: []byte("later"), Headers: []client.Header{{Key: topology.HeaderDelay, Value: []byte("1h")}}})
+	old.Add("jobs", 1, client.Record{Value: []byte("later"), Headers: []client.Header{{Name: topology.HeaderDelay, Value: []byte("1h")}}})
 	old.must(old.settle(core.Settlement{}, old.receive("a1", "b1")[1]))
 	waiting := func(f fixture) []topology.QueueEntry {
 		entries, err := f.Core.Queues.QueueEntries(t.Context(), core.Caller{}, "q", topology.StateWaiting, 10)
