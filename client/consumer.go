@@ -78,8 +78,9 @@ type ConsumerConfig struct {
 	SessionTimeout time.Duration
 
 	// OnAssigned and OnLost, if not nil, are called with the partitions that this member gains and
-	// loses, including on Close. Do not commit in OnLost: the next owner may already have started.
-	// The callbacks run one at a time and must not block or close the consumer.
+	// loses, including on Close. A lost partition returns no further records. Those already returned
+	// can still be committed, and the next owner waits up to 5 minutes for that, so commit or nack them
+	// soon. The callbacks run one at a time and must not block or close the consumer.
 	OnAssigned func([]TopicPartition)
 	OnLost     func([]TopicPartition)
 }

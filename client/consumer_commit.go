@@ -40,9 +40,10 @@ func (p *commitTarget) isPending() bool {
 // because it may arrive out of order. The offsets are durable when Commit returns nil. It may be
 // called in either commit mode and from any goroutine.
 //
-// If a partition has been reassigned or has changed leader, its records are redelivered and the
-// error matches [ErrNotWritten]. Other partitions are still committed. The failure is reported
-// once: a later Commit with no records covers only the records returned since.
+// If a partition has changed leader, or its next owner has taken over, its uncommitted records are
+// redelivered. The error matches [ErrNotWritten], or [ErrOutcomeUnknown] if an earlier request may
+// have committed them. Other partitions are still committed. The failure is reported once: a later
+// Commit with no records covers only the records returned since.
 //
 // Commit retries transient failures for about 10 seconds. After [ErrUnavailable] or a context
 // error, another call still covers the earlier records.
@@ -67,10 +68,14 @@ func (k *Consumer) Commit(ctx context.Context, records ...*Record) error {
 // explainClosed rewrites the error of a call that came after Close left the group. Brokers report
 // only that the consumer is unknown.
 func (k *Consumer) explainClosed(op string, err error) error {
-	if isStatus(err, http.StatusConflict) && k.left.Load() {
-		return fmt.Errorf("client: %s: %w: the consumer left its group, so the records will be redelivered: %w", op, ErrClosed, ErrNotWritten)
+	if !isStatus(err, http.StatusConflict) || !k.left.Load() {
+		return err
 	}
-	return err
+	closed := fmt.Errorf("client: %s: %w: the consumer left its group, so the records will be redelivered: %w", op, ErrClosed, ErrNotWritten)
+	if errors.Is(err, ErrOutcomeUnknown) {
+		return inDoubtError{closed}
+	}
+	return closed
 }
 
 // targetsOf returns the targets that commit the given records. The caller holds mu.
@@ -266,12 +271,17 @@ func (p *commitTarget) abandon() {
 	if p.partition.response == p.response {
 		p.partition.response = nil
 	}
-	if p.partition.origin == nil {
-		return
+	if p.partition.origin != nil {
+		abandonSpans(p.partition.origin.pending, p.partition)
 	}
-	for _, resp := range p.partition.origin.pending {
+}
+
+// abandonSpans drops the records of p in responses, except for redeliveries. The caller holds
+// Consumer.mu.
+func abandonSpans(responses []*pendingResponse, p *partitionState) {
+	for _, resp := range responses {
 		for i := range resp.spans {
-			if sp := &resp.spans[i]; sp.partition == p.partition && !sp.retry {
+			if sp := &resp.spans[i]; sp.partition == p && !sp.retry {
 				sp.abandoned, resp.incomplete = true, true
 			}
 		}
@@ -416,6 +426,13 @@ func (k *Consumer) sendCommit(ctx context.Context, o *origin, list []commitTarge
 		method: http.MethodPost, path: "/v1/consumer/commit", query: url.Values{"consumerId": {k.cfg.ID}, "ack": {ack}},
 		header: http.Header{"Content-Type": {"application/json"}}, body: b,
 	})
+	if err != nil && !errors.Is(err, ErrNotWritten) {
+		k.mu.Lock()
+		for _, p := range sent {
+			p.progress().attempt(p.offset)
+		}
+		k.mu.Unlock()
+	}
 	if err != nil {
 		return fmt.Errorf("client: commit: %w", err)
 	}

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -15,8 +16,9 @@ import (
 
 // durability is the durable progress of one partition.
 type durability struct {
-	durable int64 // the committed offset is at least this
-	owed    int64 // end of the returned records, unless a Commit has reported their loss
+	durable   int64 // the committed offset is at least this
+	attempted int64 // a request with an unknown outcome may have committed up to here
+	owed      int64 // end of the returned records, unless a Commit has reported their loss
 	// owedRetries holds the returned redeliveries that are neither durable nor reported, by next offset.
 	owedRetries map[int64]*span
 }
@@ -40,6 +42,15 @@ func (p progress) confirm(offset int64) {
 		delete(p.partition.owedRetries, p.retry)
 	} else {
 		p.partition.durable = max(p.partition.durable, offset)
+	}
+}
+
+// attempt records that a request may have committed p up to offset.
+func (p progress) attempt(offset int64) {
+	if p.retry == 0 {
+		p.partition.attempted = max(p.partition.attempted, offset)
+	} else if sp := p.partition.owedRetries[p.retry]; sp != nil {
+		sp.attempted = true
 	}
 }
 
@@ -103,25 +114,32 @@ func (k *Consumer) processedProgress() map[progress]int64 {
 }
 
 // settleCommit returns the result of a commit that ended with err and had to make owed durable. A
-// loss is reported once, unless err invites a retry.
+// loss is reported once, unless err invites a retry. It is in doubt if any earlier request may have
+// committed the records.
 func (k *Consumer) settleCommit(owed map[progress]int64, err error) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	maps.DeleteFunc(owed, func(p progress, offset int64) bool {
 		return p.retry == 0 && offset <= p.partition.durable || p.retry != 0 && p.partition.owedRetries[p.retry] == nil
 	})
-	if len(owed) == 0 || errors.Is(err, ErrUnavailable) || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) {
-		return err
-	}
+	inDoubt := errors.Is(err, ErrOutcomeUnknown)
+	final := !errors.Is(err, ErrUnavailable) && !errors.Is(err, context.DeadlineExceeded) && !errors.Is(err, context.Canceled)
 	for p, offset := range owed {
+		err = cmp.Or(err, errRevoked)
 		if p.retry != 0 {
-			delete(p.partition.owedRetries, p.retry)
-		} else if p.partition.owed <= offset {
+			inDoubt = inDoubt || p.partition.owedRetries[p.retry].attempted
+			if final {
+				delete(p.partition.owedRetries, p.retry)
+			}
+			continue
+		}
+		inDoubt = inDoubt || p.partition.attempted > p.partition.durable
+		if final && p.partition.owed <= offset {
 			p.partition.owed = 0
 		}
 	}
-	if err == nil {
-		return errRevoked
+	if inDoubt {
+		return inDoubtError{err}
 	}
 	return err
 }

@@ -1,9 +1,9 @@
 package client
 
 import (
-	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"net/http"
 	"slices"
 	"time"
@@ -18,10 +18,27 @@ var errDeposed = &Error{
 	Detail: "the leader changed; its uncommitted records will be redelivered",
 }
 
+// inDoubtError is a failure after an attempt that may have succeeded. It matches ErrOutcomeUnknown
+// instead of ErrNotWritten, and otherwise whatever err matches.
+type inDoubtError struct{ err error }
+
+func (e inDoubtError) Error() string {
+	if errors.Is(e.err, ErrOutcomeUnknown) {
+		return e.err.Error()
+	}
+	return fmt.Sprintf("%v: an earlier attempt may have succeeded; the last one failed with: %v", ErrOutcomeUnknown, e.err)
+}
+
+func (e inDoubtError) Is(target error) bool {
+	return target == ErrOutcomeUnknown || target != ErrNotWritten && errors.Is(e.err, target)
+}
+
+func (e inDoubtError) As(target any) bool { return errors.As(e.err, target) }
+
 // sendFor sends a commit or nack to the broker that delivered the records, directly if possible. It
 // retries transient failures until the given time. A deposed broker may be dead or silent, so it
 // gets a single attempt through a server.
-func (k *Consumer) sendFor(ctx context.Context, o *origin, until time.Time, c *call) (*response, error) {
+func (k *Consumer) sendFor(ctx context.Context, o *origin, until time.Time, c *call) (res *response, err error) {
 	c.timeout = commitAttemptTimeout
 	leading, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -33,28 +50,31 @@ func (k *Consumer) sendFor(ctx context.Context, o *origin, until time.Time, c *c
 	})
 	defer watch.Stop()
 	var b backoff
-	var lost error // of an attempt that may have succeeded
+	inDoubt := false // an attempt may have succeeded
+	defer func() {
+		if inDoubt && err != nil {
+			err = inDoubtError{err}
+		}
+	}()
 	for !o.deposed.Load() {
 		to, _ := o.src.target(leading) // anySeed after an error
 		res, err := k.c.send(leading, to, c)
 		if !errors.Is(err, ErrUnavailable) || isStatus(err, http.StatusMisdirectedRequest) {
 			return res, err
 		}
-		if errors.Is(err, ErrOutcomeUnknown) {
-			lost = err
-		}
+		inDoubt = inDoubt || errors.Is(err, ErrOutcomeUnknown)
 		if time.Now().After(until) {
-			return nil, cmp.Or(lost, err)
+			return nil, err
 		}
 		k.c.refresh()
 		if _ = b.wait(leading, err); ctx.Err() != nil {
-			return nil, cmp.Or(lost, err)
+			return nil, err
 		}
 		if leading.Err() != nil {
 			break
 		}
 	}
-	res, err := k.c.send(ctx, anySeed, c)
+	res, err = k.c.send(ctx, anySeed, c)
 	if isStatus(err, http.StatusServiceUnavailable) {
 		err = errDeposed
 	}

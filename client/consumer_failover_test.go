@@ -49,10 +49,11 @@ func (f *groupFake) failCommits(fault string) {
 	})
 }
 
-func wantFinal(t *testing.T, err error) {
+// wantFinal requires an error that invites no retry, and that is either in doubt or not written.
+func wantFinal(t *testing.T, err error, inDoubt bool) {
 	t.Helper()
-	if !errors.Is(err, ErrNotWritten) || errors.Is(err, ErrUnavailable) {
-		t.Fatalf("got %v, want a final error", err)
+	if errors.Is(err, ErrOutcomeUnknown) != inDoubt || errors.Is(err, ErrNotWritten) == inDoubt || errors.Is(err, ErrUnavailable) {
+		t.Fatalf("got %v, want a final error; in doubt: %v", err, inDoubt)
 	}
 }
 
@@ -61,8 +62,8 @@ func TestCommitToDeposedBrokerIsFinal(t *testing.T) {
 		t.Run(fmt.Sprint("mode=", mode), func(t *testing.T) {
 			f, k, record := strandedConsumer(t, mode)
 			f.do(func() { f.lead(f.parts[TopicPartition{"t", 0}], 1) })
-			wantFinal(t, k.Commit(t.Context()))
-			wantFinal(t, k.Commit(t.Context(), record))
+			wantFinal(t, k.Commit(t.Context()), mode == AutoCommit)
+			wantFinal(t, k.Commit(t.Context(), record), mode == AutoCommit)
 			if err := k.Commit(t.Context()); err != nil {
 				t.Errorf("no records were returned since the final error, but got %v", err)
 			}
@@ -91,8 +92,8 @@ func TestRetriedCommitToDeposedBrokerFails(t *testing.T) {
 					case "startOver":
 						g.src.reset(t.Context())
 					}
-					wantFinal(t, k.Commit(t.Context()))
-					wantFinal(t, k.Commit(t.Context(), record))
+					wantFinal(t, k.Commit(t.Context()), true)
+					wantFinal(t, k.Commit(t.Context(), record), true)
 				})
 			}
 		}
@@ -118,7 +119,7 @@ func TestLostPollAcknowledgementIsReported(t *testing.T) {
 				} else {
 					s.reset(t.Context())
 				}
-				wantFinal(t, commit(k, record))
+				wantFinal(t, commit(k, record), true)
 				if err := k.Commit(t.Context()); err != nil {
 					t.Errorf("the loss was reported again: %v", err)
 				}
@@ -161,5 +162,32 @@ func TestCommitStaysUnknownAfterALostResponse(t *testing.T) {
 	_, err := k.sendFor(t.Context(), g, time.Now().Add(500*time.Millisecond), &call{method: http.MethodPost, path: "/v1/consumer/commit"})
 	if !errors.Is(err, ErrOutcomeUnknown) || errors.Is(err, ErrNotWritten) {
 		t.Errorf("got %v, want an unknown outcome", err)
+	}
+}
+
+func TestLeaderChangeAfterALostResponseStaysUnknown(t *testing.T) {
+	for name, write := range map[string]func(*Consumer, *Record) error{
+		"commit": func(k *Consumer, r *Record) error { return k.Commit(t.Context(), r) },
+		"nack":   func(k *Consumer, r *Record) error { return k.Nack(t.Context(), r, NackOptions{}) },
+	} {
+		for _, next := range []string{"503", "409"} {
+			t.Run(name+" "+next, func(t *testing.T) {
+				f, k, record := strandedConsumer(t, ManualCommit)
+				fault := "cut"
+				f.do(func() {
+					f.lead(f.parts[TopicPartition{"t", 0}], 1)
+					f.fault = func(_ int, r *http.Request) (now string) {
+						switch r.URL.Path {
+						case "/v1/consumer/" + name:
+							now, fault = fault, next
+						case "/v1/consumer/poll":
+							now = "503"
+						}
+						return now
+					}
+				})
+				wantFinal(t, write(k, record), true)
+			})
+		}
 	}
 }

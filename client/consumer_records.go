@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"iter"
+	"slices"
 	"time"
 )
 
@@ -94,14 +95,14 @@ func (k *Consumer) markProcessed() {
 		switch {
 		case b.retry:
 			b.span.state = max(b.span.state, retryProcessed)
-		case b.isWanted():
+		case b.isHeld():
 			b.partition.processed = b.next
 		}
 		k.finish(b)
 		k.returned[i] = nil
 	}
 	k.returned = k.returned[:0]
-	if b := k.cur; b != nil && b.returned > 0 && !b.retry && b.isWanted() {
+	if b := k.cur; b != nil && b.returned > 0 && !b.retry && b.isHeld() {
 		b.partition.processed = b.partition.returned
 	}
 }
@@ -175,6 +176,7 @@ func (k *Consumer) begin(b *fetchedBatch) {
 	if b.first < p.durable { // the group was reset, or the topic re-created
 		p.durability = durability{}
 	}
+	p.attempted = min(p.attempted, b.first) // the broker has committed no further
 	if p.returned == b.first {
 		return
 	}
@@ -186,7 +188,13 @@ func (k *Consumer) begin(b *fetchedBatch) {
 
 // isWanted reports whether the records of b should still be returned. The caller holds Consumer.mu.
 func (b *fetchedBatch) isWanted() bool {
-	return !b.response.revoked && !b.span.abandoned && b.partition.origin == b.response.origin && b.pollSeq >= b.partition.minPollSeq
+	return b.isHeld() && b.pollSeq >= b.partition.minPollSeq
+}
+
+// isHeld reports whether the returned records of b can still be committed. After a rebalance, the next
+// owner waits for that. The caller holds Consumer.mu.
+func (b *fetchedBatch) isHeld() bool {
+	return !b.response.revoked && !b.span.abandoned && b.partition.origin == b.response.origin
 }
 
 // finish records that b no longer delays the acknowledgement of its response. The caller holds mu.
@@ -196,8 +204,13 @@ func (k *Consumer) finish(b *fetchedBatch) {
 	}
 }
 
-// drop discards the rest of b, so its response must not be acknowledged. The caller holds mu.
+// drop discards the rest of b, so its response must not be acknowledged. Later responses lose the
+// partition too, because committing them would skip b. The caller holds mu.
 func (k *Consumer) drop(b *fetchedBatch) {
+	pending := b.response.origin.pending
+	if i := slices.Index(pending, b.response); i >= 0 && !b.retry {
+		abandonSpans(pending[i+1:], b.partition)
+	}
 	b.response.incomplete = true
 	k.finish(b)
 }

@@ -80,6 +80,7 @@ type span struct {
 	first, next int64
 	retry       bool // one redelivered record, which does not move the committed offset
 	abandoned   bool // its commit was rejected, so it will be redelivered
+	attempted   bool // a request with an unknown outcome may have committed the redelivered record
 	state       retryState
 }
 
@@ -235,7 +236,13 @@ func (s *source) next() (pollRequest, bool) {
 		s.drained = false
 	}
 	if r.ack != nil {
-		r.ack.origin.acking = r.ack
+		o := r.ack.origin
+		o.acking = r.ack
+		for _, pending := range o.pending[:slices.Index(o.pending, r.ack)+1] {
+			for i := range pending.spans { // a poll's response never shows whether its acknowledgement is durable
+				pending.spans[i].progress().attempt(pending.spans[i].next)
+			}
+		}
 	}
 	k.pollSeq++
 	r.pollSeq = k.pollSeq

@@ -146,7 +146,7 @@ func TestABrokerThatForgotAnAck(t *testing.T) {
 		commit := func() bool {
 			t.Helper()
 			err := k.Commit(inTime(t, 10*time.Second))
-			if err != nil && !errors.Is(err, ErrNotWritten) {
+			if err != nil && !errors.Is(err, ErrOutcomeUnknown) {
 				t.Error(err)
 			}
 			return err == nil

@@ -64,7 +64,7 @@
 // # Errors
 //
 // Errors are wrapped, and one error can match several of the package's sentinel errors, so test them
-// with [errors.Is]. The error of a failed write tells whether it is safe to repeat:
+// with [errors.Is]. The error of a failed write reports whether it is safe to repeat:
 //
 //   - [ErrNotWritten]: nothing was written.
 //   - [ErrOutcomeUnknown]: the records may have been written, so sending them again may duplicate

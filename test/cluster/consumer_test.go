@@ -311,7 +311,7 @@ func TestClientConsumerOutcomes(t *testing.T) {
 					}
 					if mode == client.ManualCommit {
 						err := k.Commit(ctx, list...)
-						if err != nil && len(list) > 0 && !(moved && errors.Is(err, client.ErrNotWritten)) { // then they come again
+						if err != nil && len(list) > 0 && !(moved && (errors.Is(err, client.ErrNotWritten) || errors.Is(err, client.ErrOutcomeUnknown))) { // then they may come again
 							t.Error(err)
 						}
 					}

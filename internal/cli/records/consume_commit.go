@@ -92,9 +92,9 @@ func (c *committer) run() {
 			case err == nil:
 			case errors.Is(err, client.ErrClosed):
 				c.lost = err
-			case errors.Is(err, client.ErrNotWritten) && !errors.Is(err, client.ErrUnavailable):
+			case !errors.Is(err, client.ErrUnavailable) && !errors.Is(err, context.DeadlineExceeded): // final
 				c.lost = err
-				c.env.Notef("Some printed records will be redelivered: %s", command.FirstLine(command.ConvertError(err)))
+				c.env.Notef("Some printed records may be redelivered: %s", command.FirstLine(command.ConvertError(err)))
 			default:
 				c.requeue(list) // retried with the next commit
 				c.env.Notef("Printed records are not committed yet: %s", command.FirstLine(command.ConvertError(err)))
