@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"sync/atomic"
+	"time"
 
 	"github.com/skeinmq/skein/internal/consuming/assign"
 	"github.com/skeinmq/skein/internal/core/token"
@@ -21,8 +22,8 @@ type assigner struct {
 	unbalanced atomic.Bool                                                  // some assignment was computed below Level3
 }
 
-// rebalance tracks whether a group's assignment is current. It is computed lazily by a poll or
-// commit, so a burst of joins costs one computation. group.mu guards it but is released during the
+// rebalance tracks whether a group's assignment is current. It is computed lazily by a poll,
+// so a burst of joins costs one computation. group.mu guards it but is released during the
 // computation, which can be slow and would block the record store's callbacks.
 type rebalance struct {
 	changes   uint64        // counts changes of members and topics
@@ -89,17 +90,17 @@ func (o *owners) mask(member string) []uint64 {
 	return mask
 }
 
-// install applies an assignment and returns the number of partitions that moved between members. It
-// rewinds them, so new owners start at the committed offset. The caller holds group.mu.
-func (sub *subscription) install(members []string, byIndex []int32) (moved int) {
+// install applies an assignment and returns the number of partitions that moved between members. New
+// owners start at the committed offset, after a handover. The caller holds group.mu.
+func (sub *subscription) install(members []string, byIndex []int32, now time.Time) (moved int) {
 	o := &sub.owners
 	for p, c := range sub.cursors {
 		if ownerOf(byIndex, members, p) != o.of(p) {
-			sub.rewind(p, c)
+			sub.beginHandover(p, c, now)
 		}
 	}
 	for p := range topology.Partition(len(o.byIndex)) {
-		if before, now := o.of(p), ownerOf(byIndex, members, p); before != "" && now != "" && before != now {
+		if before, after := o.of(p), ownerOf(byIndex, members, p); before != "" && after != "" && before != after {
 			moved++
 		}
 	}
@@ -157,7 +158,7 @@ func (as *assigner) compute(g *group) {
 	g.rebalance.current = changes
 	for i, f := range feeds {
 		if sub := f.sub; sub.bound && sub.topic.ID == f.topic { // otherwise the topic was deleted meanwhile
-			moved := sub.install(topics[i].Members, topics[i].Owners)
+			moved := sub.install(topics[i].Members, topics[i].Owners, as.cfg.Now())
 			as.metrics.reassigned(moved)
 			as.logMoved(sub, moved)
 		}
@@ -181,15 +182,6 @@ func (as *assigner) logMoved(sub *subscription, moved int) {
 	if moved > 0 {
 		as.log.Debug().Str("group", sub.group.name).Str("topic", sub.name).Uint64("epoch", sub.group.epoch).
 			Int("members", len(sub.owners.members)).Int("moved", moved).Msg("partitions reassigned")
-	}
-}
-
-// reassignUnacked calls reassign for every subscription with an open delivery to ses.
-func (as *assigner) reassignUnacked(ses *session) {
-	for _, a := range ses.responses() {
-		for i := range a.deliveries {
-			as.reassign(a.deliveries[i].sub)
-		}
 	}
 }
 

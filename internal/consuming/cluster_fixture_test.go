@@ -23,6 +23,7 @@ import (
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
+	"github.com/skeinmq/skein/internal/interbroker/call"
 	"github.com/skeinmq/skein/internal/transport/consumehttp"
 	"github.com/skeinmq/skein/internal/transport/httpd"
 )
@@ -255,12 +256,19 @@ func (m *clusterBroker) reach(to topology.Ordinal, name string, late bool) error
 		fn = m.r.late
 	}
 	if m.r.down[to] || m.r.down[m.self] {
-		return errors.New("connection refused")
+		return fmt.Errorf("connection refused: %w", topology.ErrUnavailable)
 	}
 	if fn == nil {
 		return nil
 	}
-	return fn(to, name)
+	err := fn(to, name)
+	switch { // as the transport classifies a failure
+	case !call.Unknown(err) || errors.Is(err, topology.ErrOutcomeUnknown):
+		return err
+	case late:
+		return fmt.Errorf("%w: %w", topology.ErrOutcomeUnknown, err)
+	}
+	return fmt.Errorf("%w: %w", topology.ErrUnavailable, err)
 }
 
 func (m *clusterBroker) Call(ctx context.Context, to topology.Ordinal, name string, body []byte) ([]byte, error) {

@@ -18,8 +18,6 @@ import (
 // passes checkHeld, and commitOffset then writes it to the offset store.
 type committer struct {
 	*env
-	assigner *assigner
-
 	events eventAcker
 }
 
@@ -47,7 +45,6 @@ func (cm *committer) commit(ctx context.Context, ses *session, ack core.Ack, par
 			return nil, err
 		}
 	}
-	cm.assigner.reassignUnacked(ses)
 	rejected, err = cm.commitInMemory(ses, core.CallerFrom(ctx).Conn, ack, part)
 	maps.DeleteFunc(ses.unflushed, func(l *offsets.Log, _ struct{}) bool { return l.IsDeleted() })
 	logs := slices.Collect(maps.Keys(ses.unflushed))
@@ -70,8 +67,7 @@ func (cm *committer) commit(ctx context.Context, ses *session, ack core.Ack, par
 	return rejected, err
 }
 
-// commitInMemory applies a commit without flushing it. The caller holds group.mu and has called
-// reassignUnacked.
+// commitInMemory applies a commit without flushing it. The caller holds group.mu.
 func (cm *committer) commitInMemory(ses *session, conn core.Conn, ack core.Ack, part core.PartialCommit) (rejected []delivery, err error) {
 	a := ses.latest
 	switch {
@@ -121,7 +117,7 @@ func (cm *committer) commitInMemory(ses *session, conn core.Conn, ack core.Ack, 
 
 // commitResponses commits the open responses of ses up to a, in memory, and closes them. It returns the
 // deliveries that ses no longer holds, and an error if that is all of them. The caller holds
-// group.mu and has called reassignUnacked.
+// group.mu.
 func (cm *committer) commitResponses(ses *session, a *response, why offsets.Reason) (rejected []delivery, err error) {
 	list := ses.responses()
 	n := slices.Index(list, a) + 1
@@ -223,7 +219,7 @@ func (cm *committer) commitOffset(ses *session, d *delivery, offset topology.Off
 }
 
 // checkHeld returns nil if ses may still commit d (D2). core.ErrRevoked is final: the records were
-// released, or the partition has a new owner, leader or generation, and they will be redelivered.
+// released, their handover has timed out, or the leader or generation is new, and they will be redelivered.
 // topology.ErrUnavailable means that this broker has no lease now, or that a transaction holds earlier
 // records (H1). The caller holds group.mu.
 func (cm *committer) checkHeld(d *delivery, ses *session) error {
@@ -240,8 +236,6 @@ func (cm *committer) checkHeld(d *delivery, ses *session) error {
 		return fmt.Errorf("%w (the leader of %s/%d changed; its records will be redelivered)", core.ErrRevoked, sub.name, d.partition)
 	case err != nil:
 		return fmt.Errorf("commit %s/%d: %w", sub.name, d.partition, err)
-	case sub.owners.of(d.partition) != ses.member.id:
-		return core.ErrRevoked
 	case sub.hold(d.partition) != nil:
 		return errPartitionHeld
 	}
@@ -253,12 +247,7 @@ func (cm *committer) commitIfReceived(ses *session) {
 	g := ses.group
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	a := ses.latest
-	if a == nil || !a.received(nil) {
-		return
-	}
-	cm.assigner.reassignUnacked(ses)
-	if ses.latest == a && !ses.closed {
+	if a := ses.latest; a != nil && a.received(nil) {
 		_, _ = cm.commitResponses(ses, a, offsets.ByPoll)
 	}
 }

@@ -198,3 +198,33 @@ func TestRejectedCommitFailsAgain(t *testing.T) {
 	b.mustCall(409, "commit", "ack="+id, "")
 	b.mustCall(409, "commit", "ack="+id, "")
 }
+
+// A write that reached one leader, or whose response was lost, is never reported as not written.
+func TestProxiedWritesKeepAnUnknownOutcome(t *testing.T) {
+	const records = `[{"topic":"t","partition":0,"offset":%[1]d},{"topic":"t","partition":1,"offset":%[1]d}]`
+	for action, body := range map[string]string{
+		"commit": fmt.Sprintf(`{"positions":`+records+`}`, 1), "nack": fmt.Sprintf(`{"records":`+records+`}`, 0),
+	} {
+		for name, c := range map[string]struct {
+			failures map[topology.Ordinal]error
+			want     int
+		}{
+			"neither reached": {map[topology.Ordinal]error{0: topology.ErrUnavailable, 1: topology.ErrUnavailable}, 503},
+			"one reached":     {map[topology.Ordinal]error{1: topology.ErrUnavailable}, 504},
+			"first one lost":  {map[topology.Ordinal]error{0: topology.ErrOutcomeUnknown, 1: topology.ErrUnavailable}, 504},
+			"second one lost": {map[topology.Ordinal]error{0: topology.ErrUnavailable, 1: topology.ErrOutcomeUnknown}, 504},
+		} {
+			t.Run(action+": "+name, func(t *testing.T) {
+				r := newTestCluster(t)
+				topic, proxy := r.topics.Create("t", 3), r.brokers[2]
+				mustStatus(t, proxy.do(t.Context(), "PUT", "/v1/consumer/register?consumerId=c&group=g&topic=t&ackMode=explicit&onNewGroup="+earliest, "", ""), 200)
+				r.produceAll(topic, "v")
+				for _, leader := range r.brokers[:2] {
+					mustStatus(t, leader.poll("c", "local=true"), 200)
+				}
+				r.set(func() { r.fault = func(to topology.Ordinal, _ string) error { return c.failures[to] } })
+				mustStatus(t, proxy.post(action, "consumerId=c", body), c.want)
+			})
+		}
+	}
+}

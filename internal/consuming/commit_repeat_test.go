@@ -48,6 +48,7 @@ func TestRepeatedAckOfAPartlyCommittedResponse(t *testing.T) {
 	}
 	id := w.poll("c").id()
 	w.register("d", "g", earliest, "t") // takes one partition
+	w.outwaitHandovers("g")
 	for attempt := range 2 {
 		if got := w.poll("c", "ack="+id).header.Get(ackHeader); got != "partial" {
 			t.Errorf("poll %d: got %q, want partial", attempt, got)

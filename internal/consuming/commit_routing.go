@@ -6,15 +6,16 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/skeinmq/skein/internal/consuming/clusterview"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/interbroker/call"
 )
 
 // ackRouter takes acks, commits and nacks to the broker that delivered the records. A poll id names
 // that broker. Requests without one involve all brokers (peer_settle.go).
 type ackRouter struct {
 	*env
-	assigner   *assigner
 	commits    *committer
 	members    *membership
 	registrar  *registrar
@@ -92,17 +93,14 @@ func (ar *ackRouter) commitByLeader(ctx context.Context, ses *session, all core.
 	if err != nil {
 		return err
 	}
-	var errs []error
-	for leader, part := range parts {
+	return clusterview.Outcome(call.EachOf(parts, func(leader topology.Ordinal, part core.PartialCommit) (_ call.None, err error) {
 		if leader == ar.cfg.Cluster.Self {
-			_, err := ar.commits.commit(ctx, ses, core.Ack{Kind: core.AckLast}, part)
-			errs = append(errs, err)
-			continue
+			_, err = ar.commits.commit(ctx, ses, core.Ack{Kind: core.AckLast}, part)
+		} else {
+			_, err = ar.peers.commit(ctx, leader, ses, "", part)
 		}
-		_, err := ar.peers.commit(ctx, leader, ses, "", part)
-		errs = append(errs, err)
-	}
-	return errors.Join(errs...)
+		return call.None{}, err
+	}))
 }
 
 // splitByLeader groups the offsets of a commit by the broker that leads their partition.

@@ -4,8 +4,9 @@ import (
 	"context"
 	"time"
 
+	"github.com/skeinmq/skein/internal/consuming/clusterview"
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/interbroker/call"
 )
 
 // In implicit mode, a request without an ack refers to the consumer's last response. No broker sees
@@ -34,7 +35,7 @@ func (ses *session) supersede() {
 	ses.prefetched, ses.latest, ses.relayed = ses.responses(), nil, nil
 }
 
-// supersedeRequest is the body of callSupersede.
+// supersedeRequest has a peer drop its candidate.
 type supersedeRequest struct {
 	consumerKey
 	Epoch int64 `json:"life"`
@@ -97,20 +98,15 @@ func (ar *ackRouter) supersedeEverywhere(ctx context.Context, ses *session, acke
 	if ses.soleEntry.Swap(true) && acked != core.AckRepeated && acked != core.AckUnknown {
 		return
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), ar.cluster.PeerTimeout)
-	defer cancel()
-	ar.cluster.Broadcast(ctx, ar.cluster.Sender(callSupersede), supersedeRequest{ses.key(), ar.advanceEpoch(ses)}, func(peer topology.Ordinal, _ []byte, err error) {
-		if err != nil { // see step 3, which also covers brokers that predate this call
-			ar.log.Debug().Err(err).Int("peer", int(peer)).Str("consumer", ses.id).Msg("cannot supersede responses at a peer")
-		}
-	})
+	// For failures, see step 3, which also covers brokers that predate this call.
+	clusterview.Notify(ctx, ar.cluster, ar.calls.supersede, supersedeRequest{ses.key(), ar.advanceEpoch(ses)})
 }
 
-func (ar *ackRouter) handleSupersede(_ context.Context, _ topology.Ordinal, r supersedeRequest) ([]byte, error) {
+func (ar *ackRouter) handleSupersede(_ context.Context, r supersedeRequest) (call.None, error) {
 	if ses, err := ar.members.findForPeer(r.consumerKey); err == nil {
 		ses.soleEntry.Store(false)
 		ses.observeEpoch(r.Epoch)
 		ses.supersede()
 	}
-	return nil, nil
+	return call.None{}, nil
 }

@@ -118,7 +118,7 @@ func (d *delivery) isRetryInFlight() bool {
 	return d.retry != nil && d.cursor.retries[d.to-1] == d.retry
 }
 
-// isCurrent reports whether d has been neither rewound nor reassigned. The caller holds group.mu.
+// isCurrent reports whether d has not been rewound. The caller holds group.mu.
 func (d *delivery) isCurrent() bool {
 	return d.sub.bound && d.sub.cursors[d.partition] == d.cursor && d.cursor.epoch == d.epoch
 }

@@ -41,7 +41,7 @@
 //
 //   - Delivery is at least once. A committed offset passes only records that were acknowledged,
 //     have a pending retry, or cannot be delivered: damaged, outside the log, or not representable
-//     in the encoding. Only the owner of a partition can commit it.
+//     in the encoding. Only the session that holds a record can commit it, also during a handover.
 //   - In implicit mode, the next request acknowledges a response that was written completely, if
 //     it uses the same connection or the client's TCP stack has confirmed the response.
 //   - Polls and commits require the leader's lease (P8). Deliveries from an earlier generation

@@ -2,6 +2,7 @@ package consuming
 
 import (
 	"context"
+	"maps"
 	"sync"
 	"time"
 
@@ -11,6 +12,7 @@ import (
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/interbroker/call"
 )
 
 // fakeLead leads everything, unless told otherwise.
@@ -76,14 +78,6 @@ func (clusterOfOne) Live() []topology.Ordinal { return nil }
 
 func (clusterOfOne) Begin(topology.LogID, token.Token) (topology.Offset, bool) { return 0, true }
 
-// Names of the calls that carry the messages of a Gossiper.
-const (
-	callMembers  = "consumers/members"
-	callRegister = "consumers/register"
-	callSettle   = "consumers/settle"
-	callGoodbye  = "consumers/goodbye"
-)
-
 // gossiper sends the messages of a Gossiper as named calls, as package interbroker does.
 type gossiper struct{ clusterview.Peers }
 
@@ -103,8 +97,8 @@ func (g gossiper) SendConsumerCommit(ctx context.Context, to topology.Ordinal, b
 	return g.Call(ctx, to, callSettle, body)
 }
 
-func peerHandlers(s *Service) map[string]clusterview.Handler {
-	h := s.Calls()
+func peerHandlers(s *Service) call.Handlers {
+	h := maps.Clone(s.Calls())
 	h[callMembers], h[callRegister] = s.OnConsumerInfoFromPeer, s.OnRegisterFromPeer
 	h[callSettle], h[callGoodbye] = s.OnCommitFromPeer, s.OnUnregisterFromPeer
 	return h

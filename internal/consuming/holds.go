@@ -16,9 +16,8 @@ import (
 // its records there (H1). Resolve then commits or releases them (H3).
 type Holder struct {
 	*env
-	assigner *assigner
-	commits  *committer
-	members  *membership
+	commits *committer
+	members *membership
 }
 
 var (
@@ -84,7 +83,6 @@ func (h *Holder) placeInMemory(ses *session, pollID, transaction string) (holds 
 	g := ses.group
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	h.assigner.reassignUnacked(ses)
 	open := ses.responses()
 	n := slices.Index(open, ses.response(pollID)) + 1
 	if n == 0 {

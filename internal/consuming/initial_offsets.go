@@ -2,7 +2,6 @@ package consuming
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -179,10 +178,8 @@ func resetOffset(p core.ResetPolicy, start, end topology.Offset) topology.Offset
 // cluster, a missing offset may mean either a new group or an existing group that has yet to read
 // the partition. Only the leader of partition 0 can distinguish the two.
 
-// callHistory asks the leader of partition 0 whether a group consumed the topic before its current
-// registration: historyCall → bool.
-const callHistory = "consumers/before"
-
+// historyCall asks the leader of partition 0 whether a group consumed the topic before its current
+// registration.
 type historyCall struct {
 	Group string    `json:"group"`
 	Topic uuid.UUID `json:"topic"`
@@ -208,17 +205,7 @@ func (bd *binder) consumedEarlier(ctx context.Context, group string, t topology.
 	if err != nil {
 		return false, fmt.Errorf("%w: the first partition: %w", errNoInitialOffset, err)
 	}
-	body, err := json.Marshal(c)
-	if err != nil {
-		return false, err
-	}
-	ctx, cancel := context.WithTimeout(ctx, bd.cluster.PeerTimeout)
-	defer cancel()
-	reply, err := bd.cfg.Cluster.Peers.Call(ctx, leader, callHistory, body)
-	var was bool
-	if err == nil {
-		err = json.Unmarshal(reply, &was)
-	}
+	was, err := bd.calls.history.At(ctx, leader, c)
 	if err != nil {
 		return false, fmt.Errorf("%w: broker %d, which leads the first partition: %w", errNoInitialOffset, leader, err)
 	}
@@ -253,17 +240,13 @@ func (bd *binder) consumedEarlierLocal(t topology.Topic, c *historyCall) (bool, 
 	return sub.history.consumed, nil
 }
 
-func (bd *binder) handleHistory(_ context.Context, _ topology.Ordinal, c historyCall) ([]byte, error) {
+func (bd *binder) handleHistory(_ context.Context, c historyCall) (bool, error) {
 	if err := topology.CheckName("group", c.Group); err != nil {
-		return nil, err
+		return false, err
 	}
 	t, ok := bd.cfg.Topics.ByID(c.Topic)
 	if !ok {
-		return nil, fmt.Errorf("look up history of group %q: %w", c.Group, topology.ErrUnknownTopic)
+		return false, fmt.Errorf("look up history of group %q: %w", c.Group, topology.ErrUnknownTopic)
 	}
-	was, err := bd.consumedEarlierLocal(t, &c)
-	if err != nil {
-		return nil, err
-	}
-	return json.Marshal(was)
+	return bd.consumedEarlierLocal(t, &c)
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/interbroker/call"
 )
 
 // memberInfo is the gossiped state of a consumer that registered by id. Connection-bound consumers
@@ -125,7 +126,9 @@ func (rg *registrar) reportLiveness(ctx context.Context) {
 		if ctx.Err() != nil {
 			return
 		}
-		rg.cluster.NotifyAll(ctx, rg.cfg.Gossiper.SendConsumerGroups, part, rg.members.applyLeaves)
+		for _, reply := range clusterview.Notify(ctx, rg.cluster, rg.calls.members, part) {
+			rg.members.applyLeaves(reply)
+		}
 	}
 }
 
@@ -133,27 +136,19 @@ func (rg *registrar) reportLiveness(ctx context.Context) {
 func (rg *registrar) compareMembers(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, rg.cluster.PeerTimeout)
 	defer cancel()
-	var differ []topology.Ordinal
 	peers := slices.Clone(rg.cfg.Cluster.Peers.Live())
 	rand.Shuffle(len(peers), func(i, j int) { peers[i], peers[j] = peers[j], peers[i] })
-	clusterview.Multicast(ctx, peers[:min(2, len(peers))], rg.cluster.Sender(callDigest), rg.digest(), func(peer topology.Ordinal, reply []byte, err error) {
-		if same := false; err == nil && json.Unmarshal(reply, &same) == nil && !same {
-			differ = append(differ, peer)
+	for _, same := range rg.calls.digest.AtEach(ctx, peers[:min(2, len(peers))], rg.digest()) {
+		if same.Err == nil && !same.Value {
+			rg.exchange(ctx, same.Broker)
 		}
-	})
-	for _, peer := range differ {
-		rg.exchange(ctx, peer)
 	}
 }
 
 // exchange sends all members to peer and fetches its members.
 func (rg *registrar) exchange(ctx context.Context, peer topology.Ordinal) {
 	for part := range slices.Chunk(rg.memberInfos(nil), membersPerCall) {
-		body, err := json.Marshal(part)
-		if err != nil {
-			panic(fmt.Sprintf("consuming: members are not JSON: %v", err)) // plain structs
-		}
-		reply, err := rg.cfg.Gossiper.SendConsumerGroups(ctx, peer, body)
+		reply, err := rg.calls.members.At(ctx, peer, part)
 		if err != nil {
 			rg.log.Debug().Err(err).Int("peer", int(peer)).Msg("failed to send members to peer")
 			return
@@ -177,8 +172,8 @@ func (rg *registrar) digest() string {
 	return strconv.FormatUint(sum, 16)
 }
 
-func (rg *registrar) handleDigest(_ context.Context, _ topology.Ordinal, digest string) ([]byte, error) {
-	return json.Marshal(digest == rg.digest())
+func (rg *registrar) handleDigest(_ context.Context, digest string) (bool, error) {
+	return digest == rg.digest(), nil
 }
 
 // memberInfos describes the members that which selects, or all if it is nil, sorted by id. It omits
@@ -197,33 +192,34 @@ func (rg *registrar) memberInfos(which func(*session) bool) []memberInfo {
 func (rg *registrar) fetchMembers(ctx context.Context, peer topology.Ordinal) error {
 	ctx, cancel := context.WithTimeout(ctx, rg.cluster.PeerTimeout)
 	defer cancel()
-	reply, err := rg.cfg.Gossiper.SendConsumerGroups(ctx, peer, []byte("null"))
+	reply, err := rg.calls.members.At(ctx, peer, nil)
 	if err != nil {
 		return err
 	}
-	_, err = rg.adoptAll(ctx, reply)
-	return err
+	var list []memberInfo
+	if err := json.Unmarshal(reply, &list); err != nil {
+		return fmt.Errorf("%w members: %w", topology.ErrInvalid, err)
+	}
+	rg.adoptAll(ctx, list)
+	return nil
 }
 
-func (rg *registrar) handleMembers(ctx context.Context, _ topology.Ordinal, body []byte) ([]byte, error) {
-	if string(body) == "null" {
+func (rg *registrar) handleMembers(ctx context.Context, list []memberInfo) (call.Raw, error) {
+	if list == nil {
 		return json.Marshal(rg.memberInfos(nil))
 	}
-	list, err := rg.adoptAll(ctx, body)
-	if err != nil {
-		return nil, err
-	}
+	rg.adoptAll(ctx, list)
 	return json.Marshal(rg.members.departed(list))
 }
 
-func (rg *registrar) handleMember(ctx context.Context, from topology.Ordinal, id string) ([]byte, error) {
-	return rg.handleScopedMember(ctx, from, consumerKey{ID: id})
+func (rg *registrar) handleMember(ctx context.Context, id string) (*memberInfo, error) {
+	return rg.handleScopedMember(ctx, consumerKey{ID: id})
 }
 
-func (rg *registrar) handleScopedMember(_ context.Context, _ topology.Ordinal, key consumerKey) ([]byte, error) {
+func (rg *registrar) handleScopedMember(_ context.Context, key consumerKey) (*memberInfo, error) {
 	ses, err := rg.members.findForPeer(key)
 	if err != nil {
-		return []byte("null"), nil
+		return nil, nil
 	}
-	return json.Marshal(ses.info(rg.cfg.Now()))
+	return new(ses.info(rg.cfg.Now())), nil
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/skeinmq/skein/internal/consuming/groupstate"
 	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // membership is the table of groups and sessions on this broker. It does no I/O.
@@ -182,6 +183,7 @@ func (ms *membership) admit(r registration) (ses, old *session, err error) {
 	ses = &session{
 		id: r.ID, owner: r.owner, group: g, conn: r.Conn, client: r.Client, topics: slices.Clone(r.Topics), policy: r.Policy, registered: registered,
 		liveness:  liveness{timeout: r.IdleTimeout},
+		routing:   routing{polledPeers: map[topology.Ordinal]struct{}{}},
 		unacked:   unacked{pollIDPrefix: ms.newPollIDPrefix()},
 		pollState: pollState{gate: make(chan struct{}, 1), wake: make(chan struct{}, 1)},
 	}

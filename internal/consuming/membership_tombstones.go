@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/interbroker/call"
 )
 
 // leaveNotice ends all registrations of an id up to At.
@@ -54,12 +55,11 @@ func (ms *membership) applyLeave(g leaveNotice) {
 	}
 }
 
-func (ms *membership) handleLeave(_ context.Context, _ topology.Ordinal, g leaveNotice) ([]byte, error) {
-	if err := g.check(); err != nil {
-		return nil, err
+func (ms *membership) handleLeave(_ context.Context, g leaveNotice) (_ call.None, err error) {
+	if err = g.check(); err == nil {
+		ms.applyLeave(g)
 	}
-	ms.applyLeave(g)
-	return nil, nil
+	return call.None{}, err
 }
 
 // departed returns leave notices for the members in list that have left.

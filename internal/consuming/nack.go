@@ -89,7 +89,6 @@ func (cm *committer) nackInMemory(ctx context.Context, ses *session, n core.Nack
 			return nil, err
 		}
 	}
-	cm.assigner.reassignUnacked(ses)
 	responses := ses.responses()
 	switch {
 	case n.Ack != "" && len(n.Records) == 0:

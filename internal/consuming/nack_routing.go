@@ -1,13 +1,15 @@
 package consuming
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"sync"
 
+	"github.com/skeinmq/skein/internal/consuming/clusterview"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/interbroker/call"
 )
 
 // nack routes a nack to the brokers that delivered its records.
@@ -39,25 +41,21 @@ func (ar *ackRouter) nackLast(ctx context.Context, ses *session, n core.NackRequ
 	if err != nil || found && ses.hasLastPerBroker(ar.cfg.Now()) {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, ar.cfg.AppendTimeout)
-	defer cancel()
-	failed := error(core.ErrUnknownPoll)
-	if done {
-		failed = nil
-	}
 	r := settleRequest{consumerKey: ses.key(), Epoch: ses.currentEpoch(), Nack: &n}
-	ar.cluster.Broadcast(ctx, ar.cfg.Gossiper.SendConsumerCommit, r, func(peer topology.Ordinal, reply []byte, err error) {
-		switch {
-		case err != nil:
-			failed = fmt.Errorf("nack: broker %d: %w: %w", peer, topology.ErrUnavailable, err)
-		case string(reply) == "true":
-			found = true
+	var failed error
+	for _, res := range ar.calls.settle.AtEach(ctx, ar.cluster.Peers.Live(), r) {
+		if res.Err != nil && !errors.Is(failed, topology.ErrOutcomeUnknown) {
+			failed = fmt.Errorf("nack: %w", peerFailure(res.Broker, res.Err))
 		}
-	})
-	if found {
-		return nil // older brokers report a superseded response as an error
+		found = found || string(res.Value) == "true"
 	}
-	return failed
+	switch {
+	case found:
+		return nil // older brokers report a superseded response as an error
+	case done:
+		return clusterview.PartlyDone(failed)
+	}
+	return cmp.Or(failed, core.ErrUnknownPoll)
 }
 
 // nackLastLocal nacks the whole last response if this broker delivered or relayed it.
@@ -103,26 +101,10 @@ func (ar *ackRouter) nackByLeader(ctx context.Context, ses *session, n core.Nack
 		}
 		parts[leader].Records = append(parts[leader].Records, r)
 	}
-	var (
-		wg     sync.WaitGroup
-		mu     sync.Mutex
-		failed error
-	)
-	for leader, part := range parts {
-		wg.Go(func() {
-			var err error
-			if leader == ar.cfg.Cluster.Self {
-				err = ar.commits.nack(ctx, ses, *part)
-			} else {
-				err = ar.peers.nack(ctx, leader, ses, *part)
-			}
-			if err != nil {
-				mu.Lock()
-				failed = err
-				mu.Unlock()
-			}
-		})
-	}
-	wg.Wait()
-	return failed
+	return clusterview.Outcome(call.EachOf(parts, func(leader topology.Ordinal, part *core.NackRequest) (call.None, error) {
+		if leader == ar.cfg.Cluster.Self {
+			return call.None{}, ar.commits.nack(ctx, ses, *part)
+		}
+		return call.None{}, ar.peers.nack(ctx, leader, ses, *part)
+	}))
 }

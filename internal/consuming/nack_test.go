@@ -239,6 +239,7 @@ func TestNackIsRejected(t *testing.T) {
 	for i := range 5 {
 		w.register(fmt.Sprint("d", i), "g", earliest, "t")
 	}
+	w.outwaitHandovers("g")
 	if owner := w.owner("g", "t", 0); owner != "c" {
 		mustStatus(t, w.nack("c", id, "", "t/0@4"), 409)
 	} else {
@@ -281,6 +282,7 @@ func TestNackOfWhatAnotherMemberHas(t *testing.T) {
 		w.register(members[len(members)-1], "g", earliest, "t")
 	}
 	other := w.owner("g", "t", 0)
+	w.outwaitHandovers("g")
 	got, next := w.pollRecords(other, "none", "maxRecords=2")
 	w.wantRecords(got, "0=0", "1=1")
 	mustStatus(t, w.nack("c", id, "", "t/0@3"), 409)

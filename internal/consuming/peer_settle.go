@@ -9,9 +9,11 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/skeinmq/skein/internal/consuming/clusterview"
 	"github.com/skeinmq/skein/internal/consuming/offsets"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/interbroker/call"
 )
 
 // settleRequest asks a peer to commit its last response to a consumer, if the consumer is known to
@@ -48,21 +50,23 @@ func (ar *ackRouter) settlePeers(ctx context.Context, ses *session, r settleRequ
 	var responded []topology.Ordinal
 	var explicit *memberInfo
 	epoch := r.Epoch
-	ar.cluster.Broadcast(ctx, ar.cfg.Gossiper.SendConsumerCommit, r, func(peer topology.Ordinal, reply []byte, err error) {
+	results := ar.calls.settle.AtEach(ctx, ar.cluster.Peers.Live(), r)
+	for i, res := range results {
 		var a settleResponse
-		if err == nil && len(reply) > 0 {
-			err = json.Unmarshal(reply, &a)
+		if res.Err == nil && len(res.Value) > 0 {
+			res.Err = json.Unmarshal(res.Value, &a)
 		}
-		if err != nil {
-			failed = fmt.Errorf("broker %d: %w: %w", peer, topology.ErrUnavailable, err)
-			return
+		if res.Err != nil {
+			results[i].Err = peerFailure(res.Broker, res.Err)
+			continue
 		}
-		responded, epoch = append(responded, peer), max(epoch, a.Epoch)
+		responded, epoch = append(responded, res.Broker), max(epoch, a.Epoch)
 		explicit = cmp.Or(explicit, a.Explicit)
 		if a.Direct {
-			direct = append(direct, peer)
+			direct = append(direct, res.Broker)
 		}
-	})
+	}
+	failed = clusterview.Outcome(results)
 	ses.observeEpoch(epoch)
 	if explicit != nil {
 		failed = errors.Join(failed, ar.registrar.adopt(ctx, *explicit))
@@ -76,20 +80,22 @@ func (ar *ackRouter) settlePeers(ctx context.Context, ses *session, r settleRequ
 	return direct, fmt.Errorf("%w: %w", errNoQuorum, failed)
 }
 
+// peerFailure marks the failure of a settleRequest as transient. An unknown outcome stays unknown.
+func peerFailure(peer topology.Ordinal, err error) error {
+	return fmt.Errorf("broker %d: %w: %w", peer, topology.ErrUnavailable, err)
+}
+
 // settlePartial commits part of a consumer's last response at the peer that delivered it.
 func (ar *ackRouter) settlePartial(ctx context.Context, ses *session, part core.PartialCommit) error {
-	body, err := json.Marshal(settleRequest{consumerKey: ses.key(), Epoch: ses.currentEpoch(), Durable: true, Part: &part})
-	if err != nil {
-		return err
-	}
+	r := settleRequest{consumerKey: ses.key(), Epoch: ses.currentEpoch(), Durable: true, Part: &part}
 	ctx, cancel := context.WithTimeout(ctx, ar.cfg.AppendTimeout)
 	defer cancel()
 	var failed error
 	for _, peer := range ar.cfg.Cluster.Peers.Live() {
-		reply, err := ar.cfg.Gossiper.SendConsumerCommit(ctx, peer, body)
+		reply, err := ar.calls.settle.At(ctx, peer, r)
 		switch {
-		case err != nil:
-			failed = fmt.Errorf("commit: broker %d: %w: %w", peer, topology.ErrUnavailable, err)
+		case err != nil && !errors.Is(failed, topology.ErrOutcomeUnknown):
+			failed = fmt.Errorf("commit: %w", peerFailure(peer, err))
 		case string(reply) == "true":
 			return nil
 		}
@@ -100,7 +106,7 @@ func (ar *ackRouter) settlePartial(ctx context.Context, ses *session, part core.
 	return errNothingUnacked
 }
 
-func (ar *ackRouter) handleSettle(ctx context.Context, from topology.Ordinal, r settleRequest) ([]byte, error) {
+func (ar *ackRouter) handleSettle(ctx context.Context, r settleRequest) (call.Raw, error) {
 	ses, err := ar.members.findForPeer(r.consumerKey)
 	if err != nil {
 		return nil, nil
@@ -199,10 +205,7 @@ func (ar *ackRouter) settleLocal(ctx context.Context, ses *session, durable bool
 		return errNotReceived
 	}
 	if mine && !durable {
-		ar.assigner.reassignUnacked(ses)
-		if ses.latest == a && !ses.closed {
-			_, _ = ar.commits.commitResponses(ses, a, offsets.ByPoll)
-		}
+		_, _ = ar.commits.commitResponses(ses, a, offsets.ByPoll)
 	}
 	g.mu.Unlock()
 	if mine && durable {

@@ -181,7 +181,6 @@ func (dp *dispatcher) applyAck(ctx context.Context, ses *session, ack core.Ack) 
 			return "", err
 		}
 	}
-	dp.assigner.reassignUnacked(ses)
 	if ses.closed {
 		return "", core.ErrNotRegistered
 	}

@@ -208,14 +208,14 @@ func (c *collector) claimPartition(sub *subscription, p topology.Partition) (cla
 	if sub.hold(p) != nil { // H1; Holder.Resolve wakes the owner
 		return claim{}, false
 	}
-	if c.isolating && c.missedProbe(sub.offsets.Partition(p)) {
+	cur := sub.cursor(c.dp.store, p, version)
+	if sub.awaitsHandover(p, c.dp.cfg.Now) || c.isolating && c.missedProbe(sub.offsets.Partition(p)) {
 		return claim{}, false
 	}
-	cur := sub.cursor(c.dp.store, p, version)
 	if cur.holder != c.ses {
 		sub.rewind(p, cur)
 		cur.holder = c.ses
-	} else if (cur.next != cur.committed || len(cur.retries) > 0) && !sub.feed.isSet(p) {
+	} else if !cur.isSettled() && !sub.feed.isSet(p) {
 		return claim{}, false // already delivered to this session, and nothing is new
 	}
 	c.dp.feeds.clear(sub.feed, p)

@@ -250,6 +250,7 @@ func TestPartitionsThatChangeHands(t *testing.T) {
 		t.Fatalf("a single member gets %d partitions", len(first))
 	}
 	w.register("b", "g", earliest, "t")
+	w.outwaitHandovers("g")
 	moved := w.poll("b").batches(t)
 	if len(moved) != 6 {
 		t.Fatalf("the second of two members gets %d of 12 partitions", len(moved))

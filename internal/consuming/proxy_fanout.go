@@ -55,6 +55,7 @@ func (a *fanout) recordDamage(ranges []core.LostRange) {
 func (a *fanout) run(ctx context.Context) (b branch, peers []topology.Ordinal, unreached bool) {
 	for until := a.px.cfg.Now().Add(a.q.Wait); ; {
 		peers, missing := a.px.leadersFor(a.ses)
+		a.releaseAtFormerLeaders(ctx, peers)
 		a.q.waitUnavailable = len(peers) > 0
 		a.q.leadersChanged = func() bool {
 			now, lacks := a.px.leadersFor(a.ses)

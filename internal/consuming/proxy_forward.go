@@ -2,7 +2,6 @@ package consuming
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"strconv"
 	"strings"
@@ -86,13 +85,7 @@ func (fw *forwarder) nack(ctx context.Context, peer topology.Ordinal, ses *sessi
 
 // introduce registers ses with a peer that does not know it.
 func (fw *forwarder) introduce(ctx context.Context, peer topology.Ordinal, ses *session) {
-	body, err := json.Marshal(ses.info(fw.cfg.Now()))
-	if err != nil {
-		return
-	}
-	ctx, cancel := context.WithTimeout(ctx, fw.cluster.PeerTimeout)
-	defer cancel()
-	_, _ = fw.cfg.Gossiper.SendConsumerRegister(ctx, peer, body) // the next poll reports any failure
+	_, _ = fw.calls.register.At(ctx, peer, ses.info(fw.cfg.Now())) // the next poll reports any failure
 }
 
 // reportDropped asks a peer to release a response that was not relayed. A poll through another
@@ -106,14 +99,8 @@ func (fw *forwarder) reportDropped(ses *session, id string) {
 	if alone || !ok {
 		return
 	}
-	body, err := json.Marshal(settleRequest{consumerKey: ses.key(), Dropped: id})
-	if err != nil {
-		return
-	}
-	go func() {
-		ctx, cancel := context.WithTimeout(context.Background(), fw.cluster.PeerTimeout)
-		defer cancel()
-		_, _ = fw.cfg.Gossiper.SendConsumerCommit(ctx, peer, body) // on failure, the next poll releases it
+	go func() { // on failure, the next poll releases it
+		_, _ = fw.calls.settle.WithTimeout(fw.cluster.PeerTimeout).At(context.Background(), peer, settleRequest{consumerKey: ses.key(), Dropped: id})
 	}()
 }
 

@@ -3,14 +3,15 @@ package consuming
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"time"
 
+	"github.com/skeinmq/skein/internal/consuming/clusterview"
 	"github.com/skeinmq/skein/internal/consuming/offsets"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/interbroker/call"
 )
 
 // registrar registers consumers and keeps the membership of all brokers in agreement.
@@ -118,7 +119,7 @@ func (rg *registrar) announce(ctx context.Context, key consumerKey) error {
 // It returns topology.ErrBusy if a peer has no capacity, since that peer would not serve the consumer.
 func (rg *registrar) replicate(ctx context.Context, info *memberInfo) error {
 	var full error
-	err := rg.cluster.Retry(ctx, func() error {
+	err := call.Retry(ctx, call.Idempotent, rg.cluster.RetryTimeout, func(bool) error {
 		var accepted []topology.Ordinal
 		if accepted, full = rg.sendRegistration(ctx, info); full == nil && !rg.cluster.IsQuorum(accepted) {
 			return fmt.Errorf("%w: this broker cannot replicate the registration to a majority; try another broker", topology.ErrUnavailable)
@@ -138,16 +139,14 @@ func (rg *registrar) sendRegistration(ctx context.Context, info *memberInfo) (re
 	for range registerAttempts {
 		missed := false
 		full = nil
-		call, cancel := context.WithTimeout(context.WithoutCancel(ctx), rg.cluster.PeerTimeout)
-		rg.cluster.Broadcast(call, rg.cfg.Gossiper.SendConsumerRegister, info, func(peer topology.Ordinal, _ []byte, err error) {
-			if err == nil {
-				reported = append(reported, peer)
-			} else if errors.Is(err, topology.ErrBusy) {
-				full = fmt.Errorf("broker %d: %w", peer, err)
+		for _, r := range clusterview.Broadcast(context.WithoutCancel(ctx), rg.cluster, rg.calls.register, *info) {
+			if r.Err == nil {
+				reported = append(reported, r.Broker)
+			} else if errors.Is(r.Err, topology.ErrBusy) {
+				full = fmt.Errorf("broker %d: %w", r.Broker, r.Err)
 			}
-			missed = missed || err != nil
-		})
-		cancel()
+			missed = missed || r.Err != nil
+		}
 		if !missed || ctx.Err() != nil {
 			break
 		}
@@ -155,8 +154,8 @@ func (rg *registrar) sendRegistration(ctx context.Context, info *memberInfo) (re
 	return reported, full
 }
 
-func (rg *registrar) handleRegister(ctx context.Context, _ topology.Ordinal, m memberInfo) ([]byte, error) {
-	return nil, rg.adopt(ctx, m)
+func (rg *registrar) handleRegister(ctx context.Context, m memberInfo) (call.None, error) {
+	return call.None{}, rg.adopt(ctx, m)
 }
 
 // announceLeave records a tombstone for ses and notifies the peers.
@@ -166,7 +165,7 @@ func (rg *registrar) announceLeave(ctx context.Context, ses *session) {
 	}
 	g := leaveNotice{consumerKey: ses.key(), At: max(rg.cfg.Now().UnixMilli(), ses.registeredMS()), Failed: ses.hasFailed()}
 	rg.members.addTombstone(g)
-	rg.cluster.NotifyAll(ctx, rg.cfg.Gossiper.SendConsumerUnregister, g, nil)
+	clusterview.Notify(ctx, rg.cluster, rg.calls.goodbye, g)
 }
 
 // fetchMember asks peers for a consumer that is unknown here, for example after a restart. Without
@@ -178,19 +177,16 @@ func (rg *registrar) fetchMember(ctx context.Context, key consumerKey) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, rg.cluster.PeerTimeout)
 	defer cancel()
-	call, request := callMember, any(key.ID)
-	if rg.scopesIDs() {
-		call, request = callScopedMember, key
-	}
-	body, err := json.Marshal(request)
-	if err != nil {
-		return err
-	}
 	var responded []topology.Ordinal
 	for _, peer := range rg.cfg.Cluster.Peers.Live() {
-		reply, err := rg.cfg.Cluster.Peers.Call(ctx, peer, call, body)
 		var m *memberInfo
-		if err != nil || json.Unmarshal(reply, &m) != nil {
+		var err error
+		if rg.scopesIDs() {
+			m, err = rg.calls.scopedMember.At(ctx, peer, key)
+		} else {
+			m, err = rg.calls.member.At(ctx, peer, key.ID)
+		}
+		if err != nil {
 			continue
 		}
 		responded = append(responded, peer)
@@ -225,16 +221,11 @@ func (rg *registrar) adopt(ctx context.Context, m memberInfo) error {
 	return err
 }
 
-// adoptAll adopts the members in body and returns all of them. Individual failures are only logged.
-func (rg *registrar) adoptAll(ctx context.Context, body []byte) ([]memberInfo, error) {
-	var list []memberInfo
-	if err := json.Unmarshal(body, &list); err != nil {
-		return nil, fmt.Errorf("%w members: %w", topology.ErrInvalid, err)
-	}
+// adoptAll adopts the members in list. Failures are only logged.
+func (rg *registrar) adoptAll(ctx context.Context, list []memberInfo) {
 	for _, m := range list {
 		if err := rg.adopt(ctx, m); err != nil {
 			rg.log.Debug().Err(err).Str("consumer", m.ID).Msg("failed to register a member reported by a peer")
 		}
 	}
-	return list, nil
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/skeinmq/skein/internal/consuming/redelivery"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/interbroker/call"
 )
 
 // env holds the dependencies that all components share. It does not change after New.
@@ -32,6 +33,7 @@ type env struct {
 	reader   *fetch.Reader
 	ledger   *groupstate.Ledger
 	settings *groupstate.Settings
+	calls    peerCalls
 }
 
 // Service assembles the native consumer groups of a broker and runs its background work. Its exported
@@ -72,8 +74,9 @@ func New(cfg Config) (*Service, error) {
 		AppendTimeout: cfg.AppendTimeout, SnapshotAfter: cfg.SnapshotAfter,
 		OnWrite: e.metrics.offsetWrite, OnSnapshot: e.metrics.snapshots.Inc, Logger: cfg.Logger,
 	})
+	calls := call.NewSet(cfg.Cluster.Self, cfg.Cluster.Peers)
 	state := groupstate.New(groupstate.Config{
-		Cluster: cfg.Cluster, Store: e.store, KV: cfg.KV,
+		Cluster: cfg.Cluster, Calls: calls, Store: e.store, KV: cfg.KV,
 		Retention: cfg.GroupRetention, IdleTimeout: cfg.IdleTimeout, AppendTimeout: cfg.AppendTimeout,
 		MaxOffsets: cfg.MaxOffsets, MaxRetries: cfg.MaxRetries, Now: cfg.Now, Logger: cfg.Logger, Registerer: cfg.Registerer,
 	})
@@ -82,7 +85,7 @@ func New(cfg Config) (*Service, error) {
 	// Each component uses only earlier ones, except that event ids lead back to their stream.
 	s.assigner = &assigner{env: e, assign: assign.Partitions}
 	s.feeds = &feedIndex{env: e, rebind: make(chan struct{}, 1)}
-	s.commits = &committer{env: e, assigner: s.assigner}
+	s.commits = &committer{env: e}
 	s.probes = &prober{env: e, assigner: s.assigner, commits: s.commits}
 	s.members = &membership{
 		env: e, idle: state.Idle, assigner: s.assigner, feeds: s.feeds, probes: s.probes,
@@ -102,7 +105,7 @@ func New(cfg Config) (*Service, error) {
 	}
 	s.peers = &forwarder{env: e}
 	s.acks = &ackRouter{
-		env: e, assigner: s.assigner, commits: s.commits, members: s.members, registrar: s.registrar,
+		env: e, commits: s.commits, members: s.members, registrar: s.registrar,
 		dispatcher: s.dispatcher, peers: s.peers,
 	}
 	s.proxy = &pollProxy{
@@ -110,7 +113,7 @@ func New(cfg Config) (*Service, error) {
 		peers: s.peers, acks: s.acks,
 	}
 	s.Admin = groupadmin.New(groupadmin.Config{
-		Cluster: cfg.Cluster, Reads: cfg.Reads, Store: e.store, State: state, Members: s.members,
+		Cluster: cfg.Cluster, Calls: calls, Reads: cfg.Reads, Store: e.store, State: state, Members: s.members,
 		MaxRetries: cfg.MaxRetries, Now: cfg.Now, Logger: cfg.Logger,
 	})
 	s.expiry = state.Expirer(s.members)
@@ -122,8 +125,8 @@ func New(cfg Config) (*Service, error) {
 		env: e, assigner: s.assigner, commits: s.commits, members: s.members, registrar: s.registrar,
 		dispatcher: s.dispatcher, acks: s.acks, proxy: s.proxy, admin: s.Admin,
 	}
-	s.Holder = &Holder{env: e, assigner: s.assigner, commits: s.commits, members: s.members}
-	s.commits.events = s.Streamer
+	s.Holder = &Holder{env: e, commits: s.commits, members: s.members}
+	s.commits.events, e.calls = s.Streamer, s.defineCalls(calls)
 	cfg.Logs.OnAdvance(s.feeds.advanced)
 	return s, nil
 }

@@ -65,7 +65,8 @@ type routing struct {
 	rotation         int              // selects the broker to ask first
 	ackedBy          topology.Ordinal // the peer that forwarded the last ack, or noPeer
 	ackedAt          time.Time
-	soleEntry        atomic.Bool // no peer has reported a request since this broker superseded their responses
+	polledPeers      map[topology.Ordinal]struct{} // peers that may hold a response to a poll through this broker
+	soleEntry        atomic.Bool                   // no peer has reported a request since this broker superseded their responses
 }
 
 // scanPosition is a partition in the order of a session's topics.

@@ -57,7 +57,12 @@ type cursor struct {
 	stored    bool             // the group has a stored offset
 
 	retries map[topology.Offset]*offsets.Retry // in flight to holder, as last delivered; may be nil
+
+	handoverBy time.Time // set while holder has unacknowledged records from before a change of owner
 }
+
+// isSettled reports whether no record of the partition is unacknowledged.
+func (c *cursor) isSettled() bool { return c.next == c.committed && len(c.retries) == 0 }
 
 func newSubscription(g *group, name string, p core.ResetPolicy, since time.Time) *subscription {
 	return &subscription{group: g, name: name, policy: p, since: since, owners: owners{rebalance: &g.rebalance}}
@@ -123,20 +128,22 @@ func (sub *subscription) cursor(s *offsets.Store, p topology.Partition, version 
 func (sub *subscription) rewind(p topology.Partition, c *cursor) {
 	c.epoch++
 	c.holder = nil
-	if c.next != c.committed || len(c.retries) > 0 {
+	if !c.isSettled() {
 		c.next, c.retries = c.committed, nil
 		sub.feed.set(p)
 	}
 	sub.unacked[p/64] &^= 1 << (p % 64)
+	sub.endHandover(p, c)
 }
 
 // moveTo sets the next offset to read. The caller holds group.mu.
 func (sub *subscription) moveTo(p topology.Partition, c *cursor, next topology.Offset) {
 	c.next = next
-	if next != c.committed || len(c.retries) > 0 {
+	if !c.isSettled() {
 		sub.unacked[p/64] |= 1 << (p % 64)
 	} else {
 		sub.unacked[p/64] &^= 1 << (p % 64)
+		sub.endHandover(p, c)
 	}
 }
 

@@ -3,11 +3,13 @@ package consuming
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/skeinmq/skein/internal/consuming/clusterview"
 	"github.com/skeinmq/skein/internal/consuming/offsets"
 	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/interbroker/call"
 )
 
 // With the group setting countTimeouts, a record that crashes or hangs its consumer is eventually
@@ -133,9 +135,7 @@ func (c *collector) withholds(r *offsets.Retry) bool {
 	return c.isolating && r.Reason == timeoutReason
 }
 
-// callProbe takes a probeCall and returns whether the caller must hold back its response.
-const callProbe = "consumers/probe"
-
+// probeCall asks a peer whether the caller must hold back its response.
 type probeCall struct {
 	Group  string           `json:"group"`
 	Member string           `json:"member"`
@@ -154,7 +154,7 @@ type prober struct {
 func (pb *prober) heldPartitions(ses *session) (held []heldPartition) {
 	for _, sub := range ses.subs {
 		for p, c := range sub.cursors {
-			if c.holder != ses || c.next == c.committed && len(c.retries) == 0 || sub.hold(p) != nil {
+			if c.holder != ses || c.isSettled() || sub.hold(p) != nil {
 				continue
 			}
 			if v, err := pb.cluster.Lease.Serve(sub.topic.PartitionToken(p)); (err == nil || errors.Is(err, clusterview.ErrLeaseRenewing)) && v == c.version {
@@ -239,7 +239,7 @@ func (pb *prober) nextProbe(ses *session) *probe {
 		}
 		for _, l := range sub.offsets.Loaded() {
 			p := l.Source.Partition
-			if sub.owners.of(p) != ses.id || !pb.store.IsLed(l) {
+			if sub.owners.of(p) != ses.id || !pb.store.IsLed(l) || sub.awaitsHandover(p, pb.cfg.Now) {
 				continue
 			}
 			if r := pb.dueSuspect(l, group, now); r != nil {
@@ -255,27 +255,22 @@ func (pb *prober) nextProbe(ses *session) *probe {
 
 // waitsForPeers reports whether another broker objects to a delivery to ses. Unreachable brokers
 // are ignored, so that they cannot stall the consumer.
-func (pb *prober) waitsForPeers(ctx context.Context, ses *session, claim bool) (wait bool) {
-	ctx, cancel := context.WithTimeout(ctx, pb.cluster.PeerTimeout)
-	defer cancel()
-	call := probeCall{Group: ses.group.name, Member: ses.id, Claim: claim, Proxy: peerOf(ctx)}
-	pb.cluster.Broadcast(ctx, pb.cluster.Sender(callProbe), call, func(_ topology.Ordinal, response []byte, err error) {
-		wait = wait || err == nil && string(response) == "true"
-	})
-	return wait
+func (pb *prober) waitsForPeers(ctx context.Context, ses *session, claim bool) bool {
+	c := probeCall{Group: ses.group.name, Member: ses.id, Claim: claim, Proxy: peerOf(ctx)}
+	return slices.ContainsFunc(clusterview.Broadcast(ctx, pb.cluster, pb.calls.probe, c), func(r call.Result[bool]) bool { return r.Value })
 }
 
 // objects reports whether a peer must hold back its response to a member of g, which may be nil.
-func (pb *prober) objects(g *group, from topology.Ordinal, call probeCall) bool {
+func (pb *prober) objects(g *group, from topology.Ordinal, c probeCall) bool {
 	var m *member
 	if g != nil {
 		g.mu.Lock()
 		defer g.mu.Unlock()
-		m = g.members[call.Member]
+		m = g.members[c.Member]
 	}
 	// A forwarded poll can outlive the client's request. A probe sent to it would never be read, and
 	// could be blamed for a later failure.
-	proxied := call.Claim && call.Proxy == pb.cfg.Cluster.Self
+	proxied := c.Claim && c.Proxy == pb.cfg.Cluster.Self
 	if m == nil {
 		return proxied
 	}
@@ -285,7 +280,7 @@ func (pb *prober) objects(g *group, from topology.Ordinal, call probeCall) bool 
 		claims := pb.cfg.Now().Before(iso.claimed)
 		holds := iso.collecting || len(pb.heldPartitions(ses)) > 0
 		switch {
-		case !call.Claim:
+		case !c.Claim:
 			wait = wait || claims || holds && iso.probing
 		case claims && pb.cfg.Cluster.Self < from: // the lower ordinal probes first
 			wait = true

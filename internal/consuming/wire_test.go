@@ -23,8 +23,11 @@ const (
 	itemsType        = codec.BatchType + "; framing=items"
 )
 
-// Peer calls and stored names of the packages below this one. Released brokers depend on them.
+// Peer calls and stored names. Released brokers depend on them.
 const (
+	callDigest        = "consumers/digest"
+	callMember        = "consumers/member"
+	callHistory       = "consumers/before"
 	callListOffsets   = "consumers/positions"
 	callSeek          = "consumers/seek"
 	callEnds          = "consumers/ends"

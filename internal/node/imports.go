@@ -7,14 +7,15 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/manifest"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
+	"github.com/skeinmq/skein/internal/interbroker/call"
 	"github.com/skeinmq/skein/internal/metadata/topics"
 	"github.com/skeinmq/skein/internal/producing/importing"
-	"github.com/skeinmq/skein/internal/replication/statelog"
 )
 
 // imports is what links and restores write through.
@@ -24,9 +25,8 @@ type imports struct {
 }
 
 func (n *node) makeImports() error {
-	target, handlers := &importTarget{Catalogue: n.catalogue, n: n}, statelog.Handlers{}
-	target.group = statelog.NewCall(&statelog.Config{Self: n.members.Self(), Cluster: cluster{n}}, handlers, "import/group", target.importLocal)
-	n.handleCalls(handlers)
+	target := &importTarget{Catalogue: n.catalogue, n: n}
+	target.group = call.New(n.calls, "import/group", target.importLocal).WithTimeout(8 * time.Second)
 	n.imports = imports{records: importing.New(importLogs{cluster{n}}), metadata: target}
 	return nil
 }
@@ -50,7 +50,7 @@ type importTarget struct {
 	n *node
 	// group imports a Kafka group at its coordinator, or a native group's offsets on one topic at their
 	// leader. It returns whether the group has members.
-	group statelog.Call[manifest.Group, bool]
+	group call.Call[manifest.Group, bool]
 }
 
 func (t *importTarget) ImportAccounts(ctx context.Context, a manifest.Accounts) error {

@@ -9,5 +9,7 @@ func init() {
 		{"D4", "internal/consuming/session.go", "a.Kind == core.AckLast && ses.explicit.Load()", "false", "TestExplicitModeCommitsOnlyByName"},
 		{"D5", "internal/consuming/delivery.go", " && (a.conn == conn || a.conn == nil || a.conn.Received())", "", "TestAnAnswerThatNobodyReadIsDeliveredAgain"},
 		{"D6", "internal/consuming/commit_routing.go", "ar.supersedeEverywhere(ctx, ses, acked)", "", "TestImplicitCommitSkipsSupersededResponses"},
+		{"D7", "internal/consuming/handover.go", "if c.isSettled() {", "if true {", "TestD7HandoverWaitsForTheOpenResponse"},
+		{"D7", "internal/consuming/proxy_fanout.go", "a.releaseAtFormerLeaders(ctx, peers)", "", "TestD7UnseenResponseDoesNotDelayAHandover"},
 	}...)
 }

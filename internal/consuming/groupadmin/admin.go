@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/google/uuid"
 	"github.com/rs/zerolog"
 
 	"github.com/skeinmq/skein/internal/consuming/clusterview"
@@ -14,11 +15,13 @@ import (
 	"github.com/skeinmq/skein/internal/consuming/offsets"
 	"github.com/skeinmq/skein/internal/consuming/read"
 	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/interbroker/call"
 )
 
 // Config configures an Admin. All fields but Logger are required.
 type Config struct {
 	Cluster    *clusterview.View
+	Calls      *call.Set
 	Reads      *read.Service
 	Store      *offsets.Store
 	State      *groupstate.State
@@ -59,35 +62,29 @@ type Assignment struct {
 type Admin struct {
 	cfg     Config
 	reloads atomic.Int32 // calls of Progress that must still load all partitions
+
+	listOffsets call.Call[string, []offsetInfo]    // of a group, or of all for ""
+	totals      call.Call[*struct{}, []topicTotal] // from feature level 4 on; the request is null
+	ends        call.Call[[]uuid.UUID, []topicBounds]
+	seek        call.Call[seekCall, []topology.PositionChange]
+	previewSeek call.Call[seekCall, []topology.PositionChange] // a dry run, which an older broker would execute as a seek
+	deleteGroup call.Call[string, call.None]
+	redeliver   call.Call[redeliverCall, call.None]
 }
 
-// New returns an Admin.
+// New returns an Admin, and adds its peer calls to cfg.Calls.
 func New(cfg Config) *Admin {
 	ad := &Admin{cfg: cfg}
 	ad.reloads.Store(1)
+	ad.listOffsets = call.New(cfg.Calls, "consumers/positions", ad.handleListOffsets)
+	ad.totals = call.New(cfg.Calls, "consumers/totals", ad.localTotals).WithTimeout(2 * cfg.Cluster.PeerTimeout)
+	ad.ends = call.New(cfg.Calls, "consumers/ends", ad.handleEnds)
+	ad.seek = call.New(cfg.Calls, "consumers/seek", ad.handleSeek)
+	ad.previewSeek = call.New(cfg.Calls, "consumers/preview-seek", ad.handleSeek)
+	ad.deleteGroup = call.New(cfg.Calls, "consumers/delete", ad.handleDeleteGroup)
+	ad.redeliver = call.New(cfg.Calls, "consumers/redeliver", ad.handleRedeliver)
 	return ad
 }
 
 // LeadershipChanged makes Progress load the offsets of newly led partitions. It does not block.
 func (ad *Admin) LeadershipChanged() { ad.reloads.Store(progressReloads) }
-
-// Peer calls of this package. Bodies are JSON.
-const (
-	callListOffsets = "consumers/positions"    // group, or "" for all → []offsetInfo
-	callTotals      = "consumers/totals"       // nothing → []topicTotal; from feature level 4 on
-	callSeek        = "consumers/seek"         // seekCall → []topology.PositionChange
-	callPreviewSeek = "consumers/preview-seek" // callSeek for a dry run, which an older broker would execute
-	callDeleteGroup = "consumers/delete"       // group → nothing, or topology.ErrUnknownGroup
-	callRedeliver   = "consumers/redeliver"    // redeliverCall → nothing
-)
-
-// AddCalls adds the handlers of the package's peer calls to calls.
-func (ad *Admin) AddCalls(calls map[string]clusterview.Handler) {
-	calls[callListOffsets] = clusterview.Decoded(ad.handleListOffsets)
-	calls[callTotals] = ad.handleTotals
-	calls[callEnds] = clusterview.Decoded(ad.handleEnds)
-	calls[callSeek] = clusterview.Decoded(ad.handleSeek)
-	calls[callPreviewSeek] = calls[callSeek]
-	calls[callDeleteGroup] = clusterview.Decoded(ad.handleDeleteGroup)
-	calls[callRedeliver] = clusterview.Decoded(ad.handleRedeliver)
-}

@@ -4,8 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
+	"github.com/skeinmq/skein/internal/consuming/clusterview"
 	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/interbroker/call"
 )
 
 // DeleteGroup durably deletes a group's committed offsets, pending retries and settings.
@@ -17,7 +20,7 @@ func (ad *Admin) DeleteGroup(ctx context.Context, name string) error {
 		return fmt.Errorf("%w: group %q has live members", topology.ErrConflict, name)
 	}
 	found := false // by any attempt
-	err := ad.cfg.Cluster.Retry(ctx, func() error {
+	err := call.Retry(ctx, call.Idempotent, ad.cfg.Cluster.RetryTimeout, func(bool) error {
 		once, err := ad.deleteOnce(ctx, name)
 		found = found || once
 		return err
@@ -26,7 +29,7 @@ func (ad *Admin) DeleteGroup(ctx context.Context, name string) error {
 	case err == nil && !found:
 		return fmt.Errorf("%w: %q", topology.ErrUnknownGroup, name)
 	case err != nil && found:
-		return partlyDone(err)
+		return clusterview.PartlyDone(err)
 	}
 	return err
 }
@@ -41,16 +44,14 @@ func (ad *Admin) deleteOnce(ctx context.Context, name string) (found bool, err e
 	if err != nil && !errors.Is(err, topology.ErrUnknownGroup) {
 		return false, err
 	}
-	err = nil
-	ad.cfg.Cluster.Broadcast(ctx, ad.cfg.Cluster.Sender(callDeleteGroup), name, func(peer topology.Ordinal, _ []byte, failed error) {
-		switch {
-		case failed == nil:
-			found = true
-		case !errors.Is(failed, topology.ErrUnknownGroup):
-			err = fmt.Errorf("delete group %q at broker %d: %w", name, peer, failed)
+	results := ad.deleteGroup.AtEach(ctx, ad.cfg.Cluster.Peers.Live(), name)
+	results = slices.DeleteFunc(results, func(r call.Result[call.None]) bool { return errors.Is(r.Err, topology.ErrUnknownGroup) })
+	for i, r := range results {
+		if found = found || r.Err == nil; r.Err != nil {
+			results[i].Err = fmt.Errorf("delete group %q at broker %d: %w", name, r.Broker, r.Err)
 		}
-	})
-	return found, err
+	}
+	return found, clusterview.Outcome(results)
 }
 
 // deleteLocal is DeleteGroup for the partitions that this broker leads.
@@ -81,9 +82,9 @@ func (ad *Admin) deleteLocal(ctx context.Context, name string) error {
 	return ad.cfg.Store.Flush(ctx, logs)
 }
 
-func (ad *Admin) handleDeleteGroup(ctx context.Context, _ topology.Ordinal, name string) ([]byte, error) {
-	if err := topology.CheckName("group", name); err != nil {
-		return nil, err
+func (ad *Admin) handleDeleteGroup(ctx context.Context, name string) (_ call.None, err error) {
+	if err = topology.CheckName("group", name); err == nil {
+		err = ad.deleteLocal(ctx, name)
 	}
-	return nil, ad.deleteLocal(ctx, name)
+	return call.None{}, err
 }

@@ -2,7 +2,6 @@ package groupadmin
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"maps"
 	"slices"
@@ -10,6 +9,7 @@ import (
 
 	"github.com/google/uuid"
 
+	"github.com/skeinmq/skein/internal/consuming/clusterview"
 	"github.com/skeinmq/skein/internal/consuming/offsets"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
@@ -124,7 +124,7 @@ func (ad *Admin) PatchGroup(ctx context.Context, group string, body []byte) (top
 	return c.Over(topology.DefaultGroupSettings(group)), nil
 }
 
-// offsetInfo is a committed offset in the response to callListOffsets.
+// offsetInfo is a committed offset that a peer reports.
 type offsetInfo struct {
 	Group     string             `json:"group"`
 	Topic     uuid.UUID          `json:"topic"`
@@ -149,19 +149,13 @@ func (ad *Admin) ListOffsets(ctx context.Context, name string) ([]offsets.GroupO
 }
 
 // listPeerOffsets returns the offsets on partitions that peers lead, omitting unreachable peers.
-func (ad *Admin) listPeerOffsets(client context.Context, name string) []offsets.GroupOffset {
-	ctx, cancel := context.WithTimeout(client, ad.cfg.Cluster.PeerTimeout)
-	defer cancel()
+func (ad *Admin) listPeerOffsets(ctx context.Context, name string) []offsets.GroupOffset {
 	var list []offsets.GroupOffset
-	ad.cfg.Cluster.Broadcast(ctx, ad.cfg.Cluster.Sender(callListOffsets), name, func(peer topology.Ordinal, reply []byte, err error) {
-		var infos []offsetInfo
-		if err == nil {
-			err = json.Unmarshal(reply, &infos)
+	for _, r := range clusterview.Broadcast(ctx, ad.cfg.Cluster, ad.listOffsets, name) {
+		if r.Err != nil && ctx.Err() == nil {
+			ad.cfg.Logger.Warn().Err(r.Err).Int("peer", int(r.Broker)).Msg("failed to fetch committed offsets from peer; group list is incomplete")
 		}
-		if err != nil && client.Err() == nil {
-			ad.cfg.Logger.Warn().Err(err).Int("peer", int(peer)).Msg("failed to fetch committed offsets from peer; group list is incomplete")
-		}
-		for _, i := range infos {
+		for _, i := range r.Value {
 			t, ok := ad.cfg.Cluster.Topics.ByID(i.Topic)
 			if !ok || i.Partition < 0 || int(i.Partition) >= t.Partitions || i.Offset < 0 || ad.cfg.Cluster.Leads(t, i.Partition) {
 				continue
@@ -171,7 +165,7 @@ func (ad *Admin) listPeerOffsets(client context.Context, name string) []offsets.
 				Retries: i.Retries, Letters: i.DeadLetterStatus,
 			})
 		}
-	})
+	}
 	// Two brokers may briefly both claim leadership.
 	offsets.Sort(list)
 	return slices.CompactFunc(list, func(a, b offsets.GroupOffset) bool {
@@ -179,7 +173,7 @@ func (ad *Admin) listPeerOffsets(client context.Context, name string) []offsets.
 	})
 }
 
-func (ad *Admin) handleListOffsets(ctx context.Context, _ topology.Ordinal, name string) ([]byte, error) {
+func (ad *Admin) handleListOffsets(ctx context.Context, name string) ([]offsetInfo, error) {
 	list, err := ad.cfg.Store.List(ctx, name, false)
 	if err != nil {
 		return nil, err
@@ -191,5 +185,5 @@ func (ad *Admin) handleListOffsets(ctx context.Context, _ topology.Ordinal, name
 			Retries: p.Retries, DeadLetterStatus: p.Letters,
 		})
 	}
-	return json.Marshal(infos)
+	return infos, nil
 }

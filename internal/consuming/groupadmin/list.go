@@ -2,7 +2,6 @@ package groupadmin
 
 import (
 	"context"
-	"encoding/json"
 	"maps"
 	"slices"
 
@@ -29,7 +28,7 @@ func consumed(log committed.Bounds, at offsets.GroupOffset) int64 {
 // Groups lists the groups that have members or committed offsets, sorted by name. If offsets cannot
 // be read, it logs the error and lists the groups with members.
 func (ad *Admin) Groups(ctx context.Context) []topology.GroupSummary {
-	totals, err := ad.localTotals(ctx)
+	totals, err := ad.localTotals(ctx, nil)
 	if err != nil {
 		ad.cfg.Logger.Error().Err(err).Msg("failed to read committed offsets; listing only groups with members")
 	} else {
@@ -84,7 +83,7 @@ func (ad *Admin) Groups(ctx context.Context) []topology.GroupSummary {
 	return list
 }
 
-func (ad *Admin) localTotals(ctx context.Context) (totals []topicTotal, _ error) {
+func (ad *Admin) localTotals(ctx context.Context, _ *struct{}) (totals []topicTotal, _ error) {
 	sums := map[topicTotal]int64{}
 	err := ad.cfg.Store.Scan(ctx, "", false, func(part []offsets.GroupOffset) {
 		log := part[0].Topic.Log(part[0].Partition)
@@ -103,30 +102,16 @@ func (ad *Admin) localTotals(ctx context.Context) (totals []topicTotal, _ error)
 	return totals, nil
 }
 
-func (ad *Admin) handleTotals(ctx context.Context, _ topology.Ordinal, _ []byte) ([]byte, error) {
-	totals, err := ad.localTotals(ctx)
-	if err != nil {
-		return nil, err
-	}
-	return json.Marshal(totals)
-}
-
 // peerTotals omits unreachable peers. While two brokers both claim a partition, it counts twice.
-func (ad *Admin) peerTotals(client context.Context) (totals []topicTotal) {
+func (ad *Admin) peerTotals(ctx context.Context) (totals []topicTotal) {
 	if ad.cfg.Cluster.FeatureLevel() < topology.Level4 {
-		return ad.totalsOf(client, ad.listPeerOffsets(client, ""))
+		return ad.totalsOf(ctx, ad.listPeerOffsets(ctx, ""))
 	}
-	ctx, cancel := context.WithTimeout(client, 2*ad.cfg.Cluster.PeerTimeout)
-	defer cancel()
-	ad.cfg.Cluster.Broadcast(ctx, ad.cfg.Cluster.Sender(callTotals), nil, func(peer topology.Ordinal, reply []byte, err error) {
-		var part []topicTotal
-		if err == nil {
-			err = json.Unmarshal(reply, &part)
+	for _, r := range ad.totals.AtEach(ctx, ad.cfg.Cluster.Peers.Live(), nil) {
+		if totals = append(totals, r.Value...); r.Err != nil && ctx.Err() == nil {
+			ad.cfg.Logger.Warn().Err(r.Err).Int("peer", int(r.Broker)).Msg("failed to fetch committed offsets from peer; group list is incomplete")
 		}
-		if totals = append(totals, part...); err != nil && client.Err() == nil {
-			ad.cfg.Logger.Warn().Err(err).Int("peer", int(peer)).Msg("failed to fetch committed offsets from peer; group list is incomplete")
-		}
-	})
+	}
 	return totals
 }
 

@@ -2,7 +2,6 @@ package groupadmin
 
 import (
 	"context"
-	"encoding/json"
 	"slices"
 
 	"github.com/google/uuid"
@@ -13,10 +12,6 @@ import (
 	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/transactions/committed"
 )
-
-// callEnds fetches log bounds for display. The request is a []uuid.UUID of topics and the response
-// a []topicBounds.
-const callEnds = "consumers/ends"
 
 // topicBounds holds the bounds of the partitions that a broker leads. Those never written are
 // listed only in response to a request for a single topic.
@@ -99,17 +94,11 @@ func (ad *Admin) logBounds(ctx context.Context, topics []topology.Topic) logBoun
 	if len(ids) == 0 {
 		return e
 	}
-	ctx, cancel := context.WithTimeout(ctx, ad.cfg.Cluster.PeerTimeout)
-	defer cancel()
-	ad.cfg.Cluster.Broadcast(ctx, ad.cfg.Cluster.Sender(callEnds), ids, func(peer topology.Ordinal, reply []byte, err error) {
-		var list []topicBounds
-		if err == nil {
-			err = json.Unmarshal(reply, &list)
+	for _, r := range clusterview.Broadcast(ctx, ad.cfg.Cluster, ad.ends, ids) {
+		if r.Err != nil {
+			ad.cfg.Logger.Debug().Err(r.Err).Int("peer", int(r.Broker)).Msg("failed to fetch log bounds from leader; reporting local bounds")
 		}
-		if err != nil {
-			ad.cfg.Logger.Debug().Err(err).Int("peer", int(peer)).Msg("failed to fetch log bounds from leader; reporting local bounds")
-		}
-		for _, of := range list {
+		for _, of := range r.Value {
 			t, ok := known[of.Topic]
 			for _, l := range of.Logs {
 				// Two brokers may briefly both claim leadership.
@@ -118,7 +107,7 @@ func (ad *Admin) logBounds(ctx context.Context, topics []topology.Topic) logBoun
 				}
 			}
 		}
-	})
+	}
 	return e
 }
 
@@ -138,7 +127,7 @@ func (ad *Admin) ledBounds(ctx context.Context, t topology.Topic) (list []partit
 	return list
 }
 
-func (ad *Admin) handleEnds(ctx context.Context, _ topology.Ordinal, ids []uuid.UUID) ([]byte, error) {
+func (ad *Admin) handleEnds(ctx context.Context, ids []uuid.UUID) ([]topicBounds, error) {
 	list := []topicBounds{}
 	for _, id := range ids {
 		t, ok := ad.cfg.Cluster.Topics.ByID(id)
@@ -153,7 +142,7 @@ func (ad *Admin) handleEnds(ctx context.Context, _ topology.Ordinal, ids []uuid.
 			list = append(list, of)
 		}
 	}
-	return json.Marshal(list)
+	return list, nil
 }
 
 // Bounds fetches the bounds of the topics' logs from their leaders.

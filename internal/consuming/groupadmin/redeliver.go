@@ -2,7 +2,6 @@ package groupadmin
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"slices"
 	"time"
@@ -12,6 +11,7 @@ import (
 	"github.com/skeinmq/skein/internal/consuming/offsets"
 	"github.com/skeinmq/skein/internal/consuming/read"
 	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/interbroker/call"
 )
 
 // Redeliver schedules a record for delivery to a group, regardless of the committed offset, and
@@ -43,11 +43,7 @@ func (ad *Admin) Redeliver(ctx context.Context, group string, r topology.Redeliv
 	if err != nil {
 		return fmt.Errorf("redeliver %s/%d: %w", t.Name, r.Partition, err)
 	}
-	body, err := json.Marshal(redeliverCall{Group: group, Request: r})
-	if err != nil {
-		return err
-	}
-	if _, err := ad.cfg.Cluster.Peers.Call(ctx, leader, callRedeliver, body); err != nil {
+	if _, err := ad.redeliver.At(ctx, leader, redeliverCall{Group: group, Request: r}); err != nil {
 		return fmt.Errorf("redeliver %s/%d at broker %d: %w", t.Name, r.Partition, leader, err)
 	}
 	return nil
@@ -59,15 +55,15 @@ type redeliverCall struct {
 	Request topology.RedeliverRequest `json:"request"`
 }
 
-func (ad *Admin) handleRedeliver(ctx context.Context, _ topology.Ordinal, c redeliverCall) ([]byte, error) {
+func (ad *Admin) handleRedeliver(ctx context.Context, c redeliverCall) (none call.None, _ error) {
 	if err := topology.CheckName("group", c.Group); err != nil {
-		return nil, err
+		return none, err
 	}
 	t, ok := ad.cfg.Cluster.Topics.Lookup(c.Request.Topic)
 	if !ok || c.Request.Partition < 0 || int(c.Request.Partition) >= t.Partitions {
-		return nil, fmt.Errorf("%w redeliver: partition %d of topic %.250q", topology.ErrInvalid, c.Request.Partition, c.Request.Topic)
+		return none, fmt.Errorf("%w redeliver: partition %d of topic %.250q", topology.ErrInvalid, c.Request.Partition, c.Request.Topic)
 	}
-	return nil, ad.redeliverLocal(ctx, c.Group, t, c.Request)
+	return none, ad.redeliverLocal(ctx, c.Group, t, c.Request)
 }
 
 func (ad *Admin) redeliverLocal(ctx context.Context, group string, t topology.Topic, r topology.RedeliverRequest) error {

@@ -3,12 +3,10 @@ package groupadmin
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
 	"strconv"
-	"sync"
 	"time"
 
 	"github.com/skeinmq/skein/internal/base/units"
@@ -18,6 +16,7 @@ import (
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
+	"github.com/skeinmq/skein/internal/interbroker/call"
 	"github.com/skeinmq/skein/internal/transactions/committed"
 )
 
@@ -106,31 +105,35 @@ func normalizeSeek(r *topology.SeekRequest) (err error) {
 
 // seekAtLeaders runs a seek on each partition's leader, waiting up to RetryTimeout for elections. A seek
 // that fails may have moved some partitions. Unless it is relative, it is safe to repeat.
-func (ad *Admin) seekAtLeaders(ctx context.Context, t topology.Topic, call seekCall) ([]topology.PositionChange, error) {
-	r := call.Request
-	if n := ad.cfg.Members.LiveMembers(call.Group); n > 0 && !r.Force && !r.DryRun {
-		return nil, liveMembersError(call.Group, n)
+func (ad *Admin) seekAtLeaders(ctx context.Context, t topology.Topic, c seekCall) ([]topology.PositionChange, error) {
+	r := c.Request
+	if n := ad.cfg.Members.LiveMembers(c.Group); n > 0 && !r.Force && !r.DryRun {
+		return nil, liveMembersError(c.Group, n)
 	}
 	if r.To == topology.SeekShift && !r.DryRun {
-		preview := call
+		preview := c
 		preview.Request.DryRun = true
 		plan, err := ad.seekAtLeaders(ctx, t, preview)
 		if err != nil {
 			return nil, err
 		}
-		call.Shifted = map[topology.Partition]topology.Offset{}
-		for _, c := range plan {
-			call.Shifted[c.Partition] = *cmp.Or(c.Requested, &c.To)
+		c.Shifted = map[topology.Partition]topology.Offset{}
+		for _, change := range plan {
+			c.Shifted[change.Partition] = *cmp.Or(change.Requested, &change.To)
 		}
 	}
-	changes := make([]topology.PositionChange, 0, len(call.Partitions))
-	err := ad.cfg.Cluster.Retry(ctx, func() error {
-		done, rest, err := ad.seekOnce(ctx, t, call)
-		changes, call.Partitions = append(changes, done...), rest
+	kind := call.Idempotent
+	if r.DryRun {
+		kind = call.Read
+	}
+	changes := make([]topology.PositionChange, 0, len(c.Partitions))
+	err := call.Retry(ctx, kind, ad.cfg.Cluster.RetryTimeout, func(bool) error {
+		done, rest, err := ad.seekOnce(ctx, t, c)
+		changes, c.Partitions = append(changes, done...), rest
 		return err
 	})
 	if err != nil && len(changes) > 0 && !r.DryRun {
-		err = fmt.Errorf("moved %d partitions, but partitions %v may not have moved: %w", len(changes), call.Partitions, partlyDone(err))
+		err = fmt.Errorf("moved %d partitions, but partitions %v may not have moved: %w", len(changes), c.Partitions, clusterview.PartlyDone(err))
 	}
 	if err != nil {
 		return nil, err
@@ -139,20 +142,11 @@ func (ad *Admin) seekAtLeaders(ctx context.Context, t topology.Topic, call seekC
 	return changes, nil
 }
 
-// partlyDone converts the transient failure of an operation that has had an effect elsewhere. As it
-// is, the error would say that nothing was written, and a repeated relative seek would move twice.
-func partlyDone(err error) error {
-	if !clusterview.IsRetryable(err) || errors.Is(err, topology.ErrOutcomeUnknown) {
-		return err
-	}
-	return fmt.Errorf("%w: %v", topology.ErrOutcomeUnknown, err)
-}
-
 // seekOnce calls the partitions' leaders concurrently. rest lists the partitions that may not have
 // moved; if there are any, err is set.
-func (ad *Admin) seekOnce(ctx context.Context, t topology.Topic, call seekCall) (done []topology.PositionChange, rest []topology.Partition, err error) {
+func (ad *Admin) seekOnce(ctx context.Context, t topology.Topic, c seekCall) (done []topology.PositionChange, rest []topology.Partition, err error) {
 	byLeader := map[topology.Ordinal][]topology.Partition{}
-	for _, p := range call.Partitions {
+	for _, p := range c.Partitions {
 		leader := ad.cfg.Cluster.Self
 		if !ad.cfg.Cluster.Leads(t, p) {
 			var unknown error
@@ -163,56 +157,34 @@ func (ad *Admin) seekOnce(ctx context.Context, t topology.Topic, call seekCall) 
 		}
 		byLeader[leader] = append(byLeader[leader], p)
 	}
-	var (
-		wg sync.WaitGroup
-		mu sync.Mutex
-	)
-	for leader, list := range byLeader {
-		wg.Go(func() {
-			call := call
-			call.Partitions = list
-			part, failed := ad.seekAt(ctx, leader, call, t)
-			mu.Lock()
-			defer mu.Unlock()
-			if failed == nil {
-				done = append(done, part...)
-				return
-			}
-			rest = append(rest, list...)
-			if errors.Is(err, topology.ErrOutcomeUnknown) {
-				failed = partlyDone(failed)
-			}
-			if err == nil || clusterview.IsRetryable(err) {
-				err = failed // prefer a permanent error
-			}
-		})
+	results := call.EachOf(byLeader, func(leader topology.Ordinal, list []topology.Partition) ([]topology.PositionChange, error) {
+		part := c
+		part.Partitions = list
+		return ad.seekAt(ctx, leader, part, t)
+	})
+	failures := results[:0] // without successes, so that Retry sees which failures are in doubt
+	for _, r := range results {
+		if done = append(done, r.Value...); r.Err != nil {
+			rest, failures = append(rest, byLeader[r.Broker]...), append(failures, r)
+		}
 	}
-	wg.Wait()
-	return done, rest, err
+	return done, rest, cmp.Or(clusterview.Outcome(failures), err)
 }
 
 func (ad *Admin) seekAt(ctx context.Context, leader topology.Ordinal, c seekCall, t topology.Topic) ([]topology.PositionChange, error) {
 	if leader == ad.cfg.Cluster.Self {
 		return ad.seekLocal(ctx, t, c)
 	}
-	body, err := json.Marshal(c)
-	if err != nil {
-		return nil, err
-	}
-	name := callSeek
+	seek := ad.seek
 	if c.Request.DryRun {
-		name = callPreviewSeek
+		seek = ad.previewSeek
 	}
-	reply, err := ad.cfg.Cluster.Peers.Call(ctx, leader, name, body)
-	if err != nil && !clusterview.IsRetryable(err) {
-		return nil, err
+	changes, err := seek.At(ctx, leader, c)
+	if call.Retryable(err) {
+		err = fmt.Errorf("seek on %s at broker %d: %w", t.Name, leader, err)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("seek on %s at broker %d: %w", t.Name, leader, err)
-	}
-	var changes []topology.PositionChange
-	if err := json.Unmarshal(reply, &changes); err != nil {
-		return nil, fmt.Errorf("seek on %s at broker %d: %w: %w", t.Name, leader, topology.ErrOutcomeUnknown, err)
+		return nil, err
 	}
 	for i := range changes { // an older broker does not report clamping
 		if c.Request.To == topology.SeekOffset && changes[i].To != *c.Request.Offset {
@@ -222,7 +194,7 @@ func (ad *Admin) seekAt(ctx context.Context, leader topology.Ordinal, c seekCall
 	return changes, nil
 }
 
-func (ad *Admin) handleSeek(ctx context.Context, _ topology.Ordinal, c seekCall) ([]byte, error) {
+func (ad *Admin) handleSeek(ctx context.Context, c seekCall) ([]topology.PositionChange, error) {
 	t, all, err := ad.checkSeek(ctx, c.Group, &c.Request)
 	if err != nil {
 		return nil, err
@@ -232,16 +204,12 @@ func (ad *Admin) handleSeek(ctx context.Context, _ topology.Ordinal, c seekCall)
 			return nil, fmt.Errorf("%w partition: %d of topic %q", topology.ErrInvalid, p, t.Name)
 		}
 	}
-	changes, err := ad.seekLocal(ctx, t, c)
-	if err != nil {
-		return nil, err
-	}
-	return json.Marshal(changes)
+	return ad.seekLocal(ctx, t, c)
 }
 
 // seekLocal is Seek on partitions that this broker leads.
-func (ad *Admin) seekLocal(ctx context.Context, t topology.Topic, call seekCall) ([]topology.PositionChange, error) {
-	group, partitions, r := call.Group, call.Partitions, call.Request
+func (ad *Admin) seekLocal(ctx context.Context, t topology.Topic, seek seekCall) ([]topology.PositionChange, error) {
+	group, partitions, r := seek.Group, seek.Partitions, seek.Request
 	received := time.Now()
 	bounds := make(map[topology.Partition]data.LogInfo, len(partitions))
 	for _, p := range partitions {
@@ -265,7 +233,7 @@ func (ad *Admin) seekLocal(ctx context.Context, t topology.Topic, call seekCall)
 	for _, p := range list {
 		led[p] = true
 	}
-	if (r.Partition != nil || r.To == topology.SeekShift) && len(call.From) == 0 && !slices.ContainsFunc(list, func(p topology.Partition) bool {
+	if (r.Partition != nil || r.To == topology.SeekShift) && len(seek.From) == 0 && !slices.ContainsFunc(list, func(p topology.Partition) bool {
 		_, ok := ad.cfg.Store.Get(tp, p, group)
 		return ok
 	}) {
@@ -278,10 +246,10 @@ func (ad *Admin) seekLocal(ctx context.Context, t topology.Topic, call seekCall)
 		}
 		info := bounds[p]
 		from, stored := ad.cfg.Store.Get(tp, p, group)
-		if call.From != nil {
-			from.Offset, stored = call.From[p]
+		if seek.From != nil {
+			from.Offset, stored = seek.From[p]
 		}
-		to, err := ad.seekTarget(ctx, &t, p, info, from.Offset, &call)
+		to, err := ad.seekTarget(ctx, &t, p, info, from.Offset, &seek)
 		if err != nil {
 			return nil, fmt.Errorf("seek on %s/%d: %w", t.Name, p, err)
 		}
@@ -297,7 +265,7 @@ func (ad *Admin) seekLocal(ctx context.Context, t topology.Topic, call seekCall)
 	if r.DryRun {
 		return changes, nil
 	}
-	if err := ad.cfg.State.Ledger.AddTopic(call.Principal, group, tp, t.Partitions); err != nil {
+	if err := ad.cfg.State.Ledger.AddTopic(seek.Principal, group, tp, t.Partitions); err != nil {
 		return nil, err
 	}
 	if err := ad.moveAll(ctx, group, tp, changes, r.Force); err != nil {

@@ -2,7 +2,6 @@ package groupstate
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -10,9 +9,8 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/base/wait"
-	"github.com/skeinmq/skein/internal/consuming/clusterview"
 	"github.com/skeinmq/skein/internal/consuming/offsets"
-	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/interbroker/call"
 )
 
 // With Config.Retention set, groups without members are deleted:
@@ -31,10 +29,8 @@ import (
 // key of that group's reading. Values are big-endian nanoseconds.
 const activityPrefix = "a/"
 
-// callExpire takes an expireCall and returns the groups that the receiver also finds idle. An older
-// broker fails the call, so nothing expires during a rolling upgrade.
-const callExpire = "consumers/expire"
-
+// expireCall returns the groups that the receiver also finds idle. An older broker fails the call, so
+// nothing expires during a rolling upgrade.
 type expireCall struct {
 	Groups []string `json:"groups"`
 	Delete bool     `json:"delete,omitempty"`
@@ -64,11 +60,14 @@ type Expirer struct {
 	idle     *IdleClock
 	settings *Settings
 	members  Members
+	expire   call.Call[expireCall, []string]
 }
 
-// Expirer returns the Expirer of the groups in s.
+// Expirer returns the Expirer of the groups in s, and defines its peer call.
 func (s *State) Expirer(members Members) *Expirer {
-	return &Expirer{cfg: s.Idle.cfg, idle: s.Idle, settings: s.Settings, members: members}
+	ex := &Expirer{cfg: s.Idle.cfg, idle: s.Idle, settings: s.Settings, members: members}
+	ex.expire = call.New(ex.cfg.Calls, "consumers/expire", ex.handleExpire).WithTimeout(ex.cfg.AppendTimeout)
+	return ex
 }
 
 // Run runs the idle clock and deletes idle groups until ctx ends.
@@ -150,44 +149,37 @@ func (ex *Expirer) expirable(groups []string, stored map[string][]offsets.GroupO
 	})
 }
 
-// expireOnPeers sends call to all other brokers and returns the groups that all of them agreed on.
-func (ex *Expirer) expireOnPeers(ctx context.Context, call expireCall) (agreed []string, err error) {
-	if len(call.Groups) == 0 {
-		return call.Groups, nil
+// expireOnPeers sends c to all other brokers and returns the groups that all of them agreed on.
+func (ex *Expirer) expireOnPeers(ctx context.Context, c expireCall) (agreed []string, err error) {
+	if len(c.Groups) == 0 {
+		return c.Groups, nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, ex.cfg.AppendTimeout)
-	defer cancel()
-	agreed = slices.Clone(call.Groups)
-	var asked []topology.Ordinal
-	ex.cfg.Cluster.Broadcast(ctx, ex.cfg.Cluster.Sender(callExpire), call, func(peer topology.Ordinal, response []byte, failed error) {
-		var idle []string
-		if failed == nil {
-			failed = json.Unmarshal(response, &idle)
+	agreed = slices.Clone(c.Groups)
+	asked := ex.cfg.Cluster.Peers.Live()
+	for _, r := range ex.expire.AtEach(ctx, asked, c) {
+		if r.Err != nil {
+			err = fmt.Errorf("broker %d: %w", r.Broker, r.Err)
 		}
-		if failed != nil {
-			err = fmt.Errorf("broker %d: %w", peer, failed)
-		}
-		asked = append(asked, peer)
-		agreed = slices.DeleteFunc(agreed, func(name string) bool { return !slices.Contains(idle, name) })
-	})
+		agreed = slices.DeleteFunc(agreed, func(name string) bool { return !slices.Contains(r.Value, name) })
+	}
 	if !ex.cfg.Cluster.CoversReplicas(asked) {
 		return nil, err
 	}
 	return agreed, err
 }
 
-func (ex *Expirer) handleExpire(ctx context.Context, _ topology.Ordinal, call expireCall) ([]byte, error) {
+func (ex *Expirer) handleExpire(ctx context.Context, c expireCall) ([]string, error) {
 	stored, err := ex.storedByGroup(ctx)
 	if err != nil {
 		return nil, err
 	}
-	groups := ex.expirable(call.Groups, stored)
-	if call.Delete {
+	groups := ex.expirable(c.Groups, stored)
+	if c.Delete {
 		if err := ex.deleteExpired(ctx, groups, stored); err != nil {
 			return nil, err
 		}
 	}
-	return json.Marshal(groups)
+	return groups, nil
 }
 
 // deleteExpired deletes the offsets, retries and settings of groups from the partitions led here.
@@ -205,9 +197,4 @@ func (ex *Expirer) deleteExpired(ctx context.Context, groups []string, stored ma
 		}
 	}
 	return errors.Join(failed, ex.cfg.Store.FlushDirty(ctx))
-}
-
-// AddCalls adds the handler of callExpire to calls.
-func (ex *Expirer) AddCalls(calls map[string]clusterview.Handler) {
-	calls[callExpire] = clusterview.Decoded(ex.handleExpire)
 }

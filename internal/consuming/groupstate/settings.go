@@ -18,6 +18,7 @@ import (
 	"github.com/skeinmq/skein/internal/core/manifest"
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/interbroker/call"
 )
 
 // Settings stores and distributes group settings. They are entries in the offsets logs of the
@@ -31,18 +32,10 @@ type Settings struct {
 	mu    sync.Mutex // held while settings are changed, until they are durable
 
 	retries wait.Streak // of loading the settings
-}
 
-// Peer calls for settings. Bodies are JSON.
-const (
-	callSettings      = "consumers/settings"       // settingsCall → topology.GroupSettingsChange
-	callKnownSettings = "consumers/known-settings" // []settingsSnapshot → nothing; null → []settingsSnapshot
-)
-
-// AddCalls adds the handlers of the peer calls for settings to calls.
-func (ss *Settings) AddCalls(calls map[string]clusterview.Handler) {
-	calls[callSettings] = clusterview.Decoded(ss.handleSettings)
-	calls[callKnownSettings] = clusterview.Decoded(ss.handleSnapshots)
+	patch call.Call[settingsCall, topology.GroupSettingsChange]
+	// distribute sends snapshots and returns nothing. With nil, it returns the receiver's as JSON.
+	distribute call.Call[[]settingsSnapshot, call.Raw]
 }
 
 // settingsPartition returns the metadata partition that stores the settings of group.
@@ -143,43 +136,31 @@ func (ss *Settings) PendingLetters(w offsets.RetryQueue) (letters []offsets.Pend
 // a quorum. An empty patch only reads them.
 func (ss *Settings) Patch(ctx context.Context, group string, patch []byte) (topology.GroupSettingsChange, error) {
 	p := settingsPartition(group)
-	call := settingsCall{Group: group, Patch: patch, Principal: core.CallerFrom(ctx).Principal}
+	req := settingsCall{Group: group, Patch: patch, Principal: core.CallerFrom(ctx).Principal}
 	if ss.cfg.Cluster.Leads(topology.TopicsTopic, p) {
-		return ss.patchLocal(ctx, call)
+		return ss.patchLocal(ctx, req)
 	}
 	var c topology.GroupSettingsChange
 	leader, err := ss.cfg.Cluster.Leaders.Leader(topology.TopicsTopic.PartitionToken(p))
 	if err != nil {
 		return c, err
 	}
-	body, err := json.Marshal(call)
-	if err != nil {
-		return c, err
-	}
-	reply, err := ss.cfg.Cluster.Peers.Call(ctx, leader, callSettings, body)
-	if err != nil {
+	if c, err = ss.patch.At(ctx, leader, req); err != nil {
 		return c, fmt.Errorf("at broker %d: %w", leader, err)
-	}
-	if err := json.Unmarshal(reply, &c); err != nil {
-		return c, fmt.Errorf("at broker %d: %w: %w", leader, topology.ErrOutcomeUnknown, err)
 	}
 	return c, nil
 }
 
-func (ss *Settings) handleSettings(ctx context.Context, _ topology.Ordinal, call settingsCall) ([]byte, error) {
-	if err := topology.CheckName("group", call.Group); err != nil {
-		return nil, err
+func (ss *Settings) handleSettings(ctx context.Context, req settingsCall) (topology.GroupSettingsChange, error) {
+	if err := topology.CheckName("group", req.Group); err != nil {
+		return topology.GroupSettingsChange{}, err
 	}
-	c, err := ss.patchLocal(ctx, call)
-	if err != nil {
-		return nil, err
-	}
-	return json.Marshal(c)
+	return ss.patchLocal(ctx, req)
 }
 
 // patchLocal is Patch on the leader of the settings partition.
-func (ss *Settings) patchLocal(ctx context.Context, call settingsCall) (topology.GroupSettingsChange, error) {
-	group, patch := call.Group, call.Patch
+func (ss *Settings) patchLocal(ctx context.Context, req settingsCall) (topology.GroupSettingsChange, error) {
+	group, patch := req.Group, req.Patch
 	p := settingsPartition(group)
 	tp := ss.cfg.Store.Topic(topology.TopicsTopic)
 	if _, err := ss.cfg.Store.Load(tp, p); err != nil {
@@ -200,7 +181,7 @@ func (ss *Settings) patchLocal(ctx context.Context, call settingsCall) (topology
 		return c, err
 	}
 	if isNew && c != (topology.GroupSettingsChange{}) {
-		if err := ss.ledger.addOffsets(call.Principal, group, settingsWeight); err != nil {
+		if err := ss.ledger.addOffsets(req.Principal, group, settingsWeight); err != nil {
 			return c, err
 		}
 	}
@@ -215,7 +196,7 @@ func (ss *Settings) write(ctx context.Context, tp *offsets.Topic, p topology.Par
 	}
 	list := ss.snapshots([]topology.Partition{p})
 	ss.merge(list)
-	ss.cfg.Cluster.NotifyAll(ctx, ss.cfg.Cluster.Sender(callKnownSettings), list, nil)
+	clusterview.Notify(ctx, ss.cfg.Cluster, ss.distribute, list)
 	return nil
 }
 
@@ -274,7 +255,7 @@ func (ss *Settings) merge(list []settingsSnapshot) {
 	}
 }
 
-func (ss *Settings) handleSnapshots(_ context.Context, from topology.Ordinal, list []settingsSnapshot) ([]byte, error) {
+func (ss *Settings) handleSnapshots(_ context.Context, from topology.Ordinal, list []settingsSnapshot) (call.Raw, error) {
 	if list == nil { // null requests this broker's snapshots
 		return json.Marshal(ss.snapshots(settingsPartitions()))
 	}
@@ -307,7 +288,7 @@ func (ss *Settings) Run(ctx context.Context) {
 			broadcastAt = now
 			if list := ss.snapshots(settingsPartitions()); len(list) > 0 {
 				ss.merge(list)
-				ss.cfg.Cluster.NotifyAll(ctx, ss.cfg.Cluster.Sender(callKnownSettings), list, nil)
+				clusterview.Notify(ctx, ss.cfg.Cluster, ss.distribute, list)
 			}
 		}
 		ss.FetchMissing(ctx)
@@ -340,9 +321,7 @@ func (ss *Settings) FetchMissing(ctx context.Context) {
 		}
 	}
 	for _, peer := range peers {
-		call, cancel := context.WithTimeout(ctx, ss.cfg.Cluster.PeerTimeout)
-		reply, err := ss.cfg.Cluster.Peers.Call(call, peer, callKnownSettings, []byte("null"))
-		cancel()
+		reply, err := ss.distribute.WithTimeout(ss.cfg.Cluster.PeerTimeout).At(ctx, peer, nil)
 		var list []settingsSnapshot
 		if err == nil && json.Unmarshal(reply, &list) == nil {
 			ss.merge(slices.DeleteFunc(list, func(t settingsSnapshot) bool { return !slices.Contains(missing, t.Partition) }))

@@ -10,6 +10,7 @@ import (
 	"github.com/skeinmq/skein/internal/consuming/offsets"
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/interbroker/call"
 )
 
 // soleLeader leads every range in generation 1, and has no peers.
@@ -29,7 +30,7 @@ func TestStaleSettings(t *testing.T) {
 		ReadLog: fetch.NewReader(fetch.Config{Logs: logs}).ReadLog, AppendTimeout: time.Minute, SnapshotAfter: 100, OnWrite: func(error) {},
 	})
 	view := &clusterview.View{Config: clusterview.Config{Leadership: soleLeader{}, Peers: soleLeader{}}}
-	settings := New(Config{Cluster: view, Store: store, KV: kv, MaxOffsets: 100, Now: time.Now}).Settings
+	settings := New(Config{Cluster: view, Calls: call.NewSet(0, nil), Store: store, KV: kv, MaxOffsets: 100, Now: time.Now}).Settings
 	late := settings.snapshots(settingsPartitions())
 	if _, err := settings.Patch(t.Context(), "g", []byte(`{"maxDeliveries":3}`)); err != nil {
 		t.Fatal(err)

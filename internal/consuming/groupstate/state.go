@@ -12,11 +12,13 @@ import (
 	"github.com/skeinmq/skein/internal/base/fair"
 	"github.com/skeinmq/skein/internal/consuming/clusterview"
 	"github.com/skeinmq/skein/internal/consuming/offsets"
+	"github.com/skeinmq/skein/internal/interbroker/call"
 )
 
 // Config configures a State. All fields but Retention, Logger and Registerer are required.
 type Config struct {
 	Cluster *clusterview.View
+	Calls   *call.Set // receives the peer calls of this package
 	Store   *offsets.Store
 	KV      offsets.KV // keys begin with a/ or o/
 
@@ -50,5 +52,8 @@ func New(cfg Config) *State {
 	}
 	ledger.Offsets.Register(cfg.Registerer)
 	ledger.Retries.Register(cfg.Registerer)
-	return &State{Settings: &Settings{cfg: &cfg, ledger: ledger}, Ledger: ledger, Idle: &IdleClock{cfg: &cfg, touched: map[string]struct{}{}}}
+	ss := &Settings{cfg: &cfg, ledger: ledger}
+	ss.patch = call.New(cfg.Calls, "consumers/settings", ss.handleSettings)
+	ss.distribute = call.NewFrom(cfg.Calls, "consumers/known-settings", ss.handleSnapshots)
+	return &State{Settings: ss, Ledger: ledger, Idle: &IdleClock{cfg: &cfg, touched: map[string]struct{}{}}}
 }

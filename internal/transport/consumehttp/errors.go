@@ -23,7 +23,7 @@ func reject(w http.ResponseWriter, err error) {
 		w.Header().Set(httpd.ReasonHeader, reasonTopicChanged)
 	}
 	switch {
-	case errors.Is(err, topology.ErrUnauthenticated), errors.Is(err, topology.ErrForbidden):
+	case errors.Is(err, topology.ErrOutcomeUnknown), errors.Is(err, topology.ErrUnauthenticated), errors.Is(err, topology.ErrForbidden):
 		httpd.RefuseError(w, err)
 	case errors.Is(err, core.ErrStalePoll):
 		w.Header().Set(httpd.ReasonHeader, string(core.PollSuperseded))

@@ -43,11 +43,14 @@ func (c PeerClient) roundTrip(ctx context.Context, peer topology.Ordinal, method
 		}
 	}
 	b, err := readPeerBody(resp)
-	switch {
-	case err != nil:
+	if err == nil && (len(b) > maxPeerResponse || resp.ContentLength >= 0 && resp.ContentLength != int64(len(b))) {
+		err = fmt.Errorf("got %d of %d bytes", len(b), resp.ContentLength)
+	}
+	if err != nil && method != http.MethodGet { // the peer has run the request
+		err = fmt.Errorf("%w: %w", topology.ErrOutcomeUnknown, err)
+	}
+	if err != nil {
 		return nil, fmt.Errorf("response from broker %d: %w: %w", peer, topology.ErrUnavailable, err)
-	case len(b) > maxPeerResponse, resp.ContentLength >= 0 && resp.ContentLength != int64(len(b)):
-		return nil, fmt.Errorf("response from broker %d: got %d of %d bytes: %w", peer, len(b), resp.ContentLength, topology.ErrUnavailable)
 	}
 	return &peerResponse{resp.StatusCode, resp.Header, b}, nil
 }
@@ -131,5 +134,6 @@ func (e *statusError) Is(target error) bool {
 		e.status == http.StatusUnauthorized && target == topology.ErrUnauthenticated ||
 		e.status == http.StatusForbidden && target == topology.ErrForbidden ||
 		e.status == http.StatusConflict && target == core.ErrPeerConflict ||
-		e.status == http.StatusTooManyRequests && target == topology.ErrBusy
+		e.status == http.StatusTooManyRequests && target == topology.ErrBusy ||
+		(e.status == http.StatusInternalServerError || e.status == http.StatusGatewayTimeout) && target == topology.ErrOutcomeUnknown
 }
