@@ -7,6 +7,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/rs/zerolog"
+
 	"github.com/skeinmq/skein/internal/archive/objectstore"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -76,7 +77,7 @@ type Cluster interface {
 	NewestCut() time.Time
 }
 
-// Claim tells whether the store is the cluster's own (A19). Its methods are those of claim.Store.
+// Claim reports whether the store is the cluster's own (A19). Its methods are those of claim.Store.
 type Claim interface {
 	Confirm(ctx context.Context) error
 	Shared(replicas []topology.Replica) error

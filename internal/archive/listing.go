@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -101,23 +100,8 @@ func (l Listing) End(start topology.Offset) topology.Offset {
 	return end
 }
 
-// Cover returns ascending objects that hold the offsets [from, to): those of a base below its end,
-// unless base is 0, and then ordinary ones. Each may also hold offsets that precede or follow its
-// share. The error matches ErrMissing.
-func (l Listing) Cover(base, from, to topology.Offset) (cover []Object, _ error) {
-	for _, part := range []struct{ base, to topology.Offset }{{base, min(base, to)}, {0, to}} {
-		chain, end := l.of(part.base).chain(from)
-		if end < part.to {
-			return nil, fmt.Errorf("offset %d: %w", end, ErrMissing)
-		}
-		for i := 0; from < part.to; i++ {
-			cover, from = append(cover, chain[i]), chain[i].Next
-		}
-	}
-	return cover, nil
-}
-
-// Missing returns the first and the last of the offsets that make Cover fail, if there are any.
+// Missing returns the first and the last of the offsets in [from, to) that no object holds. Below a
+// base other than 0, only the objects of that base count.
 func (l Listing) Missing(base, from, to topology.Offset) (first, last topology.Offset, found bool) {
 	for _, part := range []struct{ base, to topology.Offset }{{base, min(base, to)}, {0, to}} {
 		for objects := l.of(part.base); from < part.to; {

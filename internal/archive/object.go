@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/google/uuid"
+
 	"github.com/skeinmq/skein/internal/archive/objectstore"
 	"github.com/skeinmq/skein/internal/base/crc32c"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
@@ -166,15 +167,9 @@ func (k block) verify(o Object, bytes []byte, visit func(recordbatch.Header, []b
 	return nil
 }
 
-// ReadObject downloads o and visits its batches in order, each after it is verified. It returns the
-// first error of visit, or one that matches ErrDamaged.
-func ReadObject(ctx context.Context, store objectstore.Store, log topology.LogID, o Object, visit func(h recordbatch.Header, batch []byte) error) error {
-	_, err := readBlocks(ctx, store, log, o, o.First, visit)
-	return err
-}
-
-// readBlocks is ReadObject without the blocks that end by from. It also returns the offset from which
-// o may be intact after the error, which is o.Next if nothing is left.
+// readBlocks downloads o and visits its verified batches in order, skipping the blocks that end by
+// from. The error is the first of visit, or matches ErrDamaged. The offset is where o may be intact
+// again after the error, which is o.Next if nothing is left.
 func readBlocks(ctx context.Context, store objectstore.Store, log topology.LogID, o Object, from topology.Offset, visit func(recordbatch.Header, []byte) error) (topology.Offset, error) {
 	bytes, err := store.Get(ctx, o.Key(log), 0, o.Size)
 	if err != nil {

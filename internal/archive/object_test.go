@@ -3,6 +3,7 @@ package archive
 import (
 	"encoding/hex"
 	"errors"
+	"fmt"
 	"reflect"
 	"testing"
 
@@ -72,4 +73,20 @@ func FuzzObject(f *testing.F) {
 			t.Fatal(err)
 		}
 	})
+}
+
+// Cover returns ascending objects that hold the offsets [from, to): those of a base below its end,
+// unless base is 0, and then ordinary ones. Each may also hold offsets that precede or follow its
+// share. The error matches ErrMissing.
+func (l Listing) Cover(base, from, to topology.Offset) (cover []Object, _ error) {
+	for _, part := range []struct{ base, to topology.Offset }{{base, min(base, to)}, {0, to}} {
+		chain, end := l.of(part.base).chain(from)
+		if end < part.to {
+			return nil, fmt.Errorf("offset %d: %w", end, ErrMissing)
+		}
+		for i := 0; from < part.to; i++ {
+			cover, from = append(cover, chain[i]), chain[i].Next
+		}
+	}
+	return cover, nil
 }

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/google/uuid"
+
 	"github.com/skeinmq/skein/internal/archive/objectstore/storetest"
 	"github.com/skeinmq/skein/internal/base/crc32c"
 	"github.com/skeinmq/skein/internal/core"
@@ -209,7 +210,7 @@ func (w *world) checkArchived(what string, base, from, to topology.Offset) {
 		cover, err = listing.Cover(base, from, to)
 	}
 	for i := 0; err == nil && i < len(cover); i++ {
-		err = ReadObject(ctx, store, testLog, cover[i], w.checkBatch)
+		_, err = readBlocks(ctx, store, testLog, cover[i], cover[i].First, w.checkBatch)
 	}
 	if err != nil {
 		w.t.Errorf("%s [%d, %d): %v", what, from, to, err)

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"hash/crc32"
 
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data/journal"
 )
 
@@ -40,3 +41,8 @@ func SpillEarly(cfg *Config) { cfg.sortEntries = 40 }
 
 // DirectFrom sets the size from which commits bypass the journal.
 func DirectFrom(cfg *Config, bytes int64) { cfg.directBytes = bytes }
+
+// Fill is FillFrom for a log that is not compacted.
+func (s *Store) Fill(id topology.LogID, batches [][]byte) error {
+	return s.FillFrom(id, batches, topology.Compaction{}, false)
+}

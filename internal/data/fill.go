@@ -27,20 +27,17 @@ type filler struct {
 	checkpoints *checkpointer
 }
 
-// Fill durably stores another replica's batches where this log lacks them (P6): in gaps, over damage,
+// FillFrom durably stores another replica's batches where this log lacks them (P6): in gaps, over damage,
 // or after the end. They must be ascending, and carry their offsets and versions. Batches that are
 // present or below the start are skipped, so a fill may be repeated. A call costs two syncs and a
 // database write, so it should pass a few MiB.
 //
 // A batch that overlaps stored ones, or whose version is out of order, yields ErrMisplaced. The other
 // errors are those of Commit. After an error, some of the batches may be stored.
-func (s *Store) Fill(id topology.LogID, batches [][]byte) error {
-	return s.FillFrom(id, batches, topology.Compaction{}, false)
-}
-
-// FillFrom is Fill for batches from a replica in the given compaction state. It ignores batches that
-// may hold deleted keys, and returns topology.ErrUnavailable if the source has to finish a pass
-// first (C4). With reserved it may use the disk reserve, as internal logs and decisions must (P5).
+//
+// source is the compaction state of that replica. Batches that may hold deleted keys are ignored, and
+// topology.ErrUnavailable means that the source has to finish a pass first (C4). With reserved, a fill
+// may use the disk reserve, as internal logs and decisions must (P5).
 func (s *Store) FillFrom(id topology.LogID, batches [][]byte, source topology.Compaction, reserved bool) error {
 	if err := s.fill(id, batches, source, reserved); err != nil {
 		return fmt.Errorf("fill %s: %w", id, err)

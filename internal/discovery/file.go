@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/rs/zerolog"
+
 	"github.com/skeinmq/skein/internal/base/units"
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -111,13 +112,6 @@ func (f *File) read() (Cluster, os.FileInfo, error) {
 		err = invalidFile("it may be truncated: a file that removes hosts must end with a line break")
 	}
 	return c, info, err
-}
-
-// ParseFile parses a brokers file in UTF-8, or in UTF-16 with a byte order mark. Errors wrap
-// topology.ErrInvalid and name the line.
-func ParseFile(b []byte, modified time.Time) (Cluster, error) {
-	c, _, err := parseFile(b, modified)
-	return c, err
 }
 
 var (

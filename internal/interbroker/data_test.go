@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/google/uuid"
+
 	"github.com/skeinmq/skein/internal/conf"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
@@ -615,4 +616,8 @@ func BenchmarkFrames(b *testing.B) {
 			all.Wait()
 		})
 	}
+}
+
+func newFrameReader(r io.Reader, maxPayload int) *frameReader {
+	return newFrameReaderSize(r, maxPayload, readBuffer)
 }

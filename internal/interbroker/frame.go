@@ -64,10 +64,6 @@ type frameReader struct {
 	head [5]byte       // what the checksum takes of a header; here, as a local one would be allocated for each frame
 }
 
-func newFrameReader(r io.Reader, maxPayload int) *frameReader {
-	return newFrameReaderSize(r, maxPayload, readBuffer)
-}
-
 // newHelloReader reads a hello in little memory: nobody knows yet who speaks. Follow it with grow.
 func newHelloReader(r io.Reader) *frameReader {
 	return newFrameReaderSize(r, maxDataHello, len(dataMagic)+frameHeader+maxDataHello)

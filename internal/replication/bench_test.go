@@ -88,7 +88,7 @@ func BenchmarkFollowerFrame(b *testing.B) {
 			recordbatch.SetPosition(w.Batch, w.Base, g.Version)
 			next[i%3] += 10
 		}
-		buf = wire.Encode(buf[:0], m)
+		buf = encode(buf[:0], m)
 		b.SetBytes(int64(len(buf)))
 		msg, ref, err := decodeOwned(&pipe{}, wire.KindAppend, buf)
 		if err != nil {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/google/uuid"
+
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -246,7 +247,7 @@ func (b *broker) carryOut(e Effect) {
 	case *Send:
 		b.sent++
 		if p, ok := b.peers[e.Conn]; ok {
-			msg, err := wire.Decode(e.Msg.Kind(), wire.Encode(nil, e.Msg))
+			msg, err := wire.Decode(e.Msg.Kind(), encode(nil, e.Msg))
 			if err != nil {
 				b.c.t.Fatal(err)
 			}
@@ -655,4 +656,15 @@ func three(t testing.TB, tune ...func(*CoreConfig)) *cluster {
 	c.connectAll()
 	c.open(c.generation(1, 0))
 	return c
+}
+
+// encode appends the payload of m to b, as the transport sends it in parts.
+func encode(b []byte, m wire.Message) []byte {
+	b = wire.AppendHead(b, m)
+	if m, ok := m.(*wire.Append); ok {
+		for i := range m.Entries {
+			b = append(b, m.Entries[i].Batch...)
+		}
+	}
+	return b
 }

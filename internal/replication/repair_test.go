@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/google/uuid"
+
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
@@ -88,7 +89,7 @@ func TestP6InternalLogsDoNotWait(t *testing.T) {
 
 	positions := testLog(0).Positions()
 	for _, n := range nodes[:2] {
-		if err := n.store.Fill(positions, [][]byte{testBatch("x", 1)}); err != nil {
+		if err := n.store.FillFrom(positions, [][]byte{testBatch("x", 1)}, topology.Compaction{}, false); err != nil {
 			t.Fatal(err)
 		}
 		n.store.SetHighWatermark(positions, 1)
@@ -111,7 +112,7 @@ func TestP6ManyInternalLogs(t *testing.T) {
 	for i := range many {
 		log := topology.LogID{Topic: uuid.NewSHA1(uuid.Nil, []byte{byte(i)})}
 		ends = append(ends, topology.LogEnd{Log: log, Layout: testPartitions, End: 1})
-		if err := nodes[1].store.Fill(log, [][]byte{testBatch("x", 1)}); err != nil {
+		if err := nodes[1].store.FillFrom(log, [][]byte{testBatch("x", 1)}, topology.Compaction{}, false); err != nil {
 			t.Fatal(err)
 		}
 	}

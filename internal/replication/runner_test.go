@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/google/uuid"
+
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -545,7 +546,7 @@ func TestO2CopiesFromABusyBroker(t *testing.T) {
 	for _, n := range nodes {
 		n.Open(g, nil, time.Time{})
 	}
-	if err := nodes[1].store.Fill(testLog(0), [][]byte{testBatch("x", 1)}); err != nil {
+	if err := nodes[1].store.FillFrom(testLog(0), [][]byte{testBatch("x", 1)}, topology.Compaction{}, false); err != nil {
 		t.Fatal(err)
 	}
 	b := topology.Ballot{Round: 1, Ordinal: 2}
@@ -580,7 +581,7 @@ func TestP3RunnerFillsAGapInTheOpenSpan(t *testing.T) {
 	for _, ch := range res.Batches {
 		piece = append(piece, bytes.Clone(ch.Bytes))
 	}
-	if err := nodes[2].store.Fill(testLog(0), piece); err != nil {
+	if err := nodes[2].store.FillFrom(testLog(0), piece, topology.Compaction{}, false); err != nil {
 		t.Fatal(err)
 	}
 	nodes[2].Open(g, nil, time.Time{})

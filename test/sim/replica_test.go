@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/google/uuid"
+
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/ownership"
@@ -327,7 +328,7 @@ func (r *replica) send(e *replication.Send) {
 
 // overTheWire gives the receiver its own copy of a frame.
 func (s *Sim) overTheWire(m wire.Message) wire.Message {
-	got, err := wire.Decode(m.Kind(), wire.Encode(nil, m))
+	got, err := wire.Decode(m.Kind(), encodeMessage(nil, m))
 	if err != nil {
 		s.fail("%T does not survive the wire: %v", m, err)
 	}
@@ -457,4 +458,15 @@ func (r *replica) cut(id uint64, d topology.Decision, only []topology.LogEnd, bl
 		return
 	}
 	r.step(replication.Truncated{ID: id, Failed: failed, Ended: ended})
+}
+
+// encodeMessage appends the payload of m to b, as the transport sends it in parts.
+func encodeMessage(b []byte, m wire.Message) []byte {
+	b = wire.AppendHead(b, m)
+	if m, ok := m.(*wire.Append); ok {
+		for i := range m.Entries {
+			b = append(b, m.Entries[i].Batch...)
+		}
+	}
+	return b
 }

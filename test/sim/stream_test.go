@@ -104,7 +104,7 @@ func (r *replica) stream(q streaming, done func(error)) {
 			return
 		}
 		s.after(b.diskDelay(), b.guard(func() {
-			err := b.store.Fill(q.log, p.batches)
+			err := b.store.FillFrom(q.log, p.batches, topology.Compaction{}, false)
 			if b.diskCrashed() {
 				return
 			}

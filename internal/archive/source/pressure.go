@@ -18,7 +18,7 @@ const (
 	maxPressureBytes = 5 << 30
 )
 
-// pressure records which disks are filling. Only leaders evict, so such a broker tells all others.
+// pressure records which disks are filling. Only leaders evict, so such a broker notifies all others.
 type pressure struct {
 	report call.Call[call.None, call.None]
 

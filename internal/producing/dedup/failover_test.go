@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/rs/zerolog"
+
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
@@ -109,7 +110,7 @@ func TestNothingIsKnownBeforeTheLogIsWhole(t *testing.T) {
 				recordbatch.SetPosition(b, topology.Offset(i), 2)
 				lacking = append(lacking, b)
 			}
-			if err := store.Fill(log, lacking); err != nil {
+			if err := store.FillFrom(log, lacking, topology.Compaction{}, false); err != nil {
 				t.Fatal(err)
 			}
 			if s, err := admit(); err == nil && (s == nil || s.Base != 3) || err != nil && !errors.Is(err, ErrBehind) {
@@ -240,7 +241,7 @@ func TestKeysThatComeWhileTheyAreReadCount(t *testing.T) {
 	store.SetHighWatermark(log, 5)
 	opened := true
 	logs := &lateFill{leaderLog{Store: store, begin: 4, opened: &opened}, func() {
-		if err := store.Fill(log, batches[:4]); err != nil {
+		if err := store.FillFrom(log, batches[:4], topology.Compaction{}, false); err != nil {
 			t.Error(err)
 		}
 	}}

@@ -22,6 +22,7 @@ import (
 	"time"
 
 	"github.com/google/uuid"
+
 	"github.com/skeinmq/skein/internal/base/binread"
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -125,17 +126,6 @@ func appendTerm(b []byte, term time.Duration) []byte {
 		return b
 	}
 	return be.AppendUint64(b, uint64(term))
-}
-
-// Encode appends the complete payload of m to b.
-func Encode(b []byte, m Message) []byte {
-	b = AppendHead(b, m)
-	if m, ok := m.(*Append); ok {
-		for i := range m.Entries {
-			b = append(b, m.Entries[i].Batch...)
-		}
-	}
-	return b
 }
 
 // reader decodes and validates the fields of a payload.

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/google/uuid"
+
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
@@ -72,4 +73,15 @@ func FuzzDecode(f *testing.F) {
 			t.Fatalf("%T: encoded again\n%x\nwas\n%x", m, got, b)
 		}
 	})
+}
+
+// Encode appends the complete payload of m to b.
+func Encode(b []byte, m Message) []byte {
+	b = AppendHead(b, m)
+	if m, ok := m.(*Append); ok {
+		for i := range m.Entries {
+			b = append(b, m.Entries[i].Batch...)
+		}
+	}
+	return b
 }
