@@ -2294,6 +2294,7 @@ paths:
               properties:
                 topics: { type: array, items: { type: string }, description: Defaults to all topics of the link. }
                 quiet: { type: string, default: 30s, description: How long the source must have had no writes of its own. }
+                dryRun: { type: boolean, description: Only report the problems for which a promotion would wait. }
       responses:
         "200":
           description: The outcome for each topic.
@@ -3900,8 +3901,10 @@ components:
         time: { type: string, format: date-time, description: When the source was last read. }
         problems: { type: array, items: { type: string } }
         notes: { type: array, items: { type: string }, description: What does not carry over. }
+        schemas: { type: string, format: date-time, description: When the source's schema registry was last copied entirely. }
         groups: { type: array, items: { type: string }, description: Groups that are at the source's offsets. }
         behind: { type: array, items: { type: string }, description: Groups that wait for a mirror to catch up. }
+        ahead: { type: array, items: { type: string }, description: Groups that have higher offsets here than at the source. }
         active: { type: array, items: { type: string }, description: Groups that have members in this cluster. }
     Margins:
       type: array
@@ -3921,6 +3924,7 @@ components:
         skipped: { type: integer, format: int64, description: Offsets that the source deleted before this leader copied them. }
         problem: { type: string }
         failed: { type: boolean, description: The problem is permanent. }
+        note: { type: string, description: "A schema that its records name, and why it is not copied." }
         margin:
           type: object
           description: The offsets that a failover left without records.
@@ -3930,7 +3934,7 @@ components:
       required: [topic]
       properties:
         topic: { type: string }
-        problem: { type: string, description: Absent if the topic is open to clients. }
+        problem: { type: string, description: Absent if the topic is open to clients or a dry run finds it ready. }
         failed: { type: boolean, description: A retry cannot succeed. }
         pausedMs: { type: integer, description: How long a promotion paused writes. }
         partitions: { type: array, items: { $ref: "#/components/schemas/LinkPartition" }, description: The mirrors as a failover stopped them. }

@@ -9,8 +9,10 @@ import (
 	"slices"
 	"time"
 
+	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/metadata/schema"
 	"github.com/skeinmq/skein/internal/producing/importing"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -31,13 +33,15 @@ type fetch struct {
 	sourceID [16]byte
 	verify   bool
 	reached  bool // this leader has had a response for the partition
-	// last is the last imported batch, if the fetch starts within it to compare it (M6).
-	last *recordbatch.Header
+	// last is set if the fetch starts at the last imported offset to compare it (M6).
+	last    *lastOffset
+	schemas schemaState
 	// tombstonesLost means that the source may have compacted away deletions of keys that the mirror has.
 	compacts, tombstonesLost bool
 
-	response *kmsg.FetchResponseTopicPartition
-	added    []recordbatch.Header // as the source has them
+	response *kmsg.FetchResponseTopicPartition // nil without an error if the source has throttled the fetch
+	named    [2][]schema.Ref                   // by the keys and by the values
+	added    []recordbatch.Header              // as the source has them
 	skipped  int64
 	err      error
 }
@@ -66,16 +70,27 @@ func (l *link) fetchFrom(ctx context.Context, broker int32, wake signal) {
 			f.err = l.prepare(ctx, f)
 			return f.err != nil
 		})
-		received, err = l.request(ctx, broker, live, grant)
+		var throttle time.Duration
+		received, throttle, err = l.request(ctx, broker, live, grant)
+		resume := time.Now().Add(throttle)
 		for _, f := range live {
-			if f.err = err; err == nil {
+			if f.err = err; err == nil && (f.response != nil || throttle == 0) {
 				f.err = l.receive(ctx, f)
 			}
-			parts = append(parts, f.part)
 		}
+		schemaCtx, cancel := context.WithTimeout(ctx, schemaWait)
+		for _, f := range live {
+			if err := l.copyNamed(schemaCtx, f); err != nil {
+				f.part, f.added, f.err = nil, nil, err // drops the buffered batches
+			} else {
+				parts = append(parts, f.part)
+			}
+		}
+		cancel()
 		_ = l.s.cfg.Importer.Flush(ctx, parts...) // finish reads each error
 		l.memory.release(grant)
-		l.finish(fetches, received)
+		l.finish(fetches, received, throttle)
+		wait.Sleep(ctx, time.Until(resume)) // here it holds no memory, and does not count toward requestTimeout
 	}
 }
 
@@ -110,14 +125,14 @@ func (l *link) claimFetches(broker int32) (fetches []*fetch, pause time.Duration
 		life := time.Duration(*cmp.Or(t.Config.DeleteRetentionMS, new(int64(86_400_000)))) * time.Millisecond
 		m.fetching = true
 		fetches = append(fetches, &fetch{
-			m: m, claimed: now, part: m.part, sourceID: m.sourceID, verify: !m.verified, reached: !m.contact.IsZero(), compacts: t.Config.Compacts(),
+			m: m, claimed: now, schemas: m.schemas, part: m.part, sourceID: m.sourceID, verify: !m.verified, reached: !m.contact.IsZero(), compacts: t.Config.Compacts(),
 			tombstonesLost: t.Config.Compacts() && m.end > 0 && now.Sub(m.caughtUp) > max(life, minTombstoneLife),
 		})
 	}
 	return fetches, pause
 }
 
-// prepare reopens the partition after a failed write, and reads the batch to compare.
+// prepare reopens the partition after a failed write, and reads the record to compare.
 func (l *link) prepare(ctx context.Context, f *fetch) (err error) {
 	m := f.m
 	if f.part == nil {
@@ -127,23 +142,24 @@ func (l *link) prepare(ctx context.Context, f *fetch) (err error) {
 		}
 		f.part = part
 	}
-	if !f.verify {
+	if f.part.Observe = f.observe; !f.verify {
 		return nil
 	}
 	last, ok, err := l.s.lastBatch(ctx, &m.topic, m.index, f.part.Next())
 	if ok {
-		f.last = &last.Header
+		f.last = &lastOffset{batchStart: last.Header.BaseOffset}
+		f.last.fingerprint, err = f.fingerprint(last.Header, last.Bytes)
 	}
 	return err
 }
 
-// request sends one Fetch, sets each response and returns the bytes received.
-func (l *link) request(ctx context.Context, broker int32, fetches []*fetch, g grant) (received int, _ error) {
+// request sends one Fetch, sets each response and returns the bytes received. A source whose quota is
+// exceeded asks for a pause, and Kafka then omits all partitions (KIP-219).
+func (l *link) request(ctx context.Context, broker int32, fetches []*fetch, g grant) (received int, throttle time.Duration, _ error) {
 	if len(fetches) == 0 {
-		return 0, nil
+		return 0, 0, nil
 	}
 	req := kmsg.NewPtrFetchRequest()
-	req.ReplicaID, req.SessionEpoch, req.IsolationLevel = -1, -1, 1 // read_committed (M4)
 	req.MinBytes, req.MaxBytes, req.MaxWaitMillis = 1, int32(g.maxBytes), int32(g.maxWait.Milliseconds())
 	if l.RateLimit > 0 {
 		req.MaxBytes = int32(min(g.maxBytes, l.RateLimit/4))
@@ -166,12 +182,9 @@ func (l *link) request(ctx context.Context, broker int32, fetches []*fetch, g gr
 	}
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	resp, err := req.RequestWith(ctx, l.src.Client.Broker(int(broker)))
-	if err == nil {
-		err = kerr.ErrorForCode(resp.ErrorCode)
-	}
+	resp, err := l.src.Fetch(ctx, broker, req)
 	if err != nil {
-		return 0, fmt.Errorf("fetch from broker %d of the source: %w", broker, err)
+		return 0, 0, fmt.Errorf("fetch from broker %d of the source: %w", broker, err)
 	}
 	for _, t := range resp.Topics {
 		for i := range t.Partitions {
@@ -181,7 +194,10 @@ func (l *link) request(ctx context.Context, broker int32, fetches []*fetch, g gr
 			}
 		}
 	}
-	return received, nil
+	if ms, pending := resp.Throttle(); pending && ms > 0 { // older versions delay the response instead
+		throttle = time.Duration(ms) * time.Millisecond
+	}
+	return received, throttle, nil
 }
 
 // receive adds the batches of f's response to its partition.
@@ -209,7 +225,7 @@ func (l *link) receive(ctx context.Context, f *fetch) error {
 		}
 		batch := batches[:h.Size()]
 		batches = batches[h.Size():]
-		if err := f.compare(h); err != nil {
+		if err := f.compare(h, batch); err != nil {
 			return err
 		}
 		dropped := aborts.drops(h)
@@ -237,25 +253,6 @@ func (l *link) receive(ctx context.Context, f *fetch) error {
 // errBehind is not permanent, because a new leader of the source may report an old high watermark.
 func errBehind(sourceEnd, end topology.Offset) error {
 	return fmt.Errorf("the source ends at offset %d, and the mirror at %d: the source has lost records", sourceEnd, end)
-}
-
-// compare checks the first batch of a verifying fetch against the last imported one (M6). It goes by
-// offsets and the first timestamp, which survive the import.
-func (f *fetch) compare(h recordbatch.Header) error {
-	const deleteHorizon = 0x40 // the cleaner has replaced the first timestamp
-	last := f.last
-	f.last = nil
-	switch {
-	case last == nil || h.Sparse() || h.Attributes&deleteHorizon != 0 || h.BaseOffset >= last.Next():
-		return nil // compaction leaves nothing to compare
-	case last.Records == 0 && (f.compacts || h.Transactional()):
-		return nil
-	case last.Records > 0 && h.Next() == last.Next() && h.BaseTimestamp == last.BaseTimestamp:
-		return nil
-	case last.Records > 0 && f.response.RecordBatches[16] < 2: // upgradeFormat drew other boundaries
-		return nil
-	}
-	return permanent{fmt.Errorf("the source has other records than the mirror at offset %d: it was truncated or restored", last.Next()-1)}
 }
 
 // resolveRange handles an offset that the source does not have: its start has passed the mirror (M7),
@@ -322,7 +319,7 @@ func (l *link) sourceOffset(ctx context.Context, m *mirror, timestamp int64) (to
 }
 
 // finish publishes the results of fetches, and releases their mirrors.
-func (l *link) finish(fetches []*fetch, received int) {
+func (l *link) finish(fetches []*fetch, received int, throttle time.Duration) {
 	l.s.metrics.bytes.WithLabelValues(l.Name).Add(float64(received))
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -338,8 +335,11 @@ func (l *link) finish(fetches []*fetch, received int) {
 	for _, f := range fetches {
 		m := f.m
 		current := m.end >= m.sourceStable && now.Sub(m.contact) < 4*fetchWait // what arrives is new
-		if m.fetching, m.part = false, f.part; f.part != nil {
-			m.end = max(m.end, f.part.Committed())
+		if throttle > 0 {
+			m.throttledUntil = now.Add(throttle)
+		}
+		if m.fetching, m.part, m.schemas = false, f.part, f.schemas; f.part != nil {
+			m.end, f.part.Observe = max(m.end, f.part.Committed()), nil // it refers to the response
 			if f.part.Err() != nil {
 				m.part, f.err = nil, f.part.Err()
 			}
@@ -360,13 +360,16 @@ func (l *link) finish(fetches []*fetch, received int) {
 			continue
 		}
 		r := f.response
+		if r == nil {
+			continue
+		}
 		m.sourceStart, m.sourceStable, m.sourceEnd = topology.Offset(r.LogStartOffset), topology.Offset(r.LastStableOffset), topology.Offset(r.HighWatermark)
 		if m.contact, m.asked = now, f.claimed; m.sourceStable < 0 {
 			m.sourceStable = m.sourceEnd
 		}
 		if !m.failed {
-			// A full response may have left out the batch to compare.
-			m.problem, m.verified = nil, m.verified || f.verify && (f.last == nil || received == 0 || r.LogStartOffset >= int64(m.end))
+			// A full or throttled response may have left out the record to compare.
+			m.problem, m.verified = nil, m.verified || f.verify && (f.last == nil || received == 0 && throttle == 0 || r.LogStartOffset >= int64(m.end))
 		}
 		if m.end >= m.sourceStable {
 			m.caughtUp = now

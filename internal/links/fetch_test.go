@@ -38,7 +38,7 @@ func receiveAll(t testing.TB, f *fetch) (offsets []topology.Offset, headers []re
 	importer := importing.New(log)
 	f.part, _ = importer.Open(topology.Topic{Partitions: 1}, 0)
 	if f.last != nil {
-		_ = f.part.SkipTo(f.last.Next())
+		_ = f.part.SkipTo(f.last.batchStart + 1)
 	}
 	failure := errors.Join(new(link).receive(context.Background(), f), importer.Flush(context.Background(), f.part))
 	for rest, next := log.batches, topology.Offset(0); len(rest) > 0; {
@@ -89,11 +89,27 @@ func TestM4M5OnlyCommittedBatchesAreImported(t *testing.T) {
 }
 
 func TestM6DivergenceStopsTheMirror(t *testing.T) {
-	last, _ := recordbatch.ParseHeader(kafkaBatch(4, -1, 1000, 0))
-	for timestamp, diverged := range map[int64]bool{1000: false, 2000: true} {
-		offsets, _, err := receiveAll(t, &fetch{last: new(last), response: respond(kafkaBatch(4, -1, timestamp, 0), kafkaBatch(5, -1, 3000, 0))})
-		if _, stopped := errors.AsType[permanent](err); stopped != diverged || (len(offsets) == 0) != diverged {
-			t.Errorf("with timestamp %d: records at %v, %v", timestamp, offsets, err)
+	const logAppendTime = 0x08
+	record := lastOffset{fingerprint{found: true, timestamp: 1000, value: crc32.ChecksumIEEE([]byte("v"))}, 4}
+	other, hole := record, lastOffset{batchStart: 4}
+	other.value++
+	for name, c := range map[string]struct {
+		last     lastOffset
+		theirs   []byte
+		diverged bool
+	}{
+		"the same record":       {record, kafkaBatch(4, -1, 1000, 0), false},
+		"an earlier batch too":  {record, slices.Concat(kafkaBatch(3, -1, 7, 0), kafkaBatch(4, -1, 1000, 0)), false},
+		"compacted":             {record, nil, false},
+		"aborted":               {hole, kafkaBatch(4, 7, 1000, transactional), false},
+		"another timestamp":     {record, kafkaBatch(4, -1, 2000, 0), true},
+		"another append time":   {record, kafkaBatch(4, -1, 2000, logAppendTime), true},
+		"another value":         {other, kafkaBatch(4, -1, 1000, 0), true},
+		"a record for a marker": {hole, kafkaBatch(4, -1, 1000, 0), true},
+	} {
+		offsets, _, err := receiveAll(t, &fetch{last: &c.last, response: respond(c.theirs, kafkaBatch(5, -1, 3000, 0))})
+		if _, stopped := errors.AsType[permanent](err); stopped != c.diverged || (len(offsets) == 0) != c.diverged {
+			t.Errorf("%s: records at %v, %v", name, offsets, err)
 		}
 	}
 }

@@ -36,7 +36,8 @@ type forward struct {
 	batch     []byte
 	accepted  time.Time
 	sent      bool
-	stored    bool // by the source, at result.Offset
+	stored    bool  // by the source, at result.Offset
+	seen      int32 // records that came back in batches with other boundaries
 
 	done   chan struct{}
 	result core.PartitionBatch // final once done is closed
@@ -170,14 +171,24 @@ func (l *link) acknowledge(m *mirror) {
 	}
 }
 
-// takeExpected reports whether a fetched batch looks like one that this leader forwarded. A source may
-// change the producer ID, the timestamps and the codec.
+// takeExpected reports whether a fetched batch looks like what this leader forwarded. A source may
+// change the producer ID, the timestamps, the codec and the boundaries. If a foreign record is counted as
+// a forwarded one, a later batch has one record too many.
 func (m *mirror) takeExpected(h recordbatch.Header) bool {
-	i := slices.IndexFunc(m.expected, func(f *forward) bool { return f.header.BaseSequence == h.BaseSequence && f.header.Records == h.Records })
+	i := slices.IndexFunc(m.expected, func(f *forward) bool {
+		return f.seen == 0 && f.header.BaseSequence == h.BaseSequence && f.header.Records == h.Records
+	})
 	if i >= 0 {
+		m.expected[i].seen = h.Records
 		m.expected = slices.Delete(m.expected, i, i+1)
+		return true
 	}
-	return i >= 0
+	for _, f := range m.forwards {
+		if n := min(h.Records, f.header.Records-f.seen); f.sent {
+			f.seen, h.Records = f.seen+n, h.Records-n
+		}
+	}
+	return h.Records == 0
 }
 
 // sendTo forwards batches to one source broker, with one request in flight.

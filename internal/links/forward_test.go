@@ -67,7 +67,7 @@ func TestRateLimit(t *testing.T) {
 		l, _ := idleLink(source.Link{RateLimit: 1 << 20})
 		began := time.Now()
 		for range 40 {
-			l.finish(nil, 1<<18)
+			l.finish(nil, 1<<18, 0)
 			_, pause := l.claimFetches(1)
 			if pause < locateInterval {
 				time.Sleep(pause)
@@ -77,4 +77,20 @@ func TestRateLimit(t *testing.T) {
 			t.Errorf("10 MiB took %s", took)
 		}
 	})
+}
+
+func TestForwardedRecordsInOtherBatches(t *testing.T) {
+	for _, c := range []struct {
+		fetched []int32 // records of each batch, after 3 were forwarded
+		foreign bool
+	}{{[]int32{3}, false}, {[]int32{1, 2}, false}, {[]int32{4}, true}, {[]int32{1, 3}, true}, {[]int32{3, 1}, true}} {
+		f := &forward{header: recordbatch.Header{Records: 3}, sent: true}
+		m, foreign := &mirror{forwards: []*forward{f}, expected: []*forward{f}}, false
+		for _, n := range c.fetched {
+			foreign = !m.takeExpected(recordbatch.Header{Records: n}) || foreign
+		}
+		if foreign != c.foreign {
+			t.Errorf("batches of %v: foreign is %t", c.fetched, foreign)
+		}
+	}
 }

@@ -37,6 +37,7 @@ type link struct {
 	src    *source.Source // set before ready closes
 	ready  chan struct{}
 	syncer syncer
+	copier schemaCopier
 
 	rescan, relocate signal
 	memory           *fetchMemory
@@ -62,7 +63,7 @@ type mirror struct {
 
 	broker   int32 // the source's leader, or noBroker
 	sourceID [16]byte
-	verified bool // the source still has the last imported batch (M6)
+	verified bool // the source still has the last imported record (M6)
 	retryAt  time.Time
 	problem  error
 	failed   bool // problem is permanent
@@ -73,13 +74,19 @@ type mirror struct {
 	asked                                time.Time // when the fetch of that contact began: sourceEnd covers all earlier writes
 	caughtUp                             time.Time // when end last reached sourceStable, or a lower bound
 	foreign                              time.Time // of the last write to the source that this leader did not forward
+	throttledUntil                       time.Time // by the source's latest quota delay
 	skipped                              int64
+	schemas                              schemaState
 
 	forwards []*forward // unfinished, in order
 	expected []*forward // sent, and not yet seen in a fetch
 }
 
 func (m *mirror) log() topology.LogID { return m.topic.Log(m.index) }
+
+var errThrottled = errors.New("a quota at the source throttles the link")
+
+func (m *mirror) throttled() bool { return time.Since(m.throttledUntil) < 4*fetchWait }
 
 func newLink(s *Service, cfg source.Link) *link {
 	l := &link{
@@ -88,6 +95,7 @@ func newLink(s *Service, cfg source.Link) *link {
 		mirrors: map[topology.LogID]*mirror{}, workers: map[int32]*worker{},
 	}
 	l.syncer.link, l.syncer.turn, l.held = l, make(chan struct{}, 1), map[producerKey]heldSequence{}
+	l.copier.link, l.copier.requests = l, make(chan chan struct{})
 	s.metrics.init(cfg.Name)
 	return l
 }
@@ -97,6 +105,7 @@ func (l *link) run(ctx context.Context, src *source.Source) {
 	close(l.ready)
 	var running sync.WaitGroup
 	running.Go(func() { l.syncer.run(ctx) })
+	running.Go(func() { l.copier.run(ctx) })
 	running.Go(func() {
 		for l.relocate.await(ctx, locateInterval) {
 			l.locate(ctx, &running)
@@ -207,6 +216,9 @@ func (l *link) report(m *mirror, err error) {
 		return
 	}
 	m.problem, m.verified, m.retryAt = err, false, time.Now().Add(retryDelay)
+	if _, held := errors.AsType[heldError](err); held { // each attempt fetches the records again
+		m.retryAt = time.Now().Add(10 * retryDelay)
+	}
 	if _, m.failed = errors.AsType[permanent](err); m.failed {
 		l.log.Error().Err(err).Str("topic", m.topic.Name).Int32("partition", int32(m.index)).Msg("mirror has stopped")
 		l.failForwards(m, fmt.Errorf("%w: the mirror has stopped: %v", topology.ErrConflict, err))

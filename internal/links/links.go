@@ -2,7 +2,8 @@
 //
 // Every broker has the same links, and each runs them for the partitions that it leads:
 //
-//   - The leader of a link's name copies topics, configs, committed offsets and ACLs (sync.go).
+//   - The leader of a link's name copies topics, configs, committed offsets and ACLs (sync.go), and
+//     schemas (schemas.go).
 //   - A partition's leader opens a mirror for its generation (link.go), fetches committed batches
 //     from the source and imports them (fetch.go).
 //   - Until the topic is promoted, it sends the writes of Kafka clients to the source, and
@@ -38,7 +39,7 @@ type Catalog interface {
 	manifest.Target
 	List() []topology.Topic
 	MoveImport(ctx context.Context, t *topology.Topic, state topology.ImportState) (topology.Topic, error)
-	FinishImport(ctx context.Context, t *topology.Topic, margins []topology.Margins) (topology.Topic, error)
+	FinishMirror(ctx context.Context, t *topology.Topic, margins []topology.Margins, ends []topology.Offset) (topology.Topic, error)
 	AmendImport(ctx context.Context, t *topology.Topic, amended topology.TopicImport) (topology.Topic, error)
 }
 
@@ -62,6 +63,8 @@ type Config struct {
 	Links     []source.Link
 	Converter source.Converter
 	Catalog   Catalog
+	Groups    core.GroupAdmin
+	Schemas   Registry // nil if this cluster uses an external registry
 	Margins   margins.Recorder
 	Importer  *importing.Importer
 	Led       importing.Logs
@@ -125,6 +128,13 @@ func isMirror(t *topology.Topic) bool {
 // topicsOf returns the topics that a link created.
 func (s *Service) topicsOf(name string) []topology.Topic {
 	return slices.DeleteFunc(s.cfg.Catalog.List(), func(t topology.Topic) bool { return t.Import.Source != name || !isMirror(&t) })
+}
+
+// isFollowing reports whether the source still decides on the link's metadata, which it does until all
+// topics are open.
+func (l *link) isFollowing() bool {
+	topics := l.s.topicsOf(l.Name)
+	return len(topics) == 0 || slices.ContainsFunc(topics, func(t topology.Topic) bool { return t.Import.Closed() })
 }
 
 func (s *Service) authorize(c core.Caller, op core.Operation) error {

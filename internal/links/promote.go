@@ -51,33 +51,36 @@ func (s *Service) Promote(ctx context.Context, c core.Caller, name string, r rep
 	if err != nil {
 		return nil, err
 	}
-	return s.eachTopic(ctx, c, name, r.Topics, func(ctx context.Context, t topology.Topic) report.Outcome {
+	return s.eachTopic(ctx, c, name, r.Topics, r.DryRun, func(ctx context.Context, t topology.Topic) report.Outcome {
 		if problem := metadata.obstacle(t.Name); problem != "" {
 			return report.Outcome{Problem: problem}
 		}
-		return s.promote(ctx, t, quiet)
+		return s.promote(ctx, t, quiet, r.DryRun)
 	})
 }
 
-func (s *Service) promote(ctx context.Context, t topology.Topic, quiet time.Duration) (o report.Outcome) {
+func (s *Service) promote(ctx context.Context, t topology.Topic, quiet time.Duration, dryRun bool) (o report.Outcome) {
 	if t.Import.State == topology.ImportFailingOver {
 		return report.Outcome{Problem: `a failover has begun; run "broker link failover" again`, Failed: true}
 	}
 	p, paused := cutover.New(t.Import, t.Partitions, time.Now()), time.Now()
+	ends := make([]topology.Offset, t.Partitions)
 	for {
 		switch action := p.Next(time.Now()); {
 		case action.Count:
 			countCtx, cancel := context.WithDeadline(ctx, p.Deadline())
 			p.Counted(s.links[t.Import.Source].checkPartitions(countCtx, &t))
 			cancel()
+		case action.Move != "" && dryRun:
+			return report.Outcome{Problem: cmp.Or(p.Reason, s.links[t.Import.Source].checkPartitions(ctx, &t))}
 		case action.Move != "":
 			began := time.Now()
-			moved, err := s.cfg.Catalog.MoveImport(ctx, &t, action.Move)
+			moved, err := s.move(ctx, &t, action.Move, ends)
 			if err != nil {
 				p.Failed(err.Error())
 				continue
 			}
-			t = moved
+			t, ends = moved, make([]topology.Offset, moved.Partitions)
 			if p.Moved(t.Import, t.Partitions, began); action.Move == topology.ImportDraining {
 				paused = began
 			} else {
@@ -92,6 +95,7 @@ func (s *Service) promote(ctx context.Context, t topology.Topic, quiet time.Dura
 					a.Problem = fmt.Sprintf("partition %d: %s", a.Partition, a.Problem)
 				}
 				p.Answered(a.Partition, a.Problem)
+				ends[a.Partition] = a.End // the last answer is that of the drained partition
 				if a.Failed {
 					o.Problem, o.Failed = a.Problem, true
 				}
@@ -106,6 +110,13 @@ func (s *Service) promote(ctx context.Context, t topology.Topic, quiet time.Dura
 			return o
 		}
 	}
+}
+
+func (s *Service) move(ctx context.Context, t *topology.Topic, state topology.ImportState, ends []topology.Offset) (topology.Topic, error) {
+	if state == topology.ImportDone {
+		return s.cfg.Catalog.FinishMirror(ctx, t, nil, ends)
+	}
+	return s.cfg.Catalog.MoveImport(ctx, t, state)
 }
 
 // checkPartitions returns why the source may have more partitions than t, or "".
@@ -132,7 +143,7 @@ func (s *Service) Failover(ctx context.Context, c core.Caller, name string, r re
 	if r.Margin < 0 || r.Margin > maxMargin {
 		return nil, core.Invalid("margin %d: must be 1 to %d", r.Margin, int64(maxMargin))
 	}
-	return s.eachTopic(ctx, c, name, r.Topics, func(ctx context.Context, t topology.Topic) (o report.Outcome) {
+	return s.eachTopic(ctx, c, name, r.Topics, false, func(ctx context.Context, t topology.Topic) (o report.Outcome) {
 		t, err := s.cfg.Catalog.MoveImport(ctx, &t, topology.ImportFailingOver)
 		if err != nil {
 			return report.Outcome{Problem: err.Error()}
@@ -156,11 +167,11 @@ func (s *Service) Failover(ctx context.Context, c core.Caller, name string, r re
 			}
 		}
 		slices.SortFunc(o.Partitions, func(a, b answer) int { return cmp.Compare(a.Partition, b.Partition) })
-		margins := make([]topology.Margins, t.Partitions)
+		margins, ends := make([]topology.Margins, t.Partitions), make([]topology.Offset, t.Partitions)
 		for _, a := range o.Partitions {
-			margins[a.Partition] = margins[a.Partition].Add(a.Margin.From, a.Margin.To)
+			margins[a.Partition], ends[a.Partition] = margins[a.Partition].Add(a.Margin.From, a.Margin.To), a.End
 		}
-		if _, err := s.cfg.Catalog.FinishImport(ctx, &t, margins); err != nil {
+		if _, err := s.cfg.Catalog.FinishMirror(ctx, &t, margins, ends); err != nil {
 			o.Problem = err.Error()
 		}
 		return o
@@ -168,7 +179,7 @@ func (s *Service) Failover(ctx context.Context, c core.Caller, name string, r re
 }
 
 // eachTopic runs open on the named topics of a link, or on all, unless they are open already.
-func (s *Service) eachTopic(ctx context.Context, c core.Caller, name string, names []string, open func(context.Context, topology.Topic) report.Outcome) ([]report.Outcome, error) {
+func (s *Service) eachTopic(ctx context.Context, c core.Caller, name string, names []string, dryRun bool, open func(context.Context, topology.Topic) report.Outcome) ([]report.Outcome, error) {
 	topics := s.topicsOf(name)
 	if _, err := s.link(name); len(topics) == 0 {
 		return nil, cmp.Or(err, fmt.Errorf("%w: link %s has no topics", topology.ErrConflict, name))
@@ -192,7 +203,7 @@ func (s *Service) eachTopic(ctx context.Context, c core.Caller, name string, nam
 				// A client that disconnects must not leave the topic draining.
 				ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 3*cutover.Timeout)
 				defer cancel()
-				if outcomes[i] = open(ctx, t); outcomes[i].Problem == "" {
+				if outcomes[i] = open(ctx, t); outcomes[i].Problem == "" && !dryRun {
 					s.cfg.Logger.Info().Str("link", name).Str("topic", t.Name).Str("principal", c.Principal).Msg("mirror topic is open to clients")
 				}
 			}
@@ -248,7 +259,7 @@ func (s *Service) answer(ctx context.Context, q question) ([]answer, error) {
 			} else if l, missing := s.link(t.Import.Source); missing != nil {
 				err = missing
 			} else {
-				err = l.check(ctx, &q, p)
+				answers[i].End, err = l.check(ctx, &q, p)
 			}
 			if answers[i].Partition = p; err != nil {
 				_, answers[i].Failed = errors.AsType[permanent](err)
@@ -260,8 +271,8 @@ func (s *Service) answer(ctx context.Context, q question) ([]answer, error) {
 	return answers, all.Wait()
 }
 
-// check returns why a partition is not ready or has not drained (M10).
-func (l *link) check(ctx context.Context, q *question, p topology.Partition) error {
+// check returns why a partition is not ready or has not drained (M10), or else the end of a drained one.
+func (l *link) check(ctx context.Context, q *question, p topology.Partition) (topology.Offset, error) {
 	l.mu.Lock()
 	m := l.mirrors[q.Topic.Log(p)]
 	err := m.ready(q.Quiet)
@@ -269,24 +280,24 @@ func (l *link) check(ctx context.Context, q *question, p topology.Partition) err
 	l.mu.Unlock()
 	switch {
 	case err != nil || q.Topic.Import.State == topology.ImportFollowing:
-		return err
+		return 0, err
 	case !quiesced:
-		return errors.New("forwarded writes have not finished")
+		return 0, errors.New("forwarded writes have not finished")
 	}
 	start := q.Topic.PartitionToken(p)
 	if err := l.s.cfg.Confirm(ctx, start, time.Now()); err != nil {
-		return err
+		return 0, err
 	}
 	end, err := l.sourceOffset(ctx, m, timeLatest)
 	if generation, notLeader := l.s.cfg.Led.Lead(start); notLeader != nil || generation != m.generation {
-		return topology.ErrNotLeader
+		return 0, topology.ErrNotLeader
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if err == nil && m.end != end {
 		err = fmt.Errorf("the mirror ends at offset %d, and the source at %d", m.end, end)
 	}
-	return cmp.Or(err, m.ready(q.Quiet))
+	return end, cmp.Or(err, m.ready(q.Quiet))
 }
 
 // ready returns why m, which may be nil, cannot expect to drain.
@@ -294,6 +305,8 @@ func (m *mirror) ready(quiet time.Duration) error {
 	switch {
 	case m != nil && m.problem != nil:
 		return m.problem
+	case m != nil && m.throttled() && (!m.verified || time.Since(m.caughtUp) > 4*fetchWait):
+		return fmt.Errorf("%w; the mirror is at least %d offsets behind", errThrottled, max(0, m.sourceEnd-m.end))
 	case m == nil || m.contact.IsZero() || !m.verified:
 		return errors.New("its leader is starting to mirror it")
 	case m.sourceStable < m.sourceEnd:

@@ -24,13 +24,15 @@ type localStatus struct {
 
 // status describes m. The link's lock must be held.
 func (m *mirror) status() report.Partition {
-	p := report.Partition{Partition: m.index, End: m.end, Skipped: m.skipped, Failed: m.failed}
+	p := report.Partition{Partition: m.index, End: m.end, Skipped: m.skipped, Failed: m.failed, Note: m.schemas.note}
 	if !m.contact.IsZero() {
 		p.SourceEnd, p.Contact = new(max(m.sourceEnd, m.end)), m.asked.UTC()
 	}
-	if m.problem != nil {
+	if silence := time.Since(m.contact); m.problem != nil {
 		p.Problem = m.problem.Error()
-	} else if silence := time.Since(m.contact); p.SourceEnd != nil && silence > 10*fetchWait {
+	} else if silence > 10*fetchWait && m.throttled() {
+		p.Problem = errThrottled.Error()
+	} else if p.SourceEnd != nil && silence > 10*fetchWait {
 		// Also between fetches, as under a rate limit: the source may have grown meanwhile.
 		p.Problem = fmt.Sprintf("no response from the source for %s", silence.Truncate(time.Second))
 	}
@@ -76,7 +78,11 @@ func (s *Service) Links(ctx context.Context, c core.Caller) ([]report.Link, erro
 			_, err := s.link(name)
 			links[name] = &report.Link{Name: name, Sync: report.Sync{Problems: []string{err.Error()}}}
 		}
-		links[name].Topics = append(links[name].Topics, describeTopic(&t, brokers))
+		link, topic := links[name], describeTopic(&t, brokers)
+		link.Topics = append(link.Topics, topic)
+		if i := slices.IndexFunc(topic.Partitions, func(p report.Partition) bool { return p.Note != "" }); i >= 0 {
+			link.Sync.Notes = append(slices.Clip(link.Sync.Notes), fmt.Sprintf("topic %s: %s", t.Name, topic.Partitions[i].Note))
+		}
 	}
 	list := []report.Link{}
 	for _, name := range slices.Sorted(maps.Keys(links)) {

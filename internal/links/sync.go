@@ -18,7 +18,6 @@ import (
 	"github.com/skeinmq/skein/internal/links/cutover"
 	"github.com/skeinmq/skein/internal/links/report"
 	"github.com/skeinmq/skein/internal/links/source"
-	"github.com/twmb/franz-go/pkg/kadm"
 )
 
 const (
@@ -32,8 +31,10 @@ type syncer struct {
 	*link
 	latest atomic.Pointer[report.Sync] // nil on other brokers
 
-	turn     chan struct{}              // held during a sync; guards promoted
-	promoted map[string]map[int32]int64 // the source's ends when each topic was first seen open
+	turn chan struct{} // held during a sync; guards firstEnds
+	// firstEnds stands in for the ImportEnds of topics that were opened below Level5. It has the source's
+	// ends when this broker first saw the topic open.
+	firstEnds map[string][]topology.Offset
 }
 
 // synced is the result of a sync.
@@ -68,7 +69,7 @@ func (y *syncer) run(ctx context.Context) {
 			y.latest.Store(nil)
 			next = time.Time{}
 		} else if time.Now().After(next) {
-			result, _ := y.sync(ctx) // a failure is among its problems
+			result, _ := y.sync(ctx, false) // a failure is among its problems
 			if next = time.Now().Add(syncInterval); len(result.Problems) > 0 && len(y.s.topicsOf(y.Name)) == 0 {
 				next = time.Now().Add(time.Second) // the cluster or the source may be starting
 			}
@@ -103,7 +104,7 @@ func (s *Service) syncHere(ctx context.Context, name string) (synced, error) {
 	}
 	select {
 	case <-l.ready:
-		return l.syncer.sync(ctx)
+		return l.syncer.sync(ctx, true)
 	default:
 		return synced{}, fmt.Errorf("%w: the broker is starting", topology.ErrUnavailable)
 	}
@@ -111,7 +112,7 @@ func (s *Service) syncHere(ctx context.Context, name string) (synced, error) {
 
 // sync fails if it could not read the source at all. It returns every problem, because a promotion
 // must find those of its topics.
-func (y *syncer) sync(ctx context.Context) (result synced, err error) {
+func (y *syncer) sync(ctx context.Context, requested bool) (result synced, err error) {
 	select {
 	case y.turn <- struct{}{}:
 		defer func() { <-y.turn }()
@@ -121,9 +122,12 @@ func (y *syncer) sync(ctx context.Context) (result synced, err error) {
 	syncCtx, cancel := context.WithTimeout(ctx, syncTimeout)
 	defer cancel()
 	old := y.latest.Load()
-	if result, err = y.copyMetadata(syncCtx); err != nil {
+	if result, err = y.copyMetadata(syncCtx, requested); err != nil {
 		if result.Problems = []string{err.Error()}; old != nil {
-			result.Time = old.Time
+			result.Time, result.Schemas, result.Notes = old.Time, old.Schemas, old.Notes
+		}
+		if schemas := y.copier.latest.Load(); schemas != nil { // they matter to a failover
+			result.Problems = append(result.Problems, schemas.problems...)
 		}
 		err = fmt.Errorf("%w: %v", topology.ErrUnavailable, err)
 	}
@@ -149,7 +153,7 @@ func shorten(list []string) []string {
 	return list
 }
 
-func (y *syncer) copyMetadata(ctx context.Context) (result synced, _ error) {
+func (y *syncer) copyMetadata(ctx context.Context, requested bool) (result synced, _ error) {
 	cfg := &y.s.cfg
 	if err := topology.RequireLevel(cfg.FeatureLevel(), topology.Level4, "a link"); err != nil {
 		return result, err
@@ -162,13 +166,12 @@ func (y *syncer) copyMetadata(ctx context.Context) (result synced, _ error) {
 	if d.ClusterID == source.KafkaClusterID(cfg.ClusterID()) {
 		return result, errors.New("the source is this cluster itself")
 	}
-	result.Sync = report.Sync{Time: began, Problems: d.Problems, Notes: d.Notes}
-	topics := y.s.topicsOf(y.Name)
+	schemas := y.copier.refresh(ctx, requested)
+	result.Sync = report.Sync{Time: began, Schemas: schemas.copied, Problems: slices.Concat(d.Problems, schemas.problems), Notes: slices.Concat(d.Notes, schemas.notes)}
 	if n := len(d.Accounts.ACLs); n > 0 && cfg.Authorize == nil {
 		result.Notes = append(result.Notes, fmt.Sprintf("%d ACLs are not copied, because authentication is off in this cluster", n))
 	}
-	// Once all topics are open, the source no longer decides who may use them.
-	if cfg.Authorize == nil || len(topics) > 0 && !slices.ContainsFunc(topics, func(t topology.Topic) bool { return t.Import.Closed() }) {
+	if cfg.Authorize == nil || !y.isFollowing() {
 		d.Accounts = manifest.Accounts{}
 	}
 	d.Accounts.ACLs = slices.DeleteFunc(d.Accounts.ACLs, y.opensOtherTopic)
@@ -181,16 +184,45 @@ func (y *syncer) copyMetadata(ctx context.Context) (result synced, _ error) {
 	}
 	result.Behind, result.Short, result.Active = applied.Behind, applied.Short, applied.Active
 	for _, g := range d.Groups {
-		mirrored := slices.ContainsFunc(g.Offsets, func(o manifest.Offset) bool {
-			t, _ := cfg.Catalog.Lookup(o.Topic)
-			return t.Import.Source == y.Name && t.Import.Closed()
-		})
-		if mirrored && !failed["group "+g.Name] && !slices.Contains(applied.Behind, g.Name) && !slices.Contains(applied.Active, g.Name) {
-			result.Groups = append(result.Groups, g.Name)
+		if !failed["group "+g.Name] && !slices.Contains(applied.Behind, g.Name) && !slices.Contains(applied.Active, g.Name) {
+			y.compareGroup(ctx, g, &result.Sync)
 		}
 	}
 	result.Problems = slices.Concat(result.Problems, y.copyMargins(ctx, d.Topics), y.stragglers(ctx, d.Topics))
 	return result, nil
+}
+
+// compareGroup adds a group whose offsets were imported to the list of r that describes it. An import
+// lowers no offset, so its success does not prove that the group is where it is at the source.
+func (y *syncer) compareGroup(ctx context.Context, g manifest.Group, r *report.Sync) {
+	mirror := func(name string) (topology.Topic, bool) {
+		t, _ := y.s.cfg.Catalog.Lookup(name)
+		return t, t.Import.Source == y.Name && t.Import.Closed()
+	}
+	pending := map[topology.LogID]topology.Offset{}
+	for _, o := range g.Offsets {
+		if t, ok := mirror(o.Topic); ok {
+			pending[t.Log(o.Partition)] = o.Offset
+		}
+	}
+	if len(pending) == 0 {
+		return
+	}
+	here, _ := y.s.cfg.Groups.DescribeGroup(ctx, core.Caller{}, g.Name) // after a failure, all remain pending
+	for _, p := range here.Partitions {
+		if t, ok := mirror(p.Topic); ok && p.Committed != nil {
+			if there, ok := pending[t.Log(p.Partition)]; !ok || t.MarginsOf(p.Partition).Count(there, *p.Committed) > 0 {
+				r.Ahead = append(r.Ahead, g.Name)
+				return
+			}
+			delete(pending, t.Log(p.Partition))
+		}
+	}
+	if len(pending) > 0 {
+		r.Behind = append(r.Behind, g.Name)
+	} else {
+		r.Groups = append(r.Groups, g.Name)
+	}
 }
 
 // copyMargins includes the topics that are open, which may have reached a margin since the last sync.
@@ -235,37 +267,45 @@ func (l *link) opensOtherTopic(acl core.ACL) bool {
 	return acl.Resource == core.ResourceTopic && !acl.Deny && !acl.Prefix && exists && t.Import.Source != l.Name
 }
 
-// stragglers reports the topics that are open here, and still receive records at the source (M10).
+// stragglers reports the topics that are open here, and have more at the source than was mirrored (M10).
 func (y *syncer) stragglers(ctx context.Context, atSource []manifest.Topic) (problems []string) {
 	var names []string
 	for _, want := range atSource {
-		if t, _ := y.s.cfg.Catalog.Lookup(want.Name); t.Import.Source == y.Name && t.Import.State == topology.ImportDone {
+		if t, _ := y.s.cfg.Catalog.Lookup(want.Name); t.Import.Source == y.Name && t.Import.State == topology.ImportDone && !source.Recreated(t.Import.SourceID, want.ID) {
 			if names = append(names, t.Name); want.Partitions > t.Partitions {
 				problems = append(problems, fmt.Sprintf("topic %s: the source has %d partitions, and only %d were mirrored before the topic was opened here", t.Name, want.Partitions, t.Partitions))
 			}
 		}
 	}
-	old := y.promoted
-	if y.promoted = map[string]map[int32]int64{}; len(names) == 0 {
+	first := y.firstEnds
+	if y.firstEnds = map[string][]topology.Offset{}; len(names) == 0 {
 		return nil
 	}
-	ends, _ := y.src.Offsets(ctx, true, names...) // a failure leaves partitions out
+	listed, err := y.src.Offsets(ctx, true, names...)
 	for _, name := range names {
-		if y.promoted[name] = old[name]; old[name] == nil {
-			y.promoted[name] = map[int32]int64{}
+		t, _ := y.s.cfg.Catalog.Lookup(name)
+		ends, unread := make([]topology.Offset, len(listed[name])), error(nil)
+		for p := range ends {
+			ends[p], unread = topology.Offset(listed[name][int32(p)].Offset), cmp.Or(unread, listed[name][int32(p)].Err)
 		}
-	}
-	added := map[string]int64{}
-	ends.Each(func(o kadm.ListedOffset) {
-		if first, ok := y.promoted[o.Topic][o.Partition]; ok && o.Err == nil {
-			added[o.Topic] += o.Offset - first
-		} else if o.Err == nil && y.promoted[o.Topic] != nil {
-			y.promoted[o.Topic][o.Partition] = o.Offset
+		if y.firstEnds[name] = first[name]; err != nil || unread != nil || len(ends) == 0 {
+			problems = append(problems, fmt.Sprintf("topic %s: cannot tell whether a producer still writes to the source: %v", name, cmp.Or(err, unread, topology.ErrUnknownTopic)))
+			continue
+		} else if first[name] == nil {
+			y.firstEnds[name] = ends
 		}
-	})
-	for _, name := range names {
-		if added[name] > 0 {
-			problems = append(problems, fmt.Sprintf("topic %s: the source has grown by at least %d offsets since the topic was opened here; a producer still writes there", name, added[name]))
+		mirrored, left, where := *cmp.Or(t.ImportEnds, new(y.firstEnds[name])), topology.Offset(0), ""
+		for p, end := range ends {
+			var from topology.Offset // of a partition that the source has added
+			if p < len(mirrored) {
+				from = mirrored[p]
+			}
+			if end > from {
+				left, where = left+end-from, cmp.Or(where, fmt.Sprintf("offset %d of partition %d", from, p))
+			}
+		}
+		if left > 0 {
+			problems = append(problems, fmt.Sprintf("topic %s: the source has %d offsets that were not mirrored, such as %s; check whether a producer still writes there", name, left, where))
 		}
 	}
 	return problems

@@ -26,7 +26,10 @@ func (n *node) makeLinks() (err error) {
 	cfg := links.Config{
 		Self: n.members.Self(), Cluster: cluster{n}, ReadLog: n.reads.Reader.ReadLog, FeatureLevel: n.featureLevel, Logger: n.component("links"),
 		Converter: LinkConverter, Margins: n.margins(), Catalog: n.imports.metadata, Importer: n.imports.records, Led: importLogs{cluster{n}},
-		Confirm: cluster{n}.Confirm, ClusterID: n.owner.ClusterID, Registerer: n.registry, FetchMemory: n.cfg.MemoryBudget / 2,
+		Confirm: cluster{n}.Confirm, Groups: n.admin, ClusterID: n.owner.ClusterID, Registerer: n.registry, FetchMemory: n.cfg.MemoryBudget / 2,
+	}
+	if follower := n.schemas.Follower(); follower != nil {
+		cfg.Schemas = follower
 	}
 	if n.guard != nil {
 		cfg.Authorize = func(c core.Caller, op core.Operation) error {

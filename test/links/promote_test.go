@@ -16,8 +16,8 @@ import (
 )
 
 // startFake returns a Kafka broker whose topic t has one record, and a client of it.
-func startFake(t *testing.T) (*kfake.Cluster, *kgo.Client) {
-	fake, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.SeedTopics(1, "t"))
+func startFake(t *testing.T, options ...kfake.Opt) (*kfake.Cluster, *kgo.Client) {
+	fake, err := kfake.NewCluster(append(options, kfake.NumBrokers(1), kfake.SeedTopics(1, "t"))...)
 	must(t, err)
 	t.Cleanup(fake.Close)
 	c := connect(t, fake.ListenAddrs()[0])
@@ -113,7 +113,8 @@ func TestSourceGainsTopicIDs(t *testing.T) {
 		return &resp, nil, true
 	})
 	b := startTarget(t, fake.ListenAddrs()[0], "")
-	b.awaitPartition("a fetch without the ID", func(p report.Partition) bool { return strings.Contains(p.Problem, "source") })
+	b.expect("would copy 1 topics", "check", "-f", b.file)
+	b.awaitPartition("a fetch without the ID", func(p report.Partition) bool { return p.End == 1 })
 	for _, id := range [][16]byte{actual, {}, actual} { // the brokers of a rolling upgrade take turns
 		reported.Store(&id)
 		if got := b.link("sync", "old"); strings.Contains(got, "recreated") || b.topic().Import.SourceID != kadm.TopicID(actual).String() {

@@ -20,8 +20,8 @@ func (a commands) linkCheckCommand() *cobra.Command {
 		Use: "check [LINK]", Short: "Report what a link would copy, and what it would not",
 		Long: `Read a links file and the source of each link, and report the topics with their
 sizes, the configs and ACLs that would not carry over, and the users who need a
-password. The command connects to the source itself, needs no Skein broker, and
-changes nothing. It fails if a link has a problem.`,
+password. The command connects to the source itself, and fetches from every
+partition. It needs no Skein broker, changes nothing, and fails on a problem.`,
 		Example: `  broker link check --file links.yaml`,
 		Args:    cobra.MaximumNArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
@@ -74,6 +74,9 @@ func (a commands) checkLink(ctx context.Context, l source.Link) (*source.Check, 
 
 func describeCheck(text *strings.Builder, c *source.Check) {
 	fmt.Fprintf(text, "Link %s would copy %d topics, the offsets of %d groups and %d ACLs.\n", c.Link, len(c.Topics), c.Groups, c.ACLs)
+	if c.Subjects != nil {
+		fmt.Fprintf(text, "It would copy the schemas of %d subjects, with their ids.\n", *c.Subjects)
+	}
 	t, total, bound := command.NewTable("TOPIC", ">PARTITIONS", ">OFFSETS", ">SIZE"), int64(0), ""
 	for _, topic := range c.Topics {
 		offsets, size := "?", "?"

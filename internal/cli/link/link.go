@@ -32,8 +32,8 @@ func Command(env *command.Env, conn *command.Connection, converter source.Conver
 	a := commands{env, conn, converter}
 	c := command.Group("link", "Mirror another cluster, and move to this one",
 		`A link mirrors topics of a Kafka or Skein cluster with the same offsets, together
-with their configs, committed offsets and ACLs. Brokers read their links from the
-file in SKEIN_LINKS_FILE.`,
+with their configs, schemas, committed offsets and ACLs. Brokers read their links
+from the file in SKEIN_LINKS_FILE.`,
 		a.linkCheckCommand(), a.linkStatusCommand(), a.linkSyncCommand(), a.linkPromoteCommand(), a.linkFailoverCommand())
 	c.Aliases = []string{"links"}
 	return c
@@ -115,9 +115,13 @@ func describeLink(text *strings.Builder, l report.Link, now time.Time) {
 	if len(l.Topics) > 0 {
 		_ = t.Write(text) // a Builder never fails
 	}
-	if !l.Sync.Time.IsZero() {
-		fmt.Fprintf(text, "Metadata copied %s ago.\n", command.FormatDuration(max(0, now.Sub(l.Sync.Time)).Truncate(time.Second)))
+	age := func(what string, at time.Time) {
+		if !at.IsZero() {
+			fmt.Fprintf(text, "%s copied %s ago.\n", what, command.FormatDuration(max(0, now.Sub(at)).Truncate(time.Second)))
+		}
 	}
+	age("Metadata", l.Sync.Time)
+	age("Schemas", l.Sync.Schemas)
 	describeGroups(text, l.Sync)
 	section(text, "Problems", problems)
 	section(text, "Not carried over", l.Sync.Notes)
@@ -126,6 +130,7 @@ func describeLink(text *strings.Builder, l report.Link, now time.Time) {
 func describeGroups(text *strings.Builder, s report.Sync) {
 	section(text, "Groups at the source's offsets", s.Groups)
 	section(text, "Groups that wait for the mirror to catch up", s.Behind)
+	section(text, "Groups with higher offsets here than at the source, which are left alone", s.Ahead)
 	section(text, "Groups with members here, which are left alone", s.Active)
 }
 
@@ -197,7 +202,9 @@ A group that has members in this cluster is left alone, and no offset is lowered
 				return err
 			}
 			for _, g := range groups {
-				if !slices.Contains(s.Groups, g) {
+				if slices.Contains(s.Ahead, g) {
+					return fmt.Errorf("group %q has higher offsets here than at the source, and a link lowers none; to take the source's, delete the group here and sync again", g)
+				} else if !slices.Contains(s.Groups, g) {
 					return fmt.Errorf("group %q was not copied: it must match the link's groups, have offsets on a mirror topic, and have no members here; a group of Skein's HTTP API also needs the link's http-servers", g)
 				}
 			}
@@ -209,150 +216,4 @@ A group that has members in this cluster is left alone, and no offset is lowered
 	}
 	command.WaitFlag(c, &limit)
 	return c
-}
-
-// openTopics repeats a promotion or a failover until every topic is open, and prints each once it is.
-func (a commands) openTopics(ctx context.Context, client *apiclient.Client, path string, request any, limit time.Duration, describe func(report.Outcome) string) error {
-	printed := map[string]bool{}
-	return a.repeat(ctx, limit, func() (reason string, failed error) {
-		var outcomes []report.Outcome
-		if _, err := client.Call(ctx, http.MethodPost, path, request, &outcomes); err != nil {
-			return "", err
-		}
-		for _, o := range outcomes {
-			switch {
-			case o.Failed:
-				failed = fmt.Errorf("topic %s: %s", o.Topic, o.Problem)
-			case o.Problem != "" && reason == "":
-				reason = fmt.Sprintf("topic %s: %s", o.Topic, o.Problem)
-			case o.Problem == "" && !printed[o.Topic]:
-				printed[o.Topic] = true
-				if _, err := fmt.Fprint(a.Out, describe(o)); err != nil {
-					return "", err
-				}
-			}
-		}
-		return reason, failed
-	})
-}
-
-func (a commands) linkPromoteCommand() *cobra.Command {
-	var limit, quiet time.Duration
-	c := &cobra.Command{
-		Use: "promote LINK [TOPIC...]", Short: "Turn mirrors into ordinary topics, without losing a record",
-		Long: `End the mirroring of the given topics, or of all, and store their writes here.
-This cannot be undone. Move the producers and consumers to this cluster first.
-
-The command waits until a topic has caught up, and the source has neither an open
-transaction nor a producer of its own. It then pauses writes until the last
-forwarded ones have come back, for at most 4 seconds at a time. Clients retry.`,
-		Example: `  broker link promote legacy
-  broker link promote legacy orders payments`,
-		Args: cobra.MinimumNArgs(1),
-		RunE: a.conn.Run(func(ctx context.Context, client *apiclient.Client, args []string) error {
-			request := report.Promote{Topics: args[1:], Quiet: new(topology.Duration(quiet))}
-			err := a.openTopics(ctx, client, linkPath(args[0], "promote"), request, limit, func(o report.Outcome) string {
-				if o.PausedMS == 0 {
-					return fmt.Sprintf("%s is promoted.\n", o.Topic)
-				}
-				return fmt.Sprintf("%s is promoted. Writes paused for %d ms.\n", o.Topic, o.PausedMS)
-			})
-			if err == nil && len(request.Topics) == 0 {
-				return checkAllMirrored(ctx, client, args[0])
-			}
-			return command.Explain(err, "link "+args[0])
-		}),
-	}
-	command.WaitFlag(c, &limit)
-	c.Flags().Var(command.DurationFlag(&quiet, report.DefaultQuiet), "quiet-period", "how long the source must have had no writes of its own")
-	return c
-}
-
-// checkAllMirrored fails if the link selects topics for which it could not create a mirror. A promotion
-// of all topics does not cover them, and its success would suggest that the source can be shut down.
-func checkAllMirrored(ctx context.Context, client *apiclient.Client, name string) error {
-	links, err := fetchLinks(ctx, client, []string{name})
-	if err != nil {
-		return fmt.Errorf("the mirrors are promoted, but the link's other topics are unknown: %w", err)
-	}
-	var missing []string
-	for _, problem := range links[0].Sync.Problems {
-		rest, ofTopic := strings.CutPrefix(problem, "topic ")
-		topic, _, _ := strings.Cut(rest, ": ")
-		if ofTopic && !slices.ContainsFunc(links[0].Topics, func(t report.Topic) bool { return t.Name == topic }) {
-			missing = append(missing, problem)
-		}
-	}
-	if len(missing) == 0 {
-		return nil
-	}
-	return fmt.Errorf("the mirrors are promoted, but link %s has not copied these topics; resolve each problem and promote again, or exclude the topic in the links file:\n  %s",
-		name, strings.Join(missing, "\n  "))
-}
-
-func (a commands) linkFailoverCommand() *cobra.Command {
-	var limit time.Duration
-	var margin int64
-	var yes bool
-	c := &cobra.Command{
-		Use: "failover LINK [TOPIC...]", Short: "Turn mirrors into ordinary topics without the source",
-		Long: `Open the given mirror topics, or all, to clients when the source is lost. Records
-that were not mirrored are lost, and a transaction may survive in part. This
-cannot be undone. Without --yes, the command only shows what would be lost.
-
-Each partition skips the offsets that the source was known to have, and --margin
-more, so that no offset is used for two different records.`,
-		Example: `  broker link failover primary
-  broker link failover primary --yes`,
-		Args: cobra.MinimumNArgs(1),
-		RunE: a.conn.Run(func(ctx context.Context, client *apiclient.Client, args []string) error {
-			if margin < 1 {
-				return fmt.Errorf("invalid --margin %d: must be greater than 0", margin)
-			}
-			if !yes {
-				return a.previewFailover(ctx, client, args[0], args[1:])
-			}
-			request := report.Failover{Topics: args[1:], Margin: topology.Offset(margin)}
-			err := a.openTopics(ctx, client, linkPath(args[0], "failover"), request, limit, func(o report.Outcome) string {
-				return fmt.Sprintf("%s is open to clients.\n%s", o.Topic, describeLoss(o.Topic, o.Partitions))
-			})
-			return command.Explain(err, "link "+args[0])
-		}),
-	}
-	command.WaitFlag(c, &limit)
-	c.Flags().Int64Var(&margin, "margin", 1_000_000, "`OFFSETS` to skip; more than a partition can have received since the last contact")
-	c.Flags().BoolVarP(&yes, "yes", "y", false, "fail over, instead of showing what would be lost")
-	return c
-}
-
-func (a commands) previewFailover(ctx context.Context, client *apiclient.Client, name string, topics []string) error {
-	links, err := fetchLinks(ctx, client, []string{name})
-	if err != nil {
-		return err
-	}
-	for _, t := range links[0].Topics {
-		if len(topics) > 0 && !slices.Contains(topics, t.Name) {
-			continue
-		}
-		if _, err := fmt.Fprint(a.Out, describeLoss(t.Name, t.Partitions)); err != nil {
-			return err
-		}
-	}
-	return errors.New("nothing was changed; repeat the command with --yes to fail over")
-}
-
-func describeLoss(topic string, partitions []report.Partition) string {
-	var text strings.Builder
-	for _, p := range partitions {
-		fmt.Fprintf(&text, "  %s/%d: ", topic, p.Partition)
-		if p.Problem != report.NoLeader {
-			fmt.Fprintf(&text, "mirrored up to offset %d; ", p.End)
-		}
-		if p.SourceEnd == nil {
-			text.WriteString("the source's end is unknown; whatever was not mirrored is lost\n")
-			continue
-		}
-		fmt.Fprintf(&text, "loses %d known offsets, and what the source stored after %s\n", p.Lag(), p.Contact.UTC().Format(time.RFC3339))
-	}
-	return text.String()
 }

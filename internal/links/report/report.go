@@ -34,10 +34,13 @@ type Sync struct {
 	Time     time.Time `json:"time,omitzero"` // when the source was last read
 	Problems []string  `json:"problems,omitempty"`
 	Notes    []string  `json:"notes,omitempty"` // what does not carry over
-	// Groups are at the source's offsets. Those in Behind are at the end of a mirror that lags, and
-	// those in Active have members in this cluster and are left alone.
+	// Schemas is when the source's registry was last copied entirely.
+	Schemas time.Time `json:"schemas,omitzero"`
+	// Groups are at the source's offsets. Those in Behind are at the end of a mirror that lags. Those in
+	// Ahead have higher offsets in this cluster, those in Active have members here, and both are left alone.
 	Groups []string `json:"groups,omitempty"`
 	Behind []string `json:"behind,omitempty"`
+	Ahead  []string `json:"ahead,omitempty"`
 	Active []string `json:"active,omitempty"`
 }
 
@@ -81,6 +84,7 @@ type Partition struct {
 	Skipped int64  `json:"skipped,omitempty"`
 	Problem string `json:"problem,omitempty"`
 	Failed  bool   `json:"failed,omitempty"` // the problem is permanent
+	Note    string `json:"note,omitempty"`   // what its records need, and the link does not copy
 	// Margin is set by a failover: the offsets from the last record to the new end.
 	Margin topology.OffsetSpan `json:"margin,omitzero"`
 }
@@ -104,6 +108,8 @@ type Promote struct {
 	Topics []string `json:"topics,omitempty"` // empty means all
 	// Quiet is how long the source must have had no writes except forwarded ones.
 	Quiet *topology.Duration `json:"quiet,omitempty"`
+	// DryRun only reports the problems for which a promotion would wait.
+	DryRun bool `json:"dryRun,omitempty"`
 }
 
 // Failover is a request to fail over.

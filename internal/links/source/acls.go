@@ -27,6 +27,9 @@ func (s *Source) describeACLs(ctx context.Context, d *Description) {
 	switch {
 	case errors.Is(err, kerr.SecurityDisabled): // the source has no authorizer, and so no ACLs
 		return
+	case d.lacks(kmsg.DescribeACLs) || errors.Is(err, kerr.UnsupportedVersion):
+		d.note("the source cannot list ACLs, so none are copied; grant its users their rights here")
+		return
 	case errors.Is(err, kerr.ClusterAuthorizationFailed):
 		remedy := "Describe on the source cluster"
 		if d.skein {
@@ -49,6 +52,30 @@ func (s *Source) describeACLs(ctx context.Context, d *Description) {
 	}
 	slices.SortFunc(all, func(a, b binding) int { return cmp.Compare(describe(a), describe(b)) })
 	d.selectACLs(all, s.convert.ACL)
+	if s.http != nil {
+		s.describeSubjectACLs(ctx, d)
+	} else if d.skein {
+		d.note("the ACLs of schema subjects are not copied: the source is Skein, which lists them only in its HTTP API; set http-servers in the link")
+	}
+}
+
+// describeSubjectACLs adds all of them, because a link copies all subjects.
+func (s *Source) describeSubjectACLs(ctx context.Context, d *Description) {
+	client, err := s.connectHTTP(ctx)
+	var acls []core.ACL
+	if err == nil {
+		defer client.Close()
+		acls, _, err = client.ACLs(ctx)
+	}
+	acls = slices.DeleteFunc(acls, func(acl core.ACL) bool { return acl.Resource != core.ResourceSubject })
+	switch {
+	case err != nil:
+		d.problem("read the ACLs of schema subjects at http-servers: %v", err)
+	case s.Schemas:
+		d.Accounts.ACLs = append(d.Accounts.ACLs, acls...)
+	case len(acls) > 0:
+		d.note("%d ACLs of schema subjects are not copied, because the link follows no registry", len(acls))
+	}
 }
 
 func describe(b binding) string {

@@ -2,6 +2,7 @@ package source
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"slices"
 	"strings"
@@ -9,6 +10,7 @@ import (
 	"github.com/skeinmq/skein/internal/base/units"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
+	"github.com/skeinmq/skein/internal/metadata/registry/remote"
 	"github.com/twmb/franz-go/pkg/kadm"
 )
 
@@ -18,6 +20,8 @@ type Check struct {
 	Topics []CheckedTopic `json:"topics"`
 	Groups int            `json:"groups"`
 	ACLs   int            `json:"acls"`
+	// Subjects is nil unless the link follows a schema registry.
+	Subjects *int `json:"subjects,omitempty"`
 	// Users need a password in the target, because no source reveals one.
 	Users    []string `json:"users"`
 	Problems []string `json:"problems"`
@@ -56,6 +60,21 @@ func (s *Source) Check(ctx context.Context) (*Check, error) {
 		starts, _ = s.Offsets(ctx, false, names...) // a failure leaves partitions out
 		ends, _ = s.Offsets(ctx, true, names...)
 		sizes = s.sizes(ctx, d, partitions)
+		(&trial{Source: s, starts: starts, ends: ends}).run(ctx, d)
+	}
+	if s.Schemas {
+		err := s.readRegistry(ctx, func(registry *remote.Client) error {
+			subjects, err := registry.Subjects(ctx, false)
+			if err == nil {
+				c.Subjects = new(len(subjects))
+			}
+			return err
+		})
+		if errors.Is(err, ErrNoRegistry) {
+			d.note("schemas: %v", err)
+		} else if err != nil {
+			d.problem("schemas: %v", err)
+		}
 	}
 	for _, t := range d.Topics {
 		topic := CheckedTopic{Name: t.Name, Partitions: t.Partitions, Offsets: new(int64), Bytes: new(int64)}
@@ -80,6 +99,9 @@ func (s *Source) Check(ctx context.Context) (*Check, error) {
 			*topic.Bytes += size
 		}
 		c.Topics = append(c.Topics, topic)
+	}
+	if quotas, _ := s.admin.DescribeClientQuotas(ctx, false, nil); len(quotas) > 0 { // if the link may read them
+		d.note("the quotas of %d users or clients are not copied", len(quotas))
 	}
 	if len(s.Groups) == 0 {
 		d.note("the link selects no groups, so no committed offsets are copied")

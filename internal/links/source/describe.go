@@ -1,6 +1,7 @@
 package source
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -21,7 +22,7 @@ import (
 // Converter translates Kafka's metadata into Skein's.
 type Converter struct {
 	// Configs also returns, by name, why a config has no effect or is left out.
-	Configs func(map[string]string) (_ topology.TopicConfig, unused map[string]string)
+	Configs func(own, inherited map[string]string) (_ topology.TopicConfig, unused map[string]string)
 	// ACL fails for an ACL that Skein cannot express.
 	ACL func(kmsg.CreateACLsRequestCreation) (core.ACL, error)
 }
@@ -64,7 +65,14 @@ type Description struct {
 	Problems       []string // items that could not be read, and are missing from the document
 	Notes          []string // what does not carry over
 
-	skein bool // the source is a Skein cluster
+	skein    bool // the source is a Skein cluster
+	metadata map[string]kmsg.MetadataResponseTopic
+	apis     *kmsg.ApiVersionsResponse // nil if unknown
+}
+
+// lacks reports whether the source is known not to serve a request. A consumer needs few of them.
+func (d *Description) lacks(key kmsg.Key) bool {
+	return d.apis != nil && !slices.ContainsFunc(d.apis.ApiKeys, func(k kmsg.ApiVersionsResponseApiKey) bool { return k.ApiKey == int16(key) })
 }
 
 func (d *Description) problem(format string, args ...any) {
@@ -86,7 +94,7 @@ func (s *Source) Describe(ctx context.Context) (*Description, error) {
 	} else if err != nil {
 		return nil, fmt.Errorf("cannot reach %s: %w", strings.Join(s.Servers, ", "), err)
 	}
-	d := &Description{ProducerScopes: map[string]string{}}
+	d := &Description{ProducerScopes: map[string]string{}, metadata: map[string]kmsg.MetadataResponseTopic{}}
 	if meta.ClusterID != nil {
 		d.ClusterID = *meta.ClusterID
 	}
@@ -95,7 +103,7 @@ func (s *Source) Describe(ctx context.Context) (*Description, error) {
 		if t.Topic == nil || t.IsInternal || !s.Topics.Match(*t.Topic) {
 			continue
 		}
-		names = append(names, *t.Topic)
+		names, d.metadata[*t.Topic] = append(names, *t.Topic), t
 		if err := errors.Join(kerr.ErrorForCode(t.ErrorCode), topology.CheckTopicName(*t.Topic, false)); err != nil {
 			d.problem("topic %s: %v", *t.Topic, err)
 		} else if len(t.Partitions) > 0 {
@@ -108,6 +116,9 @@ func (s *Source) Describe(ctx context.Context) (*Description, error) {
 	if len(found) == 0 {
 		return d, nil
 	}
+	if apis, err := kmsg.NewPtrApiVersionsRequest().RequestWith(ctx, s.Client); err == nil && apis.ErrorCode == 0 {
+		d.apis = apis
+	}
 	s.describeTopics(ctx, d, found)
 	s.describeGroups(ctx, d, found)
 	if s.ACLs {
@@ -116,15 +127,21 @@ func (s *Source) Describe(ctx context.Context) (*Description, error) {
 	return d, nil
 }
 
-// essentialConfigs are copied even if the topic only inherits them, because Skein's defaults would
-// keep or accept other records.
-var essentialConfigs = []string{
-	"cleanup.policy", "retention.ms", "retention.bytes", "delete.retention.ms", "min.compaction.lag.ms",
-	"max.message.bytes", "message.timestamp.type", "partitioner",
+// topicConfigs gives the topics of a source that cannot describe any configs the one that deletes nothing.
+func (s *Source) topicConfigs(ctx context.Context, d *Description, names []string) (configs kadm.ResourceConfigs, _ error) {
+	if !d.lacks(kmsg.DescribeConfigs) {
+		return s.admin.DescribeTopicConfigs(ctx, names...)
+	}
+	d.note("the source cannot describe topic configs, so the mirrors have unlimited retention and otherwise this cluster's defaults")
+	for _, name := range names {
+		configs = append(configs, kadm.ResourceConfig{Name: name, Configs: []kadm.Config{{Key: "retention.ms", Value: new("-1")}, {Key: "retention.bytes", Value: new("-1")}}})
+	}
+	return configs, nil
 }
 
 func (s *Source) describeTopics(ctx context.Context, d *Description, found map[string]manifest.Topic) {
-	described, err := s.admin.DescribeTopicConfigs(ctx, slices.Sorted(maps.Keys(found))...)
+	described, err := s.topicConfigs(ctx, d, slices.Sorted(maps.Keys(found)))
+	inheritedNotes := map[string]bool{}                    // most topics have the same
 	for _, name := range slices.Sorted(maps.Keys(found)) { // by topic, which keeps it from being promoted
 		if err != nil && !slices.ContainsFunc(described, func(r kadm.ResourceConfig) bool { return r.Name == name }) {
 			d.problem("topic %s: read its configs: %v", name, err)
@@ -134,74 +151,41 @@ func (s *Source) describeTopics(ctx context.Context, d *Description, found map[s
 	for _, r := range described {
 		t, ok := found[r.Name]
 		if !ok || r.Err != nil {
-			d.problem("topic %s: read its configs: %v", r.Name, r.Err)
+			d.problem("topic %s: read its configs, which needs the permission DescribeConfigs: %v", r.Name, r.Err)
 			continue
 		}
-		configs := map[string]string{"partitioner": string(topology.PartitionerMurmur2)}
+		own, inherited, isDefault := map[string]string{}, map[string]string{}, map[string]bool{}
+		partitioner := string(topology.PartitionerMurmur2)
 		for _, c := range r.Configs {
-			d.skein = d.skein || c.Key == "partitioner" // every release reports it, and Kafka does not
-			if c.Key == topology.ProducerScopesConfig {
+			if c.Key == "partitioner" { // every release of Skein reports it, and Kafka does not
+				d.skein, partitioner = true, c.MaybeValue()
+			} else if c.Key == topology.ProducerScopesConfig {
 				d.ProducerScopes[t.Name] = c.MaybeValue()
 			} else if c.Key == topology.MarginsConfig {
 				if err := json.Unmarshal([]byte(c.MaybeValue()), &t.Margins); err != nil {
 					d.problem("topic %s: read its margins: %v", t.Name, err)
 				}
-			} else if c.Value != nil && (c.Source == kmsg.ConfigSourceDynamicTopicConfig || slices.Contains(essentialConfigs, c.Key)) {
-				configs[c.Key] = *c.Value
+			} else if c.Value != nil && c.Source == kmsg.ConfigSourceDynamicTopicConfig {
+				own[c.Key] = *c.Value
+			} else if c.Value != nil {
+				inherited[c.Key], isDefault[c.Key] = *c.Value, c.Source == kmsg.ConfigSourceDefaultConfig
 			}
 		}
-		if configs["partitioner"] == "" { // a Skein topic without the setting
-			delete(configs, "partitioner")
-		}
-		if s.Partitioner != "" {
-			configs["partitioner"] = string(s.Partitioner)
+		if partitioner = cmp.Or(string(s.Partitioner), partitioner); partitioner != "" { // a Skein topic may lack the setting
+			own["partitioner"] = partitioner
 		}
 		var unused map[string]string
-		t.Config, unused = s.convert.Configs(configs)
+		t.Config, unused = s.convert.Configs(own, inherited)
 		for _, name := range slices.Sorted(maps.Keys(unused)) {
-			d.note("topic %s: config %s=%.100s: %s", t.Name, name, configs[name], unused[name])
+			if value, ok := own[name]; ok {
+				d.note("topic %s: config %s=%.100s: %s", t.Name, name, value, unused[name])
+			} else if !isDefault[name] { // the source's operator has chosen it
+				inheritedNotes[fmt.Sprintf("inherited config %s=%.100s: %s", name, inherited[name], unused[name])] = true
+			}
 		}
 		d.Topics = append(d.Topics, t)
 	}
-}
-
-func (s *Source) describeGroups(ctx context.Context, d *Description, topics map[string]manifest.Topic) {
-	if len(s.Groups) == 0 {
-		return
-	}
-	listed, err := s.admin.ListGroups(ctx)
-	if err != nil {
-		d.problem("list groups: %v", err)
-	}
-	names := slices.DeleteFunc(listed.Groups(), func(name string) bool { return !s.Groups.Match(name) })
-	var native []string
-	if s.http != nil {
-		native = s.describeNativeGroups(ctx, d, topics)
-	} else if d.skein {
-		d.note("the groups of HTTP and Go consumers are not copied: the source is Skein, which lists them only in its HTTP API; set http-servers in the link")
-	}
-	for _, item := range s.Groups.unmatched(append(native, names...)) {
-		d.note("groups: %q matches no group that the link may describe", item)
-	}
-	if len(names) == 0 {
-		return
-	}
-	fetched := s.admin.FetchManyOffsets(ctx, names...)
-	for _, name := range names {
-		g, failed := manifest.Group{Name: name, Kafka: true}, fetched[name].Err
-		for _, o := range fetched[name].Fetched.Sorted() {
-			if _, ok := topics[o.Topic]; ok && o.Err != nil {
-				failed = o.Err
-			} else if ok && o.At >= 0 {
-				g.Offsets = append(g.Offsets, manifest.Offset{Topic: o.Topic, Partition: topology.Partition(o.Partition), Offset: topology.Offset(o.At), Metadata: manifest.Metadata(o.Metadata)})
-			}
-		}
-		if failed != nil {
-			d.problem("group %s: read its offsets: %v", name, failed)
-		} else if len(g.Offsets) > 0 {
-			d.Groups = append(d.Groups, g)
-		}
-	}
+	d.Notes = append(d.Notes, slices.Sorted(maps.Keys(inheritedNotes))...)
 }
 
 // Partitions returns the current number of a topic's partitions.

@@ -35,9 +35,11 @@ type Link struct {
 	RateLimit   int64                // bytes per second on each broker; 0 is unlimited
 	ACLs        bool
 	ReadOnly    bool // writes are not forwarded
+	Schemas     bool // it follows a schema registry
 
-	options []kgo.Opt
-	http    *httpAPI // nil unless the source is Skein and its native groups are copied
+	options  []kgo.Opt
+	http     *httpAPI // nil unless the source is Skein and the link has http-servers
+	registry *httpAPI // nil if the registry is that of http-servers, or there is none
 }
 
 // entry is a link as the file spells it.
@@ -54,6 +56,7 @@ type entry struct {
 	RateLimit      string            `yaml:"rate-limit"`
 	ACLs           *bool             `yaml:"acls"`
 	ReadOnly       bool              `yaml:"read-only"`
+	SchemaRegistry yaml.Node         `yaml:"schema-registry"`
 }
 
 // list is a YAML sequence, or one string with commas.
@@ -164,7 +167,12 @@ func (e *entry) validate(dir string) (l Link, err error) {
 			return l, fmt.Errorf("rate-limit: %.40q must be a size per second of at least 1KiB, such as 50MiB", e.RateLimit)
 		}
 	}
-	err = e.connect(&l, dir)
+	if err = e.connect(&l, dir); err != nil {
+		return l, err
+	}
+	if err = l.setRegistry(&e.SchemaRegistry, dir); err != nil {
+		err = fmt.Errorf("schema-registry: %w", err)
+	}
 	return l, err
 }
 

@@ -227,6 +227,9 @@ func (s *Service) Export(ctx context.Context) (core.SchemaSet, error) {
 // Restore adds what is missing of an exported set, with the same ids. It checks no permissions, and
 // can be repeated.
 func (s *Service) Restore(ctx context.Context, set core.SchemaSet) (err error) {
+	if s.replica.cfg.FeatureLevel() < topology.Level5 { // a leader of 0.3.0 would drop them, and the loop never end
+		set.Retired, set.ForgottenID = nil, 0
+	}
 	for done := false; err == nil && !done; {
 		err = s.replica.change(ctx, func(state *subjects.State) (subjects.Change, error) {
 			change, err := state.Restore(set)

@@ -80,6 +80,9 @@ func (c *Client) Close() { c.http.CloseIdleConnections() }
 // Host returns the host name of the current broker.
 func (c *Client) Host() string { return c.cfg.URLs[c.current.Load()].Hostname() }
 
+// URL returns the base URL of the broker that is tried first.
+func (c *Client) URL() string { return c.cfg.URLs[c.current.Load()].String() }
+
 // ClusterID returns the id of the cluster that the client is pinned to, or "" if no broker has
 // reported one.
 func (c *Client) ClusterID() string {

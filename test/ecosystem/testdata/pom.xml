@@ -67,6 +67,21 @@
       </dependencies>
     </profile>
     <profile>
+      <id>kafka-3.6</id>
+      <dependencies>
+        <dependency>
+          <groupId>org.slf4j</groupId>
+          <artifactId>slf4j-simple</artifactId>
+          <version>1.7.36</version>
+        </dependency>
+        <dependency>
+          <groupId>org.apache.kafka</groupId>
+          <artifactId>kafka_2.13</artifactId>
+          <version>3.6.2</version>
+        </dependency>
+      </dependencies>
+    </profile>
+    <profile>
       <id>tools</id>
       <dependencies>
         <dependency>

@@ -1,0 +1,74 @@
+package source
+
+import (
+	"context"
+	"crypto/tls"
+	"encoding/base64"
+	"errors"
+	"strings"
+
+	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/lag"
+	"github.com/skeinmq/skein/internal/transport/apiclient"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// httpAPI is the HTTP API of a Skein source, with the credentials of its Kafka listener, or a schema
+// registry.
+type httpAPI struct {
+	servers []string
+	tls     *tls.Config
+	sasl    *lag.SASLSettings
+}
+
+// credentials reads the files again.
+func (h *httpAPI) credentials() (c apiclient.Credentials, err error) {
+	c.TLS = h.tls
+	if s := h.sasl; s != nil && s.Token+s.TokenFile != "" {
+		if c.Token = s.Token; s.TokenFile != "" {
+			c.Token, err = lag.ReadText(s.TokenFile)
+		}
+	} else if s != nil {
+		if c.User, c.Password = s.Username, s.Password; s.PasswordFile != "" {
+			c.Password, err = lag.ReadText(s.PasswordFile)
+		}
+	}
+	if err == nil {
+		err = c.Check(h.servers)
+	}
+	return c, err
+}
+
+func (h *httpAPI) client() (*apiclient.Client, error) {
+	c, err := h.credentials()
+	if err != nil {
+		return nil, err
+	}
+	return apiclient.New(apiclient.Config{Brokers: strings.Join(h.servers, ","), Credentials: c, AlwaysFailOver: true})
+}
+
+// KafkaClusterID returns the ID of a Skein cluster as Kafka clients see it.
+func KafkaClusterID(id uuid.UUID) string { return base64.RawURLEncoding.EncodeToString(id[:]) }
+
+// connectHTTP returns a client of a broker in http-servers that responds, and belongs to the source.
+// The caller closes it.
+func (s *Source) connectHTTP(ctx context.Context) (*apiclient.Client, error) {
+	req := kmsg.NewPtrMetadataRequest()
+	req.Topics = []kmsg.MetadataRequestTopic{}
+	meta, err := req.RequestWith(ctx, s.Client)
+	if err != nil {
+		return nil, err
+	}
+	client, err := s.http.client()
+	if err != nil {
+		return nil, err
+	}
+	_, err = client.WhoAmI(ctx) // every response names the cluster
+	if id, _ := uuid.Parse(client.ClusterID()); meta.ClusterID != nil && KafkaClusterID(id) == *meta.ClusterID {
+		return client, nil
+	} else if err == nil {
+		err = errors.New("http-servers belong to another cluster than servers")
+	}
+	client.Close()
+	return nil, err
+}
