@@ -22,10 +22,10 @@ type Archive struct {
 }
 
 var archiveSettings = section("Object storage", everyone,
-	text("archive-url", "", "`s3://bucket/prefix` or `file:///directory`",
-		"Object store for backups and tiered topics. All brokers need the same one. The bucket or directory must exist.",
+	text("archive-url", "", "`s3://bucket/prefix`, `azblob://account/container/prefix` or `file:///directory`",
+		"Object store for backups and tiered topics. All brokers need the same one. The bucket, container or directory must exist.",
 		func(s *Settings) *string { return &s.Archive.URL }),
-	text("archive-endpoint", "", "an http or https URL", "Server of an S3-compatible store. The default is Amazon S3.",
+	text("archive-endpoint", "", "an http or https URL", "Server of an S3-compatible store, or URL of a storage account. The default is Amazon S3, or Azure's public cloud.",
 		func(s *Settings) *string { return &s.Archive.Endpoint }),
 	text("archive-region", "", "a region", "Region of the bucket. By default the broker asks the store.",
 		func(s *Settings) *string { return &s.Archive.Region }),
@@ -38,11 +38,11 @@ var archiveSettings = section("Object storage", everyone,
 		func(s *Settings) *string { return &s.Archive.Encryption }),
 	secret(text("archive-access-key", "", "any text", "Access key id for an `s3://` store.",
 		func(s *Settings) *string { return &s.Archive.AccessKey })),
-	secret(text("archive-secret-key", "", "any text", "Secret of `archive-access-key`. Prefer the variable: other users of the machine can see flags.",
+	secret(text("archive-secret-key", "", "any text", "Secret of `archive-access-key`, or an Azure account key. Prefer the variable: other users of the machine can see flags.",
 		func(s *Settings) *string { return &s.Archive.SecretKey })),
-	secret(text("archive-session-token", "", "any text", "Session token of a temporary `archive-access-key`. The broker cannot renew it.",
+	secret(text("archive-session-token", "", "any text", "Session token of a temporary `archive-access-key`, or an Azure SAS token. The broker cannot renew it.",
 		func(s *Settings) *string { return &s.Archive.SessionToken })),
-	onOff("archive-workload-identity", "false", "Use AWS workload identity instead of keys: IRSA, EKS Pod Identity, an ECS task role "+
+	onOff("archive-workload-identity", "false", "Use workload identity instead of keys. On Azure: Microsoft Entra Workload ID. On AWS: IRSA, EKS Pod Identity, an ECS task role "+
 		"or the instance metadata service.", func(s *Settings) *bool { return &s.Archive.WorkloadIdentity }),
 	automatic("0 for no backups", duration("backup-interval", "30s", 100*time.Millisecond, 6*time.Hour,
 		"Time between two cuts of the continuous backup to `archive-url`. Losing the cluster loses the records since the last cut.",

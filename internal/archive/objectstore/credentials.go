@@ -11,8 +11,8 @@ import (
 	"github.com/minio/minio-go/v7/pkg/credentials"
 )
 
-// identityTimeout bounds a request for temporary credentials, during which all requests wait.
-const identityTimeout = 10 * time.Second
+// identityClient asks for temporary credentials. All requests wait meanwhile, so it has a short timeout.
+var identityClient = &http.Client{Timeout: 10 * time.Second}
 
 const needsKeys = "an s3:// URL needs SKEIN_ARCHIVE_ACCESS_KEY and SKEIN_ARCHIVE_SECRET_KEY, or SKEIN_ARCHIVE_WORKLOAD_IDENTITY=true"
 
@@ -33,7 +33,7 @@ func newKeySource(cfg Config, profile *awsProfile) (*keySource, error) {
 	case cfg.WorkloadIdentity && cfg.hasKeys():
 		return nil, errors.New("archive-workload-identity cannot be combined with archive-access-key, archive-secret-key or archive-session-token")
 	case cfg.WorkloadIdentity:
-		return &keySource{Provider: &credentials.IAM{Region: cfg.Region, Client: &http.Client{Timeout: identityTimeout}}}, nil
+		return &keySource{Provider: &credentials.IAM{Region: cfg.Region, Client: identityClient}}, nil
 	case profile != nil:
 		return &keySource{Provider: profile}, nil
 	case keys.AccessKeyID == "" || keys.SecretAccessKey == "":

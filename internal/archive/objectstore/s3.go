@@ -3,14 +3,11 @@ package objectstore
 import (
 	"cmp"
 	"context"
-	"crypto/x509"
 	"errors"
 	"fmt"
-	"io"
 	"net"
 	"net/http"
 	"net/url"
-	"slices"
 	"strings"
 
 	"github.com/minio/minio-go/v7"
@@ -33,20 +30,16 @@ type bucket struct {
 	verification verification  // empty until a probe has succeeded
 }
 
-func openBucket(u *url.URL, cfg Config, profile *awsProfile, log zerolog.Logger) (Store, error) {
+func openBucket(u *url.URL, cfg Config, profile *awsProfile, log zerolog.Logger) (_ Store, err error) {
 	b := &bucket{name: u.Host, log: log, probing: make(chan struct{}, 1)}
 	if s3utils.CheckValidBucketName(b.name) != nil || u.Port() != "" {
 		return nil, errors.New("invalid archive URL: s3:// must be followed by a bucket name; the server belongs in archive-endpoint")
 	}
-	if prefix := strings.Trim(u.Path, "/"); prefix != "" {
-		if CheckKey(prefix) != nil {
-			return nil, errors.New("invalid archive URL: the prefix has an empty element, a backslash or a leading dot")
-		}
-		b.prefix = prefix + "/"
+	if b.prefix, err = keyPrefix(u.Path); err != nil {
+		return nil, err
 	}
 	endpoint, err := url.Parse(cmp.Or(cfg.Endpoint, "https://s3.amazonaws.com"))
-	if err != nil || endpoint.Scheme != "http" && endpoint.Scheme != "https" || endpoint.Host == "" ||
-		endpoint.User != nil || strings.Trim(endpoint.Path, "/")+endpoint.RawQuery+endpoint.Fragment != "" {
+	if err != nil || !isServer(endpoint) || strings.Trim(endpoint.Path, "/") != "" {
 		return nil, errors.New("invalid archive-endpoint: must be https://host[:port] or http://host[:port]")
 	}
 	if b.keys, err = newKeySource(cfg, profile); err != nil {
@@ -79,7 +72,7 @@ func openBucket(u *url.URL, cfg Config, profile *awsProfile, log zerolog.Logger)
 }
 
 func (b *bucket) Get(ctx context.Context, key string, offset, length int64) (data []byte, err error) {
-	err = b.request(ctx, "get", key, func(ctx context.Context) (err error) {
+	err = remoteRequest(ctx, "get", key, b.explain, func(ctx context.Context) (err error) {
 		data, err = b.download(ctx, key, offset, length)
 		return err
 	})
@@ -92,15 +85,8 @@ func (b *bucket) Get(ctx context.Context, key string, offset, length int64) (dat
 func (b *bucket) download(ctx context.Context, key string, offset, length int64) ([]byte, error) {
 	var options minio.GetObjectOptions
 	switch {
-	case offset < 0:
-		return nil, fmt.Errorf("invalid offset %d", offset)
-	case length == 0: // HTTP has no empty range
-		listed, err := b.List(ctx, key)
-		if err != nil || len(listed) == 0 || listed[0].Key != key {
-			return nil, cmp.Or(err, ErrNotFound)
-		}
-		_, err = CheckRange(offset, 0, listed[0].Size)
-		return nil, err
+	case offset < 0 || length == 0:
+		return nil, checkEmptyRange(ctx, b, key, offset)
 	case length > 0:
 		options.Set("Range", fmt.Sprintf("bytes=%d-%d", offset, offset+length-1))
 	case offset > 0:
@@ -111,19 +97,7 @@ func (b *bucket) download(ctx context.Context, key string, offset, length int64)
 		return nil, err
 	}
 	defer body.Close()
-	switch {
-	case offset > 0 && !strings.HasPrefix(header.Get("Content-Range"), fmt.Sprintf("bytes %d-", offset)):
-		return nil, errors.New("the store ignored the requested range")
-	case info.Size >= 0 && info.Size < length:
-		return nil, fmt.Errorf("%w: %d bytes at offset %d instead of %d", ErrShort, info.Size, offset, length)
-	case length > 0 && info.Size != length:
-		return nil, fmt.Errorf("the store returned %d bytes at offset %d instead of %d", info.Size, offset, length)
-	case info.Size < 0:
-		return io.ReadAll(body)
-	}
-	data := make([]byte, info.Size)
-	_, err = io.ReadFull(body, data)
-	return data, err
+	return readRange(body, info.Size, header.Get("Content-Range"), offset, length)
 }
 
 func (b *bucket) List(ctx context.Context, prefix string) ([]Object, error) {
@@ -141,12 +115,9 @@ func (b *bucket) List(ctx context.Context, prefix string) ([]Object, error) {
 	if err := ctx.Err(); err != nil { // the iterator stops silently, and the listing is incomplete
 		return nil, b.explain("list", prefix, err)
 	}
-	slices.SortFunc(objects, func(a, b Object) int { return strings.Compare(a.Key, b.Key) })
+	sortByKey(objects)
 	return objects, nil
 }
-
-// pageKeys is the most that S3 returns for one request.
-const pageKeys = 1000
 
 func (b *bucket) ListPage(ctx context.Context, prefix, after string) (page []Object, more bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
@@ -169,30 +140,18 @@ func (b *bucket) ListPage(ctx context.Context, prefix, after string) (page []Obj
 	if err = cmp.Or(err, ctx.Err()); err != nil && len(page) == 0 { // a canceled iterator stops silently
 		return nil, false, b.explain("list", prefix, err)
 	}
-	slices.SortFunc(page, func(a, b Object) int { return strings.Compare(a.Key, b.Key) })
+	sortByKey(page)
 	return page, more || err != nil, nil // the next page meets a lasting error again
 }
 
 func (b *bucket) Delete(ctx context.Context, key string) error {
-	err := b.request(ctx, "delete", key, func(ctx context.Context) error {
+	err := remoteRequest(ctx, "delete", key, b.explain, func(ctx context.Context) error {
 		return b.client.RemoveObject(ctx, b.name, b.prefix+key, minio.RemoveObjectOptions{})
 	})
 	if errors.Is(err, ErrNotFound) {
 		return nil
 	}
 	return err
-}
-
-func (b *bucket) request(ctx context.Context, op, key string, send func(context.Context) error) error {
-	if err := CheckKey(key); err != nil {
-		return err
-	}
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
-	defer cancel()
-	if err := send(ctx); err != nil {
-		return b.explain(op, key, err)
-	}
-	return nil
 }
 
 // remedies tell an operator what to change after an S3 error code.
@@ -220,12 +179,9 @@ var permissions = map[string]string{
 // explain drops minio's error response after taking its text, because stores quote the access key.
 func (b *bucket) explain(op, key string, err error) error {
 	response, ok := errors.AsType[minio.ErrorResponse](err)
-	_, untrusted := errors.AsType[x509.UnknownAuthorityError](err)
 	switch {
-	case untrusted:
-		return fmt.Errorf("%s %s: %w; name the CA of the store in archive-ca-file", op, key, err)
 	case !ok:
-		return fmt.Errorf("%s %s: %w", op, key, err)
+		return explainTransport(op, key, err)
 	case response.StatusCode == http.StatusNotFound && response.XMLName.Local == "":
 		// minio-go makes up NoSuchKey for any 404, such as that of a proxy without a backend.
 		return fmt.Errorf("%s %s: status 404 without an S3 error; check archive-endpoint", op, key)

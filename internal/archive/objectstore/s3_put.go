@@ -3,7 +3,6 @@ package objectstore
 import (
 	"bytes"
 	"context"
-	"crypto/md5"
 	"crypto/rand"
 	"encoding/base64"
 	"encoding/binary"
@@ -31,7 +30,7 @@ const (
 )
 
 func (b *bucket) Put(ctx context.Context, key string, parts ...[]byte) error {
-	return b.request(ctx, "put", key, func(ctx context.Context) error {
+	return remoteRequest(ctx, "put", key, b.explain, func(ctx context.Context) error {
 		v, err := b.chooseVerification(ctx)
 		if err != nil {
 			return err
@@ -57,16 +56,9 @@ func (b *bucket) upload(ctx context.Context, key string, parts [][]byte, v verif
 		}
 		options.UserMetadata = map[string]string{"X-Amz-Checksum-Crc32c": base64.StdEncoding.EncodeToString(binary.BigEndian.AppendUint32(nil, crc))}
 	case byMD5:
-		sum := md5.New()
-		for _, part := range summed {
-			sum.Write(part)
-		}
-		contentMD5 = base64.StdEncoding.EncodeToString(sum.Sum(nil))
+		contentMD5 = base64.StdEncoding.EncodeToString(md5Of(summed))
 	}
-	var size int64
-	for _, part := range parts {
-		size += int64(len(part))
-	}
+	size := sizeOf(parts)
 	body := &partsReader{parts: parts}
 	defer body.release()
 	return b.client.PutObject(ctx, b.name, b.prefix+key, io.NewSectionReader(body, 0, size), size, contentMD5, "", options)

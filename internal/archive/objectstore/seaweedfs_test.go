@@ -20,33 +20,7 @@ func TestSeaweedFS(t *testing.T) {
 	newStore := func(t *testing.T) objectstore.Store { return open(t, server.Config(t.Name())) }
 	testContract(t, newStore)
 
-	t.Run("ListingOfSeveralPages", func(t *testing.T) {
-		store := newStore(t)
-		var g errgroup.Group
-		g.SetLimit(8)
-		for i := range 1100 {
-			g.Go(func() error { return store.Put(t.Context(), fmt.Sprintf("%d/%d", i%3, i)) })
-		}
-		must(t, g.Wait())
-		if n := len(keys(t, store, "")); n != 1100 {
-			t.Errorf("%d keys", n)
-		}
-		all := keys(t, store, "")
-		for _, after := range []string{"", "0/", "1/", "1/10", "1/5", "2/", "3/"} {
-			var got []string
-			for at, more := after, true; more; {
-				page, next, err := store.ListPage(t.Context(), "", at)
-				must(t, err)
-				for _, o := range page {
-					got, at = append(got, o.Key), o.Key
-				}
-				more = next
-			}
-			if want := slices.DeleteFunc(slices.Clone(all), func(key string) bool { return key <= after }); !slices.Equal(got, want) {
-				t.Errorf("%d keys after %q, want %d", len(got), after, len(want))
-			}
-		}
-	})
+	t.Run("ListingOfSeveralPages", func(t *testing.T) { testSeveralPages(t, newStore(t)) })
 
 	t.Run("WrongSettings", func(t *testing.T) {
 		for want, change := range map[string]func(*objectstore.Config){
@@ -80,4 +54,31 @@ func TestSeaweedFS(t *testing.T) {
 		cfg.Region = ""
 		must(t, objectstore.Check(t.Context(), open(t, cfg), "0"))
 	})
+}
+
+func testSeveralPages(t *testing.T, store objectstore.Store) {
+	var g errgroup.Group
+	g.SetLimit(8)
+	for i := range 1100 {
+		g.Go(func() error { return store.Put(t.Context(), fmt.Sprintf("%d/%d", i%3, i)) })
+	}
+	must(t, g.Wait())
+	if n := len(keys(t, store, "")); n != 1100 {
+		t.Errorf("%d keys", n)
+	}
+	all := keys(t, store, "")
+	for _, after := range []string{"", "0/", "1/", "1/10", "1/5", "2/", "3/"} {
+		var got []string
+		for at, more := after, true; more; {
+			page, next, err := store.ListPage(t.Context(), "", at)
+			must(t, err)
+			for _, o := range page {
+				got, at = append(got, o.Key), o.Key
+			}
+			more = next
+		}
+		if want := slices.DeleteFunc(slices.Clone(all), func(key string) bool { return key <= after }); !slices.Equal(got, want) {
+			t.Errorf("%d keys after %q, want %d", len(got), after, len(want))
+		}
+	}
 }

@@ -1,5 +1,5 @@
 // Package objectstore is the client of the store that holds archived records and backups: an
-// S3-compatible bucket, or a directory that all brokers share.
+// S3-compatible bucket, a container of Azure Blob Storage, or a directory that all brokers share.
 package objectstore
 
 import (
@@ -54,18 +54,19 @@ type Store interface {
 	Delete(ctx context.Context, key string) error
 }
 
-// Config locates a store. All fields but URL apply only to S3.
+// Config locates a store. A directory needs only URL.
 type Config struct {
-	URL      string // s3://bucket/prefix or file:///directory
-	Endpoint string // http or https URL; empty for Amazon S3
+	URL      string // s3://bucket/prefix, azblob://account/container/prefix or file:///directory
+	Endpoint string // http or https URL; empty for Amazon S3 or Azure's public cloud
 	Region   string // empty to ask the store
 
 	HostStyle  bool   // the bucket is a subdomain of the endpoint, instead of the first element of the path
 	CAFile     string // PEM certificates that verify the endpoint; empty for the system's
 	Encryption string // AES256, aws:kms or a KMS key; empty for the bucket's default
 
+	// For Azure, SecretKey is an account key, and SessionToken a SAS token.
 	AccessKey, SecretKey, SessionToken string
-	// WorkloadIdentity takes credentials from the AWS environment, which includes the instance
+	// WorkloadIdentity takes credentials from the cloud's environment, which on AWS includes the instance
 	// metadata service. Without it, nothing but the endpoint is contacted.
 	WorkloadIdentity bool
 }
@@ -82,12 +83,14 @@ func OpenWithLogger(cfg Config, log zerolog.Logger) (Store, error) { return open
 func open(cfg Config, profile *awsProfile, log zerolog.Logger) (Store, error) {
 	u, err := url.Parse(cfg.URL)
 	switch {
-	case err != nil || u.Scheme != "s3" && u.Scheme != "file":
-		return nil, errors.New("invalid archive URL: must be s3://bucket/prefix or file:///directory")
+	case err != nil || u.Scheme != "s3" && u.Scheme != "azblob" && u.Scheme != "file":
+		return nil, errors.New("invalid archive URL: must be s3://bucket/prefix, azblob://account/container/prefix or file:///directory")
 	case u.User != nil || u.RawQuery != "" || u.Fragment != "":
 		return nil, errors.New("invalid archive URL: must not contain credentials, a query or a fragment")
 	case u.Scheme == "file":
 		return openDirectory(u)
+	case u.Scheme == "azblob":
+		return openContainer(u, cfg)
 	}
 	return openBucket(u, cfg, profile, log)
 }

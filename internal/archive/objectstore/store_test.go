@@ -19,7 +19,7 @@ import (
 func TestOpenNamesWhatIsWrongWithoutQuotingIt(t *testing.T) {
 	const local = "http://127.0.0.1:1" // never contacted
 	for cfg, want := range map[objectstore.Config]string{
-		{URL: "/var/hunter2"}:          "must be s3://bucket/prefix or file:///directory",
+		{URL: "/var/hunter2"}:          "must be s3://bucket/prefix, azblob://account/container/prefix or file:///directory",
 		{URL: "s3://a:hunter2%@b"}:     "must be s3://",
 		{URL: "s3://a:hunter2@bucket"}: "must not contain credentials",
 		{URL: "s3://bucket?k=hunter2"}: "must not contain credentials",

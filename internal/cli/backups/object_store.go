@@ -12,8 +12,8 @@ import (
 type storeFlags objectstore.Config
 
 func (s *storeFlags) register(f *pflag.FlagSet) {
-	f.StringVar(&s.URL, "from", "", "`URL` of the store: s3://bucket/prefix or file:///directory (env SKEIN_ARCHIVE_URL)")
-	f.StringVar(&s.Endpoint, "archive-endpoint", "", "`URL` of an S3-compatible server (env SKEIN_ARCHIVE_ENDPOINT)")
+	f.StringVar(&s.URL, "from", "", "`URL` of the store: s3://bucket/prefix, azblob://account/container/prefix or file:///directory (env SKEIN_ARCHIVE_URL)")
+	f.StringVar(&s.Endpoint, "archive-endpoint", "", "`URL` of an S3-compatible server or an Azure storage account (env SKEIN_ARCHIVE_ENDPOINT)")
 	f.StringVar(&s.Region, "archive-region", "", "`REGION` of the bucket (env SKEIN_ARCHIVE_REGION)")
 	f.StringVar(&s.CAFile, "archive-ca-file", "", "PEM `FILE` with the CAs that verify the store (env SKEIN_ARCHIVE_CA_FILE)")
 	f.BoolVar(&s.HostStyle, "archive-host-style", false, "address the bucket as a subdomain of the endpoint (env SKEIN_ARCHIVE_HOST_STYLE)")
