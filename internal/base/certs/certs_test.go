@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -107,6 +108,39 @@ func TestPeersAcceptOnlyBrokerCertificates(t *testing.T) {
 		if _, err := e.Client(t.Context(), connect(t, tls.Server, own)); (err == nil) != (name == "broker") || errors.Is(err, ErrPlaintext) {
 			t.Errorf("dialing %s: %v", name, err)
 		}
+	}
+}
+
+// Helm issues certificates from "now", by a clock that may be ahead of the brokers'.
+func TestIssuerWhoseClockIsAhead(t *testing.T) {
+	issue := func(ahead time.Duration) (authority, own Pair) {
+		from := time.Now().Add(ahead + time.Hour) // generate backdates by an hour
+		synctest.Test(t, func(*testing.T) {
+			time.Sleep(time.Until(from))
+			authority = must(NewAuthority("CA", tomorrow))
+			own = must(authority.Issue("broker", tomorrow, peerName))
+		})
+		return authority, own
+	}
+	running := newSource(t, peerName)
+	authority, own := issue(10 * time.Minute)
+	install(t, running.cfg, own, authority.Cert)
+	if err := running.reload(); err == nil {
+		t.Error("a running broker has replaced a valid certificate")
+	}
+	source, err := NewSource(running.cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	e := Endpoint{Source: source}
+	_, err = e.Client(t.Context(), connect(t, tls.Server, own))
+	if err = errors.Join(err, e.Server(connect(t, tls.Client, own)).Handshake()); err != nil {
+		t.Errorf("peers: %v", err)
+	}
+	authority, own = issue(2 * maxClockSkew)
+	install(t, running.cfg, own, authority.Cert)
+	if _, err := NewSource(running.cfg); !strings.Contains(fmt.Sprint(err), "only valid from") {
+		t.Errorf("beyond the tolerance: %v", err)
 	}
 }
 

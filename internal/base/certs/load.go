@@ -10,6 +10,10 @@ import (
 	"time"
 )
 
+// maxClockSkew is how far the clock of an issuer may be ahead when a broker starts. Helm does not
+// backdate the certificates that it generates.
+const maxClockSkew = time.Hour
+
 // load reads and validates the files. It returns previous if they have not changed.
 func (c Config) load(previous *snapshot) (_ *snapshot, err error) {
 	var contents [3][]byte
@@ -34,7 +38,12 @@ func (c Config) load(previous *snapshot) (_ *snapshot, err error) {
 	if err != nil {
 		return nil, err
 	}
-	if leaf, now := s.chain[0], time.Now(); now.Before(leaf.NotBefore) || now.After(leaf.NotAfter) {
+	leaf, now := s.chain[0], time.Now()
+	earliest := leaf.NotBefore
+	if previous == nil { // otherwise the previous certificate serves until this one is valid
+		earliest = earliest.Add(-maxClockSkew)
+	}
+	if now.Before(earliest) || now.After(leaf.NotAfter) {
 		return nil, fmt.Errorf("%s: certificate is only valid from %s to %s; renew it, or correct this machine's clock", c.CertFile,
 			leaf.NotBefore.Format(time.RFC3339), leaf.NotAfter.Format(time.RFC3339))
 	}
@@ -53,7 +62,14 @@ func (c Config) load(previous *snapshot) (_ *snapshot, err error) {
 		s.config.ClientAuth = tls.VerifyClientCertIfGiven
 	}
 	if c.PeerName != "" {
-		if err := c.checkOwnPeerChain(s.chain, roots); err != nil {
+		// The peers' certificates were issued by the same clock as this one.
+		s.config.Time = func() time.Time {
+			if now := time.Now(); now.After(leaf.NotBefore) {
+				return now
+			}
+			return leaf.NotBefore
+		}
+		if err := c.checkOwnPeerChain(s.chain, roots, s.config.Time()); err != nil {
 			return nil, fmt.Errorf("%s: %w", c.CertFile, err)
 		}
 		s.config.MinVersion = tls.VersionTLS13
@@ -83,8 +99,8 @@ func (c Config) checkPeerName(leaf *x509.Certificate) error {
 }
 
 // checkOwnPeerChain rejects a certificate that brokers with the same CA file would reject.
-func (c Config) checkOwnPeerChain(chain []*x509.Certificate, roots *x509.CertPool) error {
-	opts := x509.VerifyOptions{Roots: roots, Intermediates: x509.NewCertPool()}
+func (c Config) checkOwnPeerChain(chain []*x509.Certificate, roots *x509.CertPool, now time.Time) error {
+	opts := x509.VerifyOptions{Roots: roots, Intermediates: x509.NewCertPool(), CurrentTime: now}
 	for _, cert := range chain[1:] {
 		opts.Intermediates.AddCert(cert)
 	}

@@ -62,6 +62,9 @@ func NewSource(cfg Config) (*Source, error) {
 	return s, nil
 }
 
+// Certificate returns the current leaf certificate.
+func (s *Source) Certificate() *x509.Certificate { return s.current.Load().chain[0] }
+
 // Run reloads the files until ctx ends. Invalid files leave the previous version in use.
 func (s *Source) Run(ctx context.Context) {
 	failing := false
@@ -87,5 +90,8 @@ func (s *Source) reload() error {
 	s.metrics.setExpiry("cert", next.chain)
 	s.metrics.setExpiry("ca", next.cas)
 	s.log.Info().Str("file", s.cfg.CertFile).Time("expires", next.chain[0].NotAfter).Msg("loaded TLS certificates")
+	if from := next.chain[0].NotBefore; time.Now().Before(from) {
+		s.log.Warn().Str("file", s.cfg.CertFile).Time("validFrom", from).Msg("certificate is not valid yet by this machine's clock; clients with the same time will reject it until then")
+	}
 	return nil
 }
