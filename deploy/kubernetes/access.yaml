@@ -1,4 +1,4 @@
-# Brokers read the cluster size from their StatefulSet and need no other permission.
+# Brokers read the cluster size from their StatefulSet, and their addresses from EndpointSlices.
 apiVersion: v1
 kind: ServiceAccount
 metadata:
@@ -20,6 +20,9 @@ rules:
     resources: [statefulsets]
     resourceNames: [skein]
     verbs: [get, watch]
+  - apiGroups: [discovery.k8s.io]
+    resources: [endpointslices]
+    verbs: [list, watch]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding

@@ -71,6 +71,10 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.labels['topology.kubernetes.io/zone']
+            - name: SKEIN_POD_IP
+              valueFrom:
+                fieldRef:
+                  fieldPath: status.podIP
             - name: SKEIN_DRAIN_TIMEOUT
               value: 600s
             - name: SKEIN_KAFKA_PORT

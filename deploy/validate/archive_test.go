@@ -54,6 +54,17 @@ func TestArchiveWithWorkloadIdentity(t *testing.T) {
 	}
 }
 
+func TestArchiveOnAzure(t *testing.T) {
+	env, _ := archiveOf(t, release{}.upgrade(t, chart, "archive: {url: 'azblob://acme/backups/p', secret: keys}"))
+	if got := fmt.Sprint(env); got != "[URL=azblob://acme/backups/p SECRET_KEY=keys.accountKey SESSION_TOKEN=keys.sasToken]" {
+		t.Error(got)
+	}
+	r := release{}.upgrade(t, chart, "archive: {url: 'azblob://acme/backups', workloadIdentity: true}\npodLabels: {team: a}")
+	if labels := typed[appsv1.StatefulSet](t, r["statefulsets/skein"]).Spec.Template.Labels; labels["azure.workload.identity/use"] != "true" || labels["team"] != "a" {
+		t.Errorf("labels %v", labels)
+	}
+}
+
 func TestArchiveOnASharedVolume(t *testing.T) {
 	for _, security := range []string{"", managed} {
 		env, pod := archiveOf(t, release{}.upgrade(t, chart, "archive: {claim: shared}\n"+security))

@@ -128,7 +128,7 @@ func refuse(name string, v value, why string) error {
 // resolve finds what depends on other settings or on the system, and refuses what does not go together.
 func (s *Settings) resolve(given map[string]value, sys system) error {
 	for _, step := range []func(map[string]value, system) error{
-		s.resolveHosts, s.resolveOrdinal, s.resolveBind, s.resolveSizes, s.checkPorts, s.checkKafkaRelay, s.checkTLS, s.checkAuth, s.checkZone, s.checkArchive, s.checkSchemaRegistry,
+		s.resolveHosts, s.resolveOrdinal, s.resolveBind, s.resolveSizes, s.checkPorts, s.checkKafkaRelay, s.checkTLS, s.checkAuth, s.checkPod, s.checkArchive, s.checkSchemaRegistry,
 	} {
 		if err := step(given, sys); err != nil {
 			return err
@@ -244,6 +244,7 @@ func trailingNumber(host string) (int, bool) {
 }
 
 func (s *Settings) resolveBind(map[string]value, system) error {
+	s.Loopback = s.Bind == ""
 	if s.Bind != "" || len(s.Brokers) == 0 {
 		return nil
 	}

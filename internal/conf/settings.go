@@ -2,6 +2,7 @@ package conf
 
 import (
 	"net"
+	"net/netip"
 	"strconv"
 	"time"
 
@@ -18,6 +19,7 @@ type Settings struct {
 	Zone         string           // failure domain of this broker; "" for none
 	ZoneNode     string           // Kubernetes node whose label supplies an unset Zone
 	StatefulSet  string           // whose pods they are, and is followed; "" without one
+	PodIP        netip.Addr       // of this broker's pod; may be zero
 	Advertise    string           // as set; see Hosts
 	Hosts        []string         // Brokers, or the one host that clients are told; nil where ListChanges, else never empty
 	DrainTimeout time.Duration    // a broker that leaves the cluster ends after this long, whatever is left
@@ -35,6 +37,7 @@ type Settings struct {
 	// Where it listens. Port 0 takes a free one.
 
 	Bind               string // address to bind; "" is all interfaces
+	Loopback           bool   // bind was not set, so the client and metrics ports also listen on 127.0.0.1
 	ClientPort         int    // discovery, admin, and the produce and consume paths
 	ProducerPort       int    // produce over HTTP
 	ConsumerPort       int    // consume over HTTP
@@ -52,7 +55,8 @@ type Settings struct {
 	KafkaFetchZstd           string // auto, always or never
 	KafkaFetchVerify         string // auto or always
 
-	TLS, PeerTLS TLS
+	TLS, PeerTLS  TLS
+	ProxyProtocol ProxyProtocol
 
 	// How records are stored.
 

@@ -90,6 +90,8 @@ var table = slices.Concat(
 		text("stateful-set", "", "the name of a StatefulSet", "Kubernetes StatefulSet that runs the brokers, instead of `brokers`. The broker watches its replica "+
 			"count, so `kubectl scale` scales the cluster ([deploying.md](deploying.md#scale-up-or-down)).",
 			func(s *Settings) *string { return &s.StatefulSet }),
+		Setting{Name: "pod-ip", Kind: Text, Allowed: "an IP address", Help: "Address of this broker's pod, at which Kafka clients reach it while DNS caches may be stale " +
+			"([deploying.md](deploying.md#dns-caches)).", set: setPodIP},
 		matching(zonePattern, text("zone", "", zoneAllowed, "Availability zone or rack of this broker. The replicas of a range are placed in different zones.",
 			func(s *Settings) *string { return &s.Zone })),
 		text("zone-node", "", "the name of a Kubernetes node", "Node whose `topology.kubernetes.io/zone` label is used if `zone` is empty. Requires permission to get nodes.",
@@ -116,7 +118,8 @@ var table = slices.Concat(
 			"The higher of this and `repair-rate` applies.", func(s *Settings) *int64 { return &s.DrainRate }),
 	),
 	section(network, everyone,
-		text("bind", "", "an IP address", "Address to listen on. Defaults to this broker's entry in `brokers` if that is an IP address, otherwise all interfaces.", func(s *Settings) *string { return &s.Bind }),
+		text("bind", "", "an IP address", "Address to listen on. Defaults to this broker's entry in `brokers` if that is an IP address, otherwise all interfaces. "+
+			"Unless it is set, `client-port` and `metrics-port` also listen on 127.0.0.1 if they are free there.", func(s *Settings) *string { return &s.Bind }),
 		port("client-port", "9250", "Port for discovery and the admin API. It also serves the produce and consume routes, so most clients need only this port.",
 			func(s *Settings) *int { return &s.ClientPort }),
 		port("producer-port", "9251", "Port for the HTTP produce API.", func(s *Settings) *int { return &s.ProducerPort }),
@@ -129,6 +132,7 @@ var table = slices.Concat(
 			"rejected when the total across ports would leave too few file descriptors for logs (`ulimit -n`).",
 			func(s *Settings) *int { return &s.MaxConnections }),
 	),
+	section(network, everyone, proxyProtocolSettings...),
 	section(network, everyone, kafkaSettings...),
 	section(storage, everyone,
 		text("data-dir", "data", "a folder", "Directory for all broker data. It belongs to one broker and can be used by one process at a time.",

@@ -1,12 +1,16 @@
 package localdb
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
 	"syscall"
+	"time"
+
+	"github.com/skeinmq/skein/internal/base/wait"
 )
 
 // DirLock is the exclusive lock of a database directory. The operating system releases it when the
@@ -35,6 +39,17 @@ func Lock(dir string) (*DirLock, error) {
 	// The text is informational. Its fixed width lets it be overwritten on a full disk.
 	_, _ = f.WriteAt(fmt.Appendf(nil, "%-80s\n", fmt.Sprintf("process %d on host %s", os.Getpid(), host)), 0)
 	return &DirLock{f}, nil
+}
+
+// AwaitLock repeats Lock while the lock is held, until timeout has passed or ctx ends.
+func AwaitLock(ctx context.Context, dir string, timeout time.Duration) (*DirLock, error) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	for {
+		if lock, err := Lock(dir); !errors.Is(err, ErrLocked) || !wait.Sleep(ctx, 100*time.Millisecond) {
+			return lock, err
+		}
+	}
 }
 
 // share returns a second handle. The lock is held until both are closed.

@@ -21,6 +21,9 @@ type kafkaListeners struct {
 	advertised topology.KafkaAddresses
 	sockets    [2]net.Listener
 	servers    [2]*kafka.Server
+
+	interim  string   // topology.BrokerInfo.KafkaInterim
+	goodbyes sync.Map // by ordinal: the last incarnation that announced its shutdown
 }
 
 func (n *node) openKafka() (err error) {
@@ -31,7 +34,7 @@ func (n *node) openKafka() (err error) {
 		if !l.Enabled {
 			continue
 		}
-		if k.sockets[i], err = net.Listen("tcp", n.cfg.Addr(l.Port)); err != nil {
+		if k.sockets[i], err = n.sockets([]string{"kafka", "kafka-external"}[i]).Listen(n.cfg.Addr(l.Port)); err != nil {
 			return fmt.Errorf("bind the Kafka port: %w", err)
 		}
 		l.Port = portOf(k.sockets[i].Addr().String())
@@ -57,6 +60,7 @@ func (n *node) openKafka() (err error) {
 			Logger: n.component("kafka"), Metrics: metrics,
 		})
 	}
+	k.interim = n.interimKafkaHost(host)
 	if external := k.servers[1]; external != nil { // also without l.Relay, so that a rolling restart can enable it
 		n.gossip.HandleTunnel(external.ServeRelay)
 	}
@@ -105,8 +109,10 @@ func (c kafkaCluster) CutOff() bool { return len(c.Live())+1 < topology.Majority
 // Brokers includes the peers that are down while this broker reaches no majority. Clients forget
 // brokers that are not listed, and could not find the rest of the cluster again.
 func (c kafkaCluster) Brokers() []kafka.Broker {
-	cutOff := c.CutOff()
-	return c.brokers(func(_ topology.Ordinal, up bool) bool { return up || cutOff })
+	if c.CutOff() {
+		return c.brokers(func(topology.Ordinal, bool) bool { return true })
+	}
+	return c.withoutVanishing(c.brokers(func(_ topology.Ordinal, up bool) bool { return up }))
 }
 
 func (c kafkaCluster) DownBrokers() []kafka.Broker {
@@ -118,7 +124,7 @@ func (c kafkaCluster) brokers(keep func(o topology.Ordinal, up bool) bool) (brok
 		info, up := c.n.gossip.Peer(o)
 		if host, portText, err := net.SplitHostPort(info.Kafka[c.listener]); err == nil && keep(o, up) {
 			port, _ := strconv.ParseInt(portText, 10, 32)
-			brokers = append(brokers, kafka.Broker{Ordinal: o, Host: host, Port: int32(port), Zone: info.Zone})
+			brokers = append(brokers, kafka.Broker{Ordinal: o, Host: c.hostOf(info, up, host), Port: int32(port), Zone: info.Zone})
 		}
 	}
 	return brokers

@@ -47,7 +47,7 @@ func (n *node) featureLevel() topology.FeatureLevel {
 func (n *node) connectOwnership() {
 	n.gossip.SetSelf(func() topology.BrokerInfo {
 		self := n.owner.Self()
-		self.Levels, self.Kafka = n.levels.Stored(), n.listeners.kafka.advertised
+		self.Levels, self.Kafka, self.KafkaInterim = n.levels.Stored(), n.listeners.kafka.advertised, n.listeners.kafka.interim
 		return self
 	})
 	n.gossip.SetAdmission(func(peer topology.BrokerInfo) error {

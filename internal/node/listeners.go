@@ -22,8 +22,9 @@ import (
 
 // listeners are the client-facing servers of a broker.
 type listeners struct {
-	routes []string // see Endpoints.Routes
-	pools  pools
+	routes  []string // see Endpoints.Routes
+	pools   pools
+	proxies *httpd.Proxies // nil without the PROXY protocol
 
 	client, producer, consumer, metrics *httpd.Server
 	binary                              *polar.Server
@@ -37,6 +38,7 @@ type listeners struct {
 func (n *node) openListeners() (err error) {
 	client, produce, consume, metrics := httpd.NewRouter(), httpd.NewRouter(), httpd.NewRouter(), httpd.NewRouter()
 	n.listeners.pools = newPools(&n.cfg, n.files.connections(n.cfg.MaxConnections), n.registry)
+	n.listeners.proxies = httpd.NewProxies(n.cfg.ProxyProtocol.From, n.listeners.pools.http.Pending, n.files.clients, n.log, n.registry)
 	n.listeners.produceAPI = producehttp.NewHandler(producehttp.Config{
 		Appender: n.core.Appender, Budget: n.coalescer.Budget(), Bodies: n.listeners.pools.produceBodies,
 		Schemas: n.schemas.Cache(), Authorizer: n.authorizer(),
@@ -59,20 +61,20 @@ func (n *node) openListeners() (err error) {
 	type lateHandler struct{ http.Handler }
 	handlers := map[*httpd.Router]*lateHandler{client: {}, produce: {}, consume: {}, metrics: {}}
 	for _, l := range []struct {
-		server    *(*httpd.Server)
-		name      string
-		port      *int
-		router    *httpd.Router
-		wrap      func(net.Listener) net.Listener
-		connLimit *httpd.ConnLimit
+		server        *(*httpd.Server)
+		name, setting string
+		port          *int
+		router        *httpd.Router
+		wrap          func(net.Listener) net.Listener
+		connLimit     *httpd.ConnLimit
 	}{
-		{&n.listeners.client, "client", &n.cfg.ClientPort, client, n.listeners.fast.WrapSpreading, n.files.clients},
-		{&n.listeners.producer, "produce", &n.cfg.ProducerPort, produce, n.listeners.fast.Wrap, n.files.clients},
-		{&n.listeners.consumer, "consume", &n.cfg.ConsumerPort, consume, nil, n.files.clients},
-		{&n.listeners.metrics, "metrics", &n.cfg.MetricsPort, metrics, nil, n.files.metrics},
+		{&n.listeners.client, "client", "client", &n.cfg.ClientPort, client, n.listeners.fast.WrapSpreading, n.files.clients},
+		{&n.listeners.producer, "produce", "producer", &n.cfg.ProducerPort, produce, n.listeners.fast.Wrap, n.files.clients},
+		{&n.listeners.consumer, "consume", "consumer", &n.cfg.ConsumerPort, consume, nil, n.files.clients},
+		{&n.listeners.metrics, "metrics", "metrics", &n.cfg.MetricsPort, metrics, nil, n.files.metrics},
 	} {
 		s, err := httpd.New(httpd.Config{
-			Name: l.name, Addr: n.cfg.Addr(*l.port), Wrap: l.wrap, TLS: n.tls.forListener(l.name),
+			Name: l.name, Addr: n.cfg.Addr(*l.port), Sockets: n.sockets(l.setting), Wrap: l.wrap, TLS: n.tls.forListener(l.name),
 			Handler:        httpd.RequireCluster(n.owner.ClusterID, handlers[l.router]),
 			MaxConnections: n.cfg.MaxConnections, ConnLimit: l.connLimit, Pools: n.listeners.pools.http, DrainTimeout: n.cfg.ShutdownTimeout,
 			// A connection-scoped consumer must keep its connection until its session expires.
@@ -98,6 +100,15 @@ func (n *node) openListeners() (err error) {
 	}
 	handlers[client].Handler = n.withConsole(registryhttp.Mount(handlers[client].Handler, n.cfg.SchemaRegistry.URL != ""))
 	return nil
+}
+
+// sockets returns how a port takes connections, given the name of its setting without "-port".
+func (n *node) sockets(port string) httpd.Sockets {
+	s := httpd.Sockets{Loopback: n.cfg.Loopback && (port == "client" || port == "metrics")}
+	if slices.Contains(n.cfg.ProxyProtocol.Ports, port) {
+		s.Proxies = n.listeners.proxies
+	}
+	return s
 }
 
 func portOf(boundAddr string) int { return int(netip.MustParseAddrPort(boundAddr).Port()) }
@@ -139,7 +150,7 @@ func (n *node) registerRoutes(client, produce, consume, metrics *httpd.Router) {
 
 func (n *node) openBinary() (err error) {
 	n.listeners.binary, err = polar.NewServer(polar.Config{
-		Addr: n.cfg.Addr(n.cfg.ProducerBinaryPort), TLS: n.tls.client,
+		Addr: n.cfg.Addr(n.cfg.ProducerBinaryPort), Sockets: n.sockets("producer-binary"), TLS: n.tls.client,
 		Guard:    n.guard,
 		Appender: n.core.Appender, Budget: n.coalescer.Budget(), MaxRequestBytes: n.cfg.MaxRequestBytes,
 		Bodies: n.listeners.pools.produceBodies, Buffers: n.listeners.pools.binaryBuffers, Pending: n.listeners.pools.http.Pending,

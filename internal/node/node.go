@@ -28,6 +28,7 @@ import (
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/discovery"
+	"github.com/skeinmq/skein/internal/discovery/kube"
 	"github.com/skeinmq/skein/internal/interbroker"
 	"github.com/skeinmq/skein/internal/interbroker/call"
 	"github.com/skeinmq/skein/internal/lag/native"
@@ -71,6 +72,7 @@ type node struct {
 	archiver   *archive.Archiver
 	scrubber   *scrub.Scrubber // nil if disabled
 	gossip     interbroker.Gossiper
+	endpoints  *kube.Endpoints // nil outside Kubernetes
 	replica    *replication.Runner
 	owner      *ownership.Runner
 	members    *lifecycle.Membership
@@ -186,7 +188,7 @@ func (n *node) serve(ctx context.Context) error {
 	}
 	close(n.loaded)
 	return layered(ctx,
-		n.essential(parallel(n.store.Run, n.watchDatabase, n.tls.reload, n.checkObjectStore)),
+		n.essential(parallel(n.store.Run, n.watchDatabase, n.tls.reload, n.checkObjectStore, optional(n.endpoints != nil, n.endpoints.Run))),
 		n.essential(n.replica.Run),
 		n.essential(parallel(n.owner.Run, n.runGossip, n.watchRoutes, n.members.Watch)),
 		n.awaitStopBarrier,

@@ -8,6 +8,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/discovery/kube"
 	"github.com/skeinmq/skein/internal/interbroker"
 	"github.com/skeinmq/skein/internal/interbroker/call"
 	"github.com/skeinmq/skein/internal/node/lifecycle"
@@ -21,14 +22,19 @@ const (
 	forwardingQueue  = 64 << 20
 )
 
-func (n *node) makeGossip() error {
+func (n *node) makeGossip() (err error) {
 	crossZone := map[string]prometheus.Counter{}
 	for _, purpose := range []string{"replication", "forwarding", "streaming", "gossip"} {
 		crossZone[purpose] = crossZoneBytes(n.registry, purpose)
 	}
-	n.gossip = interbroker.NewGossiper(n.cfg.Gossip(), n.members, n.db, n.store, interbroker.Options{
-		Logger: n.log, Registerer: n.registry, CrossZone: crossZone, TLS: n.tls.peer,
-	})
+	options := interbroker.Options{Logger: n.log, Registerer: n.registry, CrossZone: crossZone, TLS: n.tls.peer}
+	if n.cfg.StatefulSet != "" {
+		if n.endpoints, err = kube.NewEndpoints(kube.Config{StatefulSet: n.cfg.StatefulSet, Logger: n.log}, n.members.Cluster().Hosts[0]); err != nil {
+			return err
+		}
+		options.Dial = n.endpoints.Dial
+	}
+	n.gossip = interbroker.NewGossiper(n.cfg.Gossip(), n.members, n.db, n.store, options)
 	n.calls = call.NewSet(n.members.Self(), n.gossip)
 	n.levels = &lifecycle.Levels{DB: n.db, Peers: n.gossip, Members: n.members, Live: cluster{n}.Live, Replicas: cluster{n}.Replicas, Logger: n.log}
 	n.levels.Register(n.calls)
@@ -105,4 +111,7 @@ func (w peerWatcher) OnHostUp(b topology.BrokerInfo) {
 
 func (w peerWatcher) OnHostDown(b topology.BrokerInfo) { w.n.owner.PeerDown(b.Ordinal) }
 
-func (w peerWatcher) OnHostShuttingDown(b topology.BrokerInfo) { w.n.owner.Goodbye(b) }
+func (w peerWatcher) OnHostShuttingDown(b topology.BrokerInfo) {
+	w.n.listeners.kafka.goodbyes.Store(b.Ordinal, b.Run)
+	w.n.owner.Goodbye(b)
+}

@@ -5,9 +5,11 @@ package node
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"path/filepath"
 	"runtime"
+	"time"
 
 	"github.com/rs/zerolog"
 	"github.com/skeinmq/skein/internal/archive/objectstore"
@@ -17,6 +19,10 @@ import (
 	"github.com/skeinmq/skein/internal/localdb"
 	"golang.org/x/sync/errgroup"
 )
+
+// previousPodTimeout bounds the wait for a force-deleted pod, whose process may outlive the start of
+// its successor.
+const previousPodTimeout = time.Minute
 
 // Config describes one broker.
 type Config struct {
@@ -56,8 +62,10 @@ func Run(ctx context.Context, cfg Config) error {
 		return err
 	}
 	// Nothing else may touch the data directory before this, including the saved broker list.
-	lock, err := localdb.Lock(databaseDir(settings.DataDir))
-	if err != nil {
+	lock, err := lockDataDir(ctx, settings, cfg.Logger)
+	if errors.Is(err, context.Canceled) {
+		return nil // stopped while it waited
+	} else if err != nil {
 		return fmt.Errorf("lock data directory: %w", err)
 	}
 	defer lock.Close()
@@ -90,6 +98,19 @@ func Run(ctx context.Context, cfg Config) error {
 		return run(ctx, cfg, members, lock)
 	})
 	return g.Wait()
+}
+
+func lockDataDir(ctx context.Context, cfg *conf.Settings, log zerolog.Logger) (*localdb.DirLock, error) {
+	lock, err := localdb.Lock(databaseDir(cfg.DataDir))
+	if !errors.Is(err, localdb.ErrLocked) || cfg.StatefulSet == "" {
+		return lock, err
+	}
+	log.Warn().Msg("data directory is locked; waiting for the process of the previous pod to end")
+	if lock, err = localdb.AwaitLock(ctx, databaseDir(cfg.DataDir), previousPodTimeout); errors.Is(err, localdb.ErrLocked) {
+		err = cmp.Or(ctx.Err(), fmt.Errorf("%w: the previous pod of this name still runs after %s; if it was force-deleted, stop its container on its node",
+			localdb.ErrLocked, previousPodTimeout))
+	}
+	return lock, err
 }
 
 func run(ctx context.Context, cfg Config, members discovery.Discoverer, lock *localdb.DirLock) error {

@@ -8,13 +8,17 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/google/uuid"
+	"github.com/rs/zerolog"
 	"github.com/skeinmq/skein/internal/conf"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/data/memfs"
+	"github.com/skeinmq/skein/internal/localdb"
 	"github.com/spf13/pflag"
 )
 
@@ -47,6 +51,26 @@ func TestLostDatabaseInACluster(t *testing.T) {
 			t.Errorf("%v", err)
 		}
 	}
+}
+
+// The process of a force-deleted pod may still hold the data directory when its successor starts.
+func TestPodWaitsForThePreviousOne(t *testing.T) {
+	settings := conf.Settings{StatefulSet: "skein", DataDir: t.TempDir()}
+	synctest.Test(t, func(t *testing.T) {
+		held, err := localdb.Lock(databaseDir(settings.DataDir))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := lockDataDir(t.Context(), &settings, zerolog.Nop()); !errors.Is(err, localdb.ErrLocked) || !strings.Contains(err.Error(), "previous pod") {
+			t.Errorf("while the previous pod runs: %v", err)
+		}
+		time.AfterFunc(10*time.Second, func() { held.Close() })
+		lock, err := lockDataDir(t.Context(), &settings, zerolog.Nop())
+		if err != nil {
+			t.Fatal(err)
+		}
+		lock.Close()
+	})
 }
 
 // runStopped runs broker 0 of some hosts, and stops it as soon as it has started.

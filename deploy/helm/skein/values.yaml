@@ -27,9 +27,9 @@ env: []
 
 # The object store for backups and tiered topics. See docs/backups.md.
 archive:
-  # s3://bucket/prefix. It needs either secret or workloadIdentity.
+  # s3://bucket/prefix or azblob://account/container/prefix. It needs either secret or workloadIdentity.
   url: ""
-  # The server of an S3-compatible store. Empty for Amazon S3.
+  # The server of an S3-compatible store. Empty for Amazon S3 and Azure's public cloud.
   endpoint: ""
   region: ""
   # Address the bucket as a subdomain of the endpoint.
@@ -38,9 +38,10 @@ archive:
   caSecret: ""
   # Server-side encryption: AES256, aws:kms or a KMS key. Empty for the bucket's default.
   encryption: ""
-  # An existing Secret with the keys accessKey and secretKey. Restart the brokers after a change.
+  # An existing Secret with the keys accessKey and secretKey, or for Azure with accountKey or sasToken.
+  # Restart the brokers after a change.
   secret: ""
-  # Use IRSA (see serviceAccount.annotations), EKS Pod Identity or the node's role.
+  # Use Entra Workload ID or IRSA (see serviceAccount.annotations), EKS Pod Identity or the EC2 node's role.
   workloadIdentity: false
   # Instead of url: an existing ReadWriteMany PersistentVolumeClaim that all brokers mount.
   claim: ""

@@ -1,5 +1,5 @@
 ---
-# Brokers read the cluster size from their StatefulSet. Only zoneFromNode needs more.
+# Brokers read the cluster size from their StatefulSet, and their addresses from EndpointSlices.
 apiVersion: v1
 kind: ServiceAccount
 metadata:
@@ -27,6 +27,9 @@ rules:
     resources: [statefulsets]
     resourceNames: [skein]
     verbs: [get, watch]
+  - apiGroups: [discovery.k8s.io]
+    resources: [endpointslices]
+    verbs: [list, watch]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
@@ -350,6 +353,10 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: metadata.labels['topology.kubernetes.io/zone']
+            - name: SKEIN_POD_IP
+              valueFrom:
+                fieldRef:
+                  fieldPath: status.podIP
             - name: SKEIN_ADMIN_PASSWORD_FILE
               value: "/etc/skein/admin/password"
             - name: SKEIN_AUTH

@@ -24,6 +24,13 @@ rules:
   verbs:
   - get
   - watch
+- apiGroups:
+  - discovery.k8s.io
+  resources:
+  - endpointslices
+  verbs:
+  - list
+  - watch
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding
@@ -175,6 +182,10 @@ spec:
           valueFrom:
             fieldRef:
               fieldPath: metadata.labels['topology.kubernetes.io/zone']
+        - name: SKEIN_POD_IP
+          valueFrom:
+            fieldRef:
+              fieldPath: status.podIP
         - name: SKEIN_DRAIN_TIMEOUT
           value: 600s
         - name: SKEIN_KAFKA_PORT

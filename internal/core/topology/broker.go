@@ -21,6 +21,8 @@ type BrokerInfo struct {
 	Zone     string         `json:"zone,omitempty"`     // R7
 	Balanced bool           `json:"balanced,omitempty"` // it uses the balanced placement (R5)
 	Kafka    KafkaAddresses `json:"kafka,omitzero"`
+	// KafkaInterim replaces the host of Kafka[0] for a while after ReadyFrom; see kube.InterimPeriod.
+	KafkaInterim string `json:"kafkaInterim,omitempty"`
 }
 
 // KafkaAddresses holds the advertised HOST:PORT of the internal and the external Kafka listener, or

@@ -27,7 +27,7 @@ const (
 	watchLinger = 30 * time.Second // how much longer it may take to do so
 )
 
-// api asks the API server for one StatefulSet.
+// api asks the API server about one StatefulSet and its pods.
 type api struct {
 	server, account, namespace, name string
 
@@ -75,20 +75,43 @@ func (a *api) read(ctx context.Context, kind, path string, object any) error {
 	return nil
 }
 
-// watch calls begun once the API server accepts the watch, then see with a cached state and every
-// later one. It returns nil when the server ends the watch, as it does every few minutes.
+// watchStatefulSet calls begun once the API server accepts the watch, then see with a cached state and
+// every later one.
 //
 // The watch starts at resource version 0 ("any"). The object's own version is not a valid start:
 // after an API server restart it predates the watch cache, and every attempt fails with 410.
-func (a *api) watch(ctx context.Context, begun func(), see func(*statefulSet)) error {
+func (a *api) watchStatefulSet(ctx context.Context, begun func(), see func(*statefulSet)) error {
+	// A Role that names one object allows to watch it only by this selector.
+	query := url.Values{"fieldSelector": {"metadata.name=" + a.name}, "resourceVersion": {"0"}}
+	return a.watch(ctx, a.statefulSets(), query, begun, statefulSetHandler(see))
+}
+
+// eventHandler takes an object that was added, modified or deleted. An error ends the watch.
+type eventHandler func(object json.RawMessage, deleted bool) error
+
+func statefulSetHandler(see func(*statefulSet)) eventHandler {
+	return func(object json.RawMessage, deleted bool) error {
+		if deleted {
+			return &statusError{http.StatusNotFound, "the StatefulSet was deleted"}
+		}
+		var s statefulSet
+		if err := json.Unmarshal(object, &s); err != nil {
+			return fmt.Errorf("watch the StatefulSet: %w", err)
+		}
+		see(&s)
+		return nil
+	}
+}
+
+// watch follows the objects at path that query selects. It returns nil when the server ends the watch,
+// as it does every few minutes.
+func (a *api) watch(ctx context.Context, path string, query url.Values, begun func(), see eventHandler) error {
 	during := watchFor + rand.N(watchFor)
 	ctx, cancel := context.WithTimeout(ctx, during+watchLinger)
 	defer cancel()
-	// A Role that names one object allows to watch it only by this selector.
-	resp, err := a.request(ctx, a.statefulSets(), url.Values{
-		"watch": {"true"}, "fieldSelector": {"metadata.name=" + a.name}, "resourceVersion": {"0"},
-		"timeoutSeconds": {strconv.Itoa(int(during.Seconds()))},
-	})
+	query.Set("watch", "true")
+	query.Set("timeoutSeconds", strconv.Itoa(int(during.Seconds())))
+	resp, err := a.request(ctx, path, query)
 	if err != nil {
 		return err
 	}
@@ -98,7 +121,7 @@ func (a *api) watch(ctx context.Context, begun func(), see func(*statefulSet)) e
 }
 
 // events reads the events of a watch until it ends.
-func events(r io.Reader, see func(*statefulSet)) error {
+func events(r io.Reader, see eventHandler) error {
 	bounded := &io.LimitedReader{R: r}
 	for dec := json.NewDecoder(bounded); ; {
 		var event struct {
@@ -110,21 +133,17 @@ func events(r io.Reader, see func(*statefulSet)) error {
 		case errors.Is(err, io.EOF):
 			return nil
 		case err != nil:
-			return fmt.Errorf("watch the StatefulSet: %w", err)
+			return fmt.Errorf("read a watch event: %w", err)
 		}
 		switch event.Type {
-		case "ADDED", "MODIFIED":
-			var s statefulSet
-			if err := json.Unmarshal(event.Object, &s); err != nil {
-				return fmt.Errorf("watch the StatefulSet: %w", err)
+		case "ADDED", "MODIFIED", "DELETED":
+			if err := see(event.Object, event.Type == "DELETED"); err != nil {
+				return err
 			}
-			see(&s)
-		case "DELETED":
-			return &statusError{http.StatusNotFound, "the StatefulSet was deleted"}
 		case "ERROR":
 			var s status
 			if err := json.Unmarshal(event.Object, &s); err != nil {
-				return fmt.Errorf("watch the StatefulSet: %w", err)
+				return fmt.Errorf("read a watch event: %w", err)
 			}
 			return &statusError{s.Code, s.Message}
 		}

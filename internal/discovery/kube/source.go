@@ -101,7 +101,7 @@ func (s *Source) follow(ctx context.Context, set func(discovery.Cluster), backof
 	}
 	s.tell(state, set)
 	var accepted time.Time
-	err = s.api.watch(ctx, func() {
+	err = s.api.watchStatefulSet(ctx, func() {
 		accepted = time.Now()
 		if len(s.logged) > 0 {
 			clear(s.logged)

@@ -339,12 +339,12 @@ func FuzzEvents(f *testing.F) {
 	f.Add(event("BOOKMARK", `{}`) + `{"type":"ADDED"`)
 	f.Fuzz(func(t *testing.T, stream string) {
 		seen := 0
-		_ = events(strings.NewReader(stream), func(s *statefulSet) {
+		_ = events(strings.NewReader(stream), statefulSetHandler(func(s *statefulSet) {
 			seen++
 			if c, err := s.cluster("prod"); err == nil && c.Size() == 0 {
 				t.Error("a list without brokers")
 			}
-		})
+		}))
 		if seen > strings.Count(stream, "{") {
 			t.Errorf("%d objects in %q", seen, stream)
 		}

@@ -34,8 +34,8 @@ func (l *limitListener) Accept() (net.Conn, error) {
 			continue
 		}
 		// Embedding the TCP connection keeps its way of sending files without a copy.
-		if tc, ok := c.(*net.TCPConn); ok {
-			return l.s.secure(&countedConn{TCPConn: tc, s: l.s, pending: l.s.cfg.Pools.Pending.Add(tc)}), nil
+		if tc := TCPConn(c); tc != nil {
+			return l.s.secure(&countedConn{TCPConn: tc, remote: c.RemoteAddr(), s: l.s, pending: l.s.cfg.Pools.Pending.Add(tc)}), nil
 		}
 		return nil, net.UnknownNetworkError(c.LocalAddr().Network())
 	}
@@ -53,6 +53,7 @@ func (s *Server) enter() bool {
 // countedConn lowers the count of open connections when it is closed, and knows whether the client got what was written.
 type countedConn struct {
 	*net.TCPConn
+	remote  net.Addr // of the client, also behind a load balancer
 	s       *Server
 	pending *PendingConn
 	once    sync.Once
@@ -61,6 +62,9 @@ type countedConn struct {
 
 	closing sync.Once // sets lost
 }
+
+// RemoteAddr implements net.Conn.
+func (c *countedConn) RemoteAddr() net.Addr { return c.remote }
 
 // recordDelivery records, as the connection starts to close, whether the client received everything.
 func (c *countedConn) recordDelivery() { c.closing.Do(func() { c.lost.Store(!c.received()) }) }

@@ -20,6 +20,7 @@ import (
 type Config struct {
 	Name    string // of the listener, in logs and metrics: "produce"; default the address
 	Addr    string // host:port to bind; port 0 takes a free one
+	Sockets Sockets
 	Handler http.Handler
 	// Wrap replaces the bound listener before it is served, so that another protocol can take connections out of it.
 	// What it hands on must be comparable connections, each closed once. MaxConnections counts below it.
@@ -131,7 +132,7 @@ func (s *Server) Listen() error {
 	if s.ln != nil {
 		return nil
 	}
-	ln, err := net.Listen("tcp", s.cfg.Addr)
+	ln, err := s.cfg.Sockets.Listen(s.cfg.Addr)
 	if err != nil {
 		return fmt.Errorf("cannot bind %s for the %s listener: %w", s.cfg.Addr, s.cfg.Name, err)
 	}

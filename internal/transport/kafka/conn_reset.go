@@ -4,6 +4,7 @@ import (
 	"net"
 	"sync/atomic"
 
+	"github.com/skeinmq/skein/internal/transport/httpd"
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
@@ -16,7 +17,7 @@ type earlyReset struct {
 }
 
 func (r *earlyReset) arm(nc net.Conn) {
-	r.tcp, _ = nc.(*net.TCPConn)
+	r.tcp = httpd.TCPConn(nc)
 	r.armed.Store(r.tcp != nil && r.tcp.SetLinger(0) == nil)
 }
 

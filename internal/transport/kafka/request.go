@@ -145,6 +145,8 @@ func (c *conn) readHeader(h *header) (size int, _ error) {
 	switch {
 	case b[0] == 0x16 && b[1] == 0x03:
 		return 0, errors.New("the client uses TLS, but this port does not")
+	case first && (string(b) == "PROX" || string(b) == "\r\n\r\n"):
+		return 0, errors.New("the connection begins with a PROXY header, but proxy-protocol-from does not apply to it")
 	case first && slices.Contains(httpMethods, string(b)):
 		_ = c.nc.SetWriteDeadline(time.Now().Add(progressTimeout))
 		_, _ = io.WriteString(c.nc, wrongPortResponse) // no Kafka response can be pending

@@ -22,6 +22,7 @@ import (
 // Config configures a Server. Addr, Coalescer and Topics are required; any other zero field means its default.
 type Config struct {
 	Addr            string // host:port to bind; port 0 takes a free one
+	Sockets         httpd.Sockets
 	Appender        core.Appender
 	Guard           *guard.Guard        // nil if authentication is off
 	Budget          *memory.Budget      // the produce budget, charged for large read buffers
@@ -114,7 +115,7 @@ func (s *Server) Listen() error {
 	if s.ln != nil {
 		return nil
 	}
-	ln, err := net.Listen("tcp", s.cfg.Addr)
+	ln, err := s.cfg.Sockets.Listen(s.cfg.Addr)
 	if err != nil {
 		return fmt.Errorf("bind the binary produce port: %w", err)
 	}

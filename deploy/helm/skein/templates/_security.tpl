@@ -100,6 +100,8 @@ port-forward.
 {{- range list $ns (print $ns ".svc") (print $ns ".svc." ($s.clusterDomain | default "cluster.local")) }}
 {{- $names = concat $names (list (print $name "." .) (print "*." $name "-brokers." .)) }}
 {{- end }}
+{{- /* Kafka clients use it while DNS caches may be stale. The policy of another issuer may forbid it. */}}
+{{- if not ($s.certManager).issuerRef }}{{ $names = append $names (print "*." $ns ".pod") }}{{ end }}
 {{- $ips := list "127.0.0.1" }}
 {{- range include "skein.kafkaExternalHosts" . | fromYamlArray | uniq }}
 {{- if regexMatch "^[0-9.]+$" . }}{{ $ips = append $ips . }}{{ else }}{{ $names = append $names . }}{{ end }}

@@ -1,4 +1,4 @@
-# Brokers read the cluster size from their StatefulSet. Only zoneFromNode needs more.
+# Brokers read the cluster size from their StatefulSet, and their addresses from EndpointSlices.
 apiVersion: v1
 kind: ServiceAccount
 metadata:
@@ -22,6 +22,9 @@ rules:
     resources: [statefulsets]
     resourceNames: [{{ include "skein.name" . }}]
     verbs: [get, watch]
+  - apiGroups: [discovery.k8s.io]
+    resources: [endpointslices]
+    verbs: [list, watch]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding

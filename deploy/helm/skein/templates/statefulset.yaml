@@ -32,7 +32,11 @@ spec:
     metadata:
       labels:
         {{- include "skein.selector" . | nindent 8 }}
-        {{- with .Values.podLabels }}
+        {{- $labels := .Values.podLabels | default dict }}
+        {{- if and (.Values.archive).workloadIdentity (hasPrefix "azblob:" ((.Values.archive).url | default "")) }}
+        {{- $labels = merge (dict "azure.workload.identity/use" "true") $labels }}
+        {{- end }}
+        {{- with $labels }}
         {{- toYaml . | nindent 8 }}
         {{- end }}
       {{- with .Values.podAnnotations }}
@@ -104,6 +108,12 @@ spec:
                 fieldRef:
                   fieldPath: metadata.labels['topology.kubernetes.io/zone']
             {{- end }}
+            {{- if not (hasKey (.Values.settings | default dict) "pod-ip") }}
+            - name: SKEIN_POD_IP
+              valueFrom:
+                fieldRef:
+                  fieldPath: status.podIP
+            {{- end }}
             {{- if .Values.zoneFromNode }}
             - name: SKEIN_ZONE_NODE
               valueFrom:
@@ -115,12 +125,16 @@ spec:
               value: {{ include "skein.text" $value | quote }}
             {{- end }}
             {{- with $secret := (.Values.archive).secret }}
-            {{- range $name, $key := dict "ACCESS_KEY" "accessKey" "SECRET_KEY" "secretKey" }}
+            {{- $azure := hasPrefix "azblob:" $.Values.archive.url }}
+            {{- range $name, $key := $azure | ternary (dict "SECRET_KEY" "accountKey" "SESSION_TOKEN" "sasToken") (dict "ACCESS_KEY" "accessKey" "SECRET_KEY" "secretKey") }}
             - name: SKEIN_ARCHIVE_{{ $name }}
               valueFrom:
                 secretKeyRef:
                   name: {{ quote $secret }}
                   key: {{ $key }}
+                  {{- if $azure }}
+                  optional: true # the broker requires one of the two
+                  {{- end }}
             {{- end }}
             {{- end }}
             {{- with .Values.memoryTarget }}
