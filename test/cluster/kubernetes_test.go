@@ -90,8 +90,9 @@ func TestKubernetesAcrossKills(t *testing.T) {
 // scalePods runs the chart with so many replicas, and scales it step by step under load. It calls during in each step, once the new number of
 // pods run. Clients that repeat what fails get all of it stored, and when brokers have left, all that is kept is on each replica (P6).
 func scalePods(t *testing.T, replicas int, steps []int, during func(c *harness.Cluster, before, n int)) *harness.Cluster {
-	plane := kube.StartPlane(t)
-	c := plane.Run(t, replicas, patient).Cluster
+	node := kube.StartNode(t, replicas, patient)
+	plane, c := node.Plane, node.Cluster
+	plane.Helm(t, kube.Chart(), fmt.Sprint("replicas=", replicas))
 	up := func() {
 		t.Helper()
 		harness.Eventually(t, time.Minute, fmt.Sprintf("%d pods run", c.Size()), func() bool {

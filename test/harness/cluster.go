@@ -182,7 +182,7 @@ func (c *Cluster) Ordinal(b *Broker) int {
 			return i
 		}
 	}
-	return -1
+	return slices.Index(c.Dirs, b.Dir) // Prepare has given it another address
 }
 
 // Start starts a broker and does not wait for anything.

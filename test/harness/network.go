@@ -13,8 +13,9 @@ import (
 // Network is a bridge with one network namespace for each broker. The test reaches all brokers over the bridge at any
 // time; what passes between brokers can be dropped, in one direction or both. It needs root, ip and nft.
 type Network struct {
-	id    string
-	hosts []string
+	id     string
+	prefix string // of all addresses, without the last dot
+	hosts  []string
 
 	mu   sync.Mutex
 	cut  map[[2]int]bool // from, to
@@ -32,6 +33,7 @@ func newNetwork(t testing.TB, size int) *Network {
 	pid, n := os.Getpid(), networks.Add(1)
 	net := &Network{id: fmt.Sprintf("%x.%d", pid, n), cut: map[[2]int]bool{}}
 	prefix := fmt.Sprintf("10.%d.%d", 64+pid%190, n%256)
+	net.prefix = prefix
 	bridge := "skb" + net.id
 	t.Cleanup(func() {
 		for i := range size {
@@ -66,6 +68,17 @@ func run(t testing.TB, stdin, name string, args ...string) {
 
 // Namespace names the network namespace of a broker.
 func (n *Network) Namespace(i int) string { return fmt.Sprintf("sk%s.%d", n.id, i) }
+
+// Gateway is the address at which brokers reach the test.
+func (n *Network) Gateway() string { return n.prefix + ".254" }
+
+// Readdress replaces the address of a namespace by one that ends in last, and returns that. Packets to
+// the old address are lost. Cut and Loss keep using the first address.
+func (n *Network) Readdress(t testing.TB, i, last int) string {
+	host := fmt.Sprintf("%s.%d", n.prefix, last)
+	run(t, fmt.Sprintf("addr flush dev eth0\naddr add %s/24 dev eth0\n", host), "ip", "-n", n.Namespace(i), "-batch", "-")
+	return host
+}
 
 // Cut drops what one broker sends to another. Connections stay; what is on the way is lost.
 func (n *Network) Cut(t testing.TB, from, to int) {

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -23,7 +24,10 @@ import (
 const Most = 12
 
 // look is how often a Node looks at the pods.
-const look = 50 * time.Millisecond
+const look = 100 * time.Millisecond
+
+// relist is how long after the start of a process its pod's address is published, as by a kubelet.
+const relist = time.Second
 
 // pod is what a Node reads of an object.
 type pod struct {
@@ -36,9 +40,16 @@ type pod struct {
 		NodeName                      string
 		ServiceAccountName            string
 		TerminationGracePeriodSeconds int
-		Containers                    []struct {
-			Args []string
-			Env  []struct{ Name, Value string }
+		Volumes                       []struct {
+			Name   string
+			Secret struct{ SecretName string }
+		}
+		Containers []struct {
+			Image string
+			Env   []struct {
+				Name, Value string
+				ValueFrom   struct{ FieldRef struct{ FieldPath string } }
+			}
 
 			ReadinessProbe struct {
 				HTTPGet        struct{ Path, Port string }
@@ -62,33 +73,32 @@ func (p *pod) ordinal() int {
 
 func (p *pod) path() string { return paths["Pod"] + "/" + p.Metadata.Name }
 
-// Node stands in for all kubelets: it runs the pods of the StatefulSet as brokers of Cluster.
+// Node stands in for all kubelets: it runs the pods of the StatefulSet as brokers of Cluster. Each pod has
+// a network namespace, and an address that no earlier pod had.
 type Node struct {
+	Plane   *Plane
 	Cluster *harness.Cluster
 
 	t       testing.TB
-	plane   *Plane
-	account string // folder with what pods find of their service account
-	names   string // file that stands in for /etc/hosts
+	env     map[string]string // further variables of all pods
+	account string            // folder with what pods find of their service account
+	dns     *dns
 
-	mu   sync.Mutex
-	pods [Most]pod // under mu: that run, as they were at the start
+	mu        sync.Mutex
+	pods      [Most]pod         // under mu: that run, as they were at the start
+	addresses map[string]string // under mu: of all pods so far, by UID
+	ready     []string          // under mu: addresses of the pods that are ready and not terminating
+	images    map[string]string // under mu: executables other than the broker under test
 }
 
-// Run applies the chart with so many replicas, and env as further variables of its pods, and runs what comes of it, until t ends.
-func (p *Plane) Run(t testing.TB, replicas int, env map[string]string) *Node {
+// StartNode starts a control plane and its DNS, and runs the pods of what Plane.Helm installs, until t
+// ends. Cluster expects so many replicas.
+func StartNode(t testing.TB, replicas int, env map[string]string) *Node {
 	t.Helper()
-	n := &Node{t: t, plane: p, account: t.TempDir(), names: filepath.Join(t.TempDir(), "hosts")}
-	n.Cluster = harness.StartCluster(t, harness.ClusterOptions{Size: replicas, Most: Most, Stopped: true, Prepare: n.prepare})
-	names := "127.0.0.1 localhost\n"
-	for i, host := range n.Cluster.Hosts {
-		names += fmt.Sprintf("%s skein-%d.skein-brokers.%s\n", host, i, namespace)
-	}
-	if err := os.WriteFile(n.names, []byte(names), 0o644); err != nil {
-		t.Fatal(err)
-	}
-	p.Apply(t, replicas, env)
-	n.admit()
+	n := &Node{t: t, env: env, account: t.TempDir(), addresses: map[string]string{}, images: map[string]string{}}
+	n.Cluster = harness.StartCluster(t, harness.ClusterOptions{Size: replicas, Most: Most, Network: true, Stopped: true, Prepare: n.prepare})
+	n.Plane = StartPlane(t, n.Cluster.Net.Gateway())
+	n.dns = startDNS(t, n.Plane)
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
@@ -101,10 +111,10 @@ func (p *Plane) Run(t testing.TB, replicas int, env map[string]string) *Node {
 // admit makes the token of the service account of the brokers, with the rights that the chart gives it.
 func (n *Node) admit() {
 	var token struct{ Status struct{ Token string } }
-	if err := n.plane.call("POST", paths["ServiceAccount"]+"/skein/token", object{"spec": object{"expirationSeconds": 3600}}, &token); err != nil {
+	if err := n.Plane.call("POST", paths["ServiceAccount"]+"/skein/token", object{"spec": object{"expirationSeconds": 3600}}, &token); err != nil {
 		n.t.Fatal(err)
 	}
-	ca, err := os.ReadFile(filepath.Join(n.plane.dir, "ca.crt"))
+	ca, err := os.ReadFile(filepath.Join(n.Plane.dir, "ca.crt"))
 	if err != nil {
 		n.t.Fatal(err)
 	}
@@ -119,11 +129,36 @@ func (n *Node) admit() {
 func (n *Node) prepare(i int, o *harness.Options) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	env := map[string]string{}
-	for _, e := range n.pods[i].Spec.Containers[0].Env {
-		env[e.Name] = e.Value
+	p, mounts := &n.pods[i], n.Cluster.Dirs[i]+"-mounts"
+	if len(n.addresses) == 0 {
+		n.admit()
 	}
-	harness.Pod{Name: n.pods[i].Metadata.Name, Account: n.account, Hosts: n.names, APIPort: n.plane.port}.Become(o, env)
+	if n.addresses[p.Metadata.UID] == "" { // otherwise only the container restarts
+		n.addresses[p.Metadata.UID] = n.Cluster.Net.Readdress(n.t, i, Most+1+len(n.addresses))
+	}
+	o.Host, o.Binary = n.addresses[p.Metadata.UID], n.images[p.Spec.Containers[0].Image]
+	for _, v := range p.Spec.Volumes {
+		if v.Secret.SecretName != "" {
+			n.must(os.MkdirAll(filepath.Join(mounts, v.Name), 0o700))
+			for name, content := range n.Plane.secret(n.t, v.Secret.SecretName) {
+				n.must(os.WriteFile(filepath.Join(mounts, v.Name, name), content, 0o600))
+			}
+		}
+	}
+	env := map[string]string{}
+	for _, e := range p.Spec.Containers[0].Env {
+		if env[e.Name] = strings.Replace(e.Value, "/etc/skein", mounts, 1); e.ValueFrom.FieldRef.FieldPath == "status.podIP" {
+			env[e.Name] = o.Host
+		}
+	}
+	maps.Copy(env, n.env)
+	harness.Pod{Name: p.Metadata.Name, Account: n.account, Resolv: n.dns.resolvConf, APIHost: n.Plane.host, APIPort: n.Plane.port}.Become(o, env)
+}
+
+func (n *Node) address(p *pod) string {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.addresses[p.Metadata.UID]
 }
 
 // run looks at the pods again and again: it starts those that are new or have ended, tells which are ready, and ends those that are deleted.
@@ -138,7 +173,7 @@ func (n *Node) run(ctx context.Context) {
 		case <-time.After(look):
 		}
 		var list struct{ Items []pod }
-		if err := n.plane.call("GET", paths["Pod"], nil, &list); err != nil {
+		if err := n.Plane.call("GET", paths["Pod"], nil, &list); err != nil {
 			n.t.Errorf("the node cannot see its pods: %v", err)
 			return
 		}
@@ -152,27 +187,34 @@ func (n *Node) run(ctx context.Context) {
 					ending.Go(func() { n.end(ctx, &p, up) })
 				}
 			case p.Spec.NodeName == "":
-				n.must(n.plane.call("POST", p.path()+"/binding", object{"metadata": object{"name": p.Metadata.Name}, "target": object{"kind": "Node", "name": "node"}}, nil))
+				n.must(n.Plane.call("POST", p.path()+"/binding", object{"metadata": object{"name": p.Metadata.Name}, "target": object{"kind": "Node", "name": "node"}}, nil))
 			case up == nil:
 				n.mu.Lock()
 				n.pods[i] = p
 				n.mu.Unlock()
-				told[p.Metadata.UID] = false
+				delete(told, p.Metadata.UID)
 				if ctx.Err() != nil {
 					return
 				}
 				n.Cluster.Start(n.t, i)
-				n.tell(&p, false)
-			default:
+			case time.Since(up.Started) >= relist:
 				running = append(running, p)
 			}
 		}
+		var ready []string
 		for i, now := range n.probe(running) {
-			if p := running[i]; now != told[p.Metadata.UID] {
+			p := &running[i]
+			if before, known := told[p.Metadata.UID]; !known || now != before {
 				told[p.Metadata.UID] = now
-				n.tell(&p, now)
+				n.tell(p, now)
+			}
+			if now {
+				ready = append(ready, n.address(p))
 			}
 		}
+		n.mu.Lock()
+		n.ready = ready
+		n.mu.Unlock()
 	}
 }
 
@@ -187,7 +229,7 @@ func (n *Node) probe(pods []pod) []bool {
 	ready := make([]bool, len(pods))
 	var all sync.WaitGroup
 	for i := range pods {
-		all.Go(func() { ready[i] = isReady(&pods[i], n.Cluster.Hosts[pods[i].ordinal()]) })
+		all.Go(func() { ready[i] = isReady(&pods[i], n.address(&pods[i])) })
 	}
 	all.Wait()
 	return ready
@@ -212,10 +254,10 @@ func isReady(p *pod, host string) bool {
 
 // tell reports the status of a pod that runs.
 func (n *Node) tell(p *pod, ready bool) {
-	host := n.Cluster.Hosts[p.ordinal()]
+	host := n.address(p)
 	is := map[bool]string{true: "True", false: "False"}[ready]
 	now := time.Now().UTC().Format(time.RFC3339)
-	n.must(n.plane.call("PATCH", p.path()+"/status", object{"status": object{
+	n.must(n.Plane.call("PATCH", p.path()+"/status", object{"status": object{
 		"phase": "Running", "podIP": host, "podIPs": []object{{"ip": host}}, "startTime": now,
 		"conditions": []object{{"type": "Ready", "status": is, "lastTransitionTime": now}, {"type": "ContainersReady", "status": is, "lastTransitionTime": now}},
 	}}, nil))
@@ -236,5 +278,6 @@ func (n *Node) end(ctx context.Context, p *pod, up *harness.Broker) {
 			up.Kill()
 		}
 	}
-	n.must(n.plane.call("DELETE", p.path(), object{"gracePeriodSeconds": 0, "preconditions": object{"uid": p.Metadata.UID}}, nil))
+	n.Cluster.Net.Readdress(n.t, p.ordinal(), p.ordinal()+1) // the pod's address is gone
+	n.must(n.Plane.call("DELETE", p.path(), object{"gracePeriodSeconds": 0, "preconditions": object{"uid": p.Metadata.UID}}, nil))
 }

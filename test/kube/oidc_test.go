@@ -14,7 +14,7 @@ import (
 func TestMain(m *testing.M) { harness.Main(m) }
 
 func TestServiceAccountTokens(t *testing.T) {
-	p := StartPlane(t)
+	p := StartPlane(t, "127.0.0.1")
 	post := func(path string, in, out any) {
 		t.Helper()
 		if err := p.call("POST", path, in, out); err != nil {

@@ -3,7 +3,6 @@
 package kube
 
 import (
-	"bytes"
 	"crypto/ecdsa"
 	"crypto/elliptic"
 	"crypto/rand"
@@ -11,9 +10,7 @@ import (
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"encoding/pem"
-	"errors"
 	"fmt"
-	"io"
 	"math/big"
 	"net"
 	"net/http"
@@ -27,51 +24,35 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/test/harness"
-	"go.yaml.in/yaml/v3"
 )
 
 const (
-	version    = "v1.36.3" // of Kubernetes, as in controlplane/go.mod
 	adminToken = "administrator"
-	namespace  = "prod" // of the golden file that is applied
+	namespace  = "prod"
 	ready      = 2 * time.Minute
 )
 
 // Plane is a running control plane.
 type Plane struct {
-	URL string // of the API server, on 127.0.0.1
+	URL string // of the API server
 
-	dir    string // with ca.crt
+	dir    string // with ca.crt and kubeconfig
+	host   string
 	port   int
 	client *http.Client
 }
 
-// binaries builds the control plane, once for all runs on this machine, and gives back the folder that holds it.
-func binaries(t testing.TB) string {
+// program returns the path of a program from conda-forge, which is installed once for all runs.
+func program(t testing.TB, name string) string {
 	t.Helper()
-	cache, err := os.UserCacheDir()
-	if err != nil {
-		t.Fatal(err)
-	}
-	dir := filepath.Join(cache, "skein-test", version)
-	for _, name := range []string{"apiserver", "controllers"} {
-		if _, err := os.Stat(filepath.Join(dir, name)); err == nil {
-			continue
-		}
-		build := exec.Command("go", "build", "-trimpath", "-ldflags", "-s -w", "-o", dir+"/", "./"+name)
-		build.Dir = filepath.Join(harness.Root(), "test", "kube", "controlplane")
-		if out, err := build.CombinedOutput(); err != nil {
-			t.Fatalf("build %s: %v\n%s", name, err, out)
-		}
-	}
-	return dir
+	return filepath.Join(harness.Install(t, "micromamba create -q -y -p ./env -c conda-forge kubernetes-server=1.34 kubernetes-helm=4 coredns"), "env", "bin", name)
 }
 
-// StartPlane starts a control plane of its own for t, which ends with it.
-func StartPlane(t testing.TB) *Plane {
+// StartPlane starts a control plane of its own for t, which ends with it. Its API server listens on host.
+func StartPlane(t testing.TB, host string) *Plane {
 	t.Helper()
-	bin, dir, ports := binaries(t), t.TempDir(), freePorts(t, 3)
-	p := &Plane{URL: fmt.Sprintf("https://127.0.0.1:%d", ports[2]), dir: dir, port: ports[2]}
+	dir, ports := t.TempDir(), freePorts(t, 3)
+	p := &Plane{URL: fmt.Sprintf("https://%s:%d", host, ports[2]), dir: dir, host: host, port: ports[2]}
 	p.certify(t)
 	file := func(name, content string) string {
 		path := filepath.Join(dir, name)
@@ -90,12 +71,12 @@ func StartPlane(t testing.TB) *Plane {
 	run(t, "etcd", "--data-dir", filepath.Join(dir, "etcd"), "--listen-client-urls", etcd, "--advertise-client-urls", etcd,
 		"--listen-peer-urls", peers, "--initial-advertise-peer-urls", peers, "--initial-cluster", "default="+peers, "--unsafe-no-fsync")
 	key := filepath.Join(dir, "tls.key")
-	run(t, filepath.Join(bin, "apiserver"), "--etcd-servers", etcd, "--bind-address", "127.0.0.1", "--advertise-address", "127.0.0.1",
+	run(t, program(t, "kube-apiserver"), "--etcd-servers", etcd, "--bind-address", host, "--advertise-address", host,
 		"--secure-port", fmt.Sprint(p.port), "--tls-cert-file", filepath.Join(dir, "ca.crt"), "--tls-private-key-file", key, "--cert-dir", dir,
 		"--token-auth-file", tokens, "--authorization-mode", "RBAC", "--service-cluster-ip-range", "10.96.0.0/16", "--endpoint-reconciler-type", "none",
 		"--service-account-issuer", p.URL, "--service-account-signing-key-file", key, "--service-account-key-file", key)
 	harness.Eventually(t, ready, "the API server is ready", func() bool { return p.call("GET", "/readyz", nil, nil) == nil })
-	run(t, filepath.Join(bin, "controllers"), "--kubeconfig", config, "--controllers", "statefulset-controller", "--leader-elect=false",
+	run(t, program(t, "kube-controller-manager"), "--kubeconfig", config, "--controllers", "statefulset-controller,endpointslice-controller", "--leader-elect=false",
 		"--bind-address", "127.0.0.1", "--secure-port", "0")
 	return p
 }
@@ -108,7 +89,7 @@ func (p *Plane) certify(t testing.TB) {
 		t.Fatal(err)
 	}
 	template := &x509.Certificate{
-		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "kubernetes"}, IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
+		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "kubernetes"}, IPAddresses: []net.IP{net.ParseIP(p.host)},
 		NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(24 * time.Hour), IsCA: true, BasicConstraintsValid: true,
 		KeyUsage: x509.KeyUsageDigitalSignature | x509.KeyUsageCertSign, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
 	}
@@ -135,8 +116,8 @@ func (p *Plane) certify(t testing.TB) {
 	t.Cleanup(p.client.CloseIdleConnections)
 }
 
-// run starts a process that ends with t, and shows the end of what it wrote should t fail.
-func run(t testing.TB, name string, args ...string) {
+// run starts a process that ends with t, and shows the end of what it wrote should t fail. It returns the path of that output.
+func run(t testing.TB, name string, args ...string) string {
 	t.Helper()
 	log, err := os.Create(filepath.Join(t.TempDir(), "log"))
 	if err != nil {
@@ -169,6 +150,7 @@ func run(t testing.TB, name string, args ...string) {
 			t.Logf("the end of the log of %s:\n%s", filepath.Base(name), strings.Join(lines[max(0, len(lines)-25):], "\n"))
 		}
 	})
+	return log.Name()
 }
 
 func freePorts(t testing.TB, n int) []int {
@@ -185,48 +167,36 @@ func freePorts(t testing.TB, n int) []int {
 	return ports
 }
 
-// paths are where objects of a kind are made.
+// paths are where the objects of a kind are.
 var paths = map[string]string{
-	"ServiceAccount": "/api/v1/namespaces/prod/serviceaccounts", "Service": "/api/v1/namespaces/prod/services",
-	"Role": "/apis/rbac.authorization.k8s.io/v1/namespaces/prod/roles", "RoleBinding": "/apis/rbac.authorization.k8s.io/v1/namespaces/prod/rolebindings",
-	"NetworkPolicy": "/apis/networking.k8s.io/v1/namespaces/prod/networkpolicies", "PodDisruptionBudget": "/apis/policy/v1/namespaces/prod/poddisruptionbudgets",
+	"ServiceAccount": "/api/v1/namespaces/prod/serviceaccounts", "Secret": "/api/v1/namespaces/prod/secrets",
 	"Pod": "/api/v1/namespaces/prod/pods", "StatefulSet": "/apis/apps/v1/namespaces/prod/statefulsets",
 }
 
-// Apply makes the objects of the chart with its defaults, as deploy/validate renders it, with another number of replicas and env as further
-// variables of the container, as the chart takes them.
-func (p *Plane) Apply(t testing.TB, replicas int, env map[string]string) {
+// Chart is the directory of the chart under test.
+func Chart() string { return filepath.Join(harness.Root(), "deploy", "helm", "skein") }
+
+// Helm installs or upgrades the release skein, with values as NAME=VALUE. It does not wait for pods.
+func (p *Plane) Helm(t testing.TB, chart string, values ...string) {
 	t.Helper()
-	manifest, err := os.ReadFile(filepath.Join(harness.Root(), "deploy", "validate", "testdata", "chart.yaml"))
-	if err != nil {
+	cmd := exec.Command(program(t, "helm"), "upgrade", "skein", chart, "--install", "--create-namespace", "--namespace", namespace, "--disable-openapi-validation")
+	for _, value := range values {
+		cmd.Args = append(cmd.Args, "--set", value)
+	}
+	cmd.Env = []string{"HOME=" + p.dir, "KUBECONFIG=" + filepath.Join(p.dir, "kubeconfig")}
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Fatalf("%s: %v\n%s", cmd, err, out)
+	}
+}
+
+// secret returns the data of a Secret.
+func (p *Plane) secret(t testing.TB, name string) map[string][]byte {
+	t.Helper()
+	var secret struct{ Data map[string][]byte }
+	if err := p.call("GET", paths["Secret"]+"/"+name, nil, &secret); err != nil {
 		t.Fatal(err)
 	}
-	if err := p.call("POST", "/api/v1/namespaces", object{"metadata": object{"name": namespace}}, nil); err != nil {
-		t.Fatal(err)
-	}
-	for docs := yaml.NewDecoder(bytes.NewReader(manifest)); ; {
-		var o object
-		if err := docs.Decode(&o); errors.Is(err, io.EOF) {
-			return
-		} else if err != nil {
-			t.Fatal(err)
-		}
-		kind, _ := o["kind"].(string)
-		if len(o) == 0 {
-			continue
-		}
-		if kind == "StatefulSet" {
-			spec := o["spec"].(object)
-			spec["replicas"] = replicas
-			container := spec["template"].(object)["spec"].(object)["containers"].([]any)[0].(object)
-			for name, value := range env {
-				container["env"] = append(container["env"].([]any), object{"name": name, "value": value})
-			}
-		}
-		if err := p.call("POST", paths[kind]+"?fieldValidation=Strict", o, nil); err != nil {
-			t.Fatal(err)
-		}
-	}
+	return secret.Data
 }
 
 // Scale does what `kubectl scale` does.
