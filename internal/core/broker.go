@@ -15,6 +15,7 @@ type Broker struct {
 	QueueLeases QueueLeases
 
 	KafkaGroups  KafkaGroups
+	ShareGroups  ShareGroups
 	Transactions Transactions
 
 	TopicAdmin   TopicAdmin

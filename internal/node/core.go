@@ -14,7 +14,7 @@ func (n *node) makeCore() (err error) {
 		Appender: n.producer, Outbox: n.outbox,
 		Fetcher: n.reads, Streams: n.consumers.Streamer,
 		Logs:   n.reads.LeaderLogs(n.store, logStarts{n}, n.leases),
-		Groups: n.consumers.Coordinator, Offsets: n.consumers.Coordinator, KafkaGroups: n.kafkaGroups,
+		Groups: n.consumers.Coordinator, Offsets: n.consumers.Coordinator, KafkaGroups: n.kafkaGroups, ShareGroups: n.shareGroups,
 		Metadata: currentMetadata{n.admin, &n.quorum}, TopicAdmin: n.admin, GroupAdmin: currentGroups{n.admin, n}, ClusterAdmin: n.admin,
 		SecurityAdmin: n.accounts, Transactions: n.transactions, Queues: n.queues, QueueLeases: n.queues,
 	}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/consuming/queues"
+	"github.com/skeinmq/skein/internal/consuming/queues/sharegroups"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/metadata/topics"
 )
@@ -17,8 +18,10 @@ func (n *node) makeQueues() error {
 		HasLogs:      func(id uuid.UUID) bool { return len(n.store.TopicInfo(id)) > 0 },
 		TopicDeleted: func(id uuid.UUID) bool { return n.catalogue.Known(id) == topics.Deleted },
 		AdmitWrite:   n.store.Admit, CheckName: n.checkQueueName, PlanSeek: n.consumers.Admin.PlanSeek,
+		HasMembers: func(queue string) bool { return n.shareGroups.HasMembers(queue) },
 		Registerer: n.registry,
 	})
+	n.shareGroups = sharegroups.New(sharegroups.Config{Queues: n.queues, LookUpTopic: n.catalogue.Lookup, Members: n.kafkaGroups.MemberPool()})
 	n.handleCalls(n.queues.Calls())
 	return nil
 }

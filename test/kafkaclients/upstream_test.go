@@ -22,11 +22,6 @@ type upstream struct {
 
 var franzGo = upstream{
 	skipped: map[string]string{
-		"TestConsumeRegexShareSkipsInternal":       "share groups",
-		"TestShareGroup":                           "share groups",
-		"TestShareGroupAckOnClose":                 "share groups",
-		"TestShareGroupETL":                        "share groups",
-		"TestShareGroupOffsetsAdmin":               "share groups",
 		"TestIssueProduceBrokerTooOldFailsRecords": "Produce v2 is advertised, for librdkafka",
 		"TestOAuthAuth":                            "needs a broker that accepts unsigned tokens",
 	},

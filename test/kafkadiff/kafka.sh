@@ -30,6 +30,12 @@ group.initial.rebalance.delay.ms=0
 group.consumer.assignment.interval.ms=0
 group.consumer.assignor.offload.enable=false
 group.min.session.timeout.ms=1000
+group.share.assignment.interval.ms=0
+group.share.assignor.offload.enable=false
+group.share.min.record.lock.duration.ms=1000
+share.coordinator.state.topic.replication.factor=1
+share.coordinator.state.topic.min.isr=1
+share.coordinator.state.topic.num.partitions=1
 PROPERTIES
 
 format=()

@@ -15,7 +15,7 @@ import (
 type fields map[string]string
 
 // ignored fields describe a particular server, or are free text.
-var ignored = []string{"Version", "UnknownTags", "ThrottleMillis", "ErrorMessage", "Host", "Port", "ClusterID", "Documentation", "CurrentLeader", "DivergingEpoch", "SnapshotID", "SessionID"}
+var ignored = []string{"Version", "UnknownTags", "ThrottleMillis", "ErrorMessage", "AcknowledgeErrorMessage", "Host", "Port", "ClusterID", "Documentation", "CurrentLeader", "DivergingEpoch", "SnapshotID", "SessionID"}
 
 // signOnly fields hold broker ids, epochs and times, of which only "unset" is comparable.
 var signOnly = []string{"NodeID", "ControllerID", "Leader", "LastTimestamp", "StartTimestamp", "LeaderID", "LeaderEpoch", "Replicas", "ISR", "ProducerID", "LogAppendTime"}

@@ -68,16 +68,22 @@ func (t *target) send(version int16, req kmsg.Request) kmsg.Response { return t.
 
 // start sends a request and returns a function that waits for its response.
 func (t *target) start(version int16, req kmsg.Request) func() kmsg.Response {
-	c := t.dial()
-	if t.user != "" {
-		c.call(1, &kmsg.SASLHandshakeRequest{Mechanism: "PLAIN"})
-		c.call(1, &kmsg.SASLAuthenticateRequest{SASLAuthBytes: []byte("\x00" + t.user + "\x00" + t.password)})
-	}
+	c := t.login()
 	c.write(version, req)
 	return func() kmsg.Response {
 		defer c.Close()
 		return c.read(req)
 	}
+}
+
+// login connects as t.user, if it is set.
+func (t *target) login() conn {
+	c := t.dial()
+	if t.user != "" {
+		c.call(1, &kmsg.SASLHandshakeRequest{Mechanism: "PLAIN"})
+		c.call(1, &kmsg.SASLAuthenticateRequest{SASLAuthBytes: []byte("\x00" + t.user + "\x00" + t.password)})
+	}
+	return c
 }
 
 type conn struct{ net.Conn }

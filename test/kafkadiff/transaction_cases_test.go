@@ -129,9 +129,6 @@ func addToTxnCases(t *target) {
 		t.check(fmt.Sprint("partitions v", v), v, x.addPartitions(topic, 0, 1))
 		t.check(fmt.Sprint("partitions, fenced v", v), v, x.plus(1).addPartitions(topic, 0))
 	}
-	for _, pattern := range []string{".*open", "open", "", "("} {
-		list(fmt.Sprintf("list by the pattern %q", pattern), 2, kmsg.ListTransactionsRequest{DurationFilterMillis: -1, TransactionalIDPattern: &pattern})
-	}
 	t.check("describe", 0, x.describe())
 	t.check("partition twice", 3, x.addPartitions(topic, 0, 0))
 	t.check("no partitions", 3, x.addPartitions(topic))
@@ -221,6 +218,9 @@ func transactionAdminCases(t *target) {
 	}
 	list("list v0", 0, kmsg.ListTransactionsRequest{})
 	list("list v1", 1, kmsg.ListTransactionsRequest{DurationFilterMillis: -1})
+	for _, pattern := range []string{".*open", "open", "", "("} {
+		list(fmt.Sprintf("list by the pattern %q", pattern), 2, kmsg.ListTransactionsRequest{DurationFilterMillis: -1, TransactionalIDPattern: &pattern})
+	}
 	list("list by state", 0, kmsg.ListTransactionsRequest{StateFilters: []string{"Ongoing", "Dead", "empty"}})
 	list("list by an unknown state", 0, kmsg.ListTransactionsRequest{StateFilters: []string{"Open"}})
 	list("list by producer", 0, kmsg.ListTransactionsRequest{ProducerIDFilters: []int64{idle.producer, -5}})

@@ -291,6 +291,7 @@ var faults = []fault{
 	{"N3", "internal/transport/kafka/relay.go", "r.last = errReconnect", "", "TestN3ProduceDoesNotFollowAnotherLeader"},
 	{"N4", "internal/transport/kafka/relay_serve.go", "Origin: origin,", "Origin: core.Origin{Addr: origin.Addr},", "TestN4RelayKeepsTheClientsIdentity"},
 	{"N5", "internal/transport/kafka/fetch.go", "a.sessions.close(c.caller.Principal, resp.SessionID)", "", "TestN5MisroutedFetchEndsItsSession"},
+	{"N5", "internal/transport/kafka/share_fetch.go", "a.cfg.isRouted(c) && !slices", "false && !slices", "TestN5MisroutedShareFetchEndsItsSession"},
 	{"X9", "internal/consuming/kafkagroups/groupmachine/transactions.go", "open != nil && open.Number <= t.Number", "open != nil", "TestX9MarkerAppliesOrDropsOffsets"},
 	{"X9", "internal/consuming/kafkagroups/groupmachine/transactions.go", "c.End == txnCommit && !o.Superseded", "c.End == txnCommit", "TestX9LaterCommitWins"},
 	{"X9", "internal/consuming/kafkagroups/groupmachine/transactions.go", "m.markers.add(now, t)", "", "TestX9CommitAfterItsMarkerIsRejected"},

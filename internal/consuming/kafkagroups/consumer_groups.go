@@ -2,6 +2,7 @@ package kafkagroups
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -124,6 +125,11 @@ func (co *Coordinator) AlterGroupConfig(ctx context.Context, c core.Caller, grou
 func (co *Coordinator) configure(ctx context.Context, r configRequest) (struct{}, error) {
 	if _, native := co.cfg.Native.Group(ctx, r.Group); native {
 		return struct{}{}, fmt.Errorf("%w: %q is a group of the HTTP consumer API", topology.ErrConflict, r.Group)
+	}
+	if err := co.checkName(ctx, r.Group); errors.Is(err, core.ErrInconsistentProtocol) { // a config would create the group
+		return struct{}{}, fmt.Errorf("%w: %v", topology.ErrConflict, err)
+	} else if err != nil {
+		return struct{}{}, err
 	}
 	return query(ctx, co.logs.ShardOf(r.Group), func(m *groupmachine.Machine, reply groupmachine.Reply[struct{}]) {
 		m.AlterGroupConfig(time.Now(), r.Principal, r.Group, r.Patch, reply)

@@ -33,6 +33,9 @@ func newPools(cfg *Config, fullest func() int64) *pools {
 	return p
 }
 
+// MemberPool returns the pool for the memory of members, which those of share groups also use.
+func (co *Coordinator) MemberPool() *fair.Pool { return co.pools.members }
+
 func (p *pools) rejected(pool groupmachine.Pool, shard topology.Partition, principal string) {
 	if pool == groupmachine.MemberPool {
 		p.members.CountRejection()

@@ -3,12 +3,16 @@ package queues
 import (
 	"context"
 	"errors"
+	"fmt"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/skeinmq/skein/internal/consuming/fetch"
 	"github.com/skeinmq/skein/internal/consuming/queues/ledger"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/deadletter"
+	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
@@ -26,12 +30,41 @@ func (s *Service) writeLetter(ctx context.Context, log topology.LogID, l *ledger
 	}
 	record.DropHeader(topology.HeaderDelay) // a queue on the dead-letter topic must not wait again
 	record.DropHeader(topology.HeaderDeliverAt)
+	if l.Queue.KafkaConfigs[core.ShareLetterTopicConfig] == l.Queue.DeadLetterTopic {
+		toKafkaLetter(&record, t.Name, log.Partition, l)
+	}
 	letter := deadletter.Letter{
 		Group: l.Queue.Name, Topic: t, Partition: log.Partition, Offset: l.Offset, Record: &record,
 		Deliveries: l.Deliveries, Reason: l.Reason, FailedAt: l.FailedAt,
 	}
 	_, err = letter.Write(ctx, s.cfg.DeadLetters, l.Queue.DeadLetterTopic)
 	return err
+}
+
+// toKafkaLetter gives a record the form of the dead letters of Kafka's share groups (KIP-1191).
+func toKafkaLetter(r *recordbatch.Record, topic string, p topology.Partition, l *ledger.Letter) {
+	const prefix = "__dlq.errors."
+	copies := l.Queue.KafkaConfigs[core.ShareCopyRecordConfig] == "true"
+	if !copies {
+		r.Key, r.Value = nil, nil
+	}
+	r.Headers = slices.DeleteFunc(slices.Clone(r.Headers), func(h recordbatch.RecordHeader) bool {
+		tracesPath := strings.HasPrefix(h.Key, deadletter.HeaderPrefix) || strings.HasPrefix(h.Key, recordbatch.HiddenPrefix)
+		return !copies && !tracesPath || strings.HasPrefix(h.Key, prefix)
+	})
+	message := l.Reason
+	if message != core.ReasonRejected && l.Deliveries == l.Queue.MaxDeliveries {
+		message = "Offset delivery count exceeded the threshold."
+	}
+	add := func(name string, value any) {
+		r.Headers = append(r.Headers, recordbatch.RecordHeader{Key: prefix + name, Value: fmt.Append(nil, value)})
+	}
+	add("topic", topic)
+	add("partition", int(p))
+	add("offset", int64(l.Offset))
+	add("group", l.Queue.Name)
+	add("delivery.count", l.Deliveries)
+	add("message", message)
 }
 
 // BeforeRetain is called before retention moves the start of log, and returns how far it may move now.

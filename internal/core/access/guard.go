@@ -6,6 +6,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/google/uuid"
 	"github.com/rs/zerolog"
 	"github.com/skeinmq/skein/internal/base/fair"
 	"github.com/skeinmq/skein/internal/core"
@@ -24,6 +25,8 @@ type Config struct {
 	Connections *fair.Pool
 	// FeatureLevel is required with Connections, whose shares are enforced from level 4.
 	FeatureLevel func() topology.FeatureLevel
+	// TopicName returns the name of the topic with an ID, or "" if this broker knows none.
+	TopicName func(id uuid.UUID) string
 	// Audit receives the audit log, regardless of its level.
 	Audit zerolog.Logger
 }
@@ -63,6 +66,8 @@ func (g *Guard) Wrap(b core.Broker, subs Subscriptions) core.Broker {
 		Offsets:       members,
 		Queues:        queues{g, b.Queues, b.Fetcher},
 		KafkaGroups:   kafkaGroups{g, b.KafkaGroups},
+		ShareGroups:   shareGroups{g, b.ShareGroups},
+		QueueLeases:   queueLeases{g, b.QueueLeases},
 		Transactions:  transactions{g, b.Transactions},
 		Metadata:      metadata{g, b.Metadata},
 		TopicAdmin:    topicAdmin{g, b.TopicAdmin},

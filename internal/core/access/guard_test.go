@@ -32,6 +32,7 @@ func TestEveryOperationIsDeniedByDefault(t *testing.T) {
 				filtered := tc.want == topology.ErrForbidden && (m.Name == "ListTopics" || m.Name == "ListGroups" || m.Name == "ListQueues" || field.Name == "Transactions" && m.Name == "List")
 				filtered = filtered || m.Name == "FetchBatches"                      // see TestFetchBatchesAuthorizesEachTopic
 				filtered = filtered || m.Name == "AppendBatches" && tc.g != unloaded // see append_test.go
+				filtered = filtered || m.Name == "SettleOffsets"                     // see queue_leases_test.go
 				if filtered || m.Name == "Readiness" || m.Name == "MemoryContended" || m.Name == "Touch" {
 					continue
 				}

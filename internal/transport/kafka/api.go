@@ -20,6 +20,8 @@ func supportedAPIs(cfg *Config) []api {
 		groupAdminAPI{cfg}.apis(),
 		groupOffsetAPI{cfg}.apis(),
 		consumerGroupAPI{cfg}.apis(),
+		shareGroupAPI{cfg}.apis(),
+		shareAPI{cfg, cfg.shares}.apis(),
 		produceAPI{cfg}.apis(),
 		transactionAPI{cfg}.apis(),
 		transactionAdminAPI{cfg}.apis(),
@@ -106,6 +108,8 @@ type session struct {
 	login login
 	// cutOffSince is when the connection first got Metadata from a broker without a majority, or zero.
 	cutOffSince time.Time
+	// shares holds the share sessions that end with the connection. It is guarded by shareSessions.mu.
+	shares map[*shareSession]bool
 }
 
 // call is one request in progress.

@@ -41,6 +41,9 @@ func withFeatures(resp *kmsg.ApiVersionsResponse, level topology.FeatureLevel) *
 		add("transaction.version", 2) // KIP-890
 		add("group.version", 1)       // KIP-848
 	}
+	if level >= topology.Level5 {
+		add("share.version", 2) // KIP-932 and KIP-1191
+	}
 	resp.FinalizedFeaturesEpoch = int64(level) // which only grows
 	return resp
 }

@@ -118,7 +118,7 @@ var topicConfigs = func() []topicConfig {
 		{"compression.gzip.level", "compression.gzip.level", gzipLevel, "-1", nil, docInert},
 		{"compression.lz4.level", "compression.lz4.level", intIn(1, 17), "9", nil, docInert},
 		{"compression.zstd.level", "compression.zstd.level", intIn(-131072, 22), "3", nil, docInert},
-		{"errors.deadletterqueue.group.enable", "", boolean, "false", nil, "Has no effect: Skein has no share groups."},
+		{"errors.deadletterqueue.group.enable", "", boolean, "false", nil, "Has no effect: any topic can hold the dead letters of a share group."},
 		{"file.delete.delay.ms", "log.segment.delete.delay.ms", longFrom(0), "60000", nil, docInert},
 		{"follower.replication.throttled.replicas", "", replicaList, "", nil, docInert},
 		{"index.interval.bytes", "log.index.interval.bytes", intIn(0, anyInt), "4096", nil, docInert},

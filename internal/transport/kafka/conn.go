@@ -120,6 +120,7 @@ func (c *conn) serve(ctx, draining context.Context) {
 	close(c.queue)
 	c.router.closeTunnel()
 	writer.Wait()
+	s.cfg.shares.disconnect(ctx, &c.session)
 
 	if draining.Err() != nil {
 		reset.closeIfArmed()

@@ -97,7 +97,7 @@ func TestInvalidFramesCloseTheConnection(t *testing.T) {
 		"no header":       withSize([]byte{0, 3}),
 		"truncated":       withSize(metadata[4 : len(metadata)-2]),
 		"controller":      encodeRequest(&kmsg.BrokerHeartbeatRequest{}, 1),
-		"share group":     encodeRequest(&kmsg.ShareGroupDescribeRequest{}, 1),
+		"share state":     encodeRequest(&kmsg.ReadShareGroupStateRequest{}, 1),
 		"unknown version": encodeRequest(&kmsg.MetadataRequest{Version: 99}, 1),
 		"long list":       encodeRequest(&kmsg.MetadataRequest{Version: 12, Topics: make([]kmsg.MetadataRequestTopic, 200_000)}, 1),
 		"long Produce":    encodeRequest(&kmsg.ProduceRequest{Version: 7, Acks: -1, Topics: make([]kmsg.ProduceRequestTopic, 200_000)}, 1),

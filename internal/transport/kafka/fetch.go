@@ -65,7 +65,7 @@ func (a fetchAPI) fetch(ctx context.Context, c *call, req *kmsg.FetchRequest) km
 		list.session.Close()
 		return throttled
 	}
-	resp := &fetchResponse{partitions: list.partitions, release: release}
+	resp := &fetchResponse{partitions: list.partitions, recordWriter: recordWriter{release: release}}
 	if req.SessionEpoch == epochNewSession {
 		resp.partitions = list.record(true)
 		resp.SessionID = a.sessions.open(c.caller.Principal, req.Version, list)
@@ -107,12 +107,12 @@ func (a fetchAPI) fetchChanges(ctx context.Context, c *call, req *kmsg.FetchRequ
 }
 
 // isRouted reports whether a router chose this broker for the request, instead of the client.
-func (a fetchAPI) isRouted(c *call) bool { return c.relayed || a.cfg.Relay != nil }
+func (cfg *Config) isRouted(c *call) bool { return c.relayed || cfg.Relay != nil }
 
 // closeIfMisrouted ends a session with a partition that this broker does not lead. Its client may
 // take this broker for that leader, and only a full request is routed again (N5).
 func (a fetchAPI) closeIfMisrouted(c *call, resp *fetchResponse) {
-	if a.isRouted(c) && slices.ContainsFunc(resp.partitions, func(p core.PartitionFetch) bool {
+	if a.cfg.isRouted(c) && slices.ContainsFunc(resp.partitions, func(p core.PartitionFetch) bool {
 		return p.Err != nil && logErrorCode(p.Err) == kerr.NotLeaderForPartition.Code
 	}) {
 		a.sessions.close(c.caller.Principal, resp.SessionID)
@@ -124,13 +124,13 @@ func (a fetchAPI) closeIfMisrouted(c *call, resp *fetchResponse) {
 func (a fetchAPI) read(ctx context.Context, c *call, req *kmsg.FetchRequest, list *fetchList) (release func(), throttled *kmsg.FetchResponse) {
 	r := core.BatchFetch{
 		Wait:     time.Duration(req.MaxWaitMillis) * time.Millisecond,
-		MinBytes: int(req.MinBytes), MaxBytes: int(req.MaxBytes), Lacks: a.lackedCodecs(c, req.Version),
+		MinBytes: int(req.MinBytes), MaxBytes: int(req.MaxBytes), Lacks: a.cfg.lackedCodecs(c, req.Version >= 10),
 		SendFile: !c.encrypted, ReadCommitted: req.IsolationLevel == readCommitted,
 	}
 	r.Partitions, r.Session = list.partitions, &list.session
 	a.resolveIDs(&r, req.Version, nil)
 	// Requests are relayed to leaders, whichever replica the client has chosen.
-	if !a.isRouted(c) {
+	if !a.cfg.isRouted(c) {
 		r.Followers, r.Zone = req.Version >= 11, strings.ToLower(req.Rack) // KIP-392; zones are in lower case
 	}
 	if r.SendFile && !a.cfg.FetchVerifyAlways {

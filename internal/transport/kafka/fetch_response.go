@@ -19,9 +19,20 @@ const (
 // fetchResponse is a Fetch response in versions 4 to 18. kmsg would copy the records.
 type fetchResponse struct {
 	kmsg.FetchResponse // only for the version and the session ID
+	recordWriter
 
 	partitions []core.PartitionFetch
-	release    func()
+}
+
+// recordResponse is a response whose records are written from where they are.
+type recordResponse interface {
+	// encode appends the response to b, without its inserts.
+	encode(b []byte) *recordWriter
+}
+
+// recordWriter holds an encoded recordResponse.
+type recordWriter struct {
+	release func() // frees the records
 
 	fields  []byte
 	inserts []insert
@@ -35,8 +46,7 @@ type insert struct {
 	file *core.FileRange
 }
 
-// appendFields appends the response to b, without its inserts.
-func (r *fetchResponse) appendFields(b []byte) []byte {
+func (r *fetchResponse) encode(b []byte) *recordWriter {
 	r.fields = b
 	r.fields = kbin.AppendInt32(r.fields, 0) // throttle time
 	if r.Version >= 7 {
@@ -61,7 +71,7 @@ func (r *fetchResponse) appendFields(b []byte) []byte {
 		r.appendTags()
 	}
 	r.appendTags()
-	return r.fields
+	return &r.recordWriter
 }
 
 // splitByTopic returns the runs of consecutive partitions of one topic. As in Kafka, a topic can have
@@ -77,8 +87,8 @@ func splitByTopic(partitions []core.PartitionFetch) (runs [][]core.PartitionFetc
 	return runs
 }
 
-// writeTo sends the result of appendFields with the inserts.
-func (r *fetchResponse) writeTo(nc net.Conn) error {
+// writeTo sends the fields with the inserts.
+func (r *recordWriter) writeTo(nc net.Conn) error {
 	var pending net.Buffers
 	from := 0
 	for _, in := range r.inserts {
@@ -141,7 +151,12 @@ func (r *fetchResponse) appendPartition(p *core.PartitionFetch) {
 		r.inserts = append(r.inserts, insert{at: len(r.fields), file: &p.Files[i]})
 		r.omitted += p.Files[i].Len
 	}
-	for _, run := range p.Batches {
+	r.appendBatches(p.Batches)
+	r.appendTags()
+}
+
+func (r *recordWriter) appendBatches(runs [][]byte) {
+	for _, run := range runs {
 		if len(run) <= inlineBytes || len(r.fields)+len(run) <= smallFetchBytes {
 			r.fields = append(r.fields, run...)
 		} else {
@@ -149,7 +164,6 @@ func (r *fetchResponse) appendPartition(p *core.PartitionFetch) {
 			r.omitted += len(run)
 		}
 	}
-	r.appendTags()
 }
 
 // appendLength appends the length of an array or a byte slice.

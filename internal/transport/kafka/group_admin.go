@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"context"
+	"errors"
 	"reflect"
 	"slices"
 	"strings"
@@ -20,6 +21,11 @@ func (g groupAdminAPI) apis() []api {
 
 func (g groupAdminAPI) list(ctx context.Context, c *call, req *kmsg.ListGroupsRequest) kmsg.Response {
 	groups, err := g.cfg.Core.KafkaGroups.ListGroups(ctx, c.caller)
+	if err == nil && g.cfg.Cluster.Level() >= topology.Level5 {
+		var shares []core.KafkaGroup
+		shares, err = g.cfg.Core.ShareGroups.ListGroups(ctx, c.caller)
+		groups = append(groups, shares...)
+	}
 	resp := &kmsg.ListGroupsResponse{ErrorCode: anyCoordinatorErrors.code(err)}
 	if err != nil {
 		return resp
@@ -85,7 +91,11 @@ func (g groupAdminAPI) delete(ctx context.Context, c *call, req *kmsg.DeleteGrou
 	resp := kmsg.NewPtrDeleteGroupsResponse()
 	for _, name := range slices.DeleteFunc(req.Groups, seenBefore[string]()) {
 		err := g.cfg.Core.KafkaGroups.Delete(ctx, c.caller, name)
-		resp.Groups = append(resp.Groups, kmsg.DeleteGroupsResponseGroup{Group: name, ErrorCode: groupErrors.code(err)})
+		code := groupErrors.code(err)
+		if errors.Is(err, topology.ErrUnknownGroup) && g.cfg.Cluster.Level() >= topology.Level5 {
+			code = shareGroupErrors.code(g.cfg.Core.ShareGroups.Delete(ctx, c.caller, name))
+		}
+		resp.Groups = append(resp.Groups, kmsg.DeleteGroupsResponseGroup{Group: name, ErrorCode: code})
 	}
 	return resp
 }

@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -25,23 +26,62 @@ func (a configsAPI) groupEntries(ctx context.Context, c *call, group string) ([]
 		return nil, groupConfigError(err)
 	}
 	entry := func(name, doc string, own int32, fallback time.Duration) configEntry {
-		e := configEntry{Name: name, Value: new(fmt.Sprint(fallback.Milliseconds())), ConfigType: kmsg.ConfigTypeInt, Documentation: &doc}
-		e.Source, e.IsDefault = kmsg.ConfigSourceDefaultConfig, own == 0
-		e.ConfigSynonyms = []configSynonym{{Name: "group." + name, Value: e.Value, Source: e.Source}}
-		if own != 0 {
-			e.Value, e.Source = new(fmt.Sprint(own)), kmsg.ConfigSourceGroupConfig
-			e.ConfigSynonyms = append([]configSynonym{{Name: name, Value: e.Value, Source: e.Source}}, e.ConfigSynonyms...)
-		}
-		return e
+		ms := fallback.Milliseconds()
+		return groupEntry(name, kmsg.ConfigTypeInt, doc, fmt.Sprint(cmp.Or(int64(own), ms)), fmt.Sprint(ms), own != 0)
+	}
+	shares, err := a.shareEntries(ctx, c, group)
+	if err != nil {
+		return nil, err
 	}
 	var defaults core.KafkaGroupConfig
-	return []configEntry{
+	return append([]configEntry{
 		entry(heartbeatIntervalConfig, "How often a member of the consumer protocol sends a heartbeat.", config.HeartbeatMS, defaults.HeartbeatInterval()),
 		entry(sessionTimeoutConfig, "How long such a member may go without a heartbeat.", config.SessionMS, defaults.SessionTimeout()),
-	}, nil
+	}, shares...), nil
 }
 
+// groupEntry describes a config. own means that the group overrides the default.
+func groupEntry(name string, kind kmsg.ConfigType, doc, value, fallback string, own bool) configEntry {
+	e := configEntry{Name: name, Value: &value, ConfigType: kind, Documentation: &doc, Source: kmsg.ConfigSourceDefaultConfig, IsDefault: !own}
+	e.ConfigSynonyms = []configSynonym{{Name: name, Value: &fallback, Source: e.Source}}
+	if kind == kmsg.ConfigTypeInt { // in Kafka, a broker config holds the default of each number
+		e.ConfigSynonyms[0].Name = "group." + name
+	}
+	if own {
+		e.Source = kmsg.ConfigSourceGroupConfig
+		e.ConfigSynonyms = append([]configSynonym{{Name: name, Value: e.Value, Source: e.Source}}, e.ConfigSynonyms...)
+	}
+	return e
+}
+
+// alterGroup changes the configs of both types of group that can have a name, unless one is invalid.
 func (a configsAPI) alterGroup(ctx context.Context, c *call, in kmsg.IncrementalAlterConfigsRequestResource, validateOnly bool) error {
+	all := in.Configs
+	var shares []kmsg.IncrementalAlterConfigsRequestResourceConfig
+	in.Configs = nil
+	for _, e := range all {
+		if shareConfigNamed(e.Name) != nil {
+			shares = append(shares, e)
+		} else {
+			in.Configs = append(in.Configs, e)
+		}
+	}
+	if shares != nil {
+		var err error
+		if in.Configs != nil {
+			err = a.alterConsumerGroup(ctx, c, in, true)
+		}
+		if err == nil {
+			err = a.alterShareGroup(ctx, c, in.ResourceName, shares, validateOnly)
+		}
+		if err != nil || in.Configs == nil {
+			return err
+		}
+	}
+	return a.alterConsumerGroup(ctx, c, in, validateOnly)
+}
+
+func (a configsAPI) alterConsumerGroup(ctx context.Context, c *call, in kmsg.IncrementalAlterConfigsRequestResource, validateOnly bool) error {
 	patch := core.KafkaGroupConfigPatch{ValidateOnly: validateOnly}
 	fields := map[string]**int32{sessionTimeoutConfig: &patch.SessionMS, heartbeatIntervalConfig: &patch.HeartbeatMS}
 	for _, e := range in.Configs {
@@ -50,7 +90,7 @@ func (a configsAPI) alterGroup(ctx context.Context, c *call, in kmsg.Incremental
 		switch {
 		case field == nil && e.Op == kmsg.IncrementalAlterConfigOpDelete:
 		case field == nil:
-			return withCode(kerr.InvalidConfig, fmt.Errorf("unknown group config %.80q; use %s or %s", e.Name, sessionTimeoutConfig, heartbeatIntervalConfig))
+			return withCode(kerr.InvalidConfig, fmt.Errorf("unknown group config %.80q; describe the group's configs for a list", e.Name))
 		case *field != nil:
 			return withCode(kerr.InvalidRequest, fmt.Errorf("config %s is given twice", e.Name))
 		case e.Op == kmsg.IncrementalAlterConfigOpDelete:

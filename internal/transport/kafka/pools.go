@@ -25,7 +25,7 @@ type Pools struct {
 
 	Bodies, ProduceBodies, Decoding, Fetches, Pending, Responses *fair.Pool
 
-	FetchSessions *fair.Pool // outlive their requests; nothing waits for this pool
+	FetchSessions *fair.Pool // and share sessions; they outlive their requests; nothing waits for this pool
 }
 
 const (
@@ -48,7 +48,7 @@ var (
 // park moves the memory of a decoded request to the pool for waiting requests.
 func (c *conn) park(x *exchange, retained int) {
 	pool := c.s.cfg.Pools.Pending
-	if kmsg.Key(x.key) == kmsg.Fetch {
+	if key := kmsg.Key(x.key); key == kmsg.Fetch || key == kmsg.ShareFetch {
 		pool = c.s.cfg.Pools.Fetches
 	}
 	// Long polls keep a pool from ever being empty, so a request must not need all of it.
@@ -70,7 +70,8 @@ func responseEstimate(req kmsg.Request) int64 {
 	switch r := req.(type) {
 	case *kmsg.ListGroupsRequest, *kmsg.DescribeGroupsRequest, *kmsg.DescribeLogDirsRequest, *kmsg.ListConfigResourcesRequest,
 		*kmsg.DescribeACLsRequest, *kmsg.DeleteACLsRequest, *kmsg.DescribeClientQuotasRequest, *kmsg.DescribeUserSCRAMCredentialsRequest,
-		*kmsg.ConsumerGroupDescribeRequest, *kmsg.DescribeProducersRequest, *kmsg.DescribeTopicPartitionsRequest, *kmsg.ListTransactionsRequest, *kmsg.DescribeTransactionsRequest:
+		*kmsg.ConsumerGroupDescribeRequest, *kmsg.DescribeProducersRequest, *kmsg.DescribeTopicPartitionsRequest, *kmsg.ListTransactionsRequest, *kmsg.DescribeTransactionsRequest,
+		*kmsg.ShareGroupDescribeRequest, *kmsg.DescribeShareGroupOffsetsRequest:
 		lists = true
 	case *kmsg.MetadataRequest:
 		lists = wantsAllTopics(r) || slices.ContainsFunc(r.Topics, func(t kmsg.MetadataRequestTopic) bool { return t.TopicID != uuid.Nil })
@@ -93,7 +94,7 @@ func responseEstimate(req kmsg.Request) int64 {
 // responseSize returns about the encoded size of resp, or 0 if the request's memory covers it.
 func responseSize(resp kmsg.Response) int {
 	switch r := resp.(type) {
-	case *fetchResponse, *kmsg.ProduceResponse:
+	case recordResponse, *kmsg.ProduceResponse:
 		return 0
 	case *metadataResponse:
 		return encodedSize(reflect.ValueOf(r.Brokers)) + metadataSize(r.topics) + 64

@@ -44,7 +44,7 @@ type router struct {
 	tunnel *tunnel // or nil
 
 	produceTo topology.Ordinal // the target of every Produce request (N3)
-	fetchFrom topology.Ordinal // the target of the latest full Fetch request, which has the session
+	fetchFrom topology.Ordinal // the target of the latest request that opened a fetch or share session
 	queued    bool             // the connection's writer may still have pipelined requests
 	last      error            // if set, the current request is the connection's last
 }
@@ -113,7 +113,7 @@ func (r *router) choose(h header, prefix []byte, size int) (_ topology.Ordinal, 
 			r.last = errReconnect
 		}
 		to = r.produceTo
-	case kmsg.Fetch:
+	case kmsg.Fetch, kmsg.ShareFetch, kmsg.ShareAcknowledge:
 		if known {
 			r.fetchFrom = to
 		}

@@ -81,6 +81,15 @@ func readTarget(h header, prefix []byte) (t target, complete bool) {
 			}
 		}
 		t = r.firstPartition(fetchesByID(v))
+	case kmsg.ShareFetch:
+		r.string() // group
+		r.string() // member
+		if r.Int32() == epochNewSession {
+			if r.Span(20); v >= 2 { // wait, sizes and counts
+				r.Span(2) // acquire mode and IsRenewAck
+			}
+			t = r.firstPartition(true)
+		}
 	case kmsg.ListOffsets:
 		if r.Int32(); v >= 2 { // replica id
 			r.Int8() // isolation level
@@ -94,11 +103,12 @@ func readTarget(h header, prefix []byte) (t target, complete bool) {
 	case kmsg.DeleteRecords, kmsg.DescribeProducers:
 		t = r.firstPartition(false)
 
-	case kmsg.JoinGroup, kmsg.SyncGroup, kmsg.Heartbeat, kmsg.LeaveGroup, kmsg.ConsumerGroupHeartbeat, kmsg.OffsetCommit, kmsg.OffsetDelete:
+	case kmsg.JoinGroup, kmsg.SyncGroup, kmsg.Heartbeat, kmsg.LeaveGroup, kmsg.ConsumerGroupHeartbeat, kmsg.OffsetCommit, kmsg.OffsetDelete,
+		kmsg.ShareGroupHeartbeat, kmsg.AlterShareGroupOffsets, kmsg.DeleteShareGroupOffsets:
 		t = r.firstName(groupCoordinator, false)
 	case kmsg.OffsetFetch:
 		t = r.firstName(groupCoordinator, v >= 8)
-	case kmsg.DescribeGroups, kmsg.ConsumerGroupDescribe, kmsg.DeleteGroups:
+	case kmsg.DescribeGroups, kmsg.ConsumerGroupDescribe, kmsg.DeleteGroups, kmsg.ShareGroupDescribe, kmsg.DescribeShareGroupOffsets:
 		t = r.firstName(groupCoordinator, true)
 	case kmsg.ListGroups:
 		if clientID == exporterClientID { // one broker must count the turns; see listInTurns

@@ -303,13 +303,14 @@ func nameFields(v reflect.Value, name string) {
 func TestEveryRequestHasATarget(t *testing.T) {
 	targets := map[string]target{}
 	for want, names := range map[target]string{
-		{kind: partitionLeader, name: "Topic", partition: 5}: "Produce Fetch ListOffsets OffsetForLeaderEpoch DeleteRecords DescribeProducers",
+		{kind: partitionLeader, name: "Topic", partition: 5}: "Produce Fetch ShareFetch ListOffsets OffsetForLeaderEpoch DeleteRecords DescribeProducers",
 		{kind: groupCoordinator, name: "Group"}: `JoinGroup SyncGroup Heartbeat LeaveGroup ConsumerGroupHeartbeat OffsetCommit OffsetFetch OffsetDelete
 			DescribeGroups ConsumerGroupDescribe DeleteGroups TxnOffsetCommit`,
+		{kind: groupCoordinator, name: "GroupID"}:       "ShareGroupHeartbeat ShareGroupDescribe DescribeShareGroupOffsets AlterShareGroupOffsets DeleteShareGroupOffsets",
 		{kind: txnCoordinator, name: "TransactionalID"}: "InitProducerID AddPartitionsToTxn AddOffsetsToTxn EndTxn DescribeTransactions",
 		{kind: namedBroker, name: "ResourceName"}:       "DescribeConfigs",
 		{}: `ApiVersions SASLHandshake SASLAuthenticate Metadata DescribeCluster DescribeTopicPartitions FindCoordinator DescribeQuorum
-			CreateTopics DeleteTopics CreatePartitions AlterConfigs IncrementalAlterConfigs ListConfigResources WriteTxnMarkers
+			CreateTopics DeleteTopics CreatePartitions AlterConfigs IncrementalAlterConfigs ListConfigResources WriteTxnMarkers ShareAcknowledge
 			AlterPartitionAssignments ListPartitionReassignments ElectLeaders ListGroups ListTransactions DescribeLogDirs
 			CreateACLs DescribeACLs DeleteACLs DescribeClientQuotas AlterClientQuotas DescribeUserSCRAMCredentials AlterUserSCRAMCredentials`,
 	} {
@@ -320,7 +321,7 @@ func TestEveryRequestHasATarget(t *testing.T) {
 	for key, api := range newAPITable(new(Config)) {
 		for version := api.min; version <= api.max; version++ {
 			want, listed := targets[kmsg.NameForKey(key)]
-			if kmsg.Key(key) == kmsg.Fetch && fetchesByID(version) {
+			if kmsg.Key(key) == kmsg.Fetch && fetchesByID(version) || kmsg.Key(key) == kmsg.ShareFetch {
 				want.name, want.topicID[0] = "", 1
 			}
 			req := kmsg.RequestForKey(key)

@@ -41,9 +41,10 @@ func (c *conn) writeResponse(x *exchange, resp kmsg.Response) error {
 	if resp.IsFlexible() && kmsg.Key(h.key) != kmsg.ApiVersions {
 		b = append(b, 0) // no tagged fields
 	}
-	fetch, _ := resp.(*fetchResponse)
-	if fetch != nil {
-		b = fetch.appendFields(b)
+	var fetch *recordWriter
+	if r, ok := resp.(recordResponse); ok {
+		fetch = r.encode(b)
+		b = fetch.fields
 	} else if sasl, ok := resp.(*kmsg.SASLAuthenticateResponse); ok && h.bare {
 		if sasl.ErrorCode != 0 {
 			return nil // closing the connection is the only signal

@@ -76,6 +76,8 @@ type Config struct {
 
 	Logger  zerolog.Logger
 	Metrics *Metrics
+
+	shares *shareSessions // set by NewServer
 }
 
 // Server serves one listener.
@@ -99,6 +101,7 @@ type serving struct {
 // NewServer starts nothing.
 func NewServer(cfg Config) *Server {
 	s := &Server{cfg: cfg, warnings: cfg.Logger.Sample(&zerolog.BurstSampler{Burst: 10, Period: time.Minute})}
+	s.cfg.shares = &shareSessions{cfg: &s.cfg, byKey: map[shareKey]*shareSession{}}
 	s.apis, s.splices = newAPITable(&s.cfg), make(chan struct{}, maxSplices)
 	if cfg.Relay != nil {
 		s.gatherLists()

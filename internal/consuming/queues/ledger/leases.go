@@ -119,7 +119,7 @@ func (q *Queue) SettleRuns(holder core.LeaseHolder, runs []core.SettledRun, clos
 
 func (q *Queue) holdsAll(holder core.LeaseHolder, runs []core.SettledRun) bool {
 	for i, r := range runs {
-		if i > 0 && r.From < runs[i-1].To {
+		if i > 0 && r.From < runs[i-1].To || holder.Session && r.Verdict == core.VerdictExtend && q.KafkaConfigs[core.ShareRenewConfig] == "false" {
 			return false
 		}
 		for offset := r.From; offset < r.To; offset++ {

@@ -1,0 +1,173 @@
+// Package sharegroups coordinates the members of Kafka's share groups (KIP-932).
+//
+// Every member is assigned all partitions of its topics, and the partitions' leaders lease the records.
+// Membership therefore decides nothing about delivery, and is kept only in the coordinator's memory. A
+// new coordinator learns of each member from its next heartbeat.
+package sharegroups
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+
+	"github.com/skeinmq/skein/internal/base/fair"
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/topology"
+)
+
+// Queues holds the definitions of the groups.
+type Queues interface {
+	// Coordinates returns nil if this broker is the coordinator of a name.
+	Coordinates(ctx context.Context, name string) error
+	// Coordinated returns the queues whose coordinator is this broker.
+	Coordinated(ctx context.Context) ([]topology.Queue, error)
+
+	FindQueue(ctx context.Context, c core.Caller, name string) (topology.Queue, error)
+	ChangeQueue(ctx context.Context, c core.Caller, r core.QueueChange) (_ topology.Queue, created bool, _ error)
+	DeleteQueue(ctx context.Context, c core.Caller, name string) error
+}
+
+// Config configures a Coordinator. All fields are required.
+type Config struct {
+	Queues      Queues
+	LookUpTopic func(name string) (topology.Topic, bool)
+	Members     *fair.Pool // in bytes
+}
+
+// Coordinator implements core.ShareGroups. It is safe for concurrent use.
+type Coordinator struct {
+	cfg Config
+
+	mu     sync.Mutex
+	groups map[string]map[string]*member // by name and member id; no inner map is empty
+}
+
+// New returns a Coordinator. It needs no goroutine of its own.
+func New(cfg Config) *Coordinator {
+	return &Coordinator{cfg: cfg, groups: map[string]map[string]*member{}}
+}
+
+// HasMembers reports whether this broker knows a member of the group.
+func (co *Coordinator) HasMembers(group string) bool {
+	co.mu.Lock()
+	defer co.mu.Unlock()
+	return co.groups[group] != nil
+}
+
+// find returns the definition of a group that this broker coordinates.
+func (co *Coordinator) find(ctx context.Context, c core.Caller, group string) (topology.Queue, error) {
+	if err := topology.CheckKafkaGroupID(group); err != nil {
+		return topology.Queue{}, fmt.Errorf("%w: %w", core.ErrInvalidGroupID, err)
+	}
+	if err := co.cfg.Queues.Coordinates(ctx, group); err != nil {
+		return topology.Queue{}, err
+	}
+	q, err := co.cfg.Queues.FindQueue(ctx, c, group)
+	if err == nil && q.ConfigOnly {
+		err = fmt.Errorf("%w: no share group has this id", topology.ErrUnknownGroup)
+	}
+	return q, err
+}
+
+// lookUp finds a topic that a queue can consume.
+func (co *Coordinator) lookUp(name string) (topology.Topic, bool) {
+	t, ok := co.cfg.LookUpTopic(name)
+	return t, ok && !topology.IsInternalTopic(name)
+}
+
+func summary(name string, hasMembers bool) core.KafkaGroup {
+	g := core.KafkaGroup{Name: name, Type: core.ShareGroup, State: core.GroupEmpty, Generation: 1, ProtocolType: "share", Protocol: "simple"}
+	if hasMembers {
+		g.State = core.GroupStable
+	}
+	return g
+}
+
+// ListGroups implements core.ShareGroups.
+func (co *Coordinator) ListGroups(ctx context.Context, _ core.Caller) (list []core.KafkaGroup, _ error) {
+	queues, err := co.cfg.Queues.Coordinated(ctx)
+	for _, q := range queues {
+		list = append(list, summary(q.Name, co.HasMembers(q.Name)))
+	}
+	return list, err
+}
+
+// Describe implements core.ShareGroups. The group's epoch is the highest of its members'.
+func (co *Coordinator) Describe(ctx context.Context, c core.Caller, group string) (core.KafkaGroup, error) {
+	if _, err := co.find(ctx, c, group); err != nil {
+		return core.KafkaGroup{}, err
+	}
+	co.mu.Lock()
+	defer co.mu.Unlock()
+	g := summary(group, co.groups[group] != nil)
+	for id, m := range co.groups[group] {
+		g.Generation = max(g.Generation, m.Epoch)
+		g.Members = append(g.Members, core.KafkaMember{
+			KafkaIdentity: core.KafkaIdentity{MemberID: id}, ClientID: m.clientID, ClientHost: m.clientHost, Consumer: new(m.ConsumerMember),
+		})
+	}
+	slices.SortFunc(g.Members, func(a, b core.KafkaMember) int { return cmp.Compare(a.MemberID, b.MemberID) })
+	return g, nil
+}
+
+// Delete implements core.ShareGroups.
+func (co *Coordinator) Delete(ctx context.Context, c core.Caller, group string) error {
+	if _, err := co.find(ctx, c, group); err != nil {
+		return err
+	}
+	return co.cfg.Queues.DeleteQueue(ctx, c, group)
+}
+
+var errHasMembers = fmt.Errorf("%w: the share group has members", core.ErrQueueInUse)
+
+// AlterOffsets implements core.ShareGroups.
+func (co *Coordinator) AlterOffsets(ctx context.Context, c core.Caller, group string, offsets []core.KafkaOffset) error {
+	if _, err := co.find(ctx, c, group); err != nil && !errors.Is(err, topology.ErrUnknownGroup) {
+		return err
+	} else if co.HasMembers(group) {
+		return errHasMembers
+	}
+	change := core.QueueChange{Name: group, Mode: core.QueueEnsure, Kafka: true}
+	for i := range offsets {
+		o := &offsets[i]
+		switch t, ok := co.lookUp(o.Topic); {
+		case o.Err != nil:
+		case !ok || o.Partition < 0 || int(o.Partition) >= t.Partitions:
+			o.Err = topology.ErrUnknownTopic
+		case o.Offset < 0:
+			o.Err = core.Invalid("start offset %d: must not be negative", o.Offset)
+		default:
+			change.Starts = append(change.Starts, core.PartitionOffset{Topic: o.Topic, Partition: o.Partition, Offset: o.Offset})
+		}
+	}
+	if change.Starts == nil {
+		return nil
+	}
+	_, _, err := co.cfg.Queues.ChangeQueue(ctx, c, change)
+	return err
+}
+
+// DeleteOffsets implements core.ShareGroups.
+func (co *Coordinator) DeleteOffsets(ctx context.Context, c core.Caller, group string, topics []core.KafkaOffset) error {
+	q, err := co.find(ctx, c, group)
+	if err != nil {
+		return err
+	} else if co.HasMembers(group) {
+		return errHasMembers
+	}
+	change := core.QueueChange{Name: group}
+	for i := range topics {
+		if t := &topics[i]; t.Err == nil && slices.Contains(q.Topics, t.Topic) {
+			change.RemoveTopics = append(change.RemoveTopics, t.Topic)
+		} else if t.Err == nil {
+			t.Err = fmt.Errorf("%w: the share group has no offsets for it", topology.ErrUnknownTopic)
+		}
+	}
+	if change.RemoveTopics != nil {
+		_, _, err = co.cfg.Queues.ChangeQueue(ctx, c, change)
+	}
+	return err
+}

@@ -1,0 +1,112 @@
+package kafka
+
+import (
+	"context"
+	"slices"
+	"testing"
+
+	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/base/fair"
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// partitionZeroLeader leads only partition 0, which is empty. It counts the closed partitions.
+type partitionZeroLeader struct {
+	Cluster
+	level  topology.FeatureLevel
+	closed int
+}
+
+func (l *partitionZeroLeader) Level() topology.FeatureLevel { return l.level }
+func (*partitionZeroLeader) TopicName(uuid.UUID) string     { return "t" }
+
+func (*partitionZeroLeader) Lease(_ context.Context, _ core.Caller, r *core.LeaseRequest) (func(), error) {
+	for i, p := range r.Partitions {
+		if p.Partition != 0 {
+			r.Partitions[i].Err = topology.ErrNotLeader
+		}
+	}
+	return func() {}, nil
+}
+
+func (l *partitionZeroLeader) SettleOffsets(_ context.Context, _ core.Caller, _ string, _ core.LeaseHolder, partitions []core.PartitionSettlement) {
+	for _, p := range partitions {
+		if p.Close {
+			l.closed++
+		}
+	}
+}
+
+func newShareAPI() (shareAPI, *partitionZeroLeader) {
+	l := &partitionZeroLeader{level: topology.Level5}
+	cfg := &NewServer(Config{Cluster: l, Core: core.Broker{QueueLeases: l}, Pools: Pools{FetchSessions: fair.NewPool("test", 16*entryBytes)}}).cfg
+	return shareAPI{cfg, cfg.shares}, l
+}
+
+// fetchShare returns the top-level error of a ShareFetch.
+func fetchShare(a shareAPI, conn *session, epoch int32, partitions ...int32) error {
+	req := &kmsg.ShareFetchRequest{GroupID: new("g"), MemberID: new("m"), ShareSessionEpoch: epoch, MaxRecords: 1, Topics: make([]kmsg.ShareFetchRequestTopic, 1)}
+	for _, p := range partitions {
+		req.Topics[0].Partitions = append(req.Topics[0].Partitions, kmsg.ShareFetchRequestTopicPartition{Partition: p})
+	}
+	if failed, ok := a.fetch(context.Background(), &call{session: conn}, req).(*kmsg.ShareFetchResponse); ok {
+		return kerr.ErrorForCode(failed.ErrorCode)
+	}
+	return nil
+}
+
+func TestN5MisroutedShareFetchEndsItsSession(t *testing.T) {
+	for _, tc := range []struct {
+		relayed    bool
+		partitions []int32
+		want       error
+	}{{false, []int32{1}, nil}, {true, []int32{0, 1}, nil}, {true, []int32{1}, kerr.ShareSessionNotFound}} {
+		a, _ := newShareAPI()
+		conn := &session{relayed: tc.relayed}
+		if first, second := fetchShare(a, conn, 0, tc.partitions...), fetchShare(a, conn, 1); first != nil || second != tc.want {
+			t.Errorf("%+v: got %v and then %v", tc, first, second)
+		}
+	}
+}
+
+func TestShareSessionEndsWithItsLatestConnection(t *testing.T) {
+	a, l := newShareAPI()
+	abandoned, current := new(session), new(session)
+	_, _ = fetchShare(a, abandoned, 0, 1), fetchShare(a, current, 0, 0)
+	a.sessions.disconnect(t.Context(), abandoned)
+	if err := fetchShare(a, current, 1); err != nil || l.closed != 0 {
+		t.Fatalf("the abandoned connection closed %d partitions; the next fetch got %v", l.closed, err)
+	}
+	if err := fetchShare(a, &session{caller: core.Caller{Principal: "User:other"}}, 2); err != kerr.ShareSessionNotFound {
+		t.Errorf("another principal got %v", err)
+	}
+	a.sessions.disconnect(t.Context(), current)
+	if used := a.cfg.Pools.FetchSessions.Used(); l.closed != 2 || used != 0 || len(a.sessions.byKey) != 0 {
+		t.Errorf("closed %d partitions, and kept %d bytes in %d sessions", l.closed, used, len(a.sessions.byKey))
+	}
+}
+
+func TestShareSessionNeedsMemory(t *testing.T) {
+	a, _ := newShareAPI()
+	conn := new(session)
+	opened, grown := fetchShare(a, conn, 0, 0), fetchShare(a, conn, 1, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15)
+	if used := a.cfg.Pools.FetchSessions.Used(); opened != nil || grown != kerr.ShareSessionLimitReached || used != 0 || len(conn.shares) != 0 {
+		t.Errorf("got %v and %v, and kept %d bytes", opened, grown, used)
+	}
+}
+
+func TestShareGroupsNeedLevel5(t *testing.T) {
+	a, l := newShareAPI()
+	for level, want := range map[topology.FeatureLevel]error{topology.Level4: kerr.UnsupportedVersion, topology.Level5: nil} {
+		l.level = level
+		resp := withFeatures(newAPITable(a.cfg).advertise(new(session), level), level)
+		hasKey := slices.ContainsFunc(resp.ApiKeys, func(k kmsg.ApiVersionsResponseApiKey) bool { return k.ApiKey >= int16(kmsg.ShareGroupHeartbeat) })
+		hasFeature := slices.ContainsFunc(resp.FinalizedFeatures, func(f kmsg.ApiVersionsResponseFinalizedFeature) bool { return f.Name == "share.version" })
+		if err := fetchShare(a, new(session), 0, 0); err != want || hasKey != (want == nil) || hasFeature != (want == nil) {
+			t.Errorf("level %d: got %v; the requests are advertised: %t; the feature: %t", level, err, hasKey, hasFeature)
+		}
+	}
+}
