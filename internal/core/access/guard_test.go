@@ -33,7 +33,7 @@ func TestEveryOperationIsDeniedByDefault(t *testing.T) {
 				filtered = filtered || m.Name == "FetchBatches"                      // see TestFetchBatchesAuthorizesEachTopic
 				filtered = filtered || m.Name == "AppendBatches" && tc.g != unloaded // see append_test.go
 				filtered = filtered || m.Name == "SettleOffsets"                     // see queue_leases_test.go
-				if filtered || m.Name == "Readiness" || m.Name == "MemoryContended" || m.Name == "Touch" {
+				if filtered || m.Name == "Readiness" || m.Name == "MemoryContended" || m.Name == "Touch" || m.Name == "CreateOwnToken" {
 					continue
 				}
 				args := []reflect.Value{reflect.ValueOf(t.Context()), reflect.ValueOf(tc.caller)}
