@@ -24,7 +24,7 @@ type avroEncoder struct {
 
 func (s *Schema) encodeAvro(dst []byte, document jsonValue, end int) ([]byte, error) {
 	e := avroEncoder{out: dst, end: end, steps: 4*MaxRecordDepth*len(document) + 16*s.totalBytes}
-	switch mismatch := e.value(s.avro.root, document, 0); {
+	switch mismatch := e.value(s.avro, document, 0); {
 	case e.limitErr != nil:
 		return nil, e.limitErr
 	case mismatch != nil:

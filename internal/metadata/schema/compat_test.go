@@ -31,6 +31,8 @@ func testChanges(t *testing.T, format schema.Format, wrap string, changes []chan
 
 func TestAvroCompatibility(t *testing.T) {
 	const enum = `{"name":"e","type":{"type":"enum","name":"E","symbols":`
+	const decimal = `{"name":"d","type":{"type":"bytes","logicalType":"decimal",`
+	const fixed = `{"name":"f","type":{"type":"fixed","size":1,`
 	testChanges(t, schema.Avro, `{"type":"record","name":"R","fields":[%s]}`, []change{
 		{``, `{"name":"added","type":"int","default":0}`, "", ""},
 		{``, `{"name":"added","type":"int"}`, "added", ""},
@@ -39,6 +41,15 @@ func TestAvroCompatibility(t *testing.T) {
 		{`{"name":"before","type":"int"}`, `{"name":"after","aliases":["before"],"type":"int"}`, "", "before"},
 		{enum + `["A"]}}`, enum + `["A","NEW"]}}`, "", "NEW"},
 		{enum + `["A"],"default":"A"}}`, enum + `["A","NEW"]}}`, "", ""},
+		{enum + `["A"],"default":"Z"}}`, enum + `["A","NEW"]}}`, "", "NEW"},
+		{``, enum + `["A"]},"default":"Z"}`, "invalid default", ""},
+		{``, `{"name":"note","type":["null","string"]}`, "note: reader field has no default", ""},
+		{`{"name":"r","type":{"type":"record","name":"N","fields":[{"name":"n","type":["null","int"]}]}}`, `{"name":"r","type":{"type":"record","name":"N","fields":[]}}`, "", "r: n: "},
+		{decimal + `"precision":10,"scale":2}}`, decimal + `"precision":12,"scale":2}}`, "", ""},
+		{decimal + `"precision":64,"scale":127}}`, decimal + `"precision":64,"scale":-2}}`, "scale", "scale"},
+		{`{"name":"t","type":{"type":"long","logicalType":"timestamp-millis"}}`, `{"name":"t","type":["double",{"type":"long","logicalType":"timestamp-micros"}]}`, "unit", "double"},
+		{fixed + `"name":"a.F"}}`, fixed + `"name":"b.G","aliases":["F"]}}`, "do not match", "do not match"},
+		{fixed + `"name":"a.F"}}`, fixed + `"name":"b.G","aliases":["a.F"]}}`, "", "do not match"},
 	})
 }
 
@@ -47,6 +58,7 @@ func TestProtobufCompatibility(t *testing.T) {
 		{`message M {}`, `message M { optional int32 a = 1; }`, "", ""},
 		{`message M {}`, `message M { required int32 a = 1; }`, "M.a: the reader requires", "does not have required"},
 		{`message M {}`, `message M { message N {} }`, "", "M.N: the reader does not have this message"},
+		{`message M { optional E a = 1; } enum E { Z = 0; }`, `message M { optional F a = 1; enum F { Z = 0; } }`, "", ""},
 		{`package a;`, `package b;`, "package", "package"},
 		{`message M { optional int32 a = 1; }`, `message M { optional uint64 renamed = 1; }`, "", ""},
 		{`message M { optional int32 a = 1; }`, `message M { optional E a = 1; } enum E { Z = 0; }`, "", ""},
@@ -66,6 +78,7 @@ func TestProtobufCompatibility(t *testing.T) {
 func TestJSONSchemaCompatibility(t *testing.T) {
 	const (
 		closed = `"type":"object","additionalProperties":false,`
+		sealed = `"$schema":"https://json-schema.org/draft/2020-12/schema","unevaluatedProperties":false,`
 		cat    = `{"type":"object","required":["kind"],"properties":{"kind":{"const":"cat"}}}`
 		dog    = `{"type":"object","required":["kind"],"properties":{"kind":{"const":"dog"}}}`
 		either = `"oneOf":[{"required":["a"]},{"required":["b"]}],"if":{"required":["a"]},"then":{"required":["c"]},"not":{"required":["d"]}`
@@ -97,7 +110,17 @@ func TestJSONSchemaCompatibility(t *testing.T) {
 		{`"properties":{"n":{"type":"integer"},"next":{"$ref":"#"}}`, `"properties":{"n":{"type":"number"},"next":{"$ref":"#"}}`, "", "$.n"},
 		{`"allOf":[{"required":["a"]},{"required":["b"]}]`, `"required":["a","b"]`, "", ""},
 		{`"type":"null"`, `"anyOf":[{"$ref":"#"}]`, "too complex", "booleans"},
-		{``, `"$schema":"https://json-schema.org/draft/2020-12/schema","unevaluatedProperties":false`, "cannot be proven", ""},
+		{``, sealed + `"title":""`, "additionalProperties", ""},
+		{sealed + `"properties":{"a":{}}`, sealed + `"properties":{"a":{},"b":{"type":"string"}}`, "", "$.b"},
+		{sealed + `"allOf":[{"properties":{"a":{}}}]`, sealed + `"allOf":[{"properties":{"a":{},"b":{"type":"string"}}}]`, "", "$.b"},
+		{sealed + either, sealed + either + `,"description":"d"`, "", ""},
+		{sealed + either, sealed + either + `,"maxProperties":5`, "cannot be proven", "cannot be proven"},
+		{closed + `"properties":{}`, closed + `"properties":{"b":{"default":1}},"required":["b"]`, "", "$.b"},
+		{`"type":"string"`, `"type":"string","format":"date-time"`, "", ""},
+		{`"format":"date"`, `"format":"date-time"`, "format", "format"},
+		{`"oneOf":[{` + closed + `"properties":{"a":{}}},{` + closed + `"properties":{"b":{}}}]`,
+			`"oneOf":[{` + closed + `"properties":{"a":{},"d":{}}},{` + closed + `"properties":{"b":{}}},{` + closed + `"properties":{"c":{}}}]`, "", "the writer has this field"},
+		{`"enum":[` + repeat(10_000, "%[1]d", ",") + `]`, `"enum":[` + repeat(10_001, "%[1]d", ",") + `]`, "", "allows 10000"},
 	})
 }
 

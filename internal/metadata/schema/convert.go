@@ -38,6 +38,8 @@ func (s *Schema) Encoder(id int32, message string) (*Encoder, error) {
 	switch {
 	case s.noEncoder != nil:
 		return nil, s.noEncoder
+	case s.isOpaque():
+		return nil, s.Flaw()
 	case s.format == Protobuf:
 		descriptor, err := s.proto.findMessage(message)
 		if err != nil {
@@ -83,10 +85,12 @@ func (e *Encoder) Encode(dst, document []byte, limit int) ([]byte, error) {
 // returned unchanged.
 func (s *Schema) Decode(dst []byte, f Frame, limit int) ([]byte, error) {
 	return appendBounded(dst, limit, func(end int) ([]byte, error) {
-		switch s.format {
-		case Avro:
-			return decodeAvro(dst, s.avro.root, f.payload, end)
-		case Protobuf:
+		switch {
+		case s.isOpaque() && s.format != JSON:
+			return nil, s.Flaw()
+		case s.format == Avro:
+			return decodeAvro(dst, s.avro, f.payload, end)
+		case s.format == Protobuf:
 			return s.proto.decode(dst, f, end)
 		}
 		v, _, err := compactJSON(f.payload, MaxRecordDepth)
@@ -123,7 +127,8 @@ func (s *Schema) encodeJSON(dst []byte, document jsonValue, _ int) ([]byte, erro
 	if invalid != nil {
 		return nil, invalid
 	}
-	steps := 16*len(document) + s.totalBytes
+	// Each value may meet each subschema, as in a long oneOf. Only exponential work needs more.
+	steps := 16*len(document) + s.totalBytes + min(2*countValues(tree)*s.json.subschemas, maxPairSteps)
 	return append(dst, document...), validateJSON(s.json.root, tree, &steps)
 }
 

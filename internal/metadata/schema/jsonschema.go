@@ -1,6 +1,7 @@
 package schema
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"regexp"
@@ -14,7 +15,7 @@ const (
 	// jsonBase is the location of a schema without an $id. It never appears in messages.
 	jsonBase = "skein:///"
 	// maxSubschemas limits the objects and booleans of a JSON schema with its references. The time
-	// to compile them is quadratic.
+	// to compile them can be quadratic; see compileBottomUp.
 	maxSubschemas = 10_000
 	// maxLocationBytes limits their paths, each of which the library keeps.
 	maxLocationBytes = 4 << 20
@@ -23,8 +24,10 @@ const (
 )
 
 type jsonSchema struct {
-	root       *jsonschema.Schema
-	extraBytes int // retained memory that is not proportional to the text
+	root        *jsonschema.Schema
+	constraints string // a digest of the schema without its annotations
+	subschemas  int
+	extraBytes  int // retained memory that is not proportional to the text
 }
 
 func (s *Schema) parseJSONSchema(text string, references []Reference) error {
@@ -32,37 +35,59 @@ func (s *Schema) parseJSONSchema(text string, references []Reference) error {
 	if err != nil {
 		return err
 	}
-	loader := referenceLoader{references: references}
-	if err := loader.admit(tree); err != nil {
-		return err
+	s.text, s.normalized = compact, marshalTree(tree)
+	s.setIdentity(s.normalized)
+	if s.json, err = compileJSONSchema(tree, references, false); err != nil {
+		repaired, again := compileJSONSchema(repairJSONSchema(tree), references, true)
+		if again != nil {
+			return err
+		}
+		s.json, s.repaired = repaired, true
 	}
-	patterns := patternCompiler{compiled: map[string]jsonschema.Regexp{}}
-	compiler := jsonschema.NewCompiler()
-	compiler.DefaultDraft(jsonschema.Draft7) // as in Confluent's registry
-	compiler.UseLoader(&loader)
-	compiler.UseRegexpEngine(patterns.compile)
-	if err := compiler.AddResource(jsonBase, tree); err != nil {
-		return err
+	s.json.constraints = digest(repairJSONSchema(tree))
+	return nil
+}
+
+// compileJSONSchema repairs the references and tolerates Java's patterns if lenient is set.
+func compileJSONSchema(tree any, references []Reference, lenient bool) (*jsonSchema, error) {
+	var loader referenceLoader
+	var patterns patternCompiler
+	var compiler *jsonschema.Compiler
+	start := func(document any) error {
+		loader = referenceLoader{references: references, lenient: lenient}
+		patterns = patternCompiler{compiled: map[string]jsonschema.Regexp{}, lenient: lenient}
+		compiler = jsonschema.NewCompiler()
+		compiler.DefaultDraft(jsonschema.Draft7) // as in Confluent's registry
+		compiler.UseLoader(&loader)
+		compiler.UseRegexpEngine(patterns.compile)
+		return cmp.Or(loader.admit(tree), compiler.AddResource(jsonBase, document))
 	}
-	root, err := compiler.Compile(jsonBase)
+	var root *jsonschema.Schema
+	err := start(moveRoot(tree))
+	if err == nil && loader.subschemas >= minBottomUp {
+		root = compileBottomUp(compiler, moveRoot(tree))
+	}
+	if err == nil && root == nil {
+		if err = start(tree); err == nil {
+			root, err = compiler.Compile(jsonBase)
+		}
+	}
 	patterns.compiled = nil
 	if invalid, ok := errors.AsType[*jsonschema.SchemaValidationError](err); ok {
-		if cause, ok := errors.AsType[*jsonschema.ValidationError](invalid.Err); ok {
-			return explainViolation(cause, tree)
+		if cause, ok := errors.AsType[*jsonschema.ValidationError](invalid.Err); ok && strings.TrimSuffix(invalid.URL, "#") == jsonBase {
+			return nil, explainViolation(cause, tree)
 		}
 	}
 	if err != nil {
-		return errors.New(strings.ReplaceAll(err.Error(), jsonBase, ""))
+		return nil, errors.New(strings.ReplaceAll(err.Error(), jsonBase, ""))
 	}
-	s.json = &jsonSchema{root: root, extraBytes: 800*loader.subschemas + 2*loader.locationBytes + 50*patterns.size}
-	s.text, s.normalized = compact, marshalTree(tree)
-	s.setIdentity(s.normalized)
-	return nil
+	return &jsonSchema{root: root, subschemas: loader.subschemas, extraBytes: 800*loader.subschemas + 2*loader.locationBytes + 50*patterns.size}, nil
 }
 
 // referenceLoader replaces the library's default loader, which reads files.
 type referenceLoader struct {
 	references    []Reference
+	lenient       bool
 	subschemas    int
 	locationBytes int
 }
@@ -84,6 +109,9 @@ func (l *referenceLoader) Load(url string) (any, error) {
 	_, tree, err := parseDocument(best.Schema.text)
 	if err != nil {
 		return nil, err
+	}
+	if l.lenient {
+		tree = repairJSONSchema(tree)
 	}
 	return tree, l.admit(tree)
 }
@@ -133,9 +161,13 @@ func (p *pattern) MatchString(s string) bool { return p.compiled != nil && p.com
 type patternCompiler struct {
 	compiled map[string]jsonschema.Regexp // nil once the schema is compiled
 	size     int
+	lenient  bool // also take Java's character classes and possessive quantifiers for valid
 }
 
 var unicodeEscape = regexp.MustCompile(`\\u[[:xdigit:]]{4}|\\.`)
+
+// javaSyntax matches the part of a pattern that Go reports as invalid.
+var javaSyntax = regexp.MustCompile(`^\\[pP]\{\w+(=\w+)?\}$|^([*+?]|\{[\d,]+\})\+$`)
 
 func (c *patternCompiler) compile(source string) (jsonschema.Regexp, error) {
 	if p, ok := c.compiled[source]; ok {
@@ -152,6 +184,9 @@ func (c *patternCompiler) compile(source string) (jsonschema.Regexp, error) {
 	if e, ok := errors.AsType[*syntax.Error](err); ok {
 		switch e.Code {
 		case syntax.ErrInvalidPerlOp, syntax.ErrInvalidEscape, syntax.ErrInvalidNamedCapture, syntax.ErrInvalidRepeatSize:
+			return p, nil
+		}
+		if c.lenient && javaSyntax.MatchString(e.Expr) {
 			return p, nil
 		}
 	}

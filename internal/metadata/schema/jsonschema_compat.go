@@ -1,6 +1,7 @@
 package schema
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -18,15 +19,21 @@ import (
 //  3. In each case, every keyword of the reader must follow from a keyword of the writer.
 //  4. A pair of schemas that recurs inside a member or an element is assumed to be compatible. That
 //     is an induction over the size of the value.
+//
+// As in Confluent's registry, three changes pass without a proof: a new "format", a newly required
+// property with a default, and branches of a "oneOf" that are different objects but may overlap.
 
-const maxProofSteps = 1 << 20
+const (
+	maxProofSteps = 1 << 20
+	errUnprovable = "the schemas are too complex to prove their compatibility"
+)
 
 func jsonIncompatibilities(reader, writer *jsonschema.Schema) []string {
 	p := prover{steps: maxProofSteps, assumed: map[string]bool{}}
 	err := p.accepts(reader, allOf(writer))
 	switch {
 	case p.exhausted():
-		return []string{"the schemas are too complex to prove their compatibility"}
+		return []string{errUnprovable}
 	case err != nil:
 		return []string{err.Error()}
 	}
@@ -58,10 +65,6 @@ func (c conjunction) types() jsonTypes {
 }
 
 func (c conjunction) any(f func(*jsonschema.Schema) bool) bool { return slices.ContainsFunc(c, f) }
-
-func (c conjunction) requires(name string) bool {
-	return c.any(func(s *jsonschema.Schema) bool { return slices.Contains(s.Required, name) })
-}
 
 func (c conjunction) property(name string) (member conjunction) {
 	for _, s := range c {
@@ -169,12 +172,10 @@ func (p *prover) acceptsType(r *jsonschema.Schema, w conjunction, t jsonTypes) *
 
 func (p *prover) acceptsValues(r *jsonschema.Schema, w conjunction, t jsonTypes, values []any) *FieldError {
 	listed := map[string]bool{} // spares a search of the reader's enum for each value
-	if r.Enum != nil && t == jsonString {
+	if r.Enum != nil && slices.ContainsFunc(values, func(v any) bool { return typeOf(v) == t }) {
 		p.steps -= len(r.Enum.Values)
 		for _, value := range r.Enum.Values {
-			if s, ok := value.(string); ok {
-				listed[s] = true
-			}
+			listed[marshalTree(value)] = true
 		}
 	}
 	unlisted := *r
@@ -184,7 +185,7 @@ func (p *prover) acceptsValues(r *jsonschema.Schema, w conjunction, t jsonTypes,
 			continue
 		}
 		reader := r
-		if s, ok := value.(string); ok && listed[s] {
+		if listed[marshalTree(value)] {
 			reader = &unlisted
 		}
 		if validateJSON(reader, value, &p.steps) != nil && !p.excludes(w, value) {
@@ -208,14 +209,19 @@ func stricter(keyword string) *FieldError {
 
 // keywords proves each keyword of r.
 func (p *prover) keywords(r *jsonschema.Schema, w conjunction, t jsonTypes) *FieldError {
+	closed := p.evaluated(r, t)
 	switch {
 	case allowedTypes(r)&t == 0:
 		return fieldErrorf("the writer allows %s, but the reader does not", jsonTypeNames[t])
 	case r.Const != nil || r.Enum != nil:
 		return fieldErrorf("the reader allows only listed values, but the writer allows others")
 	case r.DynamicRef != nil || r.RecursiveRef != nil,
-		r.UnevaluatedProperties != nil && t == jsonObject, r.UnevaluatedItems != nil && t == jsonArray:
-		return fieldErrorf("compatibility cannot be proven with dynamic references, unevaluatedProperties or unevaluatedItems")
+		closed.UnevaluatedProperties != nil && t == jsonObject, closed.UnevaluatedItems != nil && t == jsonArray:
+		return fieldErrorf("compatibility cannot be proven with dynamic references, or with unevaluatedProperties or unevaluatedItems beside conditions")
+	}
+	written := slices.Clone(w)
+	for i, s := range w {
+		written[i] = p.evaluated(s, t)
 	}
 	var err *FieldError
 	switch t {
@@ -224,14 +230,46 @@ func (p *prover) keywords(r *jsonschema.Schema, w conjunction, t jsonTypes) *Fie
 	case jsonString:
 		err = stringKeywords(r, w)
 	case jsonArray:
-		err = p.arrayKeywords(r, w)
+		err = p.arrayKeywords(closed, written)
 	case jsonObject:
-		err = p.objectKeywords(r, w)
+		err = p.objectKeywords(closed, written)
 	}
 	if err != nil {
 		return err
 	}
 	return p.combinators(r, w, t)
+}
+
+// evaluated returns s with "unevaluatedProperties" or "unevaluatedItems" expressed by other keywords,
+// if the evaluated members or elements do not depend on the value. Otherwise it returns s.
+func (p *prover) evaluated(s *jsonschema.Schema, t jsonTypes) *jsonschema.Schema {
+	if (t != jsonObject || s.UnevaluatedProperties == nil) && (t != jsonArray || s.UnevaluatedItems == nil) {
+		return s
+	}
+	parts, closed := allOf(s), *s
+	if len(parts) >= maxSchemaHops || t == jsonArray && len(parts) > 1 || parts.any(func(s *jsonschema.Schema) bool {
+		return len(s.AnyOf)+len(s.OneOf)+len(s.DependentSchemas)+len(s.Dependencies) > 0 || s.If != nil || s.Contains != nil ||
+			s.DynamicRef != nil || s.RecursiveRef != nil
+	}) {
+		return s
+	}
+	closed.UnevaluatedProperties, closed.UnevaluatedItems = nil, nil
+	if first, rest := tupleItems(s); t == jsonArray {
+		closed.Items, closed.PrefixItems, closed.Items2020 = nil, first, cmp.Or(rest, s.UnevaluatedItems)
+		return &closed
+	}
+	closed.Properties, closed.PatternProperties = map[string]*jsonschema.Schema{}, map[jsonschema.Regexp]*jsonschema.Schema{}
+	closed.AdditionalProperties = s.UnevaluatedProperties
+	for _, part := range slices.Backward(parts) { // all of them hold, and the keywords of s take precedence
+		p.steps -= len(part.Properties) + len(part.PatternProperties)
+		maps.Copy(closed.Properties, part.Properties)
+		maps.Copy(closed.PatternProperties, part.PatternProperties)
+		if part.AdditionalProperties != nil || part != s && part.UnevaluatedProperties != nil { // nothing is left
+			closed.Properties, closed.PatternProperties, closed.AdditionalProperties = s.Properties, s.PatternProperties, s.AdditionalProperties
+			break
+		}
+	}
+	return &closed
 }
 
 func (p *prover) combinators(r *jsonschema.Schema, w conjunction, t jsonTypes) *FieldError {
@@ -251,7 +289,7 @@ func (p *prover) combinators(r *jsonschema.Schema, w conjunction, t jsonTypes) *
 			return err
 		}
 		for i, other := range r.OneOf {
-			if i != accepting && !p.disjoint(allOf(other), w, t) {
+			if i != accepting && !p.disjoint(allOf(other), w, t) && !p.isOtherObject(other, w, t) {
 				return fieldErrorf(`a value may match both branch %d and branch %d of the reader's "oneOf"`, accepting, i)
 			}
 		}
@@ -274,6 +312,13 @@ func (p *prover) combinators(r *jsonschema.Schema, w conjunction, t jsonTypes) *
 		return err
 	}
 	return p.acceptsType(r.Else, otherwise, t)
+}
+
+// isOtherObject reports whether a branch describes an object with properties, but not all those of w.
+func (p *prover) isOtherObject(branch *jsonschema.Schema, w conjunction, t jsonTypes) bool {
+	parts := allOf(branch)
+	return parts.types() == jsonObject && parts.any(func(s *jsonschema.Schema) bool { return len(s.Properties) > 0 }) &&
+		p.acceptsType(branch, w, t) != nil
 }
 
 // acceptingBranch returns a branch that accepts all of w, or else the most specific reason.
@@ -362,7 +407,7 @@ func stringKeywords(r *jsonschema.Schema, w conjunction) *FieldError {
 	if r.Pattern != nil && !w.any(func(s *jsonschema.Schema) bool { return s.Pattern != nil && s.Pattern.String() == r.Pattern.String() }) {
 		return stricter("pattern")
 	}
-	if r.Format != nil && !w.any(func(s *jsonschema.Schema) bool { return s.Format != nil && s.Format.Name == r.Format.Name }) {
+	if r.Format != nil && w.any(func(s *jsonschema.Schema) bool { return s.Format != nil && s.Format.Name != r.Format.Name }) {
 		return stricter("format")
 	}
 	return countKeywords(r, w, "Length", func(s *jsonschema.Schema) (low, high *int) { return s.MinLength, s.MaxLength })
@@ -397,8 +442,15 @@ func (p *prover) arrayKeywords(r *jsonschema.Schema, w conjunction) *FieldError 
 }
 
 func (p *prover) objectKeywords(r *jsonschema.Schema, w conjunction) *FieldError {
+	required := map[string]bool{}
+	for i := 0; i < len(w) && len(r.Required) > 0; i++ {
+		p.steps -= len(w[i].Required)
+		for _, name := range w[i].Required {
+			required[name] = true
+		}
+	}
 	for _, name := range r.Required {
-		if p.steps--; !w.requires(name) {
+		if p.steps--; !required[name] && !allOf(r.Properties[name]).any(func(s *jsonschema.Schema) bool { return s.Default != nil }) {
 			return fieldErrorf("the reader requires this field, but the writer does not").inMember(name)
 		}
 	}

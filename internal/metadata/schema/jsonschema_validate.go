@@ -19,6 +19,8 @@ const (
 	maxSchemaHops = 8 * MaxRecordDepth
 	// maxDetailedSteps limits a validation in which the library keeps an error for each failed step.
 	maxDetailedSteps = 10_000
+	// maxPairSteps limits the steps that a validation gets beyond those in proportion to its input.
+	maxPairSteps = 1 << 22
 )
 
 var errTooComplex = errors.New("the value needs too much work to check against this schema")

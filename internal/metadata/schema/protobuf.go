@@ -1,17 +1,15 @@
 package schema
 
 import (
-	"context"
+	"cmp"
+	"crypto/sha256"
 	"encoding/base64"
-	"errors"
 	"fmt"
 	"regexp"
 	"slices"
 	"strings"
 	"unicode"
 
-	"github.com/bufbuild/protocompile"
-	"github.com/bufbuild/protocompile/linker"
 	"github.com/bufbuild/protocompile/parser"
 	"github.com/bufbuild/protocompile/reporter"
 	"github.com/jhump/protoreflect/v2/protoprint"
@@ -33,19 +31,23 @@ type protoSchema struct {
 }
 
 func (s *Schema) parseProtobuf(text string, references []Reference) error {
-	sources := protoSources{}
-	for _, r := range references {
-		sources[r.Name] = r.Schema.text
-	}
 	if !strings.Contains(text, "\n") { // a comment would otherwise hide the rest of the file
 		text = strings.ReplaceAll(text, "\r", "\n")
 	}
+	err := s.compileProtobuf(text, newProtoSources(references, false))
+	if err != nil && s.compileProtobuf(text, newProtoSources(references, true)) == nil {
+		s.repaired, err = true, nil
+	}
+	return err
+}
+
+func (s *Schema) compileProtobuf(text string, sources *protoSources) error {
 	text, err := sources.plainText(text)
 	if err != nil {
 		return err
 	}
-	sources[protoFileName] = text
-	files, err := compileProto(sources, protoFileName)
+	sources.texts[protoFileName], sources.dropped = text, nil
+	files, err := sources.compile(protoFileName)
 	if err != nil {
 		return err
 	}
@@ -59,30 +61,63 @@ func (s *Schema) parseProtobuf(text string, references []Reference) error {
 		return err
 	}
 	s.proto = &protoSchema{file: file, types: dynamicpb.NewTypes(files), serialized: base64.StdEncoding.EncodeToString(encoded)}
-	s.text = text
-	s.setIdentity(string(encoded))
-	s.normalized, err = printProto(descriptor, files)
+	s.text, s.normalized = text, text
+	slices.Sort(sources.dropped)
+	dropped := strings.Join(sources.dropped, "\x00")
+	s.setIdentity(string(encoded) + dropped)
+	if dropped == "" {
+		s.normalized, err = printProto(descriptor, files)
+	}
+	s.shape = sha256.Sum256(append(protoShape(descriptor), dropped...))
 	return err
 }
 
-// protoSources holds the text of .proto files by import path.
-type protoSources map[string]string
+// protoShape encodes a descriptor without the orders that printers change, and that no record depends
+// on. It modifies the descriptor.
+func protoShape(file *descriptorpb.FileDescriptorProto) []byte {
+	byName := func(a, b *descriptorpb.EnumDescriptorProto) int { return cmp.Compare(a.GetName(), b.GetName()) }
+	for _, m := range allMessages(file) {
+		slices.SortFunc(m.Field, func(a, b *descriptorpb.FieldDescriptorProto) int { return cmp.Compare(a.GetNumber(), b.GetNumber()) })
+		oneofs, moved := m.OneofDecl, map[int32]*int32{}
+		m.OneofDecl = nil
+		for _, f := range m.Field {
+			if i := f.GetOneofIndex(); f.OneofIndex != nil {
+				if moved[i] == nil {
+					moved[i], m.OneofDecl = new(int32(len(m.OneofDecl))), append(m.OneofDecl, oneofs[i])
+				}
+				f.OneofIndex = moved[i]
+			}
+		}
+		entryName := func(m *descriptorpb.DescriptorProto) string {
+			if m.GetOptions().GetMapEntry() {
+				return m.GetName()
+			}
+			return ""
+		}
+		slices.SortStableFunc(m.NestedType, func(a, b *descriptorpb.DescriptorProto) int { return cmp.Compare(entryName(a), entryName(b)) })
+		slices.SortFunc(m.EnumType, byName)
+	}
+	slices.SortFunc(file.EnumType, byName)
+	for _, i := range file.PublicDependency {
+		file.Dependency[i] += " public"
+	}
+	file.Dependency = slices.DeleteFunc(slices.Sorted(slices.Values(file.Dependency)), func(path string) bool { return path == confluentMeta })
+	file.PublicDependency, file.SourceCodeInfo = nil, nil
+	encoded, _ := proto.MarshalOptions{Deterministic: true}.Marshal(file) // it was encoded before
+	return encoded
+}
 
-// FindFileByPath implements protocompile.Resolver. It never reads the file system.
-func (sources protoSources) FindFileByPath(path string) (protocompile.SearchResult, error) {
-	text, ok := sources[path]
-	if !ok {
-		text, ok = builtinProto(path)
+func allMessages(file *descriptorpb.FileDescriptorProto) []*descriptorpb.DescriptorProto {
+	all := slices.Clone(file.MessageType)
+	for i := 0; i < len(all); i++ {
+		all = append(all, all[i].NestedType...)
 	}
-	if !ok {
-		return protocompile.SearchResult{}, fmt.Errorf("import %q is not among the schema's references", path)
-	}
-	return protocompile.SearchResult{Source: strings.NewReader(text)}, nil
+	return all
 }
 
 // plainText returns a schema as text that protoc accepts. The other forms that clients send are
 // printed and parsed again, so all forms of a schema get one identity.
-func (sources protoSources) plainText(text string) (string, error) {
+func (sources *protoSources) plainText(text string) (string, error) {
 	descriptor := new(descriptorpb.FileDescriptorProto)
 	encoded, err := base64.StdEncoding.DecodeString(strings.TrimSpace(text))
 	if err == nil {
@@ -105,7 +140,7 @@ func (sources protoSources) plainText(text string) (string, error) {
 			return "", err
 		}
 	}
-	imports, err := compileProto(sources, descriptor.Dependency...)
+	imports, err := sources.compile(descriptor.Dependency...)
 	if err != nil {
 		return "", err
 	}
@@ -116,7 +151,7 @@ var explicitMapEntry = regexp.MustCompile(`\boption\s+map_entry\b`)
 
 // linkMapEntries compiles text in which a map is a repeated message with "option map_entry = true".
 // Confluent's Java serializer prints descriptors that way, but the language forbids it.
-func (sources protoSources) linkMapEntries(text string) (*descriptorpb.FileDescriptorProto, error) {
+func (sources *protoSources) linkMapEntries(text string) (*descriptorpb.FileDescriptorProto, error) {
 	handler := reporter.NewHandler(nil)
 	tree, err := parser.Parse(protoFileName, strings.NewReader(text), handler)
 	if err != nil {
@@ -127,11 +162,11 @@ func (sources protoSources) linkMapEntries(text string) (*descriptorpb.FileDescr
 		return nil, err
 	}
 	descriptor := parsed.FileDescriptorProto()
-	for queue := slices.Clone(descriptor.MessageType); len(queue) > 0; queue = append(queue[1:], queue[0].NestedType...) {
-		for _, field := range queue[0].Field {
+	for _, message := range allMessages(descriptor) {
+		for _, field := range message.Field {
 			field.Label = field.GetLabel().Enum() // validation would have filled in the default
 		}
-		if options := queue[0].Options; options != nil {
+		if options := message.Options; options != nil {
 			options.UninterpretedOption = slices.DeleteFunc(options.UninterpretedOption, func(o *descriptorpb.UninterpretedOption) bool {
 				found := o.Name[0].GetNamePart() == "map_entry" && o.GetIdentifierValue() == "true"
 				if found {
@@ -141,12 +176,12 @@ func (sources protoSources) linkMapEntries(text string) (*descriptorpb.FileDescr
 			})
 		}
 	}
-	files, err := compileProto(protocompile.ResolverFunc(func(path string) (protocompile.SearchResult, error) {
-		if path == protoFileName {
-			return protocompile.SearchResult{Proto: descriptor}, nil
-		}
-		return sources.FindFileByPath(path)
-	}), protoFileName)
+	for _, message := range allMessages(descriptor) {
+		renameMapEntries(message)
+	}
+	sources.parsed = parsed
+	files, err := sources.compile(protoFileName)
+	sources.parsed = nil
 	if err != nil {
 		return nil, err
 	}
@@ -157,46 +192,24 @@ func (sources protoSources) linkMapEntries(text string) (*descriptorpb.FileDescr
 	return protodesc.ToFileDescriptorProto(file), nil
 }
 
-// compileProto returns the named files and everything that they import.
-func compileProto(sources protocompile.Resolver, paths ...string) (*protoregistry.Files, error) {
-	compiler := protocompile.Compiler{Resolver: protocompile.WithStandardImports(sources), MaxParallelism: 1}
-	if len(paths) > 2*MaxReferences {
-		return nil, fmt.Errorf("more than %d imports", 2*MaxReferences)
-	}
-	compiled, err := compiler.Compile(context.Background(), paths...)
-	if err != nil {
-		if position, ok := strings.CutPrefix(err.Error(), protoFileName+":"); ok {
-			return nil, errors.New("line " + position)
-		}
-		return nil, err
-	}
-	files := new(protoregistry.Files)
-	for _, file := range compiled {
-		if err := registerProto(files, file); err != nil {
-			return nil, err
+// renameMapEntries gives the entries of a message's maps the names that the language requires. For a
+// dynamic message, Confluent's serializer prints tagsEntry instead of TagsEntry.
+func renameMapEntries(message *descriptorpb.DescriptorProto) {
+	entries := map[string]*descriptorpb.DescriptorProto{}
+	for _, nested := range message.NestedType {
+		if nested.GetOptions().GetMapEntry() {
+			entries[nested.GetName()] = nested
 		}
 	}
-	return files, nil
-}
-
-func registerProto(files *protoregistry.Files, file protoreflect.FileDescriptor) error {
-	if _, err := files.FindFileByPath(file.Path()); err == nil {
-		return nil
-	}
-	for i := range file.Imports().Len() {
-		if err := registerProto(files, file.Imports().Get(i).FileDescriptor); err != nil {
-			return err
+	for _, field := range message.Field {
+		if entry := entries[string(protoreflect.FullName(field.GetTypeName()).Name())]; entry != nil {
+			name := ""
+			for word := range strings.FieldsFuncSeq(field.GetName(), func(r rune) bool { return r == '_' }) {
+				name += strings.ToUpper(word[:1]) + word[1:]
+			}
+			entry.Name, field.TypeName = new(name+"Entry"), new(name+"Entry")
 		}
 	}
-	if _, compiled := file.(linker.Result); compiled {
-		// The compiler's descriptors find fields by linear search; those of protodesc have indexes.
-		indexed, err := protodesc.NewFile(protodesc.ToFileDescriptorProto(file), files)
-		if err != nil {
-			return err
-		}
-		file = indexed
-	}
-	return files.RegisterFile(file)
 }
 
 var protoStringsAndComments = regexp.MustCompile(`"(?:[^"\\\n]|\\.)*"|'(?:[^'\\\n]|\\.)*'|//.*|(?s:/\*.*?\*/)`)

@@ -102,8 +102,7 @@ func (c *protoComparison) field(r, w protoreflect.FieldDescriptor) {
 		c.field(r.MapKey(), w.MapKey())
 		c.field(r.MapValue(), w.MapValue())
 	case wireClass(r.Kind()) != wireClass(w.Kind()),
-		r.Message() != nil && r.Message().FullName() != w.Message().FullName(),
-		r.Enum() != nil && w.Enum() != nil && r.Enum().FullName() != w.Enum().FullName():
+		r.Message() != nil && r.Message().FullName() != w.Message().FullName():
 		c.reject(r, "field %d is %s for the reader, but %s for the writer", r.Number(), protoTypeName(r), protoTypeName(w))
 	case r.Message() != nil:
 		c.message(r.Message(), w.Message())

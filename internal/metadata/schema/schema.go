@@ -7,12 +7,17 @@
 package schema
 
 import (
+	"cmp"
 	"crypto/sha256"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
 	"unicode/utf8"
+
+	"github.com/bufbuild/protocompile/parser"
+	"github.com/bufbuild/protocompile/reporter"
 )
 
 const (
@@ -74,8 +79,12 @@ type Schema struct {
 	separators int         // likewise; they approximate the number of declarations
 	noEncoder  error       // see WithoutEncoder
 
-	// The field for the format is set.
-	avro  *avroSchema
+	shape    [sha256.Size]byte // see Equivalent
+	flaw     error             // see Flaw
+	repaired bool              // parsing needed a tolerance that release 0.3.0 lacks
+
+	// The field for the format is set, unless the schema is opaque.
+	avro  *avroType
 	proto *protoSchema
 	json  *jsonSchema
 }
@@ -83,11 +92,62 @@ type Schema struct {
 // Parse parses a schema with its direct references. Protobuf is accepted as text or as a base64
 // FileDescriptorProto.
 func Parse(format Format, text string, references []Reference) (*Schema, error) {
-	s := &Schema{format: format, references: slices.Clone(references)}
-	if err := s.parse(strings.TrimPrefix(text, "\ufeff")); err != nil {
-		return nil, fmt.Errorf("%w: %s", ErrInvalid, abbreviate(err.Error(), 1000))
+	s, err := ParseLeniently(format, text, references)
+	if err = cmp.Or(err, s.Flaw()); err != nil {
+		return nil, err
 	}
 	return s, nil
+}
+
+// ParseLeniently is Parse for a schema that some registry already holds. It tolerates a Flaw. If that
+// leaves no meaning to a text with valid syntax, the result is opaque: it has an identity, but
+// converts no records and is compatible only with itself.
+func ParseLeniently(format Format, text string, references []Reference) (*Schema, error) {
+	s := Unparsed(format, text, references)
+	if err := s.parse(s.text); err != nil {
+		return nil, invalid(err)
+	}
+	return s, nil
+}
+
+// Unparsed returns a Schema for use in a Reference only. A schema is parsed together with the text of
+// its references, so parsing each of them on its own would take quadratic time.
+func Unparsed(format Format, text string, references []Reference) *Schema {
+	return &Schema{format: format, text: strings.TrimPrefix(text, "\ufeff"), references: slices.Clone(references)}
+}
+
+func invalid(err error) error {
+	return fmt.Errorf("%w: %s", ErrInvalid, abbreviate(err.Error(), 1000))
+}
+
+// Flaw returns the error with which Parse rejects s, or nil. s may be nil.
+func (s *Schema) Flaw() error {
+	if s == nil || s.flaw == nil {
+		return nil
+	}
+	return invalid(s.flaw)
+}
+
+func (s *Schema) isOpaque() bool { return s.avro == nil && s.proto == nil && s.json == nil }
+
+// Weigh returns the size of a text with its references, to which the cost of parsing is proportional.
+// It fails if a Protobuf file would then cost more than the largest one without references.
+func Weigh(format Format, text string, references []Reference) (total int, _ error) {
+	all, _ := flatten(references) // Parse reports the limit
+	all = append(all, Reference{Schema: &Schema{text: text}})
+	for _, r := range all {
+		total += len(r.Schema.text)
+	}
+	if format != Protobuf || len(all) == 1 || total <= MaxBytes || total > MaxTotalBytes {
+		return total, nil
+	}
+	code := 0
+	for _, r := range all {
+		if code += len(protoStringsAndComments.ReplaceAllString(r.Schema.text, "")); code > MaxBytes {
+			return total, invalid(fmt.Errorf("the declarations, with those of references, exceed the limit of %d bytes", MaxBytes))
+		}
+	}
+	return total, nil
 }
 
 func (s *Schema) parse(text string) (err error) {
@@ -122,7 +182,12 @@ func (s *Schema) parse(text string) (err error) {
 	case JSON:
 		err = s.parseJSONSchema(text, all)
 	default:
-		err = fmt.Errorf("unknown type %q", s.format)
+		return fmt.Errorf("unknown type %q", s.format)
+	}
+	if err != nil && hasValidSyntax(s.format, text) {
+		*s = Schema{format: s.format, text: text, normalized: text, references: s.references, totalBytes: s.totalBytes, flaw: err}
+		s.setIdentity("opaque\x00" + text)
+		return nil
 	}
 	for _, r := range append(all, Reference{Schema: s}) {
 		for _, separator := range []string{",", ";", "{"} {
@@ -134,6 +199,17 @@ func (s *Schema) parse(text string) (err error) {
 		return fmt.Errorf("%d bytes after normalization exceed the limit of %d", n, MaxBytes)
 	}
 	return err
+}
+
+func hasValidSyntax(format Format, text string) bool {
+	if format != Protobuf {
+		return json.Valid([]byte(text))
+	}
+	if checkProtoShape(protoStringsAndComments.ReplaceAllString(text, " ")) != nil {
+		return false
+	}
+	_, err := parser.Parse(protoFileName, strings.NewReader(text), reporter.NewHandler(nil))
+	return err == nil
 }
 
 // flatten returns the direct and indirect references, each after those that it uses. If several
@@ -178,6 +254,16 @@ func (s *Schema) Normalized() string { return s.normalized }
 // defaults, aliases and documentation. It does not cover the references.
 func (s *Schema) Identity() [sha256.Size]byte { return s.identity }
 
+// Equivalent reports whether a serializer may have printed one schema as the other. Beyond Identity,
+// it ignores the order of Protobuf's fields, and whether an Avro type is inline or in a reference.
+// It does not cover the references of other formats.
+func Equivalent(a, b *Schema) bool { return a.shape == b.shape }
+
+// NeedsLevel5 reports whether release 0.3.0 would fail to parse s.
+func (s *Schema) NeedsLevel5() bool {
+	return s.flaw != nil || s.repaired || s.avro != nil && !s.passesAvroLibrary()
+}
+
 // Serialized returns a Protobuf schema as a base64 FileDescriptorProto, and any other as Text does.
 func (s *Schema) Serialized() string {
 	if s.proto != nil {
@@ -185,6 +271,9 @@ func (s *Schema) Serialized() string {
 	}
 	return s.text
 }
+
+// TextBytes returns the size of the text with that of all references.
+func (s *Schema) TextBytes() int { return s.totalBytes }
 
 // Size estimates the bytes of memory that the schema retains.
 func (s *Schema) Size() int {
@@ -197,6 +286,7 @@ func (s *Schema) Size() int {
 
 func (s *Schema) setIdentity(canonical string) {
 	s.identity = sha256.Sum256([]byte(string(s.format) + "\x00" + canonical))
+	s.shape = s.identity
 }
 
 // Incompatibilities returns the reasons why reader cannot be proven to read everything that was
@@ -208,12 +298,16 @@ func Incompatibilities(reader, writer *Schema) []string {
 		switch {
 		case reader.format != writer.format:
 			return fmt.Errorf("the reader's schema is %s, but the writer's is %s", reader.format, writer.format)
-		case identical(reader, writer):
+		case reader.identity == writer.identity && SameReferences(reader.references, writer.references):
+		case reader.isOpaque():
+			return fmt.Errorf("the reader's schema cannot be interpreted: %w", reader.Flaw())
+		case writer.isOpaque():
+			return fmt.Errorf("the writer's schema cannot be interpreted: %w", writer.Flaw())
 		case reader.format == Avro:
 			reasons = avroIncompatibilities(reader.avro, writer.avro)
 		case reader.format == Protobuf:
 			reasons = protoIncompatibilities(reader.proto.file, writer.proto.file)
-		default:
+		case reader.json.constraints != writer.json.constraints || !SameReferences(reader.references, writer.references):
 			reasons = jsonIncompatibilities(reader.json.root, writer.json.root)
 		}
 		return nil
@@ -224,12 +318,13 @@ func Incompatibilities(reader, writer *Schema) []string {
 	return reasons[:min(len(reasons), maxReasons)]
 }
 
-// identical reports whether two schemas and all their references are equivalent.
-func identical(a, b *Schema) bool {
-	as, _ := flatten(a.references) // Parse has checked the limit
-	bs, _ := flatten(b.references)
-	return a.identity == b.identity && slices.EqualFunc(as, bs, func(a, b Reference) bool {
-		return a.Name == b.Name && a.Schema.identity == b.Schema.identity
+// SameReferences reports whether two lists of references, and all that they use, have the same names
+// and texts.
+func SameReferences(a, b []Reference) bool {
+	as, errA := flatten(a)
+	bs, errB := flatten(b)
+	return errA == nil && errB == nil && slices.EqualFunc(as, bs, func(a, b Reference) bool {
+		return a.Name == b.Name && a.Schema.text == b.Schema.text
 	})
 }
 

@@ -200,13 +200,14 @@ func TestSchemasCannotReachOutside(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, url := range []string{server.URL + "/s.json", "file://" + jsonFile, jsonFile} {
-		for _, text := range []string{`{"$ref":%q}`, `{"$schema":%q}`, `{"$id":%q,"$ref":"other.json"}`} {
+		for _, text := range []string{`{"$ref":%q}`, `{"$id":%q,"$ref":"other.json"}`} {
 			_, err := schema.Parse(schema.JSON, fmt.Sprintf(text, url), nil)
 			wantError(t, err, "not among the schema's references")
 		}
+		parse(t, schema.JSON, fmt.Sprintf(`{"$schema":%q}`, url))
 	}
 	for _, path := range []string{protoFile, server.URL + "/s.proto"} {
-		_, err := schema.Parse(schema.Protobuf, fmt.Sprintf("%simport %q;", proto3, path), nil)
+		_, err := schema.Parse(schema.Protobuf, fmt.Sprintf("%simport %q; message M { Imported i = 1; }", proto3, path), nil)
 		wantError(t, err, "not among the schema's references")
 	}
 }
@@ -257,4 +258,177 @@ func TestReferenceLimits(t *testing.T) {
 	wantError(t, err, "more than 100 references")
 	_, err = schema.Parse(schema.Avro, `"int"`, references[:1])
 	wantError(t, err, "is JSON, not AVRO")
+}
+
+// Confluent's registry accepts all of these. Those that release 0.3.0 could not read again must say so.
+func TestToleratedSpellings(t *testing.T) {
+	t.Parallel()
+	const record = `{"type":"record","name":"R","fields":[%s]}`
+	for _, c := range []struct {
+		format      schema.Format
+		text        string
+		needsLevel5 bool
+	}{
+		{schema.Avro, "/* licence */ " + fmt.Sprintf(record, `{"name":"a","doc":"http://a/*","type":"int"} // a`+"\n"), false},
+		{schema.Avro, fmt.Sprintf(record, `{"name":"a","type":"F"},{"name":"b","type":{"type":"fixed","name":"F","size":1}}`), true},
+		{schema.Avro, fmt.Sprintf(record, repeat(2, `{"name":"f%[1]d","type":{"type":"record","name":"N","fields":[]}}`, ",")), true},
+		{schema.Avro, fmt.Sprintf(record, `{"name":"a","type":"int","aliases":["b"]},{"name":"b","type":"int"}`), true},
+		{schema.Avro, `{"type":"enum","name":"E","symbols":["A"],"default":"B"}`, true},
+		{schema.Avro, `{"type":"bytes","logicalType":"decimal","precision":64,"scale":127}`, true},
+		{schema.Protobuf, proto3 + `message M { int32 c = 1 [(confluent.field_meta) = {params: [{key: "connect.type", value: "int16"}]}]; }`, true},
+		{schema.Protobuf, proto3 + `package io.confluent.x; import "confluent/meta.proto"; message M { int32 c = 1 [(confluent.field_meta).doc = "d"]; }`, true},
+		{schema.Protobuf, proto3 + `import "validate/validate.proto"; option (a.b) = 1; message M { option c = 2; string s = 1 [(validate.rules).string.min_len = 1]; }`, true},
+		{schema.Protobuf, proto3 + `message M { repeated by_idEntry by_id = 1; message by_idEntry { option map_entry = true; string key = 1; int32 value = 2; } }`, false},
+		{schema.Protobuf, proto3 + `message M {` + repeat(200, `optional int32 f%[1]d = %[2]d;`, "") + `oneof o { int32 a = 300; int32 b = 301; } }`, false},
+		{schema.JSON, `{"properties":{"examples":{"type":"string","examples":"a"}},"required":["examples","examples"]}`, true},
+		{schema.JSON, `{"enum":["a","a"]}`, true},
+		{schema.JSON, `{"$schema":"https://json-schema.org/draft/2020-12/schema","properties":{"a":{"$id":"#/properties/a"}}}`, true},
+		{schema.JSON, `{"$schema":"https://example.com/draft"}`, true},
+		{schema.JSON, `{"anyOf":[{"pattern":"\\p{Alpha}"},{"pattern":"a++"}]}`, true},
+	} {
+		s := parse(t, c.format, c.text)
+		if s.NeedsLevel5() != c.needsLevel5 {
+			t.Errorf("NeedsLevel5 is %t for %.200s", s.NeedsLevel5(), c.text)
+		}
+		if parse(t, c.format, s.Text()).Identity() != s.Identity() || !schema.Equivalent(parse(t, c.format, s.Normalized()), s) {
+			t.Errorf("%.200s changes when it is stored as\n%.500s", c.text, s.Normalized())
+		}
+	}
+	rule := func(n int) *schema.Schema {
+		return parse(t, schema.Protobuf, fmt.Sprintf(`%smessage M { string s = 1 [(rules).min_len = %d]; }`, proto3, n))
+	}
+	if rule(1).Identity() == rule(2).Identity() || schema.Equivalent(rule(1), rule(2)) {
+		t.Error("an unresolved option does not count")
+	}
+}
+
+func TestFlawedSchemas(t *testing.T) {
+	t.Parallel()
+	lenient := func(format schema.Format, text string) *schema.Schema {
+		s, err := schema.ParseLeniently(format, text, nil)
+		if _, strict := schema.Parse(format, text, nil); err != nil || strict == nil || s.Flaw() == nil || !s.NeedsLevel5() {
+			t.Fatalf("%s: got %v, and %v from Parse", text, err, strict)
+		}
+		return s
+	}
+	flawed := lenient(schema.Avro, `{"type":"record","name":"srv.2024db.R","fields":[{"name":"f","type":"string","default":null}]}`)
+	if got := roundTrip(t, flawed, `{"f":"a"}`); got != `{"f":"a"}` {
+		t.Errorf("got %s", got)
+	}
+	parse(t, schema.Avro, `["null","srv.2024db.R"]`, schema.Reference{Name: "r", Schema: flawed})
+
+	opaque := lenient(schema.Protobuf, proto3+`message M { Missing m = 1; }`)
+	_, err := opaque.Encoder(1, "")
+	wantError(t, err, "Missing")
+	_, err = opaque.Decode(nil, frameOf([]byte(header+"\x00")), limit)
+	wantError(t, err, "Missing")
+	if len(schema.Incompatibilities(parse(t, schema.Protobuf, proto3+`message M {}`), opaque)) == 0 {
+		t.Error("an opaque schema is compatible")
+	}
+	_, err = schema.ParseLeniently(schema.Avro, `{"type":`, nil)
+	wantError(t, err, "invalid JSON")
+}
+
+func TestEquivalence(t *testing.T) {
+	t.Parallel()
+	message := func(body string) *schema.Schema { return parse(t, schema.Protobuf, proto3+`message M {`+body+`}`) }
+	original := message(`message A {} message B {} oneof o { int32 a = 1; } optional int32 b = 2; map<bool, A> c = 3;`)
+	if !schema.Equivalent(original, message(`map<bool, A> c = 3; optional int32 b = 2; oneof o { int32 a = 1; } message A {} message B {}`)) {
+		t.Error("the order of fields counts")
+	}
+	if schema.Equivalent(original, message(`message B {} message A {} oneof o { int32 a = 1; } optional int32 b = 2; map<bool, A> c = 3;`)) {
+		t.Error("the order of messages, by which records name them, does not count")
+	}
+
+	const leaf, root = `{"type":"record","name":"Leaf","fields":[{"name":"n","type":"long"}]}`,
+		`{"type":"record","name":"a.Root","fields":[{"name":"x","type":%s},{"name":"y","type":"Leaf"}]}`
+	referring := parse(t, schema.Avro, fmt.Sprintf(root, `"Leaf"`), schema.Reference{Name: "Leaf", Schema: schema.Unparsed(schema.Avro, leaf, nil)})
+	inline := strings.Replace(leaf, `"name"`, `"namespace":"","name"`, 1)
+	for text, want := range map[string]bool{
+		referring.Resolved(): true, fmt.Sprintf(root, inline): true, fmt.Sprintf(root, leaf): false,
+		fmt.Sprintf(root, strings.Replace(inline, "long", "int", 1)): false,
+	} {
+		if schema.Equivalent(referring, parse(t, schema.Avro, text)) != want {
+			t.Errorf("%s: want %t", text, want)
+		}
+	}
+}
+
+// Large schemas are compiled in another way.
+func TestWideJSONSchemas(t *testing.T) {
+	t.Parallel()
+	for _, target := range []string{"#/definitions/a~1b%20c", "#/properties/p0"} {
+		s := parse(t, schema.JSON, `{"definitions":{"a/b c":{"type":"integer"}},"required":["p0"],"properties":{"self":{"$ref":"#"},"n":{"$ref":"`+target+`"},`+
+			`"codes":{"items":{"oneOf":[`+repeat(250, `{"const":"c%[1]d"}`, ",")+`]}},`+repeat(300, `"p%[1]d":{"type":"integer"}`, ",")+`}}`)
+		roundTrip(t, s, `{"p0":1,"n":2,"self":{"p0":1},"codes":[`+repeat(200, `"c%[1]d"`, ",")+`]}`)
+		for document, want := range map[string]string{`{"p0":1,"n":"a"}`: "$.n", `{"p0":1,"self":{}}`: "$.self.p0", `{"p0":1,"p299":true}`: "$.p299"} {
+			_, err := encode(t, s, document)
+			wantError(t, err, want)
+		}
+	}
+}
+
+func TestReferencesCountTowardTheSizeOfAProtobufFile(t *testing.T) {
+	t.Parallel()
+	weigh := func(line string) error {
+		file := schema.Unparsed(schema.Protobuf, strings.Repeat(line, 600_000/len(line)), nil)
+		_, err := schema.Weigh(schema.Protobuf, proto3, []schema.Reference{{Name: "a", Schema: file}, {Name: "b", Schema: file}})
+		return err
+	}
+	if wantError(t, weigh("message M {}\n"), "exceed the limit"); weigh("// a comment\n") != nil {
+		t.Error("comments count")
+	}
+}
+
+// BenchmarkGrowth has shapes of schema at two sizes, whose times should differ about tenfold.
+func BenchmarkGrowth(b *testing.B) {
+	parsing := func(format schema.Format, text string) func() { return func() { parse(b, format, text) } }
+	comparing := func(members string) func() {
+		return func() {
+			if reasons := schema.Incompatibilities(parse(b, schema.JSON, `{`+members+`}`), parse(b, schema.JSON, `{"maxLength":1,`+members+`}`)); len(reasons) > 0 {
+				b.Fatal(reasons)
+			}
+		}
+	}
+	for name, shape := range map[string]func(scale int) func(){
+		"required": func(k int) func() { return comparing(`"required":[` + repeat(4000*k, `"n%[1]d"`, ",") + `]`) },
+		"enum":     func(k int) func() { return comparing(`"enum":[` + repeat(1000*k, `%[1]d`, ",") + `]`) },
+		"optional": func(k int) func() {
+			return parsing(schema.Protobuf, proto3+`message M {`+repeat(1800*k, `optional int32 f%[1]d = %[2]d;`, "")+`}`)
+		},
+		"oneofs": func(k int) func() {
+			return parsing(schema.Protobuf, proto3+`message M {`+repeat(1800*k, `oneof o%[1]d { int32 f%[1]d = %[2]d; }`, "")+`}`)
+		},
+		"properties": func(k int) func() {
+			return parsing(schema.JSON, `{"properties":{`+repeat(990*k, `"p%[1]d":{"type":"string"}`, ",")+`}}`)
+		},
+		"refs": func(k int) func() {
+			return parsing(schema.JSON, `{"properties":{`+repeat(490*k, `"p%[1]d":{"$ref":"#/definitions/d%[1]d"}`, ",")+
+				`},"definitions":{`+repeat(490*k, `"d%[1]d":{"type":"string"}`, ",")+`}}`)
+		},
+		"chain": func(k int) func() {
+			references := []schema.Reference{{Name: "R0", Schema: schema.Unparsed(schema.Avro, `{"type":"fixed","name":"R0","size":1}`, nil)}}
+			for i := 1; i < 10*k; i++ {
+				text := fmt.Sprintf(`{"type":"record","name":"R%d","fields":[{"name":"f","type":"R%d"}]}`, i, i-1)
+				references = []schema.Reference{{Name: fmt.Sprint("R", i), Schema: schema.Unparsed(schema.Avro, text, references)}}
+			}
+			return func() { parse(b, schema.Avro, `"`+references[0].Name+`"`, references...) }
+		},
+	} {
+		for _, scale := range []int{1, 10} {
+			b.Run(fmt.Sprint(name, "/", scale), func(b *testing.B) {
+				for run := shape(scale); b.Loop(); {
+					run()
+				}
+			})
+		}
+	}
+}
+
+func TestOptionalHasNoEffectOnAnExtension(t *testing.T) {
+	t.Parallel()
+	const text = proto3 + `import "google/protobuf/descriptor.proto"; extend google.protobuf.FieldOptions { %s int32 n = 5000; }`
+	if parse(t, schema.Protobuf, fmt.Sprintf(text, "optional")).Identity() != parse(t, schema.Protobuf, fmt.Sprintf(text, "")).Identity() {
+		t.Error("the identity differs from the one that release 0.3.0 stored")
+	}
 }

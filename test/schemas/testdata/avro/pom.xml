@@ -1,8 +1,10 @@
 <project xmlns="http://maven.apache.org/POM/4.0.0">
+  <!-- Names Apache Avro for Oracle.java. Nothing is compiled. -->
   <modelVersion>4.0.0</modelVersion>
-  <groupId>skein.test</groupId>
+  <groupId>io.skeinmq</groupId>
   <artifactId>avro-oracle</artifactId>
-  <version>0</version>
+  <version>1</version>
+  <packaging>pom</packaging>
   <dependencies>
     <dependency>
       <groupId>org.apache.avro</groupId>
