@@ -2733,6 +2733,7 @@ paths:
       tags: [schemas]
       summary: List the schema contexts.
       parameters:
+        - { name: contextPrefix, in: query, schema: { type: string }, description: "List only contexts with this prefix, such as `.st`." }
         - { $ref: "#/components/parameters/RegistryOffset" }
         - { $ref: "#/components/parameters/RegistryLimit" }
       responses:
@@ -3362,6 +3363,21 @@ paths:
         "500": { $ref: "#/components/responses/Internal" }
         "503": { $ref: "#/components/responses/Unavailable" }
         "504": { $ref: "#/components/responses/Unknown" }
+    delete:
+      operationId: resetRegistryMode
+      tags: [schemas]
+      summary: Remove the default mode.
+      responses:
+        "200":
+          description: The previous mode.
+          content: { application/json: { schema: { $ref: "#/components/schemas/SchemaMode" } } }
+        "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "421": { $ref: "#/components/responses/Misdirected" }
+        "500": { $ref: "#/components/responses/Internal" }
+        "503": { $ref: "#/components/responses/Unavailable" }
+        "504": { $ref: "#/components/responses/Unknown" }
 
   /registry/mode/{subject}:
     parameters:
@@ -3446,7 +3462,7 @@ components:
     RegistryPrefix: { name: subjectPrefix, in: query, schema: { type: string }, description: "List only subjects with this prefix, which may start with a context or with `:*:` for all." }
     RegistryOffset: { name: offset, in: query, schema: { type: integer }, description: Entries to skip. }
     RegistryLimit: { name: limit, in: query, schema: { type: integer }, description: "Entries to return, if positive." }
-    RegistryFormat: { name: format, in: query, schema: { type: string }, description: "`serialized` returns Protobuf as a base64 file descriptor." }
+    RegistryFormat: { name: format, in: query, schema: { type: string }, description: "`serialized` returns Protobuf as a base64 file descriptor, and `resolved` Avro with its references inline." }
     RegistryScope: { name: subject, in: query, schema: { type: string }, description: "Selects the context of the id: a context such as `:.staging:`, a subject, or `:*:` for any." }
     RegistryNormalize: { name: normalize, in: query, schema: { type: boolean, default: false }, description: Store the normalized text. Equivalent schemas match either way. }
     RegistryVerbose: { name: verbose, in: query, schema: { type: boolean, default: false }, description: "Ignored, because reasons are always listed." }

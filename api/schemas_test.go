@@ -90,6 +90,7 @@ func (s *session) schemas() {
 		{"POST " + versions, "/subjects/i/versions", `{"schema":"\"int\"","id":100,"version":7}`, 200, `"version":7,"id":100,`},
 		{"DELETE /mode/{subject}", "/mode/i", "", 200, "IMPORT"},
 		{"PUT /mode", "", `{"mode":"READWRITE"}`, 200, "READWRITE"},
+		{"DELETE /mode", "", "", 200, "READWRITE"},
 		{"GET /mode", "", "", 200, "READWRITE"},
 		{"POST " + versions, "/subjects/i/versions", `{"schema":"\"long\""}`, 200, `"version":8,"id":101,`},
 

@@ -21,6 +21,8 @@ import (
 	"github.com/skeinmq/skein/internal/metadata/schema"
 	"github.com/skeinmq/skein/internal/transport/apiclient"
 	"github.com/spf13/cobra"
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
 )
 
 type commands struct {
@@ -198,11 +200,11 @@ func (a commands) readSchema(file, format string, references []string) (s core.S
 		return s, err
 	}
 	defer f.Close()
-	text, err := io.ReadAll(io.LimitReader(f, schema.MaxBytes+1))
+	text, err := io.ReadAll(io.LimitReader(transform.NewReader(f, unicode.BOMOverride(transform.Nop)), schema.MaxBytes+1))
 	if err == nil && len(text) > schema.MaxBytes {
 		err = fmt.Errorf("%s: a schema is limited to %d bytes", command.InputName(file), schema.MaxBytes)
 	}
-	s.Type, s.Text = string(parsed), strings.TrimPrefix(string(text), "\ufeff")
+	s.Type, s.Text = string(parsed), string(text)
 	return s, err
 }
 

@@ -25,7 +25,7 @@ func (s *Service) Follower() *Follower {
 	if s.external != nil {
 		return nil
 	}
-	return &Follower{s, source{s.replica, new(refIndex)}}
+	return &Follower{s, source{s.replica}}
 }
 
 // Has reports whether the registry has an id or a GUID.

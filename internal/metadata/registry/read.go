@@ -10,6 +10,7 @@ import (
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/metadata/registry/subjects"
+	"github.com/skeinmq/skein/internal/metadata/schema"
 )
 
 // Select returns the versions of all subjects with a prefix on which the caller has op, sorted by
@@ -120,12 +121,12 @@ func (s *Service) Referrers(ctx context.Context, c core.Caller, subject string, 
 // there are none. While the leader is unavailable, it answers from this broker's copy if it can.
 // subjects.State.InScope describes scope.
 func (s *Service) ByID(ctx context.Context, c core.Caller, id int32, scope string) ([]core.SchemaVersion, error) {
-	return s.matching(ctx, c, fmt.Sprint(id), scope, func(v *core.SchemaVersion) bool { return v.ID == id })
+	return s.matching(ctx, c, fmt.Sprint(id), scope, func(state *subjects.State) []core.SchemaVersion { return state.WithID(id) })
 }
 
 // ByGUID is like ByID for a GUID in lower case. The scope matters only if contexts disagree on the GUID.
 func (s *Service) ByGUID(ctx context.Context, c core.Caller, guid, scope string) ([]core.SchemaVersion, error) {
-	match := func(v *core.SchemaVersion) bool { return v.EffectiveGUID() == guid }
+	match := func(state *subjects.State) []core.SchemaVersion { return state.WithGUID(guid) }
 	versions, err := s.matching(ctx, c, guid, subjects.AnyContext, match)
 	if errors.Is(err, errAmbiguous) {
 		return s.matching(ctx, c, guid, cmp.Or(scope, subjects.AnyContext), match)
@@ -134,12 +135,12 @@ func (s *Service) ByGUID(ctx context.Context, c core.Caller, guid, scope string)
 }
 
 // matching selects the schema before it checks permissions, which must not change what an id means.
-func (s *Service) matching(ctx context.Context, c core.Caller, name, scope string, match func(*core.SchemaVersion) bool) ([]core.SchemaVersion, error) {
+func (s *Service) matching(ctx context.Context, c core.Caller, name, scope string, match func(*subjects.State) []core.SchemaVersion) ([]core.SchemaVersion, error) {
 	permitted, err := s.access.Filter(c, core.OpRead, core.ResourceSubject)
 	if err != nil {
 		return nil, err
 	}
-	find := func(state *subjects.State) []core.SchemaVersion { return state.InScope(state.Select(match), scope) }
+	find := func(state *subjects.State) []core.SchemaVersion { return state.InScope(match(state), scope) }
 	readable := func(v core.SchemaVersion) bool { return permitted(v.Subject) }
 	state, err := s.replica.currentOrKnown(ctx, 0, func(state *subjects.State) bool { return slices.ContainsFunc(find(state), readable) })
 	if err != nil {
@@ -157,20 +158,42 @@ func (s *Service) matching(ctx context.Context, c core.Caller, name, scope strin
 	}
 }
 
-// Serialize returns a Protobuf schema as a base64 file descriptor, and any other as it is. The
-// caller must have obtained v from s.
-func (s *Service) Serialize(ctx context.Context, c core.Caller, v core.SchemaVersion) (text string, _ error) {
-	if v.Type != "PROTOBUF" {
+// Format returns a schema in one of Confluent's formats: "serialized" for Protobuf as a base64 file
+// descriptor, or "resolved" for Avro with its references inline. Others leave it as it is. The caller
+// must have obtained v from s.
+func (s *Service) Format(ctx context.Context, c core.Caller, v core.SchemaVersion, format string) (text string, _ error) {
+	render := (*schema.Schema).Serialized
+	if format == "resolved" && v.Type == "AVRO" && len(v.References) > 0 {
+		render = (*schema.Schema).Resolved
+		if err := s.authorizeReferences(c, v); err != nil {
+			return "", err
+		}
+	} else if format != "serialized" || v.Type != "PROTOBUF" {
 		return v.Text, nil
 	}
 	err := s.task(ctx, c, func() error {
 		parsed, err := s.cache.Parse(ctx, v, resolverOf(s.replica.latest.Load().State))
 		if err == nil {
-			text = parsed.Serialized()
+			text = render(parsed)
 		}
 		return err
 	})
 	return text, err
+}
+
+// authorizeReferences checks read on the subjects of the direct and indirect references of v.
+func (s *Service) authorizeReferences(c core.Caller, v core.SchemaVersion) error {
+	state, seen := s.replica.latest.Load(), map[core.SchemaReference]bool{}
+	for queue := slices.Clone(v.References); len(queue) > 0; queue = queue[1:] {
+		if r := queue[0]; !seen[r] {
+			target, err := state.Version(r.Subject, r.Version, true)
+			if err := cmp.Or(s.access.Authorize(c, core.OpRead, core.ResourceSubject, r.Subject), err); err != nil {
+				return err
+			}
+			seen[r], queue = true, append(queue, target.References...)
+		}
+	}
+	return nil
 }
 
 // Settings returns the settings that a subject has, and those in effect for it. Anyone may read the

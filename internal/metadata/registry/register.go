@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
+	"errors"
 	"fmt"
 	"math"
 	"slices"
@@ -21,12 +22,25 @@ import (
 const (
 	maxReasons   = 20
 	checkTimeout = 10 * time.Second // for comparing a schema with all earlier versions
+
+	// A schema is compared with this many of its subject's latest versions, and at most this much of
+	// their text, to find one that is only printed differently.
+	maxEquivalents     = 100
+	maxEquivalentBytes = 2 << 20
 )
 
 // candidate is a schema from a client, in the form in which it would be stored.
 type candidate struct {
 	core.SchemaVersion
 	parsed *schema.Schema
+}
+
+// flaw returns the error for a schema that only an import may add.
+func (c candidate) flaw() error {
+	if err := c.parsed.Flaw(); err != nil {
+		return core.InvalidSchema.Errorf("%v", err)
+	}
+	return nil
 }
 
 func resolverOf(state *subjects.State) schemacache.Resolver {
@@ -106,9 +120,11 @@ func (s *Service) parseNext(ctx context.Context, c core.Caller, state *subjects.
 		return next, err
 	}
 	if v.Metadata == nil && v.RuleSet == nil {
-		if found, err := lookup(state, v, next, false, 0, merge); err == nil {
-			next.Metadata, next.RuleSet, next.Identity = found.Metadata, found.RuleSet, found.Identity
+		if found, err := s.find(ctx, state, v, next, false, 0, merge); err == nil {
+			next.Schema, next.Identity = found.Schema, found.Identity
 			return next, nil
+		} else if !errors.Is(err, topology.ErrNotFound) {
+			return candidate{}, err
 		}
 	}
 	next, err = next.complete(state, v, inherit|merge)
@@ -159,6 +175,39 @@ func lookup(state *subjects.State, request core.SchemaVersion, c candidate, with
 	return found, err
 }
 
+// find is like lookup, but also finds a version that c is another printed form of.
+func (s *Service) find(ctx context.Context, state *subjects.State, request core.SchemaVersion, c candidate, withDeleted bool, order ...completion) (core.SchemaVersion, error) {
+	found, missing := lookup(state, request, c, withDeleted, order...)
+	if missing == nil || c.parsed.Format() == schema.JSON {
+		return found, missing
+	}
+	versions, _ := state.Versions(c.Subject, withDeleted)
+	bytes := 0
+	for _, v := range slices.Backward(versions[max(0, len(versions)-maxEquivalents):]) {
+		inlined := c.parsed.Format() == schema.Avro && len(c.References) == 0
+		if v.Type != c.Type || !inlined && !slices.Equal(byName(v.References), byName(c.References)) {
+			continue
+		}
+		parsed, err := s.cache.Parse(ctx, v, resolverOf(state))
+		if errors.Is(err, topology.ErrInvalid) {
+			continue
+		} else if err != nil {
+			return found, err
+		}
+		if schema.Equivalent(parsed, c.parsed) {
+			other := c
+			other.parsed, other.Text, other.References = parsed, v.Text, v.References
+			if found, err := lookup(state, request, other, withDeleted, order...); err == nil {
+				return found, nil
+			}
+		}
+		if bytes += parsed.TextBytes(); bytes > maxEquivalentBytes {
+			break
+		}
+	}
+	return found, missing
+}
+
 // Register adds the schema of v to v.Subject unless it is there, and returns its version. v.ID and
 // v.Version are zero, except in an import, which may also set v.GUID. Ids are shared, so only an
 // administrator may choose one.
@@ -171,7 +220,21 @@ func (s *Service) Register(ctx context.Context, c core.Caller, v core.SchemaVers
 		return stored, err
 	}
 	name, detail := v.Subject, map[string]int32{}
-	err = s.change(ctx, c, "register-schema", &v.Subject, detail, func(state *subjects.State) (change subjects.Change, _ error) {
+	// The leader assigns another id if other subjects have changed meanwhile.
+	readBack := func() error {
+		state, err := s.replica.current(ctx)
+		if want := stored; err == nil {
+			if stored, err = state.Version(want.Subject, want.Version, true); err == nil && stored.Identity != want.Identity {
+				err = errors.New("it was deleted meanwhile")
+			}
+		}
+		if err != nil {
+			return fmt.Errorf("%w: the schema was stored, but its id could not be read: %v", topology.ErrOutcomeUnknown, err)
+		}
+		detail["id"] = stored.ID
+		return nil
+	}
+	err = s.change(ctx, c, "register-schema", &v.Subject, detail, readBack, func(state *subjects.State) (change subjects.Change, _ error) {
 		v.Subject = name
 		if v.ID != 0 && state.Target(name) != name { // an import must not change another subject
 			return change, core.OperationNotPermitted.Errorf("Subject %s is an alias, so nothing can be imported into it", name)
@@ -190,7 +253,16 @@ func (s *Service) Register(ctx context.Context, c core.Caller, v core.SchemaVers
 			}
 			return err
 		})
-		detail["id"], detail["version"] = stored.ID, stored.Version
+		if level := s.replica.cfg.FeatureLevel(); !change.IsZero() && level < topology.Level5 && next.parsed.NeedsLevel5() {
+			return subjects.Change{}, core.InvalidSchema.Errorf("%v", topology.RequireLevel(level, topology.Level5, "a schema that release 0.3.0 cannot parse"))
+		}
+		reads := []string{name, v.Subject}
+		for i, r := range next.References {
+			if reads = append(reads, r.Subject); i < len(v.References) { // which may name an alias
+				reads = append(reads, subjects.Qualify(subjects.ContextOf(v.Subject), v.References[i].Subject))
+			}
+		}
+		detail["id"], detail["version"], change.Reads = stored.ID, stored.Version, subjects.ReadsOf(reads...)
 		return change, err
 	})
 	return stored, err
@@ -209,8 +281,11 @@ func (s *Service) Lookup(ctx context.Context, c core.Caller, v core.SchemaVersio
 	}
 	err = s.task(ctx, c, func() error {
 		want, err := s.parse(ctx, c, state.State, v, normalize)
-		if err == nil {
-			found, err = lookup(state.State, v, want, withDeleted, order...)
+		if err != nil {
+			return err
+		}
+		if found, err = s.find(ctx, state.State, v, want, withDeleted, order...); errors.Is(err, topology.ErrNotFound) {
+			return cmp.Or(want.flaw(), err)
 		}
 		return err
 	})
@@ -234,8 +309,11 @@ func (s *Service) Check(ctx context.Context, c core.Caller, v core.SchemaVersion
 	return reasons, err
 }
 
-// incompatibilities stops at the newest version that is incompatible.
+// incompatibilities stops at the newest version that is incompatible. It fails for a new schema with a flaw.
 func (s *Service) incompatibilities(ctx context.Context, state *subjects.State, next candidate, version int32) (reasons []string, _ error) {
+	if _, missing := state.Lookup(next.SchemaVersion, false); missing != nil && next.flaw() != nil {
+		return nil, next.flaw()
+	}
 	_, settings := state.Settings(next.Subject)
 	backward, forward, transitive := subjects.Rules(settings.Compatibility)
 	earlier, _ := state.Versions(next.Subject, false)

@@ -52,7 +52,7 @@ type Service struct {
 // New returns a Service, which serves while Run is running.
 func New(cfg Config) *Service {
 	s := &Service{access: cfg.Access, replica: newReplica(cfg.Config), tasks: fair.NewPool("schema_tasks", maxTasks)}
-	var schemas schemacache.Source = source{s.replica, new(refIndex)}
+	var schemas schemacache.Source = source{s.replica}
 	if cfg.External != nil {
 		s.external = &external{Client: cfg.External, access: cfg.Access}
 		schemas = s.external
@@ -111,15 +111,15 @@ func (s *Service) follow(c core.Caller, op core.Operation, state *subjects.State
 // task runs fn when the caller's turn has come.
 func (s *Service) task(ctx context.Context, c core.Caller, fn func() error) error {
 	if err := s.tasks.Wait(ctx, c.Principal, 1, leaderTimeout); err != nil {
-		return err
+		return busy("too many requests to the schema registry are running (pool schema_tasks)")
 	}
 	defer s.tasks.Release(c.Principal, 1)
 	return fn()
 }
 
 // change commits the result of plan as a task. If that is not a zero change, it audits the outcome
-// with the values that subject and detail point to.
-func (s *Service) change(ctx context.Context, c core.Caller, action string, subject *string, detail any, plan func(*subjects.State) (subjects.Change, error)) error {
+// with the values that subject and detail point to. committed, which may be nil, runs before that.
+func (s *Service) change(ctx context.Context, c core.Caller, action string, subject *string, detail any, committed func() error, plan func(*subjects.State) (subjects.Change, error)) error {
 	var last subjects.Change
 	err := s.task(ctx, c, func() error {
 		return s.replica.change(ctx, func(state *subjects.State) (_ subjects.Change, err error) {
@@ -127,6 +127,9 @@ func (s *Service) change(ctx context.Context, c core.Caller, action string, subj
 			return last, err
 		})
 	})
+	if err == nil && !last.IsZero() && committed != nil {
+		err = committed()
+	}
 	if errors.Is(err, subjects.ErrFull) {
 		s.full.Inc()
 	}
@@ -146,7 +149,7 @@ func (s *Service) Delete(ctx context.Context, c core.Caller, subject string, ver
 		Permanent bool    `json:"permanent"`
 	}{Permanent: permanent}
 	name := subject
-	err := s.change(ctx, c, "delete-schemas", &subject, &deleted, func(state *subjects.State) (change subjects.Change, err error) {
+	err := s.change(ctx, c, "delete-schemas", &subject, &deleted, nil, func(state *subjects.State) (change subjects.Change, err error) {
 		subject = name
 		if err := s.follow(c, core.OpDelete, state, &subject); err != nil {
 			return change, err
@@ -156,7 +159,7 @@ func (s *Service) Delete(ctx context.Context, c core.Caller, subject string, ver
 		} else {
 			change, err = state.DeleteVersion(subject, version, permanent)
 		}
-		deleted.Versions = slices.Concat(change.Delete, change.Remove)
+		deleted.Versions, change.Reads = slices.Concat(change.Delete, change.Remove), subjects.ReadsOf(name, subject)
 		return change, err
 	})
 	return deleted.Versions, err
@@ -174,7 +177,7 @@ func (s *Service) Configure(ctx context.Context, c core.Caller, subject string, 
 		return before, err
 	}
 	var audited core.SubjectSettings
-	err = s.change(ctx, c, "configure-schemas", &subject, &audited, func(state *subjects.State) (subjects.Change, error) {
+	err = s.change(ctx, c, "configure-schemas", &subject, &audited, nil, func(state *subjects.State) (subjects.Change, error) {
 		var own core.SubjectSettings
 		own, before = state.Settings(subject)
 		if err := edit(&own); err != nil {
@@ -193,7 +196,9 @@ func (s *Service) Configure(ctx context.Context, c core.Caller, subject string, 
 				*part = `{"redacted":true}`
 			}
 		}
-		return state.Configure(subject, own, force)
+		change, err := state.Configure(subject, own, force)
+		change.Reads = subjects.ReadsOf(subject)
+		return change, err
 	})
 	return before, err
 }
@@ -203,7 +208,7 @@ func (s *Service) DeleteContext(ctx context.Context, c core.Caller, name string)
 	if err := s.requireAdmin(c); err != nil {
 		return err
 	}
-	return s.change(ctx, c, "delete-schema-context", &name, nil, func(state *subjects.State) (subjects.Change, error) {
+	return s.change(ctx, c, "delete-schema-context", &name, nil, nil, func(state *subjects.State) (subjects.Change, error) {
 		return state.DeleteContext(name)
 	})
 }

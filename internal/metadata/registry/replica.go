@@ -116,8 +116,20 @@ func unavailable(cause error) error {
 	return fmt.Errorf("%w: the leader of the schema registry did not respond: %v", topology.ErrUnavailable, cause)
 }
 
-// change commits the result of plan, and calls it again whenever another change came first (G1).
-func (r *replica) change(ctx context.Context, plan func(*subjects.State) (subjects.Change, error)) error {
+// busy is topology.ErrBusy without its text, which is about memory.
+type busy string
+
+func (b busy) Error() string { return string(b) }
+func (busy) Unwrap() error   { return topology.ErrBusy }
+
+// change commits the result of plan, and calls it again whenever a conflicting change came first (G1).
+func (r *replica) change(ctx context.Context, plan func(*subjects.State) (subjects.Change, error)) (err error) {
+	pending := false // an attempt without a response may still be committed
+	defer func() {
+		if pending && err != nil && !errors.Is(err, topology.ErrOutcomeUnknown) {
+			err = fmt.Errorf("%w: the leader of the schema registry did not confirm the change, and repeating it failed: %v", topology.ErrOutcomeUnknown, err)
+		}
+	}()
 	for deadline := time.Now().Add(leaderTimeout); time.Now().Before(deadline); {
 		v, err := r.current(ctx)
 		if err != nil {
@@ -128,16 +140,18 @@ func (r *replica) change(ctx context.Context, plan func(*subjects.State) (subjec
 			return err
 		}
 		c.ID = rand.Text()
-		if committed, err := r.propose(ctx, subjects.Proposal{Base: v.position, Change: c}); committed || err != nil {
+		committed, repeated, err := r.propose(ctx, subjects.Proposal{Base: v.position, Change: c, Reads: c.Reads})
+		if committed || err != nil {
 			return err
 		}
+		pending = pending || repeated && len(c.Reads) > 0
 	}
-	return fmt.Errorf("%w: other changes to the schema registry kept overtaking this one", topology.ErrBusy)
+	return busy("conflicting changes to the schema registry kept overtaking this one")
 }
 
 // propose repeats p until it has a verdict. Every error is topology.ErrOutcomeUnknown, because a leader
 // of 0.3.0 reports a proposal that it may have stored as unavailable.
-func (r *replica) propose(ctx context.Context, p subjects.Proposal) (committed bool, _ error) {
+func (r *replica) propose(ctx context.Context, p subjects.Proposal) (committed, repeated bool, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, leaderTimeout)
 	defer cancel()
 	var verdict subjects.Verdict
@@ -154,7 +168,7 @@ func (r *replica) propose(ctx context.Context, p subjects.Proposal) (committed b
 		err = errors.New("its log was compacted meanwhile")
 	}
 	if err != nil {
-		return false, fmt.Errorf("%w: the leader of the schema registry did not confirm the change: %v", topology.ErrOutcomeUnknown, err)
+		return false, false, fmt.Errorf("%w: the leader of the schema registry did not confirm the change: %v", topology.ErrOutcomeUnknown, err)
 	}
-	return verdict == subjects.Committed, nil
+	return verdict == subjects.Committed, attempts > 1, nil
 }

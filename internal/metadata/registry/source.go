@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/skeinmq/skein/internal/core"
@@ -19,36 +18,13 @@ var errAmbiguous = core.OperationNotPermitted.Errorf("The id or GUID names diffe
 	"name a context, or make the topic's subject an alias of :.CONTEXT:SUBJECT")
 
 // source implements schemacache.Source.
-type source struct {
-	*replica
-	index *refIndex
-}
+type source struct{ *replica }
 
-// refIndex maps the ids and GUIDs of the most recently searched state to versions, so that records
-// with many unknown ones do not each scan the registry.
-type refIndex struct {
-	mu    sync.Mutex
-	state *subjects.State
-	ids   map[int32][]*core.SchemaVersion
-	guids map[string][]*core.SchemaVersion
-}
-
-func (x *refIndex) find(state *subjects.State, ref schema.Ref) (versions []core.SchemaVersion) {
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	if x.state != state {
-		x.state, x.ids, x.guids = state, map[int32][]*core.SchemaVersion{}, map[string][]*core.SchemaVersion{}
-		for v := range state.All() {
-			guid := v.EffectiveGUID()
-			x.ids[v.ID], x.guids[guid] = append(x.ids[v.ID], v), append(x.guids[guid], v)
-		}
-	}
-	found := x.ids[ref.ID]
+// versionsOf returns the versions that ref can mean.
+func versionsOf(state *subjects.State, ref schema.Ref) []core.SchemaVersion {
+	versions := state.WithID(ref.ID)
 	if ref.ID == 0 {
-		found = x.guids[ref.GUID.String()]
-	}
-	for _, v := range found {
-		versions = append(versions, *v)
+		versions = state.WithGUID(ref.GUID.String())
 	}
 	// A record may have been written with a retired schema of another context (G5).
 	versions = state.InScope(append(versions, state.Retired(ref.ID)...), cmp.Or(ref.Scope, subjects.AnyContext))
@@ -63,11 +39,11 @@ func (s source) Lookup(ctx context.Context, ref schema.Ref) (int32, core.Schema,
 	if ref.Scope != "" { // the id is shared, and its meaning can change without a deletion
 		maxAge = 0
 	}
-	v, err := s.currentOrKnown(ctx, maxAge, func(state *subjects.State) bool { return len(s.index.find(state, ref)) > 0 })
+	v, err := s.currentOrKnown(ctx, maxAge, func(state *subjects.State) bool { return len(versionsOf(state, ref)) > 0 })
 	if err != nil {
 		return 0, core.Schema{}, err
 	}
-	versions := s.index.find(v.State, ref)
+	versions := versionsOf(v.State, ref)
 	switch {
 	case len(versions) == 0:
 		return 0, core.Schema{}, core.SchemaNotFound.Errorf("Schema %s not found", ref)

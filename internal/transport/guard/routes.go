@@ -183,6 +183,7 @@ var Routes = map[string]Permission{
 	"DELETE /registry/config/{subject}": subject(core.OpAlter),
 	"GET /registry/mode":                Authenticated,
 	"PUT /registry/mode":                cluster(core.OpAlter),
+	"DELETE /registry/mode":             cluster(core.OpAlter),
 	"GET /registry/mode/{subject}":      subject(core.OpDescribe),
 	"PUT /registry/mode/{subject}":      subject(core.OpAlter),
 	"DELETE /registry/mode/{subject}":   subject(core.OpAlter),

@@ -22,7 +22,7 @@ type Registry interface {
 	Referrers(ctx context.Context, c core.Caller, subject string, version int32) ([]int32, error)
 	ByID(ctx context.Context, c core.Caller, id int32, scope string) ([]core.SchemaVersion, error)
 	ByGUID(ctx context.Context, c core.Caller, guid, scope string) ([]core.SchemaVersion, error)
-	Serialize(ctx context.Context, c core.Caller, v core.SchemaVersion) (string, error)
+	Format(ctx context.Context, c core.Caller, v core.SchemaVersion, format string) (string, error)
 
 	Register(ctx context.Context, c core.Caller, v core.SchemaVersion, normalize bool) (core.SchemaVersion, error)
 	Lookup(ctx context.Context, c core.Caller, v core.SchemaVersion, normalize, withDeleted bool) (core.SchemaVersion, error)
@@ -83,6 +83,7 @@ func Register(router *httpd.Router, registry Registry) {
 		{"DELETE", "/config/{subject}", a.resetConfig},
 		{"GET", "/mode", a.mode},
 		{"PUT", "/mode", a.setMode},
+		{"DELETE", "/mode", a.resetMode},
 		{"GET", "/mode/{subject}", a.mode},
 		{"PUT", "/mode/{subject}", a.setMode},
 		{"DELETE", "/mode/{subject}", a.resetMode},

@@ -79,6 +79,8 @@ func (r *request) within(name string) string {
 
 func (a api) listContexts(r *request) (any, error) {
 	contexts, err := a.Contexts(r.ctx, r.caller)
+	prefix := r.http.URL.Query().Get("contextPrefix")
+	contexts = slices.DeleteFunc(contexts, func(c string) bool { return !strings.HasPrefix(subjects.ContextName(c), prefix) })
 	return page(r, contexts, subjects.ContextName), err
 }
 

@@ -30,8 +30,8 @@ type request struct {
 	version, id int32
 
 	deleted, deletedOnly, latestOnly, normalize, permanent, force, defaultToGlobal bool
-	subjectPrefix                                                                  string
-	serialized, aliases                                                            bool
+	subjectPrefix, format                                                          string
+	aliases                                                                        bool
 	offset, limit                                                                  int
 }
 
@@ -39,7 +39,7 @@ func parseRequest(w http.ResponseWriter, hr *http.Request) (_ *request, err erro
 	q := hr.URL.Query()
 	r := &request{
 		w: w, http: hr, ctx: hr.Context(), caller: httpd.CallerOf(hr), subject: hr.PathValue("subject"),
-		serialized: q.Get("format") == "serialized",
+		format: q.Get("format"),
 	}
 	r.context, _ = r.ctx.Value(contextKey{}).(string)
 	r.scope, r.subjectPrefix = r.within(q.Get("subject")), subjects.Qualify("", r.within(q.Get("subjectPrefix")))

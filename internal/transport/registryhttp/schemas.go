@@ -38,8 +38,8 @@ func distinctSubjects(list []core.SchemaVersion) []core.SchemaVersion {
 
 // format returns v, the result of a call with the outcome err, in the requested format.
 func (a api) format(r *request, v core.SchemaVersion, err error) (version, error) {
-	if err == nil && r.serialized {
-		v.Text, err = a.Serialize(r.ctx, r.caller, v)
+	if err == nil {
+		v.Text, err = a.Format(r.ctx, r.caller, v, r.format)
 	}
 	return r.versionOf(v), err
 }
@@ -66,8 +66,13 @@ func (a api) schemaByID(r *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	v, err := a.format(r, versions[0], nil)
-	return version{Schema: v.Schema}, err
+	// Of the id's versions, name one of the requested subject, or else one that is not deleted.
+	i := slices.IndexFunc(versions, func(v core.SchemaVersion) bool { return v.Subject == subjects.Qualify("", r.scope) })
+	if i < 0 {
+		i = max(0, slices.IndexFunc(versions, isLive))
+	}
+	v, err := a.format(r, versions[i], nil)
+	return version{Subject: v.Subject, Version: v.Version, Schema: v.Schema}, err
 }
 
 func (a api) usesOfGUID(r *request) ([]core.SchemaVersion, error) {

@@ -51,6 +51,7 @@ func (a api) config(r *request) (any, error) {
 var configFields = []string{
 	"compatibility", "compatibilityLevel", "normalize", "alias", "compatibilityGroup",
 	"defaultMetadata", "overrideMetadata", "defaultRuleSet", "overrideRuleSet",
+	"validateFields", "validateNewSchemas", // without effect
 }
 
 // setConfig keeps the settings that the request omits or sets to null.

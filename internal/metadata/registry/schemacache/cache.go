@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -28,9 +27,12 @@ const (
 	hitLifetime  = time.Minute
 	missLifetime = time.Second
 	loadTimeout  = 10 * time.Second
-	maxLoads     = 8
-	// maxParsingBytes bounds the text that is being parsed, which can take 250 times its size.
-	maxParsingBytes = schema.MaxBytes + schema.MaxBytes/4
+
+	// Parsing can take 250 times the size of a text with its references. Schemas wait for it in order of
+	// arrival, but in two queues, so that small ones never wait for large ones.
+	maxSmallBytes        = 128 << 10
+	maxSmallParsingBytes = 256 << 10
+	maxParsingBytes      = schema.MaxBytes + maxSmallParsingBytes
 )
 
 // Resolver returns a version of a subject. With a number, it also finds a deleted version.
@@ -52,9 +54,8 @@ type Source interface {
 type Cache struct {
 	source  Source
 	flights singleflight.Group
-	loads   chan struct{} // semaphore
 
-	parsing      *semaphore.Weighted // by bytes of text, in order of arrival
+	small, large *semaphore.Weighted // by bytes of text
 	parsingBytes atomic.Int64
 
 	mu      sync.RWMutex
@@ -82,8 +83,8 @@ func (e entry) bytes() int64 {
 
 // New returns an empty Cache. r may be nil.
 func New(source Source, r prometheus.Registerer) *Cache {
-	c := &Cache{source: source, loads: make(chan struct{}, maxLoads), entries: map[schema.Ref]entry{}}
-	c.parsing = semaphore.NewWeighted(maxParsingBytes)
+	c := &Cache{source: source, entries: map[schema.Ref]entry{}}
+	c.small, c.large = semaphore.NewWeighted(maxSmallParsingBytes), semaphore.NewWeighted(schema.MaxBytes)
 	fair.RegisterMetrics(r, "schema_parsing_bytes", maxParsingBytes, c.parsingBytes.Load)
 	fair.RegisterMetrics(r, "schema_cache_bytes", maxBytes, func() int64 {
 		c.mu.RLock()
@@ -155,12 +156,6 @@ func (c *Cache) ByID(ctx context.Context, id int32) (*schema.Schema, error) {
 func (c *Cache) Find(ctx context.Context, ref schema.Ref) (none schema.Registered, _ error) {
 	if s, known, err := c.Peek(ref); known {
 		return s, err
-	}
-	select {
-	case c.loads <- struct{}{}:
-		defer func() { <-c.loads }()
-	case <-ctx.Done():
-		return none, fmt.Errorf("%w: schema %s was not loaded: %v", topology.ErrUnavailable, ref, ctx.Err())
 	}
 	for {
 		key := c.key(ref)
@@ -235,7 +230,7 @@ func (c *Cache) InSubject(ctx context.Context, subject string, id int32) (*schem
 	return s.Schema, err
 }
 
-// Parse parses the schema of v, whose ID is 0 if it is not registered. It reuses a cached
+// Parse leniently parses the schema of v, whose ID is 0 if it is not registered. It reuses a cached
 // result only if the schema and all that it refers to are unchanged.
 func (c *Cache) Parse(ctx context.Context, v core.SchemaVersion, resolve Resolver) (*schema.Schema, error) {
 	return c.newParser(resolve).parse(ctx, c.versionKey(v.Subject, v.ID), v.ID, v.Schema)
@@ -248,7 +243,7 @@ func (c *Cache) newParser(resolve Resolver) parser {
 type parser struct {
 	cache   *Cache
 	resolve Resolver
-	seen    map[core.SchemaReference]*schema.Schema // by subject and version; nil while it is parsed
+	seen    map[core.SchemaReference]*schema.Schema // by subject and version; nil while it is resolved
 }
 
 // parse caches its result under ref, unless id is 0.
@@ -261,16 +256,12 @@ func (p parser) parse(ctx context.Context, ref schema.Ref, id int32, source core
 	if subjects.ContextOf(ref.Scope) == subjects.AnyContext { // an alias or an import can select another context
 		e.expires = time.Now().Add(missLifetime)
 	}
-	for _, r := range source.References {
-		target, err := p.reference(ctx, r)
-		if err != nil {
-			return nil, err
-		}
-		e.refs = append(e.refs, schema.Reference{Name: r.Name, Schema: target})
+	if e.refs, err = p.references(ctx, source); err != nil {
+		return nil, err
 	}
-	if old := p.cache.get(ref); old.parsed != nil && old.source.Equal(source) && slices.Equal(old.refs, e.refs) {
-		e.parsed = old.parsed
-	} else if e.parsed, err = p.cache.parseText(ctx, format, source.Text, e.refs); err != nil {
+	if old := p.cache.get(ref); old.parsed != nil && old.source.Equal(source) && schema.SameReferences(old.refs, e.refs) {
+		e.parsed, e.refs = old.parsed, old.refs
+	} else if e.parsed, err = p.cache.parseText(ctx, format, source.Text, e.refs, id != 0); err != nil {
 		return nil, err
 	} else if err := subjects.CheckNoWriteRules(source); err != nil {
 		e.parsed = e.parsed.WithoutEncoder(err)
@@ -281,20 +272,40 @@ func (p parser) parse(ctx context.Context, ref schema.Ref, id int32, source core
 	return e.parsed, nil
 }
 
-// parseText waits until the text fits within maxParsingBytes, and parses it.
-func (c *Cache) parseText(ctx context.Context, format schema.Format, text string, refs []schema.Reference) (*schema.Schema, error) {
-	n := int64(min(len(text), schema.MaxBytes))
-	if err := c.parsing.Acquire(ctx, n); err != nil {
+// parseText waits until the text fits within maxParsingBytes, and parses it. Release 0.3.0 may have
+// registered one that is too heavy by now.
+func (c *Cache) parseText(ctx context.Context, format schema.Format, text string, refs []schema.Reference, registered bool) (*schema.Schema, error) {
+	total, err := schema.Weigh(format, text, refs)
+	if err != nil && !registered {
+		return nil, invalid(err)
+	}
+	n, queue := int64(min(total, schema.MaxBytes)), c.large
+	if n <= maxSmallBytes {
+		queue = c.small
+	}
+	if err := queue.Acquire(ctx, n); err != nil {
 		return nil, fmt.Errorf("%w: other schemas are being parsed: %v", topology.ErrUnavailable, err)
 	}
-	defer c.parsing.Release(n)
+	defer queue.Release(n)
 	c.parsingBytes.Add(n)
 	defer c.parsingBytes.Add(-n)
-	parsed, err := schema.Parse(format, text, refs)
+	parsed, err := schema.ParseLeniently(format, text, refs)
 	if err != nil {
 		return nil, invalid(err)
 	}
 	return parsed, nil
+}
+
+// references resolves the references of source, and all that they use, without parsing them.
+func (p parser) references(ctx context.Context, source core.Schema) (refs []schema.Reference, _ error) {
+	for _, r := range source.References {
+		target, err := p.reference(ctx, r)
+		if err != nil {
+			return nil, err
+		}
+		refs = append(refs, schema.Reference{Name: r.Name, Schema: target})
+	}
+	return refs, nil
 }
 
 func (p parser) reference(ctx context.Context, r core.SchemaReference) (*schema.Schema, error) {
@@ -314,9 +325,15 @@ func (p parser) reference(ctx context.Context, r core.SchemaReference) (*schema.
 	} else if errors.Is(err, topology.ErrNotFound) {
 		err = invalid(fmt.Errorf("reference %.200q names version %d of subject %.512q, which does not exist", r.Name, r.Version, r.Subject))
 	}
-	if err == nil {
-		p.seen[key], err = p.parse(ctx, p.cache.versionKey(v.Subject, v.ID), v.ID, v.Schema)
+	if err != nil {
+		return nil, err
 	}
+	format, err := schema.ParseFormat(v.Type)
+	if err != nil {
+		return nil, invalid(err)
+	}
+	refs, err := p.references(ctx, v.Schema)
+	p.seen[key] = schema.Unparsed(format, v.Text, refs)
 	return p.seen[key], err
 }
 

@@ -148,14 +148,16 @@ func TestLargeSchemasAreParsedInTurn(t *testing.T) {
 			_, err := c.Parse(ctx, core.SchemaVersion{Schema: core.Schema{Text: `"int"` + strings.Repeat(" ", padding)}}, nil)
 			return err
 		}
-		c.parsing.TryAcquire(schema.MaxBytes) // a schema of the maximum size is being parsed
+		c.large.TryAcquire(schema.MaxBytes) // a schema of the maximum size is being parsed
 		if err := parse(schema.MaxBytes / 2); !errors.Is(err, topology.ErrUnavailable) {
 			t.Fatalf("a second large schema: got %v", err)
 		}
+		go func() { _ = parse(schema.MaxBytes / 2) }() // which must not delay a small one either
+		synctest.Wait()
 		if err := parse(0); err != nil {
 			t.Fatalf("a small schema: %v", err)
 		}
-		c.parsing.Release(schema.MaxBytes)
+		c.large.Release(schema.MaxBytes)
 		if err := parse(schema.MaxBytes / 2); err != nil {
 			t.Fatalf("a large schema afterwards: %v", err)
 		}

@@ -3,6 +3,7 @@ package subjects
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"math"
 	"slices"
 
@@ -35,7 +36,7 @@ func (s *State) Register(v core.SchemaVersion, checkCompatible func() error) (no
 	}
 	last, _ := s.Version(v.Subject, core.LatestVersion, true)
 	switch {
-	case len(s.subjects[v.Subject]) >= maxVersions, v.Version == 0 && last.Version == math.MaxInt32:
+	case len(s.subjects.get(v.Subject)) >= maxVersions, v.Version == 0 && last.Version == math.MaxInt32:
 		return none, Change{}, core.OperationNotPermitted.Errorf("Subject %s cannot have more versions; delete some permanently", v.Subject)
 	case v.Version == 0:
 		v.Version = last.Version + 1
@@ -50,11 +51,14 @@ func (s *State) Register(v core.SchemaVersion, checkCompatible func() error) (no
 			return none, Change{}, core.OperationNotPermitted.Errorf("All schema ids are used")
 		}
 	}
-	if use, ok := s.ids[IDOf(v)]; ok && use.identity == v.Identity {
-		v.Schema = use.schema
+	if use, ok := s.ids.lookup(IDOf(v)); ok && use.identity == v.Identity {
+		own := v.Text
+		if v.Schema = use.schema; v.Type == "PROTOBUF" { // the other text may have another tenant's comments
+			v.Text = own
+		}
 	} else if v.GUID != "" {
-		for other := range s.All() {
-			if other.Identity != v.Identity && other.EffectiveGUID() == v.GUID && ContextOf(other.Subject) == ContextOf(v.Subject) {
+		for other := range s.having(indexKey{byGUID, 0, v.GUID}) {
+			if other.Identity != v.Identity && ContextOf(other.Subject) == ContextOf(v.Subject) {
 				return none, Change{}, core.OperationNotPermitted.Errorf("The GUID %s belongs to another schema, with id %d", v.GUID, other.ID)
 			}
 		}
@@ -76,7 +80,7 @@ func (s *State) existing(want core.SchemaVersion) (core.SchemaVersion, bool) {
 		v, err := s.Lookup(want, false)
 		return v, err == nil
 	}
-	for _, v := range s.subjects[want.Subject] {
+	for _, v := range s.subjects.get(want.Subject) {
 		if v.Identity == want.Identity && v.ID == cmp.Or(want.ID, v.ID) && v.Version == cmp.Or(want.Version, v.Version) &&
 			(!v.Deleted || want.ID != 0 && want.Version != 0) {
 			return *v, true
@@ -89,8 +93,8 @@ func (s *State) existing(want core.SchemaVersion) (core.SchemaVersion, bool) {
 // ever used (G2), or 0.
 func (s *State) idFor(v core.SchemaVersion) (id int32) {
 	context := ContextOf(v.Subject)
-	for candidate, use := range s.ids {
-		if use.identity == v.Identity && candidate.Context == context && (id == 0 || candidate.ID < id) {
+	for candidate := range s.having(indexKey{byIdentity, 0, v.Identity}) {
+		if ContextOf(candidate.Subject) == context && (id == 0 || candidate.ID < id) {
 			id = candidate.ID
 		}
 	}
@@ -102,7 +106,7 @@ func (s *State) idFor(v core.SchemaVersion) (id int32) {
 
 // checkNew rejects a version that would give its id or its number a second meaning (G2).
 func (s *State) checkNew(v core.SchemaVersion) error {
-	if use, ok := s.ids[IDOf(v)]; ok && use.identity != v.Identity {
+	if use, ok := s.ids.lookup(IDOf(v)); ok && use.identity != v.Identity {
 		return core.OperationNotPermitted.Errorf("Overwrite new schema with id %d is not permitted: the id belongs to another schema", v.ID)
 	}
 	if err := s.checkRetired(v); err != nil {
@@ -162,10 +166,10 @@ func (s *State) delete(subject string, versions []core.SchemaVersion, permanent 
 		return ok && s == subject
 	}
 	// A deleted referrer still decodes records by its id, so it prevents a permanent deletion (G3).
-	for v := range s.All() {
-		for _, r := range v.References {
-			if doomed(r.Subject, r.Version) && !doomed(v.Subject, v.Version) && (permanent || !v.Deleted) {
-				return Change{}, core.ReferenceExists.Errorf("One or more references exist to version %d of subject %s, such as from schema %d", r.Version, subject, v.ID)
+	for _, number := range numbers {
+		for v := range s.having(indexKey{byReference, number, subject}) {
+			if !doomed(v.Subject, v.Version) && (permanent || !v.Deleted) {
+				return Change{}, core.ReferenceExists.Errorf("One or more references exist to version %d of subject %s, such as from schema %d", number, subject, v.ID)
 			}
 		}
 	}
@@ -179,6 +183,41 @@ func (s *State) delete(subject string, versions []core.SchemaVersion, permanent 
 	return c, nil
 }
 
+// ReadsOf returns the Proposal.Reads for a change that Register, Configure or a deletion has derived from
+// these subjects.
+func ReadsOf(subjects ...string) []string {
+	reads := []string{"", GlobalContext}
+	for _, subject := range subjects {
+		reads = append(reads, subject, ContextOf(subject))
+	}
+	slices.Sort(reads)
+	return slices.Compact(reads)
+}
+
+// rebase derives c again from a later state in which its ReadsOf are the same. That repeats the checks
+// that span subjects, such as for referrers and free space, and gives a new schema the next id.
+func (s *State) rebase(c Change) (Change, error) {
+	if c.Subject != "" {
+		var versions []core.SchemaVersion
+		for _, number := range slices.Concat(c.Delete, c.Remove) {
+			versions = append(versions, core.SchemaVersion{Version: number})
+		}
+		return s.delete(c.Subject, versions, len(c.Remove) > 0)
+	}
+	if names := slices.Collect(maps.Keys(c.Settings)); len(names) == 1 {
+		return s.Configure(names[0], c.Settings[names[0]], false)
+	}
+	if len(c.Versions) != 1 {
+		return Change{}, nil
+	}
+	v := c.Versions[0]
+	if _, settings := s.Settings(v.Subject); settings.Mode != Import {
+		v.ID, v.GUID = 0, ""
+	}
+	_, c, err := s.Register(v, func() error { return nil })
+	return c, err
+}
+
 // Restore returns the next change toward adding what is missing of set, or a zero Change. It ignores
 // modes and shares, and fails without a change if any part of set contradicts the state.
 func (s *State) Restore(set core.SchemaSet) (Change, error) {
@@ -187,7 +226,7 @@ func (s *State) Restore(set core.SchemaSet) (Change, error) {
 		if old := merged.find(v.Subject, v.Version); old != nil && old.ID == v.ID && old.Identity == v.Identity {
 			continue
 		}
-		if v.ID <= 0 || v.Version <= 0 || v.Identity == "" || len(merged.subjects[v.Subject]) >= maxVersions {
+		if v.ID <= 0 || v.Version <= 0 || v.Identity == "" || len(merged.subjects.get(v.Subject)) >= maxVersions {
 			return Change{}, core.InvalidSchema.Errorf("Invalid version %d of subject %.512q: needs an id, a number and an identity, within the limit of %d versions", v.Version, v.Subject, maxVersions)
 		}
 		var err error
@@ -210,7 +249,7 @@ func (s *State) Restore(set core.SchemaSet) (Change, error) {
 		if settings, err = canonicalSettings(subject, settings); err != nil {
 			return Change{}, err
 		}
-		if hasValues(settings) && !hasValues(s.settings[subject]) {
+		if hasValues(settings) && !hasValues(s.settings.get(subject)) {
 			missing.Settings[subject] = settings
 		}
 	}

@@ -86,7 +86,7 @@ type ScopedID struct {
 func IDOf(v core.SchemaVersion) ScopedID { return ScopedID{ContextOf(v.Subject), v.ID} }
 
 // Shared reports whether several contexts have or had an id.
-func (s *State) Shared(id int32) bool { return s.contexts[id]+len(s.Retired(id)) > 1 }
+func (s *State) Shared(id int32) bool { return s.contexts.get(id)+len(s.Retired(id)) > 1 }
 
 // Agree reports whether all versions have equivalent schemas.
 func Agree(versions []core.SchemaVersion) bool {
@@ -142,12 +142,12 @@ func withName(versions []core.SchemaVersion, name string) []core.SchemaVersion {
 // Contexts returns the default context and those with a visible subject or visible settings, sorted.
 func (s *State) Contexts(visible func(name string) bool) []string {
 	contexts := []string{""}
-	for subject := range s.subjects {
+	for subject := range s.subjects.all() {
 		if context := ContextOf(subject); context != "" && visible(subject) {
 			contexts = append(contexts, context)
 		}
 	}
-	for name := range s.settings {
+	for name := range s.settings.all() {
 		if IsContext(name) && name != GlobalContext && visible(name) {
 			contexts = append(contexts, name)
 		}
@@ -161,13 +161,13 @@ func (s *State) DeleteContext(context string) (Change, error) {
 	if context == "" || context == GlobalContext {
 		return Change{}, core.OperationNotPermitted.Errorf("The context %s cannot be deleted", ContextName(context))
 	}
-	for subject := range s.subjects {
+	for subject := range s.subjects.all() {
 		if ContextOf(subject) == context {
 			return Change{}, contextNotEmpty.Errorf("The context %s is not empty; delete its subjects permanently first", ContextName(context))
 		}
 	}
 	var c Change
-	if hasValues(s.settings[context]) {
+	if hasValues(s.settings.get(context)) {
 		c.Settings = map[string]core.SubjectSettings{context: {}}
 	}
 	return c, nil

@@ -13,7 +13,7 @@ import (
 func TestG5SharedIDs(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		s := newState()
-		s.settings[GlobalContext] = core.SubjectSettings{Mode: Import}
+		s.settings.set(GlobalContext, core.SubjectSettings{Mode: Import}, true)
 		pick := func(options ...string) string { return rapid.SampledFrom(options).Draw(t, "choice") }
 		for range 12 {
 			v := version(pick("", ":.x:", ":.y:")+pick("a", "b"), pick("one", "two"))

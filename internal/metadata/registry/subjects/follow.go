@@ -24,7 +24,7 @@ func (s *State) Reserve(highest, spread int32) Change {
 // have used a number, as after a failover, so it goes by the id. A live version needs a live counterpart
 // or one with its number, unless anyState is set.
 func (s *State) Counterpart(v core.SchemaVersion, anyState bool) (found core.SchemaVersion, ok bool) {
-	for _, own := range s.subjects[v.Subject] {
+	for _, own := range s.subjects.get(v.Subject) {
 		switch {
 		case own.ID != v.ID:
 		case own.Version == v.Version:
@@ -52,7 +52,7 @@ func (s *State) Follow(v core.SchemaVersion, authoritative bool) (core.SchemaVer
 		last, _ := s.Version(v.Subject, core.LatestVersion, true)
 		v.Version, v.Deleted = last.Version+1, v.Deleted || !authoritative
 	}
-	if v.ID <= 0 || v.Version <= 0 || len(s.subjects[v.Subject]) >= maxVersions || s.Target(v.Subject) != v.Subject {
+	if v.ID <= 0 || v.Version <= 0 || len(s.subjects.get(v.Subject)) >= maxVersions || s.Target(v.Subject) != v.Subject {
 		return v, Change{}, core.OperationNotPermitted.Errorf("Subject %s is an alias here or has too many versions, or the version has no id", v.Subject)
 	}
 	if err := cmp.Or(CheckName(v.Subject), s.checkNew(v), s.admit(v.Owner, versionBytes(v))); err != nil {

@@ -41,7 +41,7 @@ func TestG2DeletedIDsKeepTheirMeaning(t *testing.T) {
 		t.Fatal(err)
 	}
 	for name, s := range map[string]*State{"original": original, "snapshot": fromSnapshot, "backup": fromBackup} {
-		s.settings[""] = core.SubjectSettings{Mode: Import}
+		s.settings.set("", core.SubjectSettings{Mode: Import}, true)
 		other := imported("a", "y", 1, id)
 		_, byImport := register(s, other)
 		_, _, byLink := s.Follow(other, true)
@@ -62,8 +62,8 @@ func TestForgottenIDsCannotBeImported(t *testing.T) {
 		last = erase(s, fmt.Sprint(i))
 	}
 	restored := newState()
-	if err := restore(restored, s.Export()); err != nil || dump(restored) != dump(s) || len(s.retired.byID) > maxRetired {
-		t.Fatalf("%d retired ids; the restore differs or fails: %v", len(s.retired.byID), err)
+	if err := restore(restored, s.Export()); err != nil || dump(restored) != dump(s) || s.retired.byID.size > maxRetired {
+		t.Fatalf("%d retired ids; the restore differs or fails: %v", s.retired.byID.size, err)
 	}
 	for _, c := range []struct {
 		text string
@@ -114,7 +114,7 @@ func TestG6FailoverAndFailbackKeepEveryID(t *testing.T) {
 	}
 	for _, s := range []*State{primary, standby} {
 		latest, _ := s.Version("s", core.LatestVersion, false)
-		if len(s.ids) != 3 || s.ids[ScopedID{ID: 2}].schema.Text != "never copied" || latest.Text != "after the failover" {
+		if s.ids.size != 3 || s.ids.get(ScopedID{ID: 2}).schema.Text != "never copied" || latest.Text != "after the failover" {
 			t.Errorf("got %s", dump(s))
 		}
 	}
@@ -146,8 +146,8 @@ func TestFollowingKeepsLocalConfigs(t *testing.T) {
 		fails                bool
 	}{{"", "BACKWARD", "", false}, {"a", "NONE", "NONE", false}, {"a", "", "", false}, {"own", "NONE", "FULL", true}, {"own", "", "FULL", false}} {
 		c, err := s.FollowSettings(step.subject, core.SubjectSettings{Compatibility: step.level, Owner: "link"})
-		if s.apply(c); s.settings[step.subject].Compatibility != step.want || (err != nil) != step.fails {
-			t.Errorf("%+v: %+v, %v", step, s.settings[step.subject], err)
+		if s.apply(c); s.settings.get(step.subject).Compatibility != step.want || (err != nil) != step.fails {
+			t.Errorf("%+v: %+v, %v", step, s.settings.get(step.subject), err)
 		}
 	}
 }

@@ -2,6 +2,7 @@ package subjects
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/skeinmq/skein/internal/replication/statelog/journal"
@@ -82,6 +83,9 @@ func (m *Machine) snapshot() {
 type Proposal struct {
 	Base   string `json:"base"`
 	Change Change `json:"change"`
+	// Reads names the subjects and contexts whose versions and settings the proposer has relied on,
+	// beyond what State.rebase checks again. Without it, any later change conflicts, as in 0.3.0.
+	Reads []string `json:"reads,omitempty"`
 }
 
 // Verdict is the outcome of a Proposal.
@@ -90,18 +94,19 @@ type Verdict string
 // Verdicts.
 const (
 	Committed Verdict = "committed"
-	// Stale means that another change came first. The proposal will never be committed.
+	// Stale means that a conflicting change came first. Only if the proposal has Reads can another
+	// attempt of it still be committed.
 	Stale Verdict = "stale"
 	// Forgotten is like Stale, except that an earlier attempt may be part of a snapshot.
 	Forgotten Verdict = "forgotten"
 )
 
-// Commit applies a change if its base is still the latest position (G1). It can be repeated.
+// Commit applies a change unless a conflicting one has followed its base (G1). It can be repeated.
 func (m *Machine) Commit(p Proposal, reply journal.Reply[Verdict]) {
 	verdict := Committed
 	switch {
 	case m.position[p.Change.ID] > 0:
-	case p.Base == m.head():
+	case p.Base == m.head(), m.rebase(&p):
 		m.state.apply(p.Change)
 		m.record(p.Change)
 		m.journal.Add(p.Change)
@@ -111,6 +116,23 @@ func (m *Machine) Commit(p Proposal, reply journal.Reply[Verdict]) {
 		verdict = Forgotten
 	}
 	journal.Hold(m.journal, reply)(verdict, nil)
+}
+
+// rebase derives the change of p from the latest state, unless something that it reads has changed.
+func (m *Machine) rebase(p *Proposal) bool {
+	from, known := m.position[p.Base]
+	if !known || len(p.Reads) == 0 {
+		return false
+	}
+	for _, c := range m.history[from:] {
+		if slices.ContainsFunc(p.Reads, c.touches) {
+			return false
+		}
+	}
+	c, err := m.state.rebase(p.Change)
+	c.ID = p.Change.ID
+	p.Change = c
+	return err == nil && !c.IsZero()
 }
 
 // Page is a part of a Machine's history.

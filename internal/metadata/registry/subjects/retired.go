@@ -14,15 +14,15 @@ const maxRetired = 10_000
 // still carry them (G2). An import may bring such an id back only with the same schema. Beyond
 // maxRetired, the lower half is forgotten, and no import may choose an unknown id in that range.
 type retiredIDs struct {
-	byID      map[int32][]core.SchemaVersion // one for each context; clones share the slices
-	forgotten int32                          // the highest forgotten id
+	byID      *table[int32, []core.SchemaVersion] // one for each context; clones share the slices
+	forgotten int32                               // the highest forgotten id
 }
 
-func (r retiredIDs) clone() retiredIDs { return retiredIDs{maps.Clone(r.byID), r.forgotten} }
+func (r retiredIDs) clone() retiredIDs { return retiredIDs{r.byID.clone(), r.forgotten} }
 
 // identity returns "" unless id is retired.
 func (r retiredIDs) identity(id ScopedID) string {
-	for _, v := range r.byID[id.ID] {
+	for _, v := range r.byID.get(id.ID) {
 		if IDOf(v) == id {
 			return v.Identity
 		}
@@ -31,27 +31,26 @@ func (r retiredIDs) identity(id ScopedID) string {
 }
 
 func (r retiredIDs) drop(id ScopedID) {
-	if rest := slices.DeleteFunc(slices.Clone(r.byID[id.ID]), func(v core.SchemaVersion) bool { return IDOf(v) == id }); len(rest) > 0 {
-		r.byID[id.ID] = rest
-	} else {
-		delete(r.byID, id.ID)
-	}
+	rest := slices.DeleteFunc(slices.Clone(r.byID.get(id.ID)), func(v core.SchemaVersion) bool { return IDOf(v) == id })
+	r.byID.set(id.ID, rest, len(rest) > 0)
 }
 
+func (r retiredIDs) ids() []int32 { return slices.Sorted(maps.Keys(maps.Collect(r.byID.all()))) }
+
 func (r retiredIDs) list() (all []core.SchemaVersion) {
-	for _, id := range slices.Sorted(maps.Keys(r.byID)) {
-		all = append(all, r.byID[id]...)
+	for _, id := range r.ids() {
+		all = append(all, r.byID.get(id)...)
 	}
 	return all
 }
 
 // Retired returns the subject and the identity that an id last had in each context that has deleted it
 // permanently. Their Version is 0. The caller must not modify them.
-func (s *State) Retired(id int32) []core.SchemaVersion { return s.retired.byID[id] }
+func (s *State) Retired(id int32) []core.SchemaVersion { return s.retired.byID.get(id) }
 
 // knows reports whether the state has the meaning of an id, in use or retired.
 func (s *State) knows(id ScopedID) bool {
-	_, inUse := s.ids[id]
+	_, inUse := s.ids.lookup(id)
 	return inUse || s.retired.identity(id) != ""
 }
 
@@ -60,10 +59,10 @@ func (s *State) retire(v core.SchemaVersion) {
 	if s.knows(IDOf(v)) {
 		return
 	}
-	r.byID[v.ID] = append(slices.Clip(r.byID[v.ID]), core.SchemaVersion{Subject: v.Subject, ID: v.ID, Identity: v.Identity})
-	if len(r.byID) > maxRetired {
-		for _, id := range slices.Sorted(maps.Keys(r.byID))[:maxRetired/2] {
-			delete(r.byID, id)
+	r.byID.set(v.ID, append(slices.Clip(r.byID.get(v.ID)), core.SchemaVersion{Subject: v.Subject, ID: v.ID, Identity: v.Identity}), true)
+	if r.byID.size > maxRetired {
+		for _, id := range r.ids()[:maxRetired/2] {
+			r.byID.set(id, nil, false)
 			r.forgotten = max(r.forgotten, id)
 		}
 	}

@@ -37,7 +37,7 @@ func hasValues(s core.SubjectSettings) bool { return s != core.SubjectSettings{O
 // Settings returns the settings that a subject or a context has, and those in effect for it. A subject
 // inherits from its context, and that from GlobalContext.
 func (s *State) Settings(subject string) (own, effective core.SubjectSettings) {
-	own, context, global := s.settings[subject], s.settings[ContextOf(subject)], s.settings[GlobalContext]
+	own, context, global := s.settings.get(subject), s.settings.get(ContextOf(subject)), s.settings.get(GlobalContext)
 	effective = core.SubjectSettings{
 		Compatibility: cmp.Or(own.Compatibility, context.Compatibility, global.Compatibility, "BACKWARD"),
 		Normalize:     cmp.Or(own.Normalize, context.Normalize, global.Normalize),
@@ -51,7 +51,7 @@ func (s *State) Settings(subject string) (own, effective core.SubjectSettings) {
 			OverrideRuleSet:    cmp.Or(own.OverrideRuleSet, context.OverrideRuleSet, global.OverrideRuleSet),
 		},
 	}
-	if slices.Contains([]string{context.Mode, global.Mode, s.settings[""].Mode}, ReadOnlyOverride) {
+	if slices.Contains([]string{context.Mode, global.Mode, s.settings.get("").Mode}, ReadOnlyOverride) {
 		effective.Mode = ReadOnlyOverride
 	}
 	return own, effective
@@ -103,12 +103,12 @@ func canonicalSettings(subject string, s core.SubjectSettings) (core.SubjectSett
 }
 
 // Target returns the subject that an alias stands for, and any other subject as it is.
-func (s *State) Target(subject string) string { return cmp.Or(s.settings[subject].Alias, subject) }
+func (s *State) Target(subject string) string { return cmp.Or(s.settings.get(subject).Alias, subject) }
 
 // Aliases returns the aliases of each subject that has some, in no particular order.
 func (s *State) Aliases() map[string][]string {
 	aliases := map[string][]string{}
-	for subject, settings := range s.settings {
+	for subject, settings := range s.settings.all() {
 		if settings.Alias != "" {
 			aliases[settings.Alias] = append(aliases[settings.Alias], subject)
 		}
@@ -119,11 +119,11 @@ func (s *State) Aliases() map[string][]string {
 // checkAliases rejects chains and loops of aliases, and an alias that would hide versions. Its errors
 // name no subject, because the caller may not be allowed to see it.
 func (s *State) checkAliases() error {
-	for subject, settings := range s.settings {
+	for subject, settings := range s.settings.all() {
 		if settings.Alias == "" {
 			continue
 		}
-		if s.settings[settings.Alias].Alias != "" {
+		if s.settings.get(settings.Alias).Alias != "" {
 			return core.OperationNotPermitted.Errorf("An alias cannot stand for itself or for another alias")
 		}
 		if _, err := s.Version(subject, core.LatestVersion, false); err == nil {
@@ -147,7 +147,11 @@ func (s *State) Configure(subject string, to core.SubjectSettings, force bool) (
 		}
 	}
 	if to.Mode == Import && effective.Mode != Import && !force {
-		for v := range s.All() {
+		versions := slices.Values(s.subjects.get(subject))
+		if IsContext(subject) {
+			versions = s.All()
+		}
+		for v := range versions {
 			if !v.Deleted && (subject == GlobalContext || subject == ContextOf(v.Subject) || subject == v.Subject) {
 				return Change{}, core.OperationNotPermitted.Errorf("Cannot import since found existing subjects; add force=true to keep them and import anyway")
 			}

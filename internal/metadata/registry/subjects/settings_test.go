@@ -44,7 +44,7 @@ func TestOptionsAreStoredAndRestored(t *testing.T) {
 	if got, _ := json.Marshal(restored.Export()); err != nil || string(got) != "{"+settings+"}" || restored.bytes != m.state.bytes {
 		t.Errorf("restored %s: %v", got, err)
 	}
-	if _, inherited := restored.Settings("other"); inherited.SubjectOptions != restored.settings[""].SubjectOptions {
+	if _, inherited := restored.Settings("other"); inherited.SubjectOptions != restored.settings.get("").SubjectOptions {
 		t.Errorf("inherited %+v", inherited)
 	}
 	if _, err := restored.Restore(core.SchemaSet{Settings: map[string]core.SubjectSettings{"b": {SubjectOptions: core.SubjectOptions{Alias: "a"}}}}); err == nil {

@@ -5,6 +5,7 @@ import (
 	"flag"
 	"fmt"
 	"math/rand/v2"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -32,7 +33,7 @@ type sim struct {
 
 	brokers   [3]simBroker
 	proposals []Proposal
-	basis     map[string]string // the state that each change was derived from
+	plans     map[string]simPlan // by the id of the change
 	verdicts  map[string]Verdict
 
 	// The model applies each change once, when it first reaches the log.
@@ -41,7 +42,14 @@ type sim struct {
 	stored  map[string]bool
 	meaning map[int32]string // of every id that was ever assigned
 
-	snapshots, resets int
+	snapshots, resets, rebased int
+}
+
+// simPlan derives a change. Applied to the state that the change is stored after, it must yield that change.
+type simPlan struct {
+	derive  func(*State) (Change, error)
+	basis   string // the state that it was first derived from
+	rebases bool
 }
 
 type simBroker struct {
@@ -53,7 +61,7 @@ type simBroker struct {
 }
 
 func dump(s *State) string {
-	text, _ := json.Marshal([]any{s.Export(), s.bytes, s.held, len(s.ids)})
+	text, _ := json.Marshal([]any{s.Export(), s.bytes, s.held, s.ids.size})
 	return string(text)
 }
 
@@ -67,12 +75,12 @@ func TestFailovers(t *testing.T) {
 	for range *seeds {
 		list = append(list, rand.Uint64())
 	}
-	changes, snapshots, resets := 0, 0, 0
+	changes, snapshots, resets, rebased := 0, 0, 0, 0
 	for _, seed := range list {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			s := &sim{
 				t: t, rng: rand.New(rand.NewPCG(seed, 0)), model: newState(),
-				basis: map[string]string{}, verdicts: map[string]Verdict{}, stored: map[string]bool{}, meaning: map[int32]string{},
+				plans: map[string]simPlan{}, verdicts: map[string]Verdict{}, stored: map[string]bool{}, meaning: map[int32]string{},
 			}
 			s.history = []string{dump(s.model)}
 			s.failOver()
@@ -80,10 +88,11 @@ func TestFailovers(t *testing.T) {
 				s.step()
 			}
 			changes, snapshots, resets = changes+len(s.history), snapshots+s.snapshots, resets+s.resets
+			rebased += s.rebased
 		})
 	}
-	if t.Logf("%d changes, %d snapshots, %d resets", changes, snapshots, resets); *seed == 0 && (snapshots == 0 || resets == 0) {
-		t.Error("the simulations do not reach snapshots")
+	if t.Logf("%d changes, %d snapshots, %d resets, %d rebased", changes, snapshots, resets, rebased); *seed == 0 && (snapshots == 0 || resets == 0 || rebased == 0) {
+		t.Error("the simulations do not reach snapshots and rebases")
 	}
 }
 
@@ -134,34 +143,45 @@ func (s *sim) plan(b *simBroker) {
 	}
 	pick := func(list ...string) string { return list[s.rng.IntN(len(list))] }
 	subject, version := pick("a", "b", "c"), int32(1+s.rng.IntN(3))
-	var c Change
-	var err error
+	var derive func(*State) (Change, error)
+	reads := ReadsOf(subject)
 	switch n := s.rng.IntN(20); {
 	case n < 8:
 		v := core.SchemaVersion{Subject: subject, Owner: pick("x", "y"), Schema: core.Schema{Type: "AVRO", Text: fmt.Sprint(s.rng.IntN(8))}}
 		if n < 2 {
 			v.References = []core.SchemaReference{{Name: "r", Subject: pick("a", "b"), Version: version}}
+			reads = ReadsOf(subject, v.References[0].Subject)
 		}
 		v.Identity = fmt.Sprint(v.Schema)
-		_, c, err = b.state.Register(v, func() error { return nil })
+		derive = func(state *State) (Change, error) {
+			_, c, err := state.Register(v, func() error { return nil })
+			return c, err
+		}
 	case n < 9: // another registry's version, whose id may have had any meaning here
 		v := core.SchemaVersion{Subject: subject, Version: version, ID: 1 + s.rng.Int32N(b.state.lastID+1), Schema: core.Schema{Type: "AVRO", Text: fmt.Sprint(s.rng.IntN(8))}}
-		v.Identity = fmt.Sprint(v.Schema)
-		_, c, err = b.state.Follow(v, true)
+		v.Identity, reads = fmt.Sprint(v.Schema), nil
+		derive = func(state *State) (Change, error) {
+			_, c, err := state.Follow(v, true)
+			return c, err
+		}
 	case n < 14:
-		c, err = b.state.DeleteVersion(subject, version, n%2 == 0)
+		derive = func(state *State) (Change, error) { return state.DeleteVersion(subject, version, n%2 == 0) }
 	case n < 19:
-		c, err = b.state.DeleteSubject(subject, n%2 == 0)
+		derive = func(state *State) (Change, error) { return state.DeleteSubject(subject, n%2 == 0) }
 	default:
 		options := core.SubjectOptions{CompatibilityGroup: pick("", "g"), DefaultMetadata: core.JSONObject(pick("", `{"sensitive": ["<"]}`))}
-		c, err = b.state.Configure(subject, core.SubjectSettings{Compatibility: pick("", "FULL", "NONE"), SubjectOptions: options, Owner: pick("x", "y")}, false)
+		settings := core.SubjectSettings{Compatibility: pick("", "FULL", "NONE"), SubjectOptions: options, Owner: pick("x", "y")}
+		derive = func(state *State) (Change, error) { return state.Configure(subject, settings, false) }
 	}
-	if err == nil && !c.IsZero() {
+	if s.rng.IntN(4) == 0 { // a broker of 0.3.0
+		reads = nil
+	}
+	if c, err := derive(b.state); err == nil && !c.IsZero() {
 		c.ID = fmt.Sprint("change-", len(s.proposals))
-		s.basis[c.ID] = b.dump
-		s.proposals = append(s.proposals, Proposal{b.position, c})
+		s.plans[c.ID] = simPlan{derive, b.dump, reads != nil}
+		s.proposals = append(s.proposals, Proposal{b.position, c, reads})
 		if s.rng.IntN(2) == 0 {
-			s.deliver(Proposal{b.position, c})
+			s.deliver(Proposal{b.position, c, reads})
 		}
 	}
 }
@@ -208,7 +228,16 @@ func (s *sim) append(records [][]byte) {
 		if strings.Contains(c.ID, "/") || s.stored[c.ID] {
 			continue
 		}
-		if s.basis[c.ID] != s.history[len(s.history)-1] || s.verdicts[c.ID] != "" {
+		plan := s.plans[c.ID]
+		moved := plan.basis != s.history[len(s.history)-1]
+		want, err := plan.derive(s.model)
+		want.ID = c.ID
+		if encoded, _ := json.Marshal(want); err != nil || string(encoded) != string(record) {
+			s.t.Fatalf("G1: stored %s, but the state yields %s, %v", record, encoded, err)
+		}
+		if plan.rebases && moved {
+			s.rebased++
+		} else if !plan.rebases && (moved || s.verdicts[c.ID] != "") {
 			s.t.Fatalf("G1: %s was derived from another state, or already had the verdict %q", c.ID, s.verdicts[c.ID])
 		}
 		s.stored[c.ID] = true
@@ -224,6 +253,9 @@ func (s *sim) checkModel() {
 			s.t.Fatalf("G2: id %d meant %s, and now %s", v.ID, old, v.Identity)
 		}
 		s.meaning[v.ID] = v.Identity
+		if got, want := s.model.WithID(v.ID), s.model.Select(func(other *core.SchemaVersion) bool { return other.ID == v.ID }); !reflect.DeepEqual(got, want) {
+			s.t.Fatalf("the index has %+v, want %+v", got, want)
+		}
 		for _, r := range v.References {
 			if target := s.model.find(r.Subject, r.Version); target == nil || target.Deleted && !v.Deleted {
 				s.t.Fatalf("G3: %+v refers to a deleted version", *v)
@@ -251,5 +283,32 @@ func (s *sim) failOver() {
 	}
 	if got, want := dump(s.leader.state), s.history[len(s.history)-1]; got != want {
 		s.t.Fatalf("G1: a new leader has\n%s\nwant\n%s", got, want)
+	}
+}
+
+// BenchmarkGrowth registers a version, follows it and reads it by id and GUID, in registries of several sizes.
+func BenchmarkGrowth(b *testing.B) {
+	for _, size := range []int{200, 2000, 20_000} {
+		b.Run(fmt.Sprint(size), func(b *testing.B) {
+			change := func(state *State, n int) (core.SchemaVersion, Change) {
+				v, c, err := state.Register(core.SchemaVersion{Subject: fmt.Sprint(n), Identity: fmt.Sprintf("%-64d", n)}, func() error { return nil })
+				if err != nil {
+					b.Fatal(err)
+				}
+				return v, c
+			}
+			state := newState()
+			for n := range size {
+				_, c := change(state, n)
+				state.apply(c)
+			}
+			for b.Loop() {
+				v, c := change(state, size)
+				next := (&Copy{state: state, shared: true}).Add(Page{Changes: []Change{c}})
+				if len(next.WithID(v.ID))+len(next.WithGUID(v.EffectiveGUID())) != 2 {
+					b.Fatal("the version is missing")
+				}
+			}
+		})
 	}
 }

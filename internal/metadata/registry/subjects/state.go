@@ -5,8 +5,8 @@
 //
 //  1. Each broker keeps a Copy of the State, and brings it up to date with Machine.Since.
 //  2. It answers a read from that copy. For a write, it asks the copy for a Change.
-//  3. Machine.Commit accepts the change only if nothing was committed since the copy was current.
-//     Otherwise the broker starts again.
+//  3. Machine.Commit accepts the change unless something that it depends on has changed since the copy
+//     was current. Otherwise the broker starts again.
 //
 // Running each request at the leader would need a peer call for each of them, and would make
 // decoding records depend on that leader.
@@ -29,17 +29,27 @@ type Change struct {
 	Subject string  `json:"subject,omitempty"` // of Delete and Remove
 	Delete  []int32 `json:"delete,omitempty"`  // versions to mark as deleted
 	Remove  []int32 `json:"remove,omitempty"`  // versions to forget
+
+	// Reads is for Proposal.Reads, and is not stored.
+	Reads []string `json:"-"`
 }
 
 // IsZero reports whether c would change nothing.
 func (c Change) IsZero() bool { return c.SchemaSet.IsZero() && len(c.Delete)+len(c.Remove) == 0 }
 
+// touches reports whether c changes the versions or the settings of a subject or a context.
+func (c Change) touches(name string) bool {
+	_, configures := c.Settings[name]
+	return configures || c.Subject == name && name != "" || slices.ContainsFunc(c.Versions, func(v core.SchemaVersion) bool { return v.Subject == name })
+}
+
 // State is the contents of a registry. Its exported methods do not modify it.
 type State struct {
-	subjects map[string][]*core.SchemaVersion // ascending and never empty; clones share the slices
-	ids      map[ScopedID]schemaUse
-	contexts map[int32]int // by id, the number of contexts that have it
-	settings map[string]core.SubjectSettings
+	subjects *table[string, []*core.SchemaVersion] // ascending and never empty; clones share the slices
+	index    *table[indexKey, *versionList]
+	ids      *table[ScopedID, schemaUse]
+	contexts *table[int32, int] // by id, the number of contexts that have it
+	settings *table[string, core.SubjectSettings]
 	lastID   int32
 	bytes    int64            // the sum of held
 	held     map[string]int64 // by owner
@@ -54,13 +64,14 @@ type schemaUse struct {
 
 func newState() *State {
 	return &State{
-		subjects: map[string][]*core.SchemaVersion{}, ids: map[ScopedID]schemaUse{}, contexts: map[int32]int{},
-		settings: map[string]core.SubjectSettings{}, held: map[string]int64{}, retired: retiredIDs{byID: map[int32][]core.SchemaVersion{}},
+		subjects: new(table[string, []*core.SchemaVersion]), index: new(table[indexKey, *versionList]), ids: new(table[ScopedID, schemaUse]),
+		contexts: new(table[int32, int]), settings: new(table[string, core.SubjectSettings]), held: map[string]int64{},
+		retired: retiredIDs{byID: new(table[int32, []core.SchemaVersion])},
 	}
 }
 
 func (s *State) clone() *State {
-	return &State{maps.Clone(s.subjects), maps.Clone(s.ids), maps.Clone(s.contexts), maps.Clone(s.settings), s.lastID, s.bytes, maps.Clone(s.held), s.retired.clone()}
+	return &State{s.subjects.clone(), s.index.clone(), s.ids.clone(), s.contexts.clone(), s.settings.clone(), s.lastID, s.bytes, maps.Clone(s.held), s.retired.clone()}
 }
 
 // apply tolerates versions that are missing, because a replay can start shortly before a snapshot.
@@ -83,14 +94,13 @@ func (s *State) apply(c Change) {
 		}
 	}
 	for subject, settings := range c.Settings {
-		if old, ok := s.settings[subject]; ok {
+		if old, ok := s.settings.lookup(subject); ok {
 			s.charge(old.Owner, -settingsBytes(subject, old))
-			delete(s.settings, subject)
 		}
 		if hasValues(settings) {
 			s.charge(settings.Owner, settingsBytes(subject, settings))
-			s.settings[subject] = settings
 		}
+		s.settings.set(subject, settings, hasValues(settings))
 	}
 	s.lastID = max(s.lastID, c.LastID)
 }
@@ -98,11 +108,15 @@ func (s *State) apply(c Change) {
 func (s *State) put(v core.SchemaVersion) {
 	s.remove(v.Subject, v.Version)
 	i, _ := s.search(v.Subject, v.Version)
-	s.subjects[v.Subject] = slices.Insert(slices.Clip(s.subjects[v.Subject]), i, &v)
-	if s.ids[IDOf(v)].versions == 0 {
-		s.contexts[v.ID]++
+	s.subjects.set(v.Subject, slices.Insert(slices.Clip(s.subjects.get(v.Subject)), i, &v), true)
+	for _, key := range keysOf(&v) {
+		s.index.set(key, &versionList{&v, s.index.get(key)}, true)
 	}
-	s.ids[IDOf(v)] = schemaUse{v.Schema, v.Identity, s.ids[IDOf(v)].versions + 1}
+	use := s.ids.get(IDOf(v))
+	if use.versions == 0 {
+		s.contexts.set(v.ID, s.contexts.get(v.ID)+1, true)
+	}
+	s.ids.set(IDOf(v), schemaUse{v.Schema, v.Identity, use.versions + 1}, true)
 	s.retired.drop(IDOf(v))
 	s.lastID = max(s.lastID, v.ID)
 	s.charge(v.Owner, versionBytes(v))
@@ -113,18 +127,18 @@ func (s *State) remove(subject string, version int32) {
 	if !ok {
 		return
 	}
-	versions := s.subjects[subject]
+	versions := s.subjects.get(subject)
 	v := versions[i]
-	if s.subjects[subject] = slices.Concat(versions[:i], versions[i+1:]); len(versions) == 1 {
-		delete(s.subjects, subject)
+	s.subjects.set(subject, slices.Concat(versions[:i], versions[i+1:]), len(versions) > 1)
+	for _, key := range keysOf(v) {
+		rest := s.index.get(key).without(v)
+		s.index.set(key, rest, rest != nil)
 	}
-	use := s.ids[IDOf(*v)]
+	use := s.ids.get(IDOf(*v))
 	use.versions--
-	if s.ids[IDOf(*v)] = use; use.versions == 0 {
-		delete(s.ids, IDOf(*v))
-		if s.contexts[v.ID]--; s.contexts[v.ID] == 0 {
-			delete(s.contexts, v.ID)
-		}
+	if s.ids.set(IDOf(*v), use, use.versions > 0); use.versions == 0 {
+		others := s.contexts.get(v.ID) - 1
+		s.contexts.set(v.ID, others, others > 0)
 	}
 	s.charge(v.Owner, -versionBytes(*v))
 }
@@ -137,12 +151,12 @@ func (s *State) charge(owner string, n int64) {
 }
 
 func (s *State) search(subject string, version int32) (int, bool) {
-	return slices.BinarySearchFunc(s.subjects[subject], version, func(v *core.SchemaVersion, n int32) int { return cmp.Compare(v.Version, n) })
+	return slices.BinarySearchFunc(s.subjects.get(subject), version, func(v *core.SchemaVersion, n int32) int { return cmp.Compare(v.Version, n) })
 }
 
 func (s *State) find(subject string, version int32) *core.SchemaVersion {
 	if i, ok := s.search(subject, version); ok {
-		return s.subjects[subject][i]
+		return s.subjects.get(subject)[i]
 	}
 	return nil
 }
@@ -150,7 +164,7 @@ func (s *State) find(subject string, version int32) *core.SchemaVersion {
 // All yields every version, in no particular order. The caller must not modify them.
 func (s *State) All() iter.Seq[*core.SchemaVersion] {
 	return func(yield func(*core.SchemaVersion) bool) {
-		for _, versions := range s.subjects {
+		for _, versions := range s.subjects.all() {
 			for _, v := range versions {
 				if !yield(v) {
 					return
@@ -160,10 +174,33 @@ func (s *State) All() iter.Seq[*core.SchemaVersion] {
 	}
 }
 
+// having is like All for the versions with a key.
+func (s *State) having(key indexKey) iter.Seq[*core.SchemaVersion] {
+	return func(yield func(*core.SchemaVersion) bool) {
+		for l := s.index.get(key); l != nil && yield(l.version); l = l.next {
+		}
+	}
+}
+
 // Select returns the versions that match, including deleted ones, sorted by subject and version.
-func (s *State) Select(match func(*core.SchemaVersion) bool) (list []core.SchemaVersion) {
-	for v := range s.All() {
-		if match(v) {
+func (s *State) Select(match func(*core.SchemaVersion) bool) []core.SchemaVersion {
+	return sorted(s.All(), match)
+}
+
+// WithID is like Select for the versions with an id in any context.
+func (s *State) WithID(id int32) []core.SchemaVersion {
+	return sorted(s.having(indexKey{byID, id, ""}), nil)
+}
+
+// WithGUID is like WithID for a GUID in lower case.
+func (s *State) WithGUID(guid string) []core.SchemaVersion {
+	return sorted(s.having(indexKey{byGUID, 0, guid}), nil)
+}
+
+// sorted takes all versions if match is nil.
+func sorted(versions iter.Seq[*core.SchemaVersion], match func(*core.SchemaVersion) bool) (list []core.SchemaVersion) {
+	for v := range versions {
+		if match == nil || match(v) {
 			list = append(list, *v)
 		}
 	}
@@ -176,14 +213,14 @@ func (s *State) Select(match func(*core.SchemaVersion) bool) (list []core.Schema
 // Export returns the entire state.
 func (s *State) Export() core.SchemaSet {
 	return core.SchemaSet{
-		Versions: s.Select(func(*core.SchemaVersion) bool { return true }), Settings: maps.Clone(s.settings), LastID: s.lastID,
+		Versions: s.Select(nil), Settings: maps.Collect(s.settings.all()), LastID: s.lastID,
 		Retired: s.retired.list(), ForgottenID: s.retired.forgotten,
 	}
 }
 
 // Versions returns the versions of a subject in ascending order. It fails if there are none.
 func (s *State) Versions(subject string, withDeleted bool) (list []core.SchemaVersion, _ error) {
-	for _, v := range s.subjects[subject] {
+	for _, v := range s.subjects.get(subject) {
 		if withDeleted || !v.Deleted {
 			list = append(list, *v)
 		}
@@ -196,7 +233,7 @@ func (s *State) Versions(subject string, withDeleted bool) (list []core.SchemaVe
 
 // Version returns a version of a subject, which may be core.LatestVersion.
 func (s *State) Version(subject string, version int32, withDeleted bool) (core.SchemaVersion, error) {
-	for _, v := range slices.Backward(s.subjects[subject]) {
+	for _, v := range slices.Backward(s.subjects.get(subject)) {
 		if (withDeleted || !v.Deleted) && (version == v.Version || version == core.LatestVersion) {
 			return *v, nil
 		}
@@ -221,7 +258,5 @@ func (s *State) Lookup(want core.SchemaVersion, withDeleted bool) (core.SchemaVe
 
 // Referrers returns the versions that refer to a version, including deleted ones.
 func (s *State) Referrers(subject string, version int32) []core.SchemaVersion {
-	return s.Select(func(v *core.SchemaVersion) bool {
-		return slices.ContainsFunc(v.References, func(r core.SchemaReference) bool { return r.Subject == subject && r.Version == version })
-	})
+	return sorted(s.having(indexKey{byReference, version, subject}), nil)
 }

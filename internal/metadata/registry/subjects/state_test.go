@@ -31,7 +31,7 @@ func codeOf(err error) core.SchemaCode {
 
 func TestG2ImportKeepsTheMeaningOfIDs(t *testing.T) {
 	s := newState()
-	s.settings[""] = core.SubjectSettings{Mode: Import}
+	s.settings.set("", core.SubjectSettings{Mode: Import}, true)
 	for _, step := range []struct {
 		subject, text string
 		id, number    int32
@@ -52,7 +52,7 @@ func TestG2ImportKeepsTheMeaningOfIDs(t *testing.T) {
 			t.Errorf("%+v: %v", step, err)
 		}
 	}
-	delete(s.settings, "")
+	s.settings.set("", core.SubjectSettings{}, false)
 	if v, err := register(s, version("d", "x")); v.ID != 7 {
 		t.Errorf("a known schema got id %d: %v", v.ID, err)
 	}
@@ -91,8 +91,8 @@ func TestAFullRegistryKeepsSpaceForOthers(t *testing.T) {
 			t.Fatal("the first change did not reserve all ids")
 		}
 	}
-	if len(restored.subjects) != 3 || changes != 3 {
-		t.Errorf("%d subjects after %d changes", len(restored.subjects), changes)
+	if restored.subjects.size != 3 || changes != 3 {
+		t.Errorf("%d subjects after %d changes", restored.subjects.size, changes)
 	}
 }
 
