@@ -23,7 +23,8 @@ def parse_arguments() -> scenario.Options:
         description="Checks Skein with real clients under combined random faults. Exits with 1 "
         "on a violation, and with 2 if it could not finish. Needs root, iproute2 and nftables.",
         epilog="Brokers inherit SKEIN_* variables: on a busy machine, set "
-        "SKEIN_FAILURE_TIMEOUT=3s. KEEP_LOGS=1 keeps their logs after a run that passes.",
+        "SKEIN_FAILURE_TIMEOUT=3s. KEEP_LOGS=1 keeps their logs after a run that passes. "
+        "NEMESIS_WORKERS sets the number of HTTP queue workers (3).",
     )
     parser.add_argument("binary", type=os.path.abspath, help="the broker")
     parser.add_argument("seed", type=int)

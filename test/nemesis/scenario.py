@@ -1,6 +1,7 @@
 """One run: start the cluster and the clients, inject faults, and check the history."""
 
 import json
+import os
 import signal
 import threading
 import time
@@ -16,6 +17,7 @@ from .cluster import HOSTS, Cluster
 from .configs import CONFIGS
 from .faults import Nemesis
 from .history import EVENTS, TABLE, TRIMMED, History, Log, Record
+from .jobs import Jobs
 from .receipts import Receipts
 from .registers import Offsets, Users
 from .schemas import Schemas
@@ -92,7 +94,7 @@ def _start_clients(w: Workload) -> tuple[list[threading.Thread], list[Callable[[
         time.sleep(0.5)
 
     admin, offsets, users = Admin(w), Offsets(w), Users(w)
-    schemas, receipts = Schemas(w), Receipts(w)
+    schemas, receipts, jobs = Schemas(w), Receipts(w), Jobs(w)
     while_writing: list[Callable[[], None]] = [
         partial(writers.kafka_writer, w, "k1", "none", [EVENTS, TRIMMED]),
         partial(writers.kafka_writer, w, "k2", "lz4", [EVENTS, TABLE, TABLE, TRIMMED]),
@@ -106,6 +108,7 @@ def _start_clients(w: Workload) -> tuple[list[threading.Thread], list[Callable[[
         users.change,
         schemas.register,
         receipts.transact,
+        jobs.produce,
     ]
     until_the_end: list[Callable[[], None]] = [
         supervise,
@@ -116,6 +119,8 @@ def _start_clients(w: Workload) -> tuple[list[threading.Thread], list[Callable[[
         *(partial(transfers.kafka_teller, w, name) for name in ("t1", "t2")),
         *(partial(transfers.http_teller, w, name) for name in ("t3", "t4")),
         partial(transfers.auditor, w),
+        *[jobs.http_worker] * int(os.environ.get("NEMESIS_WORKERS", "3")),
+        *[jobs.kafka_worker, jobs.book] * 2,
         *(partial(check_offsets, host) for host in HOSTS[: max(w.cluster.config.sizes)]),
     ]
     for step in until_the_end:
@@ -126,6 +131,7 @@ def _start_clients(w: Workload) -> tuple[list[threading.Thread], list[Callable[[
         users.check,
         schemas.check,
         receipts.check,
+        jobs.check,
         lambda: margins.check(w),
     ]
 

@@ -37,10 +37,10 @@ class Workload:
 
     def create_topics(self) -> None:
         for name, partitions in self.partitions.items():
-            self._create(name, partitions)
+            self.create(name, partitions)
         for name in (ORDERS, DEBITS, CREDITS):
-            self._create(name, PARTITIONS)
-        self._create(RECEIPT_LOGS[0].topic, len(RECEIPT_LOGS))
+            self.create(name, PARTITIONS)
+        self.create(RECEIPT_LOGS[0].topic, len(RECEIPT_LOGS))
         self._fill(QUIET, QUIET_PARTITIONS, QUIET_RECORDS)
         if self.cluster.config.alone:
             self._fill(WIDE, WIDE_PARTITIONS, 1)
@@ -58,14 +58,14 @@ class Workload:
         return [Log(t, p) for t in topics or self.partitions for p in range(self.partitions[t])]
 
     def _fill(self, name: str, partitions: int, records: int) -> None:
-        self._create(name, partitions)
+        self.create(name, partitions)
         producer = Producer(KAFKA_CONFIG | {"enable.idempotence": True})
         for partition, _ in itertools.product(range(partitions), range(records)):
             producer.produce(name, b"x", partition=partition)
         if producer.flush(60):
             sys.exit(f"topic {name} could not be written")
 
-    def _create(self, name: str, partitions: int) -> None:
+    def create(self, name: str, partitions: int) -> None:
         config: dict[str, Any] = {"segmentBytes": 1 << 18}
         if name == TABLE:
             config["cleanupPolicy"] = "compact"
