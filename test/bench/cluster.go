@@ -16,6 +16,7 @@ type topic struct {
 	name       string
 	partitions int
 	fsync      bool // sets Kafka's flush.messages to 1
+	jobs       bool // makes a NATS stream a work queue
 }
 
 // An admin configures and manages the brokers of one product. Its operations on topics are

@@ -102,8 +102,17 @@ func (run *runner) measure(ctx context.Context, p pairing) (f figures, err error
 		run.pools[w.size] = newPool(w.size)
 	}
 	r := round{workload: w, cluster: run.clusters[s.cluster], driver: s.driver, pool: run.pools[w.size],
-		topic:  topic{rand.Text()[:8], partitions + w.idle, s.name == kafkaFsync},
+		topic:  topic{rand.Text()[:8], partitions + w.idle, s.name == kafkaFsync, w.workers > 0},
 		window: run.cfg.Window, backlog: w.backlogs * run.cfg.Backlog}
+	if w.workers > 0 {
+		r.driver = queueDriver{s.driver}
+	}
+	if w.batch == 1 { // each job costs round trips
+		r.backlog /= 20
+	}
+	if run.cfg.Smoke {
+		r.delayed /= 100
+	}
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, r.cluster.repair(ctx))
@@ -121,7 +130,10 @@ func (run *runner) measure(ctx context.Context, p pairing) (f figures, err error
 	} else if err := r.cluster.prepareTopic(limited, r.topic); err != nil {
 		return nil, fmt.Errorf("create a topic: %w", err)
 	} else if r.backlog > 0 {
-		if err := saturate(limited, r, r.backlog, new(atomic.Int64)); err != nil {
+		if r.delayed > 0 {
+			err = produceDelayed(limited, r)
+		}
+		if err := errors.Join(err, saturate(limited, r, r.backlog, new(atomic.Int64))); err != nil {
 			return nil, fmt.Errorf("fill the backlog: %w", err)
 		}
 		if !w.firstRead {

@@ -38,6 +38,11 @@ group.initial.rebalance.delay.ms=0
 # Idle partitions add to the cost of every replica fetch.
 offsets.topic.num.partitions=3
 transaction.state.log.num.partitions=3
+share.coordinator.state.topic.num.partitions=3
+# Spread the partitions over the members of a share group soon after they join.
+group.share.min.heartbeat.interval.ms=200
+group.share.heartbeat.interval.ms=200
+group.share.assignment.interval.ms=0
 # Remove a deleted topic before the next round.
 log.segment.delete.delay.ms=100
 log.initial.task.delay.ms=1000

@@ -55,6 +55,10 @@ type driver interface {
 	producer(ctx context.Context, r round, ack func(value []byte, err error)) (producer, error)
 	// consume reads the topic from its start in a new group. It returns when ctx is done.
 	consume(ctx context.Context, r round, deliver func(value []byte)) error
+	// createQueue prepares a work queue that starts at the beginning of the topic.
+	createQueue(ctx context.Context, r round, queue string) error
+	// work runs one worker of that queue until ctx is done.
+	work(ctx context.Context, r round, queue string, worker int, deliver func(value []byte)) error
 }
 
 type producer struct {
@@ -80,6 +84,9 @@ type workload struct {
 	post         bool   // send one HTTP request per record, over inFlight connections
 	backlogs     int    // fill the topic beforehand with this multiple of -backlog
 	firstRead    bool   // fill a new backlog for each round, because Skein verifies a repeated read less
+	workers      int    // consume through a work queue
+	batch        int    // jobs per receive
+	delayed      int    // records before the backlog that are not due
 	scales       string // the workload of which this is a larger version
 	fault        func(c *cluster, ctx context.Context, victim int) error
 }
@@ -95,6 +102,7 @@ func (p pairing) String() string { return p.workload.name + " on " + p.system.na
 const (
 	linger   = 5 * time.Millisecond
 	inFlight = 4096
+	workers  = 18
 )
 
 var (
@@ -138,10 +146,29 @@ var workloads = []workload{
 		measure: measureDrain, size: 1024, codec: "zstd", linger: linger, inFlight: inFlight, backlogs: 10},
 	{name: "drain-lz4", title: "Drain lz4 as kafka-python", systems: kafkaPorts, software: "kafka-python", firstRead: true,
 		measure: measureDrain, size: 1024, codec: "lz4", linger: linger, inFlight: inFlight, backlogs: 1},
+	{name: "job-wait", title: "100 jobs/s, waiting workers", systems: products,
+		measure: measureEndToEnd, size: 100, rate: 100, workers: 6, batch: 1},
+	jobs("job-1", "Jobs, 1 per receive", "", func(w *workload) { w.batch = 1 }),
+	jobs("job-workers-10x", "Jobs, 1 per receive, 10× workers", "job-1", func(w *workload) { w.batch, w.workers = 1, 10*workers }),
+	jobs("job-100", "Jobs, 100 per receive", "", func(*workload) {}),
+	jobs("job-backlog-10x", "Jobs, 100 per receive, 10× backlog", "job-100", func(w *workload) { w.backlogs = 10 }),
+	jobs("job-delayed", "Jobs behind 20,000 delayed ones", "", func(w *workload) { w.delayed, w.systems = 20_000, []string{skeinDefault} }),
+	jobs("job-delayed-10x", "Jobs behind 200,000 delayed ones", "job-delayed", func(w *workload) { w.delayed = 200_000 }),
 	{name: "large", title: "Produce 1 KiB, large batches", systems: batchingSystems,
 		measure: measureProduce, size: 1024, linger: 20 * linger, inFlight: 8 * inFlight, largeBatches: true},
 	{name: "cut", title: "Silent network cut", systems: products,
 		measure: measureFailover, size: 1024, codec: "zstd", rate: 500, fault: (*cluster).disconnect},
 	{name: "kill", title: "SIGKILL", systems: products,
 		measure: measureFailover, size: 1024, codec: "zstd", rate: 500, fault: (*cluster).kill},
+}
+
+// jobs returns a workload that drains a backlog through a work queue. Only Skein runs a larger version.
+func jobs(name, title, scales string, edit func(*workload)) workload {
+	w := workload{name: name, title: title, systems: products, scales: scales, firstRead: true,
+		measure: measureDrain, size: 100, linger: linger, inFlight: inFlight, backlogs: 1, workers: workers, batch: 100}
+	if scales != "" {
+		w.systems = []string{skeinDefault}
+	}
+	edit(&w)
+	return w
 }

@@ -50,7 +50,11 @@ func (a natsAdmin) eachStream(topic string, f func(js jetstream.JetStream, strea
 
 func (a natsAdmin) createTopic(ctx context.Context, t topic) error {
 	return a.eachStream(t.name, func(js jetstream.JetStream, stream string, _ int) error {
-		_, err := js.CreateStream(ctx, jetstream.StreamConfig{Name: stream, Subjects: []string{stream + ".*"}, Replicas: brokers})
+		cfg := jetstream.StreamConfig{Name: stream, Subjects: []string{stream + ".*"}, Replicas: brokers}
+		if t.jobs {
+			cfg.Retention = jetstream.WorkQueuePolicy
+		}
+		_, err := js.CreateStream(ctx, cfg)
 		return err
 	})
 }
@@ -176,22 +180,9 @@ func (natsDriver) consume(ctx context.Context, r round, deliver func([]byte)) er
 		cfg.AckPolicy, cfg.AckWait, ackEvery = jetstream.AckExplicitPolicy, failoverTimeout, 1
 		opts = append(opts, jetstream.PullExpiry(failoverTimeout), jetstream.PullHeartbeat(fetchWait))
 	}
-	var consumers [brokers]jetstream.Consumer
-	for i, js := range conns {
-		create := func(ctx context.Context, t topic) (err error) {
-			stream := streamName(t.name, i)
-			if consumers[i], err = js.CreateOrUpdateConsumer(ctx, stream, cfg); err != nil {
-				return err
-			}
-			info, err := consumers[i].Info(ctx)
-			if err != nil {
-				return err
-			}
-			return requireLeader(ctx, js, info.Cluster, i, "$JS.API.CONSUMER.LEADER.STEPDOWN."+stream+"."+cfg.Durable)
-		}
-		if err := r.cluster.retry(ctx, create, r.topic); err != nil {
-			return err
-		}
+	consumers, err := conns.createConsumers(ctx, r, cfg)
+	if err != nil {
+		return err
 	}
 	for _, consumer := range consumers {
 		received := 0
@@ -208,4 +199,25 @@ func (natsDriver) consume(ctx context.Context, r round, deliver func([]byte)) er
 	}
 	<-ctx.Done()
 	return ctx.Err()
+}
+
+// createConsumers creates a consumer on each stream, with the stream's leader.
+func (conns natsConns) createConsumers(ctx context.Context, r round, cfg jetstream.ConsumerConfig) (consumers [brokers]jetstream.Consumer, _ error) {
+	for i, js := range conns {
+		create := func(ctx context.Context, t topic) (err error) {
+			stream := streamName(t.name, i)
+			if consumers[i], err = js.CreateOrUpdateConsumer(ctx, stream, cfg); err != nil {
+				return err
+			}
+			info, err := consumers[i].Info(ctx)
+			if err != nil {
+				return err
+			}
+			return requireLeader(ctx, js, info.Cluster, i, "$JS.API.CONSUMER.LEADER.STEPDOWN."+stream+"."+cfg.Durable)
+		}
+		if err := r.cluster.retry(ctx, create, r.topic); err != nil {
+			return consumers, err
+		}
+	}
+	return consumers, nil
 }

@@ -77,7 +77,9 @@ func measureEndToEnd(ctx context.Context, r round) (figures, error) {
 		return nil, err
 	}
 	_, deliveries := l.latencies(from.records)
-	f[deliveryP99] = quantile(deliveries, 0.99) * 1000
+	if f[deliveryP99] = quantile(deliveries, 0.99) * 1000; r.workers > 0 {
+		f[deliveryMedian] = quantile(deliveries, 0.5) * 1000
+	}
 	return f, nil
 }
 

@@ -25,6 +25,7 @@ type section struct {
 var sections = []section{
 	{cpuPerMillion, "Broker CPU seconds per million records", true},
 	{throughput, "Thousand records per second", false},
+	{deliveryMedian, "Median delivery time, ms", false},
 	{deliveryP99, "99th percentile of delivery time, ms", false},
 	{slowestAck, "Slowest acknowledgement, seconds", true},
 	{slowestDelivery, "Slowest delivery, seconds", true},

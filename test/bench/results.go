@@ -30,6 +30,7 @@ const (
 	clientPerMillion metric = "client" // CPU seconds of this program
 	throughput       metric = "rate"
 	peakRSS          metric = "rss"
+	deliveryMedian   metric = "p50"
 	deliveryP99      metric = "p99"
 	slowestAck       metric = "ack"
 	slowestDelivery  metric = "delivery"

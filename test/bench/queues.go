@@ -1,0 +1,165 @@
+package main
+
+import (
+	"bufio"
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+
+	"github.com/nats-io/nats.go/jetstream"
+	"github.com/skeinmq/skein/client"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// queueDriver replaces a driver's consumer with r.workers workers of a new queue. Each receives up to
+// r.batch jobs, acknowledges them, and only then receives again.
+type queueDriver struct{ driver }
+
+func (d queueDriver) consume(ctx context.Context, r round, deliver func([]byte)) error {
+	queue := rand.Text()
+	if err := d.createQueue(ctx, r, queue); err != nil {
+		return err
+	}
+	ctx, t := newTasks(ctx)
+	defer t.stop()
+	for i := range r.workers {
+		t.start(func() error { return d.work(ctx, r, queue, i, deliver) })
+	}
+	<-ctx.Done()
+	return context.Cause(ctx)
+}
+
+// produceDelayed puts r.delayed records into the topic that are not due during the round.
+func produceDelayed(ctx context.Context, r round) error {
+	c, err := skeinDriver{}.connect(r)
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	p, err := c.Producer(client.ProducerConfig{Linger: linger})
+	for n := 0; n < r.delayed && err == nil; n++ {
+		key, value := r.pool.record(n)
+		record := client.Record{Topic: r.topic.name, Key: key, Value: value, Headers: []client.Header{{Name: "skein-delay", Value: []byte("1h")}}}
+		err = p.SendAsync(ctx, record, func(client.Receipt, error) {})
+	}
+	if err != nil {
+		return err
+	}
+	return p.Flush(ctx)
+}
+
+func (skeinDriver) createQueue(ctx context.Context, r round, queue string) error {
+	return callHTTP(ctx, "PUT", r.cluster.addrs[0]+":9250/v1/queues/"+queue, fmt.Sprintf(`{"topics":[%q]}`, r.topic.name), nil)
+}
+
+// work bypasses http.Client, like postProducer.
+func (skeinDriver) work(ctx context.Context, r round, queue string, worker int, deliver func([]byte)) error {
+	addr := r.cluster.addrs[worker%brokers] + ":9250"
+	conn, err := new(net.Dialer).DialContext(ctx, "tcp", addr)
+	if err != nil {
+		return err
+	}
+	context.AfterFunc(ctx, func() { conn.Close() })
+	responses := bufio.NewReader(conn)
+	post := func(path string, body []byte) ([]byte, error) {
+		if _, err := fmt.Fprintf(conn, "POST /v1/queues/%s/%s HTTP/1.1\r\nHost: %s\r\nContent-Length: %d\r\n\r\n%s", queue, path, addr, len(body), body); err != nil {
+			return nil, err
+		}
+		return readBody(http.ReadResponse(responses, nil))
+	}
+	for receive := fmt.Sprintf("receive?topic=%s&maxRecords=%d&wait=%s", r.topic.name, r.batch, fetchWait); ; {
+		var jobs []struct {
+			Receipt string
+			Value   json.RawMessage
+		}
+		body, err := post(receive, nil)
+		if err == nil && len(body) > 0 {
+			err = json.Unmarshal(body, &jobs)
+		}
+		var receipts []string
+		for _, job := range jobs {
+			deliver(job.Value)
+			receipts = append(receipts, job.Receipt)
+		}
+		if receipts != nil {
+			body, _ = json.Marshal(map[string][]string{"receipts": receipts})
+			_, err = post("ack", body)
+		}
+		if err != nil {
+			return err
+		}
+	}
+}
+
+func (d kafkaDriver) createQueue(ctx context.Context, r round, queue string) error {
+	c, err := d.connect(r)
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	req := kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{{
+		ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: queue,
+		Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: "share.auto.offset.reset", Value: new("earliest")}},
+	}}}
+	res, err := req.RequestWith(ctx, c)
+	if err != nil {
+		return err
+	}
+	return errors.Join(kerr.ErrorForCode(res.Resources[0].ErrorCode), sleep(ctx, fetchWait)) // until every broker has the config
+}
+
+// work lets each poll accept the records of the last one, so that the acknowledgement rides on a fetch.
+func (d kafkaDriver) work(ctx context.Context, r round, queue string, _ int, deliver func([]byte)) error {
+	c, err := d.connect(r, kgo.ShareGroup(queue), kgo.ConsumeTopics(r.topic.name), kgo.FetchMaxWait(fetchWait),
+		kgo.ShareMaxRecords(int32(r.batch)), kgo.ShareMaxRecordsStrict(), kgo.MaxConcurrentFetches(brokers))
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	for ctx.Err() == nil {
+		c.PollRecords(ctx, r.batch).EachRecord(func(record *kgo.Record) { deliver(record.Value) })
+	}
+	return ctx.Err()
+}
+
+func (natsDriver) createQueue(ctx context.Context, r round, queue string) error {
+	conns, err := connectNATS(r.cluster.addrs, false)
+	if err == nil {
+		_, err = conns.createConsumers(ctx, r, jetstream.ConsumerConfig{Durable: queue, AckPolicy: jetstream.AckExplicitPolicy, MaxAckPending: -1})
+	}
+	conns.close()
+	return err
+}
+
+// work waits for the confirmation of the last acknowledgement of each batch.
+func (natsDriver) work(ctx context.Context, r round, queue string, worker int, deliver func([]byte)) error {
+	conns, err := connectNATS(r.cluster.addrs[worker%brokers:][:1], false)
+	if err != nil {
+		return err
+	}
+	defer conns.close()
+	consumer, err := conns[0].Consumer(ctx, streamName(r.topic.name, worker%brokers), queue)
+	for err == nil && ctx.Err() == nil {
+		var batch jetstream.MessageBatch
+		if batch, err = consumer.Fetch(r.batch, jetstream.FetchMaxWait(fetchWait)); err != nil {
+			break
+		}
+		var last jetstream.Msg
+		for m := range batch.Messages() {
+			if deliver(m.Data()); last != nil {
+				err = errors.Join(err, last.Ack())
+			}
+			last = m
+		}
+		if last != nil {
+			err = errors.Join(err, last.DoubleAck(ctx))
+		}
+	}
+	return errors.Join(err, ctx.Err())
+}
