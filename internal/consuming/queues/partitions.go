@@ -28,7 +28,9 @@ type partition struct {
 	token   token.Token
 	stop    context.CancelFunc
 	mayHold atomic.Bool // a transaction may hold records
-	cursors sync.Map    // *cursor by queue
+	// unaudited means that the ledger was loaded, and has not been compared with the coordinators since.
+	unaudited atomic.Bool
+	cursors   sync.Map // *cursor by queue
 }
 
 type partitionSet struct {
@@ -72,6 +74,7 @@ func (s *Service) open(t *topology.Topic, p topology.Partition) (*partition, err
 		},
 		New: func(topology.Partition) *ledger.Machine {
 			pt.mayHold.Store(true)
+			pt.unaudited.Store(true)
 			return ledger.New(ledger.Config{
 				Self: s.cfg.Self, Memory: s.memory, MinLogBytes: minLogBytes, OnReady: func(queue string) { s.feeds.mark(pt.log, queue) },
 			})

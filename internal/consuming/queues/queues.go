@@ -137,6 +137,7 @@ func (s *Service) Run(ctx context.Context) error {
 	s.tasks.start(func(ctx context.Context) {
 		for wait.Sleep(ctx, maintenanceInterval) {
 			s.reconcile(ctx)
+			s.audit(ctx)
 		}
 	})
 	for wait.Sleep(ctx, maintenanceInterval) {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/client"
+	"github.com/skeinmq/skein/internal/consuming/queues"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -265,4 +266,17 @@ func TestNamesOfQueuesAndGroupsConflict(t *testing.T) {
 	if !errors.Is(err, core.ErrInconsistentProtocol) {
 		t.Fatalf("a Kafka group with a queue's name: %v", err)
 	}
+}
+
+func TestLedgerCatchesUpWithALostDeletion(t *testing.T) {
+	f := start(t, 2)
+	f.receive()
+	s := f.Core.Queues.(*queues.Service)
+	if led := s.Led(); len(led) != 1 || len(led[0].Partitions) != 2 {
+		t.Fatalf("led: %+v", led)
+	}
+	f.must(s.LoseDeletion(t.Context(), "q"))
+	nodetest.Await(t, "the ledgers to drop the queue", func() bool { return len(s.Led()) == 0 })
+	f.add(0, "a")
+	f.receive("a")
 }

@@ -27,7 +27,8 @@ func (s *Service) Led() (list []Led) {
 	defer cancel()
 	index, revisions := map[lineKey]int{}, map[int]int64{}
 	s.eachServed(func(pt *partition, t *topology.Topic) {
-		for _, d := range pt.definitions(ctx) {
+		definitions, _ := pt.definitions(ctx) // none while the ledger cannot serve
+		for _, d := range definitions {
 			key := lineKey{queue: d.Name, topicRef: topicRef{TopicID: t.ID}}
 			i, ok := index[key]
 			if !ok {
@@ -45,14 +46,13 @@ func (s *Service) Led() (list []Led) {
 	return list
 }
 
-// definitions returns nothing while the ledger cannot serve.
-func (pt *partition) definitions(ctx context.Context) (list []*ledger.Definition) {
-	_ = pt.shard.With(ctx, func(m *ledger.Machine) {
+func (pt *partition) definitions(ctx context.Context) (list []*ledger.Definition, _ error) {
+	err := pt.shard.With(ctx, func(m *ledger.Machine) {
 		for _, q := range m.Queues(time.Now()) {
 			list = append(list, q.Definition)
 		}
 	})
-	return list
+	return list, err
 }
 
 // Progress calls fn for each queue on each partition that this broker serves. After an error it has
@@ -69,7 +69,9 @@ func (s *Service) Progress(ctx context.Context, fn func(*topology.Queue, topolog
 func (s *Service) progress(ctx context.Context, name string, visit func(*ledger.Queue, topology.QueuePartition) func()) (failure error) {
 	s.eachServed(func(pt *partition, t *topology.Topic) {
 		p := pt.log.Partition
-		for _, d := range pt.definitions(ctx) {
+		definitions, err := pt.definitions(ctx)
+		failure = cmp.Or(failure, err)
+		for _, d := range definitions {
 			if name != "" && d.Name != name {
 				continue
 			}

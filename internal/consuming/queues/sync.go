@@ -98,33 +98,70 @@ func (s *Service) handleDefine(ctx context.Context, r defineRequest) (none call.
 // pull gets a queue's definition for the partitions of t that this broker leads. A leader never guesses
 // where a queue starts (Q8).
 func (s *Service) pull(ctx context.Context, c core.Caller, t *topology.Topic, queue string, create bool) error {
-	_, err, _ := s.pulls.Do(fmt.Sprint(t.ID, create, queue), func() (_ any, err error) {
-		var d *catalog.Definition
-		if create {
-			change := core.QueueChange{Name: queue, Mode: core.QueueEnsure, AddTopics: []string{t.Name}}
-			result, failure := s.submitChange(ctx, changeRequest{QueueChange: change, Principal: c.Principal, Pull: true})
-			d, err = result.Definition, failure
-		} else {
-			d, err = s.definition(ctx, queue)
-		}
-		if err != nil {
-			return nil, err
-		}
-		i := slices.Index(d.Topics, t.Name)
-		if i < 0 {
-			return nil, fmt.Errorf("%w: queue %q does not read topic %q", topology.ErrUnknownGroup, queue, t.Name)
-		} else if d.Subscriptions[i].ID != t.ID {
-			return nil, errOutdated
-		}
-		r := newDefineRequest(d, &d.Subscriptions[i], false)
-		for p := range topology.Partition(t.Partitions) {
-			if _, err := s.cfg.Cluster.Lead(t.PartitionToken(p)); err == nil {
-				r.Starts[p] = d.Subscriptions[i].StartOf(p)
-			}
-		}
-		return s.handleDefine(ctx, r)
-	})
+	_, err, _ := s.pulls.Do(fmt.Sprint(t.ID, create, queue), func() (any, error) { return nil, s.pullNow(ctx, c, t, queue, create) })
 	return err
+}
+
+func (s *Service) pullNow(ctx context.Context, c core.Caller, t *topology.Topic, queue string, create bool) (err error) {
+	var found changeResult
+	if create {
+		change := core.QueueChange{Name: queue, Mode: core.QueueEnsure, AddTopics: []string{t.Name}}
+		found, err = s.submitChange(ctx, changeRequest{QueueChange: change, Principal: c.Principal, Pull: true})
+	} else {
+		found.Definition, err = s.definition(ctx, queue)
+	}
+	if err != nil {
+		return err
+	}
+	d := found.Definition
+	i := slices.Index(d.Topics, t.Name)
+	if i < 0 {
+		return fmt.Errorf("%w: queue %q does not read topic %q", topology.ErrUnknownGroup, queue, t.Name)
+	} else if d.Subscriptions[i].ID != t.ID {
+		return errOutdated
+	}
+	return s.defineLed(ctx, t, d, &d.Subscriptions[i], false)
+}
+
+// defineLed applies d to the partitions of t that this broker leads.
+func (s *Service) defineLed(ctx context.Context, t *topology.Topic, d *catalog.Definition, sub *catalog.Subscription, dropped bool) error {
+	r := newDefineRequest(d, sub, dropped)
+	for p := range topology.Partition(t.Partitions) {
+		if _, err := s.cfg.Cluster.Lead(t.PartitionToken(p)); err == nil {
+			r.Starts[p] = sub.StartOf(p)
+		}
+	}
+	_, err := s.handleDefine(ctx, r)
+	return err
+}
+
+// audit compares newly loaded ledgers with the coordinators. After a power loss under flush=interval, a
+// ledger can lack a change that it had confirmed, even its queue's deletion.
+func (s *Service) audit(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, 2*call.Timeout)
+	defer cancel()
+	checked := map[lineKey]error{}
+	for _, pt := range s.partitions.all() {
+		t, exists := s.cfg.Topics.ByID(pt.log.Topic)
+		if !exists || !pt.unaudited.Swap(false) {
+			continue
+		}
+		definitions, failure := pt.definitions(ctx)
+		for _, d := range definitions {
+			key := lineKey{queue: d.Name, topicRef: topicRef{t.Name, t.ID}}
+			err, done := checked[key]
+			if !done {
+				if err = s.pullNow(ctx, core.Caller{}, &t, d.Name, false); errors.Is(err, topology.ErrUnknownGroup) {
+					deleted := &catalog.Definition{Queue: d.Queue, Revision: d.Revision + 1} // at most that of the deletion
+					err = s.defineLed(ctx, &t, deleted, &catalog.Subscription{Topic: t.Name, ID: t.ID}, true)
+				}
+			}
+			checked[key], failure = err, cmp.Or(failure, err)
+		}
+		if failure != nil {
+			pt.unaudited.Store(true)
+		}
+	}
 }
 
 // reconcile finishes the changes that did not reach every ledger, and follows topics that have grown or

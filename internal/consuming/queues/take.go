@@ -66,7 +66,7 @@ func (tk *take) tryFrom(ctx context.Context, t *topology.Topic, f *feed, mark ui
 		return err
 	}
 	defer c.unlock()
-	for {
+	for began := time.Now(); ; {
 		plan, idle, err := c.prepare(ctx, tk.records)
 		if err != nil {
 			return err
@@ -77,7 +77,9 @@ func (tk *take) tryFrom(ctx context.Context, t *topology.Topic, f *feed, mark ui
 		}
 		g := &ledger.Grant{Reset: plan.Reset, Holder: tk.holder, Lease: tk.lease, LogStart: tk.s.cfg.Records.Info(pt.log).Start}
 		batches, size, err := tk.read(ctx, c, plan.Ready, g)
-		if len(g.Offsets)+len(g.Gone) == 0 {
+		if none := len(g.Offsets)+len(g.Gone) == 0; none && errors.Is(err, errNotStored) {
+			g.Unreadable = plan.Ready[:1] // the archive must not hold up later records (A6)
+		} else if none {
 			return err
 		}
 		stored := pt.submit(ctx, tk.queue, func(_ *ledger.Machine, q *ledger.Queue) {
@@ -85,8 +87,8 @@ func (tk *take) tryFrom(ctx context.Context, t *topology.Topic, f *feed, mark ui
 				result.Runs = q.Lease(g)
 			}
 		})
-		if len(result.Runs) == 0 { // the records were gone, or acknowledged late
-			if ctx.Err() != nil {
+		if len(result.Runs) == 0 { // the records were gone, unreadable or acknowledged late
+			if time.Since(began) > scanSlice {
 				return errScanning
 			}
 			continue

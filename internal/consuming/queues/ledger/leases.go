@@ -13,6 +13,9 @@ import (
 // reasonExpired is the reason of a delivery whose lease has expired.
 const reasonExpired = "the lease expired"
 
+// unreadableDelay is how long an entry waits whose record is on its way from the archive.
+const unreadableDelay = 500 * time.Millisecond
+
 // Grant is the outcome of reading the records of a Plan.
 type Grant struct {
 	Reset   int64             // of the Plan's Definition
@@ -20,8 +23,9 @@ type Grant struct {
 	Holder  core.LeaseHolder
 	Lease   time.Duration // 0 means the queue's
 
-	Gone     []topology.Offset // permanently without a record (Q3)
-	LogStart topology.Offset
+	Gone       []topology.Offset // permanently without a record (Q3)
+	LogStart   topology.Offset
+	Unreadable []topology.Offset // for now
 }
 
 // Lease leases those offsets of g that are still ready (Q2).
@@ -34,6 +38,11 @@ func (q *Queue) Lease(g *Grant) (runs []core.LeasedRun) {
 			if q.settle(e); offset < g.LogStart {
 				q.totals.Lost++
 			}
+		}
+	}
+	for _, offset := range g.Unreadable {
+		if e := q.entries[offset]; e != nil && e.State == ready {
+			q.readyAfter(e, e.fields, unreadableDelay)
 		}
 	}
 	for _, offset := range g.Offsets {

@@ -104,6 +104,15 @@ func TestQ3OffsetsWithoutRecordsAreSettled(t *testing.T) {
 	w.check(w.status().Lost == 1, "the deleted record was not counted")
 }
 
+func TestUnreadableRecordBlocksNoOther(t *testing.T) {
+	w := withRecords(t, "", 0, 0)
+	p := w.prepare(1, 1)
+	w.q().Lease(&Grant{Reset: p.Reset, Unreadable: p.Ready})
+	w.receive(1)
+	w.advance(time.Second)
+	w.check(w.receive(0)[0].count == 1, "the attempt was counted")
+}
+
 func TestQ4StuckRecordBlocksNoOther(t *testing.T) {
 	w := withRecords(t, `{"maxLeased":2}`, make([]uint64, 3000)...)
 	list := w.receive(0, 1)
