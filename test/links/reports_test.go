@@ -60,7 +60,7 @@ func TestDryRunsChangeNothing(t *testing.T) {
 	if got := b.link("promote", "old", "--dry-run", "--quiet-period=1h"); !strings.Contains(got, "t is not ready: partition 0: a producer wrote") || !strings.Contains(got, "error: ") {
 		t.Errorf("with a recent write: %s", got)
 	}
-	b.expect("t/0: mirrored up to offset 3", "failover", "old", "--dry-run", "--yes")
+	b.expect("t would be opened to clients.\n  t/0: mirrored up to offset 3", "failover", "old", "--dry-run", "--yes")
 	b.expect(`error: topic "other" is not a mirror`, "failover", "old", "other", "--dry-run")
 	if after := b.topic().Import; after != before || after.State != topology.ImportFollowing {
 		t.Errorf("the import was %+v, and is %+v", before, after)

@@ -192,8 +192,8 @@ more, so that no offset is used for two different records.`,
 func (a commands) previewFailover(ctx context.Context, client *apiclient.Client, name string, topics []string) error {
 	mirrors, err := a.announce(ctx, client, name, topics)
 	for _, t := range mirrors {
-		if err == nil {
-			_, err = fmt.Fprint(a.Out, describeLoss(t.Name, t.Partitions))
+		if err == nil && t.State != topology.ImportDone {
+			_, err = fmt.Fprintf(a.Out, "%s would be opened to clients.\n%s", t.Name, describeLoss(t.Name, t.Partitions))
 		}
 	}
 	return err
