@@ -1,0 +1,165 @@
+"""Records, and their encoding in the broker's JSON record format."""
+
+import base64
+import json
+import math
+from collections.abc import Iterable, Mapping
+from dataclasses import KW_ONLY, dataclass, field
+from datetime import timedelta
+from functools import cached_property
+from typing import Any, NoReturn
+
+Duration = float | timedelta
+"""A number is in seconds."""
+Data = str | bytes | None
+Headers = Mapping[str, Data] | Iterable[tuple[str, Data]]
+
+
+@dataclass(frozen=True)
+class Message:
+    """A record to write. Bytes are stored as they are, None as no value, and the rest as JSON."""
+
+    value: object
+    _: KW_ONLY
+    key: Data = None
+    headers: Headers = ()
+    delay: Duration | None = None
+    """How long queues hold the record back."""
+    topic: str | None = None
+    """Required in a transaction."""
+
+
+@dataclass(frozen=True)
+class Position:
+    """Where a record is stored."""
+
+    topic: str
+    partition: int
+    offset: int
+
+
+@dataclass(eq=False)
+class Record:
+    """A stored record. Its key and header values are str if they are UTF-8."""
+
+    topic: str
+    partition: int
+    offset: int
+    timestamp: int
+    """In milliseconds since the epoch."""
+    key: Data
+    header_list: list[tuple[str, Data]]
+    raw: bytes | None
+    """The exact bytes of the value."""
+
+    @cached_property
+    def headers(self) -> dict[str, Data]:
+        """The last value of each name in header_list."""
+        return dict(self.header_list)
+
+    @cached_property
+    def value(self) -> Any:  # noqa: ANN401
+        """The parsed value if it is JSON, a str if it is other UTF-8, and otherwise raw."""
+        if self.raw is None:
+            return None
+        try:
+            text = self.raw.decode()
+        except UnicodeDecodeError:
+            return self.raw
+        try:
+            return json.loads(text, parse_constant=_reject_constant)
+        except (ValueError, RecursionError):
+            return text
+
+
+@dataclass(eq=False)
+class Job(Record):
+    """A record that is leased from a queue."""
+
+    queue: str
+    receipt: str
+    deliveries: int
+    """Includes this one."""
+    lease_lost: bool = False
+    """Set by work() when another worker may have the job. A long handler can then give up."""
+    _settled: bool | None = field(default=None, repr=False)
+    """Whether the handler's own transaction or nack succeeded; None if it has begun neither."""
+
+
+@dataclass(frozen=True)
+class Page:
+    """Records of one partition. It can be empty although next has advanced."""
+
+    records: list[Record]
+    next: int
+    """The offset for the next read."""
+    high_watermark: int
+    damaged: list[range]
+    """Offsets that were skipped because no broker can read them."""
+    topic_id: str
+
+
+def _reject_constant(name: str) -> NoReturn:
+    raise ValueError(f"{name} is not JSON")
+
+
+def to_seconds(name: str, duration: object) -> float:
+    if isinstance(duration, timedelta):
+        duration = duration.total_seconds()
+    if isinstance(duration, bool) or not isinstance(duration, int | float):
+        raise TypeError(f"{name} must be a number of seconds or a timedelta, not {duration!r}")
+    if not 0 <= duration < math.inf:
+        raise ValueError(f"{name} must be finite and not negative, not {duration!r}")
+    return duration
+
+
+def format_duration(name: str, duration: Duration | None) -> str | None:
+    return None if duration is None else f"{math.ceil(to_seconds(name, duration) * 1000)}ms"
+
+
+def _encode_data(data: object) -> object:
+    if isinstance(data, bytes | bytearray | memoryview):
+        return {"$base64": base64.b64encode(bytes(data)).decode()}
+    if data is None or isinstance(data, str):
+        return data
+    raise TypeError(f"a key or header value must be str, bytes or None, not {type(data).__name__}")
+
+
+def encode_message(message: Message) -> dict[str, object]:
+    if not isinstance(message, Message):
+        raise TypeError(f"expected Message(value), not {type(message).__name__}")
+    value, given = message.value, message.headers
+    if value is None or isinstance(value, bytes | bytearray | memoryview):
+        value = _encode_data(value)
+    else:  # as text, so that the broker cannot mistake a user's object for one of its wrappers
+        text = json.dumps(value, ensure_ascii=False, allow_nan=False, separators=(",", ":"))
+        value = {"$text": text}
+    pairs = given.items() if isinstance(given, Mapping) else given
+    headers = [(name, _encode_data(data)) for name, data in pairs]
+    if message.delay is not None:
+        headers = [header for header in headers if header[0] != "skein-delay"]
+        headers.append(("skein-delay", format_duration("delay", message.delay)))
+    return {"key": _encode_data(message.key), "headers": headers, "value": value}
+
+
+def _decode_data(data: str | dict[str, str] | None) -> Data:
+    return base64.b64decode(data["$base64"]) if isinstance(data, dict) else data
+
+
+def _decode_name(name: str | dict[str, str]) -> str:
+    data = _decode_data(name)
+    return data.decode(errors="replace") if isinstance(data, bytes) else data or ""
+
+
+def decode_fields(item: dict[str, Any]) -> dict[str, Any]:
+    """Return the arguments of Record for an item of a response to raw=true."""
+    value = item["value"]
+    if not (value is None or item.get("text") or (isinstance(value, dict) and "$base64" in value)):
+        raise ValueError("the broker ignored raw=true; upgrade it")
+    data = _decode_data(value)
+    return {
+        **{name: item[name] for name in ("topic", "partition", "offset", "timestamp")},
+        "key": _decode_data(item["key"]),
+        "header_list": [(_decode_name(name), _decode_data(v)) for name, v in item["headers"]],
+        "raw": data.encode() if isinstance(data, str) else data,
+    }

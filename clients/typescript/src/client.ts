@@ -1,0 +1,249 @@
+import { type ClientOptions, Cluster, sleep } from "./cluster.js";
+import { SkeinError } from "./errors.js";
+import { randomId, stringifyJSON } from "./json.js";
+import { checkOptions, formatMs, segment } from "./options.js";
+import { listJobs, nackCall, receiveCall, settleCall, type Settlements } from "./queue.js";
+import { decodePosition, decodeRecord, encodeMessage } from "./records.js";
+import type { Job, Message, Page, Position, SkeinRecord, WirePosition, WireRecord } from "./records.js";
+import { stream, type StreamOptions } from "./stream.js";
+import { type Handler, Worker, type WorkOptions } from "./worker.js";
+
+export interface BatchOptions {
+  partition?: number;
+  /** How long queues hold the records back. */
+  delayMs?: number;
+  deliverAt?: Date;
+  /** Identifies repetitions of the write. The default is random. */
+  idempotencyKey?: string;
+}
+
+export interface ProduceOptions extends BatchOptions, Pick<Message, "key" | "headers"> {}
+
+export interface TransactOptions {
+  /** Up to 500 jobs of one queue to acknowledge. */
+  ack?: Job | readonly Job[];
+  idempotencyKey?: string;
+}
+
+export interface ReceiveOptions {
+  maxRecords?: number;
+  waitMs?: number;
+  leaseMs?: number;
+}
+
+export interface NackOptions {
+  /** Replaces the queue's backoff. */
+  delayMs?: number;
+  reason?: string;
+  /** Dead-letters the jobs at once. */
+  dead?: boolean;
+}
+
+export interface ReadOptions {
+  /** The default is the oldest record. One that is out of range has status 416. */
+  offset?: bigint | number;
+  maxRecords?: number;
+  waitMs?: number;
+  /** From an earlier page. The read fails if the topic has been recreated since. */
+  topicId?: string;
+  signal?: AbortSignal;
+}
+
+interface WirePage {
+  records: WireRecord[];
+  next: number | bigint;
+  highWatermark: number | bigint;
+  damaged: { from: number | bigint; to: number | bigint }[];
+}
+
+const RECORDS = { "Content-Type": "application/vnd.skein.records+json" };
+
+/** A client for one cluster. It holds nothing that needs closing. */
+export class Client {
+  readonly #cluster: Cluster;
+  readonly #settlements: Settlements = new Map();
+
+  /** url is one or more brokers, as an array or separated by commas. */
+  constructor(url: string | readonly string[] = "http://127.0.0.1:9250", options: ClientOptions = {}) {
+    this.#cluster = new Cluster(url, options);
+  }
+
+  /**
+   * Stores a record once, and resolves when a quorum has it. Bytes are stored as they are, null as no
+   * value, and anything else as JSON. Throws NotWritten or OutcomeUnknown.
+   */
+  async produce(topic: string, value: unknown, options: ProduceOptions = {}): Promise<Position> {
+    checkOptions(options, "key", "headers", "partition", "delayMs", "deliverAt", "idempotencyKey");
+    const { key, headers, ...rest } = options;
+    const [position] = await this.produceBatch(topic, [{ value, key, headers }], rest);
+    return position as Position;
+  }
+
+  /** Like produce, for several records in one request of up to 16 MiB. */
+  async produceBatch(topic: string, messages: readonly Message[], options: BatchOptions = {}): Promise<Position[]> {
+    checkOptions(options, "partition", "delayMs", "deliverAt", "idempotencyKey");
+    const { partition, delayMs, deliverAt, idempotencyKey = randomId() } = options;
+    const records = messages.map(encodeMessage);
+    if (messages.some((message) => (message.topic ?? topic) !== topic)) {
+      throw new TypeError(`a message for another topic is in a batch for "${topic}"`);
+    }
+    if (records.length === 0) return [];
+    return this.#cluster.run({
+      method: "POST",
+      path: `/topic/${segment(topic)}/messages`,
+      query: { partition, delay: formatMs("delayMs", delayMs), deliverAt: deliverAt?.toISOString() },
+      headers: RECORDS,
+      body: JSON.stringify(records),
+      idempotencyKey,
+      parse: (positions: WirePosition[]) => positions.map(decodePosition),
+    });
+  }
+
+  /** Writes the messages and acknowledges the jobs exactly once, or does neither. */
+  async transact(messages: readonly (Message & { topic: string })[], options: TransactOptions = {}): Promise<void> {
+    checkOptions(options, "ack", "idempotencyKey");
+    const [jobs, queue] = "ack" in options ? listJobs(options.ack ?? []) : [[], undefined];
+    this.#mark(jobs, false);
+    const records = messages.map((message) => ({ ...encodeMessage(message), topic: message.topic }));
+    if (records.some((record) => !record.topic)) throw new TypeError("each message of a transaction needs a topic");
+    await this.#cluster.run({
+      method: "POST",
+      path: "/transactions",
+      query: { queue, receipt: jobs.map((job) => job.receipt) },
+      headers: RECORDS,
+      body: records.length > 0 ? JSON.stringify(records) : undefined,
+      idempotencyKey: options.idempotencyKey ?? (queue ? undefined : randomId()), // or the receipts identify it
+      parse: ({ status }: { status: string }) => {
+        if (status !== "committed" && status !== "pending") throw new Error("unknown transaction status");
+      },
+    });
+    this.#mark(jobs, true);
+  }
+
+  /** Keeps work from acknowledging jobs that their handler has tried to settle. */
+  #mark(jobs: readonly Job[], settled: boolean): void {
+    for (const { receipt } of jobs) {
+      if (this.#settlements.has(receipt)) this.#settlements.set(receipt, this.#settlements.get(receipt) || settled);
+    }
+  }
+
+  /**
+   * Calls handler for each job, and extends the job's lease meanwhile. Returning acknowledges the job.
+   * An exception retries it after the queue's backoff; see also DeadLetter and RetryLater.
+   *
+   * Once stopped, work finishes the running jobs and resolves. It waits through outages, and throws
+   * errors that would persist, such as 403.
+   */
+  async work<T = unknown>(queue: string, topic: string, handler: Handler<T>, options: WorkOptions = {}): Promise<void> {
+    await new Worker(this.#cluster, this.#settlements, handler, options).run(queue, topic);
+  }
+
+  /** Leases jobs, for a caller that settles them itself. */
+  async receive<T = unknown>(queue: string, topic: string, options: ReceiveOptions = {}): Promise<Job<T>[]> {
+    checkOptions(options, "maxRecords", "waitMs", "leaseMs");
+    return this.#cluster.run(
+      receiveCall<T>(queue, topic, options.maxRecords ?? 1, options.waitMs ?? 0, options.leaseMs),
+    );
+  }
+
+  /** Acknowledges jobs. Returns those whose lease was lost, or throws LeaseLost if all were. */
+  async ack<J extends Job>(jobs: J | readonly J[]): Promise<J[]> {
+    return this.#cluster.run(settleCall("ack", jobs));
+  }
+
+  /** Retries or dead-letters jobs. Lost leases are reported as by ack. */
+  async nack<J extends Job>(jobs: J | readonly J[], options: NackOptions = {}): Promise<J[]> {
+    checkOptions(options, "delayMs", "reason", "dead");
+    const [listed] = listJobs(jobs);
+    this.#mark(listed, false);
+    const lost = await this.#cluster.run(nackCall(listed, options.reason ?? "", options.delayMs, options.dead));
+    this.#mark(listed, true);
+    return lost;
+  }
+
+  /** Makes leases end this long from now. Lost leases are reported as by ack. */
+  async extend<J extends Job>(jobs: J | readonly J[], leaseMs?: number): Promise<J[]> {
+    return this.#cluster.run(settleCall("extend", jobs, { lease: formatMs("leaseMs", leaseMs) }));
+  }
+
+  /** Reads a page of a partition. */
+  async read<T = unknown>(topic: string, partition: number, options: ReadOptions = {}): Promise<Page<T>> {
+    checkOptions(options, "offset", "maxRecords", "waitMs", "topicId", "signal");
+    const { offset, maxRecords, waitMs, topicId, signal } = options;
+    if (typeof offset === "number" && !Number.isSafeInteger(offset))
+      throw new RangeError("offset must be a safe integer or a bigint");
+    return this.#cluster.run({
+      method: "GET",
+      path: `/topic/${segment(topic)}/partitions/${segment(String(partition))}/records`,
+      query: { raw: "true", offset, maxRecords, wait: formatMs("waitMs", waitMs), topicId },
+      waitMs,
+      signal,
+      parse: (page: WirePage, response) => ({
+        records: page.records.map((record) => decodeRecord<T>({ ...record, topic, partition })),
+        next: BigInt(page.next),
+        highWatermark: BigInt(page.highWatermark),
+        damaged: page.damaged.map((run) => ({ from: BigInt(run.from), to: BigInt(run.to) })),
+        topicId: response.headers.get("Skein-Topic-Id") ?? "",
+      }),
+    });
+  }
+
+  /**
+   * Like read, but yields records until signal is aborted, also through outages. It throws if retention
+   * overtakes it or the topic is recreated, and warns about damaged offsets.
+   */
+  async *follow<T = unknown>(
+    topic: string,
+    partition: number,
+    options: Pick<ReadOptions, "offset" | "topicId" | "signal"> = {},
+  ): AsyncGenerator<SkeinRecord<T>> {
+    const next: ReadOptions = { ...options, waitMs: 20_000 };
+    while (!options.signal?.aborted) {
+      let page: Page<T>;
+      try {
+        page = await this.read<T>(topic, partition, next);
+      } catch (error) {
+        if (options.signal?.aborted) return;
+        if (!(error instanceof SkeinError && error.transient)) throw error;
+        this.#cluster.warn(`retrying: ${error.message}`);
+        await sleep(1000, options.signal);
+        continue;
+      }
+      for (const { from, to } of page.damaged)
+        this.#cluster.warn(`${topic}/${partition}: skipped damaged offsets ${from} to ${to - 1n}`);
+      Object.assign(next, { offset: page.next, topicId: page.topicId });
+      for (const record of page.records) {
+        if (!options.signal?.aborted) yield record;
+      }
+    }
+  }
+
+  /** Yields the records of all partitions as they arrive. After a disconnect it resumes exactly. */
+  stream<T = unknown>(topic: string, options: StreamOptions = {}): AsyncGenerator<SkeinRecord<T>> {
+    return stream<T>(this.#cluster, topic, options);
+  }
+
+  /** Creates a topic, unless it exists. If its settings differ, the status is 409. */
+  async createTopic(
+    name: string,
+    options: { partitions?: number; config?: Record<string, unknown> } = {},
+  ): Promise<void> {
+    checkOptions(options, "partitions", "config");
+    await this.#cluster.run({
+      method: "POST",
+      path: "/topics",
+      body: stringifyJSON({ name, ...options }),
+      parse: () => {},
+    });
+  }
+
+  /** Returns a new token with this user's permissions, such as for a browser. */
+  async createToken(ttlMs = 900_000): Promise<string> {
+    return this.#cluster.run({
+      method: "POST",
+      path: "/tokens",
+      body: JSON.stringify({ ttl: formatMs("ttlMs", ttlMs) }),
+      parse: ({ secret }: { secret: string }) => secret,
+    });
+  }
+}

@@ -1,0 +1,61 @@
+import { formatMs } from "./options.js";
+
+/** What is known about a request's last attempt. */
+export interface Failure {
+  status?: number;
+  reason?: string;
+  transient?: boolean;
+  cause?: unknown;
+}
+
+/** A request failed. A write throws one of the subclasses. */
+export class SkeinError extends Error {
+  override name = "SkeinError";
+  /** The last attempt's HTTP status, if it got a response. */
+  readonly status: number | undefined;
+  /** The Skein-Reason header, such as "throttled". */
+  readonly reason: string;
+  /** Whether the same request may succeed later. */
+  readonly transient: boolean;
+
+  constructor(message: string, { status, reason = "", transient = false, cause }: Failure = {}) {
+    super(message, cause === undefined ? undefined : { cause });
+    this.status = status;
+    this.reason = reason;
+    this.transient = transient;
+  }
+}
+
+/** No attempt of the write had an effect. */
+export class NotWritten extends SkeinError {
+  override name = "NotWritten";
+}
+
+/** The job was delivered again or dead-lettered, so the request had no effect. */
+export class LeaseLost extends NotWritten {
+  override name = "LeaseLost";
+}
+
+/** The write may have taken effect, or may still do so. */
+export class OutcomeUnknown extends SkeinError {
+  override name = "OutcomeUnknown";
+  /** Repeat a produce or a transaction with this key to store its records once. */
+  idempotencyKey: string | undefined;
+}
+
+/** Thrown by a handler to dead-letter its job at once. The message is the reason. */
+export class DeadLetter extends Error {
+  override name = "DeadLetter";
+}
+
+/** Thrown by a handler to choose the delay before its job's next delivery. */
+export class RetryLater extends Error {
+  override name = "RetryLater";
+  readonly delayMs: number;
+
+  constructor(delayMs: number, reason = "") {
+    super(reason);
+    formatMs("delayMs", delayMs); // fails in the handler, where the mistake is
+    this.delayMs = delayMs;
+  }
+}

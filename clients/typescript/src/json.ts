@@ -1,0 +1,37 @@
+// JSON with exact integers. Node 20 cannot show a reviver the source of a number, so large integers
+// pass through JSON.parse and JSON.stringify as strings with a prefix that no data can guess.
+
+/** Returns 128 random bits. Pages that are not served securely lack crypto.randomUUID. */
+export function randomId(): string {
+  return Array.from(crypto.getRandomValues(new Uint8Array(16)), (b) => b.toString(16).padStart(2, "0")).join("");
+}
+
+/** Like JSON.parse, but an integer that a number cannot hold exactly becomes a bigint. */
+export function parseJSON(text: string): unknown {
+  const parsed: unknown = JSON.parse(text); // also validates, which the scan below relies on
+  if (!/\d{16}/.test(text)) return parsed;
+  const prefix = randomId();
+  let inString = false;
+  let found = false;
+  const marked = text.replace(/\\.|"|-?\d[\d.eE+-]*/g, (token) => {
+    if (token === '"') inString = !inString;
+    if (inString || !/^-?\d{16,}$/.test(token) || Number.isSafeInteger(Number(token))) return token;
+    found = true;
+    return `"${prefix}${token}"`;
+  });
+  if (!found) return parsed;
+  return JSON.parse(marked, (_, value: unknown) =>
+    typeof value === "string" && value.startsWith(prefix) ? BigInt(value.slice(prefix.length)) : value,
+  );
+}
+
+/** Like JSON.stringify, but writes a bigint as a number, and rejects NaN and the infinities. */
+export function stringifyJSON(root: unknown): string {
+  let prefix: string | undefined;
+  const text = JSON.stringify(root, (_, value: unknown) => {
+    if (typeof value === "number" && !Number.isFinite(value)) throw new TypeError(`${value} is not JSON`);
+    return typeof value === "bigint" ? `${(prefix ??= randomId())}${value}` : value;
+  }) as string | undefined;
+  if (text === undefined) throw new TypeError(`a value of type ${typeof root} is not JSON`);
+  return prefix === undefined ? text : text.replace(new RegExp(`"${prefix}(-?\\d+)"`, "g"), "$1");
+}

@@ -1,0 +1,153 @@
+// Records, and their encoding in the broker's JSON record format.
+
+import { parseJSON, stringifyJSON } from "./json.js";
+import { checkOptions, formatMs } from "./options.js";
+
+/** A key or a header's value. In a stored record it is a string if it is UTF-8. */
+export type Data = string | Uint8Array | null;
+
+/** A record to write. */
+export interface Message {
+  /** Bytes are stored as they are, null as no value, and anything else as JSON. */
+  value: unknown;
+  key?: Data;
+  headers?: Record<string, Data> | Iterable<readonly [string, Data]>;
+  /** How long queues hold the record back. */
+  delayMs?: number;
+  /** Required in a transaction. */
+  topic?: string;
+}
+
+/** Where a record is stored. */
+export interface Position {
+  topic: string;
+  partition: number;
+  offset: bigint;
+}
+
+/** A stored record. T is the type that the caller expects of its value; nothing checks it. */
+export interface SkeinRecord<T = unknown> extends Position {
+  /** In milliseconds since the epoch. */
+  timestamp: number;
+  key: Data;
+  /** The last value of each name in headerList. */
+  headers: Record<string, Data>;
+  headerList: [string, Data][];
+  /** Parsed if it is JSON, with a bigint for an integer beyond 2^53; else a string if it is UTF-8; else raw. */
+  value: T;
+  /** The exact bytes of the value. */
+  raw: Uint8Array | null;
+}
+
+/** A record that is leased from a queue. */
+export interface Job<T = unknown> extends SkeinRecord<T> {
+  queue: string;
+  receipt: string;
+  /** Includes this one. */
+  deliveries: number;
+}
+
+/** Records of one partition. It can be empty although next has advanced. */
+export interface Page<T = unknown> {
+  records: SkeinRecord<T>[];
+  /** The offset for the next read. */
+  next: bigint;
+  highWatermark: bigint;
+  /** Offsets that were skipped because no broker can read them, without `to`. */
+  damaged: { from: bigint; to: bigint }[];
+  topicId: string;
+}
+
+type WireData = string | { $base64: string } | null;
+
+/** A position as parseJSON returns it. */
+export interface WirePosition {
+  topic: string;
+  partition: number;
+  offset: number | bigint;
+}
+
+/** A record in a response to raw=true. */
+export interface WireRecord extends WirePosition {
+  timestamp: number | bigint;
+  key: WireData;
+  headers: [WireData, WireData][];
+  value: WireData;
+  text?: boolean;
+}
+
+function toBytes(value: unknown): Uint8Array | undefined {
+  if (ArrayBuffer.isView(value)) return new Uint8Array(value.buffer, value.byteOffset, value.byteLength);
+  return value instanceof ArrayBuffer ? new Uint8Array(value) : undefined;
+}
+
+function encodeData(data: unknown): WireData {
+  if (data === null || typeof data === "string") return data;
+  const bytes = toBytes(data);
+  if (!bytes) throw new TypeError(`a key or header value must be a string, bytes or null, not ${typeof data}`);
+  let binary = "";
+  for (let i = 0; i < bytes.length; i += 8192) binary += String.fromCharCode(...bytes.subarray(i, i + 8192));
+  return { $base64: btoa(binary) };
+}
+
+export function encodeMessage(message: Message): object {
+  checkOptions(message, "value", "key", "headers", "delayMs", "topic");
+  const { value, key = null, headers: given = [], delayMs } = message;
+  if ([Blob, Map, Set, Promise, ReadableStream].some((type) => value instanceof type)) {
+    throw new TypeError("the value must be bytes or JSON; this one would be stored as {}");
+  }
+  const pairs = Symbol.iterator in given ? [...(given as Iterable<readonly [string, Data]>)] : Object.entries(given);
+  let headers = pairs.map(([name, data]) => [name, encodeData(data)]);
+  if (delayMs !== undefined) {
+    headers = headers.filter(([name]) => name !== "skein-delay");
+    headers.push(["skein-delay", formatMs("delayMs", delayMs) ?? null]);
+  }
+  // JSON goes as text, so that the broker cannot mistake a user's object for one of its wrappers.
+  const encoded = value === null || toBytes(value) ? encodeData(value) : { $text: stringifyJSON(value) };
+  return { key: encodeData(key), headers, value: encoded };
+}
+
+function decodeData(data: WireData): Data {
+  if (data === null || typeof data === "string") return data;
+  const binary = atob(data.$base64);
+  const bytes = new Uint8Array(binary.length);
+  for (let i = 0; i < bytes.length; i++) bytes[i] = binary.charCodeAt(i);
+  return bytes;
+}
+
+function decodeName(name: WireData): string {
+  const data = decodeData(name);
+  return data instanceof Uint8Array ? new TextDecoder().decode(data) : (data ?? "");
+}
+
+function parseValue(data: Data): unknown {
+  let value: unknown = data;
+  try {
+    // The broker sends very long text in base64 too.
+    if (data instanceof Uint8Array) value = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true }).decode(data);
+    return typeof value === "string" ? parseJSON(value) : value;
+  } catch {
+    return value;
+  }
+}
+
+export function decodePosition({ topic, partition, offset }: WirePosition): Position {
+  return { topic, partition, offset: BigInt(offset) };
+}
+
+export function decodeRecord<T>(item: WireRecord): SkeinRecord<T> {
+  if (item.value !== null && !item.text && (item.value as { $base64?: string }).$base64 === undefined) {
+    throw new Error("the broker ignored raw=true; upgrade it");
+  }
+  const data = decodeData(item.value);
+  const headerList = item.headers.map(([name, value]): [string, Data] => [decodeName(name), decodeData(value)]);
+  return {
+    ...decodePosition(item),
+    timestamp: Number(item.timestamp),
+    key: decodeData(item.key),
+    headers: Object.fromEntries(headerList),
+    headerList,
+    value: parseValue(data) as T,
+    raw: typeof data === "string" ? new TextEncoder().encode(data) : data,
+  };
+}

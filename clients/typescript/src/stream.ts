@@ -1,0 +1,95 @@
+// The reader of server-sent events behind Client.stream. Unlike EventSource, it can send a token.
+
+import { type Cluster, sleep } from "./cluster.js";
+import { SkeinError } from "./errors.js";
+import { parseJSON } from "./json.js";
+import { checkOptions, segment } from "./options.js";
+import { decodeRecord, type SkeinRecord, type WireRecord } from "./records.js";
+
+export interface StreamOptions {
+  /** "latest" (the default), "earliest", or a time such as "15m" ago. */
+  from?: string;
+  /** Only records with this key. */
+  key?: string;
+  /** Only records with all of these headers. */
+  headers?: Record<string, string>;
+  /** Ends the iteration. */
+  signal?: AbortSignal;
+}
+
+const HEARTBEAT_MS = 15_000;
+const RECONNECT_MS = 1000;
+
+/** Yields the lines of body until it ends, breaks, or misses three heartbeats. */
+async function* readLines(body: ReadableStream<Uint8Array>, signal?: AbortSignal): AsyncGenerator<string> {
+  const reader = body.getReader();
+  const decoder = new TextDecoder();
+  const close = (): void => void reader.cancel().catch(() => {});
+  signal?.addEventListener("abort", close);
+  try {
+    for (let partial = ""; !signal?.aborted;) {
+      const timer = setTimeout(close, 3 * HEARTBEAT_MS);
+      const chunk = await reader.read().catch(() => undefined);
+      clearTimeout(timer);
+      if (!chunk?.value) return;
+      const lines = decoder.decode(chunk.value, { stream: true }).split("\n");
+      lines[0] = partial + lines[0];
+      partial = lines.pop() ?? "";
+      yield* lines;
+    }
+  } finally {
+    signal?.removeEventListener("abort", close);
+    close();
+  }
+}
+
+export async function* stream<T>(
+  cluster: Cluster,
+  topic: string,
+  options: StreamOptions,
+): AsyncGenerator<SkeinRecord<T>> {
+  checkOptions(options, "from", "key", "headers", "signal");
+  const { from, key, headers = {}, signal } = options;
+  if (("key" in options && typeof key !== "string") || Object.values(headers).some((v) => typeof v !== "string")) {
+    throw new TypeError("a filter must be a string; an unset one would select every record");
+  }
+  const header = Object.entries(headers).map(([name, value]) => `${name}=${value}`);
+  let lastEventId: string | undefined;
+  for (; !signal?.aborted; await sleep(RECONNECT_MS, signal)) {
+    let body: ReadableStream<Uint8Array>;
+    try {
+      body = await cluster.run({
+        method: "GET",
+        path: `/topic/${segment(topic)}/stream`,
+        query: { raw: "true", heartbeat: `${HEARTBEAT_MS}ms`, from, key, header, lastEventId },
+        headers: { Accept: "text/event-stream, */*" }, // not EventSource's, which turns errors into events
+        streaming: true,
+        signal,
+        parse: (_, response) => {
+          if (response.body && response.headers.get("Content-Type")?.startsWith("text/event-stream"))
+            return response.body;
+          throw new Error("it is not an event stream");
+        },
+      });
+    } catch (error) {
+      if (signal?.aborted) return;
+      if (!(error instanceof SkeinError && error.transient)) throw error;
+      cluster.warn(`retrying: ${error.message}`);
+      continue;
+    }
+    let event = new Map<string, string>();
+    for await (const line of readLines(body, signal)) {
+      if (signal?.aborted) return;
+      if (line !== "") {
+        const colon = line.indexOf(":");
+        event.set(line.slice(0, colon), line.slice(colon + 2));
+        continue;
+      }
+      const [name, data] = [event.get("event"), event.get("data")];
+      lastEventId = event.get("id") ?? lastEventId;
+      event = new Map();
+      if (name) cluster.warn(`stream of ${topic}: ${name}: ${data}`);
+      else if (data) yield decodeRecord<T>(parseJSON(data) as WireRecord);
+    }
+  }
+}
