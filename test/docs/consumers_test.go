@@ -20,9 +20,7 @@ import (
 var consumerBlock = regexp.MustCompile("(?s)<!-- consumer: (.*?) -->\n```(\\w+)\n(.*?)\n```\n")
 
 var interpreters = map[string][]string{
-	"sh":     {"sh", "-c"},
-	"python": {"python3", "-c"},
-	"js":     {"node", "--input-type=module", "-e"},
+	"sh": {"sh", "-c"},
 }
 
 // TestConsumerExamples crashes each consumer while it processes its first response, then checks

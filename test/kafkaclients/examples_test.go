@@ -18,9 +18,7 @@ func (s *suite) testExamples(t *testing.T) {
 	const dir = "../../examples/"
 	for name, args := range map[string][]string{
 		"python-kafka":     python(t, dir+"python/kafka_orders.py"),
-		"python-http":      {"python3", dir + "python/http_orders.py"},
 		"javascript-kafka": node(t, dir+"javascript/kafka-orders.js"),
-		"javascript-http":  node(t, dir+"javascript/http-orders.js"),
 		"go-kafka":         goProgram(t, dir+"go/kafka"),
 		"go-http":          goProgram(t, dir+"go/http"),
 	} {

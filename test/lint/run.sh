@@ -1,26 +1,29 @@
 #!/usr/bin/env bash
-# Lints and type-checks the Python and JavaScript in the repository. Needs pip and npm.
+# Lints and type-checks the Python, JavaScript and TypeScript in the repository. Needs pip and npm.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
 # The checks run on a copy, so that imports resolve without packages in the source tree.
 work="$(mktemp -d)"
 trap 'rm -rf "$work"' EXIT
-git ls-files -z --cached --others --exclude-standard examples test/ecosystem test/kafkaclients test/nemesis test/schemas |
+git ls-files -z --cached --others --exclude-standard clients examples test/ecosystem test/kafkaclients test/libraries test/nemesis test/schemas |
   xargs -0 cp --parents -t "$work"
 cp test/lint/* "$work"
 
 (
   cd "$work"
-  python3 -m pip install --quiet --no-compile --target .python -r requirements.txt -r examples/python/requirements.txt
-  .python/bin/ruff check examples test
-  .python/bin/ruff format --diff examples/python test
-  PYTHONPATH=.python python3 -m mypy examples test
+  python3 -m pip install --quiet --no-compile --target .python -r requirements.txt -r examples/python/requirements.txt ./clients/python
+  .python/bin/ruff check clients examples test
+  .python/bin/ruff format --diff clients/python/src examples/python test
+  PYTHONPATH=.python python3 -m mypy clients/python/src
+  PYTHONPATH=.python python3 -m mypy --exclude generated examples test
 
   for dir in . examples/javascript test/ecosystem/testdata; do
     npm install --prefix "$dir" --loglevel=error --ignore-scripts --no-audit --no-fund
   done
   ln -s ../examples/javascript/node_modules test/node_modules
+  node_modules/.bin/tsc -p clients/typescript
+  ln -s ../clients/typescript node_modules/skeinmq
   npm run lint
 )
 
