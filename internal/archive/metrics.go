@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/client_golang/prometheus/promauto"
+	"github.com/skeinmq/skein/internal/base/metric"
 )
 
 // Totals describes the logs that this broker leads.
@@ -37,12 +37,9 @@ type metrics struct {
 }
 
 func newMetrics(r prometheus.Registerer, totals func() Totals, encoders *encoders) *metrics {
-	with := promauto.With(r)
+	with := metric.With(r)
 	gauge := func(name, help string, value func(Totals) float64) {
-		with.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, func() float64 { return value(totals()) })
-	}
-	counter := func(name, help string) prometheus.Counter {
-		return with.NewCounter(prometheus.CounterOpts{Name: name, Help: help})
+		with.GaugeFunc(name, help, func() float64 { return value(totals()) })
 	}
 	gauge("skein_archive_bytes", "Size of the archived objects of the partitions that this broker leads, without those that only backups need.",
 		func(t Totals) float64 { return float64(t.ArchivedBytes) })
@@ -52,16 +49,13 @@ func newMetrics(r prometheus.Registerer, totals func() Totals, encoders *encoder
 		func(t Totals) float64 { return t.Lag.Seconds() })
 	gauge("skein_archive_diverged_logs", "Partitions that are neither archived nor evicted, because the archive has other records at the same offsets.",
 		func(t Totals) float64 { return float64(t.Diverged) })
-	with.NewGaugeFunc(prometheus.GaugeOpts{Name: "skein_archive_uploads", Help: "Archive uploads in progress: at most 2 to 8, by the memory limit."},
-		func() float64 { return float64(len(encoders.inUse)) })
+	with.GaugeFunc("skein_archive_uploads", "Archive uploads in progress: at most 2 to 8, by the memory limit.", func() float64 { return float64(len(encoders.inUse)) })
 	m := &metrics{
-		uploaded:   counter("skein_archive_uploaded_bytes_total", "Bytes of objects that were added to the archive."),
-		evicted:    counter("skein_archive_evicted_offsets_total", "Offsets that left the disks and stay readable from the archive."),
-		read:       counter("skein_archive_read_bytes_total", "Bytes that were downloaded from the archive for consumers."),
-		unreadable: counter("skein_archive_unreadable_total", "Reads that found an archived object missing or damaged, counted once per partition and 30 seconds."),
-		errors: with.NewCounterVec(prometheus.CounterOpts{
-			Name: "skein_archive_errors_total", Help: "Failed archive operations, which are retried: list, upload, read, retain or delete.",
-		}, []string{"operation"}),
+		uploaded:   with.Counter("skein_archive_uploaded_bytes_total", "Bytes of objects that were added to the archive."),
+		evicted:    with.Counter("skein_archive_evicted_offsets_total", "Offsets that left the disks and stay readable from the archive."),
+		read:       with.Counter("skein_archive_read_bytes_total", "Bytes that were downloaded from the archive for consumers."),
+		unreadable: with.Counter("skein_archive_unreadable_total", "Reads that found an archived object missing or damaged, counted once per partition and 30 seconds."),
+		errors:     with.CounterVec("skein_archive_errors_total", "Failed archive operations, which are retried: list, upload, read, retain or delete.", "operation"),
 	}
 	for _, operation := range []string{"list", "upload", "read", "retain", "delete"} {
 		m.errors.WithLabelValues(operation)

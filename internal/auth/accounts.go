@@ -24,6 +24,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/rs/zerolog"
+	"github.com/skeinmq/skein/internal/base/metric"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/token"
@@ -104,9 +105,7 @@ func New(cfg Config) (*Accounts, error) {
 		},
 	}
 	a.manager = manager{s, &a.authenticator}
-	if cfg.Registerer != nil {
-		a.registerMetrics(cfg.Registerer)
-	}
+	a.registerMetrics(cfg.Registerer)
 	if cfg.Enabled {
 		if err := a.superuser.load(); err != nil {
 			return nil, err
@@ -152,16 +151,9 @@ func (a *Accounts) Serving() error {
 }
 
 func (a *Accounts) registerMetrics(reg prometheus.Registerer) {
-	gauge := func(name, help string, states ...error) {
-		reg.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, func() float64 {
-			if isAny(a.Serving(), states...) {
-				return 1
-			}
-			return 0
-		}))
-	}
-	gauge("skein_accounts_stale", "1 while this broker serves only admin because it has no current copy of the users and ACLs.", errNotLoaded, errStale)
-	gauge("skein_accounts_review_required", "1 while this broker serves only admin because account changes may be lost.", ErrReviewRequired)
+	with := metric.With(reg)
+	with.Flag("skein_accounts_stale", "1 while this broker serves only admin because it has no current copy of the users and ACLs.", func() bool { return isAny(a.Serving(), errNotLoaded, errStale) })
+	with.Flag("skein_accounts_review_required", "1 while this broker serves only admin because account changes may be lost.", func() bool { return isAny(a.Serving(), ErrReviewRequired) })
 }
 
 // Policy returns the ACLs and quotas without blocking. The pointer changes only with the accounts.

@@ -4,8 +4,8 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/client_golang/prometheus/promauto"
 
+	"github.com/skeinmq/skein/internal/base/metric"
 	"github.com/skeinmq/skein/internal/consuming/offsets"
 	"github.com/skeinmq/skein/internal/core"
 )
@@ -27,45 +27,30 @@ type metrics struct {
 }
 
 func newMetrics(r prometheus.Registerer, s *Service) *metrics {
-	auto := promauto.With(r)
-	counter := func(name, help string) prometheus.Counter {
-		return auto.NewCounter(prometheus.CounterOpts{Namespace: "skein", Subsystem: "consume", Name: name, Help: help})
-	}
-	vector := func(name, help string, labels ...string) *prometheus.CounterVec {
-		return auto.NewCounterVec(prometheus.CounterOpts{Namespace: "skein", Subsystem: "consume", Name: name, Help: help}, labels)
-	}
-	gauge := func(name, help string, fn func() float64) {
-		auto.NewGaugeFunc(prometheus.GaugeOpts{Namespace: "skein", Subsystem: "consume", Name: name, Help: help}, fn)
-	}
+	with := metric.With(r)
 	m := &metrics{
-		polls: vector("polls_total", "Polls by outcome: records, empty, unassigned, not-leader, superseded, draining, unregistered, cancelled, error.", "outcome"),
-		wait: auto.NewHistogram(prometheus.HistogramOpts{
-			Namespace: "skein", Subsystem: "consume", Name: "poll_wait_seconds", Help: "Time that long polls waited for records.",
-			Buckets: []float64{.001, .005, .01, .05, .1, .5, 1, 5, 10, 30},
-		}),
-		aborted:    counter("answers_cut_total", "Poll responses aborted because the client disconnected or was too slow. Their records are redelivered."),
-		commits:    vector("commits_total", "Offset commits applied in memory, by source: poll, commit.", "by"),
-		rejected:   counter("commits_refused_total", "Offset commits rejected because the consumer no longer held the partition."),
-		writes:     vector("position_writes_total", "Writes to offsets logs by result: ok, error. One write may hold the offsets of many groups.", "result"),
-		snapshots:  counter("snapshots_total", "Snapshots written to compact offsets logs."),
-		resets:     counter("resets_total", "Committed offsets that were reset because they were out of range."),
-		rebalances: counter("rebalances_total", "Partition assignments recomputed after a membership change."),
-		moved:      counter("moved_partitions_total", "Partitions moved between members by rebalances."),
+		polls:      with.CounterVec("skein_consume_polls_total", "Polls by outcome: records, empty, unassigned, not-leader, superseded, draining, unregistered, cancelled, error.", "outcome"),
+		wait:       with.Histogram("skein_consume_poll_wait_seconds", "Time that long polls waited for records.", []float64{.001, .005, .01, .05, .1, .5, 1, 5, 10, 30}),
+		aborted:    with.Counter("skein_consume_answers_cut_total", "Poll responses aborted because the client disconnected or was too slow. Their records are redelivered."),
+		commits:    with.CounterVec("skein_consume_commits_total", "Offset commits applied in memory, by source: poll, commit.", "by"),
+		rejected:   with.Counter("skein_consume_commits_refused_total", "Offset commits rejected because the consumer no longer held the partition."),
+		writes:     with.CounterVec("skein_consume_position_writes_total", "Writes to offsets logs by result: ok, error. One write may hold the offsets of many groups.", "result"),
+		snapshots:  with.Counter("skein_consume_snapshots_total", "Snapshots written to compact offsets logs."),
+		resets:     with.Counter("skein_consume_resets_total", "Committed offsets that were reset because they were out of range."),
+		rebalances: with.Counter("skein_consume_rebalances_total", "Partition assignments recomputed after a membership change."),
+		moved:      with.Counter("skein_consume_moved_partitions_total", "Partitions moved between members by rebalances."),
 	}
-	plain := func(name, help string) prometheus.Counter {
-		return auto.NewCounter(prometheus.CounterOpts{Namespace: "skein", Name: name, Help: help})
-	}
-	m.nacks = plain("nacks_total", "Records nacked by consumers.")
-	m.timeouts = plain("delivery_timeouts_total", "Deliveries counted as failed because of a session timeout or consumer crash (countTimeouts).")
-	gauge("groups", "Groups with live members.", func() float64 {
+	m.nacks = with.Counter("skein_nacks_total", "Records nacked by consumers.")
+	m.timeouts = with.Counter("skein_delivery_timeouts_total", "Deliveries counted as failed because of a session timeout or consumer crash (countTimeouts).")
+	with.GaugeFunc("skein_consume_groups", "Groups with live members.", func() float64 {
 		groups, _ := s.members.counts()
 		return float64(groups)
 	})
-	gauge("members", "Live consumer sessions.", func() float64 {
+	with.GaugeFunc("skein_consume_members", "Live consumer sessions.", func() float64 {
 		_, sessions := s.members.counts()
 		return float64(sessions)
 	})
-	gauge("waiting_polls", "Polls that are waiting for records.", func() float64 {
+	with.GaugeFunc("skein_consume_waiting_polls", "Polls that are waiting for records.", func() float64 {
 		n := int32(0)
 		for _, g := range s.members.liveGroups() {
 			n += g.waiting.Load()

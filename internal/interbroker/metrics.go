@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/skeinmq/skein/internal/base/metric"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
@@ -34,36 +35,23 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 	if reg == nil {
 		return nil
 	}
-	counter := func(name, help string, labels ...string) *prometheus.CounterVec {
-		v := prometheus.NewCounterVec(prometheus.CounterOpts{Name: name, Help: help}, labels)
-		reg.MustRegister(v)
-		return v
-	}
-	gauge := func(name, help string, labels ...string) *prometheus.GaugeVec {
-		v := prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: name, Help: help}, labels)
-		reg.MustRegister(v)
-		return v
-	}
+	with := metric.With(reg)
 	m := &metrics{
-		up:       gauge("skein_peer_up", "1 while the peer with this ordinal responds to this broker.", "peer"),
-		downs:    counter("skein_peer_downs_total", "Times that a peer went down, by reason: silent, closed, restarted, refused.", "reason"),
-		connects: counter("skein_peer_connects_total", "Connections dialed to peers, by port (gossip, data) and result (ok, refused, failed).", "port", "result"),
-		refusals: counter("skein_peer_refusals_total", "Interbroker connections rejected or closed before the handshake, by rejecting side (us, them) and reason.", "by", "reason"),
-		broken:   counter("skein_peer_broken_frames_total", "Data connections closed because of a malformed frame, by purpose.", "purpose"),
-		calls:    counter("skein_peer_calls_total", "Calls to peers, by name and result: ok, refused, down, lost.", "call", "result"),
-		served:   counter("skein_peer_requests_total", "Calls served for peers, by name and status.", "call", "code"),
-		seconds: prometheus.NewHistogramVec(prometheus.HistogramOpts{
-			Name: "skein_peer_call_seconds", Help: "Round-trip time of calls to peers.",
-			Buckets: []float64{.0002, .0005, .001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 5},
-		}, []string{"call"}),
+		up:       with.GaugeVec("skein_peer_up", "1 while the peer with this ordinal responds to this broker.", "peer"),
+		downs:    with.CounterVec("skein_peer_downs_total", "Times that a peer went down, by reason: silent, closed, restarted, refused.", "reason"),
+		connects: with.CounterVec("skein_peer_connects_total", "Connections dialed to peers, by port (gossip, data) and result (ok, refused, failed).", "port", "result"),
+		refusals: with.CounterVec("skein_peer_refusals_total", "Interbroker connections rejected or closed before the handshake, by rejecting side (us, them) and reason.", "by", "reason"),
+		broken:   with.CounterVec("skein_peer_broken_frames_total", "Data connections closed because of a malformed frame, by purpose.", "purpose"),
+		calls:    with.CounterVec("skein_peer_calls_total", "Calls to peers, by name and result: ok, refused, down, lost.", "call", "result"),
+		served:   with.CounterVec("skein_peer_requests_total", "Calls served for peers, by name and status.", "call", "code"),
+		seconds:  with.HistogramVec("skein_peer_call_seconds", "Round-trip time of calls to peers.", []float64{.0002, .0005, .001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 5}, "call"),
 	}
-	reg.MustRegister(m.seconds)
-	frames := counter("skein_peer_frames_total", "Frames on data connections, by purpose and direction (in, out).", "purpose", "direction")
-	bytes := counter("skein_peer_frame_bytes_total", "Bytes of frames on data connections.", "purpose", "direction")
-	writes := counter("skein_peer_writes_total", "Writes to data connections; each write carries all queued frames.", "purpose")
-	full := counter("skein_peer_queue_full_total", "Frames rejected because the peer's send queue was full.", "purpose")
-	waiting := gauge("skein_peer_queued_bytes", "Bytes queued for sending to peers.", "purpose")
-	open := gauge("skein_peer_data_connections", "Open data connections, dialed and accepted.", "purpose")
+	frames := with.CounterVec("skein_peer_frames_total", "Frames on data connections, by purpose and direction (in, out).", "purpose", "direction")
+	bytes := with.CounterVec("skein_peer_frame_bytes_total", "Bytes of frames on data connections.", "purpose", "direction")
+	writes := with.CounterVec("skein_peer_writes_total", "Writes to data connections; each write carries all queued frames.", "purpose")
+	full := with.CounterVec("skein_peer_queue_full_total", "Frames rejected because the peer's send queue was full.", "purpose")
+	waiting := with.GaugeVec("skein_peer_queued_bytes", "Bytes queued for sending to peers.", "purpose")
+	open := with.GaugeVec("skein_peer_data_connections", "Open data connections, dialed and accepted.", "purpose")
 	// What an operator sets alerts on is there from the start: a series that appears with 1 has no increase.
 	for _, reason := range []string{downSilent, downClosed, downRestarted, downRefused} {
 		m.downs.WithLabelValues(reason)
@@ -95,14 +83,9 @@ func (m *metrics) of(p Purpose) *purposeMetrics {
 }
 
 func (m *metrics) peer(o topology.Ordinal, up bool) {
-	if m == nil {
-		return
+	if m != nil {
+		m.up.WithLabelValues(strconv.Itoa(int(o))).Set(metric.Of(up))
 	}
-	v := 0.0
-	if up {
-		v = 1
-	}
-	m.up.WithLabelValues(strconv.Itoa(int(o))).Set(v)
 }
 
 func (m *metrics) forget(o topology.Ordinal) {

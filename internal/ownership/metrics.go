@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/skeinmq/skein/internal/base/metric"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
@@ -15,22 +16,12 @@ type metrics struct {
 }
 
 func newMetrics(to prometheus.Registerer) *metrics {
-	m := &metrics{
-		decisions: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "skein_ownership_decisions_total", Help: "Generations opened in ranges that this broker replicates, by the reason the previous one closed.",
-		}, []string{"reason"}),
-		persists: prometheus.NewHistogram(prometheus.HistogramOpts{
-			Name: "skein_ownership_persist_seconds", Help: "Time to persist promises and decisions.",
-			Buckets: prometheus.ExponentialBuckets(20e-6, 4, 9), // 20 us to 1.3 s
-		}),
-		ranges: prometheus.NewGaugeVec(prometheus.GaugeOpts{
-			Name: "skein_ownership_ranges", Help: "Token ranges by their state on this broker: led, elsewhere, sealed, waiting.",
-		}, []string{"state"}),
+	with := metric.With(to)
+	return &metrics{
+		decisions: with.CounterVec("skein_ownership_decisions_total", "Generations opened in ranges that this broker replicates, by the reason the previous one closed.", "reason"),
+		persists:  with.Histogram("skein_ownership_persist_seconds", "Time to persist promises and decisions.", prometheus.ExponentialBuckets(20e-6, 4, 9)),
+		ranges:    with.GaugeVec("skein_ownership_ranges", "Token ranges by their state on this broker: led, elsewhere, sealed, waiting.", "state"),
 	}
-	if to != nil {
-		to.MustRegister(m.decisions, m.persists, m.ranges)
-	}
-	return m
 }
 
 // reasons are the values of the reason label. Free-text reasons count as "lost".

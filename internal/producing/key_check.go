@@ -10,8 +10,8 @@ import (
 
 	"github.com/google/uuid"
 	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/client_golang/prometheus/promauto"
 	"github.com/rs/zerolog"
+	"github.com/skeinmq/skein/internal/base/metric"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
@@ -38,10 +38,7 @@ type keyChecker struct {
 }
 
 func newKeyChecker(log zerolog.Logger, r prometheus.Registerer) *keyChecker {
-	return &keyChecker{log: log, seed: maphash.MakeSeed(), mismatches: promauto.With(r).NewCounter(prometheus.CounterOpts{
-		Name: "skein_produce_partitioner_mismatches_total",
-		Help: "Sampled Kafka batches whose keys follow another partitioner than their topic's. The log names the topic.",
-	})}
+	return &keyChecker{log: log, seed: maphash.MakeSeed(), mismatches: metric.With(r).Counter("skein_produce_partitioner_mismatches_total", "Sampled Kafka batches whose keys follow another partitioner than their topic's. The log names the topic.")}
 }
 
 // keySample collects evidence from the first keys of one batch.

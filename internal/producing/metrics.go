@@ -6,6 +6,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/skeinmq/skein/internal/base/memory"
+	"github.com/skeinmq/skein/internal/base/metric"
 	"github.com/skeinmq/skein/internal/producing/dedup"
 )
 
@@ -29,49 +30,30 @@ type coalescerMetrics struct {
 }
 
 func newCoalescerMetrics(r prometheus.Registerer, b, workspace *memory.Budget, p *dedup.Sequences) *coalescerMetrics {
-	counter := func(name, help string) prometheus.Counter {
-		return prometheus.NewCounter(prometheus.CounterOpts{Name: name, Help: help})
-	}
-	histogram := func(name, help string, buckets []float64) prometheus.Histogram {
-		return prometheus.NewHistogram(prometheus.HistogramOpts{Name: name, Help: help, Buckets: buckets})
-	}
+	with := metric.With(r)
 	sizes := prometheus.ExponentialBuckets(256, 4, 9) // 256 B to 16 MiB
 	m := &coalescerMetrics{
-		batches:        counter("skein_produce_chunks_total", "Record batches committed."),
-		stored:         counter("skein_produce_stored_bytes_total", "Record batches committed, in bytes as stored (compressed)."),
-		failed:         counter("skein_produce_failed_chunks_total", "Record batches whose commit failed or has an unknown outcome."),
-		held:           counter("skein_produce_held_requests_total", "Requests delayed because a range was between generations or its leader could not be reached."),
-		retried:        counter("skein_produce_retried_chunks_total", "Record batch retries after a generation change, a leader change or a lost response."),
-		forwarded:      counter("skein_produce_forwarded_chunks_total", "Record batches forwarded to a range leader, including retries."),
-		received:       counter("skein_produce_received_chunks_total", "Record batches received from other brokers, including retries."),
-		duplicates:     counter("skein_produce_duplicate_chunks_total", "Duplicate record batches that were dropped."),
-		forwarding:     histogram("skein_produce_forward_seconds", "Round-trip time of forwarding record batches to a range leader.", prometheus.ExponentialBuckets(100e-6, 2.5, 12)),
-		seconds:        histogram("skein_produce_round_seconds", "Duration of a group commit.", prometheus.ExponentialBuckets(100e-6, 2.5, 12)),
-		sealing:        histogram("skein_produce_seal_seconds", "Time spent encoding and compressing the last batches of a group commit.", prometheus.ExponentialBuckets(10e-6, 4, 8)),
-		commitBytes:    histogram("skein_produce_round_bytes", "Uncompressed bytes per group commit.", sizes),
-		commitRequests: histogram("skein_produce_round_requests", "Requests per group commit.", prometheus.ExponentialBuckets(1, 4, 8)),
-		commitLogs:     histogram("skein_produce_round_logs", "Partition logs per group commit.", prometheus.ExponentialBuckets(1, 2, 10)),
-		batchBytes:     histogram("skein_produce_chunk_bytes", "Size of record batches, in bytes as stored (compressed).", sizes),
+		batches:        with.Counter("skein_produce_chunks_total", "Record batches committed."),
+		stored:         with.Counter("skein_produce_stored_bytes_total", "Record batches committed, in bytes as stored (compressed)."),
+		failed:         with.Counter("skein_produce_failed_chunks_total", "Record batches whose commit failed or has an unknown outcome."),
+		held:           with.Counter("skein_produce_held_requests_total", "Requests delayed because a range was between generations or its leader could not be reached."),
+		retried:        with.Counter("skein_produce_retried_chunks_total", "Record batch retries after a generation change, a leader change or a lost response."),
+		forwarded:      with.Counter("skein_produce_forwarded_chunks_total", "Record batches forwarded to a range leader, including retries."),
+		received:       with.Counter("skein_produce_received_chunks_total", "Record batches received from other brokers, including retries."),
+		duplicates:     with.Counter("skein_produce_duplicate_chunks_total", "Duplicate record batches that were dropped."),
+		forwarding:     with.Histogram("skein_produce_forward_seconds", "Round-trip time of forwarding record batches to a range leader.", prometheus.ExponentialBuckets(100e-6, 2.5, 12)),
+		seconds:        with.Histogram("skein_produce_round_seconds", "Duration of a group commit.", prometheus.ExponentialBuckets(100e-6, 2.5, 12)),
+		sealing:        with.Histogram("skein_produce_seal_seconds", "Time spent encoding and compressing the last batches of a group commit.", prometheus.ExponentialBuckets(10e-6, 4, 8)),
+		commitBytes:    with.Histogram("skein_produce_round_bytes", "Uncompressed bytes per group commit.", sizes),
+		commitRequests: with.Histogram("skein_produce_round_requests", "Requests per group commit.", prometheus.ExponentialBuckets(1, 4, 8)),
+		commitLogs:     with.Histogram("skein_produce_round_logs", "Partition logs per group commit.", prometheus.ExponentialBuckets(1, 2, 10)),
+		batchBytes:     with.Histogram("skein_produce_chunk_bytes", "Size of record batches, in bytes as stored (compressed).", sizes),
 	}
-	records := prometheus.NewCounterFunc(prometheus.CounterOpts{
-		Name: "skein_produce_records_total", Help: "Records committed, excluding internal logs.",
-	}, func() float64 { return float64(m.records.Load()) })
-	bytes := prometheus.NewCounterFunc(prometheus.CounterOpts{
-		Name: "skein_produce_bytes_total", Help: "Bytes of keys, values and headers committed, excluding internal logs.",
-	}, func() float64 { return float64(m.bytes.Load()) })
-	heldBytes := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-		Name: "skein_produce_held_bytes", Help: "Bytes of the memory budget held by request bodies and pending writes.",
-	}, func() float64 { return float64(b.Used()) })
-	workspaceBytes := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-		Name: "skein_produce_workspace_bytes", Help: "Memory reserved for parsing, decompressing and encoding the records of produce requests.",
-	}, func() float64 { return float64(workspace.Used()) })
-	remembered := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-		Name: "skein_produce_producers", Help: "Producer and partition pairs tracked for deduplication.",
-	}, func() float64 { return float64(p.Len()) })
-	if r != nil {
-		r.MustRegister(remembered, records, bytes, m.batches, m.stored, m.failed, m.held, m.retried, m.forwarded, m.received, m.duplicates, m.forwarding, m.seconds, m.sealing, m.commitBytes,
-			m.commitRequests, m.commitLogs, m.batchBytes, heldBytes, workspaceBytes)
-	}
+	with.CounterFunc("skein_produce_records_total", "Records committed, excluding internal logs.", func() float64 { return float64(m.records.Load()) })
+	with.CounterFunc("skein_produce_bytes_total", "Bytes of keys, values and headers committed, excluding internal logs.", func() float64 { return float64(m.bytes.Load()) })
+	with.GaugeFunc("skein_produce_held_bytes", "Bytes of the memory budget held by request bodies and pending writes.", func() float64 { return float64(b.Used()) })
+	with.GaugeFunc("skein_produce_workspace_bytes", "Memory reserved for parsing, decompressing and encoding the records of produce requests.", func() float64 { return float64(workspace.Used()) })
+	with.GaugeFunc("skein_produce_producers", "Producer and partition pairs tracked for deduplication.", func() float64 { return float64(p.Len()) })
 	return m
 }
 

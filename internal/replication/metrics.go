@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/skeinmq/skein/internal/base/metric"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
 )
@@ -19,28 +20,17 @@ type metrics struct {
 	lost          prometheus.Counter
 }
 
-func newMetrics() *metrics {
-	counter := func(name, help string) prometheus.Counter {
-		return prometheus.NewCounter(prometheus.CounterOpts{Name: name, Help: help})
-	}
+func newMetrics(reg prometheus.Registerer) *metrics {
+	with := metric.With(reg)
 	return &metrics{
-		commitSeconds: prometheus.NewHistogram(prometheus.HistogramOpts{
-			Name: "skein_replication_round_seconds", Help: "Time from assigning offsets to a group commit until the outcome of its last record batch.",
-			Buckets: prometheus.ExponentialBuckets(100e-6, 2.5, 12),
-		}),
-		batches: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "skein_replication_chunks_total", Help: "Record batches appended as leader, by outcome.",
-		}, []string{"outcome"}),
-		catchUp:       counter("skein_replication_catch_up_bytes_total", "Bytes read from the local disk for lagging followers."),
-		copied:        counter("skein_replication_copied_bytes_total", "Bytes fetched from another replica before a sealed range could reopen."),
-		truncated:     counter("skein_replication_cut_records_total", "Unacknowledged records truncated because they were beyond the decided end of a generation."),
-		repairedBytes: counter("skein_repair_bytes_total", "Bytes of missing record batches fetched from other replicas."),
-		lost:          counter("skein_repair_lost_records_total", "Committed records that no broker has any more."),
+		commitSeconds: with.Histogram("skein_replication_round_seconds", "Time from assigning offsets to a group commit until the outcome of its last record batch.", prometheus.ExponentialBuckets(100e-6, 2.5, 12)),
+		batches:       with.CounterVec("skein_replication_chunks_total", "Record batches appended as leader, by outcome.", "outcome"),
+		catchUp:       with.Counter("skein_replication_catch_up_bytes_total", "Bytes read from the local disk for lagging followers."),
+		copied:        with.Counter("skein_replication_copied_bytes_total", "Bytes fetched from another replica before a sealed range could reopen."),
+		truncated:     with.Counter("skein_replication_cut_records_total", "Unacknowledged records truncated because they were beyond the decided end of a generation."),
+		repairedBytes: with.Counter("skein_repair_bytes_total", "Bytes of missing record batches fetched from other replicas."),
+		lost:          with.Counter("skein_repair_lost_records_total", "Committed records that no broker has any more."),
 	}
-}
-
-func (m *metrics) register(reg prometheus.Registerer, r *Runner) {
-	reg.MustRegister(m.commitSeconds, m.batches, m.catchUp, m.copied, m.truncated, m.repairedBytes, m.lost, &rangeCollector{r: r})
 }
 
 // appended counts the results of a group commit.

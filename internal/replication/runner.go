@@ -89,7 +89,7 @@ func New(cfg Config) (*Runner, error) {
 	for _, q := range []*serialQueue{&r.disk, &r.starts, &r.reads, &r.owner, &r.learn, &r.copies} {
 		q.wake = make(chan struct{}, 1)
 	}
-	r.metrics = newMetrics()
+	r.metrics = newMetrics(cfg.Registerer)
 	r.local = &localLogs{cfg: &r.cfg, log: r.log, metrics: r.metrics}
 	r.repair = newRepairer(r.local, r)
 	known, err := r.local.layouts.load(cfg.Ledger)
@@ -104,7 +104,7 @@ func New(cfg Config) (*Runner, error) {
 	r.led.Store(&[]view{})
 	r.followed.Store(&[]view{})
 	if cfg.Registerer != nil {
-		r.metrics.register(cfg.Registerer, r)
+		cfg.Registerer.MustRegister(&rangeCollector{r: r})
 	}
 	return r, nil
 }

@@ -4,9 +4,9 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/client_golang/prometheus/promauto"
 	"github.com/rs/zerolog"
 	"github.com/skeinmq/skein/internal/base/fair"
+	"github.com/skeinmq/skein/internal/base/metric"
 	"github.com/skeinmq/skein/internal/transactions/txnmachine"
 )
 
@@ -19,16 +19,10 @@ type observer struct {
 }
 
 func newObserver(cfg *Config, shardBytes int64, shards []*shard) *observer {
-	with := promauto.With(cfg.Registerer)
+	with := metric.With(cfg.Registerer)
 	o := &observer{
-		decided: with.NewCounterVec(prometheus.CounterOpts{
-			Name: "skein_kafka_transactions_total",
-			Help: "Kafka transactions that this broker decided, by outcome: committed, aborted, timed_out, or fenced by a successor or an operator.",
-		}, []string{"outcome"}),
-		unfinished: with.NewGauge(prometheus.GaugeOpts{
-			Name: "skein_kafka_transactions_unfinished",
-			Help: "Kafka transactions that this broker coordinates, and that are open or still writing their markers.",
-		}),
+		decided:    with.CounterVec("skein_kafka_transactions_total", "Kafka transactions that this broker decided, by outcome: committed, aborted, timed_out, or fenced by a successor or an operator.", "outcome"),
+		unfinished: with.Gauge("skein_kafka_transactions_unfinished", "Kafka transactions that this broker coordinates, and that are open or still writing their markers."),
 		rejections: fair.RegisterMetrics(cfg.Registerer, "transaction_bytes", shardBytes, func() (fullest int64) {
 			for _, s := range shards {
 				fullest = max(fullest, s.Bytes())

@@ -8,6 +8,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/rs/zerolog"
+	"github.com/skeinmq/skein/internal/base/metric"
 	"github.com/skeinmq/skein/internal/interbroker/call"
 )
 
@@ -121,37 +122,22 @@ type metrics struct {
 }
 
 func newMetrics(r prometheus.Registerer, status func() Status) *metrics {
+	with := metric.With(r)
 	m := &metrics{
-		cuts: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "skein_backup_cuts_total", Help: "Backup cuts that this broker has attempted: consistent, inconsistent or failed.",
-		}, []string{"outcome"}),
-		cutBytes: prometheus.NewGauge(prometheus.GaugeOpts{
-			Name: "skein_backup_cut_bytes", Help: "Size of the last cut that this broker wrote, without records.",
-		}),
-		packBytes: prometheus.NewCounter(prometheus.CounterOpts{
-			Name: "skein_backup_pack_bytes_total", Help: "Bytes of records that were uploaded for cuts, in addition to the archive.",
-		}),
-		pause: prometheus.NewHistogram(prometheus.HistogramOpts{
-			Name: "skein_backup_pause_seconds", Help: "Time for which a cut delayed the commits of transactions.",
-			Buckets: prometheus.ExponentialBuckets(0.002, 4, 6),
-		}),
+		cuts:      with.CounterVec("skein_backup_cuts_total", "Backup cuts that this broker has attempted: consistent, inconsistent or failed.", "outcome"),
+		cutBytes:  with.Gauge("skein_backup_cut_bytes", "Size of the last cut that this broker wrote, without records."),
+		packBytes: with.Counter("skein_backup_pack_bytes_total", "Bytes of records that were uploaded for cuts, in addition to the archive."),
+		pause:     with.Histogram("skein_backup_pause_seconds", "Time for which a cut delayed the commits of transactions.", prometheus.ExponentialBuckets(0.002, 4, 6)),
 	}
 	for _, outcome := range []string{"consistent", "inconsistent", "failed"} {
 		m.cuts.WithLabelValues(outcome)
 	}
-	age := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-		Name: "skein_backup_cut_age_seconds", Help: "Age of the newest consistent cut that this broker knows to be restorable; +Inf if there is none.",
-	}, func() float64 {
+	with.GaugeFunc("skein_backup_cut_age_seconds", "Age of the newest consistent cut that this broker knows to be restorable; +Inf if there is none.", func() float64 {
 		if s := status(); !s.Consistent.IsZero() {
 			return s.Age.Seconds()
 		}
 		return math.Inf(1)
 	})
-	damaged := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-		Name: "skein_backup_damaged_partitions", Help: "Partitions of the newest cut that cannot be restored, because the store has lost objects.",
-	}, func() float64 { return float64(status().Damaged) })
-	if r != nil {
-		r.MustRegister(m.cuts, m.cutBytes, m.packBytes, m.pause, age, damaged)
-	}
+	with.GaugeFunc("skein_backup_damaged_partitions", "Partitions of the newest cut that cannot be restored, because the store has lost objects.", func() float64 { return float64(status().Damaged) })
 	return m
 }

@@ -27,9 +27,9 @@ import (
 
 	"github.com/google/uuid"
 	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/client_golang/prometheus/promauto"
 	"github.com/rs/zerolog"
 	"github.com/skeinmq/skein/internal/archive/objectstore"
+	"github.com/skeinmq/skein/internal/base/metric"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/interbroker/call"
 )
@@ -117,14 +117,7 @@ func New(cfg Config) (*Store, error) {
 		s.verdict = errNoStore
 		return s, nil
 	}
-	promauto.With(cfg.Registerer).NewGaugeFunc(prometheus.GaugeOpts{
-		Name: "skein_object_store_owned", Help: "1 if the object store is known to be this cluster's own. Otherwise this broker neither writes, deletes nor evicts.",
-	}, func() float64 {
-		if s.Err() != nil {
-			return 0
-		}
-		return 1
-	})
+	metric.With(cfg.Registerer).Flag("skein_object_store_owned", "1 if the object store is known to be this cluster's own. Otherwise this broker neither writes, deletes nor evicts.", func() bool { return s.Err() == nil })
 	return s, s.load()
 }
 

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/skeinmq/skein/internal/base/metric"
 )
 
 type instrumented struct {
@@ -17,19 +18,12 @@ type instrumented struct {
 
 // Instrument returns a store that exports metrics of its requests.
 func Instrument(store Store, registry prometheus.Registerer) Store {
+	with := metric.With(registry)
 	s := &instrumented{
-		store: store,
-		requests: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "skein_object_store_requests_total",
-			Help: "Requests to the object store, by operation and result: ok, not_found, canceled or error. A listing counts once.",
-		}, []string{"operation", "result"}),
-		bytes: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "skein_object_store_bytes_total", Help: "Bytes of successful put and get requests to the object store.",
-		}, []string{"operation"}),
-		seconds: prometheus.NewHistogramVec(prometheus.HistogramOpts{
-			Name: "skein_object_store_request_seconds", Help: "Duration of requests to the object store.",
-			Buckets: prometheus.ExponentialBuckets(0.004, 4, 8),
-		}, []string{"operation"}),
+		store:    store,
+		requests: with.CounterVec("skein_object_store_requests_total", "Requests to the object store, by operation and result: ok, not_found, canceled or error. A listing counts once.", "operation", "result"),
+		bytes:    with.CounterVec("skein_object_store_bytes_total", "Bytes of successful put and get requests to the object store.", "operation"),
+		seconds:  with.HistogramVec("skein_object_store_request_seconds", "Duration of requests to the object store.", prometheus.ExponentialBuckets(0.004, 4, 8), "operation"),
 	}
 	for _, op := range []string{"put", "get", "list", "delete"} {
 		s.requests.WithLabelValues(op, "ok")
@@ -38,7 +32,6 @@ func Instrument(store Store, registry prometheus.Registerer) Store {
 	}
 	s.bytes.WithLabelValues("put")
 	s.bytes.WithLabelValues("get")
-	registry.MustRegister(s.requests, s.bytes, s.seconds)
 	return s
 }
 

@@ -7,6 +7,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/rs/zerolog"
+	"github.com/skeinmq/skein/internal/base/metric"
 	"github.com/skeinmq/skein/internal/base/wait"
 )
 
@@ -16,11 +17,7 @@ const checkTimeout = 20 * time.Second
 // meanwhile: a restart during an outage of the bucket, or after its keys were revoked, must not take
 // replicas away.
 func CheckUntilUsable(ctx context.Context, store Store, name string, log zerolog.Logger, registry prometheus.Registerer) {
-	passed := prometheus.NewGauge(prometheus.GaugeOpts{
-		Name: "skein_object_store_check_passed",
-		Help: "1 once this broker has written, listed, read and deleted an object in the store since it started.",
-	})
-	registry.MustRegister(passed)
+	passed := metric.With(registry).Gauge("skein_object_store_check_passed", "1 once this broker has written, listed, read and deleted an object in the store since it started.")
 	for delay := time.Second; ; delay = min(2*delay, 30*time.Second) {
 		check, cancel := context.WithTimeout(ctx, checkTimeout)
 		err := Check(check, store, name)

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/skeinmq/skein/internal/base/metric"
 )
 
 type metrics struct {
@@ -14,27 +15,16 @@ type metrics struct {
 }
 
 func newMetrics(r prometheus.Registerer, scope string) *metrics {
-	accepted := prometheus.NewCounterVec(prometheus.CounterOpts{
-		Name: "skein_tls_connections_total", Help: "Connections to ports with TLS, by result: tls, plaintext or failed.",
-	}, []string{"result"})
-	m := &metrics{
-		expiry: prometheus.NewGaugeVec(prometheus.GaugeOpts{
-			Name: "skein_tls_expiry_timestamp_seconds", Help: "Earliest expiry in the loaded cert or ca file, as Unix time.",
-		}, []string{"file"}),
-		reloadFailing: prometheus.NewGauge(prometheus.GaugeOpts{
-			Name: "skein_tls_reload_failing", Help: "1 while the TLS files are invalid and the previous certificates remain in use.",
-		}),
-		openPlain: prometheus.NewGauge(prometheus.GaugeOpts{
-			Name: "skein_tls_plaintext_connections", Help: "Open plaintext connections to ports where TLS is optional.",
-		}),
-		secure: accepted.WithLabelValues("tls"),
-		plain:  accepted.WithLabelValues("plaintext"),
-		failed: accepted.WithLabelValues("failed"),
+	with := metric.With(prometheus.WrapRegistererWith(prometheus.Labels{"scope": scope}, r))
+	accepted := with.CounterVec("skein_tls_connections_total", "Connections to ports with TLS, by result: tls, plaintext or failed.", "result")
+	return &metrics{
+		expiry:        with.GaugeVec("skein_tls_expiry_timestamp_seconds", "Earliest expiry in the loaded cert or ca file, as Unix time.", "file"),
+		reloadFailing: with.Gauge("skein_tls_reload_failing", "1 while the TLS files are invalid and the previous certificates remain in use."),
+		openPlain:     with.Gauge("skein_tls_plaintext_connections", "Open plaintext connections to ports where TLS is optional."),
+		secure:        accepted.WithLabelValues("tls"),
+		plain:         accepted.WithLabelValues("plaintext"),
+		failed:        accepted.WithLabelValues("failed"),
 	}
-	if r != nil {
-		prometheus.WrapRegistererWith(prometheus.Labels{"scope": scope}, r).MustRegister(accepted, m.expiry, m.reloadFailing, m.openPlain)
-	}
-	return m
 }
 
 func (m *metrics) setExpiry(file string, list []*x509.Certificate) {

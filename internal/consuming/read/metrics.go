@@ -2,9 +2,9 @@ package read
 
 import (
 	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/client_golang/prometheus/promauto"
 
 	"github.com/skeinmq/skein/internal/base/fair"
+	"github.com/skeinmq/skein/internal/base/metric"
 )
 
 // metrics are documented in docs/metrics.md. They also work with a nil Registerer.
@@ -14,12 +14,9 @@ type metrics struct {
 }
 
 func newMetrics(r prometheus.Registerer, s *Service) metrics {
-	auto := promauto.With(r)
-	counter := func(name, help string) prometheus.Counter {
-		return auto.NewCounter(prometheus.CounterOpts{Namespace: "skein", Subsystem: "consume", Name: name, Help: help})
-	}
+	with := metric.With(r)
 	gauge := func(name, help string, fn func() int64) {
-		auto.NewGaugeFunc(prometheus.GaugeOpts{Namespace: "skein", Subsystem: "consume", Name: name, Help: help}, func() float64 { return float64(fn()) })
+		with.GaugeFunc("skein_consume_"+name, help, func() float64 { return float64(fn()) })
 	}
 	local := s.Reader.Memory
 	local.Register(r, "read_bytes")
@@ -32,15 +29,13 @@ func newMetrics(r prometheus.Registerer, s *Service) metrics {
 	gauge("memory_queued_requests", "Polls, reads and streams that are waiting for response memory.",
 		func() int64 { return local.Queued() + s.Proxied.Queued() })
 	return metrics{
-		records:       counter("records_total", "Records delivered to groups, including redeliveries."),
-		recordBytes:   counter("record_bytes_total", "Bytes of records delivered to groups, before response encoding."),
-		responseBytes: counter("answer_bytes_total", "Body bytes of completely written poll and read responses."),
-		damaged:       counter("damaged_records_total", "Records skipped because they are damaged on disk, counted once for each group."),
-		events:        counter("stream_events_total", "Records sent in streams."),
-		eventBytes:    counter("stream_bytes_total", "Bytes sent in streams."),
-		streamsEnded: auto.NewCounterVec(prometheus.CounterOpts{
-			Namespace: "skein", Subsystem: "consume", Name: "streams_ended_total", Help: "Ended streams by reason: client, slow, draining, superseded, topic, error.",
-		}, []string{"why"}),
+		records:       with.Counter("skein_consume_records_total", "Records delivered to groups, including redeliveries."),
+		recordBytes:   with.Counter("skein_consume_record_bytes_total", "Bytes of records delivered to groups, before response encoding."),
+		responseBytes: with.Counter("skein_consume_answer_bytes_total", "Body bytes of completely written poll and read responses."),
+		damaged:       with.Counter("skein_consume_damaged_records_total", "Records skipped because they are damaged on disk, counted once for each group."),
+		events:        with.Counter("skein_consume_stream_events_total", "Records sent in streams."),
+		eventBytes:    with.Counter("skein_consume_stream_bytes_total", "Bytes sent in streams."),
+		streamsEnded:  with.CounterVec("skein_consume_streams_ended_total", "Ended streams by reason: client, slow, draining, superseded, topic, error.", "why"),
 	}
 }
 

@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/client_golang/prometheus/promauto"
 	"github.com/rs/zerolog"
 
+	"github.com/skeinmq/skein/internal/base/metric"
 	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/consuming/clusterview"
 	"github.com/skeinmq/skein/internal/consuming/fetch"
@@ -46,21 +46,14 @@ type Scheduler struct {
 
 // New returns a Scheduler. It starts no goroutines.
 func New(cfg Config) *Scheduler {
-	auto := promauto.With(cfg.Registerer)
-	counter := func(name, help string) prometheus.Counter {
-		return auto.NewCounter(prometheus.CounterOpts{Namespace: "skein", Name: name, Help: help})
-	}
-	auto.NewGaugeFunc(prometheus.GaugeOpts{
-		Namespace: "skein", Name: "group_retries", Help: "Records awaiting redelivery on the partitions that this broker leads.",
-	}, func() float64 { return float64(cfg.Store.PendingRetries()) })
-	auto.NewGaugeFunc(prometheus.GaugeOpts{
-		Namespace: "skein", Name: "dead_letters_stuck", Help: "Dead letters whose last write attempt failed, on the partitions that this broker leads.",
-	}, func() float64 { return float64(cfg.Store.StuckLetters()) })
+	with := metric.With(cfg.Registerer)
+	with.GaugeFunc("skein_group_retries", "Records awaiting redelivery on the partitions that this broker leads.", func() float64 { return float64(cfg.Store.PendingRetries()) })
+	with.GaugeFunc("skein_dead_letters_stuck", "Dead letters whose last write attempt failed, on the partitions that this broker leads.", func() float64 { return float64(cfg.Store.StuckLetters()) })
 	return &Scheduler{
 		cfg: cfg, leadershipChanged: make(chan struct{}, 1),
-		written: counter("dead_letters_total", "Records written to dead-letter topics."),
-		cycles:  counter("dead_letter_cycles_total", "Dead letters diverted to the topic dlq-cycles because they would have returned to a topic they came from."),
-		dropped: counter("retries_dropped_total", "Pending retries dropped because the record was removed, is damaged, or cannot be represented in the poll's encoding."),
+		written: with.Counter("skein_dead_letters_total", "Records written to dead-letter topics."),
+		cycles:  with.Counter("skein_dead_letter_cycles_total", "Dead letters diverted to the topic dlq-cycles because they would have returned to a topic they came from."),
+		dropped: with.Counter("skein_retries_dropped_total", "Pending retries dropped because the record was removed, is damaged, or cannot be represented in the poll's encoding."),
 	}
 }
 

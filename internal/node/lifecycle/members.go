@@ -18,6 +18,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/rs/zerolog"
 
+	"github.com/skeinmq/skein/internal/base/metric"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/discovery"
 )
@@ -77,19 +78,9 @@ func (m *Membership) Watch(ctx context.Context) error {
 
 // RegisterMetrics exports the broker count, and whether this broker is decommissioning.
 func (m *Membership) RegisterMetrics(registry prometheus.Registerer) {
-	registry.MustRegister(
-		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-			Name: "skein_cluster_brokers", Help: "Number of brokers in this broker's current broker list.",
-		}, func() float64 { return float64(m.Cluster().Size()) }),
-		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-			Name: "skein_cluster_leaving", Help: "1 while this broker is decommissioning because it was removed from the broker list.",
-		}, func() float64 {
-			if m.IsRemoved() {
-				return 1
-			}
-			return 0
-		}),
-	)
+	with := metric.With(registry)
+	with.GaugeFunc("skein_cluster_brokers", "Number of brokers in this broker's current broker list.", func() float64 { return float64(m.Cluster().Size()) })
+	with.Flag("skein_cluster_leaving", "1 while this broker is decommissioning because it was removed from the broker list.", func() bool { return m.IsRemoved() })
 }
 
 const refreshTimeout = 3 * time.Second

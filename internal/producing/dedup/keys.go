@@ -9,6 +9,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/skeinmq/skein/internal/base/fair"
+	"github.com/skeinmq/skein/internal/base/metric"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -108,19 +109,12 @@ type Claim struct {
 func NewKeys(cfg KeysConfig) *Keys {
 	cfg.setDefaults()
 	d := &Keys{cfg: cfg, started: cfg.Now(), tables: map[topology.LogID]*keyTable{}}
-	d.loads = prometheus.NewCounter(prometheus.CounterOpts{
-		Name: "skein_produce_idempotency_loads_total",
-		Help: "Times the idempotency keys of a partition were read from its log.",
-	})
-	keys := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-		Name: "skein_produce_idempotency_keys", Help: "Idempotency keys held in memory.",
-	}, func() float64 {
+	with := metric.With(cfg.Registerer)
+	d.loads = with.Counter("skein_produce_idempotency_loads_total", "Times the idempotency keys of a partition were read from its log.")
+	with.GaugeFunc("skein_produce_idempotency_keys", "Idempotency keys held in memory.", func() float64 {
 		keys, _ := d.Len()
 		return float64(keys)
 	})
-	if cfg.Registerer != nil {
-		cfg.Registerer.MustRegister(d.loads, keys)
-	}
 	d.evictions = fair.RegisterMetrics(cfg.Registerer, "idempotency_keys", int64(cfg.Keys), d.mostRecent)
 	return d
 }

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/client_golang/prometheus/promauto"
 	"github.com/rs/zerolog"
+	"github.com/skeinmq/skein/internal/base/metric"
 	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -86,15 +86,11 @@ const retryPause = 30 * time.Second
 
 // New returns a Cleaner. The caller must route the peer call named Call to Handle.
 func New(cfg Config) *Cleaner {
-	metrics := promauto.With(cfg.Registerer)
+	with := metric.With(cfg.Registerer)
 	c := &Cleaner{
 		cfg: cfg, Set: call.NewSet(call.NoSelf, cfg.Cluster), logs: map[topology.LogID]*logState{},
-		pending: metrics.NewGauge(prometheus.GaugeOpts{
-			Name: "skein_compaction_pending_logs", Help: "Logs whose compaction pass is waiting for repair, an idempotency window or a retry.",
-		}),
-		failures: metrics.NewCounter(prometheus.CounterOpts{
-			Name: "skein_compaction_failures_total", Help: "Failed attempts to compact a log.",
-		}),
+		pending:  with.Gauge("skein_compaction_pending_logs", "Logs whose compaction pass is waiting for repair, an idempotency window or a retry."),
+		failures: with.Counter("skein_compaction_failures_total", "Failed attempts to compact a log."),
 	}
 	c.exchangeCall = call.New(c.Set, "compaction/exchange", c.handleExchange)
 	return c

@@ -17,9 +17,9 @@ import (
 
 	"github.com/google/uuid"
 	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/client_golang/prometheus/promauto"
 	"github.com/rs/zerolog"
 
+	"github.com/skeinmq/skein/internal/base/metric"
 	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
@@ -101,16 +101,13 @@ func New(cfg Config) (*Scrubber, error) {
 		*p = progress{Enabled: now}
 	}
 
-	metrics := promauto.With(cfg.Registerer)
-	counter := func(name, help string) prometheus.Counter {
-		return metrics.NewCounter(prometheus.CounterOpts{Name: name, Help: help})
-	}
+	with := metric.With(cfg.Registerer)
 	age := func(name, help string, t *time.Time) {
-		metrics.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, func() float64 { return s.secondsSince(t) })
+		with.GaugeFunc(name, help, func() float64 { return s.secondsSince(t) })
 	}
-	s.bytes = counter("skein_scrub_bytes_total", "Stored bytes that the scrubber has verified.")
-	s.damaged = counter("skein_scrub_damaged_records_total", "Damaged records that the scrubber has met, counted in each pass until they are repaired.")
-	s.failures = counter("skein_scrub_failures_total", "Logs that the scrubber could not read. Such a pass does not count as complete.")
+	s.bytes = with.Counter("skein_scrub_bytes_total", "Stored bytes that the scrubber has verified.")
+	s.damaged = with.Counter("skein_scrub_damaged_records_total", "Damaged records that the scrubber has met, counted in each pass until they are repaired.")
+	s.failures = with.Counter("skein_scrub_failures_total", "Logs that the scrubber could not read. Such a pass does not count as complete.")
 	age("skein_scrub_age_seconds", "Time since the start of the last complete scrub pass; +Inf if there was none.", &p.Complete)
 	age("skein_scrub_enabled_seconds", "Time since the scrubber first ran on this disk.", &p.Enabled)
 	return s, nil

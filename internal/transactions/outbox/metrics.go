@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/client_golang/prometheus/promauto"
+	"github.com/skeinmq/skein/internal/base/metric"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/transactions/outbox/redo"
 )
@@ -17,25 +17,13 @@ type metrics struct {
 }
 
 func newMetrics(r prometheus.Registerer) *metrics {
-	f := promauto.With(r)
+	with := metric.With(r)
 	m := &metrics{
-		requests: f.NewCounterVec(prometheus.CounterOpts{
-			Name: "skein_http_transactions_total",
-			Help: "Well-formed and authorized HTTP transactions that this broker received, by outcome: committed, pending, duplicate, rejected or unknown.",
-		}, []string{"outcome"}),
-		blind: f.NewCounter(prometheus.CounterOpts{
-			Name: "skein_http_transactions_unverified_writes_total",
-			Help: "Searches for an earlier write of an HTTP transaction that met removed records. Each may have caused a duplicate.",
-		}),
-		pending: f.NewGauge(prometheus.GaugeOpts{
-			Name: "skein_http_transactions_pending", Help: "HTTP transactions that this broker coordinates and that are decided but not complete.",
-		}),
-		oldest: f.NewGauge(prometheus.GaugeOpts{
-			Name: "skein_http_transactions_oldest_pending_seconds", Help: "Time since the oldest of the pending HTTP transactions was decided, or 0.",
-		}),
-		holds: f.NewGauge(prometheus.GaugeOpts{
-			Name: "skein_http_transactions_held_partitions", Help: "Pairs of a group and a partition led here whose delivery waits for an HTTP transaction.",
-		}),
+		requests: with.CounterVec("skein_http_transactions_total", "Well-formed and authorized HTTP transactions that this broker received, by outcome: committed, pending, duplicate, rejected or unknown.", "outcome"),
+		blind:    with.Counter("skein_http_transactions_unverified_writes_total", "Searches for an earlier write of an HTTP transaction that met removed records. Each may have caused a duplicate."),
+		pending:  with.Gauge("skein_http_transactions_pending", "HTTP transactions that this broker coordinates and that are decided but not complete."),
+		oldest:   with.Gauge("skein_http_transactions_oldest_pending_seconds", "Time since the oldest of the pending HTTP transactions was decided, or 0."),
+		holds:    with.Gauge("skein_http_transactions_held_partitions", "Pairs of a group and a partition led here whose delivery waits for an HTTP transaction."),
 	}
 	for _, outcome := range []string{"committed", "pending", "duplicate", "rejected", "unknown"} {
 		m.requests.WithLabelValues(outcome)

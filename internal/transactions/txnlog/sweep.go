@@ -4,8 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/client_golang/prometheus/promauto"
+	"github.com/skeinmq/skein/internal/base/metric"
 	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/transactions/txnlog/txnstate"
@@ -82,16 +81,10 @@ func (s *Service) abortAbandoned(ctx context.Context, l *ledLog, before int64) {
 
 func (s *Service) registerMetrics() {
 	s.pool.Register(s.cfg.Registerer)
-	metrics := promauto.With(s.cfg.Registerer)
-	s.abandoned = metrics.NewCounter(prometheus.CounterOpts{
-		Name: "skein_partition_transactions_abandoned_total", Help: "Transactions that a partition leader aborted because their coordinator did not know them.",
-	})
-	metrics.NewGaugeFunc(prometheus.GaugeOpts{
-		Name: "skein_partition_transactions_open", Help: "Open transactions in the partitions that this broker leads and has served, counted per partition.",
-	}, func() float64 { n, _ := s.census(); return float64(n) })
-	metrics.NewGaugeFunc(prometheus.GaugeOpts{
-		Name: "skein_partition_transaction_oldest_seconds", Help: "Age of the oldest transaction that holds back committed reads in those partitions, or 0.",
-	}, func() float64 { _, age := s.census(); return age.Seconds() })
+	with := metric.With(s.cfg.Registerer)
+	s.abandoned = with.Counter("skein_partition_transactions_abandoned_total", "Transactions that a partition leader aborted because their coordinator did not know them.")
+	with.GaugeFunc("skein_partition_transactions_open", "Open transactions in the partitions that this broker leads and has served, counted per partition.", func() float64 { n, _ := s.census(); return float64(n) })
+	with.GaugeFunc("skein_partition_transaction_oldest_seconds", "Age of the oldest transaction that holds back committed reads in those partitions, or 0.", func() float64 { _, age := s.census(); return age.Seconds() })
 }
 
 func (s *Service) census() (n int, oldest time.Duration) {

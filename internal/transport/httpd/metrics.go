@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/skeinmq/skein/internal/base/metric"
 )
 
 // metrics of one listener. A nil *metrics counts nothing.
@@ -31,31 +32,14 @@ func newMetrics(reg prometheus.Registerer, listener string, open, running func()
 	if reg == nil {
 		return nil
 	}
-	reg = prometheus.WrapRegistererWith(prometheus.Labels{"door": listener}, reg)
+	with := metric.With(prometheus.WrapRegistererWith(prometheus.Labels{"door": listener}, reg))
 	m := &metrics{
-		requests: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "skein_http_requests_total",
-			Help: "HTTP requests by listener (door), route, method and status. Status 0 means the response was aborted.",
-		}, []string{"route", "method", "code"}),
-		seconds: prometheus.NewHistogramVec(prometheus.HistogramOpts{
-			Name:    "skein_http_request_seconds",
-			Help:    "Time from the end of the request headers to the end of the handler, including the wait of long polls.",
-			Buckets: []float64{.0005, .001, .0025, .005, .01, .025, .05, .1, .25, 1, 5, 30},
-		}, []string{"route", "method"}),
-		turned: prometheus.NewCounter(prometheus.CounterOpts{
-			Name: "skein_http_connections_refused_total",
-			Help: "Connections closed because the listener was at its connection limit.",
-		}),
+		requests: with.CounterVec("skein_http_requests_total", "HTTP requests by listener (door), route, method and status. Status 0 means the response was aborted.", "route", "method", "code"),
+		seconds:  with.HistogramVec("skein_http_request_seconds", "Time from the end of the request headers to the end of the handler, including the wait of long polls.", []float64{.0005, .001, .0025, .005, .01, .025, .05, .1, .25, 1, 5, 30}, "route", "method"),
+		turned:   with.Counter("skein_http_connections_refused_total", "Connections closed because the listener was at its connection limit."),
 	}
-	reg.MustRegister(m.requests, m.seconds, m.turned,
-		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-			Name: "skein_http_connections",
-			Help: "Open client connections, by listener (door).",
-		}, open),
-		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-			Name: "skein_http_requests_running",
-			Help: "Requests in progress, by listener (door).",
-		}, running))
+	with.GaugeFunc("skein_http_connections", "Open client connections, by listener (door).", open)
+	with.GaugeFunc("skein_http_requests_running", "Requests in progress, by listener (door).", running)
 	return m
 }
 

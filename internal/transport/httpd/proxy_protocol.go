@@ -15,8 +15,8 @@ import (
 
 	"github.com/pires/go-proxyproto"
 	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/client_golang/prometheus/promauto"
 	"github.com/rs/zerolog"
+	"github.com/skeinmq/skein/internal/base/metric"
 )
 
 const (
@@ -42,9 +42,7 @@ type Proxies struct {
 // NewProxies returns nil without networks. A connection counts against pending and limit while its
 // header is awaited. Both may be nil, like r.
 func NewProxies(networks []netip.Prefix, pending *PendingConns, limit *ConnLimit, log zerolog.Logger, r prometheus.Registerer) *Proxies {
-	rejected := promauto.With(r).NewCounter(prometheus.CounterOpts{
-		Name: "skein_proxy_protocol_rejected_total", Help: "Connections from `proxy-protocol-from` that were closed before they had sent a valid PROXY header.",
-	})
+	rejected := metric.With(r).Counter("skein_proxy_protocol_rejected_total", "Connections from `proxy-protocol-from` that were closed before they had sent a valid PROXY header.")
 	if len(networks) == 0 {
 		return nil
 	}

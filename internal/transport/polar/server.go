@@ -13,6 +13,7 @@ import (
 	"github.com/skeinmq/skein/internal/base/certs"
 	"github.com/skeinmq/skein/internal/base/fair"
 	"github.com/skeinmq/skein/internal/base/memory"
+	"github.com/skeinmq/skein/internal/base/metric"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/transport/guard"
 	"github.com/skeinmq/skein/internal/transport/httpd"
@@ -93,20 +94,13 @@ func NewServer(cfg Config) (*Server, error) {
 		counters: ingest.NewCounters(cfg.Registerer, "binary"),
 		conns:    map[*conn]struct{}{},
 	}
-	s.refused = prometheus.NewCounter(prometheus.CounterOpts{
-		Name: "skein_produce_binary_refused_connections_total",
-		Help: "Binary protocol connections closed because of the connection limit.",
-	})
-	open := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-		Name: "skein_produce_binary_connections", Help: "Open connections of the binary produce protocol.",
-	}, func() float64 {
+	with := metric.With(cfg.Registerer)
+	s.refused = with.Counter("skein_produce_binary_refused_connections_total", "Binary protocol connections closed because of the connection limit.")
+	with.GaugeFunc("skein_produce_binary_connections", "Open connections of the binary produce protocol.", func() float64 {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		return float64(len(s.conns))
 	})
-	if cfg.Registerer != nil {
-		cfg.Registerer.MustRegister(s.refused, open)
-	}
 	return s, nil
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/rs/zerolog"
+	"github.com/skeinmq/skein/internal/base/metric"
 	"github.com/skeinmq/skein/internal/transport/guard"
 	"github.com/skeinmq/skein/internal/transport/ingest"
 )
@@ -71,20 +72,13 @@ func NewFastPath(cfg FastConfig) (*FastPath, error) {
 		conns:   map[*fastConn]struct{}{},
 	}
 	f.ctx, f.cancel = context.WithCancel(context.Background())
-	f.handedOver = prometheus.NewCounter(prometheus.CounterOpts{
-		Name: "skein_produce_http_handed_over_connections_total",
-		Help: "Connections moved from the produce fast path to the general HTTP server.",
-	})
-	open := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-		Name: "skein_produce_http_fast_connections", Help: "Open connections on the produce fast path.",
-	}, func() float64 {
+	with := metric.With(cfg.Registerer)
+	f.handedOver = with.Counter("skein_produce_http_handed_over_connections_total", "Connections moved from the produce fast path to the general HTTP server.")
+	with.GaugeFunc("skein_produce_http_fast_connections", "Open connections on the produce fast path.", func() float64 {
 		f.mu.Lock()
 		defer f.mu.Unlock()
 		return float64(len(f.conns))
 	})
-	if cfg.Registerer != nil {
-		cfg.Registerer.MustRegister(f.handedOver, open)
-	}
 	return f, nil
 }
 
