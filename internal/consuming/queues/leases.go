@@ -3,6 +3,7 @@ package queues
 import (
 	"context"
 	"errors"
+	"math/rand/v2"
 	"slices"
 	"time"
 
@@ -47,7 +48,7 @@ func (s *Service) Lease(ctx context.Context, c core.Caller, r *core.LeaseRequest
 func (tk *take) fromAll(ctx context.Context, partitions []core.PartitionLease) (keys []lineKey, failed bool) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), call.Timeout)
 	defer cancel()
-	s, first := tk.s, tk.s.rotate()
+	s, first := tk.s, rand.IntN(1<<30)
 	var t *topology.Topic
 	var routes *routes
 	var f *feed

@@ -15,7 +15,6 @@ package queues
 import (
 	"context"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/google/uuid"
@@ -88,7 +87,6 @@ type Service struct {
 	feeds      feedSet
 	lines      lineSet
 	pulls      singleflight.Group
-	rotation   atomic.Uint32 // selects the leader or the partition that a request asks first
 }
 
 // calls are the calls between brokers (docs/internals/interbroker.md).
@@ -211,6 +209,3 @@ var (
 	_ core.Queues      = (*Service)(nil)
 	_ core.QueueLeases = (*Service)(nil)
 )
-
-// rotate returns a different non-negative number for each request.
-func (s *Service) rotate() int { return int(s.rotation.Add(1) & (1<<30 - 1)) }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"time"
 
@@ -113,9 +114,17 @@ func (s *Service) findTopic(ctx context.Context, name string) (topology.Topic, e
 	return s.cfg.Topics.Find(ctx, name)
 }
 
-// askAll asks the leaders in turn until one has records.
+// askAll asks the leaders in turn until one has records. Three requests in four start with this broker,
+// which saves a call for the receive and usually one for the ack. The others keep any leader's backlog
+// moving.
 func (rc *receiver) askAll(ctx context.Context, r *routes) (failure error) {
-	first, covered := rc.s.rotate(), 0
+	turn, covered := rand.IntN(1<<30), 0
+	first := slices.Index(r.leaders, rc.s.cfg.Self)
+	if first < 0 {
+		first = turn
+	} else if turn%4 == 0 && len(r.leaders) > 1 {
+		first += 1 + turn/4%(len(r.leaders)-1)
+	}
 	for i := range r.leaders {
 		leader := r.leaders[(first+i)%len(r.leaders)]
 		if leader != rc.s.cfg.Self && !slices.Contains(rc.s.cfg.Cluster.Live(), leader) {
