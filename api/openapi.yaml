@@ -4401,6 +4401,7 @@ components:
         topics: { type: [array, "null"], items: { type: string } }
         lag: { type: integer, format: int64, minimum: 0, description: Records not consumed yet. }
         kafka: { $ref: "#/components/schemas/KafkaGroup" }
+        queue: { $ref: "#/components/schemas/QueueSettings", description: "Present for a work queue, whose lag is its backlog." }
       additionalProperties: false
     GroupDetail:
       type: object
@@ -4415,6 +4416,7 @@ components:
           type: array
           items: { $ref: "#/components/schemas/GroupPartition" }
         kafka: { $ref: "#/components/schemas/KafkaGroup" }
+        queue: { $ref: "#/components/schemas/QueueSettings", description: "Present for a work queue, whose lag is its backlog." }
       additionalProperties: false
     KafkaGroup:
       type: object
@@ -4441,6 +4443,7 @@ components:
         members: { type: integer, minimum: 0, description: Number of members with assigned partitions. }
         desiredConsumers: { type: integer, minimum: 1, description: Members needed to keep up at the current rate per member. Omitted if unknown. }
         unmonitored: { type: boolean, description: "The monitor is full (`lag-max-partitions`), so the status rests on one sample." }
+        queue: { $ref: "#/components/schemas/QueueCounts", description: "Present for a work queue, whose lag is its backlog." }
         partitions: { type: array, items: { $ref: "#/components/schemas/PartitionLag" } }
       additionalProperties: false
     PartitionLag:
@@ -4463,6 +4466,7 @@ components:
         method: { type: string, enum: [exact, estimated, at-least], description: How `seconds` was determined. }
         lost: { type: integer, minimum: 0, description: Records that were deleted before the group read them. }
         retention: { type: number, minimum: 0, maximum: 1, description: "Fraction of retained records that are unconsumed. Near 1, retention may delete records before they are read." }
+        queue: { $ref: "#/components/schemas/QueueCounts", description: "Present for a work queue. The offsets of its window count acknowledged records." }
         window:
           type: array
           description: Recent commits, oldest first. Times are in milliseconds since the epoch. A lag of -1 means unknown.
@@ -4532,6 +4536,7 @@ components:
         retries: { type: integer, minimum: 0, description: Records awaiting redelivery. }
         stuckDeadLetters: { type: integer, minimum: 1, description: Dead letters that could not be written yet. They are included in retries. }
         deadLetterError: { type: string, description: Why the last attempt to write a stuck dead letter failed. }
+        queue: { $ref: "#/components/schemas/QueuePartition", description: "Present for a work queue, whose lowest unsettled offset is `committed`." }
         owner: { type: string, description: "The assigned member, or empty if unassigned." }
         updated:
           description: When the offset was committed.
@@ -4645,6 +4650,8 @@ components:
         lost: { type: integer, format: int64, description: Records that were deleted from the topic before they were settled. }
         stuckDeadLetters: { type: integer, description: Dead letters that could not be written yet. }
         deadLetterError: { type: string }
+        pushError: { type: string, description: The last failure of the queue's webhook. A change of leader clears it. }
+        pushErrorAt: { $ref: "#/components/schemas/Time" }
     QueuePartition:
       allOf:
         - $ref: "#/components/schemas/QueueCounts"
@@ -4653,6 +4660,7 @@ components:
           properties:
             topic: { type: string }
             partition: { type: integer, minimum: 0 }
+            logStart: { $ref: "#/components/schemas/Offset" }
             start: { type: integer, format: int64, description: "The lowest unsettled offset, or `end`." }
             end: { $ref: "#/components/schemas/Offset" }
             limit: { type: string, description: "The limit that stops deliveries: `maxLeased`, `entries` or `queue-memory`." }

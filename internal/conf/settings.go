@@ -134,6 +134,7 @@ type Settings struct {
 	BackupRetention time.Duration
 	SchemaRegistry  SchemaRegistry
 	LinksFile       string
+	WebhooksFile    string
 	Pprof           bool          // profiles on MetricsPort
 	ShutdownDelay   time.Duration // serving goes on for this long after the signal to stop
 	ShutdownTimeout time.Duration // the end of a drain

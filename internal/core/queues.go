@@ -157,6 +157,9 @@ type LeaseRequest struct {
 	Lease      time.Duration        // 0 means the queue's
 	Lacks      recordbatch.CodecSet // batches in these codecs are decompressed
 	Partitions []PartitionLease
+	// Push, if set, is the definition that a push relies on. A partition fails with
+	// topology.ErrUnknownGroup unless the queue still has that ID and webhook.
+	Push *topology.Queue
 }
 
 // PartitionLease is the request and the result for one partition of a LeaseRequest.

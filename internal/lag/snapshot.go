@@ -60,6 +60,9 @@ func (s *State) Snapshot() ([]byte, error) {
 	snap := snapshot{Cluster: s.cfg.Cluster, Taken: s.cfg.Now().UTC(), Readings: readings, Topics: map[string]string{}}
 	for _, name := range slices.Sorted(maps.Keys(s.groups)) {
 		g := s.groups[name]
+		if g.queue {
+			continue // the next sample describes it
+		}
 		snap.Groups = append(snap.Groups, g.windows(name))
 		for t := range g.topics {
 			if known := s.topics[t]; known != nil && known.id != [16]byte{} {
@@ -77,6 +80,9 @@ func (s *State) Snapshot() ([]byte, error) {
 
 func (g *group) windows(name string) GroupWindows {
 	out := GroupWindows{Group: name, Seen: g.seen, Topics: map[string][]PartitionWindow{}, History: g.history.clone()}
+	if g.queue {
+		return out // its windows would be taken for commits
+	}
 	for t, parts := range g.topics {
 		list := make([]PartitionWindow, len(parts))
 		for i, p := range parts {

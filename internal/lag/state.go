@@ -87,6 +87,7 @@ type group struct {
 	members   int
 	topics    map[string][]*partition
 	history   History
+	queue     bool // it is a work queue
 }
 
 // partition is where a group stands on a partition.
@@ -98,7 +99,8 @@ type partition struct {
 	member          string
 	listed          bool
 	waits           waits
-	scan            *scan // of its backlog; nil if there was none
+	scan            *scan       // of its backlog; nil if there was none
+	queue           *queueState // nil in a consumer group
 }
 
 // waits is what is known of the records behind a position.
@@ -178,6 +180,8 @@ func (s *State) Observe(seen ...Observation) {
 			s.skipped[o.Reason] += int64(o.Count)
 		case Gap:
 			s.takeGap(o, now)
+		case QueueSample:
+			s.takeQueueSample(&o, now)
 		case Backlogs:
 			for i := range o.Backlogs {
 				s.takeBacklog(&o.Backlogs[i])
@@ -472,6 +476,9 @@ func (s *State) takeCommit(c *Commit, now time.Time) {
 	end, known := e.newest()
 	if s.cfg.Limits.Strict && !known {
 		return
+	}
+	if g := s.groups[c.Group]; g != nil && g.queue {
+		s.dropGroup(c.Group) // a work queue had the name
 	}
 	g := s.groupOf(c.Group)
 	p := s.stand(g, c.Topic, t)[c.Partition]

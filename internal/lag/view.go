@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // GroupStatus is the verdict on a group, with all that it rests on.
@@ -23,6 +25,8 @@ type GroupStatus struct {
 	Partitions []PartitionStatus `json:"partitions"`
 	// Unmonitored means that the status rests on one sample, because the monitor is full.
 	Unmonitored bool `json:"unmonitored,omitempty"`
+	// Queue is set for a work queue, whose Lag is its backlog.
+	Queue *topology.QueueCounts `json:"queue,omitempty"`
 }
 
 // PartitionStatus is the verdict on a partition.
@@ -45,6 +49,8 @@ type PartitionStatus struct {
 	Retention float64 `json:"retention"`        // share of the stored records that waits; near 1 they may be deleted unread
 	Window    []Slot  `json:"window"`           // last commits, oldest first
 	Listed    bool    `json:"-"`                // a member was seen that owns it
+
+	Queue *topology.QueueCounts `json:"queue,omitempty"` // set for a work queue
 }
 
 // Committed is the newest commit.
@@ -202,6 +208,10 @@ func (s *State) judge(name string, g *group, now time.Time) GroupStatus {
 	slices.Sort(topics)
 	var pace pace
 	for _, t := range topics {
+		if g.queue {
+			out.Partitions = append(out.Partitions, s.judgeQueue(g, t)...)
+			continue
+		}
 		for i, p := range g.topics[t] {
 			var e *ends
 			if known := s.topics[t]; known != nil && i < len(known.parts) {
@@ -235,6 +245,10 @@ func Summarize(g *GroupStatus, strict bool) {
 		if p.Status > worst {
 			worst = p.Status
 			g.Cause = p.Cause
+		}
+		if p.Queue != nil {
+			g.Queue = cmp.Or(g.Queue, &topology.QueueCounts{})
+			g.Queue.Add(p.Queue)
 		}
 		g.Lag += p.Lag
 		g.Bytes += p.Bytes
@@ -288,6 +302,9 @@ func (s *State) judgePartition(p *partition, e *ends, now time.Time) PartitionSt
 
 // lag returns the number of records that the group has yet to read, or 0 if that is unknown.
 func (p *partition) lag(e *ends) int64 {
+	if p.queue != nil {
+		return p.queue.Backlog
+	}
 	end, known := e.newest()
 	if !known || len(p.commits) == 0 {
 		return 0

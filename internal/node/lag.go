@@ -20,7 +20,7 @@ func (n *node) makeLag() (err error) {
 	if n.cfg.LagRefresh == 0 {
 		return nil
 	}
-	source := local.Source{Store: n.store, Native: n.consumers.Admin}
+	source := local.Source{Store: n.store, Native: n.consumers.Admin, Queues: n.queues, Topics: n.catalogue}
 	if servesKafka(&n.cfg) {
 		source.Kafka = n.kafkaGroups
 	}
@@ -61,7 +61,7 @@ func (n *node) registerLag(r *httpd.Router) {
 
 func (n *node) lagView() local.View {
 	return local.View{
-		Cluster: n.cfg.LagCluster, Monitor: n.lag, Store: n.store, Catalog: n.catalogue, Admin: n.groupAdmin(),
+		Cluster: n.cfg.LagCluster, Monitor: n.lag, Store: n.store, Catalog: n.catalogue, Admin: n.groupsAndQueues(),
 		Ends: n.consumers.Admin.Ends, Guard: n.guard,
 	}
 }

@@ -22,6 +22,7 @@ import (
 	"github.com/skeinmq/skein/internal/consuming/kafkagroups"
 	"github.com/skeinmq/skein/internal/consuming/logview"
 	"github.com/skeinmq/skein/internal/consuming/queues"
+	"github.com/skeinmq/skein/internal/consuming/queues/push"
 	"github.com/skeinmq/skein/internal/consuming/queues/sharegroups"
 	"github.com/skeinmq/skein/internal/consuming/read"
 	"github.com/skeinmq/skein/internal/core"
@@ -104,6 +105,7 @@ type node struct {
 	kafkaGroups    *kafkagroups.Coordinator
 	queues         *queues.Service
 	shareGroups    *sharegroups.Coordinator
+	push           *push.Service
 	transactions   *transactions.Coordinator
 	txnLogs        *txnlog.Service
 	outbox         *outbox.Service
@@ -198,7 +200,7 @@ func (n *node) serve(ctx context.Context) error {
 		n.essential(n.txnLogs.Run),
 		n.essential(parallel(n.catalogue.Run, n.accounts.Run, n.consumers.Run, n.kafkaGroups.Run, n.queues.Run, n.transactions.Run, n.outbox.Run, n.schemas.Run, optional(n.lag != nil, n.lag.Run), n.sampleThroughput, n.cleaner.Run, n.runArchiver, optional(n.scrubber != nil, n.scrubber.Run), n.recordMargins, n.formerReplicas.Run)),
 		n.essential(n.producer.Run),
-		n.essential(n.links.Run),
+		n.essential(parallel(n.links.Run, n.push.Run)),
 		n.essential(n.runBackups),
 		n.runListeners,
 	)

@@ -6,12 +6,18 @@ import (
 
 	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/consuming/queues"
+	"github.com/skeinmq/skein/internal/consuming/queues/groupview"
+	"github.com/skeinmq/skein/internal/consuming/queues/push"
 	"github.com/skeinmq/skein/internal/consuming/queues/sharegroups"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/metadata/topics"
 )
 
 func (n *node) makeQueues() error {
+	webhooks, err := push.Load(n.cfg.WebhooksFile)
+	if err != nil {
+		return err
+	}
 	n.queues = queues.New(queues.Config{
 		Config: n.statelogConfig("queues"),
 		Topics: n.catalogue, Records: n.logs.Client(), Reads: n.reads, DeadLetters: deadLetterWriter{n}, MemoryBytes: n.cfg.QueueMemory,
@@ -19,11 +25,18 @@ func (n *node) makeQueues() error {
 		TopicDeleted: func(id uuid.UUID) bool { return n.catalogue.Known(id) == topics.Deleted },
 		AdmitWrite:   n.store.Admit, CheckName: n.checkQueueName, PlanSeek: n.consumers.Admin.PlanSeek,
 		HasMembers: func(queue string) bool { return n.shareGroups.HasMembers(queue) },
+		CheckPush:  webhooks.Check, PushStatus: func(q topology.Queue, topic string) topology.PushStatus { return n.push.Status(q, topic) },
 		Registerer: n.registry,
 	})
 	n.shareGroups = sharegroups.New(sharegroups.Config{Queues: n.queues, LookUpTopic: n.catalogue.Lookup, Members: n.kafkaGroups.MemberPool()})
+	n.push = push.New(push.Config{Webhooks: webhooks, Queues: n.queues, Logger: n.component("push"), Registerer: n.registry})
 	n.handleCalls(n.queues.Calls())
 	return nil
+}
+
+// groupsAndQueues administers queues along with the groups, without access checks.
+func (n *node) groupsAndQueues() groupview.Admin {
+	return groupview.Admin{Groups: n.admin, Queues: n.queues, Topics: n.catalogue, FeatureLevel: n.featureLevel, Logger: n.component("queues")}
 }
 
 func (n *node) checkQueueName(ctx context.Context, name string) error {

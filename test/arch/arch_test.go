@@ -37,7 +37,7 @@ var layers = [][]string{
 	{"internal/consuming/groupadmin", "internal/consuming/redelivery"},
 	{"internal/metadata/admin", "internal/archive/backup", "internal/links", "internal/auth", "internal/consuming/kafkagroups", "internal/consuming/queues", "internal/transactions", "internal/auth/oidc", "internal/transactions/outbox", "internal/transport/producehttp", "internal/transport/polar", "internal/transport/kafka", "internal/transport/consumehttp", "internal/transport/adminhttp", "internal/transport/queuehttp", "internal/metadata/registry", "internal/transport/registryhttp", "internal/transport/console", "internal/lag/native", "internal/lag/notify", "internal/lag/web", "internal/replication/compaction", "internal/replication/scrub", "internal/consuming", "internal/interbroker", "internal/ownership", "internal/producing", "internal/replication", "internal/metadata/topics", "internal/discovery/kube", "internal/lag/zookeeper"},
 	{"internal/cli/accounts", "internal/cli/backups", "internal/cli/bench", "internal/cli/cluster", "internal/cli/groups", "internal/cli/link", "internal/cli/queues", "internal/cli/records", "internal/cli/schemas", "internal/cli/topics", "internal/cli/transactions"},
-	{"internal/replication/reads", "internal/consuming/logview", "internal/node/lifecycle", "internal/lag/local"},
+	{"internal/consuming/queues/groupview", "internal/consuming/queues/push", "internal/replication/reads", "internal/consuming/logview", "internal/node/lifecycle", "internal/lag/local"},
 	{"internal/archive/source"},
 	{"internal/cli", "internal/lag/monitor", "internal/node"},
 	{"cmd/broker", "examples/go/http", "examples/go/kafka"},

@@ -1,6 +1,7 @@
 package docs
 
 import (
+	"errors"
 	"flag"
 	"fmt"
 	"maps"
@@ -32,20 +33,29 @@ func TestMetricsPage(t *testing.T) {
 	if err := os.WriteFile(links, fmt.Appendf(nil, "links: [{name: a, servers: '%s:9092', topics: a}]", host), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	b := harness.Start(t, harness.Options{Host: host, Env: map[string]string{"SKEIN_LINKS_FILE": links, "SKEIN_LAG_REFRESH": "50ms", "SKEIN_ARCHIVE_URL": "file://" + t.TempDir()}})
+	webhooks := filepath.Join(t.TempDir(), "webhooks.yaml")
+	if err := errors.Join(
+		os.WriteFile(webhooks, fmt.Appendf(nil, "webhooks: [{name: a, url: 'http://%s:1', secret-file: webhooks.yaml.key, queues: a, topics: a}]", host), 0o600),
+		os.WriteFile(webhooks+".key", []byte("whsec_dGhlIGZpcnN0IHRlc3Qgc2lnbmluZyBrZXk="), 0o600),
+	); err != nil {
+		t.Fatal(err)
+	}
+	b := harness.Start(t, harness.Options{Host: host, Env: map[string]string{"SKEIN_LINKS_FILE": links, "SKEIN_WEBHOOKS_FILE": webhooks, "SKEIN_LAG_REFRESH": "50ms", "SKEIN_ARCHIVE_URL": "file://" + t.TempDir()}})
 	b.CreateTopic(t, "t", 3, "")
 	b.MustProduce(t, "t", "k", "v")
 	b.Must(t, 200, "POST", harness.AdminPort, "/v1/topic/t/messages", "v", "Idempotency-Key", "1")
 	b.Register(t, "c", "g", "t")
+	b.Must(t, 201, "PUT", harness.AdminPort, "/v1/queues/lagging", `{"topics":["t"]}`)
 	if _, _, err := b.Poll("c", "wait=1s"); err != nil {
 		t.Fatal(err)
 	}
 	b.Must(t, 204, "POST", harness.ConsumePort, "/v1/consumer/commit?consumerId=c", "")
 	var ofGroups map[string]metric // those of the lag monitor, which go with the group
 	harness.Eventually(t, 10*time.Second, "the lag monitor has looked at the group", func() bool {
-		ofGroups = parseMetrics(b.Must(t, 200, "GET", harness.MetricsPort, "/metrics", "").Body)
-		_, ok := ofGroups["skein_lag_lost_records"]
-		return ok
+		body := b.Must(t, 200, "GET", harness.MetricsPort, "/metrics", "").Body
+		ofGroups = parseMetrics(body)
+		_, ok := ofGroups["skein_lag_leased_records"]
+		return ok && strings.Contains(body, `skein_lag_lost_records{cluster="skein",group="g"`)
 	})
 	b.Must(t, 200, "GET", harness.AdminPort, "/v1/topic/t/partitions/0/records?offset=0", "")
 	b.Must(t, 200, "POST", harness.ConsumePort, "/v1/consumer/goodbye?consumerId=c", "")

@@ -54,6 +54,12 @@ links:
   # An existing Secret with links.yaml and the files that it names. Restart the brokers after a change.
   secret: ""
 
+# Let queues push to webhooks. See docs/webhooks.md.
+webhooks:
+  # An existing Secret with webhooks.yaml and the files that it names. Restart the brokers after a change,
+  # except to a signing secret.
+  secret: ""
+
 # TLS, mutual TLS between brokers, authentication and ACLs. See docs/security.md.
 security:
   enabled: false

@@ -6,6 +6,8 @@ tests:
     interval: 1m
     input_series:
       - {series: 'up{job="skein"}', values: 0x40}
+      - {series: 'skein_push_requests_total{job="skein",webhook="a",result="failed"}', values: 0+1x40}
+      - {series: 'skein_push_requests_total{job="skein",webhook="a",result="accepted"}', values: 9x40}
       - {series: 'skein_peer_up{job="skein"}', values: 0x40}
       - {series: 'skein_accounts_stale{job="skein"}', values: 1x40}
       - {series: 'skein_accounts_review_required{job="skein"}', values: 1x40}
@@ -55,6 +57,7 @@ tests:
           - {labels: '{alertname="SkeinScrubOverdue"}', value: 1}
           - {labels: '{alertname="SkeinConsumerGroupFailing"}', value: 1}
           - {labels: '{alertname="SkeinDeadLettersStuck"}', value: 1}
+          - {labels: '{alertname="SkeinWebhookFailing"}', value: 1}
           - {labels: '{alertname="SkeinTransactionOpenTooLong"}', value: 1}
           - {labels: '{alertname="SkeinHTTPTransactionPendingTooLong"}', value: 1}
           - {labels: '{alertname="SkeinPoolExhausted"}', value: 3} # not the brief burst of read_bytes
@@ -65,6 +68,8 @@ tests:
     interval: 1m
     input_series:
       - {series: 'up{job="skein"}', values: 1x37 0x2}
+      - {series: 'skein_push_requests_total{job="skein",webhook="a",result="failed",pod="0"}', values: 0+1x40}
+      - {series: 'skein_push_requests_total{job="skein",webhook="a",result="accepted",pod="1"}', values: 0+9x40}
       - {series: 'skein_partition_transaction_oldest_seconds{job="skein"}', values: 240x40}
       - {series: 'skein_http_transactions_oldest_pending_seconds{job="skein"}', values: 240x40}
       - {series: 'up{job="skein",instance="b"}', values: 1x40}

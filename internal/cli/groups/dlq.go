@@ -159,7 +159,9 @@ func (d *dlq) letters(ctx context.Context) ([]deadLetter, error) {
 		if err != nil {
 			return nil, command.Explain(err, "group "+d.group)
 		}
-		d.topic = settings.DeadLetterTopic
+		if d.topic = settings.DeadLetterTopic; d.topic == "" {
+			return nil, fmt.Errorf("queue %s has no dead-letter topic, and drops its dead records", d.group)
+		}
 	}
 	topic, _, err := d.client.Topic(ctx, d.topic)
 	if apiclient.StatusOf(err) == 404 {

@@ -26,7 +26,8 @@ func Command(env *command.Env, conn *command.Connection) *cobra.Command {
 	a := commands{env, conn}
 	c := command.Group("groups", "Inspect and manage consumer groups",
 		`Inspect and manage consumer groups. A group's members share the partitions of
-its topics, and the group has one committed offset per partition.`,
+its topics, and the group has one committed offset per partition. These commands
+also take a work queue, whose lag is its backlog.`,
 		a.groupsListCommand(), a.groupsDescribeCommand(), a.groupsLagCommand(), a.groupsSeekCommand(), a.groupsConfigCommand(), a.groupsDLQCommand(), a.groupsDeleteCommand())
 	c.Aliases = []string{"group"}
 	return c
@@ -67,6 +68,9 @@ func (a commands) describeGroup(group topology.GroupDetail) error {
 		if k.Type != "" {
 			rows = append(rows, [2]string{"Type", k.Type + " (KIP-848)"})
 		}
+	}
+	if group.Queue != nil {
+		rows = append(rows, [2]string{"Type", "work queue (see 'broker queues describe')"})
 	}
 	fmt.Fprint(out, command.Fields(rows...))
 	if len(group.Members) > 0 {

@@ -29,7 +29,7 @@ func (s *Service) Lease(ctx context.Context, c core.Caller, r *core.LeaseRequest
 			woken.done(false)
 			return nil, err
 		}
-		tk := &take{s: s, caller: c, queue: r.Queue, holder: r.Holder, lease: r.Lease, lacks: r.Lacks, records: r.MaxRecords, bytes: memory.ResponseBytes(r.MaxBytes)}
+		tk := &take{s: s, caller: c, queue: r.Queue, holder: r.Holder, lease: r.Lease, lacks: r.Lacks, push: r.Push, records: r.MaxRecords, bytes: memory.ResponseBytes(r.MaxBytes)}
 		keys, failed := tk.fromAll(ctx, r.Partitions)
 		memory.Resize(batchBytes(r.Partitions))
 		woken.done(len(tk.leased) > 0)

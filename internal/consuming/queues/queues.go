@@ -64,7 +64,9 @@ type Config struct {
 	// HasMembers reports whether a queue that this broker coordinates has Kafka members.
 	HasMembers func(queue string) bool
 	// CheckPush rejects a queue that may not push its topics to the webhook that it names.
-	CheckPush  func(*topology.Queue) error
+	CheckPush func(*topology.Queue) error
+	// PushStatus returns this broker's last failure to push a queue's records on a topic.
+	PushStatus func(q topology.Queue, topic string) topology.PushStatus
 	Registerer prometheus.Registerer
 }
 

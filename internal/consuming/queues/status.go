@@ -55,10 +55,10 @@ func (pt *partition) definitions(ctx context.Context) (list []*ledger.Definition
 	return list, err
 }
 
-// Progress calls fn for each queue on each partition that this broker serves. After an error it has
-// omitted some.
-func (s *Service) Progress(ctx context.Context, fn func(*topology.Queue, topology.QueuePartition)) error {
-	return s.progress(ctx, "", func(q *ledger.Queue, p topology.QueuePartition) func() {
+// Progress calls fn for the named queue, or for all if name is empty, on each partition that this
+// broker serves. After an error it has omitted some.
+func (s *Service) Progress(ctx context.Context, name string, fn func(*topology.Queue, topology.QueuePartition)) error {
+	return s.progress(ctx, name, func(q *ledger.Queue, p topology.QueuePartition) func() {
 		queue := &q.Queue
 		return func() { fn(queue, p) }
 	})
@@ -82,6 +82,9 @@ func (s *Service) progress(ctx context.Context, name string, visit func(*ledger.
 			failure = cmp.Or(failure, pt.with(ctx, d.Name, func(q *ledger.Queue) {
 				status := q.Status(bounds.Start, bounds.Visible, t.MarginsOf(p))
 				status.Topic, status.Partition, status.LastReceive = t.Name, p, lastReceive.UTC()
+				if q.Push != "" && s.cfg.PushStatus != nil {
+					status.PushStatus = s.cfg.PushStatus(q.Queue, t.Name)
+				}
 				after = visit(q, status)
 			}))
 			after()

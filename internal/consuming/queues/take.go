@@ -22,7 +22,8 @@ type take struct {
 	holder core.LeaseHolder
 	lease  time.Duration // 0 means the queue's
 	lacks  recordbatch.CodecSet
-	create bool // the queue, or its subscription
+	create bool            // the queue, or its subscription
+	push   *topology.Queue // core.LeaseRequest.Push
 
 	records, bytes int // that may still be taken
 	leased         []leasedPartition
@@ -70,6 +71,9 @@ func (tk *take) tryFrom(ctx context.Context, t *topology.Topic, f *feed, mark ui
 		plan, idle, err := c.prepare(ctx, tk.records)
 		if err != nil {
 			return err
+		}
+		if tk.push != nil && (plan.ID != tk.push.ID || plan.Push != tk.push.Push) {
+			return unknownQueue(tk.queue)
 		}
 		f.visited(result.Partition, mark, time.Duration(plan.Lease), idle)
 		if result.Lease = cmp.Or(tk.lease, time.Duration(plan.Lease)); len(plan.Ready) == 0 || plan.Alone && len(tk.leased) > 0 {

@@ -18,6 +18,7 @@ type GroupSummary struct {
 	Lag     int64    `json:"lag"`     // records not yet consumed, over all partitions with a position
 
 	Kafka *KafkaGroupInfo `json:"kafka,omitempty"` // nil for a native group
+	Queue *QueueSettings  `json:"queue,omitempty"` // set for a work queue
 }
 
 // GroupDetail is a consumer group with its members and where it stands on each partition.
@@ -27,6 +28,7 @@ type GroupDetail struct {
 	Members    []GroupMember    `json:"members"` // live ones, sorted by id
 	Partitions []GroupPartition `json:"partitions"`
 	Kafka      *KafkaGroupInfo  `json:"kafka,omitempty"` // nil for a native group
+	Queue      *QueueSettings   `json:"queue,omitempty"` // set for a work queue
 }
 
 // GroupMember is a live member of a group.
@@ -57,6 +59,7 @@ type GroupPartition struct {
 	Owner     string      `json:"owner"`     // id of the member that is given this partition; "" when there is none
 	Updated   *time.Time  `json:"updated"`   // when Committed was stored
 	DeadLetterStatus
+	Queue *QueuePartition `json:"queue,omitempty"` // set for a work queue
 }
 
 // DeadLetterStatus reports the dead letters of a group on one partition that could not be written.

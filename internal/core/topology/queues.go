@@ -219,6 +219,13 @@ type QueueCounts struct {
 	Dead  int64 `json:"dead"` // given up, whether or not there is a dead-letter topic
 	Lost  int64 `json:"lost"` // offsets that were deleted from the topic before they were settled
 	DeadLetterStatus
+	PushStatus
+}
+
+// PushStatus is the last failure of a queue's webhook that the partitions' leaders have seen.
+type PushStatus struct {
+	PushError   string    `json:"pushError,omitempty"`
+	PushErrorAt time.Time `json:"pushErrorAt,omitzero"`
 }
 
 // Add adds the counts of another partition.
@@ -226,6 +233,9 @@ func (c *QueueCounts) Add(o *QueueCounts) {
 	c.Backlog, c.Leased, c.Delayed, c.Retrying = c.Backlog+o.Backlog, c.Leased+o.Leased, c.Delayed+o.Delayed, c.Retrying+o.Retrying
 	c.Acked, c.Dead, c.Lost, c.OldestSeconds = c.Acked+o.Acked, c.Dead+o.Dead, c.Lost+o.Lost, max(c.OldestSeconds, o.OldestSeconds)
 	c.StuckDeadLetters, c.DeadLetterError = c.StuckDeadLetters+o.StuckDeadLetters, max(c.DeadLetterError, o.DeadLetterError)
+	if o.PushErrorAt.After(c.PushErrorAt) {
+		c.PushStatus = o.PushStatus
+	}
 }
 
 // QueuePartition is where a queue stands in a partition.
@@ -233,8 +243,9 @@ type QueuePartition struct {
 	Topic     string    `json:"topic"`
 	Partition Partition `json:"partition"`
 	QueueCounts
-	Start Offset `json:"start"` // the lowest unsettled offset, or End
-	End   Offset `json:"end"`   // of the committed records
+	LogStart Offset `json:"logStart"` // the first offset that is still stored
+	Start    Offset `json:"start"`    // the lowest unsettled offset, or End
+	End      Offset `json:"end"`      // of the committed records
 	// Limit names the limit that stops deliveries or the scan: maxLeased, entries or queue-memory.
 	Limit string `json:"limit,omitempty"`
 	// LastReceive is when a worker last asked the partition's leader for records.

@@ -1,5 +1,5 @@
 // Package local connects the lag monitor to the broker that it runs in. Source feeds it with the
-// offsets of both kinds of group, and View presents its results to the routes and the console.
+// offsets of groups and the counts of work queues, and View presents its results to the routes and the console.
 package local
 
 import (
@@ -10,6 +10,7 @@ import (
 	"github.com/skeinmq/skein/internal/consuming/kafkagroups"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
+	"github.com/skeinmq/skein/internal/lag"
 	"github.com/skeinmq/skein/internal/lag/native"
 )
 
@@ -18,6 +19,13 @@ type Source struct {
 	Store  *data.Store
 	Native NativeGroups
 	Kafka  *kafkagroups.Coordinator // nil without a Kafka listener
+	Queues Queues
+	Topics Catalog
+}
+
+// Queues is implemented by *queues.Service.
+type Queues interface {
+	Progress(ctx context.Context, name string, yield func(*topology.Queue, topology.QueuePartition)) error
 }
 
 // NativeGroups is implemented by *groupadmin.Admin.
@@ -48,7 +56,28 @@ func (l Source) Standings(ctx context.Context, group string, yield func(native.S
 		return err
 	}
 	l.kafkaProgress(ctx, group, report)
+	l.queueProgress(ctx, group, yield)
 	return nil
+}
+
+// queueProgress yields the counts of queues on the partitions led here. Those that are unavailable
+// are left to the next sample, so that they do not hold up the samples of groups.
+func (l Source) queueProgress(ctx context.Context, name string, yield func(native.Standing)) {
+	const limit = 500 * time.Millisecond // for each partition
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	patience := time.AfterFunc(limit, cancel)
+	defer patience.Stop()
+	_ = l.Queues.Progress(ctx, name, func(q *topology.Queue, p topology.QueuePartition) {
+		patience.Stop()
+		defer patience.Reset(limit)
+		if t, ok := l.Topics.Lookup(p.Topic); ok {
+			yield(native.Standing{
+				Group: q.Name, Topic: t.Name, TopicID: t.ID, Partitions: int32(t.Partitions), Partition: int32(p.Partition), Owner: q.Creator,
+				Queue: &lag.QueueSample{QueuePartition: p, Group: q.Name, At: time.Now(), Paused: q.Paused, Push: q.Push != ""},
+			})
+		}
+	})
 }
 
 // kafkaProgress yields the committed offsets of the Kafka groups that this broker coordinates.

@@ -21,7 +21,7 @@ type View struct {
 	Monitor *native.Monitor
 	Store   *data.Store
 	Catalog Catalog
-	Admin   GroupAdmin
+	Admin   core.GroupAdmin                                                                     // without access checks
 	Ends    func(ctx context.Context, t topology.Topic) map[topology.Partition]committed.Bounds // from the leaders
 	Guard   *guard.Guard                                                                        // nil if authentication is off
 }
@@ -30,12 +30,6 @@ type View struct {
 type Catalog interface {
 	List() []topology.Topic
 	Lookup(name string) (topology.Topic, bool)
-}
-
-// GroupAdmin describes the groups of all protocols.
-type GroupAdmin interface {
-	Groups(ctx context.Context) []topology.GroupSummary
-	Group(ctx context.Context, name string) (topology.GroupDetail, bool)
 }
 
 // visible returns the names that the caller may describe.
@@ -79,7 +73,8 @@ func (v View) Groups(ctx context.Context) []string {
 // GroupsOf returns the names of the groups that consume a topic.
 func (v View) GroupsOf(ctx context.Context, topic string) []string {
 	var names []string
-	for _, g := range v.Admin.Groups(ctx) {
+	groups, _ := v.Admin.ListGroups(ctx, core.Caller{}) // it omits what it cannot list
+	for _, g := range groups {
 		if slices.Contains(g.Topics, topic) {
 			names = append(names, g.Name)
 		}
@@ -104,7 +99,7 @@ func (v View) completeEnds(ctx context.Context, group string, partitions []lag.P
 	}
 	incomplete := map[key]*lag.PartitionStatus{}
 	for i, p := range partitions {
-		if last, ok := p.Committed(); !ok || last.Offset > p.LogEnd {
+		if last, ok := p.Committed(); p.Queue == nil && (!ok || last.Offset > p.LogEnd) {
 			incomplete[key{p.Topic, p.Partition}] = &partitions[i]
 		}
 	}
@@ -113,7 +108,7 @@ func (v View) completeEnds(ctx context.Context, group string, partitions []lag.P
 	}
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
-	detail, _ := v.Admin.Group(ctx, group)
+	detail, _ := v.Admin.DescribeGroup(ctx, core.Caller{}, group)
 	for _, described := range detail.Partitions {
 		if p := incomplete[key{described.Topic, int32(described.Partition)}]; p != nil {
 			p.LogEnd = max(p.LogEnd, int64(described.End))
@@ -129,7 +124,8 @@ func (v ListedView) Group(ctx context.Context, group string) (lag.GroupStatus, b
 	if g, ok := v.View.Group(ctx, group); ok {
 		return g, true
 	}
-	detail, ok := v.Admin.Group(ctx, group)
+	detail, err := v.Admin.DescribeGroup(ctx, core.Caller{}, group)
+	ok := err == nil
 	g := lag.GroupStatus{Cluster: v.Cluster, Group: group, Members: len(detail.Members), Partitions: []lag.PartitionStatus{}}
 	for _, p := range detail.Partitions {
 		ok = ok && p.Committed == nil // otherwise the monitor has missed the group, and its status is unknown

@@ -106,6 +106,14 @@ func (s *skein) look(ctx context.Context, out lag.Sink) error {
 			return err
 		}
 		now := time.Now()
+		if q := detail.Queue; q != nil {
+			for _, p := range detail.Partitions {
+				if p.Queue != nil {
+					out.Observe(lag.QueueSample{QueuePartition: *p.Queue, Group: g.Name, At: now, Paused: q.Paused, Push: q.Push != ""})
+				}
+			}
+			continue
+		}
 		ends, commits, owners := lag.Ends{At: now}, lag.Commits{}, lag.Owners{Group: g.Name}
 		for _, p := range detail.Partitions {
 			ends.Partitions = append(ends.Partitions, lag.PartitionEnd{Topic: p.Topic, Partition: int32(p.Partition), Start: int64(p.Start), End: int64(p.End)})

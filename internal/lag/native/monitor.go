@@ -44,6 +44,9 @@ type Standing struct {
 	Owner      string   `json:"x,omitempty"` // the principal that the group belongs to, if known
 
 	Margins topology.Margins `json:"k,omitempty"` // of the partition
+
+	// Queue is set for a work queue, in place of the offsets and times. It needs topology.Level5.
+	Queue *lag.QueueSample `json:"q,omitempty"`
 }
 
 // Peers carries calls to the other brokers.
@@ -278,7 +281,7 @@ func byGroup(list []Standing) iter.Seq2[string, []Standing] {
 func (m *Monitor) endsOf(group string, list []Standing) lag.Ends {
 	ends := map[lag.Place]lag.PartitionEnd{}
 	for _, s := range list {
-		if at := (lag.Place{Topic: s.Topic, Partition: s.Partition}); s.End >= ends[at].End {
+		if at := (lag.Place{Topic: s.Topic, Partition: s.Partition}); s.Queue == nil && s.End >= ends[at].End {
 			ends[at] = lag.PartitionEnd{Topic: s.Topic, Partition: s.Partition, Start: s.Start, End: s.End, Count: s.Partitions, Margins: s.Margins}
 		}
 	}
@@ -292,6 +295,10 @@ func (m *Monitor) appendGroup(seen []lag.Observation, group string, list []Stand
 	owners := lag.Owners{Group: group, Owners: make([]lag.Owner, 0, len(list))}
 	backlogs := lag.Backlogs{Backlogs: make([]lag.Backlog, 0, len(list))}
 	for _, s := range list {
+		if s.Queue != nil {
+			seen = append(seen, *s.Queue)
+			continue
+		}
 		owners.Owners = append(owners.Owners, lag.Owner{Topic: s.Topic, Partition: s.Partition, Member: s.Member})
 		commits.Commits = append(commits.Commits, m.commitOf(&s, now))
 		b := lag.Backlog{Group: group, Topic: s.Topic, Partition: s.Partition, Offset: s.Offset, Bytes: s.Bytes}

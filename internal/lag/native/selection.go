@@ -52,7 +52,7 @@ func (m *Monitor) meet(ctx context.Context, group string, list []Standing) (moni
 		}
 		m.setTopic(h, s.Topic, heardTopic{s.TopicID, int(max(s.Partitions, s.Partition+1))})
 		h.owner, h.committed = cmp.Or(s.Owner, h.owner), max(h.committed, s.Committed)
-		if s.Member != "" {
+		if s.Member != "" || s.Queue != nil && h.at.Sub(s.Queue.LastReceive) < memberGrace {
 			h.attended = h.at
 		}
 	}

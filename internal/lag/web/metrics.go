@@ -54,6 +54,9 @@ var (
 		"Unconsumed fraction of a partition's retained offsets; near 1, retention may delete unread records.", ourPartition...)
 	lost = desc("skein_lag_lost_records", "Records that were deleted before a group read them.", ourPartition...)
 
+	queueLeased  = desc("skein_lag_leased_records", "Records of a work queue that workers hold. They are part of its backlog, skein_lag_records.", ourGroup...)
+	queueDelayed = desc("skein_lag_delayed_records", "Records of a work queue that wait for their delay or a retry. They are not part of its backlog.", ourGroup...)
+
 	sourceUp = desc("skein_lag_source_up", "Whether the monitor can reach the cluster.", "cluster")
 	age      = desc("skein_lag_ends_timestamp_seconds", "Unix time of the last refresh of log end offsets.", "cluster")
 	windows  = desc("skein_lag_windows", "Number of monitored group-partition pairs.", "cluster")
@@ -128,6 +131,10 @@ func collectGroup(g *lag.GroupStatus, emit func(d *prometheus.Desc, v float64, l
 	emit(groupSeconds, g.Seconds, g.Group)
 	emit(groupVerdict, float64(g.Status), g.Group)
 	emit(desired, float64(g.Desired), g.Group)
+	if q := g.Queue; q != nil {
+		emit(queueLeased, float64(q.Leased), g.Group)
+		emit(queueDelayed, float64(q.Delayed), g.Group)
+	}
 	for i := range g.Partitions {
 		p := &g.Partitions[i]
 		labels := []string{g.Group, p.Topic, strconv.Itoa(int(p.Partition))}

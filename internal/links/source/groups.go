@@ -93,7 +93,7 @@ func (s *Source) describeNativeGroups(ctx context.Context, d *Description, topic
 		d.problem("list groups at http-servers: %v", err)
 	}
 	for _, summary := range groups {
-		if summary.Kafka != nil || isShare(listed[summary.Name]) || !s.Groups.Match(summary.Name) {
+		if summary.Kafka != nil || summary.Queue != nil || isShare(listed[summary.Name]) || !s.Groups.Match(summary.Name) {
 			continue
 		}
 		names = append(names, summary.Name)

@@ -125,7 +125,7 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: Consumer group {{ $labels.group }} has the lag status ERR.
+          summary: Consumer group or queue {{ $labels.group }} has the lag status ERR.
           runbook_url: https://github.com/skeinmq/skein/blob/main/docs/troubleshooting.md#a-consumer-gets-no-records-or-too-few
 
       - alert: SkeinDeadLettersStuck
@@ -135,6 +135,16 @@ groups:
         annotations:
           summary: Dead letters cannot be written.
           runbook_url: https://github.com/skeinmq/skein/blob/main/docs/troubleshooting.md#dead-letters-are-missing
+
+      - alert: SkeinWebhookFailing
+        expr: >-
+          sum without (instance, pod, result) (increase(skein_push_requests_total{job="skein",result!="accepted"}[5m])) > 0
+          unless sum without (instance, pod, result) (increase(skein_push_requests_total{job="skein",result="accepted"}[5m])) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: Every request to the webhook {{ $labels.webhook }} fails.
+          runbook_url: https://github.com/skeinmq/skein/blob/main/docs/troubleshooting.md#a-queue-does-not-drain
 
       - alert: SkeinTransactionOpenTooLong
         expr: skein_partition_transaction_oldest_seconds{job="skein"} > 300

@@ -38,6 +38,9 @@ during such a rollout, old and new pods could not connect to each other.
 {{- with (.Values.links).secret -}}
 links: {{ quote . }}
 {{ end -}}
+{{- with (.Values.webhooks).secret -}}
+webhooks: {{ quote . }}
+{{ end -}}
 {{- with (.Values.archive).caSecret -}}
 archive-ca: {{ quote . }}
 {{ end -}}

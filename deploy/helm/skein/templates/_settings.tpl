@@ -11,6 +11,7 @@ files/settings.json is generated from the broker's own table of settings.
 {{- $settings = include "skein.kafkaSettings" . | fromYaml | merge $settings -}}
 {{- $settings = include "skein.archiveSettings" . | fromYaml | merge $settings -}}
 {{- if (.Values.links).secret }}{{ $_ := set $settings "links-file" "/etc/skein/links/links.yaml" }}{{ end -}}
+{{- if (.Values.webhooks).secret }}{{ $_ := set $settings "webhooks-file" "/etc/skein/webhooks/webhooks.yaml" }}{{ end -}}
 {{- range $name, $value := .Values.settings -}}
   {{- if not (hasKey $rules $name) -}}
     {{- $similar := list -}}

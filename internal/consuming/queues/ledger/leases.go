@@ -160,7 +160,7 @@ func (q *Queue) apply(e *entry, s core.Settlement) {
 		f.State, f.Due = leased, q.deadline(delay)
 		q.set(e, f)
 	case v == core.VerdictRelease:
-		q.release(e, delay)
+		q.release(e, delay, s.Reason)
 	case v == core.VerdictExpire:
 		q.expire(e)
 	case q.isLast(e):
@@ -184,10 +184,10 @@ func (q *Queue) expire(e *entry) {
 	}
 }
 
-// release ends a delivery without counting it.
-func (q *Queue) release(e *entry, delay time.Duration) {
+// release ends a delivery without counting it. A reason means that it failed.
+func (q *Queue) release(e *entry, delay time.Duration, reason string) {
 	f := e.fields
-	f.Nacked, f.Deliveries, f.Hold = true, f.Deliveries-1, ""
+	f.Nacked, f.Deliveries, f.Hold, f.Reason = true, f.Deliveries-1, "", cmp.Or(reason, f.Reason)
 	q.readyAfter(e, f, delay)
 }
 
@@ -223,7 +223,7 @@ func (q *Queue) Resolve(id string, commit bool) {
 			q.apply(e, core.Settlement{Verdict: core.VerdictAck})
 		} else {
 			e.Lease = 0 // or a retry could hold it again, and a late release would undo that
-			q.release(e, 0)
+			q.release(e, 0, "")
 		}
 	}
 	delete(q.holds, id)

@@ -167,7 +167,7 @@ func (m *Machine) Start(now time.Time) {
 			switch f := e.fields; {
 			case f.State != leased:
 			case f.Session != 0 && f.Session != int32(m.cfg.Self)+1 && q.Ordering != topology.OrderingKey:
-				q.release(e, 0) // a Kafka client drops its acknowledgements when a partition moves
+				q.release(e, 0, "") // a Kafka client drops its acknowledgements when a partition moves
 			default:
 				f.Due = max(f.Due, m.now+failoverGrace.Milliseconds())
 				q.set(e, f)

@@ -15,7 +15,7 @@ var stateNames = map[state]topology.QueueState{
 // Status counts the records of a queue whose log has the offsets [start, end). The result names no
 // partition.
 func (q *Queue) Status(start, end topology.Offset, margins topology.Margins) topology.QueuePartition {
-	s := topology.QueuePartition{Start: max(q.next, start), End: max(end, q.next)}
+	s := topology.QueuePartition{LogStart: start, Start: max(q.next, start), End: max(end, q.next)}
 	s.Acked, s.Dead, s.Lost = q.totals.Acked, q.totals.Dead, q.totals.Lost+margins.Count(q.next, start)
 	s.Backlog, s.Leased, s.Limit = margins.Count(s.Start, end), int64(q.leased), q.Plan(0).Limit
 	if s.DeadLetterError = q.letters.err; q.letters.err != "" {
@@ -33,7 +33,7 @@ func (q *Queue) Status(start, end topology.Offset, margins topology.Margins) top
 		default:
 			s.Backlog, oldest = s.Backlog+1+int64(e.Behind), min(oldest, e.Since)
 		}
-		if e.Deliveries > 1 || e.Deliveries > 0 && (e.State == ready || e.State == waiting) {
+		if e.Deliveries > 1 || e.Reason != "" || e.Deliveries > 0 && (e.State == ready || e.State == waiting) {
 			s.Retrying++
 		}
 	}

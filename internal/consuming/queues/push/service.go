@@ -1,0 +1,145 @@
+// Package push delivers the records of work queues to webhooks. The leader of a partition acts as the
+// queue's worker: it leases a record, posts it, and settles the lease by the response.
+//
+// Only the operator's file holds URLs and secrets, so clients cannot direct the broker's requests.
+package push
+
+import (
+	"context"
+	"math/rand/v2"
+	"sync"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
+	"github.com/rs/zerolog"
+
+	"github.com/skeinmq/skein/internal/base/fair"
+	"github.com/skeinmq/skein/internal/base/wait"
+	"github.com/skeinmq/skein/internal/consuming/queues"
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/topology"
+)
+
+const (
+	poolLimit = 256       // of push_requests
+	poolUnit  = 256 << 10 // a request counts once more for each of these bytes
+	refresh   = 250 * time.Millisecond
+	// linger is how long a sender outlives its partitions. A ledger can be missing from Led for a
+	// moment, which must neither cancel requests nor reset the breaker.
+	linger = time.Minute
+)
+
+// Queues is implemented by *queues.Service.
+type Queues interface {
+	core.QueueLeases
+	Led() []queues.Led
+	ChangeQueue(ctx context.Context, c core.Caller, r core.QueueChange) (topology.Queue, bool, error)
+}
+
+// Config configures a Service.
+type Config struct {
+	Webhooks   Webhooks
+	Queues     Queues
+	Logger     zerolog.Logger
+	Registerer prometheus.Registerer // optional
+}
+
+// Service pushes the records of the partitions that this broker leads.
+type Service struct {
+	Config
+	pool     *fair.Pool
+	requests *prometheus.CounterVec
+
+	mu      sync.Mutex
+	senders map[uuid.UUID]*sender // by queue
+}
+
+// New returns a Service.
+func New(cfg Config) *Service {
+	s := &Service{Config: cfg, pool: fair.NewPool("push_requests", poolLimit), senders: map[uuid.UUID]*sender{}}
+	s.pool.Register(cfg.Registerer)
+	s.requests = promauto.With(cfg.Registerer).NewCounterVec(prometheus.CounterOpts{
+		Name: "skein_push_requests_total",
+		Help: "Requests to a webhook, by result: accepted, rejected, failed, no_response, unavailable or gone.",
+	}, []string{"webhook", "result"})
+	for name := range cfg.Webhooks {
+		for _, c := range []class{accepted, rejected, failed, noResponse, unavailable, gone} {
+			s.requests.WithLabelValues(name, string(c)) // so that rate() sees the first failure
+		}
+	}
+	return s
+}
+
+// Status returns this broker's last failure to push the records of a queue on a topic.
+func (s *Service) Status(q topology.Queue, topic string) (status topology.PushStatus) {
+	q.Topics = []string{topic}
+	if err := s.Webhooks.Check(&q); err != nil { // the file has changed, or differs from the coordinator's
+		return topology.PushStatus{PushError: err.Error(), PushErrorAt: time.Now().UTC()}
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if sender := s.senders[q.ID]; sender != nil && sender.webhook.name == q.Push {
+		sender.mu.Lock()
+		defer sender.mu.Unlock()
+		status = sender.status
+	}
+	return status
+}
+
+// Run keeps a sender for each push queue until ctx ends.
+func (s *Service) Run(ctx context.Context) error {
+	if len(s.Webhooks) == 0 {
+		<-ctx.Done()
+		return nil
+	}
+	var running sync.WaitGroup
+	for wait.Sleep(ctx, refresh) {
+		s.reconcile(ctx, &running)
+	}
+	running.Wait()
+	for _, w := range s.Webhooks {
+		w.transport.CloseIdleConnections()
+	}
+	return nil
+}
+
+// reconcile starts and stops senders, and gives each its partitions.
+func (s *Service) reconcile(ctx context.Context, running *sync.WaitGroup) {
+	wanted := map[uuid.UUID][]queues.Led{}
+	for _, led := range s.Queues.Led() {
+		if led.Queue.Topics = []string{led.Topic.Name}; led.Queue.Push != "" && s.Webhooks.Check(&led.Queue) == nil {
+			wanted[led.Queue.ID] = append(wanted[led.Queue.ID], led)
+		}
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for id, sender := range s.senders {
+		led := wanted[id]
+		if led == nil && time.Since(sender.seen) > linger || led != nil && led[0].Queue.Push != sender.webhook.name {
+			sender.stop()
+			delete(s.senders, id)
+		} else {
+			sender.led.Store(&led)
+		}
+	}
+	for id, led := range wanted {
+		if old := s.senders[id]; old != nil {
+			old.seen = time.Now()
+			continue
+		}
+		q := led[0].Queue
+		ctx, stop := context.WithCancel(ctx)
+		added := &sender{
+			service: s, webhook: s.Webhooks[q.Push], queue: q, stop: stop, seen: time.Now(),
+			breaker: breaker{failures: map[uuid.UUID]failure{}},
+			caller:  core.Caller{Principal: q.Creator},
+			holder:  core.LeaseHolder{ID: rand.Uint64() | 1, Session: true}, // a change of leader counts no delivery
+			log:     s.Logger.With().Str("queue", q.Name).Str("webhook", q.Push).Logger(),
+		}
+		added.led.Store(&led)
+		s.senders[id] = added
+		running.Go(func() { added.run(ctx) })
+	}
+}

@@ -1,0 +1,189 @@
+package lag
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/skeinmq/skein/internal/core/topology"
+)
+
+// A work queue has no committed offset, and its workers own no partitions. Its windows therefore hold
+// the count of acknowledged records as the offset and the backlog as the lag, and all partitions of a
+// topic are evaluated together. One stuck record, or a partition whose workers are busy elsewhere, is
+// then no reason for an alert.
+
+// QueueSample is where a work queue stands on a partition.
+type QueueSample struct {
+	topology.QueuePartition
+	Group  string
+	At     time.Time // by the clock of LastReceive
+	Paused bool
+	Push   bool // a webhook receives the records
+}
+
+func (QueueSample) observation() {}
+
+// stallFailures is the number of failed records from which a queue without any success is stalled.
+const stallFailures = 5
+
+// queueState is the latest sample of a partition, and what the earlier ones add.
+type queueState struct {
+	QueueSample
+	acked time.Time // when Acked last grew
+	died  time.Time // when Dead last grew
+	idle  time.Time // when there was last no work, or else the first sample
+	dead  int64     // dead letters since acknowledgements last outnumbered them
+}
+
+func (s *State) takeQueueSample(o *QueueSample, now time.Time) {
+	if !s.allowed(o.Group) || o.Partition < 0 || o.Partition >= maxTopicPartitions {
+		return
+	}
+	if g := s.groups[o.Group]; g != nil && !g.queue && len(g.topics) > 0 {
+		s.dropGroup(o.Group) // a consumer group had the name
+	}
+	g := s.groupOf(o.Group)
+	g.queue, g.committed, g.seen, g.heard = true, now.UnixMilli(), now.UnixMilli(), now.UnixMilli()
+	p := s.stand(g, o.Topic, s.topicOf(o.Topic, int32(o.Partition)+1))[o.Partition]
+	q := p.queue
+	switch {
+	case q != nil && o.At.Before(q.At):
+		return
+	case q == nil || o.Acked < q.Acked || o.Dead < q.Dead: // the queue is new, or was created again
+		q = &queueState{idle: o.At}
+		if p.queue, p.commits = q, nil; o.Acked == 0 && o.Dead > 0 {
+			q.dead, q.died = o.Dead, o.At
+		}
+	default:
+		acked, dead := o.Acked-q.Acked, o.Dead-q.Dead
+		if acked > 0 {
+			q.acked, q.dead = o.At, 0
+		}
+		if dead > acked {
+			q.died, q.dead = o.At, q.dead+dead
+		}
+	}
+	if q.QueueSample = *o; o.Backlog == 0 && o.Retrying == 0 && q.dead == 0 {
+		q.idle = o.At
+	}
+	s.insert(p, Slot{Offset: o.Acked, Time: o.At.UnixMilli(), Order: o.At.UnixMilli(), Lag: o.Backlog, Seen: now.UnixMilli()})
+	if s.held > s.cfg.MaxPartitions {
+		s.evict(o.Group)
+	}
+}
+
+// queueTopic sums up the partitions of a queue on one topic.
+type queueTopic struct {
+	topology.QueueCounts
+	latest   *queueState // the partition that was sampled last
+	oldest   *queueState // the one with the oldest record
+	limit    string
+	asked    time.Time // by a worker
+	acked    time.Time
+	died     time.Time
+	busy     time.Time // since when some partition has had work
+	failures int64     // records that are being retried, or were given up since the last success
+	recent   int64     // acknowledgements in the windows
+}
+
+func sumQueue(parts []*partition) (t queueTopic) {
+	parts = slices.DeleteFunc(slices.Clone(parts), func(p *partition) bool { return p.queue == nil })
+	for _, p := range parts {
+		q := p.queue
+		if t.latest == nil || q.At.After(t.latest.At) {
+			t.latest = q
+		}
+		if t.oldest == nil || q.OldestSeconds > t.OldestSeconds {
+			t.oldest = q
+		}
+		if t.busy.IsZero() || q.idle.Before(t.busy) {
+			t.busy = q.idle
+		}
+		t.Add(&q.QueueCounts)
+		t.asked, t.acked, t.died = later(t.asked, q.LastReceive), later(t.acked, q.acked), later(t.died, q.died)
+		t.limit, t.recent = max(t.limit, q.Limit), t.recent+q.Acked-p.commits[0].Offset
+	}
+	t.failures = t.Retrying
+	for _, p := range parts {
+		if !p.queue.died.Before(t.acked) {
+			t.failures += p.queue.dead
+		}
+	}
+	return t
+}
+
+func later(a, b time.Time) time.Time {
+	if b.After(a) {
+		return b
+	}
+	return a
+}
+
+// evaluate judges the topic as of its latest sample. grace is how long nothing may happen.
+func (t *queueTopic) evaluate(grace time.Duration) (Status, string) {
+	now := t.latest.At
+	overdue := t.Backlog > t.Leased && t.OldestSeconds > grace.Seconds()
+	unacked := now.Sub(later(t.acked, t.busy)).Round(time.Second)
+	stalled := now.Sub(later(t.acked, t.busy)) > grace
+	asking := t.latest.Push || now.Sub(t.asked) <= grace
+	// Old dead letters alone are worth a warning, but nothing is stalled.
+	failing := t.Retrying > 0 || now.Sub(t.died) <= grace
+	switch {
+	case t.latest.Paused && t.Backlog+t.Retrying > t.Leased:
+		return Stop, fmt.Sprintf("the queue is paused; backlog is %d", t.Backlog)
+	case overdue && !asking && t.Leased == 0:
+		return Stop, fmt.Sprintf("no worker asks for records; backlog is %d", t.Backlog)
+	case stalled && failing && t.failures >= stallFailures:
+		return Stall, fmt.Sprintf("%d records have failed, and none has succeeded for %s", t.failures, unacked)
+	case stalled && overdue && asking && t.limit != "":
+		return Stall, fmt.Sprintf("no record was acknowledged for %s; the limit %s is reached", unacked, t.limit)
+	case stalled && overdue && asking && (t.Backlog > 1 || t.latest.Push):
+		return Stall, fmt.Sprintf("no record was acknowledged for %s; the first unsettled one is offset %d of partition %d",
+			unacked, t.oldest.Start, t.oldest.Partition)
+	case t.failures > t.recent && (t.failures > 1 || t.Acked == 0):
+		return Warn, fmt.Sprintf("more records fail than succeed: %d against %d", t.failures, t.recent)
+	}
+	return OK, ""
+}
+
+// judgeQueue returns the statuses of a queue's partitions on one topic.
+func (s *State) judgeQueue(g *group, topic string) (list []PartitionStatus) {
+	t := sumQueue(g.topics[topic])
+	if t.latest == nil || g.seen-newestSample(g.topics[topic]) > max(time.Minute, 4*s.cfg.MinDistance).Milliseconds() {
+		return nil // the topic was removed from the queue
+	}
+	status, cause := t.evaluate(s.cfg.Limits.StopAfterLeast)
+	if status != OK && t.PushError != "" && !t.PushErrorAt.Before(t.busy.Add(-time.Minute)) {
+		cause += "; last push error: " + t.PushError
+	}
+	for i, p := range g.topics[topic] {
+		out := PartitionStatus{Topic: topic, Partition: int32(i), Status: OK, Window: append([]Slot{}, p.commits...)}
+		if q := p.queue; q != nil {
+			out.Queue, out.Complete = new(q.QueueCounts), float64(len(p.commits))/float64(s.cfg.Limits.Intervals)
+			out.LogStart, out.LogEnd, out.Lag, out.Seconds, out.Lost = int64(q.LogStart), int64(q.End), q.Backlog, q.OldestSeconds, q.Lost
+			if q.Start < q.End {
+				out.Retention = min(1, float64(q.End-q.Start)/float64(max(1, q.End-q.LogStart)))
+			}
+			first := p.commits[0].Lag
+			switch _, falls := lagFalls(p.commits); {
+			case status != OK && q.Backlog+q.Retrying+q.dead > 0:
+				out.Status, out.Cause = status, cause
+			case out.Complete == 1 && !falls && first > 0 && q.Backlog > max(first, q.Leased):
+				out.Status, out.Cause = Warn, fmt.Sprintf("backlog has grown from %d to %d", first, q.Backlog)
+			}
+		}
+		list = append(list, out)
+	}
+	return list
+}
+
+// newestSample returns when the monitor last heard of one of parts, in Unix ms.
+func newestSample(parts []*partition) (seen int64) {
+	for _, p := range parts {
+		if n := len(p.commits); n > 0 {
+			seen = max(seen, p.commits[n-1].Seen)
+		}
+	}
+	return seen
+}

@@ -1,0 +1,96 @@
+package lag
+
+import (
+	"strings"
+	"testing"
+	"time"
+)
+
+// sampleQueue reports the queue "g" on both partitions of the topic, n times at the usual interval.
+func (w *world) sampleQueue(n int, set func(i int64, a, b *QueueSample)) {
+	for i := range int64(n) {
+		w.now = w.now.Add(10 * time.Second)
+		a := QueueSample{Group: "g", At: w.now}
+		a.Topic, a.End, a.LastReceive = "t", 1_000_000, w.now
+		b := a
+		b.Partition = 1
+		set(i, &a, &b)
+		w.Observe(a, b)
+	}
+}
+
+func TestQueueVerdicts(t *testing.T) {
+	age := func(i int64) float64 { return float64(10 * i) }
+	for name, c := range map[string]struct {
+		set    func(i int64, a, b *QueueSample)
+		status Status
+		cause  string
+	}{
+		"idle without workers": {func(_ int64, a, b *QueueSample) { a.LastReceive, b.LastReceive = time.Time{}, time.Time{} }, OK, ""},
+		"only delayed records": {func(_ int64, a, _ *QueueSample) { a.Delayed = 900 }, OK, ""},
+		"one long job":         {func(i int64, a, _ *QueueSample) { a.Backlog, a.Leased, a.OldestSeconds = 1, 1, age(i) }, OK, ""},
+		"one record that keeps failing": {func(i int64, a, _ *QueueSample) {
+			a.Acked, a.Backlog, a.Retrying, a.OldestSeconds = 99, 1, 1, age(i)
+		}, OK, ""},
+		"a stuck key while others flow": {func(i int64, a, b *QueueSample) {
+			a.Backlog, a.Leased, a.OldestSeconds, b.Acked = 500, 1, age(i), i
+		}, OK, ""},
+		"all workers busy on another partition": {func(i int64, a, b *QueueSample) {
+			a.Backlog, a.OldestSeconds, a.LastReceive, b.Backlog, b.Leased, b.LastReceive = 9, age(i), time.Time{}, 4, 4, time.Time{}
+		}, OK, ""},
+		"a few failures among many successes": {func(i int64, a, _ *QueueSample) { a.Acked, a.Dead, a.Retrying = 1000*i, 10*i, 20 }, OK, ""},
+		"no workers": {func(i int64, a, b *QueueSample) {
+			a.Backlog, a.OldestSeconds, a.LastReceive, b.LastReceive = 7, age(i), time.Time{}, time.Time{}
+		}, Stop, "no worker asks for records; backlog is 7"},
+		"paused": {func(_ int64, a, b *QueueSample) { a.Backlog, a.Paused, b.Paused = 1, true, true }, Stop, "paused"},
+		"a limit": {func(i int64, a, _ *QueueSample) {
+			a.Backlog, a.Leased, a.Limit, a.OldestSeconds = 50, 10, "maxLeased", age(i)
+		}, Stall, "the limit maxLeased"},
+		"a stuck key and nothing else": {func(i int64, a, _ *QueueSample) {
+			a.Backlog, a.Leased, a.Start, a.OldestSeconds = 50, 1, 17, age(i)
+		}, Stall, "offset 17 of partition 0"},
+		"all jobs wait for a retry": {func(_ int64, a, _ *QueueSample) { a.Acked, a.Delayed, a.Retrying = 5, 900, 900 }, Stall, "900 records have failed"},
+		"all jobs die":              {func(i int64, a, _ *QueueSample) { a.Acked, a.Dead = 5, i }, Stall, "none has succeeded"},
+		"all jobs died long ago":    {func(_ int64, a, _ *QueueSample) { a.Dead = 900 }, Warn, "900 against 0"},
+		"most jobs fail":            {func(i int64, a, _ *QueueSample) { a.Acked, a.Retrying = i, 100*i }, Warn, "more records fail"},
+		"the only job fails":        {func(_ int64, a, _ *QueueSample) { a.Delayed, a.Retrying = 1, 1 }, Warn, "1 against 0"},
+		"success after failures":    {func(i int64, a, b *QueueSample) { a.Dead, b.Acked = 900, i/19 }, OK, ""},
+		"too few workers":           {func(i int64, a, _ *QueueSample) { a.Acked, a.Backlog = 10*i, 5*i }, Warn, "grown from 50 to 95"},
+		"a webhook's outage": {func(i int64, a, b *QueueSample) {
+			a.Backlog, a.OldestSeconds, a.Push, b.Push, a.PushError, a.PushErrorAt = 3, age(i), true, true, "status 502", a.At
+			a.LastReceive, b.LastReceive = time.Time{}, time.Time{}
+		}, Stall, "last push error: status 502"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newWorld(t, Config{})
+			w.sampleQueue(20, c.set)
+			if g := w.expect(c.status, name); !strings.Contains(g.Cause, c.cause) || g.Queue == nil || g.Lag != g.Queue.Backlog {
+				t.Errorf("cause %q, want %q; lag %d; counts %+v", g.Cause, c.cause, g.Lag, g.Queue)
+			}
+		})
+	}
+}
+
+func TestQueueAndGroupOfOneNameShareNoWindow(t *testing.T) {
+	w := newWorld(t, Config{})
+	failing := func(_ int64, a, _ *QueueSample) { a.Acked, a.Retrying = 500, 900 }
+	w.sampleQueue(10, failing)
+	snapshot, err := w.Snapshot()
+	if restored := newWorld(t, Config{}); err != nil || restored.Restore(snapshot) != nil || len(restored.Groups()) != 0 {
+		t.Errorf("a snapshot holds the queue's counts as commits: %v\n%s", err, snapshot)
+	}
+	w.pass(1, 3, func() int64 { return 1 })
+	if g := w.expect(OK, "a group replaces the queue"); g.Queue != nil || g.Lag != 2 {
+		t.Errorf("got %+v, want a group with lag 2", g)
+	}
+	w.sampleQueue(10, failing)
+	w.expect(Stall, "a queue replaces the group")
+	w.sampleQueue(1, func(_ int64, _, _ *QueueSample) {})
+	w.expect(OK, "the queue is created again")
+
+	w.sampleQueue(10, failing)
+	w.sampleQueue(7, func(_ int64, a, b *QueueSample) { a.Topic, b.Topic = "other", "other" })
+	if g := w.expect(OK, "the failing topic is removed"); len(g.Partitions) != 2 {
+		t.Errorf("partitions: %+v", g.Partitions)
+	}
+}

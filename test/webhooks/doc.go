@@ -1,0 +1,3 @@
+// Package webhooks pushes from real brokers to a receiver that uses Python's standardwebhooks and
+// cloudevents. It needs the build tag cluster, and pip.
+package webhooks
