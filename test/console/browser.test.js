@@ -31,9 +31,9 @@ afterEach(() => assert.deepEqual(problems.splice(0), []));
  * @param {string} path
  * @param {object} [data]
  */
-async function api(method, path, data) {
-  const headers = { Authorization: `Basic ${btoa(`admin:${ADMIN_PASSWORD}`)}`, Accept: "application/json" };
-  const response = await context.request.fetch(path, { method, data, headers });
+async function api(method, path, data, type = "application/json") {
+  const headers = { Authorization: `Basic ${btoa(`admin:${ADMIN_PASSWORD}`)}`, Accept: "application/json", "Content-Type": type };
+  const response = await context.request.fetch(path, { method, data: data && JSON.stringify(data), headers });
   assert.ok(response.ok(), `${method} ${path}: ${await response.text()}`);
   return response;
 }
@@ -333,6 +333,33 @@ test("a read-only user can change nothing", async () => {
     assert.match(await response.text(), /User:viewer needs/);
   }
   assert.equal(await lag(), 3);
+});
+
+test("inspect a queue whose webhook fails", async () => {
+  const queue = `jobs${MARKUP}`;
+  const path = `/v1/queues/${encodeURIComponent(queue)}`;
+  await api("PUT", "/v1/topics/images", { partitions: 2 });
+  await api("PUT", path, { topics: ["images"], retryDelay: "1h", filter: [`kind=${MARKUP}`] });
+  const records = Array.from({ length: 12 }, (_, image) => ({ value: { image }, headers: { kind: MARKUP } }));
+  await api("POST", "/v1/topic/images/messages?partition=0", records, "application/vnd.skein.records+json");
+  const [dead, ...failed] = await (await api("POST", `${path}/receive?topic=images&maxRecords=4&wait=10s`)).json();
+  await api("POST", `${path}/nack`, { receipts: [dead.receipt], dead: true, reason: `corrupt ${MARKUP}` });
+  await api("POST", `${path}/nack`, { receipts: failed.map((/** @type {{receipt: string}} */ r) => r.receipt), reason: `busy ${MARKUP}` });
+  await api("PATCH", path, { push: "broken" });
+  await follow("Groups");
+  await see("Queue");
+  await follow(queue);
+  await see("last push error: status 502");
+  await see(`busy ${MARKUP}`);
+  await see(`kind=${MARKUP}`);
+  await inspect("queue");
+  await follow("Dead letters");
+  await see(`corrupt ${MARKUP}`);
+  await inspect("queue-dead-letters");
+  await page.goto(`${MONITOR_URL}/ui/group?group=${encodeURIComponent(queue)}`);
+  await see("work queue");
+  await inspect("monitor-queue");
+  await api("DELETE", path);
 });
 
 test("plan a restart, and watch the ring change after a kill", async () => {

@@ -33,7 +33,7 @@ func TestBrowser(t *testing.T) {
 	security := harness.NewSecurity(t)
 	cluster := harness.StartCluster(t, harness.ClusterOptions{
 		Security: security,
-		Env:      map[string]string{"SKEIN_LAG_REFRESH": "1s", "SKEIN_LAG_STOP_LEAST": "1s", "SKEIN_LAG_STOP_MOST": "2s"},
+		Env:      map[string]string{"SKEIN_LAG_REFRESH": "1s", "SKEIN_LAG_STOP_LEAST": "1s", "SKEIN_LAG_STOP_MOST": "2s", "SKEIN_WEBHOOKS_FILE": startReceiver(t)},
 		Prepare:  func(i int, o *harness.Options) { o.Env["SKEIN_ZONE"] = fmt.Sprintf("eu-west-1%c", 'a'+i) },
 	})
 	node := exec.CommandContext(t.Context(), "node", "--test-reporter=spec", "browser.test.js")
@@ -44,6 +44,22 @@ func TestBrowser(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+}
+
+// startReceiver returns a webhooks file whose webhook "broken" always fails.
+func startReceiver(t *testing.T) string {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusBadGateway) }))
+	t.Cleanup(server.Close)
+	dir := t.TempDir()
+	for name, text := range map[string]string{
+		"/secret":        "whsec_dGhlIGZpcnN0IHRlc3Qgc2lnbmluZyBrZXk=",
+		"/webhooks.yaml": fmt.Sprintf(`webhooks: [{name: broken, url: %q, secret-file: secret, queues: "*", topics: "*"}]`, server.URL),
+	} {
+		if err := os.WriteFile(dir+name, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return dir + "/webhooks.yaml"
 }
 
 // startBalancer sends each request to the next live broker. POST /kill kills broker 2.

@@ -56,6 +56,9 @@ func scanDeadLetters(r *request) (*scan, error) {
 	if err != nil {
 		return nil, err
 	}
+	if settings.DeadLetterTopic == "" { // a queue that drops its dead records
+		return nil, fmt.Errorf("%w: the queue has no dead-letter topic", topology.ErrUnknownTopic)
+	}
 	s, err := newScan(r, settings.DeadLetterTopic)
 	s.match = func(rec *recordbatch.Record) bool {
 		l := parseDeadLetter(rec)

@@ -17,6 +17,8 @@ type groupView struct {
 	List     list[lagRow]
 	Troubled []lagRow // partitions that are not OK, worst first
 	Largest  int64    // lag of one partition
+
+	WorkQueue *queueView // nil for a consumer group
 }
 
 type lagRow struct{ lag.PartitionStatus }
@@ -37,7 +39,7 @@ func (p lagRow) URL() string {
 }
 
 func showGroup(r *request) (any, error) {
-	g, err := loadLag(r)
+	g, detail, err := loadLag(r)
 	if err != nil {
 		return nil, err
 	}
@@ -53,26 +55,26 @@ func showGroup(r *request) (any, error) {
 	slices.SortStableFunc(rows, func(a, b lagRow) int { return cmp.Compare(b.Status, a.Status) })
 	v.Troubled = slices.DeleteFunc(slices.Clone(rows), func(p lagRow) bool { return p.Status <= lag.OK })
 	v.List = paginate(r, rows)
-	return v, nil
+	v.WorkQueue, err = loadQueue(r, g, detail)
+	return v, err
 }
 
 // loadLag falls back to the committed offsets if a broker's lag monitor is off or has no verdict.
-func loadLag(r *request) (g lag.GroupStatus, _ error) {
+func loadLag(r *request) (g lag.GroupStatus, detail topology.GroupDetail, err error) {
 	name := r.Get("group")
 	if r.Broker == nil {
 		if g = lagOf(r, name); g.Status == lag.NotFound {
-			return g, fmt.Errorf("%w: %.255q", topology.ErrUnknownGroup, name)
+			return g, detail, fmt.Errorf("%w: %.255q", topology.ErrUnknownGroup, name)
 		}
-		return g, nil
+		return g, detail, nil
 	}
-	detail, err := describeGroup(r) // also authorizes lagOf
-	if err != nil {
-		return g, err
+	if detail, err = describeGroup(r); err != nil { // also authorizes lagOf
+		return g, detail, err
 	}
 	g = lagOf(r, name)
 	g.Members = len(detail.Members)
 	if g.Status != lag.NotFound {
-		return g, nil
+		return g, detail, nil
 	}
 	for _, p := range detail.Partitions {
 		status := lag.PartitionStatus{Topic: p.Topic, Partition: int32(p.Partition), Member: p.Owner, LogEnd: int64(p.End), Lag: p.Lag}
@@ -81,7 +83,7 @@ func loadLag(r *request) (g lag.GroupStatus, _ error) {
 		}
 		g.Partitions, g.Lag = append(g.Partitions, status), g.Lag+p.Lag
 	}
-	return g, nil
+	return g, detail, nil
 }
 
 // lagSeries returns the group's total lag over time. Each topic's part comes from its history, and

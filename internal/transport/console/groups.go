@@ -127,12 +127,13 @@ func showMembers(r *request) (any, error) {
 		List     list[topology.GroupMember]
 		Assigned map[string][]topology.GroupPartition
 		Kafka    *topology.KafkaGroupInfo
-	}{paginate(r, g.Members), assigned, g.Kafka}, nil
+		Queue    bool
+	}{paginate(r, g.Members), assigned, g.Kafka, g.Queue != nil}, nil
 }
 
 func deleteGroup(r *request) (string, error) {
 	name := r.Get("group")
-	if err := r.confirm("Delete group", "The committed offsets of "+name+" will be deleted. This cannot be undone."); err != nil {
+	if err := r.confirm("Delete group", "The committed offsets, retries and settings of "+name+" will be deleted. This cannot be undone."); err != nil {
 		return "", err
 	}
 	return "/ui/groups?done=deleted", r.Broker.GroupAdmin.DeleteGroup(r.ctx, r.Caller, name)

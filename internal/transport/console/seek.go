@@ -11,6 +11,7 @@ type seekView struct {
 	Topics   []string
 	Members  int
 	Kafka    bool
+	Queue    bool
 	Time     string // absolute, so that the seek uses the time of its preview
 	Warnings []string
 	Changes  list[seekRow]
@@ -62,7 +63,7 @@ func showSeek(r *request) (any, error) {
 	for _, p := range g.Partitions {
 		topics[p.Topic] = true
 	}
-	v := seekView{Topics: slices.Sorted(maps.Keys(topics)), Members: len(g.Members), Kafka: g.Kafka != nil}
+	v := seekView{Topics: slices.Sorted(maps.Keys(topics)), Members: len(g.Members), Kafka: g.Kafka != nil, Queue: g.Queue != nil}
 	if r.Get("to") == "" {
 		return v, nil
 	}
