@@ -34,8 +34,8 @@ type ReceiveRequest struct {
 // is not set.
 //
 // Its methods are safe for concurrent use. They retry transient failures until ctx is done or
-// [Config.RequestTimeout] has passed, and fail with [ErrLeaseLost] once the record has been delivered
-// again or dead-lettered.
+// [Config.RequestTimeout] has passed. They fail with [ErrLeaseLost] if another delivery has replaced
+// this one, but settling a record that is already settled succeeds.
 type Job struct {
 	Record
 	Receipt string // identifies the lease in the HTTP API

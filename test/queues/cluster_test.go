@@ -35,7 +35,6 @@ var soak = os.Getenv("SKEIN_SOAK") != ""
 type cluster struct {
 	t           testing.TB
 	hosts, dirs []string
-	flags       []string
 	stops       []func()
 	http        *http.Client
 	turn, names atomic.Int32
@@ -44,8 +43,8 @@ type cluster struct {
 	live []string // URLs
 }
 
-func startCluster(t testing.TB, size int, flags ...string) *cluster {
-	c := &cluster{t: t, hosts: harness.FreeHosts(t, size), flags: flags, stops: make([]func(), size)}
+func startCluster(t testing.TB, size int) *cluster {
+	c := &cluster{t: t, hosts: harness.FreeHosts(t, size), stops: make([]func(), size)}
 	c.http = &http.Client{Timeout: patience, Transport: &http.Transport{MaxIdleConnsPerHost: 64}}
 	for range size {
 		c.dirs = append(c.dirs, t.TempDir())
@@ -60,17 +59,18 @@ func (c *cluster) url(i int) string { return "http://" + c.hosts[i] + ":9250" }
 func (c *cluster) start(i int) {
 	set := pflag.NewFlagSet("serve", pflag.ContinueOnError)
 	conf.RegisterFlags(set)
-	must(c.t, set.Parse(append([]string{
+	must(c.t, set.Parse([]string{
 		"--brokers=" + strings.Join(c.hosts, ","), "--ordinal=" + strconv.Itoa(i), "--bind=" + c.hosts[i], "--data-dir=" + c.dirs[i],
-		"--flush=interval", "--reserve-bytes=1MiB",
-	}, c.flags...)))
+		"--flush=interval", "--reserve-bytes=1MiB", "--kafka-port=9092",
+	}))
 	settings, err := conf.Load(set, func(string) (string, bool) { return "", false })
 	must(c.t, err)
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
 	running.Go(func() {
-		log := zerolog.New(zerolog.NewTestWriter(c.t)).Level(zerolog.WarnLevel).With().Int("broker", i).Logger()
-		if err := node.Run(ctx, node.Config{Settings: settings, Version: "test", Logger: log}); err != nil {
+		log := zerolog.New(zerolog.NewTestWriter(c.t)).Level(zerolog.WarnLevel)
+		noHandover := func() {} // so a stop forces an election
+		if err := node.Run(ctx, node.Config{Settings: settings, Version: "test", Logger: log, StopBarrier: noHandover}); err != nil {
 			c.t.Errorf("run broker %d: %v", i, err)
 		}
 	})

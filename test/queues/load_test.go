@@ -97,11 +97,24 @@ func dueTimesWith(q *queue, n int, delay, spread time.Duration) (late []time.Dur
 	return late
 }
 
-func TestFullSize(t *testing.T) {
+// Retention dead-letters the delivered and delayed records, and counts the others as lost.
+func retention(q *queue) {
+	q.create(`"maxDeliveries":0`)
+	q.produce("partition=0&delay=1h", "delayed1")
+	q.produce("partition=0", "failed1", "unread1")
+	q.settle("nack?delay=1h", q.takeOne("failed1", 1))
+	q.want(200, "PATCH /v1/topics/$Q", `{"config":{"retentionMs":1000}}`)
+	q.letters().take("", "delayed1", "failed1")
+	q.awaitCounts("dead=2 lost=1")
+	q.wantNone()
+}
+
+func TestSoak(t *testing.T) {
 	if !soak {
 		t.Skip("set SKEIN_SOAK=1")
 	}
 	c := startCluster(t, 3)
+	t.Run("retention", func(t *testing.T) { retention(c.newQueue(t, 3)) })
 	t.Run("no stall", func(t *testing.T) { noStallWith(c.newQueue(t, 3), 200_000, 100_000) })
 	t.Run("due times", func(t *testing.T) {
 		late := dueTimesWith(c.newQueue(t, 3), 100_000, 10*time.Second, 20*time.Second)

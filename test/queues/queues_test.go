@@ -22,6 +22,7 @@ var scenarios = map[string]func(*queue){
 	"competing transactions": competingTransactions, "invalid input": invalidInput, "invalid delays": invalidDelays,
 	"no stall": noStall, "due times": dueTimes, "Work": work, "Work loses a lease": workLosesLease, "Work stops": workStops,
 	"Work extends": workExtends, "Work waits for its topic": workWaitsForTopic, "exact bytes": exactBytes,
+	"Kafka transactions": kafkaTransactions, "Kafka delay": kafkaDelay, "deleted records": deletedRecords,
 }
 
 func TestQueues(t *testing.T) {
@@ -445,6 +446,9 @@ func invalidInput(q *queue) {
 		{put, `{"deadLetterTopic":"a/b"}`, "a/b"},
 	})
 	q.want(404, "GET /v1/queues/$Q", "")
+	if r := q.want(204, receive+"wait=20", ""); !strings.Contains(r.header.Get("Skein-Warning"), "write 20s") {
+		q.Errorf("a wait without a unit got %+v", r)
+	}
 
 	q.produce("", "a1")
 	j := q.takeOne("a1", 1)

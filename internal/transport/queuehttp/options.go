@@ -47,6 +47,10 @@ func readOptions(w http.ResponseWriter, r *http.Request, names ...string) (url.V
 			return nil, core.Invalid("%s: must not be empty", name)
 		case name != receiptOption && len(slices.Compact(values)) > 1:
 			return nil, core.Invalid("%s: must have one value", name)
+		case name == "wait", name == "delay":
+			if n, err := strconv.Atoi(values[0]); err == nil && 0 < n && n < 1000 {
+				httpd.Warn(w, fmt.Sprintf("%s=%d is in milliseconds; for seconds, write %ds", name, n, n))
+			}
 		}
 	}
 	return options, nil
@@ -86,16 +90,13 @@ func addBody(options url.Values, body []byte) error {
 }
 
 // parseDuration returns nil for an option that is absent.
-func parseDuration(w http.ResponseWriter, options url.Values, name string) (*time.Duration, error) {
+func parseDuration(options url.Values, name string) (*time.Duration, error) {
 	if !options.Has(name) {
 		return nil, nil
 	}
 	d, err := httpd.ParseWait(options.Get(name))
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", name, err)
-	}
-	if n, err := strconv.Atoi(options.Get(name)); err == nil && 0 < n && n < 1000 {
-		httpd.Warn(w, fmt.Sprintf("%s=%d is in milliseconds; for seconds, write %ds", name, n, n))
 	}
 	return &d, nil
 }

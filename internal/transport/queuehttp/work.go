@@ -24,7 +24,7 @@ func (a *API) receive(w http.ResponseWriter, r *http.Request) error {
 	if req.FetchLimits, err = a.Reads.ParseRead(options, &req.Encoding); err != nil {
 		return err
 	}
-	if lease, err := parseDuration(w, options, "lease"); err != nil {
+	if lease, err := parseDuration(options, "lease"); err != nil {
 		return err
 	} else if lease != nil {
 		if req.Lease = *lease; req.Lease == 0 { // it would select the default
@@ -54,7 +54,7 @@ func (a *API) nack(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	s := core.Settlement{Verdict: core.VerdictNack, Reason: options.Get("reason")}
-	if s.Delay, err = parseDuration(w, options, "delay"); err != nil {
+	if s.Delay, err = parseDuration(options, "delay"); err != nil {
 		return err
 	}
 	switch dead, err := units.ParseBool(options.Get("dead")); {
@@ -73,7 +73,7 @@ func (a *API) extend(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	lease, err := parseDuration(w, options, "lease")
+	lease, err := parseDuration(options, "lease")
 	if err != nil {
 		return err
 	}

@@ -1,0 +1,64 @@
+package queues
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+)
+
+// kafka returns a client that produces to partition 0 of the topic.
+func (q *queue) kafka(options ...kgo.Opt) *kgo.Client {
+	c, err := kgo.NewClient(append(options,
+		kgo.SeedBrokers(q.c.hosts[0]+":9092"), kgo.DefaultProduceTopic(q.name), kgo.RecordPartitioner(kgo.ManualPartitioner()))...)
+	must(q, err)
+	q.Cleanup(c.Close)
+	return c
+}
+
+// Reads are committed (Q3).
+func kafkaTransactions(q *queue) {
+	c := q.kafka(kgo.TransactionalID(q.name))
+	for i, end := range []kgo.TransactionEndTry{kgo.TryAbort, kgo.TryCommit} {
+		inside, after := fmt.Sprint("a", i), fmt.Sprint("b", i)
+		must(q, c.BeginTransaction())
+		must(q, c.ProduceSync(q.Context(), kgo.StringRecord(inside)).FirstErr())
+		q.produce("partition=0", after)
+		q.wantNone()
+		must(q, c.EndTransaction(q.Context(), end))
+		if end == kgo.TryCommit {
+			q.settle("ack", q.takeOne(inside, 1))
+		}
+		q.settle("ack", q.takeOne(after, 1))
+	}
+	q.wantNone()
+	q.awaitCounts("acked=3")
+}
+
+// The delay counts from the append time, whatever the record's timestamp (Q7).
+func kafkaDelay(q *queue) {
+	delayed := func(value, delay string, timestamp time.Duration) *kgo.Record {
+		return &kgo.Record{Value: []byte(value), Timestamp: time.Now().Add(timestamp), Headers: []kgo.RecordHeader{{Key: "skein-delay", Value: []byte(delay)}}}
+	}
+	must(q, q.kafka().ProduceSync(q.Context(), delayed("a1", "1h", -2*time.Hour), delayed("a2", "1ms", 30*time.Minute)).FirstErr())
+	q.takeOne("a2", 1)
+	q.awaitCounts("backlog=1 leased=1 delayed=1")
+}
+
+// Deleted records are settled without a letter, and free their keys.
+func deletedRecords(q *queue) {
+	q.create(`"ordering":"key"`)
+	q.produce("partition=0", "a1", "a2", "b1", "a3")
+	q.settle("nack?delay=0s", q.takeOne("a1", 1))
+	var offsets kadm.Offsets
+	offsets.AddOffset(q.name, 0, 3, -1)
+	deleted, err := kadm.NewClient(q.kafka()).DeleteRecords(q.Context(), offsets)
+	must(q, err)
+	must(q, deleted.Error())
+	q.settle("ack", q.takeOne("a3", 1))
+	q.wantNone()
+	if s := q.status(); s.Backlog != 0 || s.Dead != 0 || s.Acked != 1 {
+		q.Errorf("the counts are %+v", s.QueueCounts)
+	}
+}
