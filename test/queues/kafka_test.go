@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/skeinmq/skein/internal/node/nodetest"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 )
@@ -50,12 +51,13 @@ func kafkaDelay(q *queue) {
 func deletedRecords(q *queue) {
 	q.create(`"ordering":"key"`)
 	q.produce("partition=0", "a1", "a2", "b1", "a3")
-	q.settle("nack?delay=0s", q.takeOne("a1", 1))
+	q.settle("nack?delay=0s", q.take("lease=1h", "a1", "b1")...)
 	var offsets kadm.Offsets
 	offsets.AddOffset(q.name, 0, 3, -1)
 	deleted, err := kadm.NewClient(q.kafka()).DeleteRecords(q.Context(), offsets)
 	must(q, err)
 	must(q, deleted.Error())
+	nodetest.Await(q, "a loss to show before any receive", func() bool { return q.status().Lost > 0 })
 	q.settle("ack", q.takeOne("a3", 1))
 	q.wantNone()
 	if s := q.status(); s.Backlog != 0 || s.Dead != 0 || s.Acked != 1 {

@@ -81,10 +81,10 @@ func dueTimes(q *queue) { dueTimesWith(q, 600, 300*time.Millisecond, 300*time.Mi
 // returns how late they were, in ascending order.
 func dueTimesWith(q *queue, n int, delay, spread time.Duration) (late []time.Duration) {
 	q.create(`"lease":"1h"`)
-	const steps = 20
+	steps := max(n/500, 10)
 	start := time.Now().Add(delay)
 	for step := range steps {
-		due := start.Add(spread * time.Duration(step) / steps).UnixMilli()
+		due := start.Add(spread * time.Duration(step) / time.Duration(steps)).UnixMilli()
 		q.produceMany(fmt.Sprint("deliverAt=", due), n/steps, func(i int) string { return fmt.Sprintf("k%d-%d", i, step) })
 	}
 	q.drain(n, func(j job, received time.Time) {

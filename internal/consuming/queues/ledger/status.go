@@ -23,6 +23,10 @@ func (q *Queue) Status(start, end topology.Offset, margins topology.Margins) top
 	}
 	oldest := q.m.now
 	for _, e := range q.entries {
+		if e.State == ready && e.offset < start { // only a receive removes its entry
+			s.Lost, s.Backlog = s.Lost+1, s.Backlog+int64(e.Behind)
+			continue
+		}
 		s.Start = min(s.Start, e.offset)
 		switch e.State {
 		case waiting:
