@@ -443,6 +443,8 @@ func invalidInput(q *queue) {
 		{put, `{"lease":true}`, "lease"},
 		{put, `{"from":"yesterday"}`, "from"},
 		{put, `{"filter":[""]}`, "filter"},
+		{put, `{"filter":["type!=image"]}`, "filter"},
+		{put, `{"filter":["type=image","type=video"]}`, "filter"},
 		{put, `{"deadLetterTopic":"a/b"}`, "a/b"},
 	})
 	q.want(404, "GET /v1/queues/$Q", "")

@@ -77,9 +77,11 @@ var equivalents = []struct{ flags, when, hint string }{
 	},
 }
 
-// commandEquivalents maps commands of rpk, after the name of their parent here, to ours.
+// commandEquivalents maps commands of rpk and likely guesses, after the name of their parent here, to ours.
 var commandEquivalents = map[string]string{
 	"broker registry":             "schemas",
+	"queues dlq":                  "groups dlq",
+	"queues seek":                 "groups seek",
 	"topics consume":              "consume",
 	"topics produce":              "produce",
 	"topics alter-config":         "topics config",

@@ -429,7 +429,7 @@ func base64Value(b []byte) any {
 	return map[string]string{"$base64": base64.StdEncoding.EncodeToString(b)}
 }
 
-var errOmitted = errors.New("the record was too large to copy into the dead letter, and the original no longer exists")
+var errOmitted = errors.New("the dead letter has no copy of the record, and the original no longer exists")
 
 // produceAgain appends the record of a letter to its source topic, without the dead-letter headers.
 func (d *dlq) produceAgain(ctx context.Context, l *deadLetter) error {

@@ -84,7 +84,7 @@ func (a commands) withSettings(method string, c *cobra.Command) *cobra.Command {
 	}
 	f.Lookup("delays").NoOptDefVal, f.Lookup("paused").NoOptDefVal = "true", "true"
 	topics := f.StringSliceP("topic", "t", nil, "`TOPIC` whose records the queue delivers (repeatable)")
-	filter := f.StringArray("filter", nil, "deliver only records with this header: `NAME` or NAME=VALUE (repeatable)")
+	filter := f.StringArray("filter", nil, "deliver only records with this header: `NAME` or NAME=VALUE (if repeated, with all of them)")
 	asJSON := f.Bool("json", false, "print JSON")
 	command.CompleteFlag(c, "topic", a.conn.CompleteTopics(0))
 	c.Args = cobra.ExactArgs(1)

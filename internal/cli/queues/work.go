@@ -98,6 +98,7 @@ func (a commands) work(c *cobra.Command, cfg client.WorkConfig, argv []string) e
 			err = fmt.Errorf("%w: %s", err, line)
 		}
 		if cmd.ProcessState.ExitCode() == exitDeadLetter {
+			a.Notef("Exit status %d dead-letters it.", exitDeadLetter)
 			return job.DeadLetter(ctx, err.Error())
 		}
 		return err

@@ -30,23 +30,24 @@ func (s *Service) writeLetter(ctx context.Context, log topology.LogID, l *ledger
 	}
 	record.DropHeader(topology.HeaderDelay) // a queue on the dead-letter topic must not wait again
 	record.DropHeader(topology.HeaderDeliverAt)
-	if l.Queue.KafkaConfigs[core.ShareLetterTopicConfig] == l.Queue.DeadLetterTopic {
-		toKafkaLetter(&record, t.Name, log.Partition, l)
-	}
 	letter := deadletter.Letter{
 		Group: l.Queue.Name, Topic: t, Partition: log.Partition, Offset: l.Offset, Record: &record,
 		Deliveries: l.Deliveries, Reason: l.Reason, FailedAt: l.FailedAt,
+	}
+	if l.Queue.KafkaConfigs[core.ShareLetterTopicConfig] == l.Queue.DeadLetterTopic {
+		letter.Omitted = toKafkaLetter(&record, t.Name, log.Partition, l)
 	}
 	_, err = letter.Write(ctx, s.cfg.DeadLetters, l.Queue.DeadLetterTopic)
 	return err
 }
 
-// toKafkaLetter gives a record the form of the dead letters of Kafka's share groups (KIP-1191).
-func toKafkaLetter(r *recordbatch.Record, topic string, p topology.Partition, l *ledger.Letter) {
+// toKafkaLetter gives a record the form of the dead letters of Kafka's share groups (KIP-1191). It
+// returns how many bytes that removes.
+func toKafkaLetter(r *recordbatch.Record, topic string, p topology.Partition, l *ledger.Letter) (omitted int) {
 	const prefix = "__dlq.errors."
 	copies := l.Queue.KafkaConfigs[core.ShareCopyRecordConfig] == "true"
 	if !copies {
-		r.Key, r.Value = nil, nil
+		omitted, r.Key, r.Value = r.Bytes(), nil, nil
 	}
 	r.Headers = slices.DeleteFunc(slices.Clone(r.Headers), func(h recordbatch.RecordHeader) bool {
 		tracesPath := strings.HasPrefix(h.Key, deadletter.HeaderPrefix) || strings.HasPrefix(h.Key, recordbatch.HiddenPrefix)
@@ -65,6 +66,7 @@ func toKafkaLetter(r *recordbatch.Record, topic string, p topology.Partition, l 
 	add("group", l.Queue.Name)
 	add("delivery.count", l.Deliveries)
 	add("message", message)
+	return omitted
 }
 
 // BeforeRetain is called before retention moves the start of log, and returns how far it may move now.

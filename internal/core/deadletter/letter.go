@@ -27,7 +27,7 @@ const (
 	HeaderDeliveries = HeaderPrefix + "deliveries" // number of failed deliveries
 	HeaderReason     = HeaderPrefix + "reason"     // of the last failure
 	HeaderPath       = HeaderPrefix + "path"       // comma-separated topics, from the first source to this one
-	HeaderOmitted    = HeaderPrefix + "omitted"    // size of a record that was too large to copy
+	HeaderOmitted    = HeaderPrefix + "omitted"    // size of a record that was not copied
 
 	// HeaderSentBack marks a record that is no letter. It holds the offset of a letter in the same
 	// partition that an operator has redelivered.
@@ -58,6 +58,7 @@ type Letter struct {
 	Deliveries int    // number of failed deliveries
 	Reason     string // of the last failure
 	FailedAt   int64  // time of the last failure, Unix ms
+	Omitted    int    // size of the key and value, if Record lacks them on purpose
 }
 
 // Write writes l to the topic target, and returns the topic that holds the record afterwards. That is
@@ -80,6 +81,9 @@ func (l *Letter) Write(ctx context.Context, w Writer, target string) (topic stri
 		header(HeaderDeliveries, l.Deliveries), header(HeaderReason, l.Reason),
 		header(HeaderTopicID, l.Topic.ID), header(HeaderPath, strings.Join(append(path, target), ",")),
 		header(headerGenuine, ""),
+	}
+	if l.Omitted > 0 {
+		origin = append(origin, header(HeaderOmitted, l.Omitted))
 	}
 	var kept []recordbatch.RecordHeader
 	for h := range l.Record.VisibleHeaders() {

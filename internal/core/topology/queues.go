@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/google/uuid"
@@ -152,6 +153,8 @@ func (s *QueueSettings) Check() error {
 		return fmt.Errorf(`%w ordering %.100q: must be "none" or "key"`, ErrInvalid, s.Ordering)
 	case len(s.Filter) > maxFilters || slices.ContainsFunc(s.Filter, badFilter):
 		return fmt.Errorf("%w filter: must be at most %d headers of 1 to %d bytes", ErrInvalid, maxFilters, maxFilterBytes)
+	case slices.ContainsFunc(s.Filter, s.neverMatches):
+		return fmt.Errorf("%w filter %q: must be headers that a record has all at once, each as NAME or NAME=VALUE", ErrInvalid, s.Filter)
 	case len(s.Push) > 255:
 		return CheckName("push", s.Push)
 	}
@@ -163,6 +166,13 @@ func (s *QueueSettings) Check() error {
 		retries.DeadLetterTopic = DeadLetterCycleTopic // any valid name
 	}
 	return retries.Check()
+}
+
+// neverMatches recognizes a comparison or an alternative, which would silently skip every record.
+func (s *QueueSettings) neverMatches(header string) bool {
+	name, _, hasValue := strings.Cut(header, "=")
+	isAlternative := func(other string) bool { return other != header && strings.HasPrefix(other, name+"=") }
+	return hasValue && (name == "" || strings.TrimRight(name, "!<>~ ") != name || slices.ContainsFunc(s.Filter, isAlternative))
 }
 
 // CheckLease returns ErrInvalid for the duration of a lease that is out of range.

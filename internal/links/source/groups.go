@@ -19,13 +19,16 @@ func isShare(g kadm.ListedGroup) bool {
 
 func (s *Source) describeGroups(ctx context.Context, d *Description, topics map[string]manifest.Topic) {
 	listed, err := s.admin.ListGroups(ctx)
-	var names []string
+	var names, queues []string
 	for _, g := range listed.Sorted() {
 		if isShare(g) {
-			d.note("share group or queue %s: its progress and settings are not copied, so here it starts anew", g.Group)
+			queues = append(queues, g.Group)
 		} else if s.Groups.Match(g.Group) {
 			names = append(names, g.Group)
 		}
+	}
+	if queues != nil {
+		d.note("share group or queue %s: progress and settings are not copied, so retained jobs run again or are skipped", strings.Join(queues, ", "))
 	}
 	if len(s.Groups) == 0 {
 		return
