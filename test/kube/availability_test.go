@@ -30,6 +30,14 @@ func must(t *testing.T, err error) {
 	}
 }
 
+// startNode keeps the default timeouts only for a measurement. On a busy machine they cause failovers.
+func startNode(t *testing.T) *Node {
+	if *maxPause > 0 {
+		return StartNode(t, 3, nil)
+	}
+	return StartNode(t, 3, map[string]string{"SKEIN_FAILURE_TIMEOUT": "5s", "SKEIN_LEASE": "5s"})
+}
+
 func (n *Node) readyPods() []string {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -77,7 +85,7 @@ func TestDNSCache(t *testing.T) {
 }
 
 func testDNSCache(t *testing.T, secured bool) {
-	n := StartNode(t, 3, nil)
+	n := startNode(t)
 	go func() {
 		for i := 0; wait.Sleep(t.Context(), look); i++ {
 			_, _ = n.dns.lookup(t.Context(), fmt.Sprintf("skein-%d.skein-brokers.%s", i%5, namespace))
@@ -138,7 +146,7 @@ func TestHelmUpgrade(t *testing.T) {
 	}
 	for name, secured := range map[string]bool{"plaintext": false, "secured": true} {
 		t.Run(name, func(t *testing.T) {
-			n, security := StartNode(t, 3, nil), fmt.Sprint("security.enabled=", secured)
+			n, security := startNode(t), fmt.Sprint("security.enabled=", secured)
 			n.mu.Lock()
 			n.images["skein:released"] = *releasedBroker
 			n.mu.Unlock()

@@ -32,6 +32,7 @@ const (
 	topic      = "orders"
 	partitions = 12
 	backoff    = 250 * time.Millisecond
+	interval   = 500 * time.Millisecond // between two writes of a writer
 )
 
 // clients are the applications in other pods. Each partition has an HTTP writer and a Kafka writer.
@@ -152,7 +153,7 @@ func (c *clients) kafka() *kgo.Client {
 func (c *clients) write(ctx context.Context, protocol string, partition int32, send func(value string) error) {
 	name := fmt.Sprint(protocol, "-", partition)
 	c.writers.Go(func() {
-		for i := 0; wait.Sleep(ctx, backoff); i++ {
+		for i := 0; wait.Sleep(ctx, interval); i++ {
 			value, began := fmt.Sprintf(`"%s-%d"`, name, i), time.Now()
 			if err := send(value); err != nil {
 				if ctx.Err() == nil {

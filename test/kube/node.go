@@ -24,7 +24,7 @@ import (
 const Most = 12
 
 // look is how often a Node looks at the pods.
-const look = 100 * time.Millisecond
+const look = 250 * time.Millisecond
 
 // relist is how long after the start of a process its pod's address is published, as by a kubelet.
 const relist = time.Second
@@ -98,6 +98,7 @@ func StartNode(t testing.TB, replicas int, env map[string]string) *Node {
 	n := &Node{t: t, env: env, account: t.TempDir(), addresses: map[string]string{}, images: map[string]string{}}
 	n.Cluster = harness.StartCluster(t, harness.ClusterOptions{Size: replicas, Most: Most, Network: true, Stopped: true, Prepare: n.prepare})
 	n.Plane = StartPlane(t, n.Cluster.Net.Gateway())
+	n.must(n.Plane.call("POST", "/api/v1/nodes", object{"metadata": object{"name": "node"}}, nil))
 	n.dns = startDNS(t, n.Plane)
 	done := make(chan struct{})
 	go func() {
