@@ -80,18 +80,27 @@ func (w *quorumWatch) checkReady() error {
 		}
 		return errCutOff
 	}
-	if ranges := w.n.owner.Ranges(); len(ranges) > 0 && !slices.ContainsFunc(ranges, func(r ownership.RangeInfo) bool { return r.Waits == "" }) {
-		if !w.resumed.Load() && w.awaitsLaterPods() {
-			return nil
-		}
-		return fmt.Errorf("%w: no range has a quorum (%s)", topology.ErrUnavailable, ranges[0].Waits)
+	if waiting, err := w.checkRanges(w.n.owner.Ranges(), w.awaitsLaterPods); waiting {
+		return err
 	}
-	w.resumed.Store(true)
 	limit := contactTimeouts*w.n.cfg.FailureTimeout + w.n.cfg.Lease
 	if at := w.contact.Load(); at != nil && time.Since(*at) > limit {
 		return fmt.Errorf("%w: none of this broker's ranges has a leader with a quorum", topology.ErrUnavailable)
 	}
 	return nil
+}
+
+// checkRanges reports whether every range waits for a quorum although most brokers are up, as after a
+// power loss (O21). Readiness then fails, unless that would keep the missing brokers from starting.
+func (w *quorumWatch) checkRanges(ranges []ownership.RangeInfo, awaitsLaterPods func() bool) (waiting bool, _ error) {
+	if len(ranges) == 0 || slices.ContainsFunc(ranges, func(r ownership.RangeInfo) bool { return r.Waits == "" }) {
+		w.resumed.Store(true)
+		return false, nil
+	}
+	if !w.resumed.Load() && awaitsLaterPods() {
+		return true, nil
+	}
+	return true, fmt.Errorf("%w: no range has a quorum (%s)", topology.ErrUnavailable, ranges[0].Waits)
 }
 
 // awaitsLaterPods reports whether the only missing brokers are pods that a StatefulSet with ordered

@@ -48,7 +48,7 @@ func testPowerLoss(t *testing.T, flush, fs string, size int) {
 		Env: map[string]string{"SKEIN_KAFKA_PORT": strconv.Itoa(harness.KafkaPort), "SKEIN_FLUSH": flush, "SKEIN_FLUSH_INTERVAL": "500ms"},
 	})
 	lossy := flush == "interval"
-	states := []durableState{&schemaIDs{}, &gossipedTopics{}, &kafkaCommits{}, &nativeCommits{}, &httpTransactions{}, &kafkaTransactions{epoch: -1}}
+	states := []durableState{&schemaIDs{}, &listedTopics{}, &kafkaCommits{}, &nativeCommits{}, &httpTransactions{}, &kafkaTransactions{epoch: -1}}
 	if lossy {
 		states = append(states[:2], &lossyCommits{survived: map[string]int64{}}, &lossyTransactions{kafkaTransactions{epoch: -1}})
 	}
@@ -207,14 +207,19 @@ func (l *offsetLedger) check(t *testing.T, b kafkaBroker, lossy bool) {
 	}
 }
 
-// gossipedTopics waits for the list, which a broker serves from its own view. That view is not
-// synced, and catches up with the topic log's leaders after a restart (T1).
-type gossipedTopics struct{ topicNames }
+// listedTopics retries while a broker reports that it is catching up. The first list must be right (T1).
+type listedTopics struct{ topicNames }
 
-func (gossipedTopics) check(t *testing.T, b kafkaBroker, round int) {
-	harness.Eventually(t, 30*time.Second, fmt.Sprintf("only round%d is listed", round), func() bool {
-		list := b.Must(t, http.StatusOK, "GET", harness.AdminPort, "/v1/topics", "").Body
-		return strings.Contains(list, fmt.Sprintf(`"round%d"`, round)) && strings.Count(list, `"round`) == 1
+func (listedTopics) check(t *testing.T, b kafkaBroker, round int) {
+	harness.Eventually(t, 30*time.Second, "the topics are listed", func() bool {
+		r, err := b.Do("GET", harness.AdminPort, "/v1/topics", nil)
+		if err != nil || r.Status == http.StatusServiceUnavailable {
+			return false
+		}
+		if !strings.Contains(r.Body, fmt.Sprintf(`"round%d"`, round)) || strings.Count(r.Body, `"round`) != 1 {
+			t.Errorf("listed %s, want round%d and no other round", r.Body, round)
+		}
+		return true
 	})
 }
 

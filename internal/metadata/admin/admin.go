@@ -7,6 +7,7 @@ import (
 
 	"github.com/google/uuid"
 	"github.com/rs/zerolog"
+
 	"github.com/skeinmq/skein/internal/core/placement"
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -21,6 +22,8 @@ type Topics interface {
 	// Find asks other brokers if the topic is unknown locally (T2).
 	Find(ctx context.Context, name string) (topology.Topic, error)
 	List() []topology.Topic // by name
+	// CatchUp fails while List may lack changes from before this broker started.
+	CatchUp(ctx context.Context) error
 	EffectiveConfig(t topology.Topic) topology.TopicConfig
 	// EnsureWith creates a missing topic if auto-creation is enabled.
 	EnsureWith(ctx context.Context, name string, cfg topology.TopicConfig) (topology.Topic, error)

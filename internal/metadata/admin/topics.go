@@ -12,14 +12,15 @@ import (
 	"github.com/skeinmq/skein/internal/transactions/committed"
 )
 
-// ListTopics implements core.Metadata.
-func (a *Admin) ListTopics(context.Context, core.Caller) ([]core.TopicInfo, error) {
+// ListTopics implements core.Metadata. If the list may be incomplete, it comes with an error.
+func (a *Admin) ListTopics(ctx context.Context, _ core.Caller) ([]core.TopicInfo, error) {
+	err := a.cfg.Topics.CatchUp(ctx)
 	list := a.cfg.Topics.List()
 	infos := make([]core.TopicInfo, len(list))
 	for i, t := range list {
 		infos[i] = a.topicInfo(t)
 	}
-	return infos, nil
+	return infos, err
 }
 
 // DescribeTopic implements core.Metadata.

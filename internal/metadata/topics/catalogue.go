@@ -9,6 +9,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
+
 	"github.com/skeinmq/skein/internal/interbroker/call"
 )
 
@@ -27,6 +28,7 @@ type Catalogue struct {
 	writer      *writer
 	router      *router
 	snapshotter *snapshotter
+	started     time.Time
 
 	mu       sync.Mutex
 	ensuring map[string]*ensureCall // by topic name
@@ -40,7 +42,7 @@ func New(config Config) (*Catalogue, error) {
 	}
 	cfg.Logger = cfg.Logger.With().Str("component", "topics").Logger()
 	placer := newPlacer(cfg)
-	c := &Catalogue{cfg: cfg, index: &index{}, capacity: newCapacity(cfg), ensuring: map[string]*ensureCall{}}
+	c := &Catalogue{cfg: cfg, index: &index{}, capacity: newCapacity(cfg), ensuring: map[string]*ensureCall{}, started: time.Now()}
 	c.departures = &departures{cfg: cfg}
 	c.dropper = &dropper{cfg: cfg, departures: c.departures, wake: newSignal(), dropping: map[uuid.UUID]*dropState{}}
 	c.view = &view{cfg: cfg, index: c.index, placer: placer, capacity: c.capacity, dropper: c.dropper, partitions: newPartitions()}

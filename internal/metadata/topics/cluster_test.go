@@ -12,12 +12,13 @@ import (
 	"time"
 
 	"github.com/google/uuid"
+	"pgregory.net/rapid"
+
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/metadata/topics"
-	"pgregory.net/rapid"
 )
 
 // cluster is three catalogues, each with its own disk, that share one replicated topic log.
@@ -789,4 +790,30 @@ func TestP12RegainedLeadershipConfirmsNoStaleTopic(t *testing.T) {
 			t.Errorf("Create = %s, created %v, %v; want a topic other than %s", got.ID, created, err, deleted.ID)
 		}
 	})
+}
+
+func TestListIsNotTrustedBeforeItHasCaughtUp(t *testing.T) {
+	for _, asked := range []topology.Ordinal{1, 2} { // the new leader, and a broker that asks it
+		synctest.Test(t, func(t *testing.T) {
+			c := newCluster(t)
+			c.fault = func(_ topology.Ordinal, name string) fault { return map[string]fault{"topics/learn": dropped}[name] }
+			if _, err := c.brokers[0].cat.Ensure(bg(t), "a"); err != nil {
+				t.Fatal(err)
+			}
+			cat := c.brokers[asked].cat
+			c.down[0], c.brokers[1].complete = true, false
+			for _, leader := range []topology.Ordinal{-1, 1} {
+				if c.lead(leader); !errors.Is(cat.CatchUp(bg(t)), topology.ErrUnavailable) {
+					t.Errorf("broker %d vouches for %v with leader %d", asked, cat.List(), leader)
+				}
+			}
+			c.brokers[1].complete = true
+			if err := cat.CatchUp(bg(t)); err != nil || len(cat.List()) != 1 {
+				t.Errorf("broker %d lists %v: %v", asked, cat.List(), err)
+			}
+			if c.lead(-1); cat.CatchUp(bg(t)) != nil {
+				t.Errorf("broker %d needs a leader although it has caught up", asked)
+			}
+		})
+	}
 }

@@ -62,6 +62,7 @@ func (v *view) prepare(ctx context.Context, p *partition) error {
 		return fmt.Errorf("the topic metadata log is applied up to offset %d of %d: %w", p.applied, begin, errIncomplete)
 	}
 	p.prepared = version
+	p.caughtUp.Store(true)
 	return nil
 }
 

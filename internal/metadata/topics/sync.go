@@ -36,6 +36,8 @@ type digest struct {
 	Partition topology.Partition `json:"partition"`
 	Hash      uint64             `json:"hash,string"`
 	After     topology.Offset    `json:"after"` // requests the entries with a higher Next; -1 for all
+	// Led requires the receiver to lead the partition, and to replay it first. An older broker ignores it.
+	Led bool `json:"led,omitempty"`
 }
 
 // difference is the response to a digest with another hash. The entries are sorted by Next.
@@ -148,10 +150,14 @@ func (s *syncer) compareAll(ctx context.Context) {
 // compareWith merges all entries that peer has for the given partitions.
 func (s *syncer) compareWith(ctx context.Context, peer topology.Ordinal, list []*partition) error {
 	ask := make(map[topology.Partition]digest, len(list))
+	var confirming []*partition
 	for _, p := range list {
 		d, err := p.digest(ctx)
 		if err != nil {
 			return err
+		}
+		if leader, err := s.cfg.Leadership.Leader(p.token()); err == nil && leader == peer && !p.caughtUp.Load() {
+			d.Led, confirming = true, append(confirming, p)
 		}
 		ask[p.id] = d
 	}
@@ -189,6 +195,9 @@ func (s *syncer) compareWith(ctx context.Context, peer topology.Ordinal, list []
 			}
 		}
 		ask = next
+	}
+	for _, p := range confirming {
+		p.caughtUp.Store(true)
 	}
 	return nil
 }
@@ -238,10 +247,16 @@ func (s *syncer) handleDigest(ctx context.Context, list []digest) ([]difference,
 		if err := p.lock(ctx); err != nil {
 			return nil, err
 		}
+		var err error
+		if d.Led {
+			err = s.view.prepare(ctx, p)
+		}
 		if d.Hash != p.hash {
 			diffs = append(diffs, s.differenceTo(p, d, &budget))
 		}
-		p.unlock()
+		if p.unlock(); err != nil {
+			return nil, err
+		}
 	}
 	return diffs, nil
 }

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 
 	"github.com/google/uuid"
+
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
@@ -222,9 +223,10 @@ func (v *view) adoptFloor(ctx context.Context, p *partition, floor topology.Offs
 
 // partition is the view's state for one partition of the topic log.
 type partition struct {
-	id      topology.Partition
-	sem     chan struct{}       // a lock that a waiter can give up; it guards the fields below waiting
-	waiting chan *pendingChange // unbuffered; received by the holder of sem
+	id       topology.Partition
+	sem      chan struct{}       // a lock that a waiter can give up; it guards the fields below caughtUp
+	waiting  chan *pendingChange // unbuffered; received by the holder of sem
+	caughtUp atomic.Bool         // the view has every change from before this broker started
 
 	applied   topology.Offset  // the first offset that was not replayed from the local log
 	highest   topology.Offset  // the highest Next of an entry

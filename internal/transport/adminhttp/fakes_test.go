@@ -13,6 +13,7 @@ import (
 
 	"github.com/google/uuid"
 	"github.com/prometheus/client_golang/prometheus"
+
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -80,6 +81,8 @@ func (w *world) Find(_ context.Context, name string) (topology.Topic, error) {
 	}
 	return t, nil
 }
+
+func (w *world) CatchUp(context.Context) error { return nil }
 
 func (w *world) List() []topology.Topic {
 	list := []topology.Topic{}

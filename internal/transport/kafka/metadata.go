@@ -10,10 +10,11 @@ import (
 	"time"
 
 	"github.com/google/uuid"
-	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // Unknown topics are looked up at their leaders, or created, within these limits.
@@ -119,7 +120,7 @@ func (m metadataAPI) resolve(ctx context.Context, c *call, req *kmsg.MetadataReq
 	}
 
 	index := sync.OnceValues(func() (map[uuid.UUID]*topology.Topic, error) {
-		all, err := m.cfg.Core.Metadata.ListTopics(ctx, c.caller)
+		all, err := m.cfg.knownTopics(ctx, c)
 		if t, visible := m.cfg.offsetsTopic(c); visible {
 			all = append(all, core.TopicInfo{Topic: t})
 		}

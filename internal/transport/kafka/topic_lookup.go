@@ -4,9 +4,10 @@ import (
 	"context"
 	"slices"
 
+	"github.com/twmb/franz-go/pkg/kerr"
+
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
-	"github.com/twmb/franz-go/pkg/kerr"
 )
 
 func (cfg *Config) findTopic(ctx context.Context, c *call, name string) (topology.Topic, error) {
@@ -45,9 +46,19 @@ func (cfg *Config) offsetsTopic(c *call) (t topology.Topic, visible bool) {
 // it is listed only for libraries that keep internal topics out of pattern subscriptions. Others, such
 // as KafkaJS and librdkafka, would subscribe to it.
 func (cfg *Config) listTopics(ctx context.Context, c *call) ([]core.TopicInfo, error) {
-	topics, err := cfg.Core.Metadata.ListTopics(ctx, c.caller)
+	topics, err := cfg.knownTopics(ctx, c)
 	if t, visible := cfg.offsetsTopic(c); visible && slices.Contains([]string{"apache-kafka-java", "kgo", "kafka-python"}, c.software) {
 		topics = append(topics, core.TopicInfo{Topic: t})
+	}
+	return topics, err
+}
+
+// knownTopics accepts a list that may be incomplete. Clients expect stale metadata and refresh it, but
+// without a response they could not reach the partitions that have a leader.
+func (cfg *Config) knownTopics(ctx context.Context, c *call) ([]core.TopicInfo, error) {
+	topics, err := cfg.Core.Metadata.ListTopics(ctx, c.caller)
+	if topics != nil {
+		err = nil
 	}
 	return topics, err
 }

@@ -1,0 +1,35 @@
+package topics
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/interbroker/call"
+)
+
+// startupGrace is how long after New the first elections are worth waiting for.
+const startupGrace = 15 * time.Second
+
+var errBehind = fmt.Errorf("%w: this broker has not caught up with the topic metadata since it started", topology.ErrUnavailable)
+
+// CatchUp returns nil once List reflects every change from before this broker started (T1). The stored
+// view may lack some: it is not synced to disk, and misses what happened during the downtime.
+func (c *Catalogue) CatchUp(ctx context.Context) error {
+	behind := func(p *partition) bool { return !p.caughtUp.Load() }
+	if c.cfg.singleNode() || !slices.ContainsFunc(c.view.partitions, behind) {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, c.cfg.HoldTimeout)
+	defer cancel()
+	return call.Retry(ctx, call.Read, startupGrace-time.Since(c.started), func(bool) error {
+		c.syncer.replayLed(ctx)
+		c.syncer.compareAll(ctx)
+		if slices.ContainsFunc(c.view.partitions, behind) {
+			return errBehind
+		}
+		return nil
+	})
+}
