@@ -34,6 +34,7 @@ type partition struct {
 	counted        topology.Offset
 	began          bool
 	records, bytes int64
+	stored         struct{ records, bytes int64 } // as of the last request that succeeded
 }
 
 // errStopped ends the copy at a hole.
@@ -126,6 +127,7 @@ func (p *partition) send(ctx context.Context) error {
 		return fmt.Errorf("%w: %d instead of %d", errDiverged, end, p.span.To)
 	}
 	p.run.bytes.Add(int64(len(p.batches)))
+	p.stored.records, p.stored.bytes = p.records, p.bytes
 	p.batches = nil // net/http may still read the old buffer
 	p.advance(end)
 	return nil

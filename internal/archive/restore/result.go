@@ -16,7 +16,7 @@ type Result struct {
 	Offsets    int64  `json:"offsets"`
 	Action     Action `json:"action"`
 	Restored   bool   `json:"restored"` // a restore of this cut has opened it
-	// Records and Bytes count what this run has added. They are 0 unless it has opened the topic.
+	// Records and Bytes count what this run has added, also to a topic that is unfinished.
 	Records int64 `json:"records"`
 	Bytes   int64 `json:"recordBytes"`
 	// Lost are the holes. Without Plan.Salvage, a copy finds only the first of its partition.
@@ -39,9 +39,8 @@ func (r *Run) Results() []Result {
 		if run := r.byName[t.Name]; run != nil {
 			result.Restored = run.open
 			for _, p := range run.partitions {
-				if result.Lost = append(result.Lost, p.lost()...); run.open {
-					result.Records, result.Bytes = result.Records+p.records, result.Bytes+p.bytes
-				}
+				result.Lost = append(result.Lost, p.lost()...)
+				result.Records, result.Bytes = result.Records+p.stored.records, result.Bytes+p.stored.bytes
 			}
 		}
 		results = append(results, result)

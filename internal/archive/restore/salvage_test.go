@@ -179,3 +179,22 @@ func TestResultCountsEachReadableRecordOnce(t *testing.T) {
 		t.Errorf("%d records, want %d", got, want)
 	}
 }
+
+func TestResultCountsTheRecordsOfAnUnfinishedTopic(t *testing.T) {
+	t.Parallel()
+	s, b := newSource(t), nodetest.Start(t)
+	s.addTopic(rand.New(rand.NewPCG(1, 1)), "a", 3, 6)
+	key, first := s.store.Keys()[0], s.logs[0].Extents[0]
+	pack, err := s.store.Get(t.Context(), key, 0, objectstore.ToEnd)
+	must(t, err)
+	pack = slices.Clone(pack)
+	pack[first.Pos+first.Size/2]++
+	must(t, s.store.Put(t.Context(), key, pack))
+	s.cut()
+	run := plan(t, s.store, connect(t, b.URL, apiclient.Credentials{}), restore.Request{})
+	err = run.Do(t.Context())
+	want := len(s.records["a/1"]) + len(s.records["a/2"])
+	if got := run.Results()[0]; !errors.Is(err, restore.ErrIncomplete) || got.Restored || want == 0 || int(got.Records) != want {
+		t.Errorf("error %v, result %+v, want %d records", err, got, want)
+	}
+}

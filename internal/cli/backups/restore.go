@@ -11,13 +11,14 @@ import (
 	"sync"
 	"time"
 
+	"github.com/spf13/cobra"
+
 	"github.com/skeinmq/skein/internal/archive/backup/cut"
 	"github.com/skeinmq/skein/internal/archive/objectstore"
 	"github.com/skeinmq/skein/internal/archive/restore"
 	"github.com/skeinmq/skein/internal/cli/command"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/producing/importing"
-	"github.com/spf13/cobra"
 )
 
 type restoreFlags struct {
@@ -155,7 +156,7 @@ func (a commands) failedPlan(f *restoreFlags, err error) error {
 
 // reportRestore prints what a run has done, and adds advice to its error.
 func (a commands) reportRestore(w io.Writer, f *restoreFlags, run *restore.Run, took time.Duration, err error) error {
-	var records, bytes int64
+	var records, bytes, unfinished int64
 	var lost, damaged strings.Builder
 	earlier := ""
 	for _, t := range run.Results() {
@@ -166,10 +167,15 @@ func (a commands) reportRestore(w io.Writer, f *restoreFlags, run *restore.Run, 
 		list := &damaged
 		if t.Restored {
 			list = &lost
+		} else {
+			unfinished += t.Records
 		}
 		for _, l := range t.Lost {
 			fmt.Fprintf(list, "\n  %s/%d: offsets %d to %d: %s", command.PrintableID(t.Name), l.Partition, l.From, l.To-1, l.Cause)
 		}
+	}
+	if unfinished > 0 {
+		earlier += fmt.Sprintf("; %d of them are in unfinished topics", unfinished)
 	}
 	if lost.Len() > 0 {
 		a.Warn("these offsets are lost, and consumers skip them:" + lost.String())
