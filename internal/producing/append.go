@@ -11,6 +11,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/rs/zerolog"
+
 	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
@@ -153,7 +154,14 @@ func (p *Producer) prepare(ctx context.Context, req *request) (err error) {
 	if req.topic.ID == uuid.Nil { // a new topic counts against the principal's limits
 		ctx = core.WithCaller(ctx, core.Caller{Principal: req.principal})
 	}
-	if err := ensureTopic(ctx, p.cfg.Topics, &req.topic, req.in.MustExist); err != nil {
+	var unfit error // why a new topic would reject the request
+	if !known && !req.in.MustExist {
+		unfit = req.checkNewTopic(p.cfg.Topics.DefaultPartitions())
+	}
+	if err := ensureTopic(ctx, p.cfg.Topics, &req.topic, req.in.MustExist || unfit != nil); err != nil {
+		if unfit != nil && errors.Is(err, topology.ErrUnknownTopic) {
+			return unfit
+		}
 		return err
 	}
 	if req.topic.Config.Compacts() {

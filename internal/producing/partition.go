@@ -71,12 +71,28 @@ func destinationIn(t *topology.Topic, p topology.Partition) destination {
 	return destination{log: t.Log(p), start: t.PartitionToken(p), name: t.Name, layout: t.Layout()}
 }
 
+// highestPartition returns the highest partition that the request names, if it names any.
+func (r *request) highestPartition() (p topology.Partition, given bool) {
+	if n := len(r.in.BatchPartitions); n > 0 {
+		return r.in.BatchPartitions[n-1], true
+	}
+	return r.in.Partition, r.in.HasPartition
+}
+
+// checkNewTopic rejects a request that would fail on a new topic with that many partitions.
+func (r *request) checkNewTopic(partitions int) error {
+	if p, given := r.highestPartition(); given && (p < 0 || int(p) >= partitions) {
+		return core.Invalid("partition %d: topic %s does not exist, and a new topic has %d partitions, numbered 0 to %d", p, r.topic.Name, partitions, partitions-1)
+	}
+	if o := r.in.ExpectedOffset; o != nil && *o > 0 {
+		return fmt.Errorf("topic %s, with expected offset %d: %w", r.topic.Name, *o, topology.ErrUnknownTopic)
+	}
+	return nil
+}
+
 // checkPartition rejects a partition that the topic does not have.
 func (r *request) checkPartition() error {
-	p, given := r.in.Partition, r.in.HasPartition
-	if n := len(r.in.BatchPartitions); n > 0 {
-		p, given = r.in.BatchPartitions[n-1], true
-	}
+	p, given := r.highestPartition()
 	if !given || p >= 0 && int(p) < r.topic.Partitions {
 		return nil
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/google/uuid"
+
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
@@ -23,6 +24,8 @@ type Topics interface {
 	// Renew resolves the name of a topic that another broker reports as deleted. It fails like
 	// Ensure.
 	Renew(ctx context.Context, t *topology.Topic) (topology.Topic, error)
+	// DefaultPartitions returns the partition count of a topic that Ensure would create.
+	DefaultPartitions() int
 	// EffectiveConfig returns the topic's settings with the defaults applied.
 	EffectiveConfig(t topology.Topic) topology.TopicConfig
 	// EffectiveMaxRecordBytes returns the topic's limit on a record's key, value and headers

@@ -13,8 +13,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/skeinmq/skein/internal/transport/apiclient"
 	"github.com/spf13/cobra"
+
+	"github.com/skeinmq/skein/internal/transport/apiclient"
 )
 
 // Env is the process that a command runs in: its standard streams, environment variables and clock.
@@ -127,10 +128,13 @@ func (env *Env) ReadSecret(name string) (string, error) {
 	return secret, nil
 }
 
+// CanAsk reports whether the command runs on a terminal, where Confirm asks.
+func (env *Env) CanAsk() bool { return env.Terminal(env.In) && env.Terminal(env.Err) }
+
 // Confirm asks a yes-or-no question and returns an error unless the user agrees. It asks nothing if
 // yes is set or the command is not run on a terminal.
 func (env *Env) Confirm(ctx context.Context, yes bool, question string) error {
-	if yes || !env.Terminal(env.In) || !env.Terminal(env.Err) {
+	if yes || !env.CanAsk() {
 		return nil
 	}
 	fmt.Fprintf(env.Err, "%s [y/N] ", question)

@@ -9,10 +9,13 @@ import (
 	"fmt"
 	"io"
 	"math"
+	"net/http"
 	"strings"
 	"sync/atomic"
 	"time"
 	"unicode/utf8"
+
+	"github.com/spf13/cobra"
 
 	"github.com/skeinmq/skein/client"
 	"github.com/skeinmq/skein/internal/base/units"
@@ -20,7 +23,6 @@ import (
 	"github.com/skeinmq/skein/internal/core/recordjson"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/transport/apiclient"
-	"github.com/spf13/cobra"
 )
 
 // The limits of a batch when produce sends HTTP requests itself. The first one reached closes it.
@@ -329,6 +331,11 @@ func (p *producer) run(ctx context.Context, files []string) error {
 func (p *producer) sendAll(ctx context.Context, lines <-chan []inputRecord) error {
 	if p.flags.idempotencyKey != "" || p.flags.retryFor == 0 || p.hasSchemas() || p.flags.delay > 0 {
 		return p.sendRequests(ctx, lines)
+	}
+	if p.flags.partition > 0 { // the library would create a missing topic before it checks the partition
+		if _, _, err := p.client.Topic(ctx, p.topic); apiclient.StatusOf(err) == http.StatusNotFound {
+			return p.sendRequests(ctx, lines)
+		}
 	}
 	return p.stream(ctx, lines)
 }

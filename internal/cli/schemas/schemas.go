@@ -2,27 +2,21 @@
 package schemas
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"net/url"
-	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
+
+	"github.com/spf13/cobra"
 
 	"github.com/skeinmq/skein/internal/cli/command"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/metadata/registry/subjects"
-	"github.com/skeinmq/skein/internal/metadata/schema"
 	"github.com/skeinmq/skein/internal/transport/apiclient"
-	"github.com/spf13/cobra"
-	"golang.org/x/text/encoding/unicode"
-	"golang.org/x/text/transform"
 )
 
 type commands struct {
@@ -146,6 +140,8 @@ func (a commands) schemasRegisterCommand() *cobra.Command {
 	)
 	c := &cobra.Command{
 		Use: "register SUBJECT FILE", Aliases: []string{"create"}, Short: "Add a schema to a subject, if it is compatible",
+		Long: `Add a schema to a subject, if it is compatible. FILE holds the schema itself, or a
+registry's JSON with a "schema" field, as "broker schemas get --json" prints it.`,
 		Example: `  broker schemas register orders-value order.avsc
   broker schemas register orders-value order.proto --reference money.proto=money:1 --dry-run`,
 		Args: cobra.ExactArgs(2),
@@ -172,40 +168,6 @@ func (a commands) schemasRegisterCommand() *cobra.Command {
 		return versionTable([]core.SchemaVersion{stored}).Write(a.Out)
 	})
 	return c
-}
-
-func (a commands) readSchema(file, format string, references []string) (s core.Schema, _ error) {
-	extensions := map[string]string{".avsc": "avro", ".avro": "avro", ".proto": "protobuf", ".json": "json"}
-	if format = cmp.Or(format, extensions[strings.ToLower(filepath.Ext(file))]); format == "" {
-		return s, fmt.Errorf("cannot tell the type of %s; add --type avro, protobuf or json", command.InputName(file))
-	}
-	parsed, err := schema.ParseFormat(format)
-	if err != nil {
-		return s, fmt.Errorf("--type: %w", err)
-	}
-	for _, text := range references {
-		name, target, _ := strings.Cut(text, "=")
-		colon := strings.LastIndex(target, ":")
-		version, err := strconv.ParseInt(target[colon+1:], 10, 32)
-		if strings.EqualFold(target[colon+1:], "latest") { // the registry stores the number
-			version, err = core.LatestVersion, nil
-		}
-		if name == "" || colon < 1 || err != nil {
-			return s, fmt.Errorf("invalid --reference %q: must be NAME=SUBJECT:VERSION, with a number or latest", text)
-		}
-		s.References = append(s.References, core.SchemaReference{Name: name, Subject: target[:colon], Version: int32(version)})
-	}
-	f, err := a.Open(file)
-	if err != nil {
-		return s, err
-	}
-	defer f.Close()
-	text, err := io.ReadAll(io.LimitReader(transform.NewReader(f, unicode.BOMOverride(transform.Nop)), schema.MaxBytes+1))
-	if err == nil && len(text) > schema.MaxBytes {
-		err = fmt.Errorf("%s: a schema is limited to %d bytes", command.InputName(file), schema.MaxBytes)
-	}
-	s.Type, s.Text = string(parsed), string(text)
-	return s, err
 }
 
 func (a commands) checkSchema(ctx context.Context, client *apiclient.Client, subject string, source core.Schema, asJSON bool) error {

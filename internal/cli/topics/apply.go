@@ -5,21 +5,23 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/spf13/cobra"
+
 	"github.com/skeinmq/skein/internal/cli/command"
 	"github.com/skeinmq/skein/internal/transport/apiclient"
-	"github.com/spf13/cobra"
 )
 
 func (a commands) topicsApplyCommand() *cobra.Command {
 	var files []string
-	var dryRun, asJSON bool
+	var dryRun, asJSON, yes bool
 	c := &cobra.Command{
 		Use: "apply -f FILE", Short: "Create and update topics from a YAML or JSON file",
 		Long: `Create the topics in a YAML or JSON file and update the settings of those that
 exist. Topics and settings that the file omits are unchanged; "default" restores
 the broker's default. A YAML file may hold several documents separated by "---".
 A higher partition count adds partitions, which moves keys between partitions.
-Every topic is checked before the first is changed.
+Every topic is checked before the first is changed. On a terminal, the command
+asks before a change that deletes records.
 
   topics:
     - name: orders
@@ -55,12 +57,16 @@ Every topic is checked before the first is changed.
 			if dryRun {
 				return a.printPlan(changes, asJSON)
 			}
+			if err := a.confirmLoss(c.Context(), changes, yes); err != nil {
+				return err
+			}
 			return a.applyTopics(c.Context(), client, wanted, changes, asJSON)
 		},
 	}
 	c.Flags().StringArrayVarP(&files, "file", "f", nil, "YAML or JSON `FILE`; - is stdin (repeatable)")
 	c.Flags().BoolVar(&dryRun, "dry-run", false, "show the changes and how many records they would delete, without applying them")
 	c.Flags().BoolVar(&asJSON, "json", false, "print the changes as JSON")
+	c.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask before a change that deletes records")
 	return c
 }
 

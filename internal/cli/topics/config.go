@@ -4,16 +4,17 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/spf13/cobra"
+
 	"github.com/skeinmq/skein/internal/cli/command"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/transport/apiclient"
-	"github.com/spf13/cobra"
 )
 
 func (a commands) topicsConfigCommand() *cobra.Command {
 	var partitions int
-	var dryRun, asJSON bool
+	var dryRun, asJSON, yes bool
 	var settings settingFlags
 	c := &cobra.Command{
 		Use: "config TOPIC...", Short: "Show or change topic settings",
@@ -21,7 +22,8 @@ func (a commands) topicsConfigCommand() *cobra.Command {
 restores the broker's default, and "none" removes a limit. Every topic is
 checked before the first is changed.
 
-A lower retention limit deletes records within seconds. --dry-run says how many.
+A lower retention limit deletes records within seconds. --dry-run says how many,
+and on a terminal the command asks first.
 
 --partitions adds partitions. Existing records stay where they are, so a key's
 new records may be consumed before its older ones.`,
@@ -61,8 +63,12 @@ new records may be consumed before its older ones.`,
 				}
 				return a.printPlan(changes, asJSON)
 			}
-			if changing && len(wanted) > 1 {
-				if _, err := planTopics(c.Context(), client, wanted, false); err != nil {
+			if changing && (len(wanted) > 1 || a.CanAsk() && !yes) {
+				changes, err := planTopics(c.Context(), client, wanted, false)
+				if err == nil {
+					err = a.confirmLoss(c.Context(), changes, yes)
+				}
+				if err != nil {
 					return err
 				}
 			}
@@ -71,6 +77,7 @@ new records may be consumed before its older ones.`,
 	}
 	c.Flags().BoolVar(&asJSON, "json", false, "print the topic's overrides and effective settings as JSON")
 	c.Flags().BoolVar(&dryRun, "dry-run", false, "show the changes and how many records they would delete, without applying them")
+	c.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask before a change that deletes records")
 	c.Flags().IntVarP(&partitions, "partitions", "p", 0, "raise the partition count to this number")
 	settings.register(c, true)
 	return c

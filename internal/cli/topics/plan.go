@@ -122,23 +122,40 @@ func (a commands) printPlan(changes []topicChange, asJSON bool) error {
 		return a.PrintJSON(changes)
 	}
 	for _, c := range changes {
-		lines := []string{c.text(true)}
-		switch {
-		case c.RecordsToDelete != nil && *c.RecordsToDelete == 0:
-			lines = append(lines, fmt.Sprintf("  This would delete 0 of its %s records.", command.Thousands(c.records)))
-		case c.RecordsToDelete != nil:
-			lines = append(lines, fmt.Sprintf("  This would delete up to %s of its %s records.", command.Thousands(*c.RecordsToDelete), command.Thousands(c.records)))
-		case c.changesRetention:
-			lines = append(lines, fmt.Sprintf("  The cluster could not count how many of its %s records this would delete.", command.Thousands(c.records)))
-		}
-		if c.RecordsToCompact > 0 {
-			lines = append(lines, fmt.Sprintf("  Compaction would delete up to %s records, keeping the last of each key.", command.Thousands(c.RecordsToCompact)))
-		}
-		if _, err := fmt.Fprintln(a.Out, strings.Join(lines, "\n")); err != nil {
+		if _, err := fmt.Fprintln(a.Out, c.preview()); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// preview describes a planned change, and the records that it would delete.
+func (c topicChange) preview() string {
+	lines := []string{c.text(true)}
+	switch {
+	case c.RecordsToDelete != nil && *c.RecordsToDelete == 0:
+		lines = append(lines, fmt.Sprintf("  This would delete 0 of its %s records.", command.Thousands(c.records)))
+	case c.RecordsToDelete != nil:
+		lines = append(lines, fmt.Sprintf("  This would delete up to %s of its %s records.", command.Thousands(*c.RecordsToDelete), command.Thousands(c.records)))
+	case c.changesRetention:
+		lines = append(lines, fmt.Sprintf("  The cluster could not count how many of its %s records this would delete.", command.Thousands(c.records)))
+	}
+	if c.RecordsToCompact > 0 {
+		lines = append(lines, fmt.Sprintf("  Compaction would delete up to %s records, keeping the last of each key.", command.Thousands(c.RecordsToCompact)))
+	}
+	return strings.Join(lines, "\n")
+}
+
+// confirmLoss asks on a terminal before changes that may delete stored records.
+func (a commands) confirmLoss(ctx context.Context, changes []topicChange, yes bool) error {
+	var question strings.Builder
+	for _, c := range changes {
+		uncounted := c.changesRetention && c.RecordsToDelete == nil && c.records > 0
+		if uncounted || c.RecordsToDelete != nil && *c.RecordsToDelete > 0 || c.RecordsToCompact > 0 {
+			fmt.Fprintln(&question, c.preview())
+		}
+	}
+	return a.Confirm(ctx, yes || question.Len() == 0, question.String()+"Apply, and delete these records?")
 }
 
 // difference returns the settings in wanted that differ from current.

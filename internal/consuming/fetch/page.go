@@ -65,7 +65,7 @@ func (rd *Reader) Resolve(ctx context.Context, log topology.LogID, margins topol
 func (rd *Reader) ReadPage(ctx context.Context, q *core.FetchRequest, from topology.Offset) (_ *core.FetchResult, _ *Response, err error) {
 	var p *page
 	queueErr := rd.Memory.Run(ctx, func(mem *Reservation) bool {
-		p = &page{Response: NewResponse(q.Encoding), topic: &q.Topic, partition: q.Partition, next: from}
+		p = &page{Response: NewResponse(q.Encoding), topic: &q.Topic, partition: q.Partition, next: from, resolved: q.Start.Kind != core.FromOffset}
 		err = rd.fillPage(ctx, p, q, mem)
 		starved := mem.lacked > 0 && p.count == 0
 		if starved || err != nil {
@@ -111,6 +111,9 @@ func (rd *Reader) extendPage(ctx context.Context, p *page, log topology.LogID, w
 	}
 	defer turn.Release()
 	r, err := rd.Read(ctx, work, p.topic, p.partition, p.next, min(*bytes, ReadBytes), &turn)
+	if _, whole := p.Encoder.(core.BatchEncoder); whole && p.resolved && err == nil && len(r.Batches) > 0 && r.Batches[0].Header.BaseOffset < p.next {
+		r.Batches, err = work.trimFirst(r.Batches, p.next)
+	}
 	if (errors.Is(err, ErrGap) || errors.Is(err, ErrNoMemory)) && p.count > 0 {
 		p.full = true // leave the error to the next read
 		return nil
@@ -144,6 +147,7 @@ type page struct {
 	damaged   []data.OffsetRange
 	count     int // records
 	full      bool
+	resolved  bool // the client did not name the first offset, so it cannot skip earlier records
 }
 
 // skipCorrupt handles an error from decoding c, and reports whether the page may continue.

@@ -141,8 +141,8 @@ func (rd *Reader) Locate(b *Response, log topology.LogID, from topology.Offset, 
 	return r, ok
 }
 
-// trimFirst removes the records below the log start from the first batch. A client that asks for
-// the earliest record does not know its offset, so it would deliver them.
+// trimFirst removes the records below start from the first batch. A client that asks for the earliest
+// record, a time or the last records does not know the offset, so it would deliver them.
 func (w *Scratch) trimFirst(batches []data.Batch, start topology.Offset) ([]data.Batch, error) {
 	first := data.Batch{Header: batches[0].Header, Bytes: batches[0].Bytes}              // not pinnable
 	w.readBytes += len(first.Bytes) + recordbatch.DecodedSize(first.Header, first.Bytes) // for Rebuild
