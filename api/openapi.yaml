@@ -1191,6 +1191,7 @@ paths:
                 additionalProperties: false
         "401": { $ref: "#/components/responses/Unauthenticated" }
         "403": { $ref: "#/components/responses/Forbidden" }
+        "503": { $ref: "#/components/responses/Unavailable" }
     post:
       operationId: createTopic
       tags: [topics]
@@ -4442,6 +4443,8 @@ components:
         seconds: { type: number, minimum: 0, description: Age of the oldest unconsumed record. }
         members: { type: integer, minimum: 0, description: Number of members with assigned partitions. }
         desiredConsumers: { type: integer, minimum: 1, description: Members needed to keep up at the current rate per member. Omitted if unknown. }
+        retries: { type: integer, minimum: 1, description: Records of a native group that await redelivery. They are not part of `lag`. }
+        recentDeadLetters: { type: integer, minimum: 1, description: Dead letters of a native group since its partitions last changed leader. }
         unmonitored: { type: boolean, description: "The monitor is full (`lag-max-partitions`), so the status rests on one sample." }
         queue: { $ref: "#/components/schemas/QueueCounts", description: "Present for a work queue, whose lag is its backlog." }
         partitions: { type: array, items: { $ref: "#/components/schemas/PartitionLag" } }
@@ -4464,6 +4467,8 @@ components:
         bytes: { type: integer, minimum: 0 }
         seconds: { type: number, minimum: 0 }
         method: { type: string, enum: [exact, estimated, at-least], description: How `seconds` was determined. }
+        retries: { type: integer, minimum: 1 }
+        recentDeadLetters: { type: integer, minimum: 1 }
         lost: { type: integer, minimum: 0, description: Records that were deleted before the group read them. }
         retention: { type: number, minimum: 0, maximum: 1, description: "Fraction of retained records that are unconsumed. Near 1, retention may delete records before they are read." }
         queue: { $ref: "#/components/schemas/QueueCounts", description: "Present for a work queue. The offsets of its window count acknowledged records." }

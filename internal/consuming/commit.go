@@ -215,6 +215,9 @@ func (cm *committer) commitOffset(ses *session, d *delivery, offset topology.Off
 	l := cm.store.Set(d.sub.offsets, d.partition, ses.group.name, offsets.Change{Entry: offsets.Entry{
 		Offset: offset, Version: d.version, Timestamp: cm.cfg.Now().UnixMilli(), Reason: why, Member: ses.id, Epoch: ses.group.epoch,
 	}})
+	if _, failed := d.nacked[offset-1]; len(d.nacked) < d.records && (offset == d.to || !failed) {
+		l.CountSuccess(ses.group.name)
+	}
 	ses.markUnflushed(l)
 }
 
@@ -266,6 +269,7 @@ func (cm *committer) commitRetry(ses *session, d *delivery) {
 		return
 	}
 	if r := l.Retry(ses.group.name, offset); r != nil && !r.Done {
+		l.CountSuccess(ses.group.name)
 		cm.store.SettleRetry(l, ses.group.name, r)
 	}
 	ses.markUnflushed(l)

@@ -145,6 +145,9 @@ func (h *Holder) resolveInMemory(l *offsets.Log, id core.Hold, commit bool) {
 		sub = g.subs[id.Topic]
 	}
 	hold := h.store.ResolveHold(l, id.Group, id.Transaction, id.PollID, commit, h.cfg.Now().UnixMilli())
+	if hold != nil && commit {
+		l.CountSuccess(id.Group)
+	}
 	p := id.Partition
 	if hold == nil || sub == nil || !sub.bound || sub.topic.ID != id.TopicID || int(p) >= sub.topic.Partitions {
 		return

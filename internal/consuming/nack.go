@@ -230,7 +230,9 @@ func (cm *committer) scheduleRetry(ses *session, f *nackTarget) *offsets.Log {
 	if d.nacked == nil {
 		d.nacked = map[topology.Offset]struct{}{}
 	}
-	d.nacked[f.offset] = struct{}{}
+	if d.nacked[f.offset] = struct{}{}; !before {
+		l.CountFailure(group, f.offset, now)
+	}
 	if d.isRetryInFlight() {
 		delete(d.cursor.retries, f.offset)
 		d.sub.moveTo(d.partition, d.cursor, d.cursor.next)

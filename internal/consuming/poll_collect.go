@@ -521,7 +521,7 @@ func (c *collector) recordDelivery(cl *claim, t *readProgress, end topology.Offs
 	}
 	d := delivery{
 		sub: sub, partition: cl.partition, start: cl.topic.PartitionToken(cl.partition), cursor: cur, epoch: cl.epoch,
-		to: t.next, version: t.version, excluded: cl.excluded,
+		to: t.next, version: t.version, records: t.records, excluded: cl.excluded,
 	}
 	if t.reset {
 		if cur.next != cur.committed { // the open deliveries are no longer in the log

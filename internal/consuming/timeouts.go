@@ -189,6 +189,7 @@ func (pb *prober) countTimeout(ses *session) {
 			if total == 1 && (ses.isolation.probing || deliveries+1 != set.MaxDeliveries) {
 				deliveries = min(deliveries+1, offsets.MaxDeliveries)
 				pb.metrics.timeouts.Inc()
+				l.CountFailure(group, offset, now)
 			}
 			pb.commits.storeCursor(h.sub, h.partition, c)
 			pb.store.SetRetry(l, group, offset, &offsets.Retry{Offset: offset, Deliveries: deliveries, Due: now, FailedAt: now, Reason: timeoutReason})

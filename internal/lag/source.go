@@ -177,6 +177,8 @@ type Backlog struct {
 	Offset    int64     // the position of the group that this is about
 	Bytes     int64     // stored, from there to the end; 0 if not known
 	Since     time.Time // when the record at Offset was written; zero if not known
+	Failures  Failures
+	Committed int64 // when the group last committed, Unix ms; 0 if not known
 }
 
 // Skipped counts records or answers that a source could not use. Each reason is a series of its own in the metrics, so it is one of a few

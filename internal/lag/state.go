@@ -99,6 +99,8 @@ type partition struct {
 	member          string
 	listed          bool
 	waits           waits
+	failures        Failures
+	committedAt     int64       // Unix ms; unlike a slot, never the time of a sample
 	scan            *scan       // of its backlog; nil if there was none
 	queue           *queueState // nil in a consumer group
 }
@@ -254,6 +256,7 @@ func (s *State) takeBacklog(b *Backlog) {
 		return
 	}
 	p := g.topics[b.Topic][b.Partition]
+	p.failures, p.committedAt = b.Failures, b.Committed
 	p.waits = waits{offset: b.Offset, bytes: b.Bytes, since: 0}
 	if b.Since.IsZero() {
 		return

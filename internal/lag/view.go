@@ -12,17 +12,19 @@ import (
 
 // GroupStatus is the verdict on a group, with all that it rests on.
 type GroupStatus struct {
-	Cluster    string            `json:"cluster"`
-	Group      string            `json:"group"`
-	Status     Status            `json:"status"`
-	Cause      string            `json:"cause,omitempty"` // that of the partition that is worst off
-	Complete   float64           `json:"complete"`        // share of partitions with a full window
-	Lag        int64             `json:"lag"`             // records, all partitions
-	Bytes      int64             `json:"bytes"`           // stored, of the partitions where that is known
-	Seconds    float64           `json:"seconds"`         // age of the oldest record that waits
-	Members    int               `json:"members"`
-	Desired    int               `json:"desiredConsumers,omitempty"` // members that would keep up at the present pace; 0 when not known
-	Partitions []PartitionStatus `json:"partitions"`
+	Cluster     string            `json:"cluster"`
+	Group       string            `json:"group"`
+	Status      Status            `json:"status"`
+	Cause       string            `json:"cause,omitempty"` // that of the partition that is worst off
+	Complete    float64           `json:"complete"`        // share of partitions with a full window
+	Lag         int64             `json:"lag"`             // records, all partitions
+	Bytes       int64             `json:"bytes"`           // stored, of the partitions where that is known
+	Seconds     float64           `json:"seconds"`         // age of the oldest record that waits
+	Members     int               `json:"members"`
+	Retries     int64             `json:"retries,omitempty"`
+	DeadLetters int64             `json:"recentDeadLetters,omitempty"`
+	Desired     int               `json:"desiredConsumers,omitempty"` // members that would keep up at the present pace; 0 when not known
+	Partitions  []PartitionStatus `json:"partitions"`
 	// Unmonitored means that the status rests on one sample, because the monitor is full.
 	Unmonitored bool `json:"unmonitored,omitempty"`
 	// Queue is set for a work queue, whose Lag is its backlog.
@@ -31,24 +33,26 @@ type GroupStatus struct {
 
 // PartitionStatus is the verdict on a partition.
 type PartitionStatus struct {
-	Topic     string  `json:"topic"`
-	Partition int32   `json:"partition"`
-	Status    Status  `json:"status"`
-	Cause     string  `json:"cause,omitempty"`
-	Complete  float64 `json:"complete"`
-	Owner     string  `json:"owner,omitempty"` // host of the member that reads it
-	ClientID  string  `json:"clientId,omitempty"`
-	Member    string  `json:"member,omitempty"`
-	LogStart  int64   `json:"logStart"`
-	LogEnd    int64   `json:"logEnd"`
-	Lag       int64   `json:"lag"`
-	Bytes     int64   `json:"bytes"`
-	Seconds   float64 `json:"seconds"`          // age of the oldest record that waits; 0 when none does
-	Method    string  `json:"method,omitempty"` // how seconds is known: exact, estimated, or at-least
-	Lost      int64   `json:"lost"`             // records that were deleted before the group read them
-	Retention float64 `json:"retention"`        // share of the stored records that waits; near 1 they may be deleted unread
-	Window    []Slot  `json:"window"`           // last commits, oldest first
-	Listed    bool    `json:"-"`                // a member was seen that owns it
+	Topic       string  `json:"topic"`
+	Partition   int32   `json:"partition"`
+	Status      Status  `json:"status"`
+	Cause       string  `json:"cause,omitempty"`
+	Complete    float64 `json:"complete"`
+	Owner       string  `json:"owner,omitempty"` // host of the member that reads it
+	ClientID    string  `json:"clientId,omitempty"`
+	Member      string  `json:"member,omitempty"`
+	LogStart    int64   `json:"logStart"`
+	LogEnd      int64   `json:"logEnd"`
+	Lag         int64   `json:"lag"`
+	Bytes       int64   `json:"bytes"`
+	Seconds     float64 `json:"seconds"`          // age of the oldest record that waits; 0 when none does
+	Method      string  `json:"method,omitempty"` // how seconds is known: exact, estimated, or at-least
+	Lost        int64   `json:"lost"`             // records that were deleted before the group read them
+	Retention   float64 `json:"retention"`        // share of the stored records that waits; near 1 they may be deleted unread
+	Retries     int64   `json:"retries,omitempty"`
+	DeadLetters int64   `json:"recentDeadLetters,omitempty"` // see Failures
+	Window      []Slot  `json:"window"`                      // last commits, oldest first
+	Listed      bool    `json:"-"`                           // a member was seen that owns it
 
 	Queue *topology.QueueCounts `json:"queue,omitempty"` // set for a work queue
 }
@@ -223,6 +227,7 @@ func (s *State) judge(name string, g *group, now time.Time) GroupStatus {
 			out.Partitions = append(out.Partitions, status)
 		}
 	}
+	s.judgeFailures(g, out.Partitions, now)
 	Summarize(&out, s.cfg.Limits.Strict)
 	if g.members > 0 && !s.cfg.Limits.Strict {
 		out.Desired = pace.desired(g.members, len(out.Partitions))
@@ -252,6 +257,8 @@ func Summarize(g *GroupStatus, strict bool) {
 		}
 		g.Lag += p.Lag
 		g.Bytes += p.Bytes
+		g.Retries += p.Retries
+		g.DeadLetters += p.DeadLetters
 		g.Seconds = max(g.Seconds, p.Seconds)
 	}
 	g.Status = min(worst, Err)

@@ -50,11 +50,18 @@ func TestMetricsPage(t *testing.T) {
 		t.Fatal(err)
 	}
 	b.Must(t, 204, "POST", harness.ConsumePort, "/v1/consumer/commit?consumerId=c", "")
+	b.Must(t, 200, "PATCH", harness.AdminPort, "/v1/groups/dead/config", `{"maxDeliveries":1}`)
+	for _, group := range []string{"retrying", "dead"} {
+		b.Register(t, group, group, "t")
+		b.Must(t, 200, "POST", harness.ConsumePort, "/v1/consumer/poll?wait=5s&consumerId="+group, "")
+		b.Must(t, 204, "POST", harness.ConsumePort, "/v1/consumer/nack?consumerId="+group, `{"delay":"1h"}`)
+	}
 	var ofGroups map[string]metric // those of the lag monitor, which go with the group
 	harness.Eventually(t, 10*time.Second, "the lag monitor has looked at the group", func() bool {
 		body := b.Must(t, 200, "GET", harness.MetricsPort, "/metrics", "").Body
 		ofGroups = parseMetrics(body)
 		_, ok := ofGroups["skein_lag_leased_records"]
+		ok = ok && ofGroups["skein_lag_retries"].kind != "" && ofGroups["skein_lag_recent_dead_letters"].kind != ""
 		return ok && strings.Contains(body, `skein_lag_lost_records{cluster="skein",group="g"`)
 	})
 	b.Must(t, 200, "GET", harness.AdminPort, "/v1/topic/t/partitions/0/records?offset=0", "")

@@ -37,6 +37,9 @@ tests:
       - {series: 'skein_pool_rejections_total{job="skein",pool="read_bytes"}', values: 0x30 9x9}
       - {series: 'skein_tls_expiry_timestamp_seconds{job="skein"}', values: 500000x40}
       - {series: 'skein_tls_reload_failing{job="skein"}', values: 1x40}
+      - {series: 'skein_lag_recent_dead_letters{job="skein",group="first"}', values: _x35 1x5}
+      - {series: 'skein_lag_recent_dead_letters{job="skein",group="growing"}', values: 1+1x40}
+      - {series: 'skein_lag_recent_dead_letters{job="skein",group="old"}', values: 7x40}
     promql_expr_test:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 40m
@@ -56,6 +59,7 @@ tests:
           - {labels: '{alertname="SkeinRecordsLost"}', value: 1}
           - {labels: '{alertname="SkeinScrubOverdue"}', value: 1}
           - {labels: '{alertname="SkeinConsumerGroupFailing"}', value: 1}
+          - {labels: '{alertname="SkeinDeadLettersGrowing"}', value: 2}
           - {labels: '{alertname="SkeinDeadLettersStuck"}', value: 1}
           - {labels: '{alertname="SkeinWebhookFailing"}', value: 1}
           - {labels: '{alertname="SkeinTransactionOpenTooLong"}', value: 1}

@@ -7,9 +7,10 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/spf13/cobra"
+
 	"github.com/skeinmq/skein/internal/cli/command"
 	"github.com/skeinmq/skein/internal/transport/apiclient"
-	"github.com/spf13/cobra"
 )
 
 func (a commands) groupsLagCommand() *cobra.Command {
@@ -19,10 +20,10 @@ func (a commands) groupsLagCommand() *cobra.Command {
 		Long: `Show the lag status of all groups, or of one group and its partitions:
 
   OK      keeping up or catching up
-  WARN    committing, but lag is growing
+  WARN    committing, but lag is growing or records are failing
   ERR     at least one partition has one of the following statuses
   STOP    no recent commits although there is lag
-  STALL   committing the same offset repeatedly
+  STALL   committing the same offset repeatedly, or every record fails
   REWIND  the committed offset moved backward`,
 		Example: `  broker groups lag
   broker groups lag billing --watch
@@ -47,18 +48,19 @@ func (a commands) lagOfAll(ctx context.Context, client *apiclient.Client) (comma
 		return command.Snapshot{}, command.Explain(err, "groups")
 	}
 	list := make([]json.RawMessage, 0, len(groups))
-	t := command.NewTable("NAME", "STATUS", ">LAG", ">SECONDS", ">MEMBERS", "CAUSE")
+	t := command.NewTable("NAME", "STATUS", ">LAG", ">SECONDS", ">MEMBERS", ">RETRIES", ">RECENT DLQ", "CAUSE")
 	for _, g := range groups {
 		verdict, raw, err := client.GroupLag(ctx, g.Name)
 		switch {
 		case apiclient.StatusOf(err) == 404:
-			t.Row(g.Name, "-", strconv.FormatInt(g.Lag, 10), "-", strconv.Itoa(g.Members), "no committed offsets yet")
+			t.Row(g.Name, "-", strconv.FormatInt(g.Lag, 10), "-", strconv.Itoa(g.Members), "-", "-", "no committed offsets yet")
 			continue
 		case err != nil:
 			return command.Snapshot{}, command.Explain(err, "group "+g.Name)
 		}
 		list = append(list, raw)
-		t.Row(g.Name, verdict.Status, strconv.FormatInt(verdict.Lag, 10), seconds(verdict.Seconds), strconv.Itoa(verdict.Members), verdict.Cause)
+		t.Row(g.Name, verdict.Status, strconv.FormatInt(verdict.Lag, 10), seconds(verdict.Seconds), strconv.Itoa(verdict.Members),
+			command.Decimal(verdict.Retries), command.Decimal(verdict.RecentDeadLetters), verdict.Cause)
 	}
 	return command.Snapshot{JSON: map[string]any{"groups": list}, State: t, Print: func() error { return t.Write(a.Out) }}, nil
 }
@@ -75,6 +77,12 @@ func (a commands) describeLag(g apiclient.GroupLag) error {
 	rows := [][2]string{{"Name", g.Group}, {"Status", g.Status}, {"Lag", command.Thousands(g.Lag)}, {"Seconds", seconds(g.Seconds)}, {"Members", strconv.Itoa(g.Members)}}
 	if g.Desired > 0 {
 		rows = append(rows, [2]string{"Desired members", strconv.Itoa(g.Desired)})
+	}
+	if g.Retries > 0 {
+		rows = append(rows, [2]string{"Pending retries", command.Thousands(g.Retries)})
+	}
+	if g.RecentDeadLetters > 0 {
+		rows = append(rows, [2]string{"Recent dead letters", command.Thousands(g.RecentDeadLetters) + " (see 'broker groups dlq')"})
 	}
 	if g.Cause != "" {
 		rows = append(rows, [2]string{"Cause", g.Cause})

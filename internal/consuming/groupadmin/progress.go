@@ -23,6 +23,8 @@ type Progress struct {
 	End       topology.Offset // the visible end: see core.TxnBounds
 	Member    string          // owner of the partition, or ""
 	Owner     string          // the principal that the group is charged to, or ""
+	Retries   int             // records that await redelivery
+	Failures  offsets.Failures
 }
 
 // progressReloads is how many calls of Progress load all offsets after a leadership change. One is
@@ -102,10 +104,14 @@ func (ad *Admin) progressOn(ctx context.Context, tp *offsets.Topic, only string,
 				pos.Timestamp = oldest
 			}
 			member, _ := ad.cfg.Members.Owner(group, t.Name, p)
-			yield(Progress{
+			progress := Progress{
 				Group: group, Topic: t, Partition: p, Offset: pos.Offset, Committed: pos.Timestamp, Reached: pos.End, CaughtUp: pos.CaughtUp,
 				Start: info.Start, End: info.HighWatermark, Member: member, Owner: owner,
-			})
+			}
+			if l := tp.Lookup(p); stored && l != nil {
+				progress.Retries, progress.Failures = l.PendingRetries(group), l.Failures(group)
+			}
+			yield(progress)
 		}
 	}
 }

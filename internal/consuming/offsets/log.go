@@ -33,6 +33,7 @@ type Log struct {
 	saved   topology.Offset     // cached value of applied, or -1
 	retries map[string]*retries // by group, including unwritten changes; may be nil
 
+	failures      map[string]*Failures    // by group; not stored
 	suspects      map[string]suspectRange // by group; not stored
 	expiringBelow atomic.Int64            // retention is waiting to remove the records below this offset
 	expiringAt    atomic.Int64            // when it last asked, ms since the epoch
@@ -85,7 +86,7 @@ func newLog(t topology.Topic, p topology.Partition, under topology.Version) *Log
 	of := t.Log(p)
 	return &Log{
 		id: of.Positions(), Source: of, layout: t.Layout(), start: t.PartitionToken(p), version: under, saved: -1,
-		entries: map[string]Entry{}, aux: map[string]Change{}, suspects: map[string]suspectRange{},
+		entries: map[string]Entry{}, aux: map[string]Change{}, suspects: map[string]suspectRange{}, failures: map[string]*Failures{},
 	}
 }
 
@@ -266,12 +267,13 @@ func (l *Log) Durable() map[string]Entry {
 }
 
 // dropPassed drops the settled retries and the suspects that a new committed offset has passed. A seek
-// or the group's deletion drops all of them, and the hold. The caller holds mu.
+// or the group's deletion drops all of them, the hold and the failure counts. The caller holds mu.
 func (l *Log) dropPassed(group string, c *Change) {
 	rs := l.retries[group]
 	all := c.Deleted || c.Reason == BySeek
 	if all {
 		l.dropHold(group)
+		delete(l.failures, group)
 	}
 	if all || c.Offset >= l.suspects[group].end {
 		delete(l.suspects, group)

@@ -110,6 +110,7 @@ func (s *Scheduler) writeDeadLetter(ctx context.Context, w offsets.RetryQueue, r
 		s.cycles.Inc()
 	}
 	if w.Log.Retry(w.Group, r.Offset) == r {
+		w.Log.CountDeadLetter(w.Group)
 		s.cfg.Store.SettleRetry(w.Log, w.Group, r)
 	}
 	return nil

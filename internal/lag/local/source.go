@@ -47,6 +47,8 @@ func (l Source) Standings(ctx context.Context, group string, yield func(native.S
 			Start: int64(p.Start), End: int64(p.End), Member: p.Member, Owner: p.Owner, At: now,
 			Margins: p.Topic.MarginsOf(p.Partition),
 		}
+		f := p.Failures
+		s.Failures = lag.Failures{Retries: int64(p.Retries), DeadLetters: f.DeadLetters, Streak: f.Streak, First: f.First, Last: f.Last}
 		if next := s.Margins.Skip(p.Offset); next < p.End {
 			s.Bytes, s.Since = backlogs.of(l.Store, p.Topic.Log(p.Partition), next)
 		}

@@ -18,6 +18,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 	"github.com/rs/zerolog"
+
 	"github.com/skeinmq/skein/internal/base/fair"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/interbroker/call"
@@ -43,7 +44,8 @@ type Standing struct {
 	At         int64    `json:"a,omitempty"` // when this was so, by the clock that Committed is of, ms; 0 from brokers that do not tell
 	Owner      string   `json:"x,omitempty"` // the principal that the group belongs to, if known
 
-	Margins topology.Margins `json:"k,omitempty"` // of the partition
+	Margins  topology.Margins `json:"k,omitempty"` // of the partition
+	Failures lag.Failures     `json:"f,omitzero"`  // of a native group; an older broker ignores them
 
 	// Queue is set for a work queue, in place of the offsets and times. It needs topology.Level5.
 	Queue *lag.QueueSample `json:"q,omitempty"`
@@ -301,7 +303,7 @@ func (m *Monitor) appendGroup(seen []lag.Observation, group string, list []Stand
 		}
 		owners.Owners = append(owners.Owners, lag.Owner{Topic: s.Topic, Partition: s.Partition, Member: s.Member})
 		commits.Commits = append(commits.Commits, m.commitOf(&s, now))
-		b := lag.Backlog{Group: group, Topic: s.Topic, Partition: s.Partition, Offset: s.Offset, Bytes: s.Bytes}
+		b := lag.Backlog{Group: group, Topic: s.Topic, Partition: s.Partition, Offset: s.Offset, Bytes: s.Bytes, Failures: s.Failures, Committed: s.Committed}
 		if s.Since > 0 {
 			b.Since = time.UnixMilli(s.Since)
 		}

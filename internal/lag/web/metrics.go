@@ -49,6 +49,8 @@ var (
 	groupBytes   = desc("skein_lag_bytes", "Total lag of a consumer group in stored bytes, where known.", ourGroup...)
 	groupSeconds = desc("skein_lag_seconds", "Age of a group's oldest unconsumed record; 0 without lag.", ourGroup...)
 	groupVerdict = desc("skein_lag_status", "Status of a group: 1 OK, 2 WARN, 3 ERR.", ourGroup...)
+	retries      = desc("skein_lag_retries", "Records of a native group that await redelivery. They are not part of its lag. Absent without any.", ourGroup...)
+	deadLetters  = desc("skein_lag_recent_dead_letters", "Dead letters of a native group since its partitions last changed leader. Absent without any.", ourGroup...)
 	desired      = desc("skein_lag_desired_consumers", "Consumers needed to match the produce rate at the current rate per consumer; 0 if unknown.", ourGroup...)
 	retention    = desc("skein_lag_retention_ratio",
 		"Unconsumed fraction of a partition's retained offsets; near 1, retention may delete unread records.", ourPartition...)
@@ -129,6 +131,12 @@ func collectGroup(g *lag.GroupStatus, emit func(d *prometheus.Desc, v float64, l
 	emit(groupRecords, float64(g.Lag), g.Group)
 	emit(groupBytes, float64(g.Bytes), g.Group)
 	emit(groupSeconds, g.Seconds, g.Group)
+	if g.Retries > 0 { // 0 may mean that the source does not know
+		emit(retries, float64(g.Retries), g.Group)
+	}
+	if g.DeadLetters > 0 {
+		emit(deadLetters, float64(g.DeadLetters), g.Group)
+	}
 	emit(groupVerdict, float64(g.Status), g.Group)
 	emit(desired, float64(g.Desired), g.Group)
 	if q := g.Queue; q != nil {

@@ -61,6 +61,8 @@ type GroupLag struct {
 	Lag, Bytes           int64
 	Seconds              float64
 	Members              int
+	Retries              int64
+	RecentDeadLetters    int64
 	Desired              int `json:"desiredConsumers"`
 	Partitions           []PartitionLag
 }

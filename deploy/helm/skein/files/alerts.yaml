@@ -128,6 +128,17 @@ groups:
           summary: Consumer group or queue {{ $labels.group }} has the lag status ERR.
           runbook_url: https://github.com/skeinmq/skein/blob/main/docs/troubleshooting.md#a-consumer-gets-no-records-or-too-few
 
+      - alert: SkeinDeadLettersGrowing
+        expr: >-
+          max without (instance, pod) (skein_lag_recent_dead_letters{job="skein"})
+          unless max without (instance, pod) (skein_lag_recent_dead_letters{job="skein"})
+          <= max without (instance, pod) (max_over_time(skein_lag_recent_dead_letters{job="skein"}[5m] offset 15m))
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: Consumer group {{ $labels.group }} is giving up on records.
+          runbook_url: https://github.com/skeinmq/skein/blob/main/docs/troubleshooting.md#records-keep-failing
+
       - alert: SkeinDeadLettersStuck
         expr: skein_dead_letters_stuck{job="skein"} > 0
         for: 10m

@@ -1,0 +1,83 @@
+package offsets
+
+import "github.com/skeinmq/skein/internal/core/topology"
+
+// Failures describes how a group's records have fared on a partition. A nacked record does not hold
+// back the committed offset, so lag alone would not show a group in which everything fails. The counts
+// are not stored: a new leader starts from the pending retries.
+type Failures struct {
+	DeadLetters int64 // written under this leader
+	Streak      int64 // records that have failed since one last succeeded
+	First, Last int64 // times of the failures in the streak, Unix ms
+}
+
+// failuresOf returns the counts of group, or nil if it has had no retries. The caller holds mu.
+func (l *Log) failuresOf(group string) *Failures {
+	f, rs := l.failures[group], l.retries[group]
+	if f != nil || rs == nil {
+		return f
+	}
+	f = &Failures{}
+	l.failures[group] = f
+	if e, _ := l.getLocked(group); rs.byOffset[e.Offset-1] != nil || rs.byOffset[e.Offset] != nil { // the newest record failed
+		for _, r := range rs.byOffset {
+			if !r.Done && r.Deliveries > 0 {
+				f.add(r.FailedAt, true)
+			}
+		}
+	}
+	return f
+}
+
+// add counts a failure. Further failures of a record only extend the streak in time.
+func (f *Failures) add(at int64, isNew bool) {
+	if f.Streak == 0 || at < f.First {
+		f.First = at
+	}
+	if f.Last = max(f.Last, at); isNew || f.Streak == 0 {
+		f.Streak++
+	}
+}
+
+// Failures returns the counts of group.
+func (l *Log) Failures(group string) Failures {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if f := l.failuresOf(group); f != nil {
+		return *f
+	}
+	return Failures{}
+}
+
+// CountFailure counts a failed delivery. Call it before the record's retry is set.
+func (l *Log) CountFailure(group string, offset topology.Offset, at int64) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.failuresOf(group) == nil {
+		l.failures[group] = &Failures{}
+	}
+	var old *Retry
+	if rs := l.retries[group]; rs != nil {
+		old = rs.byOffset[offset]
+	}
+	f := l.failures[group]
+	f.add(at, old == nil || old.FailedAt < f.First)
+}
+
+// CountSuccess ends the streak of failures.
+func (l *Log) CountSuccess(group string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if f := l.failuresOf(group); f != nil {
+		*f = Failures{DeadLetters: f.DeadLetters}
+	}
+}
+
+// CountDeadLetter counts a dead letter. Call it before the record's retry is settled.
+func (l *Log) CountDeadLetter(group string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if f := l.failuresOf(group); f != nil {
+		f.DeadLetters++
+	}
+}
