@@ -338,7 +338,7 @@ test("a read-only user can change nothing", async () => {
 test("inspect a queue whose webhook fails", async () => {
   const queue = `jobs${MARKUP}`;
   const path = `/v1/queues/${encodeURIComponent(queue)}`;
-  await api("PUT", "/v1/topics/images", { partitions: 2 });
+  await api("POST", "/v1/topics", { name: "images", partitions: 2 });
   await api("PUT", path, { topics: ["images"], retryDelay: "1h", filter: [`kind=${MARKUP}`] });
   const records = Array.from({ length: 12 }, (_, image) => ({ value: { image }, headers: { kind: MARKUP } }));
   await api("POST", "/v1/topic/images/messages?partition=0", records, "application/vnd.skein.records+json");
