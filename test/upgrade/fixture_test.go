@@ -47,6 +47,9 @@ func TestFixtures(t *testing.T) {
 			if version >= 4 {
 				checkFormat4(t, b)
 			}
+			if version >= 5 {
+				checkQueues(t, b)
+			}
 			if version >= 2 {
 				wantBody(t, b, "/v1/groups/strict/config", `"countTimeouts":true`)
 				checkAccountsAreUnreadable(t, b, 404)
@@ -85,6 +88,9 @@ func writeFixture(t *testing.T, path string, version int) {
 	}
 	if version >= 3 {
 		withKafka(t, b.Dir, writeFormat3)
+	}
+	if version >= 5 {
+		writeQueues(t, b.Dir)
 	}
 	if version >= 4 {
 		withKafka(t, b.Dir, writeCodecs)

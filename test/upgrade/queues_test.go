@@ -1,0 +1,48 @@
+package upgrade
+
+import (
+	"testing"
+	"time"
+
+	"github.com/skeinmq/skein/test/harness"
+)
+
+type receivedJob struct {
+	Receipt, Value string
+	Deliveries     int
+}
+
+func receiveJobs(t *testing.T, b *harness.Broker, query string) (jobs []receivedJob) {
+	t.Helper()
+	b.MustJSON(t, &jobs, "POST", port, "/v1/queues/workers/receive?topic=jobs&wait=20s&"+query, "")
+	return jobs
+}
+
+// writeQueues leaves a queue with key order that has an acknowledged record, a nacked one with a
+// successor, and one that is delayed until the year 2200.
+func writeQueues(t *testing.T, dir string) {
+	b := harness.Start(t, harness.Options{Dir: dir, Env: datasetEnv})
+	b.CreateTopic(t, "jobs", 1, `{"retentionMs":-1}`)
+	b.Must(t, 201, "PUT", port, "/v1/queues/workers", `{"topics":["jobs"],"ordering":"key","maxDeliveries":7}`)
+	b.Must(t, 200, "POST", port, "/v1/topic/jobs/messages?deliverAt=2200-01-01T00:00:00Z", `"delayed"`)
+	for _, value := range []string{"a1", "b1", "b2"} {
+		b.Must(t, 200, "POST", port, "/v1/topic/jobs/messages?partitionKey="+value[:1], `"`+value+`"`)
+	}
+	jobs := receiveJobs(t, b, "maxRecords=10")
+	b.Must(t, 204, "POST", port, "/v1/queues/workers/ack?receipt="+jobs[0].Receipt, "")
+	b.Must(t, 204, "POST", port, "/v1/queues/workers/nack?delay=0s&reason=failed&receipt="+jobs[1].Receipt, "")
+	_, err := b.Stop(time.Minute)
+	mustAll(t, err)
+}
+
+func checkQueues(t *testing.T, b *harness.Broker) {
+	wantBody(t, b, "/v1/queues/workers", `"maxDeliveries":7`)
+	wantBody(t, b, "/v1/queues/workers/records?state=waiting", `"due":"2200-01-01T00:00:00Z"`)
+	for _, want := range []receivedJob{{Value: "b1", Deliveries: 2}, {Value: "b2", Deliveries: 1}} {
+		jobs := receiveJobs(t, b, "maxRecords=10")
+		if want.Receipt = jobs[0].Receipt; len(jobs) != 1 || jobs[0] != want {
+			t.Fatalf("received %+v, want %+v", jobs, want)
+		}
+		b.Must(t, 204, "POST", port, "/v1/queues/workers/ack?receipt="+want.Receipt, "")
+	}
+}
