@@ -4443,8 +4443,8 @@ components:
         seconds: { type: number, minimum: 0, description: Age of the oldest unconsumed record. }
         members: { type: integer, minimum: 0, description: Number of members with assigned partitions. }
         desiredConsumers: { type: integer, minimum: 1, description: Members needed to keep up at the current rate per member. Omitted if unknown. }
-        retries: { type: integer, minimum: 1, description: Records of a native group that await redelivery. They are not part of `lag`. }
-        recentDeadLetters: { type: integer, minimum: 1, description: Dead letters of a native group since its partitions last changed leader. }
+        retries: { type: integer, minimum: 1, description: Failed records of a native group or a queue that will be retried. Those of a group are not part of `lag`. }
+        recentDeadLetters: { type: integer, minimum: 1, description: "Dead letters of a native group since its partitions last changed leader, or of a queue since it was created." }
         unmonitored: { type: boolean, description: "The monitor is full (`lag-max-partitions`), so the status rests on one sample." }
         queue: { $ref: "#/components/schemas/QueueCounts", description: "Present for a work queue, whose lag is its backlog." }
         partitions: { type: array, items: { $ref: "#/components/schemas/PartitionLag" } }

@@ -162,6 +162,7 @@ func (s *State) judgeQueue(g *group, topic string) (list []PartitionStatus) {
 		if q := p.queue; q != nil {
 			out.Queue, out.Complete = new(q.QueueCounts), float64(len(p.commits))/float64(s.cfg.Limits.Intervals)
 			out.LogStart, out.LogEnd, out.Lag, out.Seconds, out.Lost = int64(q.LogStart), int64(q.End), q.Backlog, q.OldestSeconds, q.Lost
+			out.Retries, out.DeadLetters = q.Retrying, q.Dead
 			if q.Start < q.End {
 				out.Retention = min(1, float64(q.End-q.Start)/float64(max(1, q.End-q.LogStart)))
 			}

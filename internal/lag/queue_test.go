@@ -64,7 +64,8 @@ func TestQueueVerdicts(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			w := newWorld(t, Config{})
 			w.sampleQueue(20, c.set)
-			if g := w.expect(c.status, name); !strings.Contains(g.Cause, c.cause) || g.Queue == nil || g.Lag != g.Queue.Backlog {
+			if g := w.expect(c.status, name); !strings.Contains(g.Cause, c.cause) || g.Queue == nil || g.Lag != g.Queue.Backlog ||
+				g.Retries != g.Queue.Retrying || g.DeadLetters != g.Queue.Dead {
 				t.Errorf("cause %q, want %q; lag %d; counts %+v", g.Cause, c.cause, g.Lag, g.Queue)
 			}
 		})

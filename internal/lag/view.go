@@ -227,7 +227,9 @@ func (s *State) judge(name string, g *group, now time.Time) GroupStatus {
 			out.Partitions = append(out.Partitions, status)
 		}
 	}
-	s.judgeFailures(g, out.Partitions, now)
+	if !g.queue {
+		s.judgeFailures(g, out.Partitions, now)
+	}
 	Summarize(&out, s.cfg.Limits.Strict)
 	if g.members > 0 && !s.cfg.Limits.Strict {
 		out.Desired = pace.desired(g.members, len(out.Partitions))

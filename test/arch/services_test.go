@@ -9,8 +9,9 @@ import (
 // services make the broker's decisions. The rules below include their subpackages.
 var services = []string{"auth", "consuming", "data", "localdb", "metadata/admin", "metadata/topics", "ownership", "producing", "replication", "transactions"}
 
-// oidc is the one subpackage of a service that uses HTTP: it fetches an issuer's keys.
-const oidc = "auth/oidc"
+// httpClients are the subpackages of services that make HTTP requests: for an issuer's keys, and to
+// webhooks.
+var httpClients = []string{"auth/oidc", "consuming/queues/push"}
 
 // under reports whether path is one of the named internal packages or a subpackage of one.
 func under(path string, names ...string) bool {
@@ -25,7 +26,7 @@ func TestServicesAndTransportsMeetOnlyInCore(t *testing.T) {
 		}
 		for _, to := range p.Imports {
 			http := strings.Contains(to, "net/http") || to == "net/url" || under(to, "transport")
-			if http && !under(from, oidc) && (under(from, services...) || under(from, "core")) {
+			if http && !under(from, httpClients...) && (under(from, services...) || under(from, "core")) {
 				t.Errorf("service %s imports %s", from, to)
 			}
 			if under(from, "transport", "core") && under(to, services...) {

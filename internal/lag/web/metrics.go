@@ -49,8 +49,8 @@ var (
 	groupBytes   = desc("skein_lag_bytes", "Total lag of a consumer group in stored bytes, where known.", ourGroup...)
 	groupSeconds = desc("skein_lag_seconds", "Age of a group's oldest unconsumed record; 0 without lag.", ourGroup...)
 	groupVerdict = desc("skein_lag_status", "Status of a group: 1 OK, 2 WARN, 3 ERR.", ourGroup...)
-	retries      = desc("skein_lag_retries", "Records of a native group that await redelivery. They are not part of its lag. Absent without any.", ourGroup...)
-	deadLetters  = desc("skein_lag_recent_dead_letters", "Dead letters of a native group since its partitions last changed leader. Absent without any.", ourGroup...)
+	retries      = desc("skein_lag_retries", "Failed records of a native group or a queue that will be retried. Those of a group are not part of its lag. Absent without any.", ourGroup...)
+	deadLetters  = desc("skein_lag_recent_dead_letters", "Dead letters of a native group since its partitions last changed leader, or of a queue since it was created. Absent without any.", ourGroup...)
 	desired      = desc("skein_lag_desired_consumers", "Consumers needed to match the produce rate at the current rate per consumer; 0 if unknown.", ourGroup...)
 	retention    = desc("skein_lag_retention_ratio",
 		"Unconsumed fraction of a partition's retained offsets; near 1, retention may delete unread records.", ourPartition...)
