@@ -3,7 +3,9 @@ package command
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/skeinmq/skein/internal/transport/apiclient"
 	"github.com/spf13/cobra"
@@ -62,6 +64,23 @@ func Describe[T any](conn *Connection, c *cobra.Command, kind string,
 		return nil
 	})
 	return c
+}
+
+// DeleteEach deletes the named things after a confirmation whose question ends with loss. If there are
+// several, it deletes none unless all pass check. It continues after a failure of remove.
+func (env *Env) DeleteEach(ctx context.Context, names []string, yes bool, loss string, check, remove func(name string) error) (failed error) {
+	if names = Distinct(names); len(names) > 1 {
+		if err := CheckEach(names, check); err != nil {
+			return err
+		}
+	}
+	if err := env.Confirm(ctx, yes, "Delete "+strings.Join(names, ", ")+" "+loss+"?"); err != nil {
+		return err
+	}
+	for _, name := range names {
+		failed = errors.Join(failed, remove(name))
+	}
+	return failed
 }
 
 // Group returns a command that only holds subcommands. Without arguments it prints its help, and it

@@ -5,7 +5,6 @@ package groups
 import (
 	"bufio"
 	"context"
-	"errors"
 	"fmt"
 	"strconv"
 	"strings"
@@ -142,23 +141,14 @@ with live members cannot be deleted. On a terminal, asks for confirmation.`,
 		Example: `  broker groups delete billing --yes`,
 		Args:    cobra.MinimumNArgs(1), ValidArgsFunction: a.conn.CompleteGroups(0),
 		RunE: a.conn.Run(func(ctx context.Context, client *apiclient.Client, names []string) error {
-			if names = command.Distinct(names); len(names) > 1 {
-				if err := command.CheckEach(names, func(name string) error { return checkGroupDeletion(ctx, client, name) }); err != nil {
-					return err
-				}
-			}
-			if err := a.Confirm(ctx, yes, "Delete "+strings.Join(names, ", ")+" and all committed offsets?"); err != nil {
-				return err
-			}
-			var failed error
-			for _, name := range names {
+			check := func(name string) error { return checkGroupDeletion(ctx, client, name) }
+			return a.DeleteEach(ctx, names, yes, "and all committed offsets", check, func(name string) error {
 				if err := client.DeleteGroup(ctx, name); err != nil {
-					failed = errors.Join(failed, command.Explain(liveMembersHint(err, "or wait for their sessions to time out"), "group "+name))
-					continue
+					return command.Explain(liveMembersHint(err, "or wait for their sessions to time out"), "group "+name)
 				}
 				fmt.Fprintf(a.Out, "Group %s deleted.\n", name)
-			}
-			return failed
+				return nil
+			})
 		}),
 	}
 	c.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation")

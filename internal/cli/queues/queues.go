@@ -3,7 +3,6 @@ package queues
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net/http"
 	"strings"
@@ -103,26 +102,18 @@ worker that is still running creates its queue again with the default settings,
 and starts over. On a terminal, asks for confirmation.`,
 		Example: "  broker queues delete resize --yes",
 		Args:    cobra.MinimumNArgs(1), ValidArgsFunction: a.completeQueues(0),
-		RunE: a.conn.Run(func(ctx context.Context, client *apiclient.Client, names []string) (failed error) {
-			if names = command.Distinct(names); len(names) > 1 {
-				failed = command.CheckEach(names, func(name string) error {
-					_, _, err := client.Queue(ctx, name)
-					return explain(err, name)
-				})
+		RunE: a.conn.Run(func(ctx context.Context, client *apiclient.Client, names []string) error {
+			check := func(name string) error {
+				_, _, err := client.Queue(ctx, name)
+				return explain(err, name)
 			}
-			if failed == nil {
-				failed = a.Confirm(ctx, yes, "Delete "+strings.Join(names, ", ")+" and all progress?")
-			}
-			if failed != nil {
-				return failed
-			}
-			for _, name := range names {
+			return a.DeleteEach(ctx, names, yes, "and all progress", check, func(name string) error {
 				_, err := client.Call(ctx, http.MethodDelete, apiclient.QueuePath(name), nil, nil)
-				if failed = errors.Join(failed, explain(err, name)); err == nil {
+				if err == nil {
 					fmt.Fprintf(a.Out, "Queue %s deleted.\n", name)
 				}
-			}
-			return failed
+				return explain(err, name)
+			})
 		}),
 	}
 	c.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation")

@@ -5,7 +5,6 @@ package topics
 import (
 	"bufio"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -256,26 +255,15 @@ them. This cannot be undone. On a terminal the command asks for confirmation.`,
 		Example: `  broker topics delete orders --yes`,
 		Args:    cobra.MinimumNArgs(1), ValidArgsFunction: a.conn.CompleteTopics(0),
 		RunE: a.conn.Run(func(ctx context.Context, client *apiclient.Client, names []string) error {
-			if names = command.Distinct(names); len(names) > 1 {
-				if err := command.CheckEach(names, func(name string) error { return checkDeletion(ctx, client, name, ifExists) }); err != nil {
-					return err
-				}
-			}
-			if err := a.Confirm(ctx, yes, "Delete "+strings.Join(names, ", ")+" with all records?"); err != nil {
-				return err
-			}
-			var failed error
-			for _, name := range names {
-				err := client.DeleteTopic(ctx, name)
-				switch {
-				case err == nil:
+			check := func(name string) error { return checkDeletion(ctx, client, name, ifExists) }
+			return a.DeleteEach(ctx, names, yes, "with all records", check, func(name string) error {
+				if err := client.DeleteTopic(ctx, name); err == nil {
 					fmt.Fprintf(a.Out, "Topic %s deleted.\n", name)
-				case ifExists && apiclient.StatusOf(err) == 404:
-				default:
-					failed = errors.Join(failed, command.Explain(err, "topic "+name))
+				} else if !ifExists || apiclient.StatusOf(err) != 404 {
+					return command.Explain(err, "topic "+name)
 				}
-			}
-			return failed
+				return nil
+			})
 		}),
 	}
 	c.Flags().BoolVarP(&yes, "yes", "y", false, "skip the confirmation prompt")

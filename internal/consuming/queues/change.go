@@ -170,7 +170,7 @@ func (s *Service) subscribe(ctx context.Context, sub *catalog.Subscription, d *c
 	if err := topology.CheckTopicName(name, false); err != nil {
 		return fmt.Errorf("topics: %w", err)
 	}
-	t, err := s.findTopic(ctx, name)
+	t, err := s.cfg.Topics.Find(ctx, name)
 	if err != nil {
 		return err
 	}

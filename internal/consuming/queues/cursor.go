@@ -88,12 +88,6 @@ func (c *cursor) unlock() {
 	<-c.lock
 }
 
-func (s *Service) expireCaches() {
-	for _, pt := range s.partitions.all() {
-		pt.expireCursors(false)
-	}
-}
-
 // expireCursors frees the cursors that were not used since the last call, or all of them.
 func (pt *partition) expireCursors(all bool) {
 	for queue, v := range pt.cursors.Range {

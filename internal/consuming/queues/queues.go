@@ -24,7 +24,6 @@ import (
 	"github.com/skeinmq/skein/internal/consuming/clusterview"
 	"github.com/skeinmq/skein/internal/consuming/queues/catalog"
 	"github.com/skeinmq/skein/internal/consuming/read"
-	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/deadletter"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/interbroker/call"
@@ -141,7 +140,9 @@ func (s *Service) Run(ctx context.Context) error {
 		}
 	})
 	for wait.Sleep(ctx, maintenanceInterval) {
-		s.expireCaches()
+		for _, pt := range s.partitions.all() {
+			pt.expireCursors(false)
+		}
 		s.feeds.expire()
 	}
 	s.tasks.end()
@@ -206,8 +207,3 @@ func (t *tasks) end() {
 	t.mu.Unlock()
 	t.wg.Wait()
 }
-
-var (
-	_ core.Queues      = (*Service)(nil)
-	_ core.QueueLeases = (*Service)(nil)
-)

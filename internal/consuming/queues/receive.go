@@ -71,7 +71,7 @@ func (rc *receiver) find(ctx context.Context) (err error) {
 	s, began := rc.s, time.Now()
 	deadline := began.Add(rc.Wait)
 	for first := true; ctx.Err() == nil; first = false {
-		if rc.topic, err = s.findTopic(ctx, rc.Topic); err != nil {
+		if rc.topic, err = s.cfg.Topics.Find(ctx, rc.Topic); err != nil {
 			return err
 		}
 		routes, _ := s.feeds.get(&rc.topic, "")
@@ -105,13 +105,6 @@ func (rc *receiver) find(ctx context.Context) (err error) {
 		}
 	}
 	return ctx.Err()
-}
-
-func (s *Service) findTopic(ctx context.Context, name string) (topology.Topic, error) {
-	if t, ok := s.cfg.Topics.Lookup(name); ok {
-		return t, nil
-	}
-	return s.cfg.Topics.Find(ctx, name)
 }
 
 // askAll asks the leaders in turn until one has records. Three requests in four start with this broker,

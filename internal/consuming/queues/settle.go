@@ -193,7 +193,7 @@ func (s *Service) Redeliver(ctx context.Context, queue string, r topology.Redeli
 	if err != nil {
 		return err
 	}
-	t, err := s.findTopic(ctx, r.Topic)
+	t, err := s.cfg.Topics.Find(ctx, r.Topic)
 	switch {
 	case err != nil:
 		return err

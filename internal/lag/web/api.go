@@ -241,7 +241,7 @@ func (a *API) cluster(w http.ResponseWriter, r *http.Request, missing string) (C
 
 func (a *API) listTopics(w http.ResponseWriter, r *http.Request) {
 	if c, ok := a.cluster(w, r, "cluster not found"); ok {
-		a.ok(w, r, "topic list returned", envelope{"topics": notNil(c.Topics(r.Context()))})
+		a.ok(w, r, "topic list returned", envelope{"topics": httpd.OrEmpty(c.Topics(r.Context()))})
 	}
 }
 
@@ -257,18 +257,18 @@ func (a *API) describeTopic(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	ends = slices.DeleteFunc(ends, func(end int64) bool { return end == lag.Unknown })
-	a.ok(w, r, "topic offsets returned", envelope{"offsets": notNil(ends)})
+	a.ok(w, r, "topic offsets returned", envelope{"offsets": httpd.OrEmpty(ends)})
 }
 
 func (a *API) listReaders(w http.ResponseWriter, r *http.Request) {
 	if c, ok := a.cluster(w, r, "cluster not found"); ok {
-		a.ok(w, r, "consumers of topic returned", envelope{"consumers": notNil(c.GroupsOf(r.Context(), r.PathValue("topic")))})
+		a.ok(w, r, "consumers of topic returned", envelope{"consumers": httpd.OrEmpty(c.GroupsOf(r.Context(), r.PathValue("topic")))})
 	}
 }
 
 func (a *API) listGroups(w http.ResponseWriter, r *http.Request) {
 	if c, ok := a.cluster(w, r, "cluster not found"); ok {
-		a.ok(w, r, "consumer list returned", envelope{"consumers": notNil(c.Groups(r.Context()))})
+		a.ok(w, r, "consumer list returned", envelope{"consumers": httpd.OrEmpty(c.Groups(r.Context()))})
 	}
 }
 
@@ -305,11 +305,4 @@ func (a *API) forget(w http.ResponseWriter, r *http.Request) {
 		c.Forget(r.Context(), r.PathValue("consumer"), r.PathValue("topic"))
 	}
 	a.ok(w, r, "consumer group removed", nil)
-}
-
-func notNil[T any](list []T) []T {
-	if list == nil {
-		return []T{}
-	}
-	return list
 }

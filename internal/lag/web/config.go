@@ -2,6 +2,7 @@ package web
 
 import (
 	"encoding/json"
+	"github.com/skeinmq/skein/internal/transport/httpd"
 	"io"
 	"maps"
 	"net/http"
@@ -12,7 +13,7 @@ import (
 // kinds are the kinds of modules that /v3/config knows.
 var kinds = []string{"storage", "evaluator", "cluster", "consumer", "notifier"}
 
-func sortedKeys[V any](m map[string]V) []string { return notNil(slices.Sorted(maps.Keys(m))) }
+func sortedKeys[V any](m map[string]V) []string { return httpd.OrEmpty(slices.Sorted(maps.Keys(m))) }
 
 func (a *API) mainConfig(w http.ResponseWriter, r *http.Request) {
 	members := envelope{}

@@ -63,17 +63,13 @@ func (s *Source) Check(ctx context.Context) (*Check, error) {
 		(&trial{Source: s, starts: starts, ends: ends}).run(ctx, d)
 	}
 	if s.Schemas {
-		err := s.readRegistry(ctx, func(registry *remote.Client) error {
-			subjects, err := registry.Subjects(ctx, false)
-			if err == nil {
-				c.Subjects = new(len(subjects))
-			}
-			return err
-		})
+		subjects, err := readRegistry(ctx, s, func(registry *remote.Client) ([]string, error) { return registry.Subjects(ctx, false) })
 		if errors.Is(err, ErrNoRegistry) {
 			d.note("schemas: %v", err)
 		} else if err != nil {
 			d.problem("schemas: %v", err)
+		} else {
+			c.Subjects = new(len(subjects))
 		}
 	}
 	for _, t := range d.Topics {

@@ -49,51 +49,46 @@ func (l *Link) setRegistry(n *yaml.Node, dir string) (err error) {
 var ErrNoRegistry = errors.New(`the source has no built-in schema registry; if it uses another, set "schema-registry" in the link`)
 
 // readRegistry calls read with a client of the registry that the link follows.
-func (s *Source) readRegistry(ctx context.Context, read func(*remote.Client) error) error {
+func readRegistry[T any](ctx context.Context, s *Source, read func(*remote.Client) (T, error)) (result T, err error) {
 	api := cmp.Or(s.registry, s.http)
 	url := api.servers[0]
 	if s.registry == nil {
 		client, err := s.connectHTTP(ctx)
 		if err != nil {
-			return err
+			return result, err
 		}
 		url = client.URL() + "/registry"
 		client.Close()
 	}
 	login, err := api.credentials()
 	if err != nil {
-		return err
+		return result, err
 	}
 	client, err := remote.NewTLS(remote.Config{URL: url, User: login.User, Password: cmp.Or(login.Token, login.Password)}, api.tls.Clone())
 	if err != nil {
-		return err
+		return result, err
 	}
 	defer client.Close()
-	err = read(client)
+	result, err = read(client)
 	// The cluster is too old, below feature level 4, or has an external registry.
 	absent := []int{http.StatusNotFound, http.StatusConflict, http.StatusNotImplemented}
 	if e, ok := errors.AsType[remote.StatusError](err); ok && s.registry == nil && slices.Contains(absent, e.Status) {
-		return ErrNoRegistry
+		return result, ErrNoRegistry
 	}
-	return err
+	return result, err
 }
 
 // ExportSchemas reads the registry that the link follows, and returns what it has skipped as notes.
 func (s *Source) ExportSchemas(ctx context.Context) (set core.SchemaSet, notes []string, err error) {
-	err = s.readRegistry(ctx, func(c *remote.Client) (err error) {
-		set, err = c.Export(ctx, func(note string) { notes = append(notes, "schemas: "+note) })
-		return err
+	set, err = readRegistry(ctx, s, func(c *remote.Client) (core.SchemaSet, error) {
+		return c.Export(ctx, func(note string) { notes = append(notes, "schemas: "+note) })
 	})
 	return set, notes, err
 }
 
 // ExportSchema reads the part of that registry that a record needs.
-func (s *Source) ExportSchema(ctx context.Context, ref schema.Ref) (set core.SchemaSet, err error) {
-	err = s.readRegistry(ctx, func(c *remote.Client) (err error) {
-		set, err = c.ExportSchema(ctx, ref)
-		return err
-	})
-	return set, err
+func (s *Source) ExportSchema(ctx context.Context, ref schema.Ref) (core.SchemaSet, error) {
+	return readRegistry(ctx, s, func(c *remote.Client) (core.SchemaSet, error) { return c.ExportSchema(ctx, ref) })
 }
 
 // ErrNotFollowing is why a link without a registry does not copy a schema.

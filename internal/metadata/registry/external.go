@@ -20,7 +20,7 @@ import (
 type external struct {
 	*remote.Client
 	access   Access
-	latest   memo[string, remote.Version]
+	latest   memo[string, core.SchemaVersion]
 	subjects memo[int32, []string]
 }
 
@@ -36,7 +36,7 @@ func (e *external) Lookup(ctx context.Context, ref schema.Ref) (int32, core.Sche
 func (e *external) Shared(int32) bool { return false }
 
 func (e *external) Resolve(ctx context.Context, subject string, version int32) (core.SchemaVersion, error) {
-	load := func() (remote.Version, error) {
+	load := func() (core.SchemaVersion, error) {
 		v, err := e.Version(ctx, subject, version)
 		for i, r := range v.References {
 			v.References[i].Subject = subjects.Qualify(subjects.ContextOf(v.Subject), r.Subject)
@@ -44,11 +44,9 @@ func (e *external) Resolve(ctx context.Context, subject string, version int32) (
 		return v, err
 	}
 	if version != core.LatestVersion {
-		v, err := load()
-		return v.SchemaVersion, err
+		return load()
 	}
-	v, err := e.latest.get(subject, load, func(v remote.Version) int { return len(v.Text) + len(v.Metadata) + len(v.RuleSet) })
-	return v.SchemaVersion, err
+	return e.latest.get(subject, load, func(v core.SchemaVersion) int { return len(v.Text) + len(v.Metadata) + len(v.RuleSet) })
 }
 
 func (e *external) Contains(ctx context.Context, subject string, id int32) (bool, error) {

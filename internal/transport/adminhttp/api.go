@@ -111,27 +111,3 @@ func readJSON(w http.ResponseWriter, r *http.Request, v any) error {
 	defer release()
 	return httpd.DecodeJSON(body, v)
 }
-
-// respond writes v with status 200, unless err is set.
-func respond(w http.ResponseWriter, v any, err error) error {
-	if err == nil {
-		httpd.WriteJSON(w, http.StatusOK, v)
-	}
-	return err
-}
-
-// noContent writes status 204, unless err is set.
-func noContent(w http.ResponseWriter, err error) error {
-	if err == nil {
-		w.WriteHeader(http.StatusNoContent)
-	}
-	return err
-}
-
-// orEmpty makes a nil slice encode as [] instead of null.
-func orEmpty[T any](list []T) []T {
-	if list == nil {
-		return []T{}
-	}
-	return list
-}

@@ -17,9 +17,9 @@ type Backups interface {
 func (a *API) registerBackups(r *httpd.Router) {
 	r.HandleFunc("POST /v1/backups", handle(func(w http.ResponseWriter, r *http.Request) error {
 		info, err := a.Backups.Create(r.Context())
-		return respond(w, info, err)
+		return httpd.Respond(w, info, err)
 	}))
 	r.HandleFunc("POST /v1/backups/adopt", handle(func(w http.ResponseWriter, r *http.Request) error {
-		return noContent(w, a.Backups.Adopt(r.Context()))
+		return httpd.NoContent(w, a.Backups.Adopt(r.Context()))
 	}))
 }

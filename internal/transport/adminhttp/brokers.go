@@ -47,7 +47,7 @@ func (a *API) proxy(w http.ResponseWriter, r *http.Request, to topology.Ordinal)
 
 func (a *API) survey(w http.ResponseWriter, r *http.Request) error {
 	info, err := a.Cluster.DescribeBroker(r.Context(), httpd.CallerOf(r))
-	return respond(w, info, err)
+	return httpd.Respond(w, info, err)
 }
 
 // maxHoldings bounds a page of GET /v1/brokers/{ordinal}/logs.
@@ -64,7 +64,7 @@ func (a *API) holdings(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	page, err := a.Cluster.ListLogs(r.Context(), httpd.CallerOf(r), after, int(limit))
-	return respond(w, page, err)
+	return httpd.Respond(w, page, err)
 }
 
 // logAfter parses TOPIC_ID/PARTITION. It returns nil for an empty text.
@@ -127,5 +127,5 @@ func (a *API) sum(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	sum, err := a.Cluster.ChecksumLog(r.Context(), httpd.CallerOf(r), log, topology.Offset(from), topology.Offset(to), int(bytes))
-	return respond(w, sum, err)
+	return httpd.Respond(w, sum, err)
 }

@@ -13,12 +13,12 @@ import (
 
 func (a *API) cluster(w http.ResponseWriter, r *http.Request) error {
 	info, err := a.Metadata.DescribeCluster(r.Context(), httpd.CallerOf(r))
-	return respond(w, info, err)
+	return httpd.Respond(w, info, err)
 }
 
 func (a *API) upgrade(w http.ResponseWriter, r *http.Request) error {
 	levels, err := a.Cluster.Upgrade(r.Context(), httpd.CallerOf(r))
-	return respond(w, levels, err)
+	return httpd.Respond(w, levels, err)
 }
 
 func (a *API) recover(w http.ResponseWriter, r *http.Request) error {
@@ -33,7 +33,7 @@ func (a *API) recover(w http.ResponseWriter, r *http.Request) error {
 		return fmt.Errorf(`%w body: no disk is named; expected {"lost":[{"ordinal":1,"disk":"ID"}]}, as listed under "replicas" by GET /v1/cluster`, topology.ErrInvalid)
 	}
 	done, err := a.Cluster.Recover(r.Context(), httpd.CallerOf(r), body.Lost, body.Margin)
-	return respond(w, map[string]any{"ranges": orEmpty(done.Ranges), "gone": orEmpty(done.Gone)}, err)
+	return httpd.Respond(w, map[string]any{"ranges": httpd.OrEmpty(done.Ranges), "gone": httpd.OrEmpty(done.Gone)}, err)
 }
 
 func (a *API) generations(w http.ResponseWriter, r *http.Request) error {
@@ -42,7 +42,7 @@ func (a *API) generations(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	list, err := a.Metadata.Generations(r.Context(), httpd.CallerOf(r), at)
-	return respond(w, list, err)
+	return httpd.Respond(w, list, err)
 }
 
 // tokenOf reads ?token= or ?key=; neither means the whole ring.

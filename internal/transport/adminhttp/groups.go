@@ -12,13 +12,13 @@ import (
 
 func (a *API) listGroups(w http.ResponseWriter, r *http.Request) error {
 	list, err := a.Groups.ListGroups(r.Context(), httpd.CallerOf(r))
-	return respond(w, map[string]any{"groups": orEmpty(list)}, err)
+	return httpd.Respond(w, map[string]any{"groups": httpd.OrEmpty(list)}, err)
 }
 
 func (a *API) describeGroup(w http.ResponseWriter, r *http.Request) error {
 	g, err := a.Groups.DescribeGroup(r.Context(), httpd.CallerOf(r), r.PathValue("group"))
-	g.Members, g.Partitions = orEmpty(g.Members), orEmpty(g.Partitions)
-	return respond(w, g, err)
+	g.Members, g.Partitions = httpd.OrEmpty(g.Members), httpd.OrEmpty(g.Partitions)
+	return httpd.Respond(w, g, err)
 }
 
 func (a *API) seekGroup(w http.ResponseWriter, r *http.Request) error {
@@ -36,7 +36,7 @@ func (a *API) seekGroup(w http.ResponseWriter, r *http.Request) error {
 	for _, warning := range body.Warnings(changes) {
 		httpd.Warn(w, warning)
 	}
-	return respond(w, map[string]any{"positions": orEmpty(changes)}, nil)
+	return httpd.Respond(w, map[string]any{"positions": httpd.OrEmpty(changes)}, nil)
 }
 
 // readSeekPartition applies a partition given in the query. Ignoring it would seek all partitions.
@@ -56,12 +56,12 @@ func readSeekPartition(q url.Values, seek *topology.SeekRequest) error {
 }
 
 func (a *API) deleteGroup(w http.ResponseWriter, r *http.Request) error {
-	return noContent(w, a.Groups.DeleteGroup(r.Context(), httpd.CallerOf(r), r.PathValue("group")))
+	return httpd.NoContent(w, a.Groups.DeleteGroup(r.Context(), httpd.CallerOf(r), r.PathValue("group")))
 }
 
 func (a *API) groupSettings(w http.ResponseWriter, r *http.Request) error {
 	settings, err := a.Groups.GroupSettings(r.Context(), httpd.CallerOf(r), r.PathValue("group"))
-	return respond(w, settings, err)
+	return httpd.Respond(w, settings, err)
 }
 
 func (a *API) patchGroup(w http.ResponseWriter, r *http.Request) error {
@@ -71,7 +71,7 @@ func (a *API) patchGroup(w http.ResponseWriter, r *http.Request) error {
 	}
 	defer release()
 	settings, err := a.Groups.UpdateGroup(r.Context(), httpd.CallerOf(r), r.PathValue("group"), body)
-	return respond(w, settings, err)
+	return httpd.Respond(w, settings, err)
 }
 
 func (a *API) redeliver(w http.ResponseWriter, r *http.Request) error {
@@ -79,5 +79,5 @@ func (a *API) redeliver(w http.ResponseWriter, r *http.Request) error {
 	if err := readJSON(w, r, &body); err != nil {
 		return err
 	}
-	return noContent(w, a.Groups.Redeliver(r.Context(), httpd.CallerOf(r), r.PathValue("group"), body))
+	return httpd.NoContent(w, a.Groups.Redeliver(r.Context(), httpd.CallerOf(r), r.PathValue("group"), body))
 }

@@ -10,11 +10,11 @@ import (
 func (a *API) registerLinks(r *httpd.Router) {
 	r.HandleFunc("GET /v1/links", handle(func(w http.ResponseWriter, r *http.Request) error {
 		links, err := a.Links.Links(r.Context(), httpd.CallerOf(r))
-		return respond(w, links, err)
+		return httpd.Respond(w, links, err)
 	}))
 	r.HandleFunc("POST /v1/links/{link}/sync", handle(func(w http.ResponseWriter, r *http.Request) error {
 		result, err := a.Links.Sync(r.Context(), httpd.CallerOf(r), r.PathValue("link"))
-		return respond(w, result, err)
+		return httpd.Respond(w, result, err)
 	}))
 	r.HandleFunc("POST /v1/links/{link}/promote", handle(func(w http.ResponseWriter, r *http.Request) error {
 		var req report.Promote
@@ -22,7 +22,7 @@ func (a *API) registerLinks(r *httpd.Router) {
 			return err
 		}
 		outcomes, err := a.Links.Promote(r.Context(), httpd.CallerOf(r), r.PathValue("link"), req)
-		return respond(w, outcomes, err)
+		return httpd.Respond(w, outcomes, err)
 	}))
 	r.HandleFunc("POST /v1/links/{link}/failover", handle(func(w http.ResponseWriter, r *http.Request) error {
 		var req report.Failover
@@ -30,6 +30,6 @@ func (a *API) registerLinks(r *httpd.Router) {
 			return err
 		}
 		outcomes, err := a.Links.Failover(r.Context(), httpd.CallerOf(r), r.PathValue("link"), req)
-		return respond(w, outcomes, err)
+		return httpd.Respond(w, outcomes, err)
 	}))
 }

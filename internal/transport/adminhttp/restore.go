@@ -40,7 +40,7 @@ func (a *API) restoreMetadata(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	applied, err := a.Restore.ApplyMetadata(r.Context(), httpd.CallerOf(r), m)
-	return respond(w, applied, err)
+	return httpd.Respond(w, applied, err)
 }
 
 func (a *API) restoreRecords(w http.ResponseWriter, r *http.Request) error {
@@ -62,7 +62,7 @@ func (a *API) restoreRecords(w http.ResponseWriter, r *http.Request) error {
 	}
 	defer release()
 	progress, err := a.Restore.AppendRecords(r.Context(), caller, span, batches)
-	return respond(w, progress, err)
+	return httpd.Respond(w, progress, err)
 }
 
 func spanOf(r *http.Request) (receiver.Span, error) {
@@ -90,5 +90,5 @@ func (a *API) finishRestore(w http.ResponseWriter, r *http.Request) error {
 	if err := a.readRestoreJSON(w, r, &done); err != nil {
 		return err
 	}
-	return noContent(w, a.Restore.Finish(r.Context(), httpd.CallerOf(r), r.PathValue("topic"), done))
+	return httpd.NoContent(w, a.Restore.Finish(r.Context(), httpd.CallerOf(r), r.PathValue("topic"), done))
 }

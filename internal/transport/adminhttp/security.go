@@ -30,12 +30,12 @@ func (a *API) registerSecurity(r *httpd.Router) {
 }
 
 func whoami(w http.ResponseWriter, r *http.Request) error {
-	return respond(w, map[string]string{"principal": cmp.Or(httpd.CallerOf(r).Principal, core.Anonymous)}, nil)
+	return httpd.Respond(w, map[string]string{"principal": cmp.Or(httpd.CallerOf(r).Principal, core.Anonymous)}, nil)
 }
 
 func (a *API) listUsers(w http.ResponseWriter, r *http.Request) error {
 	list, err := a.Security.ListUsers(r.Context(), httpd.CallerOf(r))
-	return respond(w, map[string]any{"users": orEmpty(list)}, err)
+	return httpd.Respond(w, map[string]any{"users": httpd.OrEmpty(list)}, err)
 }
 
 func (a *API) putUser(w http.ResponseWriter, r *http.Request) error {
@@ -50,16 +50,16 @@ func (a *API) putUser(w http.ResponseWriter, r *http.Request) error {
 	if httpd.DecodeJSON(raw, &body) != nil { // its error may quote the password
 		return fmt.Errorf(`%w body: expected a JSON object with only the string "password"`, topology.ErrInvalid)
 	}
-	return noContent(w, a.Security.PutUser(r.Context(), httpd.CallerOf(r), r.PathValue("user"), body.Password))
+	return httpd.NoContent(w, a.Security.PutUser(r.Context(), httpd.CallerOf(r), r.PathValue("user"), body.Password))
 }
 
 func (a *API) deleteUser(w http.ResponseWriter, r *http.Request) error {
-	return noContent(w, a.Security.DeleteUser(r.Context(), httpd.CallerOf(r), r.PathValue("user")))
+	return httpd.NoContent(w, a.Security.DeleteUser(r.Context(), httpd.CallerOf(r), r.PathValue("user")))
 }
 
 func (a *API) listTokens(w http.ResponseWriter, r *http.Request) error {
 	list, err := a.Security.ListTokens(r.Context(), httpd.CallerOf(r))
-	return respond(w, map[string]any{"tokens": orEmpty(list)}, err)
+	return httpd.Respond(w, map[string]any{"tokens": httpd.OrEmpty(list)}, err)
 }
 
 func (a *API) createToken(w http.ResponseWriter, r *http.Request) (err error) {
@@ -92,7 +92,7 @@ func (a *API) createToken(w http.ResponseWriter, r *http.Request) (err error) {
 }
 
 func (a *API) revokeToken(w http.ResponseWriter, r *http.Request) error {
-	return noContent(w, a.Security.RevokeToken(r.Context(), httpd.CallerOf(r), r.PathValue("id")))
+	return httpd.NoContent(w, a.Security.RevokeToken(r.Context(), httpd.CallerOf(r), r.PathValue("id")))
 }
 
 type aclList struct {
@@ -101,7 +101,7 @@ type aclList struct {
 
 func (a *API) listACLs(w http.ResponseWriter, r *http.Request) error {
 	list, err := a.Security.ListACLs(r.Context(), httpd.CallerOf(r))
-	return respond(w, aclList{orEmpty(list)}, err)
+	return httpd.Respond(w, aclList{httpd.OrEmpty(list)}, err)
 }
 
 func (a *API) addACLs(w http.ResponseWriter, r *http.Request) error {
@@ -109,7 +109,7 @@ func (a *API) addACLs(w http.ResponseWriter, r *http.Request) error {
 	if err := readJSON(w, r, &body); err != nil {
 		return err
 	}
-	return noContent(w, a.Security.AddACLs(r.Context(), httpd.CallerOf(r), body.ACLs))
+	return httpd.NoContent(w, a.Security.AddACLs(r.Context(), httpd.CallerOf(r), body.ACLs))
 }
 
 func (a *API) removeACLs(w http.ResponseWriter, r *http.Request) error {
@@ -117,12 +117,12 @@ func (a *API) removeACLs(w http.ResponseWriter, r *http.Request) error {
 	if err := readJSON(w, r, &body); err != nil {
 		return err
 	}
-	return noContent(w, a.Security.RemoveACLs(r.Context(), httpd.CallerOf(r), body.ACLs))
+	return httpd.NoContent(w, a.Security.RemoveACLs(r.Context(), httpd.CallerOf(r), body.ACLs))
 }
 
 func (a *API) listQuotas(w http.ResponseWriter, r *http.Request) error {
 	list, err := a.Security.ListQuotas(r.Context(), httpd.CallerOf(r))
-	return respond(w, map[string]any{"quotas": orEmpty(list)}, err)
+	return httpd.Respond(w, map[string]any{"quotas": httpd.OrEmpty(list)}, err)
 }
 
 func (a *API) putQuota(w http.ResponseWriter, r *http.Request) error {
@@ -130,9 +130,9 @@ func (a *API) putQuota(w http.ResponseWriter, r *http.Request) error {
 	if err := readJSON(w, r, &q); err != nil {
 		return err
 	}
-	return noContent(w, a.Security.PutQuota(r.Context(), httpd.CallerOf(r), q))
+	return httpd.NoContent(w, a.Security.PutQuota(r.Context(), httpd.CallerOf(r), q))
 }
 
 func (a *API) approveAccounts(w http.ResponseWriter, r *http.Request) error {
-	return noContent(w, a.Security.ApproveAccounts(r.Context(), httpd.CallerOf(r)))
+	return httpd.NoContent(w, a.Security.ApproveAccounts(r.Context(), httpd.CallerOf(r)))
 }

@@ -13,7 +13,7 @@ import (
 
 func (a *API) listTopics(w http.ResponseWriter, r *http.Request) error {
 	list, err := a.Metadata.ListTopics(r.Context(), httpd.CallerOf(r))
-	return respond(w, map[string]any{"topics": list}, err)
+	return httpd.Respond(w, map[string]any{"topics": list}, err)
 }
 
 // newTopic is the body of a creation.
@@ -51,7 +51,7 @@ func (a *API) createTopic(w http.ResponseWriter, r *http.Request) error {
 	}
 	if body.DryRun {
 		_, _, err := a.Topics.ValidateCreateTopic(r.Context(), httpd.CallerOf(r), body.Name, partitions, config)
-		return noContent(w, err)
+		return httpd.NoContent(w, err)
 	}
 	t, created, err := a.Topics.CreateTopic(r.Context(), httpd.CallerOf(r), body.Name, partitions, config)
 	if err != nil {
@@ -68,7 +68,7 @@ func (a *API) createTopic(w http.ResponseWriter, r *http.Request) error {
 
 func (a *API) describeTopic(w http.ResponseWriter, r *http.Request) error {
 	info, err := a.Metadata.DescribeTopic(r.Context(), httpd.CallerOf(r), r.PathValue("topic"))
-	return respond(w, info, err)
+	return httpd.Respond(w, info, err)
 }
 
 // ensureTopic serves producers that need the partition count before their first write.
@@ -82,7 +82,7 @@ func (a *API) ensureTopic(w http.ResponseWriter, r *http.Request) error {
 		return fmt.Errorf("%w body: expected none, got %d bytes; POST /v1/topics creates a topic with settings", topology.ErrInvalid, len(body))
 	}
 	t, err := a.Metadata.EnsureTopic(r.Context(), httpd.CallerOf(r), r.PathValue("topic"), "")
-	return respond(w, t, err)
+	return httpd.Respond(w, t, err)
 }
 
 func (a *API) patchTopic(w http.ResponseWriter, r *http.Request) error {
@@ -110,9 +110,9 @@ func (a *API) patchTopic(w http.ResponseWriter, r *http.Request) error {
 		update = a.Topics.ValidateUpdateTopic
 	}
 	t, err := update(r.Context(), httpd.CallerOf(r), r.PathValue("topic"), patch)
-	return respond(w, t, err)
+	return httpd.Respond(w, t, err)
 }
 
 func (a *API) deleteTopic(w http.ResponseWriter, r *http.Request) error {
-	return noContent(w, a.Topics.DeleteTopic(r.Context(), httpd.CallerOf(r), r.PathValue("topic")))
+	return httpd.NoContent(w, a.Topics.DeleteTopic(r.Context(), httpd.CallerOf(r), r.PathValue("topic")))
 }

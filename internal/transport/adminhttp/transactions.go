@@ -20,17 +20,17 @@ func (a *API) listTransactions(w http.ResponseWriter, r *http.Request) error {
 		return fmt.Errorf(`%w state %.40q: must be "open" or "all"`, topology.ErrInvalid, state)
 	}
 	list, err := a.Transactions.List(r.Context(), httpd.CallerOf(r), filter)
-	return respond(w, map[string]any{"transactions": orEmpty(list)}, err)
+	return httpd.Respond(w, map[string]any{"transactions": httpd.OrEmpty(list)}, err)
 }
 
 func (a *API) describeTransaction(w http.ResponseWriter, r *http.Request) error {
 	t, err := a.Transactions.Describe(r.Context(), httpd.CallerOf(r), r.PathValue("id"))
-	return respond(w, t, withStatus(err))
+	return httpd.Respond(w, t, withStatus(err))
 }
 
 func (a *API) abortTransaction(w http.ResponseWriter, r *http.Request) error {
 	t, err := a.Transactions.Abort(r.Context(), httpd.CallerOf(r), r.PathValue("id"))
-	return respond(w, t, withStatus(err))
+	return httpd.Respond(w, t, withStatus(err))
 }
 
 // withStatus makes an error of Kafka's transaction protocol match the sentinel of its HTTP status.

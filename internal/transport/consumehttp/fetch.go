@@ -58,7 +58,7 @@ func (a *API) handleFetch(w http.ResponseWriter, r *http.Request, q url.Values) 
 		if !res.Proxied && res.ContentType == codec.JSONType {
 			res.Parts = slices.Insert(res.Parts, 0, codec.FetchHeader(&req, res))
 		}
-		return a.writePayload(w, r, res.Payload)
+		return a.WriteRecords(w, r, res.Payload)
 	}))
 }
 

@@ -75,9 +75,9 @@ func (a *API) handlePoll(w http.ResponseWriter, r *http.Request, q url.Values) e
 			return 0, nil
 		}
 		if enveloped {
-			return a.writePayload(w, r, codec.WithPollID(p.Payload, p.ID))
+			return a.WriteRecords(w, r, codec.WithPollID(p.Payload, p.ID))
 		}
-		return a.writePayload(w, r, p.Payload)
+		return a.WriteRecords(w, r, p.Payload)
 	}))
 }
 

@@ -13,12 +13,12 @@ import (
 	"github.com/skeinmq/skein/internal/transport/httpd"
 )
 
-// writePayload writes a whole response within WriteTimeout. No lock is held meanwhile.
+// WriteRecords writes a whole response within WriteTimeout. No lock is held meanwhile.
 //
 // On HTTP/2 the last byte stays buffered until the handler returns, so it is sent with END_STREAM.
 // A client that stops at Content-Length resets the stream, and a reset that raced with the final
 // flush would make a complete response look aborted.
-func (a *API) writePayload(w http.ResponseWriter, r *http.Request, body core.Payload) (int, error) {
+func (a *API) WriteRecords(w http.ResponseWriter, r *http.Request, body core.Payload) (int, error) {
 	parts, length := body.Parts, body.Len()
 	h := w.Header()
 	h.Set("Content-Type", body.ContentType)

@@ -56,7 +56,7 @@ func TestPayloadWithFileRanges(t *testing.T) {
 		add(",", 4)
 
 		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			_, _ = api.writePayload(w, r, core.Payload{Parts: [][]byte{append(b.Bytes, '>')}, Files: b.Files})
+			_, _ = api.WriteRecords(w, r, core.Payload{Parts: [][]byte{append(b.Bytes, '>')}, Files: b.Files})
 		}))
 		defer server.Close()
 		resp, err := server.Client().Get(server.URL)

@@ -1,7 +1,6 @@
 package consumehttp
 
 import (
-	"net/http"
 	"net/url"
 
 	"github.com/skeinmq/skein/internal/core"
@@ -13,9 +12,4 @@ func (a *API) ParseRead(q url.Values, e *core.Encoding) (core.FetchLimits, error
 		return core.FetchLimits{}, err
 	}
 	return parseLimits(q)
-}
-
-// WriteRecords writes the response of such a route.
-func (a *API) WriteRecords(w http.ResponseWriter, r *http.Request, p core.Payload) (int, error) {
-	return a.writePayload(w, r, p)
 }

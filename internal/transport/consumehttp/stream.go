@@ -151,6 +151,6 @@ func (a *API) servePeerStream(w http.ResponseWriter, r *http.Request) error {
 			w.WriteHeader(http.StatusNoContent)
 			return 0, nil
 		}
-		return a.writePayload(w, r, *p)
+		return a.WriteRecords(w, r, *p)
 	})
 }

@@ -39,6 +39,30 @@ func WriteJSON(w http.ResponseWriter, status int, v any) {
 	writeCounted(w, b.Len(), func(from, to int) (int, error) { return w.Write(b.Bytes()[from:to]) })
 }
 
+// Respond writes v with status 200, unless err is set.
+func Respond(w http.ResponseWriter, v any, err error) error {
+	if err == nil {
+		WriteJSON(w, http.StatusOK, v)
+	}
+	return err
+}
+
+// NoContent writes status 204, unless err is set.
+func NoContent(w http.ResponseWriter, err error) error {
+	if err == nil {
+		w.WriteHeader(http.StatusNoContent)
+	}
+	return err
+}
+
+// OrEmpty makes a nil slice encode as [] instead of null.
+func OrEmpty[T any](list []T) []T {
+	if list == nil {
+		return []T{}
+	}
+	return list
+}
+
 // WriteText answers with text as it is, Content-Length included. An empty contentType means text/plain in UTF-8.
 func WriteText(w http.ResponseWriter, status int, contentType, text string) {
 	if contentType == "" {

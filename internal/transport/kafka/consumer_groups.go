@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"reflect"
 	"slices"
 	"time"
@@ -40,10 +39,9 @@ func (s *session) hidesHeartbeat(level topology.FeatureLevel) bool {
 }
 
 func (g consumerGroupAPI) heartbeat(ctx context.Context, c *call, req *kmsg.ConsumerGroupHeartbeatRequest) kmsg.Response {
-	host, _, _ := net.SplitHostPort(c.remoteAddr.String())
 	r := core.ConsumerHeartbeat{
 		Group: req.Group, KafkaIdentity: groupIdentity(req.MemberID, req.InstanceID), Epoch: req.MemberEpoch,
-		ClientID: c.clientID, ClientHost: "/" + host, Rack: emptyIfNull(req.RackID), Assignor: emptyIfNull(req.ServerAssignor),
+		ClientID: c.clientID, ClientHost: c.clientHost(), Rack: emptyIfNull(req.RackID), Assignor: emptyIfNull(req.ServerAssignor),
 		RebalanceTimeout: time.Duration(req.RebalanceTimeoutMillis) * time.Millisecond,
 		Topics:           req.SubscribedTopicNames, Regex: req.SubscribedTopicRegex,
 	}

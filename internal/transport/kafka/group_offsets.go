@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"iter"
-	"net"
 	"reflect"
 
 	"github.com/skeinmq/skein/internal/core"
@@ -44,8 +43,7 @@ func (g groupOffsetAPI) commit(ctx context.Context, c *call, req *kmsg.OffsetCom
 		}
 	}
 	from := groupSession(req.Group, req.Generation, req.MemberID, req.InstanceID)
-	host, _, _ := net.SplitHostPort(c.remoteAddr.String())
-	from.ClientID, from.ClientHost = c.clientID, "/"+host
+	from.ClientID, from.ClientHost = c.clientID, c.clientHost()
 	from.Legacy = req.Version < 9
 	err := g.cfg.Core.KafkaGroups.CommitOffsets(ctx, c.caller, from, offsets)
 	if req.Version < 9 && errors.Is(err, topology.ErrUnknownGroup) {

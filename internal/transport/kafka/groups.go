@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"slices"
 	"time"
 
@@ -110,10 +109,9 @@ func (g groupAPI) join(ctx context.Context, c *call, req *kmsg.JoinGroupRequest)
 		resp.ErrorCode, resp.MemberID, c.pause = groupErrors.code(errOverShare), req.MemberID, overSharePause
 		return resp
 	}
-	host, _, _ := net.SplitHostPort(c.remoteAddr.String())
 	r := core.KafkaJoin{
 		Group: req.Group, KafkaIdentity: groupIdentity(req.MemberID, req.InstanceID), ProtocolType: req.ProtocolType,
-		ClientID: c.clientID, ClientHost: "/" + host,
+		ClientID: c.clientID, ClientHost: c.clientHost(),
 		SessionTimeout:   time.Duration(req.SessionTimeoutMillis) * time.Millisecond,
 		RebalanceTimeout: time.Duration(cmp.Or(max(0, req.RebalanceTimeoutMillis), req.SessionTimeoutMillis)) * time.Millisecond,
 		RequireMemberID:  req.Version >= 4, CanSkipAssignment: req.Version >= 9,

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"reflect"
 	"slices"
 
@@ -48,14 +47,13 @@ func (cfg *Config) requireShareGroups() error {
 }
 
 func (g shareGroupAPI) heartbeat(ctx context.Context, c *call, req *kmsg.ShareGroupHeartbeatRequest) kmsg.Response {
-	host, _, _ := net.SplitHostPort(c.remoteAddr.String())
 	var result core.ConsumerAssignment
 	err := g.cfg.requireShareGroups()
 	if req.RackID != nil && *req.RackID == "" {
 		err = core.Invalid("heartbeat: the rack must not be empty")
 	} else if err == nil {
 		result, err = g.cfg.Core.ShareGroups.Heartbeat(ctx, c.caller, core.ShareHeartbeat{
-			Group: req.GroupID, MemberID: req.MemberID, Epoch: req.MemberEpoch, ClientID: c.clientID, ClientHost: "/" + host,
+			Group: req.GroupID, MemberID: req.MemberID, Epoch: req.MemberEpoch, ClientID: c.clientID, ClientHost: c.clientHost(),
 			Rack: emptyIfNull(req.RackID), Topics: req.SubscribedTopicNames,
 		})
 	}

@@ -17,13 +17,13 @@ func (a *API) list(w http.ResponseWriter, r *http.Request) error {
 	for i := range list {
 		fillLists(&list[i].Queue)
 	}
-	return respond(w, http.StatusOK, map[string]any{"queues": orEmpty(list)}, err)
+	return httpd.Respond(w, map[string]any{"queues": httpd.OrEmpty(list)}, err)
 }
 
 func (a *API) describe(w http.ResponseWriter, r *http.Request) error {
 	status, err := a.Queues.DescribeQueue(r.Context(), httpd.CallerOf(r), r.PathValue("queue"))
 	fillLists(&status.Queue)
-	return respond(w, http.StatusOK, status, err)
+	return httpd.Respond(w, status, err)
 }
 
 // change serves PUT and PATCH.
@@ -53,18 +53,15 @@ func (a *API) change(w http.ResponseWriter, r *http.Request) error {
 	change.Settings, _ = json.Marshal(fields) // they were just decoded
 	queue, created, err := a.Queues.ChangeQueue(r.Context(), httpd.CallerOf(r), change)
 	fillLists(&queue)
-	if created {
-		return respond(w, http.StatusCreated, queue, err)
+	if created && err == nil {
+		httpd.WriteJSON(w, http.StatusCreated, queue)
+		return nil
 	}
-	return respond(w, http.StatusOK, queue, err)
+	return httpd.Respond(w, queue, err)
 }
 
 func (a *API) delete(w http.ResponseWriter, r *http.Request) error {
-	err := a.Queues.DeleteQueue(r.Context(), httpd.CallerOf(r), r.PathValue("queue"))
-	if err == nil {
-		w.WriteHeader(http.StatusNoContent)
-	}
-	return err
+	return httpd.NoContent(w, a.Queues.DeleteQueue(r.Context(), httpd.CallerOf(r), r.PathValue("queue")))
 }
 
 func (a *API) entries(w http.ResponseWriter, r *http.Request) error {
@@ -74,23 +71,9 @@ func (a *API) entries(w http.ResponseWriter, r *http.Request) error {
 		return core.Invalid("limit %.40q: must be between 1 and %d", q.Get("limit"), core.MaxReceipts)
 	}
 	list, err := a.Queues.QueueEntries(r.Context(), httpd.CallerOf(r), r.PathValue("queue"), topology.QueueState(q.Get("state")), limit)
-	return respond(w, http.StatusOK, map[string]any{"records": orEmpty(list)}, err)
+	return httpd.Respond(w, map[string]any{"records": httpd.OrEmpty(list)}, err)
 }
 
-// respond writes v as JSON, unless err is set.
-func respond(w http.ResponseWriter, status int, v any, err error) error {
-	if err == nil {
-		httpd.WriteJSON(w, status, v)
-	}
-	return err
-}
-
-func fillLists(q *topology.Queue) { q.Topics, q.Filter = orEmpty(q.Topics), orEmpty(q.Filter) }
-
-// orEmpty makes a nil slice encode as [] instead of null.
-func orEmpty[T any](list []T) []T {
-	if list == nil {
-		return []T{}
-	}
-	return list
+func fillLists(q *topology.Queue) {
+	q.Topics, q.Filter = httpd.OrEmpty(q.Topics), httpd.OrEmpty(q.Filter)
 }

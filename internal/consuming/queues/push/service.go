@@ -12,10 +12,10 @@ import (
 
 	"github.com/google/uuid"
 	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/client_golang/prometheus/promauto"
 	"github.com/rs/zerolog"
 
 	"github.com/skeinmq/skein/internal/base/fair"
+	"github.com/skeinmq/skein/internal/base/metric"
 	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/consuming/queues"
 	"github.com/skeinmq/skein/internal/core"
@@ -60,10 +60,8 @@ type Service struct {
 func New(cfg Config) *Service {
 	s := &Service{Config: cfg, pool: fair.NewPool("push_requests", poolLimit), senders: map[uuid.UUID]*sender{}}
 	s.pool.Register(cfg.Registerer)
-	s.requests = promauto.With(cfg.Registerer).NewCounterVec(prometheus.CounterOpts{
-		Name: "skein_push_requests_total",
-		Help: "Requests to a webhook, by result: accepted, rejected, failed, no_response, unavailable or gone.",
-	}, []string{"webhook", "result"})
+	s.requests = metric.With(cfg.Registerer).CounterVec("skein_push_requests_total",
+		"Requests to a webhook, by result: accepted, rejected, failed, no_response, unavailable or gone.", "webhook", "result")
 	for name := range cfg.Webhooks {
 		for _, c := range []class{accepted, rejected, failed, noResponse, unavailable, gone} {
 			s.requests.WithLabelValues(name, string(c)) // so that rate() sees the first failure

@@ -106,14 +106,11 @@ type StatusError struct {
 
 func (e StatusError) Unwrap() error { return e.error }
 
-// Version is a version as a registry describes it.
-type Version struct {
-	core.SchemaVersion
-}
-
-func (v Version) withType() Version {
+// getVersion fills in the type, which a registry omits for Avro.
+func (c *Client) getVersion(ctx context.Context, path string) (core.SchemaVersion, error) {
+	v, err := get[core.SchemaVersion](ctx, c, path)
 	v.Type = cmp.Or(v.Type, "AVRO")
-	return v
+	return v, err
 }
 
 // subjectPath also escapes dots, so that no server takes a name for a relative path.
@@ -133,15 +130,15 @@ func deletedQuery(withDeleted bool) string {
 
 // Schema returns the schema with an id.
 func (c *Client) Schema(ctx context.Context, id int32) (core.Schema, error) {
-	v, err := get[Version](ctx, c, fmt.Sprint("/schemas/ids/", id))
-	return v.withType().Schema, err
+	v, err := c.getVersion(ctx, fmt.Sprint("/schemas/ids/", id))
+	return v.Schema, err
 }
 
 // SchemaByGUID returns the schema with a GUID, and its id. It finds only schemas of the default
 // context, in which this client resolves references.
 func (c *Client) SchemaByGUID(ctx context.Context, guid string) (int32, core.Schema, error) {
 	path := "/schemas/guids/" + url.PathEscape(guid)
-	v, err := get[Version](ctx, c, path)
+	v, err := c.getVersion(ctx, path)
 	if err != nil {
 		return 0, core.Schema{}, err
 	}
@@ -151,7 +148,7 @@ func (c *Client) SchemaByGUID(ctx context.Context, guid string) (int32, core.Sch
 	}](ctx, c, path+"/ids")
 	for _, in := range ids {
 		if err == nil && in.Context == "." && in.ID > 0 {
-			return in.ID, v.withType().Schema, nil
+			return in.ID, v.Schema, nil
 		}
 	}
 	return 0, core.Schema{}, cmp.Or(err, core.InvalidSchema.Errorf("it has no id in the registry's default context"))
@@ -181,13 +178,12 @@ func (c *Client) Numbers(ctx context.Context, subject string, withDeleted bool) 
 }
 
 // Version returns the latest version of a subject, or a numbered one, which may be deleted.
-func (c *Client) Version(ctx context.Context, subject string, version int32) (Version, error) {
+func (c *Client) Version(ctx context.Context, subject string, version int32) (core.SchemaVersion, error) {
 	name := "latest"
 	if version != core.LatestVersion {
 		name = fmt.Sprint(version, deletedQuery(true))
 	}
-	v, err := get[Version](ctx, c, subjectPath("/subjects/", subject)+"/versions/"+name)
-	return v.withType(), err
+	return c.getVersion(ctx, subjectPath("/subjects/", subject)+"/versions/"+name)
 }
 
 // Settings returns a subject's own compatibility settings, or the defaults if it is "".
