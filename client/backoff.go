@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"math/rand/v2"
 	"net/http"
@@ -17,12 +18,8 @@ type backoff struct {
 // next returns the delay before the next attempt. After a quota or rate limit it is at least Retry-After.
 func (b *backoff) next(err error) time.Duration {
 	first, limit := b.initial, b.limit
-	if first == 0 {
-		first = 20 * time.Millisecond
-	}
-	if limit == 0 {
-		limit = 2 * time.Second
-	}
+	first = cmp.Or(first, 20*time.Millisecond)
+	limit = cmp.Or(limit, 2*time.Second)
 	d := min(first<<min(b.failures, 20), limit)
 	b.failures++
 	d = d/2 + rand.N(d/2+1)

@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"maps"
 	"net/http"
 	"net/url"
 	"slices"
@@ -188,10 +189,7 @@ func (k *Consumer) updateSources(ctx context.Context, missing *time.Time) {
 		return
 	}
 	k.mu.Lock()
-	now := make([]target, 0, len(k.sources))
-	for to := range k.sources {
-		now = append(now, to)
-	}
+	now := slices.Collect(maps.Keys(k.sources))
 	k.mu.Unlock()
 	switch {
 	case settled:

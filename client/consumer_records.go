@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"iter"
@@ -159,9 +160,7 @@ func (k *Consumer) nextRecord(ctx context.Context, wait bool) (*Record, error) {
 	}
 	err := k.failure
 	k.mu.Unlock()
-	if err == nil {
-		err = ctx.Err()
-	}
+	err = cmp.Or(err, ctx.Err())
 	return nil, err
 }
 

@@ -284,9 +284,7 @@ func (c *Client) fetchBrokers(ctx context.Context) (*brokerSet, error) {
 		if isDenied(err) {
 			return nil, err
 		}
-		if first == nil {
-			first = err
-		}
+		first = cmp.Or(first, err)
 		if ctx.Err() != nil {
 			break
 		}

@@ -151,8 +151,7 @@ func (q *partitionQueue) sendWithRetry(pt *part) error {
 }
 
 func reasonOf(err error) string {
-	var e *Error
-	if errors.As(err, &e) {
+	if e, ok := errors.AsType[*Error](err); ok {
 		return e.Reason
 	}
 	return ""

@@ -2,6 +2,7 @@ package client
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -144,9 +145,7 @@ func (c *Client) send(ctx context.Context, to target, r *call) (*response, error
 			foreignSeeds++
 		}
 		err = retryable(r, err)
-		if first == nil {
-			first = err
-		}
+		first = cmp.Or(first, err)
 		if ctx.Err() != nil {
 			return nil, err
 		}
@@ -318,8 +317,7 @@ func parseError(resp *http.Response, body []byte) *Error {
 
 // retryAfter returns the Retry-After delay of err, or 0.
 func retryAfter(err error) time.Duration {
-	var e *Error
-	if errors.As(err, &e) {
+	if e, ok := errors.AsType[*Error](err); ok {
 		return e.RetryAfter
 	}
 	return 0

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -194,9 +195,7 @@ func devDir(dir string, ordinal, brokers int) string {
 
 // devHosts are the addresses of the brokers: those that follow bind, which is 127.0.0.1 unless it is set.
 func devHosts(bind string, n int) ([]string, error) {
-	if bind == "" {
-		bind = devHost
-	}
+	bind = cmp.Or(bind, devHost)
 	if n == 1 {
 		return []string{bind}, nil
 	}

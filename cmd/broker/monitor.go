@@ -96,8 +96,7 @@ func makeMonitor(text []byte, name string, out io.Writer) (*monitor.Monitor, err
 	if err != nil {
 		zerolog.SetGlobalLevel(before)
 	}
-	var mistakes monitor.Mistakes
-	if errors.As(err, &mistakes) {
+	if mistakes, ok := errors.AsType[monitor.Mistakes](err); ok {
 		for _, m := range mistakes {
 			fmt.Fprintf(out, "%s: %v\n", name, m)
 		}

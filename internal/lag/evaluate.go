@@ -3,6 +3,7 @@ package lag
 import (
 	"fmt"
 	"math"
+	"slices"
 	"time"
 )
 
@@ -158,21 +159,11 @@ func highest(commits []Slot) int64 {
 }
 
 func hadLagAtMost(commits []Slot, allowed int64) bool {
-	for i := range commits {
-		if l := commits[i].Lag; l != Unknown && l <= allowed {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(commits, func(c Slot) bool { return c.Lag != Unknown && c.Lag <= allowed })
 }
 
 func isStalled(commits []Slot) bool {
-	for i := range commits {
-		if commits[i].Offset != commits[0].Offset {
-			return false
-		}
-	}
-	return true
+	return !slices.ContainsFunc(commits, func(c Slot) bool { return c.Offset != commits[0].Offset })
 }
 
 // lagFalls tells how many lags are known, and whether one of them is smaller than the one before.
@@ -221,12 +212,7 @@ func evaluateStrict(w *Window, limits *Limits, now time.Time) Judgement {
 
 // wasAt tells whether the partition ended at offset or before, lately.
 func wasAt(ends []int64, offset int64) bool {
-	for _, end := range ends {
-		if end <= offset {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(ends, func(end int64) bool { return end <= offset })
 }
 
 // wentBack looks at the first place where the offset goes down, and whether a later commit made up for it.
@@ -235,12 +221,7 @@ func wentBack(commits []Slot) bool {
 		if commits[i].Offset >= commits[i-1].Offset {
 			continue
 		}
-		for _, c := range commits[i:] {
-			if c.Offset >= commits[i-1].Offset {
-				return false
-			}
-		}
-		return true
+		return !slices.ContainsFunc(commits[i:], func(c Slot) bool { return c.Offset >= commits[i-1].Offset })
 	}
 	return false
 }

@@ -2,6 +2,7 @@ package bench
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"sync"
 )
@@ -70,8 +71,7 @@ func (c *Checker) Delivered(partition string, first int64, values [][]byte) (cou
 	defer c.mu.Unlock()
 	next := c.partitions[partition]
 	if next == nil {
-		next = new(int64)
-		*next = first
+		next = new(first)
 		c.partitions[partition] = next
 	}
 	if first > *next {
@@ -155,10 +155,10 @@ func (c *Checker) Verdict(expected, unknown int64) Verdict {
 		Records: c.records, Expected: expected, Unknown: unknown, Keys: len(c.keys), Duplicates: c.duplicates, Disordered: c.disordered,
 		Skipped: c.skipped, Redelivered: c.redelivered, Foreign: c.foreign, Examples: c.examples,
 	}
-	for _, name := range c.incomplete() {
+	for _, name := range slices.Sorted(maps.Keys(c.keys)) {
 		k := c.keys[name]
 		v.Missing += int64(k.next - k.have)
-		if len(v.Examples) < maxExamples {
+		if k.have < k.next && len(v.Examples) < maxExamples {
 			v.Examples = append(v.Examples, fmt.Sprintf("key %s: record %d did not come", name, k.firstMissing()))
 		}
 	}
@@ -168,16 +168,4 @@ func (c *Checker) Verdict(expected, unknown int64) Verdict {
 	number := expected == 0 || (c.records >= expected && c.records <= expected+unknown)
 	v.OK = number && v.Missing <= unknown && v.Duplicates == 0 && v.Disordered == 0 && v.Skipped == 0
 	return v
-}
-
-// incomplete are the keys with missing numbers, sorted.
-func (c *Checker) incomplete() []string {
-	var names []string
-	for name, k := range c.keys {
-		if k.have < k.next {
-			names = append(names, name)
-		}
-	}
-	slices.Sort(names)
-	return names
 }

@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"crypto/tls"
@@ -105,9 +106,7 @@ func (f *benchFlags) produceConfig(c *cobra.Command) (ProduceConfig, error) {
 	if f.protocol, err = units.ParseEnum(f.protocol, Library, Binary, HTTP, NDJSON); err != nil {
 		return ProduceConfig{}, fmt.Errorf("--protocol: %w", err)
 	}
-	if f.connections == 0 {
-		f.connections = connections[f.protocol]
-	}
+	f.connections = cmp.Or(f.connections, connections[f.protocol])
 	if f.inFlight == 0 {
 		if f.inFlight = 1024; f.protocol == Library {
 			f.inFlight = 32 << 10
@@ -118,9 +117,7 @@ func (f *benchFlags) produceConfig(c *cobra.Command) (ProduceConfig, error) {
 			f.batch = 1
 		}
 	}
-	if f.run == "" {
-		f.run = strings.ToLower(rand.Text()[:8])
-	}
+	f.run = cmp.Or(f.run, strings.ToLower(rand.Text()[:8]))
 	if c.Flags().Changed("duration") && !c.Flags().Changed("records") {
 		f.records = 0
 	}
@@ -148,9 +145,7 @@ func (f *benchFlags) produceConfig(c *cobra.Command) (ProduceConfig, error) {
 
 // consumeConfig validates the flags, applies their defaults and creates a client for each member.
 func (a commands) consumeConfig(c *cobra.Command, f *benchFlags) (ConsumeConfig, error) {
-	if f.group == "" {
-		f.group = "bench-" + strings.ToLower(rand.Text()[:8])
-	}
+	f.group = cmp.Or(f.group, "bench-"+strings.ToLower(rand.Text()[:8]))
 	if err := topology.CheckName("group", f.group); err != nil {
 		return ConsumeConfig{}, err
 	}

@@ -153,11 +153,7 @@ func (c *Consumer) member(ctx context.Context, i int) error {
 
 // mend counts a failed poll and registers again where that is what is missing.
 func (c *Consumer) mend(ctx context.Context, i int, cause error) error {
-	c.failed.Add(1)
-	c.mu.Lock()
-	c.kinds[cause.Error()]++
-	many := c.kinds[cause.Error()] > 100 || len(c.kinds) > 20
-	c.mu.Unlock()
+	many := c.countFailure(cause.Error())
 	outcome := apiclient.OutcomeOf(cause)
 	if apiclient.StatusOf(cause) == http.StatusConflict {
 		return c.register(ctx, i)
@@ -167,6 +163,15 @@ func (c *Consumer) mend(ctx context.Context, i int, cause error) error {
 	}
 	wait.Sleep(ctx, 200*time.Millisecond)
 	return nil
+}
+
+// countFailure counts a failed request, and reports whether there are too many to continue.
+func (c *Consumer) countFailure(kind string) (tooMany bool) {
+	c.failed.Add(1)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.kinds[kind]++
+	return c.kinds[kind] > 100 || len(c.kinds) > 20
 }
 
 // poll asks once and takes in what came. n is the number of records.
@@ -231,10 +236,7 @@ func (c *Consumer) leave(ctx context.Context, i int, ack string) {
 	defer cancel()
 	if ack != "none" {
 		if err := c.cfg.Clients[i].Commit(ctx, c.ids[i], ack); err != nil {
-			c.failed.Add(1)
-			c.mu.Lock()
-			c.kinds["last commit: "+err.Error()]++
-			c.mu.Unlock()
+			c.countFailure("last commit: " + err.Error())
 		}
 	}
 	// A member that cannot say goodbye leaves when the broker notices.

@@ -65,10 +65,7 @@ func (c *Consumer) leaveLibrary(ctx context.Context, k *client.Consumer) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), byeLimit)
 	defer cancel()
 	if err := k.Commit(ctx); err != nil {
-		c.failed.Add(1)
-		c.mu.Lock()
-		c.kinds["last commit: "+err.Error()]++
-		c.mu.Unlock()
+		c.countFailure("last commit: " + err.Error())
 	}
 	// A member that cannot say goodbye leaves when the broker notices.
 	_ = k.Close(ctx)

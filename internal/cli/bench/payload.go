@@ -89,11 +89,8 @@ func ParseStamp(b []byte) (Stamp, bool) {
 // field cuts what stands between head, with which b begins, and tail, and gives the rest after tail.
 func field(b []byte, head, tail string) (value, rest []byte, ok bool) {
 	b, ok = bytes.CutPrefix(b, []byte(head))
-	if !ok {
-		return nil, nil, false
-	}
 	i := bytes.Index(b[:min(len(b), 300)], []byte(tail))
-	if i < 0 {
+	if !ok || i < 0 {
 		return nil, nil, false
 	}
 	return b[:i], b[i+len(tail):], true

@@ -1,11 +1,11 @@
 package bench
 
 import (
-	"encoding/binary"
 	"errors"
 	"fmt"
 
 	"github.com/klauspost/compress/zstd"
+	"github.com/skeinmq/skein/internal/base/binread"
 	"github.com/skeinmq/skein/internal/transport/apiclient"
 )
 
@@ -46,33 +46,30 @@ func (d *pollDecoder) decode(b []byte, each func(delivery)) error {
 	if len(b) == 0 {
 		return nil
 	}
-	if len(b) < 2 {
+	r := binread.BigEndian{Rest: b}
+	items := r.Uint16()
+	if r.Failed {
 		return fmt.Errorf("%w: it has %d bytes", errPoll, len(b))
 	}
-	items := int(binary.BigEndian.Uint16(b))
-	b = b[2:]
 	for range items {
-		if len(b) < 14 || len(b) < 14+int(b[13])+12 {
+		token := int64(r.Uint64())
+		r.Bytes(1 + 4) // range and version
+		topic := string(r.Bytes(int(r.Uint8())))
+		first, length := int64(r.Uint64()), r.Uint32()
+		if r.Failed {
 			return fmt.Errorf("%w: it ends within an item", errPoll)
 		}
-		token := int64(binary.BigEndian.Uint64(b))
-		end := 14 + int(b[13])
-		topic := string(b[14:end])
-		b = b[end:]
-		first := int64(binary.BigEndian.Uint64(b))
-		length := uint64(binary.BigEndian.Uint32(b[8:]))
-		b = b[12:]
-		if uint64(len(b)) < length {
+		payload := r.Bytes(int(length))
+		if r.Failed {
 			return fmt.Errorf("%w: it ends within a payload", errPoll)
 		}
-		if err := d.records(b[:length]); err != nil {
+		if err := d.records(payload); err != nil {
 			return fmt.Errorf("%s token %d offset %d: %w", topic, token, first, err)
 		}
-		b = b[length:]
 		each(delivery{partition: fmt.Sprintf("%s token %d", topic, token), first: first, values: d.values})
 	}
-	if len(b) != 0 {
-		return fmt.Errorf("%w: %d bytes follow the last item", errPoll, len(b))
+	if len(r.Rest) != 0 {
+		return fmt.Errorf("%w: %d bytes follow the last item", errPoll, len(r.Rest))
 	}
 	return nil
 }
@@ -85,16 +82,12 @@ func (d *pollDecoder) records(payload []byte) error {
 	}
 	d.plain = plain
 	d.values = d.values[:0]
-	for len(plain) > 0 {
-		if len(plain) < 12 {
+	for r := (binread.BigEndian{Rest: plain}); len(r.Rest) > 0; {
+		r.Uint64() // timestamp
+		d.values = append(d.values, r.Bytes(int(r.Uint32())))
+		if r.Failed {
 			return fmt.Errorf("%w: a payload ends within a record", errPoll)
 		}
-		length := uint64(binary.BigEndian.Uint32(plain[8:]))
-		if plain = plain[12:]; uint64(len(plain)) < length {
-			return fmt.Errorf("%w: a payload ends within a record", errPoll)
-		}
-		d.values = append(d.values, plain[:length:length])
-		plain = plain[length:]
 	}
 	return nil
 }
@@ -102,11 +95,9 @@ func (d *pollDecoder) records(payload []byte) error {
 // deliveries gives the batches of a records answer in the same form. Records of a batch are dense here or cut into runs
 // that are.
 func deliveries(batches []apiclient.Batch, each func(delivery)) error {
-	for i := range batches {
-		b := &batches[i]
+	for _, b := range batches {
 		var run delivery
-		for j := range b.Records {
-			r := &b.Records[j]
+		for _, r := range b.Records {
 			value, err := r.Bytes()
 			if err != nil {
 				return fmt.Errorf("%s partition %d offset %d: %w", b.Topic, b.Partition, r.Offset, err)

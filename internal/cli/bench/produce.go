@@ -298,19 +298,12 @@ func (s *source) next(now time.Time) time.Time {
 }
 
 // pause waits until the next record is due; false when ctx ended first.
-func (s *source) pause(ctx context.Context, timer *time.Timer) bool {
-	wait := time.Until(s.due)
-	if s.every == 0 || wait <= 0 {
+func (s *source) pause(ctx context.Context) bool {
+	delay := time.Until(s.due)
+	if s.every == 0 || delay <= 0 {
 		return ctx.Err() == nil
 	}
-	timer.Reset(wait)
-	select {
-	case <-timer.C:
-		return true
-	case <-ctx.Done():
-		timer.Stop()
-		return false
-	}
+	return wait.Sleep(ctx, delay)
 }
 
 // ready tells whether the next record is due.

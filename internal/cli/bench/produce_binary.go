@@ -2,6 +2,7 @@ package bench
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -115,11 +116,9 @@ func (c *binaryConn) run(ctx context.Context, s *source) error {
 
 // write fills frames for the free streams into one buffer and writes it at once.
 func (c *binaryConn) write(ctx context.Context, s *source) error {
-	timer := time.NewTimer(time.Hour)
-	defer timer.Stop()
 	buf := make([]byte, 0, 2*writeSize)
 	var streams []uint16
-	for s.pause(ctx, timer) {
+	for s.pause(ctx) {
 		var err error
 		if streams, err = c.take(ctx, streams[:0]); err != nil || len(streams) == 0 {
 			return err
@@ -259,9 +258,7 @@ func (c *binaryConn) settle(burst []response) error {
 func (c *binaryConn) breakWith(err error) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.broken == nil {
-		c.broken = err
-	}
+	c.broken = cmp.Or(c.broken, err)
 	c.freed.Broadcast()
 	return err
 }

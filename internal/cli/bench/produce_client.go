@@ -52,10 +52,8 @@ func (c *libraryConn) run(ctx context.Context, s *source) error {
 		defer c.mu.Unlock()
 		c.p.done(&c.hist)
 	}()
-	timer := time.NewTimer(time.Hour)
-	defer timer.Stop()
 	var value, name []byte
-	for s.pause(ctx, timer) {
+	for s.pause(ctx) {
 		select {
 		case c.slots <- struct{}{}:
 		case <-ctx.Done():

@@ -44,14 +44,12 @@ func (c *httpConn) close() { c.nc.Close() }
 
 func (c *httpConn) run(ctx context.Context, s *source) error {
 	defer func() { c.p.done(&c.hist) }()
-	timer := time.NewTimer(time.Hour)
-	defer timer.Stop()
 	batch := 1
 	if c.p.cfg.Protocol == NDJSON {
 		batch = c.p.cfg.Batch
 	}
 	var body, request []byte
-	for s.pause(ctx, timer) {
+	for s.pause(ctx) {
 		n := s.claim(batch)
 		if n == 0 {
 			return nil

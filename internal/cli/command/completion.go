@@ -61,7 +61,5 @@ func CompleteFlag(c *cobra.Command, flag string, f Completer) {
 
 // Words returns a Completer for a fixed list of words.
 func Words(list ...string) Completer {
-	return func(*cobra.Command, []string, string) ([]string, cobra.ShellCompDirective) {
-		return list, cobra.ShellCompDirectiveNoFileComp
-	}
+	return cobra.FixedCompletions(list, cobra.ShellCompDirectiveNoFileComp)
 }

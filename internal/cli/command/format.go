@@ -19,18 +19,13 @@ func FormatBytes(n int64) string {
 	v := float64(n)
 	for _, unit := range []string{"KiB", "MiB", "GiB"} {
 		v /= 1 << 10
-		if v < 1000 {
-			return fmt.Sprintf("%.*f %s", decimals(v), v, unit)
+		if v < 100 {
+			return fmt.Sprintf("%.1f %s", v, unit)
+		} else if v < 1000 {
+			return fmt.Sprintf("%.0f %s", v, unit)
 		}
 	}
 	return fmt.Sprintf("%.1f TiB", v/(1<<10))
-}
-
-func decimals(v float64) int {
-	if v < 100 {
-		return 1
-	}
-	return 0
 }
 
 // FormatDuration formats d with days, and without trailing zero units.

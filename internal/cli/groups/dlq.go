@@ -1,6 +1,7 @@
 package groups
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/base64"
@@ -223,8 +224,7 @@ const replicationWait = 3 * time.Second
 func (d *dlq) end(ctx context.Context, p int) (int64, error) {
 	beyond := int64(1) << 62 // only the leader rejects an offset as out of range
 	_, err := d.client.Records(ctx, apiclient.RecordsRequest{Topic: d.topic, Partition: p, From: &beyond})
-	var rejected *apiclient.Error
-	if errors.As(err, &rejected) && rejected.HighWatermark != nil {
+	if rejected, ok := errors.AsType[*apiclient.Error](err); ok && rejected.HighWatermark != nil {
 		return int64(*rejected.HighWatermark), nil
 	}
 	if err == nil {
@@ -266,15 +266,11 @@ func (d *dlq) parse(p int, r *apiclient.Record) (_ *deadLetter, sentBack int64) 
 
 func (a commands) printLetters(d *dlq, letters []deadLetter) error {
 	if d.asJSON {
-		if letters == nil {
-			letters = []deadLetter{}
-		}
-		return a.PrintJSON(letters)
+		return a.PrintJSON(append([]deadLetter{}, letters...)) // never null
 	}
 	t := command.NewTable("LETTER", "ORIGIN", ">DELIVERIES", "KEY", "REASON")
 	open := 0
-	for i := range letters {
-		l := &letters[i]
+	for _, l := range letters {
 		if l.SentBack {
 			continue
 		}
@@ -366,9 +362,7 @@ func (a commands) redeliver(ctx context.Context, d *dlq, letters []deadLetter) e
 		}
 		err = t.Write(a.Out)
 	}
-	if err == nil {
-		err = failed
-	}
+	err = cmp.Or(err, failed)
 	if err == nil && gone {
 		err = errors.New("some original records no longer exist; use --produce to append copies to their topics")
 	}

@@ -219,8 +219,7 @@ func (a commands) consume(c *cobra.Command, f consumeFlags, topics []string) err
 		if f.group != "" && apiclient.StatusOf(err) != 404 {
 			what = "group " + f.group
 		}
-		var missing *unknownTopicError
-		if errors.As(err, &missing) {
+		if missing, ok := errors.AsType[*unknownTopicError](err); ok {
 			what = "topic " + missing.name
 		}
 		return command.Explain(err, what)

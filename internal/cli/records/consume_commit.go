@@ -3,6 +3,8 @@ package records
 import (
 	"context"
 	"errors"
+	"maps"
+	"slices"
 	"sync"
 
 	"github.com/skeinmq/skein/client"
@@ -57,10 +59,7 @@ func (c *committer) signal() {
 func (c *committer) take() (list []*client.Record, end bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	list = c.redelivered
-	for _, r := range c.last {
-		list = append(list, r)
-	}
+	list = slices.AppendSeq(c.redelivered, maps.Values(c.last))
 	clear(c.last)
 	c.redelivered = nil
 	if c.busy = len(list) > 0; !c.busy && c.idle != nil {

@@ -172,10 +172,7 @@ func (h mergeHeap) Len() int      { return len(h) }
 func (h mergeHeap) Swap(i, j int) { h[i], h[j] = h[j], h[i] }
 func (h mergeHeap) Less(i, j int) bool {
 	a, b := h[i], h[j]
-	if d := a.head.Timestamp.Compare(b.head.Timestamp); d != 0 {
-		return d < 0
-	}
-	return a.index < b.index
+	return cmp.Or(a.head.Timestamp.Compare(b.head.Timestamp), a.index-b.index) < 0
 }
 func (h *mergeHeap) Push(x any) { *h = append(*h, x.(*partitionReader)) }
 func (h *mergeHeap) Pop() any {
@@ -295,9 +292,7 @@ func (f *follower) fail(err error) {
 
 // end stops all partitions and keeps the first error. mu must be held.
 func (f *follower) end(err error) {
-	if f.failed == nil {
-		f.failed = err
-	}
+	f.failed = cmp.Or(f.failed, err)
 	f.cancel()
 }
 

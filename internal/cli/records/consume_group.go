@@ -99,7 +99,7 @@ func (r *consumer) poll(ctx context.Context, k *client.Consumer, commits *commit
 			return err
 		case len(records) > 0:
 			idleSince = time.Time{}
-			if err := r.printAll(ctx, records); err != nil && !errors.Is(err, errLimitReached) {
+			if err := r.printAll(ctx, records); err != nil {
 				return err
 			}
 			commits.add(records)
@@ -118,18 +118,14 @@ func (r *consumer) poll(ctx context.Context, k *client.Consumer, commits *commit
 	}
 }
 
-// printAll prints records and flushes the output. It returns errLimitReached if they reach --num.
+// printAll prints records and flushes the output. The caller checks whether they reach --num.
 func (r *consumer) printAll(ctx context.Context, records []*client.Record) error {
-	var end error
 	for _, record := range records {
-		if end = r.print(ctx, record); end != nil && !errors.Is(end, errLimitReached) {
-			return end
+		if err := r.print(ctx, record); err != nil && !errors.Is(err, errLimitReached) {
+			return err
 		}
 	}
-	if err := r.flush(); err != nil {
-		return err
-	}
-	return end
+	return r.flush()
 }
 
 // atEnd reports whether this member's partitions have no lag. An empty poll does not show that,

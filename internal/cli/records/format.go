@@ -105,6 +105,9 @@ func appendLine(dst []byte, r *client.Record) []byte {
 	return append(append(dst, r.Value...), '\n')
 }
 
+// escapedBytes maps the character after a backslash to the byte that it stands for.
+var escapedBytes = map[byte]byte{'n': '\n', 'r': '\r', 't': '\t', '0': 0, '\\': '\\'}
+
 // unescape resolves \n, \r, \t, \0, \\ and \xNN, so that a shell can pass any delimiter. Other backslashes stay.
 func unescape(s string) string {
 	var out strings.Builder
@@ -114,30 +117,18 @@ func unescape(s string) string {
 			continue
 		}
 		i++
-		switch s[i] {
-		case 'n':
-			out.WriteByte('\n')
-		case 'r':
-			out.WriteByte('\r')
-		case 't':
-			out.WriteByte('\t')
-		case '0':
-			out.WriteByte(0)
-		case '\\':
-			out.WriteByte('\\')
-		case 'x':
-			if i+2 < len(s) {
-				if n, err := strconv.ParseUint(s[i+1:i+3], 16, 8); err == nil {
-					out.WriteByte(byte(n))
-					i += 2
-					continue
-				}
-			}
-			out.WriteString(`\x`)
-		default:
-			out.WriteByte('\\')
-			out.WriteByte(s[i])
+		if c, ok := escapedBytes[s[i]]; ok {
+			out.WriteByte(c)
+			continue
 		}
+		if s[i] == 'x' && i+2 < len(s) {
+			if n, err := strconv.ParseUint(s[i+1:i+3], 16, 8); err == nil {
+				out.WriteByte(byte(n))
+				i += 2
+				continue
+			}
+		}
+		out.WriteString(s[i-1 : i+1])
 	}
 	return out.String()
 }

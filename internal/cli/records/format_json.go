@@ -30,20 +30,7 @@ func appendJSON(dst []byte, r *client.Record, d core.DecodedRecord) []byte {
 	} else {
 		dst = recordjson.AppendBytes(dst, r.Key)
 	}
-	if len(r.Headers) > 0 {
-		dst = append(dst, `,"headers":[`...)
-		for i, h := range r.Headers {
-			if i > 0 {
-				dst = append(dst, ',')
-			}
-			dst = append(dst, '[')
-			dst = recordjson.AppendBytes(dst, []byte(h.Name))
-			dst = append(dst, ',')
-			dst = recordjson.AppendBytes(dst, h.Value)
-			dst = append(dst, ']')
-		}
-		dst = append(dst, ']')
-	}
+	dst = appendHeadersField(dst, r.Headers)
 	if r.Deliveries > 1 {
 		dst = append(dst, `,"deliveries":`...)
 		dst = strconv.AppendInt(dst, int64(r.Deliveries), 10)
@@ -57,6 +44,25 @@ func appendJSON(dst []byte, r *client.Record, d core.DecodedRecord) []byte {
 		dst = append(dst, `,"text":true`...)
 	}
 	return append(dst, '}', '\n')
+}
+
+// appendHeadersField appends a comma and the field "headers", unless there are none.
+func appendHeadersField(dst []byte, headers []client.Header) []byte {
+	if len(headers) == 0 {
+		return dst
+	}
+	dst = append(dst, `,"headers":[`...)
+	for i, h := range headers {
+		if i > 0 {
+			dst = append(dst, ',')
+		}
+		dst = append(dst, '[')
+		dst = recordjson.AppendBytes(dst, []byte(h.Name))
+		dst = append(dst, ',')
+		dst = recordjson.AppendBytes(dst, h.Value)
+		dst = append(dst, ']')
+	}
+	return append(dst, ']')
 }
 
 // appendDocument is like recordjson.AppendValue, but it writes JSON on one line and does not limit

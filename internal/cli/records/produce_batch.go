@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/client"
-	"github.com/skeinmq/skein/internal/core/recordjson"
 	"github.com/skeinmq/skein/internal/transport/apiclient"
 )
 
@@ -83,20 +82,7 @@ func (b *batch) encode(r *client.Record) {
 	}
 	b.body = append(b.body, `"value":`...)
 	b.body = apiclient.AppendText(b.body, r.Value)
-	if len(r.Headers) > 0 {
-		b.body = append(b.body, `,"headers":[`...)
-		for i, h := range r.Headers {
-			if i > 0 {
-				b.body = append(b.body, ',')
-			}
-			b.body = append(b.body, '[')
-			b.body = recordjson.AppendBytes(b.body, []byte(h.Name))
-			b.body = append(b.body, ',')
-			b.body = recordjson.AppendBytes(b.body, h.Value)
-			b.body = append(b.body, ']')
-		}
-		b.body = append(b.body, ']')
-	}
+	b.body = appendHeadersField(b.body, r.Headers)
 	if !r.Timestamp.IsZero() {
 		b.body = append(b.body, `,"timestamp":`...)
 		b.body = strconv.AppendInt(b.body, r.Timestamp.UnixMilli(), 10)

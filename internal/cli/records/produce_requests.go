@@ -144,8 +144,7 @@ func (p *producer) attempt(ctx context.Context, request apiclient.ProduceRequest
 }
 
 func retryAfter(err error) time.Duration {
-	var rejected *apiclient.Error
-	if errors.As(err, &rejected) {
+	if rejected, ok := errors.AsType[*apiclient.Error](err); ok {
 		return rejected.RetryAfter
 	}
 	return 0

@@ -47,15 +47,6 @@ var topicSettings = []setting{
 	{flag: "local-retention-bytes", kafka: "local.retention.bytes", field: "localRetentionBytes", bytes: true, mayBeUnlimited: true, tiering: true, help: "with remote storage, keep this much per partition on the disks: 1GiB, none"},
 }
 
-func settingByName(flag string) setting {
-	for _, s := range topicSettings {
-		if s.flag == flag {
-			return s
-		}
-	}
-	panic("cli: no topic setting is named " + flag)
-}
-
 // findSetting returns the setting with a name in any of its spellings.
 func findSetting(name string) (setting, error) {
 	var known []string
@@ -220,11 +211,8 @@ func withoutNull(config map[string]any) map[string]any {
 // configValues returns the settings of a config by field, as int64, bool or string.
 func configValues(config any) map[string]any {
 	b, err := json.Marshal(config)
-	if err != nil {
-		return nil
-	}
 	values := map[string]json.RawMessage{}
-	if json.Unmarshal(b, &values) != nil {
+	if err != nil || json.Unmarshal(b, &values) != nil {
 		return nil
 	}
 	out := map[string]any{}

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/skeinmq/skein/internal/cli/command"
 	"github.com/skeinmq/skein/internal/core"
@@ -76,10 +77,10 @@ func retentionOf(t core.TopicInfo) string {
 	}
 	var parts []string
 	if config.RetentionMS != nil && *config.RetentionMS >= 0 {
-		parts = append(parts, settingByName("retention").format(*config.RetentionMS))
+		parts = append(parts, command.FormatDuration(time.Duration(*config.RetentionMS)*time.Millisecond))
 	}
 	if config.RetentionBytes != nil && *config.RetentionBytes >= 0 {
-		parts = append(parts, settingByName("retention-bytes").format(*config.RetentionBytes))
+		parts = append(parts, setting{bytes: true}.format(*config.RetentionBytes))
 	}
 	switch {
 	case len(parts) > 0:

@@ -100,9 +100,8 @@ func (f *file) put(b []byte, off int64) bool {
 				f.fs.used -= space
 				return false
 			}
-			b, end = b[:fit-off], fit
-			f.resize(end)
-			f.set(b, off)
+			f.resize(fit)
+			f.set(b[:fit-off], off)
 			return false
 		}
 		f.resize(end)
@@ -155,14 +154,11 @@ func (f *file) Truncate(size int64) error {
 	if _, err := f.enter(OpTruncate, 0, size); err != nil {
 		return err
 	}
-	if was := int64(len(f.n.data)); size > was {
-		if space := f.fs.grow(size - was); space < size-was {
-			f.fs.used -= space
-			return syscall.ENOSPC
-		}
-	} else {
-		f.fs.used -= was - size
+	was := int64(len(f.n.data))
+	if size > was {
+		return f.extend(size)
 	}
+	f.fs.used -= was - size
 	f.resize(size)
 	return nil
 }
@@ -174,6 +170,11 @@ func (f *file) Allocate(size int64) error {
 	if _, err := f.enter(OpAllocate, 0, size); err != nil {
 		return err
 	}
+	return f.extend(size)
+}
+
+// extend grows the file to at least size. If the space is lacking, it changes nothing.
+func (f *file) extend(size int64) error {
 	was := int64(len(f.n.data))
 	if size <= was {
 		return nil

@@ -2,7 +2,7 @@ package memfs
 
 import (
 	"maps"
-	"sort"
+	"slices"
 	"strings"
 )
 
@@ -52,14 +52,8 @@ func (kv *KV) Scan(prefix []byte, fn func(key, value []byte) error) error {
 	}
 	seen := maps.Clone(kv.seen)
 	kv.fs.mu.Unlock()
-	keys := make([]string, 0, len(seen))
-	for k := range seen {
-		if strings.HasPrefix(k, string(prefix)) {
-			keys = append(keys, k)
-		}
-	}
-	sort.Strings(keys)
-	for _, k := range keys {
+	maps.DeleteFunc(seen, func(k, _ string) bool { return !strings.HasPrefix(k, string(prefix)) })
+	for _, k := range slices.Sorted(maps.Keys(seen)) {
 		if err := fn([]byte(k), []byte(seen[k])); err != nil {
 			return err
 		}

@@ -4,10 +4,11 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"math/rand/v2"
 	"os"
 	"path"
-	"sort"
+	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -297,14 +298,7 @@ func (d *node) crashFile(rng *rand.Rand, luck float64) {
 	d.dirty, d.resized = nil, false
 }
 
-func sortedKeys(m map[string]*node) []string {
-	keys := make([]string, 0, len(m))
-	for k := range m {
-		keys = append(keys, k)
-	}
-	sort.Strings(keys)
-	return keys
-}
+func sortedKeys(m map[string]*node) []string { return slices.Sorted(maps.Keys(m)) }
 
 // find walks to name. The caller holds mu.
 func (f *FS) find(name string) (*node, error) {
@@ -551,12 +545,17 @@ func (d *node) flush() {
 	} else {
 		d.durable = append(d.durable, make([]byte, n-int64(len(d.durable)))...)
 	}
+	d.copyDirty(d.durable)
+	d.dirty, d.resized = nil, false
+}
+
+// copyDirty copies the unsynced parts of a file to the same offsets of dst.
+func (d *node) copyDirty(dst []byte) {
 	for _, s := range d.dirty {
 		if to := min(s.to, int64(len(d.data))); s.from < to {
-			copy(d.durable[s.from:to], d.data[s.from:to])
+			copy(dst[s.from:to], d.data[s.from:to])
 		}
 	}
-	d.dirty, d.resized = nil, false
 }
 
 // Space implements vfs.FS.
@@ -633,10 +632,6 @@ func (d *node) evict() {
 	}
 	seen := make([]byte, len(d.data))
 	copy(seen, d.durable)
-	for _, s := range d.dirty {
-		if to := min(s.to, int64(len(d.data))); s.from < to {
-			copy(seen[s.from:to], d.data[s.from:to])
-		}
-	}
+	d.copyDirty(seen)
 	d.data = seen
 }

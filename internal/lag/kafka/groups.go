@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -35,9 +36,7 @@ type held struct {
 func (g *groups) told(names map[string]bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	for name := range names {
-		g.recent[name] = true
-	}
+	maps.Copy(g.recent, names)
 }
 
 // lookNow ends the wait for the next look at the groups.
@@ -55,14 +54,11 @@ func (w *watch) watchGroups(ctx context.Context) {
 		if sure := w.lookAtGroups(ctx); !sure || w.polling.Load() {
 			next = min(next, w.OffsetRefresh)
 		}
-		t := time.NewTimer(next)
 		select {
 		case <-ctx.Done():
-			t.Stop()
 			return
-		case <-t.C:
+		case <-time.After(next):
 		case <-w.nudge:
-			t.Stop()
 		}
 	}
 }
@@ -105,11 +101,7 @@ func (w *watch) takeGroups(list kadm.ListedGroups) (sure bool) {
 		}
 	}
 	g.named, g.missing = now, missing
-	names := make([]string, 0, len(now))
-	for name := range now {
-		names = append(names, name)
-	}
-	w.out.Observe(lag.Groups{Groups: names})
+	w.out.Observe(lag.Groups{Groups: slices.Collect(maps.Keys(now))})
 	return len(missing) == 0
 }
 
@@ -175,11 +167,7 @@ func (w *watch) describe(ctx context.Context, list kadm.ListedGroups) {
 			for _, m := range d.Members {
 				one := lag.Member{ID: m.MemberID, ClientID: m.ClientID, Host: m.ClientHost}
 				for topic, partitions := range m.Assignment {
-					of := lag.TopicPartitions{Topic: topic}
-					for p := range partitions {
-						of.Partitions = append(of.Partitions, p)
-					}
-					slices.Sort(of.Partitions)
+					of := lag.TopicPartitions{Topic: topic, Partitions: slices.Sorted(maps.Keys(partitions))}
 					one.Partitions = append(one.Partitions, of)
 				}
 				members = append(members, one)
@@ -297,11 +285,7 @@ func (w *watch) forgetOldTopics() {
 		}
 		g.ids[name] = t.ID
 	}
-	for name := range g.ids {
-		if w.topics.named[name] == nil {
-			delete(g.ids, name)
-		}
-	}
+	maps.DeleteFunc(g.ids, func(name string, _ [16]byte) bool { return w.topics.named[name] == nil })
 }
 
 // ends are the ends of all partitions, as known now.

@@ -30,8 +30,8 @@ const (
 // mechanisms are the ways to log in that we speak.
 var mechanisms = []string{"PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARER"}
 
-// check fills in defaults and returns what a client needs to connect. All mistakes are reported together, each as a [lag.SettingError].
-func check(s *lag.KafkaSettings) ([]kgo.Opt, error) {
+// ClientOptions fills in defaults and returns what a client needs to connect. All mistakes are reported together, each as a [lag.SettingError].
+func ClientOptions(s *lag.KafkaSettings) ([]kgo.Opt, error) {
 	var wrong []error
 	refuse := func(key, format string, args ...any) {
 		wrong = append(wrong, &lag.SettingError{Key: key, Err: fmt.Errorf(format, args...)})

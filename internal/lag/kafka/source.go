@@ -31,7 +31,7 @@ var (
 
 // New checks the settings and fills in their defaults. It connects to nothing. The error joins a [lag.SettingError] for each mistake.
 func New(settings lag.KafkaSettings, log zerolog.Logger) (*Source, error) {
-	opts, err := check(&settings)
+	opts, err := ClientOptions(&settings)
 	if err != nil {
 		return nil, err
 	}
@@ -106,8 +106,7 @@ func (w *watch) ask(ctx context.Context) (context.Context, context.CancelFunc) {
 
 // refusal is the number of the error that the cluster answered with; 0 when there is none, as when nobody answers.
 func refusal(err error) int16 {
-	var answer *kerr.Error
-	if errors.As(err, &answer) {
+	if answer, ok := errors.AsType[*kerr.Error](err); ok {
 		return answer.Code
 	}
 	return 0

@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
@@ -75,12 +76,10 @@ func (w *watch) takeTopics(answer []kmsg.MetadataResponseTopic, asked time.Time)
 			continue
 		}
 		now := &topic{Topic: lag.Topic{Name: *a.Topic, ID: a.TopicID, Partitions: int32(len(a.Partitions))}}
-		now.leaders, now.starts, now.ends = make([]int32, len(a.Partitions)), make([]int64, len(a.Partitions)), make([]int64, len(a.Partitions))
+		n := len(a.Partitions)
+		now.leaders, now.starts, now.ends = slices.Repeat([]int32{-1}, n), make([]int64, n), slices.Repeat([]int64{-1}, n)
 		old := before[now.Name]
 		same := old != nil && old.ID == now.ID && len(old.ends) <= len(now.ends)
-		for i := range now.ends {
-			now.leaders[i], now.ends[i] = -1, -1
-		}
 		if same {
 			now.denied = old.denied
 			copy(now.starts, old.starts)

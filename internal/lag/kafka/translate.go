@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -116,10 +117,7 @@ func (t *translator) translate(partition int32, records []*kgo.Record, live bool
 	}
 	say(nil)
 	for group := range changed {
-		now := lag.Members{Group: group}
-		for _, m := range t.members[group] {
-			now.Members = append(now.Members, m)
-		}
+		now := lag.Members{Group: group, Members: slices.Collect(maps.Values(t.members[group]))}
 		out.seen = append(out.seen, now)
 		out.groups[group] = true
 	}

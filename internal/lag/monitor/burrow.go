@@ -54,12 +54,9 @@ func (t table) take(key string) any {
 // move takes keys over as they are, under another name where one follows "=".
 func (t table) move(to map[string]any, keys ...string) {
 	for _, k := range keys {
-		from, name, ok := strings.Cut(k, "=")
-		if !ok {
-			name = from
-		}
+		from, name, _ := strings.Cut(k, "=")
 		if v := t.take(from); v != nil {
-			to[name] = v
+			to[cmp.Or(name, from)] = v
 		}
 	}
 }
@@ -67,12 +64,9 @@ func (t table) move(to map[string]any, keys ...string) {
 // seconds takes over durations, which Burrow writes as numbers of seconds.
 func (t table) seconds(to map[string]any, keys ...string) {
 	for _, k := range keys {
-		from, name, ok := strings.Cut(k, "=")
-		if !ok {
-			name = from
-		}
+		from, name, _ := strings.Cut(k, "=")
 		if v := t.take(from); v != nil {
-			to[name] = fmt.Sprint(v) + "s"
+			to[cmp.Or(name, from)] = fmt.Sprint(v) + "s"
 		}
 	}
 }

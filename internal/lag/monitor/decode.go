@@ -74,8 +74,7 @@ func (r *reader) report(key string, err error) {
 		}
 		return
 	}
-	var setting *lag.SettingError
-	if errors.As(err, &setting) {
+	if setting, ok := errors.AsType[*lag.SettingError](err); ok {
 		key, err = key+"."+setting.Key, setting.Err
 	}
 	r.wrong(r.line(key), key, "%v", err)

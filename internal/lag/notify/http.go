@@ -11,6 +11,8 @@ import (
 	"regexp"
 	"strings"
 	"time"
+
+	"github.com/skeinmq/skein/internal/base/wait"
 )
 
 // Call is an HTTP request that is made from templates.
@@ -54,14 +56,10 @@ func (h *HTTP) Send(ctx context.Context, m *Message, over bool) error {
 		if err == nil || !again || n == attempts {
 			return err
 		}
-		wait := time.NewTimer(pause + rand.N(pause/2+1))
-		pause *= 2
-		select {
-		case <-wait.C:
-		case <-ctx.Done():
-			wait.Stop()
+		if !wait.Sleep(ctx, pause+rand.N(pause/2+1)) {
 			return err
 		}
+		pause *= 2
 	}
 }
 

@@ -2,6 +2,7 @@ package notify
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/tls"
 	"encoding/base64"
@@ -131,9 +132,7 @@ func (s *Mail) deliver(ctx context.Context, letter []byte) error {
 	}
 	host, _, _ := net.SplitHostPort(s.Server)
 	cfg := s.TLS.Clone()
-	if cfg.ServerName == "" {
-		cfg.ServerName = host
-	}
+	cfg.ServerName = cmp.Or(cfg.ServerName, host)
 	if s.TLSFirst {
 		conn = tls.Client(conn, cfg)
 	}

@@ -1,6 +1,7 @@
 package notify
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -12,6 +13,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/rs/zerolog"
 
+	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/lag"
 )
 
@@ -67,10 +69,7 @@ func (r *Route) due(g *lag.GroupStatus, incident string, t told, now time.Time) 
 	if g.Status == lag.OK && incident != "" && r.Close && t.Incident == incident {
 		return over
 	}
-	threshold := r.Threshold
-	if threshold == lag.NotFound {
-		threshold = lag.Warn
-	}
+	threshold := cmp.Or(r.Threshold, lag.Warn)
 	switch {
 	case g.Status < threshold, g.Lag < r.LeastLag, g.Seconds < r.LeastAge.Seconds():
 		return silent
@@ -132,12 +131,7 @@ func (r *Router) Run(ctx context.Context) error {
 	for ctx.Err() == nil {
 		if err := r.cfg.Lease.Hold(ctx, r.watch); err != nil && ctx.Err() == nil {
 			r.cfg.Logger.Warn().Err(err).Msg("cannot acquire notifier lease; retrying")
-			wait := time.NewTimer(leaseAgain)
-			select {
-			case <-wait.C:
-			case <-ctx.Done():
-				wait.Stop()
-			}
+			wait.Sleep(ctx, leaseAgain)
 		}
 	}
 	return nil

@@ -5,6 +5,7 @@ import (
 	"crypto/subtle"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"net/http"
 	"os"
 	"slices"
@@ -154,9 +155,7 @@ func (t route) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	allowed := []string{http.MethodOptions}
-	for m := range t.methods {
-		allowed = append(allowed, m)
-	}
+	allowed = slices.AppendSeq(allowed, maps.Keys(t.methods))
 	slices.Sort(allowed)
 	w.Header().Set("Allow", strings.Join(allowed, ", "))
 	if r.Method != http.MethodOptions {

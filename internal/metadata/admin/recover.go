@@ -3,6 +3,7 @@ package admin
 import (
 	"context"
 	"fmt"
+	"maps"
 	"math"
 	"slices"
 
@@ -70,10 +71,7 @@ func (a *Admin) highestEnds(ctx context.Context, lost []topology.Replica) ([]top
 			}
 		}
 	}
-	ends := make([]topology.LogEnd, 0, len(all))
-	for _, e := range all {
-		ends = append(ends, e)
-	}
+	ends := slices.AppendSeq(make([]topology.LogEnd, 0, len(all)), maps.Values(all))
 	slices.SortFunc(ends, func(a, b topology.LogEnd) int { return topology.CompareLogs(a.Log, b.Log) })
 	return ends, nil
 }

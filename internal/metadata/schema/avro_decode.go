@@ -1,6 +1,7 @@
 package schema
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -32,9 +33,7 @@ func decodeAvro(dst []byte, t *avroType, payload []byte, end int) ([]byte, error
 }
 
 func (d *avroDecoder) fail(err error) {
-	if d.err == nil {
-		d.err = err
-	}
+	d.err = cmp.Or(d.err, err)
 }
 
 func (d *avroDecoder) long() int64 {

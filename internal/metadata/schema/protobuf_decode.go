@@ -68,9 +68,7 @@ func (p *protoSchema) readMessageIndexes(payload []byte) (message protoreflect.M
 }
 
 func (d *protoDecoder) fail(err error) {
-	if d.err == nil {
-		d.err = err
-	}
+	d.err = cmp.Or(d.err, err)
 }
 
 func (d *protoDecoder) unmarshal(descriptor protoreflect.MessageDescriptor, data []byte, depth int) protoreflect.Message {

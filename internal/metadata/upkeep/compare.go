@@ -313,10 +313,8 @@ func (c *comparison) sum(ctx context.Context, s *subject, o topology.Ordinal, fr
 			c.waited += again
 			pause = again
 		}
-		if pause > 0 {
-			if !wait.Sleep(ctx, pause) {
-				return all, ctx.Err()
-			}
+		if pause > 0 && !wait.Sleep(ctx, pause) {
+			return all, ctx.Err()
 		}
 		if some && part.To > part.From {
 			break

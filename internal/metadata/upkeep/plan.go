@@ -196,6 +196,11 @@ func members(g *topology.Generation) []topology.Ordinal {
 	return list
 }
 
+// removedAt returns the replicas of g that a cluster of the given size does not include.
+func removedAt(g *topology.Generation, size int) []topology.Ordinal {
+	return slices.DeleteFunc(members(g), func(o topology.Ordinal) bool { return int(o) < size })
+}
+
 func sameMembers(a, b []topology.Ordinal) bool {
 	return slices.Equal(slices.Sorted(slices.Values(a)), slices.Sorted(slices.Values(b)))
 }
@@ -272,12 +277,7 @@ func (v *View) scaleRisks(all holders, g *topology.Generation, n int) (list []Ri
 	if risk, ok := v.without(g, nil); ok {
 		list = append(list, risk)
 	}
-	var leaving []topology.Ordinal
-	for _, o := range members(g) {
-		if int(o) >= n {
-			leaving = append(leaving, o)
-		}
-	}
+	leaving := removedAt(g, n)
 	if stay := len(g.Replicas) - len(leaving); len(leaving) > 0 && stay < topology.Majority(len(g.Replicas)) {
 		_, bytes := all.within(g.Range)
 		if bytes == 0 {

@@ -178,13 +178,7 @@ func (v *View) checkGeneration(g *topology.Generation) (list []Finding) {
 	if want := min(3, v.Size); len(g.Replicas) < want {
 		add(kindReplica, "Start the missing brokers; they join automatically.", "has %d of %d replicas", len(g.Replicas), want)
 	}
-	var leaving []topology.Ordinal
-	for _, r := range g.Replicas {
-		if int(r.Ordinal) >= v.Size {
-			leaving = append(leaving, r.Ordinal)
-		}
-	}
-	if len(leaving) > 0 {
+	if leaving := removedAt(g, v.Size); len(leaving) > 0 {
 		add(kindReplica, "Keep decommissioning brokers running until they have drained.", "still replicated on decommissioning %s", brokers(leaving))
 	}
 	return list

@@ -81,11 +81,8 @@ func StartWithStore(t testing.TB, store objectstore.Store, flags ...string) *Bro
 	}
 	b.URL = "http://" + b.ClientAddr
 	Await(t, "the broker to be ready", func() bool {
-		client := http.Client{Timeout: timeout, Transport: &http.Transport{DisableKeepAlives: true}}
-		resp, err := client.Get(b.URL + "/healthz/ready")
-		b.must(err)
-		defer resp.Body.Close()
-		return resp.StatusCode == http.StatusOK
+		status, _ := b.send(http.MethodGet, b.URL+"/healthz/ready", "")
+		return status == http.StatusOK
 	})
 	return b
 }
@@ -101,21 +98,28 @@ func (b *Broker) Stop() {
 func (b *Broker) Do(request, body string, out any) {
 	b.t.Helper()
 	method, path, _ := strings.Cut(request, " ")
-	req, err := http.NewRequest(method, b.URL+path, strings.NewReader(body))
-	b.must(err)
-	req.Close = true
-	req.Header.Set("Content-Type", "application/json")
-	resp, err := (&http.Client{Timeout: timeout}).Do(req)
-	b.must(err)
-	defer resp.Body.Close()
-	response, err := io.ReadAll(resp.Body)
-	b.must(err)
-	if resp.StatusCode/100 != 2 {
-		b.t.Fatalf("%s: %s: %s", request, resp.Status, response)
+	status, response := b.send(method, b.URL+path, body)
+	if status/100 != 2 {
+		b.t.Fatalf("%s: %d %s: %s", request, status, http.StatusText(status), response)
 	}
 	if out != nil {
 		b.must(json.Unmarshal(response, out))
 	}
+}
+
+// send makes one request on a connection that is closed afterwards.
+func (b *Broker) send(method, target, body string) (status int, response []byte) {
+	b.t.Helper()
+	req, err := http.NewRequest(method, target, strings.NewReader(body))
+	b.must(err)
+	req.Header.Set("Content-Type", "application/json")
+	client := http.Client{Timeout: timeout, Transport: &http.Transport{DisableKeepAlives: true}}
+	resp, err := client.Do(req)
+	b.must(err)
+	defer resp.Body.Close()
+	response, err = io.ReadAll(resp.Body)
+	b.must(err)
+	return resp.StatusCode, response
 }
 
 func (b *Broker) must(err error) {

@@ -1,7 +1,6 @@
 package nodetest
 
 import (
-	"io"
 	"net/http"
 	"strconv"
 	"strings"
@@ -10,12 +9,7 @@ import (
 // Metric returns the value of a series, such as `skein_pool_used{pool="connections"}`, which must exist.
 func (b *Broker) Metric(series string) float64 {
 	b.t.Helper()
-	client := http.Client{Timeout: timeout, Transport: &http.Transport{DisableKeepAlives: true}}
-	resp, err := client.Get("http://" + b.MetricsAddr + "/metrics")
-	b.must(err)
-	defer resp.Body.Close()
-	page, err := io.ReadAll(resp.Body)
-	b.must(err)
+	_, page := b.send(http.MethodGet, "http://"+b.MetricsAddr+"/metrics", "")
 	_, rest, found := strings.Cut(string(page), "\n"+series+" ")
 	if !found {
 		b.t.Fatalf("the broker has no series %s", series)

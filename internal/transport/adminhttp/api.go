@@ -37,7 +37,7 @@ type API struct {
 // Register adds the routes of the client port.
 func (a *API) Register(r *httpd.Router) {
 	r.HandleFunc("GET /v1/topics", handle(a.listTopics))
-	r.HandleFunc("POST /v1/topics", handle(a.createTopic))
+	r.HandleFunc("POST /v1/topics", handleJSON(a.createTopic))
 	r.HandleFunc("GET /v1/topics/{topic}", handle(a.describeTopic))
 	r.HandleFunc("PUT /v1/topics/{topic}", handle(a.ensureTopic))
 	r.HandleFunc("PATCH /v1/topics/{topic}", handle(a.patchTopic))
@@ -45,7 +45,7 @@ func (a *API) Register(r *httpd.Router) {
 
 	r.HandleFunc("GET /v1/groups", handle(a.listGroups))
 	r.HandleFunc("GET /v1/groups/{group}", handle(a.describeGroup))
-	r.HandleFunc("POST /v1/groups/{group}/seek", handle(a.seekGroup))
+	r.HandleFunc("POST /v1/groups/{group}/seek", handleJSON(a.seekGroup))
 	r.HandleFunc("DELETE /v1/groups/{group}", handle(a.deleteGroup))
 	r.HandleFunc("GET /v1/groups/{group}/config", handle(a.groupSettings))
 	r.HandleFunc("PATCH /v1/groups/{group}/config", handle(a.patchGroup))
@@ -97,6 +97,17 @@ func handle(h func(http.ResponseWriter, *http.Request) error) http.HandlerFunc {
 			httpd.RefuseError(w, err)
 		}
 	}
+}
+
+// handleJSON is like handle, for a handler that takes the decoded request body.
+func handleJSON[T any](h func(http.ResponseWriter, *http.Request, T) error) http.HandlerFunc {
+	return handle(func(w http.ResponseWriter, r *http.Request) error {
+		var body T
+		if err := readJSON(w, r, &body); err != nil {
+			return err
+		}
+		return h(w, r, body)
+	})
 }
 
 // maxBody is enough for any request of this API.

@@ -21,11 +21,7 @@ func (a *API) describeGroup(w http.ResponseWriter, r *http.Request) error {
 	return httpd.Respond(w, g, err)
 }
 
-func (a *API) seekGroup(w http.ResponseWriter, r *http.Request) error {
-	var body topology.SeekRequest
-	if err := readJSON(w, r, &body); err != nil {
-		return err
-	}
+func (a *API) seekGroup(w http.ResponseWriter, r *http.Request, body topology.SeekRequest) error {
 	if err := readSeekPartition(r.URL.Query(), &body); err != nil {
 		return err
 	}

@@ -16,19 +16,11 @@ func (a *API) registerLinks(r *httpd.Router) {
 		result, err := a.Links.Sync(r.Context(), httpd.CallerOf(r), r.PathValue("link"))
 		return httpd.Respond(w, result, err)
 	}))
-	r.HandleFunc("POST /v1/links/{link}/promote", handle(func(w http.ResponseWriter, r *http.Request) error {
-		var req report.Promote
-		if err := readJSON(w, r, &req); err != nil {
-			return err
-		}
+	r.HandleFunc("POST /v1/links/{link}/promote", handleJSON(func(w http.ResponseWriter, r *http.Request, req report.Promote) error {
 		outcomes, err := a.Links.Promote(r.Context(), httpd.CallerOf(r), r.PathValue("link"), req)
 		return httpd.Respond(w, outcomes, err)
 	}))
-	r.HandleFunc("POST /v1/links/{link}/failover", handle(func(w http.ResponseWriter, r *http.Request) error {
-		var req report.Failover
-		if err := readJSON(w, r, &req); err != nil {
-			return err
-		}
+	r.HandleFunc("POST /v1/links/{link}/failover", handleJSON(func(w http.ResponseWriter, r *http.Request, req report.Failover) error {
 		outcomes, err := a.Links.Failover(r.Context(), httpd.CallerOf(r), r.PathValue("link"), req)
 		return httpd.Respond(w, outcomes, err)
 	}))

@@ -28,8 +28,9 @@ func (f Forwarder) send(ctx context.Context, to topology.Ordinal, r *http.Reques
 
 // Logs returns all logs that another broker stores.
 func (f Forwarder) Logs(ctx context.Context, o topology.Ordinal) (logs []topology.Holding, _ error) {
-	for after := ""; ; {
-		page, err := f.logsPage(ctx, o, after)
+	q := url.Values{"limit": {strconv.Itoa(maxHoldings)}}
+	for {
+		page, err := getFromPeer[topology.Holdings](ctx, f, o, fmt.Sprintf("/v1/brokers/%d/logs?%s", o, q.Encode()))
 		if err != nil {
 			return nil, err
 		}
@@ -38,21 +39,12 @@ func (f Forwarder) Logs(ctx context.Context, o topology.Ordinal) (logs []topolog
 			return logs, nil
 		}
 		last := page.Logs[len(page.Logs)-1].Log
-		after = last.Topic.String() + "/" + strconv.Itoa(int(last.Partition))
+		q.Set("after", last.Topic.String()+"/"+strconv.Itoa(int(last.Partition)))
 	}
 }
 
 // maxPage bounds the page of another broker, in bytes.
 const maxPage = 16 << 20
-
-func (f Forwarder) logsPage(ctx context.Context, o topology.Ordinal, after string) (topology.Holdings, error) {
-	q := url.Values{"limit": {strconv.Itoa(maxHoldings)}}
-	if after != "" {
-		q.Set("after", after)
-	}
-	target := url.URL{Path: fmt.Sprintf("/v1/brokers/%d/logs", o), RawQuery: q.Encode()}
-	return getFromPeer[topology.Holdings](ctx, f, o, target.String())
-}
 
 // Survey returns another broker's status and its view of the ring.
 func (f Forwarder) Survey(ctx context.Context, o topology.Ordinal) (topology.Survey, error) {

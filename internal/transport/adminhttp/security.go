@@ -22,10 +22,10 @@ func (a *API) registerSecurity(r *httpd.Router) {
 	r.HandleFunc("POST /v1/tokens", handle(a.createToken))
 	r.HandleFunc("DELETE /v1/tokens/{id}", handle(a.revokeToken))
 	r.HandleFunc("GET /v1/acls", handle(a.listACLs))
-	r.HandleFunc("POST /v1/acls", handle(a.addACLs))
-	r.HandleFunc("POST /v1/acls/remove", handle(a.removeACLs))
+	r.HandleFunc("POST /v1/acls", handleJSON(a.addACLs))
+	r.HandleFunc("POST /v1/acls/remove", handleJSON(a.removeACLs))
 	r.HandleFunc("GET /v1/quotas", handle(a.listQuotas))
-	r.HandleFunc("PUT /v1/quotas", handle(a.putQuota))
+	r.HandleFunc("PUT /v1/quotas", handleJSON(a.putQuota))
 	r.HandleFunc("POST /v1/accounts/approve", handle(a.approveAccounts))
 }
 
@@ -104,19 +104,11 @@ func (a *API) listACLs(w http.ResponseWriter, r *http.Request) error {
 	return httpd.Respond(w, aclList{httpd.OrEmpty(list)}, err)
 }
 
-func (a *API) addACLs(w http.ResponseWriter, r *http.Request) error {
-	var body aclList
-	if err := readJSON(w, r, &body); err != nil {
-		return err
-	}
+func (a *API) addACLs(w http.ResponseWriter, r *http.Request, body aclList) error {
 	return httpd.NoContent(w, a.Security.AddACLs(r.Context(), httpd.CallerOf(r), body.ACLs))
 }
 
-func (a *API) removeACLs(w http.ResponseWriter, r *http.Request) error {
-	var body aclList
-	if err := readJSON(w, r, &body); err != nil {
-		return err
-	}
+func (a *API) removeACLs(w http.ResponseWriter, r *http.Request, body aclList) error {
 	return httpd.NoContent(w, a.Security.RemoveACLs(r.Context(), httpd.CallerOf(r), body.ACLs))
 }
 
@@ -125,11 +117,7 @@ func (a *API) listQuotas(w http.ResponseWriter, r *http.Request) error {
 	return httpd.Respond(w, map[string]any{"quotas": httpd.OrEmpty(list)}, err)
 }
 
-func (a *API) putQuota(w http.ResponseWriter, r *http.Request) error {
-	var q core.Quota
-	if err := readJSON(w, r, &q); err != nil {
-		return err
-	}
+func (a *API) putQuota(w http.ResponseWriter, r *http.Request, q core.Quota) error {
 	return httpd.NoContent(w, a.Security.PutQuota(r.Context(), httpd.CallerOf(r), q))
 }
 

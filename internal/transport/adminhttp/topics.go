@@ -36,11 +36,7 @@ func parsePartitions(raw *json.RawMessage) (int, error) {
 	return int(n), topology.CheckPartitions(int(n))
 }
 
-func (a *API) createTopic(w http.ResponseWriter, r *http.Request) error {
-	var body newTopic
-	if err := readJSON(w, r, &body); err != nil {
-		return err
-	}
+func (a *API) createTopic(w http.ResponseWriter, r *http.Request, body newTopic) error {
 	partitions, err := parsePartitions(body.Partitions)
 	if err != nil {
 		return err

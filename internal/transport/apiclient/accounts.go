@@ -29,14 +29,12 @@ func (c *Client) PutUser(ctx context.Context, name, password string) error {
 	if !utf8.ValidString(password) { // JSON encoding would alter it
 		return errors.New("the password must be UTF-8 text")
 	}
-	_, err := c.Call(ctx, http.MethodPut, "/v1/users/"+url.PathEscape(name), map[string]string{"password": password}, nil)
-	return err
+	return c.exec(ctx, http.MethodPut, "/v1/users/"+url.PathEscape(name), map[string]string{"password": password})
 }
 
 // DeleteUser deletes a user with its tokens, ACLs and quota.
 func (c *Client) DeleteUser(ctx context.Context, name string) error {
-	_, err := c.Call(ctx, http.MethodDelete, "/v1/users/"+url.PathEscape(name), nil, nil)
-	return err
+	return c.exec(ctx, http.MethodDelete, "/v1/users/"+url.PathEscape(name), nil)
 }
 
 // Tokens lists the API tokens.
@@ -63,8 +61,7 @@ func (c *Client) CreateToken(ctx context.Context, user, description string, ttl 
 
 // RevokeToken revokes an API token.
 func (c *Client) RevokeToken(ctx context.Context, id string) error {
-	_, err := c.Call(ctx, http.MethodDelete, "/v1/tokens/"+url.PathEscape(id), nil, nil)
-	return err
+	return c.exec(ctx, http.MethodDelete, "/v1/tokens/"+url.PathEscape(id), nil)
 }
 
 type aclList struct {
@@ -79,14 +76,12 @@ func (c *Client) ACLs(ctx context.Context) ([]core.ACL, json.RawMessage, error) 
 
 // AddACLs adds the ACLs that do not exist yet.
 func (c *Client) AddACLs(ctx context.Context, acls []core.ACL) error {
-	_, err := c.Call(ctx, http.MethodPost, "/v1/acls", aclList{acls}, nil)
-	return err
+	return c.exec(ctx, http.MethodPost, "/v1/acls", aclList{acls})
 }
 
 // RemoveACLs removes exact matches.
 func (c *Client) RemoveACLs(ctx context.Context, acls []core.ACL) error {
-	_, err := c.Call(ctx, http.MethodPost, "/v1/acls/remove", aclList{acls}, nil)
-	return err
+	return c.exec(ctx, http.MethodPost, "/v1/acls/remove", aclList{acls})
 }
 
 // Quotas lists the quotas.
@@ -97,12 +92,10 @@ func (c *Client) Quotas(ctx context.Context) ([]core.Quota, json.RawMessage, err
 
 // PutQuota replaces a principal's quota. A quota without limits removes it.
 func (c *Client) PutQuota(ctx context.Context, q core.Quota) error {
-	_, err := c.Call(ctx, http.MethodPut, "/v1/quotas", q, nil)
-	return err
+	return c.exec(ctx, http.MethodPut, "/v1/quotas", q)
 }
 
 // ApproveAccounts ends the review that follows a loss of account changes.
 func (c *Client) ApproveAccounts(ctx context.Context) error {
-	_, err := c.Call(ctx, http.MethodPost, "/v1/accounts/approve", nil, nil)
-	return err
+	return c.exec(ctx, http.MethodPost, "/v1/accounts/approve", nil)
 }

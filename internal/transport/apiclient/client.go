@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net"
 	"net/http"
 	"net/url"
@@ -109,6 +110,12 @@ func (c *Client) Call(ctx context.Context, method, path string, v, out any) (int
 		return 0, err
 	}
 	return resp.status, nil
+}
+
+// exec is like Call, for a request whose only result is its error.
+func (c *Client) exec(ctx context.Context, method, path string, v any) error {
+	_, err := c.Call(ctx, method, path, v, nil)
+	return err
 }
 
 // get sends a GET request and decodes the response.
@@ -233,9 +240,7 @@ func (c *Client) build(ctx context.Context, base *url.URL, r request) (*http.Req
 	if err != nil {
 		return nil, fmt.Errorf("%s %s: %w", r.method, r.path, err)
 	}
-	for name, values := range r.header {
-		req.Header[name] = values
-	}
+	maps.Copy(req.Header, r.header)
 	if r.accept != "" {
 		req.Header.Set("Accept", r.accept)
 	}

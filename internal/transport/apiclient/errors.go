@@ -1,6 +1,7 @@
 package apiclient
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"encoding/json"
@@ -29,11 +30,7 @@ type Error struct {
 }
 
 func (e *Error) Error() string {
-	detail := e.Detail
-	if detail == "" {
-		detail = http.StatusText(e.Status)
-	}
-	return fmt.Sprintf("%s (status %d)", detail, e.Status)
+	return fmt.Sprintf("%s (status %d)", cmp.Or(e.Detail, http.StatusText(e.Status)), e.Status)
 }
 
 // ConnError means that a broker did not respond. If Sent is true, it may have applied the request.
@@ -106,8 +103,7 @@ func OutcomeOf(err error) Outcome {
 
 // StatusOf returns the status of the *Error in err's chain, or 0.
 func StatusOf(err error) int {
-	var rejected *Error
-	if errors.As(err, &rejected) {
+	if rejected, ok := errors.AsType[*Error](err); ok {
 		return rejected.Status
 	}
 	return 0
@@ -134,8 +130,7 @@ func connError(parent context.Context, base *url.URL, err error, timeout time.Du
 	}
 	var op *net.OpError
 	sent := !(errors.As(err, &op) && op.Op == "dial") && !IsTLSFailure(err)
-	var ue *url.Error
-	if errors.As(err, &ue) {
+	if ue, ok := errors.AsType[*url.Error](err); ok {
 		err = ue.Err
 	}
 	if errors.Is(err, context.DeadlineExceeded) {
@@ -157,11 +152,8 @@ func newError(r request, resp *http.Response, body []byte) error {
 		Record        int              `json:"record"`
 	}
 	if json.Unmarshal(body, &problem) == nil {
-		e.Detail, e.Start, e.HighWatermark = problem.Detail, problem.Start, problem.HighWatermark
-		e.Record = problem.Record
-		if e.Detail == "" {
-			e.Detail = problem.Title
-		}
+		e.Detail, e.Record = cmp.Or(problem.Detail, problem.Title), problem.Record
+		e.Start, e.HighWatermark = problem.Start, problem.HighWatermark
 	} else {
 		e.Detail = firstLine(string(body), 300)
 	}

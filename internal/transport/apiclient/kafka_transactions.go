@@ -28,6 +28,5 @@ func (c *Client) Transaction(ctx context.Context, id string) (core.Transaction, 
 
 // AbortTransaction aborts the open transaction of an id. Status 409 means that it has none.
 func (c *Client) AbortTransaction(ctx context.Context, id string) error {
-	_, err := c.Call(ctx, http.MethodPost, transactionPath(id)+"/abort", nil, nil)
-	return err
+	return c.exec(ctx, http.MethodPost, transactionPath(id)+"/abort", nil)
 }

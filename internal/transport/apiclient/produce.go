@@ -2,6 +2,7 @@ package apiclient
 
 import (
 	"bytes"
+	"cmp"
 	"compress/gzip"
 	"context"
 	"fmt"
@@ -116,10 +117,8 @@ func compress(encoding string, body []byte) ([]byte, error) {
 	case "gzip":
 		var b bytes.Buffer
 		w := gzip.NewWriter(&b)
-		if _, err := w.Write(body); err != nil {
-			return nil, fmt.Errorf("gzip: %w", err)
-		}
-		if err := w.Close(); err != nil {
+		_, err := w.Write(body)
+		if err := cmp.Or(err, w.Close()); err != nil {
 			return nil, fmt.Errorf("gzip: %w", err)
 		}
 		return b.Bytes(), nil

@@ -78,6 +78,5 @@ func unlessNoDryRuns(err error) error {
 
 // DeleteTopic deletes a topic with its records and committed offsets.
 func (c *Client) DeleteTopic(ctx context.Context, name string) error {
-	_, err := c.Call(ctx, http.MethodDelete, "/v1/topics/"+url.PathEscape(name), nil, nil)
-	return err
+	return c.exec(ctx, http.MethodDelete, "/v1/topics/"+url.PathEscape(name), nil)
 }

@@ -1,6 +1,7 @@
 package consumehttp
 
 import (
+	"cmp"
 	"fmt"
 	"net/url"
 	"slices"
@@ -46,9 +47,7 @@ func parseStream(q url.Values, last string, t *topology.Topic) (sq core.StreamRe
 			return sq, fmt.Errorf("%w heartbeat %q: must be between %s and %s", topology.ErrInvalid, v, minHeartbeat, maxHeartbeat)
 		}
 	}
-	if last == "" {
-		last = q.Get("lastEventId")
-	}
+	last = cmp.Or(last, q.Get("lastEventId"))
 	if sq.Explicit, err = parseAckMode(q.Get("ackMode")); err != nil {
 		return sq, err
 	}
@@ -102,9 +101,7 @@ func parseStreamGroup(sq *core.StreamRequest, q url.Values) error {
 		return fmt.Errorf("%w Last-Event-ID: it belongs to a stream without a group; omit the id", topology.ErrInvalid)
 	}
 	sq.Group, sq.Consumer = q.Get("group"), consumerID(q)
-	if sq.Group == "" {
-		sq.Group = core.DefaultGroup
-	}
+	sq.Group = cmp.Or(sq.Group, core.DefaultGroup)
 	if err := topology.CheckName("group", sq.Group); err != nil {
 		return err
 	}

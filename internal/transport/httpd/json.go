@@ -2,6 +2,7 @@ package httpd
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -33,9 +34,7 @@ func explainJSON(err error, v any) string {
 	switch {
 	case errors.As(err, &wrong):
 		field := wrong.Field
-		if field == "" {
-			field = "the body"
-		}
+		field = cmp.Or(field, "the body")
 		return fmt.Sprintf("%s is a JSON %s; expected %s", field, wrong.Value, jsonType(wrong.Type.String()))
 	case errors.As(err, &syntax):
 		return fmt.Sprintf("malformed JSON at byte %d: %v", syntax.Offset, syntax)

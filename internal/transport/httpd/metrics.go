@@ -1,6 +1,7 @@
 package httpd
 
 import (
+	"cmp"
 	"net/http"
 	"strconv"
 	"sync"
@@ -61,9 +62,7 @@ func (m *metrics) observe(w *response, method string, cut bool, took time.Durati
 	case key.code == 0:
 		key.code = http.StatusOK // nothing written is an empty 200
 	}
-	if key.route == "" {
-		key.route = "none"
-	}
+	key.route = cmp.Or(key.route, "none")
 	v, ok := m.cache.Load(key)
 	if !ok {
 		v, _ = m.cache.LoadOrStore(key, &series{

@@ -2,6 +2,7 @@ package httpd
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"io"
 	"net/http"
@@ -65,9 +66,7 @@ func OrEmpty[T any](list []T) []T {
 
 // WriteText answers with text as it is, Content-Length included. An empty contentType means text/plain in UTF-8.
 func WriteText(w http.ResponseWriter, status int, contentType, text string) {
-	if contentType == "" {
-		contentType = "text/plain; charset=utf-8"
-	}
+	contentType = cmp.Or(contentType, "text/plain; charset=utf-8")
 	h := w.Header()
 	h.Set("Content-Type", contentType)
 	h.Set("Content-Length", strconv.Itoa(len(text)))
@@ -124,9 +123,7 @@ func (w *response) Flush() {
 }
 
 func (w *response) ok() {
-	if w.status == 0 {
-		w.status = http.StatusOK
-	}
+	w.status = cmp.Or(w.status, http.StatusOK)
 }
 
 // responseOf finds the response below w, nil when w is of no Server (in tests of handlers).

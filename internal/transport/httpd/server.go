@@ -1,6 +1,7 @@
 package httpd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -48,9 +49,7 @@ func (c *Config) setDefaults() {
 			*d = v
 		}
 	}
-	if c.Name == "" {
-		c.Name = c.Addr
-	}
+	c.Name = cmp.Or(c.Name, c.Addr)
 	if c.MaxHeaderBytes <= 0 {
 		c.MaxHeaderBytes = 64 << 10
 	}

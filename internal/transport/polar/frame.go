@@ -7,6 +7,7 @@ import (
 	"math"
 	"unicode/utf8"
 
+	"github.com/skeinmq/skein/internal/base/binread"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/transport/ingest"
@@ -134,31 +135,23 @@ func parseProduce(flags uint8, body []byte) (produceBody, error) {
 		p.timestamp, p.timed = int64(us/1000), true
 		body = body[8:]
 	}
-	key, body, ok := cutShort(body)
-	if !ok {
+	r := binread.BigEndian{Rest: body}
+	key := r.Bytes(int(r.Uint8()))
+	if r.Failed {
 		return p, core.Invalid("frame: truncated key")
 	}
-	topic, body, ok := cutShort(body)
-	if !ok {
+	topic := r.Bytes(int(r.Uint8()))
+	if r.Failed {
 		return p, core.Invalid("frame: truncated topic")
 	}
 	if len(key) > 0 {
 		p.key = key
 	}
-	p.topic, p.messages = topic, body
-	if len(body) == 0 {
+	p.topic, p.messages = topic, r.Rest
+	if len(p.messages) == 0 {
 		return p, core.Invalid("frame: no messages")
 	}
 	return p, nil
-}
-
-// cutShort splits b after a field with a one-byte length prefix.
-func cutShort(b []byte) (field, rest []byte, ok bool) {
-	if len(b) == 0 || len(b)-1 < int(b[0]) {
-		return nil, nil, false
-	}
-	n := 1 + int(b[0])
-	return b[1:n:n], b[n:], true
 }
 
 // Decode implements core.RecordSource.

@@ -73,9 +73,7 @@ func (c *conn) read() error {
 	case n == len(free) && cap(c.buf) < maxReadBuffer && !c.s.buffersScarce():
 		c.resize(min(2*cap(c.buf), maxReadBuffer))
 		return nil
-	case n > 0:
-		return nil
-	case err == nil:
+	case n > 0, err == nil:
 		return nil
 	case c.reading == deadlineIdle && errors.Is(err, os.ErrDeadlineExceeded) && !c.isDraining():
 		c.resize(minReadBuffer)

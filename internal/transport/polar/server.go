@@ -45,25 +45,21 @@ type Config struct {
 	Registerer prometheus.Registerer // nil: no metrics
 }
 
+// setDefault replaces a value that is not positive.
+func setDefault[T int | time.Duration](value *T, def T) {
+	if *value <= 0 {
+		*value = def
+	}
+}
+
 func (c *Config) setDefaults() {
-	def := func(d *time.Duration, v time.Duration) {
-		if *d <= 0 {
-			*d = v
-		}
-	}
-	if c.MaxRequestBytes <= 0 {
-		c.MaxRequestBytes = 16 << 20
-	}
-	if c.MaxConnections <= 0 {
-		c.MaxConnections = 10000
-	}
-	if c.MaxPending <= 0 {
-		c.MaxPending = 1 << 16
-	}
-	def(&c.StartupTimeout, 10*time.Second)
-	def(&c.FrameTimeout, 30*time.Second)
-	def(&c.BusyTimeout, time.Second)
-	def(&c.DrainTimeout, 25*time.Second)
+	setDefault(&c.MaxRequestBytes, 16<<20)
+	setDefault(&c.MaxConnections, 10000)
+	setDefault(&c.MaxPending, 1<<16)
+	setDefault(&c.StartupTimeout, 10*time.Second)
+	setDefault(&c.FrameTimeout, 30*time.Second)
+	setDefault(&c.BusyTimeout, time.Second)
+	setDefault(&c.DrainTimeout, 25*time.Second)
 }
 
 // Server serves the binary produce protocol of docs/wire.md, section 4. Use NewServer, then Listen

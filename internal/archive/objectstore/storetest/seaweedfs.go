@@ -15,6 +15,7 @@ import (
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
 	"github.com/skeinmq/skein/internal/archive/objectstore"
+	"github.com/skeinmq/skein/internal/base/wait"
 )
 
 const (
@@ -72,9 +73,7 @@ func StartSeaweedFS(t testing.TB) *SeaweedFS {
 	ctx, cancel := context.WithTimeout(running, 2*time.Minute)
 	defer cancel()
 	for err := s.prepare(ctx); err != nil; err = s.prepare(ctx) {
-		select {
-		case <-time.After(100 * time.Millisecond):
-		case <-ctx.Done():
+		if !wait.Sleep(ctx, 100*time.Millisecond) {
 			output, _ := os.ReadFile(log.Name())
 			t.Fatalf("SeaweedFS did not start: %v\n%s", err, output)
 		}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/klauspost/compress/zstd"
 
+	"github.com/skeinmq/skein/internal/base/binread"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 )
 
@@ -108,26 +109,21 @@ func (it *BatchItem) Values(t testing.TB) []string {
 // ParseBatches decodes a response in the codec.PollBatches encoding.
 func ParseBatches(t testing.TB, b []byte) []BatchItem {
 	t.Helper()
-	take := func(n int) []byte {
-		if n > len(b) {
-			t.Fatalf("truncated response: %d of %d bytes", len(b), n)
-		}
-		head := b[:n]
-		b = b[n:]
-		return head
-	}
 	var items []BatchItem
-	for len(b) > 0 {
-		it := BatchItem{topic: string(take(int(take(1)[0])))}
-		it.Partition = int(binary.BigEndian.Uint32(take(4)))
-		it.Generation = int(binary.BigEndian.Uint32(take(4)))
-		it.First = int64(binary.BigEndian.Uint64(take(8)))
-		it.Next = int64(binary.BigEndian.Uint64(take(8)))
-		it.Deliveries = int(binary.BigEndian.Uint16(take(2)))
-		for range binary.BigEndian.Uint16(take(2)) {
-			it.Excluded = append(it.Excluded, int64(binary.BigEndian.Uint64(take(8))))
+	for r := (binread.BigEndian{Rest: b}); len(r.Rest) > 0; {
+		it := BatchItem{topic: string(r.Bytes(int(r.Uint8())))}
+		it.Partition = int(r.Uint32())
+		it.Generation = int(r.Uint32())
+		it.First = int64(r.Uint64())
+		it.Next = int64(r.Uint64())
+		it.Deliveries = int(r.Uint16())
+		for range r.Uint16() {
+			it.Excluded = append(it.Excluded, int64(r.Uint64()))
 		}
-		it.batches = take(int(binary.BigEndian.Uint32(take(4))))
+		it.batches = r.Bytes(int(r.Uint32()))
+		if r.Failed {
+			t.Fatalf("truncated response of %d bytes", len(b))
+		}
 		items = append(items, it)
 	}
 	return items
