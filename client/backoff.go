@@ -17,9 +17,8 @@ type backoff struct {
 
 // next returns the delay before the next attempt. After a quota or rate limit it is at least Retry-After.
 func (b *backoff) next(err error) time.Duration {
-	first, limit := b.initial, b.limit
-	first = cmp.Or(first, 20*time.Millisecond)
-	limit = cmp.Or(limit, 2*time.Second)
+	first := cmp.Or(b.initial, 20*time.Millisecond)
+	limit := cmp.Or(b.limit, 2*time.Second)
 	d := min(first<<min(b.failures, 20), limit)
 	b.failures++
 	d = d/2 + rand.N(d/2+1)
@@ -40,12 +39,18 @@ func (b *backoff) wait(ctx context.Context, err error) error { return pause(ctx,
 
 // pause waits for d or until ctx ends.
 func pause(ctx context.Context, d time.Duration) error {
-	t := time.NewTimer(d)
-	defer t.Stop()
 	select {
-	case <-t.C:
+	case <-time.After(d):
 		return nil
 	case <-ctx.Done():
 		return ctx.Err()
+	}
+}
+
+// trySend sends v unless that would block.
+func trySend[T any](ch chan<- T, v T) {
+	select {
+	case ch <- v:
+	default:
 	}
 }

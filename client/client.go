@@ -3,9 +3,7 @@ package client
 import (
 	"cmp"
 	"context"
-	"crypto/rand"
 	"crypto/tls"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -142,10 +140,8 @@ func New(cfg Config) (*Client, error) {
 	cfg.DialTimeout = cmp.Or(cfg.DialTimeout, 3*time.Second)
 	cfg.RequestTimeout = cmp.Or(cfg.RequestTimeout, 30*time.Second)
 	cfg.MaxAnswerBytes = cmp.Or(cfg.MaxAnswerBytes, 64<<20)
-	c := &Client{cfg: cfg, log: cfg.Logger, consumers: map[*Consumer]struct{}{}}
-	if c.log == nil {
-		c.log = slog.New(slog.DiscardHandler)
-	}
+	log := cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
+	c := &Client{cfg: cfg, log: log, consumers: map[*Consumer]struct{}{}}
 	if err := c.creds.init(cfg, seeds); err != nil {
 		return nil, err
 	}
@@ -284,13 +280,11 @@ func generateClientID() string {
 		}
 		return r
 	}, host)
-	if len(host) > 64 {
-		host = host[:64]
-	}
-	var random [4]byte
-	_, _ = rand.Read(random[:]) // never fails
-	return fmt.Sprintf("%s-%d-%s", host, os.Getpid(), hex.EncodeToString(random[:]))
+	return fmt.Sprintf("%.64s-%d-%s", host, os.Getpid(), randomSuffix())
 }
+
+// randomSuffix returns eight random hexadecimal digits.
+func randomSuffix() string { return fmt.Sprintf("%08x", mathrand.Uint32()) }
 
 // tasks owns the background goroutines of a client.
 type tasks struct {

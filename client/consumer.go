@@ -3,8 +3,6 @@ package client
 import (
 	"cmp"
 	"context"
-	"crypto/rand"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -108,9 +106,7 @@ func (cfg *ConsumerConfig) check(c *Client) error {
 		}
 	}
 	if cfg.ID == "" {
-		var random [4]byte
-		_, _ = rand.Read(random[:]) // never fails
-		cfg.ID = c.cfg.ClientID + "-" + hex.EncodeToString(random[:])
+		cfg.ID = c.cfg.ClientID + "-" + randomSuffix()
 	}
 	if err := checkName("ID", cfg.ID, 255); err != nil {
 		return err
@@ -136,9 +132,7 @@ func (cfg *ConsumerConfig) check(c *Client) error {
 	}
 	cfg.MaxIdle = cmp.Or(cfg.MaxIdle, defaultMaxIdle)
 	cfg.SessionTimeout = cmp.Or(cfg.SessionTimeout, defaultSessionTimeout)
-	cfg.Topics = slices.Clone(cfg.Topics)
-	slices.Sort(cfg.Topics)
-	cfg.Topics = slices.Compact(cfg.Topics)
+	cfg.Topics = slices.Compact(slices.Sorted(slices.Values(cfg.Topics)))
 	return nil
 }
 

@@ -108,10 +108,7 @@ func (k *Consumer) serve(ctx context.Context) (left bool) {
 			if err := k.lookUpAssignment(ctx, at); err != nil && ctx.Err() == nil {
 				k.log.Debug("failed to fetch the assignment", "error", err)
 				_ = pause(ctx, minRefreshInterval)
-				select {
-				case k.rebalance <- anySeed:
-				default:
-				}
+				trySend(k.rebalance, anySeed)
 			}
 		}
 	}
@@ -142,15 +139,15 @@ func (k *Consumer) loseAll() {
 	lost := k.owned
 	k.owned = nil
 	k.mu.Unlock()
-	if len(lost) > 0 && k.cfg.OnLost != nil {
-		k.notify(k.cfg.OnLost, lost)
-	}
+	k.notify(k.cfg.OnLost, lost)
 }
 
 // notify runs an application callback.
 func (k *Consumer) notify(f func([]TopicPartition), list []TopicPartition) {
-	defer k.c.callbacks.enter(k)()
-	f(list)
+	if f != nil && len(list) > 0 {
+		defer k.c.callbacks.enter(k)()
+		f(list)
+	}
 }
 
 // isFatal reports whether retrying after err is pointless.
@@ -362,12 +359,8 @@ func (k *Consumer) lookUpAssignment(ctx context.Context, at target) error {
 	if len(gained) > 0 || len(lost) > 0 {
 		k.log.Info("assignment changed", "gained", len(gained), "lost", len(lost), "now", len(owned))
 	}
-	if len(lost) > 0 && k.cfg.OnLost != nil {
-		k.notify(k.cfg.OnLost, lost)
-	}
-	if len(gained) > 0 && k.cfg.OnAssigned != nil {
-		k.notify(k.cfg.OnAssigned, gained)
-	}
+	k.notify(k.cfg.OnLost, lost)
+	k.notify(k.cfg.OnAssigned, gained)
 	return nil
 }
 

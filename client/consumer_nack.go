@@ -35,17 +35,12 @@ func (k *Consumer) Nack(ctx context.Context, r *Record, o NackOptions) error {
 		return fmt.Errorf("client: nack of %s/%d@%d: the record was already committed or will be redelivered: %w",
 			r.Topic, r.Partition, r.Offset, ErrNotWritten)
 	}
-	type wireRecord struct {
-		Topic     string `json:"topic"`
-		Partition int32  `json:"partition"`
-		Offset    int64  `json:"offset"`
-	}
 	body, _ := json.Marshal(struct { // strings and numbers only
 		Ack     string       `json:"ack"`
-		Records []wireRecord `json:"records"`
+		Records []wireOffset `json:"records"`
 		Delay   string       `json:"delay,omitempty"`
 		Reason  string       `json:"reason,omitempty"`
-	}{resp.id, []wireRecord{{r.Topic, r.Partition, r.Offset}}, delayText(o.Delay), o.Reason})
+	}{resp.id, []wireOffset{{r.Topic, r.Partition, r.Offset}}, delayText(o.Delay), o.Reason})
 	_, err := k.sendFor(ctx, resp.origin, time.Now().Add(commitRetryTimeout), &call{
 		method: http.MethodPost, path: "/v1/consumer/nack", query: url.Values{"consumerId": {k.cfg.ID}},
 		header: http.Header{"Content-Type": {"application/json"}}, body: body,

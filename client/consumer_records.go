@@ -77,10 +77,7 @@ func (k *Consumer) next(ctx context.Context) (*Record, error) {
 	}
 	k.receiving = true
 	if k.idle {
-		select {
-		case k.rejoin <- struct{}{}:
-		default:
-		}
+		trySend(k.rejoin, struct{}{})
 	}
 	k.markProcessed()
 	r, err := k.nextRecord(ctx, true)
@@ -160,8 +157,7 @@ func (k *Consumer) nextRecord(ctx context.Context, wait bool) (*Record, error) {
 	}
 	err := k.failure
 	k.mu.Unlock()
-	err = cmp.Or(err, ctx.Err())
-	return nil, err
+	return nil, cmp.Or(err, ctx.Err())
 }
 
 // begin makes b the current batch. The caller holds mu.

@@ -61,10 +61,7 @@ func (k *Consumer) doneDecoding() {
 	k.mu.Lock()
 	k.decoding--
 	k.mu.Unlock()
-	select {
-	case k.decoded <- struct{}{}:
-	default:
-	}
+	trySend(k.decoded, struct{}{})
 }
 
 // track parses the items of a poll response and adds it to the pending responses of its origin.

@@ -138,10 +138,7 @@ func newSource(k *Consumer, to target) *source {
 }
 
 func (s *source) signal() {
-	select {
-	case s.wake <- struct{}{}:
-	default:
-	}
+	trySend(s.wake, struct{}{})
 }
 
 // run polls until ctx ends or a failure is permanent.
@@ -496,9 +493,6 @@ func (s *source) observeAssignment(ctx context.Context, hash string, to target) 
 		return err
 	}
 	s.assignment = hash
-	select {
-	case s.k.rebalance <- to:
-	default:
-	}
+	trySend(s.k.rebalance, to)
 	return nil
 }

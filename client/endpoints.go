@@ -154,11 +154,9 @@ func (c *Client) route(ctx context.Context, ordinal int32) target {
 	if !first {
 		return anySeed // the probe continues in the background
 	}
-	t := time.NewTimer(probeWait)
-	defer t.Stop()
 	select {
 	case <-probing:
-	case <-t.C:
+	case <-time.After(probeWait):
 	case <-ctx.Done():
 	}
 	c.endpoints.mu.Lock()

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"mime"
+	"slices"
 )
 
 // itemsMedia is the media type of poll responses, whose items hold record batches as stored. See
@@ -125,13 +126,7 @@ func (it *item) filter(records []Record) []Record {
 	if len(it.excluded) == 0 {
 		return records
 	}
-	kept := records[:0]
-	for i := range records {
-		if !it.excludes(records[i].Offset) {
-			kept = append(kept, records[i])
-		}
-	}
-	return kept
+	return slices.DeleteFunc(records, func(r Record) bool { return it.excludes(r.Offset) })
 }
 
 // isItems reports whether a response with this content type holds items.

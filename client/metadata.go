@@ -118,6 +118,16 @@ func (f *lookup) wait(ctx context.Context) error {
 
 func (m *metadata) init() { m.topics = map[string]*topicEntry{} }
 
+// entry returns the entry of a topic, and adds it if it is missing. The caller holds mu.
+func (m *metadata) entry(topic string) *topicEntry {
+	e := m.topics[topic]
+	if e == nil {
+		e = &topicEntry{used: time.Now()}
+		m.topics[topic] = e
+	}
+	return e
+}
+
 func (m *metadata) known() *brokerSet {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -300,11 +310,7 @@ func (c *Client) topic(ctx context.Context, name string) (*topicInfo, error) {
 	}
 	m := &c.meta
 	m.mu.Lock()
-	e := m.topics[name]
-	if e == nil {
-		e = &topicEntry{}
-		m.topics[name] = e
-	}
+	e := m.entry(name)
 	e.used = time.Now()
 	info := e.info
 	m.mu.Unlock()
@@ -327,11 +333,7 @@ func (c *Client) lookUpTopic(name string) *lookup {
 	m := &c.meta
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	e := m.topics[name]
-	if e == nil {
-		e = &topicEntry{used: time.Now()}
-		m.topics[name] = e
-	}
+	e := m.entry(name)
 	if e.lookup != nil {
 		return e.lookup
 	}
@@ -427,11 +429,7 @@ func (c *Client) leader(topic string, partition int32) (int32, *topicInfo) {
 	now := time.Now()
 	m.mu.Lock()
 	stale := now.Sub(m.refreshed) > metadataMaxAge
-	e := m.topics[topic]
-	if e == nil {
-		e = &topicEntry{}
-		m.topics[topic] = e
-	}
+	e := m.entry(topic)
 	e.used = now
 	info := e.info
 	m.mu.Unlock()

@@ -45,10 +45,7 @@ func (s *sender) add(q *partitionQueue) {
 
 // signal makes the sender check whether a request is due.
 func (s *sender) signal() {
-	select {
-	case s.wake <- struct{}{}:
-	default:
-	}
+	trySend(s.wake, struct{}{})
 }
 
 // bodies holds request buffers of up to maxPooledBody bytes.

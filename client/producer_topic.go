@@ -11,7 +11,6 @@ import (
 	"slices"
 	"strings"
 	"time"
-	"unicode/utf8"
 )
 
 const (
@@ -26,8 +25,7 @@ func (p *Producer) check(r *Record) error {
 	}
 	for i := range r.Headers {
 		name := r.Headers[i].Name
-		if name == "" || len(name) > maxHeaderName || !utf8.ValidString(name) || strings.HasPrefix(name, hiddenPrefix) ||
-			strings.ContainsFunc(name, func(c rune) bool { return c < 0x20 || c == 0x7f }) {
+		if checkName("header", name, maxHeaderName) != nil || strings.HasPrefix(name, hiddenPrefix) {
 			return invalid("header %q: must be 1 to %d bytes of UTF-8 without control characters, and must not begin with %s", name, maxHeaderName, hiddenPrefix)
 		}
 	}

@@ -100,8 +100,7 @@ func parseStreamGroup(sq *core.StreamRequest, q url.Values) error {
 	if sq.Resume != nil && !sq.Resume.Group {
 		return fmt.Errorf("%w Last-Event-ID: it belongs to a stream without a group; omit the id", topology.ErrInvalid)
 	}
-	sq.Group, sq.Consumer = q.Get("group"), consumerID(q)
-	sq.Group = cmp.Or(sq.Group, core.DefaultGroup)
+	sq.Group, sq.Consumer = cmp.Or(q.Get("group"), core.DefaultGroup), consumerID(q)
 	if err := topology.CheckName("group", sq.Group); err != nil {
 		return err
 	}

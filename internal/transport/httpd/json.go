@@ -33,8 +33,7 @@ func explainJSON(err error, v any) string {
 	var syntax *json.SyntaxError
 	switch {
 	case errors.As(err, &wrong):
-		field := wrong.Field
-		field = cmp.Or(field, "the body")
+		field := cmp.Or(wrong.Field, "the body")
 		return fmt.Sprintf("%s is a JSON %s; expected %s", field, wrong.Value, jsonType(wrong.Type.String()))
 	case errors.As(err, &syntax):
 		return fmt.Sprintf("malformed JSON at byte %d: %v", syntax.Offset, syntax)

@@ -43,26 +43,22 @@ type Config struct {
 	Registerer prometheus.Registerer // nil: no metrics
 }
 
+// SetDefault replaces a setting that is not positive.
+func SetDefault[T ~int | ~int64](value *T, def T) {
+	if *value <= 0 {
+		*value = def
+	}
+}
+
 func (c *Config) setDefaults() {
-	def := func(d *time.Duration, v time.Duration) {
-		if *d <= 0 {
-			*d = v
-		}
-	}
 	c.Name = cmp.Or(c.Name, c.Addr)
-	if c.MaxHeaderBytes <= 0 {
-		c.MaxHeaderBytes = 64 << 10
-	}
-	if c.MaxConnections <= 0 {
-		c.MaxConnections = 10000
-	}
-	if c.MaxStreams <= 0 {
-		c.MaxStreams = 256
-	}
-	def(&c.ReadHeaderTimeout, 10*time.Second)
-	def(&c.ReadTimeout, 2*time.Minute)
-	def(&c.IdleTimeout, 2*time.Minute)
-	def(&c.DrainTimeout, 25*time.Second)
+	SetDefault(&c.MaxHeaderBytes, 64<<10)
+	SetDefault(&c.MaxConnections, 10000)
+	SetDefault(&c.MaxStreams, 256)
+	SetDefault(&c.ReadHeaderTimeout, 10*time.Second)
+	SetDefault(&c.ReadTimeout, 2*time.Minute)
+	SetDefault(&c.IdleTimeout, 2*time.Minute)
+	SetDefault(&c.DrainTimeout, 25*time.Second)
 }
 
 // closeTimeout bounds how long Run waits for handlers after their contexts have ended and their connections are

@@ -45,21 +45,14 @@ type Config struct {
 	Registerer prometheus.Registerer // nil: no metrics
 }
 
-// setDefault replaces a value that is not positive.
-func setDefault[T int | time.Duration](value *T, def T) {
-	if *value <= 0 {
-		*value = def
-	}
-}
-
 func (c *Config) setDefaults() {
-	setDefault(&c.MaxRequestBytes, 16<<20)
-	setDefault(&c.MaxConnections, 10000)
-	setDefault(&c.MaxPending, 1<<16)
-	setDefault(&c.StartupTimeout, 10*time.Second)
-	setDefault(&c.FrameTimeout, 30*time.Second)
-	setDefault(&c.BusyTimeout, time.Second)
-	setDefault(&c.DrainTimeout, 25*time.Second)
+	httpd.SetDefault(&c.MaxRequestBytes, 16<<20)
+	httpd.SetDefault(&c.MaxConnections, 10000)
+	httpd.SetDefault(&c.MaxPending, 1<<16)
+	httpd.SetDefault(&c.StartupTimeout, 10*time.Second)
+	httpd.SetDefault(&c.FrameTimeout, 30*time.Second)
+	httpd.SetDefault(&c.BusyTimeout, time.Second)
+	httpd.SetDefault(&c.DrainTimeout, 25*time.Second)
 }
 
 // Server serves the binary produce protocol of docs/wire.md, section 4. Use NewServer, then Listen
