@@ -95,10 +95,7 @@ func parseQuery(r *http.Request) (url.Values, error) {
 
 // consumerID returns the consumerId parameter or its older spelling.
 func consumerID(q url.Values) string {
-	if id := q.Get("consumerId"); id != "" {
-		return id
-	}
-	return q.Get("consumer_id")
+	return cmp.Or(q.Get("consumerId"), q.Get("consumer_id"))
 }
 
 func parseLimits(q url.Values) (l core.FetchLimits, err error) {

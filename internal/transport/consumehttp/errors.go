@@ -31,8 +31,7 @@ func reject(w http.ResponseWriter, err error) {
 	case errors.Is(err, core.ErrNotRegistered), errors.Is(err, core.ErrRevoked), errors.Is(err, core.ErrUnknownPoll):
 		rejectWithHint(w, http.StatusConflict, err)
 	case errors.As(err, new(*statusError)):
-		var e *statusError
-		errors.As(err, &e)
+		e, _ := errors.AsType[*statusError](err)
 		httpd.Refuse(w, e.status, e.detail)
 	case errors.As(err, new(core.GroupError)):
 		rejectWithHint(w, http.StatusBadRequest, err)
