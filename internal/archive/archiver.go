@@ -154,10 +154,7 @@ func (a *Archiver) ledLogs() map[topology.LogID]*ledLog {
 func (a *Archiver) lookup(log topology.LogID) *ledLog { return a.ledLogs()[log] }
 
 func (a *Archiver) wakeTransfers() {
-	select {
-	case a.wake <- struct{}{}:
-	default:
-	}
+	wait.Signal(a.wake)
 }
 
 // report counts and logs the failure of background work, which is always retried. It has not

@@ -8,6 +8,7 @@ import (
 
 	"github.com/google/uuid"
 
+	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/consuming/offsets"
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -32,7 +33,7 @@ func (fi *feedIndex) advanced(log topology.LogID, _ topology.Offset) {
 		}
 	}
 	if len(fs) == 0 && fi.unbound.Load() > 0 {
-		notify(fi.rebind)
+		wait.Signal(fi.rebind)
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/rs/zerolog"
 
+	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/consuming/assign"
 	"github.com/skeinmq/skein/internal/consuming/clusterview"
 	"github.com/skeinmq/skein/internal/consuming/fetch"
@@ -139,14 +140,6 @@ const (
 	finalTimeout   = 10 * time.Second      // for the flush at shutdown
 )
 
-// notify signals c, which has capacity 1, without blocking.
-func notify(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
-}
-
 // BeforeRetain returns how far retention may move the start of log toward start. Records that
 // await redelivery are dead-lettered first.
 func (s *Service) BeforeRetain(log topology.LogID, start topology.Offset) topology.Offset {
@@ -246,7 +239,7 @@ func (s *Service) LeadershipChanged() {
 // PeerUp reports that a peer has come up. It wakes waiting polls and triggers membership gossip. It
 // does not block.
 func (s *Service) PeerUp() {
-	notify(s.registrar.peerUp)
+	wait.Signal(s.registrar.peerUp)
 	s.LeadershipChanged()
 }
 

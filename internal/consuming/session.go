@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
@@ -90,7 +91,7 @@ func (ses *session) unboundSubs() []*subscription {
 
 // signal wakes the session's waiting poll. Signals coalesce.
 func (ps *pollState) signal() {
-	notify(ps.wake)
+	wait.Signal(ps.wake)
 }
 
 type sequenceKey struct{}

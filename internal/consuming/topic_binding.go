@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
@@ -160,7 +161,7 @@ func (bd *binder) predates(t topology.Topic, since time.Time) bool {
 // PartitionsAdded reports that some topic has grown. It does not block.
 func (s *Service) PartitionsAdded() {
 	s.binder.grown.Store(true)
-	notify(s.feeds.rebind)
+	wait.Signal(s.feeds.rebind)
 }
 
 // extend adds the partitions of t from first on to a bound subscription. The group reads them from

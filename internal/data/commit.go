@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data/journal"
@@ -177,7 +178,7 @@ func (c *committer) reserveJournal(appends []*Append) error {
 		if ok, switched := c.writes.journal.Reserve(n); ok {
 			c.journaled = need <= c.writes.journal.Available()
 			if switched {
-				signal(c.checkpoints.due)
+				wait.Signal(c.checkpoints.due)
 			}
 			return nil
 		}
@@ -313,7 +314,7 @@ func (c *committer) failJournal(err error) {
 			p.err = fmt.Errorf("append to %s: %w: %w", p.log.id, topology.ErrOutcomeUnknown, err)
 		}
 	}
-	signal(c.events.repairDue)
+	wait.Signal(c.events.repairDue)
 }
 
 type movedWatermark struct {

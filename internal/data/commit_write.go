@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data/index"
@@ -244,7 +245,7 @@ func (c *committer) reserveBuffer(p *part) bool {
 		return false
 	}
 	if c.writes.buffered+p.size > maxBuffered {
-		signal(c.checkpoints.due)
+		wait.Signal(c.checkpoints.due)
 		return false
 	}
 	c.writes.buffered += p.size

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/rs/zerolog"
+	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data/checkpoint"
@@ -304,7 +305,7 @@ func (l *log) markSuspect() {
 	l.events.queueMu.Lock()
 	l.events.suspects = append(l.events.suspects, l)
 	l.events.queueMu.Unlock()
-	signal(l.events.repairDue)
+	wait.Signal(l.events.repairDue)
 }
 
 var errSuspect = errors.New("checksum mismatch in unflushed data")

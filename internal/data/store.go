@@ -306,13 +306,6 @@ func (s *Store) closeFiles() error {
 	return err
 }
 
-func signal(ch chan struct{}) {
-	select {
-	case ch <- struct{}{}:
-	default:
-	}
-}
-
 // Datalog is the read side of a Store, for sending its logs to other brokers.
 type Datalog interface {
 	Logs() []topology.LogID

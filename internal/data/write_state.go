@@ -6,6 +6,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data/journal"
 )
@@ -34,7 +35,7 @@ func (w *writeState) fail(l *log, err error) {
 	}
 	l.failed = err
 	w.markDirty(l)
-	signal(w.events.repairDue)
+	wait.Signal(w.events.repairDue)
 }
 
 func (w *writeState) endCheckpoint() {

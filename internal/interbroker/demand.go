@@ -56,7 +56,7 @@ func (ps *peerSet) isNeighbor(o topology.Ordinal) bool {
 func (s *dataSlot) want() {
 	if !s.used.Load() {
 		s.used.Store(true)
-		signal(s.wake)
+		wait.Signal(s.wake)
 	}
 }
 
@@ -126,7 +126,7 @@ func (ps *peerSet) schedulePings() {
 		ps.mu.Lock()
 		for _, l := range ps.links {
 			if l.suspect.Swap(false) || l.calls.Load() > 0 || ps.isNeighbor(l.to) || beat%quietBeats == 0 {
-				signal(l.ping)
+				wait.Signal(l.ping)
 			}
 		}
 		ps.mu.Unlock()
@@ -141,12 +141,4 @@ func (ps *peerSet) beginCall(to topology.Ordinal) (end func()) {
 	}
 	l.calls.Add(1)
 	return func() { l.calls.Add(-1) }
-}
-
-// signal fills a channel of capacity 1 without blocking.
-func signal(ch chan<- struct{}) {
-	select {
-	case ch <- struct{}{}:
-	default:
-	}
 }

@@ -85,7 +85,7 @@ func (l *link) session() *session {
 }
 
 // dialNow ends the wait between two attempts.
-func (l *link) dialNow() { signal(l.kick) }
+func (l *link) dialNow() { wait.Signal(l.kick) }
 
 // leftPatience is for how many failure timeouts a removed broker is dialed, since it may restart and go on
 // decommissioning. After that, only its hello starts a link.

@@ -159,10 +159,7 @@ func (r *Runner) put(ev Event) {
 	r.mu.Lock()
 	r.queue = append(r.queue, ev)
 	r.mu.Unlock()
-	select {
-	case r.wake <- struct{}{}:
-	default:
-	}
+	wait.Signal(r.wake)
 }
 
 func (r *Runner) next() (Event, bool) {

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
@@ -165,10 +166,7 @@ func (pl *pipeline) lingerBytes(gc *groupCommit) int64 {
 }
 
 func (pl *pipeline) signal() {
-	select {
-	case pl.wake <- struct{}{}:
-	default:
-	}
+	wait.Signal(pl.wake)
 }
 
 // run is the commit loop. It returns once ctx has ended and every queued write is settled.

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
@@ -30,7 +31,7 @@ func (r *repairer) lastScan() scanResult {
 	return r.last
 }
 
-func (r *repairer) requestScan() { signal(r.wake) }
+func (r *repairer) requestScan() { wait.Signal(r.wake) }
 
 // runScans looks for missing records and wakes repair, until ctx ends. After a generation change
 // it examines only the unchecked logs (P10). It also examines all logs periodically, because
@@ -48,7 +49,7 @@ func (r *repairer) runScans(ctx context.Context) {
 		}
 		r.scan()
 		for _, work := range r.work {
-			signal(work)
+			wait.Signal(work)
 		}
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/skeinmq/skein/internal/archive"
 	"github.com/skeinmq/skein/internal/archive/backup/cut"
 	"github.com/skeinmq/skein/internal/archive/objectstore"
+	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
@@ -81,7 +82,7 @@ func (a *auditor) offer(t *taken) (vouched bool, _ error) {
 	if a.newest = t; t == nil {
 		a.validUntil, a.problem, a.repairs = time.Time{}, nil, repairs{}
 	}
-	notify(a.wake)
+	wait.Signal(a.wake)
 	return a.valid(), a.problem
 }
 
@@ -308,11 +309,4 @@ func sleepUntil(ctx context.Context, t time.Time, wake <-chan struct{}) bool {
 	case <-limited.Done():
 	}
 	return ctx.Err() == nil
-}
-
-func notify(c chan<- struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
 }

@@ -27,6 +27,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/skeinmq/skein/internal/archive"
 	"github.com/skeinmq/skein/internal/archive/objectstore"
+	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/manifest"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -138,7 +139,7 @@ func New(cfg Config) *Service {
 		cfg: &s.cfg, calls: s.leader.register(s.Set), leader: s.leader, status: s.status, demand: demand, clock: steadyClock{cfg: &s.cfg},
 	}
 	s.driver.auditor = &auditor{
-		cfg: &s.cfg, status: s.status, wake: make(chan struct{}, 1), running: make(chan struct{}, 1), cutSoon: func() { notify(demand.wake) },
+		cfg: &s.cfg, status: s.status, wake: make(chan struct{}, 1), running: make(chan struct{}, 1), cutSoon: func() { wait.Signal(demand.wake) },
 	}
 	s.create = call.New(s.Set, "backup/create", func(_ context.Context, t ticket) (createResponse, error) {
 		if !s.driver.leads() {

@@ -47,7 +47,7 @@ func (d *demand) poll(t ticket) createResponse {
 	if t.Driver != d.id {
 		d.wanted = d.begun + 1
 		t = ticket{d.id, d.wanted}
-		notify(d.wake)
+		wait.Signal(d.wake)
 	}
 	if d.last.Attempt >= t.Attempt {
 		return d.last

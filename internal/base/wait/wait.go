@@ -20,3 +20,11 @@ func For(ch <-chan struct{}, d time.Duration) bool {
 
 // Sleep waits for d. It returns false if ctx ends first.
 func Sleep(ctx context.Context, d time.Duration) bool { return !For(ctx.Done(), d) }
+
+// Signal fills ch, which has capacity 1, without blocking.
+func Signal(ch chan<- struct{}) {
+	select {
+	case ch <- struct{}{}:
+	default:
+	}
+}

@@ -8,6 +8,7 @@ import (
 	"sync"
 
 	"github.com/skeinmq/skein/client"
+	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/cli/command"
 )
 
@@ -49,10 +50,7 @@ func (c *committer) add(records []*client.Record) {
 }
 
 func (c *committer) signal() {
-	select {
-	case c.wake <- struct{}{}:
-	default:
-	}
+	wait.Signal(c.wake)
 }
 
 // take removes and returns the records to commit, and reports whether the committer is closed.

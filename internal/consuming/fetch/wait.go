@@ -8,6 +8,7 @@ import (
 
 	"github.com/google/uuid"
 
+	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
@@ -75,14 +76,7 @@ func (w *waiters[K]) advanced(key K) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for c := range w.byKey[key] {
-		signal(c)
-	}
-}
-
-func signal(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
+		wait.Signal(c)
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
@@ -124,7 +125,7 @@ func (s *watchSet) changed(log topology.LogID) {
 	for _, r := range s.byLog[log] {
 		if w := r.watch; !w.slots[r.slot].queued {
 			w.slots[r.slot].queued, w.queue = true, append(w.queue, r.slot)
-			signal(w.Wake)
+			wait.Signal(w.Wake)
 		}
 	}
 }
@@ -134,6 +135,6 @@ func (s *watchSet) changedAll() {
 	defer s.mu.Unlock()
 	for w := range s.open {
 		w.all = true
-		signal(w.Wake)
+		wait.Signal(w.Wake)
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
@@ -30,10 +31,7 @@ func (s *Store) markDirty(l *Log) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.dirty[l] = struct{}{}
-	select {
-	case s.kick <- struct{}{}:
-	default:
-	}
+	wait.Signal(s.kick)
 }
 
 // Dirty is signaled when there are changes for FlushDirty.
@@ -103,10 +101,7 @@ func (s *Store) FlushOrRetry(ctx context.Context) {
 		return
 	}
 	s.log.Warn().Err(err).Msg("failed to flush committed offsets; will retry")
-	select {
-	case s.kick <- struct{}{}:
-	default:
-	}
+	wait.Signal(s.kick)
 }
 
 // attempt is one write of changes to the log.

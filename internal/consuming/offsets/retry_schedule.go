@@ -3,6 +3,8 @@ package offsets
 import (
 	"maps"
 	"slices"
+
+	"github.com/skeinmq/skein/internal/base/wait"
 )
 
 // RetryQueue identifies the retries of one group on one partition.
@@ -41,10 +43,7 @@ func (s *Store) TakeDue(now int64) (due []RetryQueue, next int64) {
 // watch adds l to the retry schedule and signals RetriesChanged. The caller holds mu.
 func (s *Store) watch(l *Log) {
 	s.retrying[l] = struct{}{}
-	select {
-	case s.retryKick <- struct{}{}:
-	default:
-	}
+	wait.Signal(s.retryKick)
 }
 
 // unwatch removes l from the retry schedule if it is retired or still has no retries.

@@ -81,7 +81,7 @@ func (f *partitionStream) assign() (start []topology.Ordinal) {
 	}
 	for o := range changed {
 		if loop := f.running[o]; loop != nil {
-			notify(loop)
+			wait.Signal(loop)
 		} else {
 			start = append(start, o)
 		}
@@ -148,7 +148,7 @@ func (f *partitionStream) readLocal(ctx context.Context, changed <-chan struct{}
 // caughtUp triggers assign, which moves exhausted partitions to their leaders.
 func (f *partitionStream) caughtUp() {
 	if len(f.st.s.cluster.Peers.Live()) > 0 {
-		notify(f.recheck)
+		wait.Signal(f.recheck)
 	}
 }
 
@@ -407,14 +407,6 @@ func (f *partitionStream) addPartitions() {
 	for p := len(f.id.Partitions); p < t.Partitions; p++ {
 		f.id.Partitions = append(f.id.Partitions, core.PartitionPosition{Partition: topology.Partition(p)})
 		f.sources = append(f.sources, s.cluster.Self)
-		notify(f.running[s.cluster.Self])
-	}
-}
-
-// notify signals c, which has capacity 1, without blocking.
-func notify(c chan struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
+		wait.Signal(f.running[s.cluster.Self])
 	}
 }

@@ -59,10 +59,7 @@ func New(cfg Config) *Scheduler {
 
 // LeadershipChanged schedules loading the retries of newly led partitions. It does not block.
 func (s *Scheduler) LeadershipChanged() {
-	select {
-	case s.leadershipChanged <- struct{}{}:
-	default:
-	}
+	wait.Signal(s.leadershipChanged)
 }
 
 // retryBatchWindow batches notifications for retries that become due at about the same time.

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/lag"
 	"github.com/twmb/franz-go/pkg/kadm"
 )
@@ -41,10 +42,7 @@ func (g *groups) told(names map[string]bool) {
 
 // lookNow ends the wait for the next look at the groups.
 func (w *watch) lookNow() {
-	select {
-	case w.nudge <- struct{}{}:
-	default:
-	}
+	wait.Signal(w.nudge)
 }
 
 // watchGroups looks at the list of groups and their members on a timer, and at their positions where commits cannot be read.

@@ -10,6 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
+	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/interbroker/call"
 )
 
@@ -140,8 +141,5 @@ type signal chan struct{}
 func newSignal() signal { return make(signal, 1) }
 
 func (s signal) notify() {
-	select {
-	case s <- struct{}{}:
-	default:
-	}
+	wait.Signal(s)
 }

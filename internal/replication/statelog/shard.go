@@ -133,10 +133,7 @@ func (s *Shard[M]) change(fn func(M)) {
 }
 
 func (s *Shard[M]) signal() {
-	select {
-	case s.wake <- struct{}{}:
-	default:
-	}
+	wait.Signal(s.wake)
 }
 
 // enter records that this broker leads in generation. The caller holds mu.

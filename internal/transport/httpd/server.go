@@ -15,6 +15,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/rs/zerolog"
 	"github.com/skeinmq/skein/internal/base/certs"
+	"github.com/skeinmq/skein/internal/base/wait"
 )
 
 // Config tunes a Server. Addr and Handler are required; any other zero field means its default.
@@ -233,10 +234,7 @@ func (s *Server) connState(nc net.Conn, state http.ConnState) {
 // ended lowers a counter and wakes Run, should it wait for this.
 func (s *Server) ended(counter *atomic.Int64) {
 	if counter.Add(-1) == 0 {
-		select {
-		case s.quiet <- struct{}{}:
-		default:
-		}
+		wait.Signal(s.quiet)
 	}
 }
 

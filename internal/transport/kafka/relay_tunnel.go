@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
@@ -120,10 +121,7 @@ func (t *tunnel) copyResponses(c *conn) {
 		}
 		c.reset.disarm()
 		if t.pending.Add(-1) == 0 {
-			select {
-			case t.idle <- struct{}{}:
-			default:
-			}
+			wait.Signal(t.idle)
 		}
 	}
 	if t.pending.Load() > 0 {

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/base/fair"
+	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/transport/httpd"
@@ -91,7 +92,7 @@ func (c *conn) serve() {
 	c.mu.Lock()
 	c.ended = true
 	c.mu.Unlock()
-	notify(c.work)
+	wait.Signal(c.work)
 	<-written
 	c.closeGracefully(errors.Is(err, io.EOF))
 }
@@ -122,22 +123,14 @@ func (c *conn) kill() {
 	c.dead = true
 	c.mu.Unlock()
 	_ = c.nc.Close()
-	notify(c.work)
-	notify(c.capacity)
+	wait.Signal(c.work)
+	wait.Signal(c.capacity)
 }
 
 func (c *conn) isDead() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.dead
-}
-
-// notify signals ch without blocking.
-func notify(ch chan struct{}) {
-	select {
-	case ch <- struct{}{}:
-	default:
-	}
 }
 
 // readFrames handles frames until the connection ends or the server drains.

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/transport/ingest"
@@ -30,7 +31,7 @@ func (c *conn) respondNow(stream uint16, op opcode, code errorCode, text string)
 	}
 	c.directN++
 	c.mu.Unlock()
-	notify(c.work)
+	wait.Signal(c.work)
 }
 
 // onAcks queues the outcomes of a group commit for the writer.
@@ -38,7 +39,7 @@ func (c *conn) onAcks(acks []core.AppendAck) {
 	c.mu.Lock()
 	c.ready = append(c.ready, acks...)
 	c.mu.Unlock()
-	notify(c.work)
+	wait.Signal(c.work)
 }
 
 // writeResponses runs until the reader has ended and every frame has its response, or the client is
@@ -74,7 +75,7 @@ func (c *conn) writeResponses() {
 			c.send(out)
 		}
 		c.pending.Add(int64(-n))
-		notify(c.capacity)
+		wait.Signal(c.capacity)
 		if cap(out) > maxReadBuffer {
 			out = nil
 		}
