@@ -1,6 +1,7 @@
 package conf
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"math"
@@ -119,9 +120,7 @@ func serviceLink(text string) bool {
 }
 
 func refuse(name string, v value, why string) error {
-	if v.source == "" {
-		v.source = "default"
-	}
+	v.source = cmp.Or(v.source, "default")
 	return fmt.Errorf("%w setting %s = %q (%s); %s", topology.ErrInvalid, name, v.text, v.source, why)
 }
 
@@ -279,20 +278,14 @@ func (s *Settings) resolveSizes(given map[string]value, sys system) error {
 	if limit <= 0 {
 		limit = math.MaxInt64
 	}
-	if s.MemoryBudget == 0 {
-		s.MemoryBudget = max(min(mostBudget, limit/budgetShare), int64(s.MaxRequestBytes))
-	}
+	s.MemoryBudget = cmp.Or(s.MemoryBudget, max(min(mostBudget, limit/budgetShare), int64(s.MaxRequestBytes)))
 	s.KafkaFrameBytes = s.MaxRequestBytes
 	if given["max-request-bytes"].source == "" {
 		s.KafkaFrameBytes = max(s.MaxRequestBytes, kafkaRequestBytes)
 	}
 	s.KafkaBufferedBytes = int(min(int64(s.KafkaFrameBytes), 2*s.MemoryBudget, limit/bufferedShare))
-	if s.ReadMemoryBudget == 0 {
-		s.ReadMemoryBudget = min(mostBudget, limit/readBudgetShare)
-	}
-	if s.ReplicationWindow == 0 {
-		s.ReplicationWindow = max(min(mostWindow, limit/windowShare), leastWindow)
-	}
+	s.ReadMemoryBudget = cmp.Or(s.ReadMemoryBudget, min(mostBudget, limit/readBudgetShare))
+	s.ReplicationWindow = cmp.Or(s.ReplicationWindow, max(min(mostWindow, limit/windowShare), leastWindow))
 	if s.MemoryBudget < int64(s.MaxRequestBytes) {
 		return refuse("memory-budget", given["memory-budget"],
 			"must be at least max-request-bytes, which is "+units.FormatSize(int64(s.MaxRequestBytes)))

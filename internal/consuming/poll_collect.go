@@ -287,8 +287,7 @@ func (c *collector) readOnce(ctx context.Context, cl *claim, log topology.LogID,
 	}
 	defer c.slot.Release()
 	r, err := c.readLog(ctx, cl, log, t)
-	var out *topology.OutOfRange
-	if errors.As(err, &out) {
+	if out, ok := errors.AsType[*topology.OutOfRange](err); ok {
 		c.reset(ctx, cl, t, out)
 		return true, nil
 	}

@@ -1,6 +1,7 @@
 package core
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -86,9 +87,7 @@ const minIdleTimeout = 10 * time.Second
 
 // Validate checks r and fills in the default group.
 func (r *JoinRequest) Validate(maxTopics int) error {
-	if r.Group == "" {
-		r.Group = DefaultGroup
-	}
+	r.Group = cmp.Or(r.Group, DefaultGroup)
 	if r.ID == "" || len(r.Topics) == 0 {
 		return ErrIncompleteJoin.WithHint("%s", RegisterUsage)
 	}

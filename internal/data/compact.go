@@ -60,8 +60,7 @@ func (s *Store) Compact(ctx context.Context, id topology.LogID, opt CompactOptio
 		run = p.runPartial
 	}
 	err := run(ctx)
-	var removed *OutOfRange
-	if errors.As(err, &removed) {
+	if _, ok := errors.AsType[*OutOfRange](err); ok {
 		return ErrCompactionDeferred
 	}
 	return err

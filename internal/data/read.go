@@ -68,8 +68,7 @@ func (l *log) read(from, to topology.Offset, maxBytes int, buf []byte) (ReadResu
 	for first := true; ; first = false {
 		v, err := l.viewTo(res.Next, to)
 		if err != nil {
-			var out *OutOfRange
-			if errors.As(err, &out) && !first && res.Next <= out.End {
+			if out, ok := errors.AsType[*OutOfRange](err); ok && !first && res.Next <= out.End {
 				err = nil // the log was truncated meanwhile; return the skipped ranges
 			}
 			return res, buf, err

@@ -222,8 +222,7 @@ func (s *Store) OffsetForTime(id topology.LogID, t time.Time) (topology.Offset, 
 	l.mu.Unlock()
 	for from < end {
 		v, err := l.view(from)
-		var out *OutOfRange
-		if errors.As(err, &out) && from < out.Start {
+		if out, ok := errors.AsType[*OutOfRange](err); ok && from < out.Start {
 			from = out.Start
 			continue
 		}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net"
 	"slices"
 	"sync"
@@ -246,10 +247,7 @@ func (acc *acceptor) close() {
 	for _, ln := range acc.listeners {
 		_ = ln.Close()
 	}
-	conns := make([]net.Conn, 0, len(acc.conns))
-	for c := range acc.conns {
-		conns = append(conns, c)
-	}
+	conns := slices.Collect(maps.Keys(acc.conns))
 	for c := range acc.tunnels {
 		conns = append(conns, c)
 	}

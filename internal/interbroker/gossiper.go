@@ -1,6 +1,7 @@
 package interbroker
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net"
@@ -64,12 +65,8 @@ func newGossiper(config conf.GossipConfig, discoverer discovery.Discoverer, loca
 		opt = options[0]
 	}
 	opt.setDefaults()
-	if config.HeartbeatInterval <= 0 {
-		config.HeartbeatInterval = 100 * time.Millisecond
-	}
-	if config.FailureTimeout <= 0 {
-		config.FailureTimeout = time.Second
-	}
+	config.HeartbeatInterval = cmp.Or(config.HeartbeatInterval, 100*time.Millisecond)
+	config.FailureTimeout = cmp.Or(config.FailureTimeout, time.Second)
 	e := &env{
 		cfg: config, opt: opt, disc: discoverer, me: discoverer.Self(), metrics: newMetrics(opt.Registerer),
 		log:  opt.Logger.With().Str("component", "interbroker").Logger(),

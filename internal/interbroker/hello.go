@@ -207,8 +207,7 @@ func (hs *handshaker) greeted(peer topology.Ordinal, dialed bool) {
 }
 
 func asRefusal(err error) *refusal {
-	var no *refusal
-	if errors.As(err, &no) {
+	if no, ok := errors.AsType[*refusal](err); ok {
 		return no
 	}
 	return nil

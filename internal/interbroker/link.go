@@ -1,6 +1,7 @@
 package interbroker
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -307,9 +308,7 @@ func untilBeat(d time.Duration) time.Duration {
 // kill ends the session for a reason.
 func (s *session) kill(reason string) {
 	s.mu.Lock()
-	if s.reason == "" {
-		s.reason = reason
-	}
+	s.reason = cmp.Or(s.reason, reason)
 	s.mu.Unlock()
 	s.control.close()
 }

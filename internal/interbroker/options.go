@@ -1,6 +1,7 @@
 package interbroker
 
 import (
+	"cmp"
 	"context"
 	"net"
 	"time"
@@ -40,24 +41,12 @@ type Options struct {
 }
 
 func (o *Options) setDefaults() {
-	if o.CallTimeout <= 0 {
-		o.CallTimeout = call.Timeout
-	}
-	if o.ForwardTimeout <= 0 {
-		o.ForwardTimeout = 2 * time.Minute
-	}
-	if o.DataIdleTimeout <= 0 {
-		o.DataIdleTimeout = 30 * time.Second
-	}
-	if o.MaxFrameBytes <= 0 {
-		o.MaxFrameBytes = 64 << 20
-	}
-	if o.LowestVersion <= 0 {
-		o.LowestVersion = lowestVersion
-	}
-	if o.HighestVersion <= 0 {
-		o.HighestVersion = highestVersion
-	}
+	o.CallTimeout = cmp.Or(o.CallTimeout, call.Timeout)
+	o.ForwardTimeout = cmp.Or(o.ForwardTimeout, 2*time.Minute)
+	o.DataIdleTimeout = cmp.Or(o.DataIdleTimeout, 30*time.Second)
+	o.MaxFrameBytes = cmp.Or(o.MaxFrameBytes, 64<<20)
+	o.LowestVersion = cmp.Or(o.LowestVersion, lowestVersion)
+	o.HighestVersion = cmp.Or(o.HighestVersion, highestVersion)
 	if o.Dial == nil {
 		o.Dial = func(ctx context.Context, addr string) (net.Conn, error) {
 			return (&net.Dialer{KeepAlive: -1}).DialContext(ctx, "tcp", addr)

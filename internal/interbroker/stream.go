@@ -177,8 +177,7 @@ func (s *streams) serve(c Conn, id uint64, q streamRequest) {
 	if err != nil {
 		code, _ := codeOf(err)
 		head = streamHead{Code: code, Error: clip(err.Error()), Start: head.Start, End: head.End, HighWatermark: head.HighWatermark}
-		var out *data.OutOfRange
-		if errors.As(err, &out) {
+		if out, ok := errors.AsType[*data.OutOfRange](err); ok {
 			head.OutOfRange = true
 			head.Start, head.End = out.Start, out.End
 		}

@@ -1,6 +1,7 @@
 package ownership
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -92,9 +93,7 @@ func New(cfg RunnerConfig) (*Runner, error) {
 	if cfg.Now == nil {
 		cfg.Now = time.Now
 	}
-	if cfg.Tick == 0 {
-		cfg.Tick = 50 * time.Millisecond
-	}
+	cfg.Tick = cmp.Or(cfg.Tick, 50*time.Millisecond)
 	r := &Runner{
 		cfg: cfg, log: cfg.Logger, done: make(chan struct{}), wake: make(chan struct{}, 1),
 		pending: map[uint64]chan any{}, machine: NewMachine(cfg.Machine, cfg.State),

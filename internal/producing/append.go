@@ -1,6 +1,7 @@
 package producing
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -60,12 +61,8 @@ func NewProducer(cfg ProducerConfig) (*Producer, error) {
 	if cfg.Coalescer == nil || cfg.Topics == nil {
 		return nil, errors.New("producing: Coalescer and Topics are required")
 	}
-	if cfg.MaxRequestBytes <= 0 {
-		cfg.MaxRequestBytes = 16 << 20
-	}
-	if cfg.ResponseTimeout <= 0 {
-		cfg.ResponseTimeout = 30 * time.Second
-	}
+	cfg.MaxRequestBytes = cmp.Or(cfg.MaxRequestBytes, 16<<20)
+	cfg.ResponseTimeout = cmp.Or(cfg.ResponseTimeout, 30*time.Second)
 	if cfg.FeatureLevel == nil {
 		cfg.FeatureLevel = func() topology.FeatureLevel { return topology.LevelUnknown }
 	}

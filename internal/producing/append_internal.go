@@ -1,6 +1,7 @@
 package producing
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -66,9 +67,7 @@ func (c *Coalescer) AppendIn(ctx context.Context, generation topology.Version, l
 	for i := range w.records {
 		r := &w.records[i]
 		w.bytes += int64(encodedBound(r))
-		if r.Timestamp == 0 {
-			r.Timestamp = w.now
-		}
+		r.Timestamp = cmp.Or(r.Timestamp, w.now)
 	}
 	if err := c.put(w); err != nil {
 		return 0, err

@@ -1,6 +1,7 @@
 package producing
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"runtime"
@@ -60,30 +61,14 @@ func (c *CoalescerConfig) setDefaults() {
 	if c.Now == nil {
 		c.Now = time.Now
 	}
-	if c.Linger == 0 {
-		c.Linger = 500 * time.Microsecond
-	}
-	if c.BatchBytes <= 0 {
-		c.BatchBytes = 64 << 10
-	}
-	if c.CommitBytes <= 0 {
-		c.CommitBytes = 4 << 20
-	}
-	if c.MemoryBudget <= 0 {
-		c.MemoryBudget = 64 << 20
-	}
-	if c.ProduceTimeout <= 0 {
-		c.ProduceTimeout = 4 * time.Second
-	}
-	if c.Size <= 0 {
-		c.Size = 1
-	}
-	if c.Producers <= 0 {
-		c.Producers = 50000
-	}
-	if c.SealerThreads <= 0 {
-		c.SealerThreads = runtime.GOMAXPROCS(0)
-	}
+	c.Linger = cmp.Or(c.Linger, 500*time.Microsecond)
+	c.BatchBytes = cmp.Or(c.BatchBytes, 64<<10)
+	c.CommitBytes = cmp.Or(c.CommitBytes, 4<<20)
+	c.MemoryBudget = cmp.Or(c.MemoryBudget, 64<<20)
+	c.ProduceTimeout = cmp.Or(c.ProduceTimeout, 4*time.Second)
+	c.Size = cmp.Or(c.Size, 1)
+	c.Producers = cmp.Or(c.Producers, 50000)
+	c.SealerThreads = cmp.Or(c.SealerThreads, runtime.GOMAXPROCS(0))
 }
 
 // Coalescer gathers records into batches and writes them in group commits, with one pipeline per

@@ -2,6 +2,7 @@ package producing
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/skeinmq/skein/internal/core"
@@ -127,10 +128,7 @@ func (r *request) routeEach() {
 		r.slots[i].group = p // replaced by the group index below
 		counts[p]++
 	}
-	places := make([]int32, 0, len(counts))
-	for p := range counts {
-		places = append(places, p)
-	}
+	places := slices.Collect(maps.Keys(counts))
 	slices.Sort(places)
 
 	r.sorted = slices.Grow(r.sorted[:0], len(r.records))[:len(r.records)]

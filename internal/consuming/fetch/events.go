@@ -64,8 +64,7 @@ func (rd *Reader) readPartitionEvents(ctx context.Context, t *topology.Topic, p 
 	log, led := t.Log(p.Partition), leads(p.Partition)
 	for end := len(b.Bytes) + capacity; len(b.Bytes) < end; {
 		r, err := rd.Read(ctx, work, t, p.Partition, p.Next, min(capacity, 128<<10), &Slot{})
-		var out *topology.OutOfRange
-		if errors.As(err, &out) {
+		if out, ok := errors.AsType[*topology.OutOfRange](err); ok {
 			if !led || !leads(p.Partition) {
 				return fmt.Errorf("read %s/%d at %d: %w", t.Name, p.Partition, p.Next, ErrGap)
 			}

@@ -71,10 +71,7 @@ func (s *Store) Flush(ctx context.Context, logs []*Log) error {
 // FlushDirty writes all pending changes. Failed ones stay queued.
 func (s *Store) FlushDirty(ctx context.Context) error {
 	s.mu.Lock()
-	logs := make([]*Log, 0, len(s.dirty))
-	for l := range s.dirty {
-		logs = append(logs, l)
-	}
+	logs := slices.Collect(maps.Keys(s.dirty))
 	clear(s.dirty)
 	s.mu.Unlock()
 	if len(logs) == 0 {
@@ -299,10 +296,7 @@ func (l *Log) restore(a *attempt) {
 // records, so a crash between the two steps is harmless.
 func (s *Store) Compact(ctx context.Context) {
 	s.mu.Lock()
-	logs := make([]*Log, 0, len(s.grown))
-	for l := range s.grown {
-		logs = append(logs, l)
-	}
+	logs := slices.Collect(maps.Keys(s.grown))
 	clear(s.grown)
 	s.mu.Unlock()
 	for _, l := range logs {

@@ -16,10 +16,7 @@ type RetryQueue struct {
 // TakeDue returns the queues with newly due retries, and the next due time. Times are Unix ms.
 func (s *Store) TakeDue(now int64) (due []RetryQueue, next int64) {
 	s.mu.Lock()
-	logs := make([]*Log, 0, len(s.retrying))
-	for l := range s.retrying {
-		logs = append(logs, l)
-	}
+	logs := slices.Collect(maps.Keys(s.retrying))
 	s.mu.Unlock()
 	next = noRetry
 	for _, l := range logs {

@@ -128,10 +128,7 @@ func (tp *Topic) Partition(p topology.Partition) *Log {
 func (tp *Topic) Loaded() []*Log {
 	tp.mu.RLock()
 	defer tp.mu.RUnlock()
-	list := make([]*Log, 0, len(tp.logs))
-	for _, l := range tp.logs {
-		list = append(list, l)
-	}
+	list := slices.Collect(maps.Values(tp.logs))
 	return list
 }
 

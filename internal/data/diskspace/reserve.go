@@ -6,6 +6,7 @@
 package diskspace
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -84,9 +85,7 @@ func Open(cfg Config) (*Reserve, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open the reserve: %w", err)
 	}
-	if cfg.Bytes <= 0 {
-		cfg.Bytes = max(16<<20, space.Total/50)
-	}
+	cfg.Bytes = cmp.Or(cfg.Bytes, max(16<<20, space.Total/50))
 	hold := min(cfg.Bytes/2, maxHold)
 	r := &Reserve{
 		fs: cfg.FS, dir: cfg.Dir, hold: hold, floor: cfg.Bytes - hold, piece: hold / 8, slack: hold / 32,

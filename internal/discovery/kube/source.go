@@ -1,6 +1,7 @@
 package kube
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -50,9 +51,7 @@ func New(cfg Config) (*Source, error) {
 		}
 		cfg.Server = "https://" + net.JoinHostPort(host, port)
 	}
-	if cfg.Account == "" {
-		cfg.Account = account
-	}
+	cfg.Account = cmp.Or(cfg.Account, account)
 	namespace, err := os.ReadFile(filepath.Join(cfg.Account, "namespace"))
 	if err != nil {
 		return nil, fmt.Errorf("%w stateful-set: no service account is mounted (check automountServiceAccountToken): %w", topology.ErrInvalid, err)

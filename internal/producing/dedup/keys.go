@@ -1,6 +1,7 @@
 package dedup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -32,18 +33,10 @@ type KeysConfig struct {
 }
 
 func (c *KeysConfig) setDefaults() {
-	if c.Window <= 0 {
-		c.Window = 10 * time.Minute
-	}
-	if c.Keys <= 0 {
-		c.Keys = 10000
-	}
-	if c.TotalKeys <= 0 {
-		c.TotalKeys = 200000
-	}
-	if c.LoadWait <= 0 {
-		c.LoadWait = 10 * time.Second
-	}
+	c.Window = cmp.Or(c.Window, 10*time.Minute)
+	c.Keys = cmp.Or(c.Keys, 10000)
+	c.TotalKeys = cmp.Or(c.TotalKeys, 200000)
+	c.LoadWait = cmp.Or(c.LoadWait, 10*time.Second)
 	if c.Now == nil {
 		c.Now = time.Now
 	}

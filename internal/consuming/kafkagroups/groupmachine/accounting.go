@@ -154,9 +154,7 @@ func (m *Machine) admitsMembers(g *group, principal string, growth int) bool {
 // memberCharge returns the charge for members of the given size. An anonymous group is its own
 // holder, under a name that no principal can have.
 func (g *group) memberCharge(principal string, size int) charge {
-	if principal == "" {
-		principal = anonymousPrefix + g.name
-	}
+	principal = cmp.Or(principal, anonymousPrefix+g.name)
 	return charge{principal, max(0, size-memberAllowance-assignmentAllowance*len(g.offsets))}
 }
 
