@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/skeinmq/skein/internal/base/metric"
 )
 
 // metrics are updated whether or not they are registered.
@@ -45,21 +46,14 @@ func newMetrics(s *Store) *metrics {
 			gauge("skein_disk_free_bytes", "Free space on the data directory's file system.", func() float64 { return float64(s.reserve.Usage().Free) }),
 			gauge("skein_disk_total_bytes", "Size of the data directory's file system.", func() float64 { return float64(s.reserve.Usage().Total) }),
 			gauge("skein_disk_reserve_bytes", "Size of the reserve file.", func() float64 { return float64(s.reserve.Usage().Reserve) }),
-			gauge("skein_disk_full", "1 while produce requests are rejected because the disk is full.", func() float64 { return boolGauge(s.reserve.Usage().Full) }),
-			gauge("skein_journal_direct_io", "1 if the commit journal is written with direct I/O, 0 if it is buffered or unused.", func() float64 { return boolGauge(s.writes.directJournal()) }),
+			gauge("skein_disk_full", "1 while produce requests are rejected because the disk is full.", func() float64 { return metric.Of(s.reserve.Usage().Full) }),
+			gauge("skein_journal_direct_io", "1 if the commit journal is written with direct I/O, 0 if it is buffered or unused.", func() float64 { return metric.Of(s.writes.directJournal()) }),
 			gauge("skein_log_failed", "Logs that are rejecting appends until repaired.", func() float64 { return float64(s.writes.failedLogs()) }),
 			gauge("skein_logs", "Partition logs stored on this broker.", func() float64 { return float64(s.logs.count()) }),
 			gauge("skein_log_tail_cache_bytes", "Memory for batches that consumers at the end of a log share; at most 4 MiB.", func() float64 { return float64(s.tails.bytes()) }),
 			gauge("skein_log_open_files", "Open segment files.", func() float64 { return float64(s.files.Len()) }),
 		},
 	}
-}
-
-func boolGauge(b bool) float64 {
-	if b {
-		return 1
-	}
-	return 0
 }
 
 func (m *metrics) register(reg prometheus.Registerer) error {

@@ -122,7 +122,7 @@ func (e *env) pingInterval() time.Duration {
 func (ps *peerSet) schedulePings() {
 	every := ps.pingInterval()
 	quietBeats := int(quietTimeouts * ps.cfg.FailureTimeout / every)
-	for beat := 1; wait.Sleep(ps.ctx, untilBeat(every)); beat++ {
+	for beat := 1; wait.Sleep(ps.ctx, wait.UntilAligned(every)); beat++ {
 		ps.mu.Lock()
 		for _, l := range ps.links {
 			if l.suspect.Swap(false) || l.calls.Load() > 0 || ps.isNeighbor(l.to) || beat%quietBeats == 0 {

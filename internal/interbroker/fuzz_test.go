@@ -54,7 +54,7 @@ func TestFrameAboveTheBound(t *testing.T) {
 // What the writer gathers, in parts and arenas, is what the reader reads.
 func TestFramesOfAllShapes(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		c := newDataConn(nil, nil, topology.BrokerInfo{}, Replication, true, dataEndpoint{}, 64<<20)
+		c := newDataConn(nil, nil, topology.BrokerInfo{}, Replication, true, dataEndpoint{metrics: newMetrics(nil).of(Replication)}, 64<<20)
 		var want bytes.Buffer
 		var frames []outFrame
 		for range rapid.IntRange(1, 2500).Draw(t, "frames") {
@@ -161,7 +161,7 @@ func FuzzMessages(f *testing.F) {
 	} {
 		f.Add([]byte(s))
 	}
-	w := &server{env: &env{ownership: func(_ context.Context, _ topology.Ordinal, req any) (any, error) { return req, nil }}}
+	w := &server{env: &env{metrics: newMetrics(nil), ownership: func(_ context.Context, _ topology.Ordinal, req any) (any, error) { return req, nil }}}
 	w.peers = &peerSet{env: w.env}
 	w.self = func() topology.BrokerInfo { return topology.BrokerInfo{} }
 	f.Fuzz(func(t *testing.T, in []byte) {

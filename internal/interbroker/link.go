@@ -295,16 +295,6 @@ func (l *link) watch(s *session) (reason string) {
 	}
 }
 
-// untilBeat returns the time until the clock shows a multiple of d. Periodic work is aligned to it across
-// the cluster, so an idle broker wakes once for its own timers and its peers' messages.
-func untilBeat(d time.Duration) time.Duration {
-	rest := d - time.Duration(time.Now().UnixNano()%int64(d))
-	if rest < d/4 { // the timer fired a little early
-		rest += d
-	}
-	return rest
-}
-
 // kill ends the session for a reason.
 func (s *session) kill(reason string) {
 	s.mu.Lock()

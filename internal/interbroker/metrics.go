@@ -9,7 +9,7 @@ import (
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
-// metrics of a Gossiper. A nil *metrics counts nothing.
+// metrics of a Gossiper.
 type metrics struct {
 	up       *prometheus.GaugeVec
 	downs    *prometheus.CounterVec
@@ -32,9 +32,6 @@ type purposeMetrics struct {
 }
 
 func newMetrics(reg prometheus.Registerer) *metrics {
-	if reg == nil {
-		return nil
-	}
 	with := metric.With(reg)
 	m := &metrics{
 		up:       with.GaugeVec("skein_peer_up", "1 while the peer with this ordinal responds to this broker.", "peer"),
@@ -76,34 +73,22 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 }
 
 func (m *metrics) of(p Purpose) *purposeMetrics {
-	if m == nil {
-		return nil
-	}
 	return m.purposes[p]
 }
 
 func (m *metrics) peer(o topology.Ordinal, up bool) {
-	if m != nil {
-		m.up.WithLabelValues(strconv.Itoa(int(o))).Set(metric.Of(up))
-	}
+	m.up.WithLabelValues(strconv.Itoa(int(o))).Set(metric.Of(up))
 }
 
 func (m *metrics) forget(o topology.Ordinal) {
-	if m != nil {
-		m.up.DeleteLabelValues(strconv.Itoa(int(o)))
-	}
+	m.up.DeleteLabelValues(strconv.Itoa(int(o)))
 }
 
 func (m *metrics) down(reason string) {
-	if m != nil {
-		m.downs.WithLabelValues(reason).Inc()
-	}
+	m.downs.WithLabelValues(reason).Inc()
 }
 
 func (m *metrics) connect(port string, err error) {
-	if m == nil {
-		return
-	}
 	result := "ok"
 	if asRefusal(err) != nil {
 		result = "refused"
@@ -114,9 +99,6 @@ func (m *metrics) connect(port string, err error) {
 }
 
 func (m *metrics) refusal(no *refusal) {
-	if m == nil {
-		return
-	}
 	by := "us"
 	if no.theirs {
 		by = "them"
@@ -125,9 +107,7 @@ func (m *metrics) refusal(no *refusal) {
 }
 
 func (m *metrics) brokenFrame(p Purpose) {
-	if m != nil {
-		m.broken.WithLabelValues(p.String()).Inc()
-	}
+	m.broken.WithLabelValues(p.String()).Inc()
 }
 
 // knownReason keeps peers from making labels.
@@ -140,53 +120,36 @@ func knownReason(reason string) string {
 }
 
 func (m *metrics) call(name, result string, took time.Duration) {
-	if m == nil {
-		return
-	}
 	m.calls.WithLabelValues(name, result).Inc()
 	m.seconds.WithLabelValues(name).Observe(took.Seconds())
 }
 
 func (m *metrics) request(name string, status int) {
-	if m != nil {
-		m.served.WithLabelValues(name, strconv.Itoa(status)).Inc()
-	}
+	m.served.WithLabelValues(name, strconv.Itoa(status)).Inc()
 }
 
 func (m *purposeMetrics) queueFull() {
-	if m != nil {
-		m.full.Inc()
-	}
+	m.full.Inc()
 }
 
 func (m *purposeMetrics) queued(n int64) {
-	if m != nil {
-		m.waiting.Add(float64(n))
-	}
+	m.waiting.Add(float64(n))
 }
 
 func (m *purposeMetrics) received(n int) {
-	if m != nil {
-		m.framesIn.Inc()
-		m.bytesIn.Add(float64(n))
-	}
+	m.framesIn.Inc()
+	m.bytesIn.Add(float64(n))
 }
 
 func (m *purposeMetrics) sent(frames int, n int64) {
-	if m != nil {
-		m.framesOut.Add(float64(frames))
-		m.bytesOutward.Add(float64(n))
-	}
+	m.framesOut.Add(float64(frames))
+	m.bytesOutward.Add(float64(n))
 }
 
 func (m *purposeMetrics) write() {
-	if m != nil {
-		m.writes.Inc()
-	}
+	m.writes.Inc()
 }
 
 func (m *purposeMetrics) opened(n float64) {
-	if m != nil {
-		m.open.Add(n)
-	}
+	m.open.Add(n)
 }

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/skeinmq/skein/internal/base/metric"
 )
 
 // metrics of the database. With a nil Registerer they are counted and never shown.
@@ -20,24 +21,14 @@ type metrics struct {
 
 func newMetrics(to prometheus.Registerer) *metrics {
 	buckets := prometheus.ExponentialBuckets(20e-6, 4, 9) // 20 us to 1.3 s
+	with := metric.With(nil)                              // see register
 	return &metrics{
-		to: to,
-		updates: prometheus.NewCounterVec(prometheus.CounterOpts{
-			Name: "skein_localdb_updates_total", Help: "Local database updates, by whether they were synced.",
-		}, []string{"sync"}),
-		failures: prometheus.NewCounter(prometheus.CounterOpts{
-			Name: "skein_localdb_update_failures_total", Help: "Rejected or failed local database updates.",
-		}),
-		seconds: prometheus.NewHistogramVec(prometheus.HistogramOpts{
-			Name: "skein_localdb_update_seconds", Help: "Duration of a local database update.", Buckets: buckets,
-		}, []string{"sync"}),
-		syncs: prometheus.NewHistogram(prometheus.HistogramOpts{
-			Name: "skein_localdb_sync_seconds", Help: "Duration of a local database sync.", Buckets: buckets,
-		}),
-		compactions: prometheus.NewHistogram(prometheus.HistogramOpts{
-			Name: "skein_localdb_compaction_seconds", Help: "Duration of a local database compaction.",
-			Buckets: prometheus.ExponentialBuckets(0.01, 4, 6),
-		}),
+		to:          to,
+		updates:     with.CounterVec("skein_localdb_updates_total", "Local database updates, by whether they were synced.", "sync"),
+		failures:    with.Counter("skein_localdb_update_failures_total", "Rejected or failed local database updates."),
+		seconds:     with.HistogramVec("skein_localdb_update_seconds", "Duration of a local database update.", buckets, "sync"),
+		syncs:       with.Histogram("skein_localdb_sync_seconds", "Duration of a local database sync.", buckets),
+		compactions: with.Histogram("skein_localdb_compaction_seconds", "Duration of a local database compaction.", prometheus.ExponentialBuckets(0.01, 4, 6)),
 	}
 }
 

@@ -114,7 +114,7 @@ func (r *Runner) Run(ctx context.Context) error {
 
 func (r *Runner) run(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
-	tick := time.NewTimer(untilAlignedTick(r.cfg.Tick))
+	tick := time.NewTimer(wait.UntilAligned(r.cfg.Tick))
 	defer func() {
 		tick.Stop()
 		cancel()
@@ -130,7 +130,7 @@ func (r *Runner) run(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		case <-tick.C:
-			tick.Reset(untilAlignedTick(r.cfg.Tick))
+			tick.Reset(wait.UntilAligned(r.cfg.Tick))
 			if err := r.step(ctx, Tick{}); err != nil {
 				return err
 			}
@@ -142,16 +142,6 @@ func (r *Runner) run(ctx context.Context) error {
 			}
 		}
 	}
-}
-
-// untilAlignedTick returns the time until the wall clock reaches a multiple of d. Periodic work is aligned
-// across the cluster, so an idle broker wakes once for its own timers and its peers' messages.
-func untilAlignedTick(d time.Duration) time.Duration {
-	rest := d - time.Duration(time.Now().UnixNano()%int64(d))
-	if rest < d/4 { // the timer fired slightly early
-		rest += d
-	}
-	return rest
 }
 
 func (r *Runner) put(ev Event) {

@@ -125,28 +125,18 @@ func (r *Runner) Run(ctx context.Context) error {
 	wg.Go(func() { r.watchDisk(ctx) })
 	wg.Go(func() { r.repair.watchProgress(ctx) })
 	every := max(r.core.cfg.Heartbeat/2, time.Millisecond)
-	tick := time.NewTimer(untilAligned(every))
+	tick := time.NewTimer(wait.UntilAligned(every))
 	defer tick.Stop()
 	for {
 		select {
 		case <-tick.C:
-			tick.Reset(untilAligned(every))
+			tick.Reset(wait.UntilAligned(every))
 			r.step(Tick{})
 		case <-ctx.Done():
 			wg.Wait()
 			return nil
 		}
 	}
-}
-
-// untilAligned returns the time until the wall clock shows a multiple of d. With aligned timers, an
-// idle broker wakes once for its own ticks and its peers' heartbeats.
-func untilAligned(d time.Duration) time.Duration {
-	rest := d - time.Duration(time.Now().UnixNano()%int64(d))
-	if rest < d/4 { // the timer fired a little early
-		rest += d
-	}
-	return rest
 }
 
 // Seal seals gen for a ballot. Seal, Fetch, Apply and Open return at once and take effect in order.

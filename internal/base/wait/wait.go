@@ -28,3 +28,13 @@ func Signal(ch chan<- struct{}) {
 	default:
 	}
 }
+
+// UntilAligned returns the time until the wall clock shows a multiple of d. With periodic work aligned
+// across the cluster, an idle broker wakes once for its own timers and its peers' messages.
+func UntilAligned(d time.Duration) time.Duration {
+	rest := d - time.Duration(time.Now().UnixNano()%int64(d))
+	if rest < d/4 { // the timer fired slightly early
+		rest += d
+	}
+	return rest
+}

@@ -8,6 +8,9 @@ import (
 	"github.com/skeinmq/skein/internal/replication/statelog/journal"
 )
 
+// callTimeout bounds one attempt at the Call of a journal.Effect.
+const callTimeout = 8 * time.Second
+
 // maxAttempts bounds the effects that a shard performs at once. An effect gives up its slot between
 // attempts, so those with an unavailable target cannot block the others for long.
 const maxAttempts = 256

@@ -39,7 +39,7 @@ func TestAccountsAreManaged(t *testing.T) {
 	admin.want("POST /ui/access/acls principal=ann&effect=allow&operation=read&resource=topic&name=etl.*", 200, "every topic that starts with etl.")
 	ann.want("POST /ui/sign-in token="+token, 200, "etl.in")
 	for _, change := range []string{
-		"users user=eve", "users delete=ann&confirmed=", "tokens user=ann", "quotas principal=ann&fetch=1MiB",
+		"users user=eve", "users delete=ann&confirmed=", "tokens user=eve", "quotas principal=ann&fetch=1MiB",
 		"acls principal=ann&effect=allow&operation=all&resource=cluster",
 	} {
 		ann.want("POST /ui/access/"+change, 403, "User:ann needs")
