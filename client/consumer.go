@@ -76,9 +76,10 @@ type ConsumerConfig struct {
 	SessionTimeout time.Duration
 
 	// OnAssigned and OnLost, if not nil, are called with the partitions that this member gains and
-	// loses, including on Close. A lost partition returns no further records. Those already returned
-	// can still be committed, and the next owner waits up to 5 minutes for that, so commit or nack them
-	// soon. The callbacks run one at a time and must not block or close the consumer.
+	// loses, including on Close. A lost partition returns no further records. Without OnLost, those
+	// already returned can still be committed, and the next owner waits up to 5 minutes for that. With
+	// OnLost they are redelivered, so do not commit in it. The callbacks run one at a time and
+	// must not block or close the consumer.
 	OnAssigned func([]TopicPartition)
 	OnLost     func([]TopicPartition)
 }

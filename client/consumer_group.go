@@ -353,6 +353,14 @@ func (k *Consumer) lookUpAssignment(ctx context.Context, at target) error {
 	for _, tp := range lost {
 		if p := k.partitions[tp]; p != nil {
 			p.minPollSeq = k.pollSeq // the next owner starts at the committed offset
+			if k.cfg.OnLost != nil { // the application may discard the records that it holds
+				(&commitTarget{partition: p, response: p.response}).abandon()
+			}
+		}
+	}
+	for _, again := range k.retryTargets(retryReturned) {
+		if k.cfg.OnLost != nil && again.isPending() && slices.Contains(lost, again.partition.TopicPartition) {
+			again.abandon()
 		}
 	}
 	k.mu.Unlock()

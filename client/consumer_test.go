@@ -308,6 +308,35 @@ func TestRebalance(t *testing.T) {
 	a.Close(inTime(t, 5*time.Second))
 }
 
+// An application may discard its records in OnLost, so none of them may be committed afterwards.
+func TestOnLostPreventsCommits(t *testing.T) {
+	f := newGroupFake(t, 1)
+	f.create("t", 2)
+	f.fill("t", 2, 1)
+	lost := make(chan []TopicPartition, 2)
+	a := f.consumer(f.client(), func(c *ConsumerConfig) {
+		c.ID, c.Commit, c.OnLost = "a", ManualCommit, func(list []TopicPartition) { lost <- list }
+	})
+	held := map[int32]*Record{}
+	for len(held) < 2 {
+		r := some(t, a, 1)[0]
+		held[r.Partition] = r
+	}
+	awaitThat(t, "a has both", func() bool { return len(a.Assignment()) == 2 })
+	b := f.consumer(f.client(), func(c *ConsumerConfig) { c.ID = "b" })
+	awaitThat(t, "a lost one", func() bool { return len(lost) > 0 })
+	if err := a.Commit(inTime(t, 5*time.Second), held[(<-lost)[0].Partition]); !errors.Is(err, ErrNotWritten) {
+		t.Errorf("the commit of a lost record gave %v", err)
+	}
+	f.do(func() {
+		if body := f.last["/v1/consumer/commit"]; strings.Contains(body, "positions") {
+			t.Errorf("the broker was asked to commit %s", body)
+		}
+	})
+	a.Close(inTime(t, 5*time.Second))
+	b.Close(inTime(t, 5*time.Second))
+}
+
 // What does not pass by itself ends the records with an error; settings that cannot be are refused.
 func TestConsumerRefusals(t *testing.T) {
 	f := newGroupFake(t, 1)
