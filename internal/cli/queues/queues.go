@@ -54,6 +54,9 @@ func counts(c topology.QueueCounts, note string, cells ...string) []string {
 	if c.StuckDeadLetters > 0 {
 		note += fmt.Sprintf("; %d dead letters not written: %s", c.StuckDeadLetters, c.DeadLetterError)
 	}
+	if c.PushError != "" {
+		note += "; last push failure: " + c.PushError
+	}
 	return append(cells, command.FormatDuration(time.Duration(c.OldestSeconds)*time.Second), strings.TrimPrefix(note, "; "))
 }
 

@@ -207,6 +207,9 @@ func (s *Service) Seek(ctx context.Context, queue string, r topology.SeekRequest
 	if err != nil {
 		return nil, err
 	}
+	if !slices.Contains(status.Topics, r.Topic) {
+		return nil, fmt.Errorf("%w: queue %q does not read topic %q, only %q", topology.ErrInvalid, queue, r.Topic, status.Topics)
+	}
 	from := map[topology.Partition]topology.Offset{}
 	for _, p := range status.Partitions {
 		if p.Topic == r.Topic {

@@ -184,6 +184,10 @@ func TestQueueFollowsItsTopic(t *testing.T) {
 	f.add(0, "new")
 	f.receive("new")
 
+	f.Create("other", 1)
+	if _, err := f.Core.GroupAdmin.SeekGroup(t.Context(), core.Caller{}, "q", topology.SeekRequest{Topic: "other", To: "earliest"}); !errors.Is(err, topology.ErrInvalid) {
+		t.Fatalf("a seek in a topic that the queue does not read gave %v", err)
+	}
 	rewind := core.QueueChange{Name: "q", Starts: []core.PartitionOffset{{Topic: "jobs"}}}
 	if _, _, err := f.Core.Queues.ChangeQueue(t.Context(), core.Caller{}, rewind); !errors.Is(err, core.ErrQueueInUse) {
 		t.Fatalf("a seek past a lease gave %v", err)
