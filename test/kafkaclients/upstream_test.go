@@ -23,7 +23,7 @@ type upstream struct {
 var franzGo = upstream{
 	skipped: map[string]string{
 		"TestIssueProduceBrokerTooOldFailsRecords": "Produce v2 is advertised, for librdkafka",
-		"TestOAuthAuth":                            "needs a broker that accepts unsigned tokens",
+		"TestOAuthAuth": "needs a broker that accepts unsigned tokens",
 	},
 }
 
