@@ -324,7 +324,11 @@ func TestOnLostPreventsCommits(t *testing.T) {
 	}
 	awaitThat(t, "a has both", func() bool { return len(a.Assignment()) == 2 })
 	b := f.consumer(f.client(), func(c *ConsumerConfig) { c.ID = "b" })
-	awaitThat(t, "a lost one", func() bool { return len(lost) > 0 })
+	for ctx := inTime(t, 10*time.Second); len(lost) == 0; {
+		if _, err := a.Poll(ctx, 1); err != nil {
+			t.Fatal(err)
+		}
+	}
 	if err := a.Commit(inTime(t, 5*time.Second), held[(<-lost)[0].Partition]); !errors.Is(err, ErrNotWritten) {
 		t.Errorf("the commit of a lost record gave %v", err)
 	}
