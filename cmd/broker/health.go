@@ -18,7 +18,7 @@ func healthCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "health",
 		Short: "Check that the local broker is ready",
-		Long: `Exit with status 0 if the local broker is ready, whatever the state of its peers.
+		Long: `Exit with status 0 if the local broker is ready.
 The container image uses this command as its health check.
 
 By default it reads the same environment variables as "broker serve" and connects

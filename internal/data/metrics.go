@@ -16,9 +16,7 @@ type metrics struct {
 }
 
 func newMetrics(s *Store) *metrics {
-	counter := func(name, help string) prometheus.Counter {
-		return prometheus.NewCounter(prometheus.CounterOpts{Name: name, Help: help})
-	}
+	counter := metric.With(nil).Counter
 	times := prometheus.ExponentialBuckets(50e-6, 2.5, 14)
 	gauge := func(name, help string, fn func() float64) prometheus.Collector {
 		return prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, fn)
@@ -36,12 +34,8 @@ func newMetrics(s *Store) *metrics {
 		compactedRecords: counter("skein_compaction_removed_records_total", "Superseded records and expired tombstones removed by compaction."),
 		compactionBytes:  counter("skein_compaction_written_bytes_total", "Bytes of segments and temporary files written by compaction."),
 
-		commits: prometheus.NewHistogram(prometheus.HistogramOpts{
-			Name: "skein_log_commit_seconds", Help: "Duration of a group commit, including any flush that the flush policy requires.", Buckets: times,
-		}),
-		checkpoints: prometheus.NewHistogram(prometheus.HistogramOpts{
-			Name: "skein_log_checkpoint_seconds", Help: "Duration of a checkpoint, including segment flushes.", Buckets: times,
-		}),
+		commits:     metric.With(nil).Histogram("skein_log_commit_seconds", "Duration of a group commit, including any flush that the flush policy requires.", times),
+		checkpoints: metric.With(nil).Histogram("skein_log_checkpoint_seconds", "Duration of a checkpoint, including segment flushes.", times),
 		gauges: []prometheus.Collector{
 			gauge("skein_disk_free_bytes", "Free space on the data directory's file system.", func() float64 { return float64(s.reserve.Usage().Free) }),
 			gauge("skein_disk_total_bytes", "Size of the data directory's file system.", func() float64 { return float64(s.reserve.Usage().Total) }),

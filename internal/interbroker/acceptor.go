@@ -247,10 +247,7 @@ func (acc *acceptor) close() {
 	for _, ln := range acc.listeners {
 		_ = ln.Close()
 	}
-	conns := slices.Collect(maps.Keys(acc.conns))
-	for c := range acc.tunnels {
-		conns = append(conns, c)
-	}
+	conns := slices.AppendSeq(slices.Collect(maps.Keys(acc.conns)), maps.Keys(acc.tunnels))
 	acc.mu.Unlock()
 	for _, c := range conns {
 		_ = c.Close()

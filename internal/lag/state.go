@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"maps"
 	"math"
 	"regexp"
 	"slices"
@@ -271,10 +272,7 @@ func (s *State) takeBacklog(b *Backlog) {
 func (s *State) Readings() []Reading {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	list := make([]Reading, 0, len(s.readings))
-	for _, r := range s.readings {
-		list = append(list, r)
-	}
+	list := slices.AppendSeq([]Reading{}, maps.Values(s.readings))
 	slices.SortFunc(list, func(a, b Reading) int { return cmp.Compare(a.Partition, b.Partition) })
 	return list
 }

@@ -2,6 +2,7 @@ package lag
 
 import (
 	"cmp"
+	"maps"
 	"math"
 	"slices"
 	"strings"
@@ -115,10 +116,7 @@ func (s *State) GroupsOf(topic string) []string {
 func (s *State) Topics() []string {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	list := make([]string, 0, len(s.topics))
-	for name := range s.topics {
-		list = append(list, name)
-	}
+	list := slices.AppendSeq([]string{}, maps.Keys(s.topics))
 	slices.Sort(list)
 	return list
 }
@@ -205,11 +203,7 @@ func (s *State) judge(name string, g *group, now time.Time) GroupStatus {
 		now = s.lost // what groups did since is not known
 	}
 	out := GroupStatus{Cluster: s.cfg.Cluster, Group: name, Status: OK, Members: g.members, Partitions: []PartitionStatus{}}
-	topics := make([]string, 0, len(g.topics))
-	for t := range g.topics {
-		topics = append(topics, t)
-	}
-	slices.Sort(topics)
+	topics := slices.Sorted(maps.Keys(g.topics))
 	var pace pace
 	for _, t := range topics {
 		if g.queue {
@@ -423,8 +417,6 @@ func (s *State) Report() Report {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	r := Report{Health: s.health, Since: s.since, Readings: readings, Groups: len(s.groups), Windows: s.held, Evicted: s.evicted, Ends: s.ended, Skipped: map[string]int64{}}
-	for k, v := range s.skipped {
-		r.Skipped[k] = v
-	}
+	maps.Copy(r.Skipped, s.skipped)
 	return r
 }

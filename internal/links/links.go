@@ -169,9 +169,7 @@ type signal chan struct{}
 
 func newSignal() signal { return make(signal, 1) }
 
-func (s signal) notify() {
-	wait.Signal(s)
-}
+func (s signal) notify() { wait.Signal(s) }
 
 // await waits for a notification or the limit, and reports whether ctx is still live.
 func (s signal) await(ctx context.Context, limit time.Duration) bool {

@@ -140,6 +140,4 @@ type signal chan struct{}
 
 func newSignal() signal { return make(signal, 1) }
 
-func (s signal) notify() {
-	wait.Signal(s)
-}
+func (s signal) notify() { wait.Signal(s) }

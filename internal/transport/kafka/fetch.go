@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -188,9 +189,6 @@ func (a fetchAPI) resolveIDs(r *core.BatchFetch, version int16, err error) {
 // throttle time. It reports the rest, which must be positive for an empty response to be valid.
 func throttleFetch(c *call, delay, maxWait time.Duration) *kmsg.FetchResponse {
 	pause := min(delay, max(maxWait, 0))
-	select {
-	case <-time.After(pause):
-	case <-c.caller.Draining:
-	}
+	wait.For(c.caller.Draining, pause)
 	return &kmsg.FetchResponse{ThrottleMillis: int32(max(1, (delay - pause).Milliseconds()))}
 }

@@ -23,16 +23,6 @@ func nextLine(b []byte) (line, rest []byte) {
 	return line, rest
 }
 
-// isBlank reports whether a line has only spaces and tabs.
-func isBlank(line []byte) bool {
-	for _, c := range line {
-		if c != ' ' && c != '\t' {
-			return false
-		}
-	}
-	return true
-}
-
 // decodeLines adds a record for each line of b that is not blank, with the key, timestamp and headers
 // of like. Values alias b. Errors name the line, counted from 1.
 func decodeLines(to core.RecordSink, b []byte, like recordbatch.Record, limit int, requireJSON bool) error {
@@ -40,7 +30,7 @@ func decodeLines(to core.RecordSink, b []byte, like recordbatch.Record, limit in
 	for n := 1; len(b) > 0; n++ {
 		like.Value, b = nextLine(b)
 		like.Value = bytes.TrimPrefix(like.Value, []byte("\ufeff")) // from concatenated files
-		if isBlank(like.Value) {
+		if len(bytes.TrimLeft(like.Value, " \t")) == 0 {
 			continue
 		}
 		if requireJSON {
