@@ -810,7 +810,7 @@ paths:
                 type: string
             application/vnd.polar.consumermessage:
               schema:
-                description: The PolarStreams binary encoding. See docs/wire.md.
+                description: The PolarStreams binary encoding. See docs/internals/wire.md.
                 type: string
         "204":
           description: No records. Poll again after Retry-After, or immediately if that header is absent.
@@ -4765,7 +4765,7 @@ components:
       additionalProperties: false
 
     Brokers:
-      description: The discovery response. See docs/wire.md.
+      description: The discovery response. See docs/internals/wire.md.
       type: object
       required: [length, names, producerPort, producerBinaryPort, consumerPort, clientPort, ordinals, self]
       properties:

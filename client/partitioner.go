@@ -21,7 +21,7 @@ var partitioners = map[string]func(key []byte, partitions int) int32{
 	},
 }
 
-// partitionOf returns the part of the ring that contains the key's token (docs/wire.md 6.3).
+// partitionOf returns the part of the ring that contains the key's token (docs/internals/wire.md 6.3).
 func partitionOf(key []byte, partitions int) int32 {
 	if partitions <= 1 {
 		return 0

@@ -7,14 +7,14 @@ import (
 )
 
 // maxParts is the largest number of equal parts that the ring is divided into, and partWidth is the
-// width of each (docs/wire.md 6.2).
+// width of each (docs/internals/wire.md 6.2).
 const (
 	maxParts  = 12288
 	partWidth = math.MaxUint64 / maxParts
 )
 
 // tokenOf is h1 of Murmur3 x64 128 with seed 0, with the bytes of the tail sign-extended, as all clients and the brokers
-// compute it (docs/wire.md 6.1).
+// compute it (docs/internals/wire.md 6.1).
 func tokenOf(key []byte) int64 {
 	const (
 		c1 = 0x87c37b91114253d5

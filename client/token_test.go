@@ -2,7 +2,7 @@ package client
 
 import "testing"
 
-// docs/wire.md 6.1: computed by the published clients' own code.
+// docs/internals/wire.md 6.1: computed by the published clients' own code.
 func TestTokenOfKnownKeys(t *testing.T) {
 	for key, want := range map[string]int64{
 		"abcd":            -5153323217664422577,
@@ -20,7 +20,7 @@ func TestTokenOfKnownKeys(t *testing.T) {
 	}
 }
 
-// docs/wire.md 6.3.
+// docs/internals/wire.md 6.3.
 func TestPartitionOfKnownKeys(t *testing.T) {
 	for key, want := range map[string][3]int32{
 		"123":     {0, 0, 1},

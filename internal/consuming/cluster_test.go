@@ -464,7 +464,7 @@ func TestAdminOfAllBrokers(t *testing.T) {
 	}
 }
 
-// docs/wire.md, section 5: a client that registers its connection with each broker and polls each gets from each what that
+// docs/internals/wire.md, section 5: a client that registers its connection with each broker and polls each gets from each what that
 // leads, and nothing is asked of others for it.
 func TestConnectionsGetWhatTheirBrokerLeads(t *testing.T) {
 	r := newTestCluster(t)
@@ -532,7 +532,7 @@ func TestNewestPollWinsEverywhere(t *testing.T) {
 	})
 }
 
-// docs/wire.md: a goodbye is answered 200 whoever else does not answer, and says where a commit is not known to be done.
+// docs/internals/wire.md: a goodbye is answered 200 whoever else does not answer, and says where a commit is not known to be done.
 func TestLeaveWhileABrokerIsSilent(t *testing.T) {
 	r := newTestCluster(t)
 	r.topics.Create("t", 12)

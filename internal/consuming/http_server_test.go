@@ -69,7 +69,7 @@ func (w *testBroker) fill(t topology.Topic, batches, records, size int) {
 	}
 }
 
-// docs/wire.md, 0.1 to 0.3: a binary answer of any size has its length, exactly that type, and no encoding, over both
+// docs/internals/wire.md, 0.1 to 0.3: a binary answer of any size has its length, exactly that type, and no encoding, over both
 // versions of HTTP; 0.7 and 5.2 over a connection that registers itself.
 func TestBinaryPollsOverTheWire(t *testing.T) {
 	for name, client := range map[string]*http.Client{
@@ -126,7 +126,7 @@ func TestBinaryPollsOverTheWire(t *testing.T) {
 	}
 }
 
-// docs/wire.md, 5.2.1: no head of an item lies in two DATA frames.
+// docs/internals/wire.md, 5.2.1: no head of an item lies in two DATA frames.
 func TestHeadsOfItemsStayInOneFrame(t *testing.T) {
 	w := newTestBroker(t)
 	name := strings.Repeat("n", 249)

@@ -165,7 +165,7 @@ func TestLeaveEndsAWaitingPoll(t *testing.T) {
 	})
 }
 
-// docs/wire.md, section 5: idle consumers leave, and learn it by 409; one that waits in a long poll is not idle.
+// docs/internals/wire.md, section 5: idle consumers leave, and learn it by 409; one that waits in a long poll is not idle.
 func TestIdleConsumersLeave(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newTestBroker(t, func(c *testConfig) { c.IdleTimeout = 10 * time.Second })

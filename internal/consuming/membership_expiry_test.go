@@ -43,7 +43,7 @@ func (w *testBroker) pollConn(ctx context.Context) reply {
 	return w.do(ctx, "POST", "/v1/consumer/poll", "application/json", "")
 }
 
-// docs/wire.md, section 5: clients that register for a connection do so once. Whoever was idle for too long is served on.
+// docs/internals/wire.md, section 5: clients that register for a connection do so once. Whoever was idle for too long is served on.
 func TestAConnectionThatWasIdleGoesOn(t *testing.T) {
 	w, pass := clocked(t)
 	topic := w.topics.Create("t", 1)

@@ -20,7 +20,7 @@ func (w *testBroker) want(r reply, values ...string) {
 	}
 }
 
-// docs/wire.md, 5.2: polling again commits, one batch for each partition and poll.
+// docs/internals/wire.md, 5.2: polling again commits, one batch for each partition and poll.
 func TestPollingAgainCommits(t *testing.T) {
 	w := newTestBroker(t)
 	topic := w.topics.Create("t", 1)
@@ -104,7 +104,7 @@ func TestAnAnswerThatWasCutOffIsDeliveredAgain(t *testing.T) {
 	}
 }
 
-// docs/internals/design.md, section 7; docs/wire.md, 5.2: an origin is a connection or an id, another one rewinds.
+// docs/internals/design.md, section 7; docs/internals/wire.md, 5.2: an origin is a connection or an id, another one rewinds.
 func TestAnotherSessionRewinds(t *testing.T) {
 	w := newTestBroker(t)
 	topic := w.topics.Create("t", 1)
@@ -154,7 +154,7 @@ func TestPollsAndCommitsOfUnknownConsumers(t *testing.T) {
 	}
 }
 
-// docs/wire.md, 5.2: at most one batch for each partition, visited round robin across polls, up to maxBytes.
+// docs/internals/wire.md, 5.2: at most one batch for each partition, visited round robin across polls, up to maxBytes.
 func TestPollsGoRoundThePartitions(t *testing.T) {
 	w := newTestBroker(t)
 	a, b := w.topics.Create("a", 3), w.topics.Create("b", 1)
@@ -193,7 +193,7 @@ func TestPollsGoRoundThePartitions(t *testing.T) {
 	}
 }
 
-// docs/wire.md, 5.2: clients that take what they get count on one batch at a time where few records wait, and keep up where many do.
+// docs/internals/wire.md, 5.2: clients that take what they get count on one batch at a time where few records wait, and keep up where many do.
 func TestManyWaitingBatchesComeTogether(t *testing.T) {
 	w := newTestBroker(t)
 	topic := w.topics.Create("t", 2)

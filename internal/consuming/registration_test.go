@@ -9,7 +9,7 @@ import (
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
-// docs/wire.md, 5.1.
+// docs/internals/wire.md, 5.1.
 func TestRegistrations(t *testing.T) {
 	long := strings.Repeat("x", 256)
 	for name, c := range map[string]struct {
@@ -108,7 +108,7 @@ func TestTooManyConsumers(t *testing.T) {
 	w.register("a", "g", "", "t")
 }
 
-// docs/wire.md, 0.14: where a group begins is decided when it registers.
+// docs/internals/wire.md, 0.14: where a group begins is decided when it registers.
 func TestInitialOffset(t *testing.T) {
 	for name, c := range map[string]struct {
 		before int // records in the topic when the group registers; -1: the topic does not exist

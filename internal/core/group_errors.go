@@ -5,7 +5,7 @@ import (
 	"fmt"
 )
 
-// GroupError is an error whose text is fixed by docs/wire.md, section 5. Clients may match on it.
+// GroupError is an error whose text is fixed by docs/internals/wire.md, section 5. Clients may match on it.
 type GroupError string
 
 // Error implements error.

@@ -19,7 +19,7 @@ type Ports struct {
 	Client         int `json:"clientPort"`
 }
 
-// Answer is the body of GET /v1/brokers (docs/wire.md 2.1). BaseName and ServiceName are set where hosts are made of
+// Answer is the body of GET /v1/brokers (docs/internals/wire.md 2.1). BaseName and ServiceName are set where hosts are made of
 // them, as on Kubernetes; clients prefer Names, which always has Length entries in ring order.
 type Answer struct {
 	Length      int      `json:"length"`

@@ -13,7 +13,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// docs/wire.md 2.1: the body of one broker, byte by byte.
+// docs/internals/wire.md 2.1: the body of one broker, byte by byte.
 func TestAnswerOfOneBroker(t *testing.T) {
 	d, err := discovery.NewStatic(0, []string{"localhost"})
 	if err != nil {
@@ -49,7 +49,7 @@ func pods(n int) []string {
 	return list
 }
 
-// docs/wire.md 2.1: baseName and serviceName are there when each host is made of them.
+// docs/internals/wire.md 2.1: baseName and serviceName are there when each host is made of them.
 func TestBaseAndServiceName(t *testing.T) {
 	for _, tc := range []struct {
 		name          string

@@ -36,7 +36,7 @@ func writeOf(topic topology.Topic, p topology.Partition, values ...string) *writ
 	return w
 }
 
-func TestRequestsOneAfterTheOtherNeverShareABatch(t *testing.T) { // docs/wire.md 0.13
+func TestRequestsOneAfterTheOtherNeverShareABatch(t *testing.T) { // docs/internals/wire.md 0.13
 	r := runCoalescer(t, CoalescerConfig{})
 	for i := range 5 {
 		offset, err := r.putOne(t, fixture.TopicA, 3, fmt.Sprint(i))
@@ -229,7 +229,7 @@ func TestGroupCommitsAreBounded(t *testing.T) {
 	}
 }
 
-func TestKeylessStayForABatchAndRotate(t *testing.T) { // docs/internals/design.md §6; docs/wire.md 7.1
+func TestKeylessStayForABatchAndRotate(t *testing.T) { // docs/internals/design.md §6; docs/internals/wire.md 7.1
 	store, g := fixture.NewStore(), fixture.NewGate(t)
 	r := runCoalescer(t, CoalescerConfig{Replicator: fixture.Replicate(store), BatchBytes: 1000})
 	one := func(values ...string) *write {

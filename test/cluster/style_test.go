@@ -145,7 +145,7 @@ var (
 	decoding   sync.Mutex
 )
 
-// parseBinary reads the binary form (docs/wire.md, 5.2.1).
+// parseBinary reads the binary form (docs/internals/wire.md, 5.2.1).
 func parseBinary(body []byte, at places) ([]harness.Span, error) {
 	short := fmt.Errorf("an answer of %d bytes ends early", len(body))
 	if len(body) < 2 {

@@ -46,7 +46,7 @@ func pollFor(c polar.Consumer, n int, patience time.Duration) (bodies []string) 
 }
 
 // TestLargeRecords: answers above 4 KiB, which the client throws away when they come without a length, and whose topic
-// names it misreads when they straddle frames (docs/wire.md, 0.1 and 5.2.1).
+// names it misreads when they straddle frames (docs/internals/wire.md, 0.1 and 5.2.1).
 func TestLargeRecords(t *testing.T) {
 	onEach(t, func(t *testing.T, cl *cluster) {
 		topic := "large-" + strings.Repeat("name", 40)
@@ -92,7 +92,7 @@ func TestRefusedSends(t *testing.T) {
 	})
 }
 
-// keys are one for each broker of three (docs/wire.md, 6.3).
+// keys are one for each broker of three (docs/internals/wire.md, 6.3).
 var keys = []string{"123", "567", "234"}
 
 // TestRestart: producer and consumer live on when each broker is stopped and started again, one after the other. On

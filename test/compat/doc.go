@@ -5,7 +5,7 @@
 //
 // Everything runs on one broker and on three, which are processes of their own on equal ports of several loopback addresses.
 //
-// What the suite asks of them (docs/wire.md, 0 and 7, says why):
+// What the suite asks of them (docs/internals/wire.md, 0 and 7, says why):
 //
 //   - discovery on 9250 answers HTTP/1.1 with the number of brokers, as many names in ring order, and a producerBinaryPort
 //     that is not 0;

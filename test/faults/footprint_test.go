@@ -31,7 +31,7 @@ func TestManyTopics(t *testing.T) {
 		if err == nil && r.Status != http.StatusCreated {
 			err = fmt.Errorf("create %s: %d %s", name(i), r.Status, r.Body)
 		}
-		for _, key := range []string{"123", "234"} { // the first and the last partitions (docs/wire.md, 6.3)
+		for _, key := range []string{"123", "234"} { // the first and the last partitions (docs/internals/wire.md, 6.3)
 			if err == nil {
 				var status int
 				if status, err = b.Produce(name(i), key, `{"n":1}`); err == nil && status != http.StatusOK {

@@ -142,7 +142,7 @@ func httpLoad(query string, body []byte, headers ...string) produceLoad {
 	}
 }
 
-// binaryLoad sends STARTUP and one PRODUCE frame (docs/wire.md).
+// binaryLoad sends STARTUP and one PRODUCE frame (docs/internals/wire.md).
 func binaryLoad(messages []byte) produceLoad {
 	const startup, produce, produced, headerSize = 1, 4, 5, 13
 	frame := func(op byte, body []byte) []byte {

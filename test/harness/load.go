@@ -229,7 +229,7 @@ func (p *binaryProducer) answer(f inFlight, op byte, body []byte) {
 	}
 }
 
-// The op codes of docs/wire.md, 4.1.
+// The op codes of docs/internals/wire.md, 4.1.
 const (
 	OpStartup byte = iota + 1
 	OpReady

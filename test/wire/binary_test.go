@@ -18,7 +18,7 @@ import (
 	"github.com/skeinmq/skein/test/harness"
 )
 
-// The worked frames of docs/wire.md, 4.1, to the byte.
+// The worked frames of docs/internals/wire.md, 4.1, to the byte.
 const (
 	startupFrame  = "01 00 00 00 01 00 00 00 00 cc 12 29 5d"
 	readyFrame    = "01 00 00 00 02 00 00 00 00 8b b2 53 8d"
@@ -332,7 +332,7 @@ func crcNoise(seed uint32, n int) []byte {
 	return out
 }
 
-// TestFramesOfTheHarness holds the frames that the harness makes for load against those of docs/wire.md.
+// TestFramesOfTheHarness holds the frames that the harness makes for load against those of docs/internals/wire.md.
 func TestFramesOfTheHarness(t *testing.T) {
 	if got, want := harness.Frame(0, harness.OpStartup, nil), unhex(t, startupFrame); !bytes.Equal(got, want) {
 		t.Errorf("STARTUP is %s", hex.EncodeToString(got))

@@ -77,7 +77,7 @@ func dial(t testing.TB, b *harness.Broker, port int) net.Conn {
 	return conn
 }
 
-// unhex reads bytes written as in docs/wire.md: pairs of digits, spaces, and bars between parts.
+// unhex reads bytes written as in docs/internals/wire.md: pairs of digits, spaces, and bars between parts.
 func unhex(t testing.TB, s string) []byte {
 	t.Helper()
 	b, err := hex.DecodeString(strings.NewReplacer(" ", "", "|", "", "\n", "", "\t", "").Replace(s))

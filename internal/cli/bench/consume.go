@@ -15,7 +15,7 @@ import (
 
 // Formats of poll answers, beside Library.
 const (
-	PollBinary  = "binary"  // docs/wire.md 5.2.1: stored batches
+	PollBinary  = "binary"  // docs/internals/wire.md 5.2.1: stored batches
 	PollRecords = "records" // JSON with keys and headers
 )
 

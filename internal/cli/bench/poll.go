@@ -12,7 +12,7 @@ import (
 // maxBatch bounds the uncompressed size of one item of a poll, in bytes.
 const maxBatch = 64 << 20
 
-// errPoll means a poll answer that does not follow docs/wire.md 5.2.1.
+// errPoll means a poll answer that does not follow docs/internals/wire.md 5.2.1.
 var errPoll = errors.New("a poll answer that this client does not understand")
 
 // delivery is a run of records of one partition.

@@ -16,7 +16,7 @@ import (
 
 // Protocols of produce.
 const (
-	Binary = "binary" // docs/wire.md 4, many requests in flight on each connection
+	Binary = "binary" // docs/internals/wire.md 4, many requests in flight on each connection
 	HTTP   = "http"   // one record in each request, one request at a time on each connection
 	NDJSON = "ndjson" // Batch records in each request, one a line
 )

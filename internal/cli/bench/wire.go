@@ -8,7 +8,7 @@ import (
 	"io"
 )
 
-// The frames of the binary produce protocol (docs/wire.md 4). Integers are big-endian.
+// The frames of the binary produce protocol (docs/internals/wire.md 4). Integers are big-endian.
 const (
 	frameHeader = 13
 	wireVersion = 1

@@ -21,7 +21,7 @@ func unhex(t testing.TB, s string) []byte {
 	return b
 }
 
-// The worked frames of docs/wire.md 4.1.
+// The worked frames of docs/internals/wire.md 4.1.
 func TestFramesOfTheWirePage(t *testing.T) {
 	if got, want := appendFrameHeader(nil, 0, opStartup, 0), unhex(t, "01 00 00 00 01 00 00 00 00 cc 12 29 5d"); !bytes.Equal(got, want) {
 		t.Errorf("startup is % x, want % x", got, want)
@@ -79,7 +79,7 @@ func FuzzReadResponse(f *testing.F) {
 	})
 }
 
-// The annotated answer of docs/wire.md 5.2.1, with its topic written out.
+// The annotated answer of docs/internals/wire.md 5.2.1, with its topic written out.
 func samplePoll(t testing.TB) []byte {
 	body := unhex(t, "00 01 80 00 00 00 00 00 00 00 00 00 00 00 01 16")
 	body = append(body, "bad1234567890123456789"...)

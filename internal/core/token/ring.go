@@ -11,7 +11,7 @@ const MaxSize = 12288
 // unit is the width of one of MaxSize parts, floor((2^64-1) / MaxSize).
 const unit = 1501199875790165
 
-// At is the start of part i of size equal parts of the ring (docs/wire.md 6.2). Starts never move when size doubles. It
+// At is the start of part i of size equal parts of the ring (docs/internals/wire.md 6.2). Starts never move when size doubles. It
 // panics unless size is in [1, MaxSize]: sizes come from validated settings.
 func At(size, i int) Token {
 	if size < 1 || size > MaxSize {
@@ -20,7 +20,7 @@ func At(size, i int) Token {
 	return Token(uint64(1)<<63 + unit*uint64(MaxSize/size)*uint64(i%size))
 }
 
-// Index is the part of size equal parts that t falls into (docs/wire.md 6.3), in [0, size).
+// Index is the part of size equal parts that t falls into (docs/internals/wire.md 6.3), in [0, size).
 func Index(size int, t Token) int {
 	width := unit * uint64(MaxSize/size)
 	return int(min((uint64(t)+1<<63)/width, uint64(size-1)))

@@ -18,7 +18,7 @@ const (
 )
 
 // Of is the token of a key: h1 of Murmur3 x64 128 with seed 0 in the variant that published clients compute
-// (docs/wire.md 6.1): the bytes of the tail, the last len mod 16, are sign-extended before they are mixed. Keys whose tail
+// (docs/internals/wire.md 6.1): the bytes of the tail, the last len mod 16, are sign-extended before they are mixed. Keys whose tail
 // is ASCII hash as in standard Murmur3. The libraries in reach implement the standard only, hence this one.
 func Of(key []byte) Token {
 	var h1, h2 uint64

@@ -9,7 +9,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// The values of docs/wire.md 6.1 and 6.3, computed by the published clients' own code.
+// The values of docs/internals/wire.md 6.1 and 6.3, computed by the published clients' own code.
 func TestTokenOfKnownKeys(t *testing.T) {
 	for key, want := range map[string]token.Token{
 		"abcd":            -5153323217664422577,
@@ -34,7 +34,7 @@ func TestTokenOfKnownKeys(t *testing.T) {
 	}
 }
 
-// R1, docs/wire.md 6.2.
+// R1, docs/internals/wire.md 6.2.
 func TestPartStarts(t *testing.T) {
 	for size, want := range map[int][]token.Token{
 		1: {math.MinInt64},
@@ -51,7 +51,7 @@ func TestPartStarts(t *testing.T) {
 	}
 }
 
-// docs/wire.md 6.3: index and ordinal of known keys.
+// docs/internals/wire.md 6.3: index and ordinal of known keys.
 func TestOwnersOfKnownKeys(t *testing.T) {
 	type owner struct{ index, ordinal int }
 	for key, want := range map[string][3]owner{
@@ -75,7 +75,7 @@ func TestOwnersOfKnownKeys(t *testing.T) {
 	}
 }
 
-// R1, docs/wire.md 6.4.
+// R1, docs/internals/wire.md 6.4.
 func TestRingOrder(t *testing.T) {
 	for n, want := range map[int][]int{
 		1:  {0},

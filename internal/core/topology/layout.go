@@ -47,7 +47,7 @@ func (l Layout) Token(p Partition) token.Token {
 }
 
 // PollToken returns the token that identifies p in poll responses. It ignores the rotation of a
-// topic created with 1 or 3·2^k partitions, because clients compute those tokens (docs/wire.md 6.2).
+// topic created with 1 or 3·2^k partitions, because clients compute those tokens (docs/internals/wire.md 6.2).
 func (t *Topic) PollToken(p Partition) token.Token {
 	if base := cmp.Or(t.InitialPartitions, t.Partitions); token.ValidSize(base) {
 		return Layout(base).Token(p)

@@ -408,7 +408,7 @@ func TestHealth(t *testing.T) {
 	}
 }
 
-// The texts of docs/wire.md, 2.2, 3.2 and 5.5.
+// The texts of docs/internals/wire.md, 2.2, 3.2 and 5.5.
 func TestStatus(t *testing.T) {
 	known := false
 	for _, tc := range []struct {

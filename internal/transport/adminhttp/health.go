@@ -45,7 +45,7 @@ const (
 	StatusConsumer = "Consumer"
 )
 
-// Status serves GET /status (docs/wire.md, 2.2, 3.2, 5.5). It responds with 503 while available,
+// Status serves GET /status (docs/internals/wire.md, 2.2, 3.2, 5.5). It responds with 503 while available,
 // which may be nil, returns false.
 func Status(listener string, port int, available func() bool) http.Handler {
 	text := fmt.Sprintf("%s server listening on %d\n", listener, port)

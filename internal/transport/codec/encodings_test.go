@@ -21,7 +21,7 @@ import (
 	"github.com/skeinmq/skein/internal/transport/codec/codectest"
 )
 
-// docs/wire.md, 5.2.1, byte for byte.
+// docs/internals/wire.md, 5.2.1, byte for byte.
 func TestBinaryResponsesArePinned(t *testing.T) {
 	topic := topology.Topic{Name: "t1", Partitions: 3}
 	f := PollBinary.New(&core.Buffer{})
@@ -39,12 +39,12 @@ func TestBinaryResponsesArePinned(t *testing.T) {
 		t.Errorf("got  %s\nwant %s", got, want)
 	}
 	if contentType != "application/vnd.polar.consumermessage" {
-		t.Errorf("content type %q (docs/wire.md, 0.3)", contentType)
+		t.Errorf("content type %q (docs/internals/wire.md, 0.3)", contentType)
 	}
 }
 
 // Any decoder of zstd reads the frames, with blocks of all sizes and both settings; empty and null values are left out,
-// offsets stay right (docs/wire.md, 0.15).
+// offsets stay right (docs/internals/wire.md, 0.15).
 func TestBinaryResponsesDecode(t *testing.T) {
 	for _, compress := range []bool{false, true} {
 		rapid.Check(t, func(t *rapid.T) {
@@ -96,7 +96,7 @@ func TestBinaryResponsesDecode(t *testing.T) {
 	}
 }
 
-// docs/wire.md, 5.2.1: no head of an item lies in two frames of 16 KiB, when each part is framed by itself.
+// docs/internals/wire.md, 5.2.1: no head of an item lies in two frames of 16 KiB, when each part is framed by itself.
 func checkParts(t *rapid.T, f *binaryEncoder, parts [][]byte) {
 	starts := []int{}
 	at := 0

@@ -12,7 +12,7 @@ import (
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 )
 
-// BinaryType is compared by clients as a whole, so it takes no parameters (docs/wire.md, 0.3).
+// BinaryType is compared by clients as a whole, so it takes no parameters (docs/internals/wire.md, 0.3).
 const BinaryType = "application/vnd.polar.consumermessage"
 
 // The PolarStreams encodings of polls.
@@ -21,7 +21,7 @@ var (
 	PollBinaryZstd = core.Encoding{MediaType: BinaryType, New: func(b *core.Buffer) core.Encoder { return newBinaryEncoder(b, true) }}
 )
 
-// binaryEncoder writes the encoding of docs/wire.md, 5.2.1: an item count, then for each item its
+// binaryEncoder writes the encoding of docs/internals/wire.md, 5.2.1: an item count, then for each item its
 // location and a zstd frame of timestamps and values. It cannot represent keys or headers. Empty
 // and null values break clients, so they are skipped by starting a new item.
 type binaryEncoder struct {
@@ -103,7 +103,7 @@ func appendRecordHead(b []byte, r *recordbatch.Record) []byte {
 const FrameBytes = 16 << 10
 
 // Finish splits the response so that no item header spans two HTTP/2 frames. The published Go
-// client reads the topic with a single Read, which stops at a frame boundary (docs/wire.md, 5.2.1).
+// client reads the topic with a single Read, which stops at a frame boundary (docs/internals/wire.md, 5.2.1).
 // The server must frame each part separately, in frames of FrameBytes.
 func (f *binaryEncoder) Finish() (string, [][]byte) {
 	binary.BigEndian.PutUint16(f.Bytes, uint16(len(f.Items)))

@@ -9,7 +9,7 @@ import (
 	"github.com/skeinmq/skein/internal/core/recordjson"
 )
 
-// jsonEncoder writes the plain JSON of docs/wire.md, 5.2.2: an array with one object of record
+// jsonEncoder writes the plain JSON of docs/internals/wire.md, 5.2.2: an array with one object of record
 // values per batch. Tokens and offsets are strings.
 type jsonEncoder struct {
 	*core.Buffer

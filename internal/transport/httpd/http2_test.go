@@ -69,7 +69,7 @@ func (f *framer) until(t *testing.T, want func(http2.Frame) bool) http2.Frame {
 	}
 }
 
-// The Go consumer drops a connection whose PING is not answered within a second (docs/wire.md, 5.6): hundreds of
+// The Go consumer drops a connection whose PING is not answered within a second (docs/internals/wire.md, 5.6): hundreds of
 // requests that wait and answers that nobody reads do not hold it up.
 func TestPingUnderLoad(t *testing.T) {
 	t.Parallel()

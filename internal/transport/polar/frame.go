@@ -13,7 +13,7 @@ import (
 	"github.com/skeinmq/skein/internal/transport/ingest"
 )
 
-// Frames of the binary protocol: docs/wire.md, section 4.
+// Frames of the binary protocol: docs/internals/wire.md, section 4.
 const (
 	frameHeaderSize = 13
 	frameVersion    = 1

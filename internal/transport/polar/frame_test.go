@@ -23,7 +23,7 @@ func unhex(t testing.TB, s string) []byte {
 	return b
 }
 
-// The worked frames of docs/wire.md 4.1.
+// The worked frames of docs/internals/wire.md 4.1.
 const (
 	hexStartup  = "01 00 00 00 01 00 00 00 00 cc 12 29 5d"
 	hexReady    = "01 00 00 00 02 00 00 00 00 8b b2 53 8d"
@@ -33,7 +33,7 @@ const (
 	hexTimed    = "01 01 00 08 04 00 00 00 18 37 67 bc 88 | 00 06 0a 24 18 1e 40 00 | 02 6b 31 | 01 74 | 00 00 00 07 7b 22 61 22 3a 31 7d"
 )
 
-func TestWorkedFrames(t *testing.T) { // docs/wire.md 4.1
+func TestWorkedFrames(t *testing.T) { // docs/internals/wire.md 4.1
 	for _, c := range []struct {
 		name string
 		hex  string
@@ -73,7 +73,7 @@ func TestWorkedFrames(t *testing.T) { // docs/wire.md 4.1
 	}
 }
 
-func TestErrorBodiesFitPublishedClients(t *testing.T) { // docs/wire.md 0.4
+func TestErrorBodiesFitPublishedClients(t *testing.T) { // docs/internals/wire.md 0.4
 	for _, text := range []string{"", "x", strings.Repeat("x", 511), strings.Repeat("x", 600), strings.Repeat("é", 400), strings.Repeat("日", 400)} {
 		f := appendErrorFrame(nil, 1, codeServer, text)
 		h, err := parseFrameHeader(f)
@@ -86,7 +86,7 @@ func TestErrorBodiesFitPublishedClients(t *testing.T) { // docs/wire.md 0.4
 	}
 }
 
-// produceBodies are bodies of a PRODUCE that are rejected, with what the rejection says (docs/wire.md 4.3).
+// produceBodies are bodies of a PRODUCE that are rejected, with what the rejection says (docs/internals/wire.md 4.3).
 var produceBodies = []struct {
 	name  string
 	flags uint8

@@ -55,7 +55,7 @@ func (c *Config) setDefaults() {
 	httpd.SetDefault(&c.DrainTimeout, 25*time.Second)
 }
 
-// Server serves the binary produce protocol of docs/wire.md, section 4. Use NewServer, then Listen
+// Server serves the binary produce protocol of docs/internals/wire.md, section 4. Use NewServer, then Listen
 // (optional), then Run once.
 type Server struct {
 	cfg      Config

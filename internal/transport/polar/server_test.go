@@ -160,7 +160,7 @@ func produceFrame(stream uint16, key, topic string, messages ...string) []byte {
 	return frameOf(stream, opProduce, string(body))
 }
 
-func TestBinaryProduce(t *testing.T) { // docs/wire.md 4.1 to 4.3
+func TestBinaryProduce(t *testing.T) { // docs/internals/wire.md 4.1 to 4.3
 	d := startServer(t, producing.CoalescerConfig{Now: func() time.Time { return time.UnixMilli(1234) }}, nil)
 	topic := fixture.NewTopic("t", 12)
 	c := d.started(t)
@@ -300,7 +300,7 @@ func TestBinaryErrors(t *testing.T) { // docs/internals/design.md §6, outcomes
 	}
 }
 
-// What is malformed but leaves the framing alone is answered, and the connection goes on (docs/wire.md 4.2, 4.3).
+// What is malformed but leaves the framing alone is answered, and the connection goes on (docs/internals/wire.md 4.2, 4.3).
 func TestBinaryRejections(t *testing.T) {
 	d := startServer(t, producing.CoalescerConfig{}, func(cfg *Config) { cfg.MaxRequestBytes = 100 })
 	d.Topics.Limit = 20
@@ -350,7 +350,7 @@ func TestBinaryRejections(t *testing.T) {
 	}
 }
 
-// What leaves the framing in doubt is answered, and the connection ends (docs/wire.md 4.2).
+// What leaves the framing in doubt is answered, and the connection ends (docs/internals/wire.md 4.2).
 func TestBinaryEnds(t *testing.T) {
 	d := startServer(t, producing.CoalescerConfig{}, func(cfg *Config) {
 		cfg.StartupTimeout, cfg.FrameTimeout = time.Second, time.Second
@@ -505,7 +505,7 @@ func TestBinaryPendingIsBounded(t *testing.T) {
 	}
 }
 
-func TestBinaryDrain(t *testing.T) { // docs/wire.md 4.2, 6
+func TestBinaryDrain(t *testing.T) { // docs/internals/wire.md 4.2, 6
 	store, g := fixture.NewStore(), fixture.NewGate(t)
 	store.Before = g.Before
 	reg := prometheus.NewRegistry()

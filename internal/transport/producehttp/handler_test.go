@@ -23,7 +23,7 @@ import (
 	"github.com/skeinmq/skein/internal/transport/httpd"
 )
 
-func TestHTTPProduceResponses(t *testing.T) { // docs/wire.md 3.1
+func TestHTTPProduceResponses(t *testing.T) { // docs/internals/wire.md 3.1
 	d := newTestHandler(t, producing.CoalescerConfig{Now: func() time.Time { return time.UnixMilli(42) }}, nil)
 	w := d.do(fixture.Call{Query: "?partitionKey=123", Body: `{"productId":123,"units":-5}`})
 	if w.Code != 200 || w.Body.String() != "OK" || w.Header().Get("Content-Type") != "text/html; charset=utf-8" || w.Header().Get("Content-Length") != "2" {

@@ -14,7 +14,7 @@ import (
 	"github.com/skeinmq/skein/internal/transport/ingest"
 )
 
-func TestLines(t *testing.T) { // docs/wire.md 3.1
+func TestLines(t *testing.T) { // docs/internals/wire.md 3.1
 	like := recordbatch.Record{Timestamp: 5, Key: []byte("k")}
 	for _, c := range []struct{ name, body, want, err string }{
 		{"several", "1\n{\"a\":2}\n\"x\"\n", `"k"="1"@5;"k"="{\"a\":2}"@5;"k"="\"x\""@5;`, ""},
@@ -67,7 +67,7 @@ func FuzzLines(f *testing.F) {
 	})
 }
 
-func TestProducerFrames(t *testing.T) { // docs/wire.md 3.1
+func TestProducerFrames(t *testing.T) { // docs/internals/wire.md 3.1
 	for _, c := range []struct{ name, body, want, err string }{
 		{"two", "\x00\x00\x00\x01a\x00\x00\x00\x02bc", `null="a"@5;null="bc"@5;`, ""},
 		{"cut in the length", "\x00\x00\x00\x01a\x00\x00", "", "invalid body: message 2: truncated length"},

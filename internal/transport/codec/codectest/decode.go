@@ -28,7 +28,7 @@ type TB interface {
 	Fatalf(format string, args ...any)
 }
 
-// ParseBinary decodes a response in the codec.PollBinary encoding (docs/wire.md, 5.2.1).
+// ParseBinary decodes a response in the codec.PollBinary encoding (docs/internals/wire.md, 5.2.1).
 func ParseBinary(t TB, body []byte) []BinaryItem {
 	t.Helper()
 	d, err := zstd.NewReader(nil, zstd.WithDecoderConcurrency(1))
@@ -55,7 +55,7 @@ func ParseBinary(t TB, body []byte) []BinaryItem {
 		for len(raw) > 0 {
 			l := int(binary.BigEndian.Uint32(raw[8:]))
 			if l == 0 {
-				t.Fatalf("a record without a value (docs/wire.md, 0.15)")
+				t.Fatalf("a record without a value (docs/internals/wire.md, 0.15)")
 			}
 			it.Times = append(it.Times, int64(binary.BigEndian.Uint64(raw)))
 			it.Values = append(it.Values, string(raw[12:12+l]))
