@@ -24,6 +24,18 @@ info:
     that is accepted but suspicious. However, a write gets 400 for a dry-run parameter that it does not
     implement, a DELETE for a `topic` or `partition` parameter, and a reader for a filter that it lacks.
 
+    The aliases are `key` for `partitionKey`; `groupId` and `consumerGroup` for `group`; `consumer` for
+    `consumerId`; `topics` for `topic`; `limit` and `maxPollRecords` for `maxRecords`; and `onNewGroup`, `from` and
+    `autoOffsetReset` for each other. A documented name takes precedence over its aliases, and a trailing `[]` is
+    ignored. If a single-valued parameter is repeated, the first value is used, with a warning. The dry-run
+    parameters are `dryRun`, `validateOnly` and `preview`. A response has at most six warnings of 400 bytes, which
+    also report ignored headers such as `X-Idempotency-Key`, `Partition-Key` and unknown `Skein-*` names.
+
+    Bodies may be chunked. `deflate` may be zlib or raw, and `snappy` block or framed. JSON may have a byte order
+    mark, or a `charset` of UTF-16, Latin-1 or Windows-1252. Admin bodies are limited to 64 KiB, and HTTP/2 to 256
+    concurrent requests per connection. Headers must arrive within 10 seconds and bodies within 2 minutes. Idle
+    connections close after 2 minutes. Tokens of the ring are JSON strings because they need 64 bits.
+
     A cross-origin browser request that changes state, including a group stream, gets 403 with `Skein-Reason:
     cross-origin` unless its origin is listed in allowed-origins (or, for streams, stream-origins).
 
@@ -98,6 +110,12 @@ paths:
         200 means that a quorum of replicas has written the records and, with flush=always, synced them to
         disk. After any 4xx status, 503 or 507, nothing was written. After 500 or 504 the outcome is unknown:
         retry with the same Idempotency-Key.
+
+        NDJSON, JSON records and split bodies are converted to UTF-8 without a byte order mark. So is a single
+        record with a JSON media type, if the result is valid JSON. Other bodies are unchanged. Undeclared Latin-1
+        gets 400 in JSON records; in NDJSON and split bodies it is stored with a warning. Record header names that
+        start with `__skein.` are reserved. docs/internals/formats.md has the rules for record batches.
+        A string in the `values` of a plain JSON poll is ambiguous, and is rejected if it is produced again.
       parameters:
         - name: partitionKey
           in: query
@@ -296,6 +314,9 @@ paths:
         After 200 or 202 the transaction is committed. After any 4xx status, 503 or 507, this request had no
         effect. After 500 or 504 the outcome is unknown: repeat the request at any broker, which is safe if it
         has `ack`, `receipt` or an Idempotency-Key.
+
+        An invalid record gets 400 or 413 before any topic is created, and the error counts records from 1.
+        Acknowledging a poll also acknowledges the earlier open responses from its broker.
       parameters:
         - name: consumerId
           in: query
@@ -684,6 +705,10 @@ paths:
         `onNewGroup` sets where the group starts on partitions without a committed offset: the end (latest) or
         the start (earliest). The starting offsets are resolved and stored when the group first subscribes to
         a topic.
+
+        Registering again redelivers uncommitted records, unless the next `ack` names them. It can switch a consumer
+        to explicit mode, but not back. An id that has another group or other topics gets 400, a registration beyond
+        the consumer limit 429, and one at a broker that cannot reach a majority 503.
       parameters:
         - $ref: "#/components/parameters/RegisterConsumerID"
         - $ref: "#/components/parameters/RegisterGroup"
@@ -838,10 +863,13 @@ paths:
       operationId: commit
       tags: [consume]
       summary: Commit offsets.
-      description: >-
+      description: |
         Responds once the offsets are durable. Without offsets, commits the response named by `ack` or, in
         implicit mode, the last response. With offsets in the body, commits only up to them. Explicit mode
         requires `ack` or a body.
+
+        A position must lie within the delivered records, and the rest of the response stays open. Do not retry a
+        409, because the records will be redelivered.
       parameters:
         - $ref: "#/components/parameters/ConsumerID"
         - $ref: "#/components/parameters/Ack"
@@ -883,11 +911,14 @@ paths:
       operationId: nack
       tags: [consume]
       summary: Nack records for later redelivery.
-      description: >-
+      description: |
         Responds once a quorum has stored the nack. Nacked records do not block the group: the committed
         offset can move past them. Each is redelivered separately after its delay, to the member that then
         owns the partition. After `maxDeliveries` failed deliveries, a record goes to the dead-letter topic
         instead.
+
+        A nack is atomic per leader and safe to repeat. Without `ack`, `records` may be in any open response. A
+        record that is not in the response gets 400, and one beyond max-retries 429.
       parameters:
         - $ref: "#/components/parameters/ConsumerID"
         - name: ack
@@ -985,7 +1016,17 @@ paths:
       operationId: read
       tags: [read]
       summary: Read a partition without a group.
-      description: Reads from the start of the partition unless one of `offset`, `time` and `last` is set.
+      description: |
+        Reads from the start of the partition unless one of `offset`, `time` and `last` is set.
+
+        `last` counts from the end of the committed records, without the margin of a restore. While a transaction is
+        open, `highWatermark` is the stable offset. In a 416 for an offset beyond the end, it is the offset after
+        the last committed record.
+
+        An unknown partition gets 400, and records that no reachable replica can serve yet get 503. While a
+        partition has no leader, a replica serves what it has, which may be an empty page, and returns 503 for
+        offsets outside its copy, `last` and `time`. Only a leader returns 416. A broker that the network has cut
+        off returns 503 for every read, and instead of a 404 for a topic or group.
       parameters:
         - $ref: "#/components/parameters/Topic"
         - $ref: "#/components/parameters/Decode"
@@ -1070,6 +1111,17 @@ paths:
 
         A browser EventSource receives a transient error or an unknown topic as status 200 with one
         `unavailable` event, so that it reconnects.
+
+        That event replaces 421, 429, 503, 504, 507 and the 404, and the browser retries after a second. Other
+        errors, and the 503 at the connection limit, still close the EventSource. One that waited for its topic
+        starts at the first record. The broker recognizes one by `Accept: text/event-stream`, `Cache-Control:
+        no-cache`, and `Sec-Fetch-Mode` or a `Mozilla/` user agent.
+
+        A stream without a group has at most stream-partitions (256) partitions. It opens with an event ID, so a
+        client can resume before its first record. On resuming, the start parameters apply only to partitions that
+        the ID lacks, and an ID from another topic gets 400 (`topic-changed`). A group member stays for rejoin-grace
+        (3 seconds) after its stream closes, and a second stream with its `consumerId` ends the first. A client that
+        reads nothing for 2 minutes is disconnected.
       security: [{}, { basic: [] }, { bearer: [] }, { cookie: [] }]
       parameters:
         - $ref: "#/components/parameters/Topic"
@@ -1237,6 +1289,8 @@ paths:
       operationId: describeTopic
       tags: [topics]
       summary: Describe a topic and its partitions.
+      description: |
+        In `logs`, `bytes` and `segments` are 0 if the responding broker holds no replica.
       responses:
         "200":
           description: The topic.
@@ -1283,6 +1337,9 @@ paths:
       operationId: changeTopic
       tags: [topics]
       summary: Update topic settings or add partitions.
+      description: |
+        A dry run returns the topic as it would be. The names of Kafka (`retention.ms`) and of topics files
+        (`retention`) also work in `config`.
       requestBody:
         required: true
         content:
@@ -1397,7 +1454,10 @@ paths:
       operationId: judgeGroup
       tags: [groups]
       summary: Get a group's status and lag.
-      description: Queries the partition leaders for current values. See docs/lag.md.
+      description: |
+        Queries the partition leaders for current values. See docs/lag.md.
+
+        Returns 404 for an unknown group, or if lag-refresh is 0.
       responses:
         "200":
           description: The group's status and lag.
@@ -1682,6 +1742,10 @@ paths:
       operationId: seekGroup
       tags: [groups]
       summary: Reset a group's committed offsets for one topic.
+      description: |
+        Discards the pending retries of those partitions. A group without offsets on the topic must seek all
+        partitions. A target outside the log is clamped, which adds `requested` and a warning. If a partition has no
+        leader for produce-timeout, the 503 says how many moved.
       parameters:
         - name: partition
           in: query
@@ -1744,7 +1808,11 @@ paths:
       operationId: patchGroup
       tags: [groups]
       summary: Update a group's retry and dead-letter settings.
-      description: Omitted fields are unchanged, and null restores the default. Changes reach all brokers within seconds.
+      description: |
+        Omitted fields are unchanged, and null restores the default. Changes reach all brokers within seconds.
+
+        A lower `maxDeliveries` applies to pending retries when they are due. If the default `dlq.GROUP` is not a
+        valid topic name, its invalid characters become `-` and a hash is added.
       requestBody:
         required: true
         content:
@@ -1777,7 +1845,11 @@ paths:
       operationId: redeliver
       tags: [groups]
       summary: Redeliver one record to a group.
-      description: Resets the record's delivery count. The group's committed offset is unchanged.
+      description: |
+        Resets the record's delivery count. The group's committed offset is unchanged.
+
+        Repeating the request has no effect while the record is pending. It gets 404 if the group has not consumed
+        the topic, and 429 beyond max-retries.
       requestBody:
         required: true
         content:
@@ -3607,6 +3679,8 @@ components:
       description: >-
         Prefetches records. Used with `ack`, it lists the latest Skein-Poll-Id received from each broker,
         separated by commas. Responses up to those stay unacknowledged, and the poll continues after them.
+        Later ones count as lost. `ack` then also commits earlier responses, but only those of the same broker
+        (the part of the id before the dot), so acknowledge each response.
       schema: { type: string }
 
     Chunks:
@@ -3621,7 +3695,7 @@ components:
       in: query
       description: >-
         Read only partitions that this broker leads. A long poll returns early if the consumer's assignment
-        changes.
+        changes. Assumed for clients that poll all brokers at once without `wait` or `ack`.
       schema: { type: boolean, default: false }
 
     RegisterConsumerID:
@@ -3698,7 +3772,8 @@ components:
     Ack:
       description: >-
         Result of acknowledging the previous response. `committed`: this request committed it. `partial`: some
-        partitions have since been reassigned. `repeated`: it was already committed. `unknown`: it is not this
+        partitions have since been reassigned, or over 32 responses are open and a later one commits it.
+        `repeated`: it was already committed. `unknown`: it is not this
         consumer's unacknowledged response. A poll's commit is written within commit-interval; only a commit
         request confirms that it is durable.
       schema: { type: string, enum: [committed, partial, repeated, unknown] }
@@ -4057,7 +4132,9 @@ components:
       description: >-
         A record. A value that is valid JSON is embedded as JSON. Other text is a string, with "text": true on
         the record. Binary data and the JSON text null are encoded as {"$base64": "..."}. A null value means
-        that the record has no value.
+        that the record has no value. Objects that start with `$base64` or `$text` are also base64, as is text
+        above 16 MiB that escapes would make longer than base64. JSON that common parsers reject is returned as
+        text: nesting over 60 levels, numbers over 300 characters or beyond float64, and unpaired surrogates.
       type: object
       required: [offset, timestamp, key, headers, value]
       properties:
@@ -4229,7 +4306,7 @@ components:
           type: integer
           format: int64
           minimum: 0
-          description: How long compaction keeps a tombstone.
+          description: How long compaction keeps a tombstone. Defaults to one day.
         minCompactionLagMs:
           type: integer
           format: int64
@@ -4237,7 +4314,7 @@ components:
           description: Minimum age of a record before it is compacted.
         remoteStorage:
           type: boolean
-          description: Whether archived records may leave the brokers' disks. Needs `archive-url`, and excludes compaction.
+          description: Whether archived records may leave the brokers' disks. Needs `archive-url`, and excludes compaction. Defaults to true if a local retention is set.
         localRetentionMs:
           type: integer
           format: int64
@@ -5105,7 +5182,7 @@ components:
               inStep: { type: boolean, description: Whether the replica is in sync. An in-sync replica receives live writes and has all records of this generation. }
               lagRecords: { type: integer, format: int64, minimum: 0 }
               lagBytes: { type: integer, format: int64, minimum: 0 }
-              missing: { type: integer, format: int64, minimum: 0, description: Records of earlier generations that the replica has yet to fetch. }
+              missing: { type: integer, format: int64, minimum: -1, description: Records of earlier generations that the replica has yet to fetch. -1 is unknown. }
               lastHeard: { $ref: "#/components/schemas/Time" }
             additionalProperties: false
       additionalProperties: false

@@ -4,7 +4,7 @@
 //
 // The conventions follow kcat, rpk and the nats CLI: results go to stdout and everything else to
 // stderr, output that a script may read has --json, and an error says what to do next. docs/cli.md
-// lists every command and flag, and a test compares it with the commands.
+// lists every command, which a test checks, and --help documents the flags.
 //
 // Tests that need a broker are in this package, so that only one test binary links it.
 package cli

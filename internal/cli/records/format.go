@@ -17,7 +17,7 @@ type appender func(dst []byte, r *client.Record) []byte
 // rpkModifier matches a placeholder with one of rpk's modifiers, which would be printed as text.
 var rpkModifier = regexp.MustCompile(`^(h\{.*?\}|.\{(hex|base64|unpack|ascii|number|big|little|byte|bool|json|go|strftime).*?\})`)
 
-// parseFormat compiles a kcat-style format string. docs/cli.md lists its placeholders.
+// parseFormat compiles a kcat-style format string. The help of consume lists its placeholders.
 func parseFormat(format string) (appender, error) {
 	var parts []appender
 	literal := []byte(nil)
