@@ -57,14 +57,14 @@ func TestQuotedMessages(t *testing.T) {
 			}
 		}
 	}
-	tables := messageTable.FindAllString(readFile(t, harness.Root(), "docs", "troubleshooting.md"), -1)
+	tables := messageTable.FindAllString(readFile(t, harness.Root(), "docs", "troubleshooting.md")+readFile(t, harness.Root(), "docs", "internals", "log-messages.md"), -1)
 	quotes := firstCell.FindAllStringSubmatch(strings.Join(tables, ""), -1)
 	if len(quotes) == 0 {
 		t.Fatal("found no quoted messages")
 	}
 	for _, m := range quotes {
 		if !strings.Contains(source.String(), m[1]) {
-			t.Errorf("docs/troubleshooting.md quotes %q, which is not in the source", m[1])
+			t.Errorf("troubleshooting.md or log-messages.md quotes %q, which is not in the source", m[1])
 		}
 	}
 }
