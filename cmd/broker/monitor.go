@@ -39,7 +39,7 @@ func monitorCommand() *cobra.Command {
 available through a Burrow-compatible HTTP API, Prometheus metrics, webhooks and email.
 
 The monitor listens on 127.0.0.1:8000 by default and reloads its configuration on
-SIGHUP. See docs/lag.md for all settings.
+SIGHUP. See docs/monitor.md for all settings.
 
 Skein brokers also monitor their own groups; see "broker groups lag".`,
 		Example: `  broker monitor --config monitor.yaml
