@@ -78,7 +78,7 @@ func newContainerClient(at *url.URL, account string, cfg Config, options *contai
 	case key == "" && sas != "" && !cfg.WorkloadIdentity:
 		query, err := url.ParseQuery(sas)
 		if err != nil || !query.Has("sig") || strings.Contains(sas, "?") {
-			return nil, errors.New("invalid archive-session-token: must be a SAS token, as in sv=...&sig=...")
+			return nil, errors.New("invalid archive-session-token: must be a SAS token, as in sv=VERSION&sig=SIGNATURE")
 		}
 		at.RawQuery = query.Encode()
 		return container.NewClientWithNoCredential(at.String(), options)

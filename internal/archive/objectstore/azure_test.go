@@ -58,8 +58,10 @@ func TestAzureResponsesOfOtherServers(t *testing.T) {
 		"empty":     func(http.ResponseWriter, *http.Request) {},
 		"other XML": func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, `<?xml version="1.0"?><a/>`) },
 		"created":   func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(201) },
-		"redirect":  func(w http.ResponseWriter, r *http.Request) { http.Redirect(w, r, r.URL.String(), 307) },
-		"reset":     func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) },
+		"redirect": func(w http.ResponseWriter, r *http.Request) {
+			http.Redirect(w, r, r.URL.String(), http.StatusTemporaryRedirect)
+		},
+		"reset": func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

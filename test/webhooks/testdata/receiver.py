@@ -1,4 +1,4 @@
-"""A webhook receiver. It prints its port, and then a JSON line for each request that it verifies."""
+"""A webhook receiver. It prints its port, and then a JSON line for each verified request."""
 
 import json
 import sys

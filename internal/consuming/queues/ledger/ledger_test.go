@@ -66,12 +66,14 @@ func TestQ2ReceiptLastsUntilTheNextLease(t *testing.T) {
 	w.advance(30 * time.Second)
 	w.receive()
 	w.advance(time.Millisecond)
-	w.check(w.settle(first[0], core.VerdictAck) && w.settle(first[0], core.VerdictAck), "a late ack or its repetition failed")
+	w.check(w.settle(first[0], core.VerdictAck), "a late ack failed")
+	w.check(w.settle(first[0], core.VerdictAck), "a repeated ack failed")
 	second := w.receive(1)[0]
 	for _, v := range []core.Verdict{core.VerdictAck, core.VerdictNack, core.VerdictDead, core.VerdictExtend} {
 		w.check(!w.settle(first[1], v), "an earlier receipt still works")
 	}
-	w.check(w.settle(second, core.VerdictNack) && w.settle(second, core.VerdictNack), "a nack or its repetition failed")
+	w.check(w.settle(second, core.VerdictNack), "a nack failed")
+	w.check(w.settle(second, core.VerdictNack), "a repeated nack failed")
 	w.check(!w.settle(second, core.VerdictExtend) && !w.settle(first[0], core.VerdictExtend), "a lease that has ended was extended")
 }
 
@@ -141,7 +143,8 @@ func TestQ5FailuresBackOffAndEndInALetter(t *testing.T) {
 		w.advance(time.Millisecond)
 	}
 	last := w.receive(0)[0]
-	w.check(w.settle(last, core.VerdictNack) && w.settle(last, core.VerdictNack) && !w.settle(last, core.VerdictAck), "verdicts on a dead record")
+	w.check(w.settle(last, core.VerdictNack), "the last nack failed")
+	w.check(w.settle(last, core.VerdictNack) && !w.settle(last, core.VerdictAck), "verdicts on a dead record")
 	w.writeLetters(errors.New("disk full"))
 	w.check(w.status().StuckDeadLetters == 1 && w.q().Retain(1) == 0, "the record was given up without its letter")
 	w.failover()
