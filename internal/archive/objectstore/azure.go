@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"net/url"
 	"regexp"
@@ -102,9 +101,9 @@ func newContainerClient(at *url.URL, account string, cfg Config, options *contai
 // Put sends one request, whose MD5 the server verifies and returns.
 func (c *blobContainer) Put(ctx context.Context, key string, parts ...[]byte) error {
 	return remoteRequest(ctx, "put", key, c.explain, func(ctx context.Context) error {
-		body, sum := &partsReader{parts: parts}, md5Of(parts)
+		body, sum := newUploadBody(parts), md5Of(parts)
 		defer body.release()
-		stored, err := c.client.NewBlockBlobClient(c.prefix+key).Upload(ctx, streaming.NopCloser(io.NewSectionReader(body, 0, sizeOf(parts))),
+		stored, err := c.client.NewBlockBlobClient(c.prefix+key).Upload(ctx, streaming.NopCloser(body),
 			&blockblob.UploadOptions{TransactionalValidation: blob.TransferValidationTypeMD5(sum)})
 		if err == nil && string(stored.ContentMD5) != string(sum) {
 			err = errors.New("the store does not confirm the checksum; check archive-endpoint and any proxy")

@@ -8,10 +8,8 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"regexp"
-	"sync"
 
 	"github.com/minio/minio-go/v7"
 	"github.com/skeinmq/skein/internal/base/crc32c"
@@ -59,9 +57,9 @@ func (b *bucket) upload(ctx context.Context, key string, parts [][]byte, v verif
 		contentMD5 = base64.StdEncoding.EncodeToString(md5Of(summed))
 	}
 	size := sizeOf(parts)
-	body := &partsReader{parts: parts}
+	body := newUploadBody(parts)
 	defer body.release()
-	return b.client.PutObject(ctx, b.name, b.prefix+key, io.NewSectionReader(body, 0, size), size, contentMD5, "", options)
+	return b.client.PutObject(ctx, b.name, b.prefix+key, body, size, contentMD5, "", options)
 }
 
 // readBack compares an object with what was uploaded. It deletes an object that differs, because
@@ -129,37 +127,4 @@ func (b *bucket) probe(ctx context.Context) (verification, error) {
 	}
 	written = true
 	return byReading, nil
-}
-
-// partsReader reads the concatenation of its parts until they are released. net/http may read a
-// request body after the request has returned, when the caller is free to reuse the parts.
-type partsReader struct {
-	mu    sync.Mutex
-	parts [][]byte
-	next  int   // index of the part at which the last read ended
-	start int64 // offset of parts[next]
-}
-
-func (r *partsReader) ReadAt(p []byte, offset int64) (n int, _ error) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if offset < r.start {
-		r.next, r.start = 0, 0
-	}
-	for ; r.next < len(r.parts); r.next++ {
-		part := r.parts[r.next]
-		if skip := offset + int64(n) - r.start; skip < int64(len(part)) {
-			if n += copy(p[n:], part[skip:]); n == len(p) {
-				return n, nil
-			}
-		}
-		r.start += int64(len(part))
-	}
-	return n, io.ErrUnexpectedEOF
-}
-
-func (r *partsReader) release() {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.parts = nil
 }
