@@ -104,7 +104,7 @@ func (w *testBroker) open() {
 	cfg := w.cfg
 	one := clusterOfOne{Leadership: cfg.Leadership}
 	cfg.Lease, cfg.Quorum, cfg.Leaders, cfg.Peers, cfg.Standalone = one, one, one, one, true
-	cfg.Generations, cfg.Gossiper, cfg.Remote = one, gossiper{one}, one
+	cfg.Generations, cfg.Remote = one, one
 	s := cfg.newService(w.t, consumehttp.PeerClient{})
 	w.s, w.h = s, w.router(s)
 }

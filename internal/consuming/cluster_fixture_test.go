@@ -98,7 +98,7 @@ func newTestCluster(t testing.TB, change ...func(*testConfig)) *testCluster {
 		m.testBroker = &testBroker{t: t, topics: r.topics, logs: r.logs, kv: consumingtest.NewKV()}
 		m.cfg = testConfig{
 			Topics: knownTopics{r.topics, m}, Logs: m, readConfig: readConfig{Remote: m},
-			Config:     Config{AckGrace: time.Millisecond, Appender: m, KV: m.kv, Generations: m, Gossiper: gossiper{m}},
+			Config:     Config{AckGrace: time.Millisecond, Appender: m, KV: m.kv, Generations: m},
 			viewConfig: viewConfig{RetryTimeout: 300 * time.Millisecond, Self: m.self, Leadership: m, Lease: m, Quorum: m, Leaders: m, Peers: m},
 		}
 		for _, fn := range change {
@@ -281,7 +281,7 @@ func (m *clusterBroker) Call(ctx context.Context, to topology.Ordinal, name stri
 	if sent != nil {
 		sent(name, body)
 	}
-	reply, err := peerHandlers(peer)[name](ctx, m.self, slices.Clone(body))
+	reply, err := peer.Calls()[name](ctx, m.self, slices.Clone(body))
 	if late := m.reach(to, name, true); late != nil {
 		return nil, late
 	}

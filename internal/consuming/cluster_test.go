@@ -247,7 +247,7 @@ func TestQuietMembersAreRarelyGossiped(t *testing.T) {
 		var reported atomic.Int64
 		r.set(func() {
 			r.sent = func(name string, body []byte) {
-				if name == callMembers {
+				if name == "consumers/members" {
 					reported.Add(int64(bytes.Count(body, []byte(`"group"`))))
 				}
 			}
@@ -378,10 +378,10 @@ func TestLossyCluster(t *testing.T) {
 
 // What other brokers send is checked before it is believed.
 func FuzzPeerCalls(f *testing.F) {
-	f.Add(callRegister, []byte(`{"id":"c","group":"g","topics":["t"],"policy":2,"registered":5,"seenMs":-1,"ageMs":0}`))
-	f.Add(callMembers, []byte(`[{"id":"c","group":"g","topics":["t"],"registered":5,"seenMs":7,"ageMs":7}]`))
-	f.Add(callMembers, []byte(`null`))
-	f.Add(callGoodbye, []byte(`{"id":"c","at":9}`))
+	f.Add("consumers/register", []byte(`{"id":"c","group":"g","topics":["t"],"policy":2,"registered":5,"seenMs":-1,"ageMs":0}`))
+	f.Add("consumers/members", []byte(`[{"id":"c","group":"g","topics":["t"],"registered":5,"seenMs":7,"ageMs":7}]`))
+	f.Add("consumers/members", []byte(`null`))
+	f.Add("consumers/goodbye", []byte(`{"id":"c","at":9}`))
 	f.Add(callMember, []byte(`"c"`))
 	f.Add(callDigest, []byte(`"0"`))
 	f.Add(callHistory, []byte(`{"group":"g","topic":"8e70f84b-284b-4a01-b5c7-506df5bd3995","since":5}`))
@@ -389,11 +389,11 @@ func FuzzPeerCalls(f *testing.F) {
 	f.Add(callSettings, []byte(`{"group":"g","patch":{"maxDeliveries":3}}`))
 	f.Add(callKnownSettings, []byte(`[{"partition":3,"groups":{"g":{"maxDeliveries":3,"retryDelay":"1s"}}}]`))
 	f.Add(callRedeliver, []byte(`{"group":"g","request":{"topic":"t","partition":0,"offset":0}}`))
-	f.Add(callSettle, []byte(`{"id":"c","durable":true}`))
+	f.Add("consumers/settle", []byte(`{"id":"c","durable":true}`))
 	f.Fuzz(func(t *testing.T, name string, body []byte) {
 		r := newTestCluster(t)
 		r.topics.Create("t", 3)
-		if h := peerHandlers(r.brokers[0].s)[name]; h != nil {
+		if h := r.brokers[0].s.Calls()[name]; h != nil {
 			_, _ = h(t.Context(), 1, body)
 		}
 		for _, m := range r.brokers[0].s.registrar.memberInfos(nil) {

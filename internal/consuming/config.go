@@ -28,7 +28,6 @@ type Config struct {
 	Appender    offsets.Appender
 	KV          offsets.KV // keys begin with p/, r/, a/ or o/
 	Generations offsets.Generations
-	Gossiper    Gossiper
 	Forwarder   Forwarder
 
 	// DeadLetters receives records that exceed their delivery limit. If nil, they stay pending.
@@ -57,8 +56,8 @@ type Config struct {
 }
 
 func (c *Config) applyDefaults() error {
-	if c.Cluster == nil || c.Reads == nil || slices.Contains([]any{c.Topics, c.Logs, c.Appender, c.KV, c.Generations, c.Gossiper, c.Forwarder}, nil) {
-		return errors.New("consuming: Cluster, Reads, Topics, Logs, Appender, KV, Generations, Gossiper and Forwarder are required")
+	if c.Cluster == nil || c.Reads == nil || slices.Contains([]any{c.Topics, c.Logs, c.Appender, c.KV, c.Generations, c.Forwarder}, nil) {
+		return errors.New("consuming: Cluster, Reads, Topics, Logs, Appender, KV, Generations and Forwarder are required")
 	}
 	c.IdleTimeout = cmp.Or(c.IdleTimeout, 2*time.Minute)
 	c.CommitInterval = cmp.Or(c.CommitInterval, 200*time.Millisecond)
@@ -83,16 +82,6 @@ type Forwarder interface {
 	Poll(ctx context.Context, to topology.Ordinal, r core.PollRequest, reserve func(bytes int) error) (core.PollResult, error)
 	Commit(ctx context.Context, to topology.Ordinal, r core.CommitRequest) (rejected []string, err error)
 	Nack(ctx context.Context, to topology.Ordinal, consumer core.Consumer, r core.NackRequest) error
-}
-
-// Gossiper sends membership changes and implicit commits to a peer, whose Service receives them in
-// its On...FromPeer methods. Bodies are JSON.
-type Gossiper interface {
-	// SendConsumerGroups sends members and returns those that have left. null requests all members.
-	SendConsumerGroups(ctx context.Context, to topology.Ordinal, body []byte) ([]byte, error)
-	SendConsumerRegister(ctx context.Context, to topology.Ordinal, body []byte) ([]byte, error)
-	SendConsumerCommit(ctx context.Context, to topology.Ordinal, body []byte) ([]byte, error)
-	SendConsumerUnregister(ctx context.Context, to topology.Ordinal, body []byte) ([]byte, error)
 }
 
 // Logs is the record store.

@@ -71,7 +71,7 @@ func TestConsumerIDsAreGlobalBelowLevel4(t *testing.T) {
 		t.Errorf("got the member %s, want that of a", member)
 	}
 	notice := fmt.Appendf(nil, `{"id":"x","at":%d}`, time.Now().Add(time.Minute).UnixMilli())
-	if _, err := s.OnUnregisterFromPeer(t.Context(), 2, notice); err != nil {
+	if _, err := s.Calls()["consumers/goodbye"](t.Context(), 2, notice); err != nil {
 		t.Fatal(err)
 	}
 	r.brokers[0].expectAs(409, "a", "poll?consumerId=x")

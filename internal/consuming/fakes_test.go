@@ -2,7 +2,6 @@ package consuming
 
 import (
 	"context"
-	"maps"
 	"sync"
 	"time"
 
@@ -12,7 +11,6 @@ import (
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
-	"github.com/skeinmq/skein/internal/interbroker/call"
 )
 
 // fakeLead leads everything, unless told otherwise.
@@ -77,29 +75,3 @@ func (clusterOfOne) Copies(token.Token) bool { return true }
 func (clusterOfOne) Live() []topology.Ordinal { return nil }
 
 func (clusterOfOne) Begin(topology.LogID, token.Token) (topology.Offset, bool) { return 0, true }
-
-// gossiper sends the messages of a Gossiper as named calls, as package interbroker does.
-type gossiper struct{ clusterview.Peers }
-
-func (g gossiper) SendConsumerRegister(ctx context.Context, to topology.Ordinal, body []byte) ([]byte, error) {
-	return g.Call(ctx, to, callRegister, body)
-}
-
-func (g gossiper) SendConsumerUnregister(ctx context.Context, to topology.Ordinal, body []byte) ([]byte, error) {
-	return g.Call(ctx, to, callGoodbye, body)
-}
-
-func (g gossiper) SendConsumerGroups(ctx context.Context, to topology.Ordinal, body []byte) ([]byte, error) {
-	return g.Call(ctx, to, callMembers, body)
-}
-
-func (g gossiper) SendConsumerCommit(ctx context.Context, to topology.Ordinal, body []byte) ([]byte, error) {
-	return g.Call(ctx, to, callSettle, body)
-}
-
-func peerHandlers(s *Service) call.Handlers {
-	h := maps.Clone(s.Calls())
-	h[callMembers], h[callRegister] = s.OnConsumerInfoFromPeer, s.OnRegisterFromPeer
-	h[callSettle], h[callGoodbye] = s.OnCommitFromPeer, s.OnUnregisterFromPeer
-	return h
-}

@@ -95,7 +95,7 @@ func TestARegistrationThatDidNotArrive(t *testing.T) {
 	r.brokers[0].want(r.brokers[0].poll("c"), "t@0=0")
 	r.set(func() {
 		r.fault = func(to topology.Ordinal, name string) error {
-			if to == 0 && name == callRegister {
+			if to == 0 && name == "consumers/register" {
 				return errors.New("lost")
 			}
 			return nil

@@ -15,7 +15,6 @@ type Gossiper interface {
 	Closer
 	Replicator
 	GenerationGossiper
-	ConsumerGossiper
 
 	// SetSelf sets how this broker describes itself in each hello. The default uses the identity
 	// of the local database.
@@ -118,21 +117,6 @@ type GenerationGossiper interface {
 	// RegisterHostUpDownListener adds a liveness listener. It is not notified of peers that are
 	// already up.
 	RegisterHostUpDownListener(listener PeerStateListener)
-}
-
-// ConsumerGossiper carries consumer group state. Package consuming encodes the bodies.
-type ConsumerGossiper interface {
-	// SendConsumerGroups exchanges snapshots of group membership.
-	SendConsumerGroups(ctx context.Context, to topology.Ordinal, body []byte) ([]byte, error)
-	// SendConsumerRegister announces a registration.
-	SendConsumerRegister(ctx context.Context, to topology.Ordinal, body []byte) ([]byte, error)
-	// SendConsumerCommit commits, nacks or releases deliveries of partitions that the peer leads.
-	SendConsumerCommit(ctx context.Context, to topology.Ordinal, body []byte) ([]byte, error)
-	// SendConsumerUnregister announces that a member has left its group.
-	SendConsumerUnregister(ctx context.Context, to topology.Ordinal, body []byte) ([]byte, error)
-
-	// RegisterConsumerInfoListener sets the receiver of the messages above.
-	RegisterConsumerInfoListener(listener ConsumerInfoListener)
 }
 
 // GenListener handles a request of GenerationGossiper, and returns that method's result type or

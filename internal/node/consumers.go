@@ -28,7 +28,7 @@ func (n *node) makeConsumers() (err error) {
 	}
 	n.consumers, err = consuming.New(consuming.Config{
 		Cluster: view, Reads: n.reads, Topics: n.catalogue, Logs: logs, Appender: n.coalescer, KV: n.db,
-		Generations: c, Gossiper: n.gossip, Forwarder: peers,
+		Generations: c, Forwarder: peers,
 		IdleTimeout: n.cfg.ConsumerIdleTimeout, RejoinGrace: n.cfg.RejoinGrace, CommitInterval: n.cfg.CommitInterval,
 		MaxRetries: n.cfg.MaxRetries, MaxOffsets: n.cfg.MaxGroupOffsets, DeadLetters: deadLetterWriter{n},
 		GroupRetention: n.cfg.GroupRetention, CheckGroupName: n.checkNativeGroupName,

@@ -135,7 +135,6 @@ func (n *node) registerRoutes(client, produce, consume, metrics *httpd.Router) {
 	n.registerLag(client)
 	n.gossip.HandleForward(fromPeers(client))
 	n.handleCalls(n.catalogue.Calls())
-	n.gossip.RegisterConsumerInfoListener(n.consumers)
 	n.handleCalls(n.consumers.Calls())
 	client.Handle("GET /v1/brokers", discovery.Handler(n.members, discoveryPorts(&n.cfg)))
 	client.Handle("GET /status", adminhttp.Status(adminhttp.StatusClient, n.cfg.ClientPort, func() bool { return n.topicsReady() == nil }))

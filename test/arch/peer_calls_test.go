@@ -12,7 +12,7 @@ import (
 )
 
 // rawSenders may pass encoded bodies to the transport. Outside interbroker, they only adapt it.
-var rawSenders = []string{"interbroker/", "node/cluster.go", "consuming/peer_calls.go"}
+var rawSenders = []string{"interbroker/", "node/cluster.go"}
 
 // A call that bypasses interbroker/call has no golden file, no nested timeout, and its own idea of an
 // unknown outcome.
@@ -44,5 +44,5 @@ func TestPeersAreCalledThroughPackageCall(t *testing.T) {
 // sendsEncodedBody recognizes call.Transport by its four arguments; the HTTP client's Call has five.
 func sendsEncodedBody(expr *ast.CallExpr) bool {
 	method, ok := expr.Fun.(*ast.SelectorExpr)
-	return ok && (method.Sel.Name == "Call" && len(expr.Args) == 4 || strings.HasPrefix(method.Sel.Name, "SendConsumer"))
+	return ok && method.Sel.Name == "Call" && len(expr.Args) == 4
 }
