@@ -216,8 +216,8 @@ func (acc *acceptor) runAccepted(c *dataConn) {
 		before.Close()
 		<-before.done
 	}
-	c.metrics.opened(1)
-	defer c.metrics.opened(-1)
+	c.metrics.open.Inc()
+	defer c.metrics.open.Dec()
 	err := c.run(func() {})
 	acc.hello.noteBroken(c, err)
 	if err != nil && !errors.Is(err, io.EOF) && !errors.Is(err, ErrConnClosed) && !errors.Is(err, net.ErrClosed) {

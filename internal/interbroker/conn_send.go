@@ -59,12 +59,12 @@ func (c *dataConn) enqueue(f outFrame, wake bool) error {
 		return ErrConnClosed
 	}
 	if c.queued > 0 && c.queued+f.cost() > c.max {
-		c.metrics.queueFull()
+		c.metrics.full.Inc()
 		return ErrQueueFull
 	}
 	c.queue = append(c.queue, f)
 	c.queued += f.cost()
-	c.metrics.queued(f.cost())
+	c.metrics.waiting.Add(float64(f.cost()))
 	if wake && !c.sending {
 		c.wake.Signal()
 	}
@@ -113,7 +113,7 @@ func (c *dataConn) sent() {
 		c.wake.Signal()
 	}
 	c.mu.Unlock()
-	c.metrics.queued(-bytes)
+	c.metrics.waiting.Sub(float64(bytes))
 	if err != nil {
 		c.Close() // the reader ends too; further Sends fail
 	} else {
@@ -193,7 +193,7 @@ func (o *outgoing) send(c *dataConn, try bool) bool {
 			o.err = ErrConnClosed
 		}
 		if o.err == nil {
-			c.metrics.write()
+			c.metrics.writes.Inc()
 			var done bool
 			if done, o.err = o.writer.write(&o.bufs, try); o.err == nil && !done {
 				return false

@@ -554,7 +554,7 @@ func BenchmarkExchange(b *testing.B) {
 			there.frame = func(c Conn, _ byte, _ []byte) { send(c, answer) }
 			back.frame = func(Conn, byte, []byte) { got <- struct{}{} }
 			open := func(nc net.Conn, h DataHandler) *dataConn {
-				return newDataConn(nc, newFrameReader(nc, 64<<20), topology.BrokerInfo{}, Replication, true, dataEndpoint{handler: h, max: 1 << 30, metrics: newMetrics(nil).of(Replication)}, 64<<20)
+				return newDataConn(nc, newFrameReader(nc, 64<<20), topology.BrokerInfo{}, Replication, true, dataEndpoint{handler: h, max: 1 << 30, metrics: newMetrics(nil).purposes[Replication]}, 64<<20)
 			}
 			from, to := open(out, back), open(in, there)
 			var all sync.WaitGroup
@@ -592,7 +592,7 @@ func BenchmarkFrames(b *testing.B) {
 			r := newDataRecorder()
 			r.frame = func(Conn, byte, []byte) { got <- struct{}{} }
 			open := func(nc net.Conn, h DataHandler) *dataConn {
-				return newDataConn(nc, newFrameReader(nc, 64<<20), topology.BrokerInfo{}, Replication, true, dataEndpoint{handler: h, max: 1 << 30, metrics: newMetrics(nil).of(Replication)}, 64<<20)
+				return newDataConn(nc, newFrameReader(nc, 64<<20), topology.BrokerInfo{}, Replication, true, dataEndpoint{handler: h, max: 1 << 30, metrics: newMetrics(nil).purposes[Replication]}, 64<<20)
 			}
 			from, to := open(out, newDataRecorder()), open(in, r)
 			var all sync.WaitGroup

@@ -73,8 +73,8 @@ func (ps *peerSet) keepData(ctx context.Context, info topology.BrokerInfo, p Pur
 func (ps *peerSet) runDialed(ctx context.Context, c *dataConn, connected func()) error {
 	stop := context.AfterFunc(ctx, c.Close)
 	defer stop()
-	c.metrics.opened(1)
-	defer c.metrics.opened(-1)
+	c.metrics.open.Inc()
+	defer c.metrics.open.Dec()
 	err := c.run(connected)
 	ps.hello.noteBroken(c, err)
 	return err

@@ -90,11 +90,7 @@ func (srv *server) serveForward(w http.ResponseWriter, r *http.Request) {
 	u := *r.URL
 	u.Path = strings.TrimPrefix(u.Path, pathForward)
 	u.RawPath = strings.TrimPrefix(u.RawPath, pathForward)
-	in, ok := r.Context().Value(inboundKey{}).(*inbound)
-	if !ok {
-		panic("interbroker: request context has no connection")
-	}
-	from, _ := in.from()
+	from, _ := inboundOf(r).from()
 	out := r.Clone(r.Context())
 	out.URL = &u
 	out.RequestURI = u.RequestURI()

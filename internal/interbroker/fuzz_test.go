@@ -54,7 +54,7 @@ func TestFrameAboveTheBound(t *testing.T) {
 // What the writer gathers, in parts and arenas, is what the reader reads.
 func TestFramesOfAllShapes(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		c := newDataConn(nil, nil, topology.BrokerInfo{}, Replication, true, dataEndpoint{metrics: newMetrics(nil).of(Replication)}, 64<<20)
+		c := newDataConn(nil, nil, topology.BrokerInfo{}, Replication, true, dataEndpoint{metrics: newMetrics(nil).purposes[Replication]}, 64<<20)
 		var want bytes.Buffer
 		var frames []outFrame
 		for range rapid.IntRange(1, 2500).Draw(t, "frames") {

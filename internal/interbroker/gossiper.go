@@ -55,15 +55,11 @@ type env struct {
 
 // NewGossiper returns a Gossiper for the broker that discoverer names. It binds and starts nothing.
 // datalog may be nil if the broker serves no logs.
-func NewGossiper(config conf.GossipConfig, discoverer discovery.Discoverer, localDb localdb.Client, datalog data.Datalog, options ...Options) Gossiper {
-	return newGossiper(config, discoverer, localDb, datalog, options...)
+func NewGossiper(config conf.GossipConfig, discoverer discovery.Discoverer, localDb localdb.Client, datalog data.Datalog, opt Options) Gossiper {
+	return newGossiper(config, discoverer, localDb, datalog, opt)
 }
 
-func newGossiper(config conf.GossipConfig, discoverer discovery.Discoverer, localDb localdb.Client, datalog data.Datalog, options ...Options) *gossiper {
-	var opt Options
-	if len(options) > 0 {
-		opt = options[0]
-	}
+func newGossiper(config conf.GossipConfig, discoverer discovery.Discoverer, localDb localdb.Client, datalog data.Datalog, opt Options) *gossiper {
 	opt.setDefaults()
 	config.HeartbeatInterval = cmp.Or(config.HeartbeatInterval, 100*time.Millisecond)
 	config.FailureTimeout = cmp.Or(config.FailureTimeout, time.Second)
@@ -146,7 +142,7 @@ func (g *gossiper) HandleData(p Purpose, maxQueuedBytes int64, h DataHandler) {
 	if !p.valid() {
 		panic("interbroker: unknown data connection purpose")
 	}
-	g.endpoints[p] = dataEndpoint{handler: h, max: maxQueuedBytes, metrics: g.metrics.of(p)}
+	g.endpoints[p] = dataEndpoint{handler: h, max: maxQueuedBytes, metrics: g.metrics.purposes[p]}
 }
 
 // host returns a broker's host, or false if no broker list has named it.

@@ -207,10 +207,8 @@ func (hs *handshaker) greeted(peer topology.Ordinal, dialed bool) {
 }
 
 func asRefusal(err error) *refusal {
-	if no, ok := errors.AsType[*refusal](err); ok {
-		return no
-	}
-	return nil
+	no, _ := errors.AsType[*refusal](err)
+	return no
 }
 
 // sameRun reports whether two hellos come from the same incarnation.

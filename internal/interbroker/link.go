@@ -249,7 +249,7 @@ func (l *link) serve(s *session) (next *session) {
 	stopData()
 	l.peers.accepted.cutAccepted(func(b topology.BrokerInfo) bool { return sameRun(b, info) })
 	if l.peers.ctx.Err() == nil {
-		l.peers.metrics.down(reason)
+		l.peers.metrics.downs.WithLabelValues(reason).Inc()
 		l.peers.log.Warn().Int("peer", int(l.to)).Stringer("run", info.Run).Str("reason", reason).Msg("peer is down")
 		for _, x := range l.peers.stateListeners() {
 			x.OnHostDown(info)
@@ -306,10 +306,7 @@ func (s *session) kill(reason string) {
 func (s *session) why(otherwise string) string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.reason != "" {
-		return s.reason
-	}
-	return otherwise
+	return cmp.Or(s.reason, otherwise)
 }
 
 // close closes the connections, which ends the calls in flight.

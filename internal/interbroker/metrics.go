@@ -72,20 +72,12 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 	return m
 }
 
-func (m *metrics) of(p Purpose) *purposeMetrics {
-	return m.purposes[p]
-}
-
 func (m *metrics) peer(o topology.Ordinal, up bool) {
 	m.up.WithLabelValues(strconv.Itoa(int(o))).Set(metric.Of(up))
 }
 
 func (m *metrics) forget(o topology.Ordinal) {
 	m.up.DeleteLabelValues(strconv.Itoa(int(o)))
-}
-
-func (m *metrics) down(reason string) {
-	m.downs.WithLabelValues(reason).Inc()
 }
 
 func (m *metrics) connect(port string, err error) {
@@ -128,14 +120,6 @@ func (m *metrics) request(name string, status int) {
 	m.served.WithLabelValues(name, strconv.Itoa(status)).Inc()
 }
 
-func (m *purposeMetrics) queueFull() {
-	m.full.Inc()
-}
-
-func (m *purposeMetrics) queued(n int64) {
-	m.waiting.Add(float64(n))
-}
-
 func (m *purposeMetrics) received(n int) {
 	m.framesIn.Inc()
 	m.bytesIn.Add(float64(n))
@@ -144,12 +128,4 @@ func (m *purposeMetrics) received(n int) {
 func (m *purposeMetrics) sent(frames int, n int64) {
 	m.framesOut.Add(float64(frames))
 	m.bytesOutward.Add(float64(n))
-}
-
-func (m *purposeMetrics) write() {
-	m.writes.Inc()
-}
-
-func (m *purposeMetrics) opened(n float64) {
-	m.open.Add(n)
 }

@@ -132,8 +132,7 @@ func (r *rerouter) Frame(c Conn, kind byte, payload []byte) {
 		r.deliver(c, id, payload[requestIDBytes:])
 		return
 	}
-	head := payload[:requestIDBytes:requestIDBytes]
-	head = append([]byte(nil), head...)
+	head := binary.BigEndian.AppendUint64(nil, id)
 	r.listener(c.Peer(), payload[requestIDBytes:], func(pieces [][]byte, release func()) {
 		if err := c.Queue(kindReply, append([][]byte{head}, pieces...), release); err != nil {
 			c.Close() // so that the sender learns that there will be no reply

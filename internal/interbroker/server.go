@@ -54,6 +54,9 @@ type inbound struct {
 
 type inboundKey struct{}
 
+// inboundOf returns the connection of a request, which serveGossip puts in every context.
+func inboundOf(r *http.Request) *inbound { return r.Context().Value(inboundKey{}).(*inbound) }
+
 // from returns the peer, or false before the hello.
 func (in *inbound) from() (topology.BrokerInfo, bool) {
 	in.mu.Lock()
@@ -107,10 +110,7 @@ func (srv *server) serveHTTP(w http.ResponseWriter, r *http.Request) {
 		}
 		panic(http.ErrAbortHandler) // resets the stream, so that a partial response is not taken as complete
 	}()
-	in, ok := r.Context().Value(inboundKey{}).(*inbound)
-	if !ok {
-		panic("interbroker: request context has no connection")
-	}
+	in := inboundOf(r)
 	if r.URL.Path == pathHello {
 		srv.serveHello(w, r, in)
 		return
@@ -184,11 +184,7 @@ func (srv *server) serve(name string, limit int, fn callFunc) http.HandlerFunc {
 			writeProblem(w, problem{Status: http.StatusMethodNotAllowed, Detail: "calls must use POST"})
 			return
 		}
-		in, ok := r.Context().Value(inboundKey{}).(*inbound)
-		if !ok {
-			panic("interbroker: request context has no connection")
-		}
-		from, _ := in.from()
+		from, _ := inboundOf(r).from()
 		if limit > largeBody && (r.ContentLength < 0 || r.ContentLength > largeBody) {
 			select {
 			case srv.large <- struct{}{}:
@@ -238,14 +234,12 @@ func (srv *server) routes() http.Handler {
 	}
 	m.Handle(pathUp, srv.serve("up", 1<<10, srv.serveUp))
 	m.Handle(pathGoodbye, srv.serve("goodbye", 1<<10, srv.serveGoodbye))
-	call := http.HandlerFunc(srv.serveCall)
-	forward := http.HandlerFunc(srv.serveForward)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch { // before the mux, which would clean the path of a client request
 		case strings.HasPrefix(r.URL.Path, pathForward+"/"):
-			forward(w, r)
+			srv.serveForward(w, r)
 		case strings.HasPrefix(r.URL.Path, pathCall):
-			call(w, r)
+			srv.serveCall(w, r)
 		default:
 			m.ServeHTTP(w, r)
 		}
