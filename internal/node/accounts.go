@@ -5,7 +5,6 @@ import (
 	"github.com/skeinmq/skein/internal/auth/oidc"
 	"github.com/skeinmq/skein/internal/conf"
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/interbroker/call"
 )
 
@@ -42,13 +41,4 @@ func (n *node) makeAccounts() (err error) {
 	n.accountsEnd = call.New(n.calls, "accounts/end", cluster{n}.accountsEnd)
 	n.handleCalls(n.accounts.Calls())
 	return nil
-}
-
-// adoptAccounts restores the feature level of a single broker that lost its database. Stored accounts
-// prove level 2, and level 1 would ignore them.
-func (n *node) adoptAccounts() error {
-	if n.store.Info(topology.AccountsTopic.Log(0)).End == 0 {
-		return nil
-	}
-	return n.levels.Raise(topology.FeatureLevels{Active: topology.Level2, Required: topology.Level2})
 }

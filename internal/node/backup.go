@@ -36,14 +36,6 @@ func (n *node) makeBackups() error {
 	return nil
 }
 
-func (n *node) runBackups(ctx context.Context) error {
-	if n.backups == nil {
-		<-ctx.Done()
-		return nil
-	}
-	return n.backups.Run(ctx)
-}
-
 func (n *node) describeForBackup(ctx context.Context, doc *manifest.Document) (err error) {
 	if doc.Accounts, err = n.accounts.Export(); err == nil {
 		doc.Schemas, err = n.schemas.Export(ctx)

@@ -77,6 +77,7 @@ type node struct {
 	endpoints  *kube.Endpoints // nil outside Kubernetes
 	replica    *replication.Runner
 	owner      *ownership.Runner
+	events     owner // for replication; set with owner
 	members    *lifecycle.Membership
 	levels     *lifecycle.Levels
 	coalescer  *producing.Coalescer
@@ -201,7 +202,7 @@ func (n *node) serve(ctx context.Context) error {
 		n.essential(parallel(n.catalogue.Run, n.accounts.Run, n.consumers.Run, n.kafkaGroups.Run, n.queues.Run, n.transactions.Run, n.outbox.Run, n.schemas.Run, optional(n.lag != nil, n.lag.Run), n.sampleThroughput, n.cleaner.Run, n.runArchiver, optional(n.scrubber != nil, n.scrubber.Run), n.recordMargins, n.formerReplicas.Run)),
 		n.essential(n.producer.Run),
 		n.essential(parallel(n.links.Run, n.push.Run)),
-		n.essential(n.runBackups),
+		n.essential(optional(n.backups != nil, n.backups.Run)),
 		n.runListeners,
 	)
 }

@@ -26,9 +26,18 @@ func (n *node) makeOwnership() error {
 		if members.Size() > 1 {
 			return fmt.Errorf("%s holds records, but its database has no cluster metadata: move its contents elsewhere, and start this broker with an empty data directory to restore it from its replicas", n.cfg.DataDir)
 		}
-		n.adoptTopics()
-		if err := n.adoptAccounts(); err != nil {
-			return err
+		// The topic log must be readable before any range opens, because the logs are found by their
+		// files. One whose topic was unknown would restart at offset 0 and be truncated when the
+		// generation closes.
+		for p := range topology.Partition(topology.TopicsTopic.Partitions) {
+			log := topology.LogID{Topic: topology.TopicsTopic.ID, Partition: p}
+			n.store.SetHighWatermark(log, n.store.Info(log).End) // this disk is the majority
+		}
+		// Stored accounts prove feature level 2, and level 1 would ignore them.
+		if n.store.Info(topology.AccountsTopic.Log(0)).End != 0 {
+			if err := n.levels.Raise(topology.FeatureLevels{Active: topology.Level2, Required: topology.Level2}); err != nil {
+				return err
+			}
 		}
 	}
 	zone, err := zoneOf(&n.cfg, n.db, n.log)
@@ -55,7 +64,7 @@ func (n *node) makeOwnership() error {
 	if err != nil {
 		return err
 	}
-	n.members.Owner = n.owner
+	n.members.Owner, n.events.Runner = n.owner, n.owner
 	if members.Size() == 2 {
 		n.log.Warn().Msg("a two-broker cluster rejects writes while either broker is down; use three to tolerate a failure")
 	}
@@ -70,16 +79,6 @@ func (n *node) makeOwnership() error {
 		}
 	})
 	return nil
-}
-
-// adoptTopics makes the topic log readable before any range opens. A single broker that lost its
-// database finds its logs by their files. A log whose topic was still unknown would restart at
-// offset 0 and be truncated when the generation closes.
-func (n *node) adoptTopics() {
-	for p := range topology.TopicsTopic.Partitions {
-		log := topology.LogID{Topic: topology.TopicsTopic.ID, Partition: topology.Partition(p)}
-		n.store.SetHighWatermark(log, n.store.Info(log).End) // its disk is the majority
-	}
 }
 
 // Intervals of watchRoutes, with and without a range that is led here but cannot be served yet.

@@ -16,7 +16,7 @@ import (
 func (n *node) makeReplication() (err error) {
 	n.replica, err = replication.New(replication.Config{
 		Self: n.members.Self(), Disk: n.db.Identity().Disk, Incarnation: n.run,
-		Store: n.store, Ledger: n.db, Owner: owner{n}, Topics: knownTopics{n}, Streams: streams{n.gossip},
+		Store: n.store, Ledger: n.db, Owner: &n.events, Topics: knownTopics{n}, Streams: streams{n.gossip},
 		Holders:  func(of token.Range) []topology.Ordinal { return n.owner.Holders(of) },
 		GivenUp:  func(o topology.Ordinal) bool { return n.owner.AllDisksLost(o) },
 		Departed: func(o topology.Ordinal) bool { return int(o) >= n.members.Size() && !n.gossip.IsHostUp(o) },
@@ -67,35 +67,13 @@ func (k knownTopics) Layout(topic uuid.UUID) topology.Layout { return k.n.catalo
 func (k knownTopics) Learn(topic uuid.UUID) { k.n.catalogue.Learn(topic) }
 
 // owner passes replication events to ownership, which is constructed after replication.
-type owner struct{ n *node }
+type owner struct{ *ownership.Runner }
 
 func (o owner) Sealed(s replication.Sealed) {
-	o.n.owner.Sealed(ownership.Sealed{
+	o.Runner.Sealed(ownership.Sealed{
 		Gen: s.Gen, Ballot: s.Ballot, States: s.States, LeaseLeft: s.LeaseLeft, WasLeader: s.WasLeader, Err: s.Err,
 	})
 }
-
-func (o owner) Fetched(gen topology.GenerationID, b topology.Ballot, err error) {
-	o.n.owner.Fetched(gen, b, err)
-}
-
-func (o owner) LeaderSilent(gen topology.GenerationID, silent bool) {
-	o.n.owner.LeaderSilent(gen, silent)
-}
-
-func (o owner) LostMajority(gen topology.GenerationID) { o.n.owner.LostMajority(gen) }
-
-func (o owner) Slow(gen topology.GenerationID) { o.n.owner.Slow(gen) }
-
-func (o owner) Writable(writable bool) { o.n.owner.Writable(writable) }
-
-func (o owner) CannotWrite(gen topology.GenerationID, why string) { o.n.owner.CannotWrite(gen, why) }
-
-func (o owner) Behind(peer topology.Ordinal, gen topology.GenerationID) {
-	o.n.owner.Behind(peer, gen)
-}
-
-func (o owner) LogsTruncated(decisions []uuid.UUID) { o.n.owner.LogsTruncated(decisions) }
 
 // streams reads logs of other brokers for replication.
 type streams struct{ g interbroker.Gossiper }

@@ -115,7 +115,7 @@ func (n *node) makeAdmin() (*admin.Admin, error) {
 		Checks: []admin.Check{
 			{Name: "topics", Ready: n.topicsReady}, {Name: "accounts", Ready: n.accountsReady},
 			{Name: "quorum", Ready: n.quorum.checkReady},
-			{Name: "shutdown", Ready: n.notStopping}, {Name: "leaving", Ready: n.decommissioner.NotLeaving},
+			{Name: "shutdown", Ready: n.rollout.NotStopping}, {Name: "leaving", Ready: n.decommissioner.NotLeaving},
 		},
 		Produced:    n.coalescer.Produced,
 		StoredBytes: n.store.Bytes,
@@ -143,11 +143,4 @@ func (n *node) topicsReady() error {
 	default:
 		return errors.New("loading the topic catalogue")
 	}
-}
-
-func (n *node) notStopping() error {
-	if n.stopping.Load() {
-		return topology.ErrShuttingDown
-	}
-	return nil
 }

@@ -9,11 +9,10 @@ import (
 func (n *node) makeTxnLogs() error {
 	n.txnLogs = txnlog.New(txnlog.Config{
 		Self: n.members.Self(), Cluster: cluster{n}, Appender: n.coalescer, FeatureLevel: n.featureLevel, Logger: n.component("txnlog"),
-		Store: &logview.Transactions{Consumed: n.logs.Consumed(), FlushAlways: n.cfg.FlushAlways}, Topics: n.catalogue, Markers: n.coalescer, Registry: n.txnRegistry,
+		Store: &logview.Transactions{Consumed: n.logs.Consumed(), FlushAlways: n.cfg.FlushAlways}, Topics: n.catalogue, Markers: n.coalescer,
+		Registry:     func() core.TxnRegistry { return n.transactions },
 		LogicalStart: n.logs.Evicted().Start, MaxOpen: n.cfg.MaxProducers, Registerer: n.registry,
 	})
 	n.handleCalls(n.txnLogs.Calls())
 	return nil
 }
-
-func (n *node) txnRegistry() core.TxnRegistry { return n.transactions }

@@ -40,6 +40,14 @@ type Rollout struct {
 // StopRequested reports whether AwaitSafeStop has been called.
 func (g *Rollout) StopRequested() bool { return g.stopRequested.Load() }
 
+// NotStopping is a readiness check that fails once the shutdown has begun.
+func (g *Rollout) NotStopping() error {
+	if g.Stopping.Load() {
+		return topology.ErrShuttingDown
+	}
+	return nil
+}
+
 func (g *Rollout) observe(ctx context.Context) *upkeep.Rollout {
 	ctx, cancel := context.WithTimeout(ctx, rolloutStatusTimeout)
 	defer cancel()
