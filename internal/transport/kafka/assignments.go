@@ -69,7 +69,7 @@ var errAutomaticPlacement = withCode(kerr.InvalidReplicaAssignment, errors.New("
 func (a topicsAPI) alterPartitionReassignments(ctx context.Context, c *call, req *kmsg.AlterPartitionAssignmentsRequest) kmsg.Response {
 	resp := kmsg.NewPtrAlterPartitionAssignmentsResponse()
 	resp.AllowReplicationFactorChange = req.AllowReplicationFactorChange
-	if g := a.cfg.Guard; g != nil && !g.Authorizer.Permits(c.caller, core.OpAlter, core.ResourceCluster, "") {
+	if !a.cfg.permits(c, core.OpAlter, core.ResourceCluster, "") {
 		resp.ErrorCode = kerr.ClusterAuthorizationFailed.Code
 		return resp
 	}

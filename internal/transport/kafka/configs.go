@@ -87,7 +87,7 @@ func (a configsAPI) entries(ctx context.Context, c *call, r configResource) ([]c
 		return nil, withCode(kerr.InvalidRequest, fmt.Errorf("unknown resource type %d", r.kind))
 	case r.kind == kmsg.ConfigResourceTypeGroupConfig:
 		return a.groupEntries(ctx, c, r.name)
-	case !a.mayDescribeBrokers(c):
+	case !a.cfg.permits(c, core.OpDescribeConfigs, core.ResourceCluster, ""):
 		return nil, kerr.ClusterAuthorizationFailed
 	case r.kind == kmsg.ConfigResourceTypeClientMetrics:
 		return nil, nil // there are no subscriptions
@@ -99,10 +99,6 @@ func (a configsAPI) entries(ctx context.Context, c *call, r configResource) ([]c
 		return nil, nil // there are no named loggers
 	}
 	return a.cfg.brokerEntries(), nil
-}
-
-func (a configsAPI) mayDescribeBrokers(c *call) bool {
-	return a.cfg.Guard == nil || a.cfg.Guard.Authorizer.Permits(c.caller, core.OpDescribeConfigs, core.ResourceCluster, "")
 }
 
 var configResourceTypes = []kmsg.ConfigResourceType{
@@ -122,7 +118,7 @@ func (a configsAPI) listConfigResources(ctx context.Context, c *call, req *kmsg.
 	add := func(kind kmsg.ConfigResourceType, name string) {
 		resp.ConfigResources = append(resp.ConfigResources, kmsg.ListConfigResourcesResponseConfigResource{Name: name, Type: int8(kind)})
 	}
-	if !a.mayDescribeBrokers(c) {
+	if !a.cfg.permits(c, core.OpDescribeConfigs, core.ResourceCluster, "") {
 		return fail(kerr.ClusterAuthorizationFailed)
 	}
 	for _, kind := range req.ResourceTypes {

@@ -118,9 +118,7 @@ func (g consumerGroupAPI) describeGroup(ctx context.Context, c *call, name strin
 	} else if group.Type != core.ConsumerGroup { // admin clients then send DescribeGroups
 		return fmt.Errorf("%w: no group of the consumer protocol has this id", topology.ErrUnknownGroup)
 	}
-	hidden := func(topic string) bool {
-		return g.cfg.Guard != nil && !g.cfg.Guard.Authorizer.Permits(c.caller, core.OpDescribe, core.ResourceTopic, topic)
-	}
+	hidden := func(topic string) bool { return !g.cfg.permits(c, core.OpDescribe, core.ResourceTopic, topic) }
 	var members []kmsg.ConsumerGroupDescribeResponseGroupMember
 	for _, m := range group.Members {
 		d := m.Consumer

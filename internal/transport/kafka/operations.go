@@ -24,10 +24,15 @@ var operationsOf = map[core.ResourceType]map[kmsg.ACLOperation]core.Operation{
 	},
 }
 
+// permits reports whether the caller has op on a resource. Without authentication, it always does.
+func (cfg *Config) permits(c *call, op core.Operation, resource core.ResourceType, name string) bool {
+	return cfg.Guard == nil || cfg.Guard.Authorizer.Permits(c.caller, op, resource, name)
+}
+
 // authorizedOperations returns the caller's permissions on a resource as a bit set (KIP-430).
 func (cfg *Config) authorizedOperations(c *call, resource core.ResourceType, name string) (bits int32) {
 	for op, needs := range operationsOf[resource] {
-		if cfg.Guard == nil || cfg.Guard.Authorizer.Permits(c.caller, needs, resource, name) {
+		if cfg.permits(c, needs, resource, name) {
 			bits |= 1 << op
 		}
 	}

@@ -20,7 +20,7 @@ func (a replicasAPI) apis() []api {
 }
 
 func (cfg *Config) mayDescribeCluster(c *call) bool {
-	return cfg.Guard == nil || cfg.Guard.Authorizer.Permits(c.caller, core.OpDescribe, core.ResourceCluster, "")
+	return cfg.permits(c, core.OpDescribe, core.ResourceCluster, "")
 }
 
 // listPartitionReassignments returns an empty list. A generation replaces the replicas in one

@@ -97,9 +97,7 @@ func (g shareGroupAPI) describeGroup(ctx context.Context, c *call, name string, 
 	if err != nil {
 		return err
 	}
-	hidden := func(topic string) bool {
-		return g.cfg.Guard != nil && !g.cfg.Guard.Authorizer.Permits(c.caller, core.OpDescribe, core.ResourceTopic, topic)
-	}
+	hidden := func(topic string) bool { return !g.cfg.permits(c, core.OpDescribe, core.ResourceTopic, topic) }
 	var members []kmsg.ShareGroupDescribeResponseGroupMember
 	for _, m := range group.Members {
 		member := kmsg.ShareGroupDescribeResponseGroupMember{

@@ -39,7 +39,7 @@ func (cfg *Config) findExistingTopic(ctx context.Context, c *call, name string) 
 func (cfg *Config) offsetsTopic(c *call) (t topology.Topic, visible bool) {
 	t = topology.GroupsTopic
 	t.Config.CleanupPolicy = new(topology.CleanupCompact)
-	return t, cfg.Guard == nil || cfg.Guard.Authorizer.Permits(c.caller, core.OpDescribe, core.ResourceTopic, t.Name)
+	return t, cfg.permits(c, core.OpDescribe, core.ResourceTopic, t.Name)
 }
 
 // listTopics returns the topics that the caller may describe. The offsets topic cannot be fetched, so
