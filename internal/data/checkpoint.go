@@ -51,7 +51,7 @@ func (s *Store) Checkpoint() error { return s.checkpoints.run(false) }
 // checkpoint costs the same for each log however little it grew. Delaying it loses no records, and
 // only leaves more for recovery to read.
 func checkpointDelay(logs int) time.Duration {
-	return min(time.Duration(logs)*2*time.Millisecond, 30*time.Second)
+	return min(time.Duration(logs)*2*time.Millisecond, maxCheckpointDelay)
 }
 
 // run takes a checkpoint. If final is set, it stores and syncs the states under any flush policy.
@@ -168,31 +168,8 @@ func (c *checkpointer) carryOver(lsn uint64) (*journal.File, bool) {
 	return f, true
 }
 
-// zeroJournalAfter is how much of a new journal file is used before the other is worth zeroing.
-const zeroJournalAfter = 1 << 20
-
-// zeroJournal zero-fills an unused new journal file, once after bytes of the other one are used.
-func (c *checkpointer) zeroJournal(after int64) {
-	c.flushMu.Lock()
-	defer c.flushMu.Unlock()
-	var f *journal.File
-	c.writes.commitMu.Lock()
-	if c.writes.journalErr == nil && !c.writes.closed {
-		f = c.writes.journal.BeginZeroing(after)
-	}
-	c.writes.commitMu.Unlock()
-	if f == nil {
-		return
-	}
-	err := f.Zero()
-	c.writes.commitMu.Lock()
-	defer c.writes.commitMu.Unlock()
-	c.writes.journal.EndZeroing(f, err == nil)
-	if err != nil {
-		c.logger.Warn().Err(err).Str("file", f.Name).Msg("failed to preallocate journal file")
-	}
-}
-
+// loop checkpoints when a journal file is full, and periodically. With FlushAlways the periodic ones
+// only shorten recovery, and their syncs delay the journal's. A busy store therefore takes few.
 func (c *checkpointer) loop(ctx context.Context) {
 	every := idleCheckpoint
 	if c.cfg.Flush == FlushInterval {
@@ -200,19 +177,23 @@ func (c *checkpointer) loop(ctx context.Context) {
 	}
 	tick := time.NewTicker(every)
 	defer tick.Stop()
-	for last := time.Now(); ; {
+	for last, seen := time.Now(), uint64(0); ; {
 		select {
 		case <-ctx.Done():
 			return
 		case <-c.due:
 		case <-tick.C:
-			if c.cfg.Flush == FlushAlways && time.Since(last) < checkpointDelay(c.writes.dirtyLogs()) {
+			lsn, dirty := c.writes.progress()
+			delay := checkpointDelay(dirty)
+			if lsn-seen > busyCommits {
+				delay = maxCheckpointDelay
+			}
+			if seen = lsn; c.cfg.Flush == FlushAlways && time.Since(last) < delay {
 				continue
 			}
 		}
 		last = time.Now()
 		_ = c.run(false) // maintain repairs the logs that fail
-		c.zeroJournal(zeroJournalAfter)
 	}
 }
 

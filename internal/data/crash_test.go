@@ -450,8 +450,6 @@ func (s *sim) step() {
 		s.reopenCleanly()
 	case n < 94:
 		s.version++
-	case n < 95:
-		s.store.ZeroJournal()
 	case n < 97:
 		s.now = s.now.Add(time.Duration(s.rng.IntN(40)) * time.Minute)
 	default:

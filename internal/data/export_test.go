@@ -27,9 +27,6 @@ func IndexFile(base int64, entries [][3]int64) []byte {
 	return b
 }
 
-// ZeroJournal writes a new journal file that is not in use.
-func (s *Store) ZeroJournal() { s.checkpoints.zeroJournal(0) }
-
 // SerialFlush lets checkpoints flush one segment after the other, in an order that a seed replays.
 func SerialFlush(cfg *Config) { *cfg = cfg.Sequential() }
 

@@ -218,11 +218,13 @@ func (s *Store) EnsureSpace(log topology.LogID, n int64) error {
 }
 
 const (
-	idleCheckpoint    = 3 * time.Second // FlushAlways: minimum time between checkpoints
-	saveInterval      = time.Second     // FlushInterval: minimum time between stores of log states
-	diskCheckInterval = 250 * time.Millisecond
-	retainInterval    = 5 * time.Second
-	repairInterval    = 500 * time.Millisecond // between attempts
+	idleCheckpoint     = 3 * time.Second // FlushAlways: minimum time between checkpoints
+	maxCheckpointDelay = 30 * time.Second
+	busyCommits        = 100         // a store with more commits in idleCheckpoint is busy
+	saveInterval       = time.Second // FlushInterval: minimum time between stores of log states
+	diskCheckInterval  = 250 * time.Millisecond
+	retainInterval     = 5 * time.Second
+	repairInterval     = 500 * time.Millisecond // between attempts
 )
 
 // Run checkpoints, applies retention, checks disk space and repairs failures until ctx ends.

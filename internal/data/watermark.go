@@ -39,7 +39,7 @@ func (l *log) readLimit() topology.Offset {
 func (l *log) clamp(hw topology.Offset) topology.Offset { return max(l.start, min(hw, l.end)) }
 
 // SetHighWatermark raises the high watermark of a log, even beyond its end, if Config.Replicated is
-// set. It does no I/O: the next checkpoint stores the value, so a crash may lose a few seconds of it.
+// set. It does no I/O: the next checkpoint stores the value, so a crash may lose 30 seconds of it.
 func (s *Store) SetHighWatermark(id topology.LogID, hw topology.Offset) {
 	if !s.cfg.Replicated || hw <= 0 {
 		return

@@ -51,10 +51,11 @@ func (w *writeState) directJournal() bool {
 	return w.cfg.Flush == FlushAlways && w.journal.Direct()
 }
 
-func (w *writeState) dirtyLogs() int {
+// progress returns the LSN of the last commit, and the number of dirty logs.
+func (w *writeState) progress() (lsn uint64, dirty int) {
 	w.commitMu.Lock()
 	defer w.commitMu.Unlock()
-	return len(w.dirty)
+	return w.journal.LSN, len(w.dirty)
 }
 
 // capture takes the dirty logs for a checkpoint. A failed log stays dirty and yields an error, because

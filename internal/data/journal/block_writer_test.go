@@ -98,3 +98,38 @@ func TestRecordSizesOnDisk(t *testing.T) {
 	}
 	checkRecords(t, vfs.OS{}, dir, 0, acked)
 }
+
+// Small records rarely reach a block that was never written, and a used file is not zeroed again.
+func TestZeroAhead(t *testing.T) {
+	const size, step = 4 << 20, 32 << 10
+	fsys := memfs.New(1, 2*size)
+	j, err := Open(fsys, "/", size, true)
+	if err != nil {
+		t.Fatal(err)
+	}
+	writes := 0
+	fsys.Fail(func(op memfs.Op) error {
+		if op.Kind == memfs.OpWrite {
+			writes++
+		}
+		return nil
+	})
+	batch := bytes.Repeat([]byte{1}, 1024-RecordHeaderSize-EntrySize)
+	const perFile = (size - FileStart) / 1024
+	var acked [][]byte
+	for pass, want := range []int{size / (step + vfs.BlockSize), size / (step + vfs.BlockSize), 0} {
+		writes, acked = 0, nil
+		j.Released.Store(j.LSN)
+		for range perFile {
+			if err := commit(j, batch); err != nil {
+				t.Fatal(err)
+			}
+			acked = append(acked, batch)
+		}
+		if extra := writes - perFile; extra < want || extra > want+min(want, 1) {
+			t.Errorf("file %d: %d writes of zeros, want %d", pass, extra, want)
+		}
+	}
+	fsys.Crash()
+	checkRecords(t, fsys, "/", j.Released.Load(), acked)
+}

@@ -22,15 +22,14 @@ import (
 
 // Journal is the commit journal. The store's commit lock serializes its writers.
 type Journal struct {
-	fs          vfs.FS
-	dir         string
-	size        int64
-	files       []*File
-	carried     []*File // see carryover.go
-	active      int
-	switchEarly bool          // switch to the next file as soon as it is free
-	LSN         uint64        // of the last record written or attempted
-	Released    atomic.Uint64 // records up to here are covered by checkpoints
+	fs       vfs.FS
+	dir      string
+	size     int64
+	files    []*File
+	carried  []*File // see carryover.go
+	active   int
+	LSN      uint64        // of the last record written or attempted
+	Released atomic.Uint64 // records up to here are covered by checkpoints
 
 	kind  byte     // of the record being built
 	meta  []byte   // its header and entries
@@ -47,10 +46,8 @@ type File struct {
 	size       int64
 	pos        int64 // where the next record goes
 	last       uint64
-	unreadable bool // its header is corrupt; the file is left alone until recovery ends
-
-	unwritten bool // created in this run: its blocks are allocated, but may be unwritten
-	zeroing   bool // out of rotation; see BeginZeroing
+	written    int64 // this run has written the blocks below; see zeroAhead
+	unreadable bool  // its header is corrupt; the file is left alone until recovery ends
 }
 
 // limit returns the position up to which records may be written: the end of the last full block.
@@ -70,17 +67,14 @@ func (j *Journal) Available() int64 {
 // Reserve makes space for a record of n bytes, switching files if necessary. It fails if the next file
 // has unreleased records: the caller must checkpoint first.
 func (j *Journal) Reserve(n int64) (ok, switched bool) {
-	f := j.files[j.active]
-	fits := f.pos+n <= f.limit()
-	if fits && !j.switchEarly {
+	if f := j.files[j.active]; f.pos+n <= f.limit() {
 		return true, false
 	}
-	next := (j.active + 1) % len(j.files)
-	if f := j.files[next]; f.last > j.Released.Load() || f.zeroing {
-		return fits, false
+	if j.NextInUse() {
+		return false, false
 	}
-	j.active, j.switchEarly = next, false
-	j.files[next].pos, j.files[next].last = FileStart, 0
+	j.active = (j.active + 1) % len(j.files)
+	j.files[j.active].pos, j.files[j.active].last = FileStart, 0
 	return true, true
 }
 
@@ -121,12 +115,34 @@ func (f *File) write(kind byte, lsn uint64, meta []byte, bufs [][]byte) error {
 		h.Length += len(b)
 	}
 	h.put(meta, f.salt)
-	if err := f.w.append(bufs, RecordHeaderSize+int64(h.Length), f.pos); err != nil {
+	size := RecordHeaderSize + int64(h.Length)
+	err := f.zeroAhead(size)
+	if err == nil {
+		err = f.w.append(bufs, size, f.pos)
+	}
+	if err != nil {
 		return fmt.Errorf("journal record %d: %w", lsn, err)
 	}
-	f.pos += RecordHeaderSize + int64(h.Length)
+	f.pos += size
 	f.last = lsn
 	return nil
+}
+
+// zeroAhead writes zeros behind a small record that reaches new blocks. The first write to a block
+// that is only allocated also changes file metadata, which doubles the time of a sync. This way one
+// commit in a thousand pays for that. Zeroing the whole file in the background was rejected, because
+// commits then queue behind 32 MiB of writes.
+func (f *File) zeroAhead(size int64) error {
+	end := alignUp(f.pos + size)
+	n := min(alignUp(f.size/128), maxStaged, f.limit()-end)
+	if end <= f.written || size > n/8 {
+		f.written = max(f.written, end)
+		return nil
+	}
+	f.written = end + n
+	zeros := f.w.stage.get(n)[:n]
+	clear(zeros)
+	return f.w.out.WriteV([][]byte{zeros}, end)
 }
 
 // Open opens the journal. Unless create is set, a missing journal stays missing and has no records.
@@ -225,7 +241,7 @@ func (f *File) format(size int64) error {
 	_, _ = rand.Read(head[8:12]) // never fails
 	binary.BigEndian.PutUint32(head[12:], crc32c.Checksum(head[:12]))
 	f.size, f.salt = max(size, f.size), binary.BigEndian.Uint32(head[8:])
-	f.unreadable, f.unwritten = false, true
+	f.unreadable = false
 	return f.writeHeader(head)
 }
 
@@ -270,7 +286,7 @@ func (j *Journal) Recreate() error {
 		_ = old.Close()
 		j.files[i] = f
 	}
-	j.active, j.switchEarly = 0, false
+	j.active = 0
 	return j.fs.SyncDir(j.dir)
 }
 
@@ -285,43 +301,6 @@ func (j *Journal) Close() error {
 
 // Dir returns the directory of the journal within a data directory.
 func Dir(root string) string { return filepath.Join(root, "journal") }
-
-// BeginZeroing takes an unused new file out of rotation, so that the caller can Zero it while
-// commits continue. The first write to a block that is only allocated also changes file metadata,
-// which doubles the time of a sync. The result is nil if there is no such file, or if fewer than
-// after bytes of a new active file are used.
-func (j *Journal) BeginZeroing(after int64) *File {
-	if len(j.files) == 0 || j.files[j.active].pos < after && j.files[j.active].unwritten {
-		return nil
-	}
-	for i, f := range j.files {
-		if i != j.active && f.unwritten && f.last <= j.Released.Load() {
-			f.zeroing = true
-			return f
-		}
-	}
-	return nil
-}
-
-// Zero durably overwrites the record area with zeros.
-func (f *File) Zero() error {
-	zeros := vfs.AlignedBuffer(1 << 20)
-	for at := int64(FileStart); at < f.limit(); at += int64(len(zeros)) {
-		if err := f.w.out.WriteV([][]byte{zeros[:min(int64(len(zeros)), f.limit()-at)]}, at); err != nil {
-			return err
-		}
-	}
-	return f.w.out.Sync()
-}
-
-// EndZeroing returns f to rotation. If it was zeroed, it takes over early from a new active file,
-// which can then be zeroed too.
-func (j *Journal) EndZeroing(f *File, zeroed bool) {
-	f.unwritten, f.zeroing = false, false
-	if zeroed {
-		j.switchEarly = j.files[j.active].unwritten
-	}
-}
 
 // NextInUse reports whether the next file in rotation has unreleased records.
 func (j *Journal) NextInUse() bool {
