@@ -42,6 +42,7 @@ type cluster struct {
 type broker struct {
 	host    host
 	args    []string
+	dir     string
 	logFile string
 	process *os.Process
 	exited  chan struct{}
@@ -67,14 +68,15 @@ func startCluster(ctx context.Context, cfg config, name string, subnet int) (*cl
 		skeinInterval: skeinAdmin{c.addrs, cfg.Skein, []string{"--flush=interval"}},
 		baseline:      skeinAdmin{c.addrs, cfg.Baseline, []string{"--kafka-port=9092"}},
 		apacheKafka:   kafkaAdmin{c.addrs, cfg.Java, cfg.KafkaClasspath},
+		floor:         floorAdmin{c.addrs},
 		jetStream:     natsAdmin{c.addrs, cfg.NATS},
 	}[name]
 	var starting errgroup.Group
 	for i, h := range hosts {
-		b := &broker{host: h, logFile: filepath.Join(cfg.Out, fmt.Sprintf("%s-%d.log", name, i))}
+		b := &broker{host: h, dir: filepath.Join(dir, fmt.Sprint(i)), logFile: filepath.Join(cfg.Out, fmt.Sprintf("%s-%d.log", name, i))}
 		c.brokers = append(c.brokers, b)
 		starting.Go(func() error {
-			args, err := c.configure(ctx, i, filepath.Join(dir, fmt.Sprint(i)))
+			args, err := c.configure(ctx, i, b.dir)
 			if err != nil {
 				return err
 			}

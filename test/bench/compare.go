@@ -52,11 +52,7 @@ func compare(ctx context.Context, cfg config) error {
 		turns := slices.DeleteFunc(cfg.pairings(), func(p pairing) bool {
 			return cmp.Or(p.workload.scales, p.workload.name) != w.name
 		})
-		rounds := cfg.Rounds
-		if w.fault != nil {
-			rounds = min(rounds, failoverRounds)
-		}
-		for number := range rounds {
+		for number := range min(cfg.Rounds, cmp.Or(w.rounds, cfg.Rounds)) {
 			for _, p := range turns {
 				if err := run.record(ctx, p, number); err != nil {
 					return err
@@ -87,7 +83,7 @@ func (run *runner) record(ctx context.Context, p pairing, number int) error {
 		if err := appendResult(run.cfg.Out, res); err != nil {
 			return err
 		}
-		if good := err == nil && f[otherLoad] <= noisyLoad; good || attempt > 0 || run.repeats == maxRepeats || run.cfg.Smoke {
+		if good := err == nil && f[otherLoad] <= noisyLoad; good || attempt > 0 || p.workload.upkeep || run.repeats == maxRepeats || run.cfg.Smoke {
 			break
 		}
 		run.repeats++
@@ -103,7 +99,7 @@ func (run *runner) measure(ctx context.Context, p pairing) (f figures, err error
 	}
 	r := round{workload: w, cluster: run.clusters[s.cluster], driver: s.driver, pool: run.pools[w.size],
 		topic:  topic{rand.Text()[:8], partitions + w.idle, s.name == kafkaFsync, w.workers > 0},
-		window: run.cfg.Window, backlog: w.backlogs * run.cfg.Backlog}
+		window: run.cfg.Window * time.Duration(max(1, w.windows)), backlog: w.backlogs * run.cfg.Backlog}
 	if w.workers > 0 {
 		r.driver = queueDriver{s.driver}
 	}
@@ -111,7 +107,7 @@ func (run *runner) measure(ctx context.Context, p pairing) (f figures, err error
 		r.backlog /= 20
 	}
 	if run.cfg.Smoke {
-		r.delayed /= 100
+		r.delayed, r.window = r.delayed/100, run.cfg.Window
 	}
 	defer func() {
 		if err != nil {
@@ -125,6 +121,11 @@ func (run *runner) measure(ctx context.Context, p pairing) (f figures, err error
 	limited, cancel := context.WithTimeout(ctx, roundTimeout+2*r.window+time.Duration(r.backlog)*fillTime)
 	defer cancel()
 
+	if w.cold {
+		if err := r.cluster.restartEmpty(limited, w.upkeep); err != nil {
+			return nil, err
+		}
+	}
 	if filled, ok := run.backlogs[p.String()]; ok {
 		r.topic = filled.topic
 	} else if err := r.cluster.prepareTopic(limited, r.topic); err != nil {

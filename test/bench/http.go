@@ -18,7 +18,7 @@ func postProducer(ctx context.Context, r round, ack func([]byte, error)) (produc
 	const format = "POST /v1/topic/%s/messages?partitionKey=%s HTTP/1.1\r\nHost: %s\r\n" +
 		"Content-Type: application/json\r\nContent-Length: %d\r\n\r\n%s"
 	type record struct{ key, value []byte }
-	queue := make(chan record, r.inFlight)
+	queue := make(chan record, max(r.inFlight, r.queued))
 	ctx, cancel := context.WithCancel(ctx)
 	var workers sync.WaitGroup
 	stop := func() {

@@ -39,6 +39,8 @@ func install(ctx context.Context, cfg *config, cache string) error {
 			cfg.Versions[name], err = installKafka(ctx, cfg)
 		case jetStream:
 			cfg.Versions[name], err = installNATS(ctx, cfg, cache)
+		case floor:
+			cfg.Versions[name] = "the floor of test/bench"
 		case baseline:
 			cfg.Versions[name] = "baseline " + filepath.Base(cfg.Baseline)
 		default:

@@ -45,6 +45,8 @@ func main() {
 	run := runCommand
 	if inSandbox() {
 		run = runSandbox
+	} else if len(os.Args) > 2 && os.Args[1] == floorCommand {
+		run = func() error { return runFloor(os.Args[2], os.Args[3:]) }
 	}
 	if err := run(); err != nil {
 		log.Fatal(err)

@@ -29,6 +29,7 @@ const (
 	apacheKafka   = "kafka"
 	kafkaFsync    = "kafka-fsync"
 	jetStream     = "nats"
+	floor         = "floor"
 )
 
 // A system is a cluster and the client library that loads it.
@@ -47,6 +48,7 @@ var systems = []system{
 	{apacheKafka, "Kafka", apacheKafka, kafkaDriver{}, ""},
 	{kafkaFsync, "Kafka, fsync", apacheKafka, kafkaDriver{}, ""},
 	{jetStream, "NATS", jetStream, natsDriver{}, ""},
+	{floor, "Floor", floor, skeinDriver{}, ""},
 }
 
 // A driver adapts a client library. Callbacks may run concurrently and must not block.
@@ -87,6 +89,10 @@ type workload struct {
 	workers      int    // consume through a work queue
 	batch        int    // jobs per receive
 	delayed      int    // records before the backlog that are not due
+	cold         bool   // start each round on new brokers
+	upkeep       bool   // with segment rolls, retention and backups
+	windows      int    // a round lasts this multiple of -window, if set
+	rounds       int    // at most, if set
 	scales       string // the workload of which this is a larger version
 	fault        func(c *cluster, ctx context.Context, victim int) error
 }
@@ -106,6 +112,7 @@ const (
 )
 
 var (
+	posts           = []string{skeinDefault, floor}
 	kafkaPorts      = []string{skeinKafka, apacheKafka}
 	kafkaProducers  = []string{skeinKafka, apacheKafka, kafkaFsync}
 	batchingSystems = []string{skeinDefault, skeinKafka, skeinInterval, apacheKafka, kafkaFsync}
@@ -114,8 +121,10 @@ var (
 )
 
 // workloads run in this order. Light ones come first, because processes release memory slowly, and
-// SIGKILL comes last, because a restarted JVM is cold.
+// SIGKILL and cold starts come last, because they replace the warm processes.
 var workloads = []workload{
+	{name: "post-500", title: "500 POSTs/s", systems: posts,
+		measure: measurePosts, size: 100, inFlight: 12, rate: 500, windows: 3},
 	{name: "e2e", title: "Produce and consume 500 records/s", systems: allSystems,
 		measure: measureEndToEnd, size: 1024, codec: "zstd", rate: 500},
 	{name: "idle", title: "500 records/s, 12 of 1,000 partitions", systems: kafkaPorts, scales: "e2e",
@@ -124,7 +133,7 @@ var workloads = []workload{
 		measure: measureEndToEnd, size: 1024, codec: "zstd", linger: linger, rate: 2000},
 	{name: "tail-10x", title: "2,000 records/s, ten groups", systems: kafkaPorts, scales: "tail",
 		measure: measureEndToEnd, size: 1024, codec: "zstd", linger: linger, rate: 2000, extraGroups: 9},
-	{name: "post", title: "Single POST, 100 B", systems: []string{skeinDefault, skeinInterval},
+	{name: "post", title: "Single POST, 100 B", systems: append(posts, skeinInterval),
 		measure: measureProduce, size: 100, inFlight: 64, post: true},
 	{name: "post-10x", title: "Single POST, 10× connections", systems: []string{skeinDefault},
 		measure: measureProduce, size: 100, inFlight: 640, post: true, scales: "post"},
@@ -157,9 +166,13 @@ var workloads = []workload{
 	{name: "large", title: "Produce 1 KiB, large batches", systems: batchingSystems,
 		measure: measureProduce, size: 1024, linger: 20 * linger, inFlight: 8 * inFlight, largeBatches: true},
 	{name: "cut", title: "Silent network cut", systems: products,
-		measure: measureFailover, size: 1024, codec: "zstd", rate: 500, fault: (*cluster).disconnect},
+		measure: measureFailover, size: 1024, codec: "zstd", rate: 500, rounds: failoverRounds, fault: (*cluster).disconnect},
 	{name: "kill", title: "SIGKILL", systems: products,
-		measure: measureFailover, size: 1024, codec: "zstd", rate: 500, fault: (*cluster).kill},
+		measure: measureFailover, size: 1024, codec: "zstd", rate: 500, rounds: failoverRounds, fault: (*cluster).kill},
+	{name: "post-cold", title: "500 POSTs/s, first 20 s", systems: posts,
+		measure: measurePosts, size: 100, inFlight: 12, rate: 500, windows: 10, cold: true},
+	{name: "post-long", title: "500 POSTs/s, first 5 min, with backups", systems: posts,
+		measure: measurePosts, size: 100, inFlight: 12, rate: 500, windows: 150, cold: true, upkeep: true, rounds: 1},
 }
 
 // jobs returns a workload that drains a backlog through a work queue. Only Skein runs a larger version.

@@ -78,6 +78,7 @@ func (m *meter) figures(from, to sample) (figures, error) {
 	}
 	for _, pid := range m.pids {
 		f[peakRSS] = max(f[peakRSS], m.number(fmt.Sprintf("/proc/%d/status", pid), `VmHWM:\s*(\d+)`)/1024)
+		f[anonRSS] = max(f[anonRSS], m.number(fmt.Sprintf("/proc/%d/status", pid), `RssAnon:\s*(\d+)`)/1024)
 	}
 	if m.err != nil {
 		return nil, m.err

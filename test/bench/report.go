@@ -25,6 +25,10 @@ type section struct {
 var sections = []section{
 	{cpuPerMillion, "Broker CPU seconds per million records", true},
 	{throughput, "Thousand records per second", false},
+	{ackMedian, "Median acknowledgement time, ms", false},
+	{ackP99, "99th percentile of acknowledgement time, ms", false},
+	{ackP999, "99.9th percentile of acknowledgement time, ms", false},
+	{ackMax, "Maximum acknowledgement time, ms", false},
 	{deliveryMedian, "Median delivery time, ms", false},
 	{deliveryP99, "99th percentile of delivery time, ms", false},
 	{slowestAck, "Slowest acknowledgement, seconds", true},
@@ -33,6 +37,7 @@ var sections = []section{
 	{duplicated, "Records stored twice in all rounds", false},
 	{redelivered, "Records delivered again", false},
 	{peakRSS, "Peak RSS of a broker, MiB", false},
+	{anonRSS, "RSS without mapped files, such as the executable, MiB", false},
 }
 
 var (
@@ -55,7 +60,9 @@ func (all results) rows(m metric) (rows []row) {
 			r.cells[s.name] = all.summarize(s.name, w.name, m)
 			measured = measured || r.cells[s.name].measured
 		}
-		if paced := w.rate > 0; measured && !(paced && m == throughput) {
+		// A paced load has no rate to report, and mapped files matter only in a light one.
+		light := w.name == "post-500" || w.name == "e2e"
+		if measured && !(w.rate > 0 && m == throughput) && (m != anonRSS || light) {
 			rows = append(rows, r)
 		}
 	}
@@ -161,7 +168,7 @@ func table(all results) string {
 // ratios divides Skein's figures by those of the other systems, and by its own with a smaller load.
 func ratios(all results) string {
 	var b strings.Builder
-	for _, m := range []metric{cpuPerMillion, throughput, slowestAck, slowestDelivery} {
+	for _, m := range []metric{cpuPerMillion, throughput, ackMedian, ackP99, ackP999, slowestAck, slowestDelivery} {
 		for _, r := range all.rows(m) {
 			for _, system := range skeinSystems {
 				var parts []string
@@ -170,7 +177,7 @@ func ratios(all results) string {
 						parts = append(parts, fmt.Sprintf("%.3f of %s", own.value/other.value, name))
 					}
 				}
-				for _, name := range []string{apacheKafka, kafkaFsync, jetStream, baseline, baselineKafka} {
+				for _, name := range []string{apacheKafka, kafkaFsync, jetStream, floor, baseline, baselineKafka} {
 					divide(name, r.cells[name])
 				}
 				divide(r.workload.scales, all.summarize(system, r.workload.scales, m))

@@ -30,6 +30,11 @@ const (
 	clientPerMillion metric = "client" // CPU seconds of this program
 	throughput       metric = "rate"
 	peakRSS          metric = "rss"
+	anonRSS          metric = "anon"
+	ackMedian        metric = "ack50"
+	ackP99           metric = "ack99"
+	ackP999          metric = "ack999"
+	ackMax           metric = "ackMax"
 	deliveryMedian   metric = "p50"
 	deliveryP99      metric = "p99"
 	slowestAck       metric = "ack"
@@ -145,7 +150,7 @@ func (all results) summarize(system, workload string, m metric) (s summary) {
 		return quantile(values, 0.5)
 	}
 	s.value = median(m)
-	if m != peakRSS {
+	if m != peakRSS && m != anonRSS {
 		s.noisy, s.cold = median(otherLoad) > noisyLoad, median(compilerShare) >= warmShare
 	}
 	return s

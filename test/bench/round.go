@@ -15,6 +15,7 @@ type round struct {
 	topic   topic
 	window  time.Duration
 	backlog int // records in the topic beforehand
+	queued  int // POSTs that may wait for a connection
 }
 
 // tasks runs the producers and consumers of a round. The first failure cancels their context, and
