@@ -109,7 +109,7 @@ func TestLibrariesVerifyRequestsAcrossARotation(t *testing.T) {
 	}
 	write(t, dir, "receiver-secret", oldSecret)
 	b.MustProduce(t, "jobs", "k", "{}")
-	await(t, b, "the retired secret no longer verifies", func(s status) bool { return s.Dead == 1 && strings.Contains(s.PushError, "401") })
+	await(t, b, "the retired secret no longer verifies", func(s status) bool { return strings.Contains(s.PushError, "401") })
 }
 
 func TestOnlyTheListedURLIsRequested(t *testing.T) {
@@ -139,10 +139,9 @@ func TestOnlyTheListedURLIsRequested(t *testing.T) {
 
 	respond.Store(307)
 	b.MustProduce(t, "jobs", "k", "redirected")
-	await(t, b, "the redirect fails", func(s status) bool { return s.Dead == 1 && strings.Contains(s.PushError, "307") })
+	await(t, b, "the redirect fails", func(s status) bool { return strings.Contains(s.PushError, "307") })
 	respond.Store(410)
-	b.MustProduce(t, "jobs", "k", "gone")
-	await(t, b, "410 pauses the queue", func(s status) bool { return s.Paused && s.Dead == 1 })
+	await(t, b, "410 pauses the queue", func(s status) bool { return s.Paused && s.Dead == 0 })
 	respond.Store(200)
 	b.Must(t, 200, "PATCH", port, "/v1/queues/q", `{"paused":false}`)
 	await(t, b, "the queue resumes", func(s status) bool { return s.Acked == 1 })
@@ -174,7 +173,7 @@ func TestOutageAndFailoverDeadLetterNothing(t *testing.T) {
 		if !down.Load() {
 			return
 		}
-		if fault := []int{0, 502, 503, 504}[failures.Add(1)%4]; fault != 0 {
+		if fault := []int{0, 500, 502, 503, 504}[failures.Add(1)%5]; fault != 0 {
 			w.WriteHeader(fault)
 		} else {
 			<-r.Context().Done()

@@ -51,11 +51,11 @@ const (
 //
 //  1. When tripAfter different records fail in a row, the breaker trips. The queue then sends one
 //     probe at a time, until one succeeds. One bad record never trips it.
-//  2. A rejected record always counts a delivery, and a failed one does until the breaker trips.
-//  3. A record is a suspect if the receiver has accepted another one since it last failed. Every
-//     failure of a suspect counts, unless the receiver was unavailable.
+//  2. A rejected record always counts a delivery.
+//  3. A record is a suspect if the receiver has accepted another one since it last failed. Other
+//     failures count only for a suspect, and never if the receiver was unavailable.
 //
-// Counting by status alone would either dead-letter the backlog behind a proxy that reports 502, or
+// Counting by status alone would either dead-letter the backlog of a receiver that reports 500, or
 // retry forever a record that makes its receiver hang. A breaker is not safe for concurrent use.
 type breaker struct {
 	clock    int64 // advances with each event; timestamps could tie
@@ -107,7 +107,7 @@ func (b *breaker) end(a attempt, r result) core.Settlement {
 	backoff := min(max(2*last.backoff, time.Second), maxBackoff)
 	b.failures[a.id] = failure{b.clock, backoff}
 
-	counts := r.class == rejected || r.class == failed && (a.suspect || !b.tripped()) || r.class == noResponse && a.suspect
+	counts := r.class == rejected || a.suspect && (r.class == failed || r.class == noResponse)
 	switch {
 	case !counts:
 		return core.Settlement{Verdict: core.VerdictRelease, Reason: r.reason, Delay: new(cmp.Or(r.retryAfter, backoff))}

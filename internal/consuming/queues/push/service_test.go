@@ -217,7 +217,7 @@ func TestOutageDeadLettersNothing(t *testing.T) {
 		{hang, 1, 1, "no response: timeout after 15s"}, {hang, 3, 1, "timeout"}, {hang, 100, 1, "timeout"},
 		{reset, 100, 1, "no response: the connection was closed"},
 		{502, 1, 1, "status 502 Bad Gateway"}, {502, 100, 1, "502"}, {504, 7, 1, "504"}, {503, 100, 1, "503"}, {429, 100, 1, "429"},
-		{500, 10, 2, "500"}, {404, 100, 2, "404"}, {400, 100, 2, "400"},
+		{500, 1, 1, "500"}, {500, 4, 5, "500"}, {500, 100, 1, "500"}, {404, 3, 1, "404"}, {404, 100, 1, "404"}, {400, 100, 2, "400"},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			t.Logf("%+v", c)
@@ -262,9 +262,9 @@ func TestBadRecordsAreDeadLettered(t *testing.T) {
 	}
 }
 
-func TestLoneRecordUsesUpItsDeliveries(t *testing.T) {
+func TestLoneRejectedRecordUsesUpItsDeliveries(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := newRig(t, "", always(500))
+		r := newRig(t, "", always(422))
 		r.add("q", 8, 1)
 		if r.after(time.Minute, "q", 0, 1); len(r.requests) != 8 {
 			t.Errorf("%d requests, want 8", len(r.requests))
