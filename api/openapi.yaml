@@ -433,7 +433,7 @@ paths:
           content:
             application/json:
               schema: { type: array, items: { $ref: "#/components/schemas/QueueRecord" } }
-        "204": { description: No record was ready within `wait`. }
+        "204": { description: No record was ready within `wait`. `Skein-Warning` reports a paused queue. }
         "400": { $ref: "#/components/responses/BadRequest" }
         "401": { $ref: "#/components/responses/Unauthenticated" }
         "403": { $ref: "#/components/responses/Forbidden" }
@@ -455,7 +455,10 @@ paths:
       operationId: ackRecords
       tags: [queues]
       summary: Acknowledge leased records.
-      description: The records are not delivered again. Repeating the request is harmless.
+      description: >-
+        The records are not delivered again. Repeating the request is harmless. Success means that a record is
+        settled, possibly by an earlier request. A dead record's lease is reported as lost while its partition's
+        leader remembers it: for the last 256 deaths since that leader started.
       parameters:
         - $ref: "#/components/parameters/QueueReceipt"
       requestBody:
@@ -467,7 +470,7 @@ paths:
           description: Some leases were lost. The request applied to the others.
           content:
             application/json: { schema: { $ref: "#/components/schemas/LostReceipts" } }
-        "204": { description: The request applied to all receipts. }
+        "204": { description: All the records are settled. }
         "400": { $ref: "#/components/responses/BadRequest" }
         "401": { $ref: "#/components/responses/Unauthenticated" }
         "403": { $ref: "#/components/responses/Forbidden" }

@@ -64,6 +64,7 @@ type ReceiveRequest struct {
 type ReceiveResult struct {
 	Payload // set if there are records
 	Records int
+	Paused  bool // the queue is known to be paused
 }
 
 // Verdict is what a worker does with a lease. Brokers exchange these numbers.

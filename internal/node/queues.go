@@ -24,8 +24,8 @@ func (n *node) makeQueues() error {
 		HasLogs:      func(id uuid.UUID) bool { return len(n.store.TopicInfo(id)) > 0 },
 		TopicDeleted: func(id uuid.UUID) bool { return n.catalogue.Known(id) == topics.Deleted },
 		AdmitWrite:   n.store.Admit, CheckName: n.checkQueueName, PlanSeek: n.consumers.Admin.PlanSeek,
-		HasMembers: func(queue string) bool { return n.shareGroups.HasMembers(queue) },
-		CheckPush:  webhooks.Check, PushStatus: func(q topology.Queue, topic string) topology.PushStatus { return n.push.Status(q, topic) },
+		Members:   func(queue string) []topology.GroupMember { return n.shareGroups.Members(queue) },
+		CheckPush: webhooks.Check, PushStatus: func(q topology.Queue, topic string) topology.PushStatus { return n.push.Status(q, topic) },
 		Registerer: n.registry,
 	})
 	n.shareGroups = sharegroups.New(sharegroups.Config{Queues: n.queues, LookUpTopic: n.catalogue.Lookup, Members: n.kafkaGroups.MemberPool()})
@@ -36,7 +36,7 @@ func (n *node) makeQueues() error {
 
 // groupsAndQueues administers queues along with the groups, without access checks.
 func (n *node) groupsAndQueues() groupview.Admin {
-	return groupview.Admin{Groups: n.admin, Queues: n.queues, Topics: n.catalogue, FeatureLevel: n.featureLevel, Logger: n.component("queues")}
+	return groupview.Admin{Groups: n.admin, Queues: n.queues, Topics: n.catalogue, FeatureLevel: n.featureLevel}
 }
 
 func (n *node) checkQueueName(ctx context.Context, name string) error {

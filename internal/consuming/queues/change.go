@@ -62,7 +62,7 @@ func (s *Service) plan(ctx context.Context, old *catalog.Definition, revision in
 
 // inUse returns why a queue must not be deleted or, if there are starts, reset. "" means that it may.
 func (s *Service) inUse(ctx context.Context, d *catalog.Definition, starts []core.PartitionOffset) (string, error) {
-	if s.cfg.HasMembers != nil && s.cfg.HasMembers(d.Name) {
+	if len(s.cfg.Members(d.Name)) > 0 {
 		return "it has Kafka members; stop them first", nil
 	} else if len(starts) == 0 {
 		return "", nil

@@ -4,6 +4,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/google/uuid"
@@ -31,6 +32,8 @@ type routes struct {
 // A new record, a ready entry and a change of leadership mark a partition. A request that finds nothing
 // there clears the mark, unless it was renewed meanwhile.
 type feed struct {
+	paused atomic.Bool // the queue's setting at the last visit
+
 	mu          sync.Mutex
 	marks       []uint32 // by partition; 0 if it is idle or led elsewhere
 	sequence    uint32

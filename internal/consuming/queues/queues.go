@@ -40,7 +40,7 @@ const (
 	maintenanceInterval = time.Second
 )
 
-// Config holds the dependencies of a Service. The fields from HasMembers on are optional.
+// Config holds the dependencies of a Service. The fields from CheckPush on are optional.
 type Config struct {
 	statelog.Config
 	Topics      Topics
@@ -59,9 +59,9 @@ type Config struct {
 	CheckName func(ctx context.Context, name string) error
 	// PlanSeek resolves the targets of a seek for a group that stands at the given offsets.
 	PlanSeek func(ctx context.Context, group string, r topology.SeekRequest, from map[topology.Partition]topology.Offset) ([]topology.PositionChange, error)
+	// Members returns the Kafka members of a queue that this broker coordinates.
+	Members func(queue string) []topology.GroupMember
 
-	// HasMembers reports whether a queue that this broker coordinates has Kafka members.
-	HasMembers func(queue string) bool
 	// CheckPush rejects a queue that may not push its topics to the webhook that it names.
 	CheckPush func(*topology.Queue) error
 	// PushStatus returns this broker's last failure to push a queue's records on a topic.

@@ -26,7 +26,8 @@ type receiver struct {
 	s      *Service
 	caller core.Caller
 	core.ReceiveRequest
-	topic topology.Topic
+	topic  topology.Topic
+	paused bool // as the last leader reported
 
 	// The result of the last call that had records:
 	lease  uint64
@@ -49,7 +50,7 @@ func (s *Service) Receive(ctx context.Context, c core.Caller, r core.ReceiveRequ
 		return err
 	}
 	if len(rc.leased) == 0 {
-		_, err := respond(&core.ReceiveResult{})
+		_, err := respond(&core.ReceiveResult{Paused: rc.paused})
 		return err
 	}
 	response, sent, err := rc.encode(ctx)
@@ -148,7 +149,7 @@ func (rc *receiver) ask(ctx context.Context, leader topology.Ordinal) (led int, 
 	}
 	result, err := rc.s.lease.At(context.WithoutCancel(ctx), leader, r)
 	memory.Resize(batchBytes(result.Partitions))
-	rc.lease, rc.leased, rc.memory = r.ID, result.Partitions, memory
+	rc.lease, rc.leased, rc.memory, rc.paused = r.ID, result.Partitions, memory, result.Paused
 	return result.Led, err
 }
 
@@ -246,6 +247,7 @@ type leaseRequest struct {
 type leaseResult struct {
 	Partitions []core.PartitionLease `json:"partitions,omitempty"`
 	Led        int                   `json:"led"` // partitions of the topic
+	Paused     bool                  `json:"paused,omitempty"`
 }
 
 // handleLease leases records of the partitions that this broker leads. It fails only without records.
@@ -273,5 +275,5 @@ func (s *Service) handleLease(ctx context.Context, r leaseRequest) (result lease
 	if failure = cmp.Or(err, failure); errors.Is(failure, context.Canceled) {
 		failure = topology.ErrUnavailable
 	}
-	return leaseResult{Led: routes.led}, failure
+	return leaseResult{Led: routes.led, Paused: f.paused.Load()}, failure
 }

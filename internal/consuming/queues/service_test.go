@@ -120,6 +120,11 @@ func TestRetryAndDeadLetter(t *testing.T) {
 	if s := f.status(); s.Acked != 1 || s.Dead != 1 || s.Backlog != 0 || len(s.Partitions) != 3 || f.Count("dlq.q") != 1 {
 		t.Fatalf("status %+v with %d letters", s, f.Count("dlq.q"))
 	}
+	if err := f.settle(core.Settlement{}, again...); !errors.Is(err, core.ErrLeaseLost) {
+		t.Errorf("an ack of the dead record gave %v", err)
+	}
+	f.must(f.settle(core.Settlement{Verdict: core.VerdictNack}, again...)) // repeats
+	f.must(f.settle(core.Settlement{}, jobs[0]))
 	list, err := f.Core.Queues.ListQueues(t.Context(), core.Caller{})
 	if err != nil || len(list) != 1 || list[0].Acked != 1 || list[0].Incomplete {
 		t.Fatalf("list %+v, %v", list, err)
@@ -283,4 +288,18 @@ func TestLedgerCatchesUpWithALostDeletion(t *testing.T) {
 	nodetest.Await(t, "the ledgers to drop the queue", func() bool { return len(s.Led()) == 0 })
 	f.add(0, "a")
 	f.receive("a")
+}
+
+func TestGroupRoutesShowShareMembers(t *testing.T) {
+	f := start(t, 1)
+	f.change(core.QueueChange{AddTopics: []string{"jobs"}})
+	_, err := f.Core.ShareGroups.Heartbeat(t.Context(), core.Caller{}, core.ShareHeartbeat{Group: "q", MemberID: "m", Topics: []string{"jobs"}})
+	f.must(err)
+	var list struct{ Groups []topology.GroupSummary }
+	var detail topology.GroupDetail
+	f.Do("GET /v1/groups", "", &list)
+	f.Do("GET /v1/groups/q", "", &detail)
+	if len(list.Groups) != 1 || list.Groups[0].Members != 1 || len(detail.Members) != 1 || detail.Members[0].ID != "m" {
+		t.Errorf("list %+v, members %+v", list, detail.Members)
+	}
 }

@@ -103,6 +103,7 @@ type inspectRequest struct {
 type inspection struct {
 	Partitions []topology.QueuePartition `json:"partitions,omitempty"`
 	Entries    []topology.QueueEntry     `json:"entries,omitempty"`
+	Members    []topology.GroupMember    `json:"members,omitempty"` // from the coordinator
 
 	Shards int               `json:"shards,omitempty"` // of the catalog that Queues covers
 	Queues []listedQueue     `json:"queues,omitempty"`
@@ -111,7 +112,8 @@ type inspection struct {
 
 type listedQueue struct {
 	topology.Queue
-	Partitions int `json:"partitions"`
+	Partitions int                    `json:"partitions"`
+	Members    []topology.GroupMember `json:"members,omitempty"`
 }
 
 type totals struct {
@@ -135,12 +137,15 @@ func (s *Service) handleInspect(ctx context.Context, r inspectRequest) (found in
 		return func() { found.Entries = oldest(found.Entries, r.Limit) }
 	})
 	if r.Queue != "" {
+		if s.catalogs.ShardOf(r.Queue).IsLeader() { // a former coordinator keeps members until they expire
+			found.Members = s.cfg.Members(r.Queue)
+		}
 		return found, nil
 	}
 	definitions, shards, err := s.coordinated(ctx)
 	for _, d := range definitions {
 		if !d.Deleted && !d.ConfigOnly {
-			found.Queues = append(found.Queues, listedQueue{d.Queue, s.partitionCount(d)})
+			found.Queues = append(found.Queues, listedQueue{d.Queue, s.partitionCount(d), s.cfg.Members(d.Name)})
 		}
 	}
 	found.Shards = shards
@@ -175,6 +180,7 @@ func (s *Service) inspectQueue(ctx context.Context, d *catalog.Definition, r ins
 		all = inspection{}
 		for _, result := range s.inspect.AtEach(ctx, append(s.cfg.Cluster.Live(), s.cfg.Self), r) {
 			all.Partitions, all.Entries = append(all.Partitions, result.Value.Partitions...), append(all.Entries, result.Value.Entries...)
+			all.Members = append(all.Members, result.Value.Members...)
 		}
 		order := func(a, b topology.QueuePartition) int {
 			return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
@@ -197,7 +203,7 @@ func (s *Service) DescribeQueue(ctx context.Context, _ core.Caller, name string)
 		return status, err
 	}
 	found, err := s.inspectQueue(ctx, d, inspectRequest{})
-	status.Queue, status.Partitions = d.Queue, found.Partitions
+	status.Queue, status.Partitions, status.Members = d.Queue, found.Partitions, found.Members
 	for i := range found.Partitions {
 		status.Add(&found.Partitions[i].QueueCounts)
 	}
@@ -233,7 +239,7 @@ func (s *Service) ListQueues(ctx context.Context, _ core.Caller) (list []topolog
 		for _, coordinator := range results {
 			shards += coordinator.Value.Shards
 			for _, q := range coordinator.Value.Queues {
-				status, partitions := topology.QueueStatus{Queue: q.Queue}, 0
+				status, partitions := topology.QueueStatus{Queue: q.Queue, Members: q.Members}, 0
 				for _, leader := range results {
 					sum := leader.Value.Totals[q.Name]
 					status.Add(&sum.QueueCounts)

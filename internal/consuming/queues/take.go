@@ -75,6 +75,7 @@ func (tk *take) tryFrom(ctx context.Context, t *topology.Topic, f *feed, mark ui
 		if tk.push != nil && (plan.ID != tk.push.ID || plan.Push != tk.push.Push) {
 			return unknownQueue(tk.queue)
 		}
+		f.paused.Store(plan.Paused)
 		f.visited(result.Partition, mark, time.Duration(plan.Lease), idle)
 		if result.Lease = cmp.Or(tk.lease, time.Duration(plan.Lease)); len(plan.Ready) == 0 || plan.Alone && len(tk.leased) > 0 {
 			return nil

@@ -269,6 +269,8 @@ type QueueStatus struct {
 	Partitions []QueuePartition `json:"partitions,omitempty"` // by topic and partition
 	// Incomplete means that the counts omit partitions without a leader. Only a list sets it.
 	Incomplete bool `json:"incomplete,omitempty"`
+	// Members are those of the Kafka share group. Only the group routes show them.
+	Members []GroupMember `json:"-"`
 }
 
 // QueueState is the state of an unsettled record.

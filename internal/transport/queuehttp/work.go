@@ -32,6 +32,9 @@ func (a *API) receive(w http.ResponseWriter, r *http.Request) error {
 		}
 	}
 	return a.Queues.Receive(r.Context(), httpd.CallerOf(r), req, func(res *core.ReceiveResult) (int, error) {
+		if res.Paused {
+			httpd.Warn(w, `the queue is paused; resume it with PATCH {"paused":false} or 'broker queues config QUEUE --paused=false'`)
+		}
 		if res.Records == 0 {
 			w.WriteHeader(http.StatusNoContent)
 			return 0, nil

@@ -8,16 +8,10 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"time"
-
-	"github.com/rs/zerolog"
 
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
-
-// listTimeout limits how long unavailable queues delay the list of the other groups.
-const listTimeout = 3 * time.Second
 
 // Queues is implemented by *queues.Service.
 type Queues interface {
@@ -28,13 +22,12 @@ type Queues interface {
 }
 
 // Admin implements core.GroupAdmin. An existing consumer group takes precedence over a queue, so its
-// administration never depends on the queues' coordinator.
+// own administration never depends on the queues' coordinator.
 type Admin struct {
 	Groups       core.GroupAdmin
 	Queues       Queues
 	Topics       Topics
 	FeatureLevel func() topology.FeatureLevel
-	Logger       zerolog.Logger
 }
 
 // Topics is the catalog of topics.
@@ -42,23 +35,18 @@ type Topics interface {
 	Lookup(name string) (topology.Topic, bool)
 }
 
-// ListGroups omits the queues while they cannot be listed, as it does Kafka groups.
+// ListGroups fails while the queues cannot be listed. It then also returns the groups that it knows.
 func (a Admin) ListGroups(ctx context.Context, c core.Caller) ([]topology.GroupSummary, error) {
 	list, err := a.Groups.ListGroups(ctx, c)
 	if err != nil || a.FeatureLevel() < topology.Level5 {
 		return list, err
 	}
-	listing, cancel := context.WithTimeout(ctx, listTimeout)
-	defer cancel()
-	queues, err := a.Queues.ListQueues(listing, c)
-	if err != nil && ctx.Err() == nil {
-		a.Logger.Warn().Err(err).Msg("failed to list queues; group list is incomplete")
-	}
+	queues, err := a.Queues.ListQueues(ctx, c)
 	for _, q := range queues {
-		list = append(list, topology.GroupSummary{Name: q.Name, Topics: append([]string{}, q.Topics...), Lag: q.Backlog, Queue: &q.QueueSettings})
+		list = append(list, topology.GroupSummary{Name: q.Name, Members: len(q.Members), Topics: append([]string{}, q.Topics...), Lag: q.Backlog, Queue: &q.QueueSettings})
 	}
 	slices.SortStableFunc(list, func(x, y topology.GroupSummary) int { return cmp.Compare(x.Name, y.Name) })
-	return slices.CompactFunc(list, func(x, y topology.GroupSummary) bool { return x.Name == y.Name }), nil
+	return slices.CompactFunc(list, func(x, y topology.GroupSummary) bool { return x.Name == y.Name }), err
 }
 
 // DescribeGroup shows a queue's lowest unsettled offsets as committed, and its backlog as lag.
@@ -68,7 +56,7 @@ func (a Admin) DescribeGroup(ctx context.Context, c core.Caller, name string) (t
 		return d, cmp.Or(unknown, err)
 	}
 	q, err := a.Queues.DescribeQueue(ctx, c, name)
-	d = topology.GroupDetail{Name: name, Queue: &q.QueueSettings}
+	d = topology.GroupDetail{Name: name, Members: q.Members, Queue: &q.QueueSettings}
 	for _, p := range q.Partitions {
 		t, ok := a.Topics.Lookup(p.Topic)
 		if !ok {

@@ -7,8 +7,9 @@ import (
 )
 
 const (
-	maxWriting  = 16 // letters of a queue at once
-	letterRetry = time.Second
+	maxWriting      = 16 // letters of a queue at once
+	letterRetry     = time.Second
+	maxRecentlyDead = 256 // offsets that a queue remembers
 	// maxRetentionHold is how long an unwritten letter keeps its record from retention.
 	maxRetentionHold = 24 * time.Hour
 
@@ -38,6 +39,7 @@ type letters struct {
 // kill gives up on a record (Q5).
 func (q *Queue) kill(e *entry, reason string) {
 	q.totals.Dead++
+	q.recentlyDead = append(q.recentlyDead[max(0, len(q.recentlyDead)+1-maxRecentlyDead):], e.offset)
 	if f := e.fields; q.DeadLetterTopic == "" {
 		q.settle(e)
 	} else {

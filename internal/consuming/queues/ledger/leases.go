@@ -95,7 +95,7 @@ func (q *Queue) Settle(refs []Ref, s core.Settlement) (lost []int) {
 			lost = append(lost, i)
 		case e != nil:
 			q.apply(e, s)
-		case isSettled:
+		case isSettled && (s.Verdict != core.VerdictAck || !slices.Contains(q.recentlyDead, r.Offset)):
 		case s.Verdict != core.VerdictAck && other != nil && other.State == dead && other.Lease == r.Lease: // a repeat
 		default:
 			lost = append(lost, i)

@@ -77,6 +77,9 @@ type Queue struct {
 	rewound    bool            // the replay found that records were lost
 	woken      bool            // OnReady is due
 
+	// recentlyDead tells a late ack from a repeated one after the entry has gone (Q2). It is not stored.
+	recentlyDead []topology.Offset
+
 	// The remaining fields are derived from the entries.
 	ready          []*entry // by offset
 	leased         int      // or held

@@ -2,6 +2,7 @@ package ledger
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/skeinmq/skein/internal/core/topology"
 )
@@ -219,6 +220,7 @@ func (q *Queue) Redeliver(offset topology.Offset) error {
 	if n, limit := q.room(); n == 0 {
 		return fmt.Errorf("%w: the queue has too many unsettled records (%s)", topology.ErrBusy, limit)
 	}
+	q.recentlyDead = slices.DeleteFunc(q.recentlyDead, func(dead topology.Offset) bool { return dead == offset })
 	q.add(Seen{Offset: offset, Since: q.m.now})
 	q.commit()
 	return nil

@@ -10,6 +10,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"sync"
 
@@ -55,6 +56,17 @@ func (co *Coordinator) HasMembers(group string) bool {
 	co.mu.Lock()
 	defer co.mu.Unlock()
 	return co.groups[group] != nil
+}
+
+// Members returns the members of the group that this broker knows, sorted by id.
+func (co *Coordinator) Members(group string) (list []topology.GroupMember) {
+	co.mu.Lock()
+	defer co.mu.Unlock()
+	for _, id := range slices.Sorted(maps.Keys(co.groups[group])) {
+		m := co.groups[group][id]
+		list = append(list, topology.GroupMember{ID: id, Topics: slices.Clone(m.Topics), Registered: m.joined, LastSeen: m.seen})
+	}
+	return list
 }
 
 // find returns the definition of a group that this broker coordinates.

@@ -26,6 +26,7 @@ const (
 type member struct {
 	core.ConsumerMember  // only Epoch, Rack, Topics and Assigned
 	clientID, clientHost string
+	joined, seen         time.Time
 
 	memory   fair.Lease
 	deadline time.Time
@@ -116,7 +117,7 @@ func (co *Coordinator) update(c core.Caller, r *core.ShareHeartbeat, topics []st
 	group, id := r.Group, r.MemberID // the timer must not keep r
 	m := co.groups[group][id]
 	if m == nil {
-		m = &member{memory: co.cfg.Members.Lease(cmp.Or(c.Principal, r.ClientHost))}
+		m = &member{memory: co.cfg.Members.Lease(cmp.Or(c.Principal, r.ClientHost)), joined: time.Now().UTC()}
 	}
 	rack := cmp.Or(r.Rack, m.Rack)
 	size := memberBytes + len(group) + len(id) + len(rack) + len(r.ClientID)
@@ -138,7 +139,7 @@ func (co *Coordinator) update(c core.Caller, r *core.ShareHeartbeat, topics []st
 		m.Epoch = m.Epoch%math.MaxInt32 + 1
 	}
 	m.Rack, m.Topics, m.Assigned, m.clientID, m.clientHost = rack, slices.Clone(topics), assigned, r.ClientID, r.ClientHost
-	m.deadline = time.Now().Add(timeouts.SessionTimeout())
+	m.seen, m.deadline = time.Now().UTC(), time.Now().Add(timeouts.SessionTimeout())
 	if m.expiry == nil {
 		m.expiry = time.AfterFunc(timeouts.SessionTimeout(), func() { co.expire(group, id, m) })
 		if co.groups[group] == nil {
