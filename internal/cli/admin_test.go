@@ -359,15 +359,18 @@ func TestCompletion(t *testing.T) {
 		args []string
 		want []string
 	}{
-		"topics":               {[]string{"topics", "describe", ""}, []string{"orders", "other"}},
-		"a prefix":             {[]string{"consume", "ot"}, []string{"other"}},
-		"not those given":      {[]string{"topics", "delete", "orders", ""}, []string{"other"}},
-		"one topic to produce": {[]string{"produce", "or"}, []string{"orders"}},
-		"groups":               {[]string{"groups", "describe", ""}, []string{"billing"}},
-		"group flag":           {[]string{"consume", "orders", "--group", ""}, []string{"billing"}},
-		"words of a flag":      {[]string{"bench", "produce", "--protocol", ""}, []string{"client", "binary", "http", "ndjson"}},
-		"topic flag":           {[]string{"groups", "seek", "g", "--topic", ""}, []string{"orders", "other"}},
-		"one group to seek":    {[]string{"groups", "seek", "billing", ""}, nil},
+		"topics":                    {[]string{"topics", "describe", ""}, []string{"orders", "other"}},
+		"a prefix":                  {[]string{"consume", "ot"}, []string{"other"}},
+		"not those given":           {[]string{"topics", "delete", "orders", ""}, []string{"other"}},
+		"one topic to produce":      {[]string{"produce", "or"}, []string{"orders"}},
+		"groups":                    {[]string{"groups", "describe", ""}, []string{"billing"}},
+		"group flag":                {[]string{"consume", "orders", "--group", ""}, []string{"billing"}},
+		"words of a flag":           {[]string{"bench", "produce", "--protocol", ""}, []string{"client", "binary", "http", "ndjson"}},
+		"topic flag":                {[]string{"groups", "seek", "g", "--topic", ""}, []string{"orders", "other"}},
+		"keywords of a setting":     {[]string{"topics", "config", "orders", "--timestamp-type", ""}, []string{"CreateTime", "LogAppendTime"}},
+		"a flag that ends in topic": {[]string{"queues", "config", "q", "--dead-letter-topic", "ot"}, []string{"other"}},
+		"later argument":            {[]string{"link", "sync", "old", ""}, []string{"billing"}},
+		"one group to seek":         {[]string{"groups", "seek", "billing", ""}, nil},
 	} {
 		t.Run(name, func(t *testing.T) {
 			out := mustRun(t, b, "", append([]string{"__complete"}, c.args...)...)

@@ -68,6 +68,10 @@ func TestQueues(t *testing.T) {
 	}
 	has(queues("list"), "resize jobs 0 0 1 1 ")
 	has(queues("describe resize"), "Total 0 0 1 1 ")
+	has(run(t, b, "", "groups", "dlq", "typo").err, "no group or queue is named typo")
+	has(run(t, b, "", "schemas", "config", "typo").err, "has no versions")
+	queues("config resize --paused")
+	has(run(t, b, "", "queues", "receive", "resize", "-t", "jobs").err, "the queue is paused")
 	has(queues("delete resize"), "Queue resize deleted.")
 }
 

@@ -75,6 +75,7 @@ keep their latest version and their settings.`,
 	flags.BoolVar(&f.dryRun, "dry-run", false, "only show the plan")
 	flags.BoolVarP(&f.yes, "yes", "y", false, "do not ask for confirmation")
 	command.WaitFlag(c, &f.patience)
+	command.CompleteFlag(c, "skip", command.Words("accounts", "groups", "schemas", "tiering", "existing"))
 	return c
 }
 

@@ -54,7 +54,6 @@ Each key uses one connection, so 'bench consume --check' can verify its order.`,
 	}
 	f.registerCommon(c)
 	f.registerProduce(c, Library, 100_000, 0)
-	command.CompleteFlag(c, "topic", a.conn.CompleteTopics(0))
 	return c
 }
 
@@ -113,8 +112,6 @@ from each leader. With --format binary or records they poll a single broker.
 	fs.StringVar(&f.from, "from", "earliest", "where a new group starts: earliest or latest")
 	fs.BoolVar(&f.check, "check", false, "verify that each record arrives exactly once and in order per key")
 	fs.StringVar(&f.run, "run", "", "check only records of this run")
-	command.CompleteFlag(c, "topic", a.conn.CompleteTopics(0))
-	command.CompleteFlag(c, "group", a.conn.CompleteGroups(0))
 	return c
 }
 
@@ -163,7 +160,5 @@ broker. Use --protocol client --format client to measure the Go client library.`
 	f.registerCommon(c)
 	f.registerProduce(c, Binary, 5_000, 500)
 	f.registerConsume(c, PollBinary, 1)
-	command.CompleteFlag(c, "topic", a.conn.CompleteTopics(0))
-	command.CompleteFlag(c, "group", a.conn.CompleteGroups(0))
 	return c
 }

@@ -2,6 +2,8 @@ package command
 
 import (
 	"context"
+	"encoding/json"
+	"net/http"
 	"slices"
 	"strings"
 	"time"
@@ -10,6 +12,7 @@ import (
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/transport/apiclient"
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 )
 
 // completionTimeout bounds how long a shell waits for completions.
@@ -18,22 +21,50 @@ const completionTimeout = time.Second
 // A Completer returns the shell completions of an argument or a flag value.
 type Completer = func(c *cobra.Command, args []string, prefix string) ([]string, cobra.ShellCompDirective)
 
-// CompleteTopics completes topic names, for at most limit arguments; 0 is unlimited.
-func (conn *Connection) CompleteTopics(limit int) Completer {
-	return CompleteNames(conn, limit, (*apiclient.Client).Topics, func(t core.TopicInfo) string { return t.Name })
+// completers returns the completions of names, by their placeholder in a usage line.
+func (conn *Connection) completers() map[string]Completer {
+	return map[string]Completer{
+		"TOPIC":   CompleteNames(conn, (*apiclient.Client).Topics, func(t core.TopicInfo) string { return t.Name }),
+		"GROUP":   CompleteNames(conn, (*apiclient.Client).Groups, func(g topology.GroupSummary) string { return g.Name }),
+		"QUEUE":   CompleteNames(conn, (*apiclient.Client).Queues, func(q topology.QueueStatus) string { return q.Name }),
+		"USER":    CompleteNames(conn, (*apiclient.Client).Users, func(u core.UserInfo) string { return u.Name }),
+		"SUBJECT": CompleteNames(conn, listSubjects, func(name string) string { return name }),
+		"FILE":    cobra.FixedCompletions(nil, cobra.ShellCompDirectiveDefault),
+	}
 }
 
-// CompleteGroups is like CompleteTopics, for group names.
-func (conn *Connection) CompleteGroups(limit int) Completer {
-	return CompleteNames(conn, limit, (*apiclient.Client).Groups, func(g topology.GroupSummary) string { return g.Name })
+func listSubjects(client *apiclient.Client, ctx context.Context) (names []string, _ json.RawMessage, err error) {
+	_, err = client.Call(ctx, http.MethodGet, "/registry/subjects?subjectPrefix=:*:", nil, &names)
+	return names, nil, err
+}
+
+// addCompletions completes the arguments of c and its subcommands by their usage lines, and the flags
+// that take a name by the last word of the flag, as in --dead-letter-topic.
+func addCompletions(c *cobra.Command, completers map[string]Completer) {
+	c.Flags().VisitAll(func(f *pflag.Flag) {
+		if complete := completers[strings.ToUpper(f.Name[strings.LastIndex(f.Name, "-")+1:])]; complete != nil {
+			_ = c.RegisterFlagCompletionFunc(f.Name, complete) // fails if the flag has its own
+		}
+	})
+	positional, _, _ := strings.Cut(c.Use, " -")
+	if words := strings.Fields(positional)[1:]; c.ValidArgsFunction == nil && len(words) > 0 {
+		c.ValidArgsFunction = func(c *cobra.Command, args []string, prefix string) ([]string, cobra.ShellCompDirective) {
+			word := words[min(len(args), len(words)-1)]
+			complete := completers[strings.Trim(word, "[.]")]
+			if complete == nil || len(args) >= len(words) && !strings.Contains(word, "...") {
+				return nil, cobra.ShellCompDirectiveNoFileComp
+			}
+			return complete(c, args, prefix)
+		}
+	}
+	for _, sub := range c.Commands() {
+		addCompletions(sub, completers)
+	}
 }
 
 // CompleteNames completes the names of the listed items, except those already given.
-func CompleteNames[T any](conn *Connection, limit int, list Lister[T], name func(T) string) Completer {
+func CompleteNames[T any](conn *Connection, list Lister[T], name func(T) string) Completer {
 	return func(c *cobra.Command, args []string, prefix string) ([]string, cobra.ShellCompDirective) {
-		if limit > 0 && len(args) >= limit {
-			return nil, cobra.ShellCompDirectiveNoFileComp
-		}
 		client, err := conn.Client(c)
 		if err != nil {
 			return nil, cobra.ShellCompDirectiveNoFileComp

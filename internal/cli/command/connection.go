@@ -28,9 +28,10 @@ type Connection struct {
 func NewConnection(env *Env) *Connection { return &Connection{env: env} }
 
 // Attach gives a top-level command and its subcommands the connection flags, the shared flag
-// checks, and a quiet exit when stdout is closed.
+// checks, completions, and a quiet exit when stdout is closed.
 func (conn *Connection) Attach(top *cobra.Command) {
 	endWithPipe(top)
+	addCompletions(top, conn.completers())
 	top.PersistentPreRunE = func(c *cobra.Command, _ []string) error {
 		if watch, _ := c.Flags().GetBool("watch"); !watch {
 			conn.env.WarnUnused(c, "interval", "without --watch")

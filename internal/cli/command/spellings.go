@@ -70,6 +70,10 @@ var equivalents = []struct{ flags, when, hint string }{
 	{"--references", "--reference", "repeat --reference NAME=SUBJECT:VERSION"},
 	{"--partitions", "--follow", "use --partition"},
 	{"--acks --request-required-acks", "--key-delimiter", "omit it: a record is always acknowledged by a majority of its replicas"},
+	{"--archive-url", "--archive-endpoint", "use --from"},
+	{"--since", "--follow", "use --from"},
+	{"--tail", "--follow", "use --offset -N for the last N records of each partition"},
+	{"--grep", "--contains", "use --contains"},
 	{"--profile", "--context", "use --context"},
 	{
 		"-X --command-config --command-property --consumer.config --producer.config --consumer-property --producer-property --password --sasl-mechanism --tls-enabled",
@@ -80,10 +84,8 @@ var equivalents = []struct{ flags, when, hint string }{
 // commandEquivalents maps commands of rpk and likely guesses, after the name of their parent here, to ours.
 var commandEquivalents = map[string]string{
 	"broker registry":             "schemas",
-	"queues dlq":                  "groups dlq",
-	"queues seek":                 "groups seek",
-	"topics consume":              "consume",
-	"topics produce":              "produce",
+	"queues pause":                "queues config --paused",
+	"queues resume":               "queues config --paused=false",
 	"topics alter-config":         "topics config",
 	"topics add-partitions":       "topics config --partitions TOTAL",
 	"schemas check-compatibility": "schemas register --dry-run",
@@ -91,19 +93,50 @@ var commandEquivalents = map[string]string{
 	"schemas mode":                "schemas config",
 }
 
-// unknownCommand returns the error for a name that is not a subcommand of c.
+// verbSynonyms are groups of subcommand names with about the same meaning.
+var verbSynonyms = []string{"config alter update edit set", "describe get show info", "list status", "delete remove drop", "create add new", "seek reset rewind"}
+
+// unknownCommand returns the error for a name that is not a subcommand of c. It names the command
+// that was probably meant, or else all subcommands.
 func unknownCommand(c *cobra.Command, name string) error {
-	hint := ""
-	if ours, ok := commandEquivalents[c.Name()+" "+name]; ok {
-		hint = fmt.Sprintf("; use 'broker %s'", ours)
-	} else if near := c.SuggestionsFor(name); len(near) > 0 {
-		hint = fmt.Sprintf("; did you mean %q?", near[0])
+	var names []string
+	for _, sub := range c.Commands() {
+		if sub.IsAvailableCommand() {
+			names = append(names, sub.Name())
+		}
 	}
-	return fmt.Errorf("unknown command %q for %q%s", name, c.CommandPath(), hint)
+	near, hint := c.SuggestionsFor(name), "expected "+strings.Join(names, ", ")
+	for _, line := range verbSynonyms {
+		if verbs := strings.Fields(line); slices.Contains(verbs, name) {
+			near = append(slices.DeleteFunc(verbs, func(v string) bool { return !slices.Contains(names, v) }), near...)
+		}
+	}
+	if ours, ok := commandEquivalents[c.Name()+" "+name]; ok {
+		hint = fmt.Sprintf("use 'broker %s'", ours)
+	} else if others := pathsOf(c.Root(), name); len(others) > 0 && (len(near) == 0 || len(others) == 1 && c == c.Root()) {
+		hint = "use '" + strings.Join(others, "' or '") + "'"
+	} else if len(near) > 0 {
+		hint = fmt.Sprintf("did you mean %q?", near[0])
+	}
+	return fmt.Errorf("unknown command %q for %q; %s", name, c.CommandPath(), hint)
+}
+
+// pathsOf returns the commands with a name below c. A subcommand of c hides the deeper ones.
+func pathsOf(c *cobra.Command, name string) (paths []string) {
+	for _, sub := range c.Commands() {
+		if sub.Name() == name {
+			return []string{sub.CommandPath()}
+		}
+		paths = append(paths, pathsOf(sub, name)...)
+	}
+	return paths
 }
 
 // withEquivalent adds to the error for an unknown flag what c has instead.
 func withEquivalent(c *cobra.Command, err error) error {
+	if strings.Contains(c.Use, " -- ") && c.Flags().NArg() > 1 { // the flag belongs to the command to run
+		return fmt.Errorf(`%w; put "--" before the command to run`, err)
+	}
 	unknown, ok := errors.AsType[*pflag.NotExistError](err)
 	if !ok {
 		return err

@@ -28,7 +28,7 @@ one that causes the failure is isolated, and only that one is dead-lettered.`,
   broker groups config billing --max-deliveries 0     # retry forever
   broker groups config billing --count-timeouts
   broker groups config billing --dead-letter-topic default`,
-		Args: cobra.ExactArgs(1), ValidArgsFunction: a.conn.CompleteGroups(1),
+		Args: cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
 			patch := map[string]any{}
 			if v := maxDeliveries; v == "default" {
@@ -96,7 +96,6 @@ one that causes the failure is isolated, and only that one is dead-lettered.`,
 	f.StringVar(&countTimeouts, "count-timeouts", "", "count timeouts and crashes as failed deliveries; `VALUE` is true, false or default")
 	f.Lookup("count-timeouts").NoOptDefVal = "true"
 	f.BoolVar(&asJSON, "json", false, "print JSON")
-	command.CompleteFlag(c, "dead-letter-topic", a.conn.CompleteTopics(0))
 	return c
 }
 

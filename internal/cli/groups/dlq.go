@@ -65,7 +65,7 @@ appends a copy to the source topic, where every group will receive it.`,
   broker groups dlq billing --json | jq -r '.[] | select(.sentBack | not) | .reason'
   broker groups dlq billing --redeliver --offset 3:17 --offset 4:2
   broker groups dlq billing --redeliver --all --produce`,
-		Args: cobra.ExactArgs(1), ValidArgsFunction: a.conn.CompleteGroups(1),
+		Args: cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
 			d.group = args[0]
 			switch {
@@ -103,14 +103,15 @@ appends a copy to the source topic, where every group will receive it.`,
 	f.BoolVar(&d.all, "all", false, "select all dead letters not yet redelivered")
 	f.BoolVar(&d.produce, "produce", false, "produce a copy if the original record no longer exists")
 	f.BoolVar(&d.asJSON, "json", false, "print JSON, including redelivered letters")
-	command.CompleteFlag(c, "topic", a.conn.CompleteTopics(0))
 	return c
 }
 
 // warnOtherLetters reports the group's dead letters that are not in the listed topic.
 func (a commands) warnOtherLetters(ctx context.Context, d dlq) {
 	group, _, err := d.client.Group(ctx, d.group)
-	if err != nil && apiclient.StatusOf(err) != 404 {
+	if apiclient.StatusOf(err) == 404 { // not an error, because dead letters outlive their group
+		a.Notef("Warning: no group or queue is named %s; see 'broker groups list'.", d.group)
+	} else if err != nil {
 		a.Notef("Warning: could not check for unwritten dead letters: %v", err)
 	}
 	a.warnStuckLetters(group)

@@ -51,7 +51,6 @@ func (a commands) groupsDescribeCommand() *cobra.Command {
 		Use: "describe GROUP...", Short: "Show a group's members, committed offsets and lag",
 		Example: `  broker groups describe billing
   broker groups describe billing --json | jq '[.partitions[].lag] | add'`,
-		ValidArgsFunction: a.conn.CompleteGroups(0),
 	}, "group", (*apiclient.Client).Group, a.describeGroup)
 }
 
@@ -118,7 +117,9 @@ func (a commands) warnStuckLetters(group topology.GroupDetail) {
 
 // liveMembersHint adds a hint to the error for a group that has live members.
 func liveMembersHint(err error, how string) error {
-	if apiclient.StatusOf(err) == 409 {
+	if apiclient.StatusOf(err) == 409 && strings.Contains(err.Error(), "leased records") {
+		return fmt.Errorf("%w\nSee 'broker queues describe'", err)
+	} else if apiclient.StatusOf(err) == 409 {
 		return fmt.Errorf("%w\nStop its members first (see 'broker groups describe'), %s", err, how)
 	}
 	return err
@@ -139,7 +140,7 @@ func (a commands) groupsDeleteCommand() *cobra.Command {
 		Long: `Delete groups with their committed offsets, pending retries and settings. A group
 with live members cannot be deleted. On a terminal, asks for confirmation.`,
 		Example: `  broker groups delete billing --yes`,
-		Args:    cobra.MinimumNArgs(1), ValidArgsFunction: a.conn.CompleteGroups(0),
+		Args:    cobra.MinimumNArgs(1),
 		RunE: a.conn.Run(func(ctx context.Context, client *apiclient.Client, names []string) error {
 			check := func(name string) error { return checkGroupDeletion(ctx, client, name) }
 			return a.DeleteEach(ctx, names, yes, "and all committed offsets", check, func(name string) error {

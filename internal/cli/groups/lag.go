@@ -28,7 +28,7 @@ func (a commands) groupsLagCommand() *cobra.Command {
 		Example: `  broker groups lag
   broker groups lag billing --watch
   broker groups lag billing --json | jq .seconds`,
-		Args: cobra.MaximumNArgs(1), ValidArgsFunction: a.conn.CompleteGroups(1),
+		Args: cobra.MaximumNArgs(1),
 		RunE: a.conn.Run(func(ctx context.Context, client *apiclient.Client, names []string) error {
 			return a.Show(ctx, v, func() (command.Snapshot, error) {
 				if len(names) == 0 {

@@ -49,7 +49,7 @@ from the new offsets on their next poll. Kafka groups cannot be forced.`,
   broker groups seek billing --topic orders --to 2h --dry-run
   broker groups seek billing --topic orders --partition 3 --to 1200
   broker groups seek billing --topic orders --partition 3 --to +1`,
-		Args: cobra.ExactArgs(1), ValidArgsFunction: a.conn.CompleteGroups(1),
+		Args: cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
 			if datetime != "" {
 				t, err := units.ParseTime(datetime, time.UTC)
@@ -103,7 +103,6 @@ from the new offsets on their next poll. Kafka groups cannot be forced.`,
 	f.BoolVar(&dryRun, "dry-run", false, "show the new offsets without changing anything")
 	f.BoolVar(&force, "force", false, "seek even if the group has live members")
 	f.BoolVar(&asJSON, "json", false, "print JSON")
-	command.CompleteFlag(c, "topic", a.conn.CompleteTopics(0))
 	command.CompleteFlag(c, "to", command.Words("earliest", "latest"))
 	return c
 }

@@ -19,7 +19,6 @@ import (
 // topicFlag adds --topic, which a worker must give, to c.
 func (a commands) topicFlag(c *cobra.Command, topic *string) {
 	c.Flags().StringVarP(topic, "topic", "t", "", "`TOPIC` to receive from (required)")
-	command.CompleteFlag(c, "topic", a.conn.CompleteTopics(0))
 	c.PreRunE = func(c *cobra.Command, _ []string) error {
 		if *topic == "" {
 			return command.Usagef(c, "--topic is required")
@@ -34,7 +33,7 @@ func (a commands) receiveCommand() *cobra.Command {
 		Long: `Lease records and print them as JSON lines. Pass each "receipt" to ack or nack
 before the lease ends. Prints nothing if no record is ready.`,
 		Example: "  broker queues receive resize --topic jobs --wait 20s --lease 5m",
-		Args:    cobra.ExactArgs(1), ValidArgsFunction: a.completeQueues(1),
+		Args:    cobra.ExactArgs(1),
 	}
 	var topic string
 	var wait, lease time.Duration
@@ -91,7 +90,6 @@ func (a commands) nackCommand() *cobra.Command {
 // withReceipts completes c as a command that posts its receipts and options to the route with its name.
 func (a commands) withReceipts(options func() map[string]any, c *cobra.Command) *cobra.Command {
 	c.Args = cobra.MinimumNArgs(1)
-	c.ValidArgsFunction = a.completeQueues(1)
 	c.RunE = a.conn.Run(func(ctx context.Context, client *apiclient.Client, args []string) error {
 		if len(args) == 1 {
 			return command.Usagef(c, "missing argument RECEIPT")

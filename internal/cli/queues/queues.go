@@ -32,10 +32,6 @@ failing. 'broker groups seek' and 'broker groups dlq' also take a queue.`,
 	return c
 }
 
-func (a commands) completeQueues(limit int) command.Completer {
-	return command.CompleteNames(a.conn, limit, (*apiclient.Client).Queues, func(q topology.QueueStatus) string { return q.Name })
-}
-
 // explain adds a hint to the error of a request for a queue.
 func explain(err error, queue string) error { return command.Explain(err, "queue "+queue) }
 
@@ -80,8 +76,7 @@ func (a commands) listCommand() *cobra.Command {
 func (a commands) describeCommand() *cobra.Command {
 	return command.Describe(a.conn, &cobra.Command{
 		Use: "describe QUEUE...", Short: "Show a queue's settings, and its counts in each partition",
-		Example:           "  broker queues describe resize --json | jq .backlog",
-		ValidArgsFunction: a.completeQueues(0),
+		Example: "  broker queues describe resize --json | jq .backlog",
 	}, "queue", (*apiclient.Client).Queue, func(q topology.QueueStatus) error {
 		t := countsTable("TOPIC", ">PARTITION")
 		for _, p := range q.Partitions {
@@ -104,7 +99,7 @@ func (a commands) deleteCommand() *cobra.Command {
 worker that is still running creates its queue again with the default settings,
 and starts over. On a terminal, asks for confirmation.`,
 		Example: "  broker queues delete resize --yes",
-		Args:    cobra.MinimumNArgs(1), ValidArgsFunction: a.completeQueues(0),
+		Args:    cobra.MinimumNArgs(1),
 		RunE: a.conn.Run(func(ctx context.Context, client *apiclient.Client, names []string) error {
 			check := func(name string) error {
 				_, _, err := client.Queue(ctx, name)

@@ -72,7 +72,6 @@ func (a commands) configCommand() *cobra.Command {
 queue's topics, and drops its progress in the others.`,
 		Example: `  broker queues config billing --lease 5m --retry-delay default
   broker queues config billing --paused`,
-		ValidArgsFunction: a.completeQueues(1),
 	})
 }
 
@@ -86,7 +85,8 @@ func (a commands) withSettings(method string, c *cobra.Command) *cobra.Command {
 	topics := f.StringSliceP("topic", "t", nil, "`TOPIC` whose records the queue delivers (repeatable)")
 	filter := f.StringArray("filter", nil, "deliver only records with this header: `NAME` or NAME=VALUE (if repeated, with all of them)")
 	asJSON := f.Bool("json", false, "print JSON")
-	command.CompleteFlag(c, "topic", a.conn.CompleteTopics(0))
+	command.CompleteFlag(c, "from", command.Words("earliest", "latest"))
+	command.CompleteFlag(c, "ordering", command.Words("none", "key"))
 	c.Args = cobra.ExactArgs(1)
 	c.RunE = func(c *cobra.Command, args []string) (err error) {
 		body := map[string]any{}

@@ -39,7 +39,7 @@ SKEIN_JOB_DELIVERIES, SKEIN_JOB_RECEIPT and, unless the key has a NUL byte or ov
 After a signal, no more records are received, and running commands may finish.`,
 		Example: `  broker queues work resize --topic jobs --concurrency 8 -- ./resize.sh
   broker queues work mail --topic signups -- sh -c 'jq -r .address | xargs ./welcome'`,
-		Args: cobra.MinimumNArgs(1), ValidArgsFunction: a.completeQueues(1),
+		Args: cobra.MinimumNArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
 			if c.ArgsLenAtDash() != 1 || len(args) == 1 {
 				return command.Usagef(c, `give one queue, then "--" and the command to run`)

@@ -97,7 +97,6 @@ Format placeholders:
 			}
 			return a.consume(c, f, args)
 		},
-		ValidArgsFunction: a.conn.CompleteTopics(0),
 	}
 	fs := c.Flags()
 	fs.StringVarP(&f.group, "group", "g", "", "consumer group to join")
@@ -114,7 +113,6 @@ Format placeholders:
 	fs.BoolVar(&f.decode, "decode", false, "print Avro, Protobuf and JSON Schema keys and values as JSON")
 	fs.IntVar(&f.maxRecords, "max-records", 1000, "maximum records per poll and commit (with --group)")
 	f.search.register(fs)
-	command.CompleteFlag(c, "group", a.conn.CompleteGroups(0))
 	command.CompleteFlag(c, "from", command.Words("earliest", "latest"))
 	command.CompleteFlag(c, "offset", command.Words("earliest", "latest"))
 	return c

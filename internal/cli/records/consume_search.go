@@ -24,8 +24,8 @@ type searchFlags struct {
 
 func (f *searchFlags) register(fs *pflag.FlagSet) {
 	fs.StringVar(&f.contains, "contains", "", "print only records with this `TEXT` in the value, key or a header value, in any case")
-	fs.StringVar(&f.key, "key", "", "print only records with exactly this `KEY`")
-	fs.StringArrayVar(&f.headers, "header", nil, "print only records with this header: `NAME` or NAME=VALUE (repeatable)")
+	fs.StringVarP(&f.key, "key", "k", "", "print only records with exactly this `KEY`")
+	fs.StringArrayVarP(&f.headers, "header", "H", nil, "print only records with this header: `NAME` or NAME=VALUE (repeatable)")
 	fs.StringVar(&f.until, "until", "", "print only records with a timestamp before this `TIME` or age")
 	fs.Int64Var(&f.scanLimit, "scan-limit", 0, "stop after reading this many records, matching or not (default: no limit)")
 }

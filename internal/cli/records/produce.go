@@ -110,12 +110,6 @@ A missing topic is created, unless auto-creation is disabled.`,
 			}
 			return a.produce(c, f, args[0], args[1:])
 		},
-		ValidArgsFunction: func(c *cobra.Command, args []string, prefix string) ([]string, cobra.ShellCompDirective) {
-			if len(args) > 0 {
-				return nil, cobra.ShellCompDirectiveDefault
-			}
-			return a.conn.CompleteTopics(1)(c, args, prefix)
-		},
 	}
 	fs := c.Flags()
 	fs.StringVarP(&f.key, "key", "k", "", "key for all records")

@@ -149,6 +149,7 @@ registry's JSON with a "schema" field, as "broker schemas get --json" prints it.
 	c.Flags().StringVar(&format, "type", "", "avro, protobuf or json; by default from the extension .avsc, .proto or .json")
 	c.Flags().StringArrayVar(&references, "reference", nil, "a schema that this one imports, as `NAME=SUBJECT:VERSION`, with a number or latest (repeatable)")
 	c.Flags().BoolVar(&dryRun, "dry-run", false, "only check the schema and its compatibility")
+	command.CompleteFlag(c, "type", command.Words("avro", "protobuf", "json"))
 	c.Flags().BoolVar(&asJSON, "json", false, "print JSON")
 	c.RunE = a.conn.Run(func(ctx context.Context, client *apiclient.Client, args []string) error {
 		source, err := a.readSchema(args[1], format, references)
@@ -253,6 +254,8 @@ func (a commands) schemasConfigCommand() *cobra.Command {
 	c.Flags().StringVar(&mode, "mode", "", "`MODE`: readwrite, readonly, readonly_override, import or default")
 	c.Flags().BoolVar(&asJSON, "json", false, "print JSON")
 	c.MarkFlagsMutuallyExclusive("compatibility", "mode")
+	command.CompleteFlag(c, "compatibility", command.Words("backward", "backward_transitive", "forward", "forward_transitive", "full", "full_transitive", "none", "default"))
+	command.CompleteFlag(c, "mode", command.Words("readwrite", "readonly", "readonly_override", "import", "default"))
 	c.RunE = a.conn.Run(func(ctx context.Context, client *apiclient.Client, args []string) (err error) {
 		subject := strings.Join(args, "")
 		if len(args) == 1 && subject == "" {
@@ -278,6 +281,10 @@ func (a commands) schemasConfigCommand() *cobra.Command {
 		}
 		if err != nil {
 			return command.Explain(err, "schemas")
+		}
+		if subject != "" && !strings.HasSuffix(subject, ":") && // not a context
+			apiclient.StatusOf(callRegistry(ctx, client, http.MethodGet, versionsPath(subject), nil, nil)) == http.StatusNotFound {
+			a.Warn("subject " + subject + " has no versions; see 'broker schemas list'")
 		}
 		if asJSON {
 			return a.PrintJSON(current)

@@ -32,7 +32,7 @@ new records may be consumed before its older ones.`,
   broker topics config orders --retention-bytes 10GiB --dry-run
   broker topics config orders --partitions 24
   broker topics config orders payments --max-record-bytes default`,
-		Args: cobra.MinimumNArgs(1), ValidArgsFunction: a.conn.CompleteTopics(0),
+		Args: cobra.MinimumNArgs(1),
 		RunE: func(c *cobra.Command, names []string) error {
 			patch, err := settings.patch(c)
 			if err == nil && c.Flags().Changed("partitions") {

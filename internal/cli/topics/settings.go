@@ -164,6 +164,7 @@ func (f *settingFlags) register(c *cobra.Command, change bool) {
 		}
 		f.values[s.flag] = &settingValue{setting: s}
 		c.Flags().Var(f.values[s.flag], s.flag, help)
+		command.CompleteFlag(c, s.flag, command.Words(topology.SettingKeywords[s.field]...))
 	}
 	c.Flags().StringArrayVarP(&f.pairs, "config", "c", nil, "a setting as `NAME=VALUE`, also under Kafka's name: retention.ms=3600000 (repeatable)")
 }

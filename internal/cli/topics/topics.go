@@ -96,7 +96,6 @@ func (a commands) topicsDescribeCommand() *cobra.Command {
 		Use: "describe TOPIC...", Short: "Show a topic with its settings and partitions",
 		Example: `  broker topics describe orders
   broker topics describe orders --json | jq '[.logs[].highWatermark] | add'`,
-		ValidArgsFunction: a.conn.CompleteTopics(0),
 	}, "topic", (*apiclient.Client).Topic, a.describeTopic)
 }
 
@@ -254,7 +253,7 @@ func (a commands) topicsDeleteCommand() *cobra.Command {
 		Long: `Delete topics, including their records and every group's committed offsets on
 them. This cannot be undone. On a terminal the command asks for confirmation.`,
 		Example: `  broker topics delete orders --yes`,
-		Args:    cobra.MinimumNArgs(1), ValidArgsFunction: a.conn.CompleteTopics(0),
+		Args:    cobra.MinimumNArgs(1),
 		RunE: a.conn.Run(func(ctx context.Context, client *apiclient.Client, names []string) error {
 			check := func(name string) error { return checkDeletion(ctx, client, name, ifExists) }
 			return a.DeleteEach(ctx, names, yes, "with all records", check, func(name string) error {

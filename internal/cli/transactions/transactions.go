@@ -65,7 +65,7 @@ func (a commands) completeTransactions() command.Completer {
 	open := func(client *apiclient.Client, ctx context.Context) ([]core.Transaction, json.RawMessage, error) {
 		return client.Transactions(ctx, false)
 	}
-	return command.CompleteNames(a.conn, 0, open, func(t core.Transaction) string { return t.ID })
+	return command.CompleteNames(a.conn, open, func(t core.Transaction) string { return t.ID })
 }
 
 func (a commands) transactionsDescribeCommand() *cobra.Command {

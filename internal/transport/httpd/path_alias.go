@@ -26,7 +26,7 @@ func (r *Router) serveAlias(w http.ResponseWriter, req *http.Request) {
 			return
 		}
 	}
-	Refuse(w, http.StatusNotFound, fmt.Sprintf("404 page not found: this port does not serve %.200q; GET /v1/openapi.yaml on the client port (9250) lists the endpoints, and /ui/ there is the console", req.URL.Path))
+	Refuse(w, http.StatusNotFound, fmt.Sprintf("404 page not found: this port does not serve %.200q; GET /v1/openapi.yaml on the client port (9250) lists the endpoints, and /ui/ there is the console, if it is enabled", req.URL.Path))
 }
 
 // serveUnmatched serves a request that fits t although http.ServeMux did not match it. That happens
