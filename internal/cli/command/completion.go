@@ -83,11 +83,9 @@ func CompleteNames[T any](conn *Connection, list Lister[T], name func(T) string)
 	}
 }
 
-// CompleteFlag sets the completion of a flag's value. It panics if c has no such flag.
+// CompleteFlag sets the completion of a flag's value. It exits if c has no such flag.
 func CompleteFlag(c *cobra.Command, flag string, f Completer) {
-	if err := c.RegisterFlagCompletionFunc(flag, f); err != nil {
-		panic("cli: completion of a flag that " + c.Name() + " does not have: " + err.Error())
-	}
+	cobra.CheckErr(c.RegisterFlagCompletionFunc(flag, f))
 }
 
 // Words returns a Completer for a fixed list of words.

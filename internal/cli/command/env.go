@@ -2,7 +2,6 @@ package command
 
 import (
 	"bufio"
-	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -57,9 +56,8 @@ func (env *Env) Status(line string) {
 	env.errMu.Lock()
 	defer env.errMu.Unlock()
 	env.clearStatus()
-	if line != "" {
+	if env.hasStatus = line != ""; env.hasStatus {
 		fmt.Fprint(env.Err, line)
-		env.hasStatus = true
 	}
 }
 
@@ -72,17 +70,9 @@ func (env *Env) clearStatus() {
 
 // PrintJSON prints v to Out as indented JSON.
 func (env *Env) PrintJSON(v any) error {
-	b, err := json.Marshal(v)
-	if err != nil {
-		return fmt.Errorf("encode the result: %w", err)
-	}
-	var out bytes.Buffer
-	if err := json.Indent(&out, b, "", "  "); err != nil {
-		return fmt.Errorf("encode the result: %w", err)
-	}
-	out.WriteByte('\n')
-	_, err = env.Out.Write(out.Bytes())
-	return err
+	enc := json.NewEncoder(env.Out)
+	enc.SetIndent("", "  ")
+	return enc.Encode(v)
 }
 
 // Open opens an input file; "-" is stdin.

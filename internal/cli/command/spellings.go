@@ -1,6 +1,7 @@
 package command
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -28,10 +29,7 @@ func acceptSynonyms(c *cobra.Command) {
 		}
 	}
 	c.Flags().SetNormalizeFunc(func(_ *pflag.FlagSet, name string) pflag.NormalizedName {
-		if to, ok := renamed[name]; ok {
-			name = to
-		}
-		return pflag.NormalizedName(name)
+		return pflag.NormalizedName(cmp.Or(renamed[name], name))
 	})
 	for _, sub := range c.Commands() {
 		acceptSynonyms(sub)

@@ -71,8 +71,8 @@ func finishArgs(c *cobra.Command) {
 // flagError rewrites pflag's error for an invalid value, so that it does not name strconv
 // functions.
 func flagError(err error) error {
-	var wrong *pflag.InvalidValueError
-	if !errors.As(err, &wrong) {
+	wrong, ok := errors.AsType[*pflag.InvalidValueError](err)
+	if !ok {
 		return err
 	}
 	var number *strconv.NumError
@@ -109,8 +109,8 @@ func endWithPipe(c *cobra.Command) {
 			signal.Notify(broken, syscall.SIGPIPE)
 			defer signal.Stop(broken)
 			err := run(c, args)
-			var output *fs.PathError // excludes EPIPE on a network connection
-			if errors.As(err, &output) && errors.Is(output, syscall.EPIPE) {
+			// A PathError excludes EPIPE on a network connection.
+			if output, ok := errors.AsType[*fs.PathError](err); ok && errors.Is(output, syscall.EPIPE) {
 				return nil
 			}
 			return err

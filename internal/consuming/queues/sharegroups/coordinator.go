@@ -52,11 +52,7 @@ func New(cfg Config) *Coordinator {
 }
 
 // HasMembers reports whether this broker knows a member of the group.
-func (co *Coordinator) HasMembers(group string) bool {
-	co.mu.Lock()
-	defer co.mu.Unlock()
-	return co.groups[group] != nil
-}
+func (co *Coordinator) HasMembers(group string) bool { return len(co.Members(group)) > 0 }
 
 // Members returns the members of the group that this broker knows, sorted by id.
 func (co *Coordinator) Members(group string) (list []topology.GroupMember) {
