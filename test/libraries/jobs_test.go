@@ -62,6 +62,7 @@ func (p *project) runJobs(t *testing.T, program []string) {
 		}
 	}
 	check(t, first.cmd.Process.Signal(syscall.SIGTERM))
+	first.awaitOutput("finishing the running jobs")
 	first.awaitOutput("long job outlasted three leases")
 	check(t, os.WriteFile(release, nil, 0o644))
 	<-first.Done()

@@ -27,9 +27,12 @@ const MAX_CONCURRENCY = 1000;
 type Listen = (name: string, listener: () => void) => void;
 
 /** Aborts stop at the first SIGINT or SIGTERM, and leaves the second to Node. */
-function stopOnSignals(stop: AbortController): void {
+function stopOnSignals(stop: AbortController, announce: () => void): void {
   const { process } = globalThis as { process?: { on?: Listen; off?: Listen } };
-  const abort = (): void => stop.abort();
+  const abort = (): void => {
+    stop.abort();
+    announce();
+  };
   for (const name of ["SIGINT", "SIGTERM"]) {
     process?.on?.(name, abort);
     stop.signal.addEventListener("abort", () => process?.off?.(name, abort));
@@ -67,7 +70,8 @@ export class Worker<T> {
 
   async run(queue: string, topic: string): Promise<void> {
     const signals = new AbortController();
-    if (!this.#signal) stopOnSignals(signals);
+    const stopping = `queue ${queue}: finishing the running jobs; signal again to exit at once`;
+    if (!this.#signal) stopOnSignals(signals, () => this.#cluster.warn(stopping));
     const done = new AbortController();
     const extender = this.#keepLeases(done.signal);
     try {

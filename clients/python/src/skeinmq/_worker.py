@@ -1,5 +1,6 @@
 """The decisions of work(), which the threaded and the asyncio loop share."""
 
+import _thread
 import signal
 import threading
 from collections.abc import Iterator
@@ -134,6 +135,9 @@ _previous_handlers: dict[int, Any] = {}
 def _on_signal(number: int, frame: object) -> None:
     for worker in _signaled_workers:
         worker.signaled = True
+        # Not on this thread, which the signal may have interrupted while it was logging.
+        line = f"queue {worker.queue}: finishing the running jobs; signal again to exit at once"
+        _thread.start_new_thread(log.warning, (line,))
     _restore_handlers()
 
 
