@@ -121,8 +121,6 @@ func (c *Consumer) member(ctx context.Context, i int) error {
 		return err
 	}
 	defer decoder.close()
-	var hist Histogram
-	defer func() { c.merge(&hist) }()
 	ack := "none"
 	defer func() { c.leave(ctx, i, ack) }()
 	for ctx.Err() == nil {
@@ -144,7 +142,9 @@ func (c *Consumer) member(ctx context.Context, i int) error {
 				c.enough()
 			}
 		default:
-			hist.Add(time.Since(began))
+			c.mu.Lock()
+			c.hist.Add(time.Since(began))
+			c.mu.Unlock()
 			ack = id
 		}
 	}
@@ -241,12 +241,6 @@ func (c *Consumer) leave(ctx context.Context, i int, ack string) {
 	}
 	// A member that cannot say goodbye leaves when the broker notices.
 	_ = c.cfg.Clients[i].Leave(ctx, c.ids[i])
-}
-
-func (c *Consumer) merge(h *Histogram) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.hist.Merge(h)
 }
 
 // Records is how many records were counted so far.

@@ -11,7 +11,7 @@ import (
 const maxLatency = 365 * 24 * time.Hour
 
 // Histogram records durations to two significant digits. The zero value is empty. It is not safe
-// for concurrent use: keep one per goroutine and Merge them.
+// for concurrent use.
 type Histogram struct {
 	hdr *hdrhistogram.Histogram
 	sum float64
@@ -34,13 +34,6 @@ func (h *Histogram) AddN(d time.Duration, n uint64) {
 	_ = h.counts().RecordValues(int64(min(d, maxLatency)), int64(n)) // fails only out of range
 	h.sum += float64(d) * float64(n)
 	h.max = max(h.max, d)
-}
-
-// Merge adds the durations recorded by o.
-func (h *Histogram) Merge(o *Histogram) {
-	h.counts().Merge(o.counts())
-	h.sum += o.sum
-	h.max = max(h.max, o.max)
 }
 
 // Count returns the number of recorded durations.

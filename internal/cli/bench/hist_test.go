@@ -12,16 +12,10 @@ import (
 func TestQuantilesAreThoseOfSorting(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		values := rapid.SliceOfN(rapid.Int64Range(0, int64(time.Hour)), 1, 200).Draw(t, "values")
-		var whole, left, right Histogram
-		for i, v := range values {
+		var whole Histogram
+		for _, v := range values {
 			whole.Add(time.Duration(v))
-			if i%2 == 0 {
-				left.Add(time.Duration(v))
-			} else {
-				right.Add(time.Duration(v))
-			}
 		}
-		left.Merge(&right)
 		slices.Sort(values)
 		for _, q := range []float64{0, 0.5, 0.99, 0.999, 1} {
 			exact := values[min(int(q*float64(len(values))), len(values)-1)]
@@ -29,12 +23,9 @@ func TestQuantilesAreThoseOfSorting(t *testing.T) {
 			if got < exact || float64(got-exact) > float64(exact)/64+1 {
 				t.Fatalf("quantile %g is %d, want %d", q, got, exact)
 			}
-			if m := int64(left.Quantile(q)); m != got {
-				t.Fatalf("quantile %g of merged parts is %d, want %d", q, m, got)
-			}
 		}
-		if whole.Count() != uint64(len(values)) || left.Count() != whole.Count() {
-			t.Fatalf("%d and %d counted of %d", whole.Count(), left.Count(), len(values))
+		if whole.Count() != uint64(len(values)) {
+			t.Fatalf("%d counted of %d", whole.Count(), len(values))
 		}
 	})
 }

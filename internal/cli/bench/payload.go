@@ -58,42 +58,18 @@ func AppendPayload(dst []byte, s Stamp, size int, r *rand.Rand) []byte {
 
 // ParseStamp reads the stamp back; false when b is no payload of this package. The strings alias nothing.
 func ParseStamp(b []byte) (Stamp, bool) {
-	var s Stamp
-	run, b, ok := field(b, `{"r":"`, `","k":"`)
-	if !ok {
-		return s, false
+	var fields [4][]byte
+	b, ok := bytes.CutPrefix(b, []byte(`{"r":"`))
+	for i, next := range [...]string{`","k":"`, `","n":`, `,"t":`, `,"d":"`} {
+		end := bytes.Index(b[:min(len(b), 300)], []byte(next))
+		if !ok || end < 0 {
+			return Stamp{}, false
+		}
+		fields[i], b = b[:end], b[end+len(next):]
 	}
-	key, b, ok := field(b, "", `","n":`)
-	if !ok {
-		return s, false
-	}
-	seq, b, ok := field(b, "", `,"t":`)
-	if !ok {
-		return s, false
-	}
-	due, _, ok := field(b, "", `,"d":"`)
-	if !ok {
-		return s, false
-	}
-	var err error
-	if s.Seq, err = strconv.ParseUint(string(seq), 10, 64); err != nil || s.Seq > maxSeq {
-		return s, false
-	}
-	if s.Due, err = strconv.ParseInt(string(due), 10, 64); err != nil {
-		return s, false
-	}
-	s.Run, s.Key = string(run), string(key)
-	return s, true
-}
-
-// field cuts what stands between head, with which b begins, and tail, and gives the rest after tail.
-func field(b []byte, head, tail string) (value, rest []byte, ok bool) {
-	b, ok = bytes.CutPrefix(b, []byte(head))
-	i := bytes.Index(b[:min(len(b), 300)], []byte(tail))
-	if !ok || i < 0 {
-		return nil, nil, false
-	}
-	return b[:i], b[i+len(tail):], true
+	seq, seqErr := strconv.ParseUint(string(fields[2]), 10, 64)
+	due, dueErr := strconv.ParseInt(string(fields[3]), 10, 64)
+	return Stamp{string(fields[0]), string(fields[1]), seq, due}, seqErr == nil && dueErr == nil && seq <= maxSeq
 }
 
 const (

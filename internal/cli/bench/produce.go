@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -45,18 +46,17 @@ type Producer struct {
 	patience time.Duration
 	claimed  atomic.Int64 // records given to connections
 	acked    atomic.Int64
-	bytes    atomic.Int64
 	failed   atomic.Int64
 	breaks   atomic.Int64 // connections that broke
-	lastAck  atomic.Int64 // when the last acknowledgement came, ns
-	pause    atomic.Int64 // longest time between two of them, ns
 
-	mu    sync.Mutex
-	hist  Histogram
-	kinds map[string]int64
-	first time.Time // begin of the load
-	last  time.Time // last answer
-	fatal error     // why a connection gave up, the first one
+	mu      sync.Mutex
+	hist    Histogram
+	kinds   map[string]int64
+	first   time.Time // begin of the load
+	last    time.Time // when a connection last finished
+	lastAck time.Time
+	pause   time.Duration // the longest between two acknowledgements
+	fatal   error         // why a connection gave up, the first one
 }
 
 // NewProducer checks cfg and starts nothing.
@@ -99,7 +99,7 @@ func (p *Producer) Run(ctx context.Context) error {
 		conns[i] = c
 	}
 	p.first = time.Now()
-	p.lastAck.Store(p.first.UnixNano())
+	p.lastAck = p.first
 	var group sync.WaitGroup
 	for i, c := range conns {
 		source := p.source(i)
@@ -117,6 +117,9 @@ func (p *Producer) work(ctx context.Context, i int, c sender, s *source) {
 	for {
 		err := c.run(ctx, s)
 		c.close()
+		p.mu.Lock()
+		p.last = time.Now()
+		p.mu.Unlock()
 		if err == nil || ctx.Err() != nil {
 			return
 		}
@@ -176,13 +179,14 @@ func (p *Producer) connect(ctx context.Context, i int) (sender, error) {
 func (p *Producer) Acked() int64  { return p.acked.Load() }
 func (p *Producer) Failed() int64 { return p.failed.Load() }
 
-// answered counts records that were acknowledged now.
-func (p *Producer) answered(now time.Time, records, size int) {
+// answered counts acknowledged records, which were due at the given time.
+func (p *Producer) answered(due time.Time, records int) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	now := time.Now()
 	p.acked.Add(int64(records))
-	p.bytes.Add(int64(size))
-	gap := now.UnixNano() - p.lastAck.Swap(now.UnixNano())
-	for longest := p.pause.Load(); gap > longest && !p.pause.CompareAndSwap(longest, gap); longest = p.pause.Load() {
-	}
+	p.hist.AddN(now.Sub(due), uint64(records))
+	p.pause, p.lastAck = max(p.pause, now.Sub(p.lastAck)), now
 }
 
 // lost counts records that failed.
@@ -196,14 +200,6 @@ func (p *Producer) lost(records int, kind string) {
 	p.kinds[kind] += int64(records)
 }
 
-// done merges what a connection measured.
-func (p *Producer) done(h *Histogram) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.hist.Merge(h)
-	p.last = time.Now()
-}
-
 // Report is the result so far.
 func (p *Producer) Report() *Report {
 	p.mu.Lock()
@@ -211,8 +207,8 @@ func (p *Producer) Report() *Report {
 	r := &Report{
 		Kind: "produce", Protocol: p.cfg.Protocol, Topic: p.cfg.Topic, Run: p.cfg.Run, Size: p.cfg.Size, Keys: p.cfg.Keys,
 		Connections: p.cfg.Connections, Batch: p.cfg.Batch, Rate: p.cfg.Rate,
-		Records: p.acked.Load(), Bytes: p.bytes.Load(), Errors: p.failed.Load(), ErrorKinds: p.kinds, Latency: p.hist.Summary(),
-		Reconnects: p.breaks.Load(), Pause: round3(float64(p.pause.Load()) / 1e6),
+		Records: p.acked.Load(), Bytes: p.acked.Load() * int64(p.cfg.Size), Errors: p.failed.Load(), ErrorKinds: p.kinds, Latency: p.hist.Summary(),
+		Reconnects: p.breaks.Load(), Pause: round3(float64(p.pause) / 1e6),
 	}
 	if p.cfg.Protocol == Binary || p.cfg.Protocol == Library {
 		r.InFlight = p.cfg.InFlight
@@ -220,12 +216,8 @@ func (p *Producer) Report() *Report {
 	if p.fatal != nil {
 		r.Stopped = p.fatal.Error()
 	}
-	end := p.last
-	if end.IsZero() {
-		end = time.Now()
-	}
 	if !p.first.IsZero() {
-		r.rates(end.Sub(p.first).Seconds())
+		r.rates(cmp.Or(p.last, time.Now()).Sub(p.first).Seconds())
 	}
 	return r
 }

@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"context"
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"net"
 	"sync"
@@ -26,21 +25,16 @@ type binaryConn struct {
 	p    *Producer
 	nc   net.Conn
 	in   *bufio.Reader
-	hist Histogram // of the reading goroutine
+	free chan uint16 // streams
 
-	mu     sync.Mutex
-	freed  *sync.Cond // with mu: free grew or broken is set
-	free   []uint16
-	sent   []flight // by stream
-	flying int
-	broken error
+	mu   sync.Mutex
+	sent []flight // by stream
 }
 
 // flight is a frame without an answer.
 type flight struct {
 	due     time.Time
 	records int // 0: none
-	size    int
 }
 
 // dialBinary connects and shakes hands.
@@ -50,10 +44,9 @@ func dialBinary(ctx context.Context, p *Producer, addr string) (sender, error) {
 		return nil, fmt.Errorf("connect to the binary produce port %s: %w", addr, err)
 	}
 	streams := max(1, min(maxStreams, p.cfg.InFlight/p.cfg.Connections/p.framing()))
-	c := &binaryConn{p: p, nc: nc, in: bufio.NewReaderSize(nc, 64<<10), sent: make([]flight, streams+1)}
-	c.freed = sync.NewCond(&c.mu)
-	for s := streams; s >= 1; s-- {
-		c.free = append(c.free, uint16(s))
+	c := &binaryConn{p: p, nc: nc, in: bufio.NewReaderSize(nc, 64<<10), free: make(chan uint16, streams), sent: make([]flight, streams+1)}
+	for s := range streams {
+		c.free <- uint16(s + 1)
 	}
 	if err := c.handshake(); err != nil {
 		nc.Close()
@@ -92,195 +85,96 @@ func (c *binaryConn) close() { c.nc.Close() }
 
 // run sends records until the source is empty or ctx ends, and waits for the answers.
 func (c *binaryConn) run(ctx context.Context, s *source) error {
-	stop := context.AfterFunc(ctx, func() {
-		_ = c.nc.SetWriteDeadline(time.Now().Add(drainTimeout)) // a write that hangs ends as a broken connection
-		c.mu.Lock()
-		defer c.mu.Unlock()
-		c.freed.Broadcast()
-	})
-	defer stop()
-	reading := make(chan error, 1)
-	go func() { reading <- c.read() }()
-
-	err := c.write(ctx, s)
-	c.drain()
+	// A write that hangs after the end of the load counts as a broken connection.
+	defer context.AfterFunc(ctx, func() { _ = c.nc.SetWriteDeadline(time.Now().Add(drainTimeout)) })()
+	reading, endReading := context.WithCancelCause(context.Background())
+	go func() { endReading(c.read()) }()
+	err := c.write(ctx, reading, s)
+	_ = c.nc.SetReadDeadline(time.Now().Add(drainTimeout))
+	for i := 0; i < cap(c.free) && err == nil; i++ {
+		select {
+		case <-c.free:
+		case <-reading.Done():
+			err = context.Cause(reading)
+		}
+	}
 	c.nc.Close()
-	readErr := <-reading
-	c.p.done(&c.hist)
-	c.giveUp()
-	if err == nil && readErr != nil && !errors.Is(readErr, net.ErrClosed) {
-		err = readErr
+	<-reading.Done()
+	for _, f := range c.sent {
+		if f.records > 0 { // they may be stored or not
+			c.p.lost(f.records, "no answer, the connection broke")
+		}
 	}
 	return err
 }
 
-// write fills frames for the free streams into one buffer and writes it at once.
-func (c *binaryConn) write(ctx context.Context, s *source) error {
-	buf := make([]byte, 0, 2*writeSize)
-	var streams []uint16
-	for s.pause(ctx) {
-		var err error
-		if streams, err = c.take(ctx, streams[:0]); err != nil || len(streams) == 0 {
-			return err
-		}
-		buf, used, more := c.fill(buf[:0], streams, s)
-		c.giveBack(streams[used:])
-		if len(buf) > 0 {
-			if _, err := c.nc.Write(buf); err != nil {
-				return c.breakWith(fmt.Errorf("write to %s: %w", c.nc.RemoteAddr(), err))
+// write sends a frame on each free stream, and flushes whenever it must wait.
+func (c *binaryConn) write(ctx, reading context.Context, s *source) error {
+	out := bufio.NewWriterSize(c.nc, writeSize)
+	var frame []byte
+	for s.pause(ctx) && reading.Err() == nil {
+		select {
+		case stream := <-c.free:
+			n := s.claim(c.p.framing())
+			if n == 0 {
+				c.free <- stream
+				return out.Flush()
 			}
+			frame = c.appendFrame(frame[:0], stream, n, s)
+			_, err := out.Write(frame)
+			if err == nil && (len(c.free) == 0 || !s.ready(time.Now())) {
+				err = out.Flush()
+			}
+			if err != nil {
+				return err
+			}
+		case <-ctx.Done():
+		case <-reading.Done():
 		}
-		if !more {
-			return nil
-		}
 	}
-	return nil
+	return cmp.Or(context.Cause(reading), out.Flush())
 }
 
-// take waits for free streams and takes all; none when ctx ended.
-func (c *binaryConn) take(ctx context.Context, into []uint16) ([]uint16, error) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	for len(c.free) == 0 && c.broken == nil && ctx.Err() == nil {
-		c.freed.Wait()
-	}
-	if c.broken != nil || ctx.Err() != nil {
-		return into, c.broken
-	}
-	into = append(into, c.free...)
-	c.free = c.free[:0]
-	return into, nil
-}
-
-func (c *binaryConn) giveBack(streams []uint16) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.free = append(c.free, streams...)
-}
-
-// fill appends frames while there are streams, records that are due, and room. more is false when the source is empty.
-func (c *binaryConn) fill(buf []byte, streams []uint16, s *source) (frames []byte, used int, more bool) {
-	flights := make([]flight, 0, len(streams))
-	now := time.Now()
-	more = true
-	for len(flights) < len(streams) && len(buf) < writeSize && s.ready(now) {
-		n := s.claim(c.p.framing())
-		if n == 0 {
-			more = false
-			break
-		}
-		var f flight
-		buf, f = c.frame(buf, streams[len(flights)], n, s, now)
-		flights = append(flights, f)
-	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	for i, f := range flights {
-		c.sent[streams[i]] = f
-	}
-	c.flying += len(flights)
-	return buf, len(flights), more
-}
-
-// frame appends a produce frame with n records.
-func (c *binaryConn) frame(buf []byte, stream uint16, n int, s *source, now time.Time) ([]byte, flight) {
-	start := len(buf)
+// appendFrame appends a produce frame with n records to an empty buffer, and counts it as sent.
+func (c *binaryConn) appendFrame(buf []byte, stream uint16, n int, s *source) []byte {
 	index, key := s.pick()
-	f := flight{records: n, size: n * c.p.cfg.Size}
-	buf = appendFrameHeader(buf, stream, opProduce, 0)
-	buf = appendProduceHead(buf, key, c.p.cfg.Topic)
-	for i := range n {
-		due := s.next(now)
-		if i == 0 {
-			f.due = due
-		}
-		at := len(buf)
-		buf = append(buf, 0, 0, 0, 0)
-		buf = s.record(buf, index, due)
+	buf = appendProduceHead(appendFrameHeader(buf, stream, opProduce, 0), key, c.p.cfg.Topic)
+	f, now := flight{records: n}, time.Now()
+	for range n {
+		at, due := len(buf), s.next(now)
+		f.due = cmp.Or(f.due, due)
+		buf = s.record(append(buf, 0, 0, 0, 0), index, due)
 		binary.BigEndian.PutUint32(buf[at:], uint32(len(buf)-at-4))
 	}
-	setFrameBody(buf, start)
-	return buf, f
+	setFrameBody(buf, 0)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.sent[stream] = f
+	return buf
 }
 
-// read takes answers until the connection ends. Streams are given back once for each burst of answers.
+// read counts responses and frees their streams, until the connection ends.
 func (c *binaryConn) read() error {
 	var buf [frameHeader + maxErrorBody]byte
-	var burst []response
 	for {
 		r, err := readResponse(c.in, &buf)
 		if err != nil {
-			return c.breakWith(fmt.Errorf("read from %s: %w", c.nc.RemoteAddr(), err))
+			return fmt.Errorf("read from %s: %w", c.nc.RemoteAddr(), err)
 		}
-		burst = append(burst, r)
-		if c.in.Buffered() >= frameHeader && len(burst) < 1024 {
-			continue
+		var f flight
+		c.mu.Lock()
+		if int(r.stream) < len(c.sent) {
+			f, c.sent[r.stream] = c.sent[r.stream], flight{}
 		}
-		if err := c.settle(burst); err != nil {
-			return c.breakWith(err)
-		}
-		burst = burst[:0]
-	}
-}
-
-// settle counts answers and frees their streams.
-func (c *binaryConn) settle(burst []response) error {
-	now := time.Now()
-	records, size := 0, 0
-	defer func() {
-		if records > 0 {
-			c.p.answered(now, records, size)
-		}
-	}()
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	for _, r := range burst {
-		if int(r.stream) >= len(c.sent) || c.sent[r.stream].records == 0 {
+		c.mu.Unlock()
+		switch {
+		case f.records == 0:
 			return fmt.Errorf("%w: an answer on stream %d, which waits for none", errProtocol, r.stream)
-		}
-		f := c.sent[r.stream]
-		c.sent[r.stream] = flight{}
-		c.free = append(c.free, r.stream)
-		c.flying--
-		if r.op == opProduceResponse {
-			c.hist.AddN(now.Sub(f.due), uint64(f.records))
-			records += f.records
-			size += f.size
-		} else {
+		case r.op == opProduceResponse:
+			c.p.answered(f.due, f.records)
+		default:
 			c.p.lost(f.records, fmt.Sprintf("code %d: %s", r.code, r.text))
 		}
-	}
-	c.freed.Broadcast()
-	return nil
-}
-
-// breakWith notes why the connection is of no use any more, and wakes whoever waits.
-func (c *binaryConn) breakWith(err error) error {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.broken = cmp.Or(c.broken, err)
-	c.freed.Broadcast()
-	return err
-}
-
-// drain waits for the answers to all that was sent.
-func (c *binaryConn) drain() {
-	timer := time.AfterFunc(drainTimeout, func() { _ = c.breakWith(errors.New("no answer for " + drainTimeout.String())) })
-	defer timer.Stop()
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	for c.flying > 0 && c.broken == nil {
-		c.freed.Wait()
-	}
-}
-
-// giveUp counts what has no answer: it may be stored or not.
-func (c *binaryConn) giveUp() {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	for _, f := range c.sent {
-		if f.records > 0 {
-			c.p.lost(f.records, "no answer, the connection broke")
-		}
+		c.free <- r.stream
 	}
 }

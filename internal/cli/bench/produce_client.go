@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
 	"time"
 
 	"github.com/skeinmq/skein/client"
@@ -20,9 +19,6 @@ type libraryConn struct {
 	client   *client.Client
 	producer *client.Producer
 	slots    chan struct{} // of records without an answer
-
-	mu   sync.Mutex
-	hist Histogram // under mu
 }
 
 func newLibrary(p *Producer) (sender, error) {
@@ -47,11 +43,6 @@ func (c *libraryConn) close() {
 }
 
 func (c *libraryConn) run(ctx context.Context, s *source) error {
-	defer func() {
-		c.mu.Lock()
-		defer c.mu.Unlock()
-		c.p.done(&c.hist)
-	}()
 	var value, name []byte
 	for s.pause(ctx) {
 		select {
@@ -95,11 +86,7 @@ func (c *libraryConn) answered(due time.Time, err error) {
 		c.p.lost(1, libraryKind(err))
 		return
 	}
-	now := time.Now()
-	c.mu.Lock()
-	c.hist.AddN(now.Sub(due), 1)
-	c.mu.Unlock()
-	c.p.answered(now, 1, c.p.cfg.Size)
+	c.p.answered(due, 1)
 }
 
 // libraryKind is what went wrong, without what differs from record to record.

@@ -2,14 +2,12 @@ package bench
 
 import (
 	"bufio"
-	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"net"
+	"net/http"
 	"net/url"
-	"strconv"
 	"strings"
 	"time"
 )
@@ -17,15 +15,13 @@ import (
 // requestTimeout bounds one HTTP request.
 const requestTimeout = 30 * time.Second
 
-// httpConn is a connection of HTTP/1.1 with one request at a time. It writes and reads HTTP itself, so that the client
-// takes little of the machine that it measures.
+// httpConn is an HTTP/1.1 connection with one request at a time. It bypasses http.Client, so that the
+// load takes little of the machine that it measures.
 type httpConn struct {
-	p    *Producer
-	addr string
-	auth string // the Authorization header, if any
-	nc   net.Conn
-	in   *bufio.Reader
-	hist Histogram
+	p       *Producer
+	headers string // those that all requests share
+	nc      net.Conn
+	in      *bufio.Reader
 }
 
 func dialHTTP(ctx context.Context, p *Producer, addr string) (sender, error) {
@@ -37,13 +33,19 @@ func dialHTTP(ctx context.Context, p *Producer, addr string) (sender, error) {
 	if err != nil {
 		return nil, fmt.Errorf("connect to the produce port %s: %w", addr, err)
 	}
-	return &httpConn{p: p, addr: addr, auth: auth, nc: nc, in: bufio.NewReaderSize(nc, 4<<10)}, nil
+	headers := "Host: " + addr
+	if auth != "" {
+		headers += "\r\nAuthorization: " + auth
+	}
+	if p.cfg.Protocol == NDJSON {
+		headers += "\r\nContent-Type: application/x-ndjson"
+	}
+	return &httpConn{p: p, headers: headers, nc: nc, in: bufio.NewReaderSize(nc, 4<<10)}, nil
 }
 
 func (c *httpConn) close() { c.nc.Close() }
 
 func (c *httpConn) run(ctx context.Context, s *source) error {
-	defer func() { c.p.done(&c.hist) }()
 	batch := 1
 	if c.p.cfg.Protocol == NDJSON {
 		batch = c.p.cfg.Batch
@@ -61,7 +63,10 @@ func (c *httpConn) run(ctx context.Context, s *source) error {
 			body = append(body, '\n')
 			body = s.record(body, index, s.next(due))
 		}
-		request = c.request(request[:0], key, body)
+		if key != "" {
+			key = "?partitionKey=" + url.QueryEscape(key)
+		}
+		request = fmt.Appendf(request[:0], "POST /v1/topic/%s/messages%s HTTP/1.1\r\n%s\r\nContent-Length: %d\r\n\r\n%s", c.p.cfg.Topic, key, c.headers, len(body), body)
 		if err := c.one(request, n, due); err != nil {
 			return err
 		}
@@ -69,105 +74,35 @@ func (c *httpConn) run(ctx context.Context, s *source) error {
 	return nil
 }
 
-func (c *httpConn) request(dst []byte, key string, body []byte) []byte {
-	dst = append(dst, "POST /v1/topic/"...)
-	dst = append(dst, c.p.cfg.Topic...)
-	dst = append(dst, "/messages"...)
-	if key != "" {
-		dst = append(dst, "?partitionKey="...)
-		dst = append(dst, url.QueryEscape(key)...)
-	}
-	dst = append(dst, " HTTP/1.1\r\nHost: "...)
-	dst = append(dst, c.addr...)
-	if c.auth != "" {
-		dst = append(append(dst, "\r\nAuthorization: "...), c.auth...)
-	}
-	if c.p.cfg.Protocol == NDJSON {
-		dst = append(dst, "\r\nContent-Type: application/x-ndjson"...)
-	}
-	dst = append(dst, "\r\nContent-Length: "...)
-	dst = strconv.AppendInt(dst, int64(len(body)), 10)
-	dst = append(dst, "\r\n\r\n"...)
-	return append(dst, body...)
-}
-
-// one sends a request and counts its answer. An error means that the connection is lost, or was ended by the broker.
+// one sends a request and counts its outcome. An error means that the connection has ended.
 func (c *httpConn) one(request []byte, records int, due time.Time) error {
-	status, detail, keep, err := c.exchange(request)
-	if err != nil {
+	resp, body, err := c.exchange(request)
+	switch {
+	case err != nil:
 		c.p.lost(records, "no answer, the connection broke")
 		return err
+	case resp.StatusCode == http.StatusOK:
+		c.p.answered(due, records)
+	default:
+		c.p.lost(records, fmt.Sprintf("status %d: %s", resp.StatusCode, problemDetail(body)))
 	}
-	if status == 200 {
-		now := time.Now()
-		c.hist.AddN(now.Sub(due), uint64(records))
-		c.p.answered(now, records, records*c.p.cfg.Size)
-	} else {
-		c.p.lost(records, fmt.Sprintf("status %d: %s", status, detail))
-	}
-	if !keep {
+	if resp.Close {
 		return errHungUp
 	}
 	return nil
 }
 
-// exchange writes a request and reads the answer. keep tells whether the connection may be used again.
-func (c *httpConn) exchange(request []byte) (status int, detail string, keep bool, err error) {
-	if err := c.nc.SetDeadline(time.Now().Add(requestTimeout)); err != nil {
-		return 0, "", false, err
-	}
+func (c *httpConn) exchange(request []byte) (*http.Response, []byte, error) {
+	_ = c.nc.SetDeadline(time.Now().Add(requestTimeout)) // fails only if the write does too
 	if _, err := c.nc.Write(request); err != nil {
-		return 0, "", false, err
+		return nil, nil, err
 	}
-	status, length, keep, err := c.head()
+	resp, err := http.ReadResponse(c.in, nil)
 	if err != nil {
-		return 0, "", false, err
+		return nil, nil, err
 	}
-	if status == 200 {
-		_, err = c.in.Discard(length)
-		return status, "", keep, err
-	}
-	body, err := io.ReadAll(io.LimitReader(c.in, int64(length)))
-	return status, problemDetail(body), keep, err
-}
-
-var errHTTP = errors.New("an HTTP answer that this client does not understand")
-
-// head reads the status line and the headers.
-func (c *httpConn) head() (status, length int, keep bool, err error) {
-	line, err := c.in.ReadSlice('\n')
-	if err != nil {
-		return 0, 0, false, err
-	}
-	if len(line) < 12 || !bytes.HasPrefix(line, []byte("HTTP/1.")) {
-		return 0, 0, false, errHTTP
-	}
-	if status, err = strconv.Atoi(string(line[9:12])); err != nil {
-		return 0, 0, false, errHTTP
-	}
-	length, keep = -1, true
-	for {
-		line, err := c.in.ReadSlice('\n')
-		if err != nil {
-			return 0, 0, false, err
-		}
-		name, value, found := bytes.Cut(bytes.TrimRight(line, "\r\n"), []byte(":"))
-		if !found {
-			break
-		}
-		switch {
-		case bytes.EqualFold(name, []byte("Content-Length")):
-			if length, err = strconv.Atoi(string(bytes.TrimSpace(value))); err != nil {
-				return 0, 0, false, errHTTP
-			}
-		case bytes.EqualFold(name, []byte("Connection")):
-			keep = !bytes.EqualFold(bytes.TrimSpace(value), []byte("close"))
-		}
-	}
-	if length < 0 && status != 204 {
-		return 0, 0, false, errHTTP
-	}
-	return status, max(0, length), keep, nil
+	body, err := io.ReadAll(resp.Body)
+	return resp, body, err
 }
 
 // problemDetail is the detail of a problem, without numbers that differ from request to request.
