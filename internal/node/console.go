@@ -18,7 +18,11 @@ func (n *node) withConsole(api http.Handler) http.Handler {
 		Guard: n.guard, Sessions: n.accounts, Origins: n.cfg.AllowedOrigins,
 		Throughput: &n.throughput, TopicDefaults: n.topicDefaults, FeatureLevel: n.featureLevel,
 		Decoder: n.decoder, Schemas: n.schemas.Cache(), Registry: n.schemas.Schemas(),
-		Searches: console.NewSearchPool(runtime.GOMAXPROCS(0), n.registry),
+		DeadLetterTopic: n.consumers.Admin.DeadLetterTopic,
+		Searches:        console.NewSearchPool(runtime.GOMAXPROCS(0), n.registry),
+	}
+	if n.cfg.SchemaRegistry.URL == "" {
+		cfg.Registrar = n.schemas
 	}
 	if n.objects != nil {
 		cfg.Backups = backupView{n}

@@ -44,6 +44,9 @@ type Config struct {
 	Searches     *SearchPool
 	Schemas      LatestSchemas
 	Registry     core.Schemas // checks permissions itself
+	Registrar    Registrar    // nil with an external registry
+	// DeadLetterTopic returns a native group's setting, and checks no permission.
+	DeadLetterTopic func(group string) (_ string, known bool)
 	// TopicDefaults returns the partition count and the effective settings of a new topic.
 	TopicDefaults func() core.TopicInfo
 	Backups       Backups // nil without an object store
@@ -95,6 +98,7 @@ func (c *Config) pages() []page {
 		{"/ui/group/seek", "seek", "Seek", showSeek, seek},
 		{"/ui/group/dead-letters", "dead-letters", "Dead letters", showDeadLetters, redeliver},
 		{"/ui/schemas", "schemas", "Schemas", showSchemas, nil},
+		{"/ui/schemas/new", "new-schema", "Register a schema", showNewSchema, registerSchema},
 		{"/ui/schema", "schema", "Schema", showSchema, nil},
 		{"/ui/transactions", "transactions", "Open transactions", showTransactions, abortTransaction},
 		{"/ui/access/users", "users", "Users", showUsers, changeUser},
@@ -116,7 +120,7 @@ func Mount(cfg Config, api http.Handler) http.Handler {
 	router.HandleFunc("GET /ui/static/{file}", func(w http.ResponseWriter, r *http.Request) {
 		http.ServeFileFS(w, r, files, "static/"+r.PathValue("file"))
 	})
-	router.Handle("GET /ui", cfg.handler(page{title: "Console", show: showHome}))
+	router.Handle("GET /ui", cfg.handler(page{template: "home", title: "Overview", show: showHome}))
 	router.Handle("GET /ui/{unknown...}", cfg.handler(page{title: "Not found", show: showNotFound}))
 	for _, p := range cfg.pages() {
 		router.Handle("GET "+p.path, cfg.handler(p))
@@ -180,16 +184,6 @@ func (p page) run(r *request) (any, error) {
 	}
 	data, unavailable := p.show(r)
 	return data, cmp.Or(err, unavailable)
-}
-
-func showHome(r *request) (any, error) {
-	switch {
-	case r.Broker == nil:
-		return redirect("/ui/groups"), nil
-	case r.Can(core.OpDescribe, core.ResourceCluster):
-		return redirect("/ui/cluster"), nil
-	}
-	return redirect("/ui/topics"), nil
 }
 
 func showNotFound(*request) (any, error) { return nil, fmt.Errorf("page %w", topology.ErrNotFound) }
