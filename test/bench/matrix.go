@@ -160,6 +160,7 @@ var workloads = []workload{
 	jobs("job-1", "Jobs, 1 per receive", "", func(w *workload) { w.batch = 1 }),
 	jobs("job-workers-10x", "Jobs, 1 per receive, 10× workers", "job-1", func(w *workload) { w.batch, w.workers = 1, 10*workers }),
 	jobs("job-100", "Jobs, 100 per receive", "", func(*workload) {}),
+	jobs("job-500", "Jobs, 500 per fetch", "", func(w *workload) { w.batch, w.systems = 500, kafkaPorts }),
 	jobs("job-backlog-10x", "Jobs, 100 per receive, 10× backlog", "job-100", func(w *workload) { w.backlogs = 10 }),
 	jobs("job-delayed", "Jobs behind 20,000 delayed ones", "", func(w *workload) { w.delayed, w.systems = 20_000, []string{skeinDefault} }),
 	jobs("job-delayed-10x", "Jobs behind 200,000 delayed ones", "job-delayed", func(w *workload) { w.delayed = 200_000 }),
