@@ -115,6 +115,12 @@ test("produce a record and find it by its content", async () => {
   await page.press("summary", "Enter");
   assert.equal(await page.innerText("pre"), JSON.stringify(value, null, 2));
   await inspect("records");
+  await submit("Find", { q: "", field: `note = ${JSON.stringify(MARKUP)}` });
+  await see("Found 1 in 1 record.");
+  await inspect("field");
+  await submit("Find", { field: `note ${MARKUP}` });
+  assert.match(await page.getByRole("alert").innerText(), /blink.*the value must be/);
+  await inspect("field-error");
 });
 
 test("redeliver a dead letter", async () => {
@@ -149,6 +155,23 @@ test("redeliver a dead letter", async () => {
   await see("All reviewed dead letters");
   assert.match(await (await poll()).text(), /"orderId":1/);
   await api("POST", "/v1/consumer/goodbye?consumerId=c1");
+});
+
+test("find a topic's readers, and the connected clients", async () => {
+  await follow("Topics");
+  await follow("Size");
+  await see("Size ↓");
+  await see(GROUP);
+  await inspect("topics-sorted");
+  await follow("orders");
+  await follow("Readers");
+  await see(GROUP);
+  await inspect("readers");
+  await follow("Clients");
+  const headers = { Authorization: `Basic ${btoa(`admin:${ADMIN_PASSWORD}`)}`, "User-Agent": MARKUP };
+  await context.request.get("/v1/topic/orders/partitions/0/records", { headers });
+  await page.getByRole("row").filter({ has: page.getByRole("cell", { name: MARKUP, exact: true }), hasText: "topic orders" }).waitFor();
+  await inspect("clients");
 });
 
 test("tail", async () => {
@@ -408,4 +431,6 @@ test("plan a restart, and watch the ring change after a kill", async () => {
   await follow("Overview");
   await see("The disk of broker 2");
   await inspect("home-outage");
+  await follow("Clients");
+  await see("Broker 2 did not report");
 });

@@ -14,9 +14,11 @@ import (
 	"strings"
 	"time"
 
+	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/base/fair"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/interbroker/call"
 	"github.com/skeinmq/skein/internal/lag"
 	"github.com/skeinmq/skein/internal/links/report"
 	"github.com/skeinmq/skein/internal/metadata/schema/serde"
@@ -45,7 +47,10 @@ type Config struct {
 	Schemas      LatestSchemas
 	Registry     core.Schemas // checks permissions itself
 	Registrar    Registrar    // nil with an external registry
-	// DeadLetterTopic returns a native group's setting, and checks no permission.
+	// Connections and TopicUsage query every broker, and check no permissions. Nor does
+	// DeadLetterTopic, which returns a native group's setting.
+	Connections     func(context.Context) []call.Result[httpd.Connections]
+	TopicUsage      func(context.Context) []call.Result[map[uuid.UUID]TopicUsage]
 	DeadLetterTopic func(group string) (_ string, known bool)
 	// TopicDefaults returns the partition count and the effective settings of a new topic.
 	TopicDefaults func() core.TopicInfo
@@ -90,6 +95,7 @@ func (c *Config) pages() []page {
 		{"/ui/topic", "records", "Records", showRecords, nil},
 		{"/ui/topic/value", "", "Download", downloadValue, nil},
 		{"/ui/topic/partitions", "partitions", "Partitions", showPartitions, nil},
+		{"/ui/topic/readers", "groups", "Readers", showGroups, nil},
 		{"/ui/topic/produce", "produce", "Produce", showProduce, produce},
 		{"/ui/topic/settings", "settings", "Settings", showSettings, updateTopic},
 		{"/ui/topic/delete", "settings", "Settings", showSettings, deleteTopic},
@@ -97,6 +103,7 @@ func (c *Config) pages() []page {
 		{"/ui/group/delete", "members", "Members", showMembers, deleteGroup},
 		{"/ui/group/seek", "seek", "Seek", showSeek, seek},
 		{"/ui/group/dead-letters", "dead-letters", "Dead letters", showDeadLetters, redeliver},
+		{"/ui/clients", "clients", "Connected clients", showClients, nil},
 		{"/ui/schemas", "schemas", "Schemas", showSchemas, nil},
 		{"/ui/schemas/new", "new-schema", "Register a schema", showNewSchema, registerSchema},
 		{"/ui/schema", "schema", "Schema", showSchema, nil},

@@ -211,7 +211,7 @@ func TestSessionHasOnlyItsUsersPermissions(t *testing.T) {
 			t.Errorf("/ui/%s reveals a private name", path)
 		}
 	}
-	for _, path := range []string{"cluster", "cluster/generations", "cluster/plan", "topic?topic=shared", "group?group=private", "topic?topic=shared&q=x",
+	for _, path := range []string{"clients", "cluster", "cluster/generations", "cluster/plan", "topic?topic=shared", "group?group=private", "topic?topic=shared&q=x",
 		"access/users", "access/acls", "access/tokens", "access/quotas"} {
 		v.want("GET /ui/"+path, 403, "User:ann needs")
 	}

@@ -2,13 +2,16 @@ package console_test
 
 import (
 	"encoding/json"
+	"net/http"
 	"net/url"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
 	"github.com/skeinmq/skein/client"
 	"github.com/skeinmq/skein/internal/node/nodetest"
+	"github.com/twmb/franz-go/pkg/kgo"
 )
 
 func TestHomeSaysWhatItCouldNotCheck(t *testing.T) {
@@ -53,4 +56,46 @@ func TestRedeliverAllSendsOnlyReviewedLetters(t *testing.T) {
 
 	b.Do("DELETE /v1/topics/t", "", nil)
 	v.want(all+"&confirmed=", 404, "redelivered only 0 of 1")
+}
+
+func TestTopicsSortByUsage(t *testing.T) {
+	t.Parallel()
+	b := nodetest.Start(t)
+	for _, name := range []string{"a-empty", "big", "busy"} {
+		b.Create(name, 2)
+	}
+	b.Add("big", 1, client.Record{Value: []byte(strings.Repeat(t.TempDir(), 2000))})
+	b.Add("busy", 0, client.Record{}, client.Record{}, client.Record{})
+	b.Join("readers", "1", "busy")
+	v := visit(t, b)
+	for sort, want := range map[string][]string{"": {"a-empty", "big", "busy"}, "size": {"big", "busy", "a-empty"}, "records": {"busy", "big", "a-empty"}} {
+		if got, _ := v.collect("/ui/topics?sort="+sort, `href="/ui/topic\?topic=(.*?)"`); !slices.Equal(got, want) {
+			t.Errorf("sort=%s lists %v, want %v", sort, got, want)
+		}
+	}
+	v.want("GET /ui/topics?q=busy", 200, ">0.05\n")
+	v.want("GET /ui/topic/readers?topic=busy", 200, "/ui/group?group=readers")
+	v.want("GET /ui/topic/readers?topic=big", 200, "No group or queue reads")
+}
+
+func TestClientsAreListedWhileConnected(t *testing.T) {
+	t.Parallel()
+	b := nodetest.Start(t)
+	b.Create("t", 1)
+	kafka, err := kgo.NewClient(kgo.SeedBrokers(b.KafkaAddr), kgo.ClientID("kafka-reader"), kgo.ConsumeTopics("t"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer kafka.Close()
+	v, consumer := visit(t, b), visit(t, b)
+	nodetest.Await(t, "the Kafka client's topic", func() bool {
+		return strings.Contains(v.want("GET /ui/clients?q=kafka-reader", 200, ""), "/ui/topic?topic=t")
+	})
+	consumer.Transport = &http.Transport{}
+	consumer.want(`PUT /v1/consumer/register {"id":"c7","group":"g","topics":["t"],"ackMode":"explicit"}`, 200, "", "Content-Type", "application/json")
+	v.want("GET /ui/clients?q=c7", 200, "/ui/group?group=g")
+	nodetest.Await(t, "the client to disappear", func() bool {
+		consumer.CloseIdleConnections()
+		return strings.Contains(v.want("GET /ui/clients?q=c7", 200, ""), "No matching clients")
+	})
 }
