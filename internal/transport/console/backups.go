@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/base/units"
-	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
@@ -73,10 +72,6 @@ func showBackups(r *request) (any, error) {
 	if r.Backups == nil {
 		return &backupsView{}, nil
 	}
-	return loadBackups(r, info), nil
-}
-
-func loadBackups(r *request, info core.ClusterInfo) *backupsView {
 	v := &backupsView{HasStore: true, Cuts: r.Backups.Cuts()}
 	switch {
 	case v.Interval == 0:
@@ -93,8 +88,8 @@ func loadBackups(r *request, info core.ClusterInfo) *backupsView {
 	for _, b := range info.Brokers {
 		row := archiveRow{Ordinal: b.Ordinal}
 		if b.Usage != nil { // it has just responded
-			archive, err := r.Backups.Archive(r.ctx, b.Ordinal)
-			row.Archive, row.StoredBytes, row.Known = archive, b.Usage.StoredBytes, err == nil
+			row.Archive, err = r.Backups.Archive(r.ctx, b.Ordinal)
+			row.StoredBytes, row.Known = b.Usage.StoredBytes, err == nil
 		}
 		v.Brokers, v.Partial = append(v.Brokers, row), v.Partial || !row.Known
 		v.Total.StoredBytes += row.StoredBytes
@@ -102,5 +97,5 @@ func loadBackups(r *request, info core.ClusterInfo) *backupsView {
 		v.Total.PendingBytes += row.PendingBytes
 		v.Total.Lag = max(v.Total.Lag, row.Lag)
 	}
-	return v
+	return v, nil
 }

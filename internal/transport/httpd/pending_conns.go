@@ -34,7 +34,6 @@ type PendingConns struct {
 	maxConns                     int
 	maxBytes                     int64
 	connEvictions, byteEvictions prometheus.Counter
-	active                       sync.Map // of *PendingConn keys: open and described; see Connections
 
 	mu        sync.Mutex
 	anonymous list.List // of *PendingConn: not authenticated, least recently served first
@@ -64,9 +63,8 @@ type PendingConn struct {
 	set           *PendingConns
 	socket        io.Closer
 	authenticated atomic.Bool
-	serving       atomic.Int32               // requests between Begin and End
-	received      atomic.Int64               // since the last request
-	described     atomic.Pointer[Connection] // replaced under set.mu, never modified
+	serving       atomic.Int32 // requests between Begin and End
+	received      atomic.Int64 // since the last request
 
 	// Under set.mu.
 	anonymous, buffering *list.Element
@@ -118,7 +116,6 @@ func (c *PendingConn) Remove() {
 // remove, leaveAnonymous and recharge need set.mu.
 func (c *PendingConn) remove() {
 	c.removed = true
-	c.set.active.Delete(c)
 	c.leaveAnonymous()
 	c.recharge()
 }
