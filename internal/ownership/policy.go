@@ -72,13 +72,25 @@ func (p *policy) consider(g *topology.Generation) {
 	if !p.members.hasQuorum(g) || p.members.departing() { // R4
 		return
 	}
-	if reason := p.reasonToLead(g); reason != "" {
+	reason := p.reasonToLead(g)
+	if (reason == "" || p.canWait(g, reason)) && len(p.proposer.attempts) > 0 {
+		return
+	}
+	if reason != "" {
 		p.proposer.start(&attempt{g: *g, reason: reason, split: noSplit})
 	} else if o := p.scaler.splitFor(g); o != noSplit {
 		p.proposer.start(&attempt{g: *g, reason: "split", split: o})
 	} else if with := p.scaler.joinWith(g); with != nil {
 		p.proposer.start(&attempt{g: *g, with: with, reason: "join", split: noSplit})
 	}
+}
+
+// canWait reports whether g accepts writes until it is closed for a reason. Such changes, like splits
+// and joins, start only while this broker has no other attempt (O7). Each vote is a synchronous write
+// of one goroutine, so concurrent attempts all stay sealed until the last has finished. On a slow disk
+// that outlasts the replicas' patience, and their competing attempts lengthen the queue further.
+func (p *policy) canWait(g *topology.Generation, reason string) bool {
+	return (reason == "drain" || reason == "return" || reason == "replicas") && !p.detector.leaderFailed(g)
 }
 
 // reasonToLead returns why this broker should close g and lead its successor, or "".

@@ -312,6 +312,7 @@ func TestR4NaturalReplicasAreNamed(t *testing.T) {
 	if n := r.m.size.n(); n != 4 {
 		t.Fatalf("%d brokers are in force", n)
 	}
+	r.ask(1, topology.Commit{Decision: after(g, ballot(2, 1), 1)}) // completing g would come first (O7)
 	r.size, r.epoch = 4, 2
 	r.see(1, 2, 3)
 	r.pass(3100 * time.Millisecond)

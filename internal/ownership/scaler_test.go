@@ -165,6 +165,10 @@ func TestO10OutsiderClosesADecommissioningBrokersRange(t *testing.T) {
 		t.Fatalf("%+v", g)
 	}
 	r.step(Size{3, 2})
+	if r.m.proposer.attempts[g.ID()] != nil {
+		t.Fatal("broker 0 drains two ranges at once (O7)")
+	}
+	r.promise(1, r.gen(0), ballot(9, 1)) // ends the attempt on its own range
 	if _, p := proposal(r, 2, g); p.Next[0].Leader != 0 || p.Next[0].Reason != "drain" || r.m.size.namesDecommissioning(&p.Next[0]) {
 		t.Fatalf("%+v", p.Next[0])
 	}

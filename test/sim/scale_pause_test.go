@@ -1,0 +1,41 @@
+package sim
+
+import (
+	"testing"
+	"time"
+
+	"github.com/skeinmq/skein/internal/core/token"
+	"github.com/skeinmq/skein/internal/core/topology"
+)
+
+// O7: slow disks must not turn the many changes of a resize into competing attempts.
+func TestO7ScalingOnSlowDisks(t *testing.T) {
+	script(t, 2, Config{Most: 5, Level: topology.Level3, Partitions: []int{12}, Window: 16 << 20, SegmentBytes: 1 << 20}, func(s *Sim) {
+		s.ready()
+		s.wait(4 * time.Second)
+		for _, b := range s.brokers {
+			b.slowDisk = 150 * time.Millisecond
+		}
+		s.resizeUnderLoad(5, 3*time.Second)
+		s.wait(2 * time.Second)
+		s.resizeUnderLoad(3, 3*time.Second)
+	})
+}
+
+// resizeUnderLoad changes N and writes to each partition until the placement is reached. It fails if
+// a write takes longer than bound.
+func (s *Sim) resizeUnderLoad(n int, bound time.Duration) {
+	partitions := s.topics[0].partitions
+	writers, began := make([]*writer, partitions), make([]time.Duration, partitions)
+	s.resize(n)
+	for deadline := s.now + 2*time.Minute; s.notRing() != ""; s.wait(50 * time.Millisecond) {
+		s.expect(s.now < deadline, "the ring of %d brokers is not there: %s", n, s.notRing())
+		for p, w := range writers {
+			if w == nil || w.acks > 0 && s.now-began[p] >= 500*time.Millisecond {
+				writers[p], began[p] = s.begin(token.At(partitions, p)), s.now
+			} else if w.acks == 0 {
+				s.expect(s.now-began[p] <= bound, "scaling to %d: a write to %s takes over %s:%s", n, s.logName(w.log), seconds(bound), s.leadership(w.tok))
+			}
+		}
+	}
+}
