@@ -162,16 +162,21 @@ func (r *Runner) PowerLoss(of token.Range) time.Time {
 	return time.Time{}
 }
 
-// AllDisksLost reports whether all known disks of a broker are superseded (O12, O17).
+// AllDisksLost reports whether all known disks of a broker are superseded (O12, O17). A disk is also
+// known from the generations that name it: after a power loss, others may report that its former id
+// is superseded before this broker has met it, and it still has its records (O21).
 func (r *Runner) AllDisksLost(o topology.Ordinal) bool {
-	known := false
-	for _, d := range r.view.Load().disks {
+	v, known := r.view.Load(), false
+	for _, d := range v.disks {
 		if d.Ordinal == o && !d.Superseded {
 			return false
 		}
 		known = known || d.Ordinal == o
 	}
-	return known
+	return known && !slices.ContainsFunc(v.generations, func(g topology.Generation) bool {
+		rep, named := g.Replica(o)
+		return named && !v.disks[rep.Disk].Superseded
+	})
 }
 
 // ClusterID returns the cluster id, which is zero before genesis.
