@@ -8,10 +8,16 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
+
+	"github.com/rs/zerolog"
 
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
+
+// listTimeout limits how long unavailable queues delay the list of the other groups.
+const listTimeout = 3 * time.Second
 
 // Queues is implemented by *queues.Service.
 type Queues interface {
@@ -22,12 +28,13 @@ type Queues interface {
 }
 
 // Admin implements core.GroupAdmin. An existing consumer group takes precedence over a queue, so its
-// own administration never depends on the queues' coordinator.
+// administration never depends on the queues' coordinator.
 type Admin struct {
 	Groups       core.GroupAdmin
 	Queues       Queues
 	Topics       Topics
 	FeatureLevel func() topology.FeatureLevel
+	Logger       zerolog.Logger
 }
 
 // Topics is the catalog of topics.
@@ -35,18 +42,23 @@ type Topics interface {
 	Lookup(name string) (topology.Topic, bool)
 }
 
-// ListGroups fails while the queues cannot be listed. It then also returns the groups that it knows.
+// ListGroups omits the queues while they cannot be listed, as it does Kafka groups.
 func (a Admin) ListGroups(ctx context.Context, c core.Caller) ([]topology.GroupSummary, error) {
 	list, err := a.Groups.ListGroups(ctx, c)
 	if err != nil || a.FeatureLevel() < topology.Level5 {
 		return list, err
 	}
-	queues, err := a.Queues.ListQueues(ctx, c)
+	listing, cancel := context.WithTimeout(ctx, listTimeout)
+	defer cancel()
+	queues, err := a.Queues.ListQueues(listing, c)
+	if err != nil && ctx.Err() == nil {
+		a.Logger.Warn().Err(err).Msg("failed to list queues; group list is incomplete")
+	}
 	for _, q := range queues {
 		list = append(list, topology.GroupSummary{Name: q.Name, Members: len(q.Members), Topics: append([]string{}, q.Topics...), Lag: q.Backlog, Queue: &q.QueueSettings})
 	}
 	slices.SortStableFunc(list, func(x, y topology.GroupSummary) int { return cmp.Compare(x.Name, y.Name) })
-	return slices.CompactFunc(list, func(x, y topology.GroupSummary) bool { return x.Name == y.Name }), err
+	return slices.CompactFunc(list, func(x, y topology.GroupSummary) bool { return x.Name == y.Name }), nil
 }
 
 // DescribeGroup shows a queue's lowest unsettled offsets as committed, and its backlog as lag.
