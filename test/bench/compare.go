@@ -17,6 +17,7 @@ import (
 const (
 	roundTimeout   = 2 * time.Minute // in addition to the window
 	failoverRounds = 3               // they are slow, and hardly depend on the speed of the machine
+	postRounds     = 5               // at least, because tail latencies vary most
 	maxRepeats     = 12              // of noisy or failed rounds in a run
 	maxFailures    = 2               // after which the remaining rounds of a pairing are skipped
 )
@@ -52,7 +53,11 @@ func compare(ctx context.Context, cfg config) error {
 		turns := slices.DeleteFunc(cfg.pairings(), func(p pairing) bool {
 			return cmp.Or(p.workload.scales, p.workload.name) != w.name
 		})
-		for number := range min(cfg.Rounds, cmp.Or(w.rounds, cfg.Rounds)) {
+		rounds := min(cfg.Rounds, cmp.Or(w.rounds, cfg.Rounds))
+		if w.post && !w.upkeep && !cfg.Smoke {
+			rounds = max(rounds, postRounds)
+		}
+		for number := range rounds {
 			for _, p := range turns {
 				if err := run.record(ctx, p, number); err != nil {
 					return err
@@ -101,7 +106,7 @@ func (run *runner) measure(ctx context.Context, p pairing) (f figures, err error
 		topic:  topic{rand.Text()[:8], partitions + w.idle, s.name == kafkaFsync, w.workers > 0},
 		window: run.cfg.Window * time.Duration(max(1, w.windows)), backlog: w.backlogs * run.cfg.Backlog}
 	if w.workers > 0 {
-		r.driver = queueDriver{s.driver}
+		r.driver, r.backlog = queueDriver{s.driver}, r.backlog/5
 	}
 	if w.batch == 1 { // each job costs round trips
 		r.backlog /= 20

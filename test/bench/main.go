@@ -57,7 +57,7 @@ func runCommand() error {
 	var cfg config
 	subsetFlag(&cfg.Systems, "systems", systems, func(s system) string { return s.name })
 	subsetFlag(&cfg.Workloads, "workloads", workloads, func(w workload) string { return w.name })
-	flag.IntVar(&cfg.Rounds, "rounds", 5, fmt.Sprintf("rounds per system and workload, at most %d for failovers", failoverRounds))
+	flag.IntVar(&cfg.Rounds, "rounds", 5, fmt.Sprintf("rounds per system and workload, at most %d for failovers and at least %d for POSTs", failoverRounds, postRounds))
 	flag.DurationVar(&cfg.Window, "window", 2*time.Second, "measured time of a round")
 	flag.DurationVar(&cfg.Warmup, "warmup", 10*time.Minute, "maximum time to warm up Kafka")
 	flag.IntVar(&cfg.Backlog, "backlog", 400_000, "records to drain")

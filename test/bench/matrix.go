@@ -124,7 +124,7 @@ var (
 // SIGKILL and cold starts come last, because they replace the warm processes.
 var workloads = []workload{
 	{name: "post-500", title: "500 POSTs/s", systems: posts,
-		measure: measurePosts, size: 100, inFlight: 12, rate: 500, windows: 3},
+		measure: measurePosts, post: true, size: 100, inFlight: 12, rate: 500, windows: 3},
 	{name: "e2e", title: "Produce and consume 500 records/s", systems: allSystems,
 		measure: measureEndToEnd, size: 1024, codec: "zstd", rate: 500},
 	{name: "idle", title: "500 records/s, 12 of 1,000 partitions", systems: kafkaPorts, scales: "e2e",
@@ -171,9 +171,9 @@ var workloads = []workload{
 	{name: "kill", title: "SIGKILL", systems: products,
 		measure: measureFailover, size: 1024, codec: "zstd", rate: 500, rounds: failoverRounds, fault: (*cluster).kill},
 	{name: "post-cold", title: "500 POSTs/s, first 20 s", systems: posts,
-		measure: measurePosts, size: 100, inFlight: 12, rate: 500, windows: 10, cold: true},
+		measure: measurePosts, post: true, size: 100, inFlight: 12, rate: 500, windows: 10, cold: true},
 	{name: "post-long", title: "500 POSTs/s, first 5 min, with backups", systems: posts,
-		measure: measurePosts, size: 100, inFlight: 12, rate: 500, windows: 150, cold: true, upkeep: true, rounds: 1},
+		measure: measurePosts, post: true, size: 100, inFlight: 12, rate: 500, windows: 150, cold: true, upkeep: true, rounds: 1},
 }
 
 // jobs returns a workload that drains a backlog through a work queue. Only Skein runs a larger version.

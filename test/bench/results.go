@@ -79,8 +79,8 @@ func describeSetup(cfg config) setup {
 	var info unix.Sysinfo_t
 	unix.Sysinfo(&info)
 	return setup{time.Now().Format(time.RFC3339), fmt.Sprintf(
-		"Medians of %d rounds of %v (%d for failovers), with a backlog of %d records.\nHardware: %d cores (%s), %d GiB, Linux %s, %s.",
-		cfg.Rounds, cfg.Window, min(cfg.Rounds, failoverRounds), cfg.Backlog,
+		"Medians of %d rounds of %v (%d for failovers, %d for POSTs), with a backlog of %d records.\nHardware: %d cores (%s), %d GiB, Linux %s, %s.",
+		cfg.Rounds, cfg.Window, min(cfg.Rounds, failoverRounds), max(cfg.Rounds, postRounds), cfg.Backlog,
 		runtime.NumCPU(), submatch(`model name\s*: (.*)`, string(cpus)),
 		uint64(info.Totalram)*uint64(info.Unit)>>30, submatch(`^(\d+\.\d+)`, string(kernel)), runtime.Version()), cfg.Smoke}
 }
