@@ -205,7 +205,7 @@ func (s *Store) Delete(ctx context.Context, key string) error {
 // setVerdict records the result of a check. The caller holds mu.
 func (s *Store) setVerdict(verdict error) {
 	if verdict == nil && s.verdict != nil {
-		if s.verdict != errUndecided {
+		if !errors.Is(s.verdict, errUndecided) {
 			s.epoch++
 		}
 		s.cfg.Logger.Info().Msg("object store belongs to this cluster")

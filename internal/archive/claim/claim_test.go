@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"runtime"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -305,6 +306,21 @@ func TestUnreliableStoreKeepsItsOwner(t *testing.T) {
 			c.start(store).want(nil)
 		})
 	}
+}
+
+func TestFailingStoreIsNamedAsTheCause(t *testing.T) {
+	inBubble(t, 1, func(c *cluster, store *storetest.Memory) {
+		store.SetFaults(func(storetest.Op, string) storetest.Fault { return storetest.Fail })
+		c.start(store).want(errUndecided)
+		claim := c.brokers[0].claim
+		if err := claim.Err(); !strings.Contains(err.Error(), storetest.ErrInjected.Error()) {
+			t.Errorf("Err() = %v, which lacks the store's error", err)
+		}
+		store.SetFaults(nil)
+		if c.want(nil); claim.Epoch() != 0 {
+			t.Errorf("epoch %d after the first acceptance, want 0", claim.Epoch())
+		}
+	})
 }
 
 func TestAdoptOnABareMountPointIsOutvoted(t *testing.T) {

@@ -53,6 +53,9 @@ func (s *Store) Run(ctx context.Context) error {
 		}
 		err := s.round(ctx)
 		s.mu.Lock()
+		if err != nil && errors.Is(s.verdict, errUndecided) {
+			s.verdict = fmt.Errorf("%w: %v", errUndecided, err)
+		}
 		if err != nil || s.verdict != nil || slices.ContainsFunc(live, func(o topology.Ordinal) bool { return s.sharing[o] != nil }) {
 			s.roundAt = time.Now().Add(backoff.NextWithin())
 		} else {
