@@ -7,8 +7,8 @@
 //	<!-- compiled -->        compile the Go fragment (client.md)
 //	<!-- consumer: CODE -->  crash the consumer at CODE, then restart it (consuming.md)
 //
-// A page's tested blocks run in order against three fresh brokers, in a directory that contains
-// ./broker and with $U set to the API's base URL. Each page runs three times: against broker 0,
+// A page's tested blocks run in order against three fresh brokers, with broker in the PATH
+// and with $U set to the API's base URL. Each page runs three times: against broker 0,
 // through port 9250 of another broker, and through a round-robin proxy.
 //
 // The Python and JavaScript consumers are skipped if python3 or node is not installed.

@@ -66,7 +66,7 @@ func run(t *testing.T, dir, host, commands string) (string, error) {
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "bash", "-c", prelude+strings.ReplaceAll(commands, "127.0.0.1", host))
 	cmd.Dir = dir
-	cmd.Env = append(os.Environ(), "SKEIN_BROKER="+host+":9250", "U=http://"+host+":9250/v1")
+	cmd.Env = append(os.Environ(), "SKEIN_BROKER="+host+":9250", "U=http://"+host+":9250/v1", "PATH="+dir+":"+os.Getenv("PATH"))
 	out, err := cmd.CombinedOutput()
 	return string(out), err
 }
