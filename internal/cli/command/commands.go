@@ -26,10 +26,7 @@ func List[T any](conn *Connection, group string, list Lister[T], format func([]T
 			if err != nil {
 				return Explain(err, group)
 			}
-			if asJSON {
-				return conn.env.PrintJSON(raw)
-			}
-			return format(items).Write(conn.env.Out)
+			return conn.env.PrintResult(asJSON, raw, format(items).String())
 		}),
 	}
 	c.Flags().BoolVar(&asJSON, "json", false, "print JSON")
@@ -99,4 +96,12 @@ func Group(use, short, long string, subs ...*cobra.Command) *cobra.Command {
 	}
 	c.AddCommand(subs...)
 	return c
+}
+
+// walk calls visit for c and all commands below it, parents first.
+func walk(c *cobra.Command, visit func(*cobra.Command)) {
+	visit(c)
+	for _, sub := range c.Commands() {
+		walk(sub, visit)
+	}
 }

@@ -38,8 +38,8 @@ func listSubjects(client *apiclient.Client, ctx context.Context) (names []string
 	return names, nil, err
 }
 
-// addCompletions completes the arguments of c and its subcommands by their usage lines, and the flags
-// that take a name by the last word of the flag, as in --dead-letter-topic.
+// addCompletions completes the arguments of c by its usage line, and the flags that take a name
+// by the last word of the flag, as in --dead-letter-topic.
 func addCompletions(c *cobra.Command, completers map[string]Completer) {
 	c.Flags().VisitAll(func(f *pflag.Flag) {
 		if complete := completers[strings.ToUpper(f.Name[strings.LastIndex(f.Name, "-")+1:])]; complete != nil {
@@ -56,9 +56,6 @@ func addCompletions(c *cobra.Command, completers map[string]Completer) {
 			}
 			return complete(c, args, prefix)
 		}
-	}
-	for _, sub := range c.Commands() {
-		addCompletions(sub, completers)
 	}
 }
 

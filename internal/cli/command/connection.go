@@ -30,8 +30,9 @@ func NewConnection(env *Env) *Connection { return &Connection{env: env} }
 // Attach gives a top-level command and its subcommands the connection flags, the shared flag
 // checks, completions, and a quiet exit when stdout is closed.
 func (conn *Connection) Attach(top *cobra.Command) {
-	endWithPipe(top)
-	addCompletions(top, conn.completers())
+	completers := conn.completers()
+	walk(top, endWithPipe)
+	walk(top, func(c *cobra.Command) { addCompletions(c, completers) })
 	top.PersistentPreRunE = func(c *cobra.Command, _ []string) error {
 		if watch, _ := c.Flags().GetBool("watch"); !watch {
 			conn.env.WarnUnused(c, "interval", "without --watch")
@@ -42,7 +43,7 @@ func (conn *Connection) Attach(top *cobra.Command) {
 	conn.flags.register(f)
 	f.StringVar(&conn.contextFlag, "context", "", "`NAME` of the context to connect with (env SKEIN_CONTEXT)")
 	f.Var(DurationFlag(&conn.Timeout, 15*time.Second), "timeout", "timeout for each request")
-	acceptSynonyms(top)
+	walk(top, acceptSynonyms)
 }
 
 // Client creates an API client from the flags, the environment and the selected context.

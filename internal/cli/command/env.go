@@ -75,6 +75,15 @@ func (env *Env) PrintJSON(v any) error {
 	return enc.Encode(v)
 }
 
+// PrintResult prints the result of a command to Out: v if asJSON is set, and otherwise text.
+func (env *Env) PrintResult(asJSON bool, v any, text string) error {
+	if asJSON {
+		return env.PrintJSON(v)
+	}
+	_, err := io.WriteString(env.Out, text)
+	return err
+}
+
 // Open opens an input file; "-" is stdin.
 func (env *Env) Open(name string) (io.ReadCloser, error) {
 	if name == "-" {

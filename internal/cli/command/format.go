@@ -9,6 +9,8 @@ import (
 	"unicode/utf8"
 
 	"github.com/skeinmq/skein/internal/base/units"
+	"golang.org/x/text/language"
+	"golang.org/x/text/message"
 )
 
 // FormatBytes formats a size in binary units, rounded to at most four digits.
@@ -96,17 +98,7 @@ func PrintableID(id string) string {
 }
 
 // Thousands formats n with commas as thousands separators.
-func Thousands(n int64) string {
-	s := strconv.FormatInt(n, 10)
-	sign := ""
-	if n < 0 {
-		sign, s = "-", s[1:]
-	}
-	for i := len(s) - 3; i > 0; i -= 3 {
-		s = s[:i] + "," + s[i:]
-	}
-	return sign + s
-}
+func Thousands(n int64) string { return message.NewPrinter(language.English).Sprintf("%d", n) }
 
 // Progress formats a counter that is sampled once a second.
 type Progress struct{ last int64 }

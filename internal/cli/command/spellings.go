@@ -20,7 +20,7 @@ var flagSynonyms = map[string]string{
 	"topic-config": "config", "schema-version": "version", "level": "compatibility", "registry-subject": "subject",
 }
 
-// acceptSynonyms applies flagSynonyms to c and its subcommands.
+// acceptSynonyms applies flagSynonyms to c.
 func acceptSynonyms(c *cobra.Command) {
 	renamed := map[string]string{}
 	for synonym, name := range flagSynonyms {
@@ -31,9 +31,6 @@ func acceptSynonyms(c *cobra.Command) {
 	c.Flags().SetNormalizeFunc(func(_ *pflag.FlagSet, name string) pflag.NormalizedName {
 		return pflag.NormalizedName(cmp.Or(renamed[name], name))
 	})
-	for _, sub := range c.Commands() {
-		acceptSynonyms(sub)
-	}
 }
 
 // equivalents explains flags that other tools have. when is a flag that the command must have, or a

@@ -46,7 +46,7 @@ func Finish(root *cobra.Command) {
 		".FlagUsages", ".FlagUsagesWrapped "+strconv.Itoa(helpWidth),
 		"{{if .Runnable}}", "{{if not .HasAvailableSubCommands}}", // a Group runs only to show its help
 	).Replace(root.UsageTemplate()))
-	finishArgs(root)
+	walk(root, finishArgs)
 }
 
 func finishArgs(c *cobra.Command) {
@@ -62,9 +62,6 @@ func finishArgs(c *cobra.Command) {
 			}
 			return checkMissingDashes(c, args)
 		}
-	}
-	for _, sub := range c.Commands() {
-		finishArgs(sub)
 	}
 }
 
@@ -99,9 +96,8 @@ func argsError(c *cobra.Command, args []string) error {
 	return fmt.Errorf("unexpected argument %q; usage: %s %s", args[len(args)-1], c.CommandPath(), takes)
 }
 
-// endWithPipe makes c and its subcommands treat a closed stdout as success, as when piped into
-// head. It catches SIGPIPE so that the write fails instead of killing the process, and a consumer
-// can still leave its group.
+// endWithPipe makes c treat a closed stdout as success, as when piped into head. It catches SIGPIPE
+// so that the write fails instead of killing the process, and a consumer can still leave its group.
 func endWithPipe(c *cobra.Command) {
 	if run := c.RunE; run != nil {
 		c.RunE = func(c *cobra.Command, args []string) error {
@@ -115,8 +111,5 @@ func endWithPipe(c *cobra.Command) {
 			}
 			return err
 		}
-	}
-	for _, sub := range c.Commands() {
-		endWithPipe(sub)
 	}
 }

@@ -51,8 +51,7 @@ func (env *Env) Show(ctx context.Context, v WatchFlags, fetch func() (Snapshot, 
 		}
 		return s.Print()
 	}
-	tick := time.NewTicker(v.interval)
-	defer tick.Stop()
+	tick := time.Tick(v.interval)
 	var last any
 	failure := ""
 	for {
@@ -72,7 +71,7 @@ func (env *Env) Show(ctx context.Context, v WatchFlags, fetch func() (Snapshot, 
 			last, failure = s.State, ""
 		}
 		select {
-		case <-tick.C:
+		case <-tick:
 		case <-ctx.Done():
 			return nil
 		}
