@@ -2,6 +2,7 @@ package records
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -162,6 +163,7 @@ type consumer struct {
 	commands
 	flags   consumeFlags
 	topics  []string
+	missing string // the topic that checkTopics did not find
 	start   startPoint
 	format  appender
 	client  *apiclient.Client // for topic and group metadata
@@ -170,9 +172,9 @@ type consumer struct {
 	buf     []byte
 	printed int64 // number of records
 
-	decoder recordDecoder
-	decoded core.DecodedRecord // of the record that is being printed
-	search  *recordSearch      // nil without search flags
+	pages   map[client.TopicPartition][]apiclient.DecodedRecord // read ahead by --decode, in offset order
+	decoded core.DecodedRecord                                  // of the record that is being printed
+	search  *recordSearch                                       // nil without search flags
 }
 
 // errLimitReached ends a run at --num or --scan-limit. errOutput wraps a failure to write the
@@ -213,12 +215,9 @@ func (a commands) consume(c *cobra.Command, f consumeFlags, topics []string) err
 	case errors.Is(err, errLimitReached), err != nil && ctx.Err() != nil && errors.Is(err, context.Canceled):
 		return nil
 	case err != nil:
-		what := "topic " + topics[0]
+		what := "topic " + cmp.Or(r.missing, topics[0])
 		if f.group != "" && apiclient.StatusOf(err) != 404 {
 			what = "group " + f.group
-		}
-		if missing, ok := errors.AsType[*unknownTopicError](err); ok {
-			what = "topic " + missing.name
 		}
 		return command.Explain(err, what)
 	}

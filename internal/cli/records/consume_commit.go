@@ -46,10 +46,6 @@ func (c *committer) add(records []*client.Record) {
 			c.last[client.TopicPartition{Topic: r.Topic, Partition: r.Partition}] = r
 		}
 	}
-	c.signal()
-}
-
-func (c *committer) signal() {
 	wait.Signal(c.wake)
 }
 
@@ -134,7 +130,7 @@ func (c *committer) settle(ctx context.Context) {
 		c.idle = make(chan struct{})
 	}
 	idle := c.idle
-	c.signal()
+	wait.Signal(c.wake)
 	c.mu.Unlock()
 	select {
 	case <-idle:
@@ -146,7 +142,7 @@ func (c *committer) settle(ctx context.Context) {
 func (c *committer) close(ctx context.Context) error {
 	c.mu.Lock()
 	c.closed = true
-	c.signal()
+	wait.Signal(c.wake)
 	c.mu.Unlock()
 	<-c.done
 	list, _ := c.take()

@@ -20,36 +20,41 @@ const (
 	maxDecodeAttempts = 8
 )
 
-// recordDecoder serves --decode. It reads records that name a schema a second time, decoded by the
-// broker. That needs no access to the registry, which may be external or closed to the user.
-type recordDecoder struct {
-	client *apiclient.Client
-	pages  map[client.TopicPartition][]apiclient.DecodedRecord // read ahead, in offset order
-}
-
-// decode returns a copy of r with its key and value as JSON, or r if they name no schema.
-func (d *recordDecoder) decode(ctx context.Context, r *client.Record) (_ *client.Record, outcome core.DecodedRecord, _ error) {
-	key, value := namesSchema(r, r.Key, schema.KeyHeader), namesSchema(r, r.Value, schema.ValueHeader)
-	if !key && !value {
-		return r, outcome, nil
+// decode applies --decode to a record that names a schema: it sets r.decoded, and returns a copy with
+// the key and value as JSON. It warns about the first record that cannot be decoded.
+//
+// The record is read a second time, decoded by the broker. That needs no access to the registry,
+// which may be external or closed to the user.
+func (r *consumer) decode(ctx context.Context, record *client.Record) (*client.Record, error) {
+	if !r.flags.decode {
+		return record, nil
 	}
-	found, err := d.find(ctx, client.TopicPartition{Topic: r.Topic, Partition: r.Partition}, r.Offset)
+	r.decoded = core.DecodedRecord{}
+	key, value := namesSchema(record, record.Key, schema.KeyHeader), namesSchema(record, record.Value, schema.ValueHeader)
+	if !key && !value {
+		return record, nil
+	}
+	found, err := r.findDecoded(ctx, client.TopicPartition{Topic: record.Topic, Partition: record.Partition}, record.Offset)
 	if err != nil {
-		return nil, outcome, fmt.Errorf("decode %s/%d at offset %d: %w", r.Topic, r.Partition, r.Offset, err)
+		return nil, fmt.Errorf("decode %s/%d at offset %d: %w", record.Topic, record.Partition, record.Offset, err)
 	}
 	const removed = "the record has just been removed from the log"
-	decoded := *r
+	decoded := *record
 	if found.KeySchemaID != 0 {
-		decoded.Key, outcome.Key.SchemaID = found.Key, found.KeySchemaID
+		decoded.Key, r.decoded.Key.SchemaID = found.Key, found.KeySchemaID
 	} else if key {
-		outcome.Key.Error = cmp.Or(found.KeyDecodeError, removed)
+		r.decoded.Key.Error = cmp.Or(found.KeyDecodeError, removed)
 	}
 	if found.SchemaID != 0 {
-		decoded.Value, outcome.Value.SchemaID = found.Value, found.SchemaID
+		decoded.Value, r.decoded.Value.SchemaID = found.Value, found.SchemaID
 	} else if value {
-		outcome.Value.Error = cmp.Or(found.DecodeError, removed)
+		r.decoded.Value.Error = cmp.Or(found.DecodeError, removed)
 	}
-	return &decoded, outcome, nil
+	if reason := cmp.Or(r.decoded.Value.Error, r.decoded.Key.Error); reason != "" {
+		r.WarnOnce("decode", fmt.Sprintf("%s/%d at offset %d cannot be decoded (%q); such records are printed as stored, and --json gives each reason",
+			record.Topic, record.Partition, record.Offset, reason))
+	}
+	return &decoded, nil
 }
 
 // namesSchema reports whether data, the key or the value of r, names a schema itself or in a header.
@@ -64,31 +69,31 @@ func namesSchema(r *client.Record, data []byte, headerName string) bool {
 	return ok
 }
 
-// find returns the record at an offset, or the zero value if it no longer exists.
-func (d *recordDecoder) find(ctx context.Context, p client.TopicPartition, offset int64) (none apiclient.DecodedRecord, err error) {
-	page := d.pages[p]
+// findDecoded returns the record at an offset, or the zero value if it no longer exists.
+func (r *consumer) findDecoded(ctx context.Context, p client.TopicPartition, offset int64) (none apiclient.DecodedRecord, err error) {
+	page := r.pages[p]
 	for len(page) > 0 && page[0].Offset < offset {
 		page = page[1:]
 	}
 	if len(page) == 0 || page[0].Offset != offset {
-		if page, err = d.read(ctx, p, offset); len(page) == 0 || page[0].Offset != offset {
+		if page, err = r.readDecoded(ctx, p, offset); len(page) == 0 || page[0].Offset != offset {
 			return none, err
 		}
 	}
-	if d.pages == nil || len(d.pages) > maxDecodePages {
-		d.pages = map[client.TopicPartition][]apiclient.DecodedRecord{}
+	if r.pages == nil || len(r.pages) > maxDecodePages {
+		r.pages = map[client.TopicPartition][]apiclient.DecodedRecord{}
 	}
-	if d.pages[p] = page[1:]; len(page) == 1 {
-		delete(d.pages, p)
+	if r.pages[p] = page[1:]; len(page) == 1 {
+		delete(r.pages, p)
 	}
 	return page[0], nil
 }
 
-func (d *recordDecoder) read(ctx context.Context, p client.TopicPartition, offset int64) ([]apiclient.DecodedRecord, error) {
+func (r *consumer) readDecoded(ctx context.Context, p client.TopicPartition, offset int64) ([]apiclient.DecodedRecord, error) {
 	pause := wait.Backoff{Min: 200 * time.Millisecond, Max: 5 * time.Second}
 	for attempt := 1; ; attempt++ {
 		// A signal lets the current poll be printed and committed.
-		page, err := d.client.DecodedRecords(context.WithoutCancel(ctx), p.Topic, p.Partition, offset, decodePageBytes)
+		page, err := r.client.DecodedRecords(context.WithoutCancel(ctx), p.Topic, p.Partition, offset, decodePageBytes)
 		switch {
 		case apiclient.StatusOf(err) == http.StatusRequestedRangeNotSatisfiable:
 			return nil, nil
@@ -96,20 +101,4 @@ func (d *recordDecoder) read(ctx context.Context, p client.TopicPartition, offse
 			return page, err
 		}
 	}
-}
-
-// decode applies --decode to a record, and warns about the first that cannot be decoded.
-func (r *consumer) decode(ctx context.Context, record *client.Record) (_ *client.Record, err error) {
-	if !r.flags.decode {
-		return record, nil
-	}
-	r.decoder.client = r.client
-	if record, r.decoded, err = r.decoder.decode(ctx, record); err != nil {
-		return nil, err
-	}
-	if reason := cmp.Or(r.decoded.Value.Error, r.decoded.Key.Error); reason != "" {
-		r.WarnOnce("decode", fmt.Sprintf("%s/%d at offset %d cannot be decoded (%q); such records are printed as stored, and --json gives each reason",
-			record.Topic, record.Partition, record.Offset, reason))
-	}
-	return record, nil
 }

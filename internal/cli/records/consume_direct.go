@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"iter"
 	"net/http"
+	"slices"
 	"sync"
 	"time"
 
@@ -38,10 +39,8 @@ type partitionReader struct {
 	partition int
 	index     int // breaks ties between equal timestamps
 	from      client.ReadFrom
-	empty     bool // the read starts at the end, so there is nothing to merge
 
 	next func() (*client.Record, error, bool)
-	stop func()
 	head *client.Record // the next record to print; nil at the end
 }
 
@@ -60,11 +59,11 @@ func (r *consumer) readDirect(ctx context.Context) error {
 		return err
 	}
 	defer r.lib.Close()
-	if err := r.merge(ctx, readers); err != nil {
-		return err
+	if !r.start.latest { // otherwise there is nothing to merge
+		err = r.merge(ctx, readers)
 	}
-	if !r.flags.follow {
-		return nil
+	if err != nil || !r.flags.follow {
+		return err
 	}
 	return r.followAll(ctx, readers)
 }
@@ -77,15 +76,13 @@ func (r *consumer) openPartitions(ctx context.Context) ([]*partitionReader, erro
 		if err != nil {
 			return nil, err
 		}
-		wanted := map[int]bool{}
 		for _, p := range r.flags.partitions {
 			if p < 0 || p >= info.Partitions {
 				return nil, fmt.Errorf("topic %s has no partition %d; valid partitions are 0 to %d", topic, p, info.Partitions-1)
 			}
-			wanted[p] = true
 		}
 		for _, log := range info.Logs {
-			if len(wanted) > 0 && !wanted[int(log.Partition)] {
+			if len(r.flags.partitions) > 0 && !slices.Contains(r.flags.partitions, int(log.Partition)) {
 				continue
 			}
 			p := &partitionReader{r: r, topic: topic, partition: int(log.Partition), index: len(readers)}
@@ -107,7 +104,7 @@ func (p *partitionReader) resolveStart(ctx context.Context, log core.PartitionIn
 	case s.time != nil:
 		p.from = client.FromTime(*s.time)
 	case s.latest:
-		p.from, p.empty = client.FromLatest(), true
+		p.from = client.FromLatest()
 	case s.offset == nil:
 		p.from = client.FromEarliest()
 	case *s.offset < 0:
@@ -149,14 +146,6 @@ func describeOffsets(log core.PartitionInfo) string {
 		return fmt.Sprintf("is empty (next offset %d)", log.HighWatermark)
 	}
 	return fmt.Sprintf("has offsets %d to %d", log.Start, log.HighWatermark-1)
-}
-
-// open starts to read the existing records, in responses of at most maxBytes.
-func (p *partitionReader) open(ctx context.Context, maxBytes int) {
-	p.next, p.stop = func() (*client.Record, error, bool) { return nil, nil, false }, func() {}
-	if !p.empty {
-		p.next, p.stop = iter.Pull2(p.r.lib.Read(ctx, p.topic, int32(p.partition), p.from.ToEnd().MaxBytes(maxBytes)))
-	}
 }
 
 // advance moves head to the next record, or to nil at the end.
@@ -203,19 +192,15 @@ func (r *consumer) merge(ctx context.Context, readers []*partitionReader) (err e
 	ctx, cancel := context.WithCancel(ctx)
 	maxBytes := min(maxResponseBytes, max(minResponseBytes, mergeBytes/2/max(1, len(readers))))
 	for _, p := range readers {
-		p.open(ctx, maxBytes)
-		defer p.stop()
+		var stop func()
+		p.next, stop = iter.Pull2(r.lib.Read(ctx, p.topic, int32(p.partition), p.from.ToEnd().MaxBytes(maxBytes)))
+		defer stop()
 	}
 	defer cancel() // runs before the deferred stops
 	if err := advanceAll(readers); err != nil {
 		return err
 	}
-	var h mergeHeap
-	for _, p := range readers {
-		if p.head != nil {
-			h = append(h, p)
-		}
-	}
+	h := mergeHeap(slices.DeleteFunc(slices.Clone(readers), func(p *partitionReader) bool { return p.head == nil }))
 	heap.Init(&h)
 	for len(h) > 0 {
 		p := h[0]

@@ -60,27 +60,19 @@ func (r *consumer) readGroup(ctx context.Context) (err error) {
 	return nil
 }
 
-// unknownTopicError names the missing topic among several.
-type unknownTopicError struct {
-	name string
-	err  error
-}
-
-func (e *unknownTopicError) Error() string { return e.err.Error() }
-
-func (e *unknownTopicError) Unwrap() error { return e.err }
-
 // checkTopics fails if no broker responds or, without --follow, if a topic is missing. The library
 // would wait in both cases.
 func (r *consumer) checkTopics(ctx context.Context) error {
 	for _, topic := range r.topics {
 		_, _, err := r.client.Topic(ctx, topic)
 		switch {
-		case err != nil && apiclient.StatusOf(err) == http.StatusNotFound && r.flags.follow:
+		case err == nil:
+		case apiclient.StatusOf(err) != http.StatusNotFound:
+			return err
+		case r.flags.follow:
 			r.Notef("Topic %s does not exist yet; waiting for it.", topic)
-		case err != nil && apiclient.StatusOf(err) == http.StatusNotFound:
-			return &unknownTopicError{topic, err}
-		case err != nil:
+		default:
+			r.missing = topic
 			return err
 		}
 	}
@@ -191,14 +183,8 @@ func (r *consumer) startGroup(ctx context.Context) error {
 	if err != nil && apiclient.StatusOf(err) != http.StatusNotFound {
 		return err
 	}
-	committed := map[string]bool{}
-	for _, p := range group.Partitions {
-		if p.Committed != nil {
-			committed[p.Topic] = true
-		}
-	}
 	for _, topic := range r.topics {
-		if committed[topic] {
+		if slices.ContainsFunc(group.Partitions, func(p topology.GroupPartition) bool { return p.Topic == topic && p.Committed != nil }) {
 			r.Notef("Group %s has committed offsets on %s, so --from is ignored. Use 'broker groups seek' to reset them.", r.flags.group, topic)
 			continue
 		}

@@ -105,30 +105,15 @@ func appendLine(dst []byte, r *client.Record) []byte {
 	return append(append(dst, r.Value...), '\n')
 }
 
-// escapedBytes maps the character after a backslash to the byte that it stands for.
-var escapedBytes = map[byte]byte{'n': '\n', 'r': '\r', 't': '\t', '0': 0, '\\': '\\'}
+var escapeSequence = regexp.MustCompile(`\\([nrt0\\]|x[[:xdigit:]]{2})`)
 
 // unescape resolves \n, \r, \t, \0, \\ and \xNN, so that a shell can pass any delimiter. Other backslashes stay.
 func unescape(s string) string {
-	var out strings.Builder
-	for i := 0; i < len(s); i++ {
-		if s[i] != '\\' || i+1 == len(s) {
-			out.WriteByte(s[i])
-			continue
+	return escapeSequence.ReplaceAllStringFunc(s, func(sequence string) string {
+		if sequence == `\0` {
+			return "\x00"
 		}
-		i++
-		if c, ok := escapedBytes[s[i]]; ok {
-			out.WriteByte(c)
-			continue
-		}
-		if s[i] == 'x' && i+2 < len(s) {
-			if n, err := strconv.ParseUint(s[i+1:i+3], 16, 8); err == nil {
-				out.WriteByte(byte(n))
-				i += 2
-				continue
-			}
-		}
-		out.WriteString(s[i-1 : i+1])
-	}
-	return out.String()
+		text, _ := strconv.Unquote(`"` + sequence + `"`) // the others are valid in Go
+		return text
+	})
 }

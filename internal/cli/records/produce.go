@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"cmp"
 	"context"
+	"crypto/rand"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -163,11 +164,10 @@ func (a commands) produce(c *cobra.Command, f produceFlags, topic string, files 
 	}
 
 	err = p.run(ctx, files)
-	var lines *failedLines
 	if err == nil && ctx.Err() != nil && !p.interactive {
 		err = fmt.Errorf("%w: the remaining input was not stored", command.ErrInterrupted)
 	}
-	if errors.As(err, &lines) && errors.Is(err, command.ErrInterrupted) { // keep the list of lines, which Explain might drop
+	if errors.As(err, new(*failures)) && errors.Is(err, command.ErrInterrupted) { // keep the list of lines, which Explain might drop
 		return fmt.Errorf("%w\n%s", err, p.summary())
 	}
 	if err != nil {
@@ -196,7 +196,7 @@ type producer struct {
 	stored      atomic.Int64
 	batches     int
 	duplicates  int64
-	keys        func(batch int) string
+	keyPrefix   string // idempotency key of the first batch; later ones append their number
 }
 
 // newProducer validates the flags.
@@ -207,14 +207,8 @@ func (a commands) newProducer(f produceFlags, topic string) (*producer, error) {
 	if !f.batchSet {
 		f.batch = defaultBatch
 	}
-	formats := 0
-	for _, on := range []bool{f.ndjson, f.records, f.whole} {
-		if on {
-			formats++
-		}
-	}
 	switch {
-	case formats > 1:
+	case f.ndjson && f.records, f.ndjson && f.whole, f.records && f.whole:
 		return nil, errors.New("--ndjson, --records and --whole are mutually exclusive")
 	case f.key != "" && f.delimiter != "":
 		return nil, errors.New("--key and --key-delimiter are mutually exclusive")
@@ -267,8 +261,12 @@ func (a commands) newProducer(f produceFlags, topic string) (*producer, error) {
 	if p.flags.compression, err = units.ParseEnum(f.compression, "zstd", "none", "gzip"); err != nil {
 		return nil, fmt.Errorf("--compression: %w", err)
 	}
-	if p.keys, err = idempotencyKeys(f.idempotencyKey); err != nil {
+	p.keyPrefix = cmp.Or(f.idempotencyKey, "cli-"+rand.Text())
+	if err := topology.CheckName("idempotency key", p.keyPrefix); err != nil {
 		return nil, err
+	}
+	if len(p.keyPrefix) > 240 {
+		return nil, fmt.Errorf("--idempotency-key is %d bytes long; the limit is 240", len(p.keyPrefix))
 	}
 	return p, nil
 }
@@ -303,18 +301,12 @@ func (p *producer) run(ctx context.Context, files []string) error {
 	// A read of stdin cannot be canceled, so after a signal the reader may last until the process
 	// exits.
 	stopProgress := p.progress()
-	var err error
+	defer stopProgress()
 	if p.flags.conditional {
-		err = p.sendConditional(ctx, lines, done)
-	} else {
-		err = p.sendAll(ctx, lines)
+		return p.sendConditional(ctx, lines, done)
 	}
-	stopProgress()
-	if err != nil {
+	if err := p.sendAll(ctx, lines); err != nil || ctx.Err() != nil {
 		return err
-	}
-	if ctx.Err() != nil || p.flags.conditional {
-		return nil
 	}
 	return <-done
 }
@@ -337,15 +329,13 @@ func (p *producer) sendAll(ctx context.Context, lines <-chan []inputRecord) erro
 // sendRequests sends one batch at a time, which keeps each key in order across retries.
 func (p *producer) sendRequests(ctx context.Context, lines <-chan []inputRecord) error {
 	b := &batch{p: p}
-	for {
-		more := b.fill(ctx, lines)
+	for more := true; more; {
+		more = b.fill(ctx, lines)
 		if err := p.send(ctx, b); err != nil {
 			return err
 		}
-		if !more {
-			return nil
-		}
 	}
+	return nil
 }
 
 // hasSchemas reports whether the broker converts the records, which excludes the library's batches.
@@ -366,15 +356,10 @@ func (o receiptOutput) Write(b []byte) (int, error) {
 }
 
 func (p *producer) printReceipt(r apiclient.Receipt) error {
-	if !p.flags.json {
-		_, err := fmt.Fprintf(p.out, "%s partition %d offset %d\n", r.Topic, r.Partition, r.Offset)
-		return err
+	if p.flags.json {
+		return json.NewEncoder(p.out).Encode(r)
 	}
-	line, err := json.Marshal(r)
-	if err != nil {
-		return fmt.Errorf("encode a receipt: %w", err)
-	}
-	_, err = p.out.Write(append(line, '\n'))
+	_, err := fmt.Fprintf(p.out, "%s partition %d offset %d\n", r.Topic, r.Partition, r.Offset)
 	return err
 }
 

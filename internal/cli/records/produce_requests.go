@@ -3,7 +3,6 @@ package records
 import (
 	"cmp"
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"net/http"
@@ -12,31 +11,11 @@ import (
 
 	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/cli/command"
-	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/transport/apiclient"
 )
 
 // drainTimeout bounds sending the records that were read before a signal.
 const drainTimeout = 10 * time.Second
-
-// idempotencyKeys returns a function that gives the key of each batch, numbered from 0. The first
-// batch uses the user's key unchanged. Without one, the keys are random.
-func idempotencyKeys(own string) (func(int) string, error) {
-	prefix := own
-	if own == "" {
-		prefix = "cli-" + rand.Text()
-	} else if err := topology.CheckName("idempotency key", own); err != nil {
-		return nil, err
-	} else if len(own) > 240 {
-		return nil, fmt.Errorf("--idempotency-key is %d bytes long; the limit is 240", len(own))
-	}
-	return func(batch int) string {
-		if batch == 0 {
-			return prefix
-		}
-		return fmt.Sprintf("%s.%d", prefix, batch)
-	}, nil
-}
 
 // send stores a batch, retrying transient failures for --retry-for.
 func (p *producer) send(ctx context.Context, b *batch) error {
@@ -49,9 +28,12 @@ func (p *producer) send(ctx context.Context, b *batch) error {
 	stop := context.AfterFunc(ctx, func() { time.AfterFunc(drainTimeout, cancel) })
 	defer stop()
 
-	request := b.request(p.keys(p.batches))
+	key := p.keyPrefix
+	if p.batches > 0 {
+		key = fmt.Sprintf("%s.%d", key, p.batches)
+	}
 	p.batches++
-	result, err := p.retry(sendCtx, request)
+	result, err := p.retry(sendCtx, b.request(key))
 	if err != nil {
 		return p.sendError(b, err)
 	}
@@ -59,7 +41,12 @@ func (p *producer) send(ctx context.Context, b *batch) error {
 	if result.Duplicate {
 		p.duplicates += int64(b.count)
 	}
-	return p.printReceipts(result.Receipts)
+	for _, r := range result.Receipts {
+		if err := p.printReceipt(r); err != nil {
+			return err
+		}
+	}
+	return p.out.Flush()
 }
 
 // sendConditional stores the whole input in one request. It stores nothing unless the reader, whose
@@ -167,13 +154,4 @@ func (p *producer) sendError(b *batch, err error) error {
 		state = "not all stored"
 	}
 	return fmt.Errorf("%s: %s: %w", lineRange(b.first, b.last), state, err)
-}
-
-func (p *producer) printReceipts(receipts []apiclient.Receipt) error {
-	for _, r := range receipts {
-		if err := p.printReceipt(r); err != nil {
-			return err
-		}
-	}
-	return p.out.Flush()
 }

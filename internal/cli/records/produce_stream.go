@@ -3,6 +3,7 @@ package records
 import (
 	"context"
 	"errors"
+	"iter"
 	"time"
 
 	"github.com/skeinmq/skein/client"
@@ -14,6 +15,20 @@ const (
 	maxUnacked  = 100_000
 	maxBuffered = 8 << 20
 )
+
+// inFlight is a record that was handed to the library. receipt and err are valid once done is closed.
+type inFlight struct {
+	line      inputLine
+	timestamp int64 // Unix milliseconds
+	done      chan struct{}
+	receipt   client.Receipt
+	err       error
+}
+
+func (f *inFlight) complete(receipt client.Receipt, err error) {
+	f.receipt, f.err = receipt, err
+	close(f.done)
+}
 
 // stream sends records through the library, which writes to several partitions at once and keeps
 // each key in order. It stops at the first failed record; those already in flight may still be
@@ -37,111 +52,84 @@ func (p *producer) stream(ctx context.Context, lines <-chan []inputRecord) error
 	if p.flags.batchSet {
 		limit = p.flags.batch
 	}
-	s := &asyncSend{p: p, send: send, window: newWindow(limit), broken: make(chan struct{}), done: make(chan struct{})}
-	go s.collect()
-	s.sendLines(ctx, sendCtx, lines)
+	window := make(chan *inFlight, limit-1) // collect holds one more
+	healthy, fail := context.WithCancel(context.Background())
+	defer fail()
+	result := make(chan error, 1)
+	go func() { result <- p.collect(window, fail) }()
+
+	for in := range inputRecords(ctx, healthy, lines) {
+		r := in.record
+		if r.Timestamp.IsZero() {
+			r.Timestamp = p.Now() // set here, so that the receipt can include it
+		}
+		f := &inFlight{line: in.line, timestamp: r.Timestamp.UnixMilli(), done: make(chan struct{})}
+		window <- f
+		if err := send.SendAsync(sendCtx, r, f.complete); err != nil {
+			f.complete(client.Receipt{}, err)
+		}
+	}
 	_ = send.Close(sendCtx) // each unsent record reports its own error
-	s.window.end()
-	<-s.done
-	return errors.Join(s.failures.err(), s.output)
+	close(window)
+	return <-result
 }
 
-// asyncSend is one run of stream.
-type asyncSend struct {
-	p      *producer
-	send   *client.Producer
-	window *window
-	broken chan struct{} // closed when a record or the output has failed
-	done   chan struct{} // closed when collect returns
-
-	// Owned by collect until done is closed.
-	failures failures
-	output   error
-}
-
-// sendLines sends records until the input ends or one fails. After ctx ends it sends only those
-// that have already been read.
-func (s *asyncSend) sendLines(ctx, sendCtx context.Context, lines <-chan []inputRecord) {
-	for open := true; open; {
-		var run []inputRecord
-		select {
-		case run, open = <-lines:
-		case <-s.broken:
-			return
-		case <-ctx.Done():
-			if open = len(lines) > 0; open {
-				run = <-lines
-			}
-		}
-		for _, in := range run {
-			if s.isBroken() {
+// inputRecords yields the records of lines until the input or healthy ends. After ctx ends it yields
+// only those that have already been read.
+func inputRecords(ctx, healthy context.Context, lines <-chan []inputRecord) iter.Seq[inputRecord] {
+	return func(yield func(inputRecord) bool) {
+		for open := true; open; {
+			var run []inputRecord
+			select {
+			case run, open = <-lines:
+			case <-healthy.Done():
 				return
+			case <-ctx.Done():
+				if open = len(lines) > 0; open {
+					run = <-lines
+				}
 			}
-			s.sendRecord(sendCtx, in.line, in.record)
+			for _, in := range run {
+				if healthy.Err() != nil || !yield(in) {
+					return
+				}
+			}
 		}
-	}
-}
-
-func (s *asyncSend) isBroken() bool {
-	select {
-	case <-s.broken:
-		return true
-	default:
-		return false
-	}
-}
-
-func (s *asyncSend) sendRecord(ctx context.Context, line inputLine, r client.Record) {
-	if r.Timestamp.IsZero() {
-		r.Timestamp = s.p.Now() // set here, so that the receipt can include it
-	}
-	n := s.window.add(line, r.Timestamp.UnixMilli())
-	err := s.send.SendAsync(ctx, r, func(receipt client.Receipt, err error) { s.window.complete(n, receipt, err) })
-	if err != nil {
-		s.window.complete(n, client.Receipt{}, err)
 	}
 }
 
 // collect processes the results in input order: it counts them, records failures and prints
-// receipts.
-func (s *asyncSend) collect() {
-	defer close(s.done)
-	p := s.p
-	var taken []slot
-	for taken = s.window.take(taken); len(taken) > 0; taken = s.window.take(taken) {
-		for i := range taken {
-			t := &taken[i]
-			state, err := p.stateOf(t.err)
-			s.failures.add(t.line, state, err)
-			if err != nil {
-				s.stop()
-				continue
-			}
+// receipts. It calls fail when a record or the output has failed, and still drains window.
+func (p *producer) collect(window <-chan *inFlight, fail func()) error {
+	var failed failures
+	flush := func() { // p.out keeps its first error, and discards all later writes
+		if p.out.Flush() != nil {
+			fail()
+		}
+	}
+	for f := range window {
+		select {
+		case <-f.done:
+		default:
+			flush()
+			<-f.done
+		}
+		state, err := p.stateOf(f.err)
+		failed.add(f.line, state, err)
+		if err == nil {
 			p.stored.Add(1)
-			if s.output == nil && p.wantsReceipts() {
-				r := t.receipt
-				s.checkOutput(p.printReceipt(apiclient.Receipt{
-					Topic: r.Topic, Partition: int(r.Partition), Offset: r.Offset, Generation: int64(r.Generation), Timestamp: t.timestamp,
-				}))
-			}
 		}
-		if s.output == nil {
-			s.checkOutput(p.out.Flush())
+		if r := f.receipt; err == nil && p.wantsReceipts() {
+			err = p.printReceipt(apiclient.Receipt{
+				Topic: r.Topic, Partition: int(r.Partition), Offset: r.Offset, Generation: int64(r.Generation), Timestamp: f.timestamp,
+			})
+		}
+		if err != nil {
+			fail()
+		}
+		if len(window) == 0 {
+			flush()
 		}
 	}
-}
-
-// stop makes sendLines return.
-func (s *asyncSend) stop() {
-	if !s.isBroken() {
-		close(s.broken)
-	}
-}
-
-// checkOutput stops the run if printing receipts has failed.
-func (s *asyncSend) checkOutput(err error) {
-	if err != nil {
-		s.output = err
-		s.stop()
-	}
+	return errors.Join(failed.err(), p.out.Flush())
 }
