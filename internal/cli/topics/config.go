@@ -2,12 +2,10 @@ package topics
 
 import (
 	"context"
-	"fmt"
 
 	"github.com/spf13/cobra"
 
 	"github.com/skeinmq/skein/internal/cli/command"
-	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/transport/apiclient"
 )
@@ -56,19 +54,15 @@ new records may be consumed before its older ones.`,
 			if err != nil {
 				return err
 			}
-			if dryRun {
+			if dryRun || changing && (len(wanted) > 1 || a.CanAsk() && !yes) {
 				changes, err := planTopics(c.Context(), client, wanted, false)
 				if err != nil {
 					return err
 				}
-				return a.printPlan(changes, asJSON)
-			}
-			if changing && (len(wanted) > 1 || a.CanAsk() && !yes) {
-				changes, err := planTopics(c.Context(), client, wanted, false)
-				if err == nil {
-					err = a.confirmLoss(c.Context(), changes, yes)
+				if dryRun {
+					return a.printPlan(changes, asJSON)
 				}
-				if err != nil {
+				if err := a.confirmLoss(c.Context(), changes, yes); err != nil {
 					return err
 				}
 			}
@@ -97,30 +91,23 @@ func (a commands) configureTopics(ctx context.Context, client *apiclient.Client,
 		if w.partitions != 0 {
 			a.Notef("Topic %s now has %d partitions. Adding partitions moves most keys; existing records stay in place.", w.name, topic.Partitions)
 		}
-		if err := a.showConfig(topic, asJSON, len(wanted) > 1, i > 0); err != nil {
+		text := command.Fields(configRows(topic)...).String()
+		if len(wanted) > 1 {
+			text = topic.Name + "\n" + text
+		}
+		if i > 0 {
+			text = "\n" + text
+		}
+		if err := a.PrintResult(asJSON, configReport{topic.Name, topic.Config, topic.EffectiveConfig}, text); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (a commands) showConfig(topic core.TopicInfo, asJSON, named, gap bool) error {
-	if asJSON {
-		return a.PrintJSON(struct {
-			Name      string               `json:"name"`
-			Config    topology.TopicConfig `json:"config"`
-			Effective topology.TopicConfig `json:"effectiveConfig"`
-		}{topic.Name, topic.Config, topic.EffectiveConfig})
-	}
-	head := ""
-	if gap {
-		head = "\n"
-	}
-	if named {
-		head += topic.Name + "\n"
-	}
-	if _, err := fmt.Fprint(a.Out, head); err != nil {
-		return err
-	}
-	return command.WriteFields(a.Out, configRows(topic)...)
+// configReport is the output of --json.
+type configReport struct {
+	Name      string               `json:"name"`
+	Config    topology.TopicConfig `json:"config"`
+	Effective topology.TopicConfig `json:"effectiveConfig"`
 }

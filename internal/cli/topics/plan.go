@@ -118,15 +118,11 @@ func recordCount(topic core.TopicInfo) (n int64) {
 
 // printPlan prints the result of a dry run.
 func (a commands) printPlan(changes []topicChange, asJSON bool) error {
-	if asJSON {
-		return a.PrintJSON(changes)
-	}
+	var text strings.Builder
 	for _, c := range changes {
-		if _, err := fmt.Fprintln(a.Out, c.preview()); err != nil {
-			return err
-		}
+		fmt.Fprintln(&text, c.preview())
 	}
-	return nil
+	return a.PrintResult(asJSON, changes, text.String())
 }
 
 // preview describes a planned change, and the records that it would delete.
@@ -158,15 +154,10 @@ func (a commands) confirmLoss(ctx context.Context, changes []topicChange, yes bo
 	return a.Confirm(ctx, yes || question.Len() == 0, question.String()+"Apply, and delete these records?")
 }
 
-// difference returns the settings in wanted that differ from current.
+// difference returns the settings in wanted that differ from current. A nil value equals an absent one.
 func difference(wanted, current map[string]any) map[string]any {
-	patch := map[string]any{}
-	for field, value := range wanted {
-		existing, set := current[field]
-		if (value == nil && set) || (value != nil && (!set || value != existing)) {
-			patch[field] = value
-		}
-	}
+	patch := maps.Clone(wanted)
+	maps.DeleteFunc(patch, func(field string, value any) bool { return value == current[field] })
 	return patch
 }
 

@@ -92,24 +92,23 @@ func (s setting) parse(text string) (any, error) {
 		}
 		return nil, fmt.Errorf("invalid value %q: this setting cannot be unlimited", text)
 	}
-	var n int64
+	parse := parseMilliseconds
 	if s.bytes {
-		size, err := units.ParseSize(text)
-		if err != nil {
-			return nil, err
-		}
-		n = size
-	} else {
-		d, err := units.ParseDuration(text)
-		if err != nil {
-			return nil, err
-		}
-		n = d.Milliseconds()
+		parse = units.ParseSize
+	}
+	n, err := parse(text)
+	if err != nil {
+		return nil, err
 	}
 	if n < 0 || n == 0 && !s.mayBeZero {
 		return nil, fmt.Errorf("invalid value %q: must be greater than 0", text)
 	}
 	return n, nil
+}
+
+func parseMilliseconds(text string) (int64, error) {
+	d, err := units.ParseDuration(text)
+	return d.Milliseconds(), err
 }
 
 // format formats a value so that parse accepts it.
@@ -130,8 +129,7 @@ func (s setting) format(value any) string {
 
 // settingFlags are the flags of all topic settings on one command.
 type settingFlags struct {
-	values map[string]*settingValue
-	pairs  []string // of --config
+	pairs []string // of --config
 }
 
 // settingValue is the unparsed value of a setting's flag.
@@ -156,14 +154,12 @@ func (v *settingValue) Type() string {
 }
 
 func (f *settingFlags) register(c *cobra.Command, change bool) {
-	f.values = map[string]*settingValue{}
 	for _, s := range topicSettings {
 		help := s.help
 		if change {
 			help += ", default"
 		}
-		f.values[s.flag] = &settingValue{setting: s}
-		c.Flags().Var(f.values[s.flag], s.flag, help)
+		c.Flags().Var(&settingValue{setting: s}, s.flag, help)
 		command.CompleteFlag(c, s.flag, command.Words(topology.SettingKeywords[s.field]...))
 	}
 	c.Flags().StringArrayVarP(&f.pairs, "config", "c", nil, "a setting as `NAME=VALUE`, also under Kafka's name: retention.ms=3600000 (repeatable)")
@@ -176,7 +172,7 @@ func (f *settingFlags) patch(c *cobra.Command) (map[string]any, error) {
 		if !c.Flags().Changed(s.flag) {
 			continue
 		}
-		value, err := s.parse(f.values[s.flag].text)
+		value, err := s.parse(c.Flag(s.flag).Value.String())
 		if err != nil {
 			return nil, fmt.Errorf("--%s: %w", s.flag, err)
 		}

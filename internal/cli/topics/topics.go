@@ -156,18 +156,21 @@ members can consume in parallel. 'broker topics config --partitions' raises it.`
 			if err != nil {
 				return command.Usage(c, err)
 			}
-			if err := checkNewTopics(c, names, partitions); err != nil {
-				return err
+			var topics []apiclient.NewTopic
+			for _, name := range command.Distinct(names) {
+				if err := topology.CheckTopicName(name, false); err != nil {
+					return command.Usage(c, err)
+				}
+				topics = append(topics, apiclient.NewTopic{Name: name, Partitions: partitions, Config: withoutNull(config)})
+			}
+			if err := topology.CheckPartitions(partitions); err != nil && partitions != 0 {
+				return command.Usage(c, err)
 			}
 			client, err := a.conn.Client(c)
 			if err != nil {
 				return err
 			}
 			ctx := c.Context()
-			var topics []apiclient.NewTopic
-			for _, name := range command.Distinct(names) {
-				topics = append(topics, apiclient.NewTopic{Name: name, Partitions: partitions, Config: withoutNull(config)})
-			}
 			if len(topics) > 1 {
 				if err := checkCreations(ctx, client, topics); err != nil {
 					return err
@@ -178,7 +181,12 @@ members can consume in parallel. 'broker topics config --partitions' raises it.`
 				if err != nil {
 					return command.Explain(conflictHint(err, t.Name), "topic "+t.Name)
 				}
-				if err := a.reportTopic(topic, changeWord(created), asJSON); err != nil {
+				state := "exists"
+				if created {
+					state = "created"
+				}
+				text := fmt.Sprintf("Topic %s %s: %d partitions, retention %s.\n", topic.Name, state, topic.Partitions, retentionOf(topic))
+				if err := a.PrintResult(asJSON, topic, text); err != nil {
 					return err
 				}
 			}
@@ -189,20 +197,6 @@ members can consume in parallel. 'broker topics config --partitions' raises it.`
 	c.Flags().BoolVar(&asJSON, "json", false, "print the topics as JSON")
 	settings.register(c, false)
 	return c
-}
-
-func checkNewTopics(c *cobra.Command, names []string, partitions int) error {
-	for _, name := range names {
-		if err := topology.CheckTopicName(name, false); err != nil {
-			return command.Usage(c, err)
-		}
-	}
-	if partitions != 0 {
-		if err := topology.CheckPartitions(partitions); err != nil {
-			return command.Usage(c, err)
-		}
-	}
-	return nil
 }
 
 // checkCreations returns the errors that creating the topics would return.
@@ -227,22 +221,6 @@ func conflictHint(err error, name string) error {
 	if apiclient.StatusOf(err) == 409 && strings.Contains(err.Error(), "exists with") {
 		return fmt.Errorf("%w\nSee 'broker topics describe %s'; change settings with 'broker topics config %s'", err, name, name)
 	}
-	return err
-}
-
-func changeWord(created bool) string {
-	if created {
-		return "created"
-	}
-	return "exists"
-}
-
-// reportTopic prints the result of creating a topic.
-func (a commands) reportTopic(topic core.TopicInfo, what string, asJSON bool) error {
-	if asJSON {
-		return a.PrintJSON(topic)
-	}
-	_, err := fmt.Fprintf(a.Out, "Topic %s %s: %d partitions, retention %s.\n", topic.Name, what, topic.Partitions, retentionOf(topic))
 	return err
 }
 
