@@ -3,6 +3,7 @@
 package backups
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -77,14 +78,15 @@ func (a commands) backupsListCommand() *cobra.Command {
 			if len(all) == 0 {
 				defer a.Notef("The store has no cuts at this URL. Its prefix must be that of the brokers' archive-url.")
 			}
-			if asJSON {
-				return a.PrintJSON(shown)
-			}
 			t := command.NewTable("TIME", ">AGE", "STATE", "CLUSTER")
 			for _, info := range shown {
-				t.Row(cut.FormatTime(info.Time), a.Ago(info.Time), cutState(info.Consistent), command.PrintableID(info.Cluster))
+				state := "inconsistent"
+				if info.Consistent {
+					state = "consistent"
+				}
+				t.Row(cut.FormatTime(info.Time), a.Ago(info.Time), state, command.PrintableID(info.Cluster))
 			}
-			return t.Write(a.Out)
+			return a.PrintResult(asJSON, shown, t.String())
 		},
 	}
 	from.register(c.Flags())
@@ -92,13 +94,6 @@ func (a commands) backupsListCommand() *cobra.Command {
 	c.Flags().UintVar(&last, "last", 20, "show only the newest `N` cuts; 0 shows all")
 	c.Flags().BoolVar(&asJSON, "json", false, "print JSON")
 	return c
-}
-
-func cutState(consistent bool) string {
-	if consistent {
-		return "consistent"
-	}
-	return "inconsistent"
 }
 
 func (a commands) backupsVerifyCommand() *cobra.Command {
@@ -131,11 +126,7 @@ damaged or cannot be read.`,
 			if err != nil {
 				return err
 			}
-			if asJSON {
-				err = a.PrintJSON(v)
-			} else {
-				err = a.printVerifiedCut(v)
-			}
+			err = a.PrintResult(asJSON, v, v.text())
 			if err == nil && len(v.Problems) > 0 {
 				err = fmt.Errorf("%d of %d partitions cannot be restored", v.damaged, v.Partitions)
 			}
@@ -235,8 +226,8 @@ func (a commands) verifyCut(ctx context.Context, store objectstore.Store, cluste
 	return v, err
 }
 
-func (a commands) printVerifiedCut(v *verifiedCut) error {
-	err := command.WriteFields(a.Out,
+func (v *verifiedCut) text() string {
+	fields := command.Fields(
 		[2]string{"Cut", cut.FormatTime(v.Time)},
 		[2]string{"Cluster", command.PrintableID(v.Cluster)},
 		[2]string{"Topics", fmt.Sprintf("%d (%d partitions)", v.Topics, v.Partitions)},
@@ -244,13 +235,6 @@ func (a commands) printVerifiedCut(v *verifiedCut) error {
 		[2]string{"Groups", command.Decimal(v.Groups)},
 		[2]string{"Users", command.Decimal(v.Users)},
 	)
-	if err != nil {
-		return err
-	}
-	verdict := "The cut is complete and undamaged."
-	if len(v.Problems) > 0 {
-		verdict = strings.Join(v.Problems, "\n")
-	}
-	_, err = fmt.Fprintf(a.Out, "\n%s\n", verdict)
-	return err
+	verdict := cmp.Or(strings.Join(v.Problems, "\n"), "The cut is complete and undamaged.")
+	return fmt.Sprintf("%s\n%s\n", fields, verdict)
 }

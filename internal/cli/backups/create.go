@@ -29,11 +29,7 @@ The cut expires like any other. This needs feature level 5.`,
 				}
 				return command.Explain(err, "cluster")
 			}
-			if asJSON {
-				return a.PrintJSON(info)
-			}
-			_, err := fmt.Fprintf(a.Out, "Took the cut %s of cluster %s.\n", cut.FormatTime(info.Time), info.Cluster)
-			return err
+			return a.PrintResult(asJSON, info, fmt.Sprintf("Took the cut %s of cluster %s.\n", cut.FormatTime(info.Time), info.Cluster))
 		}),
 	}
 	c.Flags().BoolVar(&asJSON, "json", false, "print JSON")
@@ -53,7 +49,7 @@ it on a copy whose original is still in use.`,
 		Example: `  broker backups adopt --yes`,
 		Args:    cobra.NoArgs,
 		RunE: a.conn.Run(func(ctx context.Context, client *apiclient.Client, _ []string) error {
-			if !yes && !(a.Terminal(a.In) && a.Terminal(a.Err)) {
+			if !yes && !a.CanAsk() {
 				return errors.New("any other copy of this cluster would lose the store; pass --yes to confirm")
 			}
 			if err := a.Confirm(ctx, yes, "Any other copy of this cluster loses the store, and may lose its records there. Adopt it?"); err != nil {
