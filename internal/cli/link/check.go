@@ -45,11 +45,7 @@ partition. It needs no Skein broker, changes nothing, and fails on a problem.`,
 				checks = append(checks, check)
 				describeCheck(&text, check)
 			}
-			if asJSON {
-				err = a.PrintJSON(checks)
-			} else {
-				_, err = fmt.Fprint(a.Out, text.String())
-			}
+			err = a.PrintResult(asJSON, checks, text.String())
 			if err == nil && slices.ContainsFunc(checks, func(c *source.Check) bool { return len(c.Problems) > 0 }) {
 				err = errors.New("a link has problems")
 			}

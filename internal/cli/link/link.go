@@ -69,18 +69,14 @@ partition has no current report from the source.`,
 			if err != nil {
 				return err
 			}
-			if asJSON {
-				return a.PrintJSON(links)
-			}
-			if len(links) == 0 {
+			if len(links) == 0 && !asJSON {
 				a.Notef("No links. Define them in the file that SKEIN_LINKS_FILE names.")
 			}
 			var text strings.Builder
 			for _, l := range links {
 				describeLink(&text, l, a.Now())
 			}
-			_, err = fmt.Fprint(a.Out, text.String())
-			return err
+			return a.PrintResult(asJSON, links, text.String())
 		}),
 	}
 	c.Flags().BoolVar(&asJSON, "json", false, "print JSON, with every partition")
