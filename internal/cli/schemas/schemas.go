@@ -98,11 +98,7 @@ func (a commands) schemasGetCommand() *cobra.Command {
 		if err != nil {
 			return command.Explain(err, "schemas")
 		}
-		if asJSON {
-			return a.PrintJSON(raw)
-		}
-		_, err = fmt.Fprintln(a.Out, strings.TrimSuffix(v.Text, "\n"))
-		return err
+		return a.PrintResult(asJSON, raw, strings.TrimSuffix(v.Text, "\n")+"\n")
 	})
 	return c
 }
@@ -122,10 +118,7 @@ func (a commands) schemasVersionsCommand() *cobra.Command {
 			if err != nil {
 				return command.Explain(err, "schemas")
 			}
-			if asJSON {
-				return a.PrintJSON(versions)
-			}
-			return versionTable(versions).Write(a.Out)
+			return a.PrintResult(asJSON, versions, versionTable(versions).String())
 		}),
 	}
 	c.Flags().BoolVar(&asJSON, "json", false, "print JSON, with the schemas")
@@ -163,10 +156,7 @@ registry's JSON with a "schema" field, as "broker schemas get --json" prints it.
 		if err := callRegistry(ctx, client, http.MethodPost, versionsPath(args[0]), source, &stored); err != nil {
 			return command.Explain(err, "schemas")
 		}
-		if asJSON {
-			return a.PrintJSON(stored)
-		}
-		return versionTable([]core.SchemaVersion{stored}).Write(a.Out)
+		return a.PrintResult(asJSON, stored, versionTable([]core.SchemaVersion{stored}).String())
 	})
 	return c
 }
@@ -286,11 +276,9 @@ func (a commands) schemasConfigCommand() *cobra.Command {
 			apiclient.StatusOf(callRegistry(ctx, client, http.MethodGet, versionsPath(subject), nil, nil)) == http.StatusNotFound {
 			a.Warn("subject " + subject + " has no versions; see 'broker schemas list'")
 		}
-		if asJSON {
-			return a.PrintJSON(current)
-		}
 		rows := [][2]string{{"Subject", subject}, {"Alias of", current.Alias}, {"Compatibility", current.CompatibilityLevel}, {"Mode", current.Mode}}
-		return command.WriteFields(a.Out, slices.DeleteFunc(rows, func(row [2]string) bool { return row[1] == "" })...)
+		rows = slices.DeleteFunc(rows, func(row [2]string) bool { return row[1] == "" })
+		return a.PrintResult(asJSON, current, command.Fields(rows...).String())
 	})
 	return c
 }
