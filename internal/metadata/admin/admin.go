@@ -80,7 +80,7 @@ type Broker struct {
 	FormerDisks []uuid.UUID // ids that Disk had before power losses (O21)
 
 	Settings map[string]string              // those that all brokers must share
-	Kafka    func() topology.KafkaAddresses // advertised; optional
+	Kafka    func() topology.KafkaAddresses // advertised
 
 	DrainRate    int64 // bytes per second
 	DrainTimeout time.Duration
@@ -92,8 +92,7 @@ type Check struct {
 	Ready func() error // must not block
 }
 
-// Config holds the dependencies of an Admin. Topics, Logs, Groups, Ownership, Members, Levels,
-// Upgrade and PeerLogs are required.
+// Config holds the dependencies of an Admin. All are required unless noted.
 type Config struct {
 	Topics      Topics
 	Logs        Logs
@@ -101,41 +100,41 @@ type Config struct {
 	Ownership   Ownership
 	Members     discovery.Discoverer
 	Broker      Broker
-	StoredBytes func() int64 // of all segments; nil shows 0
+	StoredBytes func() int64 // of all segments
 	Checks      []Check      // all must pass for readiness
-	// Founding names the brokers that genesis waits for, or returns "". Optional.
+	// Founding names the brokers that genesis waits for, or returns "".
 	Founding func() string
 
-	// CaughtUp is the additional check of /healthz/ready?caughtUp=true. Optional.
+	// CaughtUp is the additional check of /healthz/ready?caughtUp=true.
 	CaughtUp func(context.Context) error
-	// StopRequested reports whether the broker has received a stop signal. Optional.
+	// StopRequested reports whether the broker has received a stop signal.
 	StopRequested func() bool
 
-	// Produced counts the writes that this broker has committed. Optional.
+	// Produced counts the writes that this broker has committed.
 	Produced func() (records, bytes int64)
-	// Troubles returns further problems that need an operator. Optional.
+	// Troubles returns further problems that need an operator.
 	Troubles func() []topology.Trouble
 
-	// Zones returns the last known zone of each broker. Optional.
+	// Zones returns the last known zone of each broker.
 	Zones func() placement.Zones
-	// Ranges are the ranges of the ring as this broker knows them; nil shows none.
+	// Ranges are the ranges of the ring as this broker knows them.
 	Ranges func() []topology.RangeStatus
 	// Ends asks partition leaders for their bounds. It omits partitions whose leader does not
-	// respond, and those without transactions that this broker leads. Optional.
+	// respond, and those without transactions that this broker leads.
 	Ends func(ctx context.Context, t topology.Topic) map[topology.Partition]committed.Bounds
-	// Archive knows the records that have left the disks. Optional.
+	// Archive knows the records that have left the disks.
 	Archive Archive
 	// Peers is not needed on a single broker.
 	Peers call.Transport
-	// Decided returns the decided bounds of the logs that this broker replicates. Optional.
+	// Decided returns the decided bounds of the logs that this broker replicates.
 	Decided func() map[topology.LogID]topology.OffsetSpan
-	// DecidedEnd is Decided for one log, or false if this broker does not replicate it. Optional.
+	// DecidedEnd is Decided for one log, or false if this broker does not replicate it.
 	DecidedEnd func(topology.LogID, topology.Layout) (topology.LogEnd, bool)
-	// Others asks the other brokers for their status. Optional.
+	// Others asks the other brokers for their status.
 	Others func(ctx context.Context) []topology.BrokerStatus
 	// PeerLogs lists the logs that another broker stores.
 	PeerLogs func(ctx context.Context, o topology.Ordinal) ([]topology.Holding, error)
-	// Recover declares disks lost for good (O17). Optional.
+	// Recover declares disks lost for good (O17).
 	Recover func(ctx context.Context, r topology.Recover) (topology.Recovered, error)
 	// Levels returns this broker's feature levels, and Upgrade raises those of the cluster.
 	Levels  func() topology.FeatureLevels
@@ -159,9 +158,6 @@ type Admin struct {
 func New(cfg Config) (*Admin, error) {
 	if cfg.Topics == nil || cfg.Logs == nil || cfg.Groups == nil || cfg.Ownership == nil || cfg.Members == nil {
 		return nil, errors.New("admin: Topics, Logs, Groups, Ownership and Members are required")
-	}
-	if cfg.Zones == nil {
-		cfg.Zones = func() placement.Zones { return nil }
 	}
 	a := &Admin{cfg: cfg, log: cfg.Logger.With().Str("component", "admin").Logger(), summing: make(chan []byte, 1)}
 	a.summing <- nil

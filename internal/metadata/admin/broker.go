@@ -13,10 +13,7 @@ func (a *Admin) DescribeBroker(context.Context, core.Caller) (topology.Survey, e
 	s := topology.Survey{BrokerStatus: a.Status(), Cluster: a.cfg.Ownership.ClusterID(), Size: members.Size(), Epoch: members.Epoch}
 	s.Host = members.Hosts[s.Ordinal]
 	s.DrainRate, s.DrainTimeoutMS = a.cfg.Broker.DrainRate, a.cfg.Broker.DrainTimeout.Milliseconds()
-	s.Settings = a.cfg.Broker.Settings
-	if a.cfg.Broker.Kafka != nil {
-		s.Kafka = a.cfg.Broker.Kafka()
-	}
+	s.Settings, s.Kafka = a.cfg.Broker.Settings, a.cfg.Broker.Kafka()
 	if s.Ranges == nil {
 		s.Ranges = []topology.RangeStatus{}
 	}
@@ -33,34 +30,28 @@ func (a *Admin) Status() topology.BrokerStatus {
 	b, reasons := &a.cfg.Broker, a.reasons()
 	s := topology.BrokerStatus{
 		Ordinal: a.cfg.Members.Self(), Ready: len(reasons) == 0, Reasons: reasons,
-		Version: b.Version, Disk: &b.Disk, FormerDisks: b.FormerDisks, Run: &b.Run, Started: utc(b.Started), Ports: b.Ports(),
+		Version: b.Version, Disk: &b.Disk, FormerDisks: b.FormerDisks, Run: &b.Run, Started: b.Started.UTC(), Ports: b.Ports(),
 	}
 	s.Zone = a.cfg.Zones().Of(s.Ordinal)
-	s.StopRequested = a.cfg.StopRequested != nil && a.cfg.StopRequested()
-	if a.cfg.Ranges != nil {
-		s.Ranges = a.cfg.Ranges()
-	}
+	s.StopRequested = a.cfg.StopRequested()
+	s.Ranges = a.cfg.Ranges()
 	disk := a.storage()
 	s.Usage = &topology.BrokerUsage{StoredBytes: disk.Bytes, DiskBytes: disk.Total, FreeBytes: disk.Free}
-	if a.cfg.Produced != nil {
-		s.Usage.ProducedRecords, s.Usage.ProducedBytes = a.cfg.Produced()
-	}
+	s.Usage.ProducedRecords, s.Usage.ProducedBytes = a.cfg.Produced()
 	if disk.Full {
 		s.Troubles = append(s.Troubles, topology.Trouble{
 			What: "its disk is full: writes to the ranges that it leads get 507, and it has stopped replicating",
 			Do:   "Free space: enlarge the disk, lower retention or delete a topic. The broker resumes by itself.",
 		})
 	}
-	if a.cfg.Troubles != nil {
-		s.Troubles = append(s.Troubles, a.cfg.Troubles()...)
-	}
+	s.Troubles = append(s.Troubles, a.cfg.Troubles()...)
 	return s
 }
 
 // Readiness implements core.ClusterAdmin.
 func (a *Admin) Readiness(ctx context.Context, _ core.Caller, caughtUp bool) []string {
 	reasons := a.reasons()
-	if caughtUp && len(reasons) == 0 && a.cfg.CaughtUp != nil {
+	if caughtUp && len(reasons) == 0 {
 		if err := a.cfg.CaughtUp(ctx); err != nil {
 			reasons = append(reasons, "catch-up: "+err.Error())
 		}
@@ -81,11 +72,8 @@ func (a *Admin) reasons() []string {
 
 func (a *Admin) storage() core.StorageInfo {
 	usage := a.cfg.Logs.DiskUsage()
-	v := core.StorageInfo{
-		Dir: a.cfg.Broker.Dir, Total: usage.Total, Free: usage.Free, Reserve: usage.Kept, Full: usage.Full, Flush: a.cfg.Broker.Flush,
+	return core.StorageInfo{
+		Dir: a.cfg.Broker.Dir, Flush: a.cfg.Broker.Flush, Bytes: a.cfg.StoredBytes(),
+		Total: usage.Total, Free: usage.Free, Reserve: usage.Kept, Full: usage.Full,
 	}
-	if a.cfg.StoredBytes != nil {
-		v.Bytes = a.cfg.StoredBytes()
-	}
-	return v
 }

@@ -24,13 +24,9 @@ func (a *Admin) DescribeCluster(ctx context.Context, _ core.Caller) (core.Cluste
 	defer cancel()
 	members := a.cfg.Members.Cluster()
 	brokers := a.brokers(ctx, members)
-	waits := ""
-	if a.cfg.Founding != nil {
-		waits = a.cfg.Founding()
-	}
 	return core.ClusterInfo{
 		FeatureLevels: a.cfg.Levels(),
-		Waits:         waits, ClusterID: a.cfg.Ownership.ClusterID(), Size: members.Size(), Epoch: members.Epoch,
+		Waits:         a.cfg.Founding(), ClusterID: a.cfg.Ownership.ClusterID(), Size: members.Size(), Epoch: members.Epoch,
 		Brokers: brokers, Ranges: a.ranges(brokers), Generations: latest(a.cfg.Ownership.Generations()), Storage: a.storage(),
 	}, nil
 }
@@ -71,11 +67,7 @@ func (a *Admin) brokers(ctx context.Context, members discovery.Cluster) []topolo
 			list[*t.Peer].Reasons = []string{"it rejects this broker"}
 		}
 	}
-	known := []topology.BrokerStatus{self}
-	if a.cfg.Others != nil {
-		known = append(known, a.cfg.Others(ctx)...)
-	}
-	for _, b := range known {
+	for _, b := range append([]topology.BrokerStatus{self}, a.cfg.Others(ctx)...) {
 		host, ok := members.Host(b.Ordinal)
 		b.Host, b.Leaving = host, int(b.Ordinal) >= members.Size()
 		switch {

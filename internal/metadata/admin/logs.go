@@ -27,10 +27,7 @@ func (a *Admin) ListLogs(_ context.Context, _ core.Caller, after *topology.LogID
 		topics[t.ID], topics[topology.PositionsTopic(t.ID)] = known{t, false}, known{t, true}
 	}
 	page := topology.Holdings{Logs: []topology.Holding{}}
-	var decided map[topology.LogID]topology.OffsetSpan
-	if a.cfg.Decided != nil {
-		decided = a.cfg.Decided()
-	}
+	decided := a.cfg.Decided()
 	ids := slices.AppendSeq(slices.Clone(a.cfg.Logs.Logs()), maps.Keys(decided))
 	slices.SortFunc(ids, topology.CompareLogs)
 	for _, id := range slices.Compact(ids) {
@@ -83,19 +80,13 @@ func (a *Admin) sumOf(ctx context.Context, log topology.LogID, from, to topology
 		if err := ctx.Err(); err != nil {
 			return s, buf, err
 		}
-		var (
-			res data.ReadResult
-			err error
-		)
-		res, buf, err = a.cfg.Logs.ReadTo(log, s.To, to, min(bytes, sumStep), buf)
-		var out *data.OutOfRange
-		switch {
-		case errors.As(err, &out): // past the end, or removed by retention
-			return s, buf, nil
-		case err != nil:
+		res, grown, err := a.cfg.Logs.ReadTo(log, s.To, to, min(bytes, sumStep), buf)
+		buf = grown
+		if _, ok := errors.AsType[*data.OutOfRange](err); ok { // past the end, or removed by retention
+			break
+		}
+		if err != nil || res.Next == s.To {
 			return s, buf, err
-		case res.Next == s.To:
-			return s, buf, nil
 		}
 		for _, c := range res.Batches {
 			if c.Header.BaseOffset < s.Compaction.Target {

@@ -13,9 +13,6 @@ import (
 
 // Recover implements core.ClusterAdmin.
 func (a *Admin) Recover(ctx context.Context, _ core.Caller, lost []topology.Replica, margin topology.Offset) (topology.Recovered, error) {
-	if a.cfg.Recover == nil {
-		return topology.Recovered{}, fmt.Errorf("%w: this broker has no peers", topology.ErrConflict)
-	}
 	ends, err := a.highestEnds(ctx, lost)
 	if err != nil {
 		return topology.Recovered{}, err
@@ -52,9 +49,7 @@ func (a *Admin) highestEnds(ctx context.Context, lost []topology.Replica) ([]top
 				add(topology.LogEnd{Log: t.Log(p), Layout: t.Layout(), End: m[len(m)-1][1]})
 			}
 		}
-		if topics[t.Name] = t; a.cfg.Archive == nil {
-			continue
-		}
+		topics[t.Name] = t
 		archived, err := a.cfg.Archive.ArchivedEnds(ctx, t.ID)
 		if err != nil {
 			return nil, fmt.Errorf("%w: recovery needs the archived ends of topic %s: %w", topology.ErrUnavailable, t.Name, err)

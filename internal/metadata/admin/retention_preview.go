@@ -24,10 +24,7 @@ type expiredQuery struct {
 // handleExpired counts the records that q selects.
 func (a *Admin) handleExpired(ctx context.Context, q expiredQuery) (int64, error) {
 	limits := data.Policy{RetentionAge: time.Duration(q.RetentionMS) * time.Millisecond, RetentionBytes: q.RetentionBytes}
-	var decided map[topology.LogID]topology.OffsetSpan
-	if a.cfg.Decided != nil {
-		decided = a.cfg.Decided()
-	}
+	decided := a.cfg.Decided()
 	var total int64
 	topic := topology.Topic{Margins: q.Margins}
 	for _, p := range q.Partitions {
@@ -37,15 +34,15 @@ func (a *Admin) handleExpired(ctx context.Context, q expiredQuery) (int64, error
 		}
 		start := a.cfg.Logs.Info(log).Start
 		n, err := a.cfg.Logs.CountExpired(log, limits)
-		if err == nil && a.cfg.Archive != nil {
-			var evicted int64
-			evicted, err = a.cfg.Archive.CountExpired(log, limits, n)
-			n, start = n+evicted, a.cfg.Archive.Start(log, start)
+		if err != nil {
+			return 0, err
 		}
+		evicted, err := a.cfg.Archive.CountExpired(log, limits, n)
 		if err = errors.Join(err, ctx.Err()); err != nil {
 			return 0, err
 		}
-		total += topic.MarginsOf(p).Count(start, start+topology.Offset(n))
+		start = a.cfg.Archive.Start(log, start)
+		total += topic.MarginsOf(p).Count(start, start+topology.Offset(n+evicted))
 	}
 	return total, nil
 }

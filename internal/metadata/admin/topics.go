@@ -2,7 +2,6 @@ package admin
 
 import (
 	"context"
-	"slices"
 	"sync"
 	"time"
 
@@ -104,20 +103,22 @@ func (a *Admin) topicInfo(t topology.Topic) core.TopicInfo {
 func (a *Admin) describe(ctx context.Context, t topology.Topic) core.TopicInfo {
 	v := a.topicInfo(t)
 	infos, txnIndexes := a.cfg.Logs.TopicInfo(t.ID), a.cfg.Logs.TopicInfo(topology.TxnIndexTopic(t.ID))
-	leaderEnds := sync.OnceValue(func() map[topology.Partition]committed.Bounds { return a.leaderEnds(ctx, t) })
+	leaderEnds := sync.OnceValue(func() map[topology.Partition]committed.Bounds {
+		ctx, cancel := context.WithTimeout(ctx, leaderEndsTimeout)
+		defer cancel()
+		return a.cfg.Ends(ctx, t)
+	})
 	self := a.cfg.Members.Self()
 	v.Logs = make([]core.PartitionInfo, t.Partitions)
 	for i := range v.Logs {
 		p, l := topology.Partition(i), &v.Logs[i]
 		*l = a.partitionInfo(t, p, infos[p])
-		decided, replicates := a.decidedEnd(t, p)
+		decided, replicates := a.cfg.DecidedEnd(t.Log(p), t.Layout())
 		l.Repairing = max(l.HighWatermark, decided.Start) < decided.End
 		raiseOffsets(l, decided.Start, decided.End)
 		local, oldest := l.Start, l.Oldest
-		if a.cfg.Archive != nil {
-			if l.Start = a.cfg.Archive.Start(t.Log(p), local); l.Start < local {
-				l.Oldest = time.Time{} // the oldest record is not local
-			}
+		if l.Start = a.cfg.Archive.Start(t.Log(p), local); l.Start < local {
+			l.Oldest = time.Time{} // the oldest record is not local
 		}
 		// A leader's log has nothing beyond the decided end until its own high watermark moves.
 		leads := l.Leader != nil && *l.Leader == self
@@ -144,34 +145,15 @@ func raiseOffsets(l *core.PartitionInfo, start, highWatermark topology.Offset) {
 	}
 }
 
-// decidedEnd returns the bounds of p at the last leader change, and whether this broker replicates p.
-func (a *Admin) decidedEnd(t topology.Topic, p topology.Partition) (_ topology.LogEnd, replicates bool) {
-	if a.cfg.DecidedEnd != nil {
-		return a.cfg.DecidedEnd(t.Log(p), t.Layout())
-	}
-	g, ok := a.cfg.Ownership.Leader(t.PartitionToken(p))
-	self := a.cfg.Members.Self()
-	return topology.LogEnd{}, !ok || g.Leader == self || slices.Contains(g.Followers, self)
-}
-
 // leaderEndsTimeout is short because clients describe topics to find leaders, which one hung broker
 // must not delay.
 const leaderEndsTimeout = 300 * time.Millisecond
-
-func (a *Admin) leaderEnds(ctx context.Context, t topology.Topic) map[topology.Partition]committed.Bounds {
-	if a.cfg.Ends == nil {
-		return nil
-	}
-	ctx, cancel := context.WithTimeout(ctx, leaderEndsTimeout)
-	defer cancel()
-	return a.cfg.Ends(ctx, t)
-}
 
 func (a *Admin) partitionInfo(t topology.Topic, p topology.Partition, info data.LogInfo) core.PartitionInfo {
 	v := core.PartitionInfo{
 		Partition: p, Token: int64(t.PartitionToken(p)),
 		Start: info.Start, End: info.End, HighWatermark: info.HighWatermark,
-		Bytes: info.Bytes, Segments: info.Segments, Oldest: utc(info.Oldest), Newest: utc(info.Newest),
+		Bytes: info.Bytes, Segments: info.Segments, Oldest: info.Oldest.UTC(), Newest: info.Newest.UTC(),
 	}
 	if g, ok := a.cfg.Ownership.Leader(t.PartitionToken(p)); ok {
 		v.Leader, v.Generation = &g.Leader, &g.Version
@@ -180,11 +162,4 @@ func (a *Admin) partitionInfo(t topology.Topic, p topology.Partition, info data.
 		v.Damaged = append(v.Damaged, topology.OffsetSpan{From: d.From, To: d.To})
 	}
 	return v
-}
-
-func utc(t time.Time) time.Time {
-	if t.IsZero() {
-		return t
-	}
-	return t.UTC()
 }

@@ -14,12 +14,14 @@ import (
 	"github.com/google/uuid"
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/skeinmq/skein/internal/core/placement"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/discovery"
 	"github.com/skeinmq/skein/internal/metadata/admin"
+	"github.com/skeinmq/skein/internal/transactions/committed"
 	"github.com/skeinmq/skein/internal/transport/adminhttp"
 	"github.com/skeinmq/skein/internal/transport/httpd"
 )
@@ -266,6 +268,19 @@ func (w *world) config(t *testing.T) admin.Config {
 			Ports: func() map[string]int {
 				return map[string]int{"client": 9250, "producer": 9251, "consumer": 9252, "metrics": 9253, "producerBinary": 9254}
 			},
+			Kafka: zero[topology.KafkaAddresses],
+		},
+		Archive: noArchive{}, Zones: zero[placement.Zones], Founding: zero[string], StopRequested: zero[bool],
+		Ranges: zero[[]topology.RangeStatus], Troubles: zero[[]topology.Trouble], Decided: zero[map[topology.LogID]topology.OffsetSpan],
+		DecidedEnd: func(topology.LogID, topology.Layout) (topology.LogEnd, bool) {
+			return topology.LogEnd{}, w.leads != nil || w.leader == 0
+		},
+		Ends:     func(context.Context, topology.Topic) map[topology.Partition]committed.Bounds { return nil },
+		Others:   func(context.Context) []topology.BrokerStatus { return nil },
+		Produced: func() (records, bytes int64) { return 0, 0 },
+		CaughtUp: func(context.Context) error { return nil },
+		Recover: func(context.Context, topology.Recover) (topology.Recovered, error) {
+			return topology.Recovered{}, topology.ErrConflict
 		},
 		Levels:      func() topology.FeatureLevels { return topology.FeatureLevels{} },
 		StoredBytes: func() int64 { return 4321 },
@@ -275,6 +290,19 @@ func (w *world) config(t *testing.T) admin.Config {
 		},
 	}
 }
+
+func zero[T any]() (v T) { return v }
+
+// noArchive is the archive of a broker without an object store.
+type noArchive struct{}
+
+func (noArchive) Start(_ topology.LogID, local topology.Offset) topology.Offset { return local }
+
+func (noArchive) ArchivedEnds(context.Context, uuid.UUID) (map[topology.Partition]topology.Offset, error) {
+	return nil, nil
+}
+
+func (noArchive) CountExpired(topology.LogID, data.Policy, int64) (int64, error) { return 0, nil }
 
 // config is what tests can change in the service and the transport.
 type config struct {
