@@ -19,78 +19,65 @@ const stepBytes = 4 << 20
 
 // comparison goes through all logs, one after the other.
 type comparison struct {
-	source  Source
-	opt     Options
-	report  *Report
-	open    []topology.Generation
-	brokers []topology.Ordinal        // that answer
-	away    map[topology.Ordinal]bool // stopped answering meanwhile
-	waited  time.Duration             // for followers, of opt.Patience
-	trouble []trouble
-	lacks   map[topology.Ordinal]*lacking
-	forced  map[token.Token]bool // whether a range was closed by force once
+	source Source
+	opt    Options
+	report *Report
+	open   []topology.Generation
+	away   map[topology.Ordinal]bool // stopped answering meanwhile
+	waited time.Duration             // for followers, of opt.Patience
+	forced map[token.Token]bool      // whether a range was closed by force once
 }
 
-// lacking is what one broker lacks.
-type lacking struct {
-	records int64
-	logs    []string
-}
-
-// trouble is what is wrong with a log.
-type trouble struct {
-	*subject
-	differ  []topology.OffsetSpan // between the copies
-	nowhere []topology.OffsetSpan // on no replica
-	lacks   map[topology.Ordinal]int64
-}
-
-// subject is a log and who should hold it.
+// subject is a log, the brokers that should hold it, and the result of comparing their replicas.
 type subject struct {
 	topology.Holding // as the leader tells it, or who has most of it
 	name             string
 	replicas         []topology.Ordinal // those that answer, leader first
+
+	differ  []topology.OffsetSpan      // between the replicas
+	nowhere []topology.OffsetSpan      // on no replica
+	lacks   map[topology.Ordinal]int64 // missing records by broker
 }
 
 func (c *comparison) run(ctx context.Context, v *View) error {
-	for _, o := range slices.Sorted(maps.Keys(v.Surveys)) {
-		logs, err := c.source.Holdings(ctx, o)
-		if ctx.Err() != nil {
-			return ctx.Err()
-		}
-		if err != nil {
-			c.lost(o, err)
-			continue
-		}
-		v.Logs[o] = logs
-		c.brokers = append(c.brokers, o)
+	var err error
+	if v.Logs, err = c.holdings(ctx, slices.Sorted(maps.Keys(v.Surveys))); err != nil {
+		return err
 	}
 	subjects := c.subjects(v)
-	for i := range subjects {
+	var faulty []*subject
+	for i, s := range subjects {
 		if c.opt.Progress != nil {
 			c.opt.Progress(i, len(subjects))
 		}
-		if err := c.compare(ctx, &subjects[i]); err != nil {
+		if err := c.compare(ctx, s); err != nil {
 			return err
+		}
+		if len(s.differ)+len(s.nowhere)+len(s.lacks) > 0 {
+			faulty = append(faulty, s)
 		}
 	}
 	c.report.Logs = len(subjects)
-	if err := c.tell(ctx); err != nil {
-		return err
+	if len(faulty) == 0 {
+		return nil
 	}
-	do := "Wait for repair before stopping another broker. It runs at repair-rate; 'broker cluster status' shows progress."
-	if slices.ContainsFunc(c.report.Findings, func(f Finding) bool { return f.Kind == kindGeneration }) {
-		do = "Restore the ranges that reject writes, then wait for repair before stopping another broker."
+	return c.reportFaults(ctx, slices.Sorted(maps.Keys(v.Logs)), faulty)
+}
+
+// holdings lists the logs of each broker. It reports and omits the brokers that do not respond.
+func (c *comparison) holdings(ctx context.Context, brokers []topology.Ordinal) (map[topology.Ordinal][]topology.Holding, error) {
+	all := map[topology.Ordinal][]topology.Holding{}
+	for _, o := range brokers {
+		switch logs, err := c.source.Holdings(ctx, o); {
+		case ctx.Err() != nil:
+			return nil, ctx.Err()
+		case err != nil:
+			c.lost(o, err)
+		default:
+			all[o] = logs
+		}
 	}
-	for _, o := range slices.Sorted(maps.Keys(c.lacks)) {
-		l := c.lacks[o]
-		c.report.Findings = append(c.report.Findings, Finding{
-			Kind: kindReplica, Where: fmt.Sprintf("broker %d", o), Records: l.records, Logs: l.logs,
-			What: fmt.Sprintf("missing %s of %s: %s", count(l.records, "record", "records"), count(int64(len(l.logs)), "log", "logs"), few(l.logs)),
-			Do:   do,
-		})
-	}
-	return nil
+	return all, nil
 }
 
 func (c *comparison) lost(o topology.Ordinal, err error) {
@@ -104,13 +91,13 @@ func (c *comparison) lost(o topology.Ordinal, err error) {
 }
 
 // subjects are all logs that some broker holds, with the replicas of their ranges.
-func (c *comparison) subjects(v *View) []subject {
+func (c *comparison) subjects(v *View) []*subject {
 	all := map[topology.LogID]*subject{}
 	for _, o := range slices.Sorted(maps.Keys(v.Logs)) {
 		for _, h := range v.Logs[o] {
 			s := all[h.Log]
 			if s == nil {
-				s = &subject{Holding: h, name: nameOf(&h)}
+				s = &subject{Holding: h, name: nameOf(&h), lacks: map[topology.Ordinal]int64{}}
 				all[h.Log] = s
 				if g, ok := covering(c.open, h.Layout.Token(h.Log.Partition)); ok {
 					for _, r := range g.Replicas {
@@ -123,22 +110,15 @@ func (c *comparison) subjects(v *View) []subject {
 			s.Start, s.HighWatermark = max(s.Start, h.Start, h.Decided.From), max(s.HighWatermark, h.HighWatermark, h.Decided.To)
 		}
 	}
-	var list []subject
-	for _, s := range all {
-		if s.HighWatermark > s.Start && len(s.replicas) > 0 {
-			list = append(list, *s)
-		}
-	}
-	slices.SortFunc(list, func(a, b subject) int {
+	maps.DeleteFunc(all, func(_ topology.LogID, s *subject) bool { return s.HighWatermark <= s.Start || len(s.replicas) == 0 })
+	return slices.SortedFunc(maps.Values(all), func(a, b *subject) int {
 		return cmp.Or(strings.Compare(a.Name, b.Name), topology.CompareLogs(a.Log, b.Log))
 	})
-	return list
 }
 
 // compare goes through a log piece by piece. The first replica that answers tells how far a piece goes.
 func (c *comparison) compare(ctx context.Context, s *subject) error {
-	var differ, nowhere, skipped []topology.OffsetSpan
-	lacks := map[topology.Ordinal]int64{}
+	var skipped []topology.OffsetSpan
 	for at := s.Start; at < s.HighWatermark; {
 		sums, moved, err := c.piece(ctx, s, at)
 		switch {
@@ -148,7 +128,8 @@ func (c *comparison) compare(ctx context.Context, s *subject) error {
 			at = moved
 			continue
 		case len(sums) == 0:
-			return nil // nobody answers any more
+			s.differ, s.nowhere, s.lacks = nil, nil, nil // no replica responds any more, so there is no verdict
+			return nil
 		}
 		first := sums[0].Sum
 		whole := map[uint64]bool{}
@@ -156,26 +137,23 @@ func (c *comparison) compare(ctx context.Context, s *subject) error {
 		for _, r := range sums {
 			most = max(most, r.Records)
 			for _, l := range r.Lacks {
-				lacks[r.of] += int64(l.To - l.From)
+				s.lacks[r.of] += int64(l.To - l.From)
 			}
 			if none = common(none, r.Lacks); len(r.Lacks) == 0 {
 				whole[r.Sum.Sum] = true
 			}
 		}
-		nowhere = append(nowhere, none...)
+		s.nowhere = append(s.nowhere, none...)
 		if len(whole) > 1 && compacting(sums) {
 			skipped = append(skipped, topology.OffsetSpan{From: first.From, To: first.To})
 		} else if len(whole) > 1 {
-			differ = append(differ, topology.OffsetSpan{From: first.From, To: first.To})
+			s.differ = append(s.differ, topology.OffsetSpan{From: first.From, To: first.To})
 		}
 		c.report.Records += most
 		at = first.To
 	}
 	if len(skipped) > 0 {
 		c.report.Notes = append(c.report.Notes, fmt.Sprintf("%s is being compacted; the records at offsets %s were not compared", s.name, spans(skipped)))
-	}
-	if len(differ)+len(nowhere)+len(lacks) > 0 {
-		c.trouble = append(c.trouble, trouble{s, differ, nowhere, lacks})
 	}
 	return nil
 }
@@ -186,71 +164,62 @@ func compacting(sums []sumAt) bool {
 		slices.ContainsFunc(sums, func(s sumAt) bool { return !s.Compaction.Done() || s.Compaction != sums[0].Compaction })
 }
 
-// tell notes what is wrong, but for the logs of topics that were deleted meanwhile.
-func (c *comparison) tell(ctx context.Context) error {
-	if len(c.trouble) == 0 {
-		return nil
+// reportFaults adds the findings for the faulty logs, except those of topics that were deleted
+// during the comparison.
+func (c *comparison) reportFaults(ctx context.Context, brokers []topology.Ordinal, faulty []*subject) error {
+	logs, err := c.holdings(ctx, brokers)
+	if err != nil {
+		return err
 	}
-	there := map[topology.LogID]bool{}
-	for _, o := range c.brokers {
-		logs, err := c.source.Holdings(ctx, o)
-		if ctx.Err() != nil {
-			return ctx.Err()
-		}
-		if err != nil {
-			c.lost(o, err)
-		}
-		for _, h := range logs {
-			there[h.Log] = true
-		}
-	}
-	for _, t := range c.trouble {
-		if !there[t.Log] {
-			continue
-		}
-		if err := c.judge(ctx, t.subject, t.differ, t.nowhere, t.lacks); err != nil {
+	existing := (&View{Logs: logs}).holders()
+	faulty = slices.DeleteFunc(faulty, func(s *subject) bool { return existing[s.Log] == nil })
+	for _, s := range faulty {
+		if err := c.reportRecords(ctx, s); err != nil {
 			return err
+		}
+	}
+	do := "Wait for repair before stopping another broker. It runs at repair-rate; 'broker cluster status' shows progress."
+	if slices.ContainsFunc(c.report.Findings, func(f Finding) bool { return f.Kind == kindGeneration }) {
+		do = "Restore the ranges that reject writes, then wait for repair before stopping another broker."
+	}
+	for _, o := range brokers {
+		f := Finding{Kind: kindReplica, Where: fmt.Sprintf("broker %d", o), Do: do}
+		for _, s := range faulty {
+			if n := s.lacks[o] - total(s.nowhere); n > 0 {
+				f.Records, f.Logs = f.Records+n, append(f.Logs, s.name)
+			}
+		}
+		if f.Records > 0 {
+			f.What = fmt.Sprintf("missing %s of %s: %s", count(f.Records, "record", "records"), count(int64(len(f.Logs)), "log", "logs"), few(f.Logs))
+			c.report.Findings = append(c.report.Findings, f)
 		}
 	}
 	return nil
 }
 
-// judge notes what is wrong with a log.
-func (c *comparison) judge(ctx context.Context, s *subject, differ, nowhere []topology.OffsetSpan, lacks map[topology.Ordinal]int64) error {
-	if len(differ) > 0 {
+// reportRecords reports the offsets of a log at which the replicas differ, and those that none holds.
+func (c *comparison) reportRecords(ctx context.Context, s *subject) error {
+	if len(s.differ) > 0 {
 		c.report.Findings = append(c.report.Findings, Finding{
-			Kind: kindRecords, Where: s.name, Logs: []string{s.name}, Records: total(differ),
-			What: fmt.Sprintf("replicas on %s differ at offsets %s", brokers(s.replicas), spans(differ)),
+			Kind: kindRecords, Where: s.name, Logs: []string{s.name}, Records: total(s.differ),
+			What: fmt.Sprintf("replicas on %s differ at offsets %s", brokers(s.replicas), spans(s.differ)),
 			Do:   "This is a bug. Keep the data directories of these brokers and report it.",
 		})
 	}
-	missing := total(nowhere)
-	if missing > 0 {
-		forced, err := c.closedByForce(ctx, s)
-		switch {
-		case err != nil:
-			return err
-		case forced:
-			c.report.Notes = append(c.report.Notes, fmt.Sprintf("%s has no records at the offsets %s: 'broker cluster recover' left them out", s.name, spans(nowhere)))
-		default:
-			c.report.Findings = append(c.report.Findings, Finding{
-				Kind: kindRecords, Where: s.name, Logs: []string{s.name}, Records: missing,
-				What: fmt.Sprintf("no replica holds the offsets %s", spans(nowhere)),
-				Do:   "Start any stopped or decommissioned brokers, which may hold these records. Consumers skip lost records.",
-			})
-		}
+	if total(s.nowhere) == 0 {
+		return nil
 	}
-	for o, n := range lacks {
-		if n -= missing; n <= 0 {
-			continue
-		}
-		l := c.lacks[o]
-		if l == nil {
-			l = &lacking{}
-			c.lacks[o] = l
-		}
-		l.records += n
-		l.logs = append(l.logs, s.name)
+	switch forced, err := c.closedByForce(ctx, s); {
+	case err != nil:
+		return err
+	case forced:
+		c.report.Notes = append(c.report.Notes, fmt.Sprintf("%s has no records at the offsets %s: 'broker cluster recover' left them out", s.name, spans(s.nowhere)))
+	default:
+		c.report.Findings = append(c.report.Findings, Finding{
+			Kind: kindRecords, Where: s.name, Logs: []string{s.name}, Records: total(s.nowhere),
+			What: fmt.Sprintf("no replica holds the offsets %s", spans(s.nowhere)),
+			Do:   "Start any stopped or decommissioned brokers, which may hold these records. Consumers skip lost records.",
+		})
 	}
 	return nil
 }
@@ -333,9 +302,6 @@ func (c *comparison) closedByForce(ctx context.Context, s *subject) (bool, error
 	history, err := c.source.History(ctx, at)
 	if err != nil {
 		return false, err
-	}
-	if c.forced == nil {
-		c.forced = map[token.Token]bool{}
 	}
 	c.forced[g.Start] = slices.ContainsFunc(history, func(g topology.Generation) bool { return g.Reason == "recover" || g.Reason == topology.ReasonPowerLoss })
 	return c.forced[g.Start], nil

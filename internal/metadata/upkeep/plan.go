@@ -1,8 +1,8 @@
 package upkeep
 
 import (
-	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -103,7 +103,10 @@ func PlanScale(v View, n int, addedZones ...string) (Plan, error) {
 	if n < placement.ReplicationFactor && n < v.Size {
 		p.Risks = append(p.Risks, Risk{Where: "cluster", What: "with fewer than three brokers, writes stop whenever one is down"})
 	}
-	p.copies(fetches)
+	for _, o := range slices.Sorted(maps.Keys(fetches)) {
+		p.CopyAfter += fetches[o]
+		p.Copies = append(p.Copies, Copy{o, fetches[o]})
+	}
 	p.pauses(&v, func(at token.Token) bool {
 		return slices.ContainsFunc(p.Moves, func(m Move) bool { return m.From != m.To && m.Contains(at) })
 	})
@@ -257,18 +260,14 @@ func (v *View) without(g *topology.Generation, away []topology.Ordinal) (Risk, b
 			missing = append(missing, r.Ordinal)
 		}
 	}
-	risk := Risk{Where: rangeName(g.Range), Stops: left < need}
-	switch {
-	case left >= need && len(missing) == 0:
-		return risk, false
-	case left >= need:
-		risk.What = fmt.Sprintf("%s already down; %d of %d replicas remain, the minimum for a quorum", brokers(missing), left, len(g.Replicas))
-	case len(missing) == 0:
-		risk.What = fmt.Sprintf("%d of %d replicas remain, which is not a quorum", left, len(g.Replicas))
-	default:
-		risk.What = fmt.Sprintf("%s already down; %d of %d replicas remain, which is not a quorum", brokers(missing), left, len(g.Replicas))
+	what := fmt.Sprintf("%d of %d replicas remain, the minimum for a quorum", left, len(g.Replicas))
+	if left < need {
+		what = fmt.Sprintf("%d of %d replicas remain, which is not a quorum", left, len(g.Replicas))
 	}
-	return risk, true
+	if len(missing) > 0 {
+		what = brokers(missing) + " already down; " + what
+	}
+	return Risk{Where: rangeName(g.Range), What: what, Stops: left < need}, left < need || len(missing) > 0
 }
 
 // scaleRisks are those of a generation when the cluster has n brokers: it can only be closed by a majority, and its records must be on
@@ -279,22 +278,12 @@ func (v *View) scaleRisks(all holders, g *topology.Generation, n int) (list []Ri
 	}
 	leaving := removedAt(g, n)
 	if stay := len(g.Replicas) - len(leaving); len(leaving) > 0 && stay < topology.Majority(len(g.Replicas)) {
-		_, bytes := all.within(g.Range)
-		if bytes == 0 {
-			return list
+		if _, bytes := all.within(g.Range); bytes != 0 {
+			list = append(list, Risk{Where: rangeName(g.Range), What: fmt.Sprintf(
+				"its quorum depends on %s; keep the processes and their disks until draining completes", brokers(leaving))})
 		}
-		list = append(list, Risk{Where: rangeName(g.Range), What: fmt.Sprintf(
-			"its quorum depends on %s; keep the processes and their disks until draining completes", brokers(leaving))})
 	}
 	return list
-}
-
-func (p *Plan) copies(fetches map[topology.Ordinal]int64) {
-	for o, bytes := range fetches {
-		p.CopyAfter += bytes
-		p.Copies = append(p.Copies, Copy{o, bytes})
-	}
-	slices.SortFunc(p.Copies, func(a, b Copy) int { return cmp.Compare(a.Broker, b.Broker) })
 }
 
 // pauses are the groups with live members that consume partitions that move.

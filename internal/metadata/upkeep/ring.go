@@ -52,6 +52,7 @@ func checkBrokers(v *View) (list []Finding) {
 			}
 		}
 	}
+	ids := map[string][]topology.Ordinal{} // brokers by cluster id
 	for o := range topology.Ordinal(v.Size) {
 		where := fmt.Sprintf("broker %d", o)
 		s, ok := v.Surveys[o]
@@ -68,6 +69,7 @@ func checkBrokers(v *View) (list []Finding) {
 			})
 			continue
 		}
+		ids[s.Cluster.String()] = append(ids[s.Cluster.String()], o)
 		if !s.Ready {
 			list = append(list, Finding{Kind: kindBroker, Where: where, What: "not ready: " + strings.Join(s.Reasons, "; "), Do: "If this persists, check the broker's log."})
 		}
@@ -76,12 +78,6 @@ func checkBrokers(v *View) (list []Finding) {
 				Kind: kindCluster, Where: where, What: fmt.Sprintf("reports %d brokers (epoch %d), but the contacted broker reports %d (epoch %d)", s.Size, s.Epoch, v.Size, v.Epoch),
 				Do: "Give all brokers the same list.",
 			})
-		}
-	}
-	ids := map[string][]topology.Ordinal{}
-	for o := range topology.Ordinal(v.Size) {
-		if s, ok := v.Surveys[o]; ok {
-			ids[s.Cluster.String()] = append(ids[s.Cluster.String()], o)
 		}
 	}
 	if len(ids) > 1 {
@@ -135,7 +131,7 @@ func (v *View) checkGeneration(g *topology.Generation) (list []Finding) {
 		if !ok {
 			continue // told as a broker that does not answer, or one that has left
 		}
-		if s.Disk != nil && *s.Disk != r.Disk {
+		if !v.serves(r) {
 			replaced = append(replaced, r.Ordinal)
 			add(kindReplica, "The leader adds the new disk in the next generation. If this persists, check the leader's log.",
 				"broker %d has a new disk that is not yet a replica", r.Ordinal)

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/base/wait"
+	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
@@ -62,7 +63,7 @@ func Verify(ctx context.Context, s Source, opt Options) (Report, error) {
 	if v.Waits != "" || opt.Rate <= 0 {
 		return r, nil
 	}
-	c := comparison{source: s, opt: opt, report: &r, open: open, lacks: map[topology.Ordinal]*lacking{}, away: map[topology.Ordinal]bool{}}
+	c := comparison{source: s, opt: opt, report: &r, open: open, forced: map[token.Token]bool{}, away: map[topology.Ordinal]bool{}}
 	err := c.run(ctx, &v)
 	slices.SortStableFunc(r.Findings, func(a, b Finding) int { return order(a.Kind) - order(b.Kind) })
 	return r, err

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -99,16 +100,12 @@ func (v *View) open() []topology.Generation {
 			known[r.Generation.ID()] = r.Generation
 		}
 	}
-	var open []topology.Generation
-	for _, g := range known {
-		closed := false
-		for _, other := range known {
-			closed = closed || other.Version > g.Version && overlap(g.Range, other.Range)
-		}
-		if !closed {
-			open = append(open, g)
-		}
-	}
+	all := slices.Collect(maps.Values(known))
+	open := slices.DeleteFunc(slices.Clone(all), func(g topology.Generation) bool {
+		return slices.ContainsFunc(all, func(other topology.Generation) bool {
+			return other.Version > g.Version && overlap(g.Range, other.Range)
+		})
+	})
 	slices.SortFunc(open, func(a, b topology.Generation) int {
 		return cmp.Or(cmp.Compare(a.Start, b.Start), cmp.Compare(a.Version, b.Version))
 	})
