@@ -55,10 +55,7 @@ func (c Cluster) pattern() (base, service string) {
 // Handler answers GET /v1/brokers from what d knows at that moment.
 func Handler(d Discoverer, ports Ports) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		b, err := json.Marshal(d.Cluster().Answer(d.Self(), ports))
-		if err != nil {
-			panic("discovery: strings and numbers do not marshal: " + err.Error())
-		}
+		b, _ := json.Marshal(d.Cluster().Answer(d.Self(), ports)) // strings and numbers always encode
 		h := w.Header()
 		h.Set("Content-Type", "application/json")
 		h.Set("Content-Length", strconv.Itoa(len(b)+1))

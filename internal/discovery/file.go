@@ -36,12 +36,7 @@ type File struct {
 // Run implements Source. What is wrong with the file is logged once; the last list stays.
 func (f *File) Run(ctx context.Context, set func(Cluster)) {
 	log := f.Logger.With().Str("component", "discovery").Str("file", f.Path).Logger()
-	every := f.Every
-	if every <= 0 {
-		every = 250 * time.Millisecond
-	}
-	tick := time.NewTicker(every)
-	defer tick.Stop()
+	tick := time.Tick(cmp.Or(f.Every, 250*time.Millisecond))
 	var last, read os.FileInfo // of the look before, and of the file that was read
 	said := ""
 	for first := true; ; first = false {
@@ -71,7 +66,7 @@ func (f *File) Run(ctx context.Context, set func(Cluster)) {
 			log.Error().Err(err).Msg("cannot use the brokers file; keeping the previous list")
 		}
 		select {
-		case <-tick.C:
+		case <-tick:
 		case <-ctx.Done():
 			return
 		}

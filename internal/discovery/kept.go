@@ -48,28 +48,25 @@ func (m *Members) keep(c Cluster, gone bool) error {
 	if m.cfg.Path == "" {
 		return nil
 	}
-	b, err := json.Marshal(kept{c.Epoch, c.Hosts, c.left, gone, c.declared})
-	if err != nil {
-		panic("discovery: strings and numbers do not marshal: " + err.Error())
-	}
-	if err := os.MkdirAll(filepath.Dir(m.cfg.Path), 0o755); err != nil {
-		return fmt.Errorf("save the broker list: %w", err)
-	}
-	next := m.cfg.Path + ".next"
-	if err = writeSynced(next, append(b, '\n')); err == nil {
-		err = os.Rename(next, m.cfg.Path)
-	}
-	if err != nil {
+	b, _ := json.Marshal(kept{c.Epoch, c.Hosts, c.left, gone, c.declared}) // strings and numbers always encode
+	if err := replaceFile(m.cfg.Path, append(b, '\n')); err != nil {
 		return fmt.Errorf("save the broker list: %w", err)
 	}
 	return nil
 }
 
-func writeSynced(path string, b []byte) error {
-	f, err := os.Create(path)
+// replaceFile writes path atomically, and creates its directory if necessary.
+func replaceFile(path string, b []byte) error {
+	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
+		return err
+	}
+	f, err := os.Create(path + ".next")
 	if err != nil {
 		return err
 	}
 	_, err = f.Write(b)
-	return errors.Join(err, f.Sync(), f.Close())
+	if err := errors.Join(err, f.Sync(), f.Close()); err != nil {
+		return err
+	}
+	return os.Rename(f.Name(), path)
 }

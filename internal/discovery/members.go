@@ -35,12 +35,12 @@ type Members struct {
 	log zerolog.Logger
 
 	changing sync.Mutex // held while a change is kept and then made; before mu, under which nobody waits for the disk
+	rejected string     // under changing: why the last list was rejected, so that it is logged once
 
 	mu      sync.Mutex
 	cluster Cluster       // under mu: no hosts until there is a list
 	gone    bool          // under mu: this broker has left the cluster, and was in no list since
 	heard   bool          // under mu: the source has told a list that could be taken
-	refused string        // under mu: why the last list was refused, so that it is logged once
 	changed chan struct{} // under mu: closed and replaced with each change
 }
 
@@ -97,8 +97,7 @@ const firstPatience = 2 * time.Second
 // Await waits until there is a list that this broker has to do with: it is in it, or was in one before and has not left since.
 // An error is that of ctx.
 func (m *Members) Await(ctx context.Context) error {
-	patience := time.NewTimer(firstPatience)
-	defer patience.Stop()
+	patience := time.After(firstPatience)
 	told, late := false, false
 	for {
 		m.mu.Lock()
@@ -115,7 +114,7 @@ func (m *Members) Await(ctx context.Context) error {
 		}
 		select {
 		case <-changed:
-		case <-patience.C:
+		case <-patience:
 			late = true
 			if c.Size() == 0 {
 				m.log.Warn().Msg("waiting for a broker list")
@@ -146,19 +145,16 @@ func (m *Members) set(c Cluster) {
 	defer m.changing.Unlock()
 	m.mu.Lock()
 	was, first, gone := m.cluster, !m.heard, m.gone
-	c, err := successor(was, c)
-	told := err != nil && err.Error() == m.refused
-	m.refused = ""
-	if err != nil {
-		m.refused = err.Error()
-	}
 	m.mu.Unlock()
+	c, err := successor(was, c)
 	if err != nil {
-		if !told {
+		if err.Error() != m.rejected {
+			m.rejected = err.Error()
 			m.log.Error().Err(err).Int("brokers", was.Size()).Int64("epoch", was.Epoch).Msg("broker list rejected; keeping the previous list")
 		}
 		return
 	}
+	m.rejected = ""
 	same := slices.Equal(c.Hosts, was.Hosts) && c.Epoch == was.Epoch
 	if same && !first {
 		return

@@ -35,19 +35,13 @@ type api struct {
 	client *http.Client
 }
 
-// statusError is an answer that is none: the status, and what the API server says of it.
+// statusError is an error response of the API server, in the encoding of its Status object.
 type statusError struct {
-	code    int
-	message string
-}
-
-func (e *statusError) Error() string { return fmt.Sprintf("%d: %s", e.code, e.message) }
-
-// status is how the API server says no.
-type status struct {
 	Code    int    `json:"code"`
 	Message string `json:"message"`
 }
+
+func (e *statusError) Error() string { return fmt.Sprintf("%d: %s", e.Code, e.Message) }
 
 // statefulSets returns the path of the namespace's StatefulSets.
 func (a *api) statefulSets() string {
@@ -64,7 +58,7 @@ func (a *api) get(ctx context.Context) (*statefulSet, error) {
 func (a *api) read(ctx context.Context, kind, path string, object any) error {
 	ctx, cancel := context.WithTimeout(ctx, getTimeout)
 	defer cancel()
-	resp, err := a.request(ctx, path, nil)
+	resp, err := a.request(ctx, path)
 	if err != nil {
 		return err
 	}
@@ -111,7 +105,7 @@ func (a *api) watch(ctx context.Context, path string, query url.Values, begun fu
 	defer cancel()
 	query.Set("watch", "true")
 	query.Set("timeoutSeconds", strconv.Itoa(int(during.Seconds())))
-	resp, err := a.request(ctx, path, query)
+	resp, err := a.request(ctx, path+"?"+query.Encode())
 	if err != nil {
 		return err
 	}
@@ -141,17 +135,17 @@ func events(r io.Reader, see eventHandler) error {
 				return err
 			}
 		case "ERROR":
-			var s status
+			var s statusError
 			if err := json.Unmarshal(event.Object, &s); err != nil {
 				return fmt.Errorf("read a watch event: %w", err)
 			}
-			return &statusError{s.Code, s.Message}
+			return &s
 		}
 	}
 }
 
 // request sends a GET request. Any status other than 200 is a *statusError.
-func (a *api) request(ctx context.Context, path string, query url.Values) (*http.Response, error) {
+func (a *api) request(ctx context.Context, path string) (*http.Response, error) {
 	if err := a.connect(); err != nil {
 		return nil, err
 	}
@@ -159,11 +153,7 @@ func (a *api) request(ctx context.Context, path string, query url.Values) (*http
 	if err != nil {
 		return nil, err
 	}
-	target := a.server + path
-	if query != nil {
-		target += "?" + query.Encode()
-	}
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, target, nil)
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, a.server+path, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -176,7 +166,7 @@ func (a *api) request(ctx context.Context, path string, query url.Values) (*http
 	}
 	defer func() { _ = resp.Body.Close() }()
 	body, _ := io.ReadAll(io.LimitReader(resp.Body, 4<<10)) // what came of it
-	var s status
+	var s statusError
 	if json.Unmarshal(body, &s) != nil || s.Message == "" {
 		s.Message = http.StatusText(resp.StatusCode)
 	}

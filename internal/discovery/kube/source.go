@@ -39,8 +39,6 @@ type Source struct {
 	warned string            // why the StatefulSet makes no list now
 }
 
-var _ discovery.Source = (*Source)(nil)
-
 // New makes a Source. Errors wrap topology.ErrInvalid: this is no pod, or it has no service account.
 func New(cfg Config) (*Source, error) {
 	if cfg.Server == "" {
@@ -141,18 +139,17 @@ func (s *Source) tell(state *statefulSet, set func(discovery.Cluster)) {
 
 // trouble logs what keeps the source from asking, and what to do about it, once for each reason.
 func (s *Source) trouble(err error) {
-	var answer *statusError
-	switch {
-	case !errors.As(err, &answer):
+	switch status, ok := errors.AsType[*statusError](err); {
+	case !ok:
 		s.once("away", s.log.Warn().Err(err), "the Kubernetes API cannot be reached; keeping the last cluster size")
-	case answer.code == 403:
+	case status.Code == 403:
 		s.once("forbidden", s.log.Error().Err(err), "access denied: the pod's Role must allow get and watch on the StatefulSet; "+
 			"keeping the last cluster size")
-	case answer.code == 401:
+	case status.Code == 401:
 		s.once("unauthorized", s.log.Error().Err(err), "the Kubernetes API rejected the service account token; keeping the last cluster size")
-	case answer.code == 404:
+	case status.Code == 404:
 		s.once("missing", s.log.Error().Err(err), "StatefulSet not found: check the stateful-set setting; keeping the last cluster size")
-	case answer.code == 410: // what was to be watched from is too old: it is read again
+	case status.Code == 410: // what was to be watched from is too old: it is read again
 	default:
 		s.once("refused", s.log.Warn().Err(err), "the Kubernetes API returned an error; keeping the last cluster size")
 	}

@@ -1,6 +1,7 @@
 package kube
 
 import (
+	"cmp"
 	"fmt"
 	"strconv"
 	"time"
@@ -38,10 +39,7 @@ func (s *statefulSet) epoch() int64 {
 // cluster is the list of brokers that s makes. Errors wrap topology.ErrInvalid. No replicas make no list: all pods stop, and the
 // cluster is as large as before when they are back.
 func (s *statefulSet) cluster(namespace string) (discovery.Cluster, error) {
-	replicas := 1
-	if s.Spec.Replicas != nil {
-		replicas = *s.Spec.Replicas
-	}
+	replicas := *cmp.Or(s.Spec.Replicas, new(1))
 	switch {
 	case replicas < 1 || replicas > token.MaxSize:
 		return discovery.Cluster{}, fmt.Errorf("%w spec.replicas: %d; a cluster has 1 to %d brokers", topology.ErrInvalid, replicas, token.MaxSize)
