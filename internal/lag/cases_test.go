@@ -222,7 +222,7 @@ func TestWindowCases(t *testing.T) {
 				case "clear_owners":
 					s.Observe(Members{Group: e.Group})
 				case "delete_topic":
-					s.Observe(TopicGone{e.Topic})
+					s.dropTopic(e.Topic, s.cfg.Now())
 					delete(counts, e.Topic)
 				case "delete_group":
 					s.Observe(GroupGone{e.Group})

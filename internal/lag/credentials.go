@@ -22,6 +22,14 @@ func ReadText(file string) (string, error) {
 	return strings.TrimRight(string(b), "\r\n"), err
 }
 
+// ReadSecret returns the current contents of file, or the inline value if no file is named.
+func ReadSecret(inline, file string) (string, error) {
+	if file == "" {
+		return inline, nil
+	}
+	return ReadText(file)
+}
+
 // Config builds a client TLS configuration, and calls report for each invalid setting. A nil
 // receiver means the defaults.
 func (s *TLSSettings) Config(report func(key string, err error)) *tls.Config {

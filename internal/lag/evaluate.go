@@ -1,8 +1,8 @@
 package lag
 
 import (
+	"cmp"
 	"fmt"
-	"math"
 	"slices"
 	"time"
 )
@@ -57,15 +57,9 @@ type Limits struct {
 
 // WithDefaults fills the fields that are zero.
 func (l Limits) WithDefaults() Limits {
-	if l.Intervals <= 0 {
-		l.Intervals = 10
-	}
-	if l.StopAfterLeast <= 0 {
-		l.StopAfterLeast = 30 * time.Second
-	}
-	if l.StopAfterMost <= 0 {
-		l.StopAfterMost = max(10*time.Minute, l.StopAfterLeast)
-	}
+	l.Intervals = cmp.Or(l.Intervals, 10)
+	l.StopAfterLeast = cmp.Or(l.StopAfterLeast, 30*time.Second)
+	l.StopAfterMost = cmp.Or(l.StopAfterMost, max(10*time.Minute, l.StopAfterLeast))
 	return l
 }
 
@@ -116,7 +110,8 @@ func Evaluate(w *Window, limits *Limits, now time.Time) Judgement {
 		return j
 	}
 	last := w.Commits[len(w.Commits)-1]
-	if high := highest(w.Commits); last.Offset < high {
+	// A rewind counts until the group has regained the window's highest offset.
+	if high := slices.MaxFunc(w.Commits, byOffset).Offset; last.Offset < high {
 		j.Status = Rewind
 		j.Cause = fmt.Sprintf("offset moved back from %d to %d", high, last.Offset)
 		return j
@@ -149,14 +144,7 @@ func hasStopped(w *Window, limits *Limits, now time.Time) (waited time.Duration,
 	return now.Sub(time.UnixMilli(last)), waited > min(max(span, limits.StopAfterLeast), limits.StopAfterMost)
 }
 
-// highest is the highest offset since the newest commit that was made in order: going back counts until it is made up for.
-func highest(commits []Slot) int64 {
-	high := int64(math.MinInt64)
-	for i := range commits {
-		high = max(high, commits[i].Offset)
-	}
-	return high
-}
+func byOffset(a, b Slot) int { return cmp.Compare(a.Offset, b.Offset) }
 
 func hadLagAtMost(commits []Slot, allowed int64) bool {
 	return slices.ContainsFunc(commits, func(c Slot) bool { return c.Lag != Unknown && c.Lag <= allowed })
@@ -169,14 +157,12 @@ func isStalled(commits []Slot) bool {
 // lagFalls tells how many lags are known, and whether one of them is smaller than the one before.
 func lagFalls(commits []Slot) (known int, falls bool) {
 	before := int64(Unknown)
-	for i := range commits {
-		l := commits[i].Lag
-		if l == Unknown {
-			continue
+	for _, c := range commits {
+		if c.Lag != Unknown {
+			falls = falls || c.Lag < before
+			before = c.Lag
+			known++
 		}
-		falls = falls || l < before
-		before = l
-		known++
 	}
 	return known, falls
 }
@@ -196,8 +182,9 @@ func evaluateStrict(w *Window, limits *Limits, now time.Time) Judgement {
 	}
 	first, last := w.Commits[0], w.Commits[len(w.Commits)-1]
 	_, falls := lagFalls(w.Commits)
+	wasAtEnd := slices.ContainsFunc(w.Ends, func(end int64) bool { return end <= last.Offset })
 	switch {
-	case now.Unix()*1000-last.Time > last.Time-first.Time && !wasAt(w.Ends, last.Offset):
+	case now.Unix()*1000-last.Time > last.Time-first.Time && !wasAtEnd:
 		j.Status, j.Cause = Stop, "no commit for longer than the window spans"
 	case wentBack(w.Commits):
 		j.Status, j.Cause = Rewind, "offset moved back"
@@ -208,11 +195,6 @@ func evaluateStrict(w *Window, limits *Limits, now time.Time) Judgement {
 		j.Status, j.Cause = Warn, "lag has not decreased"
 	}
 	return j
-}
-
-// wasAt tells whether the partition ended at offset or before, lately.
-func wasAt(ends []int64, offset int64) bool {
-	return slices.ContainsFunc(ends, func(end int64) bool { return end <= offset })
 }
 
 // wentBack looks at the first place where the offset goes down, and whether a later commit made up for it.

@@ -68,9 +68,7 @@ func (s *State) takeQueueSample(o *QueueSample, now time.Time) {
 		q.idle = o.At
 	}
 	s.insert(p, Slot{Offset: o.Acked, Time: o.At.UnixMilli(), Order: o.At.UnixMilli(), Lag: o.Backlog, Seen: now.UnixMilli()})
-	if s.held > s.cfg.MaxPartitions {
-		s.evict(o.Group)
-	}
+	s.evict(o.Group)
 }
 
 // queueTopic sums up the partitions of a queue on one topic.

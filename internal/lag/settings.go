@@ -1,6 +1,7 @@
 package lag
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 )
@@ -14,6 +15,29 @@ type SettingError struct {
 
 func (e *SettingError) Error() string { return fmt.Sprintf("%s: %v", e.Key, e.Err) }
 func (e *SettingError) Unwrap() error { return e.Err }
+
+// SettingErrors collects the errors of a constructor, which returns them with errors.Join.
+type SettingErrors []error
+
+// Add records err for the setting key, unless it is nil.
+func (l *SettingErrors) Add(key string, err error) {
+	if err != nil {
+		*l = append(*l, &SettingError{Key: key, Err: err})
+	}
+}
+
+// Addf records a formatted error for the setting key.
+func (l *SettingErrors) Addf(key, format string, args ...any) {
+	l.Add(key, fmt.Errorf(format, args...))
+}
+
+// Duration returns d, or def if d is zero. It records an error for a duration below one second.
+func (l *SettingErrors) Duration(key string, d, def time.Duration) time.Duration {
+	if d != 0 && d < time.Second {
+		l.Addf(key, "must be at least 1s, got %v", d)
+	}
+	return cmp.Or(d, def)
+}
 
 // KafkaSettings describe how to watch an Apache Kafka cluster. Zero fields mean their defaults, which the constructor of the source fills in.
 type KafkaSettings struct {

@@ -6,12 +6,13 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"maps"
 	"os"
 	"path/filepath"
 	"slices"
 	"time"
+
+	"github.com/skeinmq/skein/internal/base/crc32c"
 )
 
 // ErrSnapshot means bytes that are no snapshot of a version known here, or a damaged one. The monitor can do without: windows fill again.
@@ -19,8 +20,6 @@ var ErrSnapshot = errors.New("invalid lag snapshot")
 
 // snapshotHead begins a snapshot: a line with the format and the CRC-32C of what follows, which is JSON.
 const snapshotHead = "skein-lag 1 "
-
-var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 type snapshot struct {
 	Cluster  string            `json:"cluster"`
@@ -75,7 +74,7 @@ func (s *State) Snapshot() ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	return append(fmt.Appendf(nil, "%s%08x\n", snapshotHead, crc32.Checksum(body, castagnoli)), body...), nil
+	return append(fmt.Appendf(nil, "%s%08x\n", snapshotHead, crc32c.Checksum(body)), body...), nil
 }
 
 func (g *group) windows(name string) GroupWindows {
@@ -108,7 +107,7 @@ func (s *State) Windows(group string) (w GroupWindows, ok bool) {
 func (s *State) Restore(b []byte) error {
 	head, body, _ := bytes.Cut(b, []byte("\n"))
 	sum, ok := bytes.CutPrefix(head, []byte(snapshotHead))
-	if !ok || string(sum) != fmt.Sprintf("%08x", crc32.Checksum(body, castagnoli)) {
+	if !ok || string(sum) != fmt.Sprintf("%08x", crc32c.Checksum(body)) {
 		return ErrSnapshot
 	}
 	var snap snapshot
@@ -166,9 +165,7 @@ func (s *State) Adopt(w GroupWindows) {
 		}
 	}
 	s.changes++
-	if s.held > s.cfg.MaxPartitions {
-		s.evict(w.Group)
-	}
+	s.evict(w.Group)
 }
 
 // WriteFile puts a snapshot in the place of the one before, whole or not at all.

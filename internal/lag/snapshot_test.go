@@ -16,7 +16,7 @@ func FuzzRestore(f *testing.F) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if s.Restore(append(fmt.Appendf(nil, "%s%08x\n", snapshotHead, crc32.Checksum(body, castagnoli)), body...)) != nil {
+		if s.Restore(append(fmt.Appendf(nil, "%s%08x\n", snapshotHead, crc32.Checksum(body, crc32.MakeTable(crc32.Castagnoli))), body...)) != nil {
 			return
 		}
 		s.All()

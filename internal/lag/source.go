@@ -76,11 +76,6 @@ type Topic struct {
 	Partitions int32
 }
 
-// TopicGone means that a topic was deleted.
-type TopicGone struct {
-	Topic string
-}
-
 // Commits are positions that groups have stored.
 type Commits struct {
 	Commits []Commit
@@ -190,7 +185,6 @@ type Skipped struct {
 
 func (Ends) observation()       {}
 func (Topics) observation()     {}
-func (TopicGone) observation()  {}
 func (Commits) observation()    {}
 func (CommitGone) observation() {}
 func (Members) observation()    {}

@@ -148,8 +148,6 @@ func (s *State) Observe(seen ...Observation) {
 			s.takeEnds(o, now)
 		case Topics:
 			s.takeTopics(o, now)
-		case TopicGone:
-			s.dropTopic(o.Topic, now)
 		case Commits:
 			for i := range o.Commits {
 				s.takeCommit(&o.Commits[i], now)
@@ -272,9 +270,7 @@ func (s *State) takeBacklog(b *Backlog) {
 func (s *State) Readings() []Reading {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	list := slices.AppendSeq([]Reading{}, maps.Values(s.readings))
-	slices.SortFunc(list, func(a, b Reading) int { return cmp.Compare(a.Partition, b.Partition) })
-	return list
+	return slices.SortedFunc(maps.Values(s.readings), func(a, b Reading) int { return cmp.Compare(a.Partition, b.Partition) })
 }
 
 // maxTopicPartitions bounds what a number from outside can make a topic hold.
@@ -404,8 +400,12 @@ func (s *State) leaveTopic(g *group, name string, now time.Time) {
 		return
 	}
 	if t := s.topics[name]; t != nil {
-		for i, p := range parts {
-			t.unread(i, p)
+		for i := range min(len(parts), len(t.parts)) {
+			e := &t.parts[i]
+			e.readers = slices.DeleteFunc(e.readers, func(r *partition) bool { return r == parts[i] })
+			if len(e.readers) == 0 {
+				e.readers = nil
+			}
 		}
 	}
 	s.held -= len(parts)
@@ -415,16 +415,6 @@ func (s *State) leaveTopic(g *group, name string, now time.Time) {
 		g.emptied = now.UnixMilli()
 	}
 	s.changes++
-}
-
-func (t *topic) unread(i int, p *partition) {
-	if i < len(t.parts) {
-		e := &t.parts[i]
-		e.readers = slices.DeleteFunc(e.readers, func(r *partition) bool { return r == p })
-		if len(e.readers) == 0 {
-			e.readers = nil
-		}
-	}
 }
 
 // allowed tells whether a group is to be watched.
@@ -510,9 +500,7 @@ func (s *State) takeCommit(c *Commit, now time.Time) {
 		}
 	}
 	s.changes++
-	if s.held > s.cfg.MaxPartitions {
-		s.evict(c.Group)
-	}
+	s.evict(c.Group)
 }
 
 // insert puts a commit into a window in order, and tells whether it is the newest one.
@@ -557,25 +545,18 @@ func (s *State) oneWith(ms int64) bool {
 	return ms < s.cfg.MinDistance.Milliseconds() && (ms >= 0 || s.cfg.Limits.Strict)
 }
 
-// evict forgets the groups that committed longest ago until an eighth of the room is free, but not the one that just did.
-func (s *State) evict(but string) {
-	type old struct {
-		name string
-		at   int64
+// evict enforces MaxPartitions. Above it, the groups that committed longest ago are dropped until
+// an eighth of the capacity is free. The group keep, which was just updated, always stays.
+func (s *State) evict(keep string) {
+	if s.held <= s.cfg.MaxPartitions {
+		return
 	}
-	list := make([]old, 0, len(s.groups))
-	for name, g := range s.groups {
-		if name != but {
-			list = append(list, old{name, g.committed})
+	byLastCommit := func(a, b string) int { return cmp.Compare(s.groups[a].committed, s.groups[b].committed) }
+	for _, name := range slices.SortedFunc(maps.Keys(s.groups), byLastCommit) {
+		if name != keep && s.held > s.cfg.MaxPartitions-s.cfg.MaxPartitions/8 {
+			s.dropGroup(name)
+			s.evicted++
 		}
-	}
-	slices.SortFunc(list, func(a, b old) int { return cmp.Compare(a.at, b.at) })
-	for _, o := range list {
-		if s.held <= s.cfg.MaxPartitions-s.cfg.MaxPartitions/8 {
-			return
-		}
-		s.dropGroup(o.name)
-		s.evicted++
 	}
 }
 
@@ -588,10 +569,8 @@ func (s *State) dropCommit(o CommitGone) {
 	p := parts[o.Partition]
 	p.commits, p.streaks, p.caughtUp = nil, Streaks{}, 0
 	s.changes++
-	for _, p := range parts {
-		if len(p.commits) > 0 || p.listed {
-			return
-		}
+	if slices.ContainsFunc(parts, func(p *partition) bool { return len(p.commits) > 0 || p.listed }) {
+		return
 	}
 	s.leaveTopic(g, o.Topic, s.cfg.Now())
 	if len(g.topics) == 0 {
@@ -600,14 +579,10 @@ func (s *State) dropCommit(o CommitGone) {
 }
 
 func (s *State) takeMembers(o Members, now time.Time) {
-	if !s.allowed(o.Group) {
+	if !s.allowed(o.Group) || len(o.Members) == 0 && s.groups[o.Group] == nil {
 		return
 	}
-	g := s.groups[o.Group]
-	if len(o.Members) == 0 && g == nil {
-		return
-	}
-	g = s.groupOf(o.Group)
+	g := s.groupOf(o.Group)
 	if len(o.Members) == 0 || !s.cfg.Limits.Strict {
 		for _, parts := range g.topics {
 			for _, p := range parts {
@@ -635,9 +610,7 @@ func (s *State) takeMembers(o Members, now time.Time) {
 			}
 		}
 	}
-	if s.held > s.cfg.MaxPartitions {
-		s.evict(o.Group)
-	}
+	s.evict(o.Group)
 }
 
 func (s *State) takeOwners(o Owners, now time.Time) {

@@ -116,9 +116,7 @@ func (s *State) GroupsOf(topic string) []string {
 func (s *State) Topics() []string {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	list := slices.AppendSeq([]string{}, maps.Keys(s.topics))
-	slices.Sort(list)
-	return list
+	return slices.Sorted(maps.Keys(s.topics))
 }
 
 // TopicEnds are the newest ends of a topic by partition, Unknown where there is none yet.
@@ -144,7 +142,12 @@ func (s *State) TopicEnds(name string) ([]int64, bool) {
 func (s *State) Group(name string) (GroupStatus, bool) {
 	now := s.cfg.Now()
 	if s.cfg.Limits.Strict {
-		s.forgetAsked(name, now)
+		// Burrow drops an expired group when it is requested.
+		s.mu.Lock()
+		if g := s.groups[name]; g != nil && s.old(g, now) {
+			s.dropGroup(name)
+		}
+		s.mu.Unlock()
 	}
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -185,15 +188,6 @@ func (s *State) old(g *group, now time.Time) bool {
 	return g.committed < now.Add(-s.cfg.ExpireGroup).UnixMilli()
 }
 
-// forgetAsked lets a group go because somebody asks for it, as Burrow does.
-func (s *State) forgetAsked(name string, now time.Time) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if g := s.groups[name]; g != nil && s.old(g, now) {
-		s.dropGroup(name)
-	}
-}
-
 // afterBlind is how long a source may take to hear what it missed while the cluster was out of reach.
 const afterBlind = 30 * time.Second
 
@@ -203,9 +197,8 @@ func (s *State) judge(name string, g *group, now time.Time) GroupStatus {
 		now = s.lost // what groups did since is not known
 	}
 	out := GroupStatus{Cluster: s.cfg.Cluster, Group: name, Status: OK, Members: g.members, Partitions: []PartitionStatus{}}
-	topics := slices.Sorted(maps.Keys(g.topics))
 	var pace pace
-	for _, t := range topics {
+	for _, t := range slices.Sorted(maps.Keys(g.topics)) {
 		if g.queue {
 			out.Partitions = append(out.Partitions, s.judgeQueue(g, t)...)
 			continue
@@ -268,10 +261,7 @@ func Summarize(g *GroupStatus, strict bool) {
 
 func (s *State) judgePartition(p *partition, e *ends, now time.Time) PartitionStatus {
 	w := Window{Commits: p.commits, CaughtUp: p.caughtUp, Listed: p.listed, Streaks: p.streaks}
-	out := PartitionStatus{Owner: p.owner, ClientID: p.clientID, Member: p.member, Window: slices.Clone(p.commits), Listed: p.listed}
-	if out.Window == nil {
-		out.Window = []Slot{}
-	}
+	out := PartitionStatus{Owner: p.owner, ClientID: p.clientID, Member: p.member, Window: append([]Slot{}, p.commits...), Listed: p.listed}
 	last, committed := out.Committed()
 	if end, ok := e.newest(); ok {
 		out.LogStart, out.LogEnd = e.start, end
@@ -416,7 +406,5 @@ func (s *State) Report() Report {
 	readings := s.Readings()
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	r := Report{Health: s.health, Since: s.since, Readings: readings, Groups: len(s.groups), Windows: s.held, Evicted: s.evicted, Ends: s.ended, Skipped: map[string]int64{}}
-	maps.Copy(r.Skipped, s.skipped)
-	return r
+	return Report{Health: s.health, Since: s.since, Readings: readings, Groups: len(s.groups), Windows: s.held, Evicted: s.evicted, Ends: s.ended, Skipped: maps.Clone(s.skipped)}
 }

@@ -2,13 +2,13 @@ package kafka
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"slices"
 	"strings"
 	"sync"
 	"time"
 
-	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/lag"
 	"github.com/twmb/franz-go/pkg/kadm"
 )
@@ -33,18 +33,6 @@ type held struct {
 	since  time.Time // when we told it last
 }
 
-// told notes of whose members the offsets topic has told.
-func (g *groups) told(names map[string]bool) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	maps.Copy(g.recent, names)
-}
-
-// lookNow ends the wait for the next look at the groups.
-func (w *watch) lookNow() {
-	wait.Signal(w.nudge)
-}
-
 // watchGroups looks at the list of groups and their members on a timer, and at their positions where commits cannot be read.
 func (w *watch) watchGroups(ctx context.Context) {
 	for {
@@ -63,21 +51,19 @@ func (w *watch) watchGroups(ctx context.Context) {
 
 // lookAtGroups is false when the next look should not wait: brokers did not answer, or a group was missing for the first time.
 func (w *watch) lookAtGroups(ctx context.Context) (sure bool) {
-	bounded, cancel := w.ask(ctx)
+	bounded, cancel := context.WithTimeout(ctx, answerTimeout)
 	defer cancel()
 	g := &w.groups
 	g.mu.Lock()
 	g.recent = map[string]bool{}
 	g.mu.Unlock()
 	list, err := w.admin.ListGroups(bounded)
-	if err != nil {
-		if ctx.Err() == nil && !partly(err) {
-			w.out.Observe(lag.Skipped{Reason: "groups", Count: 1})
-			w.log.Debug().Err(err).Msg("cannot list groups")
-			return false
-		}
-	} else {
+	if err == nil {
 		sure = w.takeGroups(list)
+	} else if shards, ok := errors.AsType[*kadm.ShardErrors](err); ctx.Err() == nil && (!ok || shards.AllFailed) {
+		w.out.Observe(lag.Skipped{Reason: "groups", Count: 1})
+		w.log.Debug().Err(err).Msg("cannot list groups")
+		return false
 	}
 	w.describe(ctx, list)
 	if w.polling.Load() {
@@ -109,7 +95,7 @@ const stable = "Stable"
 // describe fetches the members of all groups every GroupRefresh. In between, it fetches only those
 // that contradict their group's state.
 func (w *watch) describe(ctx context.Context, list kadm.ListedGroups) {
-	ctx, cancel := w.ask(ctx)
+	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
 	defer cancel()
 	g := &w.groups
 	all := time.Since(g.described) >= w.GroupRefresh
@@ -209,7 +195,7 @@ func (w *watch) poll(ctx context.Context, list kadm.ListedGroups) {
 			names = append(names, name)
 		}
 	}
-	bounded, cancel := w.ask(ctx)
+	bounded, cancel := context.WithTimeout(ctx, answerTimeout)
 	defer cancel()
 	answers := w.admin.FetchManyOffsets(bounded, names...)
 	at := time.Now()
@@ -297,13 +283,8 @@ func (w *watch) ends() map[string][]int64 {
 	return all
 }
 
+// has reports whether a partition is assigned to one of members.
 func has(members []lag.Member, topic string, partition int32) bool {
-	for _, m := range members {
-		for _, of := range m.Partitions {
-			if of.Topic == topic && slices.Contains(of.Partitions, partition) {
-				return true
-			}
-		}
-	}
-	return false
+	matches := func(t lag.TopicPartitions) bool { return t.Topic == topic && slices.Contains(t.Partitions, partition) }
+	return slices.ContainsFunc(members, func(m lag.Member) bool { return slices.ContainsFunc(m.Partitions, matches) })
 }

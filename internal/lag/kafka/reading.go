@@ -56,7 +56,7 @@ func (w *watch) readCommits(ctx context.Context) {
 		if errors.Is(err, errOutOfReach) && w.Mode == modeAuto {
 			w.log.Info().Err(err).Msg("falling back to admin mode")
 			w.polling.Store(true)
-			w.lookNow()
+			wait.Signal(w.nudge)
 			return
 		}
 		if err != nil && ctx.Err() == nil && w.state().Up {
@@ -71,7 +71,7 @@ func (w *watch) readCommits(ctx context.Context) {
 
 // withoutTopic tells a cluster that no group has used yet from one that hides its offsets topic.
 func (w *watch) withoutTopic(ctx context.Context) error {
-	bounded, cancel := w.ask(ctx)
+	bounded, cancel := context.WithTimeout(ctx, answerTimeout)
 	defer cancel()
 	list, err := w.admin.ListGroups(bounded)
 	switch {
@@ -185,7 +185,9 @@ func (w *watch) take(r lag.Reading, read translation) {
 	for reason, n := range read.skipped {
 		read.seen = append(read.seen, lag.Skipped{Reason: reason.Error(), Count: n})
 	}
-	w.groups.told(read.groups)
+	w.groups.mu.Lock()
+	maps.Copy(w.groups.recent, read.groups)
+	w.groups.mu.Unlock()
 	w.reading.mu.Lock()
 	defer w.reading.mu.Unlock()
 	w.reading.at[r.Partition], w.reading.moved[r.Partition] = r, time.Now()

@@ -32,40 +32,22 @@ var mechanisms = []string{"PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARE
 
 // ClientOptions fills in defaults and returns what a client needs to connect. All mistakes are reported together, each as a [lag.SettingError].
 func ClientOptions(s *lag.KafkaSettings) ([]kgo.Opt, error) {
-	var wrong []error
-	refuse := func(key, format string, args ...any) {
-		wrong = append(wrong, &lag.SettingError{Key: key, Err: fmt.Errorf(format, args...)})
-	}
-
+	var errs lag.SettingErrors
 	if len(s.Servers) == 0 {
-		refuse("servers", "at least one HOST:PORT is required")
+		errs.Addf("servers", "at least one HOST:PORT is required")
 	}
 	for i, server := range s.Servers {
-		if err := checkServer(server); err != nil {
-			refuse(fmt.Sprintf("servers[%d]", i), "%w", err)
-		}
+		errs.Add(fmt.Sprintf("servers[%d]", i), checkServer(server))
 	}
 	var err error
-	if s.Mode, err = units.ParseEnum(cmp.Or(s.Mode, modeAuto), modeAuto, modeTopic, modeAdmin); err != nil {
-		refuse("mode", "%w", err)
-	}
+	s.Mode, err = units.ParseEnum(cmp.Or(s.Mode, modeAuto), modeAuto, modeTopic, modeAdmin)
+	errs.Add("mode", err)
 	s.OffsetsTopic = cmp.Or(s.OffsetsTopic, "__consumer_offsets")
 	s.ClientID = cmp.Or(s.ClientID, "skein-monitor")
-	for _, d := range []struct {
-		key   string
-		value *time.Duration
-		def   time.Duration
-	}{
-		{"offset-refresh", &s.OffsetRefresh, 10 * time.Second},
-		{"topic-refresh", &s.TopicRefresh, time.Minute},
-		{"group-refresh", &s.GroupRefresh, time.Minute},
-		{"dial-timeout", &s.DialTimeout, 10 * time.Second},
-	} {
-		*d.value = cmp.Or(*d.value, d.def)
-		if *d.value < time.Second {
-			refuse(d.key, "must be at least 1s, got %v", *d.value)
-		}
-	}
+	s.OffsetRefresh = errs.Duration("offset-refresh", s.OffsetRefresh, 10*time.Second)
+	s.TopicRefresh = errs.Duration("topic-refresh", s.TopicRefresh, time.Minute)
+	s.GroupRefresh = errs.Duration("group-refresh", s.GroupRefresh, time.Minute)
+	s.DialTimeout = errs.Duration("dial-timeout", s.DialTimeout, 10*time.Second)
 
 	opts := []kgo.Opt{
 		kgo.SeedBrokers(s.Servers...),
@@ -80,14 +62,14 @@ func ClientOptions(s *lag.KafkaSettings) ([]kgo.Opt, error) {
 		kgo.DisableClientMetrics(),
 	}
 	if s.TLS != nil {
-		opts = append(opts, kgo.DialTLSConfig(s.TLS.Config(func(key string, err error) { refuse("tls."+key, "%w", err) })))
+		opts = append(opts, kgo.DialTLSConfig(s.TLS.Config(func(key string, err error) { errs.Add("tls."+key, err) })))
 	}
 	if s.SASL != nil {
-		if m := mechanism(s.SASL, refuse); m != nil {
+		if m := mechanism(s.SASL, &errs); m != nil {
 			opts = append(opts, kgo.SASL(m))
 		}
 	}
-	return opts, errors.Join(wrong...)
+	return opts, errors.Join(errs...)
 }
 
 func checkServer(server string) error {
@@ -101,31 +83,31 @@ func checkServer(server string) error {
 	return nil
 }
 
-func mechanism(s *lag.SASLSettings, refuse func(key, format string, args ...any)) sasl.Mechanism {
+func mechanism(s *lag.SASLSettings, errs *lag.SettingErrors) sasl.Mechanism {
 	name, err := units.ParseEnum(s.Mechanism, mechanisms...)
 	if err != nil {
-		refuse("sasl.mechanism", "%w", err)
+		errs.Add("sasl.mechanism", err)
 		return nil
 	}
 	if name == "OAUTHBEARER" {
-		checkSecret("token", s.Token, s.TokenFile, refuse)
+		checkSecret("token", s.Token, s.TokenFile, errs)
 		return oauth.Oauth(func(context.Context) (oauth.Auth, error) {
-			token, err := secret(s.Token, s.TokenFile)
+			token, err := lag.ReadSecret(s.Token, s.TokenFile)
 			return oauth.Auth{Token: token}, err
 		})
 	}
 	if s.Username == "" {
-		refuse("sasl.username", "required for %s", s.Mechanism)
+		errs.Addf("sasl.username", "required for %s", s.Mechanism)
 	}
-	checkSecret("password", s.Password, s.PasswordFile, refuse)
+	checkSecret("password", s.Password, s.PasswordFile, errs)
 	if name == "PLAIN" {
 		return plain.Plain(func(context.Context) (plain.Auth, error) {
-			password, err := secret(s.Password, s.PasswordFile)
+			password, err := lag.ReadSecret(s.Password, s.PasswordFile)
 			return plain.Auth{User: s.Username, Pass: password}, err
 		})
 	}
 	login := func(context.Context) (scram.Auth, error) {
-		password, err := secret(s.Password, s.PasswordFile)
+		password, err := lag.ReadSecret(s.Password, s.PasswordFile)
 		return scram.Auth{User: s.Username, Pass: password}, err
 	}
 	if name == "SCRAM-SHA-256" {
@@ -134,21 +116,13 @@ func mechanism(s *lag.SASLSettings, refuse func(key, format string, args ...any)
 	return scram.Sha512(login)
 }
 
-func checkSecret(name, text, file string, refuse func(key, format string, args ...any)) {
+func checkSecret(name, text, file string, errs *lag.SettingErrors) {
 	if text != "" && file != "" {
-		refuse("sasl."+name, "cannot be combined with %s-file", name)
+		errs.Addf("sasl."+name, "cannot be combined with %s-file", name)
 	}
-	if got, err := secret(text, file); err != nil {
-		refuse("sasl."+name+"-file", "%w", err)
+	if got, err := lag.ReadSecret(text, file); err != nil {
+		errs.Add("sasl."+name+"-file", err)
 	} else if got == "" {
-		refuse("sasl."+name, "required unless %s-file is set", name)
+		errs.Addf("sasl."+name, "required unless %s-file is set", name)
 	}
-}
-
-// secret is text, or what the file holds now, without the newline that editors put at the end.
-func secret(text, file string) (string, error) {
-	if file == "" {
-		return text, nil
-	}
-	return lag.ReadText(file)
 }

@@ -61,7 +61,7 @@ func TestSettings(t *testing.T) {
 			t.Errorf("%s: mistakes in %v, want %v", c.name, got, c.want)
 		}
 	}
-	if got, err := secret("", file); err != nil || got != "hush" {
+	if got, err := lag.ReadSecret("", file); err != nil || got != "hush" {
 		t.Errorf("the file holds %q, %v", got, err)
 	}
 }

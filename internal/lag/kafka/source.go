@@ -24,10 +24,7 @@ type Source struct {
 	now      atomic.Pointer[watch] // while Run works
 }
 
-var (
-	_ lag.Source = (*Source)(nil)
-	_ lag.Dater  = (*Source)(nil)
-)
+var _ lag.Dater = (*Source)(nil)
 
 // New checks the settings and fills in their defaults. It connects to nothing. The error joins a [lag.SettingError] for each mistake.
 func New(settings lag.KafkaSettings, log zerolog.Logger) (*Source, error) {
@@ -100,10 +97,6 @@ const firstRetry = 5 * time.Second
 // answerTimeout bounds one question to the cluster with all its retries.
 const answerTimeout = 30 * time.Second
 
-func (w *watch) ask(ctx context.Context) (context.Context, context.CancelFunc) {
-	return context.WithTimeout(ctx, answerTimeout)
-}
-
 // refusal is the number of the error that the cluster answered with; 0 when there is none, as when nobody answers.
 func refusal(err error) int16 {
 	if answer, ok := errors.AsType[*kerr.Error](err); ok {
@@ -150,10 +143,4 @@ func (w *watch) state() lag.Health {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.health
-}
-
-// partly tells whether an answer misses only the part of some brokers.
-func partly(err error) bool {
-	var shards *kadm.ShardErrors
-	return errors.As(err, &shards) && !shards.AllFailed
 }

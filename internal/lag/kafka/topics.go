@@ -49,7 +49,7 @@ func (w *watch) dueForTopics() bool {
 
 // lookAtTopics asks for all topics with their partitions, and where these begin.
 func (w *watch) lookAtTopics(ctx context.Context) bool {
-	bounded, cancel := w.ask(ctx)
+	bounded, cancel := context.WithTimeout(ctx, answerTimeout)
 	defer cancel()
 	asked := time.Now()
 	resp, err := kmsg.NewPtrMetadataRequest().RequestWith(bounded, w.cl)
@@ -152,7 +152,7 @@ func (w *watch) askLeaders(ctx context.Context, at int64) (fits bool, err error)
 		resp   kmsg.Response
 		err    error
 	}
-	ctx, cancel := w.ask(ctx)
+	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
 	defer cancel()
 	asked := w.questions(at)
 	answers := make(chan answer, len(asked))
@@ -170,7 +170,9 @@ func (w *watch) askLeaders(ctx context.Context, at int64) (fits bool, err error)
 		if a.err != nil || !ok {
 			fits, err = false, a.err
 			if answered && ctx.Err() != nil {
-				w.leaveAlone(a.leader)
+				w.topics.mu.Lock()
+				w.topics.silent[a.leader] = time.Now()
+				w.topics.mu.Unlock()
 			}
 			continue
 		}
@@ -186,12 +188,6 @@ func (w *watch) askLeaders(ctx context.Context, at int64) (fits bool, err error)
 	return fits, err
 }
 
-func (w *watch) leaveAlone(broker int32) {
-	w.topics.mu.Lock()
-	defer w.topics.mu.Unlock()
-	w.topics.silent[broker] = time.Now()
-}
-
 // questions are the requests for offsets, by the broker that has to answer.
 func (w *watch) questions(at int64) map[int32]*kmsg.ListOffsetsRequest {
 	w.topics.mu.Lock()
@@ -205,13 +201,10 @@ func (w *watch) questions(at int64) map[int32]*kmsg.ListOffsetsRequest {
 			req := asked[leader]
 			if req == nil {
 				req = kmsg.NewPtrListOffsetsRequest()
-				req.ReplicaID = -1
 				asked[leader] = req
 			}
 			if n := len(req.Topics); n == 0 || req.Topics[n-1].Topic != name {
-				of := kmsg.NewListOffsetsRequestTopic()
-				of.Topic = name
-				req.Topics = append(req.Topics, of)
+				req.Topics = append(req.Topics, kmsg.ListOffsetsRequestTopic{Topic: name})
 			}
 			p := kmsg.NewListOffsetsRequestTopicPartition()
 			p.Partition, p.Timestamp = int32(i), at

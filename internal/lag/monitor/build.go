@@ -23,14 +23,12 @@ import (
 	"github.com/skeinmq/skein/internal/lag/notify"
 )
 
-// Makers make what needs a client of its own. One that is nil is not there in this program.
+// Makers construct the parts that connect to Kafka and ZooKeeper.
 type Makers struct {
 	Kafka     func(lag.KafkaSettings, zerolog.Logger) (lag.Source, error)
 	ZooKeeper func(lag.ZooKeeperSettings, zerolog.Logger) (lag.Source, error) // offsets of old consumers
 	Lease     func(lag.ZooKeeperSettings, zerolog.Logger) (lag.Lease, error)
 }
-
-var errAbsent = errors.New("not supported by this build")
 
 // watched is a cluster with what watches it.
 type watched struct {
@@ -50,12 +48,6 @@ type builder struct {
 	log    zerolog.Logger
 
 	allow, deny *regexp.Regexp // groups of all clusters; nil: all, none
-}
-
-// Read reads a settings file. Errors: Mistakes.
-func Read(text []byte) (*Settings, error) {
-	s, b := parse(text)
-	return s, b.settle()
 }
 
 func parse(text []byte) (*Settings, *builder) {
@@ -93,13 +85,10 @@ func present(list ...*regexp.Regexp) []*regexp.Regexp {
 
 // secret returns the inline value text, or the contents of file.
 func (b *builder) secret(key, text, file string) string {
-	if file == "" {
-		return text
-	}
-	if text != "" {
+	if text != "" && file != "" {
 		b.report(key+"-file", fmt.Errorf("cannot be combined with %s", key))
 	}
-	text, err := lag.ReadText(file)
+	text, err := lag.ReadSecret(text, file)
 	b.report(key+"-file", err)
 	return text
 }
@@ -135,10 +124,12 @@ func (b *builder) cluster(name string, c *Cluster, judge *JudgeSettings) *watche
 		w.sources = append(w.sources, source{s, b.filter(key+"."+kind+"-groups", rules[kind])})
 	}
 	if c.Kafka != nil {
-		add(made("kafka", b.makers.Kafka, *c.Kafka, log))
+		s, err := b.makers.Kafka(*c.Kafka, log)
+		add("kafka", s, err)
 	}
 	if c.ZooKeeper != nil {
-		add(made("zookeeper", b.makers.ZooKeeper, *c.ZooKeeper, log))
+		s, err := b.makers.ZooKeeper(*c.ZooKeeper, log)
+		add("zookeeper", s, err)
 	}
 	if c.Skein != nil {
 		s, err := newSkein(*c.Skein)
@@ -152,14 +143,6 @@ func (b *builder) cluster(name string, c *Cluster, judge *JudgeSettings) *watche
 	return w
 }
 
-func made[S any](kind string, maker func(S, zerolog.Logger) (lag.Source, error), settings S, log zerolog.Logger) (string, lag.Source, error) {
-	if maker == nil {
-		return kind, nil, errAbsent
-	}
-	s, err := maker(settings, log)
-	return kind, s, err
-}
-
 func (b *builder) route(name string, n *Notify) *notify.Route {
 	key := "notify." + name
 	if n == nil {
@@ -168,13 +151,7 @@ func (b *builder) route(name string, n *Notify) *notify.Route {
 	r := &notify.Route{
 		Name: name, Clusters: b.pattern(key+".clusters", n.Clusters), Allow: b.pattern(key+".groups.allow", n.Groups.Allow),
 		Deny: b.pattern(key+".groups.deny", n.Groups.Deny), LeastLag: n.LeastLag, LeastAge: n.LeastAge, Again: n.Remind,
-		Once: n.Remind == 0, Close: true, Extras: n.Extras,
-	}
-	if n.Once != nil {
-		r.Once = *n.Once
-	}
-	if n.Close != nil {
-		r.Close = *n.Close
+		Once: *cmp.Or(n.Once, new(n.Remind == 0)), Close: n.Close == nil || *n.Close, Extras: n.Extras,
 	}
 	n.Threshold = b.choice(key+".threshold", n.Threshold, "WARN", "OK", "WARN", "ERR")
 	_ = r.Threshold.UnmarshalText([]byte(n.Threshold)) // choice returns a valid name
@@ -192,9 +169,7 @@ func (b *builder) route(name string, n *Notify) *notify.Route {
 // template parses an inline template or a template file of notifier n, and renders a sample. over
 // selects the sample of a resolved incident.
 func (b *builder) template(n *Notify, over bool, key, text, file, def string) *notify.Template {
-	if text = b.secret(key, text, file); text == "" {
-		text = def
-	}
+	text = cmp.Or(b.secret(key, text, file), def)
 	if file != "" {
 		key += "-file"
 	}

@@ -51,6 +51,13 @@ func (t table) take(key string) any {
 	return nil
 }
 
+// drop removes keys that need no conversion, so that they are not reported as ignored.
+func (t table) drop(keys ...string) {
+	for _, k := range keys {
+		t.take(k)
+	}
+}
+
 // move takes keys over as they are, under another name where one follows "=".
 func (t table) move(to map[string]any, keys ...string) {
 	for _, k := range keys {
@@ -156,11 +163,10 @@ func ImportBurrow(file string, text []byte) (settings []byte, left []string, err
 	}
 	out := map[string]any{}
 	t.sub("general").move(out, "access-control-allow-origin=allow-origin")
-	log := map[string]any{}
 	if level, ok := t.sub("logging").take("level").(string); ok {
 		level = strings.ToLower(level)
-		log["level"] = cmp.Or(map[string]string{"trace": "debug", "warning": "warn", "panic": "error", "fatal": "error"}[level], level)
-		out["log"] = log
+		level = cmp.Or(map[string]string{"trace": "debug", "warning": "warn", "panic": "error", "fatal": "error"}[level], level)
+		out["log"] = map[string]any{"level": level}
 	}
 	for _, name := range slices.Sorted(maps.Keys(t.sub("httpserver"))) {
 		if s := t.sub("httpserver").sub(name); out["listen"] == nil {
@@ -272,8 +278,7 @@ func (t table) clusters() map[string]any {
 				c.take("client-profile") // a different profile is reported as ignored
 			}
 			if c.get("start-latest") == true && c.get("backfill-earliest") == true { // it reads the old commits after all
-				c.take("start-latest")
-				c.take("backfill-earliest")
+				c.drop("start-latest", "backfill-earliest")
 			}
 			c.move(kafkas[strings.ToLower(of)], "offsets-topic", "start-latest")
 		}
@@ -281,17 +286,11 @@ func (t table) clusters() map[string]any {
 		cluster[filters] = append(rules, c.filter())
 	}
 	for name := range t.sub("client-profile") {
-		p := t.sub("client-profile").sub(name)
-		for _, k := range []string{"client-id", "dial-timeout", "tls", "sasl", "kafka-version"} { // versions are negotiated
-			p.take(k)
-		}
+		t.sub("client-profile").sub(name).drop("client-id", "dial-timeout", "tls", "sasl", "kafka-version") // versions are negotiated
 	}
 	for _, kind := range []string{"tls", "sasl"} {
 		for name := range t.sub(kind) {
-			p := t.sub(kind).sub(name)
-			for _, k := range []string{"certfile", "keyfile", "cafile", "noverify", "mechanism", "username", "password"} {
-				p.take(k)
-			}
+			t.sub(kind).sub(name).drop("certfile", "keyfile", "cafile", "noverify", "mechanism", "username", "password")
 		}
 	}
 	return out
@@ -307,14 +306,8 @@ func (t table) notifiers() map[string]any {
 		}
 		n.take("class-name")
 		to, how := map[string]any{"once": false, "close": false}, map[string]any{}
-		interval := n.get("interval")
 		n.seconds(to, "interval=every", "send-interval=remind")
-		if to["remind"] == nil {
-			to["remind"] = "60s"
-			if interval != nil {
-				to["remind"] = fmt.Sprint(interval) + "s"
-			}
-		}
+		to["remind"] = cmp.Or[any](to["remind"], to["every"], "60s")
 		if v := n.take("threshold"); v != nil {
 			number := fmt.Sprint(v)
 			to["threshold"] = cmp.Or(map[string]string{"0": "OK", "1": "OK", "2": "WARN", "3": "ERR"}[number], number)

@@ -5,6 +5,12 @@ import (
 	"testing"
 )
 
+// Read decodes a settings file without building a monitor.
+func Read(text []byte) (*Settings, error) {
+	s, b := parse(text)
+	return s, b.settle()
+}
+
 // FuzzRead: a settings file is read, or its mistakes are told.
 func FuzzRead(f *testing.F) {
 	f.Add([]byte("clusters: {a: {kafka: {servers: [b:1]}}}\njudge: {intervals: 3, min-distance: 1s}\n"))

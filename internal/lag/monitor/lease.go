@@ -34,21 +34,14 @@ type skeinLease struct {
 }
 
 func newSkeinLease(s SkeinLeaseSettings, log zerolog.Logger) (*skeinLease, error) {
-	l := &skeinLease{topic: cmp.Or(s.Topic, "monitor-lease"), timeout: cmp.Or(s.Timeout, 15*time.Second), log: log.With().Str("component", "lag-lease").Logger()}
+	var errs lag.SettingErrors
+	l := &skeinLease{topic: cmp.Or(s.Topic, "monitor-lease"), log: log.With().Str("component", "lag-lease").Logger()}
+	errs.Add("topic", topology.CheckTopicName(l.topic, false))
+	l.timeout = errs.Duration("timeout", s.Timeout, 15*time.Second)
 	l.step = min(l.timeout/5, 3*time.Second)
-	api, err := newAPIClient(s.Brokers, s.TLS, s.Auth, apiclient.Config{Timeout: l.step})
-	errs := []error{err}
-	if err := topology.CheckTopicName(l.topic, false); err != nil {
-		errs = append(errs, &lag.SettingError{Key: "topic", Err: err})
-	}
-	if l.timeout < time.Second {
-		errs = append(errs, &lag.SettingError{Key: "timeout", Err: fmt.Errorf("must be at least 1s, got %v", l.timeout)})
-	}
-	if err := errors.Join(errs...); err != nil {
-		return nil, err
-	}
-	l.api = api
-	return l, nil
+	var err error
+	l.api, err = newAPIClient(s.Brokers, s.TLS, s.Auth, apiclient.Config{Timeout: l.step})
+	return l, errors.Join(append(errs, err)...)
 }
 
 // Hold implements [lag.Lease].
@@ -80,15 +73,14 @@ func (l *skeinLease) Hold(ctx context.Context, work func(held context.Context, m
 		defer lose()
 		work(held, t)
 	}()
-	tick := time.NewTicker(l.step)
-	defer tick.Stop()
+	tick := time.Tick(l.step)
 	for working := true; working; {
 		select {
 		case <-worked:
 			working = false
 		case call := <-t.calls:
 			call()
-		case <-tick.C:
+		case <-tick:
 			if held.Err() != nil {
 				continue // the work is about to return
 			}

@@ -279,7 +279,7 @@ skein-lease:
   brokers: [a, "ftp://b"]
   topic: __skein.x
   timeout: 10ms
-`), Makers{}, quiet)
+`), Makers{Lease: func(lag.ZooKeeperSettings, zerolog.Logger) (lag.Lease, error) { return nil, nil }}, quiet)
 	for _, want := range []string{
 		"line 3: skein-lease: cannot be combined with zookeeper-lease", "line 4: skein-lease.brokers[1]", "line 5: skein-lease.topic", "line 6: skein-lease.timeout: must be at least 1s",
 	} {

@@ -63,18 +63,15 @@ func New(text []byte, makers Makers, log func(LogSettings) zerolog.Logger) (*Mon
 		routes = append(routes, b.route(name, n))
 	}
 	var lease lag.Lease
+	var err error
 	if s.Lease != nil {
-		err := errAbsent
-		if makers.Lease != nil {
-			lease, err = makers.Lease(*s.Lease, b.log)
-		}
+		lease, err = makers.Lease(*s.Lease, b.log)
 		b.report("zookeeper-lease", err)
 	}
 	if s.SkeinLease != nil {
 		if s.Lease != nil {
 			b.report("skein-lease", errors.New("cannot be combined with zookeeper-lease"))
 		}
-		var err error
 		lease, err = newSkeinLease(*s.SkeinLease, b.log)
 		b.report("skein-lease", err)
 	}
@@ -126,15 +123,8 @@ func (m *Monitor) open(token string, wrap func(net.Listener) net.Listener) error
 	}
 	registry.MustRegister(web.NewCollector(states...))
 	api := web.New(web.Config{
-		Clusters: views, AllowOrigin: m.settings.AllowOrigin, Token: token, Modules: m.modules(), Main: m.main(), Ready: m.ready,
-		Level: func() string { return zerolog.GlobalLevel().String() },
-		SetLevel: func(name string) bool {
-			level, err := zerolog.ParseLevel(name)
-			if err == nil && name != "" {
-				zerolog.SetGlobalLevel(level)
-			}
-			return err == nil && name != ""
-		},
+		Clusters: views, AllowOrigin: m.settings.AllowOrigin, Token: token, Modules: m.modules(), Main: m.main(),
+		Ready:   func() bool { return len(m.unread()) == 0 }, // all clusters have been read once
 		Metrics: promhttp.HandlerFor(registry, promhttp.HandlerOpts{ErrorHandling: promhttp.ContinueOnError, MaxRequestsInFlight: 4}),
 	})
 	var err error
@@ -160,9 +150,6 @@ func (m *Monitor) unread() (list []string) {
 	}
 	return list
 }
-
-// ready tells whether all clusters have been read once.
-func (m *Monitor) ready() bool { return len(m.unread()) == 0 }
 
 // Listen binds the port, so that its address is known. Run does it otherwise.
 func (m *Monitor) Listen() (addr string, err error) {
@@ -191,18 +178,12 @@ func (m *Monitor) Run(ctx context.Context) error {
 		}
 	}
 	g.Go(func() error {
-		tick := time.NewTicker(time.Minute)
-		defer tick.Stop()
-		for {
-			select {
-			case <-tick.C:
-				m.save()
-			case <-ctx.Done():
-				watching.Wait()
-				m.save()
-				return nil
-			}
+		for wait.Sleep(ctx, time.Minute) {
+			m.save()
 		}
+		watching.Wait()
+		m.save()
+		return nil
 	})
 	return g.Wait()
 }
@@ -233,11 +214,10 @@ const (
 
 // date asks how old the records are that wait for groups.
 func (m *Monitor) date(ctx context.Context, d lag.Dater, state *lag.State) {
-	tick := time.NewTicker(dateInterval)
-	defer tick.Stop()
+	tick := time.Tick(dateInterval)
 	for {
 		select {
-		case <-tick.C:
+		case <-tick:
 		case <-ctx.Done():
 			return
 		}

@@ -32,6 +32,7 @@ func TestAllMistakesTogether(t *testing.T) {
 			&lag.SettingError{Key: "servers[1]", Err: errors.New("no port")}, &lag.SettingError{Key: "sasl.mechanism", Err: errors.New("GSSAPI is not allowed")},
 		)
 	}}
+	makers.ZooKeeper = func(lag.ZooKeeperSettings, zerolog.Logger) (lag.Source, error) { return nil, errors.New("invalid") }
 	_, err := New([]byte(`listen: 127.0.0.1:0
 lisen: x
 judge:

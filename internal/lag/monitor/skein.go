@@ -33,33 +33,27 @@ func newAPIClient(brokers []string, tls *lag.TLSSettings, auth SkeinAuth, cfg ap
 	if len(brokers) == 0 {
 		return nil, &lag.SettingError{Key: "brokers", Err: errors.New("at least one HOST, HOST:PORT or URL is required")}
 	}
-	var errs []error
-	report := func(key string, err error) {
-		if err != nil {
-			errs = append(errs, &lag.SettingError{Key: key, Err: err})
-		}
-	}
+	var errs lag.SettingErrors
 	for i, b := range brokers {
 		u, ok := apiclient.ParseBroker(b)
 		if !ok {
-			err := fmt.Errorf("invalid address %q: expected HOST, HOST:PORT or a URL", withoutUserinfo(b))
-			report(fmt.Sprintf("brokers[%d]", i), err)
+			errs.Addf(fmt.Sprintf("brokers[%d]", i), "invalid address %q: expected HOST, HOST:PORT or a URL", withoutUserinfo(b))
 		}
 		cfg.URLs = append(cfg.URLs, u)
 	}
 	cfg.Credentials = apiclient.Credentials{User: auth.Username, Password: auth.Password, Token: auth.Token, TokenFile: auth.TokenFile}
 	if tls != nil {
-		cfg.Credentials.TLS = tls.Config(func(key string, err error) { report("tls."+key, err) })
+		cfg.Credentials.TLS = tls.Config(func(key string, err error) { errs.Add("tls."+key, err) })
 	}
 	if auth.PasswordFile != "" {
 		var err error
 		if cfg.Credentials.Password, err = apiclient.ReadSecret(auth.PasswordFile); auth.Password != "" {
 			err = errors.New("cannot be combined with password")
 		}
-		report("auth.password-file", err)
+		errs.Add("auth.password-file", err)
 	}
 	if errs == nil {
-		report("auth", cfg.Credentials.Check(brokers))
+		errs.Add("auth", cfg.Credentials.Check(brokers))
 	}
 	if errs != nil {
 		return nil, errors.Join(errs...)
@@ -75,8 +69,7 @@ func withoutUserinfo(address string) string { return userinfo.ReplaceAllString(a
 
 // Run implements lag.Source.
 func (s *skein) Run(ctx context.Context, out lag.Sink) error {
-	tick := time.NewTicker(s.refresh)
-	defer tick.Stop()
+	tick := time.Tick(s.refresh)
 	defer s.api.Close()
 	for {
 		err := s.look(ctx, out)
@@ -85,7 +78,7 @@ func (s *skein) Run(ctx context.Context, out lag.Sink) error {
 		}
 		out.Observe(lag.Health{Up: err == nil, Ready: err == nil, Err: err})
 		select {
-		case <-tick.C:
+		case <-tick:
 		case <-ctx.Done():
 			return nil
 		}

@@ -14,18 +14,9 @@ func (m *Monitor) judges(group string, live []topology.Ordinal) bool {
 	return m.holders(group, live)[0] == m.cfg.Self
 }
 
-// judged lists the groups that this broker judges.
-func (m *Monitor) judged() []string {
-	live := m.live()
-	return slices.DeleteFunc(m.heldGroups(), func(g string) bool { return !m.judges(g, live) })
-}
-
 // Groups lists the groups of all brokers, sorted.
 func (m *Monitor) Groups(ctx context.Context) []string {
 	all := m.heldGroups()
-	if m.cfg.Peers == nil {
-		return all
-	}
 	for _, r := range m.groupsCall.AtEach(ctx, m.cfg.Peers.Live(), call.None{}) {
 		all = append(all, r.Value...)
 	}
@@ -33,18 +24,20 @@ func (m *Monitor) Groups(ctx context.Context) []string {
 	return slices.Compact(all)
 }
 
-// judgeNow asks all brokers where a group stands, and judges it by that. A broker that does not answer leaves what it told last.
-func (m *Monitor) judgeNow(ctx context.Context, group string) (lag.GroupStatus, bool) {
+// handleGroup collects a group's offsets from all brokers and evaluates them. For a broker that does
+// not respond, its last report stands. An unknown group has the status lag.NotFound.
+func (m *Monitor) handleGroup(ctx context.Context, group string) (lag.GroupStatus, error) {
 	list := m.standsNow(ctx, group)
 	if len(list) > 0 && !m.meet(ctx, group, list) {
-		return m.evaluateOnce(group, list)
+		return m.evaluateOnce(group, list), nil
 	}
 	m.taking.Lock()
 	defer m.taking.Unlock()
 	if len(list) > 0 {
 		m.state.Observe(m.appendGroup([]lag.Observation{m.endsOf(group, list)}, group, list)...)
 	}
-	return m.state.Group(group)
+	g, _ := m.state.Group(group)
+	return g, nil
 }
 
 // standsNow gathers where a group stands on all partitions.
@@ -92,3 +85,29 @@ func (m *Monitor) Report() lag.Report { return m.state.Report() }
 
 // Forget lets the window of a group begin anew here. While the group has positions it comes back with the next look.
 func (m *Monitor) Forget(group, topic string) { m.state.Forget(group, topic) }
+
+// Sampled returns the statuses of groups as of the last refresh, with one call per broker. Unlike
+// Group it reads no offsets, so it suits lists. It omits the groups of a broker that does not
+// respond or is too old for the call.
+func (m *Monitor) Sampled(ctx context.Context, groups []string) (all []lag.GroupStatus) {
+	live, byBroker := m.live(), map[topology.Ordinal][]string{}
+	for _, group := range groups {
+		o := m.holders(group, live)[0]
+		byBroker[o] = append(byBroker[o], group)
+	}
+	for o, names := range byBroker {
+		part, _ := m.sampledCall.At(ctx, o, names)
+		all = append(all, part...)
+	}
+	return all
+}
+
+// History returns a group's past lag from the first of its holders that has any.
+func (m *Monitor) History(ctx context.Context, group string) lag.History {
+	for _, o := range m.holders(group, m.live()) {
+		if w, _ := m.windowsCall.At(ctx, o, group); w != nil && len(w.History) > 0 {
+			return w.History
+		}
+	}
+	return nil
+}

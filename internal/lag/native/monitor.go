@@ -16,10 +16,10 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/client_golang/prometheus/promauto"
 	"github.com/rs/zerolog"
 
 	"github.com/skeinmq/skein/internal/base/fair"
+	"github.com/skeinmq/skein/internal/base/metric"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/interbroker/call"
 	"github.com/skeinmq/skein/internal/lag"
@@ -60,7 +60,7 @@ type Peers interface {
 // Config tunes a Monitor.
 type Config struct {
 	Self    topology.Ordinal
-	Peers   Peers                                                               // nil: this broker is the only one
+	Peers   Peers                                                               // required, like Look and HasID
 	Look    func(ctx context.Context, group string, yield func(Standing)) error // samples a group, or all if it is "", on what this broker leads
 	Settled func() bool                                                         // all partitions have a leader that is up; nil: always
 	HasID   func(topic string, id [16]byte) bool                                // whether a topic still exists
@@ -101,9 +101,6 @@ const (
 
 // New checks cfg and takes the windows of an earlier run from the file.
 func New(cfg Config) (*Monitor, error) {
-	if cfg.Look == nil || cfg.HasID == nil {
-		return nil, errors.New("native: Look and HasID are required")
-	}
 	cfg.Refresh = cmp.Or(cfg.Refresh, 10*time.Second)
 	// Windows hold one commit for each look, however often somebody asks in between.
 	cfg.State.MinDistance = cfg.Refresh * 3 / 4
@@ -123,9 +120,7 @@ func New(cfg Config) (*Monitor, error) {
 		windows, _ := m.usage()
 		return int64(windows)
 	})
-	promauto.With(cfg.Registerer).NewGaugeFunc(prometheus.GaugeOpts{
-		Name: "skein_lag_unmonitored_groups", Help: "Groups that this broker should monitor but leaves out, because of lag-max-partitions.",
-	}, func() float64 {
+	metric.With(cfg.Registerer).GaugeFunc("skein_lag_unmonitored_groups", "Groups that this broker should monitor but leaves out, because of lag-max-partitions.", func() float64 {
 		_, unmonitored := m.usage()
 		return float64(unmonitored)
 	})
@@ -148,18 +143,15 @@ func New(cfg Config) (*Monitor, error) {
 
 // Run looks and tells until ctx ends.
 func (m *Monitor) Run(ctx context.Context) error {
-	look := time.NewTicker(m.cfg.Refresh)
-	defer look.Stop()
-	save := time.NewTicker(saveInterval)
-	defer save.Stop()
+	look, save := time.Tick(m.cfg.Refresh), time.Tick(saveInterval)
 	for {
 		select {
 		case <-ctx.Done():
 			m.save()
 			return nil
-		case <-save.C:
+		case <-save:
 			m.save()
-		case <-look.C:
+		case <-look:
 			if err := m.look(ctx); err != nil && ctx.Err() == nil {
 				m.cfg.Logger.Warn().Err(err).Msg("cannot sample group offsets; retrying")
 			}
@@ -194,18 +186,12 @@ func (m *Monitor) holders(group string, live []topology.Ordinal) []topology.Ordi
 		x *= 0xff51afd7ed558ccd
 		return x ^ x>>33
 	}
-	all := slices.Clone(live)
-	slices.SortFunc(all, func(a, b topology.Ordinal) int { return cmp.Or(cmp.Compare(rank(b), rank(a)), cmp.Compare(a, b)) })
+	all := slices.SortedFunc(slices.Values(live), func(a, b topology.Ordinal) int { return cmp.Or(cmp.Compare(rank(b), rank(a)), cmp.Compare(a, b)) })
 	return all[:min(2, len(all))]
 }
 
 // live are the brokers that are up, this one among them.
-func (m *Monitor) live() []topology.Ordinal {
-	if m.cfg.Peers == nil {
-		return []topology.Ordinal{m.cfg.Self}
-	}
-	return append(m.cfg.Peers.Live(), m.cfg.Self)
-}
+func (m *Monitor) live() []topology.Ordinal { return append(m.cfg.Peers.Live(), m.cfg.Self) }
 
 // look samples the groups on the partitions led here and reports each to its holders.
 func (m *Monitor) look(ctx context.Context) error {
@@ -219,12 +205,6 @@ func (m *Monitor) look(ctx context.Context) error {
 	m.forget()
 	m.reselect()
 	return nil
-}
-
-// sample returns the standings of one group on this broker.
-func (m *Monitor) sample(ctx context.Context, group string) (list []Standing, _ error) {
-	err := m.cfg.Look(ctx, group, func(s Standing) { list = append(list, s) })
-	return list, err
 }
 
 // forget lets go what nobody has told of for a while, unless whoever could tell is away, and topics that are gone.
@@ -330,9 +310,6 @@ func (m *Monitor) commitOf(s *Standing, now time.Time) lag.Commit {
 
 // adopt takes the window of a group from the brokers that held it before.
 func (m *Monitor) adopt(ctx context.Context, group string) {
-	if m.cfg.Peers == nil {
-		return
-	}
 	for _, peer := range m.cfg.Peers.Live() {
 		if w, _ := m.windowsCall.At(ctx, peer, group); w != nil {
 			m.state.Adopt(*w)

@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/gob"
 	"fmt"
+	"slices"
 
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/interbroker/call"
@@ -50,11 +51,12 @@ func (m *Monitor) handleStandingsGob(ctx context.Context, body call.Raw) (call.N
 	return m.handleStandings(ctx, list)
 }
 
-func (m *Monitor) handleStands(ctx context.Context, group string) ([]Standing, error) {
+func (m *Monitor) handleStands(ctx context.Context, group string) (list []Standing, err error) {
 	if group == "" {
 		return nil, fmt.Errorf("%w group name: empty", topology.ErrInvalid)
 	}
-	return m.sample(ctx, group)
+	err = m.cfg.Look(ctx, group, func(s Standing) { list = append(list, s) })
+	return list, err
 }
 
 func (m *Monitor) handleWindows(_ context.Context, group string) (*lag.GroupWindows, error) {
@@ -64,12 +66,10 @@ func (m *Monitor) handleWindows(_ context.Context, group string) (*lag.GroupWind
 	return nil, nil
 }
 
-func (m *Monitor) handleGroup(ctx context.Context, group string) (lag.GroupStatus, error) {
-	g, _ := m.judgeNow(ctx, group)
-	return g, nil
+func (m *Monitor) handleGroups(context.Context, call.None) ([]string, error) {
+	live := m.live()
+	return slices.DeleteFunc(m.heldGroups(), func(g string) bool { return !m.judges(g, live) }), nil
 }
-
-func (m *Monitor) handleGroups(context.Context, call.None) ([]string, error) { return m.judged(), nil }
 
 func (m *Monitor) handleSampled(_ context.Context, groups []string) ([]lag.GroupStatus, error) {
 	return m.state.Select(groups), nil

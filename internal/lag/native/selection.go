@@ -175,7 +175,7 @@ func (m *Monitor) heldGroups() []string {
 }
 
 // evaluateOnce returns the status of a group that is not monitored, from one sample.
-func (m *Monitor) evaluateOnce(group string, list []Standing) (lag.GroupStatus, bool) {
+func (m *Monitor) evaluateOnce(group string, list []Standing) lag.GroupStatus {
 	state, _ := lag.NewState(m.cfg.State) // New has validated the configuration
 	state.Observe(m.appendGroup([]lag.Observation{lag.Health{Up: true, Ready: true}, m.endsOf(group, list)}, group, list)...)
 	g, ok := state.Group(group)
@@ -183,5 +183,5 @@ func (m *Monitor) evaluateOnce(group string, list []Standing) (lag.GroupStatus, 
 		g = lag.GroupStatus{Cluster: g.Cluster, Group: group, Members: g.Members, Partitions: g.Partitions, Unmonitored: true}
 		lag.Summarize(&g, false)
 	}
-	return g, ok
+	return g
 }

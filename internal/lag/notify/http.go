@@ -53,10 +53,7 @@ func (h *HTTP) Send(ctx context.Context, m *Message, over bool) error {
 	attempts, pause := max(1, h.Attempts), h.Pause
 	for n := 1; ; n++ {
 		again, err := h.try(ctx, call.Method, target.url(), header, body.body(header.Get("Content-Type")))
-		if err == nil || !again || n == attempts {
-			return err
-		}
-		if !wait.Sleep(ctx, pause+rand.N(pause/2+1)) {
+		if err == nil || !again || n == attempts || !wait.Sleep(ctx, pause+rand.N(pause/2+1)) {
 			return err
 		}
 		pause *= 2

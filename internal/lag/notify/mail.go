@@ -125,10 +125,9 @@ func (s *Mail) deliver(ctx context.Context, letter []byte) error {
 		return err
 	}
 	defer conn.Close()
-	if deadline, ok := ctx.Deadline(); ok {
-		if err := conn.SetDeadline(deadline); err != nil {
-			return err
-		}
+	deadline, _ := ctx.Deadline() // set by Send
+	if err := conn.SetDeadline(deadline); err != nil {
+		return err
 	}
 	host, _, _ := net.SplitHostPort(s.Server)
 	cfg := s.TLS.Clone()
@@ -158,7 +157,7 @@ func (s *Mail) deliver(ctx context.Context, letter []byte) error {
 	for _, to := range s.To {
 		to, _ = address(to)
 		err := c.Rcpt(to)
-		if answer := (*textproto.Error)(nil); errors.As(err, &answer) && answer.Code >= 500 {
+		if reply, ok := errors.AsType[*textproto.Error](err); ok && reply.Code >= 500 {
 			refused = append(refused, fmt.Errorf("%s: %w", to, err))
 		} else if err != nil {
 			return err

@@ -53,43 +53,28 @@ type told struct {
 	tries    int       // to tell of its end
 }
 
-type act int
-
-const (
-	silent act = iota
-	open
-	over
-)
-
-// due decides whether r has something to say of a group now. incident is empty when the group has none.
-func (r *Route) due(g *lag.GroupStatus, incident string, t told, now time.Time) act {
+// due reports whether r should send a message about a group now, and whether that message resolves
+// the incident. incident is empty if the group has none.
+func (r *Route) due(g *lag.GroupStatus, incident string, t told, now time.Time) (send, over bool) {
 	if !r.wants(g) {
-		return silent
+		return false, false
 	}
 	if g.Status == lag.OK && incident != "" && r.Close && t.Incident == incident {
-		return over
+		return true, true
 	}
-	threshold := cmp.Or(r.Threshold, lag.Warn)
-	switch {
-	case g.Status < threshold, g.Lag < r.LeastLag, g.Seconds < r.LeastAge.Seconds():
-		return silent
-	case r.Once && t.Incident == incident && !t.Last.IsZero():
-		return silent
-	case !t.Last.IsZero() && now.Sub(t.Last) <= r.Again:
-		return silent
-	}
-	return open
+	minor := g.Status < cmp.Or(r.Threshold, lag.Warn) || g.Lag < r.LeastLag || g.Seconds < r.LeastAge.Seconds()
+	repeated := !t.Last.IsZero() && (r.Once && t.Incident == incident || now.Sub(t.Last) <= r.Again)
+	return !minor && !repeated, false
 }
 
-// Config tunes a Router.
+// Config configures a Router. All fields but Logger are required.
 type Config struct {
 	Routes []*Route
 	Look   func() []lag.GroupStatus // all groups now
-	Unread func() []string          // clusters of which not all is known yet: incidents there stay as they are; nil: none; asked before Look
-	Every  time.Duration            // between two looks; default 60s
-	Lease  lag.Lease                // nil: this is the only monitor
+	Unread func() []string          // clusters of which not all is known yet: incidents there stay as they are; asked before Look
+	Every  time.Duration            // between two looks
+	Lease  lag.Lease                // an [Alone] for the only monitor
 	Logger zerolog.Logger
-	Now    func() time.Time
 }
 
 // Router looks at all groups and has routes tell of them.
@@ -110,18 +95,7 @@ type incident struct {
 }
 
 // New makes a Router.
-func New(cfg Config) *Router {
-	if cfg.Every <= 0 {
-		cfg.Every = time.Minute
-	}
-	if cfg.Now == nil {
-		cfg.Now = time.Now
-	}
-	if cfg.Lease == nil {
-		cfg.Lease = &Alone{}
-	}
-	return &Router{cfg: cfg, incidents: map[key]*incident{}}
-}
+func New(cfg Config) *Router { return &Router{cfg: cfg, incidents: map[key]*incident{}} }
 
 // leaseAgain is how long a monitor waits before it asks again for a lease that it could not have.
 const leaseAgain = 10 * time.Second
@@ -138,8 +112,7 @@ func (r *Router) Run(ctx context.Context) error {
 }
 
 func (r *Router) watch(held context.Context, memo lag.Memo) {
-	tick := time.NewTicker(r.cfg.Every)
-	defer tick.Stop()
+	tick := time.Tick(r.cfg.Every)
 	for known := false; ; {
 		if !known {
 			err := r.recall(held, memo)
@@ -150,7 +123,7 @@ func (r *Router) watch(held context.Context, memo lag.Memo) {
 		select {
 		case <-held.Done():
 			return
-		case <-tick.C:
+		case <-tick:
 			if known {
 				r.look(held)
 				r.note(held, memo)
@@ -174,13 +147,10 @@ const overTries = 10
 
 // look takes one look at all groups and has what is due sent, all routes at the same time. What could not be sent is due again with the next look.
 func (r *Router) look(ctx context.Context) {
-	now := r.cfg.Now()
+	now := time.Now()
 	byRoute := map[*Route][]*message{}
 	seen := map[key]bool{}
-	var unread []string
-	if r.cfg.Unread != nil {
-		unread = r.cfg.Unread()
-	}
+	unread := r.cfg.Unread()
 	var well []*incident
 	for _, g := range r.cfg.Look() {
 		if slices.Contains(unread, g.Cluster) {
@@ -200,11 +170,8 @@ func (r *Router) look(ctx context.Context) {
 			well = append(well, i)
 		}
 	}
-	for k := range r.incidents {
-		if !seen[k] && !slices.Contains(unread, k.cluster) {
-			delete(r.incidents, k) // the group is gone: nobody has to do anything about it any more
-		}
-	}
+	// The incident of a deleted group needs no resolution.
+	maps.DeleteFunc(r.incidents, func(k key, _ *incident) bool { return !seen[k] && !slices.Contains(unread, k.cluster) })
 	var wg sync.WaitGroup
 	for _, list := range byRoute {
 		wg.Go(func() { r.sendAll(ctx, list) })
@@ -252,9 +219,9 @@ func (r *Router) due(i *incident, g *lag.GroupStatus, now time.Time) (list []*me
 	}
 	soon := now.Add(r.cfg.Every / 10) // looks come a little early or late: a reminder that is due just after one does not wait for the next
 	for _, route := range r.cfg.Routes {
-		if what := route.due(g, i.id, i.told[route.Name], soon); what != silent {
+		if send, over := route.due(g, i.id, i.told[route.Name], soon); send {
 			m := Message{Incident: i.id, Start: i.start, Extras: route.Extras, Group: g}
-			list = append(list, &message{route: route, Message: m, over: what == over, at: i})
+			list = append(list, &message{route: route, Message: m, over: over, at: i})
 		}
 	}
 	return list
@@ -272,12 +239,12 @@ func (r *Router) sendAll(ctx context.Context, list []*message) {
 		}
 		return -1
 	})
-	begun := r.cfg.Now()
+	begun := time.Now()
 	for n, m := range list {
 		if ctx.Err() != nil {
 			return
 		}
-		if n > 0 && r.cfg.Now().Sub(begun) >= r.cfg.Every {
+		if n > 0 && time.Since(begun) >= r.cfg.Every {
 			r.cfg.Logger.Warn().Str("notifier", m.route.Name).Int("messages", len(list)-n).Msg("notifier is slow; deferring alerts to the next evaluation")
 			return
 		}

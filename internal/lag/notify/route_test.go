@@ -2,6 +2,7 @@ package notify
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -50,7 +51,7 @@ func TestWhenMessagesAreDue(t *testing.T) {
 				test.route.Sender = &got
 				ctx, cancel := context.WithCancel(t.Context())
 				round := -1
-				r := New(Config{Routes: []*Route{&test.route}, Look: func() []lag.GroupStatus {
+				r := newRouter(Config{Routes: []*Route{&test.route}, Look: func() []lag.GroupStatus {
 					if round++; status[round] == lag.NotFound {
 						return nil
 					}
@@ -83,7 +84,7 @@ func TestNothingIsToldTwice(t *testing.T) {
 			got, down.notes = nil, nil
 			ctx, cancel := context.WithTimeout(t.Context(), time.Duration(looks)*time.Minute+time.Second)
 			defer cancel()
-			r := New(Config{Lease: lease, Look: func() []lag.GroupStatus { change(); return groups }, Routes: []*Route{
+			r := newRouter(Config{Lease: lease, Look: func() []lag.GroupStatus { change(); return groups }, Routes: []*Route{
 				{Name: "a", Once: true, Close: true, Sender: &got}, {Name: "b", Once: true, Close: true, Allow: regexp.MustCompile("h"), Sender: &down},
 			}})
 			if err := r.Run(ctx); err != nil {
@@ -138,7 +139,7 @@ func TestIncidentsOutliveAClusterThatIsReadAnew(t *testing.T) {
 			{nil, []lag.GroupStatus{{Cluster: "c", Group: "g", Status: lag.Warn}}},
 		} {
 			ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute+time.Second)
-			r := New(Config{
+			r := newRouter(Config{
 				Lease: lease, Routes: []*Route{{Name: "a", Once: true, Close: true, Sender: &got}},
 				Unread: func() []string { return part.unread }, Look: func() []lag.GroupStatus { return part.look },
 			})
@@ -180,7 +181,7 @@ func TestATargetThatHangsHoldsNobodyUp(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Minute)
 		defer cancel()
 		begun := time.Now()
-		r := New(Config{Routes: []*Route{{Name: "a", Once: true, Sender: &hangs}, {Name: "b", Once: true, Allow: regexp.MustCompile("late"), Sender: &well}},
+		r := newRouter(Config{Routes: []*Route{{Name: "a", Once: true, Sender: &hangs}, {Name: "b", Once: true, Allow: regexp.MustCompile("late"), Sender: &well}},
 			Look: func() []lag.GroupStatus {
 				if time.Since(begun) > 5*time.Minute && len(well) != 1 {
 					t.Errorf("after three minutes the other notifier has told %q", well)
@@ -371,4 +372,16 @@ func TestMailWithTLSFromTheStart(t *testing.T) {
 		t.Fatal(err)
 	}
 	<-letter
+}
+
+// newRouter fills in what a test leaves out of cfg.
+func newRouter(cfg Config) *Router {
+	cfg.Every = cmp.Or(cfg.Every, time.Minute)
+	if cfg.Lease == nil {
+		cfg.Lease = &Alone{}
+	}
+	if cfg.Unread == nil {
+		cfg.Unread = func() []string { return nil }
+	}
+	return New(cfg)
 }

@@ -1,6 +1,7 @@
 package web
 
 import (
+	"cmp"
 	"context"
 	"crypto/subtle"
 	"encoding/json"
@@ -33,12 +34,10 @@ type Config struct {
 	AllowOrigin string // value of Access-Control-Allow-Origin; empty: none
 	Token       string // that writes have to bring as "Authorization: Bearer"; empty: anybody may write
 
-	Modules  map[string]map[string]any // what /v3/config shows: kind → name → settings, without secrets
-	Main     map[string]any            // members of /v3/config itself
-	Level    func() string             // the log level; nil: /v3/admin/loglevel is not served
-	SetLevel func(string) bool
-	Ready    func() bool
-	Metrics  http.Handler
+	Modules map[string]map[string]any // what /v3/config shows: kind → name → settings, without secrets
+	Main    map[string]any            // members of /v3/config itself
+	Ready   func() bool               // required by Handler, like Metrics
+	Metrics http.Handler
 }
 
 // API answers requests for verdicts.
@@ -49,41 +48,36 @@ type API struct {
 
 // New makes an API.
 func New(cfg Config) *API {
-	host, err := os.Hostname()
-	if err != nil {
-		host = "localhost"
-	}
-	return &API{cfg: cfg, host: host}
+	host, _ := os.Hostname()
+	return &API{cfg: cfg, host: cmp.Or(host, "localhost")}
 }
 
-// route is a path with its methods.
-type route struct {
-	path    string
-	methods map[string]http.HandlerFunc
-}
+// methods has the handlers of one path, by HTTP method.
+type methods map[string]http.HandlerFunc
 
-func (a *API) groupRoutes() []route {
-	get := func(path string, h http.HandlerFunc) route { return route{path, map[string]http.HandlerFunc{"GET": h}} }
-	const one = "/v3/kafka/{cluster}/consumer/{consumer}"
-	return []route{
-		get("/v3/kafka", a.listClusters),
-		get("/v3/kafka/{cluster}", a.describeCluster),
-		get("/v3/kafka/{cluster}/topic", a.listTopics),
-		get("/v3/kafka/{cluster}/topic/{topic}", a.describeTopic),
-		get("/v3/kafka/{cluster}/topic/{topic}/consumers", a.listReaders),
-		get("/v3/kafka/{cluster}/consumer", a.listGroups),
-		{one, map[string]http.HandlerFunc{"GET": a.describeGroup, "DELETE": a.guarded(a.forget)}},
-		get(one+"/status", func(w http.ResponseWriter, r *http.Request) { a.judge(w, r, false) }),
-		get(one+"/lag", func(w http.ResponseWriter, r *http.Request) { a.judge(w, r, true) }),
-		{one + "/topic/{topic}", map[string]http.HandlerFunc{"DELETE": a.guarded(a.forget)}},
+// groupRoutes returns the routes below /v3/kafka, by path.
+func (a *API) groupRoutes() map[string]methods {
+	const cluster = "/v3/kafka/{cluster}"
+	const group = cluster + "/consumer/{consumer}"
+	return map[string]methods{
+		"/v3/kafka":                          {"GET": a.listClusters},
+		cluster:                              {"GET": func(w http.ResponseWriter, r *http.Request) { a.module(w, r, "cluster", r.PathValue("cluster")) }},
+		cluster + "/topic":                   {"GET": a.query("cluster not found", "topic list returned", listTopics)},
+		cluster + "/topic/{topic}":           {"GET": a.query("cluster or topic not found", "topic offsets returned", describeTopic)},
+		cluster + "/topic/{topic}/consumers": {"GET": a.query("cluster not found", "consumers of topic returned", listReaders)},
+		cluster + "/consumer":                {"GET": a.query("cluster not found", "consumer list returned", listGroups)},
+		group:                                {"GET": a.query("cluster or consumer not found", "consumer detail returned", describeGroup), "DELETE": a.guarded(a.forget)},
+		group + "/status":                    {"GET": func(w http.ResponseWriter, r *http.Request) { a.judge(w, r, false) }},
+		group + "/lag":                       {"GET": func(w http.ResponseWriter, r *http.Request) { a.judge(w, r, true) }},
+		group + "/topic/{topic}":             {"DELETE": a.guarded(a.forget)},
 	}
 }
 
 // Register adds the paths below /v3/kafka to a router of a broker.
 func (a *API) Register(r *httpd.Router) {
-	for _, of := range a.groupRoutes() {
-		for method, h := range of.methods {
-			r.HandleFunc(method+" "+of.path, h)
+	for path, handlers := range a.groupRoutes() {
+		for method, h := range handlers {
+			r.HandleFunc(method+" "+path, h)
 		}
 	}
 }
@@ -107,30 +101,17 @@ func RegisterGroup(r *httpd.Router, c Cluster) {
 
 // Handler serves all of the API as a program of its own does, with the answers of Burrow to unknown paths and methods.
 func (a *API) Handler() http.Handler {
-	get := func(path string, h http.HandlerFunc) route { return route{path, map[string]http.HandlerFunc{"GET": h}} }
-	routes := append(a.groupRoutes(),
-		get("/burrow/admin", func(w http.ResponseWriter, _ *http.Request) { a.text(w, http.StatusOK, "GOOD") }),
-		get("/burrow/admin/ready", func(w http.ResponseWriter, _ *http.Request) {
-			if a.cfg.Ready != nil && !a.cfg.Ready() {
-				a.text(w, http.StatusServiceUnavailable, "STARTING")
-				return
-			}
-			a.text(w, http.StatusOK, "READY")
-		}),
-		get("/v3/config", a.mainConfig),
-		get("/v3/config/{kind}", a.listModules),
-		get("/v3/config/{kind}/{name}", a.describeModule),
-	)
-	if a.cfg.Metrics != nil {
-		routes = append(routes, get("/metrics", a.cfg.Metrics.ServeHTTP))
-	}
-	if a.cfg.Level != nil {
-		routes = append(routes, route{"/v3/admin/loglevel", map[string]http.HandlerFunc{"GET": a.level, "POST": a.guarded(a.setLevel)}})
-	}
 	mux := http.NewServeMux()
-	for _, r := range routes {
-		mux.Handle(r.path, r)
+	for path, handlers := range a.groupRoutes() {
+		mux.Handle(path, handlers)
 	}
+	mux.Handle("/burrow/admin", methods{"GET": func(w http.ResponseWriter, _ *http.Request) { a.text(w, http.StatusOK, "GOOD") }})
+	mux.Handle("/burrow/admin/ready", methods{"GET": a.ready})
+	mux.Handle("/metrics", methods{"GET": a.cfg.Metrics.ServeHTTP})
+	mux.Handle("/v3/admin/loglevel", methods{"GET": a.level, "POST": a.guarded(a.setLevel)})
+	mux.Handle("/v3/config", methods{"GET": a.mainConfig})
+	mux.Handle("/v3/config/{kind}", methods{"GET": a.listModules})
+	mux.Handle("/v3/config/{kind}/{name}", methods{"GET": a.describeModule})
 	mux.HandleFunc("/", unknownPath)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if p := r.URL.EscapedPath(); len(p) > 1 && strings.HasSuffix(p, "/") && !strings.HasPrefix(p, "//") {
@@ -141,21 +122,28 @@ func (a *API) Handler() http.Handler {
 	})
 }
 
+func (a *API) ready(w http.ResponseWriter, _ *http.Request) {
+	if a.cfg.Ready() {
+		a.text(w, http.StatusOK, "READY")
+	} else {
+		a.text(w, http.StatusServiceUnavailable, "STARTING")
+	}
+}
+
 func unknownPath(w http.ResponseWriter, _ *http.Request) {
 	http.Error(w, `{"error":true,"message":"invalid request type","result":{}}`, http.StatusNotFound)
 }
 
-func (t route) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	h := t.methods[r.Method]
+func (m methods) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	h := m[r.Method]
 	if h == nil && r.Method == http.MethodHead {
-		h = t.methods[http.MethodGet]
+		h = m[http.MethodGet]
 	}
 	if h != nil {
 		h(w, r)
 		return
 	}
-	allowed := []string{http.MethodOptions}
-	allowed = slices.AppendSeq(allowed, maps.Keys(t.methods))
+	allowed := slices.AppendSeq([]string{http.MethodOptions}, maps.Keys(m))
 	slices.Sort(allowed)
 	w.Header().Set("Allow", strings.Join(allowed, ", "))
 	if r.Method != http.MethodOptions {
@@ -178,9 +166,6 @@ func (a *API) origin(w http.ResponseWriter) {
 type envelope map[string]any
 
 func (a *API) answer(w http.ResponseWriter, r *http.Request, status int, failed bool, message string, members envelope) {
-	if members == nil {
-		members = envelope{}
-	}
 	members["error"], members["message"] = failed, message
 	members["request"] = map[string]string{"url": r.URL.Path, "host": a.host}
 	body, err := json.Marshal(members)
@@ -197,7 +182,7 @@ func (a *API) ok(w http.ResponseWriter, r *http.Request, message string, members
 }
 
 func (a *API) refuse(w http.ResponseWriter, r *http.Request, status int, message string) {
-	a.answer(w, r, status, true, message, nil)
+	a.answer(w, r, status, true, message, envelope{})
 }
 
 // guarded lets only those through who bring the token.
@@ -220,69 +205,41 @@ func (a *API) listClusters(w http.ResponseWriter, r *http.Request) {
 	a.ok(w, r, "cluster list returned", envelope{"clusters": sortedKeys(a.cfg.Clusters)})
 }
 
-func (a *API) describeCluster(w http.ResponseWriter, r *http.Request) {
-	module, ok := a.cfg.Modules["cluster"][r.PathValue("cluster")]
-	if !ok {
-		a.refuse(w, r, http.StatusNotFound, "cluster module not found")
-		return
-	}
-	a.ok(w, r, "cluster module detail returned", envelope{"module": module})
-}
-
-// cluster finds the cluster of the path, or answers that there is none.
-func (a *API) cluster(w http.ResponseWriter, r *http.Request, missing string) (Cluster, bool) {
-	c, ok := a.cfg.Clusters[r.PathValue("cluster")]
-	if !ok {
+// query returns a handler that reads from the cluster in the path. It responds with 404 and the
+// message missing if the cluster is unknown or read finds nothing.
+func (a *API) query(missing, message string, read func(Cluster, *http.Request) (_ envelope, found bool)) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		if c, ok := a.cfg.Clusters[r.PathValue("cluster")]; ok {
+			if members, found := read(c, r); found {
+				a.ok(w, r, message, members)
+				return
+			}
+		}
 		a.refuse(w, r, http.StatusNotFound, missing)
 	}
-	return c, ok
 }
 
-func (a *API) listTopics(w http.ResponseWriter, r *http.Request) {
-	if c, ok := a.cluster(w, r, "cluster not found"); ok {
-		a.ok(w, r, "topic list returned", envelope{"topics": httpd.OrEmpty(c.Topics(r.Context()))})
-	}
+func listTopics(c Cluster, r *http.Request) (envelope, bool) {
+	return envelope{"topics": httpd.OrEmpty(c.Topics(r.Context()))}, true
 }
 
-func (a *API) describeTopic(w http.ResponseWriter, r *http.Request) {
-	const missing = "cluster or topic not found"
-	c, ok := a.cluster(w, r, missing)
-	if !ok {
-		return
-	}
-	ends, ok := c.TopicEnds(r.Context(), r.PathValue("topic"))
-	if !ok {
-		a.refuse(w, r, http.StatusNotFound, missing)
-		return
-	}
+func describeTopic(c Cluster, r *http.Request) (envelope, bool) {
+	ends, found := c.TopicEnds(r.Context(), r.PathValue("topic"))
 	ends = slices.DeleteFunc(ends, func(end int64) bool { return end == lag.Unknown })
-	a.ok(w, r, "topic offsets returned", envelope{"offsets": httpd.OrEmpty(ends)})
+	return envelope{"offsets": httpd.OrEmpty(ends)}, found
 }
 
-func (a *API) listReaders(w http.ResponseWriter, r *http.Request) {
-	if c, ok := a.cluster(w, r, "cluster not found"); ok {
-		a.ok(w, r, "consumers of topic returned", envelope{"consumers": httpd.OrEmpty(c.GroupsOf(r.Context(), r.PathValue("topic")))})
-	}
+func listReaders(c Cluster, r *http.Request) (envelope, bool) {
+	return envelope{"consumers": httpd.OrEmpty(c.GroupsOf(r.Context(), r.PathValue("topic")))}, true
 }
 
-func (a *API) listGroups(w http.ResponseWriter, r *http.Request) {
-	if c, ok := a.cluster(w, r, "cluster not found"); ok {
-		a.ok(w, r, "consumer list returned", envelope{"consumers": httpd.OrEmpty(c.Groups(r.Context()))})
-	}
+func listGroups(c Cluster, r *http.Request) (envelope, bool) {
+	return envelope{"consumers": httpd.OrEmpty(c.Groups(r.Context()))}, true
 }
 
-func (a *API) describeGroup(w http.ResponseWriter, r *http.Request) {
-	const missing = "cluster or consumer not found"
-	c, ok := a.cluster(w, r, missing)
-	if !ok {
-		return
-	}
-	g, ok := c.Group(r.Context(), r.PathValue("consumer"))
-	if !ok {
-		a.refuse(w, r, http.StatusNotFound, missing)
-		return
-	}
-	a.ok(w, r, "consumer detail returned", envelope{"topics": g.V3Detail(c.Intervals())})
+func describeGroup(c Cluster, r *http.Request) (envelope, bool) {
+	g, found := c.Group(r.Context(), r.PathValue("consumer"))
+	return envelope{"topics": g.V3Detail(c.Intervals())}, found
 }
 
 func (a *API) judge(w http.ResponseWriter, r *http.Request, all bool) {
@@ -303,5 +260,5 @@ func (a *API) forget(w http.ResponseWriter, r *http.Request) {
 	if c := a.cfg.Clusters[r.PathValue("cluster")]; c != nil {
 		c.Forget(r.Context(), r.PathValue("consumer"), r.PathValue("topic"))
 	}
-	a.ok(w, r, "consumer group removed", nil)
+	a.ok(w, r, "consumer group removed", envelope{})
 }

@@ -1,13 +1,16 @@
 package web
 
 import (
+	"cmp"
 	"encoding/json"
-	"github.com/skeinmq/skein/internal/transport/httpd"
 	"io"
 	"maps"
 	"net/http"
 	"slices"
 	"strings"
+
+	"github.com/rs/zerolog"
+	"github.com/skeinmq/skein/internal/transport/httpd"
 )
 
 // kinds are the kinds of modules that /v3/config knows.
@@ -22,31 +25,36 @@ func (a *API) mainConfig(w http.ResponseWriter, r *http.Request) {
 }
 
 func (a *API) listModules(w http.ResponseWriter, r *http.Request) {
-	kind := r.PathValue("kind")
-	if !slices.Contains(kinds, kind) {
+	if kind := r.PathValue("kind"); slices.Contains(kinds, kind) {
+		a.ok(w, r, "module list returned", envelope{"coordinator": kind, "modules": sortedKeys(a.cfg.Modules[kind])})
+	} else {
 		unknownPath(w, r)
-		return
 	}
-	a.ok(w, r, "module list returned", envelope{"coordinator": kind, "modules": sortedKeys(a.cfg.Modules[kind])})
 }
 
 func (a *API) describeModule(w http.ResponseWriter, r *http.Request) {
-	kind := r.PathValue("kind")
-	if !slices.Contains(kinds, kind) {
+	if kind := r.PathValue("kind"); slices.Contains(kinds, kind) {
+		a.module(w, r, kind, r.PathValue("name"))
+	} else {
 		unknownPath(w, r)
-		return
 	}
-	module, ok := a.cfg.Modules[kind][r.PathValue("name")]
-	if !ok {
+}
+
+// module responds with the settings of one module.
+func (a *API) module(w http.ResponseWriter, r *http.Request, kind, name string) {
+	if module, ok := a.cfg.Modules[kind][name]; ok {
+		a.ok(w, r, kind+" module detail returned", envelope{"module": module})
+	} else {
 		a.refuse(w, r, http.StatusNotFound, kind+" module not found")
-		return
 	}
-	a.ok(w, r, kind+" module detail returned", envelope{"module": module})
 }
 
 func (a *API) level(w http.ResponseWriter, r *http.Request) {
-	a.ok(w, r, "log level returned", envelope{"level": a.cfg.Level()})
+	a.ok(w, r, "log level returned", envelope{"level": zerolog.GlobalLevel().String()})
 }
+
+// levelAliases are the other names that Burrow accepts for log levels.
+var levelAliases = map[string]string{"trace": "debug", "warning": "warn"}
 
 // maxLevelBody bounds the body of a request that sets the log level.
 const maxLevelBody = 4 << 10
@@ -57,16 +65,12 @@ func (a *API) setLevel(w http.ResponseWriter, r *http.Request) {
 		a.refuse(w, r, http.StatusBadRequest, "could not decode message body")
 		return
 	}
-	level := strings.ToLower(body.Level)
-	switch level {
-	case "trace":
-		level = "debug"
-	case "warning":
-		level = "warn"
-	}
-	if !a.cfg.SetLevel(level) {
+	name := strings.ToLower(body.Level)
+	level, err := zerolog.ParseLevel(cmp.Or(levelAliases[name], name))
+	if err != nil || name == "" {
 		a.refuse(w, r, http.StatusNotFound, "unknown log level")
 		return
 	}
-	a.ok(w, r, "set log level", nil)
+	zerolog.SetGlobalLevel(level)
+	a.ok(w, r, "set log level", envelope{})
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
+	"github.com/rs/zerolog"
 	"github.com/skeinmq/skein/internal/lag"
 )
 
@@ -99,7 +100,8 @@ func TestGoldenCaptures(t *testing.T) {
 		t.Fatal(err)
 	}
 	l := newLab(t)
-	level := "debug"
+	defer zerolog.SetGlobalLevel(zerolog.GlobalLevel())
+	zerolog.SetGlobalLevel(zerolog.DebugLevel)
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(NewCollector(l.State))
 	settings := map[string]any{"class-name": "kafka"}
@@ -108,14 +110,8 @@ func TestGoldenCaptures(t *testing.T) {
 		Modules: map[string]map[string]any{
 			"cluster": {"lab": settings}, "consumer": {"labc": settings}, "storage": {"default": settings}, "evaluator": {"default": settings},
 		},
-		Main:  map[string]any{"general": settings, "logging": settings, "zookeeper": settings, "httpserver": settings},
-		Level: func() string { return level }, SetLevel: func(s string) bool {
-			ok := slices.Contains([]string{"debug", "info", "warn", "error"}, s)
-			if ok {
-				level = s
-			}
-			return ok
-		},
+		Main:    map[string]any{"general": settings, "logging": settings, "zookeeper": settings, "httpserver": settings},
+		Ready:   func() bool { return true },
 		Metrics: promhttp.HandlerFor(registry, promhttp.HandlerOpts{}),
 	})
 	server := httptest.NewServer(api.Handler())
@@ -123,7 +119,8 @@ func TestGoldenCaptures(t *testing.T) {
 	client := &http.Client{CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
 	for _, c := range golden.Captures {
 		if c.Name == "70-after-topic-delete-topics" {
-			l.Observe(lag.TopicGone{Topic: "doomed"}, lag.GroupGone{Group: "g-stall"}, lag.CommitGone{Group: "g-partial", Topic: "orders"})
+			remaining := []lag.Topic{{Name: "orders", Partitions: 2}, {Name: "__consumer_offsets", Partitions: 4}}
+			l.Observe(lag.Topics{Topics: remaining}, lag.GroupGone{Group: "g-stall"}, lag.CommitGone{Group: "g-partial", Topic: "orders"})
 			l.now = l.now.Add(10 * time.Second)
 		}
 		t.Run(c.Name, func(t *testing.T) {
@@ -247,7 +244,7 @@ func compareMetrics(t *testing.T, want []string, body string) {
 
 func TestToken(t *testing.T) {
 	l := newLab(t)
-	h := New(Config{Clusters: map[string]Cluster{"lab": Local{l.State}}, Token: "secret"}).Handler()
+	h := New(Config{Clusters: map[string]Cluster{"lab": Local{l.State}}, Token: "secret", Metrics: http.NotFoundHandler()}).Handler()
 	for _, c := range []struct {
 		token  string
 		status int

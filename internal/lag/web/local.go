@@ -9,8 +9,6 @@ import (
 // Local is a cluster whose windows this process holds.
 type Local struct{ *lag.State }
 
-var _ Cluster = Local{}
-
 // Topics implements Cluster.
 func (l Local) Topics(context.Context) []string { return l.State.Topics() }
 

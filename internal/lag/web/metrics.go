@@ -5,6 +5,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/skeinmq/skein/internal/base/metric"
 	"github.com/skeinmq/skein/internal/lag"
 )
 
@@ -107,11 +108,7 @@ func (c Collector) collect(s Watched, out chan<- prometheus.Metric) {
 			}
 		}
 	}
-	up := 0.0
-	if r.Health.Up {
-		up = 1
-	}
-	emit(sourceUp, up)
+	emit(sourceUp, metric.Of(r.Health.Up))
 	if !r.Ends.IsZero() {
 		emit(age, float64(r.Ends.UnixMilli())/1000)
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync/atomic"
 
 	"github.com/go-zookeeper/zk"
 	"github.com/rs/zerolog"
@@ -16,8 +17,6 @@ type Lease struct {
 	settings lag.ZooKeeperSettings
 	log      zerolog.Logger
 }
-
-var _ lag.Lease = (*Lease)(nil)
 
 // NewLease checks the settings and connects to nothing. The error joins a [lag.SettingError] for each mistake.
 func NewLease(settings lag.ZooKeeperSettings, log zerolog.Logger) (*Lease, error) {
@@ -51,12 +50,10 @@ func (l *Lease) Hold(ctx context.Context, work func(held context.Context, memo l
 func (l *Lease) once(ctx context.Context, work func(held context.Context, memo lag.Memo)) (worked bool, err error) {
 	held, lose := context.WithCancel(ctx)
 	defer lose()
-	locked := make(chan struct{}) // the lock is ours, so from now on a lost connection counts
+	var locked atomic.Bool // from then on, a lost connection loses the lease
 	s, err := open(&l.settings, l.log, func() {
-		select {
-		case <-locked:
+		if locked.Load() {
 			lose()
-		default:
 		}
 	})
 	if err != nil {
@@ -75,7 +72,7 @@ func (l *Lease) once(ctx context.Context, work func(held context.Context, memo l
 		<-waited
 		return false, ctx.Err()
 	}
-	close(locked)
+	locked.Store(true)
 	if s.State() != zk.StateHasSession {
 		return false, zk.ErrConnectionClosed
 	}
@@ -96,28 +93,19 @@ const absent = -2 // a version that the ensemble never gives
 // maxMemo is what fits into a node: a bit less than the 1 MiB that ZooKeeper allows a request by default.
 const maxMemo = 1 << 20 * 9 / 10
 
-// node is what a node holds.
-type node struct {
-	data    []byte
-	version int32
-}
-
 // Read implements [lag.Memo].
 func (m *memo) Read(ctx context.Context) ([]byte, error) {
-	n, err := within(ctx, func() (node, error) {
-		data, stat, err := m.s.Get(m.path)
-		if errors.Is(err, zk.ErrNoNode) {
-			return node{nil, absent}, nil
-		}
-		if err != nil {
-			return node{}, err
-		}
-		return node{data, stat.Version}, nil
-	})
-	if err == nil {
-		m.version = n.version
+	var data []byte
+	var stat *zk.Stat
+	switch err := within(ctx, func() (err error) { data, stat, err = m.s.Get(m.path); return err }); {
+	case errors.Is(err, zk.ErrNoNode):
+		m.version = absent
+		return nil, nil
+	case err != nil:
+		return nil, err
 	}
-	return n.data, err
+	m.version = stat.Version
+	return data, nil
 }
 
 // Write implements [lag.Memo].
@@ -125,40 +113,30 @@ func (m *memo) Write(ctx context.Context, b []byte) error {
 	if len(b) > maxMemo {
 		return fmt.Errorf("incident state of %d bytes exceeds the ZooKeeper node limit of %d", len(b), maxMemo)
 	}
-	before := m.version
-	version, err := within(ctx, func() (int32, error) {
+	before, stat := m.version, &zk.Stat{} // a new node has version 0
+	err := within(ctx, func() (err error) {
 		if before == absent {
-			_, err := m.s.Create(m.path, b, 0, zk.WorldACL(zk.PermAll))
-			return 0, err
+			_, err = m.s.Create(m.path, b, 0, zk.WorldACL(zk.PermAll))
+		} else {
+			stat, err = m.s.Set(m.path, b, before)
 		}
-		stat, err := m.s.Set(m.path, b, before)
-		if err != nil {
-			return 0, err
-		}
-		return stat.Version, nil
+		return err
 	})
 	if err == nil {
-		m.version = version
+		m.version = stat.Version
 	}
 	return err
 }
 
-// within waits for a call of the library no longer than ctx. One that is left alone ends with the session.
-func within[T any](ctx context.Context, call func() (T, error)) (T, error) {
-	type result struct {
-		value T
-		err   error
-	}
-	done := make(chan result, 1)
-	go func() {
-		value, err := call()
-		done <- result{value, err}
-	}()
+// within waits for call until ctx ends. An abandoned call runs on until the session closes, so after
+// an error the caller must not read the variables that call sets.
+func within(ctx context.Context, call func() error) error {
+	done := make(chan error, 1)
+	go func() { done <- call() }()
 	select {
-	case r := <-done:
-		return r.value, r.err
+	case err := <-done:
+		return err
 	case <-ctx.Done():
-		var none T
-		return none, ctx.Err()
+		return ctx.Err()
 	}
 }

@@ -3,6 +3,8 @@ package zookeeper
 import (
 	"context"
 	"errors"
+	"maps"
+	"slices"
 	"strconv"
 	"sync"
 	"time"
@@ -23,8 +25,6 @@ type Offsets struct {
 	mu     sync.Mutex // guards groups
 	groups map[string]map[place]bool
 }
-
-var _ lag.Source = (*Offsets)(nil)
 
 type place struct {
 	topic     string
@@ -55,14 +55,14 @@ func (b *beside) Observe(seen ...lag.Observation) {
 	for i, one := range seen {
 		if all, ok := one.(lag.Groups); ok {
 			b.offsets.mu.Lock()
-			names := append([]string(nil), all.Groups...)
+			names := slices.Clone(all.Groups)
 			for name := range b.offsets.groups {
 				if b.accept(name) {
 					names = append(names, name)
 				}
 			}
 			b.offsets.mu.Unlock()
-			seen = append([]lag.Observation(nil), seen...)
+			seen = slices.Clone(seen)
 			seen[i] = lag.Groups{Groups: names}
 		}
 	}
@@ -162,7 +162,7 @@ func (o *Offsets) group(s *session, group string, out lag.Sink) (map[place]bool,
 		return nil, err
 	}
 	found := map[place]bool{}
-	owners := map[string]*lag.Member{}
+	owners := map[string]lag.Member{}
 	var commits []lag.Commit
 	for _, topic := range topics {
 		partitions, err := children(s, root+"/offsets/"+topic)
@@ -195,20 +195,13 @@ func (o *Offsets) group(s *session, group string, out lag.Sink) (map[place]bool,
 			} else if err != nil {
 				return nil, err
 			}
-			m := owners[string(owner)]
-			if m == nil {
-				m = &lag.Member{ID: string(owner), Host: string(owner)} // the id begins with the group and the host
-				owners[m.ID] = m
-			}
-			m.Partitions = append(m.Partitions, lag.TopicPartitions{Topic: topic, Partitions: []int32{int32(partition)}})
+			id := string(owner) // begins with the group and the host
+			owned := lag.TopicPartitions{Topic: topic, Partitions: []int32{int32(partition)}}
+			owners[id] = lag.Member{ID: id, Host: id, Partitions: append(owners[id].Partitions, owned)}
 		}
 	}
 	if len(found) > 0 {
-		members := make([]lag.Member, 0, len(owners))
-		for _, m := range owners {
-			members = append(members, *m)
-		}
-		out.Observe(lag.Commits{Commits: commits}, lag.Members{Group: group, Members: members})
+		out.Observe(lag.Commits{Commits: commits}, lag.Members{Group: group, Members: slices.Collect(maps.Values(owners))})
 	}
 	return found, nil
 }

@@ -16,31 +16,22 @@ import (
 
 // check fills in defaults. All mistakes are reported together, each as a [lag.SettingError].
 func check(s *lag.ZooKeeperSettings, path string) error {
-	var wrong []error
-	refuse := func(key, format string, args ...any) {
-		wrong = append(wrong, &lag.SettingError{Key: key, Err: fmt.Errorf(format, args...)})
-	}
+	var errs lag.SettingErrors
 	if len(s.Servers) == 0 {
-		refuse("servers", "at least one HOST:PORT is required")
+		errs.Addf("servers", "at least one HOST:PORT is required")
 	}
 	for i, server := range s.Servers {
 		if host, port, err := net.SplitHostPort(server); err != nil || host == "" || port == "" {
-			refuse(fmt.Sprintf("servers[%d]", i), "invalid address %q: expected HOST:PORT", server)
+			errs.Addf(fmt.Sprintf("servers[%d]", i), "invalid address %q: expected HOST:PORT", server)
 		}
 	}
-	s.Timeout = cmp.Or(s.Timeout, 6*time.Second)
-	if s.Timeout < time.Second {
-		refuse("timeout", "must be at least 1s, got %v", s.Timeout)
-	}
-	s.Refresh = cmp.Or(s.Refresh, time.Minute)
-	if s.Refresh < time.Second {
-		refuse("refresh", "must be at least 1s, got %v", s.Refresh)
-	}
+	s.Timeout = errs.Duration("timeout", s.Timeout, 6*time.Second)
+	s.Refresh = errs.Duration("refresh", s.Refresh, time.Minute)
 	s.Path = strings.TrimSuffix(cmp.Or(s.Path, path), "/")
 	if s.Path != "" && (!strings.HasPrefix(s.Path, "/") || strings.Contains(s.Path, "//")) {
-		refuse("path", "invalid path %q: expected an absolute path such as /kafka", s.Path)
+		errs.Addf("path", "invalid path %q: expected an absolute path such as /kafka", s.Path)
 	}
-	return errors.Join(wrong...)
+	return errors.Join(errs...)
 }
 
 // session is one connection to the ensemble, over which the client of the library comes back by itself until the session is closed.

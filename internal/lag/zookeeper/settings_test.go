@@ -39,7 +39,7 @@ func TestGroupsInZooKeeperAreNotGoneForKafka(t *testing.T) {
 	}
 	o.groups["old"] = map[place]bool{{"orders", 0}: true}
 	var seen observed
-	o.Beside(&seen, func(string) bool { return true }).Observe(lag.TopicGone{Topic: "t"}, lag.Groups{Groups: []string{"new"}})
+	o.Beside(&seen, func(string) bool { return true }).Observe(lag.GroupGone{Group: "g"}, lag.Groups{Groups: []string{"new"}})
 	if got := seen[1].(lag.Groups).Groups; !slices.Equal(got, []string{"new", "old"}) {
 		t.Errorf("groups %v, want new and old", got)
 	}
