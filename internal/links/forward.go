@@ -43,13 +43,6 @@ type forward struct {
 	result core.PartitionBatch // final once done is closed
 }
 
-// forwardState is the part of a link that forwarding uses.
-type forwardState struct {
-	queued     int            // bytes
-	queuedFrom map[string]int // by principal
-	held       map[producerKey]heldSequence
-}
-
 type producerKey struct {
 	log        topology.LogID
 	generation topology.Version
@@ -102,9 +95,6 @@ func (l *link) accept(f *forward, key producerKey, batch []byte) error {
 		return errRetry
 	}
 	delete(l.held, key)
-	if l.queuedFrom == nil {
-		l.queuedFrom = map[string]int{}
-	}
 	f.batch, m.forwards = slices.Clone(batch), append(m.forwards, f)
 	l.queued, l.queuedFrom[f.principal] = l.queued+len(batch), own+len(batch)
 	l.workers[m.broker].send.notify()

@@ -46,7 +46,10 @@ type link struct {
 	mirrors  map[topology.LogID]*mirror
 	workers  map[int32]*worker // by the ID of a source broker
 	resumeAt time.Time         // of fetches, under the rate limit
-	forwardState
+
+	queued     int            // bytes of unfinished forwards
+	queuedFrom map[string]int // the same by principal
+	held       map[producerKey]heldSequence
 }
 
 // worker holds the signals of the two goroutines that talk to one source broker.
@@ -90,9 +93,9 @@ func (m *mirror) throttled() bool { return time.Since(m.throttledUntil) < 4*fetc
 
 func newLink(s *Service, cfg source.Link) *link {
 	l := &link{
-		Link: cfg, s: s, log: s.logger(cfg.Name), ready: make(chan struct{}), rescan: newSignal(), relocate: newSignal(),
+		Link: cfg, s: s, log: s.cfg.Logger.With().Str("link", cfg.Name).Logger(), ready: make(chan struct{}), rescan: newSignal(), relocate: newSignal(),
 		memory:  newFetchMemory(s.cfg.FetchMemory / int64(len(s.cfg.Links))),
-		mirrors: map[topology.LogID]*mirror{}, workers: map[int32]*worker{},
+		mirrors: map[topology.LogID]*mirror{}, workers: map[int32]*worker{}, queuedFrom: map[string]int{},
 	}
 	l.syncer.link, l.syncer.turn, l.held = l, make(chan struct{}, 1), map[producerKey]heldSequence{}
 	l.copier.link, l.copier.requests = l, make(chan chan struct{})

@@ -173,16 +173,10 @@ func (s signal) notify() { wait.Signal(s) }
 
 // await waits for a notification or the limit, and reports whether ctx is still live.
 func (s signal) await(ctx context.Context, limit time.Duration) bool {
-	timer := time.NewTimer(limit)
-	defer timer.Stop()
 	select {
 	case <-s:
-	case <-timer.C:
+	case <-time.After(limit):
 	case <-ctx.Done():
 	}
 	return ctx.Err() == nil
-}
-
-func (s *Service) logger(link string) zerolog.Logger {
-	return s.cfg.Logger.With().Str("link", link).Logger()
 }

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/skeinmq/skein/internal/base/metric"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
@@ -13,17 +14,15 @@ type metrics struct {
 }
 
 func newMetrics(s *Service, r prometheus.Registerer) *metrics {
-	counter := func(name, help string, labels ...string) *prometheus.CounterVec {
-		return prometheus.NewCounterVec(prometheus.CounterOpts{Name: name, Help: help}, append([]string{"link"}, labels...))
-	}
+	f := metric.With(r)
 	m := &metrics{
 		s:         s,
-		bytes:     counter("skein_link_fetched_bytes_total", "Bytes of record batches fetched from a link's source."),
-		skipped:   counter("skein_link_skipped_offsets_total", "Offsets that a link's source deleted before they were mirrored."),
-		forwarded: counter("skein_link_forwarded_batches_total", "Record batches of clients that were forwarded to a link's source.", "outcome"),
+		bytes:     f.CounterVec("skein_link_fetched_bytes_total", "Bytes of record batches fetched from a link's source.", "link"),
+		skipped:   f.CounterVec("skein_link_skipped_offsets_total", "Offsets that a link's source deleted before they were mirrored.", "link"),
+		forwarded: f.CounterVec("skein_link_forwarded_batches_total", "Record batches of clients that were forwarded to a link's source.", "link", "outcome"),
 	}
 	if r != nil {
-		r.MustRegister(m, m.bytes, m.skipped, m.forwarded)
+		r.MustRegister(m)
 	}
 	return m
 }

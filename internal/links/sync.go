@@ -281,7 +281,7 @@ func (y *syncer) stragglers(ctx context.Context, atSource []manifest.Topic) (pro
 	if y.firstEnds = map[string][]topology.Offset{}; len(names) == 0 {
 		return nil
 	}
-	listed, err := y.src.Offsets(ctx, true, names...)
+	listed, err := y.src.Admin.ListEndOffsets(ctx, names...)
 	for _, name := range names {
 		t, _ := y.s.cfg.Catalog.Lookup(name)
 		ends, unread := make([]topology.Offset, len(listed[name])), error(nil)

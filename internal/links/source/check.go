@@ -57,8 +57,8 @@ func (s *Source) Check(ctx context.Context) (*Check, error) {
 	var starts, ends kadm.ListedOffsets
 	var sizes map[string]map[int32]int64
 	if len(names) > 0 {
-		starts, _ = s.Offsets(ctx, false, names...) // a failure leaves partitions out
-		ends, _ = s.Offsets(ctx, true, names...)
+		starts, _ = s.Admin.ListStartOffsets(ctx, names...) // a failure leaves partitions out
+		ends, _ = s.Admin.ListEndOffsets(ctx, names...)
 		sizes = s.sizes(ctx, d, partitions)
 		(&trial{Source: s, starts: starts, ends: ends}).run(ctx, d)
 	}
@@ -96,7 +96,7 @@ func (s *Source) Check(ctx context.Context) (*Check, error) {
 		}
 		c.Topics = append(c.Topics, topic)
 	}
-	if quotas, _ := s.admin.DescribeClientQuotas(ctx, false, nil); len(quotas) > 0 { // if the link may read them
+	if quotas, _ := s.Admin.DescribeClientQuotas(ctx, false, nil); len(quotas) > 0 { // if the link may read them
 		d.note("the quotas of %d users or clients are not copied", len(quotas))
 	}
 	if len(s.Groups) == 0 {
@@ -108,7 +108,7 @@ func (s *Source) Check(ctx context.Context) (*Check, error) {
 
 // sizes returns the bytes of each partition's largest replica.
 func (s *Source) sizes(ctx context.Context, d *Description, partitions kadm.TopicsSet) map[string]map[int32]int64 {
-	dirs, err := s.admin.DescribeAllLogDirs(ctx, partitions)
+	dirs, err := s.Admin.DescribeAllLogDirs(ctx, partitions)
 	if err != nil {
 		d.note("the sizes of the topics cannot be read: %v", err)
 	}
@@ -127,7 +127,7 @@ func (s *Source) sizes(ctx context.Context, d *Description, partitions kadm.Topi
 // users lists the source's SCRAM users, if the link may, and the users in the copied ACLs.
 func (s *Source) users(ctx context.Context, d *Description) []string {
 	names := map[string]bool{}
-	described, _ := s.admin.DescribeUserSCRAMs(ctx)
+	described, _ := s.Admin.DescribeUserSCRAMs(ctx)
 	for name := range described {
 		names[name] = true
 	}

@@ -31,7 +31,7 @@ type Converter struct {
 type Source struct {
 	Link
 	Client  *kgo.Client
-	admin   *kadm.Client
+	Admin   *kadm.Client
 	convert Converter
 }
 
@@ -41,7 +41,7 @@ func Open(l Link, convert Converter) (*Source, error) {
 	if err != nil {
 		return nil, fmt.Errorf("link %s: %w", l.Name, err)
 	}
-	return &Source{Link: l, Client: client, admin: kadm.NewClient(client), convert: convert}, nil
+	return &Source{Link: l, Client: client, Admin: kadm.NewClient(client), convert: convert}, nil
 }
 
 // TopicID returns the manifest.Topic.ID for a topic ID, which is zero before Kafka 2.8.
@@ -94,10 +94,7 @@ func (s *Source) Describe(ctx context.Context) (*Description, error) {
 	} else if err != nil {
 		return nil, fmt.Errorf("cannot reach %s: %w", strings.Join(s.Servers, ", "), err)
 	}
-	d := &Description{ProducerScopes: map[string]string{}, metadata: map[string]kmsg.MetadataResponseTopic{}}
-	if meta.ClusterID != nil {
-		d.ClusterID = *meta.ClusterID
-	}
+	d := &Description{ClusterID: *cmp.Or(meta.ClusterID, new("")), ProducerScopes: map[string]string{}, metadata: map[string]kmsg.MetadataResponseTopic{}}
 	found, names := map[string]manifest.Topic{}, []string(nil)
 	for _, t := range meta.Topics {
 		if t.Topic == nil || t.IsInternal || !s.Topics.Match(*t.Topic) {
@@ -130,7 +127,7 @@ func (s *Source) Describe(ctx context.Context) (*Description, error) {
 // topicConfigs gives the topics of a source that cannot describe any configs the one that deletes nothing.
 func (s *Source) topicConfigs(ctx context.Context, d *Description, names []string) (configs kadm.ResourceConfigs, _ error) {
 	if !d.lacks(kmsg.DescribeConfigs) {
-		return s.admin.DescribeTopicConfigs(ctx, names...)
+		return s.Admin.DescribeTopicConfigs(ctx, names...)
 	}
 	d.note("the source cannot describe topic configs, so the mirrors have unlimited retention and otherwise this cluster's defaults")
 	for _, name := range names {
@@ -199,12 +196,4 @@ func (s *Source) Partitions(ctx context.Context, topic string) (int, error) {
 		return 0, errors.New("the response omits the topic")
 	}
 	return len(resp.Topics[0].Partitions), kerr.ErrorForCode(resp.Topics[0].ErrorCode)
-}
-
-// Offsets lists the log starts, or the high watermarks, of topics.
-func (s *Source) Offsets(ctx context.Context, ends bool, topics ...string) (kadm.ListedOffsets, error) {
-	if ends {
-		return s.admin.ListEndOffsets(ctx, topics...)
-	}
-	return s.admin.ListStartOffsets(ctx, topics...)
 }

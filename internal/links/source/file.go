@@ -277,12 +277,8 @@ func parseTLS(n *yaml.Node, dir string) (*lag.TLSSettings, *keyFiles, error) {
 	for _, path := range []*string{&s.CAFile, &s.ExtraCAFile, &s.CertFile, &s.KeyFile, &s.KeyPasswordFile} {
 		*path = resolve(dir, *path)
 	}
-	return &s.TLSSettings, takeKeyFiles(&s.TLSSettings, "tls.key-password-file", func() (string, error) {
-		if s.KeyPasswordFile == "" {
-			return "", nil
-		}
-		return lag.ReadText(s.KeyPasswordFile)
-	}), err
+	password := func() (string, error) { return lag.ReadSecret("", s.KeyPasswordFile) }
+	return &s.TLSSettings, takeKeyFiles(&s.TLSSettings, "tls.key-password-file", password), err
 }
 
 func resolve(dir, path string) string {

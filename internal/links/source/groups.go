@@ -18,7 +18,7 @@ func isShare(g kadm.ListedGroup) bool {
 }
 
 func (s *Source) describeGroups(ctx context.Context, d *Description, topics map[string]manifest.Topic) {
-	listed, err := s.admin.ListGroups(ctx)
+	listed, err := s.Admin.ListGroups(ctx)
 	var names, queues []string
 	for _, g := range listed.Sorted() {
 		if isShare(g) {
@@ -47,7 +47,7 @@ func (s *Source) describeGroups(ctx context.Context, d *Description, topics map[
 	if len(names) == 0 {
 		return
 	}
-	fetched := s.admin.FetchManyOffsets(ctx, names...)
+	fetched := s.Admin.FetchManyOffsets(ctx, names...)
 	configs := kmsg.NewPtrDescribeConfigsRequest()
 	for _, name := range names {
 		g, failed := manifest.Group{Name: name, Kafka: true}, fetched[name].Err

@@ -25,13 +25,10 @@ type httpAPI struct {
 func (h *httpAPI) credentials() (c apiclient.Credentials, err error) {
 	c.TLS = h.tls
 	if s := h.sasl; s != nil && s.Token+s.TokenFile != "" {
-		if c.Token = s.Token; s.TokenFile != "" {
-			c.Token, err = lag.ReadText(s.TokenFile)
-		}
+		c.Token, err = lag.ReadSecret(s.Token, s.TokenFile)
 	} else if s != nil {
-		if c.User, c.Password = s.Username, s.Password; s.PasswordFile != "" {
-			c.Password, err = lag.ReadText(s.PasswordFile)
-		}
+		c.User = s.Username
+		c.Password, err = lag.ReadSecret(s.Password, s.PasswordFile)
 	}
 	if err == nil {
 		err = c.Check(h.servers)

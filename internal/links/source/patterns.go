@@ -3,6 +3,7 @@ package source
 import (
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 )
 
@@ -53,14 +54,8 @@ func (ps Patterns) Match(name string) (selected bool) {
 
 // unmatched returns the items that select none of the names.
 func (ps Patterns) unmatched(names []string) (items []string) {
-next:
 	for _, p := range ps {
-		for _, name := range names {
-			if p.re.MatchString(name) {
-				continue next
-			}
-		}
-		if !p.exclude {
+		if !p.exclude && !slices.ContainsFunc(names, p.re.MatchString) {
 			items = append(items, p.text)
 		}
 	}
