@@ -4,11 +4,16 @@ import (
 	"context"
 	"net/http"
 	"runtime"
+	"slices"
+	"time"
 
+	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/interbroker/call"
 	"github.com/skeinmq/skein/internal/transport/adminhttp"
 	"github.com/skeinmq/skein/internal/transport/console"
+	"github.com/skeinmq/skein/internal/transport/httpd"
 )
 
 // withConsole serves the web console in front of the client API.
@@ -18,7 +23,15 @@ func (n *node) withConsole(api http.Handler) http.Handler {
 		Guard: n.guard, Sessions: n.accounts, Origins: n.cfg.AllowedOrigins,
 		Throughput: &n.throughput, TopicDefaults: n.topicDefaults, FeatureLevel: n.featureLevel,
 		Decoder: n.decoder, Schemas: n.schemas.Cache(), Registry: n.schemas.Schemas(),
-		Searches: console.NewSearchPool(runtime.GOMAXPROCS(0), n.registry),
+		DeadLetterTopic: n.consumers.Admin.DeadLetterTopic,
+		Searches:        console.NewSearchPool(runtime.GOMAXPROCS(0), n.registry),
+	}
+	connections := call.New(n.calls, "console/connections", func(context.Context, call.None) (httpd.Connections, error) {
+		return n.listeners.pools.http.Pending.Connections(), nil
+	})
+	cfg.Connections, cfg.TopicUsage = atAllBrokers(n, connections), atAllBrokers(n, call.New(n.calls, "console/topics", n.topicUsage))
+	if n.cfg.SchemaRegistry.URL == "" {
+		cfg.Registrar = n.schemas
 	}
 	if n.objects != nil {
 		cfg.Backups = backupView{n}
@@ -27,6 +40,44 @@ func (n *node) withConsole(api http.Handler) http.Handler {
 		cfg.Lag = map[string]console.LagSource{n.cfg.LagCluster: n.lagView()}
 	}
 	return console.Mount(cfg, api)
+}
+
+// atAllBrokers includes the brokers that are down, so that their results are errors and not absent.
+func atAllBrokers[T any](n *node, c call.Call[call.None, T]) func(context.Context) []call.Result[T] {
+	return func(ctx context.Context) []call.Result[T] {
+		live := append(cluster{n}.Live(), n.members.Self())
+		results := c.AtEach(ctx, live, call.None{})
+		for o := range topology.Ordinal(n.members.Size()) {
+			if !slices.Contains(live, o) {
+				results = append(results, call.Result[T]{Broker: o, Err: topology.ErrUnavailable})
+			}
+		}
+		return results
+	}
+}
+
+// topicUsage sums up the partitions that this broker leads. It omits those that it cannot read.
+func (n *node) topicUsage(ctx context.Context, _ call.None) (map[uuid.UUID]console.TopicUsage, error) {
+	usage, since := map[uuid.UUID]console.TopicUsage{}, time.Now().Add(-console.RateWindow)
+	for _, t := range n.catalogue.List() {
+		for p := range topology.Partition(t.Partitions) {
+			if g, ok := (history{n.owner}).Leader(t.PartitionToken(p)); !ok || g.Leader != n.members.Self() || ctx.Err() != nil {
+				continue
+			}
+			info, margins, u := n.store.Info(t.Log(p)), t.MarginsOf(p), usage[t.ID]
+			if info.Newest.After(since) {
+				from, err := n.store.OffsetForTime(t.Log(p), since)
+				if err != nil {
+					continue
+				}
+				u.Recent += margins.Count(min(from, info.HighWatermark), info.HighWatermark)
+			}
+			u.Records += margins.Count(n.logs.Evicted().Start(t.Log(p), info.Start), info.HighWatermark)
+			u.Partitions, u.Bytes = u.Partitions+1, u.Bytes+info.Bytes
+			usage[t.ID] = u
+		}
+	}
+	return usage, nil
 }
 
 func (n *node) topicDefaults() core.TopicInfo {

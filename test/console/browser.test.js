@@ -80,6 +80,7 @@ test("sign in", async () => {
   await inspect("sign-in");
   await submit("Sign in", { password: ADMIN_PASSWORD });
   await see("3 of 3 brokers ready");
+  await inspect("home-new");
   const [cookie] = await context.cookies();
   assert.deepEqual([cookie.httpOnly, cookie.secure, cookie.sameSite], [true, true, "Lax"]);
   assert.ok(!cookie.value.includes(ADMIN_PASSWORD));
@@ -114,6 +115,12 @@ test("produce a record and find it by its content", async () => {
   await page.press("summary", "Enter");
   assert.equal(await page.innerText("pre"), JSON.stringify(value, null, 2));
   await inspect("records");
+  await submit("Find", { q: "", field: `note = ${JSON.stringify(MARKUP)}` });
+  await see("Found 1 in 1 record.");
+  await inspect("field");
+  await submit("Find", { field: `note ${MARKUP}` });
+  assert.match(await page.getByRole("alert").innerText(), /blink.*the value must be/);
+  await inspect("field-error");
 });
 
 test("redeliver a dead letter", async () => {
@@ -134,8 +141,37 @@ test("redeliver a dead letter", async () => {
   await submit("Redeliver");
   await submit("Redeliver record");
   await see("Redelivered");
+  const again = (await poll()).headers()["skein-poll-id"];
+  await api("POST", "/v1/consumer/nack?consumerId=c1", { ack: again, reason: MARKUP });
+  await api("POST", `/v1/consumer/commit?consumerId=c1&ack=${again}`);
+  await follow("Overview");
+  await see(`1 not redelivered; one failed with: ${MARKUP}`);
+  await inspect("home-dead-letters");
+  await page.locator(".findings li").filter({ hasText: "Dead letters" }).getByRole("link").click();
+  await submit("Redeliver all");
+  await see("receive again: 1.");
+  await inspect("redeliver-all");
+  await submit("Redeliver all");
+  await see("All reviewed dead letters");
   assert.match(await (await poll()).text(), /"orderId":1/);
   await api("POST", "/v1/consumer/goodbye?consumerId=c1");
+});
+
+test("find a topic's readers, and the connected clients", async () => {
+  await follow("Topics");
+  await follow("Size");
+  await see("Size ↓");
+  await see(GROUP);
+  await inspect("topics-sorted");
+  await follow("orders");
+  await follow("Readers");
+  await see(GROUP);
+  await inspect("readers");
+  await follow("Clients");
+  const headers = { Authorization: `Basic ${btoa(`admin:${ADMIN_PASSWORD}`)}`, "User-Agent": MARKUP };
+  await context.request.get("/v1/topic/orders/partitions/0/records", { headers });
+  await page.getByRole("row").filter({ has: page.getByRole("cell", { name: MARKUP, exact: true }), hasText: "topic orders" }).waitFor();
+  await inspect("clients");
 });
 
 test("tail", async () => {
@@ -159,7 +195,10 @@ test("the monitor shows lag", async () => {
 });
 
 test("seek after a preview", async () => {
-  await page.goto(`/ui/group?group=${encodeURIComponent(GROUP)}`);
+  await page.goto("/ui/");
+  await see("no commit for");
+  await inspect("home");
+  await follow(`Group ${GROUP}`);
   await see("no commit for");
   await inspect("group");
   await follow("Show the first uncommitted record");
@@ -241,7 +280,16 @@ test("browse schemas, and produce, decode and search their records", async () =>
     await inspect(`schema-${topic}`);
   }
 
-  await register(GROUP, { schema: schemas.AVRO });
+  await follow("Schemas");
+  await follow("Register a schema");
+  await submit("Check compatibility", { schema: GROUP, text: schemas.AVRO });
+  await inspect("confirm-schema");
+  await submit("Register schema");
+  await follow("New version");
+  assert.equal(JSON.parse(await page.inputValue("[name=text]")).fields[1].doc, MARKUP);
+  await submit("Check compatibility", { text: JSON.stringify({ type: "record", name: "Order", fields: [...fields, { name: "gift", type: "boolean" }] }) });
+  assert.match(await page.getByRole("alert").innerText(), /incompatible.*gift/);
+  await inspect("new-schema");
   await register(GROUP, { schema: JSON.stringify({ type: "record", name: "Order", fields: [...fields, { name: "gift", type: "boolean", default: false }] }) });
   await follow("Schemas");
   await inspect("schemas");
@@ -313,7 +361,7 @@ test("a read-only user can change nothing", async () => {
   await api("POST", "/v1/acls", { acls: grants.map(([resource, operation]) => ({ principal: "viewer", resource, name: "*", operation })) });
   const { secret: token } = await (await api("POST", "/v1/tokens", { user: "viewer" })).json();
   await page.goto(`/ui/group/dead-letters?group=${encodeURIComponent(GROUP)}`);
-  const letter = new URLSearchParams((await page.getByText("Permalink").getAttribute("href"))?.split("?")[1]);
+  const letter = new URLSearchParams((await page.getByText("Permalink").first().getAttribute("href"))?.split("?")[1]);
   await submit("Sign out");
   await submit("Use token", { token });
   await follow("Topics");
@@ -368,7 +416,7 @@ test("plan a restart, and watch the ring change after a kill", async () => {
   await submit("Preview", { broker: "2" });
   await see("Leader afterwards");
   await inspect("plan");
-  await follow("Overview");
+  await follow("Brokers");
   await page.click("#theme");
   const led = page.locator('.ring [data-leader="2"]').first();
   await led.waitFor();
@@ -380,4 +428,9 @@ test("plan a restart, and watch the ring change after a kill", async () => {
   await see("failover");
   assert.equal(await page.getAttribute("html", "data-theme"), "dark");
   await inspect("generations");
+  await follow("Overview");
+  await see("The disk of broker 2");
+  await inspect("home-outage");
+  await follow("Clients");
+  await see("Broker 2 did not report");
 });

@@ -1,11 +1,12 @@
 // Package demo generates the traffic of a small shop. The group "billing" keeps up with the orders
 // and rejects a few, which become dead letters. The group "analytics" stalls on the page views. The
-// queue "shipping" packs the orders, and retries some.
+// queue "shipping" packs the orders, and retries some. The queue "receipts" fails every job.
 package demo
 
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"math"
 	"math/rand/v2"
@@ -24,6 +25,9 @@ const (
 	tick      = 200 * time.Millisecond
 )
 
+const orderSchema = `{"type":"object","additionalProperties":false,"required":["orderId"],` +
+	`"properties":{"orderId":{"type":"integer"},"item":{"type":"object"},"card":{"type":"string"}}}`
+
 // Run generates traffic on the cluster at url until ctx ends or a request fails.
 func Run(ctx context.Context, url string, cr apiclient.Credentials) error {
 	if err := prepare(ctx, url, cr); err != nil {
@@ -40,6 +44,10 @@ func Run(ctx context.Context, url string, cr apiclient.Credentials) error {
 	g.Go(func() error { return bill(ctx, c, "billing-2") })
 	g.Go(func() error {
 		_ = c.Work(ctx, shipping, ship) // below feature level 5, the rest runs without the queue
+		return nil
+	})
+	g.Go(func() error {
+		_ = c.Work(ctx, receipts, func(context.Context, *client.Job) error { return errors.New("the mail server rejects our password") })
 		return nil
 	})
 	g.Go(func() error { return stall(ctx, c) })
@@ -64,6 +72,10 @@ func prepare(ctx context.Context, url string, cr apiclient.Credentials) error {
 		if err != nil && apiclient.StatusOf(err) != http.StatusConflict {
 			return err
 		}
+	}
+	schema := map[string]string{"schemaType": "JSON", "schema": orderSchema}
+	if _, err := api.Call(ctx, http.MethodPost, "/registry/subjects/order/versions", schema, nil); err != nil && apiclient.StatusOf(err) == 0 {
+		return err // a rejection, as from an external registry, leaves the demo without a schema
 	}
 	_, err = api.PatchGroup(ctx, "billing", map[string]any{"maxDeliveries": 2})
 	return err
@@ -115,7 +127,10 @@ func bill(ctx context.Context, c *client.Client, id string) error {
 	return ctx.Err()
 }
 
-var shipping = client.WorkConfig{Queue: "shipping", Topic: orders, Concurrency: 8, StopTimeout: time.Millisecond}
+var (
+	shipping = client.WorkConfig{Queue: "shipping", Topic: orders, Concurrency: 8, StopTimeout: time.Millisecond}
+	receipts = client.WorkConfig{Queue: "receipts", Topic: orders, StopTimeout: time.Millisecond}
+)
 
 func ship(ctx context.Context, job *client.Job) error {
 	switch {

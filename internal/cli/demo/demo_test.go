@@ -27,11 +27,15 @@ func TestOneGroupProgressesAndOneStalls(t *testing.T) {
 	})
 	committed := func(p topology.GroupPartition) bool { return p.Committed != nil && *p.Committed > 0 }
 	nodetest.Await(t, "a commit by billing", func() bool { return slices.ContainsFunc(b.Group("billing").Partitions, committed) })
-	nodetest.Await(t, "an ack and a dead letter in shipping", func() bool {
+	nodetest.Await(t, "retries in receipts, and an ack and a dead letter in shipping", func() bool {
 		var list struct{ Queues []topology.QueueStatus }
 		b.Do("GET /v1/queues", "", &list)
-		return len(list.Queues) == 1 && list.Queues[0].Acked > 0 && list.Queues[0].Dead > 0
+		return len(list.Queues) == 2 && list.Queues[0].Retrying > 0 && list.Queues[1].Acked > 0 && list.Queues[1].Dead > 0
 	})
+	var subjects []string
+	if b.Do("GET /registry/subjects", "", &subjects); !slices.Equal(subjects, []string{"order"}) {
+		t.Errorf("subjects = %q, want order", subjects)
+	}
 	if g := b.Group("analytics"); len(g.Members) != 1 || slices.ContainsFunc(g.Partitions, committed) {
 		t.Errorf("analytics should have a member and no progress: %+v", g)
 	}

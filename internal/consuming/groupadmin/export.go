@@ -24,3 +24,9 @@ func (ad *Admin) ExportOffsets(ctx context.Context, yield func(group string, top
 
 // ExportSettings returns the changed settings of the groups whose names this broker leads.
 func (ad *Admin) ExportSettings() ([]manifest.Group, error) { return ad.cfg.State.Settings.Export() }
+
+// DeadLetterTopic returns a group's setting from this broker's cache, without calling a peer.
+func (ad *Admin) DeadLetterTopic(group string) (_ string, known bool) {
+	settings, known := ad.cfg.State.Settings.Get(group)
+	return settings.DeadLetterTopic, known
+}

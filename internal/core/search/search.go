@@ -33,6 +33,9 @@ type Query struct {
 	Key string
 	// Headers must all be present. Each is NAME, NAME=VALUE or NAME: VALUE.
 	Headers []string
+	// Field compares a field of a JSON value, as in `items[0].sku = "wool"`. A record without the
+	// field never matches.
+	Field string
 	// Since and Until select the record timestamps in [Since, Until).
 	Since, Until time.Time
 }
@@ -40,6 +43,7 @@ type Query struct {
 // Matcher applies a Query. It is not safe for concurrent use.
 type Matcher struct {
 	query     Query
+	field     *field   // nil without Query.Field
 	spellings [][]byte // of Contains, in lower case
 	unicode   bool     // Contains is not ASCII
 	binary    []byte   // Contains as hexadecimal, or nil
@@ -51,7 +55,7 @@ type Matcher struct {
 
 // New compiles q.
 func New(q Query) (*Matcher, error) {
-	for _, text := range append([]string{q.Contains, q.Key}, q.Headers...) {
+	for _, text := range append([]string{q.Contains, q.Key, q.Field}, q.Headers...) {
 		if len(text) > MaxTextBytes {
 			return nil, fmt.Errorf("%.20q is longer than %d bytes", text, MaxTextBytes)
 		}
@@ -69,6 +73,12 @@ func New(q Query) (*Matcher, error) {
 	}
 	for _, text := range spellingsOf(q.Contains) {
 		m.spellings = append(m.spellings, bytes.Clone(m.toLower([]byte(text))))
+	}
+	if q.Field != "" {
+		var err error
+		if m.field, err = parseField(q.Field); err != nil {
+			return nil, fmt.Errorf("field %.60q: %w", q.Field, err)
+		}
 	}
 	return m, nil
 }
@@ -103,7 +113,7 @@ func (m *Matcher) Match(r *recordbatch.Record) bool {
 	switch at := time.UnixMilli(r.Timestamp); {
 	case !q.Since.IsZero() && r.Timestamp < q.Since.UnixMilli(), !q.Until.IsZero() && !at.Before(q.Until):
 		return false
-	case q.Key != "" && !m.isKey(r.Key):
+	case q.Key != "" && !m.isKey(r.Key), m.field != nil && !m.field.match(r.Value):
 		return false
 	}
 	for _, text := range q.Headers {

@@ -23,7 +23,7 @@ func TestAccountsAreManaged(t *testing.T) {
 	ann.base = admin.base
 
 	password := create("POST /ui/access/users user=ann")
-	ann.want("POST /ui/sign-in user=ann&password="+password, 200, "No topics yet")
+	ann.want("POST /ui/sign-in?next=/ui/topics user=ann&password="+password, 200, "No topics yet")
 	if strings.Contains(admin.want("POST /ui/access/users user=ann&password=hunter2", 409, "already exists"), "hunter2") {
 		t.Error("a rejected password is sent back")
 	}
@@ -37,7 +37,7 @@ func TestAccountsAreManaged(t *testing.T) {
 		t.Error("the list shows a token's secret")
 	}
 	admin.want("POST /ui/access/acls principal=ann&effect=allow&operation=read&resource=topic&name=etl.*", 200, "every topic that starts with etl.")
-	ann.want("POST /ui/sign-in token="+token, 200, "etl.in")
+	ann.want("POST /ui/sign-in?next=/ui/topics token="+token, 200, "etl.in")
 	for _, change := range []string{
 		"users user=eve", "users delete=ann&confirmed=", "tokens user=eve", "quotas principal=ann&fetch=1MiB",
 		"acls principal=ann&effect=allow&operation=all&resource=cluster",

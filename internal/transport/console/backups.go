@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/base/units"
+	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
@@ -72,6 +73,10 @@ func showBackups(r *request) (any, error) {
 	if r.Backups == nil {
 		return &backupsView{}, nil
 	}
+	return loadBackups(r, info), nil
+}
+
+func loadBackups(r *request, info core.ClusterInfo) *backupsView {
 	v := &backupsView{HasStore: true, Cuts: r.Backups.Cuts()}
 	switch {
 	case v.Interval == 0:
@@ -88,8 +93,8 @@ func showBackups(r *request) (any, error) {
 	for _, b := range info.Brokers {
 		row := archiveRow{Ordinal: b.Ordinal}
 		if b.Usage != nil { // it has just responded
-			row.Archive, err = r.Backups.Archive(r.ctx, b.Ordinal)
-			row.StoredBytes, row.Known = b.Usage.StoredBytes, err == nil
+			archive, err := r.Backups.Archive(r.ctx, b.Ordinal)
+			row.Archive, row.StoredBytes, row.Known = archive, b.Usage.StoredBytes, err == nil
 		}
 		v.Brokers, v.Partial = append(v.Brokers, row), v.Partial || !row.Known
 		v.Total.StoredBytes += row.StoredBytes
@@ -97,5 +102,5 @@ func showBackups(r *request) (any, error) {
 		v.Total.PendingBytes += row.PendingBytes
 		v.Total.Lag = max(v.Total.Lag, row.Lag)
 	}
-	return v, nil
+	return v
 }

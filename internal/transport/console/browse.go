@@ -50,14 +50,14 @@ func showRecords(r *request) (any, error) {
 	if err != nil {
 		return recordsView{}, core.Invalid("search: %v", err)
 	}
-	if q.Contains != "" || q.Key != "" || q.Headers != nil || !q.Since.IsZero() || !q.Until.IsZero() {
+	if q.Contains != "" || q.Key != "" || q.Field != "" || q.Headers != nil || !q.Since.IsZero() || !q.Until.IsZero() {
 		s.match = m.Match
 	}
 	return browse(s, cmp.Or(r.Get("from"), "newest"), q)
 }
 
 func readQuery(r *request) (q search.Query, err error) {
-	q = search.Query{Contains: r.Get("q"), Key: r.Get("key")}
+	q = search.Query{Contains: r.Get("q"), Key: r.Get("key"), Field: strings.TrimSpace(r.Get("field"))}
 	if header := r.Get("header"); header != "" {
 		q.Headers = []string{header}
 	}

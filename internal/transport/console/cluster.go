@@ -40,6 +40,14 @@ type rangeRow struct {
 }
 
 func showCluster(r *request) (any, error) {
+	v, err := loadCluster(r)
+	if err != nil {
+		return nil, err
+	}
+	return v, nil
+}
+
+func loadCluster(r *request) (*clusterView, error) {
 	info, err := r.Broker.Metadata.DescribeCluster(r.ctx, r.Caller)
 	if err != nil {
 		return nil, err

@@ -14,9 +14,11 @@ import (
 	"strings"
 	"time"
 
+	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/base/fair"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/interbroker/call"
 	"github.com/skeinmq/skein/internal/lag"
 	"github.com/skeinmq/skein/internal/links/report"
 	"github.com/skeinmq/skein/internal/metadata/schema/serde"
@@ -44,6 +46,12 @@ type Config struct {
 	Searches     *SearchPool
 	Schemas      LatestSchemas
 	Registry     core.Schemas // checks permissions itself
+	Registrar    Registrar    // nil with an external registry
+	// Connections and TopicUsage query every broker, and check no permissions. Nor does
+	// DeadLetterTopic, which returns a native group's setting.
+	Connections     func(context.Context) []call.Result[httpd.Connections]
+	TopicUsage      func(context.Context) []call.Result[map[uuid.UUID]TopicUsage]
+	DeadLetterTopic func(group string) (_ string, known bool)
 	// TopicDefaults returns the partition count and the effective settings of a new topic.
 	TopicDefaults func() core.TopicInfo
 	Backups       Backups // nil without an object store
@@ -87,6 +95,7 @@ func (c *Config) pages() []page {
 		{"/ui/topic", "records", "Records", showRecords, nil},
 		{"/ui/topic/value", "", "Download", downloadValue, nil},
 		{"/ui/topic/partitions", "partitions", "Partitions", showPartitions, nil},
+		{"/ui/topic/readers", "groups", "Readers", showGroups, nil},
 		{"/ui/topic/produce", "produce", "Produce", showProduce, produce},
 		{"/ui/topic/settings", "settings", "Settings", showSettings, updateTopic},
 		{"/ui/topic/delete", "settings", "Settings", showSettings, deleteTopic},
@@ -94,7 +103,9 @@ func (c *Config) pages() []page {
 		{"/ui/group/delete", "members", "Members", showMembers, deleteGroup},
 		{"/ui/group/seek", "seek", "Seek", showSeek, seek},
 		{"/ui/group/dead-letters", "dead-letters", "Dead letters", showDeadLetters, redeliver},
+		{"/ui/clients", "clients", "Connected clients", showClients, nil},
 		{"/ui/schemas", "schemas", "Schemas", showSchemas, nil},
+		{"/ui/schemas/new", "new-schema", "Register a schema", showNewSchema, registerSchema},
 		{"/ui/schema", "schema", "Schema", showSchema, nil},
 		{"/ui/transactions", "transactions", "Open transactions", showTransactions, abortTransaction},
 		{"/ui/access/users", "users", "Users", showUsers, changeUser},
@@ -116,7 +127,7 @@ func Mount(cfg Config, api http.Handler) http.Handler {
 	router.HandleFunc("GET /ui/static/{file}", func(w http.ResponseWriter, r *http.Request) {
 		http.ServeFileFS(w, r, files, "static/"+r.PathValue("file"))
 	})
-	router.Handle("GET /ui", cfg.handler(page{title: "Console", show: showHome}))
+	router.Handle("GET /ui", cfg.handler(page{template: "home", title: "Overview", show: showHome}))
 	router.Handle("GET /ui/{unknown...}", cfg.handler(page{title: "Not found", show: showNotFound}))
 	for _, p := range cfg.pages() {
 		router.Handle("GET "+p.path, cfg.handler(p))
@@ -180,16 +191,6 @@ func (p page) run(r *request) (any, error) {
 	}
 	data, unavailable := p.show(r)
 	return data, cmp.Or(err, unavailable)
-}
-
-func showHome(r *request) (any, error) {
-	switch {
-	case r.Broker == nil:
-		return redirect("/ui/groups"), nil
-	case r.Can(core.OpDescribe, core.ResourceCluster):
-		return redirect("/ui/cluster"), nil
-	}
-	return redirect("/ui/topics"), nil
 }
 
 func showNotFound(*request) (any, error) { return nil, fmt.Errorf("page %w", topology.ErrNotFound) }

@@ -155,7 +155,7 @@ func TestFormsAndErrors(t *testing.T) {
 	t.Parallel()
 	b := nodetest.Start(t, "--allowed-origins=https://shop.example")
 	v := visit(t, b)
-	v.want("GET /", 200, "Healthy", "Accept", "text/html")
+	v.want("GET /", 200, "1 of 1 brokers ready", "Accept", "text/html")
 	v.want("GET /", 404, "")
 	v.want("GET /ui/sign-in", 404, "not found")
 	v.want("GET /ui/cluster/links", 200, "No links")
@@ -206,15 +206,20 @@ func TestSessionHasOnlyItsUsersPermissions(t *testing.T) {
 
 	v.want("GET /ui/topics", 200, "Password")
 	v.want("POST /ui/sign-in?next=/ui/groups user=ann&password=pw", 200, "Consumer groups")
-	for _, path := range []string{"", "groups", "group", "group/members", "group/seek"} {
+	for _, path := range []string{"topics", "groups", "group", "group/members", "group/seek"} {
 		if page := v.want("GET /ui/"+path+"?group=shared", 200, "shared"); strings.Contains(page, "private") {
 			t.Errorf("/ui/%s reveals a private name", path)
 		}
 	}
-	for _, path := range []string{"cluster", "cluster/generations", "cluster/plan", "topic?topic=shared", "group?group=private", "topic?topic=shared&q=x",
+	for _, path := range []string{"clients", "cluster", "cluster/generations", "cluster/plan", "topic?topic=shared", "group?group=private", "topic?topic=shared&q=x",
 		"access/users", "access/acls", "access/tokens", "access/quotas"} {
 		v.want("GET /ui/"+path, 403, "User:ann needs")
 	}
+
+	if page := v.want("GET /ui/", 200, "you may not describe the cluster"); strings.Contains(page, "private") || strings.Contains(page, "Nothing needs") {
+		t.Errorf("the home page reveals a private name, or claims that all is well:\n%s", page)
+	}
+	v.want("POST /ui/schemas/new schema=s&type=AVRO&text=%22int%22&confirmed=", 403, "User:ann needs")
 
 	if strings.Contains(v.want("GET /ui/topics", 200, "shared"), "New topic") {
 		t.Error("a user who cannot create topics is offered to")

@@ -22,6 +22,8 @@ type deadLetter struct {
 	Group, Reason, Deliveries string
 	topicID                   string // empty if an older broker wrote it
 	Redelivered               bool
+	partition                 topology.Partition // of the letter itself, as is offset
+	offset                    topology.Offset
 }
 
 func (l *deadLetter) OriginURL() string {
@@ -37,7 +39,13 @@ func dlqHeader(rec *recordbatch.Record, name string) string {
 	return ""
 }
 
-func parseDeadLetter(rec *recordbatch.Record) *deadLetter {
+// parseMark returns the offset of the letter that rec marks as redelivered.
+func parseMark(rec *recordbatch.Record) (_ topology.Offset, ok bool) {
+	offset, err := strconv.ParseInt(dlqHeader(rec, deadletter.HeaderSentBack), 10, 64)
+	return topology.Offset(offset), err == nil
+}
+
+func parseDeadLetter(in topology.Partition, rec *recordbatch.Record) *deadLetter {
 	p, badPartition := strconv.ParseInt(dlqHeader(rec, deadletter.HeaderPartition), 10, 32)
 	offset, badOffset := strconv.ParseInt(dlqHeader(rec, deadletter.HeaderOffset), 10, 64)
 	if badPartition != nil || badOffset != nil {
@@ -45,8 +53,8 @@ func parseDeadLetter(rec *recordbatch.Record) *deadLetter {
 	}
 	return &deadLetter{
 		Origin: topology.RedeliverRequest{Topic: dlqHeader(rec, deadletter.HeaderTopic), Partition: topology.Partition(p), Offset: topology.Offset(offset)},
-		Group:  dlqHeader(rec, deadletter.HeaderGroup), Reason: dlqHeader(rec, deadletter.HeaderReason), Deliveries: dlqHeader(rec, deadletter.HeaderDeliveries),
-		topicID: dlqHeader(rec, deadletter.HeaderTopicID),
+		Group:  dlqHeader(rec, deadletter.HeaderGroup), Reason: shorten(dlqHeader(rec, deadletter.HeaderReason)), Deliveries: dlqHeader(rec, deadletter.HeaderDeliveries),
+		topicID: dlqHeader(rec, deadletter.HeaderTopicID), partition: in, offset: rec.Offset,
 	}
 }
 
@@ -61,8 +69,7 @@ func scanDeadLetters(r *request) (*scan, error) {
 	}
 	s, err := newScan(r, settings.DeadLetterTopic)
 	s.match = func(rec *recordbatch.Record) bool {
-		l := parseDeadLetter(rec)
-		return l != nil && l.Group == r.Get("group")
+		return dlqHeader(rec, deadletter.HeaderGroup) == r.Get("group") && parseDeadLetter(0, rec) != nil
 	}
 	return s, err
 }
@@ -108,53 +115,12 @@ func findRedelivered(rd *reader, letters []record) error {
 			}
 			for _, rec := range res.records {
 				budget -= costOf(&rec)
-				offset, err := strconv.ParseInt(dlqHeader(&rec, deadletter.HeaderSentBack), 10, 64)
-				if l := byOffset[topology.Offset(offset)]; err == nil && l != nil && dlqHeader(&rec, deadletter.HeaderGroup) == l.Group {
+				offset, isMark := parseMark(&rec)
+				if l := byOffset[offset]; isMark && l != nil && dlqHeader(&rec, deadletter.HeaderGroup) == l.Group {
 					l.Redelivered = true
 				}
 			}
 		}
 	}
 	return nil
-}
-
-// redeliver marks the letter last, so a failure can duplicate it but not lose it.
-func redeliver(r *request) (string, error) {
-	s, err := scanDeadLetters(r)
-	if err != nil {
-		return "", err
-	}
-	p, rec, err := s.selected()
-	if err != nil {
-		return "", err
-	}
-	if !s.match(rec) {
-		return "", core.Invalid("offset %d: not a dead letter of this group", rec.Offset)
-	}
-	l := parseDeadLetter(rec)
-	origin, err := r.Broker.Fetcher.FindTopic(r.ctx, r.Caller, l.Origin.Topic)
-	if err != nil {
-		return "", err
-	}
-	if l.topicID != "" && l.topicID != origin.ID.String() {
-		return "", core.ErrTopicChanged
-	}
-	effect := fmt.Sprintf("The group will receive offset %d of %s/%d again.", l.Origin.Offset, origin.Name, l.Origin.Partition)
-	if err := r.confirm("Redeliver record", effect); err != nil {
-		return "", err
-	}
-	if err := r.Broker.GroupAdmin.Redeliver(r.ctx, r.Caller, l.Group, l.Origin); err != nil {
-		return "", err
-	}
-	mark := recordbatch.Record{Timestamp: core.NoTimestamp, Headers: []recordbatch.RecordHeader{
-		{Key: deadletter.HeaderGroup, Value: []byte(l.Group)},
-		{Key: deadletter.HeaderSentBack, Value: strconv.AppendInt(nil, int64(rec.Offset), 10)},
-	}}
-	_, err = r.Broker.Appender.Append(r.ctx, r.Caller, &core.AppendRequest{
-		Topic: s.topic.Name, TopicID: s.topic.ID, Partition: p, HasPartition: true, Records: core.Records{mark},
-	})
-	if err != nil {
-		return "", fmt.Errorf("the record will be redelivered, but its dead letter could not be marked: %w", err)
-	}
-	return r.With("done", "redelivered"), nil
 }

@@ -65,6 +65,9 @@ func showGroups(r *request) (any, error) {
 	}
 	var rows []groupRow
 	for _, g := range all {
+		if topic := r.Get("topic"); topic != "" && !slices.Contains(g.Topics, topic) {
+			continue
+		}
 		if r.matches(g.Name) || r.matches(g.Topics...) {
 			rows = append(rows, groupRow{GroupSummary: g})
 		}

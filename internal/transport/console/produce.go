@@ -32,7 +32,7 @@ func showProduce(r *request) (any, error) {
 	if _, err := r.Broker.Fetcher.FindTopic(r.ctx, r.Caller, r.Get("topic")); err != nil {
 		return nil, err
 	}
-	if err := r.authorizeTopic(core.OpWrite); err != nil {
+	if err := r.authorize(core.OpWrite, core.ResourceTopic, r.Get("topic")); err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithTimeout(r.ctx, schemaWait)
@@ -51,7 +51,7 @@ func showProduce(r *request) (any, error) {
 
 // encode converts the JSON of the key or the value by the topic's latest schema for that part.
 func encode(r *request, part, message string, document []byte) ([]byte, error) {
-	if err := r.authorizeTopic(core.OpWrite); err != nil {
+	if err := r.authorize(core.OpWrite, core.ResourceTopic, r.Get("topic")); err != nil {
 		return nil, err
 	}
 	v, s, err := r.Schemas.Latest(r.ctx, r.Get("topic")+"-"+part)

@@ -45,11 +45,11 @@ func newRecord(topic string, p topology.Partition, rec *decodedRecord) record {
 	r := record{
 		Topic: topic, Partition: p, Offset: rec.Offset, Timestamp: rec.Timestamp,
 		Key: newContent(rec.Key, maxFieldBytes), Value: newContent(rec.Value, maxValueBytes),
-		MoreHeaders: max(0, len(rec.Headers)-maxHeaders), Letter: parseDeadLetter(&rec.Record),
+		MoreHeaders: max(0, len(rec.Headers)-maxHeaders), Letter: parseDeadLetter(p, &rec.Record),
 	}
 	if l := r.Letter; l != nil {
 		topic = l.Origin.Topic
-		l.Origin.Topic, l.Reason, l.Deliveries = shorten(l.Origin.Topic), shorten(l.Reason), shorten(l.Deliveries)
+		l.Origin.Topic, l.Deliveries = shorten(l.Origin.Topic), shorten(l.Deliveries)
 	}
 	r.Key.describe(rec.key, shorten(topic)+"-key")
 	r.Value.describe(rec.value, shorten(topic)+"-value")

@@ -33,14 +33,17 @@ type (
 
 // notices are selected by the "done" parameter, so that a link cannot supply its own text.
 var notices = map[string]string{
-	"created":     "Topic created.",
-	"saved":       "Settings saved.",
-	"deleted":     "Deleted.",
-	"produced":    "Record produced.",
-	"moved":       "Offsets moved.",
-	"aborted":     "Transaction aborted.",
-	"changed":     "Saved.",
-	"redelivered": "Record scheduled for redelivery.",
+	"created":         "Topic created.",
+	"saved":           "Settings saved.",
+	"deleted":         "Deleted.",
+	"produced":        "Record produced.",
+	"moved":           "Offsets moved.",
+	"aborted":         "Transaction aborted.",
+	"changed":         "Saved.",
+	"redelivered":     "Record scheduled for redelivery.",
+	"redelivered-all": "All reviewed dead letters are scheduled for redelivery.",
+	"no-letters":      "No dead letters are left to redeliver.",
+	"registered":      "Schema registered.",
 }
 
 // view is the root value of every template.

@@ -107,15 +107,19 @@ func (r *request) Can(op core.Operation, resource core.ResourceType) bool {
 	if resource != core.ResourceCluster {
 		name = r.Get(string(resource))
 	}
+	return r.permits(op, resource, name)
+}
+
+func (r *request) permits(op core.Operation, resource core.ResourceType, name string) bool {
 	return r.Guard == nil || r.Guard.Authorizer.Permits(r.Caller, op, resource, name)
 }
 
-// authorizeTopic checks a permission on the page's topic, for data that core does not guard.
-func (r *request) authorizeTopic(op core.Operation) error {
+// authorize checks a permission for data that core does not guard, or ahead of a change.
+func (r *request) authorize(op core.Operation, resource core.ResourceType, name string) error {
 	if r.Guard == nil {
 		return nil
 	}
-	return r.Guard.Authorizer.Authorize(r.Caller, op, core.ResourceTopic, r.Get("topic"))
+	return r.Guard.Authorizer.Authorize(r.Caller, op, resource, name)
 }
 
 // CanCreateTopics reports whether the caller may create a topic of any name, or of a name or prefix

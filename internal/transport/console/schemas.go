@@ -2,9 +2,12 @@ package console
 
 import (
 	"cmp"
+	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -59,4 +62,59 @@ func showSubject(r *request) (any, error) {
 
 func formatName(format any) string {
 	return map[schema.Format]string{schema.Avro: "Avro", schema.Protobuf: "Protobuf", schema.JSON: "JSON Schema"}[schema.Format(fmt.Sprint(format))]
+}
+
+// Registrar adds schemas to the built-in registry, and checks permissions itself.
+type Registrar interface {
+	Check(ctx context.Context, c core.Caller, v core.SchemaVersion, version int32) (reasons []string, _ error)
+	Register(ctx context.Context, c core.Caller, v core.SchemaVersion, normalize bool) (core.SchemaVersion, error)
+}
+
+// CanRegister reports whether to offer a new version of the page's subject.
+func (r *request) CanRegister() bool {
+	return r.Registrar != nil && r.permits(core.OpWrite, core.ResourceSubject, r.Get("schema"))
+}
+
+// showNewSchema starts a subject's next version from its latest.
+func showNewSchema(r *request) (any, error) {
+	if r.Registrar == nil {
+		return nil, fmt.Errorf("%w: register schemas in the external registry", topology.ErrConflict)
+	}
+	if r.Form.Has("text") || r.Get("schema") == "" {
+		return struct{}{}, nil
+	}
+	v, err := showSubject(r)
+	if latest, ok := v.(subjectView); ok {
+		r.Form.Set("type", latest.Selected.Type)
+		r.Form.Set("text", latest.Source.Formatted())
+		if references, _ := json.Marshal(latest.Selected.References); len(latest.Selected.References) > 0 {
+			r.Form.Set("references", string(references))
+		}
+	}
+	return struct{}{}, err
+}
+
+func registerSchema(r *request) (string, error) {
+	if r.Registrar == nil {
+		return "", nil // showNewSchema says why
+	}
+	v := core.SchemaVersion{Subject: r.Get("schema"), Schema: core.Schema{Type: r.Get("type"), Text: strings.ReplaceAll(r.Get("text"), "\r\n", "\n")}}
+	if err := r.authorize(core.OpWrite, core.ResourceSubject, v.Subject); err != nil {
+		return "", err
+	}
+	if err := json.Unmarshal([]byte(cmp.Or(r.Get("references"), "[]")), &v.References); err != nil {
+		return "", core.Invalid("references: must be a JSON array of objects with name, subject and version")
+	}
+	reasons, err := r.Registrar.Check(r.ctx, r.Caller, v, 0)
+	if err != nil {
+		return "", err
+	}
+	if len(reasons) > 0 {
+		return "", core.IncompatibleSchema.Errorf("the schema is incompatible, and was not registered: %s", strings.Join(reasons, "; "))
+	}
+	if err := r.confirm("Register schema", "The schema is valid, and passes the compatibility check of "+v.Subject+"."); err != nil {
+		return "", err
+	}
+	v, err = r.Registrar.Register(r.ctx, r.Caller, v, false)
+	return link("/ui/schema", "schema", v.Subject, "version", v.Version, "done", "registered"), err
 }

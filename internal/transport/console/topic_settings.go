@@ -160,7 +160,9 @@ func showSettings(r *request) (any, error) {
 }
 
 // authorizeSettings guards the pages that show a topic's settings or compare a form with them.
-func authorizeSettings(r *request) error { return r.authorizeTopic(core.OpDescribeConfigs) }
+func authorizeSettings(r *request) error {
+	return r.authorize(core.OpDescribeConfigs, core.ResourceTopic, r.Get("topic"))
+}
 
 func updateTopic(r *request) (string, error) {
 	t, err := r.Broker.Fetcher.FindTopic(r.ctx, r.Caller, r.Get("topic"))

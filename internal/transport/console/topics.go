@@ -1,10 +1,13 @@
 package console
 
 import (
+	"cmp"
+	"context"
 	"fmt"
+	"slices"
+	"time"
 
 	"github.com/skeinmq/skein/internal/core"
-	"golang.org/x/sync/errgroup"
 )
 
 // topicRow is a topic with its record counts, which include offsets that compaction has emptied.
@@ -36,29 +39,74 @@ func describeTopic(r *request, name string) (topicRow, error) {
 	return t, err
 }
 
+// RateWindow is the period that TopicUsage.Recent covers.
+const RateWindow = time.Minute
+
+// TopicUsage sums up the partitions of a topic that one broker leads.
+type TopicUsage struct {
+	Partitions int   `json:"partitions"`
+	Records    int64 `json:"records"`
+	Bytes      int64 `json:"bytes"`  // on its disk
+	Recent     int64 `json:"recent"` // records appended within RateWindow
+}
+
+type usageRow struct {
+	core.TopicInfo
+	Usage   TopicUsage // of all brokers
+	Readers []string
+}
+
+// Partial reports whether no leader has reported on some partition.
+func (t usageRow) Partial() bool { return t.Usage.Partitions < t.Partitions }
+
+// Rate returns the records per second.
+func (t usageRow) Rate() string {
+	rate := float64(t.Usage.Recent) / RateWindow.Seconds()
+	if rate > 0 && rate < 10 {
+		return fmt.Sprintf("%.2f", rate)
+	}
+	return formatCount(int64(rate))
+}
+
+// topicOrders are the columns that sort the topics, largest first.
+var topicOrders = map[string]func(*usageRow) int64{
+	"size":       func(t *usageRow) int64 { return t.Usage.Bytes },
+	"records":    func(t *usageRow) int64 { return t.Usage.Records },
+	"rate":       func(t *usageRow) int64 { return t.Usage.Recent },
+	"partitions": func(t *usageRow) int64 { return int64(t.Partitions) },
+}
+
 func showTopics(r *request) (any, error) {
 	all, err := r.Broker.Metadata.ListTopics(r.ctx, r.Caller)
 	if err != nil {
 		return nil, err
 	}
-	var rows []topicRow
-	for _, t := range all {
-		if r.matches(t.Name) {
-			rows = append(rows, topicRow{TopicInfo: t})
+	ctx, cancel := context.WithTimeout(r.ctx, checkTimeout)
+	defer cancel()
+	groups, groupsErr := r.Broker.GroupAdmin.ListGroups(ctx, r.Caller)
+	readers := map[string][]string{}
+	for _, g := range groups {
+		for _, topic := range g.Topics {
+			readers[topic] = append(readers[topic], g.Name)
 		}
 	}
-	l := paginate(r, rows)
-	var g errgroup.Group
-	g.SetLimit(4) // a description may wait for a peer
-	for i, row := range l.Rows {
-		g.Go(func() error {
-			if t, err := describeTopic(r, row.Name); err == nil { // it may just have been deleted
-				l.Rows[i] = t
-			}
-			return r.ctx.Err()
-		})
+	brokers := r.TopicUsage(r.ctx)
+	rows := make([]*usageRow, len(all))
+	for i, t := range all {
+		var sum TopicUsage
+		for _, b := range brokers {
+			u := b.Value[t.ID]
+			sum = TopicUsage{sum.Partitions + u.Partitions, sum.Records + u.Records, sum.Bytes + u.Bytes, sum.Recent + u.Recent}
+		}
+		rows[i] = &usageRow{t, sum, readers[t.Name]}
 	}
-	return l, g.Wait()
+	if key := topicOrders[r.Get("sort")]; key != nil {
+		slices.SortStableFunc(rows, func(a, b *usageRow) int { return cmp.Compare(key(b), key(a)) })
+	}
+	return struct {
+		list[*usageRow]
+		ReadersErr error
+	}{searched(r, rows, func(t *usageRow) []string { return []string{t.Name} }), groupsErr}, nil
 }
 
 func showPartitions(r *request) (any, error) {

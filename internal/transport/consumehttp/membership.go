@@ -34,6 +34,9 @@ func (a *API) handleJoin(w http.ResponseWriter, r *http.Request, q url.Values) e
 	if limit := a.cfg.MaxIdleTimeout; limit > 0 && reg.IdleTimeout > limit {
 		httpd.Warn(w, fmt.Sprintf("idleTimeout %s exceeds consumer-idle-timeout; using %s", units.FormatDuration(reg.IdleTimeout), units.FormatDuration(limit)))
 	}
+	for _, topic := range reg.Topics {
+		httpd.RecordActivity(r, httpd.Activity{Principal: httpd.CallerOf(r).Principal, ClientID: reg.ID, Group: reg.Group, Topic: topic})
+	}
 	a.warnOfMissingTopics(w, r, reg.Topics)
 	mode, text := implicitMode, "OK"
 	if reg.Explicit {

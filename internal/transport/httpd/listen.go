@@ -35,7 +35,7 @@ func (l *limitListener) Accept() (net.Conn, error) {
 		}
 		// Embedding the TCP connection keeps its way of sending files without a copy.
 		if tc := TCPConn(c); tc != nil {
-			return l.s.secure(&countedConn{TCPConn: tc, remote: c.RemoteAddr(), s: l.s, pending: l.s.cfg.Pools.Pending.Add(tc)}), nil
+			return l.s.secure(&countedConn{TCPConn: tc, remote: c.RemoteAddr(), s: l.s, pending: l.s.cfg.Pools.Pending.Add(c)}), nil
 		}
 		return nil, net.UnknownNetworkError(c.LocalAddr().Network())
 	}

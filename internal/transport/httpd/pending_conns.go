@@ -34,6 +34,7 @@ type PendingConns struct {
 	maxConns                     int
 	maxBytes                     int64
 	connEvictions, byteEvictions prometheus.Counter
+	active                       sync.Map // of *PendingConn keys: open and described; see Connections
 
 	mu        sync.Mutex
 	anonymous list.List // of *PendingConn: not authenticated, least recently served first
@@ -63,8 +64,9 @@ type PendingConn struct {
 	set           *PendingConns
 	socket        io.Closer
 	authenticated atomic.Bool
-	serving       atomic.Int32 // requests between Begin and End
-	received      atomic.Int64 // since the last request
+	serving       atomic.Int32               // requests between Begin and End
+	received      atomic.Int64               // since the last request
+	described     atomic.Pointer[Connection] // replaced under set.mu, never modified
 
 	// Under set.mu.
 	anonymous, buffering *list.Element
@@ -116,6 +118,7 @@ func (c *PendingConn) Remove() {
 // remove, leaveAnonymous and recharge need set.mu.
 func (c *PendingConn) remove() {
 	c.removed = true
+	c.set.active.Delete(c)
 	c.leaveAnonymous()
 	c.recharge()
 }

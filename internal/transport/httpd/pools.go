@@ -37,6 +37,7 @@ func Admit(w http.ResponseWriter, r *http.Request, principal string, responseByt
 		return nil
 	}
 	rw.pending.Authenticated()
+	RecordActivity(r, activityOf(r, principal))
 	head := len(r.RequestURI)
 	for name, values := range r.Header {
 		for _, value := range values {

@@ -114,6 +114,9 @@ func (c *conn) readRequest(ctx context.Context, x *exchange) error {
 	if err != nil {
 		return fmt.Errorf("decode %s request, version %d: %w", name, x.version, err)
 	}
+	if c.loggedIn() {
+		c.recordActivity(x, req)
+	}
 	if x.overShare && !api.pipelined {
 		ctx, x.cancel = context.WithTimeout(ctx, overShareTimeout)
 	} else if x.unparked && !api.pipelined {

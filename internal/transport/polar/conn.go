@@ -153,6 +153,7 @@ func (c *conn) readFrames() error {
 				c.reject(h.stream, code, text, ingest.OutcomeOf(err))
 				return errEnd
 			}
+			c.login.Record(httpd.Activity{Protocol: "Binary", Principal: c.caller.Principal})
 			started, c.share = true, c.s.cfg.Bodies.Lease(c.caller.Principal)
 			c.buffer = c.s.cfg.Buffers.Lease(c.caller.Principal)
 			c.buffer.Resize(bufferCharge(cap(c.buf)))

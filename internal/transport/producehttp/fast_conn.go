@@ -238,6 +238,7 @@ func (c *fastConn) readFields(req *request) error {
 		return err
 	}
 	c.pending.Authenticated()
+	c.pending.Record(httpd.Activity{Protocol: "HTTP", Principal: c.caller.Principal})
 	if err := req.readQuery(view(h.query)); err != nil {
 		return err
 	}

@@ -1,0 +1,300 @@
+package console
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/lag"
+)
+
+// Limits of the home page. It reports what lies beyond them as not checked.
+const (
+	checkTimeout     = 8 * time.Second
+	maxCheckedGroups = 5000
+	verdictsPerCall  = 200
+	maxCheckedTopics = 100  // of dead letters
+	checkedLetters   = 1000 // the newest offsets of each partition
+)
+
+const (
+	lowDiskPercent = 10    // of free space
+	laggingOffsets = 10000 // of a mirror topic
+)
+
+// finding is something that needs attention. URL leads to its cause.
+type finding struct {
+	badge
+	Kind, Name, Cause, URL string
+}
+
+// checkup collects the results of concurrent checks.
+type checkup struct {
+	r *request
+
+	mu        sync.Mutex
+	findings  []finding
+	Unchecked []string
+
+	Cluster *clusterView // nil if it could not be read
+	Groups  int          // that have a verdict, including queues
+	List    list[finding]
+}
+
+func (c *checkup) report(b badge, kind string, name any, cause, url string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.findings = append(c.findings, finding{b, kind, fmt.Sprint(name), cause, url})
+}
+
+func (c *checkup) skip(format string, args ...any) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.Unchecked = append(c.Unchecked, fmt.Sprintf(format, args...))
+}
+
+func showHome(r *request) (any, error) {
+	if r.Broker == nil {
+		return redirect("/ui/groups"), nil
+	}
+	// This also sends a visitor who must sign in to that page.
+	topics, err := r.Broker.Metadata.ListTopics(r.ctx, r.Caller)
+	if err != nil {
+		return nil, err
+	}
+	var cancel context.CancelFunc
+	r.ctx, cancel = context.WithTimeout(r.ctx, checkTimeout)
+	defer cancel()
+	c := &checkup{r: r}
+	var wg sync.WaitGroup
+	if r.Can(core.OpDescribe, core.ResourceCluster) {
+		wg.Go(c.checkCluster)
+		wg.Go(c.checkLinks)
+	} else {
+		c.skip("Brokers, disks, backups and links: you may not describe the cluster.")
+	}
+	groups := c.listGroups()
+	wg.Go(func() { c.checkVerdicts(groups) })
+	c.checkDeadLetters(groups, topics)
+	wg.Wait()
+	slices.Sort(c.Unchecked)
+	slices.SortFunc(c.findings, func(a, b finding) int { // "bad" sorts before "warn"
+		return cmp.Or(cmp.Compare(a.Tone, b.Tone), cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Name, b.Name), cmp.Compare(a.Label, b.Label))
+	})
+	c.List = paginate(r, c.findings)
+	return c, nil
+}
+
+func (c *checkup) checkCluster() {
+	v, err := loadCluster(c.r)
+	if err != nil {
+		c.skip("Brokers, disks and backups: %v.", err)
+		return
+	}
+	c.Cluster = v
+	for _, b := range v.Brokers {
+		for _, t := range b.Troubles {
+			c.report(badge{"Failing", "bad"}, "Broker", b.Ordinal, t.What+". "+t.Do, "/ui/cluster")
+		}
+		if b.Run == nil {
+			c.report(badge{"Unreachable", "bad"}, "Broker", b.Ordinal, b.Host+" does not respond", "/ui/cluster")
+		} else if !b.Ready {
+			c.report(badge{"Not ready", "warn"}, "Broker", b.Ordinal, cmp.Or(b.Reasons...), "/ui/cluster")
+		}
+		if u := b.Usage; u == nil {
+			c.skip("The disk of broker %d: the broker did not report it.", b.Ordinal)
+		} else if u.FreeBytes < u.DiskBytes/100*lowDiskPercent {
+			c.report(badge{"Low disk space", "warn"}, "Broker", b.Ordinal, formatSize(u.FreeBytes)+" of "+formatSize(u.DiskBytes)+" is free", "/ui/cluster")
+		}
+	}
+	ranges := map[badge]int{}
+	for _, row := range v.Ranges {
+		ranges[row.Health]++
+	}
+	for health, n := range ranges {
+		if health.Tone != "ok" {
+			c.report(health, "Cluster", "Ranges", fmt.Sprintf("%d of %d ranges", n, len(v.Ranges)), "/ui/cluster")
+		}
+	}
+	if v.Info.Waits != "" {
+		c.report(badge{"Not formed", "bad"}, "Cluster", "Ranges", v.Info.Waits, "/ui/cluster")
+	}
+	if c.r.Backups != nil {
+		c.checkBackups(loadBackups(c.r, v.Info))
+	}
+}
+
+func (c *checkup) checkBackups(v *backupsView) {
+	const url = "/ui/cluster/backups"
+	switch {
+	case v.Store != nil:
+		c.report(badge{"Failing", "bad"}, "Backup", "Object store", v.Store.Error(), url)
+	case v.Health.Tone == "bad":
+		c.report(v.Health, "Backup", "Cuts", cmp.Or(v.Damage, v.Error, "no recent consistent cut; the schedule is "+v.Schedule()), url)
+	case v.Error != "":
+		c.report(badge{"Failing", "warn"}, "Backup", "Cuts", v.Error, url)
+	}
+	for _, b := range v.Brokers {
+		switch {
+		case !b.Known:
+			c.skip("The archive of broker %d: the broker did not report it.", b.Ordinal)
+		case b.Diverged > 0:
+			c.report(badge{"Diverged", "bad"}, "Broker", b.Ordinal, fmt.Sprintf("the archive has other records than %d of its partitions", b.Diverged), url)
+		case b.IsLate():
+			c.report(badge{"Archive late", "warn"}, "Broker", b.Ordinal, "an upload is overdue by "+formatAge(b.Lag.Seconds()), url)
+		}
+	}
+}
+
+func (c *checkup) checkLinks() {
+	const url = "/ui/cluster/links"
+	links, err := c.r.Links.Links(c.r.ctx, c.r.Caller)
+	if err != nil {
+		c.skip("Links: %v.", err)
+	}
+	for _, l := range links {
+		if len(l.Sync.Problems) > 0 {
+			c.report(badge{"Not in sync", "warn"}, "Link", l.Name, l.Sync.Problems[0], url)
+		}
+		for _, t := range l.Topics {
+			switch offsets, known := t.Lag(); {
+			case t.Problem() != nil:
+				c.report(mirrorHealth(t), "Mirror", t.Name, t.Problem().Problem, url)
+			case offsets >= laggingOffsets:
+				c.report(badge{"Lagging", "warn"}, "Mirror", t.Name, formatCount(offsets)+" offsets behind the source of link "+l.Name, url)
+			case !known:
+				c.report(badge{"No contact", "warn"}, "Mirror", t.Name, "its lag is unknown, because the source has not responded", url)
+			}
+		}
+	}
+}
+
+// listGroups returns the groups and queues, those with most lag first. ListGroups omits what it cannot
+// read, so the queues' coordinators and the lag monitor are asked too.
+func (c *checkup) listGroups() []topology.GroupSummary {
+	r := c.r
+	groups, err := r.Broker.GroupAdmin.ListGroups(r.ctx, r.Caller)
+	if err != nil {
+		c.skip("Groups and their dead letters: %v.", err)
+	}
+	if _, err := r.Broker.Queues.ListQueues(r.ctx, r.Caller); err != nil {
+		c.skip("Queues: %v.", err)
+	}
+	listed := map[string]bool{}
+	for _, g := range groups {
+		listed[g.Name] = true
+	}
+	if source := r.Lag[r.Cluster()]; source != nil {
+		for _, name := range source.Groups(r.ctx) {
+			if !listed[name] {
+				groups = append(groups, topology.GroupSummary{Name: name})
+			}
+		}
+	}
+	slices.SortStableFunc(groups, func(a, b topology.GroupSummary) int { return cmp.Compare(b.Lag, a.Lag) })
+	return groups
+}
+
+func (c *checkup) checkVerdicts(groups []topology.GroupSummary) {
+	source := c.r.Lag[c.r.Cluster()]
+	if source == nil {
+		c.skip("The progress of groups and queues: lag-refresh is 0.")
+		return
+	}
+	var unknown []string
+	for i, part := range slices.Collect(slices.Chunk(groups, verdictsPerCall)) {
+		rows := make([]groupRow, len(part))
+		for j, g := range part {
+			rows[j].GroupSummary = g
+		}
+		if i*verdictsPerCall < maxCheckedGroups {
+			addVerdicts(c.r.ctx, source, rows)
+		}
+		for _, g := range rows {
+			v, url := g.Verdict, link("/ui/group", "group", g.Name)
+			if v.Status != lag.NotFound && !v.Unmonitored {
+				c.Groups++
+			} else if len(g.Topics) > 0 { // otherwise it has nothing to read
+				unknown = append(unknown, g.Name)
+			}
+			if v.Status > lag.OK {
+				c.report(verdictOf(v.Status), kindOf(g.GroupSummary), g.Name, v.Cause, url)
+			}
+			if v.Queue != nil && v.Queue.DeadLetterError != "" {
+				c.report(badge{"Failing", "bad"}, "Queue", g.Name, "dead letters cannot be written: "+v.Queue.DeadLetterError, url)
+			}
+		}
+	}
+	c.skipGroups("The progress", unknown, "no verdict is available")
+}
+
+func kindOf(g topology.GroupSummary) string {
+	if g.Queue != nil {
+		return "Queue"
+	}
+	return "Group"
+}
+
+func (c *checkup) skipGroups(what string, names []string, reason any) {
+	if len(names) > 1 {
+		c.skip("%s of %s groups, such as %s: %v.", what, formatCount(len(names)), names[0], reason)
+	} else if len(names) == 1 {
+		c.skip("%s of %s: %v.", what, names[0], reason)
+	}
+}
+
+// checkDeadLetters reads the letters, because the monitor's counts do not fall with a redelivery.
+func (c *checkup) checkDeadLetters(groups []topology.GroupSummary, topics []core.TopicInfo) {
+	exists := map[string]bool{}
+	for _, t := range topics {
+		exists[t.Name] = true
+	}
+	if exists[topology.DeadLetterCycleTopic] {
+		c.skip("Dead letters that a cycle diverted to topic %s.", topology.DeadLetterCycleTopic)
+	}
+	var forbidden, unset, unread []string
+	var failure error
+	budget, checked := stepBytes/4, 0
+	for _, g := range groups {
+		topic, known := c.r.DeadLetterTopic(g.Name)
+		if g.Queue != nil {
+			topic = g.Queue.DeadLetterTopic
+		} else if g.Kafka == nil && !known {
+			unset = append(unset, g.Name)
+			continue
+		}
+		if g.Kafka != nil || topic == "" {
+			continue
+		} else if !c.r.permits(core.OpRead, core.ResourceTopic, topic) {
+			forbidden = append(forbidden, g.Name)
+			continue
+		} else if !exists[topic] {
+			continue
+		}
+		found, err := letters{}, errTooManyLetters
+		if checked++; checked <= maxCheckedTopics && budget > 0 {
+			found, err = findLetters(c.r, g.Name, topic, checkedLetters, min(budget, 2*fetchBytes))
+			budget -= found.bytes
+		}
+		if err == nil && found.partial {
+			err = errTooManyLetters
+		}
+		if count := formatCount(len(found.open)); len(found.open) > 0 {
+			if err != nil {
+				count = "at least " + count
+			}
+			cause := count + " not redelivered; one failed with: " + cmp.Or(found.open[len(found.open)-1].Reason, "no reason")
+			c.report(badge{"Dead letters", "warn"}, kindOf(g), g.Name, cause, link("/ui/group/dead-letters", "group", g.Name))
+		} else if err != nil {
+			unread, failure = append(unread, g.Name), cmp.Or(failure, err)
+		}
+	}
+	c.skipGroups("The dead letters", forbidden, "you may not read their topic")
+	c.skipGroups("The dead letters", unset, "this broker has not received the group settings yet")
+	c.skipGroups("The dead letters", unread, failure)
+}

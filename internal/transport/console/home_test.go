@@ -1,0 +1,101 @@
+package console_test
+
+import (
+	"encoding/json"
+	"net/http"
+	"net/url"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/skeinmq/skein/client"
+	"github.com/skeinmq/skein/internal/node/nodetest"
+	"github.com/twmb/franz-go/pkg/kgo"
+)
+
+func TestHomeSaysWhatItCouldNotCheck(t *testing.T) {
+	t.Parallel()
+	page := visit(t, nodetest.Start(t, "--lag-refresh=0s")).want("GET /ui/", 200, "lag-refresh is 0")
+	if strings.Contains(page, "Nothing needs attention") {
+		t.Error("the page claims that all is well without a lag monitor")
+	}
+}
+
+func TestRedeliverAllSendsOnlyReviewedLetters(t *testing.T) {
+	t.Parallel()
+	b := nodetest.Start(t)
+	b.Create("t", 1)
+	b.Do("PUT /v1/queues/q", `{"topics":["t"]}`, nil)
+	b.Add("t", 0, client.Record{Value: []byte("1")}, client.Record{Value: []byte("2")})
+	v := visit(t, b)
+	awaitHome := func(text string) {
+		nodetest.Await(t, text, func() bool { return strings.Contains(v.want("GET /ui/", 200, ""), text) })
+	}
+	fail := func() {
+		var jobs []struct{ Receipt string }
+		if b.Do("POST /v1/queues/q/receive?topic=t&maxRecords=1&wait=10s", "", &jobs); len(jobs) != 1 {
+			t.Fatalf("received %v, want one job", jobs)
+		}
+		body, _ := json.Marshal(map[string]any{"receipts": []string{jobs[0].Receipt}, "dead": true})
+		b.Do("POST /v1/queues/q/nack", string(body), nil)
+	}
+	const all = "POST /ui/group/dead-letters?group=q all="
+	fail()
+	fail()
+	awaitHome("2 not redelivered")
+	cursor := regexp.MustCompile(`name="reviewed" value="(.*?)"`).FindStringSubmatch(v.want(all, 200, "receive again: 2."))[1]
+	confirmed := all + "&confirmed=&reviewed=" + url.QueryEscape(cursor)
+	v.want(confirmed, 200, "All reviewed dead letters")
+	if strings.Contains(v.want("GET /ui/", 200, ""), "not redelivered") {
+		t.Error("redelivered letters still need attention")
+	}
+	fail()
+	awaitHome("1 not redelivered")
+	v.want(confirmed, 200, "No dead letters are left")
+
+	b.Do("DELETE /v1/topics/t", "", nil)
+	v.want(all+"&confirmed=", 404, "redelivered only 0 of 1")
+}
+
+func TestTopicsSortByUsage(t *testing.T) {
+	t.Parallel()
+	b := nodetest.Start(t)
+	for _, name := range []string{"a-empty", "big", "busy"} {
+		b.Create(name, 2)
+	}
+	b.Add("big", 1, client.Record{Value: []byte(strings.Repeat(t.TempDir(), 2000))})
+	b.Add("busy", 0, client.Record{}, client.Record{}, client.Record{})
+	b.Join("readers", "1", "busy")
+	v := visit(t, b)
+	for sort, want := range map[string][]string{"": {"a-empty", "big", "busy"}, "size": {"big", "busy", "a-empty"}, "records": {"busy", "big", "a-empty"}} {
+		if got, _ := v.collect("/ui/topics?sort="+sort, `href="/ui/topic\?topic=(.*?)"`); !slices.Equal(got, want) {
+			t.Errorf("sort=%s lists %v, want %v", sort, got, want)
+		}
+	}
+	v.want("GET /ui/topics?q=busy", 200, ">0.05\n")
+	v.want("GET /ui/topic/readers?topic=busy", 200, "/ui/group?group=readers")
+	v.want("GET /ui/topic/readers?topic=big", 200, "No group or queue reads")
+}
+
+func TestClientsAreListedWhileConnected(t *testing.T) {
+	t.Parallel()
+	b := nodetest.Start(t)
+	b.Create("t", 1)
+	kafka, err := kgo.NewClient(kgo.SeedBrokers(b.KafkaAddr), kgo.ClientID("kafka-reader"), kgo.ConsumeTopics("t"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer kafka.Close()
+	v, consumer := visit(t, b), visit(t, b)
+	nodetest.Await(t, "the Kafka client's topic", func() bool {
+		return strings.Contains(v.want("GET /ui/clients?q=kafka-reader", 200, ""), "/ui/topic?topic=t")
+	})
+	consumer.Transport = &http.Transport{}
+	consumer.want(`PUT /v1/consumer/register {"id":"c7","group":"g","topics":["t"],"ackMode":"explicit"}`, 200, "", "Content-Type", "application/json")
+	v.want("GET /ui/clients?q=c7", 200, "/ui/group?group=g")
+	nodetest.Await(t, "the client to disappear", func() bool {
+		consumer.CloseIdleConnections()
+		return strings.Contains(v.want("GET /ui/clients?q=c7", 200, ""), "No matching clients")
+	})
+}
