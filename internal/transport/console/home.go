@@ -98,19 +98,7 @@ func (c *checkup) checkCluster() {
 	}
 	c.Cluster = v
 	for _, b := range v.Brokers {
-		for _, t := range b.Troubles {
-			c.report(badge{"Failing", "bad"}, "Broker", b.Ordinal, t.What+". "+t.Do, "/ui/cluster")
-		}
-		if b.Run == nil {
-			c.report(badge{"Unreachable", "bad"}, "Broker", b.Ordinal, b.Host+" does not respond", "/ui/cluster")
-		} else if !b.Ready {
-			c.report(badge{"Not ready", "warn"}, "Broker", b.Ordinal, cmp.Or(b.Reasons...), "/ui/cluster")
-		}
-		if u := b.Usage; u == nil {
-			c.skip("The disk of broker %d: the broker did not report it.", b.Ordinal)
-		} else if u.FreeBytes < u.DiskBytes/100*lowDiskPercent {
-			c.report(badge{"Low disk space", "warn"}, "Broker", b.Ordinal, formatSize(u.FreeBytes)+" of "+formatSize(u.DiskBytes)+" is free", "/ui/cluster")
-		}
+		c.checkBroker(b.BrokerStatus)
 	}
 	ranges := map[badge]int{}
 	for _, row := range v.Ranges {
@@ -126,6 +114,22 @@ func (c *checkup) checkCluster() {
 	}
 	if c.r.Backups != nil {
 		c.checkBackups(loadBackups(c.r, v.Info))
+	}
+}
+
+func (c *checkup) checkBroker(b topology.BrokerStatus) {
+	for _, t := range b.Troubles {
+		c.report(badge{"Failing", "bad"}, "Broker", b.Ordinal, t.What+". "+t.Do, "/ui/cluster")
+	}
+	if b.Run == nil {
+		c.report(badge{"Unreachable", "bad"}, "Broker", b.Ordinal, b.Host+" does not respond", "/ui/cluster")
+	} else if !b.Ready {
+		c.report(badge{"Not ready", "warn"}, "Broker", b.Ordinal, cmp.Or(b.Reasons...), "/ui/cluster")
+	}
+	if u := b.Usage; u == nil {
+		c.skip("The disk of broker %d: the broker did not report it.", b.Ordinal)
+	} else if u.FreeBytes < u.DiskBytes/100*lowDiskPercent {
+		c.report(badge{"Low disk space", "warn"}, "Broker", b.Ordinal, formatSize(u.FreeBytes)+" of "+formatSize(u.DiskBytes)+" is free", "/ui/cluster")
 	}
 }
 

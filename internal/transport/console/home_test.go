@@ -2,14 +2,18 @@ package console_test
 
 import (
 	"encoding/json"
+	"fmt"
 	"net/http"
 	"net/url"
+	"os"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
 	"testing"
 
 	"github.com/skeinmq/skein/client"
+	"github.com/skeinmq/skein/internal/archive/objectstore/storetest"
 	"github.com/skeinmq/skein/internal/node/nodetest"
 	"github.com/twmb/franz-go/pkg/kgo"
 )
@@ -22,6 +26,42 @@ func TestHomeSaysWhatItCouldNotCheck(t *testing.T) {
 	}
 }
 
+func (v *visitor) awaitHome(text string) {
+	v.t.Helper()
+	nodetest.Await(v.t, text, func() bool { return strings.Contains(v.want("GET /ui/", 200, ""), text) })
+}
+
+func TestHomeNamesTheErrorOfBackups(t *testing.T) {
+	t.Parallel()
+	store := storetest.NewMemory()
+	v := visit(t, nodetest.StartWithStore(t, store, "--backup-interval=100ms"))
+	v.awaitHome("Nothing needs attention")
+	store.SetFaults(func(storetest.Op, string) storetest.Fault { return storetest.Fail })
+	v.awaitHome(storetest.ErrInjected.Error())
+	store.SetFaults(nil)
+	v.awaitHome("Nothing needs attention")
+}
+
+func TestHomeShowsMirrorsThatLoseTheirSource(t *testing.T) {
+	t.Parallel()
+	source := nodetest.Start(t)
+	source.Create("orders", 1)
+	file := filepath.Join(t.TempDir(), "links.yaml")
+	if err := os.WriteFile(file, fmt.Appendf(nil, "links: [{name: old, servers: %q, topics: orders}]", source.KafkaAddr), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	target := nodetest.Start(t, "--links-file="+file)
+	v := visit(t, target)
+	nodetest.Await(t, "the mirror", func() bool { return strings.Contains(v.want("GET /ui/cluster/links", 200, ""), "Following") })
+	v.awaitHome("Nothing needs attention")
+	source.Stop()
+	v.awaitHome("Mirror</span> orders")
+	target.Do("POST /v1/links/old/failover", "{}", nil)
+	nodetest.Await(t, "the promoted topic to need no attention", func() bool {
+		return !strings.Contains(v.want("GET /ui/", 200, ""), "Mirror</span>")
+	})
+}
+
 func TestRedeliverAllSendsOnlyReviewedLetters(t *testing.T) {
 	t.Parallel()
 	b := nodetest.Start(t)
@@ -29,9 +69,6 @@ func TestRedeliverAllSendsOnlyReviewedLetters(t *testing.T) {
 	b.Do("PUT /v1/queues/q", `{"topics":["t"]}`, nil)
 	b.Add("t", 0, client.Record{Value: []byte("1")}, client.Record{Value: []byte("2")})
 	v := visit(t, b)
-	awaitHome := func(text string) {
-		nodetest.Await(t, text, func() bool { return strings.Contains(v.want("GET /ui/", 200, ""), text) })
-	}
 	fail := func() {
 		var jobs []struct{ Receipt string }
 		if b.Do("POST /v1/queues/q/receive?topic=t&maxRecords=1&wait=10s", "", &jobs); len(jobs) != 1 {
@@ -43,7 +80,7 @@ func TestRedeliverAllSendsOnlyReviewedLetters(t *testing.T) {
 	const all = "POST /ui/group/dead-letters?group=q all="
 	fail()
 	fail()
-	awaitHome("2 not redelivered")
+	v.awaitHome("2 not redelivered")
 	cursor := regexp.MustCompile(`name="reviewed" value="(.*?)"`).FindStringSubmatch(v.want(all, 200, "receive again: 2."))[1]
 	confirmed := all + "&confirmed=&reviewed=" + url.QueryEscape(cursor)
 	v.want(confirmed, 200, "All reviewed dead letters")
@@ -51,7 +88,7 @@ func TestRedeliverAllSendsOnlyReviewedLetters(t *testing.T) {
 		t.Error("redelivered letters still need attention")
 	}
 	fail()
-	awaitHome("1 not redelivered")
+	v.awaitHome("1 not redelivered")
 	v.want(confirmed, 200, "No dead letters are left")
 
 	b.Do("DELETE /v1/topics/t", "", nil)
