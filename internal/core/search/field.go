@@ -18,12 +18,19 @@ const (
 	numberPrecision = 512
 )
 
-const stepPattern = `"(?:[^"\\]|\\.)*"|[^\s."\[\]=!<>]+`
+const (
+	// Unquoted text has no spaces or quotation marks, including those that word processors insert.
+	space       = `\s\p{Z}`
+	notInWords  = space + `\p{Cf}"'„‚\p{Pi}\p{Pf}`
+	stepPattern = `"(?:[^"\\]|\\.)*"|[^` + notInWords + `.\[\]=!<>]+`
+)
 
 var (
 	pathStep  = regexp.MustCompile(stepPattern)
-	condition = regexp.MustCompile(`^((?:` + stepPattern + `|\[\d+\])(?:\.(?:` + stepPattern + `)|\[\d+\])*)\s*(==?|!=|<=?|>=?)\s*([^\s=!<>].*)$`)
-	bareWord  = regexp.MustCompile(`^[^\s"'{\[]+$`)
+	condition = regexp.MustCompile(`^(?:\$\.)?((?:` + stepPattern + `|\[\d+\])(?:\.(?:` + stepPattern + `)|\[\d+\])*)[` + space + `]*(==?|!=|<=?|>=?)[` + space + `]*([^` + space + `=!<>].*)$`)
+	bareWord  = regexp.MustCompile(`^[^` + notInWords + `{\[]+$`)
+	// mistyped matches words that were probably meant as a number or a constant.
+	mistyped = regexp.MustCompile(`(?i)^(true|false|null|none|[-+−–]?[\d.,_]+)$`)
 )
 
 // field is a condition on one field of a JSON value.
@@ -36,7 +43,7 @@ type field struct {
 func parseField(text string) (*field, error) {
 	parts := condition.FindStringSubmatch(strings.TrimSpace(text))
 	if parts == nil {
-		return nil, errors.New("must be a path, one of = != < <= > >=, and a value, as in item.quantity >= 2")
+		return nil, errors.New(`must be a path, one of = != < <= > >=, and a value, as in item.quantity >= 2 or "first name" = "Ann"`)
 	}
 	f := &field{path: pathStep.FindAllString(parts[1], -1), operator: parts[2]}
 	if len(f.path) > maxPathSteps {
@@ -49,10 +56,10 @@ func parseField(text string) (*field, error) {
 	}
 	var ok bool
 	switch f.operand, ok = parseScalar([]byte(parts[3])); {
-	case !ok && bareWord.MatchString(parts[3]):
+	case !ok && bareWord.MatchString(parts[3]) && !mistyped.MatchString(parts[3]):
 		f.operand = parts[3]
 	case !ok:
-		return nil, errors.New("the value must be a number, true, false, null, one word, or text in double quotes")
+		return nil, errors.New("the value must be a JSON number, true, false, null, one word, or text in straight double quotes")
 	case (f.operand == nil || f.operand == true || f.operand == false) && strings.ContainsAny(f.operator, "<>"):
 		return nil, fmt.Errorf("%s compares only numbers and text", f.operator)
 	}

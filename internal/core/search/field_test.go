@@ -14,6 +14,7 @@ func TestField(t *testing.T) {
 		"long == 18446744073709551615": true, "long < 18446744073709551615": false, "price = 0.1": true, "id < 1e99999": true,
 		`items[0].sku = "a b"`: true, "items.1.sku != x": false, `"a.b" = true`: true, "none = null": true, "items = null": false,
 		"missing = null": false, "missing != 1": false, "word = wool": true, "word != 1": true, "word >= x": false, "word > 1": false,
+		"word\u00a0=\u00a0wool\u00a0": true, "$.word = wool": true, "word != 2026-01-31": true, `word != "“wool”"`: true,
 	} {
 		m, err := New(Query{Field: text})
 		if err != nil {
@@ -22,7 +23,10 @@ func TestField(t *testing.T) {
 			t.Errorf("%s: want %v, and no match of plain text", text, want)
 		}
 	}
-	for _, text := range []string{"id", "id =", "= 1", "a..b = 1", "id => 1", "id = a b", `id = "a`, "id > true", "id = {}", "a[x] = 1"} {
+	for _, text := range []string{
+		"id", "id =", "= 1", "a..b = 1", "id => 1", "id = a b", `id = "a`, "id > true", "id = {}", "a[x] = 1",
+		"word = “wool”", "word != ‘wool’", "“id” = 1", "'id' = 1", "id = −5", "id > 1,000", "id = +1", "id = .5", "ok = True", "id\u200b = 1",
+	} {
 		if _, err := New(Query{Field: text}); err == nil {
 			t.Errorf("%s was accepted", text)
 		}
