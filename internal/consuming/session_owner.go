@@ -104,3 +104,12 @@ func (ms *membership) checkOwner(r *registration, old *session) error {
 	}
 	return nil
 }
+
+// Subscription returns the group and the topics of a principal's consumer, if it is registered.
+func (s *Service) Subscription(principal, id string) (group string, topics []string) {
+	ses, err := s.members.find(consumerKey{id, principal}, nil)
+	if err != nil {
+		return "", nil
+	}
+	return ses.group.name, slices.Clone(ses.topics)
+}

@@ -23,8 +23,8 @@ func (n *node) withConsole(api http.Handler) http.Handler {
 		Guard: n.guard, Sessions: n.accounts, Origins: n.cfg.AllowedOrigins,
 		Throughput: &n.throughput, TopicDefaults: n.topicDefaults, FeatureLevel: n.featureLevel,
 		Decoder: n.decoder, Schemas: n.schemas.Cache(), Registry: n.schemas.Schemas(),
-		DeadLetterTopic: n.consumers.Admin.DeadLetterTopic,
-		Searches:        console.NewSearchPool(runtime.GOMAXPROCS(0), n.registry),
+		DeadLetterTopic: n.consumers.Admin.DeadLetterTopic, Subscription: n.consumers.Subscription,
+		Searches: console.NewSearchPool(runtime.GOMAXPROCS(0), n.registry),
 	}
 	connections := call.New(n.calls, "console/connections", func(context.Context, call.None) (httpd.Connections, error) {
 		return n.listeners.pools.http.Pending.Connections(), nil

@@ -49,8 +49,15 @@ func showClients(r *request) (any, error) {
 			for _, a := range conn.Activities {
 				key := clientKey{a.ClientID, a.Protocol, a.Principal, host}
 				rows[key] = cmp.Or(rows[key], &clientRow{clientKey: key, Since: conn.Since})
-				rows[key].add(r, result.Broker, conn, a)
+				rows[key].addConn(result.Broker, conn)
+				rows[key].addReads(r, a.Group, a.Topic)
 			}
+		}
+	}
+	for _, row := range rows {
+		if row.Protocol == "HTTP" {
+			group, topics := r.Subscription(row.Principal, row.ID)
+			row.addReads(r, group, topics...)
 		}
 	}
 	sorted := slices.SortedFunc(maps.Values(rows), func(a, b *clientRow) int {
@@ -62,19 +69,24 @@ func showClients(r *request) (any, error) {
 	return v, nil
 }
 
-// add omits the groups and topics that the viewer may not describe.
-func (c *clientRow) add(r *request, broker topology.Ordinal, conn httpd.Connection, a httpd.Activity) {
+func (c *clientRow) addConn(broker topology.Ordinal, conn httpd.Connection) {
 	if at := (clientConn{broker, conn.Addr}); len(c.Connections) == 0 || c.Connections[len(c.Connections)-1] != at {
 		c.Connections, c.Brokers = append(c.Connections, at), insertSorted(c.Brokers, broker)
 	}
 	if conn.Since.Before(c.Since) {
 		c.Since = conn.Since
 	}
-	if a.Group != "" && r.permits(core.OpDescribe, core.ResourceGroup, a.Group) {
-		c.Groups = insertSorted(c.Groups, a.Group)
+}
+
+// addReads omits the groups and topics that the viewer may not describe.
+func (c *clientRow) addReads(r *request, group string, topics ...string) {
+	if group != "" && r.permits(core.OpDescribe, core.ResourceGroup, group) {
+		c.Groups = insertSorted(c.Groups, group)
 	}
-	if a.Topic != "" && r.permits(core.OpDescribe, core.ResourceTopic, a.Topic) {
-		c.Topics = insertSorted(c.Topics, a.Topic)
+	for _, topic := range topics {
+		if topic != "" && r.permits(core.OpDescribe, core.ResourceTopic, topic) {
+			c.Topics = insertSorted(c.Topics, topic)
+		}
 	}
 }
 

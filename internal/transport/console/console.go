@@ -52,6 +52,8 @@ type Config struct {
 	Connections     func(context.Context) []call.Result[httpd.Connections]
 	TopicUsage      func(context.Context) []call.Result[map[uuid.UUID]TopicUsage]
 	DeadLetterTopic func(group string) (_ string, known bool)
+	// Subscription returns what a native consumer reads. Its polls name only its id.
+	Subscription func(principal, id string) (group string, topics []string)
 	// TopicDefaults returns the partition count and the effective settings of a new topic.
 	TopicDefaults func() core.TopicInfo
 	Backups       Backups // nil without an object store
