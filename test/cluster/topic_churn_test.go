@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/localdb"
 	"github.com/skeinmq/skein/test/harness"
@@ -29,6 +30,9 @@ func TestDeletedTopicsLeaveNothing(t *testing.T) {
 	check(t, err)
 	defer client.Close()
 	kafka := kadm.NewClient(client)
+	// Without a live topic in its partition, the log has two records for each tombstone. A snapshot
+	// could then come before the restart, keep all tombstones, and leave too few records for another.
+	c.Broker(0).CreateTopic(t, nameBeside("churn"), 1, "")
 	for i := range 70 { // enough records for a snapshot
 		b, group := c.Broker(i%3), fmt.Sprint("churn", i)
 		b.CreateTopic(t, "churn", 3, "")
@@ -98,6 +102,16 @@ func TestDeletedTopicsLeaveNothing(t *testing.T) {
 		})
 		if n := b.Metric(t, "skein_topic_tombstones"); n != 0 {
 			t.Errorf("%s read %v tombstones from the log", b.Host, n)
+		}
+	}
+}
+
+// nameBeside returns another topic name in the same partition of the topic log.
+func nameBeside(topic string) string {
+	partition := func(name string) topology.Partition { return topology.TopicsTopic.PartitionOf(token.OfString(name)) }
+	for i := 0; ; i++ {
+		if name := fmt.Sprint("live", i); partition(name) == partition(topic) {
+			return name
 		}
 	}
 }
