@@ -1,7 +1,6 @@
 package restore_test
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -104,21 +103,19 @@ func TestA16SalvageSurvivesAnInterruption(t *testing.T) {
 	s, holes, repair := damagedSource(t)
 	b := nodetest.Start(t).Proxy()
 	client := connect(t, b.URL, apiclient.Credentials{})
-	ctx, interrupt := context.WithCancel(t.Context())
-	defer interrupt()
 	b.Inject(func(w http.ResponseWriter, r *http.Request) bool {
-		if !strings.HasSuffix(r.URL.Path, "/finish") || ctx.Err() != nil {
+		if !strings.HasSuffix(r.URL.Path, "/finish") {
 			return false
 		}
 		nodetest.Reject(w, http.StatusBadRequest, "injected")
 		return true
 	})
-	if plan(t, s.store, client, restore.Request{Salvage: true}).Do(ctx) == nil {
+	if plan(t, s.store, client, restore.Request{Salvage: true}).Do(t.Context()) == nil {
 		t.Fatal("no error")
 	}
-	interrupt()
 	repair()
-	run := plan(t, s.store, client, restore.Request{})
+	// The proxy keeps rejecting, because a canceled request of the first run can still arrive.
+	run := plan(t, s.store, connect(t, b.Broker.URL, apiclient.Credentials{}), restore.Request{})
 	must(t, run.Do(t.Context()))
 	if got := run.Results()[0]; s.checkOpenTopics(b.Broker) != 2 || !slices.Equal(lostOffsets(got), holes) {
 		t.Errorf("result %+v, want the holes %v", got, holes)
