@@ -5,9 +5,7 @@ import (
 	"net/http"
 	"runtime"
 	"slices"
-	"time"
 
-	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/interbroker/call"
@@ -29,7 +27,7 @@ func (n *node) withConsole(api http.Handler) http.Handler {
 	connections := call.New(n.calls, "console/connections", func(context.Context, call.None) (httpd.Connections, error) {
 		return n.listeners.pools.http.Pending.Connections(), nil
 	})
-	cfg.Connections, cfg.TopicUsage = atAllBrokers(n, connections), atAllBrokers(n, call.New(n.calls, "console/topics", n.topicUsage))
+	cfg.Connections, cfg.TopicUsage = atAllBrokers(n, connections), atAllBrokers(n, call.New(n.calls, "console/topics", n.admin.TopicUsage))
 	if n.cfg.SchemaRegistry.URL == "" {
 		cfg.Registrar = n.schemas
 	}
@@ -54,30 +52,6 @@ func atAllBrokers[T any](n *node, c call.Call[call.None, T]) func(context.Contex
 		}
 		return results
 	}
-}
-
-// topicUsage sums up the partitions that this broker leads. It omits those that it cannot read.
-func (n *node) topicUsage(ctx context.Context, _ call.None) (map[uuid.UUID]console.TopicUsage, error) {
-	usage, since := map[uuid.UUID]console.TopicUsage{}, time.Now().Add(-console.RateWindow)
-	for _, t := range n.catalogue.List() {
-		for p := range topology.Partition(t.Partitions) {
-			if g, ok := (history{n.owner}).Leader(t.PartitionToken(p)); !ok || g.Leader != n.members.Self() || ctx.Err() != nil {
-				continue
-			}
-			info, margins, u := n.store.Info(t.Log(p)), t.MarginsOf(p), usage[t.ID]
-			if info.Newest.After(since) {
-				from, err := n.store.OffsetForTime(t.Log(p), since)
-				if err != nil {
-					continue
-				}
-				u.Recent += margins.Count(min(from, info.HighWatermark), info.HighWatermark)
-			}
-			u.Records += margins.Count(n.logs.Evicted().Start(t.Log(p), info.Start), info.HighWatermark)
-			u.Partitions, u.Bytes = u.Partitions+1, u.Bytes+info.Bytes
-			usage[t.ID] = u
-		}
-	}
-	return usage, nil
 }
 
 func (n *node) topicDefaults() core.TopicInfo {

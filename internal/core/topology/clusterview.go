@@ -39,6 +39,17 @@ type BrokerUsage struct {
 	FreeBytes       int64 `json:"freeBytes"`
 }
 
+// RateWindow is the period that TopicUsage.Recent covers.
+const RateWindow = time.Minute
+
+// TopicUsage sums up the partitions of a topic that one broker leads.
+type TopicUsage struct {
+	Partitions int   `json:"partitions"`
+	Records    int64 `json:"records"`
+	Bytes      int64 `json:"bytes"`  // on its disk
+	Recent     int64 `json:"recent"` // records appended within RateWindow
+}
+
 // Trouble is what somebody should see to, also where the broker is ready.
 type Trouble struct {
 	What string   `json:"what"`

@@ -40,6 +40,7 @@ type Logs interface {
 	Damaged(log topology.LogID) []data.OffsetRange
 	DiskUsage() data.DiskUsage
 	CountExpired(log topology.LogID, limits data.Policy) (int64, error)
+	OffsetForTime(log topology.LogID, t time.Time) (topology.Offset, error)
 
 	// These are used to compare replicas.
 	Logs() []topology.LogID // by topic and partition

@@ -50,7 +50,7 @@ type Config struct {
 	// Connections and TopicUsage query every broker, and check no permissions. Nor does
 	// DeadLetterTopic, which returns a native group's setting.
 	Connections     func(context.Context) []call.Result[httpd.Connections]
-	TopicUsage      func(context.Context) []call.Result[map[uuid.UUID]TopicUsage]
+	TopicUsage      func(context.Context) []call.Result[map[uuid.UUID]topology.TopicUsage]
 	DeadLetterTopic func(group string) (_ string, known bool)
 	// Subscription returns what a native consumer reads. Its polls name only its id.
 	Subscription func(principal, id string) (group string, topics []string)

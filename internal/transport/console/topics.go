@@ -5,9 +5,9 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // topicRow is a topic with its record counts, which include offsets that compaction has emptied.
@@ -39,20 +39,9 @@ func describeTopic(r *request, name string) (topicRow, error) {
 	return t, err
 }
 
-// RateWindow is the period that TopicUsage.Recent covers.
-const RateWindow = time.Minute
-
-// TopicUsage sums up the partitions of a topic that one broker leads.
-type TopicUsage struct {
-	Partitions int   `json:"partitions"`
-	Records    int64 `json:"records"`
-	Bytes      int64 `json:"bytes"`  // on its disk
-	Recent     int64 `json:"recent"` // records appended within RateWindow
-}
-
 type usageRow struct {
 	core.TopicInfo
-	Usage   TopicUsage // of all brokers
+	Usage   topology.TopicUsage // of all brokers
 	Readers []string
 }
 
@@ -61,7 +50,7 @@ func (t usageRow) Partial() bool { return t.Usage.Partitions < t.Partitions }
 
 // Rate returns the records per second.
 func (t usageRow) Rate() string {
-	rate := float64(t.Usage.Recent) / RateWindow.Seconds()
+	rate := float64(t.Usage.Recent) / topology.RateWindow.Seconds()
 	if rate > 0 && rate < 10 {
 		return fmt.Sprintf("%.2f", rate)
 	}
@@ -93,10 +82,10 @@ func showTopics(r *request) (any, error) {
 	brokers := r.TopicUsage(r.ctx)
 	rows := make([]*usageRow, len(all))
 	for i, t := range all {
-		var sum TopicUsage
+		var sum topology.TopicUsage
 		for _, b := range brokers {
 			u := b.Value[t.ID]
-			sum = TopicUsage{sum.Partitions + u.Partitions, sum.Records + u.Records, sum.Bytes + u.Bytes, sum.Recent + u.Recent}
+			sum.Partitions, sum.Records, sum.Bytes, sum.Recent = sum.Partitions+u.Partitions, sum.Records+u.Records, sum.Bytes+u.Bytes, sum.Recent+u.Recent
 		}
 		rows[i] = &usageRow{t, sum, readers[t.Name]}
 	}
