@@ -170,6 +170,10 @@ func (w *world) Logs() []topology.LogID {
 
 func (w *world) Info(log topology.LogID) data.LogInfo { return w.TopicInfo(log.Topic)[log.Partition] }
 
+func (w *world) OffsetForTime(log topology.LogID, _ time.Time) (topology.Offset, error) {
+	return w.Info(log).Start, nil
+}
+
 func (w *world) Compaction(topology.LogID) topology.Compaction { return topology.Compaction{} }
 
 func (w *world) Gaps(log topology.LogID, _ topology.Offset) []data.OffsetRange { return w.Damaged(log) }
