@@ -117,6 +117,7 @@ func TestProxyProtocol(t *testing.T) {
 	if got := post(near, front, harness.AdminPort, 0, security.AdminPassword); got != 200 {
 		t.Errorf("a login from another client of the proxy: status %d", got)
 	}
+	guesses.Wait() // once the budget is low, failures are reported and audited late
 	if log := b.Log(); !strings.Contains(log, `"remote":"`+far+":") || strings.Contains(log, `"remote":"`+front+":") {
 		t.Error("the audit log does not name the client")
 	}
