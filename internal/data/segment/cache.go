@@ -151,17 +151,15 @@ func (c *Cache) close(h *Handle) {
 // Release drops a reference.
 func (c *Cache) Release(h *Handle) {
 	c.mu.Lock()
-	defer c.mu.Unlock()
-	if h.refs--; h.refs > 0 {
-		return
-	}
-	if h.dead {
+	if h.refs--; h.refs == 0 && h.dead {
 		c.open--
-		_ = h.Close()
-		return
+		// Closing a removed file frees its blocks, which is slow. Every commit needs mu.
+		defer h.Close()
+	} else if h.refs == 0 {
+		c.link(h)
+		c.evict()
 	}
-	c.link(h)
-	c.evict()
+	c.mu.Unlock()
 }
 
 // Drop closes the file of seg once it is idle. Call it after replacing or before removing the file.

@@ -6,6 +6,7 @@ import (
 
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data/memfs"
+	"github.com/skeinmq/skein/internal/data/vfs"
 )
 
 func TestCacheClosesOnlyIdleFiles(t *testing.T) {
@@ -42,5 +43,28 @@ func TestCacheClosesOnlyIdleFiles(t *testing.T) {
 	}
 	if bases, err := dir.List(id); err != nil || !slices.Equal(bases, []topology.Offset{0, 1, 2}) {
 		t.Errorf("List returned %v, %v", bases, err)
+	}
+}
+
+type closeHook struct {
+	vfs.File
+	onClose func()
+}
+
+func (f closeHook) Close() error { f.onClose(); return nil }
+
+// Closing a file that compaction or retention has removed frees its blocks. Commits must not wait for that.
+func TestCacheClosesDroppedFilesWithoutItsLock(t *testing.T) {
+	cache, seg, closes := NewCache(Dir{}, 2), New(0, 0), 0
+	h := cache.insert(seg, closeHook{onClose: func() {
+		if closes++; !cache.mu.TryLock() {
+			t.Error("the file was closed under the lock")
+			return
+		}
+		cache.mu.Unlock()
+	}}, 0)
+	cache.Drop(seg)
+	if cache.Release(h); closes != 1 {
+		t.Errorf("the file was closed %d times, want 1", closes)
 	}
 }
