@@ -169,7 +169,11 @@ func Marshal(v any) ([]byte, error) {
 	if len(text) > maxJSONBytes {
 		return nil, fmt.Errorf("%w: a cut takes more than 1 GiB", topology.ErrTooLarge)
 	}
-	w, err := zstd.NewWriter(nil, zstd.WithEncoderConcurrency(1), zstd.WithLowerEncoderMem(true), zstd.WithWindowSize(1<<20))
+	level := zstd.SpeedDefault
+	if len(text) < 64<<10 { // the default's 1.3 MiB of tables would cost more than the text
+		level = zstd.SpeedFastest
+	}
+	w, err := zstd.NewWriter(nil, zstd.WithEncoderLevel(level), zstd.WithEncoderConcurrency(1), zstd.WithLowerEncoderMem(true), zstd.WithWindowSize(1<<20))
 	if err != nil {
 		return nil, err
 	}

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"maps"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -56,6 +57,9 @@ func (p *Packer) name() string { return p.stem + strconv.Itoa(p.packs) }
 
 // Add copies a batch, which is no marker, to the open extent as an ordinary batch.
 func (p *Packer) Add(h recordbatch.Header, batch []byte) {
+	if n := len(p.buf); n+len(batch) > cap(p.buf) && n < packBytes/2 {
+		p.buf = slices.Grow(p.buf, n+len(batch)) // append grows by a quarter, and leaves four times the pack as garbage
+	}
 	if p.buf = append(p.buf, batch...); h.Transactional() {
 		recordbatch.ClearTransactional(h, p.buf[len(p.buf)-len(batch):])
 	}
