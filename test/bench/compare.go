@@ -31,6 +31,8 @@ type runner struct {
 	backlogs map[string]round // filled topics that later rounds reuse, by pairing
 	failures map[string]int   // by pairing
 	repeats  int
+
+	pageReports int // when last checked
 }
 
 // compare runs the selected workloads. Figures that are compared with each other are measured in
@@ -77,6 +79,9 @@ func compare(ctx context.Context, cfg config) error {
 // returns an error only if it cannot store one.
 func (run *runner) record(ctx context.Context, p pairing, number int) error {
 	for attempt := 0; run.failures[p.String()] < maxFailures; attempt++ {
+		if p.workload.rate > 0 && p.workload.fault == nil && !run.cfg.Smoke {
+			run.awaitPageReports()
+		}
 		f, err := run.measure(ctx, p)
 		res := result{System: p.system.name, Workload: p.workload.name, Round: number, Figures: f,
 			Version: run.cfg.Versions[p.system.cluster], Setup: run.setup}

@@ -2,6 +2,9 @@ package main
 
 import (
 	"os"
+	"strconv"
+	"strings"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -27,4 +30,24 @@ func prefaultMemory() error {
 		region[i] = 1
 	}
 	return os.NewSyscallError("munmap", unix.Munmap(region))
+}
+
+// pageReports returns how often this virtual machine has reported free memory to its hypervisor, or 0.
+// After much memory was freed, Linux does so every 2 s for half a minute. The disk can stop for tens
+// of milliseconds each time, which would set the tail latency of the next system to be measured.
+func pageReports() (n int) {
+	interrupts, _ := os.ReadFile("/proc/interrupts")
+	for _, field := range strings.Fields(submatch(`(?m)^ *\d+:([\d ]+) .*-reporting_vq$`, string(interrupts))) {
+		count, _ := strconv.Atoi(field)
+		n += count
+	}
+	return n
+}
+
+// awaitPageReports waits, for a minute at most, until the reports have stopped.
+func (run *runner) awaitPageReports() {
+	for i := 0; i < 24 && pageReports() != run.pageReports; i++ {
+		run.pageReports = pageReports()
+		time.Sleep(2500 * time.Millisecond)
+	}
 }

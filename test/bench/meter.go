@@ -23,7 +23,7 @@ type meter struct {
 // A sample holds cumulative counters. CPU times are in seconds.
 type sample struct {
 	at                               time.Time
-	records                          int
+	records, pageReports             int
 	brokers, compilers, client, idle float64
 }
 
@@ -47,7 +47,7 @@ func newMeter(c *cluster) *meter {
 }
 
 func (m *meter) sample(records int) sample {
-	s := sample{at: time.Now(), records: records, client: m.cpuTime(os.Getpid())}
+	s := sample{at: time.Now(), records: records, pageReports: pageReports(), client: m.cpuTime(os.Getpid())}
 	for _, pid := range m.pids {
 		s.brokers += m.cpuTime(pid)
 	}
@@ -72,6 +72,9 @@ func (m *meter) figures(from, to sample) (figures, error) {
 		clientPerMillion: client / records * 1e6,
 		throughput:       records / seconds / 1000,
 		otherLoad:        max(0, 1-(total+client+to.idle-from.idle)/seconds/float64(runtime.NumCPU())),
+	}
+	if n := to.pageReports - from.pageReports; n > 0 {
+		f[reportedPages] = float64(n)
 	}
 	if compiling > 0 {
 		f[compilerShare] = compiling / total

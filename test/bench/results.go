@@ -42,8 +42,9 @@ const (
 	lost             metric = "lost"
 	duplicated       metric = "duplicated"
 	redelivered      metric = "redelivered"
-	compilerShare    metric = "jit"   // fraction of the brokers' CPU time
-	otherLoad        metric = "other" // fraction of the machine used by neither brokers nor client
+	compilerShare    metric = "jit"         // fraction of the brokers' CPU time
+	otherLoad        metric = "other"       // fraction of the machine used by neither brokers nor client
+	reportedPages    metric = "pageReports" // see pageReports
 )
 
 type figures map[metric]float64
