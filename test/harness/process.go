@@ -1,6 +1,7 @@
 package harness
 
 import (
+	"bytes"
 	"os"
 	"os/exec"
 	"strings"
@@ -17,8 +18,9 @@ type Process struct {
 	process *os.Process
 	exited  chan struct{}
 
-	mu     sync.Mutex
-	output strings.Builder
+	mu      sync.Mutex
+	output  strings.Builder // complete lines
+	partial [2][]byte       // the unfinished lines of standard output and error
 }
 
 // StartProcess starts cmd, which must have the test's context so that it ends with the test. A failed
@@ -26,7 +28,7 @@ type Process struct {
 func StartProcess(t testing.TB, name string, timeout time.Duration, cmd *exec.Cmd) *Process {
 	t.Helper()
 	p := &Process{t: t, name: name, timeout: timeout, exited: make(chan struct{})}
-	cmd.Stdout, cmd.Stderr, cmd.WaitDelay = p, p, 5*time.Second
+	cmd.Stdout, cmd.Stderr, cmd.WaitDelay = stream{p, 0}, stream{p, 1}, 5*time.Second
 	if cmd.SysProcAttr == nil {
 		cmd.SysProcAttr = dieWithParent
 	}
@@ -47,18 +49,28 @@ func StartProcess(t testing.TB, name string, timeout time.Duration, cmd *exec.Cm
 	return p
 }
 
-// Write appends to the output.
-func (p *Process) Write(b []byte) (int, error) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.output.Write(b)
+// stream merges standard output or error into the output by lines. A program may print a line in
+// several writes, while another of its threads logs.
+type stream struct {
+	p     *Process
+	index int
+}
+
+func (s stream) Write(b []byte) (int, error) {
+	s.p.mu.Lock()
+	defer s.p.mu.Unlock()
+	text := append(s.p.partial[s.index], b...)
+	end := bytes.LastIndexByte(text, '\n') + 1
+	s.p.output.Write(text[:end])
+	s.p.partial[s.index] = text[end:]
+	return len(b), nil
 }
 
 // Output returns the standard output and error so far.
 func (p *Process) Output() string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.output.String()
+	return p.output.String() + string(p.partial[0]) + string(p.partial[1])
 }
 
 // Done is closed when the process has exited.
