@@ -404,7 +404,9 @@ test("inspect a queue whose webhook fails", async () => {
   await follow("Dead letters");
   await see(`corrupt ${MARKUP}`);
   await inspect("queue-dead-letters");
-  await page.goto(`${MONITOR_URL}/ui/group?group=${encodeURIComponent(queue)}`);
+  await page.goto(`${MONITOR_URL}/ui/groups`);
+  await see(queue); // the list refreshes, and the queue has no page before the monitor's next sample
+  await follow(queue);
   await see("work queue");
   await inspect("monitor-queue");
   await api("DELETE", path);
