@@ -239,6 +239,7 @@ var faults = []fault{
 	{"H4", "internal/transactions/outbox/redo/machine.go", "journal.Hold(m.log, reply)(", "reply(", "TestH4PendingIsReportedOnlyAfterTheDecisionIsStored"},
 	{"Q1", "internal/consuming/queues/ledger/record.go", "if r.Number <= m.number {", "if false {", "TestQ1RepeatedRecordsAreSkipped"},
 	{"Q1", "internal/consuming/queues/ledger/record.go", "case r.From == q.next:", "case true:", "TestQ1LostRecordsSettleNothing"},
+	{"Q1", "internal/consuming/queues/ledger/record.go", "if r.Key != 0 {", "if false {", "TestQ1NoLossSkipsAJob"},
 	{"Q2", "internal/consuming/queues/ledger/leases.go", "e != nil && e.Lease == r.Lease && r.Lease != 0", "e != nil && r.Lease != 0", "TestQ2ReceiptLastsUntilTheNextLease"},
 	{"Q2", "internal/consuming/queues/ledger/ledger.go", "m.now+failoverGrace.Milliseconds()", "m.now", "TestQ2NewLeaderExtendsLeases"},
 	{"Q3", "internal/consuming/queues/ledger/leases.go", "if q.settle(e); offset < g.LogStart {", "if offset < g.LogStart {", "TestQ3OffsetsWithoutRecordsAreSettled"},

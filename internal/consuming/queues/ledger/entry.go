@@ -139,18 +139,14 @@ func (q *Queue) unlink(e *entry) {
 }
 
 // index links the entries of a queue that was loaded. After lost records, it drops those that the scan
-// or an earlier entry of their key will find again.
+// will find again.
 func (q *Queue) index() {
 	q.keys, q.seeking, q.holds = map[uint64]*entry{}, map[*entry]bool{}, map[string][]*entry{}
 	for _, e := range q.sortedEntries() {
-		first := q.keys[e.Key]
-		if first == nil && e.offset < q.next {
+		if e.offset < q.next {
 			e.known = e.offset + 1
 			q.link(e)
 			continue
-		}
-		if first != nil {
-			first.Behind += e.Behind + 1
 		}
 		q.rewound = true
 		delete(q.entries, e.offset)

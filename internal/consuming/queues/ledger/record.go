@@ -74,12 +74,14 @@ func (q *Queue) Export() (_ State, lowest topology.Offset) {
 
 // ParseState decodes a result of Export that a client has sent.
 func ParseState(encoded []byte) (*State, error) {
-	s, entries := new(State), topology.Offset(0)
+	s, entries, keys := new(State), topology.Offset(0), map[uint64]bool{}
 	valid := json.Unmarshal(encoded, s) == nil && s.Next >= 0
 	for _, r := range s.Runs {
 		entries += r.More + 1
 		valid = valid && r.Offset >= 0 && r.More >= 0 && r.More < s.Next-r.Offset && entries > 0 && entries <= 2*topology.MaxQueueEntries &&
-			r.Behind >= 0 && (r.Key != 0 || r.Behind == 0) && slices.Contains([]state{ready, waiting, dead, seeking}, r.State)
+			r.Behind >= 0 && (r.Key != 0 || r.Behind == 0) && slices.Contains([]state{ready, waiting, dead, seeking}, r.State) &&
+			(r.Key == 0 || r.More == 0 && !keys[r.Key])
+		keys[r.Key] = true
 	}
 	if !valid {
 		return nil, fmt.Errorf("%w ledger: not the state of a queue in a backup", topology.ErrInvalid)
@@ -152,7 +154,7 @@ func (m *Machine) Apply(encoded []byte) error {
 	case r.From == q.next:
 		q.load(&r.State)
 	default: // records were lost (P4), so nothing from next on is known to be settled
-		r.Next, q.rewound = q.next, true
+		r.Next, q.rewound = min(q.next, r.From), true
 		q.load(&r.State)
 	}
 	return nil
@@ -160,20 +162,29 @@ func (m *Machine) Apply(encoded []byte) error {
 
 // install replaces a queue. Its entries are not linked yet.
 func (m *Machine) install(d *Definition, s *State) *Queue {
-	q := &Queue{Definition: d, m: m, entries: map[topology.Offset]*entry{}}
+	q := &Queue{Definition: d, m: m, entries: map[topology.Offset]*entry{}, keys: map[uint64]*entry{}}
 	q.load(s)
 	m.queues[d.Name] = q
 	return q
 }
 
+// load applies a stored change. An entry replaces any other of its key, whose removal may have been lost
+// (Q1). That one would count too few later records, and so skip the last of them.
 func (q *Queue) load(s *State) {
 	q.next, q.storedNext, q.totals = s.Next, s.Next, s.totals
 	for _, r := range s.Runs {
 		for offset := r.Offset; offset <= r.Offset+r.More; offset++ {
-			if r.State == settled {
-				delete(q.entries, offset)
-			} else {
+			for _, old := range []*entry{q.entries[offset], q.keys[r.Key]} {
+				if old != nil {
+					delete(q.entries, old.offset)
+					delete(q.keys, old.Key)
+				}
+			}
+			if r.State != settled {
 				q.entries[offset] = &entry{fields: r.fields, queue: q, offset: offset}
+			}
+			if r.Key != 0 {
+				q.keys[r.Key] = q.entries[offset]
 			}
 		}
 	}

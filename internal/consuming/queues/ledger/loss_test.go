@@ -1,0 +1,58 @@
+package ledger
+
+import (
+	"bytes"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/skeinmq/skein/internal/core"
+)
+
+// When all copies of some ledger records are lost, a job may be repeated, but none is skipped.
+func TestQ1NoLossSkipsAJob(t *testing.T) {
+	for seed := range 20 * uint64(*seeds) {
+		w, r := newWorld(t, `{"ordering":"key","maxDeliveries":0}`), rand.New(rand.NewPCG(seed, 0))
+		var open []delivery
+		var acked []bool // by offset
+		ack := func(d delivery) {
+			w.settle(d, core.VerdictAck)
+			acked[d.Offset] = true
+		}
+		for step := range int64(120) {
+			switch n := r.IntN(100); {
+			case n < 30:
+				w.produce(r.Uint64N(2+seed%3), 0)
+				acked = append(acked, false)
+			case n < 60:
+				open = append(open, w.lease(w.prepare(1+r.IntN(4), 1+r.IntN(4)), false)...)
+			case n < 90 && len(open) > 0:
+				i := r.IntN(len(open))
+				ack(open[i])
+				open = slices.Delete(open, i, i+1)
+			case n < 90:
+				w.advance(time.Minute)
+			case n < 91:
+				w.define(2+step, 2+step, `{"ordering":"key","maxDeliveries":0}`) // seeks to the start
+			case n < 95:
+				w.failover()
+			default: // the first definition stays, since the coordinator would replace it
+				w.write()
+				first := slices.IndexFunc(w.log, func(r []byte) bool { return bytes.Contains(r, []byte(`"definition"`)) })
+				from := first + 1 + r.IntN(len(w.log)-first)
+				w.log = slices.Delete(w.log, from, min(len(w.log), from+1+r.IntN(3)))
+			}
+			w.advance(time.Millisecond)
+		}
+		w.failover()
+		for range w.records {
+			w.advance(time.Minute)
+			for _, d := range w.lease(w.prepare(10, MaxPage), false) {
+				ack(d)
+			}
+		}
+		w.check(!slices.Contains(acked, false), fmt.Sprintf("seed %d skipped offset %d", seed, slices.Index(acked, false)))
+	}
+}
