@@ -5093,7 +5093,11 @@ components:
           properties:
             topic: { $ref: "#/components/schemas/UUID" }
             partition: { type: integer, minimum: 0 }
-        name: { type: string, description: The topic name. }
+        name:
+          type: string
+          description: >-
+            The topic name. Logs with the brokers' own state of a topic have the prefix `@producers:`,
+            `@transactions:`, `@starts:` or `@queues:`.
         positions: { type: boolean, description: Whether this log stores the topic's committed offsets. }
         partitions: { type: integer, minimum: 1 }
         start: { type: integer, format: int64, minimum: 0 }

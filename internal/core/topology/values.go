@@ -75,6 +75,9 @@ func WithCompanions(topic uuid.UUID) []uuid.UUID {
 	return []uuid.UUID{topic, PositionsTopic(topic), ProducersTopic(topic), TxnIndexTopic(topic), StartsTopic(topic), LedgersTopic(topic)}
 }
 
+// CompanionKinds names the results of WithCompanions.
+var CompanionKinds = [...]string{"", "positions", "producers", "transactions", "starts", "queues"}
+
 // Replica is one member of a generation: the broker and the disk it votes and acknowledges with (O12).
 type Replica struct {
 	Ordinal Ordinal   `json:"ordinal"`

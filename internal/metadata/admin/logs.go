@@ -19,12 +19,14 @@ import (
 // and omits those of deleted or not yet known topics.
 func (a *Admin) ListLogs(_ context.Context, _ core.Caller, after *topology.LogID, limit int) (topology.Holdings, error) {
 	type known struct {
-		topology.Topic
-		positions bool
+		*topology.Topic
+		kind string // in topology.CompanionKinds
 	}
 	topics := map[uuid.UUID]known{}
 	for _, t := range append(a.cfg.Topics.List(), topology.TopicsTopic, topology.AccountsTopic, topology.GroupsTopic, topology.TransactionStateTopic, topology.OutboxTopic, topology.SchemasTopic, topology.QueuesTopic) {
-		topics[t.ID], topics[topology.PositionsTopic(t.ID)] = known{t, false}, known{t, true}
+		for i, id := range topology.WithCompanions(t.ID) {
+			topics[id] = known{&t, topology.CompanionKinds[i]}
+		}
 	}
 	page := topology.Holdings{Logs: []topology.Holding{}}
 	decided := a.cfg.Decided()
@@ -41,8 +43,11 @@ func (a *Admin) ListLogs(_ context.Context, _ core.Caller, after *topology.LogID
 		}
 		info := a.cfg.Logs.Info(id)
 		h := topology.Holding{
-			Log: id, Name: t.Name, Positions: t.positions, Layout: t.Layout(),
+			Log: id, Name: t.Name, Positions: t.kind == "positions", Layout: t.Layout(),
 			Start: info.Start, End: info.End, HighWatermark: info.HighWatermark, Bytes: info.Bytes, Decided: decided[id],
+		}
+		if t.kind != "" && !h.Positions { // or a client would take it for the topic's records
+			h.Name = "@" + t.kind + ":" + t.Name
 		}
 		for _, g := range a.cfg.Logs.Gaps(id, info.End) {
 			h.Lacks += int64(max(0, min(g.To, info.End)-max(g.From, info.Start)))
