@@ -28,6 +28,7 @@ const repository = "../.."
 // config describes a run. It is passed to the sandbox as JSON.
 type config struct {
 	Systems, Workloads []string
+	BaselineWorkloads  []string // an older build may lack a feature
 	Rounds             int
 	Window             time.Duration // measured time of a round
 	Warmup             time.Duration
@@ -57,6 +58,7 @@ func runCommand() error {
 	var cfg config
 	subsetFlag(&cfg.Systems, "systems", systems, func(s system) string { return s.name })
 	subsetFlag(&cfg.Workloads, "workloads", workloads, func(w workload) string { return w.name })
+	subsetFlag(&cfg.BaselineWorkloads, "baseline-workloads", workloads, func(w workload) string { return w.name })
 	flag.IntVar(&cfg.Rounds, "rounds", 5, fmt.Sprintf("rounds per system and workload, at most %d for failovers and at least %d for POSTs", failoverRounds, postRounds))
 	flag.DurationVar(&cfg.Window, "window", 2*time.Second, "measured time of a round")
 	flag.DurationVar(&cfg.Warmup, "warmup", 10*time.Minute, "maximum time to warm up Kafka")
@@ -135,9 +137,10 @@ func subsetFlag[T any](selected *[]string, flagName string, items []T, name func
 // pairings returns the selected combinations of system and workload.
 func (cfg config) pairings() (selected []pairing) {
 	for _, w := range workloads {
+		withBaseline := cfg.Baseline != "" && slices.Contains(cfg.BaselineWorkloads, w.name)
 		for _, s := range systems {
 			if slices.Contains(cfg.Workloads, w.name) && slices.Contains(cfg.Systems, s.name) &&
-				slices.Contains(w.systems, cmp.Or(s.mirrors, s.name)) && (s.mirrors == "" || cfg.Baseline != "") {
+				slices.Contains(w.systems, cmp.Or(s.mirrors, s.name)) && (s.mirrors == "" || withBaseline) {
 				selected = append(selected, pairing{s, w})
 			}
 		}
