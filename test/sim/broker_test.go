@@ -245,12 +245,13 @@ func (b *broker) openStore() bool {
 			return false
 		}
 	}
+	d.gaps = map[topology.LogID][]data.OffsetRange{}
 	for _, log := range store.Logs() {
 		end := store.Info(log).End
 		if end < d.held[log] && !s.deleted(log) {
 			s.fail("b%d: %s ends at %d after a restart, and was durable up to %d (P5)", b.ordinal, s.logName(log), end, d.held[log])
 		}
-		d.held[log] = end
+		d.held[log], d.gaps[log] = end, store.Gaps(log, end)
 		d.marks[log] = 0
 		s.check.advanced(b, log, store.HighWatermark(log))
 	}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/replication"
 )
 
@@ -45,7 +46,7 @@ func (r *replica) repair() {
 		for _, e := range r.begins[g.ID()] {
 			for _, gap := range b.store.Gaps(e.Log, e.End) {
 				from, to := gap.From, min(gap.To, e.End)
-				if from >= to || !g.Contains(e.Token()) || r.Deleted(e.Log.Topic) {
+				if from >= to || !g.Contains(e.Token()) || r.Deleted(e.Log.Topic) || s.nowhere(e.Log, from, to) {
 					continue
 				}
 				var source *broker
@@ -72,6 +73,14 @@ func (r *replica) repair() {
 			}
 		}
 	}
+}
+
+// nowhere reports whether a forced decision has left offsets of which no running broker has any. The
+// runner gives up on those (P4), so they do not hold up other repairs.
+func (s *Sim) nowhere(log topology.LogID, from, to topology.Offset) bool {
+	return len(s.forced) > 0 && !slices.ContainsFunc(s.brokers, func(b *broker) bool {
+		return b.up && !slices.ContainsFunc(b.store.Gaps(log, to), func(g data.OffsetRange) bool { return g.From <= from && g.To >= to })
+	})
 }
 
 func (r *replica) has(id topology.GenerationID) bool {
@@ -122,11 +131,14 @@ func (s *Sim) notWhole() string {
 					continue
 				}
 				end := s.brokers[g.Leader].store.Info(log).End
-				info := b.store.Info(log)
+				info, committed := b.store.Info(log), end
+				if begin, _ := s.check.made[g.ID()].Ended(log); begin.End > end && s.nowhere(log, end, begin.End) {
+					committed = begin.End // the log ends in a margin
+				}
 				switch {
 				case info.End != end:
 					return fmt.Sprintf("%s ends at %d at b%d and at %d at its leader b%d", s.logName(log), info.End, r.Ordinal, end, g.Leader)
-				case b.store.HighWatermark(log) != end:
+				case b.store.HighWatermark(log) != committed:
 					return fmt.Sprintf("high watermark of %s is %d at b%d, and it ends at %d", s.logName(log), b.store.HighWatermark(log), r.Ordinal, end)
 				case len(s.forced) == 0 && len(b.store.Gaps(log, end)) > 0:
 					return fmt.Sprintf("b%d lacks %v of %s, which ends at %d", r.Ordinal, b.store.Gaps(log, end), s.logName(log), end)

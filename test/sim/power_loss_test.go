@@ -37,6 +37,22 @@ func TestO21ScaleBlackoutSeeds(t *testing.T) {
 	runSeeds(t, 11, cfg)
 }
 
+// These runs leave gaps that no broker can repair.
+func TestO21PermanentGaps(t *testing.T) {
+	scaling := blackouts(topology.Level5)
+	scaling.Most = 6
+	for seed, cfg := range map[uint64]Config{
+		1798459129582212: blackouts(topology.Level5), // a torn batch before an intact one
+		1798459216699608: blackouts(topology.Level4), // margins before a gap that can be repaired
+		1798459216699630: blackouts(topology.Level4), // a log that ends in its margin
+		1798459232386833: scaling,                    // a margin of a log that no replica has copied yet
+	} {
+		if err := attemptSeed(seed, cfg); err != nil {
+			t.Error(err)
+		}
+	}
+}
+
 // A majority loses acknowledged records with its power. The range resumes above them.
 func TestO21MajorityResumesWithoutReusingOffsets(t *testing.T) {
 	for _, c := range []struct{ brokers, cut int }{{1, 1}, {2, 2}, {3, 2}, {3, 3}} {
@@ -190,21 +206,32 @@ func (c *checker) lostPower(d topology.Decision) {
 			continue
 		}
 		begin, _ := c.made[g.ID()].Ended(e.Log)
-		kept, held := d.RecordsEnd(e), begin.End
+		kept, flushed := d.RecordsEnd(e), begin.End
 		if d.Margin == 0 {
 			kept -= simMargin
 		}
+		var disks []*disk // that have the log
 		for _, r := range g.Replicas {
 			disk := s.brokers[r.Ordinal].disk
-			if f := disk.flushed[e.Log]; f.Version == g.Version && f.End > kept {
-				s.fail("b%d flushed %s up to %d, and its records end at %d (O21)", r.Ordinal, s.logName(e.Log), f.End, kept)
+			if f := disk.flushed[e.Log]; f.Version == g.Version {
+				flushed = max(flushed, f.End)
 			}
-			held = max(held, disk.held[e.Log])
+			if disk.held[e.Log] > 0 {
+				disks = append(disks, disk)
+			}
 		}
-		if d.Margin == 0 || held < kept {
+		if flushed > max(kept, begin.End) {
+			s.fail("%s was flushed up to %d, and its records end at %d (O21)", s.logName(e.Log), flushed, kept)
+		}
+		if d.Margin == 0 || len(disks) == 0 && e.End > 0 { // nobody fills the margin
 			s.forced = append(s.forced, d)
 		}
-		for o := min(held, kept); o < e.End; o++ {
+		for o := flushed; o < e.End; o++ {
+			if o < kept && slices.ContainsFunc(disks, func(d *disk) bool { return d.has(e.Log, o) }) {
+				continue
+			} else if o < kept {
+				s.forced = append(s.forced, d)
+			}
 			if v, ok := c.shown[e.Log][o]; ok {
 				c.lost[v] = true
 				delete(c.where, v)
@@ -212,4 +239,10 @@ func (c *checker) lostPower(d topology.Decision) {
 			}
 		}
 	}
+}
+
+// has reports whether an offset survived the last start. Unflushed pages reach a disk in any order, so
+// a power loss can tear a batch and keep the next one.
+func (d *disk) has(log topology.LogID, o topology.Offset) bool {
+	return o < d.held[log] && !slices.ContainsFunc(d.gaps[log], func(g data.OffsetRange) bool { return g.From <= o && o < g.To })
 }

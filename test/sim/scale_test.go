@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/ownership"
 )
 
@@ -92,7 +93,8 @@ func (b *broker) mayGo() bool {
 				continue
 			}
 			lacks := slices.ContainsFunc(o.replica.begins[g.ID()], func(e topology.LogEnd) bool {
-				return g.Contains(e.Token()) && !o.replica.Deleted(e.Log.Topic) && (o.store.Info(e.Log).End < e.End || len(o.store.Gaps(e.Log, e.End)) > 0)
+				exists := func(gap data.OffsetRange) bool { return !s.nowhere(e.Log, gap.From, min(gap.To, e.End)) }
+				return g.Contains(e.Token()) && !o.replica.Deleted(e.Log.Topic) && slices.ContainsFunc(o.store.Gaps(e.Log, e.End), exists)
 			})
 			if !lacks {
 				whole++
