@@ -21,6 +21,9 @@ KAFKA_CONFIG: dict[str, Any] = {
     "socket.timeout.ms": 8000,
     "reconnect.backoff.max.ms": 1000,
     "topic.metadata.refresh.interval.ms": 3000,
+    # After it bootstraps again, librdkafka 2.16 can wait forever for a broker handle that it has
+    # closed. It does so with Apache Kafka too.
+    "metadata.recovery.strategy": "none",
 }
 
 
