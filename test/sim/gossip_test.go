@@ -19,7 +19,8 @@ type peer struct {
 	up       bool
 	info     topology.BrokerInfo
 	lastPong time.Duration
-	conn     *conn // that this broker dialed, for data
+	asOf     time.Duration // when the peer sent info
+	conn     *conn         // that this broker dialed, for data
 }
 
 func (b *broker) startGossip() {
@@ -48,12 +49,13 @@ func (b *broker) ping(o topology.Ordinal) {
 	if p.up && s.now-p.lastPong > failureTimeout {
 		b.lose(o)
 	}
-	self := b.self()
+	self, sent := b.self(), map[topology.BrokerInfo]time.Duration{}
 	s.net.call(b, o, hello{}, failureTimeout, func(to *broker, reply func(any)) {
 		if err := to.admit(self); err != nil {
 			reply(refusal{err.Error()})
 			return
 		}
+		sent[to.self()] = s.now
 		reply(to.self())
 	}, func(resp any, err error) {
 		if r, ok := resp.(refusal); ok {
@@ -67,7 +69,10 @@ func (b *broker) ping(o topology.Ordinal) {
 		case !ok:
 		case b.admit(info) != nil:
 			b.lose(o)
+		case info.Disk != p.info.Disk && sent[info] < p.asOf:
+			// Pings overlap only here. A real link has one hello in flight, so it sees disks in order.
 		default:
+			p.asOf = sent[info]
 			b.see(info)
 		}
 	})
