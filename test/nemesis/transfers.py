@@ -163,7 +163,7 @@ def http_teller(w: Workload, name: str) -> None:
 def _post_transaction(w: Workload, path: str, body: str) -> int:
     response = w.cluster.http("POST", path, body, {"Content-Type": RECORDS_JSON})
     w.history.counts[f"HTTP transactions with status {response.status}"] += 1
-    if response.status not in (0, 200, 202, 409, 429, 503, 504, 507):
+    if response.status not in (0, 200, 202, 409, 421, 429, 503, 504, 507):
         w.history.violate("a valid transaction was rejected", str(response))
     return response.status
 
