@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"testing"
 	"time"
 
@@ -188,6 +189,9 @@ func (g *consumerGroup) lookUpTopic(name string) (consumergroup.Topic, bool) {
 // awaitConvergence requires that every subscribed partition gets an owner, and keeps it.
 func (g *consumerGroup) awaitConvergence() {
 	g.s.run(5*time.Second, nil)
+	g.s.run(4*consumerRebalance, func() bool { // a static member's first join starts no rebalance
+		return !slices.ContainsFunc(g.consumers, func(c *consumer) bool { return c.epoch <= 0 })
+	})
 	for _, c := range g.consumers {
 		c.rejoin = true // a classic group notices neither new partitions nor a static member's new topics
 	}

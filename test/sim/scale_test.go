@@ -24,7 +24,8 @@ func (s *Sim) resize(n int) {
 	for _, b := range s.brokers {
 		if b.gone && int(b.ordinal) < n {
 			b.gone, b.size, b.epoch = false, n, epoch
-			if b.disk.start > 0 && s.chance(0.3) {
+			// A new generation may name the old disk. With a blackout, that would need an operator (O21).
+			if b.disk.start > 0 && s.chance(0.3) && !s.cfg.Blackouts {
 				b.loseDisk() // its volume was not kept
 			}
 			b.comeBack(s.between(0, most))
