@@ -1398,7 +1398,7 @@ paths:
       summary: List consumer groups that have members or committed offsets.
       responses:
         "200":
-          description: The groups.
+          description: The groups. If a range or a coordinator is unavailable, `Skein-Warning` says that some may be missing.
           content:
             application/json:
               schema:

@@ -2,6 +2,7 @@ package core
 
 import (
 	"context"
+	"fmt"
 
 	"github.com/skeinmq/skein/internal/core/topology"
 )
@@ -19,6 +20,9 @@ type TopicAdmin interface {
 	// ValidateUpdateTopic is a dry run of UpdateTopic.
 	ValidateUpdateTopic(ctx context.Context, c Caller, name string, patch topology.TopicPatch) (TopicInfo, error)
 }
+
+// ErrPartialList is returned by GroupAdmin.ListGroups together with the groups that it could read.
+var ErrPartialList = fmt.Errorf("%w: some groups or queues may be missing", topology.ErrUnavailable)
 
 // GroupAdmin inspects and changes consumer groups. Errors include topology.ErrUnknownGroup, and
 // topology.ErrConflict for a change that requires a group without members.

@@ -40,7 +40,12 @@ func (g currentGroups) ListGroups(ctx context.Context, c core.Caller) ([]topolog
 	if err := g.n.quorum.checkConnected(); err != nil {
 		return nil, err
 	}
-	return g.GroupAdmin.ListGroups(ctx, c)
+	unreadable := g.confirmRanges(ctx)
+	list, err := g.GroupAdmin.ListGroups(ctx, c)
+	if err == nil && unreadable != nil {
+		err = fmt.Errorf("%w (%v)", core.ErrPartialList, unreadable)
+	}
+	return list, err
 }
 
 func (g currentGroups) DescribeGroup(ctx context.Context, c core.Caller, group string) (detail topology.GroupDetail, _ error) {
@@ -63,15 +68,18 @@ func (g currentGroups) confirmUnknown(ctx context.Context, operation func() erro
 	if err := operation(); !errors.Is(err, topology.ErrUnknownGroup) {
 		return err
 	}
-	confirming, cancel := context.WithTimeout(ctx, confirmTimeout)
+	if err := g.confirmRanges(ctx); err != nil {
+		return fmt.Errorf("%w: cannot tell whether the group exists: %v", topology.ErrUnavailable, err)
+	}
+	return operation()
+}
+
+func (g currentGroups) confirmRanges(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, confirmTimeout)
 	defer cancel()
 	for {
-		err := g.n.leadership.ConfirmAll(confirming)
-		if err == nil {
-			return operation()
-		}
-		if !wait.Sleep(confirming, confirmRetry) {
-			return fmt.Errorf("%w: cannot tell whether the group exists: %v", topology.ErrUnavailable, err)
+		if err := g.n.leadership.ConfirmAll(ctx); err == nil || !wait.Sleep(ctx, confirmRetry) {
+			return err
 		}
 	}
 }

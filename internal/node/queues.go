@@ -36,7 +36,7 @@ func (n *node) makeQueues() error {
 
 // groupsAndQueues administers queues along with the groups, without access checks.
 func (n *node) groupsAndQueues() groupview.Admin {
-	return groupview.Admin{Groups: n.admin, Queues: n.queues, Topics: n.catalogue, FeatureLevel: n.featureLevel, Logger: n.component("queues")}
+	return groupview.Admin{Groups: n.admin, Queues: n.queues, Topics: n.catalogue, FeatureLevel: n.featureLevel}
 }
 
 func (n *node) checkQueueName(ctx context.Context, name string) error {

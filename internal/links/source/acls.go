@@ -61,7 +61,7 @@ func (s *Source) describeACLs(ctx context.Context, d *Description) {
 
 // describeSubjectACLs adds all of them, because a link copies all subjects.
 func (s *Source) describeSubjectACLs(ctx context.Context, d *Description) {
-	client, err := s.connectHTTP(ctx)
+	client, err := s.connectHTTP(ctx, nil)
 	var acls []core.ACL
 	if err == nil {
 		defer client.Close()

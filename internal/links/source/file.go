@@ -231,7 +231,7 @@ func (e *entry) connect(l *Link, dir string) (err error) {
 	}
 	if len(e.HTTPServers) > 0 {
 		l.http = &httpAPI{e.HTTPServers, config.Clone(), s.SASL}
-		if _, err := l.http.client(); err != nil {
+		if _, err := l.http.client(nil); err != nil {
 			return fmt.Errorf("http-servers: %w", err)
 		}
 	}

@@ -86,7 +86,7 @@ func (s *Source) noteGroupConfigs(ctx context.Context, d *Description, req *kmsg
 
 // describeNativeGroups adds the groups that the Kafka protocol does not show, and returns their names.
 func (s *Source) describeNativeGroups(ctx context.Context, d *Description, topics map[string]manifest.Topic, listed kadm.ListedGroups) (names []string) {
-	client, err := s.connectHTTP(ctx)
+	client, err := s.connectHTTP(ctx, func(warning string) { d.problem("groups at http-servers: %s", warning) })
 	var groups []topology.GroupSummary
 	if err == nil {
 		defer client.Close()

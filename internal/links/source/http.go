@@ -36,12 +36,12 @@ func (h *httpAPI) credentials() (c apiclient.Credentials, err error) {
 	return c, err
 }
 
-func (h *httpAPI) client() (*apiclient.Client, error) {
+func (h *httpAPI) client(warn func(string)) (*apiclient.Client, error) {
 	c, err := h.credentials()
 	if err != nil {
 		return nil, err
 	}
-	return apiclient.New(apiclient.Config{Brokers: strings.Join(h.servers, ","), Credentials: c, AlwaysFailOver: true})
+	return apiclient.New(apiclient.Config{Brokers: strings.Join(h.servers, ","), Credentials: c, AlwaysFailOver: true, Warn: warn})
 }
 
 // KafkaClusterID returns the ID of a Skein cluster as Kafka clients see it.
@@ -49,14 +49,14 @@ func KafkaClusterID(id uuid.UUID) string { return base64.RawURLEncoding.EncodeTo
 
 // connectHTTP returns a client of a broker in http-servers that responds, and belongs to the source.
 // The caller closes it.
-func (s *Source) connectHTTP(ctx context.Context) (*apiclient.Client, error) {
+func (s *Source) connectHTTP(ctx context.Context, warn func(string)) (*apiclient.Client, error) {
 	req := kmsg.NewPtrMetadataRequest()
 	req.Topics = []kmsg.MetadataRequestTopic{}
 	meta, err := req.RequestWith(ctx, s.Client)
 	if err != nil {
 		return nil, err
 	}
-	client, err := s.http.client()
+	client, err := s.http.client(warn)
 	if err != nil {
 		return nil, err
 	}

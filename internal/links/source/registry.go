@@ -53,7 +53,7 @@ func readRegistry[T any](ctx context.Context, s *Source, read func(*remote.Clien
 	api := cmp.Or(s.registry, s.http)
 	url := api.servers[0]
 	if s.registry == nil {
-		client, err := s.connectHTTP(ctx)
+		client, err := s.connectHTTP(ctx, nil)
 		if err != nil {
 			return result, err
 		}

@@ -1,17 +1,23 @@
 package adminhttp
 
 import (
+	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
 	"strconv"
 
+	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/transport/httpd"
 )
 
 func (a *API) listGroups(w http.ResponseWriter, r *http.Request) error {
 	list, err := a.Groups.ListGroups(r.Context(), httpd.CallerOf(r))
+	if errors.Is(err, core.ErrPartialList) {
+		httpd.Warn(w, err.Error())
+		err = nil
+	}
 	return httpd.Respond(w, map[string]any{"groups": httpd.OrEmpty(list)}, err)
 }
 

@@ -60,7 +60,7 @@ type groupRow struct {
 
 func showGroups(r *request) (any, error) {
 	all, err := listGroups(r)
-	if err != nil {
+	if err != nil && len(all) == 0 {
 		return nil, err
 	}
 	var rows []groupRow
@@ -79,7 +79,7 @@ func showGroups(r *request) (any, error) {
 	if source := r.Lag[r.Cluster()]; source != nil {
 		addVerdicts(r.ctx, source, l.Rows)
 	}
-	return l, nil
+	return l, err
 }
 
 func addVerdicts(ctx context.Context, source LagSource, rows []groupRow) {

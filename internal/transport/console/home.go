@@ -3,6 +3,7 @@ package console
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -62,15 +63,17 @@ func showHome(r *request) (any, error) {
 	if r.Broker == nil {
 		return redirect("/ui/groups"), nil
 	}
+	c := &checkup{r: r}
 	// This also sends a visitor who must sign in to that page.
 	topics, err := r.Broker.Metadata.ListTopics(r.ctx, r.Caller)
-	if err != nil {
+	if errors.Is(err, topology.ErrUnavailable) {
+		c.skip("Dead letters: %v.", err)
+	} else if err != nil {
 		return nil, err
 	}
 	var cancel context.CancelFunc
 	r.ctx, cancel = context.WithTimeout(r.ctx, checkTimeout)
 	defer cancel()
-	c := &checkup{r: r}
 	var wg sync.WaitGroup
 	if r.Can(core.OpDescribe, core.ResourceCluster) {
 		wg.Go(c.checkCluster)
@@ -179,15 +182,12 @@ func (c *checkup) checkLinks() {
 }
 
 // listGroups returns the groups and queues, those with most lag first. ListGroups omits what it cannot
-// read, so the queues' coordinators and the lag monitor are asked too.
+// read, so the lag monitor is asked too.
 func (c *checkup) listGroups() []topology.GroupSummary {
 	r := c.r
 	groups, err := r.Broker.GroupAdmin.ListGroups(r.ctx, r.Caller)
 	if err != nil {
 		c.skip("Groups and their dead letters: %v.", err)
-	}
-	if _, err := r.Broker.Queues.ListQueues(r.ctx, r.Caller); err != nil {
-		c.skip("Queues: %v.", err)
 	}
 	listed := map[string]bool{}
 	for _, g := range groups {

@@ -10,8 +10,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/rs/zerolog"
-
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
@@ -34,7 +32,6 @@ type Admin struct {
 	Queues       Queues
 	Topics       Topics
 	FeatureLevel func() topology.FeatureLevel
-	Logger       zerolog.Logger
 }
 
 // Topics is the catalog of topics.
@@ -42,7 +39,7 @@ type Topics interface {
 	Lookup(name string) (topology.Topic, bool)
 }
 
-// ListGroups omits the queues while they cannot be listed, as it does Kafka groups.
+// ListGroups returns the other groups and core.ErrPartialList while some queues cannot be listed.
 func (a Admin) ListGroups(ctx context.Context, c core.Caller) ([]topology.GroupSummary, error) {
 	list, err := a.Groups.ListGroups(ctx, c)
 	if err != nil || a.FeatureLevel() < topology.Level5 {
@@ -51,14 +48,14 @@ func (a Admin) ListGroups(ctx context.Context, c core.Caller) ([]topology.GroupS
 	listing, cancel := context.WithTimeout(ctx, listTimeout)
 	defer cancel()
 	queues, err := a.Queues.ListQueues(listing, c)
-	if err != nil && ctx.Err() == nil {
-		a.Logger.Warn().Err(err).Msg("failed to list queues; group list is incomplete")
+	if err != nil {
+		err = fmt.Errorf("%w (%v)", core.ErrPartialList, err)
 	}
 	for _, q := range queues {
 		list = append(list, topology.GroupSummary{Name: q.Name, Members: len(q.Members), Topics: append([]string{}, q.Topics...), Lag: q.Backlog, Queue: &q.QueueSettings})
 	}
 	slices.SortStableFunc(list, func(x, y topology.GroupSummary) int { return cmp.Compare(x.Name, y.Name) })
-	return slices.CompactFunc(list, func(x, y topology.GroupSummary) bool { return x.Name == y.Name }), nil
+	return slices.CompactFunc(list, func(x, y topology.GroupSummary) bool { return x.Name == y.Name }), err
 }
 
 // DescribeGroup shows a queue's lowest unsettled offsets as committed, and its backlog as lag.

@@ -38,7 +38,7 @@ func (oneGroup) DeleteGroup(context.Context, core.Caller, string) error { return
 
 func TestGroupsNeedNoQueueCoordinator(t *testing.T) {
 	a := Admin{Groups: oneGroup{}, Queues: leaderless{}, FeatureLevel: func() topology.FeatureLevel { return topology.Level5 }}
-	if list, err := a.ListGroups(t.Context(), core.Caller{}); len(list) != 1 || err != nil {
+	if list, err := a.ListGroups(t.Context(), core.Caller{}); len(list) != 1 || !errors.Is(err, core.ErrPartialList) {
 		t.Errorf("list: %v, %v", list, err)
 	}
 	// Another name may be a queue, so it is not reported as unknown.
