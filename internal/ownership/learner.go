@@ -81,6 +81,10 @@ func (l *learner) learn(d topology.Decision, pollsFrom time.Time) error {
 	if h.Cluster() != uuid.Nil && d.Cluster != h.Cluster() {
 		return ErrOtherCluster
 	}
+	// The only broker that committed d with its ends may have lost its disk, but a majority accepted them.
+	if r := l.registers[d.Closes[0]]; d.NoEnds && !d.Pruned && r != nil && r.Accepted != nil && r.Accepted.Tx == d.Tx {
+		d.Ends, d.NoEnds = r.Accepted.Ends, false
+	}
 	if d.NoEnds && l.needsEnds(&d) && !l.deriver.truncatedFor(&d) {
 		return errEndsMissing
 	}

@@ -176,3 +176,28 @@ func TestO13ManyEnds(t *testing.T) {
 		}
 	}
 }
+
+// O13: a replica takes the ends that a decision lacks from its own acceptance, also after a restart.
+// Those of another transaction were never decided.
+func TestO13EndsComeFromTheAcceptance(t *testing.T) {
+	for _, same := range []bool{true, false} {
+		r := member(t, 2, 3)
+		g := r.gen(0)
+		accepted := after(g, ballot(2, 1), 1, topology.LogEnd{Log: logAt(0), Layout: 12, End: 10})
+		r.accept(1, g, accepted)
+		r.run = named(0x41, 2)
+		r.start()
+
+		decided := accepted
+		decided.Ends, decided.NoEnds, decided.Ballot = nil, true, ballot(3, 0)
+		if !same {
+			decided = after(g, ballot(3, 0), 0)
+			decided.NoEnds = true
+		}
+		r.ask(0, topology.Commit{Decision: decided})
+		got := r.m.history.ClosedBy(g.ID())
+		if same && (got == nil || got.NoEnds || !slices.Equal(got.Ends, accepted.Ends)) || !same && got != nil {
+			t.Errorf("same transaction: %v; committed %+v", same, got)
+		}
+	}
+}

@@ -98,6 +98,7 @@ var faults = []fault{
 	{"O13", gossiper, "g.history.Missing(from,", "g.history.Missing(g.cfg.Self,", "TestO13EndsGoToReplicas"},
 	{"O13", pruner, "|| !peer.report.truncated ", "", "TestO13EndsAreForgotten"},
 	{"O13", gossiper, "!g.history.Pruned(id) })", "false })", "TestO13Digests"},
+	{"O13", learner, " && r.Accepted.Tx == d.Tx", "", "TestO13EndsComeFromTheAcceptance"},
 	{"O13", learner, "h.Attach(&d); ", "", "TestO13PruningKeepsTheChainUsable"},
 	{"O14", policy, "if !p.members.hasQuorum(g) ||", "if p.members.liveVoters(g) < len(g.Replicas) ||", "TestO14TwoOfThreeStart"},
 	{"O14", runner, "context.WithTimeout(ctx, c.Timeout)", "context.WithCancel(ctx)", "TestO14CallsEnd"},

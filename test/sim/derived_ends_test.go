@@ -71,3 +71,40 @@ func TestO20ReplicaReturnsAfterItsPeersLeft(t *testing.T) {
 		writeAll()
 	})
 }
+
+// O13: a proposer loses its disk when only a broker that is no replica, and so gets no ends, has
+// learned its decision. Only one of the two other replicas has accepted it.
+func TestO13EndsOutliveTheirProposer(t *testing.T) {
+	scale(t, 4, 4, func(s *Sim) {
+		at := s.natural(2)
+		last := s.write(at, 10*time.Second)
+		g := s.latest(at)
+		proposer, bystander := s.brokers[g.Leader], s.brokers[slices.IndexFunc(s.brokers, func(b *broker) bool {
+			_, replica := g.Replica(b.ordinal)
+			return !replica
+		})]
+		absent := s.brokers[g.Replicas[2].Ordinal]
+		absent.crash(false)
+		s.net.filter = func(from, to topology.Ordinal, msg any) bool {
+			switch msg := msg.(type) {
+			case topology.Propose:
+				return from == proposer.ordinal || msg.Closing[0].ID() != g.ID()
+			case topology.Commit, topology.Decisions:
+				return to == bystander.ordinal || from == bystander.ordinal
+			}
+			return true
+		}
+		proposer.crash(false)
+		proposer.start()
+		s.until("the bystander learns the decision", 10*time.Second, func() bool {
+			r, ok := bystander.route(at)
+			return ok && r.Generation.Version > g.Version
+		})
+		proposer.loseDisk()
+		s.wait(3 * time.Second) // the acceptor hears of the decision from the bystander
+		s.net.filter = nil
+		proposer.start()
+		absent.start()
+		s.expect(s.write(at, 20*time.Second) == last+1, "the record does not follow the one before")
+	})
+}
