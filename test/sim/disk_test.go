@@ -19,7 +19,7 @@ type disk struct {
 	id    uuid.UUID
 	start uint64                                // number of this start
 	old   bool                                  // a copy that was put back
-	seen  map[topology.Ordinal]uint64           // highest start that each peer has met
+	seen  map[topology.Ordinal]uint64           // highest start that each peer has persisted
 	gaps  map[topology.LogID][]data.OffsetRange // at the last start
 	held  map[topology.LogID]topology.Offset    // durable end of each log, as the store has told; kept when the disk is lost
 	marks map[topology.LogID]topology.Offset    // highest high watermark that this disk has shown

@@ -84,12 +84,6 @@ func (b *broker) see(info topology.BrokerInfo) {
 		b.lose(info.Ordinal)
 	}
 	p.lastPong = b.s.now
-	disk := b.s.brokers[info.Ordinal].disk
-	b.s.after(100*time.Millisecond, b.guard(func() { // it is persisted by then
-		if disk.id == info.Disk {
-			disk.seen[b.ordinal] = max(disk.seen[b.ordinal], info.Start)
-		}
-	}))
 	if !p.up || p.info != info {
 		p.up, p.info = true, info
 		b.ownerEvent(ownership.PeerSeen{Info: info})

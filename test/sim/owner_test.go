@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -117,7 +118,22 @@ func (o *owner) persist(p ownership.Persist) bool {
 		b.crash(false)
 		return false
 	}
+	b.recordStarts(p)
 	return true
+}
+
+// recordStarts records the peers' start numbers in a write that has become durable. Only these let
+// the broker recognize a restored copy after its own restart (O12).
+func (b *broker) recordStarts(p ownership.Persist) {
+	for _, kv := range p.Puts {
+		var info ownership.DiskInfo
+		if !bytes.HasPrefix(kv.Key, []byte("g/disk/")) || json.Unmarshal(kv.Value, &info) != nil {
+			continue
+		}
+		if disk := b.s.brokers[info.Ordinal].disk; disk.id == info.Disk {
+			disk.seen[b.ordinal] = info.Start
+		}
+	}
 }
 
 func (o *owner) do(eff ownership.Effect) {
