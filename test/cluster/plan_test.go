@@ -29,9 +29,9 @@ func TestPlanComesTrue(t *testing.T) {
 	c := harness.StartCluster(t, harness.ClusterOptions{Size: 3, Most: 6, Env: patient})
 	for _, n := range []int{4, 6, 5, 3} {
 		c.WaitWhole(t, time.Minute)
-		out, ok := command(t, c.Broker(0), "cluster", "plan", "scale", fmt.Sprint(n), "--json")
+		out := commandOutput(t, c.Broker(0), "cluster", "plan", "scale", fmt.Sprint(n), "--json")
 		var plan struct{ Moves []move }
-		if err := json.Unmarshal([]byte(out), &plan); !ok || err != nil {
+		if err := json.Unmarshal(out, &plan); err != nil {
 			t.Fatalf("%v: %s", err, out)
 		}
 		before := rangesAt(t, c.Broker(0))

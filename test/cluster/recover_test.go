@@ -18,15 +18,29 @@ import (
 // command runs the command line against a broker and gives what it printed, and whether it succeeded.
 func command(t *testing.T, b *harness.Broker, args ...string) (out string, ok bool) {
 	t.Helper()
+	both, err := newCommand(t, b, args...).CombinedOutput()
+	return string(both), err == nil
+}
+
+// commandOutput returns the standard output of a command that must succeed. Warnings are logged.
+func commandOutput(t *testing.T, b *harness.Broker, args ...string) []byte {
+	t.Helper()
+	cmd := newCommand(t, b, args...)
+	cmd.Stderr = t.Output()
+	out, err := cmd.Output()
+	if err != nil {
+		t.Fatalf("%v: %v: %s", args, err, out)
+	}
+	return out
+}
+
+func newCommand(t *testing.T, b *harness.Broker, args ...string) *exec.Cmd {
+	t.Helper()
 	binary, err := harness.Binary()
 	if err != nil {
 		t.Fatal(err)
 	}
-	var both bytes.Buffer
-	cmd := exec.CommandContext(t.Context(), binary, append(args, "--broker", b.Addr(harness.AdminPort))...)
-	cmd.Stdout, cmd.Stderr = &both, &both
-	err = cmd.Run()
-	return both.String(), err == nil
+	return exec.CommandContext(t.Context(), binary, append(args, "--broker", b.Addr(harness.AdminPort))...)
 }
 
 // TestRecover loses two disks of three for good (O17). Nothing is written until an operator has named them; then the broker that is left
