@@ -23,6 +23,7 @@ type gossiper struct {
 	detector  *detector
 	learner   *learner
 	deriver   *deriver
+	recovery  *recovery
 	announcer *announcer
 	rpc       *rpc
 
@@ -178,7 +179,13 @@ func (g *gossiper) fetch(from topology.Ordinal) {
 		}
 		g.fetchFailures[from] = 0
 		known := len(g.history.Decisions())
-		g.learner.learnAll(ds.Decisions)
+		open := openAfter(ds.Decisions)
+		for _, d := range ds.Decisions {
+			if !ds.More { // otherwise later decisions may have closed those generations
+				d = *g.recovery.withAssumedEnds(&d, g.cfg.Self, open)
+			}
+			g.learner.learnAll([]topology.Decision{d})
+		}
 		for i := range ds.Derived {
 			g.deriver.collect(&ds.Derived[i])
 		}

@@ -72,7 +72,7 @@ func NewMachine(cfg Config, st State) *Machine {
 	m.announcer = &announcer{env: e, history: h, members: m.members, rpc: m.rpc, outboxes: map[topology.Ordinal]*outbox{}}
 	m.gossiper = &gossiper{
 		env: e, history: h, registers: registers, attempts: attempts, members: m.members, planner: m.planner,
-		detector: m.detector, learner: m.learner, deriver: m.deriver, announcer: m.announcer, rpc: m.rpc,
+		detector: m.detector, learner: m.learner, deriver: m.deriver, recovery: m.recovery, announcer: m.announcer, rpc: m.rpc,
 		fetching: map[topology.Ordinal]bool{}, fetchFailures: map[topology.Ordinal]int{},
 	}
 	m.proposer = &proposer{

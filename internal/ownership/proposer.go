@@ -194,11 +194,15 @@ func (p *proposer) rejected(at *attempt, from topology.Ordinal, no rejection, re
 			p.gossiper.fetch(from)
 		}
 	case topology.OutcomeUnknown:
+		missing := p.history.Chain(no.have, at.closing())
+		for i, d := range missing {
+			missing[i] = p.recovery.withAssumedEnds(d, from, p.history.Open())
+		}
 		p.announcer.announce(from, func() {
 			if p.inPhase(at, phase) {
 				resend(at, from)
 			}
-		}, p.history.Chain(no.have, at.closing())...)
+		}, missing...)
 	default:
 		p.exclude(at, from, string(no.outcome)+" "+no.text)
 	}

@@ -25,6 +25,8 @@ type recovery struct {
 	lost   map[uuid.UUID]bool // disks that were superseded at the time of the request; nil without one
 	ends   map[topology.LogID]topology.LogEnd
 	margin topology.Offset
+
+	heardFrom map[topology.Ordinal]bool // the brokers whose logs ends includes
 }
 
 func (r *recovery) requested() bool { return r.lost != nil }
@@ -37,6 +39,10 @@ func (r *recovery) start(req topology.Recover) (resp topology.Recovered) {
 	r.lost, r.ends, r.margin = map[uuid.UUID]bool{}, map[topology.LogID]topology.LogEnd{}, cmp.Or(req.Margin, defaultMargin)
 	for _, e := range req.Heard {
 		r.ends[e.Log] = e
+	}
+	r.heardFrom = map[topology.Ordinal]bool{}
+	for o := range topology.Ordinal(r.members.size.n()) {
+		r.heardFrom[o] = r.members.isUp(o)
 	}
 	r.persist(r.members.disks.supersede(req.Lost...))
 	for id, d := range r.members.disks.known {
@@ -92,9 +98,68 @@ func (r *recovery) shouldForce(g *topology.Generation) bool {
 	if !r.requested() || r.members.departing() || r.members.lostPower(g) {
 		return false
 	}
-	named := countReplicas(g, func(replica topology.Replica) bool { return r.lost[replica.Disk] })
 	left, _ := r.members.remaining(g)
-	return named >= topology.Majority(len(g.Replicas)) && left+len(r.members.heirs(g)) > 0 && r.members.liveVoters(g) == left
+	return r.covers(g) && left+len(r.members.heirs(g)) > 0 && r.members.liveVoters(g) == left && !r.closedAtPeer(g)
+}
+
+// covers reports whether a majority of g's disks was lost at the time of the request.
+func (r *recovery) covers(g *topology.Generation) bool {
+	return countReplicas(g, func(replica topology.Replica) bool { return r.lost[replica.Disk] }) >= topology.Majority(len(g.Replicas))
+}
+
+// closedAtPeer reports whether a live peer has a later generation at g's start. With a majority
+// lost, no replica may know that g is closed.
+func (r *recovery) closedAtPeer(g *topology.Generation) bool {
+	for _, p := range r.members.peers {
+		var at topology.GenerationID // after a join, it starts before g
+		for _, id := range p.report.open {
+			if id.Start <= g.Start && (at.Version == 0 || id.Start > at.Start) {
+				at = id
+			}
+		}
+		if p.up && at.Version > g.Version {
+			return true
+		}
+	}
+	return false
+}
+
+// withAssumedEnds returns d for a surviving replica that missed it, given the open generations. If
+// d's ends were lost with the majority, the highest known offsets replace them. Those include the
+// survivor's own and so truncate nothing: it may hold the only copy of an acknowledged record.
+func (r *recovery) withAssumedEnds(d *topology.Decision, survivor topology.Ordinal, open []*topology.Generation) *topology.Decision {
+	working := func(g *topology.Generation) bool { return history.AnyOverlaps(d.Next, g.Range) && !r.covers(g) }
+	if !d.NoEnds || d.Pruned || !r.heardFrom[survivor] || !r.history.Names(d, survivor) || slices.ContainsFunc(open, working) {
+		return d // the replicas of a working range derive the ends (O20)
+	}
+	mayHaveEnds := func(o topology.Replica) bool {
+		removed := r.members.size.decommissioning(o.Ordinal) && !r.members.isUp(o.Ordinal)
+		return o.Ordinal != survivor && !removed && (!r.lost[o.Disk] || r.members.hasHeir(o))
+	}
+	if slices.ContainsFunc(d.Closes, func(id topology.GenerationID) bool { return slices.ContainsFunc(r.history.Replicas(id), mayHaveEnds) }) ||
+		slices.ContainsFunc(d.Next, func(g topology.Generation) bool { return slices.ContainsFunc(g.Replicas, mayHaveEnds) }) {
+		return d
+	}
+	assumed := *d
+	assumed.Ends, assumed.NoEnds, assumed.Margin = nil, false, 0
+	for _, e := range r.ends {
+		if slices.ContainsFunc(d.Next, func(g topology.Generation) bool { return g.Contains(e.Token()) }) {
+			assumed.Ends = append(assumed.Ends, e)
+		}
+	}
+	slices.SortFunc(assumed.Ends, func(a, b topology.LogEnd) int { return topology.CompareLogs(a.Log, b.Log) })
+	return &assumed
+}
+
+// openAfter returns the generations that the decisions create and do not close.
+func openAfter(decisions []topology.Decision) (open []*topology.Generation) {
+	for _, d := range decisions {
+		open = slices.DeleteFunc(open, func(g *topology.Generation) bool { return slices.Contains(d.Closes, g.ID()) })
+		for i := range d.Next {
+			open = append(open, &d.Next[i])
+		}
+	}
+	return open
 }
 
 // forcedEnds raises the ends of g above every offset known to any broker, plus the margin.

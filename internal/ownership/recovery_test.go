@@ -1,6 +1,7 @@
 package ownership
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -118,5 +119,90 @@ func TestO17NotForWhatIsLostLater(t *testing.T) {
 	}
 	if d := r.m.history.ClosedBy(other.ID()); d != nil {
 		t.Errorf("closed without his word: %+v", d.Next)
+	}
+}
+
+// O17: a survivor assumes the ends of a decision that it missed only if they are lost, and the range
+// has lost its majority.
+func TestO17AssumedEnds(t *testing.T) {
+	heard := []topology.LogEnd{{Log: logAt(0), Layout: 12, End: 40}, {Log: logAt(11), Layout: 12, End: 7}}
+	for name, c := range map[string]struct {
+		lost    []topology.Ordinal
+		moved   []topology.Ordinal // the replicas after a second decision
+		more    bool
+		assumed bool
+	}{
+		"the majority is lost":          {lost: []topology.Ordinal{3, 1}, assumed: true},
+		"lost after a second decision":  {lost: []topology.Ordinal{3, 1}, moved: []topology.Ordinal{1, 3, 0}, assumed: true},
+		"a replica may return":          {lost: []topology.Ordinal{3}},
+		"a former replica may return":   {lost: []topology.Ordinal{3, 4}, moved: []topology.Ordinal{3, 4, 0}},
+		"the range moved and works":     {lost: []topology.Ordinal{3, 1}, moved: []topology.Ordinal{2, 3, 0}},
+		"later decisions are not known": {lost: []topology.Ordinal{3, 1}, more: true},
+	} {
+		r := member(t, 0, 6)
+		g := r.gen(0) // 0, 3, 1
+		missed := []topology.Decision{after(g, ballot(2, 3), 3)}
+		if c.moved != nil {
+			d := after(missed[0].Next[0], ballot(3, 3), 3)
+			d.Next[0].Leader, d.Next[0].Replicas = c.moved[0], nil
+			for _, o := range c.moved {
+				d.Next[0].Replicas = append(d.Next[0].Replicas, lostDisk(o))
+			}
+			missed = append(missed, d)
+		}
+		req := topology.Recover{Heard: heard}
+		for _, o := range c.lost {
+			req.Lost = append(req.Lost, lostDisk(o))
+		}
+		for i := range missed {
+			missed[i].NoEnds = true
+		}
+		r.see(2)
+		r.ask(2, topology.Digest{Broker: infoOf(2, 6), Open: []topology.GenerationID{missed[len(missed)-1].Next[0].ID()}})
+		fetch, _ := must[topology.FetchDecisions](r, 2)
+		if refused := r.ask(0, req).(topology.Recovered).Refused; refused != "" {
+			t.Fatal(refused)
+		}
+		r.answer(fetch, topology.Decisions{Decisions: missed, More: c.more})
+		d := r.m.history.ClosedBy(g.ID())
+		if (d != nil) != c.assumed || d != nil && (d.Tx != missed[0].Tx || !slices.Equal(d.Ends, heard[:1])) {
+			t.Errorf("%s: committed %+v", name, d)
+		}
+	}
+}
+
+// O17: a survivor that was down during the request gets no assumed ends, which would omit its logs.
+func TestO17AssumedEndsIncludeTheSurvivors(t *testing.T) {
+	for _, up := range []bool{true, false} {
+		r := member(t, 2, 6)
+		g := r.gen(0) // 0, 3, 1
+		missed := after(g, ballot(2, 3), 3)
+		missed.NoEnds = true
+		r.ask(4, topology.Commit{Decision: missed})
+		if up {
+			r.see(0)
+		}
+		r.ask(2, topology.Recover{Lost: []topology.Replica{lostDisk(3), lostDisk(1)}})
+		if d := r.m.recovery.withAssumedEnds(&missed, 0, r.m.history.Open()); d.NoEnds == up {
+			t.Errorf("survivor up: %v; decision %+v", up, d)
+		}
+	}
+}
+
+// O17: a generation is not forced while a peer knows a later one, because it would be closed twice.
+func TestO17NotWhileAPeerIsAhead(t *testing.T) {
+	for _, joined := range []bool{false, true} {
+		r := member(t, 0, 6)
+		g := r.gen(4) // 2, 5, 0
+		later := topology.GenerationID{Start: g.Start, Version: 2}
+		if joined {
+			later.Start = r.gen(3).Start
+		}
+		r.see(4)
+		r.ask(4, topology.Digest{Broker: infoOf(4, 6), Open: []topology.GenerationID{r.gen(0).ID(), later, r.gen(5).ID()}})
+		r.ask(0, topology.Recover{Lost: []topology.Replica{lostDisk(2), lostDisk(5)}})
+		if r.pass(time.Second); r.m.acceptor.registers[g.ID()] != nil || r.m.history.ClosedBy(g.ID()) != nil {
+			t.Errorf("joined: %v; a closed generation was forced", joined)
+		}
 	}
 }

@@ -92,7 +92,7 @@ func (c *checker) decided(b *broker, d topology.Decision) {
 		if c.texts[id] != text {
 			s.fail("two decisions close %s:\n  %s\n  %s (heard by b%d)", s.genName(id), s.decisionName(*old), s.decisionName(d), b.ordinal)
 		}
-		if !d.NoEnds && !old.NoEnds && !slices.Equal(old.Ends, d.Ends) {
+		if !d.NoEnds && !old.NoEnds && !slices.Equal(old.Ends, d.Ends) && !s.endsLost {
 			s.fail("the decision that closes %s has other ends:\n  %s\n  %s (heard by b%d)", s.genName(id), s.decisionName(*old), s.decisionName(d), b.ordinal)
 		}
 		if old.NoEnds && !d.NoEnds {

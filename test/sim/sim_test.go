@@ -138,6 +138,7 @@ type Sim struct {
 	lossBudget   int                 // disks that may still be lost
 	oneLeft      bool                // one broker was to be all, and the ring has not been that of N since
 	forced       []topology.Decision // below their ends, offsets may be missing (O17)
+	endsLost     bool                // a script has lost every copy of some log ends, which a recovery then assumes (O17)
 
 	level  topology.FeatureLevel // that all brokers have or are about to activate
 	target *placement.Placement  // cached by placement
