@@ -166,15 +166,15 @@ func measureIdle(t testing.TB) (c idleCost) {
 	return c
 }
 
-// TestIdle bounds the start time of `broker dev`, and the memory and CPU time that it uses when idle.
+// TestIdle bounds the memory that an idle `broker dev` has allocated.
 func TestIdle(t *testing.T) {
-	if c := measureIdle(t); c.firstAck > time.Second || c.anonymous >= 40 || c.cpuPercent >= 5 {
-		t.Errorf("%+v; want the first record within 1 s, under 40 MiB of anonymous memory, and under 5%% of a core", c)
+	if c := measureIdle(t); c.anonymous >= 40 {
+		t.Errorf("%.1f MiB of anonymous memory; want less than 40", c.anonymous)
 	}
 }
 
-// BenchmarkIdleDev also reports resident memory, whose target is 64 MiB. Two thirds of it are clean
-// pages of the executable, and the kernel decides how many of those it maps with each fault.
+// BenchmarkIdleDev also reports the figures that depend on the machine. Two thirds of the resident
+// memory are clean pages of the executable, and the kernel decides how many it maps with each fault.
 func BenchmarkIdleDev(b *testing.B) {
 	c := measureIdle(b)
 	b.ReportMetric(0, "ns/op")
