@@ -161,7 +161,8 @@ func (b *broker) start() {
 	}
 	st, err := ownership.Load(d.kv)
 	if err != nil {
-		s.fail("b%d: load: %v", b.ordinal, err)
+		b.stillborn(err)
+		return
 	}
 	s.tracef(b, "START run %s disk %s start %d", short(b.run), short(d.id), d.start)
 	b.up = true

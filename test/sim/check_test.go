@@ -144,10 +144,13 @@ func (c *checker) checkCopies(d topology.Decision) {
 			}
 			holds, lost := 0, 0
 			for _, r := range g.Replicas {
-				if s.brokers[r.Ordinal].disk.id != r.Disk {
+				current := s.brokers[r.Ordinal].disk
+				if current.id != r.Disk {
 					lost++
 				}
-				if old := c.disks[r.Disk]; old != nil && old.held[e.Log] >= e.End {
+				// An heir keeps its promise (O21), so a delayed request can make it copy the tail.
+				copiedByHeir := slices.Contains(current.former, r.Disk) && current.held[e.Log] >= e.End
+				if old := c.disks[r.Disk]; copiedByHeir || old != nil && old.held[e.Log] >= e.End {
 					holds++
 				}
 			}
