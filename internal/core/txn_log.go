@@ -86,20 +86,3 @@ type TxnOutcomes struct {
 	End     topology.Offset `json:"end"`
 	Aborted []AbortedTxn    `json:"aborted"` // all that overlap the range, in the order of their markers
 }
-
-// TxnLogs is the transaction state of logs, for readers. The stable offset moves only when the high
-// watermark or the log start does. Transient errors wrap topology.ErrUnavailable or ErrNotLeader.
-type TxnLogs interface {
-	// Bounds does no I/O on the leader, except once per generation for a log with transactions.
-	// Other brokers call the leader.
-	Bounds(ctx context.Context, log topology.LogID) (TxnBounds, error)
-	// Outcomes is like Bounds, and also lists aborted transactions (X7). It fails if from is below
-	// the log start or the compaction horizon and the aborts there are forgotten.
-	Outcomes(ctx context.Context, log topology.LogID, from, to topology.Offset) (TxnOutcomes, error)
-	// IsPlain reports, without blocking, whether this broker leads log and knows that it has no
-	// transactional batch below any high watermark that was read before the call.
-	IsPlain(log topology.LogID) bool
-	// CompactionLimit returns how far, up to want, a log that this broker leads may be compacted. It
-	// may write a checkpoint first.
-	CompactionLimit(ctx context.Context, log topology.LogID, want topology.Offset) (topology.Offset, error)
-}

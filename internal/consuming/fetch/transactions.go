@@ -13,7 +13,7 @@ import (
 	"github.com/skeinmq/skein/internal/transactions/committed"
 )
 
-// Transactions is the part of core.TxnLogs that readers use.
+// Transactions is the part of txnlog.Service that readers use.
 type Transactions interface {
 	committed.Source
 	Bounds(ctx context.Context, log topology.LogID) (core.TxnBounds, error)

@@ -40,7 +40,7 @@ type Cluster interface {
 	call.Transport
 }
 
-// Transactions is the part of core.TxnLogs that compaction uses.
+// Transactions is the part of txnlog.Service that compaction uses.
 type Transactions interface {
 	committed.Source
 	CompactionLimit(ctx context.Context, log topology.LogID, want topology.Offset) (topology.Offset, error)

@@ -18,7 +18,7 @@ import (
 	"github.com/skeinmq/skein/internal/data"
 )
 
-// Source supplies outcomes. core.TxnLogs implements it on any broker.
+// Source supplies outcomes. txnlog.Service implements it on any broker.
 type Source interface {
 	Outcomes(ctx context.Context, log topology.LogID, from, to topology.Offset) (core.TxnOutcomes, error)
 }

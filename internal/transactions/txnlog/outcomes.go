@@ -18,7 +18,8 @@ type outcomesRequest struct {
 	To   topology.Offset `json:"to"`
 }
 
-// IsPlain implements core.TxnLogs.
+// IsPlain reports, without blocking, whether this broker leads the log and knows that it has no
+// transactional batch below any high watermark that was read before the call.
 func (s *Service) IsPlain(log topology.LogID) bool {
 	l, err := s.led(log)
 	if err != nil {
@@ -29,7 +30,8 @@ func (s *Service) IsPlain(log topology.LogID) bool {
 	return l.indexBegin == 0 && l.index == nil
 }
 
-// Bounds implements core.TxnLogs.
+// Bounds returns a log's bounds. The leader does no I/O, except once per generation for a log with
+// transactions. Other brokers call the leader.
 func (s *Service) Bounds(ctx context.Context, log topology.LogID) (core.TxnBounds, error) {
 	o, err := s.Outcomes(ctx, log, 0, 0)
 	return o.TxnBounds, err
@@ -39,8 +41,9 @@ func plainBounds(highWatermark topology.Offset) core.TxnBounds {
 	return core.TxnBounds{HighWatermark: highWatermark, Stable: highWatermark, Visible: highWatermark}
 }
 
-// Outcomes implements core.TxnLogs. It also fails for a range that begins below the first checkpoint,
-// because callers ask only from a transactional batch on.
+// Outcomes is like Bounds, and also lists aborted transactions (X7). It fails if from is below the
+// log start or the compaction horizon and the aborts there are forgotten. It also fails for a range
+// that begins below the first checkpoint, because callers ask only from a transactional batch on.
 func (s *Service) Outcomes(ctx context.Context, log topology.LogID, from, to topology.Offset) (core.TxnOutcomes, error) {
 	leader, err := s.leaderOf(log)
 	switch {
@@ -126,8 +129,9 @@ func (r checkpoints) aborted(ctx context.Context, from, to, saved topology.Offse
 	return end, txnstate.AppendOverlapping(list, recent, covered, end), nil
 }
 
-// CompactionLimit implements core.TxnLogs. Compaction removes markers, so it stays below the last
-// checkpoint, where the scan of a new leader begins (X6).
+// CompactionLimit returns how far, up to want, a log that this broker leads may be compacted. It may
+// write a checkpoint first. Compaction removes markers, so it stays below the last checkpoint, where
+// the scan of a new leader begins (X6).
 func (s *Service) CompactionLimit(ctx context.Context, log topology.LogID, want topology.Offset) (topology.Offset, error) {
 	l, err := s.loaded(ctx, log)
 	if err != nil {

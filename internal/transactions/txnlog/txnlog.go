@@ -97,7 +97,9 @@ type Topics interface {
 	IsDeleted(topic uuid.UUID) bool
 }
 
-// Service implements core.TxnLogs and core.TxnMarkers. It is safe for concurrent use.
+// Service holds the transaction state of logs and implements core.TxnMarkers. A stable offset moves
+// only when the high watermark or the log start does. Transient errors wrap topology.ErrUnavailable
+// or ErrNotLeader. A Service is safe for concurrent use.
 type Service struct {
 	cfg       Config
 	pool      *fair.Pool
