@@ -316,6 +316,14 @@ func (f *FS) find(name string) (*node, error) {
 	return n, nil
 }
 
+// lookup is find for the operations that fail after a crash.
+func (f *FS) lookup(name string) (*node, error) {
+	if f.crashed {
+		return nil, ErrCrashed
+	}
+	return f.find(name)
+}
+
 func split(name string) []string {
 	name = strings.Trim(path.Clean(name), "/")
 	if name == "" || name == "." {
@@ -404,10 +412,7 @@ func (f *FS) ReadDir(name string) ([]vfs.Entry, error) {
 func (f *FS) Stat(name string) (int64, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.crashed {
-		return 0, ErrCrashed
-	}
-	n, err := f.find(name)
+	n, err := f.lookup(name)
 	if err != nil {
 		return 0, err
 	}
@@ -418,10 +423,7 @@ func (f *FS) Stat(name string) (int64, error) {
 func (f *FS) Remove(name string) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.crashed {
-		return ErrCrashed
-	}
-	n, err := f.find(name)
+	n, err := f.lookup(name)
 	if err != nil {
 		return err
 	}
@@ -448,10 +450,7 @@ func (f *FS) unlink(name string, n *node) error {
 func (f *FS) Rename(from, to string) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.crashed {
-		return ErrCrashed
-	}
-	n, err := f.find(from)
+	n, err := f.lookup(from)
 	if err != nil {
 		return err
 	}
@@ -499,10 +498,7 @@ func (f *FS) removeAll(name string, n *node) error {
 func (f *FS) SyncDir(name string) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.crashed {
-		return ErrCrashed
-	}
-	n, err := f.find(name)
+	n, err := f.lookup(name)
 	if err != nil {
 		return err
 	}
