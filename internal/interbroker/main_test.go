@@ -16,6 +16,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/rs/zerolog"
 	"github.com/skeinmq/skein/internal/base/memnet"
+	"github.com/skeinmq/skein/internal/base/testport"
 	"github.com/skeinmq/skein/internal/conf"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
@@ -47,14 +48,15 @@ type world struct {
 	starts atomic.Uint64
 }
 
-// newWorld finds ports that are free on the addresses of n brokers.
+// newWorld reserves the ports of n brokers.
 func newWorld(t *testing.T, n int) *world {
 	t.Helper()
 	w := &world{t: t, faults: &faults{}, cfg: conf.GossipConfig{HeartbeatInterval: 50 * time.Millisecond, FailureTimeout: 3 * time.Second}}
 	for i := range n {
 		w.hosts = append(w.hosts, fmt.Sprintf("127.0.0.%d", i+1))
 	}
-	w.cfg.GossipPort, w.cfg.DataPort = w.freePort(), w.freePort()
+	port := testport.Reserve(t, 2)
+	w.cfg.GossipPort, w.cfg.DataPort = port, port+1
 	return w
 }
 
@@ -63,30 +65,6 @@ func newBubbleWorld(t *testing.T, n int) *world {
 	w := newWorld(t, n)
 	w.faults.memory = &memnet.Network{}
 	return w
-}
-
-func (w *world) freePort() int {
-	for range 100 {
-		first, err := net.Listen("tcp", w.hosts[0]+":0")
-		if err != nil {
-			w.t.Fatal(err)
-		}
-		port, free := first.Addr().(*net.TCPAddr).Port, true
-		for _, h := range w.hosts[1:] {
-			ln, err := net.Listen("tcp", discovery.Join(h, port))
-			if err != nil {
-				free = false
-				continue
-			}
-			_ = ln.Close()
-		}
-		_ = first.Close()
-		if free && port != w.cfg.GossipPort {
-			return port
-		}
-	}
-	w.t.Fatal("no port is free on all addresses")
-	return 0
 }
 
 // node is one run of one broker.

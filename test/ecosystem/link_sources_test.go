@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skeinmq/skein/internal/base/testport"
 	"github.com/skeinmq/skein/internal/links/report"
 	"github.com/skeinmq/skein/test/harness"
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -101,7 +102,7 @@ func fill(t *testing.T, bootstrap string, partitions int, value []byte, timestam
 // throttled before it has compared them all.
 func TestLinkUnderQuota(t *testing.T) {
 	const partitions, batchBytes, quota = 48, 500_000, 1_000_000
-	k := &sourceKafka{t: t, dir: t.TempDir(), port: freePorts(t), classPath: maven(t, "../kafka/pom.xml", "dependency:copy-dependencies -DoutputDirectory=.") + "/*"}
+	k := &sourceKafka{t: t, dir: t.TempDir(), port: testport.Reserve(t, 3), classPath: maven(t, "../kafka/pom.xml", "dependency:copy-dependencies -DoutputDirectory=.") + "/*"}
 	k.start()
 	ctx, c := t.Context(), client(t, k.addr())
 	_, err := kadm.NewClient(c).CreateTopic(ctx, partitions, 1, nil, "t")

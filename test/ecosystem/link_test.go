@@ -17,6 +17,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skeinmq/skein/internal/base/testport"
 	"github.com/skeinmq/skein/test/harness"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -60,20 +61,6 @@ func (k *sourceKafka) stop(signal syscall.Signal) {
 	<-k.process.Done()
 }
 
-// freePorts returns the first of three consecutive free ports on 127.0.0.1.
-func freePorts(t *testing.T) int {
-	for port := 21000; port < 30000; port += 3 {
-		if !slices.ContainsFunc([]int{0, 1, 2}, func(i int) bool {
-			l, err := net.Listen("tcp", fmt.Sprint("127.0.0.1:", port+i))
-			return err != nil || l.Close() != nil
-		}) {
-			return port
-		}
-	}
-	t.Fatal("no free ports")
-	return 0
-}
-
 // committed describes the committed records of a topic, by partition, once each has the value "end".
 func committed(t *testing.T, bootstrap, topic string, partitions int) [][]string {
 	c := client(t, bootstrap, kgo.ConsumeTopics(topic), kgo.FetchIsolationLevel(kgo.ReadCommitted()))
@@ -99,7 +86,7 @@ func committed(t *testing.T, bootstrap, topic string, partitions int) [][]string
 func TestLink(t *testing.T) {
 	const high = 5_000_000_000
 	tools := jars(t, "tools")
-	k := &sourceKafka{t: t, dir: t.TempDir(), port: freePorts(t), classPath: maven(t, "../kafka/pom.xml", "dependency:copy-dependencies -DoutputDirectory=.") + "/*"}
+	k := &sourceKafka{t: t, dir: t.TempDir(), port: testport.Reserve(t, 3), classPath: maven(t, "../kafka/pom.xml", "dependency:copy-dependencies -DoutputDirectory=.") + "/*"}
 	k.start()
 	ctx, admin := t.Context(), kadm.NewClient(client(t, k.addr()))
 	for topic, configs := range map[string]map[string]*string{

@@ -23,6 +23,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skeinmq/skein/internal/base/testport"
 	"github.com/skeinmq/skein/test/harness"
 )
 
@@ -51,8 +52,8 @@ func program(t testing.TB, name string) string {
 // StartPlane starts a control plane of its own for t, which ends with it. Its API server listens on host.
 func StartPlane(t testing.TB, host string) *Plane {
 	t.Helper()
-	dir, ports := t.TempDir(), freePorts(t, 3)
-	p := &Plane{URL: fmt.Sprintf("https://%s:%d", host, ports[2]), dir: dir, host: host, port: ports[2]}
+	dir, port := t.TempDir(), testport.Reserve(t, 3)
+	p := &Plane{URL: fmt.Sprintf("https://%s:%d", host, port), dir: dir, host: host, port: port}
 	p.certify(t)
 	file := func(name, content string) string {
 		path := filepath.Join(dir, name)
@@ -66,8 +67,8 @@ func StartPlane(t testing.TB, host string) *Plane {
 "clusters":[{"name":"it","cluster":{"server":%q,"certificate-authority":%q}}],"users":[{"name":"it","user":{"token":%q}}],
 "contexts":[{"name":"it","context":{"cluster":"it","user":"it"}}]}`, p.URL, filepath.Join(dir, "ca.crt"), adminToken))
 
-	etcd := fmt.Sprintf("http://127.0.0.1:%d", ports[0])
-	peers := fmt.Sprintf("http://127.0.0.1:%d", ports[1])
+	etcd := fmt.Sprintf("http://127.0.0.1:%d", port+1)
+	peers := fmt.Sprintf("http://127.0.0.1:%d", port+2)
 	run(t, "etcd", "--data-dir", filepath.Join(dir, "etcd"), "--listen-client-urls", etcd, "--advertise-client-urls", etcd,
 		"--listen-peer-urls", peers, "--initial-advertise-peer-urls", peers, "--initial-cluster", "default="+peers, "--unsafe-no-fsync")
 	key := filepath.Join(dir, "tls.key")
@@ -151,20 +152,6 @@ func run(t testing.TB, name string, args ...string) string {
 		}
 	})
 	return log.Name()
-}
-
-func freePorts(t testing.TB, n int) []int {
-	t.Helper()
-	var ports []int
-	for range n {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer l.Close()
-		ports = append(ports, l.Addr().(*net.TCPAddr).Port)
-	}
-	return ports
 }
 
 // paths are where the objects of a kind are.

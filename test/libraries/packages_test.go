@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"net/http/httptest"
 	"net/http/httputil"
@@ -23,6 +22,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/skeinmq/skein/internal/base/testport"
 	"github.com/skeinmq/skein/internal/transport/httpd"
 	"github.com/skeinmq/skein/test/harness"
 )
@@ -109,7 +109,7 @@ func (p *project) testOtherSources(t *testing.T) {
 // testSecured runs each package's own tests, and a page in Chromium, with TLS and ACLs.
 func (p *project) testSecured(t *testing.T) {
 	security := harness.NewSecurity(t)
-	origin := "http://localhost:" + freePort(t)
+	origin := fmt.Sprint("http://localhost:", testport.Reserve(t, 1))
 	c := harness.StartCluster(t, harness.ClusterOptions{Security: security, Env: map[string]string{"SKEIN_ALLOWED_ORIGINS": origin}})
 	b := c.Broker(0)
 	b.Must(t, http.StatusNoContent, "PUT", harness.AdminPort, "/v1/users/app", `{"password":"pässword"}`)
@@ -138,13 +138,6 @@ func urls(c *harness.Cluster) string {
 		all = append(all, b.URL(harness.AdminPort, ""))
 	}
 	return strings.Join(all, ",")
-}
-
-func freePort(t *testing.T) string {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	check(t, err)
-	defer l.Close()
-	return fmt.Sprint(l.Addr().(*net.TCPAddr).Port)
 }
 
 // startFaultyProxy returns the URL of a proxy for b. The path /NAME/STEP,STEP/v1/... scripts the

@@ -19,6 +19,7 @@ import (
 
 	"github.com/go-zookeeper/zk"
 	"github.com/rs/zerolog"
+	"github.com/skeinmq/skein/internal/base/testport"
 	"github.com/skeinmq/skein/internal/lag"
 	"go.uber.org/goleak"
 )
@@ -41,13 +42,7 @@ func start(t *testing.T) *server {
 	if _, err := os.Stat(jar); err != nil {
 		t.Skipf("there is no ZooKeeper (Debian: zookeeper): %v", err)
 	}
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	port := l.Addr().(*net.TCPAddr).Port
-	l.Close()
-	dir := t.TempDir()
+	dir, port := t.TempDir(), testport.Reserve(t, 1)
 	s := &server{t: t, address: net.JoinHostPort("127.0.0.1", strconv.Itoa(port)), config: filepath.Join(dir, "zoo.cfg")}
 	config := fmt.Sprintf("tickTime=500\ndataDir=%s\nclientPort=%d\nclientPortAddress=127.0.0.1\nadmin.enableServer=false\n", dir, port)
 	if err := os.WriteFile(s.config, []byte(config), 0o600); err != nil {

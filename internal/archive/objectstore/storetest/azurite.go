@@ -13,6 +13,7 @@ import (
 
 	"github.com/Azure/azure-sdk-for-go/sdk/storage/azblob/container"
 	"github.com/skeinmq/skein/internal/archive/objectstore"
+	"github.com/skeinmq/skein/internal/base/testport"
 	"github.com/skeinmq/skein/internal/base/wait"
 )
 
@@ -34,7 +35,7 @@ func StartAzurite(t testing.TB) *Azurite {
 	if err != nil {
 		t.Fatalf("install the npm package azurite, or set SKEIN_AZURITE: %v", err)
 	}
-	port, home := freePorts(t, 1), t.TempDir()
+	port, home := testport.Reserve(t, 1), t.TempDir()
 	a := &Azurite{endpoint: fmt.Sprintf("http://127.0.0.1:%d/account", port), key: base64.StdEncoding.EncodeToString([]byte("test-account-key"))}
 	cmd := exec.CommandContext(t.Context(), program,
 		"--blobHost", "127.0.0.1", "--blobPort", fmt.Sprint(port), "--inMemoryPersistence", "--disableTelemetry", "--silent")

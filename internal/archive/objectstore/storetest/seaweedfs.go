@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"math/rand/v2"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -15,6 +13,7 @@ import (
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
 	"github.com/skeinmq/skein/internal/archive/objectstore"
+	"github.com/skeinmq/skein/internal/base/testport"
 	"github.com/skeinmq/skein/internal/base/wait"
 )
 
@@ -55,7 +54,7 @@ func StartSeaweedFS(t testing.TB) *SeaweedFS {
 		"-master.volumeSizeLimitMB=1024", "-volume.max=1000", "-volume.minFreeSpace=64MiB",
 		"-filer.localSocket=filer.sock", "-s3", "-s3.config=s3.json", "-s3.localSocket=s3.sock", "-s3.iam=false", "-s3.port.iceberg=0",
 	}
-	port := freePorts(t, 8)
+	port := testport.Reserve(t, 8)
 	s := &SeaweedFS{Addr: fmt.Sprintf("127.0.0.1:%d", port)}
 	for i, server := range []string{"s3", "master", "volume", "filer"} {
 		args = append(args, fmt.Sprintf("-%s.port=%d", server, port+2*i), fmt.Sprintf("-%s.port.grpc=%d", server, port+2*i+1))
@@ -79,21 +78,6 @@ func StartSeaweedFS(t testing.TB) *SeaweedFS {
 		}
 	}
 	return s
-}
-
-// freePorts returns the first of n consecutive free ports. They are below the ephemeral range, so no
-// connection takes one before the server binds it.
-func freePorts(t testing.TB, n int) int {
-	first := 20_000 + rand.IntN(8000)
-	for port := first; port < 32_000; port++ {
-		if l, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", port)); err != nil || l.Close() != nil {
-			first = port + 1
-		} else if port == first+n-1 {
-			return first
-		}
-	}
-	t.Fatal("no free ports")
-	return 0
 }
 
 // prepare creates the bucket and checks it.
