@@ -65,11 +65,13 @@ func (v *verifier) apply(tool *jvm, line string) {
 	case "producer_send_error":
 		v.t.Fatalf("a send failed: %s", line)
 	case "producer_send_success":
-		if e.Offset != v.end[e.Partition] {
-			v.t.Fatalf("want offset %d: %s", v.end[e.Partition], line)
+		// After a leader change, a partition's batches are in flight on two connections, and the client
+		// reports them in either order. checkStored checks the order of the offsets.
+		if old, ok := v.acked[e.position]; ok {
+			v.t.Fatalf("the offset was already acknowledged for the value %s: %s", old, line)
 		}
 		v.acked[e.position] = e.Value
-		v.end[e.Partition]++
+		v.end[e.Partition] = max(v.end[e.Partition], e.Offset+1)
 	case "record_data":
 		if old, ok := v.consumed[e.position]; ok && old != e.Value {
 			v.t.Fatalf("the record had the value %s before: %s", old, line)
@@ -190,12 +192,16 @@ func TestVerifiableThroughFaults(t *testing.T) {
 	}
 }
 
-// checkStored checks that a broker has exactly the acknowledged records, in the order of sending.
+// checkStored checks that a broker has exactly the acknowledged records, in the order of sending
+// and without gaps.
 func (v *verifier) checkStored(b *harness.Broker) {
 	stored := map[position]string{}
 	for p, records := range b.ReadAll(v.t, "verified", verifiedPartitions) {
 		previous := -1
-		for _, r := range records {
+		for i, r := range records {
+			if r.Offset != int64(i) {
+				v.t.Fatalf("record %d of partition %d has the offset %d", i, p, r.Offset)
+			}
 			n := number(v.t, r.Value)
 			if n <= previous {
 				v.t.Fatalf("partition %d has %d after %d", p, n, previous)
