@@ -135,16 +135,13 @@ func (r *Runner) Ranges() []RangeInfo { return r.view.Load().ranges }
 func (r *Runner) Generations() []topology.Generation { return r.view.Load().generations }
 
 // Holders returns the brokers that may hold spans of a range (P6), latest first: all current and
-// former replicas whose disks are not superseded, including decommissioned ones.
+// former replicas, including decommissioned ones. A superseded disk id excludes none of them, because
+// a disk keeps its records when it takes a new id (O21).
 func (r *Runner) Holders(of token.Range) []topology.Ordinal {
-	v := r.view.Load()
 	var list []topology.Ordinal
-	for _, g := range slices.Backward(v.generations) {
-		if !history.Overlap(g.Range, of) {
-			continue
-		}
+	for _, g := range slices.Backward(r.Generations()) {
 		for _, rep := range g.Replicas {
-			if !v.disks[rep.Disk].Superseded && !slices.Contains(list, rep.Ordinal) {
+			if history.Overlap(g.Range, of) && !slices.Contains(list, rep.Ordinal) {
 				list = append(list, rep.Ordinal)
 			}
 		}
@@ -162,21 +159,33 @@ func (r *Runner) PowerLoss(of token.Range) time.Time {
 	return time.Time{}
 }
 
-// AllDisksLost reports whether all known disks of a broker are superseded (O12, O17). A disk is also
-// known from the generations that name it: after a power loss, others may report that its former id
-// is superseded before this broker has met it, and it still has its records (O21).
-func (r *Runner) AllDisksLost(o topology.Ordinal) bool {
-	v, known := r.view.Load(), false
+// AllDisksLost reports whether all known disks of a broker are superseded (O12, O17).
+//
+// After a power loss, others may report that a disk's former id is superseded before this broker has
+// met the heir, which still has the records (O21). The history shows such an heir: a generation names
+// it, or its range has resumed without it, which needed its promise.
+func (r *Runner) AllDisksLost(o topology.Ordinal) (lost bool) {
+	v, named := r.view.Load(), map[topology.GenerationID]uuid.UUID{}
+	var former []uuid.UUID // ids that say nothing about the heir
+	for _, g := range v.generations {
+		switch rep, ok := g.Replica(o); {
+		case ok && !v.disks[rep.Disk].Superseded:
+			return false
+		case g.Reason == "recover": // an operator has since declared disks lost
+			named[g.ID()], former = rep.Disk, nil
+		case ok:
+			named[g.ID()] = rep.Disk
+		case g.Reason == topology.ReasonPowerLoss && len(g.Parents) > 0 && named[g.Parents[0]] != uuid.Nil:
+			former = slices.Collect(maps.Values(named))
+		}
+	}
 	for _, d := range v.disks {
 		if d.Ordinal == o && !d.Superseded {
 			return false
 		}
-		known = known || d.Ordinal == o
+		lost = lost || d.Ordinal == o && !slices.Contains(former, d.Disk)
 	}
-	return known && !slices.ContainsFunc(v.generations, func(g topology.Generation) bool {
-		rep, named := g.Replica(o)
-		return named && !v.disks[rep.Disk].Superseded
-	})
+	return lost
 }
 
 // ClusterID returns the cluster id, which is zero before genesis.

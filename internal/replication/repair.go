@@ -66,15 +66,13 @@ func internal(log topology.LogID) bool { return log.Topic.Version() == 5 }
 // sources lists the brokers that may have older spans of a range, its replicas first.
 func (r *repairer) sources(g *topology.Generation) []topology.Ordinal {
 	var list []topology.Ordinal
-	for _, rep := range g.Replicas {
-		if rep.Ordinal != r.cfg.Self {
-			list = append(list, rep.Ordinal)
-		}
-	}
 	add := func(o topology.Ordinal) {
 		if o != r.cfg.Self && !slices.Contains(list, o) {
 			list = append(list, o)
 		}
+	}
+	for _, rep := range g.Replicas {
+		add(rep.Ordinal)
 	}
 	if r.cfg.Holders != nil {
 		for _, o := range r.cfg.Holders(g.Range) {
