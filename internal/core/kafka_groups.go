@@ -2,6 +2,7 @@ package core
 
 import (
 	"context"
+	"fmt"
 	"time"
 
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -189,4 +190,12 @@ type KafkaMember struct {
 	Metadata, Assignment []byte
 	Joined, LastSeen     time.Time
 	Consumer             *ConsumerMember // nil in a ClassicGroup
+}
+
+// CheckKafkaGroupID returns ErrInvalidGroupID if Kafka clients may not use the name.
+func CheckKafkaGroupID(group string) error {
+	if err := topology.CheckKafkaGroupID(group); err != nil {
+		return fmt.Errorf("%w: %w", ErrInvalidGroupID, err)
+	}
+	return nil
 }

@@ -111,12 +111,7 @@ func sumQueue(parts []*partition) (t queueTopic) {
 	return t
 }
 
-func later(a, b time.Time) time.Time {
-	if b.After(a) {
-		return b
-	}
-	return a
-}
+func later(a, b time.Time) time.Time { return slices.MaxFunc([]time.Time{a, b}, time.Time.Compare) }
 
 // evaluate judges the topic as of its latest sample. grace is how long nothing may happen.
 func (t *queueTopic) evaluate(grace time.Duration) (Status, string) {

@@ -84,16 +84,9 @@ func (co *Coordinator) AddPartitions(ctx context.Context, c core.Caller, p core.
 	return co.add(ctx, c, joinRequest{p, txnmachine.Participants{Logs: logs}, !verifyOnly})
 }
 
-func checkGroupID(group string) error {
-	if err := topology.CheckKafkaGroupID(group); err != nil {
-		return fmt.Errorf("%w: %w", core.ErrInvalidGroupID, err)
-	}
-	return nil
-}
-
 // AddGroup implements core.Transactions.
 func (co *Coordinator) AddGroup(ctx context.Context, c core.Caller, p core.TxnProducer, group string) error {
-	if err := checkGroupID(group); err != nil {
+	if err := core.CheckKafkaGroupID(group); err != nil {
 		return err
 	}
 	return co.add(ctx, c, joinRequest{p, txnmachine.Participants{Groups: []string{group}}, true})
@@ -109,7 +102,7 @@ func (co *Coordinator) add(ctx context.Context, c core.Caller, r joinRequest) er
 
 // CommitOffsets implements core.Transactions.
 func (co *Coordinator) CommitOffsets(ctx context.Context, c core.Caller, p core.TxnProducer, addGroup bool, s core.KafkaSession, offsets []core.KafkaOffset) error {
-	if err := checkGroupID(s.Group); err != nil {
+	if err := core.CheckKafkaGroupID(s.Group); err != nil {
 		return err
 	}
 	number, err := co.register(ctx, joinRequest{p, txnmachine.Participants{Groups: []string{s.Group}}, addGroup})

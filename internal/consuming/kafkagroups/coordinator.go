@@ -108,16 +108,9 @@ func (co *Coordinator) FindCoordinator(_ context.Context, _ core.Caller, group s
 	return co.logs.ShardOf(group).Leader()
 }
 
-func checkGroupID(group string) error {
-	if err := topology.CheckKafkaGroupID(group); err != nil {
-		return fmt.Errorf("%w: %w", core.ErrInvalidGroupID, err)
-	}
-	return nil
-}
-
 // checkName reports whether a request may create or use a Kafka group with this name.
 func (co *Coordinator) checkName(ctx context.Context, group string) error {
-	if err := checkGroupID(group); err != nil {
+	if err := core.CheckKafkaGroupID(group); err != nil {
 		return err
 	}
 	if err := topology.CheckName("group", group); err != nil && co.cfg.FeatureLevel() < topology.Level4 {
@@ -166,7 +159,7 @@ func (co *Coordinator) Join(ctx context.Context, c core.Caller, r core.KafkaJoin
 
 // Sync implements core.KafkaGroups.
 func (co *Coordinator) Sync(ctx context.Context, c core.Caller, r core.KafkaSync) (core.KafkaSynced, error) {
-	if err := checkGroupID(r.Group); err != nil {
+	if err := core.CheckKafkaGroupID(r.Group); err != nil {
 		return core.KafkaSynced{}, err
 	}
 	ctx, cancel := untilDraining(ctx, c)
@@ -178,7 +171,7 @@ func (co *Coordinator) Sync(ctx context.Context, c core.Caller, r core.KafkaSync
 
 // Heartbeat implements core.KafkaGroups.
 func (co *Coordinator) Heartbeat(ctx context.Context, _ core.Caller, s core.KafkaSession) error {
-	if err := checkGroupID(s.Group); err != nil {
+	if err := core.CheckKafkaGroupID(s.Group); err != nil {
 		return err
 	}
 	_, err := query(ctx, co.logs.ShardOf(s.Group), func(m *groupmachine.Machine, reply groupmachine.Reply[struct{}]) {
@@ -189,7 +182,7 @@ func (co *Coordinator) Heartbeat(ctx context.Context, _ core.Caller, s core.Kafk
 
 // Leave implements core.KafkaGroups.
 func (co *Coordinator) Leave(ctx context.Context, c core.Caller, group string, members []core.KafkaIdentity) ([]error, error) {
-	if err := checkGroupID(group); err != nil {
+	if err := core.CheckKafkaGroupID(group); err != nil {
 		return nil, err
 	}
 	return change(ctx, co.logs.ShardOf(group), c, func(m *groupmachine.Machine, reply groupmachine.Reply[[]error]) {
@@ -335,7 +328,7 @@ func (co *Coordinator) FetchOffsets(ctx context.Context, _ core.Caller, q core.K
 
 // DeleteOffsets implements core.KafkaGroups.
 func (co *Coordinator) DeleteOffsets(ctx context.Context, c core.Caller, group string, offsets []core.KafkaOffset) error {
-	if err := checkGroupID(group); err != nil {
+	if err := core.CheckKafkaGroupID(group); err != nil {
 		return err
 	}
 	var partitions []groupmachine.Partition

@@ -472,10 +472,7 @@ func (f *FS) Rename(from, to string) error {
 func (f *FS) RemoveAll(name string) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.crashed {
-		return ErrCrashed
-	}
-	n, err := f.find(name)
+	n, err := f.lookup(name)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
