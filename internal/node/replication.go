@@ -26,6 +26,10 @@ func (n *node) makeReplication() (err error) {
 		Skipped:   n.skipped.Add,
 		Level:     func() topology.FeatureLevel { return n.levels.Stored().Active },
 		Release:   func(batch []byte) { n.coalescer.Release(batch) },
+		Margins: func(log topology.LogID) topology.Margins {
+			t, _ := n.catalogue.ByID(log.Topic)
+			return t.MarginsOf(log.Partition)
+		},
 		OnAppended: func(log topology.LogID, h recordbatch.Header, batch []byte) {
 			n.coalescer.OnAppended(log, h, batch)
 			n.txnLogs.Appended(log, h, batch)

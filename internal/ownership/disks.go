@@ -31,6 +31,7 @@ type DiskInfo struct {
 	Start      uint64           `json:"start"` // the highest start number seen
 	Run        uuid.UUID        `json:"run"`   // the incarnation of that start
 	Superseded bool             `json:"superseded,omitempty"`
+	Lost       bool             `json:"lost,omitempty"` // declared by an operator (O17); implies Superseded
 }
 
 // diskRegistry records every disk that this broker has seen (O12). All its state is persisted.
@@ -97,6 +98,17 @@ func (d *diskRegistry) supersede(replicas ...topology.Replica) (puts []KV) {
 			puts = append(puts, diskKV(disk))
 		}
 		d.known[r.Disk] = disk
+	}
+	return puts
+}
+
+// markLost records that the data of superseded disks is gone. The caller must persist the result.
+func (d *diskRegistry) markLost(replicas []topology.Replica) (puts []KV) {
+	for _, r := range replicas {
+		if disk := d.known[r.Disk]; disk.Superseded && !disk.Lost {
+			disk.Lost = true
+			d.known[r.Disk], puts = disk, append(puts, diskKV(disk))
+		}
 	}
 	return puts
 }

@@ -41,6 +41,9 @@ func (g *gossiper) digest() topology.Digest {
 		if disk.Superseded {
 			d.Superseded = append(d.Superseded, topology.Replica{Ordinal: disk.Ordinal, Disk: disk.Disk})
 		}
+		if disk.Lost {
+			d.Lost = append(d.Lost, topology.Replica{Ordinal: disk.Ordinal, Disk: disk.Disk})
+		}
 	}
 	return d
 }
@@ -155,7 +158,7 @@ func (g *gossiper) receive(from topology.Ordinal, d topology.Digest) {
 		g.members.disks.rejectSelf(ErrSuperseded)
 		return
 	}
-	g.persist(g.members.disks.supersede(d.Superseded...))
+	g.persist(append(g.members.disks.supersede(d.Superseded...), g.members.disks.markLost(d.Lost)...))
 	if slices.ContainsFunc(d.Open, func(id topology.GenerationID) bool { return g.history.Generation(id) == nil && !g.history.Pruned(id) }) {
 		g.fetch(from)
 	}

@@ -78,3 +78,29 @@ func TestRunnerRecovers(t *testing.T) {
 		}
 	})
 }
+
+// O17: a declaration that forces no decision reaches the other brokers, and survives their restart.
+func TestO17DeclarationIsGossiped(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newClub(t, 3)
+		defer c.stopAll()
+		c.await(0, token.OfOrdinal(0))
+		time.Sleep(time.Second)
+		c.stop(2)
+		time.Sleep(time.Minute)
+		if _, err := c.runners[0].Recover(t.Context(), topology.Recover{Lost: []topology.Replica{lostDisk(2)}}); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(time.Minute)
+		if !c.runners[0].AllDisksLost(2) || !c.runners[1].AllDisksLost(2) {
+			t.Error("a broker still waits for the lost disk")
+		}
+		c.stop(0)
+		c.stop(1)
+		c.boot(1, 2)
+		synctest.Wait()
+		if !c.runners[1].AllDisksLost(2) {
+			t.Error("the declaration was not persisted")
+		}
+	})
+}

@@ -159,33 +159,26 @@ func (r *Runner) PowerLoss(of token.Range) time.Time {
 	return time.Time{}
 }
 
-// AllDisksLost reports whether all known disks of a broker are superseded (O12, O17).
-//
-// After a power loss, others may report that a disk's former id is superseded before this broker has
-// met the heir, which still has the records (O21). The history shows such an heir: a generation names
-// it, or its range has resumed without it, which needed its promise.
-func (r *Runner) AllDisksLost(o topology.Ordinal) (lost bool) {
-	v, named := r.view.Load(), map[topology.GenerationID]uuid.UUID{}
-	var former []uuid.UUID // ids that say nothing about the heir
+// AllDisksLost reports whether an operator has declared a broker's disk lost (O17), and no other disk
+// of it is known. A superseded id alone proves nothing: after a power loss, others may report it before
+// this broker has met the heir, which still has the records (O21).
+func (r *Runner) AllDisksLost(o topology.Ordinal) (declared bool) {
+	v, named := r.view.Load(), map[topology.GenerationID]bool{}
 	for _, g := range v.generations {
-		switch rep, ok := g.Replica(o); {
-		case ok && !v.disks[rep.Disk].Superseded:
+		rep, ok := g.Replica(o)
+		if named[g.ID()] = ok; ok && !v.disks[rep.Disk].Superseded {
 			return false
-		case g.Reason == "recover": // an operator has since declared disks lost
-			named[g.ID()], former = rep.Disk, nil
-		case ok:
-			named[g.ID()] = rep.Disk
-		case g.Reason == topology.ReasonPowerLoss && len(g.Parents) > 0 && named[g.Parents[0]] != uuid.Nil:
-			former = slices.Collect(maps.Values(named))
 		}
+		// Releases up to 0.3.0 record a declaration only through the decision that it forced.
+		declared = declared || g.Reason == "recover" && len(g.Parents) > 0 && named[g.Parents[0]]
 	}
 	for _, d := range v.disks {
 		if d.Ordinal == o && !d.Superseded {
 			return false
 		}
-		lost = lost || d.Ordinal == o && !slices.Contains(former, d.Disk)
+		declared = declared || d.Ordinal == o && d.Lost
 	}
-	return lost
+	return declared
 }
 
 // ClusterID returns the cluster id, which is zero before genesis.

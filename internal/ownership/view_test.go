@@ -9,46 +9,44 @@ import (
 )
 
 // Repair does not wait for a broker whose disks are lost, and would declare records lost that it has.
-func TestO21UnreachableHeirIsNotLost(t *testing.T) {
-	former, heir := topology.Replica{Ordinal: 1, Disk: uuid.UUID{1}}, topology.Replica{Ordinal: 1, Disk: uuid.UUID{2}}
-	v := &view{
-		disks:       map[uuid.UUID]DiskInfo{former.Disk: {Ordinal: 1, Disk: former.Disk, Superseded: true}},
-		generations: []topology.Generation{{Replicas: []topology.Replica{former}}, {Replicas: []topology.Replica{heir}}},
+func TestO21HeirRemainsASource(t *testing.T) {
+	stays := topology.Replica{Ordinal: 0, Disk: uuid.UUID{1}}
+	former, heir := topology.Replica{Ordinal: 3, Disk: uuid.UUID{2}}, topology.Replica{Ordinal: 3, Disk: uuid.UUID{3}}
+	superseded := DiskInfo{Ordinal: 3, Disk: former.Disk, Superseded: true}
+	lost := func(r topology.Replica) DiskInfo {
+		return DiskInfo{Ordinal: 3, Disk: r.Disk, Superseded: true, Lost: true}
 	}
-	var r Runner
-	r.view.Store(v)
-	if r.AllDisksLost(1) {
-		t.Error("a broker counts as lost although a generation names its new disk")
-	}
-	v.disks[heir.Disk] = DiskInfo{Ordinal: 1, Disk: heir.Disk, Superseded: true}
-	if !r.AllDisksLost(1) {
-		t.Error("a broker whose disks are all superseded does not count as lost")
-	}
-}
-
-// No generation names the new disk id of a broker that is being removed.
-func TestO21RemovedHeirRemainsASource(t *testing.T) {
-	stays, former := topology.Replica{Ordinal: 0, Disk: uuid.UUID{1}}, topology.Replica{Ordinal: 3, Disk: uuid.UUID{2}}
-	closed := topology.Generation{Version: 1, Replicas: []topology.Replica{stays, former}}
-	resumed := topology.Generation{Version: 2, Reason: topology.ReasonPowerLoss, Parents: []topology.GenerationID{closed.ID()}, Replicas: []topology.Replica{stays}}
 	for _, c := range []struct {
-		name       string
-		superseded []uuid.UUID
-		next       topology.Generation
-		lost       bool
+		name    string
+		disks   []DiskInfo
+		reasons []string // of the generations after the one that names the former id
+		named   bool     // they name the heir
+		lost    bool
 	}{
-		{"the heir is unknown", []uuid.UUID{former.Disk}, topology.Generation{Reason: "failover"}, false},
-		{"the heir is declared lost", []uuid.UUID{former.Disk, {3}}, topology.Generation{Reason: "failover"}, true},
-		{"a recovery drops the broker", []uuid.UUID{former.Disk}, topology.Generation{Reason: "recover"}, true},
-		{"a recovery keeps the broker", []uuid.UUID{former.Disk}, topology.Generation{Reason: "recover", Replicas: closed.Replicas}, true},
+		{name: "an unknown heir stays", disks: []DiskInfo{superseded}, reasons: []string{"power loss"}, named: true},
+		{name: "an unknown heir is removed", disks: []DiskInfo{superseded}, reasons: []string{"power loss"}},
+		{name: "power fails during a drain", disks: []DiskInfo{superseded}, reasons: []string{"drain"}},
+		{name: "other disks are lost", disks: []DiskInfo{superseded}, reasons: []string{"power loss", "recover"}},
+		{name: "a lost disk has a known successor", disks: []DiskInfo{lost(former), {Ordinal: 3, Disk: heir.Disk}}},
+		{name: "a lost disk has a named successor", disks: []DiskInfo{lost(former)}, reasons: []string{"recover"}, named: true},
+		{name: "the heir is declared lost", disks: []DiskInfo{superseded, lost(heir)}, reasons: []string{"power loss"}, lost: true},
+		{name: "an older release recovered", disks: []DiskInfo{superseded}, reasons: []string{"recover"}, lost: true},
 	} {
-		v := &view{disks: map[uuid.UUID]DiskInfo{}, generations: []topology.Generation{closed, resumed, c.next}}
-		for _, id := range c.superseded {
-			v.disks[id] = DiskInfo{Ordinal: 3, Disk: id, Superseded: true}
+		g := topology.Generation{Version: 1, Replicas: []topology.Replica{stays, former}}
+		v := &view{disks: map[uuid.UUID]DiskInfo{}, generations: []topology.Generation{g}}
+		for _, reason := range c.reasons {
+			g = topology.Generation{Version: g.Version + 1, Reason: reason, Parents: []topology.GenerationID{g.ID()}, Replicas: []topology.Replica{stays}}
+			if c.named {
+				g.Replicas = append(g.Replicas, heir)
+			}
+			v.generations = append(v.generations, g)
+		}
+		for _, d := range c.disks {
+			v.disks[d.Disk] = d
 		}
 		var r Runner
 		r.view.Store(v)
-		if got := r.Holders(closed.Range); !slices.Equal(got, []topology.Ordinal{0, 3}) {
+		if got := r.Holders(g.Range); !slices.Equal(got, []topology.Ordinal{0, 3}) {
 			t.Errorf("%s: the holders are %v", c.name, got)
 		}
 		if got := r.AllDisksLost(3); got != c.lost {

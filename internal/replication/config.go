@@ -78,12 +78,14 @@ type Config struct {
 	Streams Streams // nil: nothing is fetched from other brokers
 
 	// Holders lists the brokers that may have older spans of a range, including removed brokers that
-	// may still be running. Optional.
+	// may still be running.
 	Holders func(of token.Range) []topology.Ordinal
-	// GivenUp reports whether the disk of an unreachable broker is declared lost. Optional.
+	// GivenUp reports whether the disk of an unreachable broker is declared lost.
 	GivenUp func(topology.Ordinal) bool
-	// Departed reports whether a broker was removed from the cluster and is no longer running. Optional.
+	// Departed reports whether a broker was removed from the cluster and is no longer running.
 	Departed func(topology.Ordinal) bool
+	// Margins returns the offsets of a log that are known to have no records (A18).
+	Margins func(topology.LogID) topology.Margins
 	// Skipped is told of offsets of user topics that a recovery or a power loss has left without records
 	// (A18). It must not block. Optional.
 	Skipped func(log topology.LogID, from, to topology.Offset)
@@ -122,9 +124,6 @@ func (cfg *Config) setDefaults() {
 	cfg.RepairRate = cmp.Or(max(cfg.RepairRate, 0), 32<<20)
 	if cfg.DrainRate == nil {
 		cfg.DrainRate = func() int64 { return 0 }
-	}
-	if cfg.Departed == nil {
-		cfg.Departed = func(topology.Ordinal) bool { return false }
 	}
 	if cfg.Release == nil {
 		cfg.Release = func([]byte) {}

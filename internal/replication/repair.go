@@ -74,10 +74,8 @@ func (r *repairer) sources(g *topology.Generation) []topology.Ordinal {
 	for _, rep := range g.Replicas {
 		add(rep.Ordinal)
 	}
-	if r.cfg.Holders != nil {
-		for _, o := range r.cfg.Holders(g.Range) {
-			add(o)
-		}
+	for _, o := range r.cfg.Holders(g.Range) {
+		add(o)
 	}
 	for o := range topology.Ordinal(g.ClusterSize) {
 		add(o)
@@ -209,7 +207,7 @@ func (r *repairer) repairGap(ctx context.Context, l *repairLog, gap data.OffsetR
 		// An offset above the source's end is a definite miss, not a failure.
 		rejected := err != nil && (!errors.As(err, &gone) || gone.Start > p.From)
 		switch {
-		case !rejected || r.cfg.GivenUp != nil && r.cfg.GivenUp(source):
+		case !rejected || r.cfg.GivenUp(source):
 		case r.cfg.Departed(source):
 			departed = true
 		default:
@@ -219,9 +217,13 @@ func (r *repairer) repairGap(ctx context.Context, l *repairLog, gap data.OffsetR
 	if failed {
 		return false
 	}
-	// A departed broker is expected back only for records that it did not hand over (P4).
+	// A departed broker is expected back only for records that it did not hand over (P4). The catalog
+	// remembers the offsets that have none, which this broker forgets when it restarts.
 	lost := true
 	if departed {
+		for _, m := range r.cfg.Margins(l.log) {
+			neverStored = without(neverStored, data.OffsetRange{From: m[0], To: m[1]})
+		}
 		for _, awaited := range neverStored {
 			lost = lost && len(within(left, awaited)) == 0
 			left = without(left, awaited)

@@ -94,3 +94,20 @@ func TestP6RecordsAfterALoss(t *testing.T) {
 		t.Errorf("lost up to %d, %v", to, lost)
 	}
 }
+
+// P4, A18: a departed broker is not awaited for a recorded margin, but it is for the offsets after it.
+func TestP4MarginDoesNotAwaitADepartedBroker(t *testing.T) {
+	nodes := startNodes(t, 3)
+	nodes[2].away.Store(true)
+	nodes[2].departed.Store(true)
+	n := nodes[0]
+	n.margin.Store(6)
+	n.Open(nodeGeneration(nodes, 2, 0), []topology.LogEnd{{Log: testLog(0), Layout: testPartitions, End: 10}}, time.Time{})
+	eventually(t, "broker 0 leads", n.leads)
+	for range 2 * lostAfter {
+		n.repair.repairAll(t.Context(), false)
+	}
+	if to, lost := n.Lost(testLog(0), 0); !lost || to != 6 {
+		t.Errorf("Lost = %d, %v, want 6, true", to, lost)
+	}
+}

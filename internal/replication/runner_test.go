@@ -45,6 +45,7 @@ type node struct {
 	busy     atomic.Int64 // this many reads from it return ErrBusy
 	givenUp  atomic.Bool  // its disk is known to be lost
 	departed atomic.Bool  // it was removed from the cluster
+	margin   atomic.Int64 // the catalog lists the offsets below it as a margin
 	gaveUp   atomic.Bool  // it has asked to stop leading
 	hung     atomic.Bool  // its disk hangs, so it may step down
 
@@ -214,6 +215,8 @@ func (n *node) start(self topology.Ordinal) {
 		Heartbeat: 20 * time.Millisecond, FailureTimeout: 500 * time.Millisecond, Lease: 500 * time.Millisecond,
 		RepairRate:  n.repairRate,
 		GivenUp:     func(o topology.Ordinal) bool { return n.nodes[o].givenUp.Load() },
+		Holders:     func(token.Range) []topology.Ordinal { return nil },
+		Margins:     func(topology.LogID) topology.Margins { return topology.Margins{{0, topology.Offset(n.margin.Load())}} },
 		Departed:    func(o topology.Ordinal) bool { return n.nodes[o].departed.Load() },
 		Release:     func([]byte) { n.released.Add(1) },
 		OnAppended:  func(topology.LogID, recordbatch.Header, []byte) { n.appended.Add(1) },

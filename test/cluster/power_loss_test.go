@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"testing"
 	"time"
 
@@ -40,6 +41,7 @@ func TestScaleDownAfterAPowerLoss(t *testing.T) {
 	for i := range 6 {
 		c.Start(t, i)
 	}
+	removed := c.Broker(3)
 	c.WaitLeft(t, time.Minute)
 	c.WaitWhole(t, time.Minute)
 
@@ -55,4 +57,8 @@ func TestScaleDownAfterAPowerLoss(t *testing.T) {
 			t.Errorf("%s: %s", b.Host, bad)
 		}
 	}
+
+	// An operator can end any wait for a removed broker, although no range uses its disk.
+	disk := regexp.MustCompile(`"disk":"([^"]+)".*"broker is starting"`).FindStringSubmatch(removed.Log())[1]
+	commandOutput(t, c.Broker(0), "cluster", "recover", "--lost", "3="+disk, "--yes")
 }

@@ -137,6 +137,9 @@ type Digest struct {
 	// Superseded are the disks that may never vote or acknowledge again, by ordinal (O12, O17).
 	Superseded []Replica `json:"superseded,omitempty"`
 
+	// Lost are the superseded disks that an operator has declared lost (O17).
+	Lost []Replica `json:"lost,omitempty"`
+
 	// Former lists the ids that the sender's disk had before power losses (O21).
 	Former []uuid.UUID `json:"former,omitempty"`
 

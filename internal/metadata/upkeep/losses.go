@@ -37,7 +37,7 @@ func Losses(v View, lost []topology.Replica) (away []topology.Replica, losses []
 	slices.SortFunc(away, func(a, b topology.Replica) int { return cmp.Compare(a.Ordinal, b.Ordinal) })
 	for _, r := range lost {
 		switch {
-		case !known[r]:
+		case !known[r] && int(r.Ordinal) < v.Size: // the broker checks the disks of removed brokers
 			return away, nil, fmt.Errorf("%w disk: no range uses disk %s of broker %d", topology.ErrInvalid, r.Disk, r.Ordinal)
 		case v.holds(r):
 			return away, nil, fmt.Errorf("%w disk: broker %d is running with disk %s", topology.ErrInvalid, r.Ordinal, r.Disk)
