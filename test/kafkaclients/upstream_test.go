@@ -51,8 +51,14 @@ func (u upstream) checkResults(t *testing.T, output, pattern string) {
 
 // testFranzGo runs those tests of the franz-go version in go.mod that need a broker.
 func (s *suite) testFranzGo(t *testing.T) {
-	const pkg = "github.com/twmb/franz-go/pkg/kgo"
-	dir := strings.TrimSpace(output(t, command(t, installTimeout, "go", "list", "-f", "{{.Dir}}", pkg)))
+	module := strings.TrimSpace(output(t, command(t, installTimeout, "go", "list", "-m", "-f", "{{.Dir}}", "github.com/twmb/franz-go")))
+	// A consumer of TestGroupETL allows a rebalance before its last commit, and then gives up partitions
+	// without committing. If the rebalance wins, the commit is stale. The copy commits first.
+	source := harness.Install(t, `cp -R '`+module+`'/. .
+		chmod -R u+w .
+		sed -i -e '/^\t\tcl.AllowRebalance()$/d' -e 's/^\t\tfor range 4 {$/cl.AllowRebalance(); &/' pkg/kgo/group_test.go
+		grep -q '^cl.AllowRebalance' pkg/kgo/group_test.go`)
+	dir := filepath.Join(source, "pkg", "kgo")
 	files, err := filepath.Glob(filepath.Join(dir, "*_test.go"))
 	check(t, err)
 	var (
@@ -71,7 +77,8 @@ func (s *suite) testFranzGo(t *testing.T) {
 	}
 
 	cmd := command(t, installTimeout+upstreamTimeout, "go", "test", "-vet=off", "-count=1", "-v", "-parallel=16",
-		"-timeout", upstreamTimeout.String(), "-run", "^("+strings.Join(tests, "|")+")$", pkg)
+		"-timeout", upstreamTimeout.String(), "-run", "^("+strings.Join(tests, "|")+")$")
+	cmd.Dir = dir
 	cmd.Env = append(cmd.Env, "KGO_SEEDS="+s.addr, "KGO_LOG_LEVEL=none",
 		"KGO_TEST_SCRAM_SEEDS="+s.securedAddr, "KGO_TEST_SCRAM=admin:"+s.security.AdminPassword)
 	if os.Getenv("SKEIN_SOAK") != "1" {
