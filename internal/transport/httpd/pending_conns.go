@@ -227,8 +227,11 @@ func (c meteredConn) Read(b []byte) (int, error) {
 }
 
 // CloseWrite preserves half-close.
-func (c meteredConn) CloseWrite() error {
-	if half, ok := c.Conn.(interface{ CloseWrite() error }); ok {
+func (c meteredConn) CloseWrite() error { return CloseWrite(c.Conn) }
+
+// CloseWrite half-closes a connection that supports it.
+func CloseWrite(c net.Conn) error {
+	if half, ok := c.(interface{ CloseWrite() error }); ok {
 		return half.CloseWrite()
 	}
 	return nil

@@ -361,9 +361,4 @@ func (c *handedConn) ReadFrom(r io.Reader) (int64, error) {
 }
 
 // CloseWrite preserves half-close.
-func (c *handedConn) CloseWrite() error {
-	if half, ok := c.Conn.(interface{ CloseWrite() error }); ok {
-		return half.CloseWrite()
-	}
-	return nil
-}
+func (c *handedConn) CloseWrite() error { return httpd.CloseWrite(c.Conn) }
