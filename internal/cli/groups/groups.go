@@ -5,6 +5,7 @@ package groups
 import (
 	"bufio"
 	"context"
+	"errors"
 	"fmt"
 	"strconv"
 	"strings"
@@ -119,7 +120,8 @@ func (a commands) warnStuckLetters(group topology.GroupDetail) {
 func liveMembersHint(err error, how string) error {
 	if apiclient.StatusOf(err) == 409 && strings.Contains(err.Error(), "leased records") {
 		return fmt.Errorf("%w\nSee 'broker queues describe'", err)
-	} else if apiclient.StatusOf(err) == 409 {
+	} else if e, ok := errors.AsType[*apiclient.Error](err); ok && e.Status == 409 {
+		e.Detail, _, _ = strings.Cut(e.Detail, "; stop them") // that advice is for HTTP clients
 		return fmt.Errorf("%w\nStop its members first (see 'broker groups describe'), %s", err, how)
 	}
 	return err
