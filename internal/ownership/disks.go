@@ -88,10 +88,7 @@ func (d *diskRegistry) record(info topology.BrokerInfo, gens []*topology.Generat
 // supersede bars disks from voting or acknowledging again. The caller must persist the result.
 func (d *diskRegistry) supersede(replicas ...topology.Replica) (puts []KV) {
 	for _, r := range replicas {
-		disk, ok := d.known[r.Disk]
-		if !ok {
-			disk = DiskInfo{Ordinal: r.Ordinal, Disk: r.Disk}
-		}
+		disk := cmp.Or(d.known[r.Disk], DiskInfo{Ordinal: r.Ordinal, Disk: r.Disk})
 		if !disk.Superseded && r != d.ownDisk() {
 			disk.Superseded = true
 			d.log(Warn, "disk replaced", Field{"peer", int(r.Ordinal)}, Field{"disk", r.Disk})
@@ -102,12 +99,14 @@ func (d *diskRegistry) supersede(replicas ...topology.Replica) (puts []KV) {
 	return puts
 }
 
-// markLost records that the data of superseded disks is gone. The caller must persist the result.
-func (d *diskRegistry) markLost(replicas []topology.Replica) (puts []KV) {
-	for _, r := range replicas {
-		if disk := d.known[r.Disk]; disk.Superseded && !disk.Lost {
+// markLost records that the data of superseded disks is gone. With earlier, that includes the other
+// superseded disks of their brokers. The caller must persist the result.
+func (d *diskRegistry) markLost(replicas []topology.Replica, earlier bool) (puts []KV) {
+	for _, disk := range d.list() {
+		covers := func(r topology.Replica) bool { return r.Disk == disk.Disk || earlier && r.Ordinal == disk.Ordinal }
+		if disk.Superseded && !disk.Lost && slices.ContainsFunc(replicas, covers) {
 			disk.Lost = true
-			d.known[r.Disk], puts = disk, append(puts, diskKV(disk))
+			d.known[disk.Disk], puts = disk, append(puts, diskKV(disk))
 		}
 	}
 	return puts

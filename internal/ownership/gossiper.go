@@ -158,7 +158,7 @@ func (g *gossiper) receive(from topology.Ordinal, d topology.Digest) {
 		g.members.disks.rejectSelf(ErrSuperseded)
 		return
 	}
-	g.persist(append(g.members.disks.supersede(d.Superseded...), g.members.disks.markLost(d.Lost)...))
+	g.persist(append(g.members.disks.supersede(d.Superseded...), g.members.disks.markLost(d.Lost, false)...))
 	if slices.ContainsFunc(d.Open, func(id topology.GenerationID) bool { return g.history.Generation(id) == nil && !g.history.Pruned(id) }) {
 		g.fetch(from)
 	}

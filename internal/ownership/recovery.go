@@ -44,7 +44,7 @@ func (r *recovery) start(req topology.Recover) (resp topology.Recovered) {
 	for o := range topology.Ordinal(r.members.size.n()) {
 		r.heardFrom[o] = r.members.isUp(o)
 	}
-	r.persist(append(r.members.disks.supersede(req.Lost...), r.members.disks.markLost(req.Lost)...))
+	r.persist(append(r.members.disks.supersede(req.Lost...), r.members.disks.markLost(req.Lost, true)...))
 	for id, d := range r.members.disks.known {
 		r.lost[id] = d.Superseded
 	}

@@ -159,24 +159,29 @@ func (r *Runner) PowerLoss(of token.Range) time.Time {
 	return time.Time{}
 }
 
-// AllDisksLost reports whether an operator has declared a broker's disk lost (O17), and no other disk
-// of it is known. A superseded id alone proves nothing: after a power loss, others may report it before
-// this broker has met the heir, which still has the records (O21).
+// AllDisksLost reports whether an operator's declaration (O17) covers all known disks of a broker. A
+// superseded id alone proves nothing: after a power loss, others may report it before this broker has
+// met the heir, which still has the records (O21).
 func (r *Runner) AllDisksLost(o topology.Ordinal) (declared bool) {
-	v, named := r.view.Load(), map[topology.GenerationID]bool{}
+	v, named, forced := r.view.Load(), map[topology.GenerationID]uuid.UUID{}, uuid.Nil
 	for _, g := range v.generations {
 		rep, ok := g.Replica(o)
-		if named[g.ID()] = ok; ok && !v.disks[rep.Disk].Superseded {
+		switch named[g.ID()] = rep.Disk; {
+		case ok && !v.disks[rep.Disk].Superseded:
 			return false
+		case ok && (g.Leader == o || forced != uuid.Nil && rep.Disk != forced): // it survived, or has returned
+			forced = uuid.Nil
+		case g.Reason == "recover" && len(g.Parents) > 0: // the only trace of a declaration up to 0.3.0
+			if was := named[g.Parents[0]]; was != uuid.Nil && (!ok || rep.Disk == was) {
+				forced = was
+			}
 		}
-		// Releases up to 0.3.0 record a declaration only through the decision that it forced.
-		declared = declared || g.Reason == "recover" && len(g.Parents) > 0 && named[g.Parents[0]]
 	}
 	for _, d := range v.disks {
-		if d.Ordinal == o && !d.Superseded {
+		if d.Ordinal == o && !d.Lost && (!d.Superseded || forced == uuid.Nil) {
 			return false
 		}
-		declared = declared || d.Ordinal == o && d.Lost
+		declared = declared || d.Ordinal == o
 	}
 	return declared
 }

@@ -13,6 +13,7 @@ func TestO21HeirRemainsASource(t *testing.T) {
 	stays := topology.Replica{Ordinal: 0, Disk: uuid.UUID{1}}
 	former, heir := topology.Replica{Ordinal: 3, Disk: uuid.UUID{2}}, topology.Replica{Ordinal: 3, Disk: uuid.UUID{3}}
 	superseded := DiskInfo{Ordinal: 3, Disk: former.Disk, Superseded: true}
+	successor := DiskInfo{Ordinal: 3, Disk: heir.Disk, Superseded: true}
 	lost := func(r topology.Replica) DiskInfo {
 		return DiskInfo{Ordinal: 3, Disk: r.Disk, Superseded: true, Lost: true}
 	}
@@ -21,6 +22,7 @@ func TestO21HeirRemainsASource(t *testing.T) {
 		disks   []DiskInfo
 		reasons []string // of the generations after the one that names the former id
 		named   bool     // they name the heir
+		leads   bool     // the former id leads them
 		lost    bool
 	}{
 		{name: "an unknown heir stays", disks: []DiskInfo{superseded}, reasons: []string{"power loss"}, named: true},
@@ -29,13 +31,19 @@ func TestO21HeirRemainsASource(t *testing.T) {
 		{name: "other disks are lost", disks: []DiskInfo{superseded}, reasons: []string{"power loss", "recover"}},
 		{name: "a lost disk has a known successor", disks: []DiskInfo{lost(former), {Ordinal: 3, Disk: heir.Disk}}},
 		{name: "a lost disk has a named successor", disks: []DiskInfo{lost(former)}, reasons: []string{"recover"}, named: true},
-		{name: "the heir is declared lost", disks: []DiskInfo{superseded, lost(heir)}, reasons: []string{"power loss"}, lost: true},
+		{name: "the heir is declared lost", disks: []DiskInfo{lost(former), lost(heir)}, reasons: []string{"power loss"}, lost: true},
+		{name: "a lost disk's successor loses power", disks: []DiskInfo{lost(former), successor}, reasons: []string{"power loss"}},
+		{name: "a successor from a recovery loses power", disks: []DiskInfo{superseded, successor}, reasons: []string{"recover"}, named: true},
+		{name: "the survivor of a recovery loses power", disks: []DiskInfo{superseded}, reasons: []string{"recover"}, leads: true},
 		{name: "an older release recovered", disks: []DiskInfo{superseded}, reasons: []string{"recover"}, lost: true},
 	} {
 		g := topology.Generation{Version: 1, Replicas: []topology.Replica{stays, former}}
 		v := &view{disks: map[uuid.UUID]DiskInfo{}, generations: []topology.Generation{g}}
 		for _, reason := range c.reasons {
 			g = topology.Generation{Version: g.Version + 1, Reason: reason, Parents: []topology.GenerationID{g.ID()}, Replicas: []topology.Replica{stays}}
+			if c.leads {
+				g.Leader, g.Replicas = 3, []topology.Replica{former, stays}
+			}
 			if c.named {
 				g.Replicas = append(g.Replicas, heir)
 			}
@@ -46,11 +54,27 @@ func TestO21HeirRemainsASource(t *testing.T) {
 		}
 		var r Runner
 		r.view.Store(v)
-		if got := r.Holders(g.Range); !slices.Equal(got, []topology.Ordinal{0, 3}) {
+		if got := r.Holders(g.Range); !slices.Equal(slices.Sorted(slices.Values(got)), []topology.Ordinal{0, 3}) {
 			t.Errorf("%s: the holders are %v", c.name, got)
 		}
 		if got := r.AllDisksLost(3); got != c.lost {
 			t.Errorf("%s: AllDisksLost = %v", c.name, got)
 		}
+	}
+}
+
+func TestO17DeclarationCoversOnlyEarlierDisks(t *testing.T) {
+	first, second, other := uuid.UUID{1}, uuid.UUID{2}, uuid.UUID{3}
+	d := newDiskRegistry(nil, State{Disks: []DiskInfo{
+		{Ordinal: 3, Disk: first, Superseded: true}, {Ordinal: 3, Disk: second, Superseded: true}, {Ordinal: 4, Disk: other, Superseded: true},
+	}})
+	declared := []topology.Replica{{Ordinal: 3, Disk: second}}
+	if puts := d.markLost(declared, true); len(puts) != 2 || !d.known[first].Lost || d.known[other].Lost {
+		t.Errorf("after the declaration: %v", d.list())
+	}
+	later := DiskInfo{Ordinal: 3, Disk: uuid.UUID{4}, Superseded: true}
+	d.known[later.Disk] = later
+	if puts := d.markLost(declared, false); len(puts) != 0 {
+		t.Errorf("after gossip has repeated it: %v", d.list())
 	}
 }

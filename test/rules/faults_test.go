@@ -138,7 +138,7 @@ var faults = []fault{
 	{"O21", acceptor, "p.Closing, p.Forced)", "p.Closing, true)", "TestO21HeirPromisesOnlyToAForcedBallot"},
 	{"O21", proposer, "return len(at.g.Replicas)\n", "return topology.Majority(len(at.g.Replicas))\n", "TestO21EveryReplicaMustPromise"},
 	{"O21", "internal/ownership/power_loss.go", "d.Ends[i].End += p.cfg.Margin", "d.Ends[i].End += 0", "TestO21MarginFollowsTheKnownOffsets"},
-	{"O21", "internal/ownership/view.go", "d.Ordinal == o && d.Lost", "d.Ordinal == o && d.Superseded", "TestO21HeirRemainsASource"},
+	{"O21", "internal/ownership/view.go", "d.Ordinal == o && !d.Lost", "d.Ordinal == o && !d.Superseded", "TestO21HeirRemainsASource"},
 	{"P5", "internal/data/flush.go", "next-l.flushed >= l.cfg.MaxUnflushed", "next < 0", "TestP5PowerFailureLosesABoundedTail"},
 	{"P5", seal, "if s.cfg.FlushOnSeal && !g.flushed {", "if false {", "TestP5SealFlushes"},
 	{"P5", groupCommit, "case b.failed && !g.lead.stopped:", "case false:", "TestP1F4AnOffsetIsGivenOnce"},

@@ -26,7 +26,8 @@ func (a commands) clusterRecoverCommand() *cobra.Command {
 		Use: "recover", Short: "Recover ranges that have permanently lost their quorum",
 		Long: `A range that has lost a majority of its replicas rejects writes until they return.
 If their disks are permanently lost, this command resumes the range on the
-surviving replicas. Records stored only on the lost disks are lost.
+surviving replicas. Records stored only on the lost disks are lost. Declaring a
+removed broker's disk lost ends the wait for records that it had not handed over.
 
 Without --lost it changes nothing: it shows the unavailable replicas, the expected
 data loss and the command to confirm. A disk declared lost can never rejoin;
