@@ -7,6 +7,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/skeinmq/skein/client"
 	"github.com/skeinmq/skein/internal/core"
@@ -99,9 +100,10 @@ func TestCheckSizesTopicWithUnwrittenPartitions(t *testing.T) {
 	t.Parallel()
 	source := nodetest.Start(t)
 	source.Create("t", 3)
-	source.Add("t", 0, client.Record{Value: []byte("a")})
+	// The timestamp is stored as a varint of its age, whose length a delay must not change.
+	source.Add("t", 0, client.Record{Value: []byte("a"), Timestamp: time.Now().Add(-time.Hour)})
 	b := startTarget(t, source.KafkaAddr, "")
-	b.expect("Disk needed: 69 B for each replica", "check", "-f", b.file)
+	b.expect("Disk needed: 72 B for each replica", "check", "-f", b.file)
 }
 
 func TestCheckReportsWrongPassword(t *testing.T) {
