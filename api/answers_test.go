@@ -164,6 +164,7 @@ const (
 
 // What the handlers answer, success and refusal, fits the document.
 func TestAnswers(t *testing.T) {
+	t.Parallel()
 	b := nodetest.Start(t)
 	s := &session{t: t, b: b, url: b.URL, doc: document(t), seen: map[string]bool{}}
 	s.http = &http.Client{Transport: &http.Transport{DisableCompression: true}, Timeout: 20 * time.Second}

@@ -85,6 +85,7 @@ func (s *session) events(query string, header ...string) (lines []string) {
 }
 
 func TestStreamFilters(t *testing.T) {
+	t.Parallel()
 	s := newSession(t)
 	s.do(exchange{produceOp, "/v1/topic/t/messages", []string{"Content-Type", asRecords}, `
 		{"key":"ann","value":"a","headers":{"region":"eu"}} {"key":"anna","value":"b","headers":{"region":"eu","vip":""}}

@@ -281,6 +281,7 @@ func TestServersInTurn(t *testing.T) {
 }
 
 func TestRefreshesAreFew(t *testing.T) {
+	t.Parallel()
 	f := newProduceFake(t, 1)
 	c := newTestClient(t, Config{Servers: []string{f.addr(0)}})
 	start := time.Now()

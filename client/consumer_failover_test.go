@@ -58,6 +58,7 @@ func wantFinal(t *testing.T, err error, inDoubt bool) {
 }
 
 func TestCommitToDeposedBrokerIsFinal(t *testing.T) {
+	t.Parallel()
 	for _, mode := range []CommitMode{AutoCommit, ManualCommit} {
 		t.Run(fmt.Sprint("mode=", mode), func(t *testing.T) {
 			f, k, record := strandedConsumer(t, mode)
@@ -102,6 +103,7 @@ func TestRetriedCommitToDeposedBrokerFails(t *testing.T) {
 
 // The broker reported a poll's acknowledgement as committed, and failed before it was written.
 func TestLostPollAcknowledgementIsReported(t *testing.T) {
+	t.Parallel()
 	for name, commit := range map[string]func(*Consumer, *Record) error{
 		"Commit":         func(k *Consumer, _ *Record) error { return k.Commit(t.Context()) },
 		"Commit(record)": func(k *Consumer, r *Record) error { return k.Commit(t.Context(), r) },
@@ -144,6 +146,7 @@ func TestConfirmedAcknowledgementSurvivesItsBroker(t *testing.T) {
 }
 
 func TestCommitStaysUnknownAfterALostResponse(t *testing.T) {
+	t.Parallel()
 	f, k, _ := strandedConsumer(t, ManualCommit)
 	faults := []string{"504"}
 	f.do(func() {
@@ -166,6 +169,7 @@ func TestCommitStaysUnknownAfterALostResponse(t *testing.T) {
 }
 
 func TestLeaderChangeAfterALostResponseStaysUnknown(t *testing.T) {
+	t.Parallel()
 	for name, write := range map[string]func(*Consumer, *Record) error{
 		"commit": func(k *Consumer, r *Record) error { return k.Commit(t.Context(), r) },
 		"nack":   func(k *Consumer, r *Record) error { return k.Nack(t.Context(), r, NackOptions{}) },

@@ -184,6 +184,7 @@ func TestOneGoroutineTakesRecords(t *testing.T) {
 
 // Who takes long over the records of an answer has those before it committed meanwhile.
 func TestTheConsumedPartOfAnAnswerIsCommitted(t *testing.T) {
+	t.Parallel()
 	f := newGroupFake(t, 1)
 	l := newLedger(f)
 	f.create("t", 1)

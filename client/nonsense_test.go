@@ -61,6 +61,7 @@ func (zeros) Read(p []byte) (int, error) { clear(p); return len(p), nil }
 
 // A server that answers nonsense to everything is told apart from a broker, and neither hangs nor breaks anything.
 func TestNonsenseInsteadOfABroker(t *testing.T) {
+	t.Parallel()
 	for name, answer := range nonsense {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -98,6 +99,7 @@ func TestNonsenseInsteadOfABroker(t *testing.T) {
 
 // What a proxy spoils for a while, of produce requests and of polls, is made up for: all is stored once, all is consumed.
 func TestNonsenseForAWhile(t *testing.T) {
+	t.Parallel()
 	for name, spoil := range nonsense {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -516,6 +516,7 @@ func TestSequencesBeginAgain(t *testing.T) {
 
 // A broker that takes connections and does not answer holds nothing up once others say that it leads no longer.
 func TestALeaderThatHangsIsLeft(t *testing.T) {
+	t.Parallel()
 	f := newProduceFake(t, 3)
 	f.create("orders", 1)
 	p := newTestProducer(t, f, ProducerConfig{})

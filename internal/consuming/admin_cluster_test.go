@@ -18,6 +18,7 @@ import (
 
 // Section 7: a group is deleted with all its positions, or the one who asks is told that it is not.
 func TestDeleteGroupReachesAll(t *testing.T) {
+	t.Parallel()
 	for name, c := range map[string]struct{ cut, mend func(r *testCluster) }{
 		"nobody leads": {func(r *testCluster) { r.lead(1, -1) }, func(r *testCluster) { r.lead(1, 1) }},
 		"a leader is down": {

@@ -229,6 +229,7 @@ func TestItemsOfRetries(t *testing.T) {
 
 // What is sent back to a group comes in its stream, also below what the client says that it has got.
 func TestRetriesInStreams(t *testing.T) {
+	t.Parallel()
 	r := newTestCluster(t)
 	topic := r.topics.Create("orders", 3)
 	addrs := r.listen3()

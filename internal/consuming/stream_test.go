@@ -283,6 +283,7 @@ func TestStreamRejections(t *testing.T) {
 }
 
 func TestStreamSkipsWhatIsGone(t *testing.T) {
+	t.Parallel()
 	w := newTestBroker(t)
 	topic := w.topics.Create("orders", 1)
 	w.produce(topic, 0, "0", "1")

@@ -101,6 +101,7 @@ func TestACrowdOfStrangers(t *testing.T) {
 
 // What is not a broker is cut, counted and logged once, on either port.
 func TestRubbishIsCountedAndLoggedOnce(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t, 1)
 	w.cfg = confWith(w.cfg, 10*time.Millisecond, 200*time.Millisecond) // a hello has five times as long
 	a := w.start(0, setup{before: func(g *gossiper) { g.HandleData(Replication, 1<<20, newDataRecorder()) }})

@@ -38,6 +38,7 @@ func TestDataConnectionsFollowDemand(t *testing.T) {
 }
 
 func TestSilentPeerOutsideTheNeighbors(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t, 3)
 	w.cfg.FailureTimeout = 400 * time.Millisecond
 	cfg := withoutNeighbors

@@ -296,6 +296,7 @@ func TestPartitionOfARequest(t *testing.T) {
 // Clients send batches with sequences to any broker, again until they are answered, while frames and answers are lost,
 // leaders change and a broker restarts: each batch is stored once, in order, where the answer says (F15).
 func TestBatchesUnderFaults(t *testing.T) {
+	t.Parallel()
 	for seed := range uint64(40) {
 		if t.Failed() {
 			return

@@ -189,6 +189,7 @@ func TestIdempotencyAtOnce(t *testing.T) {
 }
 
 func TestIdempotencyAfterFailures(t *testing.T) {
+	t.Parallel()
 	store, clock := fixture.NewStore(), newClock()
 	d := idempotentProducer(t, store, clock, nil)
 	c := fixture.Call{Query: "?partitionKey=k", Headers: []string{"Idempotency-Key: x"}, Body: "v"}

@@ -38,6 +38,7 @@ func TestP5ADecisionIsCopiedToAFullDisk(t *testing.T) {
 // P1, P5: space is checked before offsets are assigned. A full leader rejects produce requests and
 // keeps leading, and internal logs use the reserve.
 func TestP1FullDiskIsNoFailedWrite(t *testing.T) {
+	t.Parallel()
 	nodes, g := startLed(t)
 	nodes[0].mustStore(t)
 	usage := nodes[0].store.DiskUsage()
@@ -128,6 +129,7 @@ func TestP5FollowerDisksAreFull(t *testing.T) {
 
 // P6, P5: repair fetches no records while the disk is full, and resumes afterwards.
 func TestP6FullDiskAsksForNothing(t *testing.T) {
+	t.Parallel()
 	nodes := startNodes(t, 3)
 	g := nodeGeneration(nodes, 1, 0)
 	cut := dial(nodes[0], nodes[1])

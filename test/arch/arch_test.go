@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 )
 
@@ -59,9 +60,15 @@ type pkg struct {
 
 func (p pkg) allImports() []string { return slices.Concat(p.Imports, p.TestImports, p.XTestImports) }
 
+var listed sync.Map // the results of list, by arguments
+
 // list asks the go command, with the build tags of all tests so that no file is left out.
 func list(t *testing.T, args ...string) []pkg {
 	t.Helper()
+	key := strings.Join(args, " ")
+	if pkgs, ok := listed.Load(key); ok {
+		return pkgs.([]pkg)
+	}
 	cmd := exec.Command("go", append([]string{"list", "-e", "-json=ImportPath,Doc,Standard,Imports,TestImports,XTestImports,Module", "-tags=console,faults,cluster,kafka,zookeeper"}, args...)...)
 	cmd.Dir = filepath.Join("..", "..")
 	cmd.Stderr = os.Stderr
@@ -73,6 +80,7 @@ func list(t *testing.T, args ...string) []pkg {
 	for dec := json.NewDecoder(strings.NewReader(string(out))); ; {
 		var p pkg
 		if err := dec.Decode(&p); errors.Is(err, io.EOF) {
+			listed.Store(key, pkgs)
 			return pkgs
 		} else if err != nil {
 			t.Fatal(err)

@@ -39,6 +39,7 @@ func checkAccountsAreUnreadable(t *testing.T, b *harness.Broker, status int) {
 }
 
 func TestAdminCanUpgradeWithAuthRequired(t *testing.T) {
+	t.Parallel()
 	withAuth(t, extractFixture(t, "testdata/format1.zip"), func(t *testing.T, b *harness.Broker) {
 		b.Must(t, 409, "PUT", port, "/v1/users/alice", `{"password":"fixture"}`)
 		b.Must(t, 200, "POST", port, "/v1/cluster/upgrade", "")

@@ -17,6 +17,7 @@ var writeFlag = flag.Int("write-fixture", 0, "write the fixture of this format v
 
 // Every format version has a fixture, which opens at its own feature level and can be upgraded.
 func TestFixtures(t *testing.T) {
+	t.Parallel()
 	for version := 1; version <= int(topology.LatestLevel); version++ {
 		t.Run(fmt.Sprint("format", version), func(t *testing.T) {
 			t.Parallel()

@@ -76,6 +76,7 @@ func drain(t *testing.T, b *nodetest.Proxy, format string, members int, records 
 
 // What each protocol produces is there exactly once and in order per key, and a group finds it so in both formats.
 func TestProduceThenConsume(t *testing.T) {
+	t.Parallel()
 	for _, protocol := range []string{Library, Binary, HTTP, NDJSON} {
 		for name, keys := range map[string]int{"keyed": 40, "without keys": 0} {
 			t.Run(protocol+" "+name, func(t *testing.T) {
@@ -103,6 +104,7 @@ func TestProduceThenConsume(t *testing.T) {
 }
 
 func TestConsumeEndsAtTheEnd(t *testing.T) {
+	t.Parallel()
 	b := startBroker(t)
 	if _, err := produce(t, config(b, Binary)); err != nil {
 		t.Fatal(err)
