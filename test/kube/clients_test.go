@@ -92,7 +92,7 @@ func (c *clients) dial(ctx context.Context, network, addr string) (net.Conn, err
 		ip, err = c.node.dns.lookup(ctx, host)
 	}
 	if err != nil {
-		return nil, err
+		return nil, &net.OpError{Op: "dial", Net: network, Err: err} // as net.Dialer does; franz-go retries by this type
 	}
 	dialer := &net.Dialer{Timeout: 10 * time.Second} // the default of Kafka's clients
 	if c.ca == nil {
@@ -106,7 +106,7 @@ func (c *clients) dial(ctx context.Context, network, addr string) (net.Conn, err
 func (c *clients) readyPod() (string, error) {
 	pods := c.node.readyPods()
 	if len(pods) == 0 {
-		return "", &net.OpError{Op: "dial", Net: "tcp", Err: os.NewSyscallError("connect", syscall.ECONNREFUSED)}
+		return "", os.NewSyscallError("connect", syscall.ECONNREFUSED)
 	}
 	return pods[int(c.dials.Add(1))%len(pods)], nil
 }
