@@ -55,6 +55,7 @@ func TestKubernetes(t *testing.T) {
 			})
 		}
 		writes.Wait()
+		c.WaitAlike(t, name) // an acknowledged record may still be in flight to one follower
 	})
 	for _, b := range c.Live() {
 		read := map[string]bool{}
