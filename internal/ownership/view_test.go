@@ -54,7 +54,11 @@ func TestO21HeirRemainsASource(t *testing.T) {
 		}
 		var r Runner
 		r.view.Store(v)
-		if got := r.Holders(g.Range); !slices.Equal(slices.Sorted(slices.Values(got)), []topology.Ordinal{0, 3}) {
+		want := []topology.Ordinal{0, 3}
+		if c.leads {
+			want = []topology.Ordinal{3, 0}
+		}
+		if got := r.Holders(g.Range); !slices.Equal(got, want) {
 			t.Errorf("%s: the holders are %v", c.name, got)
 		}
 		if got := r.AllDisksLost(3); got != c.lost {
