@@ -239,7 +239,7 @@ func TestGroupErrors(t *testing.T) {
 	}{
 		"describe an unknown one": {[]string{"groups", "describe", "nope"}, 1, "See 'broker groups list'"},
 		"delete a live one":       {[]string{"groups", "delete", "live"}, 1, "Stop its members first"},
-		"seek a live one":         {[]string{"groups", "seek", "live", "--topic", "orders", "--to", "latest"}, 1, "or use --force"},
+		"seek a live one":         {[]string{"groups", "seek", "live", "--topic", "orders", "--to", "latest"}, 1, "live members (1) (status 409)\nStop its members first (see 'broker groups describe'), or use --force"},
 		"seek an unknown topic":   {[]string{"groups", "seek", "g", "--topic", "nope", "--to", "latest"}, 1, "See 'broker topics list'"},
 		"seek nowhere":            {[]string{"groups", "seek", "g", "--topic", "orders"}, 2, "--to is required"},
 		"seek no topic":           {[]string{"groups", "seek", "g", "--to", "latest"}, 2, "--topic is required"},
