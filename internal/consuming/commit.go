@@ -112,7 +112,9 @@ func (cm *committer) commitInMemory(ses *session, conn core.Conn, ack core.Ack, 
 	case a == nil:
 		return nil, nil
 	}
-	return cm.commitResponses(ses, a, offsets.ByCommit)
+	rejected, err = cm.commitResponses(ses, a, offsets.ByCommit)
+	ses.lost = ack.Kind == core.AckLast && errors.Is(err, topology.ErrUnavailable) // the client will retry
+	return rejected, err
 }
 
 // commitResponses commits the open responses of ses up to a, in memory, and closes them. It returns the

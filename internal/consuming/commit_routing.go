@@ -27,6 +27,7 @@ type ackRouter struct {
 // The session remembers a relayed response until it is fully committed, so that the commit that
 // follows a partial or failed one still finds it.
 func (ar *ackRouter) commit(ctx context.Context, ses *session, q core.Ack, p core.PartialCommit) (rejected []string, err error) {
+	var all settlement
 	switch {
 	case q.Kind == core.AckNone:
 		if err := ar.releaseEverywhere(ctx, ses); err != nil {
@@ -35,11 +36,14 @@ func (ar *ackRouter) commit(ctx context.Context, ses *session, q core.Ack, p cor
 	case ses.lacksAck(q) && !p.IsWhole():
 		return nil, ar.commitByLeader(ctx, ses, p)
 	case q.Kind == core.AckLast && p.IsWhole():
-		if _, err := ar.settlePeers(ctx, ses, settleRequest{Durable: true}); err != nil {
+		if all, err = ar.settlePeers(ctx, ses, settleRequest{Durable: true}); err != nil {
 			return nil, fmt.Errorf("commit: %w", err)
+		} else if !all.knowsLast {
+			return nil, errLastForgotten
 		}
 	}
-	return ar.commitResponse(ctx, ses, q, p)
+	rejected, err = ar.commitResponse(ctx, ses, q, p)
+	return append(rejected, all.rejected...), err
 }
 
 // commitResponse commits the response that q resolves to on this broker.
@@ -134,12 +138,12 @@ func (ar *ackRouter) splitByLeader(ses *session, all core.PartialCommit) (map[to
 func (ar *ackRouter) applyAck(ctx context.Context, ses *session, q core.Ack) (_ core.AckResult, direct []topology.Ordinal, _ error) {
 	switch {
 	case q.Kind == core.AckLast:
-		direct, err := ar.settlePeers(ctx, ses, settleRequest{}) // unsettled records are redelivered
+		all, err := ar.settlePeers(ctx, ses, settleRequest{}) // unsettled records are redelivered
 		if errors.Is(err, errNoQuorum) {
 			ses.markStale()
 		}
 		acked, err := ar.routeAck(ctx, ses, q)
-		return acked, direct, err
+		return acked, all.direct, err
 	case q.Kind == core.AckNone && len(q.Prefetched) == 0:
 		return "", nil, ar.releaseEverywhere(ctx, ses)
 	}
@@ -202,6 +206,9 @@ func (ar *ackRouter) locate(ctx context.Context, ses *session, q core.Ack, forge
 
 // errNotReceived rejects a commit without a poll id while receipt of the response is unconfirmed.
 var errNotReceived = fmt.Errorf("commit: cannot confirm that the client received the last response; pass its Skein-Poll-Id as ack: %w", topology.ErrUnavailable)
+
+// errLastForgotten rejects a commit without a poll id if no broker can account for the last response.
+var errLastForgotten = fmt.Errorf("%w: no broker holds the last response; poll again to receive its uncommitted records", core.ErrUnknownPoll)
 
 // ignoreConflict drops the errors that mean that the consumer no longer holds the records.
 func ignoreConflict(err error) error {

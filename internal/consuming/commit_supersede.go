@@ -32,7 +32,18 @@ import (
 func (ses *session) supersede() {
 	ses.group.mu.Lock()
 	defer ses.group.mu.Unlock()
-	ses.prefetched, ses.latest, ses.relayed = ses.responses(), nil, nil
+	ses.prefetched, ses.latest, ses.relayed, ses.lost = ses.responses(), nil, nil, false
+	ses.lacksLast.Store(true)
+}
+
+// knowsLast reports whether this broker can account for the consumer's last response: it served the
+// last poll, or there was none since the consumer registered or released its records. A broker
+// without a candidate may have forgotten one in a restart or an expiry, so a commit succeeds only
+// if some broker knows (D6).
+func (ses *session) knowsLast() bool {
+	ses.group.mu.Lock()
+	defer ses.group.mu.Unlock()
+	return ses.awaiting > 0 || !ses.lacksLast.Load() && !ses.lost
 }
 
 // supersedeRequest has a peer drop its candidate.
@@ -45,6 +56,8 @@ type supersedeRequest struct {
 func (ses *session) markOvertaken() {
 	ses.group.mu.Lock()
 	defer ses.group.mu.Unlock()
+	ses.lost = false
+	ses.lacksLast.Store(true)
 	if ses.latest != nil {
 		ses.latest.overtaken = true
 	}
@@ -83,6 +96,7 @@ func (ar *ackRouter) release(ctx context.Context, ses *session) error {
 // releaseEverywhere is release at every broker.
 func (ar *ackRouter) releaseEverywhere(ctx context.Context, ses *session) error {
 	ar.advanceEpoch(ses)
+	defer ses.lacksLast.Store(false)
 	// A client that disconnects must not cancel the release. For failures, see step 3.
 	_, _ = ar.settlePeers(context.WithoutCancel(ctx), ses, settleRequest{Release: true})
 	return ar.release(ctx, ses)

@@ -137,7 +137,7 @@ type unacked struct {
 	latest       *response                 // the newest local response, or nil
 	prefetched   []*response               // earlier responses that the client is still processing, oldest first
 	relayed      *response                 // the last response, if it came from a peer
-	lost         bool                      // records were released when the session expired; the next commit reports that
+	lost         bool                      // records were released by an expiry or a failed commit; the next commit reports that
 	committed    uint64                    // number of the last committed response
 	rejected     []delivery                // the part of it that was not committed
 	empty        uint64                    // number of the last response, if it had no records

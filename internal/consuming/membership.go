@@ -163,6 +163,7 @@ func (ms *membership) admit(r registration) (ses, old *session, err error) {
 		case alike:
 			old.liveness.record(now, true, 0)
 			old.markReregistered()
+			old.lacksLast.Store(false)
 			old.liveness.setTimeout(r.IdleTimeout)
 			return nil, nil, nil
 		case r.fromPeer && !r.registered.After(old.registered): // the latest registration wins
@@ -193,6 +194,7 @@ func (ms *membership) admit(r registration) (ses, old *session, err error) {
 	ms.reconnect(ses)
 	if r.fromPeer {
 		ses.epoch = r.epoch
+		ses.lacksLast.Store(!r.renewed)
 		ses.liveness.seenElsewhere(r.seen)
 	} else {
 		ses.liveness.record(now, true, 0)

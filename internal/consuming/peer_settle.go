@@ -33,13 +33,21 @@ type settleResponse struct {
 	Direct bool  `json:"itself,omitempty"` // the consumer also polls this broker directly
 	Epoch  int64 `json:"life,omitempty"`   // latest session epoch known to this broker
 
-	Explicit *memberInfo `json:"explicit,omitempty"` // the member, if it is in explicit mode; nothing was committed
+	Rejected  []string    `json:"rejected,omitempty"`  // partitions that were not committed
+	LacksLast bool        `json:"lacksLast,omitempty"` // see session.knowsLast; older brokers omit it
+	Explicit  *memberInfo `json:"explicit,omitempty"`  // the member, if it is in explicit mode; nothing was committed
 }
 
-// settlePeers has all peers settle their responses to ses, and returns those that the consumer also
-// polls directly. Every registration reaches a majority (replicate), so ses has the latest epoch
-// afterwards unless the error is errNoQuorum.
-func (ar *ackRouter) settlePeers(ctx context.Context, ses *session, r settleRequest) (direct []topology.Ordinal, failed error) {
+// settlement combines the settleResponses of all peers.
+type settlement struct {
+	direct    []topology.Ordinal // peers that the consumer also polls directly
+	rejected  []string
+	knowsLast bool // session.knowsLast of any broker, including this one
+}
+
+// settlePeers has all peers settle their responses to ses. Every registration reaches a majority
+// (replicate), so ses has the latest epoch afterwards unless the error is errNoQuorum.
+func (ar *ackRouter) settlePeers(ctx context.Context, ses *session, r settleRequest) (all settlement, failed error) {
 	r.consumerKey, r.Epoch = ses.key(), ses.currentEpoch()
 	timeout := ar.cluster.PeerTimeout
 	if r.Durable {
@@ -50,9 +58,10 @@ func (ar *ackRouter) settlePeers(ctx context.Context, ses *session, r settleRequ
 	var responded []topology.Ordinal
 	var explicit *memberInfo
 	epoch := r.Epoch
+	all.knowsLast = ses.knowsLast()
 	results := ar.calls.settle.AtEach(ctx, ar.cluster.Peers.Live(), r)
 	for i, res := range results {
-		var a settleResponse
+		a := settleResponse{LacksLast: len(res.Value) == 0} // empty if the peer has no session
 		if res.Err == nil && len(res.Value) > 0 {
 			res.Err = json.Unmarshal(res.Value, &a)
 		}
@@ -62,8 +71,9 @@ func (ar *ackRouter) settlePeers(ctx context.Context, ses *session, r settleRequ
 		}
 		responded, epoch = append(responded, res.Broker), max(epoch, a.Epoch)
 		explicit = cmp.Or(explicit, a.Explicit)
+		all.knowsLast, all.rejected = all.knowsLast || !a.LacksLast, append(all.rejected, a.Rejected...)
 		if a.Direct {
-			direct = append(direct, res.Broker)
+			all.direct = append(all.direct, res.Broker)
 		}
 	}
 	failed = clusterview.Outcome(results)
@@ -73,11 +83,11 @@ func (ar *ackRouter) settlePeers(ctx context.Context, ses *session, r settleRequ
 	}
 	switch {
 	case ar.cluster.IsQuorum(responded):
-		return direct, failed
+		return all, failed
 	case failed == nil:
-		return direct, errNoQuorum
+		return all, errNoQuorum
 	}
-	return direct, fmt.Errorf("%w: %w", errNoQuorum, failed)
+	return all, fmt.Errorf("%w: %w", errNoQuorum, failed)
 }
 
 // peerFailure marks the failure of a settleRequest as transient. An unknown outcome stays unknown.
@@ -138,10 +148,13 @@ func (ar *ackRouter) handleSettle(ctx context.Context, r settleRequest) (call.Ra
 	if !r.Durable && !direct {
 		ses.markOvertaken()
 	}
-	if err := ar.settleLocal(ctx, ses, r.Durable); err != nil {
+	rejected, err := ar.settleLocal(ctx, ses, r.Durable)
+	if ignoreConflict(err) != nil {
 		return nil, err
+	} else if err != nil && !errors.Is(err, core.ErrStalePoll) {
+		ses.lacksLast.Store(true) // the records were revoked, or their leader has forgotten them
 	}
-	return json.Marshal(settleResponse{Direct: direct, Epoch: ses.currentEpoch()})
+	return json.Marshal(settleResponse{Direct: direct, Epoch: ses.currentEpoch(), Rejected: rejected, LacksLast: !ses.knowsLast()})
 }
 
 // settlePartialLocal commits part of this broker's last response to ses. It responds with false if
@@ -170,49 +183,49 @@ func (ar *ackRouter) settlePartialLocal(ctx context.Context, ses *session, part 
 }
 
 // settleLocal commits this broker's last response to ses if the client is known to have it.
-func (ar *ackRouter) settleLocal(ctx context.Context, ses *session, durable bool) error {
+func (ar *ackRouter) settleLocal(ctx context.Context, ses *session, durable bool) (rejected []string, _ error) {
 	id, peer, remote, err := ar.locate(ctx, ses, core.Ack{Kind: core.AckLast}, !durable)
 	switch {
 	case err != nil:
-		return err
+		return nil, err
 	case remote && id != "" && durable:
-		_, err := ar.peers.commit(ctx, peer, ses, id, core.PartialCommit{})
+		rejected, err := ar.peers.commit(ctx, peer, ses, id, core.PartialCommit{})
 		if err == nil || errors.Is(err, core.ErrStalePoll) {
 			ses.forgetRelayed(id)
 		}
-		return ignoreConflict(err)
+		return rejected, err
 	case remote && id != "":
 		ar.peers.ack(ctx, peer, ses, id, nil)
-		return nil
+		return nil, nil
 	case remote && durable:
-		return errNotReceived
+		return nil, errNotReceived
 	case remote:
-		return nil
+		return nil, nil
 	}
 	if !durable && ar.directPollWindow(ses, ar.cfg.Now()) > 0 {
-		return nil // the next direct poll commits it
+		return nil, nil // the next direct poll commits it
 	}
 	g := ses.group
 	g.mu.Lock()
 	if err := ses.awaitReceipt(ctx, &ses.latest); err != nil {
 		g.mu.Unlock()
-		return err
+		return nil, err
 	}
 	a := ses.latest
 	mine := a != nil && a.received(nil)
 	if a != nil && !mine && durable && !a.proxied && !a.stale {
 		g.mu.Unlock()
-		return errNotReceived
+		return nil, errNotReceived
 	}
 	if mine && !durable {
 		_, _ = ar.commits.commitResponses(ses, a, offsets.ByPoll)
 	}
 	g.mu.Unlock()
 	if mine && durable {
-		_, err := ar.commits.commit(ctx, ses, core.Ack{Kind: core.AckLast}, core.PartialCommit{})
-		return ignoreConflict(err)
+		list, err := ar.commits.commit(ctx, ses, core.Ack{Kind: core.AckLast}, core.PartialCommit{})
+		return partitionNames(list), err
 	}
-	return nil
+	return nil, nil
 }
 
 // releaseDropped releases the latest response of ses if it has the given poll id.

@@ -31,6 +31,8 @@ func (ses *session) awaits() (responded func()) {
 		g.mu.Lock()
 		defer g.mu.Unlock()
 		ses.awaiting--
+		ses.lost = false
+		ses.lacksLast.Store(false)
 	})
 }
 

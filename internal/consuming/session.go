@@ -68,6 +68,7 @@ type routing struct {
 	ackedAt          time.Time
 	polledPeers      map[topology.Ordinal]struct{} // peers that may hold a response to a poll through this broker
 	soleEntry        atomic.Bool                   // no peer has reported a request since this broker superseded their responses
+	lacksLast        atomic.Bool                   // this broker cannot account for the last response; see knowsLast
 }
 
 // scanPosition is a partition in the order of a session's topics.
