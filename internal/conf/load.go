@@ -275,9 +275,7 @@ func (s *Settings) resolveSizes(given map[string]value, sys system) error {
 			"must not exceed max-request-bytes, which is "+units.FormatSize(int64(s.MaxRequestBytes)))
 	}
 	limit := sys.memoryLimit()
-	if limit <= 0 {
-		limit = math.MaxInt64
-	}
+	limit = cmp.Or(max(limit, 0), math.MaxInt64)
 	s.MemoryBudget = cmp.Or(s.MemoryBudget, max(min(mostBudget, limit/budgetShare), int64(s.MaxRequestBytes)))
 	s.KafkaFrameBytes = s.MaxRequestBytes
 	if given["max-request-bytes"].source == "" {

@@ -196,9 +196,7 @@ func (l *liveness) record(now time.Time, direct bool, delta int) {
 func (l *liveness) seenElsewhere(at time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if at.After(l.lastSeen) {
-		l.lastSeen = at
-	}
+	l.lastSeen = wait.Later(l.lastSeen, at)
 }
 
 func (l *liveness) setTimeout(d time.Duration) {

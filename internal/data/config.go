@@ -1,6 +1,7 @@
 package data
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"time"
@@ -98,15 +99,15 @@ func (cfg Config) withDefaults(space vfs.Space) (Config, error) {
 	if cfg.Now == nil {
 		cfg.Now = time.Now
 	}
-	setDefault(&cfg.FlushInterval, defaultFlushInterval)
-	setDefault(&cfg.SegmentBytes, defaultSegmentBytes)
-	setDefault(&cfg.SegmentAge, defaultSegmentAge)
-	setDefault(&cfg.IndexInterval, defaultIndexInterval)
-	setDefault(&cfg.MaxOpenFiles, defaultMaxOpenFiles)
-	setDefault(&cfg.directBytes, defaultDirectBytes)
-	setDefault(&cfg.workers, flushWorkers)
-	setDefault(&cfg.commitWorkers, commitWorkers)
-	setDefault(&cfg.JournalBytes, max(minJournalBytes, min(defaultJournalBytes, space.Total/32)))
+	cfg.FlushInterval = cmp.Or(max(cfg.FlushInterval, 0), defaultFlushInterval)
+	cfg.SegmentBytes = cmp.Or(max(cfg.SegmentBytes, 0), defaultSegmentBytes)
+	cfg.SegmentAge = cmp.Or(max(cfg.SegmentAge, 0), defaultSegmentAge)
+	cfg.IndexInterval = cmp.Or(max(cfg.IndexInterval, 0), defaultIndexInterval)
+	cfg.MaxOpenFiles = cmp.Or(max(cfg.MaxOpenFiles, 0), defaultMaxOpenFiles)
+	cfg.directBytes = cmp.Or(max(cfg.directBytes, 0), defaultDirectBytes)
+	cfg.workers = cmp.Or(max(cfg.workers, 0), flushWorkers)
+	cfg.commitWorkers = cmp.Or(max(cfg.commitWorkers, 0), commitWorkers)
+	cfg.JournalBytes = cmp.Or(max(cfg.JournalBytes, 0), max(minJournalBytes, min(defaultJournalBytes, space.Total/32)))
 	if cfg.JournalBytes < minJournalBytes {
 		return cfg, fmt.Errorf("data: invalid journal size %d: must be at least %d bytes", cfg.JournalBytes, minJournalBytes)
 	}
@@ -117,12 +118,6 @@ func (cfg Config) withDefaults(space vfs.Space) (Config, error) {
 		cfg.Policy = func(uuid.UUID) (Policy, bool) { return Policy{}, false }
 	}
 	return cfg, nil
-}
-
-func setDefault[T int | int64 | time.Duration](field *T, value T) {
-	if *field <= 0 {
-		*field = value
-	}
 }
 
 // Sequential makes the store sync one segment at a time, so that a simulation is deterministic.

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
@@ -99,7 +100,7 @@ func sumQueue(parts []*partition) (t queueTopic) {
 			t.busy = q.idle
 		}
 		t.Add(&q.QueueCounts)
-		t.asked, t.acked, t.died = later(t.asked, q.LastReceive), later(t.acked, q.acked), later(t.died, q.died)
+		t.asked, t.acked, t.died = wait.Later(t.asked, q.LastReceive), wait.Later(t.acked, q.acked), wait.Later(t.died, q.died)
 		t.limit, t.recent = max(t.limit, q.Limit), t.recent+q.Acked-p.commits[0].Offset
 	}
 	t.failures = t.Retrying
@@ -111,14 +112,12 @@ func sumQueue(parts []*partition) (t queueTopic) {
 	return t
 }
 
-func later(a, b time.Time) time.Time { return slices.MaxFunc([]time.Time{a, b}, time.Time.Compare) }
-
 // evaluate judges the topic as of its latest sample. grace is how long nothing may happen.
 func (t *queueTopic) evaluate(grace time.Duration) (Status, string) {
 	now := t.latest.At
 	overdue := t.Backlog > t.Leased && t.OldestSeconds > grace.Seconds()
-	unacked := now.Sub(later(t.acked, t.busy)).Round(time.Second)
-	stalled := now.Sub(later(t.acked, t.busy)) > grace
+	unacked := now.Sub(wait.Later(t.acked, t.busy)).Round(time.Second)
+	stalled := now.Sub(wait.Later(t.acked, t.busy)) > grace
 	asking := t.latest.Push || now.Sub(t.asked) <= grace
 	// Old dead letters alone are worth a warning, but nothing is stalled.
 	failing := t.Retrying > 0 || now.Sub(t.died) <= grace

@@ -200,11 +200,9 @@ const tidyInterval = time.Minute
 
 // tidy drops expired state and extends the history of the remaining groups.
 func (s *State) tidy(now time.Time) {
-	for name, t := range s.topics {
-		if s.listed.IsZero() && !s.cfg.Limits.Strict && !t.isRead() {
-			delete(s.topics, name) // known by its readers alone
-		}
-	}
+	maps.DeleteFunc(s.topics, func(_ string, t *topic) bool {
+		return s.listed.IsZero() && !s.cfg.Limits.Strict && !t.isRead() // known by its readers alone
+	})
 	for name, g := range s.groups {
 		if s.expired(g, now) {
 			s.dropGroup(name)

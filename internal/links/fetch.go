@@ -327,9 +327,7 @@ func (l *link) finish(fetches []*fetch, received int, throttle time.Duration) {
 	if l.RateLimit > 0 {
 		// Up to a quarter of a second counts from before the request, so that its duration is not lost.
 		from := now.Add(-time.Second / 4)
-		if l.resumeAt.After(from) {
-			from = l.resumeAt
-		}
+		from = wait.Later(from, l.resumeAt)
 		l.resumeAt = from.Add(time.Duration(float64(received) / float64(l.RateLimit) * float64(time.Second)))
 	}
 	for _, f := range fetches {

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -16,10 +17,6 @@ import (
 )
 
 func (n *node) makeWriter() (err error) {
-	linger := n.cfg.Linger
-	if linger == 0 {
-		linger = -1 // none
-	}
 	var reserve int64
 	if n.cfg.Auth.Enabled() { // one principal may fill the budget with unfinished uploads
 		reserve = fair.Bound(n.cfg.MemoryBudget) - n.cfg.MemoryBudget
@@ -50,7 +47,7 @@ func (n *node) makeWriter() (err error) {
 		Learn: func(ctx context.Context, topic uuid.UUID, name string) error {
 			return n.catalogue.Fetch(ctx, topic, name)
 		},
-		Linger:         linger,
+		Linger:         cmp.Or(n.cfg.Linger, -1), // negative means none
 		Producers:      n.cfg.MaxProducers,
 		MemoryBudget:   n.cfg.MemoryBudget,
 		MemoryReserve:  reserve,

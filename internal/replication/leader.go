@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
@@ -179,7 +180,7 @@ func (ld *leader) quorumLacksSpace(g *generation) bool {
 // followersWithSpace counts the live followers of g that have free space.
 func (ld *leader) followersWithSpace(g *generation) (n int) {
 	for _, f := range g.lead.followers {
-		if !f.full && ld.step.now.Sub(later(f.contact, g.opened)) <= ld.cfg.Lease {
+		if !f.full && ld.step.now.Sub(wait.Later(f.contact, g.opened)) <= ld.cfg.Lease {
 			n++
 		}
 	}

@@ -73,7 +73,7 @@ func (fo *follower) grantLease(g *generation, requested time.Duration) time.Dura
 	if g.follow.usesTerms {
 		length = term
 	}
-	g.follow.grantedUntil = later(g.follow.grantedUntil, grantExpiry(fo.step.now, length))
+	g.follow.grantedUntil = wait.Later(g.follow.grantedUntil, grantExpiry(fo.step.now, length))
 	return term
 }
 
@@ -81,11 +81,11 @@ func (fo *follower) grantLease(g *generation, requested time.Duration) time.Dura
 func grantExpiry(at time.Time, length time.Duration) time.Time { return at.Add(length + length/10) }
 
 // grant records f's response to a message that was sent at the given time.
-func (f *followerSession) grant(sent time.Time) { f.contact = later(f.contact, sent) }
+func (f *followerSession) grant(sent time.Time) { f.contact = wait.Later(f.contact, sent) }
 
 // extend records the term that was granted for a heartbeat.
 func (t *leaseTerm) extend(sent time.Time, term time.Duration) {
-	t.renewed, t.expires = later(t.renewed, sent), later(t.expires, sent.Add(term))
+	t.renewed, t.expires = wait.Later(t.renewed, sent), wait.Later(t.expires, sent.Add(term))
 }
 
 // publishLease publishes the lease of a generation that this broker leads.
@@ -125,17 +125,10 @@ func (ld *leader) majorityTime(g *generation, timeOf func(*followerSession) time
 			}
 		}
 		if n >= need {
-			latest = later(latest, timeOf(f))
+			latest = wait.Later(latest, timeOf(f))
 		}
 	}
 	return latest
-}
-
-func later(a, b time.Time) time.Time {
-	if b.After(a) {
-		return b
-	}
-	return a
 }
 
 // Lease reports whether this broker may now serve groups on the range that contains start (P8).

@@ -200,7 +200,7 @@ func (r *Runner) awaitHandover(ctx context.Context, gen topology.GenerationID) b
 		g := r.core.gens.byID[gen]
 		ended := g == nil || g.sealed
 		expected := !ended && failure != nil && r.core.leader.followersWithSpace(g) >= topology.Majority(len(g.lead.followers)+1) &&
-			r.cfg.Now().Sub(later(failure.since, g.opened)) < handoverTimeouts*r.core.cfg.FailureTimeout
+			r.cfg.Now().Sub(wait.Later(failure.since, g.opened)) < handoverTimeouts*r.core.cfg.FailureTimeout
 		r.mu.Unlock()
 		if !expected || !wait.Sleep(ctx, 10*windowPollEvery) {
 			return ended

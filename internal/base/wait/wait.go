@@ -3,6 +3,7 @@ package wait
 
 import (
 	"context"
+	"slices"
 	"time"
 )
 
@@ -38,3 +39,6 @@ func UntilAligned(d time.Duration) time.Duration {
 	}
 	return rest
 }
+
+// Later returns the later of two times.
+func Later(a, b time.Time) time.Time { return slices.MaxFunc([]time.Time{a, b}, time.Time.Compare) }

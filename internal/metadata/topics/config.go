@@ -1,6 +1,7 @@
 package topics
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -124,7 +125,7 @@ func (c *Config) setDefaults() error {
 	if (c.Peers == nil) != (c.Leadership == nil) {
 		return errors.New("topics: Peers and Leadership must be set together")
 	}
-	setDefault(&c.Defaults.Partitions, topology.DefaultPartitions(1))
+	c.Defaults.Partitions = cmp.Or(max(c.Defaults.Partitions, 0), topology.DefaultPartitions(1))
 	if err := topology.CheckPartitions(c.Defaults.Partitions); err != nil {
 		return err
 	}
@@ -150,15 +151,15 @@ func (c *Config) setDefaults() error {
 		MinCompactionLagMS: new(int64(0)),
 		TimestampType:      new(topology.CreateTime),
 	})
-	setDefault(&c.MaxTopics, 20000)
-	setDefault(&c.MaxPartitions, 400000)
-	setDefault(&c.MaxRecordBytes, 16<<20)
-	setDefault(&c.SnapshotAfter, 128)
-	setDefault(&c.AppendTimeout, 15*time.Second)
-	setDefault(&c.SweepInterval, 30*time.Second)
-	setDefault(&c.HoldTimeout, 4*time.Second)
-	setDefault(&c.TellTimeout, 300*time.Millisecond)
-	setDefault(&c.DigestInterval, 5*time.Second)
+	c.MaxTopics = cmp.Or(max(c.MaxTopics, 0), 20000)
+	c.MaxPartitions = cmp.Or(max(c.MaxPartitions, 0), 400000)
+	c.MaxRecordBytes = cmp.Or(max(c.MaxRecordBytes, 0), 16<<20)
+	c.SnapshotAfter = cmp.Or(max(c.SnapshotAfter, 0), 128)
+	c.AppendTimeout = cmp.Or(max(c.AppendTimeout, 0), 15*time.Second)
+	c.SweepInterval = cmp.Or(max(c.SweepInterval, 0), 30*time.Second)
+	c.HoldTimeout = cmp.Or(max(c.HoldTimeout, 0), 4*time.Second)
+	c.TellTimeout = cmp.Or(max(c.TellTimeout, 0), 300*time.Millisecond)
+	c.DigestInterval = cmp.Or(max(c.DigestInterval, 0), 5*time.Second)
 	if c.Now == nil {
 		c.Now = time.Now
 	}
@@ -169,9 +170,3 @@ func (c *Config) singleNode() bool { return c.Peers == nil }
 
 // now returns the time for a topic's Created and Updated fields.
 func (c *Config) now() time.Time { return c.Now().UTC().Truncate(time.Millisecond) }
-
-func setDefault[T int | time.Duration](field *T, value T) {
-	if *field <= 0 {
-		*field = value
-	}
-}

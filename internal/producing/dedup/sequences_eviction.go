@@ -2,6 +2,7 @@ package dedup
 
 import (
 	"container/list"
+	"maps"
 	"slices"
 	"time"
 
@@ -77,11 +78,7 @@ func (p *Sequences) sweep() {
 	p.brokers.forgetOld()
 	p.clients.forgetOld()
 	p.keys.forgetOld()
-	for log, t := range p.tables {
-		if len(t.producers) == 0 && t.loading == nil {
-			delete(p.tables, log)
-		}
-	}
+	maps.DeleteFunc(p.tables, func(_ topology.LogID, t *producerTable) bool { return len(t.producers) == 0 && t.loading == nil })
 }
 
 // touch returns a producer and marks it as recently seen. Creating one evicts expired and excess

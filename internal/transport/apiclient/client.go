@@ -53,9 +53,7 @@ func New(cfg Config) (_ *Client, err error) {
 			return nil, err
 		}
 	}
-	if cfg.Timeout <= 0 {
-		cfg.Timeout = 15 * time.Second
-	}
+	cfg.Timeout = cmp.Or(max(cfg.Timeout, 0), 15*time.Second)
 	if cfg.Transport == nil {
 		cfg.Transport = &http.Transport{
 			Proxy:               http.ProxyFromEnvironment,

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/google/uuid"
@@ -43,12 +44,11 @@ type FastPath struct {
 	ctx        context.Context // canceled when the drain timeout expires
 	cancel     context.CancelFunc
 	clock      dateClock
-	drained    chan struct{} // closed when draining begins
+	draining   atomic.Bool
 
-	mu       sync.Mutex
-	draining bool                   // under mu
-	conns    map[*fastConn]struct{} // under mu
-	all      sync.WaitGroup         // connections; Add under mu and before draining
+	mu    sync.Mutex
+	conns map[*fastConn]struct{} // under mu
+	all   sync.WaitGroup         // connections; Add under mu and before draining
 }
 
 // NewFastPath checks cfg and fills its defaults. It starts nothing.
@@ -66,10 +66,9 @@ func NewFastPath(cfg FastConfig) (*FastPath, error) {
 	def(&cfg.IdleTimeout, 2*time.Minute)
 	def(&cfg.DrainTimeout, 25*time.Second)
 	f := &FastPath{
-		cfg:     cfg,
-		log:     cfg.Logger.With().Str("component", "producing").Str("door", "http").Logger(),
-		drained: make(chan struct{}),
-		conns:   map[*fastConn]struct{}{},
+		cfg:   cfg,
+		log:   cfg.Logger.With().Str("component", "producing").Str("door", "http").Logger(),
+		conns: map[*fastConn]struct{}{},
 	}
 	f.ctx, f.cancel = context.WithCancel(context.Background())
 	with := metric.With(cfg.Registerer)
@@ -102,11 +101,10 @@ func (f *FastPath) Run(ctx context.Context) error {
 func (f *FastPath) drain() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.draining {
+	if f.isDraining() {
 		return
 	}
-	f.draining = true
-	close(f.drained)
+	f.draining.Store(true)
 	for c := range f.conns {
 		c.drain()
 	}
@@ -180,7 +178,7 @@ func (l *fastListener) accept() {
 func (f *FastPath) track(c *fastConn) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.draining {
+	if f.isDraining() {
 		return false
 	}
 	f.all.Add(1)
@@ -194,14 +192,7 @@ func (f *FastPath) forget(c *fastConn) {
 	delete(f.conns, c)
 }
 
-func (f *FastPath) isDraining() bool {
-	select {
-	case <-f.drained:
-		return true
-	default:
-		return false
-	}
-}
+func (f *FastPath) isDraining() bool { return f.draining.Load() }
 
 // handOver passes a connection and its buffered bytes to the server.
 func (l *fastListener) handOver(nc net.Conn, read []byte) {
