@@ -897,7 +897,7 @@ paths:
         "403": { $ref: "#/components/responses/Forbidden" }
         "409":
           description: >-
-            The consumer is not registered, `ack` does not name its latest response, or another member or
+            The consumer is not registered, the response is no longer open, or another member or
             connection now owns the partitions.
           content:
             application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
