@@ -118,3 +118,25 @@ func TestImplicitCommitReportsRejectedPartitionsAtEveryBroker(t *testing.T) {
 		}
 	}
 }
+
+// A client retries a 503, so that status must end once the response can no longer be committed.
+func TestCommitAfterLeaderIsReplaced(t *testing.T) {
+	r := newTestCluster(t)
+	topic, b := r.topics.Create("t", 1), r.brokers[1]
+	b.mustCall(http.StatusOK, "register", "group=g&topic=t&from=earliest", "")
+	b.produce(topic, 0, "1")
+	ack := "ack=" + b.mustCall(http.StatusOK, "poll", "", "").header.Get(pollIDHeader)
+	r.set(func() { r.down[0] = true })
+	if got := b.do(t.Context(), "POST", "/v1/consumer/commit?consumerId=c&"+ack, "", ""); got.status < 500 {
+		t.Fatalf("before the failover: status = %d, want a transient error", got.status)
+	}
+	r.lead(0, 2)
+	for _, m := range []*clusterBroker{r.brokers[2], b} {
+		m.mustCall(http.StatusConflict, "nack", ack, "")
+		m.mustCall(http.StatusConflict, "nack", "", "")
+		m.mustCall(http.StatusConflict, "commit", "", `{"positions":[{"topic":"t","partition":0,"offset":1}]}`)
+		m.mustCall(http.StatusConflict, "commit", ack, "")
+		m.mustCall(http.StatusConflict, "commit", "", "")
+	}
+	b.want(b.poll("c"), "t@0=1")
+}

@@ -39,7 +39,7 @@ func (ar *ackRouter) commit(ctx context.Context, ses *session, q core.Ack, p cor
 		if all, err = ar.settlePeers(ctx, ses, settleRequest{Durable: true}); err != nil {
 			return nil, fmt.Errorf("commit: %w", err)
 		} else if !all.knowsLast {
-			return nil, errLastForgotten
+			return nil, errResponseGone
 		}
 	}
 	rejected, err = ar.commitResponse(ctx, ses, q, p)
@@ -158,10 +158,9 @@ func (ar *ackRouter) routeAck(ctx context.Context, ses *session, q core.Ack) (co
 	switch {
 	case err != nil:
 		return "", err
+	case remote && id == "":
+		return "", nil
 	case remote:
-		if id == "" {
-			return "", nil
-		}
 		return ar.peers.ack(ctx, peer, ses, id, prefetchedFrom(q, peer)), nil
 	case q.Kind == core.AckNone:
 		return "", nil // each forwarded poll carries AckNone
@@ -207,8 +206,8 @@ func (ar *ackRouter) locate(ctx context.Context, ses *session, q core.Ack, forge
 // errNotReceived rejects a commit without a poll id while receipt of the response is unconfirmed.
 var errNotReceived = fmt.Errorf("commit: cannot confirm that the client received the last response; pass its Skein-Poll-Id as ack: %w", topology.ErrUnavailable)
 
-// errLastForgotten rejects a commit without a poll id if no broker can account for the last response.
-var errLastForgotten = fmt.Errorf("%w: no broker holds the last response; poll again to receive its uncommitted records", core.ErrUnknownPoll)
+// errResponseGone rejects a commit or nack of a response that no broker can account for.
+var errResponseGone = fmt.Errorf("%w: no broker holds the response; poll again to receive its uncommitted records", core.ErrUnknownPoll)
 
 // ignoreConflict drops the errors that mean that the consumer no longer holds the records.
 func ignoreConflict(err error) error {

@@ -14,22 +14,15 @@ import (
 
 // nack routes a nack to the brokers that delivered its records.
 func (ar *ackRouter) nack(ctx context.Context, ses *session, n core.NackRequest) error {
-	if n.Ack == "" && len(n.Records) > 0 {
+	switch peer, ok := brokerOf(n.Ack); {
+	case n.Ack == "" && len(n.Records) > 0:
 		return ar.nackByLeader(ctx, ses, n)
-	}
-	if n.Ack == "" {
+	case n.Ack == "":
 		return ar.nackLast(ctx, ses, n)
+	case ok && peer != ar.cfg.Cluster.Self:
+		return ar.peers.nack(ctx, peer, ses, n)
 	}
-	return ar.nackByID(ctx, ses, n)
-}
-
-// nackByID routes a nack to the broker named in its poll id.
-func (ar *ackRouter) nackByID(ctx context.Context, ses *session, n core.NackRequest) error {
-	peer, ok := brokerOf(n.Ack)
-	if !ok || peer == ar.cfg.Cluster.Self {
-		return ar.commits.nack(ctx, ses, n)
-	}
-	return ar.peers.nack(ctx, peer, ses, n)
+	return ar.commits.nack(ctx, ses, n)
 }
 
 // nackLast nacks the consumer's last response, whichever broker delivered it. A broker that missed

@@ -139,7 +139,7 @@ func (ar *ackRouter) handleSettle(ctx context.Context, r settleRequest) (call.Ra
 			return []byte("false"), nil
 		}
 		done, err := ar.nackLastLocal(ctx, ses, *r.Nack)
-		return strconv.AppendBool(nil, done), err
+		return strconv.AppendBool(nil, done && err == nil), ignoreConflict(err)
 	}
 	if r.Part != nil {
 		return ar.settlePartialLocal(ctx, ses, *r.Part)
@@ -158,7 +158,7 @@ func (ar *ackRouter) handleSettle(ctx context.Context, r settleRequest) (call.Ra
 }
 
 // settlePartialLocal commits part of this broker's last response to ses. It responds with false if
-// there is none.
+// there is none, or it was revoked.
 func (ar *ackRouter) settlePartialLocal(ctx context.Context, ses *session, part core.PartialCommit) ([]byte, error) {
 	if part.IsWhole() {
 		return nil, fmt.Errorf("%w commit: no positions given", topology.ErrInvalid)
@@ -179,7 +179,7 @@ func (ar *ackRouter) settlePartialLocal(ctx context.Context, ses *session, part 
 	default:
 		_, err = ar.commits.commit(ctx, ses, core.Ack{Kind: core.AckLast}, part)
 	}
-	return []byte("true"), err
+	return strconv.AppendBool(nil, err == nil), ignoreConflict(err)
 }
 
 // settleLocal commits this broker's last response to ses if the client is known to have it.

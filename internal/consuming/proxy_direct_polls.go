@@ -66,7 +66,7 @@ func (px *pollProxy) recordDirectPeers(ses *session, direct []topology.Ordinal) 
 	if len(direct) == 0 {
 		return
 	}
-	peers, missing := px.leadersFor(ses)
+	peers, missing := px.peers.leadersFor(ses)
 	if missing || slices.ContainsFunc(peers, func(p topology.Ordinal) bool { return !slices.Contains(direct, p) }) {
 		return
 	}

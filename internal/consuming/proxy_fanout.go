@@ -54,11 +54,11 @@ func (a *fanout) recordDamage(ranges []core.LostRange) {
 // unreached reports that some partitions were unavailable.
 func (a *fanout) run(ctx context.Context) (b branch, peers []topology.Ordinal, unreached bool) {
 	for until := a.px.cfg.Now().Add(a.q.Wait); ; {
-		peers, missing := a.px.leadersFor(a.ses)
+		peers, missing := a.px.peers.leadersFor(a.ses)
 		a.releaseAtFormerLeaders(ctx, peers)
 		a.q.waitUnavailable = len(peers) > 0
 		a.q.leadersChanged = func() bool {
-			now, lacks := a.px.leadersFor(a.ses)
+			now, lacks := a.px.peers.leadersFor(a.ses)
 			return lacks != missing || !slices.Equal(now, peers)
 		}
 		b, unreached := a.pollAll(ctx, peers)

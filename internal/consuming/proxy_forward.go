@@ -3,6 +3,7 @@ package consuming
 import (
 	"context"
 	"errors"
+	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -16,6 +17,7 @@ import (
 // forwarder sends the requests of consumers to peers, with deadlines and bounded memory.
 type forwarder struct {
 	*env
+	assigner *assigner
 
 	sequence atomic.Int64 // of the last proxied poll
 }
@@ -68,6 +70,9 @@ func (fw *forwarder) ack(ctx context.Context, peer topology.Ordinal, ses *sessio
 
 // commit forwards a commit to peer. The poll id may be empty if part names offsets.
 func (fw *forwarder) commit(ctx context.Context, peer topology.Ordinal, ses *session, id string, part core.PartialCommit) (rejected []string, err error) {
+	if fw.isReplaced(peer, ses) {
+		return nil, errResponseGone
+	}
 	ctx, cancel := context.WithTimeout(ctx, fw.cfg.AppendTimeout+read.ForwardGrace)
 	defer cancel()
 	r := core.CommitRequest{Consumer: core.Consumer{ID: ses.id}, Part: part}
@@ -78,9 +83,42 @@ func (fw *forwarder) commit(ctx context.Context, peer topology.Ordinal, ses *ses
 }
 
 func (fw *forwarder) nack(ctx context.Context, peer topology.Ordinal, ses *session, n core.NackRequest) error {
+	if fw.isReplaced(peer, ses) {
+		return errResponseGone
+	}
 	ctx, cancel := context.WithTimeout(ctx, fw.cfg.AppendTimeout+read.ForwardGrace)
 	defer cancel()
 	return fw.cfg.Forwarder.Nack(ctx, peer, core.Consumer{ID: ses.id}, n)
+}
+
+// leadersFor returns the live peers that lead partitions assigned to ses. missing reports a
+// partition without a live leader.
+func (fw *forwarder) leadersFor(ses *session) (peers []topology.Ordinal, missing bool) {
+	live := fw.cfg.Cluster.Peers.Live()
+	for _, start := range fw.assigner.ownedTokens(ses) {
+		leader, err := fw.cfg.Cluster.Leaders.Leader(start)
+		switch {
+		case err != nil:
+			missing = true
+		case leader == fw.cfg.Cluster.Self || slices.Contains(peers, leader):
+		case slices.Contains(live, leader):
+			peers = append(peers, leader)
+		default:
+			missing = true
+		}
+	}
+	slices.Sort(peers)
+	return peers, missing
+}
+
+// isReplaced reports whether peer is down and other brokers lead all partitions of ses. Its responses
+// are then void, and a retry cannot succeed.
+func (fw *forwarder) isReplaced(peer topology.Ordinal, ses *session) bool {
+	if slices.Contains(fw.cfg.Cluster.Peers.Live(), peer) {
+		return false
+	}
+	_, missing := fw.leadersFor(ses)
+	return !missing
 }
 
 // introduce registers ses with a peer that does not know it.

@@ -2,10 +2,8 @@ package consuming
 
 import (
 	"context"
-	"slices"
 
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // pollProxy lets a consumer poll any broker. That broker serves the partitions that it leads and
@@ -80,26 +78,6 @@ func (px *pollProxy) pollLocal(ctx context.Context, ses *session, q *pollQuery, 
 		p.ack = acked
 	}
 	return px.dispatcher.respondAndFollow(ctx, respond, ses, q, &p, err)
-}
-
-// leadersFor returns the live peers that lead partitions assigned to ses. missing reports a
-// partition without a live leader.
-func (px *pollProxy) leadersFor(ses *session) (peers []topology.Ordinal, missing bool) {
-	live := px.cfg.Cluster.Peers.Live()
-	for _, start := range px.assigner.ownedTokens(ses) {
-		leader, err := px.cfg.Cluster.Leaders.Leader(start)
-		switch {
-		case err != nil:
-			missing = true
-		case leader == px.cfg.Cluster.Self || slices.Contains(peers, leader):
-		case slices.Contains(live, leader):
-			peers = append(peers, leader)
-		default:
-			missing = true
-		}
-	}
-	slices.Sort(peers)
-	return peers, missing
 }
 
 // relay sends a peer's response to the client and records whether the write completed.

@@ -104,7 +104,7 @@ func New(cfg Config) (*Service, error) {
 		env: e, assigner: s.assigner, feeds: s.feeds, commits: s.commits,
 		probes: s.probes, binder: s.binder, redelivery: s.redelivery,
 	}
-	s.peers = &forwarder{env: e}
+	s.peers = &forwarder{env: e, assigner: s.assigner}
 	s.acks = &ackRouter{
 		env: e, commits: s.commits, members: s.members, registrar: s.registrar,
 		dispatcher: s.dispatcher, peers: s.peers,

@@ -2,6 +2,7 @@ package upkeep
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/skeinmq/skein/internal/core/placement"
@@ -69,12 +70,7 @@ func (r *Rollout) SafeToStop(broker topology.Ordinal) error {
 
 // AllStopping reports whether every responding broker has been asked to stop.
 func (r *Rollout) AllStopping() bool {
-	for _, s := range r.view.Surveys {
-		if !s.StopRequested {
-			return false
-		}
-	}
-	return true
+	return !slices.ContainsFunc(slices.Collect(maps.Values(r.view.Surveys)), func(s topology.Survey) bool { return !s.StopRequested })
 }
 
 // AnyCaughtUp reports whether some broker has caught up and has not been asked to stop.
