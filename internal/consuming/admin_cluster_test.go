@@ -331,3 +331,30 @@ func (l *lines) String() string {
 	defer l.mu.Unlock()
 	return l.b.String()
 }
+
+// A retry finds no group because the first attempt deleted it.
+func TestDeleteGroupAfterLostResponses(t *testing.T) {
+	r := newTestCluster(t, func(c *testConfig) { c.RetryTimeout = time.Minute })
+	topic, m := r.topics.Create("t", 1), r.brokers[0]
+	m.register("c", "g", earliest, "t")
+	m.produce(topic, 0, "1")
+	m.want(m.poll("c"), "t@0=1")
+	m.mustCall(http.StatusNoContent, "commit", "", "")
+	m.do(t.Context(), "POST", "/v1/consumer/goodbye?consumerId=c", "", "")
+	var lost sync.Map
+	r.set(func() {
+		r.late = func(to topology.Ordinal, name string) error {
+			if name == "consumers/delete" {
+				if _, again := lost.LoadOrStore(to, true); !again {
+					return topology.ErrOutcomeUnknown
+				}
+			}
+			return nil
+		}
+	})
+	for _, want := range []error{nil, topology.ErrUnknownGroup} {
+		if err := r.brokers[1].s.Admin.DeleteGroup(t.Context(), "g"); !errors.Is(err, want) {
+			t.Errorf("DeleteGroup = %v, want %v", err, want)
+		}
+	}
+}

@@ -20,9 +20,9 @@ func (ad *Admin) DeleteGroup(ctx context.Context, name string) error {
 		return fmt.Errorf("%w: group %q has live members", topology.ErrConflict, name)
 	}
 	found := false // by any attempt
-	err := call.Retry(ctx, call.Idempotent, ad.cfg.Cluster.RetryTimeout, func(bool) error {
+	err := call.Retry(ctx, call.Idempotent, ad.cfg.Cluster.RetryTimeout, func(inDoubt bool) error {
 		once, err := ad.deleteOnce(ctx, name)
-		found = found || once
+		found = found || once || inDoubt && err == nil // an unconfirmed attempt may have deleted it
 		return err
 	})
 	switch {
@@ -70,13 +70,12 @@ func (ad *Admin) deleteLocal(ctx context.Context, name string) error {
 		return err
 	}
 	found, err := ad.cfg.State.Settings.Delete(ctx, name)
-	if err != nil {
+	switch {
+	case err != nil:
 		return err
-	}
-	if len(stored) == 0 && !found {
+	case len(stored) == 0 && !found:
 		return fmt.Errorf("%w: %q", topology.ErrUnknownGroup, name)
-	}
-	if len(logs) == 0 {
+	case len(logs) == 0:
 		return nil
 	}
 	return ad.cfg.Store.Flush(ctx, logs)
