@@ -193,6 +193,7 @@ var faults = []fault{
 
 	{"T1", "internal/metadata/topics/replay.go", "if !complete {", "if false {", "TestNewLeaderReadsFirst"},
 	{"T2", "internal/metadata/topics/validate.go", "if cfg.Over(has).Equal(has) {", "if true {", "TestCreate"},
+	{"T2", "internal/metadata/topics/change.go", "cmp.Or(r.ID, uuid.New())", "uuid.New()", "TestT2RetriedCreation"},
 	{"T3", "internal/metadata/topics/entry.go", "case old != nil:", "case false:", "TestApplyIsIdempotent"},
 	{"T3", follower, "case TopicUnknown:", "case TopicState(99):", "TestT3UnknownTopic"},
 	{"T4", "internal/metadata/topics/validate.go", "cmp.Or(t.InitialPartitions, t.Partitions)", "t.Partitions", "TestGrowthKeepsTheLayout"},

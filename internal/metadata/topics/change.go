@@ -24,7 +24,7 @@ func (c *Catalogue) Create(ctx context.Context, name string, partitions int, cfg
 	if err := c.cfg.checkLocalLimits(topology.TopicConfig{}, cfg); err != nil {
 		return topology.Topic{}, false, err
 	}
-	res, err := c.router.do(ctx, request{Op: opCreate, Name: name, Partitions: partitions, Config: cfg, Principal: core.CallerFrom(ctx).Principal})
+	res, err := c.router.do(ctx, request{Op: opCreate, Name: name, ID: uuid.New(), Partitions: partitions, Config: cfg, Principal: core.CallerFrom(ctx).Principal})
 	return res.Topic, res.IsNew, err
 }
 
@@ -97,13 +97,16 @@ func (w *writer) create(ctx context.Context, r request) (result, error) {
 	if err := w.cfg.checkNew(r.Name, r.Partitions, r.Config); err != nil {
 		return result{}, err
 	}
-	var t topology.Topic
+	// The second half of the ID identifies the request, so that a retry recognizes its topic (T2). The
+	// first half is new in each attempt, because an earlier topic may have been deleted since (T3).
+	id, requestID := uuid.New(), cmp.Or(r.ID, uuid.New())
+	copy(id[8:], requestID[8:])
 	live, err := w.change(ctx, r.Name, func(live *topology.Topic) (*topology.Topic, error) {
 		if live != nil {
 			return nil, nil
 		}
 		now := w.cfg.now()
-		t = topology.Topic{Name: r.Name, ID: uuid.New(), Partitions: r.Partitions, Config: r.Config, State: topology.TopicActive, Created: now, Updated: now}
+		t := topology.Topic{Name: r.Name, ID: id, Partitions: r.Partitions, Config: r.Config, State: topology.TopicActive, Created: now, Updated: now}
 		t.Creator, t.KafkaLimits = w.cfg.creator(r.Principal), w.cfg.FeatureLevel() >= topology.Level4
 		t.Config = w.cfg.withPartitioner(t.Config, r.Import.State != "")
 		if t.Import = r.Import; r.Partitions == 0 {
@@ -111,18 +114,18 @@ func (w *writer) create(ctx context.Context, r request) (result, error) {
 		}
 		return &t, nil
 	})
-	if err != nil {
-		return result{}, err
-	}
 	switch {
+	case err != nil:
+		return result{}, err
 	case live == nil:
 		return result{}, fmt.Errorf("create topic %q: deleted concurrently: %w", r.Name, topology.ErrUnavailable)
-	case live.ID == t.ID:
+	case live.ID == id:
 		w.changes.WithLabelValues("create").Inc()
 		w.cfg.Logger.Info().Str("topic", r.Name).Stringer("id", live.ID).Int("partitions", live.Partitions).Msg("topic created")
 		return result{entry: *live, IsNew: true}, nil
-	}
-	if r.Import.State != "" {
+	case [8]byte(live.ID[8:]) == [8]byte(id[8:]):
+		return result{entry: *live, IsNew: true}, nil
+	case r.Import.State != "":
 		return result{entry: *live}, nil // the importer decides whether the topic is its own
 	}
 	return result{entry: *live}, w.cfg.checkExisting(live.Topic, r.Partitions, r.Config)
