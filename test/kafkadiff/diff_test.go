@@ -49,6 +49,7 @@ var suites = []suite{
 	{"share-members", shareMemberCases, false},
 	{"share-sessions", shareSessionCases, false},
 	{"share-acks", shareAckCases, false},
+	{"share-releases", shareReleaseCases, false},
 	{"share-offsets", shareOffsetCases, false},
 	{"share-configs", shareConfigCases, false},
 	{"share-acls", shareACLCases, true},

@@ -358,3 +358,20 @@ func shareACLCases(t *target) {
 		s.leave()
 	}
 }
+
+// A client releases the records that it has prefetched when it closes. Several such clients in a row
+// must not use up the deliveries of a whole batch.
+func shareReleaseCases(t *target) {
+	topic := t.topic("released", 1)
+	t.write(topic, 0, values(4, 1)...)
+	for _, limit := range []int{2, 3} {
+		s := t.sharer(t.shareGroup(fmt.Sprint("limit", limit), fmt.Sprint("share.delivery.count.limit=", limit)), "a", topic)
+		s.join(1)
+		for range limit - 1 {
+			s.take(4)
+			s.call(s.ack(acks(0, 3, release)))
+		}
+		t.note(fmt.Sprint("last delivery of ", limit), s.take(4))
+		s.leave()
+	}
+}

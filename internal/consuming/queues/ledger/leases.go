@@ -163,7 +163,7 @@ func (q *Queue) apply(e *entry, s core.Settlement) {
 		q.release(e, delay, s.Reason)
 	case v == core.VerdictExpire:
 		q.expire(e)
-	case q.isLast(e):
+	case q.hasLeftAtMost(e, 0):
 		q.kill(e, s.Reason)
 	default:
 		f.Nacked, f.Reason = true, s.Reason
@@ -171,12 +171,12 @@ func (q *Queue) apply(e *entry, s core.Settlement) {
 	}
 }
 
-func (q *Queue) isLast(e *entry) bool {
-	return q.MaxDeliveries > 0 && int(e.Deliveries) >= q.MaxDeliveries
+func (q *Queue) hasLeftAtMost(e *entry, deliveries int) bool {
+	return q.MaxDeliveries > 0 && q.MaxDeliveries-int(e.Deliveries) <= deliveries
 }
 
 func (q *Queue) expire(e *entry) {
-	if f := e.fields; q.isLast(e) {
+	if f := e.fields; q.hasLeftAtMost(e, 0) {
 		q.kill(e, reasonExpired)
 	} else {
 		f.Expired, f.Reason = true, reasonExpired

@@ -161,6 +161,21 @@ func TestQ5SuspectsAreDeliveredAlone(t *testing.T) {
 	w.receive(1)
 }
 
+func TestQ5ReleasedBatchIsSplitForItsLastDelivery(t *testing.T) {
+	w := withRecords(t, "", 0, 0)
+	for range 4 {
+		batch := w.lease(w.prepare(10, MaxPage), true)
+		w.check(len(batch) == 2, "an earlier delivery was split")
+		for _, d := range batch {
+			w.settle(d, core.VerdictNack)
+		}
+		w.failover()
+		w.advance(time.Hour)
+	}
+	w.receive(0)
+	w.receive(1)
+}
+
 func TestQ5RetentionDeadLettersDeliveredAndDelayedRecords(t *testing.T) {
 	w := withRecords(t, "", 0)
 	w.receive(0)

@@ -64,8 +64,9 @@ func (q *Queue) Plan(want int) Plan {
 	}
 	p.Short = max(0, want-len(q.ready))
 	for _, e := range q.ready[:want-p.Short] {
-		// A record that makes workers crash must not use up the deliveries of its neighbors.
-		alone := e.Expired && q.MaxDeliveries > 0 && int(e.Deliveries) >= q.MaxDeliveries-2
+		// A record that makes workers crash must not use up the deliveries of its neighbors. Nor must
+		// Kafka clients, which release whole prefetched batches when they close.
+		alone := e.Expired && q.hasLeftAtMost(e, 2) || e.Session != 0 && e.Deliveries > 1 && q.hasLeftAtMost(e, 1)
 		if !alone || len(p.Ready) == 0 {
 			p.Ready, p.Alone = append(p.Ready, e.offset), alone
 		}
