@@ -54,10 +54,15 @@ func (s *suite) testFranzGo(t *testing.T) {
 	module := strings.TrimSpace(output(t, command(t, installTimeout, "go", "list", "-m", "-f", "{{.Dir}}", "github.com/twmb/franz-go")))
 	// A consumer of TestGroupETL allows a rebalance before its last commit, and then gives up partitions
 	// without committing. If the rebalance wins, the commit is stale. The copy commits first.
+	//
+	// TestShareGroupETL expects every record, but its short-lived consumers can release one about ten
+	// times. The copy raises the delivery limit from 5, at which a broker must drop that record.
 	source := harness.Install(t, `cp -R '`+module+`'/. .
 		chmod -R u+w .
 		sed -i -e '/^\t\tcl.AllowRebalance()$/d' -e 's/^\t\tfor range 4 {$/cl.AllowRebalance(); &/' pkg/kgo/group_test.go
-		grep -q '^cl.AllowRebalance' pkg/kgo/group_test.go`)
+		grep -q '^cl.AllowRebalance' pkg/kgo/group_test.go
+		sed -i 's/^\t\t\t"share.record.lock.duration.ms", "15000",$/& "share.delivery.count.limit", "25",/' pkg/kgo/share_test.go
+		grep -q '"15000", "share.delivery.count.limit"' pkg/kgo/share_test.go`)
 	dir := filepath.Join(source, "pkg", "kgo")
 	files, err := filepath.Glob(filepath.Join(dir, "*_test.go"))
 	check(t, err)
