@@ -46,6 +46,7 @@ type cluster struct {
 	disks   []disk
 	old     map[topology.Ordinal]bool // brokers of release 0.3.0
 	evicted string
+	dropPut func(from topology.Ordinal, deliver func()) bool // if true, the upload fails, and may be delivered later
 	brokers []*broker
 	stop    func()
 }
@@ -149,6 +150,9 @@ func (b *broker) Get(ctx context.Context, key string, offset, length int64) ([]b
 }
 
 func (b *broker) Put(ctx context.Context, key string, parts ...[]byte) error {
+	if b.dropPut != nil && b.dropPut(b.self, func() { _ = b.mounted.Load().Put(context.Background(), key, parts...) }) {
+		return context.DeadlineExceeded
+	}
 	return b.mounted.Load().Put(ctx, key, parts...)
 }
 
@@ -350,4 +354,34 @@ func TestPlaceSurvivesARename(t *testing.T) {
 	if PlaceOf(after) != place || PlaceOf(os.TempDir()) == place {
 		t.Errorf("%q became %q", place, PlaceOf(after))
 	}
+}
+
+// A marker that was never uploaded must not count as one that the store lacks.
+func TestA19FailedFirstUploadIsNoVote(t *testing.T) {
+	for _, size := range []struct{ before, after int }{{1, 2}, {1, 3}, {3, 6}} {
+		inBubble(t, size.before, func(c *cluster, store *storetest.Memory) {
+			c.start(store).want(nil)
+			c.stop()
+			c.disks = append(c.disks, make([]disk, size.after-size.before)...)
+			healed := time.Now().Add(time.Minute)
+			c.dropPut = func(topology.Ordinal, func()) bool { return time.Now().Before(healed) }
+			c.start(store)
+			time.Sleep(time.Minute)
+			c.want(nil)
+		})
+	}
+}
+
+func TestA19LateFirstUploadIsRecognized(t *testing.T) {
+	forSizes(t, func(c *cluster, store *storetest.Memory) {
+		var dropped sync.Map
+		c.dropPut = func(from topology.Ordinal, deliver func()) bool {
+			_, again := dropped.LoadOrStore(from, true)
+			if !again {
+				time.AfterFunc(settle/2, deliver)
+			}
+			return !again
+		}
+		c.start(store).want(nil)
+	})
 }

@@ -53,11 +53,8 @@ func (s *Store) current() record {
 // save replaces the record. The caller holds rounds.
 func (s *Store) save(r record) error {
 	r.Place = s.cfg.Place
-	encoded, err := json.Marshal(r)
-	if err == nil {
-		err = s.cfg.DB.Update(true, func(put func(key, value []byte), _ func([]byte)) { put(recordKey, encoded) })
-	}
-	if err != nil {
+	encoded, _ := json.Marshal(r) // strings and a bool
+	if err := s.cfg.DB.Update(true, func(put func(key, value []byte), _ func([]byte)) { put(recordKey, encoded) }); err != nil {
 		return fmt.Errorf("save the claim on the object store: %w", err)
 	}
 	s.mu.Lock()
@@ -85,14 +82,18 @@ func (s *Store) read(ctx context.Context, broker topology.Ordinal) (string, erro
 func (s *Store) write(ctx context.Context, stored string, settled bool) error {
 	r := s.current()
 	switch {
-	case !r.has(stored):
+	case r.Token == "", r.Settled && !r.has(stored):
 		r = record{Token: rand.Text()}
 	case stored == r.Token:
 		r.Token, r.Previous = rand.Text(), stored
 	} // otherwise the last write may still arrive, so it is repeated
-	r.Settled = settled
+	// A settled token that the store lacks is a vote against it, so a first marker takes two writes.
+	r.Settled = settled && r.has(stored)
 	if err := s.save(r); err != nil {
 		return err
 	}
-	return s.Store.Put(ctx, s.markerKey(s.cfg.Self), []byte(r.Token))
+	if err := s.Store.Put(ctx, s.markerKey(s.cfg.Self), []byte(r.Token)); err != nil || r.Settled == settled {
+		return err
+	}
+	return s.write(ctx, r.Token, settled)
 }
