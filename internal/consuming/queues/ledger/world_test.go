@@ -92,7 +92,7 @@ func (w *world) page(p Plan, from, to topology.Offset) *Page {
 
 // prepare scans in pages of up to size records, until want are ready or nothing is left.
 func (w *world) prepare(want, size int) Plan {
-	for {
+	for range 100_000 {
 		switch p := w.q().Plan(want); {
 		case p.Rescan >= 0:
 			w.q().Reexamine(w.page(p, p.Rescan, min(p.Next, p.Rescan+topology.Offset(size))))
@@ -102,6 +102,8 @@ func (w *world) prepare(want, size int) Plan {
 			return p
 		}
 	}
+	w.t.Fatal("the queue keeps asking to read the log")
+	return Plan{}
 }
 
 type delivery struct {
