@@ -32,6 +32,12 @@ BROKER_SETTINGS = {
 
 UNAVAILABLE = b"HTTP/1.1 503 Service Unavailable\r\nContent-Length: 0\r\nConnection: close\r\n\r\n"
 
+# SeaweedFS's components connect through sockets in /tmp that are named after their ports, so two
+# runs would share them. The program is opened first, because the mount may hide it.
+WITH_PRIVATE_TMP = """
+    exec 3<"$(command -v "$0")" && mount --bind . /tmp && cd /tmp && exec /proc/self/fd/3 "$@"
+"""
+
 
 class Fault(enum.Enum):
     OUTAGE = "outage"  # a request gets 503 or a closed connection, and has no effect
@@ -99,11 +105,12 @@ def _start_seaweedfs(directory: Path) -> None:
         -s3 -s3.port={S3_PORT} -s3.config=s3.json -s3.localSocket=s3.sock
         -s3.iam=false -s3.port.iceberg=0
     """
+    weed = ["unshare", "--mount", "sh", "-c", WITH_PRIVATE_TMP, os.getenv("SKEIN_WEED", "weed")]
     with open(directory / "output", "wb") as log:
         subprocess.Popen(
-            [os.environ.get("SKEIN_WEED", "weed"), "-logtostderr", "server", *flags.split()],
+            [*weed, "-logtostderr", "server", *flags.split()],
             cwd=directory,
-            env={"PATH": os.environ["PATH"], "HOME": str(directory), "TMPDIR": str(directory)},
+            env={"PATH": os.environ["PATH"], "HOME": "/tmp"},
             stdout=log,
             stderr=log,
         )
