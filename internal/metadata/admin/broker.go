@@ -11,7 +11,7 @@ import (
 func (a *Admin) DescribeBroker(context.Context, core.Caller) (topology.Survey, error) {
 	members := a.cfg.Members.Cluster()
 	s := topology.Survey{BrokerStatus: a.Status(), Cluster: a.cfg.Ownership.ClusterID(), Size: members.Size(), Epoch: members.Epoch}
-	s.Host = members.Hosts[s.Ordinal]
+	s.Host, _ = members.Host(s.Ordinal)
 	s.DrainRate, s.DrainTimeoutMS = a.cfg.Broker.DrainRate, a.cfg.Broker.DrainTimeout.Milliseconds()
 	s.Settings, s.Kafka = a.cfg.Broker.Settings, a.cfg.Broker.Kafka()
 	if s.Ranges == nil {
