@@ -51,7 +51,7 @@ func TestTheListOfBrokersChanges(t *testing.T) {
 	eventually(t, "the new broker", func() bool { return a.IsHostUp(2) })
 	w.together(a, b, c)
 	d.set(w.hosts[:2])
-	a.peers.follow()
+	a.peers.follow(2)
 	if !a.IsHostUp(2) {
 		t.Error("the leaver is down while it is there")
 	}
@@ -113,6 +113,25 @@ func TestDecommissioningBrokerReturns(t *testing.T) {
 	eventually(t, "the end of the last broker", func() bool { return !a.IsHostUp(2) })
 	w.start(2, setup{})
 	eventually(t, "the last broker again", func() bool { return a.IsHostUp(2) })
+}
+
+func TestRemovedBrokerIsDialedAfterALongOneWayPartition(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		w := newBubbleWorld(t, 2)
+		source := &shrinking{w.hosts, make(chan struct{})}
+		members, end := follow(t, source)
+		defer end()
+		close(source.next)
+		synctest.Wait()
+		w.faults.setRefuse(w.hosts[1], true)
+		a, removed := w.start(0, setup{disc: members}), w.start(1, setup{})
+		time.Sleep(3 * leftPatience * w.cfg.FailureTimeout)
+		w.faults.setRefuse(w.hosts[1], false)
+		eventually(t, "the removed broker", func() bool { return a.IsHostUp(1) })
+		if removed.events.has("down", a) {
+			t.Error("the removed broker lost its peer")
+		}
+	})
 }
 
 // A hello that comes late, of a run that is gone, does not end the run that followed.

@@ -102,6 +102,8 @@ func (l *link) run() {
 	for l.peers.ctx.Err() == nil {
 		if next == nil {
 			if l.unlisted(down) {
+				// In a one-way partition the peer is still connected, and would send no other hello.
+				l.peers.accepted.cutInbound(func(b topology.BrokerInfo) bool { return b.Ordinal == l.to })
 				return
 			}
 			var err error

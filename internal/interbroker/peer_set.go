@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
@@ -22,7 +23,6 @@ type peerSet struct {
 	mu     sync.Mutex
 	opened bool
 	links  map[topology.Ordinal]*link
-	size   int // of the cluster at the last check
 	states []PeerStateListener
 }
 
@@ -50,36 +50,22 @@ func (ps *peerSet) open() {
 	if was {
 		return
 	}
-	ps.follow()
+	ps.follow(ps.disc.Cluster().Known()) // removed brokers may still be decommissioning (O10)
 	ps.work.start(ps.schedulePings)
 	ps.work.start(func() {
-		tick := time.NewTicker(max(ps.cfg.HeartbeatInterval, followInterval))
-		defer tick.Stop()
-		for {
-			select {
-			case <-tick.C:
-				ps.follow()
-			case <-ps.ctx.Done():
-				return
-			}
+		for wait.Sleep(ps.ctx, max(ps.cfg.HeartbeatInterval, followInterval)) {
+			ps.follow(ps.disc.Cluster().Size())
 		}
 	})
 }
 
-// follow starts links to brokers that are new in the list. The first call also starts links to removed
-// brokers, which may still be decommissioning (O10). Those links end when nobody responds.
-func (ps *peerSet) follow() {
-	c := ps.disc.Cluster()
+// follow starts the missing links to the first n brokers.
+func (ps *peerSet) follow(n int) {
 	ps.mu.Lock()
-	before, most := ps.size, c.Size()
-	if before == 0 {
-		most = c.Known()
-	}
-	ps.size = c.Size()
-	for o := range topology.Ordinal(most) {
+	defer ps.mu.Unlock()
+	for o := range topology.Ordinal(n) {
 		ps.begin(o)
 	}
-	ps.mu.Unlock()
 }
 
 // begin starts the link to a broker, unless there is one. The caller holds mu.
@@ -142,14 +128,17 @@ func (ps *peerSet) cutOthers(info topology.BrokerInfo) {
 // incarnation. A delayed hello from an earlier start on the same disk ends nothing.
 func (ps *peerSet) heard(info topology.BrokerInfo, from net.Addr) {
 	ps.accepted.cutAccepted(func(b topology.BrokerInfo) bool { return supersedes(info, b) })
+	_, known := ps.host(info.Ordinal)
 	ps.mu.Lock()
+	if known && ps.opened {
+		ps.begin(info.Ordinal)
+	}
 	l := ps.links[info.Ordinal]
 	if l != nil {
 		l.hello, l.came = time.Now(), hostOf(from)
 	}
 	ps.mu.Unlock()
 	if l == nil {
-		ps.meet(info.Ordinal)
 		return
 	}
 	if s := l.session(); s == nil {
@@ -168,21 +157,6 @@ func hostOf(from net.Addr) string {
 		return host.String()
 	}
 	return ""
-}
-
-// meet starts a link to a broker that sent a hello and has none: a new broker, or a removed one that has
-// restarted.
-func (ps *peerSet) meet(o topology.Ordinal) {
-	ps.mu.Lock()
-	opened := ps.opened
-	ps.mu.Unlock()
-	if _, known := ps.host(o); !known || !opened {
-		return
-	}
-	ps.follow()
-	ps.mu.Lock()
-	defer ps.mu.Unlock()
-	ps.begin(o)
 }
 
 // vouch rejects a hello from a new incarnation while the current one still responds at the listed address.

@@ -90,12 +90,14 @@ func TestARestartIsNoticedByItsHello(t *testing.T) {
 }
 
 // O14: a peer that hangs is a peer that is down; and it holds up nobody else.
-func TestAPeerThatHangsIsDown(t *testing.T) {
+func TestAPeerThatHangsIsDown(t *testing.T) { inBubble(t, testAPeerThatHangsIsDown) }
+
+func inBubble(t *testing.T, test func(*testing.T)) {
 	// http2 keeps channels in a global sync.Pool, and a channel must not enter or leave a bubble.
 	emptyPools := func() { runtime.GC(); runtime.GC() }
 	emptyPools()
 	defer emptyPools()
-	synctest.Test(t, testAPeerThatHangsIsDown)
+	synctest.Test(t, test)
 }
 
 func testAPeerThatHangsIsDown(t *testing.T) {
