@@ -139,6 +139,22 @@ func (m *Members) Left() error {
 	return m.keep(c, true)
 }
 
+// Learn records the host that an admitted peer reports, unless its ordinal has one. This broker may have
+// missed every list with that peer, and still need its vote and its records (O10).
+func (m *Members) Learn(o topology.Ordinal, host string) {
+	if _, known := m.Cluster().Host(o); known || checkHost(host) != nil {
+		return
+	}
+	m.changing.Lock()
+	defer m.changing.Unlock()
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if c := &m.cluster; int(o) >= c.Size() {
+		c.left = slices.Concat(c.left, make([]string, max(0, int(o)+1-c.Known())))
+		c.left[int(o)-c.Size()] = host
+	}
+}
+
 // set adopts a list unless it is invalid or older than the current one (R4).
 func (m *Members) set(c Cluster) {
 	m.changing.Lock()

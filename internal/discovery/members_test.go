@@ -228,3 +228,32 @@ func TestEpochLineAfterFileWithoutOne(t *testing.T) {
 		}
 	}
 }
+
+func TestLearnAddsOnlyUnknownHosts(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m, set := follow(t, 0, "", &bytes.Buffer{})
+		check := func(c discovery.Cluster, size int, want ...string) {
+			t.Helper()
+			if c.Size() != size || c.Known() != len(want) {
+				t.Errorf("size %d with %d known, want %d with %d", c.Size(), c.Known(), size, len(want))
+			}
+			for o, host := range want {
+				if got, ok := c.Host(topology.Ordinal(o)); got != host || ok != (host != "") {
+					t.Errorf("Host(%d) = %q, %v; want %q", o, got, ok, host)
+				}
+			}
+		}
+		set(1, "a", "b")
+		set(2, "a")
+		m.Learn(0, "listed")
+		m.Learn(1, "removed")
+		m.Learn(3, "d")
+		m.Learn(4, "invalid:80")
+		earlier := m.Cluster()
+		m.Learn(2, "c")
+		check(earlier, 1, "a", "b", "", "d")
+		check(m.Cluster(), 1, "a", "b", "c", "d")
+		set(3, "a", "b", "moved")
+		check(m.Cluster(), 3, "a", "b", "moved", "d")
+	})
+}

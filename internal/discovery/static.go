@@ -15,24 +15,24 @@ import (
 type Cluster struct {
 	Epoch int64    // grows with each change of Hosts (R4)
 	Hosts []string // by ordinal; never empty
-	left  []string // of the ordinals from len(Hosts) on that earlier lists had
+	left  []string // of the ordinals from len(Hosts) on, from earlier lists or Learn; "" if unknown
 
 	declared int64 // N of the latest "# epoch N" line of a brokers file, or 0
 	modified int64 // modification time of the brokers file in Unix milliseconds, or 0
 }
 
-// Host is where the broker o is, also one that has left the list; false when no list had it.
+// Host returns the host of broker o, which may have left the list, or false if it is unknown.
 func (c Cluster) Host(o topology.Ordinal) (string, bool) {
 	switch i := int(o) - len(c.Hosts); {
 	case o >= 0 && i < 0:
 		return c.Hosts[o], true
 	case i >= 0 && i < len(c.left):
-		return c.left[i], true
+		return c.left[i], c.left[i] != ""
 	}
 	return "", false
 }
 
-// Known is how many ordinals Host knows: those of the list, and those beyond it that earlier lists had.
+// Known returns the highest ordinal that Host knows, plus one.
 func (c Cluster) Known() int { return len(c.Hosts) + len(c.left) }
 
 // Size is N, the number of brokers.

@@ -54,6 +54,9 @@ func (n *node) connectOwnership() {
 		if err := n.owner.Admit(peer); err != nil {
 			return err
 		}
+		if n.members.Dynamic != nil {
+			n.members.Dynamic.Learn(peer.Ordinal, peer.Host)
+		}
 		return n.levels.Adopt(peer, n.owner.ClusterID())
 	})
 	n.gossip.RegisterGenListener(func(ctx context.Context, from topology.Ordinal, req any) (any, error) {
