@@ -353,3 +353,6 @@ func entryBound(key, value []byte) int64 {
 	const nodeAndHeads = 96 + 8 + 8 + 12
 	return int64(len(key) + len(value) + nodeAndHeads)
 }
+
+// syncDir makes the names in dir durable.
+func syncDir(dir string) error { return vfs.OS{}.SyncDir(dir) }
