@@ -1,10 +1,12 @@
 package adminhttp
 
 import (
+	"fmt"
 	"net/http"
 	"net/http/pprof"
 	runtimepprof "runtime/pprof"
 	"strings"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
@@ -12,14 +14,15 @@ import (
 	"github.com/skeinmq/skein/internal/transport/httpd"
 )
 
-// metricsHandler serves the metrics. A collector that fails is logged and omitted.
+// metricsHandler serves the metrics. A collector that fails is logged and omitted. The log is sampled,
+// because a scraper that disconnects causes an error for each remaining metric.
 func (a *API) metricsHandler() http.Handler {
 	g := a.Gatherer
 	if g == nil {
 		g = prometheus.NewRegistry()
 	}
 	return promhttp.HandlerFor(g, promhttp.HandlerOpts{
-		ErrorLog:            promLog{a.Logger},
+		ErrorLog:            promLog{a.Logger.Sample(&zerolog.BurstSampler{Burst: 1, Period: time.Second})},
 		ErrorHandling:       promhttp.ContinueOnError,
 		MaxRequestsInFlight: 4,
 		EnableOpenMetrics:   true,
@@ -29,7 +32,7 @@ func (a *API) metricsHandler() http.Handler {
 type promLog struct{ log zerolog.Logger }
 
 func (l promLog) Println(v ...any) {
-	l.log.Error().Interface("detail", v).Msg("failed to collect a metric")
+	l.log.Error().Str("detail", fmt.Sprint(v...)).Msg("failed to serve a metric")
 }
 
 // registerPprof adds the profiles of the process (go tool pprof http://host:9253/debug/pprof/profile).
