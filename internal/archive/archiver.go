@@ -128,7 +128,7 @@ func (a *Archiver) refresh() {
 	a.epoch = a.cfg.Claim.Epoch()
 	logs := make(map[topology.LogID]*ledLog, len(led))
 	for _, settings := range led {
-		l := a.lookup(settings.ID)
+		l := a.ledLogs()[settings.ID]
 		if l == nil || l.generation != settings.Generation {
 			l = &ledLog{id: settings.ID, generation: settings.Generation, retainedAt: time.Now()}
 		}
@@ -151,7 +151,13 @@ func (a *Archiver) ledLogs() map[topology.LogID]*ledLog {
 	return a.logs
 }
 
-func (a *Archiver) lookup(log topology.LogID) *ledLog { return a.ledLogs()[log] }
+// lookup returns nil unless the last step found this broker leading the log's current generation (A2).
+func (a *Archiver) lookup(log topology.LogID) *ledLog {
+	if l := a.ledLogs()[log]; l != nil && l.generation == a.cfg.Logs.Generation(log) {
+		return l
+	}
+	return nil
+}
 
 func (a *Archiver) wakeTransfers() {
 	wait.Signal(a.wake)
@@ -180,19 +186,16 @@ func (a *Archiver) bounds(log topology.LogID) (start, local topology.Offset) {
 	return local, local
 }
 
-// State returns the extent of a log's archive. It reports false unless this broker leads the log and
-// knows its objects.
-func (a *Archiver) State(log topology.LogID) (State, bool) {
-	l := a.lookup(log)
-	if l == nil {
-		return State{}, false
+// State returns the extent of a log's archive. Unless this broker leads the log and knows its objects,
+// it returns only the evicted offsets, and false.
+func (a *Archiver) State(log topology.LogID) (s State, known bool) {
+	if l := a.lookup(log); l != nil {
+		l.mu.Lock()
+		if known = l.listed && !l.diverged; known && !l.needsBase() {
+			s = State{End: l.end, Base: l.base}
+		}
+		l.mu.Unlock()
 	}
-	l.mu.Lock()
-	s, known := State{End: l.end, Base: l.base}, l.listed && !l.diverged
-	if l.needsBase() {
-		s = State{}
-	}
-	l.mu.Unlock()
 	start, local := a.bounds(log) // second, because retention moves the end past offsets that no object holds
 	s.Start, s.End = start, max(s.End, local)
 	return s, known

@@ -38,6 +38,8 @@ type Logs interface {
 	committed.Source
 	// Led returns the logs that this broker leads.
 	Led() []Log
+	// Generation returns the version of a log's current generation, whichever broker leads it.
+	Generation(log topology.LogID) topology.Version
 	// Info describes the local copy, with the high watermark of the quorum.
 	Info(log topology.LogID) data.LogInfo
 	// Backlog, CountExpired and SetStart are those of data.Store.

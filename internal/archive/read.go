@@ -93,7 +93,7 @@ func (a *Archiver) tryRead(l *ledLog, principal string, from, to topology.Offset
 	objects := l.cover[l.search(from):]
 	l.mu.Unlock()
 	if len(objects) == 0 || objects[0].First > from {
-		return r, nil, a.unreadable(l, fmt.Errorf("offset %d: %w", from, ErrMissing))
+		return r, nil, a.unreadable(l, from, fmt.Errorf("offset %d: %w", from, ErrMissing))
 	}
 	o := objects[0]
 	blocks, done, err := a.index(l, o, principal, false)
@@ -195,7 +195,7 @@ func (a *Archiver) downloaded(l *ledLog, o Object, bytes int, err error) error {
 	case err == nil:
 		a.metrics.read.Add(float64(bytes))
 	case errors.Is(err, ErrDamaged) || errors.Is(err, objectstore.ErrNotFound):
-		return a.unreadable(l, fmt.Errorf("%s: %w", o.Key(l.id), err))
+		return a.unreadable(l, o.Next-1, fmt.Errorf("%s: %w", o.Key(l.id), err))
 	default:
 		a.metrics.errors.WithLabelValues("read").Inc()
 	}
@@ -203,7 +203,11 @@ func (a *Archiver) downloaded(l *ledLog, o Object, bytes int, err error) error {
 }
 
 // unreadable reports damage to the archive, and has the log listed again in case it was repaired.
-func (a *Archiver) unreadable(l *ledLog, err error) error {
+// It reports nothing if retention or another leader may have deleted the offset during the read.
+func (a *Archiver) unreadable(l *ledLog, at topology.Offset, err error) error {
+	if start, _ := a.bounds(l.id); at < start || a.lookup(l.id) != l {
+		return err
+	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if time.Since(l.unreadableAt) >= maxRetryDelay {
@@ -253,7 +257,7 @@ func (a *Archiver) spans(ctx context.Context, log topology.LogID, from, to topol
 		l.mu.Unlock()
 		for ; from < to; objects = objects[1:] {
 			if len(objects) == 0 || objects[0].First > from {
-				return nil, a.unreadable(l, fmt.Errorf("offset %d: %w", from, ErrMissing))
+				return nil, a.unreadable(l, from, fmt.Errorf("offset %d: %w", from, ErrMissing))
 			}
 			spans = append(spans, TimeSpan{From: from, To: min(objects[0].Next, to), Bound: bound(objects[0])})
 			from = objects[0].Next

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/skeinmq/skein/internal/archive/objectstore/storetest"
 	"github.com/skeinmq/skein/internal/base/fair"
 	"github.com/skeinmq/skein/internal/core"
@@ -88,4 +89,88 @@ func TestTimesAreFoundWithoutScanning(t *testing.T) {
 			t.Errorf("%d objects were read", gets)
 		}
 	})
+}
+
+func (l *leader) wantDamageReports(want float64) {
+	l.t.Helper()
+	if got := testutil.ToFloat64(l.metrics.unreadable); got != want {
+		l.t.Errorf("damage was reported %v times, want %v", got, want)
+	}
+}
+
+// A paused broker can lead again before its next step notices that another broker has led.
+func TestA2ListingEndsWithItsGeneration(t *testing.T) {
+	inWorld(t, func(w *world) {
+		paused := w.elect()
+		w.produce(5, 1000)
+		w.pass(settle)
+		successor := w.elect()
+		w.produce(5, 1000)
+		w.pass(settle)
+		successor.stop()
+		w.locked(func() {
+			w.generation++
+			paused.term, paused.local, paused.knownEnd = w.generation, w.start, w.end
+		})
+		paused.wantBounds(0, 30)
+		if s, known := paused.State(testLog); known || s != (State{End: 30}) {
+			t.Errorf("before a new listing, the state is %+v and known=%t", s, known)
+		}
+		if err := paused.readAll(); err != nil {
+			t.Error(err)
+		}
+		paused.wantDamageReports(0)
+	})
+}
+
+// The logical start can pass an offset after a reader has checked it.
+func TestA5ExpiredRecordsAreNotDamage(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.settings.Retention = Limits{Age: time.Hour}
+		l := w.elect()
+		w.produce(5, 1000)
+		w.pass(2 * time.Hour)
+		w.produce(5, 1000)
+		w.pass(settle)
+		l.wantBounds(15, 30)
+		if _, err := l.Read(t.Context(), testLog, 14, 30, 1, true); !errors.Is(err, topology.ErrUnavailable) {
+			t.Errorf("read: %v", err)
+		}
+		if _, err := l.TimeSpans(t.Context(), testLog, 14, 30); !errors.Is(err, topology.ErrUnavailable) {
+			t.Errorf("search by time: %v", err)
+		}
+		l.wantDamageReports(0)
+
+		_ = w.store.Delete(t.Context(), w.objects()[0])
+		_ = l.readAll()
+		l.wantDamageReports(1)
+	})
+}
+
+func TestA5DownloadOfADeletedObjectIsNotDamage(t *testing.T) {
+	for name, overtake := range map[string]func(*leader){
+		"by DeleteRecords":   func(l *leader) { l.world.starts, l.knownStarts = 16, 16 },
+		"by a leader change": func(l *leader) { l.generation++; l.term++ },
+	} {
+		t.Run(name, func(t *testing.T) {
+			inWorld(t, func(w *world) {
+				l := w.elect()
+				w.produce(5, 1000)
+				w.pass(settle)
+				_ = w.store.Delete(t.Context(), w.objects()[0])
+				w.store.SetFaults(func(op storetest.Op, _ string) storetest.Fault {
+					if op == storetest.OpGet {
+						w.locked(func() { overtake(l) })
+					}
+					return storetest.None
+				})
+				_, _ = l.Read(t.Context(), testLog, 0, 15, 1, false)
+				w.pass(0)
+				if gets := w.store.Requests(storetest.OpGet); gets != 1 {
+					t.Fatalf("%d downloads", gets)
+				}
+				l.wantDamageReports(0)
+			})
+		})
+	}
 }

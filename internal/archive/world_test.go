@@ -272,6 +272,8 @@ func (v leaderLogs) Led() []Log {
 	return []Log{log}
 }
 
+func (v leaderLogs) Generation(topology.LogID) topology.Version { return v.Led()[0].Generation }
+
 func (v leaderLogs) Info(topology.LogID) data.LogInfo {
 	l, unlock := v.lock()
 	defer unlock()

@@ -310,6 +310,7 @@ var faults = []fault{
 
 	{"A1", "internal/archive/upload.go", "outcome != committed.Committed ||", "outcome == committed.Marker ||", "TestA1ObjectsHoldOnlyCommittedRecords"},
 	{"A1", "internal/archive/upload.go", "outcome == committed.Undecided ||", "", "TestA1ObjectsHoldOnlyCommittedRecords"},
+	{"A2", "internal/archive/archiver.go", " && l.generation == a.cfg.Logs.Generation(log)", "", "TestA2ListingEndsWithItsGeneration"},
 	{"A2", "internal/archive/log.go", " && l.cover[i].First <= l.end", "", "TestA2UploadsResumeAtAHole"},
 	{"A3", "internal/replication/reads/quorum_start.go", "case missing == 0:", "case true:", "TestA3EarliestIsNeverAboveArchivedRecords"},
 	{"A3", "internal/consuming/logview/follower_start.go", "e.src.HasArchive || ", "", "TestA3FollowerTakesNoEvictionForADeletion"},

@@ -401,12 +401,7 @@ func (e *equipped) OldestCut(ctx context.Context) (archive.Cut, error) { return 
 
 func (e *equipped) Recheck(log topology.LogID, at topology.Offset) { e.archiver.Recheck(log, at) }
 
-func (e *equipped) Archive(log topology.LogID) (s archive.State, listed bool) {
-	if s, listed = e.archiver.State(log); !listed {
-		e.w.do(func() { s = archive.State{Start: e.w.logs[log].start, End: e.w.logs[log].local} })
-	}
-	return s, listed
-}
+func (e *equipped) Archive(log topology.LogID) (archive.State, bool) { return e.archiver.State(log) }
 
 func (e *equipped) Led() (led []archive.Log) {
 	e.w.do(func() {
@@ -420,6 +415,11 @@ func (e *equipped) Led() (led []archive.Log) {
 		}
 	})
 	return led
+}
+
+func (e *equipped) Generation(log topology.LogID) (version topology.Version) {
+	e.w.do(func() { version = e.w.generation(e.w.logs[log].token).Version })
+	return version
 }
 
 func (e *equipped) Info(log topology.LogID) data.LogInfo {

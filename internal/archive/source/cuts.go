@@ -25,14 +25,7 @@ func (l CutLogs) Outcomes(ctx context.Context, log topology.LogID, from, to topo
 }
 
 func (l CutLogs) Archive(log topology.LogID) (archive.State, bool) {
-	if state, listed := l.Archiver.State(log); listed {
-		return state, true
-	}
-	local := l.Info(log).Start // first, because a log has a logical start before it is evicted
-	if start, ok := l.LogicalStart(log); ok {
-		return archive.State{Start: start, End: max(start, local)}, false
-	}
-	return archive.State{Start: local, End: local}, false
+	return l.Archiver.State(log)
 }
 
 func (l CutLogs) Recheck(log topology.LogID, missing topology.Offset) {

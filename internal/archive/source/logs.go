@@ -85,6 +85,15 @@ func (l *Logs) Led() (led []archive.Log) {
 	return led
 }
 
+func (l *Logs) Generation(log topology.LogID) topology.Version {
+	t, ok := l.cfg.Topics.ByID(log.Topic)
+	if !ok {
+		return 0
+	}
+	route, _ := l.cfg.Owner.Route(t.PartitionToken(log.Partition))
+	return route.Generation.Version
+}
+
 func (l *Logs) Info(log topology.LogID) data.LogInfo {
 	info := l.Consumed.Info(log)
 	info.HighWatermark = max(info.HighWatermark, l.HighWatermark(log))
