@@ -296,6 +296,7 @@ func TestAViewAheadOfItsLog(t *testing.T) {
 
 // 5,000 topics with a position each cost nothing at the start, and little to list.
 func TestManyTopics(t *testing.T) {
+	t.Parallel()
 	w := newTestBroker(t)
 	value := offsets.AppendEntry(nil, offsets.Entry{Offset: 1, Version: 1, Reason: offsets.ByPoll, Member: "c"})
 	for i := range 5000 {

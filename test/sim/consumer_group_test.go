@@ -17,6 +17,7 @@ import (
 // TestConsumerGroupSeeds runs a group whose members restart with either protocol, through lost,
 // delayed and repeated requests and failovers (K6 to K9). Its log is a model, which makes it fast.
 func TestConsumerGroupSeeds(t *testing.T) {
+	t.Parallel()
 	first, n := cmp.Or(*firstSeed, 1), cmp.Or(*manySeeds, 30)
 	if *oneSeed > 0 || raceEnabled {
 		first, n = cmp.Or(*oneSeed, 1), 1
@@ -31,6 +32,7 @@ func TestConsumerGroupSeeds(t *testing.T) {
 
 // TestReplicatedConsumerGroupSeeds runs the same group on a simulated cluster.
 func TestReplicatedConsumerGroupSeeds(t *testing.T) {
+	t.Parallel()
 	runSeeds(t, 3, Config{Brokers: 3, Faulty: 20 * time.Second, Every: 1500 * time.Millisecond, Script: func(s *Sim) {
 		l := &groupLog{s: s, id: topology.LogID{Topic: s.topics[0].id}, payloads: map[string][]byte{}, loaded: map[*broker]*groupCoordinator{}}
 		g := startConsumerGroup(s, func(request func(*groupmachine.Machine, time.Time)) {

@@ -8,6 +8,7 @@ import (
 // P15: the leader counts a copy only if that replica has the record, and counts it once it has. One
 // follower at a time is cut off, so every second record is committed with two copies.
 func TestP15CopiesAreStored(t *testing.T) {
+	t.Parallel()
 	for _, interval := range []bool{false, true} {
 		script(t, 5, Config{Interval: interval}, func(s *Sim) {
 			s.ready()

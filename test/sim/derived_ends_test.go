@@ -38,6 +38,7 @@ func (b *broker) truncateToDerived(d topology.Decision) {
 
 // Broker 1 crashes with writes in flight. Its fellow replicas change leaders and leave without it.
 func TestO20ReplicaReturnsAfterItsPeersLeft(t *testing.T) {
+	t.Parallel()
 	scale(t, 6, 6, func(s *Sim) {
 		returning := s.brokers[1]
 		writeAll := func() {
@@ -75,6 +76,7 @@ func TestO20ReplicaReturnsAfterItsPeersLeft(t *testing.T) {
 // O13: a proposer loses its disk when only a broker that is no replica, and so gets no ends, has
 // learned its decision. Only one of the two other replicas has accepted it.
 func TestO13EndsOutliveTheirProposer(t *testing.T) {
+	t.Parallel()
 	scale(t, 4, 4, func(s *Sim) {
 		at := s.natural(2)
 		last := s.write(at, 10*time.Second)

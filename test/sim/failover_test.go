@@ -8,6 +8,7 @@ import (
 )
 
 func TestO8SlowLeaderHandsOverAndBacksOff(t *testing.T) {
+	t.Parallel()
 	for name, slow := range map[string]func(*broker){
 		"disk":    func(b *broker) { b.slowDisk = 3 * time.Second },
 		"process": func(b *broker) { b.pause(700 * time.Millisecond) },
@@ -35,6 +36,7 @@ func TestO8SlowLeaderHandsOverAndBacksOff(t *testing.T) {
 }
 
 func TestO13HistoryWaitsForAbsentReplicas(t *testing.T) {
+	t.Parallel()
 	script(t, 2, Config{Level: topology.Level3, History: 2, PagedFrom: 1}, func(s *Sim) {
 		s.ready()
 		at, leader, absent := s.natural(0), s.brokers[0], s.brokers[2]

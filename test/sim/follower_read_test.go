@@ -22,6 +22,7 @@ func (s *Sim) serveReads() {
 
 // P14: the last record of an idle log is readable on the followers well before the next heartbeat.
 func TestP14FollowersSeeCommitsPromptly(t *testing.T) {
+	t.Parallel()
 	for _, interval := range []bool{false, true} {
 		script(t, 3, Config{Interval: interval}, func(s *Sim) {
 			s.ready()
@@ -76,6 +77,7 @@ func readFromFollowers(limit func(*broker, topology.LogID) topology.Offset) func
 
 // P14: followers and former leaders show only committed records.
 func TestP14FollowersShowOnlyCommittedRecords(t *testing.T) {
+	t.Parallel()
 	script(t, 5, Config{}, readFromFollowers(func(b *broker, log topology.LogID) topology.Offset { return b.store.Info(log).HighWatermark }))
 
 	err := tryScript(5, Config{}, readFromFollowers(func(b *broker, log topology.LogID) topology.Offset { return b.store.Info(log).End }))

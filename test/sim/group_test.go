@@ -16,6 +16,7 @@ import (
 
 // TestKafkaGroupSeeds rebalances and commits through all kinds of faults (K1 to K3).
 func TestKafkaGroupSeeds(t *testing.T) {
+	t.Parallel()
 	first, n := cmp.Or(*firstSeed, 1), cmp.Or(*manySeeds, 20)
 	if *oneSeed > 0 || raceEnabled {
 		first, n = cmp.Or(*oneSeed, 1), 1
@@ -28,6 +29,7 @@ func TestKafkaGroupSeeds(t *testing.T) {
 }
 
 func TestKafkaGroupBugsAreFound(t *testing.T) {
+	t.Parallel()
 	if raceEnabled {
 		t.Skip("the simulation is single-threaded")
 	}

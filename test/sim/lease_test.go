@@ -10,6 +10,7 @@ import (
 // P8: a successor waits only for the granted term. The checker verifies after each step that the
 // old leader's lease has ended by then, even if that leader is alive and unaware of the takeover.
 func TestP8SuccessorWaitsForOneTerm(t *testing.T) {
+	t.Parallel()
 	faults := map[string]func(*Sim, *broker){
 		"killed": func(_ *Sim, b *broker) { b.crash(false) },
 		"paused": func(_ *Sim, b *broker) { b.pause(3 * time.Second) },

@@ -20,6 +20,7 @@ func (b *broker) storeStart(req replication.StartRequest, duringWrite func()) (c
 
 // P9: the decision carries a start that a follower has confirmed, whenever the leader dies.
 func TestP9ConfirmedStartIsDecided(t *testing.T) {
+	t.Parallel()
 	outcomes := map[bool]int{}
 	script(t, 10, Config{}, func(s *Sim) {
 		s.ready()

@@ -310,6 +310,7 @@ var mutations = []struct {
 
 // TestMutationsAreFound: a simulator that never fails proves nothing. Each rule is broken in turn, and found broken.
 func TestMutationsAreFound(t *testing.T) {
+	t.Parallel()
 	if !*allSeeds {
 		t.Skip("needs -all-seeds")
 	}

@@ -8,7 +8,10 @@ import (
 )
 
 // TestM1PlacedSeeds races placed, sparse appends with each other and with ordinary ones.
-func TestM1PlacedSeeds(t *testing.T) { runSeeds(t, 4, Config{Placed: true}) }
+func TestM1PlacedSeeds(t *testing.T) {
+	t.Parallel()
+	runSeeds(t, 4, Config{Placed: true})
+}
 
 // pinHoles records that the offsets of a batch after its records hold none, on every broker.
 func (c *checker) pinHoles(b *broker, log topology.LogID, h recordbatch.Header) {

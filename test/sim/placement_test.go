@@ -15,6 +15,7 @@ import (
 // TestPlacementSeeds mixes scaling, zone loss, zone changes and a rising feature level with all
 // other faults (R5-R8).
 func TestPlacementSeeds(t *testing.T) {
+	t.Parallel()
 	runSeeds(t, 3, placementRun)
 }
 
@@ -22,6 +23,7 @@ var placementRun = Config{Most: 7, Zones: 3, Upgrades: true, Partitions: []int{1
 
 // In this run a replica restarts while all other holders of a decision's log ends are decommissioned.
 func TestO10StoppedReplicaIsAwaited(t *testing.T) {
+	t.Parallel()
 	if err := attemptSeed(216, placementRun); err != nil {
 		t.Fatal(err)
 	}
@@ -88,6 +90,7 @@ func (s *Sim) zoneFault(b *broker, down time.Duration) {
 }
 
 func TestR6ZoneLossAfterScaling(t *testing.T) {
+	t.Parallel()
 	script(t, 1, Config{Most: 6, Zones: 3, Level: topology.Level3, Partitions: []int{24}}, func(s *Sim) {
 		s.ready()
 		for round, n := range []int{4, 6, 5} {
@@ -107,6 +110,7 @@ func TestR6ZoneLossAfterScaling(t *testing.T) {
 // Broker 0 has an empty disk and has never met broker 5. The others restart and have to remember
 // its zone. A broker that did not know it would compute other ranges.
 func TestR7ZoneOfABrokerThatIsDown(t *testing.T) {
+	t.Parallel()
 	script(t, 1, Config{Brokers: 6, Zones: 3, Level: topology.Level3}, func(s *Sim) {
 		s.ready()
 		s.wait(2 * time.Second)
@@ -127,6 +131,7 @@ func TestR7ZoneOfABrokerThatIsDown(t *testing.T) {
 }
 
 func TestR8MixedLevelsDoNotFight(t *testing.T) {
+	t.Parallel()
 	script(t, 1, Config{Brokers: 5, Upgrades: true}, func(s *Sim) {
 		s.ready()
 		for _, o := range []int{1, 2, 3} {
@@ -146,6 +151,7 @@ func TestR8MixedLevelsDoNotFight(t *testing.T) {
 // O13: after genesis, a failover and growth, an idle broker sends digests at a fixed rate and
 // replicates with a bounded number of peers.
 func TestIdleTrafficIsBounded(t *testing.T) {
+	t.Parallel()
 	n := 8
 	if os.Getenv("SKEIN_SOAK") == "1" {
 		n = 100

@@ -23,12 +23,19 @@ func blackouts(level topology.FeatureLevel) Config {
 }
 
 // TestO21BlackoutSeeds cuts the power of any number of brokers, also while they recover.
-func TestO21BlackoutSeeds(t *testing.T) { runSeeds(t, 20, blackouts(topology.Level5)) }
+func TestO21BlackoutSeeds(t *testing.T) {
+	t.Parallel()
+	runSeeds(t, 20, blackouts(topology.Level5))
+}
 
 // Below level 5 a margin is a gap.
-func TestO21BlackoutSeedsAtLevel4(t *testing.T) { runSeeds(t, 11, blackouts(topology.Level4)) }
+func TestO21BlackoutSeedsAtLevel4(t *testing.T) {
+	t.Parallel()
+	runSeeds(t, 11, blackouts(topology.Level4))
+}
 
 func TestO21ScaleBlackoutSeeds(t *testing.T) {
+	t.Parallel()
 	cfg := blackouts(topology.Level5)
 	cfg.Most = 6
 	if !*allSeeds && *manySeeds == 0 && *oneSeed == 0 {
@@ -39,6 +46,7 @@ func TestO21ScaleBlackoutSeeds(t *testing.T) {
 
 // These runs leave gaps that no broker can repair.
 func TestO21PermanentGaps(t *testing.T) {
+	t.Parallel()
 	scaling := blackouts(topology.Level5)
 	scaling.Most = 6
 	for seed, cfg := range map[uint64]Config{
@@ -55,6 +63,7 @@ func TestO21PermanentGaps(t *testing.T) {
 
 // A majority loses acknowledged records with its power. The range resumes above them.
 func TestO21MajorityResumesWithoutReusingOffsets(t *testing.T) {
+	t.Parallel()
 	for _, c := range []struct{ brokers, cut int }{{1, 1}, {2, 2}, {3, 2}, {3, 3}} {
 		t.Run(fmt.Sprintf("%d of %d", c.cut, c.brokers), func(t *testing.T) {
 			cfg := blackouts(topology.Level5)
@@ -76,6 +85,7 @@ func TestO21MajorityResumesWithoutReusingOffsets(t *testing.T) {
 
 // The third replica may have the only copy, so the other two wait for it.
 func TestO21RangeWaitsForEveryReplica(t *testing.T) {
+	t.Parallel()
 	script(t, 2, blackouts(topology.Level5), func(s *Sim) {
 		at, _ := s.writeUnflushed(5)
 		s.wait(200 * time.Millisecond)
@@ -93,6 +103,7 @@ func TestO21RangeWaitsForEveryReplica(t *testing.T) {
 
 // If the third disk is lost too, an operator can resume the range on the heirs (O17).
 func TestO21OperatorResumesWithHeirs(t *testing.T) {
+	t.Parallel()
 	script(t, 2, blackouts(topology.Level5), func(s *Sim) {
 		s.ready()
 		at := s.natural(0)
@@ -115,6 +126,7 @@ func TestO21OperatorResumesWithHeirs(t *testing.T) {
 
 // Release 0.3.0 renewed disk ids without recording the former ones.
 func TestO21FormerIDsAreInferred(t *testing.T) {
+	t.Parallel()
 	script(t, 2, blackouts(topology.Level4), func(s *Sim) {
 		at, last := s.writeUnflushed(5)
 		s.wait(200 * time.Millisecond) // until every disk has the log

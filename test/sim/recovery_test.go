@@ -12,6 +12,7 @@ import (
 // O17: the only surviving replica was down during the last decisions, and their ends were lost with
 // the other two disks. A fourth broker knows the decisions. Either may get the operator's request.
 func TestO17SurvivorMissedDecisions(t *testing.T) {
+	t.Parallel()
 	for _, missed := range []int{1, 3} {
 		for _, askSurvivor := range []bool{true, false} {
 			t.Run(fmt.Sprintf("missed=%d,askSurvivor=%v", missed, askSurvivor), func(t *testing.T) {

@@ -35,20 +35,33 @@ func attemptSeed(seed uint64, cfg Config) error {
 }
 
 // TestSeeds runs clusters with all kinds of faults.
-func TestSeeds(t *testing.T) { runSeeds(t, 90, Config{}) }
+func TestSeeds(t *testing.T) {
+	t.Parallel()
+	runSeeds(t, 90, Config{})
+}
 
 // TestT3TopicChurnSeeds deletes, re-creates and grows a topic in every run; the other tests do so in
 // half of theirs.
-func TestT3TopicChurnSeeds(t *testing.T) { runSeeds(t, 10, Config{Churn: true}) }
+func TestT3TopicChurnSeeds(t *testing.T) {
+	t.Parallel()
+	runSeeds(t, 10, Config{Churn: true})
+}
 
 // TestF10SeedsWithFlushInterval acknowledges from page caches: a power cut counts as a lost disk (P5).
-func TestF10SeedsWithFlushInterval(t *testing.T) { runSeeds(t, 40, Config{Interval: true}) }
+func TestF10SeedsWithFlushInterval(t *testing.T) {
+	t.Parallel()
+	runSeeds(t, 40, Config{Interval: true})
+}
 
 // TestScaleSeeds changes the number of brokers all the time, with all kinds of faults (R4, O9, O10).
-func TestScaleSeeds(t *testing.T) { runSeeds(t, 54, Config{Most: 6}) }
+func TestScaleSeeds(t *testing.T) {
+	t.Parallel()
+	runSeeds(t, 54, Config{Most: 6})
+}
 
 // TestF10ScaleSeedsWithFlushInterval is both at once.
 func TestF10ScaleSeedsWithFlushInterval(t *testing.T) {
+	t.Parallel()
 	runSeeds(t, 20, Config{Most: 6, Interval: true})
 }
 
@@ -80,6 +93,7 @@ func runSeeds(t *testing.T, n int, cfg Config) {
 
 // TestRunsRepeat: the same seed gives the same run, event by event. Without it no failure could be looked at.
 func TestRunsRepeat(t *testing.T) {
+	t.Parallel()
 	seeds := uint64(20)
 	if raceEnabled || !*allSeeds {
 		seeds = 1
@@ -96,6 +110,7 @@ func TestRunsRepeat(t *testing.T) {
 
 // In these runs, a topic is deleted while its pending batch needs a follower that is catching up (T3).
 func TestT3DeletionEndsAPendingBatch(t *testing.T) {
+	t.Parallel()
 	for seed, cfg := range map[uint64]Config{1798294575657486: {}, 1798294736824430: {Churn: true}} {
 		if err := attemptSeed(seed, cfg); err != nil {
 			t.Error(err)
@@ -105,6 +120,7 @@ func TestT3DeletionEndsAPendingBatch(t *testing.T) {
 
 // These runs reach rare cases that the simulator must not mistake for protocol faults.
 func TestRareRuns(t *testing.T) {
+	t.Parallel()
 	for _, run := range []struct {
 		what string
 		seed uint64

@@ -26,6 +26,7 @@ func (s *Sim) ring(bound time.Duration) {
 
 // O9: a new broker leads its half and takes writes while nobody can copy anything to it.
 func TestO9SplitCopiesNothing(t *testing.T) {
+	t.Parallel()
 	scale(t, 3, 6, func(s *Sim) {
 		for i := range 6 {
 			s.write(s.natural(topology.Ordinal(i)), 2*time.Second) // the tokens, not the brokers
@@ -44,6 +45,7 @@ func TestO9SplitCopiesNothing(t *testing.T) {
 
 // O9: a cluster of one broker grows to three.
 func TestO9OneBrokerGrows(t *testing.T) {
+	t.Parallel()
 	scale(t, 1, 3, func(s *Sim) {
 		at := s.natural(2)
 		s.write(at, 2*time.Second)
@@ -56,6 +58,7 @@ func TestO9OneBrokerGrows(t *testing.T) {
 
 // O10: brokers that are to leave go once all that they hold is elsewhere, and what was written with them is there.
 func TestO10DecommissioningBrokersDrain(t *testing.T) {
+	t.Parallel()
 	scale(t, 6, 7, func(s *Sim) {
 		for i := range 6 {
 			s.write(s.natural(topology.Ordinal(i)), 2*time.Second)
@@ -71,6 +74,7 @@ func TestO10DecommissioningBrokersDrain(t *testing.T) {
 
 // O9, R4: N changes back while a new broker is being added, in each moment of that.
 func TestO9ChangesItsMind(t *testing.T) {
+	t.Parallel()
 	scale(t, 3, 4, func(s *Sim) {
 		for range 4 {
 			s.resize(4)
@@ -84,6 +88,7 @@ func TestO9ChangesItsMind(t *testing.T) {
 
 // O9: the new broker, the leader that splits, or a follower crashes in the moment of the split.
 func TestO9CrashInASplit(t *testing.T) {
+	t.Parallel()
 	for victim := range topology.Ordinal(4) {
 		scale(t, 3, 4, func(s *Sim) {
 			s.write(s.natural(3), 2*time.Second)
@@ -110,6 +115,7 @@ func TestO9CrashInASplit(t *testing.T) {
 
 // O17: two of three disks are lost for good. The one that is left goes on by the word of an operator, above what was given.
 func TestO17RecoverFromAMinority(t *testing.T) {
+	t.Parallel()
 	script(t, stories, Config{}, func(s *Sim) {
 		s.ready()
 		at := s.natural(0)
@@ -175,6 +181,7 @@ func lateJoin(s *Sim) {
 
 // F6, O10: a joint decision that was accepted is finished by whoever finds it, in both generations.
 func TestF6LateJoin(t *testing.T) {
+	t.Parallel()
 	cfg := Config{Brokers: 4, Most: 5, Partitions: []int{6}}
 	script(t, stories, cfg, lateJoin)
 	if raceEnabled {
@@ -216,6 +223,7 @@ func exReplica(s *Sim) {
 
 // P6: what a broker holds of a range that it is no replica of any more is known to be decided, and fetched from it.
 func TestP6ExReplicasServe(t *testing.T) {
+	t.Parallel()
 	cfg := Config{Brokers: 3, Most: 6, Partitions: []int{6}}
 	script(t, stories, cfg, exReplica)
 	if raceEnabled {

@@ -22,6 +22,7 @@ const stories = 8 // seeds of each story
 // F1.1: 0 and 1 hold a record, 2 has not got it. 0 loses its disk. What 0 comes back with must not vote together with 2:
 // nothing can be decided before 1 is back.
 func TestF1NewDiskDoesNotVoteAwayWhatTheOldOneHeld(t *testing.T) {
+	t.Parallel()
 	script(t, stories, Config{}, func(s *Sim) {
 		s.ready()
 		at := s.natural(0)
@@ -43,6 +44,7 @@ func TestF1NewDiskDoesNotVoteAwayWhatTheOldOneHeld(t *testing.T) {
 
 // F1.3: a replica that has sealed and lost its disk takes nothing in the old generation.
 func TestF1NewDiskTakesNothingInTheOldGeneration(t *testing.T) {
+	t.Parallel()
 	script(t, stories, Config{}, func(s *Sim) {
 		s.ready()
 		at := s.natural(0)
@@ -61,6 +63,7 @@ func TestF1NewDiskTakesNothingInTheOldGeneration(t *testing.T) {
 
 // F2, O15: a leader that is back before anybody missed it does not go on: it closes its generation and opens the next.
 func TestF2RestartedLeaderOpensTheNextGeneration(t *testing.T) {
+	t.Parallel()
 	script(t, stories, Config{}, func(s *Sim) {
 		s.ready()
 		at := s.natural(0)
@@ -76,6 +79,7 @@ func TestF2RestartedLeaderOpensTheNextGeneration(t *testing.T) {
 
 // F2: so does one that lost its disk and hears that it leads.
 func TestF2LeaderWithANewDiskDoesNotLead(t *testing.T) {
+	t.Parallel()
 	script(t, stories, Config{}, func(s *Sim) {
 		s.ready()
 		at := s.natural(0)
@@ -136,6 +140,7 @@ func lateAccept(s *Sim) {
 
 // F3: an acceptance with a lower ballot does not take the place of one with a higher.
 func TestF3LateAcceptOfALowerBallot(t *testing.T) {
+	t.Parallel()
 	script(t, stories, Config{}, lateAccept)
 	if raceEnabled {
 		return
@@ -149,6 +154,7 @@ func TestF3LateAcceptOfALowerBallot(t *testing.T) {
 
 // F4, P5: the leader's own writes fail. Its offsets are not given again; another one leads soon.
 func TestF4WritesOfTheLeaderFail(t *testing.T) {
+	t.Parallel()
 	script(t, stories, Config{}, func(s *Sim) {
 		s.ready()
 		at := s.natural(0)
@@ -162,6 +168,7 @@ func TestF4WritesOfTheLeaderFail(t *testing.T) {
 
 // F5: nothing is written in several generations; the next record still follows the last.
 func TestF5NothingIsWrittenInAGeneration(t *testing.T) {
+	t.Parallel()
 	script(t, stories, Config{}, func(s *Sim) {
 		s.ready()
 		at := s.natural(0)
@@ -181,6 +188,7 @@ func TestF5NothingIsWrittenInAGeneration(t *testing.T) {
 // F9, O2: a record is on the old leader alone when its generation is closed. It is copied first, so it outlives the disk of
 // the old leader.
 func TestF9WhatOnlyTheOldLeaderHoldsIsCopied(t *testing.T) {
+	t.Parallel()
 	script(t, stories, Config{}, func(s *Sim) {
 		s.ready()
 		at := s.natural(0)
@@ -207,6 +215,7 @@ func TestF9WhatOnlyTheOldLeaderHoldsIsCopied(t *testing.T) {
 // F13, P2: a follower never hears how its generation ended, and gets a frame of the next one. It takes nothing before it
 // knows.
 func TestF13FrameOfAGenerationThatIsNotKnown(t *testing.T) {
+	t.Parallel()
 	script(t, stories, Config{}, func(s *Sim) {
 		s.ready()
 		at := s.natural(0)
@@ -232,6 +241,7 @@ func TestF13FrameOfAGenerationThatIsNotKnown(t *testing.T) {
 // F16: of two brokers one is back with an empty disk. The survivor decides alone, and nothing is lost. While one is away
 // nothing can be written.
 func TestF16TwoBrokers(t *testing.T) {
+	t.Parallel()
 	script(t, stories, Config{Brokers: 2}, func(s *Sim) {
 		s.ready()
 		at := s.natural(0)
@@ -250,6 +260,7 @@ func TestF16TwoBrokers(t *testing.T) {
 // F20, P8: the leader is cut off from one follower only, the natural leader, which comes back and takes the range. The
 // other follower feeds the lease of the old one until it has promised: never two at a time.
 func TestF20ReturnWhileTheLeaderIsCutOff(t *testing.T) {
+	t.Parallel()
 	script(t, stories, Config{}, func(s *Sim) {
 		s.ready()
 		at := s.natural(0)
@@ -265,6 +276,7 @@ func TestF20ReturnWhileTheLeaderIsCutOff(t *testing.T) {
 // F20, P8: two goodbyes, one right after the other. The first leader hears nothing and has its lease for a while; the second
 // one stops at once, and the third still waits for the first.
 func TestF20TwoGoodbyes(t *testing.T) {
+	t.Parallel()
 	script(t, stories, Config{}, func(s *Sim) {
 		s.ready()
 		s.wait(time.Second)
@@ -288,6 +300,7 @@ func TestF20TwoGoodbyes(t *testing.T) {
 
 // F22: the ports of gossip are open and those for data are blocked: the leader is up, and replicates nothing.
 func TestF22DataPortBlocked(t *testing.T) {
+	t.Parallel()
 	script(t, stories, Config{}, func(s *Sim) {
 		s.ready()
 		at := s.natural(0)
@@ -302,6 +315,7 @@ func TestF22DataPortBlocked(t *testing.T) {
 // F22, O7: one wrong suspicion seals one replica, and its proposer is gone. The generation is finished, and all three take
 // part again.
 func TestF22OneWrongSuspicion(t *testing.T) {
+	t.Parallel()
 	script(t, stories, Config{}, func(s *Sim) {
 		s.ready()
 		at := s.natural(0)
@@ -322,6 +336,7 @@ func TestF22OneWrongSuspicion(t *testing.T) {
 
 // O8: a killed leader is missed at once where its connections are reset, and within the failure timeout else.
 func TestO8Failover(t *testing.T) {
+	t.Parallel()
 	script(t, 3*stories, Config{}, func(s *Sim) {
 		s.ready()
 		at := s.natural(0)
@@ -335,6 +350,7 @@ func TestO8Failover(t *testing.T) {
 
 // O8: a goodbye waits for no timeout.
 func TestO8Goodbye(t *testing.T) {
+	t.Parallel()
 	script(t, 3*stories, Config{}, func(s *Sim) {
 		s.ready()
 		s.wait(time.Second)
@@ -349,6 +365,7 @@ func TestO8Goodbye(t *testing.T) {
 
 // O11: nothing is decided before all brokers have answered.
 func TestO11GenesisWaitsForAll(t *testing.T) {
+	t.Parallel()
 	script(t, stories, Config{}, func(s *Sim) {
 		s.alone(s.brokers[2], true)
 		s.wait(5 * time.Second)
@@ -360,6 +377,7 @@ func TestO11GenesisWaitsForAll(t *testing.T) {
 
 // O11: a genesis that its proposer did not end is ended by another one, as it was begun.
 func TestO11GenesisIsFinishedByAnother(t *testing.T) {
+	t.Parallel()
 	script(t, stories, Config{}, func(s *Sim) {
 		accepted := 0
 		s.net.filter = func(from, to topology.Ordinal, msg any) bool {
@@ -379,6 +397,7 @@ func TestO11GenesisIsFinishedByAnother(t *testing.T) {
 
 // O12: a copy of a disk from an earlier start is put back. It is refused, and stays refused.
 func TestO12RestoredCopy(t *testing.T) {
+	t.Parallel()
 	script(t, stories, Config{}, func(s *Sim) {
 		s.ready()
 		at := s.natural(0)
@@ -403,6 +422,7 @@ func TestO12RestoredCopy(t *testing.T) {
 
 // O14: after a power cut of all, two of three are enough to go on with everything.
 func TestO14TwoOfThreeStart(t *testing.T) {
+	t.Parallel()
 	script(t, stories, Config{}, func(s *Sim) {
 		s.ready()
 		for o := range topology.Ordinal(3) {
@@ -429,6 +449,7 @@ func TestO14TwoOfThreeStart(t *testing.T) {
 
 // P4: a tail cannot be cut as the disk fails. Nobody is shown what it holds.
 func TestP4CutFails(t *testing.T) {
+	t.Parallel()
 	script(t, stories, Config{}, func(s *Sim) {
 		s.ready()
 		at := s.natural(0)
@@ -472,6 +493,7 @@ func (s *Sim) logOf(at token.Token) topology.LogID {
 // O11, R4: N is lowered between the promises and the decision of genesis. The decision must not give
 // the old N the new epoch, because the larger N wins at equal epochs.
 func TestO11ScaleDownDuringGenesis(t *testing.T) {
+	t.Parallel()
 	script(t, stories, Config{Brokers: 4, Most: 5}, func(s *Sim) {
 		lowered := false
 		s.net.filter = func(_, _ topology.Ordinal, msg any) bool {
