@@ -134,17 +134,17 @@ func TestFullDisk(t *testing.T) {
 
 	// 4. Retention frees space; the foreign file stays. Produce works again by itself.
 	b.Must(t, http.StatusOK, "PATCH", harness.AdminPort, "/v1/topics/full", `{"config":{"retentionBytes":1048576}}`)
-	harness.Eventually(t, time.Minute, "produce works again after retention", func() bool {
+	harness.Eventually(t, time.Minute, "each partition is within 4 MiB and produce works again", func() bool {
 		status, err := b.Produce("full", "k", `{"a":1}`)
+		for _, l := range b.Topic(t, "full").Logs { // trimming one partition can free enough to produce
+			if l.Bytes > 4<<20 {
+				return false
+			}
+		}
 		return err == nil && status == http.StatusOK
 	})
 	if !b.Alive() || b.PID() != pid {
 		t.Fatal("the broker has ended")
-	}
-	for _, l := range b.Topic(t, "full").Logs {
-		if l.Bytes > 4<<20 {
-			t.Errorf("partition %d keeps %d bytes", l.Partition, l.Bytes)
-		}
 	}
 
 	// 5. And a restart finds all in order, the committed positions too.
