@@ -106,6 +106,8 @@ func (c kafkaCluster) TopicName(id uuid.UUID) string {
 
 func (c kafkaCluster) CutOff() bool { return len(c.Live())+1 < topology.Majority(c.n.members.Size()) }
 
+func (c kafkaCluster) CatchUp(ctx context.Context) error { return c.n.catalogue.CatchUp(ctx) }
+
 // Brokers includes the peers that are down while this broker reaches no majority. Clients forget
 // brokers that are not listed, and could not find the rest of the cluster again.
 func (c kafkaCluster) Brokers() []kafka.Broker {

@@ -135,6 +135,7 @@ func TestIsolatedBrokerReportsNothingFinal(t *testing.T) {
 	old := l.leader()
 	isolated, healthy := l.Broker(old), l.Broker((old+1)%3)
 	awaitStatus(t, isolated, "/v1/groups/missing", http.StatusNotFound)
+	awaitStatus(t, isolated, "/v1/topics", http.StatusOK) // it has caught up since its start
 
 	l.Net.Isolate(t, old)
 	awaitStatus(t, isolated, "/healthz/ready", http.StatusServiceUnavailable)
@@ -186,4 +187,34 @@ func TestReadinessAllowsStartingBrokersInTurn(t *testing.T) {
 		awaitStatus(t, c.Broker(0), "/healthz/ready", http.StatusServiceUnavailable)
 		c.Kill(0)
 	}
+}
+
+// T1: clients fail the records of a partition that Metadata omits.
+func TestRestartedBrokerListsPartitionsAddedMeanwhile(t *testing.T) {
+	t.Parallel()
+	c := harness.StartCluster(t, harness.ClusterOptions{Size: 5, Env: map[string]string{"SKEIN_KAFKA_PORT": "9092"}})
+	c.WaitWhole(t, time.Minute)
+	c.Broker(0).CreateTopic(t, "t", 1, "")
+	for _, i := range []int{3, 4} {
+		awaitStatus(t, c.Broker(i), "/v1/topics/t", http.StatusOK)
+		c.Stop(t, i)
+	}
+	c.Broker(0).Must(t, http.StatusOK, "PATCH", harness.AdminPort, "/v1/topics/t", `{"partitions":2}`)
+	c.Kill(0, 1, 2)
+
+	c.Start(t, 3)
+	stale := c.Start(t, 4)
+	harness.Eventually(t, time.Minute, "the two brokers to connect", func() bool { return strings.Contains(stale.Log(), "peer is up") })
+	responds := func() bool {
+		resp, err := metadataAt(t, stale)
+		if err == nil && len(resp.Topics[0].Partitions) != 2 {
+			t.Fatalf("Metadata has %+v, want 2 partitions", resp.Topics[0])
+		}
+		return err == nil
+	}
+	if responds() {
+		t.Fatal("the minority did not miss the change")
+	}
+	c.StartAll(t)
+	harness.Eventually(t, time.Minute, "a Metadata response", responds)
 }

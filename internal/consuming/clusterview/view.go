@@ -118,9 +118,6 @@ func (v *View) FindTopic(ctx context.Context, name string) (topology.Topic, erro
 	if err := topology.CheckTopicName(name, true); err != nil {
 		return topology.Topic{}, err
 	}
-	if t, ok := v.Topics.Lookup(name); ok {
-		return t, nil
-	}
 	if name == topology.TopicsTopic.Name {
 		return topology.TopicsTopic, nil
 	}

@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"context"
 	"slices"
 	"testing"
 
@@ -17,6 +18,8 @@ func (degradedCluster) ID() uuid.UUID         { return uuid.Nil }
 func (degradedCluster) CutOff() bool          { return false }
 func (degradedCluster) Brokers() []Broker     { return []Broker{{Ordinal: 1}, {Ordinal: 2}} }
 func (degradedCluster) DownBrokers() []Broker { return []Broker{{Ordinal: 0}} }
+
+func (degradedCluster) CatchUp(context.Context) error { return topology.ErrUnavailable }
 
 func (degradedCluster) InSync() map[topology.GenerationID][]topology.Ordinal { return nil }
 

@@ -111,6 +111,11 @@ func (t resolvedTopic) errorCode() int16 {
 func (m metadataAPI) resolve(ctx context.Context, c *call, req *kmsg.MetadataRequest) (topics []*resolvedTopic, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, metadataTimeout)
 	defer cancel()
+	// Clients fail records for a partition that is not listed, such as one added during this broker's
+	// downtime (T1). With a majority it has asked its peers, and a leaderless range must not hide the rest.
+	if cutOff := m.cfg.Cluster.CutOff(); m.cfg.Cluster.CatchUp(ctx) != nil && cutOff {
+		return nil, errCutOff
+	}
 	if wantsAllTopics(req) {
 		all, err := m.cfg.listTopics(ctx, c)
 		for _, t := range all {

@@ -29,6 +29,8 @@ type Cluster interface {
 	// DownBrokers returns the members that are down and whose addresses this broker knows.
 	DownBrokers() []Broker
 	CutOff() bool
+	// CatchUp returns nil once this broker knows every topic change from before its start.
+	CatchUp(ctx context.Context) error
 	// InSync returns the replicas that are known to have all data of a generation's range. It may
 	// wait up to a second for peers. The result is read-only.
 	InSync() map[topology.GenerationID][]topology.Ordinal
