@@ -113,3 +113,19 @@ func TestO12NotAloneAnyMore(t *testing.T) {
 		t.Fatal("it closes what its old disk was in alone")
 	}
 }
+
+// O12: a message from a replaced disk can arrive after the decision that names its replacement.
+func TestO12LateMessageSupersedesNoNewerDisk(t *testing.T) {
+	r := member(t, 0, 3)
+	other := infoOf(1, 3)
+	other.Disk, other.Run = named(0xd2, 1), named(0x41, 1)
+	r.step(PeerSeen{other})
+	r.ask(1, topology.Digest{Broker: other})
+	if err := r.m.Admit(infoOf(1, 3)); err != nil {
+		t.Fatalf("after messages that may precede the generation: %v", err)
+	}
+	r.ask(1, topology.Digest{Broker: other, Open: r.m.history.OpenIDs()})
+	if err := r.m.Admit(infoOf(1, 3)); !errors.Is(err, ErrSuperseded) {
+		t.Errorf("after a digest that lists the generation: %v, want %v", err, ErrSuperseded)
+	}
+}

@@ -122,16 +122,17 @@ func (g *gossiper) setWritable(writable bool) {
 	}
 }
 
-// peerSeen admits a peer and records its description.
-func (g *gossiper) peerSeen(info topology.BrokerInfo) {
+// peerSeen admits a peer and records its description. Only a generation that the peer knows proves
+// that another disk named there is older: info may be a late message from a replaced disk (O12).
+func (g *gossiper) peerSeen(info topology.BrokerInfo, knows ...topology.GenerationID) {
 	if err := g.members.admit(info); err != nil {
 		g.emit(Reject{info.Ordinal, err})
 		return
 	}
 	g.members.size.observe(info.Size, info.Epoch)
-	open := g.history.Open()
+	open := slices.DeleteFunc(slices.Clone(g.history.Open()), func(gen *topology.Generation) bool { return !slices.Contains(knows, gen.ID()) })
 	if r := g.registers[topology.Genesis]; r != nil { // a disk can be lost before the first decision (F16)
-		open = append(slices.Clip(open), &r.Closing)
+		open = append(open, &r.Closing)
 	}
 	g.members.disks.record(info, open)
 	g.planner.recordZone(info)
@@ -145,7 +146,7 @@ func (g *gossiper) peerSeen(info topology.BrokerInfo) {
 // receive handles a peer's digest. One from an earlier incarnation does not count as its report.
 func (g *gossiper) receive(from topology.Ordinal, d topology.Digest) {
 	if p := g.members.livePeer(from); d.Broker.Ordinal == from && p != nil && p.info.Run == d.Broker.Run {
-		g.peerSeen(d.Broker)
+		g.peerSeen(d.Broker, d.Open...)
 		p.report = peerReport{at: g.now, size: Size{d.Broker.Size, d.Broker.Epoch}, open: d.Open, pinned: d.Pinned, truncated: d.Cut, former: d.Former}
 		p.unwritable = d.Unwritable
 	} else {
