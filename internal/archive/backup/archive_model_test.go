@@ -19,6 +19,7 @@ import (
 	"github.com/skeinmq/skein/internal/archive/claim"
 	"github.com/skeinmq/skein/internal/archive/objectstore"
 	"github.com/skeinmq/skein/internal/archive/objectstore/storetest"
+	"github.com/skeinmq/skein/internal/core/manifest"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -57,12 +58,13 @@ type archiveModel struct {
 	written   map[int64]writtenCut // by time in ms
 	steps     int                  // of clocks
 	checked   map[int64]bool
+	captured  [3]time.Time // when each broker last captured a cut, before its uploads
 }
 
 type writtenCut struct {
 	*cut.Cut
-	key string
-	at  time.Time // by the true clock
+	key          string
+	captured, at time.Time // by the true clock
 }
 
 func newArchiveModel(w *world, place string) *archiveModel {
@@ -295,6 +297,10 @@ func (m *archiveModel) equip(b *broker, cfg *Config) {
 		Store: store, Claim: store, Logs: e, Cluster: e, Arrived: func(topology.LogID) {}, UploadBytes: 2 << 10, CleanInterval: 5 * time.Second, Logger: zerolog.Nop(),
 	})
 	maps.Copy(b.handlers, calls.Calls())
+	cfg.Describe = func(context.Context, *manifest.Document) error {
+		m.do(func() { m.captured[b.self] = time.Now() })
+		return nil
+	}
 	cfg.Store, cfg.Claim, cfg.Led, b.loops = store, store, e, []func(context.Context) error{store.Run, e.archiver.Run}
 }
 
@@ -330,7 +336,7 @@ func (w watched) Put(ctx context.Context, key string, parts ...[]byte) error {
 		if err == nil && strings.HasPrefix(key, "cuts/") {
 			var c *cut.Cut
 			if c, err = cut.Load(context.Background(), store, key); err == nil {
-				w.m.written[c.Time.UnixMilli()] = writtenCut{c, key, time.Now()}
+				w.m.written[c.Time.UnixMilli()] = writtenCut{c, key, w.m.captured[w.self], time.Now()}
 			}
 		}
 		return err
@@ -354,8 +360,8 @@ func (m *archiveModel) checkDeletion(key string) {
 	cuts, _ := cut.List(context.Background(), m.store)
 	for _, info := range cuts {
 		c := m.written[info.Time.UnixMilli()]
-		// A step, or its end, counts for two intervals at most. A cut is written after its time.
-		if early := m.retention - time.Since(c.at); info.Key == key && early > time.Duration(2*m.steps+1)*m.interval {
+		// A step, or its end, counts for two intervals at most. A cut is captured after its time.
+		if early := m.retention - time.Since(c.captured); info.Key == key && early > time.Duration(2*m.steps+1)*m.interval {
 			m.t.Errorf("%s expires %s early", key, early)
 		}
 		if l != nil && o.Next > c.Log(l.id).Start && o.First < c.Log(l.id).Archived || c.Packs()[strings.TrimPrefix(key, cut.PacksPrefix(c.Cluster))] {
