@@ -108,8 +108,9 @@ func Start(t testing.TB, o Options) *Broker {
 		b.tls, b.adminPassword = o.Security.ClientTLS(t, ""), o.Security.AdminPassword
 	}
 	maps.Copy(env, o.Env)
+	dialer := &net.Dialer{Timeout: 5 * time.Second} // the address of a deleted pod does not respond
 	b.client = &http.Client{
-		Transport: &http.Transport{MaxIdleConnsPerHost: 256, DisableCompression: true, TLSClientConfig: b.tls},
+		Transport: &http.Transport{DialContext: dialer.DialContext, MaxIdleConnsPerHost: 256, DisableCompression: true, TLSClientConfig: b.tls},
 		Timeout:   60 * time.Second,
 	}
 	b.cmd = exec.Command(binary, o.Args...)

@@ -2,6 +2,7 @@ package harness
 
 import (
 	"bytes"
+	"context"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -22,7 +23,9 @@ type Response struct {
 
 // Do sends one request on one of the ports and reads the answer. header alternates names and values.
 func (b *Broker) Do(method string, port int, path string, body []byte, header ...string) (Response, error) {
-	req, err := http.NewRequest(method, b.URL(port, path), bytes.NewReader(body))
+	ctx, cancel := b.requestContext()
+	defer cancel()
+	req, err := http.NewRequestWithContext(ctx, method, b.URL(port, path), bytes.NewReader(body))
 	if err != nil {
 		return Response{}, err
 	}
@@ -37,6 +40,22 @@ func (b *Broker) Do(method string, port int, path string, body []byte, header ..
 	defer r.Body.Close()
 	text, err := io.ReadAll(r.Body)
 	return Response{r.StatusCode, r.Header, string(text)}, err
+}
+
+// requestContext ends a second after the broker's process, which leaves time to read its last response.
+// A pod's address disappears with the process, so nothing else may reset the connection.
+func (b *Broker) requestContext() (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancel(context.Background())
+	if b.Alive() { // otherwise a successor may have the address
+		go func() {
+			select {
+			case <-b.done:
+				time.AfterFunc(time.Second, cancel)
+			case <-ctx.Done():
+			}
+		}()
+	}
+	return ctx, cancel
 }
 
 // Must is Do that fails the test on any status but want.
