@@ -5,6 +5,7 @@ package cluster
 import (
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -76,6 +77,34 @@ func (g *group) count() int {
 	return len(g.delivered)
 }
 
+// await waits for the delivery of the stored records. After a failure it logs what distinguishes a
+// stalled partition from skipped records.
+func (g *group) await(t *testing.T, c *harness.Cluster, stored map[[2]int64]bool) {
+	t.Helper()
+	defer func() {
+		if !t.Failed() {
+			return
+		}
+		g.mu.Lock()
+		defer g.mu.Unlock()
+		missing := map[int64][]int64{}
+		for at := range stored {
+			if g.delivered[at] == 0 {
+				missing[at[0]] = append(missing[at[0]], at[1])
+			}
+		}
+		for p, offsets := range missing {
+			t.Logf("partition %d lacks %d deliveries between offsets %d and %d", p, len(offsets), slices.Min(offsets), slices.Max(offsets))
+		}
+		t.Logf("errors of polls: %v", g.errors)
+		for _, b := range c.Live() {
+			r, err := b.Do("GET", harness.AdminPort, "/v1/groups/"+g.name, nil)
+			t.Logf("the group on %s: %s %v", b.Host, r.Body, err)
+		}
+	}()
+	harness.Eventually(t, 30*time.Second, "all that is stored is delivered", func() bool { return g.count() >= len(stored) })
+}
+
 // TestGroupAcrossKills: three members of a group poll through any broker while brokers are killed and paused under load. Every
 // record that is stored is delivered (docs/internals/design.md, section 7: at least once), and most of them once.
 func TestGroupAcrossKills(t *testing.T) {
@@ -112,7 +141,7 @@ func TestGroupAcrossKills(t *testing.T) {
 			stored[[2]int64{int64(p), r.Offset}] = true
 		}
 	}
-	harness.Eventually(t, 30*time.Second, "all that is stored is delivered", func() bool { return g.count() >= len(stored) })
+	g.await(t, c, stored)
 	close(stop)
 	wg.Wait()
 	twice := 0

@@ -45,7 +45,7 @@ func (m *members) end(t *testing.T, c *harness.Cluster) {
 			stored[[2]int64{int64(p), r.Offset}] = true
 		}
 	}
-	harness.Eventually(t, 30*time.Second, "all that is stored is delivered", func() bool { return m.g.count() >= len(stored) })
+	m.g.await(t, c, stored)
 	close(m.stop)
 	m.wg.Wait()
 	twice := 0
