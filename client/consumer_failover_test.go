@@ -63,6 +63,12 @@ func TestCommitToDeposedBrokerIsFinal(t *testing.T) {
 		t.Run(fmt.Sprint("mode=", mode), func(t *testing.T) {
 			f, k, record := strandedConsumer(t, mode)
 			f.do(func() { f.lead(f.parts[TopicPartition{"t", 0}], 1) })
+			if mode == ManualCommit { // noticing the change later may cancel an attempt, which is then in doubt
+				k.mu.Lock()
+				o := k.sources[anySeed].origins["0"]
+				k.mu.Unlock()
+				o.deposed.Store(k.awaitDeposed(inTime(t, time.Minute), o.ordinal))
+			}
 			wantFinal(t, k.Commit(t.Context()), mode == AutoCommit)
 			wantFinal(t, k.Commit(t.Context(), record), mode == AutoCommit)
 			if err := k.Commit(t.Context()); err != nil {
