@@ -22,34 +22,35 @@ func TestAccountsAreManaged(t *testing.T) {
 	ann := visit(t, b)
 	ann.base = admin.base
 
-	password := create("POST /ui/access/users user=ann")
-	ann.want("POST /ui/sign-in?next=/ui/topics user=ann&password="+password, 200, "No topics yet")
-	if strings.Contains(admin.want("POST /ui/access/users user=ann&password=hunter2", 409, "already exists"), "hunter2") {
+	// The underscore keeps a search for this name from matching the random ID of another token.
+	password := create("POST /ui/access/users user=ann_1")
+	ann.want("POST /ui/sign-in?next=/ui/topics user=ann_1&password="+password, 200, "No topics yet")
+	if strings.Contains(admin.want("POST /ui/access/users user=ann_1&password=hunter2", 409, "already exists"), "hunter2") {
 		t.Error("a rejected password is sent back")
 	}
 	admin.want("POST /ui/access/users?edit=bob password=x", 404, "not found")
-	admin.want("POST /ui/access/users?edit=ann password=other", 200, "Saved")
+	admin.want("POST /ui/access/users?edit=ann_1 password=other", 200, "Saved")
 	ann.want("GET /ui/topics", 200, "Password")
 
-	admin.want("POST /ui/access/tokens user=ann&ttl=soon", 400, "positive duration")
-	token := create("POST /ui/access/tokens user=ann&ttl=1h&description=deploy")
+	admin.want("POST /ui/access/tokens user=ann_1&ttl=soon", 400, "positive duration")
+	token := create("POST /ui/access/tokens user=ann_1&ttl=1h&description=deploy")
 	if strings.Contains(admin.want("GET /ui/access/tokens", 200, "deploy"), token) {
 		t.Error("the list shows a token's secret")
 	}
-	admin.want("POST /ui/access/acls principal=ann&effect=allow&operation=read&resource=topic&name=etl.*", 200, "every topic that starts with etl.")
+	admin.want("POST /ui/access/acls principal=ann_1&effect=allow&operation=read&resource=topic&name=etl.*", 200, "every topic that starts with etl.")
 	ann.want("POST /ui/sign-in?next=/ui/topics token="+token, 200, "etl.in")
 	for _, change := range []string{
-		"users user=eve", "users delete=ann&confirmed=", "tokens user=eve", "quotas principal=ann&fetch=1MiB",
-		"acls principal=ann&effect=allow&operation=all&resource=cluster",
+		"users user=eve", "users delete=ann_1&confirmed=", "tokens user=eve", "quotas principal=ann_1&fetch=1MiB",
+		"acls principal=ann_1&effect=allow&operation=all&resource=cluster",
 	} {
-		ann.want("POST /ui/access/"+change, 403, "User:ann needs")
+		ann.want("POST /ui/access/"+change, 403, "User:ann_1 needs")
 	}
 
-	admin.want("POST /ui/access/quotas principal=ann", 400, "at least one limit")
-	admin.want("POST /ui/access/quotas principal=ann&produce=fast", 400, "produce rate")
-	admin.want("POST /ui/access/quotas principal=ann&produce=10MiB/s&connections=3", 200, "10MiB/s")
+	admin.want("POST /ui/access/quotas principal=ann_1", 400, "at least one limit")
+	admin.want("POST /ui/access/quotas principal=ann_1&produce=fast", 400, "produce rate")
+	admin.want("POST /ui/access/quotas principal=ann_1&produce=10MiB/s&connections=3", 200, "10MiB/s")
 	for _, list := range []string{"acls", "quotas", "tokens", "users"} {
-		path := "/ui/access/" + list + "?q=ann"
+		path := "/ui/access/" + list + "?q=ann_1"
 		entries, _ := admin.collect(path, `name="delete" value="(.*?)">`)
 		if len(entries) == 0 {
 			t.Fatalf("%s lists nothing", path)
