@@ -1,6 +1,7 @@
 """The faults, and how a round combines them."""
 
 import contextlib
+import glob
 import itertools
 import random
 import signal
@@ -155,7 +156,9 @@ class Nemesis:
     def damage(self) -> object:
         """Overwrites eight bytes in each of four segments of one broker."""
         [i] = self._pick(1)
-        segments = sorted(self.cluster.data_dir(i).glob("data/logs/*/*/*.log"))
+        root = self.cluster.data_dir(i)
+        # Unlike Path.glob, this skips the directory of a topic that is being deleted.
+        segments = sorted(root / name for name in glob.glob("data/logs/*/*/*.log", root_dir=root))
         damaged = self.rng.sample(segments, min(4, len(segments)))
         for path in damaged:
             # The segment may be empty, or deleted by now.
