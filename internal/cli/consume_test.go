@@ -217,10 +217,12 @@ func TestConsumeGroupCommitsWhatIsPrinted(t *testing.T) {
 		if strings.HasPrefix(r, "POST /v1/consumer/commit?") {
 			commits++
 		}
-		last = r
+		if !strings.HasPrefix(r, "GET ") { // metadata and lag are read in the background
+			last = r
+		}
 	}
 	if commits == 0 || last != "POST /v1/consumer/goodbye?commit=false&consumerId=c" {
-		t.Errorf("%d commits, the last request is %s", commits, last)
+		t.Errorf("%d commits, the last request other than a GET is %s", commits, last)
 	}
 }
 
