@@ -17,11 +17,13 @@ const (
 	Level3
 	// Level4 adds Kafka and HTTP transactions, tiered storage, links and the schema registry.
 	Level4
-	// Level5 adds the stored state and peer messages that docs/internals/formats.md marks with it.
+	// Level5 adds work queues, share groups, push to webhooks and recorded offset margins.
 	Level5
+	// Level6 adds the stored state and peer messages that docs/internals/formats.md marks with it.
+	Level6
 
 	// LatestLevel is the highest level that this release supports.
-	LatestLevel = Level5
+	LatestLevel = Level6
 )
 
 // FeatureLevels is the upgrade state of one broker: Active <= Required <= Supported. The first
