@@ -125,6 +125,7 @@ func (n *network) call(from *broker, to topology.Ordinal, req any, timeout time.
 type frame struct {
 	msg     any
 	deliver func(b *broker)
+	due     time.Duration // the earliest time of arrival; set by send
 }
 
 // conn is a connection for data between two brokers.
@@ -176,17 +177,21 @@ func (c *conn) send(b *broker, f frame) {
 		return
 	}
 	l := &c.directions[side]
+	f.due = c.n.s.now + c.n.delay()
 	l.frames = append(l.frames, f)
 	c.pump(side)
 }
 
+// pump schedules the arrival of the first queued frame. A late frame holds up those behind it, but their delays overlap, so
+// latency does not limit how many frames a connection carries.
 func (c *conn) pump(side int) {
 	l := &c.directions[side]
 	if l.pumping || len(l.frames) == 0 {
 		return
 	}
 	l.pumping = true
-	c.n.s.after(c.n.delay(), func() {
+	wait := max(0, l.frames[0].due-c.n.s.now)
+	c.n.s.after(wait, func() {
 		l.pumping = false
 		c.forward(side)
 	})
