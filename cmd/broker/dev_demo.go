@@ -9,10 +9,10 @@ import (
 	"time"
 
 	"github.com/rs/zerolog"
+	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/cli/demo"
 	"github.com/skeinmq/skein/internal/conf"
-	"github.com/skeinmq/skein/internal/transport/apiclient"
 )
 
 // runDemo generates traffic until ctx ends. It starts over after a failure, since trying out the

@@ -8,9 +8,9 @@ import (
 	"os"
 	"time"
 
+	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/conf"
 	"github.com/skeinmq/skein/internal/discovery"
-	"github.com/skeinmq/skein/internal/transport/apiclient"
 	"github.com/spf13/cobra"
 )
 

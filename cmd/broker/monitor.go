@@ -13,8 +13,8 @@ import (
 	"github.com/skeinmq/skein/internal/conf"
 	"github.com/skeinmq/skein/internal/lag"
 	"github.com/skeinmq/skein/internal/lag/kafka"
-	"github.com/skeinmq/skein/internal/lag/monitor"
 	"github.com/skeinmq/skein/internal/lag/zookeeper"
+	"github.com/skeinmq/skein/internal/monitor"
 	"github.com/spf13/cobra"
 )
 

@@ -12,7 +12,7 @@ import (
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
-	"github.com/skeinmq/skein/internal/transactions/committed"
+	"github.com/skeinmq/skein/internal/data/committed"
 	"golang.org/x/sync/errgroup"
 )
 

@@ -4,21 +4,21 @@ import (
 	"github.com/skeinmq/skein/internal/archive"
 	"github.com/skeinmq/skein/internal/archive/claim"
 	"github.com/skeinmq/skein/internal/archive/objectstore"
-	"github.com/skeinmq/skein/internal/archive/source"
 	"github.com/skeinmq/skein/internal/conf"
 	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/views/archiveview"
 )
 
 // archiving holds what the archiver and the backups share.
 type archiving struct {
-	logs    *source.Logs
-	cluster *source.Cluster
+	logs    *archiveview.Logs
+	cluster *archiveview.Cluster
 	claim   *claim.Store
 }
 
 func (n *node) makeArchiver() (err error) {
 	a := &n.archiving
-	a.logs = source.New(source.Config{
+	a.logs = archiveview.New(archiveview.Config{
 		Views: n.logs, Topics: n.catalogue, Owner: n.owner, Writer: n.coalescer, Transactions: n.txnLogs, Calls: n.calls,
 		Live: cluster{n}.Live, Replicas: cluster{n}.Replicas, Peer: n.gossip.Peer, IsSingleNode: n.members.IsSingleNode,
 		ConfirmLed: n.leadership.ConfirmLed, AdvanceStart: n.starts.Advance, IdempotencyWindow: n.cfg.IdempotencyWindow,

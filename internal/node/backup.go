@@ -8,12 +8,12 @@ import (
 	"github.com/skeinmq/skein/internal/archive"
 	"github.com/skeinmq/skein/internal/archive/backup"
 	"github.com/skeinmq/skein/internal/archive/backup/cut"
-	"github.com/skeinmq/skein/internal/archive/source"
 	"github.com/skeinmq/skein/internal/core/manifest"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/interbroker/call"
 	"github.com/skeinmq/skein/internal/transactions/txnlog"
 	"github.com/skeinmq/skein/internal/transport/console"
+	"github.com/skeinmq/skein/internal/views/archiveview"
 )
 
 // makeBackups leaves n.backups nil if no cuts are taken.
@@ -27,7 +27,7 @@ func (n *node) makeBackups() error {
 	a := n.archiving
 	n.backups = backup.New(backup.Config{
 		Config: n.statelogConfig("backup"), Store: a.claim, Claim: a.claim, Ring: a.cluster, Topics: n.catalogue,
-		Led: source.CutLogs{Logs: a.logs, Archiver: n.archiver}, Groups: backupGroups{n}, Uptime: n.now,
+		Led: archiveview.CutLogs{Logs: a.logs, Archiver: n.archiver}, Groups: backupGroups{n}, Uptime: n.now,
 		Draining: []backup.Coordinator{n.transactions, n.outbox}, Describe: n.describeForBackup,
 		Interval: n.cfg.BackupInterval, Retention: n.cfg.BackupRetention, Registerer: n.registry,
 	})

@@ -8,11 +8,11 @@ import (
 
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/lag"
-	"github.com/skeinmq/skein/internal/lag/local"
 	"github.com/skeinmq/skein/internal/lag/native"
-	"github.com/skeinmq/skein/internal/lag/web"
 	"github.com/skeinmq/skein/internal/ownership"
 	"github.com/skeinmq/skein/internal/transport/httpd"
+	"github.com/skeinmq/skein/internal/transport/laghttp"
+	"github.com/skeinmq/skein/internal/views/lagview"
 )
 
 // makeLag creates the lag monitor for this cluster's consumer groups.
@@ -20,7 +20,7 @@ func (n *node) makeLag() (err error) {
 	if n.cfg.LagRefresh == 0 {
 		return nil
 	}
-	source := local.Source{Store: n.store, Native: n.consumers.Admin, Queues: n.queues, Topics: n.catalogue}
+	source := lagview.Source{Store: n.store, Native: n.consumers.Admin, Queues: n.queues, Topics: n.catalogue}
 	if servesKafka(&n.cfg) {
 		source.Kafka = n.kafkaGroups
 	}
@@ -39,7 +39,7 @@ func (n *node) makeLag() (err error) {
 		return err
 	}
 	n.handleCalls(n.lag.Calls())
-	collector := web.NewCollector(n.lag)
+	collector := laghttp.NewCollector(n.lag)
 	collector.OmitPartitions = !n.cfg.LagPartitionMetrics
 	return n.registry.Register(collector)
 }
@@ -50,17 +50,17 @@ func (n *node) registerLag(r *httpd.Router) {
 		return
 	}
 	view := n.lagView()
-	web.New(web.Config{
-		Clusters: map[string]web.Cluster{n.cfg.LagCluster: view},
+	laghttp.New(laghttp.Config{
+		Clusters: map[string]laghttp.Cluster{n.cfg.LagCluster: view},
 		Modules: map[string]map[string]any{"cluster": {n.cfg.LagCluster: map[string]any{
 			"class-name": "skein", "servers": n.members.Cluster().Hosts, "offset-refresh": int(n.cfg.LagRefresh.Seconds()),
 		}}},
 	}).Register(r)
-	web.RegisterGroup(r, local.ListedView{View: view})
+	laghttp.RegisterGroup(r, lagview.ListedView{View: view})
 }
 
-func (n *node) lagView() local.View {
-	return local.View{
+func (n *node) lagView() lagview.View {
+	return lagview.View{
 		Cluster: n.cfg.LagCluster, Monitor: n.lag, Store: n.store, Catalog: n.catalogue, Admin: n.groupsAndQueues(),
 		Ends: n.consumers.Admin.Ends, Guard: n.guard,
 	}

@@ -20,7 +20,6 @@ import (
 	"github.com/skeinmq/skein/internal/conf"
 	"github.com/skeinmq/skein/internal/consuming"
 	"github.com/skeinmq/skein/internal/consuming/kafkagroups"
-	"github.com/skeinmq/skein/internal/consuming/logview"
 	"github.com/skeinmq/skein/internal/consuming/queues"
 	"github.com/skeinmq/skein/internal/consuming/queues/push"
 	"github.com/skeinmq/skein/internal/consuming/queues/sharegroups"
@@ -46,7 +45,6 @@ import (
 	"github.com/skeinmq/skein/internal/producing"
 	"github.com/skeinmq/skein/internal/replication"
 	"github.com/skeinmq/skein/internal/replication/compaction"
-	"github.com/skeinmq/skein/internal/replication/reads"
 	"github.com/skeinmq/skein/internal/replication/scrub"
 	"github.com/skeinmq/skein/internal/replication/statelog"
 	"github.com/skeinmq/skein/internal/transactions"
@@ -54,6 +52,8 @@ import (
 	"github.com/skeinmq/skein/internal/transactions/txnlog"
 	"github.com/skeinmq/skein/internal/transport/console"
 	"github.com/skeinmq/skein/internal/transport/guard"
+	"github.com/skeinmq/skein/internal/views/logview"
+	"github.com/skeinmq/skein/internal/views/reads"
 )
 
 // node holds the components of one broker. Call openNode, serve once, then close.

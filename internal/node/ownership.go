@@ -13,7 +13,7 @@ import (
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/interbroker"
 	"github.com/skeinmq/skein/internal/ownership"
-	"github.com/skeinmq/skein/internal/replication/reads"
+	"github.com/skeinmq/skein/internal/views/reads"
 )
 
 func (n *node) makeOwnership() error {

@@ -3,10 +3,10 @@ package node
 import (
 	"context"
 
-	"github.com/skeinmq/skein/internal/consuming/logview"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/interbroker/call"
-	"github.com/skeinmq/skein/internal/replication/reads"
+	"github.com/skeinmq/skein/internal/views/logview"
+	"github.com/skeinmq/skein/internal/views/reads"
 )
 
 // makeReads connects the rules for readers and the views of the logs. The catalogue, the cleaner and

@@ -8,12 +8,12 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/skeinmq/skein/internal/base/fair"
-	"github.com/skeinmq/skein/internal/consuming/logview"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/metadata/topics"
 	"github.com/skeinmq/skein/internal/producing"
 	"github.com/skeinmq/skein/internal/producing/dedup"
-	"github.com/skeinmq/skein/internal/replication/reads"
+	"github.com/skeinmq/skein/internal/views/logview"
+	"github.com/skeinmq/skein/internal/views/reads"
 )
 
 func (n *node) makeWriter() (err error) {

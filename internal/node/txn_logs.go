@@ -1,9 +1,9 @@
 package node
 
 import (
-	"github.com/skeinmq/skein/internal/consuming/logview"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/transactions/txnlog"
+	"github.com/skeinmq/skein/internal/views/logview"
 )
 
 func (n *node) makeTxnLogs() error {

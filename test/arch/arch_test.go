@@ -18,10 +18,10 @@ const module = "github.com/skeinmq/skein"
 // layers gives each package its height. An import goes strictly down, so two packages of one height never import each
 // other: siblings meet only in internal/node.
 var layers = [][]string{
-	{"internal/base/metric", "internal/base/units", "internal/base/wait", "internal/base/crc32c", "internal/base/binread", "internal/base/pattern", "internal/metadata/schema"},
-	{"internal/core/token", "internal/base/certs", "client"},
+	{"internal/base/memory", "internal/base/metric", "internal/base/units", "internal/base/wait", "internal/base/crc32c", "internal/base/binread", "internal/base/pattern", "internal/metadata/schema"},
+	{"internal/core/token", "internal/base/certs", "internal/base/fair", "client"},
 	{"internal/archive/objectstore", "internal/core/topology"},
-	{"internal/interbroker/call", "internal/core/recordbatch", "internal/base/memory", "internal/base/fair", "internal/core/placement", "internal/ownership/history", "internal/ownership/pages", "internal/replication/wire", "internal/replication/statelog/journal"},
+	{"internal/interbroker/call", "internal/core/recordbatch", "internal/core/placement", "internal/ownership/history", "internal/ownership/pages", "internal/replication/wire", "internal/replication/statelog/journal"},
 	{"internal/core/search", "internal/core"},
 	{"internal/core/access", "internal/core/manifest", "internal/metadata/registry/subjects", "internal/links/report", "internal/links/cutover"},
 	{"internal/data/span", "internal/data/vfs"},
@@ -29,18 +29,18 @@ var layers = [][]string{
 	{"internal/data/checkpoint", "internal/data/segment"},
 	{"internal/data/spill"},
 	{"api", "internal/conf", "internal/data", "internal/discovery", "internal/transport/httpd", "internal/lag", "internal/localdb", "internal/core/recordjson", "internal/metadata/upkeep"},
-	{"internal/archive/claim", "internal/metadata/registry/remote", "internal/metadata/registry/schemacache", "internal/metadata/schema/serde", "internal/lag/kafka", "internal/transport/apiclient", "internal/transactions/committed", "internal/metadata/margins"},
+	{"internal/archive/claim", "internal/metadata/registry/remote", "internal/metadata/registry/schemacache", "internal/metadata/schema/serde", "internal/lag/kafka", "internal/apiclient", "internal/data/committed", "internal/metadata/margins"},
 	{"internal/archive", "internal/cli/command", "internal/cli/demo", "internal/producing/importing", "internal/links/source", "internal/consuming/kafkagroups/consumergroup"},
 	{"internal/archive/backup/cut", "internal/archive/restore/receiver", "internal/consuming/assign", "internal/consuming/queues/catalog", "internal/consuming/queues/ledger", "internal/consuming/queues/sharegroups", "internal/consuming/fetch", "internal/consuming/offsets", "internal/consuming/kafkagroups/groupmachine", "internal/transactions/txnmachine", "internal/transactions/outbox/redo", "internal/transactions/txnlog/txnstate", "internal/replication/statelog", "internal/transport/codec", "internal/transport/sse"},
 	{"internal/producing/dedup", "internal/archive/restore", "internal/transactions/txnlog", "internal/transport/ingest", "internal/transport/guard"},
 	{"internal/consuming/clusterview", "internal/core/deadletter"},
 	{"internal/consuming/read", "internal/consuming/groupstate"},
 	{"internal/consuming/groupadmin", "internal/consuming/redelivery"},
-	{"internal/metadata/admin", "internal/archive/backup", "internal/links", "internal/auth", "internal/consuming/kafkagroups", "internal/consuming/queues", "internal/transactions", "internal/auth/oidc", "internal/transactions/outbox", "internal/transport/producehttp", "internal/transport/polar", "internal/transport/kafka", "internal/transport/consumehttp", "internal/transport/adminhttp", "internal/transport/queuehttp", "internal/metadata/registry", "internal/transport/registryhttp", "internal/transport/console", "internal/lag/native", "internal/lag/notify", "internal/lag/web", "internal/replication/compaction", "internal/replication/scrub", "internal/consuming", "internal/interbroker", "internal/ownership", "internal/producing", "internal/replication", "internal/metadata/topics", "internal/discovery/kube", "internal/lag/zookeeper"},
+	{"internal/metadata/admin", "internal/archive/backup", "internal/links", "internal/auth", "internal/consuming/kafkagroups", "internal/consuming/queues", "internal/transactions", "internal/auth/oidc", "internal/transactions/outbox", "internal/transport/producehttp", "internal/transport/polar", "internal/transport/kafka", "internal/transport/consumehttp", "internal/transport/adminhttp", "internal/transport/queuehttp", "internal/metadata/registry", "internal/transport/registryhttp", "internal/transport/console", "internal/lag/native", "internal/lag/notify", "internal/transport/laghttp", "internal/replication/compaction", "internal/replication/scrub", "internal/consuming", "internal/interbroker", "internal/ownership", "internal/producing", "internal/replication", "internal/metadata/topics", "internal/discovery/kube", "internal/lag/zookeeper"},
 	{"internal/cli/accounts", "internal/cli/backups", "internal/cli/bench", "internal/cli/cluster", "internal/cli/groups", "internal/cli/link", "internal/cli/queues", "internal/cli/records", "internal/cli/schemas", "internal/cli/topics", "internal/cli/transactions"},
-	{"internal/consuming/queues/groupview", "internal/consuming/queues/push", "internal/replication/reads", "internal/consuming/logview", "internal/node/lifecycle", "internal/lag/local"},
-	{"internal/archive/source"},
-	{"internal/cli", "internal/lag/monitor", "internal/node"},
+	{"internal/consuming/queues/groupview", "internal/consuming/queues/push", "internal/views/reads", "internal/views/logview", "internal/node/lifecycle", "internal/views/lagview"},
+	{"internal/views/archiveview"},
+	{"internal/cli", "internal/monitor", "internal/node"},
 	{"cmd/broker", "examples/go/http", "examples/go/kafka"},
 }
 

@@ -7,7 +7,7 @@ import (
 )
 
 // services make the broker's decisions. The rules below include their subpackages.
-var services = []string{"auth", "consuming", "data", "localdb", "metadata/admin", "metadata/topics", "ownership", "producing", "replication", "transactions"}
+var services = []string{"auth", "consuming", "data", "localdb", "metadata/admin", "metadata/topics", "ownership", "producing", "replication", "transactions", "views/logview", "views/reads"}
 
 // httpClients are the subpackages of services that make HTTP requests: for an issuer's keys, and to
 // webhooks.
@@ -25,7 +25,7 @@ func TestServicesAndTransportsMeetOnlyInCore(t *testing.T) {
 			continue
 		}
 		for _, to := range p.Imports {
-			http := strings.Contains(to, "net/http") || to == "net/url" || under(to, "transport")
+			http := strings.Contains(to, "net/http") || to == "net/url" || under(to, "transport", "apiclient")
 			if http && !under(from, httpClients...) && (under(from, services...) || under(from, "core")) {
 				t.Errorf("service %s imports %s", from, to)
 			}

@@ -4,9 +4,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/archive/restore"
 	"github.com/skeinmq/skein/internal/node/nodetest"
-	"github.com/skeinmq/skein/internal/transport/apiclient"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"

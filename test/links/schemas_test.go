@@ -15,10 +15,10 @@ import (
 	"testing"
 
 	"github.com/skeinmq/skein/client"
+	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/links/report"
 	"github.com/skeinmq/skein/internal/node/nodetest"
-	"github.com/skeinmq/skein/internal/transport/apiclient"
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 

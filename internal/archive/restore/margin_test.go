@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/client"
+	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/archive/restore"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/manifest"
@@ -14,7 +15,6 @@ import (
 	"github.com/skeinmq/skein/internal/lag"
 	"github.com/skeinmq/skein/internal/node/nodetest"
 	"github.com/skeinmq/skein/internal/producing/importing"
-	"github.com/skeinmq/skein/internal/transport/apiclient"
 )
 
 func TestA18MarginIsNeitherLagNorRecords(t *testing.T) {

@@ -18,6 +18,7 @@ import (
 	"testing"
 
 	"github.com/skeinmq/skein/client"
+	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/archive/backup/cut"
 	"github.com/skeinmq/skein/internal/archive/objectstore"
 	"github.com/skeinmq/skein/internal/archive/objectstore/storetest"
@@ -26,7 +27,6 @@ import (
 	"github.com/skeinmq/skein/internal/core/manifest"
 	"github.com/skeinmq/skein/internal/node/nodetest"
 	"github.com/skeinmq/skein/internal/producing/importing"
-	"github.com/skeinmq/skein/internal/transport/apiclient"
 )
 
 var seeds = flag.Int("seeds", 3, "how many seeds of random faults to try")

@@ -9,10 +9,10 @@ import (
 	"net/url"
 	"slices"
 
+	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/archive/objectstore"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/metadata/registry/subjects"
-	"github.com/skeinmq/skein/internal/transport/apiclient"
 )
 
 const skipSchemasHint = "Restore into another cluster, or use --skip schemas. Records then keep their schema ids: " +

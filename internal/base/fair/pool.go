@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/base/memory"
 )
 
 // Pool counts the units that each principal holds, and admits more by the rule of Allows. It is
@@ -34,7 +34,7 @@ func (p *Pool) Register(r prometheus.Registerer) {
 	register(r, p.name, p.limit, p.Used, p.rejections)
 }
 
-// Reserve takes n units, or nothing and returns topology.ErrBusy.
+// Reserve takes n units, or nothing and returns memory.ErrBusy.
 func (p *Pool) Reserve(principal string, n int64) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -93,7 +93,7 @@ func (p *Pool) take(principal string, n int64) bool {
 func (p *Pool) reject(principal string) error {
 	p.rejections.Inc()
 	return fmt.Errorf("%w: this principal has used its share of the pool %s (%d; the limit is %d)",
-		topology.ErrBusy, p.name, p.held[principal], p.limit)
+		memory.ErrBusy, p.name, p.held[principal], p.limit)
 }
 
 // Charge takes n units unconditionally, for state that already exists.

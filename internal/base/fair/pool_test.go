@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/base/memory"
 )
 
 // fill reserves single units until the pool rejects one, and returns what the principal holds.
@@ -62,7 +62,7 @@ func TestWaitAndMetrics(t *testing.T) {
 		p.Register(reg)
 		RegisterMetrics(reg, "q", 0, func() int64 { return 0 })
 		p.Charge("a", 10)
-		if err := p.Wait(t.Context(), "a", 1, time.Second); !errors.Is(err, topology.ErrBusy) {
+		if err := p.Wait(t.Context(), "a", 1, time.Second); !errors.Is(err, memory.ErrBusy) {
 			t.Fatalf("got %v, want ErrBusy", err)
 		}
 		time.AfterFunc(time.Second, func() { p.Release("a", 4) })

@@ -2,13 +2,15 @@ package memory
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 	"sync/atomic"
 	"time"
-
-	"github.com/skeinmq/skein/internal/core/topology"
 )
+
+// ErrBusy means that a reservation does not fit now. It may fit once others have been released.
+var ErrBusy = errors.New("memory budget exhausted")
 
 // Budget counts reserved bytes against Limit, which must not change after first use. It is safe for
 // concurrent use.
@@ -21,7 +23,7 @@ type Budget struct {
 	freed chan struct{} // under mu: closed by Release while there are waiters
 }
 
-// Reserve takes n bytes, or nothing and returns topology.ErrBusy.
+// Reserve takes n bytes, or nothing and returns ErrBusy.
 func (b *Budget) Reserve(n int64) error { return b.Grow(0, n) }
 
 // Grow is Reserve for a caller that already holds some bytes. The only holder may exceed the limit,
@@ -30,7 +32,7 @@ func (b *Budget) Grow(held, n int64) error {
 	for {
 		used := b.used.Load()
 		if used+n > b.Limit && used != held {
-			return fmt.Errorf("%w: %d of %d bytes are held by requests in flight", topology.ErrBusy, used, b.Limit)
+			return fmt.Errorf("%w: %d of %d bytes are held by requests in flight", ErrBusy, used, b.Limit)
 		}
 		if b.used.CompareAndSwap(used, used+n) {
 			return nil

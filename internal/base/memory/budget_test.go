@@ -6,8 +6,6 @@ import (
 	"runtime"
 	"testing"
 	"time"
-
-	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 func TestBudget(t *testing.T) {
@@ -15,14 +13,14 @@ func TestBudget(t *testing.T) {
 	if err := b.Reserve(500); err != nil {
 		t.Errorf("one large request alone: %v", err)
 	}
-	if err := b.Reserve(1); !errors.Is(err, topology.ErrBusy) {
+	if err := b.Reserve(1); !errors.Is(err, ErrBusy) {
 		t.Errorf("past the budget: %v", err)
 	}
 	b.Release(500)
 	if err := errors.Join(b.Reserve(60), b.Reserve(40)); err != nil {
 		t.Error(err)
 	}
-	if err := b.Wait(t.Context(), 50, time.Millisecond); !errors.Is(err, topology.ErrBusy) {
+	if err := b.Wait(t.Context(), 50, time.Millisecond); !errors.Is(err, ErrBusy) {
 		t.Errorf("waited in vain: %v", err)
 	}
 	got := make(chan error)
@@ -36,7 +34,7 @@ func TestBudget(t *testing.T) {
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if err := b.Wait(ctx, 50, time.Minute); !errors.Is(err, topology.ErrBusy) {
+	if err := b.Wait(ctx, 50, time.Minute); !errors.Is(err, ErrBusy) {
 		t.Errorf("given up: %v", err)
 	}
 	b.Release(90)

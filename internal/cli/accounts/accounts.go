@@ -4,8 +4,8 @@ package accounts
 import (
 	"context"
 
+	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/cli/command"
-	"github.com/skeinmq/skein/internal/transport/apiclient"
 	"github.com/spf13/cobra"
 )
 

@@ -4,10 +4,10 @@ import (
 	"context"
 	"slices"
 
+	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/base/units"
 	"github.com/skeinmq/skein/internal/cli/command"
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/transport/apiclient"
 	"github.com/spf13/cobra"
 )
 

@@ -7,7 +7,7 @@ import (
 	"net/http"
 
 	"github.com/skeinmq/skein/client"
-	"github.com/skeinmq/skein/internal/transport/apiclient"
+	"github.com/skeinmq/skein/internal/apiclient"
 )
 
 // dial connects to HOST:PORT, with TLS if the load is configured for it.

@@ -16,8 +16,8 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/client"
+	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/node/nodetest"
-	"github.com/skeinmq/skein/internal/transport/apiclient"
 )
 
 func startBroker(t *testing.T) *nodetest.Proxy {

@@ -5,8 +5,8 @@ import (
 	"fmt"
 
 	"github.com/klauspost/compress/zstd"
+	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/base/binread"
-	"github.com/skeinmq/skein/internal/transport/apiclient"
 )
 
 // maxBatch bounds the uncompressed size of one item of a poll, in bytes.

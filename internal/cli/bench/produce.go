@@ -11,8 +11,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/base/wait"
-	"github.com/skeinmq/skein/internal/transport/apiclient"
 )
 
 // Protocols of produce.

@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/skeinmq/skein/internal/transport/apiclient"
+	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/spf13/cobra"
 )
 

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/skeinmq/skein/internal/transport/apiclient"
+	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/spf13/cobra"
 )
 

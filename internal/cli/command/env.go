@@ -14,7 +14,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/skeinmq/skein/internal/transport/apiclient"
+	"github.com/skeinmq/skein/internal/apiclient"
 )
 
 // Env is the process that a command runs in: its standard streams, environment variables and clock.

@@ -7,8 +7,8 @@ import (
 	"net/http"
 	"strings"
 
+	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/core/topology"
-	"github.com/skeinmq/skein/internal/transport/apiclient"
 )
 
 // ErrInterrupted means that a signal stopped a command before it finished.

@@ -14,7 +14,7 @@ import (
 	"unicode"
 
 	"github.com/skeinmq/skein/client"
-	"github.com/skeinmq/skein/internal/transport/apiclient"
+	"github.com/skeinmq/skein/internal/apiclient"
 )
 
 // Library creates the client that produces and consumes records, from cfg and the common flags.

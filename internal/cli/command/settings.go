@@ -9,9 +9,9 @@ import (
 	"os"
 	"strings"
 
+	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/base/certs"
 	"github.com/skeinmq/skein/internal/base/units"
-	"github.com/skeinmq/skein/internal/transport/apiclient"
 	"github.com/spf13/pflag"
 )
 

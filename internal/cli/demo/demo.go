@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/client"
+	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/base/wait"
-	"github.com/skeinmq/skein/internal/transport/apiclient"
 	"golang.org/x/sync/errgroup"
 )
 

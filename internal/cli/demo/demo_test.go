@@ -5,10 +5,10 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/cli/demo"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/node/nodetest"
-	"github.com/skeinmq/skein/internal/transport/apiclient"
 )
 
 func TestOneGroupProgressesAndOneStalls(t *testing.T) {

@@ -10,9 +10,9 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/cli/command"
 	"github.com/skeinmq/skein/internal/core/topology"
-	"github.com/skeinmq/skein/internal/transport/apiclient"
 	"github.com/spf13/cobra"
 )
 

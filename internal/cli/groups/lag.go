@@ -9,8 +9,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/cli/command"
-	"github.com/skeinmq/skein/internal/transport/apiclient"
 )
 
 func (a commands) groupsLagCommand() *cobra.Command {

@@ -8,10 +8,10 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/client"
+	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/metadata/schema"
-	"github.com/skeinmq/skein/internal/transport/apiclient"
 )
 
 const (

@@ -13,9 +13,9 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/client"
+	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/transport/apiclient"
 )
 
 // maxFollowed limits the partitions of --follow without a group, because each holds a request open.

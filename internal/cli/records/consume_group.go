@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/client"
+	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/cli/command"
 	"github.com/skeinmq/skein/internal/core/topology"
-	"github.com/skeinmq/skein/internal/transport/apiclient"
 )
 
 // How long a poll waits: with --follow, and otherwise before checking for the end of the topics.

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/client"
-	"github.com/skeinmq/skein/internal/transport/apiclient"
+	"github.com/skeinmq/skein/internal/apiclient"
 )
 
 // batch is a request being built from the records of lines first to last.

@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"github.com/skeinmq/skein/client"
+	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/cli/command"
-	"github.com/skeinmq/skein/internal/transport/apiclient"
 )
 
 // The outcomes of failed lines.

@@ -9,9 +9,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/cli/command"
-	"github.com/skeinmq/skein/internal/transport/apiclient"
 )
 
 // drainTimeout bounds sending the records that were read before a signal.

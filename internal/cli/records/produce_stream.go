@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/client"
-	"github.com/skeinmq/skein/internal/transport/apiclient"
+	"github.com/skeinmq/skein/internal/apiclient"
 )
 
 // The limits on unacknowledged records: their number and their bytes.

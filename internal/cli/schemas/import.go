@@ -8,11 +8,11 @@ import (
 	"net/http"
 	"slices"
 
+	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/cli/command"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/metadata/registry/remote"
 	"github.com/skeinmq/skein/internal/metadata/registry/subjects"
-	"github.com/skeinmq/skein/internal/transport/apiclient"
 	"github.com/spf13/cobra"
 )
 

@@ -9,10 +9,10 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/cli/command"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/token"
-	"github.com/skeinmq/skein/internal/transport/apiclient"
 )
 
 // topicChange is one step of a plan. It is also the JSON output of apply and of dry runs.

@@ -9,7 +9,7 @@ import (
 
 	"github.com/skeinmq/skein/internal/consuming/offsets"
 	"github.com/skeinmq/skein/internal/core/topology"
-	"github.com/skeinmq/skein/internal/transactions/committed"
+	"github.com/skeinmq/skein/internal/data/committed"
 )
 
 // topicTotal sums up a group's offsets on those partitions of a topic that one broker leads. The

@@ -10,7 +10,7 @@ import (
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
-	"github.com/skeinmq/skein/internal/transactions/committed"
+	"github.com/skeinmq/skein/internal/data/committed"
 )
 
 // topicBounds holds the bounds of the partitions that a broker leads. Those never written are

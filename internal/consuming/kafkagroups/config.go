@@ -14,8 +14,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/data/committed"
 	"github.com/skeinmq/skein/internal/replication/statelog"
-	"github.com/skeinmq/skein/internal/transactions/committed"
 )
 
 // Config holds the dependencies of a Coordinator. The fields from Retention on are optional.

@@ -10,7 +10,7 @@ import (
 	"github.com/skeinmq/skein/internal/consuming/kafkagroups/groupmachine"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
-	"github.com/skeinmq/skein/internal/transactions/committed"
+	"github.com/skeinmq/skein/internal/data/committed"
 )
 
 // Progress is a group's state on the partitions that it has an offset for or is assigned. For a

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/client"
+	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/archive/objectstore"
 	"github.com/skeinmq/skein/internal/archive/objectstore/storetest"
 	"github.com/skeinmq/skein/internal/archive/restore"
@@ -18,7 +19,6 @@ import (
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/node/nodetest"
 	"github.com/skeinmq/skein/internal/producing/importing"
-	"github.com/skeinmq/skein/internal/transport/apiclient"
 )
 
 func TestRestoreKeepsCountsOrderAndDueTimes(t *testing.T) {

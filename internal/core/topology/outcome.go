@@ -3,6 +3,8 @@ package topology
 import (
 	"errors"
 	"fmt"
+
+	"github.com/skeinmq/skein/internal/base/memory"
 )
 
 // The outcomes of a write that did not simply succeed, kept apart because they tell the client different things
@@ -13,7 +15,7 @@ var (
 	// ErrNotLeader means that no leader of the range is known here: try another broker. HTTP 421.
 	ErrNotLeader = errors.New("leader not found")
 	// ErrBusy means that a bound of memory is reached: retry after a moment. HTTP 429.
-	ErrBusy = errors.New("memory budget exhausted")
+	ErrBusy = memory.ErrBusy
 	// ErrUnavailable means that the range or the storage cannot take writes now: retry. HTTP 503.
 	ErrUnavailable = errors.New("unavailable")
 	// ErrShuttingDown means that this broker is about to stop: retry elsewhere. HTTP 503.

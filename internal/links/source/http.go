@@ -8,8 +8,8 @@ import (
 	"strings"
 
 	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/lag"
-	"github.com/skeinmq/skein/internal/transport/apiclient"
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 

@@ -12,9 +12,9 @@ import (
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
+	"github.com/skeinmq/skein/internal/data/committed"
 	"github.com/skeinmq/skein/internal/discovery"
 	"github.com/skeinmq/skein/internal/interbroker/call"
-	"github.com/skeinmq/skein/internal/transactions/committed"
 )
 
 // Topics is the topic catalogue.

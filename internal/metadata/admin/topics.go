@@ -8,7 +8,7 @@ import (
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
-	"github.com/skeinmq/skein/internal/transactions/committed"
+	"github.com/skeinmq/skein/internal/data/committed"
 )
 
 // ListTopics implements core.Metadata. If the list may be incomplete, it comes with an error.

@@ -9,8 +9,8 @@ import (
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
+	"github.com/skeinmq/skein/internal/data/committed"
 	"github.com/skeinmq/skein/internal/data/memfs"
-	"github.com/skeinmq/skein/internal/transactions/committed"
 )
 
 // A former replica trims its copy to the leader's start (P9). It leaves alone the logs that it still

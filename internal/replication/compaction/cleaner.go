@@ -18,8 +18,8 @@ import (
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
+	"github.com/skeinmq/skein/internal/data/committed"
 	"github.com/skeinmq/skein/internal/interbroker/call"
-	"github.com/skeinmq/skein/internal/transactions/committed"
 )
 
 // Placement says where the copies of a log are, as far as this broker knows.

@@ -16,9 +16,9 @@ import (
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
+	"github.com/skeinmq/skein/internal/data/committed"
 	"github.com/skeinmq/skein/internal/data/memfs"
 	"github.com/skeinmq/skein/internal/replication/compaction"
-	"github.com/skeinmq/skein/internal/transactions/committed"
 )
 
 var log = topology.LogID{Topic: uuid.UUID{1}}

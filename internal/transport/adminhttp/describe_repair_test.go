@@ -7,7 +7,7 @@ import (
 
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
-	"github.com/skeinmq/skein/internal/transactions/committed"
+	"github.com/skeinmq/skein/internal/data/committed"
 )
 
 // This broker stores partition 1 from 2 to a high watermark of 9, and a further record.

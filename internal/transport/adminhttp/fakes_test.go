@@ -19,9 +19,9 @@ import (
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
+	"github.com/skeinmq/skein/internal/data/committed"
 	"github.com/skeinmq/skein/internal/discovery"
 	"github.com/skeinmq/skein/internal/metadata/admin"
-	"github.com/skeinmq/skein/internal/transactions/committed"
 	"github.com/skeinmq/skein/internal/transport/adminhttp"
 	"github.com/skeinmq/skein/internal/transport/httpd"
 )

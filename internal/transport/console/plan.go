@@ -6,10 +6,10 @@ import (
 	"errors"
 	"math"
 
+	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/metadata/upkeep"
-	"github.com/skeinmq/skein/internal/transport/apiclient"
 )
 
 // Peers queries other brokers on behalf of the caller in ctx.

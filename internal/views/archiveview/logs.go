@@ -1,7 +1,7 @@
-// Package source presents a running broker to the archiver, the backups and the claim on the store:
+// Package archiveview presents a running broker to the archiver, the backups and the claim on the store:
 // which logs it leads, how their records are read, and how far they may be evicted. Those packages
 // declare the interfaces, and document the methods, that the types here implement.
-package source
+package archiveview
 
 import (
 	"context"
@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/archive"
-	"github.com/skeinmq/skein/internal/consuming/logview"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -19,6 +18,7 @@ import (
 	"github.com/skeinmq/skein/internal/ownership"
 	"github.com/skeinmq/skein/internal/producing"
 	"github.com/skeinmq/skein/internal/transactions/txnlog"
+	"github.com/skeinmq/skein/internal/views/logview"
 )
 
 // Config holds the components of the broker. All are required.

@@ -1,4 +1,4 @@
-package web
+package laghttp
 
 import (
 	"context"

@@ -1,6 +1,6 @@
-// Package local connects the lag monitor to the broker that it runs in. Source feeds it with the
+// Package lagview connects the lag monitor to the broker that it runs in. Source feeds it with the
 // offsets of groups and the counts of work queues, and View presents its results to the routes and the console.
-package local
+package lagview
 
 import (
 	"context"

@@ -22,9 +22,9 @@ import (
 	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/lag"
 	"github.com/skeinmq/skein/internal/lag/notify"
-	"github.com/skeinmq/skein/internal/lag/web"
 	"github.com/skeinmq/skein/internal/transport/console"
 	"github.com/skeinmq/skein/internal/transport/httpd"
+	"github.com/skeinmq/skein/internal/transport/laghttp"
 	"golang.org/x/sync/errgroup"
 )
 
@@ -110,19 +110,19 @@ func shortest(notifiers map[string]*Notify) (every time.Duration) {
 func (m *Monitor) open(token string, wrap func(net.Listener) net.Listener) error {
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
-	views := map[string]web.Cluster{}
+	views := map[string]laghttp.Cluster{}
 	pages := console.Config{
 		Lag:    map[string]console.LagSource{},
 		Health: func(cluster string) lag.Health { return m.clusters[cluster].state.Report().Health },
 	}
-	var states []web.Watched
+	var states []laghttp.Watched
 	for name, c := range m.clusters {
-		views[name] = web.Local{State: c.state}
-		pages.Lag[name] = web.Local{State: c.state}
+		views[name] = laghttp.Local{State: c.state}
+		pages.Lag[name] = laghttp.Local{State: c.state}
 		states = append(states, c.state)
 	}
-	registry.MustRegister(web.NewCollector(states...))
-	api := web.New(web.Config{
+	registry.MustRegister(laghttp.NewCollector(states...))
+	api := laghttp.New(laghttp.Config{
 		Clusters: views, AllowOrigin: m.settings.AllowOrigin, Token: token, Modules: m.modules(), Main: m.main(),
 		Ready:   func() bool { return len(m.unread()) == 0 }, // all clusters have been read once
 		Metrics: promhttp.HandlerFor(registry, promhttp.HandlerOpts{ErrorHandling: promhttp.ContinueOnError, MaxRequestsInFlight: 4}),

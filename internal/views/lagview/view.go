@@ -1,4 +1,4 @@
-package local
+package lagview
 
 import (
 	"context"
@@ -8,9 +8,9 @@ import (
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
+	"github.com/skeinmq/skein/internal/data/committed"
 	"github.com/skeinmq/skein/internal/lag"
 	"github.com/skeinmq/skein/internal/lag/native"
-	"github.com/skeinmq/skein/internal/transactions/committed"
 	"github.com/skeinmq/skein/internal/transport/guard"
 )
 

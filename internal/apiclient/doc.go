@@ -1,4 +1,4 @@
-// Package apiclient is the HTTP API client of the command line and the lag monitor.
+// Package apiclient is the HTTP API client of the command line, links and the lag monitor.
 //
 // A Client has a list of brokers. By default it fails over to the next one only if the request was
 // not sent or is idempotent. Other retries are left to the caller; see Outcome.

@@ -1,4 +1,4 @@
-package web
+package laghttp
 
 import (
 	"encoding/json"
@@ -91,7 +91,7 @@ var different = map[string]int{
 }
 
 func TestGoldenCaptures(t *testing.T) {
-	b, err := os.ReadFile("../testdata/http-golden.json")
+	b, err := os.ReadFile("../../lag/testdata/http-golden.json")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -17,9 +17,9 @@ import (
 	"time"
 
 	"github.com/rs/zerolog"
+	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/lag"
-	"github.com/skeinmq/skein/internal/transport/apiclient"
 )
 
 // fakeTopic is a partition as a Skein cluster keeps it.

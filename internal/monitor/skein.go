@@ -10,8 +10,8 @@ import (
 	"regexp"
 	"time"
 
+	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/lag"
-	"github.com/skeinmq/skein/internal/transport/apiclient"
 )
 
 // skein watches a Skein cluster over its HTTP API.

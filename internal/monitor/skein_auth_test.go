@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"github.com/rs/zerolog"
-	"github.com/skeinmq/skein/internal/transport/apiclient"
+	"github.com/skeinmq/skein/internal/apiclient"
 )
 
 func TestSkeinSourceAndLeaseAuthenticate(t *testing.T) {

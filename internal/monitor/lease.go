@@ -11,10 +11,10 @@ import (
 
 	"github.com/google/uuid"
 	"github.com/rs/zerolog"
+	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/lag"
-	"github.com/skeinmq/skein/internal/transport/apiclient"
 )
 
 // skeinLease is a lease in partition 0 of a topic. It implements [lag.Lease], for one call of Hold at a time.
