@@ -2,10 +2,15 @@
 
 The brokers and all clients run on loopback in a network namespace of their own. Each
 round overlaps two to four faults, undoes them, and waits for the cluster to recover. A seed fixes
-the settings and the sequence of faults, but not the timing.
+the settings and the sequence of faults, but not the timing. Other scenarios inject one fault at a
+time, and also check that the cluster makes progress while it lasts.
 
     configs   the numbers of brokers and the storage settings that a run can have
     faults    the faults and how a round combines them
+    impairments, slowdisk
+              hung and slow disks, packet loss and CPU throttling
+    progress, canaries
+              the scenarios that check progress, and the clients that measure it
     cluster   broker processes, their disks and the links between them
     store     in a tiered run, the object store and its faults
     tiering   in a tiered run, the checks on the archive and the backups

@@ -12,6 +12,8 @@ from pathlib import Path
 
 from . import scenario
 from .configs import CONFIGS
+from .impairments import IMPAIRMENTS
+from .progress import GRACE_SECONDS, MAX_PAUSE_SECONDS
 
 ROOT_VARIABLE = "NEMESIS_ROOT"  # set for the process inside the namespace
 PASSED, VIOLATION, FAILED_TO_RUN = 0, 1, 2
@@ -28,15 +30,32 @@ def parse_arguments() -> scenario.Options:
     )
     parser.add_argument("binary", type=os.path.abspath, help="the broker")
     parser.add_argument("seed", type=int)
-    parser.add_argument("seconds", type=float, help="how long to start new rounds of faults")
+    parser.add_argument("seconds", type=float, help="see --scenario")
+    parser.add_argument(
+        "--scenario",
+        choices=["combined", "impaired", "all-slow", "shrink"],
+        default="combined",
+        help="combined (the default) starts rounds of random faults for the given seconds. The "
+        "others also check progress while a fault lasts: impaired gives one broker at a time a "
+        "fault for that long; all-slow slows every disk for that long; shrink scales five brokers "
+        "with slow disks to three within that time",
+    )
+    parser.add_argument(
+        "--fault",
+        dest="faults",
+        action="append",
+        choices=IMPAIRMENTS,
+        help="a fault for --scenario impaired; may be repeated. The default is all but frozen, "
+        "a hung disk that blocks writes too and needs a loop device",
+    )
     parser.add_argument("--calm", action="store_true", help="inject no faults")
     parser.add_argument(
         "--config",
         choices=CONFIGS,
         default="three",
-        help="single has no broker list; three (the default) scales up to five brokers; interval "
-        "has flush=interval; tiered keeps one second on the disks and the rest in a faulty S3 "
-        "store, and needs SeaweedFS's weed in the PATH or in SKEIN_WEED",
+        help="single has no broker list; three (the default) scales up to five brokers; five "
+        "starts with five; interval has flush=interval; tiered keeps one second on the disks and "
+        "the rest in a faulty S3 store, and needs SeaweedFS's weed in the PATH or in SKEIN_WEED",
     )
     parser.add_argument(
         "--tiered", dest="config", action="store_const", const="tiered", help="--config tiered"
@@ -46,7 +65,21 @@ def parse_arguments() -> scenario.Options:
         action="store_true",
         help="wipe up to three disks at once, which must be noticed",
     )
-    return scenario.Options(**vars(parser.parse_args()))
+    options = scenario.Options(**vars(parser.parse_args()))
+
+    size = CONFIGS[options.config].sizes[0]
+    shortest = GRACE_SECONDS + MAX_PAUSE_SECONDS
+    if options.faults and options.scenario != "impaired":
+        parser.error("--fault needs --scenario impaired")
+    if options.sabotage and options.scenario != "combined":
+        parser.error("--sabotage needs --scenario combined")
+    if options.scenario == "impaired" and size < 3:
+        parser.error("--scenario impaired needs at least three brokers")
+    if options.scenario == "shrink" and size != 5:
+        parser.error("--scenario shrink needs --config five")
+    if options.scenario != "combined" and options.seconds < shortest:
+        parser.error(f"a progress check needs at least {shortest} seconds")
+    return options
 
 
 def run_in_namespace(seconds: float, root: str) -> int:
@@ -82,7 +115,8 @@ def main() -> None:
         os._exit(VIOLATION if history.violations else PASSED)  # skips librdkafka's threads
 
     root = tempfile.mkdtemp(prefix=f"nemesis-{options.seed}-")
-    status = run_in_namespace(options.seconds, root)
+    periods = len(options.faults or IMPAIRMENTS) if options.scenario == "impaired" else 1
+    status = run_in_namespace(options.seconds * periods, root)
     if not (Path(root) / "finished").exists():
         status = FAILED_TO_RUN
     if status == PASSED and not os.environ.get("KEEP_LOGS"):

@@ -8,6 +8,7 @@ import random
 import shutil
 import signal
 import subprocess
+import sys
 import threading
 import uuid
 from pathlib import Path
@@ -18,7 +19,7 @@ from .configs import Config
 from .history import History
 
 HOSTS = [f"127.0.0.{i + 1}" for i in range(5)]
-HTTP_PORT, KAFKA_PORT = 9250, 9092
+HTTP_PORT, METRICS_PORT, KAFKA_PORT = 9250, 9253, 9092
 DATA_PORT, PEER_PORTS = "9256", "9255, 9256"
 DISK_MIB = 400
 
@@ -32,6 +33,8 @@ ADMIN_PASSWORD = "password of admin"
 
 # Runs a command in a mount namespace of its own, in which the file $0 is the machine's boot id.
 WITH_BOOT_ID = 'mount --bind "$0" /proc/sys/kernel/random/boot_id && exec "$@"'
+
+SLOW_DISK = [sys.executable, "-I", "-S", str(Path(__file__).with_name("slowdisk.py"))]
 
 
 def basic_auth(user: str, password: str) -> dict[str, str]:
@@ -50,6 +53,22 @@ class Response(NamedTuple):
     status: int  # 0 without a complete response
     body: Any
     headers: dict[str, str]
+
+
+def _request(
+    host: str, port: int, method: str, path: str, body: str | bytes | None, headers: dict[str, str]
+) -> Response:
+    connection = http.client.HTTPConnection(host, port, timeout=6)
+    try:
+        connection.request(method, path, body, headers)
+        response = connection.getresponse()
+        data = response.read()
+        decoded = json.loads(data) if data[:1] in (b"{", b"[") else data
+        return Response(host, response.status, decoded, dict(response.headers))
+    except (OSError, http.client.HTTPException):
+        return Response(host, 0, None, {})
+    finally:
+        connection.close()
 
 
 class Cluster:
@@ -78,6 +97,7 @@ class Cluster:
 
         nft("add table ip t")
         nft("add chain ip t cuts { type filter hook input priority 0; }")
+        nft("add chain ip t loss { type filter hook input priority 0; }")
         nft("add chain ip t mark_dialer { type filter hook output priority 0; }")
         (root / "admin").write_text(ADMIN_PASSWORD)
         for i in range(max(config.sizes)):
@@ -102,6 +122,16 @@ class Cluster:
 
     def data_dir(self, i: int) -> Path:
         return self.disk(i) / "skein"
+
+    def sync_control(self, i: int) -> Path:
+        """Returns the file that holds the delay of a broker's syncs."""
+        return self.root / f"sync{i}"
+
+    def make_freezable(self, i: int) -> None:
+        """Covers an unused disk with an ext4 image stored on it, since a tmpfs cannot be frozen."""
+        image = self.disk(i) / "image"
+        subprocess.run(["mkfs.ext4", image, f"{DISK_MIB}m"], check=True, capture_output=True)
+        subprocess.run(["mount", "-o", "loop", image, self.disk(i)], check=True)
 
     def wipe(self, i: int) -> None:
         """Replaces a disk. A new one has free space, which an empty data directory needs."""
@@ -165,24 +195,25 @@ class Cluster:
         path: str,
         body: dict[str, Any] | str | bytes | None = None,
         headers: dict[str, str] | None = None,
+        host: str | None = None,
     ) -> Response:
-        """Sends one request to a random broker. A dict is sent as JSON."""
-        host = random.choice(self.hosts())
+        """Sends one request, by default to a random broker. A dict is sent as JSON."""
+        host = host or random.choice(self.hosts())
         if not path.startswith("/registry/"):
             path = "/v1" + path
         if isinstance(body, dict):
             body = json.dumps(body)
-        connection = http.client.HTTPConnection(host, HTTP_PORT, timeout=6)
-        try:
-            connection.request(method, path, body, headers or {})
-            response = connection.getresponse()
-            data = response.read()
-            decoded = json.loads(data) if data[:1] in (b"{", b"[") else data
-            return Response(host, response.status, decoded, dict(response.headers))
-        except (OSError, http.client.HTTPException):
-            return Response(host, 0, None, {})
-        finally:
-            connection.close()
+        return _request(host, HTTP_PORT, method, path, body, headers or {})
+
+    def probe(self, i: int, path: str) -> Response:
+        return _request(HOSTS[i], METRICS_PORT, "GET", path, None, {})
+
+    def save_goroutines(self, label: str) -> None:
+        """Writes the stacks of each broker that responds next to its log."""
+        for i in list(self.processes):
+            stacks = self.probe(i, "/debug/pprof/goroutine?debug=1")
+            if stacks.status == 200:
+                (self.root / f"goroutines-{label}-{i}.txt").write_bytes(stacks.body)
 
     def problems(self) -> str:
         """Returns "" if scaling has finished and `broker cluster verify` finds nothing."""
@@ -221,7 +252,7 @@ class Cluster:
         machine = ["unshare", "--mount", "sh", "-c", WITH_BOOT_ID, str(self.root / f"boot{i}")]
         with open(self.root / f"broker{i}.log", "ab") as log:
             self.processes[i] = subprocess.Popen(
-                [*machine, self.binary, "serve"],
+                [*machine, *SLOW_DISK, str(self.sync_control(i)), self.binary, "serve"],
                 env=settings | self.settings | dict(os.environ),
                 stdout=log,
                 stderr=log,

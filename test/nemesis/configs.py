@@ -19,6 +19,7 @@ CONFIGS = {
     "single": Config(sizes=(1,)),
     "two": Config(sizes=(2,)),
     "three": Config(),
+    "five": Config(sizes=(5, 4, 3)),
     "interval": Config(flush="interval"),
     "tiered": Config(tiered=True),
     "single-interval": Config(sizes=(1,), flush="interval"),

@@ -8,6 +8,7 @@ import signal
 import time
 from collections.abc import Callable
 
+from . import impairments
 from .clock import say
 from .cluster import DATA_PORT, DISK_MIB, HOSTS, PEER_PORTS, Cluster
 from .history import History
@@ -57,11 +58,13 @@ class Nemesis:
     def _menu(self) -> tuple[list[Step], list[Step]]:
         """Returns the faults that the configuration must survive together, and only one of."""
         config = self.cluster.config
+        common: list[Step] = [self.hung_disk, self.slow_disk, self.throttled_cpu]
         if config.alone:
-            return [self.kill_one, self.kill_all, self.pause, self.full_disk], [self.reboot_all]
-        common = [self.kill_one, self.kill_one, self.kill_two, self.kill_all, self.kill_zone]
+            common += [self.kill_one, self.kill_all, self.pause, self.full_disk]
+            return common, [self.reboot_all]
+        common += [self.kill_one, self.kill_one, self.kill_two, self.kill_all, self.kill_zone]
         common += [self.pause, self.pause, self.full_disk]
-        common += [self.bridge, self.one_way, self.one_way, self.data_ports]
+        common += [self.bridge, self.one_way, self.one_way, self.data_ports, self.packet_loss]
         if len(config.sizes) > 1:
             common += [self.scale] * 3
         losses = [self.wipe, self.damage]
@@ -108,6 +111,18 @@ class Nemesis:
         self.cluster.send(i, signal.SIGSTOP)
         self.undo.append(lambda: self.cluster.send(i, signal.SIGCONT))
         return i
+
+    def hung_disk(self) -> object:
+        return self._impair(impairments.hung_disk)
+
+    def slow_disk(self) -> object:
+        return self._impair(impairments.slow_disk)
+
+    def packet_loss(self) -> object:
+        return self._impair(impairments.packet_loss)
+
+    def throttled_cpu(self) -> object:
+        return self._impair(impairments.throttled_cpu)
 
     def bridge(self) -> object:
         """Separates two brokers, which both still reach the others."""
@@ -173,6 +188,13 @@ class Nemesis:
     def _pick(self, n: int) -> list[int]:
         brokers = self._brokers()
         return self.rng.sample(brokers, min(n, len(brokers)))
+
+    def _impair(self, inject: impairments.Inject) -> object:
+        [i] = self._pick(1)
+        stack = contextlib.ExitStack()
+        description = stack.enter_context(inject(self.cluster, i, self.rng))
+        self.undo.append(stack.close)
+        return f"{i}: {description}"
 
     def _reboot(self, victims: list[int]) -> list[int]:
         for i in self._kill(victims):

@@ -12,12 +12,15 @@ from pathlib import Path
 
 from . import groups, margins, readers, transfers, writers
 from .admin import Admin
+from .canaries import Canaries
 from .clock import eventually, now, say
 from .cluster import HOSTS, Cluster
 from .configs import CONFIGS
 from .faults import Nemesis
 from .history import EVENTS, TABLE, TRIMMED, History, Log, Record
+from .impairments import DEFAULT_IMPAIRMENTS
 from .jobs import Jobs
+from .progress import Progress, assign_victims
 from .receipts import Receipts
 from .registers import Offsets, Users
 from .schemas import Schemas
@@ -34,11 +37,16 @@ class Options:
     calm: bool
     config: str
     sabotage: bool
+    scenario: str
+    faults: list[str] | None
 
 
 def run(options: Options, root: Path) -> History:
     history, config = History(), CONFIGS[options.config]
-    settings = {"SKEIN_RETURN_DELAY": "3s" if options.seed % 4 == 0 else "500ms"}
+    combined = options.scenario == "combined"
+    settings = {}
+    if combined:
+        settings["SKEIN_RETURN_DELAY"] = "3s" if options.seed % 4 == 0 else "500ms"
     zones = options.seed % 2 == 0
     say(f"{options.config}, seed {options.seed}, {settings}, zones {zones}")
     store = Store(root, history) if config.tiered else None
@@ -48,6 +56,11 @@ def run(options: Options, root: Path) -> History:
     w = Workload(cluster, history, recovery_seconds=15 if options.sabotage else 150)
     nemesis = Nemesis(cluster, store, history, options.seed, options.sabotage)
     tiering = Tiering(w)
+    if not combined:
+        w.rest_seconds = 0.5  # a saturated machine would impair every broker
+    victims = assign_victims(options.faults or DEFAULT_IMPAIRMENTS, config.sizes[0], options.seed)
+    for i in {victim for fault, victim in victims if fault == "frozen"}:
+        cluster.make_freezable(i)
     try:
         cluster.resize(config.sizes[0])
         w.create_topics()
@@ -55,13 +68,12 @@ def run(options: Options, root: Path) -> History:
         writing, client_checks = _start_clients(w)
         for host in HOSTS if store else []:
             _repeat(history, partial(tiering.watch, host), lambda: w.running)
-        last_round = now() + options.seconds
-        time.sleep(options.seconds if options.calm else 5)
-        while not options.calm:  # at least one round, however slow the start was
-            nemesis.run_round()
-            _await_recovery(w)
-            if now() >= last_round or "no recovery" in history.violations:
-                break
+        if options.calm:
+            time.sleep(options.seconds)
+        elif combined:
+            _combine_faults(w, nemesis, options.seconds)
+        else:
+            _check_progress(w, options, victims)
         w.writing = False
         deadline = now() + w.recovery_seconds + 10
         for thread in writing:
@@ -79,6 +91,32 @@ def run(options: Options, root: Path) -> History:
     counts = dict(sorted(history.counts.items()))
     print(json.dumps({"seed": options.seed, **counts, "violations": history.violations}))
     return history
+
+
+def _combine_faults(w: Workload, nemesis: Nemesis, seconds: float) -> None:
+    last_round = now() + seconds
+    time.sleep(5)
+    while True:  # at least one round, however slow the start was
+        nemesis.run_round()
+        _await_recovery(w)
+        if now() >= last_round or "no recovery" in w.history.violations:
+            return
+
+
+def _check_progress(w: Workload, options: Options, victims: list[tuple[str, int]]) -> None:
+    canaries = Canaries(w)
+    for step in canaries.steps():
+        _repeat(w.history, step, lambda: w.writing)
+    progress = Progress(w, canaries, options.seed)
+    if options.scenario == "all-slow":
+        progress.slow_everywhere(options.seconds)
+    elif options.scenario == "shrink":
+        progress.shrink(options.seconds)
+    else:
+        for fault, victim in victims:
+            progress.impair(fault, victim, options.seconds)
+    _await_recovery(w)
+    progress.await_leadership(list(range(w.cluster.size)))
 
 
 def _start_clients(w: Workload) -> tuple[list[threading.Thread], list[Callable[[], None]]]:
@@ -124,8 +162,10 @@ def _start_clients(w: Workload) -> tuple[list[threading.Thread], list[Callable[[
         *(partial(check_offsets, host) for host in HOSTS[: max(w.cluster.config.sizes)]),
     ]
     for step in until_the_end:
-        _repeat(w.history, step, lambda: w.running)
-    threads = [_repeat(w.history, step, lambda: w.writing) for step in while_writing]
+        _repeat(w.history, step, lambda: w.running, w.rest_seconds)
+    threads = [
+        _repeat(w.history, step, lambda: w.writing, w.rest_seconds) for step in while_writing
+    ]
     return threads, [
         offsets.check,
         users.check,
@@ -137,12 +177,13 @@ def _start_clients(w: Workload) -> tuple[list[threading.Thread], list[Callable[[
 
 
 def _repeat(
-    history: History, step: Callable[[], None], active: Callable[[], bool]
+    history: History, step: Callable[[], None], active: Callable[[], bool], rest_seconds: float = 0
 ) -> threading.Thread:
     def loop() -> None:
         try:
             while active():
                 step()
+                time.sleep(rest_seconds)
         except Exception as error:
             history.violate("a client crashed", f"{step}: {error!r}")
             raise

@@ -7,7 +7,7 @@ if [ $# -lt 3 ]; then
 fi
 broker="$1" seeds="$2" seconds="$3"
 shift 3
-[ $# -gt 0 ] || set -- single two three interval tiered
+[ $# -gt 0 ] || set -- single two three five interval tiered
 
 failed=0
 for ((i = 0; i < seeds; i++)); do

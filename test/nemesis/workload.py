@@ -35,6 +35,7 @@ class Workload:
         self.late_requests: list[tuple[str, str]] = []  # HTTP transactions to send again
         self.recovery_seconds = recovery_seconds  # how long anything may take once faults end
         self.partitions = {EVENTS: 4, TABLE: 3, TRIMMED: 3}
+        self.rest_seconds = 0.0  # added to each step of a client, to lighten the load
         self.writing = True  # ends first, so that the groups can catch up
         self.running = True
 

@@ -49,7 +49,7 @@ def kafka_writer(w: Workload, name: str, codec: str, topics: list[str]) -> None:
             if key and value is None:
                 w.history.tombstones_in_doubt[log, key] += 1
         if not burst:
-            time.sleep(0.015)
+            time.sleep(0.015 + w.rest_seconds / 10)
         producer.poll(0)
         while len(producer) > 500 and w.writing:
             producer.poll(0.2)
@@ -70,4 +70,4 @@ def http_writer(w: Workload, name: str) -> None:
                 offset = response.body[0]["offset"]
                 w.history.observe("acknowledged (HTTP)", log, offset, Record.of("", value))
                 read_page(w, log, offset, 1)
-            time.sleep(0.05)
+            time.sleep(0.05 + w.rest_seconds)

@@ -1,0 +1,167 @@
+"""Clients that use every partition of one topic at a steady rate, and record their successes.
+
+The HTTP clients avoid the impaired broker, as they would behind a load balancer. The Kafka clients
+stay connected to it and keep librdkafka's timeouts, so the brokers must send them elsewhere.
+"""
+
+import itertools
+import json
+import math
+import random
+import time
+from collections.abc import Callable
+from functools import partial
+from typing import Any, NamedTuple
+
+from confluent_kafka import (
+    OFFSET_BEGINNING,
+    Consumer,
+    KafkaError,
+    Message,
+    Producer,
+    TopicPartition,
+)
+
+from .clock import now
+from .cluster import Response
+from .transfers import RECORDS_JSON
+from .workload import KAFKA_CONFIG, Workload
+
+TOPIC, GROUP, QUEUE = "canaries", "canary-group", "canary-queue"
+PARTITIONS = 12  # some in every range of up to five brokers
+INTERVAL_SECONDS = 0.5
+
+HTTP_WRITES, KAFKA_WRITES = "HTTP writes", "Kafka writes"
+HTTP_READS, KAFKA_READS = "HTTP reads", "Kafka reads"
+POLLS, JOBS = "group polls", "jobs"
+ACTIVITIES = (HTTP_WRITES, KAFKA_WRITES, HTTP_READS, KAFKA_READS, POLLS, JOBS)
+
+DEFAULT_KAFKA_CONFIG = {
+    name: KAFKA_CONFIG[name]
+    for name in ("bootstrap.servers", "log_level", "metadata.recovery.strategy")
+}
+
+
+class Pause(NamedTuple):
+    """The time between two successes of one activity on one partition."""
+
+    seconds: float
+    end: float
+    activity: str
+    partition: int
+
+
+class Canaries:
+    """Each record's value is the time at which it was sent."""
+
+    def __init__(self, w: Workload) -> None:
+        self.w = w
+        self.avoided_host = ""
+        self.max_age_seconds = math.inf  # an older record does not count as a success
+        self.successes: dict[tuple[str, int], list[float]] = {
+            key: [] for key in itertools.product(ACTIVITIES, range(PARTITIONS))
+        }
+        w.create(TOPIC, PARTITIONS)
+
+    def steps(self) -> list[Callable[[], None]]:
+        """Returns the clients. Each is to be repeated in a thread of its own."""
+        return [
+            *(partial(self._write_and_read, p) for p in range(PARTITIONS)),
+            self._kafka_write,
+            self._kafka_read,
+            self._poll,
+            *[self._work] * 3,
+        ]
+
+    def pauses(self, since: float) -> list[Pause]:
+        """Includes the pauses that have not ended yet."""
+        pauses = []
+        for (activity, partition), successes in self.successes.items():
+            times = [since, *sorted(at for at in successes if at > since), now()]
+            for start, end in itertools.pairwise(times):
+                pauses.append(Pause(end - start, end, activity, partition))
+        return pauses
+
+    def idle(self, since: float) -> list[tuple[str, int]]:
+        """Returns the activities and partitions without a success."""
+        return [key for key, times in self.successes.items() if max(times, default=0) < since]
+
+    def http(self, method: str, path: str, body: dict[str, Any] | None = None) -> Response:
+        """Sends a request to a healthy broker. Logs it if it fails or is slow."""
+        cluster = self.w.cluster
+        host = random.choice([host for host in cluster.hosts() if host != self.avoided_host])
+        accept = RECORDS_JSON if path.startswith("/consumer/poll") else "application/json"
+        began = now()
+        response = cluster.http(method, path, body, {"Accept": accept}, host)
+        seconds = now() - began
+        if response.status not in (200, 204) or seconds > 2:
+            outcome = f"{response.status} after {seconds:.1f} s: {str(response.body)[:200]}"
+            with open(cluster.root / "canaries.log", "a") as log:
+                print(f"{time.strftime('%T')} {host} {path} {outcome}", file=log)
+        return response
+
+    def _succeeded(self, activity: str, partition: int, value: dict[str, float]) -> None:
+        if now() - value["sent"] < self.max_age_seconds:
+            self.successes[activity, partition].append(now())
+
+    def _write_and_read(self, partition: int) -> None:
+        time.sleep(INTERVAL_SECONDS)
+        value = {"sent": now()}
+        write = self.http("POST", f"/topic/{TOPIC}/messages?partition={partition}", value)
+        if write.status != 200:
+            return
+        self._succeeded(HTTP_WRITES, partition, value)
+        query = f"offset={write.body[0]['offset']}&maxRecords=1&wait=1s"
+        read = self.http("GET", f"/topic/{TOPIC}/partitions/{partition}/records?{query}")
+        if read.status == 200 and read.body["records"]:
+            self._succeeded(HTTP_READS, partition, read.body["records"][0]["value"])
+
+    def _kafka_result(self, activity: str, error: KafkaError | None, message: Message) -> None:
+        if not error:
+            self._succeeded(activity, message.partition() or 0, json.loads(message.value() or ""))
+
+    def _kafka_write(self) -> None:
+        producer = Producer(DEFAULT_KAFKA_CONFIG | {"enable.idempotence": True})
+        delivered = partial(self._kafka_result, KAFKA_WRITES)
+        while self.w.writing:
+            value = json.dumps({"sent": now()})
+            for partition in range(PARTITIONS):
+                producer.produce(TOPIC, value, partition=partition, on_delivery=delivered)
+            next_write = now() + INTERVAL_SECONDS
+            while now() < next_write:
+                producer.poll(0.1)
+
+    def _kafka_read(self) -> None:
+        config = {"group.id": "unused", "enable.auto.commit": False}
+        consumer = Consumer(DEFAULT_KAFKA_CONFIG | config)
+        consumer.assign([TopicPartition(TOPIC, p, OFFSET_BEGINNING) for p in range(PARTITIONS)])
+        while self.w.writing:
+            for message in consumer.consume(1000, 0.2):
+                self._kafka_result(KAFKA_READS, message.error(), message)
+        consumer.close()
+
+    def _poll(self) -> None:
+        """A poll counts once it is committed."""
+        time.sleep(0.05)
+        member = "consumerId=canary"
+        poll = self.http("POST", f"/consumer/poll?{member}&wait=1s")
+        if poll.status == 409:
+            options = f"group={GROUP}&topic={TOPIC}&from=earliest&ackMode=explicit"
+            self.http("PUT", f"/consumer/register?{member}&{options}")
+        if poll.status != 200:
+            return
+        commit = self.http("POST", f"/consumer/commit?{member}&ack={poll.headers['Skein-Poll-Id']}")
+        if commit.status == 204:
+            for item in poll.body:
+                self._succeeded(POLLS, item["partition"], item["records"][-1]["value"])
+
+    def _work(self) -> None:
+        """A job counts once it is acknowledged."""
+        time.sleep(0.15)
+        jobs = self.http("POST", f"/queues/{QUEUE}/receive?topic={TOPIC}&wait=1s&maxRecords=1000")
+        if jobs.status != 200:
+            return
+        receipts = [job["receipt"] for job in jobs.body]
+        if self.http("POST", f"/queues/{QUEUE}/ack", {"receipts": receipts}).status == 204:
+            for job in jobs.body:
+                self._succeeded(JOBS, job["partition"], job["value"])

@@ -1,0 +1,112 @@
+"""Faults that leave a broker half working. Each lasts as long as its context."""
+
+import math
+import random
+import signal
+import subprocess
+import threading
+import time
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, contextmanager
+from typing import NamedTuple
+
+from .cluster import HOSTS, PEER_PORTS, Cluster, nft
+
+LOSS_PERCENT = 30
+RUNNING_SECONDS, STOPPED_SECONDS = 0.015, 0.3
+
+# Freezes the file system mounted at $0 until the standard input is closed.
+FREEZE = """
+mountpoint -q "$0" && fsfreeze --freeze "$0" || exit
+trap '' PIPE TERM
+echo frozen
+read -r _
+fsfreeze --unfreeze "$0"
+"""
+
+
+@contextmanager
+def delayed_syncs(cluster: Cluster, i: int, seconds: float) -> Iterator[str]:
+    cluster.sync_control(i).write_text(str(seconds))
+    try:
+        yield f"each sync takes {seconds} s"
+    finally:
+        cluster.sync_control(i).unlink(missing_ok=True)
+
+
+def hung_disk(cluster: Cluster, i: int, _: random.Random) -> AbstractContextManager[str]:
+    return delayed_syncs(cluster, i, math.inf)
+
+
+def slow_disk(cluster: Cluster, i: int, rng: random.Random) -> AbstractContextManager[str]:
+    return delayed_syncs(cluster, i, rng.choice([0.2, 0.4, 0.6, 0.8]))
+
+
+@contextmanager
+def frozen_disk(cluster: Cluster, i: int, _: random.Random) -> Iterator[str]:
+    """Blocks writes too. The disk must have been made freezable.
+
+    A process that writes to a frozen disk cannot be killed, so the thaw must happen even if this
+    program is killed. It is left to a shell that outlives the run's network namespace.
+    """
+    command = ["unshare", "--net", "sh", "-c", FREEZE, str(cluster.disk(i))]
+    with subprocess.Popen(
+        command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, start_new_session=True
+    ) as shell:
+        assert shell.stdout
+        if not shell.stdout.readline():
+            raise SystemExit(f"the disk of broker {i} could not be frozen")
+        with delayed_syncs(cluster, i, math.inf):
+            yield "writes and syncs block"
+
+
+@contextmanager
+def packet_loss(cluster: Cluster, i: int, _: random.Random) -> Iterator[str]:
+    """Drops packets in both directions of the broker's peer connections."""
+    dialed = f"ct mark {i + 1}"
+    accepted_in = f"ip daddr {HOSTS[i]} tcp dport {{ {PEER_PORTS} }}"
+    accepted_out = f"ip saddr {HOSTS[i]} tcp sport {{ {PEER_PORTS} }}"
+    try:
+        for packets in (dialed, accepted_in, accepted_out):
+            nft(f"add rule ip t loss {packets} numgen random mod 100 < {LOSS_PERCENT} drop")
+        yield f"{LOSS_PERCENT}% of the packets are lost"
+    finally:
+        nft("flush chain ip t loss")
+
+
+@contextmanager
+def throttled_cpu(cluster: Cluster, i: int, _: random.Random) -> Iterator[str]:
+    ended = threading.Event()
+
+    def throttle() -> None:
+        while not ended.wait(RUNNING_SECONDS):
+            cluster.send(i, signal.SIGSTOP)
+            time.sleep(STOPPED_SECONDS)
+            cluster.send(i, signal.SIGCONT)
+
+    thread = threading.Thread(target=throttle, daemon=True)
+    thread.start()
+    try:
+        yield f"runs for {RUNNING_SECONDS} s, then stops for {STOPPED_SECONDS} s"
+    finally:
+        ended.set()
+        thread.join()
+
+
+# Impairs one broker. The context's value is a description for the log.
+Inject = Callable[[Cluster, int, random.Random], AbstractContextManager[str]]
+
+
+class Impairment(NamedTuple):
+    inject: Inject
+    cause: str  # as the cluster's status reports it
+
+
+IMPAIRMENTS = {
+    "hung": Impairment(hung_disk, "disk-stalled"),
+    "slow": Impairment(slow_disk, "disk-slow"),
+    "loss": Impairment(packet_loss, "network"),
+    "cpu": Impairment(throttled_cpu, "cpu"),
+    "frozen": Impairment(frozen_disk, "disk-stalled"),
+}
+DEFAULT_IMPAIRMENTS = ["hung", "slow", "loss", "cpu"]
