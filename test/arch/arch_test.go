@@ -18,7 +18,7 @@ const module = "github.com/skeinmq/skein"
 // layers gives each package its height. An import goes strictly down, so two packages of one height never import each
 // other: siblings meet only in internal/node.
 var layers = [][]string{
-	{"internal/base/memory", "internal/base/metric", "internal/base/units", "internal/base/wait", "internal/base/crc32c", "internal/base/binread", "internal/base/pattern", "internal/metadata/schema"},
+	{"internal/base/memory", "internal/base/metric", "internal/base/units", "internal/base/wait", "internal/base/stopwatch", "internal/base/crc32c", "internal/base/binread", "internal/base/pattern", "internal/metadata/schema"},
 	{"internal/core/token", "internal/base/certs", "internal/base/fair", "client"},
 	{"internal/archive/objectstore", "internal/core/topology"},
 	{"internal/interbroker/call", "internal/core/recordbatch", "internal/core/placement", "internal/ownership/history", "internal/ownership/pages", "internal/replication/wire", "internal/replication/statelog/journal"},
@@ -36,7 +36,7 @@ var layers = [][]string{
 	{"internal/consuming/clusterview", "internal/core/deadletter"},
 	{"internal/consuming/read", "internal/consuming/groupstate"},
 	{"internal/consuming/groupadmin", "internal/consuming/redelivery"},
-	{"internal/metadata/admin", "internal/archive/backup", "internal/links", "internal/auth", "internal/consuming/kafkagroups", "internal/consuming/queues", "internal/transactions", "internal/auth/oidc", "internal/transactions/outbox", "internal/transport/producehttp", "internal/transport/polar", "internal/transport/kafka", "internal/transport/consumehttp", "internal/transport/adminhttp", "internal/transport/queuehttp", "internal/metadata/registry", "internal/transport/registryhttp", "internal/transport/console", "internal/lag/native", "internal/lag/notify", "internal/transport/laghttp", "internal/replication/compaction", "internal/replication/scrub", "internal/consuming", "internal/interbroker", "internal/ownership", "internal/producing", "internal/replication", "internal/metadata/topics", "internal/discovery/kube", "internal/lag/zookeeper"},
+	{"internal/metadata/admin", "internal/archive/backup", "internal/links", "internal/auth", "internal/consuming/kafkagroups", "internal/consuming/queues", "internal/transactions", "internal/auth/oidc", "internal/transactions/outbox", "internal/transport/producehttp", "internal/transport/polar", "internal/transport/kafka", "internal/transport/consumehttp", "internal/transport/adminhttp", "internal/transport/queuehttp", "internal/metadata/registry", "internal/transport/registryhttp", "internal/transport/console", "internal/lag/native", "internal/lag/notify", "internal/transport/laghttp", "internal/replication/compaction", "internal/replication/scrub", "internal/consuming", "internal/health", "internal/interbroker", "internal/ownership", "internal/producing", "internal/replication", "internal/metadata/topics", "internal/discovery/kube", "internal/lag/zookeeper"},
 	{"internal/cli/accounts", "internal/cli/backups", "internal/cli/bench", "internal/cli/cluster", "internal/cli/groups", "internal/cli/link", "internal/cli/queues", "internal/cli/records", "internal/cli/schemas", "internal/cli/topics", "internal/cli/transactions"},
 	{"internal/consuming/queues/groupview", "internal/consuming/queues/push", "internal/views/reads", "internal/views/logview", "internal/node/lifecycle", "internal/views/lagview"},
 	{"internal/views/archiveview"},

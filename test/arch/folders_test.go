@@ -22,7 +22,7 @@ var diagram = []layer{
 	{name: "storage", folders: []string{"data", "localdb"}, imports: []string{"core"}},
 	{
 		name:    "cluster",
-		folders: []string{"interbroker", "ownership", "replication"},
+		folders: []string{"health", "interbroker", "ownership", "replication"},
 		imports: []string{"core", "shared", "storage"},
 	},
 	{

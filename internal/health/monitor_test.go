@@ -1,0 +1,180 @@
+package health
+
+import (
+	"testing"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/core/topology"
+)
+
+// cluster is up to three monitors that replicate one range, and the conditions that they measure.
+type cluster struct {
+	now       time.Time
+	monitors  []*Monitor
+	sync      [3]time.Duration
+	hungSince [3]time.Time
+	ping      [3]time.Duration // of every ping to or from a broker
+	throttled [3]bool          // it misses two ticks of three
+	ticks     int
+	exchanges int
+}
+
+func newCluster(size int) *cluster {
+	c := &cluster{now: time.Unix(1_700_000_000, 0)}
+	for self := range topology.Ordinal(size) {
+		m := NewMonitor(self, time.Second)
+		for peer := range topology.Ordinal(size) {
+			if peer != self {
+				m.PeerUp(peer, uuid.UUID{1})
+			}
+		}
+		c.monitors = append(c.monitors, m)
+	}
+	c.run(5 * time.Second)
+	return c
+}
+
+func (c *cluster) run(d time.Duration) {
+	for end := c.now.Add(d); c.now.Before(end); c.ticks++ {
+		c.now = c.now.Add(100 * time.Millisecond)
+		for _, m := range c.monitors {
+			if !c.throttled[m.self] || c.ticks%3 == 0 {
+				c.tick(m)
+			}
+		}
+	}
+}
+
+func (c *cluster) tick(m *Monitor) {
+	var diskWait time.Duration
+	if since := c.hungSince[m.self]; !since.IsZero() {
+		diskWait = c.now.Sub(since)
+	} else if c.ticks%6 == 0 {
+		m.Probed(c.now, c.sync[m.self])
+	}
+	var g topology.Generation
+	for _, other := range c.monitors {
+		g.Replicas = append(g.Replicas, topology.Replica{Ordinal: other.self})
+		if c.ticks%3 == 0 {
+			m.Pinged(other.self, max(c.ping[m.self], c.ping[other.self]))
+		}
+	}
+	for _, o := range m.Tick(c.now, diskWait, AppendPair(nil, &g, m.self)) {
+		c.exchanges++
+		c.monitors[o].Reported(c.now, m.self, m.Vitals())
+		m.Reported(c.now, o, c.monitors[o].Vitals())
+	}
+}
+
+func (c *cluster) expectHealthy(t *testing.T) {
+	t.Helper()
+	for _, m := range c.monitors {
+		if a := m.Assess(); len(a.Impaired) > 0 || a.Unfit || a.Withdrawn {
+			t.Fatalf("broker %d concludes %+v", m.self, a)
+		}
+	}
+}
+
+var slowdowns = map[topology.ImpairmentCause]func(c *cluster, broker int){
+	topology.CauseDiskSlow: func(c *cluster, broker int) { c.sync[broker] = 200 * time.Millisecond },
+	topology.CauseNetwork:  func(c *cluster, broker int) { c.ping[broker] = 200 * time.Millisecond },
+	topology.CauseCPU: func(c *cluster, broker int) {
+		c.ping[broker] = 200 * time.Millisecond
+		c.throttled[broker] = true
+	},
+}
+
+func TestO22OutlierIsImpairedUntilItRecovers(t *testing.T) {
+	for cause, slowDown := range slowdowns {
+		t.Run(string(cause), func(t *testing.T) {
+			c := newCluster(3)
+			slowDown(c, 1)
+			c.run(3 * time.Second)
+			if a := c.monitors[1].Assess(); !a.Unfit || len(a.Impaired) > 0 {
+				t.Fatalf("a suspect must be unfit before it is impaired: %+v", a)
+			}
+			for range 20 {
+				c.run(4 * time.Second)
+				for _, m := range c.monitors {
+					a := m.Assess()
+					if len(a.Impaired) != 1 || a.Impaired[1].Cause != cause || a.Unfit != (m.self == 1) || a.Withdrawn {
+						t.Fatalf("broker %d concludes %+v", m.self, a)
+					}
+				}
+			}
+
+			*c = cluster{now: c.now, monitors: c.monitors}
+			c.run(15 * time.Second)
+			c.expectHealthy(t)
+			c.exchanges = 0
+			c.run(time.Minute)
+			if c.exchanges > 0 {
+				t.Errorf("a healthy cluster made %d calls", c.exchanges)
+			}
+		})
+	}
+}
+
+func TestO22SharedSlownessImpairsNoBroker(t *testing.T) {
+	for cause, slowDown := range slowdowns {
+		t.Run(string(cause), func(t *testing.T) {
+			c := newCluster(3)
+			for broker := range 3 {
+				slowDown(c, broker)
+			}
+			c.run(time.Minute)
+			c.expectHealthy(t)
+			a := c.monitors[0].Assess()
+			if a.Sync != c.sync[0] || (a.Patience > 0) != c.throttled[0] {
+				t.Errorf("the timeouts do not follow the measurements: %+v", a)
+			}
+		})
+	}
+}
+
+func TestO22StalledBrokerWithdrawsOnlyIfItsPeersAreFine(t *testing.T) {
+	for _, test := range []struct {
+		name       string
+		size, hung int
+		withdraws  bool
+	}{
+		{"one of three", 3, 1, true},
+		{"two of three", 3, 2, false},
+		{"all", 3, 3, false},
+		{"one of two", 2, 1, false},
+		{"a single broker", 1, 1, false},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			c := newCluster(test.size)
+			for broker := range test.hung {
+				c.hungSince[broker] = c.now
+			}
+			c.run(2500 * time.Millisecond)
+			c.expectHealthy(t)
+			for range 30 {
+				c.run(time.Second)
+				a := c.monitors[0].Assess()
+				if a.Withdrawn != test.withdraws || a.Impaired[0].Cause != topology.CauseDiskStalled {
+					t.Fatalf("got %+v", a)
+				}
+			}
+			clear(c.hungSince[:])
+			c.run(5 * time.Second)
+			c.expectHealthy(t)
+		})
+	}
+}
+
+func TestO22OnePauseProvesNothing(t *testing.T) {
+	c := newCluster(3)
+	c.hungSince[0] = c.now // a write is in flight during the pause
+	c.now = c.now.Add(time.Minute)
+	c.monitors[1].Pinged(0, time.Minute)
+	c.monitors[2].Pinged(0, time.Minute)
+	c.run(2500 * time.Millisecond)
+	c.expectHealthy(t)
+	if a := c.monitors[0].Assess(); a.Patience > 0 {
+		t.Errorf("failure detection stays slow: %+v", a)
+	}
+}
