@@ -36,6 +36,13 @@ type Gossiper interface {
 	// SendGoodbye announces the shutdown. It returns when all live peers have responded or ctx ends.
 	SendGoodbye(ctx context.Context)
 
+	// Withdraw closes all connections, and rejects every hello with detail until Rejoin (O22).
+	Withdraw(detail string)
+	// Rejoin ends a withdrawal, if there is one.
+	Rejoin()
+	// WithdrawnPeers returns the detail of each peer that rejected the last dial as withdrawn.
+	WithdrawnPeers() map[topology.Ordinal]string
+
 	// IsHostUp reports whether a peer is up. It is true for this broker.
 	IsHostUp(ordinal topology.Ordinal) bool
 	// IsHostStopped reports whether a peer appears not to be running, as opposed to unreachable: the

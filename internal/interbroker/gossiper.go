@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/http"
 	"strconv"
+	"sync/atomic"
 	"time"
 
 	"github.com/google/uuid"
@@ -31,7 +32,7 @@ type gossiper struct {
 	rerouter *rerouter
 }
 
-// env holds what all parts of a gossiper share. Only work changes once connections are open.
+// env holds what all parts of a gossiper share. Only work and withdrawal change once connections are open.
 type env struct {
 	cfg     conf.GossipConfig
 	opt     Options
@@ -41,6 +42,8 @@ type env struct {
 	metrics *metrics
 	ctx     context.Context // ends with Close
 	work    tracker
+
+	withdrawal atomic.Pointer[string] // the detail given to Withdraw, or nil
 
 	self      func() topology.BrokerInfo
 	admit     func(topology.BrokerInfo) error

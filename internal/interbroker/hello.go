@@ -72,8 +72,9 @@ const (
 	reasonMalformed = "malformed"
 	reasonTwice     = "twice" // another incarnation responds at the peer's address
 	reasonTLS       = "tls"
-	reasonCrowd     = "crowd" // too many connections without a hello; they get no response
-	reasonFrame     = "frame" // only in logs
+	reasonCrowd     = "crowd"     // too many connections without a hello; they get no response
+	reasonWithdrawn = "withdrawn" // the recipient has a stalled disk (O22)
+	reasonFrame     = "frame"     // only in logs
 )
 
 // refusal is the rejection of a hello.
@@ -140,6 +141,9 @@ func (hs *handshaker) check(h hello, want topology.Ordinal, vouch func(topology.
 		return 0, &refusal{reason: reasonOrdinal, detail: fmt.Sprintf("broker %d at %s dialed broker %d, but this is broker %d; every broker needs the same list of hosts",
 			h.Broker.Ordinal, h.Broker.Host, h.To, self.Ordinal)}
 	}
+	if detail := hs.withdrawal.Load(); detail != nil {
+		return 0, &refusal{reason: reasonWithdrawn, detail: *detail}
+	}
 	if want < 0 {
 		if no := vouch(h.Broker); no != nil {
 			return 0, no
@@ -162,7 +166,7 @@ type refusalKey struct {
 // refused counts a rejection, and logs it once for each peer and reason until a hello succeeds.
 func (hs *handshaker) refused(peer topology.Ordinal, addr string, no *refusal) {
 	hs.metrics.refusal(no)
-	if no.theirs && hs.onRefused != nil {
+	if no.theirs && no.reason != reasonWithdrawn && hs.onRefused != nil {
 		hs.onRefused(peer, no.reason, no.detail)
 	}
 	if !hs.firstOf(refusalKey{peer, no.reason, no.theirs}) {

@@ -20,7 +20,7 @@ const (
 	downSilent    = "silent"    // no response to a ping within the failure timeout
 	downClosed    = "closed"    // the connection was reset, and redialing failed
 	downRestarted = "restarted" // another incarnation responds
-	downRefused   = "refused"   // by Refuse
+	downRefused   = "refused"   // by Refuse or Withdraw
 )
 
 // link keeps the connections that this broker dials to one peer, in a goroutine of its own.
@@ -41,6 +41,8 @@ type link struct {
 	calls   atomic.Int32  // requests in flight
 	stopped atomic.Bool   // the last dial found no process
 	suspect atomic.Bool   // leadership has changed since the last ping
+
+	refusal atomic.Pointer[refusal] // of the last dial, or nil
 
 	mu   sync.Mutex
 	sess *session            // under mu: nil while the peer is down
@@ -185,7 +187,7 @@ func (l *link) find() (*session, error) {
 	came := l.came
 	l.peers.mu.Unlock()
 	s, err := l.connect(host, l.peers.cfg.FailureTimeout)
-	if err == nil || came == "" {
+	if err == nil || came == "" || isWithdrawal(asRefusal(err)) {
 		return s, err
 	}
 	s, again := l.connect(came, l.peers.cfg.FailureTimeout)
@@ -198,10 +200,15 @@ func (l *link) find() (*session, error) {
 
 // connect dials a host and exchanges hellos.
 func (l *link) connect(host string, timeout time.Duration) (*session, error) {
-	ctx, cancel := context.WithTimeout(l.peers.ctx, timeout)
+	if l.peers.withdrawal.Load() != nil {
+		l.refusal.Store(nil)
+		return nil, errWithdrawn
+	}
+	ctx, cancel := context.WithTimeout(l.peers.ctx, timeout+l.peers.opt.Patience())
 	defer cancel()
 	c, h, version, err := l.peers.hello.dialHello(ctx, l.to, host)
 	l.peers.metrics.connect("gossip", err)
+	l.refusal.Store(asRefusal(err))
 	if err != nil {
 		return nil, err
 	}
@@ -284,9 +291,11 @@ func (l *link) watch(s *session) (reason string) {
 		case <-l.peers.ctx.Done():
 			return downClosed
 		}
-		ctx, cancel := context.WithTimeout(l.peers.ctx, patience)
+		sent := time.Now()
+		ctx, cancel := context.WithTimeout(l.peers.ctx, patience+l.peers.opt.Patience())
 		err := s.control.cc.Ping(ctx)
 		cancel()
+		l.peers.opt.OnPing(l.to, time.Since(sent))
 		switch {
 		case err == nil:
 		case errors.Is(err, context.DeadlineExceeded):

@@ -105,7 +105,7 @@ func (m *metrics) brokenFrame(p Purpose) {
 // knownReason keeps peers from making labels.
 func knownReason(reason string) string {
 	switch reason {
-	case reasonCluster, reasonVersion, reasonOrdinal, reasonAdmission, reasonMalformed, reasonTwice, reasonTLS, reasonCrowd:
+	case reasonCluster, reasonVersion, reasonOrdinal, reasonAdmission, reasonMalformed, reasonTwice, reasonTLS, reasonCrowd, reasonWithdrawn:
 		return reason
 	}
 	return "other"

@@ -35,6 +35,11 @@ type Options struct {
 
 	TLS certs.Endpoint // of both ports, in both directions
 
+	// OnPing is told how long each ping waited. Patience returns the current extension of the failure
+	// timeout (O22). Neither may block.
+	OnPing   func(peer topology.Ordinal, took time.Duration)
+	Patience func() time.Duration
+
 	// Dial and Listen make every connection of this package, below TLS.
 	Dial   func(ctx context.Context, addr string) (net.Conn, error)
 	Listen func(addr string) (net.Listener, error)
@@ -47,6 +52,12 @@ func (o *Options) setDefaults() {
 	o.MaxFrameBytes = cmp.Or(o.MaxFrameBytes, 64<<20)
 	o.LowestVersion = cmp.Or(o.LowestVersion, lowestVersion)
 	o.HighestVersion = cmp.Or(o.HighestVersion, highestVersion)
+	if o.OnPing == nil {
+		o.OnPing = func(topology.Ordinal, time.Duration) {}
+	}
+	if o.Patience == nil {
+		o.Patience = func() time.Duration { return 0 }
+	}
 	if o.Dial == nil {
 		o.Dial = func(ctx context.Context, addr string) (net.Conn, error) {
 			return (&net.Dialer{KeepAlive: -1}).DialContext(ctx, "tcp", addr)

@@ -2,6 +2,7 @@ package interbroker
 
 import (
 	"fmt"
+	"maps"
 	"net"
 	"net/netip"
 	"slices"
@@ -83,6 +84,12 @@ func (ps *peerSet) link(o topology.Ordinal) *link {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
 	return ps.links[o]
+}
+
+func (ps *peerSet) allLinks() []*link {
+	ps.mu.Lock()
+	defer ps.mu.Unlock()
+	return slices.Collect(maps.Values(ps.links))
 }
 
 // isUp reports whether a peer is up.
