@@ -30,6 +30,7 @@ import (
 	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/discovery"
 	"github.com/skeinmq/skein/internal/discovery/kube"
+	"github.com/skeinmq/skein/internal/health"
 	"github.com/skeinmq/skein/internal/interbroker"
 	"github.com/skeinmq/skein/internal/interbroker/call"
 	"github.com/skeinmq/skein/internal/lag/native"
@@ -77,6 +78,7 @@ type node struct {
 	endpoints  *kube.Endpoints // nil outside Kubernetes
 	replica    *replication.Runner
 	owner      *ownership.Runner
+	health     *health.Runner
 	events     owner // for replication; set with owner
 	members    *lifecycle.Membership
 	levels     *lifecycle.Levels
@@ -167,7 +169,7 @@ func openNode(cfg Config, members discovery.Discoverer, lock *localdb.DirLock) (
 		n.log.Warn().Msg(warning)
 	}
 	for _, step := range []func() error{
-		n.openObjectStore, n.openDisk, n.makeGossip, n.makeReplication, n.makeOwnership, n.makeReads, n.makeWriter, n.makeCatalogue, n.makeTxnLogs,
+		n.openObjectStore, n.openDisk, n.makeGossip, n.makeReplication, n.makeOwnership, n.makeHealth, n.makeReads, n.makeWriter, n.makeCatalogue, n.makeTxnLogs,
 		n.makeArchiver, n.makeCleaner, n.makeScrubber, n.makeAccounts, n.makeServices, n.makeKafkaGroups, n.makeQueues, n.makeImports, n.makeTransactions, n.makeOutbox, n.makeLag, n.makeLifecycle, n.makeCore,
 		n.makeSchemas, n.makeLinks, n.makeBackups, n.openListeners, n.openKafka, n.openGossip,
 	} {
@@ -195,7 +197,7 @@ func (n *node) serve(ctx context.Context) error {
 	return layered(ctx,
 		n.essential(parallel(n.store.Run, n.watchDatabase, n.tls.reload, n.checkObjectStore, optional(n.endpoints != nil, n.endpoints.Run))),
 		n.essential(n.replica.Run),
-		n.essential(parallel(n.owner.Run, n.runGossip, n.watchRoutes, n.members.Watch)),
+		n.essential(parallel(n.owner.Run, n.health.Run, n.runGossip, n.watchRoutes, n.members.Watch)),
 		n.awaitStopBarrier,
 		n.essential(n.coalescer.Run),
 		n.essential(n.txnLogs.Run),

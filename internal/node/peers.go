@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -28,6 +29,8 @@ func (n *node) makeGossip() (err error) {
 		crossZone[purpose] = crossZoneBytes(n.registry, purpose)
 	}
 	options := interbroker.Options{Logger: n.log, Registerer: n.registry, CrossZone: crossZone, TLS: n.tls.peer}
+	options.OnPing = func(peer topology.Ordinal, took time.Duration) { n.health.Pinged(peer, took) }
+	options.Patience = func() time.Duration { return n.health.Assessment().Patience }
 	if n.cfg.StatefulSet != "" {
 		if n.endpoints, err = kube.NewEndpoints(kube.Config{StatefulSet: n.cfg.StatefulSet, Logger: n.log}, n.members.Cluster().Hosts[0]); err != nil {
 			return err
@@ -98,18 +101,22 @@ func (f forwarder) Forward(ctx context.Context, to topology.Ordinal, frame [][]b
 	return answer, err
 }
 
-// peerWatcher passes peer liveness to ownership, the catalogue and the consumer groups.
+// peerWatcher passes peer liveness to ownership, health, the catalogue and the consumer groups.
 type peerWatcher struct{ n *node }
 
 func (w peerWatcher) OnHostUp(b topology.BrokerInfo) {
 	warnAboutKafkaAddresses(w.n.log, w.n.listeners.kafka.advertised, b.Kafka, b.Ordinal, w.n.cfg.KafkaExternal.Relay)
 	w.n.owner.PeerSeen(b)
+	w.n.health.PeerUp(b)
 	w.n.catalogue.PeerUp()
 	w.n.consumers.PeerUp()
 	w.n.reads.Reader.WakeAll()
 }
 
-func (w peerWatcher) OnHostDown(b topology.BrokerInfo) { w.n.owner.PeerDown(b.Ordinal) }
+func (w peerWatcher) OnHostDown(b topology.BrokerInfo) {
+	w.n.owner.PeerDown(b.Ordinal)
+	w.n.health.PeerDown(b.Ordinal)
+}
 
 func (w peerWatcher) OnHostShuttingDown(b topology.BrokerInfo) {
 	w.n.listeners.kafka.goodbyes.Store(b.Ordinal, b.Run)

@@ -77,20 +77,6 @@ func TestO1RestartSealsFirst(t *testing.T) {
 	}
 }
 
-// O5: a Persist is durable before the next effect starts.
-func TestO5PersistWaitsForTheDisk(t *testing.T) {
-	kept := &memory{rig: rig{kept: map[string][]byte{}}}
-	runner, err := New(RunnerConfig{
-		Machine: Config{Size: 3, Rand: rand.New(rand.NewPCG(1, 2))}, Ledger: kept, Peers: line{}, Replication: &logs{},
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := runner.execute(t.Context(), Persist{Puts: []KV{{[]byte(rejectedKey), []byte{}}}}); err != nil || kept.synced != 1 {
-		t.Errorf("%d changes were synced: %v", kept.synced, err)
-	}
-}
-
 // O5: a promise is persisted before the seal and the response, and survives a restart.
 func TestO5PromiseIsPersistedFirst(t *testing.T) {
 	r := member(t, 1, 3)

@@ -88,7 +88,7 @@ func (a *announcer) sendNext(o topology.Ordinal) {
 	box.sending = true
 	head, incarnation := box.queue[0], p.info.Run
 	d := a.history.ForPeer(head.decision, o)
-	timeout := a.cfg.ProposeTimeout + time.Duration(len(d.Ends))*timeoutPerEnd
+	timeout := a.roundTimeout() + time.Duration(len(d.Ends))*timeoutPerEnd
 	a.rpc.call(o, topology.Commit{Decision: d}, timeout, func(resp any, err error) {
 		if p.info.Run != incarnation || len(box.queue) == 0 || box.queue[0].decision != head.decision {
 			return

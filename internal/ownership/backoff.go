@@ -23,11 +23,24 @@ type retryTimers struct {
 	yields    int       // promises to other proposers
 	notBefore time.Time // this broker starts no attempt earlier
 	finishAt  time.Time // when this replica completes a sealed generation that has no decision
+	settledAt time.Time // this broker starts no voluntary change earlier
 }
 
 func (b *backoff) failures(id topology.GenerationID) int { return b.timers[id].failures }
 func (b *backoff) waiting(id topology.GenerationID) bool { return b.now.Before(b.timers[id].notBefore) }
 func (b *backoff) forget(id topology.GenerationID)       { delete(b.timers, id) }
+
+// opened gives a new generation time to take writes before the next voluntary change. On slow disks,
+// consecutive changes would otherwise add up to one long pause.
+func (b *backoff) opened(id topology.GenerationID) {
+	t := b.timers[id]
+	t.settledAt = b.now.Add(2 * b.slack())
+	b.timers[id] = t
+}
+
+func (b *backoff) settled(id topology.GenerationID) bool {
+	return !b.now.Before(b.timers[id].settledAt)
+}
 
 // jitter returns a random time between scale*lo and scale*hi from now.
 func (b *backoff) jitter(lo, hi time.Duration, scale int) time.Time {
@@ -47,14 +60,14 @@ func (b *backoff) failed(id topology.GenerationID) {
 // brokers can make an attempt slow.
 func (b *backoff) yield(id topology.GenerationID) {
 	t := b.timers[id]
-	t.notBefore = b.jitter(b.cfg.FinishWait, 3*b.cfg.FinishWait, 1<<min(t.yields, maxYieldDoublings))
+	t.notBefore = b.jitter(b.cfg.FinishWait, 3*b.cfg.FinishWait, 1<<min(t.yields, maxYieldDoublings)).Add(b.slack())
 	t.yields++
 	b.timers[id] = t
 }
 
 // sawProgress delays this broker's own attempts on the generations for which it promised a ballot.
 func (b *backoff) sawProgress(ballot topology.Ballot) {
-	until := b.now.Add(b.cfg.ProposeTimeout)
+	until := b.now.Add(b.roundTimeout())
 	for id, r := range b.registers {
 		if t := b.timers[id]; r.Promised == ballot && ballot.Ordinal != b.cfg.Self && t.notBefore.Before(until) {
 			t.notBefore = until
@@ -86,7 +99,7 @@ func (b *backoff) scheduleFinish(id topology.GenerationID) {
 func (b *backoff) shouldFinish(r *register) bool {
 	at := b.timers[r.Closing.ID()].finishAt
 	if p := b.members.livePeer(r.Promised.Ordinal); p != nil && p.info.Run == r.Promised.Run {
-		at = at.Add(b.cfg.ProposeTimeout)
+		at = at.Add(b.roundTimeout())
 	}
 	return !b.now.Before(at)
 }

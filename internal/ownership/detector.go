@@ -26,9 +26,9 @@ type detector struct {
 	members *members
 	rpc     *rpc
 
-	silent     byGeneration[bool]      // replication hears no heartbeat
-	downSince  byGeneration[time.Time] // when leaderFailed became true
-	suspicions map[suspicionKey]*suspicion
+	silentSince byGeneration[time.Time] // when replication reported missing heartbeats
+	downSince   byGeneration[time.Time] // when leaderFailed became true
+	suspicions  map[suspicionKey]*suspicion
 }
 
 // suspicionKey names a leader and the follower that is asked about it. A leader's ranges have
@@ -43,13 +43,22 @@ type suspicion struct {
 }
 
 func (d *detector) setSilent(ev LeaderSilent) {
-	if d.history.IsOpen(ev.Gen) {
-		d.silent[ev.Gen] = ev.Silent
+	if ev.Silent && d.history.IsOpen(ev.Gen) {
+		d.silentSince[ev.Gen] = d.now
+	} else {
+		delete(d.silentSince, ev.Gen)
 	}
 }
 
+// isSilent reports whether the leader of g has sent nothing for longer than this broker's own pauses
+// could explain.
+func (d *detector) isSilent(g *topology.Generation) bool {
+	since, silent := d.silentSince[g.ID()]
+	return silent && d.since(since) >= d.health.Patience
+}
+
 func (d *detector) forget(id topology.GenerationID) {
-	delete(d.silent, id)
+	delete(d.silentSince, id)
 	delete(d.downSince, id)
 }
 
@@ -69,12 +78,25 @@ func (d *detector) diagnose(g *topology.Generation) (why string, certain bool) {
 		return "restarted", true
 	case p.stopping:
 		return "shutting down", true
+	case d.outperformed(g): // that verdict already rests on the measurements of a second broker
+		return "impaired: " + string(d.health.Impaired[g.Leader].Cause), true
 	case !p.up:
 		return "down", false
-	case d.silent[g.ID()]:
+	case d.isSilent(g):
 		return "no heartbeat received", false
 	}
 	return "", false
+}
+
+// outperformed reports whether the leader of g is impaired while its followers form a healthy quorum (O22).
+func (d *detector) outperformed(g *topology.Generation) bool {
+	if _, impaired := d.health.Impaired[g.Leader]; !impaired {
+		return false
+	}
+	healthy := countReplicas(g, func(r topology.Replica) bool {
+		return d.members.canLead(r) && d.members.isHealthy(r.Ordinal)
+	})
+	return healthy >= topology.Majority(len(g.Replicas))
 }
 
 // leaderFailed reports whether this broker considers the leader of g unable to lead it.
@@ -101,7 +123,7 @@ func (d *detector) watch(g *topology.Generation) {
 // handingOver reports whether the leader of g has said goodbye and still responds.
 func (d *detector) handingOver(g *topology.Generation) bool {
 	p := d.members.livePeer(g.Leader)
-	return p != nil && p.stopping && p.info.Run == g.Run && !d.silent[g.ID()]
+	return p != nil && p.stopping && p.info.Run == g.Run && !d.isSilent(g)
 }
 
 // abandoned reports whether the leader of g has been down for a while and no follower can take over.
@@ -117,7 +139,7 @@ func (d *detector) shouldFailOver(g *topology.Generation) bool {
 		return false
 	}
 	rank := slices.Index(d.members.candidates(g), d.cfg.Self)
-	if d.since(d.downSince[g.ID()]) < time.Duration(rank)*2*d.cfg.FailureTimeout {
+	if d.since(d.downSince[g.ID()]) < time.Duration(rank)*d.turn() {
 		return false
 	}
 	_, certain := d.diagnose(g)
@@ -131,12 +153,15 @@ func (d *detector) justRestarted(g *topology.Generation) bool {
 
 // witnessAgrees reports whether g's other live follower also sees the leader as down, so that a
 // follower with a broken link does not take over. No response counts as disagreement.
+//
+// Without a witness, this follower may be the one that is cut off, and the leader may still have a
+// quorum. A leader that has none asks to be replaced, so only a sole voter acts on its own.
 func (d *detector) witnessAgrees(g *topology.Generation) bool {
 	i := slices.IndexFunc(g.Replicas, func(r topology.Replica) bool {
 		return r.Ordinal != d.cfg.Self && r.Ordinal != g.Leader && d.members.available(r)
 	})
 	if i < 0 {
-		return true
+		return d.members.quorum(g) == 1
 	}
 	key := suspicionKey{g.Leader, g.Replicas[i].Ordinal}
 	s := d.suspicions[key]
@@ -149,7 +174,7 @@ func (d *detector) witnessAgrees(g *topology.Generation) bool {
 	}
 	if !s.pending && d.since(s.at) >= verdictRetry {
 		*s = suspicion{pending: true, at: d.now}
-		d.rpc.call(key.witness, topology.AskUp{About: g.Leader}, d.cfg.ProposeTimeout/2, func(resp any, err error) {
+		d.rpc.call(key.witness, topology.AskUp{About: g.Leader}, d.cfg.ProposeTimeout/2+d.health.Patience, func(resp any, err error) {
 			up, ok := resp.(topology.Up)
 			*s = suspicion{at: d.now, down: ok && err == nil && !up.Up}
 		})
@@ -162,5 +187,5 @@ func (d *detector) seesUp(o topology.Ordinal) bool {
 	if p := d.members.livePeer(o); p == nil || p.stopping {
 		return o == d.cfg.Self
 	}
-	return !slices.ContainsFunc(d.history.Open(), func(g *topology.Generation) bool { return g.Leader == o && d.silent[g.ID()] })
+	return !slices.ContainsFunc(d.history.Open(), func(g *topology.Generation) bool { return g.Leader == o && d.isSilent(g) })
 }

@@ -23,8 +23,8 @@
 // Machine with real time, storage, peers and replication, and publishes a snapshot (view.go).
 //
 // Nothing is answered before it is durable (O5). For a promise, acceptor.go emits Persist ahead of the
-// response, storage.go defines the key and value, and runner.go syncs them to the Ledger before it
-// executes the next effect.
+// response, storage.go defines the key and value, and the Sequencer holds the response until
+// writer.go has synced them to the Ledger.
 //
 // Invariants, while at most a minority of a generation's disks is lost: exactly one decision closes
 // the generation; it ends each log at or above every acknowledged record; and every record below a

@@ -7,7 +7,7 @@ import (
 )
 
 // Effect is an output of a Machine. Effects are executed in order, and a Persist must complete before
-// the next effect starts.
+// the next effect starts. A Sequencer arranges that without blocking the Machine.
 type Effect interface{ effect() }
 
 // KV is an entry of stable storage.

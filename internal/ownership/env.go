@@ -26,6 +26,11 @@ type env struct {
 	awake   time.Time // since when Steps have come without a gap, such as a process pause
 	out     []Effect
 	warned  map[string]time.Time // when warn last logged each message
+
+	// Measurements, from which pace.go derives the timeouts.
+	health      Health
+	lastWrite   time.Duration
+	lastWriteAt time.Time
 }
 
 // emit appends an effect. Consecutive Persists are combined, so that they share one sync.

@@ -41,8 +41,16 @@ type LeaderSilent struct {
 // LostMajority reports that this broker, the leader of Gen, has lacked a quorum for a lease.
 type LostMajority struct{ Gen topology.GenerationID }
 
-// Slow reports that this broker has persistently been a slow leader of Gen (O8).
-type Slow struct{ Gen topology.GenerationID }
+// Health is the latest assessment of this broker and its neighbors (O22). Until the first, all are healthy.
+type Health struct {
+	Impaired map[topology.Ordinal]topology.Impairment
+	Unfit    bool          // this broker must not take a range from a working leader
+	Sync     time.Duration // of the slowest disk that a quorum may need
+	Patience time.Duration // extends the failure timeout while this broker is short of CPU time
+}
+
+// Persisted reports how long the latest write to stable storage took (O7).
+type Persisted struct{ Took time.Duration }
 
 // Writable reports whether this broker's disk accepts records (O19). It does until the first report.
 type Writable bool
@@ -115,7 +123,8 @@ func (Rejected) event()      {}
 func (LeaderSilent) event()  {}
 func (LostMajority) event()  {}
 func (CannotWrite) event()   {}
-func (Slow) event()          {}
+func (Health) event()        {}
+func (Persisted) event()     {}
 func (Writable) event()      {}
 func (Behind) event()        {}
 func (Request) event()       {}

@@ -95,7 +95,7 @@ func (g *gossiper) gossip() {
 
 func (g *gossiper) send(to topology.Ordinal) {
 	if g.members.livePeer(to) != nil {
-		g.exchange(to, g.cfg.ProposeTimeout, func(*topology.BrokerInfo) {})
+		g.exchange(to, g.roundTimeout(), func(*topology.BrokerInfo) {})
 	}
 }
 

@@ -8,17 +8,13 @@ import (
 	"github.com/skeinmq/skein/internal/ownership/history"
 )
 
+// Reasons of a StepDown that a follower may decline.
 const (
-	slowReason       = "slow leader"
+	slowReason       = "slow leader" // sent by releases up to 0.4.0
 	unwritableReason = "disk is not writable"
-
-	// A slow broker declines leadership for a time between these bounds, which doubles with each
-	// relapse.
-	minSlowBackoff = 30 * time.Second
-	maxSlowBackoff = 16 * time.Minute
 )
 
-// handover moves leadership away from a broker that is stopping, impaired or slow (O8, O19). The leader
+// handover moves leadership away from a broker that is stopping or cannot write (O8, O19). The leader
 // sends StepDown to a follower, and the generation stays open until that follower proposes.
 type handover struct {
 	*env
@@ -31,26 +27,6 @@ type handover struct {
 	requestedAt  byGeneration[time.Time] // when it last sent StepDown, for a resignation or shutdown
 	invitedUntil byGeneration[time.Time] // how long this follower acts on a StepDown
 	nextShed     time.Time
-	slow         slowBackoff
-}
-
-// slowBackoff is the period in which a broker that was a slow leader takes over a range only from
-// a leader that has failed or is stopping (O8).
-type slowBackoff struct {
-	length time.Duration
-	until  time.Time
-}
-
-func (b *slowBackoff) active(now time.Time) bool { return now.Before(b.until) }
-
-// extend restarts the period. Reports within one period, as from several ranges, count as one.
-func (b *slowBackoff) extend(now time.Time) {
-	if now.Sub(b.until) > maxSlowBackoff {
-		b.length = minSlowBackoff
-	} else if !b.active(now) {
-		b.length = min(2*b.length, maxSlowBackoff)
-	}
-	b.until = now.Add(b.length)
 }
 
 func (h *handover) forget(id topology.GenerationID) {
@@ -79,9 +55,11 @@ func (h *handover) request(g *topology.Generation, reason string) bool {
 
 // invited handles a leader's StepDown. A broker with the same impairment ignores it.
 func (h *handover) invited(req topology.StepDown) {
-	impaired := req.Reason == slowReason && h.slow.active(h.now) || req.Reason == unwritableReason && h.members.unwritable
-	if !impaired && h.history.IsOpen(req.Generation) {
-		h.invitedUntil[req.Generation] = h.now.Add(2 * h.cfg.FailureTimeout)
+	switch {
+	case req.Reason == slowReason && h.health.Unfit:
+	case req.Reason == unwritableReason && h.members.unwritable:
+	case h.history.IsOpen(req.Generation):
+		h.invitedUntil[req.Generation] = h.now.Add(h.turn())
 	}
 }
 
@@ -100,6 +78,9 @@ func (h *handover) resign(id topology.GenerationID, why string) {
 // lostMajority resigns if a quorum has been up for a lease. Otherwise that would gain nothing:
 // replication resumes with the replicas that return, or reports the loss again.
 func (h *handover) lostMajority(id topology.GenerationID) {
+	if h.health.Patience > 0 {
+		return // this broker's own pauses explain it; its followers take over if they are faster (O22)
+	}
 	steady := func(r topology.Replica) bool {
 		return h.members.available(r) && (r.Ordinal == h.cfg.Self || h.since(h.members.peers[r.Ordinal].upSince) >= h.cfg.Lease)
 	}
@@ -116,19 +97,9 @@ func (h *handover) mustCloseItself(g *topology.Generation) bool {
 		return false
 	}
 	if at, requested := h.requestedAt[g.ID()]; requested {
-		return h.since(at) >= h.cfg.FailureTimeout
+		return h.since(at) >= h.cfg.FailureTimeout+h.slack()
 	}
 	return !h.request(g, why)
-}
-
-// slowLeader hands over a range, provided that the other replicas form a quorum without this one.
-func (h *handover) slowLeader(id topology.GenerationID) {
-	if g := h.led(id); g != nil && h.members.liveVoters(g) > h.members.quorum(g) {
-		h.slow.extend(h.now)
-		h.log(Warn, "leader is slow; handing over a range", about(id, Field{"backoff", h.slow.length.Seconds()})...)
-		h.request(g, slowReason)
-		delete(h.requestedAt, id) // a later resignation must ask again
-	}
 }
 
 // shedIfUnwritable hands over the ranges that would accept writes under another leader (O19). Any

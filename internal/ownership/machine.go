@@ -55,7 +55,7 @@ func NewMachine(cfg Config, st State) *Machine {
 	m.planner = newPlanner(e, h, m.members, st.Zones)
 	m.detector = &detector{
 		env: e, history: h, members: m.members, rpc: m.rpc,
-		silent: byGeneration[bool]{}, downSince: byGeneration[time.Time]{}, suspicions: map[suspicionKey]*suspicion{},
+		silentSince: byGeneration[time.Time]{}, downSince: byGeneration[time.Time]{}, suspicions: map[suspicionKey]*suspicion{},
 	}
 	m.backoff = &backoff{env: e, registers: registers, members: m.members, timers: byGeneration[retryTimers]{}}
 	m.recovery = &recovery{env: e, history: h, members: m.members}
@@ -171,8 +171,11 @@ func (m *Machine) dispatch(ev Event) {
 		m.handover.lostMajority(ev.Gen)
 	case CannotWrite:
 		m.handover.resign(ev.Gen, "cannot write: "+ev.Why)
-	case Slow:
-		m.handover.slowLeader(ev.Gen)
+	case Health:
+		m.health = ev
+	case Persisted:
+		m.lastWrite = ev.Took
+		m.lastWriteAt = m.now
 	case Writable:
 		m.gossiper.setWritable(bool(ev))
 	case Behind:
@@ -261,6 +264,9 @@ func (m *Machine) committed(d *topology.Decision) {
 	m.planner.historyChanged()
 	m.proposer.observe(d.Ballot)
 	m.policy.recordTenures(d)
+	for i := range d.Next {
+		m.backoff.opened(d.Next[i].ID())
+	}
 	for _, id := range d.Closes {
 		m.acceptor.forget(id)
 		m.proposer.forget(id)

@@ -157,19 +157,28 @@ func (m *members) canLead(r topology.Replica) bool {
 	return m.available(r) && !m.size.decommissioning(r.Ordinal) && (r.Ordinal == m.cfg.Self || !m.peers[r.Ordinal].stopping)
 }
 
-// candidates returns the followers that can take over g, the writable ones first (O19).
+// isHealthy reports whether a broker is neither unwritable (O19) nor impaired (O22).
+func (m *members) isHealthy(o topology.Ordinal) bool {
+	_, impaired := m.health.Impaired[o]
+	return !impaired && !m.isUnwritable(o)
+}
+
+// candidates returns the followers that can take over g: first the healthy ones, then the impaired,
+// and last the unwritable.
 func (m *members) candidates(g *topology.Generation) []topology.Ordinal {
-	var writable, rest []topology.Ordinal
+	var healthy, impaired, unwritable []topology.Ordinal
 	for _, r := range g.Replicas[1:] {
 		switch {
 		case !m.canLead(r):
+		case m.isHealthy(r.Ordinal):
+			healthy = append(healthy, r.Ordinal)
 		case m.isUnwritable(r.Ordinal):
-			rest = append(rest, r.Ordinal)
+			unwritable = append(unwritable, r.Ordinal)
 		default:
-			writable = append(writable, r.Ordinal)
+			impaired = append(impaired, r.Ordinal)
 		}
 	}
-	return append(writable, rest...)
+	return slices.Concat(healthy, impaired, unwritable)
 }
 
 func countReplicas(g *topology.Generation, match func(topology.Replica) bool) (n int) {

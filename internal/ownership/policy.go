@@ -73,7 +73,9 @@ func (p *policy) consider(g *topology.Generation) {
 		return
 	}
 	reason := p.reasonToLead(g)
-	if (reason == "" || p.canWait(g, reason)) && len(p.proposer.attempts) > 0 {
+	voluntary := reason == "" || p.canWait(g, reason)
+	busy := len(p.proposer.attempts) > 0 || !p.backoff.settled(g.ID())
+	if voluntary && busy {
 		return
 	}
 	if reason != "" {
@@ -86,9 +88,8 @@ func (p *policy) consider(g *topology.Generation) {
 }
 
 // canWait reports whether g accepts writes until it is closed for a reason. Such changes, like splits
-// and joins, start only while this broker has no other attempt (O7). Each vote is a synchronous write
-// of one goroutine, so concurrent attempts all stay sealed until the last has finished. On a slow disk
-// that outlasts the replicas' patience, and their competing attempts lengthen the queue further.
+// and joins, start only while this broker has no other attempt (O7). A broker truncates and
+// opens generations one after another, so concurrent changes would keep each range closed for longer.
 func (p *policy) canWait(g *topology.Generation, reason string) bool {
 	return (reason == "drain" || reason == "return" || reason == "replicas") && !p.detector.leaderFailed(g)
 }
@@ -145,12 +146,13 @@ func (p *policy) stablePeer(o topology.Ordinal) *peer {
 }
 
 // shouldFailBack reports whether this broker should take over g as its natural leader (O8). Both it
-// and the current leader must be stable, and must use the same kind of placement (R8).
+// and the current leader must be stable, and must use the same kind of placement (R8). This broker
+// must also measure as healthy (O22).
 func (p *policy) shouldFailBack(g *topology.Generation) bool {
 	if g.Leader == p.cfg.Self || p.members.unwritable || p.planner.placement().At(g.Start).Leader() != p.cfg.Self {
 		return false
 	}
-	if p.registers[g.ID()] != nil || p.since(p.awake) < p.cfg.ReturnDelay || p.handover.slow.active(p.now) {
+	if p.registers[g.ID()] != nil || p.since(p.awake) < p.cfg.ReturnDelay || p.health.Unfit {
 		return false
 	}
 	leader := p.stablePeer(g.Leader)

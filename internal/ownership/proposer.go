@@ -78,7 +78,8 @@ func (p *proposer) start(at *attempt) {
 
 // callTimeout grows with each failed attempt, because many logs or a slow disk can outlast a round.
 func (p *proposer) callTimeout(at *attempt) time.Duration {
-	return p.cfg.ProposeTimeout * time.Duration(1+min(p.backoff.failures(at.g.ID()), 4))
+	retries := time.Duration(min(p.backoff.failures(at.g.ID()), 4))
+	return p.roundTimeout() + retries*p.cfg.ProposeTimeout
 }
 
 // quorum returns how many votes an attempt needs. A forced one needs all remaining replicas and
@@ -104,7 +105,7 @@ func countVotes[V any](disks *diskRegistry, at *attempt, votes map[topology.Ordi
 
 // broadcast starts a voting phase. Peers come first, so that they work while this broker persists.
 func (p *proposer) broadcast(at *attempt, ph phase, send func(*attempt, topology.Ordinal)) {
-	at.phase, at.deadline = ph, p.now.Add(p.callTimeout(at)+3*p.cfg.ProposeTimeout)
+	at.phase, at.deadline = ph, p.now.Add(p.callTimeout(at)+3*p.cfg.ProposeTimeout+p.slack())
 	clear(at.excluded)
 	for _, r := range at.g.Replicas {
 		if why := p.members.whyUnavailable(r); why != "" && !(at.forced && p.members.hasHeir(r)) {
@@ -229,7 +230,7 @@ func (p *proposer) checkPromises(at *attempt) {
 		return
 	}
 	if at.graceUntil.IsZero() {
-		at.graceUntil = p.now.Add(leaderGrace)
+		at.graceUntil = p.now.Add(leaderGrace + p.voteTime())
 	}
 	// A survivor may decide without a majority only while the owner of a replaced disk is up. That
 	// broker would reject the survivor if it were a restored copy that has decided before (O12).
@@ -461,7 +462,7 @@ func (p *proposer) decide(at *attempt, next []topology.Generation) {
 		p.broadcast(at, accepting, p.sendAccept)
 		return
 	}
-	at.phase, at.deadline = copying, p.now.Add(p.cfg.CopyTimeout)
+	at.phase, at.deadline = copying, p.now.Add(p.cfg.CopyTimeout+p.slack())
 	for _, o := range sortedOrdinals(pieces) {
 		for _, id := range d.Closes {
 			elsewhere := func(piece topology.Piece) bool { return at.generationOf(piece.Log, piece.Layout) != id }
@@ -473,7 +474,7 @@ func (p *proposer) decide(at *attempt, next []topology.Generation) {
 }
 
 func (p *proposer) sendCopy(at *attempt, id topology.GenerationID, to topology.Ordinal, pieces []topology.Piece) {
-	p.rpc.call(to, topology.Copy{Closing: id, Ballot: at.ballot, Pieces: pieces}, p.cfg.CopyTimeout, func(resp any, err error) {
+	p.rpc.call(to, topology.Copy{Closing: id, Ballot: at.ballot, Pieces: pieces}, p.cfg.CopyTimeout+p.slack(), func(resp any, err error) {
 		c, _ := resp.(topology.Copied)
 		if p.observe(c.Ballot); !p.inPhase(at, copying) {
 			return

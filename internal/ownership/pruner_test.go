@@ -160,7 +160,7 @@ func TestViewFollowsAPrunedHistory(t *testing.T) {
 		d := after(r.gen(0), ballot(2+round, 0), topology.Ordinal(round%2))
 		d.NoEnds = true
 		r.ask(0, topology.Commit{Decision: d})
-		runner.publish()
+		runner.publish(newView(runner.machine, nil))
 		if list := runner.Generations(); list[len(list)-1].ID() != d.Next[0].ID() {
 			t.Fatalf("the view lacks version %d", d.Next[0].Version)
 		}

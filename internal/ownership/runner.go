@@ -66,17 +66,22 @@ type Runner struct {
 	log     zerolog.Logger
 	metrics *metrics
 	view    atomic.Pointer[view]
-	done    chan struct{} // closed when Run has ended
-	wake    chan struct{} // signals that queue is not empty
-	calls   sync.WaitGroup
+	done    chan struct{}  // closed when Run has ended
+	wake    chan struct{}  // signals that queue is not empty
+	calls   sync.WaitGroup // peer calls and the running write
+	writer  *writer
+	written chan writeResult // of the running write
 
 	mu      sync.Mutex // guards the fields below
 	queue   []Event
 	pending map[uint64]chan any
 	lastID  uint64
 
-	machine *Machine // owned by Run's goroutine
-	started bool     // the first Step has returned
+	// Run's goroutine owns these.
+	machine *Machine
+	effects Sequencer
+	latest  *view // it may still wait in effects
+	started bool  // the effects of the first Step have been executed
 }
 
 // New returns a Runner that resumes from the persisted state. It does nothing before Run.
@@ -99,7 +104,10 @@ func New(cfg RunnerConfig) (*Runner, error) {
 		pending: map[uint64]chan any{}, machine: NewMachine(cfg.Machine, cfg.State),
 	}
 	r.metrics = newMetrics(cfg.Registerer)
-	r.publish()
+	r.writer = &writer{ledger: cfg.Ledger, log: cfg.Logger, metrics: r.metrics}
+	r.written = make(chan writeResult, 1)
+	r.latest = newView(r.machine, nil)
+	r.publish(r.latest)
 	return r, nil
 }
 
@@ -121,27 +129,35 @@ func (r *Runner) run(ctx context.Context) error {
 		r.calls.Wait()
 		close(r.done)
 	}()
-	if err := r.step(ctx, Tick{}); err != nil {
-		return err
-	}
-	r.started = true
-	for {
+	r.step(Tick{})
+	r.effects.Add(replayed{})
+	for ctx.Err() == nil {
+		if err := r.executeReady(ctx); err != nil {
+			return err
+		}
+		ticks, wake := tick.C, r.wake
+		if r.effects.Full() {
+			ticks, wake = nil, nil
+		}
 		select {
 		case <-ctx.Done():
-			return nil
-		case <-tick.C:
-			tick.Reset(wait.UntilAligned(r.cfg.Tick))
-			if err := r.step(ctx, Tick{}); err != nil {
-				return err
+		case result := <-r.written:
+			if result.err != nil {
+				return result.err
 			}
-		case <-r.wake:
-		}
-		for ev, ok := r.next(); ok && ctx.Err() == nil; ev, ok = r.next() {
-			if err := r.step(ctx, ev); err != nil {
-				return err
+			r.effects.FinishWrite()
+			r.put(Persisted{result.took})
+		case <-ticks:
+			tick.Reset(wait.UntilAligned(r.cfg.Tick))
+			r.step(Tick{})
+		case <-wake:
+			if ev, ok := r.next(); ok {
+				wait.Signal(r.wake) // there may be more
+				r.step(ev)
 			}
 		}
 	}
+	return nil
 }
 
 func (r *Runner) put(ev Event) {
@@ -164,28 +180,48 @@ func (r *Runner) next() (Event, bool) {
 	return ev, true
 }
 
-func (r *Runner) step(ctx context.Context, ev Event) error {
+// replayed follows the effects of the first Step, which apply old decisions again.
+type replayed struct{}
+
+func (replayed) effect() {}
+
+// step delivers an event. A new view follows its effects, so no reader sees a generation before it is
+// durable and replication has it.
+func (r *Runner) step(ev Event) {
 	effects := r.machine.Step(r.cfg.Now(), ev)
+	r.effects.Add(effects...)
 	changed := false
 	for _, e := range effects {
 		switch e.(type) {
 		case Changed, Persist:
 			changed = true
 		}
+	}
+	if changed || r.latest.stale(r.machine) {
+		r.latest = newView(r.machine, r.latest)
+		r.effects.Add(r.latest)
+	}
+}
+
+// executeReady executes the effects that do not wait for the disk, and starts the next write.
+func (r *Runner) executeReady(ctx context.Context) error {
+	for e, ok := r.effects.Next(); ok; e, ok = r.effects.Next() {
 		if err := r.execute(ctx, e); err != nil {
 			return err
 		}
 	}
-	if changed || r.view.Load().stale(r.machine) {
-		r.publish()
+	if batch, ok := r.effects.StartWrite(); ok {
+		r.calls.Go(func() { r.written <- r.writer.persist(ctx, batch) })
 	}
 	return nil
 }
 
 func (r *Runner) execute(ctx context.Context, e Effect) error {
 	switch e := e.(type) {
-	case Persist:
-		return r.persist(ctx, e)
+	case *view:
+		r.publish(e)
+	case replayed:
+		r.started = true
 	case Call:
 		r.calls.Go(func() { r.call(ctx, e) })
 	case Reply:
@@ -201,7 +237,7 @@ func (r *Runner) execute(ctx context.Context, e Effect) error {
 	case Fetch:
 		r.cfg.Replication.Fetch(e.Gen, e.Ballot, e.Pieces)
 	case Apply:
-		if r.started { // the first Step replays old decisions
+		if r.started {
 			r.metrics.decided(&e.Decision)
 		}
 		r.cfg.Replication.Apply(e.Decision)
@@ -221,44 +257,6 @@ func (r *Runner) execute(ctx context.Context, e Effect) error {
 		}
 	case Fatal:
 		return e.Err
-	}
-	return nil
-}
-
-// persistRetry is the pause between attempts to write to a full disk.
-const persistRetry = 100 * time.Millisecond
-
-// persist returns once the change is durable (O5). A full disk has written nothing, so persist waits
-// for space: the broker casts no vote meanwhile, but keeps serving reads and applying deletions.
-func (r *Runner) persist(ctx context.Context, p Persist) error {
-	for warned := (time.Time{}); ; {
-		err := r.write(p)
-		if !errors.Is(err, topology.ErrDiskFull) {
-			return err
-		}
-		if time.Since(warned) >= warnInterval {
-			warned = time.Now()
-			r.log.Error().Err(err).Msg("no disk space for promises and decisions; this broker cannot vote until space is freed")
-		}
-		if !wait.Sleep(ctx, persistRetry) {
-			return errStopped
-		}
-	}
-}
-
-func (r *Runner) write(p Persist) error {
-	began := time.Now()
-	err := r.cfg.Ledger.Update(true, func(put func(key, value []byte), del func(key []byte)) {
-		for _, k := range p.Dels {
-			del(k)
-		}
-		for _, kv := range p.Puts {
-			put(kv.Key, kv.Value)
-		}
-	})
-	r.metrics.persisted(time.Since(began))
-	if err != nil {
-		return fmt.Errorf("persist promises and decisions: %w", err)
 	}
 	return nil
 }
@@ -350,8 +348,8 @@ func (r *Runner) handle(ctx context.Context, from topology.Ordinal, req any) (an
 	}
 }
 
-// abandon withdraws a request whose caller has gone. While the disk hangs, a peer's retries would
-// otherwise fill the memory, and each would be persisted ahead of the one that still matters.
+// abandon withdraws a request whose caller has gone. While the Sequencer is full, a peer's retries
+// would otherwise fill the memory, and each would be persisted ahead of the one that still matters.
 func (r *Runner) abandon(id uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -381,8 +379,11 @@ func (r *Runner) LostMajority(gen topology.GenerationID)                  { r.pu
 func (r *Runner) CannotWrite(gen topology.GenerationID, why string)       { r.put(CannotWrite{gen, why}) }
 func (r *Runner) Behind(peer topology.Ordinal, gen topology.GenerationID) { r.put(Behind{peer, gen}) }
 
-// Slow reports that this broker has persistently been a slow leader of gen.
-func (r *Runner) Slow(gen topology.GenerationID) { r.put(Slow{gen}) }
+// SetHealth reports a new assessment of this broker and its neighbors (O22).
+func (r *Runner) SetHealth(h Health) { r.put(h) }
+
+// DiskWait returns how long the running write of votes has taken, or 0 if there is none.
+func (r *Runner) DiskWait() time.Duration { return r.writer.running.Elapsed() }
 
 // Writable reports whether this broker's disk accepts records (O19).
 func (r *Runner) Writable(writable bool) { r.put(Writable(writable)) }

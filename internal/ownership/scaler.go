@@ -46,7 +46,7 @@ func (s *scaler) cancelSplit(o topology.Ordinal)  { delete(s.splits, o) }
 // requestSplits sends SplitStart to the leader of each generation that has the start of one of this
 // broker's natural ranges inside it. That leader may be this broker.
 func (s *scaler) requestSplits(open []*topology.Generation) {
-	if s.members.departing() || s.now.Before(s.nextRequest) {
+	if s.members.departing() || s.health.Unfit || s.now.Before(s.nextRequest) {
 		return
 	}
 	for _, g := range open {
@@ -113,7 +113,7 @@ func (s *scaler) shouldDrain(g *topology.Generation) bool {
 				rank++
 			}
 		}
-		if s.since(s.drainSince[id]) < time.Duration(rank)*2*s.cfg.FailureTimeout {
+		if s.since(s.drainSince[id]) < time.Duration(rank)*s.turn() {
 			return false
 		}
 	}
@@ -128,7 +128,7 @@ func (s *scaler) joinWith(g *topology.Generation) *topology.Generation {
 	}
 	for _, next := range s.history.Open() {
 		if id := next.ID(); id.Start == g.End && s.registers[id] == nil && s.attempts[id] == nil && !s.backoff.waiting(id) &&
-			s.members.leads(next) && sameReplicas(g.Replicas, next.Replicas) && s.members.feasible(s.planner.successor("join", *g, *next)) {
+			s.backoff.settled(id) && s.members.leads(next) && sameReplicas(g.Replicas, next.Replicas) && s.members.feasible(s.planner.successor("join", *g, *next)) {
 			return next
 		}
 	}

@@ -30,10 +30,11 @@ type view struct {
 	zones       placement.Zones
 }
 
-// publish stores a new view and wakes its waiters. It runs after the effects of a step have been
-// executed, so no reader sees a generation before replication does.
-func (r *Runner) publish() {
-	m, old := r.machine, r.view.Load()
+// A view is published in order with the effects of the Step that it describes.
+func (*view) effect() {}
+
+// newView takes a snapshot. It shares what has not changed with old, which may be nil.
+func newView(m *Machine, old *view) *view {
 	v := &view{
 		changed: make(chan struct{}), routes: m.Routes(), ranges: m.Info(), self: m.Self(), digest: m.gossiper.digest(),
 		left: m.Left(), released: m.Released(), bootstrap: m.bootstrapper.waitingFor(),
@@ -44,7 +45,12 @@ func (r *Runner) publish() {
 	} else {
 		v.generations = m.Generations()
 	}
-	r.view.Store(v)
+	return v
+}
+
+// publish stores a view and wakes the waiters of the previous one.
+func (r *Runner) publish(v *view) {
+	old := r.view.Swap(v)
 	if old != nil {
 		close(old.changed)
 	}

@@ -174,7 +174,6 @@ type Owner interface {
 	Fetched(gen topology.GenerationID, b topology.Ballot, err error)
 	LeaderSilent(gen topology.GenerationID, silent bool)
 	LostMajority(gen topology.GenerationID)
-	Slow(gen topology.GenerationID)
 	Writable(writable bool)
 	CannotWrite(gen topology.GenerationID, reason string)
 	Behind(peer topology.Ordinal, gen topology.GenerationID)

@@ -88,6 +88,9 @@ func TestP1LeaderDiskHangs(t *testing.T) {
 	if a := nodes[0].write(t, 1, 1)[0]; a.Err != nil {
 		t.Errorf("two of three have it, and it is not acknowledged: %v", a.Err)
 	}
+	if nodes[0].DiskWait() == 0 {
+		t.Error("the hanging write is not reported")
+	}
 	select {
 	case <-goOn:
 		t.Error("the acknowledgement has waited for the disk of the leader")

@@ -297,9 +297,6 @@ type CannotWrite struct {
 	Reason string
 }
 
-// Slow reports that this broker has persistently been a slow leader of Gen (O8).
-type Slow struct{ Gen topology.GenerationID }
-
 // LogsTruncated reports that all logs are durably truncated for the decisions with these Tx values.
 type LogsTruncated struct{ Decisions []uuid.UUID }
 
@@ -326,7 +323,6 @@ func (*Fetched) effect()      {}
 func (*Silent) effect()       {}
 func (LostMajority) effect()  {}
 func (CannotWrite) effect()   {}
-func (Slow) effect()          {}
 func (Behind) effect()        {}
 func (LogsTruncated) effect() {}
 func (Learn) effect()         {}

@@ -3,7 +3,6 @@ package replication
 import (
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
@@ -26,7 +25,6 @@ type groupCommit struct {
 	refs       int // batches in a pending list, plus followers for which it is deferred
 	bytes      int64
 	ref        *Ref
-	resolved   time.Time // when unresolved reached 0
 }
 
 // pendingBatch stays in the pending list of its span until it is both stored and done.
@@ -158,7 +156,7 @@ func (c *committer) trim(l *span) {
 
 func (c *committer) resolve(r *groupCommit) {
 	res := c.step.resolves.take()
-	res.ID, r.resolved = r.id, c.step.now
+	res.ID = r.id
 	res.Bases = append(res.Bases[:0], r.bases...)
 	res.Errs = append(res.Errs[:0], r.errs...)
 }

@@ -39,13 +39,12 @@ type leaderState struct {
 	stopped      bool           // a local write failed, so no more offsets are assigned (P5)
 	pending      []*groupCommit // not yet freed
 	pendingBytes int64
-	appended     time.Time     // of the latest group commit
-	changed      []*span       // whose marks some follower has not been sent
-	committed    bool          // a high watermark has moved in this Step
-	usesTerms    bool          // only granted terms extend the lease (P8)
-	lostReported time.Time     // of the latest LostMajority
-	awaited      time.Time     // when a follower last reported that it is still opening the generation
-	slowness     time.Duration // time spent slow, less the time since spent healthy
+	appended     time.Time // of the latest group commit
+	changed      []*span   // whose marks some follower has not been sent
+	committed    bool      // a high watermark has moved in this Step
+	usesTerms    bool      // only granted terms extend the lease (P8)
+	lostReported time.Time // of the latest LostMajority
+	awaited      time.Time // when a follower last reported that it is still opening the generation
 }
 
 // open starts the sessions of a new generation.

@@ -1,7 +1,6 @@
 package replication
 
 import (
-	"fmt"
 	"slices"
 	"time"
 
@@ -9,16 +8,12 @@ import (
 	"github.com/skeinmq/skein/internal/replication/wire"
 )
 
-const (
-	stallTimeouts = 5 // failure timeouts after which a running write counts as failed
-	slowTimeouts  = 5 // slowness, in failure timeouts, at which a leader asks to be replaced
-)
+// openingTimeouts is for how many failure timeouts a replica may be opening a generation.
+const openingTimeouts = 5
 
 func (ld *leader) tick(g *generation) {
 	ld.publishLease(g)
 	ld.stopDeferring(g)
-	ld.checkStalledWrite(g)
-	ld.checkSpeed(g)
 	beat := false
 	for _, f := range g.lead.followers {
 		f.trackLag(ld.step.now)
@@ -96,37 +91,10 @@ func (ld *leader) handleHeartbeatAck(f *followerSession, m *wire.HeartbeatAck) {
 	}
 }
 
-// checkStalledWrite steps down while a local write hangs, so that another replica can lead (F22).
-func (ld *leader) checkStalledWrite(g *generation) {
-	took := ld.step.now.Sub(ld.writes.began)
-	if g.lead.stopped || len(g.lead.followers) == 0 || g.storing == 0 || ld.writes.inflightID == 0 || took < stallTimeouts*ld.cfg.FailureTimeout {
-		return
-	}
-	g.lead.stopped = true
-	ld.step.emit(CannotWrite{Gen: g.id, Reason: fmt.Sprintf("a write has been stalled for %v", took)})
-}
-
-// checkSpeed reports a persistently slow leader (O8). The time since the previous tick counts as
-// slow if the process was stalled, or if the local disk trails both followers. One long pause counts
-// as a single failure timeout.
-func (ld *leader) checkSpeed(g *generation) {
-	limit := ld.cfg.FailureTimeout / 2
-	elapsed := min(ld.step.now.Sub(ld.step.lastTick), ld.cfg.FailureTimeout)
-	trails := len(g.lead.pending) > 0 && g.lead.pending[0].unresolved == 0 && ld.step.now.Sub(g.lead.pending[0].resolved) > limit
-	if !trails && elapsed <= limit {
-		g.lead.slowness = max(0, g.lead.slowness-elapsed)
-		return
-	}
-	if g.lead.slowness += elapsed; g.lead.slowness >= slowTimeouts*ld.cfg.FailureTimeout && len(g.lead.followers) > 0 && !g.lead.stopped {
-		g.lead.slowness = 0
-		ld.step.emit(Slow{Gen: g.id})
-	}
-}
-
 // mayBeOpening reports whether a replica that began to open a generation at the given time still
 // counts as alive (O8).
 func (ld *leader) mayBeOpening(since time.Time) bool {
-	return ld.step.now.Sub(since) < stallTimeouts*ld.cfg.FailureTimeout
+	return ld.step.now.Sub(since) < openingTimeouts*ld.cfg.FailureTimeout
 }
 
 // announceOpening sends Begin for a generation that this broker is still opening, so that followers

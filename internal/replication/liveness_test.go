@@ -3,8 +3,6 @@ package replication
 import (
 	"testing"
 	"time"
-
-	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // O8: a follower reports a silent leader, and reports when it is heard again.
@@ -24,25 +22,6 @@ func TestO8SilentLeader(t *testing.T) {
 	if s := c.brokers[1].silent; len(s) != 2 || s[1].Silent {
 		t.Errorf("%+v", s)
 	}
-}
-
-// F22, P5: a leader whose disk hangs steps down. Batches that the followers stored meanwhile commit.
-func TestF22HungDisk(t *testing.T) {
-	c := three(t)
-	b := c.brokers[0]
-	b.stalled = true
-	o := c.append(0, 1, 0)
-	c.run()
-	o.ok(t)
-	c.tick(3 * time.Second)
-	if n, ok := note[CannotWrite](b); ok {
-		t.Fatalf("too early: %v", n)
-	}
-	c.tick(3 * time.Second)
-	if n, ok := note[CannotWrite](b); !ok || n.Gen.Version != 1 {
-		t.Fatalf("%v %v", n, b.notes)
-	}
-	c.append(0, 1, 0).is(t, topology.ErrGenerationClosed)
 }
 
 func TestO8OpeningFollowerCountsAsAlive(t *testing.T) {

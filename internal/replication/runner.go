@@ -11,6 +11,7 @@ import (
 
 	"github.com/google/uuid"
 	"github.com/rs/zerolog"
+	"github.com/skeinmq/skein/internal/base/stopwatch"
 	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/token"
@@ -30,6 +31,7 @@ type Runner struct {
 	watched *watchedStore // cfg.Store
 	local   *localLogs
 	repair  *repairer
+	storing stopwatch.Stopwatch // of the running Store
 
 	led, followed atomic.Pointer[[]view] // the unsealed generations, by role
 
@@ -244,8 +246,6 @@ func (r *Runner) dispatch(effects []Effect) {
 			r.owner.do(func(context.Context) { r.cfg.Owner.LeaderSilent(e.Gen, e.Silent) })
 		case LostMajority:
 			r.owner.do(func(context.Context) { r.cfg.Owner.LostMajority(e.Gen) })
-		case Slow:
-			r.owner.do(func(context.Context) { r.cfg.Owner.Slow(e.Gen) })
 		case CannotWrite:
 			r.log.Error().Int64("token", int64(e.Gen.Start)).Uint32("version", uint32(e.Gen.Version)).Str("why", e.Reason).
 				Msg("leader write failed; stepping down")
@@ -302,7 +302,11 @@ func (r *Runner) runStores(ctx context.Context) {
 	}
 }
 
+// DiskWait returns how long the running write of records has taken, or 0 if there is none.
+func (r *Runner) DiskWait() time.Duration { return r.storing.Elapsed() }
+
 func (r *Runner) store(e *Store) {
+	r.storing.Start()
 	if err := r.watched.observe(r.local.layouts.persist(r.cfg.Ledger, e.Topics)); err != nil {
 		for _, a := range e.Appends {
 			a.Err = fmt.Errorf("append to %s: %w: %w", a.Log, topology.ErrUnavailable, err)
@@ -321,6 +325,7 @@ func (r *Runner) store(e *Store) {
 			r.cfg.OnAppended(a.Log, h, a.Batch)
 		}
 	}
+	r.storing.Stop()
 	r.step(Stored{ID: e.ID})
 }
 

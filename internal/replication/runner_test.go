@@ -57,7 +57,6 @@ type node struct {
 func (n *node) Sealed(s Sealed)                                               { n.sealed <- s }
 func (n *node) Fetched(_ topology.GenerationID, _ topology.Ballot, err error) { n.fetched <- err }
 func (n *node) LeaderSilent(_ topology.GenerationID, silent bool)             { n.silent <- silent }
-func (n *node) Slow(topology.GenerationID)                                    {}
 func (n *node) LostMajority(topology.GenerationID)                            {}
 func (n *node) Behind(topology.Ordinal, topology.GenerationID)                {}
 func (n *node) Writable(writable bool)                                        { n.unwritable.Store(!writable) }

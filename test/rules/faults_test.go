@@ -1,28 +1,32 @@
 package rules
 
 const (
-	acceptor     = "internal/ownership/acceptor.go"
-	attempt      = "internal/ownership/attempt.go"
-	backoff      = "internal/ownership/backoff.go"
-	bootstrapper = "internal/ownership/bootstrapper.go"
-	deriver      = "internal/ownership/deriver.go"
-	detector     = "internal/ownership/detector.go"
-	disks        = "internal/ownership/disks.go"
-	env          = "internal/ownership/env.go"
-	gossiper     = "internal/ownership/gossiper.go"
-	handover     = "internal/ownership/handover.go"
-	learner      = "internal/ownership/learner.go"
-	machine      = "internal/ownership/machine.go"
-	members      = "internal/ownership/members.go"
-	planner      = "internal/ownership/planner.go"
-	policy       = "internal/ownership/policy.go"
-	proposer     = "internal/ownership/proposer.go"
-	pruner       = "internal/ownership/pruner.go"
-	recovery     = "internal/ownership/recovery.go"
-	rpc          = "internal/ownership/rpc.go"
-	runner       = "internal/ownership/runner.go"
-	scaler       = "internal/ownership/scaler.go"
-	size         = "internal/ownership/size.go"
+	acceptor      = "internal/ownership/acceptor.go"
+	attempt       = "internal/ownership/attempt.go"
+	backoff       = "internal/ownership/backoff.go"
+	bootstrapper  = "internal/ownership/bootstrapper.go"
+	deriver       = "internal/ownership/deriver.go"
+	detector      = "internal/ownership/detector.go"
+	disks         = "internal/ownership/disks.go"
+	env           = "internal/ownership/env.go"
+	gossiper      = "internal/ownership/gossiper.go"
+	handover      = "internal/ownership/handover.go"
+	learner       = "internal/ownership/learner.go"
+	machine       = "internal/ownership/machine.go"
+	members       = "internal/ownership/members.go"
+	planner       = "internal/ownership/planner.go"
+	policy        = "internal/ownership/policy.go"
+	proposer      = "internal/ownership/proposer.go"
+	pruner        = "internal/ownership/pruner.go"
+	recovery      = "internal/ownership/recovery.go"
+	rpc           = "internal/ownership/rpc.go"
+	runner        = "internal/ownership/runner.go"
+	sequencer     = "internal/ownership/sequencer.go"
+	pace          = "internal/ownership/pace.go"
+	healthVerdict = "internal/health/verdict.go"
+	voteWriter    = "internal/ownership/writer.go"
+	scaler        = "internal/ownership/scaler.go"
+	size          = "internal/ownership/size.go"
 
 	copies          = "internal/replication/copies.go"
 	follower        = "internal/replication/follower.go"
@@ -71,12 +75,15 @@ var faults = []fault{
 	{"O4", machine, "m.proposer.observe(r.Promised)", "_ = r", "TestF23RoundsGrow"},
 	{"O5", acceptor, "a.persist(promises)", "defer a.persist(promises)", "TestO5PromiseIsPersistedFirst"},
 	{"O5", acceptor, "a.persist(change.Puts,", "defer a.persist(change.Puts,", "TestO5AcceptanceIsPersistedFirst"},
-	{"O5", runner, "Ledger.Update(true,", "Ledger.Update(false,", "TestO5PersistWaitsForTheDisk"},
-	{"O5", runner, "if !errors.Is(err, topology.ErrDiskFull) {", "if true {", "TestO5PersistWaitsForSpace"},
+	{"O5", voteWriter, "ledger.Update(true,", "ledger.Update(false,", "TestO5PersistWaitsForTheDisk"},
+	{"O5", voteWriter, "if !errors.Is(result.err, topology.ErrDiskFull) {", "if true {", "TestO5PersistWaitsForSpace"},
+	{"O5", sequencer, "len(s.held) > 0 && dependsOnStorage(e)", "false", "TestO5VotesShareASync"},
 	{"O6", env, "id[8:], e.cfg.Rand.Uint64()", "id[8:], uint64(uuid.New().ID())", "TestSameSeedSameRun"},
 	{"O7", backoff, "t.yields++", "", "TestO7ThoseWhoContendWaitLonger"},
 	{"O7", policy, "case r != nil && p.backoff.shouldFinish(r):", "case false:", "TestF22SealedIsFinished"},
 	{"O7", machine, "m.backoff.sawProgress(req.Proposing)", "", "TestO7ProgressIsNotOutbid"},
+	{"O7", pace, "estimate = max(estimate, e.lastWrite)", "", "TestO7PatienceFollowsTheDisk"},
+	{"O8", detector, "return d.members.quorum(g) == 1", "return true", "TestO8FollowerWithoutAWitnessSealsNothing"},
 	{"O8", leaderSession, "f.g.lead.awaited = ld.step.now", "", "TestO8OpeningFollowerCountsAsAlive"},
 	{"O8", policy, "case p.detector.shouldFailOver(g):", "case false:", "TestFailoverAndReturn"},
 	{"O8", detector, "d.witnessAgrees(g)", "true", "TestF22SilentLeader"},
@@ -123,6 +130,9 @@ var faults = []fault{
 	{"O20", deriver, "if !ok {\n\t\t\treturn part, false", "if !ok {\n\t\t\tcontinue", "TestO20NothingIsTruncatedWithoutEvidence"},
 	{"O20", logBounds, "; !ok || to < end {", "; ok && to < end {", "TestO20SpanEnd"},
 
+	{"O22", policy, "|| p.health.Unfit", "", "TestO22ImpairedLeaderLeadsAgainOnlyWhenFit"},
+	{"O22", healthVerdict, "&& vitals.Sync > outlierRatio*usual", "", "TestO22SharedSlownessImpairsNoBroker"},
+	{"O22", healthVerdict, "a.Sync, a.Stall, b.Sync, b.Stall", "a.Sync, b.Sync", "TestO22StalledBrokerWithdrawsOnlyIfItsPeersAreFine"},
 	{"P1", groupCommit, "ends[len(ends)-topology.Majority(len(ends))]", "ends[len(ends)-1]", "TestP1NoMajorityNoAcknowledgement"},
 	{"P1", groupCommit, "g.lead.stopped = true\n", "l.next = l.durable\n", "TestP1F4AnOffsetIsGivenOnce"},
 	{"P1", groupCommit, "c.released = append(c.released, r)", "c.recycle(r)", "TestP1RejectedBatchesInAGroupCommit"},

@@ -28,6 +28,7 @@ type broker struct {
 	store       *data.Store
 	owner       *owner
 	replica     *replica
+	health      *healthDriver
 	peers       []*peer
 	pipelines   []*pipeline
 	routes      []ownership.Route // as the machine last told; nil: ask again
@@ -37,6 +38,7 @@ type broker struct {
 	size        int               // N as its settings or its discovery have it
 	epoch       int64             // of size
 
+	impairments
 	pausedUntil time.Duration
 	asleep      []func() // what happened during a pause
 	slowDisk    time.Duration
@@ -121,7 +123,7 @@ func (b *broker) diskDelay() time.Duration {
 	if b.slowDisk > 0 {
 		d += b.s.between(0, b.slowDisk)
 	}
-	return d
+	return d + b.syncDelay + max(0, b.hungUntil-b.s.now)
 }
 
 // crashBetween ends the process when it is time to, between two effects.
@@ -174,6 +176,7 @@ func (b *broker) start() {
 		History: s.cfg.History, PagedFrom: s.cfg.PagedFrom, Logs: spanLogs{b},
 		Former: b.formerDisks(st), Margin: simMargin,
 	}, st)
+	b.startHealth()
 	b.startReplica()
 	b.startPipelines()
 	b.startGossip()
@@ -311,12 +314,16 @@ func (b *broker) loseDisk() {
 // self is what the broker says of itself.
 func (b *broker) self() topology.BrokerInfo { return b.owner.machine.Self() }
 
-// route looks a token up as this broker knows it.
-func (b *broker) route(t token.Token) (ownership.Route, bool) {
+func (b *broker) knownRoutes() []ownership.Route {
 	if b.routes == nil {
 		b.routes = b.owner.machine.Routes()
 	}
-	for _, r := range b.routes {
+	return b.routes
+}
+
+// route looks a token up as this broker knows it.
+func (b *broker) route(t token.Token) (ownership.Route, bool) {
+	for _, r := range b.knownRoutes() {
 		if r.Generation.Contains(t) {
 			return r, true
 		}

@@ -33,7 +33,8 @@ const (
 	resize                   // N changes; only where it may
 	kinds
 
-	blackout // a majority or more loses power; only with Config.Blackouts
+	blackout   // a majority or more loses power; only with Config.Blackouts
+	impairment // a hung or slow disk, packet loss or CPU throttling, for long enough to be detected
 )
 
 // storm lets faults come by chance for a while.
@@ -143,6 +144,9 @@ func (s *Sim) fault() {
 			}
 			s.resize(n)
 		}
+	case impairment:
+		causes := topology.ImpairmentCauses
+		b.impair(causes[s.rng.IntN(len(causes))], d+5*time.Second)
 	case blackout:
 		s.blackout(d)
 	case everybody:

@@ -46,11 +46,13 @@ type refusal struct{ text string }
 // ping asks a peer for a sign of life, and looks whether the last one is too old.
 func (b *broker) ping(o topology.Ordinal) {
 	s, p := b.s, b.peers[o]
-	if p.up && s.now-p.lastPong > failureTimeout {
+	timeout := failureTimeout + b.health.assessment.Patience
+	if p.up && s.now-p.lastPong > timeout {
 		b.lose(o)
 	}
 	self, sent := b.self(), map[topology.BrokerInfo]time.Duration{}
-	s.net.call(b, o, hello{}, failureTimeout, func(to *broker, reply func(any)) {
+	ended := b.health.timePing(o)
+	s.net.call(b, o, hello{}, timeout, func(to *broker, reply func(any)) {
 		if err := to.admit(self); err != nil {
 			reply(refusal{err.Error()})
 			return
@@ -58,6 +60,7 @@ func (b *broker) ping(o topology.Ordinal) {
 		sent[to.self()] = s.now
 		reply(to.self())
 	}, func(resp any, err error) {
+		ended()
 		if r, ok := resp.(refusal); ok {
 			s.tracef(b, "b%d: %s", o, r.text)
 			b.ownerEvent(ownership.Rejected{Peer: o, Why: ownership.RejectionError(r.text)})
@@ -86,6 +89,7 @@ func (b *broker) see(info topology.BrokerInfo) {
 	p.lastPong = b.s.now
 	if !p.up || p.info != info {
 		p.up, p.info = true, info
+		b.health.monitor.PeerUp(info.Ordinal, info.Run)
 		b.ownerEvent(ownership.PeerSeen{Info: info})
 	}
 	if p.conn == nil {
@@ -97,6 +101,7 @@ func (b *broker) lose(o topology.Ordinal) {
 	if p := b.peers[o]; p.up {
 		p.up = false
 		b.s.tracef(b, "loses b%d", o)
+		b.health.monitor.PeerDown(o)
 		b.ownerEvent(ownership.PeerDown{Ordinal: o})
 	}
 }

@@ -24,6 +24,8 @@ type network struct {
 	conns []*conn // that are not forgotten by both ends
 	ids   uint64
 
+	blockedUntil map[tcpStream]time.Duration // by a lost packet
+
 	// filter says whether something gets through: a request, an answer or a frame. Scripts set it.
 	filter func(from, to topology.Ordinal, msg any) bool
 }
@@ -50,7 +52,7 @@ func (n *network) slowed(msg any) time.Duration {
 }
 
 func newNetwork(s *Sim) *network {
-	return &network{s: s, cut: map[[2]topology.Ordinal]bool{}, slow: 80 * time.Millisecond}
+	return &network{s: s, cut: map[[2]topology.Ordinal]bool{}, slow: 80 * time.Millisecond, blockedUntil: map[tcpStream]time.Duration{}}
 }
 
 func (n *network) delay() time.Duration {
@@ -65,10 +67,14 @@ func (n *network) delay() time.Duration {
 }
 
 // open tells whether something that is sent now arrives.
-func (n *network) open(from, to topology.Ordinal) bool { return !n.cut[[2]topology.Ordinal{from, to}] }
+func (n *network) open(from, to topology.Ordinal) bool {
+	withdrawn := n.s.brokers[from].withdrawn() || n.s.brokers[to].withdrawn()
+	return !withdrawn && !n.cut[[2]topology.Ordinal{from, to}]
+}
 
 // post delivers a message zero, one or two times, later by more.
 func (n *network) post(from, to topology.Ordinal, more time.Duration, deliver func()) {
+	more += n.retransmission(tcpStream{from: from, to: to})
 	times := 1
 	if n.s.chance(n.loss) {
 		times = 0
@@ -177,7 +183,7 @@ func (c *conn) send(b *broker, f frame) {
 		return
 	}
 	l := &c.directions[side]
-	f.due = c.n.s.now + c.n.delay()
+	f.due = c.n.s.now + c.n.delay() + c.n.retransmission(tcpStream{from: b.ordinal, to: c.peer(b), data: true})
 	l.frames = append(l.frames, f)
 	c.pump(side)
 }

@@ -12,13 +12,12 @@ import (
 	"github.com/skeinmq/skein/internal/replication"
 )
 
-// owner carries out the effects of a machine in order, as its goroutine would: while a Persist is under way, what happens
-// waits in the inbox.
+// owner drives a machine and carries out its effects, as its Runner would.
 type owner struct {
 	b       *broker
 	machine *ownership.Machine
 	inbox   []ownership.Event
-	todo    []ownership.Effect
+	effects ownership.Sequencer
 	busy    bool
 	replies map[uint64]func(any)
 	asked   uint64
@@ -66,24 +65,14 @@ func (o *owner) acceptAnyway(from topology.Ordinal, a topology.Accept, reply fun
 	}
 }
 
-// work carries out effects and takes events until it has to wait for the disk.
+// work carries out effects and takes events until none is left, or too many effects wait for the disk.
 func (o *owner) work() {
 	b := o.b
 	run := b.incarnation
 	o.busy = true
 	for {
-		for len(o.todo) > 0 {
+		for eff, ok := o.effects.Next(); ok; eff, ok = o.effects.Next() {
 			if b.crashBetween() {
-				return
-			}
-			eff := o.todo[0]
-			o.todo = o.todo[1:]
-			if p, ok := b.s.mutation.effect(b, eff).(ownership.Persist); ok {
-				b.s.after(b.diskDelay(), b.guard(func() {
-					if o.persist(p) {
-						o.work()
-					}
-				}))
 				return
 			}
 			o.do(eff)
@@ -91,15 +80,39 @@ func (o *owner) work() {
 				return
 			}
 		}
-		if len(o.inbox) == 0 {
+		if batch, ok := o.effects.StartWrite(); ok {
+			if b.crashBetween() {
+				return
+			}
+			o.write(batch)
+		}
+		if len(o.inbox) == 0 || o.effects.Full() {
 			break
 		}
 		ev := o.inbox[0]
 		o.inbox = o.inbox[1:]
-		o.todo = o.machine.Step(b.now(), ev)
-		b.s.traceEvent(b, ev, o.todo)
+		effects := o.machine.Step(b.now(), ev)
+		b.s.traceEvent(b, ev, effects)
+		for _, eff := range effects {
+			if _, persists := eff.(ownership.Persist); persists {
+				eff = b.s.mutation.effect(b, eff)
+			}
+			o.effects.Add(eff)
+		}
 	}
 	o.busy = false
+}
+
+// write stores a batch after the time of the three syncs that the real database needs.
+func (o *owner) write(batch ownership.Persist) {
+	b := o.b
+	took := b.diskDelay() + 2*b.syncDelay
+	b.s.after(took, b.guard(func() {
+		if o.persist(batch) {
+			o.effects.FinishWrite()
+			b.ownerEvent(ownership.Persisted{Took: took})
+		}
+	}))
 }
 
 // persist is the synchronous update. It says whether to go on.
@@ -214,7 +227,7 @@ func (s *Sim) traceEvent(b *broker, ev ownership.Event, effects []ownership.Effe
 	}
 	quiet := len(effects) == 0
 	switch e := ev.(type) {
-	case ownership.Tick:
+	case ownership.Tick, ownership.Persisted, ownership.Health:
 		quiet = true
 	case ownership.Request:
 		if _, ok := e.Req.(topology.Digest); ok {

@@ -243,8 +243,6 @@ func (r *replica) do(eff replication.Effect) {
 	case replication.CannotWrite:
 		s.tracef(b, "rep: cannot write to %s: %s", s.genName(e.Gen), e.Reason)
 		b.toOwner(ownership.CannotWrite{Gen: e.Gen, Why: e.Reason})
-	case replication.Slow:
-		b.toOwner(ownership.Slow{Gen: e.Gen})
 	case replication.Behind:
 		b.toOwner(ownership.Behind{Peer: e.Peer, Gen: e.Gen})
 	case replication.LogsTruncated:

@@ -23,6 +23,23 @@ func TestO7ScalingOnSlowDisks(t *testing.T) {
 	})
 }
 
+// O7: when every sync is slow, a scale-down pauses each range for a number of syncs, and not for a duel.
+func TestO7SlowSyncSeeds(t *testing.T) {
+	t.Parallel()
+	for _, delay := range []time.Duration{150 * time.Millisecond, 300 * time.Millisecond} {
+		cfg := quietCluster(5, func(s *Sim) {
+			for _, b := range s.brokers {
+				b.syncDelay = delay
+			}
+			s.wait(2 * time.Second)
+			s.resizeUnderLoad(3, 33*delay)
+		})
+		cfg.Most = 6 // any size above the first enables the checks of scaling
+		cfg.Partitions = []int{12}
+		runSeeds(t, 1, cfg)
+	}
+}
+
 // resizeUnderLoad changes N and writes to each partition until the placement is reached. It fails if
 // a write takes longer than bound.
 func (s *Sim) resizeUnderLoad(n int, bound time.Duration) {

@@ -259,6 +259,7 @@ func (s *Sim) heal() {
 	s.weather(0, 0, 0, s.cfg.Slow)
 	for _, b := range s.brokers {
 		b.slowDisk, b.crashIn = 0, 0
+		b.impairments = impairments{}
 		b.disk.fs.Fail(nil)
 		b.disk.fs.CrashAt(1 << 40)
 		if !b.up {

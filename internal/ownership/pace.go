@@ -1,0 +1,34 @@
+package ownership
+
+import "time"
+
+const (
+	// syncsPerVote is how many syncs the local database needs for one durable write.
+	syncsPerVote = 3
+	// votesPerPhase is how many writes a phase can wait for: a running one and its own, first at the
+	// proposer and then at a replica.
+	votesPerPhase = 4
+	// maxVoteTime keeps one very long write from suspending all timeouts.
+	maxVoteTime = 3 * time.Second
+	// voteTimeTTL is how long the duration of the latest write counts.
+	voteTimeTTL = 10 * time.Second
+)
+
+// voteTime estimates how long a replica needs to persist a vote.
+func (e *env) voteTime() time.Duration {
+	estimate := syncsPerVote * e.health.Sync
+	if e.since(e.lastWriteAt) < voteTimeTTL {
+		estimate = max(estimate, e.lastWrite)
+	}
+	return min(estimate, maxVoteTime)
+}
+
+// slack is added to every wait for another broker's step (O7). Fixed timeouts would let replicas with
+// slow disks or little CPU time outbid each other forever. On a healthy broker it is negligible.
+func (e *env) slack() time.Duration { return votesPerPhase*e.voteTime() + e.health.Patience }
+
+// roundTimeout is how long one round of votes may take.
+func (e *env) roundTimeout() time.Duration { return e.cfg.ProposeTimeout + e.slack() }
+
+// turn is how long a candidate has to take over a generation before the next one steps in.
+func (e *env) turn() time.Duration { return 2*e.cfg.FailureTimeout + e.slack() }
