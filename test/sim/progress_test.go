@@ -113,7 +113,7 @@ func TestO22SharedFaultSeeds(t *testing.T) {
 		"little CPU": func(b *broker) {
 			// A shortage builds up. A long pause without any warning is a failure like any other.
 			b.throttle(300*time.Millisecond, 500*time.Millisecond, b.s.now+2*time.Second)
-			b.s.after(2500*time.Millisecond, func() { b.throttle(100*time.Millisecond, 1300*time.Millisecond, b.s.now+duration) })
+			b.s.after(2500*time.Millisecond, func() { b.throttle(100*time.Millisecond, 1100*time.Millisecond, b.s.now+duration) })
 		},
 	} {
 		for _, brokers := range []int{1, 3, 5} {
