@@ -108,6 +108,7 @@ func (l *link) dialOnDemand(ctx context.Context, peer topology.BrokerInfo, p Pur
 			}
 		}
 		attempted = slot.arm()
+		slot.conn.Store(nil) // callers wait for the next connection while this one closes
 		stop()
 		keeper.Wait()
 	}

@@ -221,6 +221,14 @@ func (l *link) serve(s *session) (next *session) {
 	dataCtx, stopData := context.WithCancel(l.peers.ctx)
 	var dialers sync.WaitGroup
 	began := time.Now() // includes the time that listeners take
+
+	// A caller that sees the peer as up must wait for a data connection, not fail for lack of one.
+	attempts := map[Purpose]func(){}
+	for p := Replication; p <= Streaming; p++ {
+		if l.peers.endpoints[p].handler != nil {
+			attempts[p] = l.data[p].arm()
+		}
+	}
 	l.set(s)
 	l.peers.cutOthers(s.info)
 	l.peers.log.Info().Int("peer", int(l.to)).Stringer("run", s.info.Run).Int("version", s.version).Msg("peer is up")
@@ -228,11 +236,8 @@ func (l *link) serve(s *session) (next *session) {
 		x.OnHostUp(s.info)
 	}
 	run := s.info // another session may replace s before a dialer starts
-	for p := Replication; p <= Streaming; p++ {
-		if l.peers.endpoints[p].handler != nil {
-			attempted := l.data[p].arm()
-			dialers.Go(func() { l.dialOnDemand(dataCtx, run, p, attempted) })
-		}
+	for p, attempted := range attempts {
+		dialers.Go(func() { l.dialOnDemand(dataCtx, run, p, attempted) })
 	}
 	reason := ""
 	for {
