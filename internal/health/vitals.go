@@ -43,6 +43,7 @@ type limits struct {
 }
 
 func newLimits(timeout time.Duration) limits {
+	timeout = max(timeout, time.Second) // lower thresholds would take ordinary jitter for a fault
 	late := timeout * 15 / 100
 	return limits{
 		timeout:      timeout,
