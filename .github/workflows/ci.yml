@@ -14,8 +14,12 @@ concurrency:
 
 jobs:
   ci:
+    strategy:
+      fail-fast: false
+      matrix:
+        lane: [static, packages, clients, clusters, race]
     runs-on: ubuntu-24.04
-    timeout-minutes: 180
+    timeout-minutes: 90
     # .ci/run installs Debian's packages, and needs root for network namespaces and mounts.
     container:
       image: golang:1.26-bookworm
@@ -33,4 +37,11 @@ jobs:
           init-shell: none
           micromamba-binary-path: /usr/local/bin/micromamba
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      - run: bash .ci/run
+      - run: bash .ci/run ${{ matrix.lane }}
+        env:
+          SKEIN_CI_OUT: /tmp/results
+      - uses: actions/upload-artifact@v4
+        if: ${{ !cancelled() }}
+        with:
+          name: logs-and-durations-${{ matrix.lane }}
+          path: /tmp/results

@@ -69,7 +69,7 @@ func list(t *testing.T, args ...string) []pkg {
 	if pkgs, ok := listed.Load(key); ok {
 		return pkgs.([]pkg)
 	}
-	cmd := exec.Command("go", append([]string{"list", "-e", "-json=ImportPath,Doc,Standard,Imports,TestImports,XTestImports,Module", "-tags=console,faults,cluster,kafka,zookeeper"}, args...)...)
+	cmd := exec.Command("go", append([]string{"list", "-e", "-json=ImportPath,Doc,Standard,Imports,TestImports,XTestImports,Module", "-tags=integration,console,faults,cluster,kafka,zookeeper"}, args...)...)
 	cmd.Dir = filepath.Join("..", "..")
 	cmd.Stderr = os.Stderr
 	out, err := cmd.Output()

@@ -38,9 +38,12 @@ func TestMain(m *testing.M) {
 }
 
 func build(path string) error {
-	cmd := exec.Command("go", "build", "-o", path, "./cmd/broker")
+	binary = os.Getenv("SKEIN_TEST_BINARY")
+	if binary != "" {
+		return nil
+	}
+	cmd := exec.Command("go", "build", "-buildvcs=false", "-o", path, "./cmd/broker")
 	cmd.Dir = filepath.Join("..", "..")
-	cmd.Env = append(os.Environ(), "GOFLAGS=-buildvcs=false")
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("build the broker: %w\n%s", err, out)
 	}
@@ -209,7 +212,7 @@ func TestPublishedSuite(t *testing.T) {
 	onEach(t, func(t *testing.T, c *cluster) {
 		suite := exec.Command("go", "test", "-count=1", "-tags", "integration", "-v", "github.com/polarstreams/go-client/internal/test/integration")
 		suite.Env = append(os.Environ(), "TEST_DISCOVERY_HOST="+strings.TrimPrefix(c.service(), "polar://"),
-			fmt.Sprintf("TEST_EXPECTED_BROKERS=%d", len(c.hosts)), "GONOSUMDB=github.com/polarstreams/*", "GOFLAGS=-mod=mod")
+			fmt.Sprintf("TEST_EXPECTED_BROKERS=%d", len(c.hosts)), "GONOSUMDB=github.com/polarstreams/*", "GOFLAGS=-mod=mod "+os.Getenv("GOFLAGS"))
 		out, err := suite.CombinedOutput()
 		if err != nil {
 			t.Fatalf("the suite fails: %v\n%s", err, out)

@@ -61,12 +61,18 @@ func Root() string {
 	panic("harness: the working directory is not in the repository")
 }
 
-// Need skips the test unless all programs are installed. CI installs them.
+// Need skips the test unless all programs are installed. In CI it fails the test instead, because
+// the step in .ci/suites then lacks a tool.
 func Need(t testing.TB, programs ...string) {
 	t.Helper()
 	for _, name := range programs {
-		if _, err := exec.LookPath(name); err != nil {
-			t.Skip(err)
+		_, err := exec.LookPath(name)
+		if err == nil {
+			continue
 		}
+		if os.Getenv("SKEIN_TEST_NEED_TOOLS") != "" {
+			t.Fatal(err)
+		}
+		t.Skip(err)
 	}
 }

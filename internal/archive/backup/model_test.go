@@ -43,6 +43,7 @@ func forSeeds(t *testing.T, seeds []uint64, run func(*testing.T, uint64)) {
 	}
 	for _, seed := range seeds {
 		if !t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) { synctest.Test(t, func(t *testing.T) { run(t, seed) }) }) {
+			t.Logf("replay with -seed %d", seed)
 			return
 		}
 	}
