@@ -70,7 +70,9 @@ func replicaStatus(g *topology.Generation, s *replication.RangeStatus, now time.
 			if f.Ordinal != r.Ordinal {
 				continue
 			}
-			out.Connected, out.InStep, out.LagRecords, out.LagBytes = f.Connected, f.InSync, f.Lag, f.LagBytes
+			out.Connected = f.Connected
+			out.InStep = f.InSync && f.KeepsUp // InSync alone ignores unacknowledged frames
+			out.LagRecords, out.LagBytes = f.Lag, f.LagBytes
 			if f.Heard >= 0 {
 				out.LastHeard = now.Add(-f.Heard).UTC()
 			}

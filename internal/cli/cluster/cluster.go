@@ -48,7 +48,10 @@ func (a commands) clusterStatusCommand() *cobra.Command {
 		Use: "status", Short: "Show brokers, leaders and replica state",
 		Long: `Show each broker's readiness, each range's leader and replica lag, and the disk
 usage of the contacted broker. The exit code is 1 if that broker is unreachable,
-any broker is not ready, or any range waits for a quorum.`,
+any broker is impaired or not ready, or any range waits for a quorum.
+
+A broker is impaired if its disk hangs (disk-stalled), or if it is far slower than
+its peers (disk-slow, cpu or network). Its ranges move to healthy replicas.`,
 		Example: `  broker cluster status
   broker cluster status --watch
   broker cluster status --json | jq .storage.free`,
@@ -74,7 +77,15 @@ any broker is not ready, or any range waits for a quorum.`,
 }
 
 func checkHealth(cluster core.ClusterInfo) error {
+	var impaired []string
+	for _, b := range cluster.Brokers {
+		if b.Impaired != nil {
+			impaired = append(impaired, fmt.Sprintf("broker %d is impaired (%s)", b.Ordinal, b.Impaired.Cause))
+		}
+	}
 	switch {
+	case len(impaired) > 0:
+		return errors.New(strings.Join(impaired, "; "))
 	case slices.ContainsFunc(cluster.Brokers, func(b topology.BrokerStatus) bool { return !b.Ready && !b.Leaving }):
 		return errNotReady
 	case slices.ContainsFunc(cluster.Ranges, func(r topology.RangeStatus) bool { return r.State == topology.RangeWaiting }):
@@ -96,6 +107,12 @@ func describePowerLoss(out io.Writer, ranges []topology.RangeStatus) {
 // the replicas in place.
 func stableState(cluster core.ClusterInfo) core.ClusterInfo {
 	cluster.Storage.Free, cluster.Storage.Bytes, cluster.Storage.Total = 0, 0, 0
+	cluster.Brokers = slices.Clone(cluster.Brokers)
+	for i, b := range cluster.Brokers {
+		if b.Impaired != nil {
+			cluster.Brokers[i].Impaired = &topology.Impairment{Cause: b.Impaired.Cause}
+		}
+	}
 	for _, r := range cluster.Ranges {
 		for i := range r.Replicas {
 			r.Replicas[i].LastHeard = time.Time{}
@@ -259,6 +276,10 @@ func (a commands) describeCluster(cluster core.ClusterInfo) error {
 		switch {
 		case b.Leaving:
 			ready = strings.Join(b.Reasons, "; ") // "leaving: " and what it waits for
+		case b.Impaired != nil && b.Ready:
+			ready = "yes, but impaired"
+		case b.Impaired != nil:
+			ready = "no: impaired"
 		case !b.Ready:
 			ready = "no: " + strings.Join(b.Reasons, "; ")
 		}
@@ -266,6 +287,9 @@ func (a commands) describeCluster(cluster core.ClusterInfo) error {
 	}
 	fmt.Fprint(out, t)
 	for _, b := range cluster.Brokers {
+		if i := b.Impaired; i != nil {
+			fmt.Fprintf(out, "\nbroker %d is impaired (%s): %s\n    %s\n", b.Ordinal, i.Cause, i.Detail, i.Advice())
+		}
 		for _, t := range b.Troubles {
 			fmt.Fprintf(out, "\nbroker %d: %s\n    %s\n", b.Ordinal, t.What, t.Do)
 		}

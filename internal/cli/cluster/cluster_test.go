@@ -21,3 +21,11 @@ func TestWatchIgnoresHeartbeatsAndDiskUsage(t *testing.T) {
 		t.Error("only replica lag should count as a change")
 	}
 }
+
+func TestStatusFailsForImpairedBroker(t *testing.T) {
+	slow := topology.BrokerStatus{Ordinal: 1, Ready: true, Impaired: &topology.Impairment{Cause: topology.CauseDiskSlow}}
+	err := checkHealth(core.ClusterInfo{Brokers: []topology.BrokerStatus{{Ready: true}, slow}})
+	if want := "broker 1 is impaired (disk-slow)"; err == nil || err.Error() != want {
+		t.Errorf("got %v, want %q", err, want)
+	}
+}

@@ -28,6 +28,11 @@ type BrokerStatus struct {
 	StopRequested bool `json:"stopRequested,omitempty"`
 	// Usage is nil for a broker that is unreachable or too old to report it.
 	Usage *BrokerUsage `json:"usage,omitempty"`
+
+	// Impaired is nil for a healthy broker (O22).
+	Impaired *Impairment `json:"impaired,omitempty"`
+	// ImpairedPeers is this broker's view of the others. The cluster status merges it into Impaired.
+	ImpairedPeers map[Ordinal]Impairment `json:"impairedPeers,omitempty"`
 }
 
 // BrokerUsage is a broker's disk usage, and the writes that it has committed since it started.

@@ -115,6 +115,8 @@ type Config struct {
 	Produced func() (records, bytes int64)
 	// Troubles returns further problems that need an operator.
 	Troubles func() []topology.Trouble
+	// Impairments returns this broker's view of itself and its peers, without blocking. It is optional.
+	Impairments func() map[topology.Ordinal]topology.Impairment
 
 	// Zones returns the last known zone of each broker.
 	Zones func() placement.Zones

@@ -2,6 +2,7 @@ package admin
 
 import (
 	"context"
+	"maps"
 
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -45,6 +46,13 @@ func (a *Admin) Status() topology.BrokerStatus {
 		})
 	}
 	s.Troubles = append(s.Troubles, a.cfg.Troubles()...)
+	if a.cfg.Impairments != nil {
+		s.ImpairedPeers = maps.Clone(a.cfg.Impairments())
+	}
+	if own, ok := s.ImpairedPeers[s.Ordinal]; ok {
+		s.Impaired = &own
+		delete(s.ImpairedPeers, s.Ordinal)
+	}
 	return s
 }
 

@@ -54,7 +54,7 @@ func latest(generations []topology.Generation) []topology.Generation {
 }
 
 // brokers returns each broker's status by ordinal, including decommissioning brokers. An
-// unreachable broker has only its host and zone.
+// unreachable broker has only its host, its zone and the impairment that its peers report.
 func (a *Admin) brokers(ctx context.Context, members discovery.Cluster) []topology.BrokerStatus {
 	list := make([]topology.BrokerStatus, members.Size())
 	for i, host := range members.Hosts {
@@ -67,7 +67,8 @@ func (a *Admin) brokers(ctx context.Context, members discovery.Cluster) []topolo
 			list[*t.Peer].Reasons = []string{"it rejects this broker"}
 		}
 	}
-	for _, b := range append([]topology.BrokerStatus{self}, a.cfg.Others(ctx)...) {
+	reports := append([]topology.BrokerStatus{self}, a.cfg.Others(ctx)...)
+	for _, b := range reports {
 		host, ok := members.Host(b.Ordinal)
 		b.Host, b.Leaving = host, int(b.Ordinal) >= members.Size()
 		switch {
@@ -76,6 +77,13 @@ func (a *Admin) brokers(ctx context.Context, members discovery.Cluster) []topolo
 			list = append(list, b)
 		default:
 			list[b.Ordinal] = b
+		}
+	}
+	impairments := topology.MergeImpairments(reports)
+	for i := range list {
+		list[i].ImpairedPeers = nil
+		if impairment, ok := impairments[list[i].Ordinal]; ok {
+			list[i].Impaired = &impairment
 		}
 	}
 	slices.SortFunc(list, func(a, b topology.BrokerStatus) int { return cmp.Compare(a.Ordinal, b.Ordinal) })

@@ -86,8 +86,12 @@ func PlanScale(v View, n int, addedZones ...string) (Plan, error) {
 		g, _ := covering(open, piece.Start)
 		to := target.At(piece.Start).Replicas
 		logs, bytes := all.within(piece)
-		if g.Leader != to[0] || !sameMembers(members(&g), to) {
-			p.Moves = append(p.Moves, Move{Range: piece, From: g.Leader, To: to[0], Replicas: to, Logs: len(logs), Bytes: bytes})
+		leader, ok := v.firstUnimpaired(to)
+		if !ok {
+			leader = to[0]
+		}
+		if g.Leader != leader || !sameMembers(members(&g), to) {
+			p.Moves = append(p.Moves, Move{Range: piece, From: g.Leader, To: leader, Replicas: to, Logs: len(logs), Bytes: bytes})
 		}
 		for _, o := range to {
 			for _, h := range logs {
@@ -136,11 +140,14 @@ func (v *View) planOutage(change string, down []topology.Ordinal) (Plan, error) 
 		if slices.Contains(down, g.Leader) {
 			logs, bytes := all.within(g.Range)
 			m := Move{Range: g.Range, From: g.Leader, To: g.Leader, Replicas: members(g), Logs: len(logs), Bytes: bytes}
+			var remaining []topology.Ordinal
 			for _, r := range g.Replicas {
 				if !slices.Contains(down, r.Ordinal) && v.serves(r) {
-					m.To = r.Ordinal
-					break
+					remaining = append(remaining, r.Ordinal)
 				}
+			}
+			if next, ok := v.firstUnimpaired(remaining); ok {
+				m.To = next
 			}
 			p.Moves = append(p.Moves, m)
 		}
@@ -251,9 +258,16 @@ func (v *View) serves(r topology.Replica) bool {
 func (v *View) without(g *topology.Generation, away []topology.Ordinal) (Risk, bool) {
 	left, need := 0, topology.Majority(len(g.Replicas))
 	var missing []topology.Ordinal
+	var causes []string
 	for _, r := range g.Replicas {
+		if slices.Contains(away, r.Ordinal) {
+			continue
+		}
+		if err := v.checkUnimpaired(r.Ordinal); err != nil {
+			causes = append(causes, err.Error())
+		}
 		switch {
-		case slices.Contains(away, r.Ordinal):
+		case v.isStalled(r.Ordinal):
 		case v.serves(r):
 			left++
 		default:
@@ -263,11 +277,14 @@ func (v *View) without(g *topology.Generation, away []topology.Ordinal) (Risk, b
 	what := fmt.Sprintf("%d of %d replicas remain, the minimum for a quorum", left, len(g.Replicas))
 	if left < need {
 		what = fmt.Sprintf("%d of %d replicas remain, which is not a quorum", left, len(g.Replicas))
+	} else if left > need {
+		what = fmt.Sprintf("%d of %d replicas remain", left, len(g.Replicas))
 	}
 	if len(missing) > 0 {
-		what = brokers(missing) + " already down; " + what
+		causes = append(causes, brokers(missing)+" already down")
 	}
-	return Risk{Where: rangeName(g.Range), What: what, Stops: left < need}, left < need || len(missing) > 0
+	what = strings.Join(append(causes, what), "; ")
+	return Risk{Where: rangeName(g.Range), What: what, Stops: left < need}, left < need || len(causes) > 0
 }
 
 // scaleRisks are those of a generation when the cluster has n brokers: it can only be closed by a majority, and its records must be on

@@ -59,7 +59,13 @@ func checkBrokers(v *View) (list []Finding) {
 		for _, t := range s.Troubles {
 			list = append(list, Finding{Kind: kindBroker, Where: where, What: t.What, Do: t.Do})
 		}
-		if !ok && refuse[o] {
+		impairment := v.impairment(o)
+		if impairment != nil {
+			what := fmt.Sprintf("impaired (%s): %s", impairment.Cause, impairment.Detail)
+			list = append(list, Finding{Kind: kindBroker, Where: where, What: what, Do: impairment.Advice()})
+		}
+		isRunning := refuse[o] || impairment != nil
+		if !ok && isRunning {
 			continue
 		}
 		if !ok {

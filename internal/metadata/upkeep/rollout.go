@@ -22,6 +22,9 @@ func NewRollout(size int, reports []topology.BrokerStatus) *Rollout {
 	for _, s := range reports {
 		v.Surveys[s.Ordinal] = topology.Survey{BrokerStatus: s}
 	}
+	for broker, impairment := range topology.MergeImpairments(reports) {
+		v.Brokers = append(v.Brokers, topology.BrokerStatus{Ordinal: broker, Impaired: &impairment})
+	}
 	return &Rollout{view: v, open: v.open()}
 }
 
@@ -83,9 +86,22 @@ func (r *Rollout) AnyCaughtUp() bool {
 	return false
 }
 
-// checkReplica needs two reports: only the leader knows whether a replica is in sync in the open
-// generation, and only the replica knows what it lacks of earlier ones.
+// checkReplica returns nil if a quorum can count on the replica.
 func (r *Rollout) checkReplica(g *topology.Generation, replica topology.Replica) error {
+	impaired := r.view.checkUnimpaired(replica.Ordinal)
+	if r.view.isStalled(replica.Ordinal) {
+		return impaired
+	}
+	err := r.checkInSync(g, replica)
+	if err != nil && impaired != nil {
+		return fmt.Errorf("%w; %w", err, impaired)
+	}
+	return err
+}
+
+// checkInSync needs two reports: only the leader knows whether a replica is in sync in the open
+// generation, and only the replica knows what it lacks of earlier ones.
+func (r *Rollout) checkInSync(g *topology.Generation, replica topology.Replica) error {
 	broker := replica.Ordinal
 	status, up := r.view.Surveys[broker]
 	own, atLeader := r.reported(broker, g, broker), r.reported(g.Leader, g, broker)

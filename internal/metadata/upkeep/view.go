@@ -39,7 +39,7 @@ type Source interface {
 type View struct {
 	topology.Overview
 	Surveys map[topology.Ordinal]topology.Survey    // of the brokers that answered
-	Logs    map[topology.Ordinal][]topology.Holding // of the same
+	Logs    map[topology.Ordinal][]topology.Holding // of the same, unless their disk is stalled
 	Groups  []topology.GroupDetail
 }
 
@@ -50,6 +50,9 @@ func Look(ctx context.Context, s ViewSource) (View, error) {
 		return v, err
 	}
 	for o := range v.Surveys {
+		if v.isStalled(o) {
+			continue // listing its logs would wait for its disk
+		}
 		logs, err := s.Holdings(ctx, o)
 		switch {
 		case ctx.Err() != nil:

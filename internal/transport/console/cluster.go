@@ -70,7 +70,7 @@ func (v *clusterView) addBroker(b *brokerRow) {
 	if b.Ready {
 		v.Ready++
 	}
-	if !b.Ready || len(b.Troubles) > 0 {
+	if !b.Ready || b.Impaired != nil || len(b.Troubles) > 0 {
 		v.Health = badge{"Degraded", "warn"}
 	}
 	if b.Zone != "" && !slices.Contains(v.Zones, b.Zone) {

@@ -124,7 +124,9 @@ func (c *checkup) checkBroker(b topology.BrokerStatus) {
 	for _, t := range b.Troubles {
 		c.report(badge{"Failing", "bad"}, "Broker", b.Ordinal, t.What+". "+t.Do, "/ui/cluster")
 	}
-	if b.Run == nil {
+	if i := b.Impaired; i != nil {
+		c.report(badge{"Impaired", "bad"}, "Broker", b.Ordinal, fmt.Sprintf("%s: %s. %s", i.Cause, i.Detail, i.Advice()), "/ui/cluster")
+	} else if b.Run == nil {
 		c.report(badge{"Unreachable", "bad"}, "Broker", b.Ordinal, b.Host+" does not respond", "/ui/cluster")
 	} else if !b.Ready {
 		c.report(badge{"Not ready", "warn"}, "Broker", b.Ordinal, cmp.Or(b.Reasons...), "/ui/cluster")
