@@ -73,6 +73,7 @@ func (r *repairer) repair() bool {
 	}
 	r.writes.commitMu.Lock()
 	r.writes.failing = slices.DeleteFunc(r.writes.failing, func(l *log) bool { return l.failed == nil || l.dropped })
+	r.writes.failedLogs.Store(int64(len(r.writes.failing)))
 	repaired := len(r.writes.failing) == 0
 	r.writes.commitMu.Unlock()
 	if broken {

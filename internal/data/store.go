@@ -205,6 +205,9 @@ func (s *Store) Bytes() int64 { return s.events.totalBytes.Load() }
 // DiskUsage returns the disk usage.
 func (s *Store) DiskUsage() DiskUsage { return s.reserve.Usage() }
 
+// LastDiskUsage returns the latest measurement, which Run repeats. It never waits for the disk.
+func (s *Store) LastDiskUsage() DiskUsage { return s.reserve.LastUsage() }
+
 // Admit returns an error that wraps topology.ErrDiskFull unless n bytes of produce fit. A leader calls
 // it before it assigns offsets, because a batch with offsets must be written (P1).
 func (s *Store) Admit(n int64) error { return s.reserve.Admit(n) }

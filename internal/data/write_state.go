@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -25,12 +26,17 @@ type writeState struct {
 	buffered   int64 // bytes added to write buffers since the last checkpoint began
 
 	checkpointing bool // flushMu is held by a checkpoint
+
+	// Metrics read these without commitMu, which is held during disk calls.
+	failedLogs atomic.Int64 // len(failing)
+	wasDirect  atomic.Bool  // the last result of directJournal
 }
 
 // fail makes a log reject appends until it is repaired. The caller holds commitMu.
 func (w *writeState) fail(l *log, err error) {
 	if l.failed == nil {
 		w.failing = append(w.failing, l)
+		w.failedLogs.Store(int64(len(w.failing)))
 		withLog(w.logger.Error().Err(err), l.id).Msg("log failed; rejecting appends until it is repaired")
 	}
 	l.failed = err
@@ -44,11 +50,14 @@ func (w *writeState) endCheckpoint() {
 	w.checkpointing = false
 }
 
-// directJournal reports whether the journal bypasses the page cache.
+// directJournal reports whether the journal bypasses the page cache. During a commit it repeats its
+// last result, which changes only when the journal is recreated.
 func (w *writeState) directJournal() bool {
-	w.commitMu.Lock()
-	defer w.commitMu.Unlock()
-	return w.cfg.Flush == FlushAlways && w.journal.Direct()
+	if w.commitMu.TryLock() {
+		w.wasDirect.Store(w.cfg.Flush == FlushAlways && w.journal.Direct())
+		w.commitMu.Unlock()
+	}
+	return w.wasDirect.Load()
 }
 
 // progress returns the LSN of the last commit, and the number of dirty logs.
@@ -134,12 +143,6 @@ func (w *writeState) editSegments(l *log, edit func() error) error {
 	}
 	w.markDirty(l)
 	return edit()
-}
-
-func (w *writeState) failedLogs() int {
-	w.commitMu.Lock()
-	defer w.commitMu.Unlock()
-	return len(w.failing)
 }
 
 // takeMoved marks the logs whose high watermark has moved as dirty. The caller holds commitMu.

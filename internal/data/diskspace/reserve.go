@@ -46,6 +46,9 @@ type Reserve struct {
 	ample time.Time // when the disk last had ample space; zero if it had not at the last check
 	since int64     // bytes admitted since then
 	lent  time.Time // when EnsureLast last provided space for a large write, which may still be running
+
+	publishedMu sync.Mutex // unlike mu, never held during a disk call
+	published   Usage
 }
 
 // A disk with ample space is checked only once per ampleTime. If other processes fill it within that
@@ -144,6 +147,7 @@ func (r *Reserve) refresh(n int64) {
 	}
 	r.full = r.held < r.hold || space.Free-n < low
 	if was != r.full {
+		r.publish()
 		event := r.logger.Info()
 		if r.full {
 			event = r.logger.Warn()
@@ -222,6 +226,7 @@ func (r *Reserve) shrink(n int64) error {
 	}
 	r.held -= n
 	r.full = true
+	r.publish()
 	r.logger.Warn().Int64("bytes", n).Int64("reserve", r.held).Msg("disk full; released part of the reserve")
 	if r.last.CopyOnWrite {
 		_ = r.fs.SyncAll(r.dir) // if it fails, the measurement shows no new space
@@ -251,6 +256,13 @@ func (r *Reserve) observe(s vfs.Space) {
 	if s.Free >= 2*r.floor+ampleSpace {
 		r.ample = time.Now()
 	}
+	r.publish()
+}
+
+func (r *Reserve) publish() {
+	r.publishedMu.Lock()
+	defer r.publishedMu.Unlock()
+	r.published = Usage{Total: r.last.Total, Free: r.last.Free, Reserve: r.held, Kept: r.floor, Full: r.full}
 }
 
 // isAmple reports whether n more bytes may be written without a check, and counts them if so.
@@ -274,7 +286,14 @@ func (r *Reserve) Usage() Usage {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	_ = r.measure() // on error, report the last measurement
-	return Usage{Total: r.last.Total, Free: r.last.Free, Reserve: r.held, Kept: r.floor, Full: r.full}
+	return r.LastUsage()
+}
+
+// LastUsage returns the result of the latest check. It never waits for the disk.
+func (r *Reserve) LastUsage() Usage {
+	r.publishedMu.Lock()
+	defer r.publishedMu.Unlock()
+	return r.published
 }
 
 // Close closes the reserve file, and leaves it on the disk.

@@ -38,7 +38,7 @@ type Topics interface {
 type Logs interface {
 	TopicInfo(topic uuid.UUID) map[topology.Partition]data.LogInfo
 	Damaged(log topology.LogID) []data.OffsetRange
-	DiskUsage() data.DiskUsage
+	LastDiskUsage() data.DiskUsage // must not wait for the disk
 	CountExpired(log topology.LogID, limits data.Policy) (int64, error)
 	OffsetForTime(log topology.LogID, t time.Time) (topology.Offset, error)
 

@@ -79,7 +79,7 @@ func (a *Admin) reasons() []string {
 }
 
 func (a *Admin) storage() core.StorageInfo {
-	usage := a.cfg.Logs.DiskUsage()
+	usage := a.cfg.Logs.LastDiskUsage()
 	return core.StorageInfo{
 		Dir: a.cfg.Broker.Dir, Flush: a.cfg.Broker.Flush, Bytes: a.cfg.StoredBytes(),
 		Total: usage.Total, Free: usage.Free, Reserve: usage.Kept, Full: usage.Full,

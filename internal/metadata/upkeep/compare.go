@@ -41,7 +41,8 @@ type subject struct {
 
 func (c *comparison) run(ctx context.Context, v *View) error {
 	var err error
-	if v.Logs, err = c.holdings(ctx, slices.Sorted(maps.Keys(v.Surveys))); err != nil {
+	readable := slices.DeleteFunc(slices.Sorted(maps.Keys(v.Surveys)), v.isStalled)
+	if v.Logs, err = c.holdings(ctx, readable); err != nil {
 		return err
 	}
 	subjects := c.subjects(v)

@@ -191,7 +191,7 @@ func (w *world) ReadTo(log topology.LogID, from, to topology.Offset, _ int, buf 
 	return data.ReadResult{Next: from + 1, Batches: []data.Batch{{Header: h, Bytes: make([]byte, 10)}}}, buf, nil
 }
 
-func (w *world) DiskUsage() data.DiskUsage {
+func (w *world) LastDiskUsage() data.DiskUsage {
 	return data.DiskUsage{Total: 1000, Free: 500, Reserve: 60, Kept: 100, Full: w.full}
 }
 
