@@ -1,6 +1,7 @@
 package upkeep
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -53,19 +54,23 @@ func (r *Rollout) SafeToStop(broker topology.Ordinal) error {
 			continue
 		}
 		healthy := 0
+		var impaired error // explains more than any other cause
 		cause := fmt.Errorf("%s has %d of %d replicas", rangeName(g.Range), len(g.Replicas), placement.ReplicationFactor)
 		for _, replica := range g.Replicas {
 			if replica.Ordinal == broker {
 				continue
 			}
-			if err := r.checkReplica(g, replica); err != nil {
-				cause = err
-			} else {
+			switch err := r.checkReplica(g, replica); {
+			case err == nil:
 				healthy++
+			case r.view.impairment(replica.Ordinal) != nil:
+				impaired = err
+			default:
+				cause = err
 			}
 		}
 		if healthy < topology.Majority(len(g.Replicas)) {
-			return cause
+			return cmp.Or(impaired, cause)
 		}
 	}
 	return nil
