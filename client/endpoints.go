@@ -59,10 +59,12 @@ func (es *endpoints) get(e endpointKey) *endpoint {
 	return es.byKey[e]
 }
 
-// failed closes an endpoint if err is a transport failure, and reports whether it was open.
+// failed closes an endpoint if err is a transport failure or its broker has withdrawn. It reports
+// whether the endpoint was open.
 func (es *endpoints) failed(ordinal int32, addr string, err error) bool {
 	var lost *transportError
-	if err == nil || !errors.As(err, &lost) || errors.Is(err, context.Canceled) || errors.Is(err, ErrClosed) {
+	unusable := errors.As(err, &lost) || isWithdrawn(err)
+	if !unusable || errors.Is(err, context.Canceled) || errors.Is(err, ErrClosed) {
 		return false
 	}
 	es.mu.Lock()

@@ -119,6 +119,13 @@ func (e *Error) Is(target error) bool {
 	return false
 }
 
+// isWithdrawn reports whether err comes from a broker that serves no clients until its disk
+// responds. The request had no effect, so it is treated like a failure to connect.
+func isWithdrawn(err error) bool {
+	e, ok := errors.AsType[*Error](err)
+	return ok && e.Status == http.StatusServiceUnavailable && e.Reason == "withdrawn"
+}
+
 // transportError is a request that ended without a usable response.
 type transportError struct {
 	op   string // method and path

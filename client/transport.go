@@ -115,8 +115,8 @@ func http1() *http.Protocols {
 	return &p
 }
 
-// send performs one request. For anySeed it moves on to the next address if one is unreachable or
-// in another cluster; it never retries otherwise. It returns *Error for a rejection,
+// send performs one request. For anySeed it moves on to the next address if one is unreachable,
+// withdrawn or in another cluster; it never retries otherwise. It returns *Error for a rejection,
 // *transportError, ErrClosed, or ErrClusterMismatch if every configured server is in another
 // cluster.
 func (c *Client) send(ctx context.Context, to target, r *call) (*response, error) {
@@ -154,6 +154,9 @@ func (c *Client) send(ctx context.Context, to target, r *call) (*response, error
 		}
 		if errors.Is(err, ErrUnavailable) {
 			c.endpoints.skipSeed(addr)
+		}
+		if isWithdrawn(err) {
+			continue
 		}
 		if lost := (*transportError)(nil); !errors.As(err, &lost) || lost.sent {
 			return nil, err
