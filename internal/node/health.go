@@ -19,7 +19,7 @@ func (n *node) makeHealth() error {
 		Self:           n.members.Self(),
 		FailureTimeout: n.cfg.FailureTimeout,
 		Calls:          n.calls,
-		Probe:          health.FileProbe(vfs.OS{}, filepath.Join(n.cfg.DataDir, "probe")),
+		Probe:          n.diskProbe(),
 		DiskWait:       func() time.Duration { return max(n.owner.DiskWait(), n.replica.DiskWait()) },
 		Pairs: func() (pairs []health.Pair) {
 			for _, route := range n.owner.Routes() {
@@ -36,6 +36,10 @@ func (n *node) makeHealth() error {
 		Registerer: n.registry,
 	})
 	return n.registry.Register(impairmentCollector{n})
+}
+
+func (n *node) diskProbe() func() error {
+	return health.FileProbe(vfs.OS{}, filepath.Join(n.cfg.DataDir, "probe"))
 }
 
 func (n *node) healthChanged(a health.Assessment) {

@@ -13,6 +13,7 @@ import (
 	"github.com/skeinmq/skein/internal/conf"
 	"github.com/skeinmq/skein/internal/discovery"
 	"github.com/skeinmq/skein/internal/transport/adminhttp"
+	"github.com/skeinmq/skein/internal/transport/guard"
 	"github.com/skeinmq/skein/internal/transport/httpd"
 	"github.com/skeinmq/skein/internal/transport/polar"
 	"github.com/skeinmq/skein/internal/transport/producehttp"
@@ -25,6 +26,7 @@ type listeners struct {
 	routes  []string // see Endpoints.Routes
 	pools   pools
 	proxies *httpd.Proxies // nil without the PROXY protocol
+	gate    httpd.Gate     // closed while the broker is withdrawn
 
 	client, producer, consumer, metrics *httpd.Server
 	binary                              *polar.Server
@@ -45,13 +47,14 @@ func (n *node) openListeners() (err error) {
 		MaxRequestBytes: int64(n.cfg.MaxRequestBytes), Registerer: n.registry,
 	})
 	n.listeners.fast, err = producehttp.NewFastPath(producehttp.FastConfig{
-		Handler: n.listeners.produceAPI, ClusterID: n.owner.ClusterID, Guard: n.guard,
+		Handler: n.listeners.produceAPI, ClusterID: n.owner.ClusterID, Guard: n.guard, Gate: &n.listeners.gate,
 		DrainTimeout: n.cfg.ShutdownTimeout, Logger: n.log, Registerer: n.registry,
 	})
 	if err != nil {
 		return err
 	}
 	policy := httpd.Policy{Origins: n.cfg.AllowedOrigins, StreamOrigins: n.cfg.StreamOrigins, Admit: httpAdmission{n.catalogue}.admit}
+	policy.Gate = func(route string, h http.Handler) http.Handler { return guard.Gated(&n.listeners.gate, route, h) }
 	if n.guard != nil {
 		policy.Protect = n.guard.Protect
 	}
@@ -150,7 +153,7 @@ func (n *node) registerRoutes(client, produce, consume, metrics *httpd.Router) {
 func (n *node) openBinary() (err error) {
 	n.listeners.binary, err = polar.NewServer(polar.Config{
 		Addr: n.cfg.Addr(n.cfg.ProducerBinaryPort), Sockets: n.sockets("producer-binary"), TLS: n.tls.client,
-		Guard:    n.guard,
+		Guard: n.guard, Gate: &n.listeners.gate,
 		Appender: n.core.Appender, Budget: n.coalescer.Budget(), MaxRequestBytes: n.cfg.MaxRequestBytes,
 		Bodies: n.listeners.pools.produceBodies, Buffers: n.listeners.pools.binaryBuffers, Pending: n.listeners.pools.http.Pending,
 		MaxConnections: n.cfg.MaxConnections, ConnLimit: n.files.clients, DrainTimeout: n.cfg.ShutdownTimeout,
@@ -195,7 +198,7 @@ func (n *node) runListeners(ctx context.Context) error {
 		stop()
 	}()
 	return layered(delayed,
-		n.listeners.metrics.Run,
+		parallel(n.listeners.metrics.Run, n.runGate),
 		parallel(n.listeners.client.Run, n.listeners.producer.Run, n.listeners.consumer.Run, n.listeners.binary.Run, n.listeners.fast.Run, n.listeners.kafka.run),
 	)
 }

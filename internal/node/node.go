@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/google/uuid"
-	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/rs/zerolog"
 
@@ -51,6 +50,7 @@ import (
 	"github.com/skeinmq/skein/internal/transactions"
 	"github.com/skeinmq/skein/internal/transactions/outbox"
 	"github.com/skeinmq/skein/internal/transactions/txnlog"
+	"github.com/skeinmq/skein/internal/transport/adminhttp"
 	"github.com/skeinmq/skein/internal/transport/console"
 	"github.com/skeinmq/skein/internal/transport/guard"
 	"github.com/skeinmq/skein/internal/views/logview"
@@ -62,7 +62,7 @@ type node struct {
 	cfg      conf.Settings
 	version  string
 	log      zerolog.Logger
-	registry *prometheus.Registry
+	registry *adminhttp.Registry
 	started  time.Time
 	run      uuid.UUID        // incarnation: unique to this process start (O15)
 	now      func() time.Time // a clock that also advances during suspend (P8)
@@ -145,10 +145,11 @@ type node struct {
 func openNode(cfg Config, members discovery.Discoverer, lock *localdb.DirLock) (_ *node, err error) {
 	n := &node{
 		cfg: cfg.Settings, dirLock: lock, version: cfg.Version, stopBarrier: cfg.StopBarrier, objects: cfg.ObjectStore,
-		log:      cfg.Logger.With().Int("broker", int(members.Self())).Logger(),
-		registry: prometheus.NewRegistry(), started: time.Now(), run: uuid.New(), now: replication.BootClock(),
+		log:     cfg.Logger.With().Int("broker", int(members.Self())).Logger(),
+		started: time.Now(), run: uuid.New(), now: replication.BootClock(),
 		loaded: make(chan struct{}), broken: make(chan struct{}),
 	}
+	n.registry = adminhttp.NewRegistry(n.diskStalled)
 	n.quorum.n = n
 	n.members = &lifecycle.Membership{Discoverer: members, Logger: n.log}
 	n.members.Dynamic, _ = members.(*discovery.Members)

@@ -55,7 +55,7 @@ type Endpoints struct {
 
 // Run runs a broker until ctx ends, the broker is decommissioned, or a component fails. With a
 // dynamic broker list, it first waits for the list to include this broker.
-func Run(ctx context.Context, cfg Config) error {
+func Run(ctx context.Context, cfg Config) (err error) {
 	settings := &cfg.Settings
 	source, err := sourceOf(settings, cfg.Logger)
 	if err != nil {
@@ -68,7 +68,12 @@ func Run(ctx context.Context, cfg Config) error {
 	} else if err != nil {
 		return fmt.Errorf("lock data directory: %w", err)
 	}
-	defer lock.Close()
+	defer func() {
+		// A blocked write may still complete, so only the end of the process releases the lock then.
+		if !errors.Is(err, errStalledShutdown) {
+			_ = lock.Close()
+		}
+	}()
 
 	if source == nil {
 		members, err := discovery.NewStatic(settings.Ordinal, settings.Hosts)
@@ -130,10 +135,14 @@ func run(ctx context.Context, cfg Config, members discovery.Discoverer, lock *lo
 			KafkaAddr: l.kafka.advertised[0], Settings: n.cfg, Core: n.core, Routes: l.routes,
 		})
 	}
-	if err = n.serve(ctx); err == nil {
-		err = n.decommissioner.Err()
+	serveAndClose := func() error {
+		err := n.serve(ctx)
+		if err == nil {
+			err = n.decommissioner.Err()
+		}
+		return cmp.Or(err, n.close())
 	}
-	err = cmp.Or(err, n.close())
+	err = abandonIfStalled(ctx, serveAndClose, n.diskProbe(), n.stallLimit)
 	n.log.Info().Err(err).Msg("broker has stopped")
 	return err
 }

@@ -115,6 +115,7 @@ func (n *node) makeAdmin() (*admin.Admin, error) {
 		},
 		CaughtUp: n.rollout.CheckCaughtUp, StopRequested: n.rollout.StopRequested,
 		Checks: []admin.Check{
+			{Name: "disk", Ready: n.health.CheckServing},
 			{Name: "topics", Ready: n.topicsReady}, {Name: "accounts", Ready: n.accountsReady},
 			{Name: "quorum", Ready: n.quorum.checkReady},
 			{Name: "shutdown", Ready: n.rollout.NotStopping}, {Name: "leaving", Ready: n.decommissioner.NotLeaving},
@@ -128,6 +129,7 @@ func (n *node) makeAdmin() (*admin.Admin, error) {
 		DecidedEnd:  n.logs.Led().DecidedEnd,
 		Others:      cluster{n}.peerStatuses,
 		Troubles:    n.rejections.troubles,
+		Impairments: n.impairments,
 		Ends:        n.consumers.Admin.Ends,
 		Peers:       cluster{n},
 		PeerLogs:    adminhttp.Forwarder(n.proxy).Logs,

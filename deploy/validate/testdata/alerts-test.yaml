@@ -200,3 +200,18 @@ tests:
       - expr: count by (alertname) (ALERTS{alertstate="firing"})
         eval_time: 75m
         exp_samples: []
+
+  - name: an impaired broker fires one alert, which names it and the cause
+    interval: 1m
+    input_series:
+      - {series: 'skein_broker_impaired{job="skein",instance="a",ordinal="1",cause="disk-stalled"}', values: 1x5}
+      - {series: 'skein_broker_impaired{job="skein",instance="b",ordinal="1",cause="disk-stalled"}', values: 1x5}
+      - {series: 'skein_broker_impaired{job="skein",instance="a",ordinal="0",cause="cpu"}', values: 0x2 1 0}
+    alert_rule_test:
+      - alertname: "SkeinBrokerImpaired"
+        eval_time: 3m
+        exp_alerts:
+          - exp_labels: {severity: warning, ordinal: "1", cause: disk-stalled}
+            exp_annotations:
+              summary: Broker 1 is impaired (disk-stalled).
+              runbook_url: https://github.com/skeinmq/skein/blob/main/docs/troubleshooting.md#a-broker-is-impaired

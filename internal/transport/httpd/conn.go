@@ -111,6 +111,13 @@ func WithConn(ctx context.Context) (_ context.Context, _ *Conn, closed func()) {
 // happen should answer now. It is nil, and so blocks for ever, outside requests of a Server. The context itself ends
 // only when the client goes or the drain time is over.
 func Draining(ctx context.Context) <-chan struct{} {
-	c, _ := ctx.Value(drainKey{}).(<-chan struct{})
-	return c
+	return drainContext(ctx).Done()
+}
+
+// drainContext returns the context that ends when the request's server shuts down or its Gate closes.
+func drainContext(ctx context.Context) context.Context {
+	if draining, ok := ctx.Value(drainKey{}).(context.Context); ok {
+		return draining
+	}
+	return context.Background()
 }

@@ -18,6 +18,8 @@ type Policy struct {
 	Protect func(route string, h http.Handler) http.Handler
 	// Admit, unless nil, wraps the handler of each route inside Protect.
 	Admit func(route string, h http.Handler) http.Handler
+	// Gate, unless nil, wraps the handler of each route outside Protect.
+	Gate func(route string, h http.Handler) http.Handler
 }
 
 const streamPath = "/v1/topic/{topic}/stream"
@@ -46,6 +48,9 @@ func (r *Router) Public(p Policy) *Router {
 			}
 			if p.Protect != nil {
 				h = p.Protect(pattern, h)
+			}
+			if p.Gate != nil {
+				h = p.Gate(pattern, h)
 			}
 			public.HandleFunc(pattern, func(w http.ResponseWriter, req *http.Request) {
 				if checked {

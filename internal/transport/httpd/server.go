@@ -72,8 +72,7 @@ type Server struct {
 	log     zerolog.Logger
 	metrics *metrics
 	http    *http.Server
-	drain   chan struct{} // closed when draining begins
-	ln      net.Listener  // set by Listen
+	ln      net.Listener // set by Listen
 
 	open    atomic.Int64 // accepted connections that are not closed
 	serving atomic.Int64 // connections with a goroutine of net/http
@@ -93,7 +92,6 @@ func New(cfg Config) (*Server, error) {
 	s := &Server{
 		cfg:   cfg,
 		log:   cfg.Logger.With().Str("component", "httpd").Str("door", cfg.Name).Logger(),
-		drain: make(chan struct{}),
 		quiet: make(chan struct{}, 1),
 		conns: map[net.Conn]*Conn{},
 	}
@@ -152,7 +150,9 @@ func (s *Server) Run(ctx context.Context) error {
 	}
 	base, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
-	base = context.WithValue(base, drainKey{}, (<-chan struct{})(s.drain))
+	draining, drain := context.WithCancel(base)
+	defer drain()
+	base = context.WithValue(base, drainKey{}, draining)
 	s.http.BaseContext = func(net.Listener) context.Context { return base }
 	ln := s.ln
 	if s.cfg.Wrap != nil {
@@ -166,10 +166,10 @@ func (s *Server) Run(ctx context.Context) error {
 	select {
 	case err = <-served:
 		err = fmt.Errorf("serve the %s listener on %s: %w", s.cfg.Name, s.Addr(), err)
-		close(s.drain)
+		drain()
 		_ = s.shutDown(cancel)
 	case <-ctx.Done():
-		close(s.drain)
+		drain()
 		err = s.shutDown(cancel)
 		<-served // Shutdown and Close end it
 	}

@@ -106,6 +106,20 @@ func (s *Server) serveConn(ctx, draining context.Context, nc net.Conn) {
 func (c *conn) serve(ctx, draining context.Context) {
 	s, nc, reset := c.s, c.nc, c.reset
 	defer nc.Close()
+	ctx, abort := context.WithCancel(ctx)
+	defer abort()
+	draining, drain := context.WithCancel(draining)
+	defer drain()
+	leave, err := s.cfg.Gate.Enter(drain, func() {
+		reset.closeIfArmed()
+		_ = nc.Close() // first, so that the client sees no response to a canceled request
+		abort()
+	})
+	if err != nil {
+		reset.closeIfArmed()
+		return
+	}
+	defer leave()
 	defer context.AfterFunc(ctx, func() { _ = nc.Close() })()
 	c.socket, c.queue, c.finished = &timedReader{Reader: nc}, make(chan *exchange, maxPipelined), make(chan struct{}, 1)
 	c.in = bufio.NewReaderSize(c.socket, readBufferBytes)

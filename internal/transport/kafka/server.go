@@ -49,12 +49,13 @@ type Broker struct {
 	Zone    string
 }
 
-// Config configures a Server. Only Relay, Guard, SCRAM, TLS, ConnLimit and Logger are optional.
+// Config configures a Server. Only Relay, Gate, Guard, SCRAM, TLS, ConnLimit and Logger are optional.
 type Config struct {
 	Core    core.Broker
 	Cluster Cluster
 	Self    topology.Ordinal
 	Relay   Relay // set if clients reach all brokers at one address
+	Gate    *httpd.Gate
 
 	TopicDefaults TopicDefaults
 	Settings      Settings

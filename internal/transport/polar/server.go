@@ -26,6 +26,7 @@ type Config struct {
 	Sockets         httpd.Sockets
 	Appender        core.Appender
 	Guard           *guard.Guard        // nil if authentication is off
+	Gate            *httpd.Gate         // may be nil
 	Budget          *memory.Budget      // the produce budget, charged for large read buffers
 	Bodies          *fair.Pool          // each principal's part of Budget; may be nil
 	Buffers         *fair.Pool          // read buffers, up to the size from which Budget is charged; may be nil
@@ -128,6 +129,12 @@ func (s *Server) Run(ctx context.Context) error {
 		if c := s.admit(base, nc); c != nil {
 			s.all.Go(func() {
 				defer s.leave(c)
+				leaveGate, err := s.cfg.Gate.Enter(c.stopReading, c.kill)
+				if err != nil {
+					c.kill()
+					return
+				}
+				defer leaveGate()
 				c.serve()
 			})
 		}

@@ -89,12 +89,19 @@ func (c *fastConn) serve() {
 			_ = c.nc.Close()
 		}
 	}()
+	gate := c.l.f.cfg.Gate
+	drain := func() {} // the next request is handed over, and rejected there
+	leave, rejection := gate.Enter(drain, func() { _ = c.nc.Close() })
+	if rejection == nil {
+		defer leave()
+	}
 	for {
 		v, err := c.readHead()
 		if err != nil {
 			return
 		}
-		if v == headOther || !c.sameCluster() {
+		withdrawn := rejection != nil || gate.Err() != nil
+		if v == headOther || withdrawn || !c.sameCluster() {
 			handOver = true
 			closed() // net/http counts the connection from here on
 			c.pending.End()

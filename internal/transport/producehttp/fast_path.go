@@ -13,6 +13,7 @@ import (
 	"github.com/rs/zerolog"
 	"github.com/skeinmq/skein/internal/base/metric"
 	"github.com/skeinmq/skein/internal/transport/guard"
+	"github.com/skeinmq/skein/internal/transport/httpd"
 	"github.com/skeinmq/skein/internal/transport/ingest"
 )
 
@@ -21,6 +22,7 @@ import (
 type FastConfig struct {
 	Handler           *Handler
 	Guard             *guard.Guard     // nil if authentication is off
+	Gate              *httpd.Gate      // while it is closed, requests go to net/http; may be nil
 	ClusterID         func() uuid.UUID // requests with another Skein-Cluster-Id go to net/http; nil: all with that header
 	ReadHeaderTimeout time.Duration    // from the first byte of a request to the end of its head; default 10s
 	ReadTimeout       time.Duration    // from there to the end of the body; default 2m

@@ -19,6 +19,15 @@ groups:
           summary: The broker cannot reach broker {{ $labels.peer }}.
           runbook_url: https://github.com/skeinmq/skein/blob/main/docs/troubleshooting.md#a-broker-is-down
 
+      # A broker and its peers all report it, and one alert is enough.
+      - alert: SkeinBrokerImpaired
+        expr: max by (namespace, service, ordinal, cause) (skein_broker_impaired{job="skein"}) == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: Broker {{ $labels.ordinal }} is impaired ({{ $labels.cause }}).
+          runbook_url: https://github.com/skeinmq/skein/blob/main/docs/troubleshooting.md#a-broker-is-impaired
+
       # A pod without an address has no `up` series at all.
       - alert: SkeinClusterDown
         expr: absent(up{job="skein"}) or max by (namespace, service) (up{job="skein"}) == 0
