@@ -3765,7 +3765,7 @@ components:
       schema: { type: integer, minimum: 1 }
     Reason:
       description: Machine-readable cause.
-      schema: { type: string, enum: [busy, unavailable, shutting-down, disk-full] }
+      schema: { type: string, enum: [busy, unavailable, shutting-down, withdrawn, disk-full] }
     Assignment:
       description: A hash of the consumer's partitions as this broker knows them. It changes on a rebalance and when a topic is re-created.
       schema: { type: string }
@@ -5012,6 +5012,7 @@ components:
         formerDisks: { type: array, items: { $ref: "#/components/schemas/UUID" }, description: The ids that the disk had before power losses. }
         stopRequested: { type: boolean, description: The broker has received a stop signal. It stays ready while it postpones its shutdown. }
         usage: { $ref: "#/components/schemas/BrokerUsage" }
+        impaired: { $ref: "#/components/schemas/Impairment" }
         leaving: { type: boolean, description: The broker is decommissioning and handing over its data. `reasons` lists the remaining work. }
         troubles: { type: array, items: { $ref: "#/components/schemas/Trouble" }, description: "Problems that need an operator, even if the broker is ready. Omitted if there are none." }
         version: { type: string }
@@ -5022,6 +5023,17 @@ components:
           type: object
           required: [client, producer, consumer, metrics, producerBinary]
           additionalProperties: { type: integer, minimum: 0 }
+      additionalProperties: false
+    Impairment:
+      description: >-
+        Why a running broker does not keep up. Omitted for a healthy broker. A broker with a stalled
+        disk withdraws if its peers can do without it. It then rejects all requests except probes and
+        status routes, with 503 and the reason `withdrawn`.
+      type: object
+      required: [cause, detail]
+      properties:
+        cause: { type: string, enum: [disk-stalled, disk-slow, cpu, network] }
+        detail: { type: string, description: "The measurement, for operators." }
       additionalProperties: false
     Trouble:
       type: object
@@ -5066,6 +5078,11 @@ components:
         formerDisks: { type: array, items: { $ref: "#/components/schemas/UUID" }, description: The ids that the disk had before power losses. }
         stopRequested: { type: boolean, description: The broker has received a stop signal. It stays ready while it postpones its shutdown. }
         usage: { $ref: "#/components/schemas/BrokerUsage" }
+        impaired: { $ref: "#/components/schemas/Impairment" }
+        impairedPeers:
+          type: object
+          additionalProperties: { $ref: "#/components/schemas/Impairment" }
+          description: The peers that this broker considers impaired, by ordinal.
         drainRate: { type: integer, format: int64, description: Bytes per second that this broker fetches while another is decommissioning. }
         drainTimeoutMs: { type: integer, format: int64, description: How long this broker keeps running to drain after its removal. }
         settings: { type: object, additionalProperties: { type: string }, description: "The settings that must be the same on all brokers, by name." }
@@ -5186,7 +5203,7 @@ components:
               disk: { $ref: "#/components/schemas/UUID" }
               role: { type: string, enum: [leader, follower] }
               connected: { type: boolean }
-              inStep: { type: boolean, description: Whether the replica is in sync. An in-sync replica receives live writes and has all records of this generation. }
+              inStep: { type: boolean, description: Whether the replica is in sync. An in-sync replica receives live writes and has confirmed all but the most recent records of this generation. }
               lagRecords: { type: integer, format: int64, minimum: 0 }
               lagBytes: { type: integer, format: int64, minimum: 0 }
               missing: { type: integer, format: int64, minimum: -1, description: Records of earlier generations that the replica has yet to fetch. -1 is unknown. }
