@@ -66,6 +66,30 @@ type Offset struct {
 	Metadata  Metadata           `json:"metadata,omitempty"` // Kafka groups only
 	Retries   []Retry            `json:"retries,omitempty"`  // native groups only
 	Ledger    json.RawMessage    `json:"ledger,omitempty"`   // queues only: their unsettled records
+	// LedgerPage replaces Ledger in the requests of a restore if that is too large for one.
+	LedgerPage *LedgerPage `json:"ledgerPage,omitempty"`
+}
+
+// LedgerPage is a part of an Offset's Ledger. The pages are imported in order, and take effect with
+// the last one.
+type LedgerPage struct {
+	At    int    `json:"at"`    // the position of Bytes
+	Total int    `json:"total"` // the size of the ledger
+	Bytes []byte `json:"bytes"`
+}
+
+// HasParkedJobs reports whether any of the groups has a ledger with parked entries (Q11), which need
+// topology.Level6.
+func HasParkedJobs(groups []Group) bool {
+	member := []byte(`"parked":[`) // in a string, the quotes would be escaped
+	for _, g := range groups {
+		for _, o := range g.Offsets {
+			if bytes.Contains(o.Ledger, member) {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // Metadata is the bytes that a Kafka client has committed with an offset. In JSON it is a string if

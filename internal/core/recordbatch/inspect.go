@@ -31,6 +31,8 @@ type Limits struct {
 
 	// CheckKey, if set, is called with each non-empty key. Inspect returns its error.
 	CheckKey func(key []byte) error
+	// CheckHeader, if set, is called with each record header. Inspect returns its error.
+	CheckHeader func(name, value []byte) error
 
 	// Reserve, if set, is called with the size of the decompression buffer before the buffer is used.
 	// Inspect returns its error.
@@ -230,5 +232,8 @@ func (c *cursor) inspectHeader(r *inspected, end int64, limits *Limits) error {
 		r.rejection = fmt.Errorf("%w: header %.100q: the prefix %q is reserved for the broker", ErrNotAllowed, name, HiddenPrefix)
 	}
 	r.size += int64(len(name) + len(value))
+	if limits.CheckHeader != nil {
+		return limits.CheckHeader(name, value)
+	}
 	return nil
 }

@@ -36,8 +36,20 @@ var (
 	// ErrOutcomeUnknown means that the write may or may not be stored: retry with the same idempotency key. HTTP 504.
 	ErrOutcomeUnknown = errors.New("outcome unknown")
 
+	// ErrBacklogFull means that unsettled jobs fill a partition's retentionBytes (Q10). It matches
+	// ErrDiskFull, because clients treat both alike.
+	ErrBacklogFull error = backlogFull{}
+
 	// ErrNotEnoughReplicas means that fewer replicas keep up than the topic's min.insync.replicas.
 	ErrNotEnoughReplicas = fmt.Errorf("%w: fewer replicas are in sync than min.insync.replicas", ErrUnavailable)
 	// ErrNotEnoughCopies means that a write is committed, but not confirmed by that many replicas.
 	ErrNotEnoughCopies = fmt.Errorf("%w: the records are stored, but on fewer replicas than min.insync.replicas", ErrOutcomeUnknown)
 )
+
+type backlogFull struct{}
+
+func (backlogFull) Error() string {
+	return "unsettled jobs fill the partition; let its queues catch up, or raise the topic's retentionBytes"
+}
+
+func (backlogFull) Unwrap() error { return ErrDiskFull }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -33,6 +34,26 @@ const (
 	HeaderDeliverAt = "skein-deliver-at" // RFC 3339, or Unix ms
 )
 
+// DelayEnd returns when the delay in a record header ends, rounded up, for a record that arrived at the
+// given time. Both are Unix ms. It returns 0 for any other header, and for an invalid value.
+func DelayEnd(name string, value []byte, arrived int64) int64 {
+	const year10000 = 253402300800000
+	switch name {
+	case HeaderDelay:
+		if delay, err := units.ParseDurationOrMillis(string(value)); err == nil && delay > 0 {
+			return arrived + 1 + delay.Milliseconds()
+		}
+	case HeaderDeliverAt:
+		if ms, err := strconv.ParseInt(string(value), 10, 64); err == nil && ms < year10000 {
+			return max(ms, 0)
+		}
+		if at, err := time.Parse(time.RFC3339Nano, string(value)); err == nil && at.UnixMilli() < year10000-1 {
+			return max(at.Add(time.Millisecond-1).UnixMilli(), 0)
+		}
+	}
+	return 0
+}
+
 // Values of QueueSettings.Ordering.
 const (
 	OrderingNone = "none"
@@ -43,7 +64,7 @@ const (
 const (
 	MinLease        = Duration(time.Second)
 	MaxLease        = Duration(12 * time.Hour)
-	MaxQueueEntries = 50_000 // unsettled records that a queue tracks in one partition
+	MaxQueueEntries = 50_000 // ready, leased and dead records that a queue tracks in one partition
 	maxFilters      = 16
 	maxFilterBytes  = 255
 )
@@ -217,17 +238,27 @@ type Queue struct {
 
 // QueueCounts counts the records of a queue.
 type QueueCounts struct {
-	Backlog int64 `json:"backlog"` // ready, leased or not yet examined
-	Leased  int64 `json:"leased"`
-	Delayed int64 `json:"delayed"` // waiting for their delay or a retry
+	Backlog int64 `json:"backlog"` // due or leased
+	// Runnable is the part of Backlog that workers could hold now, including what they do hold. It
+	// omits the records that wait for their key, the end of a pause or a limit.
+	Runnable int64 `json:"runnable"`
+	Leased   int64 `json:"leased"`
+	Delayed  int64 `json:"delayed"` // waiting for their delay or a retry
 	// Retrying counts the unsettled records whose last delivery failed.
 	Retrying      int64   `json:"retrying"`
 	OldestSeconds float64 `json:"oldestSeconds"` // how long the oldest record of Backlog has been due
+	// Estimated means that some records have not been read yet, and count as due.
+	Estimated bool `json:"estimated,omitempty"`
+	// RetentionUsed is how much of retentionMs or retentionBytes the oldest unsettled record has used.
+	// Retention deletes it at 1. It is 0 if retention waits for the queue.
+	RetentionUsed float64 `json:"retentionUsed,omitempty"`
 
 	// The totals count since the queue was created.
 	Acked int64 `json:"acked"`
 	Dead  int64 `json:"dead"` // given up, whether or not there is a dead-letter topic
 	Lost  int64 `json:"lost"` // offsets that were deleted from the topic before they were settled
+	// LostAt is when Lost last grew.
+	LostAt time.Time `json:"lostAt,omitzero"`
 	DeadLetterStatus
 	PushStatus
 }
@@ -243,6 +274,12 @@ func (c *QueueCounts) Add(o *QueueCounts) {
 	c.Backlog, c.Leased, c.Delayed, c.Retrying = c.Backlog+o.Backlog, c.Leased+o.Leased, c.Delayed+o.Delayed, c.Retrying+o.Retrying
 	c.Acked, c.Dead, c.Lost, c.OldestSeconds = c.Acked+o.Acked, c.Dead+o.Dead, c.Lost+o.Lost, max(c.OldestSeconds, o.OldestSeconds)
 	c.StuckDeadLetters, c.DeadLetterError = c.StuckDeadLetters+o.StuckDeadLetters, max(c.DeadLetterError, o.DeadLetterError)
+	c.Runnable += o.Runnable
+	c.Estimated = c.Estimated || o.Estimated
+	c.RetentionUsed = max(c.RetentionUsed, o.RetentionUsed)
+	if o.LostAt.After(c.LostAt) {
+		c.LostAt = o.LostAt
+	}
 	if o.PushErrorAt.After(c.PushErrorAt) {
 		c.PushStatus = o.PushStatus
 	}
@@ -258,6 +295,8 @@ type QueuePartition struct {
 	End      Offset `json:"end"`      // of the committed records
 	// Limit names the limit that stops deliveries or the scan: maxLeased, entries or queue-memory.
 	Limit string `json:"limit,omitempty"`
+	// Retaining means that retention is waiting for the record at Start (Q10).
+	Retaining bool `json:"retaining,omitempty"`
 	// LastReceive is when a worker last asked the partition's leader for records.
 	LastReceive time.Time `json:"lastReceive,omitzero"`
 }

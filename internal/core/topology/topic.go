@@ -43,6 +43,9 @@ type TopicConfig struct {
 	LocalRetentionMS    *int64 `json:"localRetentionMs,omitempty" yaml:"localRetentionMs,omitempty"`       // older records do; -1 keeps them
 	LocalRetentionBytes *int64 `json:"localRetentionBytes,omitempty" yaml:"localRetentionBytes,omitempty"` // bytes kept on disk per partition; -1 is no bound
 
+	// RetainUnsettled makes retention wait for the topic's work queues (Q10). It needs Level6.
+	RetainUnsettled *bool `json:"retainUnsettled,omitempty" yaml:"retainUnsettled,omitempty"`
+
 	// Kafka holds Kafka topic configs as a client wrote them: those without a field above (see Rules),
 	// and those whose field would read back differently. The map is immutable; the pointer keeps
 	// topics comparable.
@@ -81,6 +84,9 @@ func (c TopicConfig) Deletes() bool {
 func (c TopicConfig) Tiered() bool {
 	return c.RemoteStorage != nil && *c.RemoteStorage && !c.Compacts()
 }
+
+// RetainsUnsettled reports whether retention keeps a record until every queue has settled it.
+func (c TopicConfig) RetainsUnsettled() bool { return c.RetainUnsettled != nil && *c.RetainUnsettled }
 
 // TimestampType selects whether consumers see the producer's or the broker's timestamp.
 type TimestampType string

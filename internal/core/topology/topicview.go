@@ -62,6 +62,8 @@ type TopicPatch struct {
 	LocalRetentionMS    Change[int64] `json:"localRetentionMs,omitzero"`
 	LocalRetentionBytes Change[int64] `json:"localRetentionBytes,omitzero"`
 
+	RetainUnsettled Change[bool] `json:"retainUnsettled,omitzero"`
+
 	Kafka      map[string]*string `json:"kafka,omitempty"` // a nil value removes the config
 	Partitions int                `json:"-"`               // the new partition count, or 0
 }
@@ -86,6 +88,7 @@ func (p *TopicPatch) UnmarshalJSON(b []byte) error {
 		"remoteStorage":       p.RemoteStorage.parse,
 		"localRetentionMs":    p.LocalRetentionMS.parse,
 		"localRetentionBytes": p.LocalRetentionBytes.parse,
+		"retainUnsettled":     p.RetainUnsettled.parse,
 		"kafka":               func(_ string, b json.RawMessage) error { return json.Unmarshal(b, &p.Kafka) },
 	}
 	for _, name := range slices.Sorted(maps.Keys(fields)) {
@@ -116,6 +119,7 @@ func (p TopicPatch) Apply(c TopicConfig) TopicConfig {
 	p.RemoteStorage.apply(&c.RemoteStorage)
 	p.LocalRetentionMS.apply(&c.LocalRetentionMS)
 	p.LocalRetentionBytes.apply(&c.LocalRetentionBytes)
+	p.RetainUnsettled.apply(&c.RetainUnsettled)
 	kafka := map[string]string{}
 	maps.Copy(kafka, c.KafkaConfigs())
 	for name, changed := range map[string]bool{ // a new value replaces the old one's text
@@ -175,6 +179,7 @@ func (c TopicConfig) Over(defaults TopicConfig) TopicConfig {
 	orDefault(&c.RemoteStorage, defaults.RemoteStorage)
 	orDefault(&c.LocalRetentionMS, defaults.LocalRetentionMS)
 	orDefault(&c.LocalRetentionBytes, defaults.LocalRetentionBytes)
+	orDefault(&c.RetainUnsettled, defaults.RetainUnsettled)
 	orDefault(&c.Kafka, defaults.Kafka)
 	return c
 }
@@ -239,6 +244,9 @@ func CheckTopicChange(old, c TopicConfig, maxRecordBytes int) error {
 	}
 	if c.RemoteStorage != nil && *c.RemoteStorage && c.Compacts() {
 		return fmt.Errorf("%w config: a compacted topic cannot have remoteStorage (remote.storage.enable)", ErrInvalid)
+	}
+	if c.RetainsUnsettled() && c.Compacts() {
+		return fmt.Errorf("%w config: a compacted topic cannot have retainUnsettled, because compaction removes unsettled records", ErrInvalid)
 	}
 	least, most := c.compactionLags()
 	if oldLeast, oldMost := old.compactionLags(); most > 0 && least > most && (least != oldLeast || most != oldMost) {

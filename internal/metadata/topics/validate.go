@@ -60,6 +60,9 @@ func (c *Config) checkExisting(live topology.Topic, partitions int, cfg topology
 		return fmt.Errorf("%w: topic %q exists with %d partitions, not %d", topology.ErrConflict, live.Name, live.Partitions, partitions)
 	}
 	has := live.Config.Over(c.Defaults.Config)
+	if cfg.RetainUnsettled != nil {
+		has.RetainUnsettled = new(has.RetainsUnsettled())
+	}
 	if cfg.Over(has).Equal(has) {
 		return nil
 	}
@@ -81,6 +84,9 @@ func (c *Config) checkLevel(r request) error {
 	}
 	if r.Patch.Apply(r.Config).Tiered() && !c.Archive {
 		return fmt.Errorf("%w config: remoteStorage (remote.storage.enable) needs brokers with archive-url", topology.ErrInvalid)
+	}
+	if r.Config.RetainUnsettled != nil || r.Patch.RetainUnsettled.Set {
+		return topology.RequireLevel(c.FeatureLevel(), topology.Level6, "the topic setting retainUnsettled")
 	}
 	if r.Import.State != "" {
 		return topology.RequireLevel(c.FeatureLevel(), topology.Level4, "importing a topic")
