@@ -188,6 +188,16 @@ func (r *deriver) finish(txs []uuid.UUID, commit func(topology.Decision)) {
 
 func (r *deriver) forget(id topology.GenerationID) { delete(r.pending, id) }
 
+// anyTruncating reports whether a truncation to derived ends is in progress.
+func (r *deriver) anyTruncating() bool {
+	for _, v := range r.pending {
+		if v.truncating {
+			return true
+		}
+	}
+	return false
+}
+
 // isTruncating reports whether replication has been told to close a generation at derived ends.
 func (r *deriver) isTruncating(id topology.GenerationID) bool {
 	for _, v := range r.pending {

@@ -24,39 +24,38 @@ var (
 	ErrSameOrdinal = errors.New("it claims the ordinal of this broker")
 )
 
-// DiskInfo is the persisted record of a broker's disk (O12).
-type DiskInfo struct {
-	Ordinal    topology.Ordinal `json:"ordinal"`
-	Disk       uuid.UUID        `json:"disk"`
-	Start      uint64           `json:"start"` // the highest start number seen
-	Run        uuid.UUID        `json:"run"`   // the incarnation of that start
-	Superseded bool             `json:"superseded,omitempty"`
-	Lost       bool             `json:"lost,omitempty"` // declared by an operator (O17); implies Superseded
-}
-
 // diskRegistry records every disk that this broker has seen (O12). All its state is persisted.
+//
+// Disk ids are random, so only evidence orders them. A disk is the successor of another if:
+//   - this broker met it after the other;
+//   - its digest lists the other as superseded, or lists a generation that names the other;
+//   - a decision names it in place of the other; or
+//   - a peer reports one of these.
+//
+// A successor gets a record of its own only once it is met or superseded. Otherwise a late message
+// from an older disk would count as having come after it.
 type diskRegistry struct {
 	*env
-	known    map[uuid.UUID]DiskInfo
+	known    diskTable
 	rejected bool // peers have rejected this broker's disk
 }
 
 func newDiskRegistry(e *env, st State) *diskRegistry {
-	d := &diskRegistry{env: e, known: map[uuid.UUID]DiskInfo{}, rejected: st.Rejected}
+	d := &diskRegistry{env: e, known: diskTable{}, rejected: st.Rejected}
 	for _, disk := range st.Disks {
 		d.known[disk.Disk] = disk
 	}
 	return d
 }
 
-func admit(info topology.BrokerInfo, self topology.Ordinal, cluster uuid.UUID, disks map[uuid.UUID]DiskInfo) error {
+func admit(info topology.BrokerInfo, self topology.Ordinal, cluster uuid.UUID, disks diskTable) error {
 	switch known, ok := disks[info.Disk]; {
 	case info.Ordinal == self:
 		return fmt.Errorf("broker %d at %s: %w", info.Ordinal, info.Host, ErrSameOrdinal)
 	case info.Cluster != uuid.Nil && cluster != uuid.Nil && info.Cluster != cluster:
 		return fmt.Errorf("broker %d is in cluster %v, this one in %v: %w", info.Ordinal, info.Cluster, cluster, ErrOtherCluster)
 	case !ok:
-	case known.Superseded || known.Ordinal != info.Ordinal:
+	case !disks.state(info.Disk).mayVote() || known.Ordinal != info.Ordinal:
 		return fmt.Errorf("broker %d with disk %v: %w", info.Ordinal, info.Disk, ErrSuperseded)
 	case info.Start < known.Start || info.Start == known.Start && known.Run != info.Run:
 		return fmt.Errorf("broker %d with disk %v reported start number %d after %d: %w", info.Ordinal, info.Disk, info.Start, known.Start, ErrRestoredCopy)
@@ -68,13 +67,13 @@ func admit(info topology.BrokerInfo, self topology.Ordinal, cluster uuid.UUID, d
 func (d *diskRegistry) record(info topology.BrokerInfo, gens []*topology.Generation) {
 	var puts []KV
 	for _, old := range d.list() {
-		if old.Ordinal == info.Ordinal && old.Disk != info.Disk {
-			puts = append(puts, d.supersede(topology.Replica{Ordinal: old.Ordinal, Disk: old.Disk})...)
+		if old.Ordinal == info.Ordinal && old.Disk != info.Disk && !old.Superseded {
+			puts = append(puts, d.replace(topology.Replacement{Old: old.replica(), Successor: info.Disk})...)
 		}
 	}
 	for _, g := range gens {
 		if r, ok := g.Replica(info.Ordinal); ok && r.Disk != info.Disk {
-			puts = append(puts, d.supersede(r)...)
+			puts = append(puts, d.replace(topology.Replacement{Old: r, Successor: info.Disk})...)
 		}
 	}
 	if known, ok := d.known[info.Disk]; !ok || known.Run != info.Run {
@@ -85,34 +84,103 @@ func (d *diskRegistry) record(info topology.BrokerInfo, gens []*topology.Generat
 	d.persist(puts)
 }
 
-// supersede bars disks from voting or acknowledging again. The caller must persist the result.
-func (d *diskRegistry) supersede(replicas ...topology.Replica) (puts []KV) {
-	for _, r := range replicas {
-		disk := cmp.Or(d.known[r.Disk], DiskInfo{Ordinal: r.Ordinal, Disk: r.Disk})
-		if !disk.Superseded && r != d.ownDisk() {
-			disk.Superseded = true
-			d.log(Warn, "disk replaced", Field{"peer", int(r.Ordinal)}, Field{"disk", r.Disk})
-			puts = append(puts, diskKV(disk))
-		}
-		d.known[r.Disk] = disk
+// retire supersedes a disk other than this broker's own, and applies change to its record. It
+// returns what the caller must persist, as do the methods that build on it.
+func (d *diskRegistry) retire(r topology.Replica, change func(*DiskInfo)) []KV {
+	if r == d.ownDisk() {
+		return nil
 	}
-	return puts
+	was := cmp.Or(d.known[r.Disk], DiskInfo{Ordinal: r.Ordinal, Disk: r.Disk})
+	disk := was
+	disk.Superseded = true
+	change(&disk)
+	if r.Ordinal == d.cfg.Self {
+		disk.setSuccessor(d.cfg.Disk, slices.Contains(d.cfg.Former, r.Disk))
+	}
+	if disk == was {
+		return nil
+	}
+	if !was.Superseded {
+		d.log(Warn, "disk replaced", Field{"peer", int(r.Ordinal)}, Field{"disk", r.Disk})
+	}
+	d.known[r.Disk] = disk
+	return []KV{diskKV(disk)}
 }
 
-// markLost records that the data of superseded disks is gone. With earlier, that includes the other
-// superseded disks of their brokers. The caller must persist the result.
-func (d *diskRegistry) markLost(replicas []topology.Replica, earlier bool) (puts []KV) {
+// supersede bars a disk from voting or acknowledging again.
+func (d *diskRegistry) supersede(r topology.Replica) []KV { return d.retire(r, func(*DiskInfo) {}) }
+
+// markLost supersedes a disk, and records that an operator has declared it lost.
+func (d *diskRegistry) markLost(r topology.Replica) []KV {
+	return d.retire(r, func(disk *DiskInfo) { disk.Lost = true })
+}
+
+// replace supersedes a disk, and records its successor unless another one is known.
+func (d *diskRegistry) replace(r topology.Replacement) []KV {
+	return d.retire(r.Old, func(disk *DiskInfo) {
+		if disk.Successor == uuid.Nil || disk.Successor == r.Successor {
+			disk.setSuccessor(r.Successor, r.KeptData)
+		}
+	})
+}
+
+// declareLost applies an operator's declaration (O17) to a disk and its predecessors. A superseded
+// disk without a known successor precedes a disk that is still active.
+func (d *diskRegistry) declareLost(r topology.Replica) (puts []KV) {
+	active := !d.superseded(r)
 	for _, disk := range d.list() {
-		covers := func(r topology.Replica) bool { return r.Disk == disk.Disk || earlier && r.Ordinal == disk.Ordinal }
-		if disk.Superseded && !disk.Lost && slices.ContainsFunc(replicas, covers) {
-			disk.Lost = true
-			d.known[disk.Disk], puts = disk, append(puts, diskKV(disk))
+		if disk.Ordinal != r.Ordinal || !disk.Superseded {
+			continue
+		}
+		precedes := slices.Contains(d.known.lineage(disk.Disk), r.Disk)
+		endsSuperseded := d.known[d.known.latest(disk.Disk)].Superseded
+		if precedes || active && endsSuperseded {
+			puts = append(puts, d.markLost(disk.replica())...)
 		}
 	}
-	return puts
+	return append(puts, d.markLost(r)...)
 }
 
-func (d *diskRegistry) superseded(r topology.Replica) bool { return d.known[r.Disk].Superseded }
+// describe adds the superseded disks to a digest.
+func (d *diskRegistry) describe(digest *topology.Digest) {
+	for _, disk := range d.list() {
+		if disk.Superseded {
+			digest.Superseded = append(digest.Superseded, disk.replica())
+		}
+		if disk.Lost {
+			digest.Lost = append(digest.Lost, disk.replica())
+		}
+		if disk.Successor != uuid.Nil {
+			digest.Replaced = append(digest.Replaced, topology.Replacement{Old: disk.replica(), Successor: disk.Successor, KeptData: disk.KeptData})
+		}
+	}
+}
+
+// merge persists what a peer's digest says about disks. What an active disk says about its own
+// predecessors overrides other evidence, and older releases say it too.
+func (d *diskRegistry) merge(digest topology.Digest) {
+	sender := topology.Replica{Ordinal: digest.Broker.Ordinal, Disk: digest.Broker.Disk}
+	var puts []KV
+	for _, r := range digest.Superseded {
+		isPredecessor := r.Ordinal == sender.Ordinal && !d.superseded(sender)
+		puts = append(puts, d.retire(r, func(disk *DiskInfo) {
+			if isPredecessor {
+				disk.setSuccessor(sender.Disk, slices.Contains(digest.Former, r.Disk))
+			}
+		})...)
+	}
+	for _, r := range digest.Replaced {
+		puts = append(puts, d.replace(r)...)
+	}
+	for _, r := range digest.Lost {
+		puts = append(puts, d.markLost(r)...)
+	}
+	d.persist(puts)
+}
+
+func (d *diskRegistry) state(r topology.Replica) diskState { return d.known.state(r.Disk) }
+
+func (d *diskRegistry) superseded(r topology.Replica) bool { return !d.state(r).mayVote() }
 
 func (d *diskRegistry) list() []DiskInfo {
 	return slices.SortedFunc(maps.Values(d.known), func(a, b DiskInfo) int {

@@ -129,3 +129,110 @@ func TestO12LateMessageSupersedesNoNewerDisk(t *testing.T) {
 		t.Errorf("after a digest that lists the generation: %v, want %v", err, ErrSuperseded)
 	}
 }
+
+// O12: a broker that still sees a replaced disk as up must not name it in a successor. Every learner
+// would then supersede the disk that replaced it.
+func TestO12SuccessorNamesNoOlderDisk(t *testing.T) {
+	r := member(t, 0, 3)
+	older := infoOf(1, 3)
+	older.Disk = named(0xd0, 1)
+	r.see(2)
+	r.step(PeerSeen{older})
+	if r.m.proposer.attempts[r.gen(0).ID()] != nil {
+		t.Error("the leader closes its generation for a disk that may be older than the named one")
+	}
+	next := r.m.planner.successor("restart", r.gen(0))
+	if got, _ := next.Replica(1); got.Disk != diskOf(1) {
+		t.Errorf("the successor names disk %v, want %v", got.Disk, diskOf(1))
+	}
+}
+
+// diskAt returns the n-th disk of broker 1. The first is the one that genesis names.
+func diskAt(n byte) topology.Replica { return topology.Replica{Ordinal: 1, Disk: named(0xd0+n, 1)} }
+
+// meet introduces a disk of broker 1, which is the heir of the former ones.
+func (r *rig) meet(disk topology.Replica, former ...topology.Replica) {
+	digest := topology.Digest{Broker: infoOf(1, 3), Superseded: former}
+	digest.Broker.Disk = disk.Disk
+	digest.Broker.Run = disk.Disk
+	for _, f := range former {
+		digest.Former = append(digest.Former, f.Disk)
+	}
+	r.step(PeerSeen{digest.Broker})
+	r.ask(1, digest)
+}
+
+func (r *rig) declare(disks ...topology.Replica) {
+	r.t.Helper()
+	if got := r.ask(r.self, topology.Recover{Lost: disks}).(topology.Recovered); got.Refused != "" {
+		r.t.Fatal(got.Refused)
+	}
+}
+
+// The second disk replaces the first, loses power, and continues as the third. The operator addresses
+// a broker that has met none of them.
+func TestO17DeclarationCoversOnlyEarlierDisks(t *testing.T) {
+	witness := member(t, 0, 3)
+	witness.meet(diskAt(1))
+	witness.meet(diskAt(2))
+	witness.meet(diskAt(3), diskAt(2))
+	witness.start()
+
+	r := member(t, 2, 3)
+	r.ask(0, witness.m.gossiper.digest())
+	r.start()
+	r.declare(diskAt(1))
+	for n, want := range map[byte]diskState{1: diskReplaced, 2: diskInherited, 3: diskActive} {
+		if got := r.m.disks.state(diskAt(n)); got != want {
+			t.Errorf("disk %d has state %d, want %d", n, got, want)
+		}
+	}
+	if lost := r.m.gossiper.digest().Lost; len(lost) != 1 || r.m.AllDisksLost(1) {
+		t.Errorf("declaring the first disk gave up on its successors; lost: %v", lost)
+	}
+	if why := r.m.members.whyUnavailable(diskAt(2)); why != "down" {
+		t.Errorf("an heir that is down is reported as %q", why)
+	}
+
+	r.declare(diskAt(3))
+	if lost := r.m.gossiper.digest().Lost; len(lost) != 3 || !r.m.AllDisksLost(1) {
+		t.Errorf("declaring the last disk did not cover its predecessors; lost: %v", lost)
+	}
+}
+
+// Releases up to 0.4.0 report that a disk is superseded, but not by which.
+func TestO17DeclarationWithoutKnownSuccessors(t *testing.T) {
+	r := member(t, 0, 3)
+	r.meet(diskAt(3))
+	r.step(PeerDown{1})
+	r.ask(2, topology.Digest{Broker: infoOf(2, 3), Superseded: []topology.Replica{diskAt(1), diskAt(2)}})
+	r.declare(diskAt(1))
+	if r.m.disks.state(diskAt(2)) == diskLost {
+		t.Error("the declaration covers a disk that may be newer")
+	}
+	r.declare(diskAt(3))
+	if !r.m.AllDisksLost(1) {
+		t.Error("declaring the active disk did not cover the superseded ones")
+	}
+}
+
+// A peer that never met the second disk reports the third as the successor of the first.
+func TestO12LateMessageSupersedesNoReportedSuccessor(t *testing.T) {
+	r := member(t, 0, 3)
+	r.ask(2, topology.Digest{Broker: infoOf(2, 3), Replaced: []topology.Replacement{{Old: diskAt(1), Successor: diskAt(3).Disk}}})
+	r.meet(diskAt(2))
+	if r.m.disks.superseded(diskAt(3)) {
+		t.Error("a late message from the second disk superseded the third")
+	}
+}
+
+func TestO12ContradictorySuccessorsLoseNothing(t *testing.T) {
+	r := member(t, 0, 3)
+	r.ask(2, topology.Digest{Broker: infoOf(2, 3), Replaced: []topology.Replacement{
+		{Old: diskAt(1), Successor: diskAt(2).Disk},
+		{Old: diskAt(2), Successor: diskAt(1).Disk},
+	}})
+	if r.m.AllDisksLost(1) {
+		t.Error("the broker is given up without a declaration")
+	}
+}

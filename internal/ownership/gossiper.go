@@ -37,14 +37,7 @@ func (g *gossiper) digest() topology.Digest {
 		Broker: g.members.self(), Open: slices.Clone(g.history.OpenIDs()), Pinned: g.pinned(), Cut: g.learner.allTruncated(),
 		Zones: g.planner.absentZones(), Unwritable: g.members.unwritable, Former: g.cfg.Former,
 	}
-	for _, disk := range g.members.disks.list() {
-		if disk.Superseded {
-			d.Superseded = append(d.Superseded, topology.Replica{Ordinal: disk.Ordinal, Disk: disk.Disk})
-		}
-		if disk.Lost {
-			d.Lost = append(d.Lost, topology.Replica{Ordinal: disk.Ordinal, Disk: disk.Disk})
-		}
-	}
+	g.members.disks.describe(&d)
 	return d
 }
 
@@ -147,19 +140,18 @@ func (g *gossiper) peerSeen(info topology.BrokerInfo, knows ...topology.Generati
 func (g *gossiper) receive(from topology.Ordinal, d topology.Digest) {
 	if p := g.members.livePeer(from); d.Broker.Ordinal == from && p != nil && p.info.Run == d.Broker.Run {
 		g.peerSeen(d.Broker, d.Open...)
-		p.report = peerReport{at: g.now, size: Size{d.Broker.Size, d.Broker.Epoch}, open: d.Open, pinned: d.Pinned, truncated: d.Cut, former: d.Former}
+		p.report = peerReport{at: g.now, size: Size{d.Broker.Size, d.Broker.Epoch}, open: d.Open, pinned: d.Pinned, truncated: d.Cut}
 		p.unwritable = d.Unwritable
 	} else {
 		g.members.size.observe(d.Broker.Size, d.Broker.Epoch)
 	}
 	g.members.size.pinForGenesis(from, d.Broker)
 	g.planner.mergeZones(d.Zones)
-	if i := slices.Index(d.Superseded, g.ownDisk()); i >= 0 {
-		g.members.disks.supersede(d.Superseded[:i]...)
+	if slices.Contains(d.Superseded, g.ownDisk()) {
 		g.members.disks.rejectSelf(ErrSuperseded)
 		return
 	}
-	g.persist(append(g.members.disks.supersede(d.Superseded...), g.members.disks.markLost(d.Lost, false)...))
+	g.members.disks.merge(d)
 	if slices.ContainsFunc(d.Open, func(id topology.GenerationID) bool { return g.history.Generation(id) == nil && !g.history.Pruned(id) }) {
 		g.fetch(from)
 	}
@@ -167,11 +159,18 @@ func (g *gossiper) receive(from topology.Ordinal, d topology.Digest) {
 
 // fetch asks a peer for the decisions that this broker lacks.
 func (g *gossiper) fetch(from topology.Ordinal) {
+	g.fetchPage(from, slices.Clone(g.history.OpenIDs()), nil)
+}
+
+// fetchPage asks for the decisions that follow the generations in above. stuck holds those of the
+// earlier pages, which this broker could not apply without their ends. Later pages may concern other
+// ranges, and a recovery needs to see where the history ends (O17).
+func (g *gossiper) fetchPage(from topology.Ordinal, above []topology.GenerationID, stuck []topology.Decision) {
 	if g.members.livePeer(from) == nil || g.fetching[from] {
 		return
 	}
 	g.fetching[from] = true
-	req := topology.FetchDecisions{Above: slices.Clone(g.history.OpenIDs()), Derive: g.deriver.due()}
+	req := topology.FetchDecisions{Above: above, Derive: g.deriver.due()}
 	g.rpc.call(from, req, 5*g.cfg.ProposeTimeout, func(resp any, err error) { // the response may be large
 		g.fetching[from] = false
 		ds, ok := resp.(topology.Decisions)
@@ -183,20 +182,42 @@ func (g *gossiper) fetch(from topology.Ordinal) {
 		}
 		g.fetchFailures[from] = 0
 		known := len(g.history.Decisions())
-		open := openAfter(ds.Decisions)
-		for _, d := range ds.Decisions {
-			if !ds.More { // otherwise later decisions may have closed those generations
-				d = *g.recovery.withAssumedEnds(&d, g.cfg.Self, open)
-			}
-			g.learner.learnAll([]topology.Decision{d})
-		}
+		g.learner.learnAll(ds.Decisions)
 		for i := range ds.Derived {
 			g.deriver.collect(&ds.Derived[i])
 		}
-		if ds.More && len(g.history.Decisions()) > known {
+		received := append(stuck, ds.Decisions...)
+		switch {
+		case !ds.More:
+			g.learnWithAssumedEnds(received)
+		case len(g.history.Decisions()) > known:
 			g.fetch(from)
+		case !g.deriver.anyTruncating(): // otherwise the end of the truncation starts a new fetch
+			g.fetchPage(from, advance(above, ds.Decisions), received)
 		}
 	})
+}
+
+// learnWithAssumedEnds applies the decisions whose ends a recovery at this broker replaces (O17).
+// The list must reach the end of a peer's history.
+func (g *gossiper) learnWithAssumedEnds(decisions []topology.Decision) {
+	if !g.recovery.requested() {
+		return
+	}
+	open := openAfter(decisions)
+	for _, d := range decisions {
+		g.learner.learnAll([]topology.Decision{*g.recovery.withAssumedEnds(&d, g.cfg.Self, open)})
+	}
+}
+
+// advance returns the open generations of a broker that has those in open and applies the decisions.
+func advance(open []topology.GenerationID, decisions []topology.Decision) []topology.GenerationID {
+	open = slices.Clone(open)
+	for _, d := range decisions {
+		open = slices.DeleteFunc(open, func(id topology.GenerationID) bool { return slices.Contains(d.Closes, id) })
+		open = append(open, generationIDs(d.Next)...)
+	}
+	return open
 }
 
 func (g *gossiper) fetchFromAll() {
@@ -206,7 +227,11 @@ func (g *gossiper) fetchFromAll() {
 }
 
 func (g *gossiper) serveFetch(from topology.Ordinal, req topology.FetchDecisions) (resp topology.Decisions) {
-	resp.Decisions, resp.More = g.history.Missing(from, req.Above)
+	missing := g.history.Missing(req.Above)
+	for i, d := range missing[:min(len(missing), history.MaxDecisions)] {
+		missing[i] = g.recovery.withAssumedEnds(d, from, g.history.Open())
+	}
+	resp.Decisions, resp.More = g.history.Batch(from, missing)
 	if g.learner.allTruncated() {
 		resp.Derived = g.deriver.derive(req.Derive)
 	}

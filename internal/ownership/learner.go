@@ -88,6 +88,12 @@ func (l *learner) learn(d topology.Decision, pollsFrom time.Time) error {
 	if d.NoEnds && l.needsEnds(&d) && !l.deriver.truncatedFor(&d) {
 		return errEndsMissing
 	}
+	// A merged decision has ends only if a recovery assumed them (O17). They truncate nothing, and its
+	// successor is closed, so they are not stored. Older releases would reject them.
+	if d.Pruned && !d.NoEnds {
+		l.emit(Truncate{d})
+		d.Ends, d.NoEnds = nil, true
+	}
 
 	d.Next = slices.Clone(d.Next)
 	h.Add(&d)
@@ -102,8 +108,8 @@ func (l *learner) learn(d topology.Decision, pollsFrom time.Time) error {
 			change.Dels = append(change.Dels, registerKeys(r)...)
 		}
 		for _, r := range h.Replicas(id) {
-			if slices.ContainsFunc(d.Next, func(g topology.Generation) bool { n, ok := g.Replica(r.Ordinal); return ok && n != r }) {
-				change.Puts = append(change.Puts, l.members.disks.supersede(r)...)
+			if next, ok := replicaIn(d.Next, r.Ordinal); ok && next != r {
+				change.Puts = append(change.Puts, l.members.disks.replace(topology.Replacement{Old: r, Successor: next.Disk})...)
 			}
 		}
 		delete(l.pollsFrom, id)

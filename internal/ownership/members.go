@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/ownership/history"
 )
@@ -39,8 +40,23 @@ type peerReport struct {
 	size      Size
 	open      []topology.GenerationID
 	pinned    []topology.Ordinal // decommissioning brokers that must not exit yet, under size
-	former    []uuid.UUID        // earlier ids of its disk (O21)
 	truncated bool               // its logs were truncated for every decision that it knew
+}
+
+// versionAt returns the version of the reported generation that contains a token, or 0.
+func (r *peerReport) versionAt(t token.Token) topology.Version {
+	var at topology.GenerationID
+	for _, id := range r.open {
+		if id.Start <= t && (at.Version == 0 || id.Start > at.Start) {
+			at = id
+		}
+	}
+	return at.Version
+}
+
+// knows reports whether the peer had learned d.
+func (r *peerReport) knows(d *topology.Decision) bool {
+	return r.versionAt(d.Next[0].Start) >= d.Next[0].Version
 }
 
 func (m *members) self() topology.BrokerInfo {
@@ -119,6 +135,8 @@ func (m *members) departing() bool { return m.stopping || m.size.decommissioning
 func (m *members) whyUnavailable(r topology.Replica) string {
 	switch p := m.livePeer(r.Ordinal); {
 	case r.Ordinal == m.cfg.Self:
+	case p == nil && m.disks.state(r) == diskInherited:
+		return "down" // starting its heir helps
 	case m.disks.superseded(r):
 		return "disk was replaced"
 	case p == nil:
@@ -130,6 +148,13 @@ func (m *members) whyUnavailable(r topology.Replica) string {
 }
 
 func (m *members) available(r topology.Replica) bool { return m.whyUnavailable(r) == "" }
+
+// hasNewDisk reports whether the broker of r is up with a disk that has replaced r's. Another id is
+// no proof of that, because this broker may still see an older disk as up (O12).
+func (m *members) hasNewDisk(r topology.Replica) bool {
+	p := m.livePeer(r.Ordinal)
+	return p != nil && m.disks.superseded(r) && m.disks.known.state(p.info.Disk).mayVote()
+}
 
 // votes reports whether this broker is a replica of g with the named disk (O12). A single node has no
 // other copy, so it continues with a replaced disk; but once the cluster has grown, g may be long closed.

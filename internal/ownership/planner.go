@@ -248,17 +248,17 @@ func replicaIn(gens []topology.Generation, o topology.Ordinal) (topology.Replica
 	return topology.Replica{}, false
 }
 
-// diskFor returns the disk with which a successor names broker o. A broker that is down keeps the
-// disk with which it was last named (O12).
+// diskFor returns the disk with which a successor names broker o. A broker keeps the disk with which
+// it was last named until it is up with one that has replaced it (O12).
 func (p *planner) diskFor(o topology.Ordinal, parents []topology.Generation) uuid.UUID {
 	peer := p.members.peers[o]
 	switch r, named := replicaIn(parents, o); {
 	case o == p.cfg.Self:
 		return p.cfg.Disk
-	case peer != nil && (peer.up || !named):
-		return peer.info.Disk
-	case named:
+	case named && !p.members.hasNewDisk(r):
 		return r.Disk
+	case peer != nil:
+		return peer.info.Disk
 	}
 	return p.members.disks.current(o)
 }

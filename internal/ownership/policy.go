@@ -132,8 +132,7 @@ func (p *policy) reasonToLead(g *topology.Generation) string {
 
 func (p *policy) followerHasNewDisk(g *topology.Generation) bool {
 	return p.members.leads(g) && slices.ContainsFunc(g.Replicas[1:], func(r topology.Replica) bool {
-		peer := p.members.livePeer(r.Ordinal)
-		return peer != nil && peer.info.Disk != r.Disk
+		return p.members.hasNewDisk(r)
 	})
 }
 

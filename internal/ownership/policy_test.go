@@ -18,6 +18,7 @@ func TestF1LeaderNamesTheNewDisk(t *testing.T) {
 	info := infoOf(1, 3)
 	info.Disk, info.Run = named(0xd2, 1), named(0x41, 1)
 	r.step(PeerSeen{info})
+	r.ask(1, topology.Digest{Broker: info, Open: r.m.history.OpenIDs()})
 	g := r.gen(0)
 	r.finish(g, 2)
 	next := r.gen(0)

@@ -38,7 +38,8 @@ func (m *members) hasHeir(r topology.Replica) bool {
 		return slices.Contains(m.cfg.Former, r.Disk)
 	}
 	p := m.livePeer(r.Ordinal)
-	return p != nil && slices.Contains(p.report.former, r.Disk)
+	disk := m.disks.known[r.Disk]
+	return p != nil && disk.KeptData && disk.Successor == p.info.Disk
 }
 
 // heirs returns the replicas of g that have a live heir.

@@ -20,7 +20,9 @@ func (r *rig) seeHeir(o topology.Ordinal) {
 	info := infoOf(o, r.size)
 	info.Disk, info.Run, info.Start = named(0xd2, o), named(0x41, o), 2
 	r.step(PeerSeen{info})
-	r.ask(o, topology.Digest{Broker: info, Open: r.m.history.OpenIDs(), Former: []uuid.UUID{diskOf(o)}})
+	r.ask(o, topology.Digest{
+		Broker: info, Open: r.m.history.OpenIDs(), Superseded: []topology.Replica{lostDisk(o)}, Former: []uuid.UUID{diskOf(o)},
+	})
 }
 
 // O21, F10: an heir may have lost acknowledged records, so it is no part of an ordinary majority.

@@ -196,9 +196,6 @@ func (p *proposer) rejected(at *attempt, from topology.Ordinal, no rejection, re
 		}
 	case topology.OutcomeUnknown:
 		missing := p.history.Chain(no.have, at.closing())
-		for i, d := range missing {
-			missing[i] = p.recovery.withAssumedEnds(d, from, p.history.Open())
-		}
 		p.announcer.announce(from, func() {
 			if p.inPhase(at, phase) {
 				resend(at, from)

@@ -10,8 +10,9 @@ import (
 // maxPruned bounds how many decisions a broker rewrites at once.
 const maxPruned = 16
 
-// pruner bounds the history (O13). It may run only while the local logs are truncated for every
-// known decision.
+// pruner bounds the history (O13). It drops ends and merges decisions by one rule, that of settled,
+// whether or not this broker is a replica. It may run only while the local logs are truncated for
+// every known decision.
 type pruner struct {
 	*env
 	history *history.History
@@ -24,7 +25,7 @@ type pruner struct {
 func (p *pruner) dropEnds() {
 	var change Persist
 	for i, d := range p.history.Decisions() {
-		if len(change.Puts) < maxPruned && len(d.Ends) > 0 && p.endsUnneeded(d) {
+		if len(change.Puts) < maxPruned && len(d.Ends) > 0 && p.settled(d) && !p.movedAway(d) {
 			change.Dels = append(change.Dels, partKeys(endsPrefix, d.Closes[0], 0, partCount(d))...)
 			change.Puts = append(change.Puts, p.encoder.decisionKVs(p.history.DropEnds(i))...)
 		}
@@ -32,29 +33,41 @@ func (p *pruner) dropEnds() {
 	p.persist(change.Puts, change.Dels...)
 }
 
-// endsUnneeded reports whether d's successors are closed, this broker still replicates their ranges,
-// and every replica that d names has truncated its logs. A replica that is down keeps the ends alive.
-func (p *pruner) endsUnneeded(d *topology.Decision) bool {
+// settled reports whether d's successors are closed, and no replica that d names still needs it.
+func (p *pruner) settled(d *topology.Decision) bool {
 	for i := range d.Next {
-		next := &d.Next[i]
-		movedAway := func(g *topology.Generation) bool { return history.Overlap(g.Range, next.Range) && !p.members.votes(g) }
-		if p.history.ClosedBy(next.ID()) == nil || !p.allTruncated(next.Replicas) || slices.ContainsFunc(p.history.Open(), movedAway) {
+		if p.history.ClosedBy(d.Next[i].ID()) == nil {
 			return false
 		}
 	}
-	return !slices.ContainsFunc(d.Closes, func(id topology.GenerationID) bool { return !p.allTruncated(p.history.Replicas(id)) })
+	return !slices.ContainsFunc(p.history.Named(d), func(r topology.Replica) bool { return p.needs(r, d) })
 }
 
-// allTruncated reports whether the replicas have applied every decision known here. A member with a
-// new disk id still counts, because after a power failure it keeps its logs and needs the ends (P5).
-func (p *pruner) allTruncated(replicas []topology.Replica) bool {
-	return !slices.ContainsFunc(replicas, func(r topology.Replica) bool {
-		replaced := p.members.disks.superseded(r)
-		if r == p.ownDisk() || replaced && (r.Ordinal == p.cfg.Self || p.members.size.decommissioning(r.Ordinal)) {
-			return false
-		}
-		peer := p.members.livePeer(r.Ordinal)
-		return peer == nil || !replaced && peer.info.Disk != r.Disk || !peer.report.truncated || !slices.Equal(peer.report.open, p.history.OpenIDs())
+// needs reports whether a replica may have yet to truncate its logs for d. A successor reports for
+// a superseded disk, because it may have kept the logs.
+func (p *pruner) needs(r topology.Replica, d *topology.Decision) bool {
+	if r.Ordinal == p.cfg.Self || !p.members.disks.state(r).mayHoldRecords() {
+		return false
+	}
+	peer := p.members.peers[r.Ordinal]
+	if peer == nil || !peer.report.truncated {
+		return true
+	}
+	if peer.info.Disk != p.members.disks.known.latest(r.Disk) {
+		return true
+	}
+	if peer.up {
+		return !slices.Equal(peer.report.open, p.history.OpenIDs())
+	}
+	leftAfterApplying := p.members.size.decommissioning(r.Ordinal) && peer.report.knows(d)
+	return !leftAfterApplying
+}
+
+// movedAway reports whether this broker no longer replicates all of d's ranges. It then gets no
+// later ends, and needs those of d to restore its high watermarks after a restart (P6).
+func (p *pruner) movedAway(d *topology.Decision) bool {
+	return slices.ContainsFunc(p.history.Open(), func(g *topology.Generation) bool {
+		return history.AnyOverlaps(d.Next, g.Range) && !p.members.votes(g)
 	})
 }
 
@@ -66,10 +79,12 @@ func (p *pruner) merge(removed func(topology.GenerationID)) {
 	for i, merges := 0, 0; i < len(p.history.Decisions()) && merges < maxPruned; i++ {
 		d := p.history.Decisions()[i]
 		skipped := d.Closes[0]
-		if parent := p.history.CreatedBy(skipped); parent == nil || !p.mergeable(d) || !p.mergeable(parent) {
+		parent := p.history.CreatedBy(skipped)
+		_, latest := p.history.Versions(d.Next[0].Range)
+		if parent == nil || latest-skipped.Version < p.cfg.History {
 			continue
 		}
-		if _, latest := p.history.Versions(d.Next[0].Range); latest-skipped.Version >= p.cfg.History {
+		if p.mergeable(d) && p.mergeable(parent) {
 			p.persist(p.encoder.decisionKVs(p.history.Merge(i)), idKey(decisionPrefix, skipped))
 			removed(skipped)
 			i, merges = i-1, merges+1
@@ -77,10 +92,12 @@ func (p *pruner) merge(removed func(topology.GenerationID)) {
 	}
 }
 
-// mergeable reports whether d changed nothing but the leader and holds no ends that a replica needs.
+// mergeable reports whether d is settled, changed nothing but the leader, and has no ends left.
 func (p *pruner) mergeable(d *topology.Decision) bool {
-	return len(d.Closes) == 1 && len(d.Next) == 1 && !d.Forced && len(d.Ends) == 0 &&
-		sameReplicas(d.Next[0].Replicas, p.history.Replicas(d.Closes[0])) && (d.NoEnds || p.endsUnneeded(d))
+	sameRange := len(d.Closes) == 1 && len(d.Next) == 1
+	onlyLeader := sameRange && !d.Forced && sameReplicas(d.Next[0].Replicas, p.history.Replicas(d.Closes[0]))
+	hasEnds := len(d.Ends) > 0 || !d.NoEnds && p.movedAway(d)
+	return onlyLeader && !hasEnds && p.settled(d)
 }
 
 // sameReplicas reports whether a and b name the same brokers and disks, in any order.

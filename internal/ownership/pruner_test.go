@@ -85,21 +85,68 @@ func TestO13EndsAreForgotten(t *testing.T) {
 	want(1, "after a start")
 }
 
-// After a power failure with flush=interval, a broker has a new disk id but still its old logs.
-func TestO13EndsAreKeptForANewDiskID(t *testing.T) {
-	r := member(t, 0, 3)
-	r.see(1, 2)
-	g := r.gen(0)
-	r.ask(1, topology.Digest{Broker: infoOf(1, 3), Open: r.m.history.OpenIDs(), Cut: true})
-	r.step(PeerDown{2})
-	r.m.disks.supersede(topology.Replica{Ordinal: 2, Disk: infoOf(2, 3).Disk})
-	if r.m.pruner.allTruncated(g.Replicas) {
-		t.Error("the ends may be dropped while the broker is away")
+// caughtUp makes peers report that they have applied every decision.
+func (r *rig) caughtUp(peers ...topology.Ordinal) {
+	r.see(peers...)
+	for _, o := range peers {
+		r.ask(o, topology.Digest{Broker: infoOf(o, r.size), Open: r.m.history.OpenIDs(), Cut: true})
 	}
-	p := r.m.members.peers[2]
-	p.up, p.info.Disk, p.report.open, p.report.truncated = true, uuid.UUID{99}, r.m.history.OpenIDs(), true
-	if !r.m.pruner.allTruncated(g.Replicas) {
-		t.Error("the ends are kept after the broker has truncated its logs")
+}
+
+// One rule decides when a replica drops ends and when another broker merges decisions. The first
+// range has the replicas 0, 3 and 1, and each case is what becomes of broker 3.
+func TestO13PruningWaitsForEveryReplica(t *testing.T) {
+	remove := func(r *rig) {
+		r.step(PeerDown{3})
+		r.step(Size{N: 3, Epoch: 2})
+	}
+	heirReports := func(r *rig, open []topology.GenerationID) {
+		heir := infoOf(3, 6)
+		heir.Disk = named(0xd2, 3)
+		r.step(PeerSeen{heir})
+		r.ask(3, topology.Digest{
+			Broker: heir, Open: open, Cut: true, Superseded: []topology.Replica{lostDisk(3)}, Former: []uuid.UUID{diskOf(3)},
+		})
+	}
+	for _, c := range []struct {
+		name   string
+		fate   func(r *rig)
+		pruned bool
+	}{
+		{"it is down", func(*rig) {}, false},
+		{"it has caught up", func(r *rig) { r.caughtUp(3) }, true},
+		{"it is declared lost", func(r *rig) { r.declare(lostDisk(3)) }, true},
+		{"it was removed while it was down", remove, false},
+		{"it was removed after catching up", func(r *rig) {
+			r.caughtUp(3)
+			remove(r)
+		}, true},
+		{"its heir has caught up", func(r *rig) { heirReports(r, r.m.history.OpenIDs()) }, true},
+		{"its heir was removed before catching up", func(r *rig) {
+			heirReports(r, generationIDs(genesisOf(6).Next))
+			remove(r)
+		}, false},
+	} {
+		for _, self := range []topology.Ordinal{1, 2} {
+			r := member(t, self, 6)
+			r.m.cfg.History = 1
+			r.setLevel(topology.Level3)
+			txs := []uuid.UUID{genesisOf(6).Tx}
+			for round := range uint64(4) {
+				d := after(r.gen(0), ballot(2+round, 0), 0, topology.LogEnd{Log: logAt(0), Layout: 24, End: 1})
+				r.ask(0, topology.Commit{Decision: r.m.history.ForPeer(&d, self)})
+				txs = append(txs, d.Tx)
+			}
+			r.step(LogsTruncated{txs})
+			r.caughtUp(0, 3-self)
+			c.fate(r)
+			before := slices.Clone(r.m.Decisions())
+			r.m.pruner.dropEnds()
+			r.m.pruner.merge(func(topology.GenerationID) {})
+			if pruned := !slices.Equal(before, r.m.Decisions()); pruned != c.pruned {
+				t.Errorf("%s: broker %d pruned = %v, want %v", c.name, self, pruned, c.pruned)
+			}
+		}
 	}
 }
 
@@ -116,6 +163,7 @@ func TestO13PruningKeepsTheChainUsable(t *testing.T) {
 		all = append(all, d)
 	}
 	lagging.m.learner.learnAll(all[:2])
+	r.caughtUp(0, 1, 3)
 	expect := func(r *rig, want ...topology.Version) {
 		t.Helper()
 		var got []topology.Version
@@ -164,6 +212,7 @@ func TestViewFollowsAPrunedHistory(t *testing.T) {
 		if list := runner.Generations(); list[len(list)-1].ID() != d.Next[0].ID() {
 			t.Fatalf("the view lacks version %d", d.Next[0].Version)
 		}
+		r.caughtUp(0, 1, 3)
 		r.pass(time.Second)
 	}
 }

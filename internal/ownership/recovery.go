@@ -44,8 +44,17 @@ func (r *recovery) start(req topology.Recover) (resp topology.Recovered) {
 	for o := range topology.Ordinal(r.members.size.n()) {
 		r.heardFrom[o] = r.members.isUp(o)
 	}
-	r.persist(append(r.members.disks.supersede(req.Lost...), r.members.disks.markLost(req.Lost, true)...))
-	for id, d := range r.members.disks.known {
+	disks := r.members.disks
+	for _, lost := range req.Lost {
+		r.persist(disks.declareLost(lost))
+	}
+	for _, lost := range req.Lost {
+		if disks.state(lost).mayHoldRecords() && !r.members.isUp(lost.Ordinal) {
+			r.log(Warn, "a lost disk has a successor that may hold records; start its broker, or declare the successor lost too",
+				Field{"peer", int(lost.Ordinal)}, Field{"disk", lost.Disk}, Field{"successor", disks.known.latest(lost.Disk)})
+		}
+	}
+	for id, d := range disks.known {
 		r.lost[id] = d.Superseded
 	}
 	for _, g := range r.history.Open() {
@@ -72,7 +81,7 @@ func (r *recovery) validate(req topology.Recover) string {
 		return fmt.Sprintf("margin %d must not be negative", req.Margin)
 	}
 	for _, lost := range req.Lost {
-		_, seen := r.members.disks.known[lost.Disk]
+		seen := slices.Contains(r.members.disks.known.disksOf(lost.Ordinal, nil), lost.Disk)
 		switch p := r.members.livePeer(lost.Ordinal); {
 		case r.members.hasHeir(lost):
 			return fmt.Sprintf("broker %d is up and still has the data of disk %v", lost.Ordinal, lost.Disk)
@@ -80,7 +89,7 @@ func (r *recovery) validate(req topology.Recover) string {
 			return "this broker's own disk is named as lost"
 		case p != nil && p.info.Disk == lost.Disk:
 			return fmt.Sprintf("broker %d is up with disk %v", lost.Ordinal, lost.Disk)
-		case !seen && !slices.ContainsFunc(r.history.Open(), func(g *topology.Generation) bool { return slices.Contains(g.Replicas, lost) }):
+		case !seen && !r.everNamed(lost):
 			return fmt.Sprintf("disk %v of broker %d is unknown", lost.Disk, lost.Ordinal)
 		}
 	}
@@ -90,6 +99,13 @@ func (r *recovery) validate(req topology.Recover) string {
 		}
 	}
 	return ""
+}
+
+// everNamed reports whether a known generation has the replica.
+func (r *recovery) everNamed(replica topology.Replica) bool {
+	return slices.ContainsFunc(r.history.Decisions(), func(d *topology.Decision) bool {
+		return slices.Contains(r.history.Named(d), replica)
+	})
 }
 
 // shouldForce reports whether the request covers g and all its remaining replicas are up. A range
@@ -111,13 +127,7 @@ func (r *recovery) covers(g *topology.Generation) bool {
 // lost, no replica may know that g is closed.
 func (r *recovery) closedAtPeer(g *topology.Generation) bool {
 	for _, p := range r.members.peers {
-		var at topology.GenerationID // after a join, it starts before g
-		for _, id := range p.report.open {
-			if id.Start <= g.Start && (at.Version == 0 || id.Start > at.Start) {
-				at = id
-			}
-		}
-		if p.up && at.Version > g.Version {
+		if p.up && p.report.versionAt(g.Start) > g.Version {
 			return true
 		}
 	}
@@ -128,17 +138,19 @@ func (r *recovery) closedAtPeer(g *topology.Generation) bool {
 // d's ends were lost with the majority, the highest known offsets replace them. Those include the
 // survivor's own and so truncate nothing: it may hold the only copy of an acknowledged record.
 func (r *recovery) withAssumedEnds(d *topology.Decision, survivor topology.Ordinal, open []*topology.Generation) *topology.Decision {
-	working := func(g *topology.Generation) bool { return history.AnyOverlaps(d.Next, g.Range) && !r.covers(g) }
-	if !d.NoEnds || d.Pruned || !r.heardFrom[survivor] || !r.history.Names(d, survivor) || slices.ContainsFunc(open, working) {
-		return d // the replicas of a working range derive the ends (O20)
-	}
-	mayHaveEnds := func(o topology.Replica) bool {
-		removed := r.members.size.decommissioning(o.Ordinal) && !r.members.isUp(o.Ordinal)
-		return o.Ordinal != survivor && !removed && (!r.lost[o.Disk] || r.members.hasHeir(o))
-	}
-	if slices.ContainsFunc(d.Closes, func(id topology.GenerationID) bool { return slices.ContainsFunc(r.history.Replicas(id), mayHaveEnds) }) ||
-		slices.ContainsFunc(d.Next, func(g topology.Generation) bool { return slices.ContainsFunc(g.Replicas, mayHaveEnds) }) {
+	if !d.NoEnds || !r.heardFrom[survivor] || !r.history.Names(d, survivor) {
 		return d
+	}
+	for _, g := range open {
+		mayWork := !r.covers(g) || r.closedAtPeer(g)
+		if mayWork && history.AnyOverlaps(d.Next, g.Range) {
+			return d // the replicas of a working range derive the ends (O20)
+		}
+	}
+	for _, other := range r.history.Named(d) {
+		if other.Ordinal != survivor && r.mayHaveEnds(other, d) {
+			return d
+		}
 	}
 	assumed := *d
 	assumed.Ends, assumed.NoEnds, assumed.Margin = nil, false, 0
@@ -149,6 +161,26 @@ func (r *recovery) withAssumedEnds(d *topology.Decision, survivor topology.Ordin
 	}
 	slices.SortFunc(assumed.Ends, func(a, b topology.LogEnd) int { return topology.CompareLogs(a.Log, b.Log) })
 	return &assumed
+}
+
+// mayHaveEnds reports whether a replica that d names may yet supply its ends.
+func (r *recovery) mayHaveEnds(replica topology.Replica, d *topology.Decision) bool {
+	if r.lost[replica.Disk] && !r.members.hasHeir(replica) {
+		return false
+	}
+	if replica.Ordinal == r.cfg.Self {
+		return false // d is this broker's copy
+	}
+	p := r.members.livePeer(replica.Ordinal)
+	if p == nil {
+		return !r.members.size.decommissioning(replica.Ordinal)
+	}
+	if !r.heardFrom[replica.Ordinal] {
+		return true // it could learn the assumed ends, which omit its logs
+	}
+	// Another survivor may lack them too. If it had accepted d, it would have applied d by now.
+	hadTime := p.report.at.Sub(p.upSince) >= deriveAfter*r.cfg.FailureTimeout
+	return !hadTime || p.report.knows(d)
 }
 
 // openAfter returns the generations that the decisions create and do not close.

@@ -206,3 +206,29 @@ func TestO17NotWhileAPeerIsAhead(t *testing.T) {
 		}
 	}
 }
+
+// O17: two survivors that have both missed a decision do not wait for each other's ends.
+func TestO17SurvivorsMissedTheSameDecision(t *testing.T) {
+	r := member(t, 2, 6)
+	outdated := slices.Clone(r.m.history.OpenIDs())
+	missed := after(r.gen(0), ballot(2, 3), 3) // from 0, 3, 1 to 3, 4, 1
+	missed.Next[0].Replicas[1] = lostDisk(4)
+	missed.NoEnds = true
+	r.ask(5, topology.Commit{Decision: missed})
+	r.see(0, 4)
+	r.declare(lostDisk(3), lostDisk(1))
+	assumes := func(openAtOther []topology.GenerationID) bool {
+		r.ask(0, topology.Digest{Broker: infoOf(0, 6), Open: openAtOther})
+		return !r.ask(4, topology.FetchDecisions{Above: outdated}).(topology.Decisions).Decisions[0].NoEnds
+	}
+	if assumes(outdated) {
+		t.Error("ends are assumed before the other survivor could apply its acceptance")
+	}
+	r.pass(5 * time.Second)
+	if !assumes(outdated) {
+		t.Error("no ends are assumed although the other survivor lacks them too")
+	}
+	if assumes(r.m.history.OpenIDs()) {
+		t.Error("ends are assumed although the other survivor has applied the decision")
+	}
+}

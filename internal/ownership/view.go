@@ -21,7 +21,7 @@ type view struct {
 	ranges      []RangeInfo
 	generations []topology.Generation
 	self        topology.BrokerInfo
-	disks       map[uuid.UUID]DiskInfo
+	disks       diskTable
 	digest      topology.Digest
 	left        bool
 	released    bool
@@ -140,20 +140,8 @@ func (r *Runner) Ranges() []RangeInfo { return r.view.Load().ranges }
 // Generations returns the committed generations, parents first. The caller must not modify them.
 func (r *Runner) Generations() []topology.Generation { return r.view.Load().generations }
 
-// Holders returns the brokers that may hold spans of a range (P6), latest first: all current and
-// former replicas, including decommissioned ones. A superseded disk id excludes none of them, because
-// a disk keeps its records when it takes a new id (O21).
-func (r *Runner) Holders(of token.Range) []topology.Ordinal {
-	var list []topology.Ordinal
-	for _, g := range slices.Backward(r.Generations()) {
-		for _, rep := range g.Replicas {
-			if history.Overlap(g.Range, of) && !slices.Contains(list, rep.Ordinal) {
-				list = append(list, rep.Ordinal)
-			}
-		}
-	}
-	return list
-}
+// Holders is Machine.Holders.
+func (r *Runner) Holders(of token.Range) []topology.Ordinal { return holders(of, r.Generations()) }
 
 // PowerLoss returns when a part of a range last resumed after a power loss (O21), or the zero time.
 func (r *Runner) PowerLoss(of token.Range) time.Time {
@@ -165,31 +153,10 @@ func (r *Runner) PowerLoss(of token.Range) time.Time {
 	return time.Time{}
 }
 
-// AllDisksLost reports whether an operator's declaration (O17) covers all known disks of a broker. A
-// superseded id alone proves nothing: after a power loss, others may report it before this broker has
-// met the heir, which still has the records (O21).
-func (r *Runner) AllDisksLost(o topology.Ordinal) (declared bool) {
-	v, named, forced := r.view.Load(), map[topology.GenerationID]uuid.UUID{}, uuid.Nil
-	for _, g := range v.generations {
-		rep, ok := g.Replica(o)
-		switch named[g.ID()] = rep.Disk; {
-		case ok && !v.disks[rep.Disk].Superseded:
-			return false
-		case ok && (g.Leader == o || forced != uuid.Nil && rep.Disk != forced): // it survived, or has returned
-			forced = uuid.Nil
-		case g.Reason == "recover" && len(g.Parents) > 0: // the only trace of a declaration up to 0.3.0
-			if was := named[g.Parents[0]]; was != uuid.Nil && (!ok || rep.Disk == was) {
-				forced = was
-			}
-		}
-	}
-	for _, d := range v.disks {
-		if d.Ordinal == o && !d.Lost && (!d.Superseded || forced == uuid.Nil) {
-			return false
-		}
-		declared = declared || d.Ordinal == o
-	}
-	return declared
+// AllDisksLost is Machine.AllDisksLost.
+func (r *Runner) AllDisksLost(o topology.Ordinal) bool {
+	v := r.view.Load()
+	return v.disks.allLost(o, v.generations)
 }
 
 // ClusterID returns the cluster id, which is zero before genesis.

@@ -66,19 +66,3 @@ func TestO21HeirRemainsASource(t *testing.T) {
 		}
 	}
 }
-
-func TestO17DeclarationCoversOnlyEarlierDisks(t *testing.T) {
-	first, second, other := uuid.UUID{1}, uuid.UUID{2}, uuid.UUID{3}
-	d := newDiskRegistry(nil, State{Disks: []DiskInfo{
-		{Ordinal: 3, Disk: first, Superseded: true}, {Ordinal: 3, Disk: second, Superseded: true}, {Ordinal: 4, Disk: other, Superseded: true},
-	}})
-	declared := []topology.Replica{{Ordinal: 3, Disk: second}}
-	if puts := d.markLost(declared, true); len(puts) != 2 || !d.known[first].Lost || d.known[other].Lost {
-		t.Errorf("after the declaration: %v", d.list())
-	}
-	later := DiskInfo{Ordinal: 3, Disk: uuid.UUID{4}, Superseded: true}
-	d.known[later.Disk] = later
-	if puts := d.markLost(declared, false); len(puts) != 0 {
-		t.Errorf("after gossip has repeated it: %v", d.list())
-	}
-}

@@ -6,30 +6,66 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/ownership"
 )
 
 // O17: the only surviving replica was down during the last decisions, and their ends were lost with
 // the other two disks. A fourth broker knows the decisions. Either may get the operator's request.
 func TestO17SurvivorMissedDecisions(t *testing.T) {
 	t.Parallel()
-	for _, missed := range []int{1, 3} {
+	for _, missed := range []int{1, 3, 70} { // a response holds 64 decisions
 		for _, askSurvivor := range []bool{true, false} {
 			t.Run(fmt.Sprintf("missed=%d,askSurvivor=%v", missed, askSurvivor), func(t *testing.T) {
-				scale(t, 4, 4, func(s *Sim) { recoverOutdatedSurvivor(s, missed, askSurvivor) })
+				script(t, 2, shortHistory, func(s *Sim) { recoverOutdatedSurvivor(s, missed, askSurvivor, false) })
 			})
 		}
 	}
 }
 
-func recoverOutdatedSurvivor(s *Sim, missed int, askSurvivor bool) {
+// Releases up to 0.4.0 merged decisions that a replica had not applied yet.
+func TestO17SurvivorMissedMergedDecisions(t *testing.T) {
+	t.Parallel()
+	for _, askSurvivor := range []bool{true, false} {
+		t.Run(fmt.Sprintf("askSurvivor=%v", askSurvivor), func(t *testing.T) {
+			script(t, 2, shortHistory, func(s *Sim) { recoverOutdatedSurvivor(s, 6, askSurvivor, true) })
+		})
+	}
+}
+
+var shortHistory = Config{Brokers: 4, Partitions: []int{6}, Level: topology.LatestLevel, History: 2}
+
+// hasMerged reports whether the broker's history of a range has a merged decision.
+func (b *broker) hasMerged(at token.Token) bool {
+	return slices.ContainsFunc(b.owner.machine.Decisions(), func(d *topology.Decision) bool {
+		return d.Pruned && d.Next[0].Contains(at)
+	})
+}
+
+// mergeDespite makes the broker merge decisions that an absent replica has missed. It tells the
+// broker that the replica is up to date.
+func (b *broker) mergeDespite(absent *broker, at token.Token) {
+	report := topology.Digest{Broker: absent.self(), Cut: true}
+	for _, r := range b.owner.machine.Routes() {
+		report.Open = append(report.Open, r.Generation.ID())
+	}
+	b.ownerEvent(ownership.PeerSeen{Info: report.Broker})
+	b.owner.ask(absent.ordinal, report, func(any) {})
+	b.s.until("decisions are merged", 5*time.Second, func() bool { return b.hasMerged(at) })
+	b.ownerEvent(ownership.PeerDown{Ordinal: absent.ordinal})
+}
+
+func recoverOutdatedSurvivor(s *Sim, missed int, askSurvivor, merged bool) {
+	s.ready()
 	at := s.natural(2)
 	log, _ := s.logAt(at)
 	kept := s.write(at, 10*time.Second)
 	s.wait(time.Second)
 	g := s.latest(at)
 	survivor := s.brokers[g.Leader]
-	asked := s.brokers[slices.IndexFunc(s.brokers, func(b *broker) bool { _, replica := g.Replica(b.ordinal); return !replica })]
+	bystander := s.brokers[slices.IndexFunc(s.brokers, func(b *broker) bool { _, replica := g.Replica(b.ordinal); return !replica })]
+	asked := bystander
 	if askSurvivor {
 		asked = survivor
 	}
@@ -43,6 +79,10 @@ func recoverOutdatedSurvivor(s *Sim, missed int, askSurvivor bool) {
 	}
 	last := s.write(at, 10*time.Second)
 	s.wait(time.Second)
+	if merged {
+		s.wait(10 * time.Second) // until the natural leaders have their ranges back
+		bystander.mergeDespite(survivor, at)
+	}
 
 	req := topology.Recover{Margin: 10}
 	for _, r := range s.latest(at).Replicas {

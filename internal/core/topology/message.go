@@ -140,6 +140,9 @@ type Digest struct {
 	// Lost are the superseded disks that an operator has declared lost (O17).
 	Lost []Replica `json:"lost,omitempty"`
 
+	// Replaced names the successors of superseded disks, where the sender knows them (O12).
+	Replaced []Replacement `json:"replaced,omitempty"`
+
 	// Former lists the ids that the sender's disk had before power losses (O21).
 	Former []uuid.UUID `json:"former,omitempty"`
 
@@ -158,6 +161,13 @@ type Digest struct {
 
 	// Proposing is a ballot that the sender is still working on (O7).
 	Proposing Ballot `json:"proposing,omitzero"`
+}
+
+// Replacement states that a broker had one disk before another (O12).
+type Replacement struct {
+	Old       Replica   `json:"old"`
+	Successor uuid.UUID `json:"successor"`
+	KeptData  bool      `json:"keptData,omitempty"` // Successor is the same disk under a new id (O21)
 }
 
 // AskUp asks a broker whether it sees another one up, before a failover (O8, ReadBrokerIsUp).

@@ -7,9 +7,9 @@ import (
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
-// A response holds at most maxDecisions decisions and, unless it holds only one, MaxEnds log ends.
+// A response holds at most MaxDecisions decisions and, unless it holds only one, MaxEnds log ends.
 const (
-	maxDecisions = 64
+	MaxDecisions = 64
 	MaxEnds      = 20000
 )
 
@@ -50,8 +50,8 @@ func (h *History) Descendants(o topology.Ordinal, id topology.GenerationID) []to
 	return batch
 }
 
-// Missing returns the first decisions that broker o lacks, given its open generations.
-func (h *History) Missing(o topology.Ordinal, open []topology.GenerationID) (_ []topology.Decision, more bool) {
+// Missing returns the decisions that a broker lacks, given its open generations.
+func (h *History) Missing(open []topology.GenerationID) []*topology.Decision {
 	has := map[*topology.Decision]bool{}
 	var mark func(id topology.GenerationID)
 	mark = func(id topology.GenerationID) {
@@ -65,7 +65,7 @@ func (h *History) Missing(o topology.Ordinal, open []topology.GenerationID) (_ [
 	for _, id := range open {
 		mark(h.nearestKnown(id))
 	}
-	return h.Batch(o, slices.DeleteFunc(slices.Clone(h.order), func(d *topology.Decision) bool { return has[d] }))
+	return slices.DeleteFunc(slices.Clone(h.order), func(d *topology.Decision) bool { return has[d] })
 }
 
 // nearestKnown returns id if it is in the history, and otherwise its latest ancestor that is.
@@ -89,7 +89,7 @@ func (h *History) Batch(o topology.Ordinal, list []*topology.Decision) (batch []
 	for _, d := range list {
 		sent := h.ForPeer(d, o)
 		ends += len(sent.Ends)
-		if len(batch) > 0 && (len(batch) == maxDecisions || ends > MaxEnds) {
+		if len(batch) > 0 && (len(batch) == MaxDecisions || ends > MaxEnds) {
 			return batch, true
 		}
 		batch = append(batch, sent)

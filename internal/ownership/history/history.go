@@ -105,6 +105,17 @@ func (h *History) Replicas(id topology.GenerationID) []topology.Replica {
 	return nil
 }
 
+// Named returns the replicas of the generations that d closes or creates, with repeats.
+func (h *History) Named(d *topology.Decision) (replicas []topology.Replica) {
+	for _, id := range d.Closes {
+		replicas = append(replicas, h.Replicas(id)...)
+	}
+	for i := range d.Next {
+		replicas = append(replicas, d.Next[i].Replicas...)
+	}
+	return replicas
+}
+
 // Names reports whether broker o, with any disk, replicates a generation that d closes or creates.
 func (h *History) Names(d *topology.Decision, o topology.Ordinal) bool {
 	is := func(r topology.Replica) bool { return r.Ordinal == o }

@@ -54,7 +54,7 @@ func TestO16SuccessorsCoverTheClosedRange(t *testing.T) {
 func TestO13OnlyReplicasGetTheEnds(t *testing.T) {
 	h := twoRanges(3)
 	for o, wantEnds := range []int{1, 0} {
-		missing, more := h.Missing(topology.Ordinal(o), []topology.GenerationID{id(0, 2), id(100, 1)})
+		missing, more := h.Batch(topology.Ordinal(o), h.Missing([]topology.GenerationID{id(0, 2), id(100, 1)}))
 		if len(missing) != 1 || more || missing[0].Closes[0] != id(0, 2) {
 			t.Fatalf("broker %d gets %v (more: %v), want the last decision", o, missing, more)
 		}

@@ -12,7 +12,7 @@ func Validate(d *topology.Decision) error {
 	if len(d.Closes) == 0 || len(d.Next) == 0 {
 		return fmt.Errorf("%w decision %v: must close and create at least one generation", topology.ErrInvalid, d.Tx)
 	}
-	if d.Pages != nil || d.Pruned && (!d.NoEnds || len(d.Closes) > 1 || len(d.Next) > 1) {
+	if d.Pages != nil || d.Pruned && (len(d.Closes) > 1 || len(d.Next) > 1) {
 		return fmt.Errorf("%w decision %v: malformed paged or pruned decision", topology.ErrInvalid, d.Tx)
 	}
 	for i := range d.Next {
