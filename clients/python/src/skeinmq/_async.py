@@ -11,12 +11,13 @@ from . import _calls
 from ._calls import Call, Jobs, T
 from ._cluster import DEFAULT_URL, TLS, Attempts, Cluster, Token, http_options, log
 from ._errors import SkeinError
+from ._fork import ProcessPools, ending_children
 from ._records import Data, Duration, Headers, Job, Message, Page, Position, Record
 from ._worker import RETRY_PAUSE, Stop, Worker
 
 
 class AsyncClient:
-    """Client for asyncio, with the same arguments. Use it in one event loop."""
+    """Client for asyncio, with the same arguments. Use it in one event loop per process."""
 
     def __init__(
         self,
@@ -29,7 +30,7 @@ class AsyncClient:
     ) -> None:
         self._cluster = Cluster(url, token, auth, timeout)
         verify, limits = http_options(tls)
-        self._http = httpx.AsyncClient(verify=verify, limits=limits)
+        self._pools = ProcessPools(lambda: httpx.AsyncClient(verify=verify, limits=limits))
 
     async def __aenter__(self) -> "AsyncClient":
         return self
@@ -38,15 +39,17 @@ class AsyncClient:
         await self.aclose()
 
     async def aclose(self) -> None:
-        """Close the connections."""
-        await self._http.aclose()
+        """Close the connections of this process."""
+        pool = self._pools.release()
+        if pool is not None:
+            await pool.aclose()
 
     async def _run(self, call: Call[T]) -> T:
         attempts = Attempts(self._cluster, call)
         while True:
             outcome: httpx.Response | httpx.RequestError
             try:
-                outcome = await self._http.send(attempts.request())
+                outcome = await self._pools.get().send(attempts.request())
             except httpx.RequestError as error:
                 outcome = error
             if (pause := attempts.finish(outcome)) is None:
@@ -149,10 +152,12 @@ class AsyncClient:
         try:
             failure = None
             try:
-                if inspect.isawaitable(result := handler(job)):
-                    await result
-                elif inspect.isgenerator(result) or inspect.isasyncgen(result):
-                    raise TypeError("the handler returned a generator, which did not run")
+                with ending_children():
+                    result = handler(job)
+                    if inspect.isawaitable(result):
+                        await result
+                    elif inspect.isgenerator(result) or inspect.isasyncgen(result):
+                        raise TypeError("the handler returned a generator, which did not run")
             except Exception as error:
                 failure = error
             if call := worker.settle(job, failure):

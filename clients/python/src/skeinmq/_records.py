@@ -3,7 +3,9 @@
 import base64
 import json
 import math
+import sys
 from collections.abc import Iterable, Mapping
+from contextlib import nullcontext
 from dataclasses import KW_ONLY, dataclass, field
 from datetime import timedelta
 from functools import cached_property
@@ -70,6 +72,14 @@ class Record:
             return json.loads(text, parse_constant=_reject_constant)
         except (ValueError, RecursionError):
             return text
+
+
+if sys.version_info < (3, 12):
+    # These versions compute a cached property under one lock for all records. It would stay locked
+    # in a child that is forked while another thread parses a value.
+    for _member in vars(Record).values():
+        if isinstance(_member, cached_property):
+            vars(_member)["lock"] = nullcontext()
 
 
 @dataclass(eq=False)

@@ -12,12 +12,13 @@ from . import _calls
 from ._calls import Call, Jobs, T
 from ._cluster import DEFAULT_URL, TLS, Attempts, Cluster, Token, http_options, log
 from ._errors import SkeinError
+from ._fork import ProcessPools, ending_children
 from ._records import Data, Duration, Headers, Job, Message, Page, Position, Record
 from ._worker import RETRY_PAUSE, Stop, Worker
 
 
 class Client:
-    """A client for one cluster. Threads can share it.
+    """A client for one cluster. Threads and forked processes can share it.
 
     Args:
         url: One or more brokers, as a list or separated by commas.
@@ -38,7 +39,7 @@ class Client:
     ) -> None:
         self._cluster = Cluster(url, token, auth, timeout)
         verify, limits = http_options(tls)
-        self._http = httpx.Client(verify=verify, limits=limits)
+        self._pools = ProcessPools(lambda: httpx.Client(verify=verify, limits=limits))
 
     def __enter__(self) -> "Client":
         return self
@@ -47,15 +48,17 @@ class Client:
         self.close()
 
     def close(self) -> None:
-        """Close the connections."""
-        self._http.close()
+        """Close the connections of this process."""
+        pool = self._pools.release()
+        if pool is not None:
+            pool.close()
 
     def _run(self, call: Call[T]) -> T:
         attempts = Attempts(self._cluster, call)
         while True:
             outcome: httpx.Response | httpx.RequestError
             try:
-                outcome = self._http.send(attempts.request())
+                outcome = self._pools.get().send(attempts.request())
             except httpx.RequestError as error:
                 outcome = error
             if (pause := attempts.finish(outcome)) is None:
@@ -178,7 +181,8 @@ class Client:
     def _handle(self, worker: Worker, handler: Callable[[Job], object], job: Job) -> None:
         failure = None
         try:
-            result = handler(job)
+            with ending_children():
+                result = handler(job)
             if inspect.isawaitable(result) or inspect.isgenerator(result):
                 raise TypeError("the handler returned a coroutine or generator, which did not run")
         except BaseException as error:  # sys.exit() in a handler is a failure too

@@ -11,6 +11,7 @@ from . import _calls
 from ._calls import Call
 from ._cluster import ATTEMPT_TIMEOUT, log
 from ._errors import DeadLetter, LeaseLost, RetryLater, SkeinError
+from ._fork import after_fork
 from ._records import Duration, Job, to_seconds
 
 RETRY_PAUSE = 0.25
@@ -145,6 +146,18 @@ def _restore_handlers() -> None:
     while _previous_handlers:
         number, handler = _previous_handlers.popitem()
         signal.signal(number, signal.SIG_DFL if handler is None else handler)
+
+
+def _forget_workers() -> None:
+    """Undo handling_signals in a forked child, which would otherwise ignore its first signal."""
+    _signaled_workers.clear()
+    for number in list(_previous_handlers):
+        if signal.getsignal(number) is not _on_signal:  # the application has replaced it
+            del _previous_handlers[number]
+    _restore_handlers()
+
+
+after_fork(_forget_workers)
 
 
 def _name(job: Job) -> str:
