@@ -18,7 +18,7 @@ var installing sync.Map // of *sync.Mutex by script
 
 // Install runs a shell script in a cached directory that holds copies of the input files, and returns
 // the directory. The script runs again only if it or an input changes. The directory is renamed when
-// the script succeeds, so the result must not depend on its path.
+// the script succeeds, so the result must not depend on its path. $REPOSITORY is the checkout.
 func Install(t testing.TB, script string, inputs ...string) string {
 	t.Helper()
 	check := func(err error) {
@@ -50,6 +50,7 @@ func Install(t testing.TB, script string, inputs ...string) string {
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "sh", "-ec", script)
 	cmd.Dir, cmd.WaitDelay = staging, 5*time.Second
+	cmd.Env = append(cmd.Environ(), "REPOSITORY="+Root())
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("%s: %v\n%s", script, err, out)
 	}

@@ -25,17 +25,18 @@ type project struct {
 	npm    string // the same for npm
 }
 
-func newProject(t *testing.T) *project {
+// newProject installs the packages and test programs of the source tree at root.
+func newProject(t *testing.T, root string) *project {
 	harness.Need(t, "python3", "node", "npm")
 	p := &project{
 		dir:    t.TempDir(),
 		python: harness.Install(t, "python3 -m pip install --target . -r requirements.txt", "testdata/requirements.txt"),
 		npm:    harness.Install(t, "npm install --ignore-scripts --no-audit", "testdata/package.json"),
 	}
-	check(t, os.CopyFS(p.dir, os.DirFS("testdata")))
+	check(t, os.CopyFS(p.dir, os.DirFS(filepath.Join(root, "test", "libraries", "testdata"))))
 	check(t, os.WriteFile(filepath.Join(p.dir, "package.json"), []byte(`{"type":"module"}`), 0o644))
 	sources := t.TempDir()
-	check(t, os.CopyFS(sources, os.DirFS("../../clients")))
+	check(t, os.CopyFS(sources, os.DirFS(filepath.Join(root, "clients"))))
 	p.run(t, "python3", "-m", "build", "--no-isolation", "--outdir", ".", filepath.Join(sources, "python"))
 	p.run(t, "sh", "-ec", `
 		python3 -m pip install --no-deps --target site skeinmq-*.whl

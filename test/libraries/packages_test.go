@@ -28,11 +28,12 @@ import (
 )
 
 func TestPackages(t *testing.T) {
-	p := newProject(t)
+	p := newProject(t, harness.Root())
 	t.Run("READMEs", p.testReadmes)
 	t.Run("examples", p.testExamples)
 	t.Run("other sources", p.testOtherSources)
 	t.Run("secured", p.testSecured)
+	t.Run("released", p.testReleased)
 	t.Run("jobs", p.testJobs)
 	t.Run("generated", p.testGenerated)
 }
@@ -121,7 +122,11 @@ func (p *project) testSecured(t *testing.T) {
 		"SKEIN_URL=" + urls(c), "CA_FILE=" + security.CAFile, "NODE_EXTRA_CA_CERTS=" + security.CAFile,
 		"FAULTY_URL=" + startFaultyProxy(t, b, security), "CLOSED_URL=http://" + harness.FreeHost(t) + ":9250",
 	}
-	t.Run("python", func(t *testing.T) { p.run(t, append(env, "python3", "-W", "error", "checks.py")...) })
+	programs, err := filepath.Glob(filepath.Join(p.dir, "checks*.py"))
+	check(t, err)
+	for _, program := range programs {
+		t.Run(filepath.Base(program), func(t *testing.T) { p.run(t, append(env, "python3", "-W", "error", program)...) })
+	}
 	t.Run("typescript", func(t *testing.T) { p.run(t, append(env, "node", "checks.js")...) })
 	t.Run("chromium", func(t *testing.T) {
 		chromium, err := exec.LookPath("chromium")

@@ -37,12 +37,7 @@ func buildReaders(t *testing.T) readers {
 	r := readers{classPath: classes + ":" + string(jars), released: map[string]string{}}
 	run("", "javac", "-J"+jvmFlags[0], "-Xlint:all", "-Werror", "-d", classes, "-cp", r.classPath, "testdata/Read.java")
 	for _, commit := range []string{"e50e5cd", "726e448"} {
-		src := t.TempDir()
-		run(harness.Root(), "git", "archive", "-o", filepath.Join(src, "src.tar"), commit, "client", "go.mod", "go.sum")
-		run(src, "tar", "-xf", "src.tar")
-		must(t, os.CopyFS(src, os.DirFS("../upgrade/testdata/reader")))
-		run(src, "go", "build", "-o", "reader", ".")
-		r.released[commit] = filepath.Join(src, "reader")
+		r.released[commit] = harness.ReleasedReader(t, commit)
 	}
 	return r
 }

@@ -6,8 +6,6 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -20,21 +18,16 @@ import (
 func buildReleasedReaders(t *testing.T) map[string]string {
 	readers := map[string]string{}
 	for _, r := range releases {
-		if r.formatOnly {
-			continue
+		if !r.formatOnly {
+			readers[r.commit] = harness.ReleasedReader(t, r.commit)
 		}
-		src := t.TempDir()
-		run(t, harness.Root(), "git", "archive", "-o", filepath.Join(src, "src.tar"), r.commit, "client", "go.mod", "go.sum")
-		run(t, src, "tar", "-xf", "src.tar")
-		mustAll(t, os.CopyFS(src, os.DirFS("testdata/reader")))
-		run(t, src, "go", "build", "-o", "reader", ".")
-		readers[r.commit] = filepath.Join(src, "reader")
 	}
 	return readers
 }
 
 // The released Go clients know only zstd, and no attribute that was added since.
 func TestOldClientsReadEveryCodec(t *testing.T) {
+	t.Parallel()
 	readers := buildReleasedReaders(t)
 
 	dir, want := t.TempDir(), map[string][]string{}

@@ -4,4 +4,6 @@
 // tests build the releases from Git history and need the cluster build tag:
 //
 //	go test -tags cluster ./test/upgrade
+//
+// test/libraries checks the released Python and TypeScript packages.
 package upgrade

@@ -43,12 +43,12 @@ func (l *level4Load) step(t *testing.T, b *harness.Broker) {
 	post(t, b, "/v1/transactions", fmt.Sprintf(`{"topic":"ledger","value":%d}`, l.steps), "Idempotency-Key", fmt.Sprint(l.steps))
 }
 
-// post repeats an idempotent request until it gets 200.
+// post repeats an idempotent request until it succeeds.
 func post(t *testing.T, b *harness.Broker, path, body string, headers ...string) {
 	t.Helper()
 	harness.Eventually(t, settle, "POST "+path+" succeeds", func() bool {
 		r, err := b.Do("POST", port, path, []byte(body), append([]string{"Content-Type", "application/json"}, headers...)...)
-		return err == nil && r.Status == 200
+		return err == nil && r.Status/100 == 2
 	})
 }
 

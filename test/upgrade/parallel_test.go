@@ -1,4 +1,4 @@
-//go:build !race && !cluster
+//go:build !race
 
 package upgrade
 

@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"testing"
 
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -31,61 +32,69 @@ var releases = []release{
 	{commit: "26f937b", level: topology.Level2, formatOnly: true},
 	{commit: "726e448", level: topology.Level3},  // 0.2.0
 	{commit: "d4824ad0", level: topology.Level4}, // 0.3.0
+	{commit: "fb3d656c", level: topology.Level5}, // 0.4.0
 }
 
 // upgradePath describes a cluster that origin created and that old runs at origin's level.
 type upgradePath struct{ origin, old, current release }
 
 // TestReleased builds the releases from Git history and compares each with the broker under test.
+// The checks mostly wait, so one release is checked while the next one is built.
 func TestReleased(t *testing.T) {
+	t.Parallel()
 	binary, err := harness.Binary()
 	mustAll(t, err)
 	current := release{level: topology.LatestLevel, src: harness.Root(), binary: binary}
-	tools := t.TempDir()
-	run(t, "", "env", "GOBIN="+tools, "go", "install", "golang.org/x/exp/cmd/apidiff@v0.0.0-20261121134650-e1094eeca1b5")
-	for i := range releases {
-		releases[i].build(t)
+	if newest := releases[len(releases)-1]; newest.commit != harness.LastRelease {
+		t.Errorf("harness.LastRelease is %s, want %s", harness.LastRelease, newest.commit)
 	}
-
-	for i, r := range releases {
-		path := upgradePath{origin: r, old: r, current: current}
-		if r.formatOnly {
-			path.old = releases[i+1]
+	for i, origin := range releases {
+		old := origin
+		if origin.formatOnly {
+			old = releases[i+1]
 		}
-		for _, check := range []struct {
-			name    string
-			applies bool
-			run     func(*testing.T)
-		}{
-			{"DataDirectories", true, func(t *testing.T) { testDataDirectories(t, path) }},
-			{"RollingUpgrade", true, func(t *testing.T) { testRollingUpgrade(t, path) }},
-			{"Rebalance", r.level == topology.Level1, func(t *testing.T) { testRebalance(t, r, current) }},
-			{"NewMixedCluster", !r.formatOnly, func(t *testing.T) { testNewMixedCluster(t, r, current) }},
-			{"Names", !r.formatOnly, func(t *testing.T) { testNames(t, r, current) }},
-			{"ClientAPI", !r.formatOnly, func(t *testing.T) { testClientAPI(t, filepath.Join(tools, "apidiff"), r, current) }},
-			{"ClientSuite", !r.formatOnly, func(t *testing.T) { testClientSuite(t, r, current) }},
-		} {
-			if check.applies {
-				t.Run(r.commit+"/"+check.name, func(t *testing.T) {
-					t.Parallel()
-					check.run(t)
-				})
-			}
+		t.Run(origin.commit, func(t *testing.T) {
+			t.Parallel()
+			testRelease(t, upgradePath{origin: origin.built(t), old: old.built(t), current: current})
+		})
+	}
+}
+
+func testRelease(t *testing.T, path upgradePath) {
+	r, current := path.origin, path.current
+	for _, check := range []struct {
+		name    string
+		applies bool
+		run     func(*testing.T)
+	}{
+		{"RollingUpgrade", true, func(t *testing.T) { testRollingUpgrade(t, path) }},
+		{"DataDirectories", true, func(t *testing.T) { testDataDirectories(t, path) }},
+		{"Rebalance", r.level == topology.Level1, func(t *testing.T) { testRebalance(t, r, current) }},
+		{"NewMixedCluster", !r.formatOnly, func(t *testing.T) { testNewMixedCluster(t, r, current) }},
+		{"Names", !r.formatOnly, func(t *testing.T) { testNames(t, r, current) }},
+		{"ClientAPI", !r.formatOnly, func(t *testing.T) { testClientAPI(t, r, current) }},
+		{"ClientSuite", !r.formatOnly, func(t *testing.T) { testClientSuite(t, r, current) }},
+	} {
+		if check.applies {
+			t.Run(check.name, func(t *testing.T) {
+				t.Parallel()
+				check.run(t)
+			})
 		}
 	}
 }
 
-// build extracts and builds the commit. It needs a full clone.
-func (r *release) build(t *testing.T) {
-	r.src, r.binary = t.TempDir(), filepath.Join(t.TempDir(), "broker")
-	archive := filepath.Join(t.TempDir(), "release.tar")
-	run(t, harness.Root(), "git", "archive", "-o", archive, r.commit)
-	run(t, r.src, "tar", "-xf", archive)
-	run(t, r.src, "go", "build", "-o", r.binary, "./cmd/broker")
+// built returns r with its source tree and broker, which are cached between runs.
+func (r release) built(t *testing.T) release {
+	r.src = harness.ReleasedSource(t, r.commit)
+	r.binary = harness.ReleasedBroker(t, r.commit)
+	return r
 }
 
-func testClientAPI(t *testing.T, apidiff string, old, current release) {
+func testClientAPI(t *testing.T, old, current release) {
 	const pkg = "github.com/skeinmq/skein/client"
+	const install = `GOBIN="$PWD" go install golang.org/x/exp/cmd/apidiff@v0.0.0-20261121134650-e1094eeca1b5`
+	apidiff := filepath.Join(harness.Install(t, install+" # "+runtime.Version()), "apidiff")
 	export := filepath.Join(t.TempDir(), "client.api")
 	run(t, old.src, apidiff, "-w", export, pkg)
 	if out := run(t, current.src, apidiff, "-incompatible", export, pkg); out != "" {
@@ -95,10 +104,15 @@ func testClientAPI(t *testing.T, apidiff string, old, current release) {
 
 // The released Go client passes its own tests on today's brokers, and reads a compacted topic.
 func testClientSuite(t *testing.T, old, current release) {
-	const compacted = "test/cluster/compaction_client_test.go"
-	run(t, old.src, "cp", filepath.Join(current.src, compacted), compacted)
-	for _, target := range []string{compacted, "./test/client"} {
-		run(t, old.src, "env", harness.BinaryEnv+"="+current.binary, "go", "test", "-vet=off", "-count=1", "-tags=cluster", target)
+	const build = `
+		cp ../compaction_client_test.go test/cluster
+		go test -c -vet=off -ldflags=-w -tags=cluster -o ../cluster.test test/cluster/compaction_client_test.go
+		go test -c -vet=off -ldflags=-w -tags=cluster -o ../client.test ./test/client`
+	compacted := filepath.Join(current.src, "test", "cluster", "compaction_client_test.go")
+	built := harness.BuildReleased(t, old.commit, build, compacted)
+	for _, suite := range []string{"cluster", "client"} {
+		dir := filepath.Join(old.src, "test", suite)
+		run(t, dir, "env", harness.BinaryEnv+"="+current.binary, filepath.Join(built, suite+".test"), "-test.timeout=10m")
 	}
 }
 

@@ -17,6 +17,7 @@ import (
 // The released Go clients reject a batch with the transactional attribute, and know no markers. In each
 // partition, a transaction is still open when they read.
 func TestOldClientsReadOnlyCommittedRecords(t *testing.T) {
+	t.Parallel()
 	readers := buildReleasedReaders(t)
 	withKafka(t, t.TempDir(), func(ctx context.Context, t *testing.T, b *harness.Broker, plain *kgo.Client) {
 		b.CreateTopic(t, "ledger", len(codecs), "")
