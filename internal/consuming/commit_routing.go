@@ -38,7 +38,13 @@ func (ar *ackRouter) commit(ctx context.Context, ses *session, q core.Ack, p cor
 	case q.Kind == core.AckLast && p.IsWhole():
 		if all, err = ar.settlePeers(ctx, ses, settleRequest{Durable: true}); err != nil {
 			return nil, fmt.Errorf("commit: %w", err)
-		} else if !all.knowsLast {
+		}
+		if all.lacksLocalResponse() {
+			ses.supersede()
+			ar.supersedeAtPeers(ctx, ses)
+			return nil, errResponseGone
+		}
+		if len(all.knowLast) == 0 {
 			return nil, errResponseGone
 		}
 	}
@@ -138,6 +144,7 @@ func (ar *ackRouter) splitByLeader(ses *session, all core.PartialCommit) (map[to
 func (ar *ackRouter) applyAck(ctx context.Context, ses *session, q core.Ack) (_ core.AckResult, direct []topology.Ordinal, _ error) {
 	switch {
 	case q.Kind == core.AckLast:
+		ses.clearLocalBrokers()
 		all, err := ar.settlePeers(ctx, ses, settleRequest{}) // unsettled records are redelivered
 		if errors.Is(err, errNoQuorum) {
 			ses.markStale()

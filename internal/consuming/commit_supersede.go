@@ -33,6 +33,7 @@ func (ses *session) supersede() {
 	ses.group.mu.Lock()
 	defer ses.group.mu.Unlock()
 	ses.prefetched, ses.latest, ses.relayed, ses.lost = ses.responses(), nil, nil, false
+	ses.localBrokers = nil
 	ses.lacksLast.Store(true)
 }
 
@@ -57,6 +58,7 @@ func (ses *session) markOvertaken() {
 	ses.group.mu.Lock()
 	defer ses.group.mu.Unlock()
 	ses.lost = false
+	ses.localBrokers = nil
 	ses.lacksLast.Store(true)
 	if ses.latest != nil {
 		ses.latest.overtaken = true
@@ -112,6 +114,10 @@ func (ar *ackRouter) supersedeEverywhere(ctx context.Context, ses *session, acke
 	if ses.soleEntry.Swap(true) && acked != core.AckRepeated && acked != core.AckUnknown {
 		return
 	}
+	ar.supersedeAtPeers(ctx, ses)
+}
+
+func (ar *ackRouter) supersedeAtPeers(ctx context.Context, ses *session) {
 	// For failures, see step 3, which also covers brokers that predate this call.
 	clusterview.Notify(ctx, ar.cluster, ar.calls.supersede, supersedeRequest{ses.key(), ar.advanceEpoch(ses)})
 }

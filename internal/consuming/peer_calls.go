@@ -20,6 +20,7 @@ type peerCalls struct {
 	digest       call.Call[string, bool]             // returns whether the member digest matches
 	member       call.Call[string, *memberInfo]      // returns nil for an unknown id
 	scopedMember call.Call[consumerKey, *memberInfo] // replaces member from feature level 4 on
+	localPoll    call.Call[localPollRequest, call.None]
 	supersede    call.Call[supersedeRequest, call.None]
 	history      call.Call[historyCall, bool]
 	probe        call.Call[probeCall, bool] // returns whether the caller must hold back its response
@@ -35,6 +36,7 @@ func (s *Service) defineCalls(set *call.Set) peerCalls {
 		digest:       call.New(set, "consumers/digest", s.registrar.handleDigest),
 		member:       call.New(set, "consumers/member", s.registrar.handleMember),
 		scopedMember: call.New(set, "consumers/scoped-member", s.registrar.handleScopedMember),
+		localPoll:    call.New(set, "consumers/local-poll", s.acks.handleLocalPoll),
 		supersede:    call.New(set, "consumers/supersede", s.acks.handleSupersede),
 		history:      call.New(set, "consumers/before", s.binder.handleHistory).WithTimeout(s.cluster.PeerTimeout),
 		probe:        call.NewFrom(set, "consumers/probe", s.handleProbe),

@@ -36,13 +36,16 @@ type settleResponse struct {
 	Rejected  []string    `json:"rejected,omitempty"`  // partitions that were not committed
 	LacksLast bool        `json:"lacksLast,omitempty"` // see session.knowsLast; older brokers omit it
 	Explicit  *memberInfo `json:"explicit,omitempty"`  // the member, if it is in explicit mode; nothing was committed
+
+	LocalBrokers []topology.Ordinal `json:"localBrokers,omitempty"` // session.localBrokers; older brokers omit it
 }
 
 // settlement combines the settleResponses of all peers.
 type settlement struct {
-	direct    []topology.Ordinal // peers that the consumer also polls directly
-	rejected  []string
-	knowsLast bool // session.knowsLast of any broker, including this one
+	direct       []topology.Ordinal // peers that the consumer also polls directly
+	rejected     []string
+	knowLast     []topology.Ordinal // brokers at which session.knowsLast holds, including this one
+	localBrokers []topology.Ordinal // session.localBrokers of all brokers, with duplicates
 }
 
 // settlePeers has all peers settle their responses to ses. Every registration reaches a majority
@@ -58,7 +61,10 @@ func (ar *ackRouter) settlePeers(ctx context.Context, ses *session, r settleRequ
 	var responded []topology.Ordinal
 	var explicit *memberInfo
 	epoch := r.Epoch
-	all.knowsLast = ses.knowsLast()
+	all.localBrokers = ses.listLocalBrokers()
+	if ses.knowsLast() {
+		all.knowLast = append(all.knowLast, ar.cluster.Self)
+	}
 	results := ar.calls.settle.AtEach(ctx, ar.cluster.Peers.Live(), r)
 	for i, res := range results {
 		a := settleResponse{LacksLast: len(res.Value) == 0} // empty if the peer has no session
@@ -71,7 +77,11 @@ func (ar *ackRouter) settlePeers(ctx context.Context, ses *session, r settleRequ
 		}
 		responded, epoch = append(responded, res.Broker), max(epoch, a.Epoch)
 		explicit = cmp.Or(explicit, a.Explicit)
-		all.knowsLast, all.rejected = all.knowsLast || !a.LacksLast, append(all.rejected, a.Rejected...)
+		all.rejected = append(all.rejected, a.Rejected...)
+		all.localBrokers = append(all.localBrokers, a.LocalBrokers...)
+		if !a.LacksLast {
+			all.knowLast = append(all.knowLast, res.Broker)
+		}
 		if a.Direct {
 			all.direct = append(all.direct, res.Broker)
 		}
@@ -154,7 +164,13 @@ func (ar *ackRouter) handleSettle(ctx context.Context, r settleRequest) (call.Ra
 	} else if err != nil && !errors.Is(err, core.ErrStalePoll) {
 		ses.lacksLast.Store(true) // the records were revoked, or their leader has forgotten them
 	}
-	return json.Marshal(settleResponse{Direct: direct, Epoch: ses.currentEpoch(), Rejected: rejected, LacksLast: !ses.knowsLast()})
+	return json.Marshal(settleResponse{
+		Direct:       direct,
+		Epoch:        ses.currentEpoch(),
+		Rejected:     rejected,
+		LacksLast:    !ses.knowsLast(),
+		LocalBrokers: ses.listLocalBrokers(),
+	})
 }
 
 // settlePartialLocal commits part of this broker's last response to ses. It responds with false if

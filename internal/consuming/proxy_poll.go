@@ -63,6 +63,9 @@ func (px *pollProxy) pollAll(ctx context.Context, ses *session, q *pollQuery, re
 func (px *pollProxy) pollLocal(ctx context.Context, ses *session, q *pollQuery, respond core.Responder[core.PollResult]) error {
 	responded := ses.awaits()
 	defer responded()
+	if q.Local {
+		px.acks.announceLocalPoll(ctx, ses)
+	}
 	acked := core.AckResult("")
 	if id, peer, remote, err := px.acks.locate(ctx, ses, q.Ack, true); err != nil {
 		return err

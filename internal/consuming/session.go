@@ -67,6 +67,7 @@ type routing struct {
 	ackedBy          topology.Ordinal // the peer that forwarded the last ack, or noPeer
 	ackedAt          time.Time
 	polledPeers      map[topology.Ordinal]struct{} // peers that may hold a response to a poll through this broker
+	localBrokers     []topology.Ordinal            // brokers that the consumer polls with local=true; see commit_local_polls.go
 	soleEntry        atomic.Bool                   // no peer has reported a request since this broker superseded their responses
 	lacksLast        atomic.Bool                   // this broker cannot account for the last response; see knowsLast
 }
@@ -147,6 +148,7 @@ func (ses *session) markStale() {
 		ses.relayed.stale = true
 	}
 	ses.soleEntry.Store(false)
+	ses.localBrokers = nil
 	ses.lastDirectPoll = time.Time{} // the client may switch brokers
 }
 
