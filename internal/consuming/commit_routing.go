@@ -99,7 +99,7 @@ func (ar *ackRouter) commitOnLeave(ctx context.Context, ses *session, ack core.A
 // commitByLeader commits the offsets of an explicit-mode consumer that named no poll id. Each
 // partition's leader holds the open deliveries, so the commit is atomic per leader only.
 func (ar *ackRouter) commitByLeader(ctx context.Context, ses *session, all core.PartialCommit) error {
-	parts, err := ar.splitByLeader(ses, all)
+	parts, err := ar.splitByLeader(ctx, ses, all)
 	if err != nil {
 		return err
 	}
@@ -114,12 +114,15 @@ func (ar *ackRouter) commitByLeader(ctx context.Context, ses *session, all core.
 }
 
 // splitByLeader groups the offsets of a commit by the broker that leads their partition.
-func (ar *ackRouter) splitByLeader(ses *session, all core.PartialCommit) (map[topology.Ordinal]core.PartialCommit, error) {
+func (ar *ackRouter) splitByLeader(ctx context.Context, ses *session, all core.PartialCommit) (map[topology.Ordinal]core.PartialCommit, error) {
 	parts := map[topology.Ordinal]core.PartialCommit{}
 	for i, p := range slices.Concat(all.Offsets, all.Records) {
-		t, ok := ar.cfg.Topics.Lookup(p.Topic)
-		if !ok || p.Partition < 0 || int(p.Partition) >= t.Partitions {
+		t, err := ar.cluster.FindPartition(ctx, p.Topic, p.Partition)
+		if isAbsent(err) {
 			return nil, ses.notDeliveredError(&p)
+		}
+		if err != nil {
+			return nil, fmt.Errorf("commit: %w", err)
 		}
 		leader, err := ar.cfg.Cluster.Leaders.Leader(t.PartitionToken(p.Partition))
 		if err != nil {
@@ -137,6 +140,11 @@ func (ar *ackRouter) splitByLeader(ses *session, all core.PartialCommit) (map[to
 		parts[leader] = part
 	}
 	return parts, nil
+}
+
+// isAbsent reports whether an error of FindPartition means that the partition does not exist.
+func isAbsent(err error) bool {
+	return errors.Is(err, topology.ErrInvalid) || errors.Is(err, topology.ErrUnknownTopic)
 }
 
 // applyAck applies the ack of a poll across all brokers. Afterwards no earlier response can be

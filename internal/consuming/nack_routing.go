@@ -78,13 +78,15 @@ func (ar *ackRouter) nackLastLocal(ctx context.Context, ses *session, n core.Nac
 func (ar *ackRouter) nackByLeader(ctx context.Context, ses *session, n core.NackRequest) error {
 	parts := map[topology.Ordinal]*core.NackRequest{}
 	for _, r := range n.Records {
-		t, ok := ar.cfg.Topics.Lookup(r.Topic)
-		if !ok || r.Partition < 0 || int(r.Partition) >= t.Partitions {
+		t, err := ar.cluster.FindPartition(ctx, r.Topic, r.Partition)
+		if isAbsent(err) {
 			return fmt.Errorf("%w nack: offset %d of %.250s/%d is not among this consumer's unacknowledged records", topology.ErrInvalid, r.Offset, r.Topic, r.Partition)
+		}
+		if err != nil {
+			return fmt.Errorf("nack: %w", err)
 		}
 		leader := ar.cfg.Cluster.Self
 		if !ar.cluster.Leads(t, r.Partition) {
-			var err error
 			if leader, err = ar.cfg.Cluster.Leaders.Leader(t.PartitionToken(r.Partition)); err != nil {
 				return fmt.Errorf("nack of %s/%d: %w", t.Name, r.Partition, err)
 			}

@@ -11,6 +11,8 @@ import (
 type Fetcher interface {
 	// FindTopic resolves a name for the other operations, asking peers if necessary.
 	FindTopic(ctx context.Context, c Caller, name string) (topology.Topic, error)
+	// FindPartition is that of PartitionFinder. The other operations resolve their partitions themselves.
+	FindPartition(ctx context.Context, c Caller, t topology.Topic, p topology.Partition) (topology.Topic, error)
 	// Fetch reads one partition, at its leader if this broker may be behind. It either calls respond
 	// once or returns an error, which is a *topology.OutOfRange for an offset outside the log.
 	Fetch(ctx context.Context, c Caller, r FetchRequest, respond Responder[FetchResult]) error

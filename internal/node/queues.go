@@ -28,7 +28,9 @@ func (n *node) makeQueues() error {
 		CheckPush: webhooks.Check, PushStatus: func(q topology.Queue, topic string) topology.PushStatus { return n.push.Status(q, topic) },
 		Registerer: n.registry,
 	})
-	n.shareGroups = sharegroups.New(sharegroups.Config{Queues: n.queues, LookUpTopic: n.catalogue.Lookup, Members: n.kafkaGroups.MemberPool()})
+	n.shareGroups = sharegroups.New(sharegroups.Config{
+		Queues: n.queues, LookUpTopic: n.catalogue.Lookup, Partitions: n.catalogue, Members: n.kafkaGroups.MemberPool(),
+	})
 	n.push = push.New(push.Config{Webhooks: webhooks, Queues: n.queues, Logger: n.component("push"), Registerer: n.registry})
 	n.handleCalls(n.queues.Calls())
 	return nil

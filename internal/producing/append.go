@@ -179,10 +179,12 @@ func (p *Producer) prepare(ctx context.Context, req *request) (err error) {
 		return err
 	}
 	req.now = p.cfg.Coalescer.now()
-	if req.checkPartition() != nil { // this broker may not know yet that the topic has grown
-		if t, err := p.cfg.Topics.Renew(ctx, &req.topic); err == nil && t.ID == req.topic.ID {
-			req.topic = t
+	if highest, given := req.highestPartition(); given && int(highest) >= req.topic.Partitions {
+		current, err := p.cfg.Topics.FindPartition(ctx, req.topic, highest)
+		if err != nil && !errors.Is(err, topology.ErrInvalid) {
+			return err
 		}
+		req.topic = current
 	}
 	return req.checkPartition()
 }

@@ -40,6 +40,7 @@ type batchesCall struct {
 	caller   core.Caller
 	req      *core.BatchesRequest
 	deadline time.Time
+	lookup   core.PartitionLookup
 
 	queued  []*batch // batch.index is the position in req.Batches
 	bytes   int64    // encoded size of queued
@@ -101,7 +102,11 @@ func (c *batchesCall) validate(ctx context.Context) error {
 			topic, topicErr = c.findTopic(ctx, name)
 			c.mirrored = c.mirrored || topic.Import.Closed() || topic.Import.ProducerScopes != ""
 		}
-		if b.Err = topicErr; b.Err == nil {
+		b.Err = topicErr
+		if b.Err == nil && int(b.Partition) >= topic.Partitions {
+			b.Err = c.findPartition(ctx, &topic, b.Partition)
+		}
+		if b.Err == nil {
 			b.Err = c.add(i, &topic, d, reserve)
 		}
 		if errors.Is(b.Err, topology.ErrBusy) {
@@ -142,6 +147,13 @@ func (c *batchesCall) findTopic(ctx context.Context, name string) (topology.Topi
 		err = ensureTopic(ctx, c.p.cfg.Topics, &t, true)
 	}
 	return t, err
+}
+
+// findPartition updates t if it has gained partition p without this broker's knowledge.
+func (c *batchesCall) findPartition(ctx context.Context, t *topology.Topic, p topology.Partition) error {
+	ctx, cancel := context.WithDeadline(ctx, c.deadline)
+	defer cancel()
+	return c.lookup.Resolve(ctx, c.p.cfg.Topics, t, p)
 }
 
 // ledHere returns a partition that this broker leads, and the version of its generation.

@@ -89,9 +89,11 @@ func (s Sealer) check(ctx context.Context, t *topology.Topic, records []core.Out
 	for i := range records {
 		r := &records[i]
 		if t.ID != uuid.Nil && int(r.Partition) >= t.Partitions {
-			if current, err := s.p.cfg.Topics.Renew(ctx, t); err == nil && current.ID == t.ID {
-				*t = current
+			current, err := s.p.cfg.Topics.FindPartition(ctx, *t, r.Partition)
+			if err != nil && !errors.Is(err, topology.ErrInvalid) {
+				return err
 			}
+			*t = current
 		}
 		var err error
 		switch ms := r.Timestamp; {

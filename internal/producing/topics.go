@@ -14,6 +14,7 @@ import (
 
 // Topics is the topic catalog.
 type Topics interface {
+	core.PartitionFinder
 	// Lookup finds a live topic locally. It is on the hot path and must not block.
 	Lookup(name string) (topology.Topic, bool)
 	// Ensure finds a topic, or creates it if auto-creation is enabled. It may block. It returns

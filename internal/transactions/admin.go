@@ -114,8 +114,9 @@ func (co *Coordinator) abortIn(ctx context.Context, s *shard, submit func(*machi
 // A partition ends a transaction that the coordinator does not know by itself (X8).
 func (co *Coordinator) AbortAt(ctx context.Context, _ core.Caller, p core.ProducerEpoch, topic string, partition topology.Partition) error {
 	t, err := co.findTopic(ctx, topic)
-	if err == nil && (partition < 0 || int(partition) >= t.Partitions) {
-		err = topology.ErrUnknownTopic
+	if err == nil {
+		var lookup core.PartitionLookup
+		err = lookup.Resolve(ctx, co.cfg.Topics, &t, partition)
 	}
 	if err = cmp.Or(err, co.checkLevel()); err != nil {
 		return err

@@ -49,6 +49,7 @@ type Config struct {
 
 // Topics is the topic catalog.
 type Topics interface {
+	core.PartitionFinder
 	// Find asks other brokers for an unknown topic.
 	Find(ctx context.Context, name string) (topology.Topic, error)
 	ByID(id uuid.UUID) (topology.Topic, bool)

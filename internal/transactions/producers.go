@@ -60,6 +60,7 @@ func (co *Coordinator) findTopic(ctx context.Context, name string) (topology.Top
 func (co *Coordinator) AddPartitions(ctx context.Context, c core.Caller, p core.TxnProducer, partitions []core.TxnPartition, verifyOnly bool) error {
 	var logs []topology.LogID
 	var t topology.Topic
+	var lookup core.PartitionLookup
 	for i := range partitions {
 		part := &partitions[i]
 		if part.Err != nil {
@@ -72,7 +73,11 @@ func (co *Coordinator) AddPartitions(ctx context.Context, c core.Caller, p core.
 			}
 			t.Name = part.Topic // an unknown topic has no partitions
 		}
-		if part.Partition < 0 || int(part.Partition) >= t.Partitions {
+		err := lookup.Resolve(ctx, co.cfg.Topics, &t, part.Partition)
+		if errors.Is(err, topology.ErrUnavailable) {
+			return err
+		}
+		if err != nil {
 			part.Err = topology.ErrUnknownTopic
 		} else if part.Err = t.CheckOpen(); part.Err == nil { // a marker would take an offset of the import (M3)
 			logs = append(logs, t.Log(part.Partition))

@@ -18,6 +18,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/skeinmq/skein/internal/consuming/fetch"
+	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
@@ -46,8 +47,9 @@ type Config struct {
 	Logger       zerolog.Logger // the zero Logger discards
 }
 
-// Topics is the topic catalog, without deleted topics. Only Find may block.
+// Topics is the topic catalog, without deleted topics. Only Find and FindPartition may block.
 type Topics interface {
+	core.PartitionFinder
 	Lookup(name string) (topology.Topic, bool)
 	ByID(id uuid.UUID) (topology.Topic, bool)
 	List() []topology.Topic
@@ -122,6 +124,15 @@ func (v *View) FindTopic(ctx context.Context, name string) (topology.Topic, erro
 		return topology.TopicsTopic, nil
 	}
 	return v.Topics.Find(ctx, name)
+}
+
+// FindPartition is FindTopic for a request that also names a partition; see core.PartitionFinder.
+func (v *View) FindPartition(ctx context.Context, name string, p topology.Partition) (topology.Topic, error) {
+	t, err := v.FindTopic(ctx, name)
+	if err != nil {
+		return t, err
+	}
+	return v.Topics.FindPartition(ctx, t, p)
 }
 
 // Leads reports whether this broker leads p, and therefore owns its committed offsets.

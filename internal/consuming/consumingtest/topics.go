@@ -11,6 +11,7 @@ import (
 
 	"github.com/google/uuid"
 
+	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
@@ -90,4 +91,12 @@ func (f *Topics) Find(_ context.Context, name string) (topology.Topic, error) {
 		return t, nil
 	}
 	return topology.Topic{}, fmt.Errorf("%w: %q", topology.ErrUnknownTopic, name)
+}
+
+// FindPartition implements core.PartitionFinder.
+func (f *Topics) FindPartition(_ context.Context, t topology.Topic, p topology.Partition) (topology.Topic, error) {
+	if current, ok := f.ByID(t.ID); ok && int(p) >= t.Partitions {
+		t = current
+	}
+	return t, core.CheckPartition(&t, p)
 }

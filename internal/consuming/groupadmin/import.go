@@ -6,7 +6,6 @@ import (
 
 	"github.com/skeinmq/skein/internal/consuming/groupstate"
 	"github.com/skeinmq/skein/internal/consuming/offsets"
-	"github.com/skeinmq/skein/internal/consuming/read"
 	"github.com/skeinmq/skein/internal/core/manifest"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
@@ -17,11 +16,15 @@ func (ad *Admin) ImportOffsets(ctx context.Context, group string, t topology.Top
 	if err := topology.CheckName("group", group); err != nil {
 		return err
 	}
-	tp := ad.cfg.Store.Topic(t)
 	for _, o := range list {
-		if err := read.CheckPartitions(&t, o.Partition); err != nil {
+		current, err := ad.cfg.Cluster.Topics.FindPartition(ctx, t, o.Partition)
+		if err != nil {
 			return err
 		}
+		t = current
+	}
+	tp := ad.cfg.Store.Topic(t)
+	for _, o := range list {
 		if _, err := ad.cfg.Store.Load(tp, o.Partition); err != nil {
 			return fmt.Errorf("import offsets on %s/%d: %w", t.Name, o.Partition, err)
 		}

@@ -9,7 +9,6 @@ import (
 	"github.com/skeinmq/skein/internal/consuming/fetch"
 	"github.com/skeinmq/skein/internal/consuming/groupstate"
 	"github.com/skeinmq/skein/internal/consuming/offsets"
-	"github.com/skeinmq/skein/internal/consuming/read"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/interbroker/call"
 )
@@ -26,12 +25,9 @@ func (ad *Admin) Redeliver(ctx context.Context, group string, r topology.Redeliv
 	if err := topology.CheckTopicName(r.Topic, false); err != nil {
 		return err
 	}
-	t, err := ad.cfg.Cluster.FindTopic(ctx, r.Topic)
+	t, err := ad.cfg.Cluster.FindPartition(ctx, r.Topic, r.Partition)
 	if err != nil {
 		return fmt.Errorf("redeliver: %w", err)
-	}
-	if err := read.CheckPartitions(&t, r.Partition); err != nil {
-		return err
 	}
 	if r.Offset < 0 {
 		return fmt.Errorf("%w offset %d: must be 0 or greater", topology.ErrInvalid, r.Offset)
@@ -59,9 +55,9 @@ func (ad *Admin) handleRedeliver(ctx context.Context, c redeliverCall) (none cal
 	if err := topology.CheckName("group", c.Group); err != nil {
 		return none, err
 	}
-	t, ok := ad.cfg.Cluster.Topics.Lookup(c.Request.Topic)
-	if !ok || c.Request.Partition < 0 || int(c.Request.Partition) >= t.Partitions {
-		return none, fmt.Errorf("%w redeliver: partition %d of topic %.250q", topology.ErrInvalid, c.Request.Partition, c.Request.Topic)
+	t, err := ad.cfg.Cluster.FindPartition(ctx, c.Request.Topic, c.Request.Partition)
+	if err != nil {
+		return none, fmt.Errorf("redeliver: %w", err)
 	}
 	return none, ad.redeliverLocal(ctx, c.Group, t, c.Request)
 }

@@ -12,7 +12,6 @@ import (
 	"github.com/skeinmq/skein/internal/base/units"
 	"github.com/skeinmq/skein/internal/consuming/clusterview"
 	"github.com/skeinmq/skein/internal/consuming/offsets"
-	"github.com/skeinmq/skein/internal/consuming/read"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
@@ -75,7 +74,8 @@ func (ad *Admin) checkSeek(ctx context.Context, group string, r *topology.SeekRe
 		}
 		return t, all, nil
 	}
-	return t, []topology.Partition{*r.Partition}, read.CheckPartitions(&t, *r.Partition)
+	t, err = ad.cfg.Cluster.Topics.FindPartition(ctx, t, *r.Partition)
+	return t, []topology.Partition{*r.Partition}, err
 }
 
 // normalizeSeek validates the target of r and rewrites it in the spelling that all brokers accept.

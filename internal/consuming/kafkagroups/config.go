@@ -38,6 +38,7 @@ type Config struct {
 
 // Topics is the topic catalog.
 type Topics interface {
+	core.PartitionFinder
 	Lookup(name string) (topology.Topic, bool)
 	// List returns the user topics, sorted by name.
 	List() []topology.Topic

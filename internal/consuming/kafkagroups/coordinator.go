@@ -230,6 +230,7 @@ func (co *Coordinator) resolve(ctx context.Context, offsets []core.KafkaOffset, 
 	ctx, cancel := context.WithTimeout(ctx, writeTimeout)
 	defer cancel()
 	topics := map[string]topology.Topic{}
+	var lookup core.PartitionLookup
 	for i := range offsets {
 		o := &offsets[i]
 		if o.Err != nil {
@@ -245,9 +246,13 @@ func (co *Coordinator) resolve(ctx context.Context, offsets []core.KafkaOffset, 
 			}
 			topics[o.Topic] = t
 		}
-		if o.Partition < 0 || int(o.Partition) >= t.Partitions {
+		err := lookup.Resolve(ctx, co.cfg.Topics, &t, o.Partition)
+		switch {
+		case errors.Is(err, topology.ErrUnknownTopic):
 			o.Err = topology.ErrUnknownTopic
-		} else {
+		case err != nil:
+			return err
+		default:
 			fn(o, t.Log(o.Partition))
 		}
 	}

@@ -147,9 +147,11 @@ func (s *Service) editTopics(ctx context.Context, d *catalog.Definition, revisio
 		for _, start := range starts {
 			if start.Topic != name {
 				continue
-			} else if start.Partition < 0 || int(start.Partition) >= sub.Partitions || start.Offset < 0 {
-				return fmt.Errorf("%w start: %s has no offset %d in partition %d", topology.ErrInvalid, name, start.Offset, start.Partition)
-			} else if len(moved) == 0 {
+			}
+			if err := s.checkStart(ctx, &sub, start, revision); err != nil {
+				return err
+			}
+			if len(moved) == 0 {
 				maps.Copy(moved, sub.Starts)
 			}
 			moved[start.Partition], sub.Starts = catalog.Start{Offset: start.Offset, Reset: revision}, moved
@@ -185,6 +187,24 @@ func (s *Service) subscribe(ctx context.Context, sub *catalog.Subscription, d *c
 		sub.Starts[c.Partition] = catalog.Start{Offset: c.To, Reset: revision}
 	}
 	return err
+}
+
+// checkStart validates a start, and extends sub if it names a partition that was just added.
+func (s *Service) checkStart(ctx context.Context, sub *catalog.Subscription, start core.PartitionOffset, revision int64) error {
+	if int(start.Partition) >= sub.Partitions {
+		t, err := s.cfg.Topics.Find(ctx, sub.Topic)
+		if err != nil {
+			return err
+		}
+		if _, err := s.cfg.Topics.FindPartition(ctx, t, start.Partition); err != nil {
+			return err
+		}
+		s.follow(sub, revision)
+	}
+	if start.Partition < 0 || int(start.Partition) >= sub.Partitions || start.Offset < 0 {
+		return fmt.Errorf("%w start: %s has no offset %d in partition %d", topology.ErrInvalid, sub.Topic, start.Offset, start.Partition)
+	}
+	return nil
 }
 
 // follow updates sub if its topic has grown or was created again, and reports whether it has. The

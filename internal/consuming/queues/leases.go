@@ -89,6 +89,7 @@ func (tk *take) fromAll(ctx context.Context, partitions []core.PartitionLease) (
 func (s *Service) SettleOffsets(ctx context.Context, _ core.Caller, queue string, holder core.LeaseHolder, partitions []core.PartitionSettlement) {
 	ctx, cancel := context.WithTimeout(ctx, call.Timeout)
 	defer cancel()
+	var lookup core.PartitionLookup
 	changes, applied := make([]pending, len(partitions)), make([]bool, len(partitions))
 	for i := range partitions {
 		p := &partitions[i]
@@ -99,8 +100,8 @@ func (s *Service) SettleOffsets(ctx context.Context, _ core.Caller, queue string
 		if p.Err == nil {
 			t, p.Err = s.topic(ctx, topicRef{TopicID: p.TopicID})
 		}
-		if p.Err == nil && (p.Partition < 0 || int(p.Partition) >= t.Partitions) {
-			p.Err = topology.ErrUnknownTopic
+		if p.Err == nil {
+			p.Err = lookup.Resolve(ctx, s.cfg.Topics, t, p.Partition)
 		}
 		if p.Err == nil {
 			changes[i] = s.submitTo(ctx, t, p.Partition, queue, func(_ *ledger.Machine, q *ledger.Queue) {

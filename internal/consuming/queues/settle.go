@@ -199,8 +199,12 @@ func (s *Service) Redeliver(ctx context.Context, queue string, r topology.Redeli
 		return err
 	case !slices.Contains(q.Topics, r.Topic):
 		return fmt.Errorf("%w: queue %q does not read topic %q", topology.ErrConflict, queue, r.Topic)
-	case r.Partition < 0 || int(r.Partition) >= t.Partitions || r.Offset < 0:
+	case r.Offset < 0:
 		return fmt.Errorf("%w record: %s has no offset %d in partition %d", topology.ErrInvalid, r.Topic, r.Offset, r.Partition)
+	}
+	t, err = s.cfg.Topics.FindPartition(ctx, t, r.Partition)
+	if err != nil {
+		return err
 	}
 	lost, err := s.settleAll(ctx, call.Idempotent, settleRequest{Queue: queue, Redeliver: true}, []receipt{{t.Log(r.Partition), ledger.Ref{Offset: r.Offset}}})
 	if err == nil && len(lost) > 0 {

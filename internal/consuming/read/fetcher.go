@@ -17,15 +17,20 @@ func (s *Service) FindTopic(ctx context.Context, _ core.Caller, topic string) (t
 	return s.cluster.FindTopic(ctx, topic)
 }
 
+// FindPartition implements core.Fetcher.
+func (s *Service) FindPartition(ctx context.Context, _ core.Caller, t topology.Topic, p topology.Partition) (topology.Topic, error) {
+	return s.cluster.Topics.FindPartition(ctx, t, p)
+}
+
 // Fetch implements core.Fetcher.
 func (s *Service) Fetch(ctx context.Context, c core.Caller, q core.FetchRequest, respond core.Responder[core.FetchResult]) error {
 	ctx = core.WithCaller(ctx, c)
 	received := time.Now()
 	q.Clamp(s.Limits)
-	t, p := q.Topic, q.Partition
-	if err := CheckPartitions(&t, p); err != nil {
+	if err := s.findPartitions(ctx, &q.Topic, q.Partition); err != nil {
 		return err
 	}
+	t, p := q.Topic, q.Partition
 	if err := s.CheckClock(q.Start.RecordTime); err != nil {
 		return err
 	}
@@ -62,7 +67,7 @@ func (s *Service) Fetch(ctx context.Context, c core.Caller, q core.FetchRequest,
 
 // ListOffsets implements core.Fetcher.
 func (s *Service) ListOffsets(ctx context.Context, c core.Caller, t topology.Topic, partitions []topology.Partition, start core.Start) (list []core.PartitionPosition, _ error) {
-	if err := CheckPartitions(&t, partitions...); err != nil {
+	if err := s.findPartitions(ctx, &t, partitions...); err != nil {
 		return nil, err
 	}
 	ctx = core.WithCaller(ctx, c)
@@ -167,12 +172,14 @@ func (s *Service) fetchFromLeader(ctx context.Context, q core.FetchRequest, resp
 	return true, nil
 }
 
-// CheckPartitions returns topology.ErrInvalid unless t has all of the given partitions.
-func CheckPartitions(t *topology.Topic, partitions ...topology.Partition) error {
+// findPartitions updates t until it has all of the given partitions; see core.PartitionFinder.
+func (s *Service) findPartitions(ctx context.Context, t *topology.Topic, partitions ...topology.Partition) error {
 	for _, p := range partitions {
-		if p < 0 || int(p) >= t.Partitions {
-			return fmt.Errorf("%w partition %d: topic %q has partitions 0 to %d", topology.ErrInvalid, p, t.Name, t.Partitions-1)
+		current, err := s.cluster.Topics.FindPartition(ctx, *t, p)
+		if err != nil {
+			return err
 		}
+		*t = current
 	}
 	return nil
 }

@@ -38,7 +38,7 @@ type Stream struct {
 
 // OpenStream validates q and admits a stream. The caller must call its ReleaseSlot.
 func (s *Service) OpenStream(c core.Caller, q *core.StreamRequest, sink core.StreamSink) (*Stream, error) {
-	if err := cmp.Or(CheckPartitions(&q.Topic, q.Partitions...), s.CheckClock(q.Start.RecordTime)); err != nil {
+	if err := s.CheckClock(q.Start.RecordTime); err != nil {
 		return nil, err
 	}
 	if len(q.Partitions) > s.cfg.Streams.Partitions {

@@ -229,6 +229,9 @@ func (f *partitionStream) AppendID(b []byte) []byte {
 // Stream implements core.Streams for a request without a group.
 func (s *Service) Stream(ctx context.Context, c core.Caller, q core.StreamRequest, sink core.StreamSink) error {
 	ctx = core.WithCaller(ctx, c)
+	if err := s.findStreamPartitions(ctx, &q); err != nil {
+		return err
+	}
 	st, err := s.OpenStream(c, &q, sink)
 	if err != nil {
 		return err
@@ -244,6 +247,27 @@ func (s *Service) Stream(ctx context.Context, c core.Caller, q core.StreamReques
 		f.sources[i] = s.cluster.Self
 	}
 	st.CountEnd(st.Run(ctx, f, false, f.loops))
+	return nil
+}
+
+// findStreamPartitions updates q.Topic until it has the partitions that q names. A stream of all
+// partitions names those of its resumed position: one that it added later would start over.
+func (s *Service) findStreamPartitions(ctx context.Context, q *core.StreamRequest) error {
+	if !q.AllPartitions || q.Resume == nil {
+		return s.findPartitions(ctx, &q.Topic, q.Partitions...)
+	}
+	for _, position := range q.Resume.Partitions {
+		err := s.findPartitions(ctx, &q.Topic, position.Partition)
+		if errors.Is(err, topology.ErrInvalid) {
+			break // the stream ignores positions in partitions that it does not read
+		}
+		if err != nil {
+			return err
+		}
+	}
+	for p := len(q.Partitions); p < q.Topic.Partitions; p++ {
+		q.Partitions = append(q.Partitions, topology.Partition(p))
+	}
 	return nil
 }
 
@@ -344,6 +368,11 @@ func (s *Service) FetchEvents(ctx context.Context, c core.Caller, r core.EventsR
 	ctx = core.WithCaller(ctx, c)
 	r.Clamp(core.FetchLimits{Wait: StreamWait, MaxBytes: StreamBatch})
 	t := &r.Topic
+	for _, position := range r.Partitions {
+		if err := s.findPartitions(ctx, t, position.Partition); err != nil {
+			return err
+		}
+	}
 	wake, stop := s.Reader.WatchTopic(t.ID)
 	defer stop()
 	timeout := time.NewTimer(r.Wait)

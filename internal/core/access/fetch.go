@@ -19,6 +19,13 @@ func (w fetcher) FindTopic(ctx context.Context, c core.Caller, name string) (top
 	return w.next.FindTopic(ctx, c, name)
 }
 
+func (w fetcher) FindPartition(ctx context.Context, c core.Caller, t topology.Topic, p topology.Partition) (topology.Topic, error) {
+	if err := w.g.Authorize(c, core.OpDescribe, core.ResourceTopic, t.Name); err != nil {
+		return topology.Topic{}, err
+	}
+	return w.next.FindPartition(ctx, c, t, p)
+}
+
 func (w fetcher) Fetch(ctx context.Context, c core.Caller, r core.FetchRequest, respond core.Responder[core.FetchResult]) error {
 	check := func() error { return w.g.authorizeRead(c, r.Topic.Name) }
 	return whilePermitted(ctx, check, func(ctx context.Context) error {

@@ -23,6 +23,7 @@ func TestNewChecksItsConfig(t *testing.T) {
 	d := newDisk()
 	for name, change := range map[string]func(*topics.Config){
 		"no log":               func(c *topics.Config) { c.Log = nil },
+		"no peers":             func(c *topics.Config) { c.Peers = nil },
 		"too many partitions":  func(c *topics.Config) { c.Defaults.Partitions = 12289 },
 		"impossible retention": func(c *topics.Config) { c.Defaults.Config.RetentionMS = new(int64(0)) },
 	} {
@@ -451,7 +452,11 @@ func TestDamagedLog(t *testing.T) {
 	})
 	t.Run("without a view the rest is read", func(t *testing.T) {
 		d.kv = map[string][]byte{}
-		if got := len(open(t, d).List()); got != 4 {
+		c := open(t, d)
+		if err := c.CatchUp(bg(t)); err != nil { // only a leader skips lost records
+			t.Fatal(err)
+		}
+		if got := len(c.List()); got != 4 {
 			t.Errorf("%d topics", got)
 		}
 	})
@@ -493,13 +498,12 @@ func TestDamagedLog(t *testing.T) {
 			}
 			return nil
 		})
-		cfg := d.config()
-		c, err := topics.New(cfg)
-		if err != nil {
-			t.Fatal(err)
+		c := open(t, d)
+		if _, ok := c.Lookup(names[2]); !ok {
+			t.Error("a topic of the view is gone")
 		}
-		if err := c.Load(bg(t)); !errors.Is(err, topology.ErrUnavailable) {
-			t.Errorf("Load: %v", err)
+		if err := c.Delete(bg(t), names[2]); !errors.Is(err, topology.ErrUnavailable) {
+			t.Errorf("Delete: %v", err)
 		}
 	})
 }

@@ -19,7 +19,7 @@ var errBehind = fmt.Errorf("%w: this broker has not caught up with the topic met
 // view may lack some: it is not synced to disk, and misses what happened during the downtime.
 func (c *Catalogue) CatchUp(ctx context.Context) error {
 	behind := func(p *partition) bool { return !p.caughtUp.Load() }
-	if c.cfg.singleNode() || !slices.ContainsFunc(c.view.partitions, behind) {
+	if !slices.ContainsFunc(c.view.partitions, behind) {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, c.cfg.HoldTimeout)

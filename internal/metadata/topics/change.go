@@ -43,11 +43,8 @@ func (c *Catalogue) Delete(ctx context.Context, name string) error {
 }
 
 // lead executes r as the leader of the name. A result without a write is not fenced by a seal, so a
-// quorum must confirm that no successor could have created or deleted the topic (P12).
+// quorum must confirm that no successor could have created, grown or deleted the topic (P12).
 func (w *writer) lead(ctx context.Context, r request) (result, error) {
-	if w.cfg.singleNode() {
-		return w.execute(ctx, r)
-	}
 	received := time.Now()
 	start := w.view.partitionOf(r.Name).token()
 	version, err := w.cfg.Leadership.Lead(start)
@@ -55,7 +52,10 @@ func (w *writer) lead(ctx context.Context, r request) (result, error) {
 		return result{}, fmt.Errorf("%s topic %q: %w", r.Op, r.Name, err)
 	}
 	res, err := w.execute(ctx, r)
-	if isRejection(err) || err == nil && (r.Op == opCreate || r.Op == opImport) && !res.IsNew {
+	mayCreate := r.Op == opCreate || r.Op == opImport
+	existed := err == nil && mayCreate && !res.IsNew
+	lacksPartition := err == nil && res.Partitions < r.MinPartitions
+	if isRejection(err) || existed || lacksPartition {
 		if err := w.cfg.Leadership.Confirm(ctx, start, received); err != nil {
 			return result{}, fmt.Errorf("%s topic %q: %w", r.Op, r.Name, err)
 		}

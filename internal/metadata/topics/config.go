@@ -75,8 +75,8 @@ type Defaults struct {
 	Partitioner topology.Partitioner
 }
 
-// Config configures a Catalogue. Log, Appender, KV and Data are required; any other zero field
-// selects its default. Without both Peers and Leadership, the catalogue runs as a single node.
+// Config configures a Catalogue. Log, Appender, KV, Data, Peers and Leadership are required; any
+// other zero field selects its default.
 type Config struct {
 	Log        Log
 	Appender   Appender
@@ -122,8 +122,8 @@ func (c *Config) setDefaults() error {
 	if c.Log == nil || c.Appender == nil || c.KV == nil || c.Data == nil {
 		return errors.New("topics: Log, Appender, KV and Data are required")
 	}
-	if (c.Peers == nil) != (c.Leadership == nil) {
-		return errors.New("topics: Peers and Leadership must be set together")
+	if c.Peers == nil || c.Leadership == nil {
+		return errors.New("topics: Peers and Leadership are required")
 	}
 	c.Defaults.Partitions = cmp.Or(max(c.Defaults.Partitions, 0), topology.DefaultPartitions(1))
 	if err := topology.CheckPartitions(c.Defaults.Partitions); err != nil {
@@ -165,8 +165,6 @@ func (c *Config) setDefaults() error {
 	}
 	return topology.CheckTopicConfig(c.Defaults.Config, c.MaxRecordBytes)
 }
-
-func (c *Config) singleNode() bool { return c.Peers == nil }
 
 // now returns the time for a topic's Created and Updated fields.
 func (c *Config) now() time.Time { return c.Now().UTC().Truncate(time.Millisecond) }

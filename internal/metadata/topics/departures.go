@@ -53,7 +53,7 @@ func (d *departures) observe() (keepBefore time.Time, _ error) {
 	defer d.mu.Unlock()
 	size, now := d.cfg.Brokers(), d.cfg.now()
 	leaving := size < d.record.Brokers ||
-		!d.cfg.singleNode() && slices.ContainsFunc(d.cfg.Peers.Live(), func(o topology.Ordinal) bool { return int(o) >= size })
+		slices.ContainsFunc(d.cfg.Peers.Live(), func(o topology.Ordinal) bool { return int(o) >= size })
 	if leaving && d.record.KeepBefore.Before(now.Add(clockMargin)) {
 		d.record.KeepBefore, d.stored = now.Add(2*clockMargin), false
 	}

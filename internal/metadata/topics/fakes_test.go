@@ -270,7 +270,23 @@ func (d *disk) produce(id uuid.UUID) {
 }
 
 func (d *disk) config() topics.Config {
-	return topics.Config{Log: d, Appender: d, KV: d, Data: d, AutoCreate: true}
+	return topics.Config{
+		Log: d, Appender: d, KV: d, Data: d, Peers: soleBroker{}, Leadership: soleBroker{}, AutoCreate: true,
+		HoldTimeout: time.Nanosecond, // tests see the result of the first attempt
+	}
+}
+
+// soleBroker is a cluster of one, which has led every range from the start.
+type soleBroker struct{}
+
+func (soleBroker) Live() []topology.Ordinal                                  { return nil }
+func (soleBroker) Lead(token.Token) (topology.Version, error)                { return 1, nil }
+func (soleBroker) Leader(token.Token) (topology.Ordinal, error)              { return 0, nil }
+func (soleBroker) Confirm(context.Context, token.Token, time.Time) error     { return nil }
+func (soleBroker) Begin(topology.LogID, token.Token) (topology.Offset, bool) { return 0, true }
+
+func (soleBroker) Call(context.Context, topology.Ordinal, string, []byte) ([]byte, error) {
+	return nil, topology.ErrUnavailable
 }
 
 // open loads a catalogue over d.

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/interbroker/call"
 )
@@ -21,11 +22,28 @@ func (c *Catalogue) Find(ctx context.Context, name string) (topology.Topic, erro
 	if err := topology.CheckTopicName(name, true); err != nil {
 		return topology.Topic{}, err
 	}
-	if c.cfg.singleNode() && c.view.loaded.Load() {
-		return topology.Topic{}, errUnknownTopic(name)
-	}
 	res, err := c.router.do(ctx, request{Op: opFind, Name: name})
 	return res.Topic, err
+}
+
+// FindPartition implements core.PartitionFinder.
+func (c *Catalogue) FindPartition(ctx context.Context, t topology.Topic, p topology.Partition) (topology.Topic, error) {
+	if int(p) < t.Partitions || topology.IsInternalTopic(t.Name) { // internal topics never grow
+		return t, core.CheckPartition(&t, p)
+	}
+	if known, ok := c.Lookup(t.Name); ok && known.ID == t.ID && int(p) < known.Partitions {
+		return known, nil
+	}
+	res, err := c.router.do(ctx, request{Op: opFind, Name: t.Name, MinPartitions: int(p) + 1})
+	switch {
+	case errors.Is(err, topology.ErrUnknownTopic):
+		return t, err
+	case err != nil:
+		return t, fmt.Errorf("%w: cannot confirm whether topic %q has partition %d: %v", topology.ErrUnavailable, t.Name, p, err)
+	case res.ID != t.ID: // a retry finds the new topic
+		return t, fmt.Errorf("%w: topic %q was deleted and created again", topology.ErrUnavailable, t.Name)
+	}
+	return res.Topic, core.CheckPartition(&res.Topic, p)
 }
 
 // Renew returns the topic that now has the name of t, after a peer has reported t as deleted. It
@@ -35,7 +53,7 @@ func (c *Catalogue) Renew(ctx context.Context, t *topology.Topic) (topology.Topi
 		return now, nil
 	}
 	res, err := c.router.do(ctx, request{Op: opFind, Name: t.Name})
-	if !errors.Is(err, topology.ErrUnknownTopic) || c.cfg.singleNode() {
+	if !errors.Is(err, topology.ErrUnknownTopic) {
 		return res.Topic, err
 	}
 	for _, peer := range c.cfg.Peers.Live() { // fetch the tombstone, so that Ensure can create the name again
@@ -63,11 +81,6 @@ func (c *Catalogue) EnsureWith(ctx context.Context, name string, cfg topology.To
 	}
 	if t, ok := c.Lookup(name); ok {
 		return t, nil
-	}
-	if c.cfg.singleNode() && c.cfg.AutoCreate {
-		return c.findOrCreate(ctx, name, cfg)
-	} else if c.cfg.singleNode() {
-		return topology.Topic{}, errNoAutoCreate(name)
 	}
 	c.mu.Lock() // concurrent calls for one name share a request to its leader
 	f := c.ensuring[name]
@@ -120,7 +133,7 @@ func errNoAutoCreate(name string) error {
 // Learn asks the peers for an unknown topic ID in the background. It drops the request if the queue
 // is full, or if the ID was requested within the last second.
 func (c *Catalogue) Learn(id uuid.UUID) {
-	if c.cfg.singleNode() || c.Known(id) != Unknown {
+	if c.Known(id) != Unknown {
 		return
 	}
 	select {
@@ -132,7 +145,7 @@ func (c *Catalogue) Learn(id uuid.UUID) {
 // Fetch returns once the view has a topic or tombstone with that ID. It asks the leader of name, if
 // one is given, and then the peers. It returns topology.ErrUnknownTopic if none of them knows the ID.
 func (c *Catalogue) Fetch(ctx context.Context, id uuid.UUID, name string) error {
-	if c.Known(id) != Unknown || c.cfg.singleNode() {
+	if c.Known(id) != Unknown {
 		return nil
 	}
 	if name != "" {

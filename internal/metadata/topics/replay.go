@@ -28,10 +28,6 @@ func (v *view) loadPartition(ctx context.Context, p *partition) error {
 		}
 	}
 	p.floor = min(p.floor, p.applied) // rewind does not store the floor
-	if v.cfg.singleNode() {
-		v.rewind(p, v.cfg.Log.Info(p.log()).HighWatermark)
-		return v.replay(ctx, p, true)
-	}
 	if err := v.replay(ctx, p, false); err != nil && ctx.Err() != nil {
 		return err
 	}
@@ -41,9 +37,6 @@ func (v *view) loadPartition(ctx context.Context, p *partition) error {
 // prepare replays the whole log of p, so that its leader can decide a change. A new leader must first
 // have every record below the start of its generation (T1).
 func (v *view) prepare(ctx context.Context, p *partition) error {
-	if v.cfg.singleNode() {
-		return v.replay(ctx, p, true)
-	}
 	version, err := v.cfg.Leadership.Lead(p.token())
 	if err != nil {
 		return fmt.Errorf("change topics of %s: %w", p.log(), err)

@@ -41,6 +41,9 @@ type request struct {
 	Patch      topology.TopicPatch  `json:"patch"`
 	Principal  string               `json:"principal,omitempty"` // of a creation; ignored below Level4
 
+	// MinPartitions makes opFind confirm a lower count with a quorum. Releases up to 0.4.0 ignore it.
+	MinPartitions int `json:"minPartitions,omitempty"`
+
 	// Import is the state of a new topic, or the one that opImport expects.
 	Import topology.TopicImport `json:"import,omitzero"`
 	ID     uuid.UUID            `json:"id,omitzero"`     // of the topic that opImport or opMargin expects; for opCreate, of the request
@@ -66,9 +69,6 @@ func (rt *router) do(ctx context.Context, r request) (res result, _ error) {
 	if !rt.view.loaded.Load() {
 		return result{}, errNotLoaded
 	}
-	if rt.cfg.singleNode() {
-		return rt.attempt(ctx, r)
-	}
 	kind := call.Idempotent
 	if r.Op == opFind {
 		kind = call.Read
@@ -86,9 +86,6 @@ func (rt *router) do(ctx context.Context, r request) (res result, _ error) {
 func (rt *router) attempt(ctx context.Context, r request) (result, error) {
 	if err := rt.cfg.checkLevel(r); err != nil {
 		return result{}, err
-	}
-	if rt.cfg.singleNode() {
-		return rt.writer.lead(ctx, r)
 	}
 	start := rt.view.partitionOf(r.Name).token()
 	if _, err := rt.cfg.Leadership.Lead(start); err == nil {

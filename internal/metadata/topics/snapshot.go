@@ -49,10 +49,8 @@ func (s *snapshotter) snapshotAll(ctx context.Context) {
 }
 
 func (s *snapshotter) snapshot(ctx context.Context, p *partition) error {
-	if !s.cfg.singleNode() {
-		if _, err := s.cfg.Leadership.Lead(p.token()); err != nil {
-			return nil
-		}
+	if _, err := s.cfg.Leadership.Lead(p.token()); err != nil {
+		return nil
 	}
 	var request releaseRequest
 	var entries, records int
@@ -141,13 +139,10 @@ const maxReleaseIDs = 4096
 
 // releasedByAll returns the tombstones of r that no broker needs. All members must respond.
 func (s *snapshotter) releasedByAll(ctx context.Context, r releaseRequest) (map[uuid.UUID]bool, error) {
-	var peers []topology.Ordinal
-	if !s.cfg.singleNode() {
-		peers = s.cfg.Peers.Live()
-		members := slices.DeleteFunc(slices.Clone(peers), func(o topology.Ordinal) bool { return int(o) >= s.cfg.Brokers() })
-		if len(members) < s.cfg.Brokers()-1 {
-			return nil, fmt.Errorf("%w: a broker is down", topology.ErrUnavailable)
-		}
+	peers := s.cfg.Peers.Live()
+	members := slices.DeleteFunc(slices.Clone(peers), func(o topology.Ordinal) bool { return int(o) >= s.cfg.Brokers() })
+	if len(members) < s.cfg.Brokers()-1 {
+		return nil, fmt.Errorf("%w: a broker is down", topology.ErrUnavailable)
 	}
 	ctx, cancel := context.WithTimeout(ctx, s.cfg.DigestInterval)
 	defer cancel()

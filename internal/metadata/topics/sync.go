@@ -63,7 +63,7 @@ func (s *syncer) broadcast(ctx context.Context, changed []topology.Topic) {
 			entries = append(entries, e)
 		}
 	}
-	if s.cfg.singleNode() || len(entries) == 0 {
+	if len(entries) == 0 {
 		return
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), s.cfg.TellTimeout)
@@ -104,7 +104,7 @@ func (s *syncer) replayFollowed(ctx context.Context) {
 
 // eachPartition locks and visits the partitions that this broker leads, or those that it does not.
 func (s *syncer) eachPartition(ctx context.Context, led bool, failure string, visit func(*partition) error) {
-	if s.cfg.singleNode() || !s.view.loaded.Load() {
+	if !s.view.loaded.Load() {
 		return
 	}
 	for _, p := range s.view.partitions {
@@ -121,7 +121,7 @@ func (s *syncer) eachPartition(ctx context.Context, led bool, failure string, vi
 
 // compareAll compares each partition that is led elsewhere with its leader, or else with any peer.
 func (s *syncer) compareAll(ctx context.Context) {
-	if s.cfg.singleNode() || !s.view.loaded.Load() {
+	if !s.view.loaded.Load() {
 		return
 	}
 	live := s.cfg.Peers.Live()

@@ -176,7 +176,7 @@ func (w *writer) write(ctx context.Context, p *partition, topics []topology.Topi
 // applyWritten applies the records that were appended at the given offset.
 func (w *writer) applyWritten(ctx context.Context, p *partition, at topology.Offset, topics []topology.Topic) error {
 	if at != p.applied { // an earlier write with an unknown outcome succeeded
-		err := w.view.replay(ctx, p, w.cfg.singleNode())
+		err := w.view.replay(ctx, p, false)
 		if err == nil && p.applied < at+topology.Offset(len(topics)) {
 			err = fmt.Errorf("offset %d of %s is not readable", p.applied, p.log())
 		}

@@ -119,10 +119,10 @@ func parseClock(r *core.Start, q url.Values) error {
 	return nil
 }
 
-// parsePartition parses the number of a partition of t.
+// parsePartition parses the number of a partition of t. It may exceed the count that this broker knows.
 func parsePartition(text string, t *topology.Topic) (topology.Partition, error) {
 	n, err := strconv.ParseUint(text, 10, 31)
-	if err != nil || int(n) >= t.Partitions {
+	if err != nil {
 		return 0, fmt.Errorf("%w partition %q: topic %q has partitions 0 to %d", topology.ErrInvalid, text, t.Name, t.Partitions-1)
 	}
 	return topology.Partition(n), nil

@@ -135,7 +135,7 @@ func (a *API) servePeerStream(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	if n := len(id.Partitions); id.Group || id.Topic != core.TopicPrefix(t.ID) || n > 0 && int(id.Partitions[n-1].Partition) >= t.Partitions {
+	if id.Group || id.Topic != core.TopicPrefix(t.ID) {
 		return fmt.Errorf("%w stream position: does not belong to topic %q", topology.ErrInvalid, t.Name)
 	}
 	limits, err := parseLimits(q)

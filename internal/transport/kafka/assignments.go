@@ -73,11 +73,12 @@ func (a topicsAPI) alterPartitionReassignments(ctx context.Context, c *call, req
 		resp.ErrorCode = kerr.ClusterAuthorizationFailed.Code
 		return resp
 	}
+	var lookup core.PartitionLookup
 	outcome := func(t *topology.Topic, p kmsg.AlterPartitionAssignmentsRequestTopicPartition) error {
-		switch {
-		case p.Partition < 0 || int(p.Partition) >= t.Partitions:
-			return kerr.UnknownTopicOrPartition
-		case p.Replicas == nil: // a cancellation
+		if err := a.cfg.resolvePartition(ctx, c, &lookup, t, p.Partition); err != nil {
+			return err
+		}
+		if p.Replicas == nil { // a cancellation
 			return kerr.NoReassignmentInProgress
 		}
 		route, ok := a.cfg.Cluster.Route(t.PartitionToken(topology.Partition(p.Partition)))

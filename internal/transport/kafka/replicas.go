@@ -38,9 +38,9 @@ func (a replicasAPI) listPartitionReassignments(_ context.Context, c *call, _ *k
 // list of elections that it started, which is empty.
 func (a replicasAPI) electLeaders(ctx context.Context, c *call, req *kmsg.ElectLeadersRequest) kmsg.Response {
 	brokers, cutOff := a.cfg.Cluster.Brokers(), a.cfg.Cluster.CutOff()
-	outcome := func(t *topology.Topic, p int32) error {
-		if p < 0 || int(p) >= t.Partitions {
-			return kerr.UnknownTopicOrPartition
+	outcome := func(ctx context.Context, lookup *core.PartitionLookup, t *topology.Topic, p int32) error {
+		if err := a.cfg.resolvePartition(ctx, c, lookup, t, p); err != nil {
+			return err
 		}
 		route, ok := a.cfg.Cluster.Route(t.PartitionToken(topology.Partition(p)))
 		if !ok || cutOff || !slices.ContainsFunc(brokers, func(b Broker) bool { return b.Ordinal == route.Generation.Leader }) {
@@ -51,9 +51,10 @@ func (a replicasAPI) electLeaders(ctx context.Context, c *call, req *kmsg.ElectL
 	name := func(t kmsg.ElectLeadersRequestTopic) string { return t.Topic }
 	results := eachResource(ctx, req.Topics, name, func(ctx context.Context, in kmsg.ElectLeadersRequestTopic, err error) kmsg.ElectLeadersResponseTopic {
 		t, findErr := a.cfg.findTopic(ctx, c, in.Topic)
+		var lookup core.PartitionLookup
 		out := kmsg.ElectLeadersResponseTopic{Topic: in.Topic}
 		for _, p := range in.Partitions {
-			code := topicAdminErrors.code(cmp.Or(err, findErr, outcome(&t, p)))
+			code := topicAdminErrors.code(cmp.Or(err, findErr, outcome(ctx, &lookup, &t, p)))
 			out.Partitions = append(out.Partitions, kmsg.ElectLeadersResponseTopicPartition{Partition: p, ErrorCode: code})
 		}
 		return out

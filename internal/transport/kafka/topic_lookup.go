@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"context"
+	"errors"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -32,6 +33,25 @@ func (cfg *Config) findExistingTopic(ctx context.Context, c *call, name string) 
 		return topology.Topic{}, withCode(kerr.UnknownTopicOrPartition, err)
 	}
 	return cfg.findTopic(ctx, c, name)
+}
+
+// partitionFinder is a core.PartitionFinder with the permissions of one caller.
+type partitionFinder struct {
+	fetcher core.Fetcher
+	caller  core.Caller
+}
+
+func (f partitionFinder) FindPartition(ctx context.Context, t topology.Topic, p topology.Partition) (topology.Topic, error) {
+	return f.fetcher.FindPartition(ctx, f.caller, t, p)
+}
+
+// resolvePartition is lookup.Resolve for a topic that findTopic has returned to c.
+func (cfg *Config) resolvePartition(ctx context.Context, c *call, lookup *core.PartitionLookup, t *topology.Topic, p int32) error {
+	err := lookup.Resolve(ctx, partitionFinder{cfg.Core.Fetcher, c.caller}, t, topology.Partition(p))
+	if errors.Is(err, topology.ErrUnknownTopic) {
+		return kerr.UnknownTopicOrPartition
+	}
+	return err
 }
 
 // offsetsTopic describes the coordinators' log, which Kafka clients expect to find as an internal

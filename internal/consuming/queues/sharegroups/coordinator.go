@@ -35,6 +35,7 @@ type Queues interface {
 type Config struct {
 	Queues      Queues
 	LookUpTopic func(name string) (topology.Topic, bool)
+	Partitions  core.PartitionFinder
 	Members     *fair.Pool // in bytes
 }
 
@@ -139,12 +140,21 @@ func (co *Coordinator) AlterOffsets(ctx context.Context, c core.Caller, group st
 		return errHasMembers
 	}
 	change := core.QueueChange{Name: group, Mode: core.QueueEnsure, Kafka: true}
+	var lookup core.PartitionLookup
 	for i := range offsets {
 		o := &offsets[i]
-		switch t, ok := co.lookUp(o.Topic); {
-		case o.Err != nil:
-		case !ok || o.Partition < 0 || int(o.Partition) >= t.Partitions:
+		if o.Err != nil {
+			continue
+		}
+		err := topology.ErrUnknownTopic
+		if t, ok := co.lookUp(o.Topic); ok {
+			err = lookup.Resolve(ctx, co.cfg.Partitions, &t, o.Partition)
+		}
+		switch {
+		case errors.Is(err, topology.ErrUnknownTopic):
 			o.Err = topology.ErrUnknownTopic
+		case err != nil:
+			return err
 		case o.Offset < 0:
 			o.Err = core.Invalid("start offset %d: must not be negative", o.Offset)
 		default:
