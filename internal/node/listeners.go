@@ -78,8 +78,9 @@ func (n *node) openListeners() (err error) {
 	} {
 		s, err := httpd.New(httpd.Config{
 			Name: l.name, Addr: n.cfg.Addr(*l.port), Sockets: n.sockets(l.setting), Wrap: l.wrap, TLS: n.tls.forListener(l.name),
-			Handler:        httpd.RequireCluster(n.owner.ClusterID, handlers[l.router]),
-			MaxConnections: n.cfg.MaxConnections, ConnLimit: l.connLimit, Pools: n.listeners.pools.http, DrainTimeout: n.cfg.ShutdownTimeout,
+			Handler:         httpd.RequireCluster(n.owner.ClusterID, handlers[l.router]),
+			SkipProxyHeader: l.router == metrics,
+			MaxConnections:  n.cfg.MaxConnections, ConnLimit: l.connLimit, Pools: n.listeners.pools.http, DrainTimeout: n.cfg.ShutdownTimeout,
 			// A connection-scoped consumer must keep its connection until its session expires.
 			IdleTimeout: max(2*time.Minute, n.cfg.ConsumerIdleTimeout+10*time.Second),
 			Logger:      n.log, Registerer: n.registry,

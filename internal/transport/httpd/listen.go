@@ -61,6 +61,9 @@ type countedConn struct {
 	lost    atomic.Bool // at the close there was more than the client had confirmed
 
 	closing sync.Once // sets lost
+
+	begun  bool   // the first bytes have arrived; owned by the reader, like unread
+	unread []byte // those of them that Read has not returned yet
 }
 
 // RemoteAddr implements net.Conn.

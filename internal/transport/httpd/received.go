@@ -9,7 +9,7 @@ import (
 
 // Read counts pending input, and remembers that the client has cut the connection instead of closing it.
 func (c *countedConn) Read(b []byte) (int, error) {
-	n, err := c.TCPConn.Read(b)
+	n, err := c.readSocket(b)
 	c.pending.Received(n)
 	if !c.s.cfg.TLS.Enabled() {
 		c.pending.receivedText(b[:n])

@@ -23,6 +23,10 @@ type Config struct {
 	Name    string // of the listener, in logs and metrics: "produce"; default the address
 	Addr    string // host:port to bind; port 0 takes a free one
 	Sockets Sockets
+	// SkipProxyHeader ignores a PROXY header from anyone, instead of rejecting the connection. It is
+	// for a port that both load balancers and others probe.
+	SkipProxyHeader bool
+
 	Handler http.Handler
 	// Wrap replaces the bound listener before it is served, so that another protocol can take connections out of it.
 	// What it hands on must be comparable connections, each closed once. MaxConnections counts below it.

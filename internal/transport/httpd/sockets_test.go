@@ -80,18 +80,39 @@ func TestProxyMustSendAValidHeader(t *testing.T) {
 	if families, err := registry.Gather(); err != nil || int(families[0].Metric[0].Counter.GetValue()) != len(invalid) {
 		t.Errorf("metrics %v, %v", families, err)
 	}
-	if got := exchange(t, addr, proxyV1+proxyV1+plainRequest); strings.Contains(got, "from ") {
+	if got := exchange(t, addr, proxyV1+proxyV1+plainRequest); strings.Contains(got, "200 OK") {
 		t.Errorf("a client's own header: %q", got)
 	}
 }
 
 func TestOthersCannotSendAProxyHeader(t *testing.T) {
 	addr := behindProxy(t, "127.0.0.2/32", nil)
-	if got := exchange(t, addr, proxyV1+plainRequest); strings.Contains(got, "from ") {
-		t.Errorf("with a header: %q", got)
+	for _, header := range []string{proxyV1, signatureV2 + "\x21\x11\x00\x0c" + addressesV2} {
+		got := exchange(t, addr, header+plainRequest)
+		if !strings.Contains(got, "proxy-protocol-from does not apply") || strings.Contains(got, "200 OK") {
+			t.Errorf("with the header %q: %q", header, got)
+		}
 	}
 	if got := exchange(t, addr, plainRequest); !strings.Contains(got, "from 127.0.0.1:") {
 		t.Errorf("without a header: %q", got)
+	}
+}
+
+func TestSkippedProxyHeaderChangesNoAddress(t *testing.T) {
+	addr := start(t, httpd.Config{
+		Handler:         http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { io.WriteString(w, "from "+r.RemoteAddr) }),
+		SkipProxyHeader: true,
+	}).Addr()
+	for _, pieces := range [][]string{
+		{plainRequest},
+		{proxyV1 + plainRequest},
+		{proxyV1, plainRequest},
+		{signatureV2 + "\x20\x00\x00\x00" + plainRequest},
+		{signatureV2, "\x21\x11\x00\x0c", addressesV2 + plainRequest},
+	} {
+		if got := exchange(t, addr, pieces...); !strings.Contains(got, "from 127.0.0.1:") {
+			t.Errorf("%q: %q", pieces, got)
+		}
 	}
 }
 
