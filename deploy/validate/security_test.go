@@ -37,8 +37,8 @@ const existing = "adminSecret: a, tlsSecret: b, peerTLSSecret: c"
 // release holds installed objects by the end of their API path, such as "secrets/skein-tls".
 type release map[string]map[string]any
 
-// tryUpgrade renders the chart in dir against a cluster that contains r.
-func (r release) tryUpgrade(t *testing.T, dir, text string) (release, error) {
+// serve starts an API server that contains r.
+func (r release) serve(t *testing.T) apiServer {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 		_, key, _ := strings.Cut(req.URL.Path, "/namespaces/prod/")
 		if r[key] == nil {
@@ -48,8 +48,13 @@ func (r release) tryUpgrade(t *testing.T, dir, text string) (release, error) {
 		w.Header().Set("Content-Type", "application/json")
 		_ = json.NewEncoder(w).Encode(r[key])
 	}))
-	defer server.Close()
-	manifest, err := ChartInCluster(dir, "skein", "prod", values(t, text), apiServer(server.URL))
+	t.Cleanup(server.Close)
+	return apiServer(server.URL)
+}
+
+// tryUpgrade renders the chart in dir against a cluster that contains r.
+func (r release) tryUpgrade(t *testing.T, dir, text string) (release, error) {
+	manifest, err := ChartInCluster(dir, "skein", "prod", values(t, text), r.serve(t))
 	next := release{}
 	for _, o := range objects(t, manifest) {
 		next[strings.ToLower(o.Kind)+"s/"+o.Name] = o.Fields

@@ -142,7 +142,8 @@ kafka:
     enabled: false
     # One Service for the whole cluster, whose brokers relay requests, instead of one per broker.
     relay: false
-    # LoadBalancer or NodePort. With relay also ClusterIP, for kubectl port-forward.
+    # LoadBalancer or NodePort. With relay also ClusterIP, for kubectl port-forward or for an
+    # address inside the cluster that outlasts the pods.
     type: LoadBalancer
     # Where clients reach a broker, as in skein-{ordinal}.example.com. With NodePort, all brokers
     # may share one name or IPv4 address. With relay, one name without {ordinal}.
@@ -172,6 +173,12 @@ spread:
 # Brokers take their zone from the pod's topology.kubernetes.io/zone label. If your Kubernetes does
 # not copy it from the node, let them read the node instead. This creates a ClusterRole.
 zoneFromNode: false
+
+# The id of the brokers' user and group, and of the group that owns the volumes.
+#   auto      65532, or platform for a new installation on OpenShift
+#   platform  omit the ids, for a platform that assigns them, including fsGroup
+#   N         this id
+userID: auto
 
 nodeSelector: {}
 tolerations: []
