@@ -144,19 +144,27 @@ type idleCost struct {
 	cpuPercent          float64       // of one core
 }
 
-func measureIdle(t testing.TB) (c idleCost) {
+// startDev starts `broker dev`, and returns the time until its first record was acknowledged. An empty
+// binary is the broker under test.
+func startDev(t testing.TB, binary string) (b *harness.Broker, firstAck time.Duration) {
 	host := harness.FreeHost(t)
-	b := harness.Start(t, harness.Options{Args: []string{"dev"}, Host: host, NoReady: true, Env: map[string]string{"SKEIN_BIND": host}})
+	b = harness.Start(t, harness.Options{Binary: binary, Args: []string{"dev"}, Host: host, NoReady: true, Env: map[string]string{"SKEIN_BIND": host}})
 	harness.Eventually(t, 10*time.Second, "the first record is acknowledged", func() bool {
 		for range 200 {
 			if status, err := b.Produce("first", "k", `{"a":1}`); err == nil && status == http.StatusOK {
-				c.firstAck = time.Since(b.Started)
+				firstAck = time.Since(b.Started)
 				return true
 			}
 			time.Sleep(2 * time.Millisecond) // the listener is not there yet
 		}
 		return false
 	})
+	return b, firstAck
+}
+
+func measureIdle(t testing.TB) (c idleCost) {
+	b, firstAck := startDev(t, "")
+	c.firstAck = firstAck
 	time.Sleep(5 * time.Second) // what starting costs is over
 	const watched = 20 * time.Second
 	before := b.CPU(t)

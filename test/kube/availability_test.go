@@ -18,10 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-var (
-	maxPause       = flag.Duration("max-pause", 0, "fail if a write takes longer while a majority runs; for a quiet machine")
-	releasedBroker = flag.String("released-broker", "", "executable of release 0.3.0; by default it is built")
-)
+var maxPause = flag.Duration("max-pause", 0, "fail if a write takes longer while a majority runs; for a quiet machine")
 
 func must(t *testing.T, err error) {
 	t.Helper()
@@ -30,12 +27,16 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// startNode keeps the default timeouts only for a measurement. On a busy machine they cause failovers.
+// startNode keeps the brokers' default timeouts, so these tests need the machine to themselves.
 func startNode(t *testing.T) *Node {
-	if *maxPause > 0 {
-		return StartNode(t, 3, nil)
-	}
-	return StartNode(t, 3, map[string]string{"SKEIN_FAILURE_TIMEOUT": "5s", "SKEIN_LEASE": "5s"})
+	return StartNode(t, 3, nil)
+}
+
+// deletePod deletes a pod, and returns the address that it had.
+func (n *Node) deletePod(t *testing.T, i int) string {
+	ip := n.Cluster.Broker(i).Host
+	must(t, n.Plane.call("DELETE", fmt.Sprint(paths["Pod"], "/skein-", i), nil, nil))
+	return ip
 }
 
 func (n *Node) readyPods() []string {
@@ -94,7 +95,7 @@ func testDNSCache(t *testing.T, secured bool) {
 	values := []string{fmt.Sprint("security.enabled=", secured)}
 	n.Plane.Helm(t, Chart(), values...)
 	n.await(t, 3)
-	c := startClients(t, n, secured)
+	c := startClients(t, n, secured, service+":9092")
 	settle := func(step string, replicas int, gone ...string) {
 		t.Helper()
 		n.await(t, replicas, gone...)
@@ -103,13 +104,8 @@ func testDNSCache(t *testing.T, secured bool) {
 			t.Errorf("%s: a write took %s", step, pause)
 		}
 	}
-	deletePod := func(i int) string {
-		ip := n.Cluster.Broker(i).Host
-		must(t, n.Plane.call("DELETE", fmt.Sprint(paths["Pod"], "/skein-", i), nil, nil))
-		return ip
-	}
 	settle("install", 3)
-	settle("a deleted pod", 3, deletePod(1))
+	settle("a deleted pod", 3, n.deletePod(t, 1))
 	before := n.readyPods()
 	n.Plane.Helm(t, Chart(), append(values, "podAnnotations.restarted=once")...)
 	settle("a rollout", 3, before...)
@@ -124,7 +120,7 @@ func testDNSCache(t *testing.T, secured bool) {
 	})
 	settle("the return to names", 3)
 
-	n.await(t, 3, deletePod(0), deletePod(1), deletePod(2))
+	n.await(t, 3, n.deletePod(t, 0), n.deletePod(t, 1), n.deletePod(t, 2))
 	c.advertisedHosts("deleting all pods")
 	c.report("deleting all pods")
 	c.verify()
@@ -138,22 +134,39 @@ func testDNSCache(t *testing.T, secured bool) {
 	}
 }
 
-// The chart and the broker of release 0.3.0 are upgraded under load.
-func TestHelmUpgrade(t *testing.T) {
-	source := fmt.Sprintf("git -C '%s' archive d4824ad0 | tar x", harness.Root())
-	if *releasedBroker == "" {
-		*releasedBroker = filepath.Join(harness.Install(t, source+"; go build -o broker ./cmd/broker"), "broker")
+// With the values in docs/deploying.md, Kafka clients know only the address of a Service. They then
+// need neither DNS nor a dial timeout to find the pods that replace all others.
+func TestStableKafkaAddress(t *testing.T) {
+	n := startNode(t)
+	n.Plane.Helm(t, Chart(), "security.enabled=true", "kafka.external.enabled=true", "kafka.external.relay=true",
+		"kafka.external.type=ClusterIP", "kafka.external.host="+relayService)
+	n.await(t, 3)
+	c := startClients(t, n, true, relayService+":9094")
+	c.report("install")
+	for range 3 {
+		n.await(t, 3, n.deletePod(t, 0), n.deletePod(t, 1), n.deletePod(t, 2))
+		c.report("deleting all pods")
 	}
+	if dials := c.podDials.Load(); dials > 0 {
+		t.Errorf("the clients dialed a pod's own address %d times", dials)
+	}
+	c.verify()
+}
+
+// The chart and the broker of the last release are upgraded under load.
+func TestHelmUpgrade(t *testing.T) {
+	source := harness.ReleasedSource(t, harness.LastRelease)
+	broker := harness.ReleasedBroker(t, harness.LastRelease)
 	for name, secured := range map[string]bool{"plaintext": false, "secured": true} {
 		t.Run(name, func(t *testing.T) {
 			n, security := startNode(t), fmt.Sprint("security.enabled=", secured)
 			n.mu.Lock()
-			n.images["skein:released"] = *releasedBroker
+			n.images["skein:released"] = broker
 			n.mu.Unlock()
-			n.Plane.Helm(t, filepath.Join(harness.Install(t, source), "deploy", "helm", "skein"), security, "image.tag=released")
+			n.Plane.Helm(t, filepath.Join(source, "deploy", "helm", "skein"), security, "image.tag=released")
 			n.await(t, 3)
-			c := startClients(t, n, secured)
-			c.report("installing 0.3.0")
+			c := startClients(t, n, secured, service+":9092")
+			c.report("installing the last release")
 			before := n.readyPods()
 			n.Plane.Helm(t, Chart(), security)
 			n.await(t, 3, before...)

@@ -28,11 +28,12 @@ import (
 )
 
 const (
-	service    = "skein." + namespace
-	topic      = "orders"
-	partitions = 12
-	backoff    = 250 * time.Millisecond
-	interval   = 500 * time.Millisecond // between two writes of a writer
+	service      = "skein." + namespace
+	relayService = "skein-kafka." + namespace
+	topic        = "orders"
+	partitions   = 12
+	backoff      = 250 * time.Millisecond
+	interval     = 500 * time.Millisecond // between two writes of a writer
 )
 
 // clients are the applications in other pods. Each partition has an HTTP writer and a Kafka writer.
@@ -42,7 +43,9 @@ type clients struct {
 	ca       []byte // nil without security
 	password string
 	http     *http.Client
+	seed     string // of the Kafka clients
 	dials    atomic.Uint32
+	podDials atomic.Uint32 // dials to another host than a Service
 
 	stop    context.CancelFunc
 	writers sync.WaitGroup
@@ -53,8 +56,8 @@ type clients struct {
 	longest map[string]time.Duration // by protocol: from first attempt to acknowledgement, since the last report
 }
 
-func startClients(t *testing.T, n *Node, secured bool) *clients {
-	c := &clients{t: t, node: n, began: map[string]time.Time{}, longest: map[string]time.Duration{}}
+func startClients(t *testing.T, n *Node, secured bool, seed string) *clients {
+	c := &clients{t: t, node: n, seed: seed, began: map[string]time.Time{}, longest: map[string]time.Duration{}}
 	if secured {
 		c.ca, c.password = n.Plane.secret(t, "skein-tls")["ca.crt"], string(n.Plane.secret(t, "skein-admin")["password"])
 	}
@@ -88,7 +91,8 @@ func startClients(t *testing.T, n *Node, secured bool) *clients {
 func (c *clients) dial(ctx context.Context, network, addr string) (net.Conn, error) {
 	host, port, _ := net.SplitHostPort(addr)
 	ip, err := c.readyPod()
-	if host != service {
+	if host != service && host != relayService {
+		c.podDials.Add(1)
 		ip, err = c.node.dns.lookup(ctx, host)
 	}
 	if err != nil {
@@ -137,7 +141,7 @@ func (c *clients) post(ctx context.Context, path, body, idempotencyKey string) e
 
 func (c *clients) kafka() *kgo.Client {
 	options := []kgo.Opt{
-		kgo.SeedBrokers(service + ":9092"), kgo.Dialer(c.dial), kgo.RecordPartitioner(kgo.ManualPartitioner()),
+		kgo.SeedBrokers(c.seed), kgo.Dialer(c.dial), kgo.RecordPartitioner(kgo.ManualPartitioner()),
 		kgo.MetadataMinAge(backoff), kgo.RetryBackoffFn(func(int) time.Duration { return backoff }),
 	}
 	if c.ca != nil {
