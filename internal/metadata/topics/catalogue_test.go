@@ -452,7 +452,7 @@ func TestDamagedLog(t *testing.T) {
 	})
 	t.Run("without a view the rest is read", func(t *testing.T) {
 		d.kv = map[string][]byte{}
-		c := open(t, d)
+		c := open(t, d, func(cfg *topics.Config) { cfg.HoldTimeout = time.Minute })
 		if err := c.CatchUp(bg(t)); err != nil { // only a leader skips lost records
 			t.Fatal(err)
 		}
