@@ -472,7 +472,7 @@ func TestMalformedHellosOfTheDataPort(t *testing.T) {
 		"nobody's":         {change(func(h *hello) { h.Purpose = "forwarding" }), reasonMalformed},
 		"another ordinal":  {change(func(h *hello) { h.To = 3 }), reasonOrdinal},
 		"this very broker": {change(func(h *hello) { h.Broker.Ordinal = 0 }), reasonOrdinal},
-		"future version":   {change(func(h *hello) { h.Lowest, h.Highest = 7, 9 }), reasonVersion},
+		"future version":   {change(func(h *hello) { h.Lowest, h.Highest = 100, 101 }), reasonVersion},
 		"cut off":          {[]byte(dataMagic + "\x00\x00"), ""},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -198,7 +198,7 @@ func (a *attacker) hellos() {
 		reason string
 	}{
 		"another cluster":   {a.hello(1, map[string]any{"cluster": uuid.New()}), "cluster"},
-		"a version to come": {a.hello(1, map[string]any{"lowest": 8, "highest": 9}), "version"},
+		"a version to come": {a.hello(1, map[string]any{"lowest": 100, "highest": 101}), "version"},
 		"no version":        {a.hello(1, map[string]any{"lowest": 0, "highest": 0}), "malformed"},
 		"this very broker":  {a.hello(0, nil), "ordinal"},
 		"to another":        {a.hello(1, map[string]any{"to": 2}), "ordinal"},
