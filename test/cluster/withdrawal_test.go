@@ -17,6 +17,7 @@ import (
 
 	"github.com/skeinmq/skein/client"
 	"github.com/skeinmq/skein/test/harness"
+	"github.com/twmb/franz-go/pkg/kgo"
 )
 
 // startWithHangingDisk starts a cluster with the topic "orders". setHung holds or releases the
@@ -118,8 +119,8 @@ func TestWithdrawnBrokerSendsClientsElsewhere(t *testing.T) {
 	})
 }
 
-// writerSeededWith returns a function that writes to each partition, with a client that was
-// configured with b alone.
+// writerSeededWith returns a function that writes to each partition, with a native and a Kafka
+// client that were configured with b alone.
 func writerSeededWith(t *testing.T, b *harness.Broker) func() {
 	cl, err := client.New(client.Config{Servers: []string{b.Host}})
 	if err != nil {
@@ -130,11 +131,19 @@ func writerSeededWith(t *testing.T, b *harness.Broker) func() {
 	if err != nil {
 		t.Fatal(err)
 	}
+	kafka, err := kgo.NewClient(kgo.SeedBrokers(b.Addr(harness.KafkaPort)), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(kafka.Close)
 	return func() {
 		t.Helper()
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		for p := range int32(3) {
+			if err := kafka.ProduceSync(ctx, &kgo.Record{Topic: "orders", Partition: p}).FirstErr(); err != nil {
+				t.Fatal(err)
+			}
 			if _, err := producer.Send(ctx, client.Record{Topic: "orders", Partition: p, Value: []byte("1")}); err != nil {
 				t.Fatal(err)
 			}

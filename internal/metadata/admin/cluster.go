@@ -56,12 +56,16 @@ func latest(generations []topology.Generation) []topology.Generation {
 // brokers returns each broker's status by ordinal, including decommissioning brokers. An
 // unreachable broker has only its host, its zone and the impairment that its peers report.
 func (a *Admin) brokers(ctx context.Context, members discovery.Cluster) []topology.BrokerStatus {
+	self := a.Status()
+	unreachable := "it does not respond to this broker"
+	if self.Impaired != nil {
+		unreachable = "this impaired broker cannot reach it; ask another broker"
+	}
 	list := make([]topology.BrokerStatus, members.Size())
 	for i, host := range members.Hosts {
-		list[i] = topology.BrokerStatus{Ordinal: topology.Ordinal(i), Host: host, Reasons: []string{"it does not respond to this broker"}}
+		list[i] = topology.BrokerStatus{Ordinal: topology.Ordinal(i), Host: host, Reasons: []string{unreachable}}
 		list[i].Zone = a.cfg.Zones().Of(topology.Ordinal(i))
 	}
-	self := a.Status()
 	for _, t := range self.Troubles {
 		if t.Peer != nil && int(*t.Peer) < len(list) {
 			list[*t.Peer].Reasons = []string{"it rejects this broker"}
