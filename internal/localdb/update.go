@@ -145,6 +145,7 @@ func (db *DB) commit(ops []op) error {
 	if err := txn.Set(summaryKey, next.encode()); err != nil {
 		return fmt.Errorf("key %q: %w", summaryKey, err)
 	}
+	db.awaitFileSystem()
 	if err := txn.Commit(); err != nil {
 		return db.fail(err)
 	}

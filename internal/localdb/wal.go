@@ -122,6 +122,17 @@ func (db *DB) makeWay(n int64) error {
 	return db.prepareRotation(n)
 }
 
+// awaitFileSystem blocks while the file system accepts no changes, because it is frozen or its
+// journal is stuck. The caller holds mu.
+//
+// Badger would otherwise block in a page fault on its mapped log. The Go runtime cannot preempt a
+// goroutine there, so the next garbage collection would stop the whole process, which could then
+// neither report the stall nor disconnect its clients. The page fault updates the log's modification
+// time; doing that first moves the wait into a system call, which blocks only its caller.
+func (db *DB) awaitFileSystem() {
+	_ = os.Chtimes(db.wal.file.Name(), time.Time{}, time.Now()) // only the wait matters
+}
+
 // prepareRotation secures the next log, the space for a table, and n more bytes. A full disk must
 // not block votes and deletions, so there it borrows the ballast and accepts a smaller margin.
 func (db *DB) prepareRotation(n int64) error {
