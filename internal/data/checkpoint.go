@@ -8,7 +8,6 @@ import (
 	"maps"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/google/uuid"
@@ -170,6 +169,7 @@ func (c *checkpointer) carryOver(lsn uint64) (*journal.File, bool) {
 
 // loop checkpoints when a journal file is full, and periodically. With FlushAlways the periodic ones
 // only shorten recovery, and their syncs delay the journal's. A busy store therefore takes few.
+// So does a slow one, on which they would otherwise hold flushMu all the time.
 func (c *checkpointer) loop(ctx context.Context) {
 	every := idleCheckpoint
 	if c.cfg.Flush == FlushInterval {
@@ -177,6 +177,7 @@ func (c *checkpointer) loop(ctx context.Context) {
 	}
 	tick := time.NewTicker(every)
 	defer tick.Stop()
+	var took time.Duration // by the last checkpoint
 	for last, seen := time.Now(), uint64(0); ; {
 		select {
 		case <-ctx.Done():
@@ -184,7 +185,7 @@ func (c *checkpointer) loop(ctx context.Context) {
 		case <-c.due:
 		case <-tick.C:
 			lsn, dirty := c.writes.progress()
-			delay := checkpointDelay(dirty)
+			delay := max(checkpointDelay(dirty), min(checkpointSpacing*took, maxCheckpointDelay))
 			if lsn-seen > busyCommits {
 				delay = maxCheckpointDelay
 			}
@@ -194,6 +195,7 @@ func (c *checkpointer) loop(ctx context.Context) {
 		}
 		last = time.Now()
 		_ = c.run(false) // maintain repairs the logs that fail
+		took = time.Since(last)
 	}
 }
 
@@ -238,24 +240,22 @@ const (
 // flushAll syncs the segments and new directory entries of the logs. Each log has its own outcome.
 func (c *checkpointer) flushAll(list []*logFlush) {
 	segments := 0
+	var unsynced int64
 	for _, f := range list {
 		segments += len(f.segs)
+		for _, fs := range f.segs {
+			unsynced += fs.size - fs.synced
+		}
 	}
 	all := segments > manySegments && c.fs.CanSyncAll()
-	workers := 1
+	pool := syncPool{workers: 1}
 	if segments > fewSegments && !all {
-		workers = c.cfg.workers
+		pool.workers = c.cfg.workers
 	}
-	var next atomic.Int64
-	var wg sync.WaitGroup
-	for range workers {
-		wg.Go(func() {
-			for i := next.Add(1) - 1; i < int64(len(list)); i = next.Add(1) - 1 {
-				c.flushLog(list[i], !all)
-			}
-		})
+	if unsynced <= smallFlushBytes && !all {
+		pool.slowWorkers = c.cfg.slowWorkers
 	}
-	wg.Wait()
+	pool.run(len(list), func(i int) { c.flushLog(list[i], !all) })
 	if all {
 		c.syncFileSystem(list)
 		return
@@ -300,19 +300,25 @@ func (c *checkpointer) syncFileSystem(list []*logFlush) {
 
 // syncTopicDirs makes the directory entries of new logs and topics durable.
 func (c *checkpointer) syncTopicDirs(list []*logFlush) {
-	topics := make(map[uuid.UUID]error)
-	var root error
+	var topics []uuid.UUID
+	index := make(map[uuid.UUID]int) // into topics
 	for _, f := range list {
-		if _, done := topics[f.log.id.Topic]; f.newDir && !done {
-			topics[f.log.id.Topic] = c.fs.SyncDir(c.dir.TopicPath(f.log.id.Topic))
+		topic := f.log.id.Topic
+		if _, listed := index[topic]; f.newDir && !listed {
+			index[topic] = len(topics)
+			topics = append(topics, topic)
 		}
 	}
-	if len(topics) > 0 {
-		root = c.fs.SyncDir(c.dir.LogsPath())
+	if len(topics) == 0 {
+		return
 	}
+	errs := make([]error, len(topics))
+	pool := syncPool{workers: 1, slowWorkers: c.cfg.slowWorkers}
+	pool.run(len(topics), func(i int) { errs[i] = c.fs.SyncDir(c.dir.TopicPath(topics[i])) })
+	root := c.fs.SyncDir(c.dir.LogsPath())
 	for _, f := range list {
 		if f.newDir && f.err == nil {
-			f.err = errors.Join(topics[f.log.id.Topic], root)
+			f.err = errors.Join(errs[index[f.log.id.Topic]], root)
 		}
 	}
 }

@@ -77,6 +77,7 @@ type Config struct {
 	directBytes   int64 // see defaultDirectBytes
 	workers       int   // concurrent segment syncs of a checkpoint; default 4
 	commitWorkers int   // and of a direct commit; default 16
+	slowWorkers   int   // and of a small checkpoint on a slow disk; default 64
 	sortEntries   int   // entries that a compaction sort holds in memory; tests lower it
 }
 
@@ -107,6 +108,7 @@ func (cfg Config) withDefaults(space vfs.Space) (Config, error) {
 	cfg.directBytes = cmp.Or(max(cfg.directBytes, 0), defaultDirectBytes)
 	cfg.workers = cmp.Or(max(cfg.workers, 0), flushWorkers)
 	cfg.commitWorkers = cmp.Or(max(cfg.commitWorkers, 0), commitWorkers)
+	cfg.slowWorkers = cmp.Or(max(cfg.slowWorkers, 0), slowFlushWorkers)
 	cfg.JournalBytes = cmp.Or(max(cfg.JournalBytes, 0), max(minJournalBytes, min(defaultJournalBytes, space.Total/32)))
 	if cfg.JournalBytes < minJournalBytes {
 		return cfg, fmt.Errorf("data: invalid journal size %d: must be at least %d bytes", cfg.JournalBytes, minJournalBytes)
@@ -122,7 +124,7 @@ func (cfg Config) withDefaults(space vfs.Space) (Config, error) {
 
 // Sequential makes the store sync one segment at a time, so that a simulation is deterministic.
 func (cfg Config) Sequential() Config {
-	cfg.workers, cfg.commitWorkers = 1, 1
+	cfg.workers, cfg.commitWorkers, cfg.slowWorkers = 1, 1, 1
 	return cfg
 }
 

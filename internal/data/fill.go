@@ -70,6 +70,11 @@ func (s *Store) fill(id topology.LogID, raw [][]byte, source topology.Compaction
 	if err != nil {
 		return err
 	}
+	// A sealed range waits for the copy of its tails (O2), so that must not queue behind a checkpoint.
+	// Batches above the end and the compaction target are ordinary appends.
+	if batches[0].BaseOffset >= max(l.info().End, compactionOf(l).Target) {
+		return s.fillTail(l, batches, reserved)
+	}
 	var tail []fillBatch
 	s.checkpoints.flushMu.Lock()
 	if batches, err = s.compactor.admitCopy(l, batches, source); err == nil {

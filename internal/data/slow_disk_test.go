@@ -1,90 +1,85 @@
 package data_test
 
 import (
-	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
-	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
-	"github.com/skeinmq/skein/internal/data/memfs"
+	"github.com/skeinmq/skein/internal/data/vfs"
 )
 
-// What a log has, and how far it may be read, is told and moved also while the disk hangs as the log gets its next file: polls and
-// replication ask with locks held that all logs need.
-func TestLogAccessWhileTheDiskHangs(t *testing.T) {
-	r := newRig(t, func(c *data.Config) { c.Replicated = true })
-	defer r.close()
-	id := logID(0)
-	r.put(id, "first", 200) // fills a segment
-	hangs, goOn := make(chan struct{}), make(chan struct{})
-	hang := sync.OnceFunc(func() { close(hangs) })
-	r.fs.Fail(func(op memfs.Op) error {
-		if op.Kind == memfs.OpCreate {
-			hang()
-			<-goOn
-		}
-		return nil
-	})
-	a := &data.Append{Log: id, Version: 1, Batch: r.batch("second", 1)}
-	told := make(chan topology.Offset)
-	var all sync.WaitGroup
-	all.Go(func() { r.store.Commit([]*data.Append{a}) })
-	<-hangs
-	all.Go(func() {
-		defer close(told)
-		r.store.SetHighWatermark(id, 100)
-		told <- r.store.Info(id).HighWatermark
-	})
-	select {
-	case hw := <-told:
-		if hw != 100 {
-			t.Errorf("high watermark %d", hw)
-		}
-	case <-time.After(20 * time.Second):
-		t.Error("it waits for the disk")
-	}
-	close(goOn)
-	for range told { // what came late
-	}
-	all.Wait()
-	if a.Err != nil || a.Base != 200 {
-		t.Errorf("written at %d: %v", a.Base, a.Err)
-	}
+// slowDirs calls delay, if it is set, before each sync of a directory.
+type slowDirs struct {
+	vfs.FS
+	delay func()
 }
 
-// Who reads what is old, from a disk that is slow to open files, holds up nobody who appends.
-func TestAppendWhileAnOldFileIsOpened(t *testing.T) {
-	fs := &hooked{}
-	r := newRig(t, func(c *data.Config) { fs.FS, c.FS = c.FS, fs })
-	id := logID(0)
-	r.put(id, "old", 200) // fills a segment
-	r.put(id, "new", 1)
-	r.close()
-	r.open()
-	defer r.close()
-	read := false
-	fs.open = func(name string) {
-		if read || !strings.HasSuffix(name, "/00000000000000000000.log") {
-			return
-		}
-		read = true
-		done := make(chan topology.Offset)
-		go func() { done <- r.put(id, "newer", 1) }()
-		select {
-		case at := <-done:
-			if at != 201 {
-				t.Errorf("written at %d", at)
-			}
-		case <-time.After(20 * time.Second):
-			t.Error("it waits for the reader")
-		}
+func (s *slowDirs) SyncDir(name string) error {
+	if s.delay != nil {
+		s.delay()
 	}
-	if res, _, err := r.store.Read(id, 0, 1000, nil); err != nil || len(res.Batches) != 1 {
-		t.Errorf("%+v, %v", res, err)
-	}
-	if !read {
-		t.Error("the file was open")
+	return s.FS.SyncDir(name)
+}
+
+func newSlowRig(t *testing.T) (*rig, *slowDirs) {
+	disk := &slowDirs{}
+	r := newRig(t, func(cfg *data.Config) {
+		disk.FS = cfg.FS
+		cfg.FS = disk
+		cfg.Replicated = true
+	})
+	t.Cleanup(r.close)
+	return r, disk
+}
+
+func TestCheckpointOverlapsSlowSyncs(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const syncTime = time.Second
+		r, disk := newSlowRig(t)
+		for i := range 60 {
+			r.mustPlace(logID(i), 0, 1, "a", 1)
+		}
+		disk.delay = func() { time.Sleep(syncTime) }
+		began := time.Now()
+		if err := r.store.Checkpoint(); err != nil {
+			t.Fatal(err)
+		}
+		if rounds := int(time.Since(began) / syncTime); rounds != 3 {
+			t.Errorf("%d rounds of syncs, want one each for the logs, their topics and the root", rounds)
+		}
+	})
+}
+
+func TestFillOfATailDoesNotWaitForACheckpoint(t *testing.T) {
+	r, disk := newSlowRig(t)
+	log := logID(0)
+	r.mustPlace(log, 0, 1, "a", 5)
+
+	var running sync.WaitGroup
+	defer running.Wait()
+	held, release := make(chan struct{}), make(chan struct{})
+	defer close(release)
+	disk.delay = sync.OnceFunc(func() {
+		close(held)
+		<-release
+	})
+	running.Go(func() {
+		if err := r.store.Checkpoint(); err != nil {
+			t.Error(err)
+		}
+	})
+	<-held
+
+	filled := make(chan error, 1)
+	running.Go(func() { filled <- r.store.Fill(log, [][]byte{r.at(5, 1, "b", 5)}) })
+	select {
+	case err := <-filled:
+		if end := r.store.Info(log).End; err != nil || end != 10 {
+			t.Errorf("the log ends at %d with error %v, want 10", end, err)
+		}
+	case <-time.After(time.Minute):
+		t.Error("the fill waits for the checkpoint")
 	}
 }

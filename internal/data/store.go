@@ -223,6 +223,7 @@ func (s *Store) EnsureSpace(log topology.LogID, n int64) error {
 const (
 	idleCheckpoint     = 3 * time.Second // FlushAlways: minimum time between checkpoints
 	maxCheckpointDelay = 30 * time.Second
+	checkpointSpacing  = 10          // periodic checkpoints are this many times their duration apart
 	busyCommits        = 100         // a store with more commits in idleCheckpoint is busy
 	saveInterval       = time.Second // FlushInterval: minimum time between stores of log states
 	diskCheckInterval  = 250 * time.Millisecond
