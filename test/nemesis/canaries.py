@@ -22,8 +22,10 @@ from confluent_kafka import (
     TopicPartition,
 )
 
+from . import kafka_wire
 from .clock import now
 from .cluster import Response
+from .history import Log
 from .transfers import RECORDS_JSON
 from .workload import KAFKA_CONFIG, Workload
 
@@ -33,8 +35,9 @@ INTERVAL_SECONDS = 0.5
 
 HTTP_WRITES, KAFKA_WRITES = "HTTP writes", "Kafka writes"
 HTTP_READS, KAFKA_READS = "HTTP reads", "Kafka reads"
-POLLS, JOBS = "group polls", "jobs"
-ACTIVITIES = (HTTP_WRITES, KAFKA_WRITES, HTTP_READS, KAFKA_READS, POLLS, JOBS)
+POLLS, IMPLICIT_POLLS = "group polls", "implicit polls"
+COMMITS, JOBS = "Kafka commits", "jobs"
+ACTIVITIES = (HTTP_WRITES, KAFKA_WRITES, HTTP_READS, KAFKA_READS, POLLS, IMPLICIT_POLLS, COMMITS, JOBS)
 
 DEFAULT_KAFKA_CONFIG = {
     name: KAFKA_CONFIG[name]
@@ -69,7 +72,9 @@ class Canaries:
             *(partial(self._write_and_read, p) for p in range(PARTITIONS)),
             self._kafka_write,
             self._kafka_read,
-            self._poll,
+            *(partial(self._kafka_commit, p) for p in range(PARTITIONS)),
+            partial(self._poll, POLLS, "explicit"),
+            partial(self._poll, IMPLICIT_POLLS, "implicit"),
             *[self._work] * 3,
         ]
 
@@ -89,16 +94,19 @@ class Canaries:
     def http(self, method: str, path: str, body: dict[str, Any] | None = None) -> Response:
         """Sends a request to a healthy broker. Logs it if it fails or is slow."""
         cluster = self.w.cluster
-        host = random.choice([host for host in cluster.hosts() if host != self.avoided_host])
+        host = random.choice(self._hosts())
         accept = RECORDS_JSON if path.startswith("/consumer/poll") else "application/json"
         began = now()
         response = cluster.http(method, path, body, {"Accept": accept}, host)
         seconds = now() - began
         if response.status not in (200, 204) or seconds > 2:
-            outcome = f"{response.status} after {seconds:.1f} s: {str(response.body)[:200]}"
+            outcome = f"{response.status} after {seconds:.1f} s: {str(response.body)[:400]}"
             with open(cluster.root / "canaries.log", "a") as log:
                 print(f"{time.strftime('%T')} {host} {path} {outcome}", file=log)
         return response
+
+    def _hosts(self) -> list[str]:
+        return [host for host in self.w.cluster.hosts() if host != self.avoided_host]
 
     def _succeeded(self, activity: str, partition: int, value: dict[str, float]) -> None:
         if now() - value["sent"] < self.max_age_seconds:
@@ -140,20 +148,31 @@ class Canaries:
                 self._kafka_result(KAFKA_READS, message.error(), message)
         consumer.close()
 
-    def _poll(self) -> None:
-        """A poll counts once it is committed."""
+    def _kafka_commit(self, partition: int) -> None:
+        """Each partition has a group of its own, which spreads the coordinators over the ranges."""
+        group, log = f"{GROUP}-{partition}", Log(TOPIC, partition)
+        for host in self._hosts():
+            while self.w.writing and kafka_wire.commit(host, group, log, 0):
+                self.successes[COMMITS, partition].append(now())
+                time.sleep(2 * INTERVAL_SECONDS)
+        time.sleep(INTERVAL_SECONDS)
+
+    def _poll(self, activity: str, ack_mode: str) -> None:
+        """An explicit poll counts once it is committed. An implicit one commits the one before."""
         time.sleep(0.05)
-        member = "consumerId=canary"
+        member = f"consumerId=canary-{ack_mode}"
         poll = self.http("POST", f"/consumer/poll?{member}&wait=1s")
         if poll.status == 409:
-            options = f"group={GROUP}&topic={TOPIC}&from=earliest&ackMode=explicit"
+            options = f"group={GROUP}-{ack_mode}&topic={TOPIC}&from=earliest&ackMode={ack_mode}"
             self.http("PUT", f"/consumer/register?{member}&{options}")
         if poll.status != 200:
             return
-        commit = self.http("POST", f"/consumer/commit?{member}&ack={poll.headers['Skein-Poll-Id']}")
-        if commit.status == 204:
-            for item in poll.body:
-                self._succeeded(POLLS, item["partition"], item["records"][-1]["value"])
+        if ack_mode == "explicit":
+            path = f"/consumer/commit?{member}&ack={poll.headers['Skein-Poll-Id']}"
+            if self.http("POST", path).status != 204:
+                return
+        for item in poll.body:
+            self._succeeded(activity, item["partition"], item["records"][-1]["value"])
 
     def _work(self) -> None:
         """A job counts once it is acknowledged."""
