@@ -201,6 +201,31 @@ func (a *Archiver) State(log topology.LogID) (s State, known bool) {
 	return s, known
 }
 
+// Backlog returns the size of a log from an offset on, and about when that offset was appended. For an
+// evicted offset, both are those of the end of its object. They are zero if the log cannot be read.
+func (a *Archiver) Backlog(log topology.LogID, from topology.Offset) (bytes int64, since time.Time) {
+	local := a.cfg.Logs.Info(log).Start
+	if l := a.lookup(log); l != nil && from < local {
+		l.mu.Lock()
+		for i := l.search(from); i < len(l.cover) && from < local; i++ {
+			o := l.cover[i]
+			if since.IsZero() {
+				since = time.UnixMilli(o.MaxAppendTime)
+			}
+			if from <= o.First {
+				bytes += l.cover.newBytes(i)
+			}
+			from = o.Next
+		}
+		l.mu.Unlock()
+	}
+	rest, appended, _ := a.cfg.Logs.Backlog(log, from)
+	if since.IsZero() {
+		since = appended
+	}
+	return bytes + rest, since
+}
+
 // Recheck reports that the store has no object for an offset of a log (A20). Unless the leader knows
 // that, it lists the log again. It then uploads what the disks still have.
 func (a *Archiver) Recheck(log topology.LogID, missing topology.Offset) {

@@ -26,6 +26,7 @@ func (n *node) makeQueues() error {
 		AdmitWrite:   n.store.Admit, CheckName: n.checkQueueName, PlanSeek: n.consumers.Admin.PlanSeek,
 		Members:   func(queue string) []topology.GroupMember { return n.shareGroups.Members(queue) },
 		CheckPush: webhooks.Check, PushStatus: func(q topology.Queue, topic string) topology.PushStatus { return n.push.Status(q, topic) },
+		Backlog: n.archiver.Backlog, Compaction: n.store.Compaction,
 		Registerer: n.registry,
 	})
 	n.shareGroups = sharegroups.New(sharegroups.Config{

@@ -27,22 +27,38 @@ func (s *Service) ExportLedgers(ctx context.Context, visit func(queue *topology.
 			if _, err := s.cfg.Cluster.Lead(t.PartitionToken(p)); err != nil || !s.hasLedger(&t, ledgers, p) {
 				continue
 			}
-			pt, err := s.open(&t, p)
-			if err == nil {
-				err = pt.shard.With(ctx, func(m *ledger.Machine) {
-					for _, q := range m.Queues(time.Now()) {
-						state, lowest := q.Export()
-						encoded, _ := json.Marshal(state) // numbers and strings always encode
-						visit(&q.Queue, t.ID, manifest.Offset{Partition: p, Offset: lowest, Ledger: encoded})
-					}
-				})
-			}
+			err := s.exportLedger(ctx, &t, p, visit)
 			if err != nil && !s.cfg.TopicDeleted(t.ID) {
 				return fmt.Errorf("queues of %s/%d: %w", t.Name, p, err)
 			}
 		}
 	}
 	return nil
+}
+
+// exportLedger encodes the states after it has released the ledger, because they can be large.
+func (s *Service) exportLedger(ctx context.Context, t *topology.Topic, p topology.Partition, visit func(*topology.Queue, uuid.UUID, manifest.Offset)) error {
+	pt, err := s.open(t, p)
+	if err != nil {
+		return err
+	}
+	type export struct {
+		queue  *topology.Queue
+		state  ledger.State
+		lowest topology.Offset
+	}
+	var exports []export
+	err = pt.shard.With(ctx, func(m *ledger.Machine) {
+		for _, q := range m.Queues(time.Now()) {
+			state, lowest := q.Export()
+			exports = append(exports, export{&q.Queue, state, lowest})
+		}
+	})
+	for _, e := range exports {
+		encoded, _ := json.Marshal(e.state) // numbers and strings always encode
+		visit(e.queue, t.ID, manifest.Offset{Partition: p, Offset: e.lowest, Ledger: encoded})
+	}
+	return err
 }
 
 // ExportDefinitions returns the queues that this broker coordinates, without their offsets.
@@ -62,16 +78,28 @@ func (s *Service) ExportDefinitions(ctx context.Context) (groups []manifest.Grou
 func (s *Service) Import(ctx context.Context, g manifest.Group) error {
 	r := changeRequest{QueueChange: core.QueueChange{Name: g.Name, Mode: core.QueueEnsure, Force: true, ConfigOnly: g.Queue.ConfigOnly}, Restore: g.Queue}
 	restored := map[string]map[topology.Partition]*ledger.State{}
+	var pages []manifest.Offset
 	for _, o := range g.Offsets {
+		if o.LedgerPage == nil || o.LedgerPage.At == 0 {
+			r.Starts = append(r.Starts, core.PartitionOffset{Topic: o.Topic, Partition: o.Partition, Offset: o.Offset})
+		}
+		if o.LedgerPage != nil {
+			pages = append(pages, o)
+			continue
+		}
 		state, err := ledger.ParseState(o.Ledger)
 		if err != nil {
 			return err
+		}
+		if len(state.Parked) > 0 { // an older leader would ignore them
+			if err := topology.RequireLevel(s.cfg.FeatureLevel(), topology.Level6, "restoring this many waiting jobs"); err != nil {
+				return err
+			}
 		}
 		if restored[o.Topic] == nil {
 			restored[o.Topic] = map[topology.Partition]*ledger.State{}
 		}
 		restored[o.Topic][o.Partition] = state
-		r.Starts = append(r.Starts, core.PartitionOffset{Topic: o.Topic, Partition: o.Partition, Offset: o.Offset})
 	}
 	result, err := s.submitChange(ctx, r)
 	if result.InUse != "" {
@@ -82,6 +110,11 @@ func (s *Service) Import(ctx context.Context, g manifest.Group) error {
 	d := result.Definition
 	if !selectsAlike(&d.QueueSettings, &g.Queue.QueueSettings) {
 		return nil // the entries would mean something else, so it starts at the lowest one
+	}
+	for _, o := range pages {
+		if err := s.importPage(ctx, d, o); err != nil {
+			return err
+		}
 	}
 	return call.Retry(ctx, call.Read, leaderWait, func(bool) error {
 		for _, sub := range d.Subscriptions {
@@ -94,6 +127,9 @@ func (s *Service) Import(ctx context.Context, g manifest.Group) error {
 		return nil
 	})
 }
+
+// isRestoring reports whether the queues of t may not have their state yet.
+func isRestoring(t *topology.Topic) bool { return t.Import.State == topology.ImportRestoring }
 
 // selectsAlike reports whether two queues give the same records an entry.
 func selectsAlike(a, b *topology.QueueSettings) bool {

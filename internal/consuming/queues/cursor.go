@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/consuming/fetch"
+	"github.com/skeinmq/skein/internal/consuming/queues/ledger"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
@@ -78,6 +79,11 @@ func (s *Service) lockCursor(ctx context.Context, pt *partition, t *topology.Top
 		}
 		<-c.lock
 	}
+}
+
+// sideCursor returns a cursor that reads for a queue without delaying its receivers. The caller must clear it.
+func (s *Service) sideCursor(pt *partition, t *topology.Topic, d *ledger.Definition) *cursor {
+	return &cursor{s: s, pt: pt, queue: d.Name, topic: t, owner: d.Creator}
 }
 
 // unlock leaves half of the pool to the requests that are in progress.

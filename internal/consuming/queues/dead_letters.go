@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/skeinmq/skein/internal/consuming/fetch"
 	"github.com/skeinmq/skein/internal/consuming/queues/ledger"
@@ -67,31 +66,4 @@ func toKafkaLetter(r *recordbatch.Record, topic string, p topology.Partition, l 
 	add("delivery.count", l.Deliveries)
 	add("message", message)
 	return omitted
-}
-
-// BeforeRetain is called before retention moves the start of log, and returns how far it may move now.
-// Delivered and delayed records below start are dead-lettered first, unless the disk is full: only
-// retention can free the space.
-func (s *Service) BeforeRetain(log topology.LogID, start topology.Offset) topology.Offset {
-	t, ok := s.cfg.Topics.ByID(log.Topic)
-	if !ok || t.ID != log.Topic || s.cfg.FeatureLevel() < topology.Level5 || !s.hasLedger(&t, topology.LedgersTopic(t.ID), log.Partition) {
-		return start
-	}
-	ctx, cancel := context.WithTimeout(s.tasks.ctx, recheckInterval)
-	defer cancel()
-	allowed := start
-	pt, err := s.open(&t, log.Partition)
-	if err == nil {
-		err = pt.shard.With(ctx, func(m *ledger.Machine) {
-			for _, q := range m.Queues(time.Now()) {
-				allowed = min(allowed, q.Retain(start))
-			}
-		})
-	}
-	if s.cfg.AdmitWrite(1) != nil {
-		return start
-	} else if err != nil {
-		return 0
-	}
-	return allowed
 }

@@ -116,9 +116,7 @@ func (s *Service) coordinated(ctx context.Context) (all []*catalog.Definition, s
 		if s.cfg.FeatureLevel() < topology.Level5 || !shard.IsLeader() {
 			continue
 		}
-		part, err := statelog.Request(ctx, shard, time.Time{}, func(m *catalog.Machine, reply journal.Reply[[]*catalog.Definition]) {
-			journal.Hold(m.Journal(), reply)(m.All(), nil)
-		})
+		part, err := storedDefinitions(ctx, shard)
 		if err == nil {
 			all, shards = append(all, part...), shards+1
 		} else if !errors.Is(err, topology.ErrNotLeader) {
@@ -126,6 +124,12 @@ func (s *Service) coordinated(ctx context.Context) (all []*catalog.Definition, s
 		}
 	}
 	return all, shards, failure
+}
+
+func storedDefinitions(ctx context.Context, shard *statelog.Shard[*catalog.Machine]) ([]*catalog.Definition, error) {
+	return statelog.Request(ctx, shard, time.Time{}, func(m *catalog.Machine, reply journal.Reply[[]*catalog.Definition]) {
+		journal.Hold(m.Journal(), reply)(m.All(), nil)
+	})
 }
 
 // stored returns the stored definition of a name, which may be nil or Deleted, and its next revision.

@@ -31,6 +31,11 @@ type partition struct {
 	// unaudited means that the ledger was loaded, and has not been compared with the coordinators since.
 	unaudited atomic.Bool
 	cursors   sync.Map // *cursor by queue
+
+	unfinished atomic.Bool     // see continueLater
+	maintained topology.Offset // the high watermark at the last turn; only maintain uses it
+	retention  retentionState
+	restores   restoreBuffers
 }
 
 type partitionSet struct {
@@ -75,7 +80,9 @@ func (s *Service) open(t *topology.Topic, p topology.Partition) (*partition, err
 		New: func(topology.Partition) *ledger.Machine {
 			pt.mayHold.Store(true)
 			pt.unaudited.Store(true)
+			pt.retention.floor.Store(nil)
 			return ledger.New(ledger.Config{
+				Parked: s.parked, Surveys: s.surveys, Level: s.cfg.FeatureLevel,
 				Self: s.cfg.Self, Memory: s.memory, MinLogBytes: minLogBytes, OnReady: func(queue string) { s.feeds.mark(pt.log, queue) },
 			})
 		},

@@ -1,4 +1,4 @@
-// Package queues serves work queues: groups whose workers lease single records (Q1-Q9). HTTP workers,
+// Package queues serves work queues: groups whose workers lease single records (Q1-Q11). HTTP workers,
 // Kafka share groups and push all use this one engine.
 //
 // A queue has two kinds of state, both on statelog:
@@ -20,12 +20,15 @@ import (
 	"github.com/google/uuid"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/skeinmq/skein/internal/base/fair"
+	"github.com/skeinmq/skein/internal/base/metric"
 	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/consuming/clusterview"
 	"github.com/skeinmq/skein/internal/consuming/queues/catalog"
+	"github.com/skeinmq/skein/internal/consuming/queues/ledger"
 	"github.com/skeinmq/skein/internal/consuming/read"
 	"github.com/skeinmq/skein/internal/core/deadletter"
 	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/interbroker/call"
 	"github.com/skeinmq/skein/internal/replication/statelog"
 	"golang.org/x/sync/singleflight"
@@ -47,7 +50,7 @@ type Config struct {
 	Records     clusterview.Logs // as consumers see them
 	Reads       *read.Service
 	DeadLetters deadletter.Writer
-	MemoryBytes int64 // for definitions and entries
+	MemoryBytes int64 // for definitions and entries; parked entries and surveys each get as much
 
 	// HasLogs reports whether this broker stores any log with the given topic ID.
 	HasLogs func(uuid.UUID) bool
@@ -55,6 +58,11 @@ type Config struct {
 	TopicDeleted func(uuid.UUID) bool
 	// AdmitWrite returns an error if this broker's disk has no space for n more bytes of records.
 	AdmitWrite func(n int64) error
+	// Backlog returns the stored bytes of a log from an offset on, including those that only the archive
+	// has, and about when that offset was appended. Both are zero if it cannot tell.
+	Backlog func(log topology.LogID, from topology.Offset) (bytes int64, since time.Time)
+	// Compaction returns how far this broker's copy of a log is compacted.
+	Compaction func(topology.LogID) topology.Compaction
 	// CheckName returns topology.ErrConflict if another kind of group has the name.
 	CheckName func(ctx context.Context, name string) error
 	// PlanSeek resolves the targets of a seek for a group that stands at the given offsets.
@@ -74,15 +82,19 @@ type Topics interface {
 	clusterview.Topics
 	// Fetch returns once this broker knows the topic or its deletion, or with topology.ErrUnknownTopic.
 	Fetch(ctx context.Context, id uuid.UUID, name string) error
+	Policy(id uuid.UUID) (data.Policy, bool)
 }
 
 // Service implements core.Queues and core.QueueLeases. It is safe for concurrent use.
 type Service struct {
-	cfg           Config
-	catalogs      *statelog.Driver[*catalog.Machine]
-	memory, cache *fair.Pool
+	cfg             Config
+	catalogs        *statelog.Driver[*catalog.Machine]
+	memory, cache   *fair.Pool
+	parked, surveys *ledger.Budget
+	retaining       prometheus.Gauge
 	calls
 
+	unfinished chan struct{} // wakes maintain
 	tasks      tasks
 	partitions partitionSet
 	feeds      feedSet
@@ -100,6 +112,8 @@ type calls struct {
 	await   call.Call[awaitRequest, int]
 	settle  call.Call[settleRequest, []int]
 	inspect call.Call[inspectRequest, inspection]
+	readers call.Call[[]string, readers]
+	restore call.Call[restoreRequest, call.None]
 }
 
 // New returns a Service, which serves while Run is running. It subscribes to cfg.Records.
@@ -107,6 +121,13 @@ func New(cfg Config) *Service {
 	s := &Service{cfg: cfg, memory: fair.NewPool("queue_bytes", cfg.MemoryBytes), cache: fair.NewPool("queue_cache_bytes", cfg.Reads.Reader.Memory.Limit/4)}
 	s.memory.Register(cfg.Registerer)
 	s.cache.Register(cfg.Registerer)
+	s.parked = ledger.NewBudget("queue_parked_bytes", cfg.MemoryBytes)
+	s.parked.ByCreator.Register(cfg.Registerer)
+	s.surveys = ledger.NewBudget("queue_survey_bytes", cfg.MemoryBytes)
+	s.surveys.ByCreator.Register(cfg.Registerer)
+	s.retaining = metric.With(cfg.Registerer).Gauge("skein_queue_retaining_partitions",
+		"Partitions led by this broker whose retention waits for a queue's unsettled jobs.")
+	s.unfinished = make(chan struct{}, 1)
 	s.tasks.ctx, s.tasks.stop = context.WithCancel(context.Background())
 	s.partitions.open, s.lines.byKey = map[topology.LogID]*partition{}, map[lineKey]*line{}
 	s.feeds.cluster, s.feeds.self, s.feeds.topics = cfg.Cluster, cfg.Self, map[uuid.UUID]*topicFeeds{}
@@ -124,6 +145,8 @@ func New(cfg Config) *Service {
 		await:   call.New(set, "queues/await", s.handleAwait).WithTimeout(awaitTime + call.Timeout),
 		settle:  call.New(set, "queues/settle", s.handleSettle),
 		inspect: call.New(set, "queues/inspect", s.handleInspect),
+		readers: call.New(set, "queues/readers", s.handleReaders),
+		restore: call.New(set, "queues/restore", s.handleRestore).WithTimeout(restoreTimeout),
 	}
 	cfg.Records.OnAdvance(func(log topology.LogID, _ topology.Offset) { s.feeds.mark(log, "") })
 	return s
@@ -133,16 +156,20 @@ func New(cfg Config) *Service {
 func (s *Service) Run(ctx context.Context) error {
 	s.tasks.start(s.catalogs.Run)
 	s.tasks.start(s.followLeadership)
+	s.tasks.start(s.maintain)
 	s.tasks.start(func(ctx context.Context) {
 		for wait.Sleep(ctx, maintenanceInterval) {
 			s.reconcile(ctx)
 			s.audit(ctx)
+			s.confirmReaders(ctx)
 		}
 	})
 	for wait.Sleep(ctx, maintenanceInterval) {
 		for _, pt := range s.partitions.all() {
 			pt.expireCursors(false)
+			pt.restores.expire()
 		}
+		s.updateFloors(ctx)
 		s.feeds.expire()
 	}
 	s.tasks.end()

@@ -5,12 +5,13 @@ import (
 	"context"
 	"fmt"
 	"hash/fnv"
-	"strconv"
+	"slices"
+	"strings"
 	"time"
 
-	"github.com/skeinmq/skein/internal/base/units"
 	"github.com/skeinmq/skein/internal/consuming/fetch"
 	"github.com/skeinmq/skein/internal/consuming/queues/ledger"
+	"github.com/skeinmq/skein/internal/core/deadletter"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/search"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -31,6 +32,9 @@ var errScanning = fmt.Errorf("%w: the queue is still scanning the partition for 
 // prepare scans until want records are ready, and returns the last plan (Q3). idle means that none is,
 // and that the feed will be marked when that changes.
 func (c *cursor) prepare(ctx context.Context, want int) (plan ledger.Plan, idle bool, _ error) {
+	if isRestoring(c.topic) {
+		return plan, false, fmt.Errorf("%w: topic %s is being restored", topology.ErrUnavailable, c.topic.Name)
+	}
 	var page, again *ledger.Page
 	for round, size, began := 0, 0, time.Now(); ; round++ {
 		err := c.pt.with(ctx, c.queue, func(q *ledger.Queue) {
@@ -52,6 +56,7 @@ func (c *cursor) prepare(ctx context.Context, want int) (plan ledger.Plan, idle 
 		if found := len(plan.Ready) > 0; found && (round >= fillRounds || plan.Short == 0 && (round > 0 || plan.Rescan < 0)) {
 			return plan, false, nil
 		} else if !found && round > 0 && time.Since(began) > scanSlice {
+			c.s.continueLater(c.pt)
 			return plan, false, errScanning
 		}
 		var rescanErr error
@@ -69,7 +74,9 @@ func (c *cursor) prepare(ctx context.Context, want int) (plan ledger.Plan, idle 
 		case len(plan.Ready) > 0:
 			return plan, false, nil
 		default: // free memory and the end of an open transaction mark nothing
-			return plan, err == nil && (plan.Short == 0 || c.s.cfg.Records.HighWatermark(c.pt.log) <= plan.Next), err
+			hasMore := plan.Overdue || c.s.cfg.Records.HighWatermark(c.pt.log) > plan.Next
+			blocked := plan.Short > 0 && hasMore
+			return plan, err == nil && !blocked, err
 		}
 	}
 }
@@ -95,7 +102,7 @@ func (c *cursor) page(ctx context.Context, d *ledger.Definition, from, end topol
 	now := time.Now().UnixMilli()
 	for c.readBytes = readSize(size); size > 0 && p.To < end; {
 		sp, err := c.spanAt(ctx, p.To)
-		if err == nil && plain && sp.Header.Records > 0 && !sp.Header.Sparse() {
+		if err == nil && plain && sp.Header.Records > 0 && !sp.Header.Sparse() && !c.mayHoldMarkers(sp.Header) {
 			for since := min(sp.Header.AppendTime(), now); size > 0 && p.To < sp.to; p.To, size = p.To+1, size-1 {
 				p.Records = append(p.Records, ledger.Seen{Offset: p.To, Since: since})
 			}
@@ -110,20 +117,45 @@ func (c *cursor) page(ctx context.Context, d *ledger.Definition, from, end topol
 		} else if err != nil {
 			break
 		}
-		if sp.lost {
-			p.Lost += c.topic.MarginsOf(c.pt.log.Partition).Count(p.To, sp.to)
-		}
+		first := p.To
 		if p.To = sp.to; len(records) > size {
 			p.To, records = records[size].Offset, records[:size]
 		}
+		if sp.lost || c.isCompacted(sp) {
+			p.Lost += max(0, c.topic.MarginsOf(c.pt.log.Partition).Count(first, p.To)-int64(len(records)))
+		}
 		for i := range records {
-			if r := &records[i]; filter == nil || filter.Match(r) {
+			r := &records[i]
+			if matches := filter == nil || filter.Match(r); matches && !isMarker(r) {
 				p.Records = append(p.Records, describe(d, r, sp.Header.AppendTime(), now))
 			}
 		}
 		size -= max(1, len(records))
 	}
 	return p, nil
+}
+
+// read returns the page that a ledger asks for, or nil if that is none.
+func (c *cursor) read(ctx context.Context, s ledger.Stretch) (*ledger.Page, error) {
+	if s.IsEmpty() {
+		return nil, nil
+	}
+	return c.page(ctx, s.Definition, s.From, s.To, s.Room)
+}
+
+// isCompacted reports whether compaction has removed records from a batch.
+func (c *cursor) isCompacted(sp *span) bool {
+	return sp.Bytes != nil && sp.Header.Sparse() && sp.from < c.s.cfg.Compaction(c.pt.log).Target
+}
+
+// isMarker reports whether a record only says that a dead letter was redelivered. It is no job.
+func isMarker(r *recordbatch.Record) bool {
+	return slices.ContainsFunc(r.Headers, func(h recordbatch.RecordHeader) bool { return h.Key == deadletter.HeaderSentBack })
+}
+
+// mayHoldMarkers spares a queue that needs no headers the decoding of most batches.
+func (c *cursor) mayHoldMarkers(h recordbatch.Header) bool {
+	return h.Records == 1 || h.Idempotent() || strings.HasPrefix(c.topic.Name, "dlq.")
 }
 
 // readSize returns the size of a log read for about n records.
@@ -137,21 +169,10 @@ func describe(d *ledger.Definition, r *recordbatch.Record, appended, now int64) 
 		_, _ = h.Write(r.Key) // never fails
 		seen.Key = max(h.Sum64(), 1)
 	}
-	for _, h := range r.Headers {
-		switch {
-		case !d.Delays:
-		case h.Key == topology.HeaderDelay:
-			if delay, err := units.ParseDurationOrMillis(string(h.Value)); err == nil && delay > 0 {
-				arrived := max(appended, min(r.Timestamp, appended+appendSlack))
-				seen.Since = max(seen.Since, arrived+1+delay.Milliseconds()) // rounded up
-			}
-		case h.Key == topology.HeaderDeliverAt:
-			const year10000 = 253402300800000
-			if ms, err := strconv.ParseInt(string(h.Value), 10, 64); err == nil && ms < year10000 {
-				seen.Since = max(seen.Since, ms)
-			} else if at, err := time.Parse(time.RFC3339Nano, string(h.Value)); err == nil && at.UnixMilli() < year10000-1 {
-				seen.Since = max(seen.Since, at.Add(time.Millisecond-1).UnixMilli())
-			}
+	if d.Delays {
+		arrived := max(appended, min(r.Timestamp, appended+appendSlack))
+		for _, h := range r.Headers {
+			seen.Since = max(seen.Since, topology.DelayEnd(h.Key, h.Value, arrived))
 		}
 	}
 	return seen

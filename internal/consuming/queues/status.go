@@ -14,6 +14,9 @@ import (
 	"github.com/skeinmq/skein/internal/interbroker/call"
 )
 
+// statusReadTime is how long a request for counts reads ahead, over all partitions.
+const statusReadTime = time.Second
+
 // Led is a queue on the partitions of one topic that this broker serves.
 type Led struct {
 	Queue      topology.Queue // without Topics
@@ -65,8 +68,9 @@ func (s *Service) Progress(ctx context.Context, name string, fn func(*topology.Q
 }
 
 // progress calls visit with the ledger's lock, and then its result without, for the named queue or all.
-// It first scans until a record is ready, so that delayed and filtered ones do not count as backlog.
+// It first reads ahead, for a bounded time, so that delayed and filtered records do not count as backlog.
 func (s *Service) progress(ctx context.Context, name string, visit func(*ledger.Queue, topology.QueuePartition) func()) (failure error) {
+	deadline := time.Now().Add(statusReadTime)
 	s.eachServed(func(pt *partition, t *topology.Topic) {
 		p := pt.log.Partition
 		definitions, err := pt.definitions(ctx)
@@ -76,12 +80,15 @@ func (s *Service) progress(ctx context.Context, name string, visit func(*ledger.
 				continue
 			}
 			ctx := core.WithCaller(ctx, core.Caller{Principal: d.Creator})
-			_, _, _ = s.scan(ctx, pt, t, d.Name, 1) // what it could not examine counts as backlog
 			bounds := s.cfg.Reads.Reader.EstimateBounds(ctx, pt.log, s.cfg.Records.Info(pt.log))
+			if time.Now().After(deadline) || s.lookAhead(ctx, pt, t, d, bounds.Visible) {
+				s.continueLater(pt)
+			}
 			lastReceive, after := s.feeds.lastReceive(t.ID, d.Name), func() {}
 			failure = cmp.Or(failure, pt.with(ctx, d.Name, func(q *ledger.Queue) {
 				status := q.Status(bounds.Start, bounds.Visible, t.MarginsOf(p))
 				status.Topic, status.Partition, status.LastReceive = t.Name, p, lastReceive.UTC()
+				s.describeRetention(pt, t, &status)
 				if q.Push != "" && s.cfg.PushStatus != nil {
 					status.PushStatus = s.cfg.PushStatus(q.Queue, t.Name)
 				}

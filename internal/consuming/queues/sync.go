@@ -83,16 +83,17 @@ func (s *Service) handleDefine(ctx context.Context, r defineRequest) (none call.
 		return none, err
 	}
 	var changes []pending
+	var rejected error
 	for p, start := range r.Starts {
 		d := r.Definition
 		d.Reset, d.Start = start.Reset, max(start.Offset, s.cfg.Records.Info(t.Log(p)).Start)
 		changes = append(changes, s.submitTo(ctx, t, p, d.Name, func(m *ledger.Machine, _ *ledger.Queue) {
 			if m.Define(time.Now(), &d); r.Restored[p] != nil {
-				m.Restore(&d, r.Restored[p])
+				rejected = cmp.Or(rejected, m.Restore(&d, r.Restored[p]))
 			}
 		}))
 	}
-	return none, waitAll(ctx, changes)
+	return none, cmp.Or(rejected, waitAll(ctx, changes))
 }
 
 // pull gets a queue's definition for the partitions of t that this broker leads. A leader never guesses

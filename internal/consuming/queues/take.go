@@ -80,7 +80,7 @@ func (tk *take) tryFrom(ctx context.Context, t *topology.Topic, f *feed, mark ui
 		if result.Lease = cmp.Or(tk.lease, time.Duration(plan.Lease)); len(plan.Ready) == 0 || plan.Alone && len(tk.leased) > 0 {
 			return nil
 		}
-		g := &ledger.Grant{Reset: plan.Reset, Holder: tk.holder, Lease: tk.lease, LogStart: tk.s.cfg.Records.Info(pt.log).Start}
+		g := &ledger.Grant{Reset: plan.Reset, Holder: tk.holder, Lease: tk.lease}
 		batches, size, err := tk.read(ctx, c, plan.Ready, g)
 		if none := len(g.Offsets)+len(g.Gone) == 0; none && errors.Is(err, errNotStored) {
 			g.Unreadable = plan.Ready[:1] // the archive must not hold up later records (A6)

@@ -10,10 +10,6 @@ const (
 	maxWriting      = 16 // letters of a queue at once
 	letterRetry     = time.Second
 	maxRecentlyDead = 256 // offsets that a queue remembers
-	// maxRetentionHold is how long an unwritten letter keeps its record from retention.
-	maxRetentionHold = 24 * time.Hour
-
-	reasonRetention = "the topic's retention ended before the record was acknowledged"
 )
 
 // Letter is the journal.Effect that writes a dead letter. Its driver reports failure in Err, because a
@@ -70,23 +66,4 @@ func (q *Queue) startLetters() {
 			q.commit()
 		})
 	}
-}
-
-// Retain gives up on the delivered and the delayed records below start, and returns how far retention
-// may go before their letters are written. Other records will count as lost.
-func (q *Queue) Retain(start topology.Offset) topology.Offset {
-	allowed := start
-	for _, e := range q.sortedEntries() {
-		if e.offset >= start {
-			break
-		}
-		if e.State == leased || e.State == waiting || e.State == ready && e.Deliveries > 0 {
-			q.kill(e, reasonRetention)
-		}
-		if e.State == dead && q.m.now-e.Due < maxRetentionHold.Milliseconds() {
-			allowed = min(allowed, e.offset)
-		}
-	}
-	q.commit()
-	return allowed
 }

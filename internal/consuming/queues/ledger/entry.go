@@ -28,7 +28,8 @@ const (
 	successorBytes = 32
 )
 
-// fields are the stored part of an entry. Times are Unix ms.
+// fields are the stored part of an entry. Times are Unix ms. A field that a waiting entry can have also
+// needs a column in block.go.
 type fields struct {
 	State      state  `json:"state,omitempty"`
 	Nacked     bool   `json:"nacked,omitempty"`  // the worker has given up Lease
@@ -42,6 +43,16 @@ type fields struct {
 	Key        uint64 `json:"key,omitempty"`   // 0 for a record outside key order
 	Reason     string `json:"reason,omitempty"`
 	Hold       string `json:"hold,omitempty"`
+}
+
+func (f *fields) isDelayed(now int64) bool { return f.State == waiting && f.Due > now }
+
+// isRetrying reports whether a delivery has failed.
+func (f *fields) isRetrying() bool {
+	if f.State == leased || f.State == held {
+		return f.Deliveries > 1 || f.Reason != ""
+	}
+	return f.Deliveries > 0 || f.Reason != ""
 }
 
 // entry is an unsettled record.
@@ -67,8 +78,13 @@ func (q *Queue) sortedEntries() []*entry {
 
 func byOffset(a, b *entry) int { return cmp.Compare(a.offset, b.offset) }
 
-// set changes an entry, or with the zero fields removes it.
+// set changes an entry, or with the zero fields removes it. Settling never fails for lack of memory, so
+// a queue that holds much keeps only the start of each reason, except for a dead letter.
 func (q *Queue) set(e *entry, f fields) {
+	crowded := q.waiting >= maxUnparked || q.bytes > q.m.cfg.Memory.Limit()/16
+	if crowded && f.State != dead {
+		f.Reason = shorten(f.Reason)
+	}
 	q.unlink(e)
 	e.fields = f
 	q.link(e)
@@ -98,6 +114,8 @@ func (q *Queue) link(e *entry) {
 		q.leased++
 		heap.Push(&q.m.timers, e)
 	case waiting:
+		q.waiting++
+		q.newlyWaiting = append(q.newlyWaiting, e)
 		heap.Push(&q.m.timers, e)
 	case held:
 		q.leased++
@@ -128,7 +146,10 @@ func (q *Queue) unlink(e *entry) {
 			at, _ := slices.BinarySearchFunc(q.ready, e, byOffset)
 			q.ready = slices.Delete(q.ready, at, at+1)
 		}
-	case leased, waiting:
+	case leased:
+		heap.Remove(&q.m.timers, int(e.timer))
+	case waiting:
+		q.waiting--
 		heap.Remove(&q.m.timers, int(e.timer))
 	case seeking:
 		delete(q.seeking, e)
@@ -141,6 +162,8 @@ func (q *Queue) unlink(e *entry) {
 // index links the entries of a queue that was loaded. After lost records, it drops those that the scan
 // will find again.
 func (q *Queue) index() {
+	q.repack()
+	q.parked.truncate(q.next)
 	q.keys, q.seeking, q.holds = map[uint64]*entry{}, map[*entry]bool{}, map[string][]*entry{}
 	for _, e := range q.sortedEntries() {
 		if e.offset < q.next {

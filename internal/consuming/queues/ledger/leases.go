@@ -24,7 +24,6 @@ type Grant struct {
 	Lease   time.Duration // 0 means the queue's
 
 	Gone       []topology.Offset // permanently without a record (Q3)
-	LogStart   topology.Offset
 	Unreadable []topology.Offset // for now
 }
 
@@ -35,9 +34,8 @@ func (q *Queue) Lease(g *Grant) (runs []core.LeasedRun) {
 	}
 	for _, offset := range g.Gone {
 		if e := q.entries[offset]; e != nil && e.State == ready {
-			if q.settle(e); offset < g.LogStart {
-				q.totals.Lost++
-			}
+			q.lose(e)
+			q.survey = survey{} // other records may be gone too
 		}
 	}
 	for _, offset := range g.Unreadable {
@@ -79,7 +77,7 @@ type Ref struct {
 
 // current returns the entry of a delivery until its record is leased again, held or dead (Q2).
 func (q *Queue) current(r Ref) *entry {
-	if e := q.entries[r.Offset]; e != nil && e.Lease == r.Lease && r.Lease != 0 && e.State != held && e.State != dead {
+	if e := q.find(r.Offset); e != nil && e.Lease == r.Lease && r.Lease != 0 && e.State != held && e.State != dead {
 		return e
 	}
 	return nil
@@ -88,7 +86,8 @@ func (q *Queue) current(r Ref) *entry {
 // Settle applies s to each delivery, and returns the indexes of those that are lost.
 func (q *Queue) Settle(refs []Ref, s core.Settlement) (lost []int) {
 	for i, r := range refs {
-		e, other := q.current(r), q.entries[r.Offset]
+		e := q.current(r)
+		other := q.entries[r.Offset] // current has unparked it
 		isSettled := other == nil && r.Offset < q.next || other != nil && other.State == seeking
 		switch {
 		case s.Verdict == core.VerdictExtend && (e == nil || e.Nacked):
@@ -203,6 +202,7 @@ func (q *Queue) readyAfter(e *entry, f fields, delay time.Duration) {
 // take a verdict until Resolve.
 func (q *Queue) Hold(id string, refs []Ref) bool {
 	if slices.ContainsFunc(refs, func(r Ref) bool { e := q.current(r); return e == nil || e.Nacked }) {
+		q.publish()
 		return false
 	}
 	for _, r := range refs {

@@ -1,5 +1,5 @@
 // Package ledger is the state of all work queues on one partition, as a pure state machine on
-// statelog (Q1-Q9). It never reads a record: its driver reports what the log holds.
+// statelog (Q1-Q11). It never reads a record: its driver reports what the log holds.
 //
 // A queue has next, the first offset that it has not examined, and an entry for each unsettled record
 // below next. A receive takes four steps, and the driver reads the log between them:
@@ -11,6 +11,8 @@
 //
 // Only unsettled records take state, so one that is stuck blocks no other (Q4). A window of offsets,
 // as Kafka has, would need no entries for delayed records, but stops at the oldest unsettled one.
+//
+// Most waiting entries are packed (parking.go). Jobs without an entry are counted by a survey (survey.go).
 package ledger
 
 import (
@@ -35,7 +37,10 @@ const (
 type Config struct {
 	Self        topology.Ordinal
 	Memory      *fair.Pool // shared by the machines of a broker, and charged to each queue's creator
-	MinLogBytes int        // before a snapshot
+	Parked      *Budget    // likewise, for parked entries
+	Surveys     *Budget    // and for surveys
+	Level       func() topology.FeatureLevel
+	MinLogBytes int // before a snapshot
 	// OnReady is called when Plan may have more for a queue. It must not block or call the Machine.
 	OnReady func(queue string)
 }
@@ -56,12 +61,15 @@ type Machine struct {
 	log    *journal.Journal
 	queues map[string]*Queue // with the deleted ones that are still remembered
 	number int64             // of the last record
-	parts  [][]run           // during the replay, the leading parts of a queue's state
-	bytes  int64
-	now    int64 // Unix ms, of the current operation
+	parts  []State           // during the replay, the leading parts of a queue's state
+	bytes  int64             // of the entries that are not parked
+	now    int64             // Unix ms, of the current operation
 
 	timers       timers
 	retryLetters time.Time // when failed dead letters are tried again; zero if there are none
+
+	confirmed topology.Offset // see Confirm
+	released  topology.Offset // retention may be deleting the records below it (Q10)
 }
 
 // Queue is the state of one queue. It is valid only during the operation that obtained it.
@@ -69,26 +77,37 @@ type Queue struct {
 	*Definition
 	m       *Machine
 	next    topology.Offset
-	entries map[topology.Offset]*entry
+	entries map[topology.Offset]*entry // without the parked ones; see find
+	parked  parkedSet
 	totals  totals
 
-	storedNext topology.Offset // next, as of the last record
-	dirty      []*entry        // changed since the last record
-	rewound    bool            // the replay found that records were lost
-	woken      bool            // OnReady is due
+	storedNext topology.Offset   // next, as of the last record
+	dirty      []*entry          // changed since the last record
+	rewound    bool              // the replay found that records were lost
+	replaced   []topology.Offset // that the replay has loaded since repack
+	woken      bool              // OnReady is due
 
 	// recentlyDead tells a late ack from a repeated one after the entry has gone (Q2). It is not stored.
 	recentlyDead []topology.Offset
 
+	// These are not stored either.
+	survey           survey
+	trimmed, cleaned topology.Offset // of the Log for which the survey started over
+	storedFloor      topology.Offset // a floor that no failover can lower
+
 	// The remaining fields are derived from the entries.
-	ready          []*entry // by offset
-	leased         int      // or held
-	keys           map[uint64]*entry
-	seeking        map[*entry]bool
-	holds          map[string][]*entry
-	letters        letters
-	rescanNewest   bool
-	bytes, charged int64
+	ready        []*entry // by offset
+	leased       int      // or held
+	waiting      int
+	newlyWaiting []*entry // during this operation
+	alarm        entry    // stands for the parked entries in Machine.timers
+	keys         map[uint64]*entry
+	seeking      map[*entry]bool
+	holds        map[string][]*entry
+	letters      letters
+	rescanNewest bool
+	bytes        int64
+	charged      charges
 }
 
 // New returns a Machine without queues.
@@ -103,6 +122,9 @@ func (m *Machine) Journal() *journal.Journal { return m.log }
 
 // Bytes implements statelog.Machine.
 func (m *Machine) Bytes() int { return int(m.bytes) }
+
+// mayPark reports whether every broker can read parked entries.
+func (m *Machine) mayPark() bool { return m.cfg.Level() >= topology.Level6 }
 
 // Queue returns the named queue for an operation at the given time, or nil.
 func (m *Machine) Queue(now time.Time, name string) *Queue {
@@ -133,25 +155,18 @@ func (m *Machine) Define(now time.Time, d *Definition) {
 	case q != nil && q.Revision >= d.Revision:
 	case q != nil && !q.Deleted && !d.Deleted && q.Reset == d.Reset:
 		q.Definition, q.woken = d, true
-		q.writeState()
+		q.writeDefinition()
 		q.commit()
 	default:
-		m.replace(d, &State{Next: d.Start})
+		m.replace(d, &State{Next: d.Start}, parkedSet{})
 	}
 }
 
-// Restore gives a queue the state from a backup, unless it was reset since d.
-func (m *Machine) Restore(d *Definition, s *State) {
-	if q := m.queues[d.Name]; q != nil && !q.Deleted && q.Reset == d.Reset {
-		m.replace(q.Definition, s)
-	}
-}
-
-func (m *Machine) replace(d *Definition, s *State) {
+func (m *Machine) replace(d *Definition, s *State, parked parkedSet) {
 	if old := m.queues[d.Name]; old != nil {
 		old.close()
 	}
-	q := m.install(d, s)
+	q := m.install(d, s, parked)
 	q.index()
 	q.woken = true
 	q.writeState()
@@ -184,8 +199,7 @@ func (m *Machine) Start(now time.Time) {
 // Close implements statelog.Machine.
 func (m *Machine) Close(err error) {
 	for _, q := range m.queues {
-		m.cfg.Memory.Release(q.Creator, q.charged)
-		q.charged = 0
+		q.charge(charges{})
 	}
 	m.log.Abort(err)
 }
@@ -197,8 +211,8 @@ func (q *Queue) close() {
 		e.timer = int32(i)
 	}
 	heap.Init(&q.m.timers)
-	q.entries, q.bytes = nil, 0
-	q.recharge()
+	q.entries = nil
+	q.charge(charges{})
 }
 
 // NextTick implements statelog.Machine.
@@ -219,9 +233,13 @@ func (m *Machine) Tick(now time.Time) {
 		m.retryLetters = time.Time{}
 	}
 	for m.now = now.UnixMilli(); len(m.timers) > 0 && m.timers[0].Due <= m.now; {
-		if e := m.timers[0]; e.State == leased {
+		switch e := m.timers[0]; {
+		case e == &e.queue.alarm:
+			e.queue.stopAlarm()
+			e.queue.woken = true
+		case e.State == leased:
 			e.queue.expire(e)
-		} else {
+		default:
 			e.queue.readyAfter(e, e.fields, 0)
 		}
 	}
@@ -240,6 +258,8 @@ func (q *Queue) commit() {
 // publish ends an operation.
 func (q *Queue) publish() {
 	q.startLetters()
+	q.park()
+	q.setAlarm()
 	q.recharge()
 	if q.woken {
 		q.woken = false
@@ -247,11 +267,16 @@ func (q *Queue) publish() {
 	}
 }
 
-func (q *Queue) recharge() {
-	if growth := q.bytes - q.charged; growth > 0 {
-		q.m.cfg.Memory.Charge(q.Creator, growth)
-	} else if growth < 0 {
-		q.m.cfg.Memory.Release(q.Creator, -growth)
-	}
-	q.m.bytes, q.charged = q.m.bytes+q.bytes-q.charged, q.bytes
+// charges are the bytes that a queue holds of each pool.
+type charges struct{ entries, parked, survey int64 }
+
+func (q *Queue) recharge() { q.charge(charges{q.bytes, q.parked.bytes(), q.survey.bytes()}) }
+
+func (q *Queue) charge(c charges) {
+	growth := c.entries - q.charged.entries
+	q.m.cfg.Memory.Charge(q.Creator, growth)
+	q.m.bytes += growth
+	q.charged.entries = c.entries
+	q.m.cfg.Parked.resize(q.Definition, &q.charged.parked, c.parked)
+	q.m.cfg.Surveys.resize(q.Definition, &q.charged.survey, c.survey)
 }

@@ -101,7 +101,7 @@ func TestQ2SessionLeasesEndWhenThePartitionMoves(t *testing.T) {
 func TestQ3OffsetsWithoutRecordsAreSettled(t *testing.T) {
 	w := withRecords(t, `{"ordering":"key"}`, 1, 1)
 	p := w.prepare(10, 10)
-	w.q().Lease(&Grant{Reset: p.Reset, Gone: p.Ready, LogStart: 1})
+	w.q().Lease(&Grant{Reset: p.Reset, Gone: p.Ready})
 	w.receive(1)
 	w.check(w.status().Lost == 1, "the deleted record was not counted")
 }
@@ -247,11 +247,14 @@ func TestQ9HoldsOutlastLeasesAndVoidTheirReceipts(t *testing.T) {
 
 // The stored encoding must stay readable.
 func TestStoredFormat(t *testing.T) {
-	w := &world{t: t, now: time.UnixMilli(1000), pool: fair.NewPool("test", 1<<20), records: make([]Seen, 9), log: [][]byte{
+	w := emptyWorld(t, 1<<20)
+	w.now = time.UnixMilli(1000)
+	w.records = make([]Seen, 9)
+	w.log = [][]byte{
 		[]byte(`{"number":1,"queue":"q","definition":{"name":"q","lease":"30s","maxLeased":9,"revision":7,"reset":7,"start":2},"next":2}`),
 		[]byte(`{"number":2,"next":0,"runs":[{"offset":2,"more":1,"state":2,"deliveries":1,"since":5,"due":9000,"lease":18446744073709551615}]}`),
 		[]byte(`{"number":3,"queue":"q","parts":1,"from":2,"next":8,"acked":1,"runs":[{"offset":3},{"offset":4,"state":3,"due":9000,"key":1,"behind":2}]}`),
-	}}
+	}
 	w.load()
 	s := w.status()
 	w.check(s.Backlog == 2 && s.Leased == 1 && s.Delayed == 3 && s.Acked == 1 && w.settle(delivery{Ref: Ref{2, 1<<64 - 1}}, core.VerdictExtend), "replay")
@@ -261,13 +264,16 @@ func FuzzParseState(f *testing.F) {
 	f.Add(`{"next":9,"runs":[{"offset":2,"more":1,"state":1},{"offset":5,"state":6,"key":1,"behind":2}]}`)
 	f.Add(`{"next":9223372036854775807,"runs":[{"offset":2,"more":9000000000,"state":1}]}`)
 	f.Add(`{"next":9,"runs":[{"offset":2,"state":4,"hold":"x"}]}`)
+	f.Add(`{"next":9,"runs":[{"offset":2,"state":1}],"parked":["AQkAAQI=","AQkAAQU="]}`)
 	f.Fuzz(func(t *testing.T, encoded string) {
 		s, err := ParseState([]byte(encoded))
 		if err != nil {
 			return
 		}
 		w := newWorld(t, "")
-		w.m.Restore(w.q().Definition, s)
+		if err := w.m.Restore(w.q().Definition, s); err != nil {
+			t.Fatal(err)
+		}
 		exported, _ := w.q().Export()
 		again, _ := json.Marshal(exported)
 		if _, err := ParseState(again); err != nil {

@@ -15,6 +15,11 @@ import (
 func TestQ1NoLossSkipsAJob(t *testing.T) {
 	for seed := range 20 * uint64(*seeds) {
 		w, r := newWorld(t, `{"ordering":"key","maxDeliveries":0}`), rand.New(rand.NewPCG(seed, 0))
+		var delay time.Duration
+		if seed%2 == 1 { // the records are parked
+			delay = 10 * time.Millisecond
+			w.pool.Charge("other", w.pool.Limit()/2)
+		}
 		var open []delivery
 		var acked []bool // by offset
 		ack := func(d delivery) {
@@ -24,7 +29,7 @@ func TestQ1NoLossSkipsAJob(t *testing.T) {
 		for step := range int64(120) {
 			switch n := r.IntN(100); {
 			case n < 30:
-				w.produce(r.Uint64N(2+seed%3), 0)
+				w.produce(r.Uint64N(2+seed%3), delay)
 				acked = append(acked, false)
 			case n < 60:
 				open = append(open, w.lease(w.prepare(1+r.IntN(4), 1+r.IntN(4)), false)...)

@@ -145,6 +145,14 @@ func (m *model) finishLetters(failure error) {
 	}
 }
 
+// checkAccounts checks that every record is in exactly one count.
+func (m *model) checkAccounts() {
+	s := m.status()
+	if s.Lost != 0 || s.Acked+s.Dead+s.Backlog+s.Delayed != int64(len(m.records)) {
+		m.t.Fatalf("%d records have the counts %+v", len(m.records), s)
+	}
+}
+
 func TestModel(t *testing.T) {
 	for seed := range uint64(*seeds) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
@@ -152,7 +160,7 @@ func TestModel(t *testing.T) {
 				world: newWorld(t, `{"ordering":"key","maxDeliveries":4,"maxLeased":30}`), r: rand.New(rand.NewPCG(seed, 0)),
 				holds: map[string]delivery{}, newest: map[uint64]topology.Offset{},
 			}
-			if seed%3 == 0 { // no successors are remembered
+			if seed%3 == 0 { // no successors are remembered, and every waiting entry is parked
 				m.pool.Charge("other", m.pool.Limit()/2)
 			}
 			for range 1200 {
@@ -175,6 +183,8 @@ func TestModel(t *testing.T) {
 				default:
 					m.crash()
 				}
+				m.survey(m.r.IntN(3), 1+m.r.IntN(20))
+				m.checkAccounts()
 			}
 			for round := 0; m.status().Start < topology.Offset(len(m.records)); round++ {
 				m.check(round < 5000, "the queue does not drain")
@@ -188,6 +198,7 @@ func TestModel(t *testing.T) {
 			s := m.status()
 			m.check(s.Acked+s.Dead == int64(len(m.records)) && s.Backlog+s.Delayed+s.Leased == 0, fmt.Sprintf("the counts are %+v", s))
 			m.check(m.m.Bytes() == 0 && m.pool.Held("") == 0 && len(m.m.timers)+len(m.q().keys) == 0, "memory was not released")
+			m.check(m.parked.ByCreator.Used()+m.surveys.ByCreator.Used() == 0, "a budget was not released")
 		})
 	}
 }

@@ -1,27 +1,36 @@
 package ledger
 
 import (
-	"encoding/json"
 	"fmt"
 	"slices"
 
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
-// runsPerRecord keeps a record below 7 MiB, even if every run has a long reason.
-const runsPerRecord = 1000
+const (
+	// runsPerRecord keeps a record below 7 MiB, even if every run has a long reason.
+	runsPerRecord = 1000
+	// blocksPerRecord makes a record of about 300 KiB, and of at most 4 MiB.
+	blocksPerRecord = 256
+	// repackInterval is how many entries a replay loads before it updates the parked ones.
+	repackInterval = 1 << 15
+)
 
 // State is the stored state of a queue, or a change to it.
 type State struct {
 	Next topology.Offset `json:"next"`
 	totals
 	Runs []run `json:"runs,omitempty"` // in ascending order
+	// Parked has the blocks of further entries, in ascending order. Only a whole state has any, and only
+	// from Level6 on.
+	Parked [][]byte `json:"parked,omitempty"`
 }
 
 type totals struct {
-	Acked int64 `json:"acked,omitempty"`
-	Dead  int64 `json:"dead,omitempty"`
-	Lost  int64 `json:"lost,omitempty"`
+	Acked  int64 `json:"acked,omitempty"`
+	Dead   int64 `json:"dead,omitempty"`
+	Lost   int64 `json:"lost,omitempty"`
+	LostAt int64 `json:"lostAt,omitempty"` // Unix ms
 }
 
 // run is the entries with equal fields at the offsets from Offset to Offset+More.
@@ -32,7 +41,8 @@ type run struct {
 }
 
 // record is one atomic step of a queue. With Definition it replaces the queue, and otherwise it changes
-// it. If the step has too many runs, Parts records without Queue precede it with the first ones.
+// it. Parts records without Queue precede it with the parked entries, and with the first runs if there
+// are too many.
 //
 // Changes depend on each other, and a failover can keep a batch followed by a prefix of its
 // repetition. Records are therefore numbered, and Apply skips repeats (Q1).
@@ -40,6 +50,7 @@ type record struct {
 	Number     int64           `json:"number"`
 	Queue      string          `json:"queue,omitempty"`
 	Definition *Definition     `json:"definition,omitempty"`
+	Keep       bool            `json:"keep,omitempty"` // Definition replaces only the settings; needs Level6
 	Parts      int             `json:"parts,omitempty"`
 	From       topology.Offset `json:"from,omitempty"` // Next before the change
 	State
@@ -57,36 +68,10 @@ func (q *Queue) state(entries []*entry) State {
 	return s
 }
 
-// Export returns the state for a backup, and the lowest unsettled offset. Leases and holds have ended
-// in it, but keep their counts.
-func (q *Queue) Export() (_ State, lowest topology.Offset) {
+func (q *Queue) wholeState() State {
 	s := q.state(q.sortedEntries())
-	lowest = s.Next
-	for i := range s.Runs {
-		f := &s.Runs[i].fields
-		if f.Lease, f.Session, f.Hold = 0, 0, ""; f.State == leased || f.State == held {
-			f.State, f.Due = ready, 0
-		}
-		lowest = min(lowest, s.Runs[i].Offset)
-	}
-	return s, lowest
-}
-
-// ParseState decodes a result of Export that a client has sent.
-func ParseState(encoded []byte) (*State, error) {
-	s, entries, keys := new(State), topology.Offset(0), map[uint64]bool{}
-	valid := json.Unmarshal(encoded, s) == nil && s.Next >= 0
-	for _, r := range s.Runs {
-		entries += r.More + 1
-		valid = valid && r.Offset >= 0 && r.More >= 0 && r.More < s.Next-r.Offset && entries > 0 && entries <= 2*topology.MaxQueueEntries &&
-			r.Behind >= 0 && (r.Key != 0 || r.Behind == 0) && slices.Contains([]state{ready, waiting, dead, seeking}, r.State) &&
-			(r.Key == 0 || r.More == 0 && !keys[r.Key])
-		keys[r.Key] = true
-	}
-	if !valid {
-		return nil, fmt.Errorf("%w ledger: not the state of a queue in a backup", topology.ErrInvalid)
-	}
-	return s, nil
+	s.Parked = q.parked.stored()
+	return s
 }
 
 // flush writes the changes since the last record, if there are any.
@@ -99,13 +84,32 @@ func (q *Queue) flush() {
 
 // writeState writes the whole queue.
 func (q *Queue) writeState() {
-	q.write(record{Definition: q.Definition, State: q.state(q.sortedEntries())})
+	q.write(record{Definition: q.Definition, State: q.wholeState()})
+}
+
+// writeDefinition writes a change of the settings, without repeating parked entries.
+func (q *Queue) writeDefinition() {
+	if len(q.parked.blocks) == 0 {
+		q.writeState()
+		return
+	}
+	q.flush()
+	q.write(record{Definition: q.Definition, Keep: true, From: q.next, State: q.state(nil)})
 }
 
 func (q *Queue) write(r record) {
-	for ; len(r.Runs) > runsPerRecord; r.Runs, r.Parts = r.Runs[runsPerRecord:], r.Parts+1 {
+	writePart := func(s State) {
 		q.m.number++
-		q.m.log.Add(&record{Number: q.m.number, State: State{Runs: r.Runs[:runsPerRecord]}})
+		q.m.log.Add(&record{Number: q.m.number, State: s})
+		r.Parts++
+	}
+	for blocks := range slices.Chunk(r.Parked, blocksPerRecord) {
+		writePart(State{Parked: blocks})
+	}
+	r.Parked = nil
+	for len(r.Runs) > runsPerRecord {
+		writePart(State{Runs: r.Runs[:runsPerRecord]})
+		r.Runs = r.Runs[runsPerRecord:]
 	}
 	q.m.number++
 	r.Number, r.Queue = q.m.number, q.Name
@@ -139,17 +143,31 @@ func (m *Machine) Apply(encoded []byte) error {
 		m.parts = nil // their step was never completed
 	}
 	if m.number = r.Number; r.Queue == "" {
-		m.parts = append(m.parts, r.Runs)
+		m.parts = append(m.parts, r.State)
 		return nil
 	}
 	parts, q := m.parts, m.queues[r.Queue]
 	if m.parts = nil; len(parts) < r.Parts {
 		return nil // as if all of the step were lost
 	}
-	r.Runs = slices.Concat(append(parts[len(parts)-r.Parts:], r.Runs)...)
+	var runs []run
+	for _, part := range parts[len(parts)-r.Parts:] {
+		runs = append(runs, part.Runs...)
+		r.Parked = append(r.Parked, part.Parked...)
+	}
+	if len(runs) > 0 {
+		r.Runs = append(runs, r.Runs...)
+	}
+	if r.Keep && q != nil && q.Reset == r.Definition.Reset { // otherwise a reset was lost, which the audit repeats
+		q.Definition = r.Definition
+	}
 	switch {
-	case r.Definition != nil:
-		m.install(r.Definition, &r.State)
+	case r.Definition != nil && !r.Keep:
+		parked, err := loadParked(r.Parked)
+		if err != nil {
+			return fmt.Errorf("decode ledger record: %w", err)
+		}
+		m.install(r.Definition, &r.State, parked)
 	case q == nil: // the log starts just before a snapshot
 	case r.From == q.next:
 		q.load(&r.State)
@@ -161,8 +179,9 @@ func (m *Machine) Apply(encoded []byte) error {
 }
 
 // install replaces a queue. Its entries are not linked yet.
-func (m *Machine) install(d *Definition, s *State) *Queue {
-	q := &Queue{Definition: d, m: m, entries: map[topology.Offset]*entry{}, keys: map[uint64]*entry{}}
+func (m *Machine) install(d *Definition, s *State, parked parkedSet) *Queue {
+	q := &Queue{Definition: d, m: m, entries: map[topology.Offset]*entry{}, keys: map[uint64]*entry{}, parked: parked}
+	q.alarm.queue = q
 	q.load(s)
 	m.queues[d.Name] = q
 	return q
@@ -180,6 +199,10 @@ func (q *Queue) load(s *State) {
 					delete(q.keys, old.Key)
 				}
 			}
+			q.replaced = append(q.replaced, offset)
+			if old, ok := q.parked.keys[r.Key]; ok {
+				q.replaced = append(q.replaced, old.offset)
+			}
 			if r.State != settled {
 				q.entries[offset] = &entry{fields: r.fields, queue: q, offset: offset}
 			}
@@ -188,4 +211,26 @@ func (q *Queue) load(s *State) {
 			}
 		}
 	}
+	if len(q.replaced) >= repackInterval {
+		q.repack()
+	}
+}
+
+// repack removes the parked entries that load has replaced, and parks those that it has added. Doing so
+// for each change would encode a block for each.
+func (q *Queue) repack() {
+	slices.Sort(q.replaced)
+	q.parked.take(q.replaced...)
+	q.replaced = nil
+	if !q.m.mayPark() {
+		return
+	}
+	candidates := slices.DeleteFunc(q.sortedEntries(), func(e *entry) bool { return e.State != waiting })
+	var items []item
+	for _, e := range candidates[min(len(candidates), maxUnparked):] {
+		delete(q.entries, e.offset)
+		delete(q.keys, e.Key)
+		items = append(items, item{e.offset, e.fields})
+	}
+	q.parked.add(items)
 }

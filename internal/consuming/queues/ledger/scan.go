@@ -26,9 +26,10 @@ const (
 // Plan is what a queue can deliver now, and what it must read to deliver more.
 type Plan struct {
 	*Definition
-	Ready []topology.Offset // the oldest ready entries
-	Alone bool              // Ready is one record, which must not share a response (Q5)
-	Limit string            // the limit that was reached, if any
+	Ready   []topology.Offset // the oldest ready entries
+	Alone   bool              // Ready is one record, which must not share a response (Q5)
+	Limit   string            // the limit that was reached, if any
+	Overdue bool              // further entries are due, but still parked
 
 	// Examine takes up to Room records from Next on. Short of them are needed to fill the response.
 	Next        topology.Offset
@@ -43,7 +44,7 @@ type Page struct {
 	Reset    int64 // of the Plan's Definition
 	From, To topology.Offset
 	Records  []Seen
-	Lost     int64 // offsets that were deleted or damaged
+	Lost     int64 // offsets that were deleted, compacted or damaged
 }
 
 // Seen describes a record.
@@ -55,7 +56,10 @@ type Seen struct {
 
 // Plan plans a response of up to want records.
 func (q *Queue) Plan(want int) Plan {
-	p := Plan{Definition: q.Definition, Next: q.next, Rescan: q.rescan()}
+	if !q.Paused {
+		q.unparkDue(min(want, q.MaxLeased-q.leased))
+	}
+	p := Plan{Definition: q.Definition, Next: q.next, Rescan: q.rescan(), Overdue: q.parked.nextDue() <= q.m.now}
 	if p.Room, p.Limit = q.room(); q.leased >= q.MaxLeased {
 		p.Limit = LimitLeased
 	}
@@ -78,16 +82,35 @@ func (q *Queue) Plan(want int) Plan {
 	return p
 }
 
-// room returns how many records may be examined, and if that is none, the limit.
+// room returns how many records may be examined, and if that is none, the limit. Any of them may have to
+// be parked.
 func (q *Queue) room() (int, string) {
-	n := min(topology.MaxQueueEntries-len(q.entries), MaxPage)
+	n, limit := q.entryRoom()
+	if n == 0 || !q.m.mayPark() {
+		return n, limit
+	}
+	parkable := q.m.cfg.Parked.room(q.Definition, q.parked.bytes())
+	if parkable == 0 {
+		return 0, LimitMemory
+	}
+	return min(n, parkable), ""
+}
+
+// entryRoom returns how many entries may be added or unparked, and if that is none, the limit.
+func (q *Queue) entryRoom() (int, string) {
+	count := len(q.entries)
+	if q.m.mayPark() { // which bounds the waiting ones
+		count -= q.waiting
+	}
+	pool := q.m.cfg.Memory
+	n := min(topology.MaxQueueEntries-count, MaxPage)
 	switch {
 	case n <= 0:
 		return 0, LimitEntries
-	case q.m.bytes < q.m.cfg.Memory.Limit()/4 && q.m.cfg.Memory.Allows(q.Creator, int64(n)*entryBytes):
+	case q.bytes < pool.Limit()/4 && pool.Allows(q.Creator, int64(n)*entryBytes):
 		return n, ""
-	case len(q.entries) < minEntries:
-		return minEntries - len(q.entries), ""
+	case count < minEntries:
+		return minEntries - count, ""
 	}
 	return 0, LimitMemory
 }
@@ -109,12 +132,19 @@ func (q *Queue) Examine(p *Page) {
 	if p.Reset != q.Reset || p.From != q.next {
 		return
 	}
-	remember := q.mayRemember()
+	if p.Lost > 0 {
+		q.survey = survey{}
+	}
+	remember := q.hasSpareMemory()
 	for _, r := range p.Records {
-		first := q.keys[r.Key]
+		first := q.head(r.Key)
 		if first == nil {
+			q.survey.pop(r, false)
 			q.add(r)
 			continue
+		}
+		if r.Offset < q.survey.to {
+			q.survey.successors++
 		}
 		if complete := len(first.successors) == int(first.Behind); complete && !q.remember(first, r, remember) {
 			first.known = r.Offset
@@ -122,7 +152,8 @@ func (q *Queue) Examine(p *Page) {
 		first.Behind++
 		q.touch(first)
 	}
-	q.next, q.totals.Lost = p.To, q.totals.Lost+p.Lost
+	q.next = p.To
+	q.countLost(p.Lost)
 	if len(q.ready) == 0 { // otherwise the record of the lease includes these changes
 		q.flush()
 	}
@@ -134,7 +165,7 @@ func (q *Queue) Reexamine(p *Page) {
 	if p.Reset != q.Reset {
 		return
 	}
-	to, remember, full := min(p.To, q.next), q.mayRemember(), map[*entry]bool{}
+	to, remember, full := min(p.To, q.next), q.hasSpareMemory(), map[*entry]bool{}
 	searches := func(e *entry) bool { return len(e.successors) < int(e.Behind) && p.From <= e.known && !full[e] }
 	for _, r := range p.Records {
 		if e := q.keys[r.Key]; e != nil && searches(e) && e.known <= r.Offset && r.Offset < to {
@@ -150,6 +181,8 @@ func (q *Queue) Reexamine(p *Page) {
 			continue
 		}
 		if e.known = max(e.known, to); e.known >= q.next { // the others were compacted or deleted
+			q.countLost(int64(e.Behind) - int64(len(e.successors)))
+			q.survey = survey{}
 			e.Behind = int32(len(e.successors))
 			q.touch(e)
 		}
@@ -163,8 +196,9 @@ func (q *Queue) Reexamine(p *Page) {
 	q.publish()
 }
 
-// mayRemember leaves most of the memory to entries.
-func (q *Queue) mayRemember() bool {
+// hasSpareMemory reports whether the queue may keep what it can do without: successors, and waiting
+// entries that are not parked.
+func (q *Queue) hasSpareMemory() bool {
 	pool := q.m.cfg.Memory
 	return q.m.bytes < pool.Limit()/16 && pool.Used() < pool.Limit()/2
 }
@@ -181,7 +215,7 @@ func (q *Queue) remember(e *entry, r Seen, may bool) bool {
 
 // add gives a record an entry. A redelivered record has one already, and joins its key.
 func (q *Queue) add(r Seen) *entry {
-	e, f := q.entries[r.Offset], fields{State: ready, Since: r.Since, Key: r.Key}
+	e, f := q.find(r.Offset), fields{State: ready, Since: r.Since, Key: r.Key}
 	if e != nil {
 		e.Key, q.keys[r.Key] = r.Key, e
 		q.touch(e)
@@ -202,27 +236,41 @@ func (q *Queue) settle(e *entry) {
 		q.set(e, fields{State: seeking, Since: e.Since, Key: e.Key, Behind: e.Behind})
 		return
 	}
+	q.passKey(e, fields{})
+}
+
+// passKey gives e the fields f, which have no key. If e has successors, it must know the first one, which
+// gets an entry.
+func (q *Queue) passKey(e *entry, f fields) {
 	behind, successors := e.Behind, e.successors
-	if q.set(e, fields{}); behind > 0 {
-		next := q.add(successors[0])
-		next.Behind, next.successors, next.known = behind-1, successors[1:], e.known
-		q.bytes += successorBytes * int64(len(next.successors))
+	q.bytes -= successorBytes * int64(len(successors))
+	e.successors = nil
+	q.set(e, f)
+	if behind == 0 {
+		return
 	}
+	q.survey.pop(successors[0], true)
+	next := q.add(successors[0])
+	next.Behind, next.successors, next.known = behind-1, successors[1:], e.known
+	q.bytes += successorBytes * int64(len(next.successors))
 }
 
 // Redeliver makes a settled record ready again, outside key order. An unsettled one is left alone.
 func (q *Queue) Redeliver(offset topology.Offset) error {
-	switch e := q.entries[offset]; {
+	defer q.commit()
+	switch e := q.find(offset); {
 	case e != nil && (e.State == seeking || e.State == dead):
 		return fmt.Errorf("%w: the record is still being settled", topology.ErrUnavailable)
 	case e != nil, offset >= q.next:
 		return nil
+	case offset < q.m.released:
+		return fmt.Errorf("%w: retention is deleting the record", topology.ErrGone)
 	}
 	if n, limit := q.room(); n == 0 {
 		return fmt.Errorf("%w: the queue has too many unsettled records (%s)", topology.ErrBusy, limit)
 	}
 	q.recentlyDead = slices.DeleteFunc(q.recentlyDead, func(dead topology.Offset) bool { return dead == offset })
 	q.add(Seen{Offset: offset, Since: q.m.now})
-	q.commit()
+	q.storedFloor = min(q.storedFloor, offset)
 	return nil
 }

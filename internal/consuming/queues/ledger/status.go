@@ -2,6 +2,7 @@ package ledger
 
 import (
 	"cmp"
+	"math"
 	"slices"
 	"time"
 
@@ -12,51 +13,168 @@ var stateNames = map[state]topology.QueueState{
 	ready: topology.StateReady, leased: topology.StateLeased, waiting: topology.StateWaiting, held: topology.StateHeld, dead: topology.StateDead,
 }
 
-// Status counts the records of a queue whose log has the offsets [start, end). The result names no
-// partition.
+// tally counts unsettled jobs.
+type tally struct {
+	due, delayed int64
+	runnable     int64 // of due, ignoring the queue's limits
+	oldest       int64 // the lowest Since of due
+}
+
+// Status counts the records of a queue whose log has the offsets [start, end). It is exact once Trim and
+// the survey have finished. The result names no partition.
 func (q *Queue) Status(start, end topology.Offset, margins topology.Margins) topology.QueuePartition {
-	s := topology.QueuePartition{LogStart: start, Start: max(q.next, start), End: max(end, q.next)}
-	s.Acked, s.Dead, s.Lost = q.totals.Acked, q.totals.Dead, q.totals.Lost+margins.Count(q.next, start)
-	s.Backlog, s.Leased, s.Limit = margins.Count(s.Start, end), int64(q.leased), q.Plan(0).Limit
+	s := topology.QueuePartition{LogStart: start, Start: max(q.floor(), start), End: max(end, q.next)}
+	s.Acked, s.Dead, s.Lost = q.totals.Acked, q.totals.Dead, q.totals.Lost
+	s.Leased = int64(q.leased)
 	if s.DeadLetterError = q.letters.err; q.letters.err != "" {
 		s.StuckDeadLetters = len(q.letters.queued) + q.letters.writing
 	}
-	oldest := q.m.now
+
+	// rest is the jobs without an entry. The entries only know how many successors they had.
+	entries, rest, retrying := q.countEntries()
+	q.skipSurvey()
+	surveyed := q.survey.to >= q.next
+	if surveyed {
+		s.Lost += q.survey.lost + max(0, rest.due+rest.delayed-q.survey.successors)
+		rest = q.countSurvey()
+	}
+	unread := margins.Count(max(q.survey.to, q.next, start), end)
+	s.Estimated = !surveyed || unread > 0 || q.parked.first() < start
+	s.Backlog = entries.due + rest.due + unread
+	s.Delayed = entries.delayed + rest.delayed
+	s.Retrying = retrying
+	s.OldestSeconds = float64(q.m.now-min(entries.oldest, rest.oldest)) / 1000
+
+	lostAt := q.totals.LostAt
+	if s.Lost > q.totals.Lost {
+		lostAt = max(lostAt, q.survey.began)
+	}
+	if lostAt > 0 {
+		s.LostAt = time.UnixMilli(lostAt).UTC()
+	}
+
+	plan := q.Plan(0)
+	s.Limit = plan.Limit
+	switch {
+	case q.Paused:
+	case plan.Room == 0:
+		s.Runnable = entries.runnable
+	default:
+		s.Runnable = entries.runnable + rest.runnable + unread
+	}
+	s.Runnable = max(s.Leased, min(s.Runnable, int64(q.MaxLeased)))
+	return s
+}
+
+// countEntries counts the jobs that have an entry. It takes their successors to be due if they are.
+func (q *Queue) countEntries() (entries, successors tally, retrying int64) {
+	now := q.m.now
+	entries.oldest, successors.oldest = now, now
 	for _, e := range q.entries {
-		if e.State == ready && e.offset < start { // only a receive removes its entry
-			s.Lost, s.Backlog = s.Lost+1, s.Backlog+int64(e.Behind)
+		switch {
+		case e.State == dead || e.State == seeking:
+			successors.due += int64(e.Behind)
 			continue
-		}
-		s.Start = min(s.Start, e.offset)
-		switch e.State {
-		case waiting:
-			s.Delayed += 1 + int64(e.Behind)
-		case dead, seeking:
-			s.Backlog += int64(e.Behind)
-			continue
+		case e.isDelayed(now):
+			entries.delayed++
+			successors.delayed += int64(e.Behind)
 		default:
-			s.Backlog, oldest = s.Backlog+1+int64(e.Behind), min(oldest, e.Since)
+			entries.due++
+			entries.oldest = min(entries.oldest, e.Since)
+			successors.due += int64(e.Behind)
 		}
-		if e.Deliveries > 1 || e.Reason != "" || e.Deliveries > 0 && (e.State == ready || e.State == waiting) {
-			s.Retrying++
+		if e.isRetrying() {
+			retrying++
 		}
 	}
-	s.OldestSeconds = float64(q.m.now-oldest) / 1000
-	return s
+	for _, b := range q.parked.blocks {
+		o := b.overdueAt(now)
+		entries.due += o.count
+		entries.delayed += int64(b.count) - o.count
+		entries.oldest = min(entries.oldest, o.since)
+		successors.delayed += b.behind
+		retrying += b.retrying
+	}
+	entries.runnable = entries.due
+	return entries, successors, retrying
+}
+
+// countSurvey counts the jobs in the survey. In key order, a delayed job delays the later ones (Q7).
+func (q *Queue) countSurvey() tally {
+	now := q.m.now
+	t := tally{oldest: now}
+	for key, runs := range q.survey.byKey {
+		var taken, delayed bool // the key
+		if e := q.keys[key]; e != nil {
+			taken = e.State != seeking
+			delayed = e.isDelayed(now)
+		} else if parked, ok := q.parked.keys[key]; ok {
+			taken = true
+			delayed = parked.due > now
+		}
+		var due int64
+		for _, r := range runs {
+			if delayed || r.since() > now {
+				t.delayed += r.count()
+				delayed = key != 0
+			} else {
+				due += r.count()
+				t.oldest = min(t.oldest, r.since())
+			}
+		}
+		t.due += due
+		if key == 0 {
+			t.runnable += due
+		} else if !taken {
+			t.runnable += min(due, 1)
+		}
+	}
+	return t
 }
 
 // Entries returns up to limit of the oldest entries, in any state if state is empty. They name no
 // partition.
 func (q *Queue) Entries(state topology.QueueState, limit int) (list []topology.QueueEntry) {
-	entries := slices.DeleteFunc(q.sortedEntries(), func(e *entry) bool { return e.State == seeking || state != "" && state != stateNames[e.State] })
-	slices.SortStableFunc(entries, func(a, b *entry) int { return cmp.Compare(a.Since, b.Since) })
-	for _, e := range entries[:min(limit, len(entries))] {
-		shown := topology.QueueEntry{
-			Offset: e.offset, State: stateNames[e.State], Deliveries: int(e.Deliveries), Since: time.UnixMilli(e.Since).UTC(),
-			Reason: e.Reason, Successors: int(e.Behind),
+	var found []item
+	newest := int64(math.MaxInt64) // no item with a higher Since is in the result
+	trim := func() {
+		slices.SortFunc(found, func(a, b item) int { return cmp.Or(cmp.Compare(a.Since, b.Since), cmp.Compare(a.offset, b.offset)) })
+		if len(found) > limit {
+			newest = found[limit].Since
+			found = found[:limit]
 		}
-		if e.State == leased || e.State == waiting {
-			shown.Due = time.UnixMilli(e.Due).UTC()
+	}
+	wants := func(s topology.QueueState) bool { return state == "" || state == s }
+	offer := func(it item) {
+		if it.State == waiting && it.Due <= q.m.now {
+			it.State = ready
+		}
+		if it.State != seeking && it.Since <= newest && wants(stateNames[it.State]) {
+			found = append(found, it)
+		}
+		if len(found) > 2*limit {
+			trim()
+		}
+	}
+	for _, b := range q.parked.blocks {
+		hasReady := wants(topology.StateReady) && b.due <= q.m.now
+		if mayMatch := hasReady || wants(topology.StateWaiting); mayMatch && b.since < newest {
+			for _, it := range b.items() {
+				offer(it)
+			}
+		}
+	}
+	for _, e := range q.entries {
+		offer(item{e.offset, e.fields})
+	}
+	trim()
+	for _, it := range found {
+		shown := topology.QueueEntry{
+			Offset: it.offset, State: stateNames[it.State], Deliveries: int(it.Deliveries), Since: time.UnixMilli(it.Since).UTC(),
+			Reason: it.Reason, Successors: int(it.Behind),
+		}
+		if it.State == leased || it.State == waiting {
+			shown.Due = time.UnixMilli(it.Due).UTC()
 		}
 		list = append(list, shown)
 	}

@@ -17,6 +17,9 @@ type world struct {
 	t       *testing.T
 	now     time.Time
 	pool    *fair.Pool
+	parked  *Budget
+	surveys *Budget
+	level   topology.FeatureLevel
 	self    topology.Ordinal
 	m       *Machine
 	woken   bool
@@ -26,8 +29,16 @@ type world struct {
 	leases  uint64
 }
 
+// emptyWorld has no machine yet.
+func emptyWorld(t *testing.T, memory int64) *world {
+	return &world{
+		t: t, now: time.UnixMilli(1_800_000_000_000), level: topology.LatestLevel,
+		pool: fair.NewPool("test", memory), parked: NewBudget("parked", memory), surveys: NewBudget("surveys", memory),
+	}
+}
+
 func newWorld(t *testing.T, settings string) *world {
-	w := &world{t: t, now: time.UnixMilli(1_800_000_000_000), pool: fair.NewPool("test", 64<<20)}
+	w := emptyWorld(t, 64<<20)
 	w.load()
 	w.define(1, 1, settings)
 	return w
@@ -48,7 +59,12 @@ func (w *world) load() {
 	if w.m != nil {
 		w.m.Close(errors.New("deposed"))
 	}
-	w.m, w.letters = New(Config{Self: w.self, Memory: w.pool, MinLogBytes: 4 << 10, OnReady: func(string) { w.woken = true }}), nil
+	w.letters = nil
+	w.m = New(Config{
+		Self: w.self, Memory: w.pool, Parked: w.parked, Surveys: w.surveys, MinLogBytes: 4 << 10,
+		Level:   func() topology.FeatureLevel { return w.level },
+		OnReady: func(string) { w.woken = true },
+	})
 	for _, r := range w.log {
 		if err := w.m.Apply(r); err != nil {
 			w.t.Fatal(err)
@@ -151,6 +167,22 @@ func (w *world) writeLetters(failure error) (written []topology.Offset) {
 
 func (w *world) status() topology.QueuePartition {
 	return w.q().Status(0, topology.Offset(len(w.records)), nil)
+}
+
+// survey reads up to the given number of pages ahead, each of up to size records.
+func (w *world) survey(pages, size int) {
+	for range pages {
+		s := w.q().PlanSurvey(topology.Offset(len(w.records)))
+		if s.IsEmpty() {
+			return
+		}
+		s.Room = min(s.Room, size)
+		w.q().Survey(w.read(s))
+	}
+}
+
+func (w *world) read(s Stretch) *Page {
+	return w.page(Plan{Definition: s.Definition}, s.From, min(s.To, s.From+topology.Offset(s.Room)))
 }
 
 func (w *world) check(ok bool, what string) {

@@ -1,0 +1,92 @@
+package ledger
+
+import (
+	"encoding/json"
+	"fmt"
+	"slices"
+
+	"github.com/skeinmq/skein/internal/core/topology"
+)
+
+var errState = fmt.Errorf("%w ledger: not the state of a queue in a backup", topology.ErrInvalid)
+
+// Export returns the state for a backup, and the lowest unsettled offset. Leases and holds have ended
+// in it, but keep their counts. It stays valid when the queue changes.
+func (q *Queue) Export() (_ State, lowest topology.Offset) {
+	s := q.wholeState()
+	lowest = min(s.Next, q.parked.first())
+	for i := range s.Runs {
+		f := &s.Runs[i].fields
+		if f.Lease, f.Session, f.Hold = 0, 0, ""; f.State == leased || f.State == held {
+			f.State, f.Due = ready, 0
+		}
+		lowest = min(lowest, s.Runs[i].Offset)
+	}
+	return s, lowest
+}
+
+// ParseState decodes a result of Export that a client has sent.
+func ParseState(encoded []byte) (*State, error) {
+	s := new(State)
+	if json.Unmarshal(encoded, s) != nil || s.Next < 0 {
+		return nil, errState
+	}
+	keys := map[uint64]bool{}
+	var entries topology.Offset
+	for _, r := range s.Runs {
+		if !s.mayHave(r, keys) || r.More >= 2*topology.MaxQueueEntries-entries {
+			return nil, errState
+		}
+		entries += r.More + 1
+	}
+	last := topology.Offset(-1)
+	for _, block := range s.Parked {
+		items, err := decodeBlock(block)
+		if err != nil {
+			return nil, errState
+		}
+		for _, it := range items {
+			if it.offset <= last || !s.mayHave(run{Offset: it.offset, fields: it.fields}, keys) {
+				return nil, errState
+			}
+			last = it.offset
+		}
+	}
+	return s, nil
+}
+
+// mayHave reports whether r is valid in an exported state, given the keys of its other entries. It adds
+// the key of r to those.
+func (s *State) mayHave(r run, keys map[uint64]bool) bool {
+	switch {
+	case r.Offset < 0 || r.More < 0 || r.More >= s.Next-r.Offset:
+		return false
+	case !slices.Contains([]state{ready, waiting, dead, seeking}, r.State):
+		return false
+	case r.Key == 0:
+		return r.Behind == 0
+	case r.Behind < 0 || r.More > 0 || keys[r.Key]:
+		return false
+	}
+	keys[r.Key] = true
+	return true
+}
+
+// Restore gives a queue a result of ParseState, unless it was reset since d.
+func (m *Machine) Restore(d *Definition, s *State) error {
+	q := m.queues[d.Name]
+	if q == nil || q.Deleted || q.Reset != d.Reset {
+		return nil
+	}
+	if len(s.Parked) > 0 {
+		if err := topology.RequireLevel(m.cfg.Level(), topology.Level6, "restoring this many waiting jobs"); err != nil {
+			return err
+		}
+	}
+	parked, err := loadParked(s.Parked)
+	if err != nil {
+		return errState
+	}
+	m.replace(q.Definition, s, parked)
+	return nil
+}

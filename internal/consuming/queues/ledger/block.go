@@ -1,0 +1,208 @@
+package ledger
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"math"
+	"slices"
+
+	"github.com/skeinmq/skein/internal/core/topology"
+)
+
+const (
+	blockVersion    = 1
+	maxBlockEntries = 128
+	// maxBlockReasons is how many distinct reasons a block keeps. Others become reasonOmitted.
+	maxBlockReasons = 8
+	reasonOmitted   = "(omitted)"
+)
+
+var errBlock = errors.New("malformed block of parked entries")
+
+// item is a parked entry, decoded. Its state is waiting, even if it is due.
+type item struct {
+	offset topology.Offset
+	fields
+}
+
+// The columns of an item in a block. The numbers are stored. Those that change most often come first,
+// so that their mask takes one byte.
+const (
+	columnGap   = iota // the offsets between this item and the previous one
+	columnDue          // after the block's earliest
+	columnSince        // before Due
+	columnKey
+	columnLease
+	columnReason // 1 + its index, or 0
+	columnDeliveries
+	columnFlags
+	columnBehind
+	columnSession
+	columnCount
+)
+
+// The bits of columnFlags.
+const (
+	flagNacked = 1 << iota
+	flagExpired
+)
+
+// encodeBlock packs items, which ascend by offset (docs/internals/formats.md). Each stores only the
+// columns in which it differs from the previous one.
+func encodeBlock(items []item) []byte {
+	earliest := int64(math.MaxInt64)
+	for i := range items {
+		earliest = min(earliest, items[i].Due)
+	}
+	var reasons reasonTable
+	var previous [columnCount]uint64
+	var next topology.Offset
+	rows := make([]byte, 0, 2048)
+	for i := range items {
+		it := &items[i]
+		row := [columnCount]uint64{
+			columnGap:        uint64(it.offset - next),
+			columnDue:        uint64(it.Due - earliest),
+			columnSince:      uint64(it.Due - it.Since),
+			columnKey:        it.Key,
+			columnLease:      it.Lease,
+			columnReason:     reasons.number(it.Reason),
+			columnDeliveries: uint64(it.Deliveries),
+			columnBehind:     uint64(it.Behind),
+			columnSession:    uint64(it.Session),
+		}
+		if it.Nacked {
+			row[columnFlags] |= flagNacked
+		}
+		if it.Expired {
+			row[columnFlags] |= flagExpired
+		}
+		rows = appendRow(rows, &row, &previous)
+		previous = row
+		next = it.offset + 1
+	}
+	head := binary.AppendUvarint([]byte{blockVersion}, uint64(earliest))
+	head = binary.AppendUvarint(head, uint64(len(reasons)))
+	for _, reason := range reasons {
+		head = binary.AppendUvarint(head, uint64(len(reason)))
+		head = append(head, reason...)
+	}
+	return slices.Concat(head, rows)
+}
+
+func appendRow(b []byte, row, previous *[columnCount]uint64) []byte {
+	var mask uint64
+	for c := range row {
+		if row[c] != previous[c] {
+			mask |= 1 << c
+		}
+	}
+	b = binary.AppendUvarint(b, mask)
+	for c := range row {
+		if row[c] != previous[c] {
+			b = binary.AppendUvarint(b, row[c])
+		}
+	}
+	return b
+}
+
+// reasonTable is the distinct reasons of a block.
+type reasonTable []string
+
+// number adds a reason if necessary, and returns its value for columnReason.
+func (t *reasonTable) number(reason string) uint64 {
+	if reason == "" {
+		return 0
+	}
+	reason = shorten(reason)
+	if len(*t) >= maxBlockReasons && !slices.Contains(*t, reason) {
+		reason = reasonOmitted
+	}
+	if !slices.Contains(*t, reason) {
+		*t = append(*t, reason)
+	}
+	return uint64(slices.Index(*t, reason)) + 1
+}
+
+// decodeBlock is the inverse of encodeBlock. It accepts untrusted input, and returns at least one item.
+func decodeBlock(encoded []byte) ([]item, error) {
+	rest, ok := bytes.CutPrefix(encoded, []byte{blockVersion})
+	r := blockReader{rest: rest, failed: !ok}
+	earliest := int64(r.number())
+	reasons := []string{""}
+	for n := r.number(); n > 0 && !r.failed; n-- {
+		reasons = append(reasons, r.text())
+	}
+	items := make([]item, 0, min(len(r.rest), maxBlockEntries))
+	var row [columnCount]uint64
+	var next topology.Offset
+	for len(r.rest) > 0 && !r.failed {
+		r.row(&row)
+		overflows := row[columnGap] >= uint64(math.MaxInt64-next)
+		if overflows || row[columnReason] >= uint64(len(reasons)) || len(items) == maxBlockEntries {
+			return nil, errBlock
+		}
+		offset := next + topology.Offset(row[columnGap])
+		due := earliest + int64(row[columnDue])
+		items = append(items, item{offset, fields{
+			State:      waiting,
+			Nacked:     row[columnFlags]&flagNacked != 0,
+			Expired:    row[columnFlags]&flagExpired != 0,
+			Deliveries: int32(row[columnDeliveries]),
+			Session:    int32(row[columnSession]),
+			Behind:     int32(row[columnBehind]),
+			Since:      due - int64(row[columnSince]),
+			Due:        due,
+			Lease:      row[columnLease],
+			Key:        row[columnKey],
+			Reason:     reasons[row[columnReason]],
+		}})
+		next = offset + 1
+	}
+	if r.failed || len(items) == 0 {
+		return nil, errBlock
+	}
+	return items, nil
+}
+
+// blockReader reads the parts of a block. Its results mean nothing once it has failed.
+type blockReader struct {
+	rest   []byte
+	failed bool
+}
+
+func (r *blockReader) number() uint64 {
+	value, n := binary.Uvarint(r.rest)
+	if n <= 0 {
+		r.failed = true
+		return 0
+	}
+	r.rest = r.rest[n:]
+	return value
+}
+
+func (r *blockReader) text() string {
+	n := r.number()
+	if n == 0 || n > uint64(len(r.rest)) {
+		r.failed = true
+		return ""
+	}
+	text := string(r.rest[:n])
+	r.rest = r.rest[n:]
+	return text
+}
+
+// row updates the columns that differ from the previous row.
+func (r *blockReader) row(row *[columnCount]uint64) {
+	mask := r.number()
+	if mask >= 1<<columnCount {
+		r.failed = true
+		return
+	}
+	for c := 0; mask>>c != 0; c++ {
+		if mask&(1<<c) != 0 {
+			row[c] = r.number()
+		}
+	}
+}

@@ -1,0 +1,126 @@
+package queues
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/skeinmq/skein/internal/base/wait"
+	"github.com/skeinmq/skein/internal/consuming/queues/ledger"
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/interbroker/call"
+)
+
+// maintenancePause lies between the rounds of unfinished work, some of which only waits for a write.
+const maintenancePause = 20 * time.Millisecond
+
+// continueLater asks maintain to finish the reading that a request had no time for.
+func (s *Service) continueLater(pt *partition) {
+	pt.unfinished.Store(true)
+	wait.Signal(s.unfinished)
+}
+
+// maintain does the reading that no worker asks for, until ctx ends. It gives each queue of a partition
+// a slice of time in turn, and so uses at most one core.
+func (s *Service) maintain(ctx context.Context) {
+	for wait.Sleep(ctx, maintenancePause) {
+		s.eachServed(func(pt *partition, t *topology.Topic) {
+			end := s.cfg.Records.HighWatermark(pt.log)
+			unfinished := pt.unfinished.Swap(false)
+			if unfinished || end-pt.maintained >= ledger.MaxPage {
+				pt.maintained = end
+				s.maintainPartition(ctx, pt, t, unfinished)
+			}
+		})
+		select {
+		case <-s.unfinished:
+		case <-time.After(maintenanceInterval):
+		case <-ctx.Done():
+		}
+	}
+}
+
+// maintainPartition passes over delayed and filtered records, so that the next job need not wait for
+// that. It surveys only to continue a request's work, because workers may soon drain the backlog anyway.
+func (s *Service) maintainPartition(ctx context.Context, pt *partition, t *topology.Topic, survey bool) {
+	ctx, cancel := context.WithTimeout(ctx, call.Timeout)
+	defer cancel()
+	if start := pt.retention.wanted(t); start > s.cfg.Records.Info(pt.log).Start && !t.Config.RetainsUnsettled() {
+		s.expire(ctx, pt, t, start)
+	}
+	var end topology.Offset
+	if survey {
+		end = s.cfg.Reads.Reader.EstimateBounds(ctx, pt.log, s.cfg.Records.Info(pt.log)).Visible
+	}
+	definitions, _ := pt.definitions(ctx) // none while the ledger cannot serve
+	for _, d := range definitions {
+		ctx := core.WithCaller(ctx, core.Caller{Principal: d.Creator})
+		if s.lookAhead(ctx, pt, t, d, end) {
+			s.continueLater(pt)
+		}
+	}
+}
+
+// lookAhead brings the counts of a queue up to date for the offsets below end. It reports whether it has
+// run out of time, or is waiting for the archive. After other failures the counts remain estimates.
+func (s *Service) lookAhead(ctx context.Context, pt *partition, t *topology.Topic, d *ledger.Definition, end topology.Offset) (unfinished bool) {
+	if isRestoring(t) {
+		return false
+	}
+	err := s.trim(ctx, pt, t, d)
+	if err == nil {
+		_, _, err = s.scan(ctx, pt, t, d.Name, 1)
+	}
+	if err == nil && end > 0 {
+		err = s.survey(ctx, pt, t, d, end)
+	}
+	return isUnfinished(err)
+}
+
+func isUnfinished(err error) bool { return errors.Is(err, errScanning) || errors.Is(err, errNotStored) }
+
+// forSlice repeats step until it is done or fails. After scanSlice it returns errScanning.
+func forSlice(step func() (done bool, _ error)) error {
+	for began := time.Now(); ; {
+		if done, err := step(); done || err != nil {
+			return err
+		}
+		if time.Since(began) > scanSlice {
+			return errScanning
+		}
+	}
+}
+
+// trim tells a queue which records have been removed.
+func (s *Service) trim(ctx context.Context, pt *partition, t *topology.Topic, d *ledger.Definition) error {
+	log := ledger.Log{
+		Start:   s.cfg.Records.Info(pt.log).Start,
+		Cleaned: s.cfg.Compaction(pt.log).Cleaned,
+		Margins: t.MarginsOf(pt.log.Partition),
+	}
+	return forSlice(func() (done bool, _ error) {
+		err := pt.with(ctx, d.Name, func(q *ledger.Queue) { done = q.Trim(log) })
+		return done, err
+	})
+}
+
+// survey shows a queue the jobs below end that have no entry.
+func (s *Service) survey(ctx context.Context, pt *partition, t *topology.Topic, d *ledger.Definition, end topology.Offset) error {
+	c := s.sideCursor(pt, t, d)
+	defer c.clear()
+	var next ledger.Stretch
+	return forSlice(func() (bool, error) {
+		page, err := c.read(ctx, next)
+		if err != nil {
+			return false, err
+		}
+		err = pt.with(ctx, d.Name, func(q *ledger.Queue) {
+			if page != nil {
+				q.Survey(page)
+			}
+			next = q.PlanSurvey(end)
+		})
+		return next.IsEmpty(), err
+	})
+}

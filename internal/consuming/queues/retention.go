@@ -1,0 +1,288 @@
+package queues
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/skeinmq/skein/internal/consuming/queues/ledger"
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/interbroker/call"
+)
+
+// Retention asks before it deletes records, and asks again a few seconds later if it is held back.
+//
+// On an ordinary topic, each queue first gives up on its jobs among those records (Q5). That includes the
+// ones that it has not examined, since only reading them tells which are delayed or filtered out.
+//
+// On a topic with retainUnsettled, retention stops at the ledger's floor (Q10). A ledger can lack a
+// queue, as on a partition that was just added. The floor therefore counts only for records that are older
+// than the last comparison with the coordinators.
+
+// retentionState is what a partition's leader knows about retention without asking the ledger.
+type retentionState struct {
+	request     atomic.Pointer[retentionRequest]
+	unconfirmed atomic.Bool                     // the request waits for confirmReaders
+	floor       atomic.Pointer[topology.Offset] // as of updateFloors; nil if it is unknown
+}
+
+// retentionRequest is the start that retention last wanted, under the topic's settings at that time.
+type retentionRequest struct {
+	start   topology.Offset
+	updated time.Time
+}
+
+// wanted returns the start that retention wants, or 0 if it has not asked since t changed.
+func (rs *retentionState) wanted(t *topology.Topic) topology.Offset {
+	if r := rs.request.Load(); r != nil && r.updated.Equal(t.Updated) {
+		return r.start
+	}
+	return 0
+}
+
+// BeforeRetain is called before retention moves the start of log, and returns how far it may move now.
+func (s *Service) BeforeRetain(log topology.LogID, start topology.Offset) topology.Offset {
+	t, ok := s.cfg.Topics.ByID(log.Topic)
+	if !ok || t.ID != log.Topic { // an internal log, or a deleted topic
+		return start
+	}
+	retains := t.Config.RetainsUnsettled()
+	if s.cfg.FeatureLevel() < topology.Level5 || !s.hasLedger(&t, topology.LedgersTopic(t.ID), log.Partition) {
+		if retains {
+			return 0
+		}
+		return start
+	}
+	if !retains && s.cfg.AdmitWrite(1) != nil {
+		return start // no letter can be written, and only retention can free the space
+	}
+	pt, err := s.open(&t, log.Partition)
+	if err != nil {
+		return 0
+	}
+	pt.retention.request.Store(&retentionRequest{start, t.Updated})
+	ctx, cancel := context.WithTimeout(s.tasks.ctx, 2*scanSlice)
+	defer cancel()
+	if !retains {
+		return s.expire(ctx, pt, &t, start)
+	}
+	var allowed topology.Offset
+	_ = pt.shard.With(ctx, func(m *ledger.Machine) { // without the ledger, everything stays
+		allowed = m.Release(time.Now(), start)
+		pt.retention.unconfirmed.Store(m.Confirmed() < s.cfg.Records.HighWatermark(log))
+	})
+	if allowed < start {
+		s.continueLater(pt) // a queue may only have to pass over filtered records
+	}
+	return allowed
+}
+
+// expire makes the queues of a partition give up on the jobs below start, and returns how far they are.
+func (s *Service) expire(ctx context.Context, pt *partition, t *topology.Topic, start topology.Offset) topology.Offset {
+	definitions, err := pt.definitions(ctx)
+	if err != nil {
+		return 0
+	}
+	allowed := start
+	for _, d := range definitions {
+		reached, err := s.expireQueue(core.WithCaller(ctx, core.Caller{Principal: d.Creator}), pt, t, d, start)
+		allowed = min(allowed, reached)
+		if isUnfinished(err) || ctx.Err() != nil {
+			s.continueLater(pt)
+		}
+	}
+	return allowed
+}
+
+func (s *Service) expireQueue(ctx context.Context, pt *partition, t *topology.Topic, d *ledger.Definition, start topology.Offset) (reached topology.Offset, _ error) {
+	if err := s.trim(ctx, pt, t, d); err != nil { // a deleted record can get no letter
+		return 0, err
+	}
+	c := s.sideCursor(pt, t, d)
+	defer c.clear()
+	var plan ledger.RetainPlan
+	err := forSlice(func() (bool, error) {
+		again, err := c.read(ctx, plan.Reexamine)
+		if err != nil {
+			return false, err
+		}
+		page, err := c.read(ctx, plan.Examine)
+		if err != nil {
+			return false, err
+		}
+		err = pt.with(ctx, d.Name, func(q *ledger.Queue) {
+			if again != nil {
+				q.Reexamine(again)
+			}
+			if page != nil {
+				q.Examine(page)
+			}
+			reached = q.Retain(start)
+			plan = q.PlanRetain(start)
+		})
+		if !plan.Examine.IsEmpty() { // an open transaction holds retention back
+			plan.Examine.To = min(start, c.end(ctx, plan.Examine.From))
+		}
+		blocked := plan.Examine.IsEmpty() && plan.Reexamine.IsEmpty() && !plan.Again
+		return reached == start || blocked, err
+	})
+	if err == nil && reached < start && plan.Writing {
+		err = errScanning
+	}
+	return reached, err
+}
+
+// readers is a coordinator's part of the queues of some topics.
+type readers struct {
+	Shards    []int                       `json:"shards"`    // of the catalog that it covers
+	Revisions map[string]map[string]int64 `json:"revisions"` // by topic and queue
+}
+
+// confirmReaders compares the ledgers that retention is waiting for with the coordinators.
+func (s *Service) confirmReaders(ctx context.Context) {
+	type candidate struct {
+		pt    *partition
+		topic *topology.Topic
+		end   topology.Offset // from before the coordinators were asked
+	}
+	var candidates []candidate
+	topics := map[string]bool{}
+	s.eachServed(func(pt *partition, t *topology.Topic) {
+		if pt.retention.unconfirmed.Swap(false) { // after a failure, retention asks again
+			candidates = append(candidates, candidate{pt, t, s.cfg.Records.HighWatermark(pt.log)})
+			topics[t.Name] = true
+		}
+	})
+	if len(candidates) == 0 {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, 2*call.Timeout)
+	defer cancel()
+	revisions, complete := s.findReaders(ctx, slices.Sorted(maps.Keys(topics)))
+	if !complete {
+		return
+	}
+	for _, c := range candidates {
+		var outdated []string
+		_ = c.pt.shard.With(ctx, func(m *ledger.Machine) { outdated = m.Confirm(revisions[c.topic.Name], c.end) })
+		for _, queue := range outdated {
+			_, _ = s.submitChange(ctx, changeRequest{QueueChange: core.QueueChange{Name: queue, ConfigOnly: true}, Resync: true})
+		}
+	}
+}
+
+// findReaders returns the revisions of the queues of some topics, and whether every coordinator has responded.
+func (s *Service) findReaders(ctx context.Context, topics []string) (revisions map[string]map[string]int64, complete bool) {
+	revisions = map[string]map[string]int64{}
+	for _, topic := range topics {
+		revisions[topic] = map[string]int64{}
+	}
+	covered := map[int]bool{}
+	for _, result := range s.readers.AtEach(ctx, append(s.cfg.Cluster.Live(), s.cfg.Self), topics) {
+		for _, shard := range result.Value.Shards {
+			covered[shard] = true
+		}
+		for _, topic := range topics {
+			maps.Copy(revisions[topic], result.Value.Revisions[topic])
+		}
+	}
+	return revisions, len(covered) == topology.QueuesTopic.Partitions
+}
+
+// handleReaders omits the shards that it cannot serve.
+func (s *Service) handleReaders(ctx context.Context, topics []string) (readers, error) {
+	found := readers{Revisions: map[string]map[string]int64{}}
+	for _, topic := range topics {
+		found.Revisions[topic] = map[string]int64{}
+	}
+	for i, shard := range s.catalogs.Shards() {
+		if !shard.IsLeader() {
+			continue
+		}
+		definitions, err := storedDefinitions(ctx, shard)
+		if err != nil {
+			continue
+		}
+		found.Shards = append(found.Shards, i)
+		for _, d := range definitions {
+			for _, topic := range d.Topics {
+				if queues := found.Revisions[topic]; queues != nil {
+					queues[d.Name] = d.Revision
+				}
+			}
+		}
+	}
+	return found, nil
+}
+
+// updateFloors publishes the floors for AdmitRecords, which must not wait for a ledger.
+func (s *Service) updateFloors(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, maintenanceInterval)
+	defer cancel()
+	retaining := 0
+	s.eachServed(func(pt *partition, t *topology.Topic) {
+		if !t.Config.RetainsUnsettled() {
+			pt.retention.floor.Store(nil)
+			return
+		}
+		var floor topology.Offset
+		if pt.shard.With(ctx, func(m *ledger.Machine) { floor = m.Floor(time.Now()) }) != nil {
+			return
+		}
+		pt.retention.floor.Store(&floor)
+		if max(floor, s.cfg.Records.Info(pt.log).Start) < pt.retention.wanted(t) {
+			retaining++
+		}
+	})
+	s.retaining.Set(float64(retaining))
+}
+
+// AdmitRecords returns topology.ErrBacklogFull if the records from the floor on exceed the retentionBytes
+// of a partition that this broker leads. t has retainUnsettled.
+func (s *Service) AdmitRecords(t *topology.Topic, p topology.Partition) error {
+	policy, _ := s.cfg.Topics.Policy(t.ID)
+	if policy.RetentionBytes <= 0 {
+		return nil
+	}
+	floor := s.cfg.Records.Info(t.Log(p)).Start
+	if s.hasLedger(t, topology.LedgersTopic(t.ID), p) {
+		pt, err := s.open(t, p)
+		if err != nil {
+			return nil // the write fails for the same reason
+		}
+		known := pt.retention.floor.Load()
+		if known == nil {
+			return nil // a new leader must not take settled records for a backlog
+		}
+		floor = max(floor, *known)
+	}
+	if bytes, _ := s.cfg.Backlog(t.Log(p), floor); bytes > policy.RetentionBytes {
+		return fmt.Errorf("%s/%d: %w", t.Name, p, topology.ErrBacklogFull)
+	}
+	return nil
+}
+
+// describeRetention adds to a queue's status how its oldest unsettled record stands with retention.
+func (s *Service) describeRetention(pt *partition, t *topology.Topic, status *topology.QueuePartition) {
+	if t.Config.RetainsUnsettled() {
+		status.Retaining = status.Start < pt.retention.wanted(t)
+		return
+	}
+	if status.Backlog+status.Delayed == 0 {
+		return
+	}
+	policy, _ := s.cfg.Topics.Policy(t.ID)
+	bytes, since := s.cfg.Backlog(pt.log, status.Start)
+	if policy.RetentionAge > 0 && !since.IsZero() {
+		status.RetentionUsed = time.Since(since).Seconds() / policy.RetentionAge.Seconds()
+	}
+	if policy.RetentionBytes > 0 {
+		status.RetentionUsed = max(status.RetentionUsed, float64(bytes)/float64(policy.RetentionBytes))
+	}
+	status.RetentionUsed = math.Round(1000*max(0, status.RetentionUsed)) / 1000
+}
