@@ -314,12 +314,29 @@ func (d *driver) pack(ctx context.Context, broker topology.Ordinal, at time.Time
 	}
 	var encoded []byte
 	for err == nil && encoded == nil {
-		encoded, err = d.calls.result.At(ctx, broker, at)
+		encoded, err = d.fetchResult(ctx, broker, at)
 	}
 	if err == nil {
 		err = cut.Unmarshal(encoded, &p)
 	}
 	return p, err
+}
+
+// fetchResult returns a broker's encoded part, or nil if it is still uploading.
+func (d *driver) fetchResult(ctx context.Context, broker topology.Ordinal, at time.Time) (encoded []byte, _ error) {
+	if d.cfg.FeatureLevel() < topology.Level6 {
+		return d.calls.result.At(ctx, broker, at)
+	}
+	for {
+		page, err := d.calls.page.At(ctx, broker, pageRequest{Time: at, At: uint(len(encoded))})
+		if err != nil || page.Total == 0 {
+			return nil, err
+		}
+		encoded = append(encoded, page.Bytes...)
+		if len(encoded) >= page.Total {
+			return encoded, nil
+		}
+	}
 }
 
 // assemble adds the brokers' parts to c. It drops the logs and offsets of topics that c lacks.

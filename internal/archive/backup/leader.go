@@ -22,6 +22,8 @@ const (
 	maxDrain = time.Second
 	// resultWait keeps a call for the result of step 5 within the timeout of peer calls.
 	resultWait = 2 * time.Second
+	// pageBytes keeps a page of that result within the size limit of peer calls.
+	pageBytes = 1 << 20
 )
 
 // leader does one broker's part of a cut.
@@ -73,6 +75,14 @@ type (
 		// Missing lists the logs in which an audit has found a hole (A20).
 		Missing []missingOffset `json:"missing,omitempty"`
 	}
+	pageRequest struct {
+		Time time.Time `json:"time"`
+		At   uint      `json:"at"` // a position in the result
+	}
+	resultPage struct {
+		Total int    `json:"total"` // 0 until the packs are uploaded
+		Bytes []byte `json:"bytes"`
+	}
 	// part is a broker's share of a cut.
 	part struct {
 		Topics   []manifest.Topic `json:"topics"`
@@ -100,7 +110,8 @@ type calls struct {
 	prepare                      call.Call[prepareRequest, []byte]
 	pause, offsets, ends, resume call.Call[time.Time, string]
 	pack                         call.Call[packRequest, struct{}]
-	result                       call.Call[time.Time, []byte] // nil until the packs are uploaded
+	result                       call.Call[time.Time, []byte]       // nil until the packs are uploaded
+	page                         call.Call[pageRequest, resultPage] // replaces result from Level6 on
 }
 
 func (l *leader) register(set *call.Set) calls {
@@ -123,6 +134,7 @@ func (l *leader) register(set *call.Set) calls {
 		resume:  step("backup/resume", l.resume),
 		pack:    call.New(set, "backup/pack", l.startPacking),
 		result:  call.New(set, "backup/result", l.result),
+		page:    call.New(set, "backup/page", l.page),
 	}
 }
 
@@ -332,10 +344,18 @@ func (l *leader) result(ctx context.Context, at time.Time) ([]byte, error) {
 	}
 }
 
+// page returns a part of the result, which the ledgers of queues can make too large for one call.
+func (l *leader) page(ctx context.Context, r pageRequest) (resultPage, error) {
+	whole, err := l.result(ctx, r.Time)
+	rest := whole[min(r.At, uint(len(whole))):]
+	return resultPage{Total: len(whole), Bytes: rest[:min(len(rest), pageBytes)]}, err
+}
+
 // finish is step 5. It returns a part.
 func (l *leader) finish(ctx context.Context, s *session, r packRequest) (_ []byte, err error) {
 	s.mu.Lock()
 	ends, p := s.ends.Logs, part{Offsets: s.offsets, Omitted: s.omitted}
+	s.offsets = nil // the session outlasts the cut
 	s.mu.Unlock()
 	// A topic that had records in step 4 was created before this listing.
 	topics, err := l.cfg.Topics.ListLed(ctx)

@@ -123,6 +123,7 @@ type Plan struct {
 	Margin  topology.Offset
 	Notes   []string
 
+	level   topology.FeatureLevel // of the target
 	scan    *Scan
 	release func() // nil without a pin
 }
@@ -161,6 +162,7 @@ func NewPlan(ctx context.Context, store objectstore.Store, req Request, target T
 		return nil, err
 	}
 	p := &Plan{Cut: info, Shared: c.Document, Partial: req.Topics != nil, Salvage: req.Salvage, Margin: req.Margin, scan: cmp.Or(req.Scan, new(Scan))}
+	p.level = target.Level
 	p.Shared.Topics, p.Shared.Groups, p.Shared.Schemas = nil, nil, core.SchemaSet{}
 	if p.Partial || req.SkipAccounts {
 		p.Shared.Accounts = manifest.Accounts{}
@@ -196,6 +198,11 @@ func NewPlan(ctx context.Context, store objectstore.Store, req Request, target T
 	}
 	if manifest.HasQueues(p.Groups) && target.Level != 0 {
 		if err := topology.RequireLevel(target.Level, topology.Level5, "restoring queues"); err != nil {
+			return nil, err
+		}
+	}
+	if manifest.HasParkedJobs(p.Groups) { // even if the level is unknown, because release 0.4.0 would drop them
+		if err := topology.RequireLevel(target.Level, topology.Level6, "restoring this many waiting jobs"); err != nil {
 			return nil, err
 		}
 	}

@@ -8,7 +8,6 @@ import (
 	"net/url"
 	"slices"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -42,7 +41,8 @@ type Run struct {
 	// Warn receives what the operator should know, from several goroutines.
 	Warn func(text string)
 
-	topics         []*restoring // those that this run has yet to open, until it finds them damaged
+	topics         []*restoring // those that this run has yet to open, until it finds them damaged or failed
+	failures       failures
 	byName         map[string]*restoring
 	offsets, bytes atomic.Int64
 }
@@ -53,6 +53,7 @@ type restoring struct {
 	margins    []topology.Margins // by partition, each set by its copy
 	partitions []*partition
 	open       bool
+	failed     atomic.Bool // a part of it has, so it stays closed
 }
 
 // Progress counts what has reached the cluster.
@@ -81,12 +82,17 @@ func (r *Run) Progress() Progress {
 //  5. Each topic is opened.
 //
 // A topic with a hole stays closed unless the plan salvages it, and the others go on. The error then
-// matches ErrIncomplete, and Results has the holes.
+// matches ErrIncomplete, and Results has the holes. Likewise, any other failure after step 1 keeps only
+// the topics closed that it concerns.
 func (r *Run) Do(ctx context.Context) error {
 	for _, step := range []func(context.Context) error{r.applyShared, r.createTopics, r.copyRecords, r.applyGroups, r.openTopics} {
 		if err := step(ctx); err != nil {
-			return err
+			return errors.Join(append(r.failures.errs, err)...)
 		}
+		r.topics = slices.DeleteFunc(r.topics, func(t *restoring) bool { return t.failed.Load() })
+	}
+	if len(r.failures.errs) > 0 {
+		return errors.Join(r.failures.errs...)
 	}
 	if len(r.topics) < len(r.byName) {
 		return fmt.Errorf("%w, so %d of %d topics are unfinished and reject writes", ErrIncomplete, len(r.byName)-len(r.topics), len(r.Plan.Topics))
@@ -115,13 +121,23 @@ func transient(err error) bool {
 
 // retry repeats attempt after transient errors, until none has made progress for r.Patience.
 func (r *Run) retry(ctx context.Context, attempt func() (progressed bool, _ error)) error {
-	deadline := time.Now().Add(r.Patience)
+	deadline := time.Now()
+	if !r.failures.exhausted.Load() {
+		deadline = deadline.Add(r.Patience)
+	}
 	for delay := 10 * time.Millisecond; ; delay = min(2*delay, time.Second) {
 		progressed, err := attempt()
 		if progressed {
 			deadline, delay = time.Now().Add(r.Patience), 10*time.Millisecond
 		}
-		if err == nil || !transient(err) || !time.Now().Before(deadline) {
+		switch {
+		case err == nil:
+			r.failures.exhausted.Store(false)
+			return nil
+		case !transient(err):
+			return err
+		case !time.Now().Before(deadline):
+			r.failures.exhausted.Store(true)
 			return err
 		}
 		if _, lost := errors.AsType[*apiclient.ConnError](err); lost {
@@ -150,9 +166,14 @@ func each[T any](ctx context.Context, items []T, fn func(context.Context, T) err
 
 func (r *Run) apply(ctx context.Context, doc manifest.Document) (applied receiver.Applied, _ error) {
 	err := r.retry(ctx, func() (_ bool, err error) {
-		_, err = r.Client.Call(ctx, http.MethodPost, "/v1/restore/metadata", receiver.Metadata{Source: r.Plan.Cut.Key, Document: doc}, &applied)
+		applied, err = r.applyOnce(ctx, doc)
 		return false, err
 	})
+	return applied, err
+}
+
+func (r *Run) applyOnce(ctx context.Context, doc manifest.Document) (applied receiver.Applied, _ error) {
+	_, err := r.Client.Call(ctx, http.MethodPost, "/v1/restore/metadata", receiver.Metadata{Source: r.Plan.Cut.Key, Document: doc}, &applied)
 	return applied, err
 }
 
@@ -186,7 +207,9 @@ func (r *Run) createTopics(ctx context.Context) error {
 			r.topics = append(r.topics, r.byName[t.Name])
 		}
 	}
-	return each(ctx, slices.Collect(slices.Chunk(r.topics, requestItems)), func(ctx context.Context, topics []*restoring) error {
+	requests := slices.Collect(slices.Chunk(r.topics, requestItems))
+	itself := func(t *restoring) []*restoring { return []*restoring{t} }
+	return eachBatch(ctx, &r.failures, requests, itself, func(ctx context.Context, topics []*restoring) error {
 		var doc manifest.Document
 		for _, t := range topics {
 			doc.Topics = append(doc.Topics, t.Topic.Topic)
@@ -217,6 +240,9 @@ func (r *Run) copyRecords(ctx context.Context) error {
 		partitions = append(partitions, t.partitions...)
 	}
 	err := each(ctx, partitions, func(ctx context.Context, p *partition) error {
+		if p.topic.failed.Load() {
+			return nil
+		}
 		err := r.retry(ctx, func() (bool, error) {
 			before := p.reached
 			err := p.copy(ctx)
@@ -228,7 +254,7 @@ func (r *Run) copyRecords(ctx context.Context) error {
 		if apiclient.StatusOf(err) == http.StatusConflict && r.isOpen(ctx, p.topic) {
 			p.advance(p.log.End)
 		} else if err != nil {
-			return fmt.Errorf("%s/%d: %w", p.span.Topic, p.span.Partition, err)
+			return r.failures.isolate(ctx, fmt.Errorf("%s/%d: %w", p.span.Topic, p.span.Partition, err), p.topic)
 		}
 		return nil
 	})
@@ -246,88 +272,6 @@ func (r *Run) isOpen(ctx context.Context, t *restoring) bool {
 	return err == nil && len(applied.Topics) == 1 && applied.Topics[0].ID == t.created.ID && !applied.Topics[0].Import.Closed()
 }
 
-// maxLedgerBytes is the size of the queues' states at which a request takes no further one.
-const maxLedgerBytes = 1 << 20
-
-// groupDocuments splits the groups into requests. Each names the topics of its offsets.
-func (r *Run) groupDocuments() (docs []manifest.Document) {
-	topics := map[string]*restoring{}
-	for _, t := range r.topics {
-		topics[t.Name] = t
-	}
-	ledgerBytes := 0 // in the last request
-	add := func(g manifest.Group) *manifest.Document {
-		if len(docs) == 0 || len(docs[len(docs)-1].Groups) == requestItems || ledgerBytes > maxLedgerBytes {
-			docs, ledgerBytes = append(docs, manifest.Document{}), 0
-		}
-		for _, o := range g.Offsets {
-			ledgerBytes += len(o.Ledger)
-		}
-		doc := &docs[len(docs)-1]
-		doc.Groups = append(doc.Groups, g)
-		return doc
-	}
-	for _, g := range r.Plan.Groups {
-		if g.IsConfigured() {
-			add(manifest.Group{Name: g.Name, Kafka: g.Kafka, Settings: g.Settings, KafkaConfig: g.KafkaConfig, Queue: g.Queue})
-		}
-		byTopic := map[string][]manifest.Offset{}
-		for _, o := range g.Offsets {
-			if topics[o.Topic] == nil { // it is damaged
-				continue
-			}
-			if g.Kafka { // Kafka's tools subtract the offset from the end, and know nothing of margins
-				o.Offset = topics[o.Topic].margins[o.Partition].Skip(o.Offset)
-			}
-			byTopic[o.Topic] = append(byTopic[o.Topic], o)
-		}
-		for name, offsets := range byTopic {
-			for len(offsets) > 0 {
-				n, size := 0, 0
-				for ; n < len(offsets) && size <= maxLedgerBytes; n++ {
-					size += len(offsets[n].Ledger)
-				}
-				doc := add(manifest.Group{Name: g.Name, Kafka: g.Kafka, Queue: g.Queue, Offsets: offsets[:n]})
-				if offsets = offsets[n:]; !slices.ContainsFunc(doc.Topics, func(t manifest.Topic) bool { return t.Name == name }) {
-					doc.Topics = append(doc.Topics, topics[name].Topic.Topic)
-				}
-			}
-		}
-	}
-	return docs
-}
-
-// applyGroups fails a full restore if a group has members: once its topics are open, the group could
-// no longer get its offsets. In a partial one, members are expected to be consuming other topics.
-func (r *Run) applyGroups(ctx context.Context) error {
-	var mu sync.Mutex
-	var active []string
-	err := each(ctx, r.groupDocuments(), func(ctx context.Context, doc manifest.Document) error {
-		applied, err := r.apply(ctx, doc)
-		mu.Lock()
-		defer mu.Unlock()
-		active = append(active, applied.ActiveGroups...)
-		return err
-	})
-	if err != nil || active == nil {
-		return err
-	}
-	slices.Sort(active)
-	active = slices.Compact(active)
-	// The consumers of the topics that an earlier run has opened need not stop for the other topics.
-	if slices.ContainsFunc(r.Plan.Topics, func(t Topic) bool { return t.Action == Restored }) &&
-		!slices.ContainsFunc(r.Plan.Groups, func(g manifest.Group) bool { return g.Offsets != nil && slices.Contains(active, g.Name) }) {
-		r.Warn("these groups have members, and keep their current settings: " + strings.Join(active, ", "))
-		return nil
-	}
-	problem := "these groups have members, so their offsets are not restored: " + strings.Join(active, ", ")
-	if !r.Plan.Partial {
-		return errors.New(problem + "\nStop their consumers, or use --skip groups")
-	}
-	r.Warn(problem + "; see 'broker groups seek'")
-	return nil
-}
-
 func topicPath(name string) string { return "/v1/restore/topics/" + url.PathEscape(name) }
 
 func (r *Run) openTopics(ctx context.Context) error {
@@ -337,11 +281,12 @@ func (r *Run) openTopics(ctx context.Context) error {
 			done.Ends = append(done.Ends, r.Plan.end(l))
 		}
 		r.warnOfRetention(ctx, t.Name)
-		return r.retry(ctx, func() (bool, error) {
+		err := r.retry(ctx, func() (bool, error) {
 			_, err := r.Client.Call(ctx, http.MethodPost, topicPath(t.Name)+"/finish", done, nil)
 			t.open = err == nil
 			return false, err
 		})
+		return r.failures.isolate(ctx, err, t)
 	})
 }
 

@@ -96,8 +96,20 @@ func (c *Cut) Log(id topology.LogID) Log {
 	return l
 }
 
-// format is the highest one. Only a cut with queues has it, because release 0.3.0 would restore them as groups.
-const format = 2
+// format is the highest one.
+const format = 3
+
+// lowestFormat returns the first format whose readers restore c correctly.
+func (c *Cut) lowestFormat() int {
+	retains := slices.ContainsFunc(c.Document.Topics, func(t manifest.Topic) bool { return t.Config.RetainsUnsettled() })
+	switch {
+	case retains || manifest.HasParkedJobs(c.Document.Groups): // release 0.4.0 would ignore both, and lose jobs
+		return 3
+	case manifest.HasQueues(c.Document.Groups): // release 0.3.0 would restore them as groups
+		return 2
+	}
+	return 1
+}
 
 type stored struct {
 	Format int `json:"format"`
@@ -109,11 +121,7 @@ func Write(ctx context.Context, store objectstore.Store, c *Cut) (Info, error) {
 	if err := c.checkNewPacks(ctx, store); err != nil {
 		return Info{}, err
 	}
-	s := stored{1, c}
-	if manifest.HasQueues(c.Document.Groups) {
-		s.Format = format
-	}
-	encoded, err := Marshal(s)
+	encoded, err := Marshal(stored{c.lowestFormat(), c})
 	if err != nil {
 		return Info{}, err
 	}
