@@ -28,6 +28,9 @@ func (QueueSample) observation() {}
 // stallFailures is the number of failed records from which a queue without any success is stalled.
 const stallFailures = 5
 
+// lossWarning is how long a partition has the status Warn after it has lost a job.
+const lossWarning = time.Hour
+
 // queueState is the latest sample of a partition, and what the earlier ones add.
 type queueState struct {
 	QueueSample
@@ -112,8 +115,9 @@ func sumQueue(parts []*partition) (t queueTopic) {
 	return t
 }
 
-// evaluate judges the topic as of its latest sample. grace is how long nothing may happen.
-func (t *queueTopic) evaluate(grace time.Duration) (Status, string) {
+// evaluate judges the topic as of its latest sample.
+func (t *queueTopic) evaluate(limits Limits) (Status, string) {
+	grace := limits.StopAfterLeast // for which nothing may happen
 	now := t.latest.At
 	overdue := t.Backlog > t.Leased && t.OldestSeconds > grace.Seconds()
 	unacked := now.Sub(wait.Later(t.acked, t.busy)).Round(time.Second)
@@ -135,6 +139,25 @@ func (t *queueTopic) evaluate(grace time.Duration) (Status, string) {
 			unacked, t.oldest.Start, t.oldest.Partition)
 	case t.failures > t.recent && (t.failures > 1 || t.Acked == 0):
 		return Warn, fmt.Sprintf("more records fail than succeed: %d against %d", t.failures, t.recent)
+	case stalled && overdue && t.Leased > 0:
+		return Warn, fmt.Sprintf("workers hold %d records and have acknowledged none for %s, while %d wait", t.Leased, unacked, t.Backlog-t.Leased)
+	case t.Leased > 0 && min(unacked.Seconds(), t.OldestSeconds) > limits.StopAfterMost.Seconds():
+		return Warn, fmt.Sprintf("workers hold %d records and have acknowledged none for %s", t.Leased, unacked)
+	}
+	return OK, ""
+}
+
+// evaluate finds the trouble of one partition that progress on the others would hide.
+func (q *queueState) evaluate() (Status, string) {
+	// Without leases, no acknowledgement will lift the limit.
+	full := q.Limit != "" && q.Leased == 0 && q.Runnable == 0 && !q.Paused
+	switch {
+	case full && q.Backlog > 0:
+		return Stall, fmt.Sprintf("%d records cannot be delivered; the limit %s is reached", q.Backlog, q.Limit)
+	case q.At.Sub(q.LostAt) < lossWarning:
+		return Warn, fmt.Sprintf("jobs were deleted before they were finished; partition %d has lost %d", q.Partition, q.Lost)
+	case full:
+		return Warn, fmt.Sprintf("new records will not be delivered; the limit %s is reached", q.Limit)
 	}
 	return OK, ""
 }
@@ -145,7 +168,7 @@ func (s *State) judgeQueue(g *group, topic string) (list []PartitionStatus) {
 	if t.latest == nil || g.seen-newestSample(g.topics[topic]) > max(time.Minute, 4*s.cfg.MinDistance).Milliseconds() {
 		return nil // the topic was removed from the queue
 	}
-	status, cause := t.evaluate(s.cfg.Limits.StopAfterLeast)
+	status, cause := t.evaluate(s.cfg.Limits)
 	if status != OK && t.PushError != "" && !t.PushErrorAt.Before(t.busy.Add(-time.Minute)) {
 		cause += "; last push error: " + t.PushError
 	}
@@ -164,6 +187,9 @@ func (s *State) judgeQueue(g *group, topic string) (list []PartitionStatus) {
 				out.Status, out.Cause = status, cause
 			case out.Complete == 1 && !falls && first > 0 && q.Backlog > max(first, q.Leased):
 				out.Status, out.Cause = Warn, fmt.Sprintf("backlog has grown from %d to %d", first, q.Backlog)
+			}
+			if own, why := q.evaluate(); own >= out.Status {
+				out.Status, out.Cause = own, why
 			}
 		}
 		list = append(list, out)

@@ -37,7 +37,19 @@ func TestQueueVerdicts(t *testing.T) {
 		}, OK, ""},
 		"all workers busy on another partition": {func(i int64, a, b *QueueSample) {
 			a.Backlog, a.OldestSeconds, a.LastReceive, b.Backlog, b.Leased, b.LastReceive = 9, age(i), time.Time{}, 4, 4, time.Time{}
+			b.Acked = i
 		}, OK, ""},
+		"all workers hang": {func(i int64, a, b *QueueSample) {
+			a.Backlog, a.Leased, a.OldestSeconds = 10, 1, age(i)
+			a.LastReceive, b.LastReceive = time.Time{}, time.Time{}
+		}, Warn, "acknowledged none for 3m10s, while 9 wait"},
+		"a full partition while another flows": {func(i int64, a, b *QueueSample) {
+			a.Backlog, a.Limit = 100, "queue-memory"
+			b.Acked = i
+		}, Stall, "the limit queue-memory"},
+		"a full partition without due jobs":   {func(_ int64, a, _ *QueueSample) { a.Limit = "queue-memory" }, Warn, "the limit queue-memory"},
+		"a recent loss":                       {func(_ int64, a, _ *QueueSample) { a.Lost, a.LostAt = 20, a.At.Add(-time.Minute) }, Warn, "has lost 20"},
+		"an old loss":                         {func(_ int64, a, _ *QueueSample) { a.Lost, a.LostAt = 20, a.At.Add(-lossWarning) }, OK, ""},
 		"a few failures among many successes": {func(i int64, a, _ *QueueSample) { a.Acked, a.Dead, a.Retrying = 1000*i, 10*i, 20 }, OK, ""},
 		"no workers": {func(i int64, a, b *QueueSample) {
 			a.Backlog, a.OldestSeconds, a.LastReceive, b.LastReceive = 7, age(i), time.Time{}, time.Time{}
@@ -70,6 +82,12 @@ func TestQueueVerdicts(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestHungWorkerWithoutBacklogWarnsEventually(t *testing.T) {
+	w := newWorld(t, Config{})
+	w.sampleQueue(70, func(i int64, a, _ *QueueSample) { a.Backlog, a.Leased, a.OldestSeconds = 1, 1, float64(10*i) })
+	w.expect(Warn, "a lease outlasts lag-stop-most")
 }
 
 func TestQueueAndGroupOfOneNameShareNoWindow(t *testing.T) {

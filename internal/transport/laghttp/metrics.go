@@ -57,8 +57,11 @@ var (
 		"Unconsumed fraction of a partition's retained offsets; near 1, retention may delete unread records.", ourPartition...)
 	lost = desc("skein_lag_lost_records", "Records that were deleted before a group read them.", ourPartition...)
 
-	queueLeased  = desc("skein_lag_leased_records", "Records of a work queue that workers hold. They are part of its backlog, skein_lag_records.", ourGroup...)
-	queueDelayed = desc("skein_lag_delayed_records", "Records of a work queue that wait for their delay or a retry. They are not part of its backlog.", ourGroup...)
+	queueLeased    = desc("skein_lag_leased_records", "Records of a work queue that workers hold. They are part of its backlog, skein_lag_records.", ourGroup...)
+	queueDelayed   = desc("skein_lag_delayed_records", "Records of a work queue that wait for their delay or a retry. They are not part of its backlog.", ourGroup...)
+	queueRunnable  = desc("skein_lag_runnable_records", "Records of a work queue that workers could hold now, including the leased ones.", ourGroup...)
+	queueRetention = desc("skein_lag_retention_used_ratio", "Share of its topic's retention that a work queue's oldest unsettled record has used; 0 with retainUnsettled.", ourGroup...)
+	queueLoss      = desc("skein_lag_last_loss_timestamp_seconds", "Unix time at which a work queue last lost a job; 0 if it has lost none.", ourGroup...)
 
 	sourceUp = desc("skein_lag_source_up", "Whether the monitor can reach the cluster.", "cluster")
 	age      = desc("skein_lag_ends_timestamp_seconds", "Unix time of the last refresh of log end offsets.", "cluster")
@@ -139,6 +142,9 @@ func collectGroup(g *lag.GroupStatus, emit func(d *prometheus.Desc, v float64, l
 	if q := g.Queue; q != nil {
 		emit(queueLeased, float64(q.Leased), g.Group)
 		emit(queueDelayed, float64(q.Delayed), g.Group)
+		emit(queueRunnable, float64(q.Runnable), g.Group)
+		emit(queueRetention, q.RetentionUsed, g.Group)
+		emit(queueLoss, float64(max(0, q.LostAt.Unix())), g.Group)
 	}
 	for i := range g.Partitions {
 		p := &g.Partitions[i]
