@@ -73,6 +73,7 @@ var sentinels = []struct {
 	{"not-leader", http.StatusMisdirectedRequest, topology.ErrNotLeader},
 	{"busy", http.StatusTooManyRequests, topology.ErrBusy},
 	{"shutting-down", http.StatusServiceUnavailable, topology.ErrShuttingDown},
+	{"backlog-full", http.StatusInsufficientStorage, topology.ErrBacklogFull},
 	{"disk-full", http.StatusInsufficientStorage, topology.ErrDiskFull},
 	{"unavailable", http.StatusServiceUnavailable, topology.ErrUnavailable},
 	{"invalid", http.StatusBadRequest, topology.ErrInvalid},

@@ -137,8 +137,9 @@ func (n *node) makeServices() (err error) {
 		Coalescer: n.coalescer, Topics: n.catalogue, MaxRequestBytes: int64(n.cfg.MaxRequestBytes),
 		Idempotency:  dedup.KeysConfig{Window: n.cfg.IdempotencyWindow, Keys: n.cfg.IdempotencyKeys},
 		FeatureLevel: n.featureLevel, Confirm: cluster{n}.Confirm, Transactions: n.txnLogs, LogicalStart: n.logs.Evicted().Start,
-		Mirrors: func() producing.Mirrors { return n.links },
-		Logger:  n.log, Registerer: n.registry,
+		AdmitJobs: func(t topology.Topic, p topology.Partition) error { return n.queues.AdmitRecords(&t, p) },
+		Mirrors:   func() producing.Mirrors { return n.links },
+		Logger:    n.log, Registerer: n.registry,
 	})
 	if err != nil {
 		return err

@@ -39,6 +39,10 @@ type ProducerConfig struct {
 	// records are evicted.
 	LogicalStart func(log topology.LogID, local topology.Offset) topology.Offset
 
+	// AdmitJobs returns topology.ErrBacklogFull if a partition that this broker leads takes no more
+	// records. It is required if a topic can have retainUnsettled, and called only for such a topic.
+	AdmitJobs func(topology.Topic, topology.Partition) error
+
 	// Mirrors is required if a topic can follow a link. It is created later than the Producer.
 	Mirrors func() Mirrors
 
@@ -173,6 +177,9 @@ func (p *Producer) prepare(ctx context.Context, req *request) (err error) {
 		}
 	}
 	if err := p.checkTimestamps(req); err != nil {
+		return err
+	}
+	if err := p.checkRecordDelays(req); err != nil {
 		return err
 	}
 	if err := req.topic.CheckOpen(); err != nil {

@@ -33,6 +33,8 @@ type batch struct {
 
 	// quorumOnly exempts the batch from min.insync.replicas.
 	quorumOnly bool
+	// decided marks the batch of a committed HTTP transaction, which a full backlog does not reject.
+	decided bool
 
 	// txn is set for a transactional batch or a marker.
 	txn *txnlog.Write

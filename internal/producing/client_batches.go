@@ -78,6 +78,7 @@ func (p *Producer) parseBatches(ctx context.Context, req *request, limit int) er
 		Headers: recordjson.MaxHeaders, HeaderName: core.MaxHeaderNameBytes,
 		Reserve: func(n int) error { return req.reserve(ctx, int64(n)) }}
 	limits.MinTimestamp, limits.Timestamp = p.nativeTimestamps(&req.topic)
+	limits.CheckHeader = func(name, value []byte) error { return p.checkEncodedHeader(ctx, req, name, value) }
 	if req.in.ClassicClient && !req.topic.HasClassicPartitioning() {
 		limits.CheckKey = req.checkKey
 	}

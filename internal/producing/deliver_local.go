@@ -94,6 +94,7 @@ func (pl *pipeline) prepare(ctx context.Context, g *leaderBatches) int {
 	pl.pointers, pl.pending, pl.blocked = pl.pointers[:0], pl.pending[:0], pl.blocked[:0]
 	now, began := pl.c.now(), time.Now()
 	var refused []*batch // by min.insync.replicas
+	var full []*batch    // rejected because of their partition's backlog
 	for k, rb := range g.batches {
 		log := rb.dest.log
 		if !rb.pipelined && slices.Contains(pl.blocked, log) {
@@ -149,6 +150,11 @@ func (pl *pipeline) prepare(ctx context.Context, g *leaderBatches) int {
 			rb.err, refused = err, append(refused, rb)
 			continue
 		}
+		if err := pl.admitBacklog(rb, &topic, full); err != nil {
+			rb.err = err
+			full = append(full, rb)
+			continue
+		}
 		rb.sealed = pl.exclusive(rb.sealed)
 		pl.c.untimely.observe(log, rb.sealed.Bytes, now)
 		switch {
@@ -168,7 +174,7 @@ func (pl *pipeline) prepare(ctx context.Context, g *leaderBatches) int {
 		pl.pending = append(pl.pending, rb)
 		pl.c.lent.lend(rb.sealed)
 	}
-	for _, rb := range refused { // only now, so that no batch behind them is taken for a gap
+	for _, rb := range append(refused, full...) { // only now, so that no batch behind them is taken for a gap
 		if rb.sequenced {
 			pl.c.sequences.Settle(rb.dest.log, rb.producer(), 0, 0, rb.err)
 		}

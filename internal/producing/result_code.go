@@ -33,7 +33,8 @@ const (
 	codeGrown       resultCode = 17 // Level4: the sender must refresh the topic
 	codeFewReplicas resultCode = 18 // Level4: below min.insync.replicas
 	codeMismatch    resultCode = 19 // Level4: not at the expected offset; the base offset is the log's end
-	resultCodes     resultCode = 20
+	codeBacklogFull resultCode = 20 // Level6: unsettled jobs fill the partition
+	resultCodes     resultCode = 21
 )
 
 // retry reports whether the sender should retry.
@@ -64,6 +65,7 @@ func codeOf(err error) resultCode {
 		code resultCode
 	}{
 		{dedup.ErrStale, codeStale}, {topology.ErrOutcomeUnknown, codeUnknown}, // these take precedence
+		{topology.ErrBacklogFull, codeBacklogFull}, // it also matches ErrDiskFull
 		{errNotHere, codeNotHere}, {dedup.ErrPending, codePending}, {dedup.ErrBehind, codeBehind}, {dedup.ErrGap, codeGap},
 		{errLearning, codeLearning}, {errGrown, codeGrown}, {core.ErrKeyReused, codeKeyReused}, {topology.ErrNotEnoughReplicas, codeFewReplicas},
 		{topology.ErrGenerationClosed, codeNotHere}, {topology.ErrNotLeader, codeNotHere}, {topology.ErrBusy, codeBusy},
@@ -98,6 +100,7 @@ func (a *resultErrors) of(code resultCode) error {
 		codeBehind: dedup.ErrBehind, codeGap: dedup.ErrGap, codeStale: dedup.ErrStale, codeNoTopic: topology.ErrUnknownTopic, codeLearning: errLearning,
 		codeFull: topology.ErrDiskFull, codeUnavailable: topology.ErrUnavailable, codeUnknown: topology.ErrOutcomeUnknown,
 		codeKeyReused: core.ErrKeyReused, codeInvalid: errFrame, codeGrown: errGrown, codeFewReplicas: topology.ErrNotEnoughReplicas,
+		codeBacklogFull: topology.ErrBacklogFull,
 	}[code]
 	switch {
 	case reason == nil:

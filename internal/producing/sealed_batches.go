@@ -1,6 +1,7 @@
 package producing
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -105,6 +106,8 @@ func (s Sealer) check(ctx context.Context, t *topology.Topic, records []core.Out
 			err = fmt.Errorf("partition %d: must be 0 to %d", r.Partition, t.Partitions-1)
 		case ms != core.NoTimestamp && (ms < lowest || ms > highest):
 			err = fmt.Errorf("timestamp %d: outside the topic's message.timestamp.before.max.ms and message.timestamp.after.max.ms", ms)
+		default:
+			err = s.p.checkDelayHeaders(t, r.Headers)
 		}
 		if err != nil {
 			return core.Invalid("record %d of the request, for topic %s: %w", r.Number, t.Name, err)
@@ -163,7 +166,7 @@ func (s Sealer) encode(batches []core.SealedBatch, t *topology.Topic, records []
 
 // CheckReplicas returns an error unless a partition that this broker leads has the replicas that its
 // topic requires (P15). With end > 0, they must also store the records below end, the last of which
-// was appended in version.
+// was appended in version. With end = 0, its backlog must not be full either (Q10).
 func (s Sealer) CheckReplicas(ctx context.Context, t *topology.Topic, p topology.Partition, end topology.Offset, version topology.Version) error {
 	co, dest := s.p.cfg.Coalescer, destinationIn(t, p)
 	route, ok := co.cfg.Router.Route(dest.start)
@@ -172,7 +175,7 @@ func (s Sealer) CheckReplicas(ctx context.Context, t *topology.Topic, p topology
 	}
 	rule := co.copyRule(&dest, route.Generation.ID())
 	if end == 0 {
-		return rule.admit()
+		return cmp.Or(rule.admit(), s.p.checkBacklog(t, p))
 	}
 	return rule.confirm(ctx, end, version, time.Now())
 }
@@ -194,7 +197,7 @@ func (s Sealer) Append(ctx context.Context, generation topology.Version, t *topo
 	results := &inbound{here: make(chan struct{}), results: make([]batchResult, 1), left: 1}
 	rb := &batch{
 		dest: &dest, sealed: memory.NewBuffer(), records: int(h.Records), bytes: int64(recordbatch.DecodedSize(h, encoded)),
-		pipelined: true, from: results, sentFor: generation,
+		pipelined: true, decided: true, from: results, sentFor: generation,
 	}
 	rb.sealed.Bytes = append(rb.sealed.Bytes[:0], encoded...)
 	co.putSealed([]*batch{rb})

@@ -3,6 +3,7 @@ package queues
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"net/http"
 	"strings"
@@ -44,6 +45,15 @@ func counts(c topology.QueueCounts, note string, cells ...string) []string {
 	for _, n := range []int64{c.Backlog, c.Leased, c.Delayed, c.Acked, c.Dead} {
 		cells = append(cells, command.Decimal(n))
 	}
+	if c.Runnable < c.Backlog {
+		note += fmt.Sprintf("; %d runnable", c.Runnable)
+	}
+	if c.Estimated {
+		note += "; estimated"
+	}
+	if c.RetentionUsed >= 0.8 {
+		note += fmt.Sprintf("; oldest job at %.0f%% of retention", 100*c.RetentionUsed)
+	}
 	if c.Lost > 0 {
 		note += fmt.Sprintf("; %d lost to retention", c.Lost)
 	}
@@ -74,19 +84,29 @@ func (a commands) listCommand() *cobra.Command {
 }
 
 func (a commands) describeCommand() *cobra.Command {
+	var advice func() string // for the queue that was fetched last
+	fetch := func(client *apiclient.Client, ctx context.Context, name string) (topology.QueueStatus, json.RawMessage, error) {
+		q, raw, err := client.Queue(ctx, name)
+		advice = func() string { return retentionAdvice(ctx, client, q.Topics) }
+		return q, raw, err
+	}
 	return command.Describe(a.conn, &cobra.Command{
 		Use: "describe QUEUE...", Short: "Show a queue's settings, and its counts in each partition",
 		Example: "  broker queues describe resize --json | jq .backlog",
-	}, "queue", (*apiclient.Client).Queue, func(q topology.QueueStatus) error {
+	}, "queue", fetch, func(q topology.QueueStatus) error {
 		t := countsTable("TOPIC", ">PARTITION")
 		for _, p := range q.Partitions {
+			note := ""
 			if p.Limit != "" {
-				p.Limit = "limited by " + p.Limit
+				note = "limited by " + p.Limit
 			}
-			t.Row(counts(p.QueueCounts, p.Limit, p.Topic, command.Decimal(p.Partition))...)
+			if p.Retaining {
+				note += "; retention waits"
+			}
+			t.Row(counts(p.QueueCounts, note, p.Topic, command.Decimal(p.Partition))...)
 		}
 		t.Row(counts(q.QueueCounts, "", "Total", "")...)
-		_, err := fmt.Fprint(a.Out, settingsTable(q.Queue), "\n", t)
+		_, err := fmt.Fprint(a.Out, settingsTable(q.Queue), "\n", t, advice())
 		return err
 	})
 }

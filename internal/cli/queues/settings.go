@@ -120,7 +120,8 @@ func (a commands) withSettings(method string, c *cobra.Command) *cobra.Command {
 		} else if *asJSON {
 			return a.PrintJSON(q)
 		}
-		return settingsTable(q).Write(a.Out)
+		_, err = fmt.Fprint(a.Out, settingsTable(q), retentionAdvice(c.Context(), client, q.Topics))
+		return err
 	}
 	return c
 }

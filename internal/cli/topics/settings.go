@@ -27,13 +27,17 @@ type setting struct {
 	mayBeUnlimited bool   // accepts "none", which is -1 in the API
 	mayBeZero      bool   // accepts 0
 	onOff          bool   // a boolean
-	tiering        bool   // shown only if it has a value
+	optional       bool   // shown only if it has a value
 	help           string
 }
+
+// retainFlag needs no value.
+const retainFlag = "retain-unsettled"
 
 var topicSettings = []setting{
 	{flag: "retention", kafka: "retention.ms", field: "retentionMs", unitName: "retention", mayBeUnlimited: true, help: "delete records older than this: 12h, 7d, none"},
 	{flag: "retention-bytes", kafka: "retention.bytes", field: "retentionBytes", bytes: true, mayBeUnlimited: true, help: "size per partition above which the oldest segments are deleted: 10GiB, none"},
+	{flag: retainFlag, field: "retainUnsettled", onOff: true, optional: true, help: "keep each record until every queue has finished it: true, false"},
 	{flag: "max-record-bytes", field: "maxRecordBytes", bytes: true, help: "maximum record size, including key and headers: 1MiB"},
 	{flag: "segment-bytes", kafka: "segment.bytes", field: "segmentBytes", bytes: true, help: "roll a segment at this size: 128MiB"},
 	{flag: "segment-age", kafka: "segment.ms", field: "segmentMs", unitName: "segmentAge", help: "roll a segment at this age: 24h"},
@@ -42,9 +46,9 @@ var topicSettings = []setting{
 	{flag: "delete-retention", kafka: "delete.retention.ms", field: "deleteRetentionMs", unitName: "deleteRetention", mayBeZero: true, help: "how long compaction keeps a tombstone: 24h"},
 	{flag: "compaction-lag", kafka: "min.compaction.lag.ms", field: "minCompactionLagMs", unitName: "compactionLag", mayBeZero: true, help: "minimum age of a record before it is compacted: 1h"},
 	{flag: "timestamp-type", kafka: "message.timestamp.type", field: "timestampType", help: "source of record timestamps: CreateTime, LogAppendTime"},
-	{flag: "remote-storage", kafka: "remote.storage.enable", field: "remoteStorage", onOff: true, tiering: true, help: "let archived records leave the disks: true, false"},
-	{flag: "local-retention", kafka: "local.retention.ms", field: "localRetentionMs", unitName: "localRetention", mayBeUnlimited: true, tiering: true, help: "with remote storage, keep records on the disks this long: 6h, none"},
-	{flag: "local-retention-bytes", kafka: "local.retention.bytes", field: "localRetentionBytes", bytes: true, mayBeUnlimited: true, tiering: true, help: "with remote storage, keep this much per partition on the disks: 1GiB, none"},
+	{flag: "remote-storage", kafka: "remote.storage.enable", field: "remoteStorage", onOff: true, optional: true, help: "let archived records leave the disks: true, false"},
+	{flag: "local-retention", kafka: "local.retention.ms", field: "localRetentionMs", unitName: "localRetention", mayBeUnlimited: true, optional: true, help: "with remote storage, keep records on the disks this long: 6h, none"},
+	{flag: "local-retention-bytes", kafka: "local.retention.bytes", field: "localRetentionBytes", bytes: true, mayBeUnlimited: true, optional: true, help: "with remote storage, keep this much per partition on the disks: 1GiB, none"},
 }
 
 // findSetting returns the setting with a name in any of its spellings.
@@ -162,11 +166,18 @@ func (f *settingFlags) register(c *cobra.Command, change bool) {
 		c.Flags().Var(&settingValue{setting: s}, s.flag, help)
 		command.CompleteFlag(c, s.flag, command.Words(topology.SettingKeywords[s.field]...))
 	}
+	c.Flags().Lookup(retainFlag).NoOptDefVal = "true"
 	c.Flags().StringArrayVarP(&f.pairs, "config", "c", nil, "a setting as `NAME=VALUE`, also under Kafka's name: retention.ms=3600000 (repeatable)")
 }
 
 // patch returns the config changes that the given flags request.
 func (f *settingFlags) patch(c *cobra.Command) (map[string]any, error) {
+	for _, arg := range c.Flags().Args() {
+		_, err := setting{onOff: true}.parse(arg)
+		if err == nil && c.Flags().Changed(retainFlag) { // it would be taken for a topic
+			return nil, fmt.Errorf("write --%s=%s, with an equals sign", retainFlag, arg)
+		}
+	}
 	patch := map[string]any{}
 	for _, s := range topicSettings {
 		if !c.Flags().Changed(s.flag) {
@@ -236,7 +247,7 @@ func configRows(topic core.TopicInfo) [][2]string {
 			if _, set := own[s.field]; !set {
 				text += "  (default)"
 			}
-		} else if s.tiering {
+		} else if s.optional {
 			continue
 		}
 		rows = append(rows, [2]string{s.flag, text})

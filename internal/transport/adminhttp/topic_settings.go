@@ -22,7 +22,7 @@ type topicSettings map[string]json.RawMessage
 var settingNames = []string{
 	"maxRecordBytes", "retentionBytes", "retentionMs", "segmentBytes", "segmentMs",
 	"partitioner", "cleanupPolicy", "deleteRetentionMs", "minCompactionLagMs", "timestampType",
-	"remoteStorage", "localRetentionMs", "localRetentionBytes",
+	"remoteStorage", "localRetentionMs", "localRetentionBytes", "retainUnsettled",
 }
 
 // decode stores the settings in v, a topology.TopicConfig or topology.TopicPatch.
@@ -74,10 +74,11 @@ func resolveSetting(given string, value json.RawMessage) (string, error) {
 // parseSetting returns a keyword, a number of milliseconds or bytes, or nil for null.
 func parseSetting(name string, raw json.RawMessage) (any, error) {
 	var text *string
+	isSwitch := name == "remoteStorage" || name == "retainUnsettled"
 	switch {
 	case topology.SettingKeywords[name] != nil && string(raw) != "null":
 		return topology.ParseSettingKeyword(name, strings.Trim(string(raw), `"`))
-	case name == "remoteStorage" && string(raw) != "null":
+	case isSwitch && string(raw) != "null":
 		return topology.ParseSettingSwitch(strings.Trim(string(raw), `"`))
 	case json.Unmarshal(raw, &text) != nil:
 		n, err := wholeNumber(string(raw))

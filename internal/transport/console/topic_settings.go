@@ -20,15 +20,18 @@ type settingField struct {
 }
 
 func (f settingField) Choices() []string {
-	if f.Name == "remoteStorage" {
+	if isSwitch(f.Name) {
 		return []string{"true", "false"}
 	}
 	return topology.SettingKeywords[f.Name]
 }
 
+func isSwitch(name string) bool { return name == "remoteStorage" || name == "retainUnsettled" }
+
 var settingFields = []settingField{
 	{Name: "retentionMs", Label: "Retention time", Hint: "For example 12h, 7d or unlimited."},
 	{Name: "retentionBytes", Label: "Retention size", Hint: "Per partition, for example 10GiB."},
+	{Name: "retainUnsettled", Label: "Keep unsettled jobs", Default: "false", Hint: "Retention waits until every queue has finished a record."},
 	{Name: "cleanupPolicy", Label: "Cleanup policy", Hint: "Compaction keeps the last record of each key."},
 	{Name: "partitioner", Label: "Partitioner", Hint: "Fixed at creation. Kafka's Java client uses murmur2."},
 	{Name: "maxRecordBytes", Label: "Maximum record size", Hint: "Key, value and headers together."},
@@ -65,7 +68,7 @@ func parseSetting(name, text string) (any, error) {
 		return nil, nil
 	case topology.SettingKeywords[name] != nil:
 		return topology.ParseSettingKeyword(name, text)
-	case name == "remoteStorage":
+	case isSwitch(name):
 		return topology.ParseSettingSwitch(text)
 	case units.IsUnlimited(text):
 		return -1, nil

@@ -23,6 +23,7 @@ const (
 	ReasonUnavailable  = "unavailable"
 	ReasonShuttingDown = "shutting-down"
 	ReasonDiskFull     = "disk-full"
+	ReasonBacklogFull  = "backlog-full"
 
 	ReasonUnauthenticated = "unauthenticated"
 	ReasonForbidden       = "forbidden"
@@ -159,6 +160,8 @@ func RefuseError(w http.ResponseWriter, err error) {
 		RefuseRetry(w, http.StatusTooManyRequests, detail, time.Second, ReasonBusy)
 	case errors.Is(err, topology.ErrShuttingDown):
 		RefuseRetry(w, http.StatusServiceUnavailable, detail, time.Second, ReasonShuttingDown)
+	case errors.Is(err, topology.ErrBacklogFull):
+		RefuseRetry(w, http.StatusInsufficientStorage, detail, 10*time.Second, ReasonBacklogFull)
 	case errors.Is(err, topology.ErrDiskFull):
 		RefuseRetry(w, http.StatusInsufficientStorage, detail, 10*time.Second, ReasonDiskFull)
 	case errors.Is(err, topology.ErrUnavailable):

@@ -1,0 +1,27 @@
+package producing
+
+import (
+	"slices"
+
+	"github.com/skeinmq/skein/internal/core/topology"
+)
+
+// checkBacklog returns topology.ErrBacklogFull if unsettled jobs fill a partition that this broker leads (Q10).
+func (p *Producer) checkBacklog(t *topology.Topic, partition topology.Partition) error {
+	if !t.Config.RetainsUnsettled() {
+		return nil
+	}
+	return p.cfg.AdmitJobs(*t, partition)
+}
+
+// admitBacklog checks rb, which follows the rejected batches of its group commit. Space that is freed
+// meanwhile must not let rb overtake them. A transaction that has been decided must be able to finish.
+func (pl *pipeline) admitBacklog(rb *batch, t *topology.Topic, rejected []*batch) error {
+	if !t.Config.RetainsUnsettled() || rb.decided || rb.isMarker() {
+		return nil
+	}
+	if i := slices.IndexFunc(rejected, func(earlier *batch) bool { return earlier.dest.log == rb.dest.log }); i >= 0 {
+		return rejected[i].err
+	}
+	return pl.c.producer.Load().checkBacklog(t, rb.dest.log.Partition)
+}
