@@ -29,7 +29,6 @@ var intendedDifferences = []struct{ rejectedBy, pattern, reason string }{
 	{"Skein", `unit of a time differs`, "a reader would take milliseconds for microseconds"},
 	{"Skein", `has an invalid default and is missing`, "Java's reader fails on a default that is no symbol of its enum"},
 	{"Skein", `(?s)reader field has no default.*\n.*"name":"b.N".*"name":"a.N"`, "a reader takes the union's branch with the writer's full name, not any that fits"},
-	{"Skein", `duplicate field\n`, "readers disagree about which of two equal JSON keys counts"},
 	{"Java", `Illegal (initial )?character.*-`, "Debezium copies hyphens from topic names"},
 	{"Java", `is not in the enum symbol set`, "Confluent's registry accepts such a default; it is never used"},
 	{"Java", `dangling content after end of schema: /[/*]`, "a comment may also end the file"},
@@ -89,6 +88,25 @@ var avroFieldSpellings = strings.Fields(`{"name":"a"} {"type":"int"} {"name":"a.
 	{"name":"a","type":{"type":"record","name":"N","fields":[]}},{"name":"b","type":{"type":"record","name":"N","fields":[]}}
 	{"name":"a","type":{"type":"record","name":"N","fields":[{"name":"a","type":"int"}]}},{"name":"b","type":{"type":"record","name":"N","fields":[{"name":"a","type":"int"}]}}
 	{"name":"a","type":{"type":"record","name":"x.N","fields":[{"name":"r","type":["null","R"]},{"name":"n","type":["null","N"]}]}}`)
+
+// avroRepeatedMembers are compared in all pairs, which shows whether the same member counts.
+var avroRepeatedMembers = []string{
+	`{"type":"int","type":"string"}`,
+	`{"type":"string","t\u0079pe":"int"}`,
+	`{"type":"Missing","type":"long"}`,
+	`{"type":"long","type":"Missing"}`,
+	`{"type":"array","items":"int",/* or */"items":"string"}`,
+	`{"type":"int","x":{"a":1},"x":{"b":1,"b":2}}`,
+	`{"type":"fixed","name":"F","size":1,"size":2}`,
+	`{"type":"fixed","name":"G","name":"F","namespace":"a","namespace":null,"size":2,"size":1}`,
+	`{"type":"enum","name":"E","symbols":["A"],"symbols":["B"]}`,
+	`{"type":"enum","name":"E","symbols":["B"],"symbols":["A","B"]}`,
+	`{"type":"record","name":"R","doc":"a","doc":"b","fields":[{"name":"a","type":"int"}],"fields":[]}`,
+	avroRecord(`{"name":"a","doc":"a","type":"int","doc":"b"}`),
+	avroRecord(`{"name":"a","type":"int","default":"x","default":1}`),
+	avroRecord(`{"name":"a","type":"int","default":1,"default":"x"}`),
+	avroRecord(`{"name":"a","type":{"type":"map","values":"int"},"default":{"k":"x","k":1}}`),
+}
 
 func avroRecord(fields string) string {
 	return `{"type":"record","name":"R","fields":[` + fields + `]}`
@@ -163,6 +181,7 @@ func generateAvroCases() avroCases {
 		c.Schemas = append(c.Schemas, avroRecord(fields))
 	}
 	c.addAllPairs(avroTypes...)
+	c.addAllPairs(avroRepeatedMembers...)
 	for _, typ := range avroTypes {
 		c.addAllPairs(avroRecord(""), avroRecord(`{"name":"f","type":`+typ+`}`))
 		for _, value := range avroDefaults {
@@ -227,7 +246,7 @@ func TestAvroAgainstJava(t *testing.T) {
 			if printed, err := schema.Parse(schema.Avro, java.Printed, nil); err != nil || !schema.Equivalent(s, printed) {
 				t.Errorf("a lookup of %s misses %s (%v)", java.Printed, text, err)
 			}
-		case !strings.Contains(err.Error(), "duplicate field") && !strings.Contains(err.Error(), "too deep"):
+		case !slices.Contains(avroRepeatedMembers, text) && !strings.Contains(err.Error(), "too deep"):
 			if _, old := avro.Parse(text); old == nil {
 				t.Errorf("the parser of release 0.3.0 accepts %s: %v", text, err)
 			}

@@ -18,17 +18,27 @@ var avroPrimitives = []string{"null", "boolean", "int", "long", "float", "double
 
 var jsonStringsAndComments = regexp.MustCompile(`"(?:[^"\\]|\\.)*"|//[^\r\n]*|(?s:/\*.*?\*/)`)
 
-// parseAvroDocument is parseDocument for JSON that may have comments.
+// parseAvroDocument is parseDocument for JSON that may have comments and repeated members. The
+// compact text has neither, so stricter parsers and older brokers read the same schema from it.
 func parseAvroDocument(text string) (compact string, tree any, err error) {
 	if compact, tree, err = parseDocument(text); err == nil {
 		return compact, tree, nil
 	}
-	return parseDocument(jsonStringsAndComments.ReplaceAllStringFunc(text, func(match string) string {
+	document, _, err := compactJSON([]byte(withoutComments(text)), MaxDepth)
+	if err != nil {
+		return "", nil, err
+	}
+	return parseDocument(string(document.appendWithoutRepeats(nil)))
+}
+
+// withoutComments keeps the line breaks, so that errors name the right line.
+func withoutComments(text string) string {
+	return jsonStringsAndComments.ReplaceAllStringFunc(text, func(match string) string {
 		if match[0] == '"' {
 			return match
 		}
 		return " " + strings.Repeat("\n", strings.Count(match, "\n"))
-	}))
+	})
 }
 
 // parseAvro accepts what Avro's Java library accepts.

@@ -219,6 +219,41 @@ func (v jsonValue) tree() (any, *FieldError) {
 	return json.Number(v), nil
 }
 
+// appendWithoutRepeats appends the value with each member of its objects only once. As in Jackson,
+// which Avro's Java library uses, a repeated member keeps its first position and its last value.
+func (v jsonValue) appendWithoutRepeats(dst []byte) []byte {
+	switch {
+	case v.isObject():
+		var names []string
+		last := map[string]jsonValue{}
+		for name, member := range v.members() {
+			if last[string(name)] == nil {
+				names = append(names, string(name))
+			}
+			last[string(name)] = member
+		}
+		dst = append(dst, '{')
+		for i, name := range names {
+			if i > 0 {
+				dst = append(dst, ',')
+			}
+			dst = append(dst, marshalTree(name)+":"...)
+			dst = last[name].appendWithoutRepeats(dst)
+		}
+		return append(dst, '}')
+	case v.isArray():
+		dst = append(dst, '[')
+		for i, element := range v.elements() {
+			if i > 0 {
+				dst = append(dst, ',')
+			}
+			dst = element.appendWithoutRepeats(dst)
+		}
+		return append(dst, ']')
+	}
+	return append(dst, v...)
+}
+
 func moderateNumber(number []byte) bool {
 	e := bytes.IndexAny(number, "eE")
 	return len(number) <= maxNumberBytes && (e < 0 || len(bytes.TrimLeft(number[e+1:], "+-0")) <= maxExponentDigits)

@@ -220,7 +220,7 @@ func TestInvalidSchemas(t *testing.T) {
 	}{
 		{schema.Avro, " \n", "empty"},
 		{schema.Avro, "{\n\"type\": \"int\",\n}", "line 3"},
-		{schema.Avro, `{"type":"int","type":"long"}`, "$.type: duplicate field"},
+		{schema.JSON, `{"type":"string","type":"null"}`, "$.type: duplicate field"},
 		{schema.Avro, `{"type":"record","name":"R","fields":[{"name":"a","type":"Missing"}]}`, "Missing"},
 		{schema.Avro, `{"type":"record","name":"R","fields":[{"name":"a","type":"int","default":"x"}]}`, "default"},
 		{schema.Avro, strings.Repeat(`{"type":"array","items":`, 200) + `"int"` + strings.Repeat("}", 200), "levels deep"},
@@ -258,6 +258,23 @@ func TestReferenceLimits(t *testing.T) {
 	wantError(t, err, "more than 100 references")
 	_, err = schema.Parse(schema.Avro, `"int"`, references[:1])
 	wantError(t, err, "is JSON, not AVRO")
+}
+
+func TestLastOfRepeatedAvroMembersCounts(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct{ text, stored string }{
+		{`{"type":"Missing","doc":"d","type":"long"}`, `{"type":"long","doc":"d"}`},
+		{`["null",{"type":"int","doc":"a", /* b */ "d\u006fc":"c"}]`, `["null",{"type":"int","doc":"c"}]`},
+		{`{"type":"int","x":{"a":1},"x":{"b":[],"b":{}}}`, `{"type":"int","x":{"b":{}}}`},
+	} {
+		s := parse(t, schema.Avro, c.text)
+		if s.Text() != c.stored {
+			t.Errorf("%s is stored as %s, want %s", c.text, s.Text(), c.stored)
+		}
+		if s.Identity() != parse(t, schema.Avro, c.stored).Identity() {
+			t.Errorf("%s has another identity than %s", c.text, c.stored)
+		}
+	}
 }
 
 // Confluent's registry accepts all of these. Those that release 0.3.0 could not read again must say so.
