@@ -16,6 +16,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/skeinmq/skein/internal/base/testport"
 )
 
 // groupFake is as much of a cluster as a consumer sees, written from docs/http-api.md: members share the partitions,
@@ -72,7 +74,9 @@ type groupAnswer struct {
 
 func newGroupFake(t testing.TB, brokers int) *groupFake {
 	t.Helper()
-	f, err := startGroupFake(brokers)
+	hosts := fakeHosts(fmt.Sprint("127.83.", os.Getpid()%200+1), brokers)
+	testport.NeedHosts(t, hosts...)
+	f, err := startGroupFake(hosts...)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -83,7 +87,7 @@ func newGroupFake(t testing.TB, brokers int) *groupFake {
 
 // GroupForExamples are the servers of a cluster made up for examples, which has some orders.
 func GroupForExamples() (servers []string, stop func()) {
-	f, err := startGroupFake(3)
+	f, err := startGroupFake("127.0.0.1")
 	if err != nil {
 		panic(err)
 	}
@@ -92,12 +96,11 @@ func GroupForExamples() (servers []string, stop func()) {
 	return []string{f.servers[0].Listener.Addr().String()}, f.stop
 }
 
-func startGroupFake(brokers int) (*groupFake, error) {
+func startGroupFake(hosts ...string) (*groupFake, error) {
 	f := &groupFake{
 		parts: map[TopicPartition]*groupPart{}, news: make(chan struct{}), calls: map[string]int{}, last: map[string]string{}, maxBatch: 7,
 	}
-	for i := range brokers {
-		host := fmt.Sprintf("127.83.%d.%d", os.Getpid()%200+1, i+1)
+	for i, host := range hosts {
 		l, err := net.Listen("tcp", net.JoinHostPort(host, strconv.Itoa(f.port)))
 		if err != nil {
 			f.stop()

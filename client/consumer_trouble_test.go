@@ -9,11 +9,14 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/skeinmq/skein/internal/base/integration"
 )
 
 // Chaos from seeds: answers that are lost, brokers that forget members, that refuse and are cut off, leaders that move, members
 // that come, leave and crash. No position moves over what was not consumed, nothing is left out, and all comes in the end.
 func TestConsumersInTrouble(t *testing.T) {
+	integration.Test(t)
 	for seed := range uint64(6) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			t.Parallel()

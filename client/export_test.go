@@ -2,12 +2,12 @@ package client
 
 import "testing"
 
-// ServersForExamples starts brokers in this process that only take records, for the examples of producers.
+// ServersForExamples starts a broker in this process that only takes records, for the examples of producers.
 func ServersForExamples() (servers []string, stop func()) {
 	t := &exampleTB{}
-	f := newProduceFake(t, 3)
+	f := newProduceFake(t, 1)
 	f.create("orders", 12)
-	return []string{f.addr(0), f.addr(1), f.addr(2)}, t.end
+	return []string{f.addr(0)}, t.end
 }
 
 // exampleTB stands in for a test where there is none.
@@ -16,6 +16,7 @@ type exampleTB struct {
 	cleanups []func()
 }
 
+func (e *exampleTB) Helper()           {}
 func (e *exampleTB) Cleanup(f func())  { e.cleanups = append(e.cleanups, f) }
 func (e *exampleTB) Fatal(args ...any) { panic(args) }
 func (e *exampleTB) end() {

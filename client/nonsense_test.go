@@ -12,6 +12,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/skeinmq/skein/internal/base/integration"
 )
 
 // nonsense are ways in which a server answers that is none, or that something between here and it has spoilt.
@@ -61,6 +63,7 @@ func (zeros) Read(p []byte) (int, error) { clear(p); return len(p), nil }
 
 // A server that answers nonsense to everything is told apart from a broker, and neither hangs nor breaks anything.
 func TestNonsenseInsteadOfABroker(t *testing.T) {
+	integration.Test(t)
 	t.Parallel()
 	for name, answer := range nonsense {
 		t.Run(name, func(t *testing.T) {
@@ -99,6 +102,7 @@ func TestNonsenseInsteadOfABroker(t *testing.T) {
 
 // What a proxy spoils for a while, of produce requests and of polls, is made up for: all is stored once, all is consumed.
 func TestNonsenseForAWhile(t *testing.T) {
+	integration.Test(t)
 	t.Parallel()
 	for name, spoil := range nonsense {
 		t.Run(name, func(t *testing.T) {

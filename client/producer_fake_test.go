@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/base/memnet"
+	"github.com/skeinmq/skein/internal/base/testport"
 )
 
 // produceFake answers what a producer asks brokers, each on an address of its own, as docs/http-api.md says. All brokers share
@@ -64,15 +65,25 @@ type fakeProducer struct {
 	stored map[int32][2]int64 // sequence: offset, count
 }
 
+// fakeHosts returns an address in a /24 subnet for each broker. A single broker falls back to
+// 127.0.0.1 on a machine that lacks the subnet.
+func fakeHosts(subnet string, brokers int) (hosts []string) {
+	for i := range brokers {
+		hosts = append(hosts, fmt.Sprintf("%s.%d", subnet, i+1))
+	}
+	if brokers == 1 && !testport.HasHost(hosts[0]) {
+		return []string{"127.0.0.1"}
+	}
+	return hosts
+}
+
 // newStoppedFake returns brokers that do not listen yet.
 func newStoppedFake(t testing.TB, brokers int) *produceFake {
 	f := &produceFake{
 		t: t, topics: map[string]*fakeTopic{}, autoCreate: 6, requests: map[string]int{}, inFlight: map[string]int{},
 		servers: make([]*http.Server, brokers), ports: make([]net.Listener, brokers), produced: make([]int, brokers),
 	}
-	for i := range brokers {
-		f.hosts = append(f.hosts, fmt.Sprintf("127.82.1.%d", i+1))
-	}
+	f.hosts = fakeHosts("127.82.1", brokers)
 	t.Cleanup(func() {
 		for i := range brokers {
 			f.down(i)
@@ -101,6 +112,7 @@ func newBubbleFake(t *testing.T) (*produceFake, *Client) {
 
 func newProduceFake(t testing.TB, brokers int) *produceFake {
 	f := newStoppedFake(t, brokers)
+	testport.NeedHosts(t, f.hosts...)
 	for f.port == 0 {
 		l, err := net.Listen("tcp", net.JoinHostPort(f.hosts[0], "0"))
 		if err != nil {

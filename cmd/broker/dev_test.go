@@ -12,6 +12,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/skeinmq/skein/internal/base/testport"
 	"github.com/skeinmq/skein/internal/conf"
 	"github.com/spf13/pflag"
 )
@@ -65,6 +66,7 @@ func TestDevEndsAndStartsAgain(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	testport.NeedHosts(t, hosts...)
 	flags := pflag.NewFlagSet("dev", pflag.ContinueOnError)
 	conf.RegisterFlags(flags)
 	if err := flags.Parse([]string{"--log-level", "error", "--brokers", strings.Join(hosts, ","), "--ordinal", "0", "--produce-timeout", "1m",

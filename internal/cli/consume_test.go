@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/client"
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/node/nodetest"
 )
 
@@ -62,6 +63,7 @@ func TestConsumeForms(t *testing.T) {
 
 // Half of a surrogate pair, as of a text that was cut within an emoji, would have jq refuse all that follows.
 func TestConsumeShowsHalfPairsAsText(t *testing.T) {
+	integration.Test(t)
 	t.Parallel()
 	for value, text := range map[string]bool{
 		`"\ud83d\uDE00 \\ud83d"`: false, `"\ud83d"`: true, `{"a":"\uDE00"}`: true, `"\ud83d\u0041"`: true, `"\\\ud83d"`: true,

@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 	"unicode/utf16"
+
+	"github.com/skeinmq/skein/internal/base/integration"
 )
 
 // powerShell encodes text as Windows PowerShell's redirection does: UTF-16LE, BOM and CRLF.
@@ -18,6 +20,7 @@ func powerShell(text string) string {
 }
 
 func TestProduceInput(t *testing.T) {
+	integration.Test(t)
 	t.Parallel()
 	b := startBroker(t)
 	for name, c := range map[string]struct {

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/client"
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/cli/command"
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/node/nodetest"
@@ -269,6 +270,7 @@ func errsText(s *strings.Builder) string {
 
 // A wrong line ends the command, names the line, and what stands before it is stored.
 func TestProduceNamesTheWrongLine(t *testing.T) {
+	integration.Test(t)
 	t.Parallel()
 	for name, c := range map[string]struct {
 		args        []string
@@ -387,6 +389,7 @@ func TestProduceTwiceUnderOneIdempotencyKey(t *testing.T) {
 }
 
 func TestProduceRetriesAfterAnInterruptionEnd(t *testing.T) {
+	integration.Test(t)
 	t.Parallel()
 	b := one(startBroker(t), "t")
 	ctx, cancel := context.WithCancel(context.Background())
@@ -461,6 +464,7 @@ func TestProduceUsage(t *testing.T) {
 
 // What is printed as JSON and produced again is the same record, whatever its bytes.
 func TestRecordsRoundTrip(t *testing.T) {
+	integration.Test(t)
 	t.Parallel()
 	b := startBroker(t)
 	dump := func(topic string) (s string) {

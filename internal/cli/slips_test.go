@@ -11,10 +11,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/node/nodetest"
 )
 
 func TestSlipsChangeNothing(t *testing.T) {
+	integration.Test(t)
 	t.Parallel()
 	b, dir := stocked(t), t.TempDir()
 	file := func(name, text string) string {
@@ -140,6 +142,7 @@ func TestTopicsThatExceedThePartitionLimitTogether(t *testing.T) {
 }
 
 func TestDryRunCountsWhatRetentionDeletes(t *testing.T) {
+	integration.Test(t)
 	t.Parallel()
 	b := startBroker(t)
 	mustRun(t, b, "", "topics", "create", "pay", "--partitions", "1", "--segment-bytes", "400KiB")

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/client"
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/node/nodetest"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -88,6 +89,7 @@ func TestSpellingsOfOtherTools(t *testing.T) {
 }
 
 func TestRecordTimeAgreesWithKafka(t *testing.T) {
+	integration.Test(t)
 	t.Parallel()
 	broker := nodetest.Start(t)
 	b := broker.Proxy()

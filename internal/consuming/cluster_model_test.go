@@ -14,6 +14,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
@@ -54,6 +55,7 @@ const ringPartitions = 6
 // At least once, by the word of the consumers: whatever is lost between brokers, whoever leads, restarts or loses its lease, no
 // position passes a record that no member has acked or refused, and in the end all of them were acked (docs/internals/design.md, section 7).
 func TestOnlyWhatIsAckedIsPassed(t *testing.T) {
+	integration.Simulation(t)
 	for seed := range uint64(100) {
 		if t.Failed() {
 			return

@@ -14,6 +14,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/transport/httpd"
@@ -238,6 +239,7 @@ func TestMembersThatLeaveSoonerWhenSilent(t *testing.T) {
 // What brokers tell each other of members in quiet times grows neither with the polls nor with the members that others hear
 // of, and a member that dies leaves at all brokers at the same time.
 func TestQuietMembersAreRarelyGossiped(t *testing.T) {
+	integration.Simulation(t)
 	synctest.Test(t, func(t *testing.T) {
 		r := newTestCluster(t)
 		r.topics.Create("t", 12)

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/skeinmq/skein/internal/base/integration"
 )
 
 // expireSessions times out every consumer at this broker alone, as a pause of the process would.
@@ -19,6 +21,7 @@ func (m *clusterBroker) expireSessions() {
 // A commit without an ack succeeds exactly if it commits the last response (D3), whichever broker
 // has forgotten the consumer. Broker 0 leads the partition.
 func TestImplicitCommitAfterOneBrokerForgets(t *testing.T) {
+	integration.Test(t)
 	faults := map[string]func(*clusterBroker){
 		"expiry":  (*clusterBroker).expireSessions,
 		"restart": (*clusterBroker).open,

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"testing"
 	"testing/synctest"
+
+	"github.com/skeinmq/skein/internal/base/integration"
 )
 
 // askFirst makes the next poll of consumer c at m start with the given leader.
@@ -27,6 +29,7 @@ func (m *clusterBroker) askFirst(leader int) {
 // The consumer declines a response from partition 0 and then accepts one from partition 1. Whichever
 // brokers the three requests go to, partition 0 must stay uncommitted (D6).
 func TestImplicitCommitSkipsSupersededResponses(t *testing.T) {
+	integration.Simulation(t)
 	for _, decline := range []string{"ack=none", "ack=2.expired-1", "ack=none&ahead=2.expired-1"} {
 		for _, accept := range []string{"commit", "goodbye", "poll"} {
 			for route := range 27 {

@@ -16,6 +16,7 @@ import (
 	"golang.org/x/net/http2"
 	"golang.org/x/net/http2/hpack"
 
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/transport/codec"
@@ -206,6 +207,7 @@ func framesOf(t *testing.T, conn net.Conn, path string) (frames [][]byte) {
 // A client that does not read is cut off, alone: the others are served meanwhile, and its records come again. A
 // connection that was answered in time is not cut later.
 func TestAClientThatDoesNotRead(t *testing.T) {
+	integration.Test(t)
 	w := newTestBroker(t, func(c *testConfig) {
 		c.MaxBytes = 32 << 20
 		c.ResponseMemory = 1 << 30

@@ -13,6 +13,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
@@ -42,11 +43,13 @@ type place3 struct {
 // record that was not delivered, and in the end everything was (docs/internals/design.md, section 7; F14.2, F14.5). What was refused is
 // not delivered before it is due, and is delivered then, also where the group had not passed it.
 func TestNothingIsSkipped(t *testing.T) {
+	integration.Test(t)
 	checkModel(t, 5, "produce", "produce", "poll", "poll", "poll", "poll", "commit", "join", "leave", "flush", "restart", "nack", "nack", "time", "snapshot")
 }
 
 // The same with consumers that refuse much of what they get.
 func TestNothingNackedIsLost(t *testing.T) {
+	integration.Test(t)
 	checkModel(t, 30, "produce", "poll", "poll", "poll", "nack", "nack", "nack", "time", "time", "commit", "join", "join", "restart", "snapshot")
 }
 

@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/transport/codec"
 	"github.com/skeinmq/skein/internal/transport/codec/codectest"
@@ -229,6 +230,7 @@ func TestItemsOfRetries(t *testing.T) {
 
 // What is sent back to a group comes in its stream, also below what the client says that it has got.
 func TestRetriesInStreams(t *testing.T) {
+	integration.Test(t)
 	t.Parallel()
 	r := newTestCluster(t)
 	topic := r.topics.Create("orders", 3)

@@ -9,6 +9,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/consuming/consumingtest"
 	"github.com/skeinmq/skein/internal/consuming/offsets"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
@@ -71,6 +72,7 @@ type placed struct {
 // F14.3, F14.4; docs/internals/design.md, section 7: whatever step a crash comes between, and whatever of the local database it
 // takes, the view is a function of the log, and a commit that was answered is there.
 func TestPositionsSurviveCrashesAnywhere(t *testing.T) {
+	integration.Test(t)
 	rapid.Check(t, func(rt *rapid.T) {
 		h := &history{logs: map[topology.LogID][]recordbatch.Record{}}
 		w := newTestBroker(t, func(c *testConfig) { c.SnapshotAfter = 8 })
@@ -296,6 +298,7 @@ func TestAViewAheadOfItsLog(t *testing.T) {
 
 // 5,000 topics with a position each cost nothing at the start, and little to list.
 func TestManyTopics(t *testing.T) {
+	integration.Test(t)
 	t.Parallel()
 	w := newTestBroker(t)
 	value := offsets.AppendEntry(nil, offsets.Entry{Offset: 1, Version: 1, Reason: offsets.ByPoll, Member: "c"})
@@ -325,6 +328,7 @@ func TestManyTopics(t *testing.T) {
 
 // A view with more groups than one transaction takes is stored in several, and a crash in between does no harm.
 func TestLargeCaches(t *testing.T) {
+	integration.Test(t)
 	for crashAt := range 12 {
 		w := newTestBroker(t)
 		topic := w.topics.Create("t", 1)

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/consuming/consumingtest"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/token"
@@ -79,6 +80,7 @@ func (w *storeWorld) start() {
 // P5 and section 7 of docs/internals/design.md, together: whenever the power goes, a commit that was answered with 204 is there
 // afterwards, no position passes what was delivered, and everything is delivered in the end.
 func TestCommitsSurvivePowerCuts(t *testing.T) {
+	integration.Test(t)
 	t.Parallel()
 	seeds := 40
 	if testing.Short() {
@@ -181,6 +183,7 @@ func (w *storeWorld) take(r reply, delivered *int) (end topology.Offset) {
 // P5: whenever the power goes, a nack that was answered with 204 is there afterwards, its record is not delivered with the others,
 // and comes when it is due; snapshots and views of the positions log take it along.
 func TestNacksSurvivePowerCuts(t *testing.T) {
+	integration.Test(t)
 	t.Parallel()
 	seeds := 15
 	if testing.Short() {

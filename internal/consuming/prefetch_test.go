@@ -9,6 +9,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/transport/codec/codectest"
 )
@@ -163,6 +164,7 @@ func TestDamageBehindOpenRecords(t *testing.T) {
 // Through any of three brokers, and at each of them itself: random polls with answers that are lost on the way, acks and
 // commits. Nothing that is committed was not with the client, and all of it comes in the end.
 func TestPrefetchOfThreeBrokers(t *testing.T) {
+	integration.Test(t)
 	rapid.Check(t, func(rt *rapid.T) {
 		r := newTestCluster(t)
 		topic := r.topics.Create("t", 6)

@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/transport/sse"
 )
@@ -136,6 +137,7 @@ func TestExplicitStreamAckFarBehind(t *testing.T) {
 // Every record is acknowledged in the end, and none is delivered after its ack succeeded, whichever
 // brokers serve the stream, take the acks and lead the partitions.
 func TestExplicitStreamRandomSequences(t *testing.T) {
+	integration.Simulation(t)
 	for seed := range uint64(30) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) { runExplicitStream(t, rand.New(rand.NewPCG(seed, 0))) })

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
@@ -134,6 +135,7 @@ func (r *testCluster) members(group string) int {
 
 // Streams of one group share its partitions, whichever broker each goes through, and commit what their clients have.
 func TestStreamsOfAGroup(t *testing.T) {
+	integration.Test(t)
 	t.Parallel()
 	r := newTestCluster(t)
 	topic := r.topics.Create("orders", 6)
@@ -215,6 +217,7 @@ func TestStreamsOfAGroup(t *testing.T) {
 
 // Who connects again with the id of the last event gets nothing twice, though it was not committed yet.
 func TestStreamOfAGroupResumes(t *testing.T) {
+	integration.Test(t)
 	t.Parallel()
 	r := newTestCluster(t, func(cfg *testConfig) { cfg.RejoinGrace = 3 * time.Second })
 	topic := r.topics.Create("orders", 3)

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/consuming/read"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -321,6 +322,7 @@ func TestStreamSkipsWhatIsGone(t *testing.T) {
 }
 
 func TestStreamHeartbeatsAndDrain(t *testing.T) {
+	integration.Test(t)
 	w := newTestBroker(t)
 	w.topics.Create("orders", 3)
 	// A read timeout must not end a stream: the client sends nothing more.
@@ -389,6 +391,7 @@ func TestStreamOverHTTP2(t *testing.T) {
 
 // A client that does not read holds one batch, and is cut off; others are not held up.
 func TestStreamToOneThatDoesNotRead(t *testing.T) {
+	integration.Test(t)
 	w := newTestBroker(t).withWriteTimeout(time.Second)
 	topic := w.topics.Create("orders", 1)
 	w.fill(topic, 64, 4, 64<<10)

@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/core/deadletter"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/transport/codec"
@@ -78,6 +79,7 @@ func TestCountTimeoutsRequiresFeatureLevel(t *testing.T) {
 // The consumer fails whenever it holds a poison record, losing everything that it holds. With
 // maxDeliveries 1, a single misattributed failure would dead-letter an innocent record.
 func TestOnlyPoisonRecordsAreDeadLettered(t *testing.T) {
+	integration.Simulation(t)
 	for seed := range uint64(16) {
 		direct, restarts := seed&1 != 0, seed&2 != 0
 		t.Run(fmt.Sprintf("seed=%d,direct=%t,restarts=%t", seed, direct, restarts), func(t *testing.T) {

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
@@ -153,6 +154,7 @@ func (k *keyedLog) compactAndCheck(target, horizon topology.Offset) {
 
 // C1: every offset stays covered, and the last record of each key survives.
 func TestCompactionSurvivesAFaultAtEveryStep(t *testing.T) {
+	integration.Test(t)
 	for _, fault := range []string{"power cut", "kill", "I/O error", "I/O error, then power cut"} {
 		t.Run(fault, func(t *testing.T) {
 			for step, hit := 1, true; hit; step++ {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/google/uuid"
 	"github.com/rs/zerolog"
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
@@ -474,6 +475,7 @@ func runSeeds(t *testing.T, def int, fn func(t *testing.T, seed uint64)) {
 // TestCrash does things by chance, stops the world at some step of the disk, restarts the process or the machine, and
 // compares with the model (P5, P7).
 func TestCrash(t *testing.T) {
+	integration.Simulation(t)
 	for _, flush := range []data.FlushPolicy{data.FlushAlways, data.FlushInterval} {
 		t.Run(flush.String(), func(t *testing.T) {
 			t.Parallel()
@@ -504,6 +506,7 @@ func TestCrash(t *testing.T) {
 // TestFaults lets steps of the disk fail by chance (EIO, ENOSPC, failed flushes), with crashes in between: what was
 // rejected is never there, what was acknowledged always is, and the store heals by itself (P5, F21).
 func TestFaults(t *testing.T) {
+	integration.Simulation(t)
 	t.Parallel()
 	runSeeds(t, 150, func(t *testing.T, seed uint64) {
 		s := newSim(t, seed, data.FlushAlways)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
 )
@@ -429,6 +430,7 @@ func TestRetentionWithGaps(t *testing.T) {
 // Each byte of the journal is flipped in turn after a SIGKILL, where every round left a gap. The segments have all bytes too, so
 // nothing is lost, no gap is taken for damage, and none for what was there.
 func TestDamagedJournalWithGaps(t *testing.T) {
+	integration.Test(t)
 	const rounds = 4
 	log := logID(0)
 	fill := func(r *rig) {

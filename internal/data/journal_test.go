@@ -7,6 +7,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/data/memfs"
@@ -24,6 +25,7 @@ func (r *rig) rounds(log topology.LogID, n int) map[topology.Offset]string {
 // TestDamagedJournal flips each byte of the journal in turn after a SIGKILL. The segments have all bytes too, so nothing
 // may be lost; damage that is not at the very end is reported.
 func TestDamagedJournal(t *testing.T) {
+	integration.Test(t)
 	const rounds = 4
 	probe := newRig(t, nil)
 	probe.rounds(logID(0), rounds)

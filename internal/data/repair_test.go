@@ -6,6 +6,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/data/memfs"
@@ -49,6 +50,7 @@ func (s *sim) failOne(bad topology.LogID) {
 // until the journal has been filled many times over. The others take every round; what the bad one acknowledged before
 // survives crashes as it does elsewhere, and it heals when its files do (P5, F21).
 func TestFailingLog(t *testing.T) {
+	integration.Simulation(t)
 	t.Parallel()
 	runSeeds(t, 50, func(t *testing.T, seed uint64) {
 		s := newSim(t, seed, data.FlushAlways)

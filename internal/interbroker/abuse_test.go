@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
@@ -54,6 +55,7 @@ func refusals(t *testing.T, n *node, reason string) float64 {
 
 // Thousands of connections that say nothing take little memory, and keep no peer away.
 func TestACrowdOfStrangers(t *testing.T) {
+	integration.Test(t)
 	w := newWorld(t, 2)
 	h := newDataRecorder()
 	data := setup{before: func(g *gossiper) { g.HandleData(Replication, 1<<20, h) }}
@@ -101,6 +103,7 @@ func TestACrowdOfStrangers(t *testing.T) {
 
 // What is not a broker is cut, counted and logged once, on either port.
 func TestRubbishIsCountedAndLoggedOnce(t *testing.T) {
+	integration.Test(t)
 	t.Parallel()
 	w := newWorld(t, 1)
 	w.cfg = confWith(w.cfg, 10*time.Millisecond, 200*time.Millisecond) // a hello has five times as long

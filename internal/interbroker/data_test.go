@@ -15,6 +15,7 @@ import (
 
 	"github.com/google/uuid"
 
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/conf"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
@@ -242,6 +243,7 @@ func TestKeptPayloadSurvivesLaterFrames(t *testing.T) {
 
 // A peer that does not read costs a bound of memory, and nobody waits for it. All is released when the connection goes.
 func TestAPeerThatDoesNotRead(t *testing.T) {
+	integration.Test(t)
 	for _, tc := range []struct {
 		name string
 		end  func(c Conn, a, b *node)

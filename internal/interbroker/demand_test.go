@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
@@ -38,6 +39,7 @@ func TestDataConnectionsFollowDemand(t *testing.T) {
 }
 
 func TestSilentPeerOutsideTheNeighbors(t *testing.T) {
+	integration.Test(t)
 	t.Parallel()
 	w := newWorld(t, 3)
 	w.cfg.FailureTimeout = 400 * time.Millisecond

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"pgregory.net/rapid"
 )
@@ -53,6 +54,7 @@ func TestFrameAboveTheBound(t *testing.T) {
 
 // What the writer gathers, in parts and arenas, is what the reader reads.
 func TestFramesOfAllShapes(t *testing.T) {
+	integration.Test(t)
 	rapid.Check(t, func(t *rapid.T) {
 		c := newDataConn(nil, nil, topology.BrokerInfo{}, Replication, true, dataEndpoint{metrics: newMetrics(nil).purposes[Replication]}, 64<<20)
 		var want bytes.Buffer

@@ -48,8 +48,16 @@ type world struct {
 	starts atomic.Uint64
 }
 
-// newWorld reserves the ports of n brokers.
+// newWorld connects n brokers through real sockets.
 func newWorld(t *testing.T, n int) *world {
+	t.Helper()
+	w := reserveWorld(t, n)
+	testport.NeedHosts(t, w.hosts...)
+	return w
+}
+
+// reserveWorld reserves the ports of n brokers.
+func reserveWorld(t *testing.T, n int) *world {
 	t.Helper()
 	w := &world{t: t, faults: &faults{}, cfg: conf.GossipConfig{HeartbeatInterval: 50 * time.Millisecond, FailureTimeout: 3 * time.Second}}
 	for i := range n {
@@ -62,7 +70,7 @@ func newWorld(t *testing.T, n int) *world {
 
 // newBubbleWorld connects n brokers in memory, for a test under synctest.
 func newBubbleWorld(t *testing.T, n int) *world {
-	w := newWorld(t, n)
+	w := reserveWorld(t, n)
 	w.faults.memory = &memnet.Network{}
 	return w
 }

@@ -12,11 +12,14 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/skeinmq/skein/internal/base/integration"
 )
 
 // TestKilled kills a process that writes, at a random time: what it had been told is stored is there afterwards, and of
 // no update a part.
 func TestKilled(t *testing.T) {
+	integration.Test(t)
 	if dir := os.Getenv("LOCALDB_VICTIM"); dir != "" {
 		victim(dir)
 		return

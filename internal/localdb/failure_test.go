@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
@@ -60,6 +61,7 @@ func TestFailedSync(t *testing.T) {
 
 // TestFailedTable: that badger cannot write a table, which it tells in its log only, counts too.
 func TestFailedTable(t *testing.T) {
+	integration.Test(t)
 	db := openDB(t, t.TempDir())
 	endBadger(t, db)
 	for _, next := range []string{"000001.sst", "000002.sst"} { // badger makes its tables new

@@ -4,11 +4,14 @@ import (
 	"fmt"
 	"path/filepath"
 	"testing"
+
+	"github.com/skeinmq/skein/internal/base/integration"
 )
 
 // Overwritten and deleted keys are reclaimed, so the size depends on the live keys and not on the
 // number of updates.
 func TestSizeLevelsOff(t *testing.T) {
+	integration.Test(t)
 	db := openDB(t, t.TempDir())
 	const perUpdate = 100
 	value := make([]byte, 100)

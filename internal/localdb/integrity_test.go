@@ -16,6 +16,7 @@ import (
 
 	"github.com/dgraph-io/badger/v4"
 	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/base/integration"
 )
 
 var damageSamples = flag.Int("damage.samples", 2, "random positions per file in TestDamagedFiles")
@@ -124,6 +125,7 @@ func corruptions(b []byte, random *rand.Rand) map[string][]byte {
 
 // Damage to any one file ends in all data or in a refusal that repeats.
 func TestDamagedFiles(t *testing.T) {
+	integration.Test(t)
 	db := withTwoTables(t)
 	want, disk := dump(t, db), db.Identity().Disk
 	killed := capture(t, db.dir)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/google/uuid"
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"pgregory.net/rapid"
 )
@@ -183,6 +184,7 @@ func TestClosed(t *testing.T) {
 
 // TestModel compares the database with a map, over updates small and large, closes and crashes.
 func TestModel(t *testing.T) {
+	integration.Test(t)
 	rapid.Check(t, func(rt *rapid.T) {
 		dir := t.TempDir()
 		db := openDB(t, dir)

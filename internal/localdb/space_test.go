@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
@@ -70,6 +71,7 @@ func TestSpaceIsAllocated(t *testing.T) {
 
 // TestCompaction: tables of level 0 do not pile up, and nothing gets lost.
 func TestCompaction(t *testing.T) {
+	integration.Test(t)
 	db := openDB(t, t.TempDir())
 	put(t, db, "first", "still there")
 	for range 2*compactTables + 1 {

@@ -18,6 +18,7 @@ import (
 
 	"github.com/rs/zerolog"
 	"github.com/skeinmq/skein/internal/apiclient"
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/lag"
 )
@@ -206,6 +207,7 @@ func TestLateClaimsHideNoMemo(t *testing.T) {
 
 // TestLeaseIsHeldOnce has monitors come and go, over links that lose, delay and hide what they like.
 func TestLeaseIsHeldOnce(t *testing.T) {
+	integration.Test(t)
 	for seed := range uint64(6) {
 		synctest.Test(t, func(t *testing.T) {
 			topic := newFakeTopic()

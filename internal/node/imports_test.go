@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/client"
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/conf"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/manifest"
@@ -77,6 +78,7 @@ func sparseBatch(from, to topology.Offset, at ...topology.Offset) []byte {
 }
 
 func TestM2M3RestoreKeepsOffsetsAndMetadata(t *testing.T) {
+	integration.Test(t)
 	t.Parallel()
 	n, ctx, admin := runNode(t), t.Context(), core.Caller{Principal: core.Superuser}
 	must := func(errs ...error) {

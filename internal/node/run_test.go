@@ -13,6 +13,7 @@ import (
 
 	"github.com/google/uuid"
 	"github.com/rs/zerolog"
+	"github.com/skeinmq/skein/internal/base/testport"
 	"github.com/skeinmq/skein/internal/conf"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -25,6 +26,7 @@ import (
 // A broker that is reported to stop while it starts has stopped as one that ran: without an error, so its process ends with status 0.
 func TestStopWhileStarting(t *testing.T) {
 	host := fmt.Sprintf("127.91.%d.%d", os.Getpid()>>8&0xff, os.Getpid()&0xff|1)
+	testport.NeedHosts(t, host)
 	if err := runStopped(t, t.TempDir(), host); err != nil {
 		t.Error(err)
 	}

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
@@ -82,6 +83,7 @@ func TestScale(t *testing.T) {
 
 // The same with faults, and with N changing again during scaling.
 func TestScaleChaos(t *testing.T) {
+	integration.Simulation(t)
 	if *seedFlag >= 0 {
 		scaleChaos(t, uint64(*seedFlag))
 		return

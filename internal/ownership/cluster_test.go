@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/core/token"
 )
 
@@ -58,6 +59,7 @@ func TestFailoverAndReturn(t *testing.T) {
 // decision closes each generation, none truncates acknowledged records, and every range ends up with a
 // leader.
 func TestChaos(t *testing.T) {
+	integration.Simulation(t)
 	if *seedFlag >= 0 {
 		chaos(t, uint64(*seedFlag), 2+*seedFlag%5)
 		return

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus/testutil"
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/recordjson"
@@ -296,6 +297,7 @@ func TestPartitionOfARequest(t *testing.T) {
 // Clients send batches with sequences to any broker, again until they are answered, while frames and answers are lost,
 // leaders change and a broker restarts: each batch is stored once, in order, where the answer says (F15).
 func TestBatchesUnderFaults(t *testing.T) {
+	integration.Simulation(t)
 	t.Parallel()
 	for seed := range uint64(40) {
 		if t.Failed() {

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/token"
@@ -189,6 +190,7 @@ func TestIdempotencyAtOnce(t *testing.T) {
 }
 
 func TestIdempotencyAfterFailures(t *testing.T) {
+	integration.Test(t)
 	t.Parallel()
 	store, clock := fixture.NewStore(), newClock()
 	d := idempotentProducer(t, store, clock, nil)

@@ -6,12 +6,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // TestP7RandomRuns mixes delayed and lost messages, slow and failing disks, and leader changes. An
 // acknowledged record is never lost, moved or duplicated.
 func TestP7RandomRuns(t *testing.T) {
+	integration.Simulation(t)
 	seeds, acked := 300, 0
 	if testing.Short() {
 		seeds = 50

@@ -55,9 +55,6 @@ func (s step) after(word string) string {
 
 // compiles reports whether the step tests the file's package, with build tags that include the file.
 func (s step) compiles(f testFile) bool {
-	if tag := s.after("tagged_tests"); tag != "" {
-		return strings.HasPrefix(f.source, "//go:build "+tag) && f.buildsWith(tag)
-	}
 	if !slices.Contains(s.command, "gotest") || path.Clean(s.after("-C")) != f.module {
 		return false
 	}
@@ -157,6 +154,25 @@ func TestEachTestBelongsToALane(t *testing.T) {
 	for _, s := range steps {
 		if slices.Contains(s.command, "gotest") && testsOfStep[s.name] == 0 {
 			t.Errorf("step %s runs no test", s.name)
+		}
+	}
+}
+
+// Both go test ./... and .ci/run would leave out a test whose mark is in another place.
+func TestSlowTestsAreMarkedWhereCILooks(t *testing.T) {
+	mark := regexp.MustCompile(`(.*\n.*)integration\.(Test|Simulation)\(`)
+	startOfTest := regexp.MustCompile(`^func Test\w+\(t \*testing\.T\) {\n\t$`)
+	for _, file := range readTestFiles(t) {
+		if !strings.Contains(file.source, module+"/internal/base/integration") {
+			continue
+		}
+		if !file.buildsWith("") {
+			t.Errorf("%s has a build tag, so it must not mark tests", file.path)
+		}
+		for _, match := range mark.FindAllStringSubmatch(file.source, -1) {
+			if !startOfTest.MatchString(match[1]) {
+				t.Errorf("%s: the mark is not the first statement of a test:\n%s", file.path, match[0])
+			}
 		}
 	}
 }

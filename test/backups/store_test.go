@@ -15,6 +15,7 @@ import (
 	"github.com/skeinmq/skein/client"
 	"github.com/skeinmq/skein/internal/archive/backup/cut"
 	"github.com/skeinmq/skein/internal/archive/objectstore/storetest"
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/node/nodetest"
 )
 
@@ -65,6 +66,7 @@ func (b backedUp) awaitConsole(text string) {
 
 // A lifecycle rule removes an object of a topic that is not tiered.
 func TestLostObjectIsUploadedAgain(t *testing.T) {
+	integration.Test(t)
 	b := start(t)
 	b.Create("t", 1)
 	for range 9 {
@@ -85,6 +87,7 @@ func TestLostObjectIsUploadedAgain(t *testing.T) {
 }
 
 func TestChangedURLIsRecognized(t *testing.T) {
+	integration.Test(t)
 	t.Parallel()
 	dir := t.TempDir()
 	b := startOn(t, dir, storetest.NewMemory())
@@ -125,6 +128,7 @@ func copyDir(t *testing.T, dir string) string {
 }
 
 func TestCopyOfTheClusterLeavesTheStoreAlone(t *testing.T) {
+	integration.Test(t)
 	t.Parallel()
 	dir := t.TempDir()
 	b := startOn(t, dir, storetest.NewMemory())
@@ -167,6 +171,7 @@ func (m mountPoint) set(t *testing.T, mounted bool) {
 }
 
 func TestNothingIsEvictedToABareMountPoint(t *testing.T) {
+	integration.Test(t)
 	t.Parallel()
 	m := newMountPoint(t, t.TempDir())
 	b := backedUp{Broker: nodetest.Start(t, "--archive-url=file://"+m.path, "--backup-interval=0"), t: t}

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/client"
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/test/harness"
 )
 
@@ -37,6 +38,7 @@ func (r *damageReports) Write(line []byte) (int, error) {
 // Brokers send a backlog to the Go client unverified. Whichever field of a stored batch is damaged,
 // the application gets the original records once, and the leader repairs its copy.
 func TestBacklogWithDamagedBatches(t *testing.T) {
+	integration.Test(t)
 	t.Parallel()
 	const records = 40
 	must := func(err error) {

@@ -11,12 +11,14 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/client"
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/node/nodetest"
 )
 
 // Each record is produced when the previous one has arrived, which makes the polls follow. Whatever
 // a proxy does to them, records arrive once and in order, and only nacked ones return.
 func TestFollowingPollsThroughProxy(t *testing.T) {
+	integration.Test(t)
 	for _, mode := range []string{"streaming", "buffering", "truncating"} {
 		t.Run(mode, func(t *testing.T) {
 			t.Parallel()

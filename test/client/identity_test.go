@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/client"
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/test/harness"
 )
 
@@ -146,6 +147,7 @@ func wantRecords(t *testing.T, b *harness.Broker, want int) {
 
 // Behind a port forward, the remote cluster advertises addresses that lead to a local one.
 func TestClustersWithTheSameBrokerNames(t *testing.T) {
+	integration.Test(t)
 	t.Parallel()
 	local := harness.Start(t, harness.Options{})
 	remote := harness.Start(t, harness.Options{Env: map[string]string{"SKEIN_ADVERTISE": local.Host}})
@@ -167,6 +169,7 @@ func TestClustersWithTheSameBrokerNames(t *testing.T) {
 }
 
 func TestClusterReplacedAtTheSameAddress(t *testing.T) {
+	integration.Test(t)
 	t.Parallel()
 	b := harness.Start(t, harness.Options{})
 	b.CreateTopic(t, "t", 1, "")
@@ -197,6 +200,7 @@ func TestClusterReplacedAtTheSameAddress(t *testing.T) {
 }
 
 func TestRecreatedTopic(t *testing.T) {
+	integration.Test(t)
 	t.Parallel()
 	// A waiting read notices the deletion when its wait ends.
 	b := harness.Start(t, harness.Options{Env: map[string]string{"SKEIN_MAX_POLL_WAIT": "1s"}})

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/client"
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/test/harness"
 )
 
@@ -49,6 +50,7 @@ func limit(t *testing.T) context.Context {
 
 // TestTopicsComeAndGo: a producer goes on with a topic that is deleted and made again with other partitions.
 func TestTopicsComeAndGo(t *testing.T) {
+	integration.Test(t)
 	t.Parallel()
 	b := startDev(t)
 	p := producer(t, b, client.ProducerConfig{})
@@ -78,6 +80,7 @@ func TestTopicsComeAndGo(t *testing.T) {
 
 // TestTopicsThatAreNotMade: where brokers make no topics on first use the producer says so at once.
 func TestTopicsThatAreNotMade(t *testing.T) {
+	integration.Test(t)
 	t.Parallel()
 	b := startDev(t, "SKEIN_TOPIC_AUTO_CREATE=false")
 	p := producer(t, b, client.ProducerConfig{})
@@ -152,6 +155,7 @@ func TestWhatIsSentIsWhatIsRead(t *testing.T) {
 
 // TestBenchWithTheLibrary: what `broker bench` produces with the library is whole, by its own check.
 func TestBenchWithTheLibrary(t *testing.T) {
+	integration.Test(t)
 	t.Parallel()
 	b := startDev(t)
 	binary, err := harness.Binary()

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/test/harness"
 )
 
@@ -26,6 +27,7 @@ const (
 func TestMain(m *testing.M) { harness.Main(m) }
 
 func TestContract(t *testing.T) {
+	integration.Test(t)
 	runSequences(t, startCluster(t), func(seed uint64) bool { return seed < *sequences })
 }
 

@@ -16,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/test/harness"
 )
 
@@ -87,6 +88,7 @@ var entrances = []entrance{
 }
 
 func TestCommandsOfThePages(t *testing.T) {
+	integration.Test(t)
 	pages, err := filepath.Glob(filepath.Join(harness.Root(), "docs", "*.md"))
 	if err != nil {
 		t.Fatal(err)

@@ -20,6 +20,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/skeinmq/skein/internal/base/testport"
 )
 
 // The default ports, which every broker of the harness has on an address of its own.
@@ -315,6 +317,7 @@ func (b *Broker) URL(port int, path string) string {
 var hosts atomic.Uint32
 
 // FreeHost finds a loopback address on which all default ports are free. Two test processes look in different places.
+// It skips the test on a machine that has only 127.0.0.1.
 func FreeHost(t testing.TB) string {
 	t.Helper()
 	return FreeHosts(t, 1)[0]
@@ -331,6 +334,7 @@ next:
 		list := make([]string, n)
 		for i := range list {
 			list[i] = fmt.Sprintf("127.%d.%d.%d", 1+pid%254, pid/254%254, first+i)
+			testport.NeedHosts(t, list[i])
 			if portsFree(list[i]) != nil {
 				continue next
 			}

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/skeinmq/skein/client"
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/links/report"
 	"github.com/skeinmq/skein/internal/node/nodetest"
@@ -108,6 +109,7 @@ func TestMarginsOfFailoverAndFailback(t *testing.T) {
 }
 
 func TestRestartedStandbyPrintsItsEnds(t *testing.T) {
+	integration.Test(t)
 	t.Parallel()
 	primary, dir := startPrimary(t, 3), "--data-dir="+t.TempDir()
 	standby := startTarget(t, primary.KafkaAddr, "", dir)

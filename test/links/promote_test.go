@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/links/report"
 	"github.com/skeinmq/skein/internal/node/nodetest"
@@ -71,6 +72,7 @@ func TestPromotionNeedsTheGroupOffsets(t *testing.T) {
 }
 
 func TestPartitionAddedDuringThePromotion(t *testing.T) {
+	integration.Test(t)
 	t.Parallel()
 	fake, c := startFake(t)
 	b := startTarget(t, fake.ListenAddrs()[0], "")
@@ -127,6 +129,7 @@ func TestSourceGainsTopicIDs(t *testing.T) {
 }
 
 func TestPromotionReportsTopicsWithoutMirror(t *testing.T) {
+	integration.Test(t)
 	t.Parallel()
 	source := nodetest.Start(t)
 	source.Create("t", 1)

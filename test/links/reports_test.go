@@ -5,12 +5,14 @@ import (
 	"testing"
 
 	"github.com/skeinmq/skein/client"
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/links/report"
 	"github.com/skeinmq/skein/internal/node/nodetest"
 )
 
 func TestRecordsLeftAtTheSource(t *testing.T) {
+	integration.Test(t)
 	t.Parallel()
 	for _, open := range [][]string{{"promote", "old", "--quiet-period=0s"}, {"failover", "old", "--yes"}} {
 		source, dir := startPrimary(t, 3), "--data-dir="+t.TempDir()

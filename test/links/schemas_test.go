@@ -16,6 +16,7 @@ import (
 
 	"github.com/skeinmq/skein/client"
 	"github.com/skeinmq/skein/internal/apiclient"
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/links/report"
 	"github.com/skeinmq/skein/internal/node/nodetest"
@@ -48,6 +49,7 @@ func decoded(b *nodetest.Broker) (values []string) {
 }
 
 func TestAvroRecordsSurviveFailoverAndFailback(t *testing.T) {
+	integration.Test(t)
 	t.Parallel()
 	auth, login := authentication(t)
 	primaryDir, admin := "--data-dir="+t.TempDir(), core.Caller{Principal: core.Superuser}
@@ -110,6 +112,7 @@ func TestAvroRecordsSurviveFailoverAndFailback(t *testing.T) {
 }
 
 func TestLinkWithoutRegistryWarns(t *testing.T) {
+	integration.Test(t)
 	t.Parallel()
 	fake, c := startFake(t)
 	dir := "--data-dir=" + t.TempDir()
@@ -135,6 +138,7 @@ func TestLinkWithoutRegistryWarns(t *testing.T) {
 }
 
 func TestLinkFollowsAnotherRegistry(t *testing.T) {
+	integration.Test(t)
 	t.Parallel()
 	fake, c := startFake(t)
 	registry := nodetest.Start(t)

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/links/report"
@@ -33,6 +34,7 @@ func respondForT(req *kmsg.FetchRequest, resp *kmsg.FetchResponse, p kmsg.FetchR
 }
 
 func TestThrottledSource(t *testing.T) {
+	integration.Test(t)
 	t.Parallel()
 	fake, c := startFake(t)
 	var fetches, repeated atomic.Int32
@@ -69,6 +71,7 @@ func TestThrottledSource(t *testing.T) {
 
 // The source builds one batch from the requested offset on, and stores forwarded records one by one.
 func TestSourceWithOtherBatchBoundaries(t *testing.T) {
+	integration.Test(t)
 	t.Parallel()
 	fake, _ := startFake(t)
 	var end atomic.Int64

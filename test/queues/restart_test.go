@@ -9,11 +9,13 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/client"
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // Leases, counts, due times and key order survive (Q1, Q2).
 func TestRestart(t *testing.T) {
+	integration.Test(t)
 	for _, size := range []int{1, 3} {
 		t.Run(fmt.Sprint(size, " brokers"), func(t *testing.T) {
 			t.Parallel()

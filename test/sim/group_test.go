@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/consuming/kafkagroups/groupmachine"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -16,6 +17,7 @@ import (
 
 // TestKafkaGroupSeeds rebalances and commits through all kinds of faults (K1 to K3).
 func TestKafkaGroupSeeds(t *testing.T) {
+	integration.Simulation(t)
 	t.Parallel()
 	first, n := cmp.Or(*firstSeed, 1), cmp.Or(*manySeeds, 20)
 	if *oneSeed > 0 || raceEnabled {

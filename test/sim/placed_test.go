@@ -3,12 +3,14 @@ package sim
 import (
 	"testing"
 
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // TestM1PlacedSeeds races placed, sparse appends with each other and with ordinary ones.
 func TestM1PlacedSeeds(t *testing.T) {
+	integration.Simulation(t)
 	t.Parallel()
 	runSeeds(t, 4, Config{Placed: true})
 }

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/core/placement"
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -15,6 +16,7 @@ import (
 // TestPlacementSeeds mixes scaling, zone loss, zone changes and a rising feature level with all
 // other faults (R5-R8).
 func TestPlacementSeeds(t *testing.T) {
+	integration.Simulation(t)
 	t.Parallel()
 	runSeeds(t, 3, placementRun)
 }

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/ownership"
@@ -14,6 +15,7 @@ import (
 // O17: the only surviving replica was down during the last decisions, and their ends were lost with
 // the other two disks. A fourth broker knows the decisions. Either may get the operator's request.
 func TestO17SurvivorMissedDecisions(t *testing.T) {
+	integration.Simulation(t)
 	t.Parallel()
 	for _, missed := range []int{1, 3, 70} { // a response holds 64 decisions
 		for _, askSurvivor := range []bool{true, false} {

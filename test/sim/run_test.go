@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skeinmq/skein/internal/base/integration"
 	_ "github.com/skeinmq/skein/internal/base/testgc"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
@@ -43,6 +44,7 @@ func TestSeeds(t *testing.T) {
 // TestT3TopicChurnSeeds deletes, re-creates and grows a topic in every run; the other tests do so in
 // half of theirs.
 func TestT3TopicChurnSeeds(t *testing.T) {
+	integration.Simulation(t)
 	t.Parallel()
 	runSeeds(t, 10, Config{Churn: true})
 }

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
@@ -88,6 +89,7 @@ func TestO9ChangesItsMind(t *testing.T) {
 
 // O9: the new broker, the leader that splits, or a follower crashes in the moment of the split.
 func TestO9CrashInASplit(t *testing.T) {
+	integration.Simulation(t)
 	t.Parallel()
 	for victim := range topology.Ordinal(4) {
 		scale(t, 3, 4, func(s *Sim) {
@@ -223,6 +225,7 @@ func exReplica(s *Sim) {
 
 // P6: what a broker holds of a range that it is no replica of any more is known to be decided, and fetched from it.
 func TestP6ExReplicasServe(t *testing.T) {
+	integration.Simulation(t)
 	t.Parallel()
 	cfg := Config{Brokers: 3, Most: 6, Partitions: []int{6}}
 	script(t, stories, cfg, exReplica)

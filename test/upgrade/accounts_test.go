@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/test/harness"
 )
@@ -39,6 +40,7 @@ func checkAccountsAreUnreadable(t *testing.T, b *harness.Broker, status int) {
 }
 
 func TestAdminCanUpgradeWithAuthRequired(t *testing.T) {
+	integration.Test(t)
 	t.Parallel()
 	withAuth(t, extractFixture(t, "testdata/format1.zip"), func(t *testing.T, b *harness.Broker) {
 		b.Must(t, 409, "PUT", port, "/v1/users/alice", `{"password":"fixture"}`)

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/test/harness"
 )
@@ -17,6 +18,7 @@ var writeFlag = flag.Int("write-fixture", 0, "write the fixture of this format v
 
 // Every format version has a fixture, which opens at its own feature level and can be upgraded.
 func TestFixtures(t *testing.T) {
+	integration.Test(t)
 	t.Parallel()
 	for version := 1; version <= int(topology.LatestLevel); version++ {
 		t.Run(fmt.Sprint("format", version), func(t *testing.T) {

@@ -19,6 +19,7 @@ import (
 	"github.com/skeinmq/skein/internal/archive/claim"
 	"github.com/skeinmq/skein/internal/archive/objectstore"
 	"github.com/skeinmq/skein/internal/archive/objectstore/storetest"
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/core/manifest"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/token"
@@ -38,6 +39,7 @@ import (
 //   - the copy changes nothing in the store;
 //   - once the faults end, the cuts are whole again, or all brokers report that records are gone.
 func TestA19A20A21Model(t *testing.T) {
+	integration.Simulation(t)
 	t.Parallel()
 	forSeeds(t, []uint64{1, 2, 3}, runArchiveModel)
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/skeinmq/skein/internal/archive/backup/cut"
 	"github.com/skeinmq/skein/internal/archive/objectstore/storetest"
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
@@ -176,6 +177,7 @@ func TestA14PinKeepsACutWhileItIsRenewed(t *testing.T) {
 
 // A restart makes the driver follow the step at once.
 func TestA21ClockStepNeitherHidesAStopNorExpiresCuts(t *testing.T) {
+	integration.Simulation(t)
 	for _, step := range []time.Duration{2 * time.Hour, -2 * time.Hour, 10 * 365 * 24 * time.Hour} {
 		t.Run(step.String(), func(t *testing.T) {
 			t.Parallel()

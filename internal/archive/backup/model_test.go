@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/archive/backup/cut"
+	"github.com/skeinmq/skein/internal/base/integration"
 	_ "github.com/skeinmq/skein/internal/base/testgc"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/token"
@@ -28,6 +29,7 @@ var (
 // TestA11A12A13A14Model takes cuts during transactions, failovers, archiving, compaction and store
 // faults, and compares every stored cut with what the clients had done.
 func TestA11A12A13A14Model(t *testing.T) {
+	integration.Simulation(t)
 	t.Parallel()
 	forSeeds(t, []uint64{1, 2}, runModel)
 }

@@ -17,6 +17,7 @@ import (
 
 	"github.com/skeinmq/skein/client"
 	"github.com/skeinmq/skein/internal/apiclient"
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/node/nodetest"
 )
 
@@ -76,6 +77,7 @@ func drain(t *testing.T, b *nodetest.Proxy, format string, members int, records 
 
 // What each protocol produces is there exactly once and in order per key, and a group finds it so in both formats.
 func TestProduceThenConsume(t *testing.T) {
+	integration.Test(t)
 	t.Parallel()
 	for _, protocol := range []string{Library, Binary, HTTP, NDJSON} {
 		for name, keys := range map[string]int{"keyed": 40, "without keys": 0} {
@@ -104,6 +106,7 @@ func TestProduceThenConsume(t *testing.T) {
 }
 
 func TestConsumeEndsAtTheEnd(t *testing.T) {
+	integration.Test(t)
 	t.Parallel()
 	b := startBroker(t)
 	if _, err := produce(t, config(b, Binary)); err != nil {
@@ -217,6 +220,7 @@ func TestProduceAtARate(t *testing.T) {
 }
 
 func TestProduceForADuration(t *testing.T) {
+	integration.Test(t)
 	b := startBroker(t)
 	cfg := config(b, HTTP)
 	cfg.Records, cfg.Duration = 0, time.Second // which includes connecting

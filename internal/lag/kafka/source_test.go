@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/lag"
 	"github.com/twmb/franz-go/pkg/kfake"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -21,6 +22,7 @@ var modes = []struct {
 }{{"topic", true}, {"admin", false}}
 
 func TestBehaviourOfConsumersGivesTheVerdicts(t *testing.T) {
+	integration.Simulation(t)
 	for _, mode := range modes {
 		t.Run(mode.name, func(t *testing.T) {
 			inBubble(t, mode.withTopic, func(f *fake) {
@@ -50,6 +52,7 @@ func TestBehaviourOfConsumersGivesTheVerdicts(t *testing.T) {
 
 // During each of these events no verdict may be wrong, and what is gone may not stay.
 func TestEventsOfTheCluster(t *testing.T) {
+	integration.Simulation(t)
 	keepsUp := func(_ int, end int64) int64 { return end }
 	for _, mode := range modes {
 		for _, event := range []struct {

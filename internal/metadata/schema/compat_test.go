@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/metadata/schema"
 )
 
@@ -148,6 +149,7 @@ var pairs = flag.Int("pairs", 300, "random pairs of JSON schemas to check")
 
 // If a reader is proven compatible, no value may satisfy the writer and violate the reader.
 func TestJSONSchemaProofsAreSound(t *testing.T) {
+	integration.Simulation(t)
 	t.Parallel()
 	var values []string
 	for _, v := range strings.Fields(`null true 0 1 2 1.5 "" "a" "bb" [] [1] ["a"] [1,1] [1,"a"] {} {"a":1} {"a":"a"} {"b":1}`) {

@@ -14,6 +14,7 @@ import (
 	"github.com/google/uuid"
 	"pgregory.net/rapid"
 
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -422,6 +423,7 @@ func TestRenew(t *testing.T) {
 
 // T1: digests repair missed broadcasts, and equal views exchange no entries.
 func TestDigestsRepair(t *testing.T) {
+	integration.Simulation(t)
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t)
 		defer c.run()()

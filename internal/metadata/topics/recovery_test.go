@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/metadata/topics"
@@ -175,6 +176,7 @@ func (m *machine) check(t *rapid.T) {
 // Acknowledged changes persist, rejected ones do not, and unknown ones may do either, after a failure
 // or crash at any step and the loss of unsynced localdb updates (T1 to T3).
 func TestCrashesAnywhere(t *testing.T) {
+	integration.Test(t)
 	rapid.Check(t, func(t *rapid.T) {
 		m := &machine{t: t, d: newDisk(), want: map[string]topology.Topic{}, dead: map[uuid.UUID]bool{}}
 		m.open()
@@ -186,6 +188,7 @@ func TestCrashesAnywhere(t *testing.T) {
 
 // Load handles thousands of topics.
 func TestLoadMany(t *testing.T) {
+	integration.Test(t)
 	d := newDisk()
 	c := open(t, d)
 	for i := range 3000 {

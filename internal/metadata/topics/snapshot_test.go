@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/metadata/topics"
 )
@@ -92,6 +93,7 @@ func (d *disk) tombstones() (n int) {
 }
 
 func TestT6ChurnLevelsOff(t *testing.T) {
+	integration.Simulation(t)
 	for _, followed := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
 			const perMinute = 5
@@ -220,6 +222,7 @@ func TestT6SnapshotKeepsALateChange(t *testing.T) {
 
 // Whatever happens between snapshots, all brokers end with exactly the topics that were not deleted.
 func TestT6Seeds(t *testing.T) {
+	integration.Simulation(t)
 	for seed := range uint64(12) {
 		t.Run(fmt.Sprint("seed", seed), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

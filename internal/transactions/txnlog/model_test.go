@@ -7,6 +7,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
@@ -29,6 +30,7 @@ type model struct {
 const modelProducers = 3
 
 func TestModel(t *testing.T) {
+	integration.Test(t)
 	for seed := range *seeds {
 		if !t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) { runModel(t, uint64(seed)) }) {
 			return

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/transport/httpd"
 )
 
@@ -134,6 +135,7 @@ func TestDrainTimeout(t *testing.T) {
 
 // A handler that ignores its context is reported, not waited for.
 func TestDrainNamesHandlersThatStay(t *testing.T) {
+	integration.Test(t)
 	t.Parallel()
 	h, entered, let := slowHandler()
 	defer close(let)

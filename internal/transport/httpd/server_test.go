@@ -18,6 +18,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/rs/zerolog"
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/transport/httpd"
 )
 
@@ -68,6 +69,7 @@ func TestHugeHeader(t *testing.T) {
 
 // Headers that trickle in, and connections that say nothing, are closed.
 func TestSlowClientsAreClosed(t *testing.T) {
+	integration.Test(t)
 	t.Parallel()
 	s := start(t, httpd.Config{Handler: text("x"), ReadHeaderTimeout: 100 * time.Millisecond, IdleTimeout: 150 * time.Millisecond})
 	for name, begin := range map[string]string{

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/node/nodetest"
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
@@ -15,6 +16,7 @@ import (
 // The response exceeds the socket buffers, so sendfile blocks inside a file range. The pin expires
 // after one second, and the broker must copy the rest from exactly that byte.
 func TestStalledClientReceivesExactBacklog(t *testing.T) {
+	integration.Test(t)
 	t.Parallel()
 	dir, records := t.TempDir(), noiseRecords(slices.Repeat([]int{500_001}, 12)...)
 	b := nodetest.Start(t, "--data-dir="+dir)

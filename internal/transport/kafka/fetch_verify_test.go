@@ -9,12 +9,14 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/node/nodetest"
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
 // Each client reads a partition of its own, in which a batch of the second response is damaged.
 func TestOnlyVerifyingClientsMeetDamageAndOnlyOnce(t *testing.T) {
+	integration.Test(t)
 	t.Parallel()
 	for _, setting := range []string{"auto", "always"} {
 		t.Run(setting, func(t *testing.T) { testDamagedBacklog(t, setting) })

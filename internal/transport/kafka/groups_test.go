@@ -8,6 +8,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/node/nodetest"
@@ -181,6 +182,7 @@ func testGroupLifecycle(t *testing.T, b *nodetest.Broker, version int16) {
 }
 
 func TestGroupSurvivesSnapshotAndRestart(t *testing.T) {
+	integration.Test(t)
 	t.Parallel()
 	dir := "--data-dir=" + t.TempDir()
 	b := nodetest.Start(t, dir)

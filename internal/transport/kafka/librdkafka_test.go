@@ -3,11 +3,13 @@ package kafka_test
 import (
 	"testing"
 
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/node/nodetest"
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
 func TestSilenceAfterAddOffsetsDisconnectsLibrdkafka(t *testing.T) {
+	integration.Test(t)
 	t.Parallel()
 	b := nodetest.Start(t)
 	addOffsets := func(software string, then ...kmsg.Request) rawConn {

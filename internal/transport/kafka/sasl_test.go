@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/node/nodetest"
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -137,6 +138,7 @@ func (c rawConn) authenticate(mechanism, token string) kmsg.SASLAuthenticateResp
 }
 
 func TestReauthentication(t *testing.T) {
+	integration.Test(t)
 	t.Parallel()
 	b, ctx := startWithAuth(t), t.Context()
 	issue := func(user string, ttl time.Duration) (message string, revoke func()) {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/skeinmq/skein/client"
 	"github.com/skeinmq/skein/internal/archive/objectstore/storetest"
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/node/nodetest"
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -65,6 +66,7 @@ func TestLocalLimitsStayWithinTheTotalOnes(t *testing.T) {
 
 // A3: an eviction changes neither the log start in a Produce response nor the lag of a group.
 func TestEvictedTransaction(t *testing.T) {
+	integration.Test(t)
 	t.Parallel()
 	store, dir := storetest.NewMemory(), "--data-dir="+t.TempDir()
 	b := nodetest.StartWithStore(t, store, dir)
@@ -113,6 +115,7 @@ func TestEvictedTransaction(t *testing.T) {
 
 // A6: a download that hangs delays no other partition, and its end wakes the waiting consumers.
 func TestArchivedPartitionDelaysNoOther(t *testing.T) {
+	integration.Test(t)
 	t.Parallel()
 	store := storetest.NewMemory()
 	b := nodetest.StartWithStore(t, store, "--idempotency-window=1s")

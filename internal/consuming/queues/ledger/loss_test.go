@@ -8,11 +8,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/core"
 )
 
 // When all copies of some ledger records are lost, a job may be repeated, but none is skipped.
 func TestQ1NoLossSkipsAJob(t *testing.T) {
+	integration.Simulation(t)
 	for seed := range 20 * uint64(*seeds) {
 		w, r := newWorld(t, `{"ordering":"key","maxDeliveries":0}`), rand.New(rand.NewPCG(seed, 0))
 		var delay time.Duration

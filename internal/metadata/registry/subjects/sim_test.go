@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/replication/statelog/journal"
@@ -67,6 +68,7 @@ func dump(s *State) string {
 
 // TestFailovers checks G1, G2, G3 and G4.
 func TestFailovers(t *testing.T) {
+	integration.Simulation(t)
 	t.Parallel()
 	list := []uint64{1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12}
 	if *seed != 0 {

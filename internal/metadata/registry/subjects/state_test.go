@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/core"
 	"pgregory.net/rapid"
 )
@@ -62,6 +63,7 @@ func TestG2ImportKeepsTheMeaningOfIDs(t *testing.T) {
 }
 
 func TestAFullRegistryKeepsSpaceForOthers(t *testing.T) {
+	integration.Simulation(t)
 	t.Parallel()
 	s, padding := newState(), strings.Repeat("x", 1<<20)
 	var err error

@@ -17,6 +17,7 @@ import (
 	"testing"
 
 	"github.com/skeinmq/skein/client"
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/node/nodetest"
 )
 
@@ -368,6 +369,7 @@ func TestRetryIsNeverMatchedToOtherRecords(t *testing.T) {
 }
 
 func TestUndecodableRecordsDoNotBlock(t *testing.T) {
+	integration.Test(t)
 	t.Parallel()
 	b := nodetest.Start(t, "--read-memory-budget=32MiB")
 	a := api{t, b.URL}

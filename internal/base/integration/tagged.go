@@ -1,0 +1,5 @@
+//go:build integration
+
+package integration
+
+const tagged = true
