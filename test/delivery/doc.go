@@ -2,7 +2,7 @@
 // processes. The contract is in model_test.go. Each sequence is a seeded series of requests by one
 // consumer group, and each request goes to a random broker.
 //
-//	go test ./test/delivery                                   quick subset
+//	go test ./test/delivery -tags integration                 quick subset
 //	go test ./test/delivery -sequences 5000                   full run
 //	go test ./test/delivery -tags faults -run BrokerKills     while brokers are killed
 //	go test ./test/delivery -sequences 5000 -run /implicit-42$   one seed

@@ -1,19 +1,19 @@
 // Package integration keeps slow tests out of a plain go test. A marked test runs with the build
-// tag "integration", or when -run selects it.
+// tag "integration", when -run selects it, or when its package is given a flag such as -seeds.
 //
 // The mark must be the first statement of a top-level test, which is where .ci/run looks for it.
 package integration
 
 import (
 	"flag"
+	"strings"
 	"testing"
 )
 
 // Test marks a slow test that depends on real time. CI runs no other suite beside it.
 func Test(t *testing.T) {
 	t.Helper()
-	selected := flag.Lookup("test.run").Value.String() != ""
-	if !tagged && !selected {
+	if !tagged && !requestedByFlag() {
 		t.Skip("slow: needs -tags integration, or -run with its name")
 	}
 }
@@ -22,4 +22,13 @@ func Test(t *testing.T) {
 func Simulation(t *testing.T) {
 	t.Helper()
 	Test(t)
+}
+
+func requestedByFlag() (requested bool) {
+	flag.Visit(func(f *flag.Flag) {
+		if f.Name == "test.run" || !strings.HasPrefix(f.Name, "test.") {
+			requested = true
+		}
+	})
+	return requested
 }
