@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/skeinmq/skein/internal/base/integration"
 )
 
 // strandedConsumer returns a consumer and a record whose broker now rejects polls and commits. With
@@ -79,6 +81,7 @@ func TestCommitToDeposedBrokerIsFinal(t *testing.T) {
 }
 
 func TestRetriedCommitToDeposedBrokerFails(t *testing.T) {
+	integration.Test(t)
 	for _, mode := range []CommitMode{AutoCommit, ManualCommit} {
 		for fault, timeout := range map[string]time.Duration{"504": time.Minute, "cut": time.Minute, "silent": 20 * time.Millisecond} {
 			for _, cleanup := range []string{"none", "forget", "startOver"} {

@@ -7,6 +7,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/skeinmq/skein/internal/base/integration"
 )
 
 // told collects what the functions of a configuration are told.
@@ -37,6 +39,7 @@ func (m *told) count() int {
 // A member whose program is stuck does not keep its partitions: another one goes on behind what was consumed. It is a member
 // again once it takes records.
 func TestAStuckMemberLeavesUntilItTakesRecords(t *testing.T) {
+	integration.Test(t)
 	f := newGroupFake(t, 3)
 	l := newLedger(f)
 	f.create("t", 6)

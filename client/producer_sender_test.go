@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/client"
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/node/nodetest"
 )
 
@@ -95,6 +96,7 @@ func TestCombinedRequests(t *testing.T) {
 }
 
 func TestHungPartitionDoesNotFailOthers(t *testing.T) {
+	integration.Test(t)
 	t.Parallel()
 	proxy := nodetest.Start(t).Proxy()
 	proxy.Create("orders", 2)

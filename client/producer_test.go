@@ -12,6 +12,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/skeinmq/skein/internal/base/integration"
 )
 
 func newTestClient(t testing.TB, cfg Config) *Client {
@@ -516,6 +518,7 @@ func TestSequencesBeginAgain(t *testing.T) {
 
 // A broker that takes connections and does not answer holds nothing up once others say that it leads no longer.
 func TestALeaderThatHangsIsLeft(t *testing.T) {
+	integration.Test(t)
 	t.Parallel()
 	f := newProduceFake(t, 3)
 	f.create("orders", 1)

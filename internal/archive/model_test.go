@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/archive/objectstore/storetest"
+	"github.com/skeinmq/skein/internal/base/integration"
 	_ "github.com/skeinmq/skein/internal/base/testgc"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"go.uber.org/goleak"
@@ -33,6 +34,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 //
 // The seed determines the events and the faults, but not the order of concurrent goroutines.
 func TestModel(t *testing.T) {
+	integration.Test(t)
 	first, last := uint64(1), *seeds
 	if *seed != 0 {
 		first, last = *seed, *seed

@@ -11,12 +11,14 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/skeinmq/skein/internal/archive/objectstore/storetest"
 	"github.com/skeinmq/skein/internal/base/fair"
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // The time is that of the bubble, so the test measures only waiting for the store.
 func TestReadAheadHidesLatency(t *testing.T) {
+	integration.Test(t)
 	inWorld(t, func(w *world) {
 		const mib = 40
 		l := w.elect()

@@ -12,6 +12,7 @@ import (
 	"github.com/rs/zerolog"
 	"github.com/skeinmq/skein/internal/archive/objectstore"
 	"github.com/skeinmq/skein/internal/archive/objectstore/storetest"
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"pgregory.net/rapid"
 )
@@ -201,6 +202,7 @@ func TestSlowFailuresAreLogged(t *testing.T) {
 
 // The first two requests hang, and hold all encoders of a small broker.
 func TestBacklogIsUploadedInParallel(t *testing.T) {
+	integration.Test(t)
 	for limit, want := range map[int64]int32{256 << 20: 2, 0: 3} {
 		inWorld(t, func(w *world) {
 			w.settings.Tiered = false

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/client"
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/cli/command"
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/node/nodetest"
@@ -144,6 +145,7 @@ func addDeadLetter(b *nodetest.Proxy, group, topic string, partition, offset int
 
 // Dead letters are listed, sent back once, and put into their topic again where that has lost them.
 func TestDeadLetters(t *testing.T) {
+	integration.Test(t)
 	t.Parallel()
 	b := stocked(t)
 	b.Do("POST /v1/groups/billing/seek", `{"topic":"orders","to":"latest"}`, nil)

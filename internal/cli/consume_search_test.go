@@ -7,9 +7,11 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/client"
+	"github.com/skeinmq/skein/internal/base/integration"
 )
 
 func TestConsumeSearch(t *testing.T) {
+	integration.Test(t)
 	t.Parallel()
 	b := startBroker(t)
 	b.Create("orders", 2)

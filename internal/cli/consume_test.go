@@ -183,6 +183,7 @@ func TestConsumeGroup(t *testing.T) {
 }
 
 func TestConsumeGroupStarts(t *testing.T) {
+	integration.Test(t)
 	t.Parallel()
 	b, times := stockedWithTimes(t)
 	if out := mustRun(t, b, "", "consume", "orders", "-g", "late", "--from", "latest"); out != "" {
@@ -247,6 +248,7 @@ func TestConsumeGroupThatCannotCommit(t *testing.T) {
 
 // That nothing comes for a while is no end while the group is behind: brokers may be finding out who leads.
 func TestConsumeGroupWaitsForWhatIsThere(t *testing.T) {
+	integration.Test(t)
 	t.Parallel()
 	b := stocked(t)
 	var polls atomic.Int32
@@ -277,6 +279,7 @@ func TestConsumeGroupWithoutPartitions(t *testing.T) {
 }
 
 func TestConsumeFollowsUntilASignal(t *testing.T) {
+	integration.Test(t)
 	t.Parallel()
 	for name, args := range map[string][]string{"group": {"-g", "g"}, "direct": nil} {
 		t.Run(name, func(t *testing.T) {
@@ -368,6 +371,7 @@ func TestConsumeGroupRegistersAgain(t *testing.T) {
 }
 
 func TestConsumeGroupOutlastsABrokerThatIsBusy(t *testing.T) {
+	integration.Test(t)
 	t.Parallel()
 	b := stocked(t)
 	var polls atomic.Int32

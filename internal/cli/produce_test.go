@@ -310,6 +310,7 @@ func failing(n int32, status int) nodetest.Fault {
 }
 
 func TestProduceTriesAgain(t *testing.T) {
+	integration.Test(t)
 	t.Parallel()
 	for _, status := range []int{429, 503, 507, 421, 504} {
 		t.Run(fmt.Sprint(status), func(t *testing.T) {

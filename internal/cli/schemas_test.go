@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/node/nodetest"
 )
 
@@ -27,6 +28,7 @@ func TestSearchForKeyWithSchema(t *testing.T) {
 }
 
 func TestSchemas(t *testing.T) {
+	integration.Test(t)
 	t.Parallel()
 	source, target := startBroker(t), startBroker(t)
 	want := func(b *nodetest.Proxy, code int, stdin, line, part string) {

@@ -101,6 +101,7 @@ func TestSlipsChangeNothing(t *testing.T) {
 }
 
 func TestCommandLinesThatAreNoSlips(t *testing.T) {
+	integration.Test(t)
 	t.Parallel()
 	b := stocked(t)
 	for _, line := range []string{

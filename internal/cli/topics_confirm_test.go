@@ -7,9 +7,11 @@ import (
 	"testing"
 
 	"github.com/skeinmq/skein/client"
+	"github.com/skeinmq/skein/internal/base/integration"
 )
 
 func TestChangesThatDeleteRecordsAsk(t *testing.T) {
+	integration.Test(t)
 	t.Parallel()
 	b := startBroker(t)
 	for i, c := range []struct {

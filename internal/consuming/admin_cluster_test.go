@@ -12,12 +12,14 @@ import (
 
 	"github.com/rs/zerolog"
 
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // Section 7: a group is deleted with all its positions, or the one who asks is told that it is not.
 func TestDeleteGroupReachesAll(t *testing.T) {
+	integration.Test(t)
 	t.Parallel()
 	for name, c := range map[string]struct{ cut, mend func(r *testCluster) }{
 		"nobody leads": {func(r *testCluster) { r.lead(1, -1) }, func(r *testCluster) { r.lead(1, 1) }},
@@ -64,6 +66,7 @@ func TestDeleteGroupReachesAll(t *testing.T) {
 // Section 7: a seek goes through any broker. It waits for a partition that nobody leads for a moment, is repeated where
 // nobody knows what came of it, and says what it has moved where it fails for good.
 func TestSeekThroughAnyBroker(t *testing.T) {
+	integration.Test(t)
 	latest := topology.SeekRequest{Topic: "t", To: topology.SeekLatest}
 	moved := func(t *testing.T, r *testCluster, topic topology.Topic, want topology.Offset) (n int) {
 		for p := range topology.Partition(12) {

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/data"
 )
@@ -89,6 +90,7 @@ func newDamagedCluster(t *testing.T, records int) *testCluster {
 }
 
 func TestGroupStreamReportsDamage(t *testing.T) {
+	integration.Test(t)
 	for _, mode := range []string{"implicit", "explicit"} {
 		for entry := range 2 {
 			for records := 1; records <= 2; records++ {

@@ -229,6 +229,7 @@ func TestAlternatingReleases(t *testing.T) {
 // Whichever unsynced sectors reach the disk, the database opens with a prefix of its updates that
 // includes the synced ones.
 func TestPowerCut(t *testing.T) {
+	integration.Test(t)
 	const sector = 512
 	random := rand.New(rand.NewPCG(2, 0))
 	db, dir := openDB(t, t.TempDir()), t.TempDir()

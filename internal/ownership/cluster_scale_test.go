@@ -49,6 +49,7 @@ func (w *world) leave() {
 // R2, R4, O9, O10: the cluster grows and shrinks, gradually and at once, and reaches the ring of N
 // each time.
 func TestScale(t *testing.T) {
+	integration.Simulation(t)
 	for _, steps := range [][]int{
 		{3, 4}, {3, 6, 12}, {3, 12}, {1, 2}, {1, 3}, {1, 5}, {2, 3}, {4, 3}, {6, 3}, {12, 3}, {3, 1}, {2, 1}, {5, 2, 7, 1, 4}, {3, 4, 5, 6, 5, 4, 3},
 	} {

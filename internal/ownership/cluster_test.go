@@ -160,6 +160,7 @@ func (w *world) step(i int, ev Event) { w.nodes[i].step(ev) }
 
 // O6: the same events produce the same effects, whatever the map order.
 func TestSameSeedSameRun(t *testing.T) {
+	integration.Simulation(t)
 	one, two := chaos(t, 4, 6), chaos(t, 4, 6)
 	if len(one.trace) != len(two.trace) {
 		t.Fatalf("%d lines of trace and %d", len(one.trace), len(two.trace))

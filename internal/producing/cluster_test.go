@@ -13,6 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -394,6 +395,7 @@ func (n *testBroker) put(p topology.Partition, value string) func() error {
 // restart: what was acknowledged is there once, what was rejected is not there, what is unknown is there at most once, and
 // the records of one producer in one partition are in order (docs/internals/design.md §6; F15).
 func TestClusterUnderFaults(t *testing.T) {
+	integration.Simulation(t)
 	t.Parallel()
 	for seed := range uint64(60) {
 		if t.Failed() {

@@ -57,6 +57,7 @@ func recordCount(b *nodetest.Broker) int64 {
 }
 
 func TestMarginsOfFailoverAndFailback(t *testing.T) {
+	integration.Test(t)
 	t.Parallel()
 	primary := startPrimary(t, 10)
 	commit(t, primary, "done", 10)

@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/links/report"
 	"github.com/skeinmq/skein/internal/node/nodetest"
@@ -22,6 +23,7 @@ func TestRetrySpansThePromotion(t *testing.T) {
 // A source with authentication stores another producer ID than it receives. So does a promoted mirror
 // of it, which is the source of the second move here.
 func TestRetrySpansThePromotionWithAuthentication(t *testing.T) {
+	integration.Test(t)
 	t.Parallel()
 	auth, login := authentication(t)
 	source := nodetest.Start(t, auth...)

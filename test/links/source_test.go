@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/client"
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/links/report"
 	"github.com/skeinmq/skein/internal/node/nodetest"
@@ -21,6 +22,7 @@ import (
 )
 
 func TestSourceLosesRecords(t *testing.T) {
+	integration.Test(t)
 	t.Parallel()
 	fake, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.SeedTopics(1, "t"))
 	must(t, err)

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/links/report"
 	"github.com/skeinmq/skein/internal/node/nodetest"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -25,6 +26,7 @@ func post(t *testing.T, url, body string) string {
 
 // Transactions leave offsets without records, which conditional appends and mirrors must respect.
 func TestTransactionsAndPlacedAppends(t *testing.T) {
+	integration.Test(t)
 	t.Parallel()
 	ctx, source := t.Context(), nodetest.Start(t, "--produce-timeout=1s")
 	source.Create("t", 1)

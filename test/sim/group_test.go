@@ -31,6 +31,7 @@ func TestKafkaGroupSeeds(t *testing.T) {
 }
 
 func TestKafkaGroupBugsAreFound(t *testing.T) {
+	integration.Simulation(t)
 	t.Parallel()
 	if raceEnabled {
 		t.Skip("the simulation is single-threaded")

@@ -92,6 +92,7 @@ func (s *Sim) zoneFault(b *broker, down time.Duration) {
 }
 
 func TestR6ZoneLossAfterScaling(t *testing.T) {
+	integration.Simulation(t)
 	t.Parallel()
 	script(t, 1, Config{Most: 6, Zones: 3, Level: topology.Level3, Partitions: []int{24}}, func(s *Sim) {
 		s.ready()

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
@@ -28,6 +29,7 @@ func quietCluster(brokers int, story func(*Sim)) Config {
 // O22: while one broker is impaired, every range works at full speed under another leader, no healthy
 // leader is deposed, and the broker is named. Afterwards it leads again.
 func TestO22ProgressSeeds(t *testing.T) {
+	integration.Simulation(t)
 	t.Parallel()
 	for _, cause := range topology.ImpairmentCauses {
 		for _, brokers := range []int{3, 5} {
@@ -105,6 +107,7 @@ func (s *Sim) expectServed(at token.Token) {
 
 // O22: a fault that all brokers share moves no range, and writes continue as well as they can.
 func TestO22SharedFaultSeeds(t *testing.T) {
+	integration.Simulation(t)
 	t.Parallel()
 	const duration = 30 * time.Second
 	for name, impair := range map[string]func(*broker){
@@ -150,6 +153,7 @@ func (s *Sim) shareFault(impair func(*broker), duration time.Duration) {
 
 // TestO22ImpairmentSeeds combines impairments with crashes, partitions and scaling.
 func TestO22ImpairmentSeeds(t *testing.T) {
+	integration.Simulation(t)
 	t.Parallel()
 	faults := []kind{impairment, impairment, impairment, kill, powerCut, crashEffects, cutOneWay, isolate, goodbye, lostDisk}
 	runSeeds(t, 20, Config{Most: 5, Level: topology.LatestLevel, Kinds: faults, Faulty: 20 * time.Second, Every: 2 * time.Second, Think: 200 * time.Millisecond})

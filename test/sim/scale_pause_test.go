@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
@@ -25,6 +26,7 @@ func TestO7ScalingOnSlowDisks(t *testing.T) {
 
 // O7: when every sync is slow, a scale-down pauses each range for a number of syncs, and not for a duel.
 func TestO7SlowSyncSeeds(t *testing.T) {
+	integration.Simulation(t)
 	t.Parallel()
 	for _, delay := range []time.Duration{150 * time.Millisecond, 300 * time.Millisecond} {
 		cfg := quietCluster(5, func(s *Sim) {

@@ -27,6 +27,7 @@ func (s *Sim) ring(bound time.Duration) {
 
 // O9: a new broker leads its half and takes writes while nobody can copy anything to it.
 func TestO9SplitCopiesNothing(t *testing.T) {
+	integration.Simulation(t)
 	t.Parallel()
 	scale(t, 3, 6, func(s *Sim) {
 		for i := range 6 {

@@ -26,7 +26,8 @@ func Simulation(t *testing.T) {
 
 func requestedByFlag() (requested bool) {
 	flag.Visit(func(f *flag.Flag) {
-		if f.Name == "test.run" || !strings.HasPrefix(f.Name, "test.") {
+		ownFlag := !strings.Contains(f.Name, ".") // those of testing and rapid have a prefix
+		if ownFlag || f.Name == "test.run" {
 			requested = true
 		}
 	})

@@ -155,6 +155,7 @@ func TestEventsOfTheCluster(t *testing.T) {
 
 // A broker that the monitor cannot reach hides what it leads, and nothing else.
 func TestABrokerOutOfReach(t *testing.T) {
+	integration.Simulation(t)
 	for _, mode := range modes {
 		t.Run(mode.name, func(t *testing.T) {
 			inBubble(t, mode.withTopic, func(f *fake) {
@@ -341,6 +342,7 @@ func TestAnOpenTransactionIsNotWaitedFor(t *testing.T) {
 
 // A broker that takes questions for records of the offsets topic and never has any is left for new connections.
 func TestAReaderThatStopsIsNoticed(t *testing.T) {
+	integration.Simulation(t)
 	inBubble(t, true, func(f *fake) {
 		defer f.consume("g", func(_ int, end int64) int64 { return end })()
 		state := f.state()

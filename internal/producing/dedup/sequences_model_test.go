@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/rs/zerolog"
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
@@ -172,6 +173,7 @@ func (m *model) disturb(rng *rand.Rand) {
 // and none gets a sequence error. Half of the producers begin in mid-sequence, as they do on a
 // re-created topic.
 func TestPipelinedProducersStayExact(t *testing.T) {
+	integration.Simulation(t)
 	const producers, batches, inFlight = 6, 25, 5
 	outcomes := [8]error{topology.ErrOutcomeUnknown, topology.ErrOutcomeUnknown, topology.ErrDiskFull}
 	for seed := range uint64(100) {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/client"
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/node/nodetest"
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -140,6 +141,7 @@ func TestNativeClientRetriesARecordInAKafkaCodec(t *testing.T) {
 }
 
 func TestSizeLimitsApplyToTheCompressedBatch(t *testing.T) {
+	integration.Test(t)
 	t.Parallel()
 	b := nodetest.Start(t)
 	cl := newClient(t, b)

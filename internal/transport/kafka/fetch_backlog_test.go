@@ -12,11 +12,13 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/client"
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/node/nodetest"
 )
 
 // The sizes make responses that mix file ranges with copied batches.
 func TestBacklogSkipsDamageOnBothPorts(t *testing.T) {
+	integration.Test(t)
 	t.Parallel()
 	const damaged = 5
 	dir, records := t.TempDir(), noiseRecords(slices.Repeat([]int{300_000, 40, 90_000, 700, 20_000, 250_000, 9}, 3)...)

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/client"
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/node/nodetest"
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -255,6 +256,7 @@ func TestFetchConvertsBatches(t *testing.T) {
 }
 
 func TestFetchSendsStoredBytesUnlessDamaged(t *testing.T) {
+	integration.Test(t)
 	t.Parallel()
 	dir, records := t.TempDir(), noiseRecords(100, 100, 100)
 	b := nodetest.Start(t, "--data-dir="+dir)

@@ -5,11 +5,13 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/node/nodetest"
 	"github.com/twmb/franz-go/pkg/kerr"
 )
 
 func TestExistingGroupOutlivesThrowawayGroups(t *testing.T) {
+	integration.Test(t)
 	t.Parallel()
 	b := nodetest.Start(t, "--kafka-group-memory=1MiB")
 	createOrders(t, b)

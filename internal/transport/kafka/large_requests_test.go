@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/node/nodetest"
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -110,6 +111,7 @@ func TestPartsHaveTheOutcomeOfOneRequest(t *testing.T) {
 }
 
 func TestLargeRequestsWithDefaultSettings(t *testing.T) {
+	integration.Test(t)
 	t.Parallel()
 	b := nodetest.Start(t)
 	b.Create("t", 2)

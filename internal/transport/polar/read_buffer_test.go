@@ -6,11 +6,13 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/base/fair"
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/producing"
 	"github.com/skeinmq/skein/internal/producing/fixture"
 )
 
 func TestReadBuffersAreBounded(t *testing.T) {
+	integration.Test(t)
 	pool := fair.NewPool("buffers", 8*bufferCharge(maxReadBuffer))
 	d := startServer(t, producing.CoalescerConfig{}, func(cfg *Config) { cfg.Buffers, cfg.BusyTimeout = pool, time.Millisecond })
 	frame := produceFrame(1, "k", "a", strings.Repeat("x", maxReadBuffer-100))

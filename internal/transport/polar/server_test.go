@@ -17,6 +17,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/testutil"
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -352,6 +353,7 @@ func TestBinaryRejections(t *testing.T) {
 
 // What leaves the framing in doubt is answered, and the connection ends (docs/internals/wire.md 4.2).
 func TestBinaryEnds(t *testing.T) {
+	integration.Test(t)
 	d := startServer(t, producing.CoalescerConfig{}, func(cfg *Config) {
 		cfg.StartupTimeout, cfg.FrameTimeout = time.Second, time.Second
 	})
@@ -395,6 +397,7 @@ func TestBinaryEnds(t *testing.T) {
 }
 
 func TestBinaryPauseBetweenFrames(t *testing.T) {
+	integration.Test(t)
 	d := startServer(t, producing.CoalescerConfig{}, func(cfg *Config) {
 		cfg.StartupTimeout, cfg.FrameTimeout = time.Second, time.Second
 	})
