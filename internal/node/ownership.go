@@ -54,6 +54,7 @@ func (n *node) makeOwnership() error {
 			Former:      ownership.InferFormer(state, topology.Replica{Ordinal: n.members.Self(), Disk: id.Disk}, id.Former, n.replica.Stores),
 			Importing:   func() []uuid.UUID { return importingTopics(n.catalogue.List()) },
 			Logs:        n.replica,
+			CaughtUp:    n.replica.CaughtUp,
 			Rand:        rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64())),
 			ReturnDelay: n.cfg.ReturnDelay, Lease: n.cfg.Lease, FailureTimeout: n.cfg.FailureTimeout,
 		},

@@ -23,6 +23,7 @@ type retryTimers struct {
 	yields    int       // promises to other proposers
 	notBefore time.Time // this broker starts no attempt earlier
 	finishAt  time.Time // when this replica completes a sealed generation that has no decision
+	openedAt  time.Time // zero if an earlier incarnation learned of the generation
 	settledAt time.Time // this broker starts no voluntary change earlier
 }
 
@@ -34,12 +35,18 @@ func (b *backoff) forget(id topology.GenerationID)       { delete(b.timers, id) 
 // consecutive changes would otherwise add up to one long pause.
 func (b *backoff) opened(id topology.GenerationID) {
 	t := b.timers[id]
+	t.openedAt = b.now
 	t.settledAt = b.now.Add(2 * b.slack())
 	b.timers[id] = t
 }
 
 func (b *backoff) settled(id topology.GenerationID) bool {
 	return !b.now.Before(b.timers[id].settledAt)
+}
+
+// age returns how long this incarnation has known a generation.
+func (b *backoff) age(id topology.GenerationID) time.Duration {
+	return min(b.since(b.timers[id].openedAt), b.since(b.started))
 }
 
 // jitter returns a random time between scale*lo and scale*hi from now.

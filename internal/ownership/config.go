@@ -31,6 +31,10 @@ type Config struct {
 	Level func() topology.FeatureLevel // returns the active level without blocking; default Level1
 	Logs  Logs                         // if nil, this broker neither derives log ends nor uses derived ones (O20)
 
+	// CaughtUp reports, without blocking, whether this replica of a generation has the internal logs of
+	// the earlier ones. The default is true.
+	CaughtUp func(topology.GenerationID) bool
+
 	Rand           *rand.Rand    // for backoffs and transaction ids; safety does not depend on it
 	ProposeTimeout time.Duration // for one round trip to the replicas; default 1s
 	CopyTimeout    time.Duration // for copying log tails before a decision (O2); default 10s
@@ -54,6 +58,9 @@ func (c Config) withDefaults() Config {
 	c.Margin = cmp.Or(c.Margin, topology.PowerLossMargin)
 	if c.Importing == nil {
 		c.Importing = func() []uuid.UUID { return nil }
+	}
+	if c.CaughtUp == nil {
+		c.CaughtUp = func(topology.GenerationID) bool { return true }
 	}
 	if c.Level == nil {
 		c.Level = func() topology.FeatureLevel { return topology.Level1 }

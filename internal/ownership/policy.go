@@ -12,6 +12,9 @@ import (
 // stableTenure is how long a broker must lead a range before its earlier losses are forgotten.
 const stableTenure = time.Minute
 
+// maxCatchUpWait bounds how long a failback waits for the internal logs, which may be unavailable.
+const maxCatchUpWait = time.Minute
+
 // policy decides when this broker proposes (O7-O10). It runs at the end of every Step and reads only
 // the current state, so the order of events does not matter. Safety does not depend on it.
 type policy struct {
@@ -154,8 +157,20 @@ func (p *policy) shouldFailBack(g *topology.Generation) bool {
 	if p.registers[g.ID()] != nil || p.since(p.awake) < p.cfg.ReturnDelay || p.health.Unfit {
 		return false
 	}
+	if p.awaitsInternalLogs(g) {
+		return false
+	}
 	leader := p.stablePeer(g.Leader)
 	return !p.now.Before(p.tenures[g.Start].failbackAt) && leader != nil && leader.info.Balanced == p.balanced()
+}
+
+// awaitsInternalLogs reports whether this broker is copying the internal logs of g, or will once a drain
+// has made it a follower. As the leader, it could serve no group or queue meanwhile.
+func (p *policy) awaitsInternalLogs(g *topology.Generation) bool {
+	if !p.members.votes(g) {
+		return p.members.size.namesDecommissioning(g) && slices.ContainsFunc(g.Replicas, p.members.canLead)
+	}
+	return !p.cfg.CaughtUp(g.ID()) && p.backoff.age(g.ID()) < maxCatchUpWait
 }
 
 // shouldRestoreReplicas reports whether this broker is g's natural leader and should replace its

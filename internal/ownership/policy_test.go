@@ -331,3 +331,25 @@ func TestIdleTickDoesNotAllocate(t *testing.T) {
 		t.Errorf("%v allocations", n)
 	}
 }
+
+// O8: a follower fails back once it has the internal logs, or has waited too long for them.
+func TestO8FailbackWaitsForTheInternalLogs(t *testing.T) {
+	for _, arrive := range []bool{true, false} {
+		r := member(t, 0, 3)
+		caughtUp := false
+		r.m.cfg.CaughtUp = func(topology.GenerationID) bool { return caughtUp }
+		r.see(1, 2)
+		r.ask(1, topology.Commit{Decision: after(r.gen(0), ballot(5, 1), 1)})
+		r.pass(maxCatchUpWait - 2*time.Second)
+		if len(r.seals) > 0 {
+			t.Fatal("it takes a range whose groups it cannot serve")
+		}
+		caughtUp = arrive
+		r.pass(time.Second)
+		if started := len(r.seals) > 0; started != arrive {
+			t.Fatalf("has the logs: %v; fails back: %v", arrive, started)
+		}
+		r.pass(2 * time.Second)
+		must[topology.Propose](r, 1)
+	}
+}

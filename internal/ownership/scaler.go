@@ -104,21 +104,29 @@ func (s *scaler) shouldDrain(g *topology.Generation) bool {
 		return false // the leader drains it, or a follower fails over (O8)
 	default:
 		s.drainSince[id] = cmp.Or(s.drainSince[id], s.now)
-		rank := 0
-		for _, o := range s.planner.placement().Candidates(g.Start) {
-			if o == s.cfg.Self {
-				break
-			}
-			if m.isUp(o) {
-				rank++
-			}
-		}
-		if s.since(s.drainSince[id]) < time.Duration(rank)*s.turn() {
+		if s.since(s.drainSince[id]) < time.Duration(s.drainRank(g))*s.turn() {
 			return false
 		}
 	}
 	next := s.planner.successor("drain", *g)
 	return !m.size.namesDecommissioning(&next) && m.feasible(next)
+}
+
+// drainRank returns how many live brokers get their turn to drain g before this one. Its replicas come
+// first, because any other leader serves no group or queue until it has copied the internal logs.
+func (s *scaler) drainRank(g *topology.Generation) int {
+	var replicas, others []topology.Ordinal
+	for _, o := range s.planner.placement().Candidates(g.Start) {
+		_, isReplica := g.Replica(o)
+		switch {
+		case !s.members.isUp(o):
+		case isReplica:
+			replicas = append(replicas, o)
+		default:
+			others = append(others, o)
+		}
+	}
+	return slices.Index(append(replicas, others...), s.cfg.Self)
 }
 
 // joinWith returns the generation after g if this broker should join the two, or nil.

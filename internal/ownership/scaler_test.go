@@ -156,7 +156,17 @@ func TestO10LeaderNamesNoDecommissioningBroker(t *testing.T) {
 	}
 }
 
-// O10: the natural leader takes over from a decommissioning leader, even if it is not a replica.
+// O7: a broker makes one voluntary change at a time.
+func TestO7OneDrainAtATime(t *testing.T) {
+	r := member(t, 0, 4)
+	r.see(1, 2, 3)
+	r.step(Size{1, 2})
+	if n := len(r.m.proposer.attempts); n != 1 {
+		t.Fatalf("%d attempts are running, want 1", n)
+	}
+}
+
+// O10: if no remaining replica takes over from a decommissioning leader, another broker does.
 func TestO10OutsiderClosesADecommissioningBrokersRange(t *testing.T) {
 	r := member(t, 0, 4)
 	r.see(1, 2, 3)
@@ -165,10 +175,15 @@ func TestO10OutsiderClosesADecommissioningBrokersRange(t *testing.T) {
 		t.Fatalf("%+v", g)
 	}
 	r.step(Size{3, 2})
-	if r.m.proposer.attempts[g.ID()] != nil {
-		t.Fatal("broker 0 drains two ranges at once (O7)")
+	for _, other := range []topology.Generation{r.gen(0), r.gen(2), r.gen(3)} {
+		other.Replicas = genesisOf(3).Next[0].Replicas // drained, so that this broker has nothing else to do
+		r.ask(1, topology.Commit{Decision: after(other, ballot(9, 1), other.Leader)})
 	}
-	r.promise(1, r.gen(0), ballot(9, 1)) // ends the attempt on its own range
+	r.pass(3900 * time.Millisecond)
+	if r.m.proposer.attempts[g.ID()] != nil {
+		t.Fatal("broker 0 does not wait for the replicas, which have the internal logs")
+	}
+	r.pass(200 * time.Millisecond)
 	if _, p := proposal(r, 2, g); p.Next[0].Leader != 0 || p.Next[0].Reason != "drain" || r.m.size.namesDecommissioning(&p.Next[0]) {
 		t.Fatalf("%+v", p.Next[0])
 	}

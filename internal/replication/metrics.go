@@ -82,7 +82,7 @@ func (c *rangeCollector) Collect(ch chan<- prometheus.Metric) {
 		pending += s.Pending
 		for _, f := range s.Followers {
 			lag = max(lag, f.Lag)
-			if !f.InSync {
+			if !f.InSync || !f.KeepsUp {
 				out++
 			}
 		}

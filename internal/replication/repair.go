@@ -296,5 +296,8 @@ func (r *Runner) Complete(log topology.LogID, end topology.Offset) bool {
 // earlier generations wrote to its internal logs (P2, P6).
 func (r *Runner) HasInternalLogs(start token.Token) bool {
 	v := r.ledAt(start)
-	return v != nil && r.repair.lastScan().complete[v.id]
+	return v != nil && r.CaughtUp(v.id)
 }
+
+// CaughtUp is HasInternalLogs for a generation that this broker leads or follows. It does not block.
+func (r *Runner) CaughtUp(gen topology.GenerationID) bool { return r.repair.lastScan().complete[gen] }
