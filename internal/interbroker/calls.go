@@ -30,7 +30,7 @@ func (g *gossiper) Call(ctx context.Context, to topology.Ordinal, name string, b
 	if !callName(name) {
 		return nil, fmt.Errorf("%w call name: %q", topology.ErrInvalid, name)
 	}
-	return g.peers.post(ctx, to, name, pathCall+name, body, maxCall)
+	return g.peers.postCall(ctx, to, name, body)
 }
 
 // upMessage is the request and the response of ReadBrokerIsUp.

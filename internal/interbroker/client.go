@@ -61,8 +61,9 @@ func (c *watchedConn) Close() error {
 
 // clientConn is one dialed HTTP/2 connection, after the hello.
 type clientConn struct {
-	cc *http2.ClientConn
-	nc *watchedConn
+	cc    *http2.ClientConn
+	nc    *watchedConn
+	slots *callSlots
 }
 
 func (c *clientConn) dead() <-chan struct{} { return c.nc.gone }
@@ -73,6 +74,17 @@ func (c *clientConn) usable() bool {
 		return false
 	default:
 		return c.cc.CanTakeNewRequest()
+	}
+}
+
+// isFull reports whether a connection that was not usable only had all of its streams taken.
+func (c *clientConn) isFull() bool {
+	select {
+	case <-c.nc.gone:
+		return false
+	default:
+		state := c.cc.State()
+		return !state.Closed && !state.Closing
 	}
 }
 
@@ -118,6 +130,7 @@ func (hs *handshaker) dialHello(ctx context.Context, to topology.Ordinal, host s
 		}
 		return nil, hello{}, 0, err
 	}
+	c.slots = newCallSlots(cc.State().MaxConcurrentStreams)
 	if counter := hs.crossZone(h.Broker, gossipPurpose); counter != nil {
 		w.crossZone.Store(&counter)
 	}
@@ -161,7 +174,7 @@ func (c *clientConn) exchange(ctx context.Context, method, path string, body []b
 		Method: method, URL: &url.URL{Scheme: "http", Host: "peer", Path: path}, Host: "peer",
 		Header: http.Header{}, ContentLength: int64(len(body)),
 	}
-	if body != nil {
+	if len(body) > 0 { // an empty Body has an unknown length, and would wait behind large ones
 		req.Body = io.NopCloser(bytes.NewReader(body))
 	}
 	if deadline, ok := ctx.Deadline(); ok {
@@ -221,6 +234,21 @@ func lost(ctx context.Context, to topology.Ordinal, what string, cause error) er
 	return fmt.Errorf("%s: broker %d: %w: %w (%w)", what, to, topology.ErrOutcomeUnknown, ErrPeerDown, cause)
 }
 
+// postCall is post for the call of a service, which needs a slot.
+func (ps *peerSet) postCall(ctx context.Context, to topology.Ordinal, name string, body []byte) (answer []byte, err error) {
+	send := func() { answer, err = ps.post(ctx, to, name, pathCall+name, body, maxCall) }
+	s := ps.sessionOf(to)
+	if s == nil || ctx.Err() != nil {
+		send() // it reports that
+	} else if !s.control.slots.run(ctx, name, len(body), send) {
+		ps.metrics.call(name, "refused", 0)
+		err = fmt.Errorf("%s: broker %d: %w: %w (%w)", name, to, topology.ErrUnavailable, errTooManyRequests, ctx.Err())
+	}
+	return answer, err
+}
+
+var errTooManyRequests = errors.New("too many requests are in flight")
+
 // post sends a call and returns the response body. ctx must have a deadline. name labels the metrics.
 func (ps *peerSet) post(ctx context.Context, to topology.Ordinal, name, path string, body []byte, limit int) ([]byte, error) {
 	if len(body) > limit {
@@ -234,9 +262,6 @@ func (ps *peerSet) post(ctx context.Context, to topology.Ordinal, name, path str
 	if s == nil || !s.control.usable() {
 		ps.metrics.call(name, "down", 0)
 		return nil, notSent(to, name, errors.New("no connection"))
-	}
-	if body == nil {
-		body = []byte{}
 	}
 	defer ps.beginCall(to)()
 	status, answer, err := s.control.exchange(ctx, http.MethodPost, path, body, limit)

@@ -79,7 +79,10 @@ func newGossiper(config conf.GossipConfig, discoverer discovery.Discoverer, loca
 	}
 	peers := &peerSet{env: e, hello: hello, accepted: accepted, links: map[topology.Ordinal]*link{}}
 	g := &gossiper{env: e, accepted: accepted, peers: peers, streams: newStreams(peers, datalog)}
-	g.server = &server{env: e, hello: hello, accepted: accepted, peers: peers, large: make(chan struct{}, maxLarge)}
+	g.server = &server{
+		env: e, hello: hello, accepted: accepted, peers: peers,
+		largeCalls: make(semaphore, maxLarge), largeDecisions: make(semaphore, maxLarge),
+	}
 	g.server.mux = g.server.routes()
 	e.ctx, g.cancel = context.WithCancel(context.Background())
 	g.HandleData(Streaming, streamQueue, g.streams)

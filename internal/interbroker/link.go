@@ -355,6 +355,9 @@ func (s *session) forwarding(ctx context.Context) (*clientConn, error) {
 	if bulk != nil && bulk.usable() {
 		return bulk, nil
 	}
+	if bulk != nil && bulk.isFull() { // replacing it would end the requests of all clients
+		return nil, errTooManyRequests
+	}
 	if bulk != nil {
 		bulk.close()
 	}

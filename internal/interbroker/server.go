@@ -38,7 +38,9 @@ type server struct {
 	accepted *acceptor
 	peers    *peerSet
 	mux      http.Handler
-	large    chan struct{} // a semaphore for requests with large bodies
+
+	// These limit the requests with large bodies. Clients can cause calls, so ownership has its own.
+	largeCalls, largeDecisions semaphore
 }
 
 // inbound is an accepted connection of the gossip port.
@@ -80,7 +82,7 @@ func (srv *server) serveGossip(nc *accepted) {
 		}
 	}()
 	h2 := &http2.Server{
-		MaxConcurrentStreams: 4096, MaxReadFrameSize: 256 << 10, MaxUploadBufferPerConnection: 16 << 20, MaxUploadBufferPerStream: 4 << 20,
+		MaxConcurrentStreams: maxStreams, MaxReadFrameSize: 256 << 10, MaxUploadBufferPerConnection: 16 << 20, MaxUploadBufferPerStream: 4 << 20,
 		ReadIdleTimeout: 10 * srv.cfg.FailureTimeout, PingTimeout: srv.cfg.FailureTimeout, WriteByteTimeout: 5 * srv.cfg.FailureTimeout,
 	}
 	h2.ServeConn(nc, &http2.ServeConnOpts{
@@ -186,12 +188,14 @@ func (srv *server) serve(name string, limit int, fn callFunc) http.HandlerFunc {
 		}
 		from, _ := inboundOf(r).from()
 		if limit > largeBody && (r.ContentLength < 0 || r.ContentLength > largeBody) {
-			select {
-			case srv.large <- struct{}{}:
-				defer func() { <-srv.large }()
-			case <-r.Context().Done():
+			large := srv.largeCalls
+			if strings.HasPrefix(r.URL.Path, pathOwnership) {
+				large = srv.largeDecisions
+			}
+			if !large.acquire(r.Context()) {
 				return
 			}
+			defer large.release()
 			_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(srv.opt.CallTimeout)) // never fails with HTTP/2
 		}
 		body, err := readBounded(r.Body, r.ContentLength, limit)
