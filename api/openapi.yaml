@@ -64,7 +64,7 @@ tags:
     description: >-
       Work queues, whose workers lease single records. They need feature level 5. A queue has the ACLs of the group
       with its name. Receive, ack, nack and extend take each parameter in the query, a JSON object or a form, and
-      reject unknown ones.
+      reject unknown ones. Responses have the cluster's feature level in `Skein-Feature-Level`; brokers up to 0.4.0 omit it.
   - name: read
     description: Read a partition without a group.
   - name: topics
@@ -332,7 +332,9 @@ paths:
           schema: { type: string, minLength: 1, maxLength: 255 }
         - name: receipt
           in: query
-          description: The receipts of those records. Requires `queue`.
+          description: >-
+            The receipts of those records. Requires `queue`. Since proxies limit URLs, the body can instead start with
+            the line `{"receipts":["RECEIPT"]}`.
           schema: { type: array, maxItems: 500, items: { type: string } }
         - $ref: "#/components/parameters/Schema"
         - $ref: "#/components/parameters/KeySchema"
@@ -415,7 +417,8 @@ paths:
       summary: Lease records from a queue.
       description: >-
         Creates the queue, or adds the topic to it, if necessary. The topic must exist. No other worker gets a
-        record during its lease. Unless it is acknowledged, it is delivered again afterwards.
+        record during its lease. Unless it is acknowledged, it is delivered again afterwards. If the queue is deleted
+        or loses the topic while the request waits, it gets 404 with Skein-Reason `unknown-queue`.
       parameters:
         - { name: topic, in: query, required: true, description: The topic to receive from., schema: { type: string } }
         - name: maxRecords
@@ -427,13 +430,34 @@ paths:
         - $ref: "#/components/parameters/Lease"
         - $ref: "#/components/parameters/Decode"
         - $ref: "#/components/parameters/Raw"
+        - name: create
+          in: query
+          description: With false, a queue that does not exist or lacks the topic gets 404. Needs feature level 6.
+          schema: { type: boolean, default: true }
+        - name: ack
+          in: query
+          description: >-
+            Receipts to acknowledge first; in a JSON body, the array `acks`. The request then ignores `wait`. After an
+            error they may or may not be applied, and can be repeated. Needs feature level 6.
+          schema: { type: array, maxItems: 500, items: { type: string } }
       responses:
         "200":
           description: The leased records.
+          headers:
+            Skein-Lease-Ms: { description: The duration of the leases., schema: { type: integer } }
+            Skein-Suspect:
+              description: The only record may have crashed earlier workers. Run it while no other job is running.
+              schema: { type: string, const: "true" }
+            Skein-Created: { $ref: "#/components/headers/QueueCreated" }
+            Skein-Lost-Acks: { $ref: "#/components/headers/LostAcks" }
           content:
             application/json:
               schema: { type: array, items: { $ref: "#/components/schemas/QueueRecord" } }
-        "204": { description: No record was ready within `wait`. `Skein-Warning` reports a paused queue. }
+        "204":
+          description: No record was ready within `wait`. `Skein-Warning` reports a paused queue.
+          headers:
+            Skein-Created: { $ref: "#/components/headers/QueueCreated" }
+            Skein-Lost-Acks: { $ref: "#/components/headers/LostAcks" }
         "400": { $ref: "#/components/responses/BadRequest" }
         "401": { $ref: "#/components/responses/Unauthenticated" }
         "403": { $ref: "#/components/responses/Forbidden" }
@@ -498,6 +522,7 @@ paths:
         - { name: delay, in: query, description: As in the body., schema: { type: string } }
         - { name: reason, in: query, description: As in the body., schema: { type: string } }
         - { name: dead, in: query, description: As in the body., schema: { type: boolean } }
+        - { name: count, in: query, description: As in the body., schema: { type: boolean } }
       requestBody:
         required: false
         content:
@@ -533,6 +558,7 @@ paths:
       parameters:
         - $ref: "#/components/parameters/QueueReceipt"
         - $ref: "#/components/parameters/Lease"
+        - { name: started, in: query, description: As in the body., schema: { type: boolean } }
       requestBody:
         required: false
         content:
@@ -1749,6 +1775,9 @@ paths:
         Discards the pending retries of those partitions. A group without offsets on the topic must seek all
         partitions. A target outside the log is clamped, which adds `requested` and a warning. If a partition has no
         leader for produce-timeout, the 503 says how many moved.
+
+        A queue stands at its oldest unfinished job. A forward seek drops the jobs before the target, and changes no
+        later job. Any other seek runs all jobs from the target on again.
       parameters:
         - name: partition
           in: query
@@ -3760,6 +3789,12 @@ components:
           schema: { $ref: "#/components/schemas/ConsumerInfo" }
 
   headers:
+    QueueCreated:
+      description: Present if the request created the queue, or subscribed an existing queue to the topic.
+      schema: { type: string, enum: [queue, subscription] }
+    LostAcks:
+      description: The indexes in `ack`, from 0 and separated by commas, of the receipts whose leases were lost.
+      schema: { type: string }
     RetryAfter:
       description: Seconds to wait before retrying.
       schema: { type: integer, minimum: 1 }
@@ -4677,11 +4712,17 @@ components:
         delay: { type: string, description: "The wait before the next delivery, up to `168h`. Defaults to the queue's backoff." }
         reason: { type: string, maxLength: 1024, description: Why processing failed. A dead letter carries the last reason. }
         dead: { type: boolean, description: Dead-letter the records at once. Not allowed with `delay`. }
+        count: { type: boolean, description: "With false, the delivery does not count toward `maxDeliveries`, and `delay` defaults to 0." }
     QueueExtend:
       type: object
       properties:
         receipts: { type: array, items: { type: string } }
         lease: { type: string, description: As in the query. }
+        started:
+          type: boolean
+          description: >-
+            False means that the worker has not started the records. If their leases expire before an extension without
+            it, the deliveries do not count. Needs feature level 6.
     LostReceipts:
       type: object
       required: [lost]
@@ -4842,6 +4883,9 @@ components:
         from: { type: [integer, "null"], minimum: 0 }
         to: { $ref: "#/components/schemas/Offset" }
         requested: { type: integer, description: "The target, if it was outside the log and had to be clamped. The response then has a Skein-Warning header." }
+        maxSkipped: { type: integer, description: "For a queue, an upper bound of the unfinished jobs that the seek drops." }
+        maxSkippedDelayed: { type: integer, description: An upper bound of the delayed ones among them. }
+        maxRepeated: { type: integer, description: "For a queue, an upper bound of the finished jobs that run again." }
       additionalProperties: false
 
     Brokers:

@@ -19,6 +19,7 @@ package auth
 import (
 	"context"
 	"fmt"
+	"strings"
 	"sync"
 	"time"
 
@@ -167,4 +168,16 @@ func (a *Accounts) Policy() (*core.Policy, error) {
 		return &openPolicy, nil
 	}
 	return nil, err
+}
+
+// IsUser reports whether a principal is known to have an account, as opposed to a certificate or an
+// external identity.
+func (a *Accounts) IsUser(principal string) bool {
+	name, ok := strings.CutPrefix(principal, userPrefix)
+	s, err := a.store.current()
+	if !ok || err != nil {
+		return false
+	}
+	_, ok = s.Users[name]
+	return ok
 }

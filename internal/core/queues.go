@@ -14,7 +14,8 @@ import (
 // Queues serves work queues (Q1-Q9) from any broker. A queue that does not exist yields
 // topology.ErrUnknownGroup. All operations need topology.Level5.
 type Queues interface {
-	// Receive leases records. It creates the queue or adds the topic if necessary, but fails with
+	// Receive leases records. When it starts, it creates the queue or adds the topic if necessary. It
+	// fails with topology.ErrUnknownGroup if either is removed while it waits, and with
 	// topology.ErrUnknownTopic if the topic does not exist. It either returns an error or calls respond
 	// once. If respond fails, the records are released.
 	Receive(ctx context.Context, c Caller, r ReceiveRequest, respond Responder[ReceiveResult]) error
@@ -41,6 +42,7 @@ type Queues interface {
 const (
 	MaxReceipts        = 1000 // in a response or a SettleRequest; also the limit of QueueEntries
 	MaxHeldReceipts    = 500  // in a transaction
+	MaxReceiveAcks     = 500  // so that the indexes of the lost ones fit in a header
 	MaxQueueTopics     = 1000
 	MaxQueueKafkaBytes = 4096 // of Queue.KafkaConfigs
 )
@@ -58,6 +60,14 @@ type ReceiveRequest struct {
 	Lease        time.Duration // 0 means the queue's
 	// Encoding gets each record as a run of its own, with RecordRun.Receipt and Deliveries.
 	Encoding Encoding
+
+	// The remaining fields need topology.Level6.
+
+	// MustExist keeps the request from creating the queue or adding the topic.
+	MustExist bool
+	// Acks are receipts to acknowledge first. A request with any does not wait for records. After an
+	// error, each may or may not have been applied.
+	Acks []string
 }
 
 // ReceiveResult is the response to a ReceiveRequest.
@@ -65,7 +75,22 @@ type ReceiveResult struct {
 	Payload // set if there are records
 	Records int
 	Paused  bool // the queue is known to be paused
+
+	Lease time.Duration // that was granted; 0 if an older leader did not report it
+	// Suspect means that the only record may crash its worker, and must run without any other (Q5).
+	Suspect  bool
+	Created  QueueCreation
+	LostAcks []int // indexes in ReceiveRequest.Acks, ascending
 }
+
+// QueueCreation says what a receive has created. It is empty if that is nothing.
+type QueueCreation string
+
+// Values of QueueCreation. Brokers and clients exchange these strings.
+const (
+	CreatedQueue        QueueCreation = "queue"
+	CreatedSubscription QueueCreation = "subscription" // of an existing queue to the topic
+)
 
 // Verdict is what a worker does with a lease. Brokers exchange these numbers.
 type Verdict uint8
@@ -78,6 +103,9 @@ const (
 	VerdictExtend          // move the deadline
 	VerdictRelease         // redeliver after Settlement.Delay or at once, and do not count this delivery
 	VerdictExpire          // end the lease as its deadline would
+	// VerdictReserve extends the lease of a record that its worker has not started. If the lease expires
+	// before a VerdictExtend, the delivery is not counted. It needs topology.Level6.
+	VerdictReserve
 )
 
 // Settlement is a verdict with its parameters.
@@ -121,10 +149,22 @@ type QueueChange struct {
 	Starts []PartitionOffset `json:"starts,omitempty"`
 	Force  bool              `json:"force,omitempty"`
 
+	// PushOwner is the caller whose permissions were checked for the setting "push", if any were.
+	PushOwner *PushOwner `json:"pushOwner,omitempty"`
+
 	Kafka        bool               `json:"kafka,omitempty"`        // a new queue gets Kafka's defaults
 	KafkaConfigs map[string]*string `json:"kafkaConfigs,omitempty"` // nil removes one
 	ConfigOnly   bool               `json:"configOnly,omitempty"`   // the change does not end Queue.ConfigOnly
 	ValidateOnly bool               `json:"validateOnly,omitempty"`
+}
+
+// PushOwner is the caller who gave a queue its webhook. The queue pushes a topic only while that caller
+// may read it.
+type PushOwner struct {
+	Principal string `json:"principal,omitempty"`
+	Addr      string `json:"addr,omitempty"`    // of its Origin
+	Subject   string `json:"subject,omitempty"` // of its Origin
+	IsUser    bool   `json:"isUser,omitempty"`  // it had an account in this cluster
 }
 
 // QueueLeases serves the partitions of queues that this broker leads, for Kafka's share sessions and
@@ -161,6 +201,9 @@ type LeaseRequest struct {
 	// Push, if set, is the definition that a push relies on. A partition fails with
 	// topology.ErrUnknownGroup unless the queue still has that ID and webhook.
 	Push *topology.Queue
+	// RotatingMember is the id of a share group's member that asks one leader at a time, or empty. Its
+	// Wait is shortened while other leaders have records for it.
+	RotatingMember string
 }
 
 // PartitionLease is the request and the result for one partition of a LeaseRequest.

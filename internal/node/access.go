@@ -9,7 +9,7 @@ import (
 func (n *node) restrictAccess() {
 	n.acls = access.New(access.Config{
 		Policy: n.accounts.Policy, AutoCreate: n.cfg.TopicAutoCreate, Audit: n.component("audit"), FeatureLevel: n.featureLevel,
-		TopicName: kafkaCluster{cluster: cluster{n}}.TopicName,
+		TopicName: kafkaCluster{cluster: cluster{n}}.TopicName, IsUser: n.accounts.IsUser,
 		// With its reserve, the pool leaves a quarter of the limit to clients that have not logged in.
 		Connections: newPool(n.registry, "connections", max(1, n.files.connections(n.cfg.MaxConnections)*3/5)),
 	})

@@ -9,6 +9,7 @@ import (
 	"github.com/skeinmq/skein/internal/consuming/queues/groupview"
 	"github.com/skeinmq/skein/internal/consuming/queues/push"
 	"github.com/skeinmq/skein/internal/consuming/queues/sharegroups"
+	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/metadata/topics"
 )
@@ -18,23 +19,35 @@ func (n *node) makeQueues() error {
 	if err != nil {
 		return err
 	}
+	logs := n.statelogConfig("queues")
 	n.queues = queues.New(queues.Config{
-		Config: n.statelogConfig("queues"),
+		Config: logs,
 		Topics: n.catalogue, Records: n.logs.Client(), Reads: n.reads, DeadLetters: deadLetterWriter{n}, MemoryBytes: n.cfg.QueueMemory,
 		HasLogs:      func(id uuid.UUID) bool { return len(n.store.TopicInfo(id)) > 0 },
 		TopicDeleted: func(id uuid.UUID) bool { return n.catalogue.Known(id) == topics.Deleted },
 		AdmitWrite:   n.store.Admit, CheckName: n.checkQueueName, PlanSeek: n.consumers.Admin.PlanSeek,
-		Members:   func(queue string) []topology.GroupMember { return n.shareGroups.Members(queue) },
-		CheckPush: webhooks.Check, PushStatus: func(q topology.Queue, topic string) topology.PushStatus { return n.push.Status(q, topic) },
+		Members: func(queue string) []topology.GroupMember { return n.shareGroups.Members(queue) },
 		Backlog: n.archiver.Backlog, Compaction: n.store.Compaction,
+		CheckPush: webhooks.Check,
+		PushStatus: func(q topology.Queue, owner *core.PushOwner, topic string) topology.PushStatus {
+			return n.push.Status(q, owner, topic)
+		},
 		Registerer: n.registry,
 	})
 	n.shareGroups = sharegroups.New(sharegroups.Config{
-		Queues: n.queues, LookUpTopic: n.catalogue.Lookup, Partitions: n.catalogue, Members: n.kafkaGroups.MemberPool(),
+		Queues: n.queues, LookUpTopic: n.catalogue.Lookup, Partitions: n.catalogue,
+		Members: n.kafkaGroups.MemberPool(),
 	})
-	n.push = push.New(push.Config{Webhooks: webhooks, Queues: n.queues, Logger: n.component("push"), Registerer: n.registry})
+	n.push = push.New(push.Config{Webhooks: webhooks, Queues: n.queues, Authorize: n.authorizePush, Logger: n.component("push"), Registerer: n.registry})
 	n.handleCalls(n.queues.Calls())
 	return nil
+}
+
+func (n *node) authorizePush(q *topology.Queue, owner *core.PushOwner, topic string) error {
+	if !n.cfg.Auth.Enabled() {
+		return nil
+	}
+	return n.acls.AuthorizePush(q, owner, topic)
 }
 
 // groupsAndQueues administers queues along with the groups, without access checks.

@@ -15,6 +15,8 @@ import (
 
 // scenarios each get a topic with three partitions, and no queue.
 var scenarios = map[string]func(*queue){
+	"suspect": suspect, "large job": largeJob, "acks in a receive": acksInReceive, "postpone": postpone, "removal": removal,
+	"forward seek": forwardSeek, "receipts in the body": receiptsInBody, "slips": slips,
 	"ack": ack, "record encoding": recordEncoding, "expiry": expiry, "extend": extend, "backoff": backoff,
 	"dead letters": deadLetters, "expired deliveries": expiredDeliveries, "partly lost": partlyLost, "long poll": longPoll,
 	"maxLeased": maxLeased, "key order": keyOrder, "key order and failures": keyOrderAndFailures, "delays": delays,

@@ -31,7 +31,7 @@ const (
 )
 
 // write replaces a file atomically, as Kubernetes does.
-func write(t *testing.T, dir, name, text string) string {
+func write(t testing.TB, dir, name, text string) string {
 	t.Helper()
 	path := filepath.Join(dir, name)
 	if err := os.WriteFile(path+".new", []byte(text), 0o600); err != nil {
@@ -44,7 +44,7 @@ func write(t *testing.T, dir, name, text string) string {
 }
 
 // settings returns the environment of brokers whose webhook "hook" is url.
-func settings(t *testing.T, dir, url, more string) map[string]string {
+func settings(t testing.TB, dir, url, more string) map[string]string {
 	write(t, dir, "secret", oldSecret)
 	file := fmt.Sprintf("webhooks: [{name: hook, url: %q, secret-file: secret, queues: [q], topics: [jobs], %s}]", url, more)
 	return map[string]string{"SKEIN_WEBHOOKS_FILE": write(t, dir, "webhooks.yaml", file), "SKEIN_LAG_REFRESH": "200ms", "SKEIN_LAG_STOP_LEAST": "1s"}

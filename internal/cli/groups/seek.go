@@ -43,7 +43,12 @@ A target outside the log is clamped, with a warning. An offset outside the log
 is rejected instead if it looks like a timestamp or --partition is given.
 
 The command fails while the group has live members. With --force, they continue
-from the new offsets on their next poll. Kafka groups cannot be forced.`,
+from the new offsets on their next poll. Kafka groups cannot be forced.
+
+A queue stands at its oldest unfinished job. Seeking forward drops the jobs
+before the target, including delayed ones, and changes no later job. Seeking
+back, or to earliest, runs all jobs from the target on again. The command fails
+while jobs are leased, unless it has --force.`,
 		Example: `  broker groups seek billing --topic orders --to earliest
   broker groups seek billing --topic orders --to 2026-03-01T08:00:00Z
   broker groups seek billing --topic orders --to 2h --dry-run

@@ -115,9 +115,12 @@ func (a commands) deleteCommand() *cobra.Command {
 	var yes bool
 	c := &cobra.Command{
 		Use: "delete QUEUE...", Aliases: []string{"rm"}, Short: "Delete queues with their leases and progress",
-		Long: `Delete queues with their leases and progress. The topics keep their records. A
-worker that is still running creates its queue again with the default settings,
-and starts over. On a terminal, asks for confirmation.`,
+		Long: `Delete queues with their leases and progress. The topics keep their records.
+Skein's running workers then wait. A worker that starts later creates the queue
+again with the default settings, and runs every retained job again.
+
+To drop a backlog instead, use 'broker groups seek QUEUE --to latest'.
+On a terminal, asks for confirmation.`,
 		Example: "  broker queues delete resize --yes",
 		Args:    cobra.MinimumNArgs(1),
 		RunE: a.conn.Run(func(ctx context.Context, client *apiclient.Client, names []string) error {
@@ -125,7 +128,7 @@ and starts over. On a terminal, asks for confirmation.`,
 				_, _, err := client.Queue(ctx, name)
 				return explain(err, name)
 			}
-			return a.DeleteEach(ctx, names, yes, "and all progress", check, func(name string) error {
+			return a.DeleteEach(ctx, names, yes, "and all progress, so that a new worker runs the finished jobs again", check, func(name string) error {
 				_, err := client.Call(ctx, http.MethodDelete, apiclient.QueuePath(name), nil, nil)
 				if err == nil {
 					fmt.Fprintf(a.Out, "Queue %s deleted.\n", name)

@@ -50,6 +50,12 @@ func (s *Service) plan(ctx context.Context, old *catalog.Definition, revision in
 	if exists && reflect.DeepEqual(d, old) {
 		return changeResult{Definition: old}, nil
 	}
+	if exists {
+		if s.hasMemberOfRemovedTopic(old, d) {
+			return changeResult{InUse: "Kafka members subscribe to a topic that would be removed; stop them first"}, nil
+		}
+		result.Subscribed = len(d.Topics) > len(old.Topics)
+	}
 	if result.Created = !d.ConfigOnly && (!exists || old.ConfigOnly); result.Created {
 		err = s.cfg.CheckName(ctx, r.Name)
 	}
@@ -76,6 +82,18 @@ func (s *Service) inUse(ctx context.Context, d *catalog.Definition, starts []cor
 	return "", err
 }
 
+// hasMemberOfRemovedTopic reports whether a Kafka member's next heartbeat would add a topic again that d
+// removes from old.
+func (s *Service) hasMemberOfRemovedTopic(old, d *catalog.Definition) bool {
+	for _, topic := range old.Topics {
+		subscribes := func(m topology.GroupMember) bool { return slices.Contains(m.Topics, topic) }
+		if !slices.Contains(d.Topics, topic) && slices.ContainsFunc(s.cfg.Members(d.Name), subscribes) {
+			return true
+		}
+	}
+	return false
+}
+
 // edit applies r to d. It modifies nothing that d shares with the stored definition.
 func (s *Service) edit(ctx context.Context, d *catalog.Definition, revision int64, r *changeRequest) (err error) {
 	before, defaults := d.QueueSettings, topology.DefaultQueueSettings(d.Name, d.Kafka)
@@ -85,6 +103,10 @@ func (s *Service) edit(ctx context.Context, d *catalog.Definition, revision int6
 	}
 	if d.QueueSettings, err = d.Patched(r.Settings, defaults); err != nil {
 		return err
+	}
+	changesOwner := r.PushOwner != nil || d.Push != before.Push
+	if changesOwner && s.cfg.FeatureLevel() >= topology.Level6 {
+		d.PushOwner = r.PushOwner
 	}
 	topics := d.Topics
 	if r.Topics != nil {
@@ -108,7 +130,7 @@ func (s *Service) edit(ctx context.Context, d *catalog.Definition, revision int6
 	if err := editKafkaConfigs(d, r.KafkaConfigs); err != nil {
 		return err
 	}
-	return s.editTopics(ctx, d, revision, topics, r.Starts)
+	return s.editTopics(ctx, d, revision, topics, r)
 }
 
 func editKafkaConfigs(d *catalog.Definition, patch map[string]*string) error {
@@ -130,8 +152,8 @@ func editKafkaConfigs(d *catalog.Definition, patch map[string]*string) error {
 	return nil
 }
 
-// editTopics gives d the sorted topics, and resets it to starts.
-func (s *Service) editTopics(ctx context.Context, d *catalog.Definition, revision int64, topics []string, starts []core.PartitionOffset) error {
+// editTopics gives d the sorted topics, and moves it to r.Starts.
+func (s *Service) editTopics(ctx context.Context, d *catalog.Definition, revision int64, topics []string, r *changeRequest) error {
 	var subscriptions []catalog.Subscription
 	for _, name := range topics {
 		var sub catalog.Subscription
@@ -144,7 +166,7 @@ func (s *Service) editTopics(ctx context.Context, d *catalog.Definition, revisio
 			d.Dropped = slices.DeleteFunc(slices.Clone(d.Dropped), func(old catalog.Subscription) bool { return old.ID == sub.ID })
 		}
 		moved := map[topology.Partition]catalog.Start{}
-		for _, start := range starts {
+		for _, start := range r.Starts {
 			if start.Topic != name {
 				continue
 			}
@@ -154,7 +176,13 @@ func (s *Service) editTopics(ctx context.Context, d *catalog.Definition, revisio
 			if len(moved) == 0 {
 				maps.Copy(moved, sub.Starts)
 			}
-			moved[start.Partition], sub.Starts = catalog.Start{Offset: start.Offset, Reset: revision}, moved
+			to := catalog.Start{Offset: start.Offset, Reset: revision}
+			if slices.Contains(r.Forward, start.Partition) {
+				to.Reset = sub.StartOf(start.Partition).Reset
+				to.Skip = revision
+			}
+			moved[start.Partition] = to
+			sub.Starts = moved
 		}
 		subscriptions = append(subscriptions, sub)
 	}
@@ -219,31 +247,4 @@ func (s *Service) follow(sub *catalog.Subscription, revision int64) bool {
 		return false
 	}
 	return true
-}
-
-// Seek moves a queue, which drops the entries of the partitions that it moves.
-func (s *Service) Seek(ctx context.Context, queue string, r topology.SeekRequest) ([]topology.PositionChange, error) {
-	status, err := s.DescribeQueue(ctx, core.Caller{}, queue)
-	if err != nil {
-		return nil, err
-	}
-	if !slices.Contains(status.Topics, r.Topic) {
-		return nil, fmt.Errorf("%w: queue %q does not read topic %q, only %q", topology.ErrInvalid, queue, r.Topic, status.Topics)
-	}
-	from := map[topology.Partition]topology.Offset{}
-	for _, p := range status.Partitions {
-		if p.Topic == r.Topic {
-			from[p.Partition] = p.Start
-		}
-	}
-	changes, err := s.cfg.PlanSeek(ctx, queue, r, from)
-	if err != nil || r.DryRun {
-		return changes, err
-	}
-	change := core.QueueChange{Name: queue, Force: r.Force}
-	for _, c := range changes {
-		change.Starts = append(change.Starts, core.PartitionOffset{Topic: c.Topic, Partition: c.Partition, Offset: c.To})
-	}
-	_, _, err = s.ChangeQueue(ctx, core.Caller{}, change)
-	return changes, err
 }

@@ -29,6 +29,8 @@ type changeRequest struct {
 	Delete    bool   `json:"delete,omitempty"`
 	Pull      bool   `json:"pull,omitempty"`   // a leader asks, and applies the result itself
 	Resync    bool   `json:"resync,omitempty"` // copy the definition to the ledgers even if they should have it
+	// Forward lists the partitions of Starts that keep their state from the new start on.
+	Forward []topology.Partition `json:"forward,omitempty"`
 	// Restore, if set, has the settings for a queue that does not exist yet.
 	Restore *topology.Queue `json:"restore,omitempty"`
 }
@@ -36,7 +38,8 @@ type changeRequest struct {
 type changeResult struct {
 	Definition *catalog.Definition `json:"definition,omitempty"`
 	Created    bool                `json:"created,omitempty"`
-	InUse      string              `json:"inUse,omitempty"` // the reason for core.ErrQueueInUse
+	Subscribed bool                `json:"subscribed,omitempty"` // the queue has more topics than before
+	InUse      string              `json:"inUse,omitempty"`      // the reason for core.ErrQueueInUse
 }
 
 func (s *Service) submitChange(ctx context.Context, r changeRequest) (changeResult, error) {

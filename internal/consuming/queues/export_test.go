@@ -16,3 +16,10 @@ func (s *Service) LoseDeletion(ctx context.Context, name string) error {
 	}
 	return err
 }
+
+// ReceiptOfUnknownTopic returns a valid receipt for a topic ID that the cluster never had.
+func ReceiptOfUnknownTopic(queue string) string {
+	var r receipt
+	r.log.Topic[0] = 1
+	return r.encode(queue)
+}

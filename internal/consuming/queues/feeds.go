@@ -31,14 +31,18 @@ type routes struct {
 //
 // A new record, a ready entry and a change of leadership mark a partition. A request that finds nothing
 // there clears the mark, unless it was renewed meanwhile.
+//
+// Requests serve the marked partitions in turn. A partition is passed over if its next record cannot join
+// a response that has others, because it is a suspect or too large. It then goes first in the next one.
 type feed struct {
 	paused atomic.Bool // the queue's setting at the last visit
 
 	mu          sync.Mutex
 	marks       []uint32 // by partition; 0 if it is idle or led elsewhere
 	sequence    uint32
-	turn        int           // the partition after the last one that had records
-	changed     chan struct{} // closed at the next mark; nil if nobody waits
+	turn        int                  // the partition after the last one that had records
+	passedOver  []topology.Partition // longest waiting first
+	changed     chan struct{}        // closed at the next mark; nil if nobody waits
 	lastReceive time.Time
 	lease       time.Duration // the queue's setting, as of the last request
 }
@@ -165,6 +169,7 @@ func (f *feed) reset(r *routes, self topology.Ordinal) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.marks = make([]uint32, len(r.of))
+	f.passedOver = nil
 	sequence := f.advance()
 	for p, leader := range r.of {
 		if leader == self {
@@ -200,12 +205,29 @@ func (f *feed) marked() (list []topology.Partition) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.lastReceive = time.Now()
+	list = slices.Clone(f.passedOver)
 	for i := range f.marks {
-		if p := (f.turn + i) % len(f.marks); f.marks[p] != 0 {
-			list = append(list, topology.Partition(p))
+		p := topology.Partition((f.turn + i) % len(f.marks))
+		if f.marks[p] != 0 && !slices.Contains(f.passedOver, p) {
+			list = append(list, p)
 		}
 	}
 	return list
+}
+
+// passOver puts a partition ahead of the others until its next visit.
+func (f *feed) passOver(p topology.Partition) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if !slices.Contains(f.passedOver, p) {
+		f.passedOver = append(f.passedOver, p)
+	}
+}
+
+func (f *feed) wasPassedOver(p topology.Partition) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return slices.Contains(f.passedOver, p)
 }
 
 // markOf records a request, and returns the mark of a partition and the queue's lease.
@@ -222,9 +244,13 @@ func (f *feed) markOf(p topology.Partition) (uint32, time.Duration) {
 func (f *feed) visited(p topology.Partition, mark uint32, lease time.Duration, idle bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.lease = lease; !idle {
+	f.lease = lease
+	if i := slices.Index(f.passedOver, p); i >= 0 {
+		f.passedOver = slices.Delete(f.passedOver, i, i+1) // this visit was out of turn
+	} else if !idle {
 		f.turn = int(p) + 1
-	} else if int(p) < len(f.marks) && f.marks[p] == mark {
+	}
+	if idle && int(p) < len(f.marks) && f.marks[p] == mark {
 		f.marks[p] = 0
 	}
 }

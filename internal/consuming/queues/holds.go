@@ -39,7 +39,7 @@ func (h Holder) Place(ctx context.Context, queue string, texts []string, transac
 	if err != nil {
 		return nil, err
 	}
-	groups, deleted, err := h.s.groupReceipts(receipts)
+	groups, deleted, err := h.s.groupReceipts(ctx, queue, receipts)
 	if len(lost)+len(deleted) > 0 {
 		return nil, fmt.Errorf("%w: a record was settled, delivered again or taken by another transaction", core.ErrLeaseLost)
 	}

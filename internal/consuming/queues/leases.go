@@ -21,6 +21,10 @@ func (s *Service) Lease(ctx context.Context, c core.Caller, r *core.LeaseRequest
 	}
 	r.Clamp(s.cfg.Reads.Limits)
 	ctx = core.WithCaller(ctx, c)
+	member := rotatingMember{r.Queue, r.RotatingMember}
+	if member.ID != "" {
+		r.Wait = s.rotations.beginFetch(member, r.Wait)
+	}
 	woken, deadline := notWoken, time.Now().Add(r.Wait)
 	for {
 		changed := s.cfg.Cluster.Changed()
@@ -33,6 +37,9 @@ func (s *Service) Lease(ctx context.Context, c core.Caller, r *core.LeaseRequest
 		keys, failed := tk.fromAll(ctx, r.Partitions)
 		memory.Resize(batchBytes(r.Partitions))
 		woken.done(len(tk.leased) > 0)
+		if member.ID != "" && len(tk.leased) > 0 {
+			s.hurryOthers(member)
+		}
 		if len(tk.leased) > 0 || failed || !time.Now().Before(deadline) {
 			return memory.Release, nil
 		}
@@ -48,41 +55,65 @@ func (s *Service) Lease(ctx context.Context, c core.Caller, r *core.LeaseRequest
 func (tk *take) fromAll(ctx context.Context, partitions []core.PartitionLease) (keys []lineKey, failed bool) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), call.Timeout)
 	defer cancel()
-	s, first := tk.s, rand.IntN(1<<30)
+	visits, keys := tk.planVisits(ctx, partitions)
+	rejected := map[uuid.UUID]error{}
+	for _, v := range visits {
+		if v.Err = rejected[v.TopicID]; v.Err != nil {
+			continue
+		}
+		tk.from(ctx, v.topic, v.feed, v.PartitionLease)
+		if errors.Is(v.Err, errScanning) || errors.Is(v.Err, errNotStored) {
+			v.Err = nil // the line's pump goes on
+		} else if errors.Is(v.Err, topology.ErrUnknownGroup) {
+			rejected[v.TopicID] = v.Err
+		}
+	}
+	_, _ = tk.finish(ctx) // it sets the error of each partition
+	return keys, slices.ContainsFunc(partitions, func(l core.PartitionLease) bool { return l.Err != nil })
+}
+
+// partitionVisit is a requested partition that this broker leads.
+type partitionVisit struct {
+	*core.PartitionLease
+	topic *topology.Topic
+	feed  *feed
+}
+
+// planVisits returns the partitions that this broker leads, in the order in which to serve them, and the
+// lines of their topics. It sets the errors of the other partitions.
+func (tk *take) planVisits(ctx context.Context, partitions []core.PartitionLease) (visits []partitionVisit, keys []lineKey) {
+	s := tk.s
+	first := rand.IntN(1 << 30)
 	var t *topology.Topic
 	var routes *routes
 	var f *feed
-	rejected := map[uuid.UUID]error{}
 	for i := range partitions {
 		l := &partitions[(first+i)%len(partitions)]
-		if l.Err == nil {
-			l.Batches, l.Runs, l.Err = nil, nil, rejected[l.TopicID]
+		if l.Err != nil {
+			continue
 		}
-		if l.Err == nil && (t == nil || t.ID != l.TopicID) {
-			if t, l.Err = s.topic(ctx, topicRef{TopicID: l.TopicID}); l.Err == nil {
-				routes, f = s.feeds.get(t, tk.queue)
-				if key := (lineKey{tk.queue, topicRef{t.Name, t.ID}, s.cfg.Self}); !slices.Contains(keys, key) {
-					keys = append(keys, key)
-				}
+		l.Batches, l.Runs = nil, nil
+		if t == nil || t.ID != l.TopicID {
+			if t, l.Err = s.topic(ctx, topicRef{TopicID: l.TopicID}); l.Err != nil {
+				continue
+			}
+			routes, f = s.feeds.get(t, tk.queue)
+			if key := (lineKey{tk.queue, topicRef{t.Name, t.ID}, s.cfg.Self}); !slices.Contains(keys, key) {
+				keys = append(keys, key)
 			}
 		}
 		switch {
-		case l.Err != nil:
 		case l.Partition < 0 || int(l.Partition) >= t.Partitions:
 			l.Err = topology.ErrUnknownTopic
 		case routes.of[l.Partition] != s.cfg.Self:
 			l.Err = topology.ErrNotLeader
+		case f.wasPassedOver(l.Partition):
+			visits = slices.Insert(visits, 0, partitionVisit{l, t, f})
 		default:
-			if tk.from(ctx, t, f, l); errors.Is(l.Err, errScanning) || errors.Is(l.Err, errNotStored) {
-				l.Err = nil // the line's pump goes on
-			} else if errors.Is(l.Err, topology.ErrUnknownGroup) {
-				rejected[l.TopicID] = l.Err
-			}
+			visits = append(visits, partitionVisit{l, t, f})
 		}
-		failed = failed || l.Err != nil
 	}
-	_, _ = tk.finish(ctx) // it sets the error of each partition
-	return keys, failed
+	return visits, keys
 }
 
 // SettleOffsets implements core.QueueLeases.

@@ -26,6 +26,7 @@ import (
 	"github.com/skeinmq/skein/internal/consuming/queues/catalog"
 	"github.com/skeinmq/skein/internal/consuming/queues/ledger"
 	"github.com/skeinmq/skein/internal/consuming/read"
+	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/deadletter"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
@@ -73,7 +74,7 @@ type Config struct {
 	// CheckPush rejects a queue that may not push its topics to the webhook that it names.
 	CheckPush func(*topology.Queue) error
 	// PushStatus returns this broker's last failure to push a queue's records on a topic.
-	PushStatus func(q topology.Queue, topic string) topology.PushStatus
+	PushStatus func(q topology.Queue, owner *core.PushOwner, topic string) topology.PushStatus
 	Registerer prometheus.Registerer
 }
 
@@ -99,6 +100,8 @@ type Service struct {
 	partitions partitionSet
 	feeds      feedSet
 	lines      lineSet
+	backlogs   backlogSet
+	rotations  rotations
 	pulls      singleflight.Group
 }
 
@@ -110,6 +113,7 @@ type calls struct {
 	define  call.Call[defineRequest, call.None]
 	lease   call.Call[leaseRequest, leaseResult]
 	await   call.Call[awaitRequest, int]
+	hurry   call.Call[rotatingMember, call.None]
 	settle  call.Call[settleRequest, []int]
 	inspect call.Call[inspectRequest, inspection]
 	readers call.Call[[]string, readers]
@@ -131,6 +135,9 @@ func New(cfg Config) *Service {
 	s.tasks.ctx, s.tasks.stop = context.WithCancel(context.Background())
 	s.partitions.open, s.lines.byKey = map[topology.LogID]*partition{}, map[lineKey]*line{}
 	s.feeds.cluster, s.feeds.self, s.feeds.topics = cfg.Cluster, cfg.Self, map[uuid.UUID]*topicFeeds{}
+	s.backlogs = backlogSet{self: cfg.Self, byKey: map[backlogKey]*backlog{}}
+	s.lines.calls = fair.NewPool("queue_waits", maxAwaitCalls)
+	s.lines.calls.Register(cfg.Registerer)
 	s.catalogs = statelog.New(cfg.Config, statelog.Spec[*catalog.Machine]{
 		Name: feature, Level: topology.Level5, Topic: topology.QueuesTopic,
 		New: func(topology.Partition) *catalog.Machine { return catalog.New(s.memory, minLogBytes) },
@@ -143,6 +150,7 @@ func New(cfg Config) *Service {
 		define:  call.New(set, "queues/define", s.handleDefine),
 		lease:   call.New(set, "queues/lease", s.handleLease),
 		await:   call.New(set, "queues/await", s.handleAwait).WithTimeout(awaitTime + call.Timeout),
+		hurry:   call.New(set, "queues/hurry", s.rotations.handleHurry),
 		settle:  call.New(set, "queues/settle", s.handleSettle),
 		inspect: call.New(set, "queues/inspect", s.handleInspect),
 		readers: call.New(set, "queues/readers", s.handleReaders),
@@ -171,6 +179,7 @@ func (s *Service) Run(ctx context.Context) error {
 		}
 		s.updateFloors(ctx)
 		s.feeds.expire()
+		s.backlogs.expire()
 	}
 	s.tasks.end()
 	return nil

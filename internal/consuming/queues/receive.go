@@ -3,9 +3,7 @@ package queues
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
-	"math/rand/v2"
 	"slices"
 	"time"
 
@@ -26,50 +24,90 @@ type receiver struct {
 	s      *Service
 	caller core.Caller
 	core.ReceiveRequest
-	topic  topology.Topic
-	paused bool // as the last leader reported
+	topic   topology.Topic
+	acks    pendingAcks
+	created core.QueueCreation
 
-	// The result of the last call that had records:
-	lease  uint64
-	leased []core.PartitionLease
-	memory *fetch.Reservation
+	// The last call to a leader:
+	leaseID uint64
+	last    leaseResult
+	memory  *fetch.Reservation
 }
 
 // Receive implements core.Queues.
 func (s *Service) Receive(ctx context.Context, c core.Caller, r core.ReceiveRequest, respond core.Responder[core.ReceiveResult]) error {
-	if r.MaxRecords = cmp.Or(r.MaxRecords, 1); r.MaxRecords < 1 || r.MaxRecords > core.MaxReceipts {
-		return fmt.Errorf("%w maxRecords %d: must be between 1 and %d", topology.ErrInvalid, r.MaxRecords, core.MaxReceipts)
-	}
-	if err := cmp.Or(s.check(r.Queue), topology.CheckTopicName(r.Topic, false), topology.CheckLease(cmp.Or(r.Lease, time.Minute))); err != nil {
+	rc, err := s.newReceiver(c, r)
+	if err != nil {
 		return err
 	}
-	r.Clamp(s.cfg.Reads.Limits)
 	ctx = core.WithCaller(ctx, c)
-	rc := &receiver{s: s, caller: c, ReceiveRequest: r}
 	if err := rc.find(ctx); err != nil {
 		return err
 	}
-	if len(rc.leased) == 0 {
-		_, err := respond(&core.ReceiveResult{Paused: rc.paused})
-		return err
-	}
-	response, sent, err := rc.encode(ctx)
-	if rc.memory.Release(); err == nil {
-		defer response.Release()
-		if err = ctx.Err(); err == nil {
-			_, err = respond(&core.ReceiveResult{Payload: response.Payload(), Records: sent})
-		}
-	}
-	if err != nil {
-		sent = 0
-	}
+	sent, err := rc.respond(ctx, respond)
 	rc.release(ctx, sent)
 	return err
 }
 
+// newReceiver validates r and applies its defaults.
+func (s *Service) newReceiver(c core.Caller, r core.ReceiveRequest) (*receiver, error) {
+	r.MaxRecords = cmp.Or(r.MaxRecords, 1)
+	if r.MaxRecords < 1 || r.MaxRecords > core.MaxReceipts {
+		return nil, fmt.Errorf("%w maxRecords %d: must be between 1 and %d", topology.ErrInvalid, r.MaxRecords, core.MaxReceipts)
+	}
+	err := cmp.Or(s.check(r.Queue), topology.CheckTopicName(r.Topic, false), topology.CheckLease(cmp.Or(r.Lease, time.Minute)))
+	if err != nil {
+		return nil, err
+	}
+	if r.MustExist || len(r.Acks) > 0 {
+		if err := topology.RequireLevel(s.cfg.FeatureLevel(), topology.Level6, "a receive with ack or create=false"); err != nil {
+			return nil, err
+		}
+	}
+	r.Clamp(s.cfg.Reads.Limits)
+	rc := &receiver{s: s, caller: c, ReceiveRequest: r}
+	if len(r.Acks) > 0 {
+		rc.Wait = 0 // the response confirms them
+		rc.acks.unsent, err = parseReceipts(r.Queue, r.Acks, core.MaxReceiveAcks)
+	}
+	return rc, err
+}
+
+// respond returns how many of the leased records it has sent to the worker.
+func (rc *receiver) respond(ctx context.Context, respond core.Responder[core.ReceiveResult]) (sent int, _ error) {
+	if rc.acks.err != nil {
+		rc.memory.Release()
+		return 0, rc.acks.err
+	}
+	result := &core.ReceiveResult{
+		Paused: rc.last.Paused, Lease: rc.last.Lease, Suspect: rc.last.Suspect, Created: rc.created, LostAcks: rc.acks.lost,
+	}
+	if rc.hasRecords() {
+		response, count, err := rc.encode(ctx)
+		rc.memory.Release()
+		if err != nil {
+			return 0, err
+		}
+		defer response.Release()
+		if err := ctx.Err(); err != nil {
+			return 0, err
+		}
+		result.Payload, result.Records = response.Payload(), count
+	}
+	if _, err := respond(result); err != nil {
+		return 0, err
+	}
+	return result.Records, nil
+}
+
+func (rc *receiver) hasRecords() bool { return len(rc.last.Partitions) > 0 }
+
+func isPermanent(err error) bool { return err != nil && !call.Retryable(err) }
+
 // find leases records. It returns nil without any only if every partition's leader had none.
 func (rc *receiver) find(ctx context.Context) (err error) {
-	s, began := rc.s, time.Now()
+	s := rc.s
+	began := time.Now()
 	deadline := began.Add(rc.Wait)
 	for first := true; ctx.Err() == nil; first = false {
 		if rc.topic, err = s.cfg.Topics.Find(ctx, rc.Topic); err != nil {
@@ -80,55 +118,72 @@ func (rc *receiver) find(ctx context.Context) (err error) {
 		for _, leader := range routes.leaders {
 			keys = append(keys, lineKey{rc.Queue, topicRef{rc.Topic, rc.topic.ID}, leader})
 		}
-		if !first || rc.Wait == 0 || !s.lines.allAwaiting(keys) {
-			switch err = rc.askAll(ctx, routes); {
-			case len(rc.leased) > 0 || err != nil && !call.Retryable(err):
-				return err
-			case time.Now().Before(deadline) && !isClosed(rc.caller.Draining):
-			case err == nil:
-				return nil
-			case time.Since(began) > leaderWait || isClosed(rc.caller.Draining):
-				return fmt.Errorf("%w: %v", topology.ErrUnavailable, err) // a lease without a worker expires
-			default:
-				wait.Sleep(ctx, 50*time.Millisecond)
-				continue
-			}
+		knownIdle := first && rc.Wait > 0 && s.lines.allAwaiting(keys)
+		if !knownIdle {
+			err = rc.askAll(ctx, routes)
+		} else if !rc.MustExist { // the queue may just have been deleted, which any leader knows
+			nearest := max(0, slices.Index(routes.leaders, s.cfg.Self))
+			err = rc.ask(ctx, routes, routes.leaders[nearest])
 		}
-		for {
-			woken, ok := s.wait(ctx, rc.caller, keys, deadline, routes.stale)
-			if !ok {
-				break
-			}
-			_, err := rc.ask(ctx, woken.leader)
-			if woken.done(len(rc.leased) > 0); len(rc.leased) > 0 || err != nil && !call.Retryable(err) {
+		draining := isClosed(rc.caller.Draining)
+		mayWait := time.Now().Before(deadline) && !draining
+		switch {
+		case rc.hasRecords() || isPermanent(err):
+			return err
+		case mayWait || knownIdle:
+			if err := rc.waitInLines(ctx, routes, keys, deadline); err != nil || rc.hasRecords() {
 				return err
 			}
+		case err == nil:
+			return nil
+		case time.Since(began) > leaderWait || draining:
+			return fmt.Errorf("%w: %v", topology.ErrUnavailable, err) // a lease without a worker expires
+		default:
+			wait.Sleep(ctx, 50*time.Millisecond)
 		}
 	}
 	return ctx.Err()
 }
 
-// askAll asks the leaders in turn until one has records. Three requests in four start with this broker,
-// which saves a call for the receive and usually one for the ack. The others keep any leader's backlog
-// moving.
-func (rc *receiver) askAll(ctx context.Context, r *routes) (failure error) {
-	turn, covered := rand.IntN(1<<30), 0
-	first := slices.Index(r.leaders, rc.s.cfg.Self)
-	if first < 0 {
-		first = turn
-	} else if turn%4 == 0 && len(r.leaders) > 1 {
-		first += 1 + turn/4%(len(r.leaders)-1)
-	}
-	for i := range r.leaders {
-		leader := r.leaders[(first+i)%len(r.leaders)]
-		if leader != rc.s.cfg.Self && !slices.Contains(rc.s.cfg.Cluster.Live(), leader) {
-			continue
+// waitInLines asks each leader that reports records, until it gets some or the wait ends. Its errors
+// are permanent.
+func (rc *receiver) waitInLines(ctx context.Context, r *routes, keys []lineKey, deadline time.Time) error {
+	for {
+		woken, ok := rc.s.wait(ctx, rc.caller, keys, deadline, r.stale)
+		if !ok {
+			return nil
 		}
-		led, err := rc.ask(ctx, leader)
-		if len(rc.leased) > 0 || err != nil && !call.Retryable(err) {
+		err := rc.ask(ctx, r, woken.leader)
+		woken.done(rc.hasRecords())
+		if rc.hasRecords() || isPermanent(err) {
 			return err
 		}
-		covered, failure = covered+led, cmp.Or(failure, err)
+	}
+}
+
+// askAll asks the leaders in turn until one has records.
+func (rc *receiver) askAll(ctx context.Context, r *routes) (failure error) {
+	s := rc.s
+	key := backlogKey{rc.Queue, rc.topic.ID}
+	first := s.backlogs.firstLeader(key, r.leaders)
+	covered := 0
+	for i := range r.leaders {
+		leader := r.leaders[(first+i)%len(r.leaders)]
+		if leader != s.cfg.Self && !slices.Contains(s.cfg.Cluster.Live(), leader) {
+			continue
+		}
+		err := rc.ask(ctx, r, leader)
+		if isPermanent(err) {
+			return err
+		}
+		if len(r.leaders) > 1 {
+			s.backlogs.observe(key, leader, headOf(rc.last.Partitions))
+		}
+		if rc.hasRecords() {
+			return nil
+		}
+		covered += rc.last.Led
+		failure = cmp.Or(failure, err)
 	}
 	if covered < rc.topic.Partitions {
 		return cmp.Or(failure, errLeaderless)
@@ -136,21 +191,32 @@ func (rc *receiver) askAll(ctx context.Context, r *routes) (failure error) {
 	return failure
 }
 
-// ask asks one leader, and returns how many partitions it has examined. The call outlasts the worker's
-// connection, so that its leases can be released.
-func (rc *receiver) ask(ctx context.Context, leader topology.Ordinal) (led int, _ error) {
+// ask asks one leader, and sets rc.last. The call outlasts the worker's connection, so that its leases
+// can be released.
+func (rc *receiver) ask(ctx context.Context, routes *routes, leader topology.Ordinal) error {
+	rc.last = leaseResult{}
 	memory, err := rc.s.reserve(ctx)
 	if err != nil {
-		return 0, err
+		return err
 	}
+	ctx = context.WithoutCancel(ctx)
+	rc.memory = memory
+	rc.leaseID = newLeaseID()
 	r := leaseRequest{
-		Queue: rc.Queue, topicRef: topicRef{rc.Topic, rc.topic.ID}, Principal: rc.caller.Principal, ID: newLeaseID(),
-		Lease: rc.Lease, MaxRecords: rc.MaxRecords, MaxBytes: memory.ResponseBytes(rc.MaxBytes),
+		Queue: rc.Queue, topicRef: topicRef{rc.Topic, rc.topic.ID}, Principal: rc.caller.Principal, ID: rc.leaseID,
+		Lease: rc.Lease, MaxRecords: rc.MaxRecords, MaxBytes: memory.ResponseBytes(rc.MaxBytes), MustExist: rc.MustExist,
 	}
-	result, err := rc.s.lease.At(context.WithoutCancel(ctx), leader, r)
-	memory.Resize(batchBytes(result.Partitions))
-	rc.lease, rc.leased, rc.memory, rc.paused = r.ID, result.Partitions, memory, result.Paused
-	return result.Led, err
+	if len(rc.acks.unsent) > 0 {
+		rc.last, err = rc.leaseWithAcks(ctx, routes, leader, r)
+	} else {
+		rc.last, err = rc.s.lease.At(ctx, leader, r)
+	}
+	memory.Resize(batchBytes(rc.last.Partitions))
+	rc.created = cmp.Or(rc.created, rc.last.Created)
+	if err == nil && rc.last.Led > 0 {
+		rc.MustExist = true // if the queue is missing from now on, someone has removed it (Q8)
+	}
+	return err
 }
 
 // reserve admits a request for leased batches, which the caller then resizes to what it got. It uses
@@ -165,10 +231,10 @@ func (s *Service) reserve(ctx context.Context) (memory *fetch.Reservation, _ err
 
 // receipts returns the receipts of the leased records, in the order of the response.
 func (rc *receiver) receipts() (list []receipt) {
-	for _, p := range rc.leased {
+	for _, p := range rc.last.Partitions {
 		for _, run := range p.Runs {
 			for offset := run.From; offset < run.To; offset++ {
-				list = append(list, receipt{rc.topic.Log(p.Partition), ledger.Ref{Offset: offset, Lease: rc.lease}})
+				list = append(list, receipt{rc.topic.Log(p.Partition), ledger.Ref{Offset: offset, Lease: rc.leaseID}})
 			}
 		}
 	}
@@ -193,7 +259,7 @@ func (rc *receiver) encode(ctx context.Context) (response *fetch.Response, count
 }
 
 func (rc *receiver) fill(response *fetch.Response, work *fetch.Scratch) (count int, _ error) {
-	for _, p := range rc.leased {
+	for _, p := range rc.last.Partitions {
 		runs := p.Runs
 		for _, batch := range p.Batches {
 			h, err := recordbatch.ParseHeader(batch)
@@ -217,7 +283,7 @@ func (rc *receiver) fill(response *fetch.Response, work *fetch.Scratch) (count i
 				}
 				response.Append(&core.RecordRun{
 					Topic: &rc.topic, Partition: p.Partition, Version: h.Version, Records: records[i : i+1], Deliveries: runs[0].Deliveries,
-					Receipt: receipt{rc.topic.Log(p.Partition), ledger.Ref{Offset: offset, Lease: rc.lease}}.encode(rc.Queue),
+					Receipt: receipt{rc.topic.Log(p.Partition), ledger.Ref{Offset: offset, Lease: rc.leaseID}}.encode(rc.Queue),
 				})
 				count++
 			}
@@ -232,48 +298,4 @@ func (rc *receiver) release(ctx context.Context, sent int) {
 		r := settleRequest{Queue: rc.Queue, Settlement: core.Settlement{Verdict: core.VerdictRelease}}
 		_, _ = rc.s.settleAll(context.WithoutCancel(ctx), call.Idempotent, r, rest) // otherwise they expire
 	}
-}
-
-type leaseRequest struct {
-	Queue string `json:"queue"`
-	topicRef
-	Principal  string        `json:"principal,omitempty"`
-	ID         uint64        `json:"leaseId"`
-	Lease      time.Duration `json:"lease,omitempty"`
-	MaxRecords int           `json:"maxRecords"`
-	MaxBytes   int           `json:"maxBytes"`
-}
-
-type leaseResult struct {
-	Partitions []core.PartitionLease `json:"partitions,omitempty"`
-	Led        int                   `json:"led"` // partitions of the topic
-	Paused     bool                  `json:"paused,omitempty"`
-}
-
-// handleLease leases records of the partitions that this broker leads. It fails only without records.
-func (s *Service) handleLease(ctx context.Context, r leaseRequest) (result leaseResult, failure error) {
-	t, err := s.topic(ctx, r.topicRef)
-	if err != nil {
-		return result, err
-	}
-	tk := &take{
-		s: s, caller: core.Caller{Principal: r.Principal}, queue: r.Queue, holder: core.LeaseHolder{ID: r.ID}, lease: r.Lease, create: true,
-		records: r.MaxRecords, bytes: r.MaxBytes,
-	}
-	ctx = core.WithCaller(ctx, tk.caller)
-	routes, f := s.feeds.get(t, r.Queue)
-	for _, p := range f.marked() {
-		l := &core.PartitionLease{Partition: p}
-		tk.from(ctx, t, f, l)
-		if failure = cmp.Or(l.Err, failure); tk.isFull() || l.Err != nil && (len(tk.leased) > 0 || ctx.Err() != nil || !call.Retryable(l.Err)) {
-			break
-		}
-	}
-	if result.Partitions, err = tk.finish(ctx); len(result.Partitions) > 0 {
-		return result, nil
-	}
-	if failure = cmp.Or(err, failure); errors.Is(failure, context.Canceled) {
-		failure = topology.ErrUnavailable
-	}
-	return leaseResult{Led: routes.led, Paused: f.paused.Load()}, failure
 }

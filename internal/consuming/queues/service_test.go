@@ -131,6 +131,14 @@ func TestRetryAndDeadLetter(t *testing.T) {
 	}
 }
 
+func TestReceiptFromBeforeARestoreIsLost(t *testing.T) {
+	f := start(t, 1)
+	f.receive()
+	if err := f.settle(core.Settlement{}, job{receipt: queues.ReceiptOfUnknownTopic("q")}); !errors.Is(err, core.ErrLeaseLost) {
+		t.Fatal(err)
+	}
+}
+
 func TestFailedResponseCountsNoDelivery(t *testing.T) {
 	f := start(t, 1)
 	f.add(0, "a")
@@ -301,5 +309,9 @@ func TestGroupRoutesShowShareMembers(t *testing.T) {
 	f.Do("GET /v1/groups/q", "", &detail)
 	if len(list.Groups) != 1 || list.Groups[0].Members != 1 || len(detail.Members) != 1 || detail.Members[0].ID != "m" {
 		t.Errorf("list %+v, members %+v", list, detail.Members)
+	}
+	removal := core.QueueChange{Name: "q", Topics: &[]string{}}
+	if _, _, err := f.Core.Queues.ChangeQueue(t.Context(), core.Caller{}, removal); !errors.Is(err, core.ErrQueueInUse) {
+		t.Errorf("removing a member's topic gave %v", err)
 	}
 }

@@ -6,9 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"time"
 	"unicode/utf8"
 
+	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/consuming/queues/catalog"
 	"github.com/skeinmq/skein/internal/consuming/queues/ledger"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -20,6 +23,11 @@ func (s *Service) Settle(ctx context.Context, _ core.Caller, r core.SettleReques
 	receipts, err := parseReceipts(r.Queue, r.Receipts, core.MaxReceipts)
 	if err = cmp.Or(s.check(r.Queue), err, checkSettlement(&r.Settlement)); err != nil {
 		return nil, err
+	}
+	if r.Verdict == core.VerdictReserve {
+		if err := topology.RequireLevel(s.cfg.FeatureLevel(), topology.Level6, "started=false"); err != nil {
+			return nil, err
+		}
 	}
 	indexes, err := s.settleAll(ctx, call.Idempotent, settleRequest{Queue: r.Queue, Settlement: r.Settlement}, receipts)
 	if err != nil {
@@ -39,7 +47,7 @@ func checkSettlement(s *core.Settlement) error {
 	case len(s.Reason) > core.MaxNackReason || !utf8.ValidString(s.Reason):
 		return fmt.Errorf("%w reason: %d bytes long; must be valid UTF-8 of at most %d bytes", topology.ErrInvalid, len(s.Reason), core.MaxNackReason)
 	case s.Delay == nil:
-	case s.Verdict == core.VerdictExtend:
+	case s.Verdict == core.VerdictExtend, s.Verdict == core.VerdictReserve:
 		return topology.CheckLease(*s.Delay)
 	case *s.Delay < 0 || *s.Delay > time.Duration(topology.MaxRetryDelay):
 		return fmt.Errorf("%w delay %s: must be between 0s and %s", topology.ErrInvalid, topology.Duration(*s.Delay), topology.MaxRetryDelay)
@@ -65,20 +73,44 @@ type partitionRefs struct {
 	indexes []int // of Refs among the request's receipts
 }
 
-// groupReceipts groups receipts by partition. Those of deleted topics are lost.
-func (s *Service) groupReceipts(receipts []receipt) (groups []*partitionRefs, lost []int, _ error) {
+// receiptTopic returns the topic of a receipt, or nil if its leases are lost. An unknown ID is that of a
+// new topic, or of one from before a restore. The queue's definition tells them apart.
+func (s *Service) receiptTopic(ctx context.Context, id uuid.UUID, definition func() (*catalog.Definition, error)) (*topology.Topic, error) {
+	ref := topicRef{TopicID: id}
+	if _, known := s.cfg.Topics.ByID(id); !known && !s.cfg.TopicDeleted(id) {
+		d, err := definition()
+		if errors.Is(err, topology.ErrUnknownGroup) {
+			return nil, nil
+		} else if err != nil {
+			return nil, err
+		}
+		if i := slices.IndexFunc(d.Subscriptions, func(sub catalog.Subscription) bool { return sub.ID == id }); i >= 0 {
+			ref.Topic = d.Subscriptions[i].Topic
+		}
+	}
+	t, err := s.topic(ctx, ref)
+	if errors.Is(err, topology.ErrUnknownTopic) {
+		return nil, nil
+	}
+	return t, err
+}
+
+// groupReceipts groups receipts by partition. Those of topics that no longer exist are lost.
+func (s *Service) groupReceipts(ctx context.Context, queue string, receipts []receipt) (groups []*partitionRefs, lost []int, _ error) {
+	definition := sync.OnceValues(func() (*catalog.Definition, error) { return s.definition(ctx, queue) })
 	byLog := map[topology.LogID]*partitionRefs{}
 	for i, r := range receipts {
 		g := byLog[r.log]
 		if g == nil {
-			t, ok := s.cfg.Topics.ByID(r.log.Topic)
-			if !ok && !s.cfg.TopicDeleted(r.log.Topic) {
-				return nil, nil, fmt.Errorf("%w: this broker does not know the topic of a receipt", topology.ErrUnavailable)
-			} else if !ok || t.ID != r.log.Topic || !t.Layout().Places(r.log.Partition) {
+			t, err := s.receiptTopic(ctx, r.log.Topic, definition)
+			if err != nil {
+				return nil, nil, err
+			}
+			if t == nil || !t.Layout().Places(r.log.Partition) {
 				lost = append(lost, i)
 				continue
 			}
-			g = &partitionRefs{topicRef: topicRef{t.Name, t.ID}, Partition: r.log.Partition, topic: &t}
+			g = &partitionRefs{topicRef: topicRef{t.Name, t.ID}, Partition: r.log.Partition, topic: t}
 			byLog[r.log], groups = g, append(groups, g)
 		}
 		g.Refs, g.indexes = append(g.Refs, r.Ref), append(g.indexes, i)
@@ -95,7 +127,7 @@ func (s *Service) settleAll(ctx context.Context, kind call.Kind, r settleRequest
 	grouped, applied := false, false
 	err := call.Retry(ctx, kind, leaderWait, func(bool) (failure error) {
 		if !grouped {
-			if left, lost, failure = s.groupReceipts(receipts); failure != nil {
+			if left, lost, failure = s.groupReceipts(ctx, r.Queue, receipts); failure != nil {
 				return failure
 			}
 		}

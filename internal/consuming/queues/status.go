@@ -20,6 +20,7 @@ const statusReadTime = time.Second
 // Led is a queue on the partitions of one topic that this broker serves.
 type Led struct {
 	Queue      topology.Queue // without Topics
+	PushOwner  *core.PushOwner
 	Topic      topology.Topic
 	Partitions []topology.Partition // sorted
 }
@@ -39,6 +40,7 @@ func (s *Service) Led() (list []Led) {
 			}
 			if index[key] = i; d.Revision > revisions[i] {
 				list[i].Queue, revisions[i] = d.Queue, d.Revision
+				list[i].PushOwner = d.PushOwner
 			}
 			list[i].Partitions = append(list[i].Partitions, pt.log.Partition)
 		}
@@ -90,7 +92,7 @@ func (s *Service) progress(ctx context.Context, name string, visit func(*ledger.
 				status.Topic, status.Partition, status.LastReceive = t.Name, p, lastReceive.UTC()
 				s.describeRetention(pt, t, &status)
 				if q.Push != "" && s.cfg.PushStatus != nil {
-					status.PushStatus = s.cfg.PushStatus(q.Queue, t.Name)
+					status.PushStatus = s.cfg.PushStatus(q.Queue, q.PushOwner, t.Name)
 				}
 				after = visit(q, status)
 			}))

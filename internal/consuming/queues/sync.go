@@ -26,7 +26,7 @@ type defineRequest struct {
 
 func newDefineRequest(d *catalog.Definition, sub *catalog.Subscription, dropped bool) defineRequest {
 	r := defineRequest{
-		topicRef: topicRef{sub.Topic, sub.ID}, Definition: ledger.Definition{Queue: d.Queue, Revision: d.Revision},
+		topicRef: topicRef{sub.Topic, sub.ID}, Definition: ledger.Definition{Queue: d.Queue, Revision: d.Revision, PushOwner: d.PushOwner},
 		Starts: map[topology.Partition]catalog.Start{},
 	}
 	if r.Definition.Topics = nil; dropped {
@@ -86,6 +86,7 @@ func (s *Service) handleDefine(ctx context.Context, r defineRequest) (none call.
 	var rejected error
 	for p, start := range r.Starts {
 		d := r.Definition
+		d.Skip = start.Skip
 		d.Reset, d.Start = start.Reset, max(start.Offset, s.cfg.Records.Info(t.Log(p)).Start)
 		changes = append(changes, s.submitTo(ctx, t, p, d.Name, func(m *ledger.Machine, _ *ledger.Queue) {
 			if m.Define(time.Now(), &d); r.Restored[p] != nil {
@@ -98,26 +99,38 @@ func (s *Service) handleDefine(ctx context.Context, r defineRequest) (none call.
 
 // pull gets a queue's definition for the partitions of t that this broker leads. A leader never guesses
 // where a queue starts (Q8).
-func (s *Service) pull(ctx context.Context, c core.Caller, t *topology.Topic, queue string, create bool) error {
-	_, err, _ := s.pulls.Do(fmt.Sprint(t.ID, create, queue), func() (any, error) { return nil, s.pullNow(ctx, c, t, queue, create) })
-	return err
+func (s *Service) pull(ctx context.Context, c core.Caller, t *topology.Topic, queue string, create bool) (created core.QueueCreation, _ error) {
+	_, err, _ := s.pulls.Do(fmt.Sprint(t.ID, create, queue), func() (any, error) {
+		if !create {
+			return nil, s.pullExisting(ctx, t, queue)
+		}
+		change := core.QueueChange{Name: queue, Mode: core.QueueEnsure, AddTopics: []string{t.Name}}
+		result, err := s.submitChange(ctx, changeRequest{QueueChange: change, Principal: c.Principal, Pull: true})
+		switch {
+		case err != nil:
+			return nil, err
+		case result.Created:
+			created = core.CreatedQueue
+		case result.Subscribed:
+			created = core.CreatedSubscription
+		}
+		return nil, s.applyPulled(ctx, t, result.Definition)
+	})
+	return created, err
 }
 
-func (s *Service) pullNow(ctx context.Context, c core.Caller, t *topology.Topic, queue string, create bool) (err error) {
-	var found changeResult
-	if create {
-		change := core.QueueChange{Name: queue, Mode: core.QueueEnsure, AddTopics: []string{t.Name}}
-		found, err = s.submitChange(ctx, changeRequest{QueueChange: change, Principal: c.Principal, Pull: true})
-	} else {
-		found.Definition, err = s.definition(ctx, queue)
-	}
+func (s *Service) pullExisting(ctx context.Context, t *topology.Topic, queue string) error {
+	d, err := s.definition(ctx, queue)
 	if err != nil {
 		return err
 	}
-	d := found.Definition
+	return s.applyPulled(ctx, t, d)
+}
+
+func (s *Service) applyPulled(ctx context.Context, t *topology.Topic, d *catalog.Definition) error {
 	i := slices.Index(d.Topics, t.Name)
 	if i < 0 {
-		return fmt.Errorf("%w: queue %q does not read topic %q", topology.ErrUnknownGroup, queue, t.Name)
+		return fmt.Errorf("%w: queue %q does not read topic %q", topology.ErrUnknownGroup, d.Name, t.Name)
 	} else if d.Subscriptions[i].ID != t.ID {
 		return errOutdated
 	}
@@ -152,7 +165,7 @@ func (s *Service) audit(ctx context.Context) {
 			key := lineKey{queue: d.Name, topicRef: topicRef{t.Name, t.ID}}
 			err, done := checked[key]
 			if !done {
-				if err = s.pullNow(ctx, core.Caller{}, &t, d.Name, false); errors.Is(err, topology.ErrUnknownGroup) {
+				if err = s.pullExisting(ctx, &t, d.Name); errors.Is(err, topology.ErrUnknownGroup) {
 					deleted := &catalog.Definition{Queue: d.Queue, Revision: d.Revision + 1} // at most that of the deletion
 					err = s.defineLed(ctx, &t, deleted, &catalog.Subscription{Topic: t.Name, ID: t.ID}, true)
 				}

@@ -27,6 +27,8 @@ type take struct {
 
 	records, bytes int // that may still be taken
 	leased         []leasedPartition
+	suspect        bool // the only leased record is one
+	created        core.QueueCreation
 }
 
 type leasedPartition struct {
@@ -34,7 +36,7 @@ type leasedPartition struct {
 	stored pending
 }
 
-func (tk *take) isFull() bool { return tk.records <= 0 || tk.bytes <= 0 }
+func (tk *take) isFull() bool { return tk.records <= 0 || tk.bytes <= 0 || tk.suspect }
 
 // from leases the ready records of a partition if its feed marks it, and fills in result.
 func (tk *take) from(ctx context.Context, t *topology.Topic, f *feed, result *core.PartitionLease) {
@@ -50,9 +52,15 @@ func (tk *take) from(ctx context.Context, t *topology.Topic, f *feed, result *co
 	if !errors.Is(result.Err, errNoQueue) {
 		return
 	}
-	if result.Err = tk.s.pull(ctx, tk.caller, t, tk.queue, tk.create); result.Err != nil {
+	created, err := tk.s.pull(ctx, tk.caller, t, tk.queue, tk.create)
+	tk.created = cmp.Or(tk.created, created)
+	if err != nil {
+		result.Err = err
 		tk.s.feeds.drop(t.ID, tk.queue)
-	} else if result.Err = tk.tryFrom(ctx, t, f, mark, result); errors.Is(result.Err, errNoQueue) {
+		return
+	}
+	result.Err = tk.tryFrom(ctx, t, f, mark, result)
+	if errors.Is(result.Err, errNoQueue) {
 		result.Err = errOutdated
 	}
 }
@@ -77,7 +85,12 @@ func (tk *take) tryFrom(ctx context.Context, t *topology.Topic, f *feed, mark ui
 		}
 		f.paused.Store(plan.Paused)
 		f.visited(result.Partition, mark, time.Duration(plan.Lease), idle)
-		if result.Lease = cmp.Or(tk.lease, time.Duration(plan.Lease)); len(plan.Ready) == 0 || plan.Alone && len(tk.leased) > 0 {
+		result.Lease = cmp.Or(tk.lease, time.Duration(plan.Lease))
+		if len(plan.Ready) == 0 {
+			return nil
+		}
+		if plan.Alone && len(tk.leased) > 0 {
+			f.passOver(result.Partition)
 			return nil
 		}
 		g := &ledger.Grant{Reset: plan.Reset, Holder: tk.holder, Lease: tk.lease}
@@ -85,6 +98,9 @@ func (tk *take) tryFrom(ctx context.Context, t *topology.Topic, f *feed, mark ui
 		if none := len(g.Offsets)+len(g.Gone) == 0; none && errors.Is(err, errNotStored) {
 			g.Unreadable = plan.Ready[:1] // the archive must not hold up later records (A6)
 		} else if none {
+			if err == nil { // the record does not fit
+				f.passOver(result.Partition)
+			}
 			return err
 		}
 		stored := pt.submit(ctx, tk.queue, func(_ *ledger.Machine, q *ledger.Queue) {
@@ -98,10 +114,11 @@ func (tk *take) tryFrom(ctx context.Context, t *topology.Topic, f *feed, mark ui
 			}
 			continue
 		}
-		result.Batches, tk.leased = batches, append(tk.leased, leasedPartition{result, stored})
-		if tk.records, tk.bytes = tk.records-len(g.Offsets), tk.bytes-size; plan.Alone {
-			tk.records = 0
-		}
+		result.Batches = batches
+		tk.leased = append(tk.leased, leasedPartition{result, stored})
+		tk.records -= len(g.Offsets)
+		tk.bytes -= size
+		tk.suspect = plan.Alone
 		return nil
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/skeinmq/skein/internal/base/fair"
 	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -21,13 +22,18 @@ import (
 //  2. The pump wakes that many receivers, the longest waiting first, and each asks that leader.
 //  3. When they have their responses, the pump calls again.
 //
-// A record therefore wakes one receiver per broker, however many are waiting.
+// A record therefore wakes one receiver per broker, however many are waiting. Each call to another
+// broker is charged to the principal that started its line. Beyond that principal's share, the line polls.
 
 const (
 	// awaitTime is how long a leader keeps a pump's call.
 	awaitTime = 10 * time.Second
 	// recheckInterval applies to a partition that is blocked by something that marks no feed.
 	recheckInterval = 100 * time.Millisecond
+	// maxAwaitCalls limits the calls that this broker keeps at others.
+	maxAwaitCalls = 16384
+	// pollInterval applies to a line that may not keep a call.
+	pollInterval = 2 * time.Second
 )
 
 type lineKey struct {
@@ -37,11 +43,14 @@ type lineKey struct {
 }
 
 type line struct {
-	waiters  list.List // of *waiter
-	awaiting bool      // the pump has no sign of a ready record
+	principal string    // of its first waiter
+	waiters   list.List // of *waiter
+	awaiting  bool      // the pump has no sign of a ready record
 }
 
 type lineSet struct {
+	calls *fair.Pool
+
 	mu    sync.Mutex
 	byKey map[lineKey]*line
 }
@@ -88,7 +97,7 @@ func (s *Service) wait(ctx context.Context, c core.Caller, keys []lineKey, deadl
 	for _, key := range keys {
 		l := s.lines.byKey[key]
 		if l == nil {
-			l = new(line)
+			l = &line{principal: c.Principal}
 			s.lines.byKey[key] = l
 			s.tasks.start(func(ctx context.Context) { s.pump(ctx, key, l) })
 		}
@@ -125,7 +134,7 @@ func (s *Service) pump(ctx context.Context, key lineKey, l *line) {
 		}
 		s.lines.mu.Unlock()
 		began := time.Now()
-		n, err := s.await.At(ctx, key.leader, awaitRequest{key.queue, key.topicRef, want})
+		n, err := s.awaitRecords(ctx, key, l.principal, want)
 		if call.Retryable(err) {
 			n = 1 // the receiver's own call reports the error
 		} else if err != nil {
@@ -139,6 +148,19 @@ func (s *Service) pump(ctx context.Context, key lineKey, l *line) {
 			wait.Sleep(ctx, backoff.Next(0))
 		}
 	}
+}
+
+// awaitRecords returns how many receivers of a line should ask its leader.
+func (s *Service) awaitRecords(ctx context.Context, key lineKey, principal string, want int) (int, error) {
+	if key.leader != s.cfg.Self {
+		share := s.lines.calls.Lease(principal)
+		defer share.Release()
+		if share.Grow(1) != nil {
+			wait.Sleep(ctx, pollInterval)
+			return want, nil
+		}
+	}
+	return s.await.At(ctx, key.leader, awaitRequest{key.queue, key.topicRef, want})
 }
 
 // wake wakes n receivers, waits for their attempts, and reports whether any got records.
@@ -186,7 +208,7 @@ func (s *Service) handleAwait(ctx context.Context, r awaitRequest) (ready int, _
 			case errors.Is(err, errScanning):
 				recheck = 0
 			case errors.Is(err, errNoQueue):
-				return 1, nil // a receiver may create it
+				return r.Want, nil // each receiver finds out whether it was removed
 			case !idle:
 				recheck = min(recheck, recheckInterval)
 			}

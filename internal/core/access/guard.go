@@ -27,6 +27,8 @@ type Config struct {
 	FeatureLevel func() topology.FeatureLevel
 	// TopicName returns the name of the topic with an ID, or "" if this broker knows none.
 	TopicName func(id uuid.UUID) string
+	// IsUser reports whether a principal has an account in this cluster. If it is nil, none has.
+	IsUser func(principal string) bool
 	// Audit receives the audit log, regardless of its level.
 	Audit zerolog.Logger
 }

@@ -64,7 +64,7 @@ func (w queues) ChangeQueue(ctx context.Context, c core.Caller, r core.QueueChan
 }
 
 // authorizeTopics requires read on the topics that a change names. One that replaces the queue's topics,
-// or sends their records elsewhere, requires it on all of them.
+// sends their records elsewhere or resumes a push requires it on all of them. It sets r.PushOwner.
 func (w queues) authorizeTopics(ctx context.Context, c core.Caller, r *core.QueueChange) error {
 	named := slices.Concat(r.AddTopics, r.RemoveTopics)
 	if r.Topics != nil {
@@ -84,12 +84,22 @@ func (w queues) authorizeTopics(ctx context.Context, c core.Caller, r *core.Queu
 		if err := w.g.authorizeDeadLetters(ctx, c, w.topics, letters); err != nil {
 			return err
 		}
-	} else if push == "" && r.Topics == nil {
+	}
+	if push != "" {
+		r.PushOwner = w.g.pushOwner(c)
+	}
+	redirects := letters != "" || push != "" || r.Topics != nil
+	paused, setsPaused := targets["paused"]
+	resumes := setsPaused && paused != true // null resumes too
+	if !redirects && !resumes {
 		return nil
 	}
 	q, err := w.next.FindQueue(ctx, c, r.Name)
 	if err != nil && !errors.Is(err, topology.ErrUnknownGroup) {
 		return err
+	}
+	if !redirects && q.Push == "" {
+		return nil // each worker needs read itself
 	}
 	return w.g.authorizeSources(c, r.Name, q.Topics)
 }

@@ -46,6 +46,11 @@ type PositionChange struct {
 	From      *Offset   `json:"from"` // nil if there was no committed offset
 	To        Offset    `json:"to"`
 	Requested *Offset   `json:"requested,omitempty"` // set if the target was outside the log and To was clamped
+
+	// For a queue, these are upper bounds of the jobs that the seek affects.
+	MaxSkipped        int64 `json:"maxSkipped,omitempty"`        // unsettled ones that never run
+	MaxSkippedDelayed int64 `json:"maxSkippedDelayed,omitempty"` // those of them that are delayed
+	MaxRepeated       int64 `json:"maxRepeated,omitempty"`       // finished ones that run again
 }
 
 // Warnings describes how the changes that r caused may differ from what the user meant.
@@ -65,6 +70,23 @@ func (r *SeekRequest) Warnings(changes []PositionChange) (warnings []string) {
 	}
 	if warning := units.TimeWarning(r.Time); warning != "" {
 		warnings = append(warnings, warning)
+	}
+	return append(warnings, jobWarnings(changes)...)
+}
+
+// jobWarnings describes what a seek does to the jobs of a queue.
+func jobWarnings(changes []PositionChange) (warnings []string) {
+	var skipped, delayed, repeated int64
+	for _, c := range changes {
+		skipped += c.MaxSkipped
+		delayed += c.MaxSkippedDelayed
+		repeated += c.MaxRepeated
+	}
+	if skipped > 0 {
+		warnings = append(warnings, fmt.Sprintf("unfinished jobs that the seek drops: up to %d, including up to %d delayed", skipped, delayed))
+	}
+	if repeated > 0 {
+		warnings = append(warnings, fmt.Sprintf("finished jobs that the seek runs again: up to %d", repeated))
 	}
 	return warnings
 }

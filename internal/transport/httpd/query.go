@@ -77,6 +77,9 @@ func resolveQuery(w http.ResponseWriter, r *http.Request, names []string) *http.
 
 // isList reports whether a parameter of r may be repeated.
 func isList(r *http.Request, name string) bool {
+	if name == "ack" {
+		return strings.HasPrefix(r.URL.Path, "/v1/queues/")
+	}
 	return slices.Contains([]string{"topic", "ahead", "header", "keepHeaders", "receipt"}, name) || name == "partition" && r.Pattern == streamPath ||
 		(name == "key" || name == "value") && strings.HasPrefix(r.URL.Path, "/registry/")
 }

@@ -24,6 +24,7 @@ const (
 	ReasonShuttingDown = "shutting-down"
 	ReasonDiskFull     = "disk-full"
 	ReasonBacklogFull  = "backlog-full"
+	ReasonUnknownTopic = "unknown-topic"
 
 	ReasonUnauthenticated = "unauthenticated"
 	ReasonForbidden       = "forbidden"
@@ -141,7 +142,10 @@ func RefuseError(w http.ResponseWriter, err error) {
 		RefuseRetry(w, http.StatusTooManyRequests, detail, throttled.RetryAfter, ReasonThrottled)
 	case errors.Is(err, topology.ErrInvalid):
 		Refuse(w, http.StatusBadRequest, detail)
-	case errors.Is(err, topology.ErrUnknownTopic), errors.Is(err, topology.ErrUnknownGroup), errors.Is(err, topology.ErrNotFound):
+	case errors.Is(err, topology.ErrUnknownTopic):
+		w.Header().Set(ReasonHeader, ReasonUnknownTopic)
+		Refuse(w, http.StatusNotFound, detail)
+	case errors.Is(err, topology.ErrUnknownGroup), errors.Is(err, topology.ErrNotFound):
 		Refuse(w, http.StatusNotFound, detail)
 	case errors.Is(err, topology.ErrGone):
 		Refuse(w, http.StatusGone, detail)

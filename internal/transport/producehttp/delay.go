@@ -2,11 +2,13 @@ package producehttp
 
 import (
 	"fmt"
+	"slices"
 	"strconv"
 	"time"
 
 	"github.com/skeinmq/skein/internal/base/units"
 	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/transport/httpd"
 )
@@ -44,4 +46,25 @@ func (r *request) setDelay(name, value string) error {
 	r.Delay = new(time.Until(t))
 	ms := t.Add(time.Millisecond - 1).UnixMilli() // rounded up, so that it is never early
 	return r.insertHeader(len(r.headers), topology.HeaderDeliverAt, strconv.FormatInt(ms, 10))
+}
+
+const warningDelay = "a record is not delayed, because its header is invalid: " +
+	"skein-delay takes a duration such as 10m, and skein-deliver-at an RFC 3339 time or Unix milliseconds"
+
+// checkDelayHeaders warns, once for a request, about a delay that queues would ignore.
+func (r *request) checkDelayHeaders(headers []recordbatch.RecordHeader) {
+	if slices.ContainsFunc(headers, isInvalidDelay) && !slices.Contains(r.warnings, warningDelay) {
+		r.warn(warningDelay)
+	}
+}
+
+func isInvalidDelay(h recordbatch.RecordHeader) bool {
+	switch h.Key {
+	case topology.HeaderDelay:
+		_, err := units.ParseDurationOrMillis(string(h.Value))
+		return err != nil
+	case topology.HeaderDeliverAt:
+		return topology.DelayEnd(h.Key, h.Value, 0) == 0
+	}
+	return false
 }

@@ -164,5 +164,6 @@ func (r *request) insertHeader(at int, name, value string) error {
 		return core.Invalid("request: more than %d record headers", recordjson.MaxHeaders)
 	}
 	r.headers = slices.Insert(r.headers, at, recordbatch.RecordHeader{Key: name, Value: []byte(value)})
+	r.checkDelayHeaders(r.headers[at : at+1])
 	return nil
 }

@@ -61,6 +61,7 @@ func (r *request) decodeJSONRecords(to core.RecordSink, like recordbatch.Record,
 			warned = r.checkTimestamp(rec.Timestamp, time.Millisecond)
 		}
 		r.preferOwnTrace(&rec)
+		r.checkDelayHeaders(rec.Headers)
 		err := r.addChecked(to, &rec, limit)
 		if r.decoded++; to.Discarding() {
 			r.decoder.Reset()

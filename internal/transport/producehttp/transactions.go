@@ -1,6 +1,7 @@
 package producehttp
 
 import (
+	"bytes"
 	"crypto/sha256"
 	"encoding/json"
 	"errors"
@@ -22,7 +23,7 @@ func (p *Handler) RegisterTransactions(r *httpd.Router, outbox core.Outbox) {
 	limited := &Handler{cfg: p.cfg}
 	limited.cfg.MaxRequestBytes = min(p.cfg.MaxRequestBytes, core.MaxOutboxBytes)
 	r.HandleFunc("POST /v1/transactions", func(w http.ResponseWriter, hr *http.Request) {
-		result, err := limited.transact(hr, outbox)
+		result, err := limited.transact(w, hr, outbox)
 		if errors.Is(err, core.ErrKeyReused) {
 			httpd.Refuse(w, http.StatusUnprocessableEntity, "the Idempotency-Key or the acknowledgement belongs to a transaction with other content")
 			return
@@ -55,7 +56,7 @@ func (p *Handler) RegisterTransactions(r *httpd.Router, outbox core.Outbox) {
 	})
 }
 
-func (p *Handler) transact(hr *http.Request, outbox core.Outbox) (none core.OutboxResult, _ error) {
+func (p *Handler) transact(w http.ResponseWriter, hr *http.Request, outbox core.Outbox) (none core.OutboxResult, _ error) {
 	caller, req := httpd.CallerOf(hr), newRequest()
 	req.share = p.cfg.Bodies.Lease(caller.Principal)
 	defer func() {
@@ -76,6 +77,11 @@ func (p *Handler) transact(hr *http.Request, outbox core.Outbox) (none core.Outb
 	}
 	if err := p.decodeText(req); err != nil {
 		return none, err
+	}
+	if in.Queue != "" && len(in.Receipts) == 0 {
+		if in.Receipts, err = req.cutReceipts(); err != nil {
+			return none, err
+		}
 	}
 	if err := p.decodeTransaction(req, in, p.transactionConverter(hr.Context(), caller, req, schemas)); err != nil {
 		// An earlier attempt may have committed before the schemas changed.
@@ -102,7 +108,23 @@ func (p *Handler) transact(hr *http.Request, outbox core.Outbox) (none core.Outb
 	}
 	sum.Write(req.body)
 	in.Digest, in.BodyBytes = [32]byte(sum.Sum(nil)), len(req.body)
+	req.addWarnings(w)
 	return outbox.Commit(hr.Context(), caller, in)
+}
+
+// cutReceipts removes the line with the receipts from the body. What remains is the body of the same
+// transaction with its receipts in the query, so either form can repeat the other.
+func (r *request) cutReceipts() ([]string, error) {
+	const maxLineBytes = 128 * core.MaxHeldReceipts
+	line, records, _ := bytes.Cut(r.body, []byte("\n"))
+	var fields map[string][]string
+	isValid := len(line) <= maxLineBytes && json.Unmarshal(line, &fields) == nil && len(fields) == 1
+	receipts := fields["receipts"]
+	if !isValid || len(receipts) == 0 || len(receipts) > core.MaxHeldReceipts {
+		return nil, core.Invalid(`request: with queue, pass receipt 1 to %d times, or start the body with the line {"receipts":["RECEIPT"]}`, core.MaxHeldReceipts)
+	}
+	r.body = r.body[:copy(r.body, records)] // the buffer is reused, so it keeps its start
+	return receipts, nil
 }
 
 // readTransaction parses the query and header fields of hr.
@@ -137,7 +159,7 @@ func (r *request) readTransaction(hr *http.Request, schemas transactionSchemas) 
 		}
 	}
 	if in.Queue, in.Receipts = query.Get("queue"), query["receipt"]; query.Has("queue") || query.Has("receipt") {
-		if len(query["queue"]) != 1 || len(in.Receipts) == 0 || len(in.Receipts) > core.MaxHeldReceipts || len(polls) > 0 {
+		if len(query["queue"]) != 1 || len(in.Receipts) > core.MaxHeldReceipts || len(polls) > 0 {
 			return nil, core.Invalid("query: pass queue once and receipt 1 to %d times, without consumerId and ack", core.MaxHeldReceipts)
 		}
 		if err := topology.CheckName("queue", in.Queue); err != nil {
@@ -177,6 +199,7 @@ func (p *Handler) decodeTransaction(req *request, in *core.OutboxRequest, conver
 	err := req.decoder.DecodeRouted(req.body, like, func(topic string, partition int32, rec recordbatch.Record) error {
 		req.decoded++
 		req.preferOwnTrace(&rec)
+		req.checkDelayHeaders(rec.Headers)
 		if err := convert(topic, &rec); err != nil {
 			return err
 		}

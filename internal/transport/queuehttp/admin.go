@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"net/http"
 	"strconv"
+	"strings"
 
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -53,6 +54,9 @@ func (a *API) change(w http.ResponseWriter, r *http.Request) error {
 	change.Settings, _ = json.Marshal(fields) // they were just decoded
 	queue, created, err := a.Queues.ChangeQueue(r.Context(), httpd.CallerOf(r), change)
 	fillLists(&queue)
+	if strings.EqualFold(fields.Text("deadLetterTopic"), "none") {
+		httpd.Warn(w, `deadLetterTopic "none" is the name of a topic; to drop dead jobs, set it to ""`)
+	}
 	if created && err == nil {
 		httpd.WriteJSON(w, http.StatusCreated, queue)
 		return nil

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"net/http"
 	"net/url"
+	"strconv"
 
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -21,31 +22,34 @@ type Reads interface {
 	WriteRecords(w http.ResponseWriter, r *http.Request, p core.Payload) (int, error)
 }
 
-// API serves the routes under /v1/queues. Both fields are required.
+// API serves the routes under /v1/queues. All fields are required.
 type API struct {
-	Queues core.Queues
-	Reads  Reads
+	Queues       core.Queues
+	Reads        Reads
+	FeatureLevel func() topology.FeatureLevel
 }
 
 // Register adds the routes to r.
 func (a *API) Register(r *httpd.Router) {
-	r.HandleFunc("POST /v1/queues/{queue}/receive", handle(a.receive))
-	r.HandleFunc("POST /v1/queues/{queue}/ack", handle(a.ack))
-	r.HandleFunc("POST /v1/queues/{queue}/nack", handle(a.nack))
-	r.HandleFunc("POST /v1/queues/{queue}/extend", handle(a.extend))
+	r.HandleFunc("POST /v1/queues/{queue}/receive", a.handle(a.receive))
+	r.HandleFunc("POST /v1/queues/{queue}/ack", a.handle(a.ack))
+	r.HandleFunc("POST /v1/queues/{queue}/nack", a.handle(a.nack))
+	r.HandleFunc("POST /v1/queues/{queue}/extend", a.handle(a.extend))
 
-	r.HandleFunc("GET /v1/queues", handle(a.list))
-	r.HandleFunc("GET /v1/queues/{queue}", handle(a.describe))
-	r.HandleFunc("PUT /v1/queues/{queue}", handle(a.change))
-	r.HandleFunc("PATCH /v1/queues/{queue}", handle(a.change))
-	r.HandleFunc("DELETE /v1/queues/{queue}", handle(a.delete))
-	r.HandleFunc("GET /v1/queues/{queue}/records", handle(a.entries))
+	r.HandleFunc("GET /v1/queues", a.handle(a.list))
+	r.HandleFunc("GET /v1/queues/{queue}", a.handle(a.describe))
+	r.HandleFunc("PUT /v1/queues/{queue}", a.handle(a.change))
+	r.HandleFunc("PATCH /v1/queues/{queue}", a.handle(a.change))
+	r.HandleFunc("DELETE /v1/queues/{queue}", a.handle(a.delete))
+	r.HandleFunc("GET /v1/queues/{queue}/records", a.handle(a.entries))
 }
 
-// handle writes the error of h as a problem.
-func handle(h func(http.ResponseWriter, *http.Request) error) http.HandlerFunc {
+// handle writes the error of h as a problem. The feature level tells a worker which options every
+// broker of the cluster accepts.
+func (a *API) handle(h func(http.ResponseWriter, *http.Request) error) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Cache-Control", "no-store")
+		w.Header().Set("Skein-Feature-Level", strconv.Itoa(int(a.FeatureLevel())))
 		switch err := h(w, r); {
 		case err == nil:
 		case errors.Is(err, topology.ErrUnknownGroup) && !errors.Is(err, topology.ErrOutcomeUnknown):

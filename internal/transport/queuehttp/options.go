@@ -12,6 +12,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/skeinmq/skein/internal/base/units"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/transport/httpd"
 )
@@ -19,8 +20,11 @@ import (
 // maxBodyBytes is enough for core.MaxReceipts receipts, or for core.MaxQueueTopics names.
 const maxBodyBytes = 512 << 10
 
-// receiptOption is the only option that may have several values.
-const receiptOption = "receipt"
+// These options may have several values. A JSON body has them as an array, under the plural name.
+const (
+	receiptOption = "receipt"
+	ackOption     = "ack"
+)
 
 // readOptions returns the options in the query and the body of a worker's request. It rejects any that
 // is unknown, empty or ambiguous: an ack that ignored "delay" or "dead" would discard a failed record.
@@ -45,7 +49,7 @@ func readOptions(w http.ResponseWriter, r *http.Request, names ...string) (url.V
 			return nil, core.Invalid("parameter %.40q: this request takes only %s; nothing was changed", name, strings.Join(names, ", "))
 		case name != "reason" && slices.Contains(values, ""):
 			return nil, core.Invalid("%s: must not be empty", name)
-		case name != receiptOption && len(slices.Compact(values)) > 1:
+		case name != receiptOption && name != ackOption && len(slices.Compact(values)) > 1:
 			return nil, core.Invalid("%s: must have one value", name)
 		case name == "wait", name == "delay":
 			if n, err := strconv.Atoi(values[0]); err == nil && 0 < n && n < 1000 {
@@ -76,12 +80,13 @@ func addBody(options url.Values, body []byte) error {
 	for name, value := range fields {
 		switch {
 		case string(value) == "null": // generated clients send it for a field that is not set
-		case name == "receipts":
+		case name == "receipts", name == "acks":
 			var receipts []string
 			if json.Unmarshal(value, &receipts) != nil {
-				return core.Invalid("receipts: must be an array of strings")
+				return core.Invalid("%s: must be an array of strings", name)
 			}
-			options[receiptOption] = append(options[receiptOption], receipts...)
+			option := strings.TrimSuffix(name, "s")
+			options[option] = append(options[option], receipts...)
 		default:
 			options.Add(name, fields.Text(name))
 		}
@@ -99,4 +104,16 @@ func parseDuration(options url.Values, name string) (*time.Duration, error) {
 		return nil, fmt.Errorf("%s: %w", name, err)
 	}
 	return &d, nil
+}
+
+// parseBool returns fallback for an option that is absent.
+func parseBool(options url.Values, name string, fallback bool) (bool, error) {
+	if !options.Has(name) {
+		return fallback, nil
+	}
+	value, err := units.ParseBool(options.Get(name))
+	if err != nil {
+		return false, core.Invalid("%s %.40q: must be true or false", name, options.Get(name))
+	}
+	return value, nil
 }

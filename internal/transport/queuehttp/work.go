@@ -2,10 +2,12 @@ package queuehttp
 
 import (
 	"errors"
+	"fmt"
 	"net/http"
 	"net/url"
+	"strconv"
+	"strings"
 
-	"github.com/skeinmq/skein/internal/base/units"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/transport/codec"
@@ -13,7 +15,7 @@ import (
 )
 
 func (a *API) receive(w http.ResponseWriter, r *http.Request) error {
-	options, err := readOptions(w, r, "topic", "maxRecords", "maxBytes", "wait", "lease", "decode", "raw")
+	options, err := readOptions(w, r, "topic", "maxRecords", "maxBytes", "wait", "lease", "decode", "raw", "create", ackOption)
 	if err != nil {
 		return err
 	}
@@ -31,16 +33,47 @@ func (a *API) receive(w http.ResponseWriter, r *http.Request) error {
 			return topology.CheckLease(0)
 		}
 	}
+	create, err := parseBool(options, "create", true)
+	if err != nil {
+		return err
+	}
+	req.MustExist = !create
+	req.Acks = options[ackOption]
 	return a.Queues.Receive(r.Context(), httpd.CallerOf(r), req, func(res *core.ReceiveResult) (int, error) {
-		if res.Paused {
-			httpd.Warn(w, `the queue is paused; resume it with PATCH {"paused":false} or 'broker queues config QUEUE --paused=false'`)
-		}
+		setReceiveHeaders(w, &req, res)
 		if res.Records == 0 {
 			w.WriteHeader(http.StatusNoContent)
 			return 0, nil
 		}
 		return a.Reads.WriteRecords(w, r, res.Payload)
 	})
+}
+
+// setReceiveHeaders reports what the body, an array of records, has no place for.
+func setReceiveHeaders(w http.ResponseWriter, req *core.ReceiveRequest, res *core.ReceiveResult) {
+	h := w.Header()
+	if res.Lease > 0 {
+		h.Set("Skein-Lease-Ms", strconv.FormatInt(res.Lease.Milliseconds(), 10))
+	}
+	if res.Suspect {
+		h.Set("Skein-Suspect", "true")
+	}
+	if len(res.LostAcks) > 0 {
+		var indexes []string
+		for _, i := range res.LostAcks {
+			indexes = append(indexes, strconv.Itoa(i))
+		}
+		h.Set("Skein-Lost-Acks", strings.Join(indexes, ","))
+	}
+	if res.Created != "" {
+		h.Set("Skein-Created", string(res.Created))
+	}
+	if res.Created == core.CreatedSubscription {
+		httpd.Warn(w, fmt.Sprintf("queue %q did not read topic %q; this request added it", req.Queue, req.Topic))
+	}
+	if res.Paused {
+		httpd.Warn(w, `the queue is paused; resume it with PATCH {"paused":false} or 'broker queues config QUEUE --paused=false'`)
+	}
 }
 
 func (a *API) ack(w http.ResponseWriter, r *http.Request) error {
@@ -52,7 +85,7 @@ func (a *API) ack(w http.ResponseWriter, r *http.Request) error {
 }
 
 func (a *API) nack(w http.ResponseWriter, r *http.Request) error {
-	options, err := readOptions(w, r, receiptOption, "delay", "reason", "dead")
+	options, err := readOptions(w, r, receiptOption, "delay", "reason", "dead", "count")
 	if err != nil {
 		return err
 	}
@@ -60,19 +93,28 @@ func (a *API) nack(w http.ResponseWriter, r *http.Request) error {
 	if s.Delay, err = parseDuration(options, "delay"); err != nil {
 		return err
 	}
-	switch dead, err := units.ParseBool(options.Get("dead")); {
-	case err != nil && options.Has("dead"):
-		return core.Invalid("dead %.40q: must be true or false", options.Get("dead"))
+	dead, err := parseBool(options, "dead", false)
+	if err != nil {
+		return err
+	}
+	count, err := parseBool(options, "count", true)
+	switch {
+	case err != nil:
+		return err
+	case dead && !count:
+		return core.Invalid("count: must not be false with dead, which ends the deliveries")
 	case dead && s.Delay != nil:
 		return core.Invalid("delay: not allowed with dead, which ends the deliveries")
 	case dead:
 		s.Verdict = core.VerdictDead
+	case !count:
+		s.Verdict = core.VerdictRelease
 	}
 	return a.settle(w, r, options, s)
 }
 
 func (a *API) extend(w http.ResponseWriter, r *http.Request) error {
-	options, err := readOptions(w, r, receiptOption, "lease")
+	options, err := readOptions(w, r, receiptOption, "lease", "started")
 	if err != nil {
 		return err
 	}
@@ -80,7 +122,15 @@ func (a *API) extend(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	return a.settle(w, r, options, core.Settlement{Verdict: core.VerdictExtend, Delay: lease})
+	started, err := parseBool(options, "started", true)
+	if err != nil {
+		return err
+	}
+	s := core.Settlement{Verdict: core.VerdictExtend, Delay: lease}
+	if !started {
+		s.Verdict = core.VerdictReserve
+	}
+	return a.settle(w, r, options, s)
 }
 
 func (a *API) settle(w http.ResponseWriter, r *http.Request, options url.Values, s core.Settlement) error {

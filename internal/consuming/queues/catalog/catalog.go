@@ -13,6 +13,7 @@ import (
 
 	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/base/fair"
+	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/replication/statelog/journal"
 )
@@ -31,6 +32,8 @@ type Definition struct {
 	Dropped       []Subscription `json:"dropped,omitempty"`       // whose ledgers may still have the queue
 	Deleted       bool           `json:"deleted,omitempty"`
 	Synced        bool           `json:"synced,omitempty"` // every ledger has this revision
+
+	PushOwner *core.PushOwner `json:"pushOwner,omitempty"` // needs topology.Level6
 }
 
 // Subscription says where a queue starts in one topic.
@@ -48,6 +51,8 @@ type Subscription struct {
 type Start struct {
 	Offset topology.Offset `json:"offset"`
 	Reset  int64           `json:"reset"`
+	// Skip is the revision of a later forward seek to Offset, or 0. It needs topology.Level6.
+	Skip int64 `json:"skip,omitempty"`
 }
 
 // StartOf returns the last reset of a partition.

@@ -33,7 +33,7 @@ const (
 type fields struct {
 	State      state  `json:"state,omitempty"`
 	Nacked     bool   `json:"nacked,omitempty"`  // the worker has given up Lease
-	Expired    bool   `json:"expired,omitempty"` // some lease has expired
+	Expired    bool   `json:"expired,omitempty"` // a lease has expired since a worker last reported a result
 	Deliveries int32  `json:"deliveries,omitempty"`
 	Session    int32  `json:"session,omitempty"` // 1 + the broker whose Kafka session has Lease
 	Behind     int32  `json:"behind,omitempty"`  // >= the later records of Key below next
@@ -43,6 +43,8 @@ type fields struct {
 	Key        uint64 `json:"key,omitempty"`   // 0 for a record outside key order
 	Reason     string `json:"reason,omitempty"`
 	Hold       string `json:"hold,omitempty"`
+
+	Unstarted bool `json:"unstarted,omitempty"` // while leased: the worker has only reserved the record
 }
 
 func (f *fields) isDelayed(now int64) bool { return f.State == waiting && f.Due > now }

@@ -16,6 +16,12 @@ const reasonExpired = "the lease expired"
 // unreadableDelay is how long an entry waits whose record is on its way from the archive.
 const unreadableDelay = 500 * time.Millisecond
 
+// suspectDeliveries is how often a record whose leases expire is delivered along with others, at most.
+const suspectDeliveries = 3
+
+// closeDelay outlasts the fetches that a Kafka client leaves waiting when it stops polling.
+const closeDelay = time.Second
+
 // Grant is the outcome of reading the records of a Plan.
 type Grant struct {
 	Reset   int64             // of the Plan's Definition
@@ -50,6 +56,7 @@ func (q *Queue) Lease(g *Grant) (runs []core.LeasedRun) {
 		}
 		f := e.fields
 		f.State, f.Lease, f.Nacked, f.Session, f.Due = leased, g.Holder.ID, false, 0, q.deadline(g.Lease)
+		f.Unstarted = false
 		if f.Deliveries++; g.Holder.Session {
 			f.Session = int32(q.m.cfg.Self) + 1
 		}
@@ -90,7 +97,7 @@ func (q *Queue) Settle(refs []Ref, s core.Settlement) (lost []int) {
 		other := q.entries[r.Offset] // current has unparked it
 		isSettled := other == nil && r.Offset < q.next || other != nil && other.State == seeking
 		switch {
-		case s.Verdict == core.VerdictExtend && (e == nil || e.Nacked):
+		case extends(s.Verdict) && (e == nil || e.Nacked):
 			lost = append(lost, i)
 		case e != nil:
 			q.apply(e, s)
@@ -104,13 +111,30 @@ func (q *Queue) Settle(refs []Ref, s core.Settlement) (lost []int) {
 	return lost
 }
 
+func extends(v core.Verdict) bool { return v == core.VerdictExtend || v == core.VerdictReserve }
+
+// StageAcks acknowledges deliveries, and leaves it to the queue's next record to store that. The caller
+// must then pass the same refs to Settle.
+func (q *Queue) StageAcks(refs []Ref) {
+	for _, r := range refs {
+		if e := q.current(r); e != nil {
+			q.apply(e, core.Settlement{Verdict: core.VerdictAck})
+		}
+	}
+	q.publish()
+}
+
 // SettleRuns applies all runs if holder has all of their leases, and otherwise none. With close, it
 // then expires the holder's other leases.
 func (q *Queue) SettleRuns(holder core.LeaseHolder, runs []core.SettledRun, close bool) (ok bool) {
 	if ok = q.holdsAll(holder, runs); ok {
 		for _, r := range runs {
 			for offset := r.From; offset < r.To; offset++ {
-				q.apply(q.entries[offset], r.Settlement)
+				e := q.entries[offset]
+				q.apply(e, r.Settlement)
+				if close {
+					q.delayAfterClose(e)
+				}
 			}
 		}
 	}
@@ -119,10 +143,20 @@ func (q *Queue) SettleRuns(holder core.LeaseHolder, runs []core.SettledRun, clos
 		slices.SortFunc(own, byOffset)
 		for _, e := range own {
 			q.expire(e)
+			q.delayAfterClose(e)
 		}
 	}
 	q.commit()
 	return ok
+}
+
+// delayAfterClose keeps members that stop together from using up a record's deliveries (Q5). Each would
+// pass it to the waiting fetch of the next, whose application never sees it.
+func (q *Queue) delayAfterClose(e *entry) {
+	atRisk := e.Deliveries > 1 || q.hasLeftAtMost(e, 2)
+	if e.State == ready && atRisk {
+		q.readyAfter(e, e.fields, closeDelay)
+	}
 }
 
 func (q *Queue) holdsAll(holder core.LeaseHolder, runs []core.SettledRun) bool {
@@ -155,7 +189,8 @@ func (q *Queue) apply(e *entry, s core.Settlement) {
 	case v == core.VerdictDead:
 		q.kill(e, s.Reason)
 	case f.Nacked: // a repeat
-	case v == core.VerdictExtend:
+	case extends(v):
+		f.Unstarted = v == core.VerdictReserve
 		f.State, f.Due = leased, q.deadline(delay)
 		q.set(e, f)
 	case v == core.VerdictRelease:
@@ -166,6 +201,7 @@ func (q *Queue) apply(e *entry, s core.Settlement) {
 		q.kill(e, s.Reason)
 	default:
 		f.Nacked, f.Reason = true, s.Reason
+		f.Expired = false
 		q.readyAfter(e, f, delay)
 	}
 }
@@ -174,8 +210,16 @@ func (q *Queue) hasLeftAtMost(e *entry, deliveries int) bool {
 	return q.MaxDeliveries > 0 && q.MaxDeliveries-int(e.Deliveries) <= deliveries
 }
 
+// isSuspectAfterExpiry reports whether e is isolated if one of its leases has expired. A first expiry is
+// no reason, since it hits all jobs of a worker that was killed.
+func (q *Queue) isSuspectAfterExpiry(e *entry) bool {
+	return e.Deliveries >= suspectDeliveries || q.hasLeftAtMost(e, 2)
+}
+
 func (q *Queue) expire(e *entry) {
-	if f := e.fields; q.hasLeftAtMost(e, 0) {
+	if f := e.fields; f.Unstarted {
+		q.release(e, 0, "")
+	} else if q.hasLeftAtMost(e, 0) {
 		q.kill(e, reasonExpired)
 	} else {
 		f.Expired, f.Reason = true, reasonExpired
@@ -187,11 +231,15 @@ func (q *Queue) expire(e *entry) {
 func (q *Queue) release(e *entry, delay time.Duration, reason string) {
 	f := e.fields
 	f.Nacked, f.Deliveries, f.Hold, f.Reason = true, f.Deliveries-1, "", cmp.Or(reason, f.Reason)
+	if delay > 0 { // its worker has run it, and postpones it
+		f.Expired = false
+	}
 	q.readyAfter(e, f, delay)
 }
 
 // readyAfter gives e the fields f, and makes it ready after a delay.
 func (q *Queue) readyAfter(e *entry, f fields, delay time.Duration) {
+	f.Unstarted = false
 	if f.State, f.Due = ready, 0; delay > 0 {
 		f.State, f.Due = waiting, q.deadline(delay)
 	}

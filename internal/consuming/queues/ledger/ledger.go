@@ -22,6 +22,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/base/fair"
+	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/replication/statelog/journal"
 )
@@ -53,6 +54,10 @@ type Definition struct {
 	Reset   int64           `json:"reset"`
 	Start   topology.Offset `json:"start"`
 	Deleted bool            `json:"deleted,omitempty"`
+
+	// Skip is the revision of a forward seek to Start after Reset, or 0.
+	Skip      int64           `json:"skip,omitempty"`
+	PushOwner *core.PushOwner `json:"pushOwner,omitempty"`
 }
 
 // Machine implements statelog.Machine. It is not safe for concurrent use.
@@ -154,8 +159,13 @@ func (m *Machine) Define(now time.Time, d *Definition) {
 	switch q := m.queues[d.Name]; {
 	case q != nil && q.Revision >= d.Revision:
 	case q != nil && !q.Deleted && !d.Deleted && q.Reset == d.Reset:
+		skips := d.Skip > q.Skip
 		q.Definition, q.woken = d, true
-		q.writeDefinition()
+		if skips {
+			q.skipToStart()
+		} else {
+			q.writeDefinition()
+		}
 		q.commit()
 	default:
 		m.replace(d, &State{Next: d.Start}, parkedSet{})

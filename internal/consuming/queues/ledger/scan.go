@@ -70,7 +70,7 @@ func (q *Queue) Plan(want int) Plan {
 	for _, e := range q.ready[:want-p.Short] {
 		// A record that makes workers crash must not use up the deliveries of its neighbors. Nor must
 		// Kafka clients, which release whole prefetched batches when they close.
-		alone := e.Expired && q.hasLeftAtMost(e, 2) || e.Session != 0 && e.Deliveries > 1 && q.hasLeftAtMost(e, 1)
+		alone := e.Expired && q.isSuspectAfterExpiry(e) || e.Session != 0 && e.Deliveries > 1 && q.hasLeftAtMost(e, 1)
 		if !alone || len(p.Ready) == 0 {
 			p.Ready, p.Alone = append(p.Ready, e.offset), alone
 		}
@@ -253,6 +253,9 @@ func (q *Queue) passKey(e *entry, f fields) {
 	next := q.add(successors[0])
 	next.Behind, next.successors, next.known = behind-1, successors[1:], e.known
 	q.bytes += successorBytes * int64(len(next.successors))
+	if q.isSkipped(next) {
+		q.settle(next)
+	}
 }
 
 // Redeliver makes a settled record ready again, outside key order. An unsettled one is left alone.

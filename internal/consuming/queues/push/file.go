@@ -15,6 +15,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -44,6 +45,7 @@ type Webhook struct {
 	timeout        time.Duration
 	slots          chan struct{} // holds a value for each request in progress
 	transport      *http.Transport
+	hold           hold
 }
 
 // Check returns topology.ErrInvalid if q names a webhook that it may not use. The error does not
@@ -72,6 +74,7 @@ type entry struct {
 	URL         string `yaml:"url"`
 	SecretFile  string `yaml:"secret-file"`
 	CAFile      string `yaml:"ca-file"`
+	Proxy       string `yaml:"proxy"`
 	Queues      names  `yaml:"queues"`
 	Topics      names  `yaml:"topics"`
 	Timeout     string `yaml:"timeout"`
@@ -208,9 +211,16 @@ func (e *entry) validate(dir string) (w *Webhook, err error) {
 		return nil, fmt.Errorf("concurrency: %.40q must be a number from 1 to %d", e.Concurrency, poolLimit)
 	}
 	w.slots = make(chan struct{}, concurrency)
-	w.transport = &http.Transport{ // without a Proxy, so the environment cannot divert records
+	w.transport = &http.Transport{ // it ignores the environment, which must not divert records
 		TLSClientConfig: &tls.Config{}, TLSHandshakeTimeout: w.timeout, DialContext: (&net.Dialer{Timeout: w.timeout}).DialContext,
 		MaxIdleConnsPerHost: concurrency, IdleConnTimeout: time.Minute, MaxResponseHeaderBytes: maxResponseBytes, DisableCompression: true,
+	}
+	if e.Proxy != "" {
+		proxy, err := url.Parse(strings.TrimSpace(e.Proxy))
+		if err != nil || !slices.Contains([]string{"http", "https", "socks5", "socks5h"}, proxy.Scheme) || proxy.Hostname() == "" {
+			return nil, errors.New("proxy: must be an http, https or socks5 URL, such as http://proxy:3128")
+		}
+		w.transport.Proxy = http.ProxyURL(proxy)
 	}
 	if e.CAFile != "" {
 		w.transport.TLSClientConfig.RootCAs = x509.NewCertPool()

@@ -17,6 +17,7 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -24,6 +25,7 @@ import (
 	"github.com/google/uuid"
 	"golang.org/x/net/http/httpguts"
 
+	"github.com/skeinmq/skein/internal/consuming/queues"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -42,6 +44,9 @@ type message struct {
 	offset    topology.Offset
 	header    http.Header
 	body      []byte
+
+	source     *queues.Led // as of the lease
+	deliveries int         // including this one
 }
 
 var cloudEventHeader = regexp.MustCompile(`^ce_[a-z0-9]+$`)
@@ -70,7 +75,9 @@ func newMessage(queue uuid.UUID, topic string, p *core.PartitionLease, r *record
 		h.Set("Content-Type", "application/octet-stream")
 	}
 	id := uuid.NewSHA1(queue, fmt.Appendf(nil, "%s/%d/%d", p.TopicID, p.Partition, r.Offset))
-	return &message{id, p.TopicID, p.Partition, r.Offset, h, bytes.Clone(r.Value)}
+	return &message{
+		id: id, topicID: p.TopicID, partition: p.Partition, offset: r.Offset, header: h, body: bytes.Clone(r.Value), deliveries: deliveries,
+	}
 }
 
 // percentEncode encodes a header value as the HTTP binding of CloudEvents does.
@@ -113,6 +120,7 @@ func sign(h http.Header, id string, at time.Time, body []byte, keys [][]byte) {
 // result is the outcome of a request.
 type result struct {
 	class      class
+	status     int    // 0 without a response
 	reason     string // of a failure; users see it, so it has no address and nothing that the receiver wrote
 	retryAfter time.Duration
 	err        error // for the log
@@ -145,7 +153,7 @@ func (w *Webhook) post(ctx context.Context, m *message) result {
 	defer res.Body.Close()
 	_, _ = io.CopyN(io.Discard, res.Body, maxResponseBytes) // the status alone decides
 	return result{
-		class: classOf(res.StatusCode), retryAfter: parseRetryAfter(res.Header.Get("Retry-After")),
+		class: classOf(res.StatusCode), status: res.StatusCode, retryAfter: parseRetryAfter(res.Header.Get("Retry-After")),
 		reason: strings.TrimSpace(fmt.Sprint("status ", res.StatusCode, " ", http.StatusText(res.StatusCode))),
 	}
 }
@@ -165,6 +173,27 @@ func (w *Webhook) explain(err error) string {
 		return errno.Error()
 	}
 	return "the connection was closed, or broke the protocol"
+}
+
+// hold is the time for which a receiver wants no requests at all. CloudEvents' webhook specification
+// gives that meaning to the Retry-After of a 429.
+type hold struct {
+	mu    sync.Mutex
+	until time.Time
+}
+
+func (h *hold) extend(d time.Duration) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if until := time.Now().Add(d); until.After(h.until) {
+		h.until = until
+	}
+}
+
+func (h *hold) remaining() time.Duration {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return max(0, time.Until(h.until))
 }
 
 // parseRetryAfter reads seconds or a date. It returns 0 for anything else.

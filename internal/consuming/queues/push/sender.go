@@ -3,6 +3,7 @@ package push
 import (
 	"cmp"
 	"context"
+	"net/http"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -45,14 +46,18 @@ type sender struct {
 func (s *sender) run(ctx context.Context) {
 	var requests sync.WaitGroup
 	defer requests.Wait()
-	probes := wait.Backoff{Min: time.Second, Max: maxBackoff}
+	var probes prober
 	for ctx.Err() == nil {
+		if hold := s.webhook.hold.remaining(); hold > 0 {
+			wait.Sleep(ctx, hold)
+			continue
+		}
 		if s.failing() {
 			requests.Wait()
 			s.probe(ctx, &probes)
 			continue
 		}
-		probes.Reset()
+		probes = prober{backoff: wait.Backoff{Min: time.Second, Max: maxBackoff}}
 		// Records stay ready until a request can start. Capacity is not held while waiting for
 		// records, because idle queues would then starve the others on their webhook.
 		if !s.acquire(ctx, 1) {
@@ -83,37 +88,6 @@ func (s *sender) failing() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.breaker.tripped()
-}
-
-// probe waits, and sends one record. Bad records at the head of the queue look like an outage, so it
-// leases one more than have failed, and picks the one that has gone longest without failing.
-func (s *sender) probe(ctx context.Context, backoff *wait.Backoff) {
-	s.mu.Lock()
-	tripped, candidates, holdBack := s.breaker.tripped(), min(s.breaker.streak+1, core.MaxReceipts), min(s.holdBack, maxBackoff)
-	s.mu.Unlock()
-	if !tripped || !wait.Sleep(ctx, max(backoff.NextWithin(), holdBack)) {
-		return
-	}
-	var messages []*message
-	for len(messages) == 0 {
-		if ctx.Err() != nil {
-			return
-		}
-		messages = s.lease(ctx, candidates)
-	}
-	s.mu.Lock()
-	slices.SortStableFunc(messages, func(a, b *message) int {
-		return cmp.Compare(s.breaker.failures[a.id].at, s.breaker.failures[b.id].at)
-	})
-	s.mu.Unlock()
-	m := messages[0]
-	s.giveBack(ctx, messages[1:])
-	if cost := poolCost(m); s.acquire(ctx, cost) {
-		defer s.release(cost)
-		s.deliver(ctx, m)
-	} else {
-		s.giveBack(ctx, []*message{m})
-	}
 }
 
 func poolCost(m *message) int64 { return min(1+int64(m.size())/poolUnit, poolLimit) }
@@ -149,13 +123,14 @@ func (s *sender) lease(ctx context.Context, limit int) (messages []*message) {
 		Queue:       s.queue.Name, Holder: s.holder, Push: &s.queue,
 		Lease: 2*s.admissionTimeout() + 2*settleTimeout, // to give others back, wait for capacity, post and settle
 	}
-	var topics []string
+	var sources []*queues.Led // by index in r.Partitions
 	for _, led := range *s.led.Load() {
 		for _, p := range led.Partitions {
-			r.Partitions, topics = append(r.Partitions, core.PartitionLease{TopicID: led.Topic.ID, Partition: p}), append(topics, led.Topic.Name)
+			r.Partitions = append(r.Partitions, core.PartitionLease{TopicID: led.Topic.ID, Partition: p})
+			sources = append(sources, &led)
 		}
 	}
-	if len(topics) == 0 {
+	if len(sources) == 0 {
 		wait.Sleep(ctx, refresh)
 		return nil
 	}
@@ -164,7 +139,7 @@ func (s *sender) lease(ctx context.Context, limit int) (messages []*message) {
 	if err == nil {
 		for i := range r.Partitions {
 			if p := &r.Partitions[i]; p.Err == nil {
-				messages, p.Err = s.appendMessages(messages, topics[i], p)
+				messages, p.Err = s.appendMessages(messages, sources[i], p)
 			}
 			err = cmp.Or(err, r.Partitions[i].Err)
 		}
@@ -180,7 +155,7 @@ func (s *sender) lease(ctx context.Context, limit int) (messages []*message) {
 }
 
 // appendMessages appends the leased records of p. The leases of an undecodable batch expire.
-func (s *sender) appendMessages(messages []*message, topic string, p *core.PartitionLease) ([]*message, error) {
+func (s *sender) appendMessages(messages []*message, source *queues.Led, p *core.PartitionLease) ([]*message, error) {
 	var decoder recordbatch.Decoder
 	runs := p.Runs
 	for _, batch := range p.Batches {
@@ -193,7 +168,9 @@ func (s *sender) appendMessages(messages []*message, topic string, p *core.Parti
 				runs = runs[1:]
 			}
 			if len(runs) > 0 && runs[0].From <= records[i].Offset {
-				messages = append(messages, newMessage(s.queue.ID, topic, p, &records[i], runs[0].Deliveries))
+				m := newMessage(s.queue.ID, source.Topic.Name, p, &records[i], runs[0].Deliveries)
+				m.source = source
+				messages = append(messages, m)
 			}
 		}
 	}
@@ -202,13 +179,22 @@ func (s *sender) appendMessages(messages []*message, topic string, p *core.Parti
 
 // deliver posts a record and settles its lease.
 func (s *sender) deliver(ctx context.Context, m *message) {
+	// Either can have changed while the sender waited for the record.
+	revoked := s.service.Authorize(&m.source.Queue, m.source.PushOwner, m.source.Topic.Name) != nil
+	if revoked || s.webhook.hold.remaining() > 0 {
+		s.settle(ctx, core.Settlement{Verdict: core.VerdictRelease, Delay: new(refresh)}, m)
+		return
+	}
 	s.mu.Lock()
-	attempt := s.breaker.begin(m.id)
+	attempt := s.breaker.begin(m.id, m.deliveries == m.source.Queue.MaxDeliveries)
 	s.mu.Unlock()
 	r := s.webhook.post(ctx, m)
 	if r.err != nil && ctx.Err() != nil {
 		s.giveBack(ctx, []*message{m})
 		return
+	}
+	if r.status == http.StatusTooManyRequests {
+		s.webhook.hold.extend(r.retryAfter)
 	}
 	s.service.requests.WithLabelValues(s.webhook.name, string(r.class)).Inc()
 	s.mu.Lock()

@@ -40,8 +40,10 @@ type Queues interface {
 
 // Config configures a Service.
 type Config struct {
-	Webhooks   Webhooks
-	Queues     Queues
+	Webhooks Webhooks
+	Queues   Queues
+	// Authorize returns an error if the ACLs no longer let a queue push a topic.
+	Authorize  func(q *topology.Queue, owner *core.PushOwner, topic string) error
 	Logger     zerolog.Logger
 	Registerer prometheus.Registerer // optional
 }
@@ -70,11 +72,24 @@ func New(cfg Config) *Service {
 	return s
 }
 
-// Status returns this broker's last failure to push the records of a queue on a topic.
-func (s *Service) Status(q topology.Queue, topic string) (status topology.PushStatus) {
+// check returns why a queue may not push a topic. It could when it was defined, but the ACLs can change,
+// and so can the webhooks file, which may also differ from the coordinator's.
+func (s *Service) check(q topology.Queue, owner *core.PushOwner, topic string) error {
 	q.Topics = []string{topic}
-	if err := s.Webhooks.Check(&q); err != nil { // the file has changed, or differs from the coordinator's
+	if err := s.Webhooks.Check(&q); err != nil {
+		return err
+	}
+	return s.Authorize(&q, owner, topic)
+}
+
+// Status returns this broker's last failure to push the records of a queue on a topic.
+func (s *Service) Status(q topology.Queue, owner *core.PushOwner, topic string) (status topology.PushStatus) {
+	if err := s.check(q, owner, topic); err != nil {
 		return topology.PushStatus{PushError: err.Error(), PushErrorAt: time.Now().UTC()}
+	}
+	if w := s.Webhooks[q.Push]; w != nil && w.hold.remaining() > 0 { // perhaps after another queue's request
+		reason := "status 429 Too Many Requests; Retry-After ends in " + w.hold.remaining().Round(time.Second).String()
+		return topology.PushStatus{PushError: reason, PushErrorAt: time.Now().UTC()}
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -107,7 +122,7 @@ func (s *Service) Run(ctx context.Context) error {
 func (s *Service) reconcile(ctx context.Context, running *sync.WaitGroup) {
 	wanted := map[uuid.UUID][]queues.Led{}
 	for _, led := range s.Queues.Led() {
-		if led.Queue.Topics = []string{led.Topic.Name}; led.Queue.Push != "" && s.Webhooks.Check(&led.Queue) == nil {
+		if led.Queue.Push != "" && s.check(led.Queue, led.PushOwner, led.Topic.Name) == nil {
 			wanted[led.Queue.ID] = append(wanted[led.Queue.ID], led)
 		}
 	}

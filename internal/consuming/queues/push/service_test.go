@@ -5,6 +5,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"slices"
 	"strconv"
 	"strings"
@@ -35,6 +36,8 @@ type rig struct {
 	respond         func(offset int) int // a status or one of the faults below
 	requests        []time.Time
 	active, busiest int
+	denial          error
+	retryAfter      string // of a 429
 }
 
 const (
@@ -59,7 +62,7 @@ func newRig(t *testing.T, settings string, respond func(offset int) int) *rig {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r, network := &rig{t: t, queues: map[string]*modelQueue{}, respond: respond}, &memnet.Network{}
+	r, network := &rig{t: t, queues: map[string]*modelQueue{}, respond: respond, retryAfter: "40"}, &memnet.Network{}
 	listener, err := network.Listen("127.0.0.1:80")
 	if err != nil {
 		t.Fatal(err)
@@ -75,7 +78,7 @@ func newRig(t *testing.T, settings string, respond func(offset int) int) *rig {
 		}
 		return network.Dial(ctx, "127.0.0.1", addr)
 	}
-	r.Service = New(Config{Webhooks: hooks, Queues: r})
+	r.Service = New(Config{Webhooks: hooks, Queues: r, Authorize: r.authorize})
 	var running sync.WaitGroup
 	running.Go(func() { _ = r.Run(t.Context()) })
 	t.Cleanup(func() {
@@ -104,12 +107,17 @@ func (r *rig) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	case reset:
 		panic(http.ErrAbortHandler)
 	case http.StatusTooManyRequests:
-		w.Header().Set("Retry-After", "40")
+		w.Header().Set("Retry-After", r.retryAfter)
 		fallthrough
 	default:
 		w.Header().Set("Location", "/elsewhere")
 		w.WriteHeader(status)
 	}
+}
+
+func (r *rig) authorize(*topology.Queue, *core.PushOwner, string) (err error) {
+	r.locked(func() { err = r.denial })
+	return err
 }
 
 func (r *rig) locked(f func()) {
@@ -217,7 +225,7 @@ func TestOutageDeadLettersNothing(t *testing.T) {
 		{hang, 1, 1, "no response: timeout after 15s"}, {hang, 3, 1, "timeout"}, {hang, 100, 1, "timeout"},
 		{reset, 100, 1, "no response: the connection was closed"},
 		{502, 1, 1, "status 502 Bad Gateway"}, {502, 100, 1, "502"}, {504, 7, 1, "504"}, {503, 100, 1, "503"}, {429, 100, 1, "429"},
-		{500, 1, 1, "500"}, {500, 4, 5, "500"}, {500, 100, 1, "500"}, {404, 3, 1, "404"}, {404, 100, 1, "404"}, {400, 100, 2, "400"},
+		{500, 1, 1, "500"}, {500, 4, 5, "500"}, {500, 100, 1, "500"}, {404, 3, 1, "404"}, {404, 100, 1, "404"},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			t.Logf("%+v", c)
@@ -231,7 +239,7 @@ func TestOutageDeadLettersNothing(t *testing.T) {
 					t.Errorf("%d requests in four minutes, up to %d at a time", len(r.requests), r.busiest)
 				}
 			})
-			if got := r.Status(r.Led()[0].Queue, "t").PushError; !strings.Contains(got, c.reason) || strings.Contains(got, "127.") {
+			if got := r.Status(r.Led()[0].Queue, nil, "t").PushError; !strings.Contains(got, c.reason) || strings.Contains(got, "127.") {
 				t.Errorf("push error %q, want %q", got, c.reason)
 			}
 			r.after(maxBackoff+20*time.Second, "q", c.records, 0)
@@ -303,7 +311,7 @@ func TestQueuesShareTheConcurrencyOfTheirWebhook(t *testing.T) {
 		r.after(0, "unlisted", 0, 0)
 		led := r.Led()
 		unlisted := led[slices.IndexFunc(led, func(l queues.Led) bool { return l.Queue.Name == "unlisted" })].Queue
-		if got := r.Status(unlisted, "t").PushError; r.busiest != 2 || !strings.Contains(got, "webhooks-file") {
+		if got := r.Status(unlisted, nil, "t").PushError; r.busiest != 2 || !strings.Contains(got, "webhooks-file") {
 			t.Errorf("%d requests at a time, want 2; error of the unlisted queue: %q", r.busiest, got)
 		}
 	})
@@ -321,4 +329,136 @@ func TestFullPoolCountsNoDelivery(t *testing.T) {
 		r.pool.Release("", poolLimit)
 		r.after(time.Second, "q", 20, 0)
 	})
+}
+
+// failing responds with a status to the records that isBad selects, and accepts the others.
+func failing(status int, isBad func(offset int) bool) func(int) int {
+	return func(offset int) int {
+		if isBad(offset) {
+			return status
+		}
+		return http.StatusNoContent
+	}
+}
+
+func TestRejectedRecordsDelayNoOthers(t *testing.T) {
+	for _, status := range []int{400, 422} {
+		synctest.Test(t, func(t *testing.T) {
+			r := newRig(t, "", failing(status, func(offset int) bool { return offset < 100 }))
+			r.add("q", 3, 150)
+			r.after(time.Second, "q", 50, 0)
+			r.after(time.Minute, "q", 50, 100) // although no other record follows
+		})
+	}
+}
+
+func TestRetriesOfBadRecordsAreNoOutage(t *testing.T) {
+	for _, status := range []int{422, 404, 500, reset} {
+		synctest.Test(t, func(t *testing.T) {
+			r := newRig(t, "", failing(status, func(offset int) bool { return offset < 100 && offset%10 == 0 }))
+			r.add("q", 100, 100)
+			r.after(30*time.Second, "q", 90, 0)
+			r.add("q", 100, 50)
+			r.after(time.Second, "q", 140, 0)
+		})
+	}
+}
+
+func TestProbesFindGoodRecordsBehindBadOnes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, "", failing(500, func(offset int) bool { return offset < 100 }))
+		r.add("q", 100, 150)
+		r.after(15*time.Second, "q", 50, 0)
+
+		r.add("q-quiet", 100, 10)
+		r.after(5*time.Minute, "q-quiet", 0, 0)
+		r.locked(func() { r.respond = failing(500, func(offset int) bool { return offset < 10 }) })
+		r.add("q-quiet", 100, 1)
+		r.after(time.Second, "q-quiet", 1, 0)
+	})
+}
+
+func TestReceiverThatRejectsEverythingDeadLettersNothing(t *testing.T) {
+	for _, c := range []struct{ status, records int }{{400, 1}, {400, 9}, {400, 50}, {415, 2}, {422, 9}} {
+		synctest.Test(t, func(t *testing.T) {
+			t.Logf("%+v", c)
+			r := newRig(t, "", always(204))
+			r.add("q", 2, 1)
+			r.after(time.Second, "q", 1, 0)
+			r.locked(func() { r.respond = always(c.status) })
+			r.add("q", 2, c.records)
+			r.after(5*time.Minute, "q", 1, 0)
+			r.locked(func() { r.respond = always(204) })
+			r.after(maxBackoff+time.Second, "q", 1+c.records, 0)
+		})
+	}
+}
+
+func TestMoreBadRecordsThanTheBreakerRemembers(t *testing.T) {
+	b := breaker{failures: map[uuid.UUID]failure{}}
+	var left []uuid.UUID
+	for range 3 * maxFailures {
+		left = append(left, uuid.New())
+	}
+	for range 6 {
+		left = slices.DeleteFunc(left, func(id uuid.UUID) bool {
+			return b.end(b.begin(id, true), result{class: rejected, status: 400}).Verdict == core.VerdictNack
+		})
+		b.end(b.begin(uuid.Nil, true), result{class: accepted})
+	}
+	if len(left) > 0 {
+		t.Errorf("%d records were never dead-lettered", len(left))
+	}
+}
+
+func TestRetryAfterHoldsTheWholeWebhook(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, "", always(429))
+		r.retryAfter = "600"
+		r.add("q", 1, 1)
+		time.Sleep(time.Second)
+		r.locked(func() { r.respond = always(204) })
+		r.add("q", 1, 5)
+		r.add("q-other", 1, 5)
+		r.after(598*time.Second, "q", 0, 0)
+		r.after(0, "q-other", 0, 0)
+		r.after(3*time.Second, "q", 6, 0)
+		r.after(0, "q-other", 5, 0)
+	})
+}
+
+func TestRevocationStopsThePush(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, "", always(204))
+		r.add("q", 1, 1)
+		r.after(time.Second, "q", 1, 0)
+		r.locked(func() { r.denial = topology.ErrForbidden })
+		r.add("q", 1, 5)
+		r.after(5*time.Minute, "q", 1, 0)
+		if got := r.Status(r.Led()[0].Queue, nil, "t").PushError; got != topology.ErrForbidden.Error() {
+			t.Errorf("the push error is %q", got)
+		}
+		r.locked(func() { r.denial = nil })
+		r.after(time.Second, "q", 6, 0)
+	})
+}
+
+func TestProxy(t *testing.T) {
+	if _, err := load(t, testFile+"    proxy: user:secret@127.0.0.1:3128", testSecret); err == nil || strings.Contains(err.Error(), "user:secret") {
+		t.Errorf("a proxy without a scheme gave %v", err)
+	}
+	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
+		if !req.URL.IsAbs() || req.Header.Get("Proxy-Authorization") == "" {
+			w.WriteHeader(http.StatusProxyAuthRequired)
+		}
+	}))
+	defer proxy.Close()
+	hooks, err := load(t, testFile+"    proxy: http://user:secret@"+proxy.Listener.Addr().String(), testSecret)
+	if err != nil {
+		t.Fatal(err)
+	}
+	hooks["hook"].url.Host = proxy.Listener.Addr().String() // a direct request gets 407
+	if r := hooks["hook"].post(t.Context(), &message{header: http.Header{}}); r.class != accepted {
+		t.Errorf("got %+v", r)
+	}
 }

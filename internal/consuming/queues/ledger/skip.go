@@ -1,0 +1,38 @@
+package ledger
+
+// skipToStart carries out a forward seek, and writes the whole queue (Q8). It drops the records below
+// Start without counting them.
+//
+// A key may have such records that its entry does not remember. The key then passes through them as
+// the scan finds them, so that Behind stays exact.
+func (q *Queue) skipToStart() {
+	skipsAll := q.Start >= q.next
+	for q.parked.first() < q.Start {
+		for _, it := range q.parked.takeBelow(q.Start, MaxPage) {
+			if it.Behind > 0 && !skipsAll {
+				q.unpark(it)
+			}
+		}
+	}
+	for _, e := range q.sortedEntries() {
+		if skipsAll {
+			q.bytes -= successorBytes * int64(len(e.successors))
+			e.Behind, e.successors = 0, nil
+		}
+		if q.isSkipped(e) {
+			q.settle(e)
+		}
+	}
+	q.next = max(q.next, q.Start)
+	q.survey = survey{}
+	q.writeState()
+}
+
+// isSkipped reports whether a forward seek drops e. A record that a transaction holds, or whose dead
+// letter is due, ends as usual.
+func (q *Queue) isSkipped(e *entry) bool {
+	if e.State == settled || e.State == held || e.State == dead {
+		return false
+	}
+	return q.Skip != 0 && e.offset < q.Start
+}

@@ -1,0 +1,79 @@
+package queues
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"time"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/topology"
+)
+
+// leaseRequest is the part of a receive that one leader serves.
+type leaseRequest struct {
+	Queue string `json:"queue"`
+	topicRef
+	Principal  string          `json:"principal,omitempty"`
+	ID         uint64          `json:"leaseId"`
+	Lease      time.Duration   `json:"lease,omitempty"`
+	MaxRecords int             `json:"maxRecords"`
+	MaxBytes   int             `json:"maxBytes"`
+	MustExist  bool            `json:"mustExist,omitempty"`
+	Acks       []partitionRefs `json:"acks,omitempty"` // in the same topic
+}
+
+type leaseResult struct {
+	Partitions []core.PartitionLease `json:"partitions,omitempty"`
+	Created    core.QueueCreation    `json:"created,omitempty"`
+	Acked      bool                  `json:"acked,omitempty"` // all of the request's acks are stored, and none is lost
+
+	// With records:
+	Lease   time.Duration `json:"lease,omitempty"`
+	Suspect bool          `json:"suspect,omitempty"`
+
+	// Without records:
+	Led    int  `json:"led"` // partitions of the topic
+	Paused bool `json:"paused,omitempty"`
+}
+
+// handleLease leases records of the partitions that this broker leads. It fails only without records.
+func (s *Service) handleLease(ctx context.Context, r leaseRequest) (result leaseResult, failure error) {
+	t, err := s.topic(ctx, r.topicRef)
+	if err != nil {
+		return result, err
+	}
+	tk := &take{
+		s: s, caller: core.Caller{Principal: r.Principal}, queue: r.Queue, holder: core.LeaseHolder{ID: r.ID}, lease: r.Lease,
+		create: !r.MustExist, records: r.MaxRecords, bytes: r.MaxBytes,
+	}
+	ctx = core.WithCaller(ctx, tk.caller)
+	s.stageAcks(ctx, t, &r)
+	routes, f := s.feeds.get(t, r.Queue)
+	for _, p := range f.marked() {
+		l := &core.PartitionLease{Partition: p}
+		tk.from(ctx, t, f, l)
+		failure = cmp.Or(l.Err, failure)
+		if tk.isFull() || isPermanent(l.Err) {
+			break
+		}
+		if l.Err != nil && (len(tk.leased) > 0 || ctx.Err() != nil) {
+			break
+		}
+	}
+	result.Created = tk.created
+	result.Acked = s.storeAcks(ctx, &r)
+	result.Partitions, err = tk.finish(ctx)
+	if len(result.Partitions) > 0 {
+		result.Lease = result.Partitions[0].Lease
+		result.Suspect = tk.suspect
+		return result, nil
+	}
+	failure = cmp.Or(err, failure)
+	if errors.Is(failure, context.Canceled) {
+		failure = topology.ErrUnavailable
+	}
+	result.Led = routes.led
+	result.Paused = f.paused.Load()
+	return result, failure
+}

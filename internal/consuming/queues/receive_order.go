@@ -1,0 +1,113 @@
+package queues
+
+import (
+	"maps"
+	"math"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/recordbatch"
+	"github.com/skeinmq/skein/internal/core/topology"
+)
+
+const (
+	// One receive in sampleInterval starts at another leader than the preferred one.
+	sampleInterval = 4
+	// noHead is the head of a leader that had no records.
+	noHead = math.MaxInt64
+)
+
+// backlogSet chooses the leader that a receive asks first.
+//
+// This broker is preferred, which saves a call for the receive and usually one for the ack. But if
+// another leader has returned older records, that one is preferred until it has caught up. Samples of
+// the other leaders find such backlogs, and keep every leader's records moving.
+type backlogSet struct {
+	self topology.Ordinal
+
+	mu    sync.Mutex
+	byKey map[backlogKey]*backlog
+}
+
+type backlogKey struct {
+	queue string
+	topic uuid.UUID
+}
+
+// backlog holds heads. A leader's head is the append time of the records that it returned last.
+type backlog struct {
+	local    int64
+	behind   map[topology.Ordinal]int64 // those that were older than local
+	receives int
+	used     time.Time
+}
+
+// headOf returns the latest append time of the leased batches, in Unix ms.
+func headOf(leased []core.PartitionLease) (head int64) {
+	if len(leased) == 0 {
+		return noHead
+	}
+	for _, p := range leased {
+		if h, err := recordbatch.ParseHeader(p.Batches[len(p.Batches)-1]); err == nil {
+			head = max(head, h.AppendTime())
+		}
+	}
+	return head
+}
+
+// firstLeader returns an index in leaders.
+func (bs *backlogSet) firstLeader(key backlogKey, leaders []topology.Ordinal) int {
+	if len(leaders) < 2 {
+		return 0
+	}
+	bs.mu.Lock()
+	defer bs.mu.Unlock()
+	b := bs.byKey[key]
+	if b == nil {
+		return rand.IntN(len(leaders))
+	}
+	preferred := max(0, slices.Index(leaders, bs.self))
+	oldest := int64(noHead)
+	for i, leader := range leaders {
+		if head, ok := b.behind[leader]; ok && head < oldest {
+			preferred, oldest = i, head
+		}
+	}
+	b.receives++
+	if b.receives%sampleInterval != 0 {
+		return preferred
+	}
+	step := 1 + (b.receives/sampleInterval)%(len(leaders)-1)
+	return (preferred + step) % len(leaders)
+}
+
+// observe records a leader's response.
+func (bs *backlogSet) observe(key backlogKey, leader topology.Ordinal, head int64) {
+	bs.mu.Lock()
+	defer bs.mu.Unlock()
+	b := bs.byKey[key]
+	if b == nil {
+		if head == noHead {
+			return // the queue may not even exist
+		}
+		b = &backlog{local: noHead, behind: map[topology.Ordinal]int64{}}
+		bs.byKey[key] = b
+	}
+	b.used = time.Now()
+	if leader == bs.self {
+		b.local = head
+	} else {
+		b.behind[leader] = head
+	}
+	maps.DeleteFunc(b.behind, func(_ topology.Ordinal, head int64) bool { return head >= b.local })
+}
+
+func (bs *backlogSet) expire() {
+	bs.mu.Lock()
+	defer bs.mu.Unlock()
+	maps.DeleteFunc(bs.byKey, func(_ backlogKey, b *backlog) bool { return time.Since(b.used) > feedLifetime })
+}

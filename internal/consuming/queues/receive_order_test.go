@@ -1,0 +1,22 @@
+package queues
+
+import (
+	"testing"
+
+	"github.com/skeinmq/skein/internal/core/topology"
+)
+
+// Each leader has every third job of a backlog, and all workers use broker 0.
+func TestReceivesFollowTheOldestBacklog(t *testing.T) {
+	backlogs := backlogSet{byKey: map[backlogKey]*backlog{}}
+	leaders := []topology.Ordinal{0, 1, 2}
+	next := []int64{0, 1, 2}
+	for place := range int64(1200) {
+		i := backlogs.firstLeader(backlogKey{}, leaders)
+		if job := next[i]; max(job-place, place-job) > 30 {
+			t.Fatalf("job %d was delivered in place %d", job, place)
+		}
+		backlogs.observe(backlogKey{}, leaders[i], next[i])
+		next[i] += 3
+	}
+}
