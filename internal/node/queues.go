@@ -35,7 +35,7 @@ func (n *node) makeQueues() error {
 		Registerer: n.registry,
 	})
 	n.shareGroups = sharegroups.New(sharegroups.Config{
-		Queues: n.queues, LookUpTopic: n.catalogue.Lookup, Partitions: n.catalogue,
+		Queues: n.queues, LookUpTopic: n.catalogue.Lookup, Partitions: n.catalogue, Leader: logs.Cluster.Leader,
 		Members: n.kafkaGroups.MemberPool(),
 	})
 	n.push = push.New(push.Config{Webhooks: webhooks, Queues: n.queues, Authorize: n.authorizePush, Logger: n.component("push"), Registerer: n.registry})

@@ -47,7 +47,7 @@ func (a shareAPI) acknowledge(ctx context.Context, c *call, req *kmsg.ShareAckno
 			}
 		}
 	}
-	a.settle(ctx, c, s, &acks)
+	a.settle(ctx, c, s, &acks, req.ShareSessionEpoch)
 	if req.ShareSessionEpoch == epochNoSession {
 		a.sessions.end(ctx, c.caller, s)
 	}
@@ -104,9 +104,12 @@ func (acks *shareAcks) add(key sharePartition, b ackBatch, mayRenew bool) {
 }
 
 // settle applies acks, and sets their errors.
-func (a shareAPI) settle(ctx context.Context, c *call, s *shareSession, acks *shareAcks) {
+func (a shareAPI) settle(ctx context.Context, c *call, s *shareSession, acks *shareAcks, epoch int32) {
 	if len(acks.partitions) == 0 {
 		return
+	}
+	for i := range acks.partitions {
+		acks.partitions[i].Close = epoch == epochNoSession // a client that closes releases what it has prefetched
 	}
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()

@@ -20,6 +20,9 @@ import (
 // shareErrorPause follows a fetch that an error has ended early. The Java client repeats it at once.
 const shareErrorPause = 50 * time.Millisecond
 
+// acquireRecordLimit is the ShareAcquireMode in which Java asks one leader at a time, as librdkafka always does.
+const acquireRecordLimit = 1
+
 // shareFetchErrors has only codes that the Java client retries. It throws on REQUEST_TIMED_OUT.
 var shareFetchErrors = errorMap{
 	{topology.ErrUnknownGroup, kerr.UnknownTopicOrPartition}, // until a heartbeat adds the topic
@@ -70,7 +73,7 @@ func (a shareAPI) fetch(ctx context.Context, c *call, req *kmsg.ShareFetchReques
 	if err := a.sessions.charge(ctx, c.caller, s); err != nil {
 		return fail(err)
 	}
-	a.settle(ctx, c, s, &acks)
+	a.settle(ctx, c, s, &acks, req.ShareSessionEpoch)
 
 	resp := &shareFetchResponse{acks: acks, recordWriter: recordWriter{release: func() {}}}
 	var results []core.PartitionLease
@@ -121,6 +124,9 @@ func (a shareAPI) lease(ctx context.Context, c *call, s *shareSession, req *kmsg
 	r := core.LeaseRequest{
 		FetchLimits: core.FetchLimits{Wait: wait, MaxBytes: max(1, int(req.MaxBytes)), MaxRecords: int(req.MaxRecords)},
 		Queue:       s.group, Holder: s.holder, Lacks: a.cfg.lackedCodecs(c, true),
+	}
+	if req.ShareAcquireMode == acquireRecordLimit || c.session.librdkafkaSince(2, 0) {
+		r.RotatingMember = s.member
 	}
 	for p, wanted := range s.partitions {
 		if wanted {

@@ -1,8 +1,8 @@
 // Package sharegroups coordinates the members of Kafka's share groups (KIP-932).
 //
-// Every member is assigned all partitions of its topics, and the partitions' leaders lease the records.
-// Membership therefore decides nothing about delivery, and is kept only in the coordinator's memory. A
-// new coordinator learns of each member from its next heartbeat.
+// The partitions' leaders lease the records, and an assignment only tells a member where to ask for them.
+// Membership is therefore kept only in the coordinator's memory. A new coordinator learns of each member
+// from its next heartbeat.
 package sharegroups
 
 import (
@@ -16,6 +16,7 @@ import (
 
 	"github.com/skeinmq/skein/internal/base/fair"
 	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
@@ -36,6 +37,7 @@ type Config struct {
 	Queues      Queues
 	LookUpTopic func(name string) (topology.Topic, bool)
 	Partitions  core.PartitionFinder
+	Leader      func(token.Token) (topology.Ordinal, error)
 	Members     *fair.Pool // in bytes
 }
 

@@ -27,6 +27,7 @@ type member struct {
 	core.ConsumerMember  // only Epoch, Rack, Topics and Assigned
 	clientID, clientHost string
 	joined, seen         time.Time
+	team                 uint64 // layout.team
 
 	memory   fair.Lease
 	deadline time.Time
@@ -51,18 +52,16 @@ func (co *Coordinator) Heartbeat(ctx context.Context, c core.Caller, r core.Shar
 	}
 
 	// Every heartbeat looks its topics up, and thereby follows their creation, growth and deletion.
-	assigned, missing := []core.KafkaPartitions{}, []string(nil)
+	var layout layout
+	var missing []string
 	for _, name := range topics {
 		t, ok := co.lookUp(name)
 		if !ok {
 			continue
 		}
-		partitions := make([]int32, t.Partitions)
-		for i := range partitions {
-			partitions[i] = int32(i)
-		}
-		assigned = append(assigned, core.KafkaPartitions{TopicID: t.ID, Topic: name, Partitions: partitions})
-		if _, has := slices.BinarySearch(q.Topics, name); !has && (r.MayRead == nil || r.MayRead(name)) {
+		readable := r.MayRead == nil || r.MayRead(name)
+		layout.add(&t, readable, co.cfg.Leader)
+		if _, has := slices.BinarySearch(q.Topics, name); !has && readable {
 			missing = append(missing, name)
 		}
 	}
@@ -72,7 +71,7 @@ func (co *Coordinator) Heartbeat(ctx context.Context, c core.Caller, r core.Shar
 			return none, err
 		}
 	}
-	return co.update(c, &r, topics, assigned, core.ShareTimeouts(q.KafkaConfigs))
+	return co.update(c, &r, topics, &layout, core.ShareTimeouts(q.KafkaConfigs))
 }
 
 // check validates a heartbeat, and sorts its topics.
@@ -111,7 +110,7 @@ func (co *Coordinator) subscription(r *core.ShareHeartbeat) ([]string, error) {
 }
 
 // update records a heartbeat.
-func (co *Coordinator) update(c core.Caller, r *core.ShareHeartbeat, topics []string, assigned []core.KafkaPartitions, timeouts core.KafkaGroupConfig) (core.ConsumerAssignment, error) {
+func (co *Coordinator) update(c core.Caller, r *core.ShareHeartbeat, topics []string, layout *layout, timeouts core.KafkaGroupConfig) (core.ConsumerAssignment, error) {
 	co.mu.Lock()
 	defer co.mu.Unlock()
 	group, id := r.Group, r.MemberID // the timer must not keep r
@@ -119,6 +118,8 @@ func (co *Coordinator) update(c core.Caller, r *core.ShareHeartbeat, topics []st
 	if m == nil {
 		m = &member{memory: co.cfg.Members.Lease(cmp.Or(c.Principal, r.ClientHost)), joined: time.Now().UTC()}
 	}
+	m.team = layout.team
+	assigned := layout.assign(co.rank(group, id, m, timeouts.HeartbeatInterval()))
 	rack := cmp.Or(r.Rack, m.Rack)
 	size := memberBytes + len(group) + len(id) + len(rack) + len(r.ClientID)
 	for _, name := range topics {
@@ -133,7 +134,7 @@ func (co *Coordinator) update(c core.Caller, r *core.ShareHeartbeat, topics []st
 	m.memory.Resize(int64(size))
 
 	same := func(a, b core.KafkaPartitions) bool {
-		return a.TopicID == b.TopicID && len(a.Partitions) == len(b.Partitions)
+		return a.TopicID == b.TopicID && slices.Equal(a.Partitions, b.Partitions)
 	}
 	if m.Epoch = max(m.Epoch, r.Epoch); m.Epoch == 0 || !slices.EqualFunc(m.Assigned, assigned, same) {
 		m.Epoch = m.Epoch%math.MaxInt32 + 1

@@ -12,6 +12,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/base/fair"
 	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
@@ -38,9 +39,21 @@ func (f *fixture) ChangeQueue(_ context.Context, _ core.Caller, r core.QueueChan
 	return f.queue, false, nil
 }
 
+// leader spreads the partitions of t over three brokers.
+func (f *fixture) leader(at token.Token) (topology.Ordinal, error) {
+	t := f.topics["t"]
+	for p := range topology.Partition(t.Partitions) {
+		if t.PartitionToken(p) == at {
+			return topology.Ordinal(p % 3), nil
+		}
+	}
+	return 0, topology.ErrUnavailable
+}
+
 func (f *fixture) coordinator() *Coordinator {
-	return New(Config{Queues: f, Members: f.pool, LookUpTopic: func(name string) (topology.Topic, bool) {
+	return New(Config{Queues: f, Members: f.pool, Leader: f.leader, LookUpTopic: func(name string) (topology.Topic, bool) {
 		t, ok := f.topics[name]
+		t.Name = name
 		return t, ok
 	}})
 }
@@ -77,6 +90,40 @@ func TestAssignmentFollowsTheTopics(t *testing.T) {
 		t.Errorf("a new coordinator returned %v for a heartbeat without topics", err)
 	}
 	expect("full heartbeat at a new coordinator", "4 [t u] u[0]", "u")
+}
+
+func TestMembersDivideTheLeaders(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture()
+		f.topics["t"] = topology.Topic{ID: uuid.UUID{1}, Partitions: 6}
+		co := f.coordinator()
+		expect := func(members, want string) {
+			t.Helper()
+			var got string
+			for range 2 { // the first round may have new members
+				got = ""
+				for _, id := range members {
+					a, err := beat(co, "", string(id), 0, "t")
+					if err != nil {
+						t.Fatal(err)
+					}
+					got += fmt.Sprint(a.Partitions[0].Partitions)
+				}
+			}
+			if got != want {
+				t.Errorf("members %s have %s, want %s", members, got, want)
+			}
+		}
+		denied := core.ShareHeartbeat{Group: "g", MemberID: "denied", Topics: []string{"t"}, MayRead: func(string) bool { return false }}
+		if _, err := co.Heartbeat(t.Context(), core.Caller{}, denied); err != nil {
+			t.Fatal(err)
+		}
+		expect("a", "[0 1 2 3 4 5]")
+		expect("ab", "[0 2 3 5][1 4]")
+		expect("abcde", "[0 3][1 4][2 5][0 3][1 4]")
+		time.Sleep(11 * time.Second) // the others have crashed
+		expect("be", "[0 2 3 5][1 4]")
+	})
 }
 
 func TestSilentMemberExpires(t *testing.T) {
