@@ -270,6 +270,9 @@ func (s *session) produce() {
 		}
 		s.seen["once"] = e.body == `{"once":true}` && !s.seen["once"]
 	}
+
+	const writes = `[{"record":{"value":1},"partition":2,"idempotencyKey":"w"},{"record":{"value":1},"partition":3}]`
+	s.do(exchange{"POST /v1/topic/{topic}/writes", "/v1/topic/orders/writes", []string{"Content-Type", asJSON}, writes, 200, `"status":400`})
 }
 
 // batch is a stored batch of one record, of a producer.

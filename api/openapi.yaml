@@ -274,6 +274,43 @@ paths:
         "504": { $ref: "#/components/responses/Unknown" }
         "507": { $ref: "#/components/responses/DiskFull" }
 
+  /v1/topic/{topic}/writes:
+    parameters:
+      - $ref: "#/components/parameters/Topic"
+    post:
+      operationId: produceEach
+      tags: [produce]
+      summary: Produce records that each have their own outcome and idempotency key.
+      description: |
+        Client libraries use this to put concurrent calls into one request. Each write runs like a produce
+        request with the body `[RECORD]`, so it can be repeated on either route if the record's text is the same.
+        The writes are stored in any order, and the response waits for the slowest.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: array
+              maxItems: 128
+              items: { $ref: "#/components/schemas/Write" }
+      responses:
+        "200":
+          description: The outcome of each write, in request order. Any of them may have failed.
+          content:
+            application/json:
+              schema:
+                type: array
+                items: { $ref: "#/components/schemas/WriteOutcome" }
+        "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "408": { $ref: "#/components/responses/Timeout" }
+        "413": { $ref: "#/components/responses/TooLarge" }
+        "415": { $ref: "#/components/responses/UnsupportedEncoding" }
+        "429": { $ref: "#/components/responses/Busy" }
+        "500": { $ref: "#/components/responses/Internal" }
+        "503": { $ref: "#/components/responses/Unavailable" }
+
   /v1/transactions:
     get:
       operationId: listTransactions
@@ -4096,6 +4133,33 @@ components:
         offset: { $ref: "#/components/schemas/Offset" }
         generation: { type: integer, minimum: 1, description: Version of the generation that accepted the write. }
         timestamp: { type: integer, format: int64, description: Record timestamp in milliseconds since the epoch. }
+      additionalProperties: false
+
+    Write:
+      description: A record, with the options of the same names in a produce request.
+      type: object
+      required: [record]
+      properties:
+        record: { $ref: "#/components/schemas/RecordInput" }
+        idempotencyKey: { type: string, minLength: 1, maxLength: 255 }
+        partition: { type: integer, minimum: 0 }
+        delay: { type: string }
+        deliverAt: { type: string }
+      additionalProperties: false
+
+    WriteOutcome:
+      description: The record's location if the status is 200, and otherwise the cause.
+      type: object
+      required: [status]
+      properties:
+        status: { type: integer, description: The status that a produce request would have had. }
+        partition: { type: integer, minimum: 0 }
+        offset: { $ref: "#/components/schemas/Offset" }
+        timestamp: { type: integer, format: int64, description: Record timestamp in milliseconds since the epoch. }
+        duplicate: { type: boolean, description: An earlier attempt stored the record. }
+        detail: { type: string }
+        reason: { type: string, description: As in Skein-Reason. }
+        retryAfter: { type: integer, description: In seconds. }
       additionalProperties: false
 
     TransactionResult:

@@ -38,6 +38,7 @@ var routeSamples = map[string]struct {
 	status      int // for a permitted caller
 }{
 	"POST /v1/topic/{topic}/messages":   {body: "1"},
+	"POST /v1/topic/{topic}/writes":     {body: `[{"record":{"value":1}}]`},
 	"GET /v1/topic/{topic}/messages":    {status: 405},
 	"POST /v1/topic/messages":           {status: 400},
 	"POST /v1/transactions":             {body: `{"topic":"app","value":1}`},

@@ -66,6 +66,7 @@ var Routes = map[string]Permission{
 	"GET /v1/brokers":      Authenticated,
 
 	"POST /v1/topic/{topic}/messages": Produce,
+	"POST /v1/topic/{topic}/writes":   Produce,
 	"GET /v1/topic/{topic}/messages":  Authenticated, // always 405
 	"POST /v1/topic/messages":         Authenticated, // always 400
 

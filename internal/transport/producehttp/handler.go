@@ -47,8 +47,10 @@ func (p *Handler) Spreading() *Handler {
 // Register adds the produce paths to a router:
 //
 //	POST /v1/topic/{topic}/messages
+//	POST /v1/topic/{topic}/writes
 func (p *Handler) Register(r *httpd.Router) {
 	r.HandleFunc("POST /v1/topic/{topic}/messages", p.serve)
+	r.HandleFunc("POST /v1/topic/{topic}/writes", p.serveWrites)
 	r.HandleFunc("GET /v1/topic/{topic}/messages", func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Allow", "OPTIONS, POST")
 		httpd.RefuseWith(w, http.StatusMethodNotAllowed, "Producer server doesn't allow getting topic messages", map[string]any{
@@ -116,6 +118,10 @@ func (p *Handler) finish(req *request, err error) {
 		outcome = ingest.Duplicate
 	}
 	p.counters[outcome].Inc()
+	p.release(req)
+}
+
+func (p *Handler) release(req *request) {
 	p.cfg.Budget.Release(req.Reserved)
 	req.share.Release()
 }
