@@ -103,6 +103,7 @@ func testClientAPI(t *testing.T, old, current release) {
 }
 
 // The released Go client passes its own tests on today's brokers, and reads a compacted topic.
+// -test.run selects the slow tests too.
 func testClientSuite(t *testing.T, old, current release) {
 	const build = `
 		cp ../compaction_client_test.go test/cluster
@@ -112,7 +113,7 @@ func testClientSuite(t *testing.T, old, current release) {
 	built := harness.BuildReleased(t, old.commit, build, compacted)
 	for _, suite := range []string{"cluster", "client"} {
 		dir := filepath.Join(old.src, "test", suite)
-		run(t, dir, "env", harness.BinaryEnv+"="+current.binary, filepath.Join(built, suite+".test"), "-test.timeout=10m")
+		run(t, dir, "env", harness.BinaryEnv+"="+current.binary, filepath.Join(built, suite+".test"), "-test.run=.", "-test.timeout=10m")
 	}
 }
 
