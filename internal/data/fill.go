@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -25,12 +26,16 @@ type filler struct {
 	db          checkpoint.DB
 	writes      *writeState
 	checkpoints *checkpointer
+
+	gaps      *fillQueue[*gapFill]
+	tails     *fillQueue[[]*Append]
+	unsavedMu sync.Mutex // guards checkpoints.unsaved among the fills of a group
 }
 
 // FillFrom durably stores another replica's batches where this log lacks them (P6): in gaps, over damage,
 // or after the end. They must be ascending, and carry their offsets and versions. Batches that are
 // present or below the start are skipped, so a fill may be repeated. A call costs two syncs and a
-// database write, so it should pass a few MiB.
+// database write, so it should pass a few MiB. Concurrent calls wait for the disk together.
 //
 // A batch that overlaps stored ones, or whose version is out of order, yields ErrMisplaced. The other
 // errors are those of Commit. After an error, some of the batches may be stored.
@@ -75,16 +80,39 @@ func (s *Store) fill(id topology.LogID, raw [][]byte, source topology.Compaction
 	if batches[0].BaseOffset >= max(l.info().End, compactionOf(l).Target) {
 		return s.fillTail(l, batches, reserved)
 	}
-	var tail []fillBatch
+	request := &gapFill{log: l, batches: batches, source: source}
+	s.filler.gaps.do(id, request, s.fillGaps)
+	if request.err != nil || len(request.tail) == 0 {
+		return request.err
+	}
+	return s.fillTail(l, request.tail, reserved)
+}
+
+// gapFill is a fill that may have batches below the end of its log.
+type gapFill struct {
+	log     *log
+	batches []fillBatch
+	source  topology.Compaction
+
+	tail []fillBatch // the batches that remain to be appended
+	err  error
+}
+
+// fillGaps runs a group of fills, each of another log, concurrently under one hold of flushMu.
+func (s *Store) fillGaps(take func() []*gapFill) {
 	s.checkpoints.flushMu.Lock()
-	if batches, err = s.compactor.admitCopy(l, batches, source); err == nil {
-		tail, err = s.filler.fillBelowEnd(l, batches)
+	defer s.checkpoints.flushMu.Unlock()
+	group := take()
+	for _, f := range group { // one at a time, because this may take a checkpoint
+		f.batches, f.err = s.compactor.admitCopy(f.log, f.batches, f.source)
 	}
-	s.checkpoints.flushMu.Unlock()
-	if err == nil && len(tail) > 0 {
-		err = s.fillTail(l, tail, reserved)
+	var running sync.WaitGroup
+	for _, f := range group {
+		if f.err == nil {
+			running.Go(func() { f.tail, f.err = s.filler.fillBelowEnd(f.log, f.batches) })
+		}
 	}
-	return err
+	running.Wait()
 }
 
 // checkFill verifies the batches, and returns them with their total size.
@@ -171,7 +199,7 @@ func (s *Store) fillTail(l *log, batches []fillBatch, reserved bool) error {
 		for i, c := range batches[:n] {
 			appends[i] = &Append{Log: l.id, Version: c.Version, Batch: c.bytes, Internal: reserved, Placed: true, Base: c.BaseOffset}
 		}
-		s.Commit(appends)
+		s.filler.tails.do(l.id, appends, func(take func() [][]*Append) { s.Commit(slices.Concat(take()...)) })
 		for _, a := range appends {
 			if a.Err != nil {
 				return a.Err

@@ -76,8 +76,15 @@ func (f *filler) convertLost(l *log, plan *fillPlan) error {
 	if plan.flush = f.checkpoints.flushNow(l); plan.flush.err != nil {
 		return plan.flush.err
 	}
+	return f.saveState(l, plan.flush.state)
+}
+
+// saveState durably stores a checkpoint of l, which replaces any that is still unsaved.
+func (f *filler) saveState(l *log, state checkpoint.Log) error {
+	f.unsavedMu.Lock()
 	delete(f.checkpoints.unsaved, l.id)
-	return f.db.PutLog(l.id, plan.flush.state)
+	f.unsavedMu.Unlock()
+	return f.db.PutLog(l.id, state)
 }
 
 // damageToGap turns d into a gap, and removes a segment that has nothing else. The caller holds mu.
@@ -171,8 +178,7 @@ func (f *filler) checkpointRuns(l *log, plan *fillPlan) error {
 		}
 	}
 	n.Oldest = noTime
-	delete(f.checkpoints.unsaved, l.id)
-	return f.db.PutLog(l.id, n)
+	return f.saveState(l, n)
 }
 
 func (run *fillRun) segment() *segment.Segment {

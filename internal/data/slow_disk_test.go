@@ -83,3 +83,42 @@ func TestFillOfATailDoesNotWaitForACheckpoint(t *testing.T) {
 		t.Error("the fill waits for the checkpoint")
 	}
 }
+
+// Each gap is filled twice, since two fills of one log must not run together.
+func TestConcurrentFillsOverlapTheirSyncs(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const logs, syncTime = 20, time.Second
+		r, disk := newSlowRig(t)
+		for i := range logs {
+			r.mustPlace(logID(i), 5, 2, "b", 5)
+		}
+		if err := r.store.Checkpoint(); err != nil {
+			t.Fatal(err)
+		}
+		disk.delay = func() { time.Sleep(syncTime) }
+		began := time.Now()
+		var fills sync.WaitGroup
+		fill := func(i int, batches ...[]byte) {
+			if err := r.store.Fill(logID(i), batches); err != nil {
+				t.Error(err)
+			}
+		}
+		for i := range logs {
+			fills.Go(func() { fill(i, r.at(0, 1, "a", 5)) })
+			fills.Go(func() { fill(i, r.at(0, 1, "a", 5), r.at(10, 2, "c", 5)) })
+		}
+		fills.Wait()
+		if rounds := int(time.Since(began) / syncTime); rounds > 2 {
+			t.Errorf("%d rounds of syncs, want one for the first fills and one for the rest", rounds)
+		}
+
+		disk.delay = nil
+		r.fs.Crash()
+		r.open()
+		for i := range logs {
+			if got, missing := r.held(logID(i)); got != "0@1 5@2 10@2" || len(missing) > 0 {
+				t.Errorf("log %d has %s and lacks %v", i, got, missing)
+			}
+		}
+	})
+}

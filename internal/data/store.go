@@ -32,7 +32,7 @@ type (
 //
 // Locks are taken in this order:
 //
-//  1. checkpointer.flushMu: one checkpoint, truncation, fill, swap or repair at a time.
+//  1. checkpointer.flushMu: one checkpoint, truncation, group of fills, swap or repair at a time.
 //  2. writeState.commitMu: one group commit at a time. A direct commit only tries flushMu under it.
 //  3. The build lock of an index.Index, while it is loaded or saved.
 //  4. log.mu: what readers see of one log.
@@ -103,7 +103,10 @@ func Open(cfg Config) (*Store, error) {
 	s.committer = &committer{env: e, logs: s.logs, writes: s.writes, checkpoints: s.checkpoints}
 	s.truncator = &truncator{env: e, db: s.db, writes: s.writes, checkpoints: s.checkpoints}
 	s.repairer = &repairer{env: e, writes: s.writes, checkpoints: s.checkpoints, truncator: s.truncator}
-	s.filler = &filler{db: s.db, writes: s.writes, checkpoints: s.checkpoints}
+	s.filler = &filler{
+		db: s.db, writes: s.writes, checkpoints: s.checkpoints,
+		gaps: newFillQueue[*gapFill](), tails: newFillQueue[[]*Append](),
+	}
 	s.retention = &retention{env: e, logs: s.logs, checkpoints: s.checkpoints, truncator: s.truncator}
 	s.compactor = &compactor{env: e, db: s.db, writes: s.writes, checkpoints: s.checkpoints}
 	rec := &recovery{
