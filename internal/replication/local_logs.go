@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/google/uuid"
@@ -14,6 +15,7 @@ import (
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
+	"golang.org/x/sync/errgroup"
 )
 
 // localLogs carries out the effects that examine, truncate and fill the local logs. It has no access
@@ -24,7 +26,8 @@ type localLogs struct {
 	metrics *metrics
 
 	layouts layoutStore
-	replay  replayFilter // used only on the goroutine of Runner.disk
+	replay  replayFilter                                // used only on the goroutine of Runner.disk
+	reading struct{ sealed, internal, user sync.Mutex } // see readLock
 }
 
 // layoutOf returns the layout of a topic, or 0 if it is unknown.
@@ -239,42 +242,72 @@ func (ll *localLogs) setStart(m Mark) {
 const (
 	fetchTimeout = 5 * time.Second       // a proposer waits no longer
 	busyPause    = 10 * time.Millisecond // before retrying a source that is at its read limit
+
+	// concurrentFetches is how many logs are fetched at once while requests wait for them. Their fills
+	// share syncs, and each holds about readBytes.
+	concurrentFetches = 16
 )
 
 // fetchPieces copies pieces of a sealed generation to this broker, durably (O2).
 func (ll *localLogs) fetchPieces(ctx context.Context, e *FetchPieces) *PiecesFetched {
 	ctx, cancel := context.WithTimeout(ctx, fetchTimeout)
 	defer cancel()
-	var err error
+	byLog := map[topology.LogID][]topology.Piece{}
 	for _, p := range e.Pieces {
-		if ll.cfg.Streams == nil {
-			err = errors.New("no source replica to copy from")
-			break
-		}
-		if ll.layouts.of(p.Log.Topic) == 0 { // a restart must be able to place and truncate a new log
-			err = ll.layouts.persist(ll.cfg.Ledger, []TopicLayout{{Topic: p.Log.Topic, Layout: p.Layout}})
-		}
-		if err == nil {
-			var bytes int64
-			bytes, err = ll.fetchPiece(ctx, e.Gen.ID(), p, nil)
-			ll.metrics.copied.Add(float64(bytes))
-		}
-		if err == nil {
-			err = ll.checkStored(p)
-		}
-		if err != nil && ll.cfg.Topics.Known(p.Log.Topic) == TopicDeleted {
-			err = nil // a deleted topic needs no copy (T3)
-		}
-		if err != nil {
-			err = fmt.Errorf("copy [%d, %d) of %s from broker %d: %w", p.From, p.To, p.Log, p.Source, err)
-			break
-		}
+		byLog[p.Log] = append(byLog[p.Log], p)
 	}
+	copies, ctx := errgroup.WithContext(ctx)
+	copies.SetLimit(concurrentFetches)
+	for _, pieces := range byLog {
+		copies.Go(func() error {
+			for _, p := range pieces {
+				if err := ll.copyPiece(ctx, e.Gen.ID(), p); err != nil {
+					return fmt.Errorf("copy [%d, %d) of %s from broker %d: %w", p.From, p.To, p.Log, p.Source, err)
+				}
+			}
+			return nil
+		})
+	}
+	err := copies.Wait()
 	var local []LocalLog
 	for _, b := range e.Begins {
 		local = append(local, ll.describe(b.Log, b.Layout, e.Gen.Version, b.End))
 	}
 	return &PiecesFetched{ID: e.ID, Logs: local, Err: err}
+}
+
+// copyPiece copies one piece of a sealed generation.
+func (ll *localLogs) copyPiece(ctx context.Context, gen topology.GenerationID, p topology.Piece) (err error) {
+	if ll.cfg.Streams == nil {
+		return errors.New("no source replica to copy from")
+	}
+	if ll.layouts.of(p.Log.Topic) == 0 { // a restart must be able to place and truncate a new log
+		err = ll.layouts.persist(ll.cfg.Ledger, []TopicLayout{{Topic: p.Log.Topic, Layout: p.Layout}})
+	}
+	if err == nil {
+		var bytes int64
+		bytes, err = ll.fetchPiece(ctx, gen, p, nil)
+		ll.metrics.copied.Add(float64(bytes))
+	}
+	if err == nil {
+		err = ll.checkStored(p)
+	}
+	if err != nil && ll.cfg.Topics.Known(p.Log.Topic) == TopicDeleted {
+		return nil // a deleted topic needs no copy (T3)
+	}
+	return err
+}
+
+// readLock returns the lock under which a fetch reads from its source. A peer serves only a few reads
+// at once, so the concurrent fetches of one kind take turns, and overlap only their syncs.
+func (ll *localLogs) readLock(gen topology.GenerationID, log topology.LogID) *sync.Mutex {
+	switch {
+	case gen != topology.GenerationID{}:
+		return &ll.reading.sealed
+	case internal(log):
+		return &ll.reading.internal
+	}
+	return &ll.reading.user
 }
 
 // checkStored returns an error if a part of a piece is missing.
@@ -297,8 +330,11 @@ func (ll *localLogs) fetchPiece(ctx context.Context, gen topology.GenerationID, 
 	if ll.cfg.Store.Info(p.Log).Start >= first {
 		first = 0 // the log may start inside a batch (P9)
 	}
+	reading := ll.readLock(gen, p.Log)
 	for from := p.From; from < p.To; {
+		reading.Lock()
 		res, b, err := ll.cfg.Streams.Stream(ctx, p.Source, id, from, p.To, readBytes, buf)
+		reading.Unlock()
 		buf = b
 		if errors.Is(err, topology.ErrBusy) && wait.Sleep(ctx, busyPause) {
 			continue
