@@ -57,6 +57,7 @@ func (all *settlement) lacksLocalResponse() bool {
 func (ses *session) addLocalBroker(broker topology.Ordinal) bool {
 	ses.group.mu.Lock()
 	defer ses.group.mu.Unlock()
+	ses.peersSettled.Store(false)
 	if slices.Contains(ses.localBrokers, broker) {
 		return false
 	}

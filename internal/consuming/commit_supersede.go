@@ -33,6 +33,7 @@ func (ses *session) supersede() {
 	ses.group.mu.Lock()
 	defer ses.group.mu.Unlock()
 	ses.prefetched, ses.latest, ses.relayed, ses.lost = ses.responses(), nil, nil, false
+	ses.peersSettled.Store(false)
 	ses.localBrokers = nil
 	ses.lacksLast.Store(true)
 }

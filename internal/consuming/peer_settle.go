@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"time"
 
@@ -38,6 +39,7 @@ type settleResponse struct {
 	Explicit  *memberInfo `json:"explicit,omitempty"`  // the member, if it is in explicit mode; nothing was committed
 
 	LocalBrokers []topology.Ordinal `json:"localBrokers,omitempty"` // session.localBrokers; older brokers omit it
+	PeersSettled bool               `json:"peersSettled,omitempty"` // session.peersSettled before a poll cleared it; likewise
 }
 
 // settlement combines the settleResponses of all peers.
@@ -65,7 +67,7 @@ func (ar *ackRouter) settlePeers(ctx context.Context, ses *session, r settleRequ
 	if ses.knowsLast() {
 		all.knowLast = append(all.knowLast, ar.cluster.Self)
 	}
-	results := ar.calls.settle.AtEach(ctx, ar.cluster.Peers.Live(), r)
+	results := ar.sendSettle(ctx, ses, r)
 	for i, res := range results {
 		a := settleResponse{LacksLast: len(res.Value) == 0} // empty if the peer has no session
 		if res.Err == nil && len(res.Value) > 0 {
@@ -111,7 +113,7 @@ func (ar *ackRouter) settlePartial(ctx context.Context, ses *session, part core.
 	ctx, cancel := context.WithTimeout(ctx, ar.cfg.AppendTimeout)
 	defer cancel()
 	var failed error
-	for _, peer := range ar.cfg.Cluster.Peers.Live() {
+	for _, peer := range slices.Concat(ar.cluster.LiveByHealth()) {
 		reply, err := ar.calls.settle.At(ctx, peer, r)
 		switch {
 		case err != nil && !errors.Is(failed, topology.ErrOutcomeUnknown):
@@ -154,6 +156,10 @@ func (ar *ackRouter) handleSettle(ctx context.Context, r settleRequest) (call.Ra
 	if r.Part != nil {
 		return ar.settlePartialLocal(ctx, ses, *r.Part)
 	}
+	peersSettled := false
+	if !r.Durable {
+		peersSettled = ses.peersSettled.Swap(false)
+	}
 	direct := !r.Durable && ar.observeParallelPoll(ses) // a commit elsewhere does not imply parallel polls
 	if !r.Durable && !direct {
 		ses.markOvertaken()
@@ -170,6 +176,7 @@ func (ar *ackRouter) handleSettle(ctx context.Context, r settleRequest) (call.Ra
 		Rejected:     rejected,
 		LacksLast:    !ses.knowsLast(),
 		LocalBrokers: ses.listLocalBrokers(),
+		PeersSettled: peersSettled,
 	})
 }
 

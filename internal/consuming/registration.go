@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/skeinmq/skein/internal/consuming/clusterview"
@@ -178,7 +179,7 @@ func (rg *registrar) fetchMember(ctx context.Context, key consumerKey) error {
 	ctx, cancel := context.WithTimeout(ctx, rg.cluster.PeerTimeout)
 	defer cancel()
 	var responded []topology.Ordinal
-	for _, peer := range rg.cfg.Cluster.Peers.Live() {
+	for _, peer := range slices.Concat(rg.cluster.LiveByHealth()) {
 		var m *memberInfo
 		var err error
 		if rg.scopesIDs() {

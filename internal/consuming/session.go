@@ -70,6 +70,7 @@ type routing struct {
 	localBrokers     []topology.Ordinal            // brokers that the consumer polls with local=true; see commit_local_polls.go
 	soleEntry        atomic.Bool                   // no peer has reported a request since this broker superseded their responses
 	lacksLast        atomic.Bool                   // this broker cannot account for the last response; see knowsLast
+	peersSettled     atomic.Bool                   // the last poll came here and left no response at a peer; see sendSettle
 }
 
 // scanPosition is a partition in the order of a session's topics.

@@ -41,6 +41,8 @@ type Config struct {
 	Standalone bool
 	// FeatureLevel returns the cluster's feature level; nil means the latest.
 	FeatureLevel func() topology.FeatureLevel
+	// Impaired reports whether a peer is far slower than the others (O22); nil means that none is.
+	Impaired func(topology.Ordinal) bool
 
 	RetryTimeout time.Duration  // wait for a leader (seek) or a quorum (registration); default 4s
 	PeerTimeout  time.Duration  // for broadcasts to peers; default 1s
@@ -205,6 +207,19 @@ func (v *View) LogStart(ctx context.Context, t *topology.Topic, p topology.Parti
 // IsUp reports whether o is this broker or a live peer.
 func (v *View) IsUp(o topology.Ordinal) bool {
 	return o == v.Self || slices.Contains(v.Peers.Live(), o)
+}
+
+// LiveByHealth divides the live peers. A search should ask the impaired ones last, since they may use
+// up its time.
+func (v *View) LiveByHealth() (healthy, impaired []topology.Ordinal) {
+	for _, peer := range v.Peers.Live() {
+		if v.Impaired != nil && v.Impaired(peer) {
+			impaired = append(impaired, peer)
+		} else {
+			healthy = append(healthy, peer)
+		}
+	}
+	return healthy, impaired
 }
 
 // IsQuorum reports whether others and this broker form a majority of all replica brokers.
