@@ -52,8 +52,7 @@ func modelResponse(c *upkeeptest.Cluster, r *http.Request) (any, error) {
 		if err := json.NewDecoder(r.Body).Decode(&body); err != nil {
 			return nil, err
 		}
-		c.Recovered = body.Lost
-		return map[string]any{"ranges": []topology.GenerationID{c.Generations[0].ID()}, "gone": []topology.GenerationID{}}, nil
+		return c.Recover(body.Lost), nil
 	case path == "generations":
 		return c.History(r.Context(), token.Token(number(q.Get("token"))))
 	case path == "groups" && len(parts) == 2:
@@ -165,14 +164,36 @@ func TestClusterRecover(t *testing.T) {
 	if r.code != 0 || len(c.Recovered) != 2 || c.Recovered[1].Ordinal != 2 || c.Recovered[1].Disk.String() != disks[2] {
 		t.Errorf("exit code %d, recovered %v", r.code, c.Recovered)
 	}
+	mustRun(t, b, "", strings.Fields(lines[len(lines)-1])[1:]...) // it can be repeated
 	for text, args := range map[string][]string{
 		"expected ORDINAL=DISK": {"--lost", "1"},
 		"is running with disk":  {"--lost", "0=" + c.Members[0].Disk.String()},
-		"no range uses disk":    {"--lost", "1=" + disks[2]},
+		"no range uses disk":    {"--lost", "0=" + disks[2]},
 		"--margin -1":           {"--margin", "-1"},
 	} {
 		if r := run(t, b, "", append([]string{"cluster", "recover"}, args...)...); r.code == 0 || !strings.Contains(r.err, text) {
 			t.Errorf("%v: exit code %d, %q, want %q", args, r.code, r.err, text)
+		}
+	}
+}
+
+func TestClusterRecoverFailsIfARangeStaysClosed(t *testing.T) {
+	t.Parallel()
+	for want, lost := range map[string][]topology.Ordinal{
+		"still closed after 0s: range -9223372036854775808 (no leader);": {1, 3},
+		"1 ranges have no surviving replica":                             {1, 2, 3},
+	} {
+		for _, format := range []string{"--json=false", "--json"} {
+			b, c := served(t, 4)
+			args := []string{"cluster", "recover", "--wait", "0s", format}
+			for _, o := range lost {
+				args = append(args, "--lost", strconv.Itoa(int(o))+"="+c.Members[o].Disk.String())
+			}
+			c.Members[0].Unheard[c.Generations[0].ID()] = true
+			c.Lose(lost...)
+			if r := run(t, b, "", args...); r.code != 1 || !strings.Contains(r.err, want) {
+				t.Errorf("%v: exit code %d, %q; want 1, %q", args, r.code, r.err, want)
+			}
 		}
 	}
 }

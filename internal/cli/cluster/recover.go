@@ -3,12 +3,15 @@ package cluster
 import (
 	"bufio"
 	"cmp"
+	"context"
 	"fmt"
 	"io"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/cli/command"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/metadata/upkeep"
@@ -19,6 +22,7 @@ func (a commands) clusterRecoverCommand() *cobra.Command {
 	var (
 		lost   []string
 		margin int64
+		limit  time.Duration
 		yes    bool
 		asJSON bool
 	)
@@ -28,6 +32,7 @@ func (a commands) clusterRecoverCommand() *cobra.Command {
 If their disks are permanently lost, this command resumes the range on the
 surviving replicas. Records stored only on the lost disks are lost. Declaring a
 removed broker's disk lost ends the wait for records that it had not handed over.
+The command waits for the ranges to accept writes, and fails if one stays closed.
 
 Without --lost it changes nothing: it shows the unavailable replicas, the expected
 data loss and the command to confirm. A disk declared lost can never rejoin;
@@ -74,22 +79,55 @@ brokers instead: they resume by themselves.`,
 				return command.Explain(err, "cluster")
 			}
 			if asJSON {
-				return a.PrintJSON(done)
+				if err := a.PrintJSON(done); err != nil {
+					return err
+				}
 			}
 			if len(done.Gone) > 0 {
 				return fmt.Errorf("%d ranges have no surviving replica and stay unavailable, and %d are recovering; "+
 					"keep every data directory, because it may hold the only copy", len(done.Gone), len(done.Ranges))
 			}
-			_, err = fmt.Fprintf(a.Out, "Recovering %d ranges on the surviving replicas; check progress with 'broker cluster status'.\n"+
-				"Start the affected brokers with new data directories and keep the old ones, then run 'broker cluster verify'.\n", len(done.Ranges))
+			if err := awaitRecovery(ctx, client, losses, limit); err != nil {
+				return err
+			}
+			if asJSON {
+				return nil
+			}
+			_, err = fmt.Fprintf(a.Out, "Recovered %d ranges on the surviving replicas.\n"+
+				"Start the affected brokers with new data directories and keep the old ones, then run 'broker cluster verify'.\n", len(losses))
 			return err
 		},
 	}
 	c.Flags().StringSliceVar(&lost, "lost", nil, "`ORDINAL=DISK` of a permanently lost replica (repeatable)")
 	c.Flags().Int64Var(&margin, "margin", 0, "offset gap that prevents offset reuse (default 1000000)")
+	c.Flags().Var(command.DurationFlag(&limit, 2*time.Minute), "wait", "how long to wait for the ranges to accept writes")
 	c.Flags().BoolVarP(&yes, "yes", "y", false, "skip the confirmation prompt")
 	c.Flags().BoolVar(&asJSON, "json", false, "print JSON")
 	return c
+}
+
+// awaitRecovery waits until the ranges of the losses accept writes, or the limit has passed.
+func awaitRecovery(ctx context.Context, source upkeep.ViewSource, losses []upkeep.Loss, limit time.Duration) error {
+	if len(losses) == 0 {
+		return nil
+	}
+	deadline := time.Now().Add(limit)
+	for {
+		closed, err := upkeep.Unrecovered(ctx, source, losses)
+		switch {
+		case err == nil && len(closed) == 0:
+			return nil
+		case time.Now().Before(deadline):
+			if !wait.Sleep(ctx, 250*time.Millisecond) {
+				return ctx.Err()
+			}
+		case err != nil:
+			return fmt.Errorf("the disks were declared lost, but the state of the ranges is unknown: %w", command.Explain(err, "cluster"))
+		default:
+			return fmt.Errorf("the disks were declared lost, but these ranges are still closed after %v: %s; "+
+				"start every surviving broker, and run 'broker cluster recover' again", limit, strings.Join(closed, ", "))
+		}
+	}
 }
 
 func parseLost(texts []string) ([]topology.Replica, error) {

@@ -19,7 +19,7 @@ func (a *Admin) Recover(ctx context.Context, _ core.Caller, lost []topology.Repl
 	}
 	done, err := a.cfg.Recover(ctx, topology.Recover{Lost: lost, Heard: ends, Margin: margin})
 	if err == nil {
-		a.log.Warn().Int("disks", len(lost)).Int("ranges", len(done.Ranges)).Int("logs", len(ends)).Msg("ranges closed by force")
+		a.log.Warn().Int("disks", len(lost)).Int("ranges", len(done.Ranges)).Int("logs", len(ends)).Msg("forced recovery started")
 	}
 	return done, err
 }

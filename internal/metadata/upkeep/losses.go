@@ -15,6 +15,8 @@ type Loss struct {
 	Absent  []topology.Ordinal `json:"absent"`  // replicas that are neither there nor named: they must come, or be named
 	Logs    int                `json:"logs"`    // known ones
 	Missing int64              `json:"missing"` // records that a broker has heard of and no replica that is left holds
+
+	generation *topology.Generation // that has lost its majority
 }
 
 // Losses are the replicas that do not answer, or are there with other disks, and what becomes of the ranges that have lost their
@@ -26,18 +28,22 @@ func Losses(v View, lost []topology.Replica) (away []topology.Replica, losses []
 		return nil, nil, err
 	}
 	known := map[topology.Replica]bool{}
+	replicates := map[topology.Ordinal]bool{}
 	for i := range open {
 		for _, r := range open[i].Replicas {
 			if !known[r] && !v.holds(r) {
 				away = append(away, r)
 			}
 			known[r] = true
+			replicates[r.Ordinal] = true
 		}
 	}
 	slices.SortFunc(away, func(a, b topology.Replica) int { return cmp.Compare(a.Ordinal, b.Ordinal) })
 	for _, r := range lost {
+		// The cluster checks the disk of a broker that was removed, or dropped by an earlier recovery.
+		inUse := int(r.Ordinal) < v.Size && replicates[r.Ordinal]
 		switch {
-		case !known[r] && int(r.Ordinal) < v.Size: // the broker checks the disks of removed brokers
+		case !known[r] && inUse:
 			return away, nil, fmt.Errorf("%w disk: no range uses disk %s of broker %d", topology.ErrInvalid, r.Disk, r.Ordinal)
 		case v.holds(r):
 			return away, nil, fmt.Errorf("%w disk: broker %d is running with disk %s", topology.ErrInvalid, r.Ordinal, r.Disk)
@@ -67,7 +73,7 @@ func (v *View) holds(r topology.Replica) bool {
 }
 
 func (v *View) loss(all holders, g *topology.Generation, lost []topology.Replica) (Loss, bool) {
-	l := Loss{Range: rangeName(g.Range), Left: []topology.Ordinal{}, Absent: []topology.Ordinal{}}
+	l := Loss{Range: rangeName(g.Range), Left: []topology.Ordinal{}, Absent: []topology.Ordinal{}, generation: g}
 	gone, rebooted := 0, 0
 	for _, r := range g.Replicas {
 		switch {

@@ -173,6 +173,27 @@ func (c *Cluster) History(_ context.Context, at token.Token) (list []topology.Ge
 	return list, nil
 }
 
+// Recover declares disks lost. A range resumes if its first surviving replica knows its generation.
+func (c *Cluster) Recover(lost []topology.Replica) (done topology.Recovered) {
+	c.Recovered = lost
+	for i := range c.Generations {
+		g := &c.Generations[i]
+		left := slices.DeleteFunc(slices.Clone(g.Replicas), func(r topology.Replica) bool { return slices.Contains(lost, r) })
+		if len(left) == 0 {
+			done.Gone = append(done.Gone, g.ID())
+		}
+		if len(left) != 1 {
+			continue
+		}
+		done.Ranges = append(done.Ranges, g.ID())
+		if survivor := left[0].Ordinal; !c.Members[survivor].Unheard[g.ID()] {
+			g.Version++
+			g.Leader, g.Followers, g.Replicas = survivor, nil, left
+		}
+	}
+	return done
+}
+
 // Lose removes brokers and their disks.
 func (c *Cluster) Lose(brokers ...topology.Ordinal) {
 	maps.DeleteFunc(c.Members, func(o topology.Ordinal, _ *Member) bool { return slices.Contains(brokers, o) })
