@@ -35,7 +35,7 @@ type repairer struct {
 
 	wake   chan struct{}          // requests a scan
 	work   map[bool]chan struct{} // wakes the worker for internal (true) or user logs
-	losses losses
+	losses *Losses
 
 	mu   sync.Mutex
 	last scanResult // under mu
@@ -46,7 +46,7 @@ func newRepairer(local *localLogs, core repairCore) *repairer {
 		cfg: local.cfg, log: local.log, metrics: local.metrics, local: local, core: core,
 		wake:   make(chan struct{}, 1),
 		work:   map[bool]chan struct{}{true: make(chan struct{}, 1), false: make(chan struct{}, 1)},
-		losses: losses{misses: map[lostKey]int{}, lost: map[topology.LogID][]data.OffsetRange{}},
+		losses: NewLosses(),
 	}
 }
 
@@ -62,26 +62,6 @@ type repairLog struct {
 
 // internal reports whether a log belongs to an internal topic, whose ID is derived from its name.
 func internal(log topology.LogID) bool { return log.Topic.Version() == 5 }
-
-// sources lists the brokers that may have older spans of a range, its replicas first.
-func (r *repairer) sources(g *topology.Generation) []topology.Ordinal {
-	var list []topology.Ordinal
-	add := func(o topology.Ordinal) {
-		if o != r.cfg.Self && !slices.Contains(list, o) {
-			list = append(list, o)
-		}
-	}
-	for _, rep := range g.Replicas {
-		add(rep.Ordinal)
-	}
-	for _, o := range r.cfg.Holders(g.Range) {
-		add(o)
-	}
-	for o := range topology.Ordinal(g.ClusterSize) {
-		add(o)
-	}
-	return list
-}
 
 // run is the worker for internal logs or for user logs.
 func (r *repairer) run(ctx context.Context, internal bool) {
@@ -141,14 +121,7 @@ func (r *repairer) gapsOf(l *repairLog) []data.OffsetRange {
 
 // gapsIn is gapsOf for a part of the log.
 func (r *repairer) gapsIn(l *repairLog, part data.OffsetRange) []data.OffsetRange {
-	gaps := within(r.cfg.Store.Gaps(l.log, part.To), part)
-	if len(gaps) == 0 {
-		return nil
-	}
-	for _, lost := range r.losses.of(l.log) {
-		gaps = without(gaps, lost)
-	}
-	return gaps
+	return r.losses.Repairable(r.cfg.Store, l.log, part)
 }
 
 // within clips a list of ranges to part.
@@ -180,68 +153,40 @@ func (r *repairer) repairGap(ctx context.Context, l *repairLog, gap data.OffsetR
 	if r.cfg.Streams == nil {
 		return false
 	}
-	failed, departed := false, false
 	left := []data.OffsetRange{gap}
-	neverStored := left // on any broker that responds
-	stored := func(damaged []data.OffsetRange) {
-		for _, d := range damaged {
-			neverStored = without(neverStored, d)
-		}
-	}
-	stored(r.cfg.Store.Damaged(l.log))
+	search := NewGapSearch(gap, r.cfg.GivenUp, r.cfg.Departed)
+	search.foundDamaged(r.cfg.Store.Damaged(l.log))
 	for _, source := range l.sources {
 		p := topology.Piece{Log: l.log, Layout: l.layout, From: left[0].From, To: left[len(left)-1].To, Source: source}
-		err := r.repairFrom(ctx, p, stored)
+		err := r.repairFrom(ctx, p, search.foundDamaged)
 		var gone *data.OutOfRange
 		if errors.As(err, &gone) && p.From < gone.Start && gone.Start < p.To { // the leader will send the new start (P9)
-			p.From, failed = gone.Start, true
-			err = r.repairFrom(ctx, p, stored)
+			search.inconclusive = true
+			p.From = gone.Start
+			err = r.repairFrom(ctx, p, search.foundDamaged)
 		}
 		if left = r.gapsIn(l, gap); len(left) == 0 {
 			r.log.Info().Stringer("topic", l.log.Topic).Int32("partition", int32(l.log.Partition)).
 				Int64("from", int64(gap.From)).Int64("to", int64(gap.To)).Int("peer", int(source)).Msg("fetched missing records")
-			r.losses.forgetMisses(l.log, gap)
+			r.losses.ForgetMisses(l.log, gap)
 			r.core.step(Filled{Local: r.local.describe(l.log, l.layout, l.gen.Version, l.end)})
 			return true
 		}
-		// An offset above the source's end is a definite miss, not a failure.
-		rejected := err != nil && (!errors.As(err, &gone) || gone.Start > p.From)
-		switch {
-		case !rejected || r.cfg.GivenUp(source):
-		case r.cfg.Departed(source):
-			departed = true
-		default:
-			failed = true
-		}
+		search.Asked(p, err)
 	}
-	if failed {
-		return false
-	}
-	// A departed broker is expected back only for records that it did not hand over (P4). The catalog
-	// remembers the offsets that have none, which this broker forgets when it restarts.
-	lost := true
-	if departed {
-		for _, m := range r.cfg.Margins(l.log) {
-			neverStored = without(neverStored, data.OffsetRange{From: m[0], To: m[1]})
-		}
-		for _, awaited := range neverStored {
-			lost = lost && len(within(left, awaited)) == 0
-			left = without(left, awaited)
-		}
-	}
-	for _, piece := range left {
-		lost = r.losses.recordMiss(l.log, piece, func() {
+	for _, piece := range search.Nowhere(left, r.cfg.Margins(l.log)) {
+		r.losses.RecordMiss(l.log, piece, func() {
 			r.metrics.lost.Add(float64(piece.To - piece.From))
 			r.log.Error().Stringer("topic", l.log.Topic).Int32("partition", int32(l.log.Partition)).
 				Int64("from", int64(piece.From)).Int64("to", int64(piece.To)).Msg("records lost; no broker has a copy")
-			for _, run := range within(neverStored, piece) { // damaged records may become readable again
+			for _, run := range within(search.neverStored, piece) { // damaged records may become readable again
 				if !l.log.IsInternal() && r.cfg.Skipped != nil {
 					r.cfg.Skipped(l.log, run.From, run.To)
 				}
 			}
-		}) && lost
+		})
 	}
-	return lost
+	return len(r.gapsIn(l, gap)) == 0
 }
 
 // repairFrom fetches a piece from one source. Internal logs are small and are not throttled. It calls

@@ -14,8 +14,8 @@ import (
 // lostAfter is how often all sources must lack a piece before it counts as lost (P4).
 const lostAfter = 3
 
-// losses tracks the records that no broker has.
-type losses struct {
+// Losses tracks the records that no broker has. It is safe for concurrent use.
+type Losses struct {
 	mu     sync.Mutex
 	misses map[lostKey]int                       // attempts in which all sources lacked a piece
 	lost   map[topology.LogID][]data.OffsetRange // sorted, disjoint and never changed in place
@@ -26,36 +26,53 @@ type lostKey struct {
 	piece data.OffsetRange
 }
 
-func (s *losses) of(log topology.LogID) []data.OffsetRange {
+// NewLosses returns a Losses in which nothing is lost.
+func NewLosses() *Losses {
+	return &Losses{misses: map[lostKey]int{}, lost: map[topology.LogID][]data.OffsetRange{}}
+}
+
+// Repairable lists the gaps in a part of a stored log, except lost records.
+func (s *Losses) Repairable(store Storage, log topology.LogID, part data.OffsetRange) []data.OffsetRange {
+	gaps := within(store.Gaps(log, part.To), part)
+	if len(gaps) == 0 {
+		return nil
+	}
+	for _, lost := range s.of(log) {
+		gaps = without(gaps, lost)
+	}
+	return gaps
+}
+
+func (s *Losses) of(log topology.LogID) []data.OffsetRange {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.lost[log]
 }
 
-func (s *losses) forgetMisses(log topology.LogID, piece data.OffsetRange) {
+// ForgetMisses resets the count of a piece that has been repaired.
+func (s *Losses) ForgetMisses(log topology.LogID, piece data.OffsetRange) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	maps.DeleteFunc(s.misses, func(k lostKey, _ int) bool { return k.log == log && k.piece.From < piece.To && piece.From < k.piece.To })
 }
 
-// recordMiss counts an attempt in which all sources lacked a piece. It reports whether the piece is
-// now lost, and calls report if so.
-func (s *losses) recordMiss(log topology.LogID, piece data.OffsetRange, report func()) bool {
+// RecordMiss counts an attempt in which all sources lacked a piece. It calls report if the piece is
+// now lost.
+func (s *Losses) RecordMiss(log topology.LogID, piece data.OffsetRange, report func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	k := lostKey{log, piece}
 	if s.misses[k]++; s.misses[k] < lostAfter {
-		return false
+		return
 	}
 	delete(s.misses, k)
 	list := append(slices.Clone(s.lost[log]), piece)
 	slices.SortFunc(list, func(a, b data.OffsetRange) int { return cmp.Compare(a.From, b.From) })
 	s.lost[log] = list
 	report()
-	return true
 }
 
-func (s *losses) forgetTopics(topics []uuid.UUID) {
+func (s *Losses) forgetTopics(topics []uuid.UUID) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	maps.DeleteFunc(s.misses, func(k lostKey, _ int) bool { return slices.Contains(topics, k.log.Topic) })
@@ -64,7 +81,12 @@ func (s *losses) forgetTopics(topics []uuid.UUID) {
 
 // Lost reports whether the record at an offset is lost, and where that run of lost records ends (P4).
 func (r *Runner) Lost(log topology.LogID, at topology.Offset) (to topology.Offset, lost bool) {
-	for _, l := range r.repair.losses.of(log) {
+	return r.repair.losses.Lost(log, at)
+}
+
+// Lost is Runner.Lost.
+func (s *Losses) Lost(log topology.LogID, at topology.Offset) (to topology.Offset, lost bool) {
+	for _, l := range s.of(log) {
 		if l.From <= at && at < l.To {
 			at, to, lost = l.To, l.To, true // the next one may follow it
 		}

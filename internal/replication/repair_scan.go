@@ -61,7 +61,8 @@ func (r *repairer) scan() (lacking []repairLog) {
 	complete, missingBy := map[topology.GenerationID]bool{}, map[topology.GenerationID]int64{}
 	var missing int64
 	for _, t := range targets {
-		id, sources := t.g.id, r.sources(&t.g.desc)
+		id := t.g.id
+		sources := RepairSources(r.cfg.Self, &t.g.desc, r.cfg.Holders(t.g.desc.Range))
 		complete[id], missingBy[id] = true, 0
 		var unchecked []topology.LogEnd
 		var unknownTopics []uuid.UUID

@@ -258,6 +258,7 @@ func (b *broker) openStore() bool {
 		d.held[log], d.gaps[log] = end, store.Gaps(log, end)
 		d.marks[log] = 0
 		s.check.advanced(b, log, store.HighWatermark(log))
+		s.check.holdsNothingSkipped(b, log)
 	}
 	return true
 }
@@ -304,6 +305,11 @@ func (b *broker) loseDisk() {
 	b.s.tracef(b, "DISK LOST")
 	old := b.disk
 	b.disk = b.s.newDisk()
+	for _, id := range append([]uuid.UUID{old.id}, old.former...) {
+		if id != uuid.Nil {
+			b.s.destroyed = append(b.s.destroyed, topology.Replica{Ordinal: b.ordinal, Disk: id})
+		}
+	}
 	if b.s.mutation == diskIgnored && old.id != uuid.Nil {
 		if err := b.disk.setIdentity(identity{Disk: old.id, Start: old.start}); err != nil {
 			panic(err)

@@ -27,6 +27,7 @@ type checker struct {
 	disks     map[uuid.UUID]*disk                           // all that ever were
 	ended     map[topology.LogID]topology.Offset            // highest decided ends
 	proved    map[topology.LogID]topology.Offset            // high watermarks that were found on a majority
+	skipped   map[topology.LogID]topology.Margins           // offsets that a broker has declared lost, as in the catalog (A18)
 	acks      int
 	lost      map[string]bool // values that a power loss destroyed (O21)
 	dec       recordbatch.Decoder
@@ -74,6 +75,7 @@ func newChecker(s *Sim) *checker {
 		where:     map[string]place{},
 		disks:     map[uuid.UUID]*disk{},
 		ended:     map[topology.LogID]topology.Offset{},
+		skipped:   map[topology.LogID]topology.Margins{},
 		lost:      map[string]bool{},
 		proved:    map[topology.LogID]topology.Offset{},
 	}
@@ -117,7 +119,8 @@ func (c *checker) decided(b *broker, d topology.Decision) {
 		c.gens[g.ID()], c.made[g.ID()] = g, &d
 	}
 	c.checkTree(d)
-	if d.Next[0].Reason == topology.ReasonPowerLoss {
+	recoversBlackout := d.Forced && s.cfg.Blackouts
+	if d.Next[0].Reason == topology.ReasonPowerLoss || recoversBlackout {
 		c.lostPower(d)
 	} else if d.Forced {
 		s.forced = append(s.forced, d)

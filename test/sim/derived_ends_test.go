@@ -20,8 +20,7 @@ func (l spanLogs) SpanEnd(begin topology.LogEnd, closed topology.Version) (topol
 	if l.b.replica.Deleted(begin.Log.Topic) {
 		return 0, true
 	}
-	nothingLost := func(topology.LogID, topology.Offset) (topology.Offset, bool) { return 0, false }
-	return replication.SpanEnd(l.b.store, nothingLost, begin, closed)
+	return replication.SpanEnd(l.b.store, l.b.replica.losses.Lost, begin, closed)
 }
 
 // truncateToDerived checks that derived ends keep no undecided record, and applies them (O20).

@@ -7,7 +7,6 @@ import (
 
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
-	"github.com/skeinmq/skein/internal/replication"
 )
 
 // opened and closed keep the list of generations that this broker takes part in, for repair and for the checker.
@@ -24,63 +23,6 @@ func (b *broker) opened(g topology.Generation, begins []topology.LogEnd) {
 
 func (r *replica) closed(d topology.Decision) {
 	r.gens = slices.DeleteFunc(r.gens, func(g topology.Generation) bool { return slices.Contains(d.Closes, g.ID()) })
-}
-
-// repair makes up one piece that this broker lacks of a generation it is a replica of (P6). Any broker may have it: it
-// gives what it knows to be decided.
-func (r *replica) repair() {
-	b, s := r.b, r.b.s
-	if r.repairing {
-		return
-	}
-	// As the runner does: only what the core has opened, so that all that was decided before it is cut already. A later span
-	// behind a tail that is to be cut would look as if that had been done.
-	open := r.core.Generations(b.now())
-	for _, g := range r.gens {
-		if me, ok := g.Replica(b.ordinal); !ok || me.Disk != b.disk.id {
-			continue
-		}
-		if !slices.ContainsFunc(open, func(l replication.GenerationState) bool { return l.Gen == g.ID() }) {
-			continue
-		}
-		for _, e := range r.begins[g.ID()] {
-			for _, gap := range b.store.Gaps(e.Log, e.End) {
-				from, to := gap.From, min(gap.To, e.End)
-				if from >= to || !g.Contains(e.Token()) || r.Deleted(e.Log.Topic) || s.nowhere(e.Log, from, to) {
-					continue
-				}
-				var source *broker
-				if s.rng.IntN(2) == 0 { // the runner asks the replicas first
-					source = s.brokers[g.Replicas[s.rng.IntN(len(g.Replicas))].Ordinal]
-				} else { // and then one after the other
-					r.asked++
-					source = s.brokers[r.asked%len(s.brokers)]
-				}
-				if source == b || !source.up {
-					continue
-				}
-				r.repairing = true
-				r.stream(streaming{source.ordinal, e.Log, from, to, true}, func(err error) {
-					r.repairing = false
-					if err != nil {
-						s.tracef(b, "repair of %s from b%d: %v", s.logName(e.Log), source.ordinal, err)
-					} else {
-						s.tracef(b, "repaired %s within [%d,%d) from b%d", s.logName(e.Log), from, to, source.ordinal)
-						r.step(replication.Filled{Local: r.held(e.Log, g.Version, e.End)})
-					}
-				})
-				return
-			}
-		}
-	}
-}
-
-// nowhere reports whether a forced decision has left offsets of which no running broker has any. The
-// runner gives up on those (P4), so they do not hold up other repairs.
-func (s *Sim) nowhere(log topology.LogID, from, to topology.Offset) bool {
-	return len(s.forced) > 0 && !slices.ContainsFunc(s.brokers, func(b *broker) bool {
-		return b.up && !slices.ContainsFunc(b.store.Gaps(log, to), func(g data.OffsetRange) bool { return g.From <= from && g.To >= to })
-	})
 }
 
 func (r *replica) has(id topology.GenerationID) bool {
@@ -132,7 +74,7 @@ func (s *Sim) notWhole() string {
 				}
 				end := s.brokers[g.Leader].store.Info(log).End
 				info, committed := b.store.Info(log), end
-				if begin, _ := s.check.made[g.ID()].Ended(log); begin.End > end && s.nowhere(log, end, begin.End) {
+				if begin, _ := s.check.made[g.ID()].Ended(log); begin.End > end {
 					committed = begin.End // the log ends in a margin
 				}
 				switch {
@@ -140,8 +82,8 @@ func (s *Sim) notWhole() string {
 					return fmt.Sprintf("%s ends at %d at b%d and at %d at its leader b%d", s.logName(log), info.End, r.Ordinal, end, g.Leader)
 				case b.store.HighWatermark(log) != committed:
 					return fmt.Sprintf("high watermark of %s is %d at b%d, and it ends at %d", s.logName(log), b.store.HighWatermark(log), r.Ordinal, end)
-				case len(s.forced) == 0 && len(b.store.Gaps(log, end)) > 0:
-					return fmt.Sprintf("b%d lacks %v of %s, which ends at %d", r.Ordinal, b.store.Gaps(log, end), s.logName(log), end)
+				case len(b.replica.missing(log, data.OffsetRange{To: committed})) > 0:
+					return fmt.Sprintf("b%d lacks %v of %s, which ends at %d", r.Ordinal, b.store.Gaps(log, committed), s.logName(log), committed)
 				}
 			}
 		}

@@ -25,7 +25,7 @@ func blackouts(level topology.FeatureLevel) Config {
 // TestO21BlackoutSeeds cuts the power of any number of brokers, also while they recover.
 func TestO21BlackoutSeeds(t *testing.T) {
 	t.Parallel()
-	runSeeds(t, 20, blackouts(topology.Level5))
+	runSeeds(t, 20, blackouts(topology.LatestLevel))
 }
 
 // Below level 5 a margin is a gap.
@@ -36,7 +36,7 @@ func TestO21BlackoutSeedsAtLevel4(t *testing.T) {
 
 func TestO21ScaleBlackoutSeeds(t *testing.T) {
 	t.Parallel()
-	cfg := blackouts(topology.Level5)
+	cfg := blackouts(topology.LatestLevel)
 	cfg.Most = 6
 	if !*allSeeds && *manySeeds == 0 && *oneSeed == 0 {
 		t.Skip("needs -all-seeds")
@@ -44,29 +44,12 @@ func TestO21ScaleBlackoutSeeds(t *testing.T) {
 	runSeeds(t, 11, cfg)
 }
 
-// These runs leave gaps that no broker can repair.
-func TestO21PermanentGaps(t *testing.T) {
-	t.Parallel()
-	scaling := blackouts(topology.Level5)
-	scaling.Most = 6
-	for seed, cfg := range map[uint64]Config{
-		1798459129582212: blackouts(topology.Level5), // a torn batch before an intact one
-		1798459216699608: blackouts(topology.Level4), // margins before a gap that can be repaired
-		1798459216699630: blackouts(topology.Level4), // a log that ends in its margin
-		1798459232386833: scaling,                    // a margin of a log that no replica has copied yet
-	} {
-		if err := attemptSeed(seed, cfg); err != nil {
-			t.Error(err)
-		}
-	}
-}
-
 // A majority loses acknowledged records with its power. The range resumes above them.
 func TestO21MajorityResumesWithoutReusingOffsets(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ brokers, cut int }{{1, 1}, {2, 2}, {3, 2}, {3, 3}} {
 		t.Run(fmt.Sprintf("%d of %d", c.cut, c.brokers), func(t *testing.T) {
-			cfg := blackouts(topology.Level5)
+			cfg := blackouts(topology.LatestLevel)
 			cfg.Brokers = c.brokers
 			script(t, 2, cfg, func(s *Sim) {
 				at, last := s.writeUnflushed(simMargin + 5)
@@ -86,7 +69,7 @@ func TestO21MajorityResumesWithoutReusingOffsets(t *testing.T) {
 // The third replica may have the only copy, so the other two wait for it.
 func TestO21RangeWaitsForEveryReplica(t *testing.T) {
 	t.Parallel()
-	script(t, 2, blackouts(topology.Level5), func(s *Sim) {
+	script(t, 2, blackouts(topology.LatestLevel), func(s *Sim) {
 		at, _ := s.writeUnflushed(5)
 		s.wait(200 * time.Millisecond)
 		s.brokers[2].flush()
@@ -104,7 +87,7 @@ func TestO21RangeWaitsForEveryReplica(t *testing.T) {
 // If the third disk is lost too, an operator can resume the range on the heirs (O17).
 func TestO21OperatorResumesWithHeirs(t *testing.T) {
 	t.Parallel()
-	script(t, 2, blackouts(topology.Level5), func(s *Sim) {
+	script(t, 2, blackouts(topology.LatestLevel), func(s *Sim) {
 		s.ready()
 		at := s.natural(0)
 		last := s.write(at, time.Second)

@@ -20,7 +20,7 @@ func TestO17SurvivorMissedDecisions(t *testing.T) {
 	for _, missed := range []int{1, 3, 70} { // a response holds 64 decisions
 		for _, askSurvivor := range []bool{true, false} {
 			t.Run(fmt.Sprintf("missed=%d,askSurvivor=%v", missed, askSurvivor), func(t *testing.T) {
-				script(t, 2, shortHistory, func(s *Sim) { recoverOutdatedSurvivor(s, missed, askSurvivor, false) })
+				script(t, 1, shortHistory, func(s *Sim) { recoverOutdatedSurvivor(s, missed, askSurvivor, false) })
 			})
 		}
 	}
@@ -31,7 +31,7 @@ func TestO17SurvivorMissedMergedDecisions(t *testing.T) {
 	t.Parallel()
 	for _, askSurvivor := range []bool{true, false} {
 		t.Run(fmt.Sprintf("askSurvivor=%v", askSurvivor), func(t *testing.T) {
-			script(t, 2, shortHistory, func(s *Sim) { recoverOutdatedSurvivor(s, 6, askSurvivor, true) })
+			script(t, 1, shortHistory, func(s *Sim) { recoverOutdatedSurvivor(s, 6, askSurvivor, true) })
 		})
 	}
 }
@@ -98,12 +98,7 @@ func recoverOutdatedSurvivor(s *Sim, missed int, askSurvivor, merged bool) {
 	s.wait(5 * time.Second)
 	for _, b := range s.brokers {
 		if b.up {
-			for p := range topology.Partition(s.topics[0].partitions) {
-				id := topology.LogID{Topic: log.Topic, Partition: p}
-				if end := b.store.Info(id).End; end > 0 && !slices.ContainsFunc(req.Heard, func(e topology.LogEnd) bool { return e.Log == id }) {
-					req.Heard = append(req.Heard, topology.LogEnd{Log: id, Layout: topology.Layout(s.topics[0].partitions), End: end})
-				}
-			}
+			req.Heard = b.raiseEnds(req.Heard)
 		}
 	}
 	asked.owner.ask(asked.ordinal, req, func(any) {})

@@ -29,9 +29,9 @@ type replica struct {
 	toOwn  time.Duration      // when the last message to the machine arrives: they keep their order
 	toRep  time.Duration
 
-	repairing bool // a piece is being fetched
-	asked     int  // how many it has asked for what it lacks
-	closing   bool // this Step is about how a generation ended
+	repairs []*gapRepair // the first is in progress
+	losses  *replication.Losses
+	closing bool // this Step is about how a generation ended
 }
 
 // flight is a round in flight.
@@ -64,7 +64,7 @@ func (b *broker) startReplica() {
 	s := b.s
 	r := &replica{
 		b: b, rounds: map[uint64]*flight{}, conns: map[uint64]*conn{}, knows: map[uuid.UUID]bool{},
-		begins: map[topology.GenerationID][]topology.LogEnd{},
+		begins: map[topology.GenerationID][]topology.LogEnd{}, losses: replication.NewLosses(),
 	}
 	for _, t := range s.topics {
 		r.knows[t.id] = s.chance(0.7)

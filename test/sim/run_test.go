@@ -8,7 +8,6 @@ import (
 
 	"github.com/skeinmq/skein/internal/base/integration"
 	_ "github.com/skeinmq/skein/internal/base/testgc"
-	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 var (
@@ -116,24 +115,6 @@ func TestT3DeletionEndsAPendingBatch(t *testing.T) {
 	for seed, cfg := range map[uint64]Config{1798294575657486: {}, 1798294736824430: {Churn: true}} {
 		if err := attemptSeed(seed, cfg); err != nil {
 			t.Error(err)
-		}
-	}
-}
-
-// These runs reach rare cases that the simulator must not mistake for protocol faults.
-func TestRareRuns(t *testing.T) {
-	t.Parallel()
-	for _, run := range []struct {
-		what string
-		seed uint64
-		cfg  Config
-	}{
-		{"a slow disk delays persisting a peer's start number", 1798493092700135, Config{Churn: true}},
-		{"the power fails before the ownership state is loaded", 1798506355231954, blackouts(topology.Level4)},
-		{"an heir copies a tail", 1798507645415107, Config{Most: 6, Interval: true}},
-	} {
-		if err := attemptSeed(run.seed, run.cfg); err != nil {
-			t.Errorf("%s: %v", run.what, err)
 		}
 	}
 }

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/core/topology"
-	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/ownership"
 )
 
@@ -24,8 +23,7 @@ func (s *Sim) resize(n int) {
 	for _, b := range s.brokers {
 		if b.gone && int(b.ordinal) < n {
 			b.gone, b.size, b.epoch = false, n, epoch
-			// A new generation may name the old disk. With a blackout, that would need an operator (O21).
-			if b.disk.start > 0 && s.chance(0.3) && !s.cfg.Blackouts {
+			if b.disk.start > 0 && s.chance(0.3) {
 				b.loseDisk() // its volume was not kept
 			}
 			b.comeBack(s.between(0, most))
@@ -93,11 +91,7 @@ func (b *broker) mayGo() bool {
 			if !o.up || o.disk.id != r.Disk || !o.replica.has(g.ID()) {
 				continue
 			}
-			lacks := slices.ContainsFunc(o.replica.begins[g.ID()], func(e topology.LogEnd) bool {
-				exists := func(gap data.OffsetRange) bool { return !s.nowhere(e.Log, gap.From, min(gap.To, e.End)) }
-				return g.Contains(e.Token()) && !o.replica.Deleted(e.Log.Topic) && slices.ContainsFunc(o.store.Gaps(e.Log, e.End), exists)
-			})
-			if !lacks {
+			if o.replica.complete(g) {
 				whole++
 			}
 		}

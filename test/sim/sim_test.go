@@ -31,7 +31,7 @@ type Config struct {
 	SegmentBytes int64
 	Window       int64 // P3
 	Interval     bool  // flush=interval: what is acknowledged may be in page caches only (P5)
-	Blackouts    bool  // with Interval: any number of brokers may lose power, and no disk is lost (O21)
+	Blackouts    bool  // with Interval: any number of brokers may lose power, and only drained disks are lost (O21)
 	JSON         bool  // messages are sent as they would be over the wire
 	Placed       bool  // most writers use placed, sparse appends
 	Churn        bool  // topics come and go, and writers pipeline and send malformed batches
@@ -93,8 +93,8 @@ func Draw(seed uint64, cfg Config) Config {
 	if cfg.Script == nil { // small limits, so that a few logs and generations reach them
 		cfg.IdleAfter = time.Duration(draw(1, 1, 200, 2000)) * time.Millisecond
 		cfg.History, cfg.PagedFrom = topology.Version(draw(1, 1, 3)), draw(1, 1, 2, 64)
-		if cfg.Level == 0 && !cfg.Upgrades && cfg.Most <= 3 && cfg.Mutation == none {
-			cfg.Level = topology.FeatureLevel(draw(1, 3))
+		if cfg.Level == 0 && !cfg.Upgrades && cfg.Mutation == none {
+			cfg.Level = topology.FeatureLevel(draw(1, 3, int(topology.LatestLevel)))
 			cfg.Upgrades = cfg.Level == topology.Level1 && rng.IntN(2) == 0
 		}
 		cfg.Churn = cfg.Churn || cfg.Mutation == none && rng.IntN(2) == 0
@@ -138,6 +138,7 @@ type Sim struct {
 	lossBudget   int                 // disks that may still be lost
 	oneLeft      bool                // one broker was to be all, and the ring has not been that of N since
 	forced       []topology.Decision // below their ends, offsets may be missing (O17)
+	destroyed    []topology.Replica  // every id of the disks that were taken away
 	endsLost     bool                // a script has lost every copy of some log ends, which a recovery then assumes (O17)
 
 	level  topology.FeatureLevel // that all brokers have or are about to activate
@@ -221,6 +222,9 @@ func (s *Sim) Run() (err error) {
 		}
 		if s.cfg.Upgrades {
 			s.after(s.between(0, s.cfg.Faulty/2), s.upgrade)
+		}
+		if s.mutation != diskIgnored {
+			s.startOperator()
 		}
 		s.storm()
 	}

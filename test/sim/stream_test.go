@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/replication"
 )
 
@@ -84,6 +85,10 @@ func (r *replica) stream(q streaming, done func(error)) {
 			reply(err)
 			return
 		}
+		if info := peer.store.Info(q.log); res.Next <= q.from && info.End <= q.from {
+			reply(&data.OutOfRange{Start: info.Start, End: q.from})
+			return
+		}
 		p := piece{next: res.Next}
 		for _, c := range res.Batches {
 			if c.Header.BaseOffset >= q.from && c.Header.Next() <= q.to {
@@ -97,6 +102,11 @@ func (r *replica) stream(q streaming, done func(error)) {
 		}
 		p, _ := resp.(piece)
 		if err == nil && len(p.batches) == 0 {
+			if q.decided && p.next > q.from { // the source has a gap there too
+				q.from = p.next
+				r.stream(q, done)
+				return
+			}
 			err = errors.New("the source has nothing of it")
 		}
 		if err != nil {
