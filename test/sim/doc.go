@@ -27,6 +27,9 @@
 // In half of the runs a topic is created, grown, deleted and re-created under load, and each broker learns of a deletion in its
 // own time. Writers then also pipeline their batches and send malformed ones, so group commits mix accepted and rejected batches.
 //
+// Repair chooses its sources and gives up by the real policy. In random runs, an operator declares the destroyed disks lost,
+// which also resumes a range that has lost its majority (O17). Runs start at feature level 1, 3 or the latest.
+//
 // TestPlacementSeeds also loses whole zones, moves brokers between zones and raises the feature level.
 //
 // # What must hold
@@ -38,6 +41,7 @@
 //   - A high watermark is never above what a majority holds (P1), whatever was shown at an offset once is shown there for
 //     ever by everybody, nothing stands twice, and nothing that was refused stands anywhere (P4, P7).
 //   - What a disk told to be durable is there after a restart (P5).
+//   - No broker declares an offset lost while any disk holds its record, and every gap is filled or declared lost (P4).
 //   - A writer's records stand in the order in which they were acknowledged, and pipelined batches in the order sent.
 //   - Every group commit gets its outcome, and in the end no broker stores a deleted topic (T3).
 //   - When faults stop: every range takes a write within 20 seconds, every replica has everything within 30 more, nothing is

@@ -10,6 +10,7 @@ import (
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/ownership"
+	"github.com/skeinmq/skein/internal/ownership/history"
 )
 
 // O17: the only surviving replica was down during the last decisions, and their ends were lost with
@@ -17,12 +18,21 @@ import (
 func TestO17SurvivorMissedDecisions(t *testing.T) {
 	integration.Simulation(t)
 	t.Parallel()
-	for _, missed := range []int{1, 3, 70} { // a response holds 64 decisions
+	for _, missed := range []int{1, 3} {
 		for _, askSurvivor := range []bool{true, false} {
 			t.Run(fmt.Sprintf("missed=%d,askSurvivor=%v", missed, askSurvivor), func(t *testing.T) {
 				script(t, 1, shortHistory, func(s *Sim) { recoverOutdatedSurvivor(s, missed, askSurvivor, false) })
 			})
 		}
+	}
+}
+
+// The missed decisions do not fit into one response.
+func TestO17SurvivorMissedManyDecisions(t *testing.T) {
+	integration.Simulation(t)
+	t.Parallel()
+	for _, askSurvivor := range []bool{true, false} {
+		script(t, 1, shortHistory, func(s *Sim) { recoverOutdatedSurvivor(s, history.MaxDecisions+6, askSurvivor, false) })
 	}
 }
 
