@@ -79,6 +79,7 @@ func checkStored(t *testing.T, db *DB, name string, n int) {
 }
 
 func TestDiskFull(t *testing.T) {
+	t.Parallel()
 	dir := mountSmall(t, 32)
 	db := openDB(t, filepath.Join(dir, "db"))
 	foreign := fill(t, dir)
@@ -124,6 +125,7 @@ func TestDiskFull(t *testing.T) {
 
 // Another program takes every byte that becomes free, between any two updates and across restarts.
 func TestWritesWhileTheDiskIsRefilled(t *testing.T) {
+	t.Parallel()
 	dir := mountSmall(t, 32)
 	db := openDB(t, filepath.Join(dir, "db"))
 	value := strings.Repeat("v", 100)
@@ -173,6 +175,7 @@ func TestReleasedSpaceIsTakenAtOnce(t *testing.T) {
 
 // TestKilledOnFullDisk: a process that was killed on a full disk starts again on it: the ballast gives the space.
 func TestKilledOnFullDisk(t *testing.T) {
+	t.Parallel()
 	if dir := os.Getenv("LOCALDB_FULL"); dir != "" {
 		db, err := Open(Config{Dir: filepath.Join(dir, "db")})
 		if err != nil {
@@ -198,6 +201,7 @@ func TestKilledOnFullDisk(t *testing.T) {
 
 // TestStartsOnFullDisk: killed on a full disk and started on it again, some times over, the database opens, and takes updates.
 func TestStartsOnFullDisk(t *testing.T) {
+	t.Parallel()
 	if dir := os.Getenv("LOCALDB_STARTS"); dir != "" {
 		db, err := Open(Config{Dir: filepath.Join(dir, "db")})
 		if err != nil {

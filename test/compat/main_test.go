@@ -115,11 +115,11 @@ func (c *cluster) waitReady(t *testing.T) {
 }
 
 func (c *cluster) serves(i int) error {
-	body, err := get("http://" + c.hosts[i] + ":9250/healthz/ready")
-	if err != nil {
+	if _, err := get("http://" + c.hosts[i] + ":9250/healthz/ready"); err != nil {
 		return err
 	}
-	if body, err = get("http://" + c.hosts[i] + ":9250/v1/cluster"); err != nil {
+	body, err := get("http://" + c.hosts[i] + ":9250/v1/cluster")
+	if err != nil {
 		return err
 	}
 	var view struct {

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/replication"
 )
@@ -37,6 +38,7 @@ func (b *broker) truncateToDerived(d topology.Decision) {
 
 // Broker 1 crashes with writes in flight. Its fellow replicas change leaders and leave without it.
 func TestO20ReplicaReturnsAfterItsPeersLeft(t *testing.T) {
+	integration.Simulation(t)
 	t.Parallel()
 	scale(t, 6, 6, func(s *Sim) {
 		returning := s.brokers[1]

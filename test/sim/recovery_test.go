@@ -38,6 +38,7 @@ func TestO17SurvivorMissedManyDecisions(t *testing.T) {
 
 // Releases up to 0.4.0 merged decisions that a replica had not applied yet.
 func TestO17SurvivorMissedMergedDecisions(t *testing.T) {
+	integration.Simulation(t)
 	t.Parallel()
 	for _, askSurvivor := range []bool{true, false} {
 		t.Run(fmt.Sprintf("askSurvivor=%v", askSurvivor), func(t *testing.T) {

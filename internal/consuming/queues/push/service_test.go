@@ -17,6 +17,7 @@ import (
 
 	"github.com/google/uuid"
 
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/base/memnet"
 	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/consuming/queues"
@@ -217,6 +218,7 @@ func (r *rig) SettleOffsets(_ context.Context, _ core.Caller, name string, _ cor
 func always(status int) func(int) int { return func(int) int { return status } }
 
 func TestOutageDeadLettersNothing(t *testing.T) {
+	integration.Simulation(t)
 	for _, c := range []struct {
 		status, records, maxDeliveries int
 		reason                         string
@@ -249,6 +251,7 @@ func TestOutageDeadLettersNothing(t *testing.T) {
 
 // Bad records at the head of the queue neither block the rest nor are retried forever.
 func TestBadRecordsAreDeadLettered(t *testing.T) {
+	integration.Simulation(t)
 	for _, status := range []int{400, 500, 502, hang} {
 		for _, bad := range []int{1, 20} {
 			synctest.Test(t, func(t *testing.T) {
