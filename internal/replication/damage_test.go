@@ -70,7 +70,7 @@ func TestP4DamageWithoutACopyIsLost(t *testing.T) {
 			n.Open(nodeGeneration(nodes, 2, 0), []topology.LogEnd{{Log: testLog(0), Layout: testPartitions, End: 3}}, time.Time{})
 			eventually(t, "broker 0 leads", n.leads)
 			for range 2 * lostAfter {
-				n.repair.repairAll(t.Context(), false)
+				n.repair.repairAll(t.Context(), userLogs)
 			}
 			if to, lost := n.Lost(testLog(0), 0); lost != tc.lost || lost && to != 1 {
 				t.Errorf("Lost = %d, %v, want %v", to, lost, tc.lost)

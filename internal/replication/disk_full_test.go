@@ -147,7 +147,7 @@ func TestP6FullDiskAsksForNothing(t *testing.T) {
 	next := nodeGeneration(nodes, 2, 1)
 	b.Open(next, []topology.LogEnd{{Log: testLog(0), Layout: testPartitions, End: 5}}, time.Time{})
 	eventually(t, "it knows what is missing", func() bool { return len(b.repair.scan()) == 1 })
-	if b.repair.repairAll(t.Context(), false) {
+	if b.repair.repairAll(t.Context(), userLogs) {
 		t.Error("nothing is missing")
 	}
 	if n := b.streamed.Load(); n != 0 {

@@ -12,6 +12,7 @@ import (
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
+	"golang.org/x/sync/errgroup"
 )
 
 const (
@@ -21,9 +22,8 @@ const (
 
 // repairer fetches committed records that are missing or damaged locally (P6):
 //
-//  1. A scan finds the gaps below the committed ends, and wakes the two workers.
-//  2. One worker repairs internal logs, which requests wait for. The other repairs user logs, which
-//     may take hours and is throttled.
+//  1. A scan finds the gaps below the committed ends, and wakes the workers.
+//  2. Each repairClass has a worker, so that urgent repairs never queue behind long ones.
 //  3. A worker asks each possible source in turn, newest gap first.
 //  4. Records that all sources repeatedly lack are declared lost, and consumers skip them (P4).
 type repairer struct {
@@ -33,8 +33,8 @@ type repairer struct {
 	local   *localLogs
 	core    repairCore
 
-	wake   chan struct{}          // requests a scan
-	work   map[bool]chan struct{} // wakes the worker for internal (true) or user logs
+	wake   chan struct{}                // requests a scan
+	work   [repairClasses]chan struct{} // wakes the worker of each class
 	losses *Losses
 
 	mu   sync.Mutex
@@ -42,10 +42,14 @@ type repairer struct {
 }
 
 func newRepairer(local *localLogs, core repairCore) *repairer {
+	var work [repairClasses]chan struct{}
+	for class := range work {
+		work[class] = make(chan struct{}, 1)
+	}
 	return &repairer{
 		cfg: local.cfg, log: local.log, metrics: local.metrics, local: local, core: core,
 		wake:   make(chan struct{}, 1),
-		work:   map[bool]chan struct{}{true: make(chan struct{}, 1), false: make(chan struct{}, 1)},
+		work:   work,
 		losses: NewLosses(),
 	}
 }
@@ -58,59 +62,95 @@ type repairLog struct {
 	layout   topology.Layout
 	end      topology.Offset
 	internal bool
+	led      bool // this broker leads gen
+}
+
+// repairClass is the urgency of a repair.
+type repairClass int
+
+const (
+	ledInternalLogs      repairClass = iota // groups, queues and coordinators wait for these
+	followedInternalLogs                    // a failback waits for these
+	userLogs                                // may take hours, and are throttled
+	repairClasses
+)
+
+func (l *repairLog) class() repairClass {
+	switch {
+	case !l.internal:
+		return userLogs
+	case l.led:
+		return ledInternalLogs
+	}
+	return followedInternalLogs
 }
 
 // internal reports whether a log belongs to an internal topic, whose ID is derived from its name.
 func internal(log topology.LogID) bool { return log.Topic.Version() == 5 }
 
-// run is the worker for internal logs or for user logs.
-func (r *repairer) run(ctx context.Context, internal bool) {
+// run is the worker of a class.
+func (r *repairer) run(ctx context.Context, class repairClass) {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for {
 		select {
 		case <-timer.C:
-		case <-r.work[internal]:
+		case <-r.work[class]:
 		case <-ctx.Done():
 			return
 		}
-		if !r.repairAll(ctx, internal) {
+		if !r.repairAll(ctx, class) {
 			timer.Reset(repairRetry)
 		}
 	}
 }
 
-// repairAll tries each gap once, and reports whether nothing is missing any more.
-func (r *repairer) repairAll(ctx context.Context, internal bool) bool {
-	logs := r.scan()
+// repairAll tries each gap of a class once, and reports whether nothing is missing any more.
+func (r *repairer) repairAll(ctx context.Context, class repairClass) bool {
+	logs := slices.DeleteFunc(r.scan(), func(l repairLog) bool { return l.class() != class })
+	var mu sync.Mutex // guards complete and rest
 	complete := true
-	rest := map[topology.GenerationID]int{} // internal logs that are still to be fetched
+	rest := map[topology.GenerationID]int{} // logs that are still to be fetched
 	for _, l := range logs {
-		if l.internal {
-			rest[l.gen]++
-		}
+		rest[l.gen]++
+	}
+
+	var fetches errgroup.Group
+	fetches.SetLimit(concurrentFetches)
+	if class == userLogs {
+		fetches.SetLimit(1) // the throttle applies to each fetch
 	}
 	for _, l := range logs {
-		if l.internal != internal {
+		fetches.Go(func() error {
+			repaired := r.repairGaps(ctx, &l)
+			mu.Lock()
+			defer mu.Unlock()
+			complete = complete && repaired
+			rest[l.gen]--
+			if rest[l.gen] == 0 {
+				r.scan() // groups may be served from this generation now
+			}
+			return nil
+		})
+	}
+	_ = fetches.Wait()
+	return complete
+}
+
+// repairGaps tries each gap of a log once, and reports whether nothing is missing any more.
+func (r *repairer) repairGaps(ctx context.Context, l *repairLog) bool {
+	complete := true
+	for _, gap := range slices.Backward(r.gapsOf(l)) {
+		if ctx.Err() != nil {
+			return false
+		}
+		// A full disk fetches nothing (P5), but readers must still learn whether damage is permanent.
+		if !l.internal && r.cfg.Store.Admit(readBytes) != nil && len(within(r.cfg.Store.Damaged(l.log), gap)) == 0 {
+			complete = false
 			continue
 		}
-		gaps := r.gapsOf(&l)
-		for _, gap := range slices.Backward(gaps) {
-			if ctx.Err() != nil {
-				return false
-			}
-			// A full disk fetches nothing (P5), but readers must still learn whether damage is permanent.
-			if !internal && r.cfg.Store.Admit(readBytes) != nil && len(within(r.cfg.Store.Damaged(l.log), gap)) == 0 {
-				complete = false
-				continue
-			}
-			complete = r.repairGap(ctx, &l, gap) && complete
-		}
-		if rest[l.gen]--; l.internal && rest[l.gen] == 0 {
-			r.scan() // groups may be served from this generation now
-		}
+		complete = r.repairGap(ctx, l, gap) && complete
 	}
-	r.scan()
 	return complete
 }
 

@@ -48,7 +48,7 @@ func TestP4RecordsOfLostDisks(t *testing.T) {
 		n.Open(g2, []topology.LogEnd{{Log: testLog(0), Layout: testPartitions, End: 10}}, time.Time{})
 	}
 	for range 2 * lostAfter {
-		nodes[0].repair.repairAll(t.Context(), internal(testLog(0)))
+		nodes[0].repair.repairAll(t.Context(), userLogs)
 	}
 	if _, lost := nodes[0].Lost(testLog(0), 3); lost {
 		t.Fatal("lost while one that may hold it is away")
@@ -105,7 +105,7 @@ func TestP4MarginDoesNotAwaitADepartedBroker(t *testing.T) {
 	n.Open(nodeGeneration(nodes, 2, 0), []topology.LogEnd{{Log: testLog(0), Layout: testPartitions, End: 10}}, time.Time{})
 	eventually(t, "broker 0 leads", n.leads)
 	for range 2 * lostAfter {
-		n.repair.repairAll(t.Context(), false)
+		n.repair.repairAll(t.Context(), userLogs)
 	}
 	if to, lost := n.Lost(testLog(0), 0); !lost || to != 6 {
 		t.Errorf("Lost = %d, %v, want 6, true", to, lost)

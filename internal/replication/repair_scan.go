@@ -75,6 +75,7 @@ func (r *repairer) scan() (lacking []repairLog) {
 				continue
 			}
 			l := repairLog{gen: id, sources: sources, log: e.Log, layout: e.Layout, end: e.End, internal: internal(e.Log)}
+			l.led = t.g.desc.Leader == r.cfg.Self
 			gaps := r.gapsOf(&l)
 			if len(gaps) == 0 {
 				continue

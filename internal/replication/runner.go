@@ -120,8 +120,9 @@ func (r *Runner) Run(ctx context.Context) error {
 	for _, q := range []*serialQueue{&r.disk, &r.starts, &r.reads, &r.owner, &r.learn, &r.copies} {
 		wg.Go(func() { q.run(ctx) })
 	}
-	wg.Go(func() { r.repair.run(ctx, true) })
-	wg.Go(func() { r.repair.run(ctx, false) })
+	for class := range repairClasses {
+		wg.Go(func() { r.repair.run(ctx, class) })
+	}
 	wg.Go(func() { r.repair.runScans(ctx) })
 	wg.Go(func() { r.watchStarts(ctx) })
 	wg.Go(func() { r.watchDisk(ctx) })
