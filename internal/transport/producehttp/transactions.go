@@ -108,7 +108,9 @@ func (p *Handler) transact(w http.ResponseWriter, hr *http.Request, outbox core.
 	}
 	sum.Write(req.body)
 	in.Digest, in.BodyBytes = [32]byte(sum.Sum(nil)), len(req.body)
-	req.addWarnings(w)
+	if slices.Contains(req.warnings, warningDelay) { // the others concern the body of a produce request
+		httpd.Warn(w, warningDelay)
+	}
 	return outbox.Commit(hr.Context(), caller, in)
 }
 
