@@ -50,6 +50,7 @@ var suites = []suite{
 	{"share-sessions", shareSessionCases, false},
 	{"share-acks", shareAckCases, false},
 	{"share-releases", shareReleaseCases, false},
+	{"share-limits", shareLimitCases, false},
 	{"share-offsets", shareOffsetCases, false},
 	{"share-configs", shareConfigCases, false},
 	{"share-acls", shareACLCases, true},

@@ -375,3 +375,13 @@ func shareReleaseCases(t *target) {
 		s.leave()
 	}
 }
+
+func shareLimitCases(t *target) {
+	topic := t.topic("limited", 1)
+	t.write(topic, 0, values(2, 1)...)
+	s := t.sharer(t.shareGroup("limited"), "a", topic)
+	defer s.leave()
+	s.join(1)
+	t.note("one record", s.take(1))
+	t.note("no bytes", s.call(with(s.fetch(1), func(r shareFetch) { r.MaxBytes = 0 })).Records)
+}

@@ -25,7 +25,7 @@ func TestRefuseError(t *testing.T) {
 		retry, reason string
 	}{
 		{"wrong name", topology.CheckTopicName("..", false), 400, "", ""},
-		{"no topic", topology.ErrUnknownTopic, 404, "", ""},
+		{"no topic", topology.ErrUnknownTopic, 404, "", "unknown-topic"},
 		{"no group", topology.ErrUnknownGroup, 404, "", ""},
 		{"slow body", httpd.ErrBodyTimeout, 408, "", ""},
 		{"other settings", topology.ErrConflict, 409, "", ""},
