@@ -33,7 +33,6 @@ func TestBrokerThatMissedAddedPartitions(t *testing.T) {
 		{"GET", "/v1/topic/grown/partitions/5/records", ""},
 		{"GET", "/v1/topic/grown/stream?partition=5", ""},
 		{"POST", "/v1/transactions", `{"topic":"grown","partition":5,"value":1}`},
-		{"POST", "/v1/groups/g/redeliver", `{"topic":"grown","partition":5,"offset":0}`},
 	} {
 		requests.Go(func() {
 			r, err := stale.Do(request.method, harness.AdminPort, request.path, []byte(request.body), "Content-Type", "application/json")

@@ -7,6 +7,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -21,7 +22,7 @@ import (
 // pages true.
 func testNames(t *testing.T, old, current release) {
 	kinds := map[string]func(release) []string{
-		"command or flag": func(r release) []string { return commandNames(t, r.binary) },
+		"command or flag": func(r release) []string { return cachedCommandNames(t, r.binary) },
 		"chart value":     func(r release) []string { return yamlPaths(t, readFile(t, r.src, "deploy/helm/skein/values.yaml")) },
 		"route or field": func(r release) []string {
 			name := regexp.MustCompile(`^ paths \S+ (get|put|post|patch|delete)$|^ components schemas \S+ properties \S+$`)
@@ -65,6 +66,21 @@ func kafkaVersions(t *testing.T, binary string) (names []string) {
 		}
 	}
 	return names
+}
+
+var (
+	commandsMu       sync.Mutex
+	commandsByBinary = map[string][]string{}
+)
+
+// cachedCommandNames lists the commands of each binary once, which takes hundreds of processes.
+func cachedCommandNames(t *testing.T, binary string) []string {
+	commandsMu.Lock()
+	defer commandsMu.Unlock()
+	if commandsByBinary[binary] == nil {
+		commandsByBinary[binary] = commandNames(t, binary)
+	}
+	return commandsByBinary[binary]
 }
 
 // commandNames lists a command's flags and subcommands, recursively, through shell completion.
