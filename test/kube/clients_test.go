@@ -11,6 +11,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/netip"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -90,6 +91,7 @@ func startClients(t *testing.T, n *Node, secured bool, seed string) *clients {
 // dial connects as a pod does, and adds TLS. Like kube-proxy, it takes the Service to a ready pod.
 func (c *clients) dial(ctx context.Context, network, addr string) (net.Conn, error) {
 	host, port, _ := net.SplitHostPort(addr)
+	host = strings.ToLower(host) // a relay distinguishes brokers by case
 	ip, err := c.readyPod()
 	if host != service && host != relayService {
 		c.podDials.Add(1)
@@ -97,6 +99,10 @@ func (c *clients) dial(ctx context.Context, network, addr string) (net.Conn, err
 	}
 	if err != nil {
 		return nil, &net.OpError{Op: "dial", Net: network, Err: err} // as net.Dialer does; franz-go retries by this type
+	}
+	podNetwork := netip.MustParsePrefix(c.node.Cluster.Net.Gateway() + "/24")
+	if !podNetwork.Contains(netip.MustParseAddr(ip)) { // a Service's virtual address would take the default route
+		return nil, fmt.Errorf("%s resolves to %s, which is outside the test's network", host, ip)
 	}
 	dialer := &net.Dialer{Timeout: 10 * time.Second} // the default of Kafka's clients
 	if c.ca == nil {
