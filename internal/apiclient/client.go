@@ -187,6 +187,10 @@ func (c *Client) canFailOver(r request, err error) bool {
 	if c.cfg.AlwaysFailOver {
 		return StatusOf(err)/100 != 4 || OutcomeOf(err) == NotWritten
 	}
+	if rejected, ok := errors.AsType[*Error](err); ok {
+		// A withdrawn broker rejects a request before it has any effect.
+		return rejected.Status == http.StatusServiceUnavailable && rejected.Reason == "withdrawn"
+	}
 	conn, ok := errors.AsType[*ConnError](err)
 	return ok && (!conn.Sent || r.idempotent)
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"slices"
 	"strconv"
 
 	"github.com/skeinmq/skein/internal/core"
@@ -27,12 +28,33 @@ func (c *Client) Discover(ctx context.Context) (discovery.Answer, error) {
 
 // Cluster returns the contacted broker's view of the cluster.
 func (c *Client) Cluster(ctx context.Context) (core.ClusterInfo, json.RawMessage, error) {
-	return getRaw[core.ClusterInfo](ctx, c, "/v1/cluster")
+	info, raw, err := getRaw[core.ClusterInfo](ctx, c, "/v1/cluster")
+	if err == nil && c.skipWithdrawn(ctx, info.Brokers) {
+		return getRaw[core.ClusterInfo](ctx, c, "/v1/cluster")
+	}
+	return info, raw, err
 }
 
 // Overview returns the contacted broker's view of the ring.
 func (c *Client) Overview(ctx context.Context) (topology.Overview, error) {
-	return get[topology.Overview](ctx, c, "/v1/cluster")
+	overview, err := get[topology.Overview](ctx, c, "/v1/cluster")
+	if err == nil && c.skipWithdrawn(ctx, overview.Brokers) {
+		return get[topology.Overview](ctx, c, "/v1/cluster")
+	}
+	return overview, err
+}
+
+// skipWithdrawn moves to another address if the current broker, which reported brokers, has
+// withdrawn. Such a broker still serves its view of the cluster, but that view is out of date.
+// It reports whether the client moved.
+func (c *Client) skipWithdrawn(ctx context.Context, brokers []topology.BrokerStatus) bool {
+	isImpaired := func(b topology.BrokerStatus) bool { return b.Impaired != nil }
+	if len(c.cfg.URLs) == 1 || !slices.ContainsFunc(brokers, isImpaired) {
+		return false
+	}
+	before := c.current.Load()
+	_, err := c.Discover(ctx) // a withdrawn broker rejects discovery, so the request fails over
+	return err == nil && c.current.Load() != before
 }
 
 // Generations returns the generations that covered a token or key, or all if both are empty.
