@@ -37,7 +37,17 @@ HTTP_WRITES, KAFKA_WRITES = "HTTP writes", "Kafka writes"
 HTTP_READS, KAFKA_READS = "HTTP reads", "Kafka reads"
 POLLS, IMPLICIT_POLLS = "group polls", "implicit polls"
 COMMITS, JOBS = "Kafka commits", "jobs"
-ACTIVITIES = (HTTP_WRITES, KAFKA_WRITES, HTTP_READS, KAFKA_READS, POLLS, IMPLICIT_POLLS, COMMITS, JOBS)
+ACTIVITIES = (
+    HTTP_WRITES,
+    KAFKA_WRITES,
+    HTTP_READS,
+    KAFKA_READS,
+    POLLS,
+    IMPLICIT_POLLS,
+    COMMITS,
+    JOBS,
+)
+ROUND_ROBIN = (POLLS, IMPLICIT_POLLS, JOBS)  # their clients visit one leader after another
 
 DEFAULT_KAFKA_CONFIG = {
     name: KAFKA_CONFIG[name]
@@ -60,6 +70,7 @@ class Canaries:
     def __init__(self, w: Workload) -> None:
         self.w = w
         self.avoided_host = ""
+        self.next_write = [0.0] * PARTITIONS
         self.max_age_seconds = math.inf  # an older record does not count as a success
         self.successes: dict[tuple[str, int], list[float]] = {
             key: [] for key in itertools.product(ACTIVITIES, range(PARTITIONS))
@@ -113,7 +124,8 @@ class Canaries:
             self.successes[activity, partition].append(now())
 
     def _write_and_read(self, partition: int) -> None:
-        time.sleep(INTERVAL_SECONDS)
+        time.sleep(max(0, self.next_write[partition] - now()))
+        self.next_write[partition] = now() + INTERVAL_SECONDS
         value = {"sent": now()}
         write = self.http("POST", f"/topic/{TOPIC}/messages?partition={partition}", value)
         if write.status != 200:

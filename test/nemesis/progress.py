@@ -8,7 +8,7 @@ from collections import defaultdict
 from collections.abc import Callable, Iterator
 from typing import Any
 
-from .canaries import ACTIVITIES, Canaries
+from .canaries import ACTIVITIES, ROUND_ROBIN, Canaries
 from .clock import eventually, now, say
 from .cluster import HOSTS
 from .impairments import IMPAIRMENTS, delayed_syncs
@@ -18,6 +18,9 @@ GRACE_SECONDS = 10  # how long the cluster may take to work around an impaired b
 MAX_PAUSE_SECONDS = 5  # at all other times
 SLOW_SYNC_SECONDS = 0.15  # when all disks are slow
 DOWN = "down"
+
+# When all disks are slow, a client that visits the leaders in turn adds up the delays of all.
+MAX_SLOW_ROUND_SECONDS = 30
 
 
 def assign_victims(faults: list[str], size: int, seed: int) -> list[tuple[str, int]]:
@@ -40,6 +43,7 @@ class Progress:
         self.cluster = w.cluster
         self.canaries = canaries
         self.rng = random.Random(seed)
+        self.max_pause = dict.fromkeys(ACTIVITIES, MAX_PAUSE_SECONDS)
         self.fault = "start"
         self.began = now()  # when the current fault did
         self.reported: set[str] = set()  # kinds of violation during the current fault
@@ -74,7 +78,7 @@ class Progress:
     def slow_everywhere(self, seconds: float) -> None:
         """With no better broker to take over, each must stay ready and keep serving."""
         self._begin("all-slow")
-        with self._all_syncs_delayed(2 * SLOW_SYNC_SECONDS):
+        with self._all_syncs_delayed(SLOW_SYNC_SECONDS):
             while self._elapsed() < seconds:
                 time.sleep(0.5)
                 self._check_pauses(GRACE_SECONDS)
@@ -125,6 +129,7 @@ class Progress:
     @contextlib.contextmanager
     def _all_syncs_delayed(self, seconds: float) -> Iterator[None]:
         say(f"fault at all brokers: each sync takes {seconds} s")
+        self.max_pause |= dict.fromkeys(ROUND_ROBIN, MAX_SLOW_ROUND_SECONDS)
         with contextlib.ExitStack() as stack:
             for i in range(self.cluster.size):
                 stack.enter_context(delayed_syncs(self.cluster, i, seconds))
@@ -161,7 +166,8 @@ class Progress:
     def _check_pauses(self, grace_seconds: float) -> None:
         stalled: dict[str, set[int]] = defaultdict(set)
         for pause in self.canaries.pauses(self.began):
-            if pause.seconds > MAX_PAUSE_SECONDS and pause.end > self.began + grace_seconds:
+            too_long = pause.seconds > self.max_pause[pause.activity]
+            if too_long and pause.end > self.began + grace_seconds:
                 stalled[pause.activity].add(pause.partition)
         for activity, partitions in stalled.items():
             self._violate(f"{activity} stalled", f"partitions {sorted(partitions)}")

@@ -1,18 +1,24 @@
 #!/usr/bin/env bash
 # Runs fresh seeds of the combined-fault suite in each configuration, one at a time.
+# The options are those of run.sh.
 set -euo pipefail
 if [ $# -lt 3 ]; then
-  echo "usage: $0 BROKER SEEDS SECONDS [CONFIG...]" >&2
+  echo "usage: $0 BROKER SEEDS SECONDS [CONFIG...] [OPTION...]" >&2
   exit 2
 fi
 broker="$1" seeds="$2" seconds="$3"
 shift 3
-[ $# -gt 0 ] || set -- single two three five interval tiered
+configs=()
+while [ $# -gt 0 ] && [[ "$1" != -* ]]; do
+  configs+=("$1")
+  shift
+done
+[ ${#configs[@]} -gt 0 ] || configs=(single two three five interval tiered)
 
 failed=0
 for ((i = 0; i < seeds; i++)); do
-  for config in "$@"; do
-    run=("$(dirname "$0")/run.sh" "$broker" "$RANDOM" "$seconds" --config "$config")
+  for config in "${configs[@]}"; do
+    run=("$(dirname "$0")/run.sh" "$broker" "$RANDOM" "$seconds" --config "$config" "$@")
     if output="$(bash "${run[@]}" 2>&1)"; then
       echo "ok   ${run[*]}"
     else
