@@ -137,6 +137,7 @@ func (a *Admin) ranges(brokers []topology.BrokerStatus) []topology.RangeStatus {
 				r.Replicas[i].Missing = n
 			}
 		}
+		markIfStalled(&r, brokers)
 		list = append(list, r)
 	}
 	slices.SortFunc(list, func(a, b topology.RangeStatus) int { return cmp.Compare(a.Generation.Start, b.Generation.Start) })
