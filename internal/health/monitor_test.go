@@ -151,7 +151,9 @@ func TestO22StalledBrokerWithdrawsOnlyIfItsPeersAreFine(t *testing.T) {
 				c.hungSince[broker] = c.now
 			}
 			c.run(2500 * time.Millisecond)
-			c.expectHealthy(t)
+			if a := c.monitors[0].Assess(); !a.Unfit || a.Withdrawn || len(a.Impaired) > 0 {
+				t.Fatalf("a short stall must only prevent a failback: %+v", a)
+			}
 			for range 30 {
 				c.run(time.Second)
 				a := c.monitors[0].Assess()
@@ -172,9 +174,29 @@ func TestO22OnePauseProvesNothing(t *testing.T) {
 	c.now = c.now.Add(time.Minute)
 	c.monitors[1].Pinged(0, time.Minute)
 	c.monitors[2].Pinged(0, time.Minute)
-	c.run(2500 * time.Millisecond)
+	c.run(time.Second)
+	if a := c.monitors[0].Assess(); len(a.Impaired) > 0 {
+		t.Fatalf("the pause counts against the disk: %+v", a)
+	}
+	clear(c.hungSince[:])
+	c.run(1500 * time.Millisecond)
 	c.expectHealthy(t)
 	if a := c.monitors[0].Assess(); a.Patience > 0 {
 		t.Errorf("failure detection stays slow: %+v", a)
+	}
+}
+
+func TestO22LongWriteOnASlowDiskIsNoStall(t *testing.T) {
+	c := newCluster(3)
+	c.sync[0] = 2500 * time.Millisecond
+	c.run(10 * time.Second)
+	c.hungSince[0] = c.now
+	c.run(3 * c.sync[0])
+	if a := c.monitors[0].Assess(); a.Withdrawn || a.Impaired[0].Cause != topology.CauseDiskSlow {
+		t.Fatalf("during a write of three syncs: %+v", a)
+	}
+	c.run(2 * c.sync[0])
+	if a := c.monitors[0].Assess(); !a.Withdrawn {
+		t.Fatalf("once the slow disk hangs: %+v", a)
 	}
 }

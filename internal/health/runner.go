@@ -54,6 +54,8 @@ func New(cfg Config) *Runner {
 		"Time to write and sync one sector of the data directory.", prometheus.ExponentialBuckets(100e-6, 4, 9))
 	with.GaugeFunc("skein_disk_stall_seconds",
 		"Age of the oldest disk write that has not returned.", func() float64 { return r.diskWait().Seconds() })
+	with.Flag("skein_broker_withdrawn",
+		"1 while this broker has withdrawn from the cluster because its disk has stalled.", func() bool { return r.Assessment().Withdrawn })
 	return r
 }
 

@@ -94,13 +94,25 @@ func (m *Monitor) compare(o topology.Ordinal, others Pair) (_ topology.Impairmen
 	return topology.Impairment{}, false
 }
 
+// overdue reports whether a running disk operation has taken far longer than this disk usually needs.
+// One operation may consist of several syncs.
+func (m *Monitor) overdue() bool {
+	return m.stall >= max(2*m.limits.slowSync, outlierRatio*m.probes.median)
+}
+
+// stalled reports whether the disk hangs, or is so slow that every sync looks like a hang.
+func (m *Monitor) stalled() bool {
+	unusable := m.overdue() || m.probes.median >= m.limits.stall
+	return unusable && m.stall >= m.limits.stall
+}
+
 // shouldWithdraw reports whether this broker's disk has stalled while a range can do without it. A
 // withdrawn broker hears from no peer, so it returns on the evidence of its own disk.
 func (m *Monitor) shouldWithdraw(pairs []Pair) bool {
 	if m.withdrawn {
 		return m.stall >= m.limits.timeout || m.probes.median >= m.limits.stall
 	}
-	if m.stall < m.limits.stall {
+	if !m.stalled() {
 		return false
 	}
 	return slices.ContainsFunc(pairs, func(others Pair) bool {
@@ -112,7 +124,7 @@ func (m *Monitor) shouldWithdraw(pairs []Pair) bool {
 
 // impairments returns the impaired brokers, or nil if there is none.
 func (m *Monitor) impairments() map[topology.Ordinal]topology.Impairment {
-	stalled := m.withdrawn || m.stall >= m.limits.stall
+	stalled := m.withdrawn || m.stalled()
 	if !stalled && len(m.suspects) == 0 {
 		return nil
 	}
@@ -158,7 +170,7 @@ const patienceFactor = 3
 func (m *Monitor) Assess() Assessment {
 	a := Assessment{Impaired: m.impairments(), Withdrawn: m.withdrawn, Sync: m.probes.median}
 	_, impaired := a.Impaired[m.self]
-	a.Unfit = impaired || m.suspects[m.self] != nil
+	a.Unfit = impaired || m.suspects[m.self] != nil || m.overdue()
 	for o := range m.peers {
 		vitals := m.vitalsOf(o)
 		if slices.Contains(vitals.Impaired, m.self) {

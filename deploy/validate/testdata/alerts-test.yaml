@@ -215,3 +215,14 @@ tests:
             exp_annotations:
               summary: Broker 1 is impaired (disk-stalled).
               runbook_url: https://github.com/skeinmq/skein/blob/main/docs/troubleshooting.md#a-broker-is-impaired
+
+  - name: what a withdrawn broker cannot reach is no outage
+    interval: 1m
+    input_series:
+      - {series: 'skein_broker_withdrawn{job="skein",instance="b"}', values: 1x10}
+      - {series: 'skein_ownership_ranges{job="skein",instance="b",state="waiting"}', values: 3x10}
+      - {series: 'skein_accounts_stale{job="skein",instance="b"}', values: 1x10}
+    promql_expr_test:
+      - expr: ALERTS{alertname=~"SkeinRangeUnavailable|SkeinAccountsStale"}
+        eval_time: 8m
+        exp_samples: []

@@ -38,7 +38,9 @@ groups:
           runbook_url: https://github.com/skeinmq/skein/blob/main/docs/troubleshooting.md#a-broker-is-down
 
       - alert: SkeinAccountsStale
-        expr: skein_accounts_stale{job="skein"} == 1
+        expr: >-
+          skein_accounts_stale{job="skein"} == 1
+          unless on (namespace, instance) skein_broker_withdrawn{job="skein"} == 1
         for: 2m
         labels: {severity: critical}
         annotations:
@@ -53,7 +55,9 @@ groups:
           runbook_url: https://github.com/skeinmq/skein/blob/main/docs/troubleshooting.md#a-secured-cluster-rejects-a-client
 
       - alert: SkeinRangeUnavailable
-        expr: skein_ownership_ranges{job="skein",state=~"sealed|waiting"} > 0
+        expr: >-
+          skein_ownership_ranges{job="skein",state=~"sealed|waiting"} > 0
+          unless on (namespace, instance) skein_broker_withdrawn{job="skein"} == 1
         for: 5m
         labels: {severity: critical}
         annotations:
