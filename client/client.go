@@ -18,6 +18,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 	"unicode/utf8"
 )
@@ -110,6 +111,9 @@ type Client struct {
 	identity         identity
 	tasks            tasks
 	callbacks        callbackRegistry
+
+	level6      atomic.Bool // a queue has reported feature level 6 or higher
+	suspectTurn sync.Mutex  // held by the worker that runs a suspect, so that those of two queues never meet
 
 	mu        sync.Mutex
 	consumers map[*Consumer]struct{} // open consumers; guarded by mu

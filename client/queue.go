@@ -1,16 +1,26 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net/http"
 	"net/url"
 	"strconv"
 	"strings"
 	"sync/atomic"
 	"time"
+)
+
+const reasonUnknownQueue = "unknown-queue"
+
+var (
+	jsonContent = http.Header{"Content-Type": {"application/json"}}
+
+	errMalformedQueueResponse = errors.New("client: malformed response from a queue")
 )
 
 // Delay returns a record header that makes queues deliver the record d after it is stored. Consumer
@@ -42,7 +52,8 @@ type Job struct {
 
 	c       *Client
 	queue   string
-	verdict atomic.Pointer[error] // set when Ack, Nack or DeadLetter starts; its result when it returns
+	verdict atomic.Pointer[error] // set when a method starts to settle it; its result when it returns
+	trial   chan JobResult        // replaces the broker in TryHandler
 }
 
 // Receive leases records from a queue, which it creates if necessary. It returns none if none is ready
@@ -52,9 +63,24 @@ func (c *Client) Receive(ctx context.Context, r ReceiveRequest) ([]*Job, error) 
 	if err := errors.Join(checkName("Queue", r.Queue, 255), checkTopic(r.Topic)); err != nil {
 		return nil, err
 	}
+	d, err := c.receive(ctx, r, false, nil)
+	return d.jobs, err
+}
+
+// A delivery is the response to a receive.
+type delivery struct {
+	jobs     []*Job
+	lease    time.Duration // 0 if the broker does not report it
+	suspect  bool          // the only job may have crashed a worker
+	created  bool
+	lostAcks []*Job
+}
+
+// receive needs feature level 6 for mustExist and acks.
+func (c *Client) receive(ctx context.Context, r ReceiveRequest, mustExist bool, acks []*Job) (d delivery, _ error) {
 	set, err := c.brokers(ctx)
 	if err != nil {
-		return nil, err
+		return d, err
 	}
 	for _, ordinal := range set.ordinals {
 		c.route(ctx, ordinal) // a probed broker can stand in for a server that fails
@@ -66,10 +92,59 @@ func (c *Client) Receive(ctx context.Context, r ReceiveRequest) ([]*Job, error) 
 	if r.Lease != 0 {
 		query.Set("lease", r.Lease.String())
 	}
-	res, err := c.send(ctx, anySeed, &call{method: http.MethodPost, path: queuePath(r.Queue, "receive"), query: query, wait: r.Wait})
-	if err != nil || res.status == http.StatusNoContent {
-		return nil, err
+	if mustExist {
+		query.Set("create", "false")
 	}
+	request := &call{method: http.MethodPost, path: queuePath(r.Queue) + "/receive", query: query, wait: r.Wait}
+	if len(acks) > 0 {
+		request.header = jsonContent
+		request.body, _ = json.Marshal(map[string][]string{"acks": receiptsOf(acks)}) // strings always encode
+	}
+	res, err := c.send(ctx, anySeed, request)
+	c.learnLevel(res, err)
+	if err != nil {
+		return d, err
+	}
+
+	ms, _ := strconv.Atoi(res.header.Get("Skein-Lease-Ms"))
+	d.lease = time.Duration(ms) * time.Millisecond
+	d.created = res.header.Get("Skein-Created") != ""
+	for index := range strings.SplitSeq(res.header.Get("Skein-Lost-Acks"), ",") {
+		if i, err := strconv.Atoi(index); err == nil && 0 <= i && i < len(acks) {
+			d.lostAcks = append(d.lostAcks, acks[i])
+		}
+	}
+	if res.status != http.StatusNoContent {
+		d.jobs, err = c.decodeJobs(r.Queue, res)
+	}
+	d.suspect = len(d.jobs) == 1 && res.header.Get("Skein-Suspect") == "true"
+	return d, err
+}
+
+// learnLevel takes the cluster's feature level from the outcome of a request to a queue.
+func (c *Client) learnLevel(res *response, err error) {
+	level, _ := strconv.Atoi(responseHeader(res, err).Get("Skein-Feature-Level"))
+	if level >= 6 {
+		c.level6.Store(true)
+	}
+}
+
+func decodeQueueResponse(res *response, v any) error {
+	if err := json.Unmarshal(res.body, v); err != nil {
+		return fmt.Errorf("%w: %w", errMalformedQueueResponse, err)
+	}
+	return nil
+}
+
+// isFromProxy reports whether err is a response that no broker would send.
+func isFromProxy(err error) bool {
+	if e, ok := errors.AsType[*Error](err); ok {
+		return e.header.Get("Content-Type") != "application/problem+json"
+	}
+	return errors.Is(err, errMalformedQueueResponse)
+}
+
+func (c *Client) decodeJobs(queue string, res *response) ([]*Job, error) {
 	var records []struct {
 		Receipt, Topic    string
 		Partition         int32
@@ -78,12 +153,12 @@ func (c *Client) Receive(ctx context.Context, r ReceiveRequest) ([]*Job, error) 
 		Key, Value        jsonBytes
 		Headers           [][2]jsonBytes
 	}
-	if err := json.Unmarshal(res.body, &records); err != nil {
-		return nil, fmt.Errorf("client: malformed response to a receive: %w", err)
+	if err := decodeQueueResponse(res, &records); err != nil {
+		return nil, err
 	}
 	jobs := make([]*Job, len(records))
 	for i, in := range records {
-		jobs[i] = &Job{c: c, queue: r.Queue, Receipt: in.Receipt, Record: Record{
+		jobs[i] = &Job{c: c, queue: queue, Receipt: in.Receipt, Record: Record{
 			Topic: in.Topic, Key: in.Key, Value: in.Value, Timestamp: time.UnixMilli(in.Timestamp),
 			Partition: in.Partition, Offset: in.Offset, Deliveries: in.Deliveries,
 		}}
@@ -94,7 +169,7 @@ func (c *Client) Receive(ctx context.Context, r ReceiveRequest) ([]*Job, error) 
 	return jobs, nil
 }
 
-func queuePath(queue, verb string) string { return "/v1/queues/" + url.PathEscape(queue) + "/" + verb }
+func queuePath(queue string) string { return "/v1/queues/" + url.PathEscape(queue) }
 
 // jsonBytes is null, a string or {"$base64":"…"}.
 type jsonBytes []byte
@@ -116,50 +191,113 @@ func (b *jsonBytes) UnmarshalJSON(data []byte) (err error) {
 // that they exist exactly once however often the job is delivered. They follow the rules of
 // [Client.Transact].
 func (j *Job) Ack(ctx context.Context, outputs ...Record) error {
-	return j.settle(func() error {
-		if len(outputs) == 0 {
-			return j.send(ctx, "ack", url.Values{}, attemptTimeout)
-		}
-		_, err := j.c.transact(ctx, url.Values{"queue": {j.queue}, "receipt": {j.Receipt}}, outputs)
-		return err
-	})
+	return j.settle(ctx, JobResult{Verdict: JobAcked, Outputs: outputs})
 }
 
 // Nack reports that the job has failed. It is delivered again after o.Delay or the queue's backoff,
 // or dead-lettered if its deliveries are used up. A reason is truncated to 1 KiB.
 func (j *Job) Nack(ctx context.Context, o NackOptions) error {
-	query := url.Values{"reason": {truncateReason(o.Reason)}}
-	if o.Delay != 0 {
-		query.Set("delay", o.Delay.String())
-	}
-	return j.settle(func() error { return j.send(ctx, "nack", query, attemptTimeout) })
+	return j.settle(ctx, JobResult{Verdict: JobNacked, Delay: o.Delay, Reason: o.Reason})
+}
+
+// Postpone has the job delivered again after o.Delay, which may be 0 to 7 days. This delivery does not
+// count toward the queue's limit, unless the cluster is below feature level 6.
+func (j *Job) Postpone(ctx context.Context, o NackOptions) error {
+	return j.settle(ctx, JobResult{Verdict: JobPostponed, Delay: o.Delay, Reason: o.Reason})
 }
 
 // DeadLetter gives the job up without further deliveries.
 func (j *Job) DeadLetter(ctx context.Context, reason string) error {
-	query := url.Values{"reason": {truncateReason(reason)}, "dead": {"true"}}
-	return j.settle(func() error { return j.send(ctx, "nack", query, attemptTimeout) })
+	return j.settle(ctx, JobResult{Verdict: JobDead, Reason: reason})
 }
 
 // Extend makes the lease end this long from now.
 func (j *Job) Extend(ctx context.Context, lease time.Duration) error {
-	// A broker that hangs must not use up the lease.
-	return j.send(ctx, "extend", url.Values{"lease": {lease.String()}}, min(max(lease/3, time.Second), attemptTimeout))
+	if j.trial != nil {
+		return nil
+	}
+	return j.send(ctx, "extend", extension(lease))
 }
 
 func truncateReason(reason string) string {
 	return strings.ToValidUTF8(reason[:min(len(reason), 1024)], "")
 }
 
-func (j *Job) settle(send func() error) error {
+func (j *Job) settle(ctx context.Context, r JobResult) error {
+	if j.trial != nil {
+		trySend(j.trial, r)
+		return nil
+	}
 	j.verdict.Store(new(error))
-	err := send()
+	err := j.sendResult(ctx, r)
 	j.verdict.Store(&err)
 	return err
 }
 
-func (j *Job) send(ctx context.Context, verb string, query url.Values, attempt time.Duration) error {
-	query.Set("receipt", j.Receipt)
-	_, err := j.c.sendRepeatable(ctx, &call{method: http.MethodPost, path: queuePath(j.queue, verb), query: query, timeout: attempt})
+func (j *Job) sendResult(ctx context.Context, r JobResult) error {
+	o := settleOptions{Reason: truncateReason(r.Reason), Delay: optionalDuration(r.Delay), Dead: r.Verdict == JobDead}
+	switch {
+	case len(r.Outputs) > 0:
+		_, err := j.c.transact(ctx, url.Values{"queue": {j.queue}, "receipt": {j.Receipt}}, r.Outputs)
+		return err
+	case r.Verdict == JobAcked:
+		return j.send(ctx, "ack", o)
+	case r.Verdict == JobPostponed && j.c.level6.Load():
+		o.Count = new(false)
+	case r.Verdict == JobPostponed:
+		j.logger().Warn("below feature level 6, postponing a job uses up a delivery")
+	}
+	return j.send(ctx, "nack", o)
+}
+
+func (j *Job) send(ctx context.Context, verb string, o settleOptions) error {
+	_, err := j.c.sendRepeatable(ctx, settleCall(verb, []*Job{j}, o))
 	return err
+}
+
+func (j *Job) logger() *slog.Logger {
+	return j.c.log.With("queue", j.queue, "topic", j.Topic, "partition", j.Partition, "offset", j.Offset)
+}
+
+// settleOptions is the body of an ack, a nack or an extension.
+type settleOptions struct {
+	Receipts []string `json:"receipts"`
+	Reason   string   `json:"reason,omitempty"`
+	Delay    string   `json:"delay,omitempty"`
+	Dead     bool     `json:"dead,omitempty"`
+	Count    *bool    `json:"count,omitempty"`
+	Lease    string   `json:"lease,omitempty"`
+	Started  *bool    `json:"started,omitempty"`
+
+	timeout time.Duration // of an attempt; the default is attemptTimeout
+}
+
+func extension(lease time.Duration) settleOptions {
+	// A broker that hangs must not use up the lease.
+	return settleOptions{Lease: lease.String(), timeout: min(max(lease/4, time.Second), attemptTimeout)}
+}
+
+// settleCall requires one or more jobs of one queue.
+func settleCall(verb string, jobs []*Job, o settleOptions) *call {
+	o.Receipts = receiptsOf(jobs)
+	body, _ := json.Marshal(o) // it always encodes
+	return &call{
+		method: http.MethodPost, path: queuePath(jobs[0].queue) + "/" + verb, header: jsonContent, body: body,
+		timeout: cmp.Or(o.timeout, attemptTimeout), outlastsProxy: true,
+	}
+}
+
+func receiptsOf(jobs []*Job) []string {
+	receipts := make([]string, len(jobs))
+	for i, job := range jobs {
+		receipts[i] = job.Receipt
+	}
+	return receipts
+}
+
+func optionalDuration(d time.Duration) string {
+	if d == 0 {
+		return ""
+	}
+	return d.String()
 }

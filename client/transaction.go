@@ -75,10 +75,15 @@ func (c *Client) sendRepeatable(ctx context.Context, request *call) (*response, 
 		if err == nil {
 			return res, nil
 		}
-		if failure.err = err; errors.Is(err, ErrOutcomeUnknown) {
+		failure.err = err
+		// A proxy's 503, unlike a broker's, can follow a request that it has passed on.
+		passedOn := isFromProxy(err) && isStatus(err, http.StatusServiceUnavailable)
+		if passedOn || errors.Is(err, ErrOutcomeUnknown) {
 			failure.outcome = ErrOutcomeUnknown
 		}
-		if !errors.Is(err, ErrUnavailable) || retries.wait(ctx, err) != nil {
+		proxyFailed := request.outlastsProxy && isFromProxy(err)
+		mayPass := proxyFailed || errors.Is(err, ErrUnavailable)
+		if !mayPass || retries.wait(ctx, err) != nil {
 			return nil, failure
 		}
 	}

@@ -37,6 +37,8 @@ type call struct {
 	wait    time.Duration // long-poll time, added to RequestTimeout
 	timeout time.Duration // replaces RequestTimeout if it is shorter and not 0
 
+	outlastsProxy bool // sendRepeatable retries any error response that is not a broker's
+
 	produce bool                                 // use the connection pool for produce requests
 	read    func(*http.Response) ([]byte, error) // reads the body instead of readBounded; may be nil
 }

@@ -6,9 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"net/http"
 	"runtime/debug"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -18,19 +18,36 @@ type WorkConfig struct {
 	// Concurrency is how many jobs run at a time. The default is 1.
 	Concurrency int
 	// Lease is how long the jobs of a crashed worker wait for another: 1 second to 12 hours, by default
-	// 30 seconds. It replaces the queue's setting, and does not limit how long a job may run.
+	// the queue's setting. It does not limit how long a job may run.
 	Lease time.Duration
 	// StopTimeout is how long running jobs may continue once Work is stopping. Their contexts are then
 	// canceled. The default is 30 seconds.
 	StopTimeout time.Duration
 	// MaxJobs, if positive, makes Work return after this many deliveries.
 	MaxJobs int
+	// JobTimeout, if positive, is the deadline of each job's context. If the handler has not returned 6
+	// seconds later, the job is nacked, and Work continues without waiting for it.
+	JobTimeout time.Duration
 }
 
 const (
-	maxReceive  = 1000 // records in a response
-	receiveWait = 10 * time.Second
+	// timeoutGrace lets a handler clean up before its job can run elsewhere.
+	timeoutGrace = 6 * time.Second
+	// maxAbandoned handlers may continue after their timeout without holding a slot.
+	maxAbandoned = 100
+	workTick     = 100 * time.Millisecond
 )
+
+// An interruption is why Work canceled a job's context. It wraps the context's error.
+type interruption struct {
+	reason string
+	err    error
+}
+
+func (i *interruption) Error() string { return i.reason }
+func (i *interruption) Unwrap() error { return i.err }
+
+var errWorkStopped = &interruption{"the worker stopped before the job finished", context.Canceled}
 
 // Work receives jobs from a queue and calls handler for each, in its own goroutine. It extends a job's
 // lease while handler runs. If handler returns nil, the job is acknowledged. If it returns an error or
@@ -38,113 +55,194 @@ const (
 // [Job]'s methods and returns its result.
 //
 // Delivery is at least once. If a job's lease is lost, its context is canceled with the cause
-// [ErrLeaseLost], and another worker may be running it.
+// [ErrLeaseLost], and another worker may be running it. A job that may have crashed a worker runs alone.
 //
-// Work retries transient failures and waits for a missing topic. When ctx is done or a failure is
-// permanent, it stops receiving, waits for the running jobs and returns that error. It returns nil only
-// after MaxJobs. The cluster must be at feature level 5 or higher.
+// Work creates a missing queue when it starts. It retries transient failures, and waits for a missing
+// topic or a queue that was deleted later. When ctx is done or a failure is permanent, it stops
+// receiving, waits for the running jobs and returns that error. It returns nil only after MaxJobs. The
+// cluster must be at feature level 5 or higher.
 func (c *Client) Work(ctx context.Context, cfg WorkConfig, handler func(context.Context, *Job) error) error {
-	if cfg.Concurrency < 0 || cfg.StopTimeout < 0 || cfg.MaxJobs < 0 || handler == nil {
-		return invalid("Work: Concurrency, StopTimeout and MaxJobs must not be negative, and handler must not be nil")
+	if cfg.Concurrency < 0 || cfg.StopTimeout < 0 || cfg.JobTimeout < 0 || cfg.MaxJobs < 0 || handler == nil {
+		return invalid("Work: Concurrency, MaxJobs and the timeouts must not be negative, and handler must not be nil")
 	}
-	request := ReceiveRequest{Queue: cfg.Queue, Topic: cfg.Topic, Wait: receiveWait, Lease: cmp.Or(cfg.Lease, 30*time.Second)}
-	jobsCtx, interrupt := context.WithCancel(context.WithoutCancel(ctx))
-	defer interrupt()
-	defer context.AfterFunc(c.tasks.ctx, interrupt)()
-	ctx, stop := context.WithCancel(ctx)
-	var running, stopping sync.WaitGroup
-	stopping.Go(func() {
-		<-ctx.Done()
-		_ = pause(jobsCtx, cmp.Or(cfg.StopTimeout, 30*time.Second))
-		interrupt()
-	})
-	defer func() {
-		running.Wait()
-		stop()
-		interrupt()
-		stopping.Wait()
-	}()
+	if err := errors.Join(checkName("Queue", cfg.Queue, 255), checkTopic(cfg.Topic)); err != nil {
+		return err
+	}
+	cfg.Concurrency = cmp.Or(cfg.Concurrency, 1)
+	cfg.StopTimeout = cmp.Or(cfg.StopTimeout, 30*time.Second)
 
-	busy := make(chan struct{}, cmp.Or(cfg.Concurrency, 1)) // only this goroutine sends
-	for left, retries := cmp.Or(cfg.MaxJobs, math.MaxInt), (backoff{}); left > 0; {
-		select {
-		case busy <- struct{}{}:
-			<-busy
-		case <-ctx.Done():
+	ctx, stop := context.WithCancel(ctx)
+	lifetime, end := context.WithCancel(context.WithoutCancel(ctx))
+	jobsCtx, interrupt := context.WithCancelCause(lifetime)
+	defer context.AfterFunc(c.tasks.ctx, end)()
+	source := newJobSource(c, cfg)
+	w := &worker{c: c, cfg: cfg, handler: handler, source: source, slots: newJobSlots(source), jobsCtx: jobsCtx}
+
+	var background sync.WaitGroup
+	background.Go(func() { w.slots.keepLeases(lifetime) })
+	background.Go(func() {
+		<-ctx.Done()
+		_ = pause(lifetime, cfg.StopTimeout)
+		interrupt(errWorkStopped)
+	})
+	err := w.receiveAll(ctx)
+	if err != nil {
+		stop()
+	}
+	w.slots.drain(ctx)
+	stop()
+	end()
+	background.Wait()
+	return err
+}
+
+// A worker is one call of Work. The contexts that its methods take end when it must stop receiving.
+type worker struct {
+	c         *Client
+	cfg       WorkConfig
+	handler   func(context.Context, *Job) error
+	source    *jobSource
+	slots     *jobSlots
+	jobsCtx   context.Context // the parent of the handlers' contexts
+	started   int
+	abandoned atomic.Int32
+}
+
+func (w *worker) receiveAll(ctx context.Context) error {
+	var retries backoff
+	for limit := cmp.Or(w.cfg.MaxJobs, math.MaxInt); w.started < limit; {
+		free, acks := w.slots.awaitFree(ctx, w.cfg.Concurrency)
+		if free == 0 {
 			return ctx.Err()
 		}
-		request.MaxRecords = min(cap(busy)-len(busy), left, maxReceive)
-		jobs, err := c.Receive(ctx, request)
-		for _, job := range jobs {
-			busy <- struct{}{}
-			left--
-			running.Go(func() {
-				job.run(jobsCtx, request.Lease, handler)
-				<-busy
-			})
-		}
+		d, err := w.source.receive(ctx, min(free, limit-w.started, maxReceipts), acks)
+		w.slots.acked(ctx, acks, d.lostAcks, err)
 		switch {
-		case ctx.Err() != nil:
+		case err != nil && ctx.Err() != nil:
 			return ctx.Err()
-		case err == nil && len(jobs) > 0:
-			retries.reset()
-		case err == nil: // a broker that is shutting down does not wait
-			retries.reset()
-			_ = retries.wait(ctx, nil)
-		case errors.Is(err, ErrClosed), !errors.Is(err, ErrUnavailable) && !isStatus(err, http.StatusNotFound):
-			stop()
+		case err != nil && !w.source.tolerates(err):
 			return fmt.Errorf("client: work: %w", err)
-		default:
-			c.log.Info("failed to receive jobs; will retry", "queue", cfg.Queue, "error", err)
+		case err != nil:
+			w.slots.stopCarrying(ctx)
 			_ = retries.wait(ctx, err)
+			continue
+		case d.suspect:
+			w.isolate(ctx, d.jobs)
+		case len(d.jobs) > 0:
+			w.start(ctx, d.jobs)
+		case len(acks) == 0: // a broker that is shutting down does not wait
+			_ = pause(ctx, 10*time.Millisecond)
 		}
+		retries.reset()
 	}
 	return nil
 }
 
-// run calls handler, and then settles the job unless handler has.
-func (j *Job) run(ctx context.Context, lease time.Duration, handler func(context.Context, *Job) error) {
-	ctx, cancel := context.WithCancelCause(ctx)
-	log := j.c.log.With("queue", j.queue, "topic", j.Topic, "partition", j.Partition, "offset", j.Offset)
-	var extending sync.WaitGroup
-	extending.Go(func() {
-		for pause(ctx, lease/3) == nil {
-			if j.verdict.Load() != nil {
-				continue
-			}
-			switch err := j.Extend(ctx, lease); {
-			case err == nil, ctx.Err() != nil, j.verdict.Load() != nil:
-			case errors.Is(err, ErrLeaseLost):
-				cancel(ErrLeaseLost)
-			default:
-				log.Warn("failed to extend a lease", "error", err)
-			}
-		}
-	})
-	err := func() (err error) {
-		defer func() {
-			if p := recover(); p != nil {
-				err = fmt.Errorf("panic: %v\n%s", p, debug.Stack())
-				log.Error("job panicked", "error", err)
-			}
-		}()
-		return handler(ctx, j)
-	}()
-	cancel(nil)
-	extending.Wait()
+func (w *worker) start(ctx context.Context, jobs []*Job) {
+	if w.handBack(ctx, jobs) {
+		return
+	}
+	w.started += len(jobs)
+	for _, job := range jobs {
+		jobCtx, cancel := context.WithCancelCause(w.jobsCtx)
+		w.slots.add(job, cancel)
+		w.slots.tasks.Go(func() {
+			err := w.run(jobCtx, job)
+			cancel(nil)
+			w.slots.finish(ctx, job, err)
+		})
+	}
+}
 
-	if result := j.verdict.Load(); result != nil {
-		if *result == nil {
+// handBack returns unstarted jobs to the queue if the worker is stopping, and reports whether it has.
+// Below feature level 6 that would cost them a delivery, so they run.
+func (w *worker) handBack(ctx context.Context, jobs []*Job) bool {
+	if ctx.Err() == nil || !w.c.level6.Load() {
+		return false
+	}
+	_, err := w.source.settle(context.WithoutCancel(ctx), "nack", jobs, settleOptions{Count: new(false)})
+	if err != nil {
+		w.source.log.Warn("failed to return unstarted jobs; they wait for their leases", "error", err)
+	}
+	return true
+}
+
+// isolate runs a job that may have crashed a worker, with no other job beside it.
+func (w *worker) isolate(ctx context.Context, suspect []*Job) {
+	w.slots.stopCarrying(ctx)
+	var extendAt time.Time
+	for !w.slots.isEmpty() || !w.c.suspectTurn.TryLock() {
+		if w.handBack(ctx, suspect) {
 			return
 		}
-		err = cmp.Or(err, *result) // an ack now would drop the outputs of a failed Ack
+		if time.Now().After(extendAt) {
+			lost, err := w.source.extend(w.jobsCtx, suspect, false)
+			if len(lost) > 0 {
+				return
+			}
+			extendAt = w.source.nextExtension(err)
+		}
+		if pause(w.jobsCtx, workTick) != nil {
+			return
+		}
 	}
-	if ctx = context.WithoutCancel(ctx); err == nil {
-		err = j.Ack(ctx)
+	defer w.c.suspectTurn.Unlock()
+	if !extendAt.IsZero() {
+		lost, err := w.source.extend(w.jobsCtx, suspect, true)
+		if err != nil || len(lost) > 0 {
+			return
+		}
+	}
+	w.start(ctx, suspect)
+	w.slots.drain(ctx)
+}
+
+// run returns the result of the job's handler, or of its timeout.
+func (w *worker) run(ctx context.Context, job *Job) error {
+	var overdue <-chan time.Time
+	if limit := w.cfg.JobTimeout; limit > 0 {
+		var cancel context.CancelFunc
+		cause := &interruption{"the job timed out after " + limit.String(), context.DeadlineExceeded}
+		ctx, cancel = context.WithTimeoutCause(ctx, limit, cause)
+		defer cancel()
+		overdue = time.After(max(limit, limit+timeoutGrace)) // the sum can overflow
+	}
+	result := make(chan error, 1)
+	go w.call(ctx, job, result)
+
+	select {
+	case err := <-result:
+		cause, interrupted := context.Cause(ctx).(*interruption)
+		if err != nil && interrupted {
+			return fmt.Errorf("%w: %w", cause, err)
+		}
+		return err
+	case <-overdue:
+	}
+	job.logger().Error("a handler ignores its timeout and is still running")
+	awaitHandler := func() {
+		<-result
+		w.abandoned.Add(-1)
+	}
+	if w.abandoned.Add(1) <= maxAbandoned {
+		go awaitHandler()
 	} else {
-		err = j.Nack(ctx, NackOptions{Reason: err.Error()})
+		_ = job.Nack(context.WithoutCancel(ctx), NackOptions{Reason: context.Cause(ctx).Error()}) // or its lease ends
+		awaitHandler()
 	}
-	if err != nil {
-		log.Warn("failed to settle a job; it may run again", "error", err)
-	}
+	return context.Cause(ctx)
+}
+
+var errHandlerExited = errors.New("the handler called runtime.Goexit")
+
+func (w *worker) call(ctx context.Context, job *Job, result chan<- error) {
+	err := errHandlerExited
+	defer func() {
+		if p := recover(); p != nil {
+			err = fmt.Errorf("panic: %v\n%s", p, debug.Stack())
+			job.logger().Error("job panicked", "error", err)
+		}
+		result <- err
+	}()
+	err = w.handler(ctx, job)
 }

@@ -27,7 +27,9 @@ func (q *queue) work(c *client.Client, cfg client.WorkConfig, handler func(conte
 }
 
 func work(q *queue) {
-	q.create(`"maxDeliveries":2,"retryDelay":"1ms"`)
+	for _, settings := range []client.QueueSettings{{MaxDeliveries: new(2)}, {RetryDelay: new(time.Millisecond)}} {
+		must(q, q.client(q.c.next()).DeclareQueue(q.Context(), q.name, q.name, settings))
+	}
 	q.produce("partition=0", "ok1", "flaky1", "fails1", "panics1", "corrupt1", "later1", "swallows1")
 	var together sync.WaitGroup // the first deliveries run at the same time
 	together.Add(7)

@@ -8,6 +8,8 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"os/signal"
+	"sync"
 	"syscall"
 	"time"
 
@@ -19,6 +21,9 @@ import (
 
 const (
 	exitDeadLetter = 65 // EX_DATAERR of sysexits.h
+	exitPostpone   = 75 // EX_TEMPFAIL
+	// signalEcho is the time within which a repeated signal counts as the first, which a launcher may forward.
+	signalEcho = 500 * time.Millisecond
 	// killDelay is how long a command has after SIGTERM, and how long its children may keep its output open.
 	killDelay      = 5 * time.Second
 	maxKeyVariable = 32 << 10 // a longer variable could keep the command from starting
@@ -26,17 +31,23 @@ const (
 
 func (a commands) workCommand() *cobra.Command {
 	var cfg client.WorkConfig
+	var postpone time.Duration
 	c := &cobra.Command{
 		Use: "work QUEUE --topic TOPIC -- COMMAND...", Short: "Run a command for each record",
 		Long: `Run a command for each record, with the value on its stdin, and extend the lease
 while it runs. Exit status 0 acknowledges the record, 65 dead-letters it, and any
-other retries it. The last line of stderr becomes the reason of a failure.
+other retries it. The last line of stderr becomes the reason of a failure. With
+--postpone, status 75 retries the record without using up a delivery.
 
 The command gets SKEIN_JOB_TOPIC, SKEIN_JOB_PARTITION, SKEIN_JOB_OFFSET,
 SKEIN_JOB_DELIVERIES, SKEIN_JOB_RECEIPT and, unless the key has a NUL byte or over
-32 KiB, SKEIN_JOB_KEY. It gets SIGTERM if its lease is lost.
+32 KiB, SKEIN_JOB_KEY.
 
-After a signal, no more records are received, and running commands may finish.`,
+Each command has its own process group. At a timeout or when the lease is lost,
+the group gets SIGTERM, and SIGKILL within 5 seconds.
+
+After a signal, no more records are received, and running commands may finish.
+A second signal kills them.`,
 		Example: `  broker queues work resize --topic jobs --concurrency 8 -- ./resize.sh
   broker queues work mail --topic signups -- sh -c 'jq -r .address | xargs ./welcome'`,
 		Args: cobra.MinimumNArgs(1),
@@ -44,26 +55,29 @@ After a signal, no more records are received, and running commands may finish.`,
 			if c.ArgsLenAtDash() != 1 || len(args) == 1 {
 				return command.Usagef(c, `give one queue, then "--" and the command to run`)
 			}
-			if cfg.Concurrency < 1 || cfg.MaxJobs < 0 || cfg.Lease <= 0 || cfg.StopTimeout <= 0 {
+			zeroLease := c.Flags().Changed("lease") && cfg.Lease <= 0
+			if cfg.Concurrency < 1 || cfg.MaxJobs < 0 || zeroLease || cfg.StopTimeout <= 0 {
 				return command.Usagef(c, "--concurrency, --num, --lease and --stop-timeout must be positive")
 			}
 			if _, err := exec.LookPath(args[1]); err != nil {
 				return command.Usage(c, err)
 			}
 			cfg.Queue = args[0]
-			return a.work(c, cfg, args[1:])
+			return a.work(c, cfg, postpone, args[1:])
 		},
 	}
 	a.topicFlag(c, &cfg.Topic)
 	f := c.Flags()
 	f.IntVarP(&cfg.Concurrency, "concurrency", "c", 1, "run up to `N` commands at a time")
 	f.IntVarP(&cfg.MaxJobs, "num", "n", 0, "exit after `N` deliveries (default: no limit)")
-	f.Var(command.DurationFlag(&cfg.Lease, 30*time.Second), "lease", "how long the records of a crashed worker wait for another")
+	f.Var(command.DurationFlag(&cfg.Lease, 0), "lease", "how long the records of a crashed worker wait for another (default: the queue's lease)")
+	f.Var(command.DurationFlag(&cfg.JobTimeout, 0), "job-timeout", "how long a command may run (default: no limit)")
+	f.Var(command.DurationFlag(&postpone, 0), "postpone", "how long exit status 75 postpones a record (default: it is a failure)")
 	f.Var(command.DurationFlag(&cfg.StopTimeout, 30*time.Second), "stop-timeout", "how long commands may continue after a signal")
 	return c
 }
 
-func (a commands) work(c *cobra.Command, cfg client.WorkConfig, argv []string) error {
+func (a commands) work(c *cobra.Command, cfg client.WorkConfig, postpone time.Duration, argv []string) error {
 	api, err := a.conn.Client(c)
 	if err != nil {
 		return err
@@ -79,6 +93,8 @@ func (a commands) work(c *cobra.Command, cfg client.WorkConfig, argv []string) e
 	defer lib.Close()
 	ctx, stop := context.WithCancelCause(c.Context())
 	defer stop(nil)
+	var running sync.Map // its keys are the commands' processes
+	defer killAtSecondSignal(c.Context(), &running)()
 	err = lib.Work(ctx, cfg, func(ctx context.Context, job *client.Job) error {
 		var stderr lastLine
 		cmd := jobCommand(ctx, job, argv)
@@ -89,9 +105,17 @@ func (a commands) work(c *cobra.Command, cfg client.WorkConfig, argv []string) e
 			}
 			return err
 		}
+		running.Store(cmd.Process, nil)
 		err := cmd.Wait()
+		running.Delete(cmd.Process)
+		if ctx.Err() != nil {
+			_ = signalGroup(cmd.Process, syscall.SIGKILL) // its children may have ended too
+		}
 		if err == nil || errors.Is(err, exec.ErrWaitDelay) { // after SIGTERM, even status 0 is an error
 			return nil
+		}
+		if postpone > 0 && cmd.ProcessState.ExitCode() == exitPostpone {
+			return job.Postpone(ctx, client.NackOptions{Delay: postpone, Reason: stderr.String()})
 		}
 		a.Notef("Record %s/%d@%d failed on delivery %d: %v", job.Topic, job.Partition, job.Offset, job.Deliveries, err)
 		if line := stderr.String(); line != "" {
@@ -112,9 +136,34 @@ func (a commands) work(c *cobra.Command, cfg client.WorkConfig, argv []string) e
 	return explain(command.ConvertError(err), cfg.Queue)
 }
 
+// killAtSecondSignal ends the running commands and this process at a signal that follows the one
+// that ends ctx. Otherwise the commands would outlive it, because they are not in its process group.
+func killAtSecondSignal(ctx context.Context, running *sync.Map) (stop func()) {
+	signals := make(chan os.Signal, 1)
+	signal.Notify(signals, syscall.SIGINT, syscall.SIGTERM)
+	stopWatching := context.AfterFunc(ctx, func() {
+		first := time.Now()
+		for received := range signals {
+			if time.Since(first) < signalEcho {
+				continue
+			}
+			for process := range running.Range {
+				_ = signalGroup(process.(*os.Process), syscall.SIGKILL) // it may have ended
+			}
+			os.Exit(128 + int(received.(syscall.Signal))) // as a shell reports a signal
+		}
+	})
+	return func() {
+		stopWatching()
+		signal.Stop(signals)
+		close(signals)
+	}
+}
+
 func jobCommand(ctx context.Context, job *client.Job, argv []string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, argv[0], argv[1:]...)
-	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
+	cmd.SysProcAttr = ownGroup
+	cmd.Cancel = func() error { return signalGroup(cmd.Process, syscall.SIGTERM) }
 	cmd.Stdin, cmd.WaitDelay = bytes.NewReader(job.Value), killDelay
 	cmd.Env = append(os.Environ(), "SKEIN_JOB_TOPIC="+job.Topic, "SKEIN_JOB_PARTITION="+command.Decimal(job.Partition),
 		"SKEIN_JOB_OFFSET="+command.Decimal(job.Offset), "SKEIN_JOB_DELIVERIES="+command.Decimal(job.Deliveries), "SKEIN_JOB_RECEIPT="+job.Receipt)

@@ -1,0 +1,61 @@
+package client
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"net/http"
+	"time"
+)
+
+// QueueSettings are the settings for [Client.DeclareQueue]. A zero field keeps the queue's value, which
+// is the default in a new queue. The fields for which zero is a setting are pointers.
+type QueueSettings struct {
+	From            string         `json:"from,omitempty"` // where it starts in a topic: earliest, latest or a time
+	Lease           time.Duration  `json:"-"`
+	MaxDeliveries   *int           `json:"maxDeliveries,omitempty"` // 0 is unlimited
+	MaxLeased       int            `json:"maxLeased,omitempty"`     // per partition
+	RetryDelay      *time.Duration `json:"-"`                       // doubles with each delivery
+	RetryDelayMax   time.Duration  `json:"-"`
+	DeadLetterTopic *string        `json:"deadLetterTopic,omitempty"` // "" drops dead jobs
+	Ordering        string         `json:"ordering,omitempty"`        // none or key
+	Delays          *bool          `json:"delays,omitempty"`
+	Filter          []string       `json:"filter,omitempty"` // required headers, as NAME or NAME=VALUE
+	Paused          *bool          `json:"paused,omitempty"`
+}
+
+// DeclareQueue creates a queue on a topic, or changes the given settings of an existing queue. A missing
+// topic is created with the defaults. Changing Ordering, Delays or Filter fails with status 409.
+func (c *Client) DeclareQueue(ctx context.Context, queue, topic string, s QueueSettings) error {
+	if err := errors.Join(checkName("queue", queue, 255), checkTopic(topic)); err != nil {
+		return err
+	}
+	body := struct {
+		QueueSettings
+		Topics        []string `json:"topics,omitempty"`
+		Lease         string   `json:"lease,omitempty"`
+		RetryDelay    string   `json:"retryDelay,omitempty"`
+		RetryDelayMax string   `json:"retryDelayMax,omitempty"`
+	}{QueueSettings: s, Topics: []string{topic}, Lease: optionalDuration(s.Lease), RetryDelayMax: optionalDuration(s.RetryDelayMax)}
+	if s.RetryDelay != nil {
+		body.RetryDelay = s.RetryDelay.String()
+	}
+	send := func(method, path string, value any) error {
+		encoded, _ := json.Marshal(value) // these types always encode
+		_, err := c.sendRepeatable(ctx, &call{method: method, path: path, header: jsonContent, body: encoded})
+		return err
+	}
+
+	err := send(http.MethodPut, queuePath(queue), body)
+	if errors.Is(err, ErrUnknownTopic) {
+		err = send(http.MethodPost, "/v1/topics", map[string]string{"name": topic})
+		if err == nil || isStatus(err, http.StatusConflict) {
+			err = send(http.MethodPut, queuePath(queue), body)
+		}
+	}
+	if isStatus(err, http.StatusConflict) {
+		body.Topics = nil
+		err = send(http.MethodPatch, queuePath(queue), body)
+	}
+	return err
+}

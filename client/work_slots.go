@@ -1,0 +1,234 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+)
+
+const maxCarriedAcks = 500
+
+// jobSlots holds a worker's jobs until their results are reported, and extends their leases meanwhile.
+//
+// The next receive carries the acks of finished jobs. While the receiver waits for anything but a slot,
+// acks go in a request of their own. Failures always do. The end of a method's context does not cancel
+// these requests, but limits their retries to Config.RequestTimeout.
+type jobSlots struct {
+	source  *jobSource
+	tasks   sync.WaitGroup // running jobs and reports
+	changed chan struct{}  // wakes the receiver
+
+	mu       sync.Mutex
+	held     map[*Job]context.CancelCauseFunc // nil once the lease is lost
+	acks     []*Job                           // held jobs whose ack is in no request yet
+	carrying bool                             // the receiver will take acks soon
+	acking   bool
+	extendAt time.Time // zero if no extension is planned
+}
+
+func newJobSlots(source *jobSource) *jobSlots {
+	return &jobSlots{source: source, changed: make(chan struct{}, 1), held: map[*Job]context.CancelCauseFunc{}}
+}
+
+// awaitFree returns the acks for the next receive, and how many slots are free with them. That is 0
+// only if ctx has ended.
+func (s *jobSlots) awaitFree(ctx context.Context, concurrency int) (free int, acks []*Job) {
+	for ctx.Err() == nil {
+		s.mu.Lock()
+		s.carrying = s.source.c.level6.Load()
+		if s.carrying {
+			acks = s.takeAcks(maxCarriedAcks)
+		}
+		free = concurrency - len(s.held) + len(acks)
+		s.mu.Unlock()
+
+		if free > 0 {
+			if len(acks) == 0 { // this receive may wait
+				s.stopCarrying(ctx)
+			}
+			return free, acks
+		}
+		select {
+		case <-s.changed:
+		case <-ctx.Done():
+		}
+	}
+	return 0, nil
+}
+
+// takeAcks requires s.mu.
+func (s *jobSlots) takeAcks(limit int) []*Job {
+	taken := s.acks[:min(len(s.acks), limit)]
+	s.acks = s.acks[len(taken):]
+	return taken
+}
+
+func (s *jobSlots) add(job *Job, cancel context.CancelCauseFunc) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.held[job] = cancel
+	s.carrying = s.source.c.level6.Load()
+	s.planExtension(s.source.nextExtension(nil))
+}
+
+func (s *jobSlots) isEmpty() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.held) == 0
+}
+
+// drain waits until all jobs have ended and are reported.
+func (s *jobSlots) drain(ctx context.Context) {
+	s.stopCarrying(ctx)
+	s.tasks.Wait()
+}
+
+// finish settles a job by its handler's result, unless the handler has settled it.
+func (s *jobSlots) finish(ctx context.Context, job *Job, failure error) {
+	if own := job.verdict.Load(); own != nil {
+		if *own == nil {
+			s.release(job)
+			return
+		}
+		failure = cmp.Or(failure, *own) // an ack now would drop the outputs of a failed Ack
+	}
+	if failure != nil {
+		s.report(ctx, job, "nack", settleOptions{Reason: truncateReason(failure.Error())})
+		return
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.acks = append(s.acks, job)
+	s.flushAcks(ctx)
+	trySend(s.changed, struct{}{})
+}
+
+func (s *jobSlots) stopCarrying(ctx context.Context) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.carrying = false
+	s.flushAcks(ctx)
+}
+
+// flushAcks requires s.mu.
+func (s *jobSlots) flushAcks(ctx context.Context) {
+	if len(s.acks) == 0 || s.carrying || s.acking {
+		return
+	}
+	s.acking = true
+	jobs := s.takeAcks(maxReceipts)
+	s.tasks.Go(func() {
+		lost, err := s.source.settle(context.WithoutCancel(ctx), "ack", jobs, settleOptions{})
+		s.acked(ctx, jobs, lost, err)
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.acking = false
+		s.flushAcks(ctx)
+	})
+}
+
+// acked takes the outcome of a request with acks. After a failure it repeats each of them alone, so
+// that one partition holds up no other.
+func (s *jobSlots) acked(ctx context.Context, jobs, lost []*Job, err error) {
+	if err != nil {
+		for _, job := range jobs {
+			s.tasks.Go(func() { s.report(ctx, job, "ack", settleOptions{}) })
+		}
+		return
+	}
+	for _, job := range lost {
+		warnUnsettled(job, ErrLeaseLost)
+	}
+	s.release(jobs...)
+}
+
+// report sends a result, through any outage unless the worker is stopping.
+func (s *jobSlots) report(ctx context.Context, job *Job, verb string, o settleOptions) {
+	defer s.release(job)
+	var retries backoff
+	for giveUpAt := (time.Time{}); ; {
+		if ctx.Err() == nil || giveUpAt.IsZero() {
+			giveUpAt = time.Now().Add(job.c.cfg.RequestTimeout)
+		}
+		lost, err := s.source.settle(context.WithoutCancel(ctx), verb, []*Job{job}, o)
+		if len(lost) > 0 {
+			err = ErrLeaseLost
+		}
+		if err == nil {
+			return
+		}
+		mayPass := errors.Is(err, ErrUnavailable) || isFromProxy(err)
+		outOfTime := ctx.Err() != nil && time.Now().After(giveUpAt)
+		if !mayPass || outOfTime || retries.wait(job.c.tasks.ctx, err) != nil {
+			warnUnsettled(job, err)
+			return
+		}
+	}
+}
+
+func warnUnsettled(job *Job, err error) {
+	job.logger().Warn("failed to settle a job; it may run again", "error", err)
+}
+
+func (s *jobSlots) release(jobs ...*Job) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, job := range jobs {
+		delete(s.held, job)
+	}
+	trySend(s.changed, struct{}{})
+}
+
+// planExtension requires s.mu.
+func (s *jobSlots) planExtension(at time.Time) {
+	if s.extendAt.IsZero() || at.Before(s.extendAt) {
+		s.extendAt = at
+	}
+}
+
+// keepLeases extends the leases until ctx ends.
+func (s *jobSlots) keepLeases(ctx context.Context) {
+	failing := false
+	for pause(ctx, workTick) == nil {
+		for jobs := range slices.Chunk(s.takeDue(), maxReceipts) {
+			lost, err := s.source.extend(ctx, jobs, true)
+			if err != nil && !failing && ctx.Err() == nil {
+				s.source.log.Warn("failed to extend a lease", "error", err)
+			}
+			failing = err != nil
+			s.extended(lost, s.source.nextExtension(err))
+		}
+	}
+}
+
+// takeDue returns the jobs with open leases if it is time to extend them.
+func (s *jobSlots) takeDue() (jobs []*Job) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.extendAt.IsZero() || time.Now().Before(s.extendAt) {
+		return nil
+	}
+	s.extendAt = time.Time{}
+	for job, cancel := range s.held {
+		if cancel != nil && job.verdict.Load() == nil {
+			jobs = append(jobs, job)
+		}
+	}
+	return jobs
+}
+
+func (s *jobSlots) extended(lost []*Job, next time.Time) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.planExtension(next)
+	for _, job := range lost {
+		// A lease that the handler has ended is not lost.
+		if cancel := s.held[job]; cancel != nil && job.verdict.Load() == nil {
+			cancel(ErrLeaseLost)
+			s.held[job] = nil
+		}
+	}
+}

@@ -1,0 +1,181 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"log/slog"
+	"net/http"
+	"slices"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	maxReceipts = 1000 // in a request or response
+	// A stopping worker gives its receive receiveGrace to end, because a canceled one could strand
+	// leased jobs.
+	receiveWait  = time.Second
+	receiveGrace = receiveWait + 2*time.Second
+	// Below feature level 6, brokers deliver a suspect alone from this delivery on, but do not mark it.
+	suspectDeliveries = 4
+	announceTimeout   = 250 * time.Millisecond // short, because leased jobs are waiting
+)
+
+// A jobSource makes the requests with which a worker gets and keeps the jobs of its queue.
+type jobSource struct {
+	c     *Client
+	cfg   WorkConfig
+	log   *slog.Logger
+	lease atomic.Int64 // the latest one, in nanoseconds
+
+	// Only the receiver uses these.
+	joined  bool // a receive has succeeded, so a missing queue was removed
+	removed bool
+}
+
+func newJobSource(c *Client, cfg WorkConfig) *jobSource {
+	s := &jobSource{c: c, cfg: cfg, log: c.log.With("queue", cfg.Queue)}
+	s.setLease(30 * time.Second)
+	return s
+}
+
+func (s *jobSource) currentLease() time.Duration { return time.Duration(s.lease.Load()) }
+
+// setLease records the queue's lease, or nothing if that is 0.
+func (s *jobSource) setLease(d time.Duration) {
+	s.lease.Store(int64(cmp.Or(s.cfg.Lease, d, s.currentLease())))
+}
+
+// nextExtension returns when to extend leases again, after an attempt with the given outcome.
+func (s *jobSource) nextExtension(err error) time.Time {
+	if err != nil {
+		return time.Now().Add(workTick)
+	}
+	return time.Now().Add(s.currentLease() / 4)
+}
+
+// receive makes one attempt. After an error, the acks must be repeated.
+func (s *jobSource) receive(ctx context.Context, limit int, acks []*Job) (delivery, error) {
+	subscribed := s.joined && !s.removed
+	if !subscribed && !s.c.level6.Load() {
+		if err := s.lookUp(ctx); err != nil {
+			return delivery{}, err
+		}
+	}
+	level6 := s.c.level6.Load()
+	r := ReceiveRequest{Queue: s.cfg.Queue, Topic: s.cfg.Topic, MaxRecords: limit, Lease: s.cfg.Lease}
+	if !level6 {
+		r.Lease = s.currentLease()
+	}
+	if s.joined && len(acks) == 0 {
+		r.Wait = receiveWait
+	}
+
+	lasting, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	defer cancel()
+	defer context.AfterFunc(ctx, func() {
+		_ = pause(lasting, receiveGrace)
+		cancel()
+	})()
+	d, err := s.c.receive(lasting, r, level6 && s.joined, acks)
+	if err != nil {
+		return delivery{}, err
+	}
+
+	s.joined = true
+	s.removed = false
+	s.setLease(d.lease)
+	if !level6 && len(d.jobs) == 1 && d.jobs[0].Deliveries >= suspectDeliveries {
+		d.suspect = true
+	}
+	if d.created {
+		s.announce(ctx)
+	}
+	return d, nil
+}
+
+// tolerates reports whether waiting can help after a failed receive, and if so logs the failure.
+func (s *jobSource) tolerates(err error) bool {
+	switch {
+	case errors.Is(err, ErrClosed):
+		return false
+	case reasonOf(err) == reasonUnknownQueue:
+		if !s.removed {
+			s.log.Warn("the queue was deleted or no longer reads the topic; waiting until it is back", "topic", s.cfg.Topic)
+		}
+		s.removed = true
+		return true
+	case errors.Is(err, ErrUnavailable), errors.Is(err, ErrUnknownTopic), s.joined && isFromProxy(err):
+		s.log.Info("failed to receive jobs; will retry", "error", err)
+		return true
+	}
+	return false
+}
+
+type queueStatus struct {
+	Topics  []string
+	Lease   string
+	Backlog int64
+}
+
+func (s *jobSource) describe(ctx context.Context, timeout time.Duration) (status queueStatus, _ error) {
+	res, err := s.c.send(ctx, anySeed, &call{method: http.MethodGet, path: queuePath(s.cfg.Queue), timeout: timeout})
+	s.c.learnLevel(res, err)
+	if err == nil {
+		err = decodeQueueResponse(res, &status)
+	}
+	return status, err
+}
+
+// lookUp learns what a receive does not report below feature level 6.
+func (s *jobSource) lookUp(ctx context.Context) error {
+	status, err := s.describe(ctx, attemptTimeout)
+	_, rejected := errors.AsType[*Error](err)
+	switch {
+	case rejected && !s.removed:
+		return nil
+	case err != nil:
+		return err
+	case s.removed && !slices.Contains(status.Topics, s.cfg.Topic):
+		return &Error{Status: http.StatusNotFound, Reason: reasonUnknownQueue}
+	}
+	lease, _ := time.ParseDuration(status.Lease)
+	s.setLease(lease)
+	return nil
+}
+
+func (s *jobSource) announce(ctx context.Context) {
+	var backlog any = "unknown"
+	if status, err := s.describe(ctx, announceTimeout); err == nil {
+		backlog = status.Backlog
+	}
+	s.log.Warn("created the queue", "topic", s.cfg.Topic, "backlog", backlog)
+}
+
+func (s *jobSource) extend(ctx context.Context, jobs []*Job, started bool) (lost []*Job, _ error) {
+	o := extension(s.currentLease())
+	if !started && s.c.level6.Load() {
+		o.Started = new(false)
+	}
+	return s.settle(ctx, "extend", jobs, o)
+}
+
+// settle makes one attempt, and returns the jobs whose leases are lost.
+func (s *jobSource) settle(ctx context.Context, verb string, jobs []*Job, o settleOptions) (lost []*Job, _ error) {
+	res, err := s.c.send(ctx, anySeed, settleCall(verb, jobs, o))
+	if errors.Is(err, ErrLeaseLost) {
+		return jobs, nil
+	}
+	if err != nil || res.status == http.StatusNoContent {
+		return nil, err
+	}
+	var response struct{ Lost []string }
+	err = decodeQueueResponse(res, &response)
+	for _, job := range jobs {
+		if slices.Contains(response.Lost, job.Receipt) {
+			lost = append(lost, job)
+		}
+	}
+	return lost, err
+}
