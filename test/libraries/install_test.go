@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -16,7 +17,13 @@ import (
 
 const timeout = 5 * time.Minute
 
-func TestMain(m *testing.M) { harness.Main(m) }
+func TestMain(m *testing.M) {
+	if os.Getenv(goWorkerEnv) != "" {
+		runGoWorker()
+		return
+	}
+	harness.Main(m)
+}
 
 // project is a user's directory outside the checkout, with both packages installed from archives.
 type project struct {
@@ -34,7 +41,7 @@ func newProject(t *testing.T, root string) *project {
 		npm:    harness.Install(t, "npm install --ignore-scripts --no-audit", "testdata/package.json"),
 	}
 	check(t, os.CopyFS(p.dir, os.DirFS(filepath.Join(root, "test", "libraries", "testdata"))))
-	check(t, os.WriteFile(filepath.Join(p.dir, "package.json"), []byte(`{"type":"module"}`), 0o644))
+	check(t, os.WriteFile(filepath.Join(p.dir, "package.json"), []byte(`{"type":"module","scripts":{"start":"node scenario.js"}}`), 0o644))
 	sources := t.TempDir()
 	check(t, os.CopyFS(sources, os.DirFS(filepath.Join(root, "clients"))))
 	p.run(t, "python3", "-m", "build", "--no-isolation", "--outdir", ".", filepath.Join(sources, "python"))
@@ -42,7 +49,9 @@ func newProject(t *testing.T, root string) *project {
 		python3 -m pip install --no-deps --target site skeinmq-*.whl
 		npm pack "$0"
 		npm install --no-audit --no-fund ./skeinmq-*.tgz
-		ln -s "$1/node_modules/playwright-core" node_modules/`, filepath.Join(sources, "typescript"), p.npm)
+		for name in playwright-core signal-exit @opentelemetry; do
+			ln -s "$1/node_modules/$name" node_modules/
+		done`, filepath.Join(sources, "typescript"), p.npm)
 	return p
 }
 
@@ -75,6 +84,7 @@ type worker struct {
 
 func (p *project) start(t *testing.T, args ...string) worker {
 	cmd := p.command(t, args...)
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 	return worker{harness.StartProcess(t, args[len(args)-1], timeout, cmd), cmd}
 }
 
@@ -86,9 +96,19 @@ func (w worker) awaitOutput(text string) {
 func (w worker) stop(t *testing.T, signal os.Signal) {
 	t.Helper()
 	check(t, w.cmd.Process.Signal(signal))
+	w.wantSuccess(t)
+}
+
+func (w worker) signalGroup(t *testing.T, signal syscall.Signal) {
+	t.Helper()
+	check(t, syscall.Kill(-w.cmd.Process.Pid, signal))
+}
+
+func (w worker) wantSuccess(t *testing.T) {
+	t.Helper()
 	<-w.Done()
 	if !w.cmd.ProcessState.Success() {
-		t.Errorf("after %v: %v", signal, w.cmd.ProcessState)
+		t.Errorf("the program ended with %v", w.cmd.ProcessState)
 	}
 }
 

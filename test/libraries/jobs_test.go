@@ -31,10 +31,12 @@ func (p *project) testJobs(t *testing.T) {
 
 // runJobs has workers copy numbered jobs to another topic, in transactions, while brokers are killed.
 // Job 0 lasts from before the first kill until its worker has been told to stop, and for at least
-// three leases.
+// two leases, or three in the soak.
 func (p *project) runJobs(t *testing.T, program []string) {
 	jobs, kills := 600, 1
-	if os.Getenv("SKEIN_SOAK") == "1" {
+	leases := 2
+	if isSoak() {
+		leases = 3
 		jobs, kills = 10_000, 3
 	}
 	const partitions = 6
@@ -43,7 +45,7 @@ func (p *project) runJobs(t *testing.T, program []string) {
 		c.Broker(0).CreateTopic(t, topic, partitions, "")
 	}
 	release := filepath.Join(t.TempDir(), "release")
-	program = append([]string{"SKEIN_URL=" + urls(c), "RELEASE=" + release, fmt.Sprint("LEASE=", leaseSeconds)}, program...)
+	program = append([]string{"SKEIN_URL=" + urls(c), "RELEASE=" + release, fmt.Sprint("LEASE=", leaseSeconds), fmt.Sprint("LEASES=", leases)}, program...)
 	c.Broker(0).MustProduce(t, "jobs", "0", "0")
 	first := p.start(t, program...)
 	first.awaitOutput("long job started")
@@ -63,7 +65,7 @@ func (p *project) runJobs(t *testing.T, program []string) {
 	}
 	check(t, first.cmd.Process.Signal(syscall.SIGTERM))
 	first.awaitOutput("finishing the running jobs")
-	first.awaitOutput("long job outlasted three leases")
+	first.awaitOutput("long job outlasted its leases")
 	check(t, os.WriteFile(release, nil, 0o644))
 	<-first.Done()
 	if !first.cmd.ProcessState.Success() {

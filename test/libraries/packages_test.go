@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"net/http/httptest"
 	"net/http/httputil"
@@ -21,6 +22,7 @@ import (
 	"sync"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/skeinmq/skein/internal/base/testport"
 	"github.com/skeinmq/skein/internal/transport/httpd"
@@ -35,6 +37,10 @@ func TestPackages(t *testing.T) {
 	t.Run("secured", p.testSecured)
 	t.Run("released", p.testReleased)
 	t.Run("jobs", p.testJobs)
+	t.Run("scenarios", p.testScenarios)
+	t.Run("hosts", p.testHosts)
+	t.Run("produces", p.testProduces)
+	t.Run("old cluster", p.testOldCluster)
 	t.Run("generated", p.testGenerated)
 }
 
@@ -60,6 +66,7 @@ func (p *project) testReadmes(t *testing.T) {
 			source = strings.Replace(source, "http://127.0.0.1:9250", b.URL(harness.AdminPort, ""), 1)
 			check(t, os.WriteFile(filepath.Join(p.dir, run[1]), []byte(source), 0o644))
 			w := p.start(t, run...)
+			w.awaitOutput("queue resize: created for images")
 			w.awaitOutput("resizing 7")
 			w.stop(t, syscall.SIGTERM)
 			if n := backlog(b, "resize"); n != 0 {
@@ -151,6 +158,7 @@ func urls(c *harness.Cluster) string {
 //	pass     forward the request
 //	drop     forward it, and close the connection instead of responding
 //	gateway  forward it, and respond with a proxy's 503
+//	trickle  forward it, and take three seconds to send the response
 //	NUMBER   reject it with that status, as a broker would
 func startFaultyProxy(t *testing.T, b *harness.Broker, security *harness.Security) string {
 	target, err := url.Parse(b.URL(harness.AdminPort, ""))
@@ -160,6 +168,10 @@ func startFaultyProxy(t *testing.T, b *harness.Broker, security *harness.Securit
 	var mu sync.Mutex
 	requests := map[string]int{}
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if len(r.RequestURI) > 8<<10 { // as nginx does
+			w.WriteHeader(http.StatusRequestURITooLong)
+			return
+		}
 		script, rest, _ := strings.Cut(r.URL.Path, "/v1/")
 		steps := strings.Split(path.Base(script), ",")
 		mu.Lock()
@@ -176,6 +188,15 @@ func startFaultyProxy(t *testing.T, b *harness.Broker, security *harness.Securit
 		case "gateway":
 			proxy.ServeHTTP(httptest.NewRecorder(), r)
 			http.Error(w, "upstream reset", http.StatusServiceUnavailable)
+		case "trickle":
+			response := httptest.NewRecorder()
+			proxy.ServeHTTP(response, r)
+			maps.Copy(w.Header(), response.Header())
+			for piece := range slices.Chunk(response.Body.Bytes(), response.Body.Len()/30+1) {
+				_, _ = w.Write(piece)
+				w.(http.Flusher).Flush()
+				time.Sleep(100 * time.Millisecond)
+			}
 		default:
 			_, _ = io.Copy(io.Discard, r.Body)
 			status, _ := strconv.Atoi(step)

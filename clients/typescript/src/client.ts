@@ -1,7 +1,8 @@
-import { type ClientOptions, Cluster, sleep } from "./cluster.js";
+import { type Call, type ClientOptions, Cluster, sleep } from "./cluster.js";
+import { declareQueue, type QueueSettings } from "./declare.js";
 import { SkeinError } from "./errors.js";
-import { randomId, stringifyJSON } from "./json.js";
-import { checkOptions, formatMs, segment } from "./options.js";
+import { printable, randomId, stringifyJSON } from "./json.js";
+import { checkOptions, formatMs, segment, trimKey } from "./options.js";
 import { listJobs, nackCall, receiveCall, settleCall, type Settlements } from "./queue.js";
 import { decodePosition, decodeRecord, encodeMessage } from "./records.js";
 import type { Job, Message, Page, Position, SkeinRecord, WirePosition, WireRecord } from "./records.js";
@@ -57,6 +58,37 @@ interface WirePage {
 }
 
 const RECORDS = { "Content-Type": "application/vnd.skein.records+json" };
+const MAX_SHARED_RECORD = 32 << 10;
+
+function produceCall(topic: string, records: object[], options: BatchOptions): Call<Position[]> {
+  const { partition, delayMs, idempotencyKey = randomId() } = options;
+  const delay = formatMs("delayMs", delayMs);
+  const deliverAt = options.deliverAt?.toISOString();
+  const path = `/topic/${segment(topic)}`;
+  const body = JSON.stringify(records);
+  let element: string | undefined;
+  // JSON would turn NaN into null, which means any partition.
+  const plainPartition = partition === undefined || Number.isInteger(partition);
+  if (records.length === 1 && body.length <= MAX_SHARED_RECORD && plainPartition) {
+    // The broker recognizes a repetition by the record's exact text.
+    const fields = JSON.stringify({ idempotencyKey: trimKey(idempotencyKey), partition, delay, deliverAt });
+    element = `{"record":${body.slice(1, -1)},${fields.slice(1, -1)}}`;
+  }
+  return {
+    method: "POST",
+    path: `${path}/messages`,
+    query: { partition, delay, deliverAt },
+    headers: RECORDS,
+    body,
+    idempotencyKey,
+    sharedPath: `${path}/writes`,
+    element,
+    parse: (positions: WirePosition[]) => {
+      if (positions.length !== records.length) throw new Error("expected a position for each record");
+      return positions.map((position) => decodePosition(topic, position));
+    },
+  };
+}
 
 /** A client for one cluster. It holds nothing that needs closing. */
 export class Client {
@@ -74,29 +106,20 @@ export class Client {
    */
   async produce(topic: string, value: unknown, options: ProduceOptions = {}): Promise<Position> {
     checkOptions(options, "key", "headers", "partition", "delayMs", "deliverAt", "idempotencyKey");
-    const { key, headers, ...rest } = options;
-    const [position] = await this.produceBatch(topic, [{ value, key, headers }], rest);
-    return position as Position;
+    const record = encodeMessage({ value, key: options.key, headers: options.headers });
+    const positions = await this.#cluster.run(produceCall(topic, [record], options));
+    return positions[0] as Position;
   }
 
   /** Like produce, for several records in one request of up to 16 MiB. */
   async produceBatch(topic: string, messages: readonly Message[], options: BatchOptions = {}): Promise<Position[]> {
     checkOptions(options, "partition", "delayMs", "deliverAt", "idempotencyKey");
-    const { partition, delayMs, deliverAt, idempotencyKey = randomId() } = options;
     const records = messages.map(encodeMessage);
     if (messages.some((message) => (message.topic ?? topic) !== topic)) {
       throw new TypeError(`a message for another topic is in a batch for "${topic}"`);
     }
     if (records.length === 0) return [];
-    return this.#cluster.run({
-      method: "POST",
-      path: `/topic/${segment(topic)}/messages`,
-      query: { partition, delay: formatMs("delayMs", delayMs), deliverAt: deliverAt?.toISOString() },
-      headers: RECORDS,
-      body: JSON.stringify(records),
-      idempotencyKey,
-      parse: (positions: WirePosition[]) => positions.map(decodePosition),
-    });
+    return this.#cluster.run(produceCall(topic, records, options));
   }
 
   /** Writes the messages and acknowledges the jobs exactly once, or does neither. */
@@ -106,12 +129,16 @@ export class Client {
     this.#mark(jobs, false);
     const records = messages.map((message) => ({ ...encodeMessage(message), topic: message.topic }));
     if (records.some((record) => !record.topic)) throw new TypeError("each message of a transaction needs a topic");
+    const receipts = jobs.map((job) => job.receipt);
+    const inBody = receipts.length > 0 && this.#cluster.level6; // proxies limit the length of a URL
+    let body = records.length > 0 ? JSON.stringify(records) : undefined;
+    if (inBody) body = `${JSON.stringify({ receipts })}\n${body ?? ""}`;
     await this.#cluster.run({
       method: "POST",
       path: "/transactions",
-      query: { queue, receipt: jobs.map((job) => job.receipt) },
+      query: { queue, receipt: inBody ? undefined : receipts },
       headers: RECORDS,
-      body: records.length > 0 ? JSON.stringify(records) : undefined,
+      body,
       idempotencyKey: options.idempotencyKey ?? (queue ? undefined : randomId()), // or the receipts identify it
       parse: ({ status }: { status: string }) => {
         if (status !== "committed" && status !== "pending") throw new Error("unknown transaction status");
@@ -129,21 +156,28 @@ export class Client {
 
   /**
    * Calls handler for each job, and extends the job's lease meanwhile. Returning acknowledges the job.
-   * An exception retries it after the queue's backoff; see also DeadLetter and RetryLater.
+   * An exception retries it after the queue's backoff; see also DeadLetter, RetryLater and Postpone.
    *
    * Once stopped, work finishes the running jobs and resolves. It waits through outages, and throws
    * errors that would persist, such as 403.
    */
   async work<T = unknown>(queue: string, topic: string, handler: Handler<T>, options: WorkOptions = {}): Promise<void> {
-    await new Worker(this.#cluster, this.#settlements, handler, options).run(queue, topic);
+    await new Worker(this.#cluster, this.#settlements, queue, topic, handler, options).run();
+  }
+
+  /**
+   * Creates a queue on a topic, or changes the given settings of an existing queue. A missing topic is
+   * created with the defaults. Changing ordering, delays or filter fails with status 409.
+   */
+  async declareQueue(queue: string, topic: string, settings: QueueSettings = {}): Promise<void> {
+    await declareQueue(this.#cluster, queue, topic, settings);
   }
 
   /** Leases jobs, for a caller that settles them itself. */
   async receive<T = unknown>(queue: string, topic: string, options: ReceiveOptions = {}): Promise<Job<T>[]> {
     checkOptions(options, "maxRecords", "waitMs", "leaseMs");
-    return this.#cluster.run(
-      receiveCall<T>(queue, topic, options.maxRecords ?? 1, options.waitMs ?? 0, options.leaseMs),
-    );
+    const { jobs } = await this.#cluster.run(receiveCall<T>(queue, topic, options));
+    return jobs;
   }
 
   /** Acknowledges jobs. Returns those whose lease was lost, or throws LeaseLost if all were. */
@@ -156,7 +190,7 @@ export class Client {
     checkOptions(options, "delayMs", "reason", "dead");
     const [listed] = listJobs(jobs);
     this.#mark(listed, false);
-    const lost = await this.#cluster.run(nackCall(listed, options.reason ?? "", options.delayMs, options.dead));
+    const lost = await this.#cluster.run(nackCall(listed, options.reason ?? "", options));
     this.#mark(listed, true);
     return lost;
   }
@@ -178,13 +212,14 @@ export class Client {
       query: { raw: "true", offset, maxRecords, wait: formatMs("waitMs", waitMs), topicId },
       waitMs,
       signal,
-      parse: (page: WirePage, response) => ({
-        records: page.records.map((record) => decodeRecord<T>({ ...record, topic, partition })),
-        next: BigInt(page.next),
-        highWatermark: BigInt(page.highWatermark),
-        damaged: page.damaged.map((run) => ({ from: BigInt(run.from), to: BigInt(run.to) })),
-        topicId: response.headers.get("Skein-Topic-Id") ?? "",
-      }),
+      parse: (page: WirePage, response) =>
+        printable({
+          records: page.records.map((record) => decodeRecord<T>({ ...record, topic, partition })),
+          next: BigInt(page.next),
+          highWatermark: BigInt(page.highWatermark),
+          damaged: page.damaged.map((run) => ({ from: BigInt(run.from), to: BigInt(run.to) })),
+          topicId: response.headers["skein-topic-id"] ?? "",
+        }),
     });
   }
 

@@ -1,8 +1,18 @@
 // Addresses, credentials and retries.
 
 import { type Failure, LeaseLost, NotWritten, OutcomeUnknown, SkeinError } from "./errors.js";
+import {
+  attemptMs,
+  BAD_CERTIFICATE,
+  type HttpRequest,
+  type HttpResponse,
+  type Outcome,
+  PROBLEM,
+  send,
+} from "./http.js";
 import { parseJSON } from "./json.js";
-import { checkOptions } from "./options.js";
+import { checkOptions, trimKey } from "./options.js";
+import { Lane, type Write } from "./sharing.js";
 
 export interface ClientOptions {
   /** An API token or JWT, or a function that returns the current one for each request. */
@@ -10,7 +20,7 @@ export interface ClientOptions {
   auth?: { user: string; password: string };
   /** How long a request is retried, up to 5 minutes. The default is 30 seconds. */
   timeoutMs?: number;
-  /** Replaces the global fetch, for example to present a client certificate. */
+  /** Makes all requests instead of node:http or the global fetch, for example to present a client certificate. */
   fetch?: (url: string, init: RequestInit) => Promise<Response>;
   /** Gets the broker's warnings, failed jobs and outages. The default is console.warn. */
   warn?: (message: string, cause?: unknown) => void;
@@ -18,10 +28,10 @@ export interface ClientOptions {
 
 /** A request that is safe to repeat. */
 export interface Call<T> {
-  method: "GET" | "POST";
+  method: string;
   path: string;
   /** Converts a successful response. An exception means that it is not a broker's. */
-  parse: (body: never, response: Response) => T;
+  parse: (body: never, response: HttpResponse) => T;
   query?: Record<string, string | number | bigint | string[] | undefined>;
   headers?: Record<string, string>;
   body?: string;
@@ -30,21 +40,23 @@ export interface Call<T> {
   waitMs?: number;
   /** If set, the timeout of the only attempt. The worker's loops retry by themselves. */
   singleAttemptMs?: number;
+  /** Whether any response that is not a broker's is transient, once a broker was reached. */
+  outlastsProxy?: boolean;
+  /** Gets the Authorization header of each attempt. */
+  onAuthorized?: (header: string) => void;
+  /** For a produce, the route of the requests that calls share. */
+  sharedPath?: string;
+  /** Its form in such a request, if it has one small record. */
+  element?: string;
   /** Leaves the body of a successful response to parse. */
   streaming?: boolean;
   /** Only for reads: an aborted write would have an unknown outcome. */
   signal?: AbortSignal;
 }
 
-/** The time after which a silent broker is given up for the next one. */
-export const ATTEMPT_TIMEOUT_MS = 10_000;
 /** Half of the brokers' default idempotency-window. A later retry could store a record twice. */
 const MAX_TIMEOUT_MS = 300_000;
 const MAX_WARNINGS = 100;
-
-// Node's codes for failures that precede the request. A browser does not say why fetch failed.
-const NOT_CONNECTED = /^(ECONNREFUSED|ENOTFOUND|EAI_AGAIN|UND_ERR_CONNECT_TIMEOUT)$/;
-const BAD_CERTIFICATE = /CERT|^UNABLE_TO_VERIFY/;
 
 /** Resolves after ms, or as soon as signal is aborted. */
 export function sleep(ms: number, signal?: AbortSignal): Promise<void> {
@@ -68,14 +80,26 @@ function parseURL(text: string): string {
 
 /** Returns the UTF-8 bytes of text as the characters that fetch and btoa expect. */
 function toByteString(text: string): string {
-  return String.fromCharCode(...new TextEncoder().encode(text));
+  return /^[ -~]*$/.test(text) ? text : String.fromCharCode(...new TextEncoder().encode(text));
+}
+
+function targetOf({ path, query }: Call<unknown>): string {
+  let target = path;
+  for (const name in query) {
+    const value = query[name];
+    if (value === undefined || value === null) continue;
+    for (const one of Array.isArray(value) ? value : [value]) {
+      target += `${target === path ? "?" : "&"}${name}=${encodeURIComponent(String(one))}`;
+    }
+  }
+  return target;
 }
 
 /** Returns the explanation in a broker's error response, or undefined for any other response. */
-function problemDetail(response: Response, body: string): string | undefined {
-  if (response.headers.get("Content-Type") !== "application/problem+json") return undefined;
+function problemDetail(response: HttpResponse): string | undefined {
+  if (response.headers["content-type"] !== PROBLEM) return undefined;
   try {
-    const { detail, hint } = JSON.parse(body) as { detail?: string; hint?: string };
+    const { detail, hint } = JSON.parse(response.text) as { detail?: string; hint?: string };
     return hint ? `${detail}; ${hint}` : detail;
   } catch {
     return undefined;
@@ -92,10 +116,15 @@ interface FailedAttempt extends Failure {
 /** The brokers of a client. Requests go to one of them until it fails. */
 export class Cluster {
   readonly warn: (message: string, cause?: unknown) => void;
+  /** Whether a broker has recognized a route, which shows that the URL is right. */
+  reached = false;
+  /** Whether the cluster is known to be at feature level 6 or higher. */
+  level6 = false;
   readonly #urls: string[];
   readonly #options: ClientOptions;
   readonly #timeoutMs: number;
   readonly #warned = new Set<string>();
+  readonly #lanes = new Map<string, Lane>();
   #current: number;
 
   constructor(url: string | readonly string[], options: ClientOptions) {
@@ -112,111 +141,149 @@ export class Cluster {
     this.warn = options.warn ?? ((message, cause) => console.warn("skeinmq: %s", message, ...(cause ? [cause] : [])));
   }
 
-  /** Repeats a call until it succeeds. Once an attempt has an unknown outcome, only a success resolves it. */
-  async run<T>(call: Call<T>): Promise<T> {
-    const waitMs = call.waitMs ?? 0;
-    const deadline = performance.now() + this.#timeoutMs + waitMs;
-    let unknown = false;
-    for (let failures = 1; ; failures++) {
-      const broker = this.#current;
-      const url = `${this.#urls[broker]}/v1${call.path}`;
-      const leftMs = Math.max(deadline - performance.now(), 100);
-      const timeoutMs = call.singleAttemptMs ?? Math.min(ATTEMPT_TIMEOUT_MS + waitMs, leftMs);
-      const outcome = await this.#attempt(call, url, timeoutMs).catch((cause: unknown): FailedAttempt => {
-        if (!unknown || call.method === "GET") throw cause;
-        return { text: `no token for a retry: ${String(cause)}`, unknown, cause };
-      });
-      call.signal?.throwIfAborted();
-      if ("result" in outcome) return outcome.result;
-      unknown ||= outcome.unknown;
-      if (outcome.transient && outcome.status !== 429) this.#current = (broker + 1) % this.#urls.length;
-      const backoffMs = Math.min(25 * 2 ** failures, 1000) * (0.5 + Math.random() / 2);
-      const pauseMs = Math.max(backoffMs, outcome.retryAfterMs ?? 0);
-      if (!outcome.transient || call.singleAttemptMs || performance.now() + pauseMs >= deadline) {
-        const text = `${call.method} ${url}: ${outcome.text}`;
-        if (call.method === "GET") throw new SkeinError(text, outcome);
-        if (!unknown) throw new (outcome.reason === "lease-lost" ? LeaseLost : NotWritten)(text, outcome);
-        const error = new OutcomeUnknown(`outcome unknown: ${text}`, outcome);
-        error.idempotencyKey = call.idempotencyKey;
-        throw error;
-      }
-      await sleep(pauseMs, call.signal);
-    }
+  get hasOwnFetch(): boolean {
+    return this.#options.fetch !== undefined;
   }
 
-  /** Throws only before it has sent anything. */
-  async #attempt<T>(call: Call<T>, url: string, timeoutMs: number): Promise<{ result: T } | FailedAttempt> {
-    const headers = await this.#headers(call);
-    const query = new URLSearchParams();
-    for (const [name, value] of Object.entries(call.query ?? {})) {
-      for (const one of [value ?? []].flat()) query.append(name, String(one));
-    }
-    call.signal?.throwIfAborted();
-    const abort = new AbortController();
-    const cancel = (): void => abort.abort(new Error(`no response within ${Math.round(timeoutMs)} ms`));
-    const timer = setTimeout(cancel, timeoutMs);
-    call.signal?.addEventListener("abort", cancel);
-    let response: Response;
-    let text = "";
-    try {
-      const init: RequestInit = {
-        method: call.method,
-        headers,
-        body: call.body,
-        redirect: "manual",
-        signal: abort.signal,
-      };
-      response = await (this.#options.fetch ?? fetch)(`${url}?${query}`, init);
-      if (!call.streaming || !response.ok) text = await response.text();
-    } catch (cause) {
-      const code = String((cause as { cause?: { code?: unknown } } | undefined)?.cause?.code ?? "");
-      const untrusted = BAD_CERTIFICATE.test(code);
-      const unknown = !untrusted && !NOT_CONNECTED.test(code);
-      return { text: `${String(cause)} ${code}`.trim(), unknown, transient: !untrusted, cause };
-    } finally {
-      clearTimeout(timer);
-      call.signal?.removeEventListener("abort", cancel);
-    }
-    const { status } = response;
-    this.#warnOnce(response.headers.get("Skein-Warning"));
-    if (response.ok) {
-      try {
-        const empty = status === 204 || call.streaming;
-        return { result: call.parse((empty ? undefined : parseJSON(text)) as never, response) };
-      } catch (cause) {
-        return { text: `unexpected response: ${String(cause)}`, status, unknown: true, cause };
-      }
-    }
-    const detail = problemDetail(response, text);
-    return {
-      text: `${status} ${detail ?? text.slice(0, 200).trim()}`,
-      status,
-      reason: response.headers.get("Skein-Reason") ?? "",
-      // A proxy's 503, unlike a broker's, can follow a request that it has passed on.
-      unknown: status >= 500 && (detail === undefined || (status !== 503 && status !== 507)),
-      transient: [408, 421, 429].includes(status) || status >= 500,
-      retryAfterMs: status === 429 || status === 507 ? Number(response.headers.get("Retry-After")) * 1000 || 0 : 0,
-    };
+  /** Returns a route's URL at each broker, starting with the current one. */
+  urls(path: string): string[] {
+    return this.#urls.map((_, i) => `${this.#broker(i)}/v1${path}`);
   }
 
-  async #headers(call: Call<unknown>): Promise<Headers> {
-    const type = call.body === undefined ? undefined : { "Content-Type": "application/json" };
-    const headers = new Headers({ Accept: "application/json", ...type, ...call.headers });
-    if (call.idempotencyKey !== undefined) headers.set("Idempotency-Key", toByteString(call.idempotencyKey));
-    const { token, auth } = this.#options;
-    if (auth) headers.set("Authorization", `Basic ${btoa(toByteString(`${auth.user}:${auth.password}`))}`);
-    if (token !== undefined) {
-      const secret = (typeof token === "function" ? await token() : token).trim();
-      // The error of Headers would quote it.
-      if (!/^[ -~]+$/.test(secret)) throw new TypeError("the token is empty or malformed");
-      headers.set("Authorization", `Bearer ${secret}`);
-    }
-    return headers;
-  }
-
-  #warnOnce(text: string | null): void {
-    if (text === null || this.#warned.has(text) || this.#warned.size >= MAX_WARNINGS) return;
+  warnOnce(text: string): void {
+    if (this.#warned.has(text) || this.#warned.size >= MAX_WARNINGS) return;
     this.#warned.add(text);
     this.warn(text);
   }
+
+  /** Repeats a call until it succeeds. Once an attempt has an unknown outcome, only a success resolves it. */
+  async run<T>(call: Call<T>): Promise<T> {
+    const deadline = performance.now() + this.#timeoutMs + (call.waitMs ?? 0);
+    const write: Write = { element: call.element, deadline };
+    const lane = call.sharedPath === undefined ? undefined : this.#enter(call.sharedPath);
+    let unknown = false;
+    try {
+      for (let failures = 1; ; failures++) {
+        const request = this.#request(call, deadline);
+        if (this.#options.auth || this.#options.token !== undefined) await this.#authorize(call, request, unknown);
+        call.signal?.throwIfAborted();
+        const outcome = await (lane ? lane.attempt(write, request) : this.#send(request));
+        call.signal?.throwIfAborted();
+
+        const attempt = this.#judge(call, outcome);
+        if ("result" in attempt) return attempt.result;
+        unknown ||= attempt.unknown;
+        if (attempt.transient && attempt.status !== 429) this.#moveOn(request.broker);
+        const backoffMs = Math.min(25 * 2 ** failures, 1000) * (0.5 + Math.random() / 2);
+        const pauseMs = Math.max(backoffMs, attempt.retryAfterMs ?? 0);
+        if (!attempt.transient || call.singleAttemptMs || performance.now() + pauseMs >= deadline) {
+          throw errorFor(call, request, { ...attempt, unknown });
+        }
+        await sleep(pauseMs, call.signal);
+      }
+    } finally {
+      if (lane) this.#leave(lane, write);
+    }
+  }
+
+  #broker(after = 0): string {
+    return this.#urls[(this.#current + after) % this.#urls.length] as string;
+  }
+
+  #moveOn(failed: string): void {
+    if (this.#broker() === failed) this.#current++;
+  }
+
+  #enter(path: string): Lane {
+    const lane = this.#lanes.get(path) ?? new Lane(path, (request) => this.#send(request));
+    if (lane.calls === 0) this.#lanes.set(path, lane);
+    lane.calls++;
+    return lane;
+  }
+
+  #leave(lane: Lane, write: Write): void {
+    lane.end(write);
+    lane.calls--;
+    if (lane.calls === 0) this.#lanes.delete(lane.path);
+  }
+
+  #request(call: Call<unknown>, deadline: number): HttpRequest {
+    const { method, body, streaming, signal } = call;
+    const headers: Record<string, string> = { Accept: "application/json" };
+    if (body !== undefined) headers["Content-Type"] = "application/json";
+    Object.assign(headers, call.headers);
+    if (call.idempotencyKey !== undefined) headers["Idempotency-Key"] = toByteString(trimKey(call.idempotencyKey));
+    const timeoutMs = call.singleAttemptMs ?? attemptMs(deadline, body, call.waitMs);
+    return { broker: this.#broker(), method, target: targetOf(call), headers, body, timeoutMs, streaming, signal };
+  }
+
+  async #authorize(call: Call<unknown>, request: HttpRequest, unknown: boolean): Promise<void> {
+    try {
+      request.headers.Authorization = await this.#authorization();
+      call.onAuthorized?.(request.headers.Authorization);
+    } catch (cause) {
+      if (!unknown || call.method === "GET") throw cause;
+      throw errorFor(call, request, { text: `no token for a retry: ${String(cause)}`, unknown, cause });
+    }
+  }
+
+  async #authorization(): Promise<string> {
+    const { token = "", auth } = this.#options;
+    if (auth) return `Basic ${btoa(toByteString(`${auth.user}:${auth.password}`))}`;
+    const secret = (typeof token === "function" ? await token() : token).trim();
+    // The error of Headers would quote it.
+    if (!/^[ -~]+$/.test(secret)) throw new TypeError("the token is empty or malformed");
+    return `Bearer ${secret}`;
+  }
+
+  #send(request: HttpRequest): Promise<Outcome> {
+    request.broker = this.#broker();
+    return send(request, this.#options.fetch);
+  }
+
+  #judge<T>(call: Call<T>, outcome: Outcome): { result: T } | FailedAttempt {
+    if ("cause" in outcome) {
+      const { cause, code, sent } = outcome;
+      return { text: `${String(cause)} ${code}`.trim(), unknown: sent, transient: !BAD_CERTIFICATE.test(code), cause };
+    }
+    const { status, headers, text } = outcome;
+    if (headers["skein-warning"]) this.warnOnce(headers["skein-warning"]);
+    this.level6 ||= Number(headers["skein-feature-level"]) >= 6;
+    const patient = call.outlastsProxy === true && this.reached;
+    if (status >= 200 && status < 300) {
+      try {
+        const empty = status === 204 || call.streaming;
+        const result = call.parse((empty ? undefined : (outcome.parsed ?? parseJSON(text))) as never, outcome);
+        this.reached = true;
+        return { result };
+      } catch (cause) {
+        return { text: `unexpected response: ${String(cause)}`, status, unknown: true, transient: patient, cause };
+      }
+    }
+    const detail = problemDetail(outcome);
+    const fromProxy = detail === undefined;
+    const reason = headers["skein-reason"] ?? "";
+    const unknownRoute = status === 404 && reason === "";
+    if (!fromProxy && !unknownRoute) this.reached = true;
+    // A proxy's 503, unlike a broker's, can follow a request that it has passed on.
+    const rejected = !fromProxy && [503, 507].includes(status);
+    const mayPass = [408, 421, 429].includes(status) || status >= 500;
+    return {
+      text: `${status} ${detail ?? text.slice(0, 200).trim()}`,
+      status,
+      reason,
+      unknown: status >= 500 && !rejected,
+      transient: mayPass || (fromProxy && patient),
+      retryAfterMs: status === 429 || status === 507 ? Number(headers["retry-after"]) * 1000 || 0 : 0,
+    };
+  }
+}
+
+function errorFor(call: Call<unknown>, request: HttpRequest, attempt: FailedAttempt): SkeinError {
+  const text = `${call.method} ${request.broker}/v1${call.path}: ${attempt.text}`;
+  if (call.method === "GET") return new SkeinError(text, attempt);
+  if (!attempt.unknown) return new (attempt.reason === "lease-lost" ? LeaseLost : NotWritten)(text, attempt);
+  const error = new OutcomeUnknown(`outcome unknown: ${text}`, attempt);
+  error.idempotencyKey = call.idempotencyKey;
+  return error;
 }

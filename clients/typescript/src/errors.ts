@@ -1,4 +1,8 @@
+import { stringifyJSON } from "./json.js";
 import { formatMs } from "./options.js";
+
+const MAX_DELAY_DAYS = 7;
+const MAX_CAUSES = 3;
 
 /** What is known about a request's last attempt. */
 export interface Failure {
@@ -56,6 +60,28 @@ export class RetryLater extends Error {
   constructor(delayMs: number, reason = "") {
     super(reason);
     formatMs("delayMs", delayMs); // fails in the handler, where the mistake is
+    if (delayMs > MAX_DELAY_DAYS * 24 * 3600_000) {
+      throw new RangeError(`delayMs must be at most ${MAX_DELAY_DAYS} days, not ${delayMs} ms`);
+    }
     this.delayMs = delayMs;
+  }
+}
+
+/** Like RetryLater, but this delivery does not count toward the queue's limit. Below feature level 6 it does. */
+export class Postpone extends RetryLater {
+  override name = "Postpone";
+}
+
+/** Returns the reason for a nack: whatever was thrown, and its causes. */
+export function describe(thrown: unknown, causes = MAX_CAUSES): string {
+  try {
+    if (typeof thrown !== "object" || thrown === null) return String(thrown);
+    if (!("stack" in thrown && "name" in thrown)) return stringifyJSON(thrown); // instanceof fails across realms
+    const { cause, errors } = thrown as { cause?: unknown; errors?: unknown[] };
+    const inner = cause ?? errors?.[0];
+    const text = Error.prototype.toString.call(thrown);
+    return inner === undefined || causes === 0 ? text : `${text}; caused by ${describe(inner, causes - 1)}`;
+  } catch {
+    return "the handler threw a value that cannot be converted to text";
   }
 }

@@ -1,8 +1,9 @@
 // JSON with exact integers. Node 20 cannot show a reviver the source of a number, so large integers
 // pass through JSON.parse and JSON.stringify as strings with a prefix that no data can guess.
 
-/** Returns 128 random bits. Pages that are not served securely lack crypto.randomUUID. */
+/** Returns a unique string. Pages that are not served securely lack crypto.randomUUID. */
 export function randomId(): string {
+  if (typeof crypto.randomUUID === "function") return crypto.randomUUID();
   return Array.from(crypto.getRandomValues(new Uint8Array(16)), (b) => b.toString(16).padStart(2, "0")).join("");
 }
 
@@ -25,10 +26,29 @@ export function parseJSON(text: string): unknown {
   );
 }
 
+/** By each result of toJSON, the fields with their exact integers, which stringifyJSON writes instead. */
+const originals = new WeakMap<object, object>();
+
+function toJSON(this: object): object {
+  const text = JSON.stringify({ ...this, raw: undefined }, (_, value: unknown) => {
+    if (typeof value !== "bigint") return value;
+    return Number.isSafeInteger(Number(value)) ? Number(value) : String(value);
+  });
+  const result = JSON.parse(text) as object;
+  originals.set(result, { ...this });
+  return result;
+}
+
+/** Lets JSON.stringify write an object with bigints: as numbers if that is exact, and otherwise as strings. */
+export function printable<T extends object>(object: T): T {
+  return Object.defineProperty(object, "toJSON", { value: toJSON, writable: true });
+}
+
 /** Like JSON.stringify, but writes a bigint as a number, and rejects NaN and the infinities. */
 export function stringifyJSON(root: unknown): string {
   let prefix: string | undefined;
   const text = JSON.stringify(root, (_, value: unknown) => {
+    if (typeof value === "object" && value !== null) return originals.get(value) ?? value;
     if (typeof value === "number" && !Number.isFinite(value)) throw new TypeError(`${value} is not JSON`);
     return typeof value === "bigint" ? `${(prefix ??= randomId())}${value}` : value;
   }) as string | undefined;

@@ -28,3 +28,11 @@ export function segment(name: string): string {
   }
   return encodeURIComponent(name);
 }
+
+/** Returns an idempotency key as a header would carry it, so that it is the same in a body. */
+export function trimKey(key: string): string {
+  if (/^[!-~]+$/.test(key)) return String(key);
+  const trimmed = String(key).replace(/^[\t\n\r ]+|[\t\n\r ]+$/g, "");
+  if (/\p{Cc}/u.test(trimmed)) throw new TypeError("idempotencyKey must not have control characters");
+  return trimmed;
+}

@@ -1,6 +1,6 @@
 // Records, and their encoding in the broker's JSON record format.
 
-import { parseJSON, stringifyJSON } from "./json.js";
+import { parseJSON, printable, stringifyJSON } from "./json.js";
 import { checkOptions, formatMs } from "./options.js";
 
 /** A key or a header's value. In a stored record it is a string if it is UTF-8. */
@@ -76,6 +76,16 @@ export interface WireRecord extends WirePosition {
   text?: boolean;
 }
 
+/** A record in a produce request. */
+interface WireMessage extends Pick<WireRecord, "key" | "headers"> {
+  value: WireData | { $text: string };
+}
+
+/** JSON.stringify turns these into {}. Naming the classes would make Node load them. */
+const OPAQUE_TYPES = new Set<unknown>(["Blob", "File", "Map", "Set", "Promise", "ReadableStream"]);
+
+let encoder: TextEncoder | undefined;
+
 function toBytes(value: unknown): Uint8Array | undefined {
   if (ArrayBuffer.isView(value)) return new Uint8Array(value.buffer, value.byteOffset, value.byteLength);
   return value instanceof ArrayBuffer ? new Uint8Array(value) : undefined;
@@ -90,14 +100,14 @@ function encodeData(data: unknown): WireData {
   return { $base64: btoa(binary) };
 }
 
-export function encodeMessage(message: Message): object {
+export function encodeMessage(message: Message): WireMessage {
   checkOptions(message, "value", "key", "headers", "delayMs", "topic");
   const { value, key = null, headers: given = [], delayMs } = message;
-  if ([Blob, Map, Set, Promise, ReadableStream].some((type) => value instanceof type)) {
+  if (OPAQUE_TYPES.has((value as { [Symbol.toStringTag]?: string } | null)?.[Symbol.toStringTag])) {
     throw new TypeError("the value must be bytes or JSON; this one would be stored as {}");
   }
   const pairs = Symbol.iterator in given ? [...(given as Iterable<readonly [string, Data]>)] : Object.entries(given);
-  let headers = pairs.map(([name, data]) => [name, encodeData(data)]);
+  let headers = pairs.map(([name, data]): [WireData, WireData] => [name, encodeData(data)]);
   if (delayMs !== undefined) {
     headers = headers.filter(([name]) => name !== "skein-delay");
     headers.push(["skein-delay", formatMs("delayMs", delayMs) ?? null]);
@@ -131,8 +141,8 @@ function parseValue(data: Data): unknown {
   }
 }
 
-export function decodePosition({ topic, partition, offset }: WirePosition): Position {
-  return { topic, partition, offset: BigInt(offset) };
+export function decodePosition(topic: string, { partition, offset }: WirePosition): Position {
+  return printable({ topic, partition, offset: BigInt(offset) });
 }
 
 export function decodeRecord<T>(item: WireRecord): SkeinRecord<T> {
@@ -141,13 +151,16 @@ export function decodeRecord<T>(item: WireRecord): SkeinRecord<T> {
   }
   const data = decodeData(item.value);
   const headerList = item.headers.map(([name, value]): [string, Data] => [decodeName(name), decodeData(value)]);
-  return {
-    ...decodePosition(item),
+  encoder ??= new TextEncoder();
+  return printable({
+    topic: item.topic,
+    partition: item.partition,
+    offset: BigInt(item.offset),
     timestamp: Number(item.timestamp),
     key: decodeData(item.key),
     headers: Object.fromEntries(headerList),
     headerList,
     value: parseValue(data) as T,
-    raw: typeof data === "string" ? new TextEncoder().encode(data) : data,
-  };
+    raw: typeof data === "string" ? encoder.encode(data) : data,
+  });
 }

@@ -66,8 +66,8 @@ export async function* stream<T>(
         streaming: true,
         signal,
         parse: (_, response) => {
-          if (response.body && response.headers.get("Content-Type")?.startsWith("text/event-stream"))
-            return response.body;
+          if (response.stream && response.headers["content-type"]?.startsWith("text/event-stream"))
+            return response.stream;
           throw new Error("it is not an event stream");
         },
       });

@@ -1,174 +1,386 @@
 // The loop of Client.work.
+//
+// 1. The worker asks for as many jobs as there are free slots. A job holds its slot until its result
+//    is reported.
+// 2. The next receive carries the acks of finished jobs. While the worker waits for anything but a
+//    slot, acks go in a request of their own. Failures always do.
+// 3. A timer enforces the timeouts, and renews all leases in one request.
 
-import { ATTEMPT_TIMEOUT_MS, type Call, type Cluster, sleep } from "./cluster.js";
-import { DeadLetter, LeaseLost, RetryLater, SkeinError } from "./errors.js";
-import { checkOptions, formatMs } from "./options.js";
-import { nackCall, receiveCall, settleCall, type Settlements } from "./queue.js";
+import { type Call, type Cluster, sleep } from "./cluster.js";
+import { DeadLetter, describe, LeaseLost, Postpone, RetryLater, SkeinError } from "./errors.js";
+import { ATTEMPT_TIMEOUT_MS } from "./http.js";
+import { host } from "./node.js";
+import { checkOptions, segment } from "./options.js";
+import { type Delivery, nackCall, settleCall, type Settlements } from "./queue.js";
 import type { Job } from "./records.js";
+import { stopOnSignals } from "./signals.js";
+import { RETRY_PAUSE_MS, Source } from "./source.js";
+import { Standby } from "./standby.js";
 
-/** leaseLost is aborted when another worker may have the job. A long handler can then give up. */
-export type Handler<T> = (job: Job<T>, leaseLost: AbortSignal) => unknown;
+/** signal is aborted when the job has timed out or another worker may have it. The handler should then give up. */
+export type Handler<T> = (job: Job<T>, signal: AbortSignal) => unknown;
 
 export interface WorkOptions {
   /** Jobs that run at once, up to 1,000. The default is 1. */
   concurrency?: number;
-  /** How long the jobs of a crashed worker wait. The default is 30 seconds. */
+  /** How long the jobs of a crashed worker wait. The default is the queue's setting. */
   leaseMs?: number;
+  /** How long a job may run before it fails. The default is no limit. */
+  jobTimeoutMs?: number;
+  /** How long jobs may continue after a stop before they fail. The default is no limit. */
+  stopTimeoutMs?: number;
   /** Stops the worker. Without it, SIGINT and SIGTERM do. */
   signal?: AbortSignal;
 }
 
-/** A stopping worker lets its receive end, because an aborted one could strand leased jobs. */
-const RECEIVE_WAIT_MS = 2000;
-const RETRY_PAUSE_MS = 250;
 /** The receipts that one request can extend. */
 const MAX_CONCURRENCY = 1000;
+const MAX_CARRIED_ACKS = 500;
+const TICK_MS = 100;
 
-type Listen = (name: string, listener: () => void) => void;
+/** A job that holds a slot. */
+interface Slot {
+  abort: AbortController;
+  deadline: number;
+  /** It has no result yet. */
+  running: boolean;
+  /** Its lease must not be extended. */
+  givenUp: boolean;
+}
 
-/** Aborts stop at the first SIGINT or SIGTERM, and leaves the second to Node. */
-function stopOnSignals(stop: AbortController, announce: () => void): void {
-  const { process } = globalThis as { process?: { on?: Listen; off?: Listen } };
-  const abort = (): void => {
-    stop.abort();
-    announce();
-  };
-  for (const name of ["SIGINT", "SIGTERM"]) {
-    process?.on?.(name, abort);
-    stop.signal.addEventListener("abort", () => process?.off?.(name, abort));
-  }
+/** The clusters of the clients that are running a suspect. Those of two queues must not meet. */
+const isolating = new WeakSet<Cluster>();
+
+function checkLimit(name: string, ms = Infinity): number {
+  if (typeof ms !== "number" || !(ms > 0)) throw new RangeError(`${name} must be a number above 0`);
+  return ms;
+}
+
+function nameOf(job: Job): string {
+  return `job ${job.topic}/${job.partition}@${job.offset}`;
 }
 
 /** One call of Client.work. */
 export class Worker<T> {
   readonly #cluster: Cluster;
   readonly #settlements: Settlements;
+  readonly #source: Source<T>;
   readonly #handler: Handler<T>;
   readonly #concurrency: number;
-  readonly #leaseMs: number;
+  readonly #jobTimeoutMs: number;
+  readonly #stopTimeoutMs: number;
   readonly #signal: AbortSignal | undefined;
-  /** A job stays here until its result is reported. The controller signals a lost lease. */
-  readonly #running = new Map<Job<T>, AbortController>();
-  #jobEnded = (): void => {};
+  #standby: Standby | undefined;
+  #stopped = false;
+  #stopAt = Infinity;
 
-  constructor(cluster: Cluster, settlements: Settlements, handler: Handler<T>, options: WorkOptions) {
-    checkOptions(options, "concurrency", "leaseMs", "signal");
-    const { concurrency = 1, leaseMs = 30_000, signal } = options;
+  readonly #held = new Map<Job, Slot>();
+  /** Held jobs whose ack is in no request yet. */
+  readonly #acks: Job[] = [];
+  /** A receive will take #acks soon. */
+  #carrying = false;
+  #acking = false;
+  #wake = (): void => {};
+  #extendAt = Infinity;
+  #extending = false;
+  #lastTick = performance.now();
+
+  constructor(
+    cluster: Cluster,
+    settlements: Settlements,
+    queue: string,
+    topic: string,
+    handler: Handler<T>,
+    options: WorkOptions,
+  ) {
+    checkOptions(options, "concurrency", "leaseMs", "jobTimeoutMs", "stopTimeoutMs", "signal");
+    const { concurrency = 1, leaseMs } = options;
     if (typeof handler !== "function") throw new TypeError("the handler must be a function");
     if (!Number.isInteger(concurrency) || concurrency < 1 || concurrency > MAX_CONCURRENCY) {
       throw new RangeError(`concurrency must be from 1 to ${MAX_CONCURRENCY}`);
     }
-    if (!(leaseMs >= 1000 && leaseMs <= 12 * 3600_000))
+    if (leaseMs !== undefined && !(leaseMs >= 1000 && leaseMs <= 12 * 3600_000)) {
       throw new RangeError("leaseMs must be from 1 second to 12 hours");
+    }
     this.#cluster = cluster;
     this.#settlements = settlements;
+    this.#source = new Source(cluster, queue, topic, leaseMs);
     this.#handler = handler;
     this.#concurrency = concurrency;
-    this.#leaseMs = leaseMs;
-    this.#signal = signal;
+    this.#jobTimeoutMs = checkLimit("jobTimeoutMs", options.jobTimeoutMs);
+    this.#stopTimeoutMs = checkLimit("stopTimeoutMs", options.stopTimeoutMs);
+    this.#signal = options.signal;
   }
 
-  async run(queue: string, topic: string): Promise<void> {
-    const signals = new AbortController();
-    const stopping = `queue ${queue}: finishing the running jobs; signal again to exit at once`;
-    if (!this.#signal) stopOnSignals(signals, () => this.#cluster.warn(stopping));
-    const done = new AbortController();
-    const extender = this.#keepLeases(done.signal);
+  async run(): Promise<void> {
+    const releaseSignals = this.#signal ? undefined : stopOnSignals(() => this.#onSignal());
+    if (!this.#cluster.hasOwnFetch) this.#standby = new Standby(); // a thread cannot call that function
+    const timer = setInterval(() => this.#tick(), TICK_MS);
     try {
-      await this.#receiveUntil(this.#signal ?? signals.signal, queue, topic);
+      while (!this.#stopping) await this.#receive();
     } finally {
-      while (this.#running.size > 0) await this.#nextJobEnd();
-      signals.abort();
-      done.abort();
-      await extender;
+      this.#stopped = true;
+      await this.#drain();
+      clearInterval(timer);
+      this.#standby?.close();
+      releaseSignals?.();
     }
   }
 
-  #nextJobEnd(): Promise<void> {
-    return new Promise((resolve) => (this.#jobEnded = resolve));
+  #onSignal(): void {
+    this.#stopped = true;
+    this.#source.warn("finishing the running jobs; signal again to exit at once");
   }
 
-  async #receiveUntil(stop: AbortSignal, queue: string, topic: string): Promise<void> {
-    let failing = false;
-    while (!stop.aborted) {
-      const free = this.#concurrency - this.#running.size;
-      if (free <= 0) {
-        await this.#nextJobEnd();
-        continue;
-      }
-      try {
-        const call = receiveCall<T>(queue, topic, free, RECEIVE_WAIT_MS, this.#leaseMs);
-        const jobs = await this.#cluster.run({ ...call, singleAttemptMs: ATTEMPT_TIMEOUT_MS + RECEIVE_WAIT_MS });
-        for (const job of jobs) void this.#handle(job);
-        failing = false;
-      } catch (error) {
-        // Waiting also helps for a topic that does not exist yet.
-        if (!(error instanceof SkeinError)) throw error;
-        if (!error.transient && !(error.status === 404 && error.message.includes("unknown topic"))) throw error;
-        if (!failing) this.#cluster.warn(`queue ${queue}: retrying: ${error.message}`);
-        failing = true;
-        await sleep(RETRY_PAUSE_MS, stop);
-      }
-    }
+  get #stopping(): boolean {
+    return this.#stopped || this.#signal?.aborted === true;
   }
 
-  async #handle(received: Job<T>): Promise<void> {
-    const job = { ...received }; // the handler may change its copy
-    const lease = new AbortController();
-    const name = `queue ${job.queue}: job ${job.topic}/${job.partition}@${job.offset}`;
-    this.#running.set(job, lease);
-    this.#settlements.set(job.receipt, undefined);
+  #nextChange(): Promise<void> {
+    return new Promise((resolve) => (this.#wake = resolve));
+  }
+
+  // Receiving
+
+  async #receive(): Promise<void> {
+    this.#carrying = this.#cluster.level6;
+    const acks = this.#carrying ? this.#acks.splice(0, MAX_CARRIED_ACKS) : [];
+    const free = this.#concurrency - this.#held.size + acks.length;
+    if (free === 0) return this.#nextChange();
+    if (acks.length === 0) this.#stopCarrying();
+
+    let delivery: Delivery<T> | undefined;
     try {
-      let call: Call<unknown>;
-      try {
-        await this.#handler(received, lease.signal);
-        // An ack would then drop the job or its outputs.
-        const failed = this.#settlements.get(job.receipt) === false;
-        call = failed ? nackCall(job, "its transaction or nack failed") : settleCall("ack", job);
-      } catch (error) {
-        if (error instanceof DeadLetter) {
-          call = nackCall(job, error.message, undefined, true);
-        } else if (error instanceof RetryLater) {
-          call = nackCall(job, error.message, error.delayMs);
-        } else {
-          this.#cluster.warn(`${name} failed`, error);
-          call = nackCall(job, String(error));
-        }
-      }
-      if (!this.#settlements.get(job.receipt)) await this.#cluster.run(call);
+      delivery = await this.#source.receive(free, acks);
+    } finally {
+      this.#acked(acks, delivery?.lostAcks);
+    }
+    if (!delivery) {
+      this.#stopCarrying();
+      await sleep(RETRY_PAUSE_MS, this.#signal);
+    } else if (delivery.jobs.length > 0) {
+      await (delivery.suspect ? this.#isolate(delivery.jobs) : this.#start(delivery.jobs));
+    }
+  }
+
+  /** Below feature level 6, returning an unstarted job would cost it a delivery, so it runs. */
+  get #handsBack(): boolean {
+    return this.#stopping && this.#cluster.level6;
+  }
+
+  async #handBack(jobs: Job[]): Promise<void> {
+    try {
+      await this.#source.send(nackCall(jobs, "", { count: false }));
     } catch (error) {
-      this.#cluster.warn(`${name} may run again: ${String(error)}`);
-    } finally {
-      this.#running.delete(job);
-      this.#settlements.delete(job.receipt);
-      this.#jobEnded();
+      this.#source.warn(`unstarted jobs wait for their leases: ${String(error)}`);
     }
   }
 
-  async #keepLeases(done: AbortSignal): Promise<void> {
-    const intervalMs = this.#leaseMs / 4;
-    let pauseMs = intervalMs;
-    while (!done.aborted) {
-      await sleep(pauseMs, done);
-      pauseMs = intervalMs;
-      const jobs = [...this.#running]
-        .filter(([job, lease]) => !lease.signal.aborted && !this.#settlements.get(job.receipt))
-        .map(([job]) => job);
-      if (jobs.length === 0) continue;
-      let lost: Job<T>[] = [];
-      try {
-        const call = settleCall("extend", jobs, { lease: formatMs("leaseMs", this.#leaseMs) });
-        lost = await this.#cluster.run({ ...call, singleAttemptMs: Math.min(intervalMs, ATTEMPT_TIMEOUT_MS) });
-      } catch (error) {
-        if (error instanceof LeaseLost) lost = jobs;
-        else if (error instanceof SkeinError && error.transient) pauseMs = RETRY_PAUSE_MS;
-        else this.#cluster.warn(`extending leases: ${String(error)}`);
+  async #start(jobs: Job<T>[]): Promise<void> {
+    if (this.#handsBack) return this.#handBack(jobs);
+    const now = performance.now();
+    const starts = jobs.map((received) => {
+      const job = { ...received }; // the handler may change its copy
+      const slot = { abort: new AbortController(), deadline: now + this.#jobTimeoutMs, running: true, givenUp: false };
+      this.#held.set(job, slot);
+      this.#settlements.set(job.receipt, undefined);
+      return () => this.#handle(received, job, slot);
+    });
+    this.#carrying = this.#cluster.level6;
+    this.#planExtension(now + this.#source.leaseMs / 4); // before a handler can block
+    for (const start of starts) void start();
+
+    // Handlers that wait for nothing end meanwhile, so their acks go with the next receive.
+    if (this.#held.size < this.#concurrency && host.setImmediate) await new Promise<void>(host.setImmediate);
+  }
+
+  /** Runs a job that may have crashed a worker, with no other job beside it. */
+  async #isolate(suspect: Job<T>[]): Promise<void> {
+    this.#stopCarrying();
+    let extendAt: number | undefined;
+    while (this.#held.size > 0 || isolating.has(this.#cluster)) {
+      if (this.#handsBack) return this.#handBack(suspect);
+      if (extendAt === undefined || performance.now() >= extendAt) {
+        const lost = await this.#source.extend(suspect, false);
+        if (lost?.length) return;
+        extendAt = performance.now() + this.#extendPauseMs(lost);
       }
-      for (const job of lost) {
-        // A lease that the handler has ended is not lost.
-        if (this.#settlements.get(job.receipt) === undefined)
-          this.#running.get(job)?.abort(new LeaseLost("the lease was lost"));
-      }
+      await sleep(TICK_MS);
     }
+    isolating.add(this.#cluster);
+    try {
+      const lost = extendAt === undefined ? [] : await this.#source.extend(suspect);
+      if (lost?.length === 0) await this.#start(suspect);
+      await this.#drain();
+    } finally {
+      isolating.delete(this.#cluster);
+    }
+  }
+
+  async #drain(): Promise<void> {
+    this.#stopCarrying();
+    while (this.#held.size > 0) await this.#nextChange();
+  }
+
+  // Results
+
+  async #handle(received: Job<T>, job: Job, slot: Slot): Promise<void> {
+    let nack: Call<unknown> | undefined;
+    try {
+      await this.#handler(received, slot.abort.signal);
+    } catch (error) {
+      if (slot.running) nack = this.#nackFor(job, error);
+    }
+    if (!slot.running) return; // it has timed out
+    slot.running = false;
+
+    const settled = this.#settlements.get(job.receipt);
+    // An ack would then drop the job or its outputs.
+    if (settled === false) nack ??= nackCall(job, "its transaction or nack failed");
+    if (settled) {
+      this.#release([job]);
+    } else if (nack) {
+      await this.#report(job, nack);
+    } else {
+      this.#acks.push(job);
+      if (!this.#carrying) void this.#flushAcks();
+      this.#wake();
+    }
+  }
+
+  #nackFor(job: Job, error: unknown): Call<unknown> {
+    if (error instanceof DeadLetter) return nackCall(job, error.message, { dead: true });
+    if (error instanceof Postpone) {
+      if (this.#cluster.level6) return nackCall(job, error.message, { delayMs: error.delayMs, count: false });
+      this.#cluster.warnOnce("below feature level 6, Postpone uses up a delivery");
+    }
+    if (error instanceof RetryLater) {
+      return nackCall(job, error.message || `the handler threw ${error.name}`, { delayMs: error.delayMs });
+    }
+    this.#source.warn(`${nameOf(job)} failed`, error);
+    return nackCall(job, describe(error));
+  }
+
+  #stopCarrying(): void {
+    this.#carrying = false;
+    void this.#flushAcks();
+  }
+
+  async #flushAcks(): Promise<void> {
+    if (this.#acking) return;
+    this.#acking = true;
+    await Promise.resolve(); // for the jobs that end together
+    while (this.#acks.length > 0 && !this.#carrying) {
+      const jobs = this.#acks.splice(0);
+      const lost = await this.#source.send(settleCall("ack", jobs), ATTEMPT_TIMEOUT_MS).catch(() => undefined);
+      this.#acked(jobs, lost);
+    }
+    this.#acking = false;
+  }
+
+  /** If the request failed, repeats each ack alone, so that one partition holds up no other. */
+  #acked(jobs: Job[], lost: Job[] | undefined): void {
+    if (!lost) {
+      for (const job of jobs) void this.#report(job, settleCall("ack", job));
+      return;
+    }
+    this.#release(jobs);
+    for (const job of lost) this.#source.warn(`${nameOf(job)} may run again: the lease was lost`);
+  }
+
+  /** Sends a result, through any outage unless the worker is stopping. */
+  async #report(job: Job, result: Call<unknown>): Promise<void> {
+    for (;;) {
+      try {
+        await this.#source.send(result);
+      } catch (error) {
+        if (error instanceof SkeinError && error.transient && !this.#stopping) {
+          await sleep(RETRY_PAUSE_MS);
+          continue;
+        }
+        this.#source.warn(`${nameOf(job)} may run again: ${String(error)}`);
+      }
+      return this.#release([job]);
+    }
+  }
+
+  #release(jobs: Job[]): void {
+    for (const job of jobs) {
+      this.#held.delete(job);
+      this.#settlements.delete(job.receipt);
+    }
+    this.#wake();
+  }
+
+  // Timeouts and leases
+
+  #tick(): void {
+    const now = performance.now();
+    if (now - this.#lastTick > this.#source.leaseMs * 0.75) this.#warnBlocked();
+    this.#lastTick = now;
+    if (this.#stopping) this.#stopAt = Math.min(this.#stopAt, now + this.#stopTimeoutMs);
+    for (const [job, slot] of this.#held) {
+      if (!slot.running) continue;
+      if (now >= slot.deadline) this.#abandon(job, slot, `the job timed out after ${this.#jobTimeoutMs / 1000}s`);
+      else if (now >= this.#stopAt) this.#abandon(job, slot, "the worker stopped before the job finished");
+    }
+    if (now >= this.#extendAt && !this.#extending) void this.#extend(now);
+  }
+
+  #warnBlocked(): void {
+    const effect = this.#standby?.available ? "other jobs had to wait" : "jobs may run again";
+    this.#cluster.warnOnce(
+      `queue ${this.#source.queue}: the event loop was blocked for most of a lease, so ${effect}; ` +
+        "move long computations to a worker thread, or set a longer lease",
+    );
+  }
+
+  #abandon(job: Job, slot: Slot, reason: string): void {
+    slot.running = false;
+    slot.givenUp = true;
+    slot.abort.abort(new DOMException(reason, "TimeoutError"));
+    this.#source.warn(`${nameOf(job)}: ${reason}`);
+    void this.#report(job, nackCall(job, reason));
+  }
+
+  #openLeases(): [Job, Slot][] {
+    return [...this.#held].filter(([job, slot]) => !slot.givenUp && !this.#settlements.get(job.receipt));
+  }
+
+  #extendPauseMs(lost: Job[] | undefined): number {
+    return lost ? this.#source.leaseMs / 4 : RETRY_PAUSE_MS;
+  }
+
+  async #extend(now: number): Promise<void> {
+    const jobs = this.#openLeases().map(([job]) => job);
+    this.#extending = true;
+    const lost = jobs.length > 0 ? await this.#source.extend(jobs) : [];
+    this.#extending = false;
+    for (const job of lost ?? []) {
+      const slot = this.#held.get(job);
+      // A lease that the job's own result has ended is not lost.
+      if (!slot?.running || this.#settlements.get(job.receipt) !== undefined) continue;
+      slot.givenUp = true;
+      slot.abort.abort(new LeaseLost("the lease was lost"));
+    }
+    this.#extendAt = Infinity;
+    if (this.#held.size > 0) this.#planExtension(now + this.#extendPauseMs(lost));
+    else this.#standby?.set(undefined);
+  }
+
+  /** Has all leases extended by the given time, or soon after it by the standby thread. */
+  #planExtension(at: number): void {
+    this.#extendAt = Math.min(this.#extendAt, at);
+    const { queue, leaseMs } = this.#source;
+    const open = this.#openLeases();
+    const epoch = Date.now() - performance.now();
+    this.#standby?.set({
+      from: epoch + this.#extendAt + leaseMs / 8,
+      urls: this.#cluster.urls(`/queues/${segment(queue)}/extend`),
+      authorization: this.#source.authorization,
+      leaseMs,
+      receipts: open.map(([job]) => job.receipt),
+      deadlines: open.map(([, slot]) => Math.min(Math.ceil(epoch + slot.deadline), Number.MAX_SAFE_INTEGER)),
+    });
   }
 }

@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { once } from "node:events";
-import { test } from "node:test";
+import { mock, test } from "node:test";
 import { Client, DeadLetter, LeaseLost, NotWritten, OutcomeUnknown, RetryLater } from "skeinmq";
 
 const { SKEIN_URL = "", FAULTY_URL, CLOSED_URL = "" } = process.env;
@@ -210,4 +210,93 @@ test("every broker filters the partitions of every leader", async () => {
       [2, 2, 2, 2, 2, 2],
     );
   }
+});
+
+check("results can be logged as JSON", async (topic) => {
+  const value = { id: 2n ** 63n - 1n };
+  assert.equal(JSON.stringify(await client.produce(topic, value)), `{"topic":"${topic}","partition":0,"offset":0}`);
+  const [job] = await client.receive(topic, topic, { waitMs: 30_000 });
+  assert.equal(JSON.parse(JSON.stringify(job)).value.id, String(value.id));
+  await client.produce(topic, job); // stays exact
+  assert.deepEqual(Object((await stored(topic, 2))[1]).value, value);
+  assert.equal(JSON.parse(JSON.stringify(await client.read(topic, 0))).next, 2);
+});
+
+check("reasons", async (topic) => {
+  const queue = `${topic}.new`;
+  await client.declareQueue(queue, queue, { leaseMs: 60_000 });
+  await client.declareQueue(queue, queue, { maxDeliveries: 1, deadLetterTopic: topic });
+  await assert.rejects(client.declareQueue(queue, queue, { ordering: "key" }), { status: 409 });
+  /** @type {Record<string, () => unknown>} */
+  const failures = {
+    '{"code":42}': () => ({ code: 42 }),
+    "fetch failed; caused by Error: refused": () => new TypeError("fetch failed", { cause: new Error("refused") }),
+    "at most 7 days": () => new RetryLater(8 * 24 * 3600_000),
+    "threw RetryLater": () => new RetryLater(1),
+  };
+  await Promise.all(Object.keys(failures).map((reason) => client.produce(queue, reason)));
+  await work(queue, 4, (job) => Promise.reject(failures[String(job.value)]()));
+  for (const { value, headers } of await take(client.follow(topic, 0), 4)) {
+    const reason = String(headers["skein-dlq-reason"]);
+    assert.ok(reason.includes(String(value)), reason);
+  }
+});
+
+check("shared calls keep their outcomes", async (topic) => {
+  const keys = [" é ", "b"];
+  const lossy = faulty("drop,400");
+  const produce = (/** @type {Client} */ via, /** @type {string} */ idempotencyKey) =>
+    via.produce(topic, 1, { idempotencyKey, delayMs: 1 });
+  await Promise.all(keys.map((key) => assert.rejects(produce(lossy, key), OutcomeUnknown)));
+  for (const key of keys) await produce(client, key);
+
+  const old = faulty("404,pass"); // as a broker without the route responds
+  await Promise.all([old.produce(topic, 2), old.produce(topic, 2)]);
+
+  const tokens = [token, "wrong"];
+  const users = new Client(urls, { token: () => tokens.shift() ?? token });
+  await Promise.all([users.produce(topic, 3), assert.rejects(users.produce(topic, 4), { status: 401 })]);
+  assert.deepEqual(await stored(topic, 5), [1, 1, 2, 2, 3]);
+});
+
+test("later calls do not evict the key of an unresolved one", async () => {
+  let sent = 0;
+  let release = () => {};
+  const stalling = new Client(CLOSED_URL, {
+    fetch: async (_, { body }) => {
+      const outcomes = JSON.parse(String(body)).map(() => ({ status: 200, partition: 0, offset: sent++ }));
+      if (outcomes[0].offset === 0) await new Promise((resolve) => (release = () => resolve(0)));
+      return Response.json(outcomes);
+    },
+  });
+  const calls = Array.from({ length: 6000 }, () => stalling.produce("t", 1));
+  await calls[4999];
+  assert.equal(sent, 5000);
+  release();
+  await Promise.all(calls);
+});
+
+check("an unavailable broker is left", async (topic) => {
+  const random = mock.method(Math, "random", () => 0);
+  const moving = connect([`${FAULTY_URL}/ts/503`, urls[0]]);
+  random.mock.restore();
+  assert.equal((await moving.produce(topic, 1)).offset, 0n);
+});
+
+check("a slow response is not a silent one", async (topic) => {
+  await client.produce(topic, "x".repeat(10_000));
+  const slow = [undefined, fetch].map(
+    (fetch) => new Client(`${FAULTY_URL}/trickle`, { token, timeoutMs: 1000, fetch }),
+  );
+  for (const page of await Promise.all(slow.map((one) => one.read(topic, 0, { waitMs: 1500 })))) {
+    assert.equal(page.records.length, 1);
+  }
+});
+
+check("many receipts pass a proxy", async (topic) => {
+  const proxied = faulty("pass");
+  await proxied.produceBatch(topic, Array(200).fill({ value: 1 }));
+  const jobs = await proxied.receive(topic, topic, { maxRecords: 200, waitMs: 30_000 });
+  assert.equal(jobs.length, 200);
+  await proxied.transact([{ topic, value: 2 }], { ack: jobs });
 });

@@ -1,17 +1,25 @@
 """Tests of the Python package against a secured cluster. See testSecured for the environment."""
 
 import asyncio
+import ctypes
 import logging
 import os
+import pickle
 import threading
 import time
 import unittest
 from collections.abc import Callable
+from contextvars import ContextVar
 from copy import copy
+from dataclasses import dataclass
 from datetime import datetime, timedelta, timezone
+from decimal import Decimal
 from itertools import islice
 from typing import Any
+from unittest.mock import patch
+from uuid import UUID
 
+import pydantic
 from skeinmq import (
     AsyncClient,
     Client,
@@ -40,6 +48,11 @@ class Checks(unittest.TestCase):
     def connect(self, url: str | list[str], timeout: float = 30) -> Client:
         client = Client(url, token=lambda: TOKEN + "\n", tls=CA, timeout=timeout)
         self.addCleanup(client.close)
+        return client
+
+    def connect_async(self, urls: list[str]) -> AsyncClient:
+        client = AsyncClient(urls, token=TOKEN, tls=CA)
+        self.addCleanup(lambda: asyncio.run(client.aclose()))
         return client
 
     def faulty(self, script: str, timeout: float = 30) -> Client:
@@ -192,6 +205,149 @@ class Checks(unittest.TestCase):
             return seen
 
         self.assertEqual(asyncio.run(main()), [("in", 1), ("in", 2)])
+
+    def test_typed_values(self) -> None:
+        class User(pydantic.BaseModel):
+            id: UUID
+
+        @dataclass
+        class Order:
+            user: User
+            price: Decimal
+            at: datetime
+
+        key = UUID(int=7)
+        order = Order(User(id=key), Decimal("1.10"), datetime(2030, 1, 2))
+        expected = {"user": {"id": str(key)}, "price": "1.10", "at": "2030-01-02T00:00:00"}
+        self.client.produce(self.topic, order, idempotency_key=key)
+        self.assertRaisesRegex(TypeError, "encoder=", self.client.produce, self.topic, {1})
+        self.assertRaisesRegex(
+            TypeError, "datetime", self.client.produce, self.topic, 1, deliver_at="9:00"
+        )
+        with Client(URLS, token=TOKEN, tls=CA, encoder=sorted) as client:
+            client.produce(self.topic, {2, 1})
+        self.assertEqual(self.stored(2), [expected, [1, 2]])
+        self.assertEqual(Job.for_test(order).value, expected)
+
+    def test_retry_later_survives_pickling(self) -> None:
+        error = pickle.loads(pickle.dumps(RetryLater(60, "busy")))
+        self.assertEqual((type(error), error.delay, str(error)), (RetryLater, 60, "busy"))
+
+    def test_reasons(self) -> None:
+        queue = self.topic + ".new"
+        self.client.declare_queue(queue, queue, lease=timedelta(minutes=1), from_="earliest")
+        self.client.declare_queue(queue, queue, max_deliveries=1, dead_letter_topic=self.topic)
+        self.assertRaisesRegex(
+            NotWritten, "409", self.client.declare_queue, queue, queue, ordering="key"
+        )
+        reasons = ["CancelledError", "at most 7 days", "caused by KeyError", "raised RetryLater"]
+        self.client.produce_batch(queue, map(Message, reasons), partition=0)
+        stop = threading.Event()
+
+        async def handler(job: Job) -> None:
+            match job.offset:
+                case 0:
+                    subtask = asyncio.create_task(asyncio.sleep(1))
+                    subtask.cancel()
+                    await subtask
+                case 1:
+                    raise RetryLater(timedelta(days=8))
+                case 2:
+                    raise ValueError("outer") from KeyError("inner")
+            stop.set()
+            raise RetryLater(1)
+
+        asyncio.run(self.connect_async(URLS).work(queue, queue, handler, stop=stop))
+        for letter in islice(self.client.follow(self.topic, 0), len(reasons)):
+            self.assertIn(letter.value, str(letter.headers["skein-dlq-reason"]))
+
+    def test_plain_def_runs_in_threads(self) -> None:
+        self.client.produce_batch(self.topic, map(Message, range(4)))
+        stop = threading.Event()
+        together = threading.Barrier(4, timeout=60)
+
+        def handler(job: Job) -> None:
+            try:
+                together.wait()
+            finally:
+                stop.set()
+
+        asyncio.run(
+            self.connect_async(URLS).work(self.topic, self.topic, handler, concurrency=4, stop=stop)
+        )
+        self.assertFalse(together.broken)
+
+    def test_canceled_work_returns_its_jobs(self) -> None:
+        self.client.declare_queue(self.topic, self.topic, lease=3600, retry_delay=0)
+        self.client.produce(self.topic, 1)
+
+        async def main() -> None:
+            async def handler(job: Job) -> None:
+                worker.cancel()
+                await asyncio.sleep(3600)
+
+            worker = asyncio.create_task(
+                self.connect_async(URLS).work(self.topic, self.topic, handler)
+            )
+            await worker
+
+        self.assertRaises(asyncio.CancelledError, asyncio.run, main())
+        self.assertEqual(self.client.receive(self.topic, self.topic, wait=30)[0].deliveries, 2)
+
+    def test_held_gil_is_named(self) -> None:
+        def handler(job: Job) -> None:
+            ctypes.PyDLL(None).sleep(1)
+            while not any("held the GIL" in line for line in logs.output):
+                time.sleep(0.05)
+
+        self.client.produce(self.topic, 1)
+        with self.assertLogs("skeinmq") as logs:
+            self.work(handler, deliveries=1, lease=1)
+        self.assertRegex(" ".join(logs.output), "now uses a lease of")
+
+    def test_shared_calls_keep_their_outcomes(self) -> None:
+        token: ContextVar[str] = ContextVar("token")
+
+        async def together(script: str, *tokens: str) -> list[object]:
+            async def produce(secret: str) -> object:
+                token.set(secret)
+                return await client.produce(self.topic, script, delay=1)
+
+            url = f"{os.environ['FAULTY_URL']}/{self.topic}/{script}"
+            async with AsyncClient([url], token=token.get) as client:
+                return [*await asyncio.gather(*map(produce, tokens), return_exceptions=True)]
+
+        for error in asyncio.run(together("drop,400", TOKEN, TOKEN)):
+            assert isinstance(error, OutcomeUnknown), error
+            self.client.produce(
+                self.topic, "drop,400", delay=1, idempotency_key=error.idempotency_key
+            )
+        asyncio.run(together("404,pass", TOKEN, TOKEN))  # as a broker without the route responds
+        self.assertIsInstance(asyncio.run(together("pass", TOKEN, "wrong"))[1], NotWritten)
+        self.assertEqual(self.stored(5), ["drop,400"] * 2 + ["404,pass"] * 2 + ["pass"])
+
+    def test_unavailable_broker_is_left(self) -> None:
+        urls = [f"{os.environ['FAULTY_URL']}/{self.topic}/503", URLS[0]]
+        with patch("random.choice", lambda addresses: addresses[0]):
+            self.assertEqual(self.connect(urls).produce(self.topic, 1).offset, 0)
+
+    def test_many_receipts_pass_a_proxy(self) -> None:
+        client = self.faulty("pass")
+        client.produce_batch(self.topic, map(Message, range(200)))
+        jobs = client.receive(self.topic, self.topic, max_records=200, wait=30)
+        self.assertEqual(len(jobs), 200)
+        client.transact([], ack=jobs)
+
+    def test_proxy_variables(self) -> None:
+        with patch.dict(os.environ, all_proxy=os.environ["CLOSED_URL"]):
+            for name in ("http_proxy", "https_proxy", "no_proxy"):
+                os.environ[name] = ""
+            self.connect(URLS).produce(self.topic, "direct")
+            remote = self.connect("http://broker.invalid", 0.1)
+            self.assertRaisesRegex(NotWritten, "through the proxy", remote.produce, self.topic, 0)
+            os.environ["http_proxy"] = os.environ["FAULTY_URL"]
+            self.connect("http://broker.invalid/pass").produce(self.topic, "proxied")
+        self.assertEqual(self.stored(2), ["direct", "proxied"])
 
 
 unittest.main()

@@ -114,8 +114,8 @@ class Forks(unittest.TestCase):
         record = Record(self.topic, 0, 0, 0, None, [], SlowBytes(b"1"))
         threading.Thread(target=lambda: record.value, daemon=True).start()
         parsing.wait()
-        pool = vars(self.client._pools.get()._transport)["_pool"]
-        with pool._optional_thread_lock:
+        session = self.client._sessions.get()
+        with session.connections._lock, session.sharer._lock:
             child = self.fork(use_client)
         forked.set()
         self.join(child)

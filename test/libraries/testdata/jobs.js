@@ -4,7 +4,7 @@ import { existsSync } from "node:fs";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Client } from "skeinmq";
 
-const { SKEIN_URL, LEASE, RELEASE = "" } = process.env;
+const { SKEIN_URL, LEASE, LEASES, RELEASE = "" } = process.env;
 const leaseMs = Number(LEASE) * 1000;
 const client = new Client(SKEIN_URL);
 
@@ -12,8 +12,8 @@ const client = new Client(SKEIN_URL);
 async function copy(job) {
   if (job.value === 0) {
     console.log("long job started");
-    await sleep(3 * leaseMs);
-    console.log("long job outlasted three leases");
+    await sleep(Number(LEASES) * leaseMs);
+    console.log("long job outlasted its leases");
     while (!existsSync(RELEASE)) await sleep(50);
   }
   await client.transact([{ topic: "results", value: job.value }], { ack: job });

@@ -16,8 +16,8 @@ def say(line: str) -> None:
 
 def long_job() -> None:
     say("long job started")
-    time.sleep(3 * LEASE)
-    say("long job outlasted three leases")
+    time.sleep(int(os.environ["LEASES"]) * LEASE)
+    say("long job outlasted its leases")
     while not os.path.exists(os.environ["RELEASE"]):
         time.sleep(0.05)
 

@@ -1,7 +1,15 @@
 """A client for Skein: produce records, run jobs from queues, and read partitions."""
 
 from ._async import AsyncClient
-from ._errors import DeadLetter, LeaseLost, NotWritten, OutcomeUnknown, RetryLater, SkeinError
+from ._errors import (
+    DeadLetter,
+    LeaseLost,
+    NotWritten,
+    OutcomeUnknown,
+    Postpone,
+    RetryLater,
+    SkeinError,
+)
 from ._records import Job, Message, Page, Position, Record
 from ._sync import Client
 
@@ -16,6 +24,7 @@ __all__ = [
     "OutcomeUnknown",
     "Page",
     "Position",
+    "Postpone",
     "Record",
     "RetryLater",
     "SkeinError",

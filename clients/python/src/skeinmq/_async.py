@@ -1,23 +1,51 @@
 """The client for asyncio."""
 
 import asyncio
-import inspect
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
+from contextlib import nullcontext
 from datetime import datetime
-
-import httpx
+from functools import partial
 
 from . import _calls
-from ._calls import Call, Jobs, T
-from ._cluster import DEFAULT_URL, TLS, Attempts, Cluster, Token, http_options, log
+from ._calls import Call, IdempotencyKey, Jobs, T
+from ._cluster import Attempts, Cluster, Token, log
 from ._errors import SkeinError
-from ._fork import ProcessPools, ending_children
-from ._records import Data, Duration, Headers, Job, Message, Page, Position, Record
-from ._worker import RETRY_PAUSE, Stop, Worker
+from ._fork import ProcessPools
+from ._http import DEFAULT_URL, TLS, Outcome, Request
+from ._records import (
+    Data,
+    Duration,
+    Encoder,
+    Headers,
+    Job,
+    Message,
+    Page,
+    Position,
+    Record,
+    json_dumps,
+)
+from ._runners import TaskRunner
+from ._session import Session
+from ._sharing import Write
+from ._signals import handling_signals
+from ._source import RECEIVE_WAIT
+from ._threads import Inbox
+from ._worker import Stop, Worker
+
+_MAX_REQUESTS = 64
+"""Bounds the threads for requests, apart from produces and long polls."""
+_CANCEL_SECONDS = RECEIVE_WAIT + 1
+"""How long work waits for its requests once canceled, and for handlers that have timed out."""
 
 
 class AsyncClient:
-    """Client for asyncio, with the same arguments. Use it in one event loop per process."""
+    """Client for asyncio, with the same arguments. Use it in one event loop per process.
+
+    Its requests run in background threads, which it reuses.
+    """
+
+    _inbox: Inbox | None = None
+    _requests: asyncio.Semaphore
 
     def __init__(
         self,
@@ -27,10 +55,11 @@ class AsyncClient:
         auth: tuple[str, str] | None = None,
         tls: TLS | None = None,
         timeout: Duration = 30,
+        encoder: Encoder | None = None,
     ) -> None:
-        self._cluster = Cluster(url, token, auth, timeout)
-        verify, limits = http_options(tls)
-        self._pools = ProcessPools(lambda: httpx.AsyncClient(verify=verify, limits=limits))
+        self._cluster = Cluster(url, token, auth, tls, timeout)
+        self._sessions = ProcessPools(partial(Session, self._cluster))
+        self._dumps = json_dumps(encoder)
 
     async def __aenter__(self) -> "AsyncClient":
         return self
@@ -40,21 +69,46 @@ class AsyncClient:
 
     async def aclose(self) -> None:
         """Close the connections of this process."""
-        pool = self._pools.release()
-        if pool is not None:
-            await pool.aclose()
+        session = self._sessions.release()
+        if session is not None:
+            session.close()
 
     async def _run(self, call: Call[T]) -> T:
+        session = self._sessions.get()
         attempts = Attempts(self._cluster, call)
-        while True:
-            outcome: httpx.Response | httpx.RequestError
-            try:
-                outcome = await self._pools.get().send(attempts.request())
-            except httpx.RequestError as error:
-                outcome = error
-            if (pause := attempts.finish(outcome)) is None:
-                return attempts.result
-            await asyncio.sleep(pause)
+        if call.shared_path is None:
+            self._bind_to_loop()
+            async with nullcontext() if call.wait > 0 else self._requests:
+                return await _repeat(attempts, partial(self._send, session))
+        write = session.sharer.begin(call.shared_path, call.element, attempts.deadline)
+        try:
+            return await _repeat(attempts, partial(self._share, session, write))
+        finally:
+            session.sharer.end(write)
+
+    def _bind_to_loop(self) -> Inbox:
+        if self._inbox is None or self._inbox.loop is not asyncio.get_running_loop():
+            self._inbox = Inbox()
+            self._requests = asyncio.Semaphore(_MAX_REQUESTS)
+        return self._inbox
+
+    async def _send(self, session: Session, request: Request) -> Outcome:
+        inbox = self._bind_to_loop()
+        outcome: asyncio.Future[Outcome] = inbox.loop.create_future()
+        session.threads.start(lambda: inbox.resolve(outcome, session.connections.send(request)))
+        try:
+            return await outcome
+        except asyncio.CancelledError:
+            session.connections.cancel(request)
+            raise
+
+    def _share(self, session: Session, write: Write, request: Request) -> Awaitable[Outcome]:
+        inbox = self._bind_to_loop()
+        outcome: asyncio.Future[Outcome] = inbox.loop.create_future()
+        is_first = session.sharer.enqueue(write, request, partial(inbox.resolve, outcome))
+        if is_first:  # the other tasks that are ready can join it
+            inbox.loop.call_soon(session.sharer.dispatch, write.lane)
+        return outcome
 
     async def produce(
         self,
@@ -66,11 +120,13 @@ class AsyncClient:
         partition: int | None = None,
         delay: Duration | None = None,
         deliver_at: datetime | None = None,
-        idempotency_key: str | None = None,
+        idempotency_key: IdempotencyKey = None,
     ) -> Position:
         """See Client.produce."""
         batch = [Message(value, key=key, headers=headers)]
-        call = _calls.produce(topic, batch, partition, delay, deliver_at, idempotency_key)
+        call = _calls.produce(
+            topic, batch, partition, delay, deliver_at, idempotency_key, self._dumps
+        )
         return (await self._run(call))[0]
 
     async def produce_batch(
@@ -81,11 +137,13 @@ class AsyncClient:
         partition: int | None = None,
         delay: Duration | None = None,
         deliver_at: datetime | None = None,
-        idempotency_key: str | None = None,
+        idempotency_key: IdempotencyKey = None,
     ) -> list[Position]:
         """See Client.produce_batch."""
         messages = list(messages)
-        call = _calls.produce(topic, messages, partition, delay, deliver_at, idempotency_key)
+        call = _calls.produce(
+            topic, messages, partition, delay, deliver_at, idempotency_key, self._dumps
+        )
         return await self._run(call) if messages else []
 
     async def transact(
@@ -93,93 +151,61 @@ class AsyncClient:
         messages: Iterable[Message],
         *,
         ack: Jobs | None = None,
-        idempotency_key: str | None = None,
+        idempotency_key: IdempotencyKey = None,
     ) -> None:
         """See Client.transact."""
-        await self._run(_calls.transact(messages, ack, idempotency_key))
+        await self._run(
+            _calls.transact(messages, ack, idempotency_key, self._dumps, self._cluster.level6)
+        )
 
     async def work(
         self,
         queue: str,
         topic: str,
-        handler: Callable[[Job], Awaitable[object]],
+        handler: Callable[[Job], object],
         *,
         concurrency: int = 1,
-        lease: Duration = 30,
+        lease: Duration | None = None,
         stop: Stop | None = None,
+        job_timeout: Duration | None = None,
+        stop_timeout: Duration | None = None,
     ) -> None:
-        """Like Client.work, with a task for each job.
+        """Like Client.work, with a task for each job. A plain def runs in threads.
 
-        A handler that blocks the event loop also blocks the extension of leases. Canceling work
-        cancels the handlers, whose jobs run again when their leases end.
+        A timeout cancels the job's task. Canceling work cancels all of them, and their jobs are
+        retried. Leases are extended even while the event loop is blocked.
         """
-        worker = Worker(queue, topic, concurrency, lease, stop)
-        tasks: set[asyncio.Task[None]] = set()
+        session = self._sessions.get()
+        worker = Worker(session, queue, topic, concurrency, lease, job_timeout, stop_timeout)
+        runner = TaskRunner(session, worker, handler)
+        inbox = self._bind_to_loop()
+        ended: asyncio.Future[BaseException | None] = inbox.loop.create_future()
 
-        async def receive_until_stopped() -> None:
-            while not worker.stopping:
-                if len(worker.running) >= concurrency:
-                    await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
-                    continue
-                try:
-                    jobs = await self._run(worker.receive())
-                except SkeinError as error:
-                    worker.receive_failed(error)
-                    await asyncio.sleep(RETRY_PAUSE)
-                    continue
-                worker.received(jobs)
-                for job in jobs:
-                    tasks.add(task := asyncio.create_task(self._handle(worker, handler, job)))
-                    task.add_done_callback(tasks.discard)
-
-        extender = asyncio.create_task(self._keep_leases(worker))
-        try:
-            with worker.handling_signals():
-                try:
-                    await receive_until_stopped()
-                except Exception:  # but not a cancellation
-                    await asyncio.gather(*tasks, return_exceptions=True)
-                    raise
-                await asyncio.gather(*tasks, return_exceptions=True)
-        finally:
-            for task in (extender, *tasks):
-                task.cancel()
-            await asyncio.gather(extender, *tasks, return_exceptions=True)
-
-    async def _handle(
-        self, worker: Worker, handler: Callable[[Job], Awaitable[object]], job: Job
-    ) -> None:
-        try:
-            failure = None
+        def run(event: Stop | None) -> None:
             try:
-                with ending_children():
-                    result = handler(job)
-                    if inspect.isawaitable(result):
-                        await result
-                    elif inspect.isgenerator(result) or inspect.isasyncgen(result):
-                        raise TypeError("the handler returned a generator, which did not run")
-            except Exception as error:
-                failure = error
-            if call := worker.settle(job, failure):
-                await self._run(call)
-        except SkeinError as error:
-            worker.settle_failed(job, error)
-        finally:
-            worker.running.discard(job)
+                worker.run(runner, event)
+                inbox.resolve(ended, None)
+            except BaseException as error:
+                inbox.resolve(ended, error)
 
-    async def _keep_leases(self, worker: Worker) -> None:
-        pause = worker.extend_interval
-        while True:
-            await asyncio.sleep(pause)
-            pause = worker.extend_interval
-            if extension := worker.extend():
-                jobs, call = extension
-                try:
-                    pause = worker.extended(jobs, await self._run(call))
-                except SkeinError as error:
-                    pause = worker.extended(jobs, error)
-                except Exception:  # from a token function, which may recover
-                    log.exception("queue %s: extending leases", worker.queue)
+        with handling_signals(queue) if stop is None else nullcontext(stop) as event:
+            session.threads.start(partial(run, event))
+            try:
+                await asyncio.shield(ended)
+            except asyncio.CancelledError:
+                worker.interrupt()
+                await asyncio.wait([ended], timeout=_CANCEL_SECONDS)
+                await asyncio.gather(*runner.tasks.values(), return_exceptions=True)
+                raise
+            if runner.tasks:
+                await asyncio.wait(runner.tasks.values(), timeout=_CANCEL_SECONDS)
+            failure = ended.result()
+            if failure is not None:
+                raise failure
+
+    async def declare_queue(self, queue: str, topic: str, **settings: object) -> None:
+        """See Client.declare_queue."""
+        await asyncio.to_thread(self._sessions.get().declare_queue, queue, topic, settings)
 
     async def receive(
         self,
@@ -191,7 +217,7 @@ class AsyncClient:
         lease: Duration | None = None,
     ) -> list[Job]:
         """See Client.receive."""
-        return await self._run(_calls.receive(queue, topic, max_records, wait, lease))
+        return (await self._run(_calls.receive(queue, topic, max_records, wait, lease))).jobs
 
     async def ack(self, jobs: Jobs) -> list[Job]:
         """See Client.ack."""
@@ -248,3 +274,11 @@ class AsyncClient:
     async def create_token(self, ttl: Duration = 900) -> str:
         """See Client.create_token."""
         return await self._run(_calls.create_token(ttl))
+
+
+async def _repeat(attempts: Attempts[T], send: Callable[[Request], Awaitable[Outcome]]) -> T:
+    while True:
+        pause = attempts.finish(await send(attempts.request()))
+        if pause is None:
+            return attempts.result
+        await asyncio.sleep(pause)

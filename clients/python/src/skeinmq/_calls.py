@@ -1,17 +1,19 @@
 """The broker's routes, as requests and parsers that both clients run."""
 
-import json
 import math
+import operator
+import os
+import re
 import uuid
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Generic, TypeVar
 from urllib.parse import quote
 
-import httpx
-
+from ._http import Response
 from ._records import (
+    Dumps,
     Duration,
     Job,
     Message,
@@ -21,13 +23,19 @@ from ._records import (
     decode_fields,
     encode_message,
     format_duration,
+    json_dumps,
     to_seconds,
 )
 
 T = TypeVar("T")
 Jobs = Job | Iterable[Job]
+IdempotencyKey = str | uuid.UUID | None
 
 _MAX_REASON_BYTES = 1024
+_MAX_SHARED_RECORD = 32 << 10
+_UNIT_SECONDS = {"ms": 0.001, "s": 1, "m": 60, "h": 3600}
+
+_dumps = json_dumps()
 
 
 @dataclass
@@ -36,14 +44,40 @@ class Call(Generic[T]):
 
     method: str
     path: str
-    parse: Callable[[httpx.Response], T]
+    parse: Callable[[Response], T]
     query: dict[str, str | int | list[str] | None] = field(default_factory=dict)
-    body: bytes | None = None
+    body: bytes = b""
     idempotency_key: str | None = None
     wait: float = 0
     """Seconds for which the broker may hold the request."""
     single_attempt: float | None = None
     """If set, the timeout of the only attempt. The worker's loops retry by themselves."""
+    outlasts_proxy: bool = False
+    """Whether any response that is not a broker's is transient, once a broker was reached."""
+    shared_path: str | None = None
+    """For a produce, the route of the requests that calls share."""
+    element: bytes | None = None
+    """Its form in such a request, if it has one small record."""
+
+
+@dataclass
+class Delivery:
+    """The response to a receive."""
+
+    jobs: list[Job]
+    lease: float
+    """In seconds, or 0 if the broker does not report it."""
+    suspect: bool
+    """The only job may have crashed a worker."""
+    created: bool
+    lost_acks: list[Job]
+
+
+@dataclass
+class QueueStatus:
+    topics: list[str]
+    lease: float
+    backlog: int
 
 
 def _segment(name: str) -> str:
@@ -53,7 +87,32 @@ def _segment(name: str) -> str:
 
 
 def _dump(body: object) -> bytes:
-    return json.dumps(body, ensure_ascii=False, separators=(",", ":")).encode()
+    return _dumps(body).encode()
+
+
+def _given(fields: Mapping[str, T | None]) -> dict[str, T]:
+    return {name: value for name, value in fields.items() if value is not None}
+
+
+def _idempotency_key(key: IdempotencyKey) -> str:
+    if key is None:
+        return os.urandom(16).hex()
+    if not isinstance(key, str | uuid.UUID):
+        raise TypeError(f"idempotency_key must be a str or a UUID, not {type(key).__name__}")
+    text = str(key)
+    if not text or not text.isprintable() or text != text.strip():
+        raise ValueError(f"invalid idempotency_key {key!r}")
+    return text
+
+
+def _format_time(at: datetime | None) -> str | None:
+    if at is None:
+        return None
+    if not isinstance(at, datetime):
+        raise TypeError(f"deliver_at must be a datetime, not {at!r}; see datetime.fromisoformat")
+    if at.utcoffset() is None:
+        raise ValueError("deliver_at needs a time zone")
+    return str(math.ceil(at.timestamp() * 1000))
 
 
 def produce(
@@ -62,27 +121,35 @@ def produce(
     partition: int | None,
     delay: Duration | None,
     deliver_at: datetime | None,
-    idempotency_key: str | None,
+    idempotency_key: IdempotencyKey,
+    dumps: Dumps,
 ) -> Call[list[Position]]:
     records = []
     for message in messages:
-        records.append(encode_message(message))
+        records.append(encode_message(message, dumps))
         if message.topic not in (None, topic):
             raise ValueError(f"a message for {message.topic!r} is in a batch for {topic!r}")
-    if deliver_at is not None and deliver_at.utcoffset() is None:
-        raise ValueError("deliver_at needs a time zone")
-    return Call(
-        "POST",
-        f"/topic/{_segment(topic)}/messages",
-        lambda r: [Position(p["topic"], p["partition"], p["offset"]) for p in r.json()],
+
+    def parse(response: Response) -> list[Position]:
+        receipts = zip(response.json(), records, strict=True)
+        return [Position(topic, at["partition"], at["offset"]) for at, _ in receipts]
+
+    path = f"/topic/{_segment(topic)}"
+    key = _idempotency_key(idempotency_key)
+    call = Call("POST", f"{path}/messages", parse, body=_dump(records), idempotency_key=key)
+    call.query = _given(
         {
-            "partition": partition,
+            "partition": None if partition is None else operator.index(partition),
             "delay": format_duration("delay", delay),
-            "deliverAt": None if deliver_at is None else math.ceil(deliver_at.timestamp() * 1000),
-        },
-        _dump(records),
-        uuid.uuid4().hex if idempotency_key is None else idempotency_key,
+            "deliverAt": _format_time(deliver_at),
+        }
     )
+    call.shared_path = f"{path}/writes"
+    if len(records) == 1 and len(call.body) <= _MAX_SHARED_RECORD:
+        # The broker recognizes a repetition by the record's exact text.
+        options = _dump({"idempotencyKey": key, **call.query})
+        call.element = b'{"record":%b,%b}' % (call.body[1:-1], options[1:-1])
+    return call
 
 
 def _leases(jobs: Jobs) -> tuple[list[Job], str]:
@@ -99,33 +166,54 @@ def _mark(jobs: list[Job], settled: bool) -> None:
         job._settled = job._settled or settled
 
 
-def transact(messages: Iterable[Message], ack: Jobs | None, key: str | None) -> Call[None]:
+def transact(
+    messages: Iterable[Message], ack: Jobs | None, key: IdempotencyKey, dumps: Dumps, level6: bool
+) -> Call[None]:
     jobs, queue = ([], None) if ack is None else _leases(ack)
     _mark(jobs, settled=False)
-    records = [{**encode_message(message), "topic": message.topic} for message in messages]
+    records = [{**encode_message(message, dumps), "topic": message.topic} for message in messages]
     if not all(record["topic"] for record in records):
         raise ValueError("each message of a transaction needs a topic")
 
-    def parse(response: httpx.Response) -> None:
+    def parse(response: Response) -> None:
         if response.json()["status"] not in ("committed", "pending"):
             raise ValueError("unknown transaction status")
         _mark(jobs, settled=True)
 
-    if key is None and not jobs:  # otherwise the receipts identify a repetition
-        key = uuid.uuid4().hex
-    receipts = [job.receipt for job in jobs]
     body = _dump(records) if records else b""
-    return Call("POST", "/transactions", parse, {"queue": queue, "receipt": receipts}, body, key)
+    call = Call("POST", "/transactions", parse, {"queue": queue}, body)
+    if key is not None or not jobs:  # otherwise the receipts identify a repetition
+        call.idempotency_key = _idempotency_key(key)
+    receipts = [job.receipt for job in jobs]
+    if receipts and level6:  # proxies limit the length of a URL
+        call.body = _dump({"receipts": receipts}) + b"\n" + body
+    elif receipts:
+        call.query["receipt"] = receipts
+    return call
 
 
 def receive(
-    queue: str, topic: str, max_records: int, wait: Duration, lease: Duration | None
-) -> Call[list[Job]]:
-    def parse(response: httpx.Response) -> list[Job]:
-        return [
+    queue: str,
+    topic: str,
+    max_records: int,
+    wait: Duration,
+    lease: Duration | None,
+    create: bool = True,
+    acks: Sequence[Job] = (),
+) -> Call[Delivery]:
+    def parse(response: Response) -> Delivery:
+        jobs = [
             Job(**decode_fields(i), queue=queue, receipt=i["receipt"], deliveries=i["deliveries"])
-            for i in (response.json() if response.status_code != 204 else ())
+            for i in (response.json() if response.status != 204 else ())
         ]
+        headers = response.headers
+        return Delivery(
+            jobs,
+            lease=int(headers.get("skein-lease-ms", 0)) / 1000,
+            suspect=headers.get("skein-suspect") == "true",
+            created="skein-created" in headers,
+            lost_acks=[acks[int(i)] for i in headers.get("skein-lost-acks", "").split(",") if i],
+        )
 
     return Call(
         "POST",
@@ -137,7 +225,9 @@ def receive(
             "maxRecords": max_records,
             "wait": format_duration("wait", wait),
             "lease": format_duration("lease", lease),
+            "create": None if create else "false",
         },
+        _dump({"acks": [job.receipt for job in acks]}) if acks else b"",
         wait=to_seconds("wait", wait),
     )
 
@@ -147,12 +237,12 @@ def _settle(action: str, jobs: Jobs, **fields: object) -> Call[list[Job]]:
     nacked = listed if action == "nack" else []
     _mark(nacked, settled=False)
 
-    def parse(response: httpx.Response) -> list[Job]:
-        lost = set(response.json()["lost"] if response.status_code != 204 else ())
+    def parse(response: Response) -> list[Job]:
+        lost = set(response.json()["lost"] if response.status != 204 else ())
         _mark(nacked, settled=True)
         return [job for job in listed if job.receipt in lost]
 
-    body = {name: value for name, value in fields.items() if value}
+    body = _given(fields)
     body["receipts"] = [job.receipt for job in listed]
     return Call("POST", f"/queues/{_segment(queue)}/{action}", parse, body=_dump(body))
 
@@ -161,13 +251,24 @@ def ack(jobs: Jobs) -> Call[list[Job]]:
     return _settle("ack", jobs)
 
 
-def nack(jobs: Jobs, delay: Duration | None, reason: str, dead: bool) -> Call[list[Job]]:
+def nack(
+    jobs: Jobs, delay: Duration | None, reason: str, dead: bool = False, count: bool = True
+) -> Call[list[Job]]:
     reason = reason.encode(errors="replace")[:_MAX_REASON_BYTES].decode(errors="ignore")
-    return _settle("nack", jobs, delay=format_duration("delay", delay), reason=reason, dead=dead)
+    return _settle(
+        "nack",
+        jobs,
+        delay=format_duration("delay", delay),
+        reason=reason or None,
+        dead=dead or None,
+        count=None if count else False,
+    )
 
 
-def extend(jobs: Jobs, lease: Duration | None) -> Call[list[Job]]:
-    return _settle("extend", jobs, lease=format_duration("lease", lease))
+def extend(jobs: Jobs, lease: Duration | None, started: bool = True) -> Call[list[Job]]:
+    return _settle(
+        "extend", jobs, lease=format_duration("lease", lease), started=None if started else False
+    )
 
 
 def read(
@@ -178,14 +279,14 @@ def read(
     wait: Duration,
     topic_id: str | None = None,
 ) -> Call[Page]:
-    def parse(response: httpx.Response) -> Page:
+    def parse(response: Response) -> Page:
         page, where = response.json(), {"topic": topic, "partition": partition}
         return Page(
             [Record(**decode_fields(item | where)) for item in page["records"]],
             page["next"],
             page["highWatermark"],
             [range(run["from"], run["to"]) for run in page["damaged"]],
-            response.headers["Skein-Topic-Id"],
+            response.headers["skein-topic-id"],
         )
 
     return Call(
@@ -205,8 +306,27 @@ def read(
 
 def create_topic(name: str, partitions: int | None, config: Mapping[str, object]) -> Call[None]:
     body = {"name": name, "config": dict(config), "partitions": partitions}
-    body = {name: value for name, value in body.items() if value is not None}
-    return Call("POST", "/topics", lambda _: None, body=_dump(body))
+    return Call("POST", "/topics", lambda _: None, body=_dump(_given(body)))
+
+
+def describe_queue(queue: str) -> Call[QueueStatus]:
+    def parse(response: Response) -> QueueStatus:
+        status = response.json()
+        parts = re.findall(r"([\d.]+)(ms|s|m|h)", status["lease"])
+        lease = sum(float(number) * _UNIT_SECONDS[unit] for number, unit in parts)
+        return QueueStatus(status["topics"], lease, status["backlog"])
+
+    return Call("GET", f"/queues/{_segment(queue)}", parse)
+
+
+def change_queue(method: str, queue: str, settings: Mapping[str, object]) -> Call[None]:
+    body = {}
+    for name, value in _given(settings).items():
+        if name in ("lease", "retry_delay", "retry_delay_max"):
+            value = format_duration(name, to_seconds(name, value))
+        first, *rest = name.split("_")
+        body[first + "".join(word.title() for word in rest)] = value
+    return Call(method, f"/queues/{_segment(queue)}", lambda _: None, body=_dump(body))
 
 
 def create_token(ttl: Duration) -> Call[str]:

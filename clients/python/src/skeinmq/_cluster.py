@@ -1,46 +1,29 @@
-"""Addresses, credentials and the retry policy. Nothing here does I/O."""
+"""Addresses, credentials and the retry policy. Nothing here uses the network."""
 
-import base64
 import logging
-import os
 import random
 import ssl
 import time
 from collections.abc import Callable, Sequence
 from typing import Generic
-
-import httpx
+from urllib.parse import urlencode
 
 from ._calls import Call, T
 from ._errors import LeaseLost, NotWritten, OutcomeUnknown, SkeinError
+from ._http import TLS, Address, NoResponse, Outcome, Request, Response, basic_auth, tls_context
 from ._records import Duration, to_seconds
 
 log = logging.getLogger("skeinmq")
 
-DEFAULT_URL = "http://127.0.0.1:9250"
 ATTEMPT_TIMEOUT = 10.0
 """Seconds after which a silent broker is given up for the next one."""
-_CONNECT_TIMEOUT = 3.0
+MIN_ATTEMPT_TIMEOUT = 0.1
+PROBLEM = "application/problem+json"
 _MAX_TIMEOUT = 300
 """Half of the brokers' default idempotency-window. A later retry could store a record twice."""
 _MAX_WARNINGS = 100
 
 Token = str | Callable[[], str]
-TLS = str | os.PathLike[str] | ssl.SSLContext
-
-
-def http_options(tls: TLS | None) -> tuple[ssl.SSLContext | bool, httpx.Limits]:
-    """Return httpx's verify and limits. A full pool would make extensions wait behind handlers."""
-    if tls is not None and not isinstance(tls, ssl.SSLContext):
-        tls = ssl.create_default_context(cafile=os.fspath(tls))
-    return tls or True, httpx.Limits(max_connections=None, max_keepalive_connections=32)
-
-
-def _parse_url(text: str) -> str:
-    url = httpx.URL(text.strip())
-    if url.scheme not in ("http", "https") or not url.host or url.userinfo or url.query:
-        raise ValueError(f"a URL must have the form {DEFAULT_URL}, without credentials")
-    return str(url).rstrip("/").removesuffix("/v1")
 
 
 class Cluster:
@@ -51,29 +34,48 @@ class Cluster:
         url: str | Sequence[str],
         token: Token | None,
         auth: tuple[str, str] | None,
+        tls: TLS | None,
         timeout: Duration,
     ) -> None:
-        self.urls = [_parse_url(text) for text in (url.split(",") if isinstance(url, str) else url)]
+        urls = url.split(",") if isinstance(url, str) else url
+        self._addresses = [Address(text) for text in urls]
         self.timeout = to_seconds("timeout", timeout)
-        if not self.urls:
+        if not self._addresses:
             raise ValueError("at least one URL is required")
         if token is not None and auth is not None:
             raise ValueError("pass either token or auth")
         if not 0 < self.timeout <= _MAX_TIMEOUT:
             raise ValueError(f"timeout must be above 0 and at most {_MAX_TIMEOUT} seconds")
-        self.current = random.randrange(len(self.urls))
+        needs_tls = tls is not None or any(address.secure for address in self._addresses)
+        self.tls = tls_context(tls) if needs_tls else None
+        self.current = random.choice(self._addresses)
+        self.reached = False
+        """Whether a broker has recognized a route, which shows that the URL is right."""
+        self.level6 = False
+        """Whether the cluster is known to be at feature level 6 or higher."""
         self._token, self._auth = token, auth
         self._warned: set[str] = set()
 
+    def move_on(self, failed: Address) -> None:
+        if self.current is failed:
+            following = self._addresses.index(failed) + 1
+            self.current = self._addresses[following % len(self._addresses)]
+
+    def observe(self, response: Response) -> None:
+        for text in response.warnings:
+            self.warn_once(text)
+        level = response.headers.get("skein-feature-level", "")
+        if level.isdecimal() and int(level) >= 6:
+            self.level6 = True
+
     def authorization(self) -> str | None:
         if self._auth is not None:
-            user, password = self._auth
-            return "Basic " + base64.b64encode(f"{user}:{password}".encode()).decode()
+            return basic_auth(*self._auth)
         if self._token is None:
             return None
         token = (self._token() if callable(self._token) else self._token).strip()
         if not token or not token.isascii() or not token.isprintable():
-            raise ValueError("the token is empty or malformed")  # httpx's error would quote it
+            raise ValueError("the token is empty or malformed")  # http.client would quote it
         return "Bearer " + token
 
     def warn_once(self, text: str) -> None:
@@ -86,23 +88,23 @@ class Attempts(Generic[T]):
     """The attempts of one call. Once one has an unknown outcome, only a success resolves it."""
 
     result: T
+    _request: Request
 
     def __init__(self, cluster: Cluster, call: Call[T]) -> None:
         self._cluster, self._call = cluster, call
-        self._deadline = time.monotonic() + cluster.timeout + call.wait
-        self._broker, self._failures, self._unknown = cluster.current, 0, False
+        self.deadline = time.monotonic() + cluster.timeout + call.wait
+        self._failures = 0
+        self._unknown = False
 
-    def request(self) -> httpx.Request:
+    def request(self) -> Request:
         """Return the next attempt."""
         call = self._call
         headers = {"Accept": "application/json"}
         if call.body:
             records = call.path.endswith("/messages")
             headers["Content-Type"] = f"application/{'vnd.skein.records+' if records else ''}json"
-        if (key := call.idempotency_key) is not None:
-            if not key or not key.isprintable() or key != key.strip():
-                raise ValueError(f"invalid idempotency_key {key!r}")
-            headers["Idempotency-Key"] = key
+        if call.idempotency_key is not None:
+            headers["Idempotency-Key"] = call.idempotency_key
         try:
             if authorization := self._cluster.authorization():
                 headers["Authorization"] = authorization
@@ -110,54 +112,61 @@ class Attempts(Generic[T]):
             if self._unknown:
                 raise self._error(f"no token for a retry: {error}") from error
             raise
-        left = max(self._deadline - time.monotonic(), 0.1)
+        left = max(self.deadline - time.monotonic(), MIN_ATTEMPT_TIMEOUT)
         timeout = call.single_attempt or min(ATTEMPT_TIMEOUT + call.wait, left)
-        timeouts = httpx.Timeout(timeout, connect=min(timeout, _CONNECT_TIMEOUT))
-        self._broker = self._cluster.current
-        return httpx.Request(
-            call.method,
-            f"{self._cluster.urls[self._broker]}/v1{call.path}",
-            params={name: value for name, value in call.query.items() if value is not None},
-            headers=httpx.Headers(headers, encoding="utf-8"),
-            content=call.body,
-            extensions={"timeout": timeouts.as_dict()},
-        )
+        query = {name: value for name, value in call.query.items() if value is not None}
+        target = f"{call.path}?{urlencode(query, doseq=True)}" if query else call.path
+        address = self._cluster.current
+        self._request = Request(address, call.method, target, headers, call.body, timeout)
+        return self._request
 
-    def finish(self, outcome: httpx.Response | httpx.RequestError) -> float | None:
+    def finish(self, outcome: Outcome) -> float | None:
         """Set result and return None, return the seconds before the next attempt, or raise."""
-        if isinstance(outcome, httpx.RequestError):
-            self._unknown |= not isinstance(outcome, httpx.ConnectError | httpx.ConnectTimeout)
-            transient = "CERTIFICATE_VERIFY_FAILED" not in str(outcome)
-            return self._retry(self._error(repr(outcome), transient=transient), 0)
-        status, headers = outcome.status_code, outcome.headers
-        for text in headers.get_list("Skein-Warning"):
-            self._cluster.warn_once(text)
-        if outcome.is_success:
-            try:
-                self.result = self._call.parse(outcome)
-                return None
-            except (ValueError, LookupError, TypeError) as error:
-                self._unknown = True
-                raise self._error(f"unexpected response: {error}", status) from error
-        detail = _problem_detail(outcome)
-        # A proxy's 503, unlike a broker's, can follow a request that it has passed on.
-        self._unknown |= status >= 500 and (detail is None or status not in (503, 507))
-        failure = self._error(
-            f"{status} {detail or outcome.text[:200].strip()}",
-            status,
-            headers.get("Skein-Reason", ""),
-            transient=status in (408, 421, 429) or status >= 500,
-        )
-        after = headers.get("Retry-After", "")
+        if isinstance(outcome, NoResponse):
+            self._unknown |= outcome.sent
+            untrusted = isinstance(outcome.cause, ssl.SSLCertVerificationError)
+            return self._retry(self._error(repr(outcome.cause), transient=not untrusted), 0)
+        self._cluster.observe(outcome)
+        if not 200 <= outcome.status < 300:
+            return self._rejected(outcome)
+        try:
+            self.result = self._call.parse(outcome)
+        except (ValueError, LookupError, TypeError) as error:
+            self._unknown = True
+            text = f"unexpected response: {error}"
+            return self._retry(self._error(text, outcome.status, transient=self._patient), 0)
+        self._cluster.reached = True
+        return None
+
+    @property
+    def _patient(self) -> bool:
+        return self._call.outlasts_proxy and self._cluster.reached
+
+    def _rejected(self, response: Response) -> float:
+        status = response.status
+        reason = response.headers.get("skein-reason", "")
+        detail = _problem_detail(response)
+        transient = status in (408, 421, 429) or status >= 500
+        if detail is None:
+            # A proxy's 503, unlike a broker's, can follow a request that it has passed on.
+            self._unknown |= status >= 500
+            transient |= self._patient
+            detail = response.body[:200].decode(errors="replace").strip()
+        else:
+            self._unknown |= status >= 500 and status not in (503, 507)
+            if reason or status != 404:
+                self._cluster.reached = True
+        failure = self._error(f"{status} {detail}", status, reason, transient)
+        after = response.headers.get("retry-after", "")
         return self._retry(failure, int(after) if status in (429, 507) and after.isdecimal() else 0)
 
     def _retry(self, error: SkeinError, retry_after: float) -> float:
         if error.transient and error.status != 429:
-            self._cluster.current = (self._broker + 1) % len(self._cluster.urls)
+            self._cluster.move_on(self._request.address)
         self._failures += 1
         backoff = min(0.025 * 2 ** min(self._failures, 6), 1) * random.uniform(0.5, 1)
         pause: float = max(backoff, retry_after)
-        expired = time.monotonic() + pause >= self._deadline
+        expired = time.monotonic() + pause >= self.deadline
         if expired or self._call.single_attempt or not error.transient:
             raise error
         return pause
@@ -165,7 +174,9 @@ class Attempts(Generic[T]):
     def _error(
         self, text: str, status: int | None = None, reason: str = "", transient: bool = False
     ) -> SkeinError:
-        text = f"{self._call.method} {self._cluster.urls[self._broker]}/v1{self._call.path}: {text}"
+        address = self._request.address
+        via = " through the proxy {}:{}".format(*address.proxy) if address.proxy else ""
+        text = f"{self._call.method} {address.url}{self._call.path}{via}: {text}"
         if self._call.method == "GET":
             return SkeinError(text, status, reason, transient)
         if self._unknown:
@@ -177,9 +188,9 @@ class Attempts(Generic[T]):
         )
 
 
-def _problem_detail(response: httpx.Response) -> str | None:
+def _problem_detail(response: Response) -> str | None:
     """Return the explanation in a broker's error response, or None for any other response."""
-    if response.headers.get("Content-Type") != "application/problem+json":
+    if response.headers.get("content-type") != PROBLEM:
         return None
     try:
         problem = response.json()

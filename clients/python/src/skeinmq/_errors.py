@@ -1,6 +1,11 @@
 """The errors of requests, and the exceptions with which a handler settles its job."""
 
-from ._records import Duration, format_duration
+import traceback
+
+from ._records import Duration, to_seconds
+
+_MAX_DELAY_DAYS = 7
+_MAX_CAUSES = 3
 
 
 class SkeinError(Exception):
@@ -41,6 +46,34 @@ class RetryLater(Exception):
     """Raised by a handler to choose the delay before its job's next delivery."""
 
     def __init__(self, delay: Duration, reason: str = "") -> None:
-        format_duration("delay", delay)  # fails in the handler, where the mistake is
+        if to_seconds("delay", delay) > _MAX_DELAY_DAYS * 24 * 3600:
+            # This fails in the handler, where the mistake is.
+            raise ValueError(f"delay must be at most {_MAX_DELAY_DAYS} days, not {delay!r}")
         super().__init__(reason)
         self.delay = delay
+
+    def __reduce__(self) -> tuple[object, ...]:
+        # The default would call the constructor with args, which lack the delay.
+        return _restore, (type(self), self.args), vars(self)
+
+
+class Postpone(RetryLater):
+    """Like RetryLater, but this delivery does not count toward the queue's limit.
+
+    Below feature level 6 it does count.
+    """
+
+
+def _restore(kind: type[RetryLater], args: tuple[object, ...]) -> RetryLater:
+    return kind.__new__(kind, *args)
+
+
+def describe(failure: BaseException) -> str:
+    """Return the reason for a nack: an exception and its causes."""
+    parts: list[str] = []
+    error: BaseException | None = failure
+    while error is not None and len(parts) <= _MAX_CAUSES:
+        message = str(traceback.TracebackException(type(error), error, None))  # cannot raise
+        parts.append(f"{type(error).__name__}: {message}" if message else type(error).__name__)
+        error = error.__cause__
+    return "; caused by ".join(parts)

@@ -12,18 +12,13 @@ Pool = TypeVar("Pool")
 _fork_depth = 0
 
 
-def after_fork(hook: Callable[[], None]) -> None:
-    """Call hook in each forked child."""
-    if hasattr(os, "register_at_fork"):  # Windows cannot fork
-        os.register_at_fork(after_in_child=hook)
-
-
 def _count_fork() -> None:
     global _fork_depth
     _fork_depth += 1
 
 
-after_fork(_count_fork)
+if hasattr(os, "register_at_fork"):  # Windows cannot fork
+    os.register_at_fork(after_in_child=_count_fork)
 
 
 def _process() -> tuple[int, int]:
@@ -39,8 +34,8 @@ class ProcessPools(Generic[Pool]):
     """Gives each process a connection pool of its own.
 
     Processes that shared a socket would read each other's responses. A child does not even close
-    an inherited pool: another thread may have held its lock at the fork, and closing an asyncio
-    connection ends it for the parent too. For the first reason, this class has no lock either.
+    an inherited pool: another thread may have held its lock at the fork. For the same reason, this
+    class has no lock.
     """
 
     def __init__(self, create: Callable[[], Pool]) -> None:

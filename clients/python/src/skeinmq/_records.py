@@ -4,17 +4,22 @@ import base64
 import json
 import math
 import sys
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from contextlib import nullcontext
-from dataclasses import KW_ONLY, dataclass, field
-from datetime import timedelta
-from functools import cached_property
+from dataclasses import KW_ONLY, dataclass, field, fields, is_dataclass
+from datetime import date, time, timedelta
+from decimal import Decimal
+from enum import Enum
+from functools import cached_property, partial
 from typing import Any, NoReturn
+from uuid import UUID
 
 Duration = float | timedelta
 """A number is in seconds."""
 Data = str | bytes | None
 Headers = Mapping[str, Data] | Iterable[tuple[str, Data]]
+Encoder = Callable[[Any], object]
+Dumps = Callable[[object], str]
 
 
 @dataclass(frozen=True)
@@ -69,7 +74,7 @@ class Record:
         except UnicodeDecodeError:
             return self.raw
         try:
-            return json.loads(text, parse_constant=_reject_constant)
+            return _decoder.decode(text)
         except (ValueError, RecursionError):
             return text
 
@@ -91,9 +96,29 @@ class Job(Record):
     deliveries: int
     """Includes this one."""
     lease_lost: bool = False
-    """Set by work() when another worker may have the job. A long handler can then give up."""
+    """Set by work() when the job has timed out or another worker may have it."""
     _settled: bool | None = field(default=None, repr=False)
     """Whether the handler's own transaction or nack succeeded; None if it has begun neither."""
+
+    @classmethod
+    def for_test(
+        cls,
+        value: object,
+        *,
+        key: Data = None,
+        headers: Headers = (),
+        deliveries: int = 1,
+        topic: str = "test",
+        queue: str = "test",
+    ) -> "Job":
+        """Return the job that a handler would get for a produced value, without a broker."""
+        raw: bytes | None
+        if isinstance(value, bytes | bytearray | memoryview):
+            raw = bytes(value)
+        else:
+            raw = None if value is None else json_dumps()(value).encode()
+        pairs = list(headers.items() if isinstance(headers, Mapping) else headers)
+        return cls(topic, 0, 0, 0, key, pairs, raw, queue, "test", deliveries)
 
 
 @dataclass(frozen=True)
@@ -111,6 +136,36 @@ class Page:
 
 def _reject_constant(name: str) -> NoReturn:
     raise ValueError(f"{name} is not JSON")
+
+
+_decoder = json.JSONDecoder(parse_constant=_reject_constant)
+
+
+def _to_json(encoder: Encoder | None, value: object) -> object:
+    if isinstance(value, date | time):
+        return value.isoformat()
+    if isinstance(value, UUID | Decimal):
+        return str(value)
+    if isinstance(value, Enum):
+        return value.value
+    if not isinstance(value, type):
+        if hasattr(value, "model_dump"):  # pydantic, which validates by alias
+            return value.model_dump(mode="json", by_alias=True)
+        if is_dataclass(value):
+            return {member.name: getattr(value, member.name) for member in fields(value)}
+    if encoder is not None:
+        return encoder(value)
+    raise TypeError(
+        f"a value of type {type(value).__name__} is not JSON; convert it, or pass "
+        "Client(encoder=...) a function that does"
+    )
+
+
+def json_dumps(encoder: Encoder | None = None) -> Dumps:
+    default = partial(_to_json, encoder)
+    return json.JSONEncoder(
+        ensure_ascii=False, allow_nan=False, separators=(",", ":"), default=default
+    ).encode
 
 
 def to_seconds(name: str, duration: object) -> float:
@@ -135,15 +190,14 @@ def _encode_data(data: object) -> object:
     raise TypeError(f"a key or header value must be str, bytes or None, not {type(data).__name__}")
 
 
-def encode_message(message: Message) -> dict[str, object]:
+def encode_message(message: Message, dumps: Dumps) -> dict[str, object]:
     if not isinstance(message, Message):
         raise TypeError(f"expected Message(value), not {type(message).__name__}")
     value, given = message.value, message.headers
     if value is None or isinstance(value, bytes | bytearray | memoryview):
         value = _encode_data(value)
     else:  # as text, so that the broker cannot mistake a user's object for one of its wrappers
-        text = json.dumps(value, ensure_ascii=False, allow_nan=False, separators=(",", ":"))
-        value = {"$text": text}
+        value = {"$text": dumps(value)}
     pairs = given.items() if isinstance(given, Mapping) else given
     headers = [(name, _encode_data(data)) for name, data in pairs]
     if message.delay is not None:
@@ -168,7 +222,10 @@ def decode_fields(item: dict[str, Any]) -> dict[str, Any]:
         raise ValueError("the broker ignored raw=true; upgrade it")
     data = _decode_data(value)
     return {
-        **{name: item[name] for name in ("topic", "partition", "offset", "timestamp")},
+        "topic": item["topic"],
+        "partition": item["partition"],
+        "offset": item["offset"],
+        "timestamp": item["timestamp"],
         "key": _decode_data(item["key"]),
         "header_list": [(_decode_name(name), _decode_data(v)) for name, v in item["headers"]],
         "raw": data.encode() if isinstance(data, str) else data,

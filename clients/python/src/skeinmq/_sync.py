@@ -1,20 +1,34 @@
 """The client for threads."""
 
 import inspect
-import threading
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import nullcontext
 from datetime import datetime
-
-import httpx
+from functools import partial
 
 from . import _calls
-from ._calls import Call, Jobs, T
-from ._cluster import DEFAULT_URL, TLS, Attempts, Cluster, Token, http_options, log
+from ._calls import Call, IdempotencyKey, Jobs, T
+from ._cluster import Cluster, Token, log
 from ._errors import SkeinError
-from ._fork import ProcessPools, ending_children
-from ._records import Data, Duration, Headers, Job, Message, Page, Position, Record
-from ._worker import RETRY_PAUSE, Stop, Worker
+from ._fork import ProcessPools
+from ._http import DEFAULT_URL, TLS
+from ._records import (
+    Data,
+    Duration,
+    Encoder,
+    Headers,
+    Job,
+    Message,
+    Page,
+    Position,
+    Record,
+    json_dumps,
+)
+from ._runners import ThreadRunner
+from ._session import Session
+from ._signals import handling_signals
+from ._worker import Stop, Worker
 
 
 class Client:
@@ -26,6 +40,7 @@ class Client:
         auth: A user name and password.
         tls: The file of the CAs to trust, or a context, which can have a client certificate.
         timeout: How long a request is retried, up to 5 minutes.
+        encoder: Converts a value that produce cannot store as JSON to one that it can.
     """
 
     def __init__(
@@ -36,10 +51,11 @@ class Client:
         auth: tuple[str, str] | None = None,
         tls: TLS | None = None,
         timeout: Duration = 30,
+        encoder: Encoder | None = None,
     ) -> None:
-        self._cluster = Cluster(url, token, auth, timeout)
-        verify, limits = http_options(tls)
-        self._pools = ProcessPools(lambda: httpx.Client(verify=verify, limits=limits))
+        self._cluster = Cluster(url, token, auth, tls, timeout)
+        self._sessions = ProcessPools(partial(Session, self._cluster))
+        self._dumps = json_dumps(encoder)
 
     def __enter__(self) -> "Client":
         return self
@@ -49,21 +65,12 @@ class Client:
 
     def close(self) -> None:
         """Close the connections of this process."""
-        pool = self._pools.release()
-        if pool is not None:
-            pool.close()
+        session = self._sessions.release()
+        if session is not None:
+            session.close()
 
     def _run(self, call: Call[T]) -> T:
-        attempts = Attempts(self._cluster, call)
-        while True:
-            outcome: httpx.Response | httpx.RequestError
-            try:
-                outcome = self._pools.get().send(attempts.request())
-            except httpx.RequestError as error:
-                outcome = error
-            if (pause := attempts.finish(outcome)) is None:
-                return attempts.result
-            time.sleep(pause)
+        return self._sessions.get().run(call)
 
     def produce(
         self,
@@ -75,15 +82,18 @@ class Client:
         partition: int | None = None,
         delay: Duration | None = None,
         deliver_at: datetime | None = None,
-        idempotency_key: str | None = None,
+        idempotency_key: IdempotencyKey = None,
     ) -> Position:
         """Store a record once, and return when a quorum has it.
 
-        Bytes are stored as they are, None as no value, and anything else as JSON. Queues hold the
+        Bytes are stored as they are, None as no value, and anything else as JSON. That includes
+        dates, times, UUIDs, decimals, enums, dataclasses and pydantic models. Queues hold the
         record back for delay, or until deliver_at. Raises NotWritten or OutcomeUnknown.
         """
         batch = [Message(value, key=key, headers=headers)]
-        call = _calls.produce(topic, batch, partition, delay, deliver_at, idempotency_key)
+        call = _calls.produce(
+            topic, batch, partition, delay, deliver_at, idempotency_key, self._dumps
+        )
         return self._run(call)[0]
 
     def produce_batch(
@@ -94,11 +104,13 @@ class Client:
         partition: int | None = None,
         delay: Duration | None = None,
         deliver_at: datetime | None = None,
-        idempotency_key: str | None = None,
+        idempotency_key: IdempotencyKey = None,
     ) -> list[Position]:
         """Like produce, for several records in one request of up to 16 MiB."""
         messages = list(messages)
-        call = _calls.produce(topic, messages, partition, delay, deliver_at, idempotency_key)
+        call = _calls.produce(
+            topic, messages, partition, delay, deliver_at, idempotency_key, self._dumps
+        )
         return self._run(call) if messages else []
 
     def transact(
@@ -106,10 +118,12 @@ class Client:
         messages: Iterable[Message],
         *,
         ack: Jobs | None = None,
-        idempotency_key: str | None = None,
+        idempotency_key: IdempotencyKey = None,
     ) -> None:
         """Write the messages and acknowledge the jobs exactly once, or do neither."""
-        self._run(_calls.transact(messages, ack, idempotency_key))
+        self._run(
+            _calls.transact(messages, ack, idempotency_key, self._dumps, self._cluster.level6)
+        )
 
     def work(
         self,
@@ -118,93 +132,38 @@ class Client:
         handler: Callable[[Job], object],
         *,
         concurrency: int = 1,
-        lease: Duration = 30,
+        lease: Duration | None = None,
         stop: Stop | None = None,
+        job_timeout: Duration | None = None,
+        stop_timeout: Duration | None = None,
     ) -> None:
         """Call handler for each job, in up to concurrency other threads.
 
         Returning acknowledges the job. An exception retries it after the queue's backoff; see also
-        DeadLetter and RetryLater. Leases are extended meanwhile, so lease only sets how long the
-        jobs of a crashed worker wait.
+        DeadLetter, RetryLater and Postpone. Leases are extended meanwhile, so lease only sets how
+        long the jobs of a crashed worker wait. It defaults to the queue's setting.
+
+        A job fails when it has run for job_timeout, or for stop_timeout after a stop. Its thread
+        cannot be interrupted, so a long handler should return when job.lease_lost is set.
 
         When stop is set, or without it at SIGINT or SIGTERM, work finishes the running jobs and
         returns. It waits through outages, and raises errors that would persist, such as 403.
         """
         if inspect.iscoroutinefunction(handler):
             raise TypeError("an async handler needs AsyncClient")
-        worker = Worker(queue, topic, concurrency, lease, stop)
-        changed, done = threading.Condition(), threading.Event()
+        session = self._sessions.get()
+        worker = Worker(session, queue, topic, concurrency, lease, job_timeout, stop_timeout)
+        with handling_signals(queue) if stop is None else nullcontext(stop) as event:
+            worker.run(ThreadRunner(session, worker, handler), event)
 
-        def run(job: Job) -> None:
-            try:
-                self._handle(worker, handler, job)
-            finally:
-                with changed:
-                    worker.running.discard(job)
-                    changed.notify()
+    def declare_queue(self, queue: str, topic: str, **settings: object) -> None:
+        """Create a queue on a topic, or change the given settings of an existing queue.
 
-        def receive_until_stopped() -> None:
-            while not worker.stopping:
-                with changed:
-                    if len(worker.running) >= concurrency:
-                        changed.wait(RETRY_PAUSE)
-                        continue
-                try:
-                    jobs = self._run(worker.receive())
-                except SkeinError as error:
-                    worker.receive_failed(error)
-                    time.sleep(RETRY_PAUSE)
-                    continue
-                worker.received(jobs)
-                for job in jobs:
-                    threading.Thread(target=run, args=(job,), daemon=True).start()
-
-        def drain() -> None:
-            with changed:
-                while worker.running:
-                    changed.wait(RETRY_PAUSE)
-
-        extender = threading.Thread(target=self._keep_leases, args=(worker, done), daemon=True)
-        extender.start()
-        try:
-            with worker.handling_signals():
-                try:
-                    receive_until_stopped()
-                except Exception:  # but not the KeyboardInterrupt of a second signal
-                    drain()
-                    raise
-                drain()
-        finally:
-            done.set()
-        extender.join()
-
-    def _handle(self, worker: Worker, handler: Callable[[Job], object], job: Job) -> None:
-        failure = None
-        try:
-            with ending_children():
-                result = handler(job)
-            if inspect.isawaitable(result) or inspect.isgenerator(result):
-                raise TypeError("the handler returned a coroutine or generator, which did not run")
-        except BaseException as error:  # sys.exit() in a handler is a failure too
-            failure = error
-        try:
-            if call := worker.settle(job, failure):
-                self._run(call)
-        except SkeinError as error:
-            worker.settle_failed(job, error)
-
-    def _keep_leases(self, worker: Worker, done: threading.Event) -> None:
-        pause = worker.extend_interval
-        while not done.wait(pause):
-            pause = worker.extend_interval
-            if extension := worker.extend():
-                jobs, call = extension
-                try:
-                    pause = worker.extended(jobs, self._run(call))
-                except SkeinError as error:
-                    pause = worker.extended(jobs, error)
-                except Exception:  # from a token function, which may recover
-                    log.exception("queue %s: extending leases", worker.queue)
+        The settings are lease, max_deliveries, retry_delay, retry_delay_max, dead_letter_topic,
+        max_leased, ordering, delays, filter, paused and from_. A missing topic is created with
+        the defaults. Changing ordering, delays or filter fails with status 409.
+        """
+        self._sessions.get().declare_queue(queue, topic, settings)
 
     def receive(
         self,
@@ -216,7 +175,7 @@ class Client:
         lease: Duration | None = None,
     ) -> list[Job]:
         """Lease jobs, for a caller that settles them itself."""
-        return self._run(_calls.receive(queue, topic, max_records, wait, lease))
+        return self._run(_calls.receive(queue, topic, max_records, wait, lease)).jobs
 
     def ack(self, jobs: Jobs) -> list[Job]:
         """Acknowledge jobs. Return those whose lease was lost, or raise LeaseLost if all were."""

@@ -1,25 +1,39 @@
-"""The decisions of work(), which the threaded and the asyncio loop share."""
+"""The loop of work(). It runs in threads for both clients, so a blocked event loop loses no lease.
 
-import _thread
-import signal
+1. The receiver asks for as many jobs as there are free slots. A job holds its slot until its result
+   is reported.
+2. The next receive carries the acks of finished jobs. While the receiver waits for anything but a
+   slot, acks go in a request of their own. Failures always do.
+3. The extender renews all leases in one request.
+4. The thread that called run enforces the timeouts. It makes no requests, so an outage cannot delay
+   it.
+"""
+
+import contextvars
+import math
 import threading
-from collections.abc import Iterator
-from contextlib import contextmanager
-from typing import Any, Protocol
+import time
+from collections.abc import Callable
+from functools import partial
+from typing import Protocol
 
 from . import _calls
 from ._calls import Call
 from ._cluster import ATTEMPT_TIMEOUT, log
-from ._errors import DeadLetter, LeaseLost, RetryLater, SkeinError
-from ._fork import after_fork
+from ._errors import DeadLetter, Postpone, RetryLater, SkeinError, describe
 from ._records import Duration, Job, to_seconds
+from ._session import Session
+from ._signals import Signals
+from ._source import RETRY_PAUSE, Source
 
-RETRY_PAUSE = 0.25
-"""Seconds after a failed receive or extension."""
-_RECEIVE_WAIT = 2
-"""A stopping worker lets its receive end, because a canceled one could strand leased jobs."""
 _MAX_CONCURRENCY = 1000
 """The receipts that one request can extend."""
+_MAX_CARRIED_ACKS = 500
+_MAX_ABANDONED = 100
+"""Handlers that may continue after their timeout without holding a slot."""
+_MAX_STALL_LEASE = 600
+_TICK = 0.1
+"""Seconds between checks of stop, which cannot be waited for, and of the timeouts."""
 
 
 class Stop(Protocol):
@@ -28,136 +42,354 @@ class Stop(Protocol):
     def is_set(self) -> bool: ...
 
 
+class Runner(Protocol):
+    """Runs handlers. For each job it calls Worker.started and Worker.finished."""
+
+    def start(self, jobs: list[Job]) -> None: ...
+
+    def cancel(self, job: Job) -> None: ...
+
+
 class Worker:
-    """The state of one call of work(). A job stays in running until its result is reported."""
+    """One call of work()."""
+
+    _runner: Runner
 
     def __init__(
-        self, queue: str, topic: str, concurrency: int, lease: Duration, stop: Stop | None
+        self,
+        session: Session,
+        queue: str,
+        topic: str,
+        concurrency: int,
+        lease: Duration | None,
+        job_timeout: Duration | None,
+        stop_timeout: Duration | None,
     ) -> None:
-        self.queue, self.topic, self.concurrency = queue, topic, concurrency
-        self.lease = to_seconds("lease", lease)
         if not 1 <= concurrency <= _MAX_CONCURRENCY:
             raise ValueError(f"concurrency must be from 1 to {_MAX_CONCURRENCY}")
-        if not 1 <= self.lease <= 12 * 3600:
-            raise ValueError("lease must be from 1 second to 12 hours")
-        self.running: set[Job] = set()
-        self.signaled = False  # not an Event, whose lock a signal handler could deadlock on
+        if lease is not None:
+            lease = to_seconds("lease", lease)
+            if not 1 <= lease <= 12 * 3600:
+                raise ValueError("lease must be from 1 second to 12 hours")
+        self._job_timeout = _limit("job_timeout", job_timeout)
+        self._stop_timeout = _limit("stop_timeout", stop_timeout)
+        self._queue = queue
+        self._concurrency = concurrency
+        self._session = session
+        self._cluster = session.cluster
+        self._source = Source(session, queue, topic, lease)
+        self._context = contextvars.copy_context()  # for the token function
+        self._stop: Stop | None = None
+        self._interrupted = False
+        self._failure: BaseException | None = None
+        self._done = threading.Event()
+
+        self._lock = threading.RLock()  # guards the rest
+        self._changed = threading.Condition(self._lock)  # only the receiver waits for it
+        self._held: set[Job] = set()
+        self._running: dict[Job, float] = {}  # held jobs without a result, and their deadlines
+        self._acks: list[Job] = []  # held jobs whose ack is in no request yet
+        self._starting = 0
+        self._abandoned = 0
+        self._carrying = False  # the receiver will take _acks soon
+        self._acking = False
+        self._extend_at = math.inf
+
+    def run(self, runner: Runner, stop: Stop | None) -> None:
+        self._runner = runner
         self._stop = stop
-        self._failing = False
+        try:
+            self._spawn(self._keep_leases)
+            self._spawn(self._receive_and_drain)
+            self._supervise()
+        finally:  # also after the KeyboardInterrupt of a second signal
+            self._interrupted = True
+            self._done.set()
+        if self._failure is not None:
+            raise self._failure
 
-    @property
-    def stopping(self) -> bool:
-        return self.signaled or (self._stop is not None and self._stop.is_set())
+    def interrupt(self) -> None:
+        """Stop without waiting for the handlers."""
+        self._interrupted = True
 
-    @property
-    def extend_interval(self) -> float:
-        return self.lease / 4
+    def started(self, jobs: int = 1) -> None:
+        with self._lock:
+            self._starting -= jobs
+            self._wake_receiver()
 
-    def receive(self) -> Call[list[Job]]:
-        free = self.concurrency - len(self.running)
-        call = _calls.receive(self.queue, self.topic, free, _RECEIVE_WAIT, self.lease)
-        call.single_attempt = ATTEMPT_TIMEOUT + _RECEIVE_WAIT
-        return call
-
-    def received(self, jobs: list[Job]) -> None:
-        self._failing = False
-        self.running.update(jobs)
-
-    def receive_failed(self, error: SkeinError) -> None:
-        """Raise error unless waiting can help, as it does for a topic that does not exist yet."""
-        if not error.transient and not (error.status == 404 and "unknown topic" in str(error)):
-            raise error
-        if not self._failing:
-            log.warning("queue %s: retrying: %s", self.queue, error)
-        self._failing = True
-
-    def extend(self) -> tuple[list[Job], Call[list[Job]]] | None:
-        """Return the jobs whose leases are open, and the call that extends them."""
-        jobs = [job for job in self.running.copy() if not job.lease_lost and not job._settled]
-        if not jobs:
-            return None
-        call = _calls.extend(jobs, self.lease)
-        call.single_attempt = min(self.extend_interval, ATTEMPT_TIMEOUT)
-        return jobs, call
-
-    def extended(self, jobs: list[Job], outcome: list[Job] | SkeinError) -> float:
-        """Mark the lost leases, and return the seconds before the next extension."""
-        if isinstance(outcome, LeaseLost):
-            outcome = jobs
-        if isinstance(outcome, SkeinError):
-            log.info("queue %s: extending leases: %s", self.queue, outcome)
-            return RETRY_PAUSE if outcome.transient else self.extend_interval
-        for job in outcome:
-            job.lease_lost = job._settled is None  # otherwise the handler ended it
-        return self.extend_interval
-
-    def settle(self, job: Job, failure: BaseException | None) -> Call[list[Job]] | None:
-        """Return the call that reports the handler's result, if one is needed."""
+    def finished(self, job: Job, failure: BaseException | None) -> None:
+        """Take a handler's result. This does not wait for a request."""
+        with self._lock:
+            if self._running.pop(job, None) is None:
+                self._abandoned -= 1
+                return
+            if failure is None and job._settled is None:
+                self._acks.append(job)
+                self._flush_acks()
+                self._wake_receiver()
+                return
         if failure is not None and not isinstance(failure, DeadLetter | RetryLater):
-            log.error("queue %s: job %s failed", self.queue, _name(job), exc_info=failure)
+            log.error("queue %s: job %s failed", self._queue, _name(job), exc_info=failure)
         if job._settled:
-            return None
+            self._release([job], [])
+        else:
+            self._spawn(self._report, job, partial(self._nack, job, failure))
+
+    @property
+    def _stopping(self) -> bool:
+        requested = self._stop is not None and self._stop.is_set()
+        return requested or self._interrupted or self._failure is not None
+
+    def _spawn(self, function: Callable[..., object], *args: object) -> None:
+        self._session.threads.start(partial(self._context.copy().run, function, *args))
+
+    def _wake_receiver(self) -> None:
+        if self._starting == 0:
+            self._changed.notify()
+
+    # Timeouts
+
+    def _supervise(self) -> None:
+        stop_at = None
+        last = time.monotonic()
+        while not self._done.wait(_TICK):
+            now = time.monotonic()
+            self._check_stall(now - last)
+            last = now
+            if stop_at is None and self._stopping:
+                stop_at = now + self._stop_timeout
+                if isinstance(self._stop, Signals) and self._stop.is_set():
+                    text = "queue %s: finishing the running jobs; signal again to exit at once"
+                    log.warning(text, self._queue)
+            self._abandon(now, f"the job timed out after {self._job_timeout:g}s")
+            out_of_time = stop_at is not None and now >= stop_at
+            if out_of_time or self._interrupted:
+                self._abandon(math.inf, "the worker stopped before the job finished")
+
+    def _abandon(self, until: float, reason: str) -> None:
+        """Fail the running jobs whose deadlines are not after until."""
+        with self._lock:
+            jobs = [job for job, deadline in self._running.items() if deadline <= until]
+            for job in jobs:
+                del self._running[job]
+            crowded = self._abandoned >= _MAX_ABANDONED
+            self._abandoned += len(jobs)
+        for job in jobs:
+            log.error("queue %s: job %s: %s", self._queue, _name(job), reason)
+            job.lease_lost = True
+            self._runner.cancel(job)
+            self._spawn(self._report, job, partial(_calls.nack, job, None, reason))
+        if jobs and crowded:
+            log.error(
+                "queue %s: %d handlers are still running after their timeout, so further ones "
+                "keep their slots; restart the worker",
+                self._queue,
+                _MAX_ABANDONED,
+            )
+
+    def _check_stall(self, seconds: float) -> None:
+        source = self._source
+        if seconds < source.lease * 3 / 4:
+            return
+        lease = max(source.own_lease or source.lease, min(math.ceil(seconds * 3), _MAX_STALL_LEASE))
+        source.own_lease = lease
+        log.warning(
+            "queue %s: no lease could be extended for %.1fs, so jobs may run again. A handler held "
+            "the GIL, or the process was suspended. Set a longer lease, or move that call to a "
+            "ProcessPoolExecutor. This worker now uses a lease of %gs",
+            self._queue,
+            seconds,
+            lease,
+        )
+
+    # Receiving
+
+    def _receive_and_drain(self) -> None:
+        try:
+            while not self._stopping:
+                self._receive()
+        except BaseException as error:
+            self._failure = error
+        try:
+            self._drain()
+        finally:
+            self._done.set()
+
+    def _receive(self) -> None:
+        with self._lock:
+            self._carrying = self._cluster.level6
+            acks = self._acks[:_MAX_CARRIED_ACKS] if self._carrying else []
+            busy = len(self._held) - len(acks) + max(self._abandoned - _MAX_ABANDONED, 0)
+            if self._starting > 0 or busy >= self._concurrency:
+                woken = self._changed.wait(_TICK)
+                if not woken:
+                    self._stop_carrying()
+                return
+            if self._stopping:
+                return
+            del self._acks[: len(acks)]
+            if not acks:
+                self._stop_carrying()
+        delivery = None
+        try:
+            delivery = self._source.receive(self._concurrency - busy, acks)
+        finally:
+            self._acked(acks, delivery.lost_acks if delivery else None)
+        if delivery is None:
+            self._stop_carrying()
+            time.sleep(RETRY_PAUSE)
+        elif delivery.suspect:
+            self._isolate(delivery.jobs[0])
+        elif delivery.jobs:
+            self._start(delivery.jobs)
+
+    def _start(self, jobs: list[Job]) -> None:
+        if self._hand_back(jobs):
+            return
+        now = time.monotonic()
+        with self._lock:
+            self._carrying = self._cluster.level6
+            self._held.update(jobs)
+            self._running.update(dict.fromkeys(jobs, now + self._job_timeout))
+            self._starting += len(jobs)
+            self._extend_at = min(self._extend_at, now + self._source.lease / 4)
+        self._runner.start(jobs)
+
+    def _hand_back(self, jobs: list[Job]) -> bool:
+        """Return unstarted jobs to the queue if the worker is stopping, and report whether it has.
+
+        Below feature level 6 that costs them a delivery, so they run if they still can.
+        """
+        is_free = self._stopping and self._cluster.level6
+        if not is_free and not self._interrupted:
+            return False
+        try:
+            self._source.send(_calls.nack(jobs, 0, "", count=not is_free))
+        except SkeinError as error:
+            log.warning("queue %s: unstarted jobs wait for their leases: %s", self._queue, error)
+        return True
+
+    def _isolate(self, job: Job) -> None:
+        """Run a job that may have crashed a worker, with no other job beside it."""
+        self._stop_carrying()
+        turn = self._session.suspect_turn
+        extend_at = None
+        while self._held or not turn.acquire(blocking=False):
+            if self._hand_back([job]):
+                return
+            if extend_at is None or time.monotonic() >= extend_at:
+                lost = self._source.extend([job], started=False)
+                if lost:
+                    return
+                extend_at = time.monotonic() + self._extend_pause(lost)
+            time.sleep(_TICK)
+        try:
+            if extend_at is None or self._source.extend([job]) == []:
+                self._start([job])
+                self._drain()
+        finally:
+            turn.release()
+
+    def _drain(self) -> None:
+        with self._lock:
+            self._stop_carrying()
+            while self._held and not self._done.is_set():
+                self._changed.wait(_TICK)
+
+    # Results
+
+    def _stop_carrying(self) -> None:
+        with self._lock:
+            self._carrying = False
+            self._flush_acks()
+
+    def _flush_acks(self) -> None:
+        if self._acks and not self._carrying and not self._acking:
+            self._spawn(self._send_acks, self._acks)
+            self._acks = []
+            self._acking = True
+
+    def _send_acks(self, jobs: list[Job]) -> None:
+        try:
+            lost = self._source.send(_calls.ack(jobs), ATTEMPT_TIMEOUT)
+        except Exception:
+            lost = None
+        self._acked(jobs, lost)
+        with self._lock:
+            self._acking = False
+            self._flush_acks()
+
+    def _acked(self, jobs: list[Job], lost: list[Job] | None) -> None:
+        """If the request failed, repeat each ack alone, so that one partition holds up no other."""
+        if lost is not None:
+            self._release(jobs, lost)
+            return
+        for job in jobs:
+            self._spawn(self._report, job, partial(_calls.ack, job))
+
+    def _nack(self, job: Job, failure: BaseException | None) -> Call[list[Job]]:
+        if failure is None:  # an ack would drop the job or its outputs
+            return _calls.nack(job, None, "its transaction or nack failed")
         if isinstance(failure, DeadLetter):
             return _calls.nack(job, None, str(failure), dead=True)
+        if isinstance(failure, Postpone):
+            if self._cluster.level6:
+                return _calls.nack(job, failure.delay, str(failure), count=False)
+            self._cluster.warn_once("below feature level 6, Postpone uses up a delivery")
         if isinstance(failure, RetryLater):
-            return _calls.nack(job, failure.delay, str(failure), dead=False)
-        if failure is not None:
-            return _calls.nack(job, None, f"{type(failure).__name__}: {failure}", dead=False)
-        if job._settled is not None:  # an ack would drop the job or its outputs
-            return _calls.nack(job, None, "its transaction or nack failed", dead=False)
-        return _calls.ack(job)
+            reason = str(failure) or f"the handler raised {type(failure).__name__}"
+            return _calls.nack(job, failure.delay, reason)
+        return _calls.nack(job, None, describe(failure))
 
-    def settle_failed(self, job: Job, error: SkeinError) -> None:
-        log.warning("queue %s: job %s may run again: %s", self.queue, _name(job), error)
-
-    @contextmanager
-    def handling_signals(self) -> Iterator[None]:
-        """Stop at the first SIGINT or SIGTERM, unless the caller has passed stop."""
-        if self._stop is not None or threading.current_thread() is not threading.main_thread():
-            yield
+    def _report(self, job: Job, result: Callable[[], Call[list[Job]]]) -> None:
+        """Send a result, through any outage unless the worker is stopping."""
+        while True:
+            try:
+                self._source.send(result())
+            except Exception as error:
+                if isinstance(error, SkeinError) and error.transient and not self._stopping:
+                    time.sleep(RETRY_PAUSE)
+                    continue
+                log.warning("queue %s: job %s may run again: %s", self._queue, _name(job), error)
+            self._release([job], [])
             return
-        _signaled_workers.add(self)
-        if not _previous_handlers:
-            for number in (signal.SIGINT, signal.SIGTERM):
-                _previous_handlers[number] = signal.signal(number, _on_signal)
-        try:
-            yield
-        finally:
-            _signaled_workers.discard(self)
-            if not _signaled_workers:
-                _restore_handlers()
+
+    def _release(self, jobs: list[Job], lost: list[Job]) -> None:
+        for job in lost:
+            text = "queue %s: job %s may run again: the lease was lost"
+            log.warning(text, self._queue, _name(job))
+        with self._lock:
+            self._held.difference_update(jobs)
+            self._wake_receiver()
+
+    # Leases
+
+    def _extend_pause(self, lost: list[Job] | None) -> float:
+        return RETRY_PAUSE if lost is None else self._source.lease / 4
+
+    def _keep_leases(self) -> None:
+        while not self._done.wait(_TICK):
+            now = time.monotonic()
+            with self._lock:
+                if now < self._extend_at:
+                    continue
+                self._extend_at = math.inf
+                jobs = [job for job in self._held if not job.lease_lost and not job._settled]
+            if not jobs:
+                continue
+            lost = self._source.extend(jobs)
+            with self._lock:
+                self._extend_at = min(self._extend_at, now + self._extend_pause(lost))
+                for job in lost or ():
+                    if job in self._running and job._settled is None:  # or its result ended it
+                        job.lease_lost = True
 
 
-# One event loop can run several workers. Only the main thread uses these.
-_signaled_workers: set[Worker] = set()
-_previous_handlers: dict[int, Any] = {}
-
-
-def _on_signal(number: int, frame: object) -> None:
-    for worker in _signaled_workers:
-        worker.signaled = True
-        # Not on this thread, which the signal may have interrupted while it was logging.
-        line = f"queue {worker.queue}: finishing the running jobs; signal again to exit at once"
-        _thread.start_new_thread(log.warning, (line,))
-    _restore_handlers()
-
-
-def _restore_handlers() -> None:
-    while _previous_handlers:
-        number, handler = _previous_handlers.popitem()
-        signal.signal(number, signal.SIG_DFL if handler is None else handler)
-
-
-def _forget_workers() -> None:
-    """Undo handling_signals in a forked child, which would otherwise ignore its first signal."""
-    _signaled_workers.clear()
-    for number in list(_previous_handlers):
-        if signal.getsignal(number) is not _on_signal:  # the application has replaced it
-            del _previous_handlers[number]
-    _restore_handlers()
-
-
-after_fork(_forget_workers)
+def _limit(name: str, timeout: Duration | None) -> float:
+    seconds = math.inf if timeout is None else to_seconds(name, timeout)
+    if seconds == 0:
+        raise ValueError(f"{name} must be above 0, or None for no limit")
+    return seconds
 
 
 def _name(job: Job) -> str:

@@ -1,0 +1,260 @@
+"""Single HTTP exchanges on kept-alive connections."""
+
+import base64
+import ipaddress
+import json
+import os
+import select
+import socket
+import ssl
+import threading
+import time
+from collections import defaultdict, deque
+from contextlib import suppress
+from dataclasses import dataclass, field
+from http.client import HTTPConnection, HTTPException, HTTPSConnection
+from typing import Any
+from urllib.parse import SplitResult, quote, unquote, urlsplit
+from urllib.request import getproxies, proxy_bypass
+
+import certifi
+
+DEFAULT_URL = "http://127.0.0.1:9250"
+TLS = str | os.PathLike[str] | ssl.SSLContext
+
+_FAILURES = (OSError, HTTPException, ValueError, OverflowError, MemoryError)
+_CONNECT_TIMEOUT = 3.0
+_IDLE_SECONDS = 30
+"""Below the idle timeouts of brokers and of common load balancers."""
+_MAX_IDLE = 64
+_SEND_BYTES = 32 << 10
+"""A socket's timeout covers a whole sendall, so a body goes in pieces that a slow link can take."""
+
+
+def basic_auth(user: str, password: str) -> str:
+    return "Basic " + base64.b64encode(f"{user}:{password}".encode()).decode()
+
+
+def tls_context(tls: TLS | None) -> ssl.SSLContext:
+    if isinstance(tls, ssl.SSLContext):
+        return tls
+    if tls is not None:
+        return ssl.create_default_context(cafile=os.fspath(tls))
+    cafile = os.environ.get("SSL_CERT_FILE") or None
+    capath = os.environ.get("SSL_CERT_DIR") or None
+    context = ssl.create_default_context(cafile=cafile, capath=capath)
+    if not cafile and not capath:
+        context.load_verify_locations(certifi.where())  # some builds of Python find no system CAs
+    return context
+
+
+def _is_loopback(host: str) -> bool:
+    try:
+        return ipaddress.ip_address(host).is_loopback
+    except ValueError:
+        return host == "localhost"
+
+
+def _port(url: SplitResult) -> int:
+    return url.port or (443 if url.scheme == "https" else 80)
+
+
+def _find_proxy(url: SplitResult) -> SplitResult | None:
+    host = url.hostname or ""
+    if _is_loopback(host):
+        return None
+    proxies = getproxies()
+    text = proxies.get(url.scheme) or proxies.get("all")
+    if not text or proxy_bypass(url.netloc) or proxy_bypass(host):
+        return None
+    proxy = urlsplit(text if "://" in text else f"http://{text}")
+    if proxy.scheme != "http" or not proxy.hostname:
+        raise ValueError(f"the proxy for {host} must be an http:// URL; or add {host} to NO_PROXY")
+    return proxy
+
+
+class Address:
+    """A broker's URL, and the proxy that the environment sets for it."""
+
+    def __init__(self, text: str) -> None:
+        url = urlsplit(text.strip())
+        if (
+            url.scheme not in ("http", "https")
+            or not url.hostname
+            or "@" in url.netloc
+            or url.query
+        ):
+            raise ValueError(f"a URL must have the form {DEFAULT_URL}, without credentials")
+        self.secure = url.scheme == "https"
+        self.prefix = quote(url.path, safe="/%:@,;=+").rstrip("/").removesuffix("/v1") + "/v1"
+        self.url = f"{url.scheme}://{url.netloc}{self.prefix}"
+        self.proxy: tuple[str, int] | None = None
+        self.proxy_headers: dict[str, str] = {}
+        self._broker = (url.hostname, _port(url))
+
+        proxy = _find_proxy(url)
+        if proxy is None:
+            return
+        self.proxy = (proxy.hostname or "", _port(proxy))
+        if proxy.username:
+            credentials = basic_auth(unquote(proxy.username), unquote(proxy.password or ""))
+            self.proxy_headers["Proxy-Authorization"] = credentials
+        if not self.secure:
+            self.prefix = self.url
+
+    def connect(self, tls: ssl.SSLContext | None, timeout: float) -> HTTPConnection:
+        host, port = self.proxy or self._broker
+        connection: HTTPConnection
+        if self.secure:
+            connection = HTTPSConnection(host, port, timeout=timeout, context=tls)
+            if self.proxy:
+                connection.set_tunnel(*self._broker, headers=self.proxy_headers)
+        else:
+            connection = HTTPConnection(host, port, timeout=timeout)
+        try:
+            connection.connect()
+        except BaseException:
+            connection.close()
+            raise
+        return connection
+
+
+@dataclass(slots=True)
+class Request:
+    address: Address
+    method: str
+    target: str
+    """The path after /v1, and the query."""
+    headers: dict[str, str]
+    body: bytes
+    timeout: float
+    """Seconds without progress after which the exchange fails."""
+    canceled: bool = False
+    sock: socket.socket | None = None
+
+
+@dataclass(slots=True)
+class Response:
+    status: int
+    headers: dict[str, str]
+    """By lower-case name."""
+    body: bytes = b""
+    parsed: object = None
+    """The body as JSON, if it is already parsed."""
+    warnings: list[str] = field(default_factory=list)
+
+    def json(self) -> Any:  # noqa: ANN401
+        return json.loads(self.body) if self.parsed is None else self.parsed
+
+
+@dataclass(slots=True)
+class NoResponse:
+    cause: Exception
+    sent: bool
+    """Whether the request may have reached a broker."""
+
+
+Outcome = Response | NoResponse
+
+
+class Connections:
+    """The connections of one process. A limit would make lease extensions wait behind handlers."""
+
+    def __init__(self, tls: ssl.SSLContext | None) -> None:
+        self._tls = tls
+        self._lock = threading.Lock()
+        self._idle: dict[Address, deque[tuple[HTTPConnection, float]]] = defaultdict(deque)
+        self._closed = False
+
+    def send(self, request: Request) -> Outcome:
+        try:
+            connection = self._acquire(request)
+        except _FAILURES as error:
+            return NoResponse(error, sent=False)
+        reusable = False
+        try:
+            request.sock = connection.sock
+            if request.canceled:
+                return NoResponse(ConnectionAbortedError("canceled"), sent=False)
+            complete = _write(connection, request)
+            response = _read(connection)
+            reusable = complete and connection.sock is not None
+            return response
+        except _FAILURES as error:
+            return NoResponse(error, sent=True)
+        finally:
+            self._release(request, connection, reusable)
+
+    def cancel(self, request: Request) -> None:
+        """Make another thread's send return."""
+        with self._lock, suppress(OSError):
+            request.canceled = True
+            if request.sock is not None:
+                # SSLSocket's own method would turn off TLS while that thread may be writing.
+                socket.socket.shutdown(request.sock, socket.SHUT_RDWR)
+
+    def close(self) -> None:
+        with self._lock:
+            self._closed = True
+            for idle in self._idle.values():
+                while idle:
+                    idle.pop()[0].close()
+
+    def _acquire(self, request: Request) -> HTTPConnection:
+        while True:
+            with self._lock:
+                idle = self._idle[request.address]
+                if not idle:
+                    break
+                connection, since = idle.pop()
+            if time.monotonic() - since < _IDLE_SECONDS and not _was_closed(connection.sock):
+                return connection
+            connection.close()
+        return request.address.connect(self._tls, min(request.timeout, _CONNECT_TIMEOUT))
+
+    def _release(self, request: Request, connection: HTTPConnection, reusable: bool) -> None:
+        with self._lock:
+            request.sock = None
+            idle = self._idle[request.address]
+            if reusable and not request.canceled and not self._closed and len(idle) < _MAX_IDLE:
+                idle.append((connection, time.monotonic()))
+                return
+        connection.close()
+
+
+def _was_closed(idle: socket.socket) -> bool:
+    """Report whether the peer has closed a connection, on which a write would end as unknown."""
+    if not hasattr(select, "poll"):  # Windows
+        return bool(select.select([idle], [], [], 0)[0])
+    poller = select.poll()
+    poller.register(idle, select.POLLIN)
+    return bool(poller.poll(0))
+
+
+def _write(connection: HTTPConnection, request: Request) -> bool:
+    """Return False if the peer stopped reading. It may have responded first, as with a 413."""
+    address = request.address
+    if connection.sock.gettimeout() != request.timeout:
+        connection.sock.settimeout(request.timeout)
+    connection.putrequest(request.method, address.prefix + request.target)
+    headers = request.headers if address.secure else request.headers | address.proxy_headers
+    for name, value in headers.items():
+        connection.putheader(name, value.encode())
+    if request.method != "GET":
+        connection.putheader("Content-Length", str(len(request.body)))
+    connection.endheaders()
+    try:
+        for start in range(0, len(request.body), _SEND_BYTES):
+            connection.send(request.body[start : start + _SEND_BYTES])
+    except (ConnectionError, ssl.SSLEOFError):
+        return False
+    return True
+
+
+def _read(connection: HTTPConnection) -> Response:
+    with connection.getresponse() as incoming:
+        headers = {name.lower(): value for name, value in incoming.headers.raw_items()}
+        response = Response(incoming.status, headers, incoming.read())
+        if "skein-warning" in headers:
+            response.warnings = incoming.headers.get_all("Skein-Warning", [])
+        return response

@@ -1,0 +1,120 @@
+"""Stops workers at SIGINT and SIGTERM, without taking the signals from the host program."""
+
+import os
+import signal
+import threading
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+from types import FrameType
+from typing import Any
+
+from ._cluster import log
+
+_SIGNALS = (signal.SIGINT, signal.SIGTERM)
+_ECHO_SECONDS = 0.5
+"""A launcher may forward a signal that the whole process group got. That is not a second one."""
+
+
+class Signals:
+    """The handler that all workers of the main thread share. It takes no lock."""
+
+    def __init__(self) -> None:
+        self.users = 0
+        self.deferred: BaseException | None = None
+        self._received_at: float | None = None
+        self._previous: dict[int, Any] = {number: signal.getsignal(number) for number in _SIGNALS}
+        for number in _SIGNALS:
+            signal.signal(number, self)
+
+    def is_set(self) -> bool:
+        return self._received_at is not None
+
+    def __call__(self, number: int, frame: FrameType | None) -> None:
+        previous = self._previous[number]
+        now = time.monotonic()
+        if self.users > 0 and self._received_at is None:
+            self._received_at = now
+            try:
+                if _belongs_to_host(previous):
+                    previous(number, frame)
+            except BaseException as error:  # such as sys.exit(), which must wait for the jobs
+                self.deferred = error
+            return
+        if self._received_at is not None and now - self._received_at < _ECHO_SECONDS:
+            return
+        if callable(previous):
+            previous(number, frame)
+        elif self._handles(number):
+            self.restore()
+            signal.raise_signal(number)
+
+    def _handles(self, number: int) -> bool:
+        return signal.getsignal(number) is self
+
+    def restore(self) -> None:
+        for number, previous in self._previous.items():
+            if self._handles(number):  # otherwise the host has replaced it
+                signal.signal(number, signal.SIG_DFL if previous is None else previous)
+
+
+def _belongs_to_host(handler: object) -> bool:
+    """Python and asyncio.run have default handlers for SIGINT, which would abort the jobs."""
+    if not callable(handler) or handler is signal.default_int_handler:
+        return False
+    function = getattr(handler, "func", handler)
+    return getattr(function, "__module__", "") != "asyncio.runners"
+
+
+_installed: Signals | None = None
+
+
+@contextmanager
+def handling_signals(queue: str) -> Iterator[Signals | None]:
+    global _installed
+    if threading.current_thread() is not threading.main_thread():
+        log.warning(
+            "queue %s: work cannot handle signals outside the main thread, so SIGTERM would "
+            "interrupt its jobs; pass stop=threading.Event(), and set it at shutdown",
+            queue,
+        )
+        yield None
+        return
+    signals = _installed = _installed or Signals()
+    signals.users += 1
+    try:
+        yield signals
+    finally:
+        signals.users -= 1
+        if signals.users == 0:
+            _installed = None
+            signals.restore()
+    if signals.users == 0 and signals.deferred is not None:
+        raise signals.deferred
+
+
+# A forked child gets the previous handlers back. The signals are blocked until then, because
+# Python drops those that a child catches right after the fork, as from Process.terminate().
+_forking = threading.local()
+
+
+def _block() -> None:
+    _forking.mask = signal.pthread_sigmask(signal.SIG_BLOCK, _SIGNALS) if _installed else None
+
+
+def _unblock() -> None:
+    mask = vars(_forking).pop("mask", None)
+    if mask is not None:
+        signal.pthread_sigmask(signal.SIG_SETMASK, mask)
+
+
+def _restore_in_child() -> None:
+    global _installed
+    if _installed is not None:
+        _installed.restore()
+        _installed = None
+    _unblock()
+
+
+if hasattr(os, "register_at_fork"):  # Windows cannot fork
+    os.register_at_fork(before=_block, after_in_parent=_unblock, after_in_child=_restore_in_child)

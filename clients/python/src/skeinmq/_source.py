@@ -1,0 +1,116 @@
+"""The requests with which a worker gets and keeps the jobs of its queue."""
+
+from contextlib import suppress
+
+from . import _calls
+from ._calls import Call, Delivery, T
+from ._cluster import ATTEMPT_TIMEOUT, log
+from ._errors import SkeinError
+from ._records import Job
+from ._session import Session
+
+RETRY_PAUSE = 0.25
+"""Seconds after a failed request."""
+RECEIVE_WAIT = 2
+"""A stopping worker lets its receive end, because a canceled one could strand leased jobs."""
+_DEFAULT_LEASE = 30
+_SUSPECT_DELIVERIES = 4
+"""Below feature level 6, brokers deliver a suspect alone from here on, but do not mark it."""
+
+
+class Source:
+    """A queue's topic. Only one thread receives from it."""
+
+    def __init__(self, session: Session, queue: str, topic: str, lease: float | None) -> None:
+        self.queue = queue
+        self.lease = lease or _DEFAULT_LEASE
+        """The latest lease, in seconds."""
+        self.own_lease = lease
+        """Replaces the queue's setting."""
+        self._topic = topic
+        self._session = session
+        self._cluster = session.cluster
+        self._joined = False  # a receive has succeeded, so a missing queue was removed
+        self._removed = False
+        self._failing = False
+
+    @property
+    def _wanted_lease(self) -> float:
+        return self.own_lease or self.lease
+
+    def send(self, call: Call[T], single_attempt: float | None = None) -> T:
+        call.single_attempt = single_attempt
+        call.outlasts_proxy = True
+        return self._session.run(call)
+
+    def receive(self, limit: int, acks: list[Job]) -> Delivery | None:
+        """Return None after a failure that may pass. The acks must then be repeated."""
+        try:
+            delivery = self._receive(limit, acks)
+        except SkeinError as error:
+            self._tolerate(error)
+            return None
+        self._joined = True
+        self._removed = self._failing = False
+        self.lease = delivery.lease or self.lease
+        if not self._cluster.level6 and len(delivery.jobs) == 1:
+            delivery.suspect |= delivery.jobs[0].deliveries >= _SUSPECT_DELIVERIES
+        if delivery.created:
+            self._announce()
+        return delivery
+
+    def extend(self, jobs: list[Job], started: bool = True) -> list[Job] | None:
+        """Return the jobs whose leases are lost, or None if the attempt failed."""
+        call = _calls.extend(jobs, self._wanted_lease, started or not self._cluster.level6)
+        try:
+            return self.send(call, min(max(self.lease / 4, 1), ATTEMPT_TIMEOUT))
+        except SkeinError as error:
+            if error.reason in ("lease-lost", "unknown-queue"):
+                return jobs
+            log.info("queue %s: extending leases: %s", self.queue, error)
+        except Exception as error:  # from a token function, which may recover
+            self._cluster.warn_once(f"queue {self.queue}: extending leases: {error!r}")
+        return None
+
+    def _receive(self, limit: int, acks: list[Job]) -> Delivery:
+        subscribed = self._joined and not self._removed
+        if not subscribed and not self._cluster.level6:
+            self._look_up()
+        level6 = self._cluster.level6
+        wait = RECEIVE_WAIT if self._joined and not acks else 0
+        lease = self.own_lease if level6 else self._wanted_lease
+        create = not (level6 and self._joined)
+        call = _calls.receive(self.queue, self._topic, limit, wait, lease, create, acks)
+        return self.send(call, ATTEMPT_TIMEOUT + RECEIVE_WAIT)
+
+    def _look_up(self) -> None:
+        """Learn what a receive does not report below feature level 6."""
+        try:
+            status = self.send(_calls.describe_queue(self.queue), ATTEMPT_TIMEOUT)
+        except SkeinError as error:
+            if self._removed or error.status is None or not self._cluster.reached:
+                raise
+            return
+        self.lease = self.own_lease or status.lease
+        if self._removed and self._topic not in status.topics:
+            raise SkeinError("the queue does not read the topic", 404, "unknown-queue")
+
+    def _tolerate(self, error: SkeinError) -> None:
+        if error.reason == "unknown-queue":
+            if not self._removed:
+                text = "queue %s: it was deleted or no longer reads %s; waiting until it is back"
+                log.warning(text, self.queue, self._topic)
+            self._removed = True
+            return
+        missing_topic = error.status == 404 and self._cluster.reached  # 0.4.0 gives no reason
+        if not error.transient and not missing_topic:
+            raise error
+        if not self._failing:
+            log.warning("queue %s: retrying: %s", self.queue, error)
+        self._failing = True
+
+    def _announce(self) -> None:
+        backlog = "unknown"
+        with suppress(SkeinError):  # briefly, because leased jobs are waiting
+            backlog = str(self.send(_calls.describe_queue(self.queue), RETRY_PAUSE).backlog)
+        log.warning("queue %s: created for %s; its backlog is %s", self.queue, self._topic, backlog)

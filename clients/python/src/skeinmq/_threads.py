@@ -1,0 +1,93 @@
+"""Reusable threads, and the way back from them to an event loop."""
+
+import asyncio
+import threading
+from collections import deque
+from collections.abc import Callable
+from contextlib import suppress
+from functools import partial
+from queue import Empty, SimpleQueue
+from typing import TypeVar
+
+T = TypeVar("T")
+Task = Callable[[], object]
+
+_IDLE_SECONDS = 30
+
+
+class Threads:
+    """Starts each task at once, in an idle thread or a new one.
+
+    ThreadPoolExecutor joins its threads at exit, so a hung handler would keep the process alive.
+    """
+
+    def __init__(self) -> None:
+        self._lock = threading.Lock()
+        self._tasks: SimpleQueue[Task | None] = SimpleQueue()
+        self._idle = 0  # waiting threads, less the tasks that are queued for them
+        self._closed = False
+
+    def start(self, task: Task) -> None:
+        with self._lock:
+            reused = self._idle > 0
+            if reused:
+                self._idle -= 1
+        if not reused:
+            threading.Thread(target=self._serve, name="skeinmq", daemon=True).start()
+        self._tasks.put(task)
+
+    def close(self) -> None:
+        """End each thread once it is idle."""
+        with self._lock:
+            self._closed = True
+            for _ in range(self._idle):
+                self._tasks.put(None)
+            self._idle = 0
+
+    def _serve(self) -> None:
+        while task := self._next_task():
+            task()
+            del task
+            with self._lock:
+                if self._closed:
+                    return
+                self._idle += 1
+
+    def _next_task(self) -> Task | None:
+        while True:
+            try:
+                return self._tasks.get(timeout=_IDLE_SECONDS)
+            except Empty:
+                with self._lock:
+                    if self._idle > 0:
+                        self._idle -= 1
+                        return None
+
+
+class Inbox:
+    """Runs the tasks of other threads in an event loop, which it wakes once for a burst of them."""
+
+    def __init__(self) -> None:
+        self.loop = asyncio.get_running_loop()
+        self._tasks: deque[Task] = deque()
+        self._woken = False
+
+    def post(self, task: Task) -> None:
+        self._tasks.append(task)
+        if not self._woken:
+            self._woken = True
+            with suppress(RuntimeError):  # the loop is closed, so nobody is waiting
+                self.loop.call_soon_threadsafe(self._drain)
+
+    def resolve(self, future: "asyncio.Future[T]", result: T) -> None:
+        self.post(partial(_resolve, future, result))
+
+    def _drain(self) -> None:
+        self._woken = False
+        while self._tasks:
+            self._tasks.popleft()()
+
+
+def _resolve(future: "asyncio.Future[T]", result: T) -> None:
+    if not future.cancelled():
+        future.set_result(result)

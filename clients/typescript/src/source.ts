@@ -1,0 +1,142 @@
+// The requests with which a worker gets and keeps the jobs of its queue.
+
+import type { Call, Cluster } from "./cluster.js";
+import { SkeinError } from "./errors.js";
+import { ATTEMPT_TIMEOUT_MS } from "./http.js";
+import { formatMs } from "./options.js";
+import { type Delivery, describeCall, type QueueStatus, receiveCall, settleCall } from "./queue.js";
+import type { Job } from "./records.js";
+
+export const RETRY_PAUSE_MS = 250;
+/** A stopping worker lets its receive end, because an aborted one could strand leased jobs. */
+const RECEIVE_WAIT_MS = 2000;
+const DEFAULT_LEASE_MS = 30_000;
+/** Below feature level 6, brokers deliver a suspect alone from here on, but do not mark it. */
+const SUSPECT_DELIVERIES = 4;
+
+/** A queue's topic. */
+export class Source<T> {
+  readonly queue: string;
+  /** The latest lease. */
+  leaseMs: number;
+  /** The credentials of the latest request. */
+  authorization: string | undefined;
+  readonly #cluster: Cluster;
+  readonly #topic: string;
+  /** Replaces the queue's setting. */
+  readonly #ownLeaseMs: number | undefined;
+  /** A receive has succeeded, so a missing queue was removed. */
+  #joined = false;
+  #removed = false;
+  #failing = false;
+
+  constructor(cluster: Cluster, queue: string, topic: string, leaseMs: number | undefined) {
+    this.queue = queue;
+    this.leaseMs = leaseMs ?? DEFAULT_LEASE_MS;
+    this.#cluster = cluster;
+    this.#topic = topic;
+    this.#ownLeaseMs = leaseMs;
+  }
+
+  warn(text: string, cause?: unknown): void {
+    this.#cluster.warn(`queue ${this.queue}: ${text}`, cause);
+  }
+
+  send<R>(call: Call<R>, singleAttemptMs?: number): Promise<R> {
+    call.singleAttemptMs = singleAttemptMs;
+    call.outlastsProxy = true;
+    call.onAuthorized = (header) => (this.authorization = header);
+    return this.#cluster.run(call);
+  }
+
+  /** Returns undefined after a failure that may pass. The acks must then be repeated. */
+  async receive(limit: number, acks: Job[]): Promise<Delivery<T> | undefined> {
+    const began = performance.now();
+    let delivery: Delivery<T>;
+    try {
+      delivery = await this.#receive(limit, acks);
+    } catch (error) {
+      this.#tolerate(error);
+      return undefined;
+    }
+    this.#joined = true;
+    this.#removed = this.#failing = false;
+    this.leaseMs = delivery.leaseMs || this.leaseMs;
+    const { jobs } = delivery;
+    if (!this.#cluster.level6 && jobs.length === 1) {
+      delivery.suspect ||= jobs.some((job) => job.deliveries >= SUSPECT_DELIVERIES);
+    }
+    if (delivery.created) await this.#announce();
+
+    // After a slow transfer or a blocked event loop, another worker may have these jobs by now.
+    if (jobs.length > 0 && performance.now() - began > this.leaseMs / 2) {
+      const lost = await this.extend(jobs);
+      delivery.jobs = jobs.filter((job) => !lost?.includes(job));
+    }
+    return delivery;
+  }
+
+  /** Returns the jobs whose leases are lost, or undefined if the attempt failed. */
+  async extend(jobs: Job[], started = true): Promise<Job[] | undefined> {
+    const waiting = !started && this.#cluster.level6;
+    const fields = { lease: formatMs("leaseMs", this.leaseMs), started: waiting ? false : undefined };
+    const timeoutMs = Math.min(Math.max(this.leaseMs / 4, 1000), ATTEMPT_TIMEOUT_MS);
+    try {
+      return await this.send(settleCall("extend", jobs, fields), timeoutMs);
+    } catch (error) {
+      const failure = error instanceof SkeinError ? error : undefined;
+      if (failure?.reason === "lease-lost" || failure?.reason === "unknown-queue") return jobs;
+      if (!failure?.transient) this.#cluster.warnOnce(`queue ${this.queue}: extending leases: ${String(error)}`);
+      return undefined;
+    }
+  }
+
+  async #receive(maxRecords: number, acks: Job[]): Promise<Delivery<T>> {
+    const subscribed = this.#joined && !this.#removed;
+    if (!subscribed && !this.#cluster.level6) await this.#lookUp();
+    const { level6 } = this.#cluster;
+    const call = receiveCall<T>(this.queue, this.#topic, {
+      maxRecords,
+      waitMs: this.#joined && acks.length === 0 ? RECEIVE_WAIT_MS : 0,
+      leaseMs: level6 ? this.#ownLeaseMs : this.leaseMs,
+      mustExist: level6 && this.#joined,
+      acks,
+    });
+    return this.send(call, ATTEMPT_TIMEOUT_MS + RECEIVE_WAIT_MS);
+  }
+
+  /** Learns what a receive does not report below feature level 6. */
+  async #lookUp(): Promise<void> {
+    let status: QueueStatus;
+    try {
+      status = await this.send(describeCall(this.queue), ATTEMPT_TIMEOUT_MS);
+    } catch (error) {
+      const responded = error instanceof SkeinError && error.status !== undefined;
+      if (this.#removed || !responded || !this.#cluster.reached) throw error;
+      return;
+    }
+    this.leaseMs = this.#ownLeaseMs ?? status.leaseMs;
+    if (this.#removed && !status.topics.includes(this.#topic)) {
+      throw new SkeinError("the queue does not read the topic", { status: 404, reason: "unknown-queue" });
+    }
+  }
+
+  #tolerate(error: unknown): void {
+    if (!(error instanceof SkeinError)) throw error;
+    if (error.reason === "unknown-queue") {
+      if (!this.#removed) this.warn(`it was deleted or no longer reads ${this.#topic}; waiting until it is back`);
+      this.#removed = true;
+      return;
+    }
+    const missingTopic = error.status === 404 && this.#cluster.reached; // 0.4.0 gives no reason
+    if (!error.transient && !missingTopic) throw error;
+    if (!this.#failing) this.warn(`retrying: ${error.message}`);
+    this.#failing = true;
+  }
+
+  async #announce(): Promise<void> {
+    // Briefly, because leased jobs are waiting.
+    const status = await this.send(describeCall(this.queue), RETRY_PAUSE_MS).catch(() => undefined);
+    this.warn(`created for ${this.#topic}; its backlog is ${status?.backlog ?? "unknown"}`);
+  }
+}

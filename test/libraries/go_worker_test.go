@@ -1,0 +1,67 @@
+//go:build cluster
+
+package libraries
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log"
+	"log/slog"
+	"os"
+	"os/signal"
+	"strconv"
+	"syscall"
+	"time"
+
+	"github.com/skeinmq/skein/client"
+)
+
+// goWorkerEnv makes the test binary run the Go worker of workerPrograms.
+const goWorkerEnv = "GO_WORKER"
+
+func runGoWorker() {
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	context.AfterFunc(ctx, stop)
+	c, err := client.New(client.Config{Servers: []string{os.Getenv("SKEIN_URL")}, Logger: slog.Default()})
+	if err != nil {
+		log.Fatal(err)
+	}
+	cfg := client.WorkConfig{Queue: os.Getenv("QUEUE"), Topic: os.Getenv("QUEUE")}
+	cfg.Concurrency, _ = strconv.Atoi(os.Getenv("CONCURRENCY"))
+	cfg.JobTimeout, _ = time.ParseDuration(os.Getenv("JOB_TIMEOUT") + "s")
+	cfg.StopTimeout, _ = time.ParseDuration(os.Getenv("STOP_TIMEOUT") + "s")
+	if err := c.Work(ctx, cfg, handleInGo); !errors.Is(err, context.Canceled) {
+		log.Fatal(err)
+	}
+}
+
+func handleInGo(ctx context.Context, job *client.Job) error {
+	isOpen := func() bool {
+		_, err := os.Stat(os.Getenv("GATE"))
+		return err == nil
+	}
+	fmt.Printf("start %s %s\n", job.Value, job.Receipt)
+	switch string(job.Value) {
+	case "slow":
+		time.Sleep(time.Second)
+	case "crash":
+		time.Sleep(200 * time.Millisecond)
+		os.Exit(137)
+	case "hang":
+		time.Sleep(time.Hour)
+	case "wait", "block":
+		for !isOpen() {
+			if ctx.Err() != nil {
+				fmt.Println("handler canceled")
+				return ctx.Err()
+			}
+			time.Sleep(50 * time.Millisecond)
+		}
+	case "postpone":
+		if !isOpen() {
+			return job.Postpone(ctx, client.NackOptions{Delay: 50 * time.Millisecond})
+		}
+	}
+	return nil
+}

@@ -1,0 +1,196 @@
+//go:build cluster
+
+package libraries
+
+import (
+	"fmt"
+	"net/http"
+	"os"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+
+	"github.com/skeinmq/skein/test/harness"
+)
+
+// scenarios run against every worker. The slowest are first.
+var scenarios = []struct {
+	name        string
+	needsLevel6 bool
+	run         func(*scene)
+}{
+	{"crash", true, crash},
+	{"hang", false, hang},
+	{"blocked runtime", false, blockedRuntime},
+	{"deleted queue", true, deletedQueue},
+	{"lost lease", false, lostLease},
+	{"proxy errors", false, proxyErrors},
+	{"stop", false, gracefulStop},
+	{"stop timeout", false, stopTimeout},
+	{"second signal", false, secondSignal},
+	{"postpone", true, postpone},
+	{"shared requests", true, sharedRequests},
+}
+
+func (p *project) testScenarios(t *testing.T) { p.runScenarios(t, "") }
+
+// runScenarios uses the broker under test, or the given one of release 0.4.0.
+func (p *project) runScenarios(t *testing.T, oldBroker string) {
+	b := harness.Start(t, harness.Options{Binary: oldBroker})
+	// The scenarios mostly wait, so t.Parallel would run too few at a time.
+	slots := make(chan struct{}, 15)
+	var running sync.WaitGroup
+	for _, scenario := range scenarios {
+		if scenario.needsLevel6 && oldBroker != "" {
+			continue
+		}
+		for name, program := range workerPrograms(t) {
+			slots <- struct{}{}
+			running.Go(func() {
+				defer func() { <-slots }()
+				t.Run(scenario.name+"/"+name, func(t *testing.T) { scenario.run(p.newScene(t, b, program)) })
+			})
+		}
+	}
+	running.Wait()
+}
+
+// A job that kills its worker is the only one to be dead-lettered.
+func crash(s *scene) {
+	s.create(`"lease":"3s","maxDeliveries":3`, "slow", "crash", "slow", "slow")
+	w := s.start("CONCURRENCY=4")
+	harness.Eventually(s, timeout, "all jobs are settled", func() bool {
+		select {
+		case <-w.Done():
+			w = s.start("CONCURRENCY=4")
+		default:
+		}
+		c := s.counts()
+		return c.Acked+c.Dead == 4
+	})
+	s.wantCounts(counts{Acked: 3, Dead: 1})
+}
+
+// A handler that ignores its timeout does not stop the queue.
+func hang(s *scene) {
+	s.create(`"retryDelay":"1h"`, "hang", "ok")
+	w := s.start("JOB_TIMEOUT=2")
+	s.awaitCounts(w, counts{Acked: 1, Delayed: 1})
+	s.wantReason("timed out after 2s")
+}
+
+// The worker keeps the queue's lease while a handler blocks its thread or event loop.
+func blockedRuntime(s *scene) {
+	s.create(`"lease":"4s","maxDeliveries":1`, "block")
+	w := s.start()
+	w.awaitOutput("start block")
+	first := s.entry().Due
+	w.Await("the first lease is over", func() bool { return s.entry().Due.Sub(first).Seconds() > 4 })
+	s.openGate()
+	s.awaitCounts(w, counts{Acked: 1})
+}
+
+func deletedQueue(s *scene) {
+	s.create(`"lease":"30s"`, "ok")
+	w := s.start()
+	s.awaitCounts(w, counts{Acked: 1})
+	s.call(http.StatusNoContent, "DELETE", "", "")
+	w.awaitOutput("waiting until it is back")
+	before := s.requests("receive")
+	w.Await("it asks again", func() bool { return s.requests("receive") > before+2 })
+	s.call(http.StatusNotFound, "GET", "", "")
+
+	s.create(`"from":"latest"`, "slow")
+	s.awaitCounts(w, counts{Acked: 1})
+	if n := strings.Count(w.Output(), "start ok"); n != 1 {
+		s.Errorf("the finished job ran %d times", n)
+	}
+}
+
+func lostLease(s *scene) {
+	s.create(`"lease":"4s"`, "wait")
+	w := s.start()
+	w.awaitOutput("start wait ")
+	_, rest, _ := strings.Cut(w.Output(), "start wait ")
+	s.call(http.StatusNoContent, "POST", "/nack?dead=true&receipt="+strings.Fields(rest)[0], "")
+	w.awaitOutput("handler canceled")
+	s.produce("ok")
+	s.awaitCounts(w, counts{Acked: 1, Dead: 1})
+}
+
+// Neither a result nor the worker is lost to responses that are not a broker's.
+func proxyErrors(s *scene) {
+	s.create(`"lease":"1h"`, "wait")
+	w := s.start("CONCURRENCY=2")
+	w.awaitOutput("start wait")
+	for _, status := range []int32{404, 403, 502, 200} {
+		s.proxyStatus.Store(status)
+		receives := s.requests("receive")
+		acks := s.requests("ack")
+		s.openGate()
+		w.Await(fmt.Sprint("it gets status ", status), func() bool {
+			return s.requests("receive") > receives && s.requests("ack") > acks
+		})
+	}
+	s.proxyStatus.Store(0)
+	s.produce("ok")
+	s.awaitCounts(w, counts{Acked: 2})
+}
+
+// Ctrl-C, which signals the whole process group, lets the running job finish.
+func gracefulStop(s *scene) {
+	s.create(`"lease":"4s"`, "wait", "ok")
+	w := s.start()
+	w.awaitOutput("start wait")
+	w.signalGroup(s.T, syscall.SIGINT)
+	before := s.requests("extend")
+	w.Await("it still extends the lease", func() bool { return s.requests("extend") > before+1 })
+	s.openGate()
+	w.wantSuccess(s.T)
+	s.wantCounts(counts{Acked: 1, Backlog: 1})
+}
+
+func stopTimeout(s *scene) {
+	s.create(`"retryDelay":"1h"`, "wait")
+	w := s.start("STOP_TIMEOUT=0.2")
+	w.awaitOutput("start wait")
+	w.stop(s.T, syscall.SIGTERM)
+	s.wantCounts(counts{Delayed: 1})
+	s.wantReason("the worker stopped")
+	s.awaitNoProcess()
+}
+
+func secondSignal(s *scene) {
+	s.create(`"lease":"1h"`, "hang")
+	w := s.start()
+	w.awaitOutput("start hang")
+	harness.Eventually(s, timeout, "the worker exits", func() bool {
+		return w.cmd.Process.Signal(syscall.SIGTERM) == os.ErrProcessDone
+	})
+	s.awaitNoProcess()
+	s.wantCounts(counts{Backlog: 1})
+}
+
+func postpone(s *scene) {
+	s.create(`"maxDeliveries":1`, "postpone")
+	w := s.start()
+	w.Await("the job is postponed twice", func() bool { return strings.Count(w.Output(), "start postpone") > 2 })
+	s.openGate()
+	s.awaitCounts(w, counts{Acked: 1})
+}
+
+// The receives of a busy worker carry its acks, and lease no job that must wait for a slot.
+func sharedRequests(s *scene) {
+	const jobs = 20
+	s.create(`"lease":"1h"`, strings.Fields(strings.Repeat("ok ", jobs)+"wait ok")...)
+	w := s.start()
+	w.awaitOutput("start wait")
+	s.wantCounts(counts{Acked: jobs, Backlog: 2})
+	if acks := s.requests("ack"); acks > jobs/2 {
+		s.Errorf("%d acks had a request of their own", acks)
+	}
+	s.call(http.StatusOK, "POST", "/receive?topic="+s.queue, "")
+	s.openGate()
+	s.awaitCounts(w, counts{Acked: jobs + 1, Backlog: 1})
+}

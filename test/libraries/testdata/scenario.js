@@ -1,0 +1,40 @@
+// The TypeScript worker. See workerPrograms.
+
+import { existsSync } from "node:fs";
+import { createServer } from "node:http";
+import { setTimeout as sleep } from "node:timers/promises";
+import { onExit } from "signal-exit";
+import { Client, Postpone } from "skeinmq";
+
+const { SKEIN_URL, QUEUE = "", GATE = "", CONCURRENCY, JOB_TIMEOUT, STOP_TIMEOUT, SERVE, SIGNAL_EXIT } = process.env;
+
+/** @type {import("skeinmq").Handler<string>} */
+async function handle(job, signal) {
+  if (SIGNAL_EXIT) onExit(() => {}); // as execa does for a child
+  signal.addEventListener("abort", () => console.log("handler canceled"));
+  console.log("start", job.value, job.receipt);
+  switch (job.value) {
+    case "slow":
+      return sleep(1000);
+    case "crash":
+      await sleep(200);
+      return process.exit(137);
+    case "hang":
+      return new Promise(() => {});
+    case "wait":
+      while (!existsSync(GATE)) await sleep(50, undefined, { signal });
+      return;
+    case "block":
+      while (!existsSync(GATE)) Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 50);
+      return;
+    case "postpone":
+      if (!existsSync(GATE)) throw new Postpone(50);
+  }
+}
+
+if (SERVE) createServer().listen(0, "127.0.0.1");
+await new Client(SKEIN_URL).work(QUEUE, QUEUE, handle, {
+  concurrency: Number(CONCURRENCY),
+  jobTimeoutMs: Number(JOB_TIMEOUT) * 1000,
+  stopTimeoutMs: Number(STOP_TIMEOUT) * 1000,
+});

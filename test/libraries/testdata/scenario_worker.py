@@ -1,0 +1,61 @@
+"""The Python workers. See workerPrograms."""
+
+import asyncio
+import os
+import signal
+import sys
+import time
+from typing import Any
+
+from skeinmq import AsyncClient, Client, Job, Postpone
+
+URL = os.environ["SKEIN_URL"]
+QUEUE = os.environ["QUEUE"]
+GATE = os.environ["GATE"]
+OPTIONS: dict[str, Any] = {
+    "concurrency": int(os.environ["CONCURRENCY"]),
+    "job_timeout": float(os.environ["JOB_TIMEOUT"]),
+    "stop_timeout": float(os.environ["STOP_TIMEOUT"]),
+}
+SECONDS = {"slow": 1, "crash": 0.2, "hang": 3600}
+
+
+def say(line: str) -> None:
+    os.write(1, f"{line}\n".encode())  # one write, so that the lines of threads do not mix
+
+
+def finish(job: Job) -> None:
+    if job.value == "crash":
+        os._exit(137)
+    if job.value == "postpone" and not os.path.exists(GATE):
+        raise Postpone(0.05)
+    while job.value in ("wait", "block") and not os.path.exists(GATE):
+        if job.lease_lost:
+            say("handler canceled")
+            raise RuntimeError("canceled")
+        time.sleep(0.05)
+
+
+def handle(job: Job) -> None:
+    say(f"start {job.value} {job.receipt}")
+    time.sleep(SECONDS.get(job.value, 0))
+    finish(job)
+
+
+async def handle_async(job: Job) -> None:
+    say(f"start {job.value} {job.receipt}")
+    await asyncio.sleep(SECONDS.get(job.value, 0))
+    while job.value == "wait" and not os.path.exists(GATE) and not job.lease_lost:
+        await asyncio.sleep(0.05)
+    finish(job)
+
+
+if __name__ == "__main__":
+    if os.environ.get("ASYNC"):
+        asyncio.run(AsyncClient(URL).work(QUEUE, QUEUE, handle_async, **OPTIONS))
+    elif os.environ.get("EXIT_AT_SIGTERM"):
+        signal.signal(signal.SIGTERM, lambda *_: sys.exit())
+        Client(URL).work(QUEUE, QUEUE, handle, **OPTIONS)
+        signal.pause()  # if the host's handler is ignored
+    else:
+        Client(URL).work(QUEUE, QUEUE, handle, **OPTIONS)
