@@ -6,13 +6,13 @@ cd "$(dirname "$0")/../.."
 # The checks run on a copy, so that imports resolve without packages in the source tree.
 work="$(mktemp -d)"
 trap 'rm -rf "$work"' EXIT
-git ls-files -z --cached --others --exclude-standard clients examples test/ecosystem test/kafkaclients test/libraries test/nemesis test/schemas test/webhooks |
+git ls-files -z --cached --others --exclude-standard clients examples test/bench test/ecosystem test/kafkaclients test/libraries test/nemesis test/schemas test/webhooks |
   xargs -0 cp --parents -t "$work"
 cp test/lint/* "$work"
 
 (
   cd "$work"
-  python3 -m pip install --quiet --no-compile --target .python -r requirements.txt -r examples/python/requirements.txt -r test/webhooks/testdata/requirements.txt ./clients/python
+  python3 -m pip install --quiet --no-compile --target .python -r requirements.txt -r examples/python/requirements.txt -r test/bench/jobrate/loads/requirements.txt -r test/webhooks/testdata/requirements.txt ./clients/python
   .python/bin/ruff check clients examples test
   .python/bin/ruff format --diff clients/python/src examples/python test
   PYTHONPATH=.python python3 -m mypy clients/python/src
@@ -22,7 +22,7 @@ cp test/lint/* "$work"
     npm install --prefix "$dir" --loglevel=error --ignore-scripts --no-audit --no-fund
   done
   ln -s ../examples/javascript/node_modules test/node_modules
-  node_modules/.bin/tsc -p clients/typescript
+  npm run --prefix clients/typescript build
   ln -s ../clients/typescript node_modules/skeinmq
   npm run lint
 )
