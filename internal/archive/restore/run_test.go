@@ -15,6 +15,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 
 	"github.com/skeinmq/skein/client"
@@ -25,6 +26,7 @@ import (
 	"github.com/skeinmq/skein/internal/archive/restore"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/manifest"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/node/nodetest"
 	"github.com/skeinmq/skein/internal/producing/importing"
 )
@@ -308,5 +310,63 @@ func TestRestoreNeedsCredentials(t *testing.T) {
 	must(t, plan(t, s.store, admin, restore.Request{}).Do(t.Context()))
 	if acls, _, err := admin.ACLs(t.Context()); err != nil || len(acls) != 1 {
 		t.Errorf("ACLs %v, %v", acls, err)
+	}
+}
+
+func TestA17FailedPartKeepsNoOtherTopicClosed(t *testing.T) {
+	t.Parallel()
+	for _, failing := range []string{`"name":"a"`, "/topics/a/partitions/", `"name":"of-a"`, "/topics/a/finish"} {
+		s, b := newSource(t), nodetest.Start(t).Proxy()
+		for i, name := range []string{"a", "b"} {
+			s.addTopic(rand.New(rand.NewPCG(1, 1)), name, 1, 1)
+			s.doc.Groups = append(s.doc.Groups, manifest.Group{Name: "of-" + name, Offsets: []manifest.Offset{{Topic: name, Offset: s.logs[i].End}}})
+		}
+		s.cut()
+		b.Inject(func(w http.ResponseWriter, r *http.Request) bool {
+			body, _ := io.ReadAll(r.Body)
+			r.Body = io.NopCloser(bytes.NewReader(body))
+			fails := strings.Contains(r.URL.Path+string(body), failing)
+			if fails {
+				nodetest.Reject(w, http.StatusRequestEntityTooLarge, "injected")
+			}
+			return fails
+		})
+		err := plan(t, s.store, connect(t, b.URL, apiclient.Credentials{}), restore.Request{}).Do(t.Context())
+		if open := s.checkOpenTopics(b.Broker); open != 1 || !strings.Contains(fmt.Sprint(err), "injected") {
+			t.Errorf("a failure at %s left %d topics open, with the error %v", failing, open, err)
+		}
+	}
+}
+
+// Release 0.4.0 kept every reason whole, so that a ledger could exceed the limit of a peer call.
+func TestLargeLedgerIsRestoredInPages(t *testing.T) {
+	t.Parallel()
+	const retries = 2500
+	s, b := newSource(t), nodetest.Start(t).Proxy()
+	s.addTopic(rand.New(rand.NewPCG(1, 1)), "a", 1, 1)
+	first := s.logs[0].Start
+	var runs []string
+	for i := range topology.Offset(retries) {
+		runs = append(runs, fmt.Sprintf(`{"offset":%d,"state":3,"deliveries":1,"due":9000000000000,"reason":"%01000d"}`, first+i, i))
+	}
+	ledger := fmt.Appendf(nil, `{"next":%d,"runs":[%s]}`, first+retries, strings.Join(runs, ","))
+	queue := &topology.Queue{Name: "q", QueueSettings: topology.DefaultQueueSettings("q", false)}
+	s.doc.Groups = []manifest.Group{{Name: "q", Queue: queue, Offsets: []manifest.Offset{{Topic: "a", Offset: first, Ledger: ledger}}}}
+	s.cut()
+	var pages atomic.Int32
+	b.Inject(func(w http.ResponseWriter, r *http.Request) bool {
+		isPage := strings.HasSuffix(r.URL.Path, "/metadata") && r.ContentLength > 1<<20
+		if !isPage || pages.Add(1) != 2 {
+			return false
+		}
+		_, _ = io.Copy(io.Discard, r.Body)
+		fmt.Fprint(w, "{}") // as if a former leader had taken it
+		return true
+	})
+	must(t, plan(t, s.store, connect(t, b.URL, apiclient.Credentials{}), restore.Request{}).Do(t.Context()))
+	var status topology.QueueStatus
+	b.Do("GET /v1/queues/q", "", &status)
+	if status.Retrying != retries || pages.Load() < 4 {
+		t.Errorf("after %d full pages the counts are %+v", pages.Load(), status.QueueCounts)
 	}
 }

@@ -1,0 +1,158 @@
+//go:build cluster && linux
+
+package jobs
+
+import (
+	"crypto/rand"
+	"net/http"
+	"os"
+	"strconv"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/test/harness"
+)
+
+const keepsJobs = `"retainUnsettled":true,"retentionMs":2000`
+
+// awaitRetention returns once every leader has applied retention to records younger than all earlier ones.
+func (c *cluster) awaitRetention() {
+	witness := uuid.NewString()
+	c.createTopic(witness, 3, `"retentionMs":2000`)
+	for p := range 3 {
+		c.produce(witness, p, 1, plainJob)
+	}
+	c.awaitEmpty(witness)
+}
+
+func (c *cluster) awaitEmpty(topic string) {
+	c.t.Helper()
+	harness.Eventually(c.t, patience, "retention to empty "+topic, func() bool { return c.stored(topic) == 0 })
+}
+
+func TestUnsettledJobsOutlastRetention(t *testing.T) {
+	onOneAndThree(t, func(t *testing.T, size int) {
+		const n = 100
+		c := start(t, size, withArchive(t, map[string]string{"SKEIN_IDEMPOTENCY_WINDOW": "1s"}))
+		c.createTopic("unread", 1, keepsJobs)
+		c.createTopic("grown", 1, keepsJobs)
+		c.createTopic("tiered", 1, keepsJobs+`,"remoteStorage":true,"localRetentionMs":1000`)
+		fast := c.createQueue("fast", "grown")
+		paused := c.createQueue("paused", "grown", `"paused":true`)
+		tiered := c.createQueue("tiered", "tiered")
+		c.call("PATCH /v1/topics/grown", `{"partitions":2}`, nil)
+		c.produce("grown", 1, n, plainJob)
+		for _, topic := range []string{"unread", "grown", "tiered"} {
+			c.produce(topic, 0, n, plainJob)
+		}
+		fast.work(2*n, "ack")
+		c.failOver("grown")
+		c.awaitRetention()
+		harness.Eventually(t, patience, "the paused queue to hold retention back", func() bool {
+			return paused.status().Partitions[1].Retaining
+		})
+		harness.Eventually(t, patience, "the tiered jobs to leave the disks", func() bool {
+			var topic struct{ Logs []struct{ LocalStart int } }
+			c.call("GET /v1/topics/tiered", "", &topic)
+			return topic.Logs[0].LocalStart == n
+		})
+
+		paused.setPaused(false)
+		jobs := map[queue]int{paused: 2 * n, tiered: n, c.createQueue("late", "unread"): n}
+		for q, count := range jobs {
+			q.awaitCounts(counts{backlog: count})
+			q.work(count, "ack")
+		}
+		for q, count := range jobs {
+			c.awaitEmpty(q.topic)
+			q.awaitCounts(counts{acked: count})
+		}
+	})
+}
+
+// produceLarge writes an incompressible job.
+func (q queue) produceLarge() harness.Response {
+	value := make([]byte, 256<<10)
+	rand.Read(value)
+	return q.do("POST /v1/topic/"+q.topic+"/messages?partition=0", string(value),
+		"Content-Type", "application/octet-stream", "Idempotency-Key", uuid.NewString())
+}
+
+// fill produces until that is rejected for a reason, and returns the number of jobs.
+func (q queue) fill(reason string) (n int) {
+	for ; ; n++ {
+		r := q.produceLarge()
+		if r.Status == http.StatusInsufficientStorage && r.Header.Get("Skein-Reason") == reason {
+			return n
+		}
+		if r.Status != http.StatusOK {
+			q.t.Fatalf("job %d: status %d, want 507 with the reason %s: %s", n, r.Status, reason, r.Body)
+		}
+	}
+}
+
+// drain finishes n jobs, after which writes must resume.
+func (q queue) drain(n int) {
+	q.work(n, "ack")
+	q.awaitCounts(counts{acked: n})
+	harness.Eventually(q.t, patience, "writes to resume", func() bool { return q.produceLarge().Status == http.StatusOK })
+}
+
+func TestWorkersDrainAFullBacklogAndAFullDisk(t *testing.T) {
+	onOneAndThree(t, func(t *testing.T, size int) {
+		env := map[string]string{"SKEIN_RESERVE_BYTES": "16MiB"}
+		c := &cluster{Cluster: harness.StartCluster(t, harness.ClusterOptions{Size: size, Stopped: true, Env: env}), t: t}
+		for _, dir := range c.Dirs[:size] {
+			c.must(os.MkdirAll(dir, 0o755))
+			c.must(syscall.Mount("tmpfs", dir, "tmpfs", 0, "size=160m"))
+			t.Cleanup(func() { _ = syscall.Unmount(dir, syscall.MNT_DETACH) })
+		}
+		c.StartAll(t)
+		c.WaitServing(t, patience)
+
+		c.createTopic("bounded", 1, keepsJobs+`,"retentionBytes":"1MiB"`)
+		n := queue{c, "", "bounded"}.fill("backlog-full")
+		for range size { // through each broker
+			if r := c.do("POST /v1/transactions", `{"topic":"bounded","value":1}`); r.Header.Get("Skein-Reason") != "backlog-full" {
+				t.Errorf("a transaction got status %d: %s", r.Status, r.Body)
+			}
+		}
+		bounded := c.createQueue("bounded", "bounded")
+		harness.Eventually(t, patience, "the queue's backlog to be full", func() bool {
+			accepted := bounded.produceLarge().Status == http.StatusOK // until the leader has read the floor
+			if accepted {
+				n++
+			}
+			return !accepted
+		})
+		bounded.drain(n)
+
+		c.createTopic("unbounded", 1, keepsJobs)
+		q := c.createQueue("unbounded", "unbounded")
+		n = q.fill("disk-full")
+		harness.Eventually(t, patience, "the queue to hold retention back", func() bool { return q.status().Partitions[0].Retaining })
+		q.drain(n)
+	})
+}
+
+func TestCompactedJobsAreLost(t *testing.T) {
+	t.Parallel()
+	c := start(t, 1, nil)
+	c.createTopic("latest", 1, `"segmentMs":1000`)
+	c.produce("latest", 0, 1000, func(i int) record { return record{Key: strconv.Itoa(i % 10), Value: "job"} })
+	queues := []queue{c.createQueue("plain", "latest"), c.createQueue("ordered", "latest", `"ordering":"key"`)}
+	for _, q := range queues {
+		q.settle("ack", q.receive(20, 5*time.Second)[:10]...)
+		q.awaitStatus(patience, func(s topology.QueueStatus) bool { return !s.Estimated })
+	}
+	c.call("PATCH /v1/topics/latest", `{"config":{"cleanupPolicy":"compact"}}`, nil)
+	for _, q := range queues {
+		harness.Eventually(t, patience, "a loss without a worker", func() bool { return q.status().Lost > 900 })
+		held := int(q.status().Leased)
+		q.work(10, "ack")
+		q.awaitCounts(counts{backlog: held, leased: held, acked: 20, lost: 980 - held})
+	}
+}
