@@ -84,7 +84,7 @@ func (c *cluster) call(request, body string, out any, header ...string) {
 		c.t.Fatalf("%s %.200s: status %d: %s", request, body, r.Status, r.Body)
 	}
 	if out != nil && len(r.Body) > 0 {
-		c.must(json.Unmarshal(r.Body, out))
+		c.must(json.Unmarshal([]byte(r.Body), out))
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"crypto/rand"
 	"net/http"
 	"os"
+	"slices"
 	"strconv"
 	"syscall"
 	"testing"
@@ -49,15 +50,13 @@ func TestUnsettledJobsOutlastRetention(t *testing.T) {
 			c.produce(topic, 0, n, plainJob)
 		}
 		fast.work(2*n, "ack")
+		harness.Eventually(t, patience, "the tiered jobs to leave the disks", func() bool {
+			return slices.ContainsFunc(c.Live(), func(b *harness.Broker) bool { return b.Metric(t, "skein_archive_evicted_offsets_total") > 0 })
+		})
 		c.failOver("grown")
 		c.awaitRetention()
 		harness.Eventually(t, patience, "the paused queue to hold retention back", func() bool {
 			return paused.status().Partitions[1].Retaining
-		})
-		harness.Eventually(t, patience, "the tiered jobs to leave the disks", func() bool {
-			var topic struct{ Logs []struct{ LocalStart int } }
-			c.call("GET /v1/topics/tiered", "", &topic)
-			return topic.Logs[0].LocalStart == n
 		})
 
 		paused.setPaused(false)

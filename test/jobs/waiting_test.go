@@ -140,7 +140,7 @@ func TestFullQueueStallsAlone(t *testing.T) {
 		t.Errorf("the full queue has %+v", s.Partitions)
 	}
 	harness.Eventually(t, patience, "a stall that names the limit", func() bool {
-		verdict := string(c.do("GET /v1/groups/full/lag", "").Body)
+		verdict := c.do("GET /v1/groups/full/lag", "").Body
 		return strings.Contains(verdict, "STALL") && strings.Contains(verdict, "the limit queue-memory")
 	})
 	fill("other", 2000).work(100, "ack")

@@ -25,6 +25,7 @@ var scenarios = map[string]func(*queue){
 	"no stall": noStall, "due times": dueTimes, "Work": work, "Work loses a lease": workLosesLease, "Work stops": workStops,
 	"Work extends": workExtends, "Work waits for its topic": workWaitsForTopic, "exact bytes": exactBytes,
 	"Kafka transactions": kafkaTransactions, "Kafka delay": kafkaDelay, "deleted records": deletedRecords,
+	"delay headers": delayHeaders, "counts without a worker": countsWithoutAWorker, "redelivery markers": redeliveryMarkers,
 }
 
 func TestQueues(t *testing.T) {
