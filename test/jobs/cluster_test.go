@@ -131,13 +131,13 @@ func (c *cluster) produce(topic string, partition, n int, recordAt func(i int) r
 }
 
 // failOver kills the leader of a topic's first partition. It restarts a single broker.
-func (c *cluster) failOver(topic string) (killed int) {
-	killed = c.Live()[0].Topic(c.t, topic).Logs[0].Leader
-	c.Kill(killed)
+func (c *cluster) failOver(topic string) {
+	leader := c.Live()[0].Topic(c.t, topic).Logs[0].Leader
+	c.Kill(leader)
 	if len(c.Hosts) == 1 {
-		c.Start(c.t, killed)
+		c.Start(c.t, leader)
+		c.WaitServing(c.t, patience)
 	}
-	return killed
 }
 
 // queue is a queue on one topic.

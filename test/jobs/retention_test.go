@@ -106,7 +106,7 @@ func TestWorkersDrainAFullBacklogAndAFullDisk(t *testing.T) {
 		c := &cluster{Cluster: harness.StartCluster(t, harness.ClusterOptions{Size: size, Stopped: true, Env: env}), t: t}
 		for _, dir := range c.Dirs[:size] {
 			c.must(os.MkdirAll(dir, 0o755))
-			c.must(syscall.Mount("tmpfs", dir, "tmpfs", 0, "size=160m"))
+			c.must(syscall.Mount("tmpfs", dir, "tmpfs", 0, "size=96m"))
 			t.Cleanup(func() { _ = syscall.Unmount(dir, syscall.MNT_DETACH) })
 		}
 		c.StartAll(t)
@@ -139,7 +139,7 @@ func TestWorkersDrainAFullBacklogAndAFullDisk(t *testing.T) {
 
 func TestCompactedJobsAreLost(t *testing.T) {
 	t.Parallel()
-	c := start(t, 1, nil)
+	c := start(t, 1, map[string]string{"SKEIN_IDEMPOTENCY_WINDOW": "1s"}) // compaction waits for it
 	c.createTopic("latest", 1, `"segmentMs":1000`)
 	c.produce("latest", 0, 1000, func(i int) record { return record{Key: strconv.Itoa(i % 10), Value: "job"} })
 	queues := []queue{c.createQueue("plain", "latest"), c.createQueue("ordered", "latest", `"ordering":"key"`)}

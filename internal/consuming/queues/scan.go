@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"hash/fnv"
 	"slices"
+	"sort"
 	"strings"
 	"time"
 
@@ -103,7 +104,7 @@ func (c *cursor) page(ctx context.Context, d *ledger.Definition, from, end topol
 	for c.readBytes = readSize(size); size > 0 && p.To < end; {
 		sp, err := c.spanAt(ctx, p.To)
 		if err == nil && plain && sp.Header.Records > 0 && !sp.Header.Sparse() && !c.mayHoldMarkers(sp.Header) {
-			for since := min(sp.Header.AppendTime(), now); size > 0 && p.To < sp.to; p.To, size = p.To+1, size-1 {
+			for since := min(sp.Header.AppendTime(), now); size > 0 && p.To < min(sp.to, end); p.To, size = p.To+1, size-1 {
 				p.Records = append(p.Records, ledger.Seen{Offset: p.To, Since: since})
 			}
 			continue
@@ -118,7 +119,9 @@ func (c *cursor) page(ctx context.Context, d *ledger.Definition, from, end topol
 			break
 		}
 		first := p.To
-		if p.To = sp.to; len(records) > size {
+		p.To = min(sp.to, end)
+		records = records[:sort.Search(len(records), func(i int) bool { return records[i].Offset >= end })]
+		if len(records) > size {
 			p.To, records = records[size].Offset, records[:size]
 		}
 		if sp.lost || c.isCompacted(sp) {

@@ -166,6 +166,7 @@ func (q *Queue) Reexamine(p *Page) {
 		return
 	}
 	to, remember, full := min(p.To, q.next), q.hasSpareMemory(), map[*entry]bool{}
+	lost := q.totals.Lost
 	searches := func(e *entry) bool { return len(e.successors) < int(e.Behind) && p.From <= e.known && !full[e] }
 	for _, r := range p.Records {
 		if e := q.keys[r.Key]; e != nil && searches(e) && e.known <= r.Offset && r.Offset < to {
@@ -193,6 +194,9 @@ func (q *Queue) Reexamine(p *Page) {
 		}
 	}
 	q.rescanNewest = !q.rescanNewest
+	if q.totals.Lost > lost {
+		q.flush()
+	}
 	q.publish()
 }
 
