@@ -3839,7 +3839,7 @@ components:
       schema: { type: integer, minimum: 1 }
     Reason:
       description: Machine-readable cause.
-      schema: { type: string, enum: [busy, unavailable, shutting-down, withdrawn, disk-full] }
+      schema: { type: string, enum: [busy, unavailable, shutting-down, withdrawn, disk-full, backlog-full] }
     Assignment:
       description: A hash of the consumer's partitions as this broker knows them. It changes on a rebalance and when a topic is re-created.
       schema: { type: string }
@@ -4416,6 +4416,9 @@ components:
           format: int64
           minimum: 0
           description: Minimum age of a record before it is compacted.
+        retainUnsettled:
+          type: boolean
+          description: Whether retention keeps each record until every queue has settled it. `retentionBytes` then limits the backlog. Needs feature level 6, and excludes compaction.
         remoteStorage:
           type: boolean
           description: Whether archived records may leave the brokers' disks. Needs `archive-url`, and excludes compaction. Defaults to true if a local retention is set.
@@ -4452,6 +4455,7 @@ components:
         deleteRetentionMs: { type: [integer, string, "null"], format: int64, minimum: 0 }
         minCompactionLagMs: { type: [integer, string, "null"], format: int64, minimum: 0 }
         timestampType: { type: [string, "null"] }
+        retainUnsettled: { type: [boolean, string, "null"] }
         remoteStorage: { type: [boolean, string, "null"] }
         localRetentionMs: { type: [integer, string, "null"], format: int64, minimum: -1 }
         localRetentionBytes: { type: [integer, string, "null"], format: int64, minimum: -1 }
@@ -4832,7 +4836,10 @@ components:
       type: object
       required: [backlog, leased, delayed, retrying, oldestSeconds, acked, dead, lost]
       properties:
-        backlog: { type: integer, format: int64, description: "Records that are ready, leased or not yet examined." }
+        backlog: { type: integer, format: int64, description: Records that are due or leased. }
+        runnable: { type: integer, format: int64, description: "The part of the backlog that workers hold, or could hold now. It omits records that wait for their key, the end of a pause or a limit." }
+        estimated: { type: boolean, description: "Some records have not been read yet, and count as due." }
+        retentionUsed: { type: number, description: The share of `retentionMs` or `retentionBytes` that the oldest unsettled record has used. Absent with `retainUnsettled`. }
         leased: { type: integer, format: int64 }
         delayed: { type: integer, format: int64, description: Records that wait for their delay or a retry. }
         retrying: { type: integer, format: int64, description: Unsettled records whose last delivery failed. }
@@ -4840,6 +4847,7 @@ components:
         acked: { type: integer, format: int64, description: "The total since the queue was created, like `dead` and `lost`." }
         dead: { type: integer, format: int64 }
         lost: { type: integer, format: int64, description: Records that were deleted from the topic before they were settled. }
+        lostAt: { $ref: "#/components/schemas/Time", description: When `lost` last grew. }
         stuckDeadLetters: { type: integer, description: Dead letters that could not be written yet. }
         deadLetterError: { type: string }
         pushError: { type: string, description: The last failure of the queue's webhook. A change of leader clears it. }
@@ -4856,6 +4864,7 @@ components:
             start: { type: integer, format: int64, description: "The lowest unsettled offset, or `end`." }
             end: { $ref: "#/components/schemas/Offset" }
             limit: { type: string, description: "The limit that stops deliveries: `maxLeased`, `entries` or `queue-memory`." }
+            retaining: { type: boolean, description: Retention is waiting for the record at `start`. }
             lastReceive: { $ref: "#/components/schemas/Time" }
     QueueStatus:
       allOf:

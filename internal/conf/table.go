@@ -222,7 +222,8 @@ var table = slices.Concat(
 		number("max-group-offsets", "250000", 100, 1_000_000_000, "Maximum committed offsets of HTTP consumer groups, on the partitions that one broker leads. "+
 			"At the limit, existing groups keep working; new groups and topics of groups are rejected with 429.", func(s *Settings) *int { return &s.MaxGroupOffsets }),
 		number("max-retries", "1000", 1, 10_000, "Maximum nacked records awaiting redelivery, per group and partition. Further nacks are rejected with 429.", func(s *Settings) *int { return &s.MaxRetries }),
-		size("queue-memory", "64MiB", 1<<20, 1<<40, "Memory for queues and their unsettled records, about 200 bytes each. "+
+		size("queue-memory", "64MiB", 1<<20, 1<<40, "Memory for queues and their jobs in progress, about 200 bytes each. "+
+			"Delayed and retrying jobs may use as much again, and so may the counting of backlogs. "+
 			"At the limit, queues stop reading ahead, and new ones are rejected with 429.", func(s *Settings) *int64 { return &s.QueueMemory }),
 		choice("poll-compression", "none", []string{"none", "zstd"}, "Compression of binary poll responses.",
 			func(s *Settings, word string) { s.PollCompression = word }),

@@ -135,7 +135,7 @@ func TestErrorsKeepTheirIdentity(t *testing.T) {
 			t.Errorf("%v came as %v", fail, err)
 		}
 		for _, other := range sentinels {
-			if other.err != s.err && errors.Is(err, other.err) {
+			if !errors.Is(s.err, other.err) && errors.Is(err, other.err) {
 				t.Errorf("%v came as %v", s.err, other.err)
 			}
 		}

@@ -276,6 +276,8 @@ var faults = []fault{
 	{"Q5", "internal/consuming/queues/ledger/leases.go", "e.State == ready && atRisk", "false && atRisk", "TestQ5MembersThatCloseTogetherKillNothing"},
 	{"Q8", "internal/consuming/queues/ledger/ledger.go", "skips := d.Skip > q.Skip", "skips := false", "TestQ8ForwardSeekKeepsLaterState"},
 	{"Q8", "internal/consuming/queues/ledger/scan.go", "if q.isSkipped(next) {", "if false {", "TestQ8ForwardSeekKeepsKeyOrder"},
+	{"Q10", "internal/consuming/queues/ledger/retention.go", "min(allowed, q.storedFloor)", "min(allowed, floor)", "TestQ10RetentionWaitsForStoredSettlementsOfAllQueues"},
+	{"Q11", "internal/consuming/queues/ledger/ledger.go", "m.cfg.Level() >= topology.Level6", "true", "TestQ11NothingIsParkedBelowLevel6"},
 	{"Q9", "internal/consuming/queues/ledger/leases.go", "e.Lease = 0 //", "e.Due = 0 //", "TestQ9HoldsOutlastLeasesAndVoidTheirReceipts"},
 	{"K1", "internal/replication/statelog/shard.go", "generation, err := s.cfg.Cluster.Serve(", "generation, err := s.cfg.Cluster.Lead(", "TestK1ServesOnlyWithLeaseAndLog"},
 	{"K1", "internal/replication/statelog/shard.go", "AppendIn(ctx, generation,", "AppendIn(ctx, 0,", "TestK1RepeatsWritesInItsGeneration"},

@@ -53,6 +53,9 @@ func TestFixtures(t *testing.T) {
 			if version >= 5 {
 				checkQueues(t, b)
 			}
+			if version >= 6 {
+				checkParkedJobs(t, b)
+			}
 			if version >= 2 {
 				wantBody(t, b, "/v1/groups/strict/config", `"countTimeouts":true`)
 				checkAccountsAreUnreadable(t, b, 404)
@@ -94,6 +97,9 @@ func writeFixture(t *testing.T, path string, version int) {
 	}
 	if version >= 5 {
 		writeQueues(t, b.Dir)
+	}
+	if version >= 6 {
+		writeParkedJobs(t, b.Dir)
 	}
 	if version >= 4 {
 		withKafka(t, b.Dir, writeCodecs)

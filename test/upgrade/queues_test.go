@@ -1,6 +1,7 @@
 package upgrade
 
 import (
+	"strings"
 	"testing"
 	"time"
 
@@ -45,4 +46,25 @@ func checkQueues(t *testing.T, b *harness.Broker) {
 		}
 		b.Must(t, 204, "POST", port, "/v1/queues/workers/ack?receipt="+want.Receipt, "")
 	}
+}
+
+// writeParkedJobs leaves expired records that a queue retains. Its ledger has parked entries, which the
+// forward seek stores, and then a change of settings that keeps them.
+func writeParkedJobs(t *testing.T, dir string) {
+	const job = `{"value":1,"headers":[["skein-deliver-at","2200-01-01T00:00:00Z"]]}` + "\n"
+	b := harness.Start(t, harness.Options{Dir: dir, Env: datasetEnv})
+	b.CreateTopic(t, "reminders", 1, `{"retentionMs":-1}`)
+	b.Must(t, 200, "POST", port, "/v1/topic/reminders/messages", strings.Repeat(job, 1301), "Content-Type", "application/vnd.skein.records+json")
+	b.Must(t, 200, "PATCH", port, "/v1/topics/reminders", `{"config":{"retentionMs":1000,"retainUnsettled":true}}`)
+	b.Must(t, 204, "POST", port, "/v1/queues/reminding/receive?topic=reminders", "")
+	b.Must(t, 200, "POST", port, "/v1/groups/reminding/seek", `{"topic":"reminders","partition":0,"to":"offset","offset":1,"force":true}`)
+	b.Must(t, 200, "PATCH", port, "/v1/queues/reminding", `{"maxDeliveries":8}`)
+	_, err := b.Stop(time.Minute)
+	mustAll(t, err)
+}
+
+func checkParkedJobs(t *testing.T, b *harness.Broker) {
+	wantBody(t, b, "/v1/topics/reminders", `"retainUnsettled":true`)
+	wantBody(t, b, "/v1/queues/reminding", `"delayed":1300`)
+	wantBody(t, b, "/v1/queues/reminding", `"maxDeliveries":8`)
 }

@@ -23,6 +23,12 @@ tests:
       - {series: 'skein_scrub_age_seconds{job="skein"}', values: 2000000x40}
       - {series: 'skein_scrub_enabled_seconds{job="skein"}', values: 3000000x40}
       - {series: 'skein_lag_status{job="skein",group="billing"}', values: 3x40}
+      - {series: 'skein_lag_retention_used_ratio{job="skein",group="late"}', values: 0.9x40}
+      - {series: 'skein_lag_retention_used_ratio{job="skein",group="prompt"}', values: 0.7x40}
+      - {series: 'skein_lag_last_loss_timestamp_seconds{job="skein",group="late"}', values: 0x10 600x29}
+      - {series: 'skein_lag_last_loss_timestamp_seconds{job="skein",group="prompt"}', values: 0x40}
+      - {series: 'skein_pool_used{job="skein",pool="queue_parked_bytes"}', values: 45x40}
+      - {series: 'skein_pool_limit{job="skein",pool="queue_parked_bytes"}', values: 100x40}
       - {series: 'skein_dead_letters_stuck{job="skein"}', values: 1x40}
       - {series: 'skein_partition_transaction_oldest_seconds{job="skein"}', values: 0+60x40}
       - {series: 'skein_http_transactions_oldest_pending_seconds{job="skein"}', values: 0+60x40}
@@ -59,6 +65,9 @@ tests:
           - {labels: '{alertname="SkeinRecordsLost"}', value: 1}
           - {labels: '{alertname="SkeinScrubOverdue"}', value: 1}
           - {labels: '{alertname="SkeinConsumerGroupFailing"}', value: 1}
+          - {labels: '{alertname="SkeinJobsExpiring"}', value: 1}
+          - {labels: '{alertname="SkeinJobsLost"}', value: 1}
+          - {labels: '{alertname="SkeinWaitingJobsNearLimit"}', value: 1}
           - {labels: '{alertname="SkeinDeadLettersGrowing"}', value: 2}
           - {labels: '{alertname="SkeinDeadLettersStuck"}', value: 1}
           - {labels: '{alertname="SkeinWebhookFailing"}', value: 1}

@@ -86,16 +86,20 @@ func (s *Service) progress(ctx context.Context, name string, visit func(*ledger.
 			if time.Now().After(deadline) || s.lookAhead(ctx, pt, t, d, bounds.Visible) {
 				s.continueLater(pt)
 			}
-			lastReceive, after := s.feeds.lastReceive(t.ID, d.Name), func() {}
-			failure = cmp.Or(failure, pt.with(ctx, d.Name, func(q *ledger.Queue) {
-				status := q.Status(bounds.Start, bounds.Visible, t.MarginsOf(p))
-				status.Topic, status.Partition, status.LastReceive = t.Name, p, lastReceive.UTC()
-				s.describeRetention(pt, t, &status)
-				if q.Push != "" && s.cfg.PushStatus != nil {
-					status.PushStatus = s.cfg.PushStatus(q.Queue, q.PushOwner, t.Name)
-				}
-				after = visit(q, status)
-			}))
+			var status topology.QueuePartition
+			err := pt.with(ctx, d.Name, func(q *ledger.Queue) { status = q.Status(bounds.Start, bounds.Visible, t.MarginsOf(p)) })
+			if err != nil {
+				failure = cmp.Or(failure, err)
+				continue
+			}
+			status.Topic, status.Partition = t.Name, p
+			status.LastReceive = s.feeds.lastReceive(t.ID, d.Name).UTC()
+			s.describeRetention(pt, t, &status) // it reads the disk, so it must not hold the ledger
+			if d.Push != "" && s.cfg.PushStatus != nil {
+				status.PushStatus = s.cfg.PushStatus(d.Queue, d.PushOwner, t.Name)
+			}
+			after := func() {}
+			failure = cmp.Or(failure, pt.with(ctx, d.Name, func(q *ledger.Queue) { after = visit(q, status) }))
 			after()
 		}
 	})

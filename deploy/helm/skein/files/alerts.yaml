@@ -141,6 +141,29 @@ groups:
           summary: Consumer group or queue {{ $labels.group }} has the lag status ERR.
           runbook_url: https://github.com/skeinmq/skein/blob/main/docs/troubleshooting.md#a-consumer-gets-no-records-or-too-few
 
+      - alert: SkeinJobsExpiring
+        expr: max without (instance, pod) (skein_lag_retention_used_ratio{job="skein"}) > 0.8
+        labels: {severity: warning}
+        annotations:
+          summary: Retention will soon delete unfinished jobs of the queue {{ $labels.group }}.
+          runbook_url: https://github.com/skeinmq/skein/blob/main/docs/troubleshooting.md#jobs-expire-or-are-lost
+
+      - alert: SkeinJobsLost
+        expr: time() - max without (instance, pod) (skein_lag_last_loss_timestamp_seconds{job="skein"} > 0) < 3600
+        labels: {severity: critical}
+        annotations:
+          summary: Jobs of the queue {{ $labels.group }} were deleted before they were finished.
+          runbook_url: https://github.com/skeinmq/skein/blob/main/docs/troubleshooting.md#jobs-expire-or-are-lost
+
+      # One queue may use half of this pool.
+      - alert: SkeinWaitingJobsNearLimit
+        expr: skein_pool_used{job="skein",pool="queue_parked_bytes"} / skein_pool_limit{job="skein"} > 0.4
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Delayed and retrying jobs use 80% of the memory that one queue may have; raise queue-memory.
+          runbook_url: https://github.com/skeinmq/skein/blob/main/docs/troubleshooting.md#a-queue-does-not-drain
+
       - alert: SkeinDeadLettersGrowing
         expr: >-
           max without (instance, pod) (skein_lag_recent_dead_letters{job="skein"})

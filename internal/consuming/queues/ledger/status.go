@@ -39,7 +39,7 @@ func (q *Queue) Status(start, end topology.Offset, margins topology.Margins) top
 		rest = q.countSurvey()
 	}
 	unread := margins.Count(max(q.survey.to, q.next, start), end)
-	s.Estimated = !surveyed || unread > 0 || q.parked.first() < start
+	s.Estimated = !surveyed || unread > 0 || min(q.next, q.parked.first()) < start
 	s.Backlog = entries.due + rest.due + unread
 	s.Delayed = entries.delayed + rest.delayed
 	s.Retrying = retrying

@@ -103,7 +103,7 @@ func (s Stretch) IsEmpty() bool { return s.From >= s.To || s.Room <= 0 }
 // PlanSurvey returns what Survey needs next of a log that ends at end.
 func (q *Queue) PlanSurvey(end topology.Offset) Stretch {
 	q.skipSurvey()
-	if q.survey.to < q.next {
+	if q.survey.to < min(q.next, end) { // a page lies on one side of next
 		end = q.next
 	}
 	return Stretch{Definition: q.Definition, From: q.survey.to, To: end, Room: q.surveyRoom()}
