@@ -37,6 +37,7 @@ type cursor struct {
 	owner     string          // that bytes are charged to
 	readBytes int             // of the next read
 	reads     []*cachedRead   // oldest first
+	cleaned   topology.Offset // how far the log was compacted before those reads
 	bytes     int64
 	used      bool // since the last expiry
 	closed    bool // it has left partition.cursors
@@ -75,9 +76,21 @@ func (s *Service) lockCursor(ctx context.Context, pt *partition, t *topology.Top
 		}
 		if !c.closed {
 			c.topic, c.used = t, true
+			c.dropCompacted()
 			return c, nil
 		}
 		<-c.lock
+	}
+}
+
+// dropCompacted keeps the cursor from delivering records that the queue's status already counts as lost.
+func (c *cursor) dropCompacted() {
+	if !c.topic.Config.Compacts() {
+		return
+	}
+	if cleaned := c.s.cfg.Compaction(c.pt.log).Cleaned; cleaned != c.cleaned {
+		c.cleaned = cleaned
+		c.clear()
 	}
 }
 
