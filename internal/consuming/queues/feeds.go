@@ -15,6 +15,12 @@ import (
 // feedLifetime is how long a feed outlasts its last request.
 const feedLifetime = 10 * time.Minute
 
+// A partition can keep its turn for maxTurn, or less if serving all would take longer than maxRound.
+const (
+	maxTurn  = 50 * time.Millisecond
+	maxRound = time.Second
+)
+
 // noLeader stands for the leader of a partition that has none.
 const noLeader topology.Ordinal = -1
 
@@ -41,6 +47,7 @@ type feed struct {
 	marks       []uint32 // by partition; 0 if it is idle or led elsewhere
 	sequence    uint32
 	turn        int                  // the partition after the last one that had records
+	turnedAt    time.Time            // when turn last changed
 	passedOver  []topology.Partition // longest waiting first
 	changed     chan struct{}        // closed at the next mark; nil if nobody waits
 	lastReceive time.Time
@@ -201,13 +208,18 @@ func (f *feed) advance() uint32 {
 }
 
 // marked records a request, and returns the marked partitions in the order in which it serves them.
-func (f *feed) marked() (list []topology.Partition) {
+// With stay, it starts at the partition that was served last, unless its turn is over.
+func (f *feed) marked(stay bool) (list []topology.Partition) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.lastReceive = time.Now()
+	first := f.turn
+	if stay && time.Since(f.turnedAt) < min(maxTurn, maxRound/time.Duration(len(f.marks))) {
+		first--
+	}
 	list = slices.Clone(f.passedOver)
 	for i := range f.marks {
-		p := topology.Partition((f.turn + i) % len(f.marks))
+		p := topology.Partition((first + i) % len(f.marks))
 		if f.marks[p] != 0 && !slices.Contains(f.passedOver, p) {
 			list = append(list, p)
 		}
@@ -247,8 +259,9 @@ func (f *feed) visited(p topology.Partition, mark uint32, lease time.Duration, i
 	f.lease = lease
 	if i := slices.Index(f.passedOver, p); i >= 0 {
 		f.passedOver = slices.Delete(f.passedOver, i, i+1) // this visit was out of turn
-	} else if !idle {
+	} else if !idle && f.turn != int(p)+1 {
 		f.turn = int(p) + 1
+		f.turnedAt = time.Now()
 	}
 	if idle && int(p) < len(f.marks) && f.marks[p] == mark {
 		f.marks[p] = 0

@@ -16,7 +16,8 @@ import (
 //     same time.
 //  2. The leader applies its acks in memory, which frees their keys and their places under maxLeased.
 //     Writing them now would start a commit that the leases just miss.
-//  3. It takes the leases. Their ledger records include the acks of the same partitions.
+//  3. It takes the leases. Their ledger records include the acks of the same partitions, so such
+//     receives stay at one partition for a moment.
 //  4. It settles the acks as usual, which writes the remaining ones.
 //  5. Unless that was a plain success, the receiver repeats the acks on their own. Repeating is harmless
 //     (Q2), waits for an election, and tells which leases are lost.

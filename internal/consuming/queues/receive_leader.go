@@ -50,7 +50,7 @@ func (s *Service) handleLease(ctx context.Context, r leaseRequest) (result lease
 	ctx = core.WithCaller(ctx, tk.caller)
 	s.stageAcks(ctx, t, &r)
 	routes, f := s.feeds.get(t, r.Queue)
-	for _, p := range f.marked() {
+	for _, p := range f.marked(len(r.Acks) > 0) {
 		l := &core.PartitionLease{Partition: p}
 		tk.from(ctx, t, f, l)
 		failure = cmp.Or(l.Err, failure)

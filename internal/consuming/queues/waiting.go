@@ -4,6 +4,7 @@ import (
 	"container/list"
 	"context"
 	"errors"
+	"math/rand/v2"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -31,7 +32,7 @@ const (
 	// recheckInterval applies to a partition that is blocked by something that marks no feed.
 	recheckInterval = 100 * time.Millisecond
 	// maxAwaitCalls limits the calls that this broker keeps at others.
-	maxAwaitCalls = 16384
+	maxAwaitCalls = 8192
 	// pollInterval applies to a line that may not keep a call.
 	pollInterval = 2 * time.Second
 )
@@ -136,6 +137,7 @@ func (s *Service) pump(ctx context.Context, key lineKey, l *line) {
 		began := time.Now()
 		n, err := s.awaitRecords(ctx, key, l.principal, want)
 		if call.Retryable(err) {
+			wait.Sleep(ctx, s.lines.retryDelay())
 			n = 1 // the receiver's own call reports the error
 		} else if err != nil {
 			n = want
@@ -161,6 +163,14 @@ func (s *Service) awaitRecords(ctx context.Context, key lineKey, principal strin
 		}
 	}
 	return s.await.At(ctx, key.leader, awaitRequest{key.queue, key.topicRef, want})
+}
+
+// retryDelay spreads the attempts of the lines over a millisecond each. All lines of a leader fail
+// together, and thousands of them would otherwise keep an overloaded broker from recovering.
+func (ls *lineSet) retryDelay() time.Duration {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	return rand.N(1 + min(time.Duration(len(ls.byKey))*time.Millisecond, awaitTime))
 }
 
 // wake wakes n receivers, waits for their attempts, and reports whether any got records.
@@ -200,7 +210,7 @@ func (s *Service) handleAwait(ctx context.Context, r awaitRequest) (ready int, _
 		}
 		routes, f := s.feeds.get(t, r.Queue)
 		marked, recheck := f.watch(), awaitTime
-		for _, p := range f.marked() {
+		for _, p := range f.marked(false) {
 			n, idle, err := s.probe(ctx, t, p, f, r.Queue, r.Want-ready)
 			switch ready += n; {
 			case ready >= r.Want:
