@@ -148,29 +148,47 @@ func TestWritesWhileTheDiskIsRefilled(t *testing.T) {
 // Another program takes every byte as soon as it is released. The database must not hand badger
 // space that is about to vanish.
 func TestReleasedSpaceIsTakenAtOnce(t *testing.T) {
+	// On such a disk, Close leaves badger running until the process ends, so a child process writes.
+	if dir := os.Getenv("LOCALDB_TAKEN"); dir != "" {
+		db := openDB(t, filepath.Join(dir, "db"))
+		keepFull(t, dir)
+		stored := untilFull(t, db, "key")
+		if err := db.Close(); err != nil {
+			t.Fatal(err)
+		}
+		fmt.Println("stored", stored)
+		os.Exit(0)
+	}
 	dir := mountSmall(t, 32)
-	db := openDB(t, filepath.Join(dir, "db"))
+	cmd := exec.Command(os.Args[0], "-test.run=^TestReleasedSpaceIsTakenAtOnce$")
+	cmd.Env = append(os.Environ(), "LOCALDB_TAKEN="+dir)
+	out, err := cmd.CombinedOutput()
+	if err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	var stored int
+	if _, err := fmt.Sscanf(string(out), "stored %d", &stored); err != nil {
+		t.Fatalf("the process said %q", out)
+	}
+	if err := os.Remove(filepath.Join(dir, "foreign")); err != nil {
+		t.Fatal(err)
+	}
+	checkStored(t, openDB(t, filepath.Join(dir, "db")), "key", stored)
+}
+
+// keepFull takes every free byte in dir until the process ends.
+func keepFull(t *testing.T, dir string) {
+	t.Helper()
 	foreign, err := os.OpenFile(fill(t, dir), os.O_WRONLY|os.O_APPEND, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
-	done := make(chan struct{})
 	go func() {
-		defer close(done)
-		for block := make([]byte, 64<<10); ; {
-			if _, err := foreign.Write(block); errors.Is(err, os.ErrClosed) {
-				return
-			}
+		block := make([]byte, 64<<10)
+		for {
+			_, _ = foreign.Write(block)
 		}
 	}()
-	stored := untilFull(t, db, "key")
-	mustClose(t, db)
-	_ = foreign.Close()
-	<-done
-	if err := os.Remove(foreign.Name()); err != nil {
-		t.Fatal(err)
-	}
-	checkStored(t, openDB(t, filepath.Join(dir, "db")), "key", stored)
 }
 
 // TestKilledOnFullDisk: a process that was killed on a full disk starts again on it: the ballast gives the space.
