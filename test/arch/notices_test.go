@@ -4,9 +4,12 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
+
+	"github.com/skeinmq/skein/internal/base/integration"
 )
 
 func TestNoticesCoverTheLinkedModules(t *testing.T) {
+	integration.Simulation(t)
 	t.Parallel()
 	var stderr strings.Builder
 	cmd := exec.CommandContext(t.Context(), "bash", "../../deploy/notices.sh")

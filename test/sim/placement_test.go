@@ -25,6 +25,7 @@ var placementRun = Config{Most: 7, Zones: 3, Upgrades: true, Partitions: []int{1
 
 // In this run a replica restarts while all other holders of a decision's log ends are decommissioned.
 func TestO10StoppedReplicaIsAwaited(t *testing.T) {
+	integration.Simulation(t)
 	t.Parallel()
 	if err := attemptSeed(216, placementRun); err != nil {
 		t.Fatal(err)
@@ -154,6 +155,7 @@ func TestR8MixedLevelsDoNotFight(t *testing.T) {
 // O13: after genesis, a failover and growth, an idle broker sends digests at a fixed rate and
 // replicates with a bounded number of peers.
 func TestIdleTrafficIsBounded(t *testing.T) {
+	integration.Simulation(t)
 	t.Parallel()
 	n := 8
 	if os.Getenv("SKEIN_SOAK") == "1" {

@@ -11,6 +11,7 @@ import (
 
 // O7: slow disks must not turn the many changes of a resize into competing attempts.
 func TestO7ScalingOnSlowDisks(t *testing.T) {
+	integration.Simulation(t)
 	t.Parallel()
 	script(t, 2, Config{Most: 5, Level: topology.Level3, Partitions: []int{12}, Window: 16 << 20, SegmentBytes: 1 << 20}, func(s *Sim) {
 		s.ready()

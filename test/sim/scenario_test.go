@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data/memfs"
@@ -188,6 +189,7 @@ func TestF5NothingIsWrittenInAGeneration(t *testing.T) {
 // F9, O2: a record is on the old leader alone when its generation is closed. It is copied first, so it outlives the disk of
 // the old leader.
 func TestF9WhatOnlyTheOldLeaderHoldsIsCopied(t *testing.T) {
+	integration.Simulation(t)
 	t.Parallel()
 	script(t, stories, Config{}, func(s *Sim) {
 		s.ready()
@@ -215,6 +217,7 @@ func TestF9WhatOnlyTheOldLeaderHoldsIsCopied(t *testing.T) {
 // F13, P2: a follower never hears how its generation ended, and gets a frame of the next one. It takes nothing before it
 // knows.
 func TestF13FrameOfAGenerationThatIsNotKnown(t *testing.T) {
+	integration.Simulation(t)
 	t.Parallel()
 	script(t, stories, Config{}, func(s *Sim) {
 		s.ready()
@@ -276,6 +279,7 @@ func TestF20ReturnWhileTheLeaderIsCutOff(t *testing.T) {
 // F20, P8: two goodbyes, one right after the other. The first leader hears nothing and has its lease for a while; the second
 // one stops at once, and the third still waits for the first.
 func TestF20TwoGoodbyes(t *testing.T) {
+	integration.Simulation(t)
 	t.Parallel()
 	script(t, stories, Config{}, func(s *Sim) {
 		s.ready()
@@ -350,6 +354,7 @@ func TestO8Failover(t *testing.T) {
 
 // O8: a goodbye waits for no timeout.
 func TestO8Goodbye(t *testing.T) {
+	integration.Simulation(t)
 	t.Parallel()
 	script(t, 3*stories, Config{}, func(s *Sim) {
 		s.ready()
