@@ -137,56 +137,89 @@ func TestRecover(t *testing.T) {
 	}
 }
 
+// The brokers that keep their disks in recoverOutdatedReplica.
+const bystander, survivor = 1, 2
+
 // O17: the last replica of a range was down while the other two chose a leader, and only a fourth
 // broker remembers that decision. The operator may send the command to either broker.
 func TestRecoverFromAnOutdatedReplica(t *testing.T) {
 	t.Parallel()
-	const bystander, survivor = 1, 2
 	for _, asked := range []int{bystander, survivor} {
 		t.Run(fmt.Sprint("broker", asked), func(t *testing.T) {
 			t.Parallel()
-			c := start(t, harness.ClusterOptions{Size: 4})
-			ledger := harness.NewLedger()
-			load := harness.StartSteady(c, ledger, harness.SteadyOptions{Topic: topic, Name: "old", Retry: true})
-			harness.Eventually(t, 30*time.Second, "records are stored", func() bool { return load.Acked() > 500 })
-			load.Stop(t)
-			c.WaitWhole(t, time.Minute)
-
-			c.Kill(survivor)
-			harness.Eventually(t, 30*time.Second, "the bystander learns of the failover", func() bool {
-				return !slices.ContainsFunc(rangesAt(t, c.Broker(bystander)), func(g harness.GenerationView) bool { return g.Leader == survivor })
-			})
-			c.Kill(0, 3)
-			c.Wipe(t, 0)
-			c.Wipe(t, 3)
-			c.Start(t, survivor)
-			var confirm []string
-			harness.Eventually(t, 30*time.Second, "the command names the two lost disks", func() bool {
-				shown, _ := command(t, c.Broker(asked), "cluster", "recover")
-				_, line, _ := strings.Cut(shown, "\n  broker ")
-				confirm = strings.Fields(line)
-				return strings.Count(line, "--lost") == 2
-			})
-			commandOutput(t, c.Broker(asked), append(confirm, "--yes")...)
-
-			c.Start(t, 0)
-			c.Start(t, 3)
-			c.WaitServing(t, time.Minute)
-			load = harness.StartSteady(c, ledger, harness.SteadyOptions{Topic: topic, Name: "new", Retry: true})
-			harness.Eventually(t, 30*time.Second, "writes resume", func() bool { return load.Acked() > 200 })
-			load.Stop(t)
-			c.WaitWhole(t, time.Minute)
-			checker := harness.NewChecker(ledger)
-			for p := range partitions {
-				records, _, _ := c.Broker(asked).ReadPartition(t, topic, p, 0)
-				for _, r := range records {
-					checker.Add(p, r.Offset, r.Value)
-				}
-			}
-			if report := checker.Report(); report.Bad() != "" {
-				t.Error(report.Bad())
-			}
-			commandOutput(t, c.Broker(asked), "cluster", "verify")
+			recoverOutdatedReplica(t, asked, 0)
 		})
 	}
+}
+
+// O17: the survivor has missed more decisions than the history normally keeps, or a response holds.
+func TestRecoverAfterManyMissedDecisions(t *testing.T) {
+	t.Parallel()
+	recoverOutdatedReplica(t, survivor, 74)
+}
+
+// foreignRange returns the bystander's view of a range that it does not replicate.
+func foreignRange(t *testing.T, c *harness.Cluster) harness.GenerationView {
+	t.Helper()
+	ranges := rangesAt(t, c.Broker(bystander))
+	i := slices.IndexFunc(ranges, func(g harness.GenerationView) bool {
+		return g.Leader != bystander && !slices.Contains(g.Followers, bystander)
+	})
+	if i < 0 {
+		t.Fatalf("the bystander replicates every range: %+v", ranges)
+	}
+	return ranges[i]
+}
+
+// recoverOutdatedReplica restarts a range's leader while the survivor is down, destroys the other
+// two disks, and recovers.
+func recoverOutdatedReplica(t *testing.T, asked, restarts int) {
+	c := start(t, harness.ClusterOptions{Size: 4})
+	ledger := harness.NewLedger()
+	load := harness.StartSteady(c, ledger, harness.SteadyOptions{Topic: topic, Name: "old", Retry: true})
+	harness.Eventually(t, 30*time.Second, "records are stored", func() bool { return load.Acked() > 500 })
+	load.Stop(t)
+	c.WaitWhole(t, time.Minute)
+
+	c.Kill(survivor)
+	harness.Eventually(t, 30*time.Second, "the bystander learns of the failover", func() bool {
+		return !slices.ContainsFunc(rangesAt(t, c.Broker(bystander)), func(g harness.GenerationView) bool { return g.Leader == survivor })
+	})
+	for range restarts {
+		was := foreignRange(t, c)
+		c.Kill(was.Leader)
+		c.Start(t, was.Leader)
+		harness.Eventually(t, 30*time.Second, "the range is reopened", func() bool { return foreignRange(t, c).Version > was.Version })
+	}
+	c.Kill(0, 3)
+	c.Wipe(t, 0)
+	c.Wipe(t, 3)
+	c.Start(t, survivor)
+	var confirm []string
+	harness.Eventually(t, 30*time.Second, "the command names the two lost disks", func() bool {
+		shown, _ := command(t, c.Broker(asked), "cluster", "recover")
+		_, line, _ := strings.Cut(shown, "\n  broker ")
+		confirm = strings.Fields(line)
+		return strings.Count(line, "--lost") == 2
+	})
+	commandOutput(t, c.Broker(asked), append(confirm, "--yes")...)
+
+	c.Start(t, 0)
+	c.Start(t, 3)
+	c.WaitServing(t, time.Minute)
+	load = harness.StartSteady(c, ledger, harness.SteadyOptions{Topic: topic, Name: "new", Retry: true})
+	harness.Eventually(t, 30*time.Second, "writes resume", func() bool { return load.Acked() > 200 })
+	load.Stop(t)
+	c.WaitWhole(t, time.Minute)
+	checker := harness.NewChecker(ledger)
+	for p := range partitions {
+		records, _, _ := c.Broker(asked).ReadPartition(t, topic, p, 0)
+		for _, r := range records {
+			checker.Add(p, r.Offset, r.Value)
+		}
+	}
+	if report := checker.Report(); report.Bad() != "" {
+		t.Error(report.Bad())
+	}
+	commandOutput(t, c.Broker(asked), "cluster", "verify")
 }
