@@ -113,11 +113,12 @@ func awaitRecovery(ctx context.Context, source upkeep.ViewSource, losses []upkee
 	}
 	deadline := time.Now().Add(limit)
 	for {
+		lastTry := !time.Now().Before(deadline)
 		closed, err := upkeep.Unrecovered(ctx, source, losses)
 		switch {
 		case err == nil && len(closed) == 0:
 			return nil
-		case time.Now().Before(deadline):
+		case !lastTry:
 			if !wait.Sleep(ctx, 250*time.Millisecond) {
 				return ctx.Err()
 			}
