@@ -114,8 +114,19 @@ func (r *recovery) shouldForce(g *topology.Generation) bool {
 	if !r.requested() || r.members.departing() || r.members.lostPower(g) {
 		return false
 	}
+	if slices.ContainsFunc(g.Replicas, r.awaitsHeir) {
+		return false
+	}
 	left, _ := r.members.remaining(g)
 	return r.covers(g) && left+len(r.members.heirs(g)) > 0 && r.members.liveVoters(g) == left && !r.closedAtPeer(g)
+}
+
+// awaitsHeir reports whether a replica that the operator has not named has an heir that is not up.
+// The heir may be the only one to know a decision (O21).
+func (r *recovery) awaitsHeir(replica topology.Replica) bool {
+	disks := r.members.disks
+	named := disks.known[replica.Disk].Lost
+	return disks.state(replica) == diskInherited && !named && !r.members.hasHeir(replica)
 }
 
 // covers reports whether a majority of g's disks was lost at the time of the request.

@@ -232,3 +232,21 @@ func TestO17SurvivorsMissedTheSameDecision(t *testing.T) {
 		t.Error("ends are assumed although the other survivor has applied the decision")
 	}
 }
+
+// O17: an heir that is down is a remaining replica, until the operator names it too.
+func TestO17WaitsForAnHeir(t *testing.T) {
+	r := member(t, 0, 3)
+	g := r.gen(0)
+	r.seeHeir(1)
+	r.start()
+	r.declare(lostDisk(2))
+	r.pass(time.Second)
+	if !r.m.history.IsOpen(g.ID()) {
+		t.Fatal("closed without the heir")
+	}
+	r.declare(lostDisk(1))
+	r.pass(time.Second)
+	if r.m.history.IsOpen(g.ID()) {
+		t.Error("still open after the heir's disk was declared lost")
+	}
+}
