@@ -77,7 +77,7 @@
 //	F14  positions                       package consuming
 //	F15  idempotence                     package producing
 //	F16  N = 2, disks replaced for good  TestF16TwoBrokers, seeds with two brokers; ownership TestF16SurvivorOfTwo
-//	F18  copies that leave               TestO10DecommissioningBrokersDrain, TestScaleSeeds [leavesWithRecords, leavesNamed]
+//	F18  copies that leave               TestO10DecommissioningBrokersDrain, TestP6RemovedBrokers… [leavesWithRecords], TestScaleSeeds [leavesNamed]
 //	F19  N is not agreed                 TestO9ChangesItsMind, TestScaleSeeds; ownership TestF19StaleSize, TestR4SizeGoesByEpoch
 //	F20  lease                           TestF20ReturnWhileTheLeaderIsCutOff, TestF20TwoGoodbyes [leaseFromReceipt, pollsAtOnce]
 //	F21  facts of storage                seeds with failing disks, TestP4CutFails [persistUnsynced, ackUnstored]; package data

@@ -97,10 +97,7 @@ func (c lastCopy) run(s *Sim) {
 		s.declare(other, s.destroyed[0])
 	}
 
-	s.net.filter = func(_, _ topology.Ordinal, msg any) bool {
-		q, ok := msg.(streaming)
-		return !ok || !q.decided
-	}
+	s.net.filter = blockRepair
 	stranger.crash(false)
 	s.write(at, 10*time.Second)
 	s.wait(time.Second)
@@ -155,4 +152,32 @@ func TestP4HeirHasTheLastCopy(t *testing.T) {
 			}
 		})
 	}
+}
+
+// P6: the cluster shrinks to a broker that lacks a record, and repair is delayed. The others stay
+// until it has the record.
+func TestP6RemovedBrokersHaveTheLastCopies(t *testing.T) {
+	t.Parallel()
+	scenario := func(s *Sim) {
+		s.ready()
+		s.write(s.natural(3), 5*time.Second) // broker 0 is no replica of that range
+		s.wait(time.Second)
+		s.net.filter = blockRepair
+		s.resize(1)
+		s.ring(30 * time.Second)
+		s.wait(15 * time.Second)
+		s.net.filter = nil
+	}
+	cfg := Config{Brokers: 4, Most: 5, Partitions: []int{6}}
+	script(t, 1, cfg, scenario)
+	cfg.Mutation = leavesWithRecords
+	if err := tryScript(1, cfg, scenario); err == nil || !strings.Contains(err.Error(), "and still: ") {
+		t.Errorf("%s: the missing record was not noticed: %v", cfg.Mutation, err)
+	}
+}
+
+// blockRepair is a network filter that drops the requests of repair.
+func blockRepair(_, _ topology.Ordinal, msg any) bool {
+	q, ok := msg.(streaming)
+	return !ok || !q.decided
 }

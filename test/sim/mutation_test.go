@@ -304,7 +304,6 @@ var mutations = []struct {
 	{resolveAsRefused, Config{Brokers: 3}, 300},
 	{jointHalfBegins, scaling, 300},
 	{splitHalfBegins, scaling, 300},
-	{leavesWithRecords, Config{Brokers: 3, Most: 6}, 300},
 	{leavesNamed, Config{Brokers: 3, Most: 6}, 300},
 }
 

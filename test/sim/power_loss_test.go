@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
@@ -32,6 +33,15 @@ func TestO21BlackoutSeeds(t *testing.T) {
 func TestO21BlackoutSeedsAtLevel4(t *testing.T) {
 	t.Parallel()
 	runSeeds(t, 11, blackouts(topology.Level4))
+}
+
+func TestO21BlackoutSeedsWithADestroyedDisk(t *testing.T) {
+	integration.Simulation(t)
+	t.Parallel()
+	cfg := blackouts(topology.LatestLevel)
+	cfg.Brokers = 3
+	cfg.DestroysDisk = true
+	runSeeds(t, 20, cfg)
 }
 
 func TestO21ScaleBlackoutSeeds(t *testing.T) {
@@ -158,7 +168,11 @@ func (s *Sim) blackout(d time.Duration) {
 	if i := s.rng.IntN(2 * len(list)); i < len(list) && len(list) > 2 {
 		list = slices.Delete(slices.Clone(list), i, i+1)
 	}
+	destroys := s.cfg.DestroysDisk && len(s.destroyed) == 0 && s.repaired()
 	s.powerOff(list...)
+	if destroys {
+		list[s.rng.IntN(len(list))].loseDisk()
+	}
 	for _, b := range s.brokers {
 		b.lazy = false
 		b.comeBack(s.between(0, d))

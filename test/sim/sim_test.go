@@ -32,6 +32,7 @@ type Config struct {
 	Window       int64 // P3
 	Interval     bool  // flush=interval: what is acknowledged may be in page caches only (P5)
 	Blackouts    bool  // with Interval: any number of brokers may lose power, and only drained disks are lost (O21)
+	DestroysDisk bool  // with Blackouts: one of them also destroys a disk, so the operator must act (O17)
 	JSON         bool  // messages are sent as they would be over the wire
 	Placed       bool  // most writers use placed, sparse appends
 	Churn        bool  // topics come and go, and writers pipeline and send malformed batches
