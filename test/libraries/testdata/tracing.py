@@ -13,7 +13,7 @@ trace.set_tracer_provider(TracerProvider())
 recipe = importlib.import_module("recipe")
 client = Client(os.environ["SKEIN_URL"])
 stop = threading.Event()
-traces = []
+traces: list[int] = []
 
 
 def handle(job: Job) -> None:

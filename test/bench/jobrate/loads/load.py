@@ -36,7 +36,7 @@ def in_threads(enqueue: Callable[[Value], object]) -> None:
 
 def with_dramatiq() -> tuple[Phase, Phase]:
     broker = RedisBroker(host=ADDRESS)  # type: ignore[no-untyped-call]
-    actor = dramatiq.actor(handle, broker=broker, queue_name=NAME)
+    actor = dramatiq.actor(broker=broker, queue_name=NAME)(handle)
     return lambda: in_threads(actor.send), dramatiq.Worker(broker, worker_threads=CONCURRENCY).start
 
 
