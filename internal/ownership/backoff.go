@@ -15,7 +15,8 @@ type backoff struct {
 	registers registerSet
 	members   *members
 
-	timers byGeneration[retryTimers]
+	timers    byGeneration[retryTimers]
+	settledAt time.Time // this broker starts no voluntary change earlier
 }
 
 type retryTimers struct {
@@ -24,25 +25,25 @@ type retryTimers struct {
 	notBefore time.Time // this broker starts no attempt earlier
 	finishAt  time.Time // when this replica completes a sealed generation that has no decision
 	openedAt  time.Time // zero if an earlier incarnation learned of the generation
-	settledAt time.Time // this broker starts no voluntary change earlier
 }
 
 func (b *backoff) failures(id topology.GenerationID) int { return b.timers[id].failures }
 func (b *backoff) waiting(id topology.GenerationID) bool { return b.now.Before(b.timers[id].notBefore) }
 func (b *backoff) forget(id topology.GenerationID)       { delete(b.timers, id) }
 
-// opened gives a new generation time to take writes before the next voluntary change. On slow disks,
-// consecutive changes would otherwise add up to one long pause.
-func (b *backoff) opened(id topology.GenerationID) {
-	t := b.timers[id]
+// opened gives this broker time to open and serve a new generation before its next voluntary change. On
+// slow disks, consecutive changes would otherwise add up to one long pause.
+func (b *backoff) opened(g *topology.Generation) {
+	if _, named := g.Replica(b.cfg.Self); !named {
+		return
+	}
+	t := b.timers[g.ID()]
 	t.openedAt = b.now
-	t.settledAt = b.now.Add(2 * b.slack())
-	b.timers[id] = t
+	b.timers[g.ID()] = t
+	b.settledAt = b.now.Add(settleVotes * b.voteTime())
 }
 
-func (b *backoff) settled(id topology.GenerationID) bool {
-	return !b.now.Before(b.timers[id].settledAt)
-}
+func (b *backoff) settled() bool { return !b.now.Before(b.settledAt) }
 
 // age returns how long this incarnation has known a generation.
 func (b *backoff) age(id topology.GenerationID) time.Duration {

@@ -265,7 +265,7 @@ func (m *Machine) committed(d *topology.Decision) {
 	m.proposer.observe(d.Ballot)
 	m.policy.recordTenures(d)
 	for i := range d.Next {
-		m.backoff.opened(d.Next[i].ID())
+		m.backoff.opened(&d.Next[i])
 	}
 	for _, id := range d.Closes {
 		m.acceptor.forget(id)

@@ -8,6 +8,8 @@ const (
 	// votesPerPhase is how many writes a phase can wait for: a running one and its own, first at the
 	// proposer and then at a replica.
 	votesPerPhase = 4
+	// settleVotes is the pause between voluntary changes, in votes. It is about twice as long as a change.
+	settleVotes = 12
 	// maxVoteTime keeps one very long write from suspending all timeouts.
 	maxVoteTime = 3 * time.Second
 	// voteTimeTTL is how long the duration of the latest write counts.

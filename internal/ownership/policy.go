@@ -77,7 +77,7 @@ func (p *policy) consider(g *topology.Generation) {
 	}
 	reason := p.reasonToLead(g)
 	voluntary := reason == "" || p.canWait(g, reason)
-	busy := len(p.proposer.attempts) > 0 || !p.backoff.settled(g.ID())
+	busy := len(p.proposer.attempts) > 0 || !p.backoff.settled()
 	if voluntary && busy {
 		return
 	}

@@ -136,7 +136,7 @@ func (s *scaler) joinWith(g *topology.Generation) *topology.Generation {
 	}
 	for _, next := range s.history.Open() {
 		if id := next.ID(); id.Start == g.End && s.registers[id] == nil && s.attempts[id] == nil && !s.backoff.waiting(id) &&
-			s.backoff.settled(id) && s.members.leads(next) && sameReplicas(g.Replicas, next.Replicas) && s.members.feasible(s.planner.successor("join", *g, *next)) {
+			s.members.leads(next) && sameReplicas(g.Replicas, next.Replicas) && s.members.feasible(s.planner.successor("join", *g, *next)) {
 			return next
 		}
 	}
