@@ -332,6 +332,7 @@ func (d *driver) fetchResult(ctx context.Context, broker topology.Ordinal, at ti
 		if err != nil || page.Total == 0 {
 			return nil, err
 		}
+		encoded = slices.Grow(encoded, page.Total-len(encoded))
 		encoded = append(encoded, page.Bytes...)
 		if len(encoded) >= page.Total {
 			return encoded, nil

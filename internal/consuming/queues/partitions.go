@@ -185,6 +185,9 @@ func (p pending) wait(ctx context.Context) error {
 	case err := <-p:
 		return err
 	case <-ctx.Done():
+		if len(p) > 0 {
+			return <-p
+		}
 		return fmt.Errorf("%w: the queue's state was not stored in time", topology.ErrOutcomeUnknown)
 	}
 }

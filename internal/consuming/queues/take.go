@@ -14,6 +14,12 @@ import (
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
+// minStoreTime is how long a request must have left to take a lease. Loading a large ledger can use up
+// its time, and a lease that no worker learns of delays its job until it expires.
+const minStoreTime = time.Second
+
+var errTooLate = fmt.Errorf("%w: the partition was not ready in time", topology.ErrUnavailable)
+
 // take is one request's leases on the partitions that this broker leads.
 type take struct {
 	s      *Service
@@ -92,6 +98,9 @@ func (tk *take) tryFrom(ctx context.Context, t *topology.Topic, f *feed, mark ui
 		if plan.Alone && len(tk.leased) > 0 {
 			f.passOver(result.Partition)
 			return nil
+		}
+		if deadline, ok := ctx.Deadline(); ok && time.Until(deadline) < minStoreTime {
+			return errTooLate
 		}
 		g := &ledger.Grant{Reset: plan.Reset, Holder: tk.holder, Lease: tk.lease}
 		batches, size, err := tk.read(ctx, c, plan.Ready, g)
