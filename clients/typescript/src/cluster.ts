@@ -1,6 +1,7 @@
 // Addresses, credentials and retries.
 
 import { type Failure, LeaseLost, NotWritten, OutcomeUnknown, SkeinError } from "./errors.js";
+import { fetchIsCustomized } from "./globals.js";
 import {
   attemptMs,
   BAD_CERTIFICATE,
@@ -142,7 +143,7 @@ export class Cluster {
   }
 
   get hasOwnFetch(): boolean {
-    return this.#options.fetch !== undefined;
+    return this.#options.fetch !== undefined || fetchIsCustomized();
   }
 
   /** Returns a route's URL at each broker, starting with the current one. */

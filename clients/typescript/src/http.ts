@@ -1,5 +1,6 @@
 // Single HTTP exchanges. In Node they use node:http, which takes far less CPU time than fetch.
 
+import { fetchIsCustomized } from "./globals.js";
 import { builtin, type IncomingMessage } from "./node.js";
 
 export type Fetch = (url: string, init: RequestInit) => Promise<Response>;
@@ -98,7 +99,7 @@ function noResponse(cause: unknown): NoResponse {
 export function send(request: HttpRequest, ownFetch?: Fetch): Promise<Outcome> {
   const url = `${request.broker}/v1${request.target}`;
   const http = builtin(url.startsWith("https:") ? "https" : "http");
-  if (ownFetch || request.streaming || !http) return sendWithFetch(url, request, ownFetch);
+  if (ownFetch || request.streaming || !http || fetchIsCustomized()) return sendWithFetch(url, request, ownFetch);
 
   return new Promise<Outcome>((resolve, reject) => {
     const outgoing = http.request(url, { method: request.method, headers: request.headers });

@@ -300,3 +300,5 @@ check("many receipts pass a proxy", async (topic) => {
   assert.equal(jobs.length, 200);
   await proxied.transact([{ topic, value: 2 }], { ack: jobs });
 });
+
+await import("./checks_fetch.js");

@@ -12,12 +12,18 @@ import time
 from collections import defaultdict, deque
 from contextlib import suppress
 from dataclasses import dataclass, field
+from fnmatch import fnmatchcase
 from http.client import HTTPConnection, HTTPException, HTTPSConnection
-from typing import Any
+from typing import TYPE_CHECKING, Any, TypeAlias
 from urllib.parse import SplitResult, quote, unquote, urlsplit
 from urllib.request import getproxies, proxy_bypass
 
 import certifi
+
+if TYPE_CHECKING:
+    from ._proxy import ProxyConnection
+
+Connection: TypeAlias = "HTTPConnection | ProxyConnection"
 
 DEFAULT_URL = "http://127.0.0.1:9250"
 TLS = str | os.PathLike[str] | ssl.SSLContext
@@ -56,7 +62,18 @@ def _is_loopback(host: str) -> bool:
 
 
 def _port(url: SplitResult) -> int:
-    return url.port or (443 if url.scheme == "https" else 80)
+    return url.port or {"http": 80, "https": 443}.get(url.scheme, 1080)
+
+
+def _exempts(entry: str, url: SplitResult) -> bool:
+    """Match the forms of a NO_PROXY entry that httpx accepts and urllib does not."""
+    scheme, separator, pattern = entry.strip().lower().rpartition("://")
+    pattern = pattern.partition("/")[0]
+    if not separator:
+        return pattern in ("*", url.hostname)
+    if scheme not in ("all", url.scheme):
+        return False
+    return any(fnmatchcase(name, pattern or "*") for name in (url.hostname or "", url.netloc))
 
 
 def _find_proxy(url: SplitResult) -> SplitResult | None:
@@ -67,10 +84,18 @@ def _find_proxy(url: SplitResult) -> SplitResult | None:
     text = proxies.get(url.scheme) or proxies.get("all")
     if not text or proxy_bypass(url.netloc) or proxy_bypass(host):
         return None
+    if any(_exempts(entry, url) for entry in proxies.get("no", "").split(",")):
+        return None
     proxy = urlsplit(text if "://" in text else f"http://{text}")
-    if proxy.scheme != "http" or not proxy.hostname:
-        raise ValueError(f"the proxy for {host} must be an http:// URL; or add {host} to NO_PROXY")
+    if proxy.scheme not in ("http", "https", "socks5", "socks5h") or not proxy.hostname:
+        raise ValueError(f"the proxy for {host} must be an http://, https:// or socks5:// URL")
     return proxy
+
+
+def _proxy_connection(proxy: str, tls: ssl.SSLContext | None) -> "ProxyConnection":
+    from ._proxy import ProxyConnection  # httpx is slow to import, and few programs need it
+
+    return ProxyConnection(proxy, tls)
 
 
 class Address:
@@ -91,18 +116,25 @@ class Address:
         self.proxy: tuple[str, int] | None = None
         self.proxy_headers: dict[str, str] = {}
         self._broker = (url.hostname, _port(url))
+        self._httpx_proxy: str | None = None
 
         proxy = _find_proxy(url)
         if proxy is None:
             return
         self.proxy = (proxy.hostname or "", _port(proxy))
+        if proxy.scheme != "http":
+            self._httpx_proxy = proxy.geturl()
+            _proxy_connection(self._httpx_proxy, None).close()  # raises if socksio is missing
+            return
         if proxy.username:
             credentials = basic_auth(unquote(proxy.username), unquote(proxy.password or ""))
             self.proxy_headers["Proxy-Authorization"] = credentials
         if not self.secure:
             self.prefix = self.url
 
-    def connect(self, tls: ssl.SSLContext | None, timeout: float) -> HTTPConnection:
+    def connect(self, tls: ssl.SSLContext | None, timeout: float) -> Connection:
+        if self._httpx_proxy:
+            return _proxy_connection(self._httpx_proxy, tls)
         host, port = self.proxy or self._broker
         connection: HTTPConnection
         if self.secure:
@@ -163,7 +195,7 @@ class Connections:
     def __init__(self, tls: ssl.SSLContext | None) -> None:
         self._tls = tls
         self._lock = threading.Lock()
-        self._idle: dict[Address, deque[tuple[HTTPConnection, float]]] = defaultdict(deque)
+        self._idle: dict[Address, deque[tuple[Connection, float]]] = defaultdict(deque)
         self._closed = False
 
     def send(self, request: Request) -> Outcome:
@@ -171,6 +203,11 @@ class Connections:
             connection = self._acquire(request)
         except _FAILURES as error:
             return NoResponse(error, sent=False)
+        if not isinstance(connection, HTTPConnection):
+            outcome = _send_through(connection, request)
+            reusable = isinstance(outcome, Response) and connection.sock.fileno() >= 0
+            self._release(request, connection, reusable)
+            return outcome
         reusable = False
         try:
             request.sock = connection.sock
@@ -200,7 +237,7 @@ class Connections:
                 while idle:
                     idle.pop()[0].close()
 
-    def _acquire(self, request: Request) -> HTTPConnection:
+    def _acquire(self, request: Request) -> Connection:
         while True:
             with self._lock:
                 idle = self._idle[request.address]
@@ -212,7 +249,7 @@ class Connections:
             connection.close()
         return request.address.connect(self._tls, min(request.timeout, _CONNECT_TIMEOUT))
 
-    def _release(self, request: Request, connection: HTTPConnection, reusable: bool) -> None:
+    def _release(self, request: Request, connection: Connection, reusable: bool) -> None:
         with self._lock:
             request.sock = None
             idle = self._idle[request.address]
@@ -220,6 +257,32 @@ class Connections:
                 idle.append((connection, time.monotonic()))
                 return
         connection.close()
+
+
+def _send_through(connection: "ProxyConnection", request: Request) -> Outcome:
+    def before_send() -> None:
+        request.sock = connection.sock
+        if request.canceled:
+            raise ConnectionAbortedError("canceled")
+
+    try:
+        incoming = connection.exchange(
+            request.method,
+            request.address.url + request.target,
+            request.headers,
+            request.body,
+            request.timeout,
+            min(request.timeout, _CONNECT_TIMEOUT),
+            before_send,
+        )
+    except Exception as error:  # httpx does not wrap the errors of socksio
+        sent = request.sock is not None
+        if "CERTIFICATE_VERIFY_FAILED" in str(error):
+            return NoResponse(ssl.SSLCertVerificationError(str(error)), sent)
+        return NoResponse(error, sent)
+    response = Response(incoming.status_code, dict(incoming.headers), incoming.content)
+    response.warnings = incoming.headers.get_list("Skein-Warning")
+    return response
 
 
 def _was_closed(idle: socket.socket) -> bool:

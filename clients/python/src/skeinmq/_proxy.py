@@ -1,0 +1,53 @@
+"""Connections through https:// and SOCKS proxies, which http.client does not support."""
+
+import socket
+import ssl
+from collections.abc import Callable
+from typing import Any
+
+import httpx
+
+
+class ProxyConnection:
+    """A transport for one request at a time, so that the socket of each request is known."""
+
+    sock: socket.socket
+
+    def __init__(self, proxy: str, tls: ssl.SSLContext | None) -> None:
+        # Without tls, no broker has an https:// URL, so no CAs need to be loaded.
+        context = tls or ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        self._transport = httpx.HTTPTransport(proxy=proxy, verify=context)
+
+    def close(self) -> None:
+        self._transport.close()
+
+    def exchange(
+        self,
+        method: str,
+        url: str,
+        headers: dict[str, str],
+        body: bytes,
+        timeout: float,
+        connect_timeout: float,
+        before_send: Callable[[], None],
+    ) -> httpx.Response:
+        """Return a complete response. Nothing goes to the broker until before_send has returned."""
+
+        def trace(event: str, info: dict[str, Any]) -> None:
+            if event.endswith(("connect_tcp.complete", "start_tls.complete")):
+                self.sock = info["return_value"].get_extra_info("socket")
+            sending = event.endswith("send_request_headers.started")
+            if sending and info["request"].method != b"CONNECT":
+                before_send()
+
+        timeouts = httpx.Timeout(timeout, connect=connect_timeout)
+        request = httpx.Request(
+            method,
+            url,
+            headers=httpx.Headers(headers, encoding="utf-8"),
+            content=body,
+            extensions={"timeout": timeouts.as_dict(), "trace": trace},
+        )
+        response = self._transport.handle_request(request)
+        response.read()
+        return response

@@ -1,0 +1,48 @@
+// Tests that the TypeScript package honors changes to the global fetch. They need no broker.
+
+import assert from "node:assert/strict";
+import { execFile } from "node:child_process";
+import { once } from "node:events";
+import { createServer } from "node:http";
+import { test } from "node:test";
+import { promisify } from "node:util";
+
+const SET_AGENT = `
+  new Headers();
+  const key = Symbol.for("undici.globalDispatcher.1");
+  globalThis[key] = new globalThis[key].constructor({ connect: { ca: [] } });`;
+const WRAP_FETCH = `
+  const original = fetch;
+  globalThis.fetch = function fetch(url, init) { return original(url, init); };`;
+
+const cases = [
+  { name: "the default dispatcher", later: "new Headers();", want: ["http", "http"] },
+  { name: "a dispatcher set before the import", before: SET_AGENT, want: ["fetch", "fetch"] },
+  { name: "a dispatcher set later", later: SET_AGENT, want: ["http", "fetch"] },
+  { name: "a fetch replaced before the import", before: WRAP_FETCH, want: ["fetch", "fetch"] },
+  { name: "a fetch replaced later", later: WRAP_FETCH, want: ["http", "fetch"] },
+];
+
+for (const { name, before = "", later = "", want } of cases) {
+  test(`the transport with ${name}`, async (t) => {
+    /** @type {string[]} */
+    const transports = [];
+    const server = createServer((request, response) => {
+      transports.push(request.headers["sec-fetch-mode"] ? "fetch" : "http");
+      response.end('[{"partition":0,"offset":0}]');
+    });
+    await once(server.listen(0, "127.0.0.1"), "listening");
+    t.after(() => server.close());
+    const { port } = /** @type {import("node:net").AddressInfo} */ (server.address());
+    const program = `
+      ${before}
+      const { Client } = await import("skeinmq");
+      const client = new Client("http://127.0.0.1:${port}");
+      await client.produce("orders", 1);
+      ${later}
+      await client.produce("orders", 2);`;
+    const cwd = new URL(".", import.meta.url); // where the package resolves
+    await promisify(execFile)(process.execPath, ["--input-type=module", "-e", program], { cwd });
+    assert.deepEqual(transports, want);
+  });
+}
