@@ -28,6 +28,7 @@ func (p *project) testHosts(t *testing.T) {
 		program []string
 	}{
 		{"node-server", serverEndsAfterJob, []string{"SERVE=1", "node", "scenario.js"}},
+		{"node-hung-handler", endsDespiteHungHandler, []string{"node", "scenario.js"}},
 		{"gunicorn", preforkedServer, []string{"HOME=" + t.TempDir(), "python3", "-m", "gunicorn", "--preload", "--workers=3", "--threads=4", "--bind=127.0.0.1:0", "hosts:wsgi()"}},
 		{"uvicorn", serverEndsAfterJob, []string{"python3", "-m", "uvicorn", "--host=127.0.0.1", "--port=0", "hosts:asgi"}},
 		{"exiting-handler", serverEndsAfterJob, []string{"EXIT_AT_SIGTERM=1", "python3", "scenario_worker.py"}},
@@ -51,6 +52,16 @@ func succeeds(s *scene) { s.start().wantSuccess(s.T) }
 // One SIGTERM ends both the worker and its host, after the running job.
 func serverEndsAfterJob(s *scene) {
 	finishesJob(s, func(w worker) { check(s.T, w.cmd.Process.Signal(syscall.SIGTERM)) })
+}
+
+// A handler that has timed out, but still holds a timer or socket, does not keep the process alive.
+func endsDespiteHungHandler(s *scene) {
+	s.create(`"retryDelay":"1h"`, "linger")
+	w := s.start("STOP_TIMEOUT=0.2")
+	w.awaitOutput("start linger")
+	check(s.T, w.cmd.Process.Signal(syscall.SIGTERM))
+	s.awaitNoProcess()
+	s.wantCounts(counts{Delayed: 1})
 }
 
 // The worker gets a Ctrl-C twice: from the terminal and from npm.

@@ -4,8 +4,11 @@ import { host } from "./node.js";
 
 /** npm forwards a Ctrl-C that its child has also received. That is not a second signal. */
 const ECHO_MS = 500;
-/** How long a program has to close its servers after its workers have stopped. */
-const SERVER_GRACE_MS = 5000;
+/** How long a program has to end by itself after its workers have stopped. */
+const EXIT_GRACE_MS = 5000;
+
+/** Counts the handlers that still run after a job timeout or a stop timeout. */
+export const abandoned = { handlers: 0 };
 
 const workers = new Set<() => void>();
 const listeners = ["SIGINT", "SIGTERM"].map((name) => ({ name, listener: () => onSignal(name) }));
@@ -31,11 +34,12 @@ function raise(name: string): void {
   if (host.process?.listenerCount(name) === 0) host.process.kill(host.process.pid, name);
 }
 
-/** The signal would have ended a server that does not listen for it, had there been no worker. */
-function endServers(name: string): void {
+/** Ends a program that a server or a hung handler keeps alive, as the signal would have without a worker. */
+function endAfterGrace(name: string): void {
   const timer: unknown = setTimeout(() => {
-    if (host.process?.getActiveResourcesInfo?.().includes("TCPServerWrap")) raise(name);
-  }, SERVER_GRACE_MS);
+    const serving = host.process?.getActiveResourcesInfo?.().includes("TCPServerWrap");
+    if (serving || abandoned.handlers > 0) raise(name);
+  }, EXIT_GRACE_MS);
   (timer as { unref?: () => void }).unref?.();
 }
 
@@ -50,7 +54,7 @@ export function stopOnSignals(stop: () => void): () => void {
     workers.delete(stop);
     if (workers.size > 0) return;
     removeListeners();
-    if (received && !received.hostListens) endServers(received.name);
+    if (received && !received.hostListens) endAfterGrace(received.name);
     received = undefined;
   };
 }

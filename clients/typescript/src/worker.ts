@@ -13,7 +13,7 @@ import { host } from "./node.js";
 import { checkOptions, segment } from "./options.js";
 import { type Delivery, nackCall, settleCall, type Settlements } from "./queue.js";
 import type { Job } from "./records.js";
-import { stopOnSignals } from "./signals.js";
+import { abandoned, stopOnSignals } from "./signals.js";
 import { RETRY_PAUSE_MS, Source } from "./source.js";
 import { Standby } from "./standby.js";
 
@@ -231,7 +231,10 @@ export class Worker<T> {
     } catch (error) {
       if (slot.running) nack = this.#nackFor(job, error);
     }
-    if (!slot.running) return; // it has timed out
+    if (!slot.running) {
+      abandoned.handlers--; // it has timed out
+      return;
+    }
     slot.running = false;
 
     const settled = this.#settlements.get(job.receipt);
@@ -336,6 +339,7 @@ export class Worker<T> {
   }
 
   #abandon(job: Job, slot: Slot, reason: string): void {
+    abandoned.handlers++;
     slot.running = false;
     slot.givenUp = true;
     slot.abort.abort(new DOMException(reason, "TimeoutError"));

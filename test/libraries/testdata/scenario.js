@@ -21,6 +21,8 @@ async function handle(job, signal) {
       return process.exit(137);
     case "hang":
       return new Promise(() => {});
+    case "linger":
+      return sleep(3_600_000); // ignores the signal, and keeps the event loop alive
     case "wait":
       while (!existsSync(GATE)) await sleep(50, undefined, { signal });
       return;
