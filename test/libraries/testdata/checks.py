@@ -233,6 +233,14 @@ class Checks(unittest.TestCase):
         error = pickle.loads(pickle.dumps(RetryLater(60, "busy")))
         self.assertEqual((type(error), error.delay, str(error)), (RetryLater, 60, "busy"))
 
+    def test_timedelta_settings(self) -> None:
+        name = self.topic + ".new"
+        self.client.create_topic(name, 1, retention=timedelta(days=1))
+        self.client.create_topic(name, 1, retention="1d")  # another retention would get 409
+        self.client.produce(name, 1)
+        self.client.declare_queue(name, name, from_=timedelta(hours=1))
+        self.assertEqual([job.value for job in self.client.receive(name, name, wait=20)], [1])
+
     def test_reasons(self) -> None:
         queue = self.topic + ".new"
         self.client.declare_queue(queue, queue, lease=timedelta(minutes=1), from_="earliest")

@@ -7,7 +7,7 @@ import re
 import uuid
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from datetime import datetime
+from datetime import datetime, timedelta
 from typing import Generic, TypeVar
 from urllib.parse import quote
 
@@ -304,8 +304,13 @@ def read(
     )
 
 
+def _encode_setting(name: str, value: object) -> object:
+    return format_duration(name, value) if isinstance(value, timedelta) else value
+
+
 def create_topic(name: str, partitions: int | None, config: Mapping[str, object]) -> Call[None]:
-    body = {"name": name, "config": dict(config), "partitions": partitions}
+    settings = {key: _encode_setting(key, value) for key, value in config.items()}
+    body = {"name": name, "config": settings, "partitions": partitions}
     return Call("POST", "/topics", lambda _: None, body=_dump(_given(body)))
 
 
@@ -325,7 +330,7 @@ def change_queue(method: str, queue: str, settings: Mapping[str, object]) -> Cal
         if name in ("lease", "retry_delay", "retry_delay_max"):
             value = format_duration(name, to_seconds(name, value))
         first, *rest = name.split("_")
-        body[first + "".join(word.title() for word in rest)] = value
+        body[first + "".join(word.title() for word in rest)] = _encode_setting(name, value)
     return Call(method, f"/queues/{_segment(queue)}", lambda _: None, body=_dump(body))
 
 
