@@ -57,6 +57,9 @@ func TestQueues(t *testing.T) {
 		"queues work resize -t jobs true":             {2, `"--"`},
 		"queues work resize -t jobs -- ./nothing":     {2, "nothing"},
 		"queues work resize -t jobs -c 0 -- anything": {2, "--concurrency"},
+		"queues work q -t t --job-timeout -1s -- x":   {2, "--job-timeout"},
+		"queues work q -t t --postpone 0 -- x":        {2, "--postpone"},
+		"queues work q -t t --postpone 8d -- x":       {2, "at most 7d"},
 		"produce jobs --delay 9999d":                  {1, "retention"},
 	} {
 		if r := run(t, b, "x\n", strings.Fields(line)...); r.code != want.code || !strings.Contains(r.err, want.err) {

@@ -16,6 +16,7 @@ import (
 	"github.com/skeinmq/skein/client"
 	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/cli/command"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/spf13/cobra"
 )
 
@@ -58,6 +59,14 @@ A second signal kills them.`,
 			zeroLease := c.Flags().Changed("lease") && cfg.Lease <= 0
 			if cfg.Concurrency < 1 || cfg.MaxJobs < 0 || zeroLease || cfg.StopTimeout <= 0 {
 				return command.Usagef(c, "--concurrency, --num, --lease and --stop-timeout must be positive")
+			}
+			if cfg.JobTimeout < 0 {
+				return command.Usagef(c, "--job-timeout must not be negative")
+			}
+			const maxPostpone = time.Duration(topology.MaxRetryDelay)
+			validPostpone := postpone > 0 && postpone <= maxPostpone
+			if c.Flags().Changed("postpone") && !validPostpone {
+				return command.Usagef(c, "--postpone must be positive and at most %s", command.FormatDuration(maxPostpone))
 			}
 			if _, err := exec.LookPath(args[1]); err != nil {
 				return command.Usage(c, err)
