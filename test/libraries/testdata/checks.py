@@ -346,6 +346,10 @@ class Checks(unittest.TestCase):
         self.assertEqual(len(jobs), 200)
         client.transact([], ack=jobs)
 
+    def test_partition_as_text(self) -> None:
+        position = self.client.produce(self.topic, 1, partition="0")  # type: ignore[arg-type]
+        self.assertEqual(position.partition, 0)
+
     def test_proxy_variables(self) -> None:
         with patch.dict(os.environ, all_proxy=os.environ["CLOSED_URL"]):
             for name in ("http_proxy", "https_proxy", "no_proxy"):

@@ -105,6 +105,12 @@ def _idempotency_key(key: IdempotencyKey) -> str:
     return text
 
 
+def _partition_number(partition: int | str | None) -> int | None:
+    if isinstance(partition, str):  # programs pass environment variables as they are
+        return int(partition)
+    return None if partition is None else operator.index(partition)
+
+
 def _format_time(at: datetime | None) -> str | None:
     if at is None:
         return None
@@ -139,7 +145,7 @@ def produce(
     call = Call("POST", f"{path}/messages", parse, body=_dump(records), idempotency_key=key)
     call.query = _given(
         {
-            "partition": None if partition is None else operator.index(partition),
+            "partition": _partition_number(partition),
             "delay": format_duration("delay", delay),
             "deliverAt": _format_time(deliver_at),
         }
