@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	// One receive in sampleInterval starts at another leader than the preferred one.
+	// One receive in sampleInterval starts at the leader that has waited longest for its turn.
 	sampleInterval = 4
 	// noHead is the head of a leader that had no records.
 	noHead = math.MaxInt64
@@ -42,6 +42,7 @@ type backlogKey struct {
 type backlog struct {
 	local    int64
 	behind   map[topology.Ordinal]int64 // those that were older than local
+	askedAt  map[topology.Ordinal]int   // the latest receive that started at each leader
 	receives int
 	used     time.Time
 }
@@ -78,11 +79,16 @@ func (bs *backlogSet) firstLeader(key backlogKey, leaders []topology.Ordinal) in
 		}
 	}
 	b.receives++
-	if b.receives%sampleInterval != 0 {
-		return preferred
+	first := preferred
+	if b.receives%sampleInterval == 0 {
+		for i, leader := range leaders {
+			if b.askedAt[leader] < b.askedAt[leaders[first]] {
+				first = i
+			}
+		}
 	}
-	step := 1 + (b.receives/sampleInterval)%(len(leaders)-1)
-	return (preferred + step) % len(leaders)
+	b.askedAt[leaders[first]] = b.receives
+	return first
 }
 
 // observe records a leader's response.
@@ -94,7 +100,7 @@ func (bs *backlogSet) observe(key backlogKey, leader topology.Ordinal, head int6
 		if head == noHead {
 			return // the queue may not even exist
 		}
-		b = &backlog{local: noHead, behind: map[topology.Ordinal]int64{}}
+		b = &backlog{local: noHead, behind: map[topology.Ordinal]int64{}, askedAt: map[topology.Ordinal]int{}}
 		bs.byKey[key] = b
 	}
 	b.used = time.Now()

@@ -1,6 +1,8 @@
 package queues
 
 import (
+	"math/rand/v2"
+	"slices"
 	"testing"
 
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -18,5 +20,20 @@ func TestReceivesFollowTheOldestBacklog(t *testing.T) {
 		}
 		backlogs.observe(backlogKey{}, leaders[i], next[i])
 		next[i] += 3
+	}
+}
+
+// The preferred leader may change in any rhythm without starving another.
+func TestEveryLeaderGetsItsTurn(t *testing.T) {
+	backlogs := backlogSet{byKey: map[backlogKey]*backlog{}}
+	leaders := []topology.Ordinal{0, 1, 2}
+	rng := rand.New(rand.NewPCG(1, 2))
+	lastTurn := make([]int, len(leaders))
+	for receive := range 1000 {
+		backlogs.observe(backlogKey{}, leaders[rng.IntN(2)], rng.Int64N(100))
+		lastTurn[backlogs.firstLeader(backlogKey{}, leaders)] = receive
+		if waited := receive - slices.Min(lastTurn); waited > sampleInterval*len(leaders) {
+			t.Fatalf("a leader was passed over by %d receives", waited)
+		}
 	}
 }
