@@ -92,6 +92,8 @@ func (c *Catalogue) EnsureWith(ctx context.Context, name string, cfg topology.To
 		c.mu.Lock()
 		delete(c.ensuring, name)
 		close(f.done)
+		c.mu.Unlock()
+		return f.topic, f.err // the result is known, even if ctx has ended
 	}
 	c.mu.Unlock()
 	select {
