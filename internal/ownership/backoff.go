@@ -40,7 +40,7 @@ func (b *backoff) opened(g *topology.Generation) {
 	t := b.timers[g.ID()]
 	t.openedAt = b.now
 	b.timers[g.ID()] = t
-	b.settledAt = b.now.Add(settleVotes * b.voteTime())
+	b.settledAt = b.now.Add(min(settleVotes*b.voteTime(), maxSettleTime))
 }
 
 func (b *backoff) settled() bool { return !b.now.Before(b.settledAt) }

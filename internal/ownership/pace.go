@@ -10,6 +10,8 @@ const (
 	votesPerPhase = 4
 	// settleVotes is the pause between voluntary changes, in votes. It is about twice as long as a change.
 	settleVotes = 12
+	// maxSettleTime bounds that pause, because scaling takes dozens of changes.
+	maxSettleTime = 5 * time.Second
 	// maxVoteTime keeps one very long write from suspending all timeouts.
 	maxVoteTime = 3 * time.Second
 	// voteTimeTTL is how long the duration of the latest write counts.
