@@ -108,6 +108,18 @@ func (m *Monitor) Probed(now time.Time, took time.Duration) (pause time.Duration
 	return m.limits.timeout
 }
 
+// syncsPerWrite is how many syncs a write may wait for, as it does behind the truncations of a leader change.
+const syncsPerWrite = 64
+
+// diskWait combines the ages of the running probe and write into the argument of Tick. A write does not
+// count while the speed of the disk explains its age; the probe shows whether that disk still responds.
+func (m *Monitor) diskWait(probe, write time.Duration) time.Duration {
+	if write < syncsPerWrite*m.probes.median {
+		return probe
+	}
+	return max(probe, write)
+}
+
 // Tick updates the verdicts. diskWait is the age of the oldest running disk operation. It returns the
 // peers with which vitals must be exchanged now.
 func (m *Monitor) Tick(now time.Time, diskWait time.Duration, pairs []Pair) (exchange []topology.Ordinal) {

@@ -97,9 +97,10 @@ func (r *Runner) probeDisk(ctx context.Context) {
 
 func (r *Runner) tick() (exchange []topology.Ordinal) {
 	pairs := r.cfg.Pairs()
-	diskWait := r.diskWait()
+	writeWait := r.cfg.DiskWait()
 
 	r.mu.Lock()
+	diskWait := r.monitor.diskWait(r.probing.Elapsed(), writeWait)
 	exchange = r.monitor.Tick(time.Now(), diskWait, pairs)
 	previous := r.assessment
 	current := r.monitor.Assess()

@@ -95,7 +95,6 @@ func (m *Monitor) compare(o topology.Ordinal, others Pair) (_ topology.Impairmen
 }
 
 // overdue reports whether a running disk operation has taken far longer than this disk usually needs.
-// One operation may consist of several syncs.
 func (m *Monitor) overdue() bool {
 	return m.stall >= max(2*m.limits.slowSync, outlierRatio*m.probes.median)
 }
