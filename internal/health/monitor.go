@@ -112,9 +112,13 @@ func (m *Monitor) Probed(now time.Time, took time.Duration) (pause time.Duration
 const syncsPerWrite = 64
 
 // diskWait combines the ages of the running probe and write into the argument of Tick. A write does not
-// count while the speed of the disk explains its age; the probe shows whether that disk still responds.
+// count while a slow disk or a throttled process explains its age; the probe shows whether the disk responds.
 func (m *Monitor) diskWait(probe, write time.Duration) time.Duration {
-	if write < syncsPerWrite*m.probes.median {
+	perSync := m.probes.median
+	if m.paused > m.limits.suspectScore {
+		perSync += m.limits.maxDelay
+	}
+	if write < syncsPerWrite*perSync {
 		return probe
 	}
 	return max(probe, write)

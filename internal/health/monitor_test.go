@@ -202,13 +202,15 @@ func TestO22LongWriteOnASlowDiskIsNoStall(t *testing.T) {
 }
 
 func TestO22WriteCountsOnceTheDiskCannotExplainIt(t *testing.T) {
-	for _, test := range []struct{ sync, write, want time.Duration }{
-		{2 * time.Millisecond, 3 * time.Second, 3 * time.Second},
-		{400 * time.Millisecond, 7 * time.Second, 0},
-		{400 * time.Millisecond, time.Minute, time.Minute},
+	for _, test := range []struct{ sync, paused, write, want time.Duration }{
+		{2 * time.Millisecond, time.Second, 7 * time.Second, 0},
+		{2 * time.Millisecond, 0, 3 * time.Second, 3 * time.Second},
+		{400 * time.Millisecond, 0, 7 * time.Second, 0},
+		{400 * time.Millisecond, 0, time.Minute, time.Minute},
 	} {
 		m := NewMonitor(0, time.Second)
 		m.Probed(time.Unix(0, 0), test.sync)
+		m.paused = test.paused
 		if got := m.diskWait(0, test.write); got != test.want {
 			t.Errorf("with syncs of %v, a write of %v counts as %v", test.sync, test.write, got)
 		}
