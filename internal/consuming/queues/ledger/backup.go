@@ -32,12 +32,20 @@ func ParseState(encoded []byte) (*State, error) {
 		return nil, errState
 	}
 	keys := map[uint64]bool{}
-	var entries topology.Offset
+	// The limit keeps a few long runs from filling the memory. A run with a key has one entry, and there can
+	// be more of those: a forward seek or a deletion brings back every parked key that has successors.
+	var unkeyed topology.Offset
 	for _, r := range s.Runs {
-		if !s.mayHave(r, keys) || r.More >= 2*topology.MaxQueueEntries-entries {
+		if !s.mayHave(r, keys) {
 			return nil, errState
 		}
-		entries += r.More + 1
+		if r.Key != 0 {
+			continue
+		}
+		if r.More >= 2*topology.MaxQueueEntries-unkeyed {
+			return nil, errState
+		}
+		unkeyed += r.More + 1
 	}
 	last := topology.Offset(-1)
 	for _, block := range s.Parked {

@@ -109,6 +109,21 @@ func TestParkedJobsAreRestored(t *testing.T) {
 	w.check(len(restored.settleAll(core.Settlement{})) == 6000, "not all jobs arrived")
 }
 
+func TestStateWithManySeekingKeysIsValid(t *testing.T) {
+	const keys = 2*topology.MaxQueueEntries + 1
+	w := newWorld(t, `{"ordering":"key"}`)
+	for i := range 2 * keys {
+		w.produce(uint64(i/2+1), time.Hour)
+	}
+	w.receive()
+	w.skipTo(2*keys - 1)
+	exported, _ := w.q().Export()
+	encoded, _ := json.Marshal(exported)
+	if _, err := ParseState(encoded); err != nil {
+		t.Errorf("a state with %d runs: %v", len(exported.Runs), err)
+	}
+}
+
 func TestParkedSetAgainstAMap(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 1))
 	var set parkedSet
