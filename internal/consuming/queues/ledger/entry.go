@@ -166,6 +166,7 @@ func (q *Queue) unlink(e *entry) {
 func (q *Queue) index() {
 	q.repack()
 	q.parked.truncate(q.next)
+	q.parkedShare.granted = q.parked.bytes() // by the previous leader
 	q.keys, q.seeking, q.holds = map[uint64]*entry{}, map[*entry]bool{}, map[string][]*entry{}
 	for _, e := range q.sortedEntries() {
 		if e.offset < q.next {

@@ -112,7 +112,9 @@ type Queue struct {
 	letters      letters
 	rescanNewest bool
 	bytes        int64
-	charged      charges
+	charged      int64 // of bytes, to Config.Memory
+	parkedShare  share
+	surveyShare  share
 }
 
 // New returns a Machine without queues.
@@ -283,10 +285,10 @@ type charges struct{ entries, parked, survey int64 }
 func (q *Queue) recharge() { q.charge(charges{q.bytes, q.parked.bytes(), q.survey.bytes()}) }
 
 func (q *Queue) charge(c charges) {
-	growth := c.entries - q.charged.entries
+	growth := c.entries - q.charged
 	q.m.cfg.Memory.Charge(q.Creator, growth)
 	q.m.bytes += growth
-	q.charged.entries = c.entries
-	q.m.cfg.Parked.resize(q.Definition, &q.charged.parked, c.parked)
-	q.m.cfg.Surveys.resize(q.Definition, &q.charged.survey, c.survey)
+	q.charged = c.entries
+	q.m.cfg.Parked.resize(q.Definition, &q.parkedShare, c.parked)
+	q.m.cfg.Surveys.resize(q.Definition, &q.surveyShare, c.survey)
 }

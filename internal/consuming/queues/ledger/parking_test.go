@@ -73,6 +73,35 @@ func TestQ11WaitingJobsBlockNoOther(t *testing.T) {
 	w.check(w.pool.Used()+w.parked.ByCreator.Used() == 0, "memory was not released")
 }
 
+func TestQ11FullPoolStopsOnlyQueuesThatGrow(t *testing.T) {
+	const n = 10_000 // with their keys, over a third of the pool
+	w := smallWorld(t, topology.Level6, `{"ordering":"key"}`)
+	schedule := func(count int) {
+		for range count {
+			w.produce(uint64(len(w.records)+1), time.Hour)
+		}
+	}
+	deliversNewJobs := func() bool {
+		w.produceMany(100, 0, 0)
+		return len(w.settleAll(core.Settlement{})) == 100
+	}
+	schedule(n)
+	w.check(deliversNewJobs(), "the queue is stopped within its share")
+
+	other := &Definition{Queue: topology.Queue{Name: "other"}}
+	var filled share
+	for w.parked.room(other, filled) > 0 {
+		w.parked.resize(other, &filled, filled.held+1024)
+	}
+	w.check(!w.parked.mayGrow(w.q().Definition), "the other queue has left this one room to grow")
+	w.check(deliversNewJobs(), "another queue's waiting jobs have stopped this one")
+	w.failover()
+	w.check(deliversNewJobs(), "a failover has stopped the queue")
+
+	schedule(n)
+	w.check(!deliversNewJobs() && w.status().Limit == LimitMemory, "the queue grows beyond its share")
+}
+
 func TestQ11NothingIsParkedBelowLevel6(t *testing.T) {
 	const n = 5000
 	w := smallWorld(t, topology.Level5, "")

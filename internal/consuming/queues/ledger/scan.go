@@ -89,7 +89,7 @@ func (q *Queue) room() (int, string) {
 	if n == 0 || !q.m.mayPark() {
 		return n, limit
 	}
-	parkable := q.m.cfg.Parked.room(q.Definition, q.parked.bytes())
+	parkable := q.m.cfg.Parked.room(q.Definition, q.parkedShare)
 	if parkable == 0 {
 		return 0, LimitMemory
 	}

@@ -113,7 +113,8 @@ func (q *Queue) surveyRoom() int {
 	if q.survey.jobs >= maxSurveyed {
 		return 0
 	}
-	return q.m.cfg.Surveys.room(q.Definition, q.survey.bytes())
+	q.recharge() // the survey may have started over
+	return q.m.cfg.Surveys.room(q.Definition, q.surveyShare)
 }
 
 // skipSurvey moves the survey to the first offset that may hold a job without an entry.
