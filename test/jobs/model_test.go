@@ -308,7 +308,15 @@ func (m *model) expireAll() {
 	}
 }
 
-func (m *model) run(floods bool) {
+// crashBroker kills a leader. Its successor may renew expired leases for a moment, which the counts wait for.
+func (m *model) crashBroker() {
+	m.failOver(m.topic)
+	for _, q := range m.queues {
+		m.checkCounts(q)
+	}
+}
+
+func (m *model) run(floods, crashes bool) {
 	m.randomSteps(60)
 	if floods { // with more waiting jobs than would fit as entries
 		partition := m.r.IntN(partitions)
@@ -322,14 +330,29 @@ func (m *model) run(floods bool) {
 			m.checkProgress(q)
 		}
 	}
+	if crashes {
+		m.crashBroker()
+	}
 	m.randomSteps(40)
 	m.expireAll()
+}
+
+func modelEnv() map[string]string {
+	return map[string]string{"SKEIN_QUEUE_MEMORY": "1MiB", "SKEIN_FLUSH": "interval"}
+}
+
+// TestModelThroughFailover runs the first seed on a cluster of its own, and kills a broker.
+func TestModelThroughFailover(t *testing.T) {
+	onOneAndThree(t, func(t *testing.T, size int) {
+		t.Logf("to repeat: -seed %d", *firstSeed)
+		newModel(start(t, size, modelEnv()), *firstSeed).run(true, true)
+	})
 }
 
 // TestModel checks progress and accounting. Two seeds at a time share a cluster and its memory.
 func TestModel(t *testing.T) {
 	onOneAndThree(t, func(t *testing.T, size int) {
-		shared := start(t, size, map[string]string{"SKEIN_QUEUE_MEMORY": "1MiB", "SKEIN_FLUSH": "interval"})
+		shared := start(t, size, modelEnv())
 		var running sync.WaitGroup
 		for i := range *seeds {
 			seed := *firstSeed + i
@@ -337,7 +360,7 @@ func TestModel(t *testing.T) {
 				t.Run(fmt.Sprint("seed", seed), func(t *testing.T) {
 					t.Logf("to repeat: -seed %d -seeds 1", seed)
 					m := newModel(&cluster{Cluster: shared.Cluster, t: t}, seed)
-					m.run(seed%2 == 1)
+					m.run(seed%2 == 1, false)
 					for _, q := range m.queues {
 						m.call("DELETE /v1/queues/"+q.name+"?force=true", "", nil)
 					}
