@@ -1816,7 +1816,7 @@ paths:
         leader for produce-timeout, the 503 says how many moved.
 
         A queue stands at its oldest unfinished job. A forward seek drops the jobs before the target, and changes no
-        later job. Any other seek runs all jobs from the target on again.
+        later job. Repeating it within 10 minutes changes nothing. Any other seek runs all jobs from the target on again.
       parameters:
         - name: partition
           in: query
@@ -4865,6 +4865,7 @@ components:
             end: { $ref: "#/components/schemas/Offset" }
             limit: { type: string, description: "The limit that stops deliveries: `maxLeased`, `entries` or `queue-memory`." }
             retaining: { type: boolean, description: Retention is waiting for the record at `start`. }
+            backlogFull: { type: boolean, description: "The records from `start` on exceed `retentionBytes`, so producers get 507." }
             lastReceive: { $ref: "#/components/schemas/Time" }
     QueueStatus:
       allOf:

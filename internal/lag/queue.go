@@ -31,6 +31,9 @@ const stallFailures = 5
 // lossWarning is how long a partition has the status Warn after it has lost a job.
 const lossWarning = time.Hour
 
+// limitLeased is the only QueuePartition.Limit that a healthy queue reaches. The others bound memory.
+const limitLeased = "maxLeased"
+
 // queueState is the latest sample of a partition, and what the earlier ones add.
 type queueState struct {
 	QueueSample
@@ -148,16 +151,25 @@ func (t *queueTopic) evaluate(limits Limits) (Status, string) {
 }
 
 // evaluate finds the trouble of one partition that progress on the others would hide.
-func (q *queueState) evaluate() (Status, string) {
+func (q *queueState) evaluate(limits Limits) (Status, string) {
 	// Without leases, no acknowledgement will lift the limit.
 	full := q.Limit != "" && q.Leased == 0 && q.Runnable == 0 && !q.Paused
+	heldBack := q.Limit != "" && q.Backlog > max(q.Runnable, q.Leased) && !q.Paused
+	unacked := q.At.Sub(wait.Later(q.acked, q.idle)).Round(time.Second)
 	switch {
 	case full && q.Backlog > 0:
 		return Stall, fmt.Sprintf("%d records cannot be delivered; the limit %s is reached", q.Backlog, q.Limit)
 	case q.At.Sub(q.LostAt) < lossWarning:
 		return Warn, fmt.Sprintf("jobs were deleted before they were finished; partition %d has lost %d", q.Partition, q.Lost)
+	case q.BacklogFull:
+		return Warn, fmt.Sprintf("producers are rejected; partition %d exceeds retentionBytes from its unfinished job at offset %d on",
+			q.Partition, q.Start)
 	case full:
 		return Warn, fmt.Sprintf("new records will not be delivered; the limit %s is reached", q.Limit)
+	case heldBack && q.Limit != limitLeased:
+		return Warn, fmt.Sprintf("records wait for memory; the limit %s is reached", q.Limit)
+	case heldBack && unacked > limits.StopAfterMost:
+		return Warn, fmt.Sprintf("partition %d has acknowledged nothing for %s; the limit %s is reached", q.Partition, unacked, q.Limit)
 	}
 	return OK, ""
 }
@@ -188,7 +200,7 @@ func (s *State) judgeQueue(g *group, topic string) (list []PartitionStatus) {
 			case out.Complete == 1 && !falls && first > 0 && q.Backlog > max(first, q.Leased):
 				out.Status, out.Cause = Warn, fmt.Sprintf("backlog has grown from %d to %d", first, q.Backlog)
 			}
-			if own, why := q.evaluate(); own >= out.Status {
+			if own, why := q.evaluate(s.cfg.Limits); own >= out.Status {
 				out.Status, out.Cause = own, why
 			}
 		}

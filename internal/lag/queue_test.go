@@ -47,6 +47,15 @@ func TestQueueVerdicts(t *testing.T) {
 			a.Backlog, a.Limit = 100, "queue-memory"
 			b.Acked = i
 		}, Stall, "the limit queue-memory"},
+		"a full partition whose delayed jobs trickle out": {func(i int64, a, _ *QueueSample) {
+			a.Acked, a.Backlog, a.Leased, a.Runnable, a.Limit = i, 100, 1, 1, "queue-memory"
+		}, Warn, "the limit queue-memory"},
+		"a delayed job that keeps too many records": {func(_ int64, a, _ *QueueSample) {
+			a.Delayed, a.Start, a.BacklogFull = 1, 17, true
+		}, Warn, "producers are rejected"},
+		"busy workers at maxLeased": {func(i int64, a, _ *QueueSample) {
+			a.Acked, a.Backlog, a.Leased, a.Runnable, a.Limit = i, 100, 1, 1, "maxLeased"
+		}, OK, ""},
 		"a full partition without due jobs":   {func(_ int64, a, _ *QueueSample) { a.Limit = "queue-memory" }, Warn, "the limit queue-memory"},
 		"a recent loss":                       {func(_ int64, a, _ *QueueSample) { a.Lost, a.LostAt = 20, a.At.Add(-time.Minute) }, Warn, "has lost 20"},
 		"an old loss":                         {func(_ int64, a, _ *QueueSample) { a.Lost, a.LostAt = 20, a.At.Add(-lossWarning) }, OK, ""},
@@ -88,6 +97,20 @@ func TestHungWorkerWithoutBacklogWarnsEventually(t *testing.T) {
 	w := newWorld(t, Config{})
 	w.sampleQueue(70, func(i int64, a, _ *QueueSample) { a.Backlog, a.Leased, a.OldestSeconds = 1, 1, float64(10*i) })
 	w.expect(Warn, "a lease outlasts lag-stop-most")
+}
+
+func TestHungPartitionWarnsWhileAnotherFlows(t *testing.T) {
+	w := newWorld(t, Config{})
+	var acked int64
+	hung := func(_ int64, a, b *QueueSample) {
+		a.Backlog, a.Leased, a.Runnable, a.Limit = 50, 1, 1, "maxLeased"
+		acked++
+		b.Acked = acked
+	}
+	w.sampleQueue(20, hung)
+	w.expect(OK, "a long job holds the partition's only lease")
+	w.sampleQueue(50, hung)
+	w.expect(Warn, "the job outlasts lag-stop-most")
 }
 
 func TestQueueAndGroupOfOneNameShareNoWindow(t *testing.T) {

@@ -127,6 +127,9 @@ func TestWorkersDrainAFullBacklogAndAFullDisk(t *testing.T) {
 			}
 			return !accepted
 		})
+		if p := bounded.status().Partitions[0]; !p.BacklogFull {
+			t.Errorf("the queue does not report its full backlog: %+v", p)
+		}
 		bounded.drain(n)
 
 		c.createTopic("unbounded", 1, keepsJobs)

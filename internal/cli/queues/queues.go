@@ -103,6 +103,9 @@ func (a commands) describeCommand() *cobra.Command {
 			if p.Retaining {
 				note += "; retention waits"
 			}
+			if p.BacklogFull {
+				note += fmt.Sprintf("; full from offset %d on, so producers are rejected", p.Start)
+			}
 			t.Row(counts(p.QueueCounts, note, p.Topic, command.Decimal(p.Partition))...)
 		}
 		t.Row(counts(q.QueueCounts, "", "Total", "")...)

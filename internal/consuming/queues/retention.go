@@ -261,22 +261,32 @@ func (s *Service) AdmitRecords(t *topology.Topic, p topology.Partition) error {
 		}
 		floor = max(floor, *known)
 	}
-	if bytes, _ := s.cfg.Backlog(t.Log(p), floor); bytes > policy.RetentionBytes {
+	if s.exceedsBytes(t.Log(p), floor, policy.RetentionBytes) {
 		return fmt.Errorf("%s/%d: %w", t.Name, p, topology.ErrBacklogFull)
 	}
 	return nil
 }
 
+// exceedsBytes reports whether a log from an offset on is larger than limit, if that is positive.
+func (s *Service) exceedsBytes(log topology.LogID, from topology.Offset, limit int64) bool {
+	if limit <= 0 {
+		return false
+	}
+	bytes, _ := s.cfg.Backlog(log, from)
+	return bytes > limit
+}
+
 // describeRetention adds to a queue's status how its oldest unsettled record stands with retention.
 func (s *Service) describeRetention(pt *partition, t *topology.Topic, status *topology.QueuePartition) {
+	policy, _ := s.cfg.Topics.Policy(t.ID)
 	if t.Config.RetainsUnsettled() {
 		status.Retaining = status.Start < pt.retention.wanted(t)
+		status.BacklogFull = s.exceedsBytes(pt.log, status.Start, policy.RetentionBytes)
 		return
 	}
 	if status.Backlog+status.Delayed == 0 {
 		return
 	}
-	policy, _ := s.cfg.Topics.Policy(t.ID)
 	bytes, since := s.cfg.Backlog(pt.log, status.Start)
 	if policy.RetentionAge > 0 && !since.IsZero() {
 		status.RetentionUsed = time.Since(since).Seconds() / policy.RetentionAge.Seconds()

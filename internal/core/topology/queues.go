@@ -297,6 +297,8 @@ type QueuePartition struct {
 	Limit string `json:"limit,omitempty"`
 	// Retaining means that retention is waiting for the record at Start (Q10).
 	Retaining bool `json:"retaining,omitempty"`
+	// BacklogFull means that the records from Start on exceed retentionBytes, so producers are rejected (Q10).
+	BacklogFull bool `json:"backlogFull,omitempty"`
 	// LastReceive is when a worker last asked the partition's leader for records.
 	LastReceive time.Time `json:"lastReceive,omitzero"`
 }
