@@ -139,7 +139,7 @@ func TestParkedJobsAreRestored(t *testing.T) {
 }
 
 func TestStateWithManySeekingKeysIsValid(t *testing.T) {
-	const keys = 2*topology.MaxQueueEntries + 1
+	const keys = 2*topology.MaxQueueEntries + 2*maxUnparked
 	w := newWorld(t, `{"ordering":"key"}`)
 	for i := range 2 * keys {
 		w.produce(uint64(i/2+1), time.Hour)
@@ -148,7 +148,7 @@ func TestStateWithManySeekingKeysIsValid(t *testing.T) {
 	w.skipTo(2*keys - 1)
 	exported, _ := w.q().Export()
 	encoded, _ := json.Marshal(exported)
-	if _, err := ParseState(encoded); err != nil {
+	if _, err := ParseState(encoded); err != nil || len(exported.Runs) <= 2*topology.MaxQueueEntries {
 		t.Errorf("a state with %d runs: %v", len(exported.Runs), err)
 	}
 }
