@@ -1,6 +1,7 @@
 """Tests of the Python package across forks. See testSecured for the environment."""
 
 import asyncio
+import importlib
 import multiprocessing
 import os
 import random
@@ -119,6 +120,21 @@ class Forks(unittest.TestCase):
             child = self.fork(use_client)
         forked.set()
         self.join(child)
+
+    def test_child_that_starts_gevent(self) -> None:
+        """The gevent worker of gunicorn --preload patches modules that are already imported."""
+
+        def serve() -> None:
+            warnings.simplefilter("ignore")  # about patching late
+            importlib.import_module("gevent.monkey").patch_all(ssl=False)
+            pool = importlib.import_module("gevent.pool").Pool(20)
+            positions = pool.map(partial(client.produce, self.topic), range(100))
+            self.assertEqual(len(set(positions)), 100)
+
+        client = Client(f"{os.environ['FAULTY_URL']}/{self.topic}/pass", auth=AUTH)
+        self.addCleanup(client.close)
+        client.produce(self.topic, "before")
+        self.join(self.fork(serve))
 
     def test_child_of_a_handler_can_be_terminated(self) -> None:
         started = FORK.Event()

@@ -48,6 +48,9 @@ class ProxyConnection:
             content=body,
             extensions={"timeout": timeouts.as_dict(), "trace": trace},
         )
-        response = self._transport.handle_request(request)
-        response.read()
+        try:
+            response = self._transport.handle_request(request)
+            response.read()
+        except httpx.TimeoutException as error:
+            raise TimeoutError(str(error)) from error
         return response

@@ -5,13 +5,13 @@ requests have ended or half of all calls are waiting. Each call gets the respons
 got alone, and retries by itself.
 """
 
+import queue
 import threading
 import time
 from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from functools import partial
-from queue import SimpleQueue
 from typing import Any
 
 from ._cluster import ATTEMPT_TIMEOUT, MIN_ATTEMPT_TIMEOUT, PROBLEM, Cluster
@@ -23,8 +23,8 @@ _MAX_BYTES = 256 << 10
 _MAX_REQUESTS = 4
 _MAX_LONE_REQUESTS = 64
 """Applies to calls that cannot share a request."""
-_UNSHARED_SECONDS = 60
-"""How long calls go alone after a shared request was rejected, as by an older broker."""
+_UNSHARED_SECONDS = 10
+"""How long calls go alone after a shared request has timed out, or an older broker rejected it."""
 _MAX_OVERTAKING = 5000
 """Calls that may be sent while an earlier one is unresolved. A partition remembers 10,000
 idempotency keys by default, and must still know that call's key when it is retried."""
@@ -50,6 +50,9 @@ class _Lane:
         # Threads arrive one by one. Without this, the first few would each use up a request.
         worthwhile = self.requests == 0 or len(self.waiting) >= self.calls // 2
         return worthwhile and self.requests < _MAX_REQUESTS
+
+    def suspend_sharing(self) -> None:
+        self.unshared_until = time.monotonic() + _UNSHARED_SECONDS
 
     def may_send(self, write: "Write") -> bool:
         oldest = next(iter(self.unresolved.values()), self.sent)
@@ -111,7 +114,7 @@ class Sharer:
 
     def send(self, write: Write, request: Request) -> Outcome:
         """Make an attempt, and wait for it."""
-        outcomes: SimpleQueue[Outcome] = SimpleQueue()
+        outcomes: queue.SimpleQueue[Outcome] = queue.SimpleQueue()
         self.enqueue(write, request, outcomes.put)
         self.dispatch(write.lane, write)
         return outcomes.get()
@@ -170,7 +173,7 @@ class Sharer:
             outcomes = self._exchange(lane, batch)
             if outcomes is None:
                 with self._lock:
-                    lane.unshared_until = time.monotonic() + _UNSHARED_SECONDS
+                    lane.suspend_sharing()
                     lane.waiting.extendleft(reversed(batch))
                 return
         finally:
@@ -195,6 +198,9 @@ class Sharer:
         del headers["Idempotency-Key"]
         body = b"[%b]" % b",".join(write.element for write in batch if write.element)
         outcome = self._send(replace(request, target=lane.path, headers=headers, body=body))
+        if _timed_out(outcome):  # one stalled partition would fail every retry of the others too
+            with self._lock:
+                lane.suspend_sharing()
         if isinstance(outcome, NoResponse) or outcome.status >= 500:
             return [outcome] * len(batch)
         if outcome.status >= 300:
@@ -210,6 +216,12 @@ class Sharer:
         if isinstance(outcome, NoResponse):  # before the waiting calls go to a silent broker too
             self._cluster.move_on(request.address)
         return outcome
+
+
+def _timed_out(outcome: Outcome) -> bool:
+    if isinstance(outcome, NoResponse):
+        return outcome.sent and isinstance(outcome.cause, TimeoutError)
+    return outcome.status == 504  # from a proxy
 
 
 def _authorization(write: Write) -> str | None:

@@ -1,12 +1,12 @@
 """Reusable threads, and the way back from them to an event loop."""
 
 import asyncio
+import queue
 import threading
 from collections import deque
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
-from queue import Empty, SimpleQueue
 from typing import TypeVar
 
 T = TypeVar("T")
@@ -23,7 +23,8 @@ class Threads:
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
-        self._tasks: SimpleQueue[Task | None] = SimpleQueue()
+        # Not imported by name: gevent may replace the class after this module was imported.
+        self._tasks: queue.SimpleQueue[Task | None] = queue.SimpleQueue()
         self._idle = 0  # waiting threads, less the tasks that are queued for them
         self._closed = False
 
@@ -57,7 +58,7 @@ class Threads:
         while True:
             try:
                 return self._tasks.get(timeout=_IDLE_SECONDS)
-            except Empty:
+            except queue.Empty:
                 with self._lock:
                     if self._idle > 0:
                         self._idle -= 1
