@@ -252,7 +252,7 @@ class AsyncClient:
         topic_id = None
         while True:
             try:
-                page = await self._run(_calls.read(topic, partition, offset, None, 20, topic_id))
+                page = await self._run(_calls.follow(topic, partition, offset, topic_id))
             except SkeinError as error:
                 if not error.transient:
                     raise

@@ -31,6 +31,7 @@ T = TypeVar("T")
 Jobs = Job | Iterable[Job]
 IdempotencyKey = str | uuid.UUID | None
 
+_FOLLOW_WAIT = 20
 _MAX_REASON_BYTES = 1024
 _MAX_SHARED_RECORD = 32 << 10
 _UNIT_SECONDS = {"ms": 0.001, "s": 1, "m": 60, "h": 3600}
@@ -308,6 +309,12 @@ def read(
         },
         wait=to_seconds("wait", wait),
     )
+
+
+def follow(topic: str, partition: int, offset: int | None, topic_id: str | None) -> Call[Page]:
+    call = read(topic, partition, offset, None, _FOLLOW_WAIT, topic_id)
+    call.outlasts_proxy = True
+    return call
 
 
 def _encode_setting(name: str, value: object) -> object:

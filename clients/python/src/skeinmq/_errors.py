@@ -68,12 +68,32 @@ def _restore(kind: type[RetryLater], args: tuple[object, ...]) -> RetryLater:
     return kind.__new__(kind, *args)
 
 
+def _members(failure: BaseException) -> list[BaseException]:
+    """Return the exceptions in a group, or else the exception itself."""
+    # By name, because Python 3.10 has only a backport.
+    if all(kind.__name__ != "BaseExceptionGroup" for kind in type(failure).__mro__):
+        return [failure]
+    nested: list[BaseException] = getattr(failure, "exceptions", [])
+    return [member for error in nested for member in _members(error)]
+
+
+def _errors_in(failure: BaseException) -> list[BaseException]:
+    return [error for error in _members(failure) if not isinstance(error, DeadLetter | RetryLater)]
+
+
+def unwrap(failure: BaseException) -> BaseException:
+    """Return the DeadLetter or RetryLater that a TaskGroup has wrapped, unless a task failed."""
+    return failure if _errors_in(failure) else _members(failure)[0]
+
+
 def describe(failure: BaseException) -> str:
-    """Return the reason for a nack: an exception and its causes."""
+    """Return the reason for a nack: an exception and its causes, or the first error of a group."""
     parts: list[str] = []
-    error: BaseException | None = failure
+    error: BaseException | None = _errors_in(failure)[0]
     while error is not None and len(parts) <= _MAX_CAUSES:
         message = str(traceback.TracebackException(type(error), error, None))  # cannot raise
         parts.append(f"{type(error).__name__}: {message}" if message else type(error).__name__)
         error = error.__cause__
-    return "; caused by ".join(parts)
+    reason = "; caused by ".join(parts)
+    others = len(_members(failure)) - 1
+    return f"{reason}; and {others} more" if others else reason

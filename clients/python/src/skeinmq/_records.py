@@ -187,7 +187,8 @@ def _encode_data(data: object) -> object:
         return {"$base64": base64.b64encode(bytes(data)).decode()}
     if data is None or isinstance(data, str):
         return data
-    raise TypeError(f"a key or header value must be str, bytes or None, not {type(data).__name__}")
+    kind = type(data).__name__
+    raise TypeError(f"a key or header value must be str, bytes or None, not {kind}; use str()")
 
 
 def encode_message(message: Message, dumps: Dumps) -> dict[str, object]:

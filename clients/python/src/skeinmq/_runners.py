@@ -45,6 +45,9 @@ class ThreadRunner:
     def cancel(self, job: Job) -> None:
         """A thread cannot be interrupted safely. Its handler can watch job.lease_lost."""
 
+    def is_closed(self) -> bool:
+        return False
+
     def _run(self, job: Job) -> None:
         self._worker.started()
         failure = None
@@ -80,6 +83,9 @@ class TaskRunner(ThreadRunner):
 
     def cancel(self, job: Job) -> None:
         self._inbox.post(partial(self._cancel_task, job))
+
+    def is_closed(self) -> bool:
+        return self._inbox.loop.is_closed()
 
     def _await(self, job: Job, awaitable: object) -> None:
         self._inbox.post(partial(self._start_task, job, lambda _: awaitable))
@@ -117,6 +123,8 @@ class TaskRunner(ThreadRunner):
         except asyncio.CancelledError as canceled:
             failure = canceled
         self._worker.finished(job, failure)
+        if isinstance(failure, SystemExit):  # asyncio has raised it from the loop too
+            self._worker.abort()
 
 
 def _needs_loop(handler: Handler) -> bool:

@@ -1,6 +1,5 @@
 """The part of a client that belongs to one process."""
 
-import threading
 import time
 from collections.abc import Callable, Mapping
 from functools import partial
@@ -20,8 +19,6 @@ class Session:
         self.connections = Connections(cluster.tls)
         self.threads = Threads()
         self.sharer = Sharer(cluster, self.connections, self.threads)
-        self.suspect_turn = threading.Lock()
-        """Held by the worker that runs a suspect, so that those of two queues never meet."""
         self._closed = False
 
     def close(self) -> None:

@@ -161,7 +161,8 @@ class Client:
 
         The settings are lease, max_deliveries, retry_delay, retry_delay_max, dead_letter_topic,
         max_leased, ordering, delays, filter, paused and from_. A missing topic is created with
-        the defaults. Changing ordering, delays or filter fails with status 409.
+        the defaults. An existing queue gains the topic only when a worker first receives from it.
+        Changing ordering, delays or filter fails with status 409.
         """
         self._sessions.get().declare_queue(queue, topic, settings)
 
@@ -211,7 +212,7 @@ class Client:
         topic_id = None
         while True:
             try:
-                page = self._run(_calls.read(topic, partition, offset, None, 20, topic_id))
+                page = self._run(_calls.follow(topic, partition, offset, topic_id))
             except SkeinError as error:
                 if not error.transient:
                     raise

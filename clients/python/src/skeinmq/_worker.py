@@ -20,7 +20,8 @@ from typing import Protocol
 from . import _calls
 from ._calls import Call
 from ._cluster import ATTEMPT_TIMEOUT, log
-from ._errors import DeadLetter, Postpone, RetryLater, SkeinError, describe
+from ._errors import DeadLetter, Postpone, RetryLater, SkeinError, describe, unwrap
+from ._fork import ProcessPools
 from ._records import Duration, Job, to_seconds
 from ._session import Session
 from ._signals import Signals
@@ -32,8 +33,13 @@ _MAX_CARRIED_ACKS = 500
 _MAX_ABANDONED = 100
 """Handlers that may continue after their timeout without holding a slot."""
 _MAX_STALL_LEASE = 600
+_REPORT_SECONDS = 5
+"""How long after the stop timeout a worker still waits for its requests."""
 _TICK = 0.1
 """Seconds between checks of stop, which cannot be waited for, and of the timeouts."""
+
+_suspect_turns = ProcessPools(threading.Lock)
+"""Held by the worker that runs a suspect, so that no two suspects meet in a process."""
 
 
 class Stop(Protocol):
@@ -48,6 +54,9 @@ class Runner(Protocol):
     def start(self, jobs: list[Job]) -> None: ...
 
     def cancel(self, job: Job) -> None: ...
+
+    def is_closed(self) -> bool:
+        """Report whether handlers can no longer run."""
 
 
 class Worker:
@@ -112,6 +121,19 @@ class Worker:
         """Stop without waiting for the handlers."""
         self._interrupted = True
 
+    def abort(self) -> None:
+        """Stop, and let the leases of the running jobs expire, because the process is ending.
+
+        The queue then treats it as a crash. Nacks would bring the same jobs together again.
+        """
+        with self._lock:
+            for job in self._running:
+                job.lease_lost = True
+            self._held.difference_update(self._running)
+            self._abandoned += len(self._running)
+            self._running.clear()
+        self.interrupt()
+
     def started(self, jobs: int = 1) -> None:
         with self._lock:
             self._starting -= jobs
@@ -128,6 +150,8 @@ class Worker:
                 self._flush_acks()
                 self._wake_receiver()
                 return
+        if failure is not None:
+            failure = unwrap(failure)
         if failure is not None and not isinstance(failure, DeadLetter | RetryLater):
             log.error("queue %s: job %s failed", self._queue, _name(job), exc_info=failure)
         if job._settled:
@@ -156,6 +180,8 @@ class Worker:
             now = time.monotonic()
             self._check_stall(now - last)
             last = now
+            if self._runner.is_closed():
+                self.interrupt()
             if stop_at is None and self._stopping:
                 stop_at = now + self._stop_timeout
                 if isinstance(self._stop, Signals) and self._stop.is_set():
@@ -165,6 +191,9 @@ class Worker:
             out_of_time = stop_at is not None and now >= stop_at
             if out_of_time or self._interrupted:
                 self._abandon(math.inf, "the worker stopped before the job finished")
+            if stop_at is not None and now >= stop_at + _REPORT_SECONDS:
+                log.warning("queue %s: no broker responds, so jobs may run again", self._queue)
+                return
 
     def _abandon(self, until: float, reason: str) -> None:
         """Fail the running jobs whose deadlines are not after until."""
@@ -272,7 +301,7 @@ class Worker:
     def _isolate(self, job: Job) -> None:
         """Run a job that may have crashed a worker, with no other job beside it."""
         self._stop_carrying()
-        turn = self._session.suspect_turn
+        turn = _suspect_turns.get()
         extend_at = None
         while self._held or not turn.acquire(blocking=False):
             if self._hand_back([job]):
@@ -284,11 +313,20 @@ class Worker:
                 extend_at = time.monotonic() + self._extend_pause(lost)
             time.sleep(_TICK)
         try:
-            if extend_at is None or self._source.extend([job]) == []:
+            if extend_at is None or self._resume(job):
                 self._start([job])
                 self._drain()
         finally:
             turn.release()
+
+    def _resume(self, job: Job) -> bool:
+        """Mark a waiting suspect as started, and report whether the worker still has its lease."""
+        while not self._hand_back([job]):
+            lost = self._source.extend([job])
+            if lost is not None:
+                return not lost
+            time.sleep(RETRY_PAUSE)
+        return False
 
     def _drain(self) -> None:
         with self._lock:

@@ -1,0 +1,289 @@
+"""Tests of the Python package under faults and in unusual hosts. See testSecured."""
+
+import asyncio
+import json
+import logging
+import os
+import ssl
+import sys
+import threading
+import unittest
+from collections.abc import Callable
+from contextlib import suppress
+from http.client import HTTPConnection, HTTPSConnection
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from typing import Any
+from unittest.mock import patch
+from urllib.parse import urlsplit
+
+from skeinmq import AsyncClient, Client, DeadLetter, Job, Message, OutcomeUnknown, Postpone
+from skeinmq._http import basic_auth
+
+URL = os.environ["SKEIN_URL"].split(",")[0]
+CA = os.environ["CA_FILE"]
+AUTH = ("app", "pässword")
+TIMEOUT = 60
+logging.getLogger("skeinmq").setLevel(logging.CRITICAL)
+
+Fault = Callable[[str, bytes], int | None]
+"""Takes a request's path and body, and returns the proxy's own status, or None to forward it."""
+
+
+def forward(method: str, path: str, body: bytes, headers: dict[str, str]) -> tuple[Any, bytes]:
+    broker = urlsplit(URL)
+    connection = HTTPConnection(broker.netloc)
+    if broker.scheme == "https":
+        connection = HTTPSConnection(broker.netloc, context=ssl.create_default_context(cafile=CA))
+    try:
+        connection.request(method, path, body, headers | {"Authorization": basic_auth(*AUTH)})
+        response = connection.getresponse()
+        return response, response.read()
+    finally:
+        connection.close()
+
+
+class Proxy(ThreadingHTTPServer):
+    def __init__(self, fault: Fault) -> None:
+        self.request_queue_size = 128
+        super().__init__(("127.0.0.1", 0), Handler)
+        self.fault = fault
+
+
+class Handler(BaseHTTPRequestHandler):
+    server: Proxy
+
+    def do_POST(self) -> None:
+        body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
+        status = self.server.fault(self.path, body)
+        with suppress(ConnectionError):  # the client has given up
+            if status is not None:
+                self.send_response_only(status)
+                self.end_headers()
+                return
+            response, content = forward(self.command, self.path, body, dict(self.headers))
+            self.send_response_only(response.status)
+            for name, value in response.getheaders():
+                if name != "Transfer-Encoding":
+                    self.send_header(name, value)
+            self.end_headers()
+            self.wfile.write(content)
+
+    do_GET = do_POST
+
+
+class Workers(unittest.TestCase):
+    def setUp(self) -> None:
+        self.client = self.connect(URL)
+        self.name = "worker." + self._testMethodName + os.urandom(4).hex()
+        self.client.create_topic(self.name, 1)
+        self.stop = threading.Event()
+
+    def connect(self, url: str, timeout: float = 30) -> Client:
+        client = Client(url, auth=AUTH, tls=CA, timeout=timeout)
+        self.addCleanup(client.close)
+        return client
+
+    def connect_async(self, url: str = URL, timeout: float = 30) -> AsyncClient:
+        client = AsyncClient(url, auth=AUTH, tls=CA, timeout=timeout)
+        self.addCleanup(lambda: asyncio.run(client.aclose()))
+        return client
+
+    def proxy(self, fault: Fault) -> str:
+        proxy = Proxy(fault)
+        threading.Thread(target=proxy.serve_forever, args=(0.01,)).start()
+        self.addCleanup(proxy.server_close)
+        self.addCleanup(proxy.shutdown)
+        return f"http://127.0.0.1:{proxy.server_port}"
+
+    def in_background(self, function: Callable[..., object], *args: object) -> threading.Thread:
+        thread = threading.Thread(target=function, args=args, daemon=True)
+        thread.start()
+        self.addCleanup(thread.join, TIMEOUT)
+        self.addCleanup(self.stop.set)
+        return thread
+
+    def unsettled(self) -> list[dict[str, Any]]:
+        _, body = forward("GET", f"/v1/queues/{self.name}/records", b"", {})
+        return sorted(json.loads(body)["records"], key=lambda record: record["offset"])
+
+    def make_suspect(self, queue: str) -> None:
+        """Produce a job, and let one of its leases expire."""
+        self.client.declare_queue(queue, queue, max_deliveries=3, retry_delay=0, lease=3600)
+        self.client.produce(queue, 1)
+        self.assertTrue(self.client.receive(queue, queue, wait=30, lease=1))
+
+    @unittest.skipIf(sys.version_info < (3, 11), "needs TaskGroup")
+    def test_results_from_a_task_group(self) -> None:
+        failures = [
+            [Postpone(3600, "rate limit"), Postpone(3600, "rate limit")],
+            [KeyError("user"), Postpone(3600)],
+            [DeadLetter("corrupt")],
+        ]
+        self.client.declare_queue(self.name, self.name, retry_delay=300)
+        self.client.produce_batch(self.name, map(Message, range(len(failures))))
+
+        async def fail(error: Exception) -> None:
+            raise error
+
+        async def handler(job: Job) -> None:
+            if job.value == len(failures) - 1:
+                self.stop.set()
+            async with asyncio.TaskGroup() as group:
+                for error in failures[job.value]:
+                    group.create_task(fail(error))
+
+        asyncio.run(self.connect_async().work(self.name, self.name, handler, stop=self.stop))
+        results = [(record["deliveries"], record["reason"]) for record in self.unsettled()]
+        self.assertEqual(results[:2], [(0, "rate limit"), (1, "KeyError: 'user'; and 1 more")])
+        letters = "dlq." + self.name
+        letter = self.first_job(letters)
+        self.assertEqual(letter.headers["skein-dlq-reason"], "corrupt")
+
+    def first_job(self, topic: str) -> Job:
+        jobs = []
+        stop = threading.Event()
+
+        def handler(job: Job) -> None:
+            jobs.append(job)
+            stop.set()
+
+        self.client.work(topic, topic, handler, stop=stop)  # waits for the topic
+        return jobs[0]
+
+    def test_exit_in_a_task_fails_no_other_job(self) -> None:
+        self.client.declare_queue(self.name, self.name, retry_delay=300, lease=3600)
+        self.client.produce_batch(self.name, [Message("healthy"), Message("exit")])
+
+        async def handler(job: Job) -> None:
+            if job.value == "exit":
+                sys.exit(3)
+            await asyncio.sleep(3600)
+
+        client = self.connect_async()
+        work = client.work(self.name, self.name, handler, concurrency=2, stop=self.stop)
+        self.assertRaises(SystemExit, asyncio.run, work)
+        healthy, culprit = self.unsettled()
+        self.assertEqual(culprit["reason"], "SystemExit: 3")
+        self.assertEqual(healthy["state"], "leased")  # as after a crash, which isolates it
+
+    def test_closed_loop_returns_its_jobs(self) -> None:
+        self.client.declare_queue(self.name, self.name, retry_delay=0, lease=3600)
+        self.client.produce(self.name, 1)
+        loop = asyncio.new_event_loop()
+        loop.set_exception_handler(lambda *_: None)  # its tasks are destroyed while pending
+
+        async def handler(job: Job) -> None:
+            loop.stop()
+            await loop.create_future()
+
+        work = self.connect_async().work(self.name, self.name, handler, stop=self.stop)
+        task = loop.create_task(work)
+        loop.run_forever()
+        loop.close()
+        self.assertEqual(len(self.client.receive(self.name, self.name, wait=20)), 1)
+        self.assertFalse(task.done())
+
+    def test_stop_timeout_holds_in_an_outage(self) -> None:
+        client = self.connect(self.proxy(lambda *_: 502 if self.stop.is_set() else None), 300)
+        self.client.produce(self.name, 1)
+
+        def work() -> None:
+            client.work(
+                self.name, self.name, lambda _: self.stop.set(), stop=self.stop, stop_timeout=0.1
+            )
+
+        worker = self.in_background(work)
+        worker.join(30)
+        self.assertFalse(worker.is_alive())
+
+    def test_suspects_of_two_clients_do_not_meet(self) -> None:
+        queues = [self.name, self.name + ".other"]
+        running = []
+        waiting = threading.Event()
+
+        def observe(path: str, body: bytes) -> None:
+            if b'"started":false' in body:
+                waiting.set()
+
+        def handler(job: Job) -> None:
+            running.append(job)
+            if len(running) > 1:
+                waiting.set()
+            self.stop.wait()
+
+        def work(client: Client, queue: str) -> None:
+            client.work(queue, queue, handler, stop=self.stop)
+
+        for queue in queues:
+            self.make_suspect(queue)
+            self.in_background(work, self.connect(self.proxy(observe)), queue)
+        self.assertTrue(waiting.wait(TIMEOUT))
+        self.assertLessEqual(len(running), 1)
+
+    def test_suspect_starts_after_a_failed_extension(self) -> None:
+        waiting = threading.Event()
+        failed = threading.Event()
+
+        def fail_once(path: str, body: bytes) -> int | None:
+            if b'"started":false' in body:
+                waiting.set()
+            elif path.endswith("/extend") and not failed.is_set():
+                failed.set()
+                return 502
+            return None
+
+        def handler(job: Job) -> None:
+            if job.value == "slow":
+                waiting.wait()
+            else:
+                self.stop.set()
+
+        self.client.declare_queue(self.name, self.name, max_deliveries=3, retry_delay=0, lease=3600)
+        self.client.produce(self.name, "suspect")
+        self.assertTrue(self.client.receive(self.name, self.name, wait=30, lease=3))
+        self.client.produce(self.name, "slow")
+        client = self.connect(self.proxy(fail_once))
+        self.in_background(
+            lambda: client.work(self.name, self.name, handler, concurrency=2, stop=self.stop)
+        )
+        self.assertTrue(self.stop.wait(20))
+
+    def test_follow_outlasts_a_proxy(self) -> None:
+        statuses = [404, 403]
+        url = self.proxy(
+            lambda path, _: statuses.pop() if "/records" in path and statuses else None
+        )
+        client = self.connect(url)
+        async_client = self.connect_async(url)
+        client.produce(self.name, 1)
+        self.assertEqual(next(client.follow(self.name, 0)).value, 1)
+
+        async def follow() -> object:
+            await async_client.produce(self.name, 2)
+            statuses.append(404)
+            return (await anext(async_client.follow(self.name, 0))).value
+
+        self.assertEqual(asyncio.run(follow()), 1)
+
+    def test_stalled_write_fails_no_other(self) -> None:
+        def stall(path: str, body: bytes) -> int | None:
+            if b"stalled-partition" not in body:
+                return None
+            self.stop.wait()
+            return 504
+
+        client = self.connect_async(self.proxy(stall), timeout=12)
+        self.addCleanup(self.stop.set)
+
+        async def main() -> list[object]:
+            values = ["stalled-partition"] * 10 + ["healthy"] * 50
+            calls = [client.produce(self.name, value) for value in values]
+            return [*await asyncio.gather(*calls, return_exceptions=True)]
+
+        with patch("skeinmq._sharing.ATTEMPT_TIMEOUT", 4):
+            outcomes = asyncio.run(main())
+        unknown = [isinstance(outcome, OutcomeUnknown) for outcome in outcomes]
+        self.assertEqual(unknown, [True] * 10 + [False] * 50)
+
+
+unittest.main()
