@@ -18,6 +18,7 @@ from urllib.parse import urlsplit
 
 from skeinmq import AsyncClient, Client, DeadLetter, Job, Message, OutcomeUnknown, Postpone
 from skeinmq._http import basic_auth
+from skeinmq._threads import Threads
 
 URL = os.environ["SKEIN_URL"].split(",")[0]
 CA = os.environ["CA_FILE"]
@@ -264,6 +265,21 @@ class Workers(unittest.TestCase):
             return (await anext(async_client.follow(self.name, 0))).value
 
         self.assertEqual(asyncio.run(follow()), 1)
+
+    def test_interrupted_caller_strands_no_other(self) -> None:
+        """A caller starts the thread for the requests of others, and waits for it to run."""
+        start = threading.Thread.start
+        ran = threading.Event()
+
+        def interrupted_start(thread: threading.Thread) -> None:
+            start(thread)
+            raise KeyboardInterrupt
+
+        threads = Threads()
+        self.addCleanup(threads.close)
+        with patch.object(threading.Thread, "start", interrupted_start):
+            self.assertRaises(KeyboardInterrupt, threads.start, ran.set)
+        self.assertTrue(ran.wait(20))
 
     def test_stalled_write_fails_no_other(self) -> None:
         def stall(path: str, body: bytes) -> int | None:

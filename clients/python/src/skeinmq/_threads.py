@@ -33,9 +33,11 @@ class Threads:
             reused = self._idle > 0
             if reused:
                 self._idle -= 1
-        if not reused:
-            threading.Thread(target=self._serve, name="skeinmq", daemon=True).start()
-        self._tasks.put(task)
+        if reused:
+            self._tasks.put(task)
+            return
+        # The thread brings its task, because a timeout or signal may interrupt the wait in start.
+        threading.Thread(target=self._serve, args=([task],), name="skeinmq", daemon=True).start()
 
     def close(self) -> None:
         """End each thread once it is idle."""
@@ -45,8 +47,9 @@ class Threads:
                 self._tasks.put(None)
             self._idle = 0
 
-    def _serve(self) -> None:
-        while task := self._next_task():
+    def _serve(self, first: list[Task]) -> None:
+        """Take the first task out of its list, so that the Thread does not keep it alive."""
+        while task := first.pop() if first else self._next_task():
             task()
             del task
             with self._lock:
