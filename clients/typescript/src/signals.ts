@@ -14,10 +14,21 @@ const workers = new Set<() => void>();
 const listeners = ["SIGINT", "SIGTERM"].map((name) => ({ name, listener: () => onSignal(name) }));
 let received: { name: string; at: number; hostListens: boolean } | undefined;
 
+/**
+ * Leaves out the listeners of signal-exit, which execa and others load. They do not handle a signal,
+ * but end the process if no other listener is left. Its versions 3 and 4 each publish their number.
+ */
+function countListeners(name: string): number {
+  if (!host.process) return 0;
+  const version3 = Reflect.get(host.process, "__signal_exit_emitter__") as { count?: number } | undefined;
+  const version4 = Reflect.get(globalThis, Symbol.for("signal-exit emitter")) as { count?: number } | undefined;
+  return host.process.listenerCount(name) - (version3?.count ?? 0) - (version4?.count ?? 0);
+}
+
 function onSignal(name: string): void {
   if (!received) {
     // The listener stays, because signal-exit ends the process once only its own are left.
-    received = { name, at: performance.now(), hostListens: host.process?.listenerCount(name) !== 1 };
+    received = { name, at: performance.now(), hostListens: countListeners(name) !== 1 };
     for (const stop of workers) stop();
   } else if (performance.now() - received.at >= ECHO_MS) {
     removeListeners();
@@ -31,7 +42,7 @@ function removeListeners(): void {
 
 /** Ends the process by a signal, unless the host listens for it. */
 function raise(name: string): void {
-  if (host.process?.listenerCount(name) === 0) host.process.kill(host.process.pid, name);
+  if (countListeners(name) === 0) host.process?.kill(host.process.pid, name);
 }
 
 /** Ends a program that a server or a hung handler keeps alive, as the signal would have without a worker. */
