@@ -71,7 +71,8 @@ type Config struct {
 	DialTimeout time.Duration
 
 	// RequestTimeout limits each request, excluding the wait of a long poll. It also limits a whole
-	// call of Transact or AppendAt, including its retries. The default is 30 seconds.
+	// call of Transact or AppendAt, including its retries. A response with jobs may take longer, as
+	// long as its data keeps arriving. The default is 30 seconds.
 	RequestTimeout time.Duration
 
 	// MaxAnswerBytes limits the size of a response. A larger one fails with ErrTooLarge. The default

@@ -52,8 +52,14 @@ type Job struct {
 
 	c       *Client
 	queue   string
-	verdict atomic.Pointer[error] // set when a method starts to settle it; its result when it returns
-	trial   chan JobResult        // replaces the broker in TryHandler
+	verdict atomic.Pointer[settlement] // set when a method starts to settle it, and again when it returns
+	trial   chan JobResult             // replaces the broker in TryHandler
+}
+
+// A settlement is a call of one of the methods that settle a Job.
+type settlement struct {
+	result JobResult
+	err    error
 }
 
 // Receive leases records from a queue, which it creates if necessary. It returns none if none is ready
@@ -95,7 +101,10 @@ func (c *Client) receive(ctx context.Context, r ReceiveRequest, mustExist bool, 
 	if mustExist {
 		query.Set("create", "false")
 	}
-	request := &call{method: http.MethodPost, path: queuePath(r.Queue) + "/receive", query: query, wait: r.Wait}
+	request := &call{
+		method: http.MethodPost, path: queuePath(r.Queue) + "/receive", query: query, wait: r.Wait,
+		outlastsSlowLink: true, // the jobs are leased, so giving up would cost each a delivery
+	}
 	if len(acks) > 0 {
 		request.header = jsonContent
 		request.body, _ = json.Marshal(map[string][]string{"acks": receiptsOf(acks)}) // strings always encode
@@ -228,31 +237,59 @@ func (j *Job) settle(ctx context.Context, r JobResult) error {
 		trySend(j.trial, r)
 		return nil
 	}
-	j.verdict.Store(new(error))
+	j.verdict.Store(&settlement{result: r})
 	err := j.sendResult(ctx, r)
-	j.verdict.Store(&err)
+	j.verdict.Store(&settlement{result: r, err: err})
 	return err
 }
 
 func (j *Job) sendResult(ctx context.Context, r JobResult) error {
-	o := settleOptions{Reason: truncateReason(r.Reason), Delay: optionalDuration(r.Delay), Dead: r.Verdict == JobDead}
 	switch {
 	case len(r.Outputs) > 0:
 		_, err := j.c.transact(ctx, url.Values{"queue": {j.queue}, "receipt": {j.Receipt}}, r.Outputs)
 		return err
 	case r.Verdict == JobAcked:
-		return j.send(ctx, "ack", o)
-	case r.Verdict == JobPostponed && j.c.level6.Load():
-		o.Count = new(false)
-	case r.Verdict == JobPostponed:
+		return j.send(ctx, "ack", settleOptions{})
+	case r.Verdict == JobPostponed && !j.c.level6.Load():
 		j.logger().Warn("below feature level 6, postponing a job uses up a delivery")
 	}
-	return j.send(ctx, "nack", o)
+	return j.send(ctx, "nack", j.nackOptions(r))
+}
+
+// nackOptions requires a result other than JobAcked.
+func (j *Job) nackOptions(r JobResult) settleOptions {
+	o := settleOptions{Reason: truncateReason(r.Reason), Delay: optionalDuration(r.Delay), Dead: r.Verdict == JobDead}
+	if r.Verdict == JobPostponed && j.c.level6.Load() {
+		o.Count = new(false)
+	}
+	return o
 }
 
 func (j *Job) send(ctx context.Context, verb string, o settleOptions) error {
-	_, err := j.c.sendRepeatable(ctx, settleCall(verb, []*Job{j}, o))
-	return err
+	res, err := j.c.sendRepeatable(ctx, settleCall(verb, []*Job{j}, o))
+	if err != nil {
+		return err
+	}
+	if _, err := decodeLost(res); err != nil {
+		return &sendError{partition: -1, outcome: ErrOutcomeUnknown, err: err}
+	}
+	return nil
+}
+
+// decodeLost returns the receipts that the response to an ack, a nack or an extension reports as lost.
+// It fails for a proxy's page with status 200, which does not show that the request had an effect.
+func decodeLost(res *response) ([]string, error) {
+	if res.status == http.StatusNoContent {
+		return nil, nil
+	}
+	var body struct{ Lost []string }
+	if err := decodeQueueResponse(res, &body); err != nil {
+		return nil, err
+	}
+	if body.Lost == nil {
+		return nil, errMalformedQueueResponse
+	}
+	return body.Lost, nil
 }
 
 func (j *Job) logger() *slog.Logger {

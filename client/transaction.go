@@ -76,8 +76,9 @@ func (c *Client) sendRepeatable(ctx context.Context, request *call) (*response, 
 			return res, nil
 		}
 		failure.err = err
-		// A proxy's 503, unlike a broker's, can follow a request that it has passed on.
-		passedOn := isFromProxy(err) && isStatus(err, http.StatusServiceUnavailable)
+		// Any 5xx of a proxy, unlike a broker's 503, can follow a request that it has passed on.
+		rejection, rejected := errors.AsType[*Error](err)
+		passedOn := rejected && rejection.Status >= 500 && isFromProxy(err)
 		if passedOn || errors.Is(err, ErrOutcomeUnknown) {
 			failure.outcome = ErrOutcomeUnknown
 		}

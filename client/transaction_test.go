@@ -6,11 +6,19 @@ import (
 	"net/http/httptest"
 	"net/http/httputil"
 	"net/url"
+	"strconv"
 	"sync/atomic"
 	"testing"
 )
 
-func TestProxy503LeavesTheOutcomeUnknown(t *testing.T) {
+func TestProxy5xxLeavesTheOutcomeUnknown(t *testing.T) {
+	const cloudflareTimeout = 524
+	for _, status := range []int{http.StatusServiceUnavailable, cloudflareTimeout} {
+		t.Run(strconv.Itoa(status), func(t *testing.T) { transactThroughFailingProxy(t, status) })
+	}
+}
+
+func transactThroughFailingProxy(t *testing.T, status int) {
 	broker := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: newProduceFake(t, 1).addr(0)})
 	var attempts atomic.Int32
 	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -18,7 +26,7 @@ func TestProxy503LeavesTheOutcomeUnknown(t *testing.T) {
 		case r.Method == http.MethodGet:
 			broker.ServeHTTP(w, r)
 		case attempts.Add(1) == 1:
-			http.Error(w, "upstream reset", http.StatusServiceUnavailable)
+			http.Error(w, "upstream reset", status)
 		default:
 			http.Error(w, "no route", http.StatusNotFound)
 		}

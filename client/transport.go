@@ -37,7 +37,8 @@ type call struct {
 	wait    time.Duration // long-poll time, added to RequestTimeout
 	timeout time.Duration // replaces RequestTimeout if it is shorter and not 0
 
-	outlastsProxy bool // sendRepeatable retries any error response that is not a broker's
+	outlastsProxy    bool // sendRepeatable retries any error response that is not a broker's
+	outlastsSlowLink bool // the time limit starts again whenever a part of the response arrives
 
 	produce bool                                 // use the connection pool for produce requests
 	read    func(*http.Response) ([]byte, error) // reads the body instead of readBounded; may be nil
@@ -51,6 +52,30 @@ func (r *call) timeLimit(cfg *Config) time.Duration {
 		return r.timeout
 	}
 	return cfg.RequestTimeout + r.wait
+}
+
+var errSilent = errors.New("no data arrived within the time limit")
+
+// withSilenceLimit returns a context that ends once progress has not been called for limit.
+func withSilenceLimit(parent context.Context, limit time.Duration) (_ context.Context, progress func(), _ context.CancelFunc) {
+	ctx, cancel := context.WithCancelCause(parent)
+	timer := time.AfterFunc(limit, func() { cancel(errSilent) })
+	progress = func() { timer.Reset(limit) }
+	return ctx, progress, func() {
+		timer.Stop()
+		cancel(nil)
+	}
+}
+
+// watchedBody is a response body that calls progress before it waits for more data.
+type watchedBody struct {
+	io.ReadCloser
+	progress func()
+}
+
+func (b watchedBody) Read(p []byte) (int, error) {
+	b.progress()
+	return b.ReadCloser.Read(p)
 }
 
 // response is a successful HTTP response. The caller owns the body.
@@ -178,7 +203,13 @@ func (c *Client) exchange(ctx context.Context, addr string, r *call) (*response,
 		return nil, fmt.Errorf("client: %s: %w", op, ErrClosed)
 	}
 	connected := false // the request may have gone out
-	ctx, cancel := context.WithTimeout(ctx, r.timeLimit(&c.cfg))
+	var cancel context.CancelFunc
+	var progress func()
+	if r.outlastsSlowLink {
+		ctx, progress, cancel = withSilenceLimit(ctx, r.timeLimit(&c.cfg))
+	} else {
+		ctx, cancel = context.WithTimeout(ctx, r.timeLimit(&c.cfg))
+	}
 	defer cancel()
 	defer context.AfterFunc(c.tasks.ctx, cancel)()
 	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { connected = true }})
@@ -219,6 +250,9 @@ func (c *Client) exchange(ctx context.Context, addr string, r *call) (*response,
 		return nil, c.exchangeError(ctx, op, addr, connected && !isDialError(err), err)
 	}
 	defer resp.Body.Close()
+	if progress != nil {
+		resp.Body = watchedBody{resp.Body, progress}
+	}
 	for _, warning := range resp.Header.Values("Skein-Warning") {
 		c.log.Warn("broker warning", "warning", warning)
 	}
@@ -259,7 +293,7 @@ func (c *Client) exchangeError(ctx context.Context, op, addr string, sent bool, 
 	switch {
 	case c.tasks.stopped():
 		err = ErrClosed
-	case errors.Is(ctx.Err(), context.DeadlineExceeded):
+	case errors.Is(ctx.Err(), context.DeadlineExceeded), errors.Is(context.Cause(ctx), errSilent):
 		err = fmt.Errorf("response timed out: %w", context.DeadlineExceeded)
 	case ctx.Err() != nil:
 		err = ctx.Err()

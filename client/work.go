@@ -52,7 +52,8 @@ var errWorkStopped = &interruption{"the worker stopped before the job finished",
 // Work receives jobs from a queue and calls handler for each, in its own goroutine. It extends a job's
 // lease while handler runs. If handler returns nil, the job is acknowledged. If it returns an error or
 // panics, the job is nacked with that as the reason. For another outcome, handler calls one of the
-// [Job]'s methods and returns its result.
+// [Job]'s methods and returns its result. If an outage makes Nack, Postpone or DeadLetter fail, Work
+// repeats that call. After a failed Ack, it nacks the job.
 //
 // Delivery is at least once. If a job's lease is lost, its context is canceled with the cause
 // [ErrLeaseLost], and another worker may be running it. A job that may have crashed a worker runs alone.

@@ -89,11 +89,17 @@ func (s *jobSlots) drain(ctx context.Context) {
 // finish settles a job by its handler's result, unless the handler has settled it.
 func (s *jobSlots) finish(ctx context.Context, job *Job, failure error) {
 	if own := job.verdict.Load(); own != nil {
-		if *own == nil {
+		if own.err == nil {
 			s.release(job)
 			return
 		}
-		failure = cmp.Or(failure, *own) // an ack now would drop the outputs of a failed Ack
+		// A plain nack would retry a dead letter, or use up a delivery of a postponed job. A failed
+		// Ack is not repeated, because the handler may have undone its work.
+		if own.result.Verdict != JobAcked && !errors.Is(own.err, ErrInvalid) {
+			s.report(ctx, job, "nack", job.nackOptions(own.result))
+			return
+		}
+		failure = cmp.Or(failure, own.err) // an ack now would drop the outputs of a failed Ack
 	}
 	if failure != nil {
 		s.report(ctx, job, "nack", settleOptions{Reason: truncateReason(failure.Error())})

@@ -30,6 +30,7 @@ type jobSource struct {
 	lease atomic.Int64 // the latest one, in nanoseconds
 
 	// Only the receiver uses these.
+	reached bool // a broker has responded, so the address is right
 	joined  bool // a receive has succeeded, so a missing queue was removed
 	removed bool
 }
@@ -78,7 +79,11 @@ func (s *jobSource) receive(ctx context.Context, limit int, acks []*Job) (delive
 		_ = pause(lasting, receiveGrace)
 		cancel()
 	})()
+	began := time.Now()
 	d, err := s.c.receive(lasting, r, level6 && s.joined, acks)
+	_, rejected := errors.AsType[*Error](err)
+	fromBroker := rejected && !isFromProxy(err)
+	s.reached = s.reached || fromBroker || err == nil
 	if err != nil {
 		return delivery{}, err
 	}
@@ -91,6 +96,13 @@ func (s *jobSource) receive(ctx context.Context, limit int, acks []*Job) (delive
 	}
 	if d.created {
 		s.announce(ctx)
+	}
+
+	// After a slow transfer, the leases may end before their first extension, or may have ended.
+	if len(d.jobs) > 0 && time.Since(began) > s.currentLease()/2 {
+		lost, _ := s.extend(lasting, d.jobs, true) // after a failure, the jobs run and keepLeases tries again
+		d.jobs = slices.DeleteFunc(d.jobs, func(job *Job) bool { return slices.Contains(lost, job) })
+		d.suspect = d.suspect && len(d.jobs) > 0
 	}
 	return d, nil
 }
@@ -106,7 +118,7 @@ func (s *jobSource) tolerates(err error) bool {
 		}
 		s.removed = true
 		return true
-	case errors.Is(err, ErrUnavailable), errors.Is(err, ErrUnknownTopic), s.joined && isFromProxy(err):
+	case errors.Is(err, ErrUnavailable), errors.Is(err, ErrUnknownTopic), s.reached && isFromProxy(err):
 		s.log.Info("failed to receive jobs; will retry", "error", err)
 		return true
 	}
@@ -167,13 +179,12 @@ func (s *jobSource) settle(ctx context.Context, verb string, jobs []*Job, o sett
 	if errors.Is(err, ErrLeaseLost) {
 		return jobs, nil
 	}
-	if err != nil || res.status == http.StatusNoContent {
+	if err != nil {
 		return nil, err
 	}
-	var response struct{ Lost []string }
-	err = decodeQueueResponse(res, &response)
+	receipts, err := decodeLost(res)
 	for _, job := range jobs {
-		if slices.Contains(response.Lost, job.Receipt) {
+		if slices.Contains(receipts, job.Receipt) {
 			lost = append(lost, job)
 		}
 	}
