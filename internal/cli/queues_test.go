@@ -101,3 +101,19 @@ func TestQueuesWork(t *testing.T) {
 		t.Errorf("counts: %+v", s.QueueCounts)
 	}
 }
+
+func TestQueuesWorkNamesATimeout(t *testing.T) {
+	if _, err := exec.LookPath("sleep"); err != nil {
+		t.Skip(err)
+	}
+	b := startBroker(t)
+	b.Create("jobs", 1)
+	mustRun(t, b, "a\n", "produce", "jobs")
+	r := run(t, b, "", "queues", "work", "resize", "-t", "jobs", "-n", "1", "--job-timeout", "1s", "--", "sleep", "600")
+	if !strings.Contains(r.err, "failed on delivery 1: the job timed out after 1s") {
+		t.Errorf("printed %q", r.err)
+	}
+	if help := mustRun(t, b, "", "queues", "work", "--help"); strings.Contains(help, " 0s)") {
+		t.Errorf("the help gives a second default:\n%s", help)
+	}
+}

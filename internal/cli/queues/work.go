@@ -2,6 +2,7 @@ package queues
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -83,6 +84,9 @@ A second signal kills them.`,
 	f.Var(command.DurationFlag(&cfg.JobTimeout, 0), "job-timeout", "how long a command may run (default: no limit)")
 	f.Var(command.DurationFlag(&postpone, 0), "postpone", "how long exit status 75 postpones a record (default: it is a failure)")
 	f.Var(command.DurationFlag(&cfg.StopTimeout, 30*time.Second), "stop-timeout", "how long commands may continue after a signal")
+	for _, name := range []string{"lease", "job-timeout", "postpone"} {
+		f.Lookup(name).DefValue = "" // their descriptions state the default, which is not "0s"
+	}
 	return c
 }
 
@@ -126,7 +130,8 @@ func (a commands) work(c *cobra.Command, cfg client.WorkConfig, postpone time.Du
 		if postpone > 0 && cmd.ProcessState.ExitCode() == exitPostpone {
 			return job.Postpone(ctx, client.NackOptions{Delay: postpone, Reason: stderr.String()})
 		}
-		a.Notef("Record %s/%d@%d failed on delivery %d: %v", job.Topic, job.Partition, job.Offset, job.Deliveries, err)
+		cause := cmp.Or(context.Cause(ctx), err) // a timeout explains more than the signal that it caused
+		a.Notef("Record %s/%d@%d failed on delivery %d: %v", job.Topic, job.Partition, job.Offset, job.Deliveries, cause)
 		if line := stderr.String(); line != "" {
 			err = fmt.Errorf("%w: %s", err, line)
 		}
@@ -150,6 +155,9 @@ func (a commands) work(c *cobra.Command, cfg client.WorkConfig, postpone time.Du
 func killAtSecondSignal(ctx context.Context, running *sync.Map) (stop func()) {
 	signals := make(chan os.Signal, 1)
 	signal.Notify(signals, syscall.SIGINT, syscall.SIGTERM)
+	if !signal.Ignored(syscall.SIGHUP) { // as under nohup
+		signal.Notify(signals, syscall.SIGHUP) // when a terminal closes, both the shell and the kernel send it
+	}
 	stopWatching := context.AfterFunc(ctx, func() {
 		first := time.Now()
 		for received := range signals {
