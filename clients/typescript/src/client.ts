@@ -61,7 +61,8 @@ const RECORDS = { "Content-Type": "application/vnd.skein.records+json" };
 const MAX_SHARED_RECORD = 32 << 10;
 
 function produceCall(topic: string, records: object[], options: BatchOptions): Call<Position[]> {
-  const { partition, delayMs, idempotencyKey = randomId() } = options;
+  const { partition, delayMs } = options;
+  const idempotencyKey = options.idempotencyKey ?? randomId();
   const delay = formatMs("delayMs", delayMs);
   const deliverAt = options.deliverAt?.toISOString();
   const path = `/topic/${segment(topic)}`;

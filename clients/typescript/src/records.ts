@@ -86,9 +86,15 @@ const OPAQUE_TYPES = new Set<unknown>(["Blob", "File", "Map", "Set", "Promise", 
 
 let encoder: TextEncoder | undefined;
 
+/** Unlike instanceof, this also recognizes an object of another realm, such as outside Jest's sandbox. */
+function tagOf(value: unknown): string | undefined {
+  return (value as { [Symbol.toStringTag]?: string } | null | undefined)?.[Symbol.toStringTag];
+}
+
 function toBytes(value: unknown): Uint8Array | undefined {
   if (ArrayBuffer.isView(value)) return new Uint8Array(value.buffer, value.byteOffset, value.byteLength);
-  return value instanceof ArrayBuffer ? new Uint8Array(value) : undefined;
+  const tag = tagOf(value);
+  return tag === "ArrayBuffer" || tag === "SharedArrayBuffer" ? new Uint8Array(value as ArrayBuffer) : undefined;
 }
 
 function encodeData(data: unknown): WireData {
@@ -103,7 +109,7 @@ function encodeData(data: unknown): WireData {
 export function encodeMessage(message: Message): WireMessage {
   checkOptions(message, "value", "key", "headers", "delayMs", "topic");
   const { value, key = null, headers: given = [], delayMs } = message;
-  if (OPAQUE_TYPES.has((value as { [Symbol.toStringTag]?: string } | null)?.[Symbol.toStringTag])) {
+  if (OPAQUE_TYPES.has(tagOf(value))) {
     throw new TypeError("the value must be bytes or JSON; this one would be stored as {}");
   }
   const pairs = Symbol.iterator in given ? [...(given as Iterable<readonly [string, Data]>)] : Object.entries(given);

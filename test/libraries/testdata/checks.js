@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { mock, test } from "node:test";
+import { runInNewContext } from "node:vm";
 import { Client, DeadLetter, LeaseLost, NotWritten, OutcomeUnknown, RetryLater } from "skeinmq";
 
 const { SKEIN_URL = "", FAULTY_URL, CLOSED_URL = "" } = process.env;
@@ -93,6 +94,20 @@ check("values are exact", async (topic) => {
       assert.deepEqual([records[0].key, records[0].headerList], [new Uint8Array([255]), headers]);
     }
   }
+});
+
+check("buffers of any kind are bytes", async (topic) => {
+  const foreign = runInNewContext("new Uint8Array([55]).buffer"); // as Node's own are inside Jest
+  const shared = new Uint8Array(new SharedArrayBuffer(1)).fill(56).buffer;
+  for (const value of [foreign, shared]) await client.produce(topic, value);
+  assert.deepEqual(await stored(topic, 2), [7, 8]);
+});
+
+check("null is no idempotency key", async (topic) => {
+  // @ts-expect-error: JavaScript callers can pass it
+  for (const value of [1, 1]) await client.produce(topic, value, { idempotencyKey: null });
+  await client.produce(topic, 2);
+  assert.deepEqual(await stored(topic, 2), [1, 1, 2]);
 });
 
 check("retries store a record once", async (topic) => {
