@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -28,6 +29,10 @@ func (p *project) testHosts(t *testing.T) {
 		program []string
 	}{
 		{"node-server", serverEndsAfterJob, []string{"SERVE=1", "node", "scenario.js"}},
+		{"node-server-with-execa", serverEndsAfterJob, []string{"SERVE=1", "SIGNAL_EXIT=1", "node", "scenario.js"}},
+		{"node-blocking-in-turn", blockingInTurn, []string{"node", "scenario.js"}},
+		{"node-blocked-for-good", blockedForGood, []string{"node", "scenario.js"}},
+		{"closed-terminal", closedTerminal, append([]string{"env", "--default-signal=HUP"}, workerPrograms(t)["command"]...)},
 		{"node-hung-handler", endsDespiteHungHandler, []string{"node", "scenario.js"}},
 		{"gunicorn", preforkedServer, []string{"HOME=" + t.TempDir(), "python3", "-m", "gunicorn", "--preload", "--workers=3", "--threads=4", "--bind=127.0.0.1:0", "hosts:wsgi()"}},
 		{"uvicorn", serverEndsAfterJob, []string{"python3", "-m", "uvicorn", "--host=127.0.0.1", "--port=0", "hosts:asgi"}},
@@ -62,6 +67,34 @@ func endsDespiteHungHandler(s *scene) {
 	check(s.T, w.cmd.Process.Signal(syscall.SIGTERM))
 	s.awaitNoProcess()
 	s.wantCounts(counts{Delayed: 1})
+}
+
+// Jobs that block the event loop one after another neither time out nor lose their leases, although
+// together they take longer than both.
+func blockingInTurn(s *scene) {
+	const jobs = 8
+	s.create(`"lease":"4s","maxDeliveries":1`, slices.Repeat([]string{"compute"}, jobs)...)
+	w := s.start(fmt.Sprint("CONCURRENCY=", jobs), "JOB_TIMEOUT=3")
+	w.Await("the jobs end", func() bool { return s.counts().Backlog == 0 })
+	s.wantCounts(counts{Acked: jobs})
+}
+
+// A handler that blocks the event loop beyond its timeout loses its job.
+func blockedForGood(s *scene) {
+	s.create(`"lease":"2s","maxDeliveries":1`, "block")
+	w := s.start("JOB_TIMEOUT=1")
+	s.awaitCounts(w, counts{Dead: 1})
+}
+
+// A closing terminal sends SIGHUP more than once. No command outlives its worker.
+func closedTerminal(s *scene) {
+	s.create(`"lease":"1h"`, "hang")
+	w := s.start()
+	w.awaitOutput("start hang")
+	harness.Eventually(s, timeout, "the worker exits", func() bool {
+		return w.cmd.Process.Signal(syscall.SIGHUP) == os.ErrProcessDone
+	})
+	s.awaitNoProcess()
 }
 
 // The worker gets a Ctrl-C twice: from the terminal and from npm.

@@ -6,20 +6,22 @@ import { builtin, host, type Thread } from "./node.js";
 /** Its times are those of Date.now, which threads share. */
 export interface Order {
   from: number;
+  /** When the event loop will have been blocked for longer than a job may run. */
+  until: number;
   /** The extend route of each broker. */
   urls: string[];
   authorization: string | undefined;
   leaseMs: number;
   receipts: string[];
-  /** For each receipt, when its job times out. */
-  deadlines: number[];
 }
 
 // This is text because a bundler would not copy a separate file, and could rewrite a function.
 const SOURCE = `
 const { parentPort } = process.getBuiltinModule("worker_threads");
 const orders = new Map();
+const never = new Int32Array(new SharedArrayBuffer(4));
 let failures = 0;
+let requests = 0;
 
 parentPort.on("message", (message) => {
   const { id, order } = JSON.parse(message);
@@ -29,9 +31,10 @@ parentPort.on("message", (message) => {
 
 async function extend(order) {
   const now = Date.now();
-  const receipts = order.receipts.filter((_, i) => now < order.deadlines[i]);
+  const { receipts } = order;
   order.from = Infinity;
-  if (receipts.length === 0) return;
+  if (receipts.length === 0 || now >= order.until) return;
+  requests++;
   try {
     const response = await fetch(order.urls[failures % order.urls.length], {
       method: "POST",
@@ -47,13 +50,19 @@ async function extend(order) {
     failures++;
     order.from = now + 250;
   }
+  requests--;
 }
 
-setInterval(() => {
+function check() {
   for (const order of orders.values()) {
     if (Date.now() >= order.from) void extend(order);
   }
-}, 100);
+  if (requests > 0) return void setTimeout(check, 100);
+  // In its event loop, the thread would be woken by every order, which is for every job of a worker.
+  Atomics.wait(never, 0, 0, 100);
+  setImmediate(check);
+}
+check();
 `;
 
 let thread: Thread | undefined;

@@ -4,7 +4,8 @@
 //    is reported.
 // 2. The next receive carries the acks of finished jobs. While the worker waits for anything but a
 //    slot, acks go in a request of their own. Failures always do.
-// 3. A timer enforces the timeouts, and renews all leases in one request.
+// 3. A timer enforces the timeouts, and renews all leases in one request. While a handler blocks the
+//    event loop, a standby thread renews them.
 
 import { type Call, type Cluster, sleep } from "./cluster.js";
 import { DeadLetter, describe, LeaseLost, Postpone, RetryLater, SkeinError } from "./errors.js";
@@ -84,6 +85,7 @@ export class Worker<T> {
   #extendAt = Infinity;
   #extending = false;
   #lastTick = performance.now();
+  #orderedAt = 0;
 
   constructor(
     cluster: Cluster,
@@ -226,11 +228,13 @@ export class Worker<T> {
 
   async #handle(received: Job<T>, job: Job, slot: Slot): Promise<void> {
     let nack: Call<unknown> | undefined;
+    this.#renewOrder();
     try {
       await this.#handler(received, slot.abort.signal);
     } catch (error) {
       if (slot.running) nack = this.#nackFor(job, error);
     }
+    this.#renewOrder();
     if (!slot.running) {
       abandoned.handlers--; // it has timed out
       return;
@@ -319,8 +323,9 @@ export class Worker<T> {
 
   #tick(): void {
     const now = performance.now();
-    if (now - this.#lastTick > this.#source.leaseMs * 0.75) this.#warnBlocked();
+    const lateMs = now - this.#lastTick - TICK_MS;
     this.#lastTick = now;
+    if (lateMs > TICK_MS) this.#afterBlock(lateMs);
     if (this.#stopping) this.#stopAt = Math.min(this.#stopAt, now + this.#stopTimeoutMs);
     for (const [job, slot] of this.#held) {
       if (!slot.running) continue;
@@ -328,6 +333,17 @@ export class Worker<T> {
       else if (now >= this.#stopAt) this.#abandon(job, slot, "the worker stopped before the job finished");
     }
     if (now >= this.#extendAt && !this.#extending) void this.#extend(now);
+  }
+
+  /**
+   * It is unknown which handlers blocked the event loop, so each job is charged an equal share of the
+   * time. Otherwise jobs that block in turn would all time out, although each is fast enough.
+   */
+  #afterBlock(blockedMs: number): void {
+    const shareMs = blockedMs / this.#held.size;
+    for (const slot of this.#held.values()) slot.deadline += blockedMs - shareMs;
+    this.#renewOrder();
+    if (blockedMs + TICK_MS > this.#source.leaseMs * 0.75) this.#warnBlocked();
   }
 
   #warnBlocked(): void {
@@ -347,8 +363,12 @@ export class Worker<T> {
     void this.#report(job, nackCall(job, reason));
   }
 
-  #openLeases(): [Job, Slot][] {
-    return [...this.#held].filter(([job, slot]) => !slot.givenUp && !this.#settlements.get(job.receipt));
+  #openLeases(): Job[] {
+    const open: Job[] = [];
+    for (const [job, slot] of this.#held) {
+      if (!slot.givenUp && !this.#settlements.get(job.receipt)) open.push(job);
+    }
+    return open;
   }
 
   #extendPauseMs(lost: Job[] | undefined): number {
@@ -356,7 +376,7 @@ export class Worker<T> {
   }
 
   async #extend(now: number): Promise<void> {
-    const jobs = this.#openLeases().map(([job]) => job);
+    const jobs = this.#openLeases();
     this.#extending = true;
     const lost = jobs.length > 0 ? await this.#source.extend(jobs) : [];
     this.#extending = false;
@@ -375,16 +395,27 @@ export class Worker<T> {
   /** Has all leases extended by the given time, or soon after it by the standby thread. */
   #planExtension(at: number): void {
     this.#extendAt = Math.min(this.#extendAt, at);
+    this.#orderStandby();
+  }
+
+  /** Shows the standby thread that no single handler has blocked the event loop up to the job timeout. */
+  #renewOrder(): void {
+    const expires = this.#jobTimeoutMs !== Infinity && this.#held.size > 0;
+    if (expires && performance.now() - this.#orderedAt > TICK_MS) this.#orderStandby();
+  }
+
+  #orderStandby(): void {
     const { queue, leaseMs } = this.#source;
-    const open = this.#openLeases();
-    const epoch = Date.now() - performance.now();
+    const now = performance.now();
+    const epoch = Date.now() - now;
+    this.#orderedAt = now;
     this.#standby?.set({
       from: epoch + this.#extendAt + leaseMs / 8,
+      until: Math.min(epoch + now + this.#jobTimeoutMs, Number.MAX_SAFE_INTEGER), // JSON has no Infinity
       urls: this.#cluster.urls(`/queues/${segment(queue)}/extend`),
       authorization: this.#source.authorization,
       leaseMs,
-      receipts: open.map(([job]) => job.receipt),
-      deadlines: open.map(([, slot]) => Math.min(Math.ceil(epoch + slot.deadline), Number.MAX_SAFE_INTEGER)),
+      receipts: this.#openLeases().map((job) => job.receipt),
     });
   }
 }

@@ -29,6 +29,9 @@ async function handle(job, signal) {
     case "block":
       while (!existsSync(GATE)) Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 50);
       return;
+    case "compute":
+      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1000);
+      return sleep(200);
     case "postpone":
       if (!existsSync(GATE)) throw new Postpone(50);
   }
