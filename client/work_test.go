@@ -74,6 +74,7 @@ func (f *queueFake) workOnce(t *testing.T, cfg Config, handler func(context.Cont
 	t.Cleanup(server.Close)
 
 	cfg.Servers = []string{server.URL}
+	cfg.Via = Through // the advertised broker has no queues
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	if err := newTestClient(t, cfg).Work(ctx, WorkConfig{Queue: "q", Topic: "t", MaxJobs: 1}, handler); err != nil {
