@@ -361,6 +361,7 @@ func TestRefusalsSayWhatToDo(t *testing.T) {
 		503: {ErrNotWritten, ErrUnavailable},
 		504: {ErrOutcomeUnknown, ErrUnavailable},
 		507: {ErrNotWritten, ErrUnavailable},
+		524: {ErrOutcomeUnknown, ErrUnavailable},
 	} {
 		status.Store(int32(code))
 		_, err := c.send(t.Context(), anySeed, &call{method: "POST", path: "/", body: []byte("a")})

@@ -15,8 +15,8 @@ var (
 	// For a commit, it means that the records will be redelivered.
 	ErrNotWritten = errors.New("not written")
 	// ErrOutcomeUnknown means that the operation may or may not have taken effect: the response was
-	// lost or timed out, or had status 500, 502 or 504. Sending the records again may duplicate
-	// them.
+	// lost or timed out, or had a 5xx status other than 501, 503 and 507. Sending the records again
+	// may duplicate them.
 	ErrOutcomeUnknown = errors.New("outcome unknown")
 	// ErrTooLarge means that a record, batch or response exceeds the limit named in the error.
 	ErrTooLarge = errors.New("too large")
@@ -85,12 +85,16 @@ func (e *Error) Error() string {
 //	413                        ErrTooLarge and ErrInvalid
 //	408, 421, 429, 5xx         ErrUnavailable
 //
-// In addition, 500, 502 and 504 match [ErrOutcomeUnknown], and every other status matches
-// [ErrNotWritten].
+// In addition, 501, 503, 507 and the statuses below 500 match [ErrNotWritten]. Every other status
+// matches [ErrOutcomeUnknown], because proxies report timeouts with statuses of their own, such as 524.
 func (e *Error) Is(target error) bool {
 	switch target {
 	case ErrNotWritten:
-		return e.Status != http.StatusInternalServerError && e.Status != http.StatusGatewayTimeout && e.Status != http.StatusBadGateway
+		switch e.Status {
+		case http.StatusNotImplemented, http.StatusServiceUnavailable, http.StatusInsufficientStorage:
+			return true
+		}
+		return e.Status < http.StatusInternalServerError
 	case ErrOutcomeUnknown:
 		return !e.Is(ErrNotWritten)
 	case ErrUnauthenticated:
