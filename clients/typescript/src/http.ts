@@ -57,6 +57,13 @@ export function attemptMs(deadline: number, body = "", waitMs = 0): number {
   return Math.min(ATTEMPT_TIMEOUT_MS + waitMs + body.length / SLOW_BYTES_PER_MS, leftMs);
 }
 
+class Silence extends Error {}
+
+/** Reports whether this client or a proxy gave up waiting for a response. */
+export function timedOut(outcome: Outcome): boolean {
+  return "cause" in outcome ? outcome.cause instanceof Silence : outcome.status === 504;
+}
+
 /** Calls expire when a request is aborted, or has made no progress for its timeout. */
 class Watchdog {
   readonly #request: HttpRequest;
@@ -67,7 +74,7 @@ class Watchdog {
   constructor(request: HttpRequest, expire: (error: Error) => void) {
     const timeoutMs = Math.round(request.timeoutMs);
     this.#request = request;
-    this.#expire = () => expire(new Error(`no response within ${timeoutMs} ms`));
+    this.#expire = () => expire(new Silence(`no response within ${timeoutMs} ms`));
     this.#timer = setTimeout(() => this.#check(false), timeoutMs);
     request.signal?.addEventListener("abort", this.#expire);
   }

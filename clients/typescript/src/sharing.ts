@@ -4,7 +4,15 @@
 // Otherwise they wait for one of those to end. Each call gets the response that it would have got
 // alone, and retries by itself.
 
-import { attemptMs, type HttpRequest, type HttpResponse, MIN_ATTEMPT_MS, type Outcome, PROBLEM } from "./http.js";
+import {
+  attemptMs,
+  type HttpRequest,
+  type HttpResponse,
+  MIN_ATTEMPT_MS,
+  type Outcome,
+  PROBLEM,
+  timedOut,
+} from "./http.js";
 import { parseJSON } from "./json.js";
 
 const MAX_WRITES = 128;
@@ -12,8 +20,8 @@ const MAX_LENGTH = 256 << 10;
 const MAX_REQUESTS = 4;
 /** Applies to calls that cannot share a request. */
 const MAX_LONE_REQUESTS = 64;
-/** How long calls go alone after a shared request was rejected, as by an older broker. */
-const UNSHARED_MS = 60_000;
+/** How long calls go alone after a shared request has timed out, or an older broker rejected it. */
+const UNSHARED_MS = 10_000;
 /**
  * Calls that may be sent while an earlier one is unresolved. A partition remembers 10,000 idempotency
  * keys by default, and must still know that call's key when it is retried.
@@ -153,6 +161,8 @@ export class Lane {
 
   /** Returns the outcome of each write, or none if they must go alone. */
   #split(outcome: Outcome, batch: Attempt[]): Outcome[] {
+    // One stalled partition would otherwise fail every retry of the other calls too.
+    if (timedOut(outcome)) this.#stopSharing();
     if ("cause" in outcome) {
       // That is all that a page learns when an older broker rejects the CORS preflight.
       if (outcome.cause instanceof TypeError && outcome.code === "") this.#stopSharing();

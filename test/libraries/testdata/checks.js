@@ -291,6 +291,20 @@ test("later calls do not evict the key of an unresolved one", async () => {
   await Promise.all(calls);
 });
 
+test("a stalled write fails no other", async () => {
+  const stalling = new Client(CLOSED_URL, {
+    timeoutMs: 2000,
+    warn: () => {},
+    fetch: async (url, { body }) => {
+      if (String(body).includes("stalled")) return new Response("upstream timed out", { status: 504 });
+      const writes = url.includes("/writes") ? JSON.parse(String(body)) : [body];
+      return Response.json(writes.map(() => ({ status: 200, partition: 0, offset: 0 })));
+    },
+  });
+  const [stalled, ...healthy] = ["stalled", "a", "b"].map((value) => stalling.produce("t", value));
+  await Promise.all([assert.rejects(stalled, OutcomeUnknown), ...healthy]);
+});
+
 check("an unavailable broker is left", async (topic) => {
   const random = mock.method(Math, "random", () => 0);
   const moving = connect([`${FAULTY_URL}/ts/503`, urls[0]]);
