@@ -27,6 +27,7 @@ type Monitor struct {
 
 type peer struct {
 	incarnation uuid.UUID
+	hasVitals   bool // false for releases up to 0.4.0
 	up          bool
 	downSince   time.Time
 	delay       time.Duration // the delay score of pings to it
@@ -66,10 +67,11 @@ func NewMonitor(self topology.Ordinal, failureTimeout time.Duration) *Monitor {
 // TickInterval returns how often Tick must be called.
 func (m *Monitor) TickInterval() time.Duration { return m.limits.tick }
 
-// PeerUp records a live peer. A new incarnation starts without a history.
-func (m *Monitor) PeerUp(o topology.Ordinal, incarnation uuid.UUID) {
+// PeerUp records a live peer. A new incarnation starts without a history. hasVitals is whether its
+// release exchanges vitals.
+func (m *Monitor) PeerUp(o topology.Ordinal, incarnation uuid.UUID, hasVitals bool) {
 	if p := m.peers[o]; p == nil || p.incarnation != incarnation {
-		m.peers[o] = &peer{incarnation: incarnation}
+		m.peers[o] = &peer{incarnation: incarnation, hasVitals: hasVitals}
 		delete(m.suspects, o)
 	}
 	m.peers[o].up = true
@@ -145,7 +147,10 @@ func (m *Monitor) Tick(now time.Time, diskWait time.Duration, pairs []Pair) (exc
 	}
 	for _, pair := range pairs {
 		for _, o := range pair {
-			if m.isUp(o) && now.Sub(m.peers[o].exchangedAt) >= m.limits.exchange {
+			if !m.isUp(o) || m.isOldRelease(o) {
+				continue
+			}
+			if now.Sub(m.peers[o].exchangedAt) >= m.limits.exchange {
 				m.peers[o].exchangedAt = now
 				exchange = append(exchange, o)
 			}
@@ -217,10 +222,17 @@ func (m *Monitor) isUp(o topology.Ordinal) bool {
 	return o == m.self
 }
 
-// hasReport reports whether the vitals of a broker are current.
+// isOldRelease reports whether a peer runs a release that sends no vitals.
+func (m *Monitor) isOldRelease(o topology.Ordinal) bool {
+	p := m.peers[o]
+	return p != nil && !p.hasVitals
+}
+
+// hasReport reports whether the vitals of a broker are current. An old release counts as healthy, so
+// that a stalled broker also withdraws during a rolling upgrade.
 func (m *Monitor) hasReport(o topology.Ordinal) bool {
 	if p := m.peers[o]; p != nil {
-		return m.now.Sub(p.reportedAt) <= m.limits.window
+		return !p.hasVitals || m.now.Sub(p.reportedAt) <= m.limits.window
 	}
 	return o == m.self
 }

@@ -26,7 +26,7 @@ func newCluster(size int) *cluster {
 		m := NewMonitor(self, time.Second)
 		for peer := range topology.Ordinal(size) {
 			if peer != self {
-				m.PeerUp(peer, uuid.UUID{1})
+				m.PeerUp(peer, uuid.UUID{1}, true)
 			}
 		}
 		c.monitors = append(c.monitors, m)

@@ -21,10 +21,9 @@ type Config struct {
 	FailureTimeout time.Duration
 	Calls          *call.Set
 
-	Probe    func() error                // syncs a small write to the data directory
-	DiskWait func() time.Duration        // the age of the oldest running write of records or votes
-	Pairs    func() []Pair               // see AppendPair
-	Reports  func(topology.Ordinal) bool // whether a peer's release exchanges vitals
+	Probe    func() error         // syncs a small write to the data directory
+	DiskWait func() time.Duration // the age of the oldest running write of records or votes
+	Pairs    func() []Pair        // see AppendPair
 	OnChange func(Assessment)
 
 	Logger     zerolog.Logger
@@ -140,13 +139,8 @@ func (r *Runner) logChanges(previous, current Assessment) {
 	}
 }
 
-// exchange swaps vitals with a peer. A release that has none counts as healthy, so that a stalled
-// broker also withdraws during a rolling upgrade.
+// exchange swaps vitals with a peer.
 func (r *Runner) exchange(ctx context.Context, peer topology.Ordinal) {
-	if !r.cfg.Reports(peer) {
-		r.record(peer, Vitals{})
-		return
-	}
 	theirs, err := r.vitals.At(ctx, peer, r.ownVitals())
 	if err == nil { // otherwise a later tick repeats the call
 		r.record(peer, theirs)
@@ -174,7 +168,8 @@ func (r *Runner) record(peer topology.Ordinal, v Vitals) {
 func (r *Runner) PeerUp(peer topology.BrokerInfo) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.monitor.PeerUp(peer.Ordinal, peer.Run)
+	hasVitals := peer.Levels.Supported >= topology.Level6
+	r.monitor.PeerUp(peer.Ordinal, peer.Run, hasVitals)
 }
 
 // PeerDown is Monitor.PeerDown.

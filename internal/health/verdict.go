@@ -36,6 +36,9 @@ func (m *Monitor) judge(pairs []Pair) {
 // examine updates the verdict on a broker. For a suspicion, peers without a report count as healthy, so
 // that a broker that hears nothing doubts itself. An impairment needs the reports of both.
 func (m *Monitor) examine(o topology.Ordinal, others Pair) {
+	if m.isOldRelease(others[0]) && m.isOldRelease(others[1]) {
+		return // they may be just as slow
+	}
 	finding, slower := m.compare(o, others)
 	if !slower {
 		return

@@ -27,10 +27,6 @@ func (n *node) makeHealth() error {
 			}
 			return pairs
 		},
-		Reports: func(o topology.Ordinal) bool {
-			peer, _ := n.gossip.Peer(o)
-			return peer.Levels.Supported >= topology.Level6
-		},
 		OnChange:   n.healthChanged,
 		Logger:     n.component("health"),
 		Registerer: n.registry,
