@@ -69,3 +69,22 @@ func TestO7PatienceFollowsTheDisk(t *testing.T) {
 	r.pass(2 * time.Second)
 	must[topology.Propose](r, 1)
 }
+
+// O8: pings do not show that the data connections work. A natural leader that gets no heartbeats
+// could not replicate either, so it must leave the range with the leader that has a quorum.
+func TestO8FailbackWaitsForHeartbeats(t *testing.T) {
+	r := member(t, 0, 3)
+	r.see(1, 2)
+	failover := after(r.gen(0), ballot(5, 1), 1)
+	r.ask(1, topology.Commit{Decision: failover})
+	current := failover.Next[0].ID()
+
+	r.step(LeaderSilent{current, true})
+	r.pass(10 * time.Second)
+	if len(r.seals) > 0 {
+		t.Fatal("it takes the range from a leader that it cannot hear")
+	}
+	r.step(LeaderSilent{current, false})
+	r.pass(time.Second)
+	must[topology.Propose](r, 1)
+}

@@ -157,6 +157,9 @@ func (p *policy) shouldFailBack(g *topology.Generation) bool {
 	if p.registers[g.ID()] != nil || p.since(p.awake) < p.cfg.ReturnDelay || p.health.Unfit {
 		return false
 	}
+	if p.detector.isSilent(g) { // if the leader has not failed, this broker's data connections have
+		return false
+	}
 	if p.awaitsInternalLogs(g) {
 		return false
 	}
