@@ -111,6 +111,9 @@ func (l *link) run() {
 			var err error
 			next, err = l.find()
 			l.stopped.Store(isNotRunning(err))
+			if isWithdrawal(asRefusal(err)) {
+				down = time.Now() // a removed broker that has withdrawn still runs, and must be reported
+			}
 			if err != nil {
 				if asRefusal(err) == nil { // a rejection is logged already
 					l.peers.log.Debug().Err(err).Int("peer", int(l.to)).Msg("dial peer")

@@ -1,6 +1,10 @@
 package interbroker
 
-import "testing"
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+)
 
 func TestO22WithdrawnBrokerIsDownAndSaysWhy(t *testing.T) {
 	w := newWorld(t, 2)
@@ -20,4 +24,27 @@ func TestO22WithdrawnBrokerIsDownAndSaysWhy(t *testing.T) {
 	if withdrawn := b.WithdrawnPeers(); len(withdrawn) > 0 {
 		t.Errorf("after rejoining: %v", withdrawn)
 	}
+}
+
+func TestO22RemovedBrokerIsReportedWhileWithdrawn(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		const longAfter = 3 * leftPatience
+		w := newBubbleWorld(t, 2)
+		source := &shrinking{w.hosts, make(chan struct{})}
+		members, end := follow(t, source)
+		defer end()
+		a := w.start(0, setup{disc: members})
+		removed := w.start(1, setup{})
+		w.together(a, removed)
+		close(source.next)
+		synctest.Wait()
+
+		removed.Withdraw("its disk hangs")
+		time.Sleep(longAfter * w.cfg.FailureTimeout)
+		if got := a.WithdrawnPeers()[1]; got != "its disk hangs" {
+			t.Errorf("the removed broker is reported with %q", got)
+		}
+		removed.stop()
+		eventually(t, "the end of the report", func() bool { return len(a.WithdrawnPeers()) == 0 })
+	})
 }

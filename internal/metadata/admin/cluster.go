@@ -84,6 +84,14 @@ func (a *Admin) brokers(ctx context.Context, members discovery.Cluster) []topolo
 		}
 	}
 	impairments := topology.MergeImpairments(reports)
+	for o, impairment := range impairments {
+		// A decommissioning broker that has withdrawn sends no report, but has not finished its drain.
+		isListed := slices.ContainsFunc(list, func(b topology.BrokerStatus) bool { return b.Ordinal == o })
+		if !isListed && impairment.Cause == topology.CauseDiskStalled {
+			host, _ := members.Host(o)
+			list = append(list, topology.BrokerStatus{Ordinal: o, Host: host, Leaving: true, Reasons: []string{"leaving: impaired"}})
+		}
+	}
 	for i := range list {
 		list[i].ImpairedPeers = nil
 		if impairment, ok := impairments[list[i].Ordinal]; ok {
