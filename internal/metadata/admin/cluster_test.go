@@ -26,6 +26,7 @@ func TestWithdrawnBrokerIsListedWhileDecommissioning(t *testing.T) {
 	stalled := topology.Impairment{Cause: topology.CauseDiskStalled}
 	peer := topology.BrokerStatus{Ordinal: 1, ImpairedPeers: map[topology.Ordinal]topology.Impairment{3: stalled}}
 	a := &Admin{cfg: Config{
+		Broker:        Broker{Ports: func() map[string]int { return nil }},
 		Members:       members,
 		Logs:          emptyDisk{},
 		StoredBytes:   func() int64 { return 0 },
