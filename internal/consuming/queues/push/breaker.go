@@ -24,9 +24,9 @@ const (
 
 func classOf(status int) class {
 	switch status {
-	case http.StatusBadRequest, http.StatusRequestEntityTooLarge, http.StatusUnsupportedMediaType,
-		http.StatusUnprocessableEntity, http.StatusRequestHeaderFieldsTooLarge:
-		return rejected
+	case http.StatusUnauthorized, http.StatusForbidden, http.StatusNotFound, http.StatusMethodNotAllowed,
+		http.StatusProxyAuthRequired:
+		return failed // the URL or the credentials are wrong, or a gateway has lost its route
 	case http.StatusRequestTimeout, http.StatusBadGateway, http.StatusGatewayTimeout,
 		520, 521, 522, 523, 524, 525, 526, 530: // Cloudflare's forms of 502 and 504
 		return noResponse
@@ -35,8 +35,11 @@ func classOf(status int) class {
 	case http.StatusGone:
 		return gone
 	}
-	if status/100 == 2 {
+	switch status / 100 {
+	case 2:
 		return accepted
+	case 4:
+		return rejected
 	}
 	return failed
 }
@@ -44,7 +47,8 @@ func classOf(status int) class {
 // blamesContent reports whether a rejection is unlikely to come from the receiver's configuration.
 // Receivers commonly respond with 400 to a wrong signature, and with 415 to every record of a topic.
 func blamesContent(status int) bool {
-	return status != http.StatusBadRequest && status != http.StatusUnsupportedMediaType
+	return status == http.StatusRequestEntityTooLarge || status == http.StatusUnprocessableEntity ||
+		status == http.StatusRequestHeaderFieldsTooLarge
 }
 
 const (

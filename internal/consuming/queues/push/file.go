@@ -216,11 +216,13 @@ func (e *entry) validate(dir string) (w *Webhook, err error) {
 		MaxIdleConnsPerHost: concurrency, IdleConnTimeout: time.Minute, MaxResponseHeaderBytes: maxResponseBytes, DisableCompression: true,
 	}
 	if e.Proxy != "" {
-		proxy, err := url.Parse(strings.TrimSpace(e.Proxy))
-		if err != nil || !slices.Contains([]string{"http", "https", "socks5", "socks5h"}, proxy.Scheme) || proxy.Hostname() == "" {
-			return nil, errors.New("proxy: must be an http, https or socks5 URL, such as http://proxy:3128")
+		proxy, ok := parseProxy(e.Proxy)
+		if !ok {
+			return nil, errors.New("proxy: must be an http, https or socks5 URL without a path, such as http://proxy:3128; " +
+				"percent-encode special characters in a password")
 		}
 		w.transport.Proxy = http.ProxyURL(proxy)
+		w.transport.OnProxyConnectResponse = checkTunnel
 	}
 	if e.CAFile != "" {
 		w.transport.TLSClientConfig.RootCAs = x509.NewCertPool()
@@ -230,6 +232,18 @@ func (e *entry) validate(dir string) (w *Webhook, err error) {
 		}
 	}
 	return w, nil
+}
+
+// parseProxy returns no error, because that of url.Parse would quote the password.
+func parseProxy(text string) (_ *url.URL, ok bool) {
+	u, err := url.Parse(strings.TrimSpace(text))
+	if err != nil || u.Hostname() == "" {
+		return nil, false
+	}
+	// With "/", "?" or "#" in the password, the user's name can parse as the host.
+	endsAtHost := strings.Trim(u.Path, "/") == "" && u.RawQuery == "" && u.Fragment == ""
+	knownScheme := slices.Contains([]string{"http", "https", "socks5", "socks5h"}, u.Scheme)
+	return u, endsAtHost && knownScheme
 }
 
 // secrets reads the signing keys. They are not cached, so a rotation needs no restart.

@@ -21,11 +21,11 @@ type prober struct {
 	allFailed bool
 }
 
-// probe waits, and sends one record.
+// probe waits for the longer of its backoff and any Retry-After, and sends one record.
 func (s *sender) probe(ctx context.Context, p *prober) {
 	s.mu.Lock()
 	tripped := s.breaker.tripped()
-	pause := s.holdBack
+	pause := max(time.Until(s.retryAt), s.webhook.hold.remaining())
 	s.mu.Unlock()
 	if !tripped {
 		return

@@ -14,6 +14,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptrace"
+	"net/url"
 	"regexp"
 	"strconv"
 	"strings"
@@ -147,6 +148,8 @@ func (w *Webhook) post(ctx context.Context, m *message) result {
 	switch {
 	case err != nil && connected.Load():
 		return result{class: noResponse, reason: "no response: " + w.explain(err), err: err}
+	case isProxyUnreachable(err):
+		return result{class: unavailable, reason: "cannot connect to the proxy: " + w.explain(err), err: err}
 	case err != nil:
 		return result{class: unavailable, reason: "cannot connect: " + w.explain(err), err: err}
 	}
@@ -154,12 +157,37 @@ func (w *Webhook) post(ctx context.Context, m *message) result {
 	_, _ = io.CopyN(io.Discard, res.Body, maxResponseBytes) // the status alone decides
 	return result{
 		class: classOf(res.StatusCode), status: res.StatusCode, retryAfter: parseRetryAfter(res.Header.Get("Retry-After")),
-		reason: strings.TrimSpace(fmt.Sprint("status ", res.StatusCode, " ", http.StatusText(res.StatusCode))),
+		reason: describeStatus(res.StatusCode),
 	}
+}
+
+func describeStatus(status int) string {
+	return strings.TrimSpace(fmt.Sprint("status ", status, " ", http.StatusText(status)))
+}
+
+// tunnelError is the status with which a proxy has rejected a CONNECT request.
+type tunnelError int
+
+func (e tunnelError) Error() string { return "the proxy responded with " + describeStatus(int(e)) }
+
+// checkTunnel is a Transport.OnProxyConnectResponse. The transport's own error has no type.
+func checkTunnel(_ context.Context, _ *url.URL, _ *http.Request, res *http.Response) error {
+	if res.StatusCode != http.StatusOK {
+		return tunnelError(res.StatusCode)
+	}
+	return nil
+}
+
+func isProxyUnreachable(err error) bool {
+	e, ok := errors.AsType[*net.OpError](err)
+	return ok && e.Op == "proxyconnect"
 }
 
 // explain names the cause of a transport error without the receiver's address.
 func (w *Webhook) explain(err error) string {
+	if e, ok := errors.AsType[tunnelError](err); ok {
+		return e.Error()
+	}
 	if _, ok := errors.AsType[*net.DNSError](err); ok {
 		return "the host name does not resolve"
 	}

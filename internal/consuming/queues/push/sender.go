@@ -37,10 +37,10 @@ type sender struct {
 	seen    time.Time // when it last had partitions; guarded by Service.mu
 	warned  wait.Streak
 
-	mu       sync.Mutex // guards the rest
-	breaker  breaker
-	status   topology.PushStatus
-	holdBack time.Duration // the receiver's last Retry-After
+	mu      sync.Mutex // guards the rest
+	breaker breaker
+	status  topology.PushStatus
+	retryAt time.Time // when the Retry-After of the last response ends
 }
 
 func (s *sender) run(ctx context.Context) {
@@ -48,13 +48,13 @@ func (s *sender) run(ctx context.Context) {
 	defer requests.Wait()
 	var probes prober
 	for ctx.Err() == nil {
-		if hold := s.webhook.hold.remaining(); hold > 0 {
-			wait.Sleep(ctx, hold)
-			continue
-		}
 		if s.failing() {
 			requests.Wait()
 			s.probe(ctx, &probes)
+			continue
+		}
+		if hold := s.webhook.hold.remaining(); hold > 0 {
+			wait.Sleep(ctx, hold)
 			continue
 		}
 		probes = prober{backoff: wait.Backoff{Min: time.Second, Max: maxBackoff}}
@@ -201,7 +201,8 @@ func (s *sender) deliver(ctx context.Context, m *message) {
 	wasTripped := s.breaker.tripped()
 	settlement := s.breaker.end(attempt, r)
 	tripped := s.breaker.tripped()
-	if s.holdBack = r.retryAfter; r.class != accepted {
+	s.retryAt = time.Now().Add(r.retryAfter)
+	if r.class != accepted {
 		s.status = topology.PushStatus{PushError: r.reason, PushErrorAt: time.Now().UTC()}
 	}
 	s.mu.Unlock()

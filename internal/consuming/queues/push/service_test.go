@@ -345,13 +345,51 @@ func failing(status int, isBad func(offset int) bool) func(int) int {
 }
 
 func TestRejectedRecordsDelayNoOthers(t *testing.T) {
-	for _, status := range []int{400, 422} {
+	for _, status := range []int{400, 402, 409, 412, 422, 451} {
 		synctest.Test(t, func(t *testing.T) {
 			r := newRig(t, "", failing(status, func(offset int) bool { return offset < 100 }))
 			r.add("q", 3, 150)
 			r.after(time.Second, "q", 50, 0)
 			r.after(time.Minute, "q", 50, 100) // although no other record follows
 		})
+	}
+}
+
+func TestRejectingATenthAtMostDoublesTheTime(t *testing.T) {
+	integration.Simulation(t)
+	const records = 2000
+	timeGoodRecords := func(status, good int) (elapsed time.Duration) {
+		synctest.Test(t, func(t *testing.T) {
+			began := time.Now()
+			done := make(chan struct{})
+			respond := failing(status, func(offset int) bool { return offset%10 == 0 })
+			accepted := 0
+			r := newRig(t, "    concurrency: 1", func(offset int) int { // slow enough for all retries to compete
+				status := respond(offset)
+				if offset >= 0 && status == http.StatusNoContent {
+					accepted++
+					if accepted == good {
+						close(done)
+					}
+				}
+				return status
+			})
+			r.add("q", 5, records)
+			select {
+			case <-done:
+			case <-time.After(time.Hour):
+			}
+			elapsed = time.Since(began)
+		})
+		return elapsed
+	}
+	baseline := timeGoodRecords(http.StatusNoContent, records)
+	for _, status := range []int{400, 404, 422, 500} {
+		elapsed := timeGoodRecords(status, records*9/10)
+		t.Logf("status %d: %v, against %v without rejections", status, elapsed, baseline)
+		if elapsed > 2*baseline {
+			t.Errorf("status %d more than doubles the time", status)
+		}
 	}
 }
 
@@ -382,7 +420,7 @@ func TestProbesFindGoodRecordsBehindBadOnes(t *testing.T) {
 }
 
 func TestReceiverThatRejectsEverythingDeadLettersNothing(t *testing.T) {
-	for _, c := range []struct{ status, records int }{{400, 1}, {400, 9}, {400, 50}, {415, 2}, {422, 9}} {
+	for _, c := range []struct{ status, records int }{{400, 1}, {400, 9}, {400, 50}, {401, 9}, {403, 9}, {409, 1}, {409, 50}, {415, 2}, {422, 9}} {
 		synctest.Test(t, func(t *testing.T) {
 			t.Logf("%+v", c)
 			r := newRig(t, "", always(204))
@@ -412,6 +450,19 @@ func TestMoreBadRecordsThanTheBreakerRemembers(t *testing.T) {
 	if len(left) > 0 {
 		t.Errorf("%d records were never dead-lettered", len(left))
 	}
+}
+
+// Enough records fail to trip the breaker, whose probe must not wait for the Retry-After again.
+func TestRetryAfterIsWaitedForOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, "", always(429))
+		r.retryAfter = "600"
+		r.add("q", 1, 50)
+		time.Sleep(time.Second)
+		r.locked(func() { r.respond = always(204) })
+		r.after(598*time.Second, "q", 0, 0)
+		r.after(5*time.Second, "q", 50, 0)
+	})
 }
 
 func TestRetryAfterHoldsTheWholeWebhook(t *testing.T) {
@@ -463,5 +514,38 @@ func TestProxy(t *testing.T) {
 	hooks["hook"].url.Host = proxy.Listener.Addr().String() // a direct request gets 407
 	if r := hooks["hook"].post(t.Context(), &message{header: http.Header{}}); r.class != accepted {
 		t.Errorf("got %+v", r)
+	}
+}
+
+func TestProxyFailuresNameTheProxy(t *testing.T) {
+	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.WriteHeader(http.StatusProxyAuthRequired)
+	}))
+	defer proxy.Close()
+	hooks, err := load(t, testFile+"    proxy: "+proxy.URL, testSecret)
+	if err != nil {
+		t.Fatal(err)
+	}
+	hook := hooks["hook"]
+	hook.url.Scheme = "https"
+	hook.url.Host = proxy.Listener.Addr().String()
+	expect := func(reason string) {
+		t.Helper()
+		r := hook.post(t.Context(), &message{header: http.Header{}})
+		if r.class != unavailable || r.reason != reason {
+			t.Errorf("got %+v, want %q", r, reason)
+		}
+	}
+	expect("cannot connect: the proxy responded with status 407 Proxy Authentication Required")
+	proxy.Close()
+	expect("cannot connect to the proxy: connection refused")
+}
+
+func TestProxyPasswordIsNotTakenForAHost(t *testing.T) {
+	for _, password := range []string{"12/secret", "12?secret", "12#secret", "/secret", "%secret"} {
+		_, err := load(t, testFile+"    proxy: http://user:"+password+"@127.0.0.1:3128", testSecret)
+		if err == nil || !strings.Contains(err.Error(), "percent-encode") || strings.Contains(err.Error(), password) {
+			t.Errorf("the password %q gave %v", password, err)
+		}
 	}
 }
