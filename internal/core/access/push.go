@@ -27,42 +27,54 @@ func (g *Guard) pushOwner(c core.Caller) *core.PushOwner {
 // A queue has no owner if it got its webhook below topology.Level6, from a backup or without
 // authentication. Its creator then stands in, if it has one.
 func (g *Guard) AuthorizePush(q *topology.Queue, owner *core.PushOwner, topic string) error {
-	c := core.Caller{Principal: q.Creator}
-	if owner != nil {
-		addr, _ := netip.ParseAddr(owner.Addr) // invalid if it is unknown
-		c = core.Caller{Principal: owner.Principal, Origin: core.Origin{Addr: addr, Subject: owner.Subject}}
-	} else if q.Creator == "" {
-		return nil
+	knowsOrigin := owner != nil
+	if !knowsOrigin {
+		if q.Creator == "" {
+			return nil
+		}
+		owner = &core.PushOwner{Principal: q.Creator, IsUser: strings.HasPrefix(q.Creator, "User:")}
 	}
+	addr, _ := netip.ParseAddr(owner.Addr) // invalid if it is unknown
+	c := core.Caller{Principal: owner.Principal, Origin: core.Origin{Addr: addr, Subject: owner.Subject}}
 	gr, err := g.grantsOf(c)
 	if err != nil || gr.superuser {
 		return err
 	}
-	permitted := gr.on(core.ResourceTopic, topic).has(core.OpRead)
-	if owner == nil {
-		permitted = permitted || g.index.Load().readsFromSomeOrigin(c.Principal, topic)
-	} else if owner.IsUser {
-		permitted = permitted && g.isUser(c.Principal) // an ACL for all users outlasts the account
+	may := func(op core.Operation, resource core.ResourceType, name string) bool {
+		if gr.on(resource, name).has(op) {
+			return true
+		}
+		return !knowsOrigin && g.index.Load().permitsFromSomeOrigin(c.Principal, op, resource, name)
 	}
-	if !permitted {
-		return fmt.Errorf("%w: the queue pushes for %s, who may no longer read topic %q; grant that, or set push again as a user who may",
-			topology.ErrForbidden, principalOf(c), topic)
+	var problem string
+	switch {
+	case owner.IsUser && !g.isUser(c.Principal): // an ACL for all users outlasts the account
+		problem = "has no account"
+	case !may(core.OpRead, core.ResourceTopic, topic):
+		problem = fmt.Sprintf("may not read topic %q", topic)
+	case !may(core.OpAlter, core.ResourceGroup, q.Name) && !may(core.OpRead, core.ResourceGroup, q.Name):
+		problem = fmt.Sprintf("may neither read nor alter group %q", q.Name)
+	default:
+		return nil
 	}
-	return nil
+	return fmt.Errorf("%w: the queue pushes for %s, who %s; restore that access, or set push again as another user",
+		topology.ErrForbidden, principalOf(c), problem)
 }
 
-// readsFromSomeOrigin reports whether a principal may read a topic from any host, or with any
+// permitsFromSomeOrigin reports whether a principal has a permission from any host, or with any
 // certificate for its name, that the ACLs mention.
-func (x *index) readsFromSomeOrigin(principal, topic string) bool {
-	commonName := ",CN=" + strings.TrimPrefix(principal, "User:") + ","
+func (x *index) permitsFromSomeOrigin(principal string, op core.Operation, resource core.ResourceType, name string) bool {
+	commonName, isCertificate := strings.CutPrefix(principal, "Cert:")
 	for s := range x.rules {
 		from := core.Origin{Addr: cmp.Or(s.network.Addr(), netip.IPv4Unspecified())}
-		if subject := strings.TrimPrefix(s.principal, "User:"); strings.Contains(","+subject+",", commonName) {
+		subject := strings.TrimPrefix(s.principal, "User:")
+		if isCertificate && strings.Contains(","+subject+",", ",CN="+commonName+",") {
 			from.Subject = subject
 		} else if s.principal != principal && s.principal != core.AnyPrincipal {
 			continue
 		}
-		if gr := x.grantsOf(principal, from); gr.on(core.ResourceTopic, topic).has(core.OpRead) {
+		gr := x.grantsOf(principal, from)
+		if gr.on(resource, name).has(op) {
 			return true
 		}
 	}

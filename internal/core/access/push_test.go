@@ -35,34 +35,57 @@ func TestResumingAPushNeedsRead(t *testing.T) {
 }
 
 func TestPushEndsWithItsOwnersAccess(t *testing.T) {
-	caller := alice
-	caller.Origin = core.Origin{Addr: netip.MustParseAddr("192.0.2.1"), Subject: "CN=alice,O=shop"}
-	read := allow("read", "topic", "t")
-	byHost, bySubject, forAll := read, read, read
-	byHost.Host = "192.0.2.1"
-	bySubject.Principal = "User:CN=alice,O=shop"
-	forAll.Principal = core.AnyPrincipal
-	for _, acl := range []core.ACL{read, byHost, bySubject, forAll} {
-		g := newTestGuard(allow("alter", "group", "q"), acl)
-		hasAccount := true
+	origin := core.Origin{Addr: netip.MustParseAddr("192.0.2.1")}
+	user := core.Caller{Principal: alice.Principal, Origin: origin}
+	origin.Subject = "CN=alice,O=shop"
+	certificate := core.Caller{Principal: "Cert:alice", Origin: origin}
+	for _, c := range []struct {
+		caller          core.Caller
+		principal, host string // of the ACLs
+	}{
+		{user, user.Principal, ""}, {user, user.Principal, "192.0.2.1"}, {user, core.AnyPrincipal, ""},
+		{certificate, certificate.Principal, ""}, {certificate, "User:CN=alice,O=shop", ""},
+	} {
+		acl := func(op core.Operation, resource core.ResourceType, name string) core.ACL {
+			return core.ACL{Principal: c.principal, Host: c.host, Operation: op, Resource: resource, Name: name}
+		}
+		alterQueue := acl("alter", "group", "q")
+		readTopic := acl("read", "topic", "t")
+		g := newTestGuard(alterQueue, readTopic)
+		hasAccount := c.caller.Principal == user.Principal
 		g.cfg.IsUser = func(string) bool { return hasAccount }
 		q := &pushQueue{}
 		change := core.QueueChange{Name: "q", Settings: []byte(`{"push":"hook"}`)}
-		if _, _, err := g.Wrap(core.Broker{Queues: q}, nil).Queues.ChangeQueue(t.Context(), caller, change); err != nil {
+		if _, _, err := g.Wrap(core.Broker{Queues: q}, nil).Queues.ChangeQueue(t.Context(), c.caller, change); err != nil {
 			t.Fatal(err)
 		}
-		expect := func(stage, creator string, owner *core.PushOwner, want error) {
-			if err := g.AuthorizePush(&topology.Queue{Creator: creator}, owner, "t"); !errors.Is(err, want) {
-				t.Errorf("%+v, %s: got %v, want %v", acl, stage, err, want)
+		expect := func(stage string, want error, acls ...core.ACL) {
+			t.Helper()
+			g.policy.Store(&core.Policy{ACLs: acls})
+			if err := g.AuthorizePush(&topology.Queue{Name: "q", Creator: core.Superuser}, q.owner, "t"); !errors.Is(err, want) {
+				t.Errorf("ACLs for %s %s, %s: the owner got %v, want %v", c.principal, c.host, stage, err, want)
+			}
+			if err := g.AuthorizePush(&topology.Queue{Name: "q", Creator: c.caller.Principal}, nil, "t"); !errors.Is(err, want) {
+				t.Errorf("ACLs for %s %s, %s: the creator got %v, want %v", c.principal, c.host, stage, err, want)
 			}
 		}
-		expect("granted", "User:bob", q.owner, nil)
-		expect("granted to the creator", alice.Principal, nil, nil)
-		hasAccount = false
-		expect("user deleted", core.Superuser, q.owner, topology.ErrForbidden)
-		hasAccount = true
-		g.policy.Store(&core.Policy{})
-		expect("revoked", core.Superuser, q.owner, topology.ErrForbidden)
-		expect("revoked from the creator", alice.Principal, nil, topology.ErrForbidden)
+		expect("granted", nil, alterQueue, readTopic)
+		expect("only a consumer", nil, acl("read", "group", "q"), readTopic)
+		expect("topic revoked", topology.ErrForbidden, alterQueue)
+		expect("queue revoked", topology.ErrForbidden, acl("describe", "group", "q"), readTopic)
+		if hasAccount {
+			hasAccount = false
+			expect("user deleted", topology.ErrForbidden, alterQueue, readTopic)
+		}
+	}
+}
+
+func TestCreatorDoesNotPushWithTheACLsOfACertificate(t *testing.T) {
+	read := allow("read", "topic", "t")
+	read.Principal = "User:CN=alice,O=shop"
+	g := newTestGuard(allow("alter", "group", "q"), read)
+	g.cfg.IsUser = func(string) bool { return true }
+	if err := g.AuthorizePush(&topology.Queue{Name: "q", Creator: alice.Principal}, nil, "t"); !errors.Is(err, topology.ErrForbidden) {
+		t.Errorf("got %v", err)
 	}
 }
