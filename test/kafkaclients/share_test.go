@@ -71,3 +71,26 @@ func TestShareConsumerThroughOneAddress(t *testing.T) {
 	produce()
 	drain("after scaling")
 }
+
+// TestShareConsumerWithAnUnevenBacklog has one member, which asks three brokers in turn although only one
+// has records. Waiting for the default 500 ms at each of the others would cost a second per record.
+func TestShareConsumerWithAnUnevenBacklog(t *testing.T) {
+	t.Parallel()
+	const records, timeout = 60, 2 * time.Minute
+	harness.Need(t, "python3")
+	c := harness.StartKafka(t, harness.ClusterOptions{})
+	b := c.Broker(0)
+	b.CreateTopic(t, "jobs", 3, "")
+	b.Must(t, http.StatusCreated, "PUT", harness.AdminPort, "/v1/queues/work", `{"topics":["jobs"],"ordering":"key"}`)
+	for range records {
+		b.MustProduce(t, "jobs", "0", "0") // with key order, each takes a fetch
+	}
+	worker := harness.StartProcess(t, "share.py", timeout, command(t, timeout, python(t, "testdata/share.py", c.Bootstrap[0], "jobs", "work")...))
+	accepted := func() int { return strings.Count(worker.Output(), "ACCEPT") }
+	worker.Await("it has accepted a record", func() bool { return accepted() > 0 })
+	began := time.Now()
+	worker.Await("it has accepted every record", func() bool { return accepted() >= records })
+	if elapsed := time.Since(began); elapsed > records*time.Second/2 {
+		t.Errorf("%d records took %v", records, elapsed)
+	}
+}

@@ -18,6 +18,8 @@ type partitionZeroLeader struct {
 	Cluster
 	level  topology.FeatureLevel
 	closed int
+	// closedWithAcks counts those that were closed together with their acknowledgements.
+	closedWithAcks int
 }
 
 func (l *partitionZeroLeader) Level() topology.FeatureLevel { return l.level }
@@ -36,6 +38,9 @@ func (l *partitionZeroLeader) SettleOffsets(_ context.Context, _ core.Caller, _ 
 	for _, p := range partitions {
 		if p.Close {
 			l.closed++
+		}
+		if p.Close && len(p.Runs) > 0 {
+			l.closedWithAcks++
 		}
 	}
 }
@@ -86,6 +91,28 @@ func TestShareSessionEndsWithItsLatestConnection(t *testing.T) {
 	a.sessions.disconnect(t.Context(), current)
 	if used := a.cfg.Pools.FetchSessions.Used(); l.closed != 2 || used != 0 || len(a.sessions.byKey) != 0 {
 		t.Errorf("closed %d partitions, and kept %d bytes in %d sessions", l.closed, used, len(a.sessions.byKey))
+	}
+}
+
+// The queue delays what a closing member releases, so that the next one to close does not get it.
+func TestOnlyTheLastAcknowledgementOfASessionCloses(t *testing.T) {
+	const release = 2
+	for epoch, want := range map[int32]int{1: 0, epochNoSession: 1} {
+		a, l := newShareAPI()
+		conn := new(session)
+		if err := fetchShare(a, conn, 0, 0); err != nil {
+			t.Fatal(err)
+		}
+		partition := kmsg.ShareAcknowledgeRequestTopicPartition{
+			AcknowledgementBatches: []kmsg.ShareAcknowledgeRequestTopicPartitionAcknowledgementBatch{{AcknowledgeTypes: []int8{release}}},
+		}
+		a.acknowledge(t.Context(), &call{session: conn}, &kmsg.ShareAcknowledgeRequest{
+			GroupID: new("g"), MemberID: new("m"), ShareSessionEpoch: epoch,
+			Topics: []kmsg.ShareAcknowledgeRequestTopic{{Partitions: []kmsg.ShareAcknowledgeRequestTopicPartition{partition}}},
+		})
+		if l.closedWithAcks != want {
+			t.Errorf("epoch %d closed %d partitions with their releases, want %d", epoch, l.closedWithAcks, want)
+		}
 	}
 }
 
