@@ -10,8 +10,47 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/test/harness"
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 )
+
+// TestShareMembersKeepTheirLeases runs jobs that take 40% of the lease, with as many members as brokers. A
+// member that fetched from all brokers would buffer three jobs, and lose the lease of the last.
+func TestShareMembersKeepTheirLeases(t *testing.T) {
+	const members, perPartition = 3, 4
+	c := startCluster(t, harness.ClusterOptions{})
+	b := c.live()
+	b.CreateTopic(t, "jobs", members, "")
+	b.Must(t, http.StatusCreated, "PUT", harness.AdminPort, "/v1/queues/work", `{"topics":["jobs"],"lease":"10s"}`)
+	workers := c.java(clientJars, "ShareWorkers", c.properties("group.id=work", "max.poll.records=1"), "jobs", fmt.Sprint(members), "4000")
+	admin := kadm.NewClient(c.client())
+	workers.Await("each member has one partition", func() bool {
+		groups, err := admin.DescribeShareGroups(t.Context(), "work")
+		assigned := 0
+		for _, m := range groups["work"].Members {
+			assigned += len(m.Assignment["jobs"])
+		}
+		return err == nil && len(groups["work"].Members) == members && assigned == members
+	})
+	produced := 0
+	countRuns := func(jobsPerPartition int) int {
+		for p := range members {
+			path := fmt.Sprint("/v1/topic/jobs/messages?split=lines&partition=", p)
+			b.Must(t, http.StatusOK, "POST", harness.AdminPort, path, strings.Repeat("{}\n", jobsPerPartition), "Content-Type", "text/plain")
+			produced += jobsPerPartition
+		}
+		workers.Await("every job is acknowledged", func() bool {
+			var q struct{ Acked int }
+			b.MustJSON(t, &q, "GET", harness.AdminPort, "/v1/queues/work", "")
+			return q.Acked == produced
+		})
+		return strings.Count(workers.newLines(), "running job ")
+	}
+	countRuns(1) // the fetches of earlier assignments may still be waiting
+	if runs := countRuns(perPartition); runs != members*perPartition {
+		t.Errorf("%d jobs ran %d times:\n%s", members*perPartition, runs, workers.Output())
+	}
+}
 
 // TestShareGroup drains a queue with key order through a kill and a scale-up, and then administers it.
 func TestShareGroup(t *testing.T) {
