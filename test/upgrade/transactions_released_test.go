@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/skeinmq/skein/test/harness"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -24,7 +25,8 @@ func TestOldClientsReadOnlyCommittedRecords(t *testing.T) {
 		var want []string
 		for p, codec := range codecs {
 			cl, err := kgo.NewClient(kgo.SeedBrokers(b.Addr(harness.KafkaPort)), kgo.RecordPartitioner(kgo.ManualPartitioner()),
-				kgo.TransactionalID(fmt.Sprint("writer", p)), kgo.ProducerBatchCompression(codec))
+				kgo.TransactionalID(fmt.Sprint("writer", p)), kgo.ProducerBatchCompression(codec),
+				kgo.TransactionTimeout(15*time.Minute)) // the last transaction must outlast all readers
 			mustAll(t, err)
 			defer cl.Close()
 			write := func(cl *kgo.Client, visible bool) {
