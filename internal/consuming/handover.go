@@ -74,6 +74,9 @@ func (a *fanout) releaseAtFormerLeaders(ctx context.Context, leaders []topology.
 		if prefetchedFrom(a.q.Ack, peer) != nil {
 			continue // the consumer is still processing a response from there
 		}
+		if a.px.cluster.IsImpaired(peer) {
+			continue // it would delay every poll, and the loss of its ranges ends its handovers
+		}
 		if a.px.cluster.IsUp(peer) {
 			ctx, cancel := context.WithTimeout(ctx, a.px.cluster.PeerTimeout)
 			b := a.pollOne(ctx, former, i, 0)

@@ -5,9 +5,12 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // newestOwnsAll assigns every partition to the member whose id sorts last.
@@ -111,6 +114,42 @@ func TestD7JobSurvivesSeveralRebalances(t *testing.T) {
 	w.want(w.poll("a", "ack=none", "ahead="+id))
 	mustStatus(t, w.post("nack", "consumerId=a", fmt.Sprintf(`{"ack":%q,"delay":"1h"}`, id)), http.StatusNoContent)
 	w.want(w.poll("a", "ack="+id), "t@1=1")
+}
+
+func TestD7PollsLeaveOutAnImpairedFormerLeader(t *testing.T) {
+	const former = 0
+	var impaired atomic.Bool
+	r := newTestCluster(t, func(cfg *testConfig) {
+		cfg.Impaired = func(o topology.Ordinal) bool { return o == former && impaired.Load() }
+	})
+	topic := r.topics.Create("t", 1)
+	proxy := r.brokers[1]
+	proxy.register("a", "g", earliest, "t")
+	proxy.want(proxy.poll("a", "ack=none"))
+
+	var polls atomic.Int32
+	r.set(func() {
+		r.fault = func(to topology.Ordinal, name string) error {
+			if to == former && name == "/v1/consumer/poll" {
+				polls.Add(1)
+			}
+			return nil
+		}
+	})
+	impaired.Store(true)
+	r.lead(former, 2)
+	r.brokers[2].produce(topic, 0, "1")
+	delivered := proxy.poll("a", "ack=none")
+	proxy.want(delivered, "t@0=1")
+	if n := polls.Load(); n != 0 {
+		t.Errorf("the impaired broker was polled %d times", n)
+	}
+
+	impaired.Store(false)
+	proxy.want(proxy.poll("a", "ack="+delivered.id()))
+	if n := polls.Load(); n != 1 {
+		t.Errorf("the recovered broker was polled %d times, want once", n)
+	}
 }
 
 func TestD7UnseenResponseDoesNotDelayAHandover(t *testing.T) {

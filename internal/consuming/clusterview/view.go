@@ -209,11 +209,16 @@ func (v *View) IsUp(o topology.Ordinal) bool {
 	return o == v.Self || slices.Contains(v.Peers.Live(), o)
 }
 
+// IsImpaired reports whether a peer is far slower than the others (O22).
+func (v *View) IsImpaired(peer topology.Ordinal) bool {
+	return v.Impaired != nil && v.Impaired(peer)
+}
+
 // LiveByHealth divides the live peers. A search should ask the impaired ones last, since they may use
 // up its time.
 func (v *View) LiveByHealth() (healthy, impaired []topology.Ordinal) {
 	for _, peer := range v.Peers.Live() {
-		if v.Impaired != nil && v.Impaired(peer) {
+		if v.IsImpaired(peer) {
 			impaired = append(impaired, peer)
 		} else {
 			healthy = append(healthy, peer)
