@@ -46,7 +46,7 @@ func (n *node) openKafka() (err error) {
 			relay = kafkaRelay{cluster{n}}
 		}
 		k.servers[i] = kafka.NewServer(kafka.Config{
-			Core: n.core, Cluster: kafkaCluster{cluster{n}, i}, Self: self, Relay: relay, Gate: &n.listeners.gate,
+			Core: n.core, Cluster: kafkaCluster{cluster{n}, i}, Self: self, Relay: relay, Gate: &n.listeners.kafkaGate,
 			TopicDefaults: kafka.TopicDefaults{
 				Partitions: n.defaultPartitions, Config: n.catalogue.EffectiveConfig(topology.Topic{}), AutoCreate: n.cfg.TopicAutoCreate,
 				Partitioner: n.cfg.DefaultPartitioner,

@@ -26,7 +26,8 @@ type listeners struct {
 	routes  []string // see Endpoints.Routes
 	pools   pools
 	proxies *httpd.Proxies // nil without the PROXY protocol
-	gate    httpd.Gate     // closed while the broker is withdrawn
+
+	gate, kafkaGate httpd.Gate // see runGates
 
 	client, producer, consumer, metrics *httpd.Server
 	binary                              *polar.Server
@@ -199,7 +200,7 @@ func (n *node) runListeners(ctx context.Context) error {
 		stop()
 	}()
 	return layered(delayed,
-		parallel(n.listeners.metrics.Run, n.runGate),
+		parallel(n.listeners.metrics.Run, n.runGates),
 		parallel(n.listeners.client.Run, n.listeners.producer.Run, n.listeners.consumer.Run, n.listeners.binary.Run, n.listeners.fast.Run, n.listeners.kafka.run),
 	)
 }

@@ -3,30 +3,59 @@ package node
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/ownership"
+	"github.com/skeinmq/skein/internal/transport/httpd"
 )
 
 // errStalledShutdown means that components are still blocked in disk calls. The process must exit.
 var errStalledShutdown = errors.New("shutdown abandoned because the disk does not respond; the next start recovers as after a crash")
 
-// runGate keeps clients out while this broker is withdrawn (O22).
-func (n *node) runGate(ctx context.Context) error {
+// runGates keeps clients out while this broker is withdrawn (O22).
+//
+// It also disconnects the Kafka clients once when the broker is impaired and has lost its last range.
+// Responses on a Kafka connection are ordered, so a write that waits here for its timeout would hold
+// up the client's request for the new leaders.
+func (n *node) runGates(ctx context.Context) error {
+	wasSidelined := false
 	for {
-		changed := n.health.Changed()
-		if err := n.health.CheckServing(); err != nil {
-			n.listeners.gate.Close(err)
-		} else {
-			n.listeners.gate.Open()
+		healthChanged := n.health.Changed()
+		routesChanged := n.owner.Changed()
+
+		err := n.health.CheckServing()
+		for _, gate := range []*httpd.Gate{&n.listeners.gate, &n.listeners.kafkaGate} {
+			if err != nil {
+				gate.Close(err)
+			} else {
+				gate.Open()
+			}
 		}
+		sidelined := n.isSidelined()
+		if sidelined && !wasSidelined {
+			n.listeners.kafkaGate.Evict()
+		}
+		wasSidelined = sidelined
+
 		select {
-		case <-changed:
+		case <-healthChanged:
+		case <-routesChanged:
 		case <-ctx.Done():
 			return nil
 		}
 	}
+}
+
+// isSidelined reports whether this broker is impaired and leads no range.
+func (n *node) isSidelined() bool {
+	self := n.members.Self()
+	if _, impaired := n.health.Assessment().Impaired[self]; !impaired {
+		return false
+	}
+	return !slices.ContainsFunc(n.owner.Routes(), func(r ownership.Route) bool { return r.Generation.Leader == self })
 }
 
 func (n *node) diskStalled() bool {

@@ -20,9 +20,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// startWithHangingDisk starts a cluster with the topic "orders". setHung holds or releases the
-// syncs of broker 0.
-func startWithHangingDisk(t *testing.T, size int) (_ *harness.Cluster, setHung func(bool)) {
+// startWithFaultyDisk starts a cluster with the topic "orders". delaySyncs sets how many seconds each
+// sync of broker 0 takes.
+func startWithFaultyDisk(t *testing.T, size int) (_ *harness.Cluster, delaySyncs func(seconds string)) {
 	harness.Need(t, "python3")
 	control := filepath.Join(t.TempDir(), "sync-delay")
 	c := harness.StartCluster(t, harness.ClusterOptions{
@@ -36,12 +36,8 @@ func startWithHangingDisk(t *testing.T, size int) (_ *harness.Cluster, setHung f
 	})
 	c.WaitWhole(t, time.Minute)
 	c.Broker(0).CreateTopic(t, "orders", 3, "")
-	return c, func(hung bool) {
-		delay := "0"
-		if hung {
-			delay = "inf"
-		}
-		if err := os.WriteFile(control, []byte(delay), 0o600); err != nil {
+	return c, func(seconds string) {
+		if err := os.WriteFile(control, []byte(seconds), 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -63,7 +59,7 @@ func awaitStallReport(t *testing.T, b *harness.Broker) {
 
 func TestWithdrawnBrokerSendsClientsElsewhere(t *testing.T) {
 	t.Parallel()
-	c, setHung := startWithHangingDisk(t, 3)
+	c, delaySyncs := startWithFaultyDisk(t, 3)
 	sick := c.Broker(0)
 	dial := func(port int) net.Conn {
 		nc, err := net.Dial("tcp", sick.Addr(port))
@@ -87,7 +83,7 @@ func TestWithdrawnBrokerSendsClientsElsewhere(t *testing.T) {
 	writeAll := writerSeededWith(t, sick)
 	writeAll()
 
-	setHung(true)
+	delaySyncs("inf")
 	for name, conn := range map[string]io.Reader{"Kafka": kafka, "binary": binary, "stream": stream.Body} {
 		if _, err := io.Copy(io.Discard, conn); os.IsTimeout(err) {
 			t.Fatalf("the %s connection stays open", name)
@@ -112,11 +108,33 @@ func TestWithdrawnBrokerSendsClientsElsewhere(t *testing.T) {
 	}
 	writeAll()
 
-	setHung(false)
+	delaySyncs("0")
 	harness.Eventually(t, time.Minute, "the broker accepts writes again", func() bool {
 		status, _ := sick.Produce("orders", "key", "1")
 		return status == http.StatusOK
 	})
+}
+
+func TestSlowBrokerDisconnectsKafkaClientsOnce(t *testing.T) {
+	t.Parallel()
+	c, delaySyncs := startWithFaultyDisk(t, 3)
+	slow := c.Broker(0)
+	writeAll := writerSeededWith(t, slow)
+	writeAll()
+	kafka, err := net.Dial("tcp", slow.Addr(harness.KafkaPort))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer kafka.Close()
+	_ = kafka.SetDeadline(time.Now().Add(time.Minute))
+
+	delaySyncs("0.3")
+	if _, err := io.Copy(io.Discard, kafka); os.IsTimeout(err) {
+		t.Fatal("the Kafka connection stays open")
+	}
+	writeAll()
+	writerSeededWith(t, slow)() // a new client can still find the cluster through this broker
+	delaySyncs("0")
 }
 
 // writerSeededWith returns a function that writes to each partition, with a native and a Kafka
@@ -153,9 +171,9 @@ func writerSeededWith(t *testing.T, b *harness.Broker) func() {
 
 func TestStalledSingleBrokerRespondsAndStops(t *testing.T) {
 	t.Parallel()
-	c, setHung := startWithHangingDisk(t, 1)
+	c, delaySyncs := startWithFaultyDisk(t, 1)
 	b := c.Broker(0)
-	setHung(true)
+	delaySyncs("inf")
 	written := make(chan int, 1)
 	go func() {
 		status, _ := b.Produce("orders", "key", "1") // holds the commit lock

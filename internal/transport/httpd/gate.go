@@ -56,6 +56,17 @@ func (g *Gate) Close(cause error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.cause.Store(&cause)
+	g.evict()
+}
+
+// Evict ends the admitted clients as Close does, but lets new ones in.
+func (g *Gate) Evict() {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.evict()
+}
+
+func (g *Gate) evict() {
 	for a := range g.admitted {
 		a.drain()
 		a.aborting = time.AfterFunc(gateGrace, a.abort)
