@@ -19,13 +19,19 @@ import (
 //
 // A lost call can leave a stale mark, and the impaired peer's response is then redelivered. A commit
 // always asks every peer, because it must not report a success that it does not know (D6).
+//
+// In explicit mode, such a poll only releases open responses, and always leaves impaired peers out.
+// Their responses cannot be committed by accident, and the next poll that reaches them releases them.
 
 // sendSettle sends r to the live peers that may have a response to settle.
 func (ar *ackRouter) sendSettle(ctx context.Context, ses *session, r settleRequest) []call.Result[call.Raw] {
+	healthy, impaired := ar.cluster.LiveByHealth()
+	if r.Release && ses.explicit.Load() {
+		return ar.calls.settle.AtEach(ctx, healthy, r)
+	}
 	if r.Durable || r.Release {
 		return ar.calls.settle.AtEach(ctx, ar.cluster.Peers.Live(), r)
 	}
-	healthy, impaired := ar.cluster.LiveByHealth()
 	hadMark := ses.peersSettled.Swap(false)
 	results := ar.calls.settle.AtEach(ctx, healthy, r)
 	settled := responders(results)

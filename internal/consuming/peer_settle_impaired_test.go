@@ -51,3 +51,25 @@ func TestPollsCallAnImpairedPeerOnlyForItsResponse(t *testing.T) {
 	r.brokers[0].mustCall(http.StatusNoContent, "commit", "", "")
 	wantCalls("the commit", 1)
 }
+
+func TestExplicitPollsReleaseWithoutAnImpairedPeer(t *testing.T) {
+	const impaired = 0
+	r := newTestCluster(t, func(cfg *testConfig) {
+		cfg.Impaired = func(o topology.Ordinal) bool { return o == impaired }
+	})
+	topic := r.topics.Create("t", 1)
+	proxy := r.brokers[1]
+	proxy.mustCall(http.StatusOK, "register", "group=g&topic=t&from=earliest&ackMode=explicit", "")
+	r.set(func() {
+		r.fault = func(to topology.Ordinal, name string) error {
+			if to == impaired && name == "consumers/settle" {
+				t.Error("a poll waited for the impaired peer to release its response")
+			}
+			return nil
+		}
+	})
+	r.brokers[impaired].produce(topic, 0, "1")
+	for range 2 { // it still leads the partition, and redelivers the unacknowledged record
+		proxy.want(proxy.poll("c"), "t@0=1")
+	}
+}
