@@ -279,6 +279,7 @@ var faults = []fault{
 	{"Q8", "internal/consuming/queues/ledger/scan.go", "if q.isSkipped(next) {", "if false {", "TestQ8ForwardSeekKeepsKeyOrder"},
 	{"Q10", "internal/consuming/queues/ledger/retention.go", "min(allowed, q.storedFloor)", "min(allowed, floor)", "TestQ10RetentionWaitsForStoredSettlementsOfAllQueues"},
 	{"Q10", "internal/consuming/queues/ledger/retention.go", "floor := min(q.next, q.parked.first())", "floor := q.next", "TestQ10ParkedJobHoldsRetention"},
+	{"Q11", "internal/consuming/queues/ledger/budget.go", "s.held < s.granted+minBudgetBytes", "s.held < minBudgetBytes", "TestQ11FullPoolStopsOnlyQueuesThatGrow"},
 	{"Q11", "internal/consuming/queues/ledger/parking.go", "q.waiting == 0 ||", "q.waiting >= 0 ||", "TestQ11WaitingJobsBlockNoOther"},
 	{"Q11", "internal/consuming/queues/ledger/ledger.go", "m.cfg.Level() >= topology.Level6", "true", "TestQ11NothingIsParkedBelowLevel6"},
 	{"Q9", "internal/consuming/queues/ledger/leases.go", "e.Lease = 0 //", "e.Due = 0 //", "TestQ9HoldsOutlastLeasesAndVoidTheirReceipts"},
