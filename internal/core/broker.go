@@ -13,6 +13,7 @@ type Broker struct {
 
 	Queues      Queues
 	QueueLeases QueueLeases
+	Jobs        Jobs
 
 	KafkaGroups  KafkaGroups
 	ShareGroups  ShareGroups

@@ -61,6 +61,9 @@ type ReceiveRequest struct {
 	// Encoding gets each record as a run of its own, with RecordRun.Receipt and Deliveries.
 	Encoding Encoding
 
+	// Worker names the caller for operators. It has at most topology.MaxWorkerName bytes.
+	Worker string
+
 	// The remaining fields need topology.Level6.
 
 	// MustExist keeps the request from creating the queue or adding the topic.
@@ -187,6 +190,7 @@ type LeaseHolder struct {
 	// Session means that the leases end at their deadline, and are released if the partition moves to
 	// another broker.
 	Session bool
+	Worker  string // a name for operators; at most topology.MaxWorkerName bytes
 }
 
 // LeaseRequest asks for records from several partitions. MaxRecords is strict. The first record may

@@ -201,8 +201,8 @@ func NewPlan(ctx context.Context, store objectstore.Store, req Request, target T
 			return nil, err
 		}
 	}
-	if manifest.HasParkedJobs(p.Groups) { // even if the level is unknown, because release 0.4.0 would drop them
-		if err := topology.RequireLevel(target.Level, topology.Level6, "restoring this many waiting jobs"); err != nil {
+	if manifest.HasLevel6Ledgers(p.Groups) { // even if the level is unknown, because release 0.4.0 would drop them
+		if err := topology.RequireLevel(target.Level, topology.Level6, "restoring these queues"); err != nil {
 			return nil, err
 		}
 	}

@@ -91,10 +91,8 @@ func (s *Service) Import(ctx context.Context, g manifest.Group) error {
 		if err != nil {
 			return err
 		}
-		if len(state.Parked) > 0 { // an older leader would ignore them
-			if err := topology.RequireLevel(s.cfg.FeatureLevel(), topology.Level6, "restoring this many waiting jobs"); err != nil {
-				return err
-			}
+		if err := state.CheckLevel(s.cfg.FeatureLevel()); err != nil { // an older leader would not check
+			return err
 		}
 		if restored[o.Topic] == nil {
 			restored[o.Topic] = map[topology.Partition]*ledger.State{}

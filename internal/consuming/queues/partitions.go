@@ -82,7 +82,7 @@ func (s *Service) open(t *topology.Topic, p topology.Partition) (*partition, err
 			pt.unaudited.Store(true)
 			pt.retention.floor.Store(nil)
 			return ledger.New(ledger.Config{
-				Parked: s.parked, Surveys: s.surveys, Level: s.cfg.FeatureLevel,
+				Parked: s.parked, Surveys: s.surveys, Outcomes: s.outcomes, Level: s.cfg.FeatureLevel,
 				Self: s.cfg.Self, Memory: s.memory, MinLogBytes: minLogBytes, OnReady: func(queue string) { s.feeds.mark(pt.log, queue) },
 			})
 		},

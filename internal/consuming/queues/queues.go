@@ -1,4 +1,4 @@
-// Package queues serves work queues: groups whose workers lease single records (Q1-Q11). HTTP workers,
+// Package queues serves work queues: groups whose workers lease single records (Q1-Q13). HTTP workers,
 // Kafka share groups and push all use this one engine.
 //
 // A queue has two kinds of state, both on statelog:
@@ -51,7 +51,7 @@ type Config struct {
 	Records     clusterview.Logs // as consumers see them
 	Reads       *read.Service
 	DeadLetters deadletter.Writer
-	MemoryBytes int64 // for definitions and entries; parked entries and surveys each get as much
+	MemoryBytes int64 // for definitions and entries; parked entries and surveys each get as much, and marks half
 
 	// HasLogs reports whether this broker stores any log with the given topic ID.
 	HasLogs func(uuid.UUID) bool
@@ -92,6 +92,8 @@ type Service struct {
 	catalogs        *statelog.Driver[*catalog.Machine]
 	memory, cache   *fair.Pool
 	parked, surveys *ledger.Budget
+	outcomes        *ledger.Budget
+	seen            seenWorkers
 	retaining       prometheus.Gauge
 	calls
 
@@ -129,6 +131,11 @@ func New(cfg Config) *Service {
 	s.parked.ByCreator.Register(cfg.Registerer)
 	s.surveys = ledger.NewBudget("queue_survey_bytes", cfg.MemoryBytes)
 	s.surveys.ByCreator.Register(cfg.Registerer)
+	s.outcomes = ledger.NewBudget("queue_outcome_bytes", cfg.MemoryBytes/2)
+	s.outcomes.ByCreator.Register(cfg.Registerer)
+	s.seen.byKey = map[workerKey]*seenWorker{}
+	s.seen.pool = fair.NewPool("queue_workers", maxSeenWorkers)
+	s.seen.pool.Register(cfg.Registerer)
 	s.retaining = metric.With(cfg.Registerer).Gauge("skein_queue_retaining_partitions",
 		"Partitions led by this broker whose retention waits for a queue's unsettled jobs.")
 	s.unfinished = make(chan struct{}, 1)
@@ -178,6 +185,7 @@ func (s *Service) Run(ctx context.Context) error {
 			pt.restores.expire()
 		}
 		s.updateFloors(ctx)
+		s.seen.expire()
 		s.feeds.expire()
 		s.backlogs.expire()
 	}

@@ -182,13 +182,19 @@ func (s *Service) partitionCount(d *catalog.Definition) (n int) {
 	return n
 }
 
+// resync asks the coordinator to copy a queue to the ledgers again, since some may not have it yet.
+func (s *Service) resync(ctx context.Context, queue string) {
+	r := changeRequest{QueueChange: core.QueueChange{Name: queue, ConfigOnly: true}, Resync: true}
+	_, _ = s.submitChange(ctx, r) // the caller checks the ledgers
+}
+
 // inspectQueue returns the state of every partition of d, or topology.ErrUnavailable.
 func (s *Service) inspectQueue(ctx context.Context, d *catalog.Definition, r inspectRequest) (all inspection, _ error) {
 	r.Queue = d.Name
 	attempts := 0
 	err := call.Retry(ctx, call.Read, leaderWait, func(bool) error {
-		if attempts++; attempts == 2 { // some ledger does not have the queue yet
-			_, _ = s.submitChange(ctx, changeRequest{QueueChange: core.QueueChange{Name: d.Name, ConfigOnly: true}, Resync: true})
+		if attempts++; attempts == 2 {
+			s.resync(ctx, d.Name)
 		}
 		all = inspection{}
 		for _, result := range s.inspect.AtEach(ctx, append(s.cfg.Cluster.Live(), s.cfg.Self), r) {

@@ -78,13 +78,14 @@ type LedgerPage struct {
 	Bytes []byte `json:"bytes"`
 }
 
-// HasParkedJobs reports whether any of the groups has a ledger with parked entries (Q11), which need
-// topology.Level6.
-func HasParkedJobs(groups []Group) bool {
-	member := []byte(`"parked":[`) // in a string, the quotes would be escaped
+// HasLevel6Ledgers reports whether any of the groups has a ledger with parked entries (Q11) or marks (Q12).
+func HasLevel6Ledgers(groups []Group) bool {
+	// In a string, the quotes would be escaped.
+	parked := []byte(`"parked":[`)
+	marks := []byte(`"marks":[`)
 	for _, g := range groups {
 		for _, o := range g.Offsets {
-			if bytes.Contains(o.Ledger, member) {
+			if bytes.Contains(o.Ledger, parked) || bytes.Contains(o.Ledger, marks) {
 				return true
 			}
 		}

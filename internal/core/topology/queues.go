@@ -257,6 +257,8 @@ type QueueCounts struct {
 	Acked int64 `json:"acked"`
 	Dead  int64 `json:"dead"` // given up, whether or not there is a dead-letter topic
 	Lost  int64 `json:"lost"` // offsets that were deleted from the topic before they were settled
+	// Canceled includes the purged jobs.
+	Canceled int64 `json:"canceled"`
 	// LostAt is when Lost last grew.
 	LostAt time.Time `json:"lostAt,omitzero"`
 	DeadLetterStatus
@@ -275,6 +277,7 @@ func (c *QueueCounts) Add(o *QueueCounts) {
 	c.Acked, c.Dead, c.Lost, c.OldestSeconds = c.Acked+o.Acked, c.Dead+o.Dead, c.Lost+o.Lost, max(c.OldestSeconds, o.OldestSeconds)
 	c.StuckDeadLetters, c.DeadLetterError = c.StuckDeadLetters+o.StuckDeadLetters, max(c.DeadLetterError, o.DeadLetterError)
 	c.Runnable += o.Runnable
+	c.Canceled += o.Canceled
 	c.Estimated = c.Estimated || o.Estimated
 	c.RetentionUsed = max(c.RetentionUsed, o.RetentionUsed)
 	if o.LostAt.After(c.LostAt) {
@@ -337,4 +340,5 @@ type QueueEntry struct {
 	Due        time.Time  `json:"due,omitzero"`         // when its lease or its wait ends
 	Reason     string     `json:"reason,omitempty"`     // of its last failure
 	Successors int        `json:"successors,omitempty"` // later records of its key that wait for it
+	Worker     string     `json:"worker,omitempty"`     // that is running it
 }

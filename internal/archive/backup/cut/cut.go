@@ -103,7 +103,7 @@ const format = 3
 func (c *Cut) lowestFormat() int {
 	retains := slices.ContainsFunc(c.Document.Topics, func(t manifest.Topic) bool { return t.Config.RetainsUnsettled() })
 	switch {
-	case retains || manifest.HasParkedJobs(c.Document.Groups): // release 0.4.0 would ignore both, and lose jobs
+	case retains || manifest.HasLevel6Ledgers(c.Document.Groups): // release 0.4.0 would ignore both, and lose jobs
 		return 3
 	case manifest.HasQueues(c.Document.Groups): // release 0.3.0 would restore them as groups
 		return 2

@@ -20,6 +20,7 @@ func (q *Queue) Export() (_ State, lowest topology.Offset) {
 		if f.Lease, f.Session, f.Hold = 0, 0, ""; f.State == leased || f.State == held {
 			f.State, f.Due = ready, 0
 		}
+		f.Worker = ""
 		lowest = min(lowest, s.Runs[i].Offset)
 	}
 	return s, lowest
@@ -60,7 +61,25 @@ func ParseState(encoded []byte) (*State, error) {
 			last = it.offset
 		}
 	}
+	var end topology.Offset
+	for _, stored := range s.Marks {
+		if !stored.isValid() || stored.mark().from < end {
+			return nil, errState
+		}
+		end = stored.mark().to
+	}
 	return s, nil
+}
+
+// CheckLevel returns an error if a broker at the given level would ignore parts of s.
+func (s *State) CheckLevel(level topology.FeatureLevel) error {
+	if len(s.Parked) > 0 {
+		return topology.RequireLevel(level, topology.Level6, "restoring this many waiting jobs")
+	}
+	if len(s.Marks) > 0 {
+		return topology.RequireLevel(level, topology.Level6, "restoring the outcomes of jobs")
+	}
+	return nil
 }
 
 // mayHave reports whether r is valid in an exported state, given the keys of its other entries. It adds
@@ -86,10 +105,11 @@ func (m *Machine) Restore(d *Definition, s *State) error {
 	if q == nil || q.Deleted || q.Reset != d.Reset {
 		return nil
 	}
-	if len(s.Parked) > 0 {
-		if err := topology.RequireLevel(m.cfg.Level(), topology.Level6, "restoring this many waiting jobs"); err != nil {
-			return err
-		}
+	if err := s.CheckLevel(m.cfg.Level()); err != nil {
+		return err
+	}
+	if m.cfg.Level() < topology.Level6 {
+		s = &State{Next: s.Next, totals: s.totals, Runs: s.Runs}
 	}
 	parked, err := loadParked(s.Parked)
 	if err != nil {

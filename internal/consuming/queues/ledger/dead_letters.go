@@ -35,6 +35,7 @@ type letters struct {
 // kill gives up on a record (Q5).
 func (q *Queue) kill(e *entry, reason string) {
 	q.totals.Dead++
+	q.outcomes.set(e.offset, markDead)
 	q.recentlyDead = append(q.recentlyDead[max(0, len(q.recentlyDead)+1-maxRecentlyDead):], e.offset)
 	if f := e.fields; q.DeadLetterTopic == "" {
 		q.settle(e)
@@ -56,6 +57,7 @@ func (q *Queue) startLetters() {
 				return // it was reset or deleted
 			}
 			if l.writing, l.err = l.writing-1, ""; call.Err == nil {
+				q.outcomes.set(e.offset, markDead) // again, if the first mark was lost
 				q.settle(e)
 			} else {
 				l.queued, l.blocked, l.err = append(l.queued, e), true, call.Err.Error()

@@ -45,6 +45,8 @@ type fields struct {
 	Hold       string `json:"hold,omitempty"`
 
 	Unstarted bool `json:"unstarted,omitempty"` // while leased: the worker has only reserved the record
+	// Worker is the name of the holder of Lease, until that gives it up. It needs Level6.
+	Worker string `json:"worker,omitempty"`
 }
 
 func (f *fields) isDelayed(now int64) bool { return f.State == waiting && f.Due > now }
@@ -71,7 +73,7 @@ type entry struct {
 }
 
 func (e *entry) size() int64 {
-	return int64(entryBytes + len(e.Reason) + len(e.Hold) + successorBytes*len(e.successors))
+	return int64(entryBytes + len(e.Reason) + len(e.Hold) + len(e.Worker) + successorBytes*len(e.successors))
 }
 
 func (q *Queue) sortedEntries() []*entry {
@@ -167,6 +169,7 @@ func (q *Queue) index() {
 	q.repack()
 	q.parked.truncate(q.next)
 	q.parkedShare.granted = q.parked.bytes() // by the previous leader
+	q.outcomeShare.granted = q.outcomes.bytes()
 	q.keys, q.seeking, q.holds = map[uint64]*entry{}, map[*entry]bool{}, map[string][]*entry{}
 	for _, e := range q.sortedEntries() {
 		if e.offset < q.next {

@@ -49,6 +49,10 @@ func (q *Queue) Lease(g *Grant) (runs []core.LeasedRun) {
 			q.readyAfter(e, e.fields, unreadableDelay)
 		}
 	}
+	worker := ""
+	if q.m.cfg.Level() >= topology.Level6 {
+		worker = g.Holder.Worker
+	}
 	for _, offset := range g.Offsets {
 		e := q.entries[offset]
 		if e == nil || e.State != ready {
@@ -57,6 +61,7 @@ func (q *Queue) Lease(g *Grant) (runs []core.LeasedRun) {
 		f := e.fields
 		f.State, f.Lease, f.Nacked, f.Session, f.Due = leased, g.Holder.ID, false, 0, q.deadline(g.Lease)
 		f.Unstarted = false
+		f.Worker = worker
 		if f.Deliveries++; g.Holder.Session {
 			f.Session = int32(q.m.cfg.Self) + 1
 		}
@@ -101,7 +106,9 @@ func (q *Queue) Settle(refs []Ref, s core.Settlement) (lost []int) {
 			lost = append(lost, i)
 		case e != nil:
 			q.apply(e, s)
-		case isSettled && (s.Verdict != core.VerdictAck || !slices.Contains(q.recentlyDead, r.Offset)):
+		case isSettled && q.outcomes.isCanceled(r.Offset):
+			lost = append(lost, i)
+		case isSettled && (s.Verdict != core.VerdictAck || !q.hasDied(r.Offset)):
 		case s.Verdict != core.VerdictAck && other != nil && other.State == dead && other.Lease == r.Lease: // a repeat
 		default:
 			lost = append(lost, i)
@@ -109,6 +116,11 @@ func (q *Queue) Settle(refs []Ref, s core.Settlement) (lost []int) {
 	}
 	q.commit()
 	return lost
+}
+
+// hasDied reports whether a settled job is known to be dead.
+func (q *Queue) hasDied(offset topology.Offset) bool {
+	return q.outcomes.marks.at(offset).kind == markDead || slices.Contains(q.recentlyDead, offset)
 }
 
 func extends(v core.Verdict) bool { return v == core.VerdictExtend || v == core.VerdictReserve }
@@ -240,6 +252,9 @@ func (q *Queue) release(e *entry, delay time.Duration, reason string) {
 // readyAfter gives e the fields f, and makes it ready after a delay.
 func (q *Queue) readyAfter(e *entry, f fields, delay time.Duration) {
 	f.Unstarted = false
+	if f.Nacked || delay > 0 { // after an expiry, the worker can still extend its lease
+		f.Worker = ""
+	}
 	if f.State, f.Due = ready, 0; delay > 0 {
 		f.State, f.Due = waiting, q.deadline(delay)
 	}

@@ -1,5 +1,5 @@
 // Package ledger is the state of all work queues on one partition, as a pure state machine on
-// statelog (Q1-Q11). It never reads a record: its driver reports what the log holds.
+// statelog (Q1-Q12). It never reads a record: its driver reports what the log holds.
 //
 // A queue has next, the first offset that it has not examined, and an entry for each unsettled record
 // below next. A receive takes four steps, and the driver reads the log between them:
@@ -13,6 +13,7 @@
 // as Kafka has, would need no entries for delayed records, but stops at the oldest unsettled one.
 //
 // Most waiting entries are packed (parking.go). Jobs without an entry are counted by a survey (survey.go).
+// Marks record the jobs that ended without an ack (outcomes.go).
 package ledger
 
 import (
@@ -40,6 +41,7 @@ type Config struct {
 	Memory      *fair.Pool // shared by the machines of a broker, and charged to each queue's creator
 	Parked      *Budget    // likewise, for parked entries
 	Surveys     *Budget    // and for surveys
+	Outcomes    *Budget    // and for marks
 	Level       func() topology.FeatureLevel
 	MinLogBytes int // before a snapshot
 	// OnReady is called when Plan may have more for a queue. It must not block or call the Machine.
@@ -86,11 +88,13 @@ type Queue struct {
 	parked  parkedSet
 	totals  totals
 
-	storedNext topology.Offset   // next, as of the last record
-	dirty      []*entry          // changed since the last record
-	rewound    bool              // the replay found that records were lost
-	replaced   []topology.Offset // that the replay has loaded since repack
-	woken      bool              // OnReady is due
+	outcomes outcomes
+
+	storedNext topology.Offset          // next, as of the last record
+	dirty      []*entry                 // changed since the last record
+	rewound    bool                     // the replay found that records were lost
+	replaced   map[topology.Offset]bool // that the replay has loaded since repack
+	woken      bool                     // OnReady is due
 
 	// recentlyDead tells a late ack from a repeated one after the entry has gone (Q2). It is not stored.
 	recentlyDead []topology.Offset
@@ -105,6 +109,7 @@ type Queue struct {
 	leased       int      // or held
 	waiting      int
 	newlyWaiting []*entry // during this operation
+	parksAll     bool     // of those, however few are waiting
 	alarm        entry    // stands for the parked entries in Machine.timers
 	keys         map[uint64]*entry
 	seeking      map[*entry]bool
@@ -115,6 +120,7 @@ type Queue struct {
 	charged      int64 // of bytes, to Config.Memory
 	parkedShare  share
 	surveyShare  share
+	outcomeShare share
 }
 
 // New returns a Machine without queues.
@@ -271,6 +277,9 @@ func (q *Queue) commit() {
 func (q *Queue) publish() {
 	q.startLetters()
 	q.park()
+	if q.outcomes.grew {
+		q.forgetOutcomes()
+	}
 	q.setAlarm()
 	q.recharge()
 	if q.woken {
@@ -280,9 +289,11 @@ func (q *Queue) publish() {
 }
 
 // charges are the bytes that a queue holds of each pool.
-type charges struct{ entries, parked, survey int64 }
+type charges struct{ entries, parked, survey, outcomes int64 }
 
-func (q *Queue) recharge() { q.charge(charges{q.bytes, q.parked.bytes(), q.survey.bytes()}) }
+func (q *Queue) recharge() {
+	q.charge(charges{q.bytes, q.parked.bytes(), q.survey.bytes(), q.outcomes.bytes()})
+}
 
 func (q *Queue) charge(c charges) {
 	growth := c.entries - q.charged
@@ -291,4 +302,5 @@ func (q *Queue) charge(c charges) {
 	q.charged = c.entries
 	q.m.cfg.Parked.resize(q.Definition, &q.parkedShare, c.parked)
 	q.m.cfg.Surveys.resize(q.Definition, &q.surveyShare, c.survey)
+	q.m.cfg.Outcomes.resize(q.Definition, &q.outcomeShare, c.outcomes)
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // When all copies of some ledger records are lost, a job may be repeated, but none is skipped.
@@ -24,6 +25,7 @@ func TestQ1NoLossSkipsAJob(t *testing.T) {
 		}
 		var open []delivery
 		var acked []bool // by offset
+		canceled := map[topology.Offset]bool{}
 		ack := func(d delivery) {
 			w.settle(d, core.VerdictAck)
 			acked[d.Offset] = true
@@ -51,6 +53,12 @@ func TestQ1NoLossSkipsAJob(t *testing.T) {
 				from := first + 1 + r.IntN(len(w.log)-first)
 				w.log = slices.Delete(w.log, from, min(len(w.log), from+1+r.IntN(3)))
 			}
+			if len(acked) > 0 && r.IntN(20) == 0 {
+				offset := topology.Offset(r.IntN(len(acked)))
+				if w.cancel(offset) == nil && !acked[offset] {
+					canceled[offset] = true
+				}
+			}
 			w.advance(time.Millisecond)
 		}
 		w.failover()
@@ -60,6 +68,11 @@ func TestQ1NoLossSkipsAJob(t *testing.T) {
 				ack(d)
 			}
 		}
-		w.check(!slices.Contains(acked, false), fmt.Sprintf("seed %d skipped offset %d", seed, slices.Index(acked, false)))
+		for _, job := range w.q().Jobs(w.records) {
+			if !acked[job.Offset] {
+				w.check(canceled[job.Offset], fmt.Sprintf("seed %d skipped offset %d", seed, job.Offset))
+				w.check(job.State != topology.StateAcked, fmt.Sprintf("seed %d shows offset %d as acked", seed, job.Offset))
+			}
+		}
 	}
 }

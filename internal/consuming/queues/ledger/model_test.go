@@ -19,8 +19,11 @@ var seeds = flag.Int("seeds", 60, "how many seeds the model test runs")
 
 // fate is what workers can know of one record. A request whose response was lost may have had its effect.
 type fate struct {
-	ended       bool // an ack may have been applied, or a letter was written
+	ended       bool // an ack or a cancel may have been applied, or a letter was written
+	mayBeAcked  bool
 	acked       bool // and that was confirmed
+	canceled    bool // confirmed, and not retried since
+	retries     int
 	leasedUntil time.Time
 	lease       uint64
 }
@@ -32,6 +35,8 @@ type model struct {
 	open   []delivery
 	holds  map[string]delivery
 	newest map[uint64]topology.Offset // delivered, by key
+
+	revived int64 // canceled jobs that were retried, and so count twice
 }
 
 // onConfirm calls fn when the client learns the outcome of the last operation.
@@ -52,8 +57,10 @@ func (m *model) receiveSome() {
 	for _, d := range list {
 		f, r := &m.fates[d.Offset], m.records[d.Offset]
 		m.check(!f.acked, fmt.Sprint("delivered after its confirmed ack: ", d))
+		m.check(!f.canceled, fmt.Sprint("delivered after its confirmed cancel: ", d))
 		m.check(!at.Before(f.leasedUntil), fmt.Sprint("delivered within a lease: ", d))
-		m.check(at.UnixMilli() >= r.Since && d.count <= m.q().MaxDeliveries, fmt.Sprint("delivered early or too often: ", d))
+		isDue := at.UnixMilli() >= r.Since || f.retries > 0
+		m.check(isDue && d.count <= m.q().MaxDeliveries, fmt.Sprint("delivered early or too often: ", d))
 		overtaken := func(earlier Seen) bool { return earlier.Key == r.Key && !m.fates[earlier.Offset].ended }
 		m.check(r.Key == 0 || !slices.ContainsFunc(m.records[:d.Offset], overtaken), fmt.Sprint("overtook its key: ", d))
 		m.check(r.Key == 0 || d.Offset >= m.newest[r.Key], fmt.Sprint("delivered after a later record of its key: ", d))
@@ -80,6 +87,7 @@ func (m *model) settleOne() {
 	case n < 5:
 		if m.q().current(d.Ref) != nil {
 			f().ended = true
+			f().mayBeAcked = true
 		}
 		if m.settle(d, core.VerdictAck) {
 			m.onConfirm(func() { f().acked = true })
@@ -122,6 +130,7 @@ func (m *model) resolveHolds() {
 		commit := confirmed && (d.Offset+topology.Offset(d.count))%3 > 0
 		if m.q().Resolve(id, commit); commit {
 			m.fates[d.Offset].ended = true
+			m.fates[d.Offset].mayBeAcked = true
 			m.onConfirm(func() { m.fates[d.Offset].acked = true })
 		} else {
 			_, _ = fmt.Sscanf(id, "{{%d %d}", &d.Offset, &d.Lease)
@@ -149,7 +158,9 @@ func (m *model) finishLetters(failure error) {
 // checkAccounts checks that every record is in exactly one count.
 func (m *model) checkAccounts() {
 	s := m.status()
-	if s.Lost != 0 || s.Acked+s.Dead+s.Backlog+s.Delayed != int64(len(m.records)) {
+	excess := s.Acked + s.Dead + s.Canceled - m.revived + s.Backlog + s.Delayed - int64(len(m.records))
+	mayExceed := s.Estimated && s.Canceled > 0 // an unread record counts as due, even if it is canceled
+	if s.Lost != 0 || excess < 0 || (excess > 0 && !mayExceed) {
 		m.t.Fatalf("%d records have the counts %+v", len(m.records), s)
 	}
 }
@@ -166,7 +177,12 @@ func TestModel(t *testing.T) {
 				m.pool.Charge("other", m.pool.Limit()/2)
 			}
 			for range 1200 {
-				switch n := m.r.IntN(100); {
+				switch n := m.r.IntN(106); {
+				case n >= 104:
+					m.retryOne()
+				case n >= 100:
+					m.cancelOne()
+					m.checkJobs()
 				case n < 20:
 					m.produce(m.r.Uint64N(1+seed%7), time.Duration(m.r.IntN(8)/7*m.r.IntN(90))*time.Second)
 					m.fates = append(m.fates, fate{})
@@ -196,9 +212,10 @@ func TestModel(t *testing.T) {
 				m.finishLetters(nil)
 				m.advance(5 * time.Second)
 			}
-			m.check(!slices.ContainsFunc(m.fates, func(f fate) bool { return !f.ended }), "a record was settled without an ack or a letter")
+			m.check(!slices.ContainsFunc(m.fates, func(f fate) bool { return !f.ended }), "a record was settled without an ack, a cancel or a letter")
+			m.checkJobs()
 			s := m.status()
-			m.check(s.Acked+s.Dead == int64(len(m.records)) && s.Backlog+s.Delayed+s.Leased == 0, fmt.Sprintf("the counts are %+v", s))
+			m.check(s.Acked+s.Dead+s.Canceled-m.revived == int64(len(m.records)) && s.Backlog+s.Delayed+s.Leased == 0, fmt.Sprintf("the counts are %+v", s))
 			m.check(m.m.Bytes() == 0 && m.pool.Held("") == 0 && len(m.m.timers)+len(m.q().keys) == 0, "memory was not released")
 			m.check(m.parked.ByCreator.Used()+m.surveys.ByCreator.Used() == 0, "a budget was not released")
 		})

@@ -87,7 +87,9 @@ func (q *Queue) unparkDue(want int) {
 // park is step 1. It invalidates all pointers to waiting entries.
 func (q *Queue) park() {
 	candidates := q.newlyWaiting
+	parksAll := q.parksAll
 	q.newlyWaiting = nil
+	q.parksAll = false
 	if q.waiting == 0 || !q.m.mayPark() {
 		return
 	}
@@ -95,7 +97,7 @@ func (q *Queue) park() {
 		candidates = q.sortedEntries()
 	}
 	keep := maxUnparked
-	if len(candidates) > 0 && !q.hasSpareMemory() {
+	if len(candidates) > 0 && (parksAll || !q.hasSpareMemory()) {
 		keep = 0
 	}
 	var items []item

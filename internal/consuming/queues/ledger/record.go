@@ -2,6 +2,7 @@ package ledger
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -12,6 +13,8 @@ const (
 	runsPerRecord = 1000
 	// blocksPerRecord makes a record of about 300 KiB, and of at most 4 MiB.
 	blocksPerRecord = 256
+	// marksPerRecord makes a record of less than 1 MiB.
+	marksPerRecord = 16 << 10
 	// repackInterval is how many entries a replay loads before it updates the parked ones.
 	repackInterval = 1 << 15
 )
@@ -24,6 +27,10 @@ type State struct {
 	// Parked has the blocks of further entries, in ascending order. Only a whole state has any, and only
 	// from Level6 on.
 	Parked [][]byte `json:"parked,omitempty"`
+
+	// These need Level6 too. A change has them only if it changes them.
+	OutcomesFrom *topology.Offset `json:"outcomesFrom,omitempty"`
+	Marks        []storedMark     `json:"marks,omitempty"` // to be applied in this order
 }
 
 type totals struct {
@@ -31,6 +38,8 @@ type totals struct {
 	Dead   int64 `json:"dead,omitempty"`
 	Lost   int64 `json:"lost,omitempty"`
 	LostAt int64 `json:"lostAt,omitempty"` // Unix ms
+
+	Canceled int64 `json:"canceled,omitempty"`
 }
 
 // run is the entries with equal fields at the offsets from Offset to Offset+More.
@@ -41,8 +50,8 @@ type run struct {
 }
 
 // record is one atomic step of a queue. With Definition it replaces the queue, and otherwise it changes
-// it. Parts records without Queue precede it with the parked entries, and with the first runs if there
-// are too many.
+// it. Parts records without Queue precede it with the parked entries, and with the first runs and marks
+// if there are too many.
 //
 // Changes depend on each other, and a failover can keep a batch followed by a prefix of its
 // repetition. Records are therefore numbered, and Apply skips repeats (Q1).
@@ -71,15 +80,19 @@ func (q *Queue) state(entries []*entry) State {
 func (q *Queue) wholeState() State {
 	s := q.state(q.sortedEntries())
 	s.Parked = q.parked.stored()
+	q.outcomes.addAll(&s)
 	return s
 }
 
 // flush writes the changes since the last record, if there are any.
 func (q *Queue) flush() {
-	if len(q.dirty) > 0 || q.next != q.storedNext {
-		slices.SortStableFunc(q.dirty, byOffset) // an offset's removal stays before its new entry
-		q.write(record{From: q.storedNext, State: q.state(q.dirty)})
+	if len(q.dirty) == 0 && q.next == q.storedNext && !q.outcomes.isDirty() {
+		return
 	}
+	slices.SortStableFunc(q.dirty, byOffset) // an offset's removal stays before its new entry
+	change := q.state(q.dirty)
+	q.outcomes.addChanges(&change)
+	q.write(record{From: q.storedNext, State: change})
 }
 
 // writeState writes the whole queue.
@@ -111,6 +124,10 @@ func (q *Queue) write(r record) {
 		writePart(State{Runs: r.Runs[:runsPerRecord]})
 		r.Runs = r.Runs[runsPerRecord:]
 	}
+	for len(r.Marks) > marksPerRecord {
+		writePart(State{Marks: r.Marks[:marksPerRecord]})
+		r.Marks = r.Marks[marksPerRecord:]
+	}
 	q.m.number++
 	r.Number, r.Queue = q.m.number, q.Name
 	q.m.log.Add(&r)
@@ -118,6 +135,8 @@ func (q *Queue) write(r record) {
 		e.dirty = false
 	}
 	q.dirty, q.storedNext = nil, q.next
+	q.outcomes.changes = nil
+	q.outcomes.fromChanged = false
 }
 
 func (m *Machine) snapshot() {
@@ -151,9 +170,14 @@ func (m *Machine) Apply(encoded []byte) error {
 		return nil // as if all of the step were lost
 	}
 	var runs []run
+	var marks []storedMark
 	for _, part := range parts[len(parts)-r.Parts:] {
 		runs = append(runs, part.Runs...)
+		marks = append(marks, part.Marks...)
 		r.Parked = append(r.Parked, part.Parked...)
+	}
+	if len(marks) > 0 {
+		r.Marks = append(marks, r.Marks...)
 	}
 	if len(runs) > 0 {
 		r.Runs = append(runs, r.Runs...)
@@ -191,17 +215,24 @@ func (m *Machine) install(d *Definition, s *State, parked parkedSet) *Queue {
 // (Q1). That one would count too few later records, and so skip the last of them.
 func (q *Queue) load(s *State) {
 	q.next, q.storedNext, q.totals = s.Next, s.Next, s.totals
+	q.outcomes.load(s)
+	if q.replaced == nil {
+		q.replaced = map[topology.Offset]bool{}
+	}
 	for _, r := range s.Runs {
 		for offset := r.Offset; offset <= r.Offset+r.More; offset++ {
+			if q.replacesKey(r.Key, offset) {
+				q.outcomes.raise(offset) // the lost records may have had marks
+			}
 			for _, old := range []*entry{q.entries[offset], q.keys[r.Key]} {
 				if old != nil {
 					delete(q.entries, old.offset)
 					delete(q.keys, old.Key)
 				}
 			}
-			q.replaced = append(q.replaced, offset)
+			q.replaced[offset] = true
 			if old, ok := q.parked.keys[r.Key]; ok {
-				q.replaced = append(q.replaced, old.offset)
+				q.replaced[old.offset] = true
 			}
 			if r.State != settled {
 				q.entries[offset] = &entry{fields: r.fields, queue: q, offset: offset}
@@ -216,11 +247,19 @@ func (q *Queue) load(s *State) {
 	}
 }
 
+// replacesKey reports whether an entry that is being loaded takes its key from another one.
+func (q *Queue) replacesKey(key uint64, offset topology.Offset) bool {
+	if e := q.keys[key]; e != nil {
+		return e.offset != offset
+	}
+	parked, ok := q.parked.keys[key]
+	return ok && parked.offset != offset && !q.replaced[parked.offset]
+}
+
 // repack removes the parked entries that load has replaced, and parks those that it has added. Doing so
 // for each change would encode a block for each.
 func (q *Queue) repack() {
-	slices.Sort(q.replaced)
-	q.parked.take(q.replaced...)
+	q.parked.take(slices.Sorted(maps.Keys(q.replaced))...)
 	q.replaced = nil
 	if !q.m.mayPark() {
 		return

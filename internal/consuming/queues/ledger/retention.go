@@ -148,6 +148,7 @@ func (q *Queue) Trim(log Log) (done bool) {
 		q.cleaned = log.Cleaned
 		q.survey = survey{}
 	}
+	q.trimOutcomes(log.Start)
 	if q.floor() >= log.Start {
 		return true
 	}
@@ -159,6 +160,7 @@ func (q *Queue) Trim(log Log) (done bool) {
 	})
 	q.countLost(log.Margins.Count(q.next, log.Start))
 	q.next = max(q.next, log.Start)
+	q.outcomes.raise(log.Start)
 	if log.Start != q.trimmed || q.totals.Lost != before {
 		q.trimmed = log.Start
 		q.survey = survey{}
@@ -195,6 +197,7 @@ func (q *Queue) sweep(end topology.Offset, room int, visit func(*entry)) {
 // lose settles a job that was neither acknowledged nor dead.
 func (q *Queue) lose(e *entry) {
 	q.countLost(1)
+	q.outcomes.set(e.offset, markLost)
 	q.settle(e)
 }
 

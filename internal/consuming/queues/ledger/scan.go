@@ -1,9 +1,6 @@
 package ledger
 
 import (
-	"fmt"
-	"slices"
-
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
@@ -132,15 +129,19 @@ func (q *Queue) Examine(p *Page) {
 	if p.Reset != q.Reset || p.From != q.next {
 		return
 	}
+	q.trackOutcomes()
 	if p.Lost > 0 {
 		q.survey = survey{}
+		q.outcomes.raise(p.To) // a damaged record may be repaired
 	}
 	remember := q.hasSpareMemory()
 	for _, r := range p.Records {
 		first := q.head(r.Key)
 		if first == nil {
-			q.survey.pop(r, false)
-			q.add(r)
+			if !q.outcomes.isCanceled(r.Offset) {
+				q.survey.pop(r, false)
+				q.add(r)
+			}
 			continue
 		}
 		if r.Offset < q.survey.to {
@@ -184,6 +185,7 @@ func (q *Queue) Reexamine(p *Page) {
 		if e.known = max(e.known, to); e.known >= q.next { // the others were compacted or deleted
 			q.countLost(int64(e.Behind) - int64(len(e.successors)))
 			q.survey = survey{}
+			q.outcomes.raise(q.next)
 			e.Behind = int32(len(e.successors))
 			q.touch(e)
 		}
@@ -219,6 +221,10 @@ func (q *Queue) remember(e *entry, r Seen, may bool) bool {
 
 // add gives a record an entry. A redelivered record has one already, and joins its key.
 func (q *Queue) add(r Seen) *entry {
+	r = q.outcomes.rescheduled(r)
+	if !q.outcomes.isCanceled(r.Offset) {
+		q.outcomes.set(r.Offset, unmarked)
+	}
 	e, f := q.find(r.Offset), fields{State: ready, Since: r.Since, Key: r.Key}
 	if e != nil {
 		e.Key, q.keys[r.Key] = r.Key, e
@@ -253,31 +259,18 @@ func (q *Queue) passKey(e *entry, f fields) {
 	if behind == 0 {
 		return
 	}
-	q.survey.pop(successors[0], true)
+	isCanceled := q.outcomes.isCanceled(successors[0].Offset)
+	if isCanceled {
+		q.survey.popCanceled(successors[0])
+	} else {
+		q.survey.pop(successors[0], true)
+	}
 	next := q.add(successors[0])
 	next.Behind, next.successors, next.known = behind-1, successors[1:], e.known
 	q.bytes += successorBytes * int64(len(next.successors))
 	if q.isSkipped(next) {
 		q.settle(next)
+	} else if isCanceled && (next.State == ready || next.State == waiting) {
+		q.settle(next)
 	}
-}
-
-// Redeliver makes a settled record ready again, outside key order. An unsettled one is left alone.
-func (q *Queue) Redeliver(offset topology.Offset) error {
-	defer q.commit()
-	switch e := q.find(offset); {
-	case e != nil && (e.State == seeking || e.State == dead):
-		return fmt.Errorf("%w: the record is still being settled", topology.ErrUnavailable)
-	case e != nil, offset >= q.next:
-		return nil
-	case offset < q.m.released:
-		return fmt.Errorf("%w: retention is deleting the record", topology.ErrGone)
-	}
-	if n, limit := q.room(); n == 0 {
-		return fmt.Errorf("%w: the queue has too many unsettled records (%s)", topology.ErrBusy, limit)
-	}
-	q.recentlyDead = slices.DeleteFunc(q.recentlyDead, func(dead topology.Offset) bool { return dead == offset })
-	q.add(Seen{Offset: offset, Since: q.m.now})
-	q.storedFloor = min(q.storedFloor, offset)
-	return nil
 }

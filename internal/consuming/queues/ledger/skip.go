@@ -24,6 +24,7 @@ func (q *Queue) skipToStart() {
 		}
 	}
 	q.next = max(q.next, q.Start)
+	q.outcomes.raise(q.Start)
 	q.survey = survey{}
 	q.writeState()
 }

@@ -25,6 +25,7 @@ type tally struct {
 func (q *Queue) Status(start, end topology.Offset, margins topology.Margins) topology.QueuePartition {
 	s := topology.QueuePartition{LogStart: start, Start: max(q.floor(), start), End: max(end, q.next)}
 	s.Acked, s.Dead, s.Lost = q.totals.Acked, q.totals.Dead, q.totals.Lost
+	s.Canceled = q.totals.Canceled
 	s.Leased = int64(q.leased)
 	if s.DeadLetterError = q.letters.err; q.letters.err != "" {
 		s.StuckDeadLetters = len(q.letters.queued) + q.letters.writing
@@ -169,14 +170,7 @@ func (q *Queue) Entries(state topology.QueueState, limit int) (list []topology.Q
 	}
 	trim()
 	for _, it := range found {
-		shown := topology.QueueEntry{
-			Offset: it.offset, State: stateNames[it.State], Deliveries: int(it.Deliveries), Since: time.UnixMilli(it.Since).UTC(),
-			Reason: it.Reason, Successors: int(it.Behind),
-		}
-		if it.State == leased || it.State == waiting {
-			shown.Due = time.UnixMilli(it.Due).UTC()
-		}
-		list = append(list, shown)
+		list = append(list, it.shown())
 	}
 	return list
 }

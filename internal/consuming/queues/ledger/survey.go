@@ -1,6 +1,8 @@
 package ledger
 
 import (
+	"slices"
+
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
@@ -24,12 +26,13 @@ const (
 	dueRunBytes    = 10
 )
 
-// survey holds exactly the jobs below to that have no entry yet. The zero value is empty.
+// survey holds exactly the jobs below to that have no entry yet, and are not canceled. The zero value
+// is empty.
 type survey struct {
 	to         topology.Offset
 	byKey      map[uint64][]dueRun // in offset order; the key 0 has the jobs outside key order
 	runs, jobs int64
-	successors int64 // the jobs below next
+	successors int64 // the jobs below next, including the canceled ones
 	lost       int64 // offsets from next on
 	began      int64 // Unix ms of the first page
 }
@@ -71,12 +74,40 @@ func (s *survey) pop(r Seen, isSuccessor bool) {
 		*s = survey{}
 		return
 	}
-	s.jobs--
 	if isSuccessor {
 		s.successors--
 	}
-	runs[0]--
-	if runs[0].count() > 0 {
+	s.take(r.Key, 0)
+}
+
+// popCanceled is pop for a successor that was canceled.
+func (s *survey) popCanceled(r Seen) {
+	if r.Offset < s.to {
+		s.successors--
+	}
+}
+
+// remove takes out a job that is being canceled. The survey starts over unless the due time finds its run.
+func (s *survey) remove(r Seen) {
+	if r.Offset >= s.to {
+		return
+	}
+	runs := s.byKey[r.Key]
+	hasDueTime := func(run dueRun) bool { return run.since() == max(r.Since, 0) }
+	i := slices.IndexFunc(runs, hasDueTime)
+	if i < 0 || slices.ContainsFunc(runs[i+1:], hasDueTime) {
+		*s = survey{}
+		return
+	}
+	s.take(r.Key, i)
+}
+
+// take removes one job from a run of a key.
+func (s *survey) take(key uint64, i int) {
+	runs := s.byKey[key]
+	s.jobs--
+	runs[i]--
+	if runs[i].count() > 0 {
 		return
 	}
 	s.runs--
@@ -84,9 +115,11 @@ func (s *survey) pop(r Seen, isSuccessor bool) {
 	case s.runs == 0:
 		s.byKey = nil // a map never shrinks
 	case len(runs) == 1:
-		delete(s.byKey, r.Key)
+		delete(s.byKey, key)
+	case i == 0:
+		s.byKey[key] = runs[1:]
 	default:
-		s.byKey[r.Key] = runs[1:]
+		s.byKey[key] = slices.Delete(runs, i, i+1)
 	}
 }
 
@@ -119,22 +152,9 @@ func (q *Queue) surveyRoom() int {
 
 // skipSurvey moves the survey to the first offset that may hold a job without an entry.
 func (q *Queue) skipSurvey() {
-	if q.survey.to >= q.next {
-		return
+	if q.survey.to < q.next {
+		q.survey.to = max(q.survey.to, q.firstUnreached())
 	}
-	first := q.next
-	for _, e := range q.keys {
-		if e.Behind > 0 {
-			first = min(first, e.offset)
-		}
-	}
-	for _, b := range q.parked.blocks {
-		if b.behind > 0 {
-			first = min(first, b.first)
-			break
-		}
-	}
-	q.survey.to = max(q.survey.to, first)
 }
 
 // Survey counts the jobs of p, unless the survey has moved since PlanSurvey.
@@ -145,11 +165,14 @@ func (q *Queue) Survey(p *Page) {
 		return
 	}
 	for _, r := range p.Records {
-		if r.Offset >= q.next {
-			s.push(r)
-		} else if q.isSuccessor(r) {
-			s.push(r)
+		if r.Offset < q.next {
+			if !q.isSuccessor(r) {
+				continue
+			}
 			s.successors++
+		}
+		if !q.outcomes.isCanceled(r.Offset) {
+			s.push(q.outcomes.rescheduled(r))
 		}
 	}
 	if p.From >= q.next {
@@ -162,7 +185,7 @@ func (q *Queue) Survey(p *Page) {
 	q.recharge()
 }
 
-// isSuccessor reports whether an examined record waits for an earlier one of its key.
+// isSuccessor reports whether a record waits for an earlier one of its key.
 func (q *Queue) isSuccessor(r Seen) bool {
 	if e := q.keys[r.Key]; e != nil {
 		return e.offset < r.Offset

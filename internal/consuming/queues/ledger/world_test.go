@@ -14,19 +14,20 @@ import (
 
 // world stands in for the driver: it has a partition's records, the ledger's log and a clock.
 type world struct {
-	t       *testing.T
-	now     time.Time
-	pool    *fair.Pool
-	parked  *Budget
-	surveys *Budget
-	level   topology.FeatureLevel
-	self    topology.Ordinal
-	m       *Machine
-	woken   bool
-	records []Seen // by offset
-	log     [][]byte
-	letters []journal.Effect
-	leases  uint64
+	t        *testing.T
+	now      time.Time
+	pool     *fair.Pool
+	parked   *Budget
+	surveys  *Budget
+	outcomes *Budget
+	level    topology.FeatureLevel
+	self     topology.Ordinal
+	m        *Machine
+	woken    bool
+	records  []Seen // by offset
+	log      [][]byte
+	letters  []journal.Effect
+	leases   uint64
 }
 
 // emptyWorld has no machine yet.
@@ -34,6 +35,7 @@ func emptyWorld(t *testing.T, memory int64) *world {
 	return &world{
 		t: t, now: time.UnixMilli(1_800_000_000_000), level: topology.LatestLevel,
 		pool: fair.NewPool("test", memory), parked: NewBudget("parked", memory), surveys: NewBudget("surveys", memory),
+		outcomes: NewBudget("outcomes", memory),
 	}
 }
 
@@ -61,7 +63,7 @@ func (w *world) load() {
 	}
 	w.letters = nil
 	w.m = New(Config{
-		Self: w.self, Memory: w.pool, Parked: w.parked, Surveys: w.surveys, MinLogBytes: 4 << 10,
+		Self: w.self, Memory: w.pool, Parked: w.parked, Surveys: w.surveys, Outcomes: w.outcomes, MinLogBytes: 4 << 10,
 		Level:   func() topology.FeatureLevel { return w.level },
 		OnReady: func(string) { w.woken = true },
 	})

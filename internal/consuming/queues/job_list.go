@@ -1,0 +1,238 @@
+package queues
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/skeinmq/skein/internal/consuming/queues/ledger"
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/interbroker/call"
+)
+
+const (
+	// walkSlice is how long a leader works on one call of a list or a purge.
+	walkSlice = 500 * time.Millisecond
+	// listTime is how long a request for a page continues with further calls.
+	listTime = 2 * time.Second
+
+	maxListedRecordBytes = 64 << 10 // a list omits larger records
+	maxListBytes         = 1 << 20  // of the records in a page
+)
+
+// listRequest asks a partition's leader for the next jobs in a state.
+type listRequest struct {
+	queuePartition
+	State topology.QueueState `json:"state,omitempty"`
+	From  topology.Offset     `json:"from"`
+	Limit int                 `json:"limit"`
+	// RecordBytes is how many bytes of records end the result. With 0 it has no records.
+	RecordBytes int `json:"recordBytes,omitempty"`
+}
+
+type listResult struct {
+	Jobs        []foundJob      `json:"jobs,omitempty"`
+	RecordBytes int             `json:"recordBytes,omitempty"`
+	Next        topology.Offset `json:"next"`
+	Done        bool            `json:"done,omitempty"` // the partition has no further jobs
+}
+
+// listing is a request for a page, at the broker that the client asked.
+type listing struct {
+	jobs *Jobs
+	core.JobListRequest
+	deadline    time.Time
+	advanced    bool
+	page        topology.JobPage
+	recordBytes int
+}
+
+// ListJobs implements core.Jobs. A cursor is the position of the next job, as an id without a timestamp.
+func (j *Jobs) ListJobs(ctx context.Context, c core.Caller, r core.JobListRequest) (topology.JobPage, error) {
+	ctx = core.WithCaller(ctx, c)
+	if r.Limit < 1 || r.Limit > core.MaxListedJobs {
+		return topology.JobPage{}, core.Invalid("limit %d: must be between 1 and %d", r.Limit, core.MaxListedJobs)
+	}
+	var from topology.JobID
+	if r.After != "" {
+		var err error
+		from, err = topology.ParseJobID(r.After)
+		if err != nil {
+			return topology.JobPage{}, core.Invalid("after %.300q: must be the value of next in an earlier page, or a job's id", r.After)
+		}
+		if from.HasTimestamp {
+			from.Offset++
+		}
+	}
+	topics, err := j.topicsOf(ctx, r.Queue, r.Topics)
+	if err != nil {
+		return topology.JobPage{}, err
+	}
+
+	l := &listing{jobs: j, JobListRequest: r, deadline: time.Now().Add(listTime)}
+	l.page.Jobs = []topology.Job{}
+	for _, topic := range topics {
+		if topic < from.Topic {
+			continue
+		}
+		if topic > from.Topic {
+			from = topology.JobID{Topic: topic}
+		}
+		if err := l.addTopic(ctx, from); err != nil {
+			return topology.JobPage{}, err
+		}
+		if l.page.Next != "" {
+			break
+		}
+	}
+	return l.page, nil
+}
+
+// addTopic adds the jobs of a topic from a position on. If the page is full first, it sets the cursor.
+func (l *listing) addTopic(ctx context.Context, from topology.JobID) error {
+	t, err := l.jobs.currentTopic(ctx, from.Topic)
+	if errors.Is(err, topology.ErrUnknownTopic) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	p, offset := from.Partition, from.Offset
+	for int(p) < t.Partitions {
+		r := listRequest{queuePartition: newQueuePartition(ctx, l.Queue, &t, p), State: l.State, From: offset, Limit: l.Limit - len(l.page.Jobs)}
+		if l.Encoding != nil {
+			r.RecordBytes = maxListBytes - l.recordBytes
+		}
+		if r.Limit == 0 || l.recordBytes >= maxListBytes || l.isOverdue() {
+			l.page.Next = topology.JobID{Topic: t.Name, Partition: p, Offset: offset}.String()
+			return nil
+		}
+		result, err := atLeader(ctx, l.jobs, l.jobs.list, call.Read, &t, p, r)
+		if err != nil {
+			return err
+		}
+		for i := range result.Jobs {
+			job, err := l.jobs.present(ctx, &t, p, &result.Jobs[i], l.Encoding)
+			if err != nil {
+				return err
+			}
+			l.page.Jobs = append(l.page.Jobs, job)
+		}
+		l.advanced = true
+		l.recordBytes += result.RecordBytes
+		offset = result.Next
+		if result.Done {
+			p++
+			offset = 0
+		}
+	}
+	return nil
+}
+
+// isOverdue lets every request make one call, so that a slow cluster's pages still advance.
+func (l *listing) isOverdue() bool { return l.advanced && time.Now().After(l.deadline) }
+
+// currentTopic returns a topic, with any partitions that this broker had not heard of yet.
+func (j *Jobs) currentTopic(ctx context.Context, name string) (topology.Topic, error) {
+	t, err := j.s.cfg.Topics.Find(ctx, name)
+	if err != nil {
+		return t, err
+	}
+	grown, err := j.s.cfg.Topics.FindPartition(ctx, t, topology.Partition(t.Partitions))
+	if errors.Is(err, topology.ErrInvalid) {
+		return t, nil
+	}
+	return grown, err
+}
+
+func (j *Jobs) handleList(ctx context.Context, r listRequest) (listResult, error) {
+	ctx = r.withCaller(ctx)
+	reader, err := j.openReader(ctx, &r.queuePartition)
+	if err != nil {
+		return listResult{}, err
+	}
+	defer reader.close()
+
+	result := listResult{Next: max(r.From, reader.start())}
+	end := reader.end(ctx)
+	for began := time.Now(); !result.Done && !result.isFull(&r) && time.Since(began) < walkSlice; {
+		if err := result.addStep(ctx, reader, &r, end); err != nil {
+			return listResult{}, err
+		}
+	}
+	return result, reader.submit(ctx, func(*ledger.Queue) {}) // a failover must not undo what the list shows
+}
+
+func (l *listResult) isFull(r *listRequest) bool {
+	return len(l.Jobs) >= r.Limit || (r.RecordBytes > 0 && l.RecordBytes >= r.RecordBytes)
+}
+
+// addStep adds the jobs of one step of the walk, and advances l.Next.
+func (l *listResult) addStep(ctx context.Context, reader *jobReader, r *listRequest, end topology.Offset) error {
+	var walk ledger.Walk
+	err := reader.with(ctx, func(q *ledger.Queue) { walk = q.PlanWalk(r.State, l.Next, end, r.Limit-len(l.Jobs)) })
+	if err != nil {
+		return err
+	}
+	if len(walk.Offsets) > 0 {
+		return l.addJobs(ctx, reader, r, walk.Offsets)
+	}
+	if walk.Read.IsEmpty() {
+		l.Done = true
+		return nil
+	}
+
+	walk.Read.Room = ledger.MaxPage // most records may be in another state
+	page, err := reader.cursor.read(ctx, walk.Read)
+	if err != nil {
+		return err
+	}
+	var offsets []topology.Offset
+	err = reader.with(ctx, func(q *ledger.Queue) {
+		for _, job := range q.Jobs(page.Records) {
+			if job.Matches(r.State) {
+				offsets = append(offsets, job.Offset)
+			}
+		}
+	})
+	if err == nil {
+		err = l.addJobs(ctx, reader, r, offsets)
+	}
+	if err == nil && !l.isFull(r) {
+		l.Next = page.To
+	}
+	return err
+}
+
+// addJobs reads the records at the given offsets, until the result is full. It adds those whose jobs are
+// still in the requested state.
+func (l *listResult) addJobs(ctx context.Context, reader *jobReader, r *listRequest, offsets []topology.Offset) error {
+	for _, offset := range offsets {
+		if l.isFull(r) {
+			return nil
+		}
+		stored, err := reader.job(ctx, offset)
+		l.Next = offset + 1
+		if errors.Is(err, errNoJob) || errors.Is(err, errJobGone) {
+			continue
+		}
+		if err != nil {
+			return err
+		}
+		var job ledger.Job
+		if err := reader.with(ctx, func(q *ledger.Queue) { job = q.Job(stored.seen) }); err != nil {
+			return err
+		}
+		if !job.Matches(r.State) {
+			continue
+		}
+		found := foundJob{Entry: job.QueueEntry, Timestamp: stored.record.Timestamp}
+		if size := stored.record.Bytes(); r.RecordBytes > 0 && size <= maxListedRecordBytes {
+			found.Record = copyRecord(stored.record)
+			l.RecordBytes += size
+		}
+		l.Jobs = append(l.Jobs, found)
+	}
+	return nil
+}

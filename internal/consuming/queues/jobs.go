@@ -1,0 +1,248 @@
+package queues
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/skeinmq/skein/internal/consuming/queues/ledger"
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/interbroker/call"
+)
+
+// Jobs implements core.Jobs (Q12). A job's id names its partition, whose leader reads the record and asks
+// the ledger for its state, so no index is needed. Lists and purges pass over the partitions.
+type Jobs struct {
+	s          *Service
+	checkDelay func(*topology.Topic, time.Duration) error
+
+	*call.Set
+	job     call.Call[jobRequest, jobResult]
+	list    call.Call[listRequest, listResult]
+	purge   call.Call[purgeRequest, purgeResult]
+	workers call.Call[string, workersResult]
+}
+
+// NewJobs returns the Jobs of a Service. checkDelay returns an error unless a topic keeps a new record
+// for the given time.
+func NewJobs(s *Service, checkDelay func(*topology.Topic, time.Duration) error) *Jobs {
+	set := call.NewSet(s.cfg.Self, s.cfg.Cluster)
+	j := &Jobs{s: s, checkDelay: checkDelay, Set: set}
+	j.job = call.New(set, "queues/job", j.handleJob)
+	j.list = call.New(set, "queues/jobs", j.handleList)
+	j.purge = call.New(set, "queues/purge", j.handlePurge)
+	j.workers = call.New(set, "queues/workers", j.handleWorkers)
+	return j
+}
+
+// jobRequest asks a partition's leader for a job, and possibly to change it first.
+type jobRequest struct {
+	queuePartition
+	Offset    topology.Offset `json:"offset"`
+	Timestamp *int64          `json:"timestamp,omitempty"`
+
+	Cancel bool           `json:"cancel,omitempty"`
+	Force  bool           `json:"force,omitempty"`
+	Retry  *time.Duration `json:"retry,omitempty"` // the delay
+}
+
+// rejection says why a leader has not carried out a jobRequest.
+type rejection string
+
+const (
+	rejectedUnknown  rejection = "unknown"
+	rejectedRunning  rejection = "running"
+	rejectedPinned   rejection = "pinned"
+	rejectedFinished rejection = "finished"
+)
+
+type jobResult struct {
+	Job      foundJob  `json:"job"`
+	Rejected rejection `json:"rejected,omitempty"`
+	Detail   string    `json:"detail,omitempty"` // of rejectedUnknown
+}
+
+// Job implements core.Jobs.
+func (j *Jobs) Job(ctx context.Context, c core.Caller, r core.JobRequest) (topology.Job, error) {
+	return j.run(core.WithCaller(ctx, c), call.Read, r.Queue, r.ID, jobRequest{}, &r.Encoding)
+}
+
+// CancelJob implements core.Jobs.
+func (j *Jobs) CancelJob(ctx context.Context, c core.Caller, queue string, id topology.JobID, force bool) (topology.Job, error) {
+	return j.run(core.WithCaller(ctx, c), call.Idempotent, queue, id, jobRequest{Cancel: true, Force: force}, nil)
+}
+
+// RetryJob implements core.Jobs.
+func (j *Jobs) RetryJob(ctx context.Context, c core.Caller, queue string, id topology.JobID, delay time.Duration) (topology.Job, error) {
+	return j.run(core.WithCaller(ctx, c), call.AtMostOnce, queue, id, jobRequest{Retry: &delay}, nil)
+}
+
+// run completes r, and sends it to the job's leader. The result has the record if there is an encoding.
+func (j *Jobs) run(ctx context.Context, kind call.Kind, queue string, id topology.JobID, r jobRequest, encoding *core.Encoding) (topology.Job, error) {
+	ctx, cancel := context.WithTimeout(ctx, call.Timeout+leaderWait)
+	defer cancel()
+	t, err := j.topicOf(ctx, queue, id)
+	if err != nil {
+		return topology.Job{}, err
+	}
+	r.queuePartition = newQueuePartition(ctx, queue, &t, id.Partition)
+	r.Offset = id.Offset
+	if id.HasTimestamp {
+		r.Timestamp = &id.Timestamp
+	}
+	result, err := atLeader(ctx, j, j.job, kind, &t, id.Partition, r)
+	if err != nil {
+		return topology.Job{}, err
+	}
+	if result.Rejected == rejectedUnknown {
+		return topology.Job{}, fmt.Errorf("%w: %s", core.ErrUnknownJob, result.Detail)
+	}
+
+	job, err := j.present(ctx, &t, id.Partition, &result.Job, encoding)
+	switch {
+	case err != nil:
+		return job, err
+	case result.Rejected == rejectedRunning && r.Cancel:
+		return job, fmt.Errorf("%w; force cancels it, and its worker then loses the lease", core.ErrJobRunning)
+	case result.Rejected == rejectedRunning:
+		return job, core.ErrJobRunning
+	case result.Rejected == rejectedPinned:
+		return job, fmt.Errorf("%w: %v, so not even force can cancel it now", core.ErrJobRunning, ledger.ErrPinned)
+	case result.Rejected == rejectedFinished:
+		return job, fmt.Errorf("%w: its state is %s", core.ErrJobFinished, job.State)
+	}
+	return job, nil
+}
+
+// topicOf returns the topic of a job, if the queue reads it and it has the job's partition.
+func (j *Jobs) topicOf(ctx context.Context, queue string, id topology.JobID) (t topology.Topic, _ error) {
+	topics, err := j.topicsOf(ctx, queue, nil)
+	if err != nil {
+		return t, err
+	}
+	if !slices.Contains(topics, id.Topic) {
+		return t, fmt.Errorf("%w: queue %q does not read topic %q", core.ErrUnknownJob, queue, id.Topic)
+	}
+	t, err = j.s.cfg.Topics.Find(ctx, id.Topic)
+	if err == nil {
+		t, err = j.s.cfg.Topics.FindPartition(ctx, t, id.Partition)
+	}
+	if errors.Is(err, topology.ErrUnknownTopic) || errors.Is(err, topology.ErrInvalid) {
+		return t, fmt.Errorf("%w: topic %s does not exist, or has no partition %d", core.ErrUnknownJob, id.Topic, id.Partition)
+	}
+	return t, err
+}
+
+// topicsOf returns the named topics of a queue in order, or all of them for nil.
+func (j *Jobs) topicsOf(ctx context.Context, queue string, named []string) ([]string, error) {
+	if err := topology.RequireLevel(j.s.cfg.FeatureLevel(), topology.Level6, "finding and changing jobs"); err != nil {
+		return nil, err
+	}
+	d, err := j.s.definition(ctx, queue)
+	if err != nil {
+		return nil, err
+	}
+	if d.ConfigOnly {
+		return nil, unknownQueue(queue)
+	}
+	if named == nil {
+		return d.Topics, nil
+	}
+	for _, topic := range named {
+		if !slices.Contains(d.Topics, topic) {
+			return nil, core.Invalid("topic: queue %q does not read topic %.255q", queue, topic)
+		}
+	}
+	return slices.Compact(slices.Sorted(slices.Values(named))), nil
+}
+
+// atLeader makes a call at the leader of a partition, and retries during an election.
+func atLeader[Req, Resp any](ctx context.Context, j *Jobs, c call.Call[Req, Resp], kind call.Kind, t *topology.Topic, p topology.Partition, r Req) (Resp, error) {
+	var result Resp
+	err := call.Retry(ctx, kind, leaderWait, func(bool) error {
+		leader, err := j.s.cfg.Cluster.Leader(t.PartitionToken(p))
+		if err != nil {
+			return err
+		}
+		result, err = c.At(ctx, leader, r)
+		return err
+	})
+	return result, err
+}
+
+func (j *Jobs) handleJob(ctx context.Context, r jobRequest) (result jobResult, _ error) {
+	ctx = r.withCaller(ctx)
+	reader, err := j.openReader(ctx, &r.queuePartition)
+	if err != nil {
+		return result, err
+	}
+	defer reader.close()
+
+	stored, err := reader.job(ctx, r.Offset)
+	if errors.Is(err, errNoJob) {
+		return unknownJob("offset %d of that partition holds no job of this queue", r.Offset), nil
+	}
+	if err != nil {
+		return result, err
+	}
+	if r.Timestamp != nil && *r.Timestamp != stored.record.Timestamp {
+		return unknownJob("the record at offset %d has another timestamp; the topic may have been created again", r.Offset), nil
+	}
+	if r.Retry != nil {
+		if err := j.checkRetry(reader.topic, stored.appended, *r.Retry); err != nil {
+			return result, err
+		}
+	}
+
+	var outcome error
+	err = reader.submit(ctx, func(q *ledger.Queue) {
+		if r.Cancel {
+			outcome = q.Cancel(stored.seen, r.Force)
+		} else if r.Retry != nil {
+			outcome = q.Retry(stored.seen, *r.Retry)
+		}
+		result.Job = foundJob{Entry: q.Job(stored.seen).QueueEntry, Timestamp: stored.record.Timestamp}
+	})
+	if err != nil {
+		return jobResult{}, err
+	}
+	if !r.Cancel && r.Retry == nil {
+		result.Job.Record = copyRecord(stored.record)
+	}
+	switch {
+	case errors.Is(outcome, ledger.ErrRunning):
+		result.Rejected = rejectedRunning
+	case errors.Is(outcome, ledger.ErrPinned):
+		result.Rejected = rejectedPinned
+	case errors.Is(outcome, ledger.ErrFinished):
+		result.Rejected = rejectedFinished
+	case outcome != nil:
+		j.s.continueLater(reader.pt) // the scan frees what the request lacks
+		return jobResult{}, outcome
+	}
+	return result, nil
+}
+
+func unknownJob(format string, args ...any) jobResult {
+	return jobResult{Rejected: rejectedUnknown, Detail: fmt.Sprintf(format, args...)}
+}
+
+// checkRetry rejects a delay during which retention would delete the job. Retention counts from the
+// append time.
+func (j *Jobs) checkRetry(t *topology.Topic, appended time.Time, delay time.Duration) error {
+	if delay <= 0 {
+		return nil
+	}
+	if err := j.checkDelay(t, delay); err != nil {
+		return core.Invalid("delay or deliverAt: %w", err)
+	}
+	age := time.Since(appended)
+	if !t.Config.RetainsUnsettled() && j.checkDelay(t, age+delay) != nil {
+		return core.Invalid("delay or deliverAt: the job is %s old, so retention would delete it first; raise the retentionMs of topic %s, or set retainUnsettled",
+			age.Round(time.Second), t.Name)
+	}
+	return nil
+}

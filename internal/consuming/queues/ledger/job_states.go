@@ -1,0 +1,236 @@
+package ledger
+
+import (
+	"cmp"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/skeinmq/skein/internal/core/topology"
+)
+
+// Job is the state of one job (Q12). It names no partition.
+type Job struct {
+	topology.QueueEntry
+	hasEntry bool
+	retrying bool
+}
+
+// Matches reports whether a list of the given state includes j.
+func (j *Job) Matches(state topology.QueueState) bool {
+	switch state {
+	case "":
+		return !j.State.IsFinished()
+	case topology.StateRetrying:
+		return j.retrying && !j.State.IsFinished()
+	}
+	return j.State == state
+}
+
+// Jobs returns the states of records, which ascend. It leaves parked entries packed.
+func (q *Queue) Jobs(records []Seen) []Job {
+	parked := parkedReader{set: &q.parked}
+	jobs := make([]Job, len(records))
+	for i, r := range records {
+		e := q.entries[r.Offset]
+		if e != nil && e.State != seeking {
+			jobs[i] = q.jobOf(item{e.offset, e.fields})
+		} else if it, isParked := parked.find(r.Offset); isParked {
+			jobs[i] = q.jobOf(it)
+		} else {
+			jobs[i] = Job{QueueEntry: q.withoutEntry(r)}
+		}
+	}
+	return jobs
+}
+
+// Job returns the state of one record.
+func (q *Queue) Job(r Seen) Job { return q.Jobs([]Seen{r})[0] }
+
+func (q *Queue) jobOf(it item) Job {
+	if it.State == waiting && it.Due <= q.m.now {
+		it.State = ready
+	}
+	return Job{QueueEntry: it.shown(), hasEntry: true, retrying: it.isRetrying()}
+}
+
+// shown returns the entry as the API shows it.
+func (it *item) shown() topology.QueueEntry {
+	shown := topology.QueueEntry{
+		Offset: it.offset, State: stateNames[it.State], Deliveries: int(it.Deliveries), Since: time.UnixMilli(it.Since).UTC(),
+		Reason: it.Reason, Successors: int(it.Behind),
+	}
+	if it.State == leased || it.State == waiting {
+		shown.Due = time.UnixMilli(it.Due).UTC()
+	}
+	if it.State == leased || it.State == held {
+		shown.Worker = it.Worker
+	}
+	return shown
+}
+
+// withoutEntry returns the state of a job that has finished, or that the scan has not reached.
+func (q *Queue) withoutEntry(r Seen) topology.QueueEntry {
+	r = q.outcomes.rescheduled(r)
+	shown := topology.QueueEntry{Offset: r.Offset, Since: time.UnixMilli(r.Since).UTC()}
+	kind := q.outcomes.marks.at(r.Offset).kind
+	switch {
+	case kind == markCanceled:
+		shown.State = topology.StateCanceled
+	case q.isUnreached(r):
+		shown.State = topology.StateReady
+		if r.Since > q.m.now {
+			shown.State = topology.StateWaiting
+			shown.Due = shown.Since
+		}
+		if q.isSuccessor(r) {
+			shown.State = topology.StateBlocked
+		}
+	case kind == markDead:
+		shown.State = topology.StateDead
+	case q.wasAcked(r.Offset):
+		shown.State = topology.StateAcked
+	default:
+		shown.State = topology.StateSettled
+	}
+	return shown
+}
+
+// isUnreached reports whether a record without an entry is yet to get one, unless it is canceled.
+func (q *Queue) isUnreached(r Seen) bool {
+	if r.Offset >= q.next {
+		return true
+	}
+	isSkipped := q.Skip != 0 && r.Offset < q.Start
+	return q.isSuccessor(r) && !isSkipped
+}
+
+// wasAcked reports whether a settled job is known to have been acknowledged.
+func (q *Queue) wasAcked(offset topology.Offset) bool {
+	o := &q.outcomes
+	return o.tracked && offset >= o.from && o.marks.at(offset).kind == unmarked
+}
+
+// parkedReader looks up ascending offsets, and decodes each block once. The set must not change meanwhile.
+type parkedReader struct {
+	set   *parkedSet
+	block *block
+	items []item
+}
+
+func (r *parkedReader) find(offset topology.Offset) (item, bool) {
+	i := r.set.search(offset)
+	if i == len(r.set.blocks) || r.set.blocks[i].first > offset {
+		return item{}, false
+	}
+	if b := r.set.blocks[i]; b != r.block {
+		r.block = b
+		r.items = b.items()
+	}
+	n, found := slices.BinarySearchFunc(r.items, offset, func(it item, offset topology.Offset) int { return cmp.Compare(it.offset, offset) })
+	if !found {
+		return item{}, false
+	}
+	return r.items[n], true
+}
+
+// Walk is the next step of a pass over the jobs in one state. If it has neither part, the pass is complete.
+type Walk struct {
+	// Offsets are the next jobs, in ascending order, if the ledger knows them without reading the log.
+	Offsets []topology.Offset
+	// Read is otherwise the part of the log that may hold the next ones.
+	Read Stretch
+}
+
+// PlanWalk returns where the next jobs in a state are among the offsets [from, end), for up to limit of
+// them. The state is one of topology.ParseJobState.
+func (q *Queue) PlanWalk(state topology.QueueState, from, end topology.Offset, limit int) Walk {
+	read := Stretch{Definition: q.Definition, From: math.MaxInt64, To: end, Room: limit}
+	switch state {
+	case "", topology.StateReady, topology.StateWaiting, topology.StateBlocked:
+		read.From = max(from, q.firstUnreached())
+	case topology.StateAcked:
+		if q.outcomes.tracked {
+			read.From = max(from, q.outcomes.from)
+			read.To = min(end, q.next)
+		}
+	}
+	if read.From < q.next { // a page lies on one side of next, so that Purge can examine it
+		read.To = min(read.To, q.next)
+	}
+	if known := min(end, read.From); from < known {
+		if offsets := q.knownJobs(state, from, known, limit); len(offsets) > 0 {
+			return Walk{Offsets: offsets, Read: Stretch{Definition: q.Definition}}
+		}
+	}
+	return Walk{Read: read}
+}
+
+// knownJobs returns the first offsets in [from, end), up to limit, whose entry or mark has the given state.
+func (q *Queue) knownJobs(state topology.QueueState, from, end topology.Offset, limit int) (offsets []topology.Offset) {
+	matches := func(it item) bool {
+		if it.offset < from || it.offset >= end || it.State == seeking {
+			return false
+		}
+		job := q.jobOf(it)
+		return job.Matches(state)
+	}
+	for _, e := range q.entries {
+		if matches(item{e.offset, e.fields}) {
+			offsets = append(offsets, e.offset)
+		}
+	}
+
+	enough := len(offsets) + limit
+	for _, b := range q.parked.blocks[q.parked.search(from):] {
+		if b.first >= end || len(offsets) >= enough {
+			break
+		}
+		if !b.mayHold(state, q.m.now) {
+			continue
+		}
+		for _, it := range b.items() {
+			if matches(it) {
+				offsets = append(offsets, it.offset)
+			}
+		}
+	}
+
+	kind := map[topology.QueueState]markKind{topology.StateDead: markDead, topology.StateCanceled: markCanceled}[state]
+	if kind != unmarked {
+		marks := q.outcomes.marks
+		for _, m := range marks[marks.search(from):] {
+			if m.kind != kind {
+				continue
+			}
+			for offset := max(from, m.from); offset < min(end, m.to) && len(offsets) < enough; offset++ {
+				offsets = append(offsets, offset)
+			}
+		}
+	}
+	slices.Sort(offsets)
+	offsets = slices.Compact(offsets) // a job whose dead letter is not written yet has an entry and a mark
+	return offsets[:min(limit, len(offsets))]
+}
+
+// mayHold spares a list the decoding of the blocks that have no job in its state.
+func (b *block) mayHold(state topology.QueueState, now int64) bool {
+	switch state {
+	case "", topology.StateWaiting:
+		return true
+	case topology.StateReady:
+		return b.due <= now
+	case topology.StateRetrying:
+		return b.retrying > 0
+	}
+	return false
+}
+
+// CountLeases adds the number of running jobs of each worker to counts.
+func (q *Queue) CountLeases(counts map[string]int64) {
+	for _, e := range q.entries {
+		if e.State == leased || e.State == held {
+			counts[e.Worker]++
+		}
+	}
+}

@@ -1,0 +1,161 @@
+package queues
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/skeinmq/skein/internal/base/fair"
+	"github.com/skeinmq/skein/internal/consuming/queues/ledger"
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/interbroker/call"
+)
+
+const (
+	// maxSeenWorkers bounds the pairs of a queue and a worker that a broker remembers.
+	maxSeenWorkers = 20_000
+	// workerMemory is how long a worker stays listed after its last receive has ended.
+	workerMemory = 30 * time.Second
+)
+
+// seenWorkers remembers who has asked this broker for jobs, so that idle workers are listed too. A worker
+// for which there is no room is served all the same.
+type seenWorkers struct {
+	pool *fair.Pool
+
+	mu    sync.Mutex
+	byKey map[workerKey]*seenWorker
+}
+
+type workerKey struct{ queue, name string }
+
+type seenWorker struct {
+	principal string
+	receiving int       // requests in progress
+	last      time.Time // when one ended
+}
+
+// enter records a receive until leave is called.
+func (sw *seenWorkers) enter(c core.Caller, queue, name string) (leave func()) {
+	key := workerKey{queue, name}
+	sw.mu.Lock()
+	defer sw.mu.Unlock()
+	w := sw.byKey[key]
+	if w == nil {
+		if name == "" || sw.pool.Reserve(c.Principal, 1) != nil {
+			return func() {}
+		}
+		w = &seenWorker{principal: c.Principal}
+		sw.byKey[key] = w
+	}
+	w.receiving++
+	return func() {
+		sw.mu.Lock()
+		defer sw.mu.Unlock()
+		w.receiving--
+		w.last = time.Now()
+	}
+}
+
+func (sw *seenWorkers) expire() {
+	sw.mu.Lock()
+	defer sw.mu.Unlock()
+	for key, w := range sw.byKey {
+		if w.receiving == 0 && time.Since(w.last) > workerMemory {
+			sw.pool.Release(w.principal, 1)
+			delete(sw.byKey, key)
+		}
+	}
+}
+
+func (sw *seenWorkers) list(queue string) (list []topology.Worker) {
+	sw.mu.Lock()
+	defer sw.mu.Unlock()
+	for key, w := range sw.byKey {
+		if key.queue != queue {
+			continue
+		}
+		last := w.last
+		if w.receiving > 0 {
+			last = time.Now()
+		}
+		list = append(list, topology.Worker{Name: key.name, LastReceive: last.UTC()})
+	}
+	return list
+}
+
+// workersResult is what one broker knows of a queue's workers. A name can occur more than once.
+type workersResult struct {
+	Workers    []topology.Worker `json:"workers,omitempty"`
+	Partitions int               `json:"partitions"` // whose leases it has counted
+}
+
+// Workers implements core.Jobs. It fails with topology.ErrUnavailable if a partition has no leader.
+func (j *Jobs) Workers(ctx context.Context, _ core.Caller, queue string) ([]topology.Worker, error) {
+	s := j.s
+	if _, err := j.topicsOf(ctx, queue, nil); err != nil {
+		return nil, err
+	}
+	d, err := s.definition(ctx, queue)
+	if err != nil {
+		return nil, err
+	}
+	var byName map[string]topology.Worker
+	attempts := 0
+	err = call.Retry(ctx, call.Read, leaderWait, func(bool) error {
+		attempts++
+		if attempts == 2 {
+			s.resync(ctx, queue)
+		}
+		byName = map[string]topology.Worker{}
+		missing := s.partitionCount(d)
+		for _, result := range j.workers.AtEach(ctx, append(s.cfg.Cluster.Live(), s.cfg.Self), queue) {
+			missing -= result.Value.Partitions
+			for _, w := range result.Value.Workers {
+				byName[w.Name] = mergeWorker(byName[w.Name], w)
+			}
+		}
+		if missing > 0 {
+			return fmt.Errorf("%w: %d of the queue's partitions have no reachable leader", topology.ErrUnavailable, missing)
+		}
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	return slices.SortedFunc(maps.Values(byName), func(a, b topology.Worker) int { return cmp.Compare(a.Name, b.Name) }), nil
+}
+
+func mergeWorker(sum, w topology.Worker) topology.Worker {
+	w.Leased += sum.Leased
+	if sum.LastReceive.After(w.LastReceive) {
+		w.LastReceive = sum.LastReceive
+	}
+	return w
+}
+
+// handleWorkers omits the partitions that it cannot serve. The caller notices that by their number.
+func (j *Jobs) handleWorkers(ctx context.Context, queue string) (workersResult, error) {
+	s := j.s
+	result := workersResult{Workers: s.seen.list(queue)}
+	leased := map[string]int64{}
+	s.eachServed(func(pt *partition, _ *topology.Topic) {
+		if pt.with(ctx, queue, func(q *ledger.Queue) { q.CountLeases(leased) }) == nil {
+			result.Partitions++
+		}
+	})
+	for name, count := range leased {
+		result.Workers = append(result.Workers, topology.Worker{Name: name, Leased: count})
+	}
+	if s.catalogs.ShardOf(queue).IsLeader() {
+		for _, member := range s.cfg.Members(queue) {
+			result.Workers = append(result.Workers, topology.Worker{Name: topology.WorkerName(member.ID), LastReceive: member.LastSeen})
+		}
+	}
+	return result, nil
+}
