@@ -469,6 +469,12 @@ paths:
         - $ref: "#/components/parameters/Lease"
         - $ref: "#/components/parameters/Decode"
         - $ref: "#/components/parameters/Raw"
+        - name: Skein-Worker
+          in: header
+          description: >-
+            The name under which jobs and lists show this worker, percent-encoded. It is cut to 128 bytes. The
+            default is the client's IP address.
+          schema: { type: string }
         - name: create
           in: query
           description: With false, a queue that does not exist or lacks the topic gets 404. Needs feature level 6.
@@ -749,6 +755,181 @@ paths:
           description: The records, without their content.
           content:
             application/json: { schema: { $ref: "#/components/schemas/QueueEntryList" } }
+        "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "404": { $ref: "#/components/responses/NotFound" }
+        "409": { $ref: "#/components/responses/QueueConflict" }
+        "429": { $ref: "#/components/responses/Busy" }
+        "503": { $ref: "#/components/responses/Unavailable" }
+
+  /v1/queues/{queue}/jobs:
+    parameters:
+      - $ref: "#/components/parameters/Queue"
+    get:
+      operationId: listJobs
+      tags: [queues]
+      summary: List the jobs of a queue, by topic, partition and offset.
+      description: >-
+        A page can be short or empty and still have `next`. Topics that the caller may not read are left out.
+        Needs feature level 6.
+      parameters:
+        - name: state
+          in: query
+          description: >-
+            List only this state; by default, all unfinished jobs. `retrying` selects the unfinished jobs that have
+            failed before. `running`, `delayed` and `completed` stand for `leased`, `waiting` and `acked`.
+          schema: { type: string, examples: [ready, leased, waiting, blocked, held, retrying, acked, canceled, dead] }
+        - { name: topic, in: query, description: List only this topic., schema: { type: string } }
+        - { name: after, in: query, description: "The `next` of the previous page, or the id of the last job.", schema: { type: string } }
+        - { name: limit, in: query, description: Maximum number of jobs., schema: { type: integer, minimum: 1, maximum: 1000, default: 100 } }
+        - { name: records, in: query, description: Include the records of up to 64 KiB., schema: { type: boolean, default: false } }
+        - $ref: "#/components/parameters/Decode"
+        - $ref: "#/components/parameters/Raw"
+      responses:
+        "200":
+          description: A page of jobs.
+          content:
+            application/json: { schema: { $ref: "#/components/schemas/JobPage" } }
+        "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "404": { $ref: "#/components/responses/NotFound" }
+        "409": { $ref: "#/components/responses/QueueConflict" }
+        "429": { $ref: "#/components/responses/Busy" }
+        "503": { $ref: "#/components/responses/Unavailable" }
+
+  /v1/queues/{queue}/jobs/{id}:
+    parameters:
+      - $ref: "#/components/parameters/Queue"
+      - $ref: "#/components/parameters/JobID"
+    get:
+      operationId: getJob
+      tags: [queues]
+      summary: Get the state and the record of a job.
+      description: An id that names no job of the queue gets 404 with Skein-Reason `unknown-job`. Needs feature level 6.
+      parameters:
+        - $ref: "#/components/parameters/Decode"
+        - $ref: "#/components/parameters/Raw"
+      responses:
+        "200":
+          description: The job.
+          content:
+            application/json: { schema: { $ref: "#/components/schemas/Job" } }
+        "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "404": { $ref: "#/components/responses/NotFound" }
+        "409": { $ref: "#/components/responses/QueueConflict" }
+        "410": { $ref: "#/components/responses/JobGone" }
+        "429": { $ref: "#/components/responses/Busy" }
+        "503": { $ref: "#/components/responses/Unavailable" }
+
+  /v1/queues/{queue}/jobs/{id}/cancel:
+    parameters:
+      - $ref: "#/components/parameters/Queue"
+      - $ref: "#/components/parameters/JobID"
+    post:
+      operationId: cancelJob
+      tags: [queues]
+      summary: Cancel a job.
+      description: >-
+        After status 200, no worker receives the job unless it is retried or the queue is rewound. Safe to repeat.
+        Status 409 has Skein-Reason `job-running` or `job-finished`, and the member `job`. Needs feature level 6.
+      parameters:
+        - name: force
+          in: query
+          description: >-
+            Also cancel a leased job, whose worker then loses the lease. It has no effect on a job that a
+            transaction, a Kafka consumer or a webhook has.
+          schema: { type: boolean, default: false }
+      responses:
+        "200":
+          description: The job.
+          content:
+            application/json: { schema: { $ref: "#/components/schemas/Job" } }
+        "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "404": { $ref: "#/components/responses/NotFound" }
+        "409": { $ref: "#/components/responses/QueueConflict" }
+        "410": { $ref: "#/components/responses/JobGone" }
+        "429": { $ref: "#/components/responses/Busy" }
+        "503": { $ref: "#/components/responses/Unavailable" }
+        "504": { $ref: "#/components/responses/Unknown" }
+
+  /v1/queues/{queue}/jobs/{id}/retry:
+    parameters:
+      - $ref: "#/components/parameters/Queue"
+      - $ref: "#/components/parameters/JobID"
+    post:
+      operationId: retryJob
+      tags: [queues]
+      summary: Run a job now, or at another time.
+      description: >-
+        An unfinished job gets the new due time. A finished job starts again, with no deliveries. A running job
+        gets 409 with Skein-Reason `job-running`. After status 504, get the job before you repeat the request,
+        or it may run twice. Needs feature level 6.
+      parameters:
+        - { name: delay, in: query, description: "How long the job waits, such as `10m`.", schema: { type: string } }
+        - { name: deliverAt, in: query, description: "When the job is due: RFC 3339, or Unix milliseconds.", schema: { type: string } }
+      responses:
+        "200":
+          description: The job.
+          content:
+            application/json: { schema: { $ref: "#/components/schemas/Job" } }
+        "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "404": { $ref: "#/components/responses/NotFound" }
+        "409": { $ref: "#/components/responses/QueueConflict" }
+        "410": { $ref: "#/components/responses/JobGone" }
+        "429": { $ref: "#/components/responses/Busy" }
+        "503": { $ref: "#/components/responses/Unavailable" }
+        "504": { $ref: "#/components/responses/Unknown" }
+
+  /v1/queues/{queue}/purge:
+    parameters:
+      - $ref: "#/components/parameters/Queue"
+    post:
+      operationId: purgeQueue
+      tags: [queues]
+      summary: Cancel the backlog of a queue.
+      description: >-
+        Cancels the jobs that are due or wait for a retry, and that exist when the request starts. Running jobs
+        continue. It reads the whole backlog, so allow it time. After status 504 it may have canceled some jobs,
+        and can be repeated. Needs feature level 6.
+      parameters:
+        - { name: topic, in: query, description: Purge only this topic., schema: { type: string } }
+        - { name: scheduled, in: query, description: Also cancel the jobs whose delay has not ended., schema: { type: boolean, default: false } }
+        - { name: dryRun, in: query, description: Only count the jobs., schema: { type: boolean, default: false } }
+      responses:
+        "200":
+          description: The counts.
+          content:
+            application/json: { schema: { $ref: "#/components/schemas/Purge" } }
+        "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "404": { $ref: "#/components/responses/NotFound" }
+        "409": { $ref: "#/components/responses/QueueConflict" }
+        "429": { $ref: "#/components/responses/Busy" }
+        "503": { $ref: "#/components/responses/Unavailable" }
+        "504": { $ref: "#/components/responses/Unknown" }
+
+  /v1/queues/{queue}/workers:
+    parameters:
+      - $ref: "#/components/parameters/Queue"
+    get:
+      operationId: listWorkers
+      tags: [queues]
+      summary: List the workers that have jobs, or have asked for some in the last 30 seconds.
+      description: Needs feature level 6.
+      responses:
+        "200":
+          description: The workers, by name.
+          content:
+            application/json: { schema: { $ref: "#/components/schemas/WorkerList" } }
         "400": { $ref: "#/components/responses/BadRequest" }
         "401": { $ref: "#/components/responses/Unauthenticated" }
         "403": { $ref: "#/components/responses/Forbidden" }
@@ -3634,6 +3815,12 @@ components:
       required: true
       description: 1 to 255 bytes of UTF-8 without control characters. Queues and groups share their names.
       schema: { type: string }
+    JobID:
+      name: id
+      in: path
+      required: true
+      description: "`TOPIC:PARTITION:OFFSET:TIMESTAMP`. The timestamp may be left out."
+      schema: { type: string, examples: ["images:4:17:1798268895947"] }
     QueueReceipt:
       name: receipt
       in: query
@@ -3906,6 +4093,10 @@ components:
       description: The topic, group or queue does not exist. The request had no effect.
       content:
         application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
+    JobGone:
+      description: The job's record has been deleted.
+      content:
+        application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
     QueueConflict:
       description: >-
         All leases were lost (Skein-Reason `lease-lost`), the queue has other settings or Kafka members, a consumer
@@ -4135,6 +4326,7 @@ components:
         offset: { $ref: "#/components/schemas/Offset" }
         generation: { type: integer, minimum: 1, description: Version of the generation that accepted the write. }
         timestamp: { type: integer, format: int64, description: Record timestamp in milliseconds since the epoch. }
+        id: { $ref: "#/components/schemas/JobID" }
       additionalProperties: false
 
     Write:
@@ -4158,6 +4350,7 @@ components:
         partition: { type: integer, minimum: 0 }
         offset: { $ref: "#/components/schemas/Offset" }
         timestamp: { type: integer, format: int64, description: Record timestamp in milliseconds since the epoch. }
+        id: { $ref: "#/components/schemas/JobID" }
         duplicate: { type: boolean, description: An earlier attempt stored the record. }
         detail: { type: string }
         reason: { type: string, description: As in Skein-Reason. }
@@ -4757,6 +4950,7 @@ components:
       required: [receipt, topic, partition, deliveries, offset, timestamp, key, headers, value]
       properties:
         receipt: { type: string, description: "Identifies the lease in ack, nack, extend and transactions. Safe in URLs." }
+        id: { $ref: "#/components/schemas/JobID", description: From feature level 6 on. }
         topic: { type: string }
         partition: { type: integer, minimum: 0 }
         deliveries: { type: integer, minimum: 1, description: Includes this one. }
@@ -4847,6 +5041,7 @@ components:
         acked: { type: integer, format: int64, description: "The total since the queue was created, like `dead` and `lost`." }
         dead: { type: integer, format: int64 }
         lost: { type: integer, format: int64, description: Records that were deleted from the topic before they were settled. }
+        canceled: { type: integer, format: int64, description: Jobs that were canceled or purged. }
         lostAt: { $ref: "#/components/schemas/Time", description: When `lost` last grew. }
         stuckDeadLetters: { type: integer, description: Dead letters that could not be written yet. }
         deadLetterError: { type: string }
@@ -4897,6 +5092,58 @@ components:
         due: { type: string, format: date-time, description: When its lease or its wait ends. }
         reason: { type: string, description: Of its last failure. }
         successors: { type: integer, description: Later records of its key that wait for it. }
+        worker: { type: string, description: The name of the worker that is running it. }
+    JobID:
+      description: The id of the record as a job of any queue, which is `TOPIC:PARTITION:OFFSET:TIMESTAMP`.
+      type: string
+    Job:
+      description: Of a finished job, the queue knows only the state.
+      type: object
+      required: [id, topic, partition, offset, state, deliveries, since]
+      properties:
+        id: { $ref: "#/components/schemas/JobID" }
+        topic: { type: string }
+        partition: { type: integer, minimum: 0 }
+        offset: { $ref: "#/components/schemas/Offset" }
+        state:
+          description: >-
+            `waiting` is for a delay or a retry, `blocked` behind an earlier job of its key, and `held` by a
+            transaction. `settled` means finished or skipped, with an outcome that the queue does not know.
+          type: string
+          enum: [ready, leased, waiting, blocked, held, acked, canceled, dead, settled]
+        deliveries: { type: integer, minimum: 0 }
+        since: { type: string, format: date-time, description: "When it was stored, or the end of its delay." }
+        due: { type: string, format: date-time, description: When its lease or its wait ends. }
+        reason: { type: string, description: Of its last failure. }
+        successors: { type: integer, description: Later jobs of its key that wait for it. }
+        worker: { type: string, description: The name of the worker that is running it. }
+        record: { $ref: "#/components/schemas/Record" }
+    JobPage:
+      type: object
+      required: [jobs]
+      properties:
+        jobs: { type: array, items: { $ref: "#/components/schemas/Job" } }
+        next: { type: string, description: Pass it as `after` to continue. The last page has none. }
+    Purge:
+      type: object
+      required: [purged, scheduled, running]
+      properties:
+        purged: { type: integer, format: int64, description: "Jobs that were canceled, or in a dry run would be." }
+        scheduled: { type: integer, format: int64, description: Jobs that were kept because their delay has not ended. }
+        running: { type: integer, format: int64, description: Jobs that were kept because a worker has them. }
+    WorkerList:
+      type: object
+      required: [workers]
+      properties:
+        workers:
+          type: array
+          items:
+            type: object
+            required: [name, leased]
+            properties:
+              name: { type: string, description: "From `Skein-Worker`, the id of a Kafka member, or `webhook NAME`." }
+              leased: { type: integer, format: int64, description: The jobs that it is running. }
+              lastReceive: { $ref: "#/components/schemas/Time", description: "When it last asked for jobs, if that was recently." }
     QueueEntryList:
       type: object
       required: [records]

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"github.com/skeinmq/skein/internal/consuming/queues"
 	"github.com/skeinmq/skein/internal/core"
 )
 
@@ -10,7 +11,10 @@ func (n *node) makeCore() (err error) {
 		return err
 	}
 	n.handleCalls(n.admin.Calls())
+	jobs := queues.NewJobs(n.queues, n.producer.CheckRetained)
+	n.handleCalls(jobs.Calls())
 	n.core = core.Broker{
+		Jobs:     jobs,
 		Appender: n.producer, Outbox: n.outbox,
 		Fetcher: n.reads, Streams: n.consumers.Streamer,
 		Logs:   n.reads.LeaderLogs(n.store, logStarts{n}, n.leases),

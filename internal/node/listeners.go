@@ -127,7 +127,7 @@ func (n *node) registerRoutes(client, produce, consume, metrics *httpd.Router) {
 	for _, r := range []*httpd.Router{client, consume} {
 		n.consumerAPI().Register(r)
 	}
-	(&queuehttp.API{Queues: n.core.Queues, Reads: n.consumerAPI(), FeatureLevel: n.featureLevel}).Register(client)
+	(&queuehttp.API{Queues: n.core.Queues, Jobs: n.core.Jobs, Reads: n.consumerAPI(), FeatureLevel: n.featureLevel}).Register(client)
 	adminAPI := &adminhttp.API{
 		Metadata: n.core.Metadata, Topics: n.core.TopicAdmin, Groups: n.core.GroupAdmin, Cluster: n.core.ClusterAdmin,
 		Security: n.core.SecurityAdmin, Links: n.links, Restore: n.restoreReceiver(), Transactions: n.core.Transactions,

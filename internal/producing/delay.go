@@ -28,7 +28,7 @@ func (p *Producer) checkDelay(ctx context.Context, req *request) error {
 	if err := ensureTopic(ctx, p.cfg.Topics, &req.topic, true); err != nil && !errors.Is(err, topology.ErrUnknownTopic) {
 		return err
 	}
-	if err := p.checkRetained(&req.topic, *req.in.Delay); err != nil {
+	if err := p.CheckRetained(&req.topic, *req.in.Delay); err != nil {
 		return core.Invalid("delay or deliverAt: %w", err)
 	}
 	return nil
@@ -55,7 +55,7 @@ func (p *Producer) checkDelayHeaders(t *topology.Topic, headers []recordbatch.Re
 		}
 		now := time.Now().Truncate(time.Millisecond)
 		end := time.UnixMilli(topology.DelayEnd(h.Key, h.Value, now.UnixMilli()) - 1) // without its rounding
-		if err := p.checkRetained(t, end.Sub(now)); err != nil {
+		if err := p.CheckRetained(t, end.Sub(now)); err != nil {
 			return fmt.Errorf("header %s: %w", h.Key, err)
 		}
 	}
@@ -82,8 +82,8 @@ func isDelayHeader(name string) bool {
 	return name == topology.HeaderDelay || name == topology.HeaderDeliverAt
 }
 
-// checkRetained returns an error unless t keeps a record until a delay has passed.
-func (p *Producer) checkRetained(t *topology.Topic, delay time.Duration) error {
+// CheckRetained returns an error unless t keeps a record until a delay has passed.
+func (p *Producer) CheckRetained(t *topology.Topic, delay time.Duration) error {
 	config := p.cfg.Topics.EffectiveConfig(*t)
 	ms := config.RetentionMS
 	switch expires := config.Deletes() && ms != nil && *ms > 0; {

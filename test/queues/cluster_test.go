@@ -207,6 +207,7 @@ func (q *queue) produce(query string, values ...string) {
 }
 
 type job struct {
+	ID                         string
 	Receipt, Topic, Key, Value string
 	Partition, Deliveries      int
 	Offset, Timestamp          int64

@@ -15,6 +15,7 @@ import (
 
 // scenarios each get a topic with three partitions, and no queue.
 var scenarios = map[string]func(*queue){
+	"job states": jobStates, "cancel and retry": cancelAndRetry, "unknown jobs": unknownJobs, "purge": purge,
 	"suspect": suspect, "large job": largeJob, "acks in a receive": acksInReceive, "postpone": postpone, "removal": removal,
 	"forward seek": forwardSeek, "receipts in the body": receiptsInBody, "slips": slips,
 	"ack": ack, "record encoding": recordEncoding, "expiry": expiry, "extend": extend, "backoff": backoff,

@@ -40,6 +40,7 @@ func (s *Service) Receive(ctx context.Context, c core.Caller, r core.ReceiveRequ
 	if err != nil {
 		return err
 	}
+	defer s.seen.enter(c, r.Queue, r.Worker)()
 	ctx = core.WithCaller(ctx, c)
 	if err := rc.find(ctx); err != nil {
 		return err
@@ -205,6 +206,7 @@ func (rc *receiver) ask(ctx context.Context, routes *routes, leader topology.Ord
 	r := leaseRequest{
 		Queue: rc.Queue, topicRef: topicRef{rc.Topic, rc.topic.ID}, Principal: rc.caller.Principal, ID: rc.leaseID,
 		Lease: rc.Lease, MaxRecords: rc.MaxRecords, MaxBytes: memory.ResponseBytes(rc.MaxBytes), MustExist: rc.MustExist,
+		Worker: rc.Worker,
 	}
 	if len(rc.acks.unsent) > 0 {
 		rc.last, err = rc.leaseWithAcks(ctx, routes, leader, r)

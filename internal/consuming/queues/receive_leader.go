@@ -21,6 +21,7 @@ type leaseRequest struct {
 	MaxBytes   int             `json:"maxBytes"`
 	MustExist  bool            `json:"mustExist,omitempty"`
 	Acks       []partitionRefs `json:"acks,omitempty"` // in the same topic
+	Worker     string          `json:"worker,omitempty"`
 }
 
 type leaseResult struct {
@@ -44,7 +45,7 @@ func (s *Service) handleLease(ctx context.Context, r leaseRequest) (result lease
 		return result, err
 	}
 	tk := &take{
-		s: s, caller: core.Caller{Principal: r.Principal}, queue: r.Queue, holder: core.LeaseHolder{ID: r.ID}, lease: r.Lease,
+		s: s, caller: core.Caller{Principal: r.Principal}, queue: r.Queue, holder: core.LeaseHolder{ID: r.ID, Worker: r.Worker}, lease: r.Lease,
 		create: !r.MustExist, records: r.MaxRecords, bytes: r.MaxBytes,
 	}
 	ctx = core.WithCaller(ctx, tk.caller)

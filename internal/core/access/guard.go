@@ -69,6 +69,7 @@ func (g *Guard) Wrap(b core.Broker, subs Subscriptions) core.Broker {
 		Queues:        queues{g, b.Queues, b.Fetcher},
 		KafkaGroups:   kafkaGroups{g, b.KafkaGroups},
 		ShareGroups:   shareGroups{g, b.ShareGroups},
+		Jobs:          jobs{g, b.Jobs, b.Queues},
 		QueueLeases:   queueLeases{g, b.QueueLeases},
 		Transactions:  transactions{g, b.Transactions},
 		Metadata:      metadata{g, b.Metadata},

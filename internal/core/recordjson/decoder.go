@@ -11,6 +11,7 @@ import (
 
 	"github.com/skeinmq/skein/internal/base/units"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // Limits of a record.
@@ -131,6 +132,8 @@ func (d *Decoder) object(emit func(recordbatch.Record) error, inEnvelope bool) e
 			field, err = hasOffset, s.skip()
 		case "generation", "deliveries", "receipt", "token", "rangeIndex", "version", "startOffset", "start", "highWatermark", "next", "damaged":
 			err = s.skip()
+		case "id":
+			err = d.skipJobID()
 		case "schemaId", "keySchemaId", "decodeError", "keyDecodeError":
 			if err = s.skip(); !d.Schemas {
 				return fmt.Errorf("field %q marks a decoded record; produce it with a schema, or remove the field", name)
@@ -261,6 +264,18 @@ func (d *Decoder) scalar() ([]byte, error) {
 	default:
 		return s.value()
 	}
+}
+
+// skipJobID lets a received job be produced again. Any other id is the user's data, which must not be dropped.
+func (d *Decoder) skipJobID() error {
+	text, err := d.scalar()
+	if err == nil {
+		_, err = topology.ParseJobID(string(text))
+	}
+	if err != nil {
+		return errors.New("unknown field; expected key, value, text, headers or timestamp")
+	}
+	return nil
 }
 
 func (d *Decoder) boolean() (bool, error) {

@@ -5,20 +5,32 @@ import (
 
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // ReceiveJSON encodes the records that a queue has leased as a JSON array:
 //
-//	[{"receipt":"…","topic":"t","partition":0,"deliveries":1,"offset":7,…}]
-var ReceiveJSON = core.Encoding{MediaType: JSONType, New: func(b *core.Buffer) core.Encoder {
-	b.Bytes = append(b.Bytes, '[')
-	return receiveEncoder{b}
-}}
+//	[{"receipt":"…","topic":"t","partition":0,"deliveries":1,"id":"…","offset":7,…}]
+var ReceiveJSON = receiveEncoding(true)
 
-type receiveEncoder struct{ *core.Buffer }
+// ReceiveJSONWithoutIDs is for clusters below topology.Level6. A response can be produced again, and
+// older brokers would reject the ids in it.
+var ReceiveJSONWithoutIDs = receiveEncoding(false)
 
-// leaseOverhead estimates the bytes that the receipt and the location add to a record.
-const leaseOverhead = 128
+func receiveEncoding(withIDs bool) core.Encoding {
+	return core.Encoding{MediaType: JSONType, New: func(b *core.Buffer) core.Encoder {
+		b.Bytes = append(b.Bytes, '[')
+		return receiveEncoder{b, withIDs}
+	}}
+}
+
+type receiveEncoder struct {
+	*core.Buffer
+	withIDs bool
+}
+
+// leaseOverhead estimates the bytes that the receipt, the id and the location add to a record.
+const leaseOverhead = 192
 
 func (receiveEncoder) Cost(r *recordbatch.Record) int {
 	return r.Bytes() + recordOverhead + leaseOverhead
@@ -30,10 +42,15 @@ func (f receiveEncoder) Append(r *core.RecordRun) int {
 		b = append(b, ',')
 	}
 	f.Items = append(f.Items, len(b))
-	b = append(append(b, `{"receipt":"`...), r.Receipt...) // neither needs escaping
+	b = append(append(b, `{"receipt":"`...), r.Receipt...) // none of these needs escaping
 	b = append(append(b, `","topic":"`...), r.Topic.Name...)
 	b = strconv.AppendInt(append(b, `","partition":`...), int64(r.Partition), 10)
 	b = strconv.AppendInt(append(b, `,"deliveries":`...), int64(r.Deliveries), 10)
+	if f.withIDs {
+		id := topology.NewJobID(r.Topic.Name, r.Partition, r.Records[0].Offset, r.Records[0].Timestamp)
+		b = append(b, `,"id":"`...)
+		b = append(id.Append(b), '"')
+	}
 	f.Bytes = appendRecord(b, &r.Records[0], f.DecodedAt(0))
 	f.Bytes[len(b)] = ',' // replaces the record's opening brace
 	return 1

@@ -94,6 +94,13 @@ var Routes = map[string]Permission{
 	"PATCH /v1/queues/{queue}":        queue(core.OpAlter),
 	"DELETE /v1/queues/{queue}":       queue(core.OpDelete),
 
+	"GET /v1/queues/{queue}/jobs":              queue(core.OpRead),
+	"GET /v1/queues/{queue}/jobs/{id}":         queue(core.OpRead),
+	"POST /v1/queues/{queue}/jobs/{id}/cancel": queue(core.OpRead),
+	"POST /v1/queues/{queue}/jobs/{id}/retry":  queue(core.OpRead),
+	"POST /v1/queues/{queue}/purge":            queue(core.OpRead),
+	"GET /v1/queues/{queue}/workers":           queue(core.OpDescribe),
+
 	"GET /v1/topics":            Authenticated,
 	"POST /v1/topics":           create,
 	"GET /v1/topics/{topic}":    topic(core.OpDescribe),

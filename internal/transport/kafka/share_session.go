@@ -65,6 +65,7 @@ func (ss *shareSessions) enter(c *call, group, member *string, epoch int32) (*sh
 			partitions: map[sharePartition]bool{}, memory: ss.cfg.Pools.FetchSessions.Lease(key.principal),
 			lease: time.Duration(topology.DefaultQueueSettings("", true).Lease),
 		}
+		s.holder.Worker = topology.WorkerName(emptyIfNull(member))
 		ss.byKey[key] = s
 		ss.bind(s, c.session)
 	}

@@ -66,6 +66,9 @@ func (r *request) appendReceipts(b []byte, flush func([]byte)) []byte {
 			b = strconv.AppendBool(append(b, `,"duplicate":`...), at.Duplicate)
 		} else {
 			b = strconv.AppendInt(append(b, `,"timestamp":`...), at.Timestamp, 10)
+			b = append(b, `,"id":"`...)
+			b = topology.NewJobID(r.Topic, at.Partition, at.Offset, at.Timestamp).Append(b)
+			b = append(b, '"')
 		}
 		b = append(b, '}')
 	}

@@ -54,6 +54,7 @@ type writeReceipt struct {
 	Partition topology.Partition `json:"partition"`
 	Offset    topology.Offset    `json:"offset"`
 	Timestamp int64              `json:"timestamp"`
+	ID        string             `json:"id"`
 	Duplicate bool               `json:"duplicate,omitempty"`
 }
 
@@ -129,7 +130,8 @@ func (p *Handler) runWrite(ctx context.Context, c core.Caller, topic string, inp
 	outcome.warnings = req.warnings
 	if err == nil {
 		at := req.result.Receipts.At(0)
-		outcome.writeReceipt = &writeReceipt{at.Partition, at.Offset, at.Timestamp, req.result.Duplicate}
+		id := topology.NewJobID(topic, at.Partition, at.Offset, at.Timestamp)
+		outcome.writeReceipt = &writeReceipt{at.Partition, at.Offset, at.Timestamp, id.String(), req.result.Duplicate}
 	}
 }
 

@@ -25,6 +25,7 @@ type Reads interface {
 // API serves the routes under /v1/queues. All fields are required.
 type API struct {
 	Queues       core.Queues
+	Jobs         core.Jobs
 	Reads        Reads
 	FeatureLevel func() topology.FeatureLevel
 }
@@ -42,6 +43,13 @@ func (a *API) Register(r *httpd.Router) {
 	r.HandleFunc("PATCH /v1/queues/{queue}", a.handle(a.change))
 	r.HandleFunc("DELETE /v1/queues/{queue}", a.handle(a.delete))
 	r.HandleFunc("GET /v1/queues/{queue}/records", a.handle(a.entries))
+
+	r.HandleFunc("GET /v1/queues/{queue}/jobs", a.handle(a.listJobs))
+	r.HandleFunc("GET /v1/queues/{queue}/jobs/{id}", a.handle(a.getJob))
+	r.HandleFunc("POST /v1/queues/{queue}/jobs/{id}/cancel", a.handle(a.cancelJob))
+	r.HandleFunc("POST /v1/queues/{queue}/jobs/{id}/retry", a.handle(a.retryJob))
+	r.HandleFunc("POST /v1/queues/{queue}/purge", a.handle(a.purge))
+	r.HandleFunc("GET /v1/queues/{queue}/workers", a.handle(a.workers))
 }
 
 // handle writes the error of h as a problem. The feature level tells a worker which options every

@@ -20,6 +20,9 @@ func (a *API) receive(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	req := core.ReceiveRequest{Queue: r.PathValue("queue"), Topic: options.Get("topic"), Encoding: codec.ReceiveJSON}
+	if a.FeatureLevel() < topology.Level6 {
+		req.Encoding = codec.ReceiveJSONWithoutIDs
+	}
 	if req.Topic == "" {
 		return core.Invalid("request: name the topic to receive from, as in ?topic=jobs")
 	}
@@ -38,6 +41,7 @@ func (a *API) receive(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	req.MustExist = !create
+	req.Worker = workerName(r)
 	req.Acks = options[ackOption]
 	return a.Queues.Receive(r.Context(), httpd.CallerOf(r), req, func(res *core.ReceiveResult) (int, error) {
 		setReceiveHeaders(w, &req, res)

@@ -54,6 +54,7 @@ var cloudEventHeader = regexp.MustCompile(`^ce_[a-z0-9]+$`)
 
 func newMessage(queue uuid.UUID, topic string, p *core.PartitionLease, r *recordbatch.Record, deliveries int) *message {
 	h := http.Header{"User-Agent": {"Skein"}, "Skein-Topic": {topic}, "Skein-Deliveries": {strconv.Itoa(deliveries)}}
+	h.Set("Skein-Job-Id", topology.NewJobID(topic, p.Partition, r.Offset, r.Timestamp).String())
 	if r.Key != nil {
 		h.Set("Skein-Key", percentEncode(r.Key))
 	}

@@ -151,6 +151,7 @@ func (s *Service) reconcile(ctx context.Context, running *sync.WaitGroup) {
 			holder:  core.LeaseHolder{ID: rand.Uint64() | 1, Session: true}, // a change of leader counts no delivery
 			log:     s.Logger.With().Str("queue", q.Name).Str("webhook", q.Push).Logger(),
 		}
+		added.holder.Worker = topology.WorkerName("webhook " + q.Push)
 		added.led.Store(&led)
 		s.senders[id] = added
 		running.Go(func() { added.run(ctx) })
