@@ -28,6 +28,7 @@ func Command(env *command.Env, conn *command.Connection) *cobra.Command {
 to one worker at a time, retries failures, and dead-letters records that keep
 failing. 'broker groups seek' and 'broker groups dlq' also take a queue.`,
 		a.listCommand(), a.describeCommand(), a.createCommand(), a.configCommand(), a.deleteCommand(),
+		a.workersCommand(), a.purgeCommand(),
 		a.receiveCommand(), a.ackCommand(), a.nackCommand(), a.workCommand())
 	c.Aliases = []string{"queue"}
 	return c
@@ -53,6 +54,9 @@ func counts(c topology.QueueCounts, note string, cells ...string) []string {
 	}
 	if c.RetentionUsed >= 0.8 {
 		note += fmt.Sprintf("; oldest job at %.0f%% of retention", 100*c.RetentionUsed)
+	}
+	if c.Canceled > 0 {
+		note += fmt.Sprintf("; %d canceled", c.Canceled)
 	}
 	if c.Lost > 0 {
 		note += fmt.Sprintf("; %d lost to retention", c.Lost)
@@ -122,7 +126,7 @@ func (a commands) deleteCommand() *cobra.Command {
 Skein's running workers then wait. A worker that starts later creates the queue
 again with the default settings, and runs every retained job again.
 
-To drop a backlog instead, use 'broker groups seek QUEUE --to latest'.
+To drop a backlog instead, use 'broker queues purge'.
 On a terminal, asks for confirmation.`,
 		Example: "  broker queues delete resize --yes",
 		Args:    cobra.MinimumNArgs(1),

@@ -130,7 +130,7 @@ A missing topic is created, unless auto-creation is disabled.`,
 	fs.StringVar(&f.timestamp, "timestamp", "", "timestamp for all records: RFC 3339, a date or epoch milliseconds (default: now)")
 	fs.Var(command.DurationFlag(&f.delay, 0), "delay", "have queues deliver the records this long after they are stored")
 	fs.BoolVar(&f.receipts, "receipts", false, "print the partition and offset of each record")
-	fs.BoolVar(&f.json, "json", false, "print receipts as JSON lines")
+	fs.BoolVar(&f.json, "json", false, "print receipts as JSON lines, with each job's id")
 	fs.StringVar(&f.idempotencyKey, "idempotency-key", "", "deduplicate reruns of the same input within the broker's idempotency window")
 	fs.StringVarP(&f.compression, "compression", "z", "zstd", "batch compression: zstd or none; gzip only with --idempotency-key or a schema")
 	fs.IntVar(&f.batch, "batch", 0, "maximum records in flight (default 100000), or per request with --idempotency-key or a schema (default 1000)")
@@ -357,7 +357,11 @@ func (o receiptOutput) Write(b []byte) (int, error) {
 
 func (p *producer) printReceipt(r apiclient.Receipt) error {
 	if p.flags.json {
-		return json.NewEncoder(p.out).Encode(r)
+		id := topology.NewJobID(r.Topic, topology.Partition(r.Partition), topology.Offset(r.Offset), r.Timestamp)
+		return json.NewEncoder(p.out).Encode(struct {
+			apiclient.Receipt
+			ID string `json:"id"`
+		}{r, id.String()})
 	}
 	_, err := fmt.Fprintf(p.out, "%s partition %d offset %d\n", r.Topic, r.Partition, r.Offset)
 	return err

@@ -1,0 +1,161 @@
+// Package jobs implements "broker jobs": finding, canceling and retrying single jobs of a queue.
+package jobs
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/url"
+	"time"
+
+	"github.com/skeinmq/skein/internal/apiclient"
+	"github.com/skeinmq/skein/internal/cli/command"
+	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/spf13/cobra"
+)
+
+type commands struct {
+	*command.Env
+	conn *command.Connection
+}
+
+// Command returns "broker jobs".
+func Command(env *command.Env, conn *command.Connection) *cobra.Command {
+	a := commands{env, conn}
+	c := command.Group("jobs", "Find, cancel and retry the jobs of a queue",
+		`Find, cancel and retry the jobs of a queue. A job's id is
+TOPIC:PARTITION:OFFSET:TIMESTAMP, and the timestamp may be left out. Producers
+get it in their receipt, and workers with the job. Needs feature level 6.
+
+To act on many jobs, see 'broker queues purge' and 'broker queues dead'.`,
+		a.listCommand(), a.getCommand(), a.cancelCommand(), a.retryCommand())
+	c.Aliases = []string{"job"}
+	return c
+}
+
+// action is what a command does with one job.
+type action func(ctx context.Context, client *apiclient.Client, queue, id string) (topology.Job, error)
+
+// forEachJob completes c as a command that runs an action for each id, and prints the results. It runs none
+// unless all ids are well formed, and continues after a failure.
+func (a commands) forEachJob(c *cobra.Command, run action, text func(*topology.Job) string) *cobra.Command {
+	var asJSON bool
+	c.Flags().BoolVar(&asJSON, "json", false, "print each job as JSON")
+	c.Args = cobra.MinimumNArgs(2)
+	c.ValidArgsFunction = a.completeQueue
+	c.RunE = a.conn.Run(func(ctx context.Context, client *apiclient.Client, args []string) error {
+		queue := args[0]
+		var ids []string
+		for _, arg := range args[1:] {
+			id, err := topology.ParseJobID(arg)
+			if err != nil {
+				return command.Usage(c, err)
+			}
+			ids = append(ids, id.String())
+		}
+
+		var failures []error
+		for _, id := range command.Distinct(ids) {
+			if ctx.Err() != nil {
+				return errors.Join(append(failures, command.ErrInterrupted)...)
+			}
+			job, err := run(ctx, client, queue, id)
+			if err != nil {
+				failures = append(failures, fmt.Errorf("job %s: %w", id, explain(err, queue)))
+				continue
+			}
+			if err := a.PrintResult(asJSON, job, text(&job)); err != nil {
+				return err
+			}
+		}
+		return errors.Join(failures...)
+	})
+	return c
+}
+
+// explain adds a hint about the queue to an error, unless that concerns only the job.
+func explain(err error, queue string) error {
+	if failure, ok := errors.AsType[*apiclient.Error](err); ok && failure.Reason == "unknown-job" {
+		return err
+	}
+	return command.Explain(err, "queue "+queue)
+}
+
+func (a commands) completeQueue(c *cobra.Command, args []string, prefix string) ([]string, cobra.ShellCompDirective) {
+	if len(args) > 0 {
+		return nil, cobra.ShellCompDirectiveNoFileComp
+	}
+	name := func(q topology.QueueStatus) string { return q.Name }
+	return command.CompleteNames(a.conn, (*apiclient.Client).Queues, name)(c, args, prefix)
+}
+
+func (a commands) getCommand() *cobra.Command {
+	var decode bool
+	c := &cobra.Command{
+		Use: "get QUEUE ID...", Aliases: []string{"describe"}, Short: "Show the state and the record of jobs",
+		Example: "  broker jobs get resize images:4:17:1798268895947",
+	}
+	c.Flags().BoolVar(&decode, "decode", false, "decode records that were written with a schema")
+	get := func(ctx context.Context, client *apiclient.Client, queue, id string) (topology.Job, error) {
+		return client.Job(ctx, queue, id, recordQuery(decode))
+	}
+	separator := ""
+	return a.forEachJob(c, get, func(job *topology.Job) string {
+		text := separator + a.describe(job)
+		separator = "\n"
+		return text
+	})
+}
+
+func recordQuery(decode bool) url.Values {
+	if decode {
+		return url.Values{"decode": {"true"}}
+	}
+	return url.Values{}
+}
+
+func (a commands) cancelCommand() *cobra.Command {
+	var force bool
+	c := &cobra.Command{
+		Use: "cancel QUEUE ID...", Short: "Cancel jobs, so that they do not run",
+		Long: `Cancel jobs, so that they do not run. Other queues on the topic keep them.
+'broker jobs retry' runs a canceled job after all.
+
+A running job needs --force. Its worker then loses the lease, which Skein's
+libraries report to the handler when they next extend it.`,
+		Example: "  broker jobs cancel reminders reminders:0:12:1798268895947",
+	}
+	c.Flags().BoolVar(&force, "force", false, "also cancel a job that is running")
+	cancel := func(ctx context.Context, client *apiclient.Client, queue, id string) (topology.Job, error) {
+		return client.CancelJob(ctx, queue, id, force)
+	}
+	return a.forEachJob(c, cancel, func(job *topology.Job) string { return fmt.Sprintf("Job %s canceled.\n", job.ID) })
+}
+
+func (a commands) retryCommand() *cobra.Command {
+	var delay time.Duration
+	var at string
+	c := &cobra.Command{
+		Use: "retry QUEUE ID...", Aliases: []string{"run"}, Short: "Run jobs now, or at another time",
+		Long: `Run jobs now, or at another time. A waiting job keeps its count of deliveries.
+A finished job, whether dead, canceled or acknowledged, starts again.`,
+		Example: `  broker jobs retry resize images:4:17 images:4:18
+  broker jobs retry reminders reminders:0:12 --delay 2h`,
+	}
+	c.Flags().Var(command.DurationFlag(&delay, 0), "delay", "run the jobs after this time")
+	c.Flags().StringVar(&at, "deliver-at", "", "run the jobs at this `time`")
+	c.MarkFlagsMutuallyExclusive("delay", "deliver-at")
+	retry := func(ctx context.Context, client *apiclient.Client, queue, id string) (topology.Job, error) {
+		query := url.Values{"delay": {delay.String()}}
+		if c.Flags().Changed("deliver-at") {
+			query = url.Values{"deliverAt": {at}}
+		}
+		return client.RetryJob(ctx, queue, id, query)
+	}
+	return a.forEachJob(c, retry, func(job *topology.Job) string {
+		if job.State == topology.StateWaiting {
+			return fmt.Sprintf("Job %s is waiting until %s.\n", job.ID, command.FormatTime(job.Due))
+		}
+		return fmt.Sprintf("Job %s is %s.\n", job.ID, job.State)
+	})
+}

@@ -1,0 +1,118 @@
+package jobs
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+
+	"github.com/skeinmq/skein/internal/apiclient"
+	"github.com/skeinmq/skein/internal/cli/command"
+	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/spf13/cobra"
+)
+
+// maxPage is the most jobs that the broker returns at once.
+const maxPage = 1000
+
+type listFlags struct {
+	state, topic, after string
+	limit               int
+	decode, json, quiet bool
+}
+
+func (a commands) listCommand() *cobra.Command {
+	var f listFlags
+	c := &cobra.Command{
+		Use: "list QUEUE", Aliases: []string{"ls"}, Short: "List the jobs of a queue, with their values and errors",
+		Long: `List the jobs of a queue by topic, partition and offset. Without --state, it
+lists the unfinished ones.
+
+  ready     due, and waiting for a worker
+  leased    running; also "running"
+  waiting   scheduled for later, or waiting for a retry; also "delayed"
+  blocked   behind an earlier job of its key
+  held      being acknowledged by a transaction
+  retrying  unfinished, and has failed before
+  acked, canceled, dead
+            finished; 'broker queues dead' has the errors of dead jobs`,
+		Example: `  broker jobs list resize --state retrying
+  broker jobs list resize --state waiting --limit 0 --quiet | xargs broker jobs retry resize`,
+		Args: cobra.ExactArgs(1), ValidArgsFunction: a.completeQueue,
+	}
+	c.RunE = a.conn.Run(func(ctx context.Context, client *apiclient.Client, args []string) error {
+		if _, err := topology.ParseJobState(f.state); err != nil {
+			return command.Usage(c, err)
+		}
+		if f.limit < 0 {
+			return command.Usagef(c, "invalid --limit %d: must be 0 or more", f.limit)
+		}
+		return a.list(ctx, client, args[0], &f)
+	})
+	fs := c.Flags()
+	fs.StringVar(&f.state, "state", "", "list only the jobs in this state")
+	fs.StringVar(&f.topic, "topic", "", "list only the jobs of this topic")
+	fs.StringVar(&f.after, "after", "", "continue after the job with this `id`")
+	fs.IntVarP(&f.limit, "limit", "n", 100, "stop after this many jobs; 0 lists all")
+	fs.BoolVar(&f.decode, "decode", false, "decode records that were written with a schema")
+	fs.BoolVar(&f.json, "json", false, "print a JSON array, with whole records and errors")
+	fs.BoolVarP(&f.quiet, "quiet", "q", false, "print only the ids")
+	c.MarkFlagsMutuallyExclusive("json", "quiet")
+	command.CompleteFlag(c, "state", command.Words("ready", "leased", "waiting", "blocked", "held", "retrying", "acked", "canceled", "dead"))
+	return c
+}
+
+func (a commands) list(ctx context.Context, client *apiclient.Client, queue string, f *listFlags) error {
+	jobs, err := fetchJobs(ctx, client, queue, f)
+	if err != nil {
+		return explain(err, queue)
+	}
+	hasMore := f.limit > 0 && len(jobs) > f.limit
+	if hasMore {
+		jobs = jobs[:f.limit]
+	}
+	switch {
+	case f.json:
+		err = a.PrintJSON(jobs)
+	case f.quiet:
+		for i := 0; i < len(jobs) && err == nil; i++ {
+			_, err = fmt.Fprintln(a.Out, jobs[i].ID)
+		}
+	case len(jobs) == 0:
+		a.Notef("No such jobs.")
+	default:
+		err = a.table(jobs).Write(a.Out)
+	}
+	if hasMore {
+		a.Notef("There are more jobs. Continue with --after %s, or list all with --limit 0.", jobs[len(jobs)-1].ID)
+	}
+	return err
+}
+
+// fetchJobs returns one job beyond the limit, if there is one.
+func fetchJobs(ctx context.Context, client *apiclient.Client, queue string, f *listFlags) ([]topology.Job, error) {
+	query := recordQuery(f.decode)
+	query.Set("records", strconv.FormatBool(!f.quiet))
+	for name, value := range map[string]string{"state": f.state, "topic": f.topic, "after": f.after} {
+		if value != "" {
+			query.Set(name, value)
+		}
+	}
+	jobs := []topology.Job{}
+	for {
+		size := maxPage
+		if f.limit > 0 {
+			size = min(size, f.limit+1-len(jobs))
+		}
+		query.Set("limit", strconv.Itoa(size))
+		page, err := client.Jobs(ctx, queue, query)
+		if err != nil {
+			return nil, err
+		}
+		jobs = append(jobs, page.Jobs...)
+		isEnough := f.limit > 0 && len(jobs) > f.limit
+		if isEnough || page.Next == "" {
+			return jobs, nil
+		}
+		query.Set("after", page.Next)
+	}
+}
