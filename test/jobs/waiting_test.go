@@ -65,6 +65,8 @@ func withArchive(t *testing.T, env map[string]string) map[string]string {
 
 // checkRestore takes a backup, stops the cluster, and compares the queue in a new one.
 func (q queue) checkRestore(env map[string]string) {
+	var canceled topology.Job
+	q.call("POST /v1/queues/"+q.name+"/jobs/"+q.topic+":1:7/cancel", "", &canceled)
 	before, waiting := countsOf(q.status()), q.firstWaiting()
 	q.call("POST /v1/backups", "", nil)
 	q.t.Logf("after a backup, the peak memory is %d MiB", q.peakMiB())
@@ -81,6 +83,9 @@ func (q queue) checkRestore(env map[string]string) {
 	q.awaitCounts(before)
 	if len(waiting) == 0 || !slices.Equal(q.firstWaiting(), waiting) {
 		q.t.Errorf("the first %d waiting jobs differ after the restore", len(waiting))
+	}
+	if job := q.job(1, 7); job.ID != canceled.ID || job.State != topology.StateCanceled {
+		q.t.Errorf("after the restore, the canceled job %s is %+v", canceled.ID, job)
 	}
 	q.runOneJob("after the restore")
 	q.t.Logf("after the restore, the peak memory is %d MiB", q.peakMiB())

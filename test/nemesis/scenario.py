@@ -13,6 +13,7 @@ from pathlib import Path
 from . import groups, margins, readers, transfers, writers
 from .admin import Admin
 from .canaries import Canaries
+from .cancels import Cancels
 from .clock import eventually, now, say
 from .cluster import HOSTS, Cluster
 from .configs import CONFIGS
@@ -133,6 +134,7 @@ def _start_clients(w: Workload) -> tuple[list[threading.Thread], list[Callable[[
 
     admin, offsets, users = Admin(w), Offsets(w), Users(w)
     schemas, receipts, jobs = Schemas(w), Receipts(w), Jobs(w)
+    cancels = Cancels(w)
     while_writing: list[Callable[[], None]] = [
         partial(writers.kafka_writer, w, "k1", "none", [EVENTS, TRIMMED]),
         partial(writers.kafka_writer, w, "k2", "lz4", [EVENTS, TABLE, TABLE, TRIMMED]),
@@ -146,6 +148,7 @@ def _start_clients(w: Workload) -> tuple[list[threading.Thread], list[Callable[[
         users.change,
         schemas.register,
         receipts.transact,
+        cancels.operate,
         jobs.produce,
     ]
     until_the_end: list[Callable[[], None]] = [
@@ -158,7 +161,7 @@ def _start_clients(w: Workload) -> tuple[list[threading.Thread], list[Callable[[
         *(partial(transfers.http_teller, w, name) for name in ("t3", "t4")),
         partial(transfers.auditor, w),
         *[jobs.http_worker] * int(os.environ.get("NEMESIS_WORKERS", "3")),
-        *[jobs.kafka_worker, jobs.book] * 2,
+        *[jobs.kafka_worker, jobs.book, cancels.work] * 2,
         *(partial(check_offsets, host) for host in HOSTS[: max(w.cluster.config.sizes)]),
     ]
     for step in until_the_end:
@@ -171,6 +174,7 @@ def _start_clients(w: Workload) -> tuple[list[threading.Thread], list[Callable[[
         users.check,
         schemas.check,
         receipts.check,
+        cancels.check,
         jobs.check,
         lambda: margins.check(w),
     ]
