@@ -5000,6 +5000,18 @@ components:
         lease: { type: string, description: "The default duration of a lease, `1s` to `12h`." }
         maxDeliveries: { type: integer, minimum: 0, maximum: 1000, description: Deliveries after which a record is dead-lettered. 0 is unlimited. }
         maxLeased: { type: integer, minimum: 1, maximum: 50000, description: Open leases per partition. }
+        maxPerKey:
+          type: integer
+          minimum: 0
+          maximum: 256
+          description: >-
+            Running jobs with the same key, per partition. 0 or absent is unlimited. It excludes `ordering: key`, and
+            cannot be removed once the queue has a topic. Needs feature level 6.
+        maxRate:
+          type: string
+          description: >-
+            Deliveries of the whole queue per period, such as `10/s` or `100/1m`, with a period of `1ms` to `1d`.
+            Empty, `none` or absent is unlimited. Needs feature level 6.
         retryDelay: { type: string, description: The wait after the first nack. It doubles with each delivery. }
         retryDelayMax: { type: string, description: The longest such wait. }
         deadLetterTopic: { type: string, description: "Created on first use. If it is empty, dead records are dropped and counted." }
@@ -5058,7 +5070,7 @@ components:
             logStart: { $ref: "#/components/schemas/Offset" }
             start: { type: integer, format: int64, description: "The lowest unsettled offset, or `end`." }
             end: { $ref: "#/components/schemas/Offset" }
-            limit: { type: string, description: "The limit that stops deliveries: `maxLeased`, `entries` or `queue-memory`." }
+            limit: { type: string, description: "The limit that stops deliveries: `maxLeased`, `maxPerKey`, `maxRate`, `entries` or `queue-memory`." }
             retaining: { type: boolean, description: Retention is waiting for the record at `start`. }
             backlogFull: { type: boolean, description: "The records from `start` on exceed `retentionBytes`, so producers get 507." }
             lastReceive: { $ref: "#/components/schemas/Time" }

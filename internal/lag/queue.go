@@ -31,15 +31,16 @@ const stallFailures = 5
 // lossWarning is how long a partition has the status Warn after it has lost a job.
 const lossWarning = time.Hour
 
-// limitLeased is the only QueuePartition.Limit that a healthy queue reaches. The others bound memory.
-const limitLeased = "maxLeased"
+// isMemoryLimit reports whether a QueuePartition.Limit bounds memory. A healthy queue reaches only the
+// others, which are its settings.
+func isMemoryLimit(limit string) bool { return limit == "entries" || limit == "queue-memory" }
 
 // queueState is the latest sample of a partition, and what the earlier ones add.
 type queueState struct {
 	QueueSample
 	acked time.Time // when Acked last grew
 	died  time.Time // when Dead last grew
-	idle  time.Time // when there was last no work, or else the first sample
+	idle  time.Time // when workers last had nothing to do, or else the first sample
 	dead  int64     // dead letters since acknowledgements last outnumbered them
 }
 
@@ -71,7 +72,10 @@ func (s *State) takeQueueSample(o *QueueSample, now time.Time) {
 			q.died, q.dead = o.At, q.dead+dead
 		}
 	}
-	if q.QueueSample = *o; o.Backlog == 0 && o.Retrying == 0 && q.dead == 0 {
+	q.QueueSample = *o
+	// Workers that wait for the rate have nothing to acknowledge.
+	workersIdle := o.Backlog == 0 || o.Limit == topology.LimitRate && o.Leased == 0
+	if workersIdle && o.Retrying == 0 && q.dead == 0 {
 		q.idle = o.At
 	}
 	s.insert(p, Slot{Offset: o.Acked, Time: o.At.UnixMilli(), Order: o.At.UnixMilli(), Lag: o.Backlog, Seen: now.UnixMilli()})
@@ -84,6 +88,7 @@ type queueTopic struct {
 	latest   *queueState // the partition that was sampled last
 	oldest   *queueState // the one with the oldest record
 	limit    string
+	paced    bool      // by maxRate
 	asked    time.Time // by a worker
 	acked    time.Time
 	died     time.Time
@@ -107,6 +112,7 @@ func sumQueue(parts []*partition) (t queueTopic) {
 		}
 		t.Add(&q.QueueCounts)
 		t.asked, t.acked, t.died = wait.Later(t.asked, q.LastReceive), wait.Later(t.acked, q.acked), wait.Later(t.died, q.died)
+		t.paced = t.paced || q.Limit == topology.LimitRate
 		t.limit, t.recent = max(t.limit, q.Limit), t.recent+q.Acked-p.commits[0].Offset
 	}
 	t.failures = t.Retrying
@@ -125,6 +131,7 @@ func (t *queueTopic) evaluate(limits Limits) (Status, string) {
 	overdue := t.Backlog > t.Leased && t.OldestSeconds > grace.Seconds()
 	unacked := now.Sub(wait.Later(t.acked, t.busy)).Round(time.Second)
 	stalled := now.Sub(wait.Later(t.acked, t.busy)) > grace
+	stuck := stalled && overdue && !t.paced // the rate explains why jobs wait
 	asking := t.latest.Push || now.Sub(t.asked) <= grace
 	// Old dead letters alone are worth a warning, but nothing is stalled.
 	failing := t.Retrying > 0 || now.Sub(t.died) <= grace
@@ -135,14 +142,14 @@ func (t *queueTopic) evaluate(limits Limits) (Status, string) {
 		return Stop, fmt.Sprintf("no worker asks for records; backlog is %d", t.Backlog)
 	case stalled && failing && t.failures >= stallFailures:
 		return Stall, fmt.Sprintf("%d records have failed, and none has succeeded for %s", t.failures, unacked)
-	case stalled && overdue && asking && t.limit != "":
+	case stuck && asking && t.limit != "":
 		return Stall, fmt.Sprintf("no record was acknowledged for %s; the limit %s is reached", unacked, t.limit)
-	case stalled && overdue && asking && (t.Backlog > 1 || t.latest.Push):
+	case stuck && asking && (t.Backlog > 1 || t.latest.Push):
 		return Stall, fmt.Sprintf("no record was acknowledged for %s; the first unsettled one is offset %d of partition %d",
 			unacked, t.oldest.Start, t.oldest.Partition)
 	case t.failures > t.recent && (t.failures > 1 || t.Acked == 0):
 		return Warn, fmt.Sprintf("more records fail than succeed: %d against %d", t.failures, t.recent)
-	case stalled && overdue && t.Leased > 0:
+	case stuck && t.Leased > 0:
 		return Warn, fmt.Sprintf("workers hold %d records and have acknowledged none for %s, while %d wait", t.Leased, unacked, t.Backlog-t.Leased)
 	case t.Leased > 0 && min(unacked.Seconds(), t.OldestSeconds) > limits.StopAfterMost.Seconds():
 		return Warn, fmt.Sprintf("workers hold %d records and have acknowledged none for %s", t.Leased, unacked)
@@ -166,8 +173,10 @@ func (q *queueState) evaluate(limits Limits) (Status, string) {
 			q.Partition, q.Start)
 	case full:
 		return Warn, fmt.Sprintf("new records will not be delivered; the limit %s is reached", q.Limit)
-	case heldBack && q.Limit != limitLeased:
+	case heldBack && isMemoryLimit(q.Limit):
 		return Warn, fmt.Sprintf("records wait for memory; the limit %s is reached", q.Limit)
+	case q.Limit == topology.LimitRate:
+		return OK, "" // however long ago the last job was
 	case heldBack && unacked > limits.StopAfterMost:
 		return Warn, fmt.Sprintf("partition %d has acknowledged nothing for %s; the limit %s is reached", q.Partition, unacked, q.Limit)
 	}
@@ -199,6 +208,9 @@ func (s *State) judgeQueue(g *group, topic string) (list []PartitionStatus) {
 				out.Status, out.Cause = status, cause
 			case out.Complete == 1 && !falls && first > 0 && q.Backlog > max(first, q.Leased):
 				out.Status, out.Cause = Warn, fmt.Sprintf("backlog has grown from %d to %d", first, q.Backlog)
+				if q.Limit == topology.LimitRate || q.Limit == topology.LimitPerKey {
+					out.Cause += fmt.Sprintf("; the limit %s is reached", q.Limit)
+				}
 			}
 			if own, why := q.evaluate(s.cfg.Limits); own >= out.Status {
 				out.Status, out.Cause = own, why

@@ -56,6 +56,27 @@ func TestQueueVerdicts(t *testing.T) {
 		"busy workers at maxLeased": {func(i int64, a, _ *QueueSample) {
 			a.Acked, a.Backlog, a.Leased, a.Runnable, a.Limit = i, 100, 1, 1, "maxLeased"
 		}, OK, ""},
+		"busy workers at maxPerKey": {func(i int64, a, _ *QueueSample) {
+			a.Acked, a.Backlog, a.Leased, a.Runnable, a.Limit = i, 100, 4, 4, "maxPerKey"
+		}, OK, ""},
+		"workers that wait for a slow rate": {func(i int64, a, _ *QueueSample) {
+			a.Backlog, a.Runnable, a.Limit, a.OldestSeconds = 100, 1, "maxRate", age(i)
+		}, OK, ""},
+		"a long job while other workers wait for the rate": {func(i int64, a, _ *QueueSample) {
+			a.Backlog, a.Leased, a.Runnable, a.Limit, a.OldestSeconds = 100, 1, 2, "maxRate", age(i)
+		}, OK, ""},
+		"a job that has just started after a long wait for the rate": {func(i int64, a, _ *QueueSample) {
+			a.Backlog, a.Runnable, a.Limit, a.OldestSeconds = 100, 1, "maxRate", age(i)
+			if i == 19 {
+				a.Leased, a.Limit = 1, ""
+			}
+		}, OK, ""},
+		"more jobs than the rate allows": {func(i int64, a, _ *QueueSample) {
+			a.Acked, a.Backlog, a.Runnable, a.Limit = i, 5*i, 1, "maxRate"
+		}, Warn, "grown from 50 to 95; the limit maxRate is reached"},
+		"all jobs fail at the rate": {func(i int64, a, _ *QueueSample) {
+			a.Backlog, a.Runnable, a.Retrying, a.Limit = 100, 1, i, "maxRate"
+		}, Stall, "records have failed"},
 		"a full partition without due jobs":   {func(_ int64, a, _ *QueueSample) { a.Limit = "queue-memory" }, Warn, "the limit queue-memory"},
 		"a recent loss":                       {func(_ int64, a, _ *QueueSample) { a.Lost, a.LostAt = 20, a.At.Add(-time.Minute) }, Warn, "has lost 20"},
 		"an old loss":                         {func(_ int64, a, _ *QueueSample) { a.Lost, a.LostAt = 20, a.At.Add(-lossWarning) }, OK, ""},

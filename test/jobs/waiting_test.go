@@ -63,6 +63,21 @@ func withArchive(t *testing.T, env map[string]string) map[string]string {
 	return env
 }
 
+// restoreElsewhere stops the cluster, and returns a new one that has its last backup.
+func (c *cluster) restoreElsewhere(env map[string]string) *cluster {
+	for _, b := range c.Live() {
+		b.Kill()
+	}
+	restored := start(c.t, len(c.Hosts), scaledMemory())
+	binary, err := harness.Binary()
+	c.must(err)
+	out, err := exec.Command(binary, "restore", "--from", env["SKEIN_ARCHIVE_URL"], "--broker", restored.Hosts[0], "--yes").CombinedOutput()
+	if err != nil {
+		c.t.Fatalf("restore: %v\n%s", err, out)
+	}
+	return restored
+}
+
 // checkRestore takes a backup, stops the cluster, and compares the queue in a new one.
 func (q queue) checkRestore(env map[string]string) {
 	var canceled topology.Job
@@ -70,16 +85,7 @@ func (q queue) checkRestore(env map[string]string) {
 	before, waiting := countsOf(q.status()), q.firstWaiting()
 	q.call("POST /v1/backups", "", nil)
 	q.t.Logf("after a backup, the peak memory is %d MiB", q.peakMiB())
-	for _, b := range q.Live() {
-		b.Kill()
-	}
-	q.cluster = start(q.t, len(q.Hosts), scaledMemory())
-	binary, err := harness.Binary()
-	q.must(err)
-	out, err := exec.Command(binary, "restore", "--from", env["SKEIN_ARCHIVE_URL"], "--broker", q.Hosts[0], "--yes").CombinedOutput()
-	if err != nil {
-		q.t.Fatalf("restore: %v\n%s", err, out)
-	}
+	q.cluster = q.restoreElsewhere(env)
 	q.awaitCounts(before)
 	if len(waiting) == 0 || !slices.Equal(q.firstWaiting(), waiting) {
 		q.t.Errorf("the first %d waiting jobs differ after the restore", len(waiting))

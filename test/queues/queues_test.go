@@ -26,6 +26,7 @@ var scenarios = map[string]func(*queue){
 	"no stall": noStall, "due times": dueTimes, "Work": work, "Work loses a lease": workLosesLease, "Work stops": workStops,
 	"Work extends": workExtends, "Work waits for its topic": workWaitsForTopic, "exact bytes": exactBytes,
 	"Kafka transactions": kafkaTransactions, "Kafka delay": kafkaDelay, "deleted records": deletedRecords,
+	"maxPerKey": maxPerKey, "maxPerKey is added": maxPerKeyIsAdded, "slow rate": slowRate, "rate for all readers": rateForAllReaders,
 	"delay headers": delayHeaders, "counts without a worker": countsWithoutAWorker, "redelivery markers": redeliveryMarkers,
 }
 
@@ -444,6 +445,10 @@ func invalidInput(q *queue) {
 		{put, `{"ordering":"fifo"}`, "ordering"},
 		{put, `{"maxDeliveries":-1}`, "maxDeliveries"},
 		{put, `{"maxLeased":0}`, "maxLeased"},
+		{put, `{"maxPerKey":257}`, "maxPerKey"},
+		{put, `{"maxPerKey":2,"ordering":"key"}`, "maxPerKey"},
+		{put, `{"maxRate":100}`, "maxRate"},
+		{put, `{"maxRate":"100/week"}`, "maxRate"},
 		{put, `{"lease":true}`, "lease"},
 		{put, `{"from":"yesterday"}`, "from"},
 		{put, `{"filter":[""]}`, "filter"},

@@ -206,6 +206,11 @@ func NewPlan(ctx context.Context, store objectstore.Store, req Request, target T
 			return nil, err
 		}
 	}
+	if manifest.HasQueueLimits(p.Groups) { // likewise
+		if err := topology.RequireLevel(target.Level, topology.Level6, "restoring a queue with maxPerKey or maxRate"); err != nil {
+			return nil, err
+		}
+	}
 	if slices.ContainsFunc(p.Groups, func(g manifest.Group) bool { return g.Queue != nil && g.Queue.Push != "" }) {
 		p.Notes = append(p.Notes, "Queues that push to a webhook are restored paused.")
 	}

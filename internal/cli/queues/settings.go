@@ -24,6 +24,8 @@ var settings = []struct {
 	{"lease", "lease", "`DURATION` of a lease, unless the worker chooses one", duration},
 	{"max-deliveries", "maxDeliveries", "dead-letter a record after `N` deliveries; 0 is unlimited", integer},
 	{"max-leased", "maxLeased", "at most `N` open leases per partition", integer},
+	{"max-per-key", "maxPerKey", "at most `N` running jobs with the same key; 0 is unlimited", integer},
+	{"max-rate", "maxRate", "deliver at most `RATE` jobs, such as 10/s or 100/1m; none is unlimited", text},
 	{"retry-delay", "retryDelay", "`DURATION` before the first redelivery; doubles after each nack", duration},
 	{"retry-delay-max", "retryDelayMax", "maximum `DURATION` between deliveries", duration},
 	{"dead-letter-topic", "deadLetterTopic", "`TOPIC` that receives dead letters; none drops them", name},
@@ -68,8 +70,9 @@ func (a commands) configCommand() *cobra.Command {
 	return a.withSettings(http.MethodPatch, &cobra.Command{
 		Use: "config QUEUE", Short: "Show or change a queue's settings",
 		Long: `Show or change a queue's settings. The value "default" resets one. --ordering,
---delays and --filter are fixed once the queue has a topic. --topic replaces the
-queue's topics, and drops its progress in the others.`,
+--delays and --filter are fixed once the queue has a topic, and --max-per-key can
+then be changed but not removed. --topic replaces the queue's topics, and drops
+its progress in the others.`,
 		Example: `  broker queues config billing --lease 5m --retry-delay default
   broker queues config billing --paused`,
 	})
@@ -128,9 +131,14 @@ func (a commands) withSettings(method string, c *cobra.Command) *cobra.Command {
 
 func settingsTable(q topology.Queue) *command.Table {
 	t := command.Fields()
+	maxPerKey := ""
+	if q.MaxPerKey > 0 {
+		maxPerKey = strconv.Itoa(q.MaxPerKey)
+	}
 	for _, row := range [][2]any{
 		{"Name", command.PrintableID(q.Name)}, {"Topics", strings.Join(q.Topics, ",")}, {"From", q.From}, {"Lease", q.Lease},
-		{"Max deliveries", q.MaxDeliveries}, {"Max leased", q.MaxLeased}, {"Retry delay", q.RetryDelay}, {"Retry delay max", q.RetryDelayMax},
+		{"Max deliveries", q.MaxDeliveries}, {"Max leased", q.MaxLeased}, {"Max per key", maxPerKey}, {"Max rate", q.MaxRate},
+		{"Retry delay", q.RetryDelay}, {"Retry delay max", q.RetryDelayMax},
 		{"Dead letter topic", q.DeadLetterTopic}, {"Ordering", q.Ordering}, {"Delays", q.Delays},
 		{"Filter", command.PrintableID(strings.Join(q.Filter, " "))}, {"Push", q.Push}, {"Paused", q.Paused},
 	} {

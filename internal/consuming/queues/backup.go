@@ -129,7 +129,11 @@ func (s *Service) Import(ctx context.Context, g manifest.Group) error {
 // isRestoring reports whether the queues of t may not have their state yet.
 func isRestoring(t *topology.Topic) bool { return t.Import.State == topology.ImportRestoring }
 
-// selectsAlike reports whether two queues give the same records an entry.
+// selectsAlike reports whether a queue with the settings a can use the entries of one with b. It can begin
+// to sort jobs into lanes, but without MaxPerKey it would not find the jobs that wait in one (Q13).
 func selectsAlike(a, b *topology.QueueSettings) bool {
+	if a.MaxPerKey == 0 && b.MaxPerKey > 0 {
+		return false
+	}
 	return a.Ordering == b.Ordering && a.Delays == b.Delays && slices.Equal(a.Filter, b.Filter)
 }

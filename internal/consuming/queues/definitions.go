@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/consuming/queues/catalog"
+	"github.com/skeinmq/skein/internal/consuming/queues/ratelimit"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/interbroker/call"
@@ -35,6 +36,19 @@ type changeRequest struct {
 	Restore *topology.Queue `json:"restore,omitempty"`
 }
 
+// requireLevel rejects settings that an older coordinator would drop from a restore, or call unknown.
+func (r *changeRequest) requireLevel(level topology.FeatureLevel) error {
+	if r.Restore != nil {
+		return r.Restore.RequireLevel(level)
+	}
+	if level >= topology.Level6 {
+		return nil
+	}
+	defaults := topology.DefaultQueueSettings(r.Name, r.Kafka)
+	requested, _ := defaults.Patched(r.Settings, defaults) // the coordinator reports invalid settings
+	return requested.RequireLevel(level)
+}
+
 type changeResult struct {
 	Definition *catalog.Definition `json:"definition,omitempty"`
 	Created    bool                `json:"created,omitempty"`
@@ -44,6 +58,9 @@ type changeResult struct {
 
 func (s *Service) submitChange(ctx context.Context, r changeRequest) (changeResult, error) {
 	if err := s.check(r.Name); err != nil {
+		return changeResult{}, err
+	}
+	if err := r.requireLevel(s.cfg.FeatureLevel()); err != nil {
 		return changeResult{}, err
 	}
 	result, err := s.change.AtLeader(ctx, call.Idempotent, s.catalogs.ShardOf(r.Name), r)
@@ -153,6 +170,26 @@ func (s *Service) handleFind(ctx context.Context, name string) (*catalog.Definit
 		return nil, err
 	}
 	return d, nil
+}
+
+// askTokens makes one attempt, because its caller keeps other requests from the partition meanwhile.
+func (s *Service) askTokens(ctx context.Context, r ratelimit.Request) (ratelimit.Grant, error) {
+	coordinator, err := s.catalogs.ShardOf(r.Queue).Leader()
+	if err != nil {
+		return ratelimit.Grant{}, err
+	}
+	return s.tokens.At(ctx, coordinator, r)
+}
+
+func (s *Service) handleTokens(ctx context.Context, from topology.Ordinal, r ratelimit.Request) (grant ratelimit.Grant, _ error) {
+	var exists bool
+	err := s.catalogs.ShardOf(r.Queue).With(ctx, func(m *catalog.Machine) {
+		grant, exists = m.TakeTokens(time.Now(), r.Queue, ratelimit.Claimant{Broker: from, Topic: r.Topic}, r.Want)
+	})
+	if err == nil && !exists {
+		err = errOutdated
+	}
+	return grant, err
 }
 
 // handleChange stores a change, and then copies it to the ledgers (Q8).

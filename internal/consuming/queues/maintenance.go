@@ -72,10 +72,25 @@ func (s *Service) lookAhead(ctx context.Context, pt *partition, t *topology.Topi
 	if err == nil {
 		_, _, err = s.scan(ctx, pt, t, d.Name, 1)
 	}
+	if err == nil && d.MaxPerKey > 0 {
+		err = s.scanPastTenants(ctx, pt, t, d)
+	}
 	if err == nil && end > 0 {
 		err = s.survey(ctx, pt, t, d, end)
 	}
 	return isUnfinished(err)
+}
+
+// scanPastTenants looks for the jobs behind a large tenant (Q13). Receivers stop scanning whenever one of
+// that tenant's jobs may start, so with short jobs they would hardly advance.
+func (s *Service) scanPastTenants(ctx context.Context, pt *partition, t *topology.Topic, d *ledger.Definition) error {
+	reached := topology.Offset(-1)
+	return forSlice(func() (done bool, _ error) {
+		plan, _, err := s.scan(ctx, pt, t, d.Name, ledger.MaxPage)
+		done = plan.Short == 0 || plan.Next == reached
+		reached = plan.Next
+		return done, err
+	})
 }
 
 func isUnfinished(err error) bool { return errors.Is(err, errScanning) || errors.Is(err, errNotStored) }

@@ -25,6 +25,7 @@ import (
 	"github.com/skeinmq/skein/internal/consuming/clusterview"
 	"github.com/skeinmq/skein/internal/consuming/queues/catalog"
 	"github.com/skeinmq/skein/internal/consuming/queues/ledger"
+	"github.com/skeinmq/skein/internal/consuming/queues/ratelimit"
 	"github.com/skeinmq/skein/internal/consuming/read"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/deadletter"
@@ -104,6 +105,7 @@ type Service struct {
 	lines      lineSet
 	backlogs   backlogSet
 	rotations  rotations
+	rates      *ratelimit.Gate
 	pulls      singleflight.Group
 }
 
@@ -120,6 +122,7 @@ type calls struct {
 	inspect call.Call[inspectRequest, inspection]
 	readers call.Call[[]string, readers]
 	restore call.Call[restoreRequest, call.None]
+	tokens  call.Call[ratelimit.Request, ratelimit.Grant]
 }
 
 // New returns a Service, which serves while Run is running. It subscribes to cfg.Records.
@@ -162,7 +165,9 @@ func New(cfg Config) *Service {
 		inspect: call.New(set, "queues/inspect", s.handleInspect),
 		readers: call.New(set, "queues/readers", s.handleReaders),
 		restore: call.New(set, "queues/restore", s.handleRestore).WithTimeout(restoreTimeout),
+		tokens:  call.NewFrom(set, "queues/tokens", s.handleTokens),
 	}
+	s.rates = ratelimit.NewGate(s.askTokens, s.feeds.mark)
 	cfg.Records.OnAdvance(func(log topology.LogID, _ topology.Offset) { s.feeds.mark(log, "") })
 	return s
 }
@@ -190,6 +195,7 @@ func (s *Service) Run(ctx context.Context) error {
 		s.backlogs.expire()
 	}
 	s.tasks.end()
+	s.rates.Close()
 	return nil
 }
 

@@ -12,6 +12,8 @@ import (
 
 	"github.com/skeinmq/skein/internal/consuming/fetch"
 	"github.com/skeinmq/skein/internal/consuming/queues/ledger"
+	"github.com/skeinmq/skein/internal/consuming/queues/perkey"
+	"github.com/skeinmq/skein/internal/consuming/queues/ratelimit"
 	"github.com/skeinmq/skein/internal/core/deadletter"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/search"
@@ -68,6 +70,9 @@ func (c *cursor) prepare(ctx context.Context, want int) (plan ledger.Plan, idle 
 			if end := c.end(ctx, plan.Next); end > plan.Next {
 				size = min(plan.Room, max(plan.Short, 8*size)) // filters, delays and keys pass over records
 				page, err = c.page(ctx, plan.Definition, plan.Next, end, size)
+				if plan.MaxPerKey > 0 && end-plan.Next > ledger.MaxPage {
+					c.s.continueLater(c.pt) // see scanPastTenants
+				}
 			}
 		}
 		switch err = cmp.Or(err, rescanErr); {
@@ -99,7 +104,7 @@ func (c *cursor) page(ctx context.Context, d *ledger.Definition, from, end topol
 	if len(d.Filter) > 0 {
 		filter, _ = search.New(search.Query{Headers: d.Filter}) // the settings are valid
 	}
-	plain := filter == nil && !d.Delays && d.Ordering != topology.OrderingKey
+	plain := filter == nil && !d.Delays && d.Ordering != topology.OrderingKey && d.MaxPerKey == 0
 	now := time.Now().UnixMilli()
 	for c.readBytes = readSize(size); size > 0 && p.To < end; {
 		sp, err := c.spanAt(ctx, p.To)
@@ -164,13 +169,17 @@ func (c *cursor) mayHoldMarkers(h recordbatch.Header) bool {
 // readSize returns the size of a log read for about n records.
 func readSize(n int) int { return min(max(n<<10, 32<<10), fetch.ReadBytes) }
 
-// describe applies the queue's ordering (Q6) and delays (Q7) to a record. Times are Unix ms.
+// describe applies the queue's ordering (Q6), delays (Q7) and MaxPerKey (Q13) to a record.
+// Times are Unix ms.
 func describe(d *ledger.Definition, r *recordbatch.Record, appended, now int64) ledger.Seen {
 	seen := ledger.Seen{Offset: r.Offset, Since: min(appended, now)}
 	if d.Ordering == topology.OrderingKey && r.Key != nil {
 		h := fnv.New64a()
 		_, _ = h.Write(r.Key) // never fails
 		seen.Key = max(h.Sum64(), 1)
+	}
+	if d.MaxPerKey > 0 && r.Key != nil {
+		seen.Tenant, seen.Key = perkey.Place(r)
 	}
 	if d.Delays {
 		arrived := max(appended, min(r.Timestamp, appended+appendSlack))
@@ -181,6 +190,26 @@ func describe(d *ledger.Definition, r *recordbatch.Record, appended, now int64) 
 	return seen
 }
 
+// rateSource identifies a queue's partition to Service.rates.
+func rateSource(pt *partition, d *ledger.Definition) ratelimit.Source {
+	return ratelimit.Source{Queue: d.Name, Revision: d.Revision, Log: pt.log}
+}
+
+// applyRate keeps up to limit of the ready records of a plan, or none while the queue's rate holds them.
+// The feed is then marked later, and an error means that the coordinator is unavailable.
+func (c *cursor) applyRate(plan *ledger.Plan, limit func(topology.Rate) int) (held bool, err error) {
+	if plan.MaxRate.IsZero() || len(plan.Ready) == 0 {
+		return false, nil
+	}
+	held, err = c.s.rates.Holds(rateSource(c.pt, plan.Definition))
+	if held {
+		plan.Ready = nil
+	} else {
+		plan.Ready = plan.Ready[:min(len(plan.Ready), limit(plan.MaxRate))]
+	}
+	return held, err
+}
+
 // scan is cursor.prepare for a caller that takes no records.
 func (s *Service) scan(ctx context.Context, pt *partition, t *topology.Topic, queue string, want int) (plan ledger.Plan, idle bool, _ error) {
 	c, err := s.lockCursor(ctx, pt, t, queue)
@@ -188,5 +217,10 @@ func (s *Service) scan(ctx context.Context, pt *partition, t *topology.Topic, qu
 		return plan, false, err
 	}
 	defer c.unlock()
-	return c.prepare(ctx, want)
+	plan, idle, err = c.prepare(ctx, want)
+	if err != nil {
+		return plan, false, err
+	}
+	held, _ := c.applyRate(&plan, ratelimit.Wakeups) // a receive reports the error
+	return plan, idle || held, nil
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/skeinmq/skein/internal/consuming/queues/catalog"
 	"github.com/skeinmq/skein/internal/consuming/queues/ledger"
+	"github.com/skeinmq/skein/internal/consuming/queues/ratelimit"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/interbroker/call"
@@ -93,6 +94,9 @@ func (s *Service) progress(ctx context.Context, name string, visit func(*ledger.
 				continue
 			}
 			status.Topic, status.Partition = t.Name, p
+			if !d.MaxRate.IsZero() {
+				ratelimit.LimitStatus(&status, d.MaxRate, s.rates.IsLimiting(rateSource(pt, d)))
+			}
 			status.LastReceive = s.feeds.lastReceive(t.ID, d.Name).UTC()
 			s.describeRetention(pt, t, &status) // it reads the disk, so it must not hold the ledger
 			if d.Push != "" && s.cfg.PushStatus != nil {
@@ -226,6 +230,7 @@ func (s *Service) DescribeQueue(ctx context.Context, _ core.Caller, name string)
 	for i := range found.Partitions {
 		status.Add(&found.Partitions[i].QueueCounts)
 	}
+	ratelimit.LimitRunnable(&status.QueueCounts, d.MaxRate)
 	return status, err
 }
 
@@ -264,6 +269,7 @@ func (s *Service) ListQueues(ctx context.Context, _ core.Caller) (list []topolog
 					status.Add(&sum.QueueCounts)
 					partitions += sum.Partitions
 				}
+				ratelimit.LimitRunnable(&status.QueueCounts, q.MaxRate)
 				status.Incomplete = partitions < q.Partitions
 				list = append(list, status)
 			}

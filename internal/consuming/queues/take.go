@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/consuming/queues/ledger"
+	"github.com/skeinmq/skein/internal/consuming/queues/ratelimit"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -89,8 +90,16 @@ func (tk *take) tryFrom(ctx context.Context, t *topology.Topic, f *feed, mark ui
 		if tk.push != nil && (plan.ID != tk.push.ID || plan.Push != tk.push.Push) {
 			return unknownQueue(tk.queue)
 		}
+		held, err := c.applyRate(&plan, ratelimit.Burst)
+		if err != nil {
+			return err
+		}
 		f.paused.Store(plan.Paused)
-		f.visited(result.Partition, mark, time.Duration(plan.Lease), idle)
+		// A partition that gets no tokens must keep its turn, or the same one could get them every time.
+		needsTokens := !plan.MaxRate.IsZero() && len(plan.Ready) > 0
+		if !needsTokens {
+			f.visited(result.Partition, mark, time.Duration(plan.Lease), idle || held)
+		}
 		result.Lease = cmp.Or(tk.lease, time.Duration(plan.Lease))
 		if len(plan.Ready) == 0 {
 			return nil
@@ -99,7 +108,11 @@ func (tk *take) tryFrom(ctx context.Context, t *topology.Topic, f *feed, mark ui
 			f.passOver(result.Partition)
 			return nil
 		}
-		if deadline, ok := ctx.Deadline(); ok && time.Until(deadline) < minStoreTime {
+		needed := minStoreTime
+		if needsTokens {
+			needed += ratelimit.AskTimeout
+		}
+		if deadline, ok := ctx.Deadline(); ok && time.Until(deadline) < needed {
 			return errTooLate
 		}
 		g := &ledger.Grant{Reset: plan.Reset, Holder: tk.holder, Lease: tk.lease}
@@ -111,6 +124,22 @@ func (tk *take) tryFrom(ctx context.Context, t *topology.Topic, f *feed, mark ui
 				f.passOver(result.Partition)
 			}
 			return err
+		}
+		if needsTokens && len(g.Offsets) > 0 {
+			// Asking after the read wastes no tokens on records that do not fit.
+			read := g.Offsets
+			granted, err := tk.s.rates.Take(ctx, rateSource(pt, plan.Definition), len(read))
+			if err != nil {
+				return err
+			}
+			f.visited(result.Partition, mark, time.Duration(plan.Lease), granted == 0)
+			if granted == 0 {
+				return nil
+			}
+			if granted < len(read) {
+				g.Offsets = nil
+				batches, size, _ = tk.read(ctx, c, read[:granted], g) // g has the records that it could read
+			}
 		}
 		stored := pt.submit(ctx, tk.queue, func(_ *ledger.Machine, q *ledger.Queue) {
 			if q != nil {

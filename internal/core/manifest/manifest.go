@@ -57,6 +57,14 @@ func HasQueues(groups []Group) bool {
 	return slices.ContainsFunc(groups, func(g Group) bool { return g.Queue != nil })
 }
 
+// HasQueueLimits reports whether any of the groups is a queue with maxPerKey or maxRate (Q13), which need
+// topology.Level6.
+func HasQueueLimits(groups []Group) bool {
+	return slices.ContainsFunc(groups, func(g Group) bool {
+		return g.Queue != nil && g.Queue.RequireLevel(topology.Level5) != nil
+	})
+}
+
 // Offset is a committed offset. It has no leader epoch, because a Java consumer stops reading if
 // that is above the partition's.
 type Offset struct {

@@ -65,6 +65,7 @@ const (
 	MinLease        = Duration(time.Second)
 	MaxLease        = Duration(12 * time.Hour)
 	MaxQueueEntries = 50_000 // ready, leased and dead records that a queue tracks in one partition
+	maxPerKey       = 256
 	maxFilters      = 16
 	maxFilterBytes  = 255
 )
@@ -85,6 +86,21 @@ type QueueSettings struct {
 	Filter          []string `json:"filter"` // required headers, as NAME or NAME=VALUE
 	Push            string   `json:"push"`   // the name of a webhook
 	Paused          bool     `json:"paused"`
+
+	// These limits need Level6, and are omitted while they are unset (Q13).
+	MaxPerKey int  `json:"maxPerKey,omitempty"` // running jobs of one record key in a partition
+	MaxRate   Rate `json:"maxRate,omitzero"`    // deliveries of the whole queue
+}
+
+// RequireLevel returns an error if a cluster at the given level cannot enforce s.
+func (s *QueueSettings) RequireLevel(level FeatureLevel) error {
+	switch {
+	case s.MaxPerKey != 0:
+		return RequireLevel(level, Level6, "maxPerKey")
+	case !s.MaxRate.IsZero():
+		return RequireLevel(level, Level6, "maxRate")
+	}
+	return nil
 }
 
 // DefaultQueueSettings returns the settings of a new queue. One that a Kafka client creates behaves
@@ -121,6 +137,16 @@ func (s QueueSettings) Patched(patch []byte, defaults QueueSettings) (QueueSetti
 			ok, allowed = set(&s.MaxDeliveries, v, defaults.MaxDeliveries), "an integer"
 		case "maxLeased":
 			ok, allowed = set(&s.MaxLeased, v, defaults.MaxLeased), "an integer"
+		case "maxPerKey":
+			ok, allowed = set(&s.MaxPerKey, v, defaults.MaxPerKey), "an integer"
+		case "maxRate":
+			text := string(v) // unless it is a JSON string or null, so that ParseRate explains a bare number
+			set(&text, v, defaults.MaxRate.String())
+			rate, err := ParseRate(text)
+			if err != nil {
+				return s, err
+			}
+			s.MaxRate, ok = rate, true
 		case "retryDelay":
 			ok, allowed = set(&s.RetryDelay, v, defaults.RetryDelay), duration
 		case "retryDelayMax":
@@ -138,8 +164,8 @@ func (s QueueSettings) Patched(patch []byte, defaults QueueSettings) (QueueSetti
 		case "paused":
 			ok, allowed = set(&s.Paused, v, defaults.Paused), "true or false"
 		default:
-			return s, fmt.Errorf("%w queue setting %.100q: must be one of topics, from, lease, maxDeliveries, maxLeased, retryDelay, "+
-				"retryDelayMax, deadLetterTopic, ordering, delays, filter, push, paused", ErrInvalid, name)
+			return s, fmt.Errorf("%w queue setting %.100q: must be one of topics, from, lease, maxDeliveries, maxLeased, maxPerKey, "+
+				"maxRate, retryDelay, retryDelayMax, deadLetterTopic, ordering, delays, filter, push, paused", ErrInvalid, name)
 		}
 		if !ok {
 			return s, fmt.Errorf("%w %s %.100s: must be %s", ErrInvalid, name, fields[name], allowed)
@@ -172,6 +198,10 @@ func (s *QueueSettings) Check() error {
 		return fmt.Errorf("%w maxLeased %d: must be between 1 and %d", ErrInvalid, s.MaxLeased, MaxQueueEntries)
 	case s.Ordering != OrderingNone && s.Ordering != OrderingKey:
 		return fmt.Errorf(`%w ordering %.100q: must be "none" or "key"`, ErrInvalid, s.Ordering)
+	case s.MaxPerKey < 0 || s.MaxPerKey > maxPerKey:
+		return fmt.Errorf("%w maxPerKey %d: must be between 1 and %d, or 0 for no limit", ErrInvalid, s.MaxPerKey, maxPerKey)
+	case s.MaxPerKey > 0 && s.Ordering == OrderingKey:
+		return fmt.Errorf(`%w maxPerKey %d: cannot be combined with ordering "key", which runs one job per key`, ErrInvalid, s.MaxPerKey)
 	case len(s.Filter) > maxFilters || slices.ContainsFunc(s.Filter, badFilter):
 		return fmt.Errorf("%w filter: must be at most %d headers of 1 to %d bytes", ErrInvalid, maxFilters, maxFilterBytes)
 	case slices.ContainsFunc(s.Filter, s.neverMatches):
@@ -288,6 +318,12 @@ func (c *QueueCounts) Add(o *QueueCounts) {
 	}
 }
 
+// The values of QueuePartition.Limit that Q13 adds.
+const (
+	LimitPerKey = "maxPerKey"
+	LimitRate   = "maxRate"
+)
+
 // QueuePartition is where a queue stands in a partition.
 type QueuePartition struct {
 	Topic     string    `json:"topic"`
@@ -296,7 +332,8 @@ type QueuePartition struct {
 	LogStart Offset `json:"logStart"` // the first offset that is still stored
 	Start    Offset `json:"start"`    // the lowest unsettled offset, or End
 	End      Offset `json:"end"`      // of the committed records
-	// Limit names the limit that stops deliveries or the scan: maxLeased, entries or queue-memory.
+	// Limit names the limit that stops deliveries or the scan: maxLeased, maxPerKey, maxRate, entries or
+	// queue-memory.
 	Limit string `json:"limit,omitempty"`
 	// Retaining means that retention is waiting for the record at Start (Q10).
 	Retaining bool `json:"retaining,omitempty"`

@@ -105,6 +105,8 @@ func (c *Cut) lowestFormat() int {
 	switch {
 	case retains || manifest.HasLevel6Ledgers(c.Document.Groups): // release 0.4.0 would ignore both, and lose jobs
 		return 3
+	case manifest.HasQueueLimits(c.Document.Groups): // and these, with the jobs that wait for their key
+		return 3
 	case manifest.HasQueues(c.Document.Groups): // release 0.3.0 would restore them as groups
 		return 2
 	}

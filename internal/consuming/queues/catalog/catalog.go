@@ -13,6 +13,7 @@ import (
 
 	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/base/fair"
+	"github.com/skeinmq/skein/internal/consuming/queues/ratelimit"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/replication/statelog/journal"
@@ -89,11 +90,13 @@ type Machine struct {
 	queues   map[string]*Definition
 	revision int64 // the highest of any queue, including deleted ones
 	bytes    int64
+	// buckets are not stored. They end with the Machine, and so with the coordinator's lease (Q13).
+	buckets map[string]*ratelimit.Bucket
 }
 
 // New returns a Machine without queues, which charges them to their creators in memory.
 func New(memory *fair.Pool, minLogBytes int) *Machine {
-	m := &Machine{memory: memory, queues: map[string]*Definition{}}
+	m := &Machine{memory: memory, queues: map[string]*Definition{}, buckets: map[string]*ratelimit.Bucket{}}
 	m.log = journal.New(minLogBytes, func() {
 		for _, d := range m.All() {
 			m.log.Add(d)
@@ -143,12 +146,33 @@ func (m *Machine) MarkSynced(d *Definition) {
 	}
 }
 
+// TakeTokens grants up to want deliveries of a queue's MaxRate. It returns false if the queue does not exist.
+func (m *Machine) TakeTokens(now time.Time, name string, who ratelimit.Claimant, want int) (ratelimit.Grant, bool) {
+	d := m.queues[name]
+	if d == nil || d.Deleted {
+		return ratelimit.Grant{}, false
+	}
+	if d.MaxRate.IsZero() { // the caller's ledger is behind
+		return ratelimit.Grant{Jobs: want}, true
+	}
+	bucket := m.buckets[name]
+	if bucket == nil { // the rate was set after Start, so no other coordinator has granted any of it
+		bucket = ratelimit.NewFullBucket(now, d.MaxRate)
+		m.buckets[name] = bucket
+	}
+	bucket.SetRate(now, d.MaxRate)
+	return bucket.Take(now, who, want), true
+}
+
 func (m *Machine) apply(d *Definition) {
 	old := m.queues[d.Name]
 	if m.revision = max(m.revision, d.Revision); old != nil && old.Revision > d.Revision {
 		return // a repeated record
 	}
 	m.remove(old)
+	if d.Deleted || d.MaxRate.IsZero() {
+		delete(m.buckets, d.Name)
+	}
 	if !d.Deleted || !d.Synced {
 		m.queues[d.Name], m.bytes = d, m.bytes+d.size()
 		m.memory.Charge(d.Creator, d.size())
@@ -187,8 +211,14 @@ func (m *Machine) Journal() *journal.Journal { return m.log }
 // Bytes implements statelog.Machine.
 func (m *Machine) Bytes() int { return int(m.bytes) }
 
-// Start implements statelog.Machine.
-func (m *Machine) Start(time.Time) {}
+// Start implements statelog.Machine. The previous coordinator may just have granted a burst.
+func (m *Machine) Start(now time.Time) {
+	for name, d := range m.queues {
+		if !d.Deleted && !d.MaxRate.IsZero() {
+			m.buckets[name] = ratelimit.NewEmptyBucket(now, d.MaxRate)
+		}
+	}
+}
 
 // NextTick implements statelog.Machine. There are no timers.
 func (m *Machine) NextTick() (none time.Time) { return none }

@@ -39,6 +39,7 @@ const (
 	columnFlags
 	columnBehind
 	columnSession
+	columnTenant
 	columnCount
 )
 
@@ -71,6 +72,7 @@ func encodeBlock(items []item) []byte {
 			columnDeliveries: uint64(it.Deliveries),
 			columnBehind:     uint64(it.Behind),
 			columnSession:    uint64(it.Session),
+			columnTenant:     it.Tenant,
 		}
 		if it.Nacked {
 			row[columnFlags] |= flagNacked
@@ -156,6 +158,7 @@ func decodeBlock(encoded []byte) ([]item, error) {
 			Due:        due,
 			Lease:      row[columnLease],
 			Key:        row[columnKey],
+			Tenant:     row[columnTenant],
 			Reason:     reasons[row[columnReason]],
 		}})
 		next = offset + 1

@@ -39,8 +39,9 @@ type fields struct {
 	Behind     int32  `json:"behind,omitempty"`  // >= the later records of Key below next
 	Since      int64  `json:"since,omitempty"`   // the append time, or the end of the record's delay
 	Due        int64  `json:"due,omitempty"`
-	Lease      uint64 `json:"lease,omitempty"` // of the last delivery; 0 if no receipt is valid
-	Key        uint64 `json:"key,omitempty"`   // 0 for a record outside key order
+	Lease      uint64 `json:"lease,omitempty"`  // of the last delivery; 0 if no receipt is valid
+	Key        uint64 `json:"key,omitempty"`    // 0 for a record outside key order
+	Tenant     uint64 `json:"tenant,omitempty"` // 0 for a record outside MaxPerKey (Q13)
 	Reason     string `json:"reason,omitempty"`
 	Hold       string `json:"hold,omitempty"`
 
@@ -75,6 +76,9 @@ type entry struct {
 func (e *entry) size() int64 {
 	return int64(entryBytes + len(e.Reason) + len(e.Hold) + len(e.Worker) + successorBytes*len(e.successors))
 }
+
+// TenantID implements perkey.Entry.
+func (e *entry) TenantID() uint64 { return e.Tenant }
 
 func (q *Queue) sortedEntries() []*entry {
 	return slices.SortedFunc(maps.Values(q.entries), byOffset)
@@ -114,8 +118,10 @@ func (q *Queue) link(e *entry) {
 			at, _ = slices.BinarySearchFunc(q.ready, e, byOffset)
 		}
 		q.ready, q.woken = slices.Insert(q.ready, at, e), true
+		q.tenants.AddReady(e.Tenant, 1)
 	case leased:
 		q.leased++
+		q.tenants.AddRunning(e.Tenant, 1)
 		heap.Push(&q.m.timers, e)
 	case waiting:
 		q.waiting++
@@ -123,6 +129,7 @@ func (q *Queue) link(e *entry) {
 		heap.Push(&q.m.timers, e)
 	case held:
 		q.leased++
+		q.tenants.AddRunning(e.Tenant, 1)
 		q.holds[e.Hold] = append(q.holds[e.Hold], e)
 	case dead:
 		q.letters.queued = append(q.letters.queued, e)
@@ -139,11 +146,14 @@ func (q *Queue) unlink(e *entry) {
 	if e.State == leased || e.State == held {
 		q.woken = q.woken || q.leased >= q.MaxLeased
 		q.leased--
+		q.woken = q.woken || q.tenants.IsWaiting(e.Tenant, q.MaxPerKey)
+		q.tenants.AddRunning(e.Tenant, -1)
 	}
 	switch e.State {
 	case settled:
 		return
 	case ready:
+		q.tenants.AddReady(e.Tenant, -1)
 		if q.ready[0] == e {
 			q.ready[0], q.ready = nil, q.ready[1:]
 		} else {

@@ -94,13 +94,13 @@ func (q *Queue) Retry(r Seen, delay time.Duration) error {
 		}
 		return nil
 	}
-	return q.redeliver(r.Offset, due)
+	return q.redeliver(r.Offset, r.Tenant, due)
 }
 
 // Redeliver makes a settled record ready again, outside key order. An unsettled one is left alone.
 func (q *Queue) Redeliver(offset topology.Offset) error {
 	defer q.commit()
-	return q.redeliver(offset, q.m.now)
+	return q.redeliver(offset, 0, q.m.now)
 }
 
 // RetryDead is Redeliver for jobs that have dead letters, in one step. It returns an error for each, which
@@ -118,14 +118,14 @@ func (q *Queue) RetryDead(offsets []topology.Offset) []error {
 		case topology.StateAcked, topology.StateCanceled:
 			errs[i] = ErrFinished
 		case topology.StateDead, topology.StateSettled:
-			errs[i] = q.redeliver(offset, due)
+			errs[i] = q.redeliver(offset, 0, due)
 		}
 	}
 	q.commit()
 	return errs
 }
 
-func (q *Queue) redeliver(offset topology.Offset, due int64) error {
+func (q *Queue) redeliver(offset topology.Offset, tenant uint64, due int64) error {
 	switch e := q.find(offset); {
 	case e != nil && (e.State == seeking || e.State == dead):
 		return errSettling
@@ -139,7 +139,7 @@ func (q *Queue) redeliver(offset topology.Offset, due int64) error {
 	}
 	q.recentlyDead = slices.DeleteFunc(q.recentlyDead, func(dead topology.Offset) bool { return dead == offset })
 	q.outcomes.set(offset, unmarked)
-	q.add(Seen{Offset: offset, Since: due})
+	q.add(Seen{Offset: offset, Since: due, Tenant: tenant})
 	q.storedFloor = min(q.storedFloor, offset)
 	return nil
 }

@@ -23,6 +23,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/base/fair"
+	"github.com/skeinmq/skein/internal/consuming/queues/perkey"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/replication/statelog/journal"
@@ -112,6 +113,7 @@ type Queue struct {
 	parksAll     bool     // of those, however few are waiting
 	alarm        entry    // stands for the parked entries in Machine.timers
 	keys         map[uint64]*entry
+	tenants      perkey.Counts
 	seeking      map[*entry]bool
 	holds        map[string][]*entry
 	letters      letters
@@ -202,7 +204,7 @@ func (m *Machine) Start(now time.Time) {
 		for _, e := range q.sortedEntries() {
 			switch f := e.fields; {
 			case f.State != leased:
-			case f.Session != 0 && f.Session != int32(m.cfg.Self)+1 && q.Ordering != topology.OrderingKey:
+			case f.Session != 0 && f.Session != int32(m.cfg.Self)+1 && q.Ordering != topology.OrderingKey && f.Tenant == 0:
 				q.release(e, 0, "") // a Kafka client drops its acknowledgements when a partition moves
 			default:
 				f.Due = max(f.Due, m.now+failoverGrace.Milliseconds())

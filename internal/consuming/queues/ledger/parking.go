@@ -72,7 +72,7 @@ func (q *Queue) unpark(it item) *entry {
 
 // unparkDue makes due entries ready, until want are or there is no room.
 func (q *Queue) unparkDue(want int) {
-	for len(q.ready) < want && q.parked.nextDue() <= q.m.now {
+	for q.deliverable() < want && q.parked.nextDue() <= q.m.now {
 		room, _ := q.entryRoom()
 		if room == 0 {
 			return

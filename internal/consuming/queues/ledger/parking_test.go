@@ -193,7 +193,7 @@ func TestParkedSetAgainstAMap(t *testing.T) {
 }
 
 func TestBlockFormat(t *testing.T) {
-	full := fields{State: waiting, Nacked: true, Expired: true, Deliveries: 2, Session: 3, Behind: 4, Since: 5, Due: 12, Lease: 8, Key: 9, Reason: "no"}
+	full := fields{State: waiting, Nacked: true, Expired: true, Deliveries: 2, Session: 3, Behind: 4, Since: 5, Due: 12, Lease: 8, Key: 9, Tenant: 11, Reason: "no"}
 	for field, value := range reflect.ValueOf(full).Fields() {
 		neverWaits := field.Name == "Hold" || field.Name == "Unstarted" || field.Name == "Worker"
 		if value.IsZero() && !neverWaits {
@@ -201,7 +201,7 @@ func TestBlockFormat(t *testing.T) {
 		}
 	}
 	items := []item{{6, fields{State: waiting, Since: 10, Due: 10}}, {7, full}}
-	const want = "010a01026e6f" + "0106" + "ff07" + "00020709080102030403"
+	const want = "010a01026e6f" + "0106" + "ff0f" + "000207090801020304030b"
 	encoded := encodeBlock(items)
 	if decoded, err := decodeBlock(encoded); hex.EncodeToString(encoded) != want || !slices.Equal(decoded, items) {
 		t.Errorf("encoded %x, want %s; decoded %+v, %v", encoded, want, decoded, err)

@@ -1,6 +1,7 @@
 package ledger
 
 import (
+	"github.com/skeinmq/skein/internal/consuming/queues/perkey"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
@@ -49,6 +50,7 @@ type Seen struct {
 	Offset topology.Offset
 	Since  int64  // Unix ms: its append time, or the end of its delay (Q7). It waits until then.
 	Key    uint64 // a hash; 0 outside key order
+	Tenant uint64 // with MaxPerKey; Key is then its lane (Q13)
 }
 
 // Plan plans a response of up to want records.
@@ -63,8 +65,9 @@ func (q *Queue) Plan(want int) Plan {
 	if want = min(want, q.MaxLeased-q.leased); q.Paused || want <= 0 {
 		return p
 	}
-	p.Short = max(0, want-len(q.ready))
-	for _, e := range q.ready[:want-p.Short] {
+	picked := perkey.Pick(&q.tenants, q.MaxPerKey, q.ready, want)
+	p.Short = want - len(picked)
+	for _, e := range picked {
 		// A record that makes workers crash must not use up the deliveries of its neighbors. Nor must
 		// Kafka clients, which release whole prefetched batches when they close.
 		alone := e.Expired && q.isSuspectAfterExpiry(e) || e.Session != 0 && e.Deliveries > 1 && q.hasLeftAtMost(e, 1)
@@ -78,6 +81,9 @@ func (q *Queue) Plan(want int) Plan {
 	}
 	return p
 }
+
+// deliverable counts the ready entries that MaxPerKey allows to start.
+func (q *Queue) deliverable() int { return len(q.ready) - q.tenants.Blocked(q.MaxPerKey) }
 
 // room returns how many records may be examined, and if that is none, the limit. Any of them may have to
 // be parked.
@@ -140,6 +146,9 @@ func (q *Queue) Examine(p *Page) {
 		if first == nil {
 			if !q.outcomes.isCanceled(r.Offset) {
 				q.survey.pop(r, false)
+				if r.Since <= q.m.now && q.tenants.IsSmall(r.Tenant, q.MaxPerKey) {
+					r.Key = 0 // it needs no lane, and so delays no later job
+				}
 				q.add(r)
 			}
 			continue
@@ -155,7 +164,7 @@ func (q *Queue) Examine(p *Page) {
 	}
 	q.next = p.To
 	q.countLost(p.Lost)
-	if len(q.ready) == 0 { // otherwise the record of the lease includes these changes
+	if q.deliverable() == 0 { // otherwise the record of the lease includes these changes
 		q.flush()
 	}
 	q.publish()
@@ -225,7 +234,7 @@ func (q *Queue) add(r Seen) *entry {
 	if !q.outcomes.isCanceled(r.Offset) {
 		q.outcomes.set(r.Offset, unmarked)
 	}
-	e, f := q.find(r.Offset), fields{State: ready, Since: r.Since, Key: r.Key}
+	e, f := q.find(r.Offset), fields{State: ready, Since: r.Since, Key: r.Key, Tenant: r.Tenant}
 	if e != nil {
 		e.Key, q.keys[r.Key] = r.Key, e
 		q.touch(e)

@@ -56,6 +56,9 @@ func (q *Queue) Status(start, end topology.Offset, margins topology.Margins) top
 
 	plan := q.Plan(0)
 	s.Limit = plan.Limit
+	if len(q.ready) > 0 && q.deliverable() == 0 {
+		s.Limit = cmp.Or(s.Limit, topology.LimitPerKey)
+	}
 	switch {
 	case q.Paused:
 	case plan.Room == 0:
@@ -96,7 +99,7 @@ func (q *Queue) countEntries() (entries, successors tally, retrying int64) {
 		successors.delayed += b.behind
 		retrying += b.retrying
 	}
-	entries.runnable = entries.due
+	entries.runnable = entries.due - int64(q.tenants.Blocked(q.MaxPerKey))
 	return entries, successors, retrying
 }
 
