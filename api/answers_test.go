@@ -179,6 +179,7 @@ func TestAnswers(t *testing.T) {
 	t.Run("lag", func(t *testing.T) { s.t = t; s.lag() })
 	t.Run("transactions", func(t *testing.T) { s.t = t; s.transactions() })
 	t.Run("queues", func(t *testing.T) { s.t = t; s.queues() })
+	t.Run("schedules", func(t *testing.T) { s.t = t; s.schedules() })
 	t.Run("cluster", func(t *testing.T) { s.t = t; s.cluster() })
 	t.Run("backups", func(t *testing.T) { s.t = t; s.backups() })
 	t.Run("restore", func(t *testing.T) { s.t = t; s.restore() })

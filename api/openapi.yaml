@@ -65,6 +65,10 @@ tags:
       Work queues, whose workers lease single records. They need feature level 5. A queue has the ACLs of the group
       with its name. Receive, ack, nack and extend take each parameter in the query, a JSON object or a form, and
       reject unknown ones. Responses have the cluster's feature level in `Skein-Feature-Level`; brokers up to 0.4.0 omit it.
+  - name: schedules
+    description: >-
+      Records that the cluster writes at set times, exactly one for each tick. They need feature level 6.
+      A schedule has the ACLs of its topic. See docs/schedules.md.
   - name: read
     description: Read a partition without a group.
   - name: topics
@@ -937,6 +941,131 @@ paths:
         "409": { $ref: "#/components/responses/QueueConflict" }
         "429": { $ref: "#/components/responses/Busy" }
         "503": { $ref: "#/components/responses/Unavailable" }
+
+  /v1/schedules:
+    get:
+      operationId: listSchedules
+      tags: [schedules]
+      summary: List the schedules whose topics the caller may describe.
+      description: Fails with 503 while a coordinator is unavailable.
+      parameters:
+        - { name: topic, in: query, description: List only the schedules of this topic., schema: { type: string } }
+        - { name: after, in: query, description: The `next` of the previous page., schema: { type: string } }
+        - { name: limit, in: query, description: Maximum number of schedules., schema: { type: integer, minimum: 1, maximum: 1000, default: 1000 } }
+      responses:
+        "200":
+          description: A page of schedules, by name.
+          content:
+            application/json: { schema: { $ref: "#/components/schemas/ScheduleList" } }
+        "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "409": { $ref: "#/components/responses/ScheduleConflict" }
+        "429": { $ref: "#/components/responses/Busy" }
+        "503": { $ref: "#/components/responses/Unavailable" }
+
+  /v1/schedules/{name}:
+    parameters:
+      - { name: name, in: path, required: true, description: "The schedule's name: 1 to 255 bytes.", schema: { type: string } }
+    get:
+      operationId: describeSchedule
+      tags: [schedules]
+      summary: Get a schedule with its last and next runs.
+      responses:
+        "200":
+          description: The schedule.
+          content:
+            application/json: { schema: { $ref: "#/components/schemas/Schedule" } }
+        "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "404": { $ref: "#/components/responses/ScheduleNotFound" }
+        "409": { $ref: "#/components/responses/ScheduleConflict" }
+        "429": { $ref: "#/components/responses/Busy" }
+        "503": { $ref: "#/components/responses/Unavailable" }
+    put:
+      operationId: putSchedule
+      tags: [schedules]
+      summary: Create or replace a schedule.
+      description: >-
+        Repeating a request changes nothing, so it is safe after a 504 and at every start of an application. The next
+        run moves only if `every`, `cron` or `timeZone` changes. A missing topic is created as by a produce request.
+        A schema parameter converts the record once, now. It needs `write` on the topic; replacing another principal's
+        schedule also needs `alter` on its topic, unless that principal may no longer write there.
+      parameters:
+        - $ref: "#/components/parameters/Schema"
+        - $ref: "#/components/parameters/KeySchema"
+        - $ref: "#/components/parameters/ProtoMessage"
+        - $ref: "#/components/parameters/KeyProtoMessage"
+      requestBody:
+        required: true
+        content:
+          application/json: { schema: { $ref: "#/components/schemas/ScheduleDefinition" } }
+      responses:
+        "200":
+          description: The schedule existed, and has this definition now.
+          content:
+            application/json: { schema: { $ref: "#/components/schemas/Schedule" } }
+        "201":
+          description: The schedule was created.
+          content:
+            application/json: { schema: { $ref: "#/components/schemas/Schedule" } }
+        "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "404": { $ref: "#/components/responses/ScheduleNotFound" }
+        "409": { $ref: "#/components/responses/ScheduleConflict" }
+        "413": { $ref: "#/components/responses/TooLarge" }
+        "415": { $ref: "#/components/responses/UnsupportedEncoding" }
+        "421": { $ref: "#/components/responses/Misdirected" }
+        "429": { $ref: "#/components/responses/Busy" }
+        "500": { $ref: "#/components/responses/Internal" }
+        "503": { $ref: "#/components/responses/Unavailable" }
+        "504": { $ref: "#/components/responses/Unknown" }
+    patch:
+      operationId: pauseSchedule
+      tags: [schedules]
+      summary: Pause or resume a schedule.
+      description: The ticks of a pause are skipped. It needs `alter` on the topic, or `write` for the schedule's creator.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: { type: object, required: [paused], properties: { paused: { type: boolean } }, additionalProperties: false }
+      responses:
+        "200":
+          description: The schedule.
+          content:
+            application/json: { schema: { $ref: "#/components/schemas/Schedule" } }
+        "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "404": { $ref: "#/components/responses/ScheduleNotFound" }
+        "409": { $ref: "#/components/responses/ScheduleConflict" }
+        "413": { $ref: "#/components/responses/TooLarge" }
+        "415": { $ref: "#/components/responses/UnsupportedEncoding" }
+        "421": { $ref: "#/components/responses/Misdirected" }
+        "429": { $ref: "#/components/responses/Busy" }
+        "500": { $ref: "#/components/responses/Internal" }
+        "503": { $ref: "#/components/responses/Unavailable" }
+        "504": { $ref: "#/components/responses/Unknown" }
+    delete:
+      operationId: deleteSchedule
+      tags: [schedules]
+      summary: Delete a schedule.
+      description: A tick that has already fired is still written. It needs the permissions of a pause.
+      responses:
+        "204": { description: The schedule was deleted. }
+        "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "404": { $ref: "#/components/responses/ScheduleNotFound" }
+        "409": { $ref: "#/components/responses/ScheduleConflict" }
+        "421": { $ref: "#/components/responses/Misdirected" }
+        "429": { $ref: "#/components/responses/Busy" }
+        "500": { $ref: "#/components/responses/Internal" }
+        "503": { $ref: "#/components/responses/Unavailable" }
+        "504": { $ref: "#/components/responses/Unknown" }
 
   /v1/consumer/register:
     put:
@@ -4103,6 +4232,14 @@ components:
         group has its name, or the feature level is below 5. The request had no effect.
       content:
         application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
+    ScheduleNotFound:
+      description: The schedule (Skein-Reason `unknown-schedule`) or its topic (`unknown-topic`) does not exist.
+      content:
+        application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
+    ScheduleConflict:
+      description: The feature level is below 6, the topic is a mirror, or other requests kept replacing the schedule. The request had no effect.
+      content:
+        application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
     AccountNotFound:
       description: The user, token or ACL does not exist.
       content:
@@ -5161,6 +5298,55 @@ components:
       required: [records]
       properties:
         records: { type: array, items: { $ref: "#/components/schemas/QueueEntry" } }
+    ScheduleDefinition:
+      description: >-
+        Needs either `every` or `cron`. `key`, `value`, `text` and `headers` are those of a RecordInput, and may have 64 KiB
+        together. The other fields of a Schedule are ignored, and unknown ones are an error.
+      type: object
+      required: [topic, value]
+      properties:
+        topic: { type: string }
+        key: { description: "Bytes; with keySchema, any JSON." }
+        value: { $ref: "#/components/schemas/Value" }
+        text: { type: boolean, description: Store a string value without its quotes. }
+        headers: { description: 'Bytes by name: {"name": V} or [["name", V]]. Each record also gets `skein-scheduled-at`, its tick in RFC 3339 and UTC.' }
+        every: { type: string, description: "An interval of at least 1s, with its unit, such as `30s`, `5m` or `1d`. The first tick is one interval from now." }
+        cron: { type: string, description: "Five fields, such as `0 3 * * MON-FRI`, or a shorthand such as `@daily`." }
+        timeZone: { type: string, description: "The IANA zone of `cron`, such as `Europe/Berlin`. Defaults to UTC." }
+        paused: { type: boolean, description: "If omitted, a new schedule runs, and an existing one stays as it is." }
+    Schedule:
+      type: object
+      required: [name, topic, paused]
+      properties:
+        name: { type: string }
+        topic: { type: string }
+        key: { $ref: "#/components/schemas/Bytes" }
+        value: { $ref: "#/components/schemas/Value" }
+        text: { type: boolean, description: "The value is plain text, not JSON." }
+        headers:
+          type: array
+          items: { $ref: "#/components/schemas/HeaderPair" }
+        redacted: { type: boolean, description: "`key`, `value` and `headers` are absent, because the caller is not the creator and may not read the topic." }
+        every: { type: string }
+        cron: { type: string }
+        timeZone: { type: string }
+        paused: { type: boolean }
+        creator: { type: string, description: The principal that set the definition. Each tick needs its permission to write. }
+        nextRun: { type: string, format: date-time, description: "The next tick. Absent while the schedule is paused, and may be in the past while it fails." }
+        lastRun: { type: string, format: date-time, description: The tick of the last record. }
+        lastJobId: { type: string, description: "That record, as `TOPIC:PARTITION:OFFSET:TIMESTAMP`." }
+        error: { type: string, description: Why the due tick is not written. It is retried. }
+        failingSince: { type: string, format: date-time }
+      additionalProperties: false
+    ScheduleList:
+      type: object
+      required: [schedules]
+      properties:
+        schedules:
+          type: array
+          items: { $ref: "#/components/schemas/Schedule" }
+        next: { type: string, description: Pass it as `after` for the next page. Absent on the last page. }
+      additionalProperties: false
     GroupSettings:
       type: object
       required: [maxDeliveries, retryDelay, retryDelayMax, deadLetterTopic, countTimeouts]

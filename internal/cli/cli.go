@@ -18,6 +18,7 @@ import (
 	"github.com/skeinmq/skein/internal/cli/link"
 	"github.com/skeinmq/skein/internal/cli/queues"
 	"github.com/skeinmq/skein/internal/cli/records"
+	"github.com/skeinmq/skein/internal/cli/schedules"
 	"github.com/skeinmq/skein/internal/cli/schemas"
 	"github.com/skeinmq/skein/internal/cli/topics"
 	"github.com/skeinmq/skein/internal/cli/transactions"
@@ -47,7 +48,7 @@ func Commands(o Options) []*cobra.Command {
 	conn := command.NewConnection(env)
 	all := slices.Concat(records.Commands(env, conn), backups.Commands(env, conn), accounts.Commands(env, conn), []*cobra.Command{
 		topics.Command(env, conn), groups.Command(env, conn), queues.Command(env, conn), jobs.Command(env, conn), transactions.Command(env, conn), schemas.Command(env, conn),
-		cluster.Command(env, conn), link.Command(env, conn, o.LinkConverter), bench.Command(env, conn), conn.ContextsCommand(),
+		cluster.Command(env, conn), schedules.Command(env, conn), link.Command(env, conn, o.LinkConverter), bench.Command(env, conn), conn.ContextsCommand(),
 	})
 	for _, c := range all {
 		conn.Attach(c)

@@ -28,7 +28,7 @@ func TestRestore(t *testing.T) {
 	for args, want := range map[string]string{
 		"--as=new":                "--as needs exactly one --topic",
 		"--topic=orders --as=a/b": "--as: invalid topic",
-		"--skip=records":          "must be accounts, groups, schemas, tiering or existing",
+		"--skip=records":          "must be accounts, groups, schedules, schemas, tiering or existing",
 		"--margin=-1":             "invalid --margin",
 		"--at=whenever":           "--at",
 		"--at=1d":                 "no consistent cut is as old",

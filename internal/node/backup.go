@@ -40,6 +40,9 @@ func (n *node) describeForBackup(ctx context.Context, doc *manifest.Document) (e
 	if doc.Accounts, err = n.accounts.Export(); err == nil {
 		doc.Schemas, err = n.schemas.Export(ctx)
 	}
+	if err == nil {
+		doc.Schedules, err = n.schedules.Export(ctx)
+	}
 	return err
 }
 

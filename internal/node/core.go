@@ -15,7 +15,7 @@ func (n *node) makeCore() (err error) {
 	n.handleCalls(jobs.Calls())
 	n.core = core.Broker{
 		Jobs:     jobs,
-		Appender: n.producer, Outbox: n.outbox,
+		Appender: n.producer, Outbox: n.outbox, Schedules: n.schedules,
 		Fetcher: n.reads, Streams: n.consumers.Streamer,
 		Logs:   n.reads.LeaderLogs(n.store, logStarts{n}, n.leases),
 		Groups: n.consumers.Coordinator, Offsets: n.consumers.Coordinator, KafkaGroups: n.kafkaGroups, ShareGroups: n.shareGroups,

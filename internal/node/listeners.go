@@ -19,6 +19,7 @@ import (
 	"github.com/skeinmq/skein/internal/transport/producehttp"
 	"github.com/skeinmq/skein/internal/transport/queuehttp"
 	"github.com/skeinmq/skein/internal/transport/registryhttp"
+	"github.com/skeinmq/skein/internal/transport/schedulehttp"
 )
 
 // listeners are the client-facing servers of a broker.
@@ -128,6 +129,7 @@ func (n *node) registerRoutes(client, produce, consume, metrics *httpd.Router) {
 		n.consumerAPI().Register(r)
 	}
 	(&queuehttp.API{Queues: n.core.Queues, Jobs: n.core.Jobs, Reads: n.consumerAPI(), FeatureLevel: n.featureLevel}).Register(client)
+	(&schedulehttp.API{Schedules: n.core.Schedules, Records: n.listeners.produceAPI}).Register(client)
 	adminAPI := &adminhttp.API{
 		Metadata: n.core.Metadata, Topics: n.core.TopicAdmin, Groups: n.core.GroupAdmin, Cluster: n.core.ClusterAdmin,
 		Security: n.core.SecurityAdmin, Links: n.links, Restore: n.restoreReceiver(), Transactions: n.core.Transactions,

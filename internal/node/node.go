@@ -47,6 +47,7 @@ import (
 	"github.com/skeinmq/skein/internal/replication/compaction"
 	"github.com/skeinmq/skein/internal/replication/scrub"
 	"github.com/skeinmq/skein/internal/replication/statelog"
+	"github.com/skeinmq/skein/internal/schedules"
 	"github.com/skeinmq/skein/internal/transactions"
 	"github.com/skeinmq/skein/internal/transactions/outbox"
 	"github.com/skeinmq/skein/internal/transactions/txnlog"
@@ -112,6 +113,7 @@ type node struct {
 	transactions   *transactions.Coordinator
 	txnLogs        *txnlog.Service
 	outbox         *outbox.Service
+	schedules      *schedules.Service
 	schemas        *registry.Service
 	decoder        *serde.Decoder
 	imports        imports
@@ -171,7 +173,7 @@ func openNode(cfg Config, members discovery.Discoverer, lock *localdb.DirLock) (
 	}
 	for _, step := range []func() error{
 		n.openObjectStore, n.openDisk, n.makeGossip, n.makeReplication, n.makeOwnership, n.makeHealth, n.makeReads, n.makeWriter, n.makeCatalogue, n.makeTxnLogs,
-		n.makeArchiver, n.makeCleaner, n.makeScrubber, n.makeAccounts, n.makeServices, n.makeKafkaGroups, n.makeQueues, n.makeImports, n.makeTransactions, n.makeOutbox, n.makeLag, n.makeLifecycle, n.makeCore,
+		n.makeArchiver, n.makeCleaner, n.makeScrubber, n.makeAccounts, n.makeServices, n.makeKafkaGroups, n.makeQueues, n.makeImports, n.makeTransactions, n.makeOutbox, n.makeSchedules, n.makeLag, n.makeLifecycle, n.makeCore,
 		n.makeSchemas, n.makeLinks, n.makeBackups, n.openListeners, n.openKafka, n.openGossip,
 	} {
 		if err := step(); err != nil {
@@ -204,7 +206,7 @@ func (n *node) serve(ctx context.Context) error {
 		n.essential(n.txnLogs.Run),
 		n.essential(parallel(n.catalogue.Run, n.accounts.Run, n.consumers.Run, n.kafkaGroups.Run, n.queues.Run, n.transactions.Run, n.outbox.Run, n.schemas.Run, optional(n.lag != nil, n.lag.Run), n.sampleThroughput, n.cleaner.Run, n.runArchiver, optional(n.scrubber != nil, n.scrubber.Run), n.recordMargins, n.formerReplicas.Run)),
 		n.essential(n.producer.Run),
-		n.essential(parallel(n.links.Run, n.push.Run)),
+		n.essential(parallel(n.links.Run, n.push.Run, n.schedules.Run)),
 		n.essential(optional(n.backups != nil, n.backups.Run)),
 		n.runListeners,
 	)

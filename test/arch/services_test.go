@@ -7,7 +7,7 @@ import (
 )
 
 // services make the broker's decisions. The rules below include their subpackages.
-var services = []string{"auth", "consuming", "data", "localdb", "metadata/admin", "metadata/topics", "ownership", "producing", "replication", "transactions", "views/logview", "views/reads"}
+var services = []string{"auth", "consuming", "data", "localdb", "metadata/admin", "metadata/topics", "ownership", "producing", "replication", "schedules", "transactions", "views/logview", "views/reads"}
 
 // httpClients are the subpackages of services that make HTTP requests: for an issuer's keys, and to
 // webhooks.

@@ -25,10 +25,11 @@ func TestEveryRouteDeclaresAPermission(t *testing.T) {
 }
 
 const (
-	memberQuery = "?consumerId=member"
-	joinQuery   = memberQuery + "&group=app-members&topic=app-idle"
-	spareACL    = `{"acls":[{"principal":"Cert:spare","resource":"topic","name":"spare","operation":"read"}]}`
-	unknownDisk = `{"lost":[{"ordinal":2,"disk":"00000000-0000-4000-8000-000000000001"}]}`
+	memberQuery    = "?consumerId=member"
+	joinQuery      = memberQuery + "&group=app-members&topic=app-idle"
+	spareACL       = `{"acls":[{"principal":"Cert:spare","resource":"topic","name":"spare","operation":"read"}]}`
+	sampleSchedule = `{"topic":"app","value":1,"every":"1d"}`
+	unknownDisk    = `{"lost":[{"ordinal":2,"disk":"00000000-0000-4000-8000-000000000001"}]}`
 )
 
 // routeSamples complete the requests of the matrix. A route without a sample gets no query or body,
@@ -79,6 +80,10 @@ var routeSamples = map[string]struct {
 	"POST /v1/acls/remove":                     {body: spareACL, status: 204},
 	"POST /v1/accounts/approve":                {status: 204},
 	"PUT /v1/quotas":                           {body: `{"principal":"Cert:spare"}`, status: 204},
+
+	"PUT /v1/schedules/{name}":    {body: sampleSchedule},
+	"PATCH /v1/schedules/{name}":  {body: `{"paused":true}`},
+	"DELETE /v1/schedules/{name}": {status: 204},
 
 	"DELETE /registry/contexts/{context}":                                {status: 204},
 	"POST /registry/exporters":                                           {body: "{}", status: 422},
@@ -146,6 +151,10 @@ func (p *probe) testMatrix(t *testing.T) {
 				if strings.Contains(route, "/v1/consumer/") {
 					p.expect(t, 200, permitted[acl], addr, "POST /v1/consumer/register"+joinQuery, "")
 				}
+				if strings.Contains(route, "/v1/schedules/") { // its topic and its creator decide
+					p.send(t, p.admin, addr, "DELETE /v1/schedules/app", "")
+					p.expect(t, 201, permitted[onApp(core.ResourceTopic, core.OpWrite)], addr, "PUT /v1/schedules/app", sampleSchedule)
+				}
 				if route == "POST /v1/acls/remove" {
 					p.expect(t, 204, p.admin, addr, "POST /v1/acls", spareACL)
 				}
@@ -212,7 +221,7 @@ func fillRoute(route, topicID string) string {
 	}
 	return strings.NewReplacer(
 		"logs/{topic}", "logs/"+topicID, "{topic}", name, "{group}", name, "{consumer}", name, "{user}", name, "{id}", name,
-		"{queue}", name+"-queue", "{subject}", name, "{context}", name, "{version}", "1", "{link}", "missing", "{partition}", "0", "{ordinal}", "0", "{cluster}", "local", "{profile}", "cmdline",
+		"{queue}", name+"-queue", "schedules/{name}", "schedules/app", "{subject}", name, "{context}", name, "{version}", "1", "{link}", "missing", "{partition}", "0", "{ordinal}", "0", "{cluster}", "local", "{profile}", "cmdline",
 	).Replace(route)
 }
 

@@ -33,6 +33,7 @@ type Request struct {
 	Margin topology.Offset
 
 	SkipAccounts, SkipGroups, SkipSchemas bool
+	SkipSchedules                         bool
 	SkipExisting                          bool // leave out topics whose names are taken, instead of failing
 	SkipTiering                           bool // restore tiered topics as ordinary ones, for a target without a store
 	KeepRecords                           bool // restore topics without retention limits
@@ -115,6 +116,8 @@ type Plan struct {
 	Topics []Topic
 	// Groups have offsets only on the topics that are created or resumed.
 	Groups []manifest.Group
+	// Schedules are those of the same topics, unless they are renamed.
+	Schedules []core.Schedule
 	// Shared has the accounts and the schemas.
 	Shared manifest.Document
 	// Partial means that only some topics were requested, for a cluster that may be serving clients.
@@ -164,6 +167,7 @@ func NewPlan(ctx context.Context, store objectstore.Store, req Request, target T
 	p := &Plan{Cut: info, Shared: c.Document, Partial: req.Topics != nil, Salvage: req.Salvage, Margin: req.Margin, scan: cmp.Or(req.Scan, new(Scan))}
 	p.level = target.Level
 	p.Shared.Topics, p.Shared.Groups, p.Shared.Schemas = nil, nil, core.SchemaSet{}
+	p.Shared.Schedules = nil
 	if p.Partial || req.SkipAccounts {
 		p.Shared.Accounts = manifest.Accounts{}
 	}
@@ -195,6 +199,14 @@ func NewPlan(ctx context.Context, store objectstore.Store, req Request, target T
 	}
 	if !req.SkipGroups {
 		p.addGroups(c.Document.Groups)
+	}
+	if !req.SkipSchedules {
+		p.addSchedules(c.Document.Schedules)
+	}
+	if len(p.Schedules) > 0 && target.Level != 0 {
+		if err := topology.RequireLevel(target.Level, topology.Level6, "restoring schedules"); err != nil {
+			return nil, fmt.Errorf("%w\nTo restore without them, use --skip schedules", err)
+		}
 	}
 	if manifest.HasQueues(p.Groups) && target.Level != 0 {
 		if err := topology.RequireLevel(target.Level, topology.Level5, "restoring queues"); err != nil {

@@ -78,14 +78,14 @@ func (r *Run) Progress() Progress {
 //  1. Accounts and schemas, so that no record is readable before its ACLs and its schema exist.
 //  2. The topics, closed to writers.
 //  3. The records of all partitions.
-//  4. The groups, whose offsets may not exceed the ends of their partitions.
+//  4. The groups, whose offsets may not exceed the ends of their partitions, and the schedules.
 //  5. Each topic is opened.
 //
 // A topic with a hole stays closed unless the plan salvages it, and the others go on. The error then
 // matches ErrIncomplete, and Results has the holes. Likewise, any other failure after step 1 keeps only
 // the topics closed that it concerns.
 func (r *Run) Do(ctx context.Context) error {
-	for _, step := range []func(context.Context) error{r.applyShared, r.createTopics, r.copyRecords, r.applyGroups, r.openTopics} {
+	for _, step := range []func(context.Context) error{r.applyShared, r.createTopics, r.copyRecords, r.applyGroups, r.applySchedules, r.openTopics} {
 		if err := step(ctx); err != nil {
 			return errors.Join(append(r.failures.errs, err)...)
 		}

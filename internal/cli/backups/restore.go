@@ -67,7 +67,7 @@ keep their latest version and their settings.`,
 	flags.StringVar(&f.request.Cluster, "cluster", "", "`ID` of the cluster that took the backup, if the store has several")
 	flags.StringArrayVar(&f.request.Topics, "topic", nil, "restore only this `TOPIC`; repeatable")
 	flags.StringVar(&f.request.As, "as", "", "new `NAME` of the topic")
-	flags.StringSliceVar(&f.skip, "skip", nil, "`PARTS` to leave out: accounts, groups, schemas, tiering, or existing for topics whose names are taken")
+	flags.StringSliceVar(&f.skip, "skip", nil, "`PARTS` to leave out: accounts, groups, schedules, schemas, tiering, or existing for topics whose names are taken")
 	flags.BoolVar(&f.request.KeepRecords, "keep-records", false, "restore topics with unlimited retention")
 	flags.Int64Var((*int64)(&f.request.Margin), "margin", importing.Margin, "`OFFSETS` that each partition skips at its end, so that lost ones are not reused")
 	flags.BoolVar(&f.request.Salvage, "salvage", false, "restore the intact records of a damaged topic, and list the lost offsets")
@@ -75,7 +75,7 @@ keep their latest version and their settings.`,
 	flags.BoolVar(&f.dryRun, "dry-run", false, "only show the plan")
 	flags.BoolVarP(&f.yes, "yes", "y", false, "do not ask for confirmation")
 	command.WaitFlag(c, &f.patience)
-	command.CompleteFlag(c, "skip", command.Words("accounts", "groups", "schemas", "tiering", "existing"))
+	command.CompleteFlag(c, "skip", command.Words("accounts", "groups", "schedules", "schemas", "tiering", "existing"))
 	return c
 }
 
@@ -98,10 +98,10 @@ func (a commands) parseRestore(f *restoreFlags) (err error) {
 			return fmt.Errorf("--as: %w", err)
 		}
 	}
-	parts := map[string]*bool{"accounts": &r.SkipAccounts, "groups": &r.SkipGroups, "schemas": &r.SkipSchemas, "tiering": &r.SkipTiering, "existing": &r.SkipExisting}
+	parts := map[string]*bool{"accounts": &r.SkipAccounts, "groups": &r.SkipGroups, "schedules": &r.SkipSchedules, "schemas": &r.SkipSchemas, "tiering": &r.SkipTiering, "existing": &r.SkipExisting}
 	for _, part := range f.skip {
 		if parts[part] == nil {
-			return fmt.Errorf("invalid --skip %q: must be accounts, groups, schemas, tiering or existing", part)
+			return fmt.Errorf("invalid --skip %q: must be accounts, groups, schedules, schemas, tiering or existing", part)
 		}
 		*parts[part] = true
 	}

@@ -24,13 +24,20 @@ type Completer = func(c *cobra.Command, args []string, prefix string) ([]string,
 // completers returns the completions of names, by their placeholder in a usage line.
 func (conn *Connection) completers() map[string]Completer {
 	return map[string]Completer{
-		"TOPIC":   CompleteNames(conn, (*apiclient.Client).Topics, func(t core.TopicInfo) string { return t.Name }),
-		"GROUP":   CompleteNames(conn, (*apiclient.Client).Groups, func(g topology.GroupSummary) string { return g.Name }),
-		"QUEUE":   CompleteNames(conn, (*apiclient.Client).Queues, func(q topology.QueueStatus) string { return q.Name }),
-		"USER":    CompleteNames(conn, (*apiclient.Client).Users, func(u core.UserInfo) string { return u.Name }),
-		"SUBJECT": CompleteNames(conn, listSubjects, func(name string) string { return name }),
-		"FILE":    cobra.FixedCompletions(nil, cobra.ShellCompDirectiveDefault),
+		"TOPIC":    CompleteNames(conn, (*apiclient.Client).Topics, func(t core.TopicInfo) string { return t.Name }),
+		"GROUP":    CompleteNames(conn, (*apiclient.Client).Groups, func(g topology.GroupSummary) string { return g.Name }),
+		"QUEUE":    CompleteNames(conn, (*apiclient.Client).Queues, func(q topology.QueueStatus) string { return q.Name }),
+		"SCHEDULE": CompleteNames(conn, listSchedules, func(s topology.Schedule) string { return s.Name }),
+		"USER":     CompleteNames(conn, (*apiclient.Client).Users, func(u core.UserInfo) string { return u.Name }),
+		"SUBJECT":  CompleteNames(conn, listSubjects, func(name string) string { return name }),
+		"FILE":     cobra.FixedCompletions(nil, cobra.ShellCompDirectiveDefault),
 	}
+}
+
+// listSchedules returns only the first page, because a shell is waiting.
+func listSchedules(client *apiclient.Client, ctx context.Context) ([]topology.Schedule, json.RawMessage, error) {
+	page, err := client.SchedulePage(ctx, "", "")
+	return page.Schedules, nil, err
 }
 
 func listSubjects(client *apiclient.Client, ctx context.Context) (names []string, _ json.RawMessage, err error) {

@@ -54,7 +54,8 @@ func Explain(err error, what string) error {
 
 func hintFor(e *apiclient.Error, what string) string {
 	kind, name, _ := strings.Cut(what, " ")
-	if (kind == "group" || kind == "queue") && strings.Contains(e.Detail, topology.ErrUnknownTopic.Error()) {
+	hasTopic := kind == "group" || kind == "queue" || kind == "schedule"
+	if hasTopic && strings.Contains(e.Detail, topology.ErrUnknownTopic.Error()) {
 		kind, name = "topic", "NAME"
 	}
 	switch e.Status {
@@ -66,7 +67,7 @@ func hintFor(e *apiclient.Error, what string) string {
 		switch kind {
 		case "topic":
 			return fmt.Sprintf("See 'broker topics list', or create it with 'broker topics create %s'", name)
-		case "group", "queue":
+		case "group", "queue", "schedule":
 			return "See 'broker " + kind + "s list'"
 		case "transaction":
 			return "See 'broker transactions list --all'"

@@ -71,6 +71,7 @@ func (g *Guard) Wrap(b core.Broker, subs Subscriptions) core.Broker {
 		ShareGroups:   shareGroups{g, b.ShareGroups},
 		Jobs:          jobs{g, b.Jobs, b.Queues},
 		QueueLeases:   queueLeases{g, b.QueueLeases},
+		Schedules:     schedules{g, b.Schedules},
 		Transactions:  transactions{g, b.Transactions},
 		Metadata:      metadata{g, b.Metadata},
 		TopicAdmin:    topicAdmin{g, b.TopicAdmin},

@@ -25,6 +25,8 @@ type Target interface {
 	ImportAccounts(ctx context.Context, a Accounts) error
 	// ImportSchemas adds the schemas that are missing, with their ids. It fails if one is taken.
 	ImportSchemas(ctx context.Context, set core.SchemaSet) error
+	// ImportSchedules adds the schedules whose names are free.
+	ImportSchedules(ctx context.Context, list []core.Schedule) error
 }
 
 // ErrActiveGroup means that a group has members in the target, which now own its offsets.
@@ -42,7 +44,7 @@ type Result struct {
 
 // Problem is the failure of one item.
 type Problem struct {
-	Kind string // "topic", "group", "accounts" or "schemas"
+	Kind string // "topic", "group", "accounts", "schemas" or "schedules"
 	Name string
 	Err  error
 }
@@ -104,6 +106,11 @@ func Apply(ctx context.Context, to Target, source string, state topology.ImportS
 	if !doc.Schemas.IsZero() {
 		if err := to.ImportSchemas(ctx, doc.Schemas); err != nil {
 			r.Problems = append(r.Problems, Problem{Kind: "schemas", Err: err})
+		}
+	}
+	if len(doc.Schedules) > 0 {
+		if err := to.ImportSchedules(ctx, doc.Schedules); err != nil {
+			r.Problems = append(r.Problems, Problem{Kind: "schedules", Err: err})
 		}
 	}
 	if !doc.Accounts.IsZero() {

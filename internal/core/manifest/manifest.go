@@ -22,6 +22,8 @@ type Document struct {
 	Groups   []Group        `json:"groups,omitempty"`
 	Accounts Accounts       `json:"accounts,omitzero"`
 	Schemas  core.SchemaSet `json:"schemas,omitzero"`
+	// Schedules need topology.Level6. Only backups have them.
+	Schedules []core.Schedule `json:"schedules,omitempty"`
 }
 
 // Topic is a topic to create, or to update while its import lasts.

@@ -17,7 +17,7 @@ func (l LogID) IsInternal() bool { return l.Topic.Version() == 5 || l.IsStarts()
 // (P5). Losing the tail of such a log would reuse an ID or epoch, or undo a deletion or revocation.
 func (l LogID) AlwaysFlushed() bool {
 	switch l.Topic {
-	case TopicsTopic.ID, AccountsTopic.ID, SchemasTopic.ID, TransactionStateTopic.ID, OutboxTopic.ID, QueuesTopic.ID:
+	case TopicsTopic.ID, AccountsTopic.ID, SchemasTopic.ID, TransactionStateTopic.ID, OutboxTopic.ID, QueuesTopic.ID, SchedulesTopic.ID:
 		return true
 	}
 	return l.IsStarts()

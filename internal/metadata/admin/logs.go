@@ -23,7 +23,7 @@ func (a *Admin) ListLogs(_ context.Context, _ core.Caller, after *topology.LogID
 		kind string // in topology.CompanionKinds
 	}
 	topics := map[uuid.UUID]known{}
-	for _, t := range append(a.cfg.Topics.List(), topology.TopicsTopic, topology.AccountsTopic, topology.GroupsTopic, topology.TransactionStateTopic, topology.OutboxTopic, topology.SchemasTopic, topology.QueuesTopic) {
+	for _, t := range append(a.cfg.Topics.List(), topology.TopicsTopic, topology.AccountsTopic, topology.GroupsTopic, topology.TransactionStateTopic, topology.OutboxTopic, topology.SchemasTopic, topology.QueuesTopic, topology.SchedulesTopic) {
 		for i, id := range topology.WithCompanions(t.ID) {
 			topics[id] = known{&t, topology.CompanionKinds[i]}
 		}

@@ -48,7 +48,8 @@ func (x *index) known(id uuid.UUID) Knowledge {
 // isInternal reports whether id names the log of topics, group settings, accounts or a coordinator.
 func isInternal(id uuid.UUID) bool {
 	return id == topology.TopicsTopic.ID || id == groupsTopic || id == topology.AccountsTopic.ID || id == topology.GroupsTopic.ID ||
-		id == topology.TransactionStateTopic.ID || id == topology.OutboxTopic.ID || id == topology.SchemasTopic.ID || id == topology.QueuesTopic.ID
+		id == topology.TransactionStateTopic.ID || id == topology.OutboxTopic.ID || id == topology.SchemasTopic.ID || id == topology.QueuesTopic.ID ||
+		id == topology.SchedulesTopic.ID
 }
 
 var groupsTopic = topology.PositionsTopic(topology.TopicsTopic.ID)

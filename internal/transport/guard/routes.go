@@ -101,6 +101,13 @@ var Routes = map[string]Permission{
 	"POST /v1/queues/{queue}/purge":            queue(core.OpRead),
 	"GET /v1/queues/{queue}/workers":           queue(core.OpDescribe),
 
+	// A schedule has the ACLs of its topic, which only core knows.
+	"GET /v1/schedules":           Authenticated,
+	"GET /v1/schedules/{name}":    {Operation: core.OpDescribe, Resource: core.ResourceTopic},
+	"PUT /v1/schedules/{name}":    {Operation: core.OpWrite, Resource: core.ResourceTopic},
+	"PATCH /v1/schedules/{name}":  {Operation: core.OpAlter, Resource: core.ResourceTopic}, // or write, for its creator
+	"DELETE /v1/schedules/{name}": {Operation: core.OpAlter, Resource: core.ResourceTopic}, // likewise
+
 	"GET /v1/topics":            Authenticated,
 	"POST /v1/topics":           create,
 	"GET /v1/topics/{topic}":    topic(core.OpDescribe),

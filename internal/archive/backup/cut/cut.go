@@ -107,6 +107,8 @@ func (c *Cut) lowestFormat() int {
 		return 3
 	case manifest.HasQueueLimits(c.Document.Groups): // and these, with the jobs that wait for their key
 		return 3
+	case len(c.Document.Schedules) > 0: // it would ignore these too
+		return 3
 	case manifest.HasQueues(c.Document.Groups): // release 0.3.0 would restore them as groups
 		return 2
 	}

@@ -109,6 +109,7 @@ func (s *Service) ApplyMetadata(ctx context.Context, c core.Caller, m Metadata) 
 	defer func() {
 		s.audit(c, "restore-metadata", m.Source, map[string]int{
 			"topics": len(doc.Topics), "groups": len(doc.Groups), "users": len(doc.Accounts.Users), "acls": len(doc.Accounts.ACLs),
+			"schedules": len(doc.Schedules),
 		}, err)
 	}()
 	result := manifest.Apply(ctx, s.Catalog, m.Source, topology.ImportRestoring, doc)

@@ -1,0 +1,59 @@
+package timetable
+
+import (
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/transactions/outbox/redo"
+)
+
+// The calls of a Machine's effects. The driver fills in their results.
+
+// Tick is a due tick that has not fired yet.
+type Tick struct {
+	Name       string
+	At         int64 // Unix ms
+	Definition core.ScheduleDefinition
+	Creator    core.PushOwner
+
+	attempt int64
+}
+
+// Seal asks for the records of some ticks, which have one topic. Each tick ends up in one of the results.
+type Seal struct {
+	Topic string
+	Ticks []Tick
+
+	Drafts   []Draft
+	Failures []Failure
+}
+
+// Draft is a batch with one record for each of its ticks, in their order.
+type Draft struct {
+	core.SealedBatch
+	Timestamp int64 // of the records
+	Ticks     []Tick
+}
+
+// Failure says why some ticks cannot fire now.
+type Failure struct {
+	Ticks []Tick
+	Err   error
+}
+
+// Floor asks the leader of a batch's partition for a committed offset.
+type Floor struct {
+	Batch core.SealedBatch
+
+	Offset topology.Offset
+	Err    error
+}
+
+// Write asks the leader of a batch's partition to append it, unless it is in the log.
+type Write struct {
+	redo.Write
+
+	// Failures counts the driver's failed attempts. It may give up and set Err, so that the machine can
+	// report the problem. The machine then sends the batch again.
+	Failures int
+	Err      error
+}

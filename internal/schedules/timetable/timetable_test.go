@@ -1,0 +1,169 @@
+package timetable
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/topology"
+)
+
+func decodeBatch(w *world, b *batch) (records []written) {
+	w.must(json.Unmarshal(b.Bytes, &records))
+	return records
+}
+
+// wantTicks compares the records with their ticks, in seconds since the world began.
+func (w *world) wantTicks(want ...int64) {
+	w.t.Helper()
+	var got []int64
+	for _, r := range w.records {
+		got = append(got, r.At/1000-time.Date(2024, 1, 1, 0, 0, 0, 0, time.UTC).Unix())
+	}
+	if !slices.Equal(got, want) {
+		w.t.Fatalf("got the ticks %v, want %v", got, want)
+	}
+}
+
+func (w *world) status(name string) core.ScheduleStatus {
+	w.t.Helper()
+	status, err := w.m.Describe(name)
+	w.must(err)
+	return status
+}
+
+func TestS2OneRecordStandsForAnOutage(t *testing.T) {
+	w := newWorld(t)
+	w.put(every("a", 2*time.Second))
+	w.run(6 * time.Second) // as short as a failover
+	w.wantTicks(2, 4, 6)
+	w.failOver()
+	w.run(95 * time.Second)
+	w.wantTicks(2, 4, 6, 100)
+	w.run(time.Second)
+	w.wantTicks(2, 4, 6, 100, 102)
+}
+
+func TestRepeatedPutChangesNothing(t *testing.T) {
+	w := newWorld(t)
+	r := every("a", 10*time.Second)
+	w.put(r)
+	w.run(3 * time.Second)
+	_, err := w.m.Pause(w.now, r.ScheduleTarget, true)
+	w.must(err)
+	w.run(30 * time.Second)
+
+	r.Creator.Principal = "User:other"
+	if status := w.put(r); !status.Paused || status.Creator.Principal != "" || w.m.log.HasUnwritten() {
+		t.Fatalf("got %+v", status)
+	}
+	r.Definition.Value = []byte("new")
+	if status := w.put(r); !status.Paused || status.Creator != r.Creator {
+		t.Fatalf("got %+v", status)
+	}
+	r.Paused = new(false)
+	w.put(r)
+	w.run(7 * time.Second)
+	w.wantTicks(40) // in the first phase, and none for the pause
+}
+
+func TestS2ClockThatStepsBackRepeatsNoTick(t *testing.T) {
+	w := newWorld(t)
+	w.put(every("a", time.Second))
+	w.run(3 * time.Second)
+	w.run(-time.Minute)
+	w.put(every("a", 2*time.Second))
+	for range 62 {
+		w.run(time.Second)
+	}
+	w.wantTicks(1, 2, 3, 5)
+}
+
+func TestFailureIsReportedUntilTheTickIsWritten(t *testing.T) {
+	w := newWorld(t)
+	w.put(every("a", time.Minute))
+	for failingStep := range 3 {
+		w.advance(time.Minute)
+		for range failingStep {
+			w.step(false)
+		}
+		call := w.step(true)
+		if s := w.status("a"); !strings.Contains(s.Error, errFault.Error()) || s.FailingSince != w.now.UnixMilli() || w.counts[Failing] != 1 {
+			t.Fatalf("after %T: got %+v and %v", call, s, w.counts)
+		}
+		w.run(time.Second)
+		if s := w.status("a"); s.Error != "" || w.counts[Failing] != 0 {
+			t.Fatalf("after %T: got %+v and %v", call, s, w.counts)
+		}
+	}
+	w.wantTicks(60, 120, 180)
+}
+
+func TestStuckWriteDelaysNoOtherSchedule(t *testing.T) {
+	w := newWorld(t)
+	w.put(every("stuck", time.Second))
+	w.advance(time.Second)
+	w.step(false)
+	w.step(false)
+	w.flush()
+	w.effects = nil // its write never returns
+	w.put(every("other", time.Second))
+	w.run(2 * time.Second)
+	w.wantTicks(2, 3)
+}
+
+func TestBlindSearchIsNotRepeated(t *testing.T) {
+	w := newWorld(t)
+	w.put(every("a", time.Minute))
+	w.advance(time.Minute)
+	w.step(false)
+	w.step(false)
+	w.flush()
+	w.effects[0].Call.(*Write).Result.Blind = true
+	w.effects[0].Done(w.now)
+	w.effects = nil
+	if s := w.status("a"); s.Last.Tick != 0 {
+		t.Fatalf("got %+v, although the record is not known to be written", s)
+	}
+	w.run(time.Minute)
+	w.wantTicks(120)
+}
+
+func TestChangeNeedsTheCheckedAccess(t *testing.T) {
+	w := newWorld(t)
+	w.put(every("a", time.Minute))
+	target := core.ScheduleTarget{Name: "a", Checked: &core.ScheduleAccess{Topic: "other"}}
+	if err := w.m.Delete(target); !errors.Is(err, topology.ErrConflict) {
+		t.Fatalf("got %v", err)
+	}
+}
+
+func TestMemoryIsSharedFairly(t *testing.T) {
+	w := newWorld(t)
+	var err error
+	for i := 0; err == nil; i++ {
+		_, _, err = w.m.Put(w.now, every(fmt.Sprint(i), time.Minute))
+	}
+	if !errors.Is(err, topology.ErrBusy) || len(w.m.entries) != 1024 {
+		t.Fatalf("got %v after %d schedules", err, len(w.m.entries))
+	}
+	w.put(every("0", time.Hour)) // it does not grow
+	other := every("other", time.Minute)
+	other.Creator.Principal = "User:other"
+	w.put(other)
+}
+
+func TestIdleMachineHasNoTimer(t *testing.T) {
+	w := newWorld(t)
+	r := every("a", time.Second)
+	r.Paused = new(true)
+	w.put(r)
+	if next := w.m.NextTick(); !next.IsZero() {
+		t.Fatalf("got %s", next)
+	}
+}

@@ -1,0 +1,256 @@
+package timing
+
+import (
+	"errors"
+	"fmt"
+	"regexp"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+	_ "time/tzdata" // the image has no zoneinfo
+
+	"github.com/robfig/cron/v3"
+	"github.com/skeinmq/skein/internal/core"
+)
+
+const (
+	maxCronBytes = 512
+	// searchYears covers the rarest date that exists: 29 February on a given weekday.
+	searchYears = 41
+	// libraryYears is how far one search of the library looks, at least.
+	libraryYears = 5
+	// starBit makes the library require both the day of the month and the day of the week.
+	starBit = 1 << 63
+)
+
+var shorthands = map[string]string{
+	"@yearly": "0 0 1 1 *", "@annually": "0 0 1 1 *", "@monthly": "0 0 1 * *", "@weekly": "0 0 * * 0",
+	"@daily": "0 0 * * *", "@midnight": "0 0 * * *", "@hourly": "0 * * * *",
+}
+
+// The fields of an expression.
+const (
+	minute = iota
+	hour
+	dayOfMonth
+	month
+	dayOfWeek
+	fieldCount
+)
+
+var fieldHelp = [fieldCount]struct {
+	name, values string
+	maxStep      int
+}{
+	{"minute", "0-59", 60},
+	{"hour", "0-23", 24},
+	{"day of the month", "1-31", 31},
+	{"month", "1-12 or JAN-DEC", 12},
+	{"day of the week", "0-7 or SUN-SAT", 7},
+}
+
+// fieldSyntax is stricter than the library, which reads "*-5" as "*" and skips empty list items.
+var fieldSyntax = regexp.MustCompile(`^(?:(?:[*?]|\w+(?:-\w+)?)(?:/\d{1,4})?,)+$`)
+
+// cronSpec is a cron expression in a time zone, with the meaning that Debian's cron gives it.
+//
+// The library parses the fields and finds matching readings of a wall clock, which are represented as
+// times in UTC. This type maps them to instants, because the library would skip a daily job when the
+// clocks go forward, and run it twice when they go back.
+type cronSpec struct {
+	wall *cron.SpecSchedule
+	zone *time.Location
+	// fixedTime means that neither the minute nor the hour starts with "*". Such a job runs once for
+	// each matching reading, even if the clocks skip or repeat it. Other jobs follow the clock.
+	fixedTime bool
+}
+
+func parseCron(expression, zoneName string) (*cronSpec, error) {
+	fields, err := splitFields(expression)
+	if err != nil {
+		return nil, core.Invalid("cron %.100q: %v", expression, err)
+	}
+	var sets [fieldCount]uint64
+	for i, field := range fields {
+		if step := largestStep(field); step > fieldHelp[i].maxStep {
+			return nil, core.Invalid("cron %.100q: the %s is %.40q, but a step starts again after %d; for a longer interval, set every",
+				expression, fieldHelp[i].name, field, fieldHelp[i].maxStep)
+		}
+		if sets[i], err = parseField(i, field); err != nil {
+			return nil, core.Invalid("cron %.100q: the %s is %.40q; use %s, as a list (1,2), a range (1-5) or a step (*/2), or *",
+				expression, fieldHelp[i].name, field, fieldHelp[i].values)
+		}
+	}
+	zone, err := loadZone(zoneName)
+	if err != nil {
+		return nil, err
+	}
+	wall := &cron.SpecSchedule{
+		Second: 1, Minute: sets[minute], Hour: sets[hour], Dom: sets[dayOfMonth], Month: sets[month], Dow: sets[dayOfWeek],
+		Location: time.UTC,
+	}
+	return &cronSpec{wall: wall, zone: zone, fixedTime: (sets[minute]|sets[hour])&starBit == 0}, nil
+}
+
+func splitFields(expression string) ([]string, error) {
+	expression = strings.ToLower(expression)
+	if expanded, ok := shorthands[expression]; ok {
+		expression = expanded
+	}
+	fields := strings.Fields(expression)
+	switch {
+	case len(expression) > maxCronBytes:
+		return nil, fmt.Errorf("it is longer than %d bytes", maxCronBytes)
+	case strings.HasPrefix(expression, "@every"):
+		return nil, errors.New("for an interval, set every instead of cron")
+	case strings.HasPrefix(expression, "@"):
+		return nil, errors.New("the shorthands are @hourly, @daily, @midnight, @weekly, @monthly, @yearly and @annually")
+	case strings.Contains(expression, "tz="):
+		return nil, errors.New("give the zone in timeZone")
+	case len(fields) == fieldCount+1:
+		return nil, errors.New("it has 6 fields, but seconds and years are not supported; use 5 fields, or every for less than a minute")
+	case len(fields) != fieldCount:
+		return nil, fmt.Errorf("expected 5 fields (minute, hour, day of the month, month, day of the week), found %d", len(fields))
+	}
+	return fields, nil
+}
+
+// largestStep finds expressions such as "*/90", which cron would silently run once an hour.
+func largestStep(field string) (largest int) {
+	for item := range strings.SplitSeq(field, ",") {
+		_, text, _ := strings.Cut(item, "/")
+		step, _ := strconv.Atoi(text) // 0 without a step
+		largest = max(largest, step)
+	}
+	return largest
+}
+
+// parseField returns the values of field i as a bit set.
+func parseField(i int, field string) (set uint64, _ error) {
+	if !fieldSyntax.MatchString(field + ",") {
+		return 0, errors.New("malformed field")
+	}
+	if field[0] == '*' || field[0] == '?' {
+		set = starBit
+	}
+	alone := []string{"*", "*", "*", "*", "*"}
+	alone[i] = field
+	if i == dayOfWeek {
+		alone[i] = withoutSeven(field)
+	}
+	parsed, err := cron.ParseStandard(strings.Join(alone, " "))
+	if err != nil {
+		return 0, err
+	}
+	s := parsed.(*cron.SpecSchedule) // only "@every" has another type
+	return set | [fieldCount]uint64{s.Minute, s.Hour, s.Dom, s.Month, s.Dow}[i]&^starBit, nil
+}
+
+var weekdays = map[string]int{"sun": 0, "mon": 1, "tue": 2, "wed": 3, "thu": 4, "fri": 5, "sat": 6}
+
+// withoutSeven rewrites the items that end with Sunday, such as 7, 5-7 and fri-sun, because the
+// library's week ends with Saturday. It leaves invalid items to the library.
+func withoutSeven(field string) string {
+	var items []string
+	for item := range strings.SplitSeq(field, ",") {
+		days, stepText, hasStep := strings.Cut(item, "/")
+		from, to, isRange := strings.Cut(days, "-")
+		first, isName := weekdays[from]
+		if !isName {
+			var err error
+			if first, err = strconv.Atoi(from); err != nil {
+				first = -1
+			}
+		}
+		step := 1
+		if hasStep {
+			step, _ = strconv.Atoi(stepText) // fieldSyntax has checked it
+		}
+		isOpenEnded := hasStep && !isRange
+		endsWithSunday := days == "7" || to == "7" || isOpenEnded
+		if to == "sun" {
+			endsWithSunday = first > 0
+		}
+		if !endsWithSunday || first < 0 || first > 7 || step == 0 {
+			items = append(items, item)
+			continue
+		}
+		for day := first; day <= 7; day += step {
+			items = append(items, strconv.Itoa(day%7))
+		}
+	}
+	return strings.Join(items, ",")
+}
+
+// zoneSyntax admits only IANA's spellings. Other paths may load on one broker and not on another.
+var zoneSyntax = regexp.MustCompile(`^[A-Z][\w+-]*(?:/[A-Z][\w+-]*){0,2}$`)
+
+// zones caches *time.Location by name. The time zone database bounds it.
+var zones sync.Map
+
+func loadZone(name string) (*time.Location, error) {
+	if zone, ok := zones.Load(name); ok {
+		return zone.(*time.Location), nil
+	}
+	if name != "Local" && zoneSyntax.MatchString(name) {
+		if zone, err := time.LoadLocation(name); err == nil {
+			zones.Store(name, zone)
+			return zone, nil
+		}
+	}
+	return nil, core.Invalid(`timeZone %.60q: must be the IANA name of a time zone, such as "Europe/Berlin" or "UTC"`, name)
+}
+
+// after returns the first tick that is later than t. It searches one period of constant UTC offset at
+// a time.
+func (c *cronSpec) after(t time.Time) (time.Time, bool) {
+	limit := t.AddDate(searchYears, 0, 0)
+	from := t.Truncate(time.Second).Add(time.Second) // the earliest possible tick
+	for from.Before(limit) {
+		offset := c.offsetAt(from)
+		start, end := from.In(c.zone).ZoneBounds()
+		if !end.IsZero() && !end.After(from) { // Go ends a leap year's last period a day early
+			end = from.Add(time.Hour)
+		}
+		// The clocks went forward by shift at start, or back if it is negative.
+		var shift time.Duration
+		if c.fixedTime && !start.IsZero() {
+			shift = offset - c.offsetAt(start.Add(-time.Second))
+		}
+		earliest := from
+		if shift > 0 && from.Equal(start) {
+			earliest = start.Add(-shift) // includes the skipped readings
+		} else if shift < 0 && from.Before(start.Add(-shift)) {
+			earliest = start.Add(-shift) // excludes the repeated ones
+		}
+		reading, ok := c.nextReading(earliest.UTC().Add(offset), limit)
+		if !ok {
+			break
+		}
+		tick := reading.Add(-offset)
+		switch {
+		case tick.Before(from):
+			return from, true // a skipped reading runs when the clocks change
+		case end.IsZero() || tick.Before(end):
+			return tick, true
+		}
+		from = end
+	}
+	return time.Time{}, false
+}
+
+// nextReading returns the first matching reading at or after from.
+func (c *cronSpec) nextReading(from, limit time.Time) (time.Time, bool) {
+	for ; from.Before(limit); from = from.AddDate(libraryYears, 0, -1) {
+		if reading := c.wall.Next(from.Add(-time.Second)); !reading.IsZero() {
+			return reading, true
+		}
+	}
+	return time.Time{}, false
+}
+
+func (c *cronSpec) offsetAt(t time.Time) time.Duration {
+	_, seconds := t.In(c.zone).Zone()
+	return time.Duration(seconds) * time.Second
+}

@@ -1,0 +1,64 @@
+package producehttp
+
+import (
+	"errors"
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/recordbatch"
+	"github.com/skeinmq/skein/internal/transport/httpd"
+)
+
+// DecodeRecord parses one JSON record as a transaction would, for a route that stores it to be written
+// later. It applies the schemas that the query of hr selects, and rejects other parameters. The result
+// shares no memory with encoded.
+func (p *Handler) DecodeRecord(hr *http.Request, encoded []byte) (topic string, _ recordbatch.Record, _ error) {
+	schemas := transactionSchemas{}
+	for name, values := range hr.URL.Query() {
+		if !slices.Contains(schemaParameters, name) {
+			return "", recordbatch.Record{}, core.Invalid("query parameter %.40q: only those for schemas are allowed; send the rest in the JSON body", name)
+		}
+		if err := schemas.add(name, values); err != nil {
+			return "", recordbatch.Record{}, err
+		}
+	}
+	caller := httpd.CallerOf(hr)
+	req := newRequest()
+	req.share = p.cfg.Bodies.Lease(caller.Principal)
+	defer func() {
+		p.cfg.Budget.Release(req.Reserved)
+		req.share.Release()
+		req.free()
+	}()
+	req.body = append(req.body[:0], encoded...)
+	var in core.OutboxRequest
+	if err := p.decodeTransaction(req, &in, p.transactionConverter(hr.Context(), caller, req, schemas)); err != nil {
+		return "", recordbatch.Record{}, err
+	}
+	if err := schemas.checkTopics(in.Topics); err != nil {
+		return "", recordbatch.Record{}, err
+	}
+	if req.decoded != 1 {
+		return "", recordbatch.Record{}, core.Invalid("body: expected one record, found %d", req.decoded)
+	}
+	decoded := in.Topics[0].Records[0].Record
+	if slices.ContainsFunc(decoded.Headers, isInvalidDelay) {
+		return "", recordbatch.Record{}, core.Invalid("headers: %s", warningDelay)
+	}
+	record := recordbatch.Record{Key: slices.Clone(decoded.Key), Value: slices.Clone(decoded.Value)}
+	for _, h := range decoded.Headers {
+		record.Headers = append(record.Headers, recordbatch.RecordHeader{Key: strings.Clone(h.Key), Value: slices.Clone(h.Value)})
+	}
+	return in.Topics[0].Topic, record, nil
+}
+
+// RefuseRecord responds with an error of DecodeRecord. A schema violation gets its reason and fields.
+func (p *Handler) RefuseRecord(w http.ResponseWriter, err error) {
+	if _, ok := errors.AsType[*schemaViolation](err); ok {
+		writeError(w, err)
+	} else {
+		httpd.RefuseError(w, err)
+	}
+}
