@@ -1,8 +1,11 @@
 """What the clients were told, and the checks that this is consistent."""
 
+import contextlib
 import threading
+import time
 import zlib
 from collections import Counter, defaultdict
+from collections.abc import Iterator
 from typing import Any, NamedTuple
 
 from confluent_kafka import Message
@@ -85,6 +88,13 @@ class History:
         self.tombstones_in_doubt = Counter[tuple[Log, str]]()
         self.processed: dict[tuple[str, Log], set[int]] = defaultdict(set)  # by group
         self.deletable: dict[Log, int] = defaultdict(int)  # the highest DeleteRecords requested
+        self.outages: list[tuple[float, float]] = []  # from a fault to the recovery, in Unix time
+
+    @contextlib.contextmanager
+    def outage(self) -> Iterator[None]:
+        began = time.time()
+        yield
+        self.outages.append((began, time.time()))
 
     def violate(self, kind: str, detail: str) -> None:
         self.violations[kind] += 1

@@ -24,6 +24,7 @@ from .jobs import Jobs
 from .progress import Progress, assign_victims
 from .receipts import Receipts
 from .registers import Offsets, Users
+from .schedules import Schedules
 from .schemas import Schemas
 from .store import BROKER_SETTINGS, Store
 from .tiering import Tiering
@@ -74,7 +75,8 @@ def run(options: Options, root: Path) -> History:
         elif combined:
             _combine_faults(w, nemesis, options.seconds)
         else:
-            _check_progress(w, options, victims)
+            with history.outage():
+                _check_progress(w, options, victims)
         w.writing = False
         deadline = now() + w.recovery_seconds + 10
         for thread in writing:
@@ -98,8 +100,9 @@ def _combine_faults(w: Workload, nemesis: Nemesis, seconds: float) -> None:
     last_round = now() + seconds
     time.sleep(5)
     while True:  # at least one round, however slow the start was
-        nemesis.run_round()
-        _await_recovery(w)
+        with w.history.outage():
+            nemesis.run_round()
+            _await_recovery(w)
         if now() >= last_round or "no recovery" in w.history.violations:
             return
 
@@ -135,6 +138,7 @@ def _start_clients(w: Workload) -> tuple[list[threading.Thread], list[Callable[[
     admin, offsets, users = Admin(w), Offsets(w), Users(w)
     schemas, receipts, jobs = Schemas(w), Receipts(w), Jobs(w)
     cancels = Cancels(w)
+    schedules = Schedules(w)
     while_writing: list[Callable[[], None]] = [
         partial(writers.kafka_writer, w, "k1", "none", [EVENTS, TRIMMED]),
         partial(writers.kafka_writer, w, "k2", "lz4", [EVENTS, TABLE, TABLE, TRIMMED]),
@@ -150,6 +154,7 @@ def _start_clients(w: Workload) -> tuple[list[threading.Thread], list[Callable[[
         receipts.transact,
         cancels.operate,
         jobs.produce,
+        schedules.put_again,
     ]
     until_the_end: list[Callable[[], None]] = [
         supervise,
@@ -176,6 +181,7 @@ def _start_clients(w: Workload) -> tuple[list[threading.Thread], list[Callable[[
         receipts.check,
         cancels.check,
         jobs.check,
+        schedules.check,
         lambda: margins.check(w),
     ]
 

@@ -68,6 +68,7 @@ func TestClientAccess(t *testing.T) {
 	t.Run("connection quota", p.testConnectionQuota)
 	t.Run("binary port", p.testBinaryPort)
 	t.Run("host and subject", p.testHostAndSubject)
+	t.Run("schedules", p.testSchedules)
 	t.Run("revocation", p.testRevocation)
 	t.Run("no secret leaks", p.testNoSecretLeaks)
 }

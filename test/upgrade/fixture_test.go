@@ -55,6 +55,8 @@ func TestFixtures(t *testing.T) {
 			}
 			if version >= 6 {
 				checkParkedJobs(t, b)
+			} else {
+				b.Must(t, 409, "PUT", port, "/v1/schedules/daily", `{"topic":"reports","value":1,"cron":"@daily"}`)
 			}
 			if version >= 2 {
 				wantBody(t, b, "/v1/groups/strict/config", `"countTimeouts":true`)
