@@ -8,6 +8,7 @@ tests:
       - {series: 'up{job="skein"}', values: 0x40}
       - {series: 'skein_push_requests_total{job="skein",webhook="a",result="failed"}', values: 0+1x40}
       - {series: 'skein_push_requests_total{job="skein",webhook="a",result="accepted"}', values: 9x40}
+      - {series: 'skein_schedules{job="skein",state="failing"}', values: 1x40}
       - {series: 'skein_peer_up{job="skein"}', values: 0x40}
       - {series: 'skein_accounts_stale{job="skein"}', values: 1x40}
       - {series: 'skein_accounts_review_required{job="skein"}', values: 1x40}
@@ -70,6 +71,7 @@ tests:
           - {labels: '{alertname="SkeinWaitingJobsNearLimit"}', value: 1}
           - {labels: '{alertname="SkeinDeadLettersGrowing"}', value: 2}
           - {labels: '{alertname="SkeinDeadLettersStuck"}', value: 1}
+          - {labels: '{alertname="SkeinScheduleFailing"}', value: 1}
           - {labels: '{alertname="SkeinWebhookFailing"}', value: 1}
           - {labels: '{alertname="SkeinTransactionOpenTooLong"}', value: 1}
           - {labels: '{alertname="SkeinHTTPTransactionPendingTooLong"}', value: 1}
@@ -83,6 +85,8 @@ tests:
       - {series: 'up{job="skein"}', values: 1x37 0x2}
       - {series: 'skein_push_requests_total{job="skein",webhook="a",result="failed",pod="0"}', values: 0+1x40}
       - {series: 'skein_push_requests_total{job="skein",webhook="a",result="accepted",pod="1"}', values: 0+9x40}
+      - {series: 'skein_schedules{job="skein",state="failing"}', values: 0 9 9 0x40}
+      - {series: 'skein_schedules{job="skein",state="paused"}', values: 1x40}
       - {series: 'skein_partition_transaction_oldest_seconds{job="skein"}', values: 240x40}
       - {series: 'skein_http_transactions_oldest_pending_seconds{job="skein"}', values: 240x40}
       - {series: 'up{job="skein",instance="b"}', values: 1x40}

@@ -183,6 +183,14 @@ groups:
           summary: Dead letters cannot be written.
           runbook_url: https://github.com/skeinmq/skein/blob/main/docs/troubleshooting.md#dead-letters-are-missing
 
+      - alert: SkeinScheduleFailing
+        expr: sum without (instance, pod, state) (skein_schedules{job="skein",state="failing"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Some schedules cannot write their records.
+          runbook_url: https://github.com/skeinmq/skein/blob/main/docs/troubleshooting.md#a-schedule-fails
+
       - alert: SkeinWebhookFailing
         expr: >-
           sum without (instance, pod, result) (increase(skein_push_requests_total{job="skein",result!="accepted"}[5m])) > 0
