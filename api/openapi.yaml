@@ -463,7 +463,14 @@ paths:
         record during its lease. Unless it is acknowledged, it is delivered again afterwards. If the queue is deleted
         or loses the topic while the request waits, it gets 404 with Skein-Reason `unknown-queue`.
       parameters:
-        - { name: topic, in: query, required: true, description: The topic to receive from., schema: { type: string } }
+        - name: topic
+          in: query
+          required: true
+          description: >-
+            The topics to receive from, highest priority first; in a JSON body, the array `topics`. The response has
+            records of the first that has any. More than one needs feature level 6. One of them must then exist. The
+            others are added to the queue too, and passed over with a `Skein-Warning` until they appear.
+          schema: { type: array, minItems: 1, maxItems: 8, items: { type: string } }
         - name: maxRecords
           in: query
           description: Maximum number of records in the response.

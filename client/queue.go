@@ -32,9 +32,10 @@ func DeliverAt(t time.Time) Header {
 	return Header{"skein-deliver-at", strconv.AppendInt(nil, t.Add(time.Millisecond-1).UnixMilli(), 10)}
 }
 
-// A ReceiveRequest asks a work queue for records. Queue and Topic are required.
+// A ReceiveRequest asks a work queue for records. Queue is required, and either Topic or Topics.
 type ReceiveRequest struct {
 	Queue, Topic string
+	Topics       []string      // as in [WorkConfig]
 	MaxRecords   int           // up to 1,000; the default is 1
 	Wait         time.Duration // for the first record; brokers limit it to 30 seconds by default
 	Lease        time.Duration // 1 second to 12 hours; the default is the queue's
@@ -66,11 +67,29 @@ type settlement struct {
 // within r.Wait, and does not retry. Most programs use [Client.Work] instead. The cluster must be at
 // feature level 5 or higher.
 func (c *Client) Receive(ctx context.Context, r ReceiveRequest) ([]*Job, error) {
-	if err := errors.Join(checkName("Queue", r.Queue, 255), checkTopic(r.Topic)); err != nil {
+	topics, err := topicsOf(r.Topic, r.Topics)
+	if err := errors.Join(checkName("Queue", r.Queue, 255), err); err != nil {
 		return nil, err
 	}
+	r.Topics = topics
 	d, err := c.receive(ctx, r, false, nil)
 	return d.jobs, err
+}
+
+// topicsOf returns the topics that the fields Topic and Topics name.
+func topicsOf(topic string, topics []string) ([]string, error) {
+	if len(topics) == 0 {
+		return []string{topic}, checkTopic(topic)
+	}
+	if topic != "" {
+		return nil, invalid("Topic: must be empty if Topics is set")
+	}
+	for _, name := range topics {
+		if err := checkTopic(name); err != nil {
+			return nil, err
+		}
+	}
+	return topics, nil
 }
 
 // A delivery is the response to a receive.
@@ -82,7 +101,7 @@ type delivery struct {
 	lostAcks []*Job
 }
 
-// receive needs feature level 6 for mustExist and acks.
+// receive ignores r.Topic. It needs feature level 6 for mustExist and acks.
 func (c *Client) receive(ctx context.Context, r ReceiveRequest, mustExist bool, acks []*Job) (d delivery, _ error) {
 	set, err := c.brokers(ctx)
 	if err != nil {
@@ -91,7 +110,7 @@ func (c *Client) receive(ctx context.Context, r ReceiveRequest, mustExist bool, 
 	for _, ordinal := range set.ordinals {
 		c.route(ctx, ordinal) // a probed broker can stand in for a server that fails
 	}
-	query := url.Values{"topic": {r.Topic}, "raw": {"true"}, "wait": {r.Wait.String()}}
+	query := url.Values{"topic": r.Topics, "raw": {"true"}, "wait": {r.Wait.String()}}
 	if r.MaxRecords != 0 {
 		query.Set("maxRecords", strconv.Itoa(r.MaxRecords))
 	}

@@ -12,9 +12,12 @@ import (
 	"time"
 )
 
-// A WorkConfig configures [Client.Work]. Queue and Topic are required.
+// A WorkConfig configures [Client.Work]. Queue is required, and either Topic or Topics.
 type WorkConfig struct {
 	Queue, Topic string
+	// Topics are up to eight topics, highest priority first. A topic's jobs start only while the earlier
+	// topics have none. More than one needs feature level 6.
+	Topics []string
 	// Concurrency is how many jobs run at a time. The default is 1.
 	Concurrency int
 	// Lease is how long the jobs of a crashed worker wait for another: 1 second to 12 hours, by default
@@ -66,9 +69,11 @@ func (c *Client) Work(ctx context.Context, cfg WorkConfig, handler func(context.
 	if cfg.Concurrency < 0 || cfg.StopTimeout < 0 || cfg.JobTimeout < 0 || cfg.MaxJobs < 0 || handler == nil {
 		return invalid("Work: Concurrency, MaxJobs and the timeouts must not be negative, and handler must not be nil")
 	}
-	if err := errors.Join(checkName("Queue", cfg.Queue, 255), checkTopic(cfg.Topic)); err != nil {
+	topics, err := topicsOf(cfg.Topic, cfg.Topics)
+	if err := errors.Join(checkName("Queue", cfg.Queue, 255), err); err != nil {
 		return err
 	}
+	cfg.Topics = topics
 	cfg.Concurrency = cmp.Or(cfg.Concurrency, 1)
 	cfg.StopTimeout = cmp.Or(cfg.StopTimeout, 30*time.Second)
 
@@ -86,7 +91,7 @@ func (c *Client) Work(ctx context.Context, cfg WorkConfig, handler func(context.
 		_ = pause(lifetime, cfg.StopTimeout)
 		interrupt(errWorkStopped)
 	})
-	err := w.receiveAll(ctx)
+	err = w.receiveAll(ctx)
 	if err != nil {
 		stop()
 	}

@@ -16,8 +16,9 @@ import (
 type Queues interface {
 	// Receive leases records. When it starts, it creates the queue or adds the topic if necessary. It
 	// fails with topology.ErrUnknownGroup if either is removed while it waits, and with
-	// topology.ErrUnknownTopic if the topic does not exist. It either returns an error or calls respond
-	// once. If respond fails, the records are released.
+	// topology.ErrUnknownTopic if the topic does not exist. With several topics, it fails like that only
+	// if it can use none. It either returns an error or calls respond once. If respond fails, the records
+	// are released.
 	Receive(ctx context.Context, c Caller, r ReceiveRequest, respond Responder[ReceiveResult]) error
 	// Settle acknowledges, nacks or extends leases, and returns the receipts that no longer hold one.
 	// If that is all of them, the error is ErrLeaseLost. It is safe to repeat.
@@ -43,6 +44,7 @@ const (
 	MaxReceipts        = 1000 // in a response or a SettleRequest; also the limit of QueueEntries
 	MaxHeldReceipts    = 500  // in a transaction
 	MaxReceiveAcks     = 500  // so that the indexes of the lost ones fit in a header
+	MaxReceiveTopics   = 8
 	MaxQueueTopics     = 1000
 	MaxQueueKafkaBytes = 4096 // of Queue.KafkaConfigs
 )
@@ -53,11 +55,12 @@ var (
 	ErrQueueInUse = fmt.Errorf("%w: the queue is in use", topology.ErrConflict)
 )
 
-// ReceiveRequest asks for records of one topic. MaxRecords defaults to 1.
+// ReceiveRequest asks for records of the first of its topics that has any. MaxRecords defaults to 1.
 type ReceiveRequest struct {
 	FetchLimits
-	Queue, Topic string
-	Lease        time.Duration // 0 means the queue's
+	Queue  string
+	Topics []string      // highest priority first; more than one needs topology.Level6
+	Lease  time.Duration // 0 means the queue's
 	// Encoding gets each record as a run of its own, with RecordRun.Receipt and Deliveries.
 	Encoding Encoding
 
@@ -84,6 +87,8 @@ type ReceiveResult struct {
 	Suspect  bool
 	Created  QueueCreation
 	LostAcks []int // indexes in ReceiveRequest.Acks, ascending
+	// Skipped names the topics that were found not to exist, or not to be read by the queue.
+	Skipped []string
 }
 
 // QueueCreation says what a receive has created. It is empty if that is nothing.

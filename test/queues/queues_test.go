@@ -27,6 +27,8 @@ var scenarios = map[string]func(*queue){
 	"Work extends": workExtends, "Work waits for its topic": workWaitsForTopic, "exact bytes": exactBytes,
 	"Kafka transactions": kafkaTransactions, "Kafka delay": kafkaDelay, "deleted records": deletedRecords,
 	"maxPerKey": maxPerKey, "maxPerKey is added": maxPerKeyIsAdded, "slow rate": slowRate, "rate for all readers": rateForAllReaders,
+	"priorities": priorities, "priorities while waiting": prioritiesWhileWaiting, "late priority": latePriority,
+	"removed priority": removedPriority, "Work with priorities": workWithPriorities, "paused while waiting": pausedWhileWaiting,
 	"delay headers": delayHeaders, "counts without a worker": countsWithoutAWorker, "redelivery markers": redeliveryMarkers,
 }
 
@@ -423,7 +425,11 @@ func invalidInput(q *queue) {
 		{"POST /v1/queues/$Q/receive?topic=a/b", "", "topic"},
 		{"POST /v1/queues/$Q/receive?topic=__topics", "", "topic"},
 		{"POST /v1/queues/a%00b/receive?topic=$Q", "", "queue"},
-		{receive + "topic=other", "", "one value"},
+		{receive + "topic=other&topic=$Q", "", "twice"},
+		{receive + "topic=2&topic=3&topic=4&topic=5&topic=6&topic=7&topic=8&topic=9", "", "1 to 8"},
+		{receive + "topic=a/b", "", "topic"},
+		{receive, `{"topics":"other"}`, "array"},
+		{receive + "wait=1s&wait=2s", "", "one value"},
 		{receive + "lease=0", "", "lease"},
 		{receive + "lease=", "", "lease"},
 		{receive + "lease=30", "", "lease"},

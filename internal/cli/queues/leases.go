@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -17,11 +18,14 @@ import (
 )
 
 // topicFlag adds --topic, which a worker must give, to c.
-func (a commands) topicFlag(c *cobra.Command, topic *string) {
-	c.Flags().StringVarP(topic, "topic", "t", "", "`TOPIC` to receive from (required)")
+func (a commands) topicFlag(c *cobra.Command, topics *[]string) {
+	c.Flags().StringArrayVarP(topics, "topic", "t", nil, "`TOPIC` to receive from (required); repeat it for priorities, highest first")
 	c.PreRunE = func(c *cobra.Command, _ []string) error {
-		if *topic == "" {
+		if len(*topics) == 0 {
 			return command.Usagef(c, "--topic is required")
+		}
+		if slices.Contains(*topics, "") {
+			return command.Usagef(c, "--topic must not be empty")
 		}
 		return nil
 	}
@@ -35,15 +39,15 @@ before the lease ends. Prints nothing if no record is ready.`,
 		Example: "  broker queues receive resize --topic jobs --wait 20s --lease 5m",
 		Args:    cobra.ExactArgs(1),
 	}
-	var topic string
+	var topics []string
 	var wait, lease time.Duration
-	a.topicFlag(c, &topic)
+	a.topicFlag(c, &topics)
 	num := c.Flags().IntP("num", "n", 1, "lease up to `N` records")
 	decode := c.Flags().Bool("decode", false, "print keys and values that have a schema as JSON")
 	c.Flags().Var(command.DurationFlag(&wait, 0), "wait", "how long to wait for the first record")
 	c.Flags().Var(command.DurationFlag(&lease, 0), "lease", "duration of the leases (default: the queue's)")
 	c.RunE = a.conn.Run(func(ctx context.Context, client *apiclient.Client, args []string) error {
-		query := url.Values{"topic": {topic}, "maxRecords": {strconv.Itoa(*num)}, "decode": {strconv.FormatBool(*decode)}}
+		query := url.Values{"topic": topics, "maxRecords": {strconv.Itoa(*num)}, "decode": {strconv.FormatBool(*decode)}}
 		if c.Flags().Changed("lease") {
 			query.Set("lease", lease.String())
 		}

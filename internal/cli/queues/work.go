@@ -51,6 +51,7 @@ the group gets SIGTERM, and SIGKILL within 5 seconds.
 After a signal, no more records are received, and running commands may finish.
 A second signal kills them.`,
 		Example: `  broker queues work resize --topic jobs --concurrency 8 -- ./resize.sh
+  broker queues work resize --topic urgent --topic jobs -- ./resize.sh
   broker queues work mail --topic signups -- sh -c 'jq -r .address | xargs ./welcome'`,
 		Args: cobra.MinimumNArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
@@ -76,7 +77,7 @@ A second signal kills them.`,
 			return a.work(c, cfg, postpone, args[1:])
 		},
 	}
-	a.topicFlag(c, &cfg.Topic)
+	a.topicFlag(c, &cfg.Topics)
 	f := c.Flags()
 	f.IntVarP(&cfg.Concurrency, "concurrency", "c", 1, "run up to `N` commands at a time")
 	f.IntVarP(&cfg.MaxJobs, "num", "n", 0, "exit after `N` deliveries (default: no limit)")

@@ -2,6 +2,7 @@ package queues
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"reflect"
@@ -162,7 +163,7 @@ func (s *Service) editTopics(ctx context.Context, d *catalog.Definition, revisio
 		if i, had := slices.BinarySearch(d.Topics, name); had {
 			sub = d.Subscriptions[i]
 			s.follow(&sub, revision)
-		} else if err := s.subscribe(ctx, &sub, d, name, revision); err != nil {
+		} else if err := s.subscribe(ctx, &sub, d, name, revision, r.AllowMissing); err != nil {
 			return err
 		} else {
 			d.Dropped = slices.DeleteFunc(slices.Clone(d.Dropped), func(old catalog.Subscription) bool { return old.ID == sub.ID })
@@ -198,11 +199,15 @@ func (s *Service) editTopics(ctx context.Context, d *catalog.Definition, revisio
 }
 
 // subscribe decides where d starts in a topic that it did not have.
-func (s *Service) subscribe(ctx context.Context, sub *catalog.Subscription, d *catalog.Definition, name string, revision int64) error {
+func (s *Service) subscribe(ctx context.Context, sub *catalog.Subscription, d *catalog.Definition, name string, revision int64, allowMissing bool) error {
 	if err := topology.CheckTopicName(name, false); err != nil {
 		return fmt.Errorf("topics: %w", err)
 	}
 	t, err := s.cfg.Topics.Find(ctx, name)
+	if allowMissing && errors.Is(err, topology.ErrUnknownTopic) {
+		*sub = catalog.Subscription{Topic: name, Reset: revision} // follow completes it
+		return nil
+	}
 	if err != nil {
 		return err
 	}

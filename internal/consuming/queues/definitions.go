@@ -30,6 +30,8 @@ type changeRequest struct {
 	Delete    bool   `json:"delete,omitempty"`
 	Pull      bool   `json:"pull,omitempty"`   // a leader asks, and applies the result itself
 	Resync    bool   `json:"resync,omitempty"` // copy the definition to the ledgers even if they should have it
+	// AllowMissing also adds topics that do not exist yet. It needs topology.Level6.
+	AllowMissing bool `json:"allowMissing,omitempty"`
 	// Forward lists the partitions of Starts that keep their state from the new start on.
 	Forward []topology.Partition `json:"forward,omitempty"`
 	// Restore, if set, has the settings for a queue that does not exist yet.

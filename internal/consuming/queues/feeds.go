@@ -26,10 +26,19 @@ const noLeader topology.Ordinal = -1
 
 // routes says who leads the partitions of a topic. It is immutable.
 type routes struct {
-	of      []topology.Ordinal // by partition
-	leaders []topology.Ordinal // distinct
-	led     int                // partitions that this broker leads
-	stale   <-chan struct{}
+	of         []topology.Ordinal // by partition
+	leaders    []topology.Ordinal // distinct
+	counts     []int              // of the partitions of each of leaders
+	led        int                // partitions that this broker leads
+	leaderless bool               // some partition has noLeader
+	stale      <-chan struct{}
+}
+
+func (r *routes) leaderOf(p topology.Partition) topology.Ordinal {
+	if p < 0 || int(p) >= len(r.of) {
+		return noLeader
+	}
+	return r.of[p]
 }
 
 // A feed tracks which of the partitions that this broker leads may have work for a queue, so that a
@@ -114,11 +123,17 @@ func (fs *feedSet) route(t *topology.Topic) *routes {
 	for p := range topology.Partition(t.Partitions) {
 		leader, err := fs.cluster.Leader(t.PartitionToken(p))
 		if err != nil {
-			leader = noLeader
-		} else if !slices.Contains(r.leaders, leader) {
-			r.leaders = append(r.leaders, leader)
+			r.of = append(r.of, noLeader)
+			r.leaderless = true
+			continue
 		}
-		if r.of = append(r.of, leader); leader == fs.self {
+		r.of = append(r.of, leader)
+		if !slices.Contains(r.leaders, leader) {
+			r.leaders = append(r.leaders, leader)
+			r.counts = append(r.counts, 0)
+		}
+		r.counts[slices.Index(r.leaders, leader)]++
+		if leader == fs.self {
 			r.led++
 		}
 	}

@@ -61,7 +61,7 @@ func (h Holder) Resolve(ctx context.Context, t *topology.Topic, hold core.Hold, 
 
 // List returns the holds on the partitions that this broker serves.
 func (h Holder) List() (list []core.Hold) {
-	ctx, cancel := context.WithTimeout(context.Background(), recheckInterval)
+	ctx, cancel := context.WithTimeout(context.Background(), listTimeout)
 	defer cancel()
 	for _, pt := range h.s.partitions.all() {
 		if !pt.mayHold.Load() {

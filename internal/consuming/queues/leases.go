@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/consuming/queues/dispatch"
 	"github.com/skeinmq/skein/internal/consuming/queues/ledger"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -25,18 +26,20 @@ func (s *Service) Lease(ctx context.Context, c core.Caller, r *core.LeaseRequest
 	if member.ID != "" {
 		r.Wait = s.rotations.beginFetch(member, r.Wait)
 	}
-	woken, deadline := notWoken, time.Now().Add(r.Wait)
+	waiter := dispatch.Waiter{Principal: c.Principal, Jobs: r.MaxRecords, Draining: c.Draining}
+	deadline := time.Now().Add(r.Wait)
+	var woken dispatch.Wakeup
 	for {
 		changed := s.cfg.Cluster.Changed()
 		memory, err := s.reserve(ctx)
 		if err != nil {
-			woken.done(false)
+			woken.Done(false)
 			return nil, err
 		}
 		tk := &take{s: s, caller: c, queue: r.Queue, holder: r.Holder, lease: r.Lease, lacks: r.Lacks, push: r.Push, records: r.MaxRecords, bytes: memory.ResponseBytes(r.MaxBytes)}
-		keys, failed := tk.fromAll(ctx, r.Partitions)
+		sources, failed := tk.fromAll(ctx, r.Partitions)
 		memory.Resize(batchBytes(r.Partitions))
-		woken.done(len(tk.leased) > 0)
+		woken.Done(len(tk.leased) > 0)
 		if member.ID != "" && len(tk.leased) > 0 {
 			s.hurryOthers(member)
 		}
@@ -44,32 +47,40 @@ func (s *Service) Lease(ctx context.Context, c core.Caller, r *core.LeaseRequest
 			return memory.Release, nil
 		}
 		var ok bool
-		if woken, ok = s.wait(ctx, c, keys, deadline, changed); !ok && (!isClosed(changed) || ctx.Err() != nil) {
+		woken, ok = s.dispatcher.Wait(ctx, waiter, sources, deadline, changed)
+		leadersChanged := isClosed(changed) && ctx.Err() == nil
+		if !ok && !leadersChanged {
 			return func() {}, nil
 		}
 	}
 }
 
-// fromAll leases records of the given partitions. It returns the lines in which to wait for more, and
+// fromAll leases records of the given partitions. It returns the sources at which to wait for more, and
 // whether a partition has an error. It outlasts ctx, so that the caller learns of every lease.
-func (tk *take) fromAll(ctx context.Context, partitions []core.PartitionLease) (keys []lineKey, failed bool) {
+func (tk *take) fromAll(ctx context.Context, partitions []core.PartitionLease) (sources []dispatch.Source, failed bool) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), call.Timeout)
 	defer cancel()
-	visits, keys := tk.planVisits(ctx, partitions)
+	visits, sources := tk.planVisits(ctx, partitions)
 	rejected := map[uuid.UUID]error{}
+	taken := map[uuid.UUID]int{}
 	for _, v := range visits {
 		if v.Err = rejected[v.TopicID]; v.Err != nil {
 			continue
 		}
+		wanted := tk.records
 		tk.from(ctx, v.topic, v.feed, v.PartitionLease)
+		taken[v.TopicID] += wanted - tk.records
 		if errors.Is(v.Err, errScanning) || errors.Is(v.Err, errNotStored) {
-			v.Err = nil // the line's pump goes on
+			v.Err = nil // the dispatcher goes on
 		} else if errors.Is(v.Err, topology.ErrUnknownGroup) {
 			rejected[v.TopicID] = v.Err
 		}
 	}
+	for _, source := range sources {
+		tk.s.dispatcher.Served(source.Key, taken[source.TopicID])
+	}
 	_, _ = tk.finish(ctx) // it sets the error of each partition
-	return keys, slices.ContainsFunc(partitions, func(l core.PartitionLease) bool { return l.Err != nil })
+	return sources, slices.ContainsFunc(partitions, func(l core.PartitionLease) bool { return l.Err != nil })
 }
 
 // partitionVisit is a requested partition that this broker leads.
@@ -80,8 +91,8 @@ type partitionVisit struct {
 }
 
 // planVisits returns the partitions that this broker leads, in the order in which to serve them, and the
-// lines of their topics. It sets the errors of the other partitions.
-func (tk *take) planVisits(ctx context.Context, partitions []core.PartitionLease) (visits []partitionVisit, keys []lineKey) {
+// sources of their topics. It sets the errors of the other partitions.
+func (tk *take) planVisits(ctx context.Context, partitions []core.PartitionLease) (visits []partitionVisit, sources []dispatch.Source) {
 	s := tk.s
 	first := rand.IntN(1 << 30)
 	var t *topology.Topic
@@ -98,8 +109,9 @@ func (tk *take) planVisits(ctx context.Context, partitions []core.PartitionLease
 				continue
 			}
 			routes, f = s.feeds.get(t, tk.queue)
-			if key := (lineKey{tk.queue, topicRef{t.Name, t.ID}, s.cfg.Self}); !slices.Contains(keys, key) {
-				keys = append(keys, key)
+			source := dispatch.Source{Key: dispatchKey(tk.queue, t), Leader: s.cfg.Self}
+			if !slices.Contains(sources, source) {
+				sources = append(sources, source)
 			}
 		}
 		switch {
@@ -113,7 +125,7 @@ func (tk *take) planVisits(ctx context.Context, partitions []core.PartitionLease
 			visits = append(visits, partitionVisit{l, t, f})
 		}
 	}
-	return visits, keys
+	return visits, sources
 }
 
 // SettleOffsets implements core.QueueLeases.

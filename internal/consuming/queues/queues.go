@@ -9,7 +9,7 @@
 //     only that leader (take.go, settle.go).
 //
 // Any broker accepts a request and calls those leaders. A feed tracks which of a leader's partitions
-// may have work, and waiting receivers share one call per leader (waiting.go).
+// may have work, and package dispatch decides which leader a receive asks.
 package queues
 
 import (
@@ -24,6 +24,7 @@ import (
 	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/consuming/clusterview"
 	"github.com/skeinmq/skein/internal/consuming/queues/catalog"
+	"github.com/skeinmq/skein/internal/consuming/queues/dispatch"
 	"github.com/skeinmq/skein/internal/consuming/queues/ledger"
 	"github.com/skeinmq/skein/internal/consuming/queues/ratelimit"
 	"github.com/skeinmq/skein/internal/consuming/read"
@@ -41,6 +42,8 @@ const (
 	minLogBytes = 1 << 20
 	// leaderWait is how long a request waits for an election.
 	leaderWait = 3 * time.Second
+	// listTimeout is how long a periodic listing waits for ledgers that cannot serve.
+	listTimeout = 100 * time.Millisecond
 	// maintenanceInterval is the period of the background work, and so the life of an unused cache.
 	maintenanceInterval = time.Second
 )
@@ -102,8 +105,7 @@ type Service struct {
 	tasks      tasks
 	partitions partitionSet
 	feeds      feedSet
-	lines      lineSet
-	backlogs   backlogSet
+	dispatcher *dispatch.Dispatcher
 	rotations  rotations
 	rates      *ratelimit.Gate
 	pulls      singleflight.Group
@@ -116,7 +118,6 @@ type calls struct {
 	find    call.Call[string, *catalog.Definition]
 	define  call.Call[defineRequest, call.None]
 	lease   call.Call[leaseRequest, leaseResult]
-	await   call.Call[awaitRequest, int]
 	hurry   call.Call[rotatingMember, call.None]
 	settle  call.Call[settleRequest, []int]
 	inspect call.Call[inspectRequest, inspection]
@@ -143,23 +144,23 @@ func New(cfg Config) *Service {
 		"Partitions led by this broker whose retention waits for a queue's unsettled jobs.")
 	s.unfinished = make(chan struct{}, 1)
 	s.tasks.ctx, s.tasks.stop = context.WithCancel(context.Background())
-	s.partitions.open, s.lines.byKey = map[topology.LogID]*partition{}, map[lineKey]*line{}
+	s.partitions.open = map[topology.LogID]*partition{}
 	s.feeds.cluster, s.feeds.self, s.feeds.topics = cfg.Cluster, cfg.Self, map[uuid.UUID]*topicFeeds{}
-	s.backlogs = backlogSet{self: cfg.Self, byKey: map[backlogKey]*backlog{}}
-	s.lines.calls = fair.NewPool("queue_waits", maxAwaitCalls)
-	s.lines.calls.Register(cfg.Registerer)
 	s.catalogs = statelog.New(cfg.Config, statelog.Spec[*catalog.Machine]{
 		Name: feature, Level: topology.Level5, Topic: topology.QueuesTopic,
 		New: func(topology.Partition) *catalog.Machine { return catalog.New(s.memory, minLogBytes) },
 	})
 	set := call.NewSet(cfg.Self, cfg.Cluster)
+	s.dispatcher = dispatch.New(dispatch.Config{
+		Self: cfg.Self, Cluster: cfg.Cluster, Calls: set, FeatureLevel: cfg.FeatureLevel, Count: s.countReady,
+		Start: s.tasks.start, Stopping: s.tasks.ctx.Done(), Registerer: cfg.Registerer,
+	})
 	s.calls = calls{
 		Set:     set,
 		change:  call.New(set, "queues/change", s.handleChange).WithTimeout(call.Timeout + leaderWait),
 		find:    call.New(set, "queues/find", s.handleFind),
 		define:  call.New(set, "queues/define", s.handleDefine),
 		lease:   call.New(set, "queues/lease", s.handleLease),
-		await:   call.New(set, "queues/await", s.handleAwait).WithTimeout(awaitTime + call.Timeout),
 		hurry:   call.New(set, "queues/hurry", s.rotations.handleHurry),
 		settle:  call.New(set, "queues/settle", s.handleSettle),
 		inspect: call.New(set, "queues/inspect", s.handleInspect),
@@ -192,7 +193,7 @@ func (s *Service) Run(ctx context.Context) error {
 		s.updateFloors(ctx)
 		s.seen.expire()
 		s.feeds.expire()
-		s.backlogs.expire()
+		s.dispatcher.Expire()
 	}
 	s.tasks.end()
 	s.rates.Close()

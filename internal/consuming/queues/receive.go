@@ -4,11 +4,11 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"slices"
+	"sync"
 	"time"
 
-	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/consuming/fetch"
+	"github.com/skeinmq/skein/internal/consuming/queues/dispatch"
 	"github.com/skeinmq/skein/internal/consuming/queues/ledger"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
@@ -17,21 +17,25 @@ import (
 	"github.com/skeinmq/skein/internal/interbroker/call"
 )
 
-var errLeaderless = fmt.Errorf("%w: a partition of the topic has no reachable leader", topology.ErrUnavailable)
-
 // receiver is a Receive in progress, at the broker that the worker contacted.
 type receiver struct {
 	s      *Service
 	caller core.Caller
 	core.ReceiveRequest
-	topic   topology.Topic
-	acks    pendingAcks
-	created core.QueueCreation
+	acks pendingAcks
 
-	// The last call to a leader:
-	leaseID uint64
-	last    leaseResult
-	memory  *fetch.Reservation
+	mu      sync.Mutex // calls to leaders can overlap, and outlast the receive
+	created core.QueueCreation
+	leases  *leases // the first that a leader has granted
+	closed  bool    // later leases are released
+}
+
+// leases are the records that one call to a leader has leased.
+type leases struct {
+	leaseResult
+	topic  *topology.Topic
+	id     uint64
+	memory *fetch.Reservation
 }
 
 // Receive implements core.Queues.
@@ -42,11 +46,20 @@ func (s *Service) Receive(ctx context.Context, c core.Caller, r core.ReceiveRequ
 	}
 	defer s.seen.enter(c, r.Queue, r.Worker)()
 	ctx = core.WithCaller(ctx, c)
-	if err := rc.find(ctx); err != nil {
+	found, err := rc.search(ctx)
+	leased, created := rc.close()
+	if err != nil && leased == nil {
 		return err
 	}
-	sent, err := rc.respond(ctx, respond)
-	rc.release(ctx, sent)
+	result := &core.ReceiveResult{Paused: found.Paused, Skipped: found.Skipped, Created: created}
+	result.LostAcks, err = rc.finishAcks(ctx)
+	sent := 0
+	if err == nil {
+		sent, err = rc.respond(ctx, result, leased, respond)
+	}
+	if leased != nil {
+		rc.release(ctx, leased, sent)
+	}
 	return err
 }
 
@@ -56,7 +69,7 @@ func (s *Service) newReceiver(c core.Caller, r core.ReceiveRequest) (*receiver, 
 	if r.MaxRecords < 1 || r.MaxRecords > core.MaxReceipts {
 		return nil, fmt.Errorf("%w maxRecords %d: must be between 1 and %d", topology.ErrInvalid, r.MaxRecords, core.MaxReceipts)
 	}
-	err := cmp.Or(s.check(r.Queue), topology.CheckTopicName(r.Topic, false), topology.CheckLease(cmp.Or(r.Lease, time.Minute)))
+	err := cmp.Or(s.check(r.Queue), s.checkTopics(r.Topics), topology.CheckLease(cmp.Or(r.Lease, time.Minute)))
 	if err != nil {
 		return nil, err
 	}
@@ -69,23 +82,106 @@ func (s *Service) newReceiver(c core.Caller, r core.ReceiveRequest) (*receiver, 
 	rc := &receiver{s: s, caller: c, ReceiveRequest: r}
 	if len(r.Acks) > 0 {
 		rc.Wait = 0 // the response confirms them
-		rc.acks.unsent, err = parseReceipts(r.Queue, r.Acks, core.MaxReceiveAcks)
+		rc.acks.outcome = make(chan ackOutcome, 1)
+		rc.acks.receipts, err = parseReceipts(r.Queue, r.Acks, core.MaxReceiveAcks)
 	}
 	return rc, err
 }
 
+// search asks leaders until one grants leases, or all of them have none.
+func (rc *receiver) search(ctx context.Context) (dispatch.Result, error) {
+	create := !rc.MustExist
+	if create && len(rc.Topics) > 1 {
+		subscribed, err := rc.subscribeAll(ctx)
+		if err != nil {
+			return dispatch.Result{}, err
+		}
+		create = !subscribed
+	}
+	return rc.s.dispatcher.Search(ctx, dispatch.Request{
+		Waiter: dispatch.Waiter{Principal: rc.caller.Principal, Jobs: rc.MaxRecords, Draining: rc.caller.Draining},
+		Wait:   rc.Wait, Create: create, AckedAt: rc.ackSources(), Resolve: rc.resolve, Lease: rc.ask,
+	})
+}
+
+// ask implements dispatch.Request.Lease. The call outlasts the worker's connection, so that its leases can
+// be released.
+func (rc *receiver) ask(ctx context.Context, source dispatch.Source, create bool) dispatch.Reply {
+	t, err := rc.s.topic(ctx, topicRef{TopicID: source.TopicID})
+	if err != nil {
+		return dispatch.Reply{Err: err}
+	}
+	memory, err := rc.s.reserve(ctx)
+	if err != nil {
+		return dispatch.Reply{Err: err}
+	}
+	ctx = context.WithoutCancel(ctx)
+	r := leaseRequest{
+		Queue: rc.Queue, topicRef: topicRef{t.Name, t.ID}, Principal: rc.caller.Principal, ID: newLeaseID(),
+		Lease: rc.Lease, MaxRecords: rc.MaxRecords, MaxBytes: memory.ResponseBytes(rc.MaxBytes), MustExist: !create,
+		Worker: rc.Worker,
+	}
+	var result leaseResult
+	if rc.acks.claim() {
+		result, err = rc.leaseWithAcks(ctx, t, source.Leader, r)
+	} else {
+		result, err = rc.s.lease.At(ctx, source.Leader, r)
+	}
+	memory.Resize(batchBytes(result.Partitions))
+
+	rc.noteCreation(result.Created)
+	if len(result.Partitions) == 0 {
+		return dispatch.Reply{Led: result.Led, Paused: result.Paused, Err: err}
+	}
+	reply := dispatch.Reply{GotJobs: true, Head: headOf(result.Partitions)}
+	leased := &leases{leaseResult: result, topic: t, id: r.ID, memory: memory}
+	if !rc.keep(leased) {
+		rc.release(ctx, leased, 0)
+	}
+	return reply
+}
+
+// headOf returns the latest append time of the leased batches, in Unix ms.
+func headOf(leased []core.PartitionLease) (head int64) {
+	for _, p := range leased {
+		if h, err := recordbatch.ParseHeader(p.Batches[len(p.Batches)-1]); err == nil {
+			head = max(head, h.AppendTime())
+		}
+	}
+	return head
+}
+
+func (rc *receiver) noteCreation(created core.QueueCreation) {
+	rc.mu.Lock()
+	defer rc.mu.Unlock()
+	rc.created = cmp.Or(rc.created, created)
+}
+
+// keep reports whether the response will have these leases.
+func (rc *receiver) keep(leased *leases) bool {
+	rc.mu.Lock()
+	defer rc.mu.Unlock()
+	if rc.closed {
+		return false
+	}
+	rc.leases = leased
+	rc.closed = true
+	return true
+}
+
+// close returns what the calls have brought so far. The leases may be nil.
+func (rc *receiver) close() (*leases, core.QueueCreation) {
+	rc.mu.Lock()
+	defer rc.mu.Unlock()
+	rc.closed = true
+	return rc.leases, rc.created
+}
+
 // respond returns how many of the leased records it has sent to the worker.
-func (rc *receiver) respond(ctx context.Context, respond core.Responder[core.ReceiveResult]) (sent int, _ error) {
-	if rc.acks.err != nil {
-		rc.memory.Release()
-		return 0, rc.acks.err
-	}
-	result := &core.ReceiveResult{
-		Paused: rc.last.Paused, Lease: rc.last.Lease, Suspect: rc.last.Suspect, Created: rc.created, LostAcks: rc.acks.lost,
-	}
-	if rc.hasRecords() {
-		response, count, err := rc.encode(ctx)
-		rc.memory.Release()
+func (rc *receiver) respond(ctx context.Context, result *core.ReceiveResult, leased *leases, respond core.Responder[core.ReceiveResult]) (sent int, _ error) {
+	if leased != nil {
+		response, count, err := rc.encode(ctx, leased)
+		leased.memory.Release()
 		if err != nil {
 			return 0, err
 		}
@@ -93,7 +189,10 @@ func (rc *receiver) respond(ctx context.Context, respond core.Responder[core.Rec
 		if err := ctx.Err(); err != nil {
 			return 0, err
 		}
-		result.Payload, result.Records = response.Payload(), count
+		result.Payload = response.Payload()
+		result.Records = count
+		result.Lease = leased.Lease
+		result.Suspect = leased.Suspect
 	}
 	if _, err := respond(result); err != nil {
 		return 0, err
@@ -101,125 +200,7 @@ func (rc *receiver) respond(ctx context.Context, respond core.Responder[core.Rec
 	return result.Records, nil
 }
 
-func (rc *receiver) hasRecords() bool { return len(rc.last.Partitions) > 0 }
-
 func isPermanent(err error) bool { return err != nil && !call.Retryable(err) }
-
-// find leases records. It returns nil without any only if every partition's leader had none.
-func (rc *receiver) find(ctx context.Context) (err error) {
-	s := rc.s
-	began := time.Now()
-	deadline := began.Add(rc.Wait)
-	for first := true; ctx.Err() == nil; first = false {
-		if rc.topic, err = s.cfg.Topics.Find(ctx, rc.Topic); err != nil {
-			return err
-		}
-		routes, _ := s.feeds.get(&rc.topic, "")
-		var keys []lineKey
-		for _, leader := range routes.leaders {
-			keys = append(keys, lineKey{rc.Queue, topicRef{rc.Topic, rc.topic.ID}, leader})
-		}
-		knownIdle := first && rc.Wait > 0 && s.lines.allAwaiting(keys)
-		if !knownIdle {
-			err = rc.askAll(ctx, routes)
-		} else if !rc.MustExist { // the queue may just have been deleted, which any leader knows
-			nearest := max(0, slices.Index(routes.leaders, s.cfg.Self))
-			err = rc.ask(ctx, routes, routes.leaders[nearest])
-		}
-		draining := isClosed(rc.caller.Draining)
-		mayWait := time.Now().Before(deadline) && !draining
-		switch {
-		case rc.hasRecords() || isPermanent(err):
-			return err
-		case mayWait || knownIdle:
-			if err := rc.waitInLines(ctx, routes, keys, deadline); err != nil || rc.hasRecords() {
-				return err
-			}
-		case err == nil:
-			return nil
-		case time.Since(began) > leaderWait || draining:
-			return fmt.Errorf("%w: %v", topology.ErrUnavailable, err) // a lease without a worker expires
-		default:
-			wait.Sleep(ctx, 50*time.Millisecond)
-		}
-	}
-	return ctx.Err()
-}
-
-// waitInLines asks each leader that reports records, until it gets some or the wait ends. Its errors
-// are permanent.
-func (rc *receiver) waitInLines(ctx context.Context, r *routes, keys []lineKey, deadline time.Time) error {
-	for {
-		woken, ok := rc.s.wait(ctx, rc.caller, keys, deadline, r.stale)
-		if !ok {
-			return nil
-		}
-		err := rc.ask(ctx, r, woken.leader)
-		woken.done(rc.hasRecords())
-		if rc.hasRecords() || isPermanent(err) {
-			return err
-		}
-	}
-}
-
-// askAll asks the leaders in turn until one has records.
-func (rc *receiver) askAll(ctx context.Context, r *routes) (failure error) {
-	s := rc.s
-	key := backlogKey{rc.Queue, rc.topic.ID}
-	first := s.backlogs.firstLeader(key, r.leaders)
-	covered := 0
-	for i := range r.leaders {
-		leader := r.leaders[(first+i)%len(r.leaders)]
-		if leader != s.cfg.Self && !slices.Contains(s.cfg.Cluster.Live(), leader) {
-			continue
-		}
-		err := rc.ask(ctx, r, leader)
-		if isPermanent(err) {
-			return err
-		}
-		if len(r.leaders) > 1 {
-			s.backlogs.observe(key, leader, headOf(rc.last.Partitions))
-		}
-		if rc.hasRecords() {
-			return nil
-		}
-		covered += rc.last.Led
-		failure = cmp.Or(failure, err)
-	}
-	if covered < rc.topic.Partitions {
-		return cmp.Or(failure, errLeaderless)
-	}
-	return failure
-}
-
-// ask asks one leader, and sets rc.last. The call outlasts the worker's connection, so that its leases
-// can be released.
-func (rc *receiver) ask(ctx context.Context, routes *routes, leader topology.Ordinal) error {
-	rc.last = leaseResult{}
-	memory, err := rc.s.reserve(ctx)
-	if err != nil {
-		return err
-	}
-	ctx = context.WithoutCancel(ctx)
-	rc.memory = memory
-	rc.leaseID = newLeaseID()
-	r := leaseRequest{
-		Queue: rc.Queue, topicRef: topicRef{rc.Topic, rc.topic.ID}, Principal: rc.caller.Principal, ID: rc.leaseID,
-		Lease: rc.Lease, MaxRecords: rc.MaxRecords, MaxBytes: memory.ResponseBytes(rc.MaxBytes), MustExist: rc.MustExist,
-		Worker: rc.Worker,
-	}
-	if len(rc.acks.unsent) > 0 {
-		rc.last, err = rc.leaseWithAcks(ctx, routes, leader, r)
-	} else {
-		rc.last, err = rc.s.lease.At(ctx, leader, r)
-	}
-	memory.Resize(batchBytes(rc.last.Partitions))
-	rc.created = cmp.Or(rc.created, rc.last.Created)
-	if err == nil && rc.last.Led > 0 {
-		rc.MustExist = true // if the queue is missing from now on, someone has removed it (Q8)
-	}
-	return err
-}
 
 // reserve admits a request for leased batches, which the caller then resizes to what it got. It uses
 // the budget for proxied responses, because reading and encoding the batches wait for the other one.
@@ -232,11 +213,11 @@ func (s *Service) reserve(ctx context.Context) (memory *fetch.Reservation, _ err
 }
 
 // receipts returns the receipts of the leased records, in the order of the response.
-func (rc *receiver) receipts() (list []receipt) {
-	for _, p := range rc.last.Partitions {
+func (leased *leases) receipts() (list []receipt) {
+	for _, p := range leased.Partitions {
 		for _, run := range p.Runs {
 			for offset := run.From; offset < run.To; offset++ {
-				list = append(list, receipt{rc.topic.Log(p.Partition), ledger.Ref{Offset: offset, Lease: rc.leaseID}})
+				list = append(list, receipt{leased.topic.Log(p.Partition), ledger.Ref{Offset: offset, Lease: leased.id}})
 			}
 		}
 	}
@@ -244,11 +225,11 @@ func (rc *receiver) receipts() (list []receipt) {
 }
 
 // encode builds the response. If memory or a schema is lacking, it has only the first records.
-func (rc *receiver) encode(ctx context.Context) (response *fetch.Response, count int, err error) {
+func (rc *receiver) encode(ctx context.Context, leased *leases) (response *fetch.Response, count int, err error) {
 	queueErr := rc.s.cfg.Reads.Reader.Memory.Run(ctx, func(mem *fetch.Reservation) bool {
 		response = fetch.NewResponse(rc.Encoding)
 		work := response.Begin(mem)
-		count, err = rc.fill(response, work)
+		count, err = rc.fill(response, work, leased)
 		if work.Release(); count == 0 {
 			response.Release()
 		}
@@ -260,8 +241,8 @@ func (rc *receiver) encode(ctx context.Context) (response *fetch.Response, count
 	return nil, 0, cmp.Or(queueErr, err, fetch.ErrNoMemory)
 }
 
-func (rc *receiver) fill(response *fetch.Response, work *fetch.Scratch) (count int, _ error) {
-	for _, p := range rc.last.Partitions {
+func (rc *receiver) fill(response *fetch.Response, work *fetch.Scratch, leased *leases) (count int, _ error) {
+	for _, p := range leased.Partitions {
 		runs := p.Runs
 		for _, batch := range p.Batches {
 			h, err := recordbatch.ParseHeader(batch)
@@ -280,12 +261,12 @@ func (rc *receiver) fill(response *fetch.Response, work *fetch.Scratch) (count i
 				if len(runs) == 0 || offset < runs[0].From {
 					continue
 				}
-				if !work.ApplySchemas(rc.Topic, records[i:], 0) || !work.ReserveRecords(records[i:i+1]) {
+				if !work.ApplySchemas(leased.topic.Name, records[i:], 0) || !work.ReserveRecords(records[i:i+1]) {
 					return count, nil
 				}
 				response.Append(&core.RecordRun{
-					Topic: &rc.topic, Partition: p.Partition, Version: h.Version, Records: records[i : i+1], Deliveries: runs[0].Deliveries,
-					Receipt: receipt{rc.topic.Log(p.Partition), ledger.Ref{Offset: offset, Lease: rc.leaseID}}.encode(rc.Queue),
+					Topic: leased.topic, Partition: p.Partition, Version: h.Version, Records: records[i : i+1], Deliveries: runs[0].Deliveries,
+					Receipt: receipt{leased.topic.Log(p.Partition), ledger.Ref{Offset: offset, Lease: leased.id}}.encode(rc.Queue),
 				})
 				count++
 			}
@@ -295,8 +276,9 @@ func (rc *receiver) fill(response *fetch.Response, work *fetch.Scratch) (count i
 }
 
 // release ends the leases of all but the first sent records, without counting their deliveries.
-func (rc *receiver) release(ctx context.Context, sent int) {
-	if rest := rc.receipts()[sent:]; len(rest) > 0 {
+func (rc *receiver) release(ctx context.Context, leased *leases, sent int) {
+	leased.memory.Release()
+	if rest := leased.receipts()[sent:]; len(rest) > 0 {
 		r := settleRequest{Queue: rc.Queue, Settlement: core.Settlement{Verdict: core.VerdictRelease}}
 		_, _ = rc.s.settleAll(context.WithoutCancel(ctx), call.Idempotent, r, rest) // otherwise they expire
 	}

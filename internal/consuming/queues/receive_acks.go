@@ -4,7 +4,9 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"sync/atomic"
 
+	"github.com/skeinmq/skein/internal/consuming/queues/dispatch"
 	"github.com/skeinmq/skein/internal/consuming/queues/ledger"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/interbroker/call"
@@ -24,19 +26,49 @@ import (
 
 // pendingAcks are the acks of a receive.
 type pendingAcks struct {
-	unsent []receipt
-	lost   []int // indexes in the request
-	err    error
+	receipts []receipt
+	claimed  atomic.Bool
+	outcome  chan ackOutcome // gets one value from whoever has claimed them
 }
 
-// leaseWithAcks calls a leader, and returns its result once rc.acks has the outcome of all acks.
-func (rc *receiver) leaseWithAcks(ctx context.Context, routes *routes, leader topology.Ordinal, r leaseRequest) (leaseResult, error) {
-	all := rc.acks.unsent
-	rc.acks.unsent = nil
+type ackOutcome struct {
+	lost []int // indexes in the request
+	err  error
+}
+
+// claim reports whether there are acks, and the caller is the one that must send them.
+func (a *pendingAcks) claim() bool {
+	return len(a.receipts) > 0 && a.claimed.CompareAndSwap(false, true)
+}
+
+// ackSources returns the sources of the acknowledged jobs, as far as this broker knows them.
+func (rc *receiver) ackSources() (sources []dispatch.Source) {
+	var previous topology.LogID
+	for _, ack := range rc.acks.receipts {
+		if ack.log == previous {
+			continue
+		}
+		previous = ack.log
+		t, known := rc.s.cfg.Topics.ByID(ack.log.Topic)
+		if !known {
+			continue
+		}
+		routes, _ := rc.s.feeds.get(&t, "")
+		source := dispatch.Source{Key: dispatchKey(rc.Queue, &t), Leader: routes.leaderOf(ack.log.Partition)}
+		if !slices.Contains(sources, source) {
+			sources = append(sources, source)
+		}
+	}
+	return sources
+}
+
+// leaseWithAcks calls a leader, and returns its result once all acks have an outcome.
+func (rc *receiver) leaseWithAcks(ctx context.Context, t *topology.Topic, leader topology.Ordinal, r leaseRequest) (leaseResult, error) {
+	routes, _ := rc.s.feeds.get(t, "")
 	var elsewhere []receipt
-	for _, ack := range all {
+	for _, ack := range rc.acks.receipts {
 		p := ack.log.Partition
-		if ack.log.Topic != r.TopicID || int(p) >= len(routes.of) || routes.of[p] != leader {
+		if ack.log.Topic != r.TopicID || routes.leaderOf(p) != leader {
 			elsewhere = append(elsewhere, ack)
 			continue
 		}
@@ -48,20 +80,41 @@ func (rc *receiver) leaseWithAcks(ctx context.Context, routes *routes, leader to
 		r.Acks[i].Refs = append(r.Acks[i].Refs, ack.Ref)
 	}
 
-	settle := func(acks []receipt) {
-		rc.acks.lost, rc.acks.err = rc.s.settleAll(ctx, call.Idempotent, settleRequest{Queue: rc.Queue}, acks)
-	}
 	var settling sync.WaitGroup
+	defer settling.Wait()
+	if len(r.Acks) == 0 { // the outcome must not wait for this leader
+		settling.Go(func() { rc.acks.outcome <- rc.settleAcks(ctx, elsewhere) })
+		return rc.s.lease.At(ctx, leader, r)
+	}
+	var outcome ackOutcome
 	if len(elsewhere) > 0 {
-		settling.Go(func() { settle(elsewhere) })
+		settling.Go(func() { outcome = rc.settleAcks(ctx, elsewhere) })
 	}
 	result, err := rc.s.lease.At(ctx, leader, r)
 	settling.Wait()
-	confirmed := result.Acked && len(rc.acks.lost) == 0
-	if !confirmed && rc.acks.err == nil {
-		settle(all)
+	confirmed := result.Acked && len(outcome.lost) == 0
+	if !confirmed && outcome.err == nil {
+		outcome = rc.settleAcks(ctx, rc.acks.receipts)
 	}
+	rc.acks.outcome <- outcome
 	return result, err
+}
+
+func (rc *receiver) settleAcks(ctx context.Context, acks []receipt) ackOutcome {
+	lost, err := rc.s.settleAll(ctx, call.Idempotent, settleRequest{Queue: rc.Queue}, acks)
+	return ackOutcome{lost, err}
+}
+
+// finishAcks returns the indexes of the lost acks. It sends them if no call for leases has.
+func (rc *receiver) finishAcks(ctx context.Context) (lost []int, _ error) {
+	if len(rc.acks.receipts) == 0 {
+		return nil, nil
+	}
+	if rc.acks.claim() {
+		rc.acks.outcome <- rc.settleAcks(ctx, rc.acks.receipts)
+	}
+	outcome := <-rc.acks.outcome
+	return outcome.lost, outcome.err
 }
 
 // stageAcks is step 2. If it fails, storeAcks does all of the work.

@@ -62,6 +62,7 @@ func (s *Service) handleLease(ctx context.Context, r leaseRequest) (result lease
 			break
 		}
 	}
+	s.dispatcher.Served(dispatchKey(r.Queue, t), r.MaxRecords-tk.records)
 	result.Created = tk.created
 	result.Acked = s.storeAcks(ctx, &r)
 	result.Partitions, err = tk.finish(ctx)

@@ -53,7 +53,7 @@ func (f fixture) add(partition int, values ...string) {
 }
 
 func (f fixture) tryReceive(ctx context.Context, n int, wait time.Duration, failure error) (jobs []job, _ error) {
-	r := core.ReceiveRequest{Queue: "q", Topic: "jobs", FetchLimits: core.FetchLimits{MaxRecords: n, Wait: wait}}
+	r := core.ReceiveRequest{Queue: "q", Topics: []string{"jobs"}, FetchLimits: core.FetchLimits{MaxRecords: n, Wait: wait}}
 	r.Encoding.New = func(*core.Buffer) core.Encoder { return collector{&jobs} }
 	err := f.Core.Queues.Receive(ctx, core.Caller{}, r, func(*core.ReceiveResult) (int, error) { return 0, failure })
 	return jobs, err

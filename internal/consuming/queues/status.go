@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/consuming/queues/catalog"
+	"github.com/skeinmq/skein/internal/consuming/queues/dispatch"
 	"github.com/skeinmq/skein/internal/consuming/queues/ledger"
 	"github.com/skeinmq/skein/internal/consuming/queues/ratelimit"
 	"github.com/skeinmq/skein/internal/core"
@@ -28,13 +29,13 @@ type Led struct {
 
 // Led returns the queues on the partitions that this broker serves. It reads no records.
 func (s *Service) Led() (list []Led) {
-	ctx, cancel := context.WithTimeout(context.Background(), recheckInterval)
+	ctx, cancel := context.WithTimeout(context.Background(), listTimeout)
 	defer cancel()
-	index, revisions := map[lineKey]int{}, map[int]int64{}
+	index, revisions := map[dispatch.Key]int{}, map[int]int64{}
 	s.eachServed(func(pt *partition, t *topology.Topic) {
 		definitions, _ := pt.definitions(ctx) // none while the ledger cannot serve
 		for _, d := range definitions {
-			key := lineKey{queue: d.Name, topicRef: topicRef{TopicID: t.ID}}
+			key := dispatchKey(d.Name, t)
 			i, ok := index[key]
 			if !ok {
 				i, list = len(list), append(list, Led{Topic: *t})

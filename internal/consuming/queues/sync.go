@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/consuming/queues/catalog"
+	"github.com/skeinmq/skein/internal/consuming/queues/dispatch"
 	"github.com/skeinmq/skein/internal/consuming/queues/ledger"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -47,6 +48,9 @@ func (s *Service) sync(ctx context.Context, d *catalog.Definition) (failure erro
 }
 
 func (s *Service) syncTopic(ctx context.Context, d *catalog.Definition, sub *catalog.Subscription, dropped bool, restored map[topology.Partition]*ledger.State) (failure error) {
+	if sub.IsEarly() {
+		return nil
+	}
 	t, err := s.topic(ctx, topicRef{sub.Topic, sub.ID})
 	if errors.Is(err, topology.ErrUnknownTopic) {
 		return nil // its ledgers went with it
@@ -106,14 +110,10 @@ func (s *Service) pull(ctx context.Context, c core.Caller, t *topology.Topic, qu
 		}
 		change := core.QueueChange{Name: queue, Mode: core.QueueEnsure, AddTopics: []string{t.Name}}
 		result, err := s.submitChange(ctx, changeRequest{QueueChange: change, Principal: c.Principal, Pull: true})
-		switch {
-		case err != nil:
+		if err != nil {
 			return nil, err
-		case result.Created:
-			created = core.CreatedQueue
-		case result.Subscribed:
-			created = core.CreatedSubscription
 		}
+		created = result.creation()
 		return nil, s.applyPulled(ctx, t, result.Definition)
 	})
 	return created, err
@@ -154,7 +154,7 @@ func (s *Service) defineLed(ctx context.Context, t *topology.Topic, d *catalog.D
 func (s *Service) audit(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, 2*call.Timeout)
 	defer cancel()
-	checked := map[lineKey]error{}
+	checked := map[dispatch.Key]error{}
 	for _, pt := range s.partitions.all() {
 		t, exists := s.cfg.Topics.ByID(pt.log.Topic)
 		if !exists || !pt.unaudited.Swap(false) {
@@ -162,7 +162,7 @@ func (s *Service) audit(ctx context.Context) {
 		}
 		definitions, failure := pt.definitions(ctx)
 		for _, d := range definitions {
-			key := lineKey{queue: d.Name, topicRef: topicRef{t.Name, t.ID}}
+			key := dispatchKey(d.Name, &t)
 			err, done := checked[key]
 			if !done {
 				if err = s.pullExisting(ctx, &t, d.Name); errors.Is(err, topology.ErrUnknownGroup) {

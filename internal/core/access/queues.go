@@ -18,7 +18,7 @@ type queues struct {
 }
 
 func (w queues) Receive(ctx context.Context, c core.Caller, r core.ReceiveRequest, respond core.Responder[core.ReceiveResult]) error {
-	check := func() error { return w.g.authorizeConsume(c, r.Queue, r.Topic) }
+	check := func() error { return w.g.authorizeConsume(c, r.Queue, r.Topics...) }
 	return whilePermitted(ctx, check, func(ctx context.Context) error {
 		respond, err := meterFetch(w.g, c, &r.FetchLimits, respond)
 		if err != nil {

@@ -89,8 +89,8 @@ func TestQueuePermissions(t *testing.T) {
 		"dead letters": {patch(`{"deadLetterTopic":"out","deadlettertopic":""}`),
 			[]core.ACL{alter, readT, readPrivate, allow("write", "topic", "out"), allow("create", "topic", "out")}},
 		"receive": {func(b core.Broker) error {
-			return b.Queues.Receive(t.Context(), alice, core.ReceiveRequest{Queue: "q", Topic: "t"}, func(*core.ReceiveResult) (int, error) { return 0, nil })
-		}, []core.ACL{read, readT}},
+			return b.Queues.Receive(t.Context(), alice, core.ReceiveRequest{Queue: "q", Topics: []string{"t", "private"}}, func(*core.ReceiveResult) (int, error) { return 0, nil })
+		}, []core.ACL{read, readT, readPrivate}},
 		"transaction": {func(b core.Broker) error {
 			_, err := b.Outbox.Commit(t.Context(), alice, &core.OutboxRequest{Queue: "q", Topics: []core.OutboxRecords{{Topic: "out"}}})
 			return err
@@ -132,7 +132,7 @@ func TestReceiveIsMeteredAndRevoked(t *testing.T) {
 		g := newTestGuard(allow("read", "group", "q"), allow("read", "topic", "t"))
 		g.setQuota(core.Quota{FetchBytesPerSecond: 100})
 		receive := func(wait time.Duration) error {
-			r := core.ReceiveRequest{Queue: "q", Topic: "t", FetchLimits: core.FetchLimits{Wait: wait}}
+			r := core.ReceiveRequest{Queue: "q", Topics: []string{"t"}, FetchLimits: core.FetchLimits{Wait: wait}}
 			return wrapQueue(g).Queues.Receive(t.Context(), alice, r, func(*core.ReceiveResult) (int, error) { return 1000, nil })
 		}
 		if first, second := receive(0), receive(0); first != nil || !errors.As(second, new(*core.Throttled)) {

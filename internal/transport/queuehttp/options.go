@@ -24,7 +24,12 @@ const maxBodyBytes = 512 << 10
 const (
 	receiptOption = "receipt"
 	ackOption     = "ack"
+	topicOption   = "topic"
 )
+
+func isList(option string) bool {
+	return option == receiptOption || option == ackOption || option == topicOption
+}
 
 // readOptions returns the options in the query and the body of a worker's request. It rejects any that
 // is unknown, empty or ambiguous: an ack that ignored "delay" or "dead" would discard a failed record.
@@ -49,7 +54,7 @@ func readOptions(w http.ResponseWriter, r *http.Request, names ...string) (url.V
 			return nil, core.Invalid("parameter %.40q: this request takes only %s; nothing was changed", name, strings.Join(names, ", "))
 		case name != "reason" && slices.Contains(values, ""):
 			return nil, core.Invalid("%s: must not be empty", name)
-		case name != receiptOption && name != ackOption && len(slices.Compact(values)) > 1:
+		case !isList(name) && len(slices.Compact(values)) > 1:
 			return nil, core.Invalid("%s: must have one value", name)
 		case name == "wait", name == "delay":
 			if n, err := strconv.Atoi(values[0]); err == nil && 0 < n && n < 1000 {
@@ -77,16 +82,16 @@ func addBody(options url.Values, body []byte) error {
 	if err := httpd.DecodeJSON(body, &fields); err != nil {
 		return err
 	}
-	for name, value := range fields {
-		switch {
+	for _, name := range slices.Sorted(maps.Keys(fields)) { // the order of the topics matters
+		switch value := fields[name]; {
 		case string(value) == "null": // generated clients send it for a field that is not set
-		case name == "receipts", name == "acks":
-			var receipts []string
-			if json.Unmarshal(value, &receipts) != nil {
+		case name == "receipts", name == "acks", name == "topics":
+			var values []string
+			if json.Unmarshal(value, &values) != nil {
 				return core.Invalid("%s: must be an array of strings", name)
 			}
 			option := strings.TrimSuffix(name, "s")
-			options[option] = append(options[option], receipts...)
+			options[option] = append(options[option], values...)
 		default:
 			options.Add(name, fields.Text(name))
 		}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -15,15 +16,15 @@ import (
 )
 
 func (a *API) receive(w http.ResponseWriter, r *http.Request) error {
-	options, err := readOptions(w, r, "topic", "maxRecords", "maxBytes", "wait", "lease", "decode", "raw", "create", ackOption)
+	options, err := readOptions(w, r, topicOption, "maxRecords", "maxBytes", "wait", "lease", "decode", "raw", "create", ackOption)
 	if err != nil {
 		return err
 	}
-	req := core.ReceiveRequest{Queue: r.PathValue("queue"), Topic: options.Get("topic"), Encoding: codec.ReceiveJSON}
+	req := core.ReceiveRequest{Queue: r.PathValue("queue"), Topics: slices.Compact(options[topicOption]), Encoding: codec.ReceiveJSON}
 	if a.FeatureLevel() < topology.Level6 {
 		req.Encoding = codec.ReceiveJSONWithoutIDs
 	}
-	if req.Topic == "" {
+	if len(req.Topics) == 0 {
 		return core.Invalid("request: name the topic to receive from, as in ?topic=jobs")
 	}
 	if req.FetchLimits, err = a.Reads.ParseRead(options, &req.Encoding); err != nil {
@@ -73,11 +74,21 @@ func setReceiveHeaders(w http.ResponseWriter, req *core.ReceiveRequest, res *cor
 		h.Set("Skein-Created", string(res.Created))
 	}
 	if res.Created == core.CreatedSubscription {
-		httpd.Warn(w, fmt.Sprintf("queue %q did not read topic %q; this request added it", req.Queue, req.Topic))
+		httpd.Warn(w, subscriptionWarning(req))
+	}
+	for _, topic := range res.Skipped {
+		httpd.Warn(w, fmt.Sprintf("topic %q was passed over: it does not exist, or the queue does not read it", topic))
 	}
 	if res.Paused {
 		httpd.Warn(w, `the queue is paused; resume it with PATCH {"paused":false} or 'broker queues config QUEUE --paused=false'`)
 	}
+}
+
+func subscriptionWarning(req *core.ReceiveRequest) string {
+	if len(req.Topics) == 1 {
+		return fmt.Sprintf("queue %q did not read topic %q; this request added it", req.Queue, req.Topics[0])
+	}
+	return fmt.Sprintf("queue %q did not read all of these topics; this request added the others", req.Queue)
 }
 
 func (a *API) ack(w http.ResponseWriter, r *http.Request) error {

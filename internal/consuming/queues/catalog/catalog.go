@@ -48,6 +48,10 @@ type Subscription struct {
 	Starts map[topology.Partition]Start `json:"starts,omitempty"`
 }
 
+// IsEarly reports whether the topic did not exist when it was added, and has not been found since. That
+// needs topology.Level6.
+func (s *Subscription) IsEarly() bool { return s.ID == uuid.Nil }
+
 // Start is the offset at which a revision has put a queue.
 type Start struct {
 	Offset topology.Offset `json:"offset"`
@@ -80,7 +84,13 @@ func (d *Definition) size() int64 {
 	for _, s := range slices.Concat(d.Filter, slices.Collect(maps.Values(d.KafkaConfigs))) {
 		text += len(s)
 	}
-	return int64(definitionBytes + text + (partitionBytes+text)*d.Partitions())
+	early := 0
+	for _, s := range d.Subscriptions {
+		if s.Partitions == 0 {
+			early++
+		}
+	}
+	return int64(definitionBytes + text + (partitionBytes+text)*(d.Partitions()+early))
 }
 
 // Machine implements statelog.Machine. It is not safe for concurrent use.

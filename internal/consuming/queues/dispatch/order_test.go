@@ -1,4 +1,4 @@
-package queues
+package dispatch
 
 import (
 	"math/rand/v2"
@@ -10,28 +10,28 @@ import (
 
 // Each leader has every third job of a backlog, and all workers use broker 0.
 func TestReceivesFollowTheOldestBacklog(t *testing.T) {
-	backlogs := backlogSet{byKey: map[backlogKey]*backlog{}}
+	backlogs := backlogSet{byKey: map[Key]*backlog{}}
 	leaders := []topology.Ordinal{0, 1, 2}
 	next := []int64{0, 1, 2}
 	for place := range int64(1200) {
-		i := backlogs.firstLeader(backlogKey{}, leaders)
+		i := backlogs.firstLeader(Key{}, leaders)
 		if job := next[i]; max(job-place, place-job) > 30 {
 			t.Fatalf("job %d was delivered in place %d", job, place)
 		}
-		backlogs.observe(backlogKey{}, leaders[i], next[i])
+		backlogs.observe(Key{}, leaders[i], next[i])
 		next[i] += 3
 	}
 }
 
 // The preferred leader may change in any rhythm without starving another.
 func TestEveryLeaderGetsItsTurn(t *testing.T) {
-	backlogs := backlogSet{byKey: map[backlogKey]*backlog{}}
+	backlogs := backlogSet{byKey: map[Key]*backlog{}}
 	leaders := []topology.Ordinal{0, 1, 2}
 	rng := rand.New(rand.NewPCG(1, 2))
 	lastTurn := make([]int, len(leaders))
 	for receive := range 1000 {
-		backlogs.observe(backlogKey{}, leaders[rng.IntN(2)], rng.Int64N(100))
-		lastTurn[backlogs.firstLeader(backlogKey{}, leaders)] = receive
+		backlogs.observe(Key{}, leaders[rng.IntN(2)], rng.Int64N(100))
+		lastTurn[backlogs.firstLeader(Key{}, leaders)] = receive
 		if waited := receive - slices.Min(lastTurn); waited > sampleInterval*len(leaders) {
 			t.Fatalf("a leader was passed over by %d receives", waited)
 		}

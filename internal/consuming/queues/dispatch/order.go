@@ -1,4 +1,4 @@
-package queues
+package dispatch
 
 import (
 	"maps"
@@ -8,9 +8,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/google/uuid"
-	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
@@ -19,6 +16,8 @@ const (
 	sampleInterval = 4
 	// noHead is the head of a leader that had no records.
 	noHead = math.MaxInt64
+	// backlogLifetime is how long a backlog outlasts its last receive.
+	backlogLifetime = 10 * time.Minute
 )
 
 // backlogSet chooses the leader that a receive asks first.
@@ -30,12 +29,7 @@ type backlogSet struct {
 	self topology.Ordinal
 
 	mu    sync.Mutex
-	byKey map[backlogKey]*backlog
-}
-
-type backlogKey struct {
-	queue string
-	topic uuid.UUID
+	byKey map[Key]*backlog
 }
 
 // backlog holds heads. A leader's head is the append time of the records that it returned last.
@@ -47,21 +41,8 @@ type backlog struct {
 	used     time.Time
 }
 
-// headOf returns the latest append time of the leased batches, in Unix ms.
-func headOf(leased []core.PartitionLease) (head int64) {
-	if len(leased) == 0 {
-		return noHead
-	}
-	for _, p := range leased {
-		if h, err := recordbatch.ParseHeader(p.Batches[len(p.Batches)-1]); err == nil {
-			head = max(head, h.AppendTime())
-		}
-	}
-	return head
-}
-
 // firstLeader returns an index in leaders.
-func (bs *backlogSet) firstLeader(key backlogKey, leaders []topology.Ordinal) int {
+func (bs *backlogSet) firstLeader(key Key, leaders []topology.Ordinal) int {
 	if len(leaders) < 2 {
 		return 0
 	}
@@ -92,7 +73,7 @@ func (bs *backlogSet) firstLeader(key backlogKey, leaders []topology.Ordinal) in
 }
 
 // observe records a leader's response.
-func (bs *backlogSet) observe(key backlogKey, leader topology.Ordinal, head int64) {
+func (bs *backlogSet) observe(key Key, leader topology.Ordinal, head int64) {
 	bs.mu.Lock()
 	defer bs.mu.Unlock()
 	b := bs.byKey[key]
@@ -115,5 +96,5 @@ func (bs *backlogSet) observe(key backlogKey, leader topology.Ordinal, head int6
 func (bs *backlogSet) expire() {
 	bs.mu.Lock()
 	defer bs.mu.Unlock()
-	maps.DeleteFunc(bs.byKey, func(_ backlogKey, b *backlog) bool { return time.Since(b.used) > feedLifetime })
+	maps.DeleteFunc(bs.byKey, func(_ Key, b *backlog) bool { return time.Since(b.used) > backlogLifetime })
 }
