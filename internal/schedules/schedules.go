@@ -73,9 +73,9 @@ type Service struct {
 	// The calls to a coordinator (docs/internals/interbroker.md).
 	*call.Set
 	put      call.Call[core.SchedulePut, putResult]
-	pause    call.Call[pauseRequest, core.ScheduleStatus]
-	delete   call.Call[core.ScheduleTarget, call.None]
-	describe call.Call[string, core.ScheduleStatus]
+	pause    call.Call[pauseRequest, lookup]
+	delete   call.Call[core.ScheduleTarget, lookup]
+	describe call.Call[string, lookup]
 	list     call.Call[listRequest, core.SchedulePage]
 	restore  call.Call[[]core.Schedule, call.None]
 }
@@ -83,6 +83,27 @@ type Service struct {
 type putResult struct {
 	Status  core.ScheduleStatus `json:"status"`
 	Created bool                `json:"created,omitempty"`
+}
+
+// lookup is the response to a call for an existing schedule. Peer calls do not carry topology.ErrNotFound.
+type lookup struct {
+	Status  core.ScheduleStatus `json:"status,omitzero"`
+	Missing bool                `json:"missing,omitempty"`
+}
+
+func newLookup(status core.ScheduleStatus, err error) (lookup, error) {
+	if errors.Is(err, topology.ErrNotFound) {
+		return lookup{Missing: true}, nil
+	}
+	return lookup{Status: status}, err
+}
+
+// result returns the outcome of a call that has returned l and err.
+func (l lookup) result(name string, err error) (core.ScheduleStatus, error) {
+	if err == nil && l.Missing {
+		err = fmt.Errorf("schedule %q %w", name, topology.ErrNotFound)
+	}
+	return l.Status, err
 }
 
 type pauseRequest struct {
@@ -184,12 +205,13 @@ func (s *Service) PauseSchedule(ctx context.Context, _ core.Caller, target core.
 	if err := s.checkName(target.Name); err != nil {
 		return core.ScheduleStatus{}, err
 	}
-	return s.pause.AtLeader(ctx, call.Idempotent, s.driver.ShardOf(target.Name), pauseRequest{target, paused})
+	found, err := s.pause.AtLeader(ctx, call.Idempotent, s.driver.ShardOf(target.Name), pauseRequest{target, paused})
+	return found.result(target.Name, err)
 }
 
-func (s *Service) handlePause(ctx context.Context, r pauseRequest) (core.ScheduleStatus, error) {
-	return request(ctx, s.driver.ShardOf(r.Name), func(m *timetable.Machine) (core.ScheduleStatus, error) {
-		return m.Pause(time.Now(), r.ScheduleTarget, r.Paused)
+func (s *Service) handlePause(ctx context.Context, r pauseRequest) (lookup, error) {
+	return request(ctx, s.driver.ShardOf(r.Name), func(m *timetable.Machine) (lookup, error) {
+		return newLookup(m.Pause(time.Now(), r.ScheduleTarget, r.Paused))
 	})
 }
 
@@ -205,17 +227,18 @@ func (s *Service) DeleteSchedule(ctx context.Context, _ core.Caller, target core
 		if err != nil {
 			return err
 		}
-		_, err = s.delete.At(ctx, leader, target)
-		if inDoubt && errors.Is(err, topology.ErrNotFound) { // the earlier attempt may have deleted it
+		found, err := s.delete.At(ctx, leader, target)
+		if inDoubt && found.Missing { // the earlier attempt may have deleted it
 			return nil
 		}
+		_, err = found.result(target.Name, err)
 		return err
 	})
 }
 
-func (s *Service) handleDelete(ctx context.Context, target core.ScheduleTarget) (call.None, error) {
-	return request(ctx, s.driver.ShardOf(target.Name), func(m *timetable.Machine) (call.None, error) {
-		return call.None{}, m.Delete(target)
+func (s *Service) handleDelete(ctx context.Context, target core.ScheduleTarget) (lookup, error) {
+	return request(ctx, s.driver.ShardOf(target.Name), func(m *timetable.Machine) (lookup, error) {
+		return newLookup(core.ScheduleStatus{}, m.Delete(target))
 	})
 }
 
@@ -224,12 +247,13 @@ func (s *Service) DescribeSchedule(ctx context.Context, _ core.Caller, name stri
 	if err := s.checkName(name); err != nil {
 		return core.ScheduleStatus{}, err
 	}
-	return s.describe.AtLeader(ctx, call.Read, s.driver.ShardOf(name), name)
+	found, err := s.describe.AtLeader(ctx, call.Read, s.driver.ShardOf(name), name)
+	return found.result(name, err)
 }
 
-func (s *Service) handleDescribe(ctx context.Context, name string) (core.ScheduleStatus, error) {
-	return request(ctx, s.driver.ShardOf(name), func(m *timetable.Machine) (core.ScheduleStatus, error) {
-		return m.Describe(name)
+func (s *Service) handleDescribe(ctx context.Context, name string) (lookup, error) {
+	return request(ctx, s.driver.ShardOf(name), func(m *timetable.Machine) (lookup, error) {
+		return newLookup(m.Describe(name))
 	})
 }
 

@@ -23,10 +23,20 @@ const (
 	partitions = 6
 )
 
+var soak = os.Getenv("SKEIN_SOAK") != ""
+
+// scaled returns the full size in the soak, and otherwise the small one.
+func scaled(small, full int) int {
+	if soak {
+		return full
+	}
+	return small
+}
+
 func onOneAndThree(t *testing.T, run func(t *testing.T, c *harness.Cluster)) {
 	for _, size := range []int{1, 3} {
 		t.Run(fmt.Sprint("brokers=", size), func(t *testing.T) {
-			// The window is shorter than any outage, so deduplication by producer cannot hide a repeated write.
+			// The window is shorter than an outage, so the ticks cannot depend on idempotency keys.
 			c := harness.StartCluster(t, harness.ClusterOptions{Size: size, Env: map[string]string{"SKEIN_IDEMPOTENCY_WINDOW": "1s"}})
 			c.Broker(0).CreateTopic(t, "jobs", partitions, "")
 			run(t, c)
@@ -89,12 +99,17 @@ func awaitRuns(t *testing.T, b *harness.Broker, n int, since time.Time) {
 func TestS1TicksSurviveKills(t *testing.T) {
 	const n = 200
 	onOneAndThree(t, func(t *testing.T, c *harness.Cluster) {
+		for _, b := range c.Live() { // only one of them is the coordinator
+			b.Must(t, 404, "GET", harness.AdminPort, "/v1/schedules/missing", "")
+			b.Must(t, 404, "PATCH", harness.AdminPort, "/v1/schedules/missing", `{"paused":true}`)
+			b.Must(t, 404, "DELETE", harness.AdminPort, "/v1/schedules/missing", "")
+		}
 		putAll(t, c.Broker(0), n, apiclient.NewSchedule{Every: "1s"})
 		awaitRuns(t, c.Broker(0), n, time.Now())
-		for round := range 3 {
+		for round := range scaled(2, 12) {
 			victim, survivor := round%c.Size(), (round+1)%c.Size()
 			// The ticks fire at a whole second, and their steps take some milliseconds.
-			time.Sleep(time.Until(time.Now().Truncate(time.Second).Add(time.Second + time.Duration(4+8*round)*time.Millisecond)))
+			time.Sleep(time.Until(time.Now().Truncate(time.Second).Add(time.Second + time.Duration(4+8*(round%5))*time.Millisecond)))
 			c.Kill(victim)
 			if survivor != victim {
 				awaitRuns(t, c.Broker(survivor), n, time.Now())
@@ -124,7 +139,7 @@ func TestS1TicksSurviveKills(t *testing.T) {
 }
 
 func TestManySchedulesDueAtOnce(t *testing.T) {
-	if os.Getenv("SKEIN_SOAK") == "" {
+	if !soak {
 		t.Skip("waits for a whole minute; set SKEIN_SOAK=1")
 	}
 	const n = 10_000

@@ -398,7 +398,7 @@ func (m *Machine) find(target core.ScheduleTarget) (*entry, error) {
 func (m *Machine) require(target core.ScheduleTarget) (*entry, error) {
 	e, err := m.find(target)
 	if e == nil && err == nil {
-		err = fmt.Errorf("schedule %q: %w", target.Name, topology.ErrNotFound)
+		err = topology.ErrNotFound
 	}
 	return e, err
 }

@@ -1,9 +1,12 @@
 package timetable
 
 import (
+	"bytes"
 	"encoding/json"
 	"errors"
+	"flag"
 	"fmt"
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -12,6 +15,8 @@ import (
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
+
+var update = flag.Bool("update", false, "rewrite the golden file")
 
 func decodeBatch(w *world, b *batch) (records []written) {
 	w.must(json.Unmarshal(b.Bytes, &records))
@@ -165,5 +170,36 @@ func TestIdleMachineHasNoTimer(t *testing.T) {
 	w.put(r)
 	if next := w.m.NextTick(); !next.IsZero() {
 		t.Fatalf("got %s", next)
+	}
+}
+
+// The records are a stored format (docs/internals/formats.md).
+func TestStoredRecords(t *testing.T) {
+	w := newWorld(t)
+	r := every("a", time.Minute)
+	r.Definition.Key = []byte("k")
+	r.Definition.Headers = []core.ScheduleHeader{{Name: "h", Value: []byte{}}}
+	r.Creator = core.PushOwner{Principal: "User:app", IsUser: true}
+	w.put(r)
+	w.advance(time.Minute)
+	w.step(false)
+	w.step(false)
+	w.m.snapshot()
+	w.run(0)
+	r.Definition.ScheduleTiming = core.ScheduleTiming{Cron: "@daily", TimeZone: "UTC"}
+	r.Paused = new(true)
+	w.put(r)
+	w.must(w.m.Delete(r.ScheduleTarget))
+	w.flush()
+
+	const path = "testdata/records.golden"
+	got := append(bytes.Join(w.log, []byte("\n")), '\n')
+	if *update {
+		w.must(os.WriteFile(path, got, 0o644))
+	}
+	want, err := os.ReadFile(path)
+	w.must(err)
+	if !bytes.Equal(got, want) {
+		t.Errorf("got\n%s\nwant\n%s", got, want)
 	}
 }
