@@ -41,7 +41,7 @@ type queueState struct {
 	acked time.Time // when Acked last grew
 	died  time.Time // when Dead last grew
 	idle  time.Time // when workers last had nothing to do, or else the first sample
-	dead  int64     // dead letters since acknowledgements last outnumbered them
+	dead  int64     // dead letters since acknowledgements last outnumbered them, less the resolved ones
 }
 
 func (s *State) takeQueueSample(o *QueueSample, now time.Time) {
@@ -61,7 +61,7 @@ func (s *State) takeQueueSample(o *QueueSample, now time.Time) {
 	case q == nil || o.Acked < q.Acked || o.Dead < q.Dead: // the queue is new, or was created again
 		q = &queueState{idle: o.At}
 		if p.queue, p.commits = q, nil; o.Acked == 0 && o.Dead > 0 {
-			q.dead, q.died = o.Dead, o.At
+			q.dead, q.died = o.Dead-o.Resolved, o.At
 		}
 	default:
 		acked, dead := o.Acked-q.Acked, o.Dead-q.Dead
@@ -70,6 +70,9 @@ func (s *State) takeQueueSample(o *QueueSample, now time.Time) {
 		}
 		if dead > acked {
 			q.died, q.dead = o.At, q.dead+dead
+		}
+		if resolved := o.Resolved - q.Resolved; resolved > 0 {
+			q.dead = max(0, q.dead-resolved)
 		}
 	}
 	q.QueueSample = *o

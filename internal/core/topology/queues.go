@@ -289,6 +289,8 @@ type QueueCounts struct {
 	Lost  int64 `json:"lost"` // offsets that were deleted from the topic before they were settled
 	// Canceled includes the purged jobs.
 	Canceled int64 `json:"canceled"`
+	// Resolved is the part of Dead whose letters were retried or discarded. It can be too low.
+	Resolved int64 `json:"resolved,omitempty"`
 	// LostAt is when Lost last grew.
 	LostAt time.Time `json:"lostAt,omitzero"`
 	DeadLetterStatus
@@ -308,6 +310,7 @@ func (c *QueueCounts) Add(o *QueueCounts) {
 	c.StuckDeadLetters, c.DeadLetterError = c.StuckDeadLetters+o.StuckDeadLetters, max(c.DeadLetterError, o.DeadLetterError)
 	c.Runnable += o.Runnable
 	c.Canceled += o.Canceled
+	c.Resolved += o.Resolved
 	c.Estimated = c.Estimated || o.Estimated
 	c.RetentionUsed = max(c.RetentionUsed, o.RetentionUsed)
 	if o.LostAt.After(c.LostAt) {

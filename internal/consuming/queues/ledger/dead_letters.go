@@ -69,3 +69,10 @@ func (q *Queue) startLetters() {
 		})
 	}
 }
+
+// CountResolved notes that the letters of n dead jobs were retried or discarded. It needs Level6.
+func (q *Queue) CountResolved(n int64) {
+	q.flush()
+	q.totals.Resolved = min(q.totals.Resolved+n, q.totals.Dead)
+	q.write(record{From: q.next, State: q.state(nil)})
+}

@@ -40,6 +40,7 @@ type totals struct {
 	LostAt int64 `json:"lostAt,omitempty"` // Unix ms
 
 	Canceled int64 `json:"canceled,omitempty"`
+	Resolved int64 `json:"resolved,omitempty"`
 }
 
 // run is the entries with equal fields at the offsets from Offset to Offset+More.

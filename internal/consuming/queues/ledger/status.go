@@ -26,6 +26,7 @@ func (q *Queue) Status(start, end topology.Offset, margins topology.Margins) top
 	s := topology.QueuePartition{LogStart: start, Start: max(q.floor(), start), End: max(end, q.next)}
 	s.Acked, s.Dead, s.Lost = q.totals.Acked, q.totals.Dead, q.totals.Lost
 	s.Canceled = q.totals.Canceled
+	s.Resolved = q.totals.Resolved
 	s.Leased = int64(q.leased)
 	if s.DeadLetterError = q.letters.err; q.letters.err != "" {
 		s.StuckDeadLetters = len(q.letters.queued) + q.letters.writing
