@@ -178,6 +178,7 @@ func TestAnswers(t *testing.T) {
 	t.Run("kafka transactions", func(t *testing.T) { s.t = t; s.kafkaTransactions() })
 	t.Run("lag", func(t *testing.T) { s.t = t; s.lag() })
 	t.Run("transactions", func(t *testing.T) { s.t = t; s.transactions() })
+	t.Run("dead letters", func(t *testing.T) { s.t = t; s.deadLetters() })
 	t.Run("queues", func(t *testing.T) { s.t = t; s.queues() })
 	t.Run("schedules", func(t *testing.T) { s.t = t; s.schedules() })
 	t.Run("cluster", func(t *testing.T) { s.t = t; s.cluster() })

@@ -949,6 +949,145 @@ paths:
         "429": { $ref: "#/components/responses/Busy" }
         "503": { $ref: "#/components/responses/Unavailable" }
 
+  /v1/queues/{queue}/dead-letters:
+    parameters:
+      - $ref: "#/components/parameters/Queue"
+      - $ref: "#/components/parameters/DeadLetterID"
+      - $ref: "#/components/parameters/DeadLetterError"
+      - $ref: "#/components/parameters/DeadLetterAfter"
+      - $ref: "#/components/parameters/DeadLetterTopic"
+    get:
+      operationId: listDeadLetters
+      tags: [queues]
+      summary: List a queue's open dead letters, with their payloads.
+      description: |
+        A letter is open until it is retried or discarded. Pages follow the partitions of the dead-letter topic, and each
+        is sorted by `diedAt`. Needs feature level 6, and `read` on the dead-letter topic.
+      parameters:
+        - { name: limit, in: query, description: Maximum number of letters., schema: { type: integer, minimum: 1, maximum: 1000, default: 100 } }
+        - { name: raw, in: query, description: "Return values as text or base64, never as embedded JSON.", schema: { type: boolean } }
+      responses:
+        "200":
+          description: A page, which may be empty although it has `next`.
+          content:
+            application/json: { schema: { $ref: "#/components/schemas/DeadLetterList" } }
+        "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "404": { $ref: "#/components/responses/NotFound" }
+        "409": { $ref: "#/components/responses/QueueConflict" }
+        "429": { $ref: "#/components/responses/Busy" }
+        "503": { $ref: "#/components/responses/Unavailable" }
+
+  /v1/queues/{queue}/dead-letters/errors:
+    parameters:
+      - $ref: "#/components/parameters/Queue"
+      - $ref: "#/components/parameters/DeadLetterID"
+      - $ref: "#/components/parameters/DeadLetterError"
+      - $ref: "#/components/parameters/DeadLetterAfter"
+      - $ref: "#/components/parameters/DeadLetterTopic"
+    get:
+      operationId: countDeadLetters
+      tags: [queues]
+      summary: Count a queue's open dead letters by error.
+      description: Needs feature level 6, and `read` on the dead-letter topic.
+      responses:
+        "200":
+          description: The counts. With `next`, add those of the following responses.
+          content:
+            application/json: { schema: { $ref: "#/components/schemas/DeadLetterCounts" } }
+        "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "404": { $ref: "#/components/responses/NotFound" }
+        "409": { $ref: "#/components/responses/QueueConflict" }
+        "429": { $ref: "#/components/responses/Busy" }
+        "503": { $ref: "#/components/responses/Unavailable" }
+
+  /v1/queues/{queue}/dead-letters/retry:
+    parameters:
+      - $ref: "#/components/parameters/Queue"
+      - $ref: "#/components/parameters/DeadLetterID"
+      - $ref: "#/components/parameters/DeadLetterError"
+      - $ref: "#/components/parameters/DeadLetterAfter"
+      - $ref: "#/components/parameters/DeadLetterTopic"
+    post:
+      operationId: retryDeadLetters
+      tags: [queues]
+      summary: Run dead jobs again, and close their letters.
+      description: |
+        Select letters by id, by error, or with `all`. A job keeps its id, starts with no deliveries, and runs outside key
+        order. The action covers the letters that existed at its first request. Repeat the request with `after` until the
+        response has no `next`. Repeating it after an error loses no job.
+
+        Needs feature level 6, `read` and `write` on the dead-letter topic, and `read` on the jobs' topics.
+      parameters:
+        - { name: all, in: query, description: As in the body., schema: { type: boolean } }
+        - { name: dryRun, in: query, description: As in the body., schema: { type: boolean } }
+        - { name: produce, in: query, description: As in the body., schema: { type: boolean } }
+      requestBody:
+        required: false
+        content:
+          application/json: { schema: { $ref: "#/components/schemas/DeadLetterRetry" } }
+      responses:
+        "200":
+          description: What this request did, or would do.
+          content:
+            application/json: { schema: { $ref: "#/components/schemas/DeadLetterResult" } }
+        "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "404": { $ref: "#/components/responses/NotFound" }
+        "409": { $ref: "#/components/responses/QueueConflict" }
+        "413": { $ref: "#/components/responses/TooLarge" }
+        "415": { $ref: "#/components/responses/UnsupportedEncoding" }
+        "421": { $ref: "#/components/responses/Misdirected" }
+        "429": { $ref: "#/components/responses/Busy" }
+        "500": { $ref: "#/components/responses/Internal" }
+        "503": { $ref: "#/components/responses/Unavailable" }
+        "504": { $ref: "#/components/responses/Unknown" }
+        "507": { $ref: "#/components/responses/DiskFull" }
+
+  /v1/queues/{queue}/dead-letters/discard:
+    parameters:
+      - $ref: "#/components/parameters/Queue"
+      - $ref: "#/components/parameters/DeadLetterID"
+      - $ref: "#/components/parameters/DeadLetterError"
+      - $ref: "#/components/parameters/DeadLetterAfter"
+      - $ref: "#/components/parameters/DeadLetterTopic"
+    post:
+      operationId: discardDeadLetters
+      tags: [queues]
+      summary: Close dead letters without running their jobs.
+      description: |
+        Selection and cursors work as for a retry. The letters stay in the dead-letter topic until its retention deletes
+        them. Needs feature level 6, and `read` and `write` on that topic.
+      parameters:
+        - { name: all, in: query, description: As in the body., schema: { type: boolean } }
+        - { name: dryRun, in: query, description: As in the body., schema: { type: boolean } }
+      requestBody:
+        required: false
+        content:
+          application/json: { schema: { $ref: "#/components/schemas/DeadLetterDiscard" } }
+      responses:
+        "200":
+          description: What this request did, or would do.
+          content:
+            application/json: { schema: { $ref: "#/components/schemas/DeadLetterResult" } }
+        "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "404": { $ref: "#/components/responses/NotFound" }
+        "409": { $ref: "#/components/responses/QueueConflict" }
+        "413": { $ref: "#/components/responses/TooLarge" }
+        "415": { $ref: "#/components/responses/UnsupportedEncoding" }
+        "421": { $ref: "#/components/responses/Misdirected" }
+        "429": { $ref: "#/components/responses/Busy" }
+        "500": { $ref: "#/components/responses/Internal" }
+        "503": { $ref: "#/components/responses/Unavailable" }
+        "504": { $ref: "#/components/responses/Unknown" }
+        "507": { $ref: "#/components/responses/DiskFull" }
+
   /v1/schedules:
     get:
       operationId: listSchedules
@@ -3957,6 +4096,26 @@ components:
       required: true
       description: "`TOPIC:PARTITION:OFFSET:TIMESTAMP`. The timestamp may be left out."
       schema: { type: string, examples: ["images:4:17:1798268895947"] }
+    DeadLetterID:
+      name: id
+      in: query
+      description: Select the letters of these jobs, up to 1,000. An id without an open letter matches nothing.
+      schema: { type: array, items: { type: string } }
+    DeadLetterError:
+      name: error
+      in: query
+      description: Select one error group, by its name or by any error in it.
+      schema: { type: string }
+    DeadLetterAfter:
+      name: after
+      in: query
+      description: The `next` of the previous response, or the `start` of a dry run. Repeat the other parameters with it.
+      schema: { type: string }
+    DeadLetterTopic:
+      name: deadLetterTopic
+      in: query
+      description: Where to look for the queue's letters, such as `dlq-cycles` or a former setting. The default is the current setting.
+      schema: { type: string }
     QueueReceipt:
       name: receipt
       in: query
@@ -5198,6 +5357,7 @@ components:
         dead: { type: integer, format: int64 }
         lost: { type: integer, format: int64, description: Records that were deleted from the topic before they were settled. }
         canceled: { type: integer, format: int64, description: Jobs that were canceled or purged. }
+        resolved: { type: integer, format: int64, description: "The part of `dead` whose letters were retried or discarded through this queue's routes. A failure can leave it too low." }
         lostAt: { $ref: "#/components/schemas/Time", description: When `lost` last grew. }
         stuckDeadLetters: { type: integer, description: Dead letters that could not be written yet. }
         deadLetterError: { type: string }
@@ -5305,6 +5465,117 @@ components:
       required: [records]
       properties:
         records: { type: array, items: { $ref: "#/components/schemas/QueueEntry" } }
+    DeadLetter:
+      description: A job that its queue gave up on. The fields from `topic` to `text` are those of the job's record.
+      type: object
+      required: [id, error, errorGroup, diedAt, deliveries, verified, letter, topic, partition, offset, timestamp, key, headers, value]
+      properties:
+        id: { type: string, description: The job's id. }
+        error: { type: string, description: The reason of its last failure. }
+        errorGroup: { type: string, description: "The error without its traceback, and with `*` for ids and numbers." }
+        diedAt: { type: string, format: date-time }
+        deliveries: { type: integer, minimum: 0 }
+        verified: { type: boolean, description: A broker wrote the letter. One that a client or a link wrote is never retried. }
+        letter: { $ref: "#/components/schemas/DeadLetterLocation" }
+        topic: { type: string }
+        partition: { type: integer, minimum: 0 }
+        offset: { $ref: "#/components/schemas/Offset" }
+        timestamp: { type: integer, format: int64 }
+        key: { $ref: "#/components/schemas/Value" }
+        headers: { type: array, items: { $ref: "#/components/schemas/HeaderPair" } }
+        value: { $ref: "#/components/schemas/Value" }
+        text: { type: boolean }
+        omittedBytes: { type: integer, description: "The size of a key, headers and value that are left out, because the letter has no copy or exceeds 2 MiB." }
+      additionalProperties: false
+    DeadLetterLocation:
+      description: Where a letter is in the dead-letter topic.
+      type: object
+      required: [partition, offset]
+      properties:
+        partition: { type: integer, minimum: 0 }
+        offset: { $ref: "#/components/schemas/Offset" }
+    DeadLetterList:
+      type: object
+      required: [deadLetterTopic, letters]
+      properties:
+        deadLetterTopic: { type: string, description: Empty if the queue drops its dead jobs. }
+        letters: { type: array, items: { $ref: "#/components/schemas/DeadLetter" } }
+        next: { type: string, description: "If present, more may follow. Send it as `after`." }
+      additionalProperties: false
+    DeadLetterCounts:
+      type: object
+      required: [deadLetterTopic, total, errors]
+      properties:
+        deadLetterTopic: { type: string, description: Empty if the queue drops its dead jobs. }
+        total: { type: integer, format: int64 }
+        errors:
+          description: The 1,000 largest groups, in descending order. If there are more, their counts are lower bounds.
+          type: array
+          items:
+            type: object
+            required: [error, count, firstAt, lastAt]
+            properties:
+              error: { type: string, description: The `errorGroup` of its letters. }
+              count: { type: integer, format: int64 }
+              firstAt: { type: string, format: date-time }
+              lastAt: { type: string, format: date-time }
+        next: { type: string, description: "If present, the counts are incomplete. Send it as `after`." }
+      additionalProperties: false
+    DeadLetterRetry:
+      type: object
+      properties:
+        ids: { type: array, minItems: 1, maxItems: 1000, items: { type: string }, description: Job ids. }
+        error: { type: string, description: "An error group, or any error in it." }
+        all: { type: boolean, description: Select every open letter. Excludes `ids` and `error`. }
+        dryRun: { type: boolean, description: Only count. }
+        after: { type: string, description: As in the query. }
+        deadLetterTopic: { type: string, description: As in the query. }
+        produce:
+          type: boolean
+          description: >-
+            If a job's record is gone, append the letter's copy to the job's topic as a new job. Every queue and group on that
+            topic receives it. Needs `write` on the topic.
+      additionalProperties: false
+    DeadLetterDiscard:
+      type: object
+      properties:
+        ids: { type: array, minItems: 1, maxItems: 1000, items: { type: string }, description: Job ids. }
+        error: { type: string, description: "An error group, or any error in it." }
+        all: { type: boolean, description: Select every open letter. Excludes `ids` and `error`. }
+        dryRun: { type: boolean, description: Only count. }
+        after: { type: string, description: As in the query. }
+        deadLetterTopic: { type: string, description: As in the query. }
+      additionalProperties: false
+    DeadLetterResult:
+      type: object
+      required: [deadLetterTopic, dryRun, matched, retried, produced, finished, discarded, skipped, skippedLetters]
+      properties:
+        deadLetterTopic: { type: string, description: Empty if the queue drops its dead jobs. }
+        dryRun: { type: boolean }
+        matched: { type: integer, format: int64, description: The sum of the other counts. }
+        retried: { type: integer, format: int64 }
+        produced: { type: integer, format: int64, description: Jobs that were appended again as copies. }
+        finished: { type: integer, format: int64, description: "Jobs that were acknowledged or canceled since they died, and do not run again. A dry run counts them as retried." }
+        discarded: { type: integer, format: int64 }
+        skipped: { type: integer, format: int64, description: "Letters that cannot be retried, and stay open." }
+        skippedLetters:
+          type: array
+          items:
+            type: object
+            required: [id, letter, reason]
+            properties:
+              id: { type: string }
+              letter: { $ref: "#/components/schemas/DeadLetterLocation" }
+              reason:
+                description: >-
+                  `gone`: the job's record was deleted, and `produce` would copy it. `no-copy`: likewise, but the letter has no
+                  copy or the topic does not accept it. `unsubscribed`: the queue no longer reads the topic. `unverified`: no
+                  broker wrote the letter.
+                type: string
+                enum: [gone, no-copy, unsubscribed, unverified]
+        start: { type: string, description: "In the first response of a dry run. As `after`, it limits the action to the letters that existed then." }
+        next: { type: string, description: "If present, the action is incomplete. Send it as `after`." }
+      additionalProperties: false
     ScheduleDefinition:
       description: >-
         Needs either `every` or `cron`. `key`, `value`, `text` and `headers` are those of a RecordInput, and may have 64 KiB

@@ -14,6 +14,7 @@ type Broker struct {
 	Queues      Queues
 	QueueLeases QueueLeases
 	Jobs        Jobs
+	DeadLetters DeadLetters
 	Schedules   Schedules
 
 	KafkaGroups  KafkaGroups

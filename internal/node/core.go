@@ -13,8 +13,9 @@ func (n *node) makeCore() (err error) {
 	n.handleCalls(n.admin.Calls())
 	jobs := queues.NewJobs(n.queues, n.producer.CheckRetained)
 	n.handleCalls(jobs.Calls())
+	n.makeDeadLetters(queues.NewRetrier(jobs))
 	n.core = core.Broker{
-		Jobs:     jobs,
+		Jobs: jobs, DeadLetters: n.deadLetters,
 		Appender: n.producer, Outbox: n.outbox, Schedules: n.schedules,
 		Fetcher: n.reads, Streams: n.consumers.Streamer,
 		Logs:   n.reads.LeaderLogs(n.store, logStarts{n}, n.leases),

@@ -5,11 +5,23 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/skeinmq/skein/internal/consuming/queues"
+	"github.com/skeinmq/skein/internal/consuming/queues/dlq"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/access"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
+
+func (n *node) makeDeadLetters(retrier *queues.Retrier) {
+	n.deadLetters = dlq.New(dlq.Config{
+		Self: n.members.Self(), Cluster: cluster{n}, FeatureLevel: n.featureLevel,
+		Topics: n.catalogue, Queues: n.queues, Retrier: retrier, Reads: n.reads, Appender: n.producer,
+		IndexBytes: n.cfg.QueueMemory / 2, Registerer: n.registry,
+	})
+	n.handleCalls(retrier.Calls())
+	n.handleCalls(n.deadLetters.Calls())
+}
 
 // deadLetterWriter implements deadletter.Writer.
 type deadLetterWriter struct{ n *node }

@@ -128,7 +128,7 @@ func (n *node) registerRoutes(client, produce, consume, metrics *httpd.Router) {
 	for _, r := range []*httpd.Router{client, consume} {
 		n.consumerAPI().Register(r)
 	}
-	(&queuehttp.API{Queues: n.core.Queues, Jobs: n.core.Jobs, Reads: n.consumerAPI(), FeatureLevel: n.featureLevel}).Register(client)
+	(&queuehttp.API{Queues: n.core.Queues, Jobs: n.core.Jobs, DeadLetters: n.core.DeadLetters, Reads: n.consumerAPI(), FeatureLevel: n.featureLevel}).Register(client)
 	(&schedulehttp.API{Schedules: n.core.Schedules, Records: n.listeners.produceAPI}).Register(client)
 	adminAPI := &adminhttp.API{
 		Metadata: n.core.Metadata, Topics: n.core.TopicAdmin, Groups: n.core.GroupAdmin, Cluster: n.core.ClusterAdmin,

@@ -20,6 +20,7 @@ import (
 	"github.com/skeinmq/skein/internal/consuming"
 	"github.com/skeinmq/skein/internal/consuming/kafkagroups"
 	"github.com/skeinmq/skein/internal/consuming/queues"
+	"github.com/skeinmq/skein/internal/consuming/queues/dlq"
 	"github.com/skeinmq/skein/internal/consuming/queues/push"
 	"github.com/skeinmq/skein/internal/consuming/queues/sharegroups"
 	"github.com/skeinmq/skein/internal/consuming/read"
@@ -108,6 +109,7 @@ type node struct {
 
 	kafkaGroups    *kafkagroups.Coordinator
 	queues         *queues.Service
+	deadLetters    *dlq.Service
 	shareGroups    *sharegroups.Coordinator
 	push           *push.Service
 	transactions   *transactions.Coordinator
@@ -206,7 +208,7 @@ func (n *node) serve(ctx context.Context) error {
 		n.essential(n.txnLogs.Run),
 		n.essential(parallel(n.catalogue.Run, n.accounts.Run, n.consumers.Run, n.kafkaGroups.Run, n.queues.Run, n.transactions.Run, n.outbox.Run, n.schemas.Run, optional(n.lag != nil, n.lag.Run), n.sampleThroughput, n.cleaner.Run, n.runArchiver, optional(n.scrubber != nil, n.scrubber.Run), n.recordMargins, n.formerReplicas.Run)),
 		n.essential(n.producer.Run),
-		n.essential(parallel(n.links.Run, n.push.Run, n.schedules.Run)),
+		n.essential(parallel(n.links.Run, n.deadLetters.Run, n.push.Run, n.schedules.Run)),
 		n.essential(optional(n.backups != nil, n.backups.Run)),
 		n.runListeners,
 	)

@@ -81,6 +81,11 @@ var routeSamples = map[string]struct {
 	"POST /v1/accounts/approve":                {status: 204},
 	"PUT /v1/quotas":                           {body: `{"principal":"Cert:spare"}`, status: 204},
 
+	"GET /v1/queues/{queue}/dead-letters":          {query: "?id=malformed", status: 400},
+	"GET /v1/queues/{queue}/dead-letters/errors":   {query: "?id=malformed", status: 400},
+	"POST /v1/queues/{queue}/dead-letters/retry":   {query: "?id=malformed", status: 400},
+	"POST /v1/queues/{queue}/dead-letters/discard": {query: "?id=malformed", status: 400},
+
 	"PUT /v1/schedules/{name}":    {body: sampleSchedule},
 	"PATCH /v1/schedules/{name}":  {body: `{"paused":true}`},
 	"DELETE /v1/schedules/{name}": {status: 204},

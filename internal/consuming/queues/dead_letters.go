@@ -43,7 +43,7 @@ func (s *Service) writeLetter(ctx context.Context, log topology.LogID, l *ledger
 // toKafkaLetter gives a record the form of the dead letters of Kafka's share groups (KIP-1191). It
 // returns how many bytes that removes.
 func toKafkaLetter(r *recordbatch.Record, topic string, p topology.Partition, l *ledger.Letter) (omitted int) {
-	const prefix = "__dlq.errors."
+	const prefix = deadletter.KafkaHeaderPrefix
 	copies := l.Queue.KafkaConfigs[core.ShareCopyRecordConfig] == "true"
 	if !copies {
 		omitted, r.Key, r.Value = r.Bytes(), nil, nil

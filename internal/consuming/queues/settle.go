@@ -218,29 +218,3 @@ func (s *Service) handleSettle(ctx context.Context, r settleRequest) (lost []int
 	}
 	return nil, failure
 }
-
-// Redeliver delivers a settled record to a queue again, outside key order.
-func (s *Service) Redeliver(ctx context.Context, queue string, r topology.RedeliverRequest) error {
-	q, err := s.FindQueue(ctx, core.Caller{}, queue)
-	if err != nil {
-		return err
-	}
-	t, err := s.cfg.Topics.Find(ctx, r.Topic)
-	switch {
-	case err != nil:
-		return err
-	case !slices.Contains(q.Topics, r.Topic):
-		return fmt.Errorf("%w: queue %q does not read topic %q", topology.ErrConflict, queue, r.Topic)
-	case r.Offset < 0:
-		return fmt.Errorf("%w record: %s has no offset %d in partition %d", topology.ErrInvalid, r.Topic, r.Offset, r.Partition)
-	}
-	t, err = s.cfg.Topics.FindPartition(ctx, t, r.Partition)
-	if err != nil {
-		return err
-	}
-	lost, err := s.settleAll(ctx, call.Idempotent, settleRequest{Queue: queue, Redeliver: true}, []receipt{{t.Log(r.Partition), ledger.Ref{Offset: r.Offset}}})
-	if err == nil && len(lost) > 0 {
-		return errOutdated
-	}
-	return err
-}

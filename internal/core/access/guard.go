@@ -67,6 +67,7 @@ func (g *Guard) Wrap(b core.Broker, subs Subscriptions) core.Broker {
 		Groups:        members,
 		Offsets:       members,
 		Queues:        queues{g, b.Queues, b.Fetcher},
+		DeadLetters:   deadLetters{g, b.DeadLetters, b.Queues},
 		KafkaGroups:   kafkaGroups{g, b.KafkaGroups},
 		ShareGroups:   shareGroups{g, b.ShareGroups},
 		Jobs:          jobs{g, b.Jobs, b.Queues},

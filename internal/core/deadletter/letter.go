@@ -1,4 +1,4 @@
-// Package deadletter builds and writes dead letters: copies of records whose deliveries kept failing,
+// Package deadletter writes and parses dead letters: copies of records whose deliveries kept failing,
 // with headers that describe their origin. It does not decide when a record is dead, so any kind of
 // consumer can use it, as can the commands that list dead letters.
 package deadletter
@@ -30,8 +30,9 @@ const (
 	HeaderOmitted    = HeaderPrefix + "omitted"    // size of a record that was not copied
 
 	// HeaderSentBack marks a record that is no letter. It holds the offset of a letter in the same
-	// partition that an operator has redelivered.
-	HeaderSentBack = HeaderPrefix + "sent-back"
+	// partition that an operator has redelivered or, if it also has HeaderDiscarded, discarded.
+	HeaderSentBack  = HeaderPrefix + "sent-back"
+	HeaderDiscarded = HeaderPrefix + "discarded"
 
 	// headerGenuine marks a letter that a broker wrote. Clients can set the others, but not this one.
 	headerGenuine = recordbatch.HiddenPrefix + "dlq"

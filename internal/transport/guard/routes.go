@@ -101,6 +101,11 @@ var Routes = map[string]Permission{
 	"POST /v1/queues/{queue}/purge":            queue(core.OpRead),
 	"GET /v1/queues/{queue}/workers":           queue(core.OpDescribe),
 
+	"GET /v1/queues/{queue}/dead-letters":          queue(core.OpDescribe),
+	"GET /v1/queues/{queue}/dead-letters/errors":   queue(core.OpDescribe),
+	"POST /v1/queues/{queue}/dead-letters/retry":   queue(core.OpRead),
+	"POST /v1/queues/{queue}/dead-letters/discard": queue(core.OpRead),
+
 	// A schedule has the ACLs of its topic, which only core knows.
 	"GET /v1/schedules":           Authenticated,
 	"GET /v1/schedules/{name}":    {Operation: core.OpDescribe, Resource: core.ResourceTopic},

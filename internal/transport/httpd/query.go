@@ -80,7 +80,7 @@ func isList(r *http.Request, name string) bool {
 	if name == "ack" {
 		return strings.HasPrefix(r.URL.Path, "/v1/queues/")
 	}
-	return slices.Contains([]string{"topic", "ahead", "header", "keepHeaders", "receipt"}, name) || name == "partition" && r.Pattern == streamPath ||
+	return slices.Contains([]string{"topic", "ahead", "header", "keepHeaders", "receipt", "id"}, name) || name == "partition" && r.Pattern == streamPath ||
 		(name == "key" || name == "value") && strings.HasPrefix(r.URL.Path, "/registry/")
 }
 

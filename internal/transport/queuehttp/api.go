@@ -26,6 +26,7 @@ type Reads interface {
 type API struct {
 	Queues       core.Queues
 	Jobs         core.Jobs
+	DeadLetters  core.DeadLetters
 	Reads        Reads
 	FeatureLevel func() topology.FeatureLevel
 }
@@ -50,6 +51,11 @@ func (a *API) Register(r *httpd.Router) {
 	r.HandleFunc("POST /v1/queues/{queue}/jobs/{id}/retry", a.handle(a.retryJob))
 	r.HandleFunc("POST /v1/queues/{queue}/purge", a.handle(a.purge))
 	r.HandleFunc("GET /v1/queues/{queue}/workers", a.handle(a.workers))
+
+	r.HandleFunc("GET /v1/queues/{queue}/dead-letters", a.handle(a.listDeadLetters))
+	r.HandleFunc("GET /v1/queues/{queue}/dead-letters/errors", a.handle(a.countDeadLetters))
+	r.HandleFunc("POST /v1/queues/{queue}/dead-letters/retry", a.handle(a.retryDeadLetters))
+	r.HandleFunc("POST /v1/queues/{queue}/dead-letters/discard", a.handle(a.discardDeadLetters))
 }
 
 // handle writes the error of h as a problem. The feature level tells a worker which options every

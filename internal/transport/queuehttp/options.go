@@ -25,10 +25,11 @@ const (
 	receiptOption = "receipt"
 	ackOption     = "ack"
 	topicOption   = "topic"
+	idOption      = "id"
 )
 
 func isList(option string) bool {
-	return option == receiptOption || option == ackOption || option == topicOption
+	return option == receiptOption || option == ackOption || option == topicOption || option == idOption
 }
 
 // readOptions returns the options in the query and the body of a worker's request. It rejects any that
@@ -85,7 +86,7 @@ func addBody(options url.Values, body []byte) error {
 	for _, name := range slices.Sorted(maps.Keys(fields)) { // the order of the topics matters
 		switch value := fields[name]; {
 		case string(value) == "null": // generated clients send it for a field that is not set
-		case name == "receipts", name == "acks", name == "topics":
+		case name == "receipts", name == "acks", name == "topics", name == "ids":
 			var values []string
 			if json.Unmarshal(value, &values) != nil {
 				return core.Invalid("%s: must be an array of strings", name)

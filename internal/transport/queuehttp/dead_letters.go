@@ -1,0 +1,140 @@
+package queuehttp
+
+import (
+	"cmp"
+	"encoding/json"
+	"net/http"
+	"net/url"
+	"strconv"
+	"time"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/recordjson"
+	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/transport/httpd"
+)
+
+// readLetterQuery parses the options that all routes of dead letters have, and admits the named others.
+func readLetterQuery(w http.ResponseWriter, r *http.Request, others ...string) (q core.DeadLetterQuery, _ url.Values, _ error) {
+	options, err := readOptions(w, r, append([]string{idOption, "error", "after", "deadLetterTopic"}, others...)...)
+	if err != nil {
+		return q, nil, err
+	}
+	q = core.DeadLetterQuery{Queue: r.PathValue("queue"), Topic: options.Get("deadLetterTopic"), Error: options.Get("error"), After: options.Get("after")}
+	if ids, given := options[idOption]; given && len(ids) == 0 { // with an error, it would select more than was meant
+		return q, nil, core.Invalid("ids: must not be empty")
+	}
+	for _, text := range options[idOption] {
+		id, err := topology.ParseJobID(text)
+		if err != nil {
+			return q, nil, err
+		}
+		q.IDs = append(q.IDs, id)
+	}
+	return q, options, nil
+}
+
+func (a *API) listDeadLetters(w http.ResponseWriter, r *http.Request) error {
+	q, options, err := readLetterQuery(w, r, "limit", "raw")
+	if err != nil {
+		return err
+	}
+	limit, err := strconv.Atoi(cmp.Or(options.Get("limit"), "100"))
+	if err != nil {
+		return core.Invalid("limit %.40q: must be between 1 and %d", options.Get("limit"), core.MaxDeadLetterPage)
+	}
+	raw, err := parseBool(options, "raw", false)
+	if err != nil {
+		return err
+	}
+	page, err := a.DeadLetters.ListDeadLetters(r.Context(), httpd.CallerOf(r), q, limit)
+	if err != nil {
+		return err
+	}
+	body := letterPage{Topic: page.Topic, Letters: []letterJSON{}, Next: page.Next}
+	for i := range page.Letters {
+		body.Letters = append(body.Letters, encodeLetter(&page.Letters[i], raw))
+	}
+	return httpd.Respond(w, body, nil)
+}
+
+type letterPage struct {
+	Topic   string       `json:"deadLetterTopic"`
+	Letters []letterJSON `json:"letters"`
+	Next    string       `json:"next,omitempty"`
+}
+
+// letterJSON describes the job with the fields of a received record.
+type letterJSON struct {
+	ID           string               `json:"id"`
+	Error        string               `json:"error"`
+	ErrorGroup   string               `json:"errorGroup"`
+	DiedAt       time.Time            `json:"diedAt"`
+	Deliveries   int                  `json:"deliveries"`
+	Verified     bool                 `json:"verified"`
+	Letter       core.LetterLocation  `json:"letter"`
+	Topic        string               `json:"topic"`
+	Partition    topology.Partition   `json:"partition"`
+	Offset       topology.Offset      `json:"offset"`
+	Timestamp    int64                `json:"timestamp"`
+	Key          json.RawMessage      `json:"key"`
+	Headers      [][2]json.RawMessage `json:"headers"`
+	Value        json.RawMessage      `json:"value"`
+	Text         bool                 `json:"text,omitempty"`
+	OmittedBytes int                  `json:"omittedBytes,omitempty"`
+}
+
+func encodeLetter(l *core.DeadLetter, raw bool) letterJSON {
+	out := letterJSON{
+		ID: l.Job.String(), Error: l.Error, ErrorGroup: l.ErrorGroup, DiedAt: l.DiedAt, Deliveries: l.Deliveries, Verified: l.Verified,
+		Letter: l.Letter, Topic: l.Job.Topic, Partition: l.Job.Partition, Offset: l.Job.Offset, Timestamp: l.Job.Timestamp,
+		Key: recordjson.AppendBytes(nil, l.Record.Key), Headers: [][2]json.RawMessage{}, OmittedBytes: l.OmittedBytes,
+	}
+	for _, h := range l.Record.Headers {
+		out.Headers = append(out.Headers, [2]json.RawMessage{recordjson.AppendBytes(nil, []byte(h.Key)), recordjson.AppendBytes(nil, h.Value)})
+	}
+	if raw {
+		out.Value, out.Text = recordjson.AppendRawValue(nil, l.Record.Value)
+	} else {
+		out.Value, out.Text = recordjson.AppendValue(nil, l.Record.Value, true)
+	}
+	return out
+}
+
+func (a *API) countDeadLetters(w http.ResponseWriter, r *http.Request) error {
+	q, _, err := readLetterQuery(w, r)
+	if err != nil {
+		return err
+	}
+	counts, err := a.DeadLetters.CountDeadLetters(r.Context(), httpd.CallerOf(r), q)
+	counts.Errors = httpd.OrEmpty(counts.Errors)
+	return httpd.Respond(w, counts, err)
+}
+
+func (a *API) retryDeadLetters(w http.ResponseWriter, r *http.Request) error {
+	return a.resolveDeadLetters(w, r, core.DeadLetterAction{}, "all", "dryRun", "produce")
+}
+
+func (a *API) discardDeadLetters(w http.ResponseWriter, r *http.Request) error {
+	return a.resolveDeadLetters(w, r, core.DeadLetterAction{Discard: true}, "all", "dryRun")
+}
+
+func (a *API) resolveDeadLetters(w http.ResponseWriter, r *http.Request, action core.DeadLetterAction, names ...string) error {
+	q, options, err := readLetterQuery(w, r, names...)
+	if err != nil {
+		return err
+	}
+	action.DeadLetterQuery = q
+	if action.All, err = parseBool(options, "all", false); err != nil {
+		return err
+	}
+	if action.DryRun, err = parseBool(options, "dryRun", false); err != nil {
+		return err
+	}
+	if action.Produce, err = parseBool(options, "produce", false); err != nil {
+		return err
+	}
+	result, err := a.DeadLetters.ResolveDeadLetters(r.Context(), httpd.CallerOf(r), action)
+	result.SkippedLetters = httpd.OrEmpty(result.SkippedLetters)
+	return httpd.Respond(w, result, err)
+}
