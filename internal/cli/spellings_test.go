@@ -24,7 +24,7 @@ func TestErrorsNameTheEquivalent(t *testing.T) {
 		"groups reset g":                      `did you mean "seek"`,
 		"links list":                          `did you mean "status"`,
 		"backups restore":                     "use 'broker restore'",
-		"queues dlq q":                        "use 'broker groups dlq'",
+		"queues dlq q":                        "use 'broker queues dead'",
 		"dlq g":                               "use 'broker groups dlq'",
 		"topics purge t":                      "expected apply, config, create",
 		"consume t --since 1h":                "use --from",

@@ -79,6 +79,7 @@ var equivalents = []struct{ flags, when, hint string }{
 // commandEquivalents maps commands of rpk and likely guesses, after the name of their parent here, to ours.
 var commandEquivalents = map[string]string{
 	"broker registry":             "schemas",
+	"queues dlq":                  "queues dead",
 	"queues pause":                "queues config --paused",
 	"queues resume":               "queues config --paused=false",
 	"topics alter-config":         "topics config",

@@ -31,7 +31,10 @@ type deadLetter struct {
 	Deliveries int             `json:"deliveries"`
 	Reason     string          `json:"reason"`
 	Key        apiclient.Value `json:"key"`
-	SentBack   bool            `json:"sentBack"`
+	Value      apiclient.Value `json:"value,omitempty"` // with --values, as is Text
+	Text       bool            `json:"text,omitempty"`
+	SentBack   bool            `json:"sentBack"` // also if it was discarded
+	Discarded  bool            `json:"discarded,omitempty"`
 
 	record  apiclient.Record
 	topicID string // of the source topic
@@ -60,8 +63,11 @@ identified by its PARTITION:OFFSET in the dead-letter topic.
 --redeliver delivers the original record to the group again and resets its
 delivery count. It leaves a marker in the dead-letter topic, so repeating the
 command skips that letter. If the original record no longer exists, --produce
-appends a copy to the source topic, where every group will receive it.`,
+appends a copy to the source topic, where every group will receive it.
+
+For a queue, 'broker queues dead' also groups letters by error and discards them.`,
 		Example: `  broker groups dlq billing
+  broker groups dlq billing --values
   broker groups dlq billing --json | jq -r '.[] | select(.sentBack | not) | .reason'
   broker groups dlq billing --redeliver --offset 3:17 --offset 4:2
   broker groups dlq billing --redeliver --all --produce`,
@@ -75,6 +81,8 @@ appends a copy to the source topic, where every group will receive it.`,
 				return command.Usagef(c, "--all and --offset are mutually exclusive")
 			case !d.redeliver && (d.all || len(d.offsets) > 0 || d.produce):
 				return command.Usagef(c, "--all, --offset and --produce require --redeliver")
+			case d.redeliver && d.values:
+				return command.Usagef(c, "--values and --redeliver are mutually exclusive")
 			}
 			if err := d.parseOffsets(); err != nil {
 				return command.Usage(c, err)
@@ -102,6 +110,7 @@ appends a copy to the source topic, where every group will receive it.`,
 	f.StringArrayVar(&d.offsets, "offset", nil, "`PARTITION:OFFSET` of a dead letter to redeliver; may be repeated")
 	f.BoolVar(&d.all, "all", false, "select all dead letters not yet redelivered")
 	f.BoolVar(&d.produce, "produce", false, "produce a copy if the original record no longer exists")
+	f.BoolVar(&d.values, "values", false, "also print the value of each letter")
 	f.BoolVar(&d.asJSON, "json", false, "print JSON, including redelivered letters")
 	return c
 }
@@ -137,6 +146,7 @@ type dlq struct {
 	redeliver bool
 	all       bool
 	produce   bool
+	values    bool
 	asJSON    bool
 }
 
@@ -186,7 +196,7 @@ func (d *dlq) letters(ctx context.Context) ([]deadLetter, error) {
 // readPartition reads one partition of the dead-letter topic up to its current end.
 func (d *dlq) readPartition(ctx context.Context, p int) ([]deadLetter, error) {
 	var list []deadLetter
-	back := map[int64]bool{}
+	markers := map[int64]marker{} // by the offsets of their letters
 	end, err := d.end(ctx, p)
 	if err != nil {
 		return nil, err
@@ -202,9 +212,9 @@ func (d *dlq) readPartition(ctx context.Context, p int) ([]deadLetter, error) {
 		}
 		next = page.Next
 		for i := range page.Records {
-			l, sentBack := d.parse(p, &page.Records[i])
-			if sentBack >= 0 {
-				back[sentBack] = true
+			l, m := d.parse(p, &page.Records[i])
+			if m != nil {
+				markers[m.letter] = *m
 			} else if l != nil {
 				list = append(list, *l)
 			}
@@ -212,7 +222,9 @@ func (d *dlq) readPartition(ctx context.Context, p int) ([]deadLetter, error) {
 		request.From = &page.Next
 	}
 	for i := range list {
-		list[i].SentBack = back[list[i].Offset]
+		m, isMarked := markers[list[i].Offset]
+		list[i].SentBack = isMarked
+		list[i].Discarded = m.discarded
 	}
 	return list, nil
 }
@@ -234,9 +246,14 @@ func (d *dlq) end(ctx context.Context, p int) (int64, error) {
 	return 0, err
 }
 
-// parse returns the dead letter in r, or nil if r is not one of the group's. If r is a marker,
-// sentBack is the offset of the letter that it marks, and otherwise -1.
-func (d *dlq) parse(p int, r *apiclient.Record) (_ *deadLetter, sentBack int64) {
+// marker is a record that says that a letter was redelivered or discarded.
+type marker struct {
+	letter    int64
+	discarded bool
+}
+
+// parse returns the group's dead letter or marker in r, if it is either.
+func (d *dlq) parse(p int, r *apiclient.Record) (*deadLetter, *marker) {
 	h := map[string]string{}
 	for _, header := range r.Headers {
 		if b, err := header.Value.Bytes(); err == nil && strings.HasPrefix(header.Key, deadletter.HeaderPrefix) {
@@ -244,14 +261,14 @@ func (d *dlq) parse(p int, r *apiclient.Record) (_ *deadLetter, sentBack int64) 
 		}
 	}
 	if h[deadletter.HeaderGroup] != d.group {
-		return nil, -1
+		return nil, nil
 	}
 	if v, ok := h[deadletter.HeaderSentBack]; ok {
 		n, err := strconv.ParseInt(v, 10, 64)
 		if err != nil || n < 0 {
-			return nil, -1
+			return nil, nil
 		}
-		return nil, n
+		return nil, &marker{letter: n, discarded: h[deadletter.HeaderDiscarded] != ""}
 	}
 	l := &deadLetter{Partition: p, Offset: r.Offset, Timestamp: r.Timestamp, Reason: h[deadletter.HeaderReason], Key: r.Key, record: *r}
 	l.Origin.Topic, l.topicID, l.omitted = h[deadletter.HeaderTopic], h[deadletter.HeaderTopicID], h[deadletter.HeaderOmitted] != ""
@@ -260,27 +277,41 @@ func (d *dlq) parse(p int, r *apiclient.Record) (_ *deadLetter, sentBack int64) 
 	l.Origin.Offset, err2 = strconv.ParseInt(h[deadletter.HeaderOffset], 10, 64)
 	l.Deliveries, _ = strconv.Atoi(h[deadletter.HeaderDeliveries])
 	if err1 != nil || err2 != nil {
-		return nil, -1 // not written by a broker
+		return nil, nil // not written by a broker
 	}
-	return l, -1
+	if d.values {
+		l.Value = r.Value
+		l.Text = r.Text
+	}
+	return l, nil
 }
 
 func (a commands) printLetters(d *dlq, letters []deadLetter) error {
 	if d.asJSON {
 		return a.PrintJSON(append([]deadLetter{}, letters...)) // never null
 	}
-	t := command.NewTable("LETTER", "ORIGIN", ">DELIVERIES", "KEY", "REASON")
+	headings := []string{"LETTER", "ORIGIN", ">DELIVERIES", "KEY", "REASON"}
+	if d.values {
+		headings = append(headings, "VALUE")
+	}
+	t := command.NewTable(headings...)
 	open := 0
 	for _, l := range letters {
 		if l.SentBack {
 			continue
 		}
 		open++
-		t.Row(l.id(), l.Origin.String(), strconv.Itoa(l.Deliveries), keyText(l.Key), oneLine(l.Reason))
+		row := []string{l.id(), l.Origin.String(), strconv.Itoa(l.Deliveries), cellText(l.Key.Bytes()), oneLine(l.Reason)}
+		if d.values {
+			row = append(row, cellText(l.record.Bytes()))
+		}
+		t.Row(row...)
 	}
 	switch {
 	case len(letters) == 0:
 		a.Notef("Group %s has no dead letters in topic %s.", d.group, d.topic)
+	case open == 0 && slices.ContainsFunc(letters, func(l deadLetter) bool { return l.Discarded }):
+		a.Notef("All %d dead letters of group %s in topic %s have been redelivered or discarded.", len(letters), d.group, d.topic)
 	case open == 0:
 		a.Notef("All %d dead letters of group %s in topic %s have been redelivered.", len(letters), d.group, d.topic)
 	}
@@ -293,8 +324,8 @@ func (a commands) printLetters(d *dlq, letters []deadLetter) error {
 	return nil
 }
 
-func keyText(v apiclient.Value) string {
-	b, err := v.Bytes()
+// cellText formats a decoded key or value.
+func cellText(b []byte, err error) string {
 	if err != nil || b == nil {
 		return "-"
 	}
@@ -316,10 +347,11 @@ type redelivery struct {
 
 // Results of a redelivery. Scripts match on them in the JSON output.
 const (
-	resultSent     = "sent back"
-	resultBefore   = "was sent back before"
-	resultProduced = "produced again"
-	resultGone     = "gone: its record is not stored any more (--produce)"
+	resultSent      = "sent back"
+	resultBefore    = "was sent back before"
+	resultDiscarded = "was discarded"
+	resultProduced  = "produced again"
+	resultGone      = "gone: its record is not stored any more (--produce)"
 )
 
 func (a commands) redeliver(ctx context.Context, d *dlq, letters []deadLetter) error {
@@ -331,6 +363,20 @@ func (a commands) redeliver(ctx context.Context, d *dlq, letters []deadLetter) e
 		return fmt.Errorf("group %s has no dead letter in topic %s at %s; %w",
 			d.group, d.topic, strings.Join(slices.Sorted(maps.Keys(unknown)), ", "), command.ErrNothingChanged)
 	}
+	var bulk *bulkResult
+	if d.all && len(letters) > 0 {
+		var err error
+		if bulk, err = d.retryInBroker(ctx); err != nil {
+			return fmt.Errorf("%w\nSome letters may have been redelivered; repeat the command to finish", command.Explain(err, "queue "+d.group))
+		}
+	}
+	redeliverOne := d.redeliverOne
+	if bulk != nil {
+		redeliverOne = func(ctx context.Context, l *deadLetter) (string, error) { return bulk.resultOf(ctx, d, l) }
+		if bulk.finished > 0 {
+			defer a.Notef("%d of these jobs were acknowledged or canceled after they died, and do not run again.", bulk.finished)
+		}
+	}
 	results := []redelivery{}
 	gone := false
 	var failed error
@@ -339,10 +385,10 @@ func (a commands) redeliver(ctx context.Context, d *dlq, letters []deadLetter) e
 		if !d.all && !d.wanted[l.id()] || d.all && l.SentBack {
 			continue
 		}
-		result, err := d.redeliverOne(ctx, l)
+		result, err := redeliverOne(ctx, l)
 		if err != nil {
 			failed = errors.Join(failed, fmt.Errorf("dead letter %s: %w", l.id(), command.Explain(err, "group "+d.group)))
-			if apiclient.StatusOf(err)/100 == 4 || errors.Is(err, errOmitted) {
+			if apiclient.StatusOf(err)/100 == 4 || errors.Is(err, errOmitted) || errors.Is(err, errUnverified) {
 				continue // the other letters may still succeed
 			}
 			break
@@ -391,10 +437,12 @@ func (d *dlq) originExists(ctx context.Context, l *deadLetter) (bool, error) {
 // redeliverOne redelivers a letter and then marks it, so a crash in between duplicates it instead
 // of losing it.
 func (d *dlq) redeliverOne(ctx context.Context, l *deadLetter) (string, error) {
+	if l.Discarded {
+		return resultDiscarded, nil
+	}
 	if l.SentBack {
 		return resultBefore, nil
 	}
-	result := resultSent
 	exists, err := d.originExists(ctx, l)
 	if err != nil {
 		return "", err
@@ -405,15 +453,23 @@ func (d *dlq) redeliverOne(ctx context.Context, l *deadLetter) (string, error) {
 		})
 	}
 	if status := apiclient.StatusOf(err); !exists || status == 410 || status == 404 {
-		if !d.produce {
-			return resultGone, nil
-		}
-		result, err = resultProduced, d.produceAgain(ctx, l)
+		return d.replaceGone(ctx, l)
 	}
 	if err != nil {
 		return "", err
 	}
-	return result, d.mark(ctx, l)
+	return resultSent, d.mark(ctx, l)
+}
+
+// replaceGone produces a copy of a letter whose original no longer exists, if that was requested.
+func (d *dlq) replaceGone(ctx context.Context, l *deadLetter) (string, error) {
+	if !d.produce {
+		return resultGone, nil
+	}
+	if err := d.produceAgain(ctx, l); err != nil {
+		return "", err
+	}
+	return resultProduced, d.mark(ctx, l)
 }
 
 // base64Value returns the JSON record format's encoding of arbitrary bytes.

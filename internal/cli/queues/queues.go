@@ -26,9 +26,9 @@ func Command(env *command.Env, conn *command.Connection) *cobra.Command {
 	c := command.Group("queues", "Manage work queues and run their jobs",
 		`Manage work queues and run their jobs. A queue leases each record of its topics
 to one worker at a time, retries failures, and dead-letters records that keep
-failing. 'broker groups seek' and 'broker groups dlq' also take a queue.`,
+failing. 'broker groups seek' also takes a queue.`,
 		a.listCommand(), a.describeCommand(), a.createCommand(), a.configCommand(), a.deleteCommand(),
-		a.workersCommand(), a.purgeCommand(),
+		a.workersCommand(), a.purgeCommand(), a.deadCommand(),
 		a.receiveCommand(), a.ackCommand(), a.nackCommand(), a.workCommand())
 	c.Aliases = []string{"queue"}
 	return c

@@ -124,3 +124,24 @@ func findRedelivered(rd *reader, letters []record) error {
 	}
 	return nil
 }
+
+var errStillCounting = errors.New("they are still being counted")
+
+// checkQueueLetters reports a queue's open letters on the overview. It fails if it cannot tell whether
+// there are any.
+func (c *checkup) checkQueueLetters(queue string) error {
+	counts, err := c.r.Broker.DeadLetters.CountDeadLetters(c.r.ctx, c.r.Caller, core.DeadLetterQuery{Queue: queue})
+	if err == nil && counts.Next != "" {
+		err = errStillCounting
+	}
+	if counts.Total == 0 {
+		return err
+	}
+	count := formatCount(counts.Total)
+	if err != nil {
+		count = "at least " + count
+	}
+	cause := count + " not redelivered; the most frequent error is: " + counts.Errors[0].Error
+	c.report(badge{"Dead letters", "warn"}, "Queue", queue, cause, link("/ui/group/dead-letters", "group", queue))
+	return nil
+}

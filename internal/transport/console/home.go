@@ -282,6 +282,16 @@ func (c *checkup) checkDeadLetters(groups []topology.GroupSummary, topics []core
 		} else if !exists[topic] {
 			continue
 		}
+		if g.Queue != nil && c.r.FeatureLevel() >= topology.Level6 {
+			err := errTooManyLetters
+			if checked++; checked <= maxCheckedTopics {
+				err = c.checkQueueLetters(g.Name)
+			}
+			if err != nil {
+				unread, failure = append(unread, g.Name), cmp.Or(failure, err)
+			}
+			continue
+		}
 		found, err := letters{}, errTooManyLetters
 		if checked++; checked <= maxCheckedTopics && budget > 0 {
 			found, err = findLetters(c.r, g.Name, topic, checkedLetters, min(budget, 2*fetchBytes))

@@ -1,0 +1,214 @@
+package queues
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+	"strings"
+
+	"github.com/skeinmq/skein/internal/apiclient"
+	"github.com/skeinmq/skein/internal/cli/command"
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/spf13/cobra"
+)
+
+const (
+	// idsPerRequest keeps the URL of a list short.
+	idsPerRequest = 100
+	// cellRunes is the width of an error or a value in a table.
+	cellRunes = 60
+)
+
+func (a commands) deadCommand() *cobra.Command {
+	return command.Group("dead", "List, retry and discard dead letters",
+		`List, retry and discard a queue's dead letters: the jobs that it gave up on.
+A letter is listed until it is retried or discarded, or its topic's retention
+deletes it. Below feature level 6, use 'broker groups dlq' instead.`,
+		a.deadListCommand(), a.deadErrorsCommand(), a.deadRetryCommand(), a.deadDiscardCommand())
+}
+
+// letterFlags are the flags of all commands for dead letters.
+type letterFlags struct {
+	errorGroup, topic string
+	asJSON            bool
+}
+
+func (f *letterFlags) register(c *cobra.Command) {
+	c.Flags().StringVar(&f.errorGroup, "error", "", "select the error group of `TEXT`, as shown by 'queues dead errors'")
+	c.Flags().StringVar(&f.topic, "dead-letter-topic", "", "`TOPIC` that holds the letters (default: the queue's setting)")
+	c.Flags().BoolVar(&f.asJSON, "json", false, "print JSON")
+}
+
+// query parses the arguments QUEUE [ID...].
+func (f *letterFlags) query(c *cobra.Command, args []string) (core.DeadLetterQuery, error) {
+	q := core.DeadLetterQuery{Queue: args[0], Topic: f.topic, Error: f.errorGroup}
+	for _, text := range command.Distinct(args[1:]) {
+		id, err := topology.ParseJobID(text)
+		if err != nil {
+			return q, command.Usage(c, err)
+		}
+		q.IDs = append(q.IDs, id)
+	}
+	if len(q.IDs) > core.MaxDeadLetterPage {
+		return q, command.Usagef(c, "at most %d ids are allowed; select more with --error", core.MaxDeadLetterPage)
+	}
+	return q, nil
+}
+
+// noLetters says why a query has found nothing. topic is where it has looked.
+func noLetters(q core.DeadLetterQuery, topic string) string {
+	switch {
+	case topic == "":
+		return fmt.Sprintf("queue %s has no dead-letter topic, and drops its dead jobs", q.Queue)
+	case len(q.IDs) > 0 || q.Error != "":
+		return fmt.Sprintf("no open dead letter of queue %s matches; see 'broker queues dead list %s'", q.Queue, q.Queue)
+	}
+	return fmt.Sprintf("queue %s has no open dead letters in topic %s", q.Queue, topic)
+}
+
+// listLetters returns up to limit letters, or all if it is 0. Next is set if there may be more.
+func listLetters(ctx context.Context, client *apiclient.Client, q core.DeadLetterQuery, limit int) (apiclient.DeadLetterPage, error) {
+	list := apiclient.DeadLetterPage{Letters: []apiclient.DeadLetter{}}
+	ids := q.IDs
+	for {
+		q.IDs = ids[:min(len(ids), idsPerRequest)]
+		size := core.MaxDeadLetterPage
+		if limit > 0 {
+			size = min(size, limit-len(list.Letters))
+		}
+		page, err := client.DeadLetters(ctx, q, size)
+		if err != nil {
+			return list, explain(err, q.Queue)
+		}
+		list.Topic = page.Topic
+		list.Letters = append(list.Letters, page.Letters...)
+		list.Next = page.Next
+		if q.After = page.Next; q.After == "" {
+			ids = ids[len(q.IDs):]
+		}
+		isComplete := q.After == "" && len(ids) == 0
+		isFull := limit > 0 && len(list.Letters) >= limit
+		if isComplete || isFull {
+			return list, nil
+		}
+	}
+}
+
+func (a commands) deadListCommand() *cobra.Command {
+	c := &cobra.Command{
+		Use: "list QUEUE [ID...]", Aliases: []string{"ls"}, Short: "List dead letters with their errors and values",
+		Long: `List a queue's open dead letters. The table shortens errors and values; --json
+prints them in full, with keys and headers.`,
+		Example: `  broker queues dead list resize
+  broker queues dead list resize --error 'timeout after *' -n 1 --json`,
+		Args: cobra.MinimumNArgs(1),
+	}
+	var f letterFlags
+	f.register(c)
+	limit := c.Flags().IntP("num", "n", 100, "list up to `N` letters, or all with 0; ignored with ids")
+	c.RunE = a.conn.Run(func(ctx context.Context, client *apiclient.Client, args []string) error {
+		q, err := f.query(c, args)
+		if err != nil {
+			return err
+		}
+		if *limit < 0 {
+			return command.Usagef(c, "invalid --num %d: must not be negative", *limit)
+		}
+		if len(q.IDs) > 0 {
+			*limit = 0
+		}
+		list, err := listLetters(ctx, client, q, *limit)
+		if err != nil {
+			return err
+		}
+		if list.Next != "" {
+			defer a.Notef("There may be more letters. List them all with --num 0, or count them with 'broker queues dead errors %s'.", q.Queue)
+		}
+		if f.asJSON {
+			return a.PrintJSON(list.Letters)
+		}
+		if len(list.Letters) == 0 {
+			a.Notef("Nothing to list: %s.", noLetters(q, list.Topic))
+		}
+		t := command.NewTable("ID", "DEAD FOR", ">DELIVERIES", "ERROR", "VALUE")
+		for _, l := range list.Letters {
+			died := a.Ago(l.DiedAt)
+			if !l.Verified {
+				died += " (unverified)"
+			}
+			t.Row(l.ID, died, strconv.Itoa(l.Deliveries), letterCell(l.Error), letterValue(&l))
+		}
+		return t.Write(a.Out)
+	})
+	return c
+}
+
+func letterValue(l *apiclient.DeadLetter) string {
+	if l.OmittedBytes > 0 {
+		return "(" + command.FormatBytes(int64(l.OmittedBytes)) + " omitted)"
+	}
+	value, _ := l.Bytes() // a broker sends none that is malformed
+	return letterCell(string(value))
+}
+
+// letterCell shortens text to one cell of a table.
+func letterCell(text string) string {
+	if text == "" {
+		return "-"
+	}
+	runes := 0
+	for i := range text {
+		if runes == cellRunes {
+			return escapeControls(text[:i]) + "..."
+		}
+		runes++
+	}
+	return escapeControls(text)
+}
+
+// escapeControls keeps a worker's text from breaking a table or controlling the terminal.
+func escapeControls(text string) string {
+	quoted := strconv.Quote(text)
+	return strings.NewReplacer(`\"`, `"`, `\\`, `\`).Replace(quoted[1 : len(quoted)-1])
+}
+
+func (a commands) deadErrorsCommand() *cobra.Command {
+	c := &cobra.Command{
+		Use: "errors QUEUE", Short: "Count dead letters by error",
+		Long: `Count a queue's open dead letters by error. Errors form one group if they differ
+only in ids, numbers or tracebacks. Pass a group to --error of list, retry or
+discard.`,
+		Example: "  broker queues dead errors resize",
+		Args:    cobra.ExactArgs(1),
+	}
+	var f letterFlags
+	f.register(c)
+	c.RunE = a.conn.Run(func(ctx context.Context, client *apiclient.Client, args []string) error {
+		q, err := f.query(c, args)
+		if err != nil {
+			return err
+		}
+		counts, err := client.CountDeadLetters(ctx, q)
+		if err != nil {
+			return explain(err, q.Queue)
+		}
+		if f.asJSON {
+			return a.PrintJSON(counts)
+		}
+		if counts.Total == 0 {
+			a.Notef("Nothing to count: %s.", noLetters(q, counts.Topic))
+		}
+		t := command.NewTable(">LETTERS", "OLDEST", "NEWEST", "ERROR")
+		others := counts.Total
+		for _, g := range counts.Errors {
+			t.Row(command.Decimal(g.Count), a.Ago(g.FirstAt), a.Ago(g.LastAt), escapeControls(g.Error))
+			others -= g.Count
+		}
+		if others > 0 {
+			t.Row(command.Decimal(others), "-", "-", "(in smaller groups)")
+		}
+		return t.Write(a.Out)
+	})
+	return c
+}

@@ -1,0 +1,237 @@
+package queues
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/skeinmq/skein/internal/apiclient"
+	"github.com/skeinmq/skein/internal/cli/command"
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/spf13/cobra"
+)
+
+func (a commands) deadRetryCommand() *cobra.Command {
+	c := &cobra.Command{
+		Use: "retry QUEUE [ID...]", Short: "Run dead jobs again",
+		Long: `Run dead jobs again, selected by id, by --error or with --all. Each keeps its id
+and starts with no deliveries. A job that dies again gets a new letter, which
+this run leaves alone. It is safe to repeat the command after an interruption.
+
+A retry needs the job's record. If retention has deleted that, --produce appends
+the letter's copy to the topic, where every queue and group receives it.
+
+On a terminal, asks for confirmation. Exits with 1 if a letter cannot be
+retried, or if an id or --error matches none.`,
+		Example: `  broker queues dead retry resize images:4:17:1798268895947
+  broker queues dead retry resize --error 'timeout after *' --dry-run
+  broker queues dead retry resize --all --yes`,
+	}
+	action := new(core.DeadLetterAction)
+	c.Flags().BoolVar(&action.Produce, "produce", false, "produce a copy of a job whose record no longer exists")
+	return a.withLetterAction(c, action)
+}
+
+func (a commands) deadDiscardCommand() *cobra.Command {
+	c := &cobra.Command{
+		Use: "discard QUEUE [ID...]", Short: "Give up on dead jobs",
+		Long: `Give up on dead jobs, selected by id, by --error or with --all. Their letters are
+no longer listed or counted, but stay in their topic until retention deletes them.
+
+On a terminal, asks for confirmation. Exits with 1 if an id or --error matches
+no letter.`,
+		Example: "  broker queues dead discard resize --error 'corrupt image'",
+	}
+	return a.withLetterAction(c, &core.DeadLetterAction{Discard: true})
+}
+
+// withLetterAction completes c as a command that plans an action, asks, and performs it.
+func (a commands) withLetterAction(c *cobra.Command, action *core.DeadLetterAction) *cobra.Command {
+	var f letterFlags
+	f.register(c)
+	c.Flags().BoolVar(&action.All, "all", false, "select all open letters")
+	dryRun := c.Flags().Bool("dry-run", false, "only print what would be done")
+	yes := c.Flags().BoolP("yes", "y", false, "do not ask for confirmation")
+	c.Args = cobra.MinimumNArgs(1)
+	c.RunE = a.conn.Run(func(ctx context.Context, client *apiclient.Client, args []string) (err error) {
+		if action.DeadLetterQuery, err = f.query(c, args); err != nil {
+			return err
+		}
+		isNarrowed := len(action.IDs) > 0 || action.Error != ""
+		if action.All == isNarrowed {
+			return command.Usagef(c, "select letters by id, with --error, or else with --all")
+		}
+		run := letterAction{Env: a.Env, client: client, action: *action, asJSON: f.asJSON}
+		return run.run(ctx, *dryRun, *yes)
+	})
+	return c
+}
+
+// letterAction is one run of "queues dead retry" or "queues dead discard".
+type letterAction struct {
+	*command.Env
+	client *apiclient.Client
+	action core.DeadLetterAction
+	asJSON bool
+}
+
+func (r *letterAction) run(ctx context.Context, dryRun, yes bool) error {
+	queue := r.action.Queue
+	preview := r.action
+	preview.DryRun = true
+	plan, err := r.client.ResolveDeadLetters(ctx, preview, nil)
+	if err != nil {
+		return explain(err, queue)
+	}
+	if plan.Matched == 0 {
+		return r.reportNone(&plan, dryRun)
+	}
+	unmatched, err := r.unmatchedIDs(ctx)
+	if err != nil {
+		return err
+	}
+	var incomplete error
+	if len(unmatched) > 0 {
+		incomplete = fmt.Errorf("no open dead letter was selected for %s", strings.Join(unmatched, ", "))
+	}
+	if dryRun || plan.Matched == plan.Skipped {
+		plan.DryRun = dryRun
+		return errors.Join(r.print(&plan), incomplete, skipError(&plan))
+	}
+
+	question := fmt.Sprintf("%s Continue?", summarize(&plan, queue))
+	if err := r.Confirm(ctx, yes, question); err != nil {
+		return err
+	}
+	r.action.After = plan.Start // letters that arrived since were not confirmed
+	done, err := r.client.ResolveDeadLetters(ctx, r.action, func(sum *apiclient.DeadLetterResult) {
+		if r.Terminal(r.Err) {
+			r.Status(fmt.Sprintf("%s of %s letters", command.Thousands(sum.Matched), command.Thousands(plan.Matched)))
+		}
+	})
+	r.Status("")
+	if err != nil {
+		err = fmt.Errorf("%w\nRepeat the command to finish; that loses no job", explain(err, queue))
+	}
+	if err != nil && done.Matched == 0 {
+		return err
+	}
+	return errors.Join(r.print(&done), err, incomplete, skipError(&done))
+}
+
+// reportNone fails if the user has named letters, which may be a typing error.
+func (r *letterAction) reportNone(plan *apiclient.DeadLetterResult, dryRun bool) error {
+	reason := noLetters(r.action.DeadLetterQuery, plan.Topic)
+	if !r.action.All {
+		return errors.New(reason)
+	}
+	if r.asJSON {
+		plan.DryRun = dryRun
+		return r.print(plan)
+	}
+	r.Notef("Nothing to do: %s.", reason)
+	return nil
+}
+
+// unmatchedIDs returns the given ids that select no letter.
+func (r *letterAction) unmatchedIDs(ctx context.Context) (unmatched []string, _ error) {
+	if len(r.action.IDs) == 0 {
+		return nil, nil
+	}
+	list, err := listLetters(ctx, r.client, r.action.DeadLetterQuery, 0)
+	if err != nil {
+		return nil, err
+	}
+	found := map[string]bool{}
+	for _, l := range list.Letters {
+		short := topology.JobID{Topic: l.Topic, Partition: topology.Partition(l.Partition), Offset: topology.Offset(l.Offset)}
+		found[l.ID] = true
+		found[short.String()] = true
+	}
+	for _, id := range r.action.IDs {
+		if !found[id.String()] {
+			unmatched = append(unmatched, id.String())
+		}
+	}
+	return unmatched, nil
+}
+
+func (r *letterAction) print(result *apiclient.DeadLetterResult) error {
+	if r.asJSON {
+		result.Start = "" // a cursor of the API
+		return r.PrintJSON(result)
+	}
+	_, err := fmt.Fprintln(r.Out, summarize(result, r.action.Queue))
+	return err
+}
+
+// summarize says what an action did, or in a dry run would do.
+func summarize(r *apiclient.DeadLetterResult, queue string) string {
+	var parts []string
+	add := func(n int64, would, did, noun, rest string) {
+		if n == 0 {
+			return
+		}
+		verb := did
+		if r.DryRun {
+			verb = "would " + would
+		}
+		parts = append(parts, verb+" "+countOf(n, noun)+rest)
+	}
+	add(r.Retried, "retry", "retried", "job", "")
+	add(r.Produced, "produce", "produced", "job", " again, for all readers of the topic")
+	add(r.Finished, "close", "closed", "letter", " whose job has finished since")
+	add(r.Discarded, "discard", "discarded", "dead letter", "")
+	add(r.Skipped, "skip", "skipped", "letter", " that cannot be retried")
+	if len(parts) == 0 {
+		parts = []string{"no selected letter was still open"}
+	}
+	text := fmt.Sprintf("Queue %s: %s.", queue, strings.Join(parts, "; "))
+	if r.Undercounted {
+		text += " A response was lost, so these counts may be too low."
+	}
+	return text
+}
+
+func countOf(n int64, noun string) string {
+	if n != 1 {
+		noun += "s"
+	}
+	return command.Thousands(n) + " " + noun
+}
+
+var skipAdvice = map[core.SkipReason]string{
+	core.SkipGone:         "the job's record no longer exists; add --produce to append a copy to its topic",
+	core.SkipNoCopy:       "the job's record no longer exists, and no copy can be produced",
+	core.SkipUnsubscribed: "the queue no longer reads the job's topic",
+	core.SkipUnverified:   "no broker of this cluster wrote the letter",
+}
+
+// skipError explains the skipped letters, with one line for each reason.
+func skipError(r *apiclient.DeadLetterResult) (all error) {
+	const examples = 3
+	var reasons []core.SkipReason
+	ids := map[core.SkipReason][]string{}
+	for _, l := range r.SkippedLetters {
+		if !slices.Contains(reasons, l.Reason) {
+			reasons = append(reasons, l.Reason)
+		}
+		ids[l.Reason] = append(ids[l.Reason], l.ID)
+	}
+	for _, reason := range reasons {
+		list := ids[reason]
+		shown := strings.Join(list[:min(len(list), examples)], ", ")
+		if len(list) > examples {
+			shown += ", ...; --json lists all"
+		}
+		advice, known := skipAdvice[reason]
+		if !known {
+			advice = string(reason)
+		}
+		all = errors.Join(all, fmt.Errorf("cannot retry %s (%s): %s", countOf(int64(len(list)), "letter"), shown, advice))
+	}
+	return all
+}

@@ -1,0 +1,92 @@
+package cli
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/skeinmq/skein/client"
+	"github.com/skeinmq/skein/internal/apiclient"
+	"github.com/skeinmq/skein/internal/node/nodetest"
+)
+
+// deadJobs gives the new queue "q" a dead job for each reason, and returns their ids.
+func deadJobs(t *testing.T, b *nodetest.Proxy, reasons ...string) (ids []string) {
+	t.Helper()
+	b.Create("jobs", 1)
+	b.Create("dlq.q", 2)
+	for i, reason := range reasons {
+		b.Add("jobs", 0, client.Record{Value: fmt.Append(nil, "job-", i)})
+		var jobs []struct{ Receipt, ID string }
+		b.Do("POST /v1/queues/q/receive?topic=jobs&wait=20s", "", &jobs)
+		mustRun(t, b, "", "queues", "nack", "q", "--dead", "--reason", reason, jobs[0].Receipt)
+		ids = append(ids, jobs[0].ID)
+	}
+	nodetest.Await(t, "the dead letters", func() bool { return b.Count("dlq.q") == len(reasons) })
+	return ids
+}
+
+func wantRun(t *testing.T, b *nodetest.Proxy, code int, want, line string, more ...string) {
+	t.Helper()
+	r := run(t, b, "", append(strings.Fields(line), more...)...)
+	if printed := strings.Join(strings.Fields(r.out+r.err), " "); r.code != code || !strings.Contains(printed, want) {
+		t.Errorf("%s %q: %+v, want code %d and %q", line, more, r, code, want)
+	}
+}
+
+func TestQueuesDead(t *testing.T) {
+	t.Parallel()
+	b := startBroker(t)
+	ids := deadJobs(t, b, "timeout after 3s", "timeout after 17s", "bad \x1b[2Jimage", "corrupt")
+	wantRun(t, b, 0, `1 bad \x1b[2Jimage job-2`, "queues dead list q")
+	wantRun(t, b, 0, "--num 0", "queues dead list q -n 1")
+	wantRun(t, b, 0, "ERROR 2 0s 0s timeout after *", "queues dead errors q")
+	var listed []apiclient.DeadLetter
+	out := mustRun(t, b, "", "queues", "dead", "list", "q", ids[3], "--json")
+	if err := json.Unmarshal([]byte(out), &listed); err != nil || len(listed) != 1 || string(listed[0].Value) != `"job-3"` {
+		t.Errorf("listed %s: %v", out, err)
+	}
+
+	wantRun(t, b, 2, "--all", "queues dead retry q")
+	wantRun(t, b, 2, "--all", "queues dead discard q --all --error corrupt")
+	wantRun(t, b, 2, "TOPIC:PARTITION", "queues dead retry q 17")
+	wantRun(t, b, 1, "broker queues list", "queues dead retry typo --all")
+	wantRun(t, b, 1, "no open dead letter", "queues dead discard q --error typo")
+	wantRun(t, b, 0, "Queue q: would retry 4 jobs.", "queues dead retry q --all --dry-run")
+	wantRun(t, b, 0, "Queue q: retried 2 jobs.", "queues dead retry q --error", "timeout after *")
+	wantRun(t, b, 1, "discarded 1 dead letter. broker: no open dead letter was selected for "+ids[0], "queues dead discard q", ids[0], ids[3])
+
+	b.Do("PATCH /v1/queues/q", `{"topics":[]}`, nil)
+	wantRun(t, b, 1, "cannot retry 1 letter ("+ids[2]+"): the queue no longer reads", "queues dead retry q --all")
+	wantRun(t, b, 0, `"discarded": 1`, "queues dead discard q --all --json")
+	wantRun(t, b, 0, "no open dead letters", "queues dead retry q --all")
+	wantRun(t, b, 0, "have been redelivered or discarded", "groups dlq q")
+}
+
+func TestGroupsDLQRetriesAQueueInTheBrokerIfItCan(t *testing.T) {
+	t.Parallel()
+	for _, isOld := range []bool{false, true} {
+		b := startBroker(t)
+		deadJobs(t, b, "first", "second")
+		if isOld {
+			b.Inject(func(w http.ResponseWriter, r *http.Request) bool {
+				isNew := strings.Contains(r.URL.Path, "/dead-letters")
+				if isNew {
+					nodetest.Reject(w, http.StatusNotFound, "no such route")
+				}
+				return isNew
+			})
+		}
+		wantRun(t, b, 0, "second job-1", "groups dlq q --values")
+		wantRun(t, b, 0, "jobs/0@1 sent back", "groups dlq q --redeliver --all")
+		oneByOne := slices.ContainsFunc(b.Requests(), func(r string) bool { return strings.Contains(r, "/redeliver") })
+		if oneByOne != isOld {
+			t.Errorf("old broker: %v; requests: %q", isOld, b.Requests())
+		}
+		wantRun(t, b, 0, "no open dead letters", "queues dead list q --broker", b.Broker.URL)
+		wantRun(t, b, 0, `"backlog": 2`, "queues describe q --json")
+	}
+}
