@@ -112,6 +112,33 @@ func TestLibrariesVerifyRequestsAcrossARotation(t *testing.T) {
 	await(t, b, "the retired secret no longer verifies", func(s status) bool { return strings.Contains(s.PushError, "401") })
 }
 
+func TestPushKeepsToTheQueuesLimits(t *testing.T) {
+	t.Parallel()
+	const jobs, perSecond, perKey = 40, 20, 2
+	var running atomic.Int32
+	receiver := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
+		if n := running.Add(1); n > perKey {
+			t.Errorf("%d requests for one key", n)
+		}
+		time.Sleep(10 * time.Millisecond)
+		running.Add(-1)
+	}))
+	defer receiver.Close()
+	b := harness.Start(t, harness.Options{Env: settings(t, t.TempDir(), receiver.URL, "")})
+	b.CreateTopic(t, "jobs", 3, "")
+	for range jobs {
+		b.MustProduce(t, "jobs", "k", "{}")
+	}
+	began := time.Now()
+	b.Must(t, 201, "PUT", port, "/v1/queues/q", fmt.Sprintf(`{"topics":["jobs"],"push":"hook","maxRate":"%d/s","maxPerKey":%d}`, perSecond, perKey))
+	await(t, b, "all jobs are pushed", func(s status) bool {
+		if elapsed := time.Since(began); float64(s.Acked) > perSecond*(1+elapsed.Seconds()) {
+			t.Fatalf("%d jobs were pushed within %v", s.Acked, elapsed)
+		}
+		return s.Acked == jobs
+	})
+}
+
 func TestOnlyTheListedURLIsRequested(t *testing.T) {
 	t.Parallel()
 	var respond, strays atomic.Int32

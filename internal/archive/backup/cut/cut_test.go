@@ -115,6 +115,16 @@ func TestNoChangedByteGoesUnnoticed(t *testing.T) {
 	}
 }
 
+func TestQueueLimitsRaiseTheFormat(t *testing.T) {
+	for want, settings := range map[int]topology.QueueSettings{2: {}, 3: {MaxPerKey: 4}} {
+		var c Cut
+		c.Document.Groups = []manifest.Group{{Name: "q", Queue: &topology.Queue{QueueSettings: settings}}}
+		if got := c.lowestFormat(); got != want {
+			t.Errorf("%+v needs format %d, want %d", settings, got, want)
+		}
+	}
+}
+
 func TestForeignObjectsAreNoCuts(t *testing.T) {
 	store := storetest.NewMemory()
 	_, info := sample(t, store)

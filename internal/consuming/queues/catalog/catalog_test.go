@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/base/fair"
+	"github.com/skeinmq/skein/internal/consuming/queues/ratelimit"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
@@ -48,6 +49,33 @@ func TestQ8RevisionsOutliveDeletionsAndClocks(t *testing.T) {
 	if d, revision := successor.Get(now.Add(-time.Hour), "q"); d != nil || revision <= deleted.Revision || pool.Used() != 0 {
 		t.Fatalf("got %+v and revision %d, with %d bytes in use", d, revision, pool.Used())
 	}
+}
+
+func TestQ13NewCoordinatorStartsWithoutTokens(t *testing.T) {
+	pool := fair.NewPool("test", 1<<20)
+	expect := func(m *Machine, after time.Duration, jobs int) {
+		t.Helper()
+		if grant, _ := m.TakeTokens(now.Add(after), "q", ratelimit.Claimant{}, 5); grant.Jobs != jobs {
+			t.Fatalf("granted %+v after %v, want %d", grant, after, jobs)
+		}
+	}
+	m := New(pool, 1<<20)
+	m.Start(now)
+	old, d := next(m, now, func(d *Definition) { d.MaxRate = topology.Rate{Jobs: 1, Period: time.Hour} })
+	if _, err := m.Put(old, d); err != nil {
+		t.Fatal(err)
+	}
+	expect(m, 0, 1)
+
+	successor := New(pool, 1<<20)
+	for _, r := range m.Journal().Unwritten().Records {
+		if err := successor.Apply(r); err != nil {
+			t.Fatal(err)
+		}
+	}
+	successor.Start(now)
+	expect(successor, 59*time.Minute, 0)
+	expect(successor, 61*time.Minute, 1)
 }
 
 func TestOneCreatorCannotFillTheMemory(t *testing.T) {
