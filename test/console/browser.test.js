@@ -52,6 +52,14 @@ async function submit(button, fields = {}) {
   await follow(button, "button");
 }
 
+/**
+ * Presses a button in the table row that has the text.
+ * @param {string} text
+ * @param {string} button
+ */
+const inRow = (text, button) =>
+  Promise.all([page.waitForEvent("load"), page.getByRole("row").filter({ hasText: text }).getByText(button, { exact: true }).click()]);
+
 /** @param {string | RegExp} text */
 const see = (text) => page.getByText(text).filter({ visible: true }).first().waitFor();
 
@@ -65,6 +73,8 @@ async function inspect(name) {
     await page.setViewportSize({ width, height: 900 });
     if (SCREENSHOTS) await page.screenshot({ path: `${SCREENSHOTS}/${name}-${width}.png`, fullPage: true });
     assert.equal(await page.evaluate(() => document.documentElement.scrollWidth), width, `${name} overflows`);
+    const edges = await page.locator(".failure, .error").evaluateAll((errors) => errors.map((error) => error.getBoundingClientRect().right));
+    assert.ok(edges.every((right) => right <= width), `${name} has an error off screen`);
   }
 }
 
@@ -301,9 +311,6 @@ test("browse schemas, and produce, decode and search their records", async () =>
 });
 
 test("manage users, ACLs, tokens and quotas", async () => {
-  /** Presses a button in the row that has the text. */
-  const inRow = (/** @type {string} */ text, /** @type {string} */ button) =>
-    Promise.all([page.waitForEvent("load"), page.getByRole("row").filter({ hasText: text }).getByText(button, { exact: true }).click()]);
   const whoami = (/** @type {string} */ Authorization) => context.request.get("/v1/whoami", { headers: { Authorization } });
   await follow("Access");
   const odd = `<blink>"'&amp;#?</blink>`; // a name cannot contain "="
@@ -394,22 +401,203 @@ test("inspect a queue whose webhook fails", async () => {
   await api("POST", `${path}/nack`, { receipts: [dead.receipt], dead: true, reason: `corrupt ${MARKUP}` });
   await api("POST", `${path}/nack`, { receipts: failed.map((/** @type {{receipt: string}} */ r) => r.receipt), reason: `busy ${MARKUP}` });
   await api("PATCH", path, { push: "broken" });
-  await follow("Groups");
-  await see("Queue");
-  await follow(queue);
+  await page.goto(`/ui/group?group=${encodeURIComponent(queue)}`); // its address up to release 0.4.0
   await see("last push error: status 502");
   await see(`busy ${MARKUP}`);
   await see(`kind=${MARKUP}`);
   await inspect("queue");
   await follow("Dead letters");
   await see(`corrupt ${MARKUP}`);
-  await inspect("queue-dead-letters");
+  await see("To retry or discard letters, you need");
+  assert.equal(await page.locator("main [name=do]").count(), 0);
+  await inspect("queue-letters-read-only");
+  await follow("Jobs");
+  await see("User:viewer needs read on group");
+  await see(`busy ${MARKUP}`);
+  await inspect("jobs-denied");
   await page.goto(`${MONITOR_URL}/ui/groups`);
   await see(queue); // the list refreshes, and the queue has no page before the monitor's next sample
   await follow(queue);
   await see("work queue");
   await inspect("monitor-queue");
   await api("DELETE", path);
+});
+
+const QUEUE = `../mail?#${MARKUP}`;
+const QUEUE_API = `/v1/queues/${encodeURIComponent(QUEUE)}`;
+/** The ids of the queue's jobs, in the order of their payloads' numbers. @type {string[]} */
+const ids = [];
+
+/**
+ * Leases the next job as a worker whose name is markup, and settles it if there is a verb.
+ * @param {"ack" | "nack"} [verb]
+ */
+async function work(verb, options = {}) {
+  const headers = { Authorization: `Basic ${btoa(`admin:${ADMIN_PASSWORD}`)}`, "Skein-Worker": encodeURIComponent(`web-1 ${MARKUP}`) };
+  const [job] = await (await context.request.post(`${QUEUE_API}/receive?topic=mail&wait=10s&lease=10m`, { headers })).json();
+  if (verb) await api("POST", `${QUEUE_API}/${verb}`, { receipts: [job.receipt], ...options });
+}
+
+/** @param {number[]} jobs */
+const statesOf = (...jobs) => Promise.all(jobs.map(async (n) => (await (await api("GET", `${QUEUE_API}/jobs/${ids[n]}`)).json()).state));
+
+/** @param {number[]} jobs */
+async function select(...jobs) {
+  for (const n of jobs) await page.getByLabel(`Select ${ids[n]}`, { exact: true }).check();
+}
+
+test("find a job, its error and its worker", async () => {
+  await page.goto("/ui/queues");
+  await submit("Sign out");
+  await submit("Sign in", { user: "admin", password: ADMIN_PASSWORD });
+  await api("POST", "/v1/topics", { name: "mail", partitions: 1 });
+  await api("PUT", QUEUE_API, { topics: ["mail"], retryDelay: "1h" });
+  await api("PUT", "/v1/queues/audit", { topics: ["mail"] });
+  const records = Array.from({ length: 14 }, (_, n) => ({ key: MARKUP, value: { n, note: MARKUP }, headers: n < 12 ? {} : { "skein-delay": "1h" } }));
+  await api("POST", "/v1/topic/mail/messages", records, "application/vnd.skein.records+json");
+  ids.push(...(await (await api("GET", `${QUEUE_API}/jobs`)).json()).jobs.map((/** @type {{id: string}} */ job) => job.id));
+  await work("ack"); // job 0
+  for (const n of [1, 2, 3]) await work("nack", { reason: `timeout after ${n}s ${MARKUP}\n  at ${"send".repeat(40)} (mail.js:${n})` });
+  for (const n of [4, 5, 6]) await work("nack", { dead: true, reason: `no user ${n} ${MARKUP}` });
+  await work("nack", { dead: true, reason: "corrupt template" }); // job 7
+  await work(); // job 8 keeps running
+
+  await follow("Queues");
+  await inspect("queues");
+  await submit("Find job", { id: ids[1] });
+  await see("2 queues read this topic");
+  await inspect("find-job");
+  await follow(QUEUE);
+  await see("(mail.js:1)");
+  assert.deepEqual(JSON.parse(await page.innerText("pre.kind-JSON")), { n: 1, note: MARKUP });
+  await inspect("job");
+  await follow("Summary");
+  await see("1 worker");
+  await inspect("queue-summary");
+  await follow("Workers");
+  await see(`web-1 ${MARKUP}`);
+  await inspect("workers");
+  await follow("1 job");
+  assert.deepEqual(await page.locator(".facts a").allInnerTexts(), [ids[8]]);
+  await follow("Unfinished");
+  await inspect("jobs");
+  await submit("Search", { q: ids[0] });
+  await see("A worker has acknowledged it.");
+});
+
+test("run and cancel jobs", async () => {
+  await follow("Failures");
+  await follow(`timeout after * ${MARKUP}`);
+  await page.getByLabel("Select page").check();
+  await submit("Run now");
+  await see("ends the wait of 3 jobs");
+  assert.deepEqual(await statesOf(1), ["waiting"]);
+  await submit("Run now");
+  await see("Made 3 jobs due now.");
+  await inspect("jobs-run");
+  assert.deepEqual(await statesOf(1, 2, 3), ["ready", "ready", "ready"]);
+
+  await follow("Scheduled");
+  await submit("Search", { q: '"n":12' });
+  await follow(ids[12]);
+  await submit("Cancel job");
+  await submit("Cancel job");
+  await see("Canceled 1 job.");
+
+  await follow("Jobs");
+  await select(8, 9);
+  await submit("Cancel jobs");
+  await see("Force: cancel 1 running job");
+  await inspect("confirm-cancel");
+  await submit("Cancel jobs");
+  await see(`${ids[8]} is left as it is`);
+  await inspect("jobs-partly-canceled");
+  assert.deepEqual(await statesOf(8, 9, 12), ["leased", "canceled", "canceled"]);
+  await follow(ids[8]);
+  await submit("Cancel job");
+  await page.getByLabel("Force").check();
+  await submit("Cancel job");
+  assert.deepEqual(await statesOf(8), ["canceled"]);
+  await submit("Run again");
+  await submit("Run again");
+  assert.deepEqual(await statesOf(8), ["ready"]);
+});
+
+test("retry and discard dead letters", async () => {
+  for (let i = 0; i < 50 && !(await page.getByText("All errors (4)").count()); i++) await follow("Dead letters");
+  await inspect("queue-letters");
+  await follow("Failures");
+  await inspect("failures");
+  await inRow("corrupt template", "Discard");
+  await see("discards 1 dead letter with the error “corrupt template”");
+  await submit("Discard dead letters");
+  await see("Discarded 1 dead letter.");
+
+  await page.selectOption("[name=error]", `no user * ${MARKUP}`);
+  await submit("Filter");
+  await follow(ids[4]);
+  await see(`no user 4 ${MARKUP}`);
+  await inspect("job-dead");
+  await submit("Retry");
+  await submit("Retry dead letters");
+  await select(5);
+  await submit("Discard selected");
+  await submit("Discard dead letters");
+  await submit("Retry all");
+  await see("retries 1 dead letter.");
+  await inspect("confirm-retry");
+  await submit("Retry dead letters");
+  await see("Retried 1 job.");
+  await see("No open dead letters");
+  assert.deepEqual(await statesOf(4, 5, 6, 7), ["ready", "dead", "ready", "dead"]);
+});
+
+test("pause, limit and purge a queue", async () => {
+  const queue = async () => (await api("GET", QUEUE_API)).json();
+  await submit("Pause queue");
+  assert.equal((await queue()).paused, true);
+  await follow("Settings");
+  await inspect("queue-settings");
+  await submit("Review changes", { maxRate: "100/m" });
+  await see("Rate limit: No limit → 100/1m");
+  await submit("Apply changes");
+  await submit("Resume queue");
+  const { paused, maxRate } = await queue();
+  assert.deepEqual([paused, maxRate], [false, "100/1m"]);
+
+  await submit("Purge backlog");
+  await see("This cancels 8 jobs");
+  await inspect("confirm-purge");
+  await submit("Purge queue");
+  await see("Canceled 8 jobs. Kept 1 scheduled and 0 running.");
+  await api("POST", `${QUEUE_API}/jobs/${ids[10]}/retry`);
+  await page.reload(); // must not send the form again
+  assert.deepEqual(await statesOf(10, 11, 13), ["ready", "canceled", "waiting"]);
+  await submit("Purge backlog");
+  await page.getByLabel("Also cancel 1 scheduled job").check();
+  await submit("Purge queue");
+  assert.deepEqual(await statesOf(13), ["canceled"]);
+});
+
+test("pause and delete a schedule", async () => {
+  const path = `/v1/schedules/${encodeURIComponent(MARKUP)}`;
+  await api("PUT", path, { topic: "mail", value: { note: MARKUP }, every: "1s" });
+  await api("PUT", "/v1/schedules/nightly", { topic: "mail", value: "report", cron: "0 3 * * *", timeZone: "Europe/Lisbon" });
+  const lastRun = page.locator('[data-label="Last run"] a');
+  for (let i = 0; i < 200 && !(await lastRun.count()); i++) await follow("Schedules");
+  await inRow(MARKUP, "Pause");
+  assert.equal((await (await api("GET", path)).json()).paused, true);
+  await inspect("schedules");
+  await lastRun.click();
+  await see("skein-scheduled-at");
+  await follow("Queues");
+  await follow("Schedules");
+  await inRow(MARKUP, "Resume");
+  await see("Schedule resumed.");
+  await inRow(MARKUP, "Delete");
+  await inspect("confirm-schedule");
+  await submit("Delete schedule");
+  assert.deepEqual((await (await api("GET", "/v1/schedules")).json()).schedules.map((/** @type {{name: string}} */ s) => s.name), ["nightly"]);
 });
 
 test("plan a restart, and watch the ring change after a kill", async () => {

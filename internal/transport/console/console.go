@@ -28,7 +28,9 @@ import (
 
 const (
 	requestTimeout = 20 * time.Second
-	maxFormBytes   = 256 << 10
+	// renderTime is the part of requestTimeout that a bulk action leaves for the page with its outcome.
+	renderTime   = 4 * time.Second
+	maxFormBytes = 256 << 10
 
 	contentSecurityPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; " +
 		"connect-src 'self'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'"
@@ -105,6 +107,19 @@ func (c *Config) pages() []page {
 		{"/ui/group/delete", "members", "Members", showMembers, deleteGroup},
 		{"/ui/group/seek", "seek", "Seek", showSeek, seek},
 		{"/ui/group/dead-letters", "dead-letters", "Dead letters", showDeadLetters, redeliver},
+		{"/ui/queues", "queues", "Queues", showQueues, nil},
+		{"/ui/queues/find", "find-job", "Find a job", showFoundJob, nil},
+		{"/ui/queues/schedules", "schedules", "Schedules", showSchedules, changeSchedule},
+		{"/ui/queue", "queue", "Summary", inQueue(showGroup), changeQueue},
+		{"/ui/queue/jobs", "jobs", "Jobs", inQueue(showJobs), changeJobs},
+		{"/ui/queue/job", "job", "Job", inQueue(showJob), changeJobs},
+		{"/ui/queue/failures", "queue-failures", "Failures", inQueue(showFailures), nil},
+		{"/ui/queue/dead-letters", "queue-letters", "Dead letters", inQueue(showQueueLetters), resolveLetters},
+		{"/ui/queue/workers", "workers", "Workers", inQueue(showWorkers), nil},
+		{"/ui/queue/schedules", "schedules", "Schedules", inQueue(showSchedules), changeSchedule},
+		{"/ui/queue/settings", "queue-settings", "Settings", inQueue(showQueueSettings), updateQueue},
+		{"/ui/queue/delete", "queue-settings", "Settings", inQueue(showQueueSettings), deleteQueue},
+		{"/ui/queue/seek", "seek", "Seek", inQueue(showSeek), seek},
 		{"/ui/clients", "clients", "Connected clients", showClients, nil},
 		{"/ui/schemas", "schemas", "Schemas", showSchemas, nil},
 		{"/ui/schemas/new", "new-schema", "Register a schema", showNewSchema, registerSchema},

@@ -60,7 +60,7 @@ func parseDeadLetter(in topology.Partition, rec *recordbatch.Record) *deadLetter
 
 // scanDeadLetters matches only the group's letters, because groups may share the topic.
 func scanDeadLetters(r *request) (*scan, error) {
-	settings, err := r.Broker.GroupAdmin.GroupSettings(r.ctx, r.Caller, r.Get("group"))
+	settings, err := r.Broker.GroupAdmin.GroupSettings(r.ctx, r.Caller, r.Group())
 	if err != nil {
 		return nil, err
 	}
@@ -69,13 +69,17 @@ func scanDeadLetters(r *request) (*scan, error) {
 	}
 	s, err := newScan(r, settings.DeadLetterTopic)
 	s.match = func(rec *recordbatch.Record) bool {
-		return dlqHeader(rec, deadletter.HeaderGroup) == r.Get("group") && parseDeadLetter(0, rec) != nil
+		return dlqHeader(rec, deadletter.HeaderGroup) == r.Group() && parseDeadLetter(0, rec) != nil
 	}
 	return s, err
 }
 
 func showDeadLetters(r *request) (any, error) {
-	if g, err := describeGroup(r); err == nil && g.Kafka != nil {
+	g, err := describeGroup(r)
+	if next, moved := movedToQueues(r, g, "/ui/queue/dead-letters"); moved {
+		return next, nil
+	}
+	if err == nil && g.Kafka != nil {
 		return recordsView{}, nil
 	}
 	s, err := scanDeadLetters(r)
@@ -142,6 +146,6 @@ func (c *checkup) checkQueueLetters(queue string) error {
 		count = "at least " + count
 	}
 	cause := count + " not redelivered; the most frequent error is: " + counts.Errors[0].Error
-	c.report(badge{"Dead letters", "warn"}, "Queue", queue, cause, link("/ui/group/dead-letters", "group", queue))
+	c.report(badge{"Dead letters", "warn"}, "Queue", queue, cause, link("/ui/queue/dead-letters", "queue", queue))
 	return nil
 }

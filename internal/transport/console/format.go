@@ -19,6 +19,38 @@ func formatCount(n any) string {
 	return s
 }
 
+// countOf returns a count of any integer type with its noun, such as "1 job" or "2,000 jobs".
+func countOf(n any, noun string) string {
+	count := formatCount(n)
+	if count != "1" {
+		noun += "s"
+	}
+	return count + " " + noun
+}
+
+// formatRelative returns a time such as "5m 3s ago" or "in 2d 4h", in its two largest units.
+func formatRelative(t time.Time) string {
+	const minute, hour, day = 60, 60 * 60, 24 * 60 * 60
+	until := int64(time.Until(t).Round(time.Second).Seconds())
+	var text string
+	switch s := max(until, -until); {
+	case s == 0:
+		return "now"
+	case s < minute:
+		text = fmt.Sprintf("%ds", s)
+	case s < hour:
+		text = fmt.Sprintf("%dm %ds", s/minute, s%minute)
+	case s < day:
+		text = fmt.Sprintf("%dh %dm", s/hour, s%hour/minute)
+	default:
+		text = fmt.Sprintf("%dd %dh", s/day, s%day/hour)
+	}
+	if until > 0 {
+		return "in " + text
+	}
+	return text + " ago"
+}
+
 func formatSize(n int64) string {
 	if n < 1024 {
 		return fmt.Sprintf("%d B", n)

@@ -40,12 +40,15 @@ func (p lagRow) URL() string {
 
 func showGroup(r *request) (any, error) {
 	g, detail, err := loadLag(r)
+	if next, moved := movedToQueues(r, detail, "/ui/queue"); moved {
+		return next, nil
+	}
 	if err != nil {
 		return nil, err
 	}
 	var history lag.History
 	if source := r.Lag[r.Cluster()]; source != nil {
-		history = source.History(r.ctx, r.Get("group"))
+		history = source.History(r.ctx, r.Group())
 	}
 	v := groupView{GroupStatus: g, Chart: newChart(lagSeries(g, history, time.Now().UnixMilli()))}
 	rows := make([]lagRow, len(g.Partitions))
@@ -61,7 +64,7 @@ func showGroup(r *request) (any, error) {
 
 // loadLag falls back to the committed offsets if a broker's lag monitor is off or has no verdict.
 func loadLag(r *request) (g lag.GroupStatus, detail topology.GroupDetail, err error) {
-	name := r.Get("group")
+	name := r.Group()
 	if r.Broker == nil {
 		if g = lagOf(r, name); g.Status == lag.NotFound {
 			return g, detail, fmt.Errorf("%w: %.255q", topology.ErrUnknownGroup, name)

@@ -58,28 +58,38 @@ type groupRow struct {
 	Verdict lag.GroupStatus
 }
 
+type groupsView struct {
+	list[groupRow]
+	Queues int // that match the search, and are listed in their own section
+}
+
 func showGroups(r *request) (any, error) {
 	all, err := listGroups(r)
 	if err != nil && len(all) == 0 {
 		return nil, err
 	}
+	var v groupsView
 	var rows []groupRow
+	topic := r.Get("topic") // a topic's readers include its queues
 	for _, g := range all {
-		if topic := r.Get("topic"); topic != "" && !slices.Contains(g.Topics, topic) {
-			continue
-		}
-		if r.matches(g.Name) || r.matches(g.Topics...) {
+		readsTopic := topic == "" || slices.Contains(g.Topics, topic)
+		isFound := r.matches(g.Name) || r.matches(g.Topics...)
+		switch {
+		case !readsTopic || !isFound:
+		case g.Queue != nil && topic == "":
+			v.Queues++
+		default:
 			rows = append(rows, groupRow{GroupSummary: g})
 		}
 	}
 	if r.Get("sort") == "lag" {
 		slices.SortStableFunc(rows, func(a, b groupRow) int { return cmp.Compare(b.Lag, a.Lag) })
 	}
-	l := paginate(r, rows)
+	v.list = paginate(r, rows)
 	if source := r.Lag[r.Cluster()]; source != nil {
-		addVerdicts(r.ctx, source, l.Rows)
+		addVerdicts(r.ctx, source, v.Rows)
 	}
-	return l, err
+	return v, err
 }
 
 func addVerdicts(ctx context.Context, source LagSource, rows []groupRow) {
@@ -114,11 +124,14 @@ func listGroups(r *request) (all []topology.GroupSummary, _ error) {
 }
 
 func describeGroup(r *request) (topology.GroupDetail, error) {
-	return r.Broker.GroupAdmin.DescribeGroup(r.ctx, r.Caller, r.Get("group"))
+	return r.Broker.GroupAdmin.DescribeGroup(r.ctx, r.Caller, r.Group())
 }
 
 func showMembers(r *request) (any, error) {
 	g, err := describeGroup(r)
+	if next, moved := movedToQueues(r, g, "/ui/queue/workers"); moved {
+		return next, nil
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -135,7 +148,7 @@ func showMembers(r *request) (any, error) {
 }
 
 func deleteGroup(r *request) (string, error) {
-	name := r.Get("group")
+	name := r.Group()
 	if err := r.confirm("Delete group", "The committed offsets, retries and settings of "+name+" will be deleted. This cannot be undone."); err != nil {
 		return "", err
 	}

@@ -81,6 +81,9 @@ func showHome(r *request) (any, error) {
 	} else {
 		c.skip("Brokers, disks, backups and links: you may not describe the cluster.")
 	}
+	if r.HasJobs() {
+		wg.Go(c.checkSchedules)
+	}
 	groups := c.listGroups()
 	wg.Go(func() { c.checkVerdicts(groups) })
 	c.checkDeadLetters(groups, topics)
@@ -183,6 +186,20 @@ func (c *checkup) checkLinks() {
 	}
 }
 
+func (c *checkup) checkSchedules() {
+	after, err := eachSchedule(c.r, core.ScheduleQuery{Limit: core.MaxSchedulePage}, func(s core.ScheduleStatus) bool {
+		if s.Error != "" {
+			c.report(badge{"Failing", "bad"}, "Schedule", s.Name, s.Error, link("/ui/queues/schedules", "q", s.Name))
+		}
+		return true
+	})
+	if err != nil {
+		c.skip("Schedules: %v.", err)
+	} else if after != "" {
+		c.skip("The schedules whose names follow %s: there are too many for this page.", after)
+	}
+}
+
 // listGroups returns the groups and queues, those with most lag first. ListGroups omits what it cannot
 // read, so the lag monitor is asked too.
 func (c *checkup) listGroups() []topology.GroupSummary {
@@ -223,6 +240,9 @@ func (c *checkup) checkVerdicts(groups []topology.GroupSummary) {
 		}
 		for _, g := range rows {
 			v, url := g.Verdict, link("/ui/group", "group", g.Name)
+			if g.Queue != nil {
+				url = link("/ui/queue", "queue", g.Name)
+			}
 			if v.Status != lag.NotFound && !v.Unmonitored {
 				c.Groups++
 			} else if len(g.Topics) > 0 { // otherwise it has nothing to read

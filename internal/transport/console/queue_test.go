@@ -11,7 +11,7 @@ import (
 	"github.com/skeinmq/skein/internal/node/nodetest"
 )
 
-// The pages use the same operations as the routes of groups.
+// The links and forms that a queue had under Groups keep working.
 func TestQueueIsOperatedAsAGroup(t *testing.T) {
 	t.Parallel()
 	b := nodetest.Start(t, "--lag-refresh=20ms", "--lag-stop-least=1s")
@@ -45,7 +45,9 @@ func TestQueueIsOperatedAsAGroup(t *testing.T) {
 	if g := b.Group("q"); g.Queue == nil || g.Partitions[0].Lag != 10 || b.Metric(`skein_lag_records{cluster="skein",group="q"}`) != 10 {
 		t.Errorf("group: %+v", g)
 	}
-	v.want("GET /ui/groups", 200, `<span class="tag">Queue</span>`)
+	v.want("GET /ui/groups", 200, `href="/ui/queues">1 queue<`)
+	v.want("GET /ui/topic/readers?topic=t", 200, `href="/ui/queue?queue=q"`)
+	v.want("GET /ui/group/members?group=q", 200, "No workers")
 
 	settle(1, "nack?dead=true&reason=bad-image")
 	settle(9, "nack?reason=disk-full")
@@ -56,7 +58,7 @@ func TestQueueIsOperatedAsAGroup(t *testing.T) {
 	})
 	for p := 0; ; p++ {
 		if len(b.Stored("dlq.q", p)) > 0 {
-			v.want(fmt.Sprintf("POST /ui/group/dead-letters?group=q partition=%d&offset=0&confirmed=", p), 200, "Redelivered")
+			v.want(fmt.Sprintf("POST /ui/group/dead-letters?group=q partition=%d&offset=0&confirmed=", p), 200, "scheduled for redelivery")
 			break
 		}
 	}

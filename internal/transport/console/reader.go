@@ -115,20 +115,31 @@ func (c collector) keep(b []byte) []byte {
 
 func parseFetched(body []byte) (fetched, error) {
 	var in apiclient.RecordsResponse
-	err := json.Unmarshal(body, &in)
+	if err := json.Unmarshal(body, &in); err != nil {
+		return fetched{}, err
+	}
+	res := fetched{start: in.Start, end: in.HighWatermark, next: topology.Offset(in.Next)}
+	for i := range in.Records {
+		rec, err := parseRecord(&in.Records[i])
+		if err != nil {
+			return res, err
+		}
+		res.records = append(res.records, rec)
+	}
+	return res, nil
+}
+
+// parseRecord returns the stored form of a JSON record.
+func parseRecord(r *apiclient.Record) (_ recordbatch.Record, err error) {
 	checked := func(b []byte, invalid error) []byte {
 		err = cmp.Or(err, invalid)
 		return b
 	}
-	res := fetched{start: in.Start, end: in.HighWatermark, next: topology.Offset(in.Next)}
-	for _, r := range in.Records {
-		out := recordbatch.Record{Offset: topology.Offset(r.Offset), Timestamp: r.Timestamp, Key: checked(r.Key.Bytes()), Value: checked(r.Bytes())}
-		for _, h := range r.Headers {
-			out.Headers = append(out.Headers, recordbatch.RecordHeader{Key: h.Key, Value: checked(h.Value.Bytes())})
-		}
-		res.records = append(res.records, out)
+	out := recordbatch.Record{Offset: topology.Offset(r.Offset), Timestamp: r.Timestamp, Key: checked(r.Key.Bytes()), Value: checked(r.Bytes())}
+	for _, h := range r.Headers {
+		out.Headers = append(out.Headers, recordbatch.RecordHeader{Key: h.Key, Value: checked(h.Value.Bytes())})
 	}
-	return res, err
+	return out, err
 }
 
 func errReplicating(p topology.Partition) error {

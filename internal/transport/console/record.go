@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/skeinmq/skein/internal/core/search"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -36,6 +37,8 @@ type header struct {
 }
 
 func (r record) URL() string { return recordURL(r.Topic, r.Partition, r.Offset) }
+
+func (r record) Time() time.Time { return time.UnixMilli(r.Timestamp) }
 
 func recordURL(topic string, p topology.Partition, offset topology.Offset) string {
 	return link("/ui/topic", "topic", topic, "partition", p, "from", "offset", "offset", offset)

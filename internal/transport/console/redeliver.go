@@ -103,7 +103,7 @@ func redeliver(r *request) (string, error) {
 // redeliverAll redelivers the letters that existed at the review. The form's cursor "reviewed" excludes
 // later ones, so a record that fails again is not redelivered twice.
 func redeliverAll(r *request, topic string) (string, error) {
-	found, err := findLetters(r, r.Get("group"), topic, math.MaxInt64, redeliverBytes)
+	found, err := findLetters(r, r.Group(), topic, math.MaxInt64, redeliverBytes)
 	if err == nil && found.partial {
 		err = fmt.Errorf("%w: some of its records are damaged", topology.ErrUnavailable)
 	}
@@ -130,7 +130,7 @@ func redeliverAll(r *request, topic string) (string, error) {
 	sent := 0
 	for i, l := range open {
 		if sent > 0 && time.Until(deadline) < redeliverMargin {
-			return "", &confirmation{"Continue", fmt.Sprintf("Redelivered %d of %d dead letters; %d failed, and %d remain to be tried.", sent, len(open), i-sent, len(open)-i)}
+			return "", &confirmation{Action: "Continue", Effect: fmt.Sprintf("Redelivered %d of %d dead letters; %d failed, and %d remain to be tried.", sent, len(open), i-sent, len(open)-i)}
 		}
 		err := l.redeliver(r, found.topic)
 		if err == nil {

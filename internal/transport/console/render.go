@@ -20,8 +20,9 @@ var templates = sync.OnceValue(func() *template.Template {
 	return template.Must(template.New("").Funcs(template.FuncMap{
 		"link": link, "count": formatCount, "size": formatSize, "age": formatAge, "time": formatTime,
 		"setting": formatSetting, "verdict": verdictOf, "arc": formatRange, "color": colorOf,
-		"format": formatName, "words": formatWords,
-		"list": func(items ...any) []any { return items },
+		"format": formatName, "words": formatWords, "relative": formatRelative, "countOf": countOf,
+		"deref": func(n *int64) int64 { return *n },
+		"list":  func(items ...any) []any { return items },
 	}).ParseFS(files, "templates/*.html"))
 })
 
@@ -33,17 +34,21 @@ type (
 
 // notices are selected by the "done" parameter, so that a link cannot supply its own text.
 var notices = map[string]string{
-	"created":         "Topic created.",
-	"saved":           "Settings saved.",
-	"deleted":         "Deleted.",
-	"produced":        "Record produced.",
-	"moved":           "Offsets moved.",
-	"aborted":         "Transaction aborted.",
-	"changed":         "Saved.",
-	"redelivered":     "Record scheduled for redelivery.",
-	"redelivered-all": "All reviewed dead letters are scheduled for redelivery.",
-	"no-letters":      "No dead letters are left to redeliver.",
-	"registered":      "Schema registered.",
+	"created":          "Topic created.",
+	"saved":            "Settings saved.",
+	"deleted":          "Deleted.",
+	"produced":         "Record produced.",
+	"moved":            "Offsets moved.",
+	"aborted":          "Transaction aborted.",
+	"changed":          "Saved.",
+	"redelivered":      "Record scheduled for redelivery.",
+	"redelivered-all":  "All reviewed dead letters are scheduled for redelivery.",
+	"no-letters":       "No dead letters are left to redeliver.",
+	"paused":           "Queue paused. Running jobs finish, and no others start.",
+	"resumed":          "Queue resumed.",
+	"schedule-paused":  "Schedule paused.",
+	"schedule-resumed": "Schedule resumed. The runs of the pause are skipped.",
+	"registered":       "Schema registered.",
 }
 
 // view is the root value of every template.
@@ -55,6 +60,13 @@ type view struct {
 	Notice  string
 	Err     error
 	Data    any
+}
+
+// Denied reports whether the caller lacks a permission for the page or the change.
+func (v view) Denied() bool { return isDenied(v.Err) }
+
+func isDenied(err error) bool {
+	return errors.Is(err, topology.ErrForbidden) || errors.Is(err, topology.ErrUnauthenticated)
 }
 
 func (p page) respond(r *request, data any, err error) {
@@ -96,7 +108,7 @@ func statusOf(err error) int {
 		return http.StatusOK
 	case is(topology.ErrOutcomeUnknown):
 		return http.StatusGatewayTimeout
-	case is(topology.ErrUnauthenticated, topology.ErrForbidden):
+	case isDenied(err):
 		return http.StatusForbidden
 	case is(topology.ErrUnknownTopic, topology.ErrUnknownGroup, topology.ErrNotFound, topology.ErrGone):
 		return http.StatusNotFound

@@ -1,6 +1,7 @@
 package console
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -24,6 +25,12 @@ type request struct {
 	Form   url.Values // the query and the body
 	// Secret is a password or token that this request has created. It never enters a URL.
 	Secret *secret
+	// Queue is the definition of the queue whose page this is, once that is known.
+	Queue *topology.Queue
+	// Outcome says what a bulk action has done, and Warnings what it has not.
+	Outcome, Warnings []string
+	// Missing says what the page lacks at the cluster's feature level.
+	Missing string
 
 	ctx context.Context
 	w   http.ResponseWriter
@@ -61,6 +68,11 @@ func (r *request) checkOrigin() error {
 
 // Get returns a form value.
 func (r *request) Get(name string) string { return r.Form.Get(name) }
+
+// Group returns the name of the page's group or queue. A queue has the permissions of that group.
+func (r *request) Group() string { return cmp.Or(r.Get("queue"), r.Get("group")) }
+
+func (r *request) isPost() bool { return r.in.Method == http.MethodPost }
 
 // number parses a form value that must not be negative.
 func (r *request) number(name string, bits int) (int64, error) {
@@ -103,11 +115,13 @@ func (r *request) RecordTime() bool { return r.FeatureLevel() >= topology.Level4
 // Can reports whether to offer an operation on the page's topic or group, or on the cluster. The
 // core interfaces enforce the permission.
 func (r *request) Can(op core.Operation, resource core.ResourceType) bool {
-	name := ""
-	if resource != core.ResourceCluster {
-		name = r.Get(string(resource))
+	switch resource {
+	case core.ResourceCluster:
+		return r.permits(op, resource, "")
+	case core.ResourceGroup:
+		return r.permits(op, resource, r.Group())
 	}
-	return r.permits(op, resource, name)
+	return r.permits(op, resource, r.Get(string(resource)))
 }
 
 func (r *request) permits(op core.Operation, resource core.ResourceType, name string) bool {
@@ -151,13 +165,36 @@ func withQuery(path string, q url.Values, pairs []any) string {
 }
 
 // confirmation interrupts a change with a page that submits the same form again.
-type confirmation struct{ Action, Effect string }
+type confirmation struct {
+	Action, Effect string
+	Option         *option
+}
+
+// option is a checkbox that widens a confirmed change.
+type option struct {
+	Name, Label string
+	Required    bool // without it, nothing would change
+}
 
 func (c *confirmation) Error() string { return c.Action + " needs confirmation" }
 
 func (r *request) confirm(action, effect string) error {
-	if r.in.PostForm.Has("confirmed") {
+	if r.isConfirmed() {
 		return nil
 	}
-	return &confirmation{action, effect}
+	return &confirmation{Action: action, Effect: effect}
 }
+
+func (r *request) isConfirmed() bool { return r.in.PostForm.Has("confirmed") }
+
+// actionContext ends early enough to show the page after a bulk action that has run out of time.
+func (r *request) actionContext() (context.Context, context.CancelFunc) {
+	deadline, _ := r.ctx.Deadline()
+	return context.WithDeadline(r.ctx, deadline.Add(-renderTime))
+}
+
+func (r *request) report(format string, args ...any) {
+	r.Outcome = append(r.Outcome, fmt.Sprintf(format, args...))
+}
+
+func (r *request) warn(sentences ...string) { r.Warnings = append(r.Warnings, sentences...) }

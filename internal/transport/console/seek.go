@@ -56,6 +56,9 @@ func readSeek(r *request) (req topology.SeekRequest, err error) {
 
 func showSeek(r *request) (any, error) {
 	g, err := describeGroup(r)
+	if next, moved := movedToQueues(r, g, "/ui/queue/seek"); moved {
+		return next, nil
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -86,7 +89,7 @@ func showSeek(r *request) (any, error) {
 func seek(r *request) (string, error) {
 	req, err := readSeek(r)
 	if err == nil {
-		_, err = r.Broker.GroupAdmin.SeekGroup(r.ctx, r.Caller, r.Get("group"), req)
+		_, err = r.Broker.GroupAdmin.SeekGroup(r.ctx, r.Caller, r.Group(), req)
 	}
-	return link("/ui/group", "group", r.Get("group"), "done", "moved"), err
+	return link("/ui/group", "group", r.Group(), "done", "moved"), err
 }

@@ -129,9 +129,18 @@ function highlight(block) {
 }
 
 function highlightOpenRecords() {
-  document.querySelectorAll(":is([open], .source) pre.kind-JSON:not(:has(span))").forEach(highlight);
+  document.querySelectorAll(":is([open], .source, .job-record) pre.kind-JSON:not(:has(span))").forEach(highlight);
 }
 
+/** @param {Event} event */
+function selectPage({ target }) {
+  if (!(target instanceof HTMLInputElement) || target.id !== "select-all") return;
+  for (const box of document.querySelectorAll("[name=selected]")) {
+    if (box instanceof HTMLInputElement) box.checked = target.checked;
+  }
+}
+
+document.addEventListener("change", selectPage);
 document.addEventListener("toggle", highlightOpenRecords, true);
 document.addEventListener("change", applyMode);
 window.addEventListener("pageshow", applyMode); // going back restores the form's values
@@ -152,6 +161,8 @@ document.addEventListener("DOMContentLoaded", () => {
   });
   applyMode();
   highlightOpenRecords();
+  // The outcome of a bulk action is the response to its form. Reloading must not repeat the action.
+  if (document.querySelector("#outcome, #warnings, #error")) history.replaceState(null, "");
   const warning = document.getElementById("stale");
   if (!warning) return;
   keepLive(warning);

@@ -1,0 +1,214 @@
+package console
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/skeinmq/skein/internal/apiclient"
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/deadletter"
+	"github.com/skeinmq/skein/internal/core/recordbatch"
+	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/transport/codec"
+)
+
+// jobRow is a job prepared for display.
+type jobRow struct {
+	topology.QueueEntry
+	Queue, ID string
+	Record    *record   // nil if it was not read
+	DiedAt    time.Time // set if the row comes from a dead letter
+	// Note says why Record is missing, unless the page shows no records.
+	Note string
+}
+
+func (j jobRow) URL() string { return link("/ui/queue/job", "queue", j.Queue, "id", j.ID) }
+
+func (j jobRow) RecordURL() string { return recordURL(j.Topic, j.Partition, j.Offset) }
+
+// Headline returns the line of the job's error that names its cause.
+func (j jobRow) Headline() string {
+	first, _, _ := strings.Cut(strings.TrimSpace(j.Reason), "\n")
+	if strings.HasPrefix(first, "Traceback (") { // Python names the cause last
+		return deadletter.ErrorGroup(j.Reason)
+	}
+	return first
+}
+
+// isScheduled tells a job that waits for its delay from one that waits for a retry.
+func isScheduled(e *topology.QueueEntry) bool {
+	return e.State == topology.StateWaiting && e.Deliveries == 0 && e.Reason == ""
+}
+
+// jobStatus is a job's state in words.
+type jobStatus struct {
+	badge
+	Meaning string
+}
+
+var jobStatuses = map[topology.QueueState]jobStatus{
+	topology.StateReady:    {badge{"Ready", ""}, "It is due, and waits for a worker."},
+	topology.StateLeased:   {badge{"Running", "active"}, "A worker has it."},
+	topology.StateWaiting:  {badge{"Retrying", "warn"}, "It has failed, and waits for its next delivery."},
+	topology.StateHeld:     {badge{"Held", "active"}, "A transaction is acknowledging it."},
+	topology.StateBlocked:  {badge{"Blocked", ""}, "It waits for an earlier job of its key."},
+	topology.StateAcked:    {badge{"Done", "ok"}, "A worker has acknowledged it."},
+	topology.StateCanceled: {badge{"Canceled", ""}, "It was canceled or purged, and will not run."},
+	topology.StateDead:     {badge{"Dead", "bad"}, "The queue has given up on it."},
+	topology.StateSettled:  {badge{"Settled", ""}, "It was finished or skipped. The queue does not know which."},
+}
+
+func (j jobRow) Status() jobStatus {
+	if isScheduled(&j.QueueEntry) {
+		return jobStatus{badge{"Scheduled", ""}, "Its delay has not ended."}
+	}
+	return jobStatuses[j.State]
+}
+
+// DueAt returns when an unfinished job becomes due, or became so.
+func (j jobRow) DueAt() time.Time {
+	if j.State == topology.StateWaiting {
+		return j.Due
+	}
+	return j.Since
+}
+
+// oldestJobs needs neither feature level 6 nor permission to read. It returns no records, and only jobs
+// that the queue has examined.
+func oldestJobs(r *request, state topology.QueueState, limit int) ([]jobRow, error) {
+	entries, err := r.Broker.Queues.QueueEntries(r.ctx, r.Caller, r.Group(), state, limit)
+	rows := make([]jobRow, len(entries))
+	for i, e := range entries {
+		id := topology.JobID{Topic: e.Topic, Partition: e.Partition, Offset: e.Offset}
+		rows[i] = jobRow{QueueEntry: e, Queue: r.Group(), ID: id.String()}
+	}
+	return rows, err
+}
+
+func findJob(ctx context.Context, r *request, queue string, id topology.JobID) (topology.Job, error) {
+	return r.Broker.Jobs.Job(ctx, r.Caller, core.JobRequest{Queue: queue, ID: id, Encoding: codec.RecordJSON})
+}
+
+// jobReader prepares the jobs of one request for display.
+type jobReader struct {
+	r       *request
+	decoder decoder
+}
+
+func newJobReader(r *request) *jobReader {
+	return &jobReader{r, decoder{Decoder: r.Decoder, deadline: time.Now().Add(schemaWait)}}
+}
+
+// decode returns a job's record, or nil if a list has omitted it for its size.
+func (jr *jobReader) decode(job *topology.Job) (*decodedRecord, error) {
+	if len(job.Record) == 0 {
+		return nil, nil
+	}
+	var encoded apiclient.Record
+	if err := json.Unmarshal(job.Record, &encoded); err != nil {
+		return nil, fmt.Errorf("the record of job %s: %w", job.ID, err)
+	}
+	stored, err := parseRecord(&encoded)
+	if err != nil {
+		return nil, fmt.Errorf("the record of job %s: %w", job.ID, err)
+	}
+	return jr.applySchemas(job.Topic, stored), nil
+}
+
+func (jr *jobReader) applySchemas(topic string, stored recordbatch.Record) (decoded *decodedRecord) {
+	jr.decoder.decodeAll(jr.r.ctx, topic, []recordbatch.Record{stored}, func(rec *decodedRecord) bool {
+		decoded = rec
+		return true
+	})
+	return decoded
+}
+
+func (jr *jobReader) row(job *topology.Job, rec *decodedRecord) jobRow {
+	row := jobRow{QueueEntry: job.QueueEntry, Queue: jr.r.Queue.Name, ID: job.ID}
+	if rec == nil {
+		row.Note = "The payload is too large for a list."
+		return row
+	}
+	row.Record = new(newRecord(job.Topic, job.Partition, rec))
+	return row
+}
+
+// letterRow returns a dead job with the copy of its record. topic holds the letter.
+func (jr *jobReader) letterRow(topic string, l *core.DeadLetter) jobRow {
+	row := jobRow{Queue: jr.r.Queue.Name, ID: l.Job.String(), DiedAt: l.DiedAt}
+	row.QueueEntry = topology.QueueEntry{
+		Topic: l.Job.Topic, Partition: l.Job.Partition, Offset: l.Job.Offset,
+		State: topology.StateDead, Deliveries: l.Deliveries, Reason: l.Error,
+	}
+	if l.OmittedBytes > 0 {
+		row.Note = "The payload of " + formatSize(int64(l.OmittedBytes)) + " is too large to show here."
+		return row
+	}
+	copied := newRecord(l.Job.Topic, l.Job.Partition, jr.applySchemas(l.Job.Topic, l.Record))
+	copied.Timestamp = l.Job.Timestamp
+	// Its links lead to the letter, which can outlast the job's record.
+	copied.Topic = topic
+	copied.Partition = l.Letter.Partition
+	copied.Offset = l.Letter.Offset
+	row.Record = &copied
+	return row
+}
+
+type jobView struct {
+	jobRow
+	IsGone    bool  // retention has deleted the record, so that only the dead letter is left
+	LetterErr error // why it is unknown whether a dead job has an open letter
+}
+
+// HasLetter reports whether the job has an open dead letter.
+func (v jobView) HasLetter() bool { return !v.DiedAt.IsZero() }
+
+func showJob(r *request) (any, error) {
+	id, err := topology.ParseJobID(r.Get("id"))
+	if err != nil {
+		return nil, err
+	}
+	reader := newJobReader(r)
+	job, err := findJob(r.ctx, r, r.Queue.Name, id)
+	if errors.Is(err, topology.ErrGone) {
+		if letter, _ := findLetter(reader, id); letter != nil {
+			return jobView{jobRow: *letter, IsGone: true}, nil
+		}
+	}
+	if err != nil {
+		return nil, err
+	}
+	rec, err := reader.decode(&job)
+	if err != nil {
+		return nil, err
+	}
+	v := jobView{jobRow: reader.row(&job, rec)}
+	mayHaveLetter := job.State == topology.StateDead || job.State == topology.StateSettled
+	if !mayHaveLetter {
+		return v, nil
+	}
+	letter, err := findLetter(reader, id)
+	v.LetterErr = err
+	if letter != nil { // the queue has forgotten the error
+		v.QueueEntry = letter.QueueEntry
+		v.DiedAt = letter.DiedAt
+	}
+	return v, nil
+}
+
+// findLetter returns the latest open dead letter of a job, or nil.
+func findLetter(reader *jobReader, id topology.JobID) (*jobRow, error) {
+	r := reader.r
+	page, err := listLetters(r, core.DeadLetterQuery{Queue: r.Queue.Name, IDs: []topology.JobID{id}})
+	if len(page.Letters) > 0 {
+		return new(reader.letterRow(page.Topic, &page.Letters[len(page.Letters)-1])), nil
+	}
+	if err == nil && page.Next != "" {
+		err = errors.New("the dead letters are still being read")
+	}
+	return nil, err
+}

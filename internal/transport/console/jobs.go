@@ -1,0 +1,190 @@
+package console
+
+import (
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/deadletter"
+	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/transport/codec"
+)
+
+const (
+	// maxScannedJobs is how many jobs a page examines to filter or group them.
+	maxScannedJobs = core.MaxListedJobs
+	// listTime is how long a page continues a list whose calls return too few rows.
+	listTime = 4 * time.Second
+
+	// stateScheduled selects the waiting jobs that have not failed.
+	stateScheduled = "scheduled"
+)
+
+// stateChoice is a value of the parameter "state".
+type stateChoice struct {
+	Value, Label string
+	Count        *int64 // nil if the queue does not count these jobs
+	isRare       bool   // it is offered only while it is selected
+}
+
+// stateChoices adds the counts that equal the length of a list. status is nil if they are unknown.
+func stateChoices(selected string, status *topology.QueueStatus) []stateChoice {
+	var running, retrying, waiting *int64
+	if status != nil {
+		running = &status.Leased
+		retrying = &status.Retrying
+		if !status.Estimated {
+			waiting = &status.Delayed
+		}
+	}
+	choices := []stateChoice{
+		{Value: "", Label: "Unfinished"},
+		{Value: "ready", Label: "Ready"},
+		{Value: "leased", Label: "Running", Count: running},
+		{Value: stateScheduled, Label: "Scheduled"},
+		{Value: "retrying", Label: "Retrying", Count: retrying},
+		{Value: "waiting", Label: "Not due yet", Count: waiting, isRare: true},
+		{Value: "held", Label: "Held", isRare: true},
+		{Value: "blocked", Label: "Blocked"},
+		{Value: "dead", Label: "Dead"},
+		{Value: "canceled", Label: "Canceled"},
+		{Value: "acked", Label: "Done"},
+	}
+	return slices.DeleteFunc(choices, func(c stateChoice) bool { return c.isRare && c.Value != selected })
+}
+
+// jobList is a page of jobs or dead letters.
+type jobList struct {
+	Rows       []jobRow
+	Next       string // a URL, or empty at the end of the list
+	Selectable bool
+}
+
+type jobsView struct {
+	jobList
+	State      string
+	States     []stateChoice
+	Unreadable []string // topics of the queue whose jobs the caller may not see
+	Unsearched int      // jobs whose payloads were too large to search
+	OnlyOldest bool     // the rows come from oldestJobs
+}
+
+// IsFinished reports whether the list holds finished jobs.
+func (v jobsView) IsFinished() bool { return topology.QueueState(v.State).IsFinished() }
+
+// jobFilter holds the conditions that core.Jobs cannot apply.
+type jobFilter struct {
+	scheduled                bool
+	worker, errorGroup, text string
+}
+
+// matches takes a nil record for a job whose payload is unknown.
+func (f jobFilter) matches(r *request, job *topology.Job, rec *decodedRecord) bool {
+	switch {
+	case f.scheduled && !isScheduled(&job.QueueEntry):
+		return false
+	case f.worker != "" && job.Worker != f.worker:
+		return false
+	case f.errorGroup != "" && deadletter.ErrorGroup(job.Reason) != f.errorGroup:
+		return false
+	case f.text == "" || r.matches(job.Reason):
+		return true
+	}
+	return rec != nil && r.matches(string(rec.Key), string(rec.Value))
+}
+
+func showJobs(r *request) (any, error) {
+	if r.lacksLevel6("Listing all jobs with their payloads, and canceling or retrying them,") {
+		return showOldestJobs(r, nil)
+	}
+	id, err := topology.ParseJobID(r.Get("q"))
+	isSearchByID := err == nil && slices.Contains(r.Queue.Topics, id.Topic)
+	if isSearchByID && !r.isPost() {
+		return redirect(link("/ui/queue/job", "queue", r.Queue.Name, "id", id)), nil
+	}
+
+	filter := jobFilter{worker: r.Get("worker"), errorGroup: r.Get("error"), text: strings.TrimSpace(r.Get("q"))}
+	req := core.JobListRequest{Queue: r.Queue.Name, After: r.Get("after"), Encoding: &codec.RecordJSON}
+	v := jobsView{State: r.Get("state")}
+	if v.State == stateScheduled {
+		filter.scheduled = true
+		req.State = topology.StateWaiting
+	} else {
+		req.State, err = topology.ParseJobState(v.State)
+		if err != nil {
+			return nil, err
+		}
+		v.State = string(req.State)
+	}
+	if topic := r.Get("topic"); topic != "" {
+		req.Topics = []string{topic}
+	}
+	if err := v.read(r, req, filter); err != nil {
+		if isDenied(err) {
+			return showOldestJobs(r, err)
+		}
+		return nil, err
+	}
+
+	v.Selectable = r.Can(core.OpRead, core.ResourceGroup)
+	v.States = stateChoices(v.State, nil)
+	if status, err := r.Broker.Queues.DescribeQueue(r.ctx, r.Caller, r.Queue.Name); err == nil {
+		v.States = stateChoices(v.State, &status)
+	}
+	for _, topic := range r.Queue.Topics {
+		if !r.permits(core.OpRead, core.ResourceTopic, topic) {
+			v.Unreadable = append(v.Unreadable, topic)
+		}
+	}
+	return v, nil
+}
+
+// showOldestJobs shows what is left of the list without feature level 6, or after a denial.
+func showOldestJobs(r *request, denial error) (any, error) {
+	rows, err := oldestJobs(r, "", pageSize)
+	if err != nil {
+		return nil, err
+	}
+	return jobsView{jobList: jobList{Rows: rows}, OnlyOldest: true}, denial
+}
+
+// read adds the jobs that match, until the page is full or has examined enough.
+func (v *jobsView) read(r *request, req core.JobListRequest, filter jobFilter) error {
+	reader := newJobReader(r)
+	began := time.Now()
+	for scanned := 0; scanned < maxScannedJobs && time.Since(began) < listTime; {
+		req.Limit = pageSize + 1 // one more shows that there is a next page
+		if filter != (jobFilter{}) {
+			req.Limit = maxScannedJobs / 4
+		}
+		page, err := r.Broker.Jobs.ListJobs(r.ctx, r.Caller, req)
+		if err != nil {
+			return err
+		}
+		for i := range page.Jobs {
+			job := &page.Jobs[i]
+			if len(v.Rows) == pageSize {
+				position := topology.JobID{Topic: job.Topic, Partition: job.Partition, Offset: job.Offset}
+				v.Next = r.With("after", position)
+				return nil
+			}
+			rec, err := reader.decode(job)
+			if err != nil {
+				return err
+			}
+			if filter.matches(r, job, rec) {
+				v.Rows = append(v.Rows, reader.row(job, rec))
+			} else if rec == nil && filter.text != "" {
+				v.Unsearched++
+			}
+		}
+		if page.Next == "" {
+			return nil
+		}
+		scanned += len(page.Jobs)
+		req.After = page.Next
+	}
+	v.Next = r.With("after", req.After)
+	return nil
+}

@@ -1,0 +1,86 @@
+package console
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/lag"
+)
+
+type queueRow struct {
+	topology.QueueStatus
+	Verdict lag.GroupStatus
+}
+
+func showQueues(r *request) (any, error) {
+	all, err := r.Broker.Queues.ListQueues(r.ctx, r.Caller)
+	if err != nil {
+		return nil, err
+	}
+	var rows []queueRow
+	for _, q := range all {
+		if r.matches(q.Name) || r.matches(q.Topics...) {
+			rows = append(rows, queueRow{QueueStatus: q})
+		}
+	}
+	if r.Get("sort") == "backlog" {
+		slices.SortStableFunc(rows, func(a, b queueRow) int { return cmp.Compare(b.Backlog, a.Backlog) })
+	}
+	l := paginate(r, rows)
+	if source := r.Lag[r.Cluster()]; source != nil {
+		groups := make([]groupRow, len(l.Rows))
+		for i, row := range l.Rows {
+			groups[i].Name = row.Name
+		}
+		addVerdicts(r.ctx, source, groups)
+		for i, g := range groups {
+			l.Rows[i].Verdict = g.Verdict
+		}
+	}
+	r.lacksLevel6("Finding, canceling and retrying single jobs")
+	return l, nil
+}
+
+// foundJob is the state of a job in one queue, or else why that is unknown.
+type foundJob struct {
+	jobRow
+	Err error
+}
+
+// showFoundJob looks for a job in the queues that read its topic. Each of them runs it separately.
+func showFoundJob(r *request) (any, error) {
+	none := list[foundJob]{}
+	if r.lacksLevel6("Finding a job by its id") {
+		return none, nil
+	}
+	id, err := topology.ParseJobID(r.Get("id"))
+	if err != nil {
+		return none, err
+	}
+	queues, err := r.Broker.Queues.ListQueues(r.ctx, r.Caller)
+	if err != nil {
+		return none, err
+	}
+	var rows []foundJob
+	for _, q := range queues {
+		if slices.Contains(q.Topics, id.Topic) {
+			rows = append(rows, foundJob{jobRow: jobRow{Queue: q.Name, ID: id.String()}})
+		}
+	}
+	switch len(rows) {
+	case 0:
+		return none, fmt.Errorf("job %w: no queue that you may see reads topic %s", topology.ErrNotFound, id.Topic)
+	case 1:
+		return redirect(rows[0].URL()), nil
+	}
+	l := paginate(r, rows)
+	for i := range l.Rows {
+		row := &l.Rows[i]
+		job, err := findJob(r.ctx, r, row.Queue, id)
+		row.QueueEntry = job.QueueEntry
+		row.Err = err
+	}
+	return l, nil
+}
