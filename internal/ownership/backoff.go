@@ -15,8 +15,8 @@ type backoff struct {
 	registers registerSet
 	members   *members
 
-	timers    byGeneration[retryTimers]
-	settledAt time.Time // this broker starts no voluntary change earlier
+	timers byGeneration[retryTimers]
+	idleAt time.Time // this broker starts no voluntary change earlier
 }
 
 type retryTimers struct {
@@ -25,25 +25,30 @@ type retryTimers struct {
 	notBefore time.Time // this broker starts no attempt earlier
 	finishAt  time.Time // when this replica completes a sealed generation that has no decision
 	openedAt  time.Time // zero if an earlier incarnation learned of the generation
+	settledAt time.Time // this broker starts no voluntary change of the generation earlier
 }
 
 func (b *backoff) failures(id topology.GenerationID) int { return b.timers[id].failures }
 func (b *backoff) waiting(id topology.GenerationID) bool { return b.now.Before(b.timers[id].notBefore) }
 func (b *backoff) forget(id topology.GenerationID)       { delete(b.timers, id) }
 
-// opened gives this broker time to open and serve a new generation before its next voluntary change. On
-// slow disks, consecutive changes would otherwise add up to one long pause.
+// opened delays voluntary changes. On slow disks, a change of another range would slow down the opening
+// of g, and the next change of g's range would extend its pause. Only the latter needs a long delay.
 func (b *backoff) opened(g *topology.Generation) {
 	if _, named := g.Replica(b.cfg.Self); !named {
 		return
 	}
 	t := b.timers[g.ID()]
 	t.openedAt = b.now
+	t.settledAt = b.now.Add(min(settleVotes*b.voteTime(), maxSettleTime))
 	b.timers[g.ID()] = t
-	b.settledAt = b.now.Add(min(settleVotes*b.voteTime(), maxSettleTime))
+	b.idleAt = b.now.Add(b.openTime())
 }
 
-func (b *backoff) settled() bool { return !b.now.Before(b.settledAt) }
+// settled reports whether this broker may start a voluntary change of a generation.
+func (b *backoff) settled(id topology.GenerationID) bool {
+	return !b.now.Before(b.idleAt) && !b.now.Before(b.timers[id].settledAt)
+}
 
 // age returns how long this incarnation has known a generation.
 func (b *backoff) age(id topology.GenerationID) time.Duration {

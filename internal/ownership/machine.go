@@ -264,6 +264,7 @@ func (m *Machine) committed(d *topology.Decision) {
 	m.planner.historyChanged()
 	m.proposer.observe(d.Ballot)
 	m.policy.recordTenures(d)
+	m.scaler.restartTurns(d)
 	for i := range d.Next {
 		m.backoff.opened(&d.Next[i])
 	}

@@ -8,9 +8,12 @@ const (
 	// votesPerPhase is how many writes a phase can wait for: a running one and its own, first at the
 	// proposer and then at a replica.
 	votesPerPhase = 4
-	// settleVotes is the pause between voluntary changes, in votes. It is about twice as long as a change.
+	// openVotes is how long a broker leaves its disk to a new generation before it starts a voluntary
+	// change of another range, in votes. It covers storing the decision and truncating the logs.
+	openVotes = 3
+	// settleVotes is the pause between voluntary changes of one range. It is about twice as long as a change.
 	settleVotes = 12
-	// maxSettleTime bounds that pause, because scaling takes dozens of changes.
+	// maxSettleTime bounds both pauses, because scaling takes dozens of changes.
 	maxSettleTime = 5 * time.Second
 	// maxVoteTime keeps one very long write from suspending all timeouts.
 	maxVoteTime = 3 * time.Second
@@ -30,6 +33,9 @@ func (e *env) voteTime() time.Duration {
 // slack is added to every wait for another broker's step (O7). Fixed timeouts would let replicas with
 // slow disks or little CPU time outbid each other forever. On a healthy broker it is negligible.
 func (e *env) slack() time.Duration { return votesPerPhase*e.voteTime() + e.health.Patience }
+
+// openTime is how long a broker starts no voluntary change after it has learned of a new generation.
+func (e *env) openTime() time.Duration { return min(openVotes*e.voteTime(), maxSettleTime) }
 
 // roundTimeout is how long one round of votes may take.
 func (e *env) roundTimeout() time.Duration { return e.cfg.ProposeTimeout + e.slack() }

@@ -52,10 +52,13 @@ func (p *policy) relevant() []*topology.Generation {
 // run starts the attempts that are due, and sends the requests that make other brokers propose.
 func (p *policy) run() {
 	relevant := p.relevant()
-	for _, g := range relevant {
-		p.detector.watch(g)
-		if id := g.ID(); p.proposer.attempts[id] == nil && !p.backoff.waiting(id) && p.deriver.pending[id] == nil {
-			p.consider(g)
+	// Voluntary changes run one at a time, so those that a decommissioning broker waits for come first.
+	for _, draining := range [...]bool{true, false} {
+		for _, g := range relevant {
+			if p.members.size.namesDecommissioning(g) == draining {
+				p.detector.watch(g)
+				p.consider(g)
+			}
 		}
 	}
 	p.scaler.requestSplits(relevant)
@@ -63,7 +66,11 @@ func (p *policy) run() {
 	p.handover.shedIfUnwritable(relevant)
 }
 
+// consider starts an attempt on g if one is due.
 func (p *policy) consider(g *topology.Generation) {
+	if id := g.ID(); p.proposer.attempts[id] != nil || p.backoff.waiting(id) || p.deriver.pending[id] != nil {
+		return
+	}
 	if p.shouldResume(g) {
 		p.proposer.start(&attempt{g: *g, reason: topology.ReasonPowerLoss, split: noSplit, forced: true, heirs: p.members.heirs(g)})
 		return
@@ -77,7 +84,7 @@ func (p *policy) consider(g *topology.Generation) {
 	}
 	reason := p.reasonToLead(g)
 	voluntary := reason == "" || p.canWait(g, reason)
-	busy := len(p.proposer.attempts) > 0 || !p.backoff.settled()
+	busy := len(p.proposer.attempts) > 0 || !p.backoff.settled(g.ID())
 	if voluntary && busy {
 		return
 	}

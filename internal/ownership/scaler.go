@@ -104,12 +104,22 @@ func (s *scaler) shouldDrain(g *topology.Generation) bool {
 		return false // the leader drains it, or a follower fails over (O8)
 	default:
 		s.drainSince[id] = cmp.Or(s.drainSince[id], s.now)
-		if s.since(s.drainSince[id]) < time.Duration(s.drainRank(g))*s.turn() {
+		if s.since(s.drainSince[id]) < time.Duration(s.drainRank(g))*(s.openTime()+s.turn()) {
 			return false
 		}
 	}
 	next := s.planner.successor("drain", *g)
 	return !m.size.namesDecommissioning(&next) && m.feasible(next)
+}
+
+// restartTurns restarts the candidates' turns if d has drained a generation. A candidate drains one
+// generation after another, and one that stepped in meanwhile would only outbid it.
+func (s *scaler) restartTurns(d *topology.Decision) {
+	for _, id := range d.Closes {
+		if g := s.history.Generation(id); g != nil && s.members.size.namesDecommissioning(g) {
+			clear(s.drainSince)
+		}
+	}
 }
 
 // drainRank returns how many live brokers get their turn to drain g before this one. Its replicas come
@@ -135,8 +145,13 @@ func (s *scaler) joinWith(g *topology.Generation) *topology.Generation {
 		return nil
 	}
 	for _, next := range s.history.Open() {
-		if id := next.ID(); id.Start == g.End && s.registers[id] == nil && s.attempts[id] == nil && !s.backoff.waiting(id) &&
-			s.members.leads(next) && sameReplicas(g.Replicas, next.Replicas) && s.members.feasible(s.planner.successor("join", *g, *next)) {
+		if next.Start != g.End {
+			continue
+		}
+		id := next.ID()
+		idle := s.registers[id] == nil && s.attempts[id] == nil && !s.backoff.waiting(id) && s.backoff.settled(id)
+		alike := s.members.leads(next) && sameReplicas(g.Replicas, next.Replicas)
+		if idle && alike && s.members.feasible(s.planner.successor("join", *g, *next)) {
 			return next
 		}
 	}

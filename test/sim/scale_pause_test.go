@@ -26,6 +26,7 @@ func TestO7ScalingOnSlowDisks(t *testing.T) {
 }
 
 // O7: when every sync is slow, a scale-down pauses each range for a number of syncs, and not for a duel.
+// The waits between its changes do not make it much longer than the changes themselves.
 func TestO7SlowSyncSeeds(t *testing.T) {
 	integration.Simulation(t)
 	t.Parallel()
@@ -35,7 +36,9 @@ func TestO7SlowSyncSeeds(t *testing.T) {
 				b.syncDelay = delay
 			}
 			s.wait(2 * time.Second)
+			began := s.now
 			s.resizeUnderLoad(3, 33*delay)
+			s.expect(s.now-began <= 450*delay, "scaling took %s", seconds(s.now-began))
 		})
 		cfg.Most = 6 // any size above the first enables the checks of scaling
 		cfg.Partitions = []int{12}
