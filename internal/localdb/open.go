@@ -164,7 +164,14 @@ func (db *DB) prepare() ([]string, error) {
 	if err := errors.Join(syncDir(db.dir), syncDir(filepath.Dir(db.dir))); err != nil {
 		return nil, err
 	}
-	if err := db.checkTables(); err != nil {
+	manifest, err := db.readManifest()
+	if err != nil {
+		return nil, err
+	}
+	if err := db.checkTables(manifest.Tables); err != nil {
+		return nil, err
+	}
+	if err := db.trimManifest(manifest); err != nil {
 		return nil, err
 	}
 	if err := removeUnusedLogs(db.kv); err != nil {

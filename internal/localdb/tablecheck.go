@@ -11,14 +11,10 @@ import (
 	"github.com/dgraph-io/badger/v4/table"
 )
 
-// checkTables verifies the manifest and the tables with badger's own readers, and changes nothing.
+// checkTables verifies the tables against the manifest's list with badger's own readers, and changes nothing.
 // It must run before badger.Open, which deletes unlisted tables and panics on some corrupt ones in
 // goroutines where the panic cannot be recovered.
-func (db *DB) checkTables() error {
-	listed, err := db.listedTables()
-	if err != nil {
-		return err
-	}
+func (db *DB) checkTables(listed map[uint64]badger.TableManifest) error {
 	var newest uint64
 	for id := range listed {
 		version, err := db.checkTable(id)
@@ -44,23 +40,6 @@ func (db *DB) checkTables() error {
 		}
 	}
 	return nil
-}
-
-func (db *DB) listedTables() (map[uint64]badger.TableManifest, error) {
-	f, err := os.Open(filepath.Join(db.kv, badger.ManifestFilename))
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil
-	}
-	if err != nil {
-		return nil, err
-	}
-	defer f.Close()
-	opt := badgerOptions(db.kv, badgerLog{log: db.log})
-	manifest, _, err := badger.ReplayManifestFile(f, opt.ExternalMagicVersion, opt)
-	if err != nil {
-		return nil, db.damaged("read %s: %w", badger.ManifestFilename, err)
-	}
-	return manifest.Tables, nil
 }
 
 // checkTable verifies every block of a table and returns the highest version in it.
