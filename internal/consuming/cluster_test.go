@@ -78,6 +78,7 @@ func TestPollingEachBrokerItself(t *testing.T) {
 	for i := range 3 {
 		r.produceAll(topic, fmt.Sprint("v", i))
 	}
+	r.brokers[1].askFirst(1)
 	own := r.brokers[1].poll("c")
 	for range 3 {
 		if rep := r.brokers[0].poll("c"); rep.status == 200 {

@@ -6,6 +6,7 @@ import (
 	"testing/synctest"
 
 	"github.com/skeinmq/skein/internal/base/integration"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // askFirst makes the next poll of consumer c at m start with the given leader.
@@ -14,16 +15,13 @@ func (m *clusterBroker) askFirst(leader int) {
 	if err != nil {
 		m.t.Fatal(err)
 	}
-	ses.group.mu.Lock()
-	defer ses.group.mu.Unlock()
-	switch self := int(m.self); {
-	case leader == self:
-		ses.rotation = 2
-	case leader > self:
-		ses.rotation = leader - 1
-	default:
-		ses.rotation = leader
+	var furthest rotation
+	for _, b := range m.r.brokers {
+		if other, err := b.s.members.find(consumerKey{ID: "c"}, nil); err == nil {
+			furthest = max(furthest, other.currentRotation())
+		}
 	}
+	ses.observeRotation(furthest + furthest.distance(topology.Ordinal(leader)))
 }
 
 // The consumer declines a response from partition 0 and then accepts one from partition 1. Whichever

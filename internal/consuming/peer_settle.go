@@ -40,6 +40,7 @@ type settleResponse struct {
 
 	LocalBrokers []topology.Ordinal `json:"localBrokers,omitempty"` // session.localBrokers; older brokers omit it
 	PeersSettled bool               `json:"peersSettled,omitempty"` // session.peersSettled before a poll cleared it; likewise
+	Rotation     rotation           `json:"rotation,omitempty"`     // session.rotation; likewise
 }
 
 // settlement combines the settleResponses of all peers.
@@ -78,6 +79,7 @@ func (ar *ackRouter) settlePeers(ctx context.Context, ses *session, r settleRequ
 			continue
 		}
 		responded, epoch = append(responded, res.Broker), max(epoch, a.Epoch)
+		ses.observeRotation(a.Rotation)
 		explicit = cmp.Or(explicit, a.Explicit)
 		all.rejected = append(all.rejected, a.Rejected...)
 		all.localBrokers = append(all.localBrokers, a.LocalBrokers...)
@@ -140,7 +142,10 @@ func (ar *ackRouter) handleSettle(ctx context.Context, r settleRequest) (call.Ra
 	}
 	ses.soleEntry.Store(false)
 	if r.Release {
-		return nil, ar.release(ctx, ses)
+		if err := ar.release(ctx, ses); err != nil {
+			return nil, err
+		}
+		return json.Marshal(settleResponse{LacksLast: true, Rotation: ses.currentRotation()})
 	}
 	if ses.explicit.Load() { // the sender missed the change of mode
 		info := ses.info(ar.cfg.Now())
@@ -177,6 +182,7 @@ func (ar *ackRouter) handleSettle(ctx context.Context, r settleRequest) (call.Ra
 		LacksLast:    !ses.knowsLast(),
 		LocalBrokers: ses.listLocalBrokers(),
 		PeersSettled: peersSettled,
+		Rotation:     ses.currentRotation(),
 	})
 }
 

@@ -29,10 +29,9 @@ func (b *branch) isUnreached() bool {
 
 // fanout runs one poll across brokers.
 type fanout struct {
-	px   *pollProxy
-	ses  *session
-	q    pollQuery
-	tail bool // poll all brokers at once, without trying one first
+	px  *pollProxy
+	ses *session
+	q   pollQuery
 
 	mu      sync.Mutex
 	damaged []core.LostRange // under mu until run returns: skipped by any branch
@@ -76,20 +75,16 @@ func (a *fanout) run(ctx context.Context) (b branch, peers []topology.Ordinal, u
 // pollAll tries one broker and, if it has no records, all of them concurrently. It returns the
 // first branch with records, or else the local branch. unreached reports that a peer could not serve.
 func (a *fanout) pollAll(ctx context.Context, peers []topology.Ordinal) (_ branch, unreached bool) {
-	g := a.ses.group
-	g.mu.Lock()
-	turn, tail := a.ses.rotation%(len(peers)+1), a.ses.atTail
-	a.ses.rotation++
-	g.mu.Unlock()
 	began := time.Now()
 	var first branch
-	if a.tail = tail && len(peers) > 0 && a.q.Wait > 0; !a.tail {
+	turn, hasTurn := a.takeTurn(peers)
+	if hasTurn {
 		first = a.pollOne(ctx, peers, turn, 0)
-	}
-	switch {
-	case a.tail:
-	case first.records, len(peers) == 0 && a.q.Wait == 0, ctx.Err() != nil, first.local && first.polled.outcome == core.PollSuperseded:
-		return first, false
+		nothingElseToTry := len(peers) == 0 && a.q.Wait == 0
+		superseded := first.local && first.polled.outcome == core.PollSuperseded
+		if first.records || nothingElseToTry || superseded || ctx.Err() != nil {
+			return first, false
+		}
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -129,25 +124,6 @@ func (a *fanout) pollAll(ctx context.Context, peers []topology.Ordinal) (_ branc
 		best = branch{local: true, polled: pollResult{outcome: core.PollEmpty}}
 	}
 	return best, unreached
-}
-
-// A response smaller than tailBytes that took longer than tailWait is a tail read.
-const (
-	tailBytes = 64 << 10
-	tailWait  = 500 * time.Microsecond
-)
-
-// recordTail records whether the consumer is at the tail. If so, its next poll skips the attempt at
-// a single broker, which would usually be empty.
-func (a *fanout) recordTail(b *branch, took time.Duration) {
-	bytes := b.remote.Len()
-	if b.local {
-		bytes = b.polled.body.Mark().Bytes
-	}
-	g := a.ses.group
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	a.ses.atTail = bytes < tailBytes && took > tailWait
 }
 
 // pollOne polls peers[turn], or this broker if turn is len(peers).

@@ -63,7 +63,8 @@ type routing struct {
 	lastParallelPoll time.Time        // when the client was last seen polling this broker and a peer at once
 	allDirectAt      time.Time        // when all peers last reported that the client polls them directly
 	atTail           bool             // the last response was small and had to be waited for
-	rotation         int              // selects the broker to ask first
+	rotation         rotation         // selects the broker to ask first
+	lastTurn         time.Time        // when a poll through this broker last advanced the rotation
 	ackedBy          topology.Ordinal // the peer that forwarded the last ack, or noPeer
 	ackedAt          time.Time
 	polledPeers      map[topology.Ordinal]struct{} // peers that may hold a response to a poll through this broker
