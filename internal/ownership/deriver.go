@@ -60,6 +60,10 @@ type derivation struct {
 // records d for derivation.
 func (r *deriver) truncatedFor(d *topology.Decision) bool {
 	id := d.Closes[0]
+	if history.IsFolded(d) { // it was settled, so this disk has forgotten decisions that it had applied
+		r.warn("replica cannot catch up: its peers have pruned decisions that it lacks; if the disk is a restored copy, replace it", about(id)...)
+		return false
+	}
 	if v := r.pending[id]; v != nil {
 		return v.truncated && v.decision.Tx == d.Tx
 	}
@@ -155,7 +159,7 @@ func (r *deriver) collect(part *topology.Decision) {
 		v.covered = append(v.covered, current.Range)
 	}
 	v.ends = pages.Ends(part.Ends).Raise(v.ends)
-	if slices.ContainsFunc(v.decision.Next, func(g topology.Generation) bool { return !covers(v.covered, g.Range) }) {
+	if slices.ContainsFunc(v.decision.Next, func(g topology.Generation) bool { return !history.Covers(v.covered, g.Range) }) {
 		return
 	}
 	d := v.decision
@@ -164,15 +168,6 @@ func (r *deriver) collect(part *topology.Decision) {
 		d.Ends[i].End = max(d.Ends[i].End, r.cfg.Logs.HighWatermark(d.Ends[i].Log))
 	}
 	r.emit(Truncate{d})
-}
-
-// covers reports whether every token of r is in one of the parts. An uncovered interval would begin
-// at the start of r or at the end of a part.
-func covers(parts []token.Range, r token.Range) bool {
-	uncovered := func(t token.Token) bool {
-		return r.Contains(t) && !slices.ContainsFunc(parts, func(p token.Range) bool { return p.Contains(t) })
-	}
-	return !uncovered(r.Start) && !slices.ContainsFunc(parts, func(p token.Range) bool { return uncovered(p.End) })
 }
 
 // finish calls commit for each pending decision among txs, whose truncation is now durable.

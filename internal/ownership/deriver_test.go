@@ -8,6 +8,7 @@ import (
 
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/ownership/history"
 )
 
 func (s *store) HighWatermark(log topology.LogID) topology.Offset { return s.hw[log] }
@@ -131,8 +132,8 @@ func TestCovers(t *testing.T) {
 		{ranges{{Start: 0, End: 5}}, token.Range{}, false},
 		{ranges{{Start: 0, End: 5}, {Start: 5, End: 0}}, token.Range{}, true},
 	} {
-		if got := covers(c.parts, c.r); got != c.want {
-			t.Errorf("covers(%v, %v) = %v", c.parts, c.r, got)
+		if got := history.Covers(c.parts, c.r); got != c.want {
+			t.Errorf("Covers(%v, %v) = %v", c.parts, c.r, got)
 		}
 	}
 }

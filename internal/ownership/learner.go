@@ -63,6 +63,9 @@ func (l *learner) learn(d topology.Decision, pollsFrom time.Time) error {
 	if err := history.Validate(&d); err != nil {
 		return err
 	}
+	if history.IsFolded(&d) && !h.Reached(d.Closes...) {
+		return errParentUnknown
+	}
 	if h.Attach(&d); h.Pruned(d.Closes[0]) {
 		return nil
 	}
@@ -107,13 +110,9 @@ func (l *learner) learn(d topology.Decision, pollsFrom time.Time) error {
 		if r := l.registers[id]; r != nil {
 			change.Dels = append(change.Dels, registerKeys(r)...)
 		}
-		for _, r := range h.Replicas(id) {
-			if next, ok := replicaIn(d.Next, r.Ordinal); ok && next != r {
-				change.Puts = append(change.Puts, l.members.disks.replace(topology.Replacement{Old: r, Successor: next.Disk})...)
-			}
-		}
 		delete(l.pollsFrom, id)
 	}
+	change.Puts = append(change.Puts, l.recordNewDisks(&d)...)
 	l.emit(change)
 
 	for i := range d.Next {
@@ -138,9 +137,24 @@ func (l *learner) learn(d topology.Decision, pollsFrom time.Time) error {
 	return nil
 }
 
+// recordNewDisks supersedes the disks in whose place d names others (O12), and returns what to persist.
+func (l *learner) recordNewDisks(d *topology.Decision) (puts []KV) {
+	if history.IsFolded(d) {
+		return nil // a successor in one range may be older than a closed generation in another
+	}
+	for _, id := range d.Closes {
+		for _, r := range l.history.Replicas(id) {
+			if next, ok := replicaIn(d.Next, r.Ordinal); ok && next != r {
+				puts = append(puts, l.members.disks.replace(topology.Replacement{Old: r, Successor: next.Disk})...)
+			}
+		}
+	}
+	return puts
+}
+
 // checkDuplicate stops the broker if two decisions close one generation. Continuing would lose records.
 func (l *learner) checkDuplicate(known, d *topology.Decision) {
-	sameSpan := !known.Pruned && !d.Pruned || known.Next[0].Version == d.Next[0].Version
+	sameSpan := !known.Pruned && !d.Pruned || known.Next[0].ID() == d.Next[0].ID()
 	if sameSpan && known.Tx != d.Tx {
 		l.emit(Fatal{fmt.Errorf("generation %v is closed by two decisions, %v and %v", d.Closes, known.Tx, d.Tx)})
 	}
@@ -148,11 +162,16 @@ func (l *learner) checkDuplicate(known, d *topology.Decision) {
 
 // needsEnds reports whether this broker replicates a successor of d or may hold records that d ends.
 // A disk that is newer than d holds none, and the brokers that knew the ends may be gone (O10).
+//
+// Logs that are older than the database need no ends of a folded decision either. It was settled, so
+// this broker had truncated them.
 func (l *learner) needsEnds(d *topology.Decision) bool {
+	folded := history.IsFolded(d)
 	return slices.ContainsFunc(d.Next, func(g topology.Generation) bool { return l.members.holds(&g) }) ||
 		slices.ContainsFunc(d.Closes, func(id topology.GenerationID) bool {
 			return slices.ContainsFunc(l.history.Replicas(id), func(r topology.Replica) bool {
-				return r.Ordinal == l.cfg.Self && (r.Disk == l.cfg.Disk || id.Version <= l.cfg.Above)
+				hasOlderLogs := !folded && id.Version <= l.cfg.Above
+				return r.Ordinal == l.cfg.Self && (r.Disk == l.cfg.Disk || hasOlderLogs)
 			})
 		})
 }

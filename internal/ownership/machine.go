@@ -249,6 +249,7 @@ func (m *Machine) tick() {
 			m.pruner.dropEnds()
 			if len(m.proposer.attempts) == 0 {
 				m.pruner.merge(m.monitor.forget)
+				m.pruner.fold(m.monitor.forget)
 			}
 		}
 		if len(m.acceptor.registers)+len(m.proposer.attempts) == 0 {

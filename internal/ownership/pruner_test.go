@@ -85,6 +85,30 @@ func TestO13EndsAreForgotten(t *testing.T) {
 	want(1, "after a start")
 }
 
+// A broker that comes and goes in a range would otherwise keep more ends after each scaling.
+func TestO13FormerReplicaKeepsOnlyItsLatestEnds(t *testing.T) {
+	const self, movedAwayIn = 1, 4 // the first range has the replicas 0, 3 and 1
+	r := member(t, self, 6)
+	txs := []uuid.UUID{genesisOf(6).Tx}
+	for round := range uint64(4) {
+		d := after(r.gen(0), ballot(2+round, 0), 0, topology.LogEnd{Log: logAt(0), Layout: 24, End: 1})
+		if next := &d.Next[0]; next.Version == movedAwayIn {
+			next.Replicas[2] = topology.Replica{Ordinal: 2, Disk: diskOf(2)}
+			next.Followers[1] = 2
+		}
+		r.ask(0, topology.Commit{Decision: r.m.history.ForPeer(&d, self)})
+		txs = append(txs, d.Tx)
+	}
+	r.step(LogsTruncated{txs})
+	r.caughtUp(0, 2, 3)
+	r.m.pruner.dropEnds()
+	for _, d := range r.m.Decisions() {
+		if version := d.Next[0].Version; (len(d.Ends) > 0) != (version == movedAwayIn) {
+			t.Errorf("the decision that created version %d has the ends %v", version, d.Ends)
+		}
+	}
+}
+
 // caughtUp makes peers report that they have applied every decision.
 func (r *rig) caughtUp(peers ...topology.Ordinal) {
 	r.see(peers...)

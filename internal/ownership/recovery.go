@@ -149,7 +149,7 @@ func (r *recovery) closedAtPeer(g *topology.Generation) bool {
 // d's ends were lost with the majority, the highest known offsets replace them. Those include the
 // survivor's own and so truncate nothing: it may hold the only copy of an acknowledged record.
 func (r *recovery) withAssumedEnds(d *topology.Decision, survivor topology.Ordinal, open []*topology.Generation) *topology.Decision {
-	if !d.NoEnds || !r.heardFrom[survivor] || !r.history.Names(d, survivor) {
+	if !d.NoEnds || history.IsFolded(d) || !r.heardFrom[survivor] || !r.history.Names(d, survivor) {
 		return d
 	}
 	for _, g := range open {

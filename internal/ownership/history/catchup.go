@@ -52,20 +52,35 @@ func (h *History) Descendants(o topology.Ordinal, id topology.GenerationID) []to
 
 // Missing returns the decisions that a broker lacks, given its open generations.
 func (h *History) Missing(open []topology.GenerationID) []*topology.Decision {
-	has := map[*topology.Decision]bool{}
-	var mark func(id topology.GenerationID)
-	mark = func(id topology.GenerationID) {
-		for d := h.createdBy[id]; d != nil && !has[d]; d = h.createdBy[d.Closes[0]] {
-			has[d] = true
-			for _, c := range d.Closes[1:] {
-				mark(c)
+	has := map[topology.GenerationID]bool{}
+	for _, id := range open {
+		h.markAncestry(h.nearestKnown(id), has)
+	}
+	lacks := func(g topology.Generation) bool { return !has[g.ID()] }
+	return slices.DeleteFunc(slices.Clone(h.order), func(d *topology.Decision) bool { return !slices.ContainsFunc(d.Next, lacks) })
+}
+
+// markAncestry marks a generation and all that a broker must have learned with it or before it.
+func (h *History) markAncestry(id topology.GenerationID, has map[topology.GenerationID]bool) {
+	d := h.createdBy[id]
+	if d == nil || has[id] {
+		return
+	}
+	has[id] = true
+	if IsFolded(d) { // the broker may have learned only some of the original decisions
+		for _, parent := range d.Closes {
+			if Overlap(h.gens[parent].Range, h.gens[id].Range) {
+				h.markAncestry(parent, has)
 			}
 		}
+		return
 	}
-	for _, id := range open {
-		mark(h.nearestKnown(id))
+	for i := range d.Next {
+		has[d.Next[i].ID()] = true
 	}
-	return slices.DeleteFunc(slices.Clone(h.order), func(d *topology.Decision) bool { return has[d] })
+	for _, parent := range d.Closes {
+		h.markAncestry(parent, has)
+	}
 }
 
 // nearestKnown returns id if it is in the history, and otherwise its latest ancestor that is.

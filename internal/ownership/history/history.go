@@ -5,7 +5,7 @@
 //   - A decision comes after those that created the generations it closes. Once genesis is known,
 //     the open generations therefore cover the ring exactly.
 //   - At most one decision closes a generation.
-//   - Decisions and generations are immutable. DropEnds and Merge substitute copies.
+//   - Decisions and generations are immutable. DropEnds, Merge and Fold substitute copies.
 //
 // Callers must not modify what a History returns, and its slices are valid until the next change.
 package history
@@ -47,6 +47,15 @@ func CompareIDs(a, b topology.GenerationID) int {
 
 // Overlap reports whether two ranges share a token.
 func Overlap(a, b token.Range) bool { return a.Contains(b.Start) || b.Contains(a.Start) }
+
+// Covers reports whether every token of r is in one of the parts. An uncovered interval would begin
+// at the start of r or at the end of a part.
+func Covers(parts []token.Range, r token.Range) bool {
+	uncovered := func(t token.Token) bool {
+		return r.Contains(t) && !slices.ContainsFunc(parts, func(p token.Range) bool { return p.Contains(t) })
+	}
+	return !uncovered(r.Start) && !slices.ContainsFunc(parts, func(p token.Range) bool { return uncovered(p.End) })
+}
 
 // Add takes ownership of a decision that closes open generations, and marks it as committed.
 func (h *History) Add(d *topology.Decision) {

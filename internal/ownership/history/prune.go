@@ -30,10 +30,14 @@ func (h *History) Merge(i int) *topology.Decision {
 	merged.Closes, merged.Pruned = parent.Closes, true
 	h.index(merged)
 	h.order = slices.DeleteFunc(h.order, func(d *topology.Decision) bool { return d == parent })
-	delete(h.closedBy, skipped)
-	delete(h.createdBy, skipped)
-	delete(h.gens, skipped)
+	h.remove(skipped)
 	return merged
+}
+
+func (h *History) remove(id topology.GenerationID) {
+	delete(h.closedBy, id)
+	delete(h.createdBy, id)
+	delete(h.gens, id)
 }
 
 // Pruned reports whether a generation was removed from this history.
@@ -45,13 +49,36 @@ func (h *History) Pruned(id topology.GenerationID) bool {
 	return highest > id.Version
 }
 
-// Attach fits a peer's merged decision to this history. If it skips a generation that is open here,
-// it closes that one.
+// Reached reports whether this history has each of the generations, or has pruned it.
+func (h *History) Reached(ids ...topology.GenerationID) bool {
+	return !slices.ContainsFunc(ids, func(id topology.GenerationID) bool { return h.gens[id] == nil && !h.Pruned(id) })
+}
+
+// Attach fits a peer's merged or folded decision to this history, which may already have some of the
+// generations that it skips or creates. The decision then creates only the missing ones, and closes
+// what is open in their ranges. Attach does nothing if none is missing, or a parent is.
+//
+// Those open generations cover exactly the ranges of the missing ones. If the peer has closed a
+// generation, it has later ones for all its tokens, and this history has none of those.
 func (h *History) Attach(d *topology.Decision) {
-	from := d.Closes[0]
-	for _, id := range h.openIDs {
-		if d.Pruned && id.Start == from.Start && from.Version < id.Version && id.Version < d.Next[0].Version {
-			d.Closes = []topology.GenerationID{id}
+	if !d.Pruned || !h.Reached(d.Closes...) {
+		return
+	}
+	missing := slices.DeleteFunc(slices.Clone(d.Next), func(g topology.Generation) bool { return h.Reached(g.ID()) })
+	if len(missing) == 0 {
+		return
+	}
+	if len(missing) < len(d.Next) {
+		d.Next = missing
+		d.Tx = missing[0].Tx
+	}
+	d.Closes = nil
+	for _, g := range h.open {
+		if AnyOverlaps(missing, g.Range) {
+			d.Closes = append(d.Closes, g.ID())
 		}
+	}
+	if IsFolded(d) { // a recovery may have assumed ends for a single range (O17)
+		d.Ends, d.NoEnds = nil, true
 	}
 }

@@ -1,0 +1,97 @@
+package sim
+
+import (
+	"bytes"
+	"flag"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/skeinmq/skein/internal/base/integration"
+	"github.com/skeinmq/skein/internal/core/token"
+	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/ownership/history"
+)
+
+var ageCycles = flag.Int("age-cycles", 0, "run TestO13StateLevelsOff for so many cycles, with the default length of the history")
+
+// stateSize is the size of the keys and values in a local database.
+type stateSize struct{ keys, bytes int }
+
+// stateSize leaves out the records of disks, of which each replaced disk adds one for good (O12).
+func (b *broker) stateSize() (size stateSize) {
+	err := b.disk.kv.Scan(nil, func(key, value []byte) error {
+		if !bytes.HasPrefix(key, []byte("g/disk/")) {
+			size.keys++
+			size.bytes += len(key) + len(value)
+		}
+		return nil
+	})
+	b.s.expect(err == nil, "scan: %v", err)
+	return size
+}
+
+// scaleAndRestart changes N, restarts each broker, and writes to each partition.
+func (s *Sim) scaleAndRestart(n int) {
+	s.resize(n)
+	s.ring(3 * time.Minute)
+	s.awaitLeft(time.Minute)
+	for _, b := range s.brokers[:n] {
+		b.crash(false)
+		b.start()
+		s.wait(time.Second)
+		s.ring(3 * time.Minute)
+	}
+	partitions := s.topics[0].partitions
+	for p := range partitions {
+		s.write(token.At(partitions, p), 10*time.Second)
+	}
+}
+
+// O13: restarts and scaling do not make a broker's database grow. Broker 4 leaves early, which must
+// not stop the pruning, and returns at the end from the middle of a history that is folded by then.
+func TestO13StateLevelsOff(t *testing.T) {
+	integration.Simulation(t)
+	t.Parallel()
+	cfg := Config{Most: 5, Level: topology.LatestLevel, Partitions: []int{12}, Window: 16 << 20, SegmentBytes: 1 << 20, History: 1}
+	cycles := 6
+	if *ageCycles > 0 {
+		cfg.History = 0
+		cycles = *ageCycles
+	}
+	script(t, 1, cfg, func(s *Sim) {
+		s.ready()
+		s.scaleAndRestart(5)
+		var sizes []stateSize
+		for cycle := range cycles {
+			s.scaleAndRestart(4)
+			s.scaleAndRestart(3)
+			size := s.brokers[0].stateSize()
+			sizes = append(sizes, size)
+			t.Logf("cycle %d: %d generations so far; broker 0 stores %d keys and %d bytes", cycle+1, len(s.check.gens), size.keys, size.bytes)
+		}
+		// Steady growth would double the size from the middle to the end.
+		middle, last := sizes[cycles/2-1], sizes[cycles-1]
+		s.expect(last.keys <= middle.keys*5/4 && last.bytes <= middle.bytes*5/4, "the database keeps growing: %v", sizes)
+		s.scaleAndRestart(5)
+	})
+}
+
+// A cluster at level 5 can still roll back to a release that rejects folded decisions.
+func TestO13NoFoldsBelowLevel6(t *testing.T) {
+	integration.Simulation(t)
+	t.Parallel()
+	hasFold := func(b *broker) bool { return slices.ContainsFunc(b.owner.machine.Decisions(), history.IsFolded) }
+	script(t, 1, Config{Most: 4, Level: topology.Level5, History: 1}, func(s *Sim) {
+		s.ready()
+		s.scaleAndRestart(4)
+		s.scaleAndRestart(3)
+		s.wait(3 * time.Second)
+		s.expect(!slices.ContainsFunc(s.here(), hasFold), "a broker has folded decisions at level 5")
+		s.level = topology.Level6
+		for _, b := range s.brokers {
+			b.level = s.level
+		}
+		s.until("a broker folds decisions", 5*time.Second, func() bool { return slices.ContainsFunc(s.here(), hasFold) })
+	})
+}
