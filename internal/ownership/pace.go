@@ -9,11 +9,13 @@ const (
 	// proposer and then at a replica.
 	votesPerPhase = 4
 	// openVotes is how long a broker leaves its disk to a new generation before it starts a voluntary
-	// change of another range, in votes. It covers storing the decision and truncating the logs.
-	openVotes = 3
+	// change of another range, in votes. Each replica must store the decision and truncate its logs.
+	openVotes = 6
+	// maxOpenTime bounds that wait, because scaling takes dozens of changes.
+	maxOpenTime = 3 * time.Second
 	// settleVotes is the pause between voluntary changes of one range. It is about twice as long as a change.
 	settleVotes = 12
-	// maxSettleTime bounds both pauses, because scaling takes dozens of changes.
+	// maxSettleTime bounds that pause.
 	maxSettleTime = 5 * time.Second
 	// maxVoteTime keeps one very long write from suspending all timeouts.
 	maxVoteTime = 3 * time.Second
@@ -35,7 +37,7 @@ func (e *env) voteTime() time.Duration {
 func (e *env) slack() time.Duration { return votesPerPhase*e.voteTime() + e.health.Patience }
 
 // openTime is how long a broker starts no voluntary change after it has learned of a new generation.
-func (e *env) openTime() time.Duration { return min(openVotes*e.voteTime(), maxSettleTime) }
+func (e *env) openTime() time.Duration { return min(openVotes*e.voteTime(), maxOpenTime) }
 
 // roundTimeout is how long one round of votes may take.
 func (e *env) roundTimeout() time.Duration { return e.cfg.ProposeTimeout + e.slack() }

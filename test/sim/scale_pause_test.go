@@ -38,7 +38,7 @@ func TestO7SlowSyncSeeds(t *testing.T) {
 			s.wait(2 * time.Second)
 			began := s.now
 			s.resizeUnderLoad(3, 33*delay)
-			s.expect(s.now-began <= 450*delay, "scaling took %s", seconds(s.now-began))
+			s.expect(s.now-began <= 530*delay, "scaling took %s", seconds(s.now-began))
 		})
 		cfg.Most = 6 // any size above the first enables the checks of scaling
 		cfg.Partitions = []int{12}
