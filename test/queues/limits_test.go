@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/node/nodetest"
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
@@ -54,6 +55,23 @@ func maxPerKeyIsAdded(q *queue) {
 	q.wantNone()
 	q.settle("ack", second)
 	q.takeOne("a3", 1)
+}
+
+func maxPerKeyAndDeadLetters(q *queue) {
+	q.want(201, "POST /v1/topics", `{"name":"dlq.$Q","partitions":1}`)
+	q.create(`"maxPerKey":1,"lease":"1h"`)
+	q.produce("partition=0", "a1", "a2", "a3")
+	q.kill("failed", "a1")
+	q.kill("failed", "a2")
+	running := q.takeOne("a3", 1)
+	nodetest.Await(q, "the dead jobs to be settled", func() bool { return q.status().Partitions[0].Start == 2 })
+	q.want(204, "POST /v1/groups/$Q/redeliver", `{"topic":"$Q","partition":0,"offset":0}`, "Content-Type", "application/json")
+	q.want(200, "POST /v1/queues/$Q/dead-letters/retry?all=true", "")
+	for _, value := range []string{"a1", "a2"} {
+		q.wantNone()
+		q.settle("ack", running)
+		running = q.takeOne(value, 1)
+	}
 }
 
 func slowRate(q *queue) {

@@ -133,7 +133,8 @@ func (r *Retrier) handleRetry(ctx context.Context, req retryRequest) ([]deadlett
 		return nil, err
 	}
 	defer reader.close()
-	outcomes, err := verifyRecords(ctx, reader, req.Jobs)
+	tenants := map[topology.Offset]uint64{}
+	outcomes, err := verifyRecords(ctx, reader, req.Jobs, tenants)
 	if err != nil || req.DryRun {
 		return outcomes, err
 	}
@@ -150,7 +151,7 @@ func (r *Retrier) handleRetry(ctx context.Context, req retryRequest) ([]deadlett
 		return outcomes, nil
 	}
 	var results []error
-	if err := reader.submit(ctx, func(q *ledger.Queue) { results = q.RetryDead(offsets) }); err != nil {
+	if err := reader.submit(ctx, func(q *ledger.Queue) { results = q.RetryDead(offsets, tenants) }); err != nil {
 		return nil, err
 	}
 	var cause error
@@ -174,8 +175,9 @@ func (r *Retrier) handleRetry(ctx context.Context, req retryRequest) ([]deadlett
 }
 
 // verifyRecords reports each job as Retried if its record exists, and otherwise as Gone. The ledger would
-// accept a job without a record, and then drop it. The first job is never deferred.
-func verifyRecords(ctx context.Context, reader *jobReader, jobs []deadJob) ([]deadletter.Outcome, error) {
+// accept a job without a record, and then drop it. The first job is never deferred. It adds
+// the tenants of the Retried jobs to tenants (Q13).
+func verifyRecords(ctx context.Context, reader *jobReader, jobs []deadJob, tenants map[topology.Offset]uint64) ([]deadletter.Outcome, error) {
 	outcomes := make([]deadletter.Outcome, len(jobs))
 	deadline := time.Now().Add(verifyTime)
 	for i, job := range jobs {
@@ -183,6 +185,7 @@ func verifyRecords(ctx context.Context, reader *jobReader, jobs []deadJob) ([]de
 		switch {
 		case err == nil && stored.record.Timestamp == job.Timestamp: // a restored topic may have reused the offset
 			outcomes[i] = deadletter.Retried
+			tenants[job.Offset] = stored.seen.Tenant
 		case err == nil, errors.Is(err, errJobGone), errors.Is(err, errNoJob):
 			outcomes[i] = deadletter.Gone
 		case i == 0:

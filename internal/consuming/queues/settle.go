@@ -14,6 +14,7 @@ import (
 	"github.com/skeinmq/skein/internal/consuming/queues/catalog"
 	"github.com/skeinmq/skein/internal/consuming/queues/ledger"
 	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/interbroker/call"
 )
@@ -186,15 +187,17 @@ func (s *Service) handleSettle(ctx context.Context, r settleRequest) (lost []int
 			gone = append(gone, i)
 		}
 		t, err := s.topic(ctx, g.topicRef)
+		var record recordbatch.Record
 		if err == nil && r.Redeliver {
-			_, err = s.cfg.Reads.Reader.CopyRecord(ctx, t, g.Partition, g.Refs[0].Offset) // it must still exist
+			record, err = s.cfg.Reads.Reader.CopyRecord(ctx, t, g.Partition, g.Refs[0].Offset) // it must still exist
 		}
 		if err == nil {
 			changes = append(changes, s.submitTo(ctx, t, g.Partition, r.Queue, func(_ *ledger.Machine, q *ledger.Queue) {
 				switch applied = true; {
 				case q == nil:
 				case r.Redeliver:
-					gone, err = nil, q.Redeliver(g.Refs[0].Offset)
+					tenant := describe(q.Definition, &record, 0, 0).Tenant
+					gone, err = nil, q.Redeliver(g.Refs[0].Offset, tenant)
 				case r.Hold == "":
 					gone = q.Settle(g.Refs, r.Settlement)
 				case q.Hold(r.Hold, g.Refs):

@@ -98,14 +98,14 @@ func (q *Queue) Retry(r Seen, delay time.Duration) error {
 }
 
 // Redeliver makes a settled record ready again, outside key order. An unsettled one is left alone.
-func (q *Queue) Redeliver(offset topology.Offset) error {
+func (q *Queue) Redeliver(offset topology.Offset, tenant uint64) error {
 	defer q.commit()
-	return q.redeliver(offset, 0, q.m.now)
+	return q.redeliver(offset, tenant, q.m.now)
 }
 
 // RetryDead is Redeliver for jobs that have dead letters, in one step. It returns an error for each, which
 // is ErrFinished for a job that is known to have been acknowledged or canceled since it died.
-func (q *Queue) RetryDead(offsets []topology.Offset) []error {
+func (q *Queue) RetryDead(offsets []topology.Offset, tenants map[topology.Offset]uint64) []error {
 	// Jobs that no worker takes soon begin to wait, so that they can be parked.
 	due := q.m.now
 	if len(q.ready)+len(offsets) > maxUnparked && q.m.mayPark() {
@@ -118,7 +118,7 @@ func (q *Queue) RetryDead(offsets []topology.Offset) []error {
 		case topology.StateAcked, topology.StateCanceled:
 			errs[i] = ErrFinished
 		case topology.StateDead, topology.StateSettled:
-			errs[i] = q.redeliver(offset, 0, due)
+			errs[i] = q.redeliver(offset, tenants[offset], due)
 		}
 	}
 	q.commit()

@@ -244,12 +244,12 @@ func TestRetriedDeadJobsAreParked(t *testing.T) {
 		offsets = append(offsets, d.Offset)
 	}
 	for batch := range slices.Chunk(offsets, 500) {
-		w.must(errors.Join(w.q().RetryDead(batch)...))
+		w.must(errors.Join(w.q().RetryDead(batch, nil)...))
 		w.advance(time.Second)
 	}
 	w.check(len(w.q().entries) <= maxUnparked && w.status().Backlog == count, "the jobs were not parked")
 	d := w.lease(w.prepare(1, 1), false)[0]
 	w.settle(d, core.VerdictAck)
-	errs := w.q().RetryDead([]topology.Offset{d.Offset, count - 1})
+	errs := w.q().RetryDead([]topology.Offset{d.Offset, count - 1}, nil)
 	w.check(errors.Is(errs[0], ErrFinished) && errs[1] == nil, fmt.Sprint("the repeated retry returned ", errs))
 }

@@ -19,7 +19,7 @@ func TestQ10RetentionWaitsForStoredSettlementsOfAllQueues(t *testing.T) {
 	w.check(len(outdated) == 1 && w.m.Release(w.now, 2) == 0, "retention passed a queue that the ledger lacks")
 	w.m.Confirm(map[string]int64{"q": 1}, 2)
 	w.check(w.m.Release(w.now, 2) == 1, "retention did not stop at the leased job")
-	w.check(errors.Is(w.q().Redeliver(0), topology.ErrGone), "a released record was redelivered")
+	w.check(errors.Is(w.q().Redeliver(0, 0), topology.ErrGone), "a released record was redelivered")
 	w.settle(list[1], core.VerdictAck)
 	w.check(w.m.Release(w.now, 2) == 1, "retention passed an ack that is not stored")
 	w.write()
