@@ -57,7 +57,6 @@ func (q *Queue) startLetters() {
 				return // it was reset or deleted
 			}
 			if l.writing, l.err = l.writing-1, ""; call.Err == nil {
-				q.outcomes.set(e.offset, markDead) // again, if the first mark was lost
 				q.settle(e)
 			} else {
 				l.queued, l.blocked, l.err = append(l.queued, e), true, call.Err.Error()

@@ -30,6 +30,12 @@ func TestQ1NoLossSkipsAJob(t *testing.T) {
 			w.settle(d, core.VerdictAck)
 			acked[d.Offset] = true
 		}
+		failover := func() {
+			w.failover()
+			if w.q() == nil { // the log began within the first definition's step, and the coordinator replaces it
+				w.define(1, 1, `{"ordering":"key","maxDeliveries":0}`)
+			}
+		}
 		for step := range int64(120) {
 			switch n := r.IntN(100); {
 			case n < 30:
@@ -46,7 +52,7 @@ func TestQ1NoLossSkipsAJob(t *testing.T) {
 			case n < 91:
 				w.define(2+step, 2+step, `{"ordering":"key","maxDeliveries":0}`) // seeks to the start
 			case n < 95:
-				w.failover()
+				failover()
 			default: // the first definition stays, since the coordinator would replace it
 				w.write()
 				first := slices.IndexFunc(w.log, func(r []byte) bool { return bytes.Contains(r, []byte(`"definition"`)) })
@@ -61,7 +67,7 @@ func TestQ1NoLossSkipsAJob(t *testing.T) {
 			}
 			w.advance(time.Millisecond)
 		}
-		w.failover()
+		failover()
 		for range w.records {
 			w.advance(time.Minute)
 			for _, d := range w.lease(w.prepare(10, MaxPage), false) {

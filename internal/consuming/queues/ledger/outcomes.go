@@ -70,6 +70,19 @@ func (o *outcomes) set(offset topology.Offset, kind markKind) {
 	}
 }
 
+// repeat stores any mark of a job again, in the record that settles the job. If an earlier record with the
+// mark were lost (P4), the job would otherwise count as acknowledged.
+func (o *outcomes) repeat(offset topology.Offset) {
+	m := o.marks.at(offset)
+	if m.kind == unmarked {
+		return
+	}
+	if last := len(o.changes) - 1; last >= 0 && o.changes[last].from <= offset && offset < o.changes[last].to {
+		return
+	}
+	o.put(mark{from: offset, to: offset + 1, kind: m.kind, due: m.due})
+}
+
 func (o *outcomes) isCanceled(offset topology.Offset) bool {
 	return o.marks.at(offset).kind == markCanceled
 }

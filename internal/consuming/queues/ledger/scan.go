@@ -150,6 +150,8 @@ func (q *Queue) Examine(p *Page) {
 					r.Key = 0 // it needs no lane, and so delays no later job
 				}
 				q.add(r)
+			} else {
+				q.outcomes.repeat(r.Offset)
 			}
 			continue
 		}
@@ -265,6 +267,7 @@ func (q *Queue) passKey(e *entry, f fields) {
 	q.bytes -= successorBytes * int64(len(successors))
 	e.successors = nil
 	q.set(e, f)
+	q.outcomes.repeat(e.offset)
 	if behind == 0 {
 		return
 	}
