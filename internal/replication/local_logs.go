@@ -243,8 +243,8 @@ const (
 	fetchTimeout = 5 * time.Second       // a proposer waits no longer
 	busyPause    = 10 * time.Millisecond // before retrying a source that is at its read limit
 
-	// concurrentFetches is how many logs are fetched at once while requests wait for them. Their fills
-	// share syncs, and each holds about readBytes.
+	// concurrentFetches is how many logs are fetched at once. Their fills share syncs, and each holds
+	// about readBytes.
 	concurrentFetches = 16
 )
 

@@ -37,6 +37,8 @@ type repairer struct {
 	work   [repairClasses]chan struct{} // wakes the worker of each class
 	losses *Losses
 
+	throttling sync.Mutex // held during a pause, so that concurrent fetches share the repair rate
+
 	mu   sync.Mutex
 	last scanResult // under mu
 }
@@ -117,9 +119,6 @@ func (r *repairer) repairAll(ctx context.Context, class repairClass) bool {
 
 	var fetches errgroup.Group
 	fetches.SetLimit(concurrentFetches)
-	if class == userLogs {
-		fetches.SetLimit(1) // the throttle applies to each fetch
-	}
 	for _, l := range logs {
 		fetches.Go(func() error {
 			repaired := r.repairGaps(ctx, &l)
@@ -249,6 +248,8 @@ func (r *repairer) repairFrom(ctx context.Context, p topology.Piece, damaged fun
 // throttle waits for the time that fetching so many bytes may take. It rereads the rate every
 // second, so that a drain does not wait out a long pause that began at the background rate.
 func (r *repairer) throttle(ctx context.Context, bytes int64) error {
+	r.throttling.Lock()
+	defer r.throttling.Unlock()
 	for bytes > 0 {
 		rate := max(r.cfg.RepairRate, r.cfg.DrainRate())
 		step := min(bytes, rate)
