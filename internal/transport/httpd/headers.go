@@ -23,10 +23,8 @@ var mistakenHeaders = []struct{ name, hint string }{
 func HeaderHint(name string) string {
 	rest, extension := cutPrefixFold(name, "X-")
 	rest, ours := cutPrefixFold(rest, "Skein-")
-	if ours && !extension {
-		if _, named := cutPrefixFold(rest, "Header-"); named || sameName(rest, "Header") || sameName(rest, "Cluster-Id") || sameName(rest, "Verify") {
-			return ""
-		}
+	if ours && !extension && isKnownHeader(rest) {
+		return ""
 	}
 	for _, h := range mistakenHeaders {
 		if sameName(rest, h.name) && !sameName(name, "Idempotency-Key") {
@@ -34,9 +32,15 @@ func HeaderHint(name string) string {
 		}
 	}
 	if ours {
-		return "expected Skein-Header, Skein-Header-NAME, Skein-Cluster-Id or Skein-Verify"
+		return "expected Skein-Header, Skein-Header-NAME, Skein-Cluster-Id, Skein-Verify or Skein-Worker"
 	}
 	return ""
+}
+
+// isKnownHeader takes the name of a request header without its prefix "Skein-".
+func isKnownHeader(name string) bool {
+	_, isRecordHeader := cutPrefixFold(name, "Header-")
+	return isRecordHeader || sameName(name, "Header") || sameName(name, "Cluster-Id") || sameName(name, "Verify") || sameName(name, "Worker")
 }
 
 func warnAboutHeaders(w http.ResponseWriter, h http.Header) {
