@@ -4,14 +4,12 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
-	"encoding/base64"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
 	"strconv"
-	"unicode/utf8"
 )
 
 // An OffsetConflict is returned by [Client.AppendAt] if the partition does not end at the expected
@@ -101,38 +99,4 @@ func encodeAppend(topic string, partition int32, offset int64, records []Record)
 	}
 	body, err := encodeJSON(records, false)
 	return body, cmp.Or(err, checkTopic(topic))
-}
-
-// encodeJSON returns records as JSON lines.
-func encodeJSON(records []Record, withTopic bool) ([]byte, error) {
-	binary := func(b []byte) any {
-		if b == nil {
-			return nil
-		}
-		return map[string]string{"$base64": base64.StdEncoding.EncodeToString(b)}
-	}
-	var body []byte
-	for _, r := range records {
-		fields := map[string]any{"key": binary(r.Key), "value": binary(r.Value)}
-		if withTopic {
-			fields["topic"] = r.Topic
-		}
-		if !r.Timestamp.IsZero() {
-			fields["timestamp"] = r.Timestamp.UnixMilli()
-		}
-		headers := [][]any{}
-		for _, h := range r.Headers {
-			if !utf8.ValidString(h.Name) {
-				return nil, invalid("header name %q: must be UTF-8", h.Name)
-			}
-			headers = append(headers, []any{h.Name, binary(h.Value)})
-		}
-		fields["headers"] = headers
-		line, err := json.Marshal(fields)
-		if err != nil {
-			return nil, err
-		}
-		body = append(append(body, line...), '\n')
-	}
-	return body, nil
 }

@@ -48,6 +48,9 @@ type Config struct {
 	// ClientID is the prefix of generated consumer IDs: at most 200 bytes of UTF-8 without control
 	// characters. The default combines the host name, the process ID and a random suffix.
 	ClientID string
+	// WorkerName is the name under which queues show this client's workers: at most 128 bytes of UTF-8
+	// without control characters. The default is HOSTNAME:PID.
+	WorkerName string
 	// Via selects how requests reach the brokers. The default is Direct. If any server is https,
 	// direct connections use TLS too, and brokers without TLS are reached through Servers.
 	Via Via
@@ -113,6 +116,8 @@ type Client struct {
 	tasks            tasks
 	callbacks        callbackRegistry
 
+	receiveHeader http.Header // names the worker; not modified
+
 	level6      atomic.Bool // a queue has reported feature level 6 or higher
 	suspectTurn sync.Mutex  // held by the worker that runs a suspect, so that those of two queues never meet
 
@@ -133,6 +138,12 @@ func New(cfg Config) (*Client, error) {
 	if err := checkName("ClientID", cfg.ClientID, 200); err != nil {
 		return nil, err
 	}
+	if cfg.WorkerName == "" {
+		cfg.WorkerName = fmt.Sprintf("%s:%d", hostname(), os.Getpid())
+	}
+	if err := checkName("WorkerName", cfg.WorkerName, 128); err != nil {
+		return nil, err
+	}
 	if cfg.ClusterID = strings.ToLower(cfg.ClusterID); cfg.ClusterID != "" && !uuidPattern.MatchString(cfg.ClusterID) {
 		return nil, invalid("ClusterID %q: must be a UUID", cfg.ClusterID)
 	}
@@ -151,6 +162,7 @@ func New(cfg Config) (*Client, error) {
 		return nil, err
 	}
 	c.transport, c.produceTransport = newTransport(cfg), newTransport(cfg)
+	c.receiveHeader = http.Header{"Content-Type": {"application/json"}, "Skein-Worker": {url.PathEscape(cfg.WorkerName)}}
 	c.tasks.init()
 	c.meta.init()
 	c.identity = identity{cluster: cfg.ClusterID, foreign: map[string]string{}, topics: map[string]string{}}
@@ -275,6 +287,11 @@ func checkTopic(name string) error {
 
 // generateClientID returns an ID that is unique to this process.
 func generateClientID() string {
+	return fmt.Sprintf("%s-%d-%s", hostname(), os.Getpid(), randomSuffix())
+}
+
+// hostname returns the host's name as up to 64 printable ASCII characters.
+func hostname() string {
 	host, err := os.Hostname()
 	if err != nil || host == "" {
 		host = "client"
@@ -285,7 +302,7 @@ func generateClientID() string {
 		}
 		return r
 	}, host)
-	return fmt.Sprintf("%.64s-%d-%s", host, os.Getpid(), randomSuffix())
+	return host[:min(len(host), 64)]
 }
 
 // randomSuffix returns eight random hexadecimal digits.

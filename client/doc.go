@@ -55,6 +55,11 @@
 //	err := c.Work(ctx, client.WorkConfig{Queue: "resize", Topic: "images", Concurrency: 8},
 //		func(ctx context.Context, job *client.Job) error { return resize(ctx, job.Value) })
 //
+// [Client.Enqueue] stores a job and returns its id, which [Client.GetJob], [Client.CancelJob] and
+// [Client.RetryJob] take. [Client.ListJobs], [Client.PurgeQueue] and [Client.RetryDeadLetters] act on many
+// jobs, and [Client.PutSchedule] makes the cluster enqueue them at set times. Apart from Enqueue, these
+// need feature level 6.
+//
 // # Atomic writes
 //
 // [Client.Transact] writes records to several topics, all or none. [Client.Process] consumes,
@@ -80,6 +85,7 @@
 //
 //	Send, SendAsync                     for ProducerConfig.Timeout, 2 minutes by default
 //	Transact, AppendAt, a Job's methods for Config.RequestTimeout, 30 seconds by default
+//	Jobs, queues and schedules          likewise; a retry, purge or discard only while it had no effect
 //	Commit, Nack                        for about 10 seconds
 //	Records, Poll, Read, Process, Work  until the context is done
 //	Ping, GrowTopic, Seek, Receive      not at all

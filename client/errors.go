@@ -43,8 +43,16 @@ var (
 	// ErrForbidden means that the ACLs do not permit the operation (status 403). The client does
 	// not retry.
 	ErrForbidden = errors.New("forbidden")
-	// ErrLeaseLost means that a [Job]'s record has been delivered again or dead-lettered.
+	// ErrLeaseLost means that a [Job]'s record has been delivered again, dead-lettered or canceled.
 	ErrLeaseLost = errors.New("the lease was lost")
+	// ErrUnknownJob means that an id names no job of the queue.
+	ErrUnknownJob = errors.New("unknown job")
+	// ErrJobRunning means that a job cannot be canceled or retried, because a worker has it.
+	ErrJobRunning = errors.New("the job is running")
+	// ErrJobFinished means that it is too late to cancel a job.
+	ErrJobFinished = errors.New("the job is finished")
+	// ErrUnknownSchedule means that no schedule has the name.
+	ErrUnknownSchedule = errors.New("unknown schedule")
 )
 
 func invalid(format string, args ...any) error {
@@ -81,7 +89,7 @@ func (e *Error) Error() string {
 //	400, 405, 415, 422, 431    ErrInvalid
 //	401                        ErrUnauthenticated
 //	403                        ErrForbidden
-//	404                        ErrUnknownTopic
+//	404                        ErrUnknownTopic, unless Reason names a queue, job or schedule
 //	413                        ErrTooLarge and ErrInvalid
 //	408, 421, 429, 5xx         ErrUnavailable
 //
@@ -104,7 +112,16 @@ func (e *Error) Is(target error) bool {
 	case ErrTooLarge:
 		return e.Status == http.StatusRequestEntityTooLarge
 	case ErrUnknownTopic:
-		return e.Status == http.StatusNotFound && e.Reason != "unknown-queue"
+		lacksOther := e.Reason == reasonUnknownQueue || e.Is(ErrUnknownJob) || e.Is(ErrUnknownSchedule)
+		return e.Status == http.StatusNotFound && !lacksOther
+	case ErrUnknownJob:
+		return e.Reason == "unknown-job"
+	case ErrJobRunning:
+		return e.Reason == "job-running"
+	case ErrJobFinished:
+		return e.Reason == "job-finished"
+	case ErrUnknownSchedule:
+		return e.Reason == "unknown-schedule"
 	case ErrLeaseLost:
 		return e.Reason == "lease-lost" || e.Reason == "unknown-queue"
 	case ErrUnavailable:

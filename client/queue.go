@@ -15,7 +15,10 @@ import (
 	"time"
 )
 
-const reasonUnknownQueue = "unknown-queue"
+const (
+	reasonUnknownQueue = "unknown-queue"
+	maxPriorities      = 8
+)
 
 var (
 	jsonContent = http.Header{"Content-Type": {"application/json"}}
@@ -32,10 +35,10 @@ func DeliverAt(t time.Time) Header {
 	return Header{"skein-deliver-at", strconv.AppendInt(nil, t.Add(time.Millisecond-1).UnixMilli(), 10)}
 }
 
-// A ReceiveRequest asks a work queue for records. Queue is required, and either Topic or Topics.
+// A ReceiveRequest asks a work queue for records. Queue and Topic are required. Topic can
+// list several topics, as in [WorkConfig].
 type ReceiveRequest struct {
 	Queue, Topic string
-	Topics       []string      // as in [WorkConfig]
 	MaxRecords   int           // up to 1,000; the default is 1
 	Wait         time.Duration // for the first record; brokers limit it to 30 seconds by default
 	Lease        time.Duration // 1 second to 12 hours; the default is the queue's
@@ -46,7 +49,7 @@ type ReceiveRequest struct {
 //
 // Its methods are safe for concurrent use. They retry transient failures until ctx is done or
 // [Config.RequestTimeout] has passed. They fail with [ErrLeaseLost] if another delivery has replaced
-// this one, but settling a record that is already settled succeeds.
+// this one or the job was canceled, but settling a record that is already settled succeeds.
 type Job struct {
 	Record
 	Receipt string // identifies the lease in the HTTP API
@@ -67,29 +70,26 @@ type settlement struct {
 // within r.Wait, and does not retry. Most programs use [Client.Work] instead. The cluster must be at
 // feature level 5 or higher.
 func (c *Client) Receive(ctx context.Context, r ReceiveRequest) ([]*Job, error) {
-	topics, err := topicsOf(r.Topic, r.Topics)
-	if err := errors.Join(checkName("Queue", r.Queue, 255), err); err != nil {
+	if err := errors.Join(checkName("Queue", r.Queue, 255), checkTopics(r.Topic)); err != nil {
 		return nil, err
 	}
-	r.Topics = topics
 	d, err := c.receive(ctx, r, false, nil)
 	return d.jobs, err
 }
 
-// topicsOf returns the topics that the fields Topic and Topics name.
-func topicsOf(topic string, topics []string) ([]string, error) {
-	if len(topics) == 0 {
-		return []string{topic}, checkTopic(topic)
-	}
-	if topic != "" {
-		return nil, invalid("Topic: must be empty if Topics is set")
+// checkTopics validates topics that are separated by commas. A slice would make the released structs
+// that hold them incomparable.
+func checkTopics(list string) error {
+	topics := strings.Split(list, ",")
+	if len(topics) > maxPriorities {
+		return invalid("topic: %q lists %d topics; the limit is %d", list, len(topics), maxPriorities)
 	}
 	for _, name := range topics {
 		if err := checkTopic(name); err != nil {
-			return nil, err
+			return err
 		}
 	}
-	return topics, nil
+	return nil
 }
 
 // A delivery is the response to a receive.
@@ -101,7 +101,7 @@ type delivery struct {
 	lostAcks []*Job
 }
 
-// receive ignores r.Topic. It needs feature level 6 for mustExist and acks.
+// receive needs feature level 6 for mustExist and acks.
 func (c *Client) receive(ctx context.Context, r ReceiveRequest, mustExist bool, acks []*Job) (d delivery, _ error) {
 	set, err := c.brokers(ctx)
 	if err != nil {
@@ -110,7 +110,8 @@ func (c *Client) receive(ctx context.Context, r ReceiveRequest, mustExist bool, 
 	for _, ordinal := range set.ordinals {
 		c.route(ctx, ordinal) // a probed broker can stand in for a server that fails
 	}
-	query := url.Values{"topic": r.Topics, "raw": {"true"}, "wait": {r.Wait.String()}}
+	topics := strings.Split(r.Topic, ",")
+	query := url.Values{"topic": topics, "raw": {"true"}, "wait": {r.Wait.String()}}
 	if r.MaxRecords != 0 {
 		query.Set("maxRecords", strconv.Itoa(r.MaxRecords))
 	}
@@ -121,15 +122,17 @@ func (c *Client) receive(ctx context.Context, r ReceiveRequest, mustExist bool, 
 		query.Set("create", "false")
 	}
 	request := &call{
-		method: http.MethodPost, path: queuePath(r.Queue) + "/receive", query: query, wait: r.Wait,
+		method: http.MethodPost, path: queuePath(r.Queue) + "/receive", query: query, header: c.receiveHeader, wait: r.Wait,
 		outlastsSlowLink: true, // the jobs are leased, so giving up would cost each a delivery
 	}
 	if len(acks) > 0 {
-		request.header = jsonContent
 		request.body, _ = json.Marshal(map[string][]string{"acks": receiptsOf(acks)}) // strings always encode
 	}
 	res, err := c.send(ctx, anySeed, request)
 	c.learnLevel(res, err)
+	if err != nil && len(topics) > 1 {
+		return d, explainOldBroker(err, http.StatusBadRequest, "a receive from several topics")
+	}
 	if err != nil {
 		return d, err
 	}
@@ -174,46 +177,20 @@ func isFromProxy(err error) bool {
 
 func (c *Client) decodeJobs(queue string, res *response) ([]*Job, error) {
 	var records []struct {
-		Receipt, Topic    string
-		Partition         int32
-		Offset, Timestamp int64
-		Deliveries        int
-		Key, Value        jsonBytes
-		Headers           [][2]jsonBytes
+		recordJSON
+		Receipt string
 	}
 	if err := decodeQueueResponse(res, &records); err != nil {
 		return nil, err
 	}
 	jobs := make([]*Job, len(records))
 	for i, in := range records {
-		jobs[i] = &Job{c: c, queue: queue, Receipt: in.Receipt, Record: Record{
-			Topic: in.Topic, Key: in.Key, Value: in.Value, Timestamp: time.UnixMilli(in.Timestamp),
-			Partition: in.Partition, Offset: in.Offset, Deliveries: in.Deliveries,
-		}}
-		for _, h := range in.Headers {
-			jobs[i].Headers = append(jobs[i].Headers, Header{string(h[0]), h[1]})
-		}
+		jobs[i] = &Job{c: c, queue: queue, Receipt: in.Receipt, Record: in.record()}
 	}
 	return jobs, nil
 }
 
 func queuePath(queue string) string { return "/v1/queues/" + url.PathEscape(queue) }
-
-// jsonBytes is null, a string or {"$base64":"…"}.
-type jsonBytes []byte
-
-func (b *jsonBytes) UnmarshalJSON(data []byte) (err error) {
-	if data[0] == '"' {
-		var text string
-		err = json.Unmarshal(data, &text)
-		*b = []byte(text)
-		return err
-	}
-	var wrapped map[string][]byte
-	err = json.Unmarshal(data, &wrapped)
-	*b = wrapped["$base64"]
-	return err
-}
 
 // Ack reports that the job is done. If there are outputs, it writes them in the same transaction, so
 // that they exist exactly once however often the job is delivered. They follow the rules of

@@ -2,9 +2,9 @@ package client
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"net/http"
+	"strings"
 	"time"
 )
 
@@ -15,6 +15,8 @@ type QueueSettings struct {
 	Lease           time.Duration  `json:"-"`
 	MaxDeliveries   *int           `json:"maxDeliveries,omitempty"` // 0 is unlimited
 	MaxLeased       int            `json:"maxLeased,omitempty"`     // per partition
+	MaxPerKey       int            `json:"maxPerKey,omitempty"`     // running jobs with one key, up to 256
+	MaxRate         string         `json:"maxRate,omitempty"`       // deliveries, such as "100/1m", or "none"
 	RetryDelay      *time.Duration `json:"-"`                       // doubles with each delivery
 	RetryDelayMax   time.Duration  `json:"-"`
 	DeadLetterTopic *string        `json:"deadLetterTopic,omitempty"` // "" drops dead jobs
@@ -25,33 +27,37 @@ type QueueSettings struct {
 }
 
 // DeclareQueue creates a queue on a topic, or changes the given settings of an existing queue. A missing
-// topic is created with the defaults. Changing Ordering, Delays or Filter fails with status 409.
+// topic is created with the defaults. Changing Ordering, Delays or Filter fails with status 409. topic can
+// list several topics, as in [WorkConfig].
 func (c *Client) DeclareQueue(ctx context.Context, queue, topic string, s QueueSettings) error {
-	if err := errors.Join(checkName("queue", queue, 255), checkTopic(topic)); err != nil {
+	if err := errors.Join(checkName("queue", queue, 255), checkTopics(topic)); err != nil {
 		return err
 	}
+	topics := strings.Split(topic, ",")
 	body := struct {
 		QueueSettings
 		Topics        []string `json:"topics,omitempty"`
 		Lease         string   `json:"lease,omitempty"`
 		RetryDelay    string   `json:"retryDelay,omitempty"`
 		RetryDelayMax string   `json:"retryDelayMax,omitempty"`
-	}{QueueSettings: s, Topics: []string{topic}, Lease: optionalDuration(s.Lease), RetryDelayMax: optionalDuration(s.RetryDelayMax)}
+	}{QueueSettings: s, Topics: topics, Lease: optionalDuration(s.Lease), RetryDelayMax: optionalDuration(s.RetryDelayMax)}
 	if s.RetryDelay != nil {
 		body.RetryDelay = s.RetryDelay.String()
 	}
 	send := func(method, path string, value any) error {
-		encoded, _ := json.Marshal(value) // these types always encode
-		_, err := c.sendRepeatable(ctx, &call{method: method, path: path, header: jsonContent, body: encoded})
+		_, err := c.sendRepeatable(ctx, jsonCall(method, path, value))
 		return err
 	}
 
 	err := send(http.MethodPut, queuePath(queue), body)
 	if errors.Is(err, ErrUnknownTopic) {
-		err = send(http.MethodPost, "/v1/topics", map[string]string{"name": topic})
-		if err == nil || isStatus(err, http.StatusConflict) {
-			err = send(http.MethodPut, queuePath(queue), body)
+		for _, name := range topics {
+			err = send(http.MethodPost, "/v1/topics", map[string]string{"name": name})
+			if err != nil && !isStatus(err, http.StatusConflict) {
+				return err
+			}
 		}
+		err = send(http.MethodPut, queuePath(queue), body)
 	}
 	if isStatus(err, http.StatusConflict) {
 		body.Topics = nil

@@ -65,10 +65,13 @@ func (c *Client) transact(ctx context.Context, ack url.Values, records []Record)
 }
 
 // sendRepeatable retries a write that is safe to repeat, for up to RequestTimeout. Once an attempt has an
-// unknown outcome, so has the error.
+// unknown outcome, so has the error. An attempt that the broker may hold can outlast RequestTimeout.
 func (c *Client) sendRepeatable(ctx context.Context, request *call) (*response, error) {
-	ctx, cancel := context.WithTimeout(ctx, c.cfg.RequestTimeout)
+	retryCtx, cancel := context.WithTimeout(ctx, c.cfg.RequestTimeout)
 	defer cancel()
+	if request.wait == 0 {
+		ctx = retryCtx
+	}
 	failure := &sendError{partition: -1, outcome: ErrNotWritten}
 	for retries := (backoff{}); ; {
 		res, err := c.send(ctx, anySeed, request)
@@ -84,7 +87,8 @@ func (c *Client) sendRepeatable(ctx context.Context, request *call) (*response, 
 		}
 		proxyFailed := request.outlastsProxy && isFromProxy(err)
 		mayPass := proxyFailed || errors.Is(err, ErrUnavailable)
-		if !mayPass || retries.wait(ctx, err) != nil {
+		mayRepeat := !request.once || failure.outcome == ErrNotWritten
+		if !mayPass || !mayRepeat || retries.wait(retryCtx, err) != nil {
 			return nil, failure
 		}
 	}

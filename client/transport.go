@@ -34,9 +34,10 @@ type call struct {
 	query   url.Values
 	header  http.Header // not modified
 	body    []byte
-	wait    time.Duration // long-poll time, added to RequestTimeout
+	wait    time.Duration // how long the broker may hold it, added to RequestTimeout
 	timeout time.Duration // replaces RequestTimeout if it is shorter and not 0
 
+	once             bool // sendRepeatable stops at an attempt whose outcome is unknown
 	outlastsProxy    bool // sendRepeatable retries any error response that is not a broker's
 	outlastsSlowLink bool // the time limit starts again whenever a part of the response arrives
 
@@ -53,6 +54,9 @@ func (r *call) timeLimit(cfg *Config) time.Duration {
 	}
 	return cfg.RequestTimeout + r.wait
 }
+
+// unknownWorkerHeader starts a warning of brokers up to release 0.4.0, on which a user cannot act.
+const unknownWorkerHeader = `header "Skein-Worker" was ignored`
 
 var errSilent = errors.New("no data arrived within the time limit")
 
@@ -254,7 +258,9 @@ func (c *Client) exchange(ctx context.Context, addr string, r *call) (*response,
 		resp.Body = watchedBody{resp.Body, progress}
 	}
 	for _, warning := range resp.Header.Values("Skein-Warning") {
-		c.log.Warn("broker warning", "warning", warning)
+		if !strings.HasPrefix(warning, unknownWorkerHeader) {
+			c.log.Warn("broker warning", "warning", warning)
+		}
 	}
 	var body []byte
 	if r.read != nil {

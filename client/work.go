@@ -12,12 +12,12 @@ import (
 	"time"
 )
 
-// A WorkConfig configures [Client.Work]. Queue is required, and either Topic or Topics.
+// A WorkConfig configures [Client.Work]. Queue and Topic are required.
 type WorkConfig struct {
-	Queue, Topic string
-	// Topics are up to eight topics, highest priority first. A topic's jobs start only while the earlier
-	// topics have none. More than one needs feature level 6.
-	Topics []string
+	Queue string
+	// Topic is one topic, or up to eight that are separated by commas, highest priority first. A topic's
+	// jobs start only while the earlier topics have none. More than one needs feature level 6.
+	Topic string
 	// Concurrency is how many jobs run at a time. The default is 1.
 	Concurrency int
 	// Lease is how long the jobs of a crashed worker wait for another: 1 second to 12 hours, by default
@@ -58,8 +58,9 @@ var errWorkStopped = &interruption{"the worker stopped before the job finished",
 // [Job]'s methods and returns its result. If an outage makes Nack, Postpone or DeadLetter fail, Work
 // repeats that call. After a failed Ack, it nacks the job.
 //
-// Delivery is at least once. If a job's lease is lost, its context is canceled with the cause
-// [ErrLeaseLost], and another worker may be running it. A job that may have crashed a worker runs alone.
+// Delivery is at least once. If a job's lease is lost or the job is canceled with force, its context is
+// canceled with the cause [ErrLeaseLost], and another worker may be running it. A job that may have
+// crashed a worker runs alone.
 //
 // Work creates a missing queue when it starts. It retries transient failures, and waits for a missing
 // topic or a queue that was deleted later. When ctx is done or a failure is permanent, it stops
@@ -69,11 +70,9 @@ func (c *Client) Work(ctx context.Context, cfg WorkConfig, handler func(context.
 	if cfg.Concurrency < 0 || cfg.StopTimeout < 0 || cfg.JobTimeout < 0 || cfg.MaxJobs < 0 || handler == nil {
 		return invalid("Work: Concurrency, MaxJobs and the timeouts must not be negative, and handler must not be nil")
 	}
-	topics, err := topicsOf(cfg.Topic, cfg.Topics)
-	if err := errors.Join(checkName("Queue", cfg.Queue, 255), err); err != nil {
+	if err := errors.Join(checkName("Queue", cfg.Queue, 255), checkTopics(cfg.Topic)); err != nil {
 		return err
 	}
-	cfg.Topics = topics
 	cfg.Concurrency = cmp.Or(cfg.Concurrency, 1)
 	cfg.StopTimeout = cmp.Or(cfg.StopTimeout, 30*time.Second)
 
@@ -91,7 +90,7 @@ func (c *Client) Work(ctx context.Context, cfg WorkConfig, handler func(context.
 		_ = pause(lifetime, cfg.StopTimeout)
 		interrupt(errWorkStopped)
 	})
-	err = w.receiveAll(ctx)
+	err := w.receiveAll(ctx)
 	if err != nil {
 		stop()
 	}

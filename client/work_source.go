@@ -7,7 +7,6 @@ import (
 	"log/slog"
 	"net/http"
 	"slices"
-	"strings"
 	"sync/atomic"
 	"time"
 )
@@ -66,7 +65,7 @@ func (s *jobSource) receive(ctx context.Context, limit int, acks []*Job) (delive
 		}
 	}
 	level6 := s.c.level6.Load()
-	r := ReceiveRequest{Queue: s.cfg.Queue, Topics: s.cfg.Topics, MaxRecords: limit, Lease: s.cfg.Lease}
+	r := ReceiveRequest{Queue: s.cfg.Queue, Topic: s.cfg.Topic, MaxRecords: limit, Lease: s.cfg.Lease}
 	if !level6 {
 		r.Lease = s.currentLease()
 	}
@@ -115,7 +114,7 @@ func (s *jobSource) tolerates(err error) bool {
 		return false
 	case reasonOf(err) == reasonUnknownQueue:
 		if !s.removed {
-			s.log.Warn("the queue was deleted or no longer reads the topic; waiting until it is back", "topic", strings.Join(s.cfg.Topics, ","))
+			s.log.Warn("the queue was deleted or no longer reads the topic; waiting until it is back", "topic", s.cfg.Topic)
 		}
 		s.removed = true
 		return true
@@ -150,7 +149,7 @@ func (s *jobSource) lookUp(ctx context.Context) error {
 		return nil
 	case err != nil:
 		return err
-	case s.removed && !slices.Contains(status.Topics, s.cfg.Topics[0]):
+	case s.removed && !slices.Contains(status.Topics, s.cfg.Topic):
 		return &Error{Status: http.StatusNotFound, Reason: reasonUnknownQueue}
 	}
 	lease, _ := time.ParseDuration(status.Lease)
@@ -163,7 +162,7 @@ func (s *jobSource) announce(ctx context.Context) {
 	if status, err := s.describe(ctx, announceTimeout); err == nil {
 		backlog = status.Backlog
 	}
-	s.log.Warn("created the queue", "topic", strings.Join(s.cfg.Topics, ","), "backlog", backlog)
+	s.log.Warn("created the queue", "topic", s.cfg.Topic, "backlog", backlog)
 }
 
 func (s *jobSource) extend(ctx context.Context, jobs []*Job, started bool) (lost []*Job, _ error) {

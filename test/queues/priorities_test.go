@@ -99,7 +99,7 @@ func workWithPriorities(q *queue) {
 	high.produce("", "a1", "b1", "c1")
 	q.want(201, "PUT /v1/queues/$Q", `{"topics":["$Q","`+high.name+`"]}`)
 	var topics []string
-	cfg := client.WorkConfig{Queue: q.name, Topics: []string{high.name, q.name}, MaxJobs: 6}
+	cfg := client.WorkConfig{Queue: q.name, Topic: high.name + "," + q.name, MaxJobs: 6}
 	must(q, q.client(q.c.next()).Work(q.Context(), cfg, func(_ context.Context, j *client.Job) error {
 		topics = append(topics, j.Topic)
 		return nil

@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"os/signal"
+	"strings"
 	"sync"
 	"syscall"
 	"time"
@@ -33,6 +34,7 @@ const (
 
 func (a commands) workCommand() *cobra.Command {
 	var cfg client.WorkConfig
+	var topics []string
 	var postpone time.Duration
 	c := &cobra.Command{
 		Use: "work QUEUE --topic TOPIC -- COMMAND...", Short: "Run a command for each record",
@@ -41,9 +43,9 @@ while it runs. Exit status 0 acknowledges the record, 65 dead-letters it, and an
 other retries it. The last line of stderr becomes the reason of a failure. With
 --postpone, status 75 retries the record without using up a delivery.
 
-The command gets SKEIN_JOB_TOPIC, SKEIN_JOB_PARTITION, SKEIN_JOB_OFFSET,
-SKEIN_JOB_DELIVERIES, SKEIN_JOB_RECEIPT and, unless the key has a NUL byte or over
-32 KiB, SKEIN_JOB_KEY.
+The command gets SKEIN_JOB_ID, SKEIN_JOB_TOPIC, SKEIN_JOB_PARTITION,
+SKEIN_JOB_OFFSET, SKEIN_JOB_DELIVERIES, SKEIN_JOB_RECEIPT and, unless the key has a
+NUL byte or over 32 KiB, SKEIN_JOB_KEY.
 
 Each command has its own process group. At a timeout or when the lease is lost,
 the group gets SIGTERM, and SIGKILL within 5 seconds.
@@ -74,10 +76,11 @@ A second signal kills them.`,
 				return command.Usage(c, err)
 			}
 			cfg.Queue = args[0]
+			cfg.Topic = strings.Join(topics, ",")
 			return a.work(c, cfg, postpone, args[1:])
 		},
 	}
-	a.topicFlag(c, &cfg.Topics)
+	a.topicFlag(c, &topics)
 	f := c.Flags()
 	f.IntVarP(&cfg.Concurrency, "concurrency", "c", 1, "run up to `N` commands at a time")
 	f.IntVarP(&cfg.MaxJobs, "num", "n", 0, "exit after `N` deliveries (default: no limit)")
@@ -183,7 +186,7 @@ func jobCommand(ctx context.Context, job *client.Job, argv []string) *exec.Cmd {
 	cmd.SysProcAttr = ownGroup
 	cmd.Cancel = func() error { return signalGroup(cmd.Process, syscall.SIGTERM) }
 	cmd.Stdin, cmd.WaitDelay = bytes.NewReader(job.Value), killDelay
-	cmd.Env = append(os.Environ(), "SKEIN_JOB_TOPIC="+job.Topic, "SKEIN_JOB_PARTITION="+command.Decimal(job.Partition),
+	cmd.Env = append(os.Environ(), "SKEIN_JOB_ID="+job.ID(), "SKEIN_JOB_TOPIC="+job.Topic, "SKEIN_JOB_PARTITION="+command.Decimal(job.Partition),
 		"SKEIN_JOB_OFFSET="+command.Decimal(job.Offset), "SKEIN_JOB_DELIVERIES="+command.Decimal(job.Deliveries), "SKEIN_JOB_RECEIPT="+job.Receipt)
 	if len(job.Key) <= maxKeyVariable && bytes.IndexByte(job.Key, 0) < 0 {
 		cmd.Env = append(cmd.Env, "SKEIN_JOB_KEY="+string(job.Key))

@@ -1,0 +1,202 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"fmt"
+	"iter"
+	"net/http"
+	"net/url"
+	"strconv"
+	"time"
+)
+
+// ID returns the job's id, which is TOPIC:PARTITION:OFFSET:TIMESTAMP. It is the same in every queue
+// and for every delivery.
+func (j *Job) ID() string {
+	return jobID(j.Topic, j.Partition, j.Offset, j.Timestamp.UnixMilli())
+}
+
+// JobID returns the record's job id in its short form, TOPIC:PARTITION:OFFSET. Every method accepts that
+// form, but it differs from [Job.ID], and names another job once the topic has been re-created.
+// [Client.Enqueue] returns the full id.
+func (r Receipt) JobID() string { return fmt.Sprintf("%s:%d:%d", r.Topic, r.Partition, r.Offset) }
+
+func jobID(topic string, partition int32, offset, timestamp int64) string {
+	return fmt.Sprintf("%s:%d:%d:%d", topic, partition, offset, timestamp)
+}
+
+// EnqueueOptions are the options of [Client.Enqueue].
+type EnqueueOptions struct {
+	// IdempotencyKey makes a repetition of the call return the first one's id instead of storing the record
+	// again, within the brokers' idempotency-window (10 minutes by default). The default is random.
+	IdempotencyKey string
+}
+
+// Enqueue stores one record, and returns its job id. The record is routed by key. Each call makes a
+// request of its own, so use a [Producer] for high rates.
+//
+// It retries transient failures without duplicates until ctx is done or [Config.RequestTimeout] has
+// passed. Every error matches [ErrNotWritten] or [ErrOutcomeUnknown].
+func (c *Client) Enqueue(ctx context.Context, r Record, o EnqueueOptions) (id string, _ error) {
+	key := cmp.Or(o.IdempotencyKey, rand.Text())
+	body, err := encodeJSON([]Record{r}, false)
+	if err := cmp.Or(err, checkTopic(r.Topic), checkName("IdempotencyKey", key, 255)); err != nil {
+		return "", &notSentError{err}
+	}
+	res, err := c.sendRepeatable(ctx, &call{
+		method:  http.MethodPost,
+		path:    "/v1/topic/" + r.Topic + "/messages",
+		query:   queryOf(map[string]string{"topicId": c.pinnedTopic(r.Topic)}),
+		header:  http.Header{"Content-Type": {"application/vnd.skein.records+json"}, "Accept": {"application/json"}, "Idempotency-Key": {key}},
+		body:    body,
+		timeout: attemptTimeout,
+		produce: true,
+	})
+	if err != nil {
+		return "", err
+	}
+	var receipts []struct {
+		Partition         int32
+		Offset, Timestamp int64
+	}
+	if decodeQueueResponse(res, &receipts) != nil || len(receipts) != 1 {
+		return "", &sendError{topic: r.Topic, partition: -1, outcome: ErrOutcomeUnknown, err: errMalformedQueueResponse}
+	}
+	return jobID(r.Topic, receipts[0].Partition, receipts[0].Offset, receipts[0].Timestamp), nil
+}
+
+// A JobState is where a job stands in one queue.
+type JobState string
+
+// The last four states are those of finished jobs.
+const (
+	StateReady    JobState = "ready"
+	StateLeased   JobState = "leased"  // a worker is running it
+	StateWaiting  JobState = "waiting" // for a delay or a retry
+	StateBlocked  JobState = "blocked" // behind an earlier job of its key
+	StateHeld     JobState = "held"    // by a transaction
+	StateAcked    JobState = "acked"
+	StateCanceled JobState = "canceled"
+	StateDead     JobState = "dead"
+	StateSettled  JobState = "settled" // with an outcome that the queue does not know
+)
+
+// StateRetrying is no job's state. In a [JobFilter], it selects the unfinished jobs that have failed before.
+const StateRetrying JobState = "retrying"
+
+// A JobStatus describes a job. Of a finished job, the queue knows only the state.
+type JobStatus struct {
+	ID         string
+	State      JobState
+	Deliveries int
+	Since      time.Time // when it was stored, or the end of its delay
+	Due        time.Time // when its lease or its wait ends; zero if it has neither
+	Reason     string    // of its last failure
+	Worker     string    // the name of the worker that is running it
+	Record     *Record   // set by GetJob, and by ListJobs with JobFilter.Records
+}
+
+type jobJSON struct {
+	JobStatus
+	Topic     string
+	Partition int32
+	Record    *recordJSON
+}
+
+func (j *jobJSON) status() JobStatus {
+	status := j.JobStatus
+	if j.Record != nil {
+		j.Record.Topic = j.Topic
+		j.Record.Partition = j.Partition
+		j.Record.Deliveries = j.Deliveries
+		status.Record = new(j.Record.record())
+	}
+	return status
+}
+
+// GetJob returns a job with its record. It fails with [ErrUnknownJob] if the queue has no such job, and
+// with status 410 if retention has deleted the record.
+func (c *Client) GetJob(ctx context.Context, queue, id string) (JobStatus, error) {
+	return c.sendForJob(ctx, queue, id, &call{method: http.MethodGet, query: url.Values{"raw": {"true"}}})
+}
+
+// CancelOptions are the options of [Client.CancelJob].
+type CancelOptions struct {
+	// Force also cancels a running job. Its worker loses the lease, and [Client.Work] cancels the
+	// handler's context at the next extension.
+	Force bool
+}
+
+// CancelJob keeps a job from running. It fails with [ErrUnknownJob], [ErrJobRunning] or [ErrJobFinished].
+// Canceling a canceled job succeeds.
+func (c *Client) CancelJob(ctx context.Context, queue, id string, o CancelOptions) (JobStatus, error) {
+	query := url.Values{"force": {strconv.FormatBool(o.Force)}}
+	return c.sendForJob(ctx, queue, id, &call{method: http.MethodPost, path: "/cancel", query: query})
+}
+
+// RetryOptions say when [Client.RetryJob] makes a job due. Set at most one; the default is now.
+type RetryOptions struct {
+	Delay     time.Duration
+	DeliverAt time.Time // on the brokers' clocks
+}
+
+// RetryJob changes when an unfinished job is due, or starts a finished one again. It fails with
+// [ErrUnknownJob] or [ErrJobRunning].
+//
+// It does not repeat a request whose outcome is unknown, because the job could then run twice. After
+// [ErrOutcomeUnknown], check the job's state.
+func (c *Client) RetryJob(ctx context.Context, queue, id string, o RetryOptions) (JobStatus, error) {
+	query := queryOf(map[string]string{"delay": optionalDuration(o.Delay)})
+	if !o.DeliverAt.IsZero() {
+		query.Set("deliverAt", o.DeliverAt.UTC().Format(time.RFC3339Nano))
+	}
+	return c.sendForJob(ctx, queue, id, &call{method: http.MethodPost, path: "/retry", query: query, once: true})
+}
+
+// sendForJob sends a request whose path is relative to the job's.
+func (c *Client) sendForJob(ctx context.Context, queue, id string, request *call) (JobStatus, error) {
+	if err := checkQueue(queue); err != nil {
+		return JobStatus{}, err
+	}
+	if id == "" {
+		return JobStatus{}, &notSentError{invalid("job id: must not be empty")}
+	}
+	request.path = queuePath(queue) + "/jobs/" + url.PathEscape(id) + request.path
+	var job jobJSON
+	if err := c.manage(ctx, request, &job); err != nil {
+		return JobStatus{}, err
+	}
+	return job.status(), nil
+}
+
+// A JobFilter selects the jobs of [Client.ListJobs]. Its zero value selects all unfinished jobs.
+type JobFilter struct {
+	State   JobState
+	Topic   string
+	Records bool // include the records of up to 64 KiB
+}
+
+// ListJobs yields jobs by topic, partition and offset. It fetches them a page at a time, so it is not a
+// snapshot. It ends after an error.
+func (c *Client) ListJobs(ctx context.Context, queue string, f JobFilter) iter.Seq2[JobStatus, error] {
+	return paginate(func(after string) ([]JobStatus, string, error) {
+		if err := checkQueue(queue); err != nil {
+			return nil, "", err
+		}
+		query := queryOf(map[string]string{
+			"state": string(f.State), "topic": f.Topic, "records": strconv.FormatBool(f.Records), "raw": "true", "after": after,
+		})
+		var page struct {
+			Jobs []jobJSON
+			Next string
+		}
+		err := c.manage(ctx, &call{method: http.MethodGet, path: queuePath(queue) + "/jobs", query: query}, &page)
+		jobs := make([]JobStatus, len(page.Jobs))
+		for i := range page.Jobs {
+			jobs[i] = page.Jobs[i].status()
+		}
+		return jobs, page.Next, err
+	})
+}

@@ -1,0 +1,101 @@
+package client
+
+import (
+	"context"
+	"net/http"
+	"strconv"
+	"time"
+)
+
+// purgeWait is how much longer than other requests a purge may take. It reads the whole backlog.
+const purgeWait = 10 * time.Minute
+
+// A QueueStatus has the counts of a queue's jobs.
+type QueueStatus struct {
+	Topics []string
+	Paused bool
+
+	Backlog       int64   // due or running
+	Leased        int64   // running
+	Delayed       int64   // waiting for a delay or a retry
+	Retrying      int64   // unfinished, and failed before
+	OldestSeconds float64 // how long the oldest job of the backlog has been due
+	Estimated     bool    // some records have not been read yet, and count as due
+
+	// These are totals since the queue was created. Lost jobs were deleted before they were finished.
+	Acked, Canceled, Dead, Lost int64
+}
+
+// DescribeQueue counts the jobs of a queue. The cluster must be at feature level 5 or higher.
+func (c *Client) DescribeQueue(ctx context.Context, queue string) (status QueueStatus, _ error) {
+	if err := checkQueue(queue); err != nil {
+		return status, err
+	}
+	err := c.manage(ctx, &call{method: http.MethodGet, path: queuePath(queue)}, &status)
+	return status, err
+}
+
+// PauseQueue stops a queue's deliveries. Running jobs continue, and producers are not affected.
+func (c *Client) PauseQueue(ctx context.Context, queue string) error {
+	return c.setPaused(ctx, queue, true)
+}
+
+// ResumeQueue undoes [Client.PauseQueue].
+func (c *Client) ResumeQueue(ctx context.Context, queue string) error {
+	return c.setPaused(ctx, queue, false)
+}
+
+func (c *Client) setPaused(ctx context.Context, queue string, paused bool) error {
+	if err := checkQueue(queue); err != nil {
+		return err
+	}
+	return c.manage(ctx, jsonCall(http.MethodPatch, queuePath(queue), QueueSettings{Paused: &paused}), &struct{}{})
+}
+
+// PurgeOptions are the options of [Client.PurgeQueue].
+type PurgeOptions struct {
+	Topic     string // purge only this topic
+	Scheduled bool   // also cancel the jobs whose delay has not ended
+	DryRun    bool   // only count
+}
+
+// A PurgeResult counts the jobs that a purge has found.
+type PurgeResult struct {
+	Purged    int64 // canceled, or in a dry run would be
+	Scheduled int64 // kept, because their delay has not ended
+	Running   int64 // kept, because a worker has them
+}
+
+// PurgeQueue cancels the jobs that are due or wait for a retry. It reads the whole backlog, and waits up
+// to ten minutes for that.
+//
+// After [ErrOutcomeUnknown], some jobs may be canceled. The request is not repeated then, because it
+// would also cancel the jobs that have arrived since.
+func (c *Client) PurgeQueue(ctx context.Context, queue string, o PurgeOptions) (result PurgeResult, _ error) {
+	if err := checkQueue(queue); err != nil {
+		return result, err
+	}
+	query := queryOf(map[string]string{
+		"topic": o.Topic, "scheduled": strconv.FormatBool(o.Scheduled), "dryRun": strconv.FormatBool(o.DryRun),
+	})
+	request := &call{method: http.MethodPost, path: queuePath(queue) + "/purge", query: query, wait: purgeWait, once: !o.DryRun}
+	err := c.manage(ctx, request, &result)
+	return result, err
+}
+
+// A WorkerStatus describes a worker of a queue.
+type WorkerStatus struct {
+	Name        string    // see Config.WorkerName
+	Leased      int64     // the jobs that it is running
+	LastReceive time.Time // zero unless it has asked for jobs recently
+}
+
+// ListWorkers returns the workers that have jobs, or have asked for some in the last 30 seconds.
+func (c *Client) ListWorkers(ctx context.Context, queue string) ([]WorkerStatus, error) {
+	if err := checkQueue(queue); err != nil {
+		return nil, err
+	}
+	var list struct{ Workers []WorkerStatus }
+	err := c.manage(ctx, &call{method: http.MethodGet, path: queuePath(queue) + "/workers"}, &list)
+	return list.Workers, err
+}
