@@ -1,11 +1,15 @@
 import { type Call, type ClientOptions, Cluster, sleep } from "./cluster.js";
+import * as dead from "./dead-letters.js";
 import { declareQueue, type QueueSettings } from "./declare.js";
 import { SkeinError } from "./errors.js";
+import * as admin from "./jobs.js";
 import { printable, randomId, stringifyJSON } from "./json.js";
-import { checkOptions, formatMs, segment, trimKey } from "./options.js";
+import { paginate } from "./manage.js";
+import { checkOptions, formatMs, segment, type Topics, trimKey } from "./options.js";
 import { listJobs, nackCall, receiveCall, settleCall, type Settlements } from "./queue.js";
 import { decodePosition, decodeRecord, encodeMessage } from "./records.js";
-import type { Job, Message, Page, Position, SkeinRecord, WirePosition, WireRecord } from "./records.js";
+import type { Job, LeasedJob, Message, Page, Produced, SkeinRecord, WirePosition, WireRecord } from "./records.js";
+import * as schedules from "./schedules.js";
 import { stream, type StreamOptions } from "./stream.js";
 import { type Handler, Worker, type WorkOptions } from "./worker.js";
 
@@ -60,7 +64,7 @@ interface WirePage {
 const RECORDS = { "Content-Type": "application/vnd.skein.records+json" };
 const MAX_SHARED_RECORD = 32 << 10;
 
-function produceCall(topic: string, records: object[], options: BatchOptions): Call<Position[]> {
+function produceCall(topic: string, records: object[], options: BatchOptions): Call<Produced[]> {
   const { partition, delayMs } = options;
   const idempotencyKey = options.idempotencyKey ?? randomId();
   const delay = formatMs("delayMs", delayMs);
@@ -105,15 +109,15 @@ export class Client {
    * Stores a record once, and resolves when a quorum has it. Bytes are stored as they are, null as no
    * value, and anything else as JSON. Throws NotWritten or OutcomeUnknown.
    */
-  async produce(topic: string, value: unknown, options: ProduceOptions = {}): Promise<Position> {
+  async produce(topic: string, value: unknown, options: ProduceOptions = {}): Promise<Produced> {
     checkOptions(options, "key", "headers", "partition", "delayMs", "deliverAt", "idempotencyKey");
     const record = encodeMessage({ value, key: options.key, headers: options.headers });
     const positions = await this.#cluster.run(produceCall(topic, [record], options));
-    return positions[0] as Position;
+    return positions[0] as Produced;
   }
 
   /** Like produce, for several records in one request of up to 16 MiB. */
-  async produceBatch(topic: string, messages: readonly Message[], options: BatchOptions = {}): Promise<Position[]> {
+  async produceBatch(topic: string, messages: readonly Message[], options: BatchOptions = {}): Promise<Produced[]> {
     checkOptions(options, "partition", "delayMs", "deliverAt", "idempotencyKey");
     const records = messages.map(encodeMessage);
     if (messages.some((message) => (message.topic ?? topic) !== topic)) {
@@ -159,10 +163,18 @@ export class Client {
    * Calls handler for each job, and extends the job's lease meanwhile. Returning acknowledges the job.
    * An exception retries it after the queue's backoff; see also DeadLetter, RetryLater and Postpone.
    *
+   * topic can be an array of up to eight, highest priority first. A topic's jobs then start only while the
+   * earlier topics have none.
+   *
    * Once stopped, work finishes the running jobs and resolves. It waits through outages, and throws
    * errors that would persist, such as 403.
    */
-  async work<T = unknown>(queue: string, topic: string, handler: Handler<T>, options: WorkOptions = {}): Promise<void> {
+  async work<T = unknown>(
+    queue: string,
+    topic: Topics,
+    handler: Handler<T, LeasedJob<T>>,
+    options: WorkOptions = {},
+  ): Promise<void> {
     await new Worker(this.#cluster, this.#settlements, queue, topic, handler, options).run();
   }
 
@@ -170,12 +182,12 @@ export class Client {
    * Creates a queue on a topic, or changes the given settings of an existing queue. A missing topic is
    * created with the defaults. Changing ordering, delays or filter fails with status 409.
    */
-  async declareQueue(queue: string, topic: string, settings: QueueSettings = {}): Promise<void> {
+  async declareQueue(queue: string, topic: Topics, settings: QueueSettings = {}): Promise<void> {
     await declareQueue(this.#cluster, queue, topic, settings);
   }
 
   /** Leases jobs, for a caller that settles them itself. */
-  async receive<T = unknown>(queue: string, topic: string, options: ReceiveOptions = {}): Promise<Job<T>[]> {
+  async receive<T = unknown>(queue: string, topic: Topics, options: ReceiveOptions = {}): Promise<LeasedJob<T>[]> {
     checkOptions(options, "maxRecords", "waitMs", "leaseMs");
     const { jobs } = await this.#cluster.run(receiveCall<T>(queue, topic, options));
     return jobs;
@@ -199,6 +211,108 @@ export class Client {
   /** Makes leases end this long from now. Lost leases are reported as by ack. */
   async extend<J extends Job>(jobs: J | readonly J[], leaseMs?: number): Promise<J[]> {
     return this.#cluster.run(settleCall("extend", jobs, { lease: formatMs("leaseMs", leaseMs) }));
+  }
+
+  /** Returns a job with its record, or throws UnknownJob. A deleted record has status 410. */
+  async getJob<T = unknown>(queue: string, id: string): Promise<admin.JobStatus<T>> {
+    return this.#cluster.run(admin.getJobCall<T>(queue, id));
+  }
+
+  /** Yields jobs by topic, partition and offset. It fetches them a page at a time, so it is not a snapshot. */
+  listJobs<T = unknown>(queue: string, filter: admin.JobFilter = {}): AsyncGenerator<admin.JobStatus<T>> {
+    return paginate(this.#cluster, admin.listJobsCall<T>(queue, filter));
+  }
+
+  /** Keeps a job from running, or throws UnknownJob, JobRunning or JobFinished. */
+  async cancelJob(queue: string, id: string, options: admin.CancelOptions = {}): Promise<admin.JobStatus> {
+    return this.#cluster.run(admin.cancelJobCall(queue, id, options));
+  }
+
+  /**
+   * Runs a job now or at another time, even a finished one. Throws UnknownJob or JobRunning. A request whose outcome
+   * is unknown is not repeated, because the job could then run twice. After OutcomeUnknown, check the job's state.
+   */
+  async retryJob(queue: string, id: string, options: admin.RetryOptions = {}): Promise<admin.JobStatus> {
+    return this.#cluster.run(admin.retryJobCall(queue, id, options));
+  }
+
+  /** Counts the jobs of a queue. */
+  async describeQueue(queue: string): Promise<admin.QueueStatus> {
+    return this.#cluster.run(admin.queueStatusCall(queue));
+  }
+
+  /** Stops a queue's deliveries. Running jobs continue, and producers are not affected. */
+  async pauseQueue(queue: string): Promise<void> {
+    await this.#cluster.run(admin.pauseCall(queue, true));
+  }
+
+  /** Undoes pauseQueue. */
+  async resumeQueue(queue: string): Promise<void> {
+    await this.#cluster.run(admin.pauseCall(queue, false));
+  }
+
+  /**
+   * Cancels the jobs that are due or wait for a retry. It reads the whole backlog, and waits up to ten minutes for
+   * that. After OutcomeUnknown, some jobs may be canceled. It is not repeated then, because it would cancel newer ones.
+   */
+  async purgeQueue(queue: string, options: admin.PurgeOptions = {}): Promise<admin.PurgeResult> {
+    return this.#cluster.run(admin.purgeCall(queue, options));
+  }
+
+  /** Returns the workers that have jobs, or have asked for some in the last 30 seconds. */
+  async listWorkers(queue: string): Promise<admin.WorkerStatus[]> {
+    const { items } = await this.#cluster.run(admin.listWorkersCall(queue));
+    return items;
+  }
+
+  /** Yields the dead jobs of a queue. */
+  listDeadLetters<T = unknown>(queue: string, filter: dead.DeadLetterFilter = {}): AsyncGenerator<dead.DeadJob<T>> {
+    return paginate(this.#cluster, dead.listDeadLettersCall<T>(queue, filter));
+  }
+
+  /** Counts a queue's dead jobs by error, largest group first. Beyond 1,000 groups, the counts are lower bounds. */
+  async groupDeadLetters(queue: string): Promise<dead.ErrorGroup[]> {
+    return dead.groupDeadLetters(this.#cluster, queue);
+  }
+
+  /** Runs dead jobs again. After OutcomeUnknown, the action may be partly done. Calling it again loses no job. */
+  async retryDeadLetters(queue: string, options: dead.RetryDeadLettersOptions): Promise<dead.DeadLetterResult> {
+    checkOptions(options, "ids", "error", "all", "dryRun", "produce");
+    return dead.resolveDeadLetters(this.#cluster, "retry", queue, options);
+  }
+
+  /** Like retryDeadLetters, but closes the letters without running their jobs. */
+  async discardDeadLetters(queue: string, options: dead.DiscardDeadLettersOptions): Promise<dead.DeadLetterResult> {
+    checkOptions(options, "ids", "error", "all", "dryRun");
+    return dead.resolveDeadLetters(this.#cluster, "discard", queue, options);
+  }
+
+  /**
+   * Has the cluster produce a value at an interval, or by a cron expression. Repeating it changes nothing, so every
+   * replica of an application can call it when it starts.
+   */
+  async putSchedule<T>(
+    name: string,
+    topic: string,
+    value: T,
+    options: schedules.ScheduleOptions,
+  ): Promise<schedules.ScheduleStatus<T>> {
+    return this.#cluster.run(schedules.putScheduleCall(name, topic, value, options));
+  }
+
+  /** Returns a schedule with its last and next runs, or throws UnknownSchedule. */
+  async getSchedule<T = unknown>(name: string): Promise<schedules.ScheduleStatus<T>> {
+    return this.#cluster.run(schedules.getScheduleCall<T>(name));
+  }
+
+  /** Yields the schedules by name. */
+  listSchedules(filter: { topic?: string } = {}): AsyncGenerator<schedules.ScheduleStatus> {
+    return paginate(this.#cluster, schedules.listSchedulesCall(filter));
+  }
+
+  /** Deletes a schedule, or throws UnknownSchedule. */
+  async deleteSchedule(name: string): Promise<void> {
+    await schedules.deleteSchedule(this.#cluster, name);
   }
 
   /** Reads a page of a partition. */

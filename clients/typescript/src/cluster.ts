@@ -1,6 +1,6 @@
 // Addresses, credentials and retries.
 
-import { type Failure, LeaseLost, NotWritten, OutcomeUnknown, SkeinError } from "./errors.js";
+import { ERRORS_BY_REASON, type Failure, NotWritten, OutcomeUnknown, SkeinError } from "./errors.js";
 import { fetchIsCustomized } from "./globals.js";
 import {
   attemptMs,
@@ -12,6 +12,7 @@ import {
   send,
 } from "./http.js";
 import { parseJSON } from "./json.js";
+import { builtin, host } from "./node.js";
 import { checkOptions, trimKey } from "./options.js";
 import { Lane, type Write } from "./sharing.js";
 
@@ -25,9 +26,11 @@ export interface ClientOptions {
   fetch?: (url: string, init: RequestInit) => Promise<Response>;
   /** Gets the broker's warnings, failed jobs and outages. The default is console.warn. */
   warn?: (message: string, cause?: unknown) => void;
+  /** The name under which queues show this client's workers. In Node 20.16 or later, the default is HOSTNAME:PID. */
+  workerName?: string;
 }
 
-/** A request that is safe to repeat. */
+/** A request that is safe to repeat, unless once is set. */
 export interface Call<T> {
   method: string;
   path: string;
@@ -39,6 +42,13 @@ export interface Call<T> {
   idempotencyKey?: string;
   /** How long the broker may hold the request. */
   waitMs?: number;
+  /** How much longer an attempt may take. Unlike waitMs, it does not prolong retries. */
+  workMs?: number;
+  /** Whether the call ends at an attempt whose outcome is unknown. */
+  once?: boolean;
+  namesWorker?: boolean;
+  /** The status with which brokers up to release 0.4.0 reject it, if they lack its feature. */
+  oldStatus?: number;
   /** If set, the timeout of the only attempt. The worker's loops retry by themselves. */
   singleAttemptMs?: number;
   /** Whether any response that is not a broker's is transient, once a broker was reached. */
@@ -58,6 +68,9 @@ export interface Call<T> {
 /** Half of the brokers' default idempotency-window. A later retry could store a record twice. */
 const MAX_TIMEOUT_MS = 300_000;
 const MAX_WARNINGS = 100;
+const MAX_WORKER_NAME_BYTES = 128;
+/** A warning of brokers up to release 0.4.0, on which a user cannot act. */
+const UNKNOWN_WORKER_HEADER = /header "Skein-Worker" was ignored; .*?Skein-Verify(, )?/;
 
 /** Resolves after ms, or as soon as signal is aborted. */
 export function sleep(ms: number, signal?: AbortSignal): Promise<void> {
@@ -77,6 +90,19 @@ function parseURL(text: string): string {
     throw new TypeError("a URL must have the form http://127.0.0.1:9250, without credentials");
   }
   return new URL(text).href.replace(/\/+$/, "").replace(/\/v1$/, "");
+}
+
+/** Returns the header that names a worker. A browser has no default, and the header would cost it a preflight. */
+function workerHeader(name: string | undefined): string | undefined {
+  if (name === undefined) {
+    const os = builtin("os");
+    return os && encodeURIComponent(`${os.hostname()}:${host.process?.pid}`);
+  }
+  const bytes = typeof name === "string" ? new TextEncoder().encode(name).length : 0;
+  if (bytes === 0 || bytes > MAX_WORKER_NAME_BYTES) {
+    throw new TypeError(`workerName must be a string of 1 to ${MAX_WORKER_NAME_BYTES} bytes`);
+  }
+  return encodeURIComponent(name);
 }
 
 /** Returns the UTF-8 bytes of text as the characters that fetch and btoa expect. */
@@ -124,12 +150,13 @@ export class Cluster {
   readonly #urls: string[];
   readonly #options: ClientOptions;
   readonly #timeoutMs: number;
+  readonly #workerHeader: string | undefined;
   readonly #warned = new Set<string>();
   readonly #lanes = new Map<string, Lane>();
   #current: number;
 
   constructor(url: string | readonly string[], options: ClientOptions) {
-    checkOptions(options, "token", "auth", "timeoutMs", "fetch", "warn");
+    checkOptions(options, "token", "auth", "timeoutMs", "fetch", "warn", "workerName");
     this.#urls = (typeof url === "string" ? url.split(",") : url).map(parseURL);
     this.#options = options;
     this.#timeoutMs = options.timeoutMs ?? 30_000;
@@ -138,6 +165,7 @@ export class Cluster {
     if (typeof this.#timeoutMs !== "number" || !(this.#timeoutMs > 0 && this.#timeoutMs <= MAX_TIMEOUT_MS)) {
       throw new RangeError(`timeoutMs must be above 0 and at most ${MAX_TIMEOUT_MS}`);
     }
+    this.#workerHeader = workerHeader(options.workerName);
     this.#current = Math.floor(Math.random() * this.#urls.length);
     this.warn = options.warn ?? ((message, cause) => console.warn("skeinmq: %s", message, ...(cause ? [cause] : [])));
   }
@@ -177,7 +205,8 @@ export class Cluster {
         if (attempt.transient && attempt.status !== 429) this.#moveOn(request.broker);
         const backoffMs = Math.min(25 * 2 ** failures, 1000) * (0.5 + Math.random() / 2);
         const pauseMs = Math.max(backoffMs, attempt.retryAfterMs ?? 0);
-        if (!attempt.transient || call.singleAttemptMs || performance.now() + pauseMs >= deadline) {
+        const isLast = call.singleAttemptMs || (call.once && unknown);
+        if (!attempt.transient || isLast || performance.now() + pauseMs >= deadline) {
           throw errorFor(call, request, { ...attempt, unknown });
         }
         await sleep(pauseMs, call.signal);
@@ -214,7 +243,8 @@ export class Cluster {
     if (body !== undefined) headers["Content-Type"] = "application/json";
     Object.assign(headers, call.headers);
     if (call.idempotencyKey !== undefined) headers["Idempotency-Key"] = toByteString(trimKey(call.idempotencyKey));
-    const timeoutMs = call.singleAttemptMs ?? attemptMs(deadline, body, call.waitMs);
+    if (call.namesWorker && this.#workerHeader) headers["Skein-Worker"] = this.#workerHeader;
+    const timeoutMs = call.singleAttemptMs ?? attemptMs(deadline, body, call.waitMs) + (call.workMs ?? 0);
     return { broker: this.#broker(), method, target: targetOf(call), headers, body, timeoutMs, streaming, signal };
   }
 
@@ -248,7 +278,8 @@ export class Cluster {
       return { text: `${String(cause)} ${code}`.trim(), unknown: sent, transient: !BAD_CERTIFICATE.test(code), cause };
     }
     const { status, headers, text } = outcome;
-    if (headers["skein-warning"]) this.warnOnce(headers["skein-warning"]);
+    const warning = headers["skein-warning"]?.replace(UNKNOWN_WORKER_HEADER, "");
+    if (warning) this.warnOnce(warning);
     this.level6 ||= Number(headers["skein-feature-level"]) >= 6;
     const patient = call.outlastsProxy === true && this.reached;
     if (status >= 200 && status < 300) {
@@ -269,8 +300,10 @@ export class Cluster {
     // A proxy's 503, unlike a broker's, can follow a request that it has passed on.
     const rejected = !fromProxy && [503, 507].includes(status);
     const mayPass = [408, 421, 429].includes(status) || status >= 500;
+    const isOldBroker = !fromProxy && reason === "" && headers["skein-feature-level"] === undefined;
+    const hint = isOldBroker && status === call.oldStatus ? "; this request needs feature level 6" : "";
     return {
-      text: `${status} ${detail ?? text.slice(0, 200).trim()}`,
+      text: `${status} ${detail ?? text.slice(0, 200).trim()}${hint}`,
       status,
       reason,
       unknown: status >= 500 && !rejected,
@@ -282,8 +315,9 @@ export class Cluster {
 
 function errorFor(call: Call<unknown>, request: HttpRequest, attempt: FailedAttempt): SkeinError {
   const text = `${call.method} ${request.broker}/v1${call.path}: ${attempt.text}`;
-  if (call.method === "GET") return new SkeinError(text, attempt);
-  if (!attempt.unknown) return new (attempt.reason === "lease-lost" ? LeaseLost : NotWritten)(text, attempt);
+  const specific = ERRORS_BY_REASON.get(attempt.reason);
+  if (call.method === "GET") return new (specific ?? SkeinError)(text, attempt);
+  if (!attempt.unknown) return new (specific ?? NotWritten)(text, attempt);
   const error = new OutcomeUnknown(`outcome unknown: ${text}`, attempt);
   error.idempotencyKey = call.idempotencyKey;
   return error;

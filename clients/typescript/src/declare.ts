@@ -2,7 +2,7 @@
 
 import type { Cluster } from "./cluster.js";
 import { SkeinError } from "./errors.js";
-import { checkOptions, formatMs, segment } from "./options.js";
+import { checkOptions, formatMs, segment, topicList, type Topics } from "./options.js";
 
 /** A setting that is left out keeps its value, or has its default in a new queue. */
 export interface QueueSettings {
@@ -13,6 +13,10 @@ export interface QueueSettings {
   maxDeliveries?: number;
   /** Open leases per partition. */
   maxLeased?: number;
+  /** Running jobs with the same key, up to 256. */
+  maxPerKey?: number;
+  /** Deliveries of the whole queue, such as "100/1m", or "none". */
+  maxRate?: string;
   /** The first backoff, which doubles with each delivery. */
   retryDelayMs?: number;
   retryDelayMaxMs?: number;
@@ -28,7 +32,7 @@ export interface QueueSettings {
 export async function declareQueue(
   cluster: Cluster,
   queue: string,
-  topic: string,
+  topic: Topics,
   settings: QueueSettings,
 ): Promise<void> {
   checkOptions(
@@ -37,6 +41,8 @@ export async function declareQueue(
     "leaseMs",
     "maxDeliveries",
     "maxLeased",
+    "maxPerKey",
+    "maxRate",
     "retryDelayMs",
     "retryDelayMaxMs",
     "deadLetterTopic",
@@ -64,10 +70,11 @@ export async function declareQueue(
   }
 
   const path = `/queues/${segment(queue)}`;
-  const definition = { ...changes, topics: [topic] };
+  const topics = topicList(topic);
+  const definition = { ...changes, topics };
   let status = await send("PUT", path, definition, 404, 409);
   if (status === 404) {
-    await send("POST", "/topics", { name: topic }, 409);
+    for (const name of topics) await send("POST", "/topics", { name }, 409);
     status = await send("PUT", path, definition, 409);
   }
   if (status === 409) await send("PATCH", path, changes);

@@ -35,10 +35,38 @@ export class NotWritten extends SkeinError {
   override name = "NotWritten";
 }
 
-/** The job was delivered again or dead-lettered, so the request had no effect. */
+/** The job was delivered again, dead-lettered or canceled, so the request had no effect. */
 export class LeaseLost extends NotWritten {
   override name = "LeaseLost";
 }
+
+/** The id names no job of the queue. */
+export class UnknownJob extends NotWritten {
+  override name = "UnknownJob";
+}
+
+/** The job cannot be canceled or retried, because a worker has it. */
+export class JobRunning extends NotWritten {
+  override name = "JobRunning";
+}
+
+/** It is too late to cancel the job. */
+export class JobFinished extends NotWritten {
+  override name = "JobFinished";
+}
+
+/** No schedule has the name. */
+export class UnknownSchedule extends NotWritten {
+  override name = "UnknownSchedule";
+}
+
+export const ERRORS_BY_REASON = new Map<string | undefined, typeof NotWritten>([
+  ["lease-lost", LeaseLost],
+  ["unknown-job", UnknownJob],
+  ["job-running", JobRunning],
+  ["job-finished", JobFinished],
+  ["unknown-schedule", UnknownSchedule],
+]);
 
 /** The write may have taken effect, or may still do so. */
 export class OutcomeUnknown extends SkeinError {

@@ -8,9 +8,42 @@ export type {
   TransactOptions,
 } from "./client.js";
 export type { ClientOptions } from "./cluster.js";
+export type {
+  DeadJob,
+  DeadLetterFilter,
+  DeadLetterResult,
+  DiscardDeadLettersOptions,
+  ErrorGroup,
+  RetryDeadLettersOptions,
+} from "./dead-letters.js";
 export type { QueueSettings } from "./declare.js";
-export { DeadLetter, LeaseLost, NotWritten, OutcomeUnknown, Postpone, RetryLater, SkeinError } from "./errors.js";
-export type { Data, Job, Message, Page, Position, SkeinRecord } from "./records.js";
+export {
+  DeadLetter,
+  JobFinished,
+  JobRunning,
+  LeaseLost,
+  NotWritten,
+  OutcomeUnknown,
+  Postpone,
+  RetryLater,
+  SkeinError,
+  UnknownJob,
+  UnknownSchedule,
+} from "./errors.js";
+export type {
+  CancelOptions,
+  JobFilter,
+  JobState,
+  JobStatus,
+  PurgeOptions,
+  PurgeResult,
+  QueueStatus,
+  RetryOptions,
+  WorkerStatus,
+} from "./jobs.js";
+export type { Topics } from "./options.js";
+export type { Data, Job, LeasedJob, Message, Page, Position, Produced, SkeinRecord } from "./records.js";
+export type { ScheduleOptions, ScheduleStatus } from "./schedules.js";
 export type { StreamOptions } from "./stream.js";
 export { testJob } from "./testing.js";
 export type { TestJobOptions } from "./testing.js";

@@ -25,6 +25,7 @@ interface Modules {
   buffer: { Buffer: { from(text: string): Uint8Array } };
   http: Http;
   https: Http;
+  os: { hostname(): string };
   worker_threads: { Worker: new (source: string, options: object) => Thread };
 }
 

@@ -1,5 +1,8 @@
 // Checks of arguments, for callers without a type checker.
 
+const MAX_TOPICS = 8;
+const UNIT_MS: Record<string, number> = { ms: 1, s: 1000, m: 60_000, h: 3600_000, d: 86_400_000 };
+
 /** Rejects unknown options: a misspelled delay or filter must not be ignored. */
 export function checkOptions<T extends object>(options: T, ...known: (keyof T & string)[]): void {
   if (typeof options !== "object" || options === null) {
@@ -19,6 +22,26 @@ export function formatMs(name: string, ms: number | undefined): string | undefin
     throw new TypeError(`${name} must be a number of milliseconds, not ${String(ms)}`);
   }
   return `${Math.ceil(ms)}ms`;
+}
+
+/** Returns the milliseconds of a duration as the broker writes it. */
+export function parseMs(text: string): number {
+  let ms = 0;
+  for (const [, number, unit = ""] of text.matchAll(/([\d.]+)(ms|s|m|h|d)/g)) {
+    ms += Number(number) * (UNIT_MS[unit] ?? 0);
+  }
+  return Math.round(ms);
+}
+
+/** One topic, or up to eight, highest priority first. */
+export type Topics = string | readonly string[];
+
+export function topicList(topics: Topics): string[] {
+  if (typeof topics === "string") return [topics];
+  if (!Array.isArray(topics) || topics.length === 0 || topics.length > MAX_TOPICS) {
+    throw new TypeError(`expected a topic, or an array of 1 to ${MAX_TOPICS} topics, highest priority first`);
+  }
+  return [...topics];
 }
 
 /** Returns a name as one segment of a path. */

@@ -1,11 +1,10 @@
 // The requests of a queue's workers.
 
 import type { Call } from "./cluster.js";
-import { formatMs, segment } from "./options.js";
-import { decodeRecord, type Job, type WireRecord } from "./records.js";
+import { formatMs, parseMs, segment, topicList, type Topics } from "./options.js";
+import { decodeRecord, identify, type Job, type LeasedJob, type WireRecord } from "./records.js";
 
 const MAX_REASON_BYTES = 1024;
-const UNIT_MS: Record<string, number> = { ms: 1, s: 1000, m: 60_000, h: 3600_000 };
 
 /** By the receipt of each running job: whether its handler's own transaction or nack succeeded, if one has begun. */
 export type Settlements = Map<string, boolean | undefined>;
@@ -31,7 +30,7 @@ interface Receive {
 
 /** The response to a receive. */
 export interface Delivery<T> {
-  jobs: Job<T>[];
+  jobs: LeasedJob<T>[];
   /** 0 if the broker does not report it. */
   leaseMs: number;
   /** The only job may have crashed a worker. */
@@ -40,19 +39,20 @@ export interface Delivery<T> {
   lostAcks: Job[];
 }
 
-export interface QueueStatus {
+export interface QueueLookup {
   topics: string[];
   leaseMs: number;
   backlog: number;
 }
 
-export function receiveCall<T>(queue: string, topic: string, options: Receive): Call<Delivery<T>> {
+export function receiveCall<T>(queue: string, topic: Topics, options: Receive): Call<Delivery<T>> {
   const { maxRecords = 1, waitMs = 0, leaseMs, mustExist, acks = [] } = options;
+  const topics = topicList(topic);
   return {
     method: "POST",
     path: `/queues/${segment(queue)}/receive`,
     query: {
-      topic,
+      topic: topics,
       raw: "true",
       maxRecords,
       wait: formatMs("waitMs", waitMs),
@@ -61,10 +61,13 @@ export function receiveCall<T>(queue: string, topic: string, options: Receive): 
     },
     body: acks.length > 0 ? JSON.stringify({ acks: acks.map((job) => job.receipt) }) : undefined,
     waitMs,
+    namesWorker: true,
+    oldStatus: topics.length > 1 ? 400 : undefined,
     parse: (items: (WireRecord & { receipt: string; deliveries: number })[] = [], { headers }) => ({
-      jobs: items.map((item) =>
-        Object.assign(decodeRecord<T>(item), { queue, receipt: item.receipt, deliveries: item.deliveries }),
-      ),
+      jobs: items.map((item) => {
+        const job = Object.assign(decodeRecord<T>(item), { queue, receipt: item.receipt, deliveries: item.deliveries });
+        return identify(job, item.timestamp);
+      }),
       leaseMs: Number(headers["skein-lease-ms"] ?? 0),
       suspect: headers["skein-suspect"] === "true",
       created: headers["skein-created"] !== undefined,
@@ -73,17 +76,15 @@ export function receiveCall<T>(queue: string, topic: string, options: Receive): 
   };
 }
 
-export function describeCall(queue: string): Call<QueueStatus> {
+export function lookUpCall(queue: string): Call<QueueLookup> {
   return {
     method: "GET",
     path: `/queues/${segment(queue)}`,
-    parse: ({ topics, lease, backlog }: { topics: string[]; lease: string; backlog: number }) => {
-      let leaseMs = 0;
-      for (const [, number, unit = ""] of lease.matchAll(/([\d.]+)(ms|s|m|h)/g)) {
-        leaseMs += Number(number) * (UNIT_MS[unit] ?? 0);
-      }
-      return { topics, leaseMs, backlog };
-    },
+    parse: ({ topics, lease, backlog }: { topics: string[]; lease: string; backlog: number }) => ({
+      topics,
+      leaseMs: parseMs(lease),
+      backlog,
+    }),
   };
 }
 

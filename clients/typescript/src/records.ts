@@ -47,6 +47,18 @@ export interface Job<T = unknown> extends SkeinRecord<T> {
   deliveries: number;
 }
 
+/** What the client adds to the positions and jobs that it returns. */
+export interface Identified {
+  /** The job's id. It is not enumerable, so spreading, JSON.stringify and deep comparisons leave it out. */
+  readonly id: string;
+}
+
+/** The result of a produce. */
+export interface Produced extends Position, Identified {}
+
+/** A job as a handler gets it. */
+export interface LeasedJob<T = unknown> extends Job<T>, Identified {}
+
 /** Records of one partition. It can be empty although next has advanced. */
 export interface Page<T = unknown> {
   records: SkeinRecord<T>[];
@@ -58,13 +70,14 @@ export interface Page<T = unknown> {
   topicId: string;
 }
 
-type WireData = string | { $base64: string } | null;
+export type WireData = string | { $base64: string } | null;
 
 /** A position as parseJSON returns it. */
 export interface WirePosition {
   topic: string;
   partition: number;
   offset: number | bigint;
+  timestamp?: number | bigint;
 }
 
 /** A record in a response to raw=true. */
@@ -123,7 +136,7 @@ export function encodeMessage(message: Message): WireMessage {
   return { key: encodeData(key), headers, value: encoded };
 }
 
-function decodeData(data: WireData): Data {
+export function decodeData(data: WireData): Data {
   if (data === null || typeof data === "string") return data;
   const binary = atob(data.$base64);
   const bytes = new Uint8Array(binary.length);
@@ -136,7 +149,11 @@ function decodeName(name: WireData): string {
   return data instanceof Uint8Array ? new TextDecoder().decode(data) : (data ?? "");
 }
 
-function parseValue(data: Data): unknown {
+export function decodeHeaders(pairs: [WireData, WireData][]): [string, Data][] {
+  return pairs.map(([name, value]) => [decodeName(name), decodeData(value)]);
+}
+
+export function parseValue(data: Data): unknown {
   let value: unknown = data;
   try {
     // The broker sends very long text in base64 too.
@@ -147,8 +164,15 @@ function parseValue(data: Data): unknown {
   }
 }
 
-export function decodePosition(topic: string, { partition, offset }: WirePosition): Position {
-  return printable({ topic, partition, offset: BigInt(offset) });
+/** Adds the job id. Brokers up to release 0.4.0 send none, so it is computed. */
+export function identify<P extends Position>(stored: P, timestamp: number | bigint | undefined): P & Identified {
+  const place = `${stored.topic}:${stored.partition}:${stored.offset}`;
+  const value = timestamp === undefined ? place : `${place}:${timestamp}`;
+  return Object.defineProperty(stored, "id", { value, writable: true, configurable: true }) as P & Identified;
+}
+
+export function decodePosition(topic: string, { partition, offset, timestamp }: WirePosition): Produced {
+  return identify(printable({ topic, partition, offset: BigInt(offset) }), timestamp);
 }
 
 export function decodeRecord<T>(item: WireRecord): SkeinRecord<T> {
@@ -156,7 +180,7 @@ export function decodeRecord<T>(item: WireRecord): SkeinRecord<T> {
     throw new Error("the broker ignored raw=true; upgrade it");
   }
   const data = decodeData(item.value);
-  const headerList = item.headers.map(([name, value]): [string, Data] => [decodeName(name), decodeData(value)]);
+  const headerList = decodeHeaders(item.headers);
   encoder ??= new TextEncoder();
   return printable({
     topic: item.topic,

@@ -3,8 +3,8 @@
 import type { Call, Cluster } from "./cluster.js";
 import { SkeinError } from "./errors.js";
 import { ATTEMPT_TIMEOUT_MS } from "./http.js";
-import { formatMs } from "./options.js";
-import { type Delivery, describeCall, type QueueStatus, receiveCall, settleCall } from "./queue.js";
+import { formatMs, topicList, type Topics } from "./options.js";
+import { type Delivery, lookUpCall, type QueueLookup, receiveCall, settleCall } from "./queue.js";
 import type { Job } from "./records.js";
 
 export const RETRY_PAUSE_MS = 250;
@@ -14,7 +14,7 @@ const DEFAULT_LEASE_MS = 30_000;
 /** Below feature level 6, brokers deliver a suspect alone from here on, but do not mark it. */
 const SUSPECT_DELIVERIES = 4;
 
-/** A queue's topic. */
+/** A queue's topics. */
 export class Source<T> {
   readonly queue: string;
   /** The latest lease. */
@@ -22,7 +22,7 @@ export class Source<T> {
   /** The credentials of the latest request. */
   authorization: string | undefined;
   readonly #cluster: Cluster;
-  readonly #topic: string;
+  readonly #topics: string[];
   /** Replaces the queue's setting. */
   readonly #ownLeaseMs: number | undefined;
   /** A receive has succeeded, so a missing queue was removed. */
@@ -30,11 +30,11 @@ export class Source<T> {
   #removed = false;
   #failing = false;
 
-  constructor(cluster: Cluster, queue: string, topic: string, leaseMs: number | undefined) {
+  constructor(cluster: Cluster, queue: string, topic: Topics, leaseMs: number | undefined) {
     this.queue = queue;
     this.leaseMs = leaseMs ?? DEFAULT_LEASE_MS;
     this.#cluster = cluster;
-    this.#topic = topic;
+    this.#topics = topicList(topic);
     this.#ownLeaseMs = leaseMs;
   }
 
@@ -95,7 +95,7 @@ export class Source<T> {
     const subscribed = this.#joined && !this.#removed;
     if (!subscribed && !this.#cluster.level6) await this.#lookUp();
     const { level6 } = this.#cluster;
-    const call = receiveCall<T>(this.queue, this.#topic, {
+    const call = receiveCall<T>(this.queue, this.#topics, {
       maxRecords,
       waitMs: this.#joined && acks.length === 0 ? RECEIVE_WAIT_MS : 0,
       leaseMs: level6 ? this.#ownLeaseMs : this.leaseMs,
@@ -107,16 +107,16 @@ export class Source<T> {
 
   /** Learns what a receive does not report below feature level 6. */
   async #lookUp(): Promise<void> {
-    let status: QueueStatus;
+    let status: QueueLookup;
     try {
-      status = await this.send(describeCall(this.queue), ATTEMPT_TIMEOUT_MS);
+      status = await this.send(lookUpCall(this.queue), ATTEMPT_TIMEOUT_MS);
     } catch (error) {
       const responded = error instanceof SkeinError && error.status !== undefined;
       if (this.#removed || !responded || !this.#cluster.reached) throw error;
       return;
     }
     this.leaseMs = this.#ownLeaseMs ?? status.leaseMs;
-    if (this.#removed && !status.topics.includes(this.#topic)) {
+    if (this.#removed && !this.#topics.some((topic) => status.topics.includes(topic))) {
       throw new SkeinError("the queue does not read the topic", { status: 404, reason: "unknown-queue" });
     }
   }
@@ -124,7 +124,8 @@ export class Source<T> {
   #tolerate(error: unknown): void {
     if (!(error instanceof SkeinError)) throw error;
     if (error.reason === "unknown-queue") {
-      if (!this.#removed) this.warn(`it was deleted or no longer reads ${this.#topic}; waiting until it is back`);
+      const topics = this.#topics.join();
+      if (!this.#removed) this.warn(`it was deleted or no longer reads ${topics}; waiting until it is back`);
       this.#removed = true;
       return;
     }
@@ -136,7 +137,7 @@ export class Source<T> {
 
   async #announce(): Promise<void> {
     // Briefly, because leased jobs are waiting.
-    const status = await this.send(describeCall(this.queue), RETRY_PAUSE_MS).catch(() => undefined);
-    this.warn(`created for ${this.#topic}; its backlog is ${status?.backlog ?? "unknown"}`);
+    const status = await this.send(lookUpCall(this.queue), RETRY_PAUSE_MS).catch(() => undefined);
+    this.warn(`created for ${this.#topics.join()}; its backlog is ${status?.backlog ?? "unknown"}`);
   }
 }

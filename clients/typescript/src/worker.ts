@@ -11,15 +11,18 @@ import { type Call, type Cluster, sleep } from "./cluster.js";
 import { DeadLetter, describe, LeaseLost, Postpone, RetryLater, SkeinError } from "./errors.js";
 import { ATTEMPT_TIMEOUT_MS } from "./http.js";
 import { host } from "./node.js";
-import { checkOptions, segment } from "./options.js";
+import { checkOptions, segment, type Topics } from "./options.js";
 import { type Delivery, nackCall, settleCall, type Settlements } from "./queue.js";
-import type { Job } from "./records.js";
+import type { Job, LeasedJob } from "./records.js";
 import { abandoned, stopOnSignals } from "./signals.js";
 import { RETRY_PAUSE_MS, Source } from "./source.js";
 import { Standby } from "./standby.js";
 
-/** signal is aborted when the job has timed out or another worker may have it. The handler should then give up. */
-export type Handler<T> = (job: Job<T>, signal: AbortSignal) => unknown;
+/**
+ * signal is aborted when the job has timed out, was canceled, or may be with another worker. The handler should
+ * then give up. To use the job's id, make J a LeasedJob.
+ */
+export type Handler<T, J = Job<T>> = (job: J, signal: AbortSignal) => unknown;
 
 export interface WorkOptions {
   /** Jobs that run at once, up to 1,000. The default is 1. */
@@ -66,7 +69,7 @@ export class Worker<T> {
   readonly #cluster: Cluster;
   readonly #settlements: Settlements;
   readonly #source: Source<T>;
-  readonly #handler: Handler<T>;
+  readonly #handler: Handler<T, LeasedJob<T>>;
   readonly #concurrency: number;
   readonly #jobTimeoutMs: number;
   readonly #stopTimeoutMs: number;
@@ -91,8 +94,8 @@ export class Worker<T> {
     cluster: Cluster,
     settlements: Settlements,
     queue: string,
-    topic: string,
-    handler: Handler<T>,
+    topic: Topics,
+    handler: Handler<T, LeasedJob<T>>,
     options: WorkOptions,
   ) {
     checkOptions(options, "concurrency", "leaseMs", "jobTimeoutMs", "stopTimeoutMs", "signal");
@@ -178,7 +181,7 @@ export class Worker<T> {
     }
   }
 
-  async #start(jobs: Job<T>[]): Promise<void> {
+  async #start(jobs: LeasedJob<T>[]): Promise<void> {
     if (this.#handsBack) return this.#handBack(jobs);
     const now = performance.now();
     const starts = jobs.map((received) => {
@@ -197,7 +200,7 @@ export class Worker<T> {
   }
 
   /** Runs a job that may have crashed a worker, with no other job beside it. */
-  async #isolate(suspect: Job<T>[]): Promise<void> {
+  async #isolate(suspect: LeasedJob<T>[]): Promise<void> {
     this.#stopCarrying();
     let extendAt: number | undefined;
     while (this.#held.size > 0 || isolating.has(this.#cluster)) {
@@ -226,7 +229,7 @@ export class Worker<T> {
 
   // Results
 
-  async #handle(received: Job<T>, job: Job, slot: Slot): Promise<void> {
+  async #handle(received: LeasedJob<T>, job: Job, slot: Slot): Promise<void> {
     let nack: Call<unknown> | undefined;
     this.#renewOrder();
     try {

@@ -5,13 +5,15 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequen
 from contextlib import nullcontext
 from datetime import datetime
 from functools import partial
+from typing import Literal
 
-from . import _calls
-from ._calls import Call, IdempotencyKey, Jobs, T
+from . import _calls, _manage
+from ._calls import Call, IdempotencyKey, Jobs, T, Topics
 from ._cluster import Attempts, Cluster, Token, log
 from ._errors import SkeinError
 from ._fork import ProcessPools
 from ._http import DEFAULT_URL, TLS, Outcome, Request
+from ._manage import Part, Resolution
 from ._records import (
     Data,
     Duration,
@@ -29,6 +31,17 @@ from ._session import Session
 from ._sharing import Write
 from ._signals import handling_signals
 from ._source import RECEIVE_WAIT
+from ._status import (
+    DeadJob,
+    DeadLetterResult,
+    ErrorGroup,
+    JobState,
+    JobStatus,
+    PurgeResult,
+    QueueStatus,
+    ScheduleStatus,
+    WorkerStatus,
+)
 from ._threads import Inbox
 from ._worker import Stop, Worker
 
@@ -56,8 +69,9 @@ class AsyncClient:
         tls: TLS | None = None,
         timeout: Duration = 30,
         encoder: Encoder | None = None,
+        worker_name: str | None = None,
     ) -> None:
-        self._cluster = Cluster(url, token, auth, tls, timeout)
+        self._cluster = Cluster(url, token, auth, tls, timeout, worker_name)
         self._sessions = ProcessPools(partial(Session, self._cluster))
         self._dumps = json_dumps(encoder)
 
@@ -110,6 +124,20 @@ class AsyncClient:
             inbox.loop.call_soon(session.sharer.dispatch, write.lane)
         return outcome
 
+    async def _items(self, first: Call[Part[T]]) -> AsyncIterator[T]:
+        call: Call[Part[T]] | None = first
+        while call is not None:
+            part = await self._run(call)
+            for item in part.items:
+                yield item
+            call = _manage.following(call, part)
+
+    async def _resolve(self, resolution: Resolution) -> DeadLetterResult:
+        with resolution.running():
+            async for counts in self._items(resolution.call):
+                resolution.result += counts
+        return resolution.result
+
     async def produce(
         self,
         topic: str,
@@ -161,7 +189,7 @@ class AsyncClient:
     async def work(
         self,
         queue: str,
-        topic: str,
+        topic: Topics,
         handler: Callable[[Job], object],
         *,
         concurrency: int = 1,
@@ -203,14 +231,14 @@ class AsyncClient:
             if failure is not None:
                 raise failure
 
-    async def declare_queue(self, queue: str, topic: str, **settings: object) -> None:
+    async def declare_queue(self, queue: str, topic: Topics, **settings: object) -> None:
         """See Client.declare_queue."""
         await asyncio.to_thread(self._sessions.get().declare_queue, queue, topic, settings)
 
     async def receive(
         self,
         queue: str,
-        topic: str,
+        topic: Topics,
         *,
         max_records: int = 1,
         wait: Duration = 0,
@@ -232,6 +260,130 @@ class AsyncClient:
     async def extend(self, jobs: Jobs, lease: Duration | None = None) -> list[Job]:
         """See Client.extend."""
         return await self._run(_calls.extend(jobs, lease))
+
+    async def get_job(self, queue: str, job_id: str) -> JobStatus:
+        """See Client.get_job."""
+        return await self._run(_manage.get_job(queue, job_id))
+
+    def list_jobs(
+        self,
+        queue: str,
+        *,
+        state: JobState | Literal["retrying"] | None = None,
+        topic: str | None = None,
+        records: bool = False,
+    ) -> AsyncIterator[JobStatus]:
+        """See Client.list_jobs."""
+        return self._items(_manage.list_jobs(queue, state, topic, records))
+
+    async def cancel_job(self, queue: str, job_id: str, *, force: bool = False) -> JobStatus:
+        """See Client.cancel_job."""
+        return await self._run(_manage.cancel_job(queue, job_id, force))
+
+    async def retry_job(
+        self,
+        queue: str,
+        job_id: str,
+        *,
+        delay: Duration | None = None,
+        deliver_at: datetime | None = None,
+    ) -> JobStatus:
+        """See Client.retry_job."""
+        return await self._run(_manage.retry_job(queue, job_id, delay, deliver_at))
+
+    async def describe_queue(self, queue: str) -> QueueStatus:
+        """See Client.describe_queue."""
+        return await self._run(_manage.describe_queue(queue))
+
+    async def pause_queue(self, queue: str) -> None:
+        """See Client.pause_queue."""
+        await self._run(_calls.change_queue("PATCH", queue, {"paused": True}))
+
+    async def resume_queue(self, queue: str) -> None:
+        """See Client.resume_queue."""
+        await self._run(_calls.change_queue("PATCH", queue, {"paused": False}))
+
+    async def purge_queue(
+        self,
+        queue: str,
+        *,
+        topic: str | None = None,
+        scheduled: bool = False,
+        dry_run: bool = False,
+    ) -> PurgeResult:
+        """See Client.purge_queue."""
+        return await self._run(_manage.purge_queue(queue, topic, scheduled, dry_run))
+
+    async def list_workers(self, queue: str) -> list[WorkerStatus]:
+        """See Client.list_workers."""
+        return (await self._run(_manage.list_workers(queue))).items
+
+    def list_dead_letters(
+        self, queue: str, *, ids: Iterable[str] | None = None, error: str | None = None
+    ) -> AsyncIterator[DeadJob]:
+        """See Client.list_dead_letters."""
+        return self._items(_manage.list_dead_letters(queue, ids, error))
+
+    async def group_dead_letters(self, queue: str) -> list[ErrorGroup]:
+        """See Client.group_dead_letters."""
+        parts = [part async for part in self._items(_manage.group_dead_letters(queue))]
+        return _manage.merge_groups(parts)
+
+    async def retry_dead_letters(
+        self,
+        queue: str,
+        *,
+        ids: Iterable[str] | None = None,
+        error: str | None = None,
+        all: bool = False,
+        dry_run: bool = False,
+        produce: bool = False,
+    ) -> DeadLetterResult:
+        """See Client.retry_dead_letters."""
+        return await self._resolve(Resolution("retry", queue, ids, error, all, dry_run, produce))
+
+    async def discard_dead_letters(
+        self,
+        queue: str,
+        *,
+        ids: Iterable[str] | None = None,
+        error: str | None = None,
+        all: bool = False,
+        dry_run: bool = False,
+    ) -> DeadLetterResult:
+        """See Client.discard_dead_letters."""
+        return await self._resolve(Resolution("discard", queue, ids, error, all, dry_run))
+
+    async def put_schedule(
+        self,
+        name: str,
+        topic: str,
+        value: object,
+        *,
+        every: Duration | None = None,
+        cron: str | None = None,
+        time_zone: str | None = None,
+        key: Data = None,
+        headers: Headers = (),
+        paused: bool | None = None,
+    ) -> ScheduleStatus:
+        """See Client.put_schedule."""
+        message = Message(value, key=key, headers=headers, topic=topic)
+        call = _manage.put_schedule(name, message, every, cron, time_zone, paused, self._dumps)
+        return await self._run(call)
+
+    async def get_schedule(self, name: str) -> ScheduleStatus:
+        """See Client.get_schedule."""
+        return await self._run(_manage.get_schedule(name))
+
+    def list_schedules(self, *, topic: str | None = None) -> AsyncIterator[ScheduleStatus]:
+        """See Client.list_schedules."""
+        return self._items(_manage.list_schedules(topic))
+
+    async def delete_schedule(self, name: str) -> None:
+        """See Client.delete_schedule."""
+        with _manage.deleting_schedule():
+            await self._run(_manage.delete_schedule(name))
 
     async def read(
         self,

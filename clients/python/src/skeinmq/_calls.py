@@ -21,6 +21,7 @@ from ._records import (
     Position,
     Record,
     decode_fields,
+    decode_position,
     encode_message,
     format_duration,
     json_dumps,
@@ -30,27 +31,37 @@ from ._records import (
 T = TypeVar("T")
 Jobs = Job | Iterable[Job]
 IdempotencyKey = str | uuid.UUID | None
+Query = dict[str, str | int | list[str] | None]
+Topics = str | Sequence[str]
 
 _FOLLOW_WAIT = 20
+_MAX_TOPICS = 8
 _MAX_REASON_BYTES = 1024
 _MAX_SHARED_RECORD = 32 << 10
-_UNIT_SECONDS = {"ms": 0.001, "s": 1, "m": 60, "h": 3600}
+_UNIT_SECONDS = {"ms": 0.001, "s": 1, "m": 60, "h": 3600, "d": 86400}
 
 _dumps = json_dumps()
 
 
 @dataclass
 class Call(Generic[T]):
-    """A request that is safe to repeat."""
+    """A request that is safe to repeat, unless once is set."""
 
     method: str
     path: str
     parse: Callable[[Response], T]
-    query: dict[str, str | int | list[str] | None] = field(default_factory=dict)
+    query: Query = field(default_factory=dict)
     body: bytes = b""
     idempotency_key: str | None = None
     wait: float = 0
     """Seconds for which the broker may hold the request."""
+    work_time: float = 0
+    """Seconds that an attempt may take in addition. Unlike wait, it does not prolong retries."""
+    once: bool = False
+    """Whether the call ends at an attempt whose outcome is unknown."""
+    names_worker: bool = False
+    old_status: int | None = None
+    """The status with which brokers up to release 0.4.0 reject it, if they lack its feature."""
     single_attempt: float | None = None
     """If set, the timeout of the only attempt. The worker's loops retry by themselves."""
     outlasts_proxy: bool = False
@@ -75,23 +86,23 @@ class Delivery:
 
 
 @dataclass
-class QueueStatus:
+class QueueLookup:
     topics: list[str]
     lease: float
     backlog: int
 
 
-def _segment(name: str) -> str:
+def segment(name: str) -> str:
     if name in ("", ".", ".."):
         raise ValueError(f"invalid name {name!r}")
     return quote(name, safe="")
 
 
-def _dump(body: object) -> bytes:
+def dump(body: object) -> bytes:
     return _dumps(body).encode()
 
 
-def _given(fields: Mapping[str, T | None]) -> dict[str, T]:
+def given(fields: Mapping[str, T | None]) -> dict[str, T]:
     return {name: value for name, value in fields.items() if value is not None}
 
 
@@ -112,7 +123,7 @@ def _partition_number(partition: int | str | None) -> int | None:
     return None if partition is None else operator.index(partition)
 
 
-def _format_time(at: datetime | None) -> str | None:
+def format_time(at: datetime | None) -> str | None:
     if at is None:
         return None
     if not isinstance(at, datetime):
@@ -120,6 +131,22 @@ def _format_time(at: datetime | None) -> str | None:
     if at.utcoffset() is None:
         raise ValueError("deliver_at needs a time zone")
     return str(math.ceil(at.timestamp() * 1000))
+
+
+def parse_duration(text: str) -> float:
+    """Return the seconds of a duration as brokers write it."""
+    parts = re.findall(r"([\d.]+)(ms|s|m|h|d)", text)
+    return sum(float(number) * _UNIT_SECONDS[unit] for number, unit in parts)
+
+
+def topic_list(topics: Topics) -> list[str]:
+    if isinstance(topics, str):
+        return [topics]
+    if not isinstance(topics, Sequence):  # a set has no order
+        raise TypeError(f"expected a topic or a list of topics, not {type(topics).__name__}")
+    if not 1 <= len(topics) <= _MAX_TOPICS:
+        raise ValueError(f"expected 1 to {_MAX_TOPICS} topics, highest priority first")
+    return list(topics)
 
 
 def produce(
@@ -139,22 +166,22 @@ def produce(
 
     def parse(response: Response) -> list[Position]:
         receipts = zip(response.json(), records, strict=True)
-        return [Position(topic, at["partition"], at["offset"]) for at, _ in receipts]
+        return [decode_position(topic, receipt) for receipt, _ in receipts]
 
-    path = f"/topic/{_segment(topic)}"
+    path = f"/topic/{segment(topic)}"
     key = _idempotency_key(idempotency_key)
-    call = Call("POST", f"{path}/messages", parse, body=_dump(records), idempotency_key=key)
-    call.query = _given(
+    call = Call("POST", f"{path}/messages", parse, body=dump(records), idempotency_key=key)
+    call.query = given(
         {
             "partition": _partition_number(partition),
             "delay": format_duration("delay", delay),
-            "deliverAt": _format_time(deliver_at),
+            "deliverAt": format_time(deliver_at),
         }
     )
     call.shared_path = f"{path}/writes"
     if len(records) == 1 and len(call.body) <= _MAX_SHARED_RECORD:
         # The broker recognizes a repetition by the record's exact text.
-        options = _dump({"idempotencyKey": key, **call.query})
+        options = dump({"idempotencyKey": key, **call.query})
         call.element = b'{"record":%b,%b}' % (call.body[1:-1], options[1:-1])
     return call
 
@@ -187,13 +214,13 @@ def transact(
             raise ValueError("unknown transaction status")
         _mark(jobs, settled=True)
 
-    body = _dump(records) if records else b""
+    body = dump(records) if records else b""
     call = Call("POST", "/transactions", parse, {"queue": queue}, body)
     if key is not None or not jobs:  # otherwise the receipts identify a repetition
         call.idempotency_key = _idempotency_key(key)
     receipts = [job.receipt for job in jobs]
     if receipts and level6:  # proxies limit the length of a URL
-        call.body = _dump({"receipts": receipts}) + b"\n" + body
+        call.body = dump({"receipts": receipts}) + b"\n" + body
     elif receipts:
         call.query["receipt"] = receipts
     return call
@@ -201,7 +228,7 @@ def transact(
 
 def receive(
     queue: str,
-    topic: str,
+    topic: Topics,
     max_records: int,
     wait: Duration,
     lease: Duration | None,
@@ -222,20 +249,23 @@ def receive(
             lost_acks=[acks[int(i)] for i in headers.get("skein-lost-acks", "").split(",") if i],
         )
 
+    topics = topic_list(topic)
     return Call(
         "POST",
-        f"/queues/{_segment(queue)}/receive",
+        f"/queues/{segment(queue)}/receive",
         parse,
         {
-            "topic": topic,
+            "topic": topics,
             "raw": "true",
             "maxRecords": max_records,
             "wait": format_duration("wait", wait),
             "lease": format_duration("lease", lease),
             "create": None if create else "false",
         },
-        _dump({"acks": [job.receipt for job in acks]}) if acks else b"",
+        dump({"acks": [job.receipt for job in acks]}) if acks else b"",
         wait=to_seconds("wait", wait),
+        names_worker=True,
+        old_status=400 if len(topics) > 1 else None,
     )
 
 
@@ -249,9 +279,9 @@ def _settle(action: str, jobs: Jobs, **fields: object) -> Call[list[Job]]:
         _mark(nacked, settled=True)
         return [job for job in listed if job.receipt in lost]
 
-    body = _given(fields)
+    body = given(fields)
     body["receipts"] = [job.receipt for job in listed]
-    return Call("POST", f"/queues/{_segment(queue)}/{action}", parse, body=_dump(body))
+    return Call("POST", f"/queues/{segment(queue)}/{action}", parse, body=dump(body))
 
 
 def ack(jobs: Jobs) -> Call[list[Job]]:
@@ -298,7 +328,7 @@ def read(
 
     return Call(
         "GET",
-        f"/topic/{_segment(topic)}/partitions/{partition:d}/records",
+        f"/topic/{segment(topic)}/partitions/{partition:d}/records",
         parse,
         {
             "raw": "true",
@@ -324,29 +354,27 @@ def _encode_setting(name: str, value: object) -> object:
 def create_topic(name: str, partitions: int | None, config: Mapping[str, object]) -> Call[None]:
     settings = {key: _encode_setting(key, value) for key, value in config.items()}
     body = {"name": name, "config": settings, "partitions": partitions}
-    return Call("POST", "/topics", lambda _: None, body=_dump(_given(body)))
+    return Call("POST", "/topics", lambda _: None, body=dump(given(body)))
 
 
-def describe_queue(queue: str) -> Call[QueueStatus]:
-    def parse(response: Response) -> QueueStatus:
+def look_up_queue(queue: str) -> Call[QueueLookup]:
+    def parse(response: Response) -> QueueLookup:
         status = response.json()
-        parts = re.findall(r"([\d.]+)(ms|s|m|h)", status["lease"])
-        lease = sum(float(number) * _UNIT_SECONDS[unit] for number, unit in parts)
-        return QueueStatus(status["topics"], lease, status["backlog"])
+        return QueueLookup(status["topics"], parse_duration(status["lease"]), status["backlog"])
 
-    return Call("GET", f"/queues/{_segment(queue)}", parse)
+    return Call("GET", f"/queues/{segment(queue)}", parse)
 
 
 def change_queue(method: str, queue: str, settings: Mapping[str, object]) -> Call[None]:
     body = {}
-    for name, value in _given(settings).items():
+    for name, value in given(settings).items():
         if name in ("lease", "retry_delay", "retry_delay_max"):
             value = format_duration(name, to_seconds(name, value))
         first, *rest = name.split("_")
         body[first + "".join(word.title() for word in rest)] = _encode_setting(name, value)
-    return Call(method, f"/queues/{_segment(queue)}", lambda _: None, body=_dump(body))
+    return Call(method, f"/queues/{segment(queue)}", lambda _: None, body=dump(body))
 
 
 def create_token(ttl: Duration) -> Call[str]:
-    body = _dump({"ttl": format_duration("ttl", ttl)})
+    body = dump({"ttl": format_duration("ttl", ttl)})
     return Call("POST", "/tokens", lambda r: str(r.json()["secret"]), body=body)

@@ -1,15 +1,17 @@
 """Addresses, credentials and the retry policy. Nothing here uses the network."""
 
 import logging
+import os
 import random
+import socket
 import ssl
 import time
 from collections.abc import Callable, Sequence
 from typing import Generic
-from urllib.parse import urlencode
+from urllib.parse import quote, urlencode
 
 from ._calls import Call, T
-from ._errors import LeaseLost, NotWritten, OutcomeUnknown, SkeinError
+from ._errors import ERRORS_BY_REASON, NotWritten, OutcomeUnknown, SkeinError
 from ._http import TLS, Address, NoResponse, Outcome, Request, Response, basic_auth, tls_context
 from ._records import Duration, to_seconds
 
@@ -22,6 +24,9 @@ PROBLEM = "application/problem+json"
 _MAX_TIMEOUT = 300
 """Half of the brokers' default idempotency-window. A later retry could store a record twice."""
 _MAX_WARNINGS = 100
+_MAX_WORKER_NAME_BYTES = 128
+_UNKNOWN_WORKER_HEADER = 'header "Skein-Worker" was ignored'
+"""Starts a warning of brokers up to release 0.4.0, on which a user cannot act."""
 
 Token = str | Callable[[], str]
 
@@ -36,6 +41,7 @@ class Cluster:
         auth: tuple[str, str] | None,
         tls: TLS | None,
         timeout: Duration,
+        worker_name: str | None,
     ) -> None:
         urls = url.split(",") if isinstance(url, str) else url
         self._addresses = [Address(text) for text in urls]
@@ -46,6 +52,8 @@ class Cluster:
             raise ValueError("pass either token or auth")
         if not 0 < self.timeout <= _MAX_TIMEOUT:
             raise ValueError(f"timeout must be above 0 and at most {_MAX_TIMEOUT} seconds")
+        if worker_name is not None and not 0 < len(worker_name.encode()) <= _MAX_WORKER_NAME_BYTES:
+            raise ValueError(f"worker_name must have 1 to {_MAX_WORKER_NAME_BYTES} bytes")
         needs_tls = tls is not None or any(address.secure for address in self._addresses)
         self.tls = tls_context(tls) if needs_tls else None
         self.current = random.choice(self._addresses)
@@ -54,6 +62,7 @@ class Cluster:
         self.level6 = False
         """Whether the cluster is known to be at feature level 6 or higher."""
         self._token, self._auth = token, auth
+        self._worker_name = worker_name
         self._warned: set[str] = set()
 
     def move_on(self, failed: Address) -> None:
@@ -63,7 +72,8 @@ class Cluster:
 
     def observe(self, response: Response) -> None:
         for text in response.warnings:
-            self.warn_once(text)
+            if not text.startswith(_UNKNOWN_WORKER_HEADER):
+                self.warn_once(text)
         level = response.headers.get("skein-feature-level", "")
         if level.isdecimal() and int(level) >= 6:
             self.level6 = True
@@ -77,6 +87,11 @@ class Cluster:
         if not token or not token.isascii() or not token.isprintable():
             raise ValueError("the token is empty or malformed")  # http.client would quote it
         return "Bearer " + token
+
+    def worker_header(self) -> str:
+        """Return the name of this process's workers. A fork changes the default."""
+        name = self._worker_name or f"{socket.gethostname()}:{os.getpid()}"
+        return quote(name, safe=":", errors="replace")
 
     def warn_once(self, text: str) -> None:
         if text not in self._warned and len(self._warned) < _MAX_WARNINGS:
@@ -105,6 +120,8 @@ class Attempts(Generic[T]):
             headers["Content-Type"] = f"application/{'vnd.skein.records+' if records else ''}json"
         if call.idempotency_key is not None:
             headers["Idempotency-Key"] = call.idempotency_key
+        if call.names_worker:
+            headers["Skein-Worker"] = self._cluster.worker_header()
         try:
             if authorization := self._cluster.authorization():
                 headers["Authorization"] = authorization
@@ -113,7 +130,7 @@ class Attempts(Generic[T]):
                 raise self._error(f"no token for a retry: {error}") from error
             raise
         left = max(self.deadline - time.monotonic(), MIN_ATTEMPT_TIMEOUT)
-        timeout = call.single_attempt or min(ATTEMPT_TIMEOUT + call.wait, left)
+        timeout = call.single_attempt or min(ATTEMPT_TIMEOUT + call.wait, left) + call.work_time
         query = {name: value for name, value in call.query.items() if value is not None}
         target = f"{call.path}?{urlencode(query, doseq=True)}" if query else call.path
         address = self._cluster.current
@@ -156,6 +173,9 @@ class Attempts(Generic[T]):
             self._unknown |= status >= 500 and status not in (503, 507)
             if reason or status != 404:
                 self._cluster.reached = True
+            is_old_broker = not reason and "skein-feature-level" not in response.headers
+            if is_old_broker and status == self._call.old_status:
+                detail += "; this request needs feature level 6"
         failure = self._error(f"{status} {detail}", status, reason, transient)
         after = response.headers.get("retry-after", "")
         return self._retry(failure, int(after) if status in (429, 507) and after.isdecimal() else 0)
@@ -167,7 +187,8 @@ class Attempts(Generic[T]):
         backoff = min(0.025 * 2 ** min(self._failures, 6), 1) * random.uniform(0.5, 1)
         pause: float = max(backoff, retry_after)
         expired = time.monotonic() + pause >= self.deadline
-        if expired or self._call.single_attempt or not error.transient:
+        is_last = self._call.single_attempt or (self._call.once and self._unknown)
+        if expired or is_last or not error.transient:
             raise error
         return pause
 
@@ -178,14 +199,12 @@ class Attempts(Generic[T]):
         via = " through the proxy {}:{}".format(*address.proxy) if address.proxy else ""
         text = f"{self._call.method} {address.url}{self._call.path}{via}: {text}"
         if self._call.method == "GET":
-            return SkeinError(text, status, reason, transient)
+            return ERRORS_BY_REASON.get(reason, SkeinError)(text, status, reason, transient)
         if self._unknown:
             error = OutcomeUnknown(f"outcome unknown: {text}", status, reason, transient)
             error.idempotency_key = self._call.idempotency_key
             return error
-        return (LeaseLost if reason == "lease-lost" else NotWritten)(
-            text, status, reason, transient
-        )
+        return ERRORS_BY_REASON.get(reason, NotWritten)(text, status, reason, transient)
 
 
 def _problem_detail(response: Response) -> str | None:

@@ -28,7 +28,32 @@ class NotWritten(SkeinError):
 
 
 class LeaseLost(NotWritten):
-    """The job was delivered again or dead-lettered, so the request had no effect."""
+    """The job was delivered again, dead-lettered or canceled, so the request had no effect."""
+
+
+class UnknownJob(NotWritten):
+    """The id names no job of the queue."""
+
+
+class JobRunning(NotWritten):
+    """The job cannot be canceled or retried, because a worker has it."""
+
+
+class JobFinished(NotWritten):
+    """It is too late to cancel the job."""
+
+
+class UnknownSchedule(NotWritten):
+    """No schedule has the name."""
+
+
+ERRORS_BY_REASON: dict[str, type[NotWritten]] = {
+    "lease-lost": LeaseLost,
+    "unknown-job": UnknownJob,
+    "job-running": JobRunning,
+    "job-finished": JobFinished,
+    "unknown-schedule": UnknownSchedule,
+}
 
 
 class OutcomeUnknown(SkeinError):

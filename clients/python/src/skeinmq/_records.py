@@ -44,6 +44,12 @@ class Position:
     partition: int
     offset: int
 
+    # Not a field, so that positions compare, print and convert by the three above.
+    @cached_property
+    def id(self) -> str:
+        """The record's job id. It has the timestamp only if produce returned this position."""
+        return f"{self.topic}:{self.partition}:{self.offset}"
+
 
 @dataclass(eq=False)
 class Record:
@@ -60,6 +66,11 @@ class Record:
     """The exact bytes of the value."""
 
     @cached_property
+    def id(self) -> str:
+        """The record's job id, which is the same in every queue and for every delivery."""
+        return f"{self.topic}:{self.partition}:{self.offset}:{self.timestamp}"
+
+    @cached_property
     def headers(self) -> dict[str, Data]:
         """The last value of each name in header_list."""
         return dict(self.header_list)
@@ -67,22 +78,13 @@ class Record:
     @cached_property
     def value(self) -> Any:  # noqa: ANN401
         """The parsed value if it is JSON, a str if it is other UTF-8, and otherwise raw."""
-        if self.raw is None:
-            return None
-        try:
-            text = self.raw.decode()
-        except UnicodeDecodeError:
-            return self.raw
-        try:
-            return _decoder.decode(text)
-        except (ValueError, RecursionError):
-            return text
+        return parse_value(self.raw)
 
 
 if sys.version_info < (3, 12):
     # These versions compute a cached property under one lock for all records. It would stay locked
     # in a child that is forked while another thread parses a value.
-    for _member in vars(Record).values():
+    for _member in (*vars(Position).values(), *vars(Record).values()):
         if isinstance(_member, cached_property):
             vars(_member)["lock"] = nullcontext()
 
@@ -96,7 +98,7 @@ class Job(Record):
     deliveries: int
     """Includes this one."""
     lease_lost: bool = False
-    """Set by work() when the job has timed out or another worker may have it."""
+    """Set by work() when the job has timed out, was canceled, or may be with another worker."""
     _settled: bool | None = field(default=None, repr=False)
     """Whether the handler's own transaction or nack succeeded; None if it has begun neither."""
 
@@ -139,6 +141,19 @@ def _reject_constant(name: str) -> NoReturn:
 
 
 _decoder = json.JSONDecoder(parse_constant=_reject_constant)
+
+
+def parse_value(raw: bytes | None) -> object:
+    if raw is None:
+        return None
+    try:
+        text = raw.decode()
+    except UnicodeDecodeError:
+        return raw
+    try:
+        return _decoder.decode(text)
+    except (ValueError, RecursionError):
+        return text
 
 
 def _to_json(encoder: Encoder | None, value: object) -> object:
@@ -207,13 +222,25 @@ def encode_message(message: Message, dumps: Dumps) -> dict[str, object]:
     return {"key": _encode_data(message.key), "headers": headers, "value": value}
 
 
-def _decode_data(data: str | dict[str, str] | None) -> Data:
+def decode_data(data: str | dict[str, str] | None) -> Data:
     return base64.b64decode(data["$base64"]) if isinstance(data, dict) else data
 
 
 def _decode_name(name: str | dict[str, str]) -> str:
-    data = _decode_data(name)
+    data = decode_data(name)
     return data.decode(errors="replace") if isinstance(data, bytes) else data or ""
+
+
+def decode_headers(pairs: Iterable[Any]) -> list[tuple[str, Data]]:
+    return [(_decode_name(name), decode_data(value)) for name, value in pairs]
+
+
+def decode_position(topic: str, receipt: dict[str, Any]) -> Position:
+    position = Position(topic, receipt["partition"], receipt["offset"])
+    if "timestamp" in receipt:
+        job_id = f"{topic}:{position.partition}:{position.offset}:{receipt['timestamp']}"
+        object.__setattr__(position, "id", job_id)  # it is frozen
+    return position
 
 
 def decode_fields(item: dict[str, Any]) -> dict[str, Any]:
@@ -221,13 +248,13 @@ def decode_fields(item: dict[str, Any]) -> dict[str, Any]:
     value = item["value"]
     if not (value is None or item.get("text") or (isinstance(value, dict) and "$base64" in value)):
         raise ValueError("the broker ignored raw=true; upgrade it")
-    data = _decode_data(value)
+    data = decode_data(value)
     return {
         "topic": item["topic"],
         "partition": item["partition"],
         "offset": item["offset"],
         "timestamp": item["timestamp"],
-        "key": _decode_data(item["key"]),
-        "header_list": [(_decode_name(name), _decode_data(v)) for name, v in item["headers"]],
+        "key": decode_data(item["key"]),
+        "header_list": decode_headers(item["headers"]),
         "raw": data.encode() if isinstance(data, str) else data,
     }

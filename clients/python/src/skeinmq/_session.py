@@ -5,7 +5,7 @@ from collections.abc import Callable, Mapping
 from functools import partial
 
 from . import _calls
-from ._calls import Call, T
+from ._calls import Call, T, Topics
 from ._cluster import Attempts, Cluster
 from ._errors import SkeinError
 from ._http import Connections, Outcome, Request
@@ -39,11 +39,13 @@ class Session:
         finally:
             self.sharer.end(write)
 
-    def declare_queue(self, queue: str, topic: str, settings: Mapping[str, object]) -> None:
-        create = _calls.change_queue("PUT", queue, {**settings, "topics": [topic]})
+    def declare_queue(self, queue: str, topic: Topics, settings: Mapping[str, object]) -> None:
+        topics = _calls.topic_list(topic)
+        create = _calls.change_queue("PUT", queue, {**settings, "topics": topics})
         status = self._status_of(create, 404, 409)
         if status == 404:
-            self._status_of(_calls.create_topic(topic, None, {}), 409)
+            for name in topics:
+                self._status_of(_calls.create_topic(name, None, {}), 409)
             status = self._status_of(create, 409)
         if status == 409:
             self.run(_calls.change_queue("PATCH", queue, settings))

@@ -3,7 +3,7 @@
 from contextlib import suppress
 
 from . import _calls
-from ._calls import Call, Delivery, T
+from ._calls import Call, Delivery, T, Topics
 from ._cluster import ATTEMPT_TIMEOUT, log
 from ._errors import SkeinError
 from ._records import Job
@@ -19,15 +19,16 @@ _SUSPECT_DELIVERIES = 4
 
 
 class Source:
-    """A queue's topic. Only one thread receives from it."""
+    """A queue's topics. Only one thread receives from them."""
 
-    def __init__(self, session: Session, queue: str, topic: str, lease: float | None) -> None:
+    def __init__(self, session: Session, queue: str, topic: Topics, lease: float | None) -> None:
         self.queue = queue
         self.lease = lease or _DEFAULT_LEASE
         """The latest lease, in seconds."""
         self.own_lease = lease
         """Replaces the queue's setting."""
-        self._topic = topic
+        self._topics = _calls.topic_list(topic)
+        self._names = ", ".join(self._topics)
         self._session = session
         self._cluster = session.cluster
         self._joined = False  # a receive has succeeded, so a missing queue was removed
@@ -80,26 +81,26 @@ class Source:
         wait = RECEIVE_WAIT if self._joined and not acks else 0
         lease = self.own_lease if level6 else self._wanted_lease
         create = not (level6 and self._joined)
-        call = _calls.receive(self.queue, self._topic, limit, wait, lease, create, acks)
+        call = _calls.receive(self.queue, self._topics, limit, wait, lease, create, acks)
         return self.send(call, ATTEMPT_TIMEOUT + RECEIVE_WAIT)
 
     def _look_up(self) -> None:
         """Learn what a receive does not report below feature level 6."""
         try:
-            status = self.send(_calls.describe_queue(self.queue), ATTEMPT_TIMEOUT)
+            status = self.send(_calls.look_up_queue(self.queue), ATTEMPT_TIMEOUT)
         except SkeinError as error:
             if self._removed or error.status is None or not self._cluster.reached:
                 raise
             return
         self.lease = self.own_lease or status.lease
-        if self._removed and self._topic not in status.topics:
+        if self._removed and self._topics[0] not in status.topics:
             raise SkeinError("the queue does not read the topic", 404, "unknown-queue")
 
     def _tolerate(self, error: SkeinError) -> None:
         if error.reason == "unknown-queue":
             if not self._removed:
                 text = "queue %s: it was deleted or no longer reads %s; waiting until it is back"
-                log.warning(text, self.queue, self._topic)
+                log.warning(text, self.queue, self._names)
             self._removed = True
             return
         missing_topic = error.status == 404 and self._cluster.reached  # 0.4.0 gives no reason
@@ -112,5 +113,5 @@ class Source:
     def _announce(self) -> None:
         backlog = "unknown"
         with suppress(SkeinError):  # briefly, because leased jobs are waiting
-            backlog = str(self.send(_calls.describe_queue(self.queue), RETRY_PAUSE).backlog)
-        log.warning("queue %s: created for %s; its backlog is %s", self.queue, self._topic, backlog)
+            backlog = str(self.send(_calls.look_up_queue(self.queue), RETRY_PAUSE).backlog)
+        log.warning("queue %s: created for %s; its backlog is %s", self.queue, self._names, backlog)

@@ -6,13 +6,15 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import nullcontext
 from datetime import datetime
 from functools import partial
+from typing import Literal
 
-from . import _calls
-from ._calls import Call, IdempotencyKey, Jobs, T
+from . import _calls, _manage
+from ._calls import Call, IdempotencyKey, Jobs, T, Topics
 from ._cluster import Cluster, Token, log
 from ._errors import SkeinError
 from ._fork import ProcessPools
 from ._http import DEFAULT_URL, TLS
+from ._manage import Part, Resolution
 from ._records import (
     Data,
     Duration,
@@ -28,6 +30,17 @@ from ._records import (
 from ._runners import ThreadRunner
 from ._session import Session
 from ._signals import handling_signals
+from ._status import (
+    DeadJob,
+    DeadLetterResult,
+    ErrorGroup,
+    JobState,
+    JobStatus,
+    PurgeResult,
+    QueueStatus,
+    ScheduleStatus,
+    WorkerStatus,
+)
 from ._worker import Stop, Worker
 
 
@@ -41,6 +54,7 @@ class Client:
         tls: The file of the CAs to trust, or a context, which can have a client certificate.
         timeout: How long a request is retried, up to 5 minutes.
         encoder: Converts a value that produce cannot store as JSON to one that it can.
+        worker_name: The name under which queues show its workers. The default is HOSTNAME:PID.
     """
 
     def __init__(
@@ -52,8 +66,9 @@ class Client:
         tls: TLS | None = None,
         timeout: Duration = 30,
         encoder: Encoder | None = None,
+        worker_name: str | None = None,
     ) -> None:
-        self._cluster = Cluster(url, token, auth, tls, timeout)
+        self._cluster = Cluster(url, token, auth, tls, timeout, worker_name)
         self._sessions = ProcessPools(partial(Session, self._cluster))
         self._dumps = json_dumps(encoder)
 
@@ -72,6 +87,19 @@ class Client:
     def _run(self, call: Call[T]) -> T:
         return self._sessions.get().run(call)
 
+    def _items(self, first: Call[Part[T]]) -> Iterator[T]:
+        call: Call[Part[T]] | None = first
+        while call is not None:
+            part = self._run(call)
+            yield from part.items
+            call = _manage.following(call, part)
+
+    def _resolve(self, resolution: Resolution) -> DeadLetterResult:
+        with resolution.running():
+            for counts in self._items(resolution.call):
+                resolution.result += counts
+        return resolution.result
+
     def produce(
         self,
         topic: str,
@@ -89,6 +117,7 @@ class Client:
         Bytes are stored as they are, None as no value, and anything else as JSON. That includes
         dates, times, UUIDs, decimals, enums, dataclasses and pydantic models. Queues hold the
         record back for delay, or until deliver_at. Raises NotWritten or OutcomeUnknown.
+        The result's id identifies the job.
         """
         batch = [Message(value, key=key, headers=headers)]
         call = _calls.produce(
@@ -128,7 +157,7 @@ class Client:
     def work(
         self,
         queue: str,
-        topic: str,
+        topic: Topics,
         handler: Callable[[Job], object],
         *,
         concurrency: int = 1,
@@ -138,6 +167,9 @@ class Client:
         stop_timeout: Duration | None = None,
     ) -> None:
         """Call handler for each job, in up to concurrency other threads.
+
+        topic can be a list of up to eight, highest priority first. A topic's jobs then start only
+        while the earlier topics have none.
 
         Returning acknowledges the job. An exception retries it after the queue's backoff; see also
         DeadLetter, RetryLater and Postpone. Leases are extended meanwhile, so lease only sets how
@@ -156,20 +188,20 @@ class Client:
         with handling_signals(queue) if stop is None else nullcontext(stop) as event:
             worker.run(ThreadRunner(session, worker, handler), event)
 
-    def declare_queue(self, queue: str, topic: str, **settings: object) -> None:
+    def declare_queue(self, queue: str, topic: Topics, **settings: object) -> None:
         """Create a queue on a topic, or change the given settings of an existing queue.
 
         The settings are lease, max_deliveries, retry_delay, retry_delay_max, dead_letter_topic,
-        max_leased, ordering, delays, filter, paused and from_. A missing topic is created with
-        the defaults. An existing queue gains the topic only when a worker first receives from it.
-        Changing ordering, delays or filter fails with status 409.
+        max_leased, max_per_key, max_rate (such as "100/1m"), ordering, delays, filter, paused and
+        from_. A missing topic is created with the defaults. An existing queue gains a topic only
+        when a worker first receives from it. Changing ordering, delays or filter fails with 409.
         """
         self._sessions.get().declare_queue(queue, topic, settings)
 
     def receive(
         self,
         queue: str,
-        topic: str,
+        topic: Topics,
         *,
         max_records: int = 1,
         wait: Duration = 0,
@@ -191,6 +223,156 @@ class Client:
     def extend(self, jobs: Jobs, lease: Duration | None = None) -> list[Job]:
         """Make leases end this long from now. Lost leases are reported as by ack."""
         return self._run(_calls.extend(jobs, lease))
+
+    def get_job(self, queue: str, job_id: str) -> JobStatus:
+        """Return a job with its record, or raise UnknownJob. A deleted record has status 410."""
+        return self._run(_manage.get_job(queue, job_id))
+
+    def list_jobs(
+        self,
+        queue: str,
+        *,
+        state: JobState | Literal["retrying"] | None = None,
+        topic: str | None = None,
+        records: bool = False,
+    ) -> Iterator[JobStatus]:
+        """Yield the jobs in a state, or all unfinished ones, by topic, partition and offset.
+
+        "retrying" selects the unfinished jobs that have failed before. records includes the records
+        of up to 64 KiB. The jobs are fetched a page at a time, so the list is not a snapshot.
+        """
+        return self._items(_manage.list_jobs(queue, state, topic, records))
+
+    def cancel_job(self, queue: str, job_id: str, *, force: bool = False) -> JobStatus:
+        """Keep a job from running, or raise UnknownJob, JobRunning or JobFinished.
+
+        force also cancels a running job. Its worker sets job.lease_lost at the next extension.
+        """
+        return self._run(_manage.cancel_job(queue, job_id, force))
+
+    def retry_job(
+        self,
+        queue: str,
+        job_id: str,
+        *,
+        delay: Duration | None = None,
+        deliver_at: datetime | None = None,
+    ) -> JobStatus:
+        """Run a job now or at another time, even a finished one. Raises UnknownJob or JobRunning.
+
+        A request whose outcome is unknown is not repeated, because the job could then run twice.
+        After OutcomeUnknown, check the job's state.
+        """
+        return self._run(_manage.retry_job(queue, job_id, delay, deliver_at))
+
+    def describe_queue(self, queue: str) -> QueueStatus:
+        """Count the jobs of a queue."""
+        return self._run(_manage.describe_queue(queue))
+
+    def pause_queue(self, queue: str) -> None:
+        """Stop a queue's deliveries. Running jobs continue, and producers are not affected."""
+        self._run(_calls.change_queue("PATCH", queue, {"paused": True}))
+
+    def resume_queue(self, queue: str) -> None:
+        """Undo pause_queue."""
+        self._run(_calls.change_queue("PATCH", queue, {"paused": False}))
+
+    def purge_queue(
+        self,
+        queue: str,
+        *,
+        topic: str | None = None,
+        scheduled: bool = False,
+        dry_run: bool = False,
+    ) -> PurgeResult:
+        """Cancel the jobs that are due or wait for a retry, and with scheduled also delayed ones.
+
+        It reads the whole backlog, and waits up to ten minutes for that. After OutcomeUnknown, some
+        jobs may be canceled. It is not repeated then, because it would cancel newer jobs too.
+        """
+        return self._run(_manage.purge_queue(queue, topic, scheduled, dry_run))
+
+    def list_workers(self, queue: str) -> list[WorkerStatus]:
+        """Return the workers that have jobs, or have asked for some in the last 30 seconds."""
+        return self._run(_manage.list_workers(queue)).items
+
+    def list_dead_letters(
+        self, queue: str, *, ids: Iterable[str] | None = None, error: str | None = None
+    ) -> Iterator[DeadJob]:
+        """Yield a queue's dead jobs. error selects a group, by its name or by any error in it."""
+        return self._items(_manage.list_dead_letters(queue, ids, error))
+
+    def group_dead_letters(self, queue: str) -> list[ErrorGroup]:
+        """Count a queue's dead jobs by error, largest group first.
+
+        Beyond 1,000 groups, the smallest are left out, and the counts are lower bounds.
+        """
+        return _manage.merge_groups(self._items(_manage.group_dead_letters(queue)))
+
+    def retry_dead_letters(
+        self,
+        queue: str,
+        *,
+        ids: Iterable[str] | None = None,
+        error: str | None = None,
+        all: bool = False,
+        dry_run: bool = False,
+        produce: bool = False,
+    ) -> DeadLetterResult:
+        """Run dead jobs again: those with up to 1,000 ids, those of an error group, or all.
+
+        A job whose record is gone is skipped. With produce, a copy is appended to its topic
+        instead, where every queue and group receives it. After OutcomeUnknown, the action may be
+        partly done. Calling it again loses no job.
+        """
+        return self._resolve(Resolution("retry", queue, ids, error, all, dry_run, produce))
+
+    def discard_dead_letters(
+        self,
+        queue: str,
+        *,
+        ids: Iterable[str] | None = None,
+        error: str | None = None,
+        all: bool = False,
+        dry_run: bool = False,
+    ) -> DeadLetterResult:
+        """Like retry_dead_letters, but close the letters without running their jobs."""
+        return self._resolve(Resolution("discard", queue, ids, error, all, dry_run))
+
+    def put_schedule(
+        self,
+        name: str,
+        topic: str,
+        value: object,
+        *,
+        every: Duration | None = None,
+        cron: str | None = None,
+        time_zone: str | None = None,
+        key: Data = None,
+        headers: Headers = (),
+        paused: bool | None = None,
+    ) -> ScheduleStatus:
+        """Have the cluster produce a value at an interval, or by a cron expression.
+
+        Repeating it changes nothing, so every replica of an application can call it when it starts.
+        time_zone applies to cron, and defaults to UTC. Without paused, a paused schedule stays so.
+        """
+        message = Message(value, key=key, headers=headers, topic=topic)
+        call = _manage.put_schedule(name, message, every, cron, time_zone, paused, self._dumps)
+        return self._run(call)
+
+    def get_schedule(self, name: str) -> ScheduleStatus:
+        """Return a schedule with its last and next runs, or raise UnknownSchedule."""
+        return self._run(_manage.get_schedule(name))
+
+    def list_schedules(self, *, topic: str | None = None) -> Iterator[ScheduleStatus]:
+        """Yield the schedules by name."""
+        return self._items(_manage.list_schedules(topic))
+
+    def delete_schedule(self, name: str) -> None:
+        """Delete a schedule, or raise UnknownSchedule."""
+        with _manage.deleting_schedule():
+            self._run(_manage.delete_schedule(name))
 
     def read(
         self,

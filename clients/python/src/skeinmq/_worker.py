@@ -18,7 +18,7 @@ from functools import partial
 from typing import Protocol
 
 from . import _calls
-from ._calls import Call
+from ._calls import Call, Topics
 from ._cluster import ATTEMPT_TIMEOUT, log
 from ._errors import DeadLetter, Postpone, RetryLater, SkeinError, describe, unwrap
 from ._fork import ProcessPools
@@ -68,7 +68,7 @@ class Worker:
         self,
         session: Session,
         queue: str,
-        topic: str,
+        topic: Topics,
         concurrency: int,
         lease: Duration | None,
         job_timeout: Duration | None,

@@ -1,0 +1,347 @@
+"""The routes that inspect and change jobs, queues, dead letters and schedules."""
+
+import re
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass, fields, replace
+from datetime import datetime, timedelta
+from typing import Any, Generic
+
+from ._calls import Call, Query, T, dump, format_time, given, parse_duration, segment
+from ._errors import OutcomeUnknown, SkeinError
+from ._records import (
+    Dumps,
+    Duration,
+    Message,
+    Record,
+    decode_data,
+    decode_fields,
+    decode_headers,
+    encode_message,
+    format_duration,
+    parse_value,
+)
+from ._status import (
+    DeadJob,
+    DeadLetterResult,
+    ErrorGroup,
+    JobStatus,
+    PurgeResult,
+    QueueStatus,
+    ScheduleStatus,
+    WorkerStatus,
+)
+
+Item = dict[str, Any]
+
+_PURGE_SECONDS = 600
+"""How much longer than other requests a purge may take. It reads the whole backlog."""
+_DEAD_LETTER_SECONDS = 30
+"""The same for a request that reads the dead-letter topic."""
+
+
+@dataclass
+class Part(Generic[T]):
+    """A page of a list. It can be empty although more follow."""
+
+    items: list[T]
+    next: str | None
+
+
+def following(call: Call[Part[T]], part: Part[T]) -> Call[Part[T]] | None:
+    """Return the call for the page after part, if there is one."""
+    return replace(call, query={**call.query, "after": part.next}) if part.next else None
+
+
+def _call(method: str, path: str, decode: Callable[[Item], T], query: Query) -> Call[T]:
+    return Call(method, path, lambda response: decode(response.json()), query, old_status=404)
+
+
+def _list(path: str, member: str, decode: Callable[[Item], T], query: Query) -> Call[Part[T]]:
+    def decode_page(page: Item) -> Part[T]:
+        return Part([decode(item) for item in page[member]], page.get("next"))
+
+    return _call("GET", path, decode_page, query)
+
+
+def _flag(value: bool) -> str | None:
+    return "true" if value else None
+
+
+def _time(text: str) -> datetime:
+    # Python 3.10 accepts neither Z nor nine digits.
+    text = re.sub(r"\.(\d+)", lambda digits: "." + digits[1][:6].ljust(6, "0"), text)
+    return datetime.fromisoformat(text.replace("Z", "+00:00"))
+
+
+def _optional_time(item: Item, name: str) -> datetime | None:
+    return _time(item[name]) if item.get(name) else None
+
+
+# Jobs
+
+
+def _job(item: Item) -> JobStatus:
+    record = item.get("record")
+    return JobStatus(
+        id=item["id"],
+        state=item["state"],
+        deliveries=item["deliveries"],
+        since=_optional_time(item, "since"),
+        due=_optional_time(item, "due"),
+        reason=item.get("reason"),
+        worker=item.get("worker"),
+        record=Record(**decode_fields(item | record)) if record else None,
+    )
+
+
+def _job_path(queue: str, job_id: str) -> str:
+    if not isinstance(job_id, str):
+        raise TypeError(f"expected a job's id, such as job.id, not {type(job_id).__name__}")
+    return f"/queues/{segment(queue)}/jobs/{segment(job_id)}"
+
+
+def get_job(queue: str, job_id: str) -> Call[JobStatus]:
+    return _call("GET", _job_path(queue, job_id), _job, {"raw": "true"})
+
+
+def list_jobs(
+    queue: str, state: str | None, topic: str | None, records: bool
+) -> Call[Part[JobStatus]]:
+    query: Query = {"state": state, "topic": topic, "records": _flag(records), "raw": "true"}
+    return _list(f"/queues/{segment(queue)}/jobs", "jobs", _job, query)
+
+
+def cancel_job(queue: str, job_id: str, force: bool) -> Call[JobStatus]:
+    return _call("POST", _job_path(queue, job_id) + "/cancel", _job, {"force": _flag(force)})
+
+
+def retry_job(
+    queue: str, job_id: str, delay: Duration | None, deliver_at: datetime | None
+) -> Call[JobStatus]:
+    query: Query = {"delay": format_duration("delay", delay), "deliverAt": format_time(deliver_at)}
+    call = _call("POST", _job_path(queue, job_id) + "/retry", _job, query)
+    call.once = True
+    return call
+
+
+# Queues
+
+
+def describe_queue(queue: str) -> Call[QueueStatus]:
+    def decode(item: Item) -> QueueStatus:
+        return QueueStatus(
+            topics=item["topics"],
+            paused=item.get("paused", False),
+            backlog=item["backlog"],
+            leased=item["leased"],
+            delayed=item["delayed"],
+            retrying=item["retrying"],
+            oldest_seconds=item["oldestSeconds"],
+            estimated=item.get("estimated", False),
+            acked=item["acked"],
+            canceled=item.get("canceled", 0),
+            dead=item["dead"],
+            lost=item["lost"],
+        )
+
+    return _call("GET", f"/queues/{segment(queue)}", decode, {})
+
+
+def purge_queue(queue: str, topic: str | None, scheduled: bool, dry_run: bool) -> Call[PurgeResult]:
+    def decode(item: Item) -> PurgeResult:
+        return PurgeResult(**{member.name: item[member.name] for member in fields(PurgeResult)})
+
+    query: Query = {"topic": topic, "scheduled": _flag(scheduled), "dryRun": _flag(dry_run)}
+    call = _call("POST", f"/queues/{segment(queue)}/purge", decode, query)
+    call.work_time = _PURGE_SECONDS
+    call.once = not dry_run
+    return call
+
+
+def list_workers(queue: str) -> Call[Part[WorkerStatus]]:
+    def decode(item: Item) -> WorkerStatus:
+        last_receive = _optional_time(item, "lastReceive")
+        return WorkerStatus(name=item["name"], leased=item["leased"], last_receive=last_receive)
+
+    return _list(f"/queues/{segment(queue)}/workers", "workers", decode, {})
+
+
+# Dead letters
+
+
+def _id_list(ids: Iterable[str] | None) -> list[str] | None:
+    if ids is None:
+        return None
+    listed = [ids] if isinstance(ids, str) else list(ids)
+    if not listed:  # it would select more than no job
+        raise ValueError("ids must be None or have at least one id")
+    return listed
+
+
+def list_dead_letters(
+    queue: str, ids: Iterable[str] | None, error: str | None
+) -> Call[Part[DeadJob]]:
+    def decode(item: Item) -> DeadJob:
+        job = DeadJob(
+            **decode_fields(item),
+            deliveries=item["deliveries"],
+            error=item["error"],
+            error_group=item["errorGroup"],
+            died_at=_time(item["diedAt"]),
+            omitted_bytes=item.get("omittedBytes", 0),
+        )
+        job.id = item["id"]  # it lacks the timestamp if the letter does
+        return job
+
+    query: Query = {"id": _id_list(ids), "error": error, "raw": "true"}
+    call = _list(f"/queues/{segment(queue)}/dead-letters", "letters", decode, query)
+    call.work_time = _DEAD_LETTER_SECONDS
+    return call
+
+
+def group_dead_letters(queue: str) -> Call[Part[ErrorGroup]]:
+    def decode(item: Item) -> ErrorGroup:
+        return ErrorGroup(
+            error=item["error"],
+            count=item["count"],
+            first_at=_time(item["firstAt"]),
+            last_at=_time(item["lastAt"]),
+        )
+
+    call = _list(f"/queues/{segment(queue)}/dead-letters/errors", "errors", decode, {})
+    call.work_time = _DEAD_LETTER_SECONDS
+    return call
+
+
+def merge_groups(parts: Iterable[ErrorGroup]) -> list[ErrorGroup]:
+    """Add up the groups of all pages, and return the largest first."""
+    groups: dict[str, ErrorGroup] = {}
+    for part in parts:
+        known = groups.get(part.error, replace(part, count=0))
+        groups[part.error] = ErrorGroup(
+            error=part.error,
+            count=known.count + part.count,
+            first_at=min(known.first_at, part.first_at),
+            last_at=max(known.last_at, part.last_at),
+        )
+    return sorted(groups.values(), key=lambda group: -group.count)
+
+
+class Resolution:
+    """A retry or a discard of dead letters, which takes one or more requests."""
+
+    def __init__(
+        self,
+        action: str,
+        queue: str,
+        ids: Iterable[str] | None,
+        error: str | None,
+        select_all: bool,
+        dry_run: bool,
+        produce: bool = False,
+    ) -> None:
+        def decode(item: Item) -> Part[DeadLetterResult]:
+            counts = {member.name: item[member.name] for member in fields(DeadLetterResult)}
+            return Part([DeadLetterResult(**counts)], item.get("next"))
+
+        options = {
+            "ids": _id_list(ids),
+            "error": error,
+            "all": select_all or None,
+            "dryRun": dry_run or None,
+            "produce": produce or None,
+        }
+        self.call = _call("POST", f"/queues/{segment(queue)}/dead-letters/{action}", decode, {})
+        self.call.body = dump(given(options))
+        self.call.work_time = _DEAD_LETTER_SECONDS
+        self.call.once = not dry_run
+        self.result = DeadLetterResult()
+        self._dry_run = dry_run
+
+    @contextmanager
+    def running(self) -> Iterator[None]:
+        """Keep the failure of a later request from claiming that the action had no effect."""
+        try:
+            yield
+        except SkeinError as error:
+            if self._dry_run or self.result.matched == 0:
+                raise
+            text = f"stopped after {self.result.matched} dead letters: {error}"
+            raise OutcomeUnknown(text, error.status, error.reason, error.transient) from error
+
+
+# Schedules
+
+
+def _schedule_value(item: Item) -> object:
+    """Decode a value of a response without raw=true, which embeds JSON."""
+    value = item.get("value")
+    is_wrapped = isinstance(value, dict) and list(value) == ["$base64"]
+    if not is_wrapped and not item.get("text"):
+        return value
+    data = decode_data(value)
+    return parse_value(data.encode() if isinstance(data, str) else data)
+
+
+def _schedule(item: Item) -> ScheduleStatus:
+    every = item.get("every")
+    return ScheduleStatus(
+        name=item["name"],
+        topic=item["topic"],
+        value=_schedule_value(item),
+        key=decode_data(item.get("key")),
+        headers=dict(decode_headers(item.get("headers", ()))),
+        redacted=item.get("redacted", False),
+        every=timedelta(seconds=parse_duration(every)) if every else None,
+        cron=item.get("cron"),
+        time_zone=item.get("timeZone"),
+        paused=item["paused"],
+        next_run=_optional_time(item, "nextRun"),
+        last_run=_optional_time(item, "lastRun"),
+        last_job_id=item.get("lastJobId"),
+        error=item.get("error"),
+    )
+
+
+def put_schedule(
+    name: str,
+    message: Message,
+    every: Duration | None,
+    cron: str | None,
+    time_zone: str | None,
+    paused: bool | None,
+    dumps: Dumps,
+) -> Call[ScheduleStatus]:
+    settings = {
+        "topic": message.topic,
+        "every": format_duration("every", every),
+        "cron": cron,
+        "timeZone": time_zone,
+        "paused": paused,
+    }
+    call = _call("PUT", f"/schedules/{segment(name)}", _schedule, {})
+    call.body = dump({**encode_message(message, dumps), **given(settings)})
+    return call
+
+
+def get_schedule(name: str) -> Call[ScheduleStatus]:
+    return _call("GET", f"/schedules/{segment(name)}", _schedule, {})
+
+
+def list_schedules(topic: str | None) -> Call[Part[ScheduleStatus]]:
+    return _list("/schedules", "schedules", _schedule, {"topic": topic, "limit": 100})
+
+
+def delete_schedule(name: str) -> Call[None]:
+    return Call("DELETE", f"/schedules/{segment(name)}", lambda _: None, old_status=404)
+
+
+@contextmanager
+def deleting_schedule() -> Iterator[None]:
+    """Accept that the schedule is missing if an attempt whose response was lost came first."""
+    try:
+        yield
+    except OutcomeUnknown as error:
+        if error.reason != "unknown-schedule":
+            raise

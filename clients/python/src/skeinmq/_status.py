@@ -1,0 +1,144 @@
+"""What the cluster reports about jobs, queues, dead letters and schedules."""
+
+from dataclasses import dataclass, fields
+from datetime import datetime, timedelta
+from typing import Any, Literal
+
+from ._records import Data, Record
+
+JobState = Literal[
+    "ready", "leased", "waiting", "blocked", "held", "acked", "canceled", "dead", "settled"
+]
+
+
+@dataclass(frozen=True, kw_only=True)
+class JobStatus:
+    """A job in one queue. Of a finished job, the queue knows only the state."""
+
+    id: str
+    state: JobState
+    deliveries: int
+    since: datetime | None
+    """When it was stored, or the end of its delay."""
+    due: datetime | None
+    """When its lease or its wait ends."""
+    reason: str | None
+    """Of its last failure."""
+    worker: str | None
+    """The name of the worker that is running it."""
+    record: Record | None
+    """Set by get_job, and by list_jobs with records=True."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class QueueStatus:
+    """The counts of a queue's jobs. Those from acked on are totals since it was created."""
+
+    topics: list[str]
+    paused: bool
+    backlog: int
+    """Due or running."""
+    leased: int
+    delayed: int
+    """Waiting for a delay or a retry."""
+    retrying: int
+    """Unfinished, and failed before."""
+    oldest_seconds: float
+    """How long the oldest job of the backlog has been due."""
+    estimated: bool
+    """Some records have not been read yet, and count as due."""
+    acked: int
+    canceled: int
+    dead: int
+    lost: int
+    """Deleted before they were finished."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class PurgeResult:
+    """The jobs that a purge has found."""
+
+    purged: int
+    """Canceled, or in a dry run would be."""
+    scheduled: int
+    """Kept, because their delay has not ended."""
+    running: int
+    """Kept, because a worker has them."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class WorkerStatus:
+    """A worker of a queue."""
+
+    name: str
+    leased: int
+    """The jobs that it is running."""
+    last_receive: datetime | None
+    """When it last asked for jobs, if that was recently."""
+
+
+@dataclass(eq=False, kw_only=True)
+class DeadJob(Record):
+    """A job that its queue gave up on, and that has been neither retried nor discarded since."""
+
+    deliveries: int
+    error: str
+    """The reason of its last failure."""
+    error_group: str
+    """The error without its traceback, and with * for ids and numbers."""
+    died_at: datetime
+    omitted_bytes: int
+    """If not 0, the key, headers and value are left out, and have this size."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class ErrorGroup:
+    """The dead jobs whose errors differ only in tracebacks, ids and numbers."""
+
+    error: str
+    count: int
+    first_at: datetime
+    last_at: datetime
+
+
+@dataclass(frozen=True, kw_only=True)
+class DeadLetterResult:
+    """What an action on dead letters has done, or in a dry run would do."""
+
+    matched: int = 0
+    """The sum of the others."""
+    retried: int = 0
+    produced: int = 0
+    """Appended as copies."""
+    finished: int = 0
+    """Acknowledged or canceled since they died, so they do not run again."""
+    discarded: int = 0
+    skipped: int = 0
+    """Cannot be retried, usually because their records are gone. They stay dead."""
+
+    def __add__(self, other: "DeadLetterResult") -> "DeadLetterResult":
+        names = [member.name for member in fields(self)]
+        return DeadLetterResult(**{n: getattr(self, n) + getattr(other, n) for n in names})
+
+
+@dataclass(frozen=True, kw_only=True)
+class ScheduleStatus:
+    """A schedule, with its last and next runs."""
+
+    name: str
+    topic: str
+    value: Any
+    """As a handler gets it."""
+    key: Data
+    headers: dict[str, Data]
+    redacted: bool
+    """The value, key and headers are left out, because the caller may not read the topic."""
+    every: timedelta | None
+    cron: str | None
+    time_zone: str | None
+    paused: bool
+    next_run: datetime | None
+    last_run: datetime | None
+    last_job_id: str | None
+    error: str | None
+    """Why the due tick is not written yet."""

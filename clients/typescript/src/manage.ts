@@ -1,0 +1,52 @@
+// What the requests about jobs, queues, dead letters and schedules have in common.
+
+import type { Call, Cluster } from "./cluster.js";
+
+/** A page of a list. It can be empty although more follow. */
+export interface Part<T> {
+  items: T[];
+  next: string | undefined;
+}
+
+/** Marks a call whose route brokers up to release 0.4.0 lack. */
+export function level6<T>(call: Call<T>): Call<T> {
+  return { ...call, oldStatus: 404 };
+}
+
+/** Returns the call for the first page of a list, whose items are in the given member of each response. */
+export function listCall<W, T>(
+  path: string,
+  member: string,
+  decode: (item: W) => T,
+  query: Call<unknown>["query"] = {},
+): Call<Part<T>> {
+  return level6({
+    method: "GET",
+    path,
+    query,
+    parse: (page: Record<string, unknown>) => ({
+      items: (page[member] as W[]).map(decode),
+      next: page.next as string | undefined,
+    }),
+  });
+}
+
+/** Yields the items of all pages. */
+export async function* paginate<T>(cluster: Cluster, first: Call<Part<T>>): AsyncGenerator<T> {
+  let after: string | undefined;
+  do {
+    const part = await cluster.run({ ...first, query: { ...first.query, after } });
+    yield* part.items;
+    after = part.next;
+  } while (after);
+}
+
+/** Returns a boolean option as a parameter. A string such as "false" must not count as true. */
+export function flag(name: string, value: boolean | undefined): "true" | undefined {
+  if (value !== undefined && typeof value !== "boolean") throw new TypeError(`${name} must be true or false`);
+  return value ? "true" : undefined;
+}
+
+export function optionalDate(text: string | undefined): Date | undefined {
+  return text ? new Date(text) : undefined;
+}

@@ -1,0 +1,113 @@
+// The requests for schedules.
+
+import type { Call, Cluster } from "./cluster.js";
+import { OutcomeUnknown } from "./errors.js";
+import { level6, listCall, optionalDate, type Part } from "./manage.js";
+import { checkOptions, formatMs, parseMs, segment } from "./options.js";
+import { type Data, decodeData, decodeHeaders, encodeMessage, type Message, parseValue } from "./records.js";
+import type { WireData } from "./records.js";
+
+/** Needs either everyMs or cron. */
+export interface ScheduleOptions extends Pick<Message, "key" | "headers"> {
+  /** 1 second or more. */
+  everyMs?: number;
+  /** Five fields, or a shorthand such as "@daily". */
+  cron?: string;
+  /** The IANA zone of cron. The default is UTC. */
+  timeZone?: string;
+  /** Without it, a new schedule runs, and an existing one stays as it is. */
+  paused?: boolean;
+}
+
+export interface ScheduleStatus<T = unknown> {
+  name: string;
+  topic: string;
+  /** As a handler gets it. */
+  value: T;
+  key: Data;
+  headers: Record<string, Data>;
+  /** The value, key and headers are left out, because the caller may not read the topic. */
+  redacted: boolean;
+  everyMs?: number;
+  cron?: string;
+  timeZone?: string;
+  paused: boolean;
+  nextRun?: Date;
+  lastRun?: Date;
+  lastJobId?: string;
+  /** Why the due tick is not written yet. */
+  error?: string;
+}
+
+interface WireSchedule
+  extends Pick<ScheduleStatus, "name" | "topic" | "cron" | "timeZone" | "paused" | "lastJobId" | "error"> {
+  value?: unknown;
+  text?: boolean;
+  key?: WireData;
+  headers?: [WireData, WireData][];
+  redacted?: boolean;
+  every?: string;
+  nextRun?: string;
+  lastRun?: string;
+}
+
+/** Brokers embed a value that is JSON, unless it looks like their wrapper. */
+function decodeValue({ value = null, text }: WireSchedule): unknown {
+  const isWrapped = typeof value === "object" && value !== null && Object.keys(value).join() === "$base64";
+  return text || isWrapped ? parseValue(decodeData(value as WireData)) : value;
+}
+
+function decodeSchedule<T>(item: WireSchedule): ScheduleStatus<T> {
+  const { name, topic, key = null, headers = [], redacted = false, cron, timeZone, paused, lastJobId, error } = item;
+  return {
+    name,
+    topic,
+    value: decodeValue(item) as T,
+    key: decodeData(key),
+    headers: Object.fromEntries(decodeHeaders(headers)),
+    redacted,
+    everyMs: item.every ? parseMs(item.every) : undefined,
+    cron,
+    timeZone,
+    paused,
+    nextRun: optionalDate(item.nextRun),
+    lastRun: optionalDate(item.lastRun),
+    lastJobId,
+    error,
+  };
+}
+
+function pathOf(name: string): string {
+  return `/schedules/${segment(name)}`;
+}
+
+export function putScheduleCall<T>(
+  name: string,
+  topic: string,
+  value: T,
+  options: ScheduleOptions,
+): Call<ScheduleStatus<T>> {
+  checkOptions(options, "everyMs", "cron", "timeZone", "key", "headers", "paused");
+  const { everyMs, cron, timeZone, key, headers, paused } = options;
+  const record = encodeMessage({ value, key, headers });
+  const body = JSON.stringify({ ...record, topic, every: formatMs("everyMs", everyMs), cron, timeZone, paused });
+  return level6({ method: "PUT", path: pathOf(name), body, parse: decodeSchedule<T> });
+}
+
+export function getScheduleCall<T>(name: string): Call<ScheduleStatus<T>> {
+  return level6({ method: "GET", path: pathOf(name), parse: decodeSchedule<T> });
+}
+
+export function listSchedulesCall(filter: { topic?: string }): Call<Part<ScheduleStatus>> {
+  checkOptions(filter, "topic");
+  return listCall("/schedules", "schedules", decodeSchedule<unknown>, { topic: filter.topic, limit: 100 });
+}
+
+export async function deleteSchedule(cluster: Cluster, name: string): Promise<void> {
+  try {
+    await cluster.run(level6({ method: "DELETE", path: pathOf(name), parse: () => {} }));
+  } catch (error) {
+    const deletedByLostAttempt = error instanceof OutcomeUnknown && error.reason === "unknown-schedule";
+    if (!deletedByLostAttempt) throw error;
+  }
+}
