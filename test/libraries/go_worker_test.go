@@ -27,7 +27,7 @@ func runGoWorker() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	cfg := client.WorkConfig{Queue: os.Getenv("QUEUE"), Topic: os.Getenv("QUEUE")}
+	cfg := client.WorkConfig{Queue: os.Getenv("QUEUE"), Topic: os.Getenv("TOPICS")}
 	cfg.Concurrency, _ = strconv.Atoi(os.Getenv("CONCURRENCY"))
 	cfg.JobTimeout, _ = time.ParseDuration(os.Getenv("JOB_TIMEOUT") + "s")
 	cfg.StopTimeout, _ = time.ParseDuration(os.Getenv("STOP_TIMEOUT") + "s")
@@ -41,7 +41,7 @@ func handleInGo(ctx context.Context, job *client.Job) error {
 		_, err := os.Stat(os.Getenv("GATE"))
 		return err == nil
 	}
-	fmt.Printf("start %s %s\n", job.Value, job.Receipt)
+	fmt.Printf("start %s %s %s\n", job.Value, job.Receipt, job.ID())
 	switch string(job.Value) {
 	case "slow":
 		time.Sleep(time.Second)

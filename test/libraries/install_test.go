@@ -22,6 +22,10 @@ func TestMain(m *testing.M) {
 		runGoWorker()
 		return
 	}
+	if os.Getenv(goTourEnv) != "" {
+		runGoTour()
+		return
+	}
 	harness.Main(m)
 }
 

@@ -38,6 +38,7 @@ func TestPackages(t *testing.T) {
 	t.Run("released", p.testReleased)
 	t.Run("jobs", p.testJobs)
 	t.Run("scenarios", p.testScenarios)
+	t.Run("tours", p.testTours)
 	t.Run("hosts", p.testHosts)
 	t.Run("produces", p.testProduces)
 	t.Run("old cluster", p.testOldCluster)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"os"
+	"regexp"
 	"strings"
 	"sync"
 	"syscall"
@@ -25,11 +26,13 @@ var scenarios = []struct {
 	{"blocked runtime", false, blockedRuntime},
 	{"deleted queue", true, deletedQueue},
 	{"lost lease", false, lostLease},
+	{"forced cancel", true, forcedCancel},
 	{"proxy errors", false, proxyErrors},
 	{"stop", false, gracefulStop},
 	{"stop timeout", false, stopTimeout},
 	{"second signal", false, secondSignal},
 	{"postpone", true, postpone},
+	{"priorities", false, priorities},
 	{"shared requests", true, sharedRequests},
 }
 
@@ -49,7 +52,11 @@ func (p *project) runScenarios(t *testing.T, oldBroker string) {
 			slots <- struct{}{}
 			running.Go(func() {
 				defer func() { <-slots }()
-				t.Run(scenario.name+"/"+name, func(t *testing.T) { scenario.run(p.newScene(t, b, program)) })
+				t.Run(scenario.name+"/"+name, func(t *testing.T) {
+					s := p.newScene(t, b, program)
+					s.isOld = oldBroker != ""
+					scenario.run(s)
+				})
 			})
 		}
 	}
@@ -117,6 +124,53 @@ func lostLease(s *scene) {
 	w.awaitOutput("handler canceled")
 	s.produce("ok")
 	s.awaitCounts(w, counts{Acked: 1, Dead: 1})
+}
+
+// A running job names its worker, whose handler learns of a forced cancel.
+func forcedCancel(s *scene) {
+	s.create(`"lease":"4s"`, "wait")
+	w := s.start()
+	w.awaitOutput("start wait ")
+	_, rest, _ := strings.Cut(w.Output(), "start wait ")
+	id := strings.Fields(rest)[1]
+	var job struct{ ID, Worker string }
+	s.broker.MustJSON(s, &job, "GET", harness.AdminPort, "/v1/queues/"+s.queue+"/jobs/"+id, "")
+	host, err := os.Hostname()
+	check(s.T, err)
+	if want := fmt.Sprint(host, ":", w.cmd.Process.Pid); job.ID != id || job.Worker != want {
+		s.Errorf("the job is %+v, want the id %s and the worker %s", job, id, want)
+	}
+
+	s.call(http.StatusOK, "POST", "/jobs/"+id+"/cancel?force=true", "")
+	w.awaitOutput("handler canceled")
+	s.produce("ok")
+	s.awaitCounts(w, counts{Acked: 1})
+}
+
+// An urgent job overtakes the backlog of a busy worker. An old cluster makes the worker fail instead.
+func priorities(s *scene) {
+	urgent := s.queue + ".urgent"
+	s.broker.CreateTopic(s, urgent, 1, "")
+	s.create(`"lease":"1h"`, "wait", "ok", "ok")
+	w := s.start("TOPICS=" + urgent + "," + s.queue)
+	if s.isOld {
+		<-w.Done()
+		if w.cmd.ProcessState.Success() || !strings.Contains(w.Output(), "needs feature level 6") {
+			s.Errorf("the worker ended with %v, and printed:\n%s", w.cmd.ProcessState, w.Output())
+		}
+		if strings.Contains(w.Output(), "Skein-Worker") {
+			s.Errorf("the worker warns about its own header:\n%s", w.Output())
+		}
+		return
+	}
+	w.awaitOutput("start wait")
+	s.broker.Must(s, http.StatusOK, "POST", harness.AdminPort, "/v1/topic/"+urgent+"/messages", "block")
+	s.openGate()
+	s.awaitCounts(w, counts{Acked: 4})
+	started := regexp.MustCompile(`start \w+`).FindAllString(w.Output(), -1)
+	if got := strings.Join(started, ", "); got != "start wait, start block, start ok, start ok" {
+		s.Errorf("the order is: %s", got)
+	}
 }
 
 // Neither a result nor the worker is lost to responses that are not a broker's.

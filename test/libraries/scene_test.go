@@ -24,7 +24,7 @@ import (
 	"github.com/skeinmq/skein/test/harness"
 )
 
-// workerPrograms returns the command of each worker. A handler prints "start VALUE RECEIPT", and then
+// workerPrograms returns the command of each worker. A handler prints "start VALUE RECEIPT ID", and then
 // does what its job's value names:
 //
 //	ok        return
@@ -56,6 +56,7 @@ type scene struct {
 	program []string
 	queue   string
 	gate    string
+	isOld   bool // the broker is of release 0.4.0
 
 	proxyURL    string
 	proxyStatus atomic.Int32 // unless 0, the proxy itself responds with it
@@ -100,7 +101,7 @@ func (p *project) newScene(t *testing.T, b *harness.Broker, program []string) *s
 }
 
 func (s *scene) start(settings ...string) worker {
-	defaults := []string{"SKEIN_URL=" + s.proxyURL, "QUEUE=" + s.queue, "GATE=" + s.gate, "CONCURRENCY=1", "JOB_TIMEOUT=3600", "STOP_TIMEOUT=3600"}
+	defaults := []string{"SKEIN_URL=" + s.proxyURL, "QUEUE=" + s.queue, "TOPICS=" + s.queue, "GATE=" + s.gate, "CONCURRENCY=1", "JOB_TIMEOUT=3600", "STOP_TIMEOUT=3600"}
 	return s.project.start(s.T, slices.Concat(defaults, settings, s.program)...)
 }
 

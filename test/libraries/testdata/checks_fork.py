@@ -6,6 +6,7 @@ import multiprocessing
 import os
 import random
 import signal
+import socket
 import sys
 import threading
 import unittest
@@ -61,6 +62,16 @@ class Forks(unittest.TestCase):
         produce("parent")
         for child in children:
             self.join(child)
+
+    def test_child_has_its_own_worker_name(self) -> None:
+        def receive() -> None:
+            job_id = self.client.produce(self.topic, "job").id
+            self.client.receive(self.topic, self.topic, wait=25, lease=3600)
+            name = self.client.get_job(self.topic, job_id).worker
+            self.assertEqual(name, f"{socket.gethostname()}:{os.getpid()}")
+
+        receive()
+        self.join(self.fork(receive))
 
     def test_child_leaves_a_request_in_flight_alone(self) -> None:
         attempts = []

@@ -7,12 +7,13 @@ import { onExit } from "signal-exit";
 import { Client, Postpone } from "skeinmq";
 
 const { SKEIN_URL, QUEUE = "", GATE = "", CONCURRENCY, JOB_TIMEOUT, STOP_TIMEOUT, SERVE, SIGNAL_EXIT } = process.env;
+const topics = process.env.TOPICS?.split(",") ?? QUEUE;
 
-/** @type {import("skeinmq").Handler<string>} */
+/** @type {import("skeinmq").Handler<string, import("skeinmq").LeasedJob<string>>} */
 async function handle(job, signal) {
   if (SIGNAL_EXIT) onExit(() => {}); // as execa does for a child
   signal.addEventListener("abort", () => console.log("handler canceled"));
-  console.log("start", job.value, job.receipt);
+  console.log("start", job.value, job.receipt, job.id);
   switch (job.value) {
     case "slow":
       return sleep(1000);
@@ -38,7 +39,7 @@ async function handle(job, signal) {
 }
 
 if (SERVE) createServer().listen(0, "127.0.0.1");
-await new Client(SKEIN_URL).work(QUEUE, QUEUE, handle, {
+await new Client(SKEIN_URL).work(QUEUE, topics, handle, {
   concurrency: Number(CONCURRENCY),
   jobTimeoutMs: Number(JOB_TIMEOUT) * 1000,
   stopTimeoutMs: Number(STOP_TIMEOUT) * 1000,

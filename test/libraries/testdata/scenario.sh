@@ -2,12 +2,14 @@
 # The worker that runs a command, and with the argument "job" that command. See workerPrograms.
 
 if [ "$1" != job ]; then
-  exec "$BROKER" queues work "$QUEUE" --topic "$QUEUE" --broker "$SKEIN_URL" --concurrency "$CONCURRENCY" \
+  set -- --topic "${TOPICS%,*}"
+  case $TOPICS in *,*) set -- "$@" --topic "${TOPICS#*,}" ;; esac
+  exec "$BROKER" queues work "$QUEUE" "$@" --broker "$SKEIN_URL" --concurrency "$CONCURRENCY" \
     --job-timeout "${JOB_TIMEOUT}s" --stop-timeout "${STOP_TIMEOUT}s" --postpone 50ms -- sh "$0" job
 fi
 
 value=$(cat)
-announce() { echo "start $value $SKEIN_JOB_RECEIPT"; }
+announce() { echo "start $value $SKEIN_JOB_RECEIPT $SKEIN_JOB_ID"; }
 
 case $value in
   hang)

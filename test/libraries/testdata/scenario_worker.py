@@ -11,6 +11,7 @@ from skeinmq import AsyncClient, Client, Job, Postpone
 
 URL = os.environ["SKEIN_URL"]
 QUEUE = os.environ["QUEUE"]
+TOPICS = os.environ.get("TOPICS", QUEUE).split(",")
 GATE = os.environ["GATE"]
 OPTIONS: dict[str, Any] = {
     "concurrency": int(os.environ["CONCURRENCY"]),
@@ -37,13 +38,13 @@ def finish(job: Job) -> None:
 
 
 def handle(job: Job) -> None:
-    say(f"start {job.value} {job.receipt}")
+    say(f"start {job.value} {job.receipt} {job.id}")
     time.sleep(SECONDS.get(job.value, 0))
     finish(job)
 
 
 async def handle_async(job: Job) -> None:
-    say(f"start {job.value} {job.receipt}")
+    say(f"start {job.value} {job.receipt} {job.id}")
     await asyncio.sleep(SECONDS.get(job.value, 0))
     while job.value == "wait" and not os.path.exists(GATE) and not job.lease_lost:
         await asyncio.sleep(0.05)
@@ -52,10 +53,10 @@ async def handle_async(job: Job) -> None:
 
 if __name__ == "__main__":
     if os.environ.get("ASYNC"):
-        asyncio.run(AsyncClient(URL).work(QUEUE, QUEUE, handle_async, **OPTIONS))
+        asyncio.run(AsyncClient(URL).work(QUEUE, TOPICS, handle_async, **OPTIONS))
     elif os.environ.get("EXIT_AT_SIGTERM"):
         signal.signal(signal.SIGTERM, lambda *_: sys.exit())
-        Client(URL).work(QUEUE, QUEUE, handle, **OPTIONS)
+        Client(URL).work(QUEUE, TOPICS, handle, **OPTIONS)
         signal.pause()  # if the host's handler is ignored
     else:
-        Client(URL).work(QUEUE, QUEUE, handle, **OPTIONS)
+        Client(URL).work(QUEUE, TOPICS, handle, **OPTIONS)
