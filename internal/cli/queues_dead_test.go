@@ -79,6 +79,7 @@ func TestGroupsDLQRetriesAQueueInTheBrokerIfItCan(t *testing.T) {
 				}
 				return isNew
 			})
+			wantRun(t, b, 1, "use 'broker groups dlq q'", "queues dead list q")
 		}
 		wantRun(t, b, 0, "second job-1", "groups dlq q --values")
 		wantRun(t, b, 0, "jobs/0@1 sent back", "groups dlq q --redeliver --all")

@@ -57,6 +57,7 @@ func TestFixtures(t *testing.T) {
 				checkParkedJobs(t, b)
 			} else {
 				b.Must(t, 409, "PUT", port, "/v1/schedules/daily", `{"topic":"reports","value":1,"cron":"@daily"}`)
+				b.Must(t, 409, "POST", port, "/v1/queues/any/dead-letters/discard?all=true", "")
 			}
 			if version >= 2 {
 				wantBody(t, b, "/v1/groups/strict/config", `"countTimeouts":true`)

@@ -2,7 +2,9 @@ package queues
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"net/http"
 	"strconv"
 	"strings"
 
@@ -56,6 +58,15 @@ func (f *letterFlags) query(c *cobra.Command, args []string) (core.DeadLetterQue
 	return q, nil
 }
 
+// explainLetters is explain for the routes of dead letters, which an older broker lacks.
+func explainLetters(err error, queue string) error {
+	rejected, ok := errors.AsType[*apiclient.Error](err)
+	if ok && rejected.Status == http.StatusNotFound && rejected.Reason == "" {
+		return fmt.Errorf("%w\nThe broker may be too old for this command; use 'broker groups dlq %s'", err, queue)
+	}
+	return explain(err, queue)
+}
+
 // noLetters says why a query has found nothing. topic is where it has looked.
 func noLetters(q core.DeadLetterQuery, topic string) string {
 	switch {
@@ -79,7 +90,7 @@ func listLetters(ctx context.Context, client *apiclient.Client, q core.DeadLette
 		}
 		page, err := client.DeadLetters(ctx, q, size)
 		if err != nil {
-			return list, explain(err, q.Queue)
+			return list, explainLetters(err, q.Queue)
 		}
 		list.Topic = page.Topic
 		list.Letters = append(list.Letters, page.Letters...)
@@ -191,7 +202,7 @@ discard.`,
 		}
 		counts, err := client.CountDeadLetters(ctx, q)
 		if err != nil {
-			return explain(err, q.Queue)
+			return explainLetters(err, q.Queue)
 		}
 		if f.asJSON {
 			return a.PrintJSON(counts)

@@ -84,7 +84,7 @@ func (r *letterAction) run(ctx context.Context, dryRun, yes bool) error {
 	preview.DryRun = true
 	plan, err := r.client.ResolveDeadLetters(ctx, preview, nil)
 	if err != nil {
-		return explain(err, queue)
+		return explainLetters(err, queue)
 	}
 	if plan.Matched == 0 {
 		return r.reportNone(&plan, dryRun)
@@ -183,7 +183,7 @@ func summarize(r *apiclient.DeadLetterResult, queue string) string {
 	}
 	add(r.Retried, "retry", "retried", "job", "")
 	add(r.Produced, "produce", "produced", "job", " again, for all readers of the topic")
-	add(r.Finished, "close", "closed", "letter", " whose job has finished since")
+	add(r.Finished, "close", "closed", "letter", " without a retry (job already finished)")
 	add(r.Discarded, "discard", "discarded", "dead letter", "")
 	add(r.Skipped, "skip", "skipped", "letter", " that cannot be retried")
 	if len(parts) == 0 {
