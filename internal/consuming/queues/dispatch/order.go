@@ -14,6 +14,9 @@ import (
 const (
 	// One receive in sampleInterval starts at the leader that has waited longest for its turn.
 	sampleInterval = 4
+	// sameAge is how far apart, in ms, two heads can be without one counting as older. Without it, most
+	// receives and their acks would go to another broker for jobs that are a few milliseconds older.
+	sameAge = 100
 	// noHead is the head of a leader that had no records.
 	noHead = math.MaxInt64
 	// backlogLifetime is how long a backlog outlasts its last receive.
@@ -90,7 +93,7 @@ func (bs *backlogSet) observe(key Key, leader topology.Ordinal, head int64) {
 	} else {
 		b.behind[leader] = head
 	}
-	maps.DeleteFunc(b.behind, func(_ topology.Ordinal, head int64) bool { return head >= b.local })
+	maps.DeleteFunc(b.behind, func(_ topology.Ordinal, head int64) bool { return head >= b.local-sameAge })
 }
 
 func (bs *backlogSet) expire() {

@@ -18,8 +18,27 @@ func TestReceivesFollowTheOldestBacklog(t *testing.T) {
 		if job := next[i]; max(job-place, place-job) > 30 {
 			t.Fatalf("job %d was delivered in place %d", job, place)
 		}
-		backlogs.observe(Key{}, leaders[i], next[i])
+		backlogs.observe(Key{}, leaders[i], next[i]*2*sameAge)
 		next[i] += 3
+	}
+}
+
+func TestReceivesStayLocalForJobsOfTheSameAge(t *testing.T) {
+	backlogs := backlogSet{byKey: map[Key]*backlog{}}
+	leaders := []topology.Ordinal{0, 1, 2}
+	heads := []int64{sameAge, 0, sameAge / 2}
+	backlogs.observe(Key{}, 0, heads[0])
+	const receives = 100
+	remote := 0
+	for range receives {
+		i := backlogs.firstLeader(Key{}, leaders)
+		backlogs.observe(Key{}, leaders[i], heads[i])
+		if i != 0 {
+			remote++
+		}
+	}
+	if remote > receives/sampleInterval {
+		t.Errorf("%d receives went to another broker, want only the samples", remote)
 	}
 }
 
