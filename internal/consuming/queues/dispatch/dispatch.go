@@ -134,7 +134,12 @@ func (d *Dispatcher) Wait(ctx context.Context, w Waiter, sources []Source, deadl
 	case <-w.Draining:
 	case <-ctx.Done():
 	}
-	return d.lines.leave(place)
+	woken, ok := d.lines.leave(place)
+	if ctx.Err() != nil { // nobody would learn of the leases
+		woken.Done(false)
+		return Wakeup{}, false
+	}
+	return woken, ok
 }
 
 func isClosed(c <-chan struct{}) bool {
