@@ -71,11 +71,21 @@ func (s schedules) deny(c core.Caller, op core.Operation, schedule *core.Schedul
 	return fmt.Errorf("%w: %s needs %s on the topic of the existing schedule %q", kind, principalOf(c), op, schedule.Name)
 }
 
+// grantsOf rejects a caller without any ACL for topics, before a coordinator is asked whether a schedule exists.
+func (s schedules) grantsOf(c core.Caller, op core.Operation) (grants, error) {
+	gr, err := s.g.grantsOf(c)
+	hasNone := !gr.superuser && !gr.covers(core.ResourceTopic)
+	if err == nil && hasNone {
+		err = s.g.deny(c, op, core.ResourceTopic, "*")
+	}
+	return gr, err
+}
+
 // change checks that c may change the schedule called name, and then calls apply. existing is nil if
 // there is none. It starts again if another request has replaced the schedule in between.
 func (s schedules) change(ctx context.Context, c core.Caller, name string, apply func(target core.ScheduleTarget, existing *core.Schedule) error) error {
 	const attempts = 3
-	gr, err := s.g.grantsOf(c)
+	gr, err := s.grantsOf(c, core.OpWrite)
 	if err != nil {
 		return err
 	}
@@ -163,7 +173,7 @@ func (s schedules) DeleteSchedule(ctx context.Context, c core.Caller, target cor
 }
 
 func (s schedules) DescribeSchedule(ctx context.Context, c core.Caller, name string) (core.ScheduleStatus, error) {
-	gr, err := s.g.requireList(c, core.ResourceTopic)
+	gr, err := s.grantsOf(c, core.OpDescribe)
 	if err != nil {
 		return core.ScheduleStatus{}, err
 	}
