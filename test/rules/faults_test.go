@@ -222,7 +222,7 @@ var faults = []fault{
 	{"A16", "internal/archive/restore/partition.go", "!p.run.Plan.Salvage", "false", "TestA16A17DamagedTopicStaysClosedUntilSalvaged"},
 	{"A16", "internal/archive/restore/receiver/receiver.go", "p.Next() < span.From", "false", "TestA16SpanAfterMissingOffsetsWritesNothing"},
 	{"A17", "internal/archive/restore/receiver/receiver.go", " || ends[p] < want", " || want < 0", "TestA17IncompleteTopicStaysClosed"},
-	{"A17", "internal/archive/restore/run.go", "r.applyGroups, r.openTopics", "r.openTopics, r.applyGroups", "TestA17TopicsStayClosedAfterAFailure"},
+	{"A17", "internal/archive/restore/run.go", "r.applyGroups, r.applySchedules, r.openTopics", "r.openTopics, r.applyGroups, r.applySchedules", "TestA17TopicsStayClosedAfterAFailure"},
 	{"A17", "internal/archive/restore/failures.go", "return unreachable ||", "return !unreachable ||", "TestA17FailedPartKeepsNoOtherTopicClosed"},
 	{"A18", "internal/archive/restore/plan.go", "l.End + p.Margin", "l.End", "TestA18NewRecordsTakeNoOffsetOfTheSource"},
 	{"A18", "internal/archive/restore/partition.go", "Add(recordsEnd, ", "Add(p.log.End, ", "TestA18MarginIsNeitherLagNorRecords"},

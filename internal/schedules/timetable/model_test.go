@@ -144,10 +144,20 @@ func (m *model) crash() {
 	}
 }
 
-// checkReplay checks that a successor would have the same state.
+// checkReplay checks that a successor would have the same state, even if the driver had repeated any
+// part of the last batch.
 func (m *model) checkReplay() {
-	m.flush()
+	b := m.m.log.Unwritten()
+	m.store(b)
 	successor := m.replay(fair.NewPool("test", 1<<20), map[State]int{})
+	m.checkEqual(successor)
+	for _, repeated := range b.Records {
+		m.must(successor.Apply(repeated))
+		m.checkEqual(successor)
+	}
+}
+
+func (m *model) checkEqual(successor *Machine) {
 	if len(successor.entries) != len(m.m.entries) || successor.number != m.m.number || !reflect.DeepEqual(successor.batches, m.m.batches) {
 		m.t.Fatalf("replayed %+v, want %+v", successor, m.m)
 	}
