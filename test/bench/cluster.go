@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -55,9 +56,15 @@ func startCluster(ctx context.Context, cfg config, name string, subnet int) (*cl
 	if err := os.Mkdir(dir, 0o755); err != nil {
 		return nil, err
 	}
-	hosts, err := newNetwork(ctx, dir, subnet)
+	hosts, err := newNetwork(ctx, dir, subnet, cfg.delays().roundTrip)
 	if err != nil {
 		return nil, err
+	}
+	var wrapper []string
+	if cfg.Cloud {
+		if wrapper, err = slowDiskCommand(dir, cfg.delays().sync); err != nil {
+			return nil, err
+		}
 	}
 	c := &cluster{}
 	for _, h := range hosts {
@@ -80,7 +87,7 @@ func startCluster(ctx context.Context, cfg config, name string, subnet int) (*cl
 			if err != nil {
 				return err
 			}
-			b.args = h.command(args...)
+			b.args = h.command(slices.Concat(wrapper, args)...)
 			return b.start()
 		})
 	}

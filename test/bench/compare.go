@@ -79,7 +79,7 @@ func compare(ctx context.Context, cfg config) error {
 // returns an error only if it cannot store one.
 func (run *runner) record(ctx context.Context, p pairing, number int) error {
 	for attempt := 0; run.failures[p.String()] < maxFailures; attempt++ {
-		if p.workload.rate > 0 && p.workload.fault == nil && !run.cfg.Smoke {
+		if p.workload.rate > 0 && p.workload.fault == nil && !run.cfg.Smoke && !run.cfg.Cloud {
 			run.awaitPageReports()
 		}
 		f, err := run.measure(ctx, p)
@@ -109,7 +109,8 @@ func (run *runner) measure(ctx context.Context, p pairing) (f figures, err error
 	}
 	r := round{workload: w, cluster: run.clusters[s.cluster], driver: s.driver, pool: run.pools[w.size],
 		topic:  topic{rand.Text()[:8], partitions + w.idle, s.name == kafkaFsync, w.workers > 0},
-		window: run.cfg.Window * time.Duration(max(1, w.windows)), backlog: w.backlogs * run.cfg.Backlog}
+		window: run.cfg.Window * time.Duration(max(1, w.windows)), backlog: w.backlogs * run.cfg.Backlog,
+		slowdown: run.cfg.Slowdown}
 	if w.workers > 0 {
 		r.driver, r.backlog = queueDriver{s.driver}, r.backlog/5
 	}

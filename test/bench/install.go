@@ -62,6 +62,9 @@ func checkPrerequisites(ctx context.Context, cfg config) (problems error) {
 	if slices.Contains(cfg.clusterNames(), apacheKafka) {
 		tools[cfg.Java], tools["mvn"] = "Java 17 or later", "Maven"
 	}
+	if cfg.Cloud {
+		tools["python3"] = "Python 3.10 or later"
+	}
 	for tool, source := range tools {
 		if _, err := exec.LookPath(tool); tool != "" && err != nil {
 			problems = errors.Join(problems, fmt.Errorf("%s is required: %w", source, err))

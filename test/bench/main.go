@@ -34,6 +34,8 @@ type config struct {
 	Warmup             time.Duration
 	Backlog            int
 	Smoke              bool
+	Cloud              bool   // run the cloud workloads instead of the others
+	Slowdown           int    // multiplies the cloud's delays, and divides its rates
 	Out, Work          string // directories for results and for temporary data
 
 	Skein, Baseline, NATS, Java string // executables
@@ -64,6 +66,8 @@ func runCommand() error {
 	flag.DurationVar(&cfg.Warmup, "warmup", 10*time.Minute, "maximum time to warm up Kafka")
 	flag.IntVar(&cfg.Backlog, "backlog", 400_000, "records to drain")
 	flag.BoolVar(&cfg.Smoke, "smoke", false, "test this tool with one very short round and no warm-up")
+	flag.BoolVar(&cfg.Cloud, "cloud", false, fmt.Sprintf("run the cloud-* workloads, with %v added to each sync and %v to each round trip between brokers", cloudSync, cloudRoundTrip))
+	flag.IntVar(&cfg.Slowdown, "slowdown", 1, "with -cloud, multiply the delays and divide the rates by this `factor`, for a slow or busy machine")
 	flag.StringVar(&cfg.Skein, "skein", "", "Skein `binary` to measure (default: build this checkout)")
 	flag.StringVar(&cfg.Baseline, "baseline", "", "another Skein `binary` to compare with; its results are not published")
 	flag.StringVar(&cfg.Out, "out", "", "`directory` to add results and logs to (default: a new one in the user cache)")
@@ -75,6 +79,10 @@ func runCommand() error {
 		return fmt.Errorf("unexpected argument %q", flag.Arg(0))
 	case cfg.Rounds < 1 || cfg.Window <= 0 || cfg.Backlog < 1000:
 		return errors.New("-rounds and -window must be greater than 0, and -backlog at least 1000")
+	case cfg.Slowdown < 1 || cfg.Slowdown > maxSlowdown:
+		return fmt.Errorf("-slowdown must be 1 to %d", maxSlowdown)
+	case cfg.Slowdown > 1 && !cfg.Cloud:
+		return errors.New("-slowdown requires -cloud")
 	case *reportOnly && cfg.Out == "":
 		return errors.New("-report requires -out")
 	case *update && cfg.Smoke:
@@ -84,7 +92,7 @@ func runCommand() error {
 	case *reportOnly:
 		return writeReport(cfg.Out, *update)
 	case len(cfg.clusterNames()) == 0:
-		return errors.New("no selected system runs a selected workload")
+		return errors.New("no selected system runs a selected workload; -cloud selects the cloud-* workloads and no others")
 	case cfg.Smoke:
 		cfg.Rounds, cfg.Window, cfg.Warmup, cfg.Backlog = 1, 200*time.Millisecond, 0, 5000
 	}
@@ -137,6 +145,9 @@ func subsetFlag[T any](selected *[]string, flagName string, items []T, name func
 // pairings returns the selected combinations of system and workload.
 func (cfg config) pairings() (selected []pairing) {
 	for _, w := range workloads {
+		if w.cloud != cfg.Cloud {
+			continue
+		}
 		withBaseline := cfg.Baseline != "" && slices.Contains(cfg.BaselineWorkloads, w.name)
 		for _, s := range systems {
 			if slices.Contains(cfg.Workloads, w.name) && slices.Contains(cfg.Systems, s.name) &&

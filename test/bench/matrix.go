@@ -91,6 +91,8 @@ type workload struct {
 	delayed      int    // records before the backlog that are not due
 	cold         bool   // start each round on new brokers
 	upkeep       bool   // with segment rolls, retention and backups
+	cloud        bool   // runs with -cloud, and only then
+	forwarded    bool   // send each write to a broker that does not lead its partition
 	windows      int    // a round lasts this multiple of -window, if set
 	rounds       int    // at most, if set
 	scales       string // the workload of which this is a larger version
@@ -118,6 +120,8 @@ var (
 	batchingSystems = []string{skeinDefault, skeinKafka, skeinInterval, apacheKafka, kafkaFsync}
 	allSystems      = append(batchingSystems, jetStream)
 	products        = []string{skeinDefault, skeinKafka, apacheKafka, jetStream} // as they are installed
+	cloudSystems    = []string{skeinDefault, skeinKafka, apacheKafka, kafkaFsync}
+	cloudWriters    = append([]string{floor}, cloudSystems...)
 )
 
 // workloads run in this order. Light ones come first, because processes release memory slowly, and
@@ -174,6 +178,17 @@ var workloads = []workload{
 		measure: measurePosts, post: true, size: 100, inFlight: 12, rate: 500, windows: 10, cold: true},
 	{name: "post-long", title: "500 POSTs/s, first 5 min, with backups", systems: posts,
 		measure: measurePosts, post: true, size: 100, inFlight: 12, rate: 500, windows: 150, cold: true, upkeep: true, rounds: 1},
+
+	{name: "cloud-lone", title: "Cloud: a lone write at the leader", systems: cloudWriters, cloud: true,
+		measure: measureWrites, size: 100, inFlight: 1, rate: 200},
+	{name: "cloud-busy", title: "Cloud: 1,500 writes/s at the leaders", systems: cloudWriters, cloud: true, scales: "cloud-lone",
+		measure: measureWrites, size: 100, inFlight: 36, rate: 1500},
+	{name: "cloud-lone-fwd", title: "Cloud: a lone write, forwarded", systems: []string{skeinDefault}, cloud: true,
+		measure: measureWrites, size: 100, inFlight: 1, rate: 200, forwarded: true},
+	{name: "cloud-busy-fwd", title: "Cloud: 1,500 writes/s, forwarded", systems: []string{skeinDefault}, cloud: true, scales: "cloud-lone-fwd",
+		measure: measureWrites, size: 100, inFlight: 36, rate: 1500, forwarded: true},
+	{name: "cloud-job", title: "Cloud: 100 jobs/s, waiting workers", systems: cloudSystems, cloud: true,
+		measure: measureEndToEnd, size: 100, rate: 100, workers: 6, batch: 1},
 }
 
 // jobs returns a workload that drains a backlog through a work queue. Only Skein runs a larger version.

@@ -31,7 +31,7 @@ func startPaced(ctx context.Context, t *tasks, r round) (*ledger, error) {
 			return err
 		}
 		defer p.close()
-		for due := time.Now(); ctx.Err() == nil; due = due.Add(time.Second / time.Duration(r.rate)) {
+		for due := time.Now(); ctx.Err() == nil; due = due.Add(time.Second * time.Duration(r.slowdown) / time.Duration(r.rate)) {
 			time.Sleep(time.Until(due))
 			if n, ok := l.add(due); ok {
 				t.check(p.send(r.pool.record(n)))

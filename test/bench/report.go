@@ -168,7 +168,7 @@ func table(all results) string {
 // ratios divides Skein's figures by those of the other systems, and by its own with a smaller load.
 func ratios(all results) string {
 	var b strings.Builder
-	for _, m := range []metric{cpuPerMillion, throughput, ackMedian, ackP99, ackP999, slowestAck, slowestDelivery} {
+	for _, m := range []metric{cpuPerMillion, throughput, ackMedian, ackP99, ackP999, deliveryMedian, slowestAck, slowestDelivery} {
 		for _, r := range all.rows(m) {
 			for _, system := range skeinSystems {
 				var parts []string
@@ -182,7 +182,7 @@ func ratios(all results) string {
 				}
 				divide(r.workload.scales, all.summarize(system, r.workload.scales, m))
 				if parts != nil {
-					fmt.Fprintf(&b, "%-9s %-10s %-14s %s\n", m, r.workload.name, system, strings.Join(parts, ", "))
+					fmt.Fprintf(&b, "%-9s %-14s %-14s %s\n", m, r.workload.name, system, strings.Join(parts, ", "))
 				}
 			}
 		}
@@ -210,6 +210,9 @@ func writeReport(dir string, update bool) error {
 // checkComplete keeps a partial run from replacing the published table.
 func (all results) checkComplete() error {
 	for _, w := range workloads {
+		if w.cloud {
+			continue // a run of its own
+		}
 		for _, system := range w.systems {
 			measured := func(r result) bool { return r.Workload == w.name && r.System == system }
 			if !slices.ContainsFunc(all, measured) {

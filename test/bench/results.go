@@ -79,11 +79,18 @@ func describeSetup(cfg config) setup {
 	kernel, _ := os.ReadFile("/proc/sys/kernel/osrelease")
 	var info unix.Sysinfo_t
 	unix.Sysinfo(&info)
-	return setup{time.Now().Format(time.RFC3339), fmt.Sprintf(
+	description := fmt.Sprintf(
 		"Medians of %d rounds of %v (%d for failovers, %d for POSTs), with a backlog of %d records.\nHardware: %d cores (%s), %d GiB, Linux %s, %s.",
 		cfg.Rounds, cfg.Window, min(cfg.Rounds, failoverRounds), max(cfg.Rounds, postRounds), cfg.Backlog,
 		runtime.NumCPU(), submatch(`model name\s*: (.*)`, string(cpus)),
-		uint64(info.Totalram)*uint64(info.Unit)>>30, submatch(`^(\d+\.\d+)`, string(kernel)), runtime.Version()), cfg.Smoke}
+		uint64(info.Totalram)*uint64(info.Unit)>>30, submatch(`^(\d+\.\d+)`, string(kernel)), runtime.Version())
+	if d := cfg.delays(); cfg.Cloud {
+		description += fmt.Sprintf("\nCloud rows add %v to each sync and %v to each round trip between brokers.", d.sync, d.roundTrip)
+	}
+	if cfg.Slowdown > 1 {
+		description += fmt.Sprintf(" Their rates are divided by %d.", cfg.Slowdown)
+	}
+	return setup{time.Now().Format(time.RFC3339), description, cfg.Smoke}
 }
 
 func appendResult(dir string, r result) error {

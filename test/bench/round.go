@@ -9,13 +9,14 @@ import (
 // A round is one measurement of a workload on a system.
 type round struct {
 	workload
-	cluster *cluster
-	driver  driver
-	pool    *pool
-	topic   topic
-	window  time.Duration
-	backlog int // records in the topic beforehand
-	queued  int // POSTs that may wait for a connection
+	cluster  *cluster
+	driver   driver
+	pool     *pool
+	topic    topic
+	window   time.Duration
+	backlog  int // records in the topic beforehand
+	queued   int // POSTs that may wait for a connection
+	slowdown int // divides the rate of a cloud workload
 }
 
 // tasks runs the producers and consumers of a round. The first failure cancels their context, and
