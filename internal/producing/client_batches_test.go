@@ -310,12 +310,13 @@ func TestBatchesUnderFaults(t *testing.T) {
 func batchesUnderFaults(t *testing.T, seed uint64) {
 	w := newTestCluster(t, 3, seed)
 	defer w.end()
+	closes := w.overlapIf(seed%2 == 1)
 	quiet := false
 	w.appendFault = func(topology.Ordinal) appendFault {
 		switch r := w.rng.IntN(40); {
 		case quiet:
 		case r == 0:
-			return appendClosed
+			return closes
 		case r == 2:
 			return appendUnable
 		case r == 1 && seed%3 == 0:

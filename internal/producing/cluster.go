@@ -12,8 +12,11 @@ import (
 // Replicator stores batches on a quorum of the replicas of a generation that this broker leads.
 type Replicator interface {
 	// Append assigns offsets in order, and returns when every outcome is known or ctx ends. It sets
-	// Base, Version and Err of each append, and the offset and version inside each batch. Calls for
-	// one log do not overlap.
+	// Base, Version and Err of each append, and the offset and version inside each batch.
+	//
+	// If every append gets an offset, it may call ordered, unless that is nil, before it returns.
+	// ordered does not block. Only after that call may another Append for the same logs begin. A batch
+	// commits only if all batches with lower offsets in its log and generation do.
 	//
 	// The Replicator owns each batch until it passes it to Coalescer.Release, exactly once, before
 	// or after returning. The bytes do not change until then. The appends revert to the caller on
@@ -21,7 +24,7 @@ type Replicator interface {
 	//
 	// Err is nil (on a quorum), topology.ErrGenerationClosed (never written in this generation),
 	// ErrDiskFull or ErrUnavailable (not written), or ErrOutcomeUnknown (ctx ended).
-	Append(ctx context.Context, gen topology.GenerationID, appends []*data.Append)
+	Append(ctx context.Context, gen topology.GenerationID, appends []*data.Append, ordered func())
 }
 
 // Router finds the leaders of ranges.

@@ -40,16 +40,21 @@ type testCluster struct {
 
 	appendFault  func(to topology.Ordinal) appendFault // nil: none
 	forwardFault func(from, to topology.Ordinal) forwardFault
+
+	// Set before the first write.
+	level topology.FeatureLevel
+	slow  *slowQuorum // nil: a batch commits as soon as it has its offset
 }
 
 // appendFault is what goes wrong when a leader appends.
 type appendFault int
 
 const (
-	appendFine    appendFault = iota
-	appendClosed              // the generation is closed first, the next leader is elected, and nothing is in the log
-	appendUnable              // rejected for now
-	appendInDoubt             // stored, but no majority answers until the time is over
+	appendFine      appendFault = iota
+	appendClosed                // the generation is closed first, the next leader is elected, and nothing is in the log
+	appendUnable                // rejected for now
+	appendInDoubt               // stored, but no majority answers until the time is over
+	appendTruncated             // with a slowQuorum: as appendClosed, and some earlier appends in flight are removed too
 )
 
 // forwardFault is what goes wrong with a frame.
@@ -62,6 +67,8 @@ const (
 	forwardUnanswered              // carried out, the answer is lost
 	forwardLate                    // carried out much later than it was given up
 	forwardHangs                   // never answered
+	forwardOvertaken               // delayed, so that later frames arrive first
+	forwardDropped                 // lost after it has left, so that later frames are sent
 )
 
 type testBroker struct {
@@ -77,6 +84,7 @@ type testBroker struct {
 // newTestCluster makes n brokers, each of which leads its range.
 func newTestCluster(t testing.TB, n int, seed uint64) *testCluster {
 	w := &testCluster{t: t, rng: rand.New(rand.NewPCG(seed, 1)), changed: make(chan struct{}), logs: map[topology.LogID][]byte{}, ends: map[topology.LogID]topology.Offset{}}
+	w.level = topology.LevelUnknown
 	for i, r := range token.Ranges(n) {
 		w.gens = append(w.gens, topology.Route{Generation: topology.Generation{Range: r, Version: 1, Leader: topology.Ordinal(token.Ring(n)[i])}})
 	}
@@ -94,7 +102,9 @@ func (w *testCluster) start(self topology.Ordinal) *testBroker {
 		w.t.Fatal(err)
 	}
 	n.co = co.Coalescer
-	n.producer, err = NewProducer(ProducerConfig{Coalescer: n.co, Topics: fixture.NewTopics(fixture.TopicA)})
+	n.producer, err = NewProducer(ProducerConfig{
+		Coalescer: n.co, Topics: fixture.NewTopics(fixture.TopicA), FeatureLevel: func() topology.FeatureLevel { return w.level },
+	})
 	if err != nil {
 		w.t.Fatal(err)
 	}
@@ -178,7 +188,7 @@ func (n *testBroker) Changed() <-chan struct{} {
 
 // Append implements Replicator. It keeps the batches for a while, as a slow follower would make it do, and checks that
 // they do not change.
-func (n *testBroker) Append(ctx context.Context, gen topology.GenerationID, round []*data.Append) {
+func (n *testBroker) Append(ctx context.Context, gen topology.GenerationID, round []*data.Append, ordered func()) {
 	w := n.w
 	for _, a := range round {
 		if _, err := recordbatch.Check(a.Batch); err != nil {
@@ -192,8 +202,12 @@ func (n *testBroker) Append(ctx context.Context, gen topology.GenerationID, roun
 	}
 	i := w.find(gen.Start)
 	g := &w.gens[i]
-	if fault == appendClosed && g.Generation.ID() == gen && !g.Sealed {
+	closes := fault == appendClosed || fault == appendTruncated
+	if closes && g.Generation.ID() == gen && !g.Sealed {
 		g.Sealed = true
+		if fault == appendTruncated {
+			w.slow.truncate(gen)
+		}
 		w.change()
 		next := topology.Ordinal(w.rng.IntN(len(w.nodes)))
 		time.AfterFunc(time.Duration(w.rng.IntN(900))*time.Millisecond, func() { w.open(i, next) })
@@ -228,15 +242,27 @@ func (n *testBroker) Append(ctx context.Context, gen topology.GenerationID, roun
 		}
 		n.release(a.Batch)
 	}
+	var pending *uncommitted
+	if w.slow != nil {
+		pending = w.slow.add(gen, round)
+	}
 	w.mu.Unlock()
+	if ordered != nil {
+		ordered()
+	}
+	var err error
+	if pending != nil {
+		err = w.slow.commit(n.self, pending)
+	}
 	if fault == appendInDoubt {
 		<-ctx.Done()
-		for _, a := range round {
-			a.Err = fmt.Errorf("append: %w", topology.ErrOutcomeUnknown)
-		}
-		return
+		err = fmt.Errorf("append: %w", topology.ErrOutcomeUnknown)
+	} else if pending == nil {
+		time.Sleep(time.Millisecond)
 	}
-	time.Sleep(time.Millisecond)
+	for _, a := range round {
+		a.Err = err
+	}
 }
 
 // release gives a batch back after a while. w.mu is held.
@@ -285,6 +311,10 @@ func (n *testBroker) Forward(ctx context.Context, to topology.Ordinal, frame [][
 		time.AfterFunc(time.Second, release)
 		time.Sleep(50 * time.Millisecond)
 		return nil, errors.New("the connection broke")
+	case forwardDropped:
+		release()
+		time.Sleep(50 * time.Millisecond)
+		return nil, errors.New("the connection broke")
 	case forwardUnanswered:
 		deliver()
 		release()
@@ -298,11 +328,19 @@ func (n *testBroker) Forward(ctx context.Context, to topology.Ordinal, frame [][
 		time.AfterFunc(time.Duration(w.intN(3000))*time.Millisecond, func() { deliver(); release() })
 		return nil, errors.New("the connection broke")
 	}
-	time.Sleep(time.Millisecond)
-	deliver()
 	release()
+	there, back := time.Millisecond, time.Duration(0)
+	if w.slow != nil {
+		there, back = w.slow.roundTrip/2, w.slow.roundTrip/2
+	}
+	if fault == forwardOvertaken {
+		there *= 5
+	}
+	time.Sleep(there)
+	deliver()
 	select {
 	case a := <-responses:
+		time.Sleep(back)
 		return a, nil
 	case <-ctx.Done():
 		return nil, ctx.Err()
@@ -318,7 +356,11 @@ func (w *testCluster) intN(n int) int {
 func (n *testBroker) Info(log topology.LogID) data.LogInfo {
 	n.w.endsMu.Lock()
 	defer n.w.endsMu.Unlock()
-	return data.LogInfo{End: n.w.ends[log], HighWatermark: n.w.ends[log]}
+	info := data.LogInfo{End: n.w.ends[log], HighWatermark: n.w.ends[log]}
+	if n.w.slow != nil {
+		info.HighWatermark = n.w.slow.committed[log]
+	}
+	return info
 }
 
 func (n *testBroker) OffsetForTime(topology.LogID, time.Time) (topology.Offset, error) { return 0, nil }
@@ -428,6 +470,17 @@ func underFaults(t *testing.T, seed uint64) {
 		}
 		return forwardFine
 	}
+	results := w.produceEverywhere(seed, 3)
+	w.mu.Lock()
+	quiet = true
+	w.mu.Unlock()
+	time.Sleep(10 * time.Second) // late frames
+	checkCluster(t, w, seed, results)
+}
+
+// produceEverywhere runs two producers at each broker, and returns the outcome of each value. A producer
+// waits for one record in awaitEvery, and pipelines the others.
+func (w *testCluster) produceEverywhere(seed uint64, awaitEvery int) map[string]error {
 	var mu sync.Mutex
 	results := map[string]error{}
 	var all sync.WaitGroup
@@ -452,7 +505,7 @@ func underFaults(t *testing.T, seed uint64) {
 					defer mu.Unlock()
 					results[value] = err
 				}
-				if i%3 == 0 {
+				if i%awaitEvery == 0 {
 					note()
 				} else { // pipelined
 					waits.Go(note)
@@ -469,11 +522,7 @@ func underFaults(t *testing.T, seed uint64) {
 		})
 	}
 	all.Wait()
-	w.mu.Lock()
-	quiet = true
-	w.mu.Unlock()
-	time.Sleep(10 * time.Second) // late frames
-	checkCluster(t, w, seed, results)
+	return results
 }
 
 // restart replaces a broker by a new process, and elects other leaders for its ranges.

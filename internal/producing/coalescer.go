@@ -82,6 +82,7 @@ type Coalescer struct {
 	workspace memory.Budget // for decoded records; see recordList
 	inFlight  atomic.Int64  // requests and forwarded frames in group commits
 	lent      lentBuffers
+	fast      fastCommits
 
 	pipelines atomic.Pointer[pipelineSet]
 	rings     chan []token.Range // from SetRanges; capacity 1
@@ -110,6 +111,7 @@ func NewCoalescer(cfg CoalescerConfig) (*Coalescer, error) {
 		sealJobs: make(chan *sealJob, cfg.SealerThreads),
 		rings:    make(chan []token.Range, 1),
 	}
+	c.fast.origin = time.Now()
 	c.budget.Limit = cfg.MemoryBudget + cfg.MemoryReserve
 	c.workspace.Limit = max(workspaceFactor*cfg.MemoryBudget, minWorkspace)
 	c.sequences = dedup.NewSequences(cfg.Logs, c.tasks.start, cfg.Producers, c.log)

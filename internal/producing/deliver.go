@@ -28,19 +28,23 @@ type leaderBatches struct {
 	batches []*batch         // in order
 }
 
-// deliver writes the batches of gc, locally or through their leaders, and sets every result.
+func (g *leaderBatches) sameLeader(o *leaderBatches) bool {
+	return g.here == o.here && g.gen == o.gen && g.to == o.to
+}
+
+// deadline returns when the retries of gc end.
+func (pl *pipeline) deadline(gc *groupCommit) time.Time { return gc.since.Add(pl.c.cfg.ProduceTimeout) }
+
+// deliver writes the unsettled batches in todo, which belong to gc, locally or through their leaders,
+// and sets every result. It overwrites todo.
 // Batches that a generation rejected or a leader may not have received are retried in order until
 // the produce timeout. After that, a batch is rejected if no attempt can have written it, and its
 // outcome is unknown otherwise.
 //
-// The next group commit starts only afterwards, so the records of a key stay in order.
-func (pl *pipeline) deliver(gc *groupCommit) {
-	todo := gc.batches(pl.todo[:0])
-	all := len(todo)
-	for _, rb := range todo {
-		pl.c.metrics.batchBytes.Observe(float64(len(rb.sealed.Bytes)))
-	}
-	deadline := gc.since.Add(pl.c.cfg.ProduceTimeout)
+// No other attempt of the pipeline runs meanwhile, so the records of a key stay in order.
+func (pl *pipeline) deliver(gc *groupCommit, todo []*batch) {
+	todo = slices.DeleteFunc(todo, isSettled)
+	deadline := pl.deadline(gc)
 	delay, held := minRetryDelay, false
 	for {
 		changed := pl.c.cfg.Router.Changed() // before the routes are read
@@ -54,13 +58,13 @@ func (pl *pipeline) deliver(gc *groupCommit) {
 				pl.forward(g, until)
 			}
 		}
-		todo = slices.DeleteFunc(todo, func(rb *batch) bool { return rb.settled })
+		todo = slices.DeleteFunc(todo, isSettled)
 		if len(todo) == 0 {
-			break
+			return
 		}
 		if !time.Now().Before(deadline) {
 			pl.giveUp(todo)
-			break
+			return
 		}
 		if pl.more {
 			continue
@@ -74,13 +78,20 @@ func (pl *pipeline) deliver(gc *groupCommit) {
 		delay = min(2*delay, maxRetryDelay)
 		pl.c.metrics.retried.Add(float64(len(todo)))
 	}
-	if all <= maxPooledRecords {
-		clear(pl.todo[:cap(pl.todo)])
-		pl.todo = todo[:0]
-	} else {
-		pl.todo = nil
-	}
 }
+
+// retry is deliver for batches that have had their first attempt.
+func (pl *pipeline) retry(gc *groupCommit, todo []*batch) {
+	todo = slices.DeleteFunc(todo, isSettled)
+	if !time.Now().Before(pl.deadline(gc)) {
+		pl.giveUp(todo)
+		return
+	}
+	pl.c.metrics.retried.Add(float64(len(todo)))
+	pl.deliver(gc, todo)
+}
+
+func isSettled(rb *batch) bool { return rb.settled }
 
 // attemptDeadline extends deadline to at least minAttemptTime from now.
 func attemptDeadline(deadline time.Time) time.Time {
@@ -140,7 +151,7 @@ func errBetweenGenerations(at *destination) error {
 // addToGroup adds rb to the group with the leader and generation of g.
 func (pl *pipeline) addToGroup(g leaderBatches, rb *batch) {
 	for i := range pl.groups {
-		if o := &pl.groups[i]; o.here == g.here && o.gen == g.gen && o.to == g.to {
+		if o := &pl.groups[i]; o.sameLeader(&g) {
 			o.batches = append(o.batches, rb)
 			return
 		}

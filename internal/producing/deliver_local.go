@@ -19,18 +19,42 @@ func isGenerationOver(err error) bool {
 	return errors.Is(err, topology.ErrGenerationClosed) || errors.Is(err, topology.ErrNotLeader)
 }
 
+// localAttempt is one call of the Replicator.
+type localAttempt struct {
+	appends  []data.Append
+	pointers []*data.Append
+	pending  []*batch // parallel to pointers
+
+	began, ended time.Time
+}
+
+// run touches no delivery state, so it may run outside the commit loop.
+func (at *localAttempt) run(ctx context.Context, r Replicator, gen topology.GenerationID, ordered func()) {
+	if len(at.pending) == 0 {
+		return
+	}
+	at.began = time.Now()
+	r.Append(ctx, gen, at.pointers, ordered)
+	at.ended = time.Now()
+}
+
 // appendLocal writes the batches of g in a generation that this broker leads.
 func (pl *pipeline) appendLocal(g *leaderBatches, until time.Time) {
 	ctx, cancel := context.WithDeadline(context.Background(), until)
 	defer cancel()
-	n := pl.prepare(ctx, g)
-	if n == 0 {
-		return
+	pl.prepare(ctx, g, &pl.local)
+	pl.local.run(ctx, pl.c.cfg.Replicator, g.gen, nil)
+	pl.settleLocal(ctx, g.gen, &pl.local)
+}
+
+// settleLocal applies the results of an attempt. Batches that can be retried stay unsettled.
+func (pl *pipeline) settleLocal(ctx context.Context, gen topology.GenerationID, at *localAttempt) {
+	if slices.ContainsFunc(at.pointers, func(a *data.Append) bool { return a.Err == nil }) {
+		pl.pace.observe(at.ended.Sub(at.began))
 	}
-	pl.c.cfg.Replicator.Append(ctx, g.gen, pl.pointers)
-	unknown, committed := false, time.Now()
-	for i, rb := range pl.pending {
-		a := pl.pointers[i]
+	unknown := false
+	for i, rb := range at.pending {
+		a := at.pointers[i]
 		if rb.sequenced {
 			pl.c.sequences.Settle(rb.dest.log, rb.producer(), a.Base, a.Version, a.Err)
 		}
@@ -38,14 +62,15 @@ func (pl *pipeline) appendLocal(g *leaderBatches, until time.Time) {
 		case a.Err == nil:
 			end := a.Base + topology.Offset(rb.records)
 			if !rb.dest.internal {
-				pl.c.sequences.Committed(rb.dest.log, g.gen.Version, end)
+				snapshotWaits := pl.c.sequences.Committed(rb.dest.log, gen.Version, end)
+				pl.window.paused = pl.window.paused || snapshotWaits
 			}
-			if err := pl.copyRule(rb, g.gen).await(ctx, end, g.gen.Version, committed); err != nil {
+			if err := pl.copyRule(rb, gen).await(ctx, end, gen.Version, at.ended); err != nil {
 				pl.reject(rb, err)
 			} else {
-				pl.settleWritten(rb, a.Base, g.gen.Version)
+				pl.settleWritten(rb, a.Base, gen.Version)
 			}
-		case pl.mayRetry(i):
+		case at.mayRetry(i):
 			rb.err = fmt.Errorf("%w: %w", topology.ErrUnavailable, a.Err)
 		case isGenerationOver(a.Err) && rb.dest.pinned != 0:
 			pl.reject(rb, errMoved)
@@ -56,42 +81,42 @@ func (pl *pipeline) appendLocal(g *leaderBatches, until time.Time) {
 			pl.reject(rb, a.Err)
 		}
 	}
-	clear(pl.pending)
+	clear(at.pending)
 	if unknown { // the Replicator may still read them
-		pl.appends, pl.pointers = nil, nil
+		at.appends, at.pointers = nil, nil
 		return
 	}
-	clear(pl.appends[:n])
-	clear(pl.pointers)
+	clear(at.appends[:len(at.pointers)])
+	clear(at.pointers)
 }
 
 // mayRetry reports whether pending batch i can be retried. It must be built here and rejected for a
 // transient reason, and no later batch of its log may have been written.
-func (pl *pipeline) mayRetry(i int) bool {
-	rb, err := pl.pending[i], pl.pointers[i].Err
+func (at *localAttempt) mayRetry(i int) bool {
+	rb, err := at.pending[i], at.pointers[i].Err
 	if rb.from != nil || rb.dest.internal || rb.dest.pinned != 0 {
 		return false
 	}
 	if !isGenerationOver(err) && (!errors.Is(err, topology.ErrUnavailable) || isUnknown(err)) {
 		return false
 	}
-	for j := i + 1; j < len(pl.pending); j++ {
-		if pl.pending[j].dest.log == rb.dest.log && pl.pointers[j].Err == nil {
+	for j := i + 1; j < len(at.pending); j++ {
+		if at.pending[j].dest.log == rb.dest.log && at.pointers[j].Err == nil {
 			return false
 		}
 	}
 	return true
 }
 
-// prepare builds the appends for g and returns their number. It drops duplicates among the batches
+// prepare builds the appends for g in at. It drops duplicates among the batches
 // that carry a sequence. A batch that must wait blocks the later batches of its log. Pipelined
 // batches are exempt: their sequences order them, and one client must not fail another.
-func (pl *pipeline) prepare(ctx context.Context, g *leaderBatches) int {
-	if cap(pl.appends) < len(g.batches) {
-		pl.appends = make([]data.Append, 2*len(g.batches))
+func (pl *pipeline) prepare(ctx context.Context, g *leaderBatches, at *localAttempt) {
+	if cap(at.appends) < len(g.batches) {
+		at.appends = make([]data.Append, 2*len(g.batches))
 	}
-	pl.appends = pl.appends[:cap(pl.appends)]
-	pl.pointers, pl.pending, pl.blocked = pl.pointers[:0], pl.pending[:0], pl.blocked[:0]
+	at.appends = at.appends[:cap(at.appends)]
+	at.pointers, at.pending, pl.blocked = at.pointers[:0], at.pending[:0], pl.blocked[:0]
 	now, began := pl.c.now(), time.Now()
 	var refused []*batch // by min.insync.replicas
 	var full []*batch    // rejected because of their partition's backlog
@@ -167,11 +192,11 @@ func (pl *pipeline) prepare(ctx context.Context, g *leaderBatches) int {
 		default:
 			recordbatch.SetAppendTime(rb.sealed.Bytes, now, 0)
 		}
-		n := len(pl.pending)
-		pl.appends[n] = data.Append{Log: log, Version: g.gen.Version, Batch: rb.sealed.Bytes, Internal: rb.dest.internal || rb.isMarker()}
-		pl.appends[n].Base, pl.appends[n].Placed = rb.placement()
-		pl.pointers = append(pl.pointers, &pl.appends[n])
-		pl.pending = append(pl.pending, rb)
+		n := len(at.pending)
+		at.appends[n] = data.Append{Log: log, Version: g.gen.Version, Batch: rb.sealed.Bytes, Internal: rb.dest.internal || rb.isMarker()}
+		at.appends[n].Base, at.appends[n].Placed = rb.placement()
+		at.pointers = append(at.pointers, &at.appends[n])
+		at.pending = append(at.pending, rb)
 		pl.c.lent.lend(rb.sealed)
 	}
 	for _, rb := range append(refused, full...) { // only now, so that no batch behind them is taken for a gap
@@ -180,7 +205,6 @@ func (pl *pipeline) prepare(ctx context.Context, g *leaderBatches) int {
 		}
 		pl.reject(rb, rb.err)
 	}
-	return len(pl.pending)
 }
 
 // topicAt returns the topic of a destination, or the zero Topic for an internal log.
@@ -229,5 +253,6 @@ func (rb *batch) producer() dedup.Batch {
 	}
 	b := dedup.BatchOf(h)
 	b.Pipelined, b.Principal = rb.pipelined, rb.principal
+	b.Follows = rb.follows
 	return b
 }

@@ -6,6 +6,7 @@
 //     key if there is one (append.go).
 //  2. Coalescer copies the records into the open batch of their log, in the pipeline of their range.
 //  3. A pipeline writes the batches of all its logs as one group commit while the next one fills.
+//     If commits are slow, several are in flight (overlap.go).
 //  4. If this broker leads the range, the batches go to the Replicator (deliver_local.go). Otherwise
 //     they go to the leader in one frame (forward.go) and join its group commit.
 //  5. The request is acknowledged when its group commit is done.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/skeinmq/skein/internal/base/memory"
@@ -17,10 +18,35 @@ const maxForward = 32 << 20
 // watchAfter delays watching for a leader change, so that most responses need no extra goroutine.
 const watchAfter = 20 * time.Millisecond
 
+// forwardAttempt is the outcome of one frame.
+type forwardAttempt struct {
+	results []batchResult
+	err     error
+	took    time.Duration
+}
+
+// run changes no delivery state, so it may run outside the commit loop.
+func (at *forwardAttempt) run(c *Coalescer, g *leaderBatches, batches []*batch, until time.Time, release func()) {
+	began := time.Now()
+	at.results, at.err = c.roundTrip(g.to, g.gen.Version, batches, until, release)
+	at.took = time.Since(began)
+}
+
 // forward sends one frame of g's batches to their leader. Batches that the response does not settle
 // remain for another attempt.
 func (pl *pipeline) forward(g *leaderBatches, until time.Time) {
 	batches := g.batches[:batchesPerFrame(g.batches)]
+	var attempt forwardAttempt
+	attempt.run(pl.c, g, batches, until, pl.prepareFrame(batches))
+	pl.settleForwarded(g, len(batches), &attempt, false)
+	frameSettled := countUnsettled(batches) == 0
+	if frameSettled && len(batches) < len(g.batches) {
+		pl.more = true
+	}
+}
+
+// prepareFrame gives the batches their sequences, and retains their buffers until release is called.
+func (pl *pipeline) prepareFrame(batches []*batch) (release func()) {
 	bufs := make([]*memory.Buffer, len(batches))
 	for i, rb := range batches {
 		if !rb.sequenced {
@@ -30,22 +56,32 @@ func (pl *pipeline) forward(g *leaderBatches, until time.Time) {
 		rb.sealed.Retain()
 		bufs[i] = rb.sealed
 	}
-	results, err := pl.c.roundTrip(g.to, g.gen.Version, batches, until, func() {
+	return func() {
 		for _, b := range bufs {
 			b.Release()
 		}
-	})
-	if err != nil {
-		pl.forwardFailed(g.to, batches, err)
+	}
+}
+
+// settleForwarded applies the outcome of a frame with the first n batches of g. overlapped means that
+// other frames may have been in flight.
+func (pl *pipeline) settleForwarded(g *leaderBatches, n int, at *forwardAttempt, overlapped bool) {
+	if at.err != nil {
+		pl.forwardFailed(g.to, g.batches[:n], at.err)
 		return
 	}
-	errs := resultErrors{to: g.to}
-	settled := true
-	for i := range batches {
-		pl.applyResult(g.batches, i, &results[i], errs.of(results[i].code))
-		settled = settled && batches[i].settled
+	if slices.ContainsFunc(at.results, func(r batchResult) bool { return r.code == codeWritten }) {
+		pl.pace.observe(at.took)
 	}
-	pl.more = pl.more || settled && len(batches) < len(g.batches)
+	errs := resultErrors{to: g.to}
+	for i := range at.results {
+		res := &at.results[i]
+		if overlapped && res.code == codeGap { // the retry shows whether another frame has closed the gap
+			g.batches[i].err = errs.of(res.code)
+			continue
+		}
+		pl.applyResult(g.batches, i, res, errs.of(res.code))
+	}
 }
 
 // roundTrip sends one frame to a leader and returns a result per batch. See Forwarder for release.

@@ -44,8 +44,8 @@ func (in *inbound) set(i int, r batchResult) {
 }
 
 // Receive handles a frame from another broker's Forwarder. It neither blocks nor retains the frame.
-// reply is called exactly once, possibly before Receive returns, and must not block. A pipeline
-// sends one frame at a time, so calls for its frames do not overlap. For a malformed frame Receive
+// reply is called exactly once, possibly before Receive returns, and must not block. A pipeline's
+// frames may be queued out of order, which their sequences reveal (P16). For a malformed frame Receive
 // returns an error and does not call reply.
 func (c *Coalescer) Receive(frame []byte, reply func(response []byte)) error {
 	if len(frame) > 0 && (frame[0] == frameIdempotent || frame[0] == frameIdempotentV2) {
@@ -81,7 +81,7 @@ func (c *Coalescer) Receive(frame []byte, reply func(response []byte)) error {
 			return nil
 		}
 		held += size
-		rb := &batch{dest: r.dest, sealed: memory.NewBuffer(), records: int(r.head.Records), sequenced: r.head.ProducerID > 0, inDoubt: r.again, from: in, index: i, sentFor: version}
+		rb := &batch{dest: r.dest, sealed: memory.NewBuffer(), records: int(r.head.Records), sequenced: r.head.ProducerID > 0, inDoubt: r.again, follows: r.follows, from: in, index: i, sentFor: version}
 		rb.sealed.Bytes = append(rb.sealed.Bytes[:0], r.batch...)
 		rb.bytes = int64(r.bytes)
 		batches = append(batches, rb)

@@ -18,8 +18,8 @@ import (
 //
 // Each batch carries a producer ID, epoch and sequence, except client batches that have none. The
 // name lets the leader fetch an unknown topic (T2). version is the addressed generation. Flag 1
-// means that an earlier attempt may have written the batch. Record bytes count keys, values and
-// headers.
+// means that an earlier attempt may have written the batch. Flag 2 means that an earlier frame was
+// in flight. Record bytes count keys, values and headers.
 const (
 	frameBatches          = 1
 	frameResults          = 2
@@ -27,7 +27,8 @@ const (
 	frameIdempotentResult = 4
 	frameIdempotentV2     = 5 // Level4
 
-	flagAgain = 1
+	flagAgain   = 1
+	flagFollows = 2 // Level6
 
 	topicHead   = 16 + 2 + 1
 	batchHead   = 4 + 2 + 1 + 4 + 4
@@ -70,6 +71,9 @@ next:
 		if rb.inDoubt {
 			flags |= flagAgain
 		}
+		if rb.follows {
+			flags |= flagFollows
+		}
 		b = append(b, flags)
 		b = binary.BigEndian.AppendUint32(b, uint32(rb.bytes))
 		b = binary.BigEndian.AppendUint32(b, uint32(len(rb.sealed.Bytes)))
@@ -80,11 +84,12 @@ next:
 
 // receivedBatch is one batch of a frame.
 type receivedBatch struct {
-	dest  *destination
-	again bool
-	bytes uint32 // of its records
-	batch []byte // aliases the frame
-	head  recordbatch.Header
+	dest    *destination
+	again   bool
+	follows bool
+	bytes   uint32 // of its records
+	batch   []byte // aliases the frame
+	head    recordbatch.Header
 }
 
 // readTopic reads a topic's ID, partition count and name.
@@ -148,7 +153,7 @@ func decodeForward(frame []byte) ([]receivedBatch, topology.Version, error) {
 			}
 			last = at
 		}
-		batches[i] = receivedBatch{dest: last, again: flags&flagAgain != 0, bytes: size}
+		batches[i] = receivedBatch{dest: last, again: flags&flagAgain != 0, follows: flags&flagFollows != 0, bytes: size}
 	}
 	for i := range batches {
 		c := &batches[i]

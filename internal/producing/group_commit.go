@@ -11,6 +11,7 @@ import (
 // delivered. While it fills, the pipeline's lock guards its counters and lists.
 type groupCommit struct {
 	since    time.Time // arrival of the first request
+	began    time.Time // of sealing
 	logs     map[batchKey]*logBatches
 	order    []*logBatches // values of logs, in arrival order
 	requests int

@@ -106,9 +106,10 @@ func TestKeysUnderFaults(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			w := newTestCluster(t, 3, seed)
 			defer w.end()
+			closes := w.overlapIf(seed%2 == 1)
 			w.appendFault = func(topology.Ordinal) appendFault {
 				if w.rng.IntN(40) == 0 {
-					return appendClosed
+					return closes
 				}
 				return appendFine
 			}

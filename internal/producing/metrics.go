@@ -17,6 +17,7 @@ type coalescerMetrics struct {
 	stored           prometheus.Counter
 	failed           prometheus.Counter
 	held             prometheus.Counter
+	overlapped       prometheus.Counter
 	retried          prometheus.Counter
 	forwarded        prometheus.Counter
 	received         prometheus.Counter
@@ -37,6 +38,7 @@ func newCoalescerMetrics(r prometheus.Registerer, b, workspace *memory.Budget, p
 		stored:         with.Counter("skein_produce_stored_bytes_total", "Record batches committed, in bytes as stored (compressed)."),
 		failed:         with.Counter("skein_produce_failed_chunks_total", "Record batches whose commit failed or has an unknown outcome."),
 		held:           with.Counter("skein_produce_held_requests_total", "Requests delayed because a range was between generations or its leader could not be reached."),
+		overlapped:     with.Counter("skein_produce_overlapped_rounds_total", "Group commits that started while an earlier one of their range was in flight."),
 		retried:        with.Counter("skein_produce_retried_chunks_total", "Record batch retries after a generation change, a leader change or a lost response."),
 		forwarded:      with.Counter("skein_produce_forwarded_chunks_total", "Record batches forwarded to a range leader, including retries."),
 		received:       with.Counter("skein_produce_received_chunks_total", "Record batches received from other brokers, including retries."),
@@ -62,19 +64,30 @@ func (c *Coalescer) Produced() (records, bytes int64) {
 	return c.metrics.records.Load(), c.metrics.bytes.Load()
 }
 
-// commitStats counts the results of one group commit.
+// commitStats counts the results of settled batches.
 type commitStats struct {
 	records, bytes, batches, stored, failed int64
 }
 
-func (m *coalescerMetrics) observe(gc *groupCommit, t commitStats, began, sealed time.Time) {
+func (m *coalescerMetrics) observeSealed(gc *groupCommit) {
+	m.sealing.Observe(time.Since(gc.began).Seconds())
+	for _, b := range gc.order {
+		for rb := b.first; rb != nil; rb = rb.next {
+			m.batchBytes.Observe(float64(len(rb.sealed.Bytes)))
+		}
+	}
+	for _, rb := range gc.inbound {
+		m.batchBytes.Observe(float64(len(rb.sealed.Bytes)))
+	}
+}
+
+func (m *coalescerMetrics) observe(gc *groupCommit, t commitStats) {
 	m.records.Add(t.records)
 	m.bytes.Add(t.bytes)
 	m.batches.Add(float64(t.batches))
 	m.stored.Add(float64(t.stored))
 	m.failed.Add(float64(t.failed))
-	m.sealing.Observe(sealed.Sub(began).Seconds())
-	m.seconds.Observe(time.Since(began).Seconds())
+	m.seconds.Observe(time.Since(gc.began).Seconds())
 	m.commitBytes.Observe(float64(gc.bytes))
 	m.commitRequests.Observe(float64(gc.requests))
 	m.commitLogs.Observe(float64(len(gc.order)))

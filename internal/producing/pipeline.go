@@ -10,12 +10,11 @@ import (
 	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
-	"github.com/skeinmq/skein/internal/data"
 )
 
 // pipeline is the unit of ordering. It writes the records of all partitions that start in one
-// range, one group commit at a time. Pipelines are independent, so an unwritable range delays no
-// other.
+// range, one group commit after another. See overlap.go for when they overlap. Pipelines are
+// independent, so an unwritable range delays no other.
 type pipeline struct {
 	c     *Coalescer
 	after []*pipeline   // predecessors for its range, which must end before it writes
@@ -36,13 +35,13 @@ type pipeline struct {
 	lastDone     time.Time
 	reported     map[error]time.Time // when each kind of failure was last logged
 	sequencer    sequencer
-	stats        commitStats // of the current group commit
+	stats        commitStats // since the last group commit finished
+	pace         commitPace
+	window       overlapWindow
 	todo         []*batch
 	groups       []leaderBatches
-	more         bool // a full frame was settled, and more batches wait
-	appends      []data.Append
-	pointers     []*data.Append
-	pending      []*batch // parallel to appends
+	more         bool         // a full frame was settled, and more batches wait
+	local        localAttempt // reused by the attempts that do not overlap
 	blocked      []topology.LogID
 }
 
@@ -56,7 +55,10 @@ const (
 )
 
 func newPipeline(c *Coalescer) *pipeline {
-	return &pipeline{c: c, acks: map[*core.AppendStream]*ackList{}, done: make(chan struct{}), wake: make(chan struct{}, 1), filling: newGroupCommit(), sequencer: newSequencer()}
+	pl := &pipeline{c: c, acks: map[*core.AppendStream]*ackList{}, done: make(chan struct{}), wake: make(chan struct{}, 1), filling: newGroupCommit(), sequencer: newSequencer()}
+	pl.pace = commitPace{fast: &c.fast, linger: c.cfg.Linger}
+	pl.window.pl = pl
+	return pl
 }
 
 // put implements Coalescer.put.
@@ -183,8 +185,11 @@ func (pl *pipeline) run(ctx context.Context) {
 		if gc == nil {
 			return
 		}
-		gc.writers.Wait()
-		pl.commit(gc)
+		if pl.pace.isSlow() {
+			pl.window.run(ctx, gc, timer)
+		} else {
+			pl.commit(gc)
+		}
 	}
 }
 
@@ -206,6 +211,31 @@ func (pl *pipeline) next(ctx context.Context, timer *time.Timer) *groupCommit {
 		pl.await(ctx, waitLinger, timer)
 		timer.Stop()
 	}
+	return pl.takeLocked()
+}
+
+// hasQueued reports whether a group commit waits to be written. If not, the next request signals
+// the commit loop.
+func (pl *pipeline) hasQueued() bool {
+	pl.mu.Lock()
+	defer pl.mu.Unlock()
+	if len(pl.full) == 0 && pl.filling.empty() {
+		pl.waits = waitRequest
+		return false
+	}
+	pl.waits = waitNothing
+	return true
+}
+
+// take closes and returns the oldest queued group commit.
+func (pl *pipeline) take() *groupCommit {
+	pl.mu.Lock()
+	defer pl.mu.Unlock()
+	return pl.takeLocked()
+}
+
+func (pl *pipeline) takeLocked() *groupCommit {
+	pl.waits = waitNothing
 	if len(pl.full) > 0 {
 		gc := pl.full[0]
 		pl.full = append(pl.full[:0], pl.full[1:]...)
@@ -268,16 +298,33 @@ func (pl *pipeline) linger(timer *time.Timer) bool {
 	return true
 }
 
-// commit seals the open batches, delivers gc and notifies its waiters.
+// commit writes gc while nothing else is in flight.
 func (pl *pipeline) commit(gc *groupCommit) {
-	c := pl.c
-	began := time.Now()
-	c.sealOpen(gc)
+	pl.seal(gc)
+	todo := gc.batches(pl.todo[:0])
+	pl.deliver(gc, todo)
+	clear(todo)
+	pl.todo = nil
+	if len(todo) <= maxPooledRecords {
+		pl.todo = todo
+	}
+	pl.finish(gc)
+}
+
+// seal encodes the batches of a closed group commit.
+func (pl *pipeline) seal(gc *groupCommit) {
+	gc.writers.Wait()
+	gc.began = time.Now()
+	pl.c.sealOpen(gc)
 	gc.sealing.Wait()
-	sealed := time.Now()
+	pl.c.metrics.observeSealed(gc)
+}
+
+// finish releases the memory of gc, whose batches are settled, and notifies its waiters.
+func (pl *pipeline) finish(gc *groupCommit) {
+	c := pl.c
+	c.metrics.observe(gc, pl.stats)
 	pl.stats = commitStats{}
-	pl.deliver(gc)
-	c.metrics.observe(gc, pl.stats, began, sealed)
 	pl.logFailures(gc)
 
 	pl.mu.Lock()

@@ -39,10 +39,33 @@ func (pl *pipeline) assignSequence(rb *batch) {
 	rb.sequenced = true
 }
 
+// continues reports whether the batches can be numbered without a new epoch.
+func (o *sequencer) continues(batches []*batch) bool {
+	if o.broken || len(o.next)+len(batches) > maxSequences {
+		return false
+	}
+	records, highest := int64(0), int32(0)
+	for _, rb := range batches {
+		records += int64(rb.records)
+		highest = max(highest, o.next[rb.dest.log])
+	}
+	return int64(highest)+records <= math.MaxInt32
+}
+
 // clearSequences makes the batches of log start a new epoch after an earlier batch was abandoned.
 // None of them is stored: the first was rejected, and the leader accepts the others only after it.
+// That includes the batches of later group commits, which wait in the window for their retry.
 func (pl *pipeline) clearSequences(batches []*batch, log topology.LogID) {
 	pl.sequencer.broken = true
+	unsequence(batches, log)
+	for i, f := range pl.window.flights {
+		if i > 0 { // the first is being retried
+			unsequence(f.batches, log)
+		}
+	}
+}
+
+func unsequence(batches []*batch, log topology.LogID) {
 	for _, rb := range batches {
 		if rb.dest.log == log {
 			rb.sequenced = false

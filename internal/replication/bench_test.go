@@ -124,7 +124,7 @@ func BenchmarkRunnerSingleNode(b *testing.B) {
 	round := []*data.Append{a}
 	b.ReportAllocs()
 	for b.Loop() {
-		nodes[0].Append(b.Context(), topology.GenerationID{Start: token.Min, Version: 1}, round)
+		nodes[0].Append(b.Context(), topology.GenerationID{Start: token.Min, Version: 1}, round, nil)
 		if a.Err != nil {
 			b.Fatal(a.Err)
 		}

@@ -51,7 +51,7 @@ func TestP1FullDiskIsNoFailedWrite(t *testing.T) {
 		t.Errorf("%v", refused)
 	}
 	internal := []*data.Append{{Log: testLog(1), Internal: true, Batch: testBatch("position", 1)}}
-	nodes[0].Append(t.Context(), g.ID(), internal)
+	nodes[0].Append(t.Context(), g.ID(), internal, nil)
 	if internal[0].Err != nil {
 		t.Errorf("positions on a full disk: %v", internal[0].Err)
 	}
@@ -82,7 +82,7 @@ func TestP5UsedUpReserveIsNoFailedWrite(t *testing.T) {
 				ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 				defer cancel()
 				a := &data.Append{Log: testLog(1), Internal: true, Batch: testBatch("position", 1)}
-				nodes[0].Append(ctx, g.ID(), []*data.Append{a})
+				nodes[0].Append(ctx, g.ID(), []*data.Append{a}, nil)
 				return a.Err
 			}
 			if err := position(); !errors.Is(err, topology.ErrDiskFull) {

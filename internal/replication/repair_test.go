@@ -30,7 +30,7 @@ func repairFromTheStart(t *testing.T, batches int) {
 	eventually(t, "broker 0 leads", nodes[0].leads)
 	for range batches { // the log will start inside a batch
 		round := []*data.Append{{Log: testLog(0), Batch: testBatch("x", 4)}}
-		if nodes[0].Append(t.Context(), g1.ID(), round); round[0].Err != nil {
+		if nodes[0].Append(t.Context(), g1.ID(), round, nil); round[0].Err != nil {
 			t.Fatal(round[0].Err)
 		}
 	}

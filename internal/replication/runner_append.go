@@ -51,7 +51,10 @@ func (b *batchBuffers) free() {
 //   - topology.ErrOutcomeUnknown: it may or may not be committed.
 //
 // Append writes Base and Version into the batches, and owns them until it calls Config.Release.
-func (r *Runner) Append(ctx context.Context, gen topology.GenerationID, batches []*data.Append) {
+//
+// Once every batch has an offset, it calls ordered, unless that is nil. The caller may then append
+// behind them (P16). It does not in a generation without followers, where only the disk delays a commit.
+func (r *Runner) Append(ctx context.Context, gen topology.GenerationID, batches []*data.Append, ordered func()) {
 	began := time.Now()
 	b := batchBuffersPool.take(func(b *batchBuffers) { b.ref.free = b.free })
 	b.release = r.cfg.Release
@@ -79,10 +82,12 @@ func (r *Runner) Append(ctx context.Context, gen topology.GenerationID, batches 
 	r.inline = inline
 	r.commitEvent = GroupCommit{ID: id, Gen: gen, Batches: batches, Ref: &b.ref}
 	effects := r.core.Step(r.cfg.Now(), &r.commitEvent)
+	assigned := 0
 	for _, a := range batches {
 		if a.Version == 0 {
 			continue // it has no offset
 		}
+		assigned++
 		if h, err := recordbatch.ParseHeader(a.Batch); err == nil {
 			r.cfg.OnAppended(a.Log, h, a.Batch)
 		}
@@ -90,9 +95,14 @@ func (r *Runner) Append(ctx context.Context, gen topology.GenerationID, batches 
 	r.dispatch(effects)
 	store := r.inlineStore
 	r.inlineStore, r.inline = nil, false
-	deferred := r.core.gens.byID[gen].defers()
+	g := r.core.gens.byID[gen]
+	deferred := g.defers()
+	mayOverlap := assigned == len(all) && len(g.lead.followers) > 0
 	r.unlock()
 
+	if mayOverlap && ordered != nil {
+		ordered()
+	}
 	if store != nil {
 		r.store(store)
 	}

@@ -302,7 +302,7 @@ func (n *node) write(t testing.TB, v topology.Version, ps ...int) []*data.Append
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
-	n.Append(ctx, topology.GenerationID{Start: token.Min, Version: v}, round)
+	n.Append(ctx, topology.GenerationID{Start: token.Min, Version: v}, round, nil)
 	return round
 }
 
@@ -375,7 +375,7 @@ func TestRunnerReplicatesAndTakesOver(t *testing.T) {
 	given := make(chan struct{})
 	go func() {
 		defer close(given)
-		nodes[0].Append(ctx, g.ID(), lost)
+		nodes[0].Append(ctx, g.ID(), lost, nil)
 	}()
 	eventually(t, "the old leader has written it", func() bool { return nodes[0].store.Info(testLog(0)).End == 51 })
 	d.Closes, d.Next, d.Ballot = []topology.GenerationID{g.ID()}, []topology.Generation{nodeGeneration(nodes, 2, 1)}, b
@@ -412,7 +412,7 @@ func TestRunnerOutcomes(t *testing.T) {
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
 	a := []*data.Append{{Log: testLog(0), Batch: testBatch("x", 1)}}
-	nodes[0].Append(ctx, g.ID(), a) // no majority is there
+	nodes[0].Append(ctx, g.ID(), a, nil) // no majority is there
 	if !errors.Is(a[0].Err, topology.ErrOutcomeUnknown) {
 		t.Errorf("%v", a[0].Err)
 	}

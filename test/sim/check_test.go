@@ -59,6 +59,8 @@ type attempt struct {
 	base   topology.Offset
 	placed bool
 	at     topology.Offset // if placed, the only offset that it may get
+
+	previous, next *attempt // its neighbors in its log and generation, with Config.Overlaps
 }
 
 func newChecker(s *Sim) *checker {

@@ -8,6 +8,7 @@ import (
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/data"
 )
 
 // writer is a client that writes records of one key, one after the other: it tries each until it is acknowledged. It
@@ -182,12 +183,15 @@ type pendingBatch struct {
 	done    func(a *attempt, err error, base topology.Offset)
 }
 
-// pipeline is the unit of order of one natural range: it has one round in flight. When the number of brokers changes, the
+// pipeline is the unit of order of one natural range: it has one round in flight, or with Config.Overlaps several. When the number of brokers changes, the
 // ranges of the largest ring there may be are taken: those of any smaller one consist of whole ones.
 type pipeline struct {
 	span    token.Range
 	waiting []*pendingBatch
 	round   []*pendingBatch // in flight
+	// orderedIn is the generation in which all batches in flight have offsets. It is zero if one has none.
+	orderedIn topology.GenerationID
+	latest    map[topology.LogID]*attempt // that got an offset
 }
 
 func (b *broker) startPipelines() {
@@ -207,14 +211,18 @@ func (b *broker) submit(c *pendingBatch) {
 	}
 }
 
-// pump begins a round if none is in flight.
+// pump begins a round if none is in flight, or if it may overlap with those that are (P16).
 func (b *broker) pump(l *pipeline) {
-	if l.round != nil || len(l.waiting) == 0 {
+	if len(l.waiting) == 0 || l.round != nil && !b.s.cfg.Overlaps {
+		return
+	}
+	r, ok := b.route(l.span.Start)
+	mayOverlap := ok && r.Here && !r.Sealed && r.Generation.ID() == l.orderedIn
+	if l.round != nil && !mayOverlap {
 		return
 	}
 	list := l.waiting
 	l.waiting = nil
-	r, ok := b.route(l.span.Start)
 	here := r.Here && !r.Sealed || b.s.mutation == runIgnored && r.Generation.Leader == b.ordinal
 	if !ok || !here {
 		for _, c := range list {
@@ -223,7 +231,8 @@ func (b *broker) pump(l *pipeline) {
 		}
 		return
 	}
-	l.round = list
+	l.round = append(l.round, list...)
+	l.orderedIn = topology.GenerationID{}
 	for _, c := range list {
 		b.s.check.handed(c.attempt, r.Generation.ID())
 	}
@@ -247,6 +256,7 @@ func (b *broker) finish(l *pipeline, c *pendingBatch, err error, base topology.O
 		s.tracef(b, "NACK %v of %s: %v", c.attempt.values, s.logName(c.attempt.log), err)
 		s.check.notWritten(b, c.attempt)
 	}
+	s.checkPredecessor(c.attempt)
 	c.done(c.attempt, err, base)
 	for i, other := range l.round {
 		if other == c {
@@ -257,6 +267,40 @@ func (b *broker) finish(l *pipeline, c *pendingBatch, err error, base topology.O
 	if len(l.round) == 0 {
 		l.round = nil
 		b.pump(l)
+	}
+}
+
+// noteOffsets records that the core has seen a round. It links each batch that got an offset to the
+// previous such batch of its log and generation.
+func (s *Sim) noteOffsets(l *pipeline, id topology.GenerationID, list []*pendingBatch, appends []*data.Append) {
+	if !s.cfg.Overlaps {
+		return
+	}
+	l.orderedIn = id
+	for i, c := range list {
+		if appends[i].Version == 0 {
+			l.orderedIn = topology.GenerationID{}
+			continue
+		}
+		a := c.attempt
+		if last := l.latest[a.log]; last != nil && last.gen == id {
+			a.previous, last.next = last, a
+		}
+		if l.latest == nil {
+			l.latest = map[topology.LogID]*attempt{}
+		}
+		l.latest[a.log] = a
+	}
+}
+
+// checkPredecessor requires that a generation keeps a prefix of the batches that got offsets. A retry
+// of a rejected batch would otherwise be stored behind its successor (P16).
+func (s *Sim) checkPredecessor(a *attempt) {
+	for _, pair := range [][2]*attempt{{a.previous, a}, {a, a.next}} {
+		first, second := pair[0], pair[1]
+		if first != nil && second != nil && first.fate == refused && second.fate == acked {
+			s.fail("%v of %s is acknowledged, and %v before it was rejected (P16)", second.values, s.logName(a.log), first.values)
+		}
 	}
 }
 

@@ -126,6 +126,7 @@ func (b *broker) write(l *pipeline, id topology.GenerationID, list []*pendingBat
 		ev.Batches = append(ev.Batches, &data.Append{Log: c.attempt.log, Batch: c.batch, Placed: c.attempt.placed, Base: c.attempt.at})
 	}
 	r.step(ev)
+	b.s.noteOffsets(l, id, list, ev.Batches)
 	if call := ev.ID; b.s.cfg.Interval {
 		b.s.after(5*time.Millisecond, func() {
 			if b.up && b.replica == r && r.rounds[call] != nil {

@@ -48,6 +48,13 @@ func TestT3TopicChurnSeeds(t *testing.T) {
 	runSeeds(t, 10, Config{Churn: true})
 }
 
+// TestP16OverlapSeeds lets group commits overlap, with many writers.
+func TestP16OverlapSeeds(t *testing.T) {
+	integration.Simulation(t)
+	t.Parallel()
+	runSeeds(t, 3, Config{Overlaps: true, Churn: true, Writers: 10})
+}
+
 // TestF10SeedsWithFlushInterval acknowledges from page caches: a power cut counts as a lost disk (P5).
 func TestF10SeedsWithFlushInterval(t *testing.T) {
 	t.Parallel()

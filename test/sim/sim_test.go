@@ -36,6 +36,7 @@ type Config struct {
 	JSON         bool  // messages are sent as they would be over the wire
 	Placed       bool  // most writers use placed, sparse appends
 	Churn        bool  // topics come and go, and writers pipeline and send malformed batches
+	Overlaps     bool  // a pipeline has several group commits in flight (P16)
 	Mutation     mutation
 	Script       func(s *Sim) // instead of faults by chance
 

@@ -28,8 +28,8 @@ const (
 	clientAge        = 24 * time.Hour   // idle expiry of clients
 )
 
-// MaxInFlight is the most batches of one log in a request or forwarded frame. That many are always
-// recognized if the response is lost.
+// MaxInFlight is the most batches of one log in a request, or in the unanswered frames of a pipeline.
+// That many are always recognized if the responses are lost.
 const MaxInFlight = brokerHistory / 2
 
 // Errors of Sequences.Admit.
@@ -114,6 +114,9 @@ type Batch struct {
 	// Pipelined means that the producer may have earlier requests in flight, and starts each epoch at
 	// sequence 0.
 	Pipelined bool
+	// Follows means that its predecessor may still be on its way, or have been rejected. Unless its
+	// sequence is 0, the batch is accepted only directly behind a known one (P16).
+	Follows bool
 	// Principal sent the batch to this broker. It is empty if anonymous or unknown.
 	Principal string
 }

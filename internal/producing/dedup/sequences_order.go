@@ -63,6 +63,9 @@ func (pr *producer) checkNew(c Batch, gen topology.Version) error {
 			return pr.gap(c, gen)
 		}
 	}
+	if c.Follows && c.Sequence != 0 {
+		return ErrGap
+	}
 	if !c.Pipelined || c.Sequence == 0 {
 		return nil
 	}

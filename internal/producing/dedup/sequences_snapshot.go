@@ -69,15 +69,21 @@ func decodeSnapshot(b []byte) (s producerSnapshot, err error) {
 // Committed reports that a log, which this broker leads in gen, is on a quorum up to end. If a
 // snapshot is due and nothing follows end, it saves one in the background. A snapshot therefore
 // describes only committed batches, and stays valid in every later generation.
-func (p *Sequences) Committed(log topology.LogID, gen topology.Version, end topology.Offset) {
+//
+// It returns true if a snapshot waits for later batches. The caller must then let the log commit all
+// its batches before it appends more.
+func (p *Sequences) Committed(log topology.LogID, gen topology.Version, end topology.Offset) (snapshotWaits bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	t := p.tables[log]
-	if t == nil || t.saving || t.to != end {
-		return
+	if t == nil || t.saving {
+		return false
 	}
 	if due := t.savedEnd < t.neededEnd || t.unsaved >= max(snapshotInterval, snapshotRatio*t.savedSize); !due || !p.ensureLoaded(log, t, gen) {
-		return
+		return false
+	}
+	if t.to != end {
+		return true
 	}
 	s, covered := p.capture(t), t.unsaved
 	t.saving = p.start(func(ctx context.Context) {
@@ -97,6 +103,7 @@ func (p *Sequences) Committed(log topology.LogID, gen topology.Version, end topo
 			t.savedEnd = s.End
 		}
 	})
+	return false
 }
 
 // Save returns the end of a stored snapshot of a log that this broker leads in gen, or 0. If that is

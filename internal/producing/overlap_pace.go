@@ -1,0 +1,50 @@
+package producing
+
+import (
+	"sync/atomic"
+	"time"
+)
+
+// Overlapping makes group commits smaller, which costs CPU. It pays if a commit waits for disks and
+// networks, but not if it waits for a busy CPU. A busy broker with a fast disk still has a fast
+// commit now and then, so one such commit turns overlapping off for a while.
+const (
+	slowCommit = 2 * time.Millisecond
+	fastMemory = time.Minute
+)
+
+// fastCommits remembers a broker's latest fast commit. It is safe for concurrent use.
+type fastCommits struct {
+	origin time.Time
+	until  atomic.Int64 // nanoseconds after origin at which that commit is forgotten
+}
+
+func (f *fastCommits) record() { f.until.Store(int64(time.Since(f.origin) + fastMemory)) }
+
+func (f *fastCommits) isRecent() bool { return int64(time.Since(f.origin)) < f.until.Load() }
+
+// commitPace decides whether the group commits of one pipeline overlap, and how closely. The commit
+// loop owns it.
+type commitPace struct {
+	fast    *fastCommits
+	linger  time.Duration
+	typical time.Duration // moving average of the attempts that wrote records; 0 before the first
+}
+
+// observe takes the duration of an attempt that wrote records. Rejections and duplicates wait for
+// no disk.
+func (p *commitPace) observe(took time.Duration) {
+	if took < slowCommit {
+		p.fast.record()
+	}
+	took = min(took, stallAfter)
+	if p.typical == 0 {
+		p.typical = took
+	}
+	p.typical += (took - p.typical) / 8
+}
+
+func (p *commitPace) isSlow() bool { return p.typical >= slowCommit && !p.fast.isRecent() }
+
+// interval returns the least time between the starts of overlapping group commits.
+func (p *commitPace) interval() time.Duration { return max(p.typical/maxOverlap, p.linger) }
