@@ -307,7 +307,8 @@ func (pr *producer) drop(gone func(*StoredBatch) bool) {
 	}
 }
 
-// Settle records the outcome of a batch that Admit accepted as new.
+// Settle records the outcome of a batch that Admit accepted as new. version is the generation
+// that gave it an offset, if one did.
 func (p *Sequences) Settle(log topology.LogID, c Batch, base topology.Offset, version topology.Version, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -323,6 +324,8 @@ func (p *Sequences) Settle(log topology.LogID, c Batch, base topology.Offset, ve
 		switch {
 		case err == nil:
 			s.stored, s.majority, s.Base, s.Version = true, true, base, version
+		case s.stored && s.Version != version:
+			// A retry in a later generation has stored it meanwhile.
 		case !errors.Is(err, topology.ErrOutcomeUnknown):
 			pr.rejected = pass{} // c begins a pass
 			pr.rejected.add(c, s.gen.Version, err)

@@ -302,3 +302,29 @@ func TestDuplicateHoldsUpNobody(t *testing.T) {
 		t.Errorf("on a majority: %+v", found)
 	}
 }
+
+// A deposed leader may learn that its batch was truncated only after it has followed the retry.
+func TestLateRejectionKeepsTheRetry(t *testing.T) {
+	p := NewSequences(fixture.NewStore(), nil, 100, zerolog.Nop())
+	log := fixture.TopicA.Log(0)
+	c := Batch{ProducerID: 9, Records: 1}
+	appended := func(version topology.Version) {
+		batch := fixture.SealBatch(time.Now().UnixMilli(), c.ProducerID, 0, 0, "x")
+		recordbatch.SetPosition(batch, 0, version)
+		h, err := recordbatch.ParseHeader(batch)
+		if err != nil {
+			t.Fatal(err)
+		}
+		p.Appended(log, h)
+	}
+	if _, err := p.Admit(log, c, topology.GenerationID{Version: 1}, false); err != nil {
+		t.Fatal(err)
+	}
+	appended(1)
+	p.Truncate(log, 0)
+	appended(2)
+	p.Settle(log, c, 0, 1, topology.ErrGenerationClosed)
+	if pr := p.known(log, c.ProducerID); len(pr.batches) != 1 || pr.next != 1 {
+		t.Errorf("the producer has the batches %+v and continues at %d", pr.batches, pr.next)
+	}
+}
