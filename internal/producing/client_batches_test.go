@@ -348,7 +348,7 @@ func batchesUnderFaults(t *testing.T, seed uint64) {
 					values = append(values, v...)
 					seq = (seq + int32(len(v))) & math.MaxInt32
 				}
-				for {
+				for try := 0; ; try++ {
 					w.mu.Lock()
 					n := w.nodes[w.rng.IntN(3)]
 					w.mu.Unlock()
@@ -364,7 +364,7 @@ func batchesUnderFaults(t *testing.T, seed uint64) {
 						mu.Unlock()
 						break
 					}
-					if rec.Code != 503 && rec.Code != 504 {
+					if rec.Code != 503 && rec.Code != 504 || try == 50 {
 						t.Errorf("seed %d: partition %d: %d %s", seed, p, rec.Code, rec.Body)
 						return
 					}
