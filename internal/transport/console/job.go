@@ -160,7 +160,7 @@ func (jr *jobReader) letterRow(topic string, l *core.DeadLetter) jobRow {
 
 type jobView struct {
 	jobRow
-	IsGone    bool  // retention has deleted the record, so that only the dead letter is left
+	IsGone    bool  // the record or its topic was deleted, so that only the dead letter is left
 	LetterErr error // why it is unknown whether a dead job has an open letter
 }
 
@@ -174,7 +174,7 @@ func showJob(r *request) (any, error) {
 	}
 	reader := newJobReader(r)
 	job, err := findJob(r.ctx, r, r.Queue.Name, id)
-	if errors.Is(err, topology.ErrGone) {
+	if errors.Is(err, topology.ErrGone) || errors.Is(err, core.ErrUnknownJob) {
 		if letter, _ := findLetter(reader, id); letter != nil {
 			return jobView{jobRow: *letter, IsGone: true}, nil
 		}

@@ -155,7 +155,7 @@ func (c *jobChange) apply(ctx context.Context) error {
 		case err == nil:
 			changed++
 		case errors.Is(err, core.ErrJobRunning) || errors.Is(err, core.ErrJobFinished):
-			c.skip(id, err.Error())
+			c.skip(id, strings.TrimPrefix(err.Error(), topology.ErrConflict.Error()+": "))
 		case call.Unknown(err):
 			unknown = fmt.Errorf("%w: check the state of these jobs before you repeat this", topology.ErrOutcomeUnknown)
 			problems = append(problems, fmt.Sprintf("Job %s may or may not have been changed: %v.", id, err))

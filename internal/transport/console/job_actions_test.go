@@ -20,6 +20,7 @@ type scriptedQueue struct {
 	core.DeadLetters
 	core.GroupAdmin
 	cancelErrors []error // by offset
+	isLate       bool    // requests have too little time for a second call
 }
 
 var retryingEntry = topology.QueueEntry{Topic: "t", State: topology.StateWaiting, Deliveries: 1, Reason: "disk 7 is full"}
@@ -79,6 +80,11 @@ func (q scriptedQueue) check(t *testing.T, level topology.FeatureLevel, path, fo
 		req = httptest.NewRequest(http.MethodPost, path+"?queue=q", strings.NewReader(form))
 		req.Header.Set("Content-Type", "application/x-www-form-urlencoded")
 	}
+	if q.isLate {
+		ctx, cancel := context.WithTimeout(t.Context(), renderTime+resolveMargin)
+		defer cancel()
+		req = req.WithContext(ctx)
+	}
 	w := httptest.NewRecorder()
 	Mount(cfg, nil).ServeHTTP(w, req)
 	page := html.UnescapeString(w.Body.String())
@@ -107,4 +113,9 @@ func TestBulkActionsKeepTheirOutcomesApart(t *testing.T) {
 		"Canceled 1 job.", "t:0:1 may or may not have been changed", "t:0:2 was not changed", "t:0:3 is left as it is")
 	q.check(t, topology.Level6, "/ui/queue/dead-letters", "do=retry-all&confirmed=&reviewed=first", http.StatusGatewayTimeout,
 		"Retried 7 jobs.", "further letters may or may not have been changed")
+}
+
+func TestLetterActionContinuesWhenTimeIsShort(t *testing.T) {
+	scriptedQueue{isLate: true}.check(t, topology.Level6, "/ui/queue/dead-letters", "do=retry-all&confirmed=&reviewed=first", http.StatusOK,
+		"Retried 7 jobs.", "More dead letters remain.", `name="reviewed" value="second"`)
 }
