@@ -63,7 +63,7 @@ The flags and environment variables of "broker serve" also apply; see
 	cmd.Flags().StringVar(&dir, "data", "", "data directory, kept on exit (default: a temporary directory)")
 	cmd.Flags().IntVar(&brokers, "brokers", defaultBrokers(), fmt.Sprintf("number of brokers, 1 to %d, on consecutive addresses from 127.0.0.1", maxDevBrokers))
 	cmd.Flags().BoolVar(&secure, "secure", false, "require TLS and authentication, with generated certificates and an admin password")
-	cmd.Flags().BoolVar(&demo, "demo", false, "generate sample traffic, with healthy and failing groups and queues, dead letters and a schema")
+	cmd.Flags().BoolVar(&demo, "demo", false, "generate sample traffic, with healthy and failing groups and queues, dead letters, schedules and a schema")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if brokers < 1 || brokers > maxDevBrokers {
 			return command.Usage(cmd, fmt.Errorf("invalid --brokers %d: must be 1 to %d", brokers, maxDevBrokers))

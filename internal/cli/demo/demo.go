@@ -1,12 +1,14 @@
-// Package demo generates the traffic of a small shop. The group "billing" keeps up with the orders
+// Package demo generates the traffic of a small shop. The group "invoicing" keeps up with the orders
 // and rejects a few, which become dead letters. The group "analytics" stalls on the page views. The
-// queue "shipping" packs the orders, and retries some. The queue "receipts" fails every job.
+// queue "shipping" packs the orders, and retries some. The queue "receipts" fails every job. The queue
+// "mailer" has scheduled, retrying and dead jobs, and two schedules.
+//
+// The guides use none of these names, so that a reader can follow them on the demo's cluster.
 package demo
 
 import (
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"math"
 	"math/rand/v2"
@@ -20,9 +22,11 @@ import (
 )
 
 const (
-	orders    = "orders"
-	pageViews = "page-views"
-	tick      = 200 * time.Millisecond
+	orders       = "shop-orders"
+	customerMail = "customer-mail"
+	pageViews    = "page-views"
+	firstOrder   = 1000
+	tick         = 200 * time.Millisecond
 )
 
 const orderSchema = `{"type":"object","additionalProperties":false,"required":["orderId"],` +
@@ -33,23 +37,19 @@ func Run(ctx context.Context, url string, cr apiclient.Credentials) error {
 	if err := prepare(ctx, url, cr); err != nil {
 		return err
 	}
-	c, err := client.New(client.Config{Servers: []string{url}, ClientID: "demo", TLS: cr.TLS, User: cr.User, Password: cr.Password})
+	cfg := client.Config{Servers: []string{url}, ClientID: "demo", TLS: cr.TLS, User: cr.User, Password: cr.Password}
+	c, err := client.New(cfg)
 	if err != nil {
 		return err
 	}
 	defer c.Close()
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return produce(ctx, c) })
-	g.Go(func() error { return bill(ctx, c, "billing-1") })
-	g.Go(func() error { return bill(ctx, c, "billing-2") })
-	g.Go(func() error {
-		_ = c.Work(ctx, shipping, ship) // below feature level 5, the rest runs without the queue
-		return nil
-	})
-	g.Go(func() error {
-		_ = c.Work(ctx, receipts, func(context.Context, *client.Job) error { return errors.New("the mail server rejects our password") })
-		return nil
-	})
+	g.Go(func() error { return bill(ctx, c, "invoicing-1") })
+	g.Go(func() error { return bill(ctx, c, "invoicing-2") })
+	for _, w := range workers {
+		g.Go(func() error { return w.run(ctx, cfg) })
+	}
 	g.Go(func() error { return stall(ctx, c) })
 	return g.Wait()
 }
@@ -67,19 +67,25 @@ func prepare(ctx context.Context, url string, cr apiclient.Credentials) error {
 			return err
 		}
 	}
-	for _, name := range []string{orders, pageViews} {
+	for _, name := range []string{orders, pageViews, customerMail} {
 		_, _, err := api.CreateTopic(ctx, apiclient.NewTopic{Name: name, Partitions: 6, Config: map[string]any{"retentionMs": "1d", "partitioner": "murmur2"}})
 		if err != nil && apiclient.StatusOf(err) != http.StatusConflict {
 			return err
 		}
 	}
 	schema := map[string]string{"schemaType": "JSON", "schema": orderSchema}
-	if _, err := api.Call(ctx, http.MethodPost, "/registry/subjects/order/versions", schema, nil); err != nil && apiclient.StatusOf(err) == 0 {
+	if _, err := api.Call(ctx, http.MethodPost, "/registry/subjects/shop-order/versions", schema, nil); isUnanswered(err) {
 		return err // a rejection, as from an external registry, leaves the demo without a schema
 	}
-	_, err = api.PatchGroup(ctx, "billing", map[string]any{"maxDeliveries": 2})
-	return err
+	_, err = api.PatchGroup(ctx, "invoicing", map[string]any{"maxDeliveries": 2})
+	if err != nil {
+		return err
+	}
+	return prepareJobs(ctx, api)
 }
+
+// isUnanswered tells a failed request from one that the broker has rejected.
+func isUnanswered(err error) bool { return err != nil && apiclient.StatusOf(err) == 0 }
 
 func produce(ctx context.Context, c *client.Client) error {
 	p, err := c.Producer(client.ProducerConfig{})
@@ -96,12 +102,13 @@ func produce(ctx context.Context, c *client.Client) error {
 		}
 		records := []client.Record{{
 			Topic: orders, Key: customer, Headers: []client.Header{{Name: "source", Value: []byte("web-shop")}},
-			Value: fmt.Appendf(nil, `{"orderId":%d,"item":{"sku":%q,"quantity":%d},"card":%q}`, 1000+n, product, 1+rand.IntN(5), card),
+			Value: fmt.Appendf(nil, `{"orderId":%d,"item":{"sku":%q,"quantity":%d},"card":%q}`, firstOrder+n, product, 1+rand.IntN(5), card),
 		}}
 		for range 8 + rand.IntN(6) + int(5*math.Sin(float64(n)/40)) {
 			view := fmt.Appendf(nil, `{"path":"/products/%s","durationMs":%d}`, product, rand.IntN(900))
 			records = append(records, client.Record{Topic: pageViews, Key: customer, Value: view})
 		}
+		records = append(records, mailFor(n, customer)...)
 		if _, err := p.Send(ctx, records...); err != nil {
 			return err
 		}
@@ -110,7 +117,7 @@ func produce(ctx context.Context, c *client.Client) error {
 }
 
 func bill(ctx context.Context, c *client.Client, id string) error {
-	consumer, err := c.Consumer(client.ConsumerConfig{Group: "billing", ID: id, Topics: []string{orders}, StartAt: client.Earliest})
+	consumer, err := c.Consumer(client.ConsumerConfig{Group: "invoicing", ID: id, Topics: []string{orders}, StartAt: client.Earliest})
 	if err != nil {
 		return err
 	}
@@ -125,23 +132,6 @@ func bill(ctx context.Context, c *client.Client, id string) error {
 		}
 	}
 	return ctx.Err()
-}
-
-var (
-	shipping = client.WorkConfig{Queue: "shipping", Topic: orders, Concurrency: 8, StopTimeout: time.Millisecond}
-	receipts = client.WorkConfig{Queue: "receipts", Topic: orders, StopTimeout: time.Millisecond}
-)
-
-func ship(ctx context.Context, job *client.Job) error {
-	switch {
-	case bytes.Contains(job.Value, []byte(`"expired"`)):
-		return job.DeadLetter(ctx, "the order is not paid")
-	case !wait.Sleep(ctx, rand.N(10*tick)):
-		return ctx.Err()
-	case rand.IntN(20) == 0:
-		return job.Nack(ctx, client.NackOptions{Delay: 15 * time.Second, Reason: "the label printer is jammed"})
-	}
-	return nil
 }
 
 // stall takes one record and never finishes it, while its session stays alive.

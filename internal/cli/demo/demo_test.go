@@ -20,21 +20,36 @@ func TestOneGroupProgressesAndOneStalls(t *testing.T) {
 			t.Error(err)
 		}
 	})
-	nodetest.Await(t, "billing's dead-letter topic", func() bool {
+	nodetest.Await(t, "invoicing's dead-letter topic", func() bool {
 		var list struct{ Topics []topology.Topic }
 		b.Do("GET /v1/topics", "", &list)
-		return slices.ContainsFunc(list.Topics, func(t topology.Topic) bool { return t.Name == "dlq.billing" })
+		return slices.ContainsFunc(list.Topics, func(t topology.Topic) bool { return t.Name == "dlq.invoicing" })
 	})
 	committed := func(p topology.GroupPartition) bool { return p.Committed != nil && *p.Committed > 0 }
-	nodetest.Await(t, "a commit by billing", func() bool { return slices.ContainsFunc(b.Group("billing").Partitions, committed) })
+	nodetest.Await(t, "a commit by invoicing", func() bool { return slices.ContainsFunc(b.Group("invoicing").Partitions, committed) })
 	nodetest.Await(t, "retries in receipts, and an ack and a dead letter in shipping", func() bool {
 		var list struct{ Queues []topology.QueueStatus }
 		b.Do("GET /v1/queues", "", &list)
-		return len(list.Queues) == 2 && list.Queues[0].Retrying > 0 && list.Queues[1].Acked > 0 && list.Queues[1].Dead > 0
+		return len(list.Queues) == 3 && list.Queues[1].Retrying > 0 && list.Queues[2].Acked > 0 && list.Queues[2].Dead > 0
 	})
+	nodetest.Await(t, "scheduled, retrying and dead jobs in mailer", func() bool {
+		var q topology.QueueStatus
+		b.Do("GET /v1/queues/mailer", "", &q)
+		return q.Retrying > 0 && q.Delayed > q.Retrying && q.Dead >= 2
+	})
+	var mailer struct{ Workers []topology.Worker }
+	b.Do("GET /v1/queues/mailer/workers", "", &mailer)
+	if len(mailer.Workers) != 2 || mailer.Workers[0].Name != "mailer-1" {
+		t.Errorf("workers = %+v, want mailer-1 and mailer-2", mailer.Workers)
+	}
+	var schedules topology.ScheduleList
+	b.Do("GET /v1/schedules", "", &schedules)
+	if len(schedules.Schedules) != 2 {
+		t.Errorf("schedules = %+v, want two", schedules)
+	}
 	var subjects []string
-	if b.Do("GET /registry/subjects", "", &subjects); !slices.Equal(subjects, []string{"order"}) {
-		t.Errorf("subjects = %q, want order", subjects)
+	if b.Do("GET /registry/subjects", "", &subjects); !slices.Equal(subjects, []string{"shop-order"}) {
+		t.Errorf("subjects = %q, want shop-order", subjects)
 	}
 	if g := b.Group("analytics"); len(g.Members) != 1 || slices.ContainsFunc(g.Partitions, committed) {
 		t.Errorf("analytics should have a member and no progress: %+v", g)
