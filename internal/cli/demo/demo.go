@@ -1,4 +1,4 @@
-// Package demo generates the traffic of a small shop. The group "invoicing" keeps up with the orders
+// Package demo generates the traffic of a small shop. The group "cashier" keeps up with the orders
 // and rejects a few, which become dead letters. The group "analytics" stalls on the page views. The
 // queue "shipping" packs the orders, and retries some. The queue "receipts" fails every job. The queue
 // "mailer" has scheduled, retrying and dead jobs, and two schedules.
@@ -45,8 +45,8 @@ func Run(ctx context.Context, url string, cr apiclient.Credentials) error {
 	defer c.Close()
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return produce(ctx, c) })
-	g.Go(func() error { return bill(ctx, c, "invoicing-1") })
-	g.Go(func() error { return bill(ctx, c, "invoicing-2") })
+	g.Go(func() error { return bill(ctx, c, "cashier-1") })
+	g.Go(func() error { return bill(ctx, c, "cashier-2") })
 	for _, w := range workers {
 		g.Go(func() error { return w.run(ctx, cfg) })
 	}
@@ -77,7 +77,7 @@ func prepare(ctx context.Context, url string, cr apiclient.Credentials) error {
 	if _, err := api.Call(ctx, http.MethodPost, "/registry/subjects/shop-order/versions", schema, nil); isUnanswered(err) {
 		return err // a rejection, as from an external registry, leaves the demo without a schema
 	}
-	_, err = api.PatchGroup(ctx, "invoicing", map[string]any{"maxDeliveries": 2})
+	_, err = api.PatchGroup(ctx, "cashier", map[string]any{"maxDeliveries": 2})
 	if err != nil {
 		return err
 	}
@@ -117,7 +117,7 @@ func produce(ctx context.Context, c *client.Client) error {
 }
 
 func bill(ctx context.Context, c *client.Client, id string) error {
-	consumer, err := c.Consumer(client.ConsumerConfig{Group: "invoicing", ID: id, Topics: []string{orders}, StartAt: client.Earliest})
+	consumer, err := c.Consumer(client.ConsumerConfig{Group: "cashier", ID: id, Topics: []string{orders}, StartAt: client.Earliest})
 	if err != nil {
 		return err
 	}

@@ -20,13 +20,13 @@ func TestOneGroupProgressesAndOneStalls(t *testing.T) {
 			t.Error(err)
 		}
 	})
-	nodetest.Await(t, "invoicing's dead-letter topic", func() bool {
+	nodetest.Await(t, "cashier's dead-letter topic", func() bool {
 		var list struct{ Topics []topology.Topic }
 		b.Do("GET /v1/topics", "", &list)
-		return slices.ContainsFunc(list.Topics, func(t topology.Topic) bool { return t.Name == "dlq.invoicing" })
+		return slices.ContainsFunc(list.Topics, func(t topology.Topic) bool { return t.Name == "dlq.cashier" })
 	})
 	committed := func(p topology.GroupPartition) bool { return p.Committed != nil && *p.Committed > 0 }
-	nodetest.Await(t, "a commit by invoicing", func() bool { return slices.ContainsFunc(b.Group("invoicing").Partitions, committed) })
+	nodetest.Await(t, "a commit by cashier", func() bool { return slices.ContainsFunc(b.Group("cashier").Partitions, committed) })
 	nodetest.Await(t, "retries in receipts, and an ack and a dead letter in shipping", func() bool {
 		var list struct{ Queues []topology.QueueStatus }
 		b.Do("GET /v1/queues", "", &list)
