@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"iter"
 	"net/http"
 	"net/url"
@@ -34,8 +33,8 @@ func (c *Client) manage(ctx context.Context, request *call, result any) error {
 	return err
 }
 
-// explainOldBroker names the feature level if err has the status with which brokers up to release 0.4.0
-// reject a feature that they do not know. Later brokers name the level themselves.
+// explainOldBroker adds the feature level to err's detail, if it has the status with which brokers up to
+// release 0.4.0 reject a feature that they do not know. Later brokers name the level themselves.
 func explainOldBroker(err error, status int, feature string) error {
 	rejection, ok := errors.AsType[*Error](err)
 	if !ok || rejection.Status != status || isFromProxy(err) {
@@ -44,7 +43,8 @@ func explainOldBroker(err error, status int, feature string) error {
 	if rejection.Reason != "" || rejection.header.Get("Skein-Feature-Level") != "" {
 		return err
 	}
-	return fmt.Errorf("%w; %s needs feature level 6", err, feature)
+	rejection.Detail += "; " + feature + " needs feature level 6"
+	return err
 }
 
 // jsonCall returns a request whose body is value, which must be of a type that always encodes.
