@@ -118,7 +118,7 @@ func (r *repairer) repairAll(ctx context.Context, class repairClass) bool {
 	}
 
 	var fetches errgroup.Group
-	fetches.SetLimit(concurrentFetches)
+	fetches.SetLimit(r.concurrency(class))
 	for _, l := range logs {
 		fetches.Go(func() error {
 			repaired := r.repairGaps(ctx, &l)
@@ -135,6 +135,18 @@ func (r *repairer) repairAll(ctx context.Context, class repairClass) bool {
 	_ = fetches.Wait()
 	return complete
 }
+
+// concurrency returns how many logs to fetch at once. Each fetch reads before it pauses, so those of user
+// logs together may run ahead of the repair rate, by up to a second of it.
+func (r *repairer) concurrency(class repairClass) int {
+	if class != userLogs {
+		return concurrentFetches
+	}
+	return int(min(max(r.rate()/readBytes, 1), concurrentFetches))
+}
+
+// rate returns the bytes per second at which user logs are fetched now.
+func (r *repairer) rate() int64 { return max(r.cfg.RepairRate, r.cfg.DrainRate()) }
 
 // repairGaps tries each gap of a log once, and reports whether nothing is missing any more.
 func (r *repairer) repairGaps(ctx context.Context, l *repairLog) bool {
@@ -251,7 +263,7 @@ func (r *repairer) throttle(ctx context.Context, bytes int64) error {
 	r.throttling.Lock()
 	defer r.throttling.Unlock()
 	for bytes > 0 {
-		rate := max(r.cfg.RepairRate, r.cfg.DrainRate())
+		rate := r.rate()
 		step := min(bytes, rate)
 		if !wait.Sleep(ctx, time.Duration(float64(step)/float64(rate)*float64(time.Second))) {
 			return ctx.Err()
