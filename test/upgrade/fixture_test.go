@@ -55,7 +55,9 @@ func TestFixtures(t *testing.T) {
 			}
 			if version >= 6 {
 				checkParkedJobs(t, b)
+				checkJobOperations(t, b)
 			} else {
+				b.Must(t, 409, "POST", port, "/v1/queues/any/purge", "")
 				b.Must(t, 409, "PUT", port, "/v1/schedules/daily", `{"topic":"reports","value":1,"cron":"@daily"}`)
 				b.Must(t, 409, "POST", port, "/v1/queues/any/dead-letters/discard?all=true", "")
 			}
@@ -103,6 +105,7 @@ func writeFixture(t *testing.T, path string, version int) {
 	}
 	if version >= 6 {
 		writeParkedJobs(t, b.Dir)
+		writeJobOperations(t, b.Dir)
 	}
 	if version >= 4 {
 		withKafka(t, b.Dir, writeCodecs)

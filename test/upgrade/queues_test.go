@@ -1,6 +1,7 @@
 package upgrade
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -67,4 +68,35 @@ func checkParkedJobs(t *testing.T, b *harness.Broker) {
 	wantBody(t, b, "/v1/topics/reminders", `"retainUnsettled":true`)
 	wantBody(t, b, "/v1/queues/reminding", `"delayed":1300`)
 	wantBody(t, b, "/v1/queues/reminding", `"maxDeliveries":8`)
+}
+
+// writeJobOperations leaves a queue with limits whose jobs are acknowledged, dead, canceled and rescheduled,
+// and a paused schedule.
+func writeJobOperations(t *testing.T, dir string) {
+	const queue = "/v1/queues/printing"
+	b := harness.Start(t, harness.Options{Dir: dir, Env: datasetEnv})
+	b.CreateTopic(t, "prints", 1, `{"retentionMs":-1}`)
+	b.Must(t, 201, "PUT", port, queue, `{"topics":["prints"],"maxPerKey":2,"maxRate":"100/1s","deadLetterTopic":""}`)
+	for _, settle := range []string{"/ack?", "/nack?dead=true&"} {
+		var jobs []receivedJob
+		b.Must(t, 200, "POST", port, "/v1/topic/prints/messages?partitionKey=a", `"page"`)
+		b.MustJSON(t, &jobs, "POST", port, queue+"/receive?topic=prints&wait=20s", "")
+		b.Must(t, 204, "POST", port, queue+settle+"receipt="+jobs[0].Receipt, "")
+	}
+	for _, action := range []string{"prints:0:2/cancel", "prints:0:3/retry?deliverAt=2200-01-01T00:00:00Z"} {
+		b.Must(t, 200, "POST", port, "/v1/topic/prints/messages?partitionKey=a", `"page"`)
+		b.Must(t, 200, "POST", port, queue+"/jobs/"+action, "")
+	}
+	b.Must(t, 201, "PUT", port, "/v1/schedules/nightly", `{"topic":"prints","value":1,"cron":"0 3 * * *","timeZone":"Europe/Berlin","paused":true}`)
+	_, err := b.Stop(time.Minute)
+	mustAll(t, err)
+}
+
+func checkJobOperations(t *testing.T, b *harness.Broker) {
+	wantBody(t, b, "/v1/queues/printing", `"maxPerKey":2`)
+	wantBody(t, b, "/v1/queues/printing", `"maxRate":"100/1s"`)
+	for offset, state := range []string{"acked", "dead", "canceled", "waiting"} {
+		wantBody(t, b, fmt.Sprint("/v1/queues/printing/jobs/prints:0:", offset), `"state":"`+state+`"`)
+	}
+	wantBody(t, b, "/v1/schedules/nightly", `"timeZone":"Europe/Berlin"`)
 }
