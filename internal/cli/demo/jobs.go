@@ -38,6 +38,8 @@ func (w worker) run(ctx context.Context, cfg client.Config) error {
 		return err
 	}
 	defer c.Close()
+	// The brokers stop with the demo, and Work would try to report its last jobs for 30 seconds.
+	defer context.AfterFunc(ctx, func() { c.Close() })()
 	w.config.StopTimeout = time.Millisecond
 	_ = c.Work(ctx, w.config, w.handler)
 	return nil
