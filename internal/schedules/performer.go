@@ -22,6 +22,8 @@ const (
 	prepareTimeout = 2 * time.Second
 	// writeAttempts is how often a write fails before its schedules are reported as failing.
 	writeAttempts = 6
+
+	failingMessage = "a schedule is failing; retrying"
 )
 
 // performer performs the effects of a broker's machines.
@@ -50,13 +52,16 @@ func (p *performer) perform(ctx context.Context, effect any) error {
 		p.seal(ctx, effect)
 		if len(effect.Failures) > 0 {
 			first := effect.Failures[0]
-			p.sampled.Warn().Err(first.Err).Str("schedule", first.Ticks[0].Name).Msg("a schedule is failing; retrying")
+			p.sampled.Warn().Err(first.Err).Str("schedule", first.Ticks[0].Name).Msg(failingMessage)
 		}
 		return nil
 	case *timetable.Floor:
 		ctx, cancel := context.WithTimeout(ctx, prepareTimeout)
 		defer cancel()
 		effect.Offset, effect.Err = p.cfg.Writer.Floor(ctx, effect.Batch)
+		if effect.Err != nil {
+			p.sampled.Warn().Err(effect.Err).Str("topic", effect.Batch.Topic).Msg(failingMessage)
+		}
 		return nil
 	case *timetable.Write:
 		return p.write(ctx, effect)
@@ -72,6 +77,7 @@ func (p *performer) write(ctx context.Context, w *timetable.Write) error {
 			return err
 		}
 		w.Err = fmt.Errorf("%s/%d: %w", w.Topic, w.Partition, err)
+		p.sampled.Warn().Err(w.Err).Str("topic", w.Topic).Msg(failingMessage)
 		return nil
 	}
 	w.Result = result
@@ -93,9 +99,13 @@ func (p *performer) seal(ctx context.Context, call *timetable.Seal) {
 	var permitted []timetable.Tick
 	for i, tick := range call.Ticks {
 		size := tick.Definition.RecordBytes() + len(topology.HeaderScheduledAt) + len(time.RFC3339)
+		if tick.Charged {
+			size = 0
+		}
 		if err := p.cfg.Authorize(tick.Creator, call.Topic, size); err != nil {
 			call.Failures = append(call.Failures, timetable.Failure{Ticks: call.Ticks[i : i+1], Err: err})
 		} else {
+			tick.Charged = true
 			permitted = append(permitted, tick)
 		}
 	}

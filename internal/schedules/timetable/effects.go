@@ -14,6 +14,9 @@ type Tick struct {
 	At         int64 // Unix ms
 	Definition core.ScheduleDefinition
 	Creator    core.PushOwner
+	// Charged means that the creator's quota has paid for the record. Seal sets it in its results, and
+	// a retry keeps it. Otherwise a failing schedule would use up the quota of its creator's other writes.
+	Charged bool
 
 	attempt int64
 }

@@ -83,7 +83,7 @@ func (m *Machine) Tick(now time.Time) {
 		}
 		m.attempts++
 		e.attempt = m.attempts
-		tick := Tick{Name: e.Name, At: at, Definition: e.ScheduleDefinition, Creator: e.Creator, attempt: e.attempt}
+		tick := Tick{Name: e.Name, At: at, Definition: e.ScheduleDefinition, Creator: e.Creator, Charged: e.charged, attempt: e.attempt}
 		byTopic[e.Topic] = append(byTopic[e.Topic], tick)
 	}
 	for _, topic := range slices.Sorted(maps.Keys(byTopic)) {
@@ -148,6 +148,7 @@ func (m *Machine) applyFired(b *batch) {
 			continue
 		}
 		e.attempt = 0
+		e.charged = false
 		e.Fired = t.At
 		e.Next = t.Next
 		e.Batch = b.Number
@@ -207,6 +208,7 @@ func (m *Machine) eachWriting(b *batch, visit func(i int, e *entry)) {
 func (m *Machine) fail(now time.Time, ticks []Tick, err error) {
 	for _, t := range ticks {
 		if e := m.current(t); e != nil {
+			e.charged = t.Charged
 			m.retryLater(now, e, err)
 		}
 	}

@@ -77,6 +77,7 @@ type entry struct {
 	unusable error // why this broker cannot parse the timing, or nil
 
 	attempt      int64 // identifies the tick in steps 1 and 2, or is 0
+	charged      bool  // Tick.Charged of the last failed attempt
 	failure      string
 	failingSince int64
 	retryAt      int64
