@@ -133,25 +133,25 @@ func (r *Retrier) handleRetry(ctx context.Context, req retryRequest) ([]deadlett
 		return nil, err
 	}
 	defer reader.close()
-	tenants := map[topology.Offset]uint64{}
-	outcomes, err := verifyRecords(ctx, reader, req.Jobs, tenants)
+	seen := map[topology.Offset]ledger.Seen{}
+	outcomes, err := verifyRecords(ctx, reader, req.Jobs, seen)
 	if err != nil || req.DryRun {
 		return outcomes, err
 	}
 
-	var offsets []topology.Offset
+	var records []ledger.Seen
 	var indexes []int
 	for i, outcome := range outcomes {
 		if outcome == deadletter.Retried {
-			offsets = append(offsets, req.Jobs[i].Offset)
+			records = append(records, seen[req.Jobs[i].Offset])
 			indexes = append(indexes, i)
 		}
 	}
-	if len(offsets) == 0 {
+	if len(records) == 0 {
 		return outcomes, nil
 	}
 	var results []error
-	if err := reader.submit(ctx, func(q *ledger.Queue) { results = q.RetryDead(offsets, tenants) }); err != nil {
+	if err := reader.submit(ctx, func(q *ledger.Queue) { results = q.RetryDead(records) }); err != nil {
 		return nil, err
 	}
 	var cause error
@@ -176,8 +176,8 @@ func (r *Retrier) handleRetry(ctx context.Context, req retryRequest) ([]deadlett
 
 // verifyRecords reports each job as Retried if its record exists, and otherwise as Gone. The ledger would
 // accept a job without a record, and then drop it. The first job is never deferred. It adds
-// the tenants of the Retried jobs to tenants (Q13).
-func verifyRecords(ctx context.Context, reader *jobReader, jobs []deadJob, tenants map[topology.Offset]uint64) ([]deadletter.Outcome, error) {
+// the records of the Retried jobs to seen.
+func verifyRecords(ctx context.Context, reader *jobReader, jobs []deadJob, seen map[topology.Offset]ledger.Seen) ([]deadletter.Outcome, error) {
 	outcomes := make([]deadletter.Outcome, len(jobs))
 	deadline := time.Now().Add(verifyTime)
 	for i, job := range jobs {
@@ -185,7 +185,7 @@ func verifyRecords(ctx context.Context, reader *jobReader, jobs []deadJob, tenan
 		switch {
 		case err == nil && stored.record.Timestamp == job.Timestamp: // a restored topic may have reused the offset
 			outcomes[i] = deadletter.Retried
-			tenants[job.Offset] = stored.seen.Tenant
+			seen[job.Offset] = stored.seen
 		case err == nil, errors.Is(err, errJobGone), errors.Is(err, errNoJob):
 			outcomes[i] = deadletter.Gone
 		case i == 0:

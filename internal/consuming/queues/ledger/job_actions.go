@@ -105,20 +105,20 @@ func (q *Queue) Redeliver(offset topology.Offset, tenant uint64) error {
 
 // RetryDead is Redeliver for jobs that have dead letters, in one step. It returns an error for each, which
 // is ErrFinished for a job that is known to have been acknowledged or canceled since it died.
-func (q *Queue) RetryDead(offsets []topology.Offset, tenants map[topology.Offset]uint64) []error {
+func (q *Queue) RetryDead(records []Seen) []error {
 	// Jobs that no worker takes soon begin to wait, so that they can be parked.
 	due := q.m.now
-	if len(q.ready)+len(offsets) > maxUnparked && q.m.mayPark() {
+	if len(q.ready)+len(records) > maxUnparked && q.m.mayPark() {
 		due++
 		q.parksAll = true
 	}
-	errs := make([]error, len(offsets))
-	for i, offset := range offsets {
-		switch state := q.Job(Seen{Offset: offset}).State; state {
+	errs := make([]error, len(records))
+	for i, r := range records {
+		switch state := q.Job(r).State; state {
 		case topology.StateAcked, topology.StateCanceled:
 			errs[i] = ErrFinished
 		case topology.StateDead, topology.StateSettled:
-			errs[i] = q.redeliver(offset, tenants[offset], due)
+			errs[i] = q.redeliver(r.Offset, r.Tenant, due)
 		}
 	}
 	q.commit()

@@ -238,18 +238,29 @@ func TestQ12BackupKeepsCancels(t *testing.T) {
 func TestRetriedDeadJobsAreParked(t *testing.T) {
 	const count = 3000
 	w := withRecords(t, `{"deadLetterTopic":"","maxLeased":5000}`, make([]uint64, count)...)
-	var offsets []topology.Offset
+	var dead []Seen
 	for _, d := range w.lease(w.prepare(count, MaxPage), false) {
 		w.settle(d, core.VerdictDead)
-		offsets = append(offsets, d.Offset)
+		dead = append(dead, w.records[d.Offset])
 	}
-	for batch := range slices.Chunk(offsets, 500) {
-		w.must(errors.Join(w.q().RetryDead(batch, nil)...))
+	for batch := range slices.Chunk(dead, 500) {
+		w.must(errors.Join(w.q().RetryDead(batch)...))
 		w.advance(time.Second)
 	}
 	w.check(len(w.q().entries) <= maxUnparked && w.status().Backlog == count, "the jobs were not parked")
 	d := w.lease(w.prepare(1, 1), false)[0]
 	w.settle(d, core.VerdictAck)
-	errs := w.q().RetryDead([]topology.Offset{d.Offset, count - 1}, nil)
+	errs := w.q().RetryDead([]Seen{w.records[d.Offset], w.records[count-1]})
 	w.check(errors.Is(errs[0], ErrFinished) && errs[1] == nil, fmt.Sprint("the repeated retry returned ", errs))
+}
+
+func TestRetryDeadTakesNoBlockedJobForFinished(t *testing.T) {
+	const settings = `{"deadLetterTopic":"","ordering":"key"}`
+	w := withRecords(t, settings, 1, 1)
+	w.settle(w.receive(0)[0], core.VerdictAck)
+	w.settle(w.receive(1)[0], core.VerdictDead)
+	w.define(2, 2, settings) // a rewind
+	w.receive(0)
+	w.must(w.q().RetryDead(w.records[1:])[0])
+	w.wantStates("leased blocked")
 }
