@@ -42,6 +42,7 @@ func (qp *queuePartition) withCaller(ctx context.Context) context.Context {
 type jobReader struct {
 	pt         *partition
 	topic      *topology.Topic
+	queue      *ledger.Queue // only to compare; a reset or a reload of the ledger replaces it
 	definition *ledger.Definition
 	cursor     *cursor
 }
@@ -62,7 +63,10 @@ func (j *Jobs) openReader(ctx context.Context, qp *queuePartition) (*jobReader, 
 	}
 
 	r := &jobReader{pt: pt, topic: t}
-	getDefinition := func(q *ledger.Queue) { r.definition = q.Definition }
+	getDefinition := func(q *ledger.Queue) {
+		r.queue = q
+		r.definition = q.Definition
+	}
 	err = pt.with(ctx, qp.Queue, getDefinition)
 	if errors.Is(err, errNoQueue) {
 		if err := s.pullExisting(ctx, t, qp.Queue); err != nil {
@@ -83,8 +87,8 @@ func (j *Jobs) openReader(ctx context.Context, qp *queuePartition) (*jobReader, 
 
 func (r *jobReader) close() { r.cursor.clear() }
 
-// with calls fn with the queue, unless that has been reset since the reader was opened. fn sees changes
-// that are not stored yet.
+// with calls fn with the queue, unless the reader is no longer current. fn sees changes that are not
+// stored yet.
 func (r *jobReader) with(ctx context.Context, fn func(*ledger.Queue)) error {
 	outdated := errOutdated
 	err := r.pt.shard.With(ctx, func(m *ledger.Machine) {
@@ -114,9 +118,16 @@ func (r *jobReader) submit(ctx context.Context, fn func(*ledger.Queue)) error {
 	return outdated
 }
 
-// isCurrent reports whether q still sees records as the reader does.
+// isCurrent reports whether q is the state that the reader has worked on, and still sees records as the
+// reader does. A reloaded ledger may lack the reader's earlier changes, so it must not confirm them. And
+// a job that waits in a new lane would look acknowledged to a reader without lanes (Q13).
 func (r *jobReader) isCurrent(q *ledger.Queue) bool {
-	return q != nil && q.Reset == r.definition.Reset && selectsAlike(&q.QueueSettings, &r.definition.QueueSettings)
+	if q != r.queue {
+		return false
+	}
+	current := &q.QueueSettings
+	opened := &r.definition.QueueSettings
+	return selectsAlike(current, opened) && selectsAlike(opened, current)
 }
 
 // start returns the first offset that is still stored.

@@ -157,6 +157,9 @@ func (a *API) purge(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
+	if topics, given := options[topicOption]; given && len(topics) == 0 { // it would select every topic
+		return core.Invalid("topics: must not be empty; omit it to purge all topics")
+	}
 	req := core.PurgeRequest{Queue: r.PathValue("queue"), Topics: options["topic"]}
 	req.Scheduled, err = parseBool(options, "scheduled", false)
 	if err != nil {

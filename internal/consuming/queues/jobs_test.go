@@ -1,0 +1,48 @@
+package queues_test
+
+import (
+	"errors"
+	"net/http"
+	"strings"
+	"testing"
+
+	"github.com/skeinmq/skein/internal/consuming/queues"
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/topology"
+)
+
+func TestOutdatedWalkConfirmsNothing(t *testing.T) {
+	f := start(t, 1)
+	f.receive()
+	walkDuring := func(change func()) error {
+		confirm, err := f.Core.Jobs.(*queues.Jobs).BeginWalk(t.Context(), "q", "jobs")
+		f.must(err)
+		change()
+		return confirm()
+	}
+	patch := func(settings string) func() {
+		return func() { f.change(core.QueueChange{Settings: []byte(settings)}) }
+	}
+	reload := func() { f.must(f.Core.Queues.(*queues.Service).LoseChanges(t.Context(), "q")) }
+
+	if err := walkDuring(reload); !errors.Is(err, topology.ErrUnavailable) {
+		t.Errorf("a walk whose changes were lost returned %v", err)
+	}
+	if err := walkDuring(patch(`{"maxPerKey":1}`)); !errors.Is(err, topology.ErrUnavailable) {
+		t.Errorf("a walk that does not know of the lanes returned %v", err)
+	}
+	f.must(walkDuring(patch(`{"maxPerKey":2,"paused":true}`)))
+}
+
+func TestPurgeOfNoTopicsIsRejected(t *testing.T) {
+	f := start(t, 1)
+	f.receive()
+	f.add(0, "a")
+	resp, err := http.Post(f.URL+"/v1/queues/q/purge", "application/json", strings.NewReader(`{"topics":[]}`))
+	f.must(err)
+	f.must(resp.Body.Close())
+	if resp.StatusCode != http.StatusBadRequest {
+		t.Fatalf("status %d", resp.StatusCode)
+	}
+	f.receive("a")
+}
