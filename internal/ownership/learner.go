@@ -164,10 +164,15 @@ func (l *learner) checkDuplicate(known, d *topology.Decision) {
 // A disk that is newer than d holds none, and the brokers that knew the ends may be gone (O10).
 //
 // Logs that are older than the database need no ends of a folded decision either. It was settled, so
-// this broker had truncated them.
+// this broker had truncated them. A former id does not count there: after a restart, InferFormer takes
+// the id of a lost database for one.
 func (l *learner) needsEnds(d *topology.Decision) bool {
 	folded := history.IsFolded(d)
-	return slices.ContainsFunc(d.Next, func(g topology.Generation) bool { return l.members.holds(&g) }) ||
+	replicates := l.members.holds
+	if folded {
+		replicates = l.members.votes
+	}
+	return slices.ContainsFunc(d.Next, func(g topology.Generation) bool { return replicates(&g) }) ||
 		slices.ContainsFunc(d.Closes, func(id topology.GenerationID) bool {
 			return slices.ContainsFunc(l.history.Replicas(id), func(r topology.Replica) bool {
 				hasOlderLogs := !folded && id.Version <= l.cfg.Above

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
@@ -198,6 +199,37 @@ func TestO13EndsComeFromTheAcceptance(t *testing.T) {
 		got := r.m.history.ClosedBy(g.ID())
 		if same && (got == nil || got.NoEnds || !slices.Equal(got.Ends, accepted.Ends)) || !same && got != nil {
 			t.Errorf("same transaction: %v; committed %+v", same, got)
+		}
+	}
+}
+
+// A broker that has kept its logs restarts while it fetches the history. With a new database, it must get
+// past a folded decision. With the one that the decision names, it has forgotten decisions, and must not.
+func TestO13FoldAfterARestartDuringCatchUp(t *testing.T) {
+	for _, newDatabase := range []bool{true, false} {
+		r := newRig(t, 1, 3)
+		r.above = 2
+		if newDatabase {
+			r.disk = named(0xd2, 1)
+		}
+		r.start()
+		r.ask(0, topology.Commit{Decision: genesisOf(3)})
+		st, err := Load(r)
+		if err != nil {
+			t.Fatal(err)
+		}
+		r.former = InferFormer(st, topology.Replica{Ordinal: 1, Disk: r.disk}, nil, func(token.Range) bool { return true })
+		r.start()
+
+		fold := topology.Decision{Ballot: ballot(2, 0), Cluster: clusterID, NoEnds: true, Pruned: true}
+		for _, g := range r.m.history.Open() {
+			fold.Closes = append(fold.Closes, g.ID())
+			fold.Next = append(fold.Next, after(*g, fold.Ballot, 0).Next...)
+		}
+		fold.Tx = fold.Next[0].Tx
+		outcome := r.ask(0, topology.Commit{Decision: fold}).(topology.Committed).Outcome
+		if accepted := outcome == topology.OutcomeAccepted; accepted != newDatabase {
+			t.Errorf("new database %t: the outcome is %v", newDatabase, outcome)
 		}
 	}
 }
