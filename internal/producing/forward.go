@@ -174,6 +174,12 @@ func (pl *pipeline) applyResult(batches []*batch, i int, res *batchResult, err e
 				return // the earlier batch is still being retried
 			}
 		}
+		if rb.followed && rb.inDoubt {
+			// Its unanswered frame may still arrive, behind one that closes the gap. A copy in a new
+			// epoch would then be a duplicate.
+			pl.reject(rb, err)
+			return
+		}
 		pl.clearSequences(batches[i:], rb.dest.log)
 	case res.code.retry() || res.code == codeUnknown:
 		rb.err = err

@@ -1,10 +1,13 @@
 package producing
 
 import (
+	"context"
+	"errors"
 	"flag"
 	"math/rand/v2"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -168,6 +171,61 @@ func TestP16FailureInTheMiddle(t *testing.T) {
 			})
 		})
 	}
+}
+
+type forwarderFunc func(context.Context, topology.Ordinal, [][]byte, func()) ([]byte, error)
+
+func (f forwarderFunc) Forward(ctx context.Context, to topology.Ordinal, frame [][]byte, release func()) ([]byte, error) {
+	return f(ctx, to, frame, release)
+}
+
+// A connection breaks with two frames on their way. The retry of the first is rejected for good, so that
+// of the second finds a gap. Then the original frames arrive.
+func TestP16LateFramesBehindAnAbandonedBatch(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newSlowCluster(t, 1)
+		defer w.end()
+		n, p := w.nodes[1], w.led(0)
+		w.warmUp(n, p)
+		var calls atomic.Int32
+		var late [2][]byte
+		n.co.cfg.Forwarder = forwarderFunc(func(ctx context.Context, to topology.Ordinal, frame [][]byte, release func()) ([]byte, error) {
+			switch call := calls.Add(1); call {
+			case 1, 2:
+				late[call-1] = slices.Concat(frame...)
+				release()
+				time.Sleep(slowSync)
+				return nil, errors.New("the connection broke")
+			case 3:
+				release()
+				return encodeResults([]batchResult{{code: codeFull}}), nil
+			}
+			response, err := n.Forward(ctx, to, frame, release)
+			if isGap := slices.Equal(response, encodeResults([]batchResult{{code: codeGap}})); isGap {
+				for _, original := range late {
+					if _, err := n.Forward(ctx, to, [][]byte{original}, func() {}); err != nil {
+						t.Error(err)
+					}
+				}
+			}
+			return response, err
+		})
+
+		first := n.put(p, "a")
+		time.Sleep(slowSync / 3)
+		second := n.put(p, "b")
+		for _, wait := range []func() error{first, second} {
+			if err := wait(); !isUnknown(err) {
+				t.Errorf("got %v, want an unknown outcome", err)
+			}
+		}
+		if err := n.put(p, "c")(); err != nil {
+			t.Error(err)
+		}
+		if got, want := w.values(fixture.TopicA.Log(p))[1:], []string{"a", "b", "c"}; !slices.Equal(got, want) {
+			t.Errorf("stored %v, want %v", got, want)
+		}
+	})
 }
 
 // onCall returns a function that returns fault on its nth call, and otherwise no fault.
