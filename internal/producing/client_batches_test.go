@@ -424,6 +424,10 @@ func FuzzBatches(f *testing.F) {
 	f.Add([]byte(fixture.Batch(5, "x") + string(fixture.SealBatch(fixture.BatchTime, 5, 0, 1, "y"))))
 	f.Add([]byte(fixture.Batch(0, strings.Repeat("x", 2000))))
 	d := batchProducer(f)
+	// The first batch waits for the producer state to load, which may outlast the short timeout.
+	if w := d.batches("?partition=0", []byte(fixture.Batch(4, "warm-up"))); w.Code != 200 {
+		f.Fatalf("%d %s", w.Code, w.Body)
+	}
 	d.cfg.ProduceTimeout = 5 * time.Millisecond // how long a gap is held
 	f.Fuzz(func(t *testing.T, body []byte) {
 		log := fixture.TopicA.Log(0)
