@@ -21,6 +21,7 @@ func TestSchedules(t *testing.T) {
 		{"list -t reports", 0, "STATE leap reports @yearly (Asia/Tokyo) - - paused"},
 		{"resume leap", 0, "-12-31T15:00:00Z"},
 		{"get leap", 0, `Key "eu" Value {"a":"<b>"} Headers [["x","1"]]`},
+		{"get leap", 0, "Queues none that you may see reads this topic"},
 		{"describe other --json", 0, `"text": true`},
 		{"delete leap other --yes", 0, "Schedule other deleted."},
 		{"list --json", 0, `"schedules": []`},

@@ -92,8 +92,18 @@ func argsError(c *cobra.Command, args []string) error {
 		return fmt.Errorf("unexpected argument %q: '%s' takes only flags", args[0], c.CommandPath())
 	case len(args) == 0:
 		return fmt.Errorf("missing argument %s; usage: %s %s", strings.Trim(strings.Fields(takes)[0], "."), c.CommandPath(), takes)
+	case len(args) < requiredArgs(takes):
+		return fmt.Errorf("too few arguments; usage: %s %s", c.CommandPath(), takes)
 	}
 	return fmt.Errorf("unexpected argument %q; usage: %s %s", args[len(args)-1], c.CommandPath(), takes)
+}
+
+// requiredArgs counts the placeholders of a usage line up to its first optional part or flag.
+func requiredArgs(takes string) int {
+	if end := strings.IndexAny(takes, "[(|-"); end >= 0 {
+		takes = takes[:end]
+	}
+	return len(strings.Fields(takes))
 }
 
 // endWithPipe makes c treat a closed stdout as success, as when piped into head. It catches SIGPIPE

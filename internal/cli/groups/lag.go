@@ -82,7 +82,7 @@ func (a commands) describeLag(g apiclient.GroupLag) error {
 		rows = append(rows, [2]string{"Pending retries", command.Thousands(g.Retries)})
 	}
 	if g.RecentDeadLetters > 0 {
-		rows = append(rows, [2]string{"Recent dead letters", command.Thousands(g.RecentDeadLetters) + " (see 'broker groups dlq')"})
+		rows = append(rows, [2]string{"Recent dead letters", command.Thousands(g.RecentDeadLetters) + " (see 'broker groups dlq', or for a queue 'broker queues dead')"})
 	}
 	if g.Cause != "" {
 		rows = append(rows, [2]string{"Cause", g.Cause})

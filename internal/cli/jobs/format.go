@@ -14,8 +14,12 @@ import (
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
-// cellWidth is how many characters of a value or an error a table shows.
-const cellWidth = 48
+const (
+	// cellWidth is how many characters of a value or an error a table shows.
+	cellWidth = 48
+	// valueWidth is how many characters of a value "broker jobs get" shows.
+	valueWidth = 2000
+)
 
 var meanings = map[topology.QueueState]string{
 	topology.StateReady:    "due, and waiting for a worker",
@@ -25,7 +29,7 @@ var meanings = map[topology.QueueState]string{
 	topology.StateBlocked:  "behind an earlier job of its key",
 	topology.StateAcked:    "done",
 	topology.StateCanceled: "it will not run",
-	topology.StateDead:     "given up; 'broker queues dead' has its error",
+	topology.StateDead:     "given up",
 	topology.StateSettled:  "finished or skipped; the queue does not know which",
 }
 
@@ -40,10 +44,10 @@ func (a commands) table(jobs []topology.Job) *command.Table {
 		}
 		value := "(too large to list)"
 		if record, _ := apiclient.JobRecord(job); record != nil {
-			value = shorten(valueText(record))
+			value = shorten(valueText(record), cellWidth)
 		}
 		firstLine, _, _ := strings.Cut(job.Reason, "\n")
-		t.Row(job.ID, string(job.State), deliveries, due, cmp.Or(printable(job.Worker), "-"), value, shorten(printable(firstLine)))
+		t.Row(job.ID, string(job.State), deliveries, due, cmp.Or(printable(job.Worker), "-"), value, shorten(printable(firstLine), cellWidth))
 	}
 	return t
 }
@@ -65,7 +69,7 @@ func (a commands) relative(t time.Time) string {
 }
 
 // describe returns the text of "broker jobs get".
-func (a commands) describe(job *topology.Job) string {
+func (a commands) describe(queue string, job *topology.Job, cause diagnosis) string {
 	var fields [][2]string
 	add := func(name, value string) {
 		if value != "" {
@@ -77,7 +81,15 @@ func (a commands) describe(job *topology.Job) string {
 	}
 
 	add("Job", job.ID)
+	add("Queue", printable(queue))
 	add("State", fmt.Sprintf("%s (%s)", job.State, meanings[job.State]))
+	add("Note", printable(cause.note))
+	reason := job.Reason
+	if letter := cause.letter; letter != nil {
+		reason = letter.Error
+		add("Deliveries", strconv.Itoa(letter.Deliveries))
+		addTime("Died", letter.DiedAt)
+	}
 	if !job.State.IsFinished() {
 		add("Deliveries", strconv.Itoa(job.Deliveries))
 		addTime("Due", dueTime(job))
@@ -97,13 +109,17 @@ func (a commands) describe(job *topology.Job) string {
 		for _, h := range record.Headers {
 			add("Header", printable(h.Key+": "+string(h.Value)))
 		}
-		add("Value", valueText(record))
+		value := valueText(record)
+		if utf8.RuneCountInString(value) > valueWidth {
+			value = shorten(value, valueWidth) + " (--json prints all of it)"
+		}
+		add("Value", value)
 	}
 
 	text := command.Fields(fields...).String()
-	if job.Reason != "" {
+	if reason != "" {
 		text += "Last error:\n"
-		for line := range strings.Lines(job.Reason) {
+		for line := range strings.Lines(reason) {
 			text += "  " + printable(strings.TrimRight(line, "\r\n")) + "\n"
 		}
 	}
@@ -132,9 +148,9 @@ func printable(text string) string {
 	return b.String()
 }
 
-func shorten(text string) string {
-	if runes := []rune(text); len(runes) > cellWidth {
-		return string(runes[:cellWidth-3]) + "..."
+func shorten(text string, width int) string {
+	if runes := []rune(text); len(runes) > width {
+		return string(runes[:width-3]) + "..."
 	}
 	return text
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/apiclient"
+	"github.com/skeinmq/skein/internal/base/units"
 	"github.com/skeinmq/skein/internal/cli/command"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/spf13/cobra"
@@ -36,41 +37,61 @@ To act on many jobs, see 'broker queues purge' and 'broker queues dead'.`,
 // action is what a command does with one job.
 type action func(ctx context.Context, client *apiclient.Client, queue, id string) (topology.Job, error)
 
-// forEachJob completes c as a command that runs an action for each id, and prints the results. It runs none
-// unless all ids are well formed, and continues after a failure.
+// forEachJob completes c as a command that runs an action for each id, and prints the results.
 func (a commands) forEachJob(c *cobra.Command, run action, text func(*topology.Job) string) *cobra.Command {
 	var asJSON bool
 	c.Flags().BoolVar(&asJSON, "json", false, "print each job as JSON")
 	c.Args = cobra.MinimumNArgs(2)
 	c.ValidArgsFunction = a.completeQueue
 	c.RunE = a.conn.Run(func(ctx context.Context, client *apiclient.Client, args []string) error {
-		queue := args[0]
-		var ids []string
-		for _, arg := range args[1:] {
-			id, err := topology.ParseJobID(arg)
-			if err != nil {
-				return command.Usage(c, err)
-			}
-			ids = append(ids, id.String())
+		targets, err := parseTargets(args[0], args[1:])
+		if err != nil {
+			return command.Usage(c, err)
 		}
-
-		var failures []error
-		for _, id := range command.Distinct(ids) {
-			if ctx.Err() != nil {
-				return errors.Join(append(failures, command.ErrInterrupted)...)
-			}
-			job, err := run(ctx, client, queue, id)
-			if err != nil {
-				failures = append(failures, fmt.Errorf("job %s: %w", id, explain(err, queue)))
-				continue
-			}
-			if err := a.PrintResult(asJSON, job, text(&job)); err != nil {
-				return err
-			}
-		}
-		return errors.Join(failures...)
+		return visit(ctx, client, targets, run, func(_ string, job *topology.Job) error {
+			return a.PrintResult(asJSON, job, text(job))
+		})
 	})
 	return c
+}
+
+// target is a job in one queue.
+type target struct{ queue, id string }
+
+// parseTargets fails unless all ids are well formed.
+func parseTargets(queue string, ids []string) ([]target, error) {
+	var canonical []string
+	for _, text := range ids {
+		id, err := topology.ParseJobID(text)
+		if err != nil {
+			return nil, err
+		}
+		canonical = append(canonical, id.String())
+	}
+	var targets []target
+	for _, id := range command.Distinct(canonical) {
+		targets = append(targets, target{queue, id})
+	}
+	return targets, nil
+}
+
+// visit runs an action for each target and prints its result. It continues after a failed action.
+func visit(ctx context.Context, client *apiclient.Client, targets []target, run action, show func(queue string, job *topology.Job) error) error {
+	var failures []error
+	for _, t := range targets {
+		if ctx.Err() != nil {
+			return errors.Join(append(failures, command.ErrInterrupted)...)
+		}
+		job, err := run(ctx, client, t.queue, t.id)
+		if err != nil {
+			failures = append(failures, fmt.Errorf("job %s: %w", t.id, explain(err, t.queue)))
+			continue
+		}
+		if err := show(t.queue, &job); err != nil {
+			return err
+		}
+	}
+	return errors.Join(failures...)
 }
 
 // explain adds a hint about the queue to an error, unless that concerns only the job.
@@ -87,24 +108,6 @@ func (a commands) completeQueue(c *cobra.Command, args []string, prefix string) 
 	}
 	name := func(q topology.QueueStatus) string { return q.Name }
 	return command.CompleteNames(a.conn, (*apiclient.Client).Queues, name)(c, args, prefix)
-}
-
-func (a commands) getCommand() *cobra.Command {
-	var decode bool
-	c := &cobra.Command{
-		Use: "get QUEUE ID...", Aliases: []string{"describe"}, Short: "Show the state and the record of jobs",
-		Example: "  broker jobs get resize images:4:17:1798268895947",
-	}
-	c.Flags().BoolVar(&decode, "decode", false, "decode records that were written with a schema")
-	get := func(ctx context.Context, client *apiclient.Client, queue, id string) (topology.Job, error) {
-		return client.Job(ctx, queue, id, recordQuery(decode))
-	}
-	separator := ""
-	return a.forEachJob(c, get, func(job *topology.Job) string {
-		text := separator + a.describe(job)
-		separator = "\n"
-		return text
-	})
 }
 
 func recordQuery(decode bool) url.Values {
@@ -134,21 +137,24 @@ libraries report to the handler when they next extend it.`,
 
 func (a commands) retryCommand() *cobra.Command {
 	var delay time.Duration
-	var at string
+	at := timeFlag{location: a.Now().Location()}
 	c := &cobra.Command{
 		Use: "retry QUEUE ID...", Aliases: []string{"run"}, Short: "Run jobs now, or at another time",
 		Long: `Run jobs now, or at another time. A waiting job keeps its count of deliveries.
-A finished job, whether dead, canceled or acknowledged, starts again.`,
+A finished job, whether dead, canceled or acknowledged, starts again.
+
+A dead job's letter stays open; 'broker queues dead retry' also closes it.`,
 		Example: `  broker jobs retry resize images:4:17 images:4:18
-  broker jobs retry reminders reminders:0:12 --delay 2h`,
+  broker jobs retry reminders reminders:0:12 --delay 2h
+  broker jobs retry reminders reminders:0:12 --deliver-at '2027-03-01 08:00'`,
 	}
 	c.Flags().Var(command.DurationFlag(&delay, 0), "delay", "run the jobs after this time")
-	c.Flags().StringVar(&at, "deliver-at", "", "run the jobs at this `time`")
+	c.Flags().Var(&at, "deliver-at", "run the jobs at this time, which is local unless it has a zone")
 	c.MarkFlagsMutuallyExclusive("delay", "deliver-at")
 	retry := func(ctx context.Context, client *apiclient.Client, queue, id string) (topology.Job, error) {
 		query := url.Values{"delay": {delay.String()}}
 		if c.Flags().Changed("deliver-at") {
-			query = url.Values{"deliverAt": {at}}
+			query = url.Values{"deliverAt": {at.String()}}
 		}
 		return client.RetryJob(ctx, queue, id, query)
 	}
@@ -158,4 +164,27 @@ A finished job, whether dead, canceled or acknowledged, starts again.`,
 		}
 		return fmt.Sprintf("Job %s is %s.\n", job.ID, job.State)
 	})
+}
+
+// timeFlag is an absolute time. The CLI parses it, because a broker reads a time without a zone as UTC.
+type timeFlag struct {
+	location *time.Location
+	value    time.Time
+}
+
+func (f *timeFlag) Type() string { return "time" }
+
+func (f *timeFlag) String() string {
+	if f.value.IsZero() {
+		return ""
+	}
+	return f.value.UTC().Format(time.RFC3339Nano)
+}
+
+func (f *timeFlag) Set(text string) (err error) {
+	if warning := units.TimeWarning(text); warning != "" { // a time in seconds would be due at once
+		return errors.New(warning)
+	}
+	f.value, err = units.ParseTime(text, f.location)
+	return err
 }

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"strconv"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/cli/command"
@@ -72,7 +73,9 @@ func noLetters(q core.DeadLetterQuery, topic string) string {
 	switch {
 	case topic == "":
 		return fmt.Sprintf("queue %s has no dead-letter topic, and drops its dead jobs", q.Queue)
-	case len(q.IDs) > 0 || q.Error != "":
+	case q.Error != "":
+		return fmt.Sprintf("no open dead letter of queue %s matches; --error takes a whole error or group from 'broker queues dead errors %s'", q.Queue, q.Queue)
+	case len(q.IDs) > 0:
 		return fmt.Sprintf("no open dead letter of queue %s matches; see 'broker queues dead list %s'", q.Queue, q.Queue)
 	}
 	return fmt.Sprintf("queue %s has no open dead letters in topic %s", q.Queue, topic)
@@ -168,12 +171,15 @@ func letterCell(text string) string {
 	if text == "" {
 		return "-"
 	}
-	runes := 0
-	for i := range text {
-		if runes == cellRunes {
+	// Escapes count toward the width, or one binary value would widen the whole table.
+	width := 0
+	for i := 0; i < len(text); {
+		_, size := utf8.DecodeRuneInString(text[i:])
+		width += utf8.RuneCountInString(escapeControls(text[i : i+size]))
+		if width > cellRunes {
 			return escapeControls(text[:i]) + "..."
 		}
-		runes++
+		i += size
 	}
 	return escapeControls(text)
 }

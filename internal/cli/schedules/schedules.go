@@ -6,6 +6,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/skeinmq/skein/internal/apiclient"
@@ -81,10 +82,17 @@ func (a commands) describeCommand() *cobra.Command {
 		Use: "describe SCHEDULE...", Aliases: []string{"get"}, Short: "Show a schedule with its last and next runs",
 		Example: "  broker schedules describe nightly --json | jq .nextRun",
 	}
-	return command.Describe(a.conn, c, "schedule", (*apiclient.Client).Schedule, func(s topology.Schedule) error {
+	var readers func() string // for the schedule that was fetched last
+	fetch := func(client *apiclient.Client, ctx context.Context, name string) (topology.Schedule, json.RawMessage, error) {
+		s, raw, err := client.Schedule(ctx, name)
+		readers = func() string { return describeReaders(ctx, client, s.Topic) }
+		return s, raw, err
+	}
+	return command.Describe(a.conn, c, "schedule", fetch, func(s topology.Schedule) error {
 		fields := [][2]string{
 			{"Name", command.PrintableID(s.Name)},
 			{"Topic", s.Topic},
+			{"Queues", readers()},
 			{"When", timing(s)},
 			{"State", state(s)},
 			{"Next run", command.FormatTime(s.NextRun)},
@@ -98,6 +106,27 @@ func (a commands) describeCommand() *cobra.Command {
 		return command.WriteFields(a.Out, append(fields,
 			[2]string{"Key", printableJSON(s.Key)}, [2]string{"Value", printableJSON(s.Value)}, [2]string{"Headers", printableJSON(s.Headers)})...)
 	})
+}
+
+// describeReaders names the queues that run a schedule's jobs. A schedule with a mistyped topic
+// looks healthy otherwise, because setting it has created that topic.
+func describeReaders(ctx context.Context, client *apiclient.Client, topic string) string {
+	queues, _, err := client.Queues(ctx)
+	if err != nil {
+		return "unknown: " + command.FirstLine(err)
+	}
+	var names []string
+	for _, q := range queues {
+		if !slices.Contains(q.Topics, topic) {
+			continue
+		}
+		name := command.PrintableID(q.Name)
+		if q.Paused {
+			name += " (paused)"
+		}
+		names = append(names, name)
+	}
+	return cmp.Or(strings.Join(names, ", "), "none that you may see reads this topic")
 }
 
 // printableJSON escapes the characters that JSON allows in a string, but a terminal would interpret.
