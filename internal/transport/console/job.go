@@ -162,6 +162,9 @@ type jobView struct {
 	jobRow
 	IsGone    bool  // the record or its topic was deleted, so that only the dead letter is left
 	LetterErr error // why it is unknown whether a dead job has an open letter
+	// Limit names the limit that holds back the partition of a ready job.
+	Limit    string
+	LimitErr error // why that is unknown
 }
 
 // HasLetter reports whether the job has an open dead letter.
@@ -187,6 +190,9 @@ func showJob(r *request) (any, error) {
 		return nil, err
 	}
 	v := jobView{jobRow: reader.row(&job, rec)}
+	if job.State == topology.StateReady {
+		v.Limit, v.LimitErr = findLimit(r, id)
+	}
 	mayHaveLetter := job.State == topology.StateDead || job.State == topology.StateSettled
 	if !mayHaveLetter {
 		return v, nil
@@ -198,6 +204,17 @@ func showJob(r *request) (any, error) {
 		v.DiedAt = letter.DiedAt
 	}
 	return v, nil
+}
+
+// findLimit returns the limit that stops deliveries in a job's partition, if there is one.
+func findLimit(r *request, id topology.JobID) (string, error) {
+	status, err := r.Broker.Queues.DescribeQueue(r.ctx, r.Caller, r.Queue.Name)
+	for _, p := range status.Partitions {
+		if p.Topic == id.Topic && p.Partition == id.Partition {
+			return p.Limit, err
+		}
+	}
+	return "", err
 }
 
 // findLetter returns the latest open dead letter of a job, or nil.

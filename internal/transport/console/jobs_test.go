@@ -219,3 +219,14 @@ func TestQueuePagesNeedPermissions(t *testing.T) {
 		v.want("POST /ui/"+change+"&confirmed=", 403, "User:ann needs")
 	}
 }
+
+func TestAReadyJobNamesWhatHoldsItBack(t *testing.T) {
+	t.Parallel()
+	b, v := startQueue(t, 2)
+	const job = "GET /ui/queue/job?queue=q&id=t:0:1"
+	b.Do("PATCH /v1/queues/q", `{"maxLeased":1}`, nil)
+	work(t, b, 1, "")
+	v.want(job, 200, "held back by the limit maxLeased")
+	b.Do("PATCH /v1/queues/q", `{"paused":true}`, nil)
+	v.want(job, 200, "The queue is paused.")
+}
