@@ -26,7 +26,7 @@ func TestErrorsNameTheEquivalent(t *testing.T) {
 		"backups restore":                     "use 'broker restore'",
 		"queues dlq q":                        "use 'broker queues dead'",
 		"dlq g":                               "use 'broker groups dlq'",
-		"topics purge t":                      "expected apply, config, create",
+		"topics truncate t":                   "expected apply, config, create",
 		"consume t --since 1h":                "use --from",
 		"restore --archive-url x":             "use --from",
 		"queues work q -t t sh -c true":       `put "--" before the command`,
