@@ -112,7 +112,7 @@ func TestQueuesWorkNamesATimeout(t *testing.T) {
 	b.Create("jobs", 1)
 	mustRun(t, b, "a\n", "produce", "jobs")
 	r := run(t, b, "", "queues", "work", "resize", "-t", "jobs", "-n", "1", "--job-timeout", "1s", "--", "sleep", "600")
-	if !strings.Contains(r.err, "failed on delivery 1: the job timed out after 1s") {
+	if !strings.Contains(r.err, "failed on delivery 1: the job timed out after 1s") || !strings.Contains(r.err, "Job jobs:") {
 		t.Errorf("printed %q", r.err)
 	}
 	if help := mustRun(t, b, "", "queues", "work", "--help"); strings.Contains(help, " 0s)") {

@@ -96,6 +96,9 @@ func diagnose(ctx context.Context, client *apiclient.Client, queue string, job *
 		if letter == nil {
 			return diagnosis{note: "it has no open dead letter"}
 		}
+		if !letter.Verified {
+			return diagnosis{letter: letter, note: "a client or a link wrote its dead letter, not a broker"}
+		}
 		return diagnosis{letter: letter}
 	case topology.StateReady:
 		status, _, err := client.Queue(ctx, queue)
@@ -107,7 +110,7 @@ func diagnose(ctx context.Context, client *apiclient.Client, queue string, job *
 	return diagnosis{}
 }
 
-// findLetter returns the newest open letter that a broker has written for a job, or nil.
+// findLetter returns the newest open letter of a job, or nil.
 func findLetter(ctx context.Context, client *apiclient.Client, queue string, job *topology.Job) (*apiclient.DeadLetter, error) {
 	id, err := topology.ParseJobID(job.ID)
 	if err != nil {
@@ -121,8 +124,7 @@ func findLetter(ctx context.Context, client *apiclient.Client, queue string, job
 			return nil, err
 		}
 		for _, letter := range page.Letters {
-			isNewer := newest == nil || letter.DiedAt.After(newest.DiedAt)
-			if letter.Verified && isNewer {
+			if newest == nil || letter.DiedAt.After(newest.DiedAt) {
 				newest = &letter
 			}
 		}

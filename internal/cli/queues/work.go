@@ -135,7 +135,7 @@ func (a commands) work(c *cobra.Command, cfg client.WorkConfig, postpone time.Du
 			return job.Postpone(ctx, client.NackOptions{Delay: postpone, Reason: stderr.String()})
 		}
 		cause := cmp.Or(context.Cause(ctx), err) // a timeout explains more than the signal that it caused
-		a.Notef("Record %s/%d@%d failed on delivery %d: %v", job.Topic, job.Partition, job.Offset, job.Deliveries, cause)
+		a.Notef("Job %s failed on delivery %d: %v", job.ID(), job.Deliveries, cause)
 		if line := stderr.String(); line != "" {
 			err = fmt.Errorf("%w: %s", err, line)
 		}
