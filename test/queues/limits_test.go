@@ -95,6 +95,23 @@ func slowRate(q *queue) {
 	q.takeOne("a3", 1)
 }
 
+// A worker that lacks a token for an urgent job must not spend the next one on a bulk job.
+func rateKeepsPriorities(q *queue) {
+	bulk := q.c.newQueue(q.TB, 3)
+	q.want(201, "PUT /v1/queues/$Q", `{"topics":["$Q","`+bulk.name+`"],"maxRate":"2/s"}`)
+	bulk.produce("", "x1", "y1", "z1")
+	q.produce("partition=0", "a1", "a2", "a3", "a4", "a5", "a6")
+	for _, want := range []string{"a1", "a2", "a3", "a4", "a5", "a6"} {
+		jobs := q.receive("topic=" + bulk.name + "&wait=30s&lease=1h")
+		if len(jobs) != 1 || jobs[0].Value != want {
+			q.Fatalf("received %+v, want %s", jobs, want)
+		}
+	}
+	if jobs := q.receive("topic=" + bulk.name + "&wait=30s&lease=1h"); len(jobs) != 1 {
+		q.Fatalf("received %+v, want a bulk job", jobs)
+	}
+}
+
 // HTTP workers on one topic and a Kafka share consumer on another have one rate, and every partition gets
 // some of it.
 func rateForAllReaders(q *queue) {

@@ -186,7 +186,7 @@ func (s *Service) askTokens(ctx context.Context, r ratelimit.Request) (ratelimit
 func (s *Service) handleTokens(ctx context.Context, from topology.Ordinal, r ratelimit.Request) (grant ratelimit.Grant, _ error) {
 	var exists bool
 	err := s.catalogs.ShardOf(r.Queue).With(ctx, func(m *catalog.Machine) {
-		grant, exists = m.TakeTokens(time.Now(), r.Queue, ratelimit.Claimant{Broker: from, Topic: r.Topic}, r.Want)
+		grant, exists = m.TakeTokens(time.Now(), r.Queue, ratelimit.Claimant{Broker: from, Topic: r.Topic}, r.Want, r.Above...)
 	})
 	if err == nil && !exists {
 		err = errOutdated

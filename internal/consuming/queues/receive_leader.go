@@ -6,6 +6,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
@@ -22,6 +23,7 @@ type leaseRequest struct {
 	MustExist  bool            `json:"mustExist,omitempty"`
 	Acks       []partitionRefs `json:"acks,omitempty"` // in the same topic
 	Worker     string          `json:"worker,omitempty"`
+	Above      []uuid.UUID     `json:"above,omitempty"` // the receive's topics of higher priority
 }
 
 type leaseResult struct {
@@ -46,7 +48,7 @@ func (s *Service) handleLease(ctx context.Context, r leaseRequest) (result lease
 	}
 	tk := &take{
 		s: s, caller: core.Caller{Principal: r.Principal}, queue: r.Queue, holder: core.LeaseHolder{ID: r.ID, Worker: r.Worker}, lease: r.Lease,
-		create: !r.MustExist, records: r.MaxRecords, bytes: r.MaxBytes,
+		create: !r.MustExist, records: r.MaxRecords, bytes: r.MaxBytes, above: r.Above,
 	}
 	ctx = core.WithCaller(ctx, tk.caller)
 	s.stageAcks(ctx, t, &r)

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/consuming/queues/dispatch"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -47,6 +48,19 @@ func (rc *receiver) resolve(ctx context.Context) []dispatch.Topic {
 		}
 	}
 	return topics
+}
+
+// topicsAbove returns the IDs of the topics that the receive prefers to the named one.
+func (rc *receiver) topicsAbove(topic string) (ids []uuid.UUID) {
+	for _, name := range rc.Topics {
+		if name == topic {
+			break
+		}
+		if t, ok := rc.s.cfg.Topics.Lookup(name); ok {
+			ids = append(ids, t.ID)
+		}
+	}
+	return ids
 }
 
 // findTopic does not let the search for a missing topic hold up the other topics.

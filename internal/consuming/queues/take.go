@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/consuming/queues/ledger"
 	"github.com/skeinmq/skein/internal/consuming/queues/ratelimit"
 	"github.com/skeinmq/skein/internal/core"
@@ -31,6 +32,7 @@ type take struct {
 	lacks  recordbatch.CodecSet
 	create bool            // the queue, or its subscription
 	push   *topology.Queue // core.LeaseRequest.Push
+	above  []uuid.UUID     // leaseRequest.Above
 
 	records, bytes int // that may still be taken
 	leased         []leasedPartition
@@ -128,7 +130,7 @@ func (tk *take) tryFrom(ctx context.Context, t *topology.Topic, f *feed, mark ui
 		if needsTokens && len(g.Offsets) > 0 {
 			// Asking after the read wastes no tokens on records that do not fit.
 			read := g.Offsets
-			granted, err := tk.s.rates.Take(ctx, rateSource(pt, plan.Definition), len(read))
+			granted, err := tk.s.rates.Take(ctx, rateSource(pt, plan.Definition), len(read), tk.above...)
 			if err != nil {
 				return err
 			}

@@ -157,7 +157,7 @@ func (m *Machine) MarkSynced(d *Definition) {
 }
 
 // TakeTokens grants up to want deliveries of a queue's MaxRate. It returns false if the queue does not exist.
-func (m *Machine) TakeTokens(now time.Time, name string, who ratelimit.Claimant, want int) (ratelimit.Grant, bool) {
+func (m *Machine) TakeTokens(now time.Time, name string, who ratelimit.Claimant, want int, above ...uuid.UUID) (ratelimit.Grant, bool) {
 	d := m.queues[name]
 	if d == nil || d.Deleted {
 		return ratelimit.Grant{}, false
@@ -171,7 +171,7 @@ func (m *Machine) TakeTokens(now time.Time, name string, who ratelimit.Claimant,
 		m.buckets[name] = bucket
 	}
 	bucket.SetRate(now, d.MaxRate)
-	return bucket.Take(now, who, want), true
+	return bucket.Take(now, who, want, above...), true
 }
 
 func (m *Machine) apply(d *Definition) {

@@ -97,6 +97,13 @@ func (b *block) overdueAt(now int64) overdue {
 
 func (p *parkedSet) bytes() int64 { return p.packed + parkedKeyBytes*int64(len(p.keys)) }
 
+func (p *parkedSet) count() (n int) {
+	for _, b := range p.blocks {
+		n += b.count
+	}
+	return n
+}
+
 // nextDue returns the lowest Due, or math.MaxInt64 if the set is empty.
 func (p *parkedSet) nextDue() int64 {
 	if len(p.byDue) == 0 {

@@ -95,3 +95,22 @@ func TestQ13TenantsNeverExceedTheCapAndLoseNoJob(t *testing.T) {
 		w.check(s.Acked == int64(len(w.records)) && s.Lost+s.Backlog == 0 && w.m.Bytes() == 0, fmt.Sprintf("the status is %+v", s))
 	}
 }
+
+func TestQ13ReminderRunsBeforeEarlierOnesOfItsTenant(t *testing.T) {
+	const reminders = 2000
+	w := newWorld(t, `{"maxPerKey":2}`)
+	w.produceFor("tenant", reminders, time.Hour)
+	w.receive()
+	w.must(w.q().Retry(w.records[reminders-1], 0))
+	w.receive(reminders - 1)
+}
+
+func TestQ13DelayedJobsThatFallDueTogetherHideNoTenant(t *testing.T) {
+	const large = 2 * topology.MaxQueueEntries
+	w := newWorld(t, `{"maxPerKey":2}`)
+	w.produceFor("large", large, time.Hour)
+	w.receive()
+	w.advance(time.Hour)
+	w.produceFor("small", 1, 0)
+	w.receive(0, 1, large)
+}

@@ -12,6 +12,8 @@ const (
 	minEntries = 16
 	// maxSuccessors is how many later records of a key are remembered (Q6).
 	maxSuccessors = 1024
+	// maxWaitingWithoutLanes leaves most entries to other tenants, even if all of these fall due together.
+	maxWaitingWithoutLanes = topology.MaxQueueEntries / 5
 )
 
 // Limits that Plan and Status report.
@@ -141,13 +143,17 @@ func (q *Queue) Examine(p *Page) {
 		q.outcomes.raise(p.To) // a damaged record may be repaired
 	}
 	remember := q.hasSpareMemory()
+	parked := 0
+	if q.MaxPerKey > 0 {
+		parked = q.parked.count()
+	}
 	for _, r := range p.Records {
 		first := q.head(r.Key)
 		if first == nil {
 			if !q.outcomes.isCanceled(r.Offset) {
 				q.survey.pop(r, false)
-				if r.Since <= q.m.now && q.tenants.IsSmall(r.Tenant, q.MaxPerKey) {
-					r.Key = 0 // it needs no lane, and so delays no later job
+				if q.needsNoLane(r, parked) {
+					r.Key = 0 // and so it delays no later job
 				}
 				q.add(r)
 			} else {
@@ -170,6 +176,15 @@ func (q *Queue) Examine(p *Page) {
 		q.flush()
 	}
 	q.publish()
+}
+
+// needsNoLane reports whether a tenant's record can have an entry of its own without hiding other tenants
+// (Q13). An operator can then run a delayed job before the earlier ones. parked counts the parked entries.
+func (q *Queue) needsNoLane(r Seen, parked int) bool {
+	if r.Since <= q.m.now {
+		return q.tenants.IsSmall(r.Tenant, q.MaxPerKey)
+	}
+	return r.Tenant != 0 && q.waiting+parked < maxWaitingWithoutLanes
 }
 
 // Reexamine finds the next records of keys in p, which starts at Plan.Rescan.

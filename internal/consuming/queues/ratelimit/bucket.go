@@ -101,10 +101,19 @@ func (b *Bucket) fill(now time.Time) {
 }
 
 // Take grants up to want tokens. It leaves a share for each claimant that has waited longer.
-func (b *Bucket) Take(now time.Time, who Claimant, want int) Grant {
+//
+// above names the topics that the claimant's worker prefers. It gets nothing while one of them is in the line,
+// because the worker has passed over those jobs only for lack of a token.
+func (b *Bucket) Take(now time.Time, who Claimant, want int, above ...uuid.UUID) Grant {
 	b.fill(now)
 	b.line = slices.DeleteFunc(b.line, func(c claim) bool { return c.Claimant != who && !now.Before(c.expires) })
 	place := slices.IndexFunc(b.line, func(c claim) bool { return c.Claimant == who })
+	if i := slices.IndexFunc(b.line, func(c claim) bool { return slices.Contains(above, c.Topic) }); i >= 0 {
+		if place >= 0 { // it must return in time to keep the place that another worker has got for it
+			return Grant{Wait: minWait}
+		}
+		return Grant{Wait: min(b.line[i].expires.Sub(now), maxWait)}
+	}
 	if place < 0 {
 		place = len(b.line)
 	} else {

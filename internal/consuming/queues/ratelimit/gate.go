@@ -22,9 +22,10 @@ const (
 
 // Request asks a queue's coordinator for tokens.
 type Request struct {
-	Queue string    `json:"queue"`
-	Topic uuid.UUID `json:"topic"`
-	Want  int       `json:"want"`
+	Queue string      `json:"queue"`
+	Topic uuid.UUID   `json:"topic"`
+	Want  int         `json:"want"`
+	Above []uuid.UUID `json:"above,omitempty"` // see Bucket.Take
 }
 
 // Source is a queue on one partition.
@@ -95,11 +96,11 @@ func (g *Gate) current(s Source) *hold {
 }
 
 // Take returns how many of want jobs s may lease now. If that is fewer, it wakes s later. An error wraps
-// topology.ErrUnavailable.
-func (g *Gate) Take(ctx context.Context, s Source, want int) (int, error) {
+// topology.ErrUnavailable. above is as for Bucket.Take.
+func (g *Gate) Take(ctx context.Context, s Source, want int, above ...uuid.UUID) (int, error) {
 	ctx, cancel := context.WithTimeout(ctx, AskTimeout)
 	defer cancel()
-	grant, err := g.ask(ctx, Request{Queue: s.Queue, Topic: s.Log.Topic, Want: want})
+	grant, err := g.ask(ctx, Request{Queue: s.Queue, Topic: s.Log.Topic, Want: want, Above: above})
 	if err != nil {
 		err = fmt.Errorf("%w: maxRate needs the queue's coordinator: %v", topology.ErrUnavailable, err)
 		g.hold(s, failureWait, err)

@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
@@ -128,5 +129,23 @@ func TestRunnableFollowsTheRate(t *testing.T) {
 		if p.Runnable != c.want || p.Limit != c.limit {
 			t.Errorf("%+v: runnable %d, limit %q", c, p.Runnable, p.Limit)
 		}
+	}
+}
+
+func TestLowerTopicYieldsToAHigherOneThatWaits(t *testing.T) {
+	high, low := Claimant{Topic: uuid.UUID{1}}, Claimant{Topic: uuid.UUID{2}}
+	b := NewEmptyBucket(epoch, topology.Rate{Jobs: 1, Period: time.Second})
+	b.Take(epoch, high, 1)
+	if grant := b.Take(epoch, low, 1, high.Topic); grant.Jobs != 0 {
+		t.Fatalf("an empty bucket granted %+v", grant)
+	}
+	for second := range time.Duration(3) {
+		now := epoch.Add((second + 1) * time.Second)
+		if b.Take(now, low, 1, high.Topic).Jobs != 0 || b.Take(now, high, 2).Jobs != 1 {
+			t.Fatalf("token %d did not go to the higher topic", second)
+		}
+	}
+	if grant := b.Take(epoch.Add(5*time.Second), low, 1, high.Topic); grant.Jobs != 1 {
+		t.Errorf("after the higher topic has left, the lower one gets %+v", grant)
 	}
 }
