@@ -32,14 +32,18 @@ func main() {
 }
 
 func root() *cobra.Command {
-	cmd := command.Group("broker", "Skein, a clustered message broker", `Skein is a message broker: a durable, ordered log, written over HTTP and read by
-consumer groups or by offset.
+	cmd := command.Group("broker", "Skein, a clustered message broker", `Skein is a message broker for job queues and event streams: a durable, ordered
+log, which workers, consumer groups and Kafka clients read.
 
 Start one for development, then produce and consume:
 
   broker dev
   echo '{"productId":123,"units":-5}' | broker produce product-stock --key 123
   broker consume product-stock --group g1 --from earliest -n 1
+
+Or run a command for each record, as a job of a queue:
+
+  broker queues work restock --topic product-stock --num 1 -- cat
 
 In containers, "broker serve" takes all settings from the environment.`)
 	version, help := cmd.Flags().Bool("version", false, "print the version"), cmd.RunE
