@@ -36,9 +36,9 @@ func TestHTTPProduceResponses(t *testing.T) { // docs/internals/wire.md 3.1
 
 	w = d.do(fixture.Call{Query: "?partitionKey=123&timestamp=1700000000123456", Headers: []string{"Accept: application/json", "Content-Type: application/x-ndjson; charset=utf-8",
 		"Skein-Header: a=1", "Skein-Header: b=x=y"}, Body: "1\n2\r\n\n3"})
-	want := fmt.Sprintf(`[{"topic":"a","partition":%d,"offset":1,"generation":7,"timestamp":1700000000123},`+
-		`{"topic":"a","partition":%[1]d,"offset":2,"generation":7,"timestamp":1700000000123},`+
-		`{"topic":"a","partition":%[1]d,"offset":3,"generation":7,"timestamp":1700000000123}]`+"\n", p)
+	want := fmt.Sprintf(`[{"topic":"a","partition":%d,"offset":1,"generation":7,"timestamp":1700000000123,"id":"a:%[1]d:1:1700000000123"},`+
+		`{"topic":"a","partition":%[1]d,"offset":2,"generation":7,"timestamp":1700000000123,"id":"a:%[1]d:2:1700000000123"},`+
+		`{"topic":"a","partition":%[1]d,"offset":3,"generation":7,"timestamp":1700000000123,"id":"a:%[1]d:3:1700000000123"}]`+"\n", p)
 	if w.Code != 200 || w.Body.String() != want || w.Header().Get("Content-Type") != "application/json" {
 		t.Fatalf("answered %d %v %s\nwant %s", w.Code, w.Header(), w.Body, want)
 	}

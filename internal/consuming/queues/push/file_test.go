@@ -93,7 +93,7 @@ func TestRecordsCannotForgeOrBreakHeaders(t *testing.T) {
 	if err := newMessage(uuid.UUID{}, "t", &core.PartitionLease{}, &r, 2).header.Write(&got); err != nil {
 		t.Fatal(err)
 	}
-	const want = "Ce-Subject: %22%C3%A9%22\r\nContent-Type: application/octet-stream\r\nSkein-Deliveries: 2\r\n" +
+	const want = "Ce-Subject: %22%C3%A9%22\r\nContent-Type: application/octet-stream\r\nSkein-Deliveries: 2\r\nSkein-Job-Id: t:0:0:0\r\n" +
 		"Skein-Key: a%20b%0D%0A%E2%82%AC%25\r\nSkein-Topic: t\r\nTraceparent: 00-1-2-01\r\nUser-Agent: Skein\r\n"
 	if got.String() != want {
 		t.Errorf("got\n%s\nwant\n%s", &got, want)
