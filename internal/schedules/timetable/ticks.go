@@ -2,6 +2,7 @@ package timetable
 
 import (
 	"container/heap"
+	"errors"
 	"fmt"
 	"maps"
 	"math"
@@ -168,13 +169,32 @@ func (m *Machine) write(b *batch, floor topology.Offset) {
 			problem := fmt.Errorf("the record is not confirmed yet: %w", call.Err)
 			m.eachWriting(b, func(_ int, e *entry) { m.setFailure(now, e, problem) })
 			m.write(b, floor)
-		case result.Offset != nil, result.Dropped, result.Blind:
-			// After a blind search the batch may have been written and removed, so it is not repeated.
+		case result.Offset != nil:
 			m.commit(&record{Finished: &completion{Number: b.Number, Offset: result.Offset}})
+		case result.Dropped:
+			m.abandon(now, b, errTickDropped)
+		case result.Blind: // the batch may have been written and removed, so it is not repeated
+			m.abandon(now, b, errTickUnknown)
 		default:
 			m.write(b, result.Floor)
 		}
 	})
+}
+
+// Why a tick has ended without a known record.
+var (
+	errTickDropped = errors.New("the topic was deleted before the last tick was written")
+	errTickUnknown = errors.New("the last tick may not have been written; records were removed before it was confirmed")
+)
+
+// abandon finishes a batch that has no known offset. Its schedules show the cause until a tick is written.
+func (m *Machine) abandon(now time.Time, b *batch, cause error) {
+	var affected []*entry
+	m.eachWriting(b, func(_ int, e *entry) { affected = append(affected, e) })
+	m.commit(&record{Finished: &completion{Number: b.Number}})
+	for _, e := range affected {
+		m.setFailure(now, e, cause)
+	}
 }
 
 // applyFinished is step 5.

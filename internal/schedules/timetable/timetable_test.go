@@ -132,11 +132,14 @@ func TestBlindSearchIsNotRepeated(t *testing.T) {
 	w.effects[0].Call.(*Write).Result.Blind = true
 	w.effects[0].Done(w.now)
 	w.effects = nil
-	if s := w.status("a"); s.Last.Tick != 0 {
+	if s := w.status("a"); s.Last.Tick != 0 || s.Error == "" {
 		t.Fatalf("got %+v, although the record is not known to be written", s)
 	}
 	w.run(time.Minute)
 	w.wantTicks(120)
+	if s := w.status("a"); s.Error != "" {
+		t.Errorf("got %+v after a tick was written", s)
+	}
 }
 
 func TestChangeNeedsTheCheckedAccess(t *testing.T) {
