@@ -292,12 +292,12 @@ func (q *Queue) passKey(e *entry, f fields) {
 	} else {
 		q.survey.pop(successors[0], true)
 	}
+	wasRetried := q.find(successors[0].Offset) != nil // since any seek or cancel, which would have settled it
 	next := q.add(successors[0])
 	next.Behind, next.successors, next.known = behind-1, successors[1:], e.known
 	q.bytes += successorBytes * int64(len(next.successors))
-	if q.isSkipped(next) {
-		q.settle(next)
-	} else if isCanceled && (next.State == ready || next.State == waiting) {
+	isDropped := q.isSkipped(next) || isCanceled
+	if isDropped && !wasRetried {
 		q.settle(next)
 	}
 }

@@ -46,3 +46,13 @@ func TestQ8ForwardSeekKeepsKeyOrder(t *testing.T) {
 		w.check(w.status().Backlog == 0 && w.status().Lost == 0, "skipped records were counted")
 	}
 }
+
+func TestSkippedJobCanBeRetriedBeforeItsKeyPassesIt(t *testing.T) {
+	w := withRecords(t, `{"ordering":"key"}`, 1, 1, 1, 2)
+	w.receive(0, 3)
+	w.failover()
+	w.skipTo(2)
+	w.must(w.q().Retry(w.records[1], 0))
+	w.settle(w.receive(1)[0], core.VerdictAck)
+	w.receive(2)
+}
