@@ -467,10 +467,11 @@ paths:
           in: query
           required: true
           description: >-
-            The topics to receive from, highest priority first; in a JSON body, the array `topics`. The response has
-            records of the first that has any. More than one needs feature level 6. One of them must then exist. The
-            others are added to the queue too, and passed over with a `Skein-Warning` until they appear.
-          schema: { type: array, minItems: 1, maxItems: 8, items: { type: string } }
+            The topic to receive from. For priorities, name up to eight, highest first: separated by commas, in
+            repeated parameters, or in the array `topics` of a JSON body. The response has records of the first that
+            has any. More than one needs feature level 6. One of them must then exist. The others are added to the
+            queue too, and passed over with a `Skein-Warning` until they appear.
+          schema: { type: string }
         - name: maxRecords
           in: query
           description: Maximum number of records in the response.

@@ -61,7 +61,7 @@ func prioritiesWhileWaiting(q *queue) {
 // A worker sends create=false after its first receive, even if a topic was missing then.
 func latePriority(q *queue) {
 	late := &queue{q.TB, q.c, q.name + "-late"}
-	q.wantHeader(q.want(404, "POST /v1/queues/$Q/receive?topic=$Q-late&topic=$Q-never", ""), "Skein-Reason", "unknown-topic")
+	q.wantHeader(q.want(404, "POST /v1/queues/$Q/receive?topic=$Q-late,$Q-never", ""), "Skein-Reason", "unknown-topic")
 	q.want(404, "GET /v1/queues/$Q", "")
 	q.produce("", "a1")
 	r := q.do(below(late), "")

@@ -20,7 +20,7 @@ func (a *API) receive(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	req := core.ReceiveRequest{Queue: r.PathValue("queue"), Topics: slices.Compact(options[topicOption]), Encoding: codec.ReceiveJSON}
+	req := core.ReceiveRequest{Queue: r.PathValue("queue"), Topics: receivedTopics(options), Encoding: codec.ReceiveJSON}
 	if a.FeatureLevel() < topology.Level6 {
 		req.Encoding = codec.ReceiveJSONWithoutIDs
 	}
@@ -52,6 +52,15 @@ func (a *API) receive(w http.ResponseWriter, r *http.Request) error {
 		}
 		return a.Reads.WriteRecords(w, r, res.Payload)
 	})
+}
+
+// receivedTopics also takes names that are separated by commas, because a generated client has one string
+// for the parameter.
+func receivedTopics(options url.Values) (topics []string) {
+	for _, value := range options[topicOption] {
+		topics = append(topics, strings.Split(value, ",")...)
+	}
+	return slices.Compact(topics)
 }
 
 // setReceiveHeaders reports what the body, an array of records, has no place for.
