@@ -36,8 +36,13 @@ func TestPartialGroupListHasAWarning(t *testing.T) {
 	if complete() {
 		t.Error("the list has no warning")
 	}
-	for path, status := range map[string]int{"/ui/": http.StatusOK, "/ui/topics": http.StatusOK, "/ui/groups": http.StatusServiceUnavailable} {
-		if page := b.Must(t, status, "GET", harness.AdminPort, path, "").Body; !strings.Contains(page, warning) || path != "/ui/" && !strings.Contains(page, "queue-") {
+	statuses := map[string]int{
+		"/ui/": http.StatusOK, "/ui/topics": http.StatusOK, "/ui/groups": http.StatusServiceUnavailable, "/ui/queues": http.StatusServiceUnavailable,
+	}
+	for path, status := range statuses {
+		page := b.Must(t, status, "GET", harness.AdminPort, path, "").Body
+		listsQueues := path == "/ui/topics" || path == "/ui/queues"
+		if !strings.Contains(page, warning) || (listsQueues && !strings.Contains(page, "queue-")) {
 			t.Errorf("%s lacks the warning or the readable queues:\n%s", path, page)
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/lag"
 )
@@ -16,8 +17,11 @@ type queueRow struct {
 
 func showQueues(r *request) (any, error) {
 	all, err := r.Broker.Queues.ListQueues(r.ctx, r.Caller)
-	if err != nil {
+	if err != nil && len(all) == 0 {
 		return nil, err
+	}
+	if err != nil { // the other queues matter most during an outage
+		err = fmt.Errorf("%w (%v)", core.ErrPartialList, err)
 	}
 	var rows []queueRow
 	for _, q := range all {
@@ -40,7 +44,7 @@ func showQueues(r *request) (any, error) {
 		}
 	}
 	r.lacksLevel6("Finding, canceling and retrying single jobs")
-	return l, nil
+	return l, err
 }
 
 // foundJob is the state of a job in one queue, or else why that is unknown.
