@@ -143,6 +143,7 @@ func TestChangeOfLeadershipRenewsWatches(t *testing.T) {
 		done := make(chan Source, 1)
 		c.brokers[0].work(done, "jobs")
 		time.Sleep(time.Second)
+		synctest.Wait()
 		restarted := c.brokers[1].watches
 		list := restarted.byKey[Key{Topic: "jobs"}]
 		restarted.edit(list, func() { list.watches = nil })
@@ -303,6 +304,7 @@ func TestNothingOutlastsTheLastWatch(t *testing.T) {
 		_, _ = c.brokers[0].receive(Request{Wait: time.Second}, "high", "low")
 		time.Sleep(2 * watchTime)
 		c.running.Wait()
+		synctest.Wait()
 		for _, b := range c.brokers {
 			if len(b.lines.bySource) > 0 || len(b.watches.byKey) > 0 || b.watches.pool.Used() > 0 {
 				t.Errorf("broker %d has %d lines and %d watch lists", b.self, len(b.lines.bySource), len(b.watches.byKey))
