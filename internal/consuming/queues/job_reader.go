@@ -153,7 +153,7 @@ func (r *jobReader) job(ctx context.Context, offset topology.Offset) (job stored
 	case offset < r.start():
 		return job, errJobGone
 	case offset >= c.s.cfg.Records.HighWatermark(r.pt.log):
-		return job, errNoJob
+		return job, r.beyondEnd(ctx, offset)
 	case offset >= c.end(ctx, offset):
 		return job, errUncommitted
 	}
@@ -179,4 +179,21 @@ func (r *jobReader) job(ctx context.Context, offset topology.Offset) (job stored
 		return job, errJobGone
 	}
 	return storedJob{seen: page.Records[0], record: &records[0], appended: time.UnixMilli(sp.Header.AppendTime())}, nil
+}
+
+// beyondEnd returns the error for an offset at or above the high watermark. That proves the absence of a
+// job only if this broker still leads, and has caught up with the earlier generations.
+func (r *jobReader) beyondEnd(ctx context.Context, offset topology.Offset) error {
+	cfg := &r.cursor.s.cfg
+	if err := r.with(ctx, func(*ledger.Queue) {}); err != nil {
+		return err
+	}
+	begin, _ := cfg.Cluster.Begin(r.pt.log, r.pt.token)
+	if offset < max(begin, cfg.Records.HighWatermark(r.pt.log)) {
+		return errNotStored
+	}
+	if _, err := cfg.Cluster.Serve(r.pt.token); err != nil {
+		return err
+	}
+	return errNoJob
 }
