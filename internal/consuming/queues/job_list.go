@@ -165,7 +165,8 @@ func (j *Jobs) handleList(ctx context.Context, r listRequest) (listResult, error
 }
 
 func (l *listResult) isFull(r *listRequest) bool {
-	return len(l.Jobs) >= r.Limit || (r.RecordBytes > 0 && l.RecordBytes >= r.RecordBytes)
+	hasEnoughBytes := r.RecordBytes > 0 && l.RecordBytes >= r.RecordBytes
+	return len(l.Jobs) >= r.Limit || hasEnoughBytes
 }
 
 // addStep adds the jobs of one step of the walk, and advances l.Next.

@@ -126,10 +126,14 @@ func (q *Queue) RetryDead(records []Seen) []error {
 }
 
 func (q *Queue) redeliver(offset topology.Offset, tenant uint64, due int64) error {
-	switch e := q.find(offset); {
-	case e != nil && (e.State == seeking || e.State == dead):
-		return errSettling
-	case e != nil, offset >= q.next:
+	if e := q.find(offset); e != nil {
+		if e.State == seeking || e.State == dead {
+			return errSettling
+		}
+		return nil
+	}
+	switch {
+	case offset >= q.next:
 		return nil
 	case offset < q.m.released:
 		return fmt.Errorf("%w: retention is deleting the record", topology.ErrGone)
