@@ -2586,6 +2586,9 @@ paths:
 
         A user without `alter` on the cluster can create up to 100 more for itself, each for at most an hour. Such a
         token cannot create tokens, and ends with the password or API token that created it.
+
+        With `sqs`, the token is a key that signs SQS requests, and is valid nowhere else. Creating one needs `alter`
+        on the cluster and feature level 6.
       requestBody:
         required: true
         content:
@@ -5780,6 +5783,7 @@ components:
         user: { type: string, description: Defaults to the caller. }
         description: { type: string, description: At most 512 bytes; 64 without `alter` on the cluster. }
         ttl: { type: string, description: "Lifetime: 30d by default and at most 3650d; without `alter` on the cluster, 15m and 1h." }
+        sqs: { type: boolean, description: Create an SQS key instead of a bearer token. }
     APIToken:
       type: object
       additionalProperties: false
@@ -5790,6 +5794,9 @@ components:
         description: { type: string }
         expires: { type: string, format: date-time }
         secret: { type: string, description: The bearer token. Returned only on creation. }
+        sqs: { type: boolean, description: "True for an SQS key, which has no `secret`." }
+        accessKeyId: { type: string, description: The first part of an SQS key. Returned only on creation. }
+        secretAccessKey: { type: string, description: The second part of an SQS key. Returned only on creation. }
     APITokenList:
       type: object
       additionalProperties: false

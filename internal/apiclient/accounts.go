@@ -43,15 +43,24 @@ func (c *Client) Tokens(ctx context.Context) ([]core.TokenInfo, json.RawMessage,
 	return list.Tokens, raw, err
 }
 
-// NewToken is an API token with its secret, which cannot be retrieved again.
+// NewToken is an API token with its secret or its SQS key, which cannot be retrieved again.
 type NewToken struct {
 	core.TokenInfo
-	Secret string `json:"secret"`
+	core.SQSKey
+	Secret string `json:"secret,omitempty"`
 }
 
 // CreateToken creates an API token for user. A ttl of 0 selects the broker's default.
-func (c *Client) CreateToken(ctx context.Context, user, description string, ttl time.Duration) (token NewToken, err error) {
-	body := map[string]string{"user": user, "description": description}
+func (c *Client) CreateToken(ctx context.Context, user, description string, ttl time.Duration) (NewToken, error) {
+	return c.createToken(ctx, map[string]any{"user": user, "description": description}, ttl)
+}
+
+// CreateSQSKey is CreateToken for a token that signs SQS requests.
+func (c *Client) CreateSQSKey(ctx context.Context, user, description string, ttl time.Duration) (NewToken, error) {
+	return c.createToken(ctx, map[string]any{"user": user, "description": description, "sqs": true}, ttl)
+}
+
+func (c *Client) createToken(ctx context.Context, body map[string]any, ttl time.Duration) (token NewToken, err error) {
 	if ttl != 0 {
 		body["ttl"] = ttl.String()
 	}

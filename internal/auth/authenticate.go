@@ -43,7 +43,7 @@ type verifiedJWT struct {
 func (a *authenticator) Authenticate(ctx context.Context, cr core.Credentials) (string, error) {
 	hasPassword := cr.User != "" || cr.Password != ""
 	switch {
-	case !a.store.cfg.Enabled, !hasPassword && cr.Token == "" && cr.Certificate == nil:
+	case !a.store.cfg.Enabled, !hasPassword && cr.Token == "" && cr.Signature == nil && cr.Certificate == nil:
 		return "", nil
 	case hasPassword:
 		return a.password(ctx, cr)
@@ -55,6 +55,8 @@ func (a *authenticator) Authenticate(ctx context.Context, cr core.Credentials) (
 	switch {
 	case err != nil:
 		return "", err
+	case cr.Signature != nil:
+		return s.signaturePrincipal(cr.Signature)
 	case strings.HasPrefix(cr.Token, tokenPrefix):
 		return a.tokenPrincipal(s.Tokens[tokenID(cr.Token)], cr.Token)
 	case cr.Token != "":
@@ -140,7 +142,7 @@ func tokenID(secret string) string {
 // tokenPrincipal checks secret against the stored token t, which is zero for an unknown ID.
 func (a *authenticator) tokenPrincipal(t apiToken, secret string) (string, error) {
 	hash := sha256.Sum256([]byte(secret))
-	if !hmac.Equal(t.Hash, hash[:]) || t.expired() {
+	if t.isSQSKey() || !hmac.Equal(t.Hash, hash[:]) || t.expired() {
 		return "", errBadToken
 	}
 	if t.PasswordMAC != nil && !hmac.Equal(t.PasswordMAC, passwordMAC(a.superuser.login.Load().sessionKey, secret)) {

@@ -42,6 +42,8 @@ type apiToken struct {
 	// PasswordMAC ties a session of the superuser to its password, which can change without a change
 	// to the document (level 4).
 	PasswordMAC []byte `json:"passwordMac,omitempty"`
+	// SQSSeed makes the token an SQS key. Hash is then that of the access key ID (level 6).
+	SQSSeed []byte `json:"sqsSeed,omitempty"`
 }
 
 func (t apiToken) expired() bool { return !time.Now().Before(t.Expires) }

@@ -48,9 +48,15 @@ func (a *Accounts) Import(ctx context.Context, accounts manifest.Accounts) error
 			}
 		}
 		for id, t := range from.Tokens {
-			if _, exists := d.Tokens[id]; !exists && added[t.User] && !t.expired() {
-				d.Tokens[id] = t
+			if _, exists := d.Tokens[id]; exists || !added[t.User] || t.expired() {
+				continue
 			}
+			if t.isSQSKey() {
+				if err := requireSQSKeys(a.cfg.FeatureLevel()); err != nil {
+					return err
+				}
+			}
+			d.Tokens[id] = t
 		}
 		for _, acl := range from.ACLs {
 			acl, err := CheckACL(acl)

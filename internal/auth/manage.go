@@ -183,11 +183,20 @@ func (m manager) ListTokens(_ context.Context, c core.Caller) (list []core.Token
 
 // CreateToken uses defaultTokenTTL if ttl is 0.
 func (m manager) CreateToken(ctx context.Context, c core.Caller, user, description string, ttl time.Duration) (core.TokenInfo, string, error) {
-	if err := cmp.Or(m.admit(c), checkTokenRequest(c, user, ttl), checkText("description", description, 0, maxNameBytes)); err != nil {
+	if err := cmp.Or(m.admit(c), checkTokenRequest(c, user, description, ttl)); err != nil {
 		return core.TokenInfo{}, "", err
 	}
 	created, secret := newToken("", user, description, cmp.Or(ttl, defaultTokenTTL))
-	err := m.change(ctx, c, func(d *document) error {
+	if err := m.addToken(ctx, c, created); err != nil {
+		return core.TokenInfo{}, "", err
+	}
+	return created.TokenInfo, secret, nil
+}
+
+// addToken stores a token or SQS key that an administrator created.
+func (m manager) addToken(ctx context.Context, c core.Caller, created apiToken) error {
+	user := created.User
+	return m.change(ctx, c, func(d *document) error {
 		count := 0
 		for _, t := range d.Tokens {
 			if t.User == user && !t.isSessionOf(user) && !t.isOwn() {
@@ -200,23 +209,26 @@ func (m manager) CreateToken(ctx context.Context, c core.Caller, user, descripti
 		d.Tokens[created.ID] = created
 		return d.checkExists(userPrefix + user)
 	})
-	if err != nil {
-		return core.TokenInfo{}, "", err
-	}
-	return created.TokenInfo, secret, nil
 }
 
-func newToken(idPrefix, user, description string, ttl time.Duration) (_ apiToken, secret string) {
-	info := core.TokenInfo{
+func newTokenInfo(idPrefix, user, description string, ttl time.Duration) core.TokenInfo {
+	return core.TokenInfo{
 		ID: idPrefix + strings.ToLower(rand.Text()[:16]), User: user, Description: description,
 		Expires: time.Now().Add(ttl).UTC().Truncate(time.Millisecond),
 	}
+}
+
+func newToken(idPrefix, user, description string, ttl time.Duration) (_ apiToken, secret string) {
+	info := newTokenInfo(idPrefix, user, description, ttl)
 	secret = tokenPrefix + info.ID + "_" + rand.Text()
 	hash := sha256.Sum256([]byte(secret))
 	return apiToken{TokenInfo: info, Hash: hash[:]}, secret
 }
 
-func checkTokenRequest(c core.Caller, user string, ttl time.Duration) error {
+func checkTokenRequest(c core.Caller, user, description string, ttl time.Duration) error {
+	if err := checkText("description", description, 0, maxNameBytes); err != nil {
+		return err
+	}
 	switch {
 	case ttl < 0 || ttl > maxTokenTTL:
 		return invalid("ttl: must be greater than 0 and at most %s", units.FormatDuration(maxTokenTTL))

@@ -23,11 +23,12 @@ const (
 	AnyPrincipal = "*"
 )
 
-// Credentials are what a client presented. A password or token takes precedence over a certificate.
+// Credentials are what a client presented. A certificate counts only if there is nothing else.
 type Credentials struct {
 	User, Password string
 	SCRAM          *SCRAMProof       // instead of Password
 	Token          string            // API token or JWT
+	Signature      *SignatureV4      // made with an SQS key
 	Certificate    *x509.Certificate // verified by the TLS handshake
 	RemoteAddr     string            // for the failed-login limit and the audit log
 }
@@ -67,6 +68,10 @@ type Authenticator interface {
 	Authenticate(ctx context.Context, cr Credentials) (principal string, err error)
 	// Expiry returns when a token that was just authenticated expires, and zero for other credentials.
 	Expiry(cr Credentials) time.Time
+	// AccessKeyOwner returns the principal of a valid SQS key, or "" if requests with that key count
+	// as unsigned. It lets a transport reject a request before it reads the body, and authenticates
+	// nobody: only the signature does.
+	AccessKeyOwner(accessKeyID string) (principal string, err error)
 }
 
 // ResourceType is the kind of object that an ACL protects.
@@ -179,6 +184,8 @@ type TokenInfo struct {
 	User        string    `json:"user"`
 	Description string    `json:"description,omitempty"`
 	Expires     time.Time `json:"expires"`
+	// SQS marks an SQS key, which signs requests and is no bearer token (level 6).
+	SQS bool `json:"sqs,omitempty"`
 }
 
 // SecurityAdmin manages users, API tokens, ACLs and quotas.
@@ -201,6 +208,8 @@ type SecurityAdmin interface {
 	// CreateOwnToken is CreateToken for a user who may not manage accounts. The token is short-lived,
 	// ends with the credentials that created it, and cannot create tokens.
 	CreateOwnToken(ctx context.Context, c Caller, description string, ttl time.Duration) (_ TokenInfo, secret string, _ error)
+	// CreateSQSKey is CreateToken for a token that only signs SQS requests.
+	CreateSQSKey(ctx context.Context, c Caller, user, description string, ttl time.Duration) (TokenInfo, SQSKey, error)
 	RevokeToken(ctx context.Context, c Caller, id string) error
 
 	ListACLs(ctx context.Context, c Caller) ([]ACL, error)

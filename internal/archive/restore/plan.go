@@ -223,6 +223,11 @@ func NewPlan(ctx context.Context, store objectstore.Store, req Request, target T
 			return nil, err
 		}
 	}
+	if p.Shared.Accounts.HasSQSKeys() { // release 0.4.0 would drop their seeds
+		if err := topology.RequireLevel(target.Level, topology.Level6, "restoring accounts with SQS keys"); err != nil {
+			return nil, err
+		}
+	}
 	if slices.ContainsFunc(p.Groups, func(g manifest.Group) bool { return g.Queue != nil && g.Queue.Push != "" }) {
 		p.Notes = append(p.Notes, "Queues that push to a webhook are restored paused.")
 	}

@@ -14,9 +14,13 @@ import (
 
 func (a commands) tokensCommand() *cobra.Command {
 	list := command.List(a.conn, "tokens", (*apiclient.Client).Tokens, func(tokens []core.TokenInfo) *command.Table {
-		t := command.NewTable("ID", "USER", "EXPIRES", "DESCRIPTION")
+		t := command.NewTable("ID", "USER", "EXPIRES", "TYPE", "DESCRIPTION")
 		for _, token := range tokens {
-			t.Row(token.ID, token.User, token.Expires.UTC().Format(time.RFC3339), strconv.Quote(token.Description))
+			kind := "bearer"
+			if token.SQS {
+				kind = "sqs"
+			}
+			t.Row(token.ID, token.User, token.Expires.UTC().Format(time.RFC3339), kind, strconv.Quote(token.Description))
 		}
 		return t
 	})
@@ -28,18 +32,24 @@ func (a commands) tokensCreateCommand() *cobra.Command {
 	var (
 		description string
 		ttl         time.Duration
+		sqs         bool
 		asJSON      bool
 	)
 	c := &cobra.Command{
 		Use: "create USER", Short: "Create a token and print its secret",
-		Example: `  broker tokens create shop --ttl 7d --description "nightly import" > token.txt`,
-		Args:    cobra.ExactArgs(1),
+		Example: `  broker tokens create shop --ttl 7d --description "nightly import" > token.txt
+  broker tokens create worker --sqs > sqs.env`,
+		Args: cobra.ExactArgs(1),
 	}
 	c.RunE = a.conn.Run(func(ctx context.Context, client *apiclient.Client, args []string) error {
 		if ttl <= 0 && c.Flags().Changed("ttl") {
 			return command.Usagef(c, "--ttl must be greater than 0")
 		}
-		token, err := client.CreateToken(ctx, args[0], description, ttl)
+		create := client.CreateToken
+		if sqs {
+			create = client.CreateSQSKey
+		}
+		token, err := create(ctx, args[0], description, ttl)
 		if err != nil {
 			return command.Explain(err, "user "+args[0])
 		}
@@ -47,11 +57,16 @@ func (a commands) tokensCreateCommand() *cobra.Command {
 			return a.PrintJSON(token)
 		}
 		a.Notef("Token %s expires at %s. Its secret is shown only once.", token.ID, token.Expires.UTC().Format(time.RFC3339))
+		if sqs {
+			_, err = fmt.Fprintf(a.Out, "AWS_ACCESS_KEY_ID=%s\nAWS_SECRET_ACCESS_KEY=%s\n", token.AccessKeyID, token.SecretAccessKey)
+			return err
+		}
 		_, err = fmt.Fprintln(a.Out, token.Secret)
 		return err
 	})
 	c.Flags().StringVar(&description, "description", "", "what the token is for")
 	c.Flags().Var(command.DurationFlag(&ttl, 0), "ttl", "how long the token is valid (default 30d; for a user without alter on the cluster 15m, and at most 1h)")
+	c.Flags().BoolVar(&sqs, "sqs", false, "create a key for SQS clients instead of a bearer token, and print it as environment variables")
 	c.Flags().BoolVar(&asJSON, "json", false, "print JSON")
 	return c
 }

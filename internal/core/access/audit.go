@@ -96,9 +96,15 @@ func (g *Guard) SignedOut(c core.Caller, err error) {
 
 func withLogin(e *zerolog.Event, cr *core.Credentials) *zerolog.Event {
 	method := "password"
-	if cr.Token != "" {
+	switch {
+	case cr.Signature != nil:
+		method = "sqs-key"
+		if id := core.AccessKeyTokenID(cr.Signature.AccessKeyID); id != "" {
+			e.Str("token", id)
+		}
+	case cr.Token != "":
 		method = "token"
-	} else if cr.User == "" && cr.Certificate != nil {
+	case cr.User == "" && cr.Certificate != nil:
 		method = "certificate"
 	}
 	return e.Str("method", method).Str("remote", cr.RemoteAddr)

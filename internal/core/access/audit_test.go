@@ -42,6 +42,28 @@ func (leakyAccounts) CreateToken(context.Context, core.Caller, string, string, t
 	return core.TokenInfo{ID: "id"}, "s3cret", nil
 }
 
+func (leakyAccounts) CreateSQSKey(context.Context, core.Caller, string, string, time.Duration) (core.TokenInfo, core.SQSKey, error) {
+	return core.TokenInfo{ID: "id", SQS: true}, core.SQSKey{AccessKeyID: "s3cret", SecretAccessKey: "s3cret"}, nil
+}
+
+func TestAuditNamesAnSQSKeyOnlyByItsTokenID(t *testing.T) {
+	g := newTestGuard(allow("alter", "cluster", ""))
+	_, _, _ = securityAdmin{g.Guard, leakyAccounts{}}.CreateSQSKey(t.Context(), alice, "bob", "", time.Hour)
+	random := strings.Repeat("R", 26)
+	for _, accessKeyID := range []string{"SKABCDEFGHIJKLMNOP" + random, "s3cret"} {
+		g.LoginFailed(core.Credentials{Signature: &core.SignatureV4{AccessKeyID: accessKeyID}})
+	}
+	log := g.log.String()
+	for _, want := range []string{`"sqs":true`, `"method":"sqs-key"`, `"token":"abcdefghijklmnop"`} {
+		if !strings.Contains(log, want) {
+			t.Errorf("the audit log lacks %s:\n%s", want, log)
+		}
+	}
+	if strings.Contains(log, "s3cret") || strings.Contains(strings.ToUpper(log), random) {
+		t.Errorf("the audit log has part of a key:\n%s", log)
+	}
+}
+
 func TestAuditOmitsSecrets(t *testing.T) {
 	g := newTestGuard(allow("alter", "cluster", ""))
 	admin := securityAdmin{g.Guard, leakyAccounts{}}

@@ -92,6 +92,15 @@ func (w securityAdmin) CreateOwnToken(ctx context.Context, c core.Caller, descri
 	return info, secret, err
 }
 
+func (w securityAdmin) CreateSQSKey(ctx context.Context, c core.Caller, user, description string, ttl time.Duration) (core.TokenInfo, core.SQSKey, error) {
+	if err := w.g.Authorize(c, core.OpAlter, core.ResourceCluster, ""); err != nil {
+		return core.TokenInfo{}, core.SQSKey{}, err
+	}
+	info, key, err := w.next.CreateSQSKey(ctx, c, user, description, ttl)
+	w.g.audit.changed(c, "create-token", user, info, err)
+	return info, key, err
+}
+
 func (w securityAdmin) RevokeToken(ctx context.Context, c core.Caller, id string) error {
 	if err := w.g.Authorize(c, core.OpAlter, core.ResourceCluster, ""); err != nil {
 		return err

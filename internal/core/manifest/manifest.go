@@ -149,5 +149,16 @@ type Accounts struct {
 	Quotas []core.Quota               `json:"quotas,omitempty"`
 }
 
+// HasSQSKeys reports whether any of the tokens is an SQS key, which needs topology.Level6.
+func (a Accounts) HasSQSKeys() bool {
+	for _, encoded := range a.Tokens {
+		var token core.TokenInfo
+		if json.Unmarshal(encoded, &token) == nil && token.SQS {
+			return true
+		}
+	}
+	return false
+}
+
 // IsZero reports whether a has nothing to import.
 func (a Accounts) IsZero() bool { return len(a.Users)+len(a.Tokens)+len(a.ACLs)+len(a.Quotas) == 0 }

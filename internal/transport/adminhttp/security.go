@@ -67,6 +67,7 @@ func (a *API) createToken(w http.ResponseWriter, r *http.Request) (err error) {
 		User        string `json:"user"`
 		Description string `json:"description"`
 		TTL         string `json:"ttl"`
+		SQS         bool   `json:"sqs"`
 	}
 	if err := readJSON(w, r, &body); err != nil {
 		return err
@@ -79,15 +80,21 @@ func (a *API) createToken(w http.ResponseWriter, r *http.Request) (err error) {
 	}
 	caller := httpd.CallerOf(r)
 	user := strings.TrimPrefix(cmp.Or(body.User, caller.Principal), "User:")
-	info, secret, err := a.Security.CreateToken(r.Context(), caller, user, body.Description, ttl)
+	var created struct {
+		core.TokenInfo
+		core.SQSKey
+		Secret string `json:"secret,omitempty"`
+	}
+	if body.SQS {
+		created.TokenInfo, created.SQSKey, err = a.Security.CreateSQSKey(r.Context(), caller, user, body.Description, ttl)
+	} else {
+		created.TokenInfo, created.Secret, err = a.Security.CreateToken(r.Context(), caller, user, body.Description, ttl)
+	}
 	if err != nil {
 		return err
 	}
 	w.Header().Set("Cache-Control", "no-store")
-	httpd.WriteJSON(w, http.StatusCreated, struct {
-		core.TokenInfo
-		Secret string `json:"secret"`
-	}{info, secret})
+	httpd.WriteJSON(w, http.StatusCreated, created)
 	return nil
 }
 

@@ -64,7 +64,7 @@ func (g *Guard) Admit(ctx context.Context, c core.Caller, cr core.Credentials, p
 func originOf(cr core.Credentials, previous core.Origin) (o core.Origin) {
 	remote, _ := netip.ParseAddrPort(cr.RemoteAddr)
 	o.Addr = remote.Addr().Unmap().WithZone("")
-	if cr.Certificate != nil && cr.User == "" && cr.Token == "" {
+	if cr.Certificate != nil && cr.User == "" && cr.Token == "" && cr.Signature == nil {
 		if o.Subject = previous.Subject; o.Subject == "" {
 			o.Subject = certs.Subject(cr.Certificate)
 		}

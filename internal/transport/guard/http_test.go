@@ -29,6 +29,8 @@ func (e expiring) Authenticate(context.Context, core.Credentials) (string, error
 	return "", e.err
 }
 
+func (e expiring) AccessKeyOwner(string) (string, error) { return "", core.ErrBadAccessKey }
+
 func (e expiring) Expiry(core.Credentials) time.Time { return e.deadline }
 
 func (expiring) AdmitConn(core.Caller) error  { return nil }

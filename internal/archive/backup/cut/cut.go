@@ -109,6 +109,8 @@ func (c *Cut) lowestFormat() int {
 		return 3
 	case len(c.Document.Schedules) > 0: // it would ignore these too
 		return 3
+	case c.Document.Accounts.HasSQSKeys(): // it would drop their seeds
+		return 3
 	case manifest.HasQueues(c.Document.Groups): // release 0.3.0 would restore them as groups
 		return 2
 	}

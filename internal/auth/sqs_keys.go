@@ -1,0 +1,98 @@
+package auth
+
+import (
+	"cmp"
+	"context"
+	"crypto"
+	"crypto/hmac"
+	"crypto/rand"
+	"crypto/sha256"
+	"encoding/hex"
+	"strings"
+	"time"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/topology"
+)
+
+// An SQS key is an API token with a seed. Signature Version 4 needs the secret itself, so a hash of
+// it would not do, and storing it would let anyone with a backup sign. It is derived instead:
+//
+//	secret access key = hex(HMAC-SHA-256(seed, access key ID))
+//
+// The accounts hold the seed and a hash of the access key ID, which each request carries. Neither a
+// backup nor a client's log is therefore enough to sign. Both together are.
+const sqsSeedBytes = 32
+
+func (t apiToken) isSQSKey() bool { return len(t.SQSSeed) > 0 }
+
+func (t apiToken) secretAccessKey(accessKeyID string) string {
+	return hex.EncodeToString(sign(crypto.SHA256, t.SQSSeed, []byte(accessKeyID)))
+}
+
+func newSQSKey(user, description string, ttl time.Duration) (apiToken, core.SQSKey) {
+	t := apiToken{TokenInfo: newTokenInfo("", user, description, ttl), SQSSeed: make([]byte, sqsSeedBytes)}
+	t.SQS = true
+	rand.Read(t.SQSSeed)
+
+	accessKeyID := core.AccessKeyPrefix + strings.ToUpper(t.ID) + rand.Text()[:26]
+	hash := sha256.Sum256([]byte(accessKeyID))
+	t.Hash = hash[:]
+	return t, core.SQSKey{AccessKeyID: accessKeyID, SecretAccessKey: t.secretAccessKey(accessKeyID)}
+}
+
+func requireSQSKeys(level topology.FeatureLevel) error {
+	return topology.RequireLevel(level, topology.Level6, "an SQS key")
+}
+
+// CreateSQSKey implements core.SecurityAdmin.
+func (m manager) CreateSQSKey(ctx context.Context, c core.Caller, user, description string, ttl time.Duration) (core.TokenInfo, core.SQSKey, error) {
+	created, key := newSQSKey(user, description, cmp.Or(ttl, defaultTokenTTL))
+	err := cmp.Or(m.admit(c), checkTokenRequest(c, user, description, ttl), requireSQSKeys(m.store.cfg.FeatureLevel()))
+	if err == nil {
+		err = m.addToken(ctx, c, created)
+	}
+	if err != nil {
+		return core.TokenInfo{}, core.SQSKey{}, err
+	}
+	return created.TokenInfo, key, nil
+}
+
+// AccessKeyOwner implements core.Authenticator.
+func (a *authenticator) AccessKeyOwner(accessKeyID string) (string, error) {
+	// SDKs always sign, and keys cannot be created while authentication is off. The placeholder keys
+	// of that time must keep working until it is required, as requests without credentials do.
+	isPlaceholder := core.AccessKeyTokenID(accessKeyID) == "" && !strings.HasPrefix(accessKeyID, tokenPrefix)
+	if !a.store.cfg.Enabled || (a.store.cfg.Optional && isPlaceholder) {
+		return "", nil
+	}
+	s, err := a.store.current()
+	if err != nil {
+		return "", err
+	}
+	t, err := s.sqsKey(accessKeyID)
+	if err != nil {
+		return "", err
+	}
+	return userPrefix + t.User, nil
+}
+
+func (d *document) sqsKey(accessKeyID string) (apiToken, error) {
+	t := d.Tokens[core.AccessKeyTokenID(accessKeyID)]
+	hash := sha256.Sum256([]byte(accessKeyID))
+	if !t.isSQSKey() || !hmac.Equal(t.Hash, hash[:]) || t.expired() {
+		return apiToken{}, core.ErrBadAccessKey
+	}
+	return t, nil
+}
+
+func (d *document) signaturePrincipal(signature *core.SignatureV4) (string, error) {
+	t, err := d.sqsKey(signature.AccessKeyID)
+	if err != nil {
+		return "", err
+	}
+	if !signature.SignedWith(t.secretAccessKey(signature.AccessKeyID)) {
+		return "", core.ErrBadSignature
+	}
+	return userPrefix + t.User, nil
+}
