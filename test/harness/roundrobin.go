@@ -27,7 +27,13 @@ type RoundRobin struct {
 // StartRoundRobin starts it before brokers on these hosts. The end of the test stops it.
 func StartRoundRobin(t testing.TB, brokers ...string) *RoundRobin {
 	t.Helper()
-	r := &RoundRobin{Host: FreeHost(t), brokers: brokers, count: map[string]int{}, conns: map[net.Conn]struct{}{}}
+	return StartRoundRobinOn(t, FreeHost(t), brokers...)
+}
+
+// StartRoundRobinOn is StartRoundRobin on a given address.
+func StartRoundRobinOn(t testing.TB, host string, brokers ...string) *RoundRobin {
+	t.Helper()
+	r := &RoundRobin{Host: host, brokers: brokers, count: map[string]int{}, conns: map[net.Conn]struct{}{}}
 	var listeners []net.Listener
 	t.Cleanup(func() {
 		for _, l := range listeners {
