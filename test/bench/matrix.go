@@ -88,6 +88,7 @@ type workload struct {
 	firstRead    bool   // fill a new backlog for each round, because Skein verifies a repeated read less
 	workers      int    // consume through a work queue
 	batch        int    // jobs per receive
+	separateAcks bool   // acknowledge jobs in a request of their own, as a shell script does
 	delayed      int    // records before the backlog that are not due
 	cold         bool   // start each round on new brokers
 	upkeep       bool   // with segment rolls, retention and backups
@@ -162,6 +163,11 @@ var workloads = []workload{
 	{name: "job-wait", title: "100 jobs/s, waiting workers", systems: products,
 		measure: measureEndToEnd, size: 100, rate: 100, workers: 6, batch: 1},
 	jobs("job-1", "Jobs, 1 per receive", "", func(w *workload) { w.batch = 1 }),
+	jobs("job-1-ack", "Jobs, 1 per receive, separate ack", "", func(w *workload) {
+		w.batch = 1
+		w.separateAcks = true
+		w.systems = []string{skeinDefault}
+	}),
 	jobs("job-workers-10x", "Jobs, 1 per receive, 10× workers", "job-1", func(w *workload) { w.batch, w.workers = 1, 10*workers }),
 	jobs("job-100", "Jobs, 100 per receive", "", func(*workload) {}),
 	jobs("job-500", "Jobs, 500 per fetch", "", func(w *workload) { w.batch, w.systems = 500, kafkaPorts }),

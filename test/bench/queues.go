@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"strconv"
 
 	"github.com/nats-io/nats.go/jetstream"
 	"github.com/skeinmq/skein/client"
@@ -18,7 +19,7 @@ import (
 )
 
 // queueDriver replaces a driver's consumer with r.workers workers of a new queue. Each receives up to
-// r.batch jobs, acknowledges them, and only then receives again.
+// r.batch jobs, and acknowledges them before or with its next receive.
 type queueDriver struct{ driver }
 
 func (d queueDriver) consume(ctx context.Context, r round, deliver func([]byte)) error {
@@ -58,7 +59,8 @@ func (skeinDriver) createQueue(ctx context.Context, r round, queue string) error
 	return callHTTP(ctx, "PUT", r.cluster.addrs[0]+":9250/v1/queues/"+queue, fmt.Sprintf(`{"topics":[%q]}`, r.topic.name), nil)
 }
 
-// work bypasses http.Client, like postProducer.
+// work makes the requests of client.Work with r.batch free slots: from feature level 6 on, each receive
+// carries the acks of the last one. It bypasses http.Client, like postProducer.
 func (skeinDriver) work(ctx context.Context, r round, queue string, worker int, deliver func([]byte)) error {
 	addr := r.cluster.addrs[worker%brokers] + ":9250"
 	conn, err := new(net.Dialer).DialContext(ctx, "tcp", addr)
@@ -67,34 +69,68 @@ func (skeinDriver) work(ctx context.Context, r round, queue string, worker int, 
 	}
 	context.AfterFunc(ctx, func() { conn.Close() })
 	responses := bufio.NewReader(conn)
+	level := 0 // a broker that does not report it is below 6
 	post := func(path string, body []byte) ([]byte, error) {
-		if _, err := fmt.Fprintf(conn, "POST /v1/queues/%s/%s HTTP/1.1\r\nHost: %s\r\nContent-Length: %d\r\n\r\n%s", queue, path, addr, len(body), body); err != nil {
+		const format = "POST /v1/queues/%s/%s HTTP/1.1\r\nHost: %s\r\nSkein-Worker: worker-%d\r\n" +
+			"Content-Type: application/json\r\nContent-Length: %d\r\n\r\n%s"
+		if _, err := fmt.Fprintf(conn, format, queue, path, addr, worker, len(body), body); err != nil {
 			return nil, err
 		}
-		return readBody(http.ReadResponse(responses, nil))
+		res, err := http.ReadResponse(responses, nil)
+		if err != nil {
+			return nil, err
+		}
+		level, _ = strconv.Atoi(res.Header.Get("Skein-Feature-Level"))
+		if lost := res.Header.Get("Skein-Lost-Acks"); lost != "" {
+			return nil, fmt.Errorf("the leases of acks %s were lost", lost)
+		}
+		return readBody(res, nil)
 	}
-	for receive := fmt.Sprintf("receive?topic=%s&maxRecords=%d&wait=%s", r.topic.name, r.batch, fetchWait); ; {
-		var jobs []struct {
-			Receipt string
-			Value   json.RawMessage
-		}
-		body, err := post(receive, nil)
-		if err == nil && len(body) > 0 {
-			err = json.Unmarshal(body, &jobs)
-		}
-		var receipts []string
-		for _, job := range jobs {
-			deliver(job.Value)
-			receipts = append(receipts, job.Receipt)
-		}
-		if receipts != nil {
-			body, _ = json.Marshal(map[string][]string{"receipts": receipts})
-			_, err = post("ack", body)
-		}
+
+	plainReceive := fmt.Sprintf("receive?topic=%s&maxRecords=%d&wait=%s&raw=true", r.topic.name, r.batch, fetchWait)
+	receive := plainReceive
+	var acks []byte
+	for {
+		body, err := post(receive, acks)
 		if err != nil {
 			return err
 		}
+		receipts, err := deliverJobs(body, deliver)
+		if err != nil {
+			return err
+		}
+		carriesAcks := level >= 6 && !r.separateAcks
+		if carriesAcks {
+			receive = plainReceive + "&create=false"
+		}
+		switch {
+		case len(receipts) == 0:
+			acks = nil
+		case carriesAcks:
+			acks, _ = json.Marshal(map[string][]string{"acks": receipts}) // strings always encode
+		default:
+			body, _ = json.Marshal(map[string][]string{"receipts": receipts})
+			if _, err := post("ack", body); err != nil {
+				return err
+			}
+		}
 	}
+}
+
+// deliverJobs passes on the values in the response to a receive, and returns their receipts.
+func deliverJobs(response []byte, deliver func([]byte)) (receipts []string, _ error) {
+	if len(response) == 0 {
+		return nil, nil
+	}
+	var jobs []struct{ Receipt, Value string }
+	if err := json.Unmarshal(response, &jobs); err != nil {
+		return nil, err
+	}
+	for _, job := range jobs {
+		deliver([]byte(job.Value))
+		receipts = append(receipts, job.Receipt)
+	}
+	return receipts, nil
 }
 
 func (d kafkaDriver) createQueue(ctx context.Context, r round, queue string) error {
