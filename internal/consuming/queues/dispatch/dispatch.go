@@ -6,7 +6,8 @@
 //  2. A probe that finds nothing can leave a watch at the leader. No call stays open for it.
 //  3. Receivers that wait for the same source stand in a line, which keeps that watch (lines.go).
 //  4. The leader offers each ready job to one watching broker, which wakes one receiver. If the job is
-//     not taken soon, it goes to the next broker (watches.go).
+//     not taken soon, it goes to the next broker (watches.go). A broker that has jobs of its own comes
+//     last, because a job that stays at its leader needs no call.
 //
 // A leader forgets a watch only after its broker has, so a broker with a watch need not ask. A broker
 // forgets a watch when it cannot use an offer, when leadership changes, and after watchTime.

@@ -43,6 +43,56 @@ func TestQ14JobCostsFewCallsInAnyCluster(t *testing.T) {
 	}
 }
 
+// Every broker has two workers, and 100 jobs arrive each second.
+func TestJobsStayAtTheirLeaderUnlessOtherWorkersHaveNone(t *testing.T) {
+	const jobs = 600
+	countRemote := func(leaders int) (remote int) {
+		synctest.Test(t, func(t *testing.T) {
+			c := newCluster(t, 3)
+			done := make(chan Source, jobs)
+			for i := range 6 {
+				c.brokers[i%3].work(done, "jobs")
+			}
+			time.Sleep(time.Second)
+			c.takeCalls()
+			for i := range jobs {
+				c.deliver(i%leaders, "jobs", done)
+				time.Sleep(10 * time.Millisecond)
+			}
+			calls, _ := c.takeCalls()
+			remote = calls["queues/offer"]
+		})
+		return remote
+	}
+	if remote := countRemote(3); remote > jobs/10 {
+		t.Errorf("with jobs at every broker, %d of %d went to another; want at most a tenth", remote, jobs)
+	}
+	if remote := countRemote(1); remote < jobs*6/10 {
+		t.Errorf("with jobs at one broker, %d of %d went to the others; want two thirds", remote, jobs)
+	}
+}
+
+func TestBrokerWithOwnJobsGetsThoseThatOthersLeave(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 2)
+		done := make(chan Source, 1)
+		c.brokers[1].work(done, "jobs")
+		for _, leader := range []int{1, 0, 0} {
+			time.Sleep(10 * time.Millisecond)
+			if took := c.deliver(leader, "jobs", done); took >= offerTime {
+				t.Fatalf("without other workers, a job took %v", took)
+			}
+		}
+		for range 5 { // they never ask for the job that wakes them
+			go c.brokers[0].Wait(c.ctx, Waiter{Jobs: 1}, []Source{{Key{Topic: "jobs"}, 0}}, time.Now().Add(time.Hour), nil)
+		}
+		time.Sleep(10 * time.Millisecond)
+		if took := c.deliver(0, "jobs", done); took >= 2*offerTime {
+			t.Errorf("behind stuck workers, a job took %v", took)
+		}
+	})
+}
+
 func TestEmptyReceiveProbesAllLeadersAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 24)

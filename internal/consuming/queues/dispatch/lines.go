@@ -41,6 +41,7 @@ type line struct {
 	source  Source
 	waiters list.List // of *place, the longest waiting first
 	want    int       // the sum of their jobs
+	wokenAt time.Time // when a receiver was last woken
 	pumping bool
 	calls   int // in flight
 	overdue int // those of them that have taken longer than Patience
@@ -162,6 +163,7 @@ func (ls *lineSet) wake(l *line, jobs int, a *attempts) int {
 	for capacity < jobs && l.waiters.Len() > 0 {
 		p := l.waiters.Front().Value.(*place)
 		ls.remove(p)
+		l.wokenAt = time.Now()
 		capacity += p.Jobs
 		if a != nil {
 			a.pending.Add(1)
@@ -179,6 +181,8 @@ type offerRequest struct {
 type offerResult struct {
 	Accepted int `json:"accepted"`       // jobs; 0 ends the watch
 	Want     int `json:"want,omitempty"` // an estimate for the next offer
+	// HasOwnJobs means that the receivers get jobs of the Key from their own broker too.
+	HasOwnJobs bool `json:"hasOwnJobs,omitempty"`
 }
 
 func (ls *lineSet) handleOffer(_ context.Context, leader topology.Ordinal, r offerRequest) (offerResult, error) {
@@ -188,7 +192,10 @@ func (ls *lineSet) handleOffer(_ context.Context, leader topology.Ordinal, r off
 	usable := r.Jobs > 0 && l.waiters.Len() > 0 && l.overdue == 0
 	if usable {
 		want := min(l.want, core.MaxReceipts)
-		return offerResult{Accepted: ls.wake(l, r.Jobs, nil), Want: want}, nil
+		accepted := ls.wake(l, r.Jobs, nil)
+		own := ls.bySource[Source{r.Key, ls.cfg.Self}]
+		hasOwnJobs := own != nil && time.Since(own.wokenAt) < ownJobsTime
+		return offerResult{Accepted: accepted, Want: want, HasOwnJobs: hasOwnJobs}, nil
 	}
 	l.forgetWatch()
 	l.losses++

@@ -12,8 +12,11 @@ import (
 )
 
 const (
-	// One receive in sampleInterval starts at the leader that has waited longest for its turn.
+	// One receive in sampleInterval starts at the leader that has waited longest for its turn, if that is
+	// at least sampleAge. A sample costs a call for its leases and another for their acks, which together
+	// take more CPU than a whole receive at this broker.
 	sampleInterval = 4
+	sampleAge      = 250 * time.Millisecond
 	// sameAge is how far apart, in ms, two heads can be without one counting as older. Without it, most
 	// receives and their acks would go to another broker for jobs that are a few milliseconds older.
 	sameAge = 100
@@ -38,8 +41,8 @@ type backlogSet struct {
 // backlog holds heads. A leader's head is the append time of the records that it returned last.
 type backlog struct {
 	local    int64
-	behind   map[topology.Ordinal]int64 // those that were older than local
-	askedAt  map[topology.Ordinal]int   // the latest receive that started at each leader
+	behind   map[topology.Ordinal]int64     // those that were older than local
+	askedAt  map[topology.Ordinal]time.Time // when a receive last started at each leader
 	receives int
 	used     time.Time
 }
@@ -63,15 +66,18 @@ func (bs *backlogSet) firstLeader(key Key, leaders []topology.Ordinal) int {
 		}
 	}
 	b.receives++
+	now := time.Now()
 	first := preferred
 	if b.receives%sampleInterval == 0 {
+		due := now.Add(-sampleAge)
 		for i, leader := range leaders {
-			if b.askedAt[leader] < b.askedAt[leaders[first]] {
+			if askedAt := b.askedAt[leader]; askedAt.Before(due) {
 				first = i
+				due = askedAt
 			}
 		}
 	}
-	b.askedAt[leaders[first]] = b.receives
+	b.askedAt[leaders[first]] = now
 	return first
 }
 
@@ -84,7 +90,7 @@ func (bs *backlogSet) observe(key Key, leader topology.Ordinal, head int64) {
 		if head == noHead {
 			return // the queue may not even exist
 		}
-		b = &backlog{local: noHead, behind: map[topology.Ordinal]int64{}, askedAt: map[topology.Ordinal]int{}}
+		b = &backlog{local: noHead, behind: map[topology.Ordinal]int64{}, askedAt: map[topology.Ordinal]time.Time{}}
 		bs.byKey[key] = b
 	}
 	b.used = time.Now()

@@ -19,6 +19,9 @@ const (
 	idleInterval = 10 * time.Second
 	// offerRetryDelay is how long a broker is left out after an offer to it has failed.
 	offerRetryDelay = 250 * time.Millisecond
+	// ownJobsTime is how long a broker that has jobs of its own is offered only those that no other broker
+	// can take. A job that stays at its leader reaches a worker two round trips sooner.
+	ownJobsTime = time.Second
 	// awaitTime is how long a leader keeps a call of queues/await.
 	awaitTime = 10 * time.Second
 )
@@ -38,7 +41,7 @@ type watchList struct {
 	key     Key
 	share   fair.Lease    // of the principal that caused the first watch
 	poked   chan struct{} // tells the goroutine that the remaining fields have changed
-	watches []*watch      // the next to get an offer first
+	watches []*watch      // the longest without an offer first
 
 	offered int          // jobs that are kept for woken receivers
 	lapse   time.Time    // when all of those are free again
@@ -52,6 +55,8 @@ type watch struct {
 	expires time.Time
 	calling bool // an offer is in flight
 	renewed bool // since that offer was sent, so its response is out of date
+
+	lastUntil time.Time // it comes after the other watches until then; see ownJobsTime
 }
 
 type probeRequest struct {
@@ -155,6 +160,11 @@ func (ws *watchSet) demand(list *watchList) (want, offered int, ok bool) {
 		return 0, 0, false
 	}
 	if !now.Before(list.lapse) {
+		if list.offered > 0 { // the preferred brokers have left jobs, so all take turns again
+			for _, w := range list.watches {
+				w.lastUntil = time.Time{}
+			}
+		}
 		list.offered = 0
 	}
 	want = list.offered
@@ -169,12 +179,11 @@ func (ws *watchSet) demand(list *watchList) (want, offered int, ok bool) {
 func (ws *watchSet) distribute(list *watchList, free int, paused, failed bool) time.Duration {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
-	var skipped, called []*watch
-	for _, w := range list.watches {
+	var called []*watch
+	for _, w := range list.inOfferOrder() {
 		outdated := failed || w.paused != paused
 		switch {
 		case w.calling:
-			skipped = append(skipped, w)
 		case outdated:
 			ws.startOffer(list, w, 0)
 			called = append(called, w)
@@ -183,15 +192,29 @@ func (ws *watchSet) distribute(list *watchList, free int, paused, failed bool) t
 			free -= jobs
 			ws.startOffer(list, w, jobs)
 			called = append(called, w)
-		default:
-			skipped = append(skipped, w)
 		}
 	}
+	skipped := slices.DeleteFunc(list.watches, func(w *watch) bool { return slices.Contains(called, w) })
 	list.watches = append(skipped, called...)
 	if list.offered > 0 {
 		return time.Until(list.lapse)
 	}
 	return idleInterval
+}
+
+// inOfferOrder returns the watches in turn, but those of brokers with jobs of their own last. It requires
+// watchSet.mu.
+func (list *watchList) inOfferOrder() []*watch {
+	now := time.Now()
+	var first, last []*watch
+	for _, w := range list.watches {
+		if now.Before(w.lastUntil) {
+			last = append(last, w)
+		} else {
+			first = append(first, w)
+		}
+	}
+	return append(first, last...)
 }
 
 // startOffer requires ws.mu.
@@ -215,6 +238,9 @@ func (ws *watchSet) offer(ctx context.Context, list *watchList, w *watch, jobs i
 		case err != nil: // the broker may still rely on its watch
 		case result.Accepted > 0:
 			w.want = result.Want
+			if result.HasOwnJobs && w.broker != ws.cfg.Self {
+				w.lastUntil = time.Now().Add(ownJobsTime)
+			}
 		case !w.renewed:
 			list.watches = slices.DeleteFunc(list.watches, func(other *watch) bool { return other == w })
 		}
