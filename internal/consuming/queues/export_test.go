@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/skeinmq/skein/internal/consuming/queues/ledger"
+	"github.com/skeinmq/skein/internal/replication/statelog"
 )
 
 // LoseDeletion deletes a queue as if its ledgers had confirmed that, lost it, and been loaded again.
@@ -22,11 +23,16 @@ func (s *Service) LoseDeletion(ctx context.Context, name string) error {
 	return err
 }
 
+// WrapAppender replaces the writer of the ledgers. None may be open yet.
+func (s *Service) WrapAppender(wrap func(statelog.Appender) statelog.Appender) {
+	s.cfg.Appender = wrap(s.cfg.Appender)
+}
+
 // ReceiptOfUnknownTopic returns a valid receipt for a topic ID that the cluster never had.
 func ReceiptOfUnknownTopic(queue string) string {
 	var r receipt
 	r.log.Topic[0] = 1
-	return r.encode(queue)
+	return newReceiptCodec(queue).encode(r)
 }
 
 // BeginWalk opens partition 0 as a purge or a list does, and returns the step that ends those.

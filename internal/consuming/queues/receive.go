@@ -212,6 +212,16 @@ func (s *Service) reserve(ctx context.Context) (memory *fetch.Reservation, _ err
 	return memory, err
 }
 
+// count returns the number of leased records.
+func (leased *leases) count() (n int) {
+	for _, p := range leased.Partitions {
+		for _, run := range p.Runs {
+			n += int(run.To - run.From)
+		}
+	}
+	return n
+}
+
 // receipts returns the receipts of the leased records, in the order of the response.
 func (leased *leases) receipts() (list []receipt) {
 	for _, p := range leased.Partitions {
@@ -242,7 +252,11 @@ func (rc *receiver) encode(ctx context.Context, leased *leases) (response *fetch
 }
 
 func (rc *receiver) fill(response *fetch.Response, work *fetch.Scratch, leased *leases) (count int, _ error) {
+	codec := newReceiptCodec(rc.Queue)
+	codec.grow(leased.count())
+	run := new(core.RecordRun) // the encoder does not keep it
 	for _, p := range leased.Partitions {
+		log := leased.topic.Log(p.Partition)
 		runs := p.Runs
 		for _, batch := range p.Batches {
 			h, err := recordbatch.ParseHeader(batch)
@@ -264,10 +278,11 @@ func (rc *receiver) fill(response *fetch.Response, work *fetch.Scratch, leased *
 				if !work.ApplySchemas(leased.topic.Name, records[i:], 0) || !work.ReserveRecords(records[i:i+1]) {
 					return count, nil
 				}
-				response.Append(&core.RecordRun{
+				*run = core.RecordRun{
 					Topic: leased.topic, Partition: p.Partition, Version: h.Version, Records: records[i : i+1], Deliveries: runs[0].Deliveries,
-					Receipt: receipt{leased.topic.Log(p.Partition), ledger.Ref{Offset: offset, Lease: leased.id}}.encode(rc.Queue),
-				})
+					Receipt: codec.encode(receipt{log, ledger.Ref{Offset: offset, Lease: leased.id}}),
+				}
+				response.Append(run)
 				count++
 			}
 		}
@@ -278,7 +293,8 @@ func (rc *receiver) fill(response *fetch.Response, work *fetch.Scratch, leased *
 // release ends the leases of all but the first sent records, without counting their deliveries.
 func (rc *receiver) release(ctx context.Context, leased *leases, sent int) {
 	leased.memory.Release()
-	if rest := leased.receipts()[sent:]; len(rest) > 0 {
+	if sent < leased.count() {
+		rest := leased.receipts()[sent:]
 		r := settleRequest{Queue: rc.Queue, Settlement: core.Settlement{Verdict: core.VerdictRelease}}
 		_, _ = rc.s.settleAll(context.WithoutCancel(ctx), call.Idempotent, r, rest) // otherwise they expire
 	}

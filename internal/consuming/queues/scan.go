@@ -100,6 +100,7 @@ func (c *cursor) end(ctx context.Context, next topology.Offset) topology.Offset 
 // page describes up to size records of the offsets [from, end). It returns nil if it can read none.
 func (c *cursor) page(ctx context.Context, d *ledger.Definition, from, end topology.Offset, size int) (*ledger.Page, error) {
 	p := &ledger.Page{Reset: d.Reset, From: from, To: from}
+	p.Records = make([]ledger.Seen, 0, max(0, min(int64(size), int64(end-from))))
 	var filter *search.Matcher
 	if len(d.Filter) > 0 {
 		filter, _ = search.New(search.Query{Headers: d.Filter}) // the settings are valid

@@ -182,9 +182,9 @@ func (s *Service) handleSettle(ctx context.Context, r settleRequest) (lost []int
 	var changes []pending
 	first, applied := 0, false
 	for _, g := range r.Partitions {
-		var gone []int
-		for i := range g.Refs {
-			gone = append(gone, i)
+		gone := make([]int, len(g.Refs))
+		for i := range gone {
+			gone[i] = i
 		}
 		t, err := s.topic(ctx, g.topicRef)
 		var record recordbatch.Record

@@ -168,6 +168,7 @@ func (tk *take) tryFrom(ctx context.Context, t *topology.Topic, f *feed, mark ui
 func (tk *take) read(ctx context.Context, c *cursor, offsets []topology.Offset, g *ledger.Grant) (batches [][]byte, size int, _ error) {
 	fits := func(n int) bool { return size+n <= tk.bytes || len(tk.leased)+len(g.Offsets) == 0 }
 	var builder recordbatch.Builder
+	g.Offsets = slices.Grow(g.Offsets, len(offsets))
 	for c.readBytes = readSize(len(offsets)); len(offsets) > 0; {
 		sp, err := c.spanAt(ctx, offsets[0])
 		if err != nil {
@@ -188,7 +189,7 @@ func (tk *take) read(ctx context.Context, c *cursor, offsets []topology.Offset, 
 		if err != nil {
 			return batches, size, err
 		}
-		var picked []recordbatch.Record
+		picked := make([]recordbatch.Record, 0, len(wanted))
 		for _, offset := range wanted {
 			for len(records) > 0 && records[0].Offset < offset {
 				records = records[1:]

@@ -79,6 +79,42 @@ func addBody(options url.Values, body []byte) error {
 		}
 		return nil
 	}
+	if option, values, ok := splitReceipts(body); ok {
+		options[option] = append(options[option], values...)
+		return nil
+	}
+	return addFields(options, body)
+}
+
+// splitReceipts parses the body that workers send for almost every job: only a list of receipts, without
+// spaces or escapes. For a hundred receipts, addFields would take a tenth of the request's CPU time.
+func splitReceipts(body []byte) (option string, values []string, ok bool) {
+	option = ackOption
+	list, ok := bytes.CutPrefix(body, []byte(`{"acks":["`))
+	if !ok {
+		option = receiptOption
+		list, ok = bytes.CutPrefix(body, []byte(`{"receipts":["`))
+	}
+	list, isClosed := bytes.CutSuffix(list, []byte(`"]}`))
+	if !ok || !isClosed {
+		return "", nil, false
+	}
+	values = strings.Split(string(list), `","`)
+	return option, values, !slices.ContainsFunc(values, needsEscapes)
+}
+
+// needsEscapes reports whether s may differ from its text in a JSON string.
+func needsEscapes(s string) bool {
+	for i := range len(s) {
+		if c := s[i]; c < ' ' || c > '~' || c == '"' || c == '\\' {
+			return true
+		}
+	}
+	return false
+}
+
+// addFields adds the fields of a JSON object.
+func addFields(options url.Values, body []byte) error {
 	var fields httpd.Fields
 	if err := httpd.DecodeJSON(body, &fields); err != nil {
 		return err
