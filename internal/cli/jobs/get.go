@@ -58,8 +58,10 @@ func findTargets(ctx context.Context, c *cobra.Command, client *apiclient.Client
 		}
 		return targets, nil
 	}
-	id, err := topology.ParseJobID(args[0])
-	if err != nil {
+	text := args[0]
+	id, err := topology.ParseJobID(text)
+	isMessageID := topology.IsMessageID(text)
+	if err != nil && !isMessageID {
 		return nil, command.Usage(c, err)
 	}
 	queues, _, err := client.Queues(ctx)
@@ -68,9 +70,13 @@ func findTargets(ctx context.Context, c *cobra.Command, client *apiclient.Client
 	}
 	var targets []target
 	for _, q := range queues {
-		if slices.Contains(q.Topics, id.Topic) {
+		id, err := topology.ParseJobIDIn(q.Name, text)
+		if err == nil && slices.Contains(q.Topics, id.Topic) {
 			targets = append(targets, target{q.Name, id.String()})
 		}
+	}
+	if len(targets) == 0 && isMessageID {
+		return nil, fmt.Errorf("message %s: it was not sent to any queue that you may see", text)
 	}
 	if len(targets) == 0 {
 		return nil, fmt.Errorf("job %s: no queue that you may see reads topic %s", id, id.Topic)

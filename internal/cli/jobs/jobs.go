@@ -62,7 +62,7 @@ type target struct{ queue, id string }
 func parseTargets(queue string, ids []string) ([]target, error) {
 	var canonical []string
 	for _, text := range ids {
-		id, err := topology.ParseJobID(text)
+		id, err := topology.ParseJobIDIn(queue, text)
 		if err != nil {
 			return nil, err
 		}

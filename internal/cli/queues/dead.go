@@ -47,7 +47,7 @@ func (f *letterFlags) register(c *cobra.Command) {
 func (f *letterFlags) query(c *cobra.Command, args []string) (core.DeadLetterQuery, error) {
 	q := core.DeadLetterQuery{Queue: args[0], Topic: f.topic, Error: f.errorGroup}
 	for _, text := range command.Distinct(args[1:]) {
-		id, err := topology.ParseJobID(text)
+		id, err := topology.ParseJobIDIn(q.Queue, text)
 		if err != nil {
 			return q, command.Usage(c, err)
 		}

@@ -41,10 +41,13 @@ func NewJobID(topic string, p Partition, offset Offset, timestamp int64) JobID {
 	return JobID{Topic: topic, Partition: p, Offset: offset, Timestamp: timestamp, HasTimestamp: true}
 }
 
-// ParseJobID parses the text of an id. It ignores the spaces and quotes that copying one from JSON adds.
+// idPadding has the spaces and quotes that copying an id from JSON adds.
+const idPadding = " \t\r\n\u00a0\ufeff\""
+
+// ParseJobID parses the text of an id, and ignores its padding.
 func ParseJobID(text string) (JobID, error) {
 	invalid := fmt.Errorf("%w job id %.300q: must be TOPIC:PARTITION:OFFSET:TIMESTAMP, such as images:4:17:1798268895947", ErrInvalid, text)
-	parts := strings.Split(strings.Trim(text, " \t\r\n\u00a0\ufeff\""), ":")
+	parts := strings.Split(strings.Trim(text, idPadding), ":")
 	if len(parts) < 3 || len(parts) > 4 || CheckTopicName(parts[0], false) != nil {
 		return JobID{}, invalid
 	}

@@ -171,7 +171,7 @@ type jobView struct {
 func (v jobView) HasLetter() bool { return !v.DiedAt.IsZero() }
 
 func showJob(r *request) (any, error) {
-	id, err := topology.ParseJobID(r.Get("id"))
+	id, err := topology.ParseJobIDIn(r.Queue.Name, r.Get("id"))
 	if err != nil {
 		return nil, err
 	}

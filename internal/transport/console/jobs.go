@@ -98,7 +98,7 @@ func showJobs(r *request) (any, error) {
 	if r.lacksLevel6("Listing all jobs with their payloads, and canceling or retrying them,") {
 		return showOldestJobs(r, nil)
 	}
-	id, err := topology.ParseJobID(r.Get("q"))
+	id, err := topology.ParseJobIDIn(r.Queue.Name, r.Get("q"))
 	isSearchByID := err == nil && slices.Contains(r.Queue.Topics, id.Topic)
 	if isSearchByID && !r.isPost() {
 		return redirect(link("/ui/queue/job", "queue", r.Queue.Name, "id", id)), nil

@@ -51,6 +51,7 @@ func showQueues(r *request) (any, error) {
 type foundJob struct {
 	jobRow
 	Err error
+	id  topology.JobID
 }
 
 // showFoundJob looks for a job in the queues that read its topic. Each of them runs it separately.
@@ -59,8 +60,10 @@ func showFoundJob(r *request) (any, error) {
 	if r.lacksLevel6("Finding a job by its id") {
 		return none, nil
 	}
-	id, err := topology.ParseJobID(r.Get("id"))
-	if err != nil {
+	text := r.Get("id")
+	id, err := topology.ParseJobID(text)
+	isMessageID := topology.IsMessageID(text)
+	if err != nil && !isMessageID {
 		return none, err
 	}
 	queues, err := r.Broker.Queues.ListQueues(r.ctx, r.Caller)
@@ -69,9 +72,13 @@ func showFoundJob(r *request) (any, error) {
 	}
 	var rows []foundJob
 	for _, q := range queues {
-		if slices.Contains(q.Topics, id.Topic) {
-			rows = append(rows, foundJob{jobRow: jobRow{Queue: q.Name, ID: id.String()}})
+		id, err := topology.ParseJobIDIn(q.Name, text)
+		if err == nil && slices.Contains(q.Topics, id.Topic) {
+			rows = append(rows, foundJob{jobRow: jobRow{Queue: q.Name, ID: id.String()}, id: id})
 		}
+	}
+	if len(rows) == 0 && isMessageID {
+		return none, fmt.Errorf("message %w: it was not sent to any queue that you may see", topology.ErrNotFound)
 	}
 	switch len(rows) {
 	case 0:
@@ -82,7 +89,7 @@ func showFoundJob(r *request) (any, error) {
 	l := paginate(r, rows)
 	for i := range l.Rows {
 		row := &l.Rows[i]
-		job, err := findJob(r.ctx, r, row.Queue, id)
+		job, err := findJob(r.ctx, r, row.Queue, row.id)
 		row.QueueEntry = job.QueueEntry
 		row.Err = err
 	}

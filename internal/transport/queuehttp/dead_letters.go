@@ -25,7 +25,7 @@ func readLetterQuery(w http.ResponseWriter, r *http.Request, others ...string) (
 		return q, nil, core.Invalid("ids: must not be empty")
 	}
 	for _, text := range options[idOption] {
-		id, err := topology.ParseJobID(text)
+		id, err := topology.ParseJobIDIn(q.Queue, text)
 		if err != nil {
 			return q, nil, err
 		}

@@ -71,7 +71,7 @@ func (a *API) retryJob(w http.ResponseWriter, r *http.Request) error {
 }
 
 func readJobRequest(w http.ResponseWriter, r *http.Request, names ...string) (topology.JobID, url.Values, error) {
-	id, err := topology.ParseJobID(r.PathValue("id"))
+	id, err := topology.ParseJobIDIn(r.PathValue("queue"), r.PathValue("id"))
 	if err != nil {
 		return id, nil, err
 	}
