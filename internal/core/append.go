@@ -54,6 +54,9 @@ type AppendRequest struct {
 	// IdempotencyKey, if set, makes a retry return the result of the first attempt. Keys and
 	// producer IDs are scoped to the caller's principal.
 	IdempotencyKey string
+	// SharedKey makes IdempotencyKey a deduplication id: it is shared by all principals, ignores the content,
+	// and matches for SharedKeyWindow. It requires a single record, and topology.Level6.
+	SharedKey bool
 	// Rejection, if set, is the result unless an earlier attempt stored the records. Nothing is
 	// written, so Records need no values. It requires Records, IdempotencyKey and MustExist.
 	Rejection error
@@ -100,6 +103,8 @@ const (
 	NoTimestamp = -1
 	// MaxHeaderNameBytes limits the name of a record header.
 	MaxHeaderNameBytes = 255
+	// SharedKeyWindow is how long an AppendRequest.SharedKey matches.
+	SharedKeyWindow = 5 * time.Minute
 )
 
 // RecordSource decodes records on demand, so that memory is reserved as the input expands.

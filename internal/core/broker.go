@@ -16,6 +16,7 @@ type Broker struct {
 	Jobs        Jobs
 	DeadLetters DeadLetters
 	Schedules   Schedules
+	SQSQueues   SQSQueues
 
 	KafkaGroups  KafkaGroups
 	ShareGroups  ShareGroups

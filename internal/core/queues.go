@@ -160,6 +160,9 @@ type QueueChange struct {
 	// PushOwner is the caller whose permissions were checked for the setting "push", if any were.
 	PushOwner *PushOwner `json:"pushOwner,omitempty"`
 
+	// SQS needs topology.Level6. With QueueCreate, it makes any existing queue a conflict.
+	SQS *topology.SQSChange `json:"sqs,omitempty"`
+
 	Kafka        bool               `json:"kafka,omitempty"`        // a new queue gets Kafka's defaults
 	KafkaConfigs map[string]*string `json:"kafkaConfigs,omitempty"` // nil removes one
 	ConfigOnly   bool               `json:"configOnly,omitempty"`   // the change does not end Queue.ConfigOnly

@@ -67,6 +67,7 @@ func (s *Service) ExportDefinitions(ctx context.Context) (groups []manifest.Grou
 	for _, d := range definitions {
 		if queue := d.Queue; !d.Deleted {
 			queue.Topics = nil // the offsets name them
+			queue.SQS = withOwnedTopic(queue.SQS, ownedTopicOf(d))
 			groups = append(groups, manifest.Group{Name: d.Name, Queue: &queue})
 		}
 	}

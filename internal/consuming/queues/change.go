@@ -36,6 +36,7 @@ func (s *Service) plan(ctx context.Context, old *catalog.Definition, revision in
 	}
 	if q := r.Restore; q != nil && !exists {
 		d.QueueSettings, d.Creator, d.Kafka, d.KafkaConfigs = q.QueueSettings, q.Creator, q.Kafka, q.KafkaConfigs
+		d.SQS = q.SQS
 		d.Paused = d.Paused || d.Push != ""
 	}
 	if r.Delete || len(r.Starts) > 0 && !r.Force && exists {
@@ -47,6 +48,9 @@ func (s *Service) plan(ctx context.Context, old *catalog.Definition, revision in
 		d.Deleted, d.Topics, d.Subscriptions, d.Dropped = true, nil, nil, slices.Concat(d.Dropped, d.Subscriptions)
 	} else if err := s.edit(ctx, d, revision, r); err != nil {
 		return result, err
+	}
+	if r.Restore != nil && !exists {
+		followRestoredTopic(d)
 	}
 	if exists && reflect.DeepEqual(d, old) {
 		return changeResult{Definition: old}, nil
@@ -99,10 +103,16 @@ func (s *Service) hasMemberOfRemovedTopic(old, d *catalog.Definition) bool {
 func (s *Service) edit(ctx context.Context, d *catalog.Definition, revision int64, r *changeRequest) (err error) {
 	before, defaults := d.QueueSettings, topology.DefaultQueueSettings(d.Name, d.Kafka)
 	mustMatch := r.Mode == core.QueueCreate && !d.ConfigOnly
+	if mustMatch && r.SQS != nil {
+		return fmt.Errorf("%w: queue %q exists", topology.ErrConflict, d.Name)
+	}
 	if mustMatch {
 		d.QueueSettings = defaults
 	}
 	if d.QueueSettings, err = d.Patched(r.Settings, defaults); err != nil {
+		return err
+	}
+	if err := editSQS(d, &before, r.SQS); err != nil {
 		return err
 	}
 	changesOwner := r.PushOwner != nil || d.Push != before.Push

@@ -46,6 +46,9 @@ func (r *changeRequest) requireLevel(level topology.FeatureLevel) error {
 	if level >= topology.Level6 {
 		return nil
 	}
+	if r.SQS != nil {
+		return topology.RequireLevel(level, topology.Level6, "an SQS queue")
+	}
 	defaults := topology.DefaultQueueSettings(r.Name, r.Kafka)
 	requested, _ := defaults.Patched(r.Settings, defaults) // the coordinator reports invalid settings
 	return requested.RequireLevel(level)
@@ -66,6 +69,9 @@ func (s *Service) submitChange(ctx context.Context, r changeRequest) (changeResu
 		return changeResult{}, err
 	}
 	result, err := s.change.AtLeader(ctx, call.Idempotent, s.catalogs.ShardOf(r.Name), r)
+	if !r.ValidateOnly && !r.Resync {
+		s.cached.Forget(r.Name)
+	}
 	if result.InUse != "" {
 		err = fmt.Errorf("%w: %s", core.ErrQueueInUse, result.InUse)
 	}

@@ -94,6 +94,7 @@ type Topics interface {
 type Service struct {
 	cfg             Config
 	catalogs        *statelog.Driver[*catalog.Machine]
+	cached          *catalog.Cache
 	memory, cache   *fair.Pool
 	parked, surveys *ledger.Budget
 	outcomes        *ledger.Budget
@@ -144,6 +145,9 @@ func New(cfg Config) *Service {
 		"Partitions led by this broker whose retention waits for a queue's unsettled jobs.")
 	s.unfinished = make(chan struct{}, 1)
 	s.tasks.ctx, s.tasks.stop = context.WithCancel(context.Background())
+	cacheSlots := fair.NewPool("queue_cached_definitions", catalog.MaxCached)
+	cacheSlots.Register(cfg.Registerer)
+	s.cached = catalog.NewCache(cacheSlots, s.tasks.start)
 	s.partitions.open = map[topology.LogID]*partition{}
 	s.feeds.cluster, s.feeds.self, s.feeds.topics = cfg.Cluster, cfg.Self, map[uuid.UUID]*topicFeeds{}
 	s.catalogs = statelog.New(cfg.Config, statelog.Spec[*catalog.Machine]{
@@ -192,6 +196,7 @@ func (s *Service) Run(ctx context.Context) error {
 		}
 		s.updateFloors(ctx)
 		s.seen.expire()
+		s.cached.Expire()
 		s.feeds.expire()
 		s.dispatcher.Expire()
 	}

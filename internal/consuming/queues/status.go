@@ -116,6 +116,8 @@ type inspectRequest struct {
 	Queue string              `json:"queue,omitempty"`
 	State topology.QueueState `json:"state,omitempty"`
 	Limit int                 `json:"limit,omitempty"` // of entries
+	// DefinitionsOnly omits the counts from a list. It needs topology.Level6.
+	DefinitionsOnly bool `json:"definitionsOnly,omitempty"`
 }
 
 type inspection struct {
@@ -141,6 +143,10 @@ type totals struct {
 
 // handleInspect omits the partitions that it cannot serve. The caller notices that by their number.
 func (s *Service) handleInspect(ctx context.Context, r inspectRequest) (found inspection, err error) {
+	if r.DefinitionsOnly {
+		err = s.addCoordinated(ctx, &found)
+		return found, err
+	}
 	found.Totals = map[string]totals{}
 	_ = s.progress(ctx, r.Queue, func(q *ledger.Queue, p topology.QueuePartition) func() {
 		if sum := found.Totals[q.Name]; r.Queue == "" {
@@ -160,14 +166,23 @@ func (s *Service) handleInspect(ctx context.Context, r inspectRequest) (found in
 		}
 		return found, nil
 	}
+	err = s.addCoordinated(ctx, &found)
+	return found, err
+}
+
+// addCoordinated adds the queues that this broker coordinates.
+func (s *Service) addCoordinated(ctx context.Context, found *inspection) error {
 	definitions, shards, err := s.coordinated(ctx)
 	for _, d := range definitions {
-		if !d.Deleted && !d.ConfigOnly {
-			found.Queues = append(found.Queues, listedQueue{d.Queue, s.partitionCount(d), s.cfg.Members(d.Name)})
+		if d.Deleted || d.ConfigOnly {
+			continue
 		}
+		listed := listedQueue{d.Queue, s.partitionCount(d), s.cfg.Members(d.Name)}
+		listed.SQS = nil
+		found.Queues = append(found.Queues, listed)
 	}
 	found.Shards = shards
-	return found, err
+	return err
 }
 
 func oldest(entries []topology.QueueEntry, limit int) []topology.QueueEntry {
@@ -254,12 +269,17 @@ func (s *Service) QueueEntries(ctx context.Context, _ core.Caller, name string, 
 }
 
 // ListQueues implements core.Queues. Below topology.Level5 there are none.
-func (s *Service) ListQueues(ctx context.Context, _ core.Caller) (list []topology.QueueStatus, _ error) {
+func (s *Service) ListQueues(ctx context.Context, _ core.Caller) ([]topology.QueueStatus, error) {
 	if level := s.cfg.FeatureLevel(); level < topology.Level5 {
 		return []topology.QueueStatus{}, topology.RequireLevel(level, topology.Level1, feature)
 	}
+	return s.list(ctx, inspectRequest{})
+}
+
+// list merges every broker's part of the list of queues.
+func (s *Service) list(ctx context.Context, r inspectRequest) (list []topology.QueueStatus, _ error) {
 	err := call.Retry(ctx, call.Read, leaderWait, func(bool) error {
-		results, shards := s.inspect.AtEach(ctx, append(s.cfg.Cluster.Live(), s.cfg.Self), inspectRequest{}), 0
+		results, shards := s.inspect.AtEach(ctx, append(s.cfg.Cluster.Live(), s.cfg.Self), r), 0
 		list = []topology.QueueStatus{}
 		for _, coordinator := range results {
 			shards += coordinator.Value.Shards

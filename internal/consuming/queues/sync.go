@@ -30,7 +30,9 @@ func newDefineRequest(d *catalog.Definition, sub *catalog.Subscription, dropped 
 		topicRef: topicRef{sub.Topic, sub.ID}, Definition: ledger.Definition{Queue: d.Queue, Revision: d.Revision, PushOwner: d.PushOwner},
 		Starts: map[topology.Partition]catalog.Start{},
 	}
-	if r.Definition.Topics = nil; dropped {
+	r.Definition.Topics = nil
+	r.Definition.SQS = nil
+	if dropped {
 		r.Definition.Queue, r.Definition.Deleted = topology.Queue{Name: d.Name}, true
 	}
 	return r

@@ -71,6 +71,7 @@ func (g *Guard) Wrap(b core.Broker, subs Subscriptions) core.Broker {
 		KafkaGroups:   kafkaGroups{g, b.KafkaGroups},
 		ShareGroups:   shareGroups{g, b.ShareGroups},
 		Jobs:          jobs{g, b.Jobs, b.Queues},
+		SQSQueues:     sqsQueues{g, b.SQSQueues},
 		QueueLeases:   queueLeases{g, b.QueueLeases},
 		Schedules:     schedules{g, b.Schedules},
 		Transactions:  transactions{g, b.Transactions},

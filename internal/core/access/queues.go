@@ -41,6 +41,8 @@ func (w queues) Settle(ctx context.Context, c core.Caller, r core.SettleRequest)
 func (w queues) ChangeQueue(ctx context.Context, c core.Caller, r core.QueueChange) (topology.Queue, bool, error) {
 	op := core.OpRead
 	switch {
+	case r.SQS != nil:
+		op = core.OpAlter
 	case len(r.KafkaConfigs) > 0 && r.Topics == nil:
 		op = core.OpAlterConfigs // alter includes it
 	case len(r.Settings) > 0 || r.Topics != nil:

@@ -264,6 +264,16 @@ type Queue struct {
 	// ConfigOnly means that only Kafka configs were set for the name. Such a queue is not listed, and
 	// another kind of group can have its name.
 	ConfigOnly bool `json:"configOnly,omitempty"`
+
+	SQS *SQSDefinition `json:"sqs,omitempty"` // nil unless an SQS client has changed the queue; lists omit it
+}
+
+// RequireLevel returns an error if a cluster at the given level cannot store q.
+func (q *Queue) RequireLevel(level FeatureLevel) error {
+	if q.SQS != nil {
+		return RequireLevel(level, Level6, "an SQS queue")
+	}
+	return q.QueueSettings.RequireLevel(level)
 }
 
 // QueueCounts counts the records of a queue.

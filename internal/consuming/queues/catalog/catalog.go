@@ -90,7 +90,7 @@ func (d *Definition) size() int64 {
 			early++
 		}
 	}
-	return int64(definitionBytes + text + (partitionBytes+text)*(d.Partitions()+early))
+	return int64(definitionBytes + d.SQS.Size() + text + (partitionBytes+text)*(d.Partitions()+early))
 }
 
 // Machine implements statelog.Machine. It is not safe for concurrent use.

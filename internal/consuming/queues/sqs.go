@@ -1,0 +1,157 @@
+package queues
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/topology"
+)
+
+// SQSTopics is what SQS needs of the topic catalog besides Topics.
+type SQSTopics interface {
+	EffectiveConfig(topology.Topic) topology.TopicConfig
+	Delete(ctx context.Context, name string) error
+}
+
+// SQS implements core.SQSQueues.
+type SQS struct {
+	s      *Service
+	topics SQSTopics
+}
+
+// NewSQS returns the SQS queues of a Service.
+func NewSQS(s *Service, topics SQSTopics) *SQS { return &SQS{s, topics} }
+
+// FindSQSQueue implements core.SQSQueues.
+func (v *SQS) FindSQSQueue(ctx context.Context, _ core.Caller, name string) (core.SQSQueue, error) {
+	q, err := v.definition(ctx, name)
+	if err != nil {
+		return core.SQSQueue{}, err
+	}
+	found, err := v.withTopic(ctx, q)
+	if found.Topic == nil {
+		return found, err
+	}
+	found.RetentionMS = core.RetentionOf(v.topics.EffectiveConfig(*found.Topic))
+	return found, nil
+}
+
+// CachedSQSQueue implements core.SQSQueues.
+func (v *SQS) CachedSQSQueue(ctx context.Context, _ core.Caller, name string) (core.SQSQueue, error) {
+	q, err := v.s.cached.Get(ctx, name, v.definition)
+	if err != nil {
+		return core.SQSQueue{}, err
+	}
+	return v.withTopic(ctx, q)
+}
+
+func (v *SQS) requireLevel() error {
+	return topology.RequireLevel(v.s.cfg.FeatureLevel(), topology.Level6, "the SQS protocol")
+}
+
+func (v *SQS) definition(ctx context.Context, name string) (*topology.Queue, error) {
+	if err := v.requireLevel(); err != nil {
+		return nil, err
+	}
+	d, err := v.s.definition(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	if !readsOwnTopic(&d.Queue) {
+		return nil, unknownQueue(name)
+	}
+	return &d.Queue, nil
+}
+
+func readsOwnTopic(q *topology.Queue) bool { return slices.Contains(q.Topics, q.Name) }
+
+func (v *SQS) withTopic(ctx context.Context, q *topology.Queue) (core.SQSQueue, error) {
+	t, err := v.s.cfg.Topics.Find(ctx, q.Name)
+	if errors.Is(err, topology.ErrUnknownTopic) {
+		return core.SQSQueue{Queue: q}, nil
+	}
+	if err != nil {
+		return core.SQSQueue{}, err
+	}
+	return core.SQSQueue{Queue: q, Topic: &t}, nil
+}
+
+// CountSQSQueue implements core.SQSQueues.
+func (v *SQS) CountSQSQueue(ctx context.Context, c core.Caller, name string) (counts topology.QueueCounts, _ error) {
+	status, err := v.s.DescribeQueue(ctx, c, name)
+	if err != nil {
+		return counts, err
+	}
+	for i := range status.Partitions {
+		if p := &status.Partitions[i]; p.Topic == name {
+			counts.Add(&p.QueueCounts)
+		}
+	}
+	return counts, nil
+}
+
+// ListSQSQueues implements core.SQSQueues.
+func (v *SQS) ListSQSQueues(ctx context.Context, _ core.Caller) (list []topology.Queue, _ error) {
+	if err := v.requireLevel(); err != nil {
+		return nil, err
+	}
+	all, err := v.s.list(ctx, inspectRequest{DefinitionsOnly: true})
+	if err != nil {
+		return nil, err
+	}
+	for i := range all {
+		q := &all[i].Queue
+		if !readsOwnTopic(q) {
+			continue
+		}
+		found, err := v.withTopic(ctx, q)
+		if err != nil {
+			return nil, err
+		}
+		if found.Topic != nil {
+			list = append(list, *q)
+		}
+	}
+	return list, nil
+}
+
+// DeleteSQSQueue implements core.SQSQueues. The topic goes first: if it outlived its queue, a new queue with
+// the name would deliver its finished jobs again.
+func (v *SQS) DeleteSQSQueue(ctx context.Context, c core.Caller, name string) error {
+	q, err := v.FindSQSQueue(ctx, c, name)
+	if err != nil {
+		return err
+	}
+	if q.OwnsTopic() {
+		if err := v.deleteTopic(ctx, name); err != nil {
+			return err
+		}
+	}
+	return v.s.DeleteQueue(ctx, c, name)
+}
+
+// deleteTopic deletes the topic of a queue, unless another queue reads it. It fails if the queue's deletion
+// would.
+func (v *SQS) deleteTopic(ctx context.Context, name string) error {
+	all, err := v.s.list(ctx, inspectRequest{DefinitionsOnly: true})
+	if err != nil {
+		return err
+	}
+	for i := range all {
+		q := &all[i]
+		if q.Name == name && len(q.Members) > 0 {
+			return fmt.Errorf("%w: it has Kafka members; stop them first", core.ErrQueueInUse)
+		}
+		if q.Name != name && slices.Contains(q.Topics, name) {
+			return nil
+		}
+	}
+	err = v.topics.Delete(ctx, name)
+	if errors.Is(err, topology.ErrUnknownTopic) {
+		return nil
+	}
+	return err
+}
