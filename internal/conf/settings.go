@@ -122,6 +122,7 @@ type Settings struct {
 	StreamHeartbeat     time.Duration // between signs of life of a stream that has nothing to tell
 	AllowedOrigins      []string      // web origins that may use the whole API; "*" is all
 	StreamOrigins       []string      // of web pages that may read streams; "*" is all
+	SQSURL              string        // that the URLs of SQS queues begin with; empty means the request's host
 
 	Auth Auth
 

@@ -2,6 +2,7 @@ package conf
 
 import (
 	"math"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -250,6 +251,9 @@ var table = slices.Concat(
 		origins("allowed-origins", "Comma-separated web origins that may use the whole HTTP API from a browser (CORS). Cross-origin writes from "+
 			"other pages get 403. Once this is set, same-origin pages must be listed too, which stops writes through DNS rebinding.",
 			func(s *Settings) *[]string { return &s.AllowedOrigins }),
+		matching(regexp.MustCompile(`^(https?://[^/?#@\s]+/?)?$`), text("sqs-url", "", "a URL without a path, such as `https://sqs.example:9250`",
+			"Address that the URLs of SQS queues begin with. By default it is the scheme and `Host` of each request. "+
+				"Set it behind a proxy that terminates TLS.", func(s *Settings) *string { return &s.SQSURL })),
 	),
 	tlsSettings,
 	authSettings,

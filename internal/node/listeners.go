@@ -20,6 +20,7 @@ import (
 	"github.com/skeinmq/skein/internal/transport/queuehttp"
 	"github.com/skeinmq/skein/internal/transport/registryhttp"
 	"github.com/skeinmq/skein/internal/transport/schedulehttp"
+	"github.com/skeinmq/skein/internal/transport/sqs"
 )
 
 // listeners are the client-facing servers of a broker.
@@ -105,7 +106,15 @@ func (n *node) openListeners() (err error) {
 		h.Handler = router.Public(policy)
 	}
 	handlers[client].Handler = n.withConsole(registryhttp.Mount(handlers[client].Handler, n.cfg.SchemaRegistry.URL != ""))
+	handlers[client].Handler = n.sqsServer().Mount(handlers[client].Handler)
 	return nil
+}
+
+func (n *node) sqsServer() *sqs.Server {
+	return sqs.NewServer(sqs.Config{
+		Broker: n.core, Records: n.consumerAPI(), FeatureLevel: n.featureLevel,
+		Guard: n.guard, Gate: &n.listeners.gate, Origins: n.cfg.AllowedOrigins, BaseURL: n.cfg.SQSURL,
+	})
 }
 
 // sockets returns how a port takes connections, given the name of its setting without "-port".

@@ -70,6 +70,32 @@ func ReadBody(w http.ResponseWriter, r *http.Request, limit int64) (body []byte,
 	}, nil
 }
 
+// HoldBody reads a body exactly as it was sent. Its memory stays charged to the request's principal until
+// release, which the caller must call unless there is an error. The errors are those of ReadBody.
+func HoldBody(w http.ResponseWriter, r *http.Request, limit int64) (body []byte, release func(), err error) {
+	if err := CheckLength(r.ContentLength, limit); err != nil {
+		return nil, nil, err
+	}
+	buf := bodies.Get().(*bytes.Buffer)
+	upload := countBody(w, r)
+	release = func() {
+		upload.lease.Release()
+		buf.Reset()
+		if buf.Cap() <= maxPooledJSON {
+			bodies.Put(buf)
+		}
+	}
+	n, err := buf.ReadFrom(io.LimitReader(upload, limit+1))
+	if n > limit {
+		err = ErrBodyLimit
+	}
+	if err != nil {
+		release()
+		return nil, nil, BodyError(err, limit)
+	}
+	return buf.Bytes(), release, nil
+}
+
 // CheckLength rejects a Content-Length above limit with topology.ErrTooLarge.
 func CheckLength(length, limit int64) error {
 	if length > limit {

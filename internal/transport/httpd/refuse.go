@@ -75,7 +75,7 @@ func RefuseWith(w http.ResponseWriter, status int, detail string, members map[st
 	all["detail"] = detail
 	body, err := json.Marshal(all)
 	if err != nil {
-		noteError(w, err)
+		NoteError(w, err)
 		Refuse(w, status, detail)
 		return
 	}
@@ -173,7 +173,7 @@ func RefuseError(w http.ResponseWriter, err error) {
 	case errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded):
 		Refuse(w, http.StatusGatewayTimeout, topology.ErrOutcomeUnknown.Error()+": the request was canceled before it completed")
 	default:
-		noteError(w, err)
+		NoteError(w, err)
 		Refuse(w, http.StatusInternalServerError, "internal error")
 	}
 }

@@ -140,8 +140,16 @@ func responseOf(w http.ResponseWriter) *response {
 	}
 }
 
-// noteError leaves err for the log line that the server writes when the request is done.
-func noteError(w http.ResponseWriter, err error) {
+// NameRoute sets the route that metrics and logs show for a request that no Router serves. The names
+// must come from a small, fixed set.
+func NameRoute(w http.ResponseWriter, route string) {
+	if r := responseOf(w); r != nil {
+		r.route = route
+	}
+}
+
+// NoteError leaves err for the log line that the server writes when the request is done.
+func NoteError(w http.ResponseWriter, err error) {
 	if r := responseOf(w); r != nil {
 		r.err = err
 	}

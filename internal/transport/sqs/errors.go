@@ -1,0 +1,135 @@
+package sqs
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/transport/httpd"
+)
+
+// apiError is an error as SQS reports it.
+type apiError struct {
+	status  int
+	name    string // of the shape in the service model
+	code    string // of the older query protocol, which clients still match on
+	message string
+}
+
+func (e *apiError) Error() string { return e.code + ": " + e.message }
+
+// withMessage returns a copy of e.
+func (e apiError) withMessage(format string, args ...any) *apiError {
+	e.message = fmt.Sprintf(format, args...)
+	return &e
+}
+
+func (e *apiError) isSenderFault() bool { return e.status < http.StatusInternalServerError }
+
+const codePrefix = "AWS.SimpleQueueService."
+
+func badRequest(name, code string) apiError {
+	return apiError{status: http.StatusBadRequest, name: name, code: code}
+}
+
+// The kinds of errors. SDKs retry those with a status of 500 and above. There is no 421, 429 or 507, because
+// they would stop a Celery worker.
+var (
+	errNoQueue          = badRequest("QueueDoesNotExist", codePrefix+"NonExistentQueue")
+	errQueueExists      = badRequest("QueueNameExists", "QueueAlreadyExists")
+	errEmptyBatch       = badRequest("EmptyBatchRequest", codePrefix+"EmptyBatchRequest")
+	errTooManyEntries   = badRequest("TooManyEntriesInBatchRequest", codePrefix+"TooManyEntriesInBatchRequest")
+	errRepeatedEntryID  = badRequest("BatchEntryIdsNotDistinct", codePrefix+"BatchEntryIdsNotDistinct")
+	errInvalidEntryID   = badRequest("InvalidBatchEntryId", codePrefix+"InvalidBatchEntryId")
+	errBatchTooLong     = badRequest("BatchRequestTooLong", codePrefix+"BatchRequestTooLong")
+	errUnsupported      = badRequest("UnsupportedOperation", codePrefix+"UnsupportedOperation")
+	errInvalidValue     = badRequest("InvalidParameterValueException", "InvalidParameterValue")
+	errMissingParameter = badRequest("MissingRequiredParameterException", "MissingParameter")
+	errAttributeName    = badRequest("InvalidAttributeName", "InvalidAttributeName")
+	errAttributeValue   = badRequest("InvalidAttributeValue", "InvalidAttributeValue")
+	errInvalidContents  = badRequest("InvalidMessageContents", "InvalidMessageContents")
+	errInvalidReceipt   = badRequest("ReceiptHandleIsInvalid", "ReceiptHandleIsInvalid")
+	errSerialization    = badRequest("SerializationException", "MalformedInput")
+	errUnknownOperation = badRequest("UnknownOperationException", "InvalidAction")
+
+	errAccessDenied = apiError{status: http.StatusForbidden, name: "AccessDeniedException", code: "AccessDenied"}
+	errInternal     = apiError{status: http.StatusInternalServerError, name: "InternalFailure", code: "InternalFailure"}
+	errUnavailable  = apiError{status: http.StatusServiceUnavailable, name: "ServiceUnavailable", code: "ServiceUnavailable"}
+)
+
+func invalidValue(format string, args ...any) *apiError {
+	return errInvalidValue.withMessage(format, args...)
+}
+
+func missingParameter(name string) *apiError {
+	return errMissingParameter.withMessage("The request must contain the parameter %s.", name)
+}
+
+func noSuchQueue() *apiError { return errNoQueue.withMessage("The specified queue does not exist.") }
+
+func isNoSuchQueue(err error) bool { return err != nil && toAPIError(err).name == errNoQueue.name }
+
+func isOutcomeUnknown(err error) bool { return errors.Is(err, topology.ErrOutcomeUnknown) }
+
+// isRejectedInput reports whether core has rejected a request for its content, and has changed nothing.
+func isRejectedInput(err error) bool {
+	return isAny(err, topology.ErrInvalid, topology.ErrTooLarge) && !isOutcomeUnknown(err)
+}
+
+func isAny(err error, targets ...error) bool {
+	for _, target := range targets {
+		if errors.Is(err, target) {
+			return true
+		}
+	}
+	return false
+}
+
+// toAPIError translates an error of core. An unknown outcome comes first, because it wraps its cause.
+func toAPIError(err error) *apiError {
+	if e, ok := errors.AsType[*apiError](err); ok {
+		return e
+	}
+	switch {
+	case isOutcomeUnknown(err):
+		return errUnavailable.withMessage("%v", err)
+	case isAny(err, context.Canceled, context.DeadlineExceeded):
+		return errUnavailable.withMessage("%v: the request was canceled before it completed", topology.ErrOutcomeUnknown)
+	case isAny(err, topology.ErrUnauthenticated, topology.ErrForbidden):
+		return errAccessDenied.withMessage("%v", err)
+	case isAny(err, topology.ErrUnknownGroup, topology.ErrUnknownTopic):
+		return noSuchQueue()
+	case isAny(err, topology.ErrUnavailable, topology.ErrNotLeader, topology.ErrGenerationClosed, topology.ErrShuttingDown),
+		isAny(err, topology.ErrBusy, topology.ErrDiskFull, core.ErrTopicChanged, httpd.ErrBodyTimeout):
+		return errUnavailable.withMessage("%v", err)
+	case isAny(err, topology.ErrInvalid, topology.ErrTooLarge, topology.ErrConflict):
+		return invalidValue("%v", err)
+	}
+	return errInternal.withMessage("internal error")
+}
+
+func writeError(w http.ResponseWriter, err error) {
+	e := toAPIError(err)
+	if e.status == http.StatusInternalServerError {
+		httpd.NoteError(w, err)
+	}
+	fault := "Receiver"
+	if e.isSenderFault() {
+		fault = "Sender"
+	}
+	w.Header().Set("X-Amzn-Query-Error", e.code+";"+fault)
+	writeJSON(w, e.status, map[string]string{"__type": "com.amazonaws.sqs#" + e.name, "message": e.message})
+}
+
+// rejectQueryProtocol responds in XML, so that an older SDK shows the message.
+func rejectQueryProtocol(w http.ResponseWriter) {
+	const body = `<?xml version="1.0"?>
+<ErrorResponse xmlns="http://queue.amazonaws.com/doc/2012-11-05/"><Error><Type>Sender</Type>` +
+		`<Code>` + codePrefix + `UnsupportedOperation</Code>` +
+		`<Message>Skein serves only the JSON protocol of SQS. Use an AWS SDK from 2024 or later.</Message>` +
+		"</Error></ErrorResponse>\n"
+	httpd.WriteText(w, http.StatusBadRequest, "text/xml", body)
+}

@@ -1,0 +1,86 @@
+package sqs
+
+import (
+	"context"
+	"encoding/json"
+	"net/http"
+
+	"github.com/skeinmq/skein/internal/transport/httpd"
+)
+
+type operation struct {
+	serve func(*call) error
+	// isList means that the response can be large, and needs memory of its own.
+	isList bool
+}
+
+var operations = map[string]operation{
+	"SendMessage":                  {serve: handle(sendMessage)},
+	"SendMessageBatch":             {serve: handle(sendMessageBatch)},
+	"ReceiveMessage":               {serve: receiveMessage},
+	"DeleteMessage":                {serve: handle(deleteMessage)},
+	"DeleteMessageBatch":           {serve: handle(deleteMessageBatch)},
+	"ChangeMessageVisibility":      {serve: handle(changeVisibility)},
+	"ChangeMessageVisibilityBatch": {serve: handle(changeVisibilityBatch)},
+
+	"CreateQueue":                {serve: handle(createQueue)},
+	"DeleteQueue":                {serve: handle(deleteQueue)},
+	"PurgeQueue":                 {serve: handle(purgeQueue)},
+	"GetQueueUrl":                {serve: handle(getQueueURL)},
+	"GetQueueAttributes":         {serve: handle(getQueueAttributes)},
+	"SetQueueAttributes":         {serve: handle(setQueueAttributes)},
+	"ListQueues":                 {serve: handle(listQueues), isList: true},
+	"ListDeadLetterSourceQueues": {serve: handle(listDeadLetterSources), isList: true},
+	"TagQueue":                   {serve: handle(tagQueue)},
+	"UntagQueue":                 {serve: handle(untagQueue)},
+	"ListQueueTags":              {serve: handle(listQueueTags)},
+
+	"AddPermission":         {serve: unsupported(useACLs)},
+	"RemovePermission":      {serve: unsupported(useACLs)},
+	"StartMessageMoveTask":  {serve: unsupported(useDeadLetterRetry)},
+	"CancelMessageMoveTask": {serve: unsupported(useDeadLetterRetry)},
+	"ListMessageMoveTasks":  {serve: unsupported(useDeadLetterRetry)},
+}
+
+const (
+	useACLs            = "grant access with 'broker acls'"
+	useDeadLetterRetry = "run dead messages again with 'broker queues dead retry'"
+)
+
+// call is one operation in progress.
+type call struct {
+	*Config
+	*session
+	ctx context.Context
+	w   http.ResponseWriter
+}
+
+// empty is the response of an operation that returns nothing.
+type empty struct{}
+
+// handle makes an operation of a function from its request to its response.
+func handle[Request, Response any](fn func(*call, *Request) (Response, error)) func(*call) error {
+	return func(c *call) error {
+		request := new(Request)
+		if err := decodeRequest(c.body, request); err != nil {
+			return err
+		}
+		response, err := fn(c, request)
+		if err != nil {
+			return err
+		}
+		writeJSON(c.w, http.StatusOK, response)
+		return nil
+	}
+}
+
+func unsupported(advice string) func(*call) error {
+	return func(c *call) error {
+		return errUnsupported.withMessage("Skein does not support %s; %s.", operationName(c.request), advice)
+	}
+}
+
+func writeJSON(w http.ResponseWriter, status int, v any) {
+	body, _ := json.Marshal(v) // responses have only strings, booleans and collections of them
+	httpd.WriteText(w, status, contentType, string(body))
+}

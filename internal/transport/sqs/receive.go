@@ -1,0 +1,113 @@
+package sqs
+
+import (
+	"net"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/topology"
+)
+
+type receiveRequest struct {
+	queueRef
+	selection
+	MaxNumberOfMessages *int64
+	VisibilityTimeout   *int64
+	WaitTimeSeconds     *int64
+}
+
+// selection names the attributes that a response includes.
+type selection struct {
+	AttributeNames              []string // the older name of the next member
+	MessageSystemAttributeNames []string
+	MessageAttributeNames       []string
+}
+
+func (s *selection) hasSystemAttribute(name string) bool {
+	selects := func(given string) bool { return given == name || given == allAttributes }
+	return slices.ContainsFunc(s.AttributeNames, selects) || slices.ContainsFunc(s.MessageSystemAttributeNames, selects)
+}
+
+func (s *selection) hasMessageAttribute(name string) bool {
+	for _, pattern := range s.MessageAttributeNames {
+		prefix, isWildcard := strings.CutSuffix(pattern, ".*")
+		if isWildcard && strings.HasPrefix(name, prefix) {
+			return true
+		}
+		if pattern == name || pattern == allAttributes || pattern == "*" {
+			return true
+		}
+	}
+	return false
+}
+
+func receiveMessage(c *call) error {
+	var r receiveRequest
+	if err := decodeRequest(c.body, &r); err != nil {
+		return err
+	}
+	q, err := c.cachedQueue(r.queueRef)
+	if err != nil {
+		return err
+	}
+	request, staysVisible, err := r.toCore(q)
+	if err != nil {
+		return err
+	}
+	request.Worker, _, _ = net.SplitHostPort(c.request.RemoteAddr) // empty if it has no host
+
+	var encoder *messageEncoder // of the last attempt at a response
+	request.Encoding = core.Encoding{MediaType: contentType, New: func(b *core.Buffer) core.Encoder {
+		encoder = newMessageEncoder(b, &r.selection, q.isFIFO(), c.region)
+		return encoder
+	}}
+	hasResponded := false
+	err = c.Broker.Queues.Receive(c.ctx, c.caller, request, func(result *core.ReceiveResult) (int, error) {
+		hasResponded = true
+		if result.Records == 0 {
+			writeJSON(c.w, http.StatusOK, empty{})
+			return 0, nil
+		}
+		if staysVisible {
+			c.expire(q, encoder.receipts)
+		}
+		return c.Records.WriteRecords(c.w, c.request, result.Payload)
+	})
+	if hasResponded { // the client has gone, and core has released the messages
+		return nil
+	}
+	return err
+}
+
+// toCore also reports whether the visibility timeout is 0.
+func (r *receiveRequest) toCore(q queue) (request core.ReceiveRequest, staysVisible bool, _ error) {
+	count, err := optionalInt("MaxNumberOfMessages", r.MaxNumberOfMessages, 1, maxBatchEntries, 1)
+	if err != nil {
+		return request, false, err
+	}
+	waitSeconds, err := optionalInt("WaitTimeSeconds", r.WaitTimeSeconds, 0, maxWaitSeconds, q.storedInt(attrWait, 0))
+	if err != nil {
+		return request, false, err
+	}
+	visibilitySeconds, err := optionalInt("VisibilityTimeout", r.VisibilityTimeout, 0, maxVisibilitySeconds, q.visibilitySeconds())
+	if err != nil {
+		return request, false, err
+	}
+	request = core.ReceiveRequest{Queue: q.Name, Topics: []string{q.Name}, MustExist: true}
+	request.MaxRecords = int(count)
+	request.Wait = time.Duration(waitSeconds) * time.Second
+	if r.VisibilityTimeout != nil { // otherwise the leader applies the queue's, which is never outdated there
+		request.Lease = max(time.Duration(visibilitySeconds)*time.Second, time.Duration(topology.MinLease))
+	}
+	return request, visibilitySeconds == 0, nil
+}
+
+// expire ends the leases of messages whose visibility timeout is 0. Their receipts keep working until the
+// next delivery.
+func (c *call) expire(q queue, receipts []string) {
+	request := core.SettleRequest{Queue: q.Name, Receipts: receipts, Settlement: core.Settlement{Verdict: core.VerdictExpire}}
+	_, _ = c.Broker.Queues.Settle(c.ctx, c.caller, request) // otherwise they end within a second
+}

@@ -1,0 +1,186 @@
+package sqs
+
+import (
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/topology"
+)
+
+type sendRequest struct {
+	queueRef
+	messageInput
+}
+
+func sendMessage(c *call, r *sendRequest) (sendResult, error) {
+	q, err := c.cachedQueue(r.queueRef)
+	if err != nil {
+		return sendResult{}, err
+	}
+	if err := r.checkQueueType(q); err != nil {
+		return sendResult{}, err
+	}
+	message, err := r.prepare(q)
+	if err != nil {
+		return sendResult{}, err
+	}
+	err = c.append(q, &message)
+	return message.result, err
+}
+
+type sendBatchRequest struct {
+	queueRef
+	Entries []struct {
+		batchEntry
+		messageInput
+	}
+}
+
+type sendBatchResult struct {
+	batchEntry
+	sendResult
+}
+
+func sendMessageBatch(c *call, r *sendBatchRequest) (batchResponse[sendBatchResult], error) {
+	response := newBatchResponse[sendBatchResult]()
+	if err := checkBatch(r.Entries, "SendMessageBatchRequestEntry"); err != nil {
+		return response, err
+	}
+	q, err := c.cachedQueue(r.queueRef)
+	if err != nil {
+		return response, err
+	}
+	messages, err := r.prepare(q)
+	if err != nil {
+		return response, err
+	}
+	if q.isFIFO() {
+		err = c.sendInOrder(q, r, messages)
+	} else {
+		err = c.sendTogether(q, messages)
+	}
+	if err != nil {
+		return response, err
+	}
+	for i := range messages {
+		id := r.Entries[i].batchEntry
+		if err := messages[i].err; err != nil {
+			response.addFailure(id, err)
+		} else {
+			response.Successful = append(response.Successful, sendBatchResult{id, messages[i].result})
+		}
+	}
+	return response, nil
+}
+
+// prepare returns a message for each entry. An invalid one has an error.
+func (r *sendBatchRequest) prepare(q queue) ([]outgoing, error) {
+	var size int64
+	for i := range r.Entries {
+		if err := r.Entries[i].checkQueueType(q); err != nil {
+			return nil, err
+		}
+		size += r.Entries[i].size()
+	}
+	if size > maxMessageBytes {
+		return nil, errBatchTooLong.withMessage("Batch requests cannot be longer than %d bytes. You have sent %d bytes.", maxMessageBytes, size)
+	}
+	messages := make([]outgoing, len(r.Entries))
+	for i := range r.Entries {
+		message, err := r.Entries[i].prepare(q)
+		message.err = err
+		messages[i] = message
+	}
+	return messages, nil
+}
+
+// sendTogether stores the valid messages of a standard queue in one write.
+func (c *call) sendTogether(q queue, messages []outgoing) error {
+	valid := make([]*outgoing, 0, len(messages))
+	for i := range messages {
+		if messages[i].err == nil {
+			valid = append(valid, &messages[i])
+		}
+	}
+	if len(valid) == 0 {
+		return nil
+	}
+	err := c.append(q, valid...)
+	if !isRejectedInput(err) {
+		return err
+	}
+	// The topic rejects some of the messages, for example for a delay beyond its retention.
+	for _, message := range valid {
+		message.err = c.append(q, message)
+	}
+	return nil
+}
+
+// sendInOrder stores the messages of a FIFO queue one by one, because each has its own deduplication id.
+// After a message has failed, the later ones of its group fail too.
+func (c *call) sendInOrder(q queue, r *sendBatchRequest, messages []outgoing) error {
+	failedEntries := map[string]string{} // by group
+	attempted := false
+	for i := range messages {
+		message := &messages[i]
+		entry := &r.Entries[i]
+		if failedID, isBlocked := failedEntries[entry.MessageGroupID]; isBlocked {
+			if message.err == nil {
+				message.err = invalidValue("The message was not sent, because entry %s of its message group has failed.", failedID)
+			}
+			continue
+		}
+		if message.err == nil {
+			message.err = c.append(q, message)
+			if failsWholeBatch(message.err, attempted) {
+				return message.err
+			}
+			attempted = true
+		}
+		if message.err != nil {
+			failedEntries[entry.MessageGroupID] = entry.ID
+		}
+	}
+	return nil
+}
+
+// failsWholeBatch reports whether the error of a FIFO message is that of its request. SDKs retry a request
+// but not its entries, and deduplication makes that safe. An error that they do not retry must not hide the
+// messages that were stored before it.
+func failsWholeBatch(err error, hasEarlierWrites bool) bool {
+	if err == nil || isRejectedInput(err) {
+		return false
+	}
+	return !toAPIError(err).isSenderFault() || !hasEarlierWrites
+}
+
+// append stores messages and completes their results. A FIFO queue takes one at a time.
+func (c *call) append(q queue, messages ...*outgoing) error {
+	records := make(core.Records, len(messages))
+	var size int64
+	for i, message := range messages {
+		records[i] = message.record
+		size += int64(message.record.Bytes())
+	}
+	request := core.AppendRequest{
+		Topic: q.Name, TopicID: q.Topic.ID, MustExist: true, SpreadKeyless: true,
+		Records: records, BodyBytes: size, WantReceipts: true,
+	}
+	if q.isFIFO() {
+		request.IdempotencyKey = messages[0].sharedKey
+		request.SharedKey = true
+	}
+	result, err := c.Broker.Appender.Append(c.ctx, c.caller, &request)
+	if err != nil {
+		return err
+	}
+	defer result.Receipts.Release()
+
+	for i, message := range messages {
+		stored := result.Receipts.At(i)
+		id := topology.NewJobID(q.Name, stored.Partition, stored.Offset, stored.Timestamp)
+		message.result.MessageID = id.MessageID().String()
+		if q.isFIFO() {
+			message.result.SequenceNumber = formatInt(int64(stored.Offset))
+		}
+	}
+	return nil
+}

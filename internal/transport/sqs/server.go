@@ -1,0 +1,148 @@
+// Package sqs serves Amazon SQS's JSON protocol on the work queues (docs/sqs.md).
+//
+// It keeps no state. The SQS queue NAME is the queue NAME on the topic NAME, a message is a record, and
+// its visibility timeout is a lease. docs/internals/sqs.md has the mapping.
+package sqs
+
+import (
+	"context"
+	"net/http"
+	"strings"
+
+	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/transport/guard"
+	"github.com/skeinmq/skein/internal/transport/httpd"
+)
+
+const (
+	targetHeader = "X-Amz-Target"
+	targetPrefix = "AmazonSQS."
+	contentType  = "application/x-amz-json-1.0"
+)
+
+// RecordWriter writes a response whose memory is reserved, and gives up on a client that stalls.
+type RecordWriter interface {
+	WriteRecords(w http.ResponseWriter, r *http.Request, p core.Payload) (int, error)
+}
+
+// Config holds the dependencies of a Server.
+type Config struct {
+	Broker       core.Broker
+	Records      RecordWriter
+	FeatureLevel func() topology.FeatureLevel
+
+	Guard   *guard.Guard // nil if authentication is off
+	Gate    *httpd.Gate
+	Origins httpd.Origins
+	// BaseURL begins the URLs of queues. If it is empty, they have the scheme and host of the request.
+	BaseURL string
+}
+
+// Server serves the requests of SQS clients.
+type Server struct{ cfg Config }
+
+// NewServer returns a Server, which starts nothing.
+func NewServer(cfg Config) *Server {
+	cfg.BaseURL = strings.TrimSuffix(cfg.BaseURL, "/")
+	return &Server{cfg}
+}
+
+// Mount returns a handler that serves the requests of SQS clients, and passes all others to next.
+func (s *Server) Mount(next http.Handler) http.Handler {
+	protected := s.cfg.Origins.Protect(http.HandlerFunc(s.serveGated))
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		switch {
+		case !isSQSPath(r.URL.Path):
+			next.ServeHTTP(w, r)
+		case isJSONRequest(r), isPreflight(r):
+			protected.ServeHTTP(w, r)
+		case isQueryRequest(r):
+			httpd.NameRoute(w, "sqs:query")
+			rejectQueryProtocol(w)
+		default:
+			next.ServeHTTP(w, r)
+		}
+	})
+}
+
+// isSQSPath accepts the root, and the path of a queue's URL. It keeps a proxy's rule for a native route
+// from admitting SQS requests.
+func isSQSPath(path string) bool {
+	account, queue, _ := strings.Cut(strings.Trim(path, "/"), "/")
+	isAccount := strings.Trim(account, "0123456789") == ""
+	return isAccount && !strings.Contains(queue, "/")
+}
+
+func isJSONRequest(r *http.Request) bool {
+	return r.Method == http.MethodPost && strings.HasPrefix(r.Header.Get(targetHeader), targetPrefix)
+}
+
+func isPreflight(r *http.Request) bool {
+	if r.Method != http.MethodOptions {
+		return false
+	}
+	names := strings.ToLower(r.Header.Get("Access-Control-Request-Headers"))
+	return strings.Contains(names, "x-amz-target")
+}
+
+// isQueryRequest recognizes SQS's older protocol. A form is not read, because no native route has such a path.
+func isQueryRequest(r *http.Request) bool {
+	if r.Method == http.MethodPost {
+		return strings.HasPrefix(r.Header.Get("Content-Type"), "application/x-www-form-urlencoded")
+	}
+	return r.URL.RawQuery != "" && r.URL.Query().Has("Action")
+}
+
+func (s *Server) serveGated(w http.ResponseWriter, r *http.Request) {
+	w.Header().Set("X-Amzn-Requestid", uuid.NewString())
+	if r.Method == http.MethodOptions { // Origins.Protect has set the headers
+		return
+	}
+	if err := s.cfg.Gate.Serve(w, r, http.HandlerFunc(s.serve)); err != nil {
+		// A load balancer picks another broker only for a new connection.
+		w.Header().Set("Connection", "close")
+		writeError(w, errUnavailable.withMessage("%v", err))
+	}
+}
+
+func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
+	name := operationName(r)
+	op, isKnown := operations[name]
+	if isKnown {
+		httpd.NameRoute(w, "sqs:"+name)
+	}
+	session, err := s.signIn(w, r)
+	if err != nil {
+		writeError(w, err)
+		return
+	}
+	defer session.close()
+
+	if !isKnown {
+		writeError(w, errUnknownOperation.withMessage("The action %.100q is not valid for this endpoint.", name))
+		return
+	}
+	if err := topology.RequireLevel(s.cfg.FeatureLevel(), topology.Level6, "the SQS protocol"); err != nil {
+		writeError(w, errUnsupported.withMessage("%v", err))
+		return
+	}
+	ctx := session.request.Context()
+	err = op.serve(&call{Config: &s.cfg, session: session, ctx: ctx, w: w})
+	if err != nil {
+		writeError(w, withRevocation(ctx, err))
+	}
+}
+
+func operationName(r *http.Request) string {
+	return strings.TrimPrefix(r.Header.Get(targetHeader), targetPrefix)
+}
+
+// withRevocation explains an operation that the revocation of its credentials has ended.
+func withRevocation(ctx context.Context, err error) error {
+	if denial := httpd.Revoked(ctx); denial != nil && !isOutcomeUnknown(err) {
+		return denial
+	}
+	return err
+}

@@ -1,0 +1,135 @@
+// Package sqstest is a minimal client of SQS's JSON protocol, for tests that need only Go.
+package sqstest
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+)
+
+// Client makes one attempt at each call. It is safe for concurrent use.
+type Client struct {
+	Endpoint string       // the URL of a broker's client port
+	HTTP     *http.Client // nil means http.DefaultClient
+}
+
+// Request is the members of a request.
+type Request = map[string]any
+
+// Error is an error response.
+type Error struct {
+	Status  int
+	Code    string // of the header x-amzn-query-error
+	Type    string `json:"__type"`
+	Message string `json:"message"`
+}
+
+func (e *Error) Error() string { return fmt.Sprintf("%d %s: %s", e.Status, e.Code, e.Message) }
+
+// CodeOf returns the code of an error response, and "" for any other error or nil.
+func CodeOf(err error) string {
+	if e, ok := errors.AsType[*Error](err); ok {
+		return e.Code
+	}
+	return ""
+}
+
+// Message is a received message.
+type Message struct {
+	MessageID              string `json:"MessageId"`
+	ReceiptHandle          string
+	Body                   string
+	MD5OfBody              string
+	Attributes             map[string]string
+	MessageAttributes      map[string]Attribute
+	MD5OfMessageAttributes string
+}
+
+// Attribute is a message attribute.
+type Attribute struct {
+	DataType    string
+	StringValue string `json:",omitempty"`
+	BinaryValue []byte `json:",omitempty"`
+}
+
+// Response has the members of the responses of all operations.
+type Response struct {
+	QueueURL   string   `json:"QueueUrl"`
+	QueueURLs  []string `json:"QueueUrls"`
+	NextToken  string
+	Attributes map[string]string
+	Tags       map[string]string
+	Messages   []Message
+
+	Result
+	Successful []Result
+	Failed     []Result
+}
+
+// Result is the outcome of a send, or of an entry of a batch.
+type Result struct {
+	ID                     string `json:"Id"`
+	MessageID              string `json:"MessageId"`
+	SequenceNumber         string
+	MD5OfMessageBody       string
+	MD5OfMessageAttributes string
+
+	Code        string
+	SenderFault bool
+}
+
+// Call performs an operation. A queue's name serves as its QueueUrl. The error is an *Error if the broker
+// has responded.
+func (c *Client) Call(ctx context.Context, operation string, request Request) (*Response, error) {
+	body, err := json.Marshal(request)
+	if err != nil {
+		return nil, err
+	}
+	return c.CallRaw(ctx, operation, body)
+}
+
+// CallRaw is like Call, but takes the body as it is sent.
+func (c *Client) CallRaw(ctx context.Context, operation string, body []byte) (*Response, error) {
+	request, err := http.NewRequestWithContext(ctx, http.MethodPost, c.Endpoint, bytes.NewReader(body))
+	if err != nil {
+		return nil, err
+	}
+	request.Header.Set("Content-Type", "application/x-amz-json-1.0")
+	request.Header.Set("X-Amz-Target", "AmazonSQS."+operation)
+	return c.Do(request)
+}
+
+// Do sends a complete request, and parses its response.
+func (c *Client) Do(request *http.Request) (*Response, error) {
+	client := c.HTTP
+	if client == nil {
+		client = http.DefaultClient
+	}
+	response, err := client.Do(request)
+	if err != nil {
+		return nil, err
+	}
+	defer response.Body.Close()
+	body, err := io.ReadAll(response.Body)
+	if err != nil {
+		return nil, err
+	}
+	if response.StatusCode != http.StatusOK {
+		e := &Error{Status: response.StatusCode}
+		e.Code, _, _ = strings.Cut(response.Header.Get("X-Amzn-Query-Error"), ";")
+		if json.Unmarshal(body, e) != nil {
+			e.Message = string(body)
+		}
+		return nil, e
+	}
+	result := new(Response)
+	if err := json.Unmarshal(body, result); err != nil {
+		return nil, fmt.Errorf("malformed response %.200q: %w", body, err)
+	}
+	return result, nil
+}
