@@ -45,7 +45,6 @@ type batch struct {
 	duplicate bool             // stored by an earlier attempt
 	sequenced bool             // has a producer ID, epoch and sequence
 	follows   bool             // sent while an earlier frame was in flight; see dedup.Batch.Follows
-	followed  bool             // follows was set in its first attempt
 	pipelined bool             // from AppendBatches; see dedup.Batch.Pipelined
 	principal string           // of a client batch that this broker received
 	from      *inbound         // the frame that carried it; nil if built here

@@ -174,9 +174,9 @@ func (pl *pipeline) applyResult(batches []*batch, i int, res *batchResult, err e
 				return // the earlier batch is still being retried
 			}
 		}
-		if rb.followed && rb.inDoubt {
-			// Its unanswered frame may still arrive, behind one that closes the gap. A copy in a new
-			// epoch would then be a duplicate.
+		if rb.inDoubt {
+			// Its unanswered frame may still arrive, with or behind the batch that closes the gap. A
+			// copy in a new epoch would then be a duplicate.
 			pl.reject(rb, err)
 			return
 		}

@@ -1,6 +1,8 @@
 package producing
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -247,4 +249,46 @@ func TestAllBatchesOfAFrameAreKnownAgain(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A frame with two batches goes unanswered. In the retry the first is rejected for good, so the second
+// finds a gap. The original frame then arrives after all, and both batches are stored.
+func TestLateFrameBehindItsAbandonedBatch(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newTestCluster(t, 3, 1)
+		defer w.end()
+		n, p := w.nodes[1], w.led(0)
+		w.warmUp(n, p) // the leader now knows the next sequence
+		calls := 0
+		var late []byte
+		n.co.cfg.Forwarder = forwarderFunc(func(ctx context.Context, to topology.Ordinal, frame [][]byte, release func()) ([]byte, error) {
+			calls++
+			switch calls {
+			case 1:
+				late = slices.Concat(frame...)
+				release()
+				return nil, errors.New("the connection broke")
+			case 2:
+				release()
+				return encodeResults([]batchResult{{code: codeFull}, {code: codeUnavailable}}), nil
+			}
+			response, err := n.Forward(ctx, to, frame, release)
+			if isGap := slices.Equal(response, encodeResults([]batchResult{{code: codeGap}})); isGap {
+				if _, err := n.Forward(ctx, to, [][]byte{late}, func() {}); err != nil {
+					t.Error(err)
+				}
+			}
+			return response, err
+		})
+
+		if err := n.putMany(t, p, 2)(); !isUnknown(err) {
+			t.Errorf("got %v, want an unknown outcome", err)
+		}
+		if err := n.put(p, "next")(); err != nil {
+			t.Error(err)
+		}
+		if got, want := w.values(fixture.TopicA.Log(p))[1:], []string{"000", "001", "next"}; !slices.Equal(got, want) {
+			t.Errorf("stored %v, want %v", got, want)
+		}
+	})
 }

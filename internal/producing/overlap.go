@@ -137,7 +137,6 @@ func (w *overlapWindow) startForward(f *flight, until time.Time, follows bool) {
 	pl := w.pl
 	for _, rb := range f.batches {
 		rb.follows = follows
-		rb.followed = follows
 	}
 	release := pl.prepareFrame(f.batches)
 	var attempt forwardAttempt
