@@ -30,6 +30,8 @@ type Config struct {
 	Generations offsets.Generations
 	Forwarder   Forwarder
 
+	// Background writes the commits that polls made. If nil, Appender does.
+	Background offsets.Appender
 	// DeadLetters receives records that exceed their delivery limit. If nil, they stay pending.
 	DeadLetters deadletter.Writer
 	// GroupRetention is how long a group without members is kept; 0 means forever.

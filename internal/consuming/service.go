@@ -70,7 +70,7 @@ func New(cfg Config) (*Service, error) {
 	s := &Service{env: e}
 	e.metrics = newMetrics(cfg.Registerer, s)
 	e.store = offsets.New(offsets.Config{
-		Topics: cfg.Topics, Logs: cfg.Logs, Appender: cfg.Appender, KV: cfg.KV, Leadership: cfg.Cluster.Leadership,
+		Topics: cfg.Topics, Logs: cfg.Logs, Appender: cfg.Appender, Background: cfg.Background, KV: cfg.KV, Leadership: cfg.Cluster.Leadership,
 		Generations: cfg.Generations, ReadLog: e.reader.ReadLog, Standalone: cfg.Cluster.Standalone,
 		AppendTimeout: cfg.AppendTimeout, SnapshotAfter: cfg.SnapshotAfter,
 		OnWrite: e.metrics.offsetWrite, OnSnapshot: e.metrics.snapshots.Inc, Logger: cfg.Logger,

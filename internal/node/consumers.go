@@ -32,7 +32,7 @@ func (n *node) makeConsumers() (err error) {
 		return err
 	}
 	n.consumers, err = consuming.New(consuming.Config{
-		Cluster: view, Reads: n.reads, Topics: n.catalogue, Logs: logs, Appender: n.coalescer, KV: n.db,
+		Cluster: view, Reads: n.reads, Topics: n.catalogue, Logs: logs, Appender: n.coalescer, Background: n.coalescer.Background(), KV: n.db,
 		Generations: c, Forwarder: peers,
 		IdleTimeout: n.cfg.ConsumerIdleTimeout, RejoinGrace: n.cfg.RejoinGrace, CommitInterval: n.cfg.CommitInterval,
 		MaxRetries: n.cfg.MaxRetries, MaxOffsets: n.cfg.MaxGroupOffsets, DeadLetters: deadLetterWriter{n},

@@ -55,6 +55,23 @@ func (c *Coalescer) Append(ctx context.Context, log topology.LogID, start token.
 
 // AppendIn is like Append, but writes only in the given generation, unless that is 0.
 func (c *Coalescer) AppendIn(ctx context.Context, generation topology.Version, log topology.LogID, start token.Token, records []recordbatch.Record) (topology.Offset, error) {
+	return c.appendInternal(ctx, generation, log, start, records, false)
+}
+
+// A BackgroundAppender appends records that no client waits for. An idle pipeline commits the first
+// of several concurrent writes alone, and the others in a second group commit. Background writes
+// linger instead, and so share one. Any other write ends their wait.
+type BackgroundAppender struct{ c *Coalescer }
+
+// Background returns the BackgroundAppender of c.
+func (c *Coalescer) Background() BackgroundAppender { return BackgroundAppender{c} }
+
+// AppendIn is like Coalescer.AppendIn.
+func (a BackgroundAppender) AppendIn(ctx context.Context, generation topology.Version, log topology.LogID, start token.Token, records []recordbatch.Record) (topology.Offset, error) {
+	return a.c.appendInternal(ctx, generation, log, start, records, true)
+}
+
+func (c *Coalescer) appendInternal(ctx context.Context, generation topology.Version, log topology.LogID, start token.Token, records []recordbatch.Record, background bool) (topology.Offset, error) {
 	if len(records) == 0 {
 		return 0, fmt.Errorf("%w append to internal log %s/%d: no records", topology.ErrInvalid, log.Topic, log.Partition)
 	}
@@ -63,7 +80,7 @@ func (c *Coalescer) AppendIn(ctx context.Context, generation topology.Version, l
 	} else if !ok || !route.Here {
 		return 0, topology.ErrNotLeader
 	}
-	w := &write{destination: destination{log: log, start: start, internal: true, pinned: generation}, records: slices.Clone(records), requests: 1, now: c.now()}
+	w := &write{destination: destination{log: log, start: start, internal: true, pinned: generation}, records: slices.Clone(records), requests: 1, now: c.now(), background: background}
 	for i := range w.records {
 		r := &w.records[i]
 		w.bytes += int64(encodedBound(r))

@@ -151,6 +151,8 @@ type write struct {
 	mark     *dedup.Mark
 	claim    *dedup.Claim // if set, resolved before the group commit is reported as done
 
+	background bool // see BackgroundAppender
+
 	stream *core.AppendStream // set for an asynchronous append
 	tag    uint32
 	acks   *ackList // set by put if stream is

@@ -510,6 +510,43 @@ func TestLingerEndsAfterItsTime(t *testing.T) {
 	})
 }
 
+func TestBackgroundWritesShareAGroupCommit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		store := fixture.NewStore()
+		store.Before = slow
+		r := runCoalescer(t, CoalescerConfig{Replicator: fixture.Replicate(store)})
+		defer r.stop()
+		var writers sync.WaitGroup
+		startBackground := func() {
+			writers.Go(func() {
+				log, start := fixture.TopicA.Log(0), fixture.TopicA.PartitionToken(0)
+				if _, err := r.Background().AppendIn(t.Context(), 0, log, start, []recordbatch.Record{{Value: []byte("x")}}); err != nil {
+					t.Error(err)
+				}
+			})
+			synctest.Wait()
+		}
+		for range 4 {
+			startBackground()
+		}
+		writers.Wait()
+		if n := len(store.Commits); n != 1 {
+			t.Errorf("four background writes took %d group commits, want 1", n)
+		}
+
+		time.Sleep(time.Second)
+		startBackground()
+		began := time.Now()
+		if _, err := r.putOne(t, fixture.TopicA, 0, "x"); err != nil {
+			t.Fatal(err)
+		}
+		if took := time.Since(began); took != time.Millisecond {
+			t.Errorf("a write behind a background write took %s, want no more than the commit", took)
+		}
+		writers.Wait()
+	})
+}
+
 // docs/internals/design.md §6: while a range is between generations its requests are held for a bounded time.
 func TestHoldBetweenGenerations(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -24,6 +24,8 @@ type groupCommit struct {
 	inbound  []*batch           // sealed batches from brokers and clients
 	few      [8]*batch          // initial storage of inbound
 
+	backgroundBytes int64 // the part of bytes that came from a BackgroundAppender
+
 	writers sync.WaitGroup // requests that are copying their records in
 	sealing sync.WaitGroup // closed batches that are not sealed
 	done    chan struct{}  // closed once the results of all batches are set
@@ -50,6 +52,11 @@ func (gc *groupCommit) begin() {
 }
 
 func (gc *groupCommit) empty() bool { return len(gc.order) == 0 && len(gc.inbound) == 0 }
+
+// isBackground reports whether all writes of gc came from a BackgroundAppender.
+func (gc *groupCommit) isBackground() bool {
+	return gc.backgroundBytes > 0 && gc.backgroundBytes == gc.bytes
+}
 
 // batches appends all batches of gc to dst, keeping each log's order.
 func (gc *groupCommit) batches(dst []*batch) []*batch {

@@ -49,9 +49,10 @@ type pipeline struct {
 type waitState int
 
 const (
-	waitNothing waitState = iota // busy
-	waitRequest                  // any request
-	waitLinger                   // enough requests or bytes
+	waitNothing    waitState = iota // busy
+	waitRequest                     // any request
+	waitLinger                      // enough requests or bytes
+	waitForeground                  // a write that is not in the background
 )
 
 func newPipeline(c *Coalescer) *pipeline {
@@ -113,6 +114,9 @@ func (pl *pipeline) admit(gc *groupCommit, w *write) (wake bool) {
 	gc.requests += w.requests
 	pl.c.inFlight.Add(int64(w.requests))
 	gc.bytes += w.bytes
+	if w.background {
+		gc.backgroundBytes += w.bytes
+	}
 	gc.held += w.held
 	if w.source != nil {
 		gc.reserved += w.source.transfer(w.bytes)
@@ -154,6 +158,8 @@ func (pl *pipeline) ready(gc *groupCommit) bool {
 	switch pl.waits {
 	case waitRequest:
 		return true
+	case waitForeground:
+		return len(pl.full) > 0 || !gc.isBackground()
 	case waitLinger:
 		return len(pl.full) > 0 || gc.requests >= pl.target || gc.bytes >= pl.lingerBytes(gc)
 	default:
@@ -206,6 +212,11 @@ func (pl *pipeline) next(ctx context.Context, timer *time.Timer) *groupCommit {
 			return nil
 		}
 		pl.await(ctx, waitRequest, nil)
+	}
+	if pl.mayLinger() && pl.filling.isBackground() {
+		timer.Reset(pl.c.cfg.Linger)
+		pl.await(ctx, waitForeground, timer)
+		timer.Stop()
 	}
 	if pl.linger(timer) {
 		pl.await(ctx, waitLinger, timer)
@@ -273,13 +284,18 @@ func (pl *pipeline) await(ctx context.Context, what waitState, timer *time.Timer
 	}
 }
 
+// mayLinger reports whether the filling group commit may wait for more writes. pl.mu must be held.
+func (pl *pipeline) mayLinger() bool {
+	return !pl.stopped && pl.c.cfg.Linger > 0 && len(pl.full) == 0
+}
+
 // linger reports whether to wait for more requests, and if so sets the timer and target. Clients
 // acknowledged by the last group commit send again at once, so a short wait yields fewer, larger
 // batches. They may send to any pipeline, so each waits for its share of all requests in flight. A
 // lone request, or the first after an idle period, does not wait. pl.mu must be held.
 func (pl *pipeline) linger(timer *time.Timer) bool {
 	limit := pl.c.cfg.Linger
-	if pl.stopped || limit <= 0 || len(pl.full) > 0 {
+	if !pl.mayLinger() {
 		return false
 	}
 	gc := pl.filling

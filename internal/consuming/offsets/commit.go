@@ -44,6 +44,10 @@ const flushWidth = 64
 // Flush returns once the pending changes of logs are committed, joining writes that are already in
 // flight. It returns the first error; see Write for what happens to failed changes.
 func (s *Store) Flush(ctx context.Context, logs []*Log) error {
+	return s.flush(ctx, s.cfg.Appender, logs)
+}
+
+func (s *Store) flush(ctx context.Context, to Appender, logs []*Log) error {
 	if len(logs) == 1 {
 		return s.Write(ctx, logs[0], false)
 	}
@@ -55,7 +59,7 @@ func (s *Store) Flush(ctx context.Context, logs []*Log) error {
 	for range min(len(logs), flushWidth) {
 		wg.Go(func() {
 			for i := int(next.Add(1)) - 1; i < len(logs); i = int(next.Add(1)) - 1 {
-				if err := s.Write(ctx, logs[i], false); err != nil {
+				if err := s.write(ctx, to, logs[i], false); err != nil {
 					failed.CompareAndSwap(nil, &err)
 				}
 			}
@@ -77,7 +81,11 @@ func (s *Store) FlushDirty(ctx context.Context) error {
 	if len(logs) == 0 {
 		return nil
 	}
-	err := s.Flush(ctx, logs)
+	to := s.cfg.Background
+	if to == nil {
+		to = s.cfg.Appender
+	}
+	err := s.flush(ctx, to, logs)
 	if err == nil {
 		return nil
 	}
@@ -116,6 +124,10 @@ type attempt struct {
 // replaced them; writing them twice after an unknown outcome is harmless. A permanent error
 // (IsPermanent) retires l and discards its changes.
 func (s *Store) Write(ctx context.Context, l *Log, whole bool) error {
+	return s.write(ctx, s.cfg.Appender, l, whole)
+}
+
+func (s *Store) write(ctx context.Context, to Appender, l *Log, whole bool) error {
 	l.mu.Lock()
 	mine := l.seq
 	for {
@@ -144,7 +156,7 @@ func (s *Store) Write(ctx context.Context, l *Log, whole bool) error {
 	}
 	a := l.begin(whole)
 	l.mu.Unlock()
-	s.runAttempt(ctx, l, a, whole)
+	s.runAttempt(ctx, to, l, a, whole)
 	return a.err
 }
 
@@ -172,8 +184,8 @@ func (l *Log) begin(whole bool) *attempt {
 }
 
 // runAttempt appends the changes of a and applies them once they are committed.
-func (s *Store) runAttempt(ctx context.Context, l *Log, a *attempt, whole bool) {
-	base, err := s.append(ctx, l, a)
+func (s *Store) runAttempt(ctx context.Context, to Appender, l *Log, a *attempt, whole bool) {
+	base, err := s.append(ctx, to, l, a)
 	next := base + topology.Offset(len(a.changes))
 	if err == nil && base != l.applied {
 		// An earlier attempt with an unknown outcome left records before these. Reading applied
@@ -225,7 +237,7 @@ func (s *Store) afterWrite(l *Log, base, next topology.Offset, groups int, whole
 	}
 }
 
-func (s *Store) append(ctx context.Context, l *Log, a *attempt) (topology.Offset, error) {
+func (s *Store) append(ctx context.Context, to Appender, l *Log, a *attempt) (topology.Offset, error) {
 	if len(a.changes) == 0 {
 		return l.applied, nil
 	}
@@ -251,7 +263,7 @@ func (s *Store) append(ctx context.Context, l *Log, a *attempt) (topology.Offset
 	// Other callers wait for this write, so it must survive cancellation.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), s.cfg.AppendTimeout)
 	defer cancel()
-	base, err := s.cfg.Appender.AppendIn(ctx, l.version, l.id, l.start, records)
+	base, err := to.AppendIn(ctx, l.version, l.id, l.start, records)
 	if err != nil {
 		return 0, fmt.Errorf("commit offsets for %s/%d: %w", l.Source.Topic, l.Source.Partition, err)
 	}

@@ -13,7 +13,7 @@ import (
 	"github.com/skeinmq/skein/internal/data"
 )
 
-// Config configures a Store. All fields but Standalone and Logger are required.
+// Config configures a Store. All fields but Background, Standalone and Logger are required.
 type Config struct {
 	Topics      Topics
 	Logs        Logs
@@ -21,6 +21,8 @@ type Config struct {
 	KV          KV
 	Leadership  Leadership
 	Generations Generations
+	// Background serves FlushDirty, and may wait briefly to share a group commit. The default is Appender.
+	Background Appender
 	// ReadLog reads a log, taking the ranges that are missing locally from other replicas.
 	ReadLog func(ctx context.Context, log topology.LogID, layout topology.Layout, from topology.Offset, maxBytes int, buf []byte) (data.ReadResult, []byte, error)
 	// Standalone means that no other broker writes the logs, so List can rely on the cache.
