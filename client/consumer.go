@@ -61,7 +61,8 @@ type ConsumerConfig struct {
 	MaxWait time.Duration
 
 	// MaxBytes limits the stored bytes per response, and must not exceed Config.MaxAnswerBytes.
-	// The default is 2 MiB, which is also the brokers' default limit.
+	// The default is 4 MiB, or half of MaxAnswerBytes if that is less. Brokers may send less: by
+	// default, their limit is 2 MiB with TLS or through another broker.
 	MaxBytes int
 
 	// MaxIdle limits the processing time between requests for records. A member that exceeds it
@@ -87,6 +88,9 @@ type ConsumerConfig struct {
 const (
 	defaultMaxWait = 10 * time.Second
 	defaultMaxIdle = 5 * time.Minute
+
+	// defaultMaxBytes spreads the fixed cost of a poll over many records of a backlog.
+	defaultMaxBytes = 4 << 20
 
 	defaultSessionTimeout = 45 * time.Second
 	minSessionTimeout     = 30 * time.Second
@@ -127,6 +131,7 @@ func (cfg *ConsumerConfig) check(c *Client) error {
 	if cfg.MaxIdle < 0 {
 		return invalid("MaxIdle: %v; must be positive, or 0 for the default", cfg.MaxIdle)
 	}
+	cfg.MaxBytes = cmp.Or(cfg.MaxBytes, int(min(defaultMaxBytes, c.cfg.MaxAnswerBytes/2)))
 	cfg.MaxWait = cmp.Or(cfg.MaxWait, defaultMaxWait)
 	if cfg.SessionTimeout != 0 && cfg.SessionTimeout < minSessionTimeout {
 		return invalid("SessionTimeout: %v; must be at least %v, or 0 for the default", cfg.SessionTimeout, minSessionTimeout)

@@ -311,8 +311,8 @@ func (c *Client) exchangeError(ctx context.Context, op, addr string, sent bool, 
 }
 
 // maxPreallocBytes bounds the memory that is allocated for a body on the strength of its
-// Content-Length.
-const maxPreallocBytes = 4 << 20
+// Content-Length. It covers a poll response of the default size, with its item headers.
+const maxPreallocBytes = defaultMaxBytes + 1<<20
 
 // readBounded reads a body of at most limit bytes.
 func readBounded(resp *http.Response, limit int64) ([]byte, error) {

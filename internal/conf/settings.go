@@ -104,7 +104,7 @@ type Settings struct {
 	RejoinGrace         time.Duration // and one whose connection closed is waited for this long; 0: not at all
 	MaxPollWait         time.Duration // longest wait of a poll for data
 	ReadMemoryBudget    int64         // for responses to polls, reads and streams; > 0
-	MaxPollBytes        int           // of an answer to a poll, unless one record is larger
+	MaxPollBytes        int           // of a poll response, unless one record is larger; 0 leaves it to the read service
 	CommitInterval      time.Duration // commits by polls are written at most this often
 	GroupRetention      time.Duration // a group without members is deleted after this long; 0: never
 	MaxGroupOffsets     int           // of HTTP consumer groups on one broker

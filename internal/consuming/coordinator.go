@@ -56,7 +56,7 @@ func (co *Coordinator) Poll(ctx context.Context, c core.Caller, r core.PollReque
 	}
 	defer leave()
 	q := &pollQuery{PollRequest: r}
-	q.Clamp(co.reads.Limits)
+	q.Clamp(co.limitsOf(&r))
 	if c.Via == nil && ses.explicit.Load() { // only implicit-mode clients expect one batch per partition
 		q.Batching = cmp.Or(q.Batching, core.BatchesAll)
 	}
@@ -84,6 +84,16 @@ func (co *Coordinator) Poll(ctx context.Context, c core.Caller, r core.PollReque
 		co.metrics.polled("error", 0)
 	}
 	return err
+}
+
+// limitsOf returns the broker's limits for a poll.
+func (co *Coordinator) limitsOf(r *core.PollRequest) core.FetchLimits {
+	limits := co.reads.Limits
+	sendsUnread := r.Local && r.Encoding.SendFile && r.Encoding.ClientVerifies
+	if sendsUnread && r.MaxBytes > 0 {
+		limits.MaxBytes = co.reads.SendFileBytes
+	}
+	return limits
 }
 
 // Commit implements core.Offsets.

@@ -31,6 +31,7 @@ type collector struct {
 	slot     fetch.Slot
 	average  int // stored bytes per record in the last batch read, or 0
 	full     bool
+	oversize bool // the poll has the higher limit of read.Service.SendFileBytes
 
 	isolating bool   // the group counts timeouts, so suspects are delivered only in probes
 	probe     *probe // nil for a normal response
@@ -71,6 +72,7 @@ func newCollector(dp *dispatcher, ses *session, number uint64, body *fetch.Respo
 	c := &collector{
 		dp: dp, ses: ses, number: number, body: body, work: body.Begin(mem),
 		bytes: mem.ResponseBytes(q.MaxBytes), records: q.MaxRecords, batching: q.Batching,
+		oversize: q.MaxBytes > dp.reads.Limits.MaxBytes,
 	}
 	c.work.NoWait = true
 	canCatchUp := mem.ResponseBytes(fetch.CatchUpBytes) == fetch.CatchUpBytes
@@ -308,6 +310,9 @@ func (c *collector) readOnce(ctx context.Context, cl *claim, log topology.LogID,
 		c.average = last.Size() / max(1, int(last.Records))
 		if len(c.body.Files) > 0 && c.bytes < last.Size() {
 			c.full = true // the next batch is probably as large, and would be read in vain
+		}
+		if c.oversize && len(c.body.Bytes) >= c.dp.reads.Limits.MaxBytes {
+			c.full = true // copied batches keep the usual limit, so that the buffer can be pooled
 		}
 	}
 	return whole && !c.full && (t.records == 0 || t.many) && t.next != before, nil

@@ -35,7 +35,7 @@ type Config struct {
 	Archive fetch.Archive
 
 	MaxWait        time.Duration // longest wait of a poll or read for data; default 30s
-	MaxBytes       int           // limit on record bytes per response; default 2 MiB
+	MaxBytes       int           // limit on record bytes per response; default 2 MiB, and see SendFileBytes
 	MaxRecords     int           // limit on records per response; default 100,000
 	ResponseMemory int64         // budget for responses, and half as much again for proxied ones; default 64 MiB
 	MaxRecordBytes int           // of topics without their own limit; default 1 MiB
@@ -62,6 +62,10 @@ const ForwardGrace = 2 * time.Second
 type Service struct {
 	Reader *fetch.Reader
 	Limits core.FetchLimits // of every poll and read
+	// SendFileBytes replaces Limits.MaxBytes for a poll that asks for more, and whose batches can stay
+	// in their files. Such a response costs little more than a small one. A configured limit applies
+	// to all responses.
+	SendFileBytes int
 	// Proxied is separate from the budget for local responses, so that brokers never wait for each
 	// other in a cycle.
 	Proxied *fetch.Budget
@@ -95,6 +99,8 @@ func New(cfg Config) (*Service, error) {
 		Limits:  core.FetchLimits{Wait: cmp.Or(cfg.MaxWait, 30*time.Second), MaxBytes: cmp.Or(cfg.MaxBytes, 2<<20), MaxRecords: cmp.Or(cfg.MaxRecords, 100_000)},
 		Proxied: fetch.NewBudget(memory / 2),
 		cfg:     cfg, cluster: cfg.Cluster, streams: fair.NewPool("streams", int64(cfg.Streams.Max)),
+
+		SendFileBytes: cmp.Or(cfg.MaxBytes, 8<<20),
 	}
 	s.metrics = newMetrics(cfg.Registerer, s)
 	cfg.Cluster.Logs.OnAdvance(func(log topology.LogID, _ topology.Offset) { s.Reader.Advanced(log) })
