@@ -69,6 +69,7 @@ func TestAccountsSurviveFailoverLostDiskAndScaling(t *testing.T) {
 	// Without a quorum, only admin gets in. Broker 0 still has the revoked user on its disk.
 	c.Kill(1)
 	awaitAccount(t, c.Broker(2), "alice", 503)
+	checkSQSUnavailable(t, c.Broker(2))
 	if r := c.Broker(2).Must(t, 503, "GET", port, "/healthz/ready", ""); !strings.Contains(r.Body, "accounts: ") {
 		t.Errorf("readiness does not report the stale accounts: %s", r.Body)
 	}

@@ -70,6 +70,11 @@ func TestClientAccess(t *testing.T) {
 	t.Run("host and subject", p.testHostAndSubject)
 	t.Run("schedules", p.testSchedules)
 	t.Run("revocation", p.testRevocation)
+	t.Run("SQS credentials", p.testSQSCredentials)
+	t.Run("SQS permissions", p.testSQSPermissions)
+	t.Run("SQS anonymous", p.testSQSAnonymous)
+	t.Run("SQS connection quota", p.testSQSConnectionQuota)
+	t.Run("SQS revocation", p.testSQSRevocation)
 	t.Run("no secret leaks", p.testNoSecretLeaks)
 }
 

@@ -69,6 +69,14 @@ func TestSASLMechanisms(t *testing.T) {
 	}
 	check(oauth.Auth{Token: token}.AsMechanism(), nil)
 	check(oauth.Auth{Token: token + "x"}.AsMechanism(), kerr.SaslAuthenticationFailed)
+
+	_, key, err := b.Core.SecurityAdmin.CreateSQSKey(t.Context(), superuser, "app", "", 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	check(plain.Auth{User: key.AccessKeyID, Pass: key.SecretAccessKey}.AsMechanism(), kerr.SaslAuthenticationFailed)
+	check(plain.Auth{User: "app", Pass: key.SecretAccessKey}.AsMechanism(), kerr.SaslAuthenticationFailed)
+	check(oauth.Auth{Token: key.AccessKeyID}.AsMechanism(), kerr.SaslAuthenticationFailed)
 }
 
 func TestRequestsNeedALogin(t *testing.T) {

@@ -165,6 +165,12 @@ func (c *creation) apply(change core.QueueChange) error {
 	if err := c.attributes.checkDeadLetterQueue(c.call, c.name); err != nil {
 		return err
 	}
+	// The dry run cannot name a missing topic, so it does not check this. A later denial would leave the topic.
+	if c.Guard != nil {
+		if err := c.Guard.Authorizer.Authorize(c.caller, core.OpRead, core.ResourceTopic, c.name); err != nil {
+			return err
+		}
+	}
 	change.ValidateOnly = true
 	if _, _, err := c.Broker.Queues.ChangeQueue(c.ctx, c.caller, change); err != nil {
 		return err

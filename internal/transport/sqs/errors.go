@@ -9,6 +9,7 @@ import (
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/transport/httpd"
+	"github.com/skeinmq/skein/internal/transport/sqs/sigv4"
 )
 
 // apiError is an error as SQS reports it.
@@ -35,6 +36,13 @@ func badRequest(name, code string) apiError {
 	return apiError{status: http.StatusBadRequest, name: name, code: code}
 }
 
+func forbidden(code string) apiError {
+	return apiError{status: http.StatusForbidden, name: code, code: code}
+}
+
+// errNoCredentials rejects an unsigned request on a cluster that admits no anonymous client.
+var errNoCredentials = fmt.Errorf("%w: sign the request with a key from 'broker tokens create USER --sqs'", topology.ErrUnauthenticated)
+
 // The kinds of errors. SDKs retry those with a status of 500 and above. There is no 421, 429 or 507, because
 // they would stop a Celery worker.
 var (
@@ -54,6 +62,10 @@ var (
 	errInvalidReceipt   = badRequest("ReceiptHandleIsInvalid", "ReceiptHandleIsInvalid")
 	errSerialization    = badRequest("SerializationException", "MalformedInput")
 	errUnknownOperation = badRequest("UnknownOperationException", "InvalidAction")
+
+	errBadAccessKey = forbidden("InvalidClientTokenId")
+	errBadSignature = forbidden("SignatureDoesNotMatch")
+	errUnsigned     = forbidden("MissingAuthenticationToken")
 
 	errAccessDenied = apiError{status: http.StatusForbidden, name: "AccessDeniedException", code: "AccessDenied"}
 	errInternal     = apiError{status: http.StatusInternalServerError, name: "InternalFailure", code: "InternalFailure"}
@@ -93,11 +105,20 @@ func toAPIError(err error) *apiError {
 	if e, ok := errors.AsType[*apiError](err); ok {
 		return e
 	}
+	if e, ok := errors.AsType[*sigv4.Error](err); ok {
+		return forbidden(e.Code).withMessage("%s", e.Message)
+	}
 	switch {
 	case isOutcomeUnknown(err):
 		return errUnavailable.withMessage("%v", err)
 	case isAny(err, context.Canceled, context.DeadlineExceeded):
 		return errUnavailable.withMessage("%v: the request was canceled before it completed", topology.ErrOutcomeUnknown)
+	case errors.Is(err, core.ErrBadAccessKey):
+		return errBadAccessKey.withMessage("%v", err)
+	case errors.Is(err, core.ErrBadSignature):
+		return errBadSignature.withMessage("%v", err)
+	case errors.Is(err, errNoCredentials):
+		return errUnsigned.withMessage("%v", err)
 	case isAny(err, topology.ErrUnauthenticated, topology.ErrForbidden):
 		return errAccessDenied.withMessage("%v", err)
 	case isAny(err, topology.ErrUnknownGroup, topology.ErrUnknownTopic):

@@ -14,6 +14,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 const (
@@ -36,13 +38,15 @@ var requiredHeaders = []string{"host", "x-amz-date", "x-amz-target"}
 // ErrUnsigned means that a request has no Authorization header.
 var ErrUnsigned = errors.New("the request is not signed")
 
-// Error is a fault in a signature that can be found without the secret.
+// Error is a fault in a signature that can be found without the secret. It matches
+// topology.ErrUnauthenticated.
 type Error struct {
 	Code    string // IncompleteSignature or SignatureDoesNotMatch, as in SQS
 	Message string
 }
 
 func (e *Error) Error() string { return e.Message }
+func (e *Error) Unwrap() error { return topology.ErrUnauthenticated }
 
 func incomplete(format string, args ...any) error {
 	return &Error{Code: "IncompleteSignature", Message: fmt.Sprintf(format, args...)}

@@ -10,12 +10,14 @@ import (
 	"io"
 	"net/http"
 	"strings"
+	"time"
 )
 
 // Client makes one attempt at each call. It is safe for concurrent use.
 type Client struct {
 	Endpoint string       // the URL of a broker's client port
 	HTTP     *http.Client // nil means http.DefaultClient
+	Key      *Key         // signs each call; nil means unsigned
 }
 
 // Request is the members of a request.
@@ -101,6 +103,9 @@ func (c *Client) CallRaw(ctx context.Context, operation string, body []byte) (*R
 	}
 	request.Header.Set("Content-Type", "application/x-amz-json-1.0")
 	request.Header.Set("X-Amz-Target", "AmazonSQS."+operation)
+	if c.Key != nil {
+		c.Key.Sign(request, body, time.Now())
+	}
 	return c.Do(request)
 }
 
