@@ -4104,7 +4104,7 @@ components:
       name: id
       in: path
       required: true
-      description: "`TOPIC:PARTITION:OFFSET:TIMESTAMP`. The timestamp may be left out."
+      description: "`TOPIC:PARTITION:OFFSET:TIMESTAMP`. The timestamp may be left out. An SQS `MessageId` works too."
       schema: { type: string, examples: ["images:4:17:1798268895947"] }
     DeadLetterID:
       name: id
@@ -5351,6 +5351,15 @@ components:
             creator: { type: string, description: The principal that its memory is charged to. }
             kafka: { type: boolean, description: "A Kafka client created it, with Kafka's defaults." }
             kafkaConfigs: { type: object, additionalProperties: { type: string } }
+            sqs:
+              type: object
+              description: What SQS clients have set besides the settings. Lists omit it.
+              properties:
+                attributes: { type: object, additionalProperties: { type: string } }
+                tags: { type: object, additionalProperties: { type: string } }
+                created: { $ref: "#/components/schemas/Time" }
+                modified: { $ref: "#/components/schemas/Time" }
+                ownedTopic: { $ref: "#/components/schemas/UUID", description: The topic that SQS's DeleteQueue deletes with the queue. }
     QueueCounts:
       type: object
       required: [backlog, leased, delayed, retrying, oldestSeconds, acked, dead, lost]
