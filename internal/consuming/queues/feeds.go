@@ -177,6 +177,26 @@ func (fs *feedSet) drop(topic uuid.UUID, queue string) {
 	}
 }
 
+// dropDeleted forgets the feeds of deleted topics, and wakes their waiters. Those would otherwise miss the
+// jobs of a new topic with the same name.
+func (fs *feedSet) dropDeleted(isDeleted func(uuid.UUID) bool) {
+	fs.mu.RLock()
+	topics := slices.Collect(maps.Keys(fs.topics))
+	fs.mu.RUnlock()
+	deleted := slices.DeleteFunc(topics, func(id uuid.UUID) bool { return !isDeleted(id) })
+
+	for _, id := range deleted {
+		fs.mu.Lock()
+		if tf := fs.topics[id]; tf != nil {
+			for _, f := range tf.byQueue {
+				f.mark(0)
+			}
+			delete(fs.topics, id)
+		}
+		fs.mu.Unlock()
+	}
+}
+
 func (fs *feedSet) expire() {
 	fs.mu.Lock()
 	defer fs.mu.Unlock()

@@ -197,6 +197,7 @@ func (s *Service) Run(ctx context.Context) error {
 		s.updateFloors(ctx)
 		s.seen.expire()
 		s.cached.Expire()
+		s.feeds.dropDeleted(s.cfg.TopicDeleted)
 		s.feeds.expire()
 		s.dispatcher.Expire()
 	}
