@@ -55,10 +55,11 @@ func parseDetails(header []byte) (d details) {
 	return d
 }
 
-// takeOrigin trusts only a letter that a broker wrote, because a producer could otherwise forge ids.
+// takeOrigin applies the headers of a dead letter. Like the rest of a record, they are up to the topic's
+// producers. A letter that was copied back to its source is a new message.
 func (m *receivedMessage) takeOrigin(run *core.RecordRun) {
 	origin, ok := deadletter.Parse(m.record)
-	if !ok || !origin.Genuine {
+	if !ok || origin.Job.Topic == run.Topic.Name {
 		return
 	}
 	m.id = origin.Job

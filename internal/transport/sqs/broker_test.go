@@ -1,0 +1,111 @@
+package sqs_test
+
+import (
+	"maps"
+	"testing"
+
+	"github.com/skeinmq/skein/internal/node/nodetest"
+	"github.com/skeinmq/skein/internal/transport/sqs/sqstest"
+)
+
+type (
+	request    = sqstest.Request
+	attributes = map[string]string
+)
+
+const (
+	noQueue      = "AWS.SimpleQueueService.NonExistentQueue"
+	invalidValue = "InvalidParameterValue"
+)
+
+// broker is a real broker with an SQS client. Its methods fail the test on an unexpected response.
+type broker struct {
+	*nodetest.Broker
+	t      *testing.T
+	client sqstest.Client
+}
+
+func startBroker(t *testing.T, flags ...string) *broker {
+	t.Parallel()
+	b := nodetest.Start(t, flags...)
+	return &broker{Broker: b, t: t, client: sqstest.Client{Endpoint: b.URL}}
+}
+
+func (b *broker) call(operation string, r request) *sqstest.Response {
+	b.t.Helper()
+	response, err := b.client.Call(b.t.Context(), operation, r)
+	if err != nil {
+		b.t.Fatalf("%s %.300v: %v", operation, r, err)
+	}
+	return response
+}
+
+// fails checks that a call gets an error with the given code.
+func (b *broker) fails(code, operation string, r request) {
+	b.t.Helper()
+	_, err := b.client.Call(b.t.Context(), operation, r)
+	if sqstest.CodeOf(err) != code {
+		b.t.Errorf("%s %.100v: got %v, want %s", operation, r, err, code)
+	}
+}
+
+func (b *broker) createQueue(name string, a attributes) string {
+	b.t.Helper()
+	return b.call("CreateQueue", request{"QueueName": name, "Attributes": a}).QueueURL
+}
+
+func (b *broker) send(queue, body string) (id string) {
+	b.t.Helper()
+	return b.call("SendMessage", request{"QueueUrl": queue, "MessageBody": body}).MessageID
+}
+
+// receive waits for messages, and asks for all of their attributes unless options say otherwise.
+func (b *broker) receive(queue string, options request) []sqstest.Message {
+	b.t.Helper()
+	r := request{
+		"QueueUrl": queue, "WaitTimeSeconds": 20, "MaxNumberOfMessages": 10,
+		"MessageSystemAttributeNames": []string{"All"}, "MessageAttributeNames": []string{"All"},
+	}
+	maps.Copy(r, options)
+	return b.call("ReceiveMessage", r).Messages
+}
+
+func (b *broker) receiveOne(queue string, options request) sqstest.Message {
+	b.t.Helper()
+	messages := b.receive(queue, options)
+	if len(messages) != 1 {
+		b.t.Fatalf("received %+v from %s, want one message", messages, queue)
+	}
+	return messages[0]
+}
+
+func (b *broker) attributes(queue string) attributes {
+	b.t.Helper()
+	return b.call("GetQueueAttributes", request{"QueueUrl": queue, "AttributeNames": []string{"All"}}).Attributes
+}
+
+// wantCounts checks the visible, in-flight and delayed messages, given as in "1 0 2".
+func (b *broker) wantCounts(queue, want string) {
+	b.t.Helper()
+	const prefix = "ApproximateNumberOfMessages"
+	a := b.attributes(queue)
+	if got := a[prefix] + " " + a[prefix+"NotVisible"] + " " + a[prefix+"Delayed"]; got != want {
+		b.t.Errorf("%s has the counts %s, want %s", queue, got, want)
+	}
+}
+
+func (b *broker) hasTopic(name string) bool {
+	b.t.Helper()
+	var list struct{ Topics []struct{ Name string } }
+	b.Do("GET /v1/topics", "", &list)
+	for _, topic := range list.Topics {
+		if topic.Name == name {
+			return true
+		}
+	}
+	return false
+}
+
+func redriveTo(queue, maxReceiveCount string) string {
+	return `{"deadLetterTargetArn":"arn:aws:sqs:eu-west-1:123456789012:` + queue + `","maxReceiveCount":` + maxReceiveCount + `}`
+}
