@@ -219,7 +219,7 @@ func NewPlan(ctx context.Context, store objectstore.Store, req Request, target T
 		}
 	}
 	if manifest.HasQueueLimits(p.Groups) { // likewise
-		if err := topology.RequireLevel(target.Level, topology.Level6, "restoring a queue with maxPerKey or maxRate"); err != nil {
+		if err := topology.RequireLevel(target.Level, topology.Level6, "restoring an SQS queue, or one with maxPerKey or maxRate"); err != nil {
 			return nil, err
 		}
 	}

@@ -49,9 +49,7 @@ func (s *Service) plan(ctx context.Context, old *catalog.Definition, revision in
 	} else if err := s.edit(ctx, d, revision, r); err != nil {
 		return result, err
 	}
-	if r.Restore != nil && !exists {
-		followRestoredTopic(d)
-	}
+	followRestoredTopic(d, r)
 	if exists && reflect.DeepEqual(d, old) {
 		return changeResult{Definition: old}, nil
 	}

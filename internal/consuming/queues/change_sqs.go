@@ -8,6 +8,7 @@ import (
 
 	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/consuming/queues/catalog"
+	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
@@ -48,9 +49,13 @@ func ownedTopicOf(d *catalog.Definition) uuid.UUID {
 	return d.SQS.OwnedTopic
 }
 
-// followRestoredTopic lets a restored queue own its topic again, which the restore has given a new ID.
-func followRestoredTopic(d *catalog.Definition) {
-	if d.SQS != nil && d.SQS.OwnedTopic != uuid.Nil {
+// followRestoredTopic lets a queue own its topic again, if r restores that topic under a new ID.
+func followRestoredTopic(d *catalog.Definition, r *changeRequest) {
+	if r.Restore == nil || r.Restore.SQS == nil || r.Restore.SQS.OwnedTopic == uuid.Nil {
+		return
+	}
+	isOwnTopic := func(start core.PartitionOffset) bool { return start.Topic == d.Name }
+	if slices.ContainsFunc(r.Starts, isOwnTopic) {
 		d.SQS = withOwnedTopic(d.SQS, ownTopicID(d))
 	}
 }

@@ -110,6 +110,6 @@ func (c *call) setRetention(q queue, seconds int64) error {
 // foreignRetention is the error for a retention that differs from that of a topic which SQS did not create.
 func foreignRetention(q queue, seconds int64) error {
 	reason := "Topic " + q.Topic.Name + " existed before the queue, and keeps messages for " + formatInt(q.retentionSeconds()) +
-		" seconds. Change its retentionMs with 'broker topics'"
+		" seconds. Change its retentionMs with 'broker topics config'"
 	return invalidAttribute(attrRetention, formatInt(seconds), reason)
 }
