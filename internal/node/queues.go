@@ -3,6 +3,8 @@ package node
 import (
 	"context"
 	"fmt"
+	"strings"
+	"time"
 
 	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/consuming/queues"
@@ -12,6 +14,7 @@ import (
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/metadata/topics"
+	"github.com/skeinmq/skein/internal/producing/dedup"
 )
 
 func (n *node) makeQueues() error {
@@ -64,5 +67,19 @@ func (n *node) checkQueueName(ctx context.Context, name string) error {
 
 // beforeRetain lets groups and queues dead-letter the records that retention is about to delete.
 func (n *node) beforeRetain(log topology.LogID, start topology.Offset) topology.Offset {
+	policy, _ := n.catalogue.Policy(log.Topic)
+	tooLarge := policy.RetentionBytes > 0 && n.store.Info(log).Bytes > policy.RetentionBytes
+	if !tooLarge { // a size limit protects the disk, so deduplication does not delay it
+		start = n.keepSharedKeys(log, start)
+	}
 	return min(n.consumers.BeforeRetain(log, start), n.queues.BeforeRetain(log, start))
+}
+
+// keepSharedKeys lowers start to the first record that a FIFO queue needs for deduplication. Finding
+// that record means reading what is about to be deleted, so other topics are not searched.
+func (n *node) keepSharedKeys(log topology.LogID, start topology.Offset) topology.Offset {
+	if t, _ := n.catalogue.ByID(log.Topic); !strings.HasSuffix(t.Name, ".fifo") {
+		return start
+	}
+	return dedup.FirstSharedKey(n.store, log, start, time.Now())
 }

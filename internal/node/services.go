@@ -135,8 +135,9 @@ func (d deletedTopics) Forget(topics []uuid.UUID) error {
 func (n *node) makeServices() (err error) {
 	n.producer, err = producing.NewProducer(producing.ProducerConfig{
 		Coalescer: n.coalescer, Topics: n.catalogue, MaxRequestBytes: int64(n.cfg.MaxRequestBytes),
-		Idempotency:  dedup.KeysConfig{Window: n.cfg.IdempotencyWindow, Keys: n.cfg.IdempotencyKeys},
-		FeatureLevel: n.featureLevel, Confirm: cluster{n}.Confirm, Transactions: n.txnLogs, LogicalStart: n.logs.Evicted().Start,
+		Idempotency:    dedup.KeysConfig{Window: n.cfg.IdempotencyWindow, Keys: n.cfg.IdempotencyKeys},
+		SharedKeyBytes: max(n.cfg.MemoryBudget, minPoolBytes),
+		FeatureLevel:   n.featureLevel, Confirm: cluster{n}.Confirm, Transactions: n.txnLogs, LogicalStart: n.logs.Evicted().Start,
 		AdmitJobs: func(t topology.Topic, p topology.Partition) error { return n.queues.AdmitRecords(&t, p) },
 		Mirrors:   func() producing.Mirrors { return n.links },
 		Logger:    n.log, Registerer: n.registry,

@@ -28,6 +28,7 @@ type ProducerConfig struct {
 	MaxRequestBytes int64         // largest batch of a native client after decompression; default 16 MiB
 	ResponseTimeout time.Duration // wait for a write before its outcome is reported as unknown; default 30s
 	Idempotency     dedup.KeysConfig
+	SharedKeyBytes  int64                        // memory for shared keys; default 16 MiB
 	FeatureLevel    func() topology.FeatureLevel // of the cluster; default LevelUnknown
 	Transactions    Transactions                 // nil: transactional batches are rejected
 
@@ -53,11 +54,12 @@ type ProducerConfig struct {
 // Producer implements core.Appender. It resolves topics, partitions records, deduplicates requests
 // and passes the writes to the Coalescer.
 type Producer struct {
-	cfg     ProducerConfig
-	keys    *dedup.Keys
-	checker *keyChecker
-	timers  sync.Pool // of *time.Timer
-	closing atomic.Bool
+	cfg        ProducerConfig
+	keys       *dedup.Keys
+	sharedKeys *dedup.Keys
+	checker    *keyChecker
+	timers     sync.Pool // of *time.Timer
+	closing    atomic.Bool
 }
 
 // NewProducer checks cfg and fills its defaults. It starts nothing. A Coalescer has one Producer.
@@ -66,6 +68,7 @@ func NewProducer(cfg ProducerConfig) (*Producer, error) {
 		return nil, errors.New("producing: Coalescer and Topics are required")
 	}
 	cfg.MaxRequestBytes = cmp.Or(cfg.MaxRequestBytes, 16<<20)
+	cfg.SharedKeyBytes = cmp.Or(cfg.SharedKeyBytes, 16<<20)
 	cfg.ResponseTimeout = cmp.Or(cfg.ResponseTimeout, 30*time.Second)
 	if cfg.FeatureLevel == nil {
 		cfg.FeatureLevel = func() topology.FeatureLevel { return topology.LevelUnknown }
@@ -74,8 +77,14 @@ func NewProducer(cfg ProducerConfig) (*Producer, error) {
 	cfg.Idempotency.Logs, cfg.Idempotency.Now, cfg.Idempotency.Registerer = co.cfg.Logs, co.cfg.Now, cfg.Registerer
 	cfg.Idempotency.Shared = co.cfg.Size > 1 || co.cfg.Grows
 	p := &Producer{
-		cfg:     cfg,
-		keys:    dedup.NewKeys(cfg.Idempotency),
+		cfg:  cfg,
+		keys: dedup.NewKeys(cfg.Idempotency),
+		sharedKeys: dedup.NewSharedKeys(dedup.SharedKeysConfig{
+			Logs:        co.cfg.Logs,
+			MemoryBytes: cfg.SharedKeyBytes,
+			Now:         co.cfg.Now,
+			Registerer:  cfg.Registerer,
+		}),
 		checker: newKeyChecker(co.log, cfg.Registerer),
 	}
 	co.producer.Store(p)
@@ -93,6 +102,7 @@ func (p *Producer) Run(ctx context.Context) error {
 		select {
 		case <-tick.C:
 			p.keys.Sweep()
+			p.sharedKeys.Sweep()
 		case <-ctx.Done():
 			p.closing.Store(true)
 			return nil
@@ -150,6 +160,9 @@ func (p *Producer) prepare(ctx context.Context, req *request) (err error) {
 		err = req.decode(ctx, limit)
 	}
 	if err != nil {
+		return err
+	}
+	if err := p.checkSharedKey(req); err != nil {
 		return err
 	}
 	if req.topic.ID == uuid.Nil { // a new topic counts against the principal's limits

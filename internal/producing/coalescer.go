@@ -206,6 +206,7 @@ func (c *Coalescer) OnAppended(log topology.LogID, h recordbatch.Header, _ []byt
 	if h.Idempotent() {
 		if p := c.producer.Load(); p != nil {
 			p.keys.Appended(log, h)
+			p.sharedKeys.Appended(log, h)
 		}
 	}
 }
@@ -215,6 +216,7 @@ func (c *Coalescer) OnTruncated(log topology.LogID, end topology.Offset) {
 	c.sequences.Truncate(log, end)
 	if p := c.producer.Load(); p != nil {
 		p.keys.Truncate(log, end)
+		p.sharedKeys.Truncate(log, end)
 	}
 }
 

@@ -24,4 +24,5 @@
 //   - A request with an idempotency key is stored once, whichever brokers receive it, within
 //     ProducerConfig.Idempotency. Its records are written in the generation of their claim or not
 //     at all.
+//   - A record with a shared key is stored once in core.SharedKeyWindow (shared_key.go).
 package producing

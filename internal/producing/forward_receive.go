@@ -48,7 +48,7 @@ func (in *inbound) set(i int, r batchResult) {
 // frames may be queued out of order, which their sequences reveal (P16). For a malformed frame Receive
 // returns an error and does not call reply.
 func (c *Coalescer) Receive(frame []byte, reply func(response []byte)) error {
-	if len(frame) > 0 && (frame[0] == frameIdempotent || frame[0] == frameIdempotentV2) {
+	if isIdempotentFrame(frame) {
 		return c.receiveIdempotent(frame, reply)
 	}
 	received, version, err := decodeForward(frame)

@@ -26,6 +26,7 @@ const (
 	frameIdempotent       = 3
 	frameIdempotentResult = 4
 	frameIdempotentV2     = 5 // Level4
+	frameSharedKey        = 6 // Level6
 
 	flagAgain   = 1
 	flagFollows = 2 // Level6

@@ -164,6 +164,13 @@ func (p *Producer) writeLocal(ctx context.Context, iw *idempotentWrite) (idempot
 		pending.Abandon()
 		return idempotentResult{}, nil
 	}
+	if err := pending.Reserve(); err != nil {
+		pending.Abandon()
+		return idempotentResult{}, err
+	}
+	if mark.Shared { // the window starts now, by the leader's clock
+		mark.Time = co.now()
+	}
 	w := &write{destination: at, records: iw.records, bytes: bytesOf(iw.records), now: co.now(), requests: 1, mark: mark, claim: pending}
 	stamped := make([]recordbatch.Record, len(iw.records))
 	for i, rec := range iw.records {

@@ -39,7 +39,13 @@ func knownPartitions(t *topology.Topic) int {
 
 // writeIdempotent writes a request with an idempotency key.
 func (p *Producer) writeIdempotent(ctx context.Context, req *request) error {
-	req.mark.Request, req.mark.Time, req.mark.Owner = dedup.DigestRequest(req.in), req.now, 0
+	req.mark.Time = req.now
+	req.mark.Shared = req.in.SharedKey
+	req.mark.Request = dedup.Digest{}
+	if !req.in.SharedKey {
+		req.mark.Request = dedup.DigestRequest(req.in)
+	}
+	req.mark.Owner = 0
 	if req.principal != "" && p.cfg.FeatureLevel() >= topology.Level4 {
 		req.mark.Owner = dedup.OwnerOf(req.principal)
 	}
@@ -62,6 +68,9 @@ func (p *Producer) writeIdempotent(ctx context.Context, req *request) error {
 func (p *Producer) attemptIdempotent(ctx context.Context, req *request) error {
 	if stored, err := p.findStored(ctx, req); stored || err != nil {
 		return err
+	}
+	if req.in.SharedKey {
+		return p.writeShared(ctx, req)
 	}
 	if err := p.routeIdempotent(ctx, req); err != nil {
 		return err
@@ -91,7 +100,7 @@ func (p *Producer) routeIdempotent(ctx context.Context, req *request) error {
 
 // earlierCounts returns the former partition counts by which an attempt of req may have been routed.
 func (p *Producer) earlierCounts(req *request) (counts []int) {
-	oldest := time.UnixMilli(req.now).Add(-p.keys.Window() - dedup.ClockSlack)
+	oldest := time.UnixMilli(req.now).Add(-p.keysFor(&req.mark).Window() - dedup.ClockSlack)
 	for _, g := range req.topic.GrowthHistory() {
 		if !req.in.HasPartition && !g.Time.Before(oldest) {
 			counts = append(counts, g.From)
@@ -105,7 +114,12 @@ func (r *request) routeFor(partitions int) {
 	current, history := r.topic, r.topic.GrowthHistory()
 	r.topic, r.groups = current.WithPartitions(partitions), r.groups[:0]
 	r.route()
-	r.topic, r.mark.Key = current, dedup.DigestKey(dedup.ScopeKey(r.principal, r.in.IdempotencyKey))
+	r.topic = current
+	if r.in.SharedKey { // any attempt is a match, so rule 3 does not apply
+		r.mark.Key = dedup.DigestSharedKey(r.in.IdempotencyKey)
+		return
+	}
+	r.mark.Key = dedup.DigestKey(dedup.ScopeKey(r.principal, r.in.IdempotencyKey))
 	if !r.in.HasPartition && len(history) > 0 && partitions > history[0].From {
 		r.mark.Key = r.mark.Key.ForPartitions(partitions)
 	}
@@ -130,7 +144,7 @@ func (p *Producer) learnGrowth(ctx context.Context, t *topology.Topic, partition
 // checked after the claim, so a concurrent probe either waits for the claim or causes errGrown.
 func (p *Producer) claimKey(ctx context.Context, at *destination, known int, mark *dedup.Mark, records int,
 	draining <-chan struct{}) (*dedup.Entry, *dedup.Claim, error) {
-	entry, claim, err := p.keys.Claim(ctx, at.log, at.pinned, mark, records,
+	entry, claim, err := p.keysFor(mark).Claim(ctx, at.log, at.pinned, mark, records,
 		func(done <-chan struct{}) error { return p.waitDone(ctx, draining, done) })
 	if claim != nil {
 		if t, _ := p.cfg.Topics.Lookup(at.name); t.ID == at.log.Topic && known < knownPartitions(&t) {

@@ -20,10 +20,17 @@ import (
 // If a field that needs Level4 is set, the first byte is replaced by:
 //
 //	5:1 | known partitions:2 | owner:4 | records of a probe:4 | expected offset, or -1:8
+//
+// A shared key has the same fields, with 6 as the first byte.
 func encodeIdempotent(iw *idempotentWrite) []byte {
 	b := append(make([]byte, 0, 1<<10+bytesOf(iw.records)), frameIdempotent)
-	if iw.known != 0 || iw.mark.Owner != 0 || iw.probe != 0 || iw.expected != nil {
+	switch {
+	case iw.mark.Shared:
+		b[0] = frameSharedKey
+	case iw.known != 0 || iw.mark.Owner != 0 || iw.probe != 0 || iw.expected != nil:
 		b[0] = frameIdempotentV2
+	}
+	if b[0] != frameIdempotent {
 		b = binary.BigEndian.AppendUint16(b, uint16(iw.known))
 		b = binary.BigEndian.AppendUint32(b, iw.mark.Owner)
 		b = binary.BigEndian.AppendUint32(b, uint32(iw.probe))
@@ -56,6 +63,14 @@ func encodeIdempotent(iw *idempotentWrite) []byte {
 	return builder.Seal(b)
 }
 
+// isIdempotentFrame reports whether encodeIdempotent made the frame.
+func isIdempotentFrame(frame []byte) bool {
+	if len(frame) == 0 {
+		return false
+	}
+	return frame[0] == frameIdempotent || frame[0] == frameIdempotentV2 || frame[0] == frameSharedKey
+}
+
 // decodeIdempotent reads a frame with a keyed write into list. The result aliases the frame.
 //
 // Errors: errFrame and those of recordList.fill.
@@ -65,7 +80,8 @@ func decodeIdempotent(ctx context.Context, frame []byte, list *recordList) (*ide
 	expected := topology.Offset(-1)
 	switch kind := r.Uint8(); kind {
 	case frameIdempotent:
-	case frameIdempotentV2:
+	case frameIdempotentV2, frameSharedKey:
+		iw.mark.Shared = kind == frameSharedKey
 		iw.known, iw.mark.Owner, iw.probe = int(r.Uint16()), r.Uint32(), int(r.Uint32())
 		expected = topology.Offset(r.Uint64())
 	default:
@@ -88,6 +104,9 @@ func decodeIdempotent(ctx context.Context, frame []byte, list *recordList) (*ide
 	n := r.Count(1)
 	if r.Failed || (n == 0) == (iw.probe == 0) {
 		return nil, fmt.Errorf("%w: expected either records or a probe", errFrame)
+	}
+	if iw.mark.Shared && n+iw.probe != 1 {
+		return nil, fmt.Errorf("%w: a shared key needs exactly one record", errFrame)
 	}
 	if err := list.fill(ctx, 0, func() error { return list.addPlainBatches(r.Rest) }); err != nil {
 		return nil, err

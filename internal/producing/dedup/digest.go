@@ -17,6 +17,9 @@ func DigestKey(key string) Digest {
 	return Digest(sum[:16])
 }
 
+// DigestSharedKey hashes a shared key. No ordinary key begins with a zero byte; see ScopeKey.
+func DigestSharedKey(key string) Digest { return DigestKey("\x00" + key) }
+
 // ForPartitions returns the digest under which a key is stored when its topic has grown to the given
 // partition count.
 func (d Digest) ForPartitions(n int) Digest {

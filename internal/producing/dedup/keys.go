@@ -5,6 +5,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -44,27 +46,47 @@ func (c *KeysConfig) setDefaults() {
 
 // Keys remembers idempotency keys per log. It rebuilds its state from hidden record headers after a
 // restart, a leader change or a write with an unknown outcome. It is safe for concurrent use.
+//
+// One Keys holds either ordinary keys (NewKeys) or shared keys (NewSharedKeys).
 type Keys struct {
-	cfg     KeysConfig
-	started time.Time // start of this incarnation
+	cfg        KeysConfig
+	started    time.Time     // start of this incarnation
+	scanWindow time.Duration // age of the oldest batch that a load reads
+	newIndex   func() keyIndex
+	budget     *sharedBudget // nil for ordinary keys
+	loads      prometheus.Counter
 
-	loads     prometheus.Counter
-	evictions prometheus.Counter // of keys younger than producerTail
+	mu       sync.Mutex
+	tables   map[topology.LogID]*keyTable // under mu
+	evicted  bool                         // under mu: a table has been evicted
+	prunedAt time.Time                    // under mu: last call of pruneAll
+}
 
-	mu      sync.Mutex
-	tables  map[topology.LogID]*keyTable // under mu
-	total   int                          // under mu: entries of all tables
-	evicted bool                         // under mu: a table has been evicted
+// keyIndex stores the entries of one log, and decides which of them to keep. Keys.mu guards it.
+type keyIndex interface {
+	// get returns the latest entry of a key, which may have expired.
+	get(key Digest) (Entry, bool)
+	// add stores the entry of a write that this broker made.
+	add(key Digest, e Entry)
+	// restore stores an entry that was read from the log.
+	restore(key Digest, e Entry, now time.Time)
+	// checkCapacity returns topology.ErrBusy if no more entries may be restored now.
+	checkCapacity() error
+	// prune drops expired entries, and any others that the index need not keep.
+	prune(now time.Time)
+	// truncate drops the entries that have a record at or above end. It returns false if the index
+	// must be reloaded instead.
+	truncate(end topology.Offset) bool
+	clear()
+	len() int
 }
 
 // keyTable holds the keys of one log. Keys.mu guards it.
 type keyTable struct {
 	log         topology.LogID
-	entries     map[Digest]Entry
-	held        map[uint32]int // number of entries by owner
-	order       []keyAge       // next to evict first, from head on; may include replaced keys
-	head        int
+	index       keyIndex
 	pending     map[Digest]*Claim
+	late        []foundKey // writes that ended while the table was not loaded
 	loaded      bool
 	loading     chan struct{} // closed when the current load stops; nil if there is none
 	scan        keyScan
@@ -85,30 +107,32 @@ type Entry struct {
 	Time    int64 // arrival of the request, in ms
 }
 
-type keyAge struct {
-	key  Digest
-	time int64
-}
-
 // Claim reserves a key for a write in progress. Its owner must call either Resolve or Abandon.
 type Claim struct {
 	d       *Keys
 	table   *keyTable
 	mark    *Mark
 	records int
+	lease   fair.Lease // see Reserve
 	done    chan struct{}
 }
 
-func NewKeys(cfg KeysConfig) *Keys {
+func newKeys(cfg KeysConfig) *Keys {
 	cfg.setDefaults()
-	d := &Keys{cfg: cfg, started: cfg.Now(), tables: map[topology.LogID]*keyTable{}}
+	return &Keys{cfg: cfg, started: cfg.Now(), scanWindow: cfg.Window, tables: map[topology.LogID]*keyTable{}}
+}
+
+// NewKeys returns a Keys for ordinary keys. A full partition forgets its oldest ones.
+func NewKeys(cfg KeysConfig) *Keys {
+	d := newKeys(cfg)
 	with := metric.With(cfg.Registerer)
 	d.loads = with.Counter("skein_produce_idempotency_loads_total", "Times the idempotency keys of a partition were read from its log.")
 	with.GaugeFunc("skein_produce_idempotency_keys", "Idempotency keys held in memory.", func() float64 {
 		keys, _ := d.Len()
 		return float64(keys)
 	})
-	d.evictions = fair.RegisterMetrics(cfg.Registerer, "idempotency_keys", int64(cfg.Keys), d.mostRecent)
+	evictions := fair.RegisterMetrics(cfg.Registerer, "idempotency_keys", int64(d.cfg.Keys), d.mostRecent)
+	d.newIndex = func() keyIndex { return newEvictingIndex(d.cfg.Keys, d.cfg.Window, evictions) }
 	return d
 }
 
@@ -122,13 +146,7 @@ func (d *Keys) mostRecent() (most int64) {
 	defer d.mu.Unlock()
 	since := d.cfg.Now().Add(-producerTail).UnixMilli()
 	for _, t := range d.tables {
-		n := int64(0)
-		for _, age := range t.order[t.head:] {
-			if age.time >= since {
-				n++
-			}
-		}
-		most = max(most, n)
+		most = max(most, t.index.(*evictingIndex).countSince(since))
 	}
 	return most
 }
@@ -137,8 +155,8 @@ func (d *Keys) mostRecent() (most int64) {
 // generation version. It returns either the entry of an earlier attempt or a claim that the caller
 // owns. It calls await to wait for an attempt in progress.
 //
-// It fails with core.ErrKeyReused, with topology.ErrUnavailable if the keys do not load in time, or
-// with the error of await.
+// It fails with core.ErrKeyReused, with topology.ErrUnavailable if the keys do not load in time, with
+// topology.ErrBusy if they do not fit into memory yet, or with the error of await.
 func (d *Keys) Claim(ctx context.Context, log topology.LogID, version topology.Version, mark *Mark, records int,
 	await func(done <-chan struct{}) error) (*Entry, *Claim, error) {
 	for {
@@ -156,8 +174,8 @@ func (d *Keys) Claim(ctx context.Context, log topology.LogID, version topology.V
 			}
 			continue
 		}
-		d.prune(t)
-		if e, ok := t.entries[mark.Key]; ok && e.Time >= d.oldest() {
+		t.index.prune(d.cfg.Now())
+		if e, ok := t.index.get(mark.Key); ok && e.Time >= d.oldest() {
 			d.mu.Unlock()
 			if e.request != mark.Request || e.records != records {
 				return nil, nil, core.ErrKeyReused
@@ -186,12 +204,34 @@ func (d *Keys) Claim(ctx context.Context, log topology.LogID, version topology.V
 func (d *Keys) table(log topology.LogID) *keyTable {
 	t := d.tables[log]
 	if t == nil {
-		t = &keyTable{log: log, entries: map[Digest]Entry{}, held: map[uint32]int{}, pending: map[Digest]*Claim{}, rescan: d.evicted || d.cfg.Shared}
+		t = &keyTable{log: log, index: d.newIndex(), pending: map[Digest]*Claim{}, rescan: d.evicted || d.cfg.Shared}
 		d.tables[log] = t
 	}
 	t.lastUsed = d.cfg.Now()
 	return t
 }
+
+// Reserve takes the memory for a shared key before its record is written. If the owner has used its
+// share, it fails with topology.ErrBusy, and the caller must abandon the claim. An ordinary key needs
+// no reservation.
+func (p *Claim) Reserve() error {
+	d := p.d
+	if d.budget == nil {
+		return nil
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	account := accountOf(p.mark.Owner)
+	mayHaveExpired := d.cfg.Now().Sub(d.prunedAt).Abs() >= pruneInterval
+	if mayHaveExpired && !d.budget.pool.Allows(account, 1) {
+		d.pruneAll() // idle partitions are otherwise pruned only by Sweep
+	}
+	p.lease = d.budget.pool.Lease(account)
+	return p.lease.Grow(1)
+}
+
+// pruneInterval limits how often a full pool prunes all tables.
+const pruneInterval = time.Second
 
 // Abandon releases a claim whose records will never be written.
 func (p *Claim) Abandon() {
@@ -202,6 +242,7 @@ func (p *Claim) Abandon() {
 
 // end removes the claim and wakes its waiters. d.mu must be held.
 func (p *Claim) end() {
+	p.lease.Release()
 	delete(p.table.pending, p.mark.Key)
 	close(p.done)
 }
@@ -216,41 +257,21 @@ func (p *Claim) Resolve(base topology.Offset, version topology.Version, err erro
 	switch {
 	case err == nil:
 		e := Entry{request: p.mark.Request, owner: p.mark.Owner, Base: base, records: p.records, Version: version, Time: p.mark.Time}
-		d.add(p.table, p.mark.Key, e)
-		p.table.order = append(p.table.order, keyAge{p.mark.Key, e.Time})
-		d.prune(p.table)
+		if !p.table.loaded { // the index takes its entries oldest first
+			p.table.late = append(p.table.late, foundKey{p.mark.Key, e})
+			return
+		}
+		p.table.index.add(p.mark.Key, e)
+		p.table.index.prune(d.cfg.Now())
 	case errors.Is(err, topology.ErrOutcomeUnknown):
 		d.invalidate(p.table)
 	}
 }
 
-// add sets an entry but does not update t.order. d.mu must be held.
-func (d *Keys) add(t *keyTable, key Digest, e Entry) {
-	d.remove(t, key)
-	t.entries[key] = e
-	t.held[e.owner]++
-	d.total++
-}
-
-// remove deletes an entry, if there is one. d.mu must be held.
-func (d *Keys) remove(t *keyTable, key Digest) {
-	e, ok := t.entries[key]
-	if !ok {
-		return
-	}
-	delete(t.entries, key)
-	if t.held[e.owner]--; t.held[e.owner] == 0 {
-		delete(t.held, e.owner)
-	}
-	d.total--
-}
-
 // invalidate empties t so that it is reloaded. d.mu must be held.
 func (d *Keys) invalidate(t *keyTable) {
-	d.total -= len(t.entries)
-	clear(t.entries)
-	clear(t.held)
-	t.order, t.head = nil, 0
+	t.index.clear()
+	t.late = nil
 	t.loaded = false
 	t.rescan = true
 	t.epoch++
@@ -265,12 +286,8 @@ func (d *Keys) Truncate(log topology.LogID, end topology.Offset) {
 	if t == nil {
 		return
 	}
-	for key, e := range t.entries {
-		if e.Base+topology.Offset(e.records) > end {
-			d.remove(t, key)
-		}
-	}
-	if t.loading != nil || !t.loaded {
+	truncated := t.index.truncate(end)
+	if !truncated || t.loading != nil || !t.loaded {
 		d.invalidate(t)
 	}
 }
@@ -288,69 +305,72 @@ func (d *Keys) Appended(log topology.LogID, h recordbatch.Header) {
 // oldest returns the arrival time of the oldest key that has not expired, in ms.
 func (d *Keys) oldest() int64 { return d.cfg.Now().Add(-d.cfg.Window).UnixMilli() }
 
-// prune drops expired and excess entries. The keys of an owner that holds fewer than the average
-// are spared, and move to the end of the order. d.mu must be held.
-func (d *Keys) prune(t *keyTable) {
-	oldest := d.oldest()
-	for ; t.head < len(t.order); t.head++ {
-		age := t.order[t.head]
-		e, ok := t.entries[age.key]
-		if !ok || e.Time != age.time {
-			continue
-		}
-		if age.time >= oldest {
-			if len(t.entries) <= d.cfg.Keys {
-				break
-			}
-			if t.held[e.owner]*len(t.held) < len(t.entries) {
-				t.order = append(t.order, age)
-				continue
-			}
-			if d.cfg.Now().Sub(time.UnixMilli(age.time)) < producerTail {
-				d.evictions.Inc()
-			}
-		}
-		d.remove(t, age.key)
-	}
-	if t.head > len(t.order)/2 {
-		t.order = append([]keyAge(nil), t.order[t.head:]...)
-		t.head = 0
+// pruneAll prunes every table. d.mu must be held.
+func (d *Keys) pruneAll() {
+	d.prunedAt = d.cfg.Now()
+	for _, t := range d.tables {
+		t.index.prune(d.prunedAt)
 	}
 }
 
-// Sweep drops expired keys and empty tables, then evicts the least recently used tables down to
-// TotalKeys.
+// Sweep drops expired keys, the keys of logs that this broker no longer leads, and empty tables. It
+// then evicts the least recently used tables down to TotalKeys.
 func (d *Keys) Sweep() {
+	d.releaseFormerLogs()
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	d.pruneAll()
 	now := d.cfg.Now()
 	for log, t := range d.tables {
-		d.prune(t)
-		if d.idle(t) && len(t.entries) == 0 && now.Sub(t.lastUsed) > d.cfg.Window {
+		if d.idle(t) && t.index.len() == 0 && now.Sub(t.lastUsed) > d.cfg.Window {
 			delete(d.tables, log) // a reload would find nothing either
 		}
 	}
-	for d.total > d.cfg.TotalKeys {
+	for total := d.total(); total > d.cfg.TotalKeys; {
 		var oldest *keyTable
 		for _, t := range d.tables {
-			if d.idle(t) && len(t.entries) > 0 && (oldest == nil || t.lastUsed.Before(oldest.lastUsed)) {
+			if d.idle(t) && t.index.len() > 0 && (oldest == nil || t.lastUsed.Before(oldest.lastUsed)) {
 				oldest = t
 			}
 		}
 		if oldest == nil {
 			return
 		}
-		d.total -= len(oldest.entries)
+		total -= oldest.index.len()
+		oldest.index.clear()
 		delete(d.tables, oldest.log)
 		d.evicted = true
 	}
 }
 
+// releaseFormerLogs empties the tables of logs that this broker no longer leads.
+func (d *Keys) releaseFormerLogs() {
+	d.mu.Lock()
+	tables := slices.Collect(maps.Values(d.tables))
+	d.mu.Unlock()
+	for _, t := range tables {
+		// Replication calls Appended, so it must not be asked under d.mu.
+		if _, leads := d.cfg.Logs.Begin(t.log); !leads {
+			d.mu.Lock()
+			d.invalidate(t)
+			d.mu.Unlock()
+		}
+	}
+}
+
 func (d *Keys) idle(t *keyTable) bool { return len(t.pending) == 0 && t.loading == nil }
+
+// total returns the number of entries in all tables. d.mu must be held.
+func (d *Keys) total() (keys int) {
+	for _, t := range d.tables {
+		keys += t.index.len()
+	}
+	return keys
+}
 
 // Len returns the number of keys in memory, and the number of logs tracked.
 func (d *Keys) Len() (keys, logs int) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.total, len(d.tables)
+	return d.total(), len(d.tables)
 }

@@ -14,8 +14,7 @@ import (
 type keyScan struct {
 	begun    bool
 	next, to topology.Offset
-	window   topology.Offset // first offset of the window when the scan began
-	order    []keyAge
+	window   topology.Offset  // first offset of the window when the scan began
 	partial  map[Digest]Entry // requests whose records are only partly read
 }
 
@@ -42,6 +41,9 @@ func (d *Keys) load(ctx context.Context, t *keyTable) error {
 	}
 	t.loading = make(chan struct{})
 	scan := t.scan
+	if !scan.begun {
+		t.index.clear() // of an abandoned scan
+	}
 	full, epoch := t.rescan, t.epoch
 	least := topology.Offset(0)
 	if t.assignedIn == t.version {
@@ -49,7 +51,7 @@ func (d *Keys) load(ctx context.Context, t *keyTable) error {
 	}
 	d.mu.Unlock()
 
-	found, err := d.read(ctx, t.log, &scan, full, least)
+	err := d.read(ctx, t, epoch, &scan, full, least)
 
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -58,12 +60,6 @@ func (d *Keys) load(ctx context.Context, t *keyTable) error {
 	if t.epoch != epoch {
 		return d.notLoaded(t) // invalidated during the scan
 	}
-	for _, f := range found {
-		if _, newer := t.entries[f.key]; !newer {
-			d.add(t, f.key, f.entry)
-		}
-		scan.order = append(scan.order, keyAge{f.key, f.entry.Time})
-	}
 	t.scan = scan
 	if err != nil {
 		return err
@@ -71,12 +67,39 @@ func (d *Keys) load(ctx context.Context, t *keyTable) error {
 	if !scan.begun || scan.next < scan.to {
 		return d.notLoaded(t)
 	}
-	t.order = append(scan.order, t.order[t.head:]...)
-	t.head = 0
+	for _, f := range t.late {
+		if e, ok := t.index.get(f.key); !ok || e.Base < f.entry.Base {
+			t.index.add(f.key, f.entry)
+		}
+	}
+	t.late = nil
 	t.scan = keyScan{}
 	t.loaded = true
-	d.prune(t)
+	t.index.prune(d.cfg.Now())
 	return nil
+}
+
+// checkScan reports whether a scan that began in epoch may read on.
+func (d *Keys) checkScan(t *keyTable, epoch int) error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if t.epoch != epoch {
+		return d.notLoaded(t)
+	}
+	return t.index.checkCapacity()
+}
+
+// restore stores the keys that a scan has found, unless t was invalidated since it began in epoch.
+func (d *Keys) restore(t *keyTable, epoch int, found []foundKey) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if t.epoch != epoch {
+		return
+	}
+	now := d.cfg.Now()
+	for _, f := range found {
+		t.index.restore(f.key, f.entry, now)
+	}
 }
 
 func (d *Keys) notLoaded(t *keyTable) error {
@@ -96,10 +119,11 @@ type foundKey struct {
 }
 
 // read continues a scan until it completes, ctx ends or LoadWait expires.
-func (d *Keys) read(ctx context.Context, log topology.LogID, s *keyScan, full bool, least topology.Offset) ([]foundKey, error) {
+func (d *Keys) read(ctx context.Context, t *keyTable, epoch int, s *keyScan, full bool, least topology.Offset) error {
+	log := t.log
 	if !s.begun {
 		if err := d.begin(log, s, full, least); err != nil {
-			return nil, fmt.Errorf("%w: the idempotency keys of partition %d could not be read: %w", topology.ErrUnavailable, log.Partition, err)
+			return fmt.Errorf("%w: the idempotency keys of partition %d could not be read: %w", topology.ErrUnavailable, log.Partition, err)
 		}
 		d.loads.Inc()
 	}
@@ -119,41 +143,46 @@ func (d *Keys) read(ctx context.Context, log topology.LogID, s *keyScan, full bo
 		}
 		if s.next >= info.HighWatermark {
 			if begin, err := beginOf(d.cfg.Logs, log); err != nil || max(info.End, s.next) < begin {
-				return found, d.restartScan(log, s, info.End)
+				return d.restartScan(log, s, info.End)
 			}
-			return found, nil // the rest is not known to be on a quorum yet
+			return nil // the rest is not known to be on a quorum yet
+		}
+		if err := d.checkScan(t, epoch); err != nil {
+			return err
 		}
 		var res data.ReadResult
 		var err error
 		if res, buf, err = d.cfg.Logs.Read(log, s.next, scanBytes, buf); err != nil {
-			return found, fmt.Errorf("%w: the idempotency keys of partition %d could not be read: %w", topology.ErrUnavailable, log.Partition, err)
+			return fmt.Errorf("%w: the idempotency keys of partition %d could not be read: %w", topology.ErrUnavailable, log.Partition, err)
 		}
 		if len(res.Missing) > 0 {
-			return found, d.restartScan(log, s, res.Missing[0].From)
+			return d.restartScan(log, s, res.Missing[0].From)
 		}
+		found = found[:0]
 		for i := range res.Batches {
 			c := &res.Batches[i]
 			if c.Header.Idempotent() {
-				found = s.collect(found, c, &decoder)
+				found = s.collect(found, c, &decoder, d.budget != nil)
 			}
 		}
+		d.restore(t, epoch, found)
 		if res.Next <= s.next {
-			return found, fmt.Errorf("%w: the log of partition %d has a gap at offset %d", topology.ErrUnavailable, log.Partition, s.next)
+			return fmt.Errorf("%w: the log of partition %d has a gap at offset %d", topology.ErrUnavailable, log.Partition, s.next)
 		}
 		s.next = res.Next
 	}
 	if s.next < s.to {
-		return found, nil
+		return nil
 	}
 	// A gap may have been filled since the scan began, extending the window.
-	from, err := d.cfg.Logs.OffsetForTime(log, d.cfg.Now().Add(-d.cfg.Window))
+	from, err := d.cfg.Logs.OffsetForTime(log, d.cfg.Now().Add(-d.scanWindow))
 	if err != nil {
-		return found, fmt.Errorf("%w: the idempotency keys of partition %d could not be read: %w", topology.ErrUnavailable, log.Partition, err)
+		return fmt.Errorf("%w: the idempotency keys of partition %d could not be read: %w", topology.ErrUnavailable, log.Partition, err)
 	}
 	if from < s.window {
-		return found, d.restartScan(log, s, from)
+		return d.restartScan(log, s, from)
 	}
-	return found, nil
+	return nil
 }
 
 // begin sets the offsets to scan: the window, limited to earlier incarnations' writes unless full
@@ -171,7 +200,7 @@ func (d *Keys) begin(log topology.LogID, s *keyScan, full bool, least topology.O
 		s.begun = true
 		return nil
 	}
-	from, err := d.cfg.Logs.OffsetForTime(log, d.cfg.Now().Add(-d.cfg.Window))
+	from, err := d.cfg.Logs.OffsetForTime(log, d.cfg.Now().Add(-d.scanWindow))
 	if err != nil {
 		return err
 	}
@@ -186,9 +215,9 @@ func (d *Keys) begin(log topology.LogID, s *keyScan, full bool, least topology.O
 	return nil
 }
 
-// collect gathers the marks of one batch. A request counts once all its records have been seen
-// consecutively.
-func (s *keyScan) collect(found []foundKey, c *data.Batch, decoder *recordbatch.Decoder) []foundKey {
+// collect gathers the ordinary or the shared marks of one batch. A request counts once all its
+// records have been seen consecutively.
+func (s *keyScan) collect(found []foundKey, c *data.Batch, decoder *recordbatch.Decoder, shared bool) []foundKey {
 	records, err := decoder.Decode(c.Bytes)
 	if err != nil {
 		return found // the store reports corrupt batches
@@ -200,7 +229,7 @@ func (s *keyScan) collect(found []foundKey, c *data.Batch, decoder *recordbatch.
 			continue
 		}
 		p, ok := parseMark(value)
-		if !ok {
+		if !ok || p.shared != shared {
 			continue
 		}
 		offset := c.Header.BaseOffset + topology.Offset(i)

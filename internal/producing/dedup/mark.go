@@ -10,14 +10,18 @@ import (
 //
 //	1:1 | key:16 | request:16 | time:8 | index varint | total varint
 //	2:1 | key:16 | request:16 | time:8 | owner:4 | index varint | total varint
+//	3:1 | key:16 | time:8 | owner:4
 //
 // key and request are digests, and time is the request's arrival in ms since the epoch. total is
-// the number of its records in this log, and index is this record's position among them.
+// the number of its records in this log, and index is this record's position among them. Version
+// 3 marks the only record of a shared key, and its time is that of the leader's claim.
 const (
-	markHeader     = recordbatch.HiddenPrefix + "idem"
-	markVersion    = 1
-	markWithOwner  = 2 // the version that needs Level4
-	markFixedBytes = 1 + 16 + 16 + 8
+	markHeader      = recordbatch.HiddenPrefix + "idem"
+	markVersion     = 1
+	markWithOwner   = 2 // the version that needs Level4
+	markShared      = 3 // the version that needs Level6
+	markFixedBytes  = 1 + 16 + 16 + 8
+	markSharedBytes = 1 + 16 + 8 + 4
 )
 
 // Mark labels the records of a request with an idempotency key. Writes may share one, but not
@@ -27,19 +31,38 @@ type Mark struct {
 	Request Digest
 	Time    int64
 	Owner   uint32 // from OwnerOf; 0 if anonymous, and below Level4
+	Shared  bool   // see core.AppendRequest.SharedKey; Request is then zero
 	buf     []byte
 	headers []recordbatch.RecordHeader
 }
 
 // Clone returns a mark that may be used concurrently with m.
 func (m *Mark) Clone() Mark {
-	return Mark{Key: m.Key, Request: m.Request, Time: m.Time, Owner: m.Owner}
+	return Mark{Key: m.Key, Request: m.Request, Time: m.Time, Owner: m.Owner, Shared: m.Shared}
 }
 
 // Apply adds the hidden header to r, which is record index of total. The header is valid until the
 // next call.
 func (m *Mark) Apply(r *recordbatch.Record, index, total int) {
-	b := append(m.buf[:0], markVersion)
+	if m.Shared {
+		m.buf = m.appendShared(m.buf[:0])
+	} else {
+		m.buf = m.appendOrdinary(m.buf[:0], index, total)
+	}
+	m.headers = append(append(m.headers[:0], r.Headers...), recordbatch.RecordHeader{Key: markHeader, Value: m.buf})
+	r.Headers = m.headers
+}
+
+func (m *Mark) appendShared(b []byte) []byte {
+	b = append(b, markShared)
+	b = append(b, m.Key[:]...)
+	b = binary.BigEndian.AppendUint64(b, uint64(m.Time))
+	return binary.BigEndian.AppendUint32(b, m.Owner)
+}
+
+// appendOrdinary appends to b, which must be empty.
+func (m *Mark) appendOrdinary(b []byte, index, total int) []byte {
+	b = append(b, markVersion)
 	b = append(b, m.Key[:]...)
 	b = append(b, m.Request[:]...)
 	b = binary.BigEndian.AppendUint64(b, uint64(m.Time))
@@ -48,10 +71,7 @@ func (m *Mark) Apply(r *recordbatch.Record, index, total int) {
 		b = binary.BigEndian.AppendUint32(b, m.Owner)
 	}
 	b = binary.AppendUvarint(b, uint64(index))
-	b = binary.AppendUvarint(b, uint64(total))
-	m.buf = b
-	m.headers = append(append(m.headers[:0], r.Headers...), recordbatch.RecordHeader{Key: markHeader, Value: b})
-	r.Headers = m.headers
+	return binary.AppendUvarint(b, uint64(total))
 }
 
 // storedMark is a mark read from a log.
@@ -60,10 +80,20 @@ type storedMark struct {
 	time         int64
 	index, total int
 	owner        uint32
+	shared       bool
 }
 
 // parseMark reads the value of the hidden header.
 func parseMark(b []byte) (p storedMark, ok bool) {
+	if len(b) == markSharedBytes && b[0] == markShared {
+		return storedMark{
+			key:    Digest(b[1:17]),
+			time:   int64(binary.BigEndian.Uint64(b[17:])),
+			owner:  binary.BigEndian.Uint32(b[25:]),
+			total:  1,
+			shared: true,
+		}, true
+	}
 	if len(b) < markFixedBytes || b[0] != markVersion && (b[0] != markWithOwner || len(b) < markFixedBytes+4) {
 		return p, false
 	}

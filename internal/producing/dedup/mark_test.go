@@ -19,7 +19,7 @@ func TestMarksSurviveTheLog(t *testing.T) {
 		m.Apply(&r, index, total)
 		value, ok := r.Hidden(markHeader)
 		p, ok2 := parseMark(value)
-		if want := (storedMark{m.Key, m.Request, m.Time, index, total, m.Owner}); !ok || !ok2 || p != want {
+		if want := (storedMark{m.Key, m.Request, m.Time, index, total, m.Owner, false}); !ok || !ok2 || p != want {
 			t.Fatalf("%+v, want %+v", p, want)
 		}
 	})
@@ -30,12 +30,15 @@ func FuzzParseMark(f *testing.F) {
 	var r recordbatch.Record
 	m.Apply(&r, 3, 200)
 	f.Add(slices.Clone(r.Headers[0].Value))
+	m.Shared = true
+	m.Apply(&r, 0, 1)
+	f.Add(slices.Clone(r.Headers[1].Value))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		p, ok := parseMark(b)
 		if !ok {
 			return
 		}
-		m := Mark{Key: p.key, Request: p.request, Time: p.time, Owner: p.owner}
+		m := Mark{Key: p.key, Request: p.request, Time: p.time, Owner: p.owner, Shared: p.shared}
 		var r recordbatch.Record
 		m.Apply(&r, p.index, p.total)
 		q, ok := parseMark(r.Headers[0].Value)

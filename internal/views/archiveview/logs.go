@@ -38,6 +38,8 @@ type Config struct {
 	AdvanceStart func(ctx context.Context, t *topology.Topic, p topology.Partition, start topology.Offset) error
 	// BeforeRetain returns how far the consumer groups let retention go now.
 	BeforeRetain func(log topology.LogID, want topology.Offset) topology.Offset
+	// KeepSharedKeys lowers want to the first record whose shared key has not expired.
+	KeepSharedKeys func(log topology.LogID, want topology.Offset) topology.Offset
 
 	IdempotencyWindow time.Duration
 }
@@ -183,6 +185,7 @@ func (l *Logs) MayEvict(ctx context.Context, log archive.Log, want topology.Offs
 	} else if !log.Pressed { // free space matters more than an exact lag
 		return 0, err
 	}
+	want = l.cfg.KeepSharedKeys(log.ID, want)
 	at, err := l.OffsetForTime(log.ID, time.Now().Add(-l.cfg.IdempotencyWindow))
 	var buf []byte
 	for err == nil && at < want {

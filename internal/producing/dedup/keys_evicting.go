@@ -1,0 +1,115 @@
+package dedup
+
+import (
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/skeinmq/skein/internal/core/topology"
+)
+
+// evictingIndex is the keyIndex of ordinary keys. Beyond its limit, it forgets the oldest.
+type evictingIndex struct {
+	limit     int
+	window    time.Duration
+	evictions prometheus.Counter // of keys younger than producerTail
+
+	entries map[Digest]Entry
+	held    map[uint32]int // number of entries by owner
+	order   []keyAge       // next to evict first, from head on; may include replaced keys
+	head    int
+}
+
+type keyAge struct {
+	key  Digest
+	time int64
+}
+
+func newEvictingIndex(limit int, window time.Duration, evictions prometheus.Counter) *evictingIndex {
+	return &evictingIndex{limit: limit, window: window, evictions: evictions, entries: map[Digest]Entry{}, held: map[uint32]int{}}
+}
+
+func (x *evictingIndex) len() int             { return len(x.entries) }
+func (x *evictingIndex) checkCapacity() error { return nil }
+
+func (x *evictingIndex) get(key Digest) (Entry, bool) {
+	e, ok := x.entries[key]
+	return e, ok
+}
+
+func (x *evictingIndex) add(key Digest, e Entry) {
+	x.remove(key)
+	x.entries[key] = e
+	x.held[e.owner]++
+	x.order = append(x.order, keyAge{key, e.Time})
+}
+
+func (x *evictingIndex) restore(key Digest, e Entry, _ time.Time) { x.add(key, e) }
+
+// remove deletes an entry, if there is one.
+func (x *evictingIndex) remove(key Digest) {
+	e, ok := x.entries[key]
+	if !ok {
+		return
+	}
+	delete(x.entries, key)
+	x.held[e.owner]--
+	if x.held[e.owner] == 0 {
+		delete(x.held, e.owner)
+	}
+}
+
+func (x *evictingIndex) clear() {
+	clear(x.entries)
+	clear(x.held)
+	x.order = nil
+	x.head = 0
+}
+
+func (x *evictingIndex) truncate(end topology.Offset) bool {
+	for key, e := range x.entries {
+		if e.Base+topology.Offset(e.records) > end {
+			x.remove(key)
+		}
+	}
+	return true
+}
+
+// prune drops expired and excess entries. The keys of an owner that holds fewer than the average
+// are spared, and move to the end of the order.
+func (x *evictingIndex) prune(now time.Time) {
+	oldest := now.Add(-x.window).UnixMilli()
+	for ; x.head < len(x.order); x.head++ {
+		age := x.order[x.head]
+		e, ok := x.entries[age.key]
+		if !ok || e.Time != age.time {
+			continue
+		}
+		if age.time >= oldest {
+			if len(x.entries) <= x.limit {
+				break
+			}
+			if x.held[e.owner]*len(x.held) < len(x.entries) {
+				x.order = append(x.order, age)
+				continue
+			}
+			if now.Sub(time.UnixMilli(age.time)) < producerTail {
+				x.evictions.Inc()
+			}
+		}
+		x.remove(age.key)
+	}
+	if x.head > len(x.order)/2 {
+		x.order = append([]keyAge(nil), x.order[x.head:]...)
+		x.head = 0
+	}
+}
+
+// countSince returns the number of keys that arrived at or after since, in ms.
+func (x *evictingIndex) countSince(since int64) (n int64) {
+	for _, age := range x.order[x.head:] {
+		if age.time >= since {
+			n++
+		}
+	}
+	return n
+}
