@@ -93,7 +93,7 @@ func TestSharedKeyMatchesForFiveMinutes(t *testing.T) {
 	}
 }
 
-// The window starts when the record is appended, not when its request began to wait for a leader.
+// P17: the window starts when the record is appended, not when its request began to wait for a leader.
 func TestSharedKeyWindowStartsAtTheAppend(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newLevel6Cluster(t, 1, 1)

@@ -16,8 +16,8 @@ import (
 	"github.com/skeinmq/skein/internal/data"
 )
 
-// A shared key is the deduplication id of a FIFO message. Unlike an ordinary key, it is never
-// forgotten before its window ends, so its memory is bounded by throttling:
+// A shared key is the deduplication id of a FIFO message (P17). Unlike an ordinary key, it is
+// never forgotten before its window ends, so its memory is bounded by throttling:
 //
 //  1. All partitions that a broker leads use one pool. A new key is charged to the principal that
 //     writes it, and is rejected if that principal has used its share. A duplicate costs nothing.

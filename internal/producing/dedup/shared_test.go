@@ -144,6 +144,7 @@ func TestSharedKeysLastFiveMinutes(t *testing.T) {
 	}
 }
 
+// P17: a full pool rejects new keys, and forgets none.
 func TestSharedKeysThrottleAndRecover(t *testing.T) {
 	const limit = 100
 	l := newSharedLeader(t, limit*sharedKeyBytes)
