@@ -125,6 +125,16 @@ func TestQueueLimitsRaiseTheFormat(t *testing.T) {
 	}
 }
 
+func TestSQSKeysRaiseTheFormat(t *testing.T) {
+	for want, token := range map[int]string{1: `{"id":"a"}`, 3: `{"id":"a","sqs":true}`} {
+		var c Cut
+		c.Document.Accounts.Tokens = map[string]json.RawMessage{"a": []byte(token)}
+		if got := c.lowestFormat(); got != want {
+			t.Errorf("%s needs format %d, want %d", token, got, want)
+		}
+	}
+}
+
 func TestForeignObjectsAreNoCuts(t *testing.T) {
 	store := storetest.NewMemory()
 	_, info := sample(t, store)
