@@ -103,7 +103,7 @@ func (s *Server) serveGated(w http.ResponseWriter, r *http.Request) {
 	if err := s.cfg.Gate.Serve(w, r, http.HandlerFunc(s.serve)); err != nil {
 		// A load balancer picks another broker only for a new connection.
 		w.Header().Set("Connection", "close")
-		writeError(w, errUnavailable.withMessage("%v", err))
+		writeFailure(w, r, errUnavailable.withMessage("%v", err))
 	}
 }
 
@@ -115,23 +115,23 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 	}
 	session, err := s.signIn(w, r)
 	if err != nil {
-		writeError(w, err)
+		writeFailure(w, r, err)
 		return
 	}
 	defer session.close()
 
 	if !isKnown {
-		writeError(w, errUnknownOperation.withMessage("The action %.100q is not valid for this endpoint.", name))
+		writeFailure(w, r, errUnknownOperation.withMessage("The action %.100q is not valid for this endpoint.", name))
 		return
 	}
 	if err := topology.RequireLevel(s.cfg.FeatureLevel(), topology.Level6, "the SQS protocol"); err != nil {
-		writeError(w, errUnsupported.withMessage("%v", err))
+		writeFailure(w, r, errUnsupported.withMessage("%v", err))
 		return
 	}
 	ctx := session.request.Context()
 	err = op.serve(&call{Config: &s.cfg, session: session, ctx: ctx, w: w})
 	if err != nil {
-		writeError(w, withRevocation(ctx, err))
+		writeFailure(w, r, withRevocation(ctx, err))
 	}
 }
 
