@@ -53,6 +53,9 @@ func (a *attributeChange) add(name, value string) error {
 	case attrRedrive:
 		return a.addRedrivePolicy(value)
 	case attrFIFO:
+		if !a.isFIFO && strings.EqualFold(value, "true") {
+			return unknownAttribute(name)
+		}
 		if !strings.EqualFold(value, strconv.FormatBool(a.isFIFO)) {
 			return invalidAttribute(name, value, "It is true for a name that ends with .fifo, false for others, and cannot be changed")
 		}

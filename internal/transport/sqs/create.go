@@ -51,9 +51,6 @@ func createQueue(c *call, r *createQueueRequest) (response queueURLResponse, _ e
 }
 
 func checkQueueName(name string, isFIFO bool) error {
-	if name == "" {
-		return missingParameter("QueueName")
-	}
 	base, hasSuffix := strings.CutSuffix(name, fifoSuffix)
 	isValid := isSimpleName(base) && len(name) <= maxNameBytes && hasSuffix == isFIFO
 	switch {
@@ -65,7 +62,7 @@ func checkQueueName(name string, isFIFO bool) error {
 	case hasSuffix:
 		return invalidValue("A name that ends with .fifo needs the attribute FifoQueue=true.")
 	}
-	return invalidValue("The name of a queue can only include alphanumeric characters, hyphens, or underscores, and be 1 to 80 in length.")
+	return invalidValue("Can only include alphanumeric characters, hyphens, or underscores. 1 to 80 in length")
 }
 
 // creation is a CreateQueue in progress. It validates everything, creates the topic, and then creates the queue.

@@ -65,7 +65,8 @@ func (m *messageInput) size() int64 {
 
 // checkQueueType checks the parameters that depend on the type of the queue. As in SQS, an error fails a whole batch.
 func (m *messageInput) checkQueueType(q queue) error {
-	const wrongType = "Value %.200s for parameter %s is invalid. Reason: The request includes a parameter that is not valid for this queue type."
+	// The grammar is Amazon's.
+	const wrongType = "Value %.200s for parameter %s is invalid. Reason: The request include parameter that is not valid for this queue type."
 	if !q.isFIFO() {
 		if m.MessageDeduplicationID != "" {
 			return invalidValue(wrongType, m.MessageDeduplicationID, "MessageDeduplicationId")

@@ -27,7 +27,7 @@ type selection struct {
 }
 
 func (s *selection) hasSystemAttribute(name string) bool {
-	selects := func(given string) bool { return given == name || given == allAttributes }
+	selects := func(given string) bool { return given == name || strings.EqualFold(given, allAttributes) }
 	return slices.ContainsFunc(s.AttributeNames, selects) || slices.ContainsFunc(s.MessageSystemAttributeNames, selects)
 }
 
@@ -37,7 +37,7 @@ func (s *selection) hasMessageAttribute(name string) bool {
 		if isWildcard && strings.HasPrefix(name, prefix) {
 			return true
 		}
-		if pattern == name || pattern == allAttributes || pattern == "*" {
+		if pattern == name || strings.EqualFold(pattern, allAttributes) || pattern == "*" {
 			return true
 		}
 	}

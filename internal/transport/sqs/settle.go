@@ -187,9 +187,13 @@ func (c *call) settleGroup(q queue, group []*settlement) error {
 	if action.verdict == core.VerdictAck && !q.isFIFO() {
 		return nil
 	}
+	reason := "Message does not exist or is not available for visibility timeout change"
+	if q.isFIFO() {
+		reason = "The receipt handle has expired"
+	}
 	for _, s := range group {
 		if slices.Contains(lost, s.receipt) {
-			s.err = invalidValue("Value %s for parameter ReceiptHandle is invalid. Reason: The receipt handle has expired.", s.receipt)
+			s.err = invalidValue("Value %s for parameter ReceiptHandle is invalid. Reason: %s.", s.receipt, reason)
 		}
 	}
 	return nil

@@ -1,6 +1,7 @@
 package sqs
 
 import (
+	"slices"
 	"unicode/utf8"
 
 	"github.com/skeinmq/skein/internal/core"
@@ -34,11 +35,20 @@ type tagRequest struct {
 }
 
 func tagQueue(c *call, r *tagRequest) (empty, error) {
+	q, err := c.findQueue(r.queueRef)
+	switch {
+	case err != nil:
+		return empty{}, err
+	case len(r.Tags) == 0:
+		return empty{}, missingParameter("Tags")
+	case len(r.Tags) > topology.MaxSQSTags: // the coordinator checks the sum with the queue's tags
+		return empty{}, invalidValue("Too many tags added for queue %s.", q.Name)
+	}
 	patch, err := parseTags(r.Tags)
 	if err != nil {
 		return empty{}, err
 	}
-	return empty{}, c.changeTags(r.queueRef, patch, "Tags")
+	return empty{}, c.changeTags(q, patch)
 }
 
 type untagRequest struct {
@@ -47,27 +57,24 @@ type untagRequest struct {
 }
 
 func untagQueue(c *call, r *untagRequest) (empty, error) {
+	q, err := c.findQueue(r.queueRef)
+	if err != nil {
+		return empty{}, err
+	}
+	isTooLong := func(key string) bool { return utf8.RuneCountInString(key) > maxTagKey }
+	if len(r.TagKeys) == 0 || slices.ContainsFunc(r.TagKeys, isTooLong) {
+		return empty{}, invalidValue("Tag keys must be between 1 and %d characters in length.", maxTagKey)
+	}
 	patch := map[string]*string{}
 	for _, key := range r.TagKeys {
-		if utf8.RuneCountInString(key) > maxTagKey {
-			return empty{}, invalidValue("Tag key %.200q is invalid. Reason: Must have 1 to %d characters.", key, maxTagKey)
-		}
 		patch[key] = nil
 	}
-	return empty{}, c.changeTags(r.queueRef, patch, "TagKeys")
+	return empty{}, c.changeTags(q, patch)
 }
 
-// changeTags applies a patch, which comes from the named parameter.
-func (c *call) changeTags(ref queueRef, patch map[string]*string, parameter string) error {
-	q, err := c.findQueue(ref)
-	if err != nil {
-		return err
-	}
-	if len(patch) == 0 {
-		return missingParameter(parameter)
-	}
+func (c *call) changeTags(q queue, patch map[string]*string) error {
 	change := core.QueueChange{Name: q.Name, SQS: &topology.SQSChange{Tags: patch}}
-	_, _, err = c.Broker.Queues.ChangeQueue(c.ctx, c.caller, change)
+	_, _, err := c.Broker.Queues.ChangeQueue(c.ctx, c.caller, change)
 	return err
 }
 
