@@ -36,13 +36,17 @@ func newReceivedMessage(run *core.RecordRun) receivedMessage {
 		m.body = base64.StdEncoding.AppendEncode(nil, m.body)
 		m.isEncoded = true
 	}
+	isLetter := false
 	for _, h := range record.Headers {
 		switch h.Key {
 		case detailsHeader:
 			m.details = parseDetails(h.Value)
 		case deadletter.HeaderTopic:
-			m.takeOrigin(run)
+			isLetter = true
 		}
+	}
+	if isLetter {
+		m.takeOrigin(run)
 	}
 	return m
 }
@@ -65,6 +69,9 @@ func (m *receivedMessage) takeOrigin(run *core.RecordRun) {
 	m.id = origin.Job
 	m.deliveries = origin.Deliveries + run.Deliveries
 	m.sourceQueue = origin.Job.Topic
+	if m.details.DeduplicationID != "" { // as in SQS, so that a client which sends the letter back is not deduplicated
+		m.details.DeduplicationID = m.id.MessageID().String()
+	}
 }
 
 // attributes returns the selected headers that are valid attributes, by name. Of equal names, the last counts.
