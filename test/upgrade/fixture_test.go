@@ -44,6 +44,9 @@ func TestFixtures(t *testing.T) {
 			if version >= 5 {
 				withArchive(t, dir, checkCopyAdoptsItsStore)
 			}
+			if version >= 6 {
+				checkSQS(t, dir)
+			}
 			b := harness.Start(t, harness.Options{Dir: dir, Env: datasetEnv})
 			wantLevel(t, b, version)
 			checkDataset(t, b)
@@ -60,6 +63,8 @@ func TestFixtures(t *testing.T) {
 				b.Must(t, 409, "POST", port, "/v1/queues/any/purge", "")
 				b.Must(t, 409, "PUT", port, "/v1/schedules/daily", `{"topic":"reports","value":1,"cron":"@daily"}`)
 				b.Must(t, 409, "POST", port, "/v1/queues/any/dead-letters/discard?all=true", "")
+				callSQS(t, b, nil, 400, "CreateQueue", `{"QueueName":"any"}`)
+				b.Must(t, 404, "GET", port, "/v1/topics/any", "")
 			}
 			if version >= 2 {
 				wantBody(t, b, "/v1/groups/strict/config", `"countTimeouts":true`)
@@ -106,6 +111,7 @@ func writeFixture(t *testing.T, path string, version int) {
 	if version >= 6 {
 		writeParkedJobs(t, b.Dir)
 		writeJobOperations(t, b.Dir)
+		writeSQS(t, b.Dir)
 	}
 	if version >= 4 {
 		withKafka(t, b.Dir, writeCodecs)
