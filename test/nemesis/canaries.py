@@ -22,7 +22,7 @@ from confluent_kafka import (
     TopicPartition,
 )
 
-from . import kafka_wire
+from . import kafka_wire, sqs
 from .clock import now
 from .cluster import Response
 from .history import Log
@@ -33,10 +33,13 @@ TOPIC, GROUP, QUEUE = "canaries", "canary-group", "canary-queue"
 PARTITIONS = 12  # some in every range of up to five brokers
 INTERVAL_SECONDS = 0.5
 
+# An SQS queue has one partition, so several queues stand in for the partitions.
+SQS_QUEUES = [f"canary-{i}" + ".fifo" * (i % 2) for i in range(6)]
+
 HTTP_WRITES, KAFKA_WRITES = "HTTP writes", "Kafka writes"
 HTTP_READS, KAFKA_READS = "HTTP reads", "Kafka reads"
 POLLS, IMPLICIT_POLLS = "group polls", "implicit polls"
-COMMITS, JOBS = "Kafka commits", "jobs"
+COMMITS, JOBS, SQS_JOBS = "Kafka commits", "jobs", "SQS jobs"
 ACTIVITIES = (
     HTTP_WRITES,
     KAFKA_WRITES,
@@ -46,6 +49,7 @@ ACTIVITIES = (
     IMPLICIT_POLLS,
     COMMITS,
     JOBS,
+    SQS_JOBS,
 )
 ROUND_ROBIN = (POLLS, IMPLICIT_POLLS, JOBS)  # their clients visit one leader after another
 
@@ -73,9 +77,13 @@ class Canaries:
         self.next_write = [0.0] * PARTITIONS
         self.max_age_seconds = math.inf  # an older record does not count as a success
         self.successes: dict[tuple[str, int], list[float]] = {
-            key: [] for key in itertools.product(ACTIVITIES, range(PARTITIONS))
+            (activity, partition): []
+            for activity in ACTIVITIES
+            for partition in range(len(SQS_QUEUES) if activity == SQS_JOBS else PARTITIONS)
         }
         w.create(TOPIC, PARTITIONS)
+        for queue in SQS_QUEUES:
+            sqs.create_queue(w, queue)
 
     def steps(self) -> list[Callable[[], None]]:
         """Returns the clients. Each is to be repeated in a thread of its own."""
@@ -87,6 +95,7 @@ class Canaries:
             partial(self._poll, POLLS, "explicit"),
             partial(self._poll, IMPLICIT_POLLS, "implicit"),
             *[self._work] * 3,
+            *(partial(self._run_sqs_job, i) for i in range(len(SQS_QUEUES))),
         ]
 
     def pauses(self, since: float) -> list[Pause]:
@@ -102,13 +111,19 @@ class Canaries:
         """Returns the activities and partitions without a success."""
         return [key for key, times in self.successes.items() if max(times, default=0) < since]
 
-    def http(self, method: str, path: str, body: dict[str, Any] | None = None) -> Response:
+    def http(
+        self,
+        method: str,
+        path: str,
+        body: dict[str, Any] | None = None,
+        headers: dict[str, str] | None = None,
+    ) -> Response:
         """Sends a request to a healthy broker. Logs it if it fails or is slow."""
         cluster = self.w.cluster
         host = random.choice(self._hosts())
         accept = RECORDS_JSON if path.startswith("/consumer/poll") else "application/json"
         began = now()
-        response = cluster.http(method, path, body, {"Accept": accept}, host)
+        response = cluster.http(method, path, body, headers or {"Accept": accept}, host)
         seconds = now() - began
         if response.status not in (200, 204) or seconds > 2:
             outcome = f"{response.status} after {seconds:.1f} s: {str(response.body)[:400]}"
@@ -196,3 +211,27 @@ class Canaries:
         if self.http("POST", f"/queues/{QUEUE}/ack", {"receipts": receipts}).status == 204:
             for job in jobs.body:
                 self._succeeded(JOBS, job["partition"], job["value"])
+
+    def _run_sqs_job(self, index: int) -> None:
+        """Sends a message, and deletes those that it then receives. Each deletion counts."""
+        queue = SQS_QUEUES[index]
+
+        def call(operation: str, request: dict[str, Any]) -> dict[str, Any]:
+            response = self.http("POST", "/", sqs.url(queue) | request, sqs.headers(operation))
+            return dict(response.body) if response.status == 200 else {}
+
+        time.sleep(INTERVAL_SECONDS)
+        sent = now()
+        message = {"MessageBody": json.dumps({"sent": sent})}
+        if queue.endswith(".fifo"):  # in its own group, a lost delivery delays no other message
+            message |= {"MessageGroupId": str(sent), "MessageDeduplicationId": str(sent)}
+        if not call("SendMessage", message):
+            return
+        received = call("ReceiveMessage", {"MaxNumberOfMessages": 10, "WaitTimeSeconds": 1})
+        jobs = received.get("Messages", [])
+        if not jobs:
+            return
+        entries = [{"Id": str(i), "ReceiptHandle": j["ReceiptHandle"]} for i, j in enumerate(jobs)]
+        for deleted in call("DeleteMessageBatch", {"Entries": entries}).get("Successful", []):
+            self._succeeded(SQS_JOBS, index, json.loads(jobs[int(deleted["Id"])]["Body"]))
+        time.sleep(INTERVAL_SECONDS)

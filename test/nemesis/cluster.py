@@ -199,7 +199,8 @@ class Cluster:
     ) -> Response:
         """Sends one request, by default to a random broker. A dict is sent as JSON."""
         host = host or random.choice(self.hosts())
-        if not path.startswith("/registry/"):
+        is_sqs = path == "/"
+        if not is_sqs and not path.startswith("/registry/"):
             path = "/v1" + path
         if isinstance(body, dict):
             body = json.dumps(body)

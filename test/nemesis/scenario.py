@@ -26,6 +26,7 @@ from .receipts import Receipts
 from .registers import Offsets, Users
 from .schedules import Schedules
 from .schemas import Schemas
+from .sqs import FIFO, SQS, STANDARD
 from .store import BROKER_SETTINGS, Store
 from .tiering import Tiering
 from .workload import Workload
@@ -139,6 +140,7 @@ def _start_clients(w: Workload) -> tuple[list[threading.Thread], list[Callable[[
     schemas, receipts, jobs = Schemas(w), Receipts(w), Jobs(w)
     cancels = Cancels(w)
     schedules = Schedules(w)
+    sqs = SQS(w)
     while_writing: list[Callable[[], None]] = [
         partial(writers.kafka_writer, w, "k1", "none", [EVENTS, TRIMMED]),
         partial(writers.kafka_writer, w, "k2", "lz4", [EVENTS, TABLE, TABLE, TRIMMED]),
@@ -155,6 +157,9 @@ def _start_clients(w: Workload) -> tuple[list[threading.Thread], list[Callable[[
         cancels.operate,
         jobs.produce,
         schedules.put_again,
+        sqs.produce_standard,
+        sqs.produce_fifo,
+        sqs.look_up,
     ]
     until_the_end: list[Callable[[], None]] = [
         supervise,
@@ -167,6 +172,8 @@ def _start_clients(w: Workload) -> tuple[list[threading.Thread], list[Callable[[
         partial(transfers.auditor, w),
         *[jobs.http_worker] * int(os.environ.get("NEMESIS_WORKERS", "3")),
         *[jobs.kafka_worker, jobs.book, cancels.work] * 2,
+        *(partial(sqs.work, queue) for queue in (STANDARD, FIFO, FIFO)),
+        sqs.collect_dead_letters,
         *(partial(check_offsets, host) for host in HOSTS[: max(w.cluster.config.sizes)]),
     ]
     for step in until_the_end:
@@ -182,6 +189,7 @@ def _start_clients(w: Workload) -> tuple[list[threading.Thread], list[Callable[[
         cancels.check,
         jobs.check,
         schedules.check,
+        sqs.check,
         lambda: margins.check(w),
     ]
 
