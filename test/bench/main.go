@@ -3,7 +3,7 @@
 //	go -C test/bench run .
 //
 // It installs the brokers, runs the workloads in a sandbox and prints a report.
-// docs/performance.md describes the method.
+// docs/performance.md describes the method. With the argument sqs, it measures the SQS protocol instead.
 package main
 
 import (
@@ -35,11 +35,13 @@ type config struct {
 	Backlog            int
 	Smoke              bool
 	Cloud              bool   // run the cloud workloads instead of the others
+	SQS                bool   // run the sqs command
 	Slowdown           int    // multiplies the cloud's delays, and divides its rates
 	Out, Work          string // directories for results and for temporary data
 
 	Skein, Baseline, NATS, Java string // executables
 	KafkaClasspath              string
+	ElasticMQClasspath          string
 	Versions                    map[string]string // by cluster name
 }
 
@@ -50,6 +52,8 @@ func main() {
 		run = runSandbox
 	} else if len(os.Args) > 2 && os.Args[1] == floorCommand {
 		run = func() error { return runFloor(os.Args[2], os.Args[3:]) }
+	} else if len(os.Args) > 1 && os.Args[1] == sqsCommand {
+		run = runSQSCommand
 	}
 	if err := run(); err != nil {
 		log.Fatal(err)

@@ -46,5 +46,8 @@ func runSandbox() error {
 	if err := syscall.Mount("proc", "/proc", "proc", syscall.MS_NOSUID|syscall.MS_NODEV|syscall.MS_NOEXEC, ""); err != nil {
 		return fmt.Errorf("mount /proc in the sandbox: %w", err)
 	}
+	if cfg.SQS {
+		return compareSQS(context.Background(), cfg)
+	}
 	return compare(context.Background(), cfg)
 }
