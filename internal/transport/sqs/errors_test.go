@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"net/http/httptest"
 	"testing"
 
 	"github.com/skeinmq/skein/internal/core"
@@ -27,6 +28,22 @@ func TestClientsRetryExactlyTheTransientErrors(t *testing.T) {
 			if got := toAPIError(cause); got.status != status {
 				t.Errorf("%v becomes %d %v, want status %d", cause, got.status, got, status)
 			}
+		}
+	}
+}
+
+func TestOnlyAKnownLowLevelIsUnsupported(t *testing.T) {
+	for level, want := range map[topology.FeatureLevel]string{
+		topology.LevelUnknown: "ServiceUnavailable;Receiver", // the broker is joining
+		topology.Level5:       codePrefix + "UnsupportedOperation;Sender",
+	} {
+		server := NewServer(Config{FeatureLevel: func() topology.FeatureLevel { return level }})
+		r := httptest.NewRequest(http.MethodPost, "/", nil)
+		r.Header.Set(targetHeader, targetPrefix+"ListQueues")
+		w := httptest.NewRecorder()
+		server.Mount(http.NotFoundHandler()).ServeHTTP(w, r)
+		if got := w.Header().Get("X-Amzn-Query-Error"); got != want {
+			t.Errorf("at level %d the error is %s, want %s", level, got, want)
 		}
 	}
 }

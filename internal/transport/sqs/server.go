@@ -125,7 +125,10 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	if err := topology.RequireLevel(s.cfg.FeatureLevel(), topology.Level6, "the SQS protocol"); err != nil {
-		writeFailure(w, r, errUnsupported.withMessage("%v", err))
+		if !isAny(err, topology.ErrUnavailable) { // a broker that is still joining asks for a retry
+			err = errUnsupported.withMessage("%v", err)
+		}
+		writeFailure(w, r, err)
 		return
 	}
 	ctx := session.request.Context()
