@@ -25,6 +25,8 @@ func (s *Service) plan(ctx context.Context, old *catalog.Definition, revision in
 	switch {
 	case r.Delete && old != nil && old.Deleted: // a repeat
 		return changeResult{Definition: old}, nil
+	case exists && isReplacement(old, r):
+		return changeResult{Definition: old}, nil
 	case exists && r.Restore != nil && old.Push != "" && !old.Paused:
 		return changeResult{InUse: "it is pushing"}, nil
 	case exists:

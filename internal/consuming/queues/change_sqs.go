@@ -49,6 +49,14 @@ func ownedTopicOf(d *catalog.Definition) uuid.UUID {
 	return d.SQS.OwnedTopic
 }
 
+// isReplacement reports whether d was created after the queue that r deletes.
+func isReplacement(d *catalog.Definition, r *changeRequest) bool {
+	if r.IfOwns == uuid.Nil {
+		return false
+	}
+	return d.SQS == nil || d.SQS.OwnedTopic != r.IfOwns
+}
+
 // followRestoredTopic lets a queue own its topic again, if r restores that topic under a new ID.
 func followRestoredTopic(d *catalog.Definition, r *changeRequest) {
 	if r.Restore == nil || r.Restore.SQS == nil || r.Restore.SQS.OwnedTopic == uuid.Nil {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/consuming/queues/catalog"
 	"github.com/skeinmq/skein/internal/consuming/queues/ratelimit"
 	"github.com/skeinmq/skein/internal/core"
@@ -36,6 +37,8 @@ type changeRequest struct {
 	Forward []topology.Partition `json:"forward,omitempty"`
 	// Restore, if set, has the settings for a queue that does not exist yet.
 	Restore *topology.Queue `json:"restore,omitempty"`
+	// IfOwns, if set, limits Delete to a queue that owns the topic with this ID. It needs topology.Level6.
+	IfOwns uuid.UUID `json:"ifOwns,omitzero"`
 }
 
 // requireLevel rejects settings that an older coordinator would drop from a restore, or call unknown.

@@ -57,3 +57,6 @@ func (s *Service) LoseChanges(ctx context.Context, queue string) (failure error)
 	}
 	return failure
 }
+
+// WithTopics returns a copy of v whose topic catalog is wrapped.
+func (v *SQS) WithTopics(wrap func(SQSTopics) SQSTopics) *SQS { return NewSQS(v.s, wrap(v.topics)) }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
@@ -13,7 +14,7 @@ import (
 // SQSTopics is what SQS needs of the topic catalog besides Topics.
 type SQSTopics interface {
 	EffectiveConfig(topology.Topic) topology.TopicConfig
-	Delete(ctx context.Context, name string) error
+	DeleteByID(ctx context.Context, name string, id uuid.UUID) error
 }
 
 // SQS implements core.SQSQueues.
@@ -31,12 +32,28 @@ func (v *SQS) FindSQSQueue(ctx context.Context, _ core.Caller, name string) (cor
 	if err != nil {
 		return core.SQSQueue{}, err
 	}
+	if err := v.learnOwnedTopic(ctx, q); err != nil {
+		return core.SQSQueue{}, err
+	}
 	found, err := v.withTopic(ctx, q)
 	if found.Topic == nil {
 		return found, err
 	}
 	found.RetentionMS = core.RetentionOf(v.topics.EffectiveConfig(*found.Topic))
 	return found, nil
+}
+
+// learnOwnedTopic updates this broker's catalog, which may still have an earlier topic of the name. The
+// queue would then seem not to own its topic.
+func (v *SQS) learnOwnedTopic(ctx context.Context, q *topology.Queue) error {
+	if q.SQS == nil || q.SQS.OwnedTopic == uuid.Nil {
+		return nil
+	}
+	err := v.s.cfg.Topics.Fetch(ctx, q.SQS.OwnedTopic, q.Name)
+	if errors.Is(err, topology.ErrUnknownTopic) {
+		return nil
+	}
+	return err
 }
 
 // CachedSQSQueue implements core.SQSQueues.
@@ -120,22 +137,29 @@ func (v *SQS) ListSQSQueues(ctx context.Context, _ core.Caller) (list []topology
 
 // DeleteSQSQueue implements core.SQSQueues. The topic goes first: if it outlived its queue, a new queue with
 // the name would deliver its finished jobs again.
+//
+// Both steps name the topic's ID, so they spare a topic and a queue that were created meanwhile.
 func (v *SQS) DeleteSQSQueue(ctx context.Context, c core.Caller, name string) error {
 	q, err := v.FindSQSQueue(ctx, c, name)
 	if err != nil {
 		return err
 	}
 	if q.OwnsTopic() {
-		if err := v.deleteTopic(ctx, name); err != nil {
+		if err := v.deleteTopic(ctx, name, q.Topic.ID); err != nil {
 			return err
 		}
 	}
-	return v.s.DeleteQueue(ctx, c, name)
+	deletion := changeRequest{QueueChange: core.QueueChange{Name: name}, Delete: true}
+	if q.SQS != nil {
+		deletion.IfOwns = q.SQS.OwnedTopic
+	}
+	_, err = v.s.submitChange(ctx, deletion)
+	return err
 }
 
 // deleteTopic deletes the topic of a queue, unless another queue reads it. It fails if the queue's deletion
 // would.
-func (v *SQS) deleteTopic(ctx context.Context, name string) error {
+func (v *SQS) deleteTopic(ctx context.Context, name string, id uuid.UUID) error {
 	all, err := v.s.list(ctx, inspectRequest{DefinitionsOnly: true})
 	if err != nil {
 		return err
@@ -149,7 +173,7 @@ func (v *SQS) deleteTopic(ctx context.Context, name string) error {
 			return nil
 		}
 	}
-	err = v.topics.Delete(ctx, name)
+	err = v.topics.DeleteByID(ctx, name, id)
 	if errors.Is(err, topology.ErrUnknownTopic) {
 		return nil
 	}

@@ -42,6 +42,13 @@ func (c *Catalogue) Delete(ctx context.Context, name string) error {
 	return err
 }
 
+// DeleteByID is like Delete, but spares a topic that has the name under another ID. The leader compares
+// them only from Level6 on.
+func (c *Catalogue) DeleteByID(ctx context.Context, name string, id uuid.UUID) error {
+	_, err := c.router.do(ctx, request{Op: opDelete, Name: name, ID: id})
+	return err
+}
+
 // lead executes r as the leader of the name. A result without a write is not fenced by a seal, so a
 // quorum must confirm that no successor could have created, grown or deleted the topic (P12).
 func (w *writer) lead(ctx context.Context, r request) (result, error) {
@@ -84,7 +91,7 @@ func (w *writer) execute(ctx context.Context, r request) (result, error) {
 	case opMargin:
 		return w.addMargins(ctx, r)
 	case opDelete:
-		return w.remove(ctx, r.Name)
+		return w.remove(ctx, r.Name, r.ID)
 	}
 	return result{}, fmt.Errorf("%w topic operation: %q", topology.ErrInvalid, r.Op)
 }
@@ -165,10 +172,14 @@ func (w *writer) update(ctx context.Context, r request) (result, error) {
 	return result{entry: *live}, nil
 }
 
-func (w *writer) remove(ctx context.Context, name string) (result, error) {
+// remove deletes a topic, which must have the given ID unless that is zero.
+func (w *writer) remove(ctx context.Context, name string, id uuid.UUID) (result, error) {
 	var t topology.Topic
 	_, err := w.change(ctx, name, func(live *topology.Topic) (*topology.Topic, error) {
 		if live == nil {
+			return nil, errUnknownTopic(name)
+		}
+		if id != uuid.Nil && live.ID != id {
 			return nil, errUnknownTopic(name)
 		}
 		t = *live

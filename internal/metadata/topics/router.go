@@ -46,7 +46,7 @@ type request struct {
 
 	// Import is the state of a new topic, or the one that opImport expects.
 	Import topology.TopicImport `json:"import,omitzero"`
-	ID     uuid.UUID            `json:"id,omitzero"`     // of the topic that opImport or opMargin expects; for opCreate, of the request
+	ID     uuid.UUID            `json:"id,omitzero"`     // of the topic that opImport, opMargin or opDelete expects; for opCreate, of the request
 	State  topology.ImportState `json:"state,omitempty"` // that opImport sets
 	// Amended, if set, has the SourceID and ProducerScopes that opImport sets.
 	Amended *topology.TopicImport `json:"amended,omitempty"`
