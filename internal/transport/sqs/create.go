@@ -84,6 +84,9 @@ func (c *creation) run() error {
 		return err
 	case q.Topic == nil:
 		err = c.replaceTopic(q.SQS)
+		if isNoSuchQueue(err) { // a DeleteQueue has just finished
+			err = c.create()
+		}
 	default:
 		return c.compare(queue{q})
 	}
