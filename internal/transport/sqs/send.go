@@ -160,8 +160,9 @@ func (c *call) append(q queue, messages ...*outgoing) error {
 		records[i] = message.record
 		size += int64(message.record.Bytes())
 	}
+	// It has no TopicID. With one, a broker that has missed the queue's recreation would report it as absent.
 	request := core.AppendRequest{
-		Topic: q.Name, TopicID: q.Topic.ID, MustExist: true, SpreadKeyless: true,
+		Topic: q.Name, MustExist: true, SpreadKeyless: true,
 		Records: records, BodyBytes: size, WantReceipts: true,
 	}
 	if q.isFIFO() {
