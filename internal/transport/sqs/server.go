@@ -20,6 +20,9 @@ const (
 	targetHeader = "X-Amz-Target"
 	targetPrefix = "AmazonSQS."
 	contentType  = "application/x-amz-json-1.0"
+
+	// maxHostBytes fits any DNS name with a port. A list of queues repeats the host in each URL.
+	maxHostBytes = 300
 )
 
 // RecordWriter writes a response whose memory is reserved, and gives up on a client that stalls.
@@ -129,6 +132,10 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 			err = errUnsupported.withMessage("%v", err)
 		}
 		writeFailure(w, r, err)
+		return
+	}
+	if len(r.Host) > maxHostBytes {
+		writeError(w, invalidValue("The Host header has %d bytes; the limit is %d.", len(r.Host), maxHostBytes))
 		return
 	}
 	ctx := session.request.Context()
