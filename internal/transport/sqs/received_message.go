@@ -8,11 +8,16 @@ import (
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/deadletter"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
+	"github.com/skeinmq/skein/internal/core/recordjson"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // encodingAttribute marks a body that is in base64, because its record's value is not text.
 const encodingAttribute = "skein-encoding"
+
+// maxReceivedAttributes bounds the work for a Kafka record, which can have a million headers. It is as many
+// as a record can get over HTTP.
+const maxReceivedAttributes = recordjson.MaxHeaders
 
 // receivedMessage is a leased record as SQS presents it. Any protocol may have written the record.
 type receivedMessage struct {
@@ -36,14 +41,18 @@ func newReceivedMessage(run *core.RecordRun) receivedMessage {
 		m.body = base64.StdEncoding.AppendEncode(nil, m.body)
 		m.isEncoded = true
 	}
+	var detailsJSON []byte
 	isLetter := false
-	for _, h := range record.Headers {
+	for _, h := range record.Headers { // a Kafka record can repeat each of them many times
 		switch h.Key {
 		case detailsHeader:
-			m.details = parseDetails(h.Value)
+			detailsJSON = h.Value
 		case deadletter.HeaderTopic:
 			isLetter = true
 		}
+	}
+	if detailsJSON != nil {
+		m.details = parseDetails(detailsJSON)
 	}
 	if isLetter {
 		m.takeOrigin(run)
@@ -83,8 +92,8 @@ func (m *receivedMessage) attributes(selected *selection) (list []attribute) {
 		return list
 	}
 	headers := m.record.Headers
-	seen := make(map[string]bool, len(headers))
-	for i := len(headers) - 1; i >= 0; i-- {
+	seen := map[string]bool{}
+	for i := len(headers) - 1; i >= 0 && len(seen) < maxReceivedAttributes; i-- {
 		h := headers[i]
 		if seen[h.Key] || !isAttributeName(h.Key) {
 			continue
