@@ -6,7 +6,7 @@ cd "$(dirname "$0")/../.."
 # The checks run on a copy, so that imports resolve without packages in the source tree.
 work="$(mktemp -d)"
 trap 'rm -rf "$work"' EXIT
-git ls-files -z --cached --others --exclude-standard clients examples test/bench test/ecosystem test/kafkaclients test/libraries test/nemesis test/schemas test/webhooks |
+git ls-files -z --cached --others --exclude-standard clients examples test/bench test/ecosystem test/kafkaclients test/libraries test/nemesis test/schemas test/sqsclients test/webhooks |
   xargs -0 cp --parents -t "$work"
 cp test/lint/* "$work"
 
