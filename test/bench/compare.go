@@ -30,7 +30,7 @@ type runner struct {
 	pools    map[int]*pool    // by value size
 	backlogs map[string]round // filled topics that later rounds reuse, by pairing
 	failures map[string]int   // by pairing
-	repeats  int
+	repeats  int              // of noisy or failed rounds, that the run has left
 
 	pageReports int // when last checked
 }
@@ -39,7 +39,10 @@ type runner struct {
 // turns, because the machine's speed may drift.
 func compare(ctx context.Context, cfg config) error {
 	run := &runner{cfg: cfg, setup: describeSetup(cfg), clusters: map[string]*cluster{},
-		pools: map[int]*pool{}, backlogs: map[string]round{}, failures: map[string]int{}}
+		pools: map[int]*pool{}, backlogs: map[string]round{}, failures: map[string]int{}, repeats: maxRepeats}
+	if cfg.Headline {
+		run.repeats = headlineRepeats
+	}
 	for i, name := range cfg.clusterNames() {
 		log.Printf("starting %s", name)
 		c, err := startCluster(ctx, cfg, name, i)
@@ -58,6 +61,9 @@ func compare(ctx context.Context, cfg config) error {
 		rounds := min(cfg.Rounds, cmp.Or(w.rounds, cfg.Rounds))
 		if w.post && !w.upkeep && !cfg.Smoke {
 			rounds = max(rounds, postRounds)
+		}
+		if cfg.Headline {
+			rounds = headlineRounds(w, rounds)
 		}
 		for number := range rounds {
 			for _, p := range turns {
@@ -78,8 +84,10 @@ func compare(ctx context.Context, cfg config) error {
 // record measures a round, repeats it once if it was noisy or failed, and stores each attempt. It
 // returns an error only if it cannot store one.
 func (run *runner) record(ctx context.Context, p pairing, number int) error {
+	isPaced := p.workload.rate > 0 && p.workload.fault == nil
+	tailsMatter := !run.cfg.Smoke && !run.cfg.Cloud && !run.cfg.Headline
 	for attempt := 0; run.failures[p.String()] < maxFailures; attempt++ {
-		if p.workload.rate > 0 && p.workload.fault == nil && !run.cfg.Smoke && !run.cfg.Cloud {
+		if isPaced && tailsMatter {
 			run.awaitPageReports()
 		}
 		f, err := run.measure(ctx, p)
@@ -93,10 +101,10 @@ func (run *runner) record(ctx context.Context, p pairing, number int) error {
 		if err := appendResult(run.cfg.Out, res); err != nil {
 			return err
 		}
-		if good := err == nil && f[otherLoad] <= noisyLoad; good || attempt > 0 || p.workload.upkeep || run.repeats == maxRepeats || run.cfg.Smoke {
+		if good := err == nil && f[otherLoad] <= noisyLoad; good || attempt > 0 || p.workload.upkeep || run.repeats == 0 || run.cfg.Smoke {
 			break
 		}
-		run.repeats++
+		run.repeats--
 	}
 	return nil
 }
@@ -117,6 +125,13 @@ func (run *runner) measure(ctx context.Context, p pairing) (f figures, err error
 	if w.batch == 1 { // each job costs round trips
 		r.backlog /= 20
 	}
+	timeout := roundTimeout
+	if run.cfg.Headline && w.fault == nil {
+		timeout = headlineTimeout
+	}
+	if run.cfg.Headline && w.workers > 0 {
+		r.backlog /= 2
+	}
 	if run.cfg.Smoke {
 		r.delayed, r.window = r.delayed/100, run.cfg.Window
 	}
@@ -129,7 +144,7 @@ func (run *runner) measure(ctx context.Context, p pairing) (f figures, err error
 		}
 	}()
 	const fillTime = 100 * time.Microsecond // allowed per record
-	limited, cancel := context.WithTimeout(ctx, roundTimeout+2*r.window+time.Duration(r.backlog)*fillTime)
+	limited, cancel := context.WithTimeout(ctx, timeout+2*r.window+time.Duration(r.backlog)*fillTime)
 	defer cancel()
 
 	if w.cold {
@@ -154,7 +169,7 @@ func (run *runner) measure(ctx context.Context, p pairing) (f figures, err error
 		run.settle(r.cluster)
 	}
 	if bulk := w.inFlight >= inFlight && r.backlog == 0; bulk && !run.cfg.Smoke {
-		if err := prefaultMemory(); err != nil {
+		if err := prefaultMemory(r.window); err != nil {
 			return nil, err
 		}
 	}

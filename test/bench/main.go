@@ -3,7 +3,8 @@
 //	go -C test/bench run .
 //
 // It installs the brokers, runs the workloads in a sandbox and prints a report.
-// docs/performance.md describes the method. With the argument sqs, it measures the SQS protocol instead.
+// docs/internals/benchmarks.md describes the method. With the argument sqs, it
+// measures the SQS protocol instead.
 package main
 
 import (
@@ -34,6 +35,7 @@ type config struct {
 	Warmup             time.Duration
 	Backlog            int
 	Smoke              bool
+	Headline           bool   // run only what the headline table needs
 	Cloud              bool   // run the cloud workloads instead of the others
 	SQS                bool   // run the sqs command
 	Slowdown           int    // multiplies the cloud's delays, and divides its rates
@@ -70,14 +72,20 @@ func runCommand() error {
 	flag.DurationVar(&cfg.Warmup, "warmup", 10*time.Minute, "maximum time to warm up Kafka")
 	flag.IntVar(&cfg.Backlog, "backlog", 400_000, "records to drain")
 	flag.BoolVar(&cfg.Smoke, "smoke", false, "test this tool with one very short round and no warm-up")
+	flag.BoolVar(&cfg.Headline, "headline", false, "run only the workloads and systems of the headline table, with the defaults "+headlineDefaults)
 	flag.BoolVar(&cfg.Cloud, "cloud", false, fmt.Sprintf("run the cloud-* workloads, with %v added to each sync and %v to each round trip between brokers", cloudSync, cloudRoundTrip))
 	flag.IntVar(&cfg.Slowdown, "slowdown", 1, "with -cloud, multiply the delays and divide the rates by this `factor`, for a slow or busy machine")
 	flag.StringVar(&cfg.Skein, "skein", "", "Skein `binary` to measure (default: build this checkout)")
 	flag.StringVar(&cfg.Baseline, "baseline", "", "another Skein `binary` to compare with; its results are not published")
 	flag.StringVar(&cfg.Out, "out", "", "`directory` to add results and logs to (default: a new one in the user cache)")
 	reportOnly := flag.Bool("report", false, "only report the results that are in -out")
-	update := flag.Bool("update", false, "also write the table and the chart to docs/, if -out has all results")
+	update := flag.Bool("update", false, "also replace the headline, cloud or full table in docs/, if -out has all its results")
 	flag.Parse()
+	if cfg.Headline { // parse again, so that the command line overrides its defaults
+		if err := flag.CommandLine.Parse(append(strings.Fields(headlineDefaults), os.Args[1:]...)); err != nil {
+			return err
+		}
+	}
 	switch {
 	case flag.NArg() > 0:
 		return fmt.Errorf("unexpected argument %q", flag.Arg(0))
@@ -87,6 +95,8 @@ func runCommand() error {
 		return fmt.Errorf("-slowdown must be 1 to %d", maxSlowdown)
 	case cfg.Slowdown > 1 && !cfg.Cloud:
 		return errors.New("-slowdown requires -cloud")
+	case cfg.Headline && cfg.Cloud:
+		return errors.New("-headline and -cloud are separate runs")
 	case *reportOnly && cfg.Out == "":
 		return errors.New("-report requires -out")
 	case *update && cfg.Smoke:
@@ -94,7 +104,7 @@ func runCommand() error {
 	case *reportOnly && len(cfg.Systems)+len(cfg.Workloads) < len(systems)+len(workloads):
 		return errors.New("-report covers all results; omit -systems and -workloads")
 	case *reportOnly:
-		return writeReport(cfg.Out, *update)
+		return writeReport(cfg, *update)
 	case len(cfg.clusterNames()) == 0:
 		return errors.New("no selected system runs a selected workload; -cloud selects the cloud-* workloads and no others")
 	case cfg.Smoke:
@@ -125,7 +135,7 @@ func runCommand() error {
 	}
 	log.Printf("writing results and broker logs to %s", cfg.Out)
 	err = enterSandbox(ctx, cfg)
-	return errors.Join(err, writeReport(cfg.Out, *update && err == nil))
+	return errors.Join(err, writeReport(cfg, *update && err == nil))
 }
 
 // subsetFlag defines a flag that selects items by name. The default is all of them.
@@ -154,6 +164,9 @@ func (cfg config) pairings() (selected []pairing) {
 		}
 		withBaseline := cfg.Baseline != "" && slices.Contains(cfg.BaselineWorkloads, w.name)
 		for _, s := range systems {
+			if cfg.Headline && !inHeadline(s, w) {
+				continue
+			}
 			if slices.Contains(cfg.Workloads, w.name) && slices.Contains(cfg.Systems, s.name) &&
 				slices.Contains(w.systems, cmp.Or(s.mirrors, s.name)) && (s.mirrors == "" || withBaseline) {
 				selected = append(selected, pairing{s, w})

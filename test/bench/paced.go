@@ -77,9 +77,8 @@ func measureEndToEnd(ctx context.Context, r round) (figures, error) {
 		return nil, err
 	}
 	_, deliveries := l.latencies(from.records)
-	if f[deliveryP99] = quantile(deliveries, 0.99) * 1000; r.workers > 0 {
-		f[deliveryMedian] = quantile(deliveries, 0.5) * 1000
-	}
+	f[deliveryMedian] = quantile(deliveries, 0.5) * 1000
+	f[deliveryP99] = quantile(deliveries, 0.99) * 1000
 	return f, nil
 }
 

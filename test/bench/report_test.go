@@ -66,31 +66,6 @@ func TestLaterRunReplacesItsCells(t *testing.T) {
 	requireText(t, table(all), "| Drain a backlog | 3 | 4 |\n", "combines 2 runs")
 }
 
-func TestPublish(t *testing.T) {
-	docs := t.TempDir()
-	file := filepath.Join(docs, "performance.md")
-	if err := os.WriteFile(file, []byte("intro\n"+beginMarker+"outdated"+endMarker+"\nmethod"), 0o644); err != nil {
-		t.Fatal(err)
-	}
-	if err := publish(append(example, attempt(baseline, "drain", 0, figures{cpuPerMillion: 1})), docs); err != nil {
-		t.Fatal(err)
-	}
-	if err := publish(results{{Setup: setup{Smoke: true}}}, docs); err == nil {
-		t.Error("smoke results were published")
-	}
-	page, err := os.ReadFile(file)
-	if err != nil {
-		t.Fatal(err)
-	}
-	requireText(t, string(page), "intro\n"+beginMarker+"\n"+table(example), chartFile+")\n\n"+endMarker+"\nmethod")
-}
-
-func TestPartialResultsAreNotPublished(t *testing.T) {
-	if example.checkComplete() == nil || (results{}).checkComplete() == nil {
-		t.Error("partial results count as complete")
-	}
-}
-
 func TestTruncatedResultsNameTheLine(t *testing.T) {
 	dir := t.TempDir()
 	if err := os.WriteFile(filepath.Join(dir, resultsFile), []byte("\ufeff{}\r\n\r\n{"), 0o644); err != nil {

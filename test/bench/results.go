@@ -79,9 +79,19 @@ func describeSetup(cfg config) setup {
 	kernel, _ := os.ReadFile("/proc/sys/kernel/osrelease")
 	var info unix.Sysinfo_t
 	unix.Sysinfo(&info)
-	description := fmt.Sprintf(
-		"Medians of %d rounds of %v (%d for failovers, %d for POSTs), with a backlog of %d records.\nHardware: %d cores (%s), %d GiB, Linux %s, %s.",
-		cfg.Rounds, cfg.Window, min(cfg.Rounds, failoverRounds), max(cfg.Rounds, postRounds), cfg.Backlog,
+	description := fmt.Sprintf("Medians of %d rounds of %v", cfg.Rounds, cfg.Window)
+	if cfg.Rounds == 1 {
+		description = fmt.Sprintf("One round of %v", cfg.Window)
+	}
+	switch {
+	case cfg.Headline:
+		description += fmt.Sprintf(" (%d for the backlog, %d for the failover), with a backlog of %d records and at most %v of warm-up for Kafka",
+			max(cfg.Rounds, headlineDrains), headlineFaults, cfg.Backlog, cfg.Warmup)
+	case !cfg.Cloud:
+		description += fmt.Sprintf(" (%d for failovers, %d for POSTs), with a backlog of %d records",
+			min(cfg.Rounds, failoverRounds), max(cfg.Rounds, postRounds), cfg.Backlog)
+	}
+	description += fmt.Sprintf(".\nHardware: %d cores (%s), %d GiB, Linux %s, %s.",
 		runtime.NumCPU(), submatch(`model name\s*: (.*)`, string(cpus)),
 		uint64(info.Totalram)*uint64(info.Unit)>>30, submatch(`^(\d+\.\d+)`, string(kernel)), runtime.Version())
 	if d := cfg.delays(); cfg.Cloud {

@@ -1,0 +1,81 @@
+package main
+
+import (
+	"slices"
+	"time"
+)
+
+// A headline run measures only the table that opens docs/performance.md. It fits into a few minutes,
+// because its rounds are short, it repeats few of them, and it may leave Kafka cold.
+const (
+	headlineDefaults = "-rounds=2 -window=1s -warmup=90s"
+	headlineRepeats  = 2
+	headlineTimeout  = 40 * time.Second // replaces roundTimeout, except for the failover
+	headlineFaults   = 1                // rounds
+	headlineDrains   = 3                // rounds at least, because the first read of a backlog costs more
+)
+
+// headlineRounds returns the number of rounds of w in a headline run with the given -rounds.
+func headlineRounds(w workload, rounds int) int {
+	switch {
+	case w.fault != nil:
+		return headlineFaults
+	case w.name == "drain":
+		return max(rounds, headlineDrains)
+	}
+	return rounds
+}
+
+// headlineRows are the figures that a person who chooses a broker needs. They were chosen for their
+// use, not their outcome. Short rounds have too few samples for tail latencies.
+var headlineRows = []struct {
+	workload string
+	metric   metric
+	title    string
+}{
+	{"100b", throughput, "Produce 100 B, zstd: thousand records/s"},
+	{"1k-none", throughput, "Produce 1 KiB, uncompressed: thousand records/s"},
+	{"job-1", throughput, "Work off jobs, 1 per receive: thousand jobs/s"},
+	{"job-100", throughput, "Work off jobs, 100 per receive: thousand jobs/s"},
+	{"100b", cpuPerMillion, "Produce 100 B, zstd: broker CPU µs per record"},
+	{"1k-none", cpuPerMillion, "Produce 1 KiB, uncompressed: broker CPU µs per record"},
+	{"drain", cpuPerMillion, "Read a backlog: broker CPU µs per record"},
+	{"e2e", deliveryMedian, "Producer to consumer at 500 records/s: median ms"},
+	{"kill", slowestDelivery, "Slowest delivery after SIGKILL of a broker: seconds"},
+	{"e2e", peakRSS, "Peak RSS of a broker at 500 records/s: MiB"},
+}
+
+var headlineSystems = []string{skeinDefault, skeinKafka, baseline, apacheKafka, kafkaFsync, jetStream}
+
+// inHeadline reports whether a headline run includes w on s, provided that w applies to s.
+func inHeadline(s system, w workload) bool {
+	for _, h := range headlineRows {
+		if h.workload == w.name {
+			return slices.Contains(headlineSystems, s.name)
+		}
+	}
+	return false
+}
+
+// headlineTable renders the headline rows in Markdown, followed by their marks and setup.
+func headlineTable(all results) string {
+	g := newGrid(all, "Measure")
+	heading := ""
+	for _, h := range headlineRows {
+		rows := all.rows(h.metric)
+		i := slices.IndexFunc(rows, func(r row) bool { return r.workload.name == h.workload })
+		if i < 0 {
+			continue
+		}
+		better := "Lower is better"
+		if h.metric == throughput {
+			better = "Higher is better"
+		}
+		if better != heading {
+			heading = better
+			g.heading(heading)
+		}
+		g.row(h.title, rows[i])
+	}
+	return g.finish()
+}
