@@ -120,7 +120,7 @@ func (c *creation) create() error {
 }
 
 // replaceTopic completes a queue whose topic is missing. If SQS created the queue, a DeleteQueue has stopped
-// halfway, so nothing of it is kept. A queue of another protocol keeps the settings that the request omits.
+// halfway, so its attributes and tags are replaced. A queue of another protocol keeps the settings that the request omits.
 func (c *creation) replaceTopic(old *topology.SQSDefinition) error {
 	if old == nil || old.Created.IsZero() {
 		change := c.attributes.queueChange(c.name)

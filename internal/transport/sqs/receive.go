@@ -9,6 +9,7 @@ import (
 
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/transport/httpd"
 )
 
 type receiveRequest struct {
@@ -78,6 +79,10 @@ func receiveMessage(c *call) error {
 	})
 	if hasResponded { // the client has gone, and core has released the messages
 		return nil
+	}
+	// A revocation ends a long poll. Any other operation that it interrupts has an unknown outcome.
+	if denial := httpd.Revoked(c.ctx); denial != nil {
+		return denial
 	}
 	return err
 }

@@ -5,7 +5,6 @@
 package sqs
 
 import (
-	"context"
 	"net/http"
 	"strings"
 
@@ -138,21 +137,12 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 		writeError(w, invalidValue("The Host header has %d bytes; the limit is %d.", len(r.Host), maxHostBytes))
 		return
 	}
-	ctx := session.request.Context()
-	err = op.serve(&call{Config: &s.cfg, session: session, ctx: ctx, w: w})
+	err = op.serve(&call{Config: &s.cfg, session: session, ctx: session.request.Context(), w: w})
 	if err != nil {
-		writeFailure(w, r, withRevocation(ctx, err))
+		writeFailure(w, r, err)
 	}
 }
 
 func operationName(r *http.Request) string {
 	return strings.TrimPrefix(r.Header.Get(targetHeader), targetPrefix)
-}
-
-// withRevocation explains an operation that the revocation of its credentials has ended.
-func withRevocation(ctx context.Context, err error) error {
-	if denial := httpd.Revoked(ctx); denial != nil && !isOutcomeUnknown(err) {
-		return denial
-	}
-	return err
 }
