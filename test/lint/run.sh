@@ -18,7 +18,7 @@ cp test/lint/* "$work"
   PYTHONPATH=.python python3 -m mypy clients/python/src
   PYTHONPATH=.python python3 -m mypy --exclude generated examples test
 
-  for dir in . examples/javascript test/ecosystem/testdata; do
+  for dir in . examples/javascript test/ecosystem/testdata test/sqsclients/testdata/consumer; do
     npm install --prefix "$dir" --loglevel=error --ignore-scripts --no-audit --no-fund
   done
   ln -s ../examples/javascript/node_modules test/node_modules
