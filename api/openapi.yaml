@@ -1415,8 +1415,8 @@ paths:
           headers:
             Skein-Refused:
               description: >-
-                A `topic/partition` that was not committed because another member or connection now owns it.
-                Repeatable.
+                A `topic/partition` that was not committed because another member or connection now owns it,
+                or because its leader has changed. Repeatable.
               schema: { type: string }
             Retry-After: { $ref: "#/components/headers/RetryAfter" }
             Cache-Control: { $ref: "#/components/headers/NoStore" }

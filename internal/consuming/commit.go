@@ -45,8 +45,13 @@ func (cm *committer) commit(ctx context.Context, ses *session, ack core.Ack, par
 			return nil, err
 		}
 	}
+	ses.unflushed.dropFinished()
+	previous := ses.committed
 	rejected, err = cm.commitInMemory(ses, core.CallerFrom(ctx).Conn, ack, part)
-	maps.DeleteFunc(ses.unflushed, func(l *offsets.Log, _ struct{}) bool { return l.IsDeleted() })
+	if isNewResponse := ses.committed != previous; isNewResponse {
+		rejected = append(rejected, ses.unflushed.dropFailed(cm.store)...)
+		ses.rejected = rejected
+	}
 	logs := slices.Collect(maps.Keys(ses.unflushed))
 	g.mu.Unlock()
 	if err != nil || len(logs) == 0 {
@@ -55,15 +60,10 @@ func (cm *committer) commit(ctx context.Context, ses *session, ack core.Ack, par
 	err = cm.store.Flush(ctx, logs)
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	discarded := err != nil && offsets.IsPermanent(err)
-	if discarded {
+	if offsets.IsPermanent(err) {
 		ses.lost, ses.committed = true, 0 // records will be redelivered, so a repeated commit must fail
 	}
-	for _, l := range logs {
-		if written, retired := l.FlushState(); written || retired && discarded {
-			delete(ses.unflushed, l)
-		}
-	}
+	ses.unflushed.flushed(logs, err)
 	return rejected, err
 }
 
@@ -207,7 +207,7 @@ func (cm *committer) commitPartial(ses *session, last *response, part core.Parti
 // group.mu and has called checkHeld.
 func (cm *committer) commitOffset(ses *session, d *delivery, offset topology.Offset, why offsets.Reason) {
 	if d.retry != nil {
-		cm.commitRetry(ses, d)
+		cm.commitRetry(ses, d, why)
 		return
 	}
 	if offset <= d.cursor.committed && d.cursor.stored && why != offsets.ByReset {
@@ -220,7 +220,7 @@ func (cm *committer) commitOffset(ses *session, d *delivery, offset topology.Off
 	if _, failed := d.nacked[offset-1]; len(d.nacked) < d.records && (offset == d.to || !failed) {
 		l.CountSuccess(ses.group.name)
 	}
-	ses.markUnflushed(l)
+	ses.unflushed.add(l, d, why == offsets.ByCommit)
 }
 
 // checkHeld returns nil if ses may still commit d (D2). core.ErrRevoked is final: the records were
@@ -259,7 +259,7 @@ func (cm *committer) commitIfReceived(ses *session) {
 
 // commitRetry settles the retry in d unless it was nacked again. The caller holds group.mu and has
 // called checkHeld.
-func (cm *committer) commitRetry(ses *session, d *delivery) {
+func (cm *committer) commitRetry(ses *session, d *delivery, why offsets.Reason) {
 	offset := d.to - 1
 	if !d.isRetryInFlight() {
 		return // nacked since, and possibly redelivered
@@ -274,7 +274,7 @@ func (cm *committer) commitRetry(ses *session, d *delivery) {
 		l.CountSuccess(ses.group.name)
 		cm.store.SettleRetry(l, ses.group.name, r)
 	}
-	ses.markUnflushed(l)
+	ses.unflushed.add(l, d, why == offsets.ByCommit)
 }
 
 // storeCursor stores the committed offset of c if the group has none on p, because every retry needs

@@ -133,15 +133,15 @@ func (ses *session) abandon(a *response) {
 
 // unacked tracks the responses of a session that are neither committed nor released.
 type unacked struct {
-	pollIDPrefix string                    // immutable
-	latest       *response                 // the newest local response, or nil
-	prefetched   []*response               // earlier responses that the client is still processing, oldest first
-	relayed      *response                 // the last response, if it came from a peer
-	lost         bool                      // records were released by an expiry or a failed commit; the next commit reports that
-	committed    uint64                    // number of the last committed response
-	rejected     []delivery                // the part of it that was not committed
-	empty        uint64                    // number of the last response, if it had no records
-	unflushed    map[*offsets.Log]struct{} // logs that the next durable commit must flush
+	pollIDPrefix string        // immutable
+	latest       *response     // the newest local response, or nil
+	prefetched   []*response   // earlier responses that the client is still processing, oldest first
+	relayed      *response     // the last response, if it came from a peer
+	lost         bool          // records were released by an expiry or a failed commit; the next commit reports that
+	committed    uint64        // number of the last committed response
+	rejected     []delivery    // the part of it that was not committed
+	empty        uint64        // number of the last response, if it had no records
+	unflushed    unflushedLogs // that the next durable commit must flush
 }
 
 // A client prefetches by polling with ahead=ID, where ID is the newest response that it has.
@@ -292,14 +292,6 @@ func (u *unacked) extendLastDelivery(sub *subscription, p topology.Partition, c 
 		}
 	}
 	return false
-}
-
-// markUnflushed makes the session's next durable commit flush l. The caller holds group.mu.
-func (u *unacked) markUnflushed(l *offsets.Log) {
-	if u.unflushed == nil {
-		u.unflushed = map[*offsets.Log]struct{}{}
-	}
-	u.unflushed[l] = struct{}{}
 }
 
 // writeGrace is how long a poll or commit waits for the write of the previous response to finish.

@@ -242,6 +242,6 @@ func (cm *committer) scheduleRetry(ses *session, f *nackTarget) *offsets.Log {
 	if r.Due <= now {
 		d.sub.feed.set(d.partition)
 	}
-	ses.markUnflushed(l)
+	ses.unflushed.add(l, d, false)
 	return l
 }

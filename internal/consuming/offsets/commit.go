@@ -198,6 +198,7 @@ func (s *Store) runAttempt(ctx context.Context, to Appender, l *Log, a *attempt,
 			l.apply(g, a.changes[g])
 		}
 		l.applied = next
+		l.durable = a.upto
 	}
 	groups := len(l.entries) + len(l.aux)
 	l.mu.Unlock()

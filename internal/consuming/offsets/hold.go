@@ -141,7 +141,7 @@ func (s *Store) Holds() map[GroupLog]*Hold {
 	defer s.mu.Unlock()
 	holds := map[GroupLog]*Hold{}
 	for at := range s.holding {
-		if _, retired := at.Log.FlushState(); !retired {
+		if !at.Log.IsRetired() {
 			if h := at.Log.Hold(at.Group); h != nil {
 				holds[at] = h
 				continue

@@ -3,6 +3,7 @@ package offsets
 import (
 	"errors"
 	"maps"
+	"math"
 	"slices"
 	"strings"
 	"sync"
@@ -28,6 +29,7 @@ type Log struct {
 	applied topology.Offset     // <= high watermark of the log
 	pending map[string]Change   // newer than entries, aux and current
 	seq     uint64              // numbers the changes
+	durable uint64              // the changes up to this number are committed
 	current *attempt            // the write in flight
 	unsaved map[string]struct{} // keys whose cached value is out of date
 	saved   topology.Offset     // cached value of applied, or -1
@@ -183,11 +185,30 @@ func (l *Log) HasPending() bool {
 	return len(l.pending) > 0 && l.retired == nil
 }
 
-// FlushState reports whether every change to l is durable, and whether l has discarded its changes.
-func (l *Log) FlushState() (written, retired bool) {
+// LastChange returns a number for IsDurable that stands for all changes so far. A retired log may have
+// discarded some, so its number never becomes durable.
+func (l *Log) LastChange() uint64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return len(l.pending) == 0 && l.current == nil && l.retired == nil, l.retired != nil
+	if l.retired != nil {
+		return math.MaxUint64
+	}
+	return l.seq
+}
+
+// IsDurable reports whether the changes up to a result of LastChange are committed. That stays true
+// after the generation has ended.
+func (l *Log) IsDurable(change uint64) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return change <= l.durable
+}
+
+// IsRetired reports whether l has discarded its pending changes, and accepts no more.
+func (l *Log) IsRetired() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.retired != nil
 }
 
 // IsDeleted reports whether the topic was deleted, which leaves nothing to commit.
