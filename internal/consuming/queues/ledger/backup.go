@@ -61,12 +61,17 @@ func ParseState(encoded []byte) (*State, error) {
 			last = it.offset
 		}
 	}
-	var end topology.Offset
+	var outcomesEnd, detachedEnd topology.Offset
 	for _, stored := range s.Marks {
-		if !stored.isValid() || stored.mark().from < end {
+		m := stored.mark()
+		end := &outcomesEnd
+		if m.kind == markDetached {
+			end = &detachedEnd
+		}
+		if !stored.isValid() || m.from < *end {
 			return nil, errState
 		}
-		end = stored.mark().to
+		*end = m.to
 	}
 	return s, nil
 }

@@ -178,6 +178,7 @@ func (q *Queue) unlink(e *entry) {
 func (q *Queue) index() {
 	q.repack()
 	q.parked.truncate(q.next)
+	q.reattachUnreached()
 	q.parkedShare.granted = q.parked.bytes() // by the previous leader
 	q.outcomeShare.granted = q.outcomes.bytes()
 	q.keys, q.seeking, q.holds = map[uint64]*entry{}, map[*entry]bool{}, map[string][]*entry{}

@@ -60,7 +60,7 @@ func (q *Queue) cancel(offset topology.Offset) {
 }
 
 // Retry makes a job due after a delay (Q12). A finished one starts again without deliveries, and outside
-// key order unless the scan has yet to reach it.
+// key order unless the scan has yet to reach it. One that waits in a lane leaves it.
 func (q *Queue) Retry(r Seen, delay time.Duration) error {
 	defer q.commit()
 	q.trackOutcomes()
@@ -88,13 +88,35 @@ func (q *Queue) Retry(r Seen, delay time.Duration) error {
 		if !q.hasMarkRoom() {
 			return errNoMarkMemory
 		}
-		q.outcomes.put(mark{from: r.Offset, to: r.Offset + 1, kind: markRescheduled, due: due})
-		if r.Offset < q.survey.to {
-			q.survey = survey{}
-		}
-		return nil
+		return q.reschedule(r, due)
 	}
 	return q.redeliver(r.Offset, r.Tenant, due)
+}
+
+// reschedule sets the due time of a job that is yet to get its entry.
+func (q *Queue) reschedule(r Seen, due int64) error {
+	isInLane := r.Tenant != 0 && r.Offset < q.next
+	if isInLane {
+		if err := q.checkRoom(); err != nil {
+			return err
+		}
+	}
+	q.outcomes.put(mark{from: r.Offset, to: r.Offset + 1, kind: markRescheduled, due: due})
+	if r.Offset < q.survey.to {
+		q.survey = survey{}
+	}
+	if isInLane {
+		q.detach(r)
+	}
+	return nil
+}
+
+// checkRoom returns an error if the queue cannot add an entry.
+func (q *Queue) checkRoom() error {
+	if n, limit := q.room(); n == 0 {
+		return fmt.Errorf("%w: the queue has too many unsettled records (%s)", topology.ErrBusy, limit)
+	}
+	return nil
 }
 
 // Redeliver makes a settled record ready again, outside key order. An unsettled one is left alone.
@@ -138,8 +160,8 @@ func (q *Queue) redeliver(offset topology.Offset, tenant uint64, due int64) erro
 	case offset < q.m.released:
 		return fmt.Errorf("%w: retention is deleting the record", topology.ErrGone)
 	}
-	if n, limit := q.room(); n == 0 {
-		return fmt.Errorf("%w: the queue has too many unsettled records (%s)", topology.ErrBusy, limit)
+	if err := q.checkRoom(); err != nil {
+		return err
 	}
 	q.recentlyDead = slices.DeleteFunc(q.recentlyDead, func(dead topology.Offset) bool { return dead == offset })
 	q.outcomes.set(offset, unmarked)

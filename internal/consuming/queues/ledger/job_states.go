@@ -83,7 +83,7 @@ func (q *Queue) withoutEntry(r Seen) topology.QueueEntry {
 			shown.State = topology.StateWaiting
 			shown.Due = shown.Since
 		}
-		if q.isSuccessor(r) {
+		if q.isSuccessor(r) && !q.leavesLane(r) {
 			shown.State = topology.StateBlocked
 		}
 	case kind == markDead:
@@ -102,7 +102,7 @@ func (q *Queue) isUnreached(r Seen) bool {
 		return true
 	}
 	isSkipped := q.Skip != 0 && r.Offset < q.Start
-	return q.isSuccessor(r) && !isSkipped
+	return q.isSuccessor(r) && !isSkipped && !q.outcomes.isDetached(r.Offset)
 }
 
 // wasAcked reports whether a settled job is known to have been acknowledged.

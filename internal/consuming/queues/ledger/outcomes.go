@@ -30,19 +30,21 @@ var errNoMarkMemory = fmt.Errorf("%w: the queue has too many canceled or resched
 
 // outcomes is the state that Q12 adds to a queue.
 type outcomes struct {
-	tracked bool // from is set; only from Level6 on
-	from    topology.Offset
-	marks   markSet
-	grew    bool // since forgetOutcomes
+	tracked  bool // from is set; only from Level6 on
+	from     topology.Offset
+	marks    markSet
+	detached markSet // of the kind markDetached
+	grew     bool    // since forgetOutcomes
 
 	// Since the last record:
-	fromChanged bool
-	changes     []mark
+	fromChanged   bool
+	changes       []mark
+	newlyDetached []mark
 }
 
-func (o *outcomes) bytes() int64 { return markBytes * int64(len(o.marks)) }
+func (o *outcomes) bytes() int64 { return markBytes * int64(len(o.marks)+len(o.detached)) }
 
-func (o *outcomes) isDirty() bool { return o.fromChanged || len(o.changes) > 0 }
+func (o *outcomes) isDirty() bool { return o.fromChanged || len(o.changes)+len(o.newlyDetached) > 0 }
 
 // raise forgets that the unmarked jobs below an offset were acknowledged.
 func (o *outcomes) raise(to topology.Offset) {
@@ -97,7 +99,7 @@ func (o *outcomes) rescheduled(r Seen) Seen {
 
 // addChanges adds to a change what has changed since the last record.
 func (o *outcomes) addChanges(s *State) {
-	s.Marks = storeMarks(o.changes)
+	s.Marks = append(storeMarks(o.changes), storeMarks(o.newlyDetached)...)
 	if o.fromChanged {
 		s.OutcomesFrom = new(o.from)
 	}
@@ -105,7 +107,7 @@ func (o *outcomes) addChanges(s *State) {
 
 // addAll adds everything to a whole state.
 func (o *outcomes) addAll(s *State) {
-	s.Marks = storeMarks(o.marks)
+	s.Marks = append(storeMarks(o.marks), storeMarks(o.detached)...)
 	if o.tracked {
 		s.OutcomesFrom = new(o.from)
 	}
@@ -117,7 +119,11 @@ func (o *outcomes) load(s *State) {
 		o.from = max(o.from, *s.OutcomesFrom)
 	}
 	for _, stored := range s.Marks {
-		o.marks.put(stored.mark())
+		if m := stored.mark(); m.kind == markDetached {
+			o.detached.put(m)
+		} else {
+			o.marks.put(m)
+		}
 	}
 }
 
@@ -133,6 +139,7 @@ func (q *Queue) trackOutcomes() {
 // hasMarkRoom reports whether the queue may add marks that it cannot forget.
 func (q *Queue) hasMarkRoom() bool {
 	q.forgetOutcomes()
+	q.forgetDetached()
 	q.recharge()
 	return q.m.cfg.Outcomes.room(q.Definition, q.outcomeShare) > 0
 }
@@ -192,6 +199,7 @@ func (q *Queue) forgetOutcomes() {
 
 // trimOutcomes drops the marks of deleted records.
 func (q *Queue) trimOutcomes(start topology.Offset) {
+	q.forgetDetached()
 	if o := &q.outcomes; len(o.marks) > 0 && o.marks[0].to <= start {
 		o.put(mark{from: o.marks[0].from, to: start})
 		o.raise(start)

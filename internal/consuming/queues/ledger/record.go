@@ -137,6 +137,7 @@ func (q *Queue) write(r record) {
 	}
 	q.dirty, q.storedNext = nil, q.next
 	q.outcomes.changes = nil
+	q.outcomes.newlyDetached = nil
 	q.outcomes.fromChanged = false
 }
 

@@ -169,6 +169,10 @@ func (q *Queue) Examine(p *Page) {
 		}
 		first.Behind++
 		q.touch(first)
+		if q.leavesLane(r) {
+			q.survey.remove(q.outcomes.rescheduled(r))
+			q.detach(r)
+		}
 	}
 	q.next = p.To
 	q.countLost(p.Lost)
@@ -245,10 +249,11 @@ func (q *Queue) remember(e *entry, r Seen, may bool) bool {
 	return true
 }
 
-// add gives a record an entry. A redelivered record has one already, and joins its key.
+// add gives a record an entry. A redelivered or detached record has one already, and joins its key.
 func (q *Queue) add(r Seen) *entry {
 	r = q.outcomes.rescheduled(r)
-	if !q.outcomes.isCanceled(r.Offset) {
+	keepsOutcome := q.outcomes.isCanceled(r.Offset) || q.outcomes.isDetached(r.Offset)
+	if !keepsOutcome {
 		q.outcomes.set(r.Offset, unmarked)
 	}
 	e, f := q.find(r.Offset), fields{State: ready, Since: r.Since, Key: r.Key, Tenant: r.Tenant}
@@ -287,7 +292,8 @@ func (q *Queue) passKey(e *entry, f fields) {
 		return
 	}
 	isCanceled := q.outcomes.isCanceled(successors[0].Offset)
-	if isCanceled {
+	isDetached := q.outcomes.isDetached(successors[0].Offset)
+	if isCanceled || isDetached {
 		q.survey.popCanceled(successors[0])
 	} else {
 		q.survey.pop(successors[0], true)
@@ -296,7 +302,7 @@ func (q *Queue) passKey(e *entry, f fields) {
 	next := q.add(successors[0])
 	next.Behind, next.successors, next.known = behind-1, successors[1:], e.known
 	q.bytes += successorBytes * int64(len(next.successors))
-	isDropped := q.isSkipped(next) || isCanceled
+	isDropped := q.isSkipped(next) || isCanceled || isDetached
 	if isDropped && !wasRetried {
 		q.settle(next)
 	}

@@ -32,7 +32,7 @@ type survey struct {
 	to         topology.Offset
 	byKey      map[uint64][]dueRun // in offset order; the key 0 has the jobs outside key order
 	runs, jobs int64
-	successors int64 // the jobs below next, including the canceled ones
+	successors int64 // the jobs below next, including the canceled and detached ones
 	lost       int64 // offsets from next on
 	began      int64 // Unix ms of the first page
 }
@@ -80,14 +80,14 @@ func (s *survey) pop(r Seen, isSuccessor bool) {
 	s.take(r.Key, 0)
 }
 
-// popCanceled is pop for a successor that was canceled.
+// popCanceled is pop for a successor that was canceled or detached.
 func (s *survey) popCanceled(r Seen) {
 	if r.Offset < s.to {
 		s.successors--
 	}
 }
 
-// remove takes out a job that is being canceled. The survey starts over unless the due time finds its run.
+// remove takes out a job that is being canceled or detached. The survey starts over unless the due time finds its run.
 func (s *survey) remove(r Seen) {
 	if r.Offset >= s.to {
 		return
@@ -171,7 +171,7 @@ func (q *Queue) Survey(p *Page) {
 			}
 			s.successors++
 		}
-		if !q.outcomes.isCanceled(r.Offset) {
+		if !q.outcomes.isCanceled(r.Offset) && !q.outcomes.isDetached(r.Offset) {
 			s.push(q.outcomes.rescheduled(r))
 		}
 	}
