@@ -4,7 +4,10 @@ import (
 	"context"
 	"errors"
 
+	"github.com/skeinmq/skein/internal/consuming/clusterview"
 	"github.com/skeinmq/skein/internal/consuming/queues/ledger"
+	"github.com/skeinmq/skein/internal/core/token"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/replication/statelog"
 )
 
@@ -60,3 +63,57 @@ func (s *Service) LoseChanges(ctx context.Context, queue string) (failure error)
 
 // WithTopics returns a copy of v whose topic catalog is wrapped.
 func (v *SQS) WithTopics(wrap func(SQSTopics) SQSTopics) *SQS { return NewSQS(v.s, wrap(v.topics)) }
+
+// LeaderView is what a partition's leader knows during a change of leader.
+type LeaderView struct {
+	clusterview.Logs
+	statelog.Cluster
+	Watermarks []topology.Offset // one for each read; the last one stays
+	Begins     topology.Offset   // where the leader's generation begins
+	Deposed    bool
+}
+
+func (v *LeaderView) HighWatermark(topology.LogID) topology.Offset {
+	watermark := v.Watermarks[0]
+	if len(v.Watermarks) > 1 {
+		v.Watermarks = v.Watermarks[1:]
+	}
+	return watermark
+}
+
+func (v *LeaderView) Begin(topology.LogID, token.Token) (topology.Offset, bool) {
+	return v.Begins, true
+}
+
+func (v *LeaderView) Serve(start token.Token) (topology.Version, error) {
+	if v.Deposed {
+		return 0, topology.ErrNotLeader
+	}
+	return v.Cluster.Serve(start)
+}
+
+// ErrNoJob is the error that becomes a 404.
+var ErrNoJob = errNoJob
+
+// LookUpWith opens partition 0, and then looks for a job at or above the view's first high watermark.
+func (j *Jobs) LookUpWith(ctx context.Context, queue, topic string, offset topology.Offset, view LeaderView) error {
+	t, err := j.s.cfg.Topics.Find(ctx, topic)
+	if err != nil {
+		return err
+	}
+	reader, err := j.openReader(ctx, new(newQueuePartition(ctx, queue, &t, 0)))
+	if err != nil {
+		return err
+	}
+	defer reader.close()
+
+	view.Logs = j.s.cfg.Records
+	view.Cluster = j.s.cfg.Cluster
+	viewed := &Service{} // the running one must keep its configuration
+	viewed.cfg.Records = &view
+	viewed.cfg.Cluster = &view
+	reader.cursor.s = viewed
+	_, err = reader.job(ctx, offset)
+	reader.cursor.s = j.s
+	return err
+}

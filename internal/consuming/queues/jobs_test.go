@@ -46,3 +46,24 @@ func TestPurgeOfNoTopicsIsRejected(t *testing.T) {
 	}
 	f.receive("a")
 }
+
+func TestLookupReportsAbsenceOnlyAtACurrentLeader(t *testing.T) {
+	f := start(t, 1)
+	f.receive()
+	const offset = 5
+	type offsets = []topology.Offset
+	for name, test := range map[string]struct {
+		view queues.LeaderView
+		want error
+	}{
+		"current leader":             {queues.LeaderView{Watermarks: offsets{offset}, Begins: offset}, queues.ErrNoJob},
+		"new leader that is behind":  {queues.LeaderView{Watermarks: offsets{offset}, Begins: offset + 1}, topology.ErrUnavailable},
+		"new leader that catches up": {queues.LeaderView{Watermarks: offsets{offset, offset + 1}}, topology.ErrUnavailable},
+		"deposed leader":             {queues.LeaderView{Watermarks: offsets{offset}, Deposed: true}, topology.ErrNotLeader},
+	} {
+		err := f.Core.Jobs.(*queues.Jobs).LookUpWith(t.Context(), "q", "jobs", offset, test.view)
+		if !errors.Is(err, test.want) {
+			t.Errorf("%s: the lookup returned %v, want %v", name, err, test.want)
+		}
+	}
+}
