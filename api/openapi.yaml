@@ -881,7 +881,8 @@ paths:
       tags: [queues]
       summary: Run a job now, or at another time.
       description: >-
-        An unfinished job gets the new due time. A finished job starts again, with no deliveries. A running job
+        An unfinished job gets the new due time. A finished job starts again, with no deliveries. A dead job's
+        letter is closed, unless the dead-letter topic is unavailable. A running job
         gets 409 with Skein-Reason `job-running`. After status 504, get the job before you repeat the request,
         or it may run twice. Needs feature level 6.
       parameters:

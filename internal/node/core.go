@@ -11,7 +11,7 @@ func (n *node) makeCore() (err error) {
 		return err
 	}
 	n.handleCalls(n.admin.Calls())
-	jobs := queues.NewJobs(n.queues, n.producer.CheckRetained)
+	jobs := queues.NewJobs(n.queues, n.producer.CheckRetained, n.prepareLetterClose)
 	n.handleCalls(jobs.Calls())
 	n.makeDeadLetters(queues.NewRetrier(jobs))
 	n.core = core.Broker{

@@ -19,7 +19,7 @@ func TestDeadLetters(t *testing.T) {
 	scenarios := map[string]func(*queue){
 		"list": listLetters, "retry and discard": retryAndDiscard, "jobs that die again": jobsThatDieAgain, "shared topic": sharedLetterTopic,
 		"forged": forgedLetter, "old marker": oldMarker, "deleted record": deletedOriginal, "recreated topics": recreatedTopics,
-		"unsubscribed": unsubscribedTopic, "invalid requests": invalidLetterRequests,
+		"unsubscribed": unsubscribedTopic, "invalid requests": invalidLetterRequests, "retry of one job": retryOfOneJob,
 	}
 	for _, size := range []int{1, 3} {
 		t.Run(fmt.Sprint(size, " brokers"), func(t *testing.T) {
@@ -294,4 +294,23 @@ func invalidLetterRequests(q *queue) {
 	}
 	q.want(404, "GET /v1/queues/$Q-missing/dead-letters", "")
 	q.wantOpen("", "a1", "a2")
+}
+
+func retryOfOneJob(q *queue) {
+	q.produce("partition=0", "a1", "b1")
+	q.kill("timeout", "a1", "b1")
+	letters := q.wantOpen("", "a1", "b1")
+	q.want(400, "POST /v1/queues/$Q/jobs/"+letters["a1"].ID+"/retry?delay=8d", "")
+	q.wantOpen("", "a1", "b1")
+
+	q.want(200, "POST /v1/queues/$Q/jobs/"+letters["a1"].ID+"/retry", "")
+	q.wantOpen("", "b1")
+	q.kill("again", "a1")
+	q.wantOpen("error=again", "a1")
+
+	q.want(200, "POST /v1/queues/$Q/jobs/$Q:0:0/retry?delay=1h", "")
+	q.resolve("retry?all=true", "retried=1")
+	if s := q.status(); s.Dead != 3 || s.Resolved != 3 {
+		q.Errorf("the counts are %+v", s.QueueCounts)
+	}
 }

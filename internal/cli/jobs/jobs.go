@@ -143,7 +143,7 @@ func (a commands) retryCommand() *cobra.Command {
 		Long: `Run jobs now, or at another time. A waiting job keeps its count of deliveries.
 A finished job, whether dead, canceled or acknowledged, starts again.
 
-A dead job's letter stays open; 'broker queues dead retry' also closes it.`,
+A dead job's letter is closed. 'broker queues dead retry' retries many at once.`,
 		Example: `  broker jobs retry resize images:4:17 images:4:18
   broker jobs retry reminders reminders:0:12 --delay 2h
   broker jobs retry reminders reminders:0:12 --deliver-at '2027-03-01 08:00'`,

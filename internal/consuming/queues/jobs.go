@@ -13,11 +13,15 @@ import (
 	"github.com/skeinmq/skein/internal/interbroker/call"
 )
 
+// letterTimeout is how long the retry of a dead job waits for the dead-letter topic, before and after it.
+const letterTimeout = 3 * time.Second
+
 // Jobs implements core.Jobs (Q12). A job's id names its partition, whose leader reads the record and asks
 // the ledger for its state, so no index is needed. Lists and purges pass over the partitions.
 type Jobs struct {
-	s          *Service
-	checkDelay func(*topology.Topic, time.Duration) error
+	s            *Service
+	checkDelay   func(*topology.Topic, time.Duration) error
+	prepareClose PrepareClose
 
 	*call.Set
 	job     call.Call[jobRequest, jobResult]
@@ -26,11 +30,15 @@ type Jobs struct {
 	workers call.Call[string, workersResult]
 }
 
+// PrepareClose is called before a dead job is retried, and returns the function that then closes its
+// dead letters.
+type PrepareClose func(ctx context.Context, c core.Caller, queue string, id topology.JobID) (func(context.Context) error, error)
+
 // NewJobs returns the Jobs of a Service. checkDelay returns an error unless a topic keeps a new record
 // for the given time.
-func NewJobs(s *Service, checkDelay func(*topology.Topic, time.Duration) error) *Jobs {
+func NewJobs(s *Service, checkDelay func(*topology.Topic, time.Duration) error, prepareClose PrepareClose) *Jobs {
 	set := call.NewSet(s.cfg.Self, s.cfg.Cluster)
-	j := &Jobs{s: s, checkDelay: checkDelay, Set: set}
+	j := &Jobs{s: s, checkDelay: checkDelay, prepareClose: prepareClose, Set: set}
 	j.job = call.New(set, "queues/job", j.handleJob)
 	j.list = call.New(set, "queues/jobs", j.handleList)
 	j.purge = call.New(set, "queues/purge", j.handlePurge)
@@ -77,7 +85,42 @@ func (j *Jobs) CancelJob(ctx context.Context, c core.Caller, queue string, id to
 
 // RetryJob implements core.Jobs.
 func (j *Jobs) RetryJob(ctx context.Context, c core.Caller, queue string, id topology.JobID, delay time.Duration) (topology.Job, error) {
-	return j.run(core.WithCaller(ctx, c), call.AtMostOnce, queue, id, jobRequest{Retry: &delay}, nil)
+	ctx = core.WithCaller(ctx, c)
+	before, err := j.run(ctx, call.Read, queue, id, jobRequest{}, nil)
+	if err != nil {
+		return topology.Job{}, err
+	}
+	closeLetters := func() {}
+	if mayBeDead := before.State == topology.StateDead || before.State == topology.StateSettled; mayBeDead {
+		closeLetters = j.findLetters(ctx, c, queue, before.ID)
+	}
+	job, err := j.run(ctx, call.AtMostOnce, queue, id, jobRequest{Retry: &delay}, nil)
+	if err == nil {
+		closeLetters()
+	}
+	return job, err
+}
+
+// findLetters returns the function that closes the dead letters that a job has now. A failure only leaves
+// them open, and is logged. If it failed the retry, the client might repeat that and run the job twice.
+func (j *Jobs) findLetters(ctx context.Context, c core.Caller, queue, fullID string) (closeLetters func()) {
+	var finish func(context.Context) error
+	id, err := topology.ParseJobID(fullID)
+	if err == nil {
+		finding, cancel := context.WithTimeout(ctx, letterTimeout)
+		defer cancel()
+		finish, err = j.prepareClose(finding, c, queue, id)
+	}
+	return func() {
+		if err == nil {
+			closing, cancel := context.WithTimeout(context.WithoutCancel(ctx), letterTimeout)
+			defer cancel()
+			err = finish(closing)
+		}
+		if err != nil {
+			j.s.cfg.Logger.Warn().Err(err).Str("queue", queue).Str("job", fullID).Msg("retried a job, but its dead letter may still be open")
+		}
+	}
 }
 
 // run completes r, and sends it to the job's leader. The result has the record if there is an encoding.

@@ -34,6 +34,8 @@ type resolveRequest struct {
 	Discard bool     `json:"discard,omitempty"`
 	Produce bool     `json:"produce,omitempty"`
 	DryRun  bool     `json:"dryRun,omitempty"`
+	// WasRetried means that the caller has retried the jobs, so only their markers are missing.
+	WasRetried bool `json:"wasRetried,omitempty"`
 }
 
 type resolveResult struct {
@@ -98,11 +100,14 @@ func (l *leader) handleResolve(ctx context.Context, r resolveRequest) (res resol
 	}
 
 	var delay error // why some letters are deferred
-	if r.Discard {
+	switch {
+	case r.Discard:
 		for _, l := range b.letters {
 			l.fate = discarded
 		}
-	} else {
+	case r.WasRetried:
+		b.acceptRetried()
+	default:
 		delay = b.retry(ctx)
 	}
 	if err := b.mark(ctx); err != nil {
@@ -114,6 +119,17 @@ func (l *leader) handleResolve(ctx context.Context, r resolveRequest) (res resol
 		return resolveResult{}, delay
 	}
 	return res, nil
+}
+
+// acceptRetried sets the fates of letters whose jobs the caller has retried.
+func (b *batch) acceptRetried() {
+	for _, l := range b.letters {
+		if l.genuine {
+			l.fate = retried
+		} else {
+			l.skip(core.SkipUnverified) // its content may not be the job's
+		}
+	}
 }
 
 // retry sets the fates of the letters. The error says why some stay deferred.
