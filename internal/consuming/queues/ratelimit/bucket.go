@@ -29,6 +29,8 @@ const (
 	maxWait = time.Minute
 	// grace is how long a claimant keeps its place after it should have returned.
 	grace = 250 * time.Millisecond
+	// maxStall is how long a receive may take from finding a higher topic held to asking for a lower one.
+	maxStall = 5 * time.Second
 )
 
 // Burst returns how many jobs can start at once: those of one second, and at least one.
@@ -103,10 +105,18 @@ func (b *Bucket) fill(now time.Time) {
 // Take grants up to want tokens. It leaves a share for each claimant that has waited longer.
 //
 // above names the topics that the claimant's worker prefers. It gets nothing while one of them is in the line,
-// because the worker has passed over those jobs only for lack of a token.
+// because the worker has passed over those jobs only for lack of a token. If that place has just expired, the
+// worker may have been stalled since it looked, so it is sent back once to look again.
 func (b *Bucket) Take(now time.Time, who Claimant, want int, above ...uuid.UUID) Grant {
 	b.fill(now)
+	mayBeStalled := slices.ContainsFunc(b.line, func(c claim) bool {
+		hasJustExpired := !now.Before(c.expires) && now.Sub(c.expires) < maxStall
+		return hasJustExpired && slices.Contains(above, c.Topic)
+	})
 	b.line = slices.DeleteFunc(b.line, func(c claim) bool { return c.Claimant != who && !now.Before(c.expires) })
+	if mayBeStalled {
+		return Grant{Wait: minWait}
+	}
 	place := slices.IndexFunc(b.line, func(c claim) bool { return c.Claimant == who })
 	if i := slices.IndexFunc(b.line, func(c claim) bool { return slices.Contains(above, c.Topic) }); i >= 0 {
 		if place >= 0 { // it must return in time to keep the place that another worker has got for it

@@ -145,7 +145,11 @@ func TestLowerTopicYieldsToAHigherOneThatWaits(t *testing.T) {
 			t.Fatalf("token %d did not go to the higher topic", second)
 		}
 	}
-	if grant := b.Take(epoch.Add(5*time.Second), low, 1, high.Topic); grant.Jobs != 1 {
+	late := epoch.Add(5 * time.Second)
+	if grant := b.Take(late, low, 1, high.Topic); grant != (Grant{Wait: minWait}) {
+		t.Errorf("a worker that may have stalled after it passed over the higher topic gets %+v", grant)
+	}
+	if grant := b.Take(late.Add(minWait), low, 1, high.Topic); grant.Jobs != 1 {
 		t.Errorf("after the higher topic has left, the lower one gets %+v", grant)
 	}
 }
