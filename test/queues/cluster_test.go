@@ -153,7 +153,8 @@ type response struct {
 func (q *queue) do(request, body string, header ...string) response {
 	q.Helper()
 	method, path, _ := strings.Cut(strings.ReplaceAll(request, "$Q", q.name), " ")
-	for deadline := time.Now().Add(patience); ; time.Sleep(10 * time.Millisecond) {
+	began := time.Now()
+	for deadline := began.Add(patience); ; time.Sleep(10 * time.Millisecond) {
 		req, err := http.NewRequest(method, q.c.next()+path, strings.NewReader(strings.ReplaceAll(body, "$Q", q.name)))
 		must(q, err)
 		if body != "" {
@@ -167,8 +168,12 @@ func (q *queue) do(request, body string, header ...string) response {
 		text, err := io.ReadAll(resp.Body)
 		resp.Body.Close()
 		must(q, err)
+		r := response{resp.StatusCode, resp.Header, string(text)}
+		if a, ok := q.TB.(*attempt); ok {
+			a.observe(path, r, time.Since(began))
+		}
 		if !slices.Contains([]int{421, 503, 504}, resp.StatusCode) || time.Now().After(deadline) {
-			return response{resp.StatusCode, resp.Header, string(text)}
+			return r
 		}
 	}
 }

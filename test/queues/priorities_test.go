@@ -3,8 +3,10 @@ package queues
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/skeinmq/skein/client"
 	"github.com/skeinmq/skein/internal/node/nodetest"
@@ -100,7 +102,14 @@ func workWithPriorities(q *queue) {
 	q.want(201, "PUT /v1/queues/$Q", `{"topics":["$Q","`+high.name+`"]}`)
 	var topics []string
 	cfg := client.WorkConfig{Queue: q.name, Topic: high.name + "," + q.name, MaxJobs: 6}
-	must(q, q.client(q.c.next()).Work(q.Context(), cfg, func(_ context.Context, j *client.Job) error {
+	a := q.TB.(*attempt)
+	c, err := client.New(client.Config{Servers: []string{q.c.next()}, Logger: slog.New(slog.NewTextHandler(a, nil))})
+	must(q, err)
+	defer c.Close()
+	previous := time.Now()
+	must(q, c.Work(q.Context(), cfg, func(_ context.Context, j *client.Job) error {
+		a.observeDuration(time.Since(previous))
+		previous = time.Now()
 		topics = append(topics, j.Topic)
 		return nil
 	}))

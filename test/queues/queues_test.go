@@ -27,9 +27,9 @@ var scenarios = map[string]func(*queue){
 	"Work extends": workExtends, "Work waits for its topic": workWaitsForTopic, "exact bytes": exactBytes,
 	"Kafka transactions": kafkaTransactions, "Kafka delay": kafkaDelay, "deleted records": deletedRecords,
 	"maxPerKey": maxPerKey, "maxPerKey is added": maxPerKeyIsAdded, "maxPerKey and dead letters": maxPerKeyAndDeadLetters,
-	"slow rate": slowRate, "rate keeps priorities": rateKeepsPriorities, "rate for all readers": rateForAllReaders,
-	"priorities": priorities, "priorities while waiting": prioritiesWhileWaiting, "late priority": latePriority,
-	"removed priority": removedPriority, "Work with priorities": workWithPriorities, "paused while waiting": pausedWhileWaiting,
+	"slow rate": slowRate, "rate keeps priorities": unlessStalled(rateKeepsPriorities), "rate for all readers": rateForAllReaders,
+	"priorities": unlessStalled(priorities), "priorities while waiting": prioritiesWhileWaiting, "late priority": latePriority,
+	"removed priority": removedPriority, "Work with priorities": unlessStalled(workWithPriorities), "paused while waiting": pausedWhileWaiting,
 	"delay headers": delayHeaders, "counts without a worker": countsWithoutAWorker, "redelivery markers": redeliveryMarkers,
 }
 

@@ -86,7 +86,7 @@ func setReceiveHeaders(w http.ResponseWriter, req *core.ReceiveRequest, res *cor
 		httpd.Warn(w, subscriptionWarning(req))
 	}
 	for _, topic := range res.Skipped {
-		httpd.Warn(w, fmt.Sprintf("topic %q was passed over: it does not exist, or the queue does not read it", topic))
+		httpd.Warn(w, fmt.Sprintf("topic %q was passed over: it does not exist, the queue does not read it, or one of its leaders is unavailable or slow", topic))
 	}
 	if res.Paused {
 		httpd.Warn(w, `the queue is paused; resume it with PATCH {"paused":false} or 'broker queues config QUEUE --paused=false'`)

@@ -40,6 +40,7 @@ type broker struct {
 	commit  time.Duration // for a lease
 	hung    bool          // it responds to no call
 	failure error         // of every count
+	skipped []string      // by its last receive
 }
 
 func newCluster(t *testing.T, size int) *cluster {
@@ -183,8 +184,11 @@ func (b *broker) receive(r Request, topics ...string) (got *Source, _ error) {
 		}
 		return reply
 	}
-	_, err := b.Search(c.ctx, r)
-	c.locked(func() { closed = true })
+	result, err := b.Search(c.ctx, r)
+	c.locked(func() {
+		closed = true
+		b.skipped = result.Skipped
+	})
 	return got, err
 }
 

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -292,6 +293,31 @@ func TestQ14HighJobIsNotOvertaken(t *testing.T) {
 				}
 			}
 		}
+	})
+}
+
+func TestOvertakenTopicIsReported(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 2)
+		b, slow := c.brokers[0], c.brokers[1]
+		receive := func(want string, skipped ...string) {
+			t.Helper()
+			got, err := b.receive(Request{}, "high", "low")
+			if got == nil || got.Topic != want || !slices.Equal(b.skipped, skipped) {
+				t.Fatalf("got %v, %v, and passed over %q; want a job of %s, and %q", got, err, b.skipped, want, skipped)
+			}
+		}
+		b.produce("low", 3)
+		receive("low")
+
+		c.locked(func() { slow.commit = 4 * Patience })
+		slow.produce("high", 1)
+		receive("low", "high")
+		receive("low", "high") // the first call is still overdue
+
+		b.produce("high", 1)
+		receive("high")
+		time.Sleep(4 * Patience)
 	})
 }
 

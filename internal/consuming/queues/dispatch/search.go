@@ -66,7 +66,8 @@ type Reply struct {
 // Result is what a search has learned, apart from jobs.
 type Result struct {
 	Paused bool
-	// Skipped names the topics that do not exist, or that the queue does not read.
+	// Skipped names the topics that do not exist, or that the queue does not read. With jobs, it also
+	// names the higher topics of which some leader was missing, slow or unable to respond.
 	Skipped []string
 }
 
@@ -88,14 +89,16 @@ type search struct {
 	closing bool
 	heard   []Source
 
-	gotJobs bool
-	fatal   error
+	gotJobs   bool
+	overtaken []string // see sourceReply
+	fatal     error
 
 	// Of the current round:
 	topics   []Topic
 	live     []topology.Ordinal // nil until it is needed
 	unusable map[string]error   // by topic
 	failure  error              // why some partition may have jobs after all
+	failed   []string           // the topics of such partitions
 	ready    []sourceReply      // of probes that found a reason to ask
 	paused   bool
 }
@@ -105,6 +108,8 @@ type sourceReply struct {
 	Reply
 	expected int  // Reply.Led, or 0 after a wakeup
 	mustAsk  bool // a probe has found jobs, or an error that a call for leases may repair
+	// overtaken names the higher topics that may have had jobs when a call for leases began.
+	overtaken []string
 }
 
 // Search calls r.Lease until it gets jobs. It returns nil without any only if every partition's leader had
@@ -117,7 +122,7 @@ func (d *Dispatcher) Search(ctx context.Context, r Request) (Result, error) {
 	}
 	result := Result{Paused: s.paused && !s.gotJobs}
 	for _, t := range s.topics {
-		if isPermanent(s.unusable[t.Topic]) {
+		if isPermanent(s.unusable[t.Topic]) || slices.Contains(s.overtaken, t.Topic) {
 			result.Skipped = append(result.Skipped, t.Topic)
 		}
 	}
@@ -198,6 +203,7 @@ func (s *search) begin(ctx context.Context, isWoken bool) {
 	s.topics = s.Resolve(ctx)
 	s.live = nil
 	s.failure = nil
+	s.failed = nil
 	if len(s.heard) == 0 {
 		s.paused = false
 	}
@@ -209,12 +215,31 @@ func (s *search) begin(ctx context.Context, isWoken bool) {
 		case t.Err != nil:
 			s.skip(t.Topic, t.Err)
 		case t.Leaderless:
-			s.fail(errLeaderless)
+			s.fail(t.Topic, errLeaderless)
 		}
 	}
 }
 
-func (s *search) fail(err error) { s.failure = cmp.Or(s.failure, err) }
+// fail records that some partition of a topic may have jobs that this round cannot get.
+func (s *search) fail(topic string, err error) {
+	s.failure = cmp.Or(s.failure, err)
+	if !slices.Contains(s.failed, topic) {
+		s.failed = append(s.failed, topic)
+	}
+}
+
+// failedAbove returns the failed topics that have a higher priority than the given one.
+func (s *search) failedAbove(topic string) (higher []string) {
+	for _, t := range s.topics {
+		if t.Topic == topic {
+			break
+		}
+		if slices.Contains(s.failed, t.Topic) {
+			higher = append(higher, t.Topic)
+		}
+	}
+	return higher
+}
 
 func isAbsent(err error) bool {
 	return errors.Is(err, topology.ErrUnknownTopic) || errors.Is(err, topology.ErrUnknownGroup)
@@ -227,7 +252,7 @@ func (s *search) skip(topic string, err error) {
 	}
 	s.unusable[topic] = err
 	if !isAbsent(err) {
-		s.fail(err)
+		s.fail(topic, err)
 	}
 }
 
@@ -268,14 +293,14 @@ func (s *search) candidates(t *Topic, skipWatched, skipHeard bool) (indexes []in
 		mustCreate := s.Create && i == nearest // the queue may just have been deleted, which any leader knows
 		switch {
 		case slices.Contains(s.pending, source):
-			s.fail(errSlow)
+			s.fail(t.Topic, errSlow)
 		case skipHeard && slices.Contains(s.heard, source):
 		case !s.isLive(leader):
-			s.fail(errLeaderless)
+			s.fail(t.Topic, errLeaderless)
 		case isIdle && !mustCreate:
 			s.paused = s.paused || state.watched.Paused
 		case state.slow && !s.hasOneSource():
-			s.fail(errSlow)
+			s.fail(t.Topic, errSlow)
 		default:
 			indexes = append(indexes, i)
 		}
@@ -332,7 +357,7 @@ func (s *search) probeAll(ctx context.Context, t *Topic, candidates []int) {
 		s.start(source, func(ctx context.Context) sourceReply {
 			result, err := s.d.lines.probe(ctx, source.Leader, r)
 			reply := Reply{Led: result.Led, Paused: result.Paused, Err: err}
-			return sourceReply{source, reply, expected, result.Ready > 0 || isPermanent(err)}
+			return sourceReply{Source: source, Reply: reply, expected: expected, mustAsk: result.Ready > 0 || isPermanent(err)}
 		})
 	}
 
@@ -346,7 +371,7 @@ func (s *search) probeAll(ctx context.Context, t *Topic, candidates []int) {
 			}
 			continue
 		}
-		if !slices.ContainsFunc(probed, s.isPending) || !s.awaitReply(giveUp) {
+		if !slices.ContainsFunc(probed, s.isPending) || !s.awaitReply(t.Topic, giveUp) {
 			return
 		}
 	}
@@ -356,17 +381,18 @@ func (s *search) probeAll(ctx context.Context, t *Topic, candidates []int) {
 // is recorded whenever it comes.
 func (s *search) ask(ctx context.Context, source Source, expected int) {
 	if s.isPending(source) {
-		s.fail(errSlow)
+		s.fail(source.Topic, errSlow)
 		return
 	}
 	create := s.Create
+	overtaken := s.failedAbove(source.Topic)
 	lease := func() sourceReply {
 		reply := s.Lease(ctx, source, create)
 		if !reply.GotJobs {
 			reply.Head = noHead
 		}
 		s.d.backlogs.observe(source.Key, source.Leader, reply.Head)
-		return sourceReply{Source: source, Reply: reply, expected: expected}
+		return sourceReply{Source: source, Reply: reply, expected: expected, overtaken: overtaken}
 	}
 	if s.hasOneSource() && len(s.pending) == 0 {
 		s.record(lease())
@@ -378,7 +404,7 @@ func (s *search) ask(ctx context.Context, source Source, expected int) {
 	})
 	giveUp := time.Now().Add(Patience)
 	for !s.isOver() && s.isPending(source) {
-		if !s.awaitReply(giveUp) {
+		if !s.awaitReply(source.Topic, giveUp) {
 			return
 		}
 	}
@@ -405,8 +431,8 @@ func (s *search) start(source Source, run func(context.Context) sourceReply) {
 
 func (s *search) isPending(source Source) bool { return slices.Contains(s.pending, source) }
 
-// awaitReply records the next reply, or returns false at giveUp.
-func (s *search) awaitReply(giveUp time.Time) bool {
+// awaitReply records the next reply, or returns false at giveUp, when it takes topic to be slow.
+func (s *search) awaitReply(topic string, giveUp time.Time) bool {
 	timer := time.NewTimer(time.Until(giveUp))
 	defer timer.Stop()
 	select {
@@ -414,7 +440,7 @@ func (s *search) awaitReply(giveUp time.Time) bool {
 		s.record(reply)
 		return true
 	case <-timer.C:
-		s.fail(errSlow)
+		s.fail(topic, errSlow)
 		return false
 	}
 }
@@ -424,6 +450,7 @@ func (s *search) record(r sourceReply) {
 	switch {
 	case r.GotJobs:
 		s.gotJobs = true
+		s.overtaken = r.overtaken
 	case r.mustAsk:
 		s.ready = append(s.ready, r)
 	case isAbsent(r.Err):
@@ -431,9 +458,9 @@ func (s *search) record(r sourceReply) {
 	case isPermanent(r.Err):
 		s.fatal = r.Err
 	case r.Err != nil:
-		s.fail(r.Err)
+		s.fail(r.Topic, r.Err)
 	case r.Led < r.expected:
-		s.fail(errLeaderless)
+		s.fail(r.Topic, errLeaderless)
 	default:
 		s.recordEmpty(r)
 	}
