@@ -208,7 +208,7 @@ func (q *Queue) apply(e *entry, s core.Settlement) {
 	case v == core.VerdictRelease:
 		q.release(e, delay, s.Reason)
 	case v == core.VerdictExpire:
-		q.expire(e)
+		q.giveBack(e)
 	case q.hasLeftAtMost(e, 0):
 		q.kill(e, s.Reason)
 	default:
@@ -237,6 +237,19 @@ func (q *Queue) expire(e *entry) {
 		f.Expired, f.Reason = true, reasonExpired
 		q.readyAfter(e, f, 0)
 	}
+}
+
+// giveBack ends a lease early. The delivery counts, but e does not become a suspect, because its worker is
+// alive. A suspect that is ready again at once would keep all other jobs out of the responses.
+func (q *Queue) giveBack(e *entry) {
+	f := e.fields
+	if f.Unstarted || q.hasLeftAtMost(e, 0) {
+		q.expire(e)
+		return
+	}
+	f.Expired = false
+	f.Reason = reasonExpired
+	q.readyAfter(e, f, 0)
 }
 
 // release ends a delivery without counting it. A reason means that it failed.
