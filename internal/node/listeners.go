@@ -104,6 +104,9 @@ func (n *node) openListeners() (err error) {
 	n.registerRoutes(client, produce, consume, metrics)
 	for router, h := range handlers {
 		h.Handler = router.Public(policy)
+		if router != client {
+			h.Handler = sqs.RejectMisdirected(h.Handler)
+		}
 	}
 	handlers[client].Handler = n.withConsole(registryhttp.Mount(handlers[client].Handler, n.cfg.SchemaRegistry.URL != ""))
 	handlers[client].Handler = n.sqsServer().Mount(handlers[client].Handler)

@@ -1,6 +1,7 @@
 package sqs_test
 
 import (
+	"fmt"
 	"io"
 	"net/http"
 	"reflect"
@@ -253,5 +254,32 @@ func TestOtherProtocolsShareTheQueue(t *testing.T) {
 	}
 	if n := b.Metric(`skein_http_requests_total{code="200",door="client",method="POST",route="sqs:CreateQueue"}`); n != 1 {
 		t.Errorf("the metric counts %v creations", n)
+	}
+}
+
+func TestPeekingHidesNoMessage(t *testing.T) {
+	b := startBroker(t)
+	url := b.createQueue("jobs", nil)
+	for sent := 1; sent <= 8; sent++ {
+		b.send(url, "message")
+		if got := b.receive(url, request{"VisibilityTimeout": 0}); len(got) != sent {
+			t.Fatalf("a receive shows %d of %d messages", len(got), sent)
+		}
+	}
+}
+
+func TestErrorsNameCommonMistakes(t *testing.T) {
+	b := startBroker(t)
+	url := b.createQueue("jobs", nil)
+	_, err := b.client.Call(t.Context(), "SendMessage", request{"QueueUrl": url + "\n", "MessageBody": "x"})
+	if sqstest.CodeOf(err) != noQueue || !strings.Contains(err.Error(), `"jobs\n"`) {
+		t.Errorf("a URL with a line break gets %v", err)
+	}
+	for _, port := range []int{b.Settings.ProducerPort, b.Settings.ConsumerPort} {
+		misdirected := sqstest.Client{Endpoint: fmt.Sprint("http://127.0.0.1:", port)}
+		_, err := misdirected.Call(t.Context(), "ListQueues", nil)
+		if sqstest.CodeOf(err) == "" || !strings.Contains(err.Error(), "client port") {
+			t.Errorf("port %d responds with %v", port, err)
+		}
 	}
 }

@@ -56,9 +56,14 @@ func (c *call) queueName(ref queueRef) (string, error) {
 	}
 	name := url[strings.LastIndexByte(url, '/')+1:]
 	if !canExist(name) {
-		return "", noSuchQueue()
+		return "", impossibleQueue(name)
 	}
 	return strings.Clone(name), nil // it may be kept, unlike the rest of the URL
+}
+
+// impossibleQueue quotes the name, because a pasted space or line break is hard to see.
+func impossibleQueue(name string) error {
+	return errNoQueue.withMessage("The specified queue does not exist: no queue can have the name %.300q.", name)
 }
 
 // canExist accepts more than CreateQueue does, because other protocols create queues too.

@@ -14,7 +14,7 @@ func getQueueURL(c *call, r *getQueueURLRequest) (response queueURLResponse, _ e
 		return response, missingParameter("QueueName")
 	}
 	if !canExist(r.QueueName) {
-		return response, noSuchQueue()
+		return response, impossibleQueue(r.QueueName)
 	}
 	if _, err := c.findQueue(queueRef{r.QueueName}); err != nil {
 		return response, err

@@ -69,6 +69,17 @@ func (s *Server) Mount(next http.Handler) http.Handler {
 	})
 }
 
+// RejectMisdirected wraps the handler of another port, so that an SDK shows why that port does not work.
+func RejectMisdirected(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if !isJSONRequest(r) || !isSQSPath(r.URL.Path) {
+			next.ServeHTTP(w, r)
+			return
+		}
+		writeError(w, errUnsupported.withMessage("This port does not serve SQS. Use the broker's client port, which is 9250 by default."))
+	})
+}
+
 // isSQSPath accepts the root, and the path of a queue's URL. It keeps a proxy's rule for a native route
 // from admitting SQS requests.
 func isSQSPath(path string) bool {
