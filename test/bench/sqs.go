@@ -39,7 +39,7 @@ func runSQSCommand() error {
 	flags.StringVar(&cfg.Skein, "skein", "", "Skein `binary` to measure (default: build this checkout)")
 	flags.IntVar(&cfg.Rounds, "rounds", 9, "rounds per server, job size and protocol")
 	flags.DurationVar(&cfg.Window, "window", 400*time.Millisecond, "measured time of a round")
-	flags.DurationVar(&cfg.Warmup, "warmup", 30*time.Second, "time to warm up ElasticMQ")
+	flags.DurationVar(&cfg.Warmup, "warmup", 24*time.Second, "time to warm up ElasticMQ")
 	withElasticMQ := flags.Bool("elasticmq", true, "also measure ElasticMQ, which needs Java and Maven")
 	flags.Parse(os.Args[2:]) // it exits on an error
 	switch {
