@@ -138,7 +138,7 @@ func (a *attribute) fitsType() bool {
 
 // isText reports whether b has only the characters that SQS allows, which are those of XML.
 func isText(b []byte) bool {
-	for i := 0; i < len(b); {
+	for i := printablePrefix(b); i < len(b); i += printablePrefix(b[i:]) {
 		c := b[i]
 		if c < utf8.RuneSelf {
 			isWhitespace := c == '\t' || c == '\n' || c == '\r'
@@ -155,6 +155,20 @@ func isText(b []byte) bool {
 		i += size
 	}
 	return true
+}
+
+// printablePrefix returns the length of a prefix of b that has only bytes from 0x20 to 0x7F. It examines
+// eight at a time, because every body is scanned when it is sent and when it is received.
+func printablePrefix(b []byte) (n int) {
+	const spaces, highBits = 0x2020202020202020, 0x8080808080808080
+	for ; n+8 <= len(b); n += 8 {
+		word := binary.LittleEndian.Uint64(b[n:])
+		// The subtraction sets the high bit of the first byte that is below a space.
+		if (word|(word-spaces))&highBits != 0 {
+			break
+		}
+	}
+	return n
 }
 
 // checksum returns the MD5 of b in hexadecimal. SDKs use it to detect damage, and not for security.
