@@ -29,7 +29,7 @@ type details struct {
 
 // messageInput is a message as a client sends it.
 type messageInput struct {
-	MessageBody             string
+	MessageBody             messageBody
 	DelaySeconds            *int64
 	MessageAttributes       map[string]attributeValue
 	MessageSystemAttributes map[string]attributeValue
@@ -86,7 +86,7 @@ func (m *messageInput) checkQueueType(q queue) error {
 
 // prepare validates a message that has passed checkQueueType, and makes its record.
 func (m *messageInput) prepare(q queue) (out outgoing, _ error) {
-	body := []byte(m.MessageBody)
+	body := m.MessageBody
 	if err := m.checkContent(q, body); err != nil {
 		return out, err
 	}
