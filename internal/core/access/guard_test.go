@@ -34,6 +34,9 @@ func TestEveryOperationIsDeniedByDefault(t *testing.T) {
 				filtered = filtered || m.Name == "AppendBatches" && tc.g != unloaded // see append_test.go
 				filtered = filtered || m.Name == "SettleOffsets"                     // see queue_leases_test.go
 				filtered = filtered || m.Name == "ListSchedules" && tc.want == topology.ErrForbidden
+				if m.Name == "ListSQSQueues" && tc.want == topology.ErrForbidden {
+					continue // see sqs_test.go
+				}
 				if filtered || m.Name == "Readiness" || m.Name == "MemoryContended" || m.Name == "Touch" || m.Name == "CreateOwnToken" {
 					continue
 				}
