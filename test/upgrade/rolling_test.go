@@ -134,7 +134,9 @@ func testRollingUpgrade(t *testing.T, path upgradePath) {
 	for _, limit := range []string{`{"maxPerKey":4}`, `{"maxRate":"10/s"}`} {
 		c.Broker(2).Must(t, 409, "PUT", port, "/v1/queues/limited", limit)
 	}
-	callSQS(t, c.Broker(2), nil, 400, "CreateQueue", `{"QueueName":"limited"}`)
+	if options.Security == nil { // otherwise it needs an SQS key, which this level cannot store
+		callSQS(t, c.Broker(2), nil, 400, "CreateQueue", `{"QueueName":"limited"}`)
+	}
 	c.Stop(t, 0)
 	wantRejectedUpgrade("broker 0 is down")
 	start(0, current)
