@@ -313,7 +313,8 @@ func TestOvertakenTopicIsReported(t *testing.T) {
 		c.locked(func() { slow.commit = 4 * Patience })
 		slow.produce("high", 1)
 		receive("low", "high")
-		receive("low", "high") // the first call is still overdue
+		synctest.Wait() // the call became overdue at the instant at which the receive gave up on it
+		receive("low", "high")
 
 		b.produce("high", 1)
 		receive("high")
