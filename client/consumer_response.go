@@ -27,7 +27,10 @@ func (s *source) decodeLoop(ctx context.Context) {
 			return
 		}
 		if s.k.followsIncomplete(res.response) {
-			s.k.doneDecoding() // skipped; the source resets, and the broker redelivers it
+			// The source resets, and the broker redelivers the response. The source may have begun to wait
+			// for it before the earlier one became incomplete.
+			s.k.doneDecoding()
+			s.signal()
 			continue
 		}
 		var err error
