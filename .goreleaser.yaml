@@ -15,7 +15,7 @@ before:
 builds:
   - main: ./cmd/broker
     binary: broker
-    # Keep this on one line: test/release/check.sh replaces it to build only for the host.
+    # Keep this on one line: test/repo/release/check.sh replaces it to build only for the host.
     targets: [linux_amd64, linux_arm64, darwin_amd64, darwin_arm64, windows_amd64]
     env: [CGO_ENABLED=0]
     flags: [-trimpath]

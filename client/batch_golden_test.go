@@ -13,7 +13,7 @@ import (
 
 var update = flag.Bool("update", false, "write the golden files of testdata again")
 
-// goldenRecords have each form that a field can take. test/client reads what the brokers' own code makes of them.
+// goldenRecords have each form that a field can take. test/features/client reads what the brokers' own code makes of them.
 func goldenRecords() []Record {
 	return []Record{
 		{Timestamp: time.UnixMilli(1700000000500), Key: []byte("key"), Value: []byte("value"), Headers: []Header{

@@ -13,7 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// Partition i of the topics "codecs" and "codecs-compacted" is in Kafka's codec i. test/compat reads
+// Partition i of the topics "codecs" and "codecs-compacted" is in Kafka's codec i. test/interop/polarstreams reads
 // them too, from the fixture.
 var codecs = []kgo.CompressionCodec{
 	kgo.NoCompression(), kgo.GzipCompression(), kgo.SnappyCompression(), kgo.Lz4Compression(), kgo.ZstdCompression(),

@@ -5,5 +5,5 @@
 //
 //	go test -tags cluster ./test/upgrade
 //
-// test/libraries checks the released Python and TypeScript packages.
+// test/interop/libraries checks the released Python and TypeScript packages.
 package upgrade

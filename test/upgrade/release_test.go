@@ -109,7 +109,7 @@ func testClientSuite(t *testing.T, old, current release) {
 		cp ../compaction_client_test.go test/cluster
 		go test -c -vet=off -ldflags=-w -tags=cluster -o ../cluster.test test/cluster/compaction_client_test.go
 		go test -c -vet=off -ldflags=-w -tags=cluster -o ../client.test ./test/client`
-	compacted := filepath.Join(current.src, "test", "cluster", "compaction_client_test.go")
+	compacted := filepath.Join(current.src, "test", "faults", "cluster", "compaction_client_test.go")
 	built := harness.BuildReleased(t, old.commit, build, compacted)
 	for _, suite := range []string{"cluster", "client"} {
 		dir := filepath.Join(old.src, "test", suite)

@@ -11,7 +11,7 @@
 // Timeouts nest by construction: the context of a handler ends shortly before its caller gives up.
 // However long a handler is prepared to wait, the caller therefore gets its response or its error.
 //
-// A call's name and the JSON encoding of its two types are wire format. test/peercalls pins them,
+// A call's name and the JSON encoding of its two types are wire format. test/repo/peercalls pins them,
 // and docs/internals/interbroker.md describes them.
 package call
 

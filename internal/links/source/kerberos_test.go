@@ -2,7 +2,7 @@ package source
 
 import "testing"
 
-// test/ecosystem logs in with a real KDC and Kafka. These links fail before they connect.
+// test/interop/ecosystem logs in with a real KDC and Kafka. These links fail before they connect.
 func TestKerberosErrorsNameTheCause(t *testing.T) {
 	t.Setenv("KRB5_CONFIG", tempFile(t, "[libdefaults]\ndns_lookup_kdc = false\n"))
 	const emptyKeytab, truncatedKeytab = "\x05\x02\x00\x00\x00\x00", "\x05\x02\x00\x00\x01\x00hush"

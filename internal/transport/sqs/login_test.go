@@ -9,7 +9,7 @@ import (
 	"github.com/skeinmq/skein/internal/transport/sqs/sqstest"
 )
 
-// test/security covers clusters that require authentication.
+// test/features/security covers clusters that require authentication.
 func TestPlaceholderKeysOnlyNameTheRegion(t *testing.T) {
 	t.Parallel()
 	password := filepath.Join(t.TempDir(), "password")

@@ -1,0 +1,23 @@
+module github.com/skeinmq/skein/test/perf/bench
+
+go 1.26.0
+
+replace github.com/skeinmq/skein => ../../..
+
+require (
+	github.com/nats-io/nats.go v1.55.0
+	github.com/skeinmq/skein v0.0.0
+	github.com/twmb/franz-go v1.22.3
+	github.com/twmb/franz-go/pkg/kadm v1.20.0
+	github.com/twmb/franz-go/pkg/kmsg v1.15.1
+	golang.org/x/sync v0.25.0
+	golang.org/x/sys v0.50.0
+)
+
+require (
+	github.com/klauspost/compress v1.20.4 // indirect
+	github.com/nats-io/nkeys v0.4.16 // indirect
+	github.com/nats-io/nuid v1.0.1 // indirect
+	github.com/pierrec/lz4/v4 v4.1.33 // indirect
+	golang.org/x/crypto v0.58.0 // indirect
+)

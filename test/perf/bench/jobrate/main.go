@@ -1,0 +1,134 @@
+// Command jobrate compares the Python and TypeScript packages with Dramatiq and BullMQ, on a Redis that
+// syncs every write:
+//
+//	go -C test/perf/bench run ./jobrate
+//
+// It needs Linux, redis-server, npm and pip. docs/performance.md describes the method.
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"flag"
+	"fmt"
+	"log"
+	"os"
+	"os/signal"
+	"path/filepath"
+	"slices"
+	"syscall"
+	"time"
+)
+
+// repository is the root of the checkout, relative to this module.
+const repository = "../../.."
+
+// A load is run by a peer and by each of Skein's clients for the same language.
+type load struct {
+	language          string
+	concurrency, jobs int
+}
+
+var loads = []load{{"Node", 50, 10_000}, {"Python", 50, 3000}, {"Node", 1, 1000}, {"Python", 1, 400}}
+
+var languages = map[string]struct {
+	command []string
+	peer    string
+	clients []string
+}{
+	"Node":   {[]string{"node", "load.js"}, "BullMQ", []string{"skeinmq"}},
+	"Python": {[]string{"python3", "load.py"}, "Dramatiq", []string{"skeinmq", "asyncio"}},
+}
+
+func main() {
+	log.SetFlags(log.Ltime)
+	if err := run(); err != nil {
+		log.Fatal(err)
+	}
+}
+
+func run() error {
+	binary := flag.String("skein", "", "Skein `binary` to measure (default: build this checkout)")
+	rounds := flag.Int("rounds", 3, "rounds per library and load")
+	smoke := flag.Bool("smoke", false, "test this tool with one very short round")
+	update := flag.Bool("update", false, "also write the table to docs/performance.md; the machine must be idle")
+	flag.Parse()
+	switch {
+	case flag.NArg() > 0:
+		return fmt.Errorf("unexpected argument %q", flag.Arg(0))
+	case *rounds < 1:
+		return errors.New("-rounds must be greater than 0")
+	case *update && *smoke:
+		return errors.New("-update cannot publish the results of -smoke")
+	case *smoke:
+		*rounds = 1
+		loads = []load{{"Node", 5, 20}, {"Python", 5, 20}}
+	}
+
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
+	defer stop()
+	b, err := newBench()
+	if err != nil {
+		return err
+	}
+	defer b.close()
+	if err := b.start(ctx, *binary); err != nil {
+		return err
+	}
+
+	var rows []row
+	for _, l := range loads {
+		if *update && !isIdle() {
+			return errors.New("-update needs an idle machine")
+		}
+		measured, err := b.compare(ctx, l, *rounds)
+		if err != nil {
+			return err
+		}
+		rows = append(rows, measured...)
+	}
+	report := fmt.Sprintf("%s\nMedians of %d rounds. Hardware: %s.\nVersions: %s.\n", table(rows), *rounds, hardware(), b.versions)
+	fmt.Print(report)
+	if !*update {
+		return nil
+	}
+	return publish(filepath.Join(repository, "docs", "performance.md"), report)
+}
+
+// compare runs a load with each library in turn. The peer's row is the first.
+func (b *bench) compare(ctx context.Context, l load, rounds int) ([]row, error) {
+	log.Printf("%s at a concurrency of %d", l.language, l.concurrency)
+	language := languages[l.language]
+	rows := []row{{load: l, library: language.peer, server: redis}}
+	for _, client := range language.clients {
+		rows = append(rows, row{load: l, library: client, server: oneBroker}, row{load: l, library: client, server: threeBrokers})
+	}
+	for range rounds {
+		for i := range rows {
+			if err := b.addRound(ctx, &rows[i]); err != nil {
+				return nil, err
+			}
+		}
+	}
+	return rows, nil
+}
+
+func (b *bench) addRound(ctx context.Context, r *row) error {
+	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)
+	defer cancel()
+	s := b.servers[r.server]
+	queue := fmt.Sprint("q", time.Now().UnixNano())
+	args := []string{r.library, s.address, queue, fmt.Sprint(r.jobs), fmt.Sprint(r.concurrency)}
+	before := s.cpuTime()
+	out, err := b.execute(ctx, slices.Concat(languages[r.language].command, args)...)
+	if err != nil {
+		return err
+	}
+	result := round{serverMicros: float64((s.cpuTime() - before).Microseconds()) / float64(r.jobs)}
+	if err := json.Unmarshal([]byte(out), &result.phases); err != nil {
+		return fmt.Errorf("the output of %s: %w", r.library, err)
+	}
+	r.rounds = append(r.rounds, result)
+	return nil
+}

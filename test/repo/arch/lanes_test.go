@@ -1,0 +1,202 @@
+package arch
+
+import (
+	"go/build"
+	"io/fs"
+	"os"
+	"os/exec"
+	"path"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+)
+
+const repository = "../../.."
+
+// A step is a declaration in .ci/suites.
+type step struct {
+	lane, name string
+	command    []string
+}
+
+// readSuites returns the steps of .ci/suites, and the members of each mode.
+func readSuites(t *testing.T) (steps []step, modes map[string][]string) {
+	t.Helper()
+	cmd := exec.Command("bash", "-euc", `IFS=$'\t'
+		mode() { echo "mode$IFS$*"; }
+		step() { echo "step$IFS$*"; }
+		source .ci/suites`)
+	cmd.Dir = repository
+	cmd.Stderr = t.Output()
+	out, err := cmd.Output()
+	if err != nil {
+		t.Fatal(err)
+	}
+	modes = map[string][]string{}
+	for line := range strings.Lines(string(out)) {
+		words := strings.Split(strings.TrimSpace(line), "\t")
+		if words[0] == "mode" {
+			modes[words[1]] = words[2:]
+			continue
+		}
+		steps = append(steps, step{lane: words[1], name: words[2], command: words[slices.Index(words, "--")+1:]})
+	}
+	return steps, modes
+}
+
+// after returns the word of the command that follows the given one, or "".
+func (s step) after(word string) string {
+	if i := slices.Index(s.command, word); i >= 0 {
+		return s.command[i+1]
+	}
+	return ""
+}
+
+// compiles reports whether the step tests the file's package, with build tags that include the file.
+func (s step) compiles(f testFile) bool {
+	if !slices.Contains(s.command, "gotest") || path.Clean(s.after("-C")) != f.module {
+		return false
+	}
+	namesPackage := slices.ContainsFunc(s.command, func(word string) bool {
+		return word == "./..." || path.Join(f.module, word) == path.Dir(f.path)
+	})
+	return namesPackage && f.buildsWith(s.after("-tags"))
+}
+
+// selects returns the tests that the step's -run and -skip leave.
+func (s step) selects(tests []string) []string {
+	topLevel, _, _ := strings.Cut(s.after("-run"), "/")
+	run := regexp.MustCompile(topLevel)
+	skip := regexp.MustCompile(s.after("-skip"))
+	return slices.DeleteFunc(slices.Clone(tests), func(name string) bool {
+		skipped := skip.String() != "" && skip.MatchString(name)
+		return skipped || !run.MatchString(name)
+	})
+}
+
+type testFile struct {
+	path, module string // relative to the repository
+	source       string
+}
+
+func (f testFile) buildsWith(tags string) bool {
+	ci := build.Default
+	ci.GOOS = "linux"
+	ci.GOARCH = "amd64"
+	ci.BuildTags = strings.Split(tags, ",")
+	match, err := ci.MatchFile(path.Join(repository, path.Dir(f.path)), path.Base(f.path))
+	return err == nil && match
+}
+
+var testFunction = regexp.MustCompile(`\nfunc ((?:Test|Fuzz)\w*)\(\w+ \*testing\.[TF]\)`)
+
+func (f testFile) tests() (names []string) {
+	for _, match := range testFunction.FindAllStringSubmatch(f.source, -1) {
+		names = append(names, match[1])
+	}
+	return names
+}
+
+// readTestFiles returns the test files of all modules in the repository.
+func readTestFiles(t *testing.T) (files []testFile) {
+	t.Helper()
+	root := os.DirFS(repository)
+	err := fs.WalkDir(root, ".", func(name string, entry fs.DirEntry, err error) error {
+		if err != nil || name == "." {
+			return err
+		}
+		ignored := entry.Name()[0] == '.' || entry.Name() == "testdata" || entry.Name() == "node_modules"
+		if ignored && entry.IsDir() {
+			return fs.SkipDir
+		}
+		if !strings.HasSuffix(name, "_test.go") {
+			return nil
+		}
+		source, err := fs.ReadFile(root, name)
+		files = append(files, testFile{path: name, module: moduleOf(root, name), source: string(source)})
+		return err
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return files
+}
+
+func moduleOf(root fs.FS, file string) string {
+	for dir := path.Dir(file); dir != "."; dir = path.Dir(dir) {
+		if _, err := fs.Stat(root, dir+"/go.mod"); err == nil {
+			return dir
+		}
+	}
+	return "."
+}
+
+func TestEachTestBelongsToALane(t *testing.T) {
+	steps, _ := readSuites(t)
+	testsOfStep := map[string]int{}
+	for _, file := range readTestFiles(t) {
+		tests := file.tests()
+		var covered []string
+		for _, s := range steps {
+			if s.compiles(file) {
+				selected := s.selects(tests)
+				covered = append(covered, selected...)
+				testsOfStep[s.name] += len(selected)
+			}
+		}
+		for _, name := range tests {
+			if !slices.Contains(covered, name) {
+				t.Errorf("%s: no step of .ci/suites runs %s", file.path, name)
+			}
+		}
+	}
+	for _, s := range steps {
+		if slices.Contains(s.command, "gotest") && testsOfStep[s.name] == 0 {
+			t.Errorf("step %s runs no test", s.name)
+		}
+	}
+}
+
+// Both go test ./... and .ci/run would leave out a test whose mark is in another place.
+func TestSlowTestsAreMarkedWhereCILooks(t *testing.T) {
+	mark := regexp.MustCompile(`(.*\n.*)integration\.(Test|Simulation)\(`)
+	startOfTest := regexp.MustCompile(`^func Test\w+\(t \*testing\.T\) {\n\t$`)
+	for _, file := range readTestFiles(t) {
+		if !strings.Contains(file.source, module+"/internal/base/integration") {
+			continue
+		}
+		if !file.buildsWith("") {
+			t.Errorf("%s has a build tag, so it must not mark tests", file.path)
+		}
+		for _, match := range mark.FindAllStringSubmatch(file.source, -1) {
+			if !startOfTest.MatchString(match[1]) {
+				t.Errorf("%s: the mark is not the first statement of a test:\n%s", file.path, match[0])
+			}
+		}
+	}
+}
+
+func TestEachLaneIsRun(t *testing.T) {
+	steps, modes := readSuites(t)
+	lanes := slices.Concat(modes["all"], modes["soak"], []string{"ecosystem", "fuzz"})
+	names := slices.Clone(lanes)
+	for _, s := range steps {
+		if !slices.Contains(lanes, s.lane) {
+			t.Errorf("no mode runs lane %s of step %s", s.lane, s.name)
+		}
+		if slices.Contains(names, s.name) || modes[s.name] != nil {
+			t.Errorf("the name of step %s is taken", s.name)
+		}
+		names = append(names, s.name)
+	}
+
+	workflow, err := os.ReadFile(repository + "/.github/workflows/ci.yml")
+	if err != nil {
+		t.Fatal(err)
+	}
+	matrix := "lane: [" + strings.Join(modes["all"], ", ") + "]"
+	if !strings.Contains(string(workflow), matrix) {
+		t.Errorf("the GitHub workflow lacks %q", matrix)
+	}
+}

@@ -1,0 +1,183 @@
+package docs
+
+import (
+	"errors"
+	"flag"
+	"fmt"
+	"maps"
+	"net/http"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/skeinmq/skein/test/harness"
+)
+
+var update = flag.Bool("update", false, "write the table of docs/metrics.md from a running broker")
+
+// metric is what the exposition format tells of a metric.
+type metric struct {
+	kind, help string
+	labels     map[string]bool
+}
+
+// TestMetricsPage compares the table of docs/metrics.md with what a broker exposes after it has done a bit of
+// everything: metrics with labels show only then.
+func TestMetricsPage(t *testing.T) {
+	host, links := harness.FreeHost(t), filepath.Join(t.TempDir(), "links.yaml")
+	if err := os.WriteFile(links, fmt.Appendf(nil, "links: [{name: a, servers: '%s:9092', topics: a}]", host), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	webhooks := filepath.Join(t.TempDir(), "webhooks.yaml")
+	if err := errors.Join(
+		os.WriteFile(webhooks, fmt.Appendf(nil, "webhooks: [{name: a, url: 'http://%s:1', secret-file: webhooks.yaml.key, queues: a, topics: a}]", host), 0o600),
+		os.WriteFile(webhooks+".key", []byte("whsec_dGhlIGZpcnN0IHRlc3Qgc2lnbmluZyBrZXk="), 0o600),
+	); err != nil {
+		t.Fatal(err)
+	}
+	b := harness.Start(t, harness.Options{Host: host, Env: map[string]string{"SKEIN_LINKS_FILE": links, "SKEIN_WEBHOOKS_FILE": webhooks, "SKEIN_LAG_REFRESH": "50ms", "SKEIN_ARCHIVE_URL": "file://" + t.TempDir()}})
+	b.CreateTopic(t, "t", 3, "")
+	b.MustProduce(t, "t", "k", "v")
+	b.Must(t, 200, "POST", harness.AdminPort, "/v1/topic/t/messages", "v", "Idempotency-Key", "1")
+	b.Register(t, "c", "g", "t")
+	b.Must(t, 201, "PUT", harness.AdminPort, "/v1/queues/lagging", `{"topics":["t"]}`)
+	if _, _, err := b.Poll("c", "wait=1s"); err != nil {
+		t.Fatal(err)
+	}
+	b.Must(t, 204, "POST", harness.ConsumePort, "/v1/consumer/commit?consumerId=c", "")
+	b.Must(t, 200, "PATCH", harness.AdminPort, "/v1/groups/dead/config", `{"maxDeliveries":1}`)
+	for _, group := range []string{"retrying", "dead"} {
+		b.Register(t, group, group, "t")
+		b.Must(t, 200, "POST", harness.ConsumePort, "/v1/consumer/poll?wait=5s&consumerId="+group, "")
+		b.Must(t, 204, "POST", harness.ConsumePort, "/v1/consumer/nack?consumerId="+group, `{"delay":"1h"}`)
+	}
+	var ofGroups map[string]metric // those of the lag monitor, which go with the group
+	harness.Eventually(t, 10*time.Second, "the lag monitor has looked at the group", func() bool {
+		body := b.Must(t, 200, "GET", harness.MetricsPort, "/metrics", "").Body
+		ofGroups = parseMetrics(body)
+		_, ok := ofGroups["skein_lag_leased_records"]
+		ok = ok && ofGroups["skein_lag_retries"].kind != "" && ofGroups["skein_lag_recent_dead_letters"].kind != ""
+		return ok && strings.Contains(body, `skein_lag_lost_records{cluster="skein",group="g"`)
+	})
+	b.Must(t, 200, "GET", harness.AdminPort, "/v1/topic/t/partitions/0/records?offset=0", "")
+	b.Must(t, 200, "POST", harness.ConsumePort, "/v1/consumer/goodbye?consumerId=c", "")
+	endStream(t, b)
+	b.Must(t, 200, "POST", harness.AdminPort, "/v1/groups/g/seek", `{"topic":"t","to":"earliest"}`)
+	b.Must(t, 204, "DELETE", harness.AdminPort, "/v1/topics/t", "")
+
+	found := parseMetrics(b.Must(t, 200, "GET", harness.MetricsPort, "/metrics", "").Body)
+	maps.Copy(found, ofGroups)
+	maps.Copy(found, metricsOfACluster(t))
+	if len(found) < 40 {
+		t.Fatalf("only %d metrics are exposed", len(found))
+	}
+	const begin, end = "<!-- metrics -->\n", "<!-- end of metrics -->\n"
+	path := filepath.Join(harness.Root(), "docs", "metrics.md")
+	page, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	before, rest, ok := strings.Cut(string(page), begin)
+	documented, after, ok2 := strings.Cut(rest, end)
+	if !ok || !ok2 {
+		t.Fatalf("%s lacks the marks around its table", path)
+	}
+	want := metricsTable(found)
+	if *update {
+		if err := os.WriteFile(path, []byte(before+begin+want+end+after), 0o644); err != nil {
+			t.Fatal(err)
+		}
+		return
+	}
+	if documented == want {
+		return
+	}
+	has := strings.Split(documented, "\n")
+	for line := range strings.SplitSeq(want, "\n") {
+		if !slices.Contains(has, line) {
+			t.Errorf("docs/metrics.md lacks\n%s", line)
+		}
+	}
+	t.Error("docs/metrics.md differs from the broker: go test ./test/repo/docs -run Metrics -update, and read the diff")
+}
+
+// metricsOfACluster is what the brokers of a cluster expose once they have talked to each other.
+func metricsOfACluster(t *testing.T) map[string]metric {
+	c := harness.StartCluster(t, harness.ClusterOptions{Security: harness.NewSecurity(t)})
+	for i := range 20 {
+		c.Broker(0).MustProduce(t, "t", strconv.Itoa(i), "v")
+	}
+	found := map[string]metric{}
+	for _, b := range c.Live() {
+		maps.Copy(found, parseMetrics(b.Must(t, 200, "GET", harness.MetricsPort, "/metrics", "").Body))
+	}
+	return found
+}
+
+var sample = regexp.MustCompile(`^(skein_\w+?)(?:_bucket|_sum|_count)?(?:\{(.*)\})? `)
+
+// endStream opens a stream and goes.
+func endStream(t *testing.T, b *harness.Broker) {
+	t.Helper()
+	resp, err := http.Get(b.URL(harness.ConsumePort, "/v1/topic/t/stream"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	_ = resp.Body.Close()
+	harness.Eventually(t, 5*time.Second, "the stream has ended", func() bool {
+		return strings.Contains(b.Must(t, 200, "GET", harness.MetricsPort, "/metrics", "").Body, "skein_consume_streams_ended_total")
+	})
+}
+
+// parseMetrics reads the text format: names of skein_ with their kinds, helps and labels.
+func parseMetrics(text string) map[string]metric {
+	found := map[string]metric{}
+	for line := range strings.Lines(text) {
+		line = strings.TrimSpace(line)
+		if rest, ok := strings.CutPrefix(line, "# HELP "); ok {
+			if name, help, _ := strings.Cut(rest, " "); strings.HasPrefix(name, "skein_") {
+				found[name] = metric{help: help, labels: map[string]bool{}}
+			}
+		}
+		if rest, ok := strings.CutPrefix(line, "# TYPE "); ok {
+			name, kind, _ := strings.Cut(rest, " ")
+			if m, ok := found[name]; ok {
+				m.kind = kind
+				found[name] = m
+			}
+		}
+		name := strings.FieldsFunc(line+" ", func(r rune) bool { return r == '{' || r == ' ' })
+		if len(name) == 0 || !strings.HasPrefix(name[0], "skein_") {
+			continue
+		}
+		m, ok := found[name[0]]
+		if !ok {
+			m, ok = found[sample.FindStringSubmatch(line)[1]]
+		}
+		if _, labels, has := strings.Cut(line, "{"); ok && has {
+			for _, l := range regexp.MustCompile(`(\w+)="`).FindAllStringSubmatch(labels, -1) {
+				m.labels[l[1]] = true
+			}
+			delete(m.labels, "le")
+		}
+	}
+	return found
+}
+
+// metricsTable is the table of the page, by the first word of the names.
+func metricsTable(found map[string]metric) string {
+	var b strings.Builder
+	b.WriteString("\n| metric | kind | labels | what |\n|---|---|---|---|\n")
+	for _, name := range slices.Sorted(maps.Keys(found)) {
+		m := found[name]
+		labels := strings.Join(slices.Sorted(maps.Keys(m.labels)), ", ")
+		fmt.Fprintf(&b, "| `%s` | %s | %s | %s |\n", name, m.kind, labels, strings.ReplaceAll(m.help, "|", "\\|"))
+	}
+	b.WriteString("\n")
+	return b.String()
+}
