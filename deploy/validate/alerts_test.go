@@ -82,7 +82,7 @@ func TestAlertsPassPromtool(t *testing.T) {
 	if err := os.WriteFile(rendered, file, 0o644); err != nil {
 		t.Fatal(err)
 	}
-	for _, args := range [][]string{{"check", "rules", rendered}, {"test", "repo", "rules", alertTests}} {
+	for _, args := range [][]string{{"check", "rules", rendered}, {"test", "rules", alertTests}} {
 		if out, err := exec.CommandContext(t.Context(), "promtool", args...).CombinedOutput(); err != nil {
 			t.Errorf("promtool %v: %v\n%s", args, err, out)
 		}
