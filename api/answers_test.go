@@ -520,7 +520,7 @@ func (s *session) upkeep() {
 		{sum, topics + "/0/sum?from=5&to=0", nil, "", 400, "must be from 5 to"},
 		{sum, topics + "/x/sum", nil, "", 400, "non-negative integer"},
 		{sum, "/v1/brokers/0/logs/orders/0/sum", nil, "", 400, "must be a UUID"},
-		{"POST /v1/cluster/upgrade", "", nil, "", 200, `"active":6`},
+		{"POST /v1/cluster/upgrade", "", nil, "", 200, `"active":7`},
 		{recover, "", json, `{"lost":[]}`, 400, "no disk is named"},
 		{"POST /v1/backups", "", nil, "", 409, "backups are off"},
 		{"POST /v1/backups/adopt", "", nil, "", 409, "no archive-url"},

@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// LastRelease is the commit of the newest release, 0.4.0.
-const LastRelease = "fb3d656c"
+// LastRelease is the commit of the newest release, 0.5.0.
+const LastRelease = "6831ccea"
 
 // compiling serializes builds of releases, which would otherwise each compile the same dependencies.
 var compiling sync.Mutex

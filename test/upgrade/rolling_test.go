@@ -131,11 +131,13 @@ func testRollingUpgrade(t *testing.T, path upgradePath) {
 	c.Wipe(t, 1) // an empty disk must not be mistaken for a new cluster
 	start(1, current)
 	wantRejectedUpgrade("broker 0 runs a release")
-	for _, limit := range []string{`{"maxPerKey":4}`, `{"maxRate":"10/s"}`} {
-		c.Broker(2).Must(t, 409, "PUT", port, "/v1/queues/limited", limit)
-	}
-	if options.Security == nil { // otherwise it needs an SQS key, which this level cannot store
-		callSQS(t, c.Broker(2), nil, 400, "CreateQueue", `{"QueueName":"limited"}`)
+	if level < topology.Level6 {
+		for _, limit := range []string{`{"maxPerKey":4}`, `{"maxRate":"10/s"}`} {
+			c.Broker(2).Must(t, 409, "PUT", port, "/v1/queues/limited", limit)
+		}
+		if options.Security == nil { // otherwise it needs an SQS key, which this level cannot store
+			callSQS(t, c.Broker(2), nil, 400, "CreateQueue", `{"QueueName":"limited"}`)
+		}
 	}
 	c.Stop(t, 0)
 	wantRejectedUpgrade("broker 0 is down")

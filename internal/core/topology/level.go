@@ -19,11 +19,13 @@ const (
 	Level4
 	// Level5 adds work queues, share groups, push to webhooks and recorded offset margins.
 	Level5
-	// Level6 adds the stored state and peer messages that docs/internals/formats.md marks with it.
+	// Level6 adds job ids, queue limits, retention that waits for queues, schedules and SQS queues.
 	Level6
+	// Level7 adds the stored state and peer messages that docs/internals/formats.md marks with it.
+	Level7
 
 	// LatestLevel is the highest level that this release supports.
-	LatestLevel = Level6
+	LatestLevel = Level7
 )
 
 // FeatureLevels is the upgrade state of one broker: Active <= Required <= Supported. The first
