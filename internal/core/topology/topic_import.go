@@ -23,6 +23,13 @@ const (
 	ProducerScopesConfig = "skein.producer.scopes"
 )
 
+// RetainUnsettledConfig is the topic config in which a link reads TopicConfig.RetainUnsettled.
+// Other clients do not see it, so that their tools do not copy it to a Kafka cluster.
+const RetainUnsettledConfig = "skein.retain.unsettled"
+
+// KafkaLevelFeature is the feature of ApiVersions whose version is the cluster's FeatureLevel.
+const KafkaLevelFeature = "skein.feature.level"
+
 // ImportState is the stage of an import. Only ImportDone lets clients append.
 type ImportState string
 

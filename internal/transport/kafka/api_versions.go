@@ -30,7 +30,7 @@ func newAPITable(cfg *Config) apiTable {
 // withFeatures adds Skein's feature level (KIP-584), and those of Kafka's features by which clients
 // choose a protocol. The others would promise requests that Skein lacks.
 func withFeatures(resp *kmsg.ApiVersionsResponse, level topology.FeatureLevel) *kmsg.ApiVersionsResponse {
-	const name = "skein.feature.level"
+	const name = topology.KafkaLevelFeature
 	resp.SupportedFeatures = []kmsg.ApiVersionsResponseSupportedFeature{{Name: name, MinVersion: int16(topology.Level1), MaxVersion: int16(topology.LatestLevel)}}
 	resp.FinalizedFeatures = []kmsg.ApiVersionsResponseFinalizedFeature{{Name: name, MinVersionLevel: int16(level), MaxVersionLevel: int16(level)}}
 	add := func(name string, version int16) {
