@@ -142,7 +142,7 @@ func (bd *binder) offsetAtRegistration(ctx context.Context, log topology.LogID, 
 	}
 	registered, err := bd.cfg.Logs.OffsetForTime(log, since.Add(-clockSkew))
 	if err != nil {
-		return start, nil // too early is harmless
+		return 0, fmt.Errorf("%w: %w", errNoInitialOffset, err)
 	}
 	return max(start, min(at, registered)), nil
 }

@@ -207,22 +207,28 @@ func (l *log) appendTime(offset topology.Offset) (int64, error) {
 }
 
 // OffsetForTime returns the lowest offset of a batch that was appended at t or later by the leader's
-// clock, or the high watermark if there is none.
+// clock, or the high watermark if there is none. It skips gaps.
 func (s *Store) OffsetForTime(id topology.LogID, t time.Time) (topology.Offset, error) {
+	return s.OffsetForTimeIn(id, OffsetRange{To: s.Info(id).HighWatermark}, t)
+}
+
+// OffsetForTimeIn is OffsetForTime for a range of offsets, whose end it returns if no batch matches.
+// It ignores the high watermark, and opens only the segments of that range.
+func (s *Store) OffsetForTimeIn(id topology.LogID, within OffsetRange, t time.Time) (topology.Offset, error) {
 	l := s.logs.lookup(id)
 	if l == nil {
-		return 0, nil
+		return within.To, nil
 	}
 	ms := t.UnixMilli()
 	if t.After(time.UnixMilli(ms)) {
 		ms++ // append times are whole milliseconds
 	}
-	l.mu.Lock()
-	from, end := l.start, l.readLimit()
-	l.mu.Unlock()
-	for from < end {
+	for from := within.From; from < within.To; {
 		v, err := l.view(from)
-		if out, ok := errors.AsType[*OutOfRange](err); ok && from < out.Start {
+		if out, ok := errors.AsType[*OutOfRange](err); ok {
+			if from >= out.Start {
+				break
+			}
 			from = out.Start
 			continue
 		}
@@ -230,7 +236,7 @@ func (s *Store) OffsetForTime(id topology.LogID, t time.Time) (topology.Offset, 
 			return 0, err
 		}
 		if from >= v.end {
-			return min(v.end, end), nil
+			break
 		}
 		if v.handle == nil {
 			from = v.until
@@ -239,20 +245,17 @@ func (s *Store) OffsetForTime(id topology.LogID, t time.Time) (topology.Offset, 
 		found, err := v.timeInSegment(from, ms)
 		s.files.Release(v.handle)
 		if errors.Is(err, errRewritten) {
-			l.mu.Lock()
-			end = l.readLimit()
-			l.mu.Unlock()
 			continue
 		}
 		if err != nil {
 			return 0, fmt.Errorf("find offset by time in %s: %w", id, err)
 		}
 		if found >= 0 {
-			return min(max(found, from), end), nil
+			return min(max(found, from), within.To), nil
 		}
 		from = v.until
 	}
-	return end, nil
+	return within.To, nil
 }
 
 // timeInSegment returns the first batch that ends after from and was appended at ms or later, or -1.

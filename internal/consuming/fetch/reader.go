@@ -13,6 +13,7 @@ import (
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
+	"github.com/skeinmq/skein/internal/data/anycopy"
 	"github.com/skeinmq/skein/internal/data/committed"
 )
 
@@ -42,6 +43,9 @@ type Config struct {
 	Transactions   Transactions // nil if no log has any
 	Memory         int64        // budget for responses, in bytes
 	MaxRecordBytes int          // of topics without their own limit
+
+	// Replicates reports whether new records of a log reach this broker. Nil means that they always do.
+	Replicates func(topology.LogID) bool
 }
 
 // Reader reads committed records into responses. It is safe for concurrent use.
@@ -70,6 +74,9 @@ func NewReader(cfg Config) *Reader {
 	}
 	if cfg.Archive == nil {
 		cfg.Archive = NoArchive{}
+	}
+	if cfg.Replicates == nil {
+		cfg.Replicates = func(topology.LogID) bool { return true }
 	}
 	return &Reader{
 		Memory:  NewBudget(cfg.Memory),
@@ -167,9 +174,8 @@ func (rd *Reader) largestBatch(t *topology.Topic) int {
 	return min(largest, int(rd.Memory.Limit/5))
 }
 
-// ErrGap means that records are missing locally and no replica that has them is reachable. They are
-// not lost.
-var ErrGap = fmt.Errorf("records are missing on this broker and no other replica can supply them now: %w", topology.ErrUnavailable)
+// ErrGap means that records are missing locally and cannot be fetched now (P18).
+var ErrGap = anycopy.ErrGap
 
 // Result is a read of a log, and whether it came from another replica.
 type Result struct {
@@ -224,7 +230,7 @@ func (l logReader) read(ctx context.Context, log topology.LogID, layout topology
 	case ctx.Err() != nil:
 		return Result{ReadResult: r, Remote: true}, buf, ctx.Err()
 	case err != nil:
-		return Result{ReadResult: r, Remote: true}, buf, fmt.Errorf("%w: %w", ErrGap, err)
+		return Result{ReadResult: r, Remote: true}, buf, fmt.Errorf("%w: %v", ErrGap, err) // hides the bounds of a peer's copy
 	case r.Next <= from:
 		return Result{ReadResult: r, Remote: true}, buf, ErrGap
 	}

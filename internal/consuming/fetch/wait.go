@@ -13,8 +13,8 @@ import (
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
-// WaitFor blocks until log has a record at from, wait elapses or the server drains. It fails only
-// if ctx ends.
+// WaitFor blocks until log has a record at from, wait elapses, the server drains or this broker is no
+// longer a replica of the log. It fails only if ctx ends.
 func (rd *Reader) WaitFor(ctx context.Context, log topology.LogID, from topology.Offset, wait time.Duration) error {
 	if wait <= 0 || rd.cfg.Logs.Info(log).HighWatermark > from {
 		return nil
@@ -23,7 +23,7 @@ func (rd *Reader) WaitFor(ctx context.Context, log topology.LogID, from topology
 	defer stop()
 	t := time.NewTimer(wait)
 	defer t.Stop()
-	for rd.cfg.Logs.Info(log).HighWatermark <= from {
+	for rd.cfg.Logs.Info(log).HighWatermark <= from && rd.cfg.Replicates(log) {
 		select {
 		case <-wake:
 		case <-t.C:
@@ -80,6 +80,16 @@ func (w *waiters[K]) advanced(key K) {
 	}
 }
 
+func (w *waiters[K]) wakeAll() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, set := range w.byKey {
+		for c := range set {
+			wait.Signal(c)
+		}
+	}
+}
+
 // Advanced wakes the readers of a log whose high watermark or start has moved.
 func (rd *Reader) Advanced(log topology.LogID) {
 	rd.watches.changed(log)
@@ -87,8 +97,12 @@ func (rd *Reader) Advanced(log topology.LogID) {
 	rd.topicWaiters.advanced(log.Topic)
 }
 
-// WakeAll wakes every Watch, so that its reader notices a new leader or a deleted topic.
-func (rd *Reader) WakeAll() { rd.watches.changedAll() }
+// WakeAll wakes every waiting reader, so that it notices a new route or a deleted topic.
+func (rd *Reader) WakeAll() {
+	rd.watches.changedAll()
+	rd.logWaiters.wakeAll()
+	rd.topicWaiters.wakeAll()
+}
 
 // WatchTopic returns a channel that is signaled when any partition advances, until stop is called.
 func (rd *Reader) WatchTopic(topic uuid.UUID) (wake <-chan struct{}, stop func()) {

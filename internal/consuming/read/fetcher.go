@@ -52,6 +52,9 @@ func (s *Service) Fetch(ctx context.Context, c core.Caller, q core.FetchRequest,
 			return fmt.Errorf("%w: %q was deleted and re-created during the read", topology.ErrUnknownTopic, t.Name)
 		}
 	}
+	if sent, err := s.followMovedRange(ctx, q, from, received, respond); sent || err != nil {
+		return err
+	}
 	res, body, err := s.Reader.ReadPage(ctx, &q, from)
 	if _, ok := errors.AsType[*topology.OutOfRange](err); ok { // of the local copy, which has changed since resolve
 		_, outside := s.resolve(ctx, &t, p, &core.Start{Kind: core.FromOffset, Offset: from}, received)
@@ -63,6 +66,26 @@ func (s *Service) Fetch(ctx context.Context, c core.Caller, q core.FetchRequest,
 	defer body.Release()
 	s.Responded(respond(res))
 	return nil
+}
+
+// followMovedRange continues a long poll at the leader if this broker has stopped replicating the
+// partition, and reports whether it did. A poll that was proxied already gets an empty page instead.
+func (s *Service) followMovedRange(ctx context.Context, q core.FetchRequest, from topology.Offset, received time.Time, respond core.Responder[core.FetchResult]) (sent bool, _ error) {
+	t, p := &q.Topic, q.Partition
+	q.Wait -= time.Since(received)
+	proxied := core.CallerFrom(ctx).Via != nil
+	if q.Wait <= 0 || proxied || s.cluster.Leaders.Copies(t.PartitionToken(p)) {
+		return false, nil
+	}
+	if s.Reader.End(ctx, t.Log(p), from) > from {
+		return false, nil
+	}
+	q.Start = core.Start{Kind: core.FromOffset, Offset: from}
+	sent, err := s.fetchFromLeader(ctx, q, respond)
+	if !sent && err == nil {
+		err = fmt.Errorf("%w: partition %d of topic %q has no live leader", topology.ErrUnavailable, p, t.Name)
+	}
+	return sent, err
 }
 
 // ListOffsets implements core.Fetcher.

@@ -95,6 +95,10 @@ func New(cfg Config) (*Service, error) {
 		Reader: fetch.NewReader(fetch.Config{
 			Logs: cfg.Cluster.Logs, Remote: cfg.Remote, Archive: cfg.Archive, Transactions: cfg.Transactions,
 			Memory: memory, MaxRecordBytes: cmp.Or(cfg.MaxRecordBytes, 1<<20),
+			Replicates: func(log topology.LogID) bool {
+				t, ok := cfg.Cluster.Topics.ByID(log.Topic)
+				return ok && cfg.Cluster.Leaders.Copies(t.PartitionToken(log.Partition))
+			},
 		}),
 		Limits:  core.FetchLimits{Wait: cmp.Or(cfg.MaxWait, 30*time.Second), MaxBytes: cmp.Or(cfg.MaxBytes, 2<<20), MaxRecords: cmp.Or(cfg.MaxRecords, 100_000)},
 		Proxied: fetch.NewBudget(memory / 2),

@@ -11,6 +11,7 @@ import (
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
+	"github.com/skeinmq/skein/internal/data/anycopy"
 	"github.com/skeinmq/skein/internal/data/memfs"
 	"github.com/skeinmq/skein/internal/producing/fixture"
 )
@@ -25,6 +26,14 @@ type leaderLog struct {
 
 func (leaderLog) Lost(topology.LogID, topology.Offset) (topology.Offset, bool) { return 0, false }
 func (l leaderLog) Begin(topology.LogID) (topology.Offset, bool)               { return l.begin, *l.opened }
+
+func (l leaderLog) OffsetForTime(log topology.LogID, t time.Time) (topology.Offset, error) {
+	return searchAll(l, log, max(l.begin, l.HighWatermark(log)), t)
+}
+
+func searchAll(c anycopy.SearchableCopies, log topology.LogID, end topology.Offset, t time.Time) (topology.Offset, error) {
+	return anycopy.OffsetForTime(context.Background(), c, log, data.OffsetRange{To: end}, t)
+}
 
 // P2: a leader that lacks what others wrote before it leads knows neither its producers nor its keys until that was
 // fetched. So what others stored is not stored a second time.
@@ -142,6 +151,10 @@ type lostPart struct {
 
 func (l lostPart) Lost(_ topology.LogID, at topology.Offset) (topology.Offset, bool) {
 	return l.to, l.from <= at && at < l.to
+}
+
+func (l lostPart) OffsetForTime(log topology.LogID, t time.Time) (topology.Offset, error) {
+	return searchAll(l, log, max(l.begin, l.HighWatermark(log)), t)
 }
 
 // P4: nobody waits for records that no broker holds any more, whether or not something was written behind them.

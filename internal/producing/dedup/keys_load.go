@@ -8,13 +8,14 @@ import (
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
+	"github.com/skeinmq/skein/internal/data/anycopy"
 )
 
 // keyScan is the progress of loading a log's keys. It resumes after an attempt times out.
 type keyScan struct {
 	begun    bool
 	next, to topology.Offset
-	window   topology.Offset  // first offset of the window when the scan began
+	decided  topology.Offset  // end of the previous leaders' writes, which are committed
 	partial  map[Digest]Entry // requests whose records are only partly read
 }
 
@@ -106,11 +107,8 @@ func (d *Keys) notLoaded(t *keyTable) error {
 	return fmt.Errorf("%w: the idempotency keys of partition %d are being read from its log", topology.ErrUnavailable, t.log.Partition)
 }
 
-// restartScan abandons a scan that hit a gap. The window was located from local data, and the
-// missing records may extend it downward.
-func (d *Keys) restartScan(log topology.LogID, s *keyScan, at topology.Offset) error {
-	s.begun = false
-	return fmt.Errorf("%w: the idempotency keys of partition %d from offset %d on are being fetched from another broker", topology.ErrUnavailable, log.Partition, at)
+func unreadableKeys(log topology.LogID, err error) error {
+	return fmt.Errorf("%w: the idempotency keys of partition %d could not be read: %w", topology.ErrUnavailable, log.Partition, err)
 }
 
 type foundKey struct {
@@ -123,7 +121,7 @@ func (d *Keys) read(ctx context.Context, t *keyTable, epoch int, s *keyScan, ful
 	log := t.log
 	if !s.begun {
 		if err := d.begin(log, s, full, least); err != nil {
-			return fmt.Errorf("%w: the idempotency keys of partition %d could not be read: %w", topology.ErrUnavailable, log.Partition, err)
+			return unreadableKeys(log, err)
 		}
 		d.loads.Inc()
 	}
@@ -132,32 +130,23 @@ func (d *Keys) read(ctx context.Context, t *keyTable, epoch int, s *keyScan, ful
 	var decoder recordbatch.Decoder
 	until := time.Now().Add(d.cfg.LoadWait)
 	for s.next < s.to && ctx.Err() == nil && time.Now().Before(until) {
-		if next := skipLost(d.cfg.Logs, log, s.next); next > s.next {
-			s.next = next
-			continue
-		}
 		info := d.cfg.Logs.Info(log)
 		if s.next < info.Start { // removed by retention
 			s.next = info.Start
 			continue
 		}
-		if s.next >= info.HighWatermark {
-			if begin, err := beginOf(d.cfg.Logs, log); err != nil || max(info.End, s.next) < begin {
-				return d.restartScan(log, s, info.End)
-			}
+		committed := max(info.HighWatermark, s.decided)
+		if s.next >= committed {
 			return nil // the rest is not known to be on a quorum yet
 		}
 		if err := d.checkScan(t, epoch); err != nil {
 			return err
 		}
-		var res data.ReadResult
-		var err error
-		if res, buf, err = d.cfg.Logs.Read(log, s.next, scanBytes, buf); err != nil {
-			return fmt.Errorf("%w: the idempotency keys of partition %d could not be read: %w", topology.ErrUnavailable, log.Partition, err)
+		res, grown, err := anycopy.Read(ctx, d.cfg.Logs, log, s.next, committed, scanBytes, buf)
+		if err != nil {
+			return unreadableKeys(log, err)
 		}
-		if len(res.Missing) > 0 {
-			return d.restartScan(log, s, res.Missing[0].From)
-		}
+		buf = grown
 		found = found[:0]
 		for i := range res.Batches {
 			c := &res.Batches[i]
@@ -166,21 +155,7 @@ func (d *Keys) read(ctx context.Context, t *keyTable, epoch int, s *keyScan, ful
 			}
 		}
 		d.restore(t, epoch, found)
-		if res.Next <= s.next {
-			return fmt.Errorf("%w: the log of partition %d has a gap at offset %d", topology.ErrUnavailable, log.Partition, s.next)
-		}
 		s.next = res.Next
-	}
-	if s.next < s.to {
-		return nil
-	}
-	// A gap may have been filled since the scan began, extending the window.
-	from, err := d.cfg.Logs.OffsetForTime(log, d.cfg.Now().Add(-d.scanWindow))
-	if err != nil {
-		return fmt.Errorf("%w: the idempotency keys of partition %d could not be read: %w", topology.ErrUnavailable, log.Partition, err)
-	}
-	if from < s.window {
-		return d.restartScan(log, s, from)
 	}
 	return nil
 }
@@ -194,6 +169,7 @@ func (d *Keys) begin(log topology.LogID, s *keyScan, full bool, least topology.O
 	}
 	info := d.cfg.Logs.Info(log)
 	s.partial = map[Digest]Entry{}
+	s.decided = led
 	end := max(info.End, least, led)
 	s.next, s.to = end, end
 	if end <= info.Start {
@@ -210,7 +186,8 @@ func (d *Keys) begin(log topology.LogID, s *keyScan, full bool, least topology.O
 		}
 		s.to = max(min(s.to, info.End), least)
 	}
-	s.next, s.window = max(tailFrom(from, end), info.Start), from
+	// A batch can be slightly older than the keys that joined it, so the preceding one is read too.
+	s.next = max(min(from, end)-1, info.Start)
 	s.begun = true
 	return nil
 }

@@ -7,15 +7,11 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/data/anycopy"
 )
 
-const (
-	// tailBytes is the least amount that is scanned of a log without a snapshot, regardless of age.
-	tailBytes = 32 << 20
-	// maxRemoteScan is the most offsets of a log without a snapshot that are read from other brokers.
-	// A longer log waits for repair (P6).
-	maxRemoteScan = 1 << 20
-)
+// tailBytes is the least amount that is scanned of a log without a snapshot, regardless of age.
+const tailBytes = 32 << 20
 
 // Load starts to load the state that Admit needs in gen. It returns a channel that closes when the
 // attempt ends, or nil if there is nothing to wait for.
@@ -97,7 +93,7 @@ func (l *loader) run(ctx context.Context) error {
 		if s.End < info.Start && !l.observed(s.End) {
 			l.state.BlindBelow = info.Start
 		}
-		return l.scan(ctx, max(s.End, info.Start), true)
+		return l.scan(ctx, max(s.End, info.Start))
 	}
 
 	// Without a snapshot, scan the last producerTail by the leaders' clocks, and at least tailBytes.
@@ -105,50 +101,42 @@ func (l *loader) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if n := info.End - info.Start; n > 0 && info.Bytes > 0 {
-		begin = min(begin, info.End-topology.Offset(float64(n)*min(1, tailBytes/float64(info.Bytes))))
+	size, err := l.logs.Size(ctx, l.log)
+	if err != nil {
+		return err
 	}
-	begin = max(tailFrom(begin, info.End), info.Start)
+	share := tailBytes / float64(max(size, tailBytes))
+	tail := topology.Offset(share * float64(l.end-info.Start))
+	begin = max(min(begin, l.end-tail), info.Start)
 	l.state.BlindBelow = begin
-	return l.scan(ctx, begin, begin == info.Start && l.end-begin <= maxRemoteScan)
+	return l.scan(ctx, begin)
 }
 
 // observed reports whether the table has every batch from an offset on, as on a follower that
 // became leader.
 func (l *loader) observed(begin topology.Offset) bool { return l.from <= begin && l.to >= l.end }
 
-// scan adds the batches from an offset on. If remote is set, it reads gaps from other brokers.
-func (l *loader) scan(ctx context.Context, next topology.Offset, remote bool) error {
+// scan adds the batches from an offset on.
+func (l *loader) scan(ctx context.Context, next topology.Offset) error {
 	var buf []byte
 	for next < l.end && !l.observed(next) {
-		if to := skipLost(l.logs, l.log, next); to > next {
-			next, l.state.BlindBelow = to, to
-			continue
-		}
-		res, grown, err := l.logs.ReadTo(l.log, next, l.end, scanBytes, buf)
-		missing := func() bool { return len(res.Batches) == 0 || res.Batches[0].Header.BaseOffset > next }
-		fetched := remote && missing()
-		if fetched {
-			res, grown, err = l.logs.ReadRemote(ctx, l.log, next, l.end, scanBytes, grown)
-		}
+		res, grown, err := anycopy.Read(ctx, l.logs, l.log, next, l.end, scanBytes, buf)
 		if err = errors.Join(err, ctx.Err()); err != nil {
 			return err
 		}
-		if missing() {
-			return topology.ErrUnavailable // a gap is being repaired (P6)
-		}
 		buf = grown
+		if res.Lost() {
+			next = res.Next
+			l.state.BlindBelow = next
+		}
 		for _, c := range res.Batches {
-			if c.Header.BaseOffset > next {
-				break
-			}
 			next = c.Header.Next()
 			l.scanned += int64(c.Header.Size())
 			if c.Header.Control() {
 				continue
 			}
 			if b := loggedBatchOf(c.Header); b.ProducerID > 0 {
-				b.Committed = fetched
+				b.Committed = res.Remote
 				l.state.batches = append(l.state.batches, b)
 			} else if time.Since(time.UnixMilli(b.AppendTime)) > producerAge { // compaction may have removed its ID
 				l.state.BlindBelow = next

@@ -104,6 +104,10 @@ func (m *model) Info(topology.LogID) data.LogInfo {
 	return data.LogInfo{Start: m.start, End: m.end(), HighWatermark: m.committed, Bytes: int64(m.end()-max(m.start, m.localFrom)) << 20}
 }
 
+func (m *model) Size(context.Context, topology.LogID) (int64, error) {
+	return int64(m.end()-m.start) << 20, nil
+}
+
 func (m *model) OffsetForTime(_ topology.LogID, t time.Time) (at topology.Offset, _ error) {
 	for at < m.end() && m.log[at].AppendTime() < t.UnixMilli() {
 		at++
@@ -123,10 +127,6 @@ func (m *model) read(from, to topology.Offset) (res data.ReadResult, _ []byte, _
 		res.Batches = append(res.Batches, data.Batch{Header: m.log[res.Next]})
 	}
 	return res, nil, nil
-}
-
-func (m *model) Read(_ topology.LogID, from topology.Offset, _ int, _ []byte) (data.ReadResult, []byte, error) {
-	return m.read(max(from, m.localFrom), m.committed)
 }
 
 func (m *model) ReadTo(_ topology.LogID, from, to topology.Offset, _ int, _ []byte) (data.ReadResult, []byte, error) {

@@ -116,6 +116,10 @@ func (l *tailLog) Info(topology.LogID) data.LogInfo {
 	return data.LogInfo{End: l.end, HighWatermark: l.end, Bytes: 1024 * int64(l.end)}
 }
 
+func (l *tailLog) Size(_ context.Context, log topology.LogID) (int64, error) {
+	return l.Info(log).Bytes, nil
+}
+
 func (l *tailLog) OffsetForTime(topology.LogID, time.Time) (topology.Offset, error) {
 	return l.recent, nil
 }
@@ -158,9 +162,9 @@ func TestTailIsReadOnce(t *testing.T) {
 	}{
 		{"follower from the beginning", end - 10, 0, 0, -1},
 		{"follower for long enough", end - 10, end - 40_000, 0, -1},
-		{"follower that missed one", end - 10, 0, end - 5, end - 32769},
-		{"just started, quiet log", end, end, 0, end - 32769},
-		{"just started, busy log", end - 50_000, end, 0, end - 50_001},
+		{"follower that missed one", end - 10, 0, end - 5, end - 32768},
+		{"just started, quiet log", end, end, 0, end - 32768},
+		{"just started, busy log", end - 50_000, end, 0, end - 50_000},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			l := &tailLog{end: end, recent: c.recent}

@@ -5,6 +5,7 @@ package archiveview
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -13,6 +14,7 @@ import (
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
+	"github.com/skeinmq/skein/internal/data/anycopy"
 	"github.com/skeinmq/skein/internal/interbroker/call"
 	"github.com/skeinmq/skein/internal/metadata/topics"
 	"github.com/skeinmq/skein/internal/ownership"
@@ -116,16 +118,15 @@ func (l *Logs) ReadRange(ctx context.Context, log topology.LogID, from, to topol
 	if err := l.Flush(log, to); err != nil { // after a power loss, the archive would differ from the log (A8)
 		return data.ReadResult{}, buf, err
 	}
-	local, buf, err := l.ReadTo(log, from, to, maxBytes, buf)
-	if batches := logview.Contiguous(local.Batches, from); err == nil && len(batches) > 0 {
-		return data.ReadResult{Batches: batches, Next: batches[len(batches)-1].Header.Next()}, buf, nil
+	res, buf, err := anycopy.Read(ctx, l, log, from, to, maxBytes, buf)
+	if errors.Is(err, anycopy.ErrGap) && l.cfg.IsSingleNode() { // no other copy exists, so damage is final
+		for _, gap := range l.Gaps(log, 0) {
+			if gap.From <= from && from < gap.To {
+				return data.ReadResult{Next: min(gap.To, to)}, buf, nil
+			}
+		}
 	}
-	if l.cfg.IsSingleNode() && err == nil && len(local.Batches) > 0 { // no other copy exists
-		return data.ReadResult{Next: local.Batches[0].Header.BaseOffset}, buf, nil
-	} else if l.cfg.IsSingleNode() {
-		return local, buf, err
-	}
-	return l.ReadRemote(ctx, log, from, to, maxBytes, buf)
+	return data.ReadResult{Batches: res.Batches, Next: res.Next}, buf, err
 }
 
 func (l *Logs) TimestampBound(log topology.LogID, h recordbatch.Header) (int64, bool) {

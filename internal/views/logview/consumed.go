@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"time"
 
 	"github.com/skeinmq/skein/internal/consuming/fetch"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -77,21 +76,6 @@ func (l Consumed) ReadHeaders(log topology.LogID, r data.HeaderRead) []data.Batc
 		return nil
 	}
 	return l.Store.ReadHeaders(log, r)
-}
-
-// OffsetForTime implements consuming.Logs. If a gap precedes the match, it returns the start of the
-// gap, whose records may match too.
-func (l Consumed) OffsetForTime(log topology.LogID, t time.Time) (topology.Offset, error) {
-	at, err := l.Store.OffsetForTime(log, t)
-	if err != nil {
-		return at, err
-	}
-	for _, gap := range l.Gaps(log, at) {
-		if gap.From < at && at <= gap.To {
-			return gap.From, nil
-		}
-	}
-	return at, nil
 }
 
 // CheckCopy returns fetch.ErrGap while the local copy of a compacted log may hold deleted keys (C5).

@@ -7,6 +7,7 @@ import (
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/data/anycopy"
 )
 
 // keptSnapshots spaces out the moves of a producer log's start, each of which costs an fsync.
@@ -42,17 +43,12 @@ func (l Producers) LatestSnapshot(ctx context.Context, of topology.LogID) ([]byt
 	}
 	info := l.Info(log)
 	for end := max(begin, info.HighWatermark); end > info.Start; end-- {
-		res, _, err := l.Read(log, end-1, 1, nil)
-		if len(res.Batches) == 0 && len(res.Damaged) == 0 {
-			res, _, err = l.ReadRemote(ctx, log, end-1, end, 1, nil)
+		res, _, err := anycopy.Read(ctx, l, log, end-1, end, 1, nil)
+		if err != nil {
+			return nil, fmt.Errorf("read the producer snapshot: %w", err)
 		}
-		switch {
-		case err != nil:
-			return nil, err
-		case len(res.Damaged) > 0:
+		if res.Lost() {
 			continue // an older snapshot only means a longer scan
-		case len(res.Batches) == 0:
-			return nil, fmt.Errorf("%w: no live broker has the producer snapshot", topology.ErrUnavailable)
 		}
 		records, err := new(recordbatch.Decoder).Decode(res.Batches[0].Bytes)
 		if err != nil {
@@ -61,4 +57,18 @@ func (l Producers) LatestSnapshot(ctx context.Context, of topology.LogID) ([]byt
 		return records[len(records)-1].Value, nil
 	}
 	return nil, nil
+}
+
+// Size extrapolates each gap from its first batches.
+func (l Producers) Size(ctx context.Context, log topology.LogID) (int64, error) {
+	info := l.src.Consumed().Info(log)
+	size := info.Bytes
+	for _, gap := range l.Gaps(log, info.HighWatermark) {
+		bytes, err := l.sampleSize(ctx, log, gap)
+		if err != nil {
+			return 0, err
+		}
+		size += bytes
+	}
+	return size, nil
 }

@@ -2,19 +2,27 @@ package logview
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
 
+	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
-	"github.com/skeinmq/skein/internal/interbroker"
 )
 
-// remoteTimeout bounds one remote read or snapshot write.
-const remoteTimeout = 10 * time.Second
+const (
+	// remoteTimeout bounds one remote read, search by time or snapshot write.
+	remoteTimeout = 10 * time.Second
+
+	// A peer serves only a few reads at a time, and a new leader starts many. A read that was rejected
+	// for that reason is repeated every busyDelay, for up to busyTimeout.
+	busyDelay   = 5 * time.Millisecond
+	busyTimeout = 2 * time.Second
+)
 
 // Remote reads the copies of other brokers. It implements fetch.Remote.
 type Remote struct{ src *Sources }
@@ -39,23 +47,47 @@ func (rm Remote) Holders(start token.Token) []topology.Ordinal {
 // ReadRemote reads committed, contiguous batches from a live peer. Offsets that no broker stores
 // any more are reported as damaged (P4).
 func (rm Remote) ReadRemote(ctx context.Context, log topology.LogID, layout topology.Layout, from, to topology.Offset, maxBytes int, buf []byte) (data.ReadResult, []byte, error) {
-	peers := slices.DeleteFunc(rm.Holders(layout.Token(log.Partition)), func(o topology.Ordinal) bool { return !rm.src.Peers.IsHostUp(o) })
-	res := data.ReadResult{Next: from}
 	if end, lost := rm.src.Replication.Lost(log, from); lost {
 		end = min(end, to)
 		return data.ReadResult{Next: end, Damaged: []data.OffsetRange{{From: from, To: end}}}, buf, nil
 	}
-	if len(peers) == 0 {
-		return res, buf, nil
+	id := &topology.TopicDataID{Log: log, Layout: layout}
+	giveUp := time.Now().Add(busyTimeout)
+	for {
+		var failures error
+		for _, peer := range rm.liveHolders(layout.Token(log.Partition)) {
+			res, grown, err := rm.readPeer(ctx, peer, id, from, to, maxBytes, buf)
+			buf = grown
+			if res.Next > from {
+				return res, buf, nil
+			}
+			failures = errors.Join(failures, err)
+		}
+		retry := errors.Is(failures, topology.ErrBusy) && time.Now().Before(giveUp)
+		if !retry || !wait.Sleep(ctx, busyDelay) {
+			return data.ReadResult{Next: from}, buf, failures
+		}
 	}
-	s, buf, err := rm.streamCurrent(ctx, peers, &topology.TopicDataID{Log: log, Layout: layout}, from, to, maxBytes, buf)
+}
+
+func (rm Remote) liveHolders(start token.Token) []topology.Ordinal {
+	return slices.DeleteFunc(rm.Holders(start), func(o topology.Ordinal) bool { return !rm.src.Peers.IsHostUp(o) })
+}
+
+// readPeer returns no batches if the peer lacks the offset, or if its copy may hold deleted keys (C4).
+func (rm Remote) readPeer(ctx context.Context, peer topology.Ordinal, id *topology.TopicDataID, from, to topology.Offset, maxBytes int, buf []byte) (data.ReadResult, []byte, error) {
+	res := data.ReadResult{Next: from}
+	s, buf, err := rm.src.Peers.StreamFile(ctx, []topology.Ordinal{peer}, id, from, to, maxBytes, buf)
 	if err != nil {
 		return res, buf, err
+	}
+	if max(from, s.Compaction.Cleaned) < rm.src.Store.Compaction(id.Log).Horizon {
+		return res, buf, nil
 	}
 	for _, b := range s.Batches {
 		h, err := recordbatch.Check(b)
 		if err != nil {
-			return data.ReadResult{Next: from}, buf, fmt.Errorf("read %s from broker %d: %w", log, s.Peer, err)
+			return data.ReadResult{Next: from}, buf, fmt.Errorf("read %s from broker %d: %w", id.Log, peer, err)
 		}
 		if h.BaseOffset > res.Next {
 			break // the peer has a gap before this batch
@@ -66,18 +98,6 @@ func (rm Remote) ReadRemote(ctx context.Context, log topology.LogID, layout topo
 		}
 	}
 	return res, buf, nil
-}
-
-// streamCurrent reads from the first of peers whose copy cannot hold deleted keys (C4).
-func (rm Remote) streamCurrent(ctx context.Context, peers []topology.Ordinal, id *topology.TopicDataID, from, to topology.Offset, maxBytes int, buf []byte) (s interbroker.StreamResult, _ []byte, err error) {
-	for len(peers) > 0 {
-		s, buf, err = rm.src.Peers.StreamFile(ctx, peers, id, from, to, maxBytes, buf)
-		if err != nil || max(from, s.Compaction.Cleaned) >= rm.src.Store.Compaction(id.Log).Horizon {
-			return s, buf, err
-		}
-		peers = slices.DeleteFunc(peers, func(o topology.Ordinal) bool { return o == s.Peer })
-	}
-	return interbroker.StreamResult{Next: from}, buf, nil
 }
 
 // ReadRemote is like Remote.ReadRemote, with a deadline of its own.

@@ -10,6 +10,7 @@ import (
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
+	"github.com/skeinmq/skein/internal/data/anycopy"
 )
 
 // Transactions implements txnlog.Store.
@@ -42,24 +43,9 @@ func (s *Transactions) Sync(ctx context.Context, log topology.LogID, end topolog
 
 // ReadCommitted returns contiguous batches from any replica, or else the end of a lost range.
 func (s *Transactions) ReadCommitted(ctx context.Context, log topology.LogID, from, to topology.Offset, maxBytes int, buf []byte) ([]data.Batch, topology.Offset, []byte, error) {
-	res, buf, localErr := s.ReadTo(log, from, to, maxBytes, buf)
-	if batches := Contiguous(res.Batches, from); localErr == nil && len(batches) > 0 {
-		return batches, 0, buf, nil
-	}
-	res, buf, err := s.ReadRemote(ctx, log, from, to, maxBytes, buf)
-	if err == nil && len(res.Batches)+len(res.Damaged) == 0 {
-		err = errors.Join(fmt.Errorf("%w: no live broker has offset %d of %s", topology.ErrUnavailable, from, log), localErr)
+	res, buf, err := anycopy.Read(ctx, s, log, from, to, maxBytes, buf)
+	if _, ok := errors.AsType[*topology.OutOfRange](err); ok {
+		err = fmt.Errorf("%w: %w", topology.ErrUnavailable, err) // the next attempt begins at the new start
 	}
 	return res.Batches, res.Next, buf, err
-}
-
-// Contiguous returns the leading batches that cover the offsets from one on without a gap.
-func Contiguous(batches []data.Batch, from topology.Offset) []data.Batch {
-	for i, b := range batches {
-		if b.Header.BaseOffset > from {
-			return batches[:i]
-		}
-		from = b.Header.Next()
-	}
-	return batches
 }
