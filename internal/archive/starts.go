@@ -6,9 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"sync"
 	"time"
 
+	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
 )
@@ -24,7 +24,7 @@ const (
 // store's retention and DeleteRecords move its local start after they have asked the Archiver. The
 // first logical start must not be below such a move, even if that is still in progress.
 type startLock struct {
-	sync.Mutex
+	wait.Mutex
 	removed map[topology.LogID]topology.Offset // the highest such move that may be in progress
 	pruneAt int                                // the size of removed at which it is pruned
 	// separating holds the logs whose first logical start was sent but is not known to be committed.

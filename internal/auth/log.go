@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
@@ -32,7 +33,7 @@ var emptyDocument = []byte("{}")
 type documentLog struct {
 	cfg *Config
 
-	writing sync.Mutex // held during swap, so that reads do not wait for a quorum
+	writing wait.Mutex // held during swap, so that reads do not wait for a quorum
 
 	mu           sync.Mutex
 	generation   topology.Version // in which head was read

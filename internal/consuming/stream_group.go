@@ -49,7 +49,7 @@ type groupStream struct {
 	cancel     func()        // ends the stream when it is superseded
 	superseded chan struct{} // closed by takeOver
 	started    int64         // Unix ns; a consumer's newest stream wins
-	renewing   sync.Mutex
+	renewing   wait.Mutex
 	window     *ackWindow // nil in implicit mode
 
 	mu       sync.Mutex

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
@@ -31,7 +32,7 @@ type ackWindow struct {
 	prefix string // of event ids: "<broker>.s<random>-"
 	limit  int    // on pending events per source
 
-	writing    sync.Mutex    // held from add until the batch is written, so numbers follow write order
+	writing    wait.Mutex    // held from add until the batch is written, so numbers follow write order
 	committing chan struct{} // held while acknowledged events are committed
 
 	// rejected <= acked <= sent <= added

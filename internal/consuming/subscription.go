@@ -1,12 +1,12 @@
 package consuming
 
 import (
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/google/uuid"
 
+	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/consuming/offsets"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -18,7 +18,7 @@ type subscription struct {
 	group   *group
 	name    string
 	creator string     // the principal of the first member, who is charged for it
-	binding sync.Mutex // held during binder.bind; taken before group.mu
+	binding wait.Mutex // held during binder.bind; taken before group.mu
 
 	// Under group.mu.
 	bound   bool

@@ -32,7 +32,7 @@ type link struct {
 	hello time.Time // under peerSet.mu: when the peer last sent a hello
 	came  string    // under peerSet.mu: the source host of that hello
 
-	vouching sync.Mutex             // held while vouch dials
+	vouching wait.Mutex             // held while vouch dials
 	data     [purposes + 1]dataSlot // by purpose
 
 	tunnelDials chan struct{} // semaphore

@@ -5,12 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/archive/backup/cut"
+	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/core/manifest"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/interbroker/call"
@@ -46,13 +46,13 @@ type session struct {
 	result      []byte
 	err         error
 
-	mu       sync.Mutex // held during a step
+	mu       wait.Mutex // held during a step
 	paused   context.Context
 	resume   context.CancelFunc
 	pausedAt time.Time
 	offsets  []groupOffsets
 
-	endsMu  sync.Mutex  // held while the ends are captured
+	endsMu  wait.Mutex  // held while the ends are captured
 	ends    cut.Cut     // its Logs have End and the open transactions
 	omitted []uuid.UUID // see part
 }

@@ -29,7 +29,7 @@ type Settings struct {
 	ledger *Ledger
 
 	known settingsCache
-	mu    sync.Mutex // held while settings are changed, until they are durable
+	mu    wait.Mutex // held while settings are changed, until they are durable
 
 	retries wait.Streak // of loading the settings
 

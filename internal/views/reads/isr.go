@@ -4,12 +4,12 @@ import (
 	"context"
 	"maps"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/google/uuid"
 
+	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/interbroker/call"
 	"github.com/skeinmq/skein/internal/replication"
@@ -92,7 +92,7 @@ func inSyncReplicas(reports map[topology.Ordinal][]replicaReport) map[topology.G
 type ISR struct {
 	cfg        *Config
 	reports    call.Call[null, []replicaReport]
-	refreshing sync.Mutex
+	refreshing wait.Mutex
 	latest     atomic.Pointer[isrSnapshot]
 }
 

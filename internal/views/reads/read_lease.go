@@ -8,6 +8,7 @@ import (
 
 	"github.com/google/uuid"
 
+	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/replication"
 )
@@ -126,7 +127,7 @@ func keptUpIn(reports []replicaReport, follower topology.Ordinal) (ids []topolog
 
 // heldLease is a follower's latest read lease from one leader.
 type heldLease struct {
-	mu                  sync.Mutex // held during a request
+	mu                  wait.Mutex // held during a request
 	requested, received time.Time
 	generations         []topology.GenerationID
 	starts              map[topology.LogID]topology.Offset
