@@ -86,6 +86,10 @@ type Config struct {
 	// http.ProxyFromEnvironment to honor the environment variables.
 	Proxy func(*http.Request) (*url.URL, error)
 
+	// DialContext opens connections, as in http.Transport. Its context ends after DialTimeout. The
+	// default is TCP with keep-alive probes.
+	DialContext func(ctx context.Context, network, addr string) (net.Conn, error)
+
 	// Logger receives retries, broker warnings and reports of lost records that were skipped. If it
 	// is nil they are discarded, except that a re-created topic is reported to slog.Default.
 	Logger *slog.Logger

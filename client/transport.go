@@ -101,9 +101,14 @@ func responseHeader(res *response, err error) http.Header {
 }
 
 func newTransport(cfg Config) *http.Transport {
-	dialer := &net.Dialer{Timeout: cfg.DialTimeout, KeepAlive: 15 * time.Second}
+	connect := cfg.DialContext
+	if connect == nil {
+		connect = (&net.Dialer{KeepAlive: 15 * time.Second}).DialContext
+	}
 	dial := func(ctx context.Context, network, addr string) (net.Conn, error) {
-		conn, err := dialer.DialContext(ctx, network, addr)
+		ctx, cancel := context.WithTimeout(ctx, cfg.DialTimeout)
+		defer cancel()
+		conn, err := connect(ctx, network, addr)
 		if err != nil {
 			return nil, err
 		}
