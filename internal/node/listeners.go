@@ -122,7 +122,7 @@ func (n *node) sqsServer() *sqs.Server {
 
 // sockets returns how a port takes connections, given the name of its setting without "-port".
 func (n *node) sockets(port string) httpd.Sockets {
-	s := httpd.Sockets{Loopback: n.cfg.Loopback && (port == "client" || port == "metrics")}
+	s := httpd.Sockets{Bind: n.listen, Loopback: n.cfg.Loopback && (port == "client" || port == "metrics")}
 	if slices.Contains(n.cfg.ProxyProtocol.Ports, port) {
 		s.Proxies = n.listeners.proxies
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -142,6 +143,9 @@ type node struct {
 
 	startedEmpty bool   // the data directory was new at this start
 	stopBarrier  func() // Config.StopBarrier
+
+	listen func(addr string) (net.Listener, error)                  // Config.Listen
+	dial   func(ctx context.Context, addr string) (net.Conn, error) // Config.Dial
 }
 
 // openNode recovers the data directory and binds all ports, without serving. On failure it closes
@@ -152,6 +156,7 @@ func openNode(cfg Config, members discovery.Discoverer, lock *localdb.DirLock) (
 		log:     cfg.Logger.With().Int("broker", int(members.Self())).Logger(),
 		started: time.Now(), run: uuid.New(), now: replication.BootClock(),
 		loaded: make(chan struct{}), broken: make(chan struct{}),
+		listen: cfg.Listen, dial: cfg.Dial,
 	}
 	n.registry = adminhttp.NewRegistry(n.diskStalled)
 	n.quorum.n = n

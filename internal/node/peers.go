@@ -28,7 +28,10 @@ func (n *node) makeGossip() (err error) {
 	for _, purpose := range []string{"replication", "forwarding", "streaming", "gossip"} {
 		crossZone[purpose] = crossZoneBytes(n.registry, purpose)
 	}
-	options := interbroker.Options{Logger: n.log, Registerer: n.registry, CrossZone: crossZone, TLS: n.tls.peer}
+	options := interbroker.Options{
+		Logger: n.log, Registerer: n.registry, CrossZone: crossZone,
+		TLS: n.tls.peer, Listen: n.listen, Dial: n.dial,
+	}
 	options.OnPing = func(peer topology.Ordinal, took time.Duration) { n.health.Pinged(peer, took) }
 	options.Patience = func() time.Duration { return n.health.Assessment().Patience }
 	if n.cfg.StatefulSet != "" {

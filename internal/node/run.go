@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"path/filepath"
 	"runtime"
 	"time"
@@ -32,6 +33,10 @@ type Config struct {
 
 	// ObjectStore, if set, replaces the store that Settings.Archive names.
 	ObjectStore objectstore.Store
+
+	// Listen and Dial, if set, replace TCP for all ports and for connections to other brokers.
+	Listen func(addr string) (net.Listener, error)
+	Dial   func(ctx context.Context, addr string) (net.Conn, error)
 
 	// Opened, if set, is called once all ports are bound.
 	Opened func(Endpoints)

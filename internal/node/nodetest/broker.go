@@ -1,11 +1,15 @@
-// Package nodetest runs real single-node brokers inside a test process. Each broker has its own
-// data directory and ephemeral loopback ports, so tests may run in parallel.
+// Package nodetest runs real brokers inside a test process.
+//
+// Start runs a single broker in real time. It has its own data directory and ephemeral loopback
+// ports, so tests may run in parallel. StartCluster runs any number of brokers in the virtual time
+// of a Bubble, on a simulated network.
 package nodetest
 
 import (
 	"context"
 	"encoding/json"
 	"io"
+	"net"
 	"net/http"
 	"strings"
 	"testing"
@@ -27,10 +31,12 @@ type Broker struct {
 	node.Endpoints
 	URL string // of the client listener
 
-	t       testing.TB
-	cancel  context.CancelFunc
-	stopped chan struct{}
-	log     logBuffer
+	t        testing.TB
+	dial     func(ctx context.Context, network, addr string) (net.Conn, error) // nil selects TCP
+	cancel   context.CancelFunc
+	stopping <-chan struct{}
+	stopped  chan struct{}
+	log      logBuffer
 }
 
 // Start runs a broker until the test ends, and returns once it is ready. The flags are those of
@@ -43,48 +49,68 @@ func Start(t testing.TB, flags ...string) *Broker {
 // StartWithStore is like Start, but a non-nil store replaces the one that --archive-url names.
 func StartWithStore(t testing.TB, store objectstore.Store, flags ...string) *Broker {
 	t.Helper()
-	ctx, cancel := context.WithCancel(context.Background())
-	b := &Broker{t: t, cancel: cancel, stopped: make(chan struct{})}
-
-	set := pflag.NewFlagSet("serve", pflag.ContinueOnError)
-	conf.RegisterFlags(set)
-	b.must(set.Parse(append([]string{
+	b := &Broker{t: t}
+	b.launch(node.Config{ObjectStore: store}, append([]string{
 		"--brokers=127.0.0.1", "--ordinal=0", "--data-dir=" + t.TempDir(),
-		"--flush=interval", "--reserve-bytes=1MiB",
 		"--client-port=0", "--producer-port=0", "--consumer-port=0", "--metrics-port=0",
 		"--producer-binary-port=0", "--gossip-port=0", "--gossip-data-port=0", "--kafka-port=0",
-	}, flags...)))
-	settings, err := conf.Load(set, func(string) (string, bool) { return "", false })
-	b.must(err)
-
-	opened := make(chan node.Endpoints, 1)
-	go func() {
-		defer close(b.stopped)
-		err := node.Run(ctx, node.Config{
-			Settings: settings, Version: "test", ObjectStore: store,
-			Logger: zerolog.New(&b.log).Level(zerolog.WarnLevel),
-			Opened: func(e node.Endpoints) { opened <- e },
-		})
-		if err != nil {
-			t.Errorf("run broker: %v", err)
-		}
-	}()
+	}, flags...))
 	t.Cleanup(func() {
 		b.Stop()
 		b.CheckNoPanic(t)
 		_, _ = io.WriteString(t.Output(), b.log.String())
 	})
+	Await(t, "the broker to be ready", b.isReady)
+	return b
+}
+
+// launch starts the broker, and returns once its ports are bound.
+func (b *Broker) launch(cfg node.Config, flags []string) {
+	b.t.Helper()
+	set := pflag.NewFlagSet("serve", pflag.ContinueOnError)
+	conf.RegisterFlags(set)
+	b.must(set.Parse(append([]string{"--flush=interval", "--reserve-bytes=1MiB"}, flags...)))
+	settings, err := conf.Load(set, func(string) (string, bool) { return "", false })
+	b.must(err)
+
+	opened := make(chan node.Endpoints, 1)
+	cfg.Settings = settings
+	cfg.Version = "test"
+	cfg.Logger = zerolog.New(&b.log).Level(zerolog.WarnLevel).With().Timestamp().Logger()
+	cfg.Opened = func(e node.Endpoints) { opened <- e }
+
+	ctx, cancel := context.WithCancel(context.Background())
+	b.cancel = cancel
+	b.stopping = ctx.Done()
+	b.stopped = make(chan struct{})
+	go func() {
+		defer close(b.stopped)
+		defer cancel()
+		if err := node.Run(ctx, cfg); err != nil {
+			b.t.Errorf("run broker %d: %v", settings.Ordinal, err)
+		}
+	}()
 	select {
 	case b.Endpoints = <-opened:
 	case <-b.stopped:
-		t.FailNow()
+		b.t.FailNow()
 	}
 	b.URL = "http://" + b.ClientAddr
-	Await(t, "the broker to be ready", func() bool {
-		status, _ := b.send(http.MethodGet, b.URL+"/healthz/ready", "")
-		return status == http.StatusOK
-	})
-	return b
+}
+
+func (b *Broker) isReady() bool {
+	status, _ := b.send(http.MethodGet, b.URL+"/healthz/ready", "")
+	return status == http.StatusOK
+}
+
+// Running reports whether the broker has neither exited nor been told to stop.
+func (b *Broker) Running() bool {
+	select {
+	case <-b.stopping:
+		return false
+	default:
+		return true
+	}
 }
 
 // Stop shuts the broker down and waits for it. Any goroutine may call it, any number of times.
@@ -113,7 +139,7 @@ func (b *Broker) send(method, target, body string) (status int, response []byte)
 	req, err := http.NewRequest(method, target, strings.NewReader(body))
 	b.must(err)
 	req.Header.Set("Content-Type", "application/json")
-	client := http.Client{Timeout: timeout, Transport: &http.Transport{DisableKeepAlives: true}}
+	client := http.Client{Timeout: timeout, Transport: &http.Transport{DialContext: b.dial, DisableKeepAlives: true}}
 	resp, err := client.Do(req)
 	b.must(err)
 	defer resp.Body.Close()
@@ -132,9 +158,19 @@ func (b *Broker) must(err error) {
 // Await polls until cond returns true, and fails the test if it never does.
 func Await(t testing.TB, description string, cond func() bool) {
 	t.Helper()
-	for deadline := time.Now().Add(timeout); !cond(); time.Sleep(2 * time.Millisecond) {
-		if time.Now().After(deadline) {
+	AwaitWithin(t, timeout, description, cond)
+}
+
+// AwaitWithin is like Await with another time limit. It polls less often as the wait grows, because
+// in virtual time the polls are most of the cost.
+func AwaitWithin(t testing.TB, limit time.Duration, description string, cond func() bool) {
+	t.Helper()
+	began := time.Now()
+	for !cond() {
+		waited := time.Since(began)
+		if waited > limit {
 			t.Fatalf("timed out waiting for %s", description)
 		}
+		time.Sleep(max(2*time.Millisecond, waited/50))
 	}
 }

@@ -79,7 +79,7 @@ func (b *Broker) Committed(group, topic string, partition int) int {
 
 func (b *Broker) connect() *client.Client {
 	b.t.Helper()
-	c, err := client.New(client.Config{Servers: []string{b.URL}})
+	c, err := client.New(client.Config{Servers: []string{b.URL}, DialContext: b.dial})
 	b.must(err)
 	return c
 }

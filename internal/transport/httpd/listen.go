@@ -1,6 +1,7 @@
 package httpd
 
 import (
+	"io"
 	"log"
 	"net"
 	"strings"
@@ -33,11 +34,11 @@ func (l *limitListener) Accept() (net.Conn, error) {
 			l.overflow.serve(l.s.secure(c))
 			continue
 		}
-		// Embedding the TCP connection keeps its way of sending files without a copy.
-		if tc := TCPConn(c); tc != nil {
-			return l.s.secure(&countedConn{TCPConn: tc, remote: c.RemoteAddr(), s: l.s, pending: l.s.cfg.Pools.Pending.Add(c)}), nil
+		counted := &countedConn{Conn: c, remote: c.RemoteAddr(), s: l.s, pending: l.s.cfg.Pools.Pending.Add(c)}
+		if socket := TCPConn(c); socket != nil {
+			counted.Conn = socket
 		}
-		return nil, net.UnknownNetworkError(c.LocalAddr().Network())
+		return l.s.secure(counted), nil
 	}
 }
 
@@ -52,7 +53,7 @@ func (s *Server) enter() bool {
 
 // countedConn lowers the count of open connections when it is closed, and knows whether the client got what was written.
 type countedConn struct {
-	*net.TCPConn
+	net.Conn
 	remote  net.Addr // of the client, also behind a load balancer
 	s       *Server
 	pending *PendingConn
@@ -69,13 +70,19 @@ type countedConn struct {
 // RemoteAddr implements net.Conn.
 func (c *countedConn) RemoteAddr() net.Addr { return c.remote }
 
+// ReadFrom preserves the socket's way of sending files without a copy.
+func (c *countedConn) ReadFrom(r io.Reader) (int64, error) { return io.Copy(c.Conn, r) }
+
+// CloseWrite preserves half-close.
+func (c *countedConn) CloseWrite() error { return CloseWrite(c.Conn) }
+
 // recordDelivery records, as the connection starts to close, whether the client received everything.
 func (c *countedConn) recordDelivery() { c.closing.Do(func() { c.lost.Store(!c.received()) }) }
 
 // Close implements net.Conn.
 func (c *countedConn) Close() error {
 	c.recordDelivery()
-	err := c.TCPConn.Close()
+	err := c.Conn.Close()
 	c.once.Do(func() {
 		c.pending.Remove()
 		c.s.open.Add(-1)

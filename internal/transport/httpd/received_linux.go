@@ -11,7 +11,11 @@ func (c *countedConn) received() bool {
 	if c.cut.Load() {
 		return false
 	}
-	raw, err := c.SyscallConn()
+	socket := TCPConn(c.Conn)
+	if socket == nil {
+		return true // only TCP reports unconfirmed bytes
+	}
+	raw, err := socket.SyscallConn()
 	if err != nil {
 		return false
 	}

@@ -22,7 +22,7 @@ func TestACutIsSeenWhoeverTookTheError(t *testing.T) {
 		t.Fatal(err)
 	}
 	tc := nc.(*net.TCPConn)
-	c := &countedConn{TCPConn: tc, s: &Server{}}
+	c := &countedConn{Conn: tc, s: &Server{}}
 	defer c.Close()
 	if _, err := c.Write([]byte("an answer")); err != nil {
 		t.Fatal(err)

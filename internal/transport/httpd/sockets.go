@@ -11,11 +11,17 @@ type Sockets struct {
 	// Loopback also binds the port on 127.0.0.1, unless another process has it there.
 	Loopback bool
 	Proxies  *Proxies // nil if no connection begins with a PROXY header
+
+	// Bind, if set, replaces the operating system's sockets. The other fields then have no effect.
+	Bind func(addr string) (net.Listener, error)
 }
 
 // Listen binds addr. Connections wait in the kernel until the first Accept. TCPConn returns the
 // socket of an accepted connection.
 func (s Sockets) Listen(addr string) (net.Listener, error) {
+	if s.Bind != nil {
+		return s.Bind(addr)
+	}
 	ln, err := net.Listen("tcp", addr)
 	if err != nil {
 		return nil, err

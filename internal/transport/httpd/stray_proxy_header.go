@@ -28,7 +28,7 @@ func (c *countedConn) readSocket(b []byte) (int, error) {
 		}
 	}
 	if len(c.unread) == 0 {
-		return c.TCPConn.Read(b)
+		return c.Conn.Read(b)
 	}
 	n := copy(b, c.unread)
 	c.unread = c.unread[n:]
@@ -44,7 +44,7 @@ func (c *countedConn) readBeginning(buf []byte) error {
 	if len(buf) < len(proxyproto.SIGV2) {
 		buf = make([]byte, len(proxyproto.SIGV2))
 	}
-	n, err := c.TCPConn.Read(buf)
+	n, err := c.Conn.Read(buf)
 	if err != nil {
 		return err
 	}
@@ -57,7 +57,7 @@ func (c *countedConn) readBeginning(buf []byte) error {
 		return nil
 	case c.s.cfg.SkipProxyHeader:
 		rest := bytes.NewBuffer(first)
-		if _, err := readProxyHeader(io.MultiReader(rest, c.TCPConn)); err != nil {
+		if _, err := readProxyHeader(io.MultiReader(rest, c.Conn)); err != nil {
 			return err
 		}
 		c.unread = rest.Bytes()
@@ -65,7 +65,7 @@ func (c *countedConn) readBeginning(buf []byte) error {
 	}
 	log := c.s.log.Sample(strayHeaderSampler)
 	log.Warn().Stringer("remote", c.remote).Msg(strayHeaderText)
-	_, _ = io.WriteString(c.TCPConn, strayHeaderResponse) // fits into the empty send buffer
-	_ = c.Close()                                         // so that no later read finds a request
+	_, _ = io.WriteString(c.Conn, strayHeaderResponse) // fits into the empty send buffer
+	_ = c.Close()                                      // so that no later read finds a request
 	return io.EOF
 }

@@ -1,0 +1,84 @@
+package memnet
+
+import (
+	"net/netip"
+	"slices"
+	"syscall"
+	"time"
+)
+
+// link carries all connections between two hosts, in both directions.
+type link struct {
+	delay   time.Duration    // one way
+	healed  chan struct{}    // nil unless the link is cut; closed when the cut ends
+	streams map[*stream]bool // those that can still be read
+}
+
+func (l *link) isCut() bool { return l.healed != nil }
+
+func (n *Network) link(a, b netip.Addr) *link {
+	if b.Less(a) {
+		a, b = b, a
+	}
+	hosts := [2]netip.Addr{a, b}
+	if n.links[hosts] == nil {
+		n.links[hosts] = &link{streams: map[*stream]bool{}}
+	}
+	return n.links[hosts]
+}
+
+// Delay sets the time that later writes take from either host to the other.
+func (n *Network) Delay(a, b string, oneWay time.Duration) {
+	n.lock()
+	defer n.mu.Unlock()
+	n.link(netip.MustParseAddr(a), netip.MustParseAddr(b)).delay = oneWay
+}
+
+// Cut holds back all traffic between two hosts until Heal. Neither host gets an error.
+func (n *Network) Cut(a, b string) {
+	n.lock()
+	defer n.mu.Unlock()
+	l := n.link(netip.MustParseAddr(a), netip.MustParseAddr(b))
+	if !l.isCut() {
+		l.healed = make(chan struct{})
+	}
+}
+
+// Heal ends all cuts and delays. Bytes that are in flight keep their time of arrival.
+func (n *Network) Heal() {
+	n.lock()
+	defer n.mu.Unlock()
+	for _, l := range n.links {
+		l.delay = 0
+		if l.isCut() {
+			close(l.healed)
+			l.healed = nil
+		}
+		for s := range l.streams {
+			s.changed.Broadcast()
+		}
+	}
+}
+
+// Down resets all connections of a host, and refuses new ones from and to it until Up. To other
+// hosts, it looks as if its process had been killed.
+func (n *Network) Down(host string) {
+	n.lock()
+	defer n.mu.Unlock()
+	addr := netip.MustParseAddr(host)
+	n.down[addr] = true
+	for hosts, l := range n.links {
+		if slices.Contains(hosts[:], addr) {
+			for s := range l.streams {
+				s.abort(syscall.ECONNRESET)
+			}
+		}
+	}
+}
+
+// Up lets a host connect again after Down.
+func (n *Network) Up(host string) {
+	n.lock()
+	defer n.mu.Unlock()
+	delete(n.down, netip.MustParseAddr(host))
+}
