@@ -197,6 +197,7 @@ class AsyncClient:
         stop: Stop | None = None,
         job_timeout: Duration | None = None,
         stop_timeout: Duration | None = None,
+        reuse_threads: bool = False,
     ) -> None:
         """Like Client.work, with a task for each job. A plain def runs in threads.
 
@@ -205,7 +206,7 @@ class AsyncClient:
         """
         session = self._sessions.get()
         worker = Worker(session, queue, topic, concurrency, lease, job_timeout, stop_timeout)
-        runner = TaskRunner(session, worker, handler)
+        runner = TaskRunner(session, worker, handler, reuse_threads)
         inbox = self._bind_to_loop()
         ended: asyncio.Future[BaseException | None] = inbox.loop.create_future()
 

@@ -13,7 +13,7 @@ from collections import defaultdict, deque
 from contextlib import suppress
 from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
-from http.client import HTTPConnection, HTTPException, HTTPSConnection
+from http.client import HTTPConnection, HTTPException, HTTPResponse, HTTPSConnection
 from typing import TYPE_CHECKING, Any, TypeAlias
 from urllib.parse import SplitResult, quote, unquote, urlsplit
 from urllib.request import getproxies, proxy_bypass
@@ -98,6 +98,16 @@ def _proxy_connection(proxy: str, tls: ssl.SSLContext | None) -> "ProxyConnectio
     return ProxyConnection(proxy, tls)
 
 
+class _FinalResponse(HTTPResponse):
+    """Skips every interim response (RFC 9110, 15.2). The base class skips only status 100."""
+
+    def begin(self) -> None:
+        super().begin()
+        while self.status < 200:
+            self.headers = None  # type: ignore[assignment]  # makes begin read another response
+            super().begin()
+
+
 class Address:
     """A broker's URL, and the proxy that the environment sets for it."""
 
@@ -143,6 +153,7 @@ class Address:
                 connection.set_tunnel(*self._broker, headers=self.proxy_headers)
         else:
             connection = HTTPConnection(host, port, timeout=timeout)
+        connection.response_class = _FinalResponse
         try:
             connection.connect()
         except BaseException:

@@ -10,7 +10,7 @@ from typing import TypeGuard
 from ._fork import ending_children
 from ._records import Job
 from ._session import Session
-from ._threads import Inbox
+from ._threads import RETIRE, Inbox, Threads
 from ._worker import Worker
 
 Handler = Callable[[Job], object]
@@ -28,16 +28,20 @@ def _is_pending(result: object) -> TypeGuard[Awaitable[object]]:
 
 
 class ThreadRunner:
-    def __init__(self, session: Session, worker: Worker, handler: Handler) -> None:
+    def __init__(
+        self, session: Session, worker: Worker, handler: Handler, reuse_threads: bool
+    ) -> None:
+        self._threads = Threads()
+        self._reuse_threads = reuse_threads
         self._session = session
         self._worker = worker
         self._handler = handler
-        self._context = contextvars.Context()  # each job gets a copy, because threads are reused
+        self._context = contextvars.Context()  # each job gets a copy
 
     def start(self, jobs: list[Job]) -> None:
         try:
             for job in jobs:
-                self._session.threads.start(partial(self._context.copy().run, self._run, job))
+                self._threads.start(partial(self._context.copy().run, self._run, job))
         except RuntimeError:  # no thread is available, so the worker must not wait for these jobs
             self._worker.interrupt()
             raise
@@ -48,7 +52,10 @@ class ThreadRunner:
     def is_closed(self) -> bool:
         return False
 
-    def _run(self, job: Job) -> None:
+    def close(self) -> None:
+        self._threads.close()
+
+    def _run(self, job: Job) -> object:
         self._worker.started()
         failure = None
         try:
@@ -56,10 +63,13 @@ class ThreadRunner:
                 result = self._handler(job)
             if _is_pending(result):
                 self._await(job, result)
-                return
+                return RETIRE
         except BaseException as error:  # sys.exit() in a handler is a failure too
             failure = error
+        # A failed job may leave thread-local state, such as an open database transaction.
+        succeeded = failure is None and not job.lease_lost
         self._worker.finished(job, failure)
+        return None if self._reuse_threads and succeeded else RETIRE
 
     def _await(self, job: Job, awaitable: object) -> None:
         raise TypeError("the handler returned a coroutine, which did not run")
@@ -68,8 +78,10 @@ class ThreadRunner:
 class TaskRunner(ThreadRunner):
     """Runs a plain def in threads, and any other handler in the event loop."""
 
-    def __init__(self, session: Session, worker: Worker, handler: Handler) -> None:
-        super().__init__(session, worker, handler)
+    def __init__(
+        self, session: Session, worker: Worker, handler: Handler, reuse_threads: bool
+    ) -> None:
+        super().__init__(session, worker, handler, reuse_threads)
         self.tasks: dict[Job, asyncio.Task[None]] = {}
         self._context = contextvars.copy_context()
         self._inbox = Inbox()

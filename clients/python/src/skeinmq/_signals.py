@@ -1,11 +1,16 @@
-"""Stops workers at SIGINT and SIGTERM, without taking the signals from the host program."""
+"""Stops workers at SIGINT and SIGTERM, without taking the signals from the host program.
+
+The host's own handler is called once the workers have stopped. Any earlier, it could end the
+process, or close what the running jobs need.
+"""
 
 import os
 import signal
 import threading
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from functools import partial
 from types import FrameType
 from typing import Any
 
@@ -21,7 +26,7 @@ class Signals:
 
     def __init__(self) -> None:
         self.users = 0
-        self.deferred: BaseException | None = None
+        self._deferred: Callable[[], object] | None = None
         self._received_at: float | None = None
         self._previous: dict[int, Any] = {number: signal.getsignal(number) for number in _SIGNALS}
         for number in _SIGNALS:
@@ -35,19 +40,24 @@ class Signals:
         now = time.monotonic()
         if self.users > 0 and self._received_at is None:
             self._received_at = now
-            try:
-                if _belongs_to_host(previous):
-                    previous(number, frame)
-            except BaseException as error:  # such as sys.exit(), which must wait for the jobs
-                self.deferred = error
+            if _belongs_to_host(previous):
+                self._deferred = partial(previous, number, frame)
             return
         if self._received_at is not None and now - self._received_at < _ECHO_SECONDS:
             return
         if callable(previous):
+            self.call_host()  # it may count the signals, as uvicorn does
             previous(number, frame)
         elif self._handles(number):
             self.restore()
             signal.raise_signal(number)
+
+    def call_host(self) -> None:
+        """Pass the first signal to the host's handler, unless that has been done."""
+        deferred = self._deferred
+        self._deferred = None
+        if deferred is not None:
+            deferred()
 
     def _handles(self, number: int) -> bool:
         return signal.getsignal(number) is self
@@ -89,8 +99,7 @@ def handling_signals(queue: str) -> Iterator[Signals | None]:
         if signals.users == 0:
             _installed = None
             signals.restore()
-    if signals.users == 0 and signals.deferred is not None:
-        raise signals.deferred
+            signals.call_host()
 
 
 # A forked child gets the previous handlers back. The signals are blocked until then, because

@@ -165,6 +165,7 @@ class Client:
         stop: Stop | None = None,
         job_timeout: Duration | None = None,
         stop_timeout: Duration | None = None,
+        reuse_threads: bool = False,
     ) -> None:
         """Call handler for each job, in up to concurrency other threads.
 
@@ -178,6 +179,9 @@ class Client:
         A job fails when it has run for job_timeout, or for stop_timeout after a stop. Its thread
         cannot be interrupted, so a long handler should return when job.lease_lost is set.
 
+        Each job gets a new thread, so it inherits no thread-local state, such as a database
+        session. reuse_threads is faster, and replaces a thread only after its job has failed.
+
         When stop is set, or without it at SIGINT or SIGTERM, work finishes the running jobs and
         returns. It waits through outages, and raises errors that would persist, such as 403.
         """
@@ -186,7 +190,7 @@ class Client:
         session = self._sessions.get()
         worker = Worker(session, queue, topic, concurrency, lease, job_timeout, stop_timeout)
         with handling_signals(queue) if stop is None else nullcontext(stop) as event:
-            worker.run(ThreadRunner(session, worker, handler), event)
+            worker.run(ThreadRunner(session, worker, handler, reuse_threads), event)
 
     def declare_queue(self, queue: str, topic: Topics, **settings: object) -> None:
         """Create a queue on a topic, or change the given settings of an existing queue.

@@ -12,6 +12,9 @@ from typing import TypeVar
 T = TypeVar("T")
 Task = Callable[[], object]
 
+RETIRE = object()
+"""A task returns this to keep its thread from being reused."""
+
 _IDLE_SECONDS = 30
 
 
@@ -50,10 +53,10 @@ class Threads:
     def _serve(self, first: list[Task]) -> None:
         """Take the first task out of its list, so that the Thread does not keep it alive."""
         while task := first.pop() if first else self._next_task():
-            task()
+            result = task()
             del task
             with self._lock:
-                if self._closed:
+                if self._closed or result is RETIRE:
                     return
                 self._idle += 1
 

@@ -55,6 +55,8 @@ class Runner(Protocol):
 
     def cancel(self, job: Job) -> None: ...
 
+    def close(self) -> None: ...
+
     def is_closed(self) -> bool:
         """Report whether handlers can no longer run."""
 
@@ -114,6 +116,7 @@ class Worker:
         finally:  # also after the KeyboardInterrupt of a second signal
             self._interrupted = True
             self._done.set()
+            runner.close()
         if self._failure is not None:
             raise self._failure
 

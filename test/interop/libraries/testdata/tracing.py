@@ -1,12 +1,13 @@
 """Checks the README's recipe for OpenTelemetry, which testHosts saves as recipe.py."""
 
+import asyncio
 import importlib
 import os
 import threading
 
 from opentelemetry import trace
 from opentelemetry.sdk.trace import TracerProvider
-from skeinmq import Client, Job
+from skeinmq import AsyncClient, Client, Job
 
 QUEUE = os.environ["QUEUE"]
 trace.set_tracer_provider(TracerProvider())
@@ -21,8 +22,18 @@ def handle(job: Job) -> None:
     stop.set()
 
 
+async def handle_async(job: Job) -> None:
+    await asyncio.sleep(0)
+    handle(job)
+
+
 with trace.get_tracer("test").start_as_current_span("request") as span:
     recipe.enqueue(client, QUEUE, 1)
+    recipe.enqueue(client, QUEUE, 2)
 client.work(QUEUE, QUEUE, recipe.traced(handle), stop=stop)
+stop.clear()
+async_client = AsyncClient(os.environ["SKEIN_URL"])
+work = async_client.work(QUEUE, QUEUE, recipe.traced(handle_async), stop=stop)
+asyncio.run(asyncio.wait_for(work, 60))
 assert span.get_span_context().is_valid
-assert traces == [span.get_span_context().trace_id]
+assert traces == [span.get_span_context().trace_id] * 2
