@@ -33,9 +33,11 @@ func TestPackages(t *testing.T) {
 	p := newProject(t, harness.Root())
 	t.Run("READMEs", p.testReadmes)
 	t.Run("examples", p.testExamples)
+	t.Run("pytest", p.testPytest)
 	t.Run("other sources", p.testOtherSources)
 	t.Run("secured", p.testSecured)
 	t.Run("released", p.testReleased)
+	t.Run("programs", p.testPrograms)
 	t.Run("jobs", p.testJobs)
 	t.Run("scenarios", p.testScenarios)
 	t.Run("tours", p.testTours)
@@ -98,24 +100,32 @@ func (p *project) testExamples(t *testing.T) {
 	}
 }
 
-// testOtherSources installs Python from a Git URL and TypeScript from a path, as the READMEs do.
+// testPytest runs the Python package's own tests against the installed wheel.
+func (p *project) testPytest(t *testing.T) {
+	broker, err := harness.Binary()
+	check(t, err)
+	p.run(t, harness.BinaryEnv+"="+broker, "python3", "-m", "pytest", "-o", "pythonpath=", "-p", "no:cacheprovider",
+		"--basetemp", t.TempDir(), filepath.Join(harness.Root(), "clients", "python"))
+}
+
+// testOtherSources installs the Python package from a Git URL and from its source archive.
 func (p *project) testOtherSources(t *testing.T) {
 	harness.Need(t, "git")
 	clone := t.TempDir()
-	check(t, os.CopyFS(filepath.Join(clone, "clients"), os.DirFS("../../../clients")))
+	check(t, os.CopyFS(filepath.Join(clone, "clients", "python"), os.DirFS("../../../clients/python")))
 	p.run(t, "sh", "-ec", `
 		git -C "$0" init -q
 		git -C "$0" add .
 		git -C "$0" -c user.name=test -c user.email=test@example.com commit -qm clients
-		cd "$1"
-		python3 -m pip install --no-deps --no-build-isolation --target . "git+file://$0#subdirectory=clients/python"
-		python3 -c 'import os, skeinmq; assert skeinmq.__file__.startswith(os.getcwd())'
-		echo '{}' >package.json
-		npm install --no-audit --no-fund "$0/clients/typescript"
-		node --input-type=module -e 'import { Client } from "skeinmq"; new Client()'`, clone, t.TempDir())
+		for source in "git+file://$0#subdirectory=clients/python" "$PWD"/skeinmq-*.tar.gz; do
+			cd "$(mktemp -d "$1/XXXXXX")"
+			python3 -m pip install --no-deps --no-build-isolation --target . "$source"
+			python3 -c 'import os, skeinmq; assert skeinmq.__file__.startswith(os.getcwd())'
+		done`, clone, t.TempDir())
 }
 
-// testSecured runs each package's own tests, and a page in Chromium, with TLS and ACLs.
+// testSecured runs a page in Chromium with TLS and ACLs. Up to release 0.5.0, a project also has the
+// packages' own tests, which need this cluster.
 func (p *project) testSecured(t *testing.T) {
 	security := harness.NewSecurity(t)
 	origin := fmt.Sprint("http://localhost:", testport.Reserve(t, 1))
@@ -135,7 +145,10 @@ func (p *project) testSecured(t *testing.T) {
 	for _, program := range programs {
 		t.Run(filepath.Base(program), func(t *testing.T) { p.run(t, append(env, "python3", "-W", "error", program)...) })
 	}
-	t.Run("typescript", func(t *testing.T) { p.run(t, append(env, "node", "checks.js")...) })
+	_, err = os.Stat(filepath.Join(p.dir, "checks.js"))
+	if err == nil {
+		t.Run("typescript", func(t *testing.T) { p.run(t, append(env, "node", "checks.js")...) })
+	}
 	t.Run("chromium", func(t *testing.T) {
 		chromium, err := exec.LookPath("chromium")
 		if err != nil {

@@ -16,6 +16,7 @@ import (
 // releases has the commit of every release that contains the packages.
 var releases = []string{
 	"fb3d656c", // 0.4.0
+	"6831ccea", // 0.5.0
 }
 
 // testReleased checks that p's packages still have the API of each release, and that the released

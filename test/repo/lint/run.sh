@@ -14,8 +14,8 @@ cp test/repo/lint/* "$work"
   cd "$work"
   python3 -m pip install --quiet --no-compile --target .python -r requirements.txt -r examples/python/requirements.txt -r test/perf/bench/jobrate/loads/requirements.txt -r test/features/webhooks/testdata/requirements.txt ./clients/python
   .python/bin/ruff check clients examples test
-  .python/bin/ruff format --diff clients/python/src examples/python test
-  PYTHONPATH=.python python3 -m mypy clients/python/src
+  .python/bin/ruff format --diff clients/python/{src,tests} examples/python test
+  PYTHONPATH=.python python3 -m mypy --config-file clients/python/pyproject.toml clients/python/{src,tests}
   PYTHONPATH=.python python3 -m mypy --exclude generated examples test
 
   for dir in . examples/javascript test/interop/ecosystem/testdata test/interop/sqsclients/testdata/consumer; do

@@ -1,111 +1,25 @@
-"""Tests of the Python package under faults and in unusual hosts. See testSecured."""
+"""Tests of the Python package under faults and in unusual hosts."""
 
 import asyncio
-import json
-import logging
 import os
-import ssl
+import signal
 import sys
 import threading
 import unittest
-from collections.abc import Callable
-from contextlib import suppress
-from http.client import HTTPConnection, HTTPSConnection
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import Any
 from unittest.mock import patch
-from urllib.parse import urlsplit
 
-from skeinmq import AsyncClient, Client, DeadLetter, Job, Message, OutcomeUnknown, Postpone
-from skeinmq._http import basic_auth
+from brokers import TIMEOUT, eventually
+from case import BrokerCase
+
+from skeinmq import Client, DeadLetter, Job, Message, OutcomeUnknown, Postpone
 from skeinmq._threads import Threads
 
-URL = os.environ["SKEIN_URL"].split(",")[0]
-CA = os.environ["CA_FILE"]
-AUTH = ("app", "pässword")
-TIMEOUT = 60
-logging.getLogger("skeinmq").setLevel(logging.CRITICAL)
 
-Fault = Callable[[str, bytes], int | None]
-"""Takes a request's path and body, and returns the proxy's own status, or None to forward it."""
-
-
-def forward(method: str, path: str, body: bytes, headers: dict[str, str]) -> tuple[Any, bytes]:
-    broker = urlsplit(URL)
-    connection = HTTPConnection(broker.netloc)
-    if broker.scheme == "https":
-        connection = HTTPSConnection(broker.netloc, context=ssl.create_default_context(cafile=CA))
-    try:
-        connection.request(method, path, body, headers | {"Authorization": basic_auth(*AUTH)})
-        response = connection.getresponse()
-        return response, response.read()
-    finally:
-        connection.close()
-
-
-class Proxy(ThreadingHTTPServer):
-    def __init__(self, fault: Fault) -> None:
-        self.request_queue_size = 128
-        super().__init__(("127.0.0.1", 0), Handler)
-        self.fault = fault
-
-
-class Handler(BaseHTTPRequestHandler):
-    server: Proxy
-
-    def do_POST(self) -> None:
-        body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
-        status = self.server.fault(self.path, body)
-        with suppress(ConnectionError):  # the client has given up
-            if status is not None:
-                self.send_response_only(status)
-                self.end_headers()
-                return
-            response, content = forward(self.command, self.path, body, dict(self.headers))
-            self.send_response_only(response.status)
-            for name, value in response.getheaders():
-                if name != "Transfer-Encoding":
-                    self.send_header(name, value)
-            self.end_headers()
-            self.wfile.write(content)
-
-    do_GET = do_POST
-
-
-class Workers(unittest.TestCase):
-    def setUp(self) -> None:
-        self.client = self.connect(URL)
-        self.name = "worker." + self._testMethodName + os.urandom(4).hex()
-        self.client.create_topic(self.name, 1)
-        self.stop = threading.Event()
-
-    def connect(self, url: str, timeout: float = 30) -> Client:
-        client = Client(url, auth=AUTH, tls=CA, timeout=timeout)
-        self.addCleanup(client.close)
-        return client
-
-    def connect_async(self, url: str = URL, timeout: float = 30) -> AsyncClient:
-        client = AsyncClient(url, auth=AUTH, tls=CA, timeout=timeout)
-        self.addCleanup(lambda: asyncio.run(client.aclose()))
-        return client
-
-    def proxy(self, fault: Fault) -> str:
-        proxy = Proxy(fault)
-        threading.Thread(target=proxy.serve_forever, args=(0.01,)).start()
-        self.addCleanup(proxy.server_close)
-        self.addCleanup(proxy.shutdown)
-        return f"http://127.0.0.1:{proxy.server_port}"
-
-    def in_background(self, function: Callable[..., object], *args: object) -> threading.Thread:
-        thread = threading.Thread(target=function, args=args, daemon=True)
-        thread.start()
-        self.addCleanup(thread.join, TIMEOUT)
-        self.addCleanup(self.stop.set)
-        return thread
-
+class Workers(BrokerCase):
     def unsettled(self) -> list[dict[str, Any]]:
-        _, body = forward("GET", f"/v1/queues/{self.name}/records", b"", {})
-        return sorted(json.loads(body)["records"], key=lambda record: record["offset"])
+        records = self.brokers.admin("GET", f"/queues/{self.topic}/records")["records"]
+        return sorted(records, key=lambda record: record["offset"])
 
     def make_suspect(self, queue: str) -> None:
         """Produce a job, and let one of its leases expire."""
@@ -120,8 +34,8 @@ class Workers(unittest.TestCase):
             [KeyError("user"), Postpone(3600)],
             [DeadLetter("corrupt")],
         ]
-        self.client.declare_queue(self.name, self.name, retry_delay=300)
-        self.client.produce_batch(self.name, map(Message, range(len(failures))))
+        self.client.declare_queue(self.topic, self.topic, retry_delay=300)
+        self.client.produce_batch(self.topic, map(Message, range(len(failures))))
 
         async def fail(error: Exception) -> None:
             raise error
@@ -133,12 +47,52 @@ class Workers(unittest.TestCase):
                 for error in failures[job.value]:
                     group.create_task(fail(error))
 
-        asyncio.run(self.connect_async().work(self.name, self.name, handler, stop=self.stop))
+        asyncio.run(self.connect_async().work(self.topic, self.topic, handler, stop=self.stop))
         results = [(record["deliveries"], record["reason"]) for record in self.unsettled()]
         self.assertEqual(results[:2], [(0, "rate limit"), (1, "KeyError: 'user'; and 1 more")])
-        letters = "dlq." + self.name
+        letters = "dlq." + self.topic
         letter = self.first_job(letters)
         self.assertEqual(letter.headers["skein-dlq-reason"], "corrupt")
+
+    def test_thread_local_state(self) -> None:
+        def inherited(reuse_threads: bool) -> set[str]:
+            state = threading.local()
+            found = set()
+
+            def handler(job: Job) -> None:
+                found.add(getattr(state, "value", "nothing"))
+                state.value = job.value
+                if job.value == "failed":
+                    raise DeadLetter()
+                if job.value == "last":
+                    self.stop.set()
+
+            self.stop.clear()
+            self.client.produce_batch(self.topic, map(Message, ["ok", "failed"] * 5 + ["last"]))
+            self.client.work(
+                self.topic, self.topic, handler, stop=self.stop, reuse_threads=reuse_threads
+            )
+            return found
+
+        self.assertEqual(inherited(reuse_threads=False), {"nothing"})
+        self.assertEqual(inherited(reuse_threads=True), {"nothing", "ok"})
+
+    def test_host_gets_the_signal_after_the_job(self) -> None:
+        states = []
+        job_id = self.client.produce(self.topic, 1).id
+
+        def host_handler(*_: object) -> None:
+            states.append(self.client.get_job(self.topic, job_id).state)
+
+        def handler(job: Job) -> None:
+            os.kill(os.getpid(), signal.SIGTERM)
+            eventually(lambda: "finishing the running jobs" in str(logs.output))
+
+        previous = signal.signal(signal.SIGTERM, host_handler)
+        self.addCleanup(signal.signal, signal.SIGTERM, previous)
+        with self.assertLogs("skeinmq") as logs:
+            self.client.work(self.topic, self.topic, handler)
+        self.assertEqual(states, ["acked"])
 
     def first_job(self, topic: str) -> Job:
         jobs = []
@@ -152,8 +106,8 @@ class Workers(unittest.TestCase):
         return jobs[0]
 
     def test_exit_in_a_task_fails_no_other_job(self) -> None:
-        self.client.declare_queue(self.name, self.name, retry_delay=300, lease=3600)
-        self.client.produce_batch(self.name, [Message("healthy"), Message("exit")])
+        self.client.declare_queue(self.topic, self.topic, retry_delay=300, lease=3600)
+        self.client.produce_batch(self.topic, [Message("healthy"), Message("exit")])
 
         async def handler(job: Job) -> None:
             if job.value == "exit":
@@ -161,15 +115,15 @@ class Workers(unittest.TestCase):
             await asyncio.sleep(3600)
 
         client = self.connect_async()
-        work = client.work(self.name, self.name, handler, concurrency=2, stop=self.stop)
+        work = client.work(self.topic, self.topic, handler, concurrency=2, stop=self.stop)
         self.assertRaises(SystemExit, asyncio.run, work)
         healthy, culprit = self.unsettled()
         self.assertEqual(culprit["reason"], "SystemExit: 3")
         self.assertEqual(healthy["state"], "leased")  # as after a crash, which isolates it
 
     def test_closed_loop_returns_its_jobs(self) -> None:
-        self.client.declare_queue(self.name, self.name, retry_delay=0, lease=3600)
-        self.client.produce(self.name, 1)
+        self.client.declare_queue(self.topic, self.topic, retry_delay=0, lease=3600)
+        self.client.produce(self.topic, 1)
         loop = asyncio.new_event_loop()
         loop.set_exception_handler(lambda *_: None)  # its tasks are destroyed while pending
 
@@ -177,20 +131,20 @@ class Workers(unittest.TestCase):
             loop.stop()
             await loop.create_future()
 
-        work = self.connect_async().work(self.name, self.name, handler, stop=self.stop)
+        work = self.connect_async().work(self.topic, self.topic, handler, stop=self.stop)
         task = loop.create_task(work)
         loop.run_forever()
         loop.close()
-        self.assertEqual(len(self.client.receive(self.name, self.name, wait=20)), 1)
+        self.assertEqual(len(self.client.receive(self.topic, self.topic, wait=20)), 1)
         self.assertFalse(task.done())
 
     def test_stop_timeout_holds_in_an_outage(self) -> None:
         client = self.connect(self.proxy(lambda *_: 502 if self.stop.is_set() else None), 300)
-        self.client.produce(self.name, 1)
+        self.client.produce(self.topic, 1)
 
         def work() -> None:
             client.work(
-                self.name, self.name, lambda _: self.stop.set(), stop=self.stop, stop_timeout=0.1
+                self.topic, self.topic, lambda _: self.stop.set(), stop=self.stop, stop_timeout=0.1
             )
 
         worker = self.in_background(work)
@@ -198,7 +152,7 @@ class Workers(unittest.TestCase):
         self.assertFalse(worker.is_alive())
 
     def test_suspects_of_two_clients_do_not_meet(self) -> None:
-        queues = [self.name, self.name + ".other"]
+        queues = [self.topic, self.topic + ".other"]
         running = []
         waiting = threading.Event()
 
@@ -239,13 +193,15 @@ class Workers(unittest.TestCase):
             else:
                 self.stop.set()
 
-        self.client.declare_queue(self.name, self.name, max_deliveries=3, retry_delay=0, lease=3600)
-        self.client.produce(self.name, "suspect")
-        self.assertTrue(self.client.receive(self.name, self.name, wait=30, lease=3))
-        self.client.produce(self.name, "slow")
+        self.client.declare_queue(
+            self.topic, self.topic, max_deliveries=3, retry_delay=0, lease=3600
+        )
+        self.client.produce(self.topic, "suspect")
+        self.assertTrue(self.client.receive(self.topic, self.topic, wait=30, lease=3))
+        self.client.produce(self.topic, "slow")
         client = self.connect(self.proxy(fail_once))
         self.in_background(
-            lambda: client.work(self.name, self.name, handler, concurrency=2, stop=self.stop)
+            lambda: client.work(self.topic, self.topic, handler, concurrency=2, stop=self.stop)
         )
         self.assertTrue(self.stop.wait(20))
 
@@ -256,13 +212,13 @@ class Workers(unittest.TestCase):
         )
         client = self.connect(url)
         async_client = self.connect_async(url)
-        client.produce(self.name, 1)
-        self.assertEqual(next(client.follow(self.name, 0)).value, 1)
+        client.produce(self.topic, 1)
+        self.assertEqual(next(client.follow(self.topic, 0)).value, 1)
 
         async def follow() -> object:
-            await async_client.produce(self.name, 2)
+            await async_client.produce(self.topic, 2)
             statuses.append(404)
-            return (await anext(async_client.follow(self.name, 0))).value
+            return (await anext(async_client.follow(self.topic, 0))).value
 
         self.assertEqual(asyncio.run(follow()), 1)
 
@@ -293,13 +249,10 @@ class Workers(unittest.TestCase):
 
         async def main() -> list[object]:
             values = ["stalled-partition"] * 10 + ["healthy"] * 50
-            calls = [client.produce(self.name, value) for value in values]
+            calls = [client.produce(self.topic, value) for value in values]
             return [*await asyncio.gather(*calls, return_exceptions=True)]
 
         with patch("skeinmq._sharing.ATTEMPT_TIMEOUT", 4):
             outcomes = asyncio.run(main())
         unknown = [isinstance(outcome, OutcomeUnknown) for outcome in outcomes]
         self.assertEqual(unknown, [True] * 10 + [False] * 50)
-
-
-unittest.main()

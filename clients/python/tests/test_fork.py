@@ -1,4 +1,4 @@
-"""Tests of the Python package across forks. See testSecured for the environment."""
+"""Tests of the Python package across forks."""
 
 import asyncio
 import importlib
@@ -9,29 +9,24 @@ import signal
 import socket
 import sys
 import threading
-import unittest
 import warnings
 from collections.abc import Callable
 from functools import partial
 from itertools import islice
 from multiprocessing.process import BaseProcess
 
+from brokers import AUTH, TIMEOUT
+from case import BrokerCase
+
 from skeinmq import AsyncClient, Client, Job, NotWritten, Record
 
-URL = os.environ["SKEIN_URL"].split(",")[0]
-CA = os.environ["CA_FILE"]
-AUTH = ("app", "pässword")
 FORK = multiprocessing.get_context("fork")
-TIMEOUT = 60
 
 
-class Forks(unittest.TestCase):
+class Forks(BrokerCase):
     def setUp(self) -> None:
         warnings.filterwarnings("ignore", ".*multi-threaded, use of fork")
-        self.client = Client(URL, auth=AUTH, tls=CA)
-        self.addCleanup(self.client.close)
-        self.topic = "fork." + self._testMethodName
-        self.client.create_topic(self.topic, 1)
+        super().setUp()
 
     def fork(self, target: Callable[[], object]) -> BaseProcess:
         child = FORK.Process(target=target)
@@ -45,7 +40,7 @@ class Forks(unittest.TestCase):
 
     def test_each_process_gets_its_own_responses(self) -> None:
         # Without TLS, which would turn a response for another process into a retry.
-        client = Client(f"{os.environ['FAULTY_URL']}/{self.topic}/pass", auth=AUTH)
+        client = Client(self.proxy("pass"), auth=AUTH)
         self.addCleanup(client.close)
         client.produce(self.topic, "before")
 
@@ -75,13 +70,13 @@ class Forks(unittest.TestCase):
 
     def test_child_leaves_a_request_in_flight_alone(self) -> None:
         attempts = []
-        token = self.client.create_token()
+        token = self.token
 
         def count_attempt() -> str:
             attempts.append(token)
             return token
 
-        client = AsyncClient(URL, token=count_attempt, tls=CA)
+        client = AsyncClient(self.brokers.urls[0], token=count_attempt, tls=self.brokers.ca)
 
         async def produce() -> None:
             async with client:
@@ -142,7 +137,7 @@ class Forks(unittest.TestCase):
             positions = pool.map(partial(client.produce, self.topic), range(100))
             self.assertEqual(len(set(positions)), 100)
 
-        client = Client(f"{os.environ['FAULTY_URL']}/{self.topic}/pass", auth=AUTH)
+        client = Client(self.proxy("pass"), auth=AUTH)
         self.addCleanup(client.close)
         client.produce(self.topic, "before")
         self.join(self.fork(serve))
@@ -184,7 +179,7 @@ class Forks(unittest.TestCase):
             handler(job)
 
         async def async_work() -> None:
-            async with AsyncClient(URL, auth=AUTH, tls=CA) as client:
+            async with AsyncClient(self.brokers.urls[0], auth=AUTH, tls=self.brokers.ca) as client:
                 await client.work(self.topic, self.topic, async_handler, stop=stop)
 
         for value, status in {"return": 0, "exit": 3}.items():
@@ -198,6 +193,3 @@ class Forks(unittest.TestCase):
             asyncio.run(async_work())
             self.assertEqual(statuses, [status, status])
             statuses.clear()
-
-
-unittest.main()

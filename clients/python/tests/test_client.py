@@ -1,13 +1,11 @@
-"""Tests of the Python package against a secured cluster. See testSecured for the environment."""
+"""Tests of the Python package against a secured cluster."""
 
 import asyncio
 import ctypes
-import logging
 import os
 import pickle
 import threading
 import time
-import unittest
 from collections.abc import Callable
 from contextvars import ContextVar
 from copy import copy
@@ -15,11 +13,12 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta, timezone
 from decimal import Decimal
 from itertools import islice
-from typing import Any
 from unittest.mock import patch
 from uuid import UUID
 
 import pydantic
+from case import BrokerCase
+
 from skeinmq import (
     AsyncClient,
     Client,
@@ -33,36 +32,8 @@ from skeinmq import (
     SkeinError,
 )
 
-URLS, CA = os.environ["SKEIN_URL"].split(","), os.environ["CA_FILE"]
-with Client(URLS, auth=("app", "pässword"), tls=CA) as login:
-    TOKEN = login.create_token(timedelta(hours=1))
-logging.getLogger("skeinmq").setLevel(logging.CRITICAL)
 
-
-class Checks(unittest.TestCase):
-    def setUp(self) -> None:
-        self.client = self.connect(URLS)
-        self.topic = "py." + self._testMethodName
-        self.client.create_topic(self.topic, 1)
-
-    def connect(self, url: str | list[str], timeout: float = 30) -> Client:
-        client = Client(url, token=lambda: TOKEN + "\n", tls=CA, timeout=timeout)
-        self.addCleanup(client.close)
-        return client
-
-    def connect_async(self, urls: list[str]) -> AsyncClient:
-        client = AsyncClient(urls, token=TOKEN, tls=CA)
-        self.addCleanup(lambda: asyncio.run(client.aclose()))
-        return client
-
-    def faulty(self, script: str, timeout: float = 30) -> Client:
-        return self.connect([f"{os.environ['FAULTY_URL']}/{self.topic}/{script}"], timeout)
-
-    def stored(self, count: int, topic: str = "") -> list[Any]:
-        """Return the values of a partition, which has at least count."""
-        values = [r.value for r in islice(self.client.follow(topic or self.topic, 0), count)]
-        return values + [r.value for r in self.client.read(topic or self.topic, 0, count).records]
-
+class Checks(BrokerCase):
     def work(self, handler: Callable[[Job], object], deliveries: int, lease: float = 30) -> None:
         """Run a worker for a number of deliveries."""
         stop, seen = threading.Event(), []
@@ -83,7 +54,7 @@ class Checks(unittest.TestCase):
         self.assertEqual([p.offset for p in positions], list(range(len(values))))
         for raw in (b' {"n": 1.10}\n', b"NaN", b""):
             self.client.produce(self.topic, raw)
-        for url in URLS:  # two of them are not the leader
+        for url in self.brokers.urls:  # two of them are not the leader
             records = list(islice(self.connect(url).follow(self.topic, 0), len(values) + 3))
             self.assertEqual([r.value for r in records], [*values, {"n": 1.1}, "NaN", ""])
             self.assertEqual(records[-3].raw, b' {"n": 1.10}\n')
@@ -92,11 +63,15 @@ class Checks(unittest.TestCase):
     def test_retries_store_a_record_once(self) -> None:
         self.faulty("drop,504,429,gateway,pass").produce(self.topic, 1)
         self.faulty("drop,pass").transact([Message(2, topic=self.topic)])
-        self.connect([os.environ["CLOSED_URL"]] * 3 + URLS[:1]).produce(self.topic, 3)
+        self.connect([self.brokers.closed_url] * 3 + self.brokers.urls[:1]).produce(self.topic, 3)
         self.assertEqual(self.stored(3), [1, 2, 3])
 
+    def test_interim_responses_are_skipped(self) -> None:
+        client = self.faulty("hints")
+        self.assertEqual([client.produce(self.topic, n).offset for n in range(3)], [0, 1, 2])
+
     def test_outcomes_stay_apart(self) -> None:
-        closed = self.connect(os.environ["CLOSED_URL"], 0.3)
+        closed = self.connect(self.brokers.closed_url, 0.3)
         for client in (self.faulty("503", 2), self.faulty("503,400"), closed):
             self.assertRaises(NotWritten, client.produce, self.topic, 0)
         for n, script in enumerate(["drop,503,400", "gateway,401", "504,403"]):
@@ -114,7 +89,10 @@ class Checks(unittest.TestCase):
             self.client.create_token()  # with a short-lived token
         with self.assertRaisesRegex(SkeinError, "416"):
             next(self.client.follow(self.topic, 0, 2**62))
-        with Client(URLS) as untrusting, self.assertRaisesRegex(NotWritten, "CERTIFICATE"):
+        with (
+            Client(self.brokers.urls) as untrusting,
+            self.assertRaisesRegex(NotWritten, "CERTIFICATE"),
+        ):
             untrusting.produce(self.topic, 1)
         self.assertRaises(ValueError, self.client.produce, self.topic, float("nan"))
         self.assertRaises(ValueError, self.client.produce, "..", 1)
@@ -195,7 +173,9 @@ class Checks(unittest.TestCase):
                 await asyncio.sleep(0.1)  # work waits for it
                 await client.transact([Message("out", topic=self.topic)], ack=job)
 
-            async with AsyncClient(URLS, token=TOKEN, tls=CA) as client:
+            async with AsyncClient(
+                self.brokers.urls, token=self.token, tls=self.brokers.ca
+            ) as client:
                 late = self.topic + ".late"  # the worker waits for its topic
                 worker = asyncio.create_task(client.work(late, late, handler, stop=stop))
                 await asyncio.sleep(0.2)
@@ -224,7 +204,9 @@ class Checks(unittest.TestCase):
         self.assertRaisesRegex(
             TypeError, "datetime", self.client.produce, self.topic, 1, deliver_at="9:00"
         )
-        with Client(URLS, token=TOKEN, tls=CA, encoder=sorted) as client:
+        with Client(
+            self.brokers.urls, token=self.token, tls=self.brokers.ca, encoder=sorted
+        ) as client:
             client.produce(self.topic, {2, 1})
         self.assertEqual(self.stored(2), [expected, [1, 2]])
         self.assertEqual(Job.for_test(order).value, expected)
@@ -265,7 +247,7 @@ class Checks(unittest.TestCase):
             stop.set()
             raise RetryLater(1)
 
-        asyncio.run(self.connect_async(URLS).work(queue, queue, handler, stop=stop))
+        asyncio.run(self.connect_async().work(queue, queue, handler, stop=stop))
         for letter in islice(self.client.follow(self.topic, 0), len(reasons)):
             self.assertIn(letter.value, str(letter.headers["skein-dlq-reason"]))
 
@@ -281,7 +263,7 @@ class Checks(unittest.TestCase):
                 stop.set()
 
         asyncio.run(
-            self.connect_async(URLS).work(self.topic, self.topic, handler, concurrency=4, stop=stop)
+            self.connect_async().work(self.topic, self.topic, handler, concurrency=4, stop=stop)
         )
         self.assertFalse(together.broken)
 
@@ -294,9 +276,7 @@ class Checks(unittest.TestCase):
                 worker.cancel()
                 await asyncio.sleep(3600)
 
-            worker = asyncio.create_task(
-                self.connect_async(URLS).work(self.topic, self.topic, handler)
-            )
+            worker = asyncio.create_task(self.connect_async().work(self.topic, self.topic, handler))
             await worker
 
         self.assertRaises(asyncio.CancelledError, asyncio.run, main())
@@ -321,21 +301,23 @@ class Checks(unittest.TestCase):
                 token.set(secret)
                 return await client.produce(self.topic, script, delay=1)
 
-            url = f"{os.environ['FAULTY_URL']}/{self.topic}/{script}"
+            url = self.proxy(script)
             async with AsyncClient([url], token=token.get) as client:
                 return [*await asyncio.gather(*map(produce, tokens), return_exceptions=True)]
 
-        for error in asyncio.run(together("drop,400", TOKEN, TOKEN)):
+        for error in asyncio.run(together("drop,400", self.token, self.token)):
             assert isinstance(error, OutcomeUnknown), error
             self.client.produce(
                 self.topic, "drop,400", delay=1, idempotency_key=error.idempotency_key
             )
-        asyncio.run(together("404,pass", TOKEN, TOKEN))  # as a broker without the route responds
-        self.assertIsInstance(asyncio.run(together("pass", TOKEN, "wrong"))[1], NotWritten)
+        asyncio.run(
+            together("404,pass", self.token, self.token)
+        )  # as a broker without the route responds
+        self.assertIsInstance(asyncio.run(together("pass", self.token, "wrong"))[1], NotWritten)
         self.assertEqual(self.stored(5), ["drop,400"] * 2 + ["404,pass"] * 2 + ["pass"])
 
     def test_unavailable_broker_is_left(self) -> None:
-        urls = [f"{os.environ['FAULTY_URL']}/{self.topic}/503", URLS[0]]
+        urls = [self.proxy("503"), self.brokers.urls[0]]
         with patch("random.choice", lambda addresses: addresses[0]):
             self.assertEqual(self.connect(urls).produce(self.topic, 1).offset, 0)
 
@@ -351,15 +333,12 @@ class Checks(unittest.TestCase):
         self.assertEqual(position.partition, 0)
 
     def test_proxy_variables(self) -> None:
-        with patch.dict(os.environ, all_proxy=os.environ["CLOSED_URL"]):
+        with patch.dict(os.environ, all_proxy=self.brokers.closed_url):
             for name in ("http_proxy", "https_proxy", "no_proxy"):
                 os.environ[name] = ""
-            self.connect(URLS).produce(self.topic, "direct")
+            self.connect(self.brokers.urls).produce(self.topic, "direct")
             remote = self.connect("http://broker.invalid", 0.1)
             self.assertRaisesRegex(NotWritten, "through the proxy", remote.produce, self.topic, 0)
-            os.environ["http_proxy"] = os.environ["FAULTY_URL"]
-            self.connect("http://broker.invalid/pass").produce(self.topic, "proxied")
+            os.environ["http_proxy"] = self.proxy("pass")
+            self.connect("http://broker.invalid").produce(self.topic, "proxied")
         self.assertEqual(self.stored(2), ["direct", "proxied"])
-
-
-unittest.main()

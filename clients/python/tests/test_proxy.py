@@ -140,6 +140,3 @@ class Proxies(unittest.TestCase):
         for entry in ("", "https://broker.invalid", f"{BROKER}:1"):
             os.environ["NO_PROXY"] = f"other, {entry}"
             self.assertIsNotNone(Address(f"{BROKER}:9250").proxy, entry)
-
-
-unittest.main()

@@ -1,0 +1,110 @@
+//go:build cluster
+
+package libraries
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/skeinmq/skein/test/harness"
+)
+
+var (
+	interpreters = map[string]string{".py": "python3", ".js": "node", ".cjs": "node"}
+	differsIn    = regexp.MustCompile(`Differs in (\w{8}):`)
+)
+
+// testPrograms runs each file in testdata/programs with today's package and with each released one,
+// and compares their standard output and exit status. A program prints what it has observed, and
+// ends by itself even if the package misbehaves. Its environment has:
+//
+//	SKEIN_URL  a running broker
+//	NAME       an unused name for topics and queues
+//	BROKER     the broker's executable, for a program that starts its own
+//	FREE_HOST  a loopback address for that broker
+//
+// The comment "Differs in COMMIT: reason" names a release that had a fault or lacked the feature.
+// That release must behave differently, which shows that the program detects the fault. Files whose
+// names start with an underscore are shared modules.
+func (p *project) testPrograms(t *testing.T) {
+	b := harness.Start(t, harness.Options{})
+	released := map[string]*project{}
+	for _, commit := range releases {
+		old := newProject(t, harness.ReleasedSource(t, commit))
+		dir := filepath.Join(old.dir, "programs")
+		check(t, os.RemoveAll(dir))
+		check(t, os.CopyFS(dir, os.DirFS("testdata/programs")))
+		released[commit] = old
+	}
+	files, err := filepath.Glob("testdata/programs/[^_.]*")
+	check(t, err)
+	for _, file := range files {
+		name := filepath.Base(file)
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			differing := differingReleases(t, file)
+			today := p.runProgram(t, b, name, "today")
+			if today.status != 0 || today.output == "" {
+				t.Fatalf("today's package %v", today)
+			}
+			for commit, old := range released {
+				got := old.runProgram(t, b, name, commit)
+				wantSame := !slices.Contains(differing, commit)
+				if wantSame && got != today {
+					t.Errorf("%s %v\nbut today's package %v", commit, got, today)
+				}
+				if !wantSame && got == today {
+					t.Errorf("%s should differ from today's package, but each %v", commit, got)
+				}
+			}
+		})
+	}
+}
+
+func differingReleases(t *testing.T, file string) (commits []string) {
+	source, err := os.ReadFile(file)
+	check(t, err)
+	for _, match := range differsIn.FindAllStringSubmatch(string(source), -1) {
+		commits = append(commits, match[1])
+	}
+	if len(commits) >= len(releases) {
+		t.Fatal("the program must agree with at least one release")
+	}
+	return commits
+}
+
+// behavior is the result of one run of a program.
+type behavior struct {
+	output string
+	status int // -1 after a signal
+}
+
+func (b behavior) String() string {
+	return fmt.Sprintf("ended with status %d, and printed:\n%s", b.status, b.output)
+}
+
+func (p *project) runProgram(t *testing.T, b *harness.Broker, name, version string) behavior {
+	broker, err := harness.Binary()
+	check(t, err)
+	cmd := p.command(t,
+		"SKEIN_URL="+b.URL(harness.AdminPort, ""), "NAME="+name+"."+version,
+		"BROKER="+broker, "FREE_HOST="+harness.FreeHost(t), "TMPDIR="+t.TempDir(),
+		interpreters[filepath.Ext(name)], filepath.Join("programs", name))
+	var stdout, stderr strings.Builder
+	cmd.Stdout = &stdout
+	cmd.Stderr = &stderr
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	check(t, cmd.Start())
+	_ = cmd.Wait()                                      // the status is part of the result
+	_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) // any children that it has left
+
+	result := behavior{stdout.String(), cmd.ProcessState.ExitCode()}
+	t.Logf("%s %v%.2000s", version, result, stderr.String())
+	return result
+}
