@@ -23,6 +23,10 @@ type Appender interface {
 	// error none were.
 	Append(ctx context.Context, c Caller, r *AppendRequest) (AppendResult, error)
 
+	// AppendWrites appends records that each succeed or fail alone, as with Append, but that share
+	// group commits. It returns a result for each write.
+	AppendWrites(ctx context.Context, c Caller, r WritesRequest) []WriteResult
+
 	// AppendBatches validates batches for partitions that this broker leads, and queues them in one
 	// group commit per range. It never forwards a batch or creates a topic. Consecutive calls keep
 	// their order without waiting for each other, under Kafka's rules for producer sequences.
@@ -96,6 +100,31 @@ type AppendRequest struct {
 	// It requires SameKey, and excludes Batches, IdempotencyKey and WantReceipts.
 	Stream *AppendStream
 	Tag    uint32
+}
+
+// WritesRequest holds independent writes to one topic.
+type WritesRequest struct {
+	// Writes is not empty. Each has Records with exactly one record, and none of SharedKey, Rejection,
+	// UnstableKeys, ExpectedOffset and Stream.
+	Writes []*AppendRequest
+	// Ordered keeps the order of writes with the same key, or without a key and with the same Partition,
+	// through failures: if a retry could cure the failure of one, the later ones fail too.
+	Ordered bool
+}
+
+// WriteResult is the outcome of one write of a WritesRequest. Err is as for Append.
+type WriteResult struct {
+	Receipt   Receipt
+	Duplicate bool
+	Err       error
+}
+
+// FailWrites extends results to n elements, which have the given error.
+func FailWrites(results []WriteResult, n int, err error) []WriteResult {
+	for len(results) < n {
+		results = append(results, WriteResult{Err: err})
+	}
+	return results
 }
 
 const (

@@ -118,9 +118,7 @@ func (p *Producer) Append(ctx context.Context, c core.Caller, in *core.AppendReq
 	req := requests.Get().(*request)
 	req.in, req.principal, req.draining = in, c.Principal, c.Draining
 	err := p.run(ctx, req)
-	if errors.Is(err, topology.ErrUnknownTopic) && !isUnknown(err) && req.topic.ID != uuid.Nil && in.TopicID == uuid.Nil {
-		err = checkRecreated(ctx, p.cfg.Topics, &req.topic, err)
-	}
+	err = p.explainMissingTopic(ctx, req, err)
 	res := core.AppendResult{Duplicate: req.duplicate}
 	res.Leader, res.HasLeader = p.leaderOf(req)
 	if err == nil && in.WantReceipts {
@@ -129,6 +127,14 @@ func (p *Producer) Append(ctx context.Context, c core.Caller, in *core.AppendReq
 		req.free()
 	}
 	return res, err
+}
+
+// explainMissingTopic replaces the error of a request whose topic was recreated while it ran.
+func (p *Producer) explainMissingTopic(ctx context.Context, req *request, err error) error {
+	if errors.Is(err, topology.ErrUnknownTopic) && !isUnknown(err) && req.topic.ID != uuid.Nil && req.in.TopicID == uuid.Nil {
+		return checkRecreated(ctx, p.cfg.Topics, &req.topic, err)
+	}
+	return err
 }
 
 // prepare resolves the topic and decodes the records. It creates a missing topic last, so that a
@@ -290,7 +296,8 @@ func (p *Producer) claim(ctx context.Context, req *request, g *partitionGroup) (
 			return nil, nil, nil
 		}
 		g.w.pinned = route.Generation.Version
-		entry, pending, err := p.claimKey(ctx, &g.w.destination, knownPartitions(&req.topic), &req.mark, len(g.w.records), req.draining)
+		await := func(done <-chan struct{}) error { return p.waitDone(ctx, req.draining, done) }
+		entry, pending, err := p.claimKey(ctx, &g.w.destination, knownPartitions(&req.topic), &req.mark, len(g.w.records), await)
 		left := time.Until(req.deadline)
 		if !errors.Is(err, topology.ErrUnavailable) || errors.Is(err, errGrown) || isUnknown(err) || left <= 0 || ctx.Err() != nil {
 			return entry, pending, err

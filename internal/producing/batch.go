@@ -129,7 +129,7 @@ func (b *logBatches) append(gc *groupCommit, w *write, limit int, closed []*batc
 	defer b.mu.Unlock()
 	w.span, w.at = span{}, nil
 	whole := w.isAtomic()
-	if whole && b.open != nil && !fitsAll(b.open.builder, w, limit) {
+	if whole && b.open != nil && !fitsAll(b.open.builder, len(w.records), w.bytes, limit) {
 		closed = append(closed, b.close())
 	}
 	for i := range w.records {
@@ -141,6 +141,29 @@ func (b *logBatches) append(gc *groupCommit, w *write, limit int, closed []*batc
 			b.begin(gc, w.now)
 		}
 		b.add(w, rec)
+	}
+	if b.open.builder.Size() >= limit {
+		closed = append(closed, b.close())
+	}
+	return closed
+}
+
+// appendRun is append for writes of one record each, which go into one batch regardless of its size.
+func (b *logBatches) appendRun(gc *groupCommit, run []*write, limit int) (closed []*batch) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	var bytes int64
+	for _, w := range run {
+		bytes += w.bytes
+	}
+	if b.open != nil && !fitsAll(b.open.builder, len(run), bytes, limit) {
+		closed = append(closed, b.close())
+	}
+	if b.open == nil {
+		b.begin(gc, run[0].now)
+	}
+	for _, w := range run {
+		b.add(w, &w.records[0])
 	}
 	if b.open.builder.Size() >= limit {
 		closed = append(closed, b.close())
@@ -166,9 +189,10 @@ func (w *write) isAtomic() bool {
 	return w.mark != nil && w.bytes <= maxAtomicBytes && len(w.records) <= recordbatch.MaxRecords
 }
 
-// fitsAll reports whether all records of w fit into b.
-func fitsAll(b *recordbatch.Builder, w *write, limit int) bool {
-	return b.Count() == 0 || int64(b.Size())+w.bytes <= int64(limit) && b.Count()+len(w.records) <= recordbatch.MaxRecords
+// fitsAll reports whether so many records, of that total size, fit into b.
+func fitsAll(b *recordbatch.Builder, records int, bytes int64, limit int) bool {
+	hasSpace := int64(b.Size())+bytes <= int64(limit) && b.Count()+records <= recordbatch.MaxRecords
+	return b.Count() == 0 || hasSpace
 }
 
 func fits(b *recordbatch.Builder, r *recordbatch.Record, limit int) bool {

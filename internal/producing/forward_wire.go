@@ -27,6 +27,7 @@ const (
 	frameIdempotentResult = 4
 	frameIdempotentV2     = 5 // Level4
 	frameSharedKey        = 6 // Level6
+	frameJoint            = 7 // Level7
 
 	flagAgain   = 1
 	flagFollows = 2 // Level6

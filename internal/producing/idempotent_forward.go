@@ -69,7 +69,12 @@ func (p *Producer) sendGroup(ctx context.Context, req *request, g *partitionGrou
 		g.failed = err
 		return
 	}
-	req.stamp(g, res.time)
+	req.setStored(g, res)
+}
+
+// setStored records where the leader has stored g.
+func (r *request) setStored(g *partitionGroup, res idempotentResult) {
+	r.stamp(g, res.time)
 	g.stored, g.duplicate = true, res.duplicate
 	g.earlier = dedup.Entry{Base: res.base, Version: res.version, Time: res.time}
 }
@@ -153,12 +158,13 @@ func (p *Producer) writeLocal(ctx context.Context, iw *idempotentWrite) (idempot
 	}
 	mark, at := new(iw.mark.Clone()), iw.destination
 	at.pinned = route.Generation.Version
-	entry, pending, err := p.claimKey(ctx, &at, iw.known, mark, len(iw.records)+iw.probe, iw.draining)
+	await := func(done <-chan struct{}) error { return p.waitDone(ctx, iw.draining, done) }
+	entry, pending, err := p.claimKey(ctx, &at, iw.known, mark, len(iw.records)+iw.probe, await)
 	if err != nil {
 		return idempotentResult{}, err
 	}
 	if entry != nil {
-		return idempotentResult{base: entry.Base, version: entry.Version, time: entry.Time, duplicate: true}, nil
+		return duplicateOf(entry), nil
 	}
 	if iw.probe > 0 {
 		pending.Abandon()
@@ -171,15 +177,7 @@ func (p *Producer) writeLocal(ctx context.Context, iw *idempotentWrite) (idempot
 	if mark.Shared { // the window starts now, by the leader's clock
 		mark.Time = co.now()
 	}
-	w := &write{destination: at, records: iw.records, bytes: bytesOf(iw.records), now: co.now(), requests: 1, mark: mark, claim: pending}
-	stamped := make([]recordbatch.Record, len(iw.records))
-	for i, rec := range iw.records {
-		if rec.Timestamp == core.NoTimestamp {
-			rec.Timestamp = mark.Time
-		}
-		stamped[i] = rec
-	}
-	w.records = stamped
+	w := co.claimedWrite(at, iw.records, mark, pending)
 	if err := co.put(w); err != nil {
 		pending.Abandon()
 		return idempotentResult{}, err
@@ -191,6 +189,21 @@ func (p *Producer) writeLocal(ctx context.Context, iw *idempotentWrite) (idempot
 		return idempotentResult{}, p.confirmMismatch(ctx, &at, err)
 	}
 	return idempotentResult{base: w.span.offset(), version: w.span.version(), time: mark.Time}, nil
+}
+
+func duplicateOf(entry *dedup.Entry) idempotentResult {
+	return idempotentResult{base: entry.Base, version: entry.Version, time: entry.Time, duplicate: true}
+}
+
+// claimedWrite returns the write for records whose key is claimed. It does not modify records.
+func (c *Coalescer) claimedWrite(at destination, records []recordbatch.Record, mark *dedup.Mark, claim *dedup.Claim) *write {
+	stamped := slices.Clone(records)
+	for i := range stamped {
+		if stamped[i].Timestamp == core.NoTimestamp {
+			stamped[i].Timestamp = mark.Time
+		}
+	}
+	return &write{destination: at, records: stamped, bytes: bytesOf(records), now: c.now(), requests: 1, mark: mark, claim: claim}
 }
 
 // serveIdempotent executes a forwarded idempotentWrite and returns the response.
@@ -205,6 +218,11 @@ func (p *Producer) serveIdempotent(ctx context.Context, frame []byte) []byte {
 	if err == nil {
 		res, err = p.writeLocal(ctx, iw)
 	}
+	return p.respondIdempotent(res, err)
+}
+
+// respondIdempotent encodes the outcome of a forwarded write, and logs an error that has no code.
+func (p *Producer) respondIdempotent(res idempotentResult, err error) []byte {
 	if mismatch, ok := errors.AsType[*topology.OffsetMismatch](err); ok {
 		return encodeIdempotentResult(idempotentResult{base: mismatch.End}, codeMismatch)
 	}
@@ -231,7 +249,11 @@ func (c *Coalescer) receiveIdempotent(frame []byte, reply func([]byte)) error {
 	own := append([]byte(nil), frame...)
 	started := c.tasks.start(func(ctx context.Context) {
 		defer c.budget.Release(size)
-		reply(p.serveIdempotent(ctx, own))
+		if own[0] == frameJoint {
+			reply(p.serveJoint(ctx, own))
+		} else {
+			reply(p.serveIdempotent(ctx, own))
+		}
 	})
 	if !started {
 		c.budget.Release(size)

@@ -37,8 +37,8 @@ func knownPartitions(t *topology.Topic) int {
 	return t.Partitions
 }
 
-// writeIdempotent writes a request with an idempotency key.
-func (p *Producer) writeIdempotent(ctx context.Context, req *request) error {
+// setMark fills in the mark of req, except for the key, which routeFor sets.
+func (p *Producer) setMark(req *request) {
 	req.mark.Time = req.now
 	req.mark.Shared = req.in.SharedKey
 	req.mark.Request = dedup.Digest{}
@@ -49,6 +49,11 @@ func (p *Producer) writeIdempotent(ctx context.Context, req *request) error {
 	if req.principal != "" && p.cfg.FeatureLevel() >= topology.Level4 {
 		req.mark.Owner = dedup.OwnerOf(req.principal)
 	}
+}
+
+// writeIdempotent writes a request with an idempotency key.
+func (p *Producer) writeIdempotent(ctx context.Context, req *request) error {
+	p.setMark(req)
 	for partial, duplicate := false, false; ; {
 		err := p.attemptIdempotent(ctx, req)
 		if partial {
@@ -143,9 +148,8 @@ func (p *Producer) learnGrowth(ctx context.Context, t *topology.Topic, partition
 // claimKey is Keys.Claim for a write whose sender knows the given partition count. The count is
 // checked after the claim, so a concurrent probe either waits for the claim or causes errGrown.
 func (p *Producer) claimKey(ctx context.Context, at *destination, known int, mark *dedup.Mark, records int,
-	draining <-chan struct{}) (*dedup.Entry, *dedup.Claim, error) {
-	entry, claim, err := p.keysFor(mark).Claim(ctx, at.log, at.pinned, mark, records,
-		func(done <-chan struct{}) error { return p.waitDone(ctx, draining, done) })
+	await func(done <-chan struct{}) error) (*dedup.Entry, *dedup.Claim, error) {
+	entry, claim, err := p.keysFor(mark).Claim(ctx, at.log, at.pinned, mark, records, await)
 	if claim != nil {
 		if t, _ := p.cfg.Topics.Lookup(at.name); t.ID == at.log.Topic && known < knownPartitions(&t) {
 			claim.Abandon()

@@ -63,12 +63,12 @@ func encodeIdempotent(iw *idempotentWrite) []byte {
 	return builder.Seal(b)
 }
 
-// isIdempotentFrame reports whether encodeIdempotent made the frame.
+// isIdempotentFrame reports whether encodeIdempotent or encodeJoint made the frame.
 func isIdempotentFrame(frame []byte) bool {
 	if len(frame) == 0 {
 		return false
 	}
-	return frame[0] == frameIdempotent || frame[0] == frameIdempotentV2 || frame[0] == frameSharedKey
+	return frame[0] == frameIdempotent || frame[0] == frameIdempotentV2 || frame[0] == frameSharedKey || frame[0] == frameJoint
 }
 
 // decodeIdempotent reads a frame with a keyed write into list. The result aliases the frame.
@@ -118,6 +118,8 @@ func decodeIdempotent(ctx context.Context, frame []byte, list *recordList) (*ide
 	return iw, nil
 }
 
+const idempotentResultBytes = 22
+
 // encodeIdempotentResult encodes the response to an idempotentWrite:
 //
 //	4:1 | code:1 | base offset:8 | version:4 | time:8
@@ -125,7 +127,7 @@ func encodeIdempotentResult(r idempotentResult, code resultCode) []byte {
 	if code == codeWritten && r.duplicate {
 		code = codeDuplicate
 	}
-	b := append(make([]byte, 0, 22), frameIdempotentResult, byte(code))
+	b := append(make([]byte, 0, idempotentResultBytes), frameIdempotentResult, byte(code))
 	b = binary.BigEndian.AppendUint64(b, uint64(r.base))
 	b = binary.BigEndian.AppendUint32(b, uint32(r.version))
 	return binary.BigEndian.AppendUint64(b, uint64(r.time))

@@ -133,23 +133,27 @@ func (pl *pipeline) admit(gc *groupCommit, w *write) (wake bool) {
 
 // fill copies the records of w into b and passes the batches that close to the sealers.
 func (pl *pipeline) fill(gc *groupCommit, b *logBatches, wake bool, w *write) {
-	c := pl.c
 	var few [4]*batch
-	for _, rb := range b.append(gc, w, c.cfg.BatchBytes, few[:0]) {
-		gc.sealing.Add(1)
-		select {
-		case c.seals <- rb:
-		default: // the sealers are busy
-			rb.seal()
-			gc.sealing.Done()
-		}
-	}
+	pl.startSealing(gc, b.append(gc, w, pl.c.cfg.BatchBytes, few[:0]))
 	if w.stream != nil {
 		w.acks.add(w)
 	}
 	gc.writers.Done()
 	if wake {
 		pl.signal()
+	}
+}
+
+// startSealing passes closed batches of gc to the sealers.
+func (pl *pipeline) startSealing(gc *groupCommit, closed []*batch) {
+	for _, rb := range closed {
+		gc.sealing.Add(1)
+		select {
+		case pl.c.seals <- rb:
+		default: // the sealers are busy
+			rb.seal()
+			gc.sealing.Done()
+		}
 	}
 }
 

@@ -47,6 +47,45 @@ func (a appender) Append(ctx context.Context, c core.Caller, r *core.AppendReque
 	return res, err
 }
 
+func (a appender) AppendWrites(ctx context.Context, c core.Caller, r core.WritesRequest) []core.WriteResult {
+	total := len(r.Writes)
+	topic := r.Writes[0].Topic
+	gr, err := a.g.grantsOf(c)
+	if err != nil {
+		return core.FailWrites(nil, total, err)
+	}
+	ops := gr.on(core.ResourceTopic, topic)
+	if !ops.has(core.OpWrite) {
+		return core.FailWrites(nil, total, a.g.deny(c, core.OpWrite, core.ResourceTopic, topic))
+	}
+	deniesCreation := a.g.cfg.AutoCreate && !ops.has(core.OpCreate)
+
+	// The quota admits a prefix of the writes, so that none overtakes a throttled one.
+	var throttled error
+	for i, w := range r.Writes {
+		if w.Topic != topic {
+			return core.FailWrites(nil, total, core.Invalid("request: all writes must have the same topic"))
+		}
+		w.MustExist = w.MustExist || deniesCreation
+		throttled = a.admit(ctx, c, gr.quota.ProduceBytesPerSecond, chargedBytes(w), 0)
+		if throttled != nil {
+			r.Writes = r.Writes[:i]
+			break
+		}
+	}
+	if len(r.Writes) == 0 {
+		return core.FailWrites(nil, total, throttled)
+	}
+	results := a.next.AppendWrites(ctx, c, r)
+	for i, result := range results {
+		isMissing := errors.Is(result.Err, topology.ErrUnknownTopic) && !errors.Is(result.Err, topology.ErrOutcomeUnknown)
+		if deniesCreation && isMissing {
+			results[i].Err = a.g.deny(c, core.OpCreate, core.ResourceTopic, topic)
+		}
+	}
+	return core.FailWrites(results, total, throttled)
+}
+
 // chargedBytes returns the size of a request's input. Decoded records are measured here, because they
 // have no encoded size.
 func chargedBytes(r *core.AppendRequest) int {

@@ -15,6 +15,10 @@ func (nopAppender) AppendBatches(context.Context, core.Caller, *core.BatchesRequ
 	return nil, nil
 }
 
+func (nopAppender) AppendWrites(_ context.Context, _ core.Caller, r core.WritesRequest) []core.WriteResult {
+	return make([]core.WriteResult, len(r.Writes))
+}
+
 func (nopAppender) ActiveProducers(context.Context, core.Caller, string, topology.Partition) ([]core.ActiveProducer, error) {
 	return nil, nil
 }
@@ -38,6 +42,26 @@ func TestAppendBatchesDeniesByTopicAndThrottles(t *testing.T) {
 					t.Errorf("topic %q: %v", b.Topic, b.Err)
 				}
 			}
+		}
+	})
+}
+
+func TestAppendWritesDeniesAllOrAdmitsAPrefix(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := newTestGuard(core.ACL{Principal: "*", Operation: "write", Resource: "topic", Name: "t"})
+		g.setQuota(core.Quota{ProduceBytesPerSecond: 1000})
+		send := func(topic string) []core.WriteResult {
+			writes := []*core.AppendRequest{{Topic: topic, BodyBytes: 4000}, {Topic: topic, BodyBytes: 1}}
+			return appender{g.Guard, nopAppender{}}.AppendWrites(t.Context(), alice, core.WritesRequest{Writes: writes})
+		}
+		denied := send("u")
+		if !errors.Is(denied[0].Err, topology.ErrForbidden) || !errors.Is(denied[1].Err, topology.ErrForbidden) {
+			t.Errorf("without permission: %v", denied)
+		}
+		results := send("t")
+		_, throttled := errors.AsType[*core.Throttled](results[1].Err)
+		if results[0].Err != nil || !throttled {
+			t.Errorf("above the quota: %v", results)
 		}
 	})
 }

@@ -49,6 +49,10 @@ func (d *testServer) AppendBatches(ctx context.Context, c core.Caller, r *core.B
 	return d.Producer.AppendBatches(ctx, c, r)
 }
 
+func (d *testServer) AppendWrites(context.Context, core.Caller, core.WritesRequest) []core.WriteResult {
+	panic("the binary protocol has no independent writes")
+}
+
 func (d *testServer) ActiveProducers(ctx context.Context, c core.Caller, topic string, p topology.Partition) ([]core.ActiveProducer, error) {
 	return d.Producer.ActiveProducers(ctx, c, topic, p)
 }

@@ -89,8 +89,8 @@ func (p *Handler) serve(w http.ResponseWriter, hr *http.Request) {
 	respond(w, req, err)
 }
 
-// produce appends the records of a request whose body has been read.
-func (p *Handler) produce(ctx context.Context, c core.Caller, req *request) (err error) {
+// prepare completes the core.AppendRequest of a request whose body has been read.
+func (p *Handler) prepare(req *request) error {
 	if err := p.decodeText(req); err != nil {
 		return err
 	}
@@ -100,6 +100,15 @@ func (p *Handler) produce(ctx context.Context, c core.Caller, req *request) (err
 		req.ClassicClient = req.TopicID == uuid.Nil // newer Go clients always send it
 	}
 	req.SpreadKeyless = p.spread
+	return nil
+}
+
+// produce appends the records of a request whose body has been read.
+func (p *Handler) produce(ctx context.Context, c core.Caller, req *request) error {
+	err := p.prepare(req)
+	if err != nil {
+		return err
+	}
 	if req.converter != nil && req.IdempotencyKey != "" {
 		req.result, err = p.appendConverted(ctx, c, req)
 	} else {

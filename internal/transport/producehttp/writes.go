@@ -5,13 +5,13 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"net/http"
-	"runtime/debug"
+	"net/url"
 	"slices"
 	"strconv"
-	"sync"
+	"strings"
 
+	"github.com/skeinmq/skein/internal/base/units"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/recordjson"
@@ -21,11 +21,10 @@ import (
 
 // Independent writes let a client library put concurrent calls into one HTTP request. Each write
 // runs as the produce request that its call would have sent alone. It therefore has the same
-// checks, partition and idempotency fingerprint, and can be repeated on either route. The writes
-// run concurrently, so that they share group commits.
+// checks, partition and idempotency fingerprint, and can be repeated on either route.
 const (
 	maxWrites = 128
-	// writeOverhead is charged to the memory budget for the goroutine and state of each write.
+	// writeOverhead is charged to the memory budget for the state of each write.
 	writeOverhead = 4 << 10
 )
 
@@ -63,7 +62,11 @@ func (p *Handler) serveWrites(w http.ResponseWriter, hr *http.Request) {
 	envelope := newRequest()
 	caller := httpd.CallerOf(hr)
 	envelope.share = p.cfg.Bodies.Lease(caller.Principal)
-	inputs, err := p.readWrites(hr, envelope)
+	var inputs [][]byte
+	ordered, err := parseOrdered(hr)
+	if err == nil {
+		inputs, err = p.readWrites(hr, envelope)
+	}
 	if err != nil {
 		p.finish(envelope, err)
 		envelope.free()
@@ -71,12 +74,7 @@ func (p *Handler) serveWrites(w http.ResponseWriter, hr *http.Request) {
 		return
 	}
 
-	outcomes := make([]writeOutcome, len(inputs))
-	var running sync.WaitGroup
-	for i, input := range inputs {
-		running.Go(func() { p.runWrite(hr.Context(), caller, envelope.Topic, input, &outcomes[i]) })
-	}
-	running.Wait()
+	outcomes := p.runWrites(hr.Context(), caller, envelope.Topic, inputs, ordered)
 	p.release(envelope)
 	envelope.free()
 
@@ -91,9 +89,6 @@ func (p *Handler) readWrites(hr *http.Request, envelope *request) (inputs [][]by
 	envelope.Topic = hr.PathValue("topic")
 	if err := topology.CheckTopicName(envelope.Topic, false); err != nil {
 		return nil, err
-	}
-	if hr.URL.RawQuery != "" || hr.Header["Idempotency-Key"] != nil {
-		return nil, core.Invalid("request: give each write its own options, instead of a query or an Idempotency-Key header")
 	}
 	if err := p.readBody(hr, envelope); err != nil {
 		return nil, err
@@ -112,26 +107,68 @@ func (p *Handler) readWrites(hr *http.Request, envelope *request) (inputs [][]by
 	return inputs, p.reserve(envelope, int64(copies+len(inputs)*writeOverhead))
 }
 
-func (p *Handler) runWrite(ctx context.Context, c core.Caller, topic string, input []byte, outcome *writeOutcome) {
-	defer func() {
-		if v := recover(); v != nil { // the server recovers only the request's own goroutine
-			outcome.err = fmt.Errorf("write panicked: %v\n%s", v, debug.Stack())
-		}
-	}()
-	req := newRequest()
-	defer req.free()
-	req.Topic = topic
-	err := req.readWrite(input)
-	if err == nil {
-		err = p.produce(ctx, c, req)
+// parseOrdered returns the only option that applies to a whole request.
+func parseOrdered(hr *http.Request) (bool, error) {
+	query, err := url.ParseQuery(hr.URL.RawQuery)
+	values := query["ordered"]
+	query.Del("ordered")
+	if err != nil || len(query) > 0 || hr.Header["Idempotency-Key"] != nil {
+		return false, core.Invalid("request: give each write its own options, instead of a query or an Idempotency-Key header")
 	}
-	p.finish(req, err)
-	outcome.err = err
-	outcome.warnings = req.warnings
-	if err == nil {
-		at := req.result.Receipts.At(0)
+	if values == nil {
+		return false, nil
+	}
+	text := strings.Join(values, ",")
+	ordered, err := units.ParseBool(text)
+	if err != nil {
+		return false, core.Invalid("ordered %.40q: must be true or false", text)
+	}
+	return ordered, nil
+}
+
+// runWrites appends the well-formed writes, and returns the outcome of each input.
+func (p *Handler) runWrites(ctx context.Context, c core.Caller, topic string, inputs [][]byte, ordered bool) []writeOutcome {
+	outcomes := make([]writeOutcome, len(inputs))
+	parsed := make([]*request, len(inputs))
+	valid := core.WritesRequest{Ordered: ordered}
+	for i, input := range inputs {
+		req := newRequest()
+		req.Topic = topic
+		err := req.readWrite(input)
+		if err == nil {
+			err = p.prepare(req)
+		}
+		if err == nil {
+			valid.Writes = append(valid.Writes, &req.AppendRequest)
+		}
+		parsed[i] = req
+		outcomes[i].err = err
+	}
+
+	var results []core.WriteResult
+	if len(valid.Writes) > 0 {
+		results = p.cfg.Appender.AppendWrites(ctx, c, valid)
+	}
+	for i, req := range parsed {
+		outcome := &outcomes[i]
+		if outcome.err == nil {
+			outcome.setResult(topic, results[0])
+			req.result.Duplicate = results[0].Duplicate
+			results = results[1:]
+		}
+		outcome.warnings = req.warnings
+		p.finish(req, outcome.err)
+		req.free()
+	}
+	return outcomes
+}
+
+func (o *writeOutcome) setResult(topic string, result core.WriteResult) {
+	o.err = result.Err
+	if o.err == nil {
+		at := result.Receipt
 		id := topology.NewJobID(topic, at.Partition, at.Offset, at.Timestamp)
-		outcome.writeReceipt = &writeReceipt{at.Partition, at.Offset, at.Timestamp, id.String(), req.result.Duplicate}
+		o.writeReceipt = &writeReceipt{at.Partition, at.Offset, at.Timestamp, id.String(), result.Duplicate}
 	}
 }
 

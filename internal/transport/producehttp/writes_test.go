@@ -84,6 +84,7 @@ func TestMalformedWritesStoreNothing(t *testing.T) {
 		"truncated":  {Body: "[" + write + ","},
 		"too many":   {Body: "[" + strings.Repeat(write+",", maxWrites) + write + "]"},
 		"query":      {Body: "[" + write + "]", Query: "?delay=1h"},
+		"ordered":    {Body: "[" + write + "]", Query: "?ordered=maybe"},
 		"common key": {Body: "[" + write + "]", Headers: []string{"Idempotency-Key: k"}},
 	} {
 		call.Path = writesPath

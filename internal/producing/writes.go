@@ -1,0 +1,223 @@
+package producing
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/topology"
+)
+
+// Independent writes each have their own outcome and idempotency key, but travel together (P18):
+//
+//  1. Each write is validated and routed as if it had come alone.
+//  2. The writes for one leader get a joint attempt (writes_joint.go). It puts those of a partition
+//     into one record batch, so none is stored without its predecessors.
+//  3. A write that this attempt leaves unsettled continues alone, with the usual retries. In an
+//     ordered request it first waits for its predecessor, and fails if that one did.
+//
+// Step 2 is skipped below Level7, and while a key may be stored under an earlier partition count.
+
+// independentWrite is a valid write of a core.WritesRequest.
+type independentWrite struct {
+	*request
+	index int   // in the request
+	err   error // the outcome so far
+}
+
+var errNotAttempted = fmt.Errorf("%w: an earlier write of the request failed or took too long", topology.ErrUnavailable)
+
+// AppendWrites implements core.Appender.
+func (p *Producer) AppendWrites(ctx context.Context, c core.Caller, r core.WritesRequest) []core.WriteResult {
+	hasKey := func(in *core.AppendRequest) bool { return in.IdempotencyKey != "" }
+	idempotent := r.Ordered || slices.ContainsFunc(r.Writes, hasKey)
+
+	results := make([]core.WriteResult, 0, len(r.Writes))
+	var writes []*independentWrite
+	for i, in := range r.Writes {
+		if idempotent && !hasKey(in) {
+			in.IdempotencyKey = rand.Text() // on another path, it could overtake the others
+		}
+		req := requests.Get().(*request)
+		defer req.free()
+		req.in, req.principal, req.draining = in, c.Principal, c.Draining
+		err := p.prepare(ctx, req)
+		if blocksSuccessors(err) { // each of them would also wait for the topic or for memory
+			results = core.FailWrites(results, len(r.Writes), err)
+			break
+		}
+		results = append(results, core.WriteResult{Err: err})
+		if err == nil {
+			writes = append(writes, &independentWrite{request: req, index: i, err: errNotAttempted})
+		}
+	}
+
+	if idempotent {
+		p.writeByLeader(ctx, writes, r.Ordered)
+	} else {
+		p.writePlain(ctx, writes)
+	}
+	for _, w := range writes {
+		result := &results[w.index]
+		result.Err = p.explainMissingTopic(ctx, w.request, w.err)
+		if w.err == nil {
+			result.Receipt = (*receipts)(w.request).At(0)
+			result.Duplicate = w.duplicate
+		}
+	}
+	return results
+}
+
+// blocksSuccessors reports whether err is a failure for which the write's own content is not at fault.
+func blocksSuccessors(err error) bool {
+	isFinal := errors.Is(err, topology.ErrInvalid) || errors.Is(err, topology.ErrTooLarge) || errors.Is(err, core.ErrKeyReused)
+	return err != nil && !isFinal
+}
+
+// writePlain writes records without idempotency keys, which the pipelines forward and retry in order.
+func (p *Producer) writePlain(ctx context.Context, writes []*independentWrite) {
+	for _, w := range writes {
+		w.route()
+		w.err = p.cfg.Coalescer.checkLeader(&w.groups[0])
+		if w.err == nil {
+			w.err = p.putAll(ctx, w.request)
+		}
+	}
+	waiter := spanWaiter{p: p}
+	for _, w := range writes {
+		if w.err == nil {
+			w.err = waiter.await(ctx, w.draining, w.groups[0].w.span)
+			w.inUse = waiter.gaveUp != nil
+		}
+	}
+}
+
+// writeByLeader runs steps 2 and 3 for all leaders concurrently.
+func (p *Producer) writeByLeader(ctx context.Context, writes []*independentWrite, ordered bool) {
+	co := p.cfg.Coalescer
+	deadline := time.Now().Add(co.cfg.ProduceTimeout)
+	hasGrown := slices.ContainsFunc(writes, func(w *independentWrite) bool { return len(p.earlierCounts(w.request)) > 0 })
+	if hasGrown || p.cfg.FeatureLevel() < topology.Level7 {
+		p.writeSeparately(ctx, writes, ordered, deadline)
+		return
+	}
+
+	leaders := map[topology.Partition]topology.Ordinal{} // so that a leader change cannot split a partition's writes
+	byLeader := map[topology.Ordinal][]*independentWrite{}
+	for _, w := range writes {
+		p.setMark(w.request)
+		w.routeFor(w.topic.Partitions)
+		at := &w.groups[0].w.destination
+		leader, known := leaders[at.log.Partition]
+		if !known {
+			leader = co.leaderOrSelf(at)
+			leaders[at.log.Partition] = leader
+		}
+		byLeader[leader] = append(byLeader[leader], w)
+	}
+	writeAt := func(leader topology.Ordinal) {
+		p.attemptJointly(ctx, leader, byLeader[leader], deadline)
+		p.writeSeparately(ctx, byLeader[leader], ordered, deadline)
+	}
+	var forwarded sync.WaitGroup
+	for leader := range byLeader {
+		if leader != co.cfg.Self {
+			forwarded.Go(func() { writeAt(leader) })
+		}
+	}
+	writeAt(co.cfg.Self)
+	forwarded.Wait()
+}
+
+// leaderOrSelf returns the leader of a destination. Without one it returns this broker, where an
+// attempt fails at once.
+func (c *Coalescer) leaderOrSelf(at *destination) topology.Ordinal {
+	route, ok := c.cfg.Router.Route(at.start)
+	if !ok || route.Here || route.Sealed {
+		return c.cfg.Self
+	}
+	return route.Generation.Leader
+}
+
+// orderKey is equal for writes that must keep their order.
+type orderKey struct {
+	key       string
+	partition topology.Partition
+	unordered *independentWrite
+}
+
+func (w *independentWrite) orderKey(ordered bool) orderKey {
+	key := w.records[0].Key
+	switch {
+	case ordered && key != nil:
+		return orderKey{key: string(key), partition: -1}
+	case ordered && w.in.HasPartition:
+		return orderKey{partition: w.in.Partition}
+	}
+	return orderKey{unordered: w}
+}
+
+// writeSeparately is step 3.
+func (p *Producer) writeSeparately(ctx context.Context, writes []*independentWrite, ordered bool, deadline time.Time) {
+	chains := map[orderKey][]*independentWrite{}
+	for _, w := range writes {
+		if w.err != nil {
+			key := w.orderKey(ordered)
+			chains[key] = append(chains[key], w)
+		}
+	}
+	var running sync.WaitGroup
+	for _, chain := range chains {
+		running.Go(func() {
+			for _, w := range chain {
+				p.retryAlone(ctx, w, deadline)
+				if blocksSuccessors(w.err) {
+					return
+				}
+			}
+		})
+	}
+	running.Wait()
+}
+
+// retryAlone writes w, unless its failure is final or the deadline has passed.
+func (p *Producer) retryAlone(ctx context.Context, w *independentWrite, deadline time.Time) {
+	code := codeOf(w.err)
+	inDoubt := code == codeUnknown
+	mayPass := code.retry() || inDoubt || code == codeGrown
+	if !mayPass || !time.Now().Before(deadline) {
+		return
+	}
+	w.deadline = deadline
+	w.err = p.writeIdempotent(ctx, w.request)
+	isDecided := w.err == nil || errors.Is(w.err, core.ErrKeyReused)
+	if inDoubt && !isDecided && !isUnknown(w.err) {
+		w.err = errRetryFailed(w.err)
+	}
+}
+
+// spanWaiter waits for several queued writes in turn. Once a wait has failed, it waits no more.
+type spanWaiter struct {
+	p      *Producer
+	gaveUp error
+}
+
+func (sw *spanWaiter) await(ctx context.Context, draining <-chan struct{}, s span) error {
+	select {
+	case <-s.done():
+		return s.err()
+	default:
+	}
+	if sw.gaveUp == nil {
+		sw.gaveUp = sw.p.waitDone(ctx, draining, s.done())
+	}
+	if sw.gaveUp != nil {
+		return sw.gaveUp
+	}
+	return s.err()
+}
