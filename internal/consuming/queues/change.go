@@ -99,6 +99,9 @@ func (s *Service) hasMemberOfRemovedTopic(old, d *catalog.Definition) bool {
 	return false
 }
 
+const replacementAdvice = "create another queue with from=latest once this one is empty " +
+	"(by default, a new queue runs all retained jobs again, including finished ones)"
+
 // edit applies r to d. It modifies nothing that d shares with the stored definition.
 func (s *Service) edit(ctx context.Context, d *catalog.Definition, revision int64, r *changeRequest) (err error) {
 	before, defaults := d.QueueSettings, topology.DefaultQueueSettings(d.Name, d.Kafka)
@@ -135,9 +138,9 @@ func (s *Service) edit(ctx context.Context, d *catalog.Definition, revision int6
 	case mustMatch && (!reflect.DeepEqual(d.QueueSettings, before) || !slices.Equal(topics, d.Topics)):
 		return fmt.Errorf("%w: queue %q exists with other topics or settings; update it instead", topology.ErrConflict, d.Name)
 	case len(d.Topics) > 0 && before.MaxPerKey > 0 && d.MaxPerKey == 0:
-		return fmt.Errorf("%w: maxPerKey cannot be removed once a queue has a topic; raise it, or create another queue", topology.ErrConflict)
+		return fmt.Errorf("%w: maxPerKey cannot be removed once a queue has a topic; raise it, or %s", topology.ErrConflict, replacementAdvice)
 	case len(d.Topics) > 0 && !selectsAlike(&d.QueueSettings, &before):
-		return fmt.Errorf("%w: ordering, delays and filter are fixed once a queue has a topic; create another queue", topology.ErrConflict)
+		return fmt.Errorf("%w: ordering, delays and filter are fixed once a queue has a topic; %s", topology.ErrConflict, replacementAdvice)
 	}
 	d.ConfigOnly = d.ConfigOnly && r.ConfigOnly && len(topics) == 0
 	if err := editKafkaConfigs(d, r.KafkaConfigs); err != nil {
