@@ -288,7 +288,14 @@ paths:
       description: |
         Client libraries use this to put concurrent calls into one request. Each write runs like a produce
         request with the body `[RECORD]`, so it can be repeated on either route if the record's text is the same.
-        The writes are stored in any order, and the response waits for the slowest.
+        The response waits for the slowest write.
+      parameters:
+        - name: ordered
+          in: query
+          description: >-
+            Keeps the order of writes with the same key, or without a key and with the same `partition`, through
+            failures. If one fails with a status other than 400, 413 or 422, the later ones are not stored before it.
+          schema: { type: boolean, default: false }
       requestBody:
         required: true
         content:
@@ -373,6 +380,12 @@ paths:
           in: query
           description: The queue whose records are acknowledged, instead of `consumerId`. Needs feature level 5.
           schema: { type: string, minLength: 1, maxLength: 255 }
+        - name: position
+          in: query
+          description: >-
+            `TOPIC/PARTITION:OFFSET`, with `ack`. Acknowledges only that partition's records below the offset, or only
+            the last of them if it is a redelivery. The rest of the poll stays open. Needs feature level 7.
+          schema: { type: string }
         - name: receipt
           in: query
           description: >-
@@ -1324,6 +1337,12 @@ paths:
         - $ref: "#/components/parameters/MaxRecords"
         - $ref: "#/components/parameters/Ack"
         - $ref: "#/components/parameters/Ahead"
+        - name: pause
+          in: query
+          description: >-
+            Up to 1,000 partitions to leave out, as `TOPIC/PARTITION`, separated by commas. Brokers up to release
+            0.5.0 ignore it.
+          schema: { type: array, items: { type: string } }
         - $ref: "#/components/parameters/Decode"
         - $ref: "#/components/parameters/Raw"
         - $ref: "#/components/parameters/Chunks"
@@ -4873,6 +4892,23 @@ components:
               topic: { type: string }
               partition: { type: integer, minimum: 0 }
               offset: { type: integer, format: int64, minimum: 0, description: The record's offset. }
+        check:
+          type: boolean
+          description: >-
+            Commits nothing. `Skein-Refused` names the partitions of the response whose records were revoked, as by
+            a seek. Requires `ack`, and excludes the other fields.
+        release:
+          description: >-
+            Gives back each partition's delivered records from an offset on, so that its next owner need not wait for
+            them. Earlier records and redeliveries stay open. Requires `ack`, and excludes the other lists.
+          type: array
+          items:
+            type: object
+            required: [topic, partition, offset]
+            properties:
+              topic: { type: string }
+              partition: { type: integer, minimum: 0 }
+              offset: { type: integer, format: int64, minimum: 0, description: The first offset to give back. }
 
     TopicConfig:
       description: Topic settings. Omitted settings use the broker's default.
@@ -5258,6 +5294,7 @@ components:
               reason: { type: string, description: Overrides the request's value for this record., maxLength: 1024 }
         delay: { type: string, description: "Delay before redelivery (`5s`, or milliseconds), up to 168h. Defaults to the group's retry settings." }
         reason: { type: string, description: Why processing failed. A dead letter carries the last reason., maxLength: 1024 }
+        dead: { type: boolean, description: Uses up the remaining deliveries. Gets 400 if the group's `maxDeliveries` is 0. }
     QueueRecord:
       description: A leased record. The fields from `offset` on are those of Record.
       type: object

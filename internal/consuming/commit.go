@@ -54,7 +54,8 @@ func (cm *committer) commit(ctx context.Context, ses *session, ack core.Ack, par
 	}
 	logs := slices.Collect(maps.Keys(ses.unflushed))
 	g.mu.Unlock()
-	if err != nil || len(logs) == 0 {
+	commitsNothing := part.Check || len(part.Release) > 0 // a failed flush is reported only once
+	if err != nil || len(logs) == 0 || commitsNothing {
 		return rejected, err
 	}
 	err = cm.store.Flush(ctx, logs)
@@ -107,6 +108,10 @@ func (cm *committer) commitInMemory(ses *session, conn core.Conn, ack core.Ack, 
 	case ses.lost && a == nil:
 		ses.lost = false
 		return nil, core.ErrRevoked
+	case part.Check:
+		return cm.revokedIn(ses, a), nil
+	case len(part.Release) > 0:
+		return nil, ses.releaseFrom(part.Release)
 	case !part.IsWhole():
 		return nil, cm.commitPartial(ses, a, part)
 	case a == nil:
@@ -132,6 +137,10 @@ func (cm *committer) commitResponses(ses *session, a *response, why offsets.Reas
 	for _, a := range list[:n] {
 		for i := range a.deliveries {
 			d := &a.deliveries[i]
+			if d.shortened && d.to <= d.cursor.committed { // the next owner may have taken over
+				done++
+				continue
+			}
 			if err := cm.checkHeld(d, ses); err != nil {
 				d.rewind()
 				rejected, last = append(rejected, *d), err
@@ -245,6 +254,18 @@ func (cm *committer) checkHeld(d *delivery, ses *session) error {
 		return errPartitionHeld
 	}
 	return nil
+}
+
+// revokedIn returns the deliveries of a that ses can no longer commit, as after a seek. The caller
+// holds group.mu.
+func (cm *committer) revokedIn(ses *session, a *response) (revoked []delivery) {
+	for _, d := range a.deliveries {
+		err := cm.checkHeld(&d, ses)
+		if errors.Is(err, core.ErrRevoked) && !d.shortened {
+			revoked = append(revoked, d)
+		}
+	}
+	return revoked
 }
 
 // commitIfReceived commits the last direct response in memory if the client is known to have it.

@@ -23,7 +23,8 @@ type delivery struct {
 	epoch     uint64          // of cursor, when it was delivered
 	to        topology.Offset // [cursor.committed, to) is delivered and not committed
 	version   topology.Version
-	records   int // in the response; 0 for a retry
+	records   int  // in the response; 0 for a retry
+	shortened bool // the consumer has released the records from to on
 
 	retry    *offsets.Retry               // if set, redelivers only record to-1; the committed offset stays
 	excluded []topology.Offset            // ascending: offsets that are not part of it

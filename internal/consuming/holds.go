@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/skeinmq/skein/internal/consuming/offsets"
@@ -34,15 +35,16 @@ func (sub *subscription) hold(p topology.Partition) *offsets.Hold {
 
 // Deliverer returns the broker that delivered a poll.
 func (h *Holder) Deliverer(pollID string) (topology.Ordinal, error) {
-	broker, ok := brokerOf(pollID)
-	if !ok || isEventID(pollID) {
+	responseID, _, _ := core.ParsePartialPollID(pollID)
+	broker, ok := brokerOf(responseID)
+	if !ok || isEventID(responseID) {
 		return 0, core.Invalid("ack %.60q: must be the Skein-Poll-Id of a poll", pollID)
 	}
 	return broker, nil
 }
 
 // Place holds the records that an ack of pollID would commit, and returns once the holds are on a
-// quorum. It succeeds at most once for a response.
+// quorum. It succeeds at most once for a response, or for the part that a core.PartialPollID names.
 //
 // topology.ErrConflict means that the consumer does not have all of the records any more.
 func (h *Holder) Place(ctx context.Context, principal, consumerID, pollID, transaction string) ([]core.Hold, error) {
@@ -78,26 +80,70 @@ func lostPoll(cause error) error {
 	return fmt.Errorf("%w: the consumer no longer holds this poll: %v", topology.ErrConflict, cause)
 }
 
-// placeInMemory closes the responses up to pollID, and returns their holds with the log of each.
-func (h *Holder) placeInMemory(ses *session, pollID, transaction string) (holds []core.Hold, logs []*offsets.Log, _ error) {
-	g := ses.group
-	g.mu.Lock()
-	defer g.mu.Unlock()
+// takeResponses closes the responses up to pollID, and returns their deliveries. The caller holds
+// group.mu.
+func (h *Holder) takeResponses(ses *session, pollID string) ([]*partitionDeliveries, error) {
 	open := ses.responses()
 	n := slices.Index(open, ses.response(pollID)) + 1
 	if n == 0 {
-		return nil, nil, lostPoll(core.ErrUnknownPoll)
+		return nil, core.ErrUnknownPoll
 	}
 	for _, a := range open[:n] {
 		for i := range a.deliveries {
-			if err := h.commits.checkHeld(&a.deliveries[i], ses); errors.Is(err, core.ErrRevoked) {
-				return nil, nil, lostPoll(err)
-			} else if err != nil {
-				return nil, nil, err
+			err := h.commits.checkHeld(&a.deliveries[i], ses)
+			if err != nil {
+				return nil, err
 			}
 		}
 	}
-	for _, at := range byPartition(open[:n]) {
+	ses.closeOldest(n)
+	return slices.Collect(maps.Values(byPartition(open[:n]))), nil
+}
+
+// takePart returns the uncommitted records of one partition below end, or only the last of them if
+// that is a retry. The response stays open. A second transaction for these records still fails: at
+// first on the hold, and then because they are committed or rewound. The caller holds group.mu.
+func (h *Holder) takePart(ses *session, pollID string, end core.PartitionOffset) ([]*partitionDeliveries, error) {
+	open := ses.responses()
+	n := slices.Index(open, ses.responseContaining(pollID)) + 1
+	d := findDelivery(open[:n], end.Topic, end.Partition, end.Offset-1)
+	if d == nil {
+		return nil, core.ErrRevoked
+	}
+	err := h.commits.checkHeld(d, ses)
+	if err != nil {
+		return nil, err
+	}
+	if _, nacked := d.nacked[end.Offset-1]; nacked {
+		return nil, core.ErrRevoked
+	}
+	if d.retry != nil {
+		return []*partitionDeliveries{{retried: []*delivery{d}}}, nil
+	}
+	run := *d
+	run.to = end.Offset
+	return []*partitionDeliveries{{run: &run}}, nil
+}
+
+// placeInMemory places the holds for pollID, and returns them with the log of each.
+func (h *Holder) placeInMemory(ses *session, pollID, transaction string) (holds []core.Hold, logs []*offsets.Log, err error) {
+	g := ses.group
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	var taken []*partitionDeliveries
+	responseID, end, isPartial := core.ParsePartialPollID(pollID)
+	if isPartial {
+		taken, err = h.takePart(ses, responseID, end)
+	} else {
+		taken, err = h.takeResponses(ses, pollID)
+	}
+	if errors.Is(err, core.ErrRevoked) || errors.Is(err, core.ErrUnknownPoll) {
+		return nil, nil, lostPoll(err)
+	}
+	if err != nil {
+		return nil, nil, err
+	}
+	for _, at := range taken {
 		hold := &offsets.Hold{Transaction: transaction, PollID: pollID}
 		if at.run != nil {
 			hold.Offset, hold.Version = at.run.to, at.run.version
@@ -113,7 +159,6 @@ func (h *Holder) placeInMemory(ses *session, pollID, transaction string) (holds 
 		holds = append(holds, core.Hold{RoutedPartition: core.Routed(&d.sub.topic, d.partition), Group: g.name, Transaction: transaction, PollID: pollID})
 		logs = append(logs, l)
 	}
-	ses.closeOldest(n)
 	return holds, logs, nil
 }
 

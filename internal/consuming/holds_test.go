@@ -161,3 +161,25 @@ func TestFailedHoldIsReleased(t *testing.T) {
 	h.r.logs.Lost = nil
 	h.receive("maxRecords=1", "t@0=0")
 }
+
+func TestH1HoldOnPartOfAResponse(t *testing.T) {
+	h := newHoldTest(t)
+	id := h.receive("", "t@0=0", "t@1=1", "t@2=2")
+	below := func(offset topology.Offset) string {
+		return core.PartialPollID(id, core.PartitionOffset{Topic: "t", Offset: offset})
+	}
+	h.cannotPlace(below(0), topology.ErrConflict)
+	h.cannotPlace(below(4), topology.ErrConflict)
+
+	first := h.place(below(1))
+	h.cannotPlace(below(2), topology.ErrUnavailable)
+	h.resolve(first, true)
+	h.cannotPlace(below(1), topology.ErrConflict)
+
+	second := h.place(below(2))
+	h.resolve(first, true) // a late repetition must not commit the second hold
+	h.resolve(second, false)
+	h.cannotPlace(below(3), topology.ErrConflict)
+	h.failOver(1)
+	h.receive("", "t@1=1", "t@2=2")
+}

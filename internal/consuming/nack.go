@@ -111,12 +111,30 @@ func (cm *committer) nackInMemory(ctx context.Context, ses *session, n core.Nack
 	if err := cm.checkRetryLimit(ses, list); err != nil {
 		return nil, err
 	}
+	if n.Dead {
+		err := cm.checkDeadLetters(ses.group.name)
+		if err != nil {
+			return nil, err
+		}
+	}
 	logs := map[*offsets.Log]struct{}{}
 	for i := range list {
-		logs[cm.scheduleRetry(ses, &list[i])] = struct{}{}
+		logs[cm.scheduleRetry(ses, &list[i], n.Dead)] = struct{}{}
 	}
 	cm.metrics.nacks.Add(float64(len(list)))
 	return slices.Collect(maps.Keys(logs)), nil
+}
+
+// checkDeadLetters returns an error unless group is known to have a limit on deliveries.
+func (cm *committer) checkDeadLetters(group string) error {
+	set, known := cm.settings.Get(group)
+	switch {
+	case !known:
+		return fmt.Errorf("nack: %w: the settings of group %q are not loaded yet", topology.ErrUnavailable, group)
+	case set.MaxDeliveries == 0:
+		return core.Invalid("nack: group %q has no dead letters, because its maxDeliveries is 0", group)
+	}
+	return nil
 }
 
 // nackTargets resolves the records of n in responses, oldest first, and fails unless ses holds all
@@ -201,7 +219,7 @@ func (cm *committer) checkRetryLimit(ses *session, list []nackTarget) error {
 }
 
 // scheduleRetry schedules the redelivery of a nacked record. The caller holds group.mu.
-func (cm *committer) scheduleRetry(ses *session, f *nackTarget) *offsets.Log {
+func (cm *committer) scheduleRetry(ses *session, f *nackTarget, dead bool) *offsets.Log {
 	d, group := f.d, ses.group.name
 	l := d.sub.offsets.Partition(d.partition)
 	now := cm.cfg.Now().UnixMilli()
@@ -219,6 +237,9 @@ func (cm *committer) scheduleRetry(ses *session, f *nackTarget) *offsets.Log {
 		r.Deliveries = 1
 	}
 	set, _ := cm.settings.Get(group)
+	if dead {
+		r.Deliveries = max(r.Deliveries, set.MaxDeliveries)
+	}
 	delay, given, _ := core.ParseNackDelay(f.delay)
 	if !given {
 		delay = set.Delay(r.Deliveries)

@@ -28,6 +28,7 @@ type collector struct {
 	bytes    int // remaining record bytes
 	records  int // remaining records
 	batching core.Batching
+	paused   []core.PartitionName
 	slot     fetch.Slot
 	average  int // stored bytes per record in the last batch read, or 0
 	full     bool
@@ -72,7 +73,7 @@ func newCollector(dp *dispatcher, ses *session, number uint64, body *fetch.Respo
 	c := &collector{
 		dp: dp, ses: ses, number: number, body: body, work: body.Begin(mem),
 		bytes: mem.ResponseBytes(q.MaxBytes), records: q.MaxRecords, batching: q.Batching,
-		oversize: q.MaxBytes > dp.reads.Limits.MaxBytes,
+		oversize: q.MaxBytes > dp.reads.Limits.MaxBytes, paused: q.Paused,
 	}
 	c.work.NoWait = true
 	canCatchUp := mem.ResponseBytes(fetch.CatchUpBytes) == fetch.CatchUpBytes
@@ -191,6 +192,9 @@ func (sub *subscription) nextCandidate(mask []uint64, p int) int {
 // restarts at the committed offset. The caller holds group.mu.
 func (c *collector) claimPartition(sub *subscription, p topology.Partition) (claim, bool) {
 	if c.probe != nil && (c.probe.sub != sub || c.probe.partition != p) {
+		return claim{}, false
+	}
+	if slices.Contains(c.paused, core.PartitionName{Topic: sub.name, Partition: p}) {
 		return claim{}, false
 	}
 	version, err := c.dp.cluster.Lease.Serve(sub.topic.PartitionToken(p))
@@ -510,6 +514,11 @@ func (c *collector) recordDelivery(cl *claim, t *readProgress, end topology.Offs
 	c.dp.assigner.reassign(sub)
 	if c.ses.closed || sub.feed != cl.feed || sub.cursors[cl.partition] != cur || cur.epoch != cl.epoch || sub.owners.of(cl.partition) != c.ses.member.id {
 		c.discard(cl, t)
+		return
+	}
+	if cur.next < cl.from { // earlier records were released during the read
+		c.discard(cl, t)
+		c.ses.signal()
 		return
 	}
 	if t.next != end || t.failed || t.more {

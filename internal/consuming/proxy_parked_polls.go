@@ -2,6 +2,7 @@ package consuming
 
 import (
 	"context"
+	"fmt"
 	"strconv"
 	"strings"
 	"sync"
@@ -47,7 +48,7 @@ const maxResumeAge = time.Second
 
 // parkKey returns the parameters that must match for q to resume a parked poll.
 func parkKey(peer topology.Ordinal, q *pollQuery) string {
-	return strings.Join([]string{q.Encoding.MediaType, strconv.FormatBool(q.Encoding.NewDecoder != nil), strconv.FormatBool(q.Encoding.Raw), strconv.Itoa(q.MaxBytes), strconv.Itoa(q.MaxRecords), strings.Join(prefetchedFrom(q.Ack, peer), ",")}, "\x00")
+	return strings.Join([]string{q.Encoding.MediaType, strconv.FormatBool(q.Encoding.NewDecoder != nil), strconv.FormatBool(q.Encoding.Raw), strconv.Itoa(q.MaxBytes), strconv.Itoa(q.MaxRecords), fmt.Sprint(q.Paused), strings.Join(prefetchedFrom(q.Ack, peer), ",")}, "\x00")
 }
 
 // park keeps p running for parkTimeout. An unsent request is canceled instead: it could arrive

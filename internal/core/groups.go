@@ -55,6 +55,8 @@ type PollRequest struct {
 	Batching Batching
 	Local    bool // read only the partitions that this broker leads
 	Follow   bool // allow several results; requires Local and an Ack other than AckLast
+	// Paused lists partitions to leave out. A leader of an older release ignores it.
+	Paused []PartitionName
 
 	// The remaining fields apply to polls that one broker proxies to another.
 

@@ -64,10 +64,16 @@ const (
 type PartialCommit struct {
 	Offsets []PartitionOffset `json:"positions"`
 	Records []PartitionOffset `json:"records"`
+	// Release gives back the delivered records from each offset on. It excludes the other fields.
+	Release []PartitionOffset `json:"release,omitempty"`
+	// Check only reports which partitions of the response are revoked. It excludes the other fields.
+	Check bool `json:"check,omitempty"`
 }
 
 // IsWhole reports whether p is empty, and so stands for the whole response.
-func (p *PartialCommit) IsWhole() bool { return len(p.Offsets) == 0 && len(p.Records) == 0 }
+func (p *PartialCommit) IsWhole() bool {
+	return len(p.Offsets) == 0 && len(p.Records) == 0 && len(p.Release) == 0 && !p.Check
+}
 
 // PartitionOffset is an offset in a partition.
 type PartitionOffset struct {
@@ -82,6 +88,7 @@ type NackRequest struct {
 	Records []NackRecord `json:"records,omitempty"` // empty for the whole response
 	Delay   string       `json:"delay,omitempty"`   // "" for the group's retry delay
 	Reason  string       `json:"reason,omitempty"`
+	Dead    bool         `json:"dead,omitempty"` // use up the remaining deliveries
 }
 
 // NackRecord identifies one record of a NackRequest.

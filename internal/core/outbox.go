@@ -31,6 +31,8 @@ type OutboxRequest struct {
 	Topics []OutboxRecords // with distinct names
 	// ConsumerID and PollID name the response to acknowledge. Both or neither are set.
 	ConsumerID, PollID string
+	// Position, if set, limits the acknowledgement to one partition's records below an offset.
+	Position *PartitionOffset
 	// Queue and Receipts name the leases to acknowledge instead. If one is lost, the error is ErrLeaseLost.
 	Queue          string
 	Receipts       []string

@@ -127,6 +127,12 @@ func (s *Service) Commit(ctx context.Context, c core.Caller, in *core.OutboxRequ
 	if err := topology.RequireLevel(s.cfg.FeatureLevel(), topology.Level4, feature); err != nil {
 		return result, err
 	}
+	if in.Position != nil {
+		err := topology.RequireLevel(s.cfg.FeatureLevel(), topology.Level7, "a transaction that acknowledges part of a poll")
+		if err != nil {
+			return result, err
+		}
+	}
 	if in.PollID != "" {
 		if _, err := s.cfg.Holder.Deliverer(in.PollID); err != nil {
 			return result, err
@@ -168,6 +174,9 @@ func identify(principal string, in *core.OutboxRequest) redo.Request {
 	r := redo.Request{Principal: principal, Repeatable: true, ConsumerID: in.ConsumerID, PollID: in.PollID, Queue: in.Queue, Leases: in.Receipts}
 	if in.Queue != "" { // the receipts stand for a poll
 		r.PollID = hash(slices.Sorted(slices.Values(in.Receipts))...)
+	}
+	if in.Position != nil {
+		r.PollID = core.PartialPollID(in.PollID, *in.Position)
 	}
 	r.Digest = hash(r.ConsumerID, r.PollID, string(in.Digest[:]))
 	switch {

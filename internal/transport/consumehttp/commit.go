@@ -30,6 +30,10 @@ func (a *API) handleCommit(w http.ResponseWriter, r *http.Request, q url.Values)
 	if req.Ack, err = parseAck(q); err != nil {
 		return err
 	}
+	err = checkExclusive(&req)
+	if err != nil {
+		return err
+	}
 	rejected, err := a.cfg.Offsets.Commit(r.Context(), httpd.CallerOf(r), req)
 	if err != nil {
 		return err
@@ -40,6 +44,20 @@ func (a *API) handleCommit(w http.ResponseWriter, r *http.Request, q url.Values)
 	w.Header().Set("Retry-After", "1")
 	w.Header().Set("Cache-Control", "no-store")
 	w.WriteHeader(http.StatusNoContent)
+	return nil
+}
+
+// checkExclusive validates a request that releases or checks records instead of committing them.
+func checkExclusive(r *core.CommitRequest) error {
+	releases := len(r.Part.Release) > 0
+	if !releases && !r.Part.Check {
+		return nil
+	}
+	commits := len(r.Part.Offsets)+len(r.Part.Records) > 0
+	doesBoth := releases && r.Part.Check
+	if commits || doesBoth || r.Ack.Kind != core.AckID {
+		return core.Invalid("commit: release and check each require a poll id as ack, and exclude the other fields")
+	}
 	return nil
 }
 
@@ -56,11 +74,13 @@ func parseCommit(body []byte) (part core.PartialCommit, ack string, err error) {
 		Ack     string                 `json:"ack"`
 		Offsets []core.PartitionOffset `json:"positions"`
 		Records []core.PartitionOffset `json:"records"`
+		Release []core.PartitionOffset `json:"release"`
+		Check   bool                   `json:"check"`
 	}
 	if err := httpd.DecodeJSON(body, &partial); err != nil {
 		return part, "", fmt.Errorf(`commit: %w; expected {"positions":[{"topic":"t","partition":0,"offset":1}]}`, err)
 	}
-	part = core.PartialCommit{Offsets: partial.Offsets, Records: partial.Records}
+	part = core.PartialCommit{Offsets: partial.Offsets, Records: partial.Records, Release: partial.Release, Check: partial.Check}
 	if part.IsWhole() {
 		return part, "", fmt.Errorf("%w commit: the body names no positions", topology.ErrInvalid)
 	}

@@ -44,11 +44,12 @@ func parseNack(body []byte) (n core.NackRequest, err error) {
 		Records json.RawMessage `json:"records"`
 		Delay   string          `json:"delay"`
 		Reason  string          `json:"reason"`
+		Dead    bool            `json:"dead"`
 	}
 	if err := httpd.DecodeJSON(body, &parts); err != nil {
 		return n, fmt.Errorf("nack: %w; %s", err, nackUsage)
 	}
-	n = core.NackRequest{Ack: parts.Ack, Delay: parts.Delay, Reason: parts.Reason}
+	n = core.NackRequest{Ack: parts.Ack, Delay: parts.Delay, Reason: parts.Reason, Dead: parts.Dead}
 	if len(n.Ack) > maxPollID {
 		return n, fmt.Errorf("%w nack: ack is %d bytes long; expected the Skein-Poll-Id of a poll response", topology.ErrInvalid, len(n.Ack))
 	}

@@ -31,6 +31,9 @@ func (c PeerClient) Poll(ctx context.Context, to topology.Ordinal, r core.PollRe
 	encodeAck(q, r.Consumer, r.Ack)
 	encodeDecode(q, r.Encoding)
 	q.Set(sequenceParam, strconv.FormatInt(r.Sequence, 10))
+	for _, name := range r.Paused {
+		q.Add(pauseParam, name.String())
+	}
 	if r.AcksByID {
 		q.Set(acksByIDParam, "true")
 	}

@@ -15,7 +15,7 @@ import (
 )
 
 func (a *API) handlePoll(w http.ResponseWriter, r *http.Request, q url.Values) error {
-	if err := readBodyOptions(w, r, q, "ack", "wait", "maxRecords", "maxBytes", "chunks", "ahead", "local", decodeParam, rawParam, "format"); err != nil {
+	if err := readBodyOptions(w, r, q, "ack", "wait", "maxRecords", "maxBytes", "chunks", "ahead", pauseParam, "local", decodeParam, rawParam, "format"); err != nil {
 		return err
 	}
 	req, err := parsePoll(q)
@@ -109,8 +109,32 @@ func parsePoll(q url.Values) (p core.PollRequest, err error) {
 	if p.FetchLimits, err = parseLimits(q); err != nil {
 		return p, err
 	}
+	p.Paused, err = parsePaused(q)
+	if err != nil {
+		return p, err
+	}
 	p.Local, err = parseBool(q, "local", false)
 	return p, err
+}
+
+const (
+	pauseParam = "pause"
+	maxPaused  = 1000
+)
+
+// parsePaused parses the partitions that a poll leaves out.
+func parsePaused(q url.Values) (paused []core.PartitionName, _ error) {
+	for text := range strings.SplitSeq(strings.Join(q[pauseParam], ","), ",") {
+		if text == "" {
+			continue
+		}
+		name, ok := core.ParsePartitionName(text)
+		if !ok || len(paused) == maxPaused {
+			return nil, core.Invalid("pause %.300q: must list up to %d partitions as TOPIC/PARTITION", text, maxPaused)
+		}
+		paused = append(paused, name)
+	}
+	return paused, nil
 }
 
 // maxPollID limits the length of a poll id.

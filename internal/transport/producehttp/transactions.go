@@ -129,6 +129,9 @@ func (r *request) cutReceipts() ([]string, error) {
 	return receipts, nil
 }
 
+// ackParameters name the input that a transaction acknowledges.
+var ackParameters = []string{"consumerId", "ack", "position", "queue", "receipt"}
+
 // readTransaction parses the query and header fields of hr.
 func (r *request) readTransaction(hr *http.Request, schemas transactionSchemas) (*core.OutboxRequest, error) {
 	query, err := url.ParseQuery(hr.URL.RawQuery)
@@ -141,8 +144,8 @@ func (r *request) readTransaction(hr *http.Request, schemas transactionSchemas) 
 			if err := schemas.add(name, values); err != nil {
 				return nil, err
 			}
-		} else if name != "consumerId" && name != "ack" && name != "queue" && name != "receipt" {
-			return nil, core.Invalid("query parameter %.40q: a transaction takes only consumerId, ack, queue, receipt and those for schemas; "+
+		} else if !slices.Contains(ackParameters, name) {
+			return nil, core.Invalid("query parameter %.40q: a transaction takes only consumerId, ack, position, queue, receipt and those for schemas; "+
 				"each record has its own topic, partition, key, timestamp and skein-delay header", name)
 		}
 	}
@@ -159,6 +162,13 @@ func (r *request) readTransaction(hr *http.Request, schemas transactionSchemas) 
 		if err := topology.CheckName("ack", in.PollID); err != nil {
 			return nil, err
 		}
+	}
+	if positions := query["position"]; positions != nil {
+		position, ok := core.ParsePartitionOffset(positions[0])
+		if !ok || len(positions) > 1 || len(polls) == 0 {
+			return nil, core.Invalid("position %.300q: pass one TOPIC/PARTITION:OFFSET, with consumerId and ack", positions[0])
+		}
+		in.Position = &position
 	}
 	if in.Queue, in.Receipts = query.Get("queue"), query["receipt"]; query.Has("queue") || query.Has("receipt") {
 		if len(query["queue"]) != 1 || len(in.Receipts) > core.MaxHeldReceipts || len(polls) > 0 {
