@@ -18,30 +18,7 @@ jobs:
       fail-fast: false
       matrix:
         lane: [static, packages, clients, clusters, race]
-    runs-on: ubuntu-24.04
-    timeout-minutes: 90
-    # .ci/run installs Debian's packages, and needs root for network namespaces and mounts.
-    container:
-      image: golang:1.26-bookworm
-      options: --privileged --init --volume /dev:/dev --volume /tmp
-    steps:
-      - uses: actions/checkout@v4
-        with:
-          fetch-depth: 0 # the upgrade tests build earlier releases
-          persist-credentials: false
-      - uses: actions/setup-node@v4
-        with:
-          node-version: 20
-      - uses: mamba-org/setup-micromamba@v2
-        with:
-          init-shell: none
-          micromamba-binary-path: /usr/local/bin/micromamba
-      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      - run: bash .ci/run ${{ matrix.lane }}
-        env:
-          SKEIN_CI_OUT: /tmp/results
-      - uses: actions/upload-artifact@v4
-        if: ${{ !cancelled() }}
-        with:
-          name: logs-and-durations-${{ matrix.lane }}
-          path: /tmp/results
+    uses: ./.github/workflows/lane.yml
+    with:
+      lane: ${{ matrix.lane }}
+      minutes: 60

@@ -54,7 +54,11 @@ func TestReleased(t *testing.T) {
 		if origin.formatOnly {
 			old = releases[i+1]
 		}
-		t.Run(origin.commit, func(t *testing.T) {
+		name := origin.commit
+		if name == harness.LastRelease {
+			name = "last" // selected by the gate
+		}
+		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			testRelease(t, upgradePath{origin: origin.built(t), old: old.built(t), current: current})
 		})

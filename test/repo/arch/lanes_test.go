@@ -17,6 +17,7 @@ const repository = "../../.."
 // A step is a declaration in .ci/suites.
 type step struct {
 	lane, name string
+	options    []string
 	command    []string
 }
 
@@ -40,15 +41,18 @@ func readSuites(t *testing.T) (steps []step, modes map[string][]string) {
 			modes[words[1]] = words[2:]
 			continue
 		}
-		steps = append(steps, step{lane: words[1], name: words[2], command: words[slices.Index(words, "--")+1:]})
+		separator := slices.Index(words, "--")
+		steps = append(steps, step{lane: words[1], name: words[2], options: words[3:separator], command: words[separator+1:]})
 	}
 	return steps, modes
 }
 
 // after returns the word of the command that follows the given one, or "".
-func (s step) after(word string) string {
-	if i := slices.Index(s.command, word); i >= 0 {
-		return s.command[i+1]
+func (s step) after(word string) string { return wordAfter(s.command, word) }
+
+func wordAfter(words []string, word string) string {
+	if i := slices.Index(words, word); i >= 0 {
+		return words[i+1]
 	}
 	return ""
 }
@@ -179,7 +183,8 @@ func TestSlowTestsAreMarkedWhereCILooks(t *testing.T) {
 
 func TestEachLaneIsRun(t *testing.T) {
 	steps, modes := readSuites(t)
-	lanes := slices.Concat(modes["all"], modes["soak"], []string{"ecosystem", "fuzz"})
+	scheduled := slices.Concat(modes["full"], modes["soak"], []string{"ecosystem", "audit"})
+	lanes := slices.Concat(modes["gate"], scheduled, []string{"fuzz"})
 	names := slices.Clone(lanes)
 	for _, s := range steps {
 		if !slices.Contains(lanes, s.lane) {
@@ -191,12 +196,36 @@ func TestEachLaneIsRun(t *testing.T) {
 		names = append(names, s.name)
 	}
 
-	workflow, err := os.ReadFile(repository + "/.github/workflows/ci.yml")
-	if err != nil {
-		t.Fatal(err)
+	for file, want := range map[string][]string{"ci.yml": modes["gate"], "nightly.yml": scheduled} {
+		workflow, err := os.ReadFile(repository + "/.github/workflows/" + file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		matrix := "lane: [" + strings.Join(want, ", ") + "]"
+		if !strings.Contains(strings.Join(strings.Fields(string(workflow)), " "), matrix) {
+			t.Errorf("the workflow %s lacks %q", file, matrix)
+		}
 	}
-	matrix := "lane: [" + strings.Join(modes["all"], ", ") + "]"
-	if !strings.Contains(string(workflow), matrix) {
-		t.Errorf("the GitHub workflow lacks %q", matrix)
+}
+
+// A path that has moved would silently keep its step out of ".ci/run changed".
+func TestStepsHaveBudgetsAndPaths(t *testing.T) {
+	steps, modes := readSuites(t)
+	for _, s := range steps {
+		inFull := slices.Contains(modes["full"], s.lane)
+		needsBudget := inFull || slices.Contains(modes["gate"], s.lane)
+		if needsBudget && wordAfter(s.options, "--cpu") == "" {
+			t.Errorf("step %s lacks --cpu", s.name)
+		}
+		paths := wordAfter(s.options, "--paths")
+		if inFull != (paths != "") {
+			t.Errorf("step %s: the steps of full, and no others, must have --paths", s.name)
+		}
+		for name := range strings.SplitSeq(paths, ",") {
+			_, err := os.Stat(path.Join(repository, name))
+			if err != nil && !strings.Contains(name, "*") {
+				t.Errorf("step %s: %v", s.name, err)
+			}
+		}
 	}
 }

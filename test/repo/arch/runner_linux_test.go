@@ -9,6 +9,9 @@ import (
 
 // A runner that overlooks a failure would let every other test fail unnoticed.
 func TestRunnerOfCI(t *testing.T) {
+	if _, err := exec.LookPath("git"); err != nil {
+		t.Skip("needs Git")
+	}
 	const script = `set -euo pipefail
 		source .ci/runner
 		gotestsum() { cat; }
@@ -22,8 +25,21 @@ func TestRunnerOfCI(t *testing.T) {
 		step good reader -- test -e "$out/a file"
 		step soak-good long -- is_soak
 		step soak-bad short -- SKEIN_SOAK= is_soak
+		step costly spender --cpu -1 -- true
 
-		select_steps "$@"
+		cd "$(mktemp -d "$out/clone.XXX")"
+		git init -q -b main
+		echo old | tee edited kept
+		git add .
+		git -c user.name=test -c user.email=test@example.com commit -q -m base
+		echo new | tee edited added
+		paths_of_every_step=go.mod
+		step gate always -- true
+		step full by-path --paths kept,edited -- true
+		step full by-package --paths kept -- true ./added
+		step full unaffected --paths kept -- false
+
+		select_arguments "$@"
 		run_steps
 		report`
 	for _, c := range []struct {
@@ -38,12 +54,19 @@ func TestRunnerOfCI(t *testing.T) {
 		{"background", 1, "repeat: RAPID_SEED=7 bash .ci/run background"},
 		{"foreground", 1, "repeat: RAPID_SEED=7 bash .ci/run foreground"},
 		{"both", 1, "ok   good reader"},
+		{"spender", 0, "spender: 0 s, with a budget of -1 s"},
+		{"always", 0, "warm caches\nnone"},
+		{"changed main", 0, "ok   gate always"},
+		{"changed main", 0, "ok   full by-path"},
+		{"changed main", 0, "ok   full by-package"},
+		{"changed typo", 2, `cannot compare with "typo"`},
+		{"changed", 2, "usage"},
 		{"typo good", 2, `unknown lane or step "typo"`},
 	} {
 		t.Run(c.names, func(t *testing.T) {
 			cmd := exec.Command("bash", append([]string{"-c", script, "run"}, strings.Fields(c.names)...)...)
 			cmd.Dir = repository
-			cmd.Env = append(os.Environ(), "out="+t.TempDir(), "RAPID_SEED=7")
+			cmd.Env = append(os.Environ(), "out="+t.TempDir(), "RAPID_SEED=7", "GIT_CONFIG_GLOBAL=/dev/null")
 			out, err := cmd.CombinedOutput()
 			if cmd.ProcessState.ExitCode() != c.status || !strings.Contains(string(out), c.output) {
 				t.Errorf("got %v, want status %d and %q in:\n%s", err, c.status, c.output, out)
