@@ -40,7 +40,7 @@ func (l *queueLoad) step(t *testing.T, b *harness.Broker) {
 	for p := range queuePartitions {
 		value := fmt.Sprintf("%d-%d", l.steps, p)
 		post(t, b, fmt.Sprint("/v1/topic/tasks/messages?partition=", p), `"`+value+`"`, "Idempotency-Key", value)
-		job := leaseJob(t, b)
+		job := leaseJob(t, b, queuePath, "tasks")
 		if job.Value != value {
 			t.Fatalf("received the job %+v, want %s", job, value)
 		}
@@ -58,18 +58,18 @@ func (l *queueLoad) acknowledge(t *testing.T, b *harness.Broker) {
 
 // leaseJob leases the next job for an hour. The first lease is short, because a receive that fails
 // may still have taken the job.
-func leaseJob(t *testing.T, b *harness.Broker) receivedJob {
+func leaseJob(t *testing.T, b *harness.Broker, queue, topic string) receivedJob {
 	t.Helper()
 	var jobs []receivedJob
 	harness.Eventually(t, settle, "a job is leased", func() bool {
-		r, err := b.Do("POST", port, queuePath+"/receive?topic=tasks&maxRecords=1&wait=2s&lease=30s", nil)
+		r, err := b.Do("POST", port, queue+"/receive?topic="+topic+"&maxRecords=1&wait=2s&lease=30s", nil)
 		if err != nil || r.Status != 200 {
 			return false
 		}
 		mustAll(t, json.Unmarshal([]byte(r.Body), &jobs))
 		return len(jobs) > 0
 	})
-	post(t, b, queuePath+"/extend?lease=1h&receipt="+jobs[0].Receipt, "")
+	post(t, b, queue+"/extend?lease=1h&receipt="+jobs[0].Receipt, "")
 	return jobs[0]
 }
 

@@ -93,6 +93,9 @@ func testRollingUpgrade(t *testing.T, path upgradePath) {
 	if level >= topology.Level5 {
 		workloads = append(workloads, startQueueLoad(t, c))
 	}
+	if level >= topology.Level6 {
+		workloads = append(workloads, startLevel6Load(t, c))
+	}
 	c.Broker(0).CreateTopic(t, topic, partitions, "")
 	ledger, ranges := harness.NewLedger(), c.RangesOf(t, topic)
 	load := harness.StartSteady(c, ledger, harness.SteadyOptions{Topic: topic, Name: "r", Retry: true})
