@@ -176,6 +176,7 @@ func (y *syncer) copyMetadata(ctx context.Context, requested bool) (result synce
 	}
 	d.Accounts.ACLs = slices.DeleteFunc(d.Accounts.ACLs, y.opensOtherTopic)
 	result.Problems = append(result.Problems, y.amendImports(ctx, d)...)
+	result.Problems = append(result.Problems, y.resolveRetainUnsettled(d.Topics)...)
 	applied := manifest.Apply(ctx, cfg.Catalog, y.Name, topology.ImportFollowing, &d.Document)
 	y.rescan.notify()
 	failed := map[string]bool{}
@@ -255,6 +256,26 @@ func (y *syncer) amendImports(ctx context.Context, d *source.Description) (probl
 			problems = append(problems, fmt.Sprintf("topic %s: %v", t.Name, err))
 		} else {
 			want.ID = amended.SourceID
+		}
+	}
+	return problems
+}
+
+// resolveRetainUnsettled replaces what the source reports for that setting with what the mirror
+// should store. If the source does not report it, the mirror keeps its own value.
+func (y *syncer) resolveRetainUnsettled(topics []manifest.Topic) (problems []string) {
+	unsupported := topology.RequireLevel(y.s.cfg.FeatureLevel(), topology.Level6, "its setting retainUnsettled")
+	for i := range topics {
+		want := &topics[i]
+		switch {
+		case want.Config.RetainUnsettled == nil:
+			mirror, _ := y.s.cfg.Catalog.Lookup(want.Name)
+			want.Config.RetainUnsettled = mirror.Config.RetainUnsettled
+		case !want.Config.RetainsUnsettled():
+			want.Config.RetainUnsettled = nil
+		case unsupported != nil: // the records are still mirrored, but the problem prevents a promotion
+			want.Config.RetainUnsettled = nil
+			problems = append(problems, fmt.Sprintf("topic %s: %v", want.Name, unsupported))
 		}
 	}
 	return problems

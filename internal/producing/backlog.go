@@ -7,8 +7,9 @@ import (
 )
 
 // checkBacklog returns topology.ErrBacklogFull if unsettled jobs fill a partition that this broker leads (Q10).
+// A mirror or a restore takes all that its source holds.
 func (p *Producer) checkBacklog(t *topology.Topic, partition topology.Partition) error {
-	if !t.Config.RetainsUnsettled() {
+	if !t.Config.RetainsUnsettled() || t.Import.Closed() {
 		return nil
 	}
 	return p.cfg.AdmitJobs(*t, partition)

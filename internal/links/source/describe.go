@@ -75,6 +75,22 @@ func (d *Description) lacks(key kmsg.Key) bool {
 	return d.apis != nil && !slices.ContainsFunc(d.apis.ApiKeys, func(k kmsg.ApiVersionsResponseApiKey) bool { return k.ApiKey == int16(key) })
 }
 
+// featureLevel returns LevelUnknown unless the source is a Skein cluster that reports its level.
+func (d *Description) featureLevel() topology.FeatureLevel {
+	if d.apis == nil {
+		return topology.LevelUnknown
+	}
+	for _, feature := range d.apis.FinalizedFeatures {
+		if feature.Name == topology.KafkaLevelFeature {
+			return topology.FeatureLevel(feature.MaxVersionLevel)
+		}
+	}
+	return topology.LevelUnknown
+}
+
+const unreportedRetention = "config retainUnsettled: release 0.5.0 does not report it, so a failover can delete unfinished jobs; " +
+	"upgrade the source, or set it on the mirrors"
+
 func (d *Description) problem(format string, args ...any) {
 	d.Problems = append(d.Problems, fmt.Sprintf(format, args...))
 }
@@ -153,11 +169,14 @@ func (s *Source) describeTopics(ctx context.Context, d *Description, found map[s
 		}
 		own, inherited, isDefault := map[string]string{}, map[string]string{}, map[string]bool{}
 		partitioner := string(topology.PartitionerMurmur2)
+		var retainUnsettled *bool // nil if the source does not report it
 		for _, c := range r.Configs {
 			if c.Key == "partitioner" { // every release of Skein reports it, and Kafka does not
 				d.skein, partitioner = true, c.MaybeValue()
 			} else if c.Key == topology.ProducerScopesConfig {
 				d.ProducerScopes[t.Name] = c.MaybeValue()
+			} else if c.Key == topology.RetainUnsettledConfig {
+				retainUnsettled = new(c.MaybeValue() == "true")
 			} else if c.Key == topology.MarginsConfig {
 				if err := json.Unmarshal([]byte(c.MaybeValue()), &t.Margins); err != nil {
 					d.problem("topic %s: read its margins: %v", t.Name, err)
@@ -173,6 +192,10 @@ func (s *Source) describeTopics(ctx context.Context, d *Description, found map[s
 		}
 		var unused map[string]string
 		t.Config, unused = s.convert.Configs(own, inherited)
+		t.Config.RetainUnsettled = retainUnsettled
+		if retainUnsettled == nil && d.featureLevel() >= topology.Level6 {
+			inheritedNotes[unreportedRetention] = true
+		}
 		for _, name := range slices.Sorted(maps.Keys(unused)) {
 			if value, ok := own[name]; ok {
 				d.note("topic %s: config %s=%.100s: %s", t.Name, name, value, unused[name])

@@ -77,6 +77,7 @@ func (a configsAPI) entries(ctx context.Context, c *call, r configResource) ([]c
 		if c.software == topology.LinkSoftware {
 			scopes := strings.Trim(c.caller.Principal+"\n"+t.Import.ProducerScopes, "\n")
 			entries = append(entries, configEntry{Name: topology.ProducerScopesConfig, Value: &scopes, ReadOnly: true, Source: kmsg.ConfigSourceDefaultConfig})
+			entries = append(entries, retainUnsettledEntry(t.Config))
 			if t.Margins != nil { // links use a flexible version, whose strings may exceed 32 KiB
 				margins, _ := json.Marshal(t.Margins) // numbers always encode
 				entries = append(entries, configEntry{Name: topology.MarginsConfig, Value: new(string(margins)), ReadOnly: true, Source: kmsg.ConfigSourceDefaultConfig})
@@ -99,6 +100,16 @@ func (a configsAPI) entries(ctx context.Context, c *call, r configResource) ([]c
 		return nil, nil // there are no named loggers
 	}
 	return a.cfg.brokerEntries(), nil
+}
+
+// retainUnsettledEntry reports true as an override, which an older link lists as not carried over.
+func retainUnsettledEntry(config topology.TopicConfig) configEntry {
+	e := configEntry{Name: topology.RetainUnsettledConfig, Value: new("false"), ReadOnly: true, Source: kmsg.ConfigSourceDefaultConfig}
+	if config.RetainsUnsettled() {
+		e.Value = new("true")
+		e.Source = kmsg.ConfigSourceDynamicTopicConfig
+	}
+	return e
 }
 
 var configResourceTypes = []kmsg.ConfigResourceType{
