@@ -66,6 +66,8 @@ type ReceiveRequest struct {
 
 	// Worker names the caller for operators. It has at most topology.MaxWorkerName bytes.
 	Worker string
+	// IgnoreSuspects keeps responses full for a caller whose jobs ordinarily fail by timing out (Q5).
+	IgnoreSuspects bool
 
 	// The remaining fields need topology.Level6.
 
@@ -74,6 +76,8 @@ type ReceiveRequest struct {
 	// Acks are receipts to acknowledge first. A request with any does not wait for records. After an
 	// error, each may or may not have been applied.
 	Acks []string
+	// AsyncAcks lets the response leave slow Acks unconfirmed, so that they hold back no job.
+	AsyncAcks bool
 }
 
 // ReceiveResult is the response to a ReceiveRequest.
@@ -87,6 +91,8 @@ type ReceiveResult struct {
 	Suspect  bool
 	Created  QueueCreation
 	LostAcks []int // indexes in ReceiveRequest.Acks, ascending
+	// AcksPending means that the outcome of the acks is unknown, and that the caller must repeat them.
+	AcksPending bool
 	// Skipped names the topics that were found not to exist, or not to be read by the queue.
 	Skipped []string
 }

@@ -31,6 +31,11 @@ func (s *Service) WrapAppender(wrap func(statelog.Appender) statelog.Appender) {
 	s.cfg.Appender = wrap(s.cfg.Appender)
 }
 
+// WrapCluster replaces the view of leadership. The service must be idle.
+func (s *Service) WrapCluster(wrap func(statelog.Cluster) statelog.Cluster) {
+	s.cfg.Cluster = wrap(s.cfg.Cluster)
+}
+
 // ReceiptOfUnknownTopic returns a valid receipt for a topic ID that the cluster never had.
 func ReceiptOfUnknownTopic(queue string) string {
 	var r receipt

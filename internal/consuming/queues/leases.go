@@ -70,7 +70,7 @@ func (tk *take) fromAll(ctx context.Context, partitions []core.PartitionLease) (
 		wanted := tk.records
 		tk.from(ctx, v.topic, v.feed, v.PartitionLease)
 		taken[v.TopicID] += wanted - tk.records
-		if errors.Is(v.Err, errScanning) || errors.Is(v.Err, errNotStored) {
+		if errors.Is(v.Err, errScanning) || errors.Is(v.Err, errNotStored) || errors.Is(v.Err, errMoving) {
 			v.Err = nil // the dispatcher goes on
 		} else if errors.Is(v.Err, topology.ErrUnknownGroup) {
 			rejected[v.TopicID] = v.Err
@@ -79,7 +79,7 @@ func (tk *take) fromAll(ctx context.Context, partitions []core.PartitionLease) (
 	for _, source := range sources {
 		tk.s.dispatcher.Served(source.Key, taken[source.TopicID])
 	}
-	_, _ = tk.finish(ctx) // it sets the error of each partition
+	tk.finish(ctx)
 	return sources, slices.ContainsFunc(partitions, func(l core.PartitionLease) bool { return l.Err != nil })
 }
 

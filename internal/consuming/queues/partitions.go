@@ -30,7 +30,8 @@ type partition struct {
 	mayHold atomic.Bool // a transaction may hold records
 	// unaudited means that the ledger was loaded, and has not been compared with the coordinators since.
 	unaudited atomic.Bool
-	cursors   sync.Map // *cursor by queue
+	cursors   sync.Map      // *cursor by queue
+	servedIn  atomic.Uint32 // the last generation in which openServed has succeeded
 
 	unfinished atomic.Bool     // see continueLater
 	maintained topology.Offset // the high watermark at the last turn; only maintain uses it

@@ -47,12 +47,19 @@ func (s *Service) Receive(ctx context.Context, c core.Caller, r core.ReceiveRequ
 	defer s.seen.enter(c, r.Queue, r.Worker)()
 	ctx = core.WithCaller(ctx, c)
 	found, err := rc.search(ctx)
+	if err == nil && rc.acks.late.Load() && !rc.hasLeases() {
+		acked := rc.finishAcks()
+		if acked.err == nil && !acked.pending {
+			found, err = rc.search(ctx) // the acks may have freed jobs
+		}
+	}
 	leased, created := rc.close()
 	if err != nil && leased == nil {
 		return err
 	}
-	result := &core.ReceiveResult{Paused: found.Paused, Skipped: found.Skipped, Created: created}
-	result.LostAcks, err = rc.finishAcks(ctx)
+	acked := rc.finishAcks()
+	result := &core.ReceiveResult{Paused: found.Paused, Skipped: found.Skipped, Created: created, LostAcks: acked.lost, AcksPending: acked.pending}
+	err = acked.err
 	sent := 0
 	if err == nil {
 		sent, err = rc.respond(ctx, result, leased, respond)
@@ -82,7 +89,7 @@ func (s *Service) newReceiver(c core.Caller, r core.ReceiveRequest) (*receiver, 
 	rc := &receiver{s: s, caller: c, ReceiveRequest: r}
 	if len(r.Acks) > 0 {
 		rc.Wait = 0 // the response confirms them
-		rc.acks.outcome = make(chan ackOutcome, 1)
+		rc.acks.done = make(chan struct{})
 		rc.acks.receipts, err = parseReceipts(r.Queue, r.Acks, core.MaxReceiveAcks)
 	}
 	return rc, err
@@ -121,6 +128,7 @@ func (rc *receiver) ask(ctx context.Context, source dispatch.Source, create bool
 		Lease: rc.Lease, MaxRecords: rc.MaxRecords, MaxBytes: memory.ResponseBytes(rc.MaxBytes), MustExist: !create,
 		Worker: rc.Worker, Above: rc.topicsAbove(t.Name),
 	}
+	began := time.Now()
 	var result leaseResult
 	if rc.acks.claim() {
 		result, err = rc.leaseWithAcks(ctx, t, source.Leader, r)
@@ -133,7 +141,7 @@ func (rc *receiver) ask(ctx context.Context, source dispatch.Source, create bool
 	if len(result.Partitions) == 0 {
 		return dispatch.Reply{Led: result.Led, Paused: result.Paused, Err: err}
 	}
-	reply := dispatch.Reply{GotJobs: true, Head: headOf(result.Partitions)}
+	reply := dispatch.Reply{GotJobs: true, Head: headOf(result.Partitions), Took: time.Since(began)}
 	leased := &leases{leaseResult: result, topic: t, id: r.ID, memory: memory}
 	if !rc.keep(leased) {
 		rc.release(ctx, leased, 0)
@@ -167,6 +175,12 @@ func (rc *receiver) keep(leased *leases) bool {
 	rc.leases = leased
 	rc.closed = true
 	return true
+}
+
+func (rc *receiver) hasLeases() bool {
+	rc.mu.Lock()
+	defer rc.mu.Unlock()
+	return rc.leases != nil
 }
 
 // close returns what the calls have brought so far. The leases may be nil.
@@ -294,8 +308,11 @@ func (rc *receiver) fill(response *fetch.Response, work *fetch.Scratch, leased *
 func (rc *receiver) release(ctx context.Context, leased *leases, sent int) {
 	leased.memory.Release()
 	if sent < leased.count() {
-		rest := leased.receipts()[sent:]
-		r := settleRequest{Queue: rc.Queue, Settlement: core.Settlement{Verdict: core.VerdictRelease}}
-		_, _ = rc.s.settleAll(context.WithoutCancel(ctx), call.Idempotent, r, rest) // otherwise they expire
+		rc.s.releaseLeases(context.WithoutCancel(ctx), rc.Queue, leased.receipts()[sent:])
 	}
+}
+
+func (s *Service) releaseLeases(ctx context.Context, queue string, receipts []receipt) {
+	r := settleRequest{Queue: queue, Settlement: core.Settlement{Verdict: core.VerdictRelease}}
+	_, _ = s.settleAll(ctx, call.Idempotent, r, receipts) // otherwise they expire
 }

@@ -3,11 +3,12 @@ package queues
 import (
 	"context"
 	"slices"
-	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/skeinmq/skein/internal/consuming/queues/dispatch"
 	"github.com/skeinmq/skein/internal/consuming/queues/ledger"
+	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/interbroker/call"
 )
@@ -23,22 +24,42 @@ import (
 //  4. It settles the acks as usual, which writes the remaining ones.
 //  5. Unless that was a plain success, the receiver repeats the acks on their own. Repeating is harmless
 //     (Q2), waits for an election, and tells which leases are lost.
+//  6. The response waits for that outcome. With AsyncAcks, it waits only for dispatch.Patience after the
+//     search, and then leaves it to the worker to repeat the acks.
 
 // pendingAcks are the acks of a receive.
 type pendingAcks struct {
 	receipts []receipt
 	claimed  atomic.Bool
-	outcome  chan ackOutcome // gets one value from whoever has claimed them
+	late     atomic.Bool   // the search went on before they had an outcome
+	done     chan struct{} // closed when outcome is set
+	outcome  ackOutcome
+	giveUp   time.Time // see step 6; only finishAcks uses it
 }
 
 type ackOutcome struct {
-	lost []int // indexes in the request
-	err  error
+	lost    []int // indexes in the request
+	err     error
+	pending bool // see step 6
 }
 
 // claim reports whether there are acks, and the caller is the one that must send them.
 func (a *pendingAcks) claim() bool {
 	return len(a.receipts) > 0 && a.claimed.CompareAndSwap(false, true)
+}
+
+func (a *pendingAcks) resolve(outcome ackOutcome) {
+	a.outcome = outcome
+	close(a.done)
+}
+
+// await reports whether the acks have an outcome within the timeout.
+func (a *pendingAcks) await(timeout time.Duration) bool {
+	select {
+	case <-a.done:
+	case <-time.After(timeout):
+	}
+	return isClosed(a.done)
 }
 
 // ackSources returns the sources of the acknowledged jobs, as far as this broker knows them.
@@ -62,7 +83,7 @@ func (rc *receiver) ackSources() (sources []dispatch.Source) {
 	return sources
 }
 
-// leaseWithAcks calls a leader, and returns its result once all acks have an outcome.
+// leaseWithAcks calls a leader, and starts to settle the acks.
 func (rc *receiver) leaseWithAcks(ctx context.Context, t *topology.Topic, leader topology.Ordinal, r leaseRequest) (leaseResult, error) {
 	routes, _ := rc.s.feeds.get(t, "")
 	var elsewhere []receipt
@@ -80,54 +101,116 @@ func (rc *receiver) leaseWithAcks(ctx context.Context, t *topology.Topic, leader
 		r.Acks[i].Refs = append(r.Acks[i].Refs, ack.Ref)
 	}
 
-	var settling sync.WaitGroup
-	defer settling.Wait()
-	if len(r.Acks) == 0 { // the outcome must not wait for this leader
-		settling.Go(func() { rc.acks.outcome <- rc.settleAcks(ctx, elsewhere) })
-		return rc.s.lease.At(ctx, leader, r)
-	}
-	var outcome ackOutcome
-	if len(elsewhere) > 0 {
-		settling.Go(func() { outcome = rc.settleAcks(ctx, elsewhere) })
+	carried := len(r.Acks) > 0
+	leaderAcked := make(chan bool, 1)
+	switch {
+	case !carried: // the outcome must not wait for this leader
+		rc.startAcks(rc.settleAllAcks)
+	case len(elsewhere) > 0:
+		rc.startAcks(func(ctx context.Context) ackOutcome {
+			outcome := rc.settleAcks(ctx, elsewhere)
+			confirmed := <-leaderAcked && len(outcome.lost) == 0
+			if confirmed || outcome.err != nil {
+				return outcome
+			}
+			return rc.settleAllAcks(ctx)
+		})
 	}
 	result, err := rc.s.lease.At(ctx, leader, r)
-	settling.Wait()
-	confirmed := result.Acked && len(outcome.lost) == 0
-	if !confirmed && outcome.err == nil {
-		outcome = rc.settleAcks(ctx, rc.acks.receipts)
+	switch {
+	case len(elsewhere) > 0:
+		leaderAcked <- result.Acked
+	case result.Acked:
+		rc.acks.resolve(ackOutcome{})
+	default:
+		rc.startAcks(rc.settleAllAcks)
 	}
-	rc.acks.outcome <- outcome
+	if len(result.Partitions) == 0 {
+		// The acks may free jobs at the leaders that come next. A longer wait would make this one seem slow.
+		inTime := rc.acks.await(moveWait)
+		rc.acks.late.Store(!inTime)
+	}
 	return result, err
+}
+
+// startAcks resolves the acks with the result of settle, which may outlast the receive.
+func (rc *receiver) startAcks(settle func(context.Context) ackOutcome) {
+	started := rc.s.tasks.start(func(ctx context.Context) {
+		rc.acks.resolve(settle(core.WithCaller(ctx, rc.caller)))
+	})
+	if !started {
+		rc.acks.resolve(ackOutcome{err: topology.ErrShuttingDown})
+	}
+}
+
+func (rc *receiver) settleAllAcks(ctx context.Context) ackOutcome {
+	return rc.settleAcks(ctx, rc.acks.receipts)
 }
 
 func (rc *receiver) settleAcks(ctx context.Context, acks []receipt) ackOutcome {
 	lost, err := rc.s.settleAll(ctx, call.Idempotent, settleRequest{Queue: rc.Queue}, acks)
-	return ackOutcome{lost, err}
+	return ackOutcome{lost: lost, err: err}
 }
 
-// finishAcks returns the indexes of the lost acks. It sends them if no call for leases has.
-func (rc *receiver) finishAcks(ctx context.Context) (lost []int, _ error) {
-	if len(rc.acks.receipts) == 0 {
-		return nil, nil
+// finishAcks is step 6. It sends the acks if no call for leases has.
+func (rc *receiver) finishAcks() ackOutcome {
+	acks := &rc.acks
+	if len(acks.receipts) == 0 {
+		return ackOutcome{}
 	}
-	if rc.acks.claim() {
-		rc.acks.outcome <- rc.settleAcks(ctx, rc.acks.receipts)
+	unsent := acks.claim()
+	if unsent {
+		rc.startAcks(rc.settleAllAcks)
 	}
-	outcome := <-rc.acks.outcome
-	return outcome.lost, outcome.err
+	if !rc.AsyncAcks {
+		<-acks.done
+		return acks.outcome
+	}
+	if acks.giveUp.IsZero() {
+		acks.giveUp = time.Now().Add(dispatch.Patience)
+	}
+	inTime := acks.await(time.Until(acks.giveUp))
+	if !inTime || call.Retryable(acks.outcome.err) {
+		return ackOutcome{pending: true}
+	}
+	return acks.outcome
 }
 
 // stageAcks is step 2. If it fails, storeAcks does all of the work.
 func (s *Service) stageAcks(ctx context.Context, t *topology.Topic, r *leaseRequest) {
 	for _, g := range r.Acks {
-		if pt, err := s.open(t, g.Partition); err == nil {
+		pt, err := s.openServed(t, g.Partition)
+		if err == nil {
 			_ = pt.with(ctx, r.Queue, func(q *ledger.Queue) { q.StageAcks(g.Refs) })
 		}
 	}
 }
 
 // storeAcks is step 4. It reports whether every ack has succeeded.
-func (s *Service) storeAcks(ctx context.Context, r *leaseRequest) bool {
-	lost, err := s.handleSettle(ctx, settleRequest{Queue: r.Queue, Partitions: r.Acks})
-	return err == nil && len(lost) == 0
+func (s *Service) storeAcks(ctx context.Context, t *topology.Topic, r *leaseRequest) bool {
+	began := time.Now()
+	settled := 0
+	changes := make(map[*partition]pending, len(r.Acks))
+	for _, g := range r.Acks {
+		pt, err := s.openServed(t, g.Partition)
+		if err != nil {
+			continue
+		}
+		changes[pt] = pt.submit(ctx, r.Queue, func(_ *ledger.Machine, q *ledger.Queue) {
+			if q == nil {
+				return
+			}
+			lost := q.Settle(g.Refs, core.Settlement{Verdict: core.VerdictAck})
+			if len(lost) == 0 {
+				settled++
+			}
+		})
+	}
+	for pt, change := range changes {
+		err := s.awaitUnlessMoving(ctx, change, pt.token, began)
+		if err != nil {
+			return false
+		}
+	}
+	return settled == len(r.Acks)
 }

@@ -57,6 +57,9 @@ func (s *Service) handleLease(ctx context.Context, r leaseRequest) (result lease
 		l := &core.PartitionLease{Partition: p}
 		tk.from(ctx, t, f, l)
 		failure = cmp.Or(l.Err, failure)
+		if errors.Is(l.Err, errMoving) {
+			continue // it has taken no time
+		}
 		if tk.isFull() || isPermanent(l.Err) {
 			break
 		}
@@ -66,8 +69,9 @@ func (s *Service) handleLease(ctx context.Context, r leaseRequest) (result lease
 	}
 	s.dispatcher.Served(dispatchKey(r.Queue, t), r.MaxRecords-tk.records)
 	result.Created = tk.created
-	result.Acked = s.storeAcks(ctx, &r)
-	result.Partitions, err = tk.finish(ctx)
+	submitted := time.Now()
+	result.Acked = s.storeAcks(ctx, t, &r)
+	result.Partitions, err = tk.finishUnlessMoving(ctx, t, submitted)
 	if len(result.Partitions) > 0 {
 		result.Lease = result.Partitions[0].Lease
 		result.Suspect = tk.suspect

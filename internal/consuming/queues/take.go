@@ -75,7 +75,7 @@ func (tk *take) from(ctx context.Context, t *topology.Topic, f *feed, result *co
 }
 
 func (tk *take) tryFrom(ctx context.Context, t *topology.Topic, f *feed, mark uint32, result *core.PartitionLease) error {
-	pt, err := tk.s.open(t, result.Partition)
+	pt, err := tk.s.openServed(t, result.Partition)
 	if err != nil {
 		return err
 	}
@@ -217,16 +217,15 @@ func (tk *take) read(ctx context.Context, c *cursor, offsets []topology.Offset, 
 	return batches, size, nil
 }
 
-// finish waits until the leases are stored (Q1), and returns the partitions whose leases are.
-func (tk *take) finish(ctx context.Context) (stored []core.PartitionLease, failure error) {
+// finish waits until the leases are stored (Q1). A partition whose leases are not gets an error instead.
+func (tk *take) finish(ctx context.Context) {
 	for _, l := range tk.leased {
-		if l.Err = l.stored.wait(ctx); l.Err == nil {
-			stored = append(stored, *l.PartitionLease)
-		} else {
-			l.Batches, l.Runs, failure = nil, nil, l.Err
+		l.Err = l.stored.wait(ctx)
+		if l.Err != nil {
+			l.Batches = nil
+			l.Runs = nil
 		}
 	}
-	return stored, failure
 }
 
 func batchBytes(partitions []core.PartitionLease) (n int) {

@@ -50,7 +50,7 @@ func (s *Service) countReady(ctx context.Context, key dispatch.Key, want int) (d
 // countPartition counts up to want ready records of a marked partition.
 func (s *Service) countPartition(ctx context.Context, t *topology.Topic, p topology.Partition, f *feed, queue string, want int) (ready int, idle bool, _ error) {
 	mark, _ := f.markOf(p)
-	pt, err := s.open(t, p)
+	pt, err := s.openServed(t, p)
 	if err != nil {
 		return 0, false, err
 	}

@@ -44,6 +44,7 @@ func (a *API) receive(w http.ResponseWriter, r *http.Request) error {
 	req.MustExist = !create
 	req.Worker = workerName(r)
 	req.Acks = options[ackOption]
+	req.AsyncAcks = prefersAsync(r.Header)
 	return a.Queues.Receive(r.Context(), httpd.CallerOf(r), req, func(res *core.ReceiveResult) (int, error) {
 		setReceiveHeaders(w, &req, res)
 		if res.Records == 0 {
@@ -52,6 +53,21 @@ func (a *API) receive(w http.ResponseWriter, r *http.Request) error {
 		}
 		return a.Reads.WriteRecords(w, r, res.Payload)
 	})
+}
+
+// respondAsync is the preference (RFC 7240) of a worker that repeats unconfirmed acks.
+const respondAsync = "respond-async"
+
+func prefersAsync(h http.Header) bool {
+	for _, value := range h.Values("Prefer") {
+		for preference := range strings.SplitSeq(value, ",") {
+			name, _, _ := strings.Cut(preference, ";")
+			if strings.EqualFold(strings.TrimSpace(name), respondAsync) {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // receivedTopics also takes names that are separated by commas, because a generated client has one string
@@ -71,6 +87,9 @@ func setReceiveHeaders(w http.ResponseWriter, req *core.ReceiveRequest, res *cor
 	}
 	if res.Suspect {
 		h.Set("Skein-Suspect", "true")
+	}
+	if res.AcksPending {
+		h.Set("Preference-Applied", respondAsync)
 	}
 	if len(res.LostAcks) > 0 {
 		var indexes []string

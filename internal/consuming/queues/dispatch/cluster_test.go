@@ -150,7 +150,7 @@ func (b *broker) handleLease(_ context.Context, key Key) (reply Reply, err error
 		return Reply{Led: 1}, err
 	}
 	time.Sleep(commit)
-	return Reply{GotJobs: true}, nil
+	return Reply{GotJobs: true, Took: commit}, nil
 }
 
 // receive returns the source of the job that it got, or nil.

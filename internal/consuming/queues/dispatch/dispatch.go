@@ -28,7 +28,8 @@ import (
 )
 
 const (
-	// Patience is how long a receive waits for one broker before it also tries the others.
+	// Patience is how long a receive waits for one broker before it also tries the others, unless
+	// they are slow too (leasePace).
 	Patience = 500 * time.Millisecond
 	// watchTime is the longest that a broker relies on a watch.
 	watchTime = time.Minute
@@ -92,6 +93,7 @@ type Dispatcher struct {
 	lines    *lineSet
 	watches  *watchSet
 	backlogs *backlogSet
+	pace     *leasePace
 }
 
 // New returns a Dispatcher.
@@ -104,7 +106,8 @@ func New(cfg Config) *Dispatcher {
 	lines.awaitCall = call.New(cfg.Calls, "queues/await", watches.handleAwait).WithTimeout(awaitTime + call.Timeout)
 	watches.offerCall = call.NewFrom(cfg.Calls, "queues/offer", lines.handleOffer)
 	backlogs := &backlogSet{self: cfg.Self, byKey: map[Key]*backlog{}}
-	return &Dispatcher{cfg: cfg, lines: lines, watches: watches, backlogs: backlogs}
+	pace := &leasePace{latest: map[topology.Ordinal]timedCall{}}
+	return &Dispatcher{cfg: cfg, lines: lines, watches: watches, backlogs: backlogs, pace: pace}
 }
 
 // Served reports that a request has leased so many jobs at this broker, which may be none. The leases

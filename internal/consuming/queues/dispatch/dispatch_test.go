@@ -249,6 +249,32 @@ func TestSlowLeadersStillDeliver(t *testing.T) {
 	})
 }
 
+func TestEquallySlowLeadersLeaseNoSurplus(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const receives = 20
+		c := newCluster(t, 3)
+		for _, b := range c.brokers {
+			b.commit = 2 * Patience
+			b.produce("jobs", 100)
+		}
+		receiveAll := func() {
+			for range receives {
+				got, err := c.brokers[0].receive(Request{}, "jobs")
+				if got == nil {
+					t.Fatalf("got no job: %v", err)
+				}
+			}
+		}
+		receiveAll() // the broker learns the pace
+		c.takeCalls()
+		receiveAll()
+		calls, total := c.takeCalls()
+		if total > receives {
+			t.Errorf("%d receives made the calls %v", receives, calls)
+		}
+	})
+}
+
 func TestSilentLeaderIsNotTakenForEmpty(t *testing.T) {
 	for _, wait := range []time.Duration{0, 20 * time.Second} {
 		synctest.Test(t, func(t *testing.T) {

@@ -17,6 +17,9 @@ const (
 	// take more CPU than a whole receive at this broker.
 	sampleInterval = 4
 	sampleAge      = 250 * time.Millisecond
+	// overdueAge is the wait after which any receive is a sample. When receives are few, one in
+	// sampleInterval would leave a leader's jobs waiting for many seconds.
+	overdueAge = time.Second
 	// sameAge is how far apart, in ms, two heads can be without one counting as older. Without it, most
 	// receives and their acks would go to another broker for jobs that are a few milliseconds older.
 	sameAge = 100
@@ -68,13 +71,14 @@ func (bs *backlogSet) firstLeader(key Key, leaders []topology.Ordinal) int {
 	b.receives++
 	now := time.Now()
 	first := preferred
+	due := now.Add(-overdueAge)
 	if b.receives%sampleInterval == 0 {
-		due := now.Add(-sampleAge)
-		for i, leader := range leaders {
-			if askedAt := b.askedAt[leader]; askedAt.Before(due) {
-				first = i
-				due = askedAt
-			}
+		due = now.Add(-sampleAge)
+	}
+	for i, leader := range leaders {
+		if askedAt := b.askedAt[leader]; askedAt.Before(due) {
+			first = i
+			due = askedAt
 		}
 	}
 	b.askedAt[leaders[first]] = now

@@ -33,12 +33,15 @@ func TestReceivesFollowTheOldestBacklog(t *testing.T) {
 
 func TestReceivesStayLocalForJobsOfTheSameAge(t *testing.T) {
 	const receives = 1000
-	for pause, samples := range map[time.Duration]int{time.Second: receives / sampleInterval, time.Millisecond: 8} {
+	for pause, samples := range map[time.Duration]int{overdueAge / 10: receives / sampleInterval, time.Millisecond: 6} {
 		synctest.Test(t, func(t *testing.T) {
 			backlogs := backlogSet{byKey: map[Key]*backlog{}}
 			leaders := []topology.Ordinal{0, 1, 2}
 			heads := []int64{sameAge, 0, sameAge / 2}
 			backlogs.observe(Key{}, 0, heads[0])
+			for range sampleInterval { // at first, every leader is overdue
+				backlogs.firstLeader(Key{}, leaders)
+			}
 			remote := 0
 			for range receives {
 				i := backlogs.firstLeader(Key{}, leaders)
@@ -63,7 +66,7 @@ func TestEveryLeaderGetsItsTurn(t *testing.T) {
 			leaders := []topology.Ordinal{0, 1, 2}
 			rng := rand.New(rand.NewPCG(1, 2))
 			lastTurn := make([]int, len(leaders))
-			limit := int(sampleAge/pause) + sampleInterval*len(leaders)
+			limit := min(int(sampleAge/pause)+sampleInterval*len(leaders), int(overdueAge/pause)+len(leaders))
 			for receive := range 1000 {
 				backlogs.observe(Key{}, leaders[rng.IntN(2)], rng.Int64N(100))
 				lastTurn[backlogs.firstLeader(Key{}, leaders)] = receive

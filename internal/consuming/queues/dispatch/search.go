@@ -55,7 +55,8 @@ type Topic struct {
 // Reply is the outcome of Request.Lease.
 type Reply struct {
 	GotJobs bool
-	Head    int64 // the latest append time of the jobs, in Unix ms
+	Head    int64         // the latest append time of the jobs, in Unix ms
+	Took    time.Duration // to lease them, without a release of surplus ones
 
 	// Without jobs:
 	Led    int // partitions that have none
@@ -377,7 +378,7 @@ func (s *search) probeAll(ctx context.Context, t *Topic, candidates []int) {
 	}
 }
 
-// ask asks a source for leases. If there are other sources, it waits for at most Patience, and the reply
+// ask asks a source for leases. If there are other sources, it waits for a limited time, and the reply
 // is recorded whenever it comes.
 func (s *search) ask(ctx context.Context, source Source, expected int) {
 	if s.isPending(source) {
@@ -388,7 +389,9 @@ func (s *search) ask(ctx context.Context, source Source, expected int) {
 	overtaken := s.failedAbove(source.Topic)
 	lease := func() sourceReply {
 		reply := s.Lease(ctx, source, create)
-		if !reply.GotJobs {
+		if reply.GotJobs {
+			s.d.pace.observe(source.Leader, reply.Took)
+		} else {
 			reply.Head = noHead
 		}
 		s.d.backlogs.observe(source.Key, source.Leader, reply.Head)
@@ -402,7 +405,7 @@ func (s *search) ask(ctx context.Context, source Source, expected int) {
 		s.d.lines.track(source, func(*line) { reply = lease() })
 		return reply
 	})
-	giveUp := time.Now().Add(Patience)
+	giveUp := time.Now().Add(s.d.pace.patience(source.Leader))
 	for !s.isOver() && s.isPending(source) {
 		if !s.awaitReply(source.Topic, giveUp) {
 			return
