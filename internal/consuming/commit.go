@@ -48,11 +48,14 @@ func (cm *committer) commit(ctx context.Context, ses *session, ack core.Ack, par
 	ses.unflushed.dropFinished()
 	previous := ses.committed
 	rejected, err = cm.commitInMemory(ses, core.CallerFrom(ctx).Conn, ack, part)
-	if isNewResponse := ses.committed != previous; isNewResponse {
+	number := ses.committed
+	isNewResponse := number != previous
+	if isNewResponse {
 		rejected = append(rejected, ses.unflushed.dropFailed(cm.store)...)
 		ses.rejected = rejected
 	}
-	logs := slices.Collect(maps.Keys(ses.unflushed))
+	flushing := maps.Clone(ses.unflushed)
+	logs := slices.Collect(maps.Keys(flushing))
 	g.mu.Unlock()
 	commitsNothing := part.Check || len(part.Release) > 0 // a failed flush is reported only once
 	if err != nil || len(logs) == 0 || commitsNothing {
@@ -61,6 +64,14 @@ func (cm *committer) commit(ctx context.Context, ses *session, ack core.Ack, par
 	err = cm.store.Flush(ctx, logs)
 	g.mu.Lock()
 	defer g.mu.Unlock()
+	if err != nil && isNewResponse && ses.committed == number {
+		moved := ses.unflushed.dropMoved(flushing, cm.store)
+		if len(moved) > 0 {
+			rejected = append(rejected, moved...)
+			ses.rejected = rejected
+			err = nil
+		}
+	}
 	if offsets.IsPermanent(err) {
 		ses.lost, ses.committed = true, 0 // records will be redelivered, so a repeated commit must fail
 	}

@@ -76,6 +76,27 @@ func (u unflushedLogs) dropFailed(store *offsets.Store) (rejected []delivery) {
 	return rejected
 }
 
+// dropMoved handles a failed flush of the logs in flushing. If some are durable and all others have moved
+// meanwhile, it gives up on those and returns their partitions. The commit then has the result that it
+// would have had just after the move. Otherwise it returns nil, and the commit fails.
+func (u unflushedLogs) dropMoved(flushing unflushedLogs, store *offsets.Store) (rejected []delivery) {
+	failed := maps.Clone(flushing)
+	failed.dropFinished()
+	if len(failed) == len(flushing) {
+		return nil
+	}
+	for l, changes := range failed {
+		if changes.deferred || u[l].deferred || store.IsLed(l) {
+			return nil
+		}
+	}
+	for l, changes := range failed {
+		delete(u, l)
+		rejected = append(rejected, delivery{sub: changes.sub, partition: changes.partition})
+	}
+	return rejected
+}
+
 func (u unflushedLogs) hasPartition(source topology.LogID) bool {
 	for l := range u {
 		if l.Source == source {

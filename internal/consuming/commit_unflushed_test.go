@@ -4,6 +4,8 @@ import (
 	"net/http"
 	"slices"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/skeinmq/skein/internal/core/topology"
 )
@@ -79,4 +81,64 @@ func TestCommitAfterAHandoverFailsOnlyIfAPollsCommitIsLost(t *testing.T) {
 			h.mustCall(test.want, "commit", h.deliver(0, ack), "")
 		})
 	}
+}
+
+// A write to a sealed range has no outcome until the next leader is decided.
+func TestCommitDoesNotWaitForAMovingRange(t *testing.T) {
+	for _, alone := range []bool{true, false} {
+		synctest.Test(t, func(t *testing.T) {
+			h := newHandoverTest(t)
+			if !alone {
+				h.produce(h.topic, 0, "1")
+			}
+			ack := h.deliver(1, "")
+			logs := h.r.logs
+			hold := make(chan struct{})
+			logs.Locked(func() { logs.Hold = hold })
+			go func() {
+				synctest.Wait()
+				h.lead(1, -1)
+				synctest.Wait()
+				if !alone {
+					close(hold)
+				}
+			}()
+
+			began := time.Now()
+			if alone {
+				h.mustCall(http.StatusServiceUnavailable, "commit", ack, "")
+				h.mustCall(http.StatusConflict, "commit", ack, "")
+			} else {
+				for range 2 {
+					got := h.mustCall(http.StatusNoContent, "commit", ack, "").header.Values("Skein-Refused")
+					if !slices.Equal(got, []string{"t/1"}) {
+						t.Errorf("rejected = %q, want only the moving partition", got)
+					}
+				}
+				h.expectOffset(h.topic, 0, 1)
+			}
+			if took := time.Since(began); took > 0 {
+				t.Errorf("the commit waited for %v", took)
+			}
+		})
+	}
+}
+
+func TestSeekDoesNotTakeUnloadedOffsetsForAbsent(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHandoverTest(t)
+		h.mustCall(http.StatusNoContent, "commit", h.deliver(1, ""), "")
+		successor := h.brokers[1]
+		h.set(func() { successor.partial = true })
+		h.lead(1, 1)
+		go func() {
+			synctest.Wait()
+			h.set(func() { successor.partial = false })
+		}()
+		seek := topology.SeekRequest{Topic: "t", Partition: new(topology.Partition(1)), To: topology.SeekEarliest, DryRun: true}
+		changes, err := h.s.Admin.Seek(t.Context(), "g", seek)
+		if err != nil || len(changes) != 1 || *changes[0].From != 1 {
+			t.Errorf("Seek = %+v, %v", changes, err)
+		}
+	})
 }

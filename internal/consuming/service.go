@@ -231,6 +231,7 @@ func (s *Service) ForgetTopic(topic uuid.UUID) error {
 // LeadershipChanged reports that the leader or generation of some range has changed. Groups resume
 // from their committed offsets, so unacknowledged records are redelivered. It does not block.
 func (s *Service) LeadershipChanged() {
+	s.store.LeadershipChanged()
 	s.Admin.LeadershipChanged()
 	s.redelivery.LeadershipChanged()
 	s.binder.wakeAll()

@@ -233,6 +233,11 @@ func (ad *Admin) seekLocal(ctx context.Context, t topology.Topic, seek seekCall)
 	for _, p := range list {
 		led[p] = true
 	}
+	for _, p := range partitions { // offsets that are not loaded yet must not count as absent
+		if !led[p] {
+			return nil, fmt.Errorf("seek on %s/%d: %w", t.Name, p, topology.ErrNotLeader)
+		}
+	}
 	if (r.Partition != nil || r.To == topology.SeekShift) && len(seek.From) == 0 && !slices.ContainsFunc(list, func(p topology.Partition) bool {
 		_, ok := ad.cfg.Store.Get(tp, p, group)
 		return ok
@@ -241,9 +246,6 @@ func (ad *Admin) seekLocal(ctx context.Context, t topology.Topic, seek seekCall)
 	}
 	changes := make([]topology.PositionChange, 0, len(partitions))
 	for _, p := range partitions {
-		if !led[p] {
-			return nil, fmt.Errorf("seek on %s/%d: %w", t.Name, p, topology.ErrNotLeader)
-		}
 		info := bounds[p]
 		from, stored := ad.cfg.Store.Get(tp, p, group)
 		if seek.From != nil {

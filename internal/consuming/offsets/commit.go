@@ -264,14 +264,41 @@ func (s *Store) append(ctx context.Context, to Appender, l *Log, a *attempt) (to
 	// Other callers wait for this write, so it must survive cancellation.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), s.cfg.AppendTimeout)
 	defer cancel()
+	untrack := s.trackAppend(l, cancel)
+	defer untrack()
 	base, err := to.AppendIn(ctx, l.version, l.id, l.start, records)
-	if err != nil {
+	abandoned := errors.Is(ctx.Err(), context.Canceled)
+	if err != nil && !abandoned {
 		return 0, fmt.Errorf("commit offsets for %s/%d: %w", l.Source.Topic, l.Source.Partition, err)
 	}
-	if !s.IsLed(l) {
+	if abandoned || !s.IsLed(l) {
 		return 0, ErrStale // a later leader may have written since
 	}
 	return base, nil
+}
+
+func (s *Store) trackAppend(l *Log, cancel context.CancelFunc) (untrack func()) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.appending[l] = cancel
+	return func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		delete(s.appending, l)
+	}
+}
+
+// LeadershipChanged ends the writes to ranges that have been sealed. They would wait until the next
+// leader is decided, and then fail whatever their outcome. Their consumers could not poll meanwhile.
+func (s *Store) LeadershipChanged() {
+	s.mu.Lock()
+	appending := maps.Clone(s.appending)
+	s.mu.Unlock()
+	for l, cancel := range appending {
+		if !s.IsLed(l) {
+			cancel()
+		}
+	}
 }
 
 // keys returns the write order: new retries, then offsets, then deleted retries, then holds. A

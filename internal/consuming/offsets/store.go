@@ -1,6 +1,7 @@
 package offsets
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"maps"
@@ -27,6 +28,8 @@ type Store struct {
 	unsaved map[*Log]struct{}    // under mu: its cache is out of date
 	grown   map[*Log]struct{}    // under mu: is due for a snapshot
 	kick    chan struct{}        // one element when dirty is not empty
+
+	appending map[*Log]context.CancelFunc // under mu: ends the wait for the append in flight
 
 	retrying  map[*Log]struct{} // under mu: may have retries
 	retryKick chan struct{}     // see RetriesChanged
@@ -62,6 +65,7 @@ func New(cfg Config) *Store {
 		byTopic:   map[uuid.UUID]*Topic{},
 		dirty:     map[*Log]struct{}{},
 		unsaved:   map[*Log]struct{}{},
+		appending: map[*Log]context.CancelFunc{},
 		grown:     map[*Log]struct{}{},
 		kick:      make(chan struct{}, 1),
 		retrying:  map[*Log]struct{}{},
