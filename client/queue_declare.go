@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net/http"
+	"slices"
 	"strings"
 	"time"
 )
@@ -28,7 +29,7 @@ type QueueSettings struct {
 
 // DeclareQueue creates a queue on a topic, or changes the given settings of an existing queue. A missing
 // topic is created with the defaults. Changing Ordering, Delays or Filter fails with status 409. topic can
-// list several topics, as in [WorkConfig].
+// list several topics, as in [WorkConfig]. They are added to those that the queue already reads.
 func (c *Client) DeclareQueue(ctx context.Context, queue, topic string, s QueueSettings) error {
 	if err := errors.Join(checkName("queue", queue, 255), checkTopics(topic)); err != nil {
 		return err
@@ -44,24 +45,33 @@ func (c *Client) DeclareQueue(ctx context.Context, queue, topic string, s QueueS
 	if s.RetryDelay != nil {
 		body.RetryDelay = s.RetryDelay.String()
 	}
-	send := func(method, path string, value any) error {
-		_, err := c.sendRepeatable(ctx, jsonCall(method, path, value))
-		return err
-	}
-
-	err := send(http.MethodPut, queuePath(queue), body)
-	if errors.Is(err, ErrUnknownTopic) {
+	send := func(method string) error {
+		_, err := c.sendRepeatable(ctx, jsonCall(method, queuePath(queue), body))
+		if !errors.Is(err, ErrUnknownTopic) {
+			return err
+		}
 		for _, name := range topics {
-			err = send(http.MethodPost, "/v1/topics", map[string]string{"name": name})
-			if err != nil && !isStatus(err, http.StatusConflict) {
+			err = c.DeclareTopic(ctx, name, TopicSettings{})
+			if err != nil {
 				return err
 			}
 		}
-		err = send(http.MethodPut, queuePath(queue), body)
+		_, err = c.sendRepeatable(ctx, jsonCall(method, queuePath(queue), body))
+		return err
 	}
-	if isStatus(err, http.StatusConflict) {
-		body.Topics = nil
-		err = send(http.MethodPatch, queuePath(queue), body)
+
+	err := send(http.MethodPut)
+	if !isStatus(err, http.StatusConflict) {
+		return err
 	}
-	return err
+	current, err := c.DescribeQueue(ctx, queue)
+	if err != nil {
+		return &notSentError{err}
+	}
+	body.Topics = nil
+	isNew := func(name string) bool { return !slices.Contains(current.Topics, name) }
+	if slices.ContainsFunc(topics, isNew) {
+		body.Topics = slices.Concat(current.Topics, topics) // a topic that is left out would lose its jobs
+	}
+	return send(http.MethodPatch)
 }
