@@ -46,7 +46,8 @@ func (c *Client) AppendAt(ctx context.Context, topic string, partition int32, of
 	}
 	request := &call{
 		method: http.MethodPost, path: "/v1/topic/" + url.PathEscape(topic) + "/messages", body: body, timeout: attemptTimeout, produce: true,
-		query: url.Values{"partition": {strconv.Itoa(int(partition))}, "expectedOffset": {strconv.FormatInt(offset, 10)}},
+		retried: true,
+		query:   url.Values{"partition": {strconv.Itoa(int(partition))}, "expectedOffset": {strconv.FormatInt(offset, 10)}},
 		header: http.Header{
 			"Content-Type": {"application/vnd.skein.records+json"}, "Accept": {"application/json"}, "Idempotency-Key": {rand.Text()},
 		},

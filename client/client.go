@@ -91,7 +91,8 @@ type Config struct {
 	DialContext func(ctx context.Context, network, addr string) (net.Conn, error)
 
 	// Logger receives retries, broker warnings and reports of lost records that were skipped. If it
-	// is nil they are discarded, except that a re-created topic is reported to slog.Default.
+	// is nil they are discarded, except that a re-created topic and the errors of a handler in Consume
+	// are reported to slog.Default.
 	Logger *slog.Logger
 
 	// ClusterID is the UUID of the only cluster that the client may use; see ErrClusterMismatch.
@@ -117,6 +118,7 @@ type Client struct {
 	meta             metadata
 	endpoints        endpoints
 	identity         identity
+	stalls           stallPolicy
 	tasks            tasks
 	callbacks        callbackRegistry
 
@@ -186,8 +188,7 @@ func (c *Client) Close() error {
 	}
 	c.closeConsumers()
 	c.tasks.stop()
-	c.transport.CloseIdleConnections()
-	c.produceTransport.CloseIdleConnections()
+	c.closeIdleConnections()
 	return nil
 }
 

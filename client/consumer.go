@@ -56,8 +56,8 @@ type ConsumerConfig struct {
 	// Commit selects when offsets are committed. The default is AutoCommit.
 	Commit CommitMode
 
-	// MaxWait is how long Poll, and each background fetch, waits for records. The default is 10
-	// seconds and the maximum 30 seconds.
+	// MaxWait is how long Poll waits for records. The default is 10 seconds and the maximum 30
+	// seconds.
 	MaxWait time.Duration
 
 	// MaxBytes limits the stored bytes per response, and must not exceed Config.MaxAnswerBytes.
@@ -166,7 +166,8 @@ type Consumer struct {
 	leaveLock    chan struct{} // a mutex, held while Close leaves the group
 	left         atomic.Bool   // Close has begun to leave; set with leaveLock held
 	started      time.Time
-	lastResponse atomic.Int64  // time of the last poll response, in ns since started
+	lastResponse atomic.Int64  // when a broker last renewed the session, in ns since started
+	assignment   atomic.Value  // string: the latest Skein-Assignment
 	lookingUp    atomic.Bool   // a background topic lookup is running
 	sawDamage    atomic.Bool   // an unverified batch was damaged, so brokers must verify what they send
 	rejoin       chan struct{} // signaled when an idle member should rejoin
@@ -177,6 +178,7 @@ type Consumer struct {
 	cur         *fetchedBatch   // the batch whose records are being returned
 	returned    []*fetchedBatch // fully returned, but not yet marked as processed
 	owned       []TopicPartition
+	ownedSeq    uint64    // polls with a lower sequence number began before owned was set
 	pollSeq     uint64    // sequence number of the latest poll
 	decoding    int       // responses that have not been fed completely
 	failure     error     // why done is closed; ErrClosed after Close
@@ -300,16 +302,18 @@ func (k *Consumer) commitAndLeave(ctx context.Context) error {
 	return errors.Join(failed, k.goodbye(ctx))
 }
 
-// fail stops the delivery of records with err. It reports false if delivery had already stopped.
-func (k *Consumer) fail(err error) bool {
+// fail stops the delivery of records with err, unless it has already stopped.
+func (k *Consumer) fail(err error) {
 	k.mu.Lock()
-	defer k.mu.Unlock()
-	if k.failure != nil {
-		return false
+	isFirst := k.failure == nil
+	if isFirst {
+		k.failure = err
+		close(k.done)
 	}
-	k.failure = err
-	close(k.done)
-	return true
+	k.mu.Unlock()
+	if isFirst && !errors.Is(err, ErrClosed) {
+		k.log.Error("the consumer is stopping after a permanent failure", "error", err)
+	}
 }
 
 // stateOf returns the state of a partition, creating it if needed. topic must be one of cfg.Topics.

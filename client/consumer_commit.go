@@ -150,7 +150,8 @@ func (k *Consumer) commitProcessed(ctx context.Context, s *source) error {
 }
 
 // commitOld commits the processed records of responses older than autoCommitInterval, so that a
-// slow consumer does not repeat a whole response after a crash.
+// slow consumer does not repeat a whole response after a crash. It commits those of a lost
+// partition at any age, because the next owner is waiting.
 func (k *Consumer) commitOld(ctx context.Context) {
 	k.mu.Lock()
 	list := k.targets(retryProcessed)
@@ -158,9 +159,9 @@ func (k *Consumer) commitOld(ctx context.Context) {
 	err := k.withCommitLocks(ctx, list, func(until time.Time) error {
 		k.mu.Lock()
 		groups := byOrigin(slices.DeleteFunc(list, func(p commitTarget) bool {
+			mayWait := time.Since(p.response.received) < autoCommitInterval && k.owns(p.partition)
 			// A response that is no longer pending was revoked, or committed by a poll.
-			return time.Since(p.response.received) < autoCommitInterval || p.partition.origin == nil ||
-				!slices.Contains(p.partition.origin.pending, p.response)
+			return mayWait || p.partition.origin == nil || !slices.Contains(p.partition.origin.pending, p.response)
 		}))
 		k.mu.Unlock()
 		return k.commitAll(ctx, groups, until)

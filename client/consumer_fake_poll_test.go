@@ -244,6 +244,9 @@ func (f *groupFake) commit(w http.ResponseWriter, id, ack string, body []byte) {
 	}
 	s, i := f.open(id, ack)
 	switch {
+	case len(body) > 0 && len(p.Positions)+len(p.Records) == 0: // like release 0.5.0
+		http.Error(w, "the body names no positions", http.StatusBadRequest)
+		return
 	case len(p.Positions)+len(p.Records) == 0 && s != nil:
 		f.commitAnswers(id, s, i)
 	case s == nil && f.wasAcked(id, ack):

@@ -17,10 +17,8 @@ import (
 )
 
 const (
-	sourceCheckInterval    = time.Second      // between checks of the broker list
-	heartbeatAfter         = 12 * time.Second // a member without a poll response for this long registers again
-	heartbeatCheckInterval = 10 * time.Second // with heartbeatAfter, well below minSessionTimeout
-	directRouteGrace       = 5 * time.Second  // until an unreachable leader makes all polls go through the seeds
+	sourceCheckInterval = time.Second     // between checks of the broker list
+	directRouteGrace    = 5 * time.Second // until an unreachable leader makes all polls go through the seeds
 )
 
 // run maintains the group membership until ctx ends. A member that exceeds MaxIdle leaves, and
@@ -74,8 +72,11 @@ func (k *Consumer) serve(ctx context.Context) (left bool) {
 	var committing atomic.Bool
 	ticker := time.NewTicker(sourceCheckInterval)
 	defer ticker.Stop()
-	heartbeat := time.NewTicker(heartbeatCheckInterval)
-	defer heartbeat.Stop()
+	var heartbeats sync.WaitGroup
+	defer heartbeats.Wait()
+	alive, stopHeartbeats := context.WithCancel(ctx)
+	defer stopHeartbeats()
+	heartbeats.Go(func() { k.keepAlive(alive) })
 	defer k.stopSources(nil)
 	var missing time.Time // when a leader became unreachable
 	k.updateSources(ctx, &missing)
@@ -87,8 +88,13 @@ func (k *Consumer) serve(ctx context.Context) (left bool) {
 			return false
 		case <-ticker.C:
 			if k.exceededMaxIdle() {
+				stopHeartbeats()
+				heartbeats.Wait() // a heartbeat would register the member again
 				k.leave(ctx)
 				return true
+			}
+			if k.sinceResponse() > k.cfg.SessionTimeout-2*sourceCheckInterval {
+				k.discardAll() // other members are about to take over
 			}
 			if k.cfg.Commit == AutoCommit && committing.CompareAndSwap(false, true) {
 				commits.Go(func() {
@@ -97,13 +103,6 @@ func (k *Consumer) serve(ctx context.Context) (left bool) {
 				})
 			}
 			k.updateSources(ctx, &missing)
-		case <-heartbeat.C:
-			if time.Since(k.started)-time.Duration(k.lastResponse.Load()) < heartbeatAfter {
-				continue
-			}
-			if err := k.register(ctx, anySeed); k.isFatal(err) {
-				k.fail(err)
-			}
 		case at := <-k.rebalance:
 			if err := k.lookUpAssignment(ctx, at); err != nil && ctx.Err() == nil {
 				k.log.Debug("failed to fetch the assignment", "error", err)
@@ -164,7 +163,10 @@ func (k *Consumer) register(ctx context.Context, to target) error {
 	if k.cfg.StartAt == Earliest {
 		q.Set("onNewGroup", "startFromEarliest")
 	}
-	_, err := k.c.send(ctx, to, &call{method: http.MethodPut, path: "/v1/consumer/register", query: q})
+	_, err := k.c.send(ctx, to, &call{method: http.MethodPut, path: "/v1/consumer/register", query: q, retried: true})
+	if err == nil {
+		k.noteResponse()
+	}
 	return err
 }
 
@@ -325,7 +327,7 @@ func (k *Consumer) stopSources(match func(target) bool) {
 // lookUpAssignment fetches the member's assignment, and calls OnLost and OnAssigned with the
 // changes.
 func (k *Consumer) lookUpAssignment(ctx context.Context, at target) error {
-	res, err := k.c.send(ctx, at, &call{method: http.MethodGet, path: "/v1/groups/" + url.PathEscape(k.cfg.Group)})
+	res, err := k.c.send(ctx, at, &call{method: http.MethodGet, path: "/v1/groups/" + url.PathEscape(k.cfg.Group), retried: true})
 	if err != nil {
 		return err
 	}
@@ -346,21 +348,31 @@ func (k *Consumer) lookUpAssignment(ctx context.Context, at target) error {
 		}
 	}
 	slices.SortFunc(owned, compareTP)
+	losesSome := len(without(k.Assignment(), owned)) > 0
+	if losesSome && k.cfg.OnLost != nil && k.cfg.Commit == AutoCommit {
+		soon, cancel := context.WithTimeout(ctx, heartbeatInterval)
+		_ = k.commitProcessed(soon, nil) // the last chance; after a failure they are redelivered
+		cancel()
+	}
 	k.mu.Lock()
 	gained, lost := without(owned, k.owned), without(k.owned, owned)
 	k.owned = owned
 	k.pollSeq++
+	k.ownedSeq = k.pollSeq
 	for _, tp := range lost {
-		if p := k.partitions[tp]; p != nil {
-			p.minPollSeq = k.pollSeq // the next owner starts at the committed offset
-			if k.cfg.OnLost != nil { // the application may discard the records that it holds
-				(&commitTarget{partition: p, response: p.response}).abandon()
-			}
+		p := k.partitions[tp]
+		if p != nil && k.cfg.OnLost != nil { // the application may discard the records that it holds
+			(&commitTarget{partition: p, response: p.response}).abandon()
 		}
 	}
 	for _, again := range k.retryTargets(retryReturned) {
 		if k.cfg.OnLost != nil && again.isPending() && slices.Contains(lost, again.partition.TopicPartition) {
 			again.abandon()
+		}
+	}
+	for _, p := range k.partitions { // a partition can come and go between two lookups
+		if !k.owns(p) {
+			k.giveUp(p)
 		}
 	}
 	k.mu.Unlock()

@@ -110,8 +110,8 @@ func (k *Consumer) markProcessed() {
 func (k *Consumer) nextRecord(ctx context.Context, wait bool) (*Record, error) {
 	for {
 		if b := k.cur; b != nil && !b.isWanted() {
-			k.drop(b)
 			k.cur = nil
+			k.skip(b, wait)
 		} else if b != nil {
 			if k.failure != nil || ctx.Err() != nil {
 				break
@@ -132,6 +132,7 @@ func (k *Consumer) nextRecord(ctx context.Context, wait bool) (*Record, error) {
 			default:
 				b.partition.returned, b.partition.owed = r.Offset+1, max(b.partition.owed, r.Offset+1)
 			}
+			b.span.returned = b.partition.returned
 			k.mu.Unlock()
 			return r, nil
 		}
@@ -183,7 +184,7 @@ func (k *Consumer) begin(b *fetchedBatch) {
 
 // isWanted reports whether the records of b should still be returned. The caller holds Consumer.mu.
 func (b *fetchedBatch) isWanted() bool {
-	return b.isHeld() && b.pollSeq >= b.partition.minPollSeq
+	return b.isHeld() && !b.response.discarded && b.pollSeq >= b.partition.minPollSeq
 }
 
 // isHeld reports whether the returned records of b can still be committed. After a rebalance, the next
@@ -196,6 +197,20 @@ func (b *fetchedBatch) isHeld() bool {
 func (k *Consumer) finish(b *fetchedBatch) {
 	if b.response.unprocessed--; b.response.unprocessed == 0 {
 		b.response.origin.src.signal()
+	}
+}
+
+// skip passes over the rest of b, which is not wanted. processed reports whether its returned records
+// are: Poll may still be collecting them. The caller holds mu.
+func (k *Consumer) skip(b *fetchedBatch, processed bool) {
+	switch {
+	case !b.span.shortened:
+		k.drop(b)
+	case processed || b.returned == 0:
+		k.finish(b)
+	default:
+		b.next = b.span.next
+		k.returned = append(k.returned, b)
 	}
 }
 

@@ -68,7 +68,7 @@ func (k *Consumer) doneDecoding() {
 }
 
 // track parses the items of a poll response and adds it to the pending responses of its origin.
-func (s *source) track(res *response) ([]item, *pendingResponse, error) {
+func (s *source) track(res *response, pollSeq uint64) ([]item, *pendingResponse, error) {
 	if !isItems(res.header.Get("Content-Type")) {
 		return nil, nil, fmt.Errorf("%w: unexpected content type %q", errItem, res.header.Get("Content-Type"))
 	}
@@ -117,9 +117,14 @@ func (s *source) track(res *response) ([]item, *pendingResponse, error) {
 		}
 		p := k.stateOf(topic, it.partition)
 		p.origin = o
-		pending.spans = append(pending.spans, span{partition: p, first: it.first, next: it.next, retry: it.deliveries > 1})
+		pending.spans = append(pending.spans, span{partition: p, first: it.first, next: it.next, returned: it.first, retry: it.deliveries > 1})
 	}
 	o.pending = append(o.pending, pending)
+	for _, sp := range pending.spans {
+		if pollSeq < k.ownedSeq && !k.owns(sp.partition) { // it was lost while the poll was in flight
+			k.giveUp(sp.partition)
+		}
+	}
 	k.decoding++
 	return items, pending, nil
 }

@@ -57,6 +57,8 @@ type origin struct {
 	// unconfirmed holds the offsets that polls acknowledged, and that may not be durable yet.
 	unconfirmed      map[progress]int64
 	unconfirmedSince time.Time
+	// releases holds the offsets from which lost partitions must be released before the next poll.
+	releases map[*partitionState]int64
 
 	ordinal int32       // immutable; -1 if its poll IDs name no broker
 	deposed atomic.Bool // it leads no subscribed partition; reset by its next delivery
@@ -72,15 +74,18 @@ type pendingResponse struct {
 	large       bool // the broker probably has more records
 	revoked     bool // its records will be redelivered, so they are not returned
 	incomplete  bool // some records were dropped, so it must not be acknowledged
+	discarded   bool // no more of its records are returned; implies incomplete
 }
 
 // span is a range of offsets of one partition in a response.
 type span struct {
 	partition   *partitionState
 	first, next int64
-	retry       bool // one redelivered record, which does not move the committed offset
-	abandoned   bool // its commit was rejected, so it will be redelivered
-	attempted   bool // a request with an unknown outcome may have committed the redelivered record
+	returned    int64 // records below this offset were returned
+	shortened   bool  // next was lowered, possibly below first, because the partition is lost
+	retry       bool  // one redelivered record, which does not move the committed offset
+	abandoned   bool  // its commit was rejected, so it will be redelivered
+	attempted   bool  // a request with an unknown outcome may have committed the redelivered record
 	state       retryState
 }
 
@@ -119,6 +124,8 @@ type pollRequest struct {
 	unverified bool
 	// reset replaces the poll, because a response is incomplete. See source.reset.
 	reset bool
+	// release replaces the poll, because this origin has delivered lost partitions.
+	release *origin
 }
 
 // warnAfterFailures is the number of consecutive failed polls before a warning is logged.
@@ -153,14 +160,22 @@ func (s *source) run(ctx context.Context) {
 			s.k.doneDecoding()
 		}
 	}()
+	checks := time.NewTicker(heartbeatInterval)
+	defer checks.Stop()
 	var b backoff
 	for ctx.Err() == nil {
 		r, ok := s.next()
 		if !ok {
 			select {
 			case <-s.wake:
+			case <-checks.C:
+				s.checkResponses(ctx)
 			case <-ctx.Done():
 			}
+			continue
+		}
+		if r.release != nil {
+			s.release(ctx, r.release)
 			continue
 		}
 		if r.reset {
@@ -197,9 +212,12 @@ func (s *source) next() (pollRequest, bool) {
 	k := s.k
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	r := pollRequest{wait: k.cfg.MaxWait}
+	r := pollRequest{wait: min(k.cfg.MaxWait, maxPollWait)}
 	unread, acks, large := 0, 0, false
 	for _, o := range s.origins {
+		if len(o.releases) > 0 {
+			return pollRequest{release: o}, true
+		}
 		if len(o.pending) == 0 {
 			continue
 		}
@@ -267,7 +285,7 @@ func (k *Consumer) isDone(pending *pendingResponse) bool {
 		return false
 	}
 	return k.cfg.Commit == AutoCommit || !slices.ContainsFunc(pending.spans, func(s span) bool {
-		committed := s.partition.committed >= s.next
+		committed := s.partition.committed >= s.next || s.next <= s.first
 		if s.retry {
 			committed = s.state == retryCommitted
 		}
@@ -313,7 +331,7 @@ func (s *source) poll(ctx context.Context, r *pollRequest) error {
 	if s.to != anySeed {
 		q.Set("local", "true")
 	}
-	c := &call{method: http.MethodPost, path: "/v1/consumer/poll", query: q, header: http.Header{"Accept": {itemsMedia}}, wait: r.wait}
+	c := &call{method: http.MethodPost, path: "/v1/consumer/poll", query: q, header: http.Header{"Accept": {itemsMedia}}, wait: r.wait, retried: true}
 	if r.unverified = !k.sawDamage.Load(); r.unverified {
 		c.header.Set("Skein-Verify", "client")
 	}
@@ -369,7 +387,7 @@ func (s *source) poll(ctx context.Context, r *pollRequest) error {
 // delivery of that poll may be used.
 func (s *source) receive(ctx context.Context, to target, r *pollRequest, res *response) error {
 	k, now := s.k, time.Now()
-	k.lastResponse.Store(int64(now.Sub(k.started)))
+	k.noteResponse()
 	if r.ack != nil {
 		s.acked(r.ack, res.header.Get("Skein-Ack"))
 		r.ack = nil
@@ -392,7 +410,7 @@ func (s *source) receive(ctx context.Context, to target, r *pollRequest, res *re
 			return err
 		}
 	}
-	items, pending, err := s.track(res)
+	items, pending, err := s.track(res, r.pollSeq)
 	if err != nil {
 		return err
 	}
@@ -493,6 +511,7 @@ func (s *source) observeAssignment(ctx context.Context, hash string, to target) 
 		return err
 	}
 	s.assignment = hash
+	s.k.assignment.Store(hash)
 	trySend(s.k.rebalance, to)
 	return nil
 }

@@ -12,8 +12,8 @@ import (
 	"time"
 )
 
-// A ProcessConfig configures [Client.Process]. Group and Topics are required. Fields other than
-// MaxRecords have the same meaning and defaults as in [ConsumerConfig].
+// A ProcessConfig configures [Client.Process]. Group and Topics are required. Fields without a
+// comment have the same meaning and defaults as in [ConsumerConfig].
 type ProcessConfig struct {
 	Group          string
 	Topics         []string
@@ -24,6 +24,11 @@ type ProcessConfig struct {
 	// MaxRecords limits the input records of one transaction, whose output must fit into 4 MiB. The
 	// default is 500.
 	MaxRecords int
+
+	// Interrupt cancels the context of transform when the member's partitions change or a seek revokes
+	// the batch. Process then ignores the result of transform, and the batch is delivered again. By
+	// default, the next owner of a partition waits for the batch.
+	Interrupt bool
 }
 
 const (
@@ -48,7 +53,7 @@ func (c *Client) Process(ctx context.Context, cfg ProcessConfig, transform func(
 	if cfg.MaxRecords < 0 || transform == nil {
 		return invalid("Process: MaxRecords must not be negative, and transform must not be nil")
 	}
-	p := &processor{c, member, cmp.Or(cfg.MaxRecords, defaultProcessRecords), transform}
+	p := &processor{c: c, cfg: member, maxRecords: cmp.Or(cfg.MaxRecords, defaultProcessRecords), interrupt: cfg.Interrupt, transform: transform}
 	defer p.leave(ctx)
 	var heartbeats sync.WaitGroup
 	defer heartbeats.Wait()
@@ -73,6 +78,7 @@ func (c *Client) Process(ctx context.Context, cfg ProcessConfig, transform func(
 		case err == nil:
 			retries.reset()
 		case !errors.Is(err, ErrUnavailable) || errors.Is(err, ErrClosed):
+			c.log.Error("the consumer is stopping after a permanent failure", "group", cfg.Group, "error", err)
 			return fmt.Errorf("client: process: %w", err)
 		default:
 			c.log.Info("failed to process records; will retry", "group", cfg.Group, "error", err)
@@ -90,13 +96,14 @@ type processor struct {
 	c          *Client
 	cfg        ConsumerConfig
 	maxRecords int
+	interrupt  bool
 	transform  func(context.Context, []*Record) ([]Record, error)
 }
 
 // request returns a call to a consumer route.
 func (p *processor) request(route string, query url.Values) *call {
 	query.Set("consumerId", p.cfg.ID)
-	return &call{method: http.MethodPost, path: "/v1/consumer/" + route, query: query}
+	return &call{method: http.MethodPost, path: "/v1/consumer/" + route, query: query, retried: true}
 }
 
 func (p *processor) register(ctx context.Context) error {
@@ -114,7 +121,19 @@ func (p *processor) register(ctx context.Context) error {
 // keepAlive keeps the session from expiring during a slow transform. The next poll notices failures.
 func (p *processor) keepAlive(ctx context.Context) {
 	for pause(ctx, minSessionTimeout/6) == nil {
-		_, _ = p.c.send(ctx, anySeed, p.request("heartbeat", url.Values{}))
+		_, _ = p.c.send(ctx, anySeed, heartbeatCall(p.cfg.ID))
+	}
+}
+
+// awaitChange returns when ctx ends, or when the group has changed since the poll with these headers.
+func (p *processor) awaitChange(ctx context.Context, poll http.Header) {
+	for pause(ctx, heartbeatInterval) == nil {
+		res, err := p.c.send(ctx, anySeed, heartbeatCall(p.cfg.ID))
+		reassigned := err == nil && res.header.Get("Skein-Assignment") != poll.Get("Skein-Assignment")
+		revoked := p.c.isRevoked(ctx, anySeed, p.cfg.ID, poll.Get("Skein-Poll-Id"))
+		if reassigned || revoked {
+			return
+		}
 	}
 }
 
@@ -129,9 +148,9 @@ func (p *processor) leave(ctx context.Context) {
 // redelivered only if their transaction did not commit.
 func (p *processor) step(ctx context.Context) (registered bool, _ error) {
 	poll := p.request("poll", url.Values{
-		"wait": {p.cfg.MaxWait.String()}, "maxRecords": {strconv.Itoa(p.maxRecords)}, "maxBytes": {strconv.Itoa(processBytes)},
+		"wait": {maxPollWait.String()}, "maxRecords": {strconv.Itoa(p.maxRecords)}, "maxBytes": {strconv.Itoa(processBytes)},
 	})
-	poll.header, poll.wait = http.Header{"Accept": {itemsMedia}}, p.cfg.MaxWait
+	poll.header, poll.wait = http.Header{"Accept": {itemsMedia}}, maxPollWait
 	res, err := p.c.send(ctx, anySeed, poll)
 	switch {
 	case isStatus(err, http.StatusConflict):
@@ -147,7 +166,23 @@ func (p *processor) step(ctx context.Context) (registered bool, _ error) {
 	if err != nil {
 		return true, err
 	}
-	outputs, err := p.transform(ctx, inputs)
+	var watcher sync.WaitGroup
+	defer watcher.Wait()
+	batchCtx, interrupt := context.WithCancel(ctx)
+	defer interrupt()
+	transformCtx := ctx
+	if p.interrupt {
+		transformCtx = batchCtx
+		watcher.Go(func() {
+			p.awaitChange(batchCtx, res.header)
+			interrupt()
+		})
+	}
+	outputs, err := p.transform(transformCtx, inputs)
+	interrupted := batchCtx.Err() != nil && ctx.Err() == nil
+	if interrupted { // the outputs may be incomplete
+		return true, nil
+	}
 	if err != nil {
 		return true, transformError{err}
 	}

@@ -73,7 +73,7 @@ func (c *Client) Receive(ctx context.Context, r ReceiveRequest) ([]*Job, error) 
 	if err := errors.Join(checkName("Queue", r.Queue, 255), checkTopics(r.Topic)); err != nil {
 		return nil, err
 	}
-	d, err := c.receive(ctx, r, false, nil)
+	d, err := c.receive(ctx, r, workerOptions{})
 	return d.jobs, err
 }
 
@@ -99,10 +99,20 @@ type delivery struct {
 	suspect  bool          // the only job may have crashed a worker
 	created  bool
 	lostAcks []*Job
+	ackErr   error // the acks must be repeated
 }
 
-// receive needs feature level 6 for mustExist and acks.
-func (c *Client) receive(ctx context.Context, r ReceiveRequest, mustExist bool, acks []*Job) (d delivery, _ error) {
+// workerOptions are what Work adds to a receive. mustExist and acks need feature level 6.
+type workerOptions struct {
+	retried   bool
+	mustExist bool
+	acks      []*Job
+}
+
+var errAcksPending = errors.New("client: the acks are not confirmed yet")
+
+func (c *Client) receive(ctx context.Context, r ReceiveRequest, o workerOptions) (d delivery, _ error) {
+	acks := o.acks
 	set, err := c.brokers(ctx)
 	if err != nil {
 		return d, err
@@ -118,15 +128,18 @@ func (c *Client) receive(ctx context.Context, r ReceiveRequest, mustExist bool, 
 	if r.Lease != 0 {
 		query.Set("lease", r.Lease.String())
 	}
-	if mustExist {
+	if o.mustExist {
 		query.Set("create", "false")
 	}
 	request := &call{
 		method: http.MethodPost, path: queuePath(r.Queue) + "/receive", query: query, header: c.receiveHeader, wait: r.Wait,
 		outlastsSlowLink: true, // the jobs are leased, so giving up would cost each a delivery
+		retried:          o.retried,
 	}
 	if len(acks) > 0 {
 		request.body, _ = json.Marshal(map[string][]string{"acks": receiptsOf(acks)}) // strings always encode
+		request.header = request.header.Clone()
+		request.header.Set("Prefer", "respond-async") // a slow ack must not hold back the next jobs
 	}
 	res, err := c.send(ctx, anySeed, request)
 	c.learnLevel(res, err)
@@ -140,6 +153,9 @@ func (c *Client) receive(ctx context.Context, r ReceiveRequest, mustExist bool, 
 	ms, _ := strconv.Atoi(res.header.Get("Skein-Lease-Ms"))
 	d.lease = time.Duration(ms) * time.Millisecond
 	d.created = res.header.Get("Skein-Created") != ""
+	if res.header.Get("Preference-Applied") == "respond-async" {
+		d.ackErr = errAcksPending
+	}
 	for index := range strings.SplitSeq(res.header.Get("Skein-Lost-Acks"), ",") {
 		if i, err := strconv.Atoi(index); err == nil && 0 <= i && i < len(acks) {
 			d.lostAcks = append(d.lostAcks, acks[i])
@@ -316,7 +332,7 @@ func settleCall(verb string, jobs []*Job, o settleOptions) *call {
 	body, _ := json.Marshal(o) // it always encodes
 	return &call{
 		method: http.MethodPost, path: queuePath(jobs[0].queue) + "/" + verb, header: jsonContent, body: body,
-		timeout: cmp.Or(o.timeout, attemptTimeout), outlastsProxy: true,
+		timeout: cmp.Or(o.timeout, attemptTimeout), outlastsProxy: true, retried: true,
 	}
 }
 

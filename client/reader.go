@@ -236,7 +236,7 @@ func (r *reader) read(ctx context.Context) ([][]Record, error) {
 	q, wait := url.Values{}, time.Duration(0) // do not wait before the start offset is known: it may be the end
 	if r.next >= 0 {
 		q.Set("offset", strconv.FormatInt(r.next, 10))
-		wait = defaultMaxWait
+		wait = maxPollWait
 	} else if r.from.kind == readTime || r.from.kind == readRecordTime {
 		q.Set("time", r.from.time.UTC().Format(time.RFC3339Nano))
 		if r.from.kind == readRecordTime {
@@ -281,7 +281,7 @@ func (r *reader) send(ctx context.Context, q url.Values, wait time.Duration) (*r
 	}
 	res, err := r.c.send(ctx, to, &call{
 		method: http.MethodGet, path: "/v1/topic/" + url.PathEscape(r.topic) + "/partitions/" + strconv.Itoa(int(r.partition)) + "/records",
-		query: q, header: http.Header{"Accept": {itemsMedia}}, wait: wait,
+		query: q, header: http.Header{"Accept": {itemsMedia}}, wait: wait, retried: true,
 	})
 	if reasonOf(err) == reasonTopicChanged {
 		return nil, topicChanged(r.topic)

@@ -72,6 +72,7 @@ func (c *Client) sendRepeatable(ctx context.Context, request *call) (*response, 
 	if request.wait == 0 {
 		ctx = retryCtx
 	}
+	request.retried = !request.once && request.wait == 0 // after a long wait, no time is left to retry
 	failure := &sendError{partition: -1, outcome: ErrNotWritten}
 	for retries := (backoff{}); ; {
 		res, err := c.send(ctx, anySeed, request)

@@ -37,6 +37,7 @@ type call struct {
 	wait    time.Duration // how long the broker may hold it, added to RequestTimeout
 	timeout time.Duration // replaces RequestTimeout if it is shorter and not 0
 
+	retried          bool // the caller repeats it after a timeout; see stallPolicy
 	once             bool // sendRepeatable stops at an attempt whose outcome is unknown
 	outlastsProxy    bool // sendRepeatable retries any error response that is not a broker's
 	outlastsSlowLink bool // the time limit starts again whenever a part of the response arrives
@@ -212,8 +213,13 @@ func (c *Client) exchange(ctx context.Context, addr string, r *call) (*response,
 		return nil, fmt.Errorf("client: %s: %w", op, ErrClosed)
 	}
 	connected := false // the request may have gone out
+	began := time.Now()
 	var cancel context.CancelFunc
-	var progress func()
+	var progress, notStalled func()
+	if c.stalls.mayAbandon(ctx, r) {
+		ctx, notStalled, cancel = withSilenceLimit(ctx, r.stallLimit())
+		defer cancel()
+	}
 	if r.outlastsSlowLink {
 		ctx, progress, cancel = withSilenceLimit(ctx, r.timeLimit(&c.cfg))
 	} else {
@@ -259,6 +265,12 @@ func (c *Client) exchange(ctx context.Context, addr string, r *call) (*response,
 		return nil, c.exchangeError(ctx, op, addr, connected && !isDialError(err), err)
 	}
 	defer resp.Body.Close()
+	if r.retried && time.Since(began) > r.stallLimit() {
+		c.stalls.bePatient(patienceAfterSlowResponse)
+	}
+	if notStalled != nil {
+		resp.Body = watchedBody{resp.Body, notStalled}
+	}
 	if progress != nil {
 		resp.Body = watchedBody{resp.Body, progress}
 	}
@@ -306,6 +318,12 @@ func (c *Client) exchangeError(ctx context.Context, op, addr string, sent bool, 
 		err = ErrClosed
 	case errors.Is(ctx.Err(), context.DeadlineExceeded), errors.Is(context.Cause(ctx), errSilent):
 		err = fmt.Errorf("response timed out: %w", context.DeadlineExceeded)
+		if sent {
+			c.closeIdleConnections() // they may be as dead as this one
+		}
+		if errors.Is(context.Cause(ctx), errSilent) {
+			c.stalls.bePatient(patienceAfterStall)
+		}
 	case ctx.Err() != nil:
 		err = ctx.Err()
 		if cause := context.Cause(ctx); cause != err {

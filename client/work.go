@@ -121,11 +121,12 @@ func (w *worker) receiveAll(ctx context.Context) error {
 			return ctx.Err()
 		}
 		d, err := w.source.receive(ctx, min(free, limit-w.started, maxReceipts), acks)
-		w.slots.acked(ctx, acks, d.lostAcks, err)
+		w.slots.acked(ctx, acks, d.lostAcks, cmp.Or(err, d.ackErr))
 		switch {
 		case err != nil && ctx.Err() != nil:
 			return ctx.Err()
 		case err != nil && !w.source.tolerates(err):
+			w.source.log.Error("the worker is stopping after a permanent failure", "error", err)
 			return fmt.Errorf("client: work: %w", err)
 		case err != nil:
 			w.slots.stopCarrying(ctx)

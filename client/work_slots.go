@@ -43,6 +43,12 @@ func (s *jobSlots) awaitFree(ctx context.Context, concurrency int) (free int, ac
 			acks = s.takeAcks(maxCarriedAcks)
 		}
 		free = concurrency - len(s.held) + len(acks)
+		if free <= 0 && len(acks) > 0 { // unconfirmed acks hold the slots, so no receive can carry these
+			s.acks = slices.Concat(acks, s.acks)
+			acks = nil
+			s.carrying = false
+			s.flushAcks(ctx)
+		}
 		s.mu.Unlock()
 
 		if free > 0 {

@@ -80,7 +80,7 @@ func (s *jobSource) receive(ctx context.Context, limit int, acks []*Job) (delive
 		cancel()
 	})()
 	began := time.Now()
-	d, err := s.c.receive(lasting, r, level6 && s.joined, acks)
+	d, err := s.c.receive(lasting, r, workerOptions{retried: true, mustExist: level6 && s.joined, acks: acks})
 	_, rejected := errors.AsType[*Error](err)
 	fromBroker := rejected && !isFromProxy(err)
 	s.reached = s.reached || fromBroker || err == nil
