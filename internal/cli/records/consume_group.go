@@ -82,8 +82,9 @@ func (r *consumer) checkTopics(ctx context.Context) error {
 // poll prints records until --num, the end of the topics or the end of ctx.
 func (r *consumer) poll(ctx context.Context, k *client.Consumer, commits *committer) error {
 	var idleSince time.Time // the first of the current empty polls
+	var pace outputPace
 	for {
-		records, err := k.Poll(ctx, r.pollLimit())
+		records, err := k.Poll(ctx, min(r.pollLimit(), pace.limit()))
 		switch {
 		case ctx.Err() != nil:
 			return nil
@@ -91,9 +92,11 @@ func (r *consumer) poll(ctx context.Context, k *client.Consumer, commits *commit
 			return err
 		case len(records) > 0:
 			idleSince = time.Time{}
+			began := time.Now()
 			if err := r.printAll(ctx, records); err != nil {
 				return err
 			}
+			pace.observe(len(records), time.Since(began))
 			commits.add(records)
 			if r.flags.number > 0 && r.printed >= r.flags.number {
 				return errLimitReached
@@ -107,6 +110,22 @@ func (r *consumer) poll(ctx context.Context, k *client.Consumer, commits *commit
 				return err
 			}
 		}
+	}
+}
+
+// outputPace keeps polls small while the output is slow, because a rebalance or a seek takes effect only
+// between polls. They grow gradually, since a pipe accepts its first 64 KiB at once.
+type outputPace struct {
+	quick int // records printed since the output last blocked
+}
+
+func (p *outputPace) limit() int { return 1 + p.quick/16 }
+
+func (p *outputPace) observe(records int, took time.Duration) {
+	const blocked = 50 * time.Millisecond
+	p.quick += records
+	if took >= blocked {
+		p.quick = 0
 	}
 }
 
