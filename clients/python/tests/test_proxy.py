@@ -38,6 +38,9 @@ class Handler(BaseHTTPRequestHandler):
         if port == 80:
             super().handle()
             return
+        self.serve_tls()
+
+    def serve_tls(self) -> None:
         self.finish()
         with self.server.tls.wrap_socket(self.request, server_side=True) as self.request:
             self.setup()
@@ -54,7 +57,13 @@ class Handler(BaseHTTPRequestHandler):
         return port
 
     def do_CONNECT(self) -> None:
-        self.send_error(403)
+        is_valid = self.request_version == "HTTP/1.1" and self.headers["Host"] == self.path
+        if self.server.scheme != "http" or not is_valid:
+            self.send_error(403)
+            return
+        self.send_response_only(200)
+        self.end_headers()
+        self.serve_tls()
 
     def do_POST(self) -> None:
         self.rfile.read(int(self.headers["Content-Length"]))
@@ -96,7 +105,8 @@ class Proxies(unittest.TestCase):
         return proxy
 
     def test_calls_share_a_connection(self) -> None:
-        cases = [("https", BROKER), ("socks5", BROKER), ("socks5", "https://broker.invalid")]
+        secure = "https://broker.invalid"
+        cases = [("http", secure), ("https", BROKER), ("socks5", BROKER), ("socks5", secure)]
         for scheme, url in cases:
             proxy = self.start(scheme)
             with self.subTest(scheme=scheme, url=url), Client(url) as client:

@@ -1,4 +1,4 @@
-"""A client for Skein: produce records, run and manage jobs, and read partitions."""
+"""A client for Skein: produce and consume records, and run and manage jobs."""
 
 from ._async import AsyncClient
 from ._errors import (
@@ -11,9 +11,11 @@ from ._errors import (
     Postpone,
     RetryLater,
     SkeinError,
+    Skip,
     UnknownJob,
     UnknownSchedule,
 )
+from ._group.buffer import GroupRecord
 from ._records import Job, Message, Page, Position, Record
 from ._status import (
     DeadJob,
@@ -35,6 +37,7 @@ __all__ = [
     "DeadLetter",
     "DeadLetterResult",
     "ErrorGroup",
+    "GroupRecord",
     "Job",
     "JobFinished",
     "JobRunning",
@@ -53,6 +56,7 @@ __all__ = [
     "RetryLater",
     "ScheduleStatus",
     "SkeinError",
+    "Skip",
     "UnknownJob",
     "UnknownSchedule",
     "WorkerStatus",

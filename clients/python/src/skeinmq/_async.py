@@ -1,17 +1,32 @@
 """The client for asyncio."""
 
 import asyncio
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
-from contextlib import nullcontext
+import sys
+import time
+from collections.abc import (
+    AsyncGenerator,
+    AsyncIterator,
+    Awaitable,
+    Callable,
+    Iterable,
+    Sequence,
+)
+from contextlib import nullcontext, suppress
 from datetime import datetime
 from functools import partial
+from types import ModuleType
 from typing import Literal
 
-from . import _calls, _manage
-from ._calls import Call, IdempotencyKey, Jobs, T, Topics
+from . import _calls, _declare, _manage
+from ._calls import Ack, Call, IdempotencyKey, Jobs, T, Topics
 from ._cluster import Attempts, Cluster, Token, log
 from ._errors import SkeinError
 from ._fork import ProcessPools
+from ._group.buffer import GroupRecord
+from ._group.consumer import Consumer
+from ._group.handlers import Handling, iterate_async
+from ._group.member import Member, Start
+from ._group.retries import OnExhausted, RetryPolicy
 from ._http import DEFAULT_URL, TLS, Outcome, Request
 from ._manage import Part, Resolution
 from ._records import (
@@ -29,8 +44,7 @@ from ._records import (
 from ._runners import TaskRunner
 from ._session import Session
 from ._sharing import Write
-from ._signals import handling_signals
-from ._source import RECEIVE_WAIT
+from ._signals import Stop
 from ._status import (
     DeadJob,
     DeadLetterResult,
@@ -43,12 +57,10 @@ from ._status import (
     WorkerStatus,
 )
 from ._threads import Inbox
-from ._worker import Stop, Worker
+from ._worker import Worker
 
 _MAX_REQUESTS = 64
 """Bounds the threads for requests, apart from produces and long polls."""
-_CANCEL_SECONDS = RECEIVE_WAIT + 1
-"""How long work waits for its requests once canceled, and for handlers that have timed out."""
 
 
 class AsyncClient:
@@ -90,11 +102,16 @@ class AsyncClient:
     async def _run(self, call: Call[T]) -> T:
         session = self._sessions.get()
         attempts = Attempts(self._cluster, call)
+        trio = _running_trio()
+        if trio is not None:
+            return await _run_in_trio(trio, session, call, attempts)
         if call.shared_path is None:
             self._bind_to_loop()
             async with nullcontext() if call.wait > 0 else self._requests:
                 return await _repeat(attempts, partial(self._send, session))
-        write = session.sharer.begin(call.shared_path, call.element, attempts.deadline)
+        write = session.sharer.begin(
+            call.shared_path, call.element, call.order_keys, attempts.deadline
+        )
         try:
             return await _repeat(attempts, partial(self._share, session, write))
         finally:
@@ -109,7 +126,10 @@ class AsyncClient:
     async def _send(self, session: Session, request: Request) -> Outcome:
         inbox = self._bind_to_loop()
         outcome: asyncio.Future[Outcome] = inbox.loop.create_future()
-        session.threads.start(lambda: inbox.resolve(outcome, session.connections.send(request)))
+        try:
+            session.threads.start(lambda: inbox.resolve(outcome, session.connections.send(request)))
+        except RuntimeError:  # no thread is available, as in an atexit function
+            return session.connections.send(request)
         try:
             return await outcome
         except asyncio.CancelledError:
@@ -122,6 +142,10 @@ class AsyncClient:
         is_first = session.sharer.enqueue(write, request, partial(inbox.resolve, outcome))
         if is_first:  # the other tasks that are ready can join it
             inbox.loop.call_soon(session.sharer.dispatch, write.lane)
+        elif write in write.lane.behind:
+            left = write.deadline - time.monotonic()
+            timer = inbox.loop.call_later(left, session.sharer.expire, write)
+            outcome.add_done_callback(lambda _: timer.cancel())
         return outcome
 
     async def _items(self, first: Call[Part[T]]) -> AsyncIterator[T]:
@@ -178,13 +202,71 @@ class AsyncClient:
         self,
         messages: Iterable[Message],
         *,
-        ack: Jobs | None = None,
+        ack: Ack | None = None,
         idempotency_key: IdempotencyKey = None,
     ) -> None:
         """See Client.transact."""
         await self._run(
             _calls.transact(messages, ack, idempotency_key, self._dumps, self._cluster.level6)
         )
+
+    async def consume(
+        self,
+        group: str,
+        topic: Topics,
+        handler: Callable[[GroupRecord], object],
+        *,
+        from_: Start = "earliest",
+        concurrency: int = 1,
+        max_attempts: int | None = None,
+        on_exhausted: OnExhausted = "dead-letter",
+        retry_delay: Duration = 0.1,
+        retry_delay_max: Duration = 5,
+        session_timeout: Duration = 10,
+        stop: Stop | None = None,
+        stop_timeout: Duration | None = None,
+    ) -> None:
+        """Like Client.consume, in tasks. A plain def runs in threads."""
+        member = Member(self._sessions.get(), group, topic, from_, session_timeout)
+        policy = RetryPolicy(max_attempts, on_exhausted, retry_delay, retry_delay_max)
+        consumer = Consumer(member, policy, concurrency, stop_timeout)
+        await Handling(consumer, handler, batches=False).serve_async(stop)
+
+    async def consume_batches(
+        self,
+        group: str,
+        topic: Topics,
+        handler: Callable[[list[GroupRecord]], object],
+        *,
+        max_records: int = 500,
+        from_: Start = "earliest",
+        concurrency: int = 1,
+        max_attempts: int | None = None,
+        on_exhausted: OnExhausted = "dead-letter",
+        retry_delay: Duration = 0.1,
+        retry_delay_max: Duration = 5,
+        session_timeout: Duration = 10,
+        stop: Stop | None = None,
+        stop_timeout: Duration | None = None,
+    ) -> None:
+        """See Client.consume_batches."""
+        member = Member(self._sessions.get(), group, topic, from_, session_timeout)
+        policy = RetryPolicy(max_attempts, on_exhausted, retry_delay, retry_delay_max)
+        consumer = Consumer(member, policy, concurrency, stop_timeout, max_records)
+        await Handling(consumer, handler, batches=True).serve_async(stop)
+
+    def records(
+        self,
+        group: str,
+        topic: Topics,
+        *,
+        from_: Start = "earliest",
+        session_timeout: Duration = 10,
+        stop: Stop | None = None,
+    ) -> AsyncGenerator[GroupRecord, None]:
+        """See Client.records. With contextlib.aclosing, a break waits for the last commit."""
+        member = Member(self._sessions.get(), group, topic, from_, session_timeout)
+        return iterate_async(Consumer(member, RetryPolicy()), stop)
 
     async def work(
         self,
@@ -206,35 +288,13 @@ class AsyncClient:
         """
         session = self._sessions.get()
         worker = Worker(session, queue, topic, concurrency, lease, job_timeout, stop_timeout)
-        runner = TaskRunner(session, worker, handler, reuse_threads)
-        inbox = self._bind_to_loop()
-        ended: asyncio.Future[BaseException | None] = inbox.loop.create_future()
-
-        def run(event: Stop | None) -> None:
-            try:
-                worker.run(runner, event)
-                inbox.resolve(ended, None)
-            except BaseException as error:
-                inbox.resolve(ended, error)
-
-        with handling_signals(queue) if stop is None else nullcontext(stop) as event:
-            session.threads.start(partial(run, event))
-            try:
-                await asyncio.shield(ended)
-            except asyncio.CancelledError:
-                worker.interrupt()
-                await asyncio.wait([ended], timeout=_CANCEL_SECONDS)
-                await asyncio.gather(*runner.tasks.values(), return_exceptions=True)
-                raise
-            if runner.tasks:
-                await asyncio.wait(runner.tasks.values(), timeout=_CANCEL_SECONDS)
-            failure = ended.result()
-            if failure is not None:
-                raise failure
+        await TaskRunner(worker, handler, reuse_threads).serve_async(stop)
 
     async def declare_queue(self, queue: str, topic: Topics, **settings: object) -> None:
         """See Client.declare_queue."""
-        await asyncio.to_thread(self._sessions.get().declare_queue, queue, topic, settings)
+        await asyncio.to_thread(
+            _declare.declare_queue, self._sessions.get(), queue, topic, settings
+        )
 
     async def receive(
         self,
@@ -410,7 +470,8 @@ class AsyncClient:
                 if not error.transient:
                     raise
                 log.warning("retrying: %s", error)
-                await asyncio.sleep(1)
+                library = _running_trio() or asyncio
+                await library.sleep(1)
                 continue
             if page.damaged:
                 log.warning("%s/%d: skipped damaged offsets %s", topic, partition, page.damaged)
@@ -424,14 +485,71 @@ class AsyncClient:
         """See Client.create_topic."""
         await self._run(_calls.create_topic(name, partitions, config))
 
+    async def declare_topic(
+        self, name: str, partitions: int | None = None, **config: object
+    ) -> None:
+        """See Client.declare_topic."""
+        await asyncio.to_thread(
+            _declare.declare_topic, self._sessions.get(), name, partitions, config
+        )
+
     async def create_token(self, ttl: Duration = 900) -> str:
         """See Client.create_token."""
         return await self._run(_calls.create_token(ttl))
 
 
-async def _repeat(attempts: Attempts[T], send: Callable[[Request], Awaitable[Outcome]]) -> T:
+async def _repeat(
+    attempts: Attempts[T],
+    send: Callable[[Request], Awaitable[Outcome]],
+    library: ModuleType = asyncio,
+) -> T:
     while True:
         pause = attempts.finish(await send(attempts.request()))
         if pause is None:
             return attempts.result
-        await asyncio.sleep(pause)
+        await library.sleep(pause)
+
+
+def _running_trio() -> ModuleType | None:
+    try:
+        asyncio.get_running_loop()
+    except RuntimeError:
+        return sys.modules.get("trio")
+    return None
+
+
+async def _run_in_trio(
+    trio: ModuleType, session: Session, call: Call[T], attempts: Attempts[T]
+) -> T:
+    async def in_thread(request: Request) -> Outcome:
+        send = session.connections.send
+        limiter = trio.CapacityLimiter(1) if call.wait > 0 else None  # long polls delay no others
+        try:
+            outcome: Outcome = await trio.to_thread.run_sync(
+                send, request, abandon_on_cancel=True, limiter=limiter
+            )
+        except trio.Cancelled:
+            session.connections.cancel(request)
+            raise
+        return outcome
+
+    async def share(request: Request) -> Outcome:
+        sender, receiver = trio.open_memory_channel(1)
+        token = trio.lowlevel.current_trio_token()
+
+        def deliver(outcome: Outcome) -> None:
+            with suppress(trio.RunFinishedError):
+                token.run_sync_soon(sender.send_nowait, outcome)
+
+        session.sharer.enqueue(write, request, deliver)
+        session.sharer.dispatch(write.lane)
+        outcome: Outcome = await receiver.receive()
+        return outcome
+
+    if call.shared_path is None:
+        return await _repeat(attempts, in_thread, trio)
+    write = session.sharer.begin(call.shared_path, call.element, call.order_keys, attempts.deadline)
+    try:
+        return await _repeat(attempts, share, trio)
+    finally:
+        session.sharer.end(write)

@@ -5,12 +5,13 @@ import operator
 import os
 import re
 import uuid
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from typing import Generic, TypeVar
 from urllib.parse import quote
 
+from ._group.buffer import GroupRecord
 from ._http import Response
 from ._records import (
     Dumps,
@@ -30,11 +31,15 @@ from ._records import (
 
 T = TypeVar("T")
 Jobs = Job | Iterable[Job]
+Ack = Jobs | GroupRecord | Iterable[GroupRecord]
+OrderKey = bytes | int
+"""A record's key, or the partition of a record without one."""
 IdempotencyKey = str | uuid.UUID | None
 Query = dict[str, str | int | list[str] | None]
 Topics = str | Sequence[str]
 
-_FOLLOW_WAIT = 20
+_FOLLOW_WAIT = 2
+"""Short, because a dead connection shows only once its response is overdue."""
 _MAX_TOPICS = 8
 _MAX_REASON_BYTES = 1024
 _MAX_SHARED_RECORD = 32 << 10
@@ -59,17 +64,23 @@ class Call(Generic[T]):
     """Seconds that an attempt may take in addition. Unlike wait, it does not prolong retries."""
     once: bool = False
     """Whether the call ends at an attempt whose outcome is unknown."""
+    urgent: bool = False
+    """Whether it keeps a session or lease alive, and so leaves a silent connection sooner."""
+    headers: dict[str, str] = field(default_factory=dict)
     names_worker: bool = False
     old_status: int | None = None
     """The status with which brokers up to release 0.4.0 reject it, if they lack its feature."""
     single_attempt: float | None = None
     """If set, the timeout of the only attempt. The worker's loops retry by themselves."""
     outlasts_proxy: bool = False
-    """Whether any response that is not a broker's is transient, once a broker was reached."""
+    """Whether any response that is not a broker's is transient, once a broker was reached.
+    So is a failure of the token function."""
     shared_path: str | None = None
     """For a produce, the route of the requests that calls share."""
     element: bytes | None = None
     """Its form in such a request, if it has one small record."""
+    order_keys: Collection[OrderKey] = ()
+    """It is stored after the earlier calls that have one of these."""
 
 
 @dataclass
@@ -82,7 +93,9 @@ class Delivery:
     suspect: bool
     """The only job may have crashed a worker."""
     created: bool
-    lost_acks: list[Job]
+    lost_acks: list[Job] | None
+    """None if the acks are not confirmed yet, and must be repeated."""
+    cluster_id: str
 
 
 @dataclass
@@ -149,9 +162,21 @@ def topic_list(topics: Topics) -> list[str]:
     return list(topics)
 
 
+def _order_keys(messages: Iterable[Message], partition: int | None) -> set[OrderKey]:
+    keys: set[OrderKey] = set()
+    for message in messages:
+        if isinstance(message.key, str):
+            keys.add(message.key.encode())
+        elif message.key is not None:
+            keys.add(bytes(message.key))
+        elif partition is not None:
+            keys.add(partition)
+    return keys
+
+
 def produce(
     topic: str,
-    messages: Iterable[Message],
+    messages: Sequence[Message],
     partition: int | None,
     delay: Duration | None,
     deliver_at: datetime | None,
@@ -178,6 +203,7 @@ def produce(
             "deliverAt": format_time(deliver_at),
         }
     )
+    call.order_keys = _order_keys(messages, _partition_number(partition))
     call.shared_path = f"{path}/writes"
     if len(records) == 1 and len(call.body) <= _MAX_SHARED_RECORD:
         # The broker recognizes a repetition by the record's exact text.
@@ -201,10 +227,23 @@ def _mark(jobs: list[Job], settled: bool) -> None:
 
 
 def transact(
-    messages: Iterable[Message], ack: Jobs | None, key: IdempotencyKey, dumps: Dumps, level6: bool
+    messages: Iterable[Message], ack: Ack | None, key: IdempotencyKey, dumps: Dumps, level6: bool
 ) -> Call[None]:
-    jobs, queue = ([], None) if ack is None else _leases(ack)
-    _mark(jobs, settled=False)
+    if ack is None:
+        return _transact_jobs(messages, None, key, dumps, level6)
+    items = [ack] if isinstance(ack, Record) else list(ack)
+    jobs = [item for item in items if isinstance(item, Job)]
+    records = [item for item in items if isinstance(item, GroupRecord)]
+    if len(jobs) == len(items):
+        return _transact_jobs(messages, jobs, key, dumps, level6)
+    if len(records) == len(items):
+        return _transact_records(messages, records, key, dumps)
+    raise TypeError("ack must be jobs of a queue, or records of a consumer group")
+
+
+def _transaction(
+    messages: Iterable[Message], dumps: Dumps, committed: Callable[[], None]
+) -> Call[None]:
     records = [{**encode_message(message, dumps), "topic": message.topic} for message in messages]
     if not all(record["topic"] for record in records):
         raise ValueError("each message of a transaction needs a topic")
@@ -212,15 +251,45 @@ def transact(
     def parse(response: Response) -> None:
         if response.json()["status"] not in ("committed", "pending"):
             raise ValueError("unknown transaction status")
-        _mark(jobs, settled=True)
+        committed()
 
-    body = dump(records) if records else b""
-    call = Call("POST", "/transactions", parse, {"queue": queue}, body)
+    return Call("POST", "/transactions", parse, body=dump(records) if records else b"")
+
+
+def _transact_records(
+    messages: Iterable[Message], records: list[GroupRecord], key: IdempotencyKey, dumps: Dumps
+) -> Call[None]:
+    batch = records[0]._batch
+    if batch is None or not batch.is_handling(records):
+        raise ValueError("ack must be records of the handler's current call")
+    end = max(record.offset for record in records) + 1
+    if end <= batch.transaction_committed:
+        raise ValueError("an earlier transaction has already committed these records")
+    batch.transaction_begun = end
+
+    def committed() -> None:
+        batch.transaction_committed = end
+
+    call = _transaction(messages, dumps, committed)
+    position = f"{batch.key}:{end}"
+    call.query = {"consumerId": batch.consumer_id, "ack": batch.poll_id, "position": position}
+    if key is not None:  # otherwise the position identifies a repetition
+        call.idempotency_key = _idempotency_key(key)
+    return call
+
+
+def _transact_jobs(
+    messages: Iterable[Message], ack: Jobs | None, key: IdempotencyKey, dumps: Dumps, level6: bool
+) -> Call[None]:
+    jobs, queue = ([], None) if ack is None else _leases(ack)
+    _mark(jobs, settled=False)
+    call = _transaction(messages, dumps, lambda: _mark(jobs, settled=True))
+    call.query["queue"] = queue
     if key is not None or not jobs:  # otherwise the receipts identify a repetition
         call.idempotency_key = _idempotency_key(key)
     receipts = [job.receipt for job in jobs]
     if receipts and level6:  # proxies limit the length of a URL
-        call.body = dump({"receipts": receipts}) + b"\n" + body
+        call.body = dump({"receipts": receipts}) + b"\n" + call.body
     elif receipts:
         call.query["receipt"] = receipts
     return call
@@ -241,12 +310,15 @@ def receive(
             for i in (response.json() if response.status != 204 else ())
         ]
         headers = response.headers
+        lost = [acks[int(i)] for i in headers.get("skein-lost-acks", "").split(",") if i]
+        confirmed = headers.get("preference-applied") != "respond-async"
         return Delivery(
             jobs,
             lease=int(headers.get("skein-lease-ms", 0)) / 1000,
             suspect=headers.get("skein-suspect") == "true",
             created="skein-created" in headers,
-            lost_acks=[acks[int(i)] for i in headers.get("skein-lost-acks", "").split(",") if i],
+            lost_acks=lost if confirmed else None,
+            cluster_id=headers.get("skein-cluster-id", ""),
         )
 
     topics = topic_list(topic)
@@ -264,6 +336,7 @@ def receive(
         },
         dump({"acks": [job.receipt for job in acks]}) if acks else b"",
         wait=to_seconds("wait", wait),
+        headers={"Prefer": "respond-async"} if acks else {},  # a slow ack then delays no job
         names_worker=True,
         old_status=400 if len(topics) > 1 else None,
     )
@@ -288,15 +361,18 @@ def ack(jobs: Jobs) -> Call[list[Job]]:
     return _settle("ack", jobs)
 
 
+def short_reason(reason: str) -> str:
+    return reason.encode(errors="replace")[:_MAX_REASON_BYTES].decode(errors="ignore")
+
+
 def nack(
     jobs: Jobs, delay: Duration | None, reason: str, dead: bool = False, count: bool = True
 ) -> Call[list[Job]]:
-    reason = reason.encode(errors="replace")[:_MAX_REASON_BYTES].decode(errors="ignore")
     return _settle(
         "nack",
         jobs,
         delay=format_duration("delay", delay),
-        reason=reason or None,
+        reason=short_reason(reason) or None,
         dead=dead or None,
         count=None if count else False,
     )
@@ -351,10 +427,19 @@ def _encode_setting(name: str, value: object) -> object:
     return format_duration(name, value) if isinstance(value, timedelta) else value
 
 
-def create_topic(name: str, partitions: int | None, config: Mapping[str, object]) -> Call[None]:
+def _topic_fields(partitions: int | None, config: Mapping[str, object]) -> dict[str, object]:
     settings = {key: _encode_setting(key, value) for key, value in config.items()}
-    body = {"name": name, "config": settings, "partitions": partitions}
-    return Call("POST", "/topics", lambda _: None, body=dump(given(body)))
+    return given({"config": settings, "partitions": partitions})
+
+
+def create_topic(name: str, partitions: int | None, config: Mapping[str, object]) -> Call[None]:
+    body = dump({"name": name, **_topic_fields(partitions, config)})
+    return Call("POST", "/topics", lambda _: None, body=body)
+
+
+def change_topic(name: str, partitions: int | None, config: Mapping[str, object]) -> Call[None]:
+    body = dump(_topic_fields(partitions, config))
+    return Call("PATCH", f"/topics/{segment(name)}", lambda _: None, body=body)
 
 
 def look_up_queue(queue: str) -> Call[QueueLookup]:
@@ -367,8 +452,8 @@ def look_up_queue(queue: str) -> Call[QueueLookup]:
 
 def change_queue(method: str, queue: str, settings: Mapping[str, object]) -> Call[None]:
     body = {}
-    for name, value in given(settings).items():
-        if name in ("lease", "retry_delay", "retry_delay_max"):
+    for name, value in settings.items():
+        if value is not None and name in ("lease", "retry_delay", "retry_delay_max"):
             value = format_duration(name, to_seconds(name, value))
         first, *rest = name.split("_")
         body[first + "".join(word.title() for word in rest)] = _encode_setting(name, value)

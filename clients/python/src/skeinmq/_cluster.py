@@ -13,6 +13,7 @@ from urllib.parse import quote, urlencode
 from ._calls import Call, T
 from ._errors import ERRORS_BY_REASON, NotWritten, OutcomeUnknown, SkeinError
 from ._http import TLS, Address, NoResponse, Outcome, Request, Response, basic_auth, tls_context
+from ._liveness import PROBE_TIMEOUT, Abandoned, Patience
 from ._records import Duration, to_seconds
 
 log = logging.getLogger("skeinmq")
@@ -21,12 +22,16 @@ ATTEMPT_TIMEOUT = 10.0
 """Seconds after which a silent broker is given up for the next one."""
 MIN_ATTEMPT_TIMEOUT = 0.1
 PROBLEM = "application/problem+json"
+_OVERDUE_SECONDS = 2.0
+"""The silence beyond a request's wait after which a reused connection counts as dead."""
+_MIN_OVERDUE_SECONDS = 4.5
+"""A broker holds a write for four seconds before it reports that nothing was written."""
 _MAX_TIMEOUT = 300
 """Half of the brokers' default idempotency-window. A later retry could store a record twice."""
 _MAX_WARNINGS = 100
 _MAX_WORKER_NAME_BYTES = 128
-_UNKNOWN_WORKER_HEADER = 'header "Skein-Worker" was ignored'
-"""Starts a warning of brokers up to release 0.4.0, on which a user cannot act."""
+_IGNORED_HINTS = ('"Skein-Worker"', '"pause"')
+"""Older brokers warn that they ignore these, on which a user cannot act."""
 
 Token = str | Callable[[], str]
 
@@ -61,6 +66,10 @@ class Cluster:
         """Whether a broker has recognized a route, which shows that the URL is right."""
         self.level6 = False
         """Whether the cluster is known to be at feature level 6 or higher."""
+        self.id = ""
+        """The latest cluster id that a broker has reported."""
+        self.size = len(self._addresses)
+        self.has_token_function = callable(token)
         self._token, self._auth = token, auth
         self._worker_name = worker_name
         self._warned: set[str] = set()
@@ -72,8 +81,9 @@ class Cluster:
 
     def observe(self, response: Response) -> None:
         for text in response.warnings:
-            if not text.startswith(_UNKNOWN_WORKER_HEADER):
+            if not any(f"{hint} was ignored" in text for hint in _IGNORED_HINTS):
                 self.warn_once(text)
+        self.id = response.headers.get("skein-cluster-id") or self.id
         level = response.headers.get("skein-feature-level", "")
         if level.isdecimal() and int(level) >= 6:
             self.level6 = True
@@ -105,16 +115,20 @@ class Attempts(Generic[T]):
     result: T
     _request: Request
 
-    def __init__(self, cluster: Cluster, call: Call[T]) -> None:
+    def __init__(
+        self, cluster: Cluster, call: Call[T], authorization: Callable[[], str | None] | None = None
+    ) -> None:
+        self._authorization = authorization or cluster.authorization
         self._cluster, self._call = cluster, call
         self.deadline = time.monotonic() + cluster.timeout + call.wait
         self._failures = 0
+        self._silent_attempts = 0
         self._unknown = False
 
     def request(self) -> Request:
         """Return the next attempt."""
         call = self._call
-        headers = {"Accept": "application/json"}
+        headers = {"Accept": "application/json", **call.headers}
         if call.body:
             records = call.path.endswith("/messages")
             headers["Content-Type"] = f"application/{'vnd.skein.records+' if records else ''}json"
@@ -123,9 +137,11 @@ class Attempts(Generic[T]):
         if call.names_worker:
             headers["Skein-Worker"] = self._cluster.worker_header()
         try:
-            if authorization := self._cluster.authorization():
+            if authorization := self._authorization():
                 headers["Authorization"] = authorization
         except Exception as error:
+            if call.outlasts_proxy and self._cluster.has_token_function:
+                raise SkeinError(f"the token function failed: {error!r}", transient=True) from error
             if self._unknown:
                 raise self._error(f"no token for a retry: {error}") from error
             raise
@@ -134,13 +150,31 @@ class Attempts(Generic[T]):
         query = {name: value for name, value in call.query.items() if value is not None}
         target = f"{call.path}?{urlencode(query, doseq=True)}" if query else call.path
         address = self._cluster.current
-        self._request = Request(address, call.method, target, headers, call.body, timeout)
+        self._request = Request(
+            address, call.method, target, headers, call.body, timeout, self._patience(left)
+        )
         return self._request
+
+    def _patience(self, seconds_left: float) -> Patience:
+        """A call abandons only so many attempts, so that a slow cluster still serves it."""
+        call = self._call
+        patience = Patience(wait=call.wait + call.work_time)
+        overdue = patience.wait + _OVERDUE_SECONDS
+        if not call.urgent:
+            overdue = max(overdue, _MIN_OVERDUE_SECONDS)
+        has_time = call.single_attempt is not None or seconds_left >= 2 * overdue - call.wait
+        if has_time and not call.once and self._silent_attempts == 0:
+            patience.on_reused = overdue
+        if self._silent_attempts < self._cluster.size - 1:
+            patience.before_probe = max(PROBE_TIMEOUT, call.wait + 0.25)
+        return patience
 
     def finish(self, outcome: Outcome) -> float | None:
         """Set result and return None, return the seconds before the next attempt, or raise."""
         if isinstance(outcome, NoResponse):
             self._unknown |= outcome.sent
+            if isinstance(outcome.cause, Abandoned | TimeoutError):
+                self._silent_attempts += 1
             untrusted = isinstance(outcome.cause, ssl.SSLCertVerificationError)
             return self._retry(self._error(repr(outcome.cause), transient=not untrusted), 0)
         self._cluster.observe(outcome)

@@ -28,7 +28,10 @@ class NotWritten(SkeinError):
 
 
 class LeaseLost(NotWritten):
-    """The job was delivered again, dead-lettered or canceled, so the request had no effect."""
+    """The job was delivered again, dead-lettered or canceled, so the request had no effect.
+
+    For a record of a group, the member no longer has its partition.
+    """
 
 
 class UnknownJob(NotWritten):
@@ -49,6 +52,7 @@ class UnknownSchedule(NotWritten):
 
 ERRORS_BY_REASON: dict[str, type[NotWritten]] = {
     "lease-lost": LeaseLost,
+    "poll-lost": LeaseLost,
     "unknown-job": UnknownJob,
     "job-running": JobRunning,
     "job-finished": JobFinished,
@@ -64,7 +68,11 @@ class OutcomeUnknown(SkeinError):
 
 
 class DeadLetter(Exception):
-    """Raised by a handler to dead-letter its job at once. The message is the reason."""
+    """Raised by a handler to dead-letter its job or record at once. The message is the reason."""
+
+
+class Skip(Exception):
+    """Raised by a handler of consume to pass over its record. The message is logged."""
 
 
 class RetryLater(Exception):
@@ -103,18 +111,22 @@ def _members(failure: BaseException) -> list[BaseException]:
 
 
 def _errors_in(failure: BaseException) -> list[BaseException]:
-    return [error for error in _members(failure) if not isinstance(error, DeadLetter | RetryLater)]
+    return [
+        error
+        for error in _members(failure)
+        if not isinstance(error, DeadLetter | RetryLater | Skip)
+    ]
 
 
 def unwrap(failure: BaseException) -> BaseException:
-    """Return the DeadLetter or RetryLater that a TaskGroup has wrapped, unless a task failed."""
+    """Return the DeadLetter, RetryLater or Skip in a TaskGroup's error, unless a task failed."""
     return failure if _errors_in(failure) else _members(failure)[0]
 
 
 def describe(failure: BaseException) -> str:
     """Return the reason for a nack: an exception and its causes, or the first error of a group."""
     parts: list[str] = []
-    error: BaseException | None = _errors_in(failure)[0]
+    error: BaseException | None = next(iter(_errors_in(failure)), failure)
     while error is not None and len(parts) <= _MAX_CAUSES:
         message = str(traceback.TracebackException(type(error), error, None))  # cannot raise
         parts.append(f"{type(error).__name__}: {message}" if message else type(error).__name__)

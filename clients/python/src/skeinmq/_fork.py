@@ -21,7 +21,7 @@ if hasattr(os, "register_at_fork"):  # Windows cannot fork
     os.register_at_fork(after_in_child=_count_fork)
 
 
-def _process() -> tuple[int, int]:
+def current_process() -> tuple[int, int]:
     """Return a value that differs from that of every ancestor of this process.
 
     Neither part is enough. A process can get the id of an ancestor that has exited, and a server
@@ -40,14 +40,14 @@ class ProcessPools(Generic[Pool]):
 
     def __init__(self, create: Callable[[], Pool]) -> None:
         self._create = create
-        self._pools = {_process(): create()}
+        self._pools = {current_process(): create()}
         self._closed = False
 
     def get(self) -> Pool:
         """Return the pool of this process."""
         if self._closed:
             raise RuntimeError("the client has been closed")
-        process = _process()
+        process = current_process()
         if process not in self._pools:
             # If threads race, the pools that lose have no connections yet.
             self._pools.setdefault(process, self._create())
@@ -56,7 +56,7 @@ class ProcessPools(Generic[Pool]):
     def release(self) -> Pool | None:
         """Reject further use, and return the pool that this process must close, if any."""
         self._closed = True
-        return self._pools.get(_process())
+        return self._pools.get(current_process())
 
 
 @contextmanager
@@ -65,14 +65,14 @@ def ending_children() -> Iterator[None]:
 
     A child that returned from a handler would otherwise settle its parent's job.
     """
-    parent = _process()
+    parent = current_process()
     try:
         yield
     except BaseException as error:
-        if _process() != parent:
+        if current_process() != parent:
             _exit(error)
         raise
-    if _process() != parent:
+    if current_process() != parent:
         _exit(SystemExit())
 
 

@@ -4,21 +4,31 @@ import base64
 import ipaddress
 import json
 import os
-import select
 import socket
 import ssl
 import threading
 import time
 from collections import defaultdict, deque
-from contextlib import suppress
+from contextlib import closing, suppress
 from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
+from functools import partial
 from http.client import HTTPConnection, HTTPException, HTTPResponse, HTTPSConnection
-from typing import TYPE_CHECKING, Any, TypeAlias
+from typing import TYPE_CHECKING, Any, TypeAlias, cast
 from urllib.parse import SplitResult, quote, unquote, urlsplit
 from urllib.request import getproxies, proxy_bypass
 
 import certifi
+
+from ._liveness import (
+    CHECK_INTERVAL,
+    PROBE_TIMEOUT,
+    Abandoned,
+    Health,
+    Patience,
+    WatchedSocket,
+    is_readable,
+)
 
 if TYPE_CHECKING:
     from ._proxy import ProxyConnection
@@ -33,8 +43,6 @@ _CONNECT_TIMEOUT = 3.0
 _IDLE_SECONDS = 30
 """Below the idle timeouts of brokers and of common load balancers."""
 _MAX_IDLE = 64
-_SEND_BYTES = 32 << 10
-"""A socket's timeout covers a whole sendall, so a body goes in pieces that a slow link can take."""
 
 
 def basic_auth(user: str, password: str) -> str:
@@ -125,6 +133,7 @@ class Address:
         self.url = f"{url.scheme}://{url.netloc}{self.prefix}"
         self.proxy: tuple[str, int] | None = None
         self.proxy_headers: dict[str, str] = {}
+        self.common_headers = {"User-Agent": "skeinmq-python"}
         self._broker = (url.hostname, _port(url))
         self._httpx_proxy: str | None = None
 
@@ -141,25 +150,57 @@ class Address:
             self.proxy_headers["Proxy-Authorization"] = credentials
         if not self.secure:
             self.prefix = self.url
+            self.common_headers |= self.proxy_headers
 
     def connect(self, tls: ssl.SSLContext | None, timeout: float) -> Connection:
         if self._httpx_proxy:
             return _proxy_connection(self._httpx_proxy, tls)
-        host, port = self.proxy or self._broker
         connection: HTTPConnection
         if self.secure:
-            connection = HTTPSConnection(host, port, timeout=timeout, context=tls)
-            if self.proxy:
-                connection.set_tunnel(*self._broker, headers=self.proxy_headers)
+            connection = HTTPSConnection(*self._broker, timeout=timeout, context=tls)
         else:
+            host, port = self.proxy or self._broker
             connection = HTTPConnection(host, port, timeout=timeout)
-        connection.response_class = _FinalResponse
         try:
-            connection.connect()
+            if self.secure and self.proxy and tls:
+                connection.sock = socket.create_connection(self.proxy, timeout)
+                self._open_tunnel(connection.sock)
+                connection.sock = tls.wrap_socket(connection.sock, server_hostname=connection.host)
+            else:
+                connection.connect()
+            connection.sock.settimeout(CHECK_INTERVAL)
         except BaseException:
             connection.close()
             raise
         return connection
+
+    def _open_tunnel(self, sock: socket.socket) -> None:
+        """Before Python 3.12, http.client asks in HTTP/1.0 without Host, which proxies reject."""
+        host, port = self._broker
+        host = f"[{host}]" if ":" in host else host.encode("idna").decode()
+        headers = {"Host": f"{host}:{port}", **self.proxy_headers}
+        lines = "".join(f"{name}: {value}\r\n" for name, value in headers.items())
+        sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        sock.sendall(f"CONNECT {host}:{port} HTTP/1.1\r\n{lines}\r\n".encode())
+        with _FinalResponse(sock) as response:
+            response.begin()
+        if response.status >= 300:
+            raise OSError(f"Tunnel connection failed: {response.status} {response.reason}")
+
+    def probe(self, tls: ssl.SSLContext | None) -> bool:
+        """Return False if a request on a new connection meets only silence."""
+        try:
+            with closing(self.connect(tls, PROBE_TIMEOUT)) as connection:
+                if isinstance(connection, HTTPConnection):
+                    path = self.prefix.removesuffix("/v1") + "/healthz/live"
+                    connection.sock.settimeout(PROBE_TIMEOUT)
+                    connection.request("GET", path, headers=self.common_headers)
+                    connection.getresponse().close()
+        except TimeoutError:
+            return False
+        except _FAILURES:  # a draining broker refuses connections, but serves its open requests
+            pass
+        return True
 
 
 @dataclass(slots=True)
@@ -172,6 +213,7 @@ class Request:
     body: bytes
     timeout: float
     """Seconds without progress after which the exchange fails."""
+    patience: Patience
     canceled: bool = False
     sock: socket.socket | None = None
 
@@ -207,15 +249,25 @@ class Connections:
         self._tls = tls
         self._lock = threading.Lock()
         self._idle: dict[Address, deque[tuple[Connection, float]]] = defaultdict(deque)
+        self._health: dict[Address, Health] = {}
         self._closed = False
 
     def send(self, request: Request) -> Outcome:
+        outcome = self._exchange(request)
+        if isinstance(outcome, NoResponse) and isinstance(outcome.cause, TimeoutError | Abandoned):
+            with self._lock:  # they probably share its fate
+                _close_all(self._idle[request.address])
+        return outcome
+
+    def _exchange(self, request: Request) -> Outcome:
+        address = request.address
         try:
-            connection = self._acquire(request)
+            idle = self._take_idle(address)
+            connection = idle or address.connect(self._tls, min(request.timeout, _CONNECT_TIMEOUT))
         except _FAILURES as error:
             return NoResponse(error, sent=False)
         if not isinstance(connection, HTTPConnection):
-            outcome = _send_through(connection, request)
+            outcome = _send_through(connection, request, reused=idle is not None)
             reusable = isinstance(outcome, Response) and connection.sock.fileno() >= 0
             self._release(request, connection, reusable)
             return outcome
@@ -224,8 +276,12 @@ class Connections:
             request.sock = connection.sock
             if request.canceled:
                 return NoResponse(ConnectionAbortedError("canceled"), sent=False)
-            complete = _write(connection, request)
-            response = _read(connection)
+            health = self._health_of(address)
+            watched = WatchedSocket(
+                connection.sock, request.timeout, request.patience, health, reused=idle is not None
+            )
+            complete = _write(connection, watched, request)
+            response = _read(connection, watched)
             reusable = complete and connection.sock is not None
             return response
         except _FAILURES as error:
@@ -245,20 +301,25 @@ class Connections:
         with self._lock:
             self._closed = True
             for idle in self._idle.values():
-                while idle:
-                    idle.pop()[0].close()
+                _close_all(idle)
 
-    def _acquire(self, request: Request) -> Connection:
+    def _health_of(self, address: Address) -> Health:
+        with self._lock:
+            if address not in self._health:
+                self._health[address] = Health(partial(address.probe, self._tls))
+            return self._health[address]
+
+    def _take_idle(self, address: Address) -> "Connection | None":
         while True:
             with self._lock:
-                idle = self._idle[request.address]
+                idle = self._idle[address]
                 if not idle:
-                    break
+                    return None
                 connection, since = idle.pop()
-            if time.monotonic() - since < _IDLE_SECONDS and not _was_closed(connection.sock):
+            # A readable one was closed by the peer, and a write on it would end as unknown.
+            if time.monotonic() - since < _IDLE_SECONDS and not is_readable(connection.sock):
                 return connection
             connection.close()
-        return request.address.connect(self._tls, min(request.timeout, _CONNECT_TIMEOUT))
 
     def _release(self, request: Request, connection: Connection, reusable: bool) -> None:
         with self._lock:
@@ -270,7 +331,14 @@ class Connections:
         connection.close()
 
 
-def _send_through(connection: "ProxyConnection", request: Request) -> Outcome:
+def _close_all(idle: deque[tuple[Connection, float]]) -> None:
+    while idle:
+        idle.pop()[0].close()
+
+
+def _send_through(connection: "ProxyConnection", request: Request, reused: bool) -> Outcome:
+    timeout = min(request.timeout, request.patience.on_reused) if reused else request.timeout
+
     def before_send() -> None:
         request.sock = connection.sock
         if request.canceled:
@@ -280,9 +348,9 @@ def _send_through(connection: "ProxyConnection", request: Request) -> Outcome:
         incoming = connection.exchange(
             request.method,
             request.address.url + request.target,
-            request.headers,
+            request.headers | request.address.common_headers,
             request.body,
-            request.timeout,
+            timeout,
             min(request.timeout, _CONNECT_TIMEOUT),
             before_send,
         )
@@ -296,36 +364,28 @@ def _send_through(connection: "ProxyConnection", request: Request) -> Outcome:
     return response
 
 
-def _was_closed(idle: socket.socket) -> bool:
-    """Report whether the peer has closed a connection, on which a write would end as unknown."""
-    if not hasattr(select, "poll"):  # Windows
-        return bool(select.select([idle], [], [], 0)[0])
-    poller = select.poll()
-    poller.register(idle, select.POLLIN)
-    return bool(poller.poll(0))
-
-
-def _write(connection: HTTPConnection, request: Request) -> bool:
+def _write(connection: HTTPConnection, watched: WatchedSocket, request: Request) -> bool:
     """Return False if the peer stopped reading. It may have responded first, as with a 413."""
     address = request.address
-    if connection.sock.gettimeout() != request.timeout:
-        connection.sock.settimeout(request.timeout)
     connection.putrequest(request.method, address.prefix + request.target)
-    headers = request.headers if address.secure else request.headers | address.proxy_headers
+    headers = request.headers | address.common_headers
     for name, value in headers.items():
         connection.putheader(name, value.encode())
     if request.method != "GET":
         connection.putheader("Content-Length", str(len(request.body)))
     connection.endheaders()
     try:
-        for start in range(0, len(request.body), _SEND_BYTES):
-            connection.send(request.body[start : start + _SEND_BYTES])
+        watched.sendall(request.body)
     except (ConnectionError, ssl.SSLEOFError):
         return False
     return True
 
 
-def _read(connection: HTTPConnection) -> Response:
+def _read(connection: HTTPConnection, watched: WatchedSocket) -> Response:
+    def response_class(*_: object, method: str) -> HTTPResponse:
+        return _FinalResponse(cast(socket.socket, watched), method=method)
+
+    connection.response_class = cast(type[HTTPResponse], response_class)
     with connection.getresponse() as incoming:
         headers = {name.lower(): value for name, value in incoming.headers.raw_items()}
         response = Response(incoming.status, headers, incoming.read())

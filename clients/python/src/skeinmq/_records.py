@@ -243,12 +243,17 @@ def decode_position(topic: str, receipt: dict[str, Any]) -> Position:
     return position
 
 
-def decode_fields(item: dict[str, Any]) -> dict[str, Any]:
-    """Return the arguments of Record for an item of a response to raw=true."""
+def decode_raw(item: dict[str, Any]) -> bytes | None:
+    """Return the value of an item of a response to raw=true."""
     value = item["value"]
     if not (value is None or item.get("text") or (isinstance(value, dict) and "$base64" in value)):
         raise ValueError("the broker ignored raw=true; upgrade it")
     data = decode_data(value)
+    return data.encode() if isinstance(data, str) else data
+
+
+def decode_fields(item: dict[str, Any]) -> dict[str, Any]:
+    """Return the arguments of Record for such an item."""
     return {
         "topic": item["topic"],
         "partition": item["partition"],
@@ -256,5 +261,5 @@ def decode_fields(item: dict[str, Any]) -> dict[str, Any]:
         "timestamp": item["timestamp"],
         "key": decode_data(item["key"]),
         "header_list": decode_headers(item["headers"]),
-        "raw": data.encode() if isinstance(data, str) else data,
+        "raw": decode_raw(item),
     }

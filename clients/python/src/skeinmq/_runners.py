@@ -1,4 +1,4 @@
-"""Calls a worker's handler, in threads or in the tasks of an event loop."""
+"""Calls the handler of a service, in threads or in the tasks of an event loop."""
 
 import asyncio
 import contextvars
@@ -8,15 +8,20 @@ from functools import partial
 from typing import TypeGuard
 
 from ._fork import ending_children
-from ._records import Job
-from ._session import Session
+from ._service import Runner, Service, Unit
+from ._signals import Stop, handling_signals
+from ._source import RECEIVE_WAIT
 from ._threads import RETIRE, Inbox, Threads
-from ._worker import Worker
 
-Handler = Callable[[Job], object]
+Handler = Callable[[Unit], object]
+
+CANCEL_SECONDS = RECEIVE_WAIT + 1
+"""How long a service waits for its requests once canceled, and for handlers that have timed out."""
+_NO_LOOP_ERRORS = ("no running event loop", "There is no current event loop", "Non-thread-safe")
+"""Start the messages with which asyncio rejects a call from another thread."""
 
 
-def _is_pending(result: object) -> TypeGuard[Awaitable[object]]:
+def is_pending(result: object) -> TypeGuard[Awaitable[object]]:
     """Report whether a handler's result must be awaited."""
     if result is None:
         return False
@@ -27,122 +32,152 @@ def _is_pending(result: object) -> TypeGuard[Awaitable[object]]:
     return False
 
 
-class ThreadRunner:
-    def __init__(
-        self, session: Session, worker: Worker, handler: Handler, reuse_threads: bool
-    ) -> None:
-        self._threads = Threads()
-        self._reuse_threads = reuse_threads
-        self._session = session
-        self._worker = worker
-        self._handler = handler
-        self._context = contextvars.Context()  # each job gets a copy
-
-    def start(self, jobs: list[Job]) -> None:
-        try:
-            for job in jobs:
-                self._threads.start(partial(self._context.copy().run, self._run, job))
-        except RuntimeError:  # no thread is available, so the worker must not wait for these jobs
-            self._worker.interrupt()
-            raise
-
-    def cancel(self, job: Job) -> None:
-        """A thread cannot be interrupted safely. Its handler can watch job.lease_lost."""
-
-    def is_closed(self) -> bool:
-        return False
-
-    def close(self) -> None:
-        self._threads.close()
-
-    def _run(self, job: Job) -> object:
-        self._worker.started()
-        failure = None
-        try:
-            with ending_children():
-                result = self._handler(job)
-            if _is_pending(result):
-                self._await(job, result)
-                return RETIRE
-        except BaseException as error:  # sys.exit() in a handler is a failure too
-            failure = error
-        # A failed job may leave thread-local state, such as an open database transaction.
-        succeeded = failure is None and not job.lease_lost
-        self._worker.finished(job, failure)
-        return None if self._reuse_threads and succeeded else RETIRE
-
-    def _await(self, job: Job, awaitable: object) -> None:
-        raise TypeError("the handler returned a coroutine, which did not run")
-
-
-class TaskRunner(ThreadRunner):
-    """Runs a plain def in threads, and any other handler in the event loop."""
-
-    def __init__(
-        self, session: Session, worker: Worker, handler: Handler, reuse_threads: bool
-    ) -> None:
-        super().__init__(session, worker, handler, reuse_threads)
-        self.tasks: dict[Job, asyncio.Task[None]] = {}
-        self._context = contextvars.copy_context()
-        self._inbox = Inbox()
-        self._in_loop = _needs_loop(handler)
-
-    def start(self, jobs: list[Job]) -> None:
-        if self._in_loop:
-            self._inbox.post(partial(self._start_tasks, jobs))
-        else:
-            super().start(jobs)
-
-    def cancel(self, job: Job) -> None:
-        self._inbox.post(partial(self._cancel_task, job))
-
-    def is_closed(self) -> bool:
-        return self._inbox.loop.is_closed()
-
-    def _await(self, job: Job, awaitable: object) -> None:
-        self._inbox.post(partial(self._start_task, job, lambda _: awaitable))
-
-    def _start_tasks(self, jobs: list[Job]) -> None:
-        for job in jobs:
-            self._start_task(job, self._handler)
-        # Two turns of the loop later, a handler that awaits nothing has ended, and its ack can go
-        # with the next receive.
-        loop = self._inbox.loop
-        loop.call_soon(loop.call_soon, self._worker.started, len(jobs))
-
-    def _start_task(self, job: Job, handler: Handler) -> None:
-        task = self._context.copy().run(self._inbox.loop.create_task, self._handle(job, handler))
-        task.add_done_callback(partial(self._task_ended, job))
-        self.tasks[job] = task
-
-    def _cancel_task(self, job: Job) -> None:
-        if job in self.tasks:
-            self.tasks[job].cancel()
-
-    async def _handle(self, job: Job, handler: Handler) -> None:
-        with ending_children():
-            result = handler(job)
-            if _is_pending(result):
-                await result
-                return
-        text = f"queue {job.queue}: the handler blocks the event loop; use def or async def"
-        self._session.cluster.warn_once(text)
-
-    def _task_ended(self, job: Job, task: "asyncio.Task[None]") -> None:
-        del self.tasks[job]
-        try:
-            failure = task.exception()
-        except asyncio.CancelledError as canceled:
-            failure = canceled
-        self._worker.finished(job, failure)
-        if isinstance(failure, SystemExit):  # asyncio has raised it from the loop too
-            self._worker.abort()
-
-
-def _needs_loop(handler: Handler) -> bool:
+def needs_loop(handler: Callable[..., object]) -> bool:
     while isinstance(handler, partial):
         handler = handler.func
     if getattr(handler, "__name__", "") == "<lambda>":  # it may return a future of the running loop
         return True
     candidates = (handler, inspect.unwrap(handler), type(handler).__call__)
     return any(map(inspect.iscoroutinefunction, candidates))
+
+
+class ThreadRunner(Runner[Unit]):
+    def __init__(self, service: Service[Unit], handler: Handler[Unit], reuse_threads: bool) -> None:
+        self._service = service
+        self._handler = handler
+        self._threads = Threads()
+        self._reuse_threads = reuse_threads
+        self._context = contextvars.Context()  # each unit gets a copy
+
+    def serve(self, stop: Stop | None) -> None:
+        """Run the service until stop is set, or without it until a signal."""
+        with handling_signals(self._service.name, stop) as event:
+            self._service.run(self, event)
+
+    def start(self, units: list[Unit]) -> None:
+        try:
+            for unit in units:
+                self._threads.start(partial(self._context.copy().run, self._run, unit))
+        except RuntimeError:  # no thread is available, so the service must not wait for these units
+            self._service.interrupt()
+            raise
+
+    def close(self) -> None:
+        self._threads.close()
+
+    def _run(self, unit: Unit) -> object:
+        self._service.started()
+        try:
+            with ending_children():
+                result = self._handler(unit)
+            if is_pending(result):
+                self._await(unit, result)
+                return RETIRE
+        except BaseException as error:  # sys.exit() in a handler is a failure too
+            self._raised(unit, error)
+            return RETIRE  # it may have left thread-local state, such as a database transaction
+        succeeded = self._service.finished(unit, None)
+        return None if self._reuse_threads and succeeded else RETIRE
+
+    def _raised(self, unit: Unit, error: BaseException) -> None:
+        self._service.finished(unit, error)
+
+    def _await(self, unit: Unit, awaitable: object) -> None:
+        raise TypeError("the handler returned a coroutine, which did not run")
+
+
+class TaskRunner(ThreadRunner[Unit]):
+    """Runs a plain def in threads, and any other handler in the event loop.
+
+    A def may need the loop too, to return a future. Only its failure in a thread reveals that. It
+    is then called again in the loop, and stays there if it returns an awaitable.
+    """
+
+    def __init__(self, service: Service[Unit], handler: Handler[Unit], reuse_threads: bool) -> None:
+        super().__init__(service, handler, reuse_threads)
+        self._tasks: dict[Unit, asyncio.Task[None]] = {}
+        self._context = contextvars.copy_context()
+        self._inbox = Inbox()
+        self._in_loop = needs_loop(handler)
+
+    async def serve_async(self, stop: Stop | None) -> None:
+        """Like serve. Canceling it cancels the handlers."""
+        ended: asyncio.Future[BaseException | None] = self._inbox.loop.create_future()
+        with handling_signals(self._service.name, stop) as event:
+            self._service.start(self, event, partial(self._inbox.resolve, ended))
+            try:
+                failure = await asyncio.shield(ended)
+            except asyncio.CancelledError:
+                self._service.interrupt()
+                await asyncio.wait([ended], timeout=CANCEL_SECONDS)
+                await asyncio.gather(*self._tasks.values(), return_exceptions=True)
+                raise
+            if self._tasks:
+                await asyncio.wait(self._tasks.values(), timeout=CANCEL_SECONDS)
+            if failure is not None:
+                raise failure
+
+    def start(self, units: list[Unit]) -> None:
+        if self._in_loop:
+            self._inbox.post(partial(self._start_tasks, units))
+        else:
+            super().start(units)
+
+    def cancel(self, unit: Unit) -> None:
+        self._inbox.post(partial(self._cancel_task, unit))
+
+    def is_closed(self) -> bool:
+        return self._inbox.loop.is_closed()
+
+    def _raised(self, unit: Unit, error: BaseException) -> None:
+        if type(error) is RuntimeError and str(error).startswith(_NO_LOOP_ERRORS):
+            self._warn("the handler needs the event loop, and is called again there; use async def")
+            self._inbox.post(partial(self._start_task, unit, self._try_in_loop))
+        else:
+            super()._raised(unit, error)
+
+    def _try_in_loop(self, unit: Unit) -> object:
+        result = self._handler(unit)
+        self._in_loop |= is_pending(result)
+        return result
+
+    def _await(self, unit: Unit, awaitable: object) -> None:
+        self._inbox.post(partial(self._start_task, unit, lambda _: awaitable))
+
+    def _start_tasks(self, units: list[Unit]) -> None:
+        for unit in units:
+            self._start_task(unit, self._handler)
+        # Two turns of the loop later, a handler that awaits nothing has ended, and its ack can go
+        # with the next receive.
+        loop = self._inbox.loop
+        loop.call_soon(loop.call_soon, self._service.started, len(units))
+
+    def _start_task(self, unit: Unit, handler: Handler[Unit]) -> None:
+        task = self._context.copy().run(self._inbox.loop.create_task, self._handle(unit, handler))
+        task.add_done_callback(partial(self._task_ended, unit))
+        self._tasks[unit] = task
+
+    def _cancel_task(self, unit: Unit) -> None:
+        if unit in self._tasks:
+            self._tasks[unit].cancel()
+
+    async def _handle(self, unit: Unit, handler: Handler[Unit]) -> None:
+        with ending_children():
+            result = handler(unit)
+            if is_pending(result):
+                await result
+                return
+        self._warn("the handler blocks the event loop; use def or async def")
+
+    def _task_ended(self, unit: Unit, task: "asyncio.Task[None]") -> None:
+        del self._tasks[unit]
+        try:
+            failure = task.exception()
+        except asyncio.CancelledError as canceled:
+            failure = canceled
+        self._service.finished(unit, failure)
+        if isinstance(failure, SystemExit):  # asyncio has raised it from the loop too
+            self._service.abort()
+
+    def _warn(self, text: str) -> None:
+        self._service.session.cluster.warn_once(f"{self._service.name}: {text}")

@@ -1,16 +1,19 @@
 """The part of a client that belongs to one process."""
 
+import contextvars
+import threading
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
+from concurrent.futures import Future
 from functools import partial
 
-from . import _calls
-from ._calls import Call, T, Topics
+from ._calls import Call, T
 from ._cluster import Attempts, Cluster
-from ._errors import SkeinError
 from ._http import Connections, Outcome, Request
-from ._sharing import Sharer
+from ._sharing import Sharer, Write
 from ._threads import Threads
+
+_MAX_TOKEN_CALLS = 64
 
 
 class Session:
@@ -19,6 +22,8 @@ class Session:
         self.connections = Connections(cluster.tls)
         self.threads = Threads()
         self.sharer = Sharer(cluster, self.connections, self.threads)
+        self._token_calls = threading.Semaphore(_MAX_TOKEN_CALLS)
+        self._producing: dict[int, Write] = {}  # the outermost call of each thread
         self._closed = False
 
     def close(self) -> None:
@@ -26,39 +31,50 @@ class Session:
         self.connections.close()
         self.threads.close()
 
-    def run(self, call: Call[T]) -> T:
+    def run(self, call: Call[T], authorization: Callable[[], str | None] | None = None) -> T:
         """Make a call with its retries, in this thread."""
         if self._closed:
             raise RuntimeError("the client has been closed")
-        attempts = Attempts(self.cluster, call)
+        attempts = Attempts(self.cluster, call, authorization)
         if call.shared_path is None:
             return _repeat(attempts, self.connections.send)
-        write = self.sharer.begin(call.shared_path, call.element, attempts.deadline)
+        # A signal or log handler must not wait for the call that it has interrupted.
+        thread = threading.get_ident()
+        keys = () if thread in self._producing else call.order_keys
+        write = self.sharer.begin(call.shared_path, call.element, keys, attempts.deadline)
         try:
+            self._producing.setdefault(thread, write)
             return _repeat(attempts, partial(self.sharer.send, write))
         finally:
+            if self._producing.get(thread) is write:
+                del self._producing[thread]
             self.sharer.end(write)
 
-    def declare_queue(self, queue: str, topic: Topics, settings: Mapping[str, object]) -> None:
-        topics = _calls.topic_list(topic)
-        create = _calls.change_queue("PUT", queue, {**settings, "topics": topics})
-        status = self._status_of(create, 404, 409)
-        if status == 404:
-            for name in topics:
-                self._status_of(_calls.create_topic(name, None, {}), 409)
-            status = self._status_of(create, 409)
-        if status == 409:
-            self.run(_calls.change_queue("PATCH", queue, settings))
+    def run_for_service(self, call: Call[T], single_attempt: float | None) -> T:
+        """Like run, for a worker or consumer, which must outlast faults of any length."""
+        call.single_attempt = single_attempt
+        call.outlasts_proxy = True
+        return self.run(call, self._authorize_in_time if self.cluster.has_token_function else None)
 
-    def _status_of(self, call: Call[None], *expected: int) -> int | None:
-        """Return the status of an expected rejection, or None after a success."""
+    def _authorize_in_time(self) -> str | None:
+        """Call the token function in another thread, so that one call that hangs stops no loop."""
+        result: Future[str | None] = Future()
+
+        def authorize() -> None:
+            try:
+                result.set_result(self.cluster.authorization())
+            except BaseException as error:
+                result.set_exception(error)
+            self._token_calls.release()
+
+        acquired = self._token_calls.acquire(timeout=self.cluster.timeout)
+        if not acquired:
+            raise TimeoutError("earlier calls have not returned")
         try:
-            self.run(call)
-        except SkeinError as error:
-            if error.status not in expected:
-                raise
-            return error.status
-        return None
+            self.threads.start(partial(contextvars.copy_context().run, authorize))
+        except RuntimeError:  # no thread is available
+            authorize()
+        return result.result(self.cluster.timeout)
 
 
 def _repeat(attempts: Attempts[T], send: Callable[[Request], Outcome]) -> T:

@@ -3,17 +3,23 @@
 A call is sent at once if its topic has no request in flight. Otherwise calls gather, until those
 requests have ended or half of all calls are waiting. Each call gets the response that it would have
 got alone, and retries by itself.
+
+The calls of one key form a line. Only the start of a line is ever in flight, and in one request, so
+that no retry or failover can change their order. A call that backs off delays only its own line.
 """
 
 import queue
 import threading
 import time
-from collections import deque
-from collections.abc import Callable
+from collections import OrderedDict, deque
+from collections.abc import Callable, Collection, Iterator
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
+from itertools import islice
 from typing import Any
 
+from ._calls import OrderKey
 from ._cluster import ATTEMPT_TIMEOUT, MIN_ATTEMPT_TIMEOUT, PROBLEM, Cluster
 from ._http import Connections, NoResponse, Outcome, Request, Response
 from ._threads import Threads
@@ -43,12 +49,61 @@ class _Lane:
     """Unresolved calls come first, so that they never wait behind calls that wait for them."""
     unresolved: dict["Write", int] = field(default_factory=dict)
     """The value of sent at each call's first attempt, in ascending order."""
+    lines: dict[OrderKey, OrderedDict["Write", None]] = field(default_factory=dict)
+    behind: set["Write"] = field(default_factory=set)
+    """Calls that would be in waiting, but follow another in a line."""
+
+    def admit(self, write: "Write") -> None:
+        if write.ended:
+            return
+        is_first = all(next(iter(self.lines[key])) is write for key in write.keys)
+        if not is_first:
+            self.behind.add(write)
+            return
+        self.behind.discard(write)
+        if write in self.unresolved:
+            self.waiting.appendleft(write)
+        else:
+            self.waiting.append(write)
+
+    def leave_lines(self, write: "Write") -> None:
+        self.behind.discard(write)
+        successors = []
+        for key in write.keys:
+            line = self.lines[key]
+            del line[write]
+            if line:
+                successors.append(next(iter(line)))
+            else:
+                del self.lines[key]
+        write.keys = ()
+        for successor in successors:
+            if successor in self.behind:
+                self.admit(successor)
+
+    def followers(self, first: "Write") -> Iterator["Write"]:
+        """Yield the calls that can go in one request with the first of their line."""
+        for key in first.keys:  # a shareable call has at most one
+            for write in islice(self.lines[key], 1, None):
+                shareable = write in self.behind and write.element is not None
+                if not shareable or not self.may_send(write):
+                    return
+                if _authorization(write) != _authorization(first):
+                    return
+                yield write
+
+    def mark_sent(self, write: "Write") -> None:
+        self.behind.discard(write)
+        if write not in self.unresolved:
+            self.unresolved[write] = self.sent
+            self.sent += 1
 
     def may_start(self, shareable: bool) -> bool:
         if not shareable:
             return self.requests < _MAX_LONE_REQUESTS
         # Threads arrive one by one. Without this, the first few would each use up a request.
-        worthwhile = self.requests == 0 or len(self.waiting) >= self.calls // 2
+        gathered = len(self.waiting) + len(self.behind)
+        worthwhile = self.requests == 0 or gathered >= self.calls // 2
         return worthwhile and self.requests < _MAX_REQUESTS
 
     def suspend_sharing(self) -> None:
@@ -66,6 +121,7 @@ class Write:
     lane: _Lane
     element: bytes | None
     """Its form in a shared request, if it has one."""
+    keys: Collection[OrderKey]
     deadline: float
     ended: bool = False
     request: Request = field(init=False)
@@ -80,13 +136,18 @@ class Sharer:
         self._lock = threading.Lock()
         self._lanes: dict[str, _Lane] = {}
 
-    def begin(self, path: str, element: bytes | None, deadline: float) -> Write:
+    def begin(
+        self, path: str, element: bytes | None, keys: Collection[OrderKey], deadline: float
+    ) -> Write:
         with self._lock:
             lane = self._lanes.get(path)
             if lane is None:
                 lane = self._lanes[path] = _Lane(path)
             lane.calls += 1
-        return Write(lane, element, deadline)
+            write = Write(lane, element, keys, deadline)
+            for key in keys:
+                lane.lines.setdefault(key, OrderedDict())[write] = None
+        return write
 
     def end(self, write: Write) -> None:
         lane = write.lane
@@ -94,6 +155,9 @@ class Sharer:
             write.ended = True
             blocked = bool(lane.waiting) and not lane.may_send(lane.waiting[0])
             lane.unresolved.pop(write, None)
+            waiting = len(lane.waiting)
+            lane.leave_lines(write)
+            blocked |= len(lane.waiting) > waiting
             lane.calls -= 1
             if lane.calls == 0:
                 del self._lanes[lane.path]
@@ -101,23 +165,41 @@ class Sharer:
             self.dispatch(lane)
 
     def enqueue(self, write: Write, request: Request, deliver: Callable[[Outcome], object]) -> bool:
-        """Queue an attempt, and report whether it is first in line. If so, dispatch must follow."""
+        """Queue an attempt, and report whether it goes next. If so, dispatch must follow."""
         write.request = request
         write.deliver = deliver
         lane = write.lane
         with self._lock:
-            if write in lane.unresolved:
-                lane.waiting.appendleft(write)
-            else:
-                lane.waiting.append(write)
-            return lane.waiting[0] is write
+            lane.admit(write)
+            return bool(lane.waiting) and lane.waiting[0] is write
 
     def send(self, write: Write, request: Request) -> Outcome:
         """Make an attempt, and wait for it."""
         outcomes: queue.SimpleQueue[Outcome] = queue.SimpleQueue()
         self.enqueue(write, request, outcomes.put)
         self.dispatch(write.lane, write)
+        if write in write.lane.behind:
+            with suppress(queue.Empty):
+                return outcomes.get(timeout=max(write.deadline - time.monotonic(), 0))
+            self.expire(write)
         return outcomes.get()
+
+    def expire(self, write: Write) -> None:
+        """Fail a call that is still behind others at its deadline.
+
+        Their deadlines have passed too, so they lose their places. One of them may never end, such
+        as a task of a closed event loop.
+        """
+        lane = write.lane
+        with self._lock:
+            if write not in lane.behind:
+                return
+            lane.behind.remove(write)
+            for first in {next(iter(lane.lines[key])) for key in write.keys}:
+                if first.deadline <= write.deadline:
+                    lane.leave_lines(first)
+        write.deliver(NoResponse(TimeoutError("waited for an earlier call of its key"), sent=False))
+        self.dispatch(lane)
 
     def dispatch(self, lane: _Lane, own: Write | None = None) -> None:
         """Start the requests that may start.
@@ -131,11 +213,8 @@ class Sharer:
                 continue
             try:
                 self._threads.start(partial(self._run, lane, batch))
-            except RuntimeError as error:  # no thread is available
-                with self._lock:
-                    lane.requests -= 1
-                for write in batch:
-                    write.deliver(NoResponse(error, sent=False))
+            except RuntimeError:  # no thread is available, as in an atexit function
+                self._run(lane, batch, start_next=False)
         if alone:
             self._run(lane, alone)
 
@@ -158,28 +237,34 @@ class Sharer:
                 if not fits or not lane.may_send(write):
                     break
                 batch.append(lane.waiting.popleft())
-                if write not in lane.unresolved:
-                    lane.unresolved[write] = lane.sent
-                    lane.sent += 1
+                lane.mark_sent(write)
                 size += len(write.request.body)
                 if not shareable:
                     break
+                for follower in lane.followers(write):
+                    if len(batch) >= _MAX_WRITES or size >= _MAX_BYTES:
+                        break
+                    batch.append(follower)
+                    lane.mark_sent(follower)
+                    size += len(follower.request.body)
             if batch:
                 lane.requests += 1
         return batch
 
-    def _run(self, lane: _Lane, batch: list[Write]) -> None:
+    def _run(self, lane: _Lane, batch: list[Write], start_next: bool = True) -> None:
         try:
             outcomes = self._exchange(lane, batch)
             if outcomes is None:
                 with self._lock:
                     lane.suspend_sharing()
-                    lane.waiting.extendleft(reversed(batch))
+                    for write in reversed(batch):
+                        lane.admit(write)
                 return
         finally:
             with self._lock:
                 lane.requests -= 1
-            self.dispatch(lane)
+            if start_next:
+                self.dispatch(lane)
         for write, outcome in zip(batch, outcomes, strict=True):
             write.deliver(outcome)
 
@@ -197,7 +282,9 @@ class Sharer:
         headers = request.headers | {"Content-Type": "application/json"}
         del headers["Idempotency-Key"]
         body = b"[%b]" % b",".join(write.element for write in batch if write.element)
-        outcome = self._send(replace(request, target=lane.path, headers=headers, body=body))
+        keys = [key for write in batch for key in write.keys]
+        target = lane.path if len(set(keys)) == len(keys) else lane.path + "?ordered=true"
+        outcome = self._send(replace(request, target=target, headers=headers, body=body))
         if _timed_out(outcome):  # one stalled partition would fail every retry of the others too
             with self._lock:
                 lane.suspend_sharing()

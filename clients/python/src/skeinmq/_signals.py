@@ -12,13 +12,19 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from functools import partial
 from types import FrameType
-from typing import Any
+from typing import Any, Protocol
 
 from ._cluster import log
 
 _SIGNALS = (signal.SIGINT, signal.SIGTERM)
 _ECHO_SECONDS = 0.5
 """A launcher may forward a signal that the whole process group got. That is not a second one."""
+
+
+class Stop(Protocol):
+    """An event of threading or asyncio."""
+
+    def is_set(self) -> bool: ...
 
 
 class Signals:
@@ -80,13 +86,17 @@ _installed: Signals | None = None
 
 
 @contextmanager
-def handling_signals(queue: str) -> Iterator[Signals | None]:
+def handling_signals(name: str, stop: Stop | None) -> Iterator[Stop | None]:
+    """Yield the caller's own stop, or else one that a signal sets."""
     global _installed
+    if stop is not None:
+        yield stop
+        return
     if threading.current_thread() is not threading.main_thread():
         log.warning(
-            "queue %s: work cannot handle signals outside the main thread, so SIGTERM would "
-            "interrupt its jobs; pass stop=threading.Event(), and set it at shutdown",
-            queue,
+            "%s: cannot handle signals outside the main thread, so SIGTERM would "
+            "interrupt the handlers; pass stop=threading.Event(), and set it at shutdown",
+            name,
         )
         yield None
         return

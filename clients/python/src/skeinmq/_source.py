@@ -32,6 +32,7 @@ class Source:
         self._session = session
         self._cluster = session.cluster
         self._joined = False  # a receive has succeeded, so a missing queue was removed
+        self._cluster_id = ""  # of that receive
         self._removed = False
         self._failing = False
 
@@ -40,9 +41,7 @@ class Source:
         return self.own_lease or self.lease
 
     def send(self, call: Call[T], single_attempt: float | None = None) -> T:
-        call.single_attempt = single_attempt
-        call.outlasts_proxy = True
-        return self._session.run(call)
+        return self._session.run_for_service(call, single_attempt)
 
     def receive(self, limit: int, acks: list[Job]) -> Delivery | None:
         """Return None after a failure that may pass. The acks must then be repeated."""
@@ -52,6 +51,7 @@ class Source:
             self._tolerate(error)
             return None
         self._joined = True
+        self._cluster_id = delivery.cluster_id
         self._removed = self._failing = False
         self.lease = delivery.lease or self.lease
         if not self._cluster.level6 and len(delivery.jobs) == 1:
@@ -63,14 +63,13 @@ class Source:
     def extend(self, jobs: list[Job], started: bool = True) -> list[Job] | None:
         """Return the jobs whose leases are lost, or None if the attempt failed."""
         call = _calls.extend(jobs, self._wanted_lease, started or not self._cluster.level6)
+        call.urgent = True
         try:
             return self.send(call, min(max(self.lease / 4, 1), ATTEMPT_TIMEOUT))
         except SkeinError as error:
             if error.reason in ("lease-lost", "unknown-queue"):
                 return jobs
             log.info("queue %s: extending leases: %s", self.queue, error)
-        except Exception as error:  # from a token function, which may recover
-            self._cluster.warn_once(f"queue {self.queue}: extending leases: {error!r}")
         return None
 
     def _receive(self, limit: int, acks: list[Job]) -> Delivery:
@@ -97,6 +96,11 @@ class Source:
             raise SkeinError("the queue does not read the topic", 404, "unknown-queue")
 
     def _tolerate(self, error: SkeinError) -> None:
+        is_new_cluster = self._cluster_id != "" and self._cluster.id != self._cluster_id
+        if error.status == 404 and self._joined and is_new_cluster:
+            log.warning("queue %s: the cluster is new; starting over", self.queue)
+            self._joined = self._removed = False
+            return
         if error.reason == "unknown-queue":
             if not self._removed:
                 text = "queue %s: it was deleted or no longer reads %s; waiting until it is back"

@@ -2,17 +2,21 @@
 
 import inspect
 import time
-from collections.abc import Callable, Iterable, Iterator, Sequence
-from contextlib import nullcontext
+from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
 from datetime import datetime
 from functools import partial
 from typing import Literal
 
-from . import _calls, _manage
-from ._calls import Call, IdempotencyKey, Jobs, T, Topics
+from . import _calls, _declare, _manage
+from ._calls import Ack, Call, IdempotencyKey, Jobs, T, Topics
 from ._cluster import Cluster, Token, log
 from ._errors import SkeinError
 from ._fork import ProcessPools
+from ._group.buffer import GroupRecord
+from ._group.consumer import Consumer
+from ._group.handlers import Handling, iterate
+from ._group.member import Member, Start
+from ._group.retries import OnExhausted, RetryPolicy
 from ._http import DEFAULT_URL, TLS
 from ._manage import Part, Resolution
 from ._records import (
@@ -29,7 +33,7 @@ from ._records import (
 )
 from ._runners import ThreadRunner
 from ._session import Session
-from ._signals import handling_signals
+from ._signals import Stop
 from ._status import (
     DeadJob,
     DeadLetterResult,
@@ -41,7 +45,7 @@ from ._status import (
     ScheduleStatus,
     WorkerStatus,
 )
-from ._worker import Stop, Worker
+from ._worker import Worker
 
 
 class Client:
@@ -117,7 +121,7 @@ class Client:
         Bytes are stored as they are, None as no value, and anything else as JSON. That includes
         dates, times, UUIDs, decimals, enums, dataclasses and pydantic models. Queues hold the
         record back for delay, or until deliver_at. Raises NotWritten or OutcomeUnknown.
-        The result's id identifies the job.
+        The result's id identifies the job. Concurrent calls with one key are stored in call order.
         """
         batch = [Message(value, key=key, headers=headers)]
         call = _calls.produce(
@@ -146,13 +150,97 @@ class Client:
         self,
         messages: Iterable[Message],
         *,
-        ack: Jobs | None = None,
+        ack: Ack | None = None,
         idempotency_key: IdempotencyKey = None,
     ) -> None:
-        """Write the messages and acknowledge the jobs exactly once, or do neither."""
+        """Write the messages and acknowledge the jobs exactly once, or do neither.
+
+        In a consumer, ack is the current record or batch, whose offset is then committed with the
+        messages. That needs feature level 7.
+        """
         self._run(
             _calls.transact(messages, ack, idempotency_key, self._dumps, self._cluster.level6)
         )
+
+    def consume(
+        self,
+        group: str,
+        topic: Topics,
+        handler: Callable[[GroupRecord], object],
+        *,
+        from_: Start = "earliest",
+        concurrency: int = 1,
+        max_attempts: int | None = None,
+        on_exhausted: OnExhausted = "dead-letter",
+        retry_delay: Duration = 0.1,
+        retry_delay_max: Duration = 5,
+        session_timeout: Duration = 10,
+        stop: Stop | None = None,
+        stop_timeout: Duration | None = None,
+    ) -> None:
+        """Join a consumer group, and call handler for each record of this member's partitions.
+
+        Each partition is handled in order, and up to concurrency partitions at once, in other
+        threads. from_ applies where the group has no committed offset. The partitions of a crashed
+        member move after session_timeout.
+
+        Returning commits the record. After an exception, the record is retried and its partition
+        waits. The delay doubles from retry_delay to retry_delay_max; see also RetryLater. A record
+        is passed over only if the handler raises Skip or DeadLetter, or after max_attempts. With
+        on_exhausted="stop", consume then raises the handler's error instead.
+
+        Stopping, signals and outages are handled as by work.
+        """
+        _require_sync(handler)
+        member = Member(self._sessions.get(), group, topic, from_, session_timeout)
+        policy = RetryPolicy(max_attempts, on_exhausted, retry_delay, retry_delay_max)
+        consumer = Consumer(member, policy, concurrency, stop_timeout)
+        Handling(consumer, handler, batches=False).serve(stop)
+
+    def consume_batches(
+        self,
+        group: str,
+        topic: Topics,
+        handler: Callable[[list[GroupRecord]], object],
+        *,
+        max_records: int = 500,
+        from_: Start = "earliest",
+        concurrency: int = 1,
+        max_attempts: int | None = None,
+        on_exhausted: OnExhausted = "dead-letter",
+        retry_delay: Duration = 0.1,
+        retry_delay_max: Duration = 5,
+        session_timeout: Duration = 10,
+        stop: Stop | None = None,
+        stop_timeout: Duration | None = None,
+    ) -> None:
+        """Like consume, with up to max_records consecutive records of one partition in a call.
+
+        A failed batch is retried whole. Before anything is skipped or dead-lettered, its records
+        are passed again one by one.
+        """
+        _require_sync(handler)
+        member = Member(self._sessions.get(), group, topic, from_, session_timeout)
+        policy = RetryPolicy(max_attempts, on_exhausted, retry_delay, retry_delay_max)
+        consumer = Consumer(member, policy, concurrency, stop_timeout, max_records)
+        Handling(consumer, handler, batches=True).serve(stop)
+
+    def records(
+        self,
+        group: str,
+        topic: Topics,
+        *,
+        from_: Start = "earliest",
+        session_timeout: Duration = 10,
+        stop: Stop | None = None,
+    ) -> Generator[GroupRecord, None, None]:
+        """Like consume, but yield the records. Asking for the next one commits the last.
+
+        The loop ends when stop is set; signals are left alone. After a break or an exception, the
+        current record is delivered again. The member leaves when the generator is closed.
+        """
+        member = Member(self._sessions.get(), group, topic, from_, session_timeout)
+        return iterate(Consumer(member, RetryPolicy()), stop)
 
     def work(
         self,
@@ -185,22 +273,21 @@ class Client:
         When stop is set, or without it at SIGINT or SIGTERM, work finishes the running jobs and
         returns. It waits through outages, and raises errors that would persist, such as 403.
         """
-        if inspect.iscoroutinefunction(handler):
-            raise TypeError("an async handler needs AsyncClient")
+        _require_sync(handler)
         session = self._sessions.get()
         worker = Worker(session, queue, topic, concurrency, lease, job_timeout, stop_timeout)
-        with handling_signals(queue) if stop is None else nullcontext(stop) as event:
-            worker.run(ThreadRunner(session, worker, handler, reuse_threads), event)
+        ThreadRunner(worker, handler, reuse_threads).serve(stop)
 
     def declare_queue(self, queue: str, topic: Topics, **settings: object) -> None:
         """Create a queue on a topic, or change the given settings of an existing queue.
 
         The settings are lease, max_deliveries, retry_delay, retry_delay_max, dead_letter_topic,
         max_leased, max_per_key, max_rate (such as "100/1m"), ordering, delays, filter, paused and
-        from_. A missing topic is created with the defaults. An existing queue gains a topic only
-        when a worker first receives from it. Changing ordering, delays or filter fails with 409.
+        from_. None restores a default. A missing topic is created with the defaults. An existing
+        queue gains the topics, and keeps its others. Changing ordering, delays or filter fails with
+        409.
         """
-        self._sessions.get().declare_queue(queue, topic, settings)
+        _declare.declare_queue(self._sessions.get(), queue, topic, settings)
 
     def receive(
         self,
@@ -414,6 +501,19 @@ class Client:
         """Create a topic, unless it exists. If its settings differ, the status is 409."""
         self._run(_calls.create_topic(name, partitions, config))
 
+    def declare_topic(self, name: str, partitions: int | None = None, **config: object) -> None:
+        """Create a topic, or apply the given settings to an existing one.
+
+        Other settings stay, and None restores a default. More partitions are added, which moves
+        keys. Fewer partitions, or a setting that cannot change, raise NotWritten.
+        """
+        _declare.declare_topic(self._sessions.get(), name, partitions, config)
+
     def create_token(self, ttl: Duration = 900) -> str:
         """Return a new token with this user's permissions, such as for a browser."""
         return self._run(_calls.create_token(ttl))
+
+
+def _require_sync(handler: object) -> None:
+    if inspect.iscoroutinefunction(handler):
+        raise TypeError("an async handler needs AsyncClient")

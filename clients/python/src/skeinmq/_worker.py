@@ -1,21 +1,17 @@
-"""The loop of work(). It runs in threads for both clients, so a blocked event loop loses no lease.
+"""The loop of work().
 
 1. The receiver asks for as many jobs as there are free slots. A job holds its slot until its result
    is reported.
 2. The next receive carries the acks of finished jobs. While the receiver waits for anything but a
    slot, acks go in a request of their own. Failures always do.
 3. The extender renews all leases in one request.
-4. The thread that called run enforces the timeouts. It makes no requests, so an outage cannot delay
-   it.
 """
 
-import contextvars
 import math
 import threading
 import time
 from collections.abc import Callable
 from functools import partial
-from typing import Protocol
 
 from . import _calls
 from ._calls import Call, Topics
@@ -23,48 +19,23 @@ from ._cluster import ATTEMPT_TIMEOUT, log
 from ._errors import DeadLetter, Postpone, RetryLater, SkeinError, describe, unwrap
 from ._fork import ProcessPools
 from ._records import Duration, Job, to_seconds
+from ._service import TICK, Service, time_limit
 from ._session import Session
-from ._signals import Signals
 from ._source import RETRY_PAUSE, Source
 
-_MAX_CONCURRENCY = 1000
-"""The receipts that one request can extend."""
 _MAX_CARRIED_ACKS = 500
 _MAX_ABANDONED = 100
 """Handlers that may continue after their timeout without holding a slot."""
 _MAX_STALL_LEASE = 600
-_REPORT_SECONDS = 5
-"""How long after the stop timeout a worker still waits for its requests."""
-_TICK = 0.1
-"""Seconds between checks of stop, which cannot be waited for, and of the timeouts."""
 
 _suspect_turns = ProcessPools(threading.Lock)
 """Held by the worker that runs a suspect, so that no two suspects meet in a process."""
 
 
-class Stop(Protocol):
-    """An event of threading or asyncio."""
-
-    def is_set(self) -> bool: ...
-
-
-class Runner(Protocol):
-    """Runs handlers. For each job it calls Worker.started and Worker.finished."""
-
-    def start(self, jobs: list[Job]) -> None: ...
-
-    def cancel(self, job: Job) -> None: ...
-
-    def close(self) -> None: ...
-
-    def is_closed(self) -> bool:
-        """Report whether handlers can no longer run."""
-
-
-class Worker:
+class Worker(Service[Job]):
     """One call of work()."""
 
-    _runner: Runner
+    _noun = "jobs"
 
     def __init__(
         self,
@@ -76,24 +47,15 @@ class Worker:
         job_timeout: Duration | None,
         stop_timeout: Duration | None,
     ) -> None:
-        if not 1 <= concurrency <= _MAX_CONCURRENCY:
-            raise ValueError(f"concurrency must be from 1 to {_MAX_CONCURRENCY}")
+        super().__init__(session, f"queue {queue}", concurrency, stop_timeout)
         if lease is not None:
             lease = to_seconds("lease", lease)
             if not 1 <= lease <= 12 * 3600:
                 raise ValueError("lease must be from 1 second to 12 hours")
-        self._job_timeout = _limit("job_timeout", job_timeout)
-        self._stop_timeout = _limit("stop_timeout", stop_timeout)
+        self._job_timeout = time_limit("job_timeout", job_timeout)
         self._queue = queue
-        self._concurrency = concurrency
-        self._session = session
         self._cluster = session.cluster
         self._source = Source(session, queue, topic, lease)
-        self._context = contextvars.copy_context()  # for the token function
-        self._stop: Stop | None = None
-        self._interrupted = False
-        self._failure: BaseException | None = None
-        self._done = threading.Event()
 
         self._lock = threading.RLock()  # guards the rest
         self._changed = threading.Condition(self._lock)  # only the receiver waits for it
@@ -105,24 +67,6 @@ class Worker:
         self._carrying = False  # the receiver will take _acks soon
         self._acking = False
         self._extend_at = math.inf
-
-    def run(self, runner: Runner, stop: Stop | None) -> None:
-        self._runner = runner
-        self._stop = stop
-        try:
-            self._spawn(self._keep_leases)
-            self._spawn(self._receive_and_drain)
-            self._supervise()
-        finally:  # also after the KeyboardInterrupt of a second signal
-            self._interrupted = True
-            self._done.set()
-            runner.close()
-        if self._failure is not None:
-            raise self._failure
-
-    def interrupt(self) -> None:
-        """Stop without waiting for the handlers."""
-        self._interrupted = True
 
     def abort(self) -> None:
         """Stop, and let the leases of the running jobs expire, because the process is ending.
@@ -137,22 +81,21 @@ class Worker:
             self._running.clear()
         self.interrupt()
 
-    def started(self, jobs: int = 1) -> None:
+    def started(self, count: int = 1) -> None:
         with self._lock:
-            self._starting -= jobs
+            self._starting -= count
             self._wake_receiver()
 
-    def finished(self, job: Job, failure: BaseException | None) -> None:
-        """Take a handler's result. This does not wait for a request."""
+    def finished(self, job: Job, failure: BaseException | None) -> bool:
         with self._lock:
             if self._running.pop(job, None) is None:
                 self._abandoned -= 1
-                return
+                return False
             if failure is None and job._settled is None:
                 self._acks.append(job)
                 self._flush_acks()
                 self._wake_receiver()
-                return
+                return not job.lease_lost
         if failure is not None:
             failure = unwrap(failure)
         if failure is not None and not isinstance(failure, DeadLetter | RetryLater):
@@ -161,14 +104,7 @@ class Worker:
             self._release([job], [])
         else:
             self._spawn(self._report, job, partial(self._nack, job, failure))
-
-    @property
-    def _stopping(self) -> bool:
-        requested = self._stop is not None and self._stop.is_set()
-        return requested or self._interrupted or self._failure is not None
-
-    def _spawn(self, function: Callable[..., object], *args: object) -> None:
-        self._session.threads.start(partial(self._context.copy().run, function, *args))
+        return failure is None and job._settled is True
 
     def _wake_receiver(self) -> None:
         if self._starting == 0:
@@ -176,27 +112,12 @@ class Worker:
 
     # Timeouts
 
-    def _supervise(self) -> None:
-        stop_at = None
-        last = time.monotonic()
-        while not self._done.wait(_TICK):
-            now = time.monotonic()
-            self._check_stall(now - last)
-            last = now
-            if self._runner.is_closed():
-                self.interrupt()
-            if stop_at is None and self._stopping:
-                stop_at = now + self._stop_timeout
-                if isinstance(self._stop, Signals) and self._stop.is_set():
-                    text = "queue %s: finishing the running jobs; signal again to exit at once"
-                    log.warning(text, self._queue)
-            self._abandon(now, f"the job timed out after {self._job_timeout:g}s")
-            out_of_time = stop_at is not None and now >= stop_at
-            if out_of_time or self._interrupted:
-                self._abandon(math.inf, "the worker stopped before the job finished")
-            if stop_at is not None and now >= stop_at + _REPORT_SECONDS:
-                log.warning("queue %s: no broker responds, so jobs may run again", self._queue)
-                return
+    def _tick(self, now: float, elapsed: float) -> None:
+        self._check_stall(elapsed)
+        self._abandon(now, f"the job timed out after {self._job_timeout:g}s")
+
+    def _abandon_all(self) -> None:
+        self._abandon(math.inf, "the worker stopped before the job finished")
 
     def _abandon(self, until: float, reason: str) -> None:
         """Fail the running jobs whose deadlines are not after until."""
@@ -236,16 +157,11 @@ class Worker:
 
     # Receiving
 
-    def _receive_and_drain(self) -> None:
-        try:
-            while not self._stopping:
-                self._receive()
-        except BaseException as error:
-            self._failure = error
-        try:
-            self._drain()
-        finally:
-            self._done.set()
+    def _begin(self) -> None:
+        self._spawn(self._keep_leases)
+
+    def _end(self) -> None:
+        self._drain()
 
     def _receive(self) -> None:
         with self._lock:
@@ -253,7 +169,7 @@ class Worker:
             acks = self._acks[:_MAX_CARRIED_ACKS] if self._carrying else []
             busy = len(self._held) - len(acks) + max(self._abandoned - _MAX_ABANDONED, 0)
             if self._starting > 0 or busy >= self._concurrency:
-                woken = self._changed.wait(_TICK)
+                woken = self._changed.wait(TICK)
                 if not woken:
                     self._stop_carrying()
                 return
@@ -314,7 +230,7 @@ class Worker:
                 if lost:
                     return
                 extend_at = time.monotonic() + self._extend_pause(lost)
-            time.sleep(_TICK)
+            time.sleep(TICK)
         try:
             if extend_at is None or self._resume(job):
                 self._start([job])
@@ -335,7 +251,7 @@ class Worker:
         with self._lock:
             self._stop_carrying()
             while self._held and not self._done.is_set():
-                self._changed.wait(_TICK)
+                self._changed.wait(TICK)
 
     # Results
 
@@ -409,7 +325,7 @@ class Worker:
         return RETRY_PAUSE if lost is None else self._source.lease / 4
 
     def _keep_leases(self) -> None:
-        while not self._done.wait(_TICK):
+        while not self._done.wait(TICK):
             now = time.monotonic()
             with self._lock:
                 if now < self._extend_at:
@@ -424,13 +340,6 @@ class Worker:
                 for job in lost or ():
                     if job in self._running and job._settled is None:  # or its result ended it
                         job.lease_lost = True
-
-
-def _limit(name: str, timeout: Duration | None) -> float:
-    seconds = math.inf if timeout is None else to_seconds(name, timeout)
-    if seconds == 0:
-        raise ValueError(f"{name} must be above 0, or None for no limit")
-    return seconds
 
 
 def _name(job: Job) -> str:

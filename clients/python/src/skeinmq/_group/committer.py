@@ -1,0 +1,118 @@
+"""Commits the finished records of a buffer, and finds the partitions that were taken away."""
+
+import threading
+from collections.abc import Container
+
+from .._errors import SkeinError
+from .buffer import Buffer, Partition, source_of
+from .member import Member
+
+_REVOKED = (400, 409)
+"""The statuses for records that the member no longer holds."""
+
+
+class Committer:
+    def __init__(self, member: Member) -> None:
+        self._member = member
+        self._lock = threading.Lock()  # keeps commits in order; taken before the buffer's lock
+
+    def commit(self, buffer: Buffer, verify: bool = False) -> None:
+        """Make one attempt at each source, and raise if any has failed.
+
+        verify also commits unchanged positions. Only that reveals a seek or a new leader to a
+        member that is busy with earlier records.
+        """
+        failure = None
+        with self._lock:
+            with buffer.lock:
+                sources = list(buffer.newest)
+            for source in sources:
+                try:
+                    self._commit_out_of_order(buffer, source)
+                    self._commit_source(buffer, source, verify)
+                except SkeinError as error:
+                    failure = error
+        if failure is not None:
+            raise failure
+
+    def release(self, buffer: Buffer, running: Container[Partition]) -> None:
+        """Give up the partitions of a stale buffer that are committed and have no running call."""
+        with self._lock:
+            with buffer.lock:
+                idle = [p for p in buffer.partitions.values() if p.is_open and p not in running]
+                idle = [p for p in idle if p.committed == p.position]
+                buffer.lose(idle)
+            for source in {partition.source for partition in idle}:
+                positions = {p.key: p.position for p in idle if p.source == source}
+                self._member.release(buffer.newest[source], positions)
+
+    def _commit_source(self, buffer: Buffer, source: str, verify: bool) -> None:
+        with buffer.lock:
+            poll_id = buffer.newest[source]
+            partitions = buffer.partitions.values()
+            busy = any(source_of(b.poll_id) == source for p in partitions for b in p.batches)
+            positions = {p: p.position for p in partitions if p.is_open and p.source == source}
+        if busy:
+            due = [p for p in positions if verify or p.position != p.committed]
+            self._commit_positions(buffer, source, due)
+        elif buffer.closed.get(source) != poll_id:
+            self._close_responses(buffer, poll_id, positions)
+
+    def _close_responses(self, buffer: Buffer, poll_id: str, ends: dict[Partition, int]) -> None:
+        """Unlike a position, this also passes the transaction markers after the last record."""
+        try:
+            accepted = self._member.commit_responses(poll_id)
+        except SkeinError as error:
+            if error.status not in _REVOKED:
+                raise
+            accepted = False
+        with buffer.lock:
+            buffer.closed[source_of(poll_id)] = poll_id
+            if not accepted:
+                buffer.stale = True
+            for partition, end in ends.items():
+                partition.committed = max(partition.committed, end)
+                if partition.position == end and not partition.lost:
+                    partition.skip_gap()
+
+    def _commit_positions(self, buffer: Buffer, source: str, partitions: list[Partition]) -> None:
+        with buffer.lock:
+            poll_id = buffer.newest[source]
+            transactions = {p: p.transactions for p in partitions if not p.in_transaction}
+            positions = {partition.key: partition.position for partition in transactions}
+        if not positions:
+            return
+        revoked = False
+        try:
+            self._member.commit(poll_id, positions, {})
+        except SkeinError as error:
+            if error.status not in _REVOKED:
+                raise
+            revoked = True
+        if revoked and len(positions) > 1:  # a commit is atomic, so one partition fails them all
+            for partition in transactions:
+                self._commit_positions(buffer, source, [partition])
+            return
+        with buffer.lock:
+            for partition, before in transactions.items():
+                if partition.in_transaction or partition.transactions != before:
+                    continue  # a transaction may have overtaken this commit
+                if revoked:
+                    buffer.lose([partition])
+                else:
+                    partition.committed = positions[partition.key]
+
+    def _commit_out_of_order(self, buffer: Buffer, source: str) -> None:
+        with buffer.lock:
+            finished = list(buffer.finished_out_of_order)
+        for batch, offset in finished:
+            if source_of(batch.poll_id) != source:
+                continue
+            try:
+                self._member.commit(batch.poll_id, {}, {batch.key: offset})
+            except SkeinError as error:
+                if error.status not in _REVOKED:
+                    raise
+                buffer.stale = True
+            with buffer.lock:
+                buffer.finished_out_of_order.remove((batch, offset))

@@ -1,0 +1,61 @@
+"""Decides what happens to records whose handler has failed."""
+
+import time
+from dataclasses import dataclass
+from typing import Literal, get_args
+
+from .._errors import DeadLetter, Postpone, RetryLater, Skip
+from .._records import Duration, to_seconds
+
+OnExhausted = Literal["dead-letter", "skip", "stop"]
+Action = Literal["retry", OnExhausted]
+
+_MAX_DOUBLINGS = 40
+
+
+@dataclass(slots=True)
+class Retry:
+    """The failures of a partition's next record. They outlast a reset."""
+
+    offset: int
+    failures: int = 0
+    due: float = 0
+    isolate_below: int = 0
+    """Records below this offset are passed one by one, to find the one that failed its batch."""
+
+
+class RetryPolicy:
+    def __init__(
+        self,
+        max_attempts: int | None = None,
+        on_exhausted: OnExhausted = "stop",
+        delay: Duration = 0.1,
+        max_delay: Duration = 5,
+    ) -> None:
+        if max_attempts is not None and max_attempts < 1:
+            raise ValueError("max_attempts must be at least 1, or None for no limit")
+        choices = get_args(OnExhausted)
+        if on_exhausted not in choices:
+            raise ValueError(f"on_exhausted must be one of {choices}, not {on_exhausted!r}")
+        self._max_attempts = max_attempts
+        self._on_exhausted = on_exhausted
+        self._delay = to_seconds("retry_delay", delay)
+        self._max_delay = max(to_seconds("retry_delay_max", max_delay), self._delay)
+
+    def decide(self, retry: Retry, failure: BaseException) -> Action:
+        """Count a failure, and set the time of the next attempt in case there is one."""
+        delay = min(self._delay * 2 ** min(retry.failures, _MAX_DOUBLINGS), self._max_delay)
+        if isinstance(failure, RetryLater):
+            delay = to_seconds("delay", failure.delay)
+        retry.due = time.monotonic() + delay
+        if isinstance(failure, Postpone):
+            return "retry"
+        retry.failures += 1
+        if isinstance(failure, Skip):
+            return "skip"
+        if isinstance(failure, DeadLetter):
+            return "dead-letter"
+        if not isinstance(failure, Exception):  # a cancellation or exit is not the record's fault
+            return "retry"
+        exhausted = self._max_attempts is not None and retry.failures >= self._max_attempts
+        return self._on_exhausted if exhausted else "retry"

@@ -1,0 +1,142 @@
+"""Tells a dead connection or broker from a slow one, while a request is silent.
+
+- A reused connection may be dead although new ones work, as when a NAT gateway loses its state.
+  A request that is overdue there is abandoned. Its retry gets the full timeout.
+- If the client knows another broker, a probe on a new connection checks that this one is alive.
+
+The thread that waits for the response does both, between short socket timeouts.
+"""
+
+import io
+import math
+import select
+import socket
+import threading
+import time
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import Any
+
+CHECK_INTERVAL = 0.25
+"""The timeout of a socket."""
+PROBE_TIMEOUT = 2.0
+_SLOW_SECONDS = 60
+"""How long a slow response makes the client more patient with its broker."""
+_SEND_BYTES = 32 << 10
+"""TLS reports progress only per write, so a body goes in pieces that a slow link can take."""
+
+
+class Abandoned(OSError):
+    """A request was given up before its timeout."""
+
+
+@dataclass(slots=True)
+class Patience:
+    """The limits of a request's silence, in seconds."""
+
+    wait: float = 0
+    """The broker may hold the request for this long on purpose."""
+    on_reused: float = math.inf
+    before_probe: float = math.inf
+
+
+class Health:
+    """What a process knows about the responsiveness of one address."""
+
+    def __init__(self, probe: Callable[[], bool]) -> None:
+        self._probe = probe
+        self._lock = threading.Lock()  # lets all silent requests share a probe
+        self._alive = True
+        self._probed_at = -math.inf
+        self._delay = 0.0
+        self._delay_at = -math.inf
+
+    def is_alive(self) -> bool:
+        with self._lock:
+            if time.monotonic() - self._probed_at >= PROBE_TIMEOUT:
+                self._alive = self._probe()
+                self._probed_at = time.monotonic()
+            return self._alive
+
+    def recent_delay(self) -> float:
+        return self._delay if time.monotonic() - self._delay_at < _SLOW_SECONDS else 0
+
+    def record_delay(self, seconds: float) -> None:
+        if seconds > self.recent_delay():
+            self._delay = seconds
+            self._delay_at = time.monotonic()
+
+
+@dataclass(slots=True)
+class WatchedSocket:
+    """A socket for the duration of one exchange."""
+
+    sock: socket.socket
+    timeout: float
+    patience: Patience
+    health: Health
+    reused: bool
+
+    def sendall(self, data: bytes) -> None:
+        rest = memoryview(data)
+        while rest:
+            sent = self.transfer(self.sock.send, rest[:_SEND_BYTES])
+            rest = rest[sent:]
+
+    def makefile(self, mode: str) -> io.BufferedReader:
+        return io.BufferedReader(_Reader(self))
+
+    def transfer(self, operation: Callable[[memoryview], int], data: memoryview) -> int:
+        start = time.monotonic()
+        silence = 0.0
+        while True:
+            try:
+                count = operation(data)
+                break
+            except TimeoutError as error:
+                silence = time.monotonic() - start
+                is_from_kernel = error.errno is not None
+                if is_from_kernel or silence >= self.timeout:
+                    raise
+            self._check(silence)
+        if silence > self.patience.wait:
+            self.health.record_delay(silence - self.patience.wait)
+        return count
+
+    def _check(self, silence: float) -> None:
+        patience = self.patience
+        limit = max(patience.on_reused, patience.wait + 2 * self.health.recent_delay())
+        if self.reused and silence >= limit:
+            raise Abandoned(f"a reused connection was silent for {silence:.1f}s")
+        if silence < patience.before_probe:
+            return
+        alive = self.health.is_alive()
+        if not alive and not is_readable(self.sock):
+            raise Abandoned("the broker responds neither to the request nor to a liveness probe")
+
+
+class _Reader(io.RawIOBase):
+    """Unlike a socket's own file, this can be read after a timeout."""
+
+    def __init__(self, watched: WatchedSocket) -> None:
+        self._watched = watched
+        # After "Connection: close", only an open file keeps the socket open for the body.
+        self._file = watched.sock.makefile("rb", buffering=0)
+
+    def readable(self) -> bool:
+        return True
+
+    def readinto(self, buffer: Any) -> int:  # noqa: ANN401
+        return self._watched.transfer(self._watched.sock.recv_into, buffer)
+
+    def close(self) -> None:
+        self._file.close()
+        super().close()
+
+
+def is_readable(sock: socket.socket) -> bool:
+    if not hasattr(select, "poll"):  # Windows
+        return bool(select.select([sock], [], [], 0)[0])
+    poller = select.poll()
+    poller.register(sock, select.POLLIN)
+    return bool(poller.poll(0))

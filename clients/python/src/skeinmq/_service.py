@@ -1,0 +1,198 @@
+"""The life cycle that a queue's worker and a group's consumer share.
+
+Both make their requests in threads, also for AsyncClient, so a blocked event loop loses no lease
+or partition. The thread that called run enforces the timeouts. It makes no requests, so an outage
+cannot delay it.
+"""
+
+import contextvars
+import math
+import threading
+import time
+from abc import ABC, abstractmethod
+from collections.abc import Callable
+from functools import partial
+from typing import Generic, TypeVar
+
+from ._cluster import log
+from ._records import Duration, to_seconds
+from ._session import Session
+from ._signals import Signals, Stop
+
+Unit = TypeVar("Unit")
+"""The work that takes one slot: a job, or a partition's turn."""
+
+TICK = 0.1
+"""Seconds between checks of stop, which cannot be waited for, and of the timeouts."""
+_MAX_CONCURRENCY = 1000
+"""The receipts that one request can extend."""
+_REPORT_SECONDS = 5
+"""How long after the stop timeout a service still waits for its requests."""
+
+
+class Runner(ABC, Generic[Unit]):
+    """Runs handlers, and reports the end of each to Service.finished."""
+
+    @abstractmethod
+    def start(self, units: list[Unit]) -> None: ...
+
+    def cancel(self, unit: Unit) -> None:
+        """Interrupt a handler if that is safe. For a thread it is not."""
+
+    def close(self) -> None:
+        """Called when the service has ended."""
+
+    def is_closed(self) -> bool:
+        """Report whether handlers can no longer run."""
+        return False
+
+
+class Service(ABC, Generic[Unit]):
+    """One call of work or consume."""
+
+    _noun: str
+    """What it handles, for log messages."""
+    _runner: Runner[Unit]
+
+    def __init__(
+        self, session: Session, name: str, concurrency: int, stop_timeout: Duration | None
+    ) -> None:
+        if not 1 <= concurrency <= _MAX_CONCURRENCY:
+            raise ValueError(f"concurrency must be from 1 to {_MAX_CONCURRENCY}")
+        self.name = name
+        self.session = session
+        self._concurrency = concurrency
+        self._stop_timeout = time_limit("stop_timeout", stop_timeout)
+        self._context = contextvars.copy_context()  # for the token function
+        self._stop: Stop | None = None
+        self._interrupted = False
+        self._failure: BaseException | None = None
+        self._done = threading.Event()
+
+    def run(self, runner: Runner[Unit], stop: Stop | None) -> None:
+        self._runner = runner
+        self._stop = stop
+        try:
+            self._spawn(self._serve)
+            self._supervise()
+        finally:  # also after the KeyboardInterrupt of a second signal
+            self._interrupted = True
+            self._done.set()
+            runner.close()
+        if self._failure is not None:
+            raise self._failure
+
+    def start(
+        self,
+        runner: Runner[Unit],
+        stop: Stop | None,
+        ended: Callable[[BaseException | None], object],
+    ) -> None:
+        """Like run, but in another thread."""
+
+        def run() -> None:
+            try:
+                self.run(runner, stop)
+            except BaseException as error:
+                ended(error)
+            else:
+                ended(None)
+
+        self.session.threads.start(run)
+
+    def interrupt(self) -> None:
+        """Stop without waiting for the handlers."""
+        self._interrupted = True
+
+    def abort(self) -> None:
+        """Stop because a handler is ending the process."""
+        self.interrupt()
+
+    def started(self, count: int = 1) -> None:
+        """Called when handlers have begun to run."""
+
+    @abstractmethod
+    def finished(self, unit: Unit, failure: BaseException | None) -> bool:
+        """Take a handler's result, and report whether it succeeded in time. This does not block."""
+
+    @abstractmethod
+    def _begin(self) -> None:
+        """Start the background loops."""
+
+    @abstractmethod
+    def _receive(self) -> None:
+        """Fetch and start more work, or wait briefly."""
+
+    @abstractmethod
+    def _end(self) -> None:
+        """Wait for the running handlers, and report their results."""
+
+    @abstractmethod
+    def _tick(self, now: float, elapsed: float) -> None:
+        """Check the timers."""
+
+    @abstractmethod
+    def _abandon_all(self) -> None:
+        """Stop waiting for the running handlers."""
+
+    @property
+    def _stopping(self) -> bool:
+        requested = self._stop is not None and self._stop.is_set()
+        return requested or self._interrupted or self._failure is not None
+
+    def _fail(self, error: BaseException) -> None:
+        """Make run raise an error. It is logged, because nobody may await a background task."""
+        if self._failure is None:
+            log.error("%s: stopping after an error: %r", self.name, error)
+            self._failure = error
+
+    def _spawn(self, function: Callable[..., object], *args: object) -> None:
+        def guarded() -> None:
+            try:
+                function(*args)
+            except BaseException as error:
+                if not self._done.is_set():
+                    self._fail(error)
+
+        self.session.threads.start(partial(self._context.copy().run, guarded))
+
+    def _serve(self) -> None:
+        try:
+            self._begin()
+            while not self._stopping:
+                self._receive()
+        except BaseException as error:
+            self._fail(error)
+        try:
+            self._end()
+        except BaseException as error:
+            self._fail(error)
+        self._done.set()
+
+    def _supervise(self) -> None:
+        stop_at = None
+        last = time.monotonic()
+        while not self._done.wait(TICK):
+            now = time.monotonic()
+            self._tick(now, now - last)
+            last = now
+            if self._runner.is_closed():
+                self.interrupt()
+            if stop_at is None and self._stopping:
+                stop_at = now + self._stop_timeout
+                if isinstance(self._stop, Signals) and self._stop.is_set():
+                    text = "%s: finishing the running %s; signal again to exit at once"
+                    log.warning(text, self.name, self._noun)
+            out_of_time = stop_at is not None and now >= stop_at
+            if out_of_time or self._interrupted:
+                self._abandon_all()
+            if stop_at is not None and now >= stop_at + _REPORT_SECONDS:
+                log.warning("%s: no broker responds, so %s may run again", self.name, self._noun)
+                return
+
+
+def time_limit(name: str, timeout: Duration | None) -> float:
+    seconds = math.inf if timeout is None else to_seconds(name, timeout)
+    if seconds == 0:
+        raise ValueError(f"{name} must be above 0, or None for no limit")
+    return seconds
