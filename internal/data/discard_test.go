@@ -52,14 +52,16 @@ func TestDiscard(t *testing.T) {
 			}
 			s.SetHighWatermark(id, end)
 			check(s.SetStart(id, start))
-			_, err = s.Discard(id, end-2) // outdated, and so ignored
+			_, err = s.Discard(id, data.OffsetRange{To: end - 2}) // outdated, and so ignored
+			check(err)
+			_, err = s.Discard(id, data.OffsetRange{From: end - 1, To: end}) // less than a segment
 			check(err)
 			batches := readAll()
 
 			fs.CrashAt(step)
 			for more := true; more; {
 				before := s.Bytes()
-				more, err = s.Discard(id, end)
+				more, err = s.Discard(id, data.OffsetRange{To: end})
 				if freed := before - s.Bytes(); freed > cfg.SegmentBytes {
 					t.Fatalf("one call deleted %d bytes, more than a segment", freed)
 				}

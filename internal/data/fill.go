@@ -177,6 +177,7 @@ func (f *filler) fillBelowEnd(l *log, batches []fillBatch) ([]fillBatch, error) 
 		return nil, writeFailed(err)
 	}
 	f.publishRuns(l, plan)
+	plan.saveIndexes()
 	return tail, nil
 }
 

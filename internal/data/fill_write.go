@@ -116,6 +116,7 @@ func (p *fillPlan) writeRuns() error {
 			return err
 		}
 	}
+	created := false
 	for i := range p.runs {
 		run := &p.runs[i]
 		bufs, _ := runBytes(run.batches)
@@ -123,10 +124,14 @@ func (p *fillPlan) writeRuns() error {
 			continue
 		}
 		run.into = nil
+		created = true
 		base := run.batches[0].BaseOffset
 		if err := p.log.dir.WriteSegment(p.log.id, base, bufs); err != nil {
 			return fmt.Errorf("write segment %d: %w", base, err)
 		}
+	}
+	if !created && !p.newDir {
+		return nil
 	}
 	return p.log.dir.SyncDirs(p.log.id, p.newDir)
 }
@@ -252,5 +257,22 @@ func (run *fillRun) publishExtension(l *log) {
 	for _, c := range run.batches {
 		h.Index.Add(index.Entry{Offset: c.BaseOffset, Pos: pos, Time: c.AppendTime()}, int64(l.cfg.IndexInterval))
 		pos += int64(len(c.bytes))
+	}
+}
+
+// saveIndexes writes the new index entries of the extended segments, which no checkpoint visits.
+// Otherwise the first read after a restart would scan the segment. The caller holds flushMu.
+func (p *fillPlan) saveIndexes() {
+	l := p.log
+	for _, run := range p.runs {
+		if run.into == nil {
+			continue
+		}
+		h, _ := l.files.Lookup(run.into)
+		if h == nil {
+			continue
+		}
+		_ = h.Index.Save(l.dir.IndexFile(l.id, run.into.Base), run.pos+run.size) // an index can be rebuilt
+		l.files.Release(h)
 	}
 }

@@ -308,11 +308,27 @@ func (l *log) truncateInMemory(end topology.Offset, pos int64, ragged bool) []*s
 	return beyond
 }
 
+// LastSegment returns the offsets that the next Discard would delete.
+func (s *Store) LastSegment(id topology.LogID) (OffsetRange, error) {
+	l := s.logs.lookup(id)
+	if l == nil {
+		return OffsetRange{}, nil
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	err := l.load()
+	last := OffsetRange{From: l.start, To: l.end}
+	if n := len(l.segs); n > 1 {
+		last.From = max(l.start, l.segs[n-1].Base)
+	}
+	return last, err
+}
+
 // Discard durably deletes the last segment of a log that other brokers store (P6), and reports
 // whether more remain. Appends to all logs wait meanwhile, so a call deletes only one file. Unlike
 // SetStart, it leaves the start offset alone: the records count as missing, and repair can fetch
-// them again. It does nothing if the log has grown beyond end.
-func (s *Store) Discard(id topology.LogID, end topology.Offset) (more bool, _ error) {
+// them again. It does nothing unless the segment lies within confirmed.
+func (s *Store) Discard(id topology.LogID, confirmed OffsetRange) (more bool, _ error) {
 	l := s.logs.lookup(id)
 	if l == nil {
 		return false, nil
@@ -321,10 +337,13 @@ func (s *Store) Discard(id topology.LogID, end topology.Offset) (more bool, _ er
 	defer s.checkpoints.flushMu.Unlock()
 	s.writes.commitMu.Lock()
 	defer s.writes.commitMu.Unlock()
-	if l.dropped || l.end > end {
+	last, err := s.LastSegment(id)
+	if l.dropped || last.From < confirmed.From || last.To > confirmed.To {
 		return false, nil
 	}
-	err := l.failed
+	if err == nil {
+		err = l.failed
+	}
 	if err == nil {
 		err = s.truncator.dropLastSegment(l)
 	}

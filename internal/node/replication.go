@@ -8,15 +8,19 @@ import (
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/interbroker"
+	"github.com/skeinmq/skein/internal/interbroker/call"
 	"github.com/skeinmq/skein/internal/metadata/topics"
 	"github.com/skeinmq/skein/internal/ownership"
 	"github.com/skeinmq/skein/internal/replication"
 )
 
 func (n *node) makeReplication() (err error) {
+	sizes := call.New(n.calls, "repair/sizes", func(ctx context.Context, queries []replication.SizeQuery) ([]replication.Size, error) {
+		return n.replica.LocalSizes(ctx, queries)
+	})
 	n.replica, err = replication.New(replication.Config{
 		Self: n.members.Self(), Disk: n.db.Identity().Disk, Incarnation: n.run,
-		Store: n.store, Ledger: n.db, Owner: &n.events, Topics: knownTopics{n}, Streams: streams{n.gossip},
+		Store: n.store, Ledger: n.db, Owner: &n.events, Topics: knownTopics{n}, Streams: streams{n.gossip, sizes},
 		Holders:  func(of token.Range) []topology.Ordinal { return n.owner.Holders(of) },
 		GivenUp:  func(o topology.Ordinal) bool { return n.owner.AllDisksLost(o) },
 		Departed: func(o topology.Ordinal) bool { return int(o) >= n.members.Size() && !n.gossip.IsHostUp(o) },
@@ -80,7 +84,14 @@ func (o owner) Sealed(s replication.Sealed) {
 }
 
 // streams reads logs of other brokers for replication.
-type streams struct{ g interbroker.Gossiper }
+type streams struct {
+	g     interbroker.Gossiper
+	sizes call.Call[[]replication.SizeQuery, []replication.Size]
+}
+
+func (s streams) Sizes(ctx context.Context, peer topology.Ordinal, queries []replication.SizeQuery) ([]replication.Size, error) {
+	return s.sizes.At(ctx, peer, queries)
+}
 
 func (s streams) Stream(ctx context.Context, peer topology.Ordinal, log topology.TopicDataID, from, to topology.Offset, maxBytes int, buf []byte) (replication.Streamed, []byte, error) {
 	res, buf, err := s.g.StreamFile(ctx, []topology.Ordinal{peer}, &log, from, to, maxBytes, buf)

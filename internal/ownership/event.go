@@ -61,6 +61,9 @@ type CannotWrite struct {
 	Why string
 }
 
+// LongCatchUp reports that a follower of Gen, which this broker leads, has a large backlog (P3).
+type LongCatchUp struct{ Gen topology.GenerationID }
+
 // Behind reports that a replica of Gen lacks the decision that created it (P2).
 type Behind struct {
 	Peer topology.Ordinal
@@ -122,6 +125,7 @@ func (PeerLeaving) event()   {}
 func (Rejected) event()      {}
 func (LeaderSilent) event()  {}
 func (LostMajority) event()  {}
+func (LongCatchUp) event()   {}
 func (CannotWrite) event()   {}
 func (Health) event()        {}
 func (Persisted) event()     {}

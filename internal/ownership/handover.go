@@ -26,10 +26,12 @@ type handover struct {
 	resigned     byGeneration[string]    // why this leader cannot continue
 	requestedAt  byGeneration[time.Time] // when it last sent StepDown, for a resignation or shutdown
 	invitedUntil byGeneration[time.Time] // how long this follower acts on a StepDown
+	renewing     byGeneration[bool]      // this leader should succeed itself (P3)
 	nextShed     time.Time
 }
 
 func (h *handover) forget(id topology.GenerationID) {
+	delete(h.renewing, id)
 	delete(h.resigned, id)
 	delete(h.requestedAt, id)
 	delete(h.invitedUntil, id)
@@ -72,6 +74,13 @@ func (h *handover) resign(id topology.GenerationID, why string) {
 	if h.led(id) != nil {
 		h.resigned[id] = why
 		h.log(Warn, "giving up leadership of a range", about(id, Field{"why", why})...)
+	}
+}
+
+// renew records that this broker should close a generation that it leads, and lead the next one too.
+func (h *handover) renew(id topology.GenerationID) {
+	if h.led(id) != nil {
+		h.renewing[id] = true
 	}
 }
 

@@ -88,7 +88,7 @@ func NewMachine(cfg Config, st State) *Machine {
 	}
 	m.handover = &handover{
 		env: e, history: h, registers: registers, members: m.members, rpc: m.rpc,
-		resigned: byGeneration[string]{}, requestedAt: byGeneration[time.Time]{}, invitedUntil: byGeneration[time.Time]{},
+		renewing: byGeneration[bool]{}, resigned: byGeneration[string]{}, requestedAt: byGeneration[time.Time]{}, invitedUntil: byGeneration[time.Time]{},
 	}
 	m.policy = &policy{
 		env: e, history: h, registers: registers, members: m.members, planner: m.planner, detector: m.detector,
@@ -171,6 +171,8 @@ func (m *Machine) dispatch(ev Event) {
 		m.handover.lostMajority(ev.Gen)
 	case CannotWrite:
 		m.handover.resign(ev.Gen, "cannot write: "+ev.Why)
+	case LongCatchUp:
+		m.handover.renew(ev.Gen)
 	case Health:
 		m.health = ev
 	case Persisted:

@@ -101,7 +101,8 @@ func (p *policy) consider(g *topology.Generation) {
 // and joins, start only while this broker has no other attempt (O7). A broker truncates and
 // opens generations one after another, so concurrent changes would keep each range closed for longer.
 func (p *policy) canWait(g *topology.Generation, reason string) bool {
-	return (reason == "drain" || reason == "return" || reason == "replicas") && !p.detector.leaderFailed(g)
+	voluntary := reason == "drain" || reason == "return" || reason == "replicas" || reason == "catch-up"
+	return voluntary && !p.detector.leaderFailed(g)
 }
 
 // reasonToLead returns why this broker should close g and lead its successor, or "".
@@ -136,6 +137,8 @@ func (p *policy) reasonToLead(g *topology.Generation) string {
 		return "finish" // O7
 	case r == nil && p.shouldRestoreReplicas(g):
 		return "replicas"
+	case r == nil && p.handover.renewing[g.ID()]:
+		return "catch-up" // P3
 	}
 	return ""
 }

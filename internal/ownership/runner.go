@@ -379,6 +379,9 @@ func (r *Runner) LostMajority(gen topology.GenerationID)                  { r.pu
 func (r *Runner) CannotWrite(gen topology.GenerationID, why string)       { r.put(CannotWrite{gen, why}) }
 func (r *Runner) Behind(peer topology.Ordinal, gen topology.GenerationID) { r.put(Behind{peer, gen}) }
 
+// LongCatchUp asks for a successor of a generation that this broker leads (P3).
+func (r *Runner) LongCatchUp(gen topology.GenerationID) { r.put(LongCatchUp{gen}) }
+
 // SetHealth reports a new assessment of this broker and its neighbors (O22).
 func (r *Runner) SetHealth(h Health) { r.put(h) }
 

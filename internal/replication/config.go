@@ -3,6 +3,7 @@ package replication
 import (
 	"cmp"
 	"context"
+	"math"
 	"time"
 
 	"github.com/google/uuid"
@@ -40,6 +41,10 @@ type CoreConfig struct {
 	Topics      TopicView
 	Level       func() topology.FeatureLevel // the active one; must not block; default Level1
 
+	// MaxBacklog returns how many missed bytes a returning follower is sent within a generation (P3).
+	// It must not block. The default is no limit.
+	MaxBacklog func() int64
+
 	Layouts map[uuid.UUID]topology.Layout // as persisted earlier; the Core keeps the map
 
 	Window         int64         // bytes in flight to a follower, and of pending group commits; default 16 MiB
@@ -57,6 +62,9 @@ func (cfg *CoreConfig) setDefaults() {
 	}
 	if cfg.Level == nil {
 		cfg.Level = func() topology.FeatureLevel { return topology.Level1 }
+	}
+	if cfg.MaxBacklog == nil {
+		cfg.MaxBacklog = func() int64 { return math.MaxInt64 }
 	}
 	cfg.Window = cmp.Or(max(cfg.Window, 0), 16<<20)
 	cfg.IdleAfter = cmp.Or(max(cfg.IdleAfter, 0), 2*time.Second)
@@ -152,6 +160,9 @@ type Storage interface {
 	StartMoves() uint64
 	Checkpoint() error
 	Logs() []topology.LogID
+	SizeOf(log topology.LogID, r data.OffsetRange) (int64, error)
+	DiskUsage() data.DiskUsage
+	LastDiskUsage() data.DiskUsage
 	Admit(n int64) error
 	EnsureSpace(log topology.LogID, n int64) error
 }
@@ -174,6 +185,7 @@ type Owner interface {
 	Fetched(gen topology.GenerationID, b topology.Ballot, err error)
 	LeaderSilent(gen topology.GenerationID, silent bool)
 	LostMajority(gen topology.GenerationID)
+	LongCatchUp(gen topology.GenerationID)
 	Writable(writable bool)
 	CannotWrite(gen topology.GenerationID, reason string)
 	Behind(peer topology.Ordinal, gen topology.GenerationID)
@@ -197,6 +209,8 @@ type Streams interface {
 	// Stream reads about maxBytes of complete batches in [from, to), and at least one if there is any.
 	// They alias buf, which is grown as needed and returned.
 	Stream(ctx context.Context, peer topology.Ordinal, log topology.TopicDataID, from, to topology.Offset, maxBytes int, buf []byte) (Streamed, []byte, error)
+	// Sizes calls Runner.LocalSizes at a peer.
+	Sizes(ctx context.Context, peer topology.Ordinal, queries []SizeQuery) ([]Size, error)
 }
 
 // Streamed is a part of a log of a peer.

@@ -75,8 +75,8 @@ func TestP4DamageWithoutACopyIsLost(t *testing.T) {
 			if to, lost := n.Lost(testLog(0), 0); lost != tc.lost || lost && to != 1 {
 				t.Errorf("Lost = %d, %v, want %v", to, lost, tc.lost)
 			}
-			if missing := n.Status()[0].Missing; (missing == 0) != tc.lost || n.Complete(testLog(0), 3) != tc.lost {
-				t.Errorf("%d records count as missing; Complete = %v", missing, n.Complete(testLog(0), 3))
+			if missing := n.Status()[0].Missing; (missing == 0) != tc.lost || n.Complete(testLog(0), data.OffsetRange{To: 3}) != tc.lost {
+				t.Errorf("%d records count as missing; Complete = %v", missing, n.Complete(testLog(0), data.OffsetRange{To: 3}))
 			}
 		})
 	}

@@ -291,6 +291,9 @@ type Silent struct {
 // LostMajority reports that the leader of Gen has had no majority for a lease.
 type LostMajority struct{ Gen topology.GenerationID }
 
+// LongCatchUp asks for a successor of Gen, because a follower has returned with a large backlog (P3).
+type LongCatchUp struct{ Gen topology.GenerationID }
+
 // CannotWrite reports that the leader of Gen assigns no more offsets, because a write failed (P5).
 type CannotWrite struct {
 	Gen    topology.GenerationID
@@ -322,6 +325,7 @@ func (*Sealed) effect()       {}
 func (*Fetched) effect()      {}
 func (*Silent) effect()       {}
 func (LostMajority) effect()  {}
+func (LongCatchUp) effect()   {}
 func (CannotWrite) effect()   {}
 func (Behind) effect()        {}
 func (LogsTruncated) effect() {}

@@ -23,6 +23,9 @@ const (
 func (ld *leader) replicate(r *groupCommit) {
 	g := r.g
 	for _, f := range g.lead.followers {
+		if ld.isAbsent(f) {
+			f.backlog.bytes += r.bytes
+		}
 		r.refs++
 		f.deferred, f.deferredBytes = append(f.deferred, r), f.deferredBytes+r.bytes
 		if !ld.mayDefer(f) {

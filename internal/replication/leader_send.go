@@ -137,6 +137,7 @@ func (f *followerSession) markBehind(l *span) {
 // catchUp sends a follower the batches that it lacks (P3): from memory if they are still pending,
 // and otherwise from disk, one Read at a time.
 func (ld *leader) catchUp(f *followerSession) {
+	ld.checkBacklog(f)
 	for n := len(f.behind); n > 0 && f.synced && !f.g.sealed && f.reading == nil; n-- {
 		if f.conn.inflightBytes >= ld.cfg.Window {
 			return
@@ -148,7 +149,7 @@ func (ld *leader) catchUp(f *followerSession) {
 		if l.dropped || p.sent >= l.next {
 			continue
 		}
-		if !p.blocked.After(ld.step.now) {
+		if !p.blocked.After(ld.step.now) && !ld.holdsBack(f, l) {
 			ld.catchUpLog(f, l)
 		}
 		if p.sent < l.next {

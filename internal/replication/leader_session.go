@@ -34,6 +34,7 @@ type followerSession struct {
 	lag           followerLag
 	behind        []*span // spans with unsent batches
 	reading       *catchUpRead
+	backlog       backlog
 
 	latency       time.Duration  // moving average from sending batches to their acknowledgement
 	deferred      []*groupCommit // not sent yet (P11)

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/google/uuid"
@@ -26,8 +25,16 @@ type localLogs struct {
 	metrics *metrics
 
 	layouts layoutStore
-	replay  replayFilter                                // used only on the goroutine of Runner.disk
-	reading struct{ sealed, internal, user sync.Mutex } // see readLock
+	replay  replayFilter                                   // used only on the goroutine of Runner.disk
+	reading struct{ sealed, internal, user chan struct{} } // see readTurn
+}
+
+func newLocalLogs(cfg *Config, log zerolog.Logger, metrics *metrics) *localLogs {
+	ll := &localLogs{cfg: cfg, log: log, metrics: metrics}
+	ll.reading.sealed = make(chan struct{}, 1)
+	ll.reading.internal = make(chan struct{}, 1)
+	ll.reading.user = make(chan struct{}, 2) // the source reads one response while the other travels
+	return ll
 }
 
 // layoutOf returns the layout of a topic, or 0 if it is unknown.
@@ -242,6 +249,7 @@ func (ll *localLogs) setStart(m Mark) {
 const (
 	fetchTimeout = 5 * time.Second       // a proposer waits no longer
 	busyPause    = 10 * time.Millisecond // before retrying a source that is at its read limit
+	busyTimeout  = 5 * time.Second       // before giving up on such a source
 
 	// concurrentFetches is how many logs are fetched at once. Their fills share syncs, and each holds
 	// about readBytes.
@@ -285,9 +293,7 @@ func (ll *localLogs) copyPiece(ctx context.Context, gen topology.GenerationID, p
 		err = ll.layouts.persist(ll.cfg.Ledger, []TopicLayout{{Topic: p.Log.Topic, Layout: p.Layout}})
 	}
 	if err == nil {
-		var bytes int64
-		bytes, err = ll.fetchPiece(ctx, gen, p, nil)
-		ll.metrics.copied.Add(float64(bytes))
+		err = ll.fetchPiece(ctx, fetch{Piece: p, gen: gen, floor: p.From}, func(bytes int) { ll.metrics.copied.Add(float64(bytes)) })
 	}
 	if err == nil {
 		err = ll.checkStored(p)
@@ -298,16 +304,16 @@ func (ll *localLogs) copyPiece(ctx context.Context, gen topology.GenerationID, p
 	return err
 }
 
-// readLock returns the lock under which a fetch reads from its source. A peer serves only a few reads
-// at once, so the concurrent fetches of one kind take turns, and overlap only their syncs.
-func (ll *localLogs) readLock(gen topology.GenerationID, log topology.LogID) *sync.Mutex {
+// readTurn returns the semaphore under which a fetch reads from its source. A peer serves only a few reads
+// at once, so the concurrent fetches of one kind take turns, and overlap mainly their syncs.
+func (ll *localLogs) readTurn(gen topology.GenerationID, log topology.LogID) chan struct{} {
 	switch {
 	case gen != topology.GenerationID{}:
-		return &ll.reading.sealed
+		return ll.reading.sealed
 	case internal(log):
-		return &ll.reading.internal
+		return ll.reading.internal
 	}
-	return &ll.reading.user
+	return ll.reading.user
 }
 
 // checkStored returns an error if a part of a piece is missing.
@@ -320,59 +326,90 @@ func (ll *localLogs) checkStored(p topology.Piece) error {
 	return nil
 }
 
-// fetchPiece copies and stores the complete batches in [From, To), and returns their size. It calls
-// each, unless nil, after every response.
-func (ll *localLogs) fetchPiece(ctx context.Context, gen topology.GenerationID, p topology.Piece, each func(res Streamed, bytes int) error) (int64, error) {
-	var total int64
-	var buf []byte
-	id := topology.TopicDataID{Log: p.Log, Layout: p.Layout, Generation: gen}
-	first := p.From
-	if ll.cfg.Store.Info(p.Log).Start >= first {
-		first = 0 // the log may start inside a batch (P9)
+// fetch describes the copy of a piece from one source.
+type fetch struct {
+	topology.Piece
+	gen     topology.GenerationID    // if zero, the source returns only records below its high watermark
+	floor   topology.Offset          // the first batch may begin before From, but not before this
+	pace    *pacedFetch              // nil: unlimited
+	damaged func([]data.OffsetRange) // gets the ranges that the source cannot read; optional
+}
+
+// fetchPiece copies and stores the complete batches of a piece. It calls stored after each response.
+func (ll *localLogs) fetchPiece(ctx context.Context, f fetch, stored func(bytes int)) error {
+	buf := readBufs.take(func(b *readBuf) { b.ref.free = b.free })
+	defer buf.free()
+	if ll.cfg.Store.Info(f.Log).Start >= f.floor {
+		f.floor = 0 // the log may start inside a batch (P9)
 	}
-	reading := ll.readLock(gen, p.Log)
-	for from := p.From; from < p.To; {
-		reading.Lock()
-		res, b, err := ll.cfg.Streams.Stream(ctx, p.Source, id, from, p.To, readBytes, buf)
-		reading.Unlock()
-		buf = b
-		if errors.Is(err, topology.ErrBusy) && wait.Sleep(ctx, busyPause) {
-			continue
-		}
+	for f.From < f.To {
+		res, err := ll.read(ctx, &f, buf)
 		if err != nil {
-			return total, err
+			return err
 		}
 		var batches [][]byte
 		bytes := 0
 		for _, batch := range res.Batches {
-			h, err := recordbatch.Check(batch)
+			h, err := recordbatch.ParseHeader(batch) // FillFrom verifies the checksum
 			if err != nil {
-				return total, err
+				return err
 			}
-			if h.BaseOffset >= first && h.Next() <= p.To {
+			if h.BaseOffset >= f.floor && h.Next() <= f.To {
 				batches = append(batches, batch)
 				bytes += len(batch)
 			}
 		}
 		if len(batches) > 0 {
-			reserved := gen != topology.GenerationID{} || internal(p.Log) // these continue on a full disk (P5)
-			if err := ll.cfg.Store.FillFrom(p.Log, batches, res.Compaction, reserved); err != nil {
-				return total, err
+			reserved := f.gen != topology.GenerationID{} || internal(f.Log) // these continue on a full disk (P5)
+			if err := ll.cfg.Store.FillFrom(f.Log, batches, res.Compaction, reserved); err != nil {
+				return err
 			}
 		}
-		total += int64(bytes)
-		if res.Next <= from && res.Ended {
-			return total, &data.OutOfRange{Start: res.Start, End: from}
+		stored(bytes)
+		if res.Next <= f.From && res.Ended {
+			return &data.OutOfRange{Start: res.Start, End: f.From}
 		}
-		if res.Next <= from {
-			return total, fmt.Errorf("the replica has no records from offset %d", from)
+		if res.Next <= f.From {
+			return fmt.Errorf("the replica has no records from offset %d", f.From)
 		}
-		from = res.Next
-		if each != nil {
-			if err := each(res, bytes); err != nil {
-				return total, err
-			}
+		f.From = res.Next
+		if f.damaged != nil {
+			f.damaged(res.Damaged)
 		}
 	}
-	return total, nil
+	return nil
+}
+
+// read returns the next batches of a fetch, which alias buf. It waits for a source that is busy.
+func (ll *localLogs) read(ctx context.Context, f *fetch, buf *readBuf) (Streamed, error) {
+	deadline := time.Now().Add(busyTimeout)
+	for {
+		res, err := ll.readOnce(ctx, f, buf)
+		retry := errors.Is(err, topology.ErrBusy) && time.Now().Before(deadline)
+		if !retry || !wait.Sleep(ctx, busyPause) {
+			return res, err
+		}
+	}
+}
+
+func (ll *localLogs) readOnce(ctx context.Context, f *fetch, buf *readBuf) (res Streamed, err error) {
+	turn := ll.readTurn(f.gen, f.Log)
+	turn <- struct{}{}
+	defer func() { <-turn }()
+	size := readBytes
+	if f.pace != nil {
+		size, err = f.pace.admit(ctx)
+		if err != nil {
+			return res, err
+		}
+	}
+	if size > readBytes {
+		buf.buf = slices.Grow(buf.buf[:0], maxReadBytes) // once, and not with each larger response
+	}
+	id := topology.TopicDataID{Log: f.Log, Layout: f.Layout, Generation: f.gen}
+	res, buf.buf, err = ll.cfg.Streams.Stream(ctx, f.Source, id, f.From, f.To, size, buf.buf)
+	if f.pace != nil {
+		f.pace.received(size, res.Batches)
+	}
+	return res, err
 }

@@ -2,6 +2,7 @@ package replication
 
 import (
 	"errors"
+	"math"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -61,13 +62,26 @@ var (
 	descOut     = prometheus.NewDesc("skein_replication_out_of_step_followers", "Lagging or disconnected followers of the ranges that this broker leads.", nil, nil)
 	descLag     = prometheus.NewDesc("skein_replication_lag_records", "Records not yet acknowledged by the slowest follower, over the ranges that this broker leads.", nil, nil)
 	descMissing = prometheus.NewDesc("skein_repair_missing_records", "Committed records that are missing locally and may exist on other brokers.", nil, nil)
+
+	descMissingBytes = prometheus.NewDesc("skein_repair_missing_bytes", "Estimated bytes that repair has yet to fetch; NaN if unknown.", nil, nil)
+	descRemaining    = prometheus.NewDesc("skein_repair_remaining_seconds", "Estimated time until repair finishes at its recent speed; NaN if unknown.", nil, nil)
+	descRateLimit    = prometheus.NewDesc("skein_repair_rate_limit_bytes", "Bytes per second that repair may fetch now.", nil, nil)
+	descNoSpace      = prometheus.NewDesc("skein_repair_waiting_for_space", "1 while repair is paused to leave disk space for producers.", nil, nil)
 )
 
 // rangeCollector derives metrics from Status.
 type rangeCollector struct{ r *Runner }
 
-// Describe implements prometheus.Collector.
-func (c *rangeCollector) Describe(ch chan<- *prometheus.Desc) { prometheus.DescribeByCollect(c, ch) }
+// Describe implements prometheus.Collector. It must not collect, because New calls it before the
+// functions in Config are usable.
+func (c *rangeCollector) Describe(ch chan<- *prometheus.Desc) {
+	for _, desc := range []*prometheus.Desc{
+		descRanges, descSealed, descPending, descOut, descLag,
+		descMissing, descMissingBytes, descRemaining, descRateLimit, descNoSpace,
+	} {
+		ch <- desc
+	}
+}
 
 // Collect implements prometheus.Collector.
 func (c *rangeCollector) Collect(ch chan<- prometheus.Metric) {
@@ -97,5 +111,22 @@ func (c *rangeCollector) Collect(ch chan<- prometheus.Metric) {
 	gauge(descPending, float64(pending))
 	gauge(descOut, float64(out))
 	gauge(descLag, float64(lag))
-	gauge(descMissing, float64(c.r.repair.lastScan().missing))
+
+	repair := c.r.RepairStatus()
+	gauge(descMissing, float64(repair.MissingRecords))
+	gauge(descMissingBytes, knownOrNaN(repair.MissingBytes))
+	gauge(descRemaining, knownOrNaN(repair.SecondsLeft))
+	gauge(descRateLimit, float64(repair.RateLimit))
+	noSpace := 0.0
+	if repair.Waits == topology.RepairWaitsForSpace {
+		noSpace = 1
+	}
+	gauge(descNoSpace, noSpace)
+}
+
+func knownOrNaN(n int64) float64 {
+	if n < 0 {
+		return math.NaN()
+	}
+	return float64(n)
 }

@@ -5,10 +5,10 @@ import (
 	"errors"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/rs/zerolog"
-	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
@@ -24,7 +24,7 @@ const (
 //
 //  1. A scan finds the gaps below the committed ends, and wakes the workers.
 //  2. Each repairClass has a worker, so that urgent repairs never queue behind long ones.
-//  3. A worker asks each possible source in turn, newest gap first.
+//  3. A worker asks each possible source in turn, newest gap first. See userPass for user logs.
 //  4. Records that all sources repeatedly lack are declared lost, and consumers skip them (P4).
 type repairer struct {
 	cfg     *Config
@@ -37,7 +37,14 @@ type repairer struct {
 	work   [repairClasses]chan struct{} // wakes the worker of each class
 	losses *Losses
 
-	throttling sync.Mutex // held during a pause, so that concurrent fetches share the repair rate
+	// These concern user logs.
+	copies   logCopies
+	pacer    pacer
+	override atomic.Int64 // the rate set at run time, or 0
+	speed    atomic.Int64 // bytes per second, recently
+	noSource atomic.Bool  // the latest pass received nothing
+
+	copied atomic.Int64 // bytes since nothing was last missing
 
 	mu   sync.Mutex
 	last scanResult // under mu
@@ -48,12 +55,14 @@ func newRepairer(local *localLogs, core repairCore) *repairer {
 	for class := range work {
 		work[class] = make(chan struct{}, 1)
 	}
-	return &repairer{
+	r := &repairer{
 		cfg: local.cfg, log: local.log, metrics: local.metrics, local: local, core: core,
 		wake:   make(chan struct{}, 1),
 		work:   work,
 		losses: NewLosses(),
 	}
+	r.pacer.rate = r.rate
+	return r
 }
 
 // repairLog is a replicated log whose records below end are committed.
@@ -63,6 +72,7 @@ type repairLog struct {
 	log      topology.LogID
 	layout   topology.Layout
 	end      topology.Offset
+	missing  int64 // offsets, at the time of the scan
 	internal bool
 	led      bool // this broker leads gen
 }
@@ -107,9 +117,26 @@ func (r *repairer) run(ctx context.Context, class repairClass) {
 	}
 }
 
-// repairAll tries each gap of a class once, and reports whether nothing is missing any more.
+// lacking scans, and returns the logs of a class that have gaps.
+func (r *repairer) lacking(class repairClass) []repairLog {
+	return slices.DeleteFunc(r.scan(), func(l repairLog) bool { return l.class() != class })
+}
+
+// repairAll makes one pass over the gaps of a class, and reports whether nothing is missing any more.
 func (r *repairer) repairAll(ctx context.Context, class repairClass) bool {
-	logs := slices.DeleteFunc(r.scan(), func(l repairLog) bool { return l.class() != class })
+	logs := r.lacking(class)
+	switch {
+	case r.cfg.Streams == nil:
+		return len(logs) == 0
+	case class == userLogs:
+		return r.repairUserLogs(ctx, logs)
+	}
+	return r.repairInternalLogs(ctx, logs)
+}
+
+// repairInternalLogs tries each gap once. Internal logs are small, so neither the rate nor a full
+// disk holds them up (P5).
+func (r *repairer) repairInternalLogs(ctx context.Context, logs []repairLog) bool {
 	var mu sync.Mutex // guards complete and rest
 	complete := true
 	rest := map[topology.GenerationID]int{} // logs that are still to be fetched
@@ -118,10 +145,13 @@ func (r *repairer) repairAll(ctx context.Context, class repairClass) bool {
 	}
 
 	var fetches errgroup.Group
-	fetches.SetLimit(r.concurrency(class))
+	fetches.SetLimit(concurrentFetches)
 	for _, l := range logs {
 		fetches.Go(func() error {
-			repaired := r.repairGaps(ctx, &l)
+			for _, gap := range slices.Backward(r.gapsOf(&l)) {
+				r.repairGap(ctx, &l, gap, nil)
+			}
+			repaired := len(r.gapsOf(&l)) == 0
 			mu.Lock()
 			defer mu.Unlock()
 			complete = complete && repaired
@@ -133,35 +163,6 @@ func (r *repairer) repairAll(ctx context.Context, class repairClass) bool {
 		})
 	}
 	_ = fetches.Wait()
-	return complete
-}
-
-// concurrency returns how many logs to fetch at once. Each fetch reads before it pauses, so those of user
-// logs together may run ahead of the repair rate, by up to a second of it.
-func (r *repairer) concurrency(class repairClass) int {
-	if class != userLogs {
-		return concurrentFetches
-	}
-	return int(min(max(r.rate()/readBytes, 1), concurrentFetches))
-}
-
-// rate returns the bytes per second at which user logs are fetched now.
-func (r *repairer) rate() int64 { return max(r.cfg.RepairRate, r.cfg.DrainRate()) }
-
-// repairGaps tries each gap of a log once, and reports whether nothing is missing any more.
-func (r *repairer) repairGaps(ctx context.Context, l *repairLog) bool {
-	complete := true
-	for _, gap := range slices.Backward(r.gapsOf(l)) {
-		if ctx.Err() != nil {
-			return false
-		}
-		// A full disk fetches nothing (P5), but readers must still learn whether damage is permanent.
-		if !l.internal && r.cfg.Store.Admit(readBytes) != nil && len(within(r.cfg.Store.Damaged(l.log), gap)) == 0 {
-			complete = false
-			continue
-		}
-		complete = r.repairGap(ctx, l, gap) && complete
-	}
 	return complete
 }
 
@@ -199,29 +200,26 @@ func without(list []data.OffsetRange, out data.OffsetRange) []data.OffsetRange {
 	return rest
 }
 
-// repairGap asks the sources in turn, and reports whether the gap is now filled or lost.
-func (r *repairer) repairGap(ctx context.Context, l *repairLog, gap data.OffsetRange) bool {
-	if r.cfg.Streams == nil {
-		return false
-	}
+// repairGap asks the sources in turn for a gap, and counts a miss for the parts that none has.
+func (r *repairer) repairGap(ctx context.Context, l *repairLog, gap data.OffsetRange, pace *pacedFetch) {
 	left := []data.OffsetRange{gap}
 	search := NewGapSearch(gap, r.cfg.GivenUp, r.cfg.Departed)
 	search.foundDamaged(r.cfg.Store.Damaged(l.log))
 	for _, source := range l.sources {
 		p := topology.Piece{Log: l.log, Layout: l.layout, From: left[0].From, To: left[len(left)-1].To, Source: source}
-		err := r.repairFrom(ctx, p, search.foundDamaged)
+		err := r.repairFrom(ctx, fetch{Piece: p, floor: p.From, pace: pace, damaged: search.foundDamaged})
 		var gone *data.OutOfRange
 		if errors.As(err, &gone) && p.From < gone.Start && gone.Start < p.To { // the leader will send the new start (P9)
 			search.inconclusive = true
 			p.From = gone.Start
-			err = r.repairFrom(ctx, p, search.foundDamaged)
+			err = r.repairFrom(ctx, fetch{Piece: p, floor: p.From, pace: pace, damaged: search.foundDamaged})
 		}
 		if left = r.gapsIn(l, gap); len(left) == 0 {
-			r.log.Info().Stringer("topic", l.log.Topic).Int32("partition", int32(l.log.Partition)).
-				Int64("from", int64(gap.From)).Int64("to", int64(gap.To)).Int("peer", int(source)).Msg("fetched missing records")
-			r.losses.ForgetMisses(l.log, gap)
-			r.core.step(Filled{Local: r.local.describe(l.log, l.layout, l.gen.Version, l.end)})
-			return true
+			r.filled(l, gap, source)
+			return
+		}
+		if ctx.Err() != nil || errors.Is(err, errPassEnded) || errors.Is(err, topology.ErrDiskFull) {
+			return // this says nothing about the source
 		}
 		search.Asked(p, err)
 	}
@@ -237,57 +235,27 @@ func (r *repairer) repairGap(ctx context.Context, l *repairLog, gap data.OffsetR
 			}
 		})
 	}
-	return len(r.gapsIn(l, gap)) == 0
 }
 
-// repairFrom fetches a piece from one source. Internal logs are small and are not throttled. It calls
-// damaged with the ranges that the source cannot read.
-func (r *repairer) repairFrom(ctx context.Context, p topology.Piece, damaged func([]data.OffsetRange)) error {
-	callCtx, cancel := context.WithTimeout(ctx, time.Minute)
-	defer cancel()
-	// Without a generation, the source returns only records below its high watermark.
-	_, err := r.local.fetchPiece(callCtx, topology.GenerationID{}, p, func(res Streamed, bytes int) error {
-		damaged(res.Damaged)
+// filled reports a gap that is now closed.
+func (r *repairer) filled(l *repairLog, gap data.OffsetRange, source topology.Ordinal) {
+	r.log.Info().Stringer("topic", l.log.Topic).Int32("partition", int32(l.log.Partition)).
+		Int64("from", int64(gap.From)).Int64("to", int64(gap.To)).Int("peer", int(source)).Msg("fetched missing records")
+	r.losses.ForgetMisses(l.log, gap)
+	r.core.step(Filled{Local: r.local.describe(l.log, l.layout, l.gen.Version, l.end)})
+}
+
+// repairFrom runs a fetch and counts its bytes.
+func (r *repairer) repairFrom(ctx context.Context, f fetch) error {
+	return r.local.fetchPiece(ctx, f, func(bytes int) {
 		r.metrics.repairedBytes.Add(float64(bytes))
-		if internal(p.Log) {
-			return nil
-		}
-		return r.throttle(ctx, int64(bytes))
+		r.copied.Add(int64(bytes))
 	})
-	return err
 }
 
-// throttle waits for the time that fetching so many bytes may take. It rereads the rate every
-// second, so that a drain does not wait out a long pause that began at the background rate.
-func (r *repairer) throttle(ctx context.Context, bytes int64) error {
-	r.throttling.Lock()
-	defer r.throttling.Unlock()
-	for bytes > 0 {
-		rate := r.rate()
-		step := min(bytes, rate)
-		if !wait.Sleep(ctx, time.Duration(float64(step)/float64(rate)*float64(time.Second))) {
-			return ctx.Err()
-		}
-		bytes -= step
-	}
-	return nil
-}
-
-// watchProgress warns while records are missing and repair fetches none of them (P6).
-func (r *repairer) watchProgress(ctx context.Context) {
-	var before int64
-	for wait.Sleep(ctx, warnEvery) {
-		missing := r.lastScan().missing
-		if before > 0 && missing >= before {
-			r.log.Warn().Int64("missing", missing).Msg("replica cannot catch up: repair is making no progress")
-		}
-		before = missing
-	}
-}
-
-// Complete reports whether this broker has all records of a log below end, except lost ones.
-func (r *Runner) Complete(log topology.LogID, end topology.Offset) bool {
-	return len(r.repair.gapsOf(&repairLog{log: log, end: end})) == 0
+// Complete reports whether this broker has all records in a part of a log, except lost ones.
+func (r *Runner) Complete(log topology.LogID, part data.OffsetRange) bool {
+	return len(r.repair.losses.Repairable(r.cfg.Store, log, part)) == 0
 }
 
 // HasInternalLogs reports whether this broker leads the range that contains start, and has all records that

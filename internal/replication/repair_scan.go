@@ -23,6 +23,9 @@ type scanResult struct {
 	complete  map[topology.GenerationID]bool  // the internal logs have no gap in earlier spans
 	missingBy map[topology.GenerationID]int64 // offsets
 	missing   int64                           // their sum
+
+	weight     int64 // missing bytes of user logs
+	unmeasured bool  // weight includes logs of unknown size
 }
 
 func (r *repairer) lastScan() scanResult {
@@ -59,7 +62,7 @@ func (r *repairer) runScans(ctx context.Context) {
 func (r *repairer) scan() (lacking []repairLog) {
 	targets, seq := r.core.scanTargets()
 	complete, missingBy := map[topology.GenerationID]bool{}, map[topology.GenerationID]int64{}
-	var missing int64
+	result := scanResult{seq: seq, complete: complete, missingBy: missingBy}
 	for _, t := range targets {
 		id := t.g.id
 		sources := RepairSources(r.cfg.Self, &t.g.desc, r.cfg.Holders(t.g.desc.Range))
@@ -85,7 +88,12 @@ func (r *repairer) scan() (lacking []repairLog) {
 				complete[id] = false
 			}
 			for _, gap := range gaps {
-				missingBy[id] += int64(gap.To - gap.From)
+				l.missing += int64(gap.To - gap.From)
+			}
+			missingBy[id] += l.missing
+			if !l.internal {
+				result.weight += r.weight(&l)
+				result.unmeasured = result.unmeasured || r.copies.of(l.log).offsets == 0
 			}
 			if r.cfg.Topics.Known(e.Log.Topic) == TopicKnown {
 				lacking = append(lacking, l)
@@ -93,13 +101,13 @@ func (r *repairer) scan() (lacking []repairLog) {
 				unknownTopics = append(unknownTopics, e.Log.Topic)
 			}
 		}
-		missing += missingBy[id]
+		result.missing += missingBy[id]
 		r.core.scanned(t, unchecked, unknownTopics)
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if seq > r.last.seq { // otherwise a later scan has already finished
-		r.last = scanResult{seq, complete, missingBy, missing}
+		r.last = result
 	}
 	return lacking
 }

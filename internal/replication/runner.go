@@ -93,7 +93,7 @@ func New(cfg Config) (*Runner, error) {
 		q.wake = make(chan struct{}, 1)
 	}
 	r.metrics = newMetrics(cfg.Registerer)
-	r.local = &localLogs{cfg: &r.cfg, log: r.log, metrics: r.metrics}
+	r.local = newLocalLogs(&r.cfg, r.log, r.metrics)
 	r.repair = newRepairer(r.local, r)
 	known, err := r.local.layouts.load(cfg.Ledger)
 	if err != nil {
@@ -102,7 +102,7 @@ func New(cfg Config) (*Runner, error) {
 	r.core = NewCore(CoreConfig{
 		Self: cfg.Self, Disk: cfg.Disk, Incarnation: cfg.Incarnation, Topics: cfg.Topics, Layouts: known,
 		Window: cfg.Window, Level: cfg.Level, Lease: cfg.Lease, Heartbeat: cfg.Heartbeat, FailureTimeout: cfg.FailureTimeout,
-		FlushOnSeal: cfg.FlushOnSeal, Started: cfg.Now(),
+		FlushOnSeal: cfg.FlushOnSeal, Started: cfg.Now(), MaxBacklog: r.repair.maxBacklog,
 	})
 	r.led.Store(&[]view{})
 	r.followed.Store(&[]view{})
@@ -127,6 +127,7 @@ func (r *Runner) Run(ctx context.Context) error {
 	wg.Go(func() { r.watchStarts(ctx) })
 	wg.Go(func() { r.watchDisk(ctx) })
 	wg.Go(func() { r.repair.watchProgress(ctx) })
+	wg.Go(func() { r.repair.trackSpeed(ctx) })
 	every := max(r.core.cfg.Heartbeat/2, time.Millisecond)
 	tick := time.NewTimer(wait.UntilAligned(every))
 	defer tick.Stop()
@@ -251,6 +252,8 @@ func (r *Runner) dispatch(effects []Effect) {
 			r.log.Error().Int64("token", int64(e.Gen.Start)).Uint32("version", uint32(e.Gen.Version)).Str("why", e.Reason).
 				Msg("leader write failed; stepping down")
 			r.owner.do(func(context.Context) { r.cfg.Owner.CannotWrite(e.Gen, e.Reason) })
+		case LongCatchUp:
+			r.owner.do(func(context.Context) { r.cfg.Owner.LongCatchUp(e.Gen) })
 		case Behind:
 			r.owner.do(func(context.Context) { r.cfg.Owner.Behind(e.Peer, e.Gen) })
 		case LogsTruncated:

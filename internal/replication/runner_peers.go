@@ -152,7 +152,7 @@ func decodeOwned(cn Conn, kind byte, payload []byte) (wire.Message, *Ref, error)
 	return &in.msg, &in.ref, nil
 }
 
-// readBuf holds the batches of a catch-up read.
+// readBuf holds the batches of a catch-up read or a fetch.
 type readBuf struct {
 	ref     Ref
 	buf     []byte
@@ -162,7 +162,7 @@ type readBuf struct {
 var readBufs pool[readBuf]
 
 func (b *readBuf) free() {
-	if cap(b.buf) <= frameBytes {
+	if cap(b.buf) <= 2*maxReadBytes {
 		readBufs.Put(b)
 	}
 }

@@ -42,6 +42,7 @@ type node struct {
 	readFrom atomic.Int64 // where the latest read from it began
 	nodes    []*node
 	away     atomic.Bool  // reads from it fail
+	older    atomic.Bool  // its release reports no sizes
 	busy     atomic.Int64 // this many reads from it return ErrBusy
 	givenUp  atomic.Bool  // its disk is known to be lost
 	departed atomic.Bool  // it was removed from the cluster
@@ -58,6 +59,7 @@ func (n *node) Sealed(s Sealed)                                               { 
 func (n *node) Fetched(_ topology.GenerationID, _ topology.Ballot, err error) { n.fetched <- err }
 func (n *node) LeaderSilent(_ topology.GenerationID, silent bool)             { n.silent <- silent }
 func (n *node) LostMajority(topology.GenerationID)                            {}
+func (n *node) LongCatchUp(topology.GenerationID)                             {}
 func (n *node) Behind(topology.Ordinal, topology.GenerationID)                {}
 func (n *node) Writable(writable bool)                                        { n.unwritable.Store(!writable) }
 func (n *node) LogsTruncated([]uuid.UUID)                                     {}
@@ -102,6 +104,13 @@ func (n *node) Stream(_ context.Context, peer topology.Ordinal, id topology.Topi
 		s.Batches = append(s.Batches, ch.Bytes)
 	}
 	return s, buf, err
+}
+
+func (n *node) Sizes(ctx context.Context, peer topology.Ordinal, queries []SizeQuery) ([]Size, error) {
+	if n.nodes[peer].away.Load() || n.nodes[peer].older.Load() {
+		return nil, topology.ErrUnavailable
+	}
+	return n.nodes[peer].LocalSizes(ctx, queries)
 }
 
 // pipe is one end of a connection in memory.

@@ -21,7 +21,7 @@ type gapRepair struct {
 
 // repair tries once to fill each gap below the open spans.
 func (r *replica) repair() {
-	if len(r.repairs) > 0 {
+	if len(r.repairs) > 0 || r.b.s.repairHeld {
 		return
 	}
 	b := r.b

@@ -1,9 +1,11 @@
 package sim
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"time"
 
@@ -73,6 +75,7 @@ func (b *broker) startReplica() {
 	r.core = replication.NewCore(replication.CoreConfig{
 		Self: b.ordinal, Disk: b.disk.id, Incarnation: b.run, Topics: r, Started: b.now(), Window: s.cfg.Window, FlushOnSeal: s.cfg.Interval,
 		IdleAfter: s.cfg.IdleAfter, Level: func() topology.FeatureLevel { return b.level },
+		MaxBacklog: func() int64 { return cmp.Or(s.cfg.MaxBacklog, math.MaxInt64) },
 	})
 	b.every(40*time.Millisecond, func() { r.step(replication.Tick{}) })
 	b.every(500*time.Millisecond, r.repair)
@@ -244,6 +247,9 @@ func (r *replica) do(eff replication.Effect) {
 	case replication.CannotWrite:
 		s.tracef(b, "rep: cannot write to %s: %s", s.genName(e.Gen), e.Reason)
 		b.toOwner(ownership.CannotWrite{Gen: e.Gen, Why: e.Reason})
+	case replication.LongCatchUp:
+		s.tracef(b, "rep: long catch-up in %s", s.genName(e.Gen))
+		b.toOwner(ownership.LongCatchUp{Gen: e.Gen})
 	case replication.Behind:
 		b.toOwner(ownership.Behind{Peer: e.Peer, Gen: e.Gen})
 	case replication.LogsTruncated:

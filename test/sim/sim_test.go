@@ -30,6 +30,7 @@ type Config struct {
 	Deaf         float64 // share of commits and digests that are lost, until faults stop; acceptances come late then
 	SegmentBytes int64
 	Window       int64 // P3
+	MaxBacklog   int64 // P3; 0: no limit
 	Interval     bool  // flush=interval: what is acknowledged may be in page caches only (P5)
 	Blackouts    bool  // with Interval: any number of brokers may lose power, and only drained disks are lost (O21)
 	DestroysDisk bool  // with Blackouts: one of them also destroys a disk, so the operator must act (O17)
@@ -114,6 +115,8 @@ type topic struct {
 
 // Sim is one run of a cluster in virtual time. All chance comes from its seed, and everything happens in one goroutine.
 type Sim struct {
+	repairHeld bool // no repair starts, as with a tiny repair-rate
+
 	seed    uint64
 	cfg     Config
 	rng     *rand.Rand

@@ -28,6 +28,8 @@ type BrokerStatus struct {
 	StopRequested bool `json:"stopRequested,omitempty"`
 	// Usage is nil for a broker that is unreachable or too old to report it.
 	Usage *BrokerUsage `json:"usage,omitempty"`
+	// Repair is nil in the same cases.
+	Repair *RepairStatus `json:"repair,omitempty"`
 
 	// Impaired is nil for a healthy broker (O22).
 	Impaired *Impairment `json:"impaired,omitempty"`

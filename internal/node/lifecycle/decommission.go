@@ -175,7 +175,11 @@ func (d *Decommissioner) drainBlockers() string {
 		}
 		switch {
 		case missing > 0:
-			out = append(out, fmt.Sprintf("broker %d still has to fetch %d records", o, missing))
+			text := fmt.Sprintf("broker %d still has to fetch %d records", o, missing)
+			if s.Repair != nil && s.Repair.Waits != "" {
+				text += ", and waits for " + s.Repair.Waits
+			}
+			out = append(out, text)
 		case unknown:
 			out = append(out, fmt.Sprintf("broker %d has not finished checking for missing records", o))
 		}

@@ -29,10 +29,13 @@ type FormerReplicas struct {
 	ReturnDelay time.Duration
 }
 
-// Run deletes and trims the logs periodically until ctx ends.
+// Run deletes and trims the logs periodically until ctx ends. It deletes sooner on a disk that is
+// more than half full.
 func (c *FormerReplicas) Run(ctx context.Context) error {
 	tick := time.NewTicker(min(max(trimDelays*c.ReturnDelay, time.Second), 5*time.Minute))
 	defer tick.Stop()
+	urgent := time.NewTicker(max(c.ReturnDelay, time.Second))
+	defer urgent.Stop()
 	for {
 		select {
 		case <-tick.C:
@@ -40,6 +43,12 @@ func (c *FormerReplicas) Run(ctx context.Context) error {
 				c.Surplus.Drop(ctx, c.Topics())
 			}
 			c.trim(ctx)
+		case <-urgent.C:
+			disk := c.Store.LastDiskUsage()
+			halfFull := disk.Free-disk.Kept < disk.Total/2
+			if halfFull && c.MayDrop() {
+				c.Surplus.Drop(ctx, c.Topics())
+			}
 		case <-ctx.Done():
 			return nil
 		}

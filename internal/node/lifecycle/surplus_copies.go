@@ -21,13 +21,15 @@ const (
 	holdsLogs    = 500 // per call
 )
 
-// holdsRequest asks a replica of an open generation whether it has every record below these ends.
+// holdsRequest asks a replica of an open generation whether it has every record from the Start
+// to the End of these logs. Older releases check from the beginning, which is stricter.
 type holdsRequest struct {
 	Generation topology.GenerationID `json:"generation"`
 	Logs       []topology.LogEnd     `json:"logs"`
 }
 
-// SurplusCopies deletes the logs of ranges that have moved to other brokers (P6).
+// SurplusCopies deletes the logs of ranges that have moved to other brokers (P6). It deletes a
+// segment at a time from the end, which repair copies first, so space is freed throughout a copy.
 //
 // A copy is deleted under generation g only if all three replicas of g have confirmed theirs while
 // g was their latest generation. They can delete those only under a later generation, so brokers
@@ -39,7 +41,7 @@ type SurplusCopies struct {
 	Logger zerolog.Logger
 
 	UnlessReplica func(context.Context, token.Token, func() bool) bool // see replication.Runner
-	Complete      func(topology.LogID, topology.Offset) bool           // likewise
+	Complete      func(topology.LogID, data.OffsetRange) bool          // likewise
 
 	holds call.Call[holdsRequest, []bool]
 
@@ -63,10 +65,12 @@ func (c *SurplusCopies) holdsLocal(ctx context.Context, req holdsRequest) ([]boo
 	defer c.mu.RUnlock()
 	open, holds := c.isOpen(req.Generation), make([]bool, len(req.Logs))
 	for i, l := range req.Logs {
-		holds[i] = open && c.Store.HighWatermark(l.Log) >= l.End && c.Complete(l.Log, l.End)
+		holds[i] = open && c.Store.HighWatermark(l.Log) >= l.End && c.Complete(l.Log, offsetsOf(l))
 	}
 	return holds, nil
 }
+
+func offsetsOf(l topology.LogEnd) data.OffsetRange { return data.OffsetRange{From: l.Start, To: l.End} }
 
 // Drop deletes the surplus copies of the topics. Unconfirmed copies remain for the next pass.
 func (c *SurplusCopies) Drop(ctx context.Context, topics []topology.Topic) {
@@ -80,24 +84,47 @@ func (c *SurplusCopies) Drop(ctx context.Context, topics []topology.Topic) {
 			}
 			if info := c.Store.Info(t.Log(p)); info.End > info.Start && info.Bytes > 0 {
 				generations[g.ID()] = g
-				surplus[g.ID()] = append(surplus[g.ID()], topology.LogEnd{Log: t.Log(p), Layout: t.Layout(), End: info.End})
+				surplus[g.ID()] = append(surplus[g.ID()], topology.LogEnd{Log: t.Log(p), Layout: t.Layout()})
 			}
 		}
 	}
 	for id, g := range generations {
 		for logs := range slices.Chunk(surplus[id], holdsLogs) {
-			logs, err := c.confirmed(ctx, &g, logs)
+			err := c.dropConfirmed(ctx, &g, logs)
 			if err != nil {
 				c.Logger.Debug().Err(err).Int64("token", int64(id.Start)).Msg("keeping the logs of a former replica")
 				break
 			}
-			for _, l := range logs {
-				for more := true; more && ctx.Err() == nil; {
-					more = c.UnlessReplica(ctx, l.Token(), func() bool { return c.discard(id, l) })
-				}
+		}
+	}
+}
+
+// dropConfirmed deletes the last segments of the logs for as long as the replicas of g confirm them.
+func (c *SurplusCopies) dropConfirmed(ctx context.Context, g *topology.Generation, logs []topology.LogEnd) error {
+	for len(logs) > 0 && ctx.Err() == nil {
+		var segments []topology.LogEnd
+		for _, l := range logs {
+			last, err := c.Store.LastSegment(l.Log)
+			if err != nil {
+				c.Logger.Warn().Err(err).Msg("failed to delete the log of a former replica")
+				continue
+			}
+			l.Start, l.End = last.From, last.To
+			segments = append(segments, l)
+		}
+		segments, err := c.confirmed(ctx, g, segments)
+		if err != nil {
+			return err
+		}
+		logs = nil
+		for _, l := range segments {
+			more := c.UnlessReplica(ctx, l.Token(), func() bool { return c.discard(g.ID(), l) })
+			if more {
+				logs = append(logs, l)
 			}
 		}
 	}
+	return nil
 }
 
 // confirmed returns the logs that every replica of g stores.
@@ -130,7 +157,7 @@ func (c *SurplusCopies) discard(id topology.GenerationID, l topology.LogEnd) boo
 	if !c.isOpen(id) {
 		return false
 	}
-	more, err := c.Store.Discard(l.Log, l.End)
+	more, err := c.Store.Discard(l.Log, offsetsOf(l))
 	if err != nil {
 		c.Logger.Warn().Err(err).Msg("failed to delete the log of a former replica")
 	} else if !more {

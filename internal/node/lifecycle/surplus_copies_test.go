@@ -2,6 +2,7 @@ package lifecycle
 
 import (
 	"context"
+	"slices"
 	"testing"
 
 	"github.com/google/uuid"
@@ -68,13 +69,23 @@ func TestP6SurplusCopyNeedsThreeConfirmations(t *testing.T) {
 			brokers[o].Register(sets[o])
 		}
 		for o := range brokers {
-			brokers[o].Complete = func(log topology.LogID, end topology.Offset) bool { return len(brokers[o].Store.Gaps(log, end)) == 0 }
+			brokers[o].Complete = func(log topology.LogID, part data.OffsetRange) bool {
+				overlaps := func(gap data.OffsetRange) bool { return gap.From < part.To && part.From < gap.To }
+				return !slices.ContainsFunc(brokers[o].Store.Gaps(log, part.To), overlaps)
+			}
 			brokers[o].UnlessReplica = func(_ context.Context, _ token.Token, fn func() bool) bool {
 				return state != "replica again" && fn()
 			}
 			brokers[o].Drop(t.Context(), []topology.Topic{topic})
-			if dropped := brokers[o].Store.Info(log).Bytes == 0; dropped != (o == 3 && state == "whole") {
-				t.Errorf("%s: broker %d dropped its copy: %t", state, o, dropped)
+			wantEnd := topology.Offset(2)
+			switch {
+			case o == 3 && state == "whole":
+				wantEnd = 0
+			case o == 3 && state == "gap": // the last segment has been copied
+				wantEnd = 1
+			}
+			if info := brokers[o].Store.Info(log); info.End != wantEnd || (info.Bytes == 0) != (wantEnd == 0) {
+				t.Errorf("%s: broker %d keeps %d bytes below offset %d, want offset %d", state, o, info.Bytes, info.End, wantEnd)
 			}
 		}
 	}
