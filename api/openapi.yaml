@@ -2779,6 +2779,45 @@ paths:
         "504": { $ref: "#/components/responses/Unknown" }
         "507": { $ref: "#/components/responses/DiskFull" }
 
+  /v1/cluster/repair-rate:
+    put:
+      operationId: setRepairRate
+      tags: [cluster]
+      summary: Change how fast brokers copy the records that they lack.
+      description: |
+        Replaces `repair-rate` and `drain-rate` on every running broker, at once and until that broker restarts. Safe to repeat.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [bytesPerSecond]
+              properties:
+                bytesPerSecond: { type: integer, format: int64, description: "For each broker, from 1024 to 2^40. 0 restores its settings." }
+              additionalProperties: false
+      responses:
+        "200":
+          description: The ordinals of the brokers, by outcome.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [confirmed, unconfirmed]
+                properties:
+                  confirmed: { type: array, items: { type: integer }, description: These brokers use the rate. }
+                  unconfirmed: { type: array, items: { type: integer }, description: "These did not respond, or run an older release." }
+                additionalProperties: false
+        "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "413": { $ref: "#/components/responses/TooLarge" }
+        "415": { $ref: "#/components/responses/UnsupportedEncoding" }
+        "421": { $ref: "#/components/responses/Misdirected" }
+        "500": { $ref: "#/components/responses/Internal" }
+        "503": { $ref: "#/components/responses/Unavailable" }
+        "504": { $ref: "#/components/responses/Unknown" }
+
   /v1/cluster/upgrade:
     post:
       operationId: upgradeCluster
@@ -5916,6 +5955,7 @@ components:
         formerDisks: { type: array, items: { $ref: "#/components/schemas/UUID" }, description: The ids that the disk had before power losses. }
         stopRequested: { type: boolean, description: The broker has received a stop signal. It stays ready while it postpones its shutdown. }
         usage: { $ref: "#/components/schemas/BrokerUsage" }
+        repair: { $ref: "#/components/schemas/RepairStatus" }
         impaired: { $ref: "#/components/schemas/Impairment" }
         leaving: { type: boolean, description: The broker is decommissioning and handing over its data. `reasons` lists the remaining work. }
         troubles: { type: array, items: { $ref: "#/components/schemas/Trouble" }, description: "Problems that need an operator, even if the broker is ready. Omitted if there are none." }
@@ -5982,6 +6022,7 @@ components:
         formerDisks: { type: array, items: { $ref: "#/components/schemas/UUID" }, description: The ids that the disk had before power losses. }
         stopRequested: { type: boolean, description: The broker has received a stop signal. It stays ready while it postpones its shutdown. }
         usage: { $ref: "#/components/schemas/BrokerUsage" }
+        repair: { $ref: "#/components/schemas/RepairStatus" }
         impaired: { $ref: "#/components/schemas/Impairment" }
         impairedPeers:
           type: object
@@ -5991,6 +6032,21 @@ components:
         drainTimeoutMs: { type: integer, format: int64, description: How long this broker keeps running to drain after its removal. }
         settings: { type: object, additionalProperties: { type: string }, description: "The settings that must be the same on all brokers, by name." }
         kafka: { type: array, items: { type: string }, description: "The advertised addresses of the internal and the external Kafka listener; empty if it is off." }
+      additionalProperties: false
+    RepairStatus:
+      description: A broker's progress in copying the records that its replicas lack.
+      type: object
+      required: [missingRecords, missingBytes, copiedBytes, bytesPerSecond, secondsLeft, rateLimit, availableBytes]
+      properties:
+        missingRecords: { type: integer, format: int64 }
+        missingBytes: { type: integer, format: int64, description: An estimate; -1 if unknown. }
+        copiedBytes: { type: integer, format: int64, description: "Since the broker last lacked nothing, or started." }
+        bytesPerSecond: { type: integer, format: int64, description: The speed of the last ten seconds. }
+        secondsLeft: { type: integer, format: int64, description: At that speed; -1 if unknown. }
+        waits: { type: string, description: What a stopped copy waits for. }
+        rateLimit: { type: integer, format: int64, description: In bytes per second. }
+        overridden: { type: boolean, description: The limit was set at run time. }
+        availableBytes: { type: integer, format: int64, description: Free disk space outside the reserve. }
       additionalProperties: false
     BrokerUsage:
       description: A broker's disk usage, and the writes that it has committed as a leader since it started.

@@ -117,3 +117,9 @@ func (c *Client) Upgrade(ctx context.Context) (levels topology.FeatureLevels, _ 
 	_, err := c.Call(ctx, http.MethodPost, "/v1/cluster/upgrade", struct{}{}, &levels)
 	return levels, err
 }
+
+// SetRepairRate overrides the repair rate of the running brokers. 0 restores their settings.
+func (c *Client) SetRepairRate(ctx context.Context, bytesPerSecond int64) (change topology.RepairRateChange, _ error) {
+	_, err := c.Call(ctx, http.MethodPut, "/v1/cluster/repair-rate", map[string]int64{"bytesPerSecond": bytesPerSecond}, &change)
+	return change, err
+}

@@ -56,4 +56,7 @@ type ClusterAdmin interface {
 	Recover(ctx context.Context, c Caller, lost []topology.Replica, margin topology.Offset) (topology.Recovered, error)
 	// Upgrade raises the cluster to the latest feature level.
 	Upgrade(ctx context.Context, c Caller) (topology.FeatureLevels, error)
+	// SetRepairRate overrides repair-rate and drain-rate on each running broker until it restarts.
+	// A rate of 0 restores the settings.
+	SetRepairRate(ctx context.Context, c Caller, bytesPerSecond int64) (topology.RepairRateChange, error)
 }

@@ -120,6 +120,7 @@ func (n *node) makeAdmin() (*admin.Admin, error) {
 			{Name: "quorum", Ready: n.quorum.checkReady},
 			{Name: "shutdown", Ready: n.rollout.NotStopping}, {Name: "leaving", Ready: n.decommissioner.NotLeaving},
 		},
+		Repair:      n.replica,
 		Produced:    n.coalescer.Produced,
 		StoredBytes: n.store.Bytes,
 		Zones:       n.owner.Zones,

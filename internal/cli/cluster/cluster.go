@@ -39,7 +39,7 @@ func Command(env *command.Env, conn *command.Connection) *cobra.Command {
 	a := commands{env, conn}
 	return command.Group("cluster", "Inspect and manage the cluster", `Inspect and manage the cluster. State is reported by the contacted broker.`,
 		a.clusterStatusCommand(), a.clusterRingCommand(), a.clusterGenerationsCommand(), a.clusterVerifyCommand(), a.clusterPlanCommand(),
-		a.clusterRecoverCommand(), a.clusterUpgradeCommand())
+		a.clusterRepairCommand(), a.clusterRecoverCommand(), a.clusterUpgradeCommand())
 }
 
 func (a commands) clusterStatusCommand() *cobra.Command {
@@ -49,6 +49,9 @@ func (a commands) clusterStatusCommand() *cobra.Command {
 		Long: `Show each broker's readiness, each range's leader and replica lag, and the disk
 usage of the contacted broker. The exit code is 1 if that broker is unreachable,
 any broker is impaired or not ready, or any range waits for a quorum.
+
+A broker that copies older records keeps serving, and does not affect the exit code.
+The status shows its bytes and time left; "broker cluster repair --wait" waits for it.
 
 A broker is impaired if its disk hangs (disk-stalled), or if it is far slower than
 its peers (disk-slow, cpu or network). Its ranges move to healthy replicas.`,
@@ -109,6 +112,9 @@ func stableState(cluster core.ClusterInfo) core.ClusterInfo {
 	cluster.Storage.Free, cluster.Storage.Bytes, cluster.Storage.Total = 0, 0, 0
 	cluster.Brokers = slices.Clone(cluster.Brokers)
 	for i, b := range cluster.Brokers {
+		if r := b.Repair; r != nil {
+			cluster.Brokers[i].Repair = &topology.RepairStatus{MissingRecords: r.MissingRecords, Waits: r.Waits, RateLimit: r.RateLimit}
+		}
 		if b.Impaired != nil {
 			cluster.Brokers[i].Impaired = &topology.Impairment{Cause: b.Impaired.Cause}
 		}
@@ -127,7 +133,7 @@ func (a commands) clusterRingCommand() *cobra.Command {
 		Use: "ring", Short: "Show the ring's ranges and their leaders",
 		Long: `Show each range in ring order: its tokens, leader and followers, and the version,
 age and cause of its current generation (genesis, failover, return, restart,
-goodbye or new disk).`,
+goodbye, catch-up or new disk).`,
 		Example: `  broker cluster ring
   broker cluster ring --watch --json`,
 		Args: cobra.NoArgs,
@@ -293,6 +299,9 @@ func (a commands) describeCluster(cluster core.ClusterInfo) error {
 		for _, t := range b.Troubles {
 			fmt.Fprintf(out, "\nbroker %d: %s\n    %s\n", b.Ordinal, t.What, t.Do)
 		}
+	}
+	if list := copying(cluster.Brokers); len(list) > 0 {
+		fmt.Fprint(out, "\nUnder-replicated until these brokers have copied older records:\n", repairTable(list))
 	}
 	if len(cluster.Ranges) > 0 {
 		fmt.Fprintln(out)

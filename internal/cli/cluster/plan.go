@@ -19,18 +19,18 @@ func (a commands) clusterPlanCommand() *cobra.Command {
 	scale := planCommand(a, planned[int]{
 		parse: parseInteger,
 		use:   "scale N", short: "Preview scaling to N brokers", example: "  broker cluster plan scale 6\n  broker cluster plan scale 3 --copy-rate 250MiB --json",
-		long: `Preview scaling to N brokers: which ranges get new leaders and replicas, and how
-much data is copied. When scaling down, estimate the drain time and warn if it
-exceeds the brokers' drain-timeout.`,
+		long: `Preview scaling to N brokers: which ranges get new leaders and replicas, how
+much data is copied, and how long that takes. Warn if the data does not fit on a
+broker's disk, or if a drain would exceed the brokers' drain-timeout.`,
 		plan: func(v upkeep.View, n int) (upkeep.Plan, error) {
 			p, err := upkeep.PlanScale(v, n, zones...)
 			if err == nil {
-				p.EstimateDrain(v, n, copyRate)
+				p.EstimateTime(v, n, copyRate)
 			}
 			return p, err
 		},
 	})
-	scale.Flags().Var(command.BytesFlag(&copyRate, upkeep.DefaultCopyRate), "copy-rate", "bytes per second that one broker can copy, for the drain estimate")
+	scale.Flags().Var(command.BytesFlag(&copyRate, upkeep.DefaultCopyRate), "copy-rate", "bytes per second that one broker can copy, for the time estimate")
 	scale.Flags().StringSliceVar(&zones, "zones", nil, "zones of the added brokers, in order (default: each joins the smallest zone)")
 	scale.PreRunE = func(c *cobra.Command, _ []string) error {
 		if copyRate <= 0 {
@@ -129,6 +129,8 @@ func (a commands) describePlan(p *upkeep.Plan) error {
 	fmt.Fprintln(out, ".")
 	if d := p.Drain; d != nil {
 		fmt.Fprintf(out, "Estimated drain time: %ds (drain-timeout is %ds).\n", d.Seconds, d.TimeoutSeconds)
+	} else if p.CopySeconds > 0 {
+		fmt.Fprintf(out, "Estimated copy time: %s. 'broker cluster repair' shows the progress and changes the rate.\n", secondsText(p.CopySeconds))
 	}
 	for _, g := range p.Groups {
 		fmt.Fprintf(out, "Group %s pauses briefly on %d of its %d partitions.\n", g.Group, g.Partitions, g.Of)

@@ -45,7 +45,9 @@ problem is printed with a remedy, and the exit code is 1 if there are any.`,
 				opt.Rate = 0
 			}
 			if a.Terminal(a.Err) {
-				opt.Progress = func(done, all int) { a.Status(fmt.Sprintf("comparing log %d of %d", done+1, all)) }
+				opt.Progress = func(done, all int) {
+					a.Status(fmt.Sprintf("%s comparing log %d of %d", progressBar(int64(done), int64(all)), done+1, all))
+				}
 			}
 			report, err := upkeep.Verify(ctx, client, opt)
 			a.Status("")
@@ -64,7 +66,7 @@ problem is printed with a remedy, and the exit code is 1 if there are any.`,
 		},
 	}
 	c.Flags().BoolVar(&asJSON, "json", false, "print JSON")
-	c.Flags().BoolVar(&quick, "quick", false, "check only brokers, ring and generations; do not read records")
+	c.Flags().BoolVar(&quick, "quick", false, "do not read records; rely on the brokers to report those that they lack")
 	c.Flags().Var(command.BytesFlag(&rate, 64<<20), "rate", "total read rate of all brokers, in bytes per second")
 	c.Flags().Var(command.DurationFlag(&wait, 5*time.Second), "wait", "how long to retry transient failures, such as a leader change")
 	return c

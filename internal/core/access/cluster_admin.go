@@ -55,3 +55,12 @@ func (w clusterAdmin) Upgrade(ctx context.Context, c core.Caller) (topology.Feat
 	w.g.audit.changed(c, "upgrade-cluster", "", nil, err)
 	return res, err
 }
+
+func (w clusterAdmin) SetRepairRate(ctx context.Context, c core.Caller, bytesPerSecond int64) (topology.RepairRateChange, error) {
+	if err := w.g.Authorize(c, core.OpAlter, core.ResourceCluster, ""); err != nil {
+		return topology.RepairRateChange{}, err
+	}
+	res, err := w.next.SetRepairRate(ctx, c, bytesPerSecond)
+	w.g.audit.changed(c, "set-repair-rate", "", bytesPerSecond, err)
+	return res, err
+}

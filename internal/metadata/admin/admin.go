@@ -99,6 +99,7 @@ type Config struct {
 	Logs        Logs
 	Groups      Groups
 	Ownership   Ownership
+	Repair      Repair
 	Members     discovery.Discoverer
 	Broker      Broker
 	StoredBytes func() int64 // of all segments
@@ -154,7 +155,8 @@ type Admin struct {
 	summing chan []byte // holds the checksum buffer while no checksum runs
 
 	*call.Set
-	expiredCall call.Call[expiredQuery, int64]
+	expiredCall    call.Call[expiredQuery, int64]
+	repairRateCall call.Call[int64, call.None]
 }
 
 // New checks cfg.
@@ -166,6 +168,7 @@ func New(cfg Config) (*Admin, error) {
 	a.summing <- nil
 	a.Set = call.NewSet(cfg.Members.Self(), cfg.Peers)
 	a.expiredCall = call.New(a.Set, "admin/expired", a.handleExpired)
+	a.repairRateCall = call.New(a.Set, "repair/rate", a.handleRepairRate)
 	return a, nil
 }
 

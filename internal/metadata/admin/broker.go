@@ -14,6 +14,9 @@ func (a *Admin) DescribeBroker(context.Context, core.Caller) (topology.Survey, e
 	s := topology.Survey{BrokerStatus: a.Status(), Cluster: a.cfg.Ownership.ClusterID(), Size: members.Size(), Epoch: members.Epoch}
 	s.Host, _ = members.Host(s.Ordinal)
 	s.DrainRate, s.DrainTimeoutMS = a.cfg.Broker.DrainRate, a.cfg.Broker.DrainTimeout.Milliseconds()
+	if s.Repair.Overridden {
+		s.DrainRate = s.Repair.RateLimit
+	}
 	s.Settings, s.Kafka = a.cfg.Broker.Settings, a.cfg.Broker.Kafka()
 	if s.Ranges == nil {
 		s.Ranges = []topology.RangeStatus{}
@@ -44,6 +47,10 @@ func (a *Admin) Status() topology.BrokerStatus {
 			What: "its disk is full: writes to the ranges that it leads get 507, and it has stopped replicating",
 			Do:   "Free space: enlarge the disk, lower retention or delete a topic. The broker resumes by itself.",
 		})
+	}
+	s.Repair = new(a.cfg.Repair.RepairStatus())
+	if s.Repair.Waits == topology.RepairWaitsForSpace && !disk.Full {
+		s.Troubles = append(s.Troubles, spaceTrouble(s.Repair, disk.Total))
 	}
 	s.Troubles = append(s.Troubles, a.cfg.Troubles()...)
 	if a.cfg.Impairments != nil {

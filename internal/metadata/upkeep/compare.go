@@ -179,7 +179,7 @@ func (c *comparison) reportFaults(ctx context.Context, brokers []topology.Ordina
 			return err
 		}
 	}
-	do := "Wait for repair before stopping another broker. It runs at repair-rate; 'broker cluster status' shows progress."
+	do := awaitRepair
 	if slices.ContainsFunc(c.report.Findings, func(f Finding) bool { return f.Kind == kindGeneration }) {
 		do = "Restore the ranges that reject writes, then wait for repair before stopping another broker."
 	}

@@ -11,7 +11,7 @@ import (
 // Brokers that predate drain-rate report no drain settings. They drain at repair-rate, so the
 // estimate uses their defaults.
 const (
-	legacyDrainRate    = 32 << 20
+	defaultRepairRate  = 32 << 20
 	legacyDrainTimeout = 10 * time.Minute
 )
 
@@ -24,17 +24,37 @@ type Drain struct {
 	TimeoutSeconds int64 `json:"timeoutSeconds"` // lowest drain-timeout of the decommissioning brokers
 }
 
-// EstimateDrain completes a plan to scale down to n brokers, and adds a risk if the drain would
-// time out. copyRate (positive, in bytes per second) is what a broker's disk and network sustain.
-func (p *Plan) EstimateDrain(v View, n int, copyRate int64) {
-	if n >= v.Size {
+// repairRate returns the rate limit of a broker. One that has not started yet is assumed to have the
+// settings of the others, without their overrides.
+func (v *View) repairRate(broker topology.Ordinal) int64 {
+	if own := v.Surveys[broker].Repair; own != nil {
+		return own.RateLimit
+	}
+	for o := range topology.Ordinal(v.Size) {
+		if other := v.Surveys[o].Repair; other != nil && !other.Overridden {
+			return other.RateLimit
+		}
+	}
+	return defaultRepairRate
+}
+
+// EstimateTime completes a plan to scale to n brokers, and adds a risk if a drain would time out.
+// copyRate (positive, in bytes per second) is what a broker's disk and network sustain.
+func (p *Plan) EstimateTime(v View, n int, copyRate int64) {
+	drains := n < v.Size
+	p.CopySeconds = 0
+	for _, c := range p.Copies {
+		limit := v.repairRate(c.Broker)
+		if drains {
+			limit = cmp.Or(v.Surveys[c.Broker].DrainRate, defaultRepairRate)
+		}
+		rate := min(copyRate, limit)
+		p.CopySeconds = max(p.CopySeconds, (c.Bytes+rate-1)/rate)
+	}
+	if !drains {
 		return
 	}
-	var d Drain
-	for _, c := range p.Copies {
-		rate := min(copyRate, cmp.Or(v.Surveys[c.Broker].DrainRate, legacyDrainRate))
-		d.Seconds = max(d.Seconds, (c.Bytes+rate-1)/rate)
-	}
+	d := Drain{Seconds: p.CopySeconds}
 	for o := topology.Ordinal(n); int(o) < v.Size; o++ {
 		seconds := cmp.Or(v.Surveys[o].DrainTimeoutMS, legacyDrainTimeout.Milliseconds()) / 1000
 		d.TimeoutSeconds = min(seconds, cmp.Or(d.TimeoutSeconds, seconds))

@@ -6,7 +6,7 @@ import (
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
-func TestEstimateDrain(t *testing.T) {
+func TestEstimateTime(t *testing.T) {
 	for name, tc := range map[string]struct {
 		rate, timeoutMS int64
 		want            Drain
@@ -20,11 +20,11 @@ func TestEstimateDrain(t *testing.T) {
 		v := View{Overview: topology.Overview{Size: 4}, Surveys: map[topology.Ordinal]topology.Survey{
 			1: {DrainRate: tc.rate}, 3: {DrainTimeoutMS: tc.timeoutMS},
 		}}
-		p := Plan{Copies: []Copy{{1, 64 << 30}, {2, 1 << 30}}}
-		if p.EstimateDrain(v, 5, 128<<20); p.Drain != nil {
-			t.Errorf("%s: scaling up drains: %+v", name, p.Drain)
+		p := Plan{Copies: []Copy{{Broker: 1, Bytes: 64 << 30}, {Broker: 2, Bytes: 1 << 30}}}
+		if p.EstimateTime(v, 5, 128<<20); p.Drain != nil || p.CopySeconds != 2048 {
+			t.Errorf("%s: scaling up takes %d s and drains: %+v", name, p.CopySeconds, p.Drain)
 		}
-		if p.EstimateDrain(v, 3, 128<<20); *p.Drain != tc.want || len(p.Risks) != tc.risks {
+		if p.EstimateTime(v, 3, 128<<20); *p.Drain != tc.want || len(p.Risks) != tc.risks {
 			t.Errorf("%s: got %+v with risks %v, want %+v with %d", name, p.Drain, p.Risks, tc.want, tc.risks)
 		}
 	}

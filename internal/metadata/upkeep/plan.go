@@ -21,7 +21,9 @@ type Plan struct {
 	Copies     []Copy  `json:"copies"`     // of them, by the broker that fetches
 	Groups     []Pause `json:"groups"`     // whose consumers wait a moment
 
-	Drain *Drain `json:"drain,omitempty"` // set by EstimateDrain
+	// These are set by EstimateTime.
+	CopySeconds int64  `json:"copySeconds,omitempty"` // until the slowest broker has finished
+	Drain       *Drain `json:"drain,omitempty"`
 }
 
 // Move is a part of the ring whose leader or replicas change.
@@ -45,6 +47,8 @@ type Risk struct {
 type Copy struct {
 	Broker topology.Ordinal `json:"broker"`
 	Bytes  int64            `json:"bytes"`
+
+	Shortfall int64 `json:"shortfall,omitempty"` // bytes of disk space that the broker lacks for it
 }
 
 // Pause is a consumer group some of whose partitions get another leader.
@@ -75,14 +79,10 @@ func PlanScale(v View, n int, addedZones ...string) (Plan, error) {
 	if warning, ok := tooFewZones(zones); ok && len(zones.Names()) < len(v.zones().Names()) {
 		p.Risks = append(p.Risks, Risk{Where: "cluster", What: warning})
 	}
-	var starts []token.Token
-	for i := range open {
-		starts = append(starts, open[i].Start)
-	}
 	target := placement.New(v.FeatureLevels.Active, zones)
 	all := v.holders()
 	fetches := map[topology.Ordinal]int64{}
-	for _, piece := range target.Pieces(starts) {
+	for _, piece := range target.Pieces(startsOf(open)) {
 		g, _ := covering(open, piece.Start)
 		to := target.At(piece.Start).Replicas
 		logs, bytes := all.within(piece)
@@ -109,8 +109,9 @@ func PlanScale(v View, n int, addedZones ...string) (Plan, error) {
 	}
 	for _, o := range slices.Sorted(maps.Keys(fetches)) {
 		p.CopyAfter += fetches[o]
-		p.Copies = append(p.Copies, Copy{o, fetches[o]})
+		p.Copies = append(p.Copies, Copy{Broker: o, Bytes: fetches[o]})
 	}
+	p.checkSpace(&v)
 	p.pauses(&v, func(at token.Token) bool {
 		return slices.ContainsFunc(p.Moves, func(m Move) bool { return m.From != m.To && m.Contains(at) })
 	})
@@ -196,6 +197,13 @@ func (v *View) begun() ([]topology.Generation, error) {
 		return nil, fmt.Errorf("%w: %s: %s; see 'broker cluster verify'", topology.ErrConflict, bad[0].Where, bad[0].What)
 	}
 	return open, nil
+}
+
+func startsOf(generations []topology.Generation) (starts []token.Token) {
+	for i := range generations {
+		starts = append(starts, generations[i].Start)
+	}
+	return starts
 }
 
 func members(g *topology.Generation) []topology.Ordinal {

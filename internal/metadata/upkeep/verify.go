@@ -48,6 +48,9 @@ func Verify(ctx context.Context, s Source, opt Options) (Report, error) {
 			return r, err
 		}
 		r.Findings = append(r.Findings[:0], checkRing(&v)...)
+		if opt.Rate <= 0 { // otherwise the comparison finds these, and names the logs
+			r.Findings = append(r.Findings, checkComplete(&v)...)
+		}
 		if len(r.Findings) == 0 || time.Now().After(until) {
 			break
 		}

@@ -62,6 +62,7 @@ func (a *API) Register(r *httpd.Router) {
 	r.HandleFunc("GET /v1/brokers/{ordinal}/logs/{topic}/{partition}/sum", a.at(a.sum))
 	r.HandleFunc("POST /v1/cluster/recover", handle(a.recover))
 	r.HandleFunc("POST /v1/cluster/upgrade", handle(a.upgrade))
+	r.HandleFunc("PUT /v1/cluster/repair-rate", handle(a.setRepairRate))
 	if a.OpenAPI != nil {
 		r.HandleFunc("GET /v1/openapi.yaml", a.openAPI)
 	}

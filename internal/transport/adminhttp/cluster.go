@@ -21,6 +21,20 @@ func (a *API) upgrade(w http.ResponseWriter, r *http.Request) error {
 	return httpd.Respond(w, levels, err)
 }
 
+func (a *API) setRepairRate(w http.ResponseWriter, r *http.Request) error {
+	var body struct {
+		BytesPerSecond *int64 `json:"bytesPerSecond"`
+	}
+	if err := readJSON(w, r, &body); err != nil {
+		return err
+	}
+	if body.BytesPerSecond == nil {
+		return fmt.Errorf("%w body: bytesPerSecond is required", topology.ErrInvalid)
+	}
+	change, err := a.Cluster.SetRepairRate(r.Context(), httpd.CallerOf(r), *body.BytesPerSecond)
+	return httpd.Respond(w, change, err)
+}
+
 func (a *API) recover(w http.ResponseWriter, r *http.Request) error {
 	var body struct {
 		Lost   []topology.Replica `json:"lost"`

@@ -265,7 +265,7 @@ func (w *world) config(t *testing.T) admin.Config {
 		t.Fatal(err)
 	}
 	return admin.Config{
-		Topics: w, Logs: w, Groups: w, Ownership: w, Members: members,
+		Topics: w, Logs: w, Groups: w, Ownership: w, Members: members, Repair: idleRepair{},
 		Broker: admin.Broker{
 			Version: "v0.1.0", Disk: uuid.MustParse("33333333-3333-4333-8333-333333333333"), Run: uuid.MustParse("44444444-4444-4444-8444-444444444444"),
 			Started: topicA.Created, Dir: "/data", Flush: "always",
@@ -359,3 +359,10 @@ func call(t *testing.T, h http.Handler, request, body string) (*httptest.Respons
 	}
 	return w, v
 }
+
+type idleRepair struct{}
+
+func (idleRepair) RepairStatus() topology.RepairStatus {
+	return topology.RepairStatus{RateLimit: 32 << 20}
+}
+func (idleRepair) SetRepairRate(int64) {}

@@ -13,6 +13,7 @@ type clusterView struct {
 	Info       core.ClusterInfo
 	Health     badge
 	Brokers    []*brokerRow
+	Copies     []copyRow
 	Ranges     []rangeRow
 	RangePage  list[rangeRow]
 	Zones      []string
@@ -30,6 +31,14 @@ type brokerRow struct {
 	ReplicaLag int64
 	DiskUsed   int64
 }
+
+// copyRow is a broker that is copying older records.
+type copyRow struct {
+	topology.RepairStatus
+	Broker topology.Ordinal
+}
+
+func (c copyRow) TotalBytes() int64 { return c.CopiedBytes + c.MissingBytes }
 
 type rangeRow struct {
 	topology.RangeStatus
@@ -75,6 +84,9 @@ func (v *clusterView) addBroker(b *brokerRow) {
 	}
 	if b.Zone != "" && !slices.Contains(v.Zones, b.Zone) {
 		v.Zones = append(v.Zones, b.Zone)
+	}
+	if b.Repair != nil && b.Repair.MissingRecords > 0 {
+		v.Copies = append(v.Copies, copyRow{*b.Repair, b.Ordinal})
 	}
 	if u := b.Usage; u != nil {
 		v.Stored += u.StoredBytes

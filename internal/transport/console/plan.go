@@ -47,7 +47,7 @@ func planChange(r *request, state upkeep.View) (plan upkeep.Plan, _ error) {
 			return plan, err
 		}
 		if plan, err = upkeep.PlanScale(state, int(n)); err == nil {
-			plan.EstimateDrain(state, int(n), upkeep.DefaultCopyRate)
+			plan.EstimateTime(state, int(n), upkeep.DefaultCopyRate)
 		}
 		return plan, err
 	case "restart":

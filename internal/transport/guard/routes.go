@@ -151,6 +151,8 @@ var Routes = map[string]Permission{
 	"POST /v1/cluster/recover": cluster(core.OpAlter),
 	"POST /v1/cluster/upgrade": cluster(core.OpAlter),
 
+	"PUT /v1/cluster/repair-rate": cluster(core.OpAlter),
+
 	"GET /v1/brokers/{ordinal}":                              cluster(core.OpDescribe),
 	"GET /v1/brokers/{ordinal}/logs":                         cluster(core.OpDescribe),
 	"GET /v1/brokers/{ordinal}/logs/{topic}/{partition}/sum": cluster(core.OpDescribe),

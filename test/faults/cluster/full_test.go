@@ -29,6 +29,12 @@ func startOnVolumes(t *testing.T, mib ...int) *harness.Cluster {
 func startOnVolumesWith(t *testing.T, env map[string]string, mib ...int) *harness.Cluster {
 	t.Helper()
 	c := harness.StartCluster(t, harness.ClusterOptions{Stopped: true, Env: env})
+	return mountAndStart(t, c, mib...)
+}
+
+// mountAndStart gives the brokers of a stopped cluster their volumes, and creates the topic.
+func mountAndStart(t *testing.T, c *harness.Cluster, mib ...int) *harness.Cluster {
+	t.Helper()
 	for i, size := range mib {
 		if err := os.MkdirAll(c.Dirs[i], 0o755); err != nil {
 			t.Fatal(err)
@@ -149,19 +155,19 @@ func TestFullDiskOfASmallerVolume(t *testing.T) {
 		t.Error("the full broker logged no warning")
 	}
 
-	c.Kill(1) // its replacement fills up through repair
+	c.Kill(1) // its replacement copies what fits, and keeps accepting writes (P6)
 	for _, dir := range []string{"data", "db"} {
 		if err := os.RemoveAll(filepath.Join(c.Dirs[1], dir)); err != nil {
 			t.Fatal(err)
 		}
 	}
-	b := c.Start(t, 1)
-	harness.Eventually(t, time.Minute, "repair fills the volume", func() bool { return strings.Contains(b.Log(), "disk is not writable") })
-	waitUntilLeads(t, c, 1, 0)
+	c.Start(t, 1)
+	awaitOutput(t, c, "status", "repair is paused to leave disk space")
+	waitUntilLeads(t, c, 1, 1)
 	allPartitionsAcceptWrites(t, c, 1)
 	staysPut(t, c)
 	c.Broker(1).Must(t, http.StatusNoContent, "DELETE", harness.AdminPort, "/v1/topics/bulk", "")
-	waitUntilLeads(t, c, 1, 1)
+	c.WaitWhole(t, time.Minute)
 	allPartitionsAcceptWrites(t, c, 1)
 }
 

@@ -69,6 +69,7 @@ var routeSamples = map[string]struct {
 	"GET /v1/transactions/{id}":                {status: 404},
 	"POST /v1/transactions/{id}/abort":         {status: 404},
 	"POST /v1/cluster/recover":                 {body: unknownDisk, status: 400}, // after listing the logs of peers
+	"PUT /v1/cluster/repair-rate":              {body: `{"bytesPerSecond":0}`},
 	"POST /v1/links/{link}/sync":               {status: 404},
 	"POST /v1/links/{link}/promote":            {body: "{}", status: 404},
 	"POST /v1/links/{link}/failover":           {body: "{}", status: 404},
