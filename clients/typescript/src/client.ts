@@ -1,11 +1,22 @@
 import { type Call, type ClientOptions, Cluster, sleep } from "./cluster.js";
 import * as dead from "./dead-letters.js";
-import { declareQueue, type QueueSettings } from "./declare.js";
+import { declareQueue, declareTopic, type QueueDeclaration, type TopicSettings } from "./declare.js";
 import { SkeinError } from "./errors.js";
+import { consume, iterate } from "./group/consume.js";
+import { ConsumedRecord, type GroupRecord } from "./group/record.js";
+import {
+  type ConsumeBatchesOptions,
+  type ConsumeOptions,
+  type RecordsOptions,
+  resolveSettings,
+} from "./group/settings.js";
+import type { BatchHandler, RecordHandler } from "./group/turn.js";
+import { LONG_POLL_MS } from "./http.js";
 import * as admin from "./jobs.js";
 import { printable, randomId, stringifyJSON } from "./json.js";
+import { Lifetime } from "./lifetime.js";
 import { paginate } from "./manage.js";
-import { checkOptions, formatMs, segment, type Topics, trimKey } from "./options.js";
+import { checkHandler, checkOptions, formatMs, segment, type Topics, trimKey } from "./options.js";
 import { listJobs, nackCall, receiveCall, settleCall, type Settlements } from "./queue.js";
 import { decodePosition, decodeRecord, encodeMessage } from "./records.js";
 import type { Job, LeasedJob, Message, Page, Produced, SkeinRecord, WirePosition, WireRecord } from "./records.js";
@@ -27,6 +38,12 @@ export interface ProduceOptions extends BatchOptions, Pick<Message, "key" | "hea
 export interface TransactOptions {
   /** Up to 500 jobs of one queue to acknowledge. */
   ack?: Job | readonly Job[];
+  idempotencyKey?: string;
+}
+
+export interface GroupTransactOptions {
+  /** The record or batch that a consumer's handler is processing. */
+  ack: GroupRecord | readonly GroupRecord[];
   idempotencyKey?: string;
 }
 
@@ -64,7 +81,19 @@ interface WirePage {
 const RECORDS = { "Content-Type": "application/vnd.skein.records+json" };
 const MAX_SHARED_RECORD = 32 << 10;
 
-function produceCall(topic: string, records: object[], options: BatchOptions): Call<Produced[]> {
+/** Returns what orders a call among the others for its topic: each record's key, or else its chosen partition. */
+function orderKeys(messages: readonly Message[], partition: number | undefined): string[] {
+  const keys: string[] = [];
+  for (const { key } of messages) {
+    if (typeof key === "string") keys.push(`key ${key}`);
+    else if (key) keys.push(`key ${new TextDecoder("utf-8", { ignoreBOM: true }).decode(key)}`);
+    else if (partition !== undefined && partition !== null) keys.push(`partition ${partition}`);
+  }
+  return keys.length > 1 ? [...new Set(keys)] : keys;
+}
+
+function produceCall(topic: string, messages: readonly Message[], options: BatchOptions): Call<Produced[]> {
+  const records = messages.map(encodeMessage);
   const { partition, delayMs } = options;
   const idempotencyKey = options.idempotencyKey ?? randomId();
   const delay = formatMs("delayMs", delayMs);
@@ -88,10 +117,53 @@ function produceCall(topic: string, records: object[], options: BatchOptions): C
     idempotencyKey,
     sharedPath: `${path}/writes`,
     element,
+    orderKeys: orderKeys(messages, partition),
     parse: (positions: WirePosition[]) => {
       if (positions.length !== records.length) throw new Error("expected a position for each record");
       return positions.map((position) => decodePosition(topic, position));
     },
+  };
+}
+
+function transactCall(messages: readonly Message[], idempotencyKey: string | undefined): Call<void> {
+  const records = messages.map((message) => ({ ...encodeMessage(message), topic: message.topic }));
+  if (records.some((record) => !record.topic)) throw new TypeError("each message of a transaction needs a topic");
+  return {
+    method: "POST",
+    path: "/transactions",
+    headers: RECORDS,
+    body: records.length > 0 ? JSON.stringify(records) : undefined,
+    idempotencyKey,
+    parse: ({ status }: { status: string }) => {
+      if (status !== "committed" && status !== "pending") throw new Error("unknown transaction status");
+    },
+  };
+}
+
+function acksRecords(options: TransactOptions | GroupTransactOptions): options is GroupTransactOptions {
+  const first = Object([options.ack].flat()[0]) as object;
+  return "group" in first && !("receipt" in first);
+}
+
+function readCall<T>(topic: string, partition: number, options: ReadOptions): Call<Page<T>> {
+  checkOptions(options, "offset", "maxRecords", "waitMs", "topicId", "signal");
+  const { offset, maxRecords, waitMs, topicId, signal } = options;
+  if (typeof offset === "number" && !Number.isSafeInteger(offset))
+    throw new RangeError("offset must be a safe integer or a bigint");
+  return {
+    method: "GET",
+    path: `/topic/${segment(topic)}/partitions/${segment(String(partition))}/records`,
+    query: { raw: "true", offset, maxRecords, wait: formatMs("waitMs", waitMs), topicId },
+    waitMs,
+    signal,
+    parse: (page: WirePage, response) =>
+      printable({
+        records: page.records.map((record) => decodeRecord<T>({ ...record, topic, partition })),
+        next: BigInt(page.next),
+        highWatermark: BigInt(page.highWatermark),
+        damaged: page.damaged.map((run) => ({ from: BigInt(run.from), to: BigInt(run.to) })),
+        topicId: response.headers["skein-topic-id"] ?? "",
+      }),
   };
 }
 
@@ -107,48 +179,46 @@ export class Client {
 
   /**
    * Stores a record once, and resolves when a quorum has it. Bytes are stored as they are, null as no
-   * value, and anything else as JSON. Throws NotWritten or OutcomeUnknown.
+   * value, and anything else as JSON. Calls with the same key are stored in the order in which they were made.
+   * Throws NotWritten or OutcomeUnknown.
    */
   async produce(topic: string, value: unknown, options: ProduceOptions = {}): Promise<Produced> {
     checkOptions(options, "key", "headers", "partition", "delayMs", "deliverAt", "idempotencyKey");
-    const record = encodeMessage({ value, key: options.key, headers: options.headers });
-    const positions = await this.#cluster.run(produceCall(topic, [record], options));
+    const message = { value, key: options.key, headers: options.headers };
+    const positions = await this.#cluster.run(produceCall(topic, [message], options));
     return positions[0] as Produced;
   }
 
   /** Like produce, for several records in one request of up to 16 MiB. */
   async produceBatch(topic: string, messages: readonly Message[], options: BatchOptions = {}): Promise<Produced[]> {
     checkOptions(options, "partition", "delayMs", "deliverAt", "idempotencyKey");
-    const records = messages.map(encodeMessage);
     if (messages.some((message) => (message.topic ?? topic) !== topic)) {
       throw new TypeError(`a message for another topic is in a batch for "${topic}"`);
     }
-    if (records.length === 0) return [];
-    return this.#cluster.run(produceCall(topic, records, options));
+    if (messages.length === 0) return [];
+    return this.#cluster.run(produceCall(topic, messages, options));
   }
 
-  /** Writes the messages and acknowledges the jobs exactly once, or does neither. */
-  async transact(messages: readonly (Message & { topic: string })[], options: TransactOptions = {}): Promise<void> {
+  /** Writes the messages and acknowledges the jobs, or commits a consumer's records, exactly once, or does neither. */
+  async transact(
+    messages: readonly (Message & { topic: string })[],
+    options: TransactOptions | GroupTransactOptions = {},
+  ): Promise<void> {
     checkOptions(options, "ack", "idempotencyKey");
+    if (acksRecords(options)) {
+      return ConsumedRecord.transact([options.ack].flat(), (query) =>
+        this.#cluster.run({ ...transactCall(messages, options.idempotencyKey ?? undefined), query }),
+      );
+    }
     const [jobs, queue] = "ack" in options ? listJobs(options.ack ?? []) : [[], undefined];
     this.#mark(jobs, false);
-    const records = messages.map((message) => ({ ...encodeMessage(message), topic: message.topic }));
-    if (records.some((record) => !record.topic)) throw new TypeError("each message of a transaction needs a topic");
+    const idempotencyKey = options.idempotencyKey ?? (queue ? undefined : randomId()); // or the receipts identify it
+    const call = transactCall(messages, idempotencyKey);
     const receipts = jobs.map((job) => job.receipt);
     const inBody = receipts.length > 0 && this.#cluster.level6; // proxies limit the length of a URL
-    let body = records.length > 0 ? JSON.stringify(records) : undefined;
-    if (inBody) body = `${JSON.stringify({ receipts })}\n${body ?? ""}`;
-    await this.#cluster.run({
-      method: "POST",
-      path: "/transactions",
-      query: { queue, receipt: inBody ? undefined : receipts },
-      headers: RECORDS,
-      body,
-      idempotencyKey: options.idempotencyKey ?? (queue ? undefined : randomId()), // or the receipts identify it
-      parse: ({ status }: { status: string }) => {
-        if (status !== "committed" && status !== "pending") throw new Error("unknown transaction status");
-      },
-    });
+    if (inBody) call.body = `${JSON.stringify({ receipts })}\n${call.body ?? ""}`;
+    call.query = { queue, receipt: inBody ? undefined : receipts };
+    await this.#cluster.run(call);
     this.#mark(jobs, true);
   }
 
@@ -179,10 +249,54 @@ export class Client {
   }
 
   /**
-   * Creates a queue on a topic, or changes the given settings of an existing queue. A missing topic is
+   * Joins a consumer group, and calls handler for the records of each assigned partition in order. Returning
+   * commits the record. After an exception, the record is retried while its partition waits; see also Skip,
+   * DeadLetter, RetryLater and Postpone. It stops and waits through outages as work does.
+   */
+  async consume<T = unknown>(
+    group: string,
+    topic: string | readonly string[],
+    handler: RecordHandler<T>,
+    options: ConsumeOptions = {},
+  ): Promise<void> {
+    checkHandler(handler);
+    const settings = resolveSettings(group, topic, options, 1);
+    const handleOne: BatchHandler<T> = (records, signal) => handler(records[0] as GroupRecord<T>, signal);
+    await consume(this.#cluster, settings, new Lifetime(options), handleOne);
+  }
+
+  /**
+   * Like consume, with consecutive records of one partition in each call. A batch is retried as a whole. Before
+   * it would be skipped or dead-lettered, its records are tried one by one.
+   */
+  async consumeBatches<T = unknown>(
+    group: string,
+    topic: string | readonly string[],
+    handler: BatchHandler<T>,
+    options: ConsumeBatchesOptions = {},
+  ): Promise<void> {
+    checkHandler(handler);
+    const { maxRecords = 500, ...rest } = options;
+    await consume(this.#cluster, resolveSettings(group, topic, rest, maxRecords), new Lifetime(options), handler);
+  }
+
+  /**
+   * Yields records as a member of a consumer group. A record is finished when the loop asks for the next, so
+   * after a break or an exception it is redelivered. Aborting signal ends the loop without a repetition.
+   */
+  records<T = unknown>(
+    group: string,
+    topic: string | readonly string[],
+    options: RecordsOptions = {},
+  ): AsyncGenerator<GroupRecord<T>> {
+    return iterate<T>(this.#cluster, group, topic, options);
+  }
+
+  /**
+   * Creates a queue, or adds the topics to an existing queue and changes the given settings. A missing topic is
    * created with the defaults. Changing ordering, delays or filter fails with status 409.
    */
-  async declareQueue(queue: string, topic: Topics, settings: QueueSettings = {}): Promise<void> {
+  async declareQueue(queue: string, topic: Topics, settings: QueueDeclaration = {}): Promise<void> {
     await declareQueue(this.#cluster, queue, topic, settings);
   }
 
@@ -317,25 +431,7 @@ export class Client {
 
   /** Reads a page of a partition. */
   async read<T = unknown>(topic: string, partition: number, options: ReadOptions = {}): Promise<Page<T>> {
-    checkOptions(options, "offset", "maxRecords", "waitMs", "topicId", "signal");
-    const { offset, maxRecords, waitMs, topicId, signal } = options;
-    if (typeof offset === "number" && !Number.isSafeInteger(offset))
-      throw new RangeError("offset must be a safe integer or a bigint");
-    return this.#cluster.run({
-      method: "GET",
-      path: `/topic/${segment(topic)}/partitions/${segment(String(partition))}/records`,
-      query: { raw: "true", offset, maxRecords, wait: formatMs("waitMs", waitMs), topicId },
-      waitMs,
-      signal,
-      parse: (page: WirePage, response) =>
-        printable({
-          records: page.records.map((record) => decodeRecord<T>({ ...record, topic, partition })),
-          next: BigInt(page.next),
-          highWatermark: BigInt(page.highWatermark),
-          damaged: page.damaged.map((run) => ({ from: BigInt(run.from), to: BigInt(run.to) })),
-          topicId: response.headers["skein-topic-id"] ?? "",
-        }),
-    });
+    return this.#cluster.run(readCall<T>(topic, partition, options));
   }
 
   /**
@@ -347,11 +443,11 @@ export class Client {
     partition: number,
     options: Pick<ReadOptions, "offset" | "topicId" | "signal"> = {},
   ): AsyncGenerator<SkeinRecord<T>> {
-    const next: ReadOptions = { ...options, waitMs: 20_000 };
+    const next: ReadOptions = { ...options, waitMs: LONG_POLL_MS };
     while (!options.signal?.aborted) {
       let page: Page<T>;
       try {
-        page = await this.read<T>(topic, partition, next);
+        page = await this.#cluster.run({ ...readCall<T>(topic, partition, next), outlastsToken: true });
       } catch (error) {
         if (options.signal?.aborted) return;
         if (!(error instanceof SkeinError && error.transient)) throw error;
@@ -374,10 +470,7 @@ export class Client {
   }
 
   /** Creates a topic, unless it exists. If its settings differ, the status is 409. */
-  async createTopic(
-    name: string,
-    options: { partitions?: number; config?: Record<string, unknown> } = {},
-  ): Promise<void> {
+  async createTopic(name: string, options: TopicSettings = {}): Promise<void> {
     checkOptions(options, "partitions", "config");
     await this.#cluster.run({
       method: "POST",
@@ -385,6 +478,14 @@ export class Client {
       body: stringifyJSON({ name, ...options }),
       parse: () => {},
     });
+  }
+
+  /**
+   * Creates a topic, or applies the given settings to an existing one. In config, null restores a default.
+   * It throws if the topic has more partitions, or differs in a setting that cannot change.
+   */
+  async declareTopic(name: string, settings: TopicSettings = {}): Promise<void> {
+    await declareTopic(this.#cluster, name, settings);
   }
 
   /** Returns a new token with this user's permissions, such as for a browser. */

@@ -1,15 +1,17 @@
-// Addresses, credentials and retries.
+// The choice of a broker, and retries.
 
-import { ERRORS_BY_REASON, type Failure, NotWritten, OutcomeUnknown, SkeinError } from "./errors.js";
+import { Address } from "./address.js";
+import { authorization, toByteString, TokenTimeout } from "./credentials.js";
+import { describe, ERRORS_BY_REASON, type Failure, NotWritten, OutcomeUnknown, SkeinError } from "./errors.js";
 import { fetchIsCustomized } from "./globals.js";
 import {
   attemptMs,
   BAD_CERTIFICATE,
   type HttpRequest,
   type HttpResponse,
+  MIN_ATTEMPT_MS,
   type Outcome,
   PROBLEM,
-  send,
 } from "./http.js";
 import { parseJSON } from "./json.js";
 import { builtin, host } from "./node.js";
@@ -24,6 +26,11 @@ export interface ClientOptions {
   timeoutMs?: number;
   /** Makes all requests instead of node:http or the global fetch, for example to present a client certificate. */
   fetch?: (url: string, init: RequestInit) => Promise<Response>;
+  /**
+   * Whether concurrent produce calls share requests. The default is true, unless the client or the program has
+   * its own fetch or dispatcher, which may depend on the context of each call.
+   */
+  shareRequests?: boolean;
   /** Gets the broker's warnings, failed jobs and outages. The default is console.warn. */
   warn?: (message: string, cause?: unknown) => void;
   /** The name under which queues show this client's workers. In Node 20.16 or later, the default is HOSTNAME:PID. */
@@ -53,12 +60,20 @@ export interface Call<T> {
   singleAttemptMs?: number;
   /** Whether any response that is not a broker's is transient, once a broker was reached. */
   outlastsProxy?: boolean;
+  /** Whether a failure of the token function is transient. Otherwise the caller gets its exception. */
+  outlastsToken?: boolean;
+  /** Gets every response, also an error. */
+  onResponse?: (response: HttpResponse, broker: string) => void;
   /** Gets the Authorization header of each attempt. */
   onAuthorized?: (header: string) => void;
   /** For a produce, the route of the requests that calls share. */
   sharedPath?: string;
   /** Its form in such a request, if it has one small record. */
   element?: string;
+  /** It is stored after the earlier calls that have one of these keys. */
+  orderKeys?: string[];
+  /** Leaves the text of a successful response to parse. */
+  unparsed?: boolean;
   /** Leaves the body of a successful response to parse. */
   streaming?: boolean;
   /** Only for reads: an aborted write would have an unknown outcome. */
@@ -105,12 +120,7 @@ function workerHeader(name: string | undefined): string | undefined {
   return encodeURIComponent(name);
 }
 
-/** Returns the UTF-8 bytes of text as the characters that fetch and btoa expect. */
-function toByteString(text: string): string {
-  return /^[ -~]*$/.test(text) ? text : String.fromCharCode(...new TextEncoder().encode(text));
-}
-
-function targetOf({ path, query }: Call<unknown>): string {
+export function targetOf({ path, query }: Pick<Call<unknown>, "path" | "query">): string {
   let target = path;
   for (const name in query) {
     const value = query[name];
@@ -147,7 +157,7 @@ export class Cluster {
   reached = false;
   /** Whether the cluster is known to be at feature level 6 or higher. */
   level6 = false;
-  readonly #urls: string[];
+  readonly #addresses: Address[];
   readonly #options: ClientOptions;
   readonly #timeoutMs: number;
   readonly #workerHeader: string | undefined;
@@ -156,17 +166,20 @@ export class Cluster {
   #current: number;
 
   constructor(url: string | readonly string[], options: ClientOptions) {
-    checkOptions(options, "token", "auth", "timeoutMs", "fetch", "warn", "workerName");
-    this.#urls = (typeof url === "string" ? url.split(",") : url).map(parseURL);
+    checkOptions(options, "token", "auth", "timeoutMs", "fetch", "shareRequests", "warn", "workerName");
+    const urls = (typeof url === "string" ? url.split(",") : url).map(parseURL);
+    this.#addresses = urls.map((one) => new Address(one, options.fetch, urls.length > 1));
     this.#options = options;
     this.#timeoutMs = options.timeoutMs ?? 30_000;
-    if (this.#urls.length === 0) throw new TypeError("at least one URL is required");
+    if (urls.length === 0) throw new TypeError("at least one URL is required");
     if (options.token !== undefined && options.auth) throw new TypeError("pass either token or auth");
+    if (typeof (options.shareRequests ?? true) !== "boolean")
+      throw new TypeError("shareRequests must be true or false");
     if (typeof this.#timeoutMs !== "number" || !(this.#timeoutMs > 0 && this.#timeoutMs <= MAX_TIMEOUT_MS)) {
       throw new RangeError(`timeoutMs must be above 0 and at most ${MAX_TIMEOUT_MS}`);
     }
     this.#workerHeader = workerHeader(options.workerName);
-    this.#current = Math.floor(Math.random() * this.#urls.length);
+    this.#current = Math.floor(Math.random() * urls.length);
     this.warn = options.warn ?? ((message, cause) => console.warn("skeinmq: %s", message, ...(cause ? [cause] : [])));
   }
 
@@ -176,7 +189,7 @@ export class Cluster {
 
   /** Returns a route's URL at each broker, starting with the current one. */
   urls(path: string): string[] {
-    return this.#urls.map((_, i) => `${this.#broker(i)}/v1${path}`);
+    return this.#addresses.map((_, i) => `${this.#address(i).url}/v1${path}`);
   }
 
   warnOnce(text: string): void {
@@ -188,88 +201,102 @@ export class Cluster {
   /** Repeats a call until it succeeds. Once an attempt has an unknown outcome, only a success resolves it. */
   async run<T>(call: Call<T>): Promise<T> {
     const deadline = performance.now() + this.#timeoutMs + (call.waitMs ?? 0);
-    const write: Write = { element: call.element, deadline };
-    const lane = call.sharedPath === undefined ? undefined : this.#enter(call.sharedPath);
+    const shares = this.#options.shareRequests ?? !this.hasOwnFetch;
+    const write: Write = { element: shares ? call.element : undefined, deadline, places: [], blocked: undefined };
+    const lane = call.sharedPath === undefined ? undefined : this.#lane(call.sharedPath);
+    lane?.begin(write, call.orderKeys ?? []);
     let unknown = false;
+    let succeeded = false;
     try {
       for (let failures = 1; ; failures++) {
-        const request = this.#request(call, deadline);
+        const request = this.#request(call, write.deadline);
         if (this.#options.auth || this.#options.token !== undefined) await this.#authorize(call, request, unknown);
         call.signal?.throwIfAborted();
         const outcome = await (lane ? lane.attempt(write, request) : this.#send(request));
         call.signal?.throwIfAborted();
 
+        if ("status" in outcome) call.onResponse?.(outcome, request.broker);
         const attempt = this.#judge(call, outcome);
-        if ("result" in attempt) return attempt.result;
-        unknown ||= attempt.unknown;
-        if (attempt.transient && attempt.status !== 429) this.#moveOn(request.broker);
+        if ("result" in attempt) {
+          succeeded = true;
+          return attempt.result;
+        }
+        unknown ||= attempt.unknown || request.repeated === true;
+        if (attempt.transient && attempt.status !== 429) this.moveOn(request.broker);
         const backoffMs = Math.min(25 * 2 ** failures, 1000) * (0.5 + Math.random() / 2);
         const pauseMs = Math.max(backoffMs, attempt.retryAfterMs ?? 0);
         const isLast = call.singleAttemptMs || (call.once && unknown);
-        if (!attempt.transient || isLast || performance.now() + pauseMs >= deadline) {
+        if (!attempt.transient || isLast || performance.now() + pauseMs >= write.deadline) {
           throw errorFor(call, request, { ...attempt, unknown });
         }
         await sleep(pauseMs, call.signal);
       }
     } finally {
-      if (lane) this.#leave(lane, write);
+      lane?.end(write, succeeded);
+      if (lane?.calls === 0) this.#lanes.delete(lane.path);
     }
   }
 
-  #broker(after = 0): string {
-    return this.#urls[(this.#current + after) % this.#urls.length] as string;
+  /** Makes later requests go to the next broker. */
+  moveOn(failed: string): void {
+    if (this.#address().url === failed) this.#current++;
   }
 
-  #moveOn(failed: string): void {
-    if (this.#broker() === failed) this.#current++;
+  #address(after = 0): Address {
+    return this.#addresses[(this.#current + after) % this.#addresses.length] as Address;
   }
 
-  #enter(path: string): Lane {
-    const lane = this.#lanes.get(path) ?? new Lane(path, (request) => this.#send(request));
+  #lane(path: string): Lane {
+    const lane = this.#lanes.get(path) ?? new Lane(path, this.#timeoutMs, (request) => this.#send(request));
     if (lane.calls === 0) this.#lanes.set(path, lane);
-    lane.calls++;
     return lane;
   }
 
-  #leave(lane: Lane, write: Write): void {
-    lane.end(write);
-    lane.calls--;
-    if (lane.calls === 0) this.#lanes.delete(lane.path);
-  }
-
   #request(call: Call<unknown>, deadline: number): HttpRequest {
-    const { method, body, streaming, signal } = call;
+    const { method, body, waitMs, streaming, signal } = call;
     const headers: Record<string, string> = { Accept: "application/json" };
     if (body !== undefined) headers["Content-Type"] = "application/json";
     Object.assign(headers, call.headers);
     if (call.idempotencyKey !== undefined) headers["Idempotency-Key"] = toByteString(trimKey(call.idempotencyKey));
     if (call.namesWorker && this.#workerHeader) headers["Skein-Worker"] = this.#workerHeader;
     const timeoutMs = call.singleAttemptMs ?? attemptMs(deadline, body, call.waitMs) + (call.workMs ?? 0);
-    return { broker: this.#broker(), method, target: targetOf(call), headers, body, timeoutMs, streaming, signal };
+    const broker = this.#address().url;
+    const target = targetOf(call);
+    const patient = call.once || call.workMs !== undefined;
+    return {
+      broker,
+      method,
+      target,
+      headers,
+      body,
+      timeoutMs,
+      deadline,
+      waitMs,
+      patient,
+      streaming,
+      signal,
+      repeated: false,
+    };
   }
 
   async #authorize(call: Call<unknown>, request: HttpRequest, unknown: boolean): Promise<void> {
     try {
-      request.headers.Authorization = await this.#authorization();
+      const leftMs = Math.max(request.deadline - performance.now(), MIN_ATTEMPT_MS);
+      request.headers.Authorization = await authorization(this.#options, leftMs, call.signal);
       call.onAuthorized?.(request.headers.Authorization);
     } catch (cause) {
-      if (!unknown || call.method === "GET") throw cause;
-      throw errorFor(call, request, { text: `no token for a retry: ${String(cause)}`, unknown, cause });
+      call.signal?.throwIfAborted();
+      const mayRecover = call.outlastsToken === true && typeof this.#options.token === "function";
+      const transient = mayRecover || cause instanceof TokenTimeout;
+      const mayBeWritten = unknown && call.method !== "GET";
+      if (!transient && !mayBeWritten) throw cause;
+      const text = `${unknown ? "no token for a retry" : "no token"}: ${describe(cause)}`;
+      throw errorFor(call, request, { text, unknown, transient, cause });
     }
   }
 
-  async #authorization(): Promise<string> {
-    const { token = "", auth } = this.#options;
-    if (auth) return `Basic ${btoa(toByteString(`${auth.user}:${auth.password}`))}`;
-    const secret = (typeof token === "function" ? await token() : token).trim();
-    // The error of Headers would quote it.
-    if (!/^[ -~]+$/.test(secret)) throw new TypeError("the token is empty or malformed");
-    return `Bearer ${secret}`;
-  }
-
   #send(request: HttpRequest): Promise<Outcome> {
-    request.broker = this.#broker();
-    return send(request, this.#options.fetch);
+    return this.#address().send(request);
   }
 
   #judge<T>(call: Call<T>, outcome: Outcome): { result: T } | FailedAttempt {
@@ -284,7 +311,7 @@ export class Cluster {
     const patient = call.outlastsProxy === true && this.reached;
     if (status >= 200 && status < 300) {
       try {
-        const empty = status === 204 || call.streaming;
+        const empty = status === 204 || call.streaming || call.unparsed;
         const result = call.parse((empty ? undefined : (outcome.parsed ?? parseJSON(text))) as never, outcome);
         this.reached = true;
         return { result };

@@ -1,7 +1,8 @@
-// Client.declareQueue.
+// Client.declareQueue and Client.declareTopic.
 
 import type { Cluster } from "./cluster.js";
 import { SkeinError } from "./errors.js";
+import { stringifyJSON } from "./json.js";
 import { checkOptions, formatMs, segment, topicList, type Topics } from "./options.js";
 
 /** A setting that is left out keeps its value, or has its default in a new queue. */
@@ -29,11 +30,61 @@ export interface QueueSettings {
   paused?: boolean;
 }
 
+/** Like QueueSettings, but null restores a setting's default. */
+export type QueueDeclaration = { [Name in keyof QueueSettings]: QueueSettings[Name] | null };
+
+export interface TopicSettings {
+  partitions?: number;
+  /** Settings as the HTTP API names them, such as { retentionMs: "7d" }. */
+  config?: Record<string, unknown>;
+}
+
+/** Returns the status of a success or of an expected rejection. */
+async function send(
+  cluster: Cluster,
+  method: string,
+  path: string,
+  body: object,
+  ...expected: number[]
+): Promise<number> {
+  try {
+    return await cluster.run({ method, path, body: stringifyJSON(body), parse: (_, { status }) => status });
+  } catch (error) {
+    if (error instanceof SkeinError && error.status && expected.includes(error.status)) return error.status;
+    throw error;
+  }
+}
+
+function withoutNulls(settings: object): object {
+  return Object.fromEntries(Object.entries(settings).filter(([, value]) => value !== null));
+}
+
+/** Status 200 says that the object exists with the settings that were sent, which excludes the null ones. */
+function needsPatch(status: number, settings: object): boolean {
+  return status === 200 ? Object.values(settings).includes(null) : status === 409;
+}
+
+function durationSetting(name: string, ms: number | null | undefined): string | null | undefined {
+  return ms === null ? null : formatMs(name, ms);
+}
+
+export async function declareTopic(cluster: Cluster, name: string, settings: TopicSettings): Promise<void> {
+  checkOptions(settings, "partitions", "config");
+  const path = `/topics/${segment(name)}`;
+  const config = settings.config ?? {};
+  const definition = { name, partitions: settings.partitions, config: withoutNulls(config) };
+  const status = await send(cluster, "POST", "/topics", definition, 409);
+  if (!needsPatch(status, config)) return;
+  const patched = await send(cluster, "PATCH", path, { ...settings, config }, 404);
+  // The conflict had another cause, such as the limit on topics. This reports it.
+  if (patched === 404) await send(cluster, "POST", "/topics", definition);
+}
+
 export async function declareQueue(
   cluster: Cluster,
   queue: string,
   topic: Topics,
-  settings: QueueSettings,
+  settings: QueueDeclaration,
 ): Promise<void> {
   checkOptions(
     settings,
@@ -54,28 +105,26 @@ export async function declareQueue(
   const { leaseMs, retryDelayMs, retryDelayMaxMs, ...rest } = settings;
   const changes = {
     ...rest,
-    lease: formatMs("leaseMs", leaseMs),
-    retryDelay: formatMs("retryDelayMs", retryDelayMs),
-    retryDelayMax: formatMs("retryDelayMaxMs", retryDelayMaxMs),
+    lease: durationSetting("leaseMs", leaseMs),
+    retryDelay: durationSetting("retryDelayMs", retryDelayMs),
+    retryDelayMax: durationSetting("retryDelayMaxMs", retryDelayMaxMs),
   };
-
-  /** Returns the status of a success or of an expected rejection. */
-  async function send(method: string, path: string, body: object, ...expected: number[]): Promise<number> {
-    try {
-      return await cluster.run({ method, path, body: JSON.stringify(body), parse: (_, { status }) => status });
-    } catch (error) {
-      if (error instanceof SkeinError && error.status && expected.includes(error.status)) return error.status;
-      throw error;
-    }
-  }
 
   const path = `/queues/${segment(queue)}`;
   const topics = topicList(topic);
-  const definition = { ...changes, topics };
-  let status = await send("PUT", path, definition, 404, 409);
-  if (status === 404) {
-    for (const name of topics) await send("POST", "/topics", { name }, 409);
-    status = await send("PUT", path, definition, 409);
+
+  async function sendCreatingTopics(method: string, body: object, ...expected: number[]): Promise<number> {
+    const status = await send(cluster, method, path, body, 404, ...expected);
+    if (status !== 404) return status;
+    for (const name of topics) await send(cluster, "POST", "/topics", { name }, 409);
+    return send(cluster, method, path, body, ...expected);
   }
-  if (status === 409) await send("PATCH", path, changes);
+
+  const status = await sendCreatingTopics("PUT", { ...withoutNulls(changes), topics }, 409);
+  if (!needsPatch(status, changes)) return;
+  const parse = (changed: { topics: string[] }): string[] => changed.topics;
+  const current = await cluster.run({ method: "PATCH", path, body: stringifyJSON(changes), parse });
+  // The list replaces the queue's, and a topic that it leaves out would lose its progress.
+  const union = new Set([...current, ...topics]);
+  if (union.size > current.length) await sendCreatingTopics("PATCH", { topics: [...union] });
 }

@@ -35,7 +35,7 @@ export class NotWritten extends SkeinError {
   override name = "NotWritten";
 }
 
-/** The job was delivered again, dead-lettered or canceled, so the request had no effect. */
+/** The job was delivered again, dead-lettered or canceled, or the partition was lost, so the request had no effect. */
 export class LeaseLost extends NotWritten {
   override name = "LeaseLost";
 }
@@ -62,6 +62,7 @@ export class UnknownSchedule extends NotWritten {
 
 export const ERRORS_BY_REASON = new Map<string | undefined, typeof NotWritten>([
   ["lease-lost", LeaseLost],
+  ["poll-lost", LeaseLost],
   ["unknown-job", UnknownJob],
   ["job-running", JobRunning],
   ["job-finished", JobFinished],
@@ -75,12 +76,17 @@ export class OutcomeUnknown extends SkeinError {
   idempotencyKey: string | undefined;
 }
 
-/** Thrown by a handler to dead-letter its job at once. The message is the reason. */
+/** Thrown by a handler to dead-letter its job or record at once. The message is the reason. */
 export class DeadLetter extends Error {
   override name = "DeadLetter";
 }
 
-/** Thrown by a handler to choose the delay before its job's next delivery. */
+/** Thrown by a consumer's handler to pass over its record. The message is logged. */
+export class Skip extends Error {
+  override name = "Skip";
+}
+
+/** Thrown by a handler to choose the delay before the next attempt at its job or record. */
 export class RetryLater extends Error {
   override name = "RetryLater";
   readonly delayMs: number;

@@ -1,22 +1,40 @@
 // Single HTTP exchanges. In Node they use node:http, which takes far less CPU time than fetch.
 
 import { fetchIsCustomized } from "./globals.js";
-import { builtin, type IncomingMessage } from "./node.js";
+import { builtin, type Http, type IncomingMessage } from "./node.js";
 
 export type Fetch = (url: string, init: RequestInit) => Promise<Response>;
 
-export interface HttpRequest {
-  /** The broker's URL. */
-  broker: string;
+interface Exchange {
   method: string;
-  /** The path after /v1, and the query. */
-  target: string;
   headers: Record<string, string>;
   body?: string;
   /** The time without progress after which the exchange fails. */
   timeoutMs: number;
   streaming?: boolean;
   signal?: AbortSignal;
+}
+
+export interface HttpRequest extends Exchange {
+  /** The broker's URL. */
+  broker: string;
+  /** The path after /v1, and the query. */
+  target: string;
+  /** When its call gives up. */
+  deadline: number;
+  /** How long the broker may hold it. */
+  waitMs?: number;
+  /** Only its timeout ends it, because it must not be repeated or is expected to take long. */
+  patient?: boolean;
+  /** It was sent twice, and the first outcome is unknown. */
+  repeated?: boolean;
+}
+
+/** Follows an exchange, and can end it before its timeout. */
+export interface Observer {
+  onProgress?(): void;
+  /** Returns the error with which to give up, if any. ms leaves out the time in which the event loop was blocked. */
+  onSilence(ms: number, reusedConnection: boolean): Silence | undefined;
 }
 
 export interface HttpResponse {
@@ -40,16 +58,20 @@ export interface NoResponse {
 
 export type Outcome = HttpResponse | NoResponse;
 
-/** The time after which a silent broker is given up for the next one. */
+/** How long a broker that seems alive may take to respond. */
 export const ATTEMPT_TIMEOUT_MS = 10_000;
+/** A longer wait would delay the detection of a dead connection. */
+export const LONG_POLL_MS = 2000;
+export const USER_AGENT = "skeinmq-node";
 export const MIN_ATTEMPT_MS = 100;
 export const PROBLEM = "application/problem+json";
 export const BAD_CERTIFICATE = /CERT|^UNABLE_TO_VERIFY/;
 const NOT_CONNECTED = /^(ECONNREFUSED|ENOTFOUND|EAI_AGAIN|UND_ERR_CONNECT_TIMEOUT)$/;
 /** An upload shows no progress, so it gets the time that it needs at this rate. */
-const SLOW_BYTES_PER_MS = 32;
-/** After a blocked event loop, timers fire before waiting input is read. */
-const LAST_LOOK_MS = 50;
+export const SLOW_BYTES_PER_MS = 32;
+const TICK_MS = 100;
+/** A longer tick means that the event loop was blocked, so that no response could be read. */
+const MAX_TICK_MS = 400;
 
 /** Returns the timeout of an attempt that begins now. */
 export function attemptMs(deadline: number, body = "", waitMs = 0): number {
@@ -57,42 +79,62 @@ export function attemptMs(deadline: number, body = "", waitMs = 0): number {
   return Math.min(ATTEMPT_TIMEOUT_MS + waitMs + body.length / SLOW_BYTES_PER_MS, leftMs);
 }
 
-class Silence extends Error {}
+/** This client gave up waiting for a response. */
+export class Silence extends Error {}
+
+export function isSilence(outcome: Outcome): boolean {
+  return "cause" in outcome && outcome.cause instanceof Silence;
+}
 
 /** Reports whether this client or a proxy gave up waiting for a response. */
 export function timedOut(outcome: Outcome): boolean {
   return "cause" in outcome ? outcome.cause instanceof Silence : outcome.status === 504;
 }
 
-/** Calls expire when a request is aborted, or has made no progress for its timeout. */
+/** Calls expire when a request is aborted, has made no progress for its timeout, or its observer gives up. */
 class Watchdog {
-  readonly #request: HttpRequest;
-  readonly #expire: () => void;
-  #timer: ReturnType<typeof setTimeout>;
+  /** fetch does not tell. */
+  reusedConnection = true;
+  readonly #request: Exchange;
+  readonly #observer: Observer;
+  readonly #expire: (error: Error) => void;
+  readonly #onAbort = (): void => this.#expire(new Error("the request was aborted"));
+  readonly #timer = setInterval(() => this.#check(), TICK_MS);
   #progressAt = performance.now();
+  #checkedAt = this.#progressAt;
+  #silentMs = 0;
 
-  constructor(request: HttpRequest, expire: (error: Error) => void) {
-    const timeoutMs = Math.round(request.timeoutMs);
+  constructor(request: Exchange, observer: Observer, expire: (error: Error) => void) {
     this.#request = request;
-    this.#expire = () => expire(new Silence(`no response within ${timeoutMs} ms`));
-    this.#timer = setTimeout(() => this.#check(false), timeoutMs);
-    request.signal?.addEventListener("abort", this.#expire);
+    this.#observer = observer;
+    this.#expire = expire;
+    request.signal?.addEventListener("abort", this.#onAbort);
   }
 
   progress(): void {
     this.#progressAt = performance.now();
+    this.#silentMs = 0;
+    this.#observer.onProgress?.();
   }
 
   stop(): void {
-    clearTimeout(this.#timer);
-    this.#request.signal?.removeEventListener("abort", this.#expire);
+    clearInterval(this.#timer);
+    this.#request.signal?.removeEventListener("abort", this.#onAbort);
   }
 
-  #check(wasOverdue: boolean): void {
-    const leftMs = this.#progressAt + this.#request.timeoutMs - performance.now();
-    const overdue = leftMs <= 0;
-    if (overdue && wasOverdue) this.#expire();
-    else this.#timer = setTimeout(() => this.#check(overdue), overdue ? LAST_LOOK_MS : leftMs);
+  #check(): void {
+    const { timeoutMs } = this.#request;
+    const now = performance.now();
+    // After a blocked event loop, timers fire before waiting input is read. So the previous check decides.
+    const overdue = this.#checkedAt - this.#progressAt >= timeoutMs;
+    this.#silentMs += Math.min(now - this.#checkedAt, MAX_TICK_MS);
+    this.#checkedAt = now;
+    const error = overdue
+      ? new Silence(`no response within ${Math.round(timeoutMs)} ms`)
+      : this.#observer.onSilence(this.#silentMs, this.reusedConnection);
+    if (!error) return;
+    this.stop();
+    this.#expire(error);
   }
 }
 
@@ -102,33 +144,65 @@ function noResponse(cause: unknown): NoResponse {
   return { cause, code, sent: !BAD_CERTIFICATE.test(code) && !NOT_CONNECTED.test(code) };
 }
 
+function httpModule(url: string): Http | undefined {
+  return builtin(url.startsWith("https:") ? "https" : "http");
+}
+
+/** Makes the next request to a URL open a connection. fetch has no such control over its pool. */
+export function closeIdleConnections(url: string): void {
+  const { hostname, port, protocol } = new URL(url);
+  const defaultPort = protocol === "https:" ? 443 : 80;
+  const prefix = `${hostname.replace(/^\[|\]$/g, "")}:${port || defaultPort}:`;
+  for (const [name, sockets] of Object.entries(httpModule(url)?.globalAgent.freeSockets ?? {})) {
+    if (name.startsWith(prefix)) sockets.forEach((socket) => socket.destroy());
+  }
+}
+
+function decodeBody(chunks: Uint8Array[], encoding: string | undefined): string {
+  const bytes = chunks.length > 1 ? builtin("buffer")?.Buffer.concat(chunks) : chunks[0];
+  if (!bytes) return "";
+  const compressed = encoding?.toLowerCase().endsWith("gzip");
+  return String(compressed ? builtin("zlib")?.gunzipSync(bytes) : bytes);
+}
+
 /** Never rejects. */
-export function send(request: HttpRequest, ownFetch?: Fetch): Promise<Outcome> {
-  const url = `${request.broker}/v1${request.target}`;
-  const http = builtin(url.startsWith("https:") ? "https" : "http");
-  if (ownFetch || request.streaming || !http || fetchIsCustomized()) return sendWithFetch(url, request, ownFetch);
+export function send(
+  url: string,
+  request: Exchange,
+  ownFetch: Fetch | undefined,
+  observer: Observer,
+): Promise<Outcome> {
+  const http = httpModule(url);
+  if (ownFetch || request.streaming || !http || fetchIsCustomized())
+    return sendWithFetch(url, request, ownFetch, observer);
 
   return new Promise<Outcome>((resolve, reject) => {
-    const outgoing = http.request(url, { method: request.method, headers: request.headers });
+    const headers = { "User-Agent": USER_AGENT, "Accept-Encoding": "gzip", ...request.headers };
+    const outgoing = http.request(url, { method: request.method, headers });
     const fail = (error: unknown): void => {
       watchdog.stop();
       reject(error);
       outgoing.destroy();
     };
-    const watchdog = new Watchdog(request, fail);
+    const watchdog = new Watchdog(request, observer, fail);
+    watchdog.reusedConnection = outgoing.reusedSocket;
     outgoing.on("error", fail);
     outgoing.on("response", (incoming: IncomingMessage) => {
-      let text = "";
+      const chunks: Uint8Array[] = [];
       watchdog.progress();
-      incoming.setEncoding("utf8");
       incoming.on("error", fail);
-      incoming.on("data", (chunk: string) => {
+      incoming.on("data", (chunk: Uint8Array) => {
         watchdog.progress();
-        text += chunk;
+        chunks.push(chunk);
       });
       incoming.on("end", () => {
         watchdog.stop();
-        resolve({ status: incoming.statusCode, headers: incoming.headers, text });
+        try {
+          const text = decodeBody(chunks, incoming.headers["content-encoding"]);
+          resolve({ status: incoming.statusCode, headers: incoming.headers, text });
+        } catch (error) {
+          reject(error);
+        }
       });
     });
     // With a string, Node would encode the headers as UTF-8 too, and change an idempotency key.
@@ -136,9 +210,14 @@ export function send(request: HttpRequest, ownFetch?: Fetch): Promise<Outcome> {
   }).catch(noResponse);
 }
 
-async function sendWithFetch(url: string, request: HttpRequest, ownFetch?: Fetch): Promise<Outcome> {
+async function sendWithFetch(
+  url: string,
+  request: Exchange,
+  ownFetch: Fetch | undefined,
+  observer: Observer,
+): Promise<Outcome> {
   const abort = new AbortController();
-  const watchdog = new Watchdog(request, (error) => abort.abort(error));
+  const watchdog = new Watchdog(request, observer, (error) => abort.abort(error));
   try {
     const incoming = await (ownFetch ?? fetch)(url, {
       method: request.method,
@@ -153,7 +232,7 @@ async function sendWithFetch(url: string, request: HttpRequest, ownFetch?: Fetch
     else response.text = await readText(incoming, watchdog);
     return response;
   } catch (cause) {
-    return noResponse(cause);
+    return noResponse(abort.signal.reason ?? cause); // some replacements of fetch drop the reason
   } finally {
     watchdog.stop();
   }

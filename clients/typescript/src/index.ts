@@ -1,6 +1,7 @@
 export { Client } from "./client.js";
 export type {
   BatchOptions,
+  GroupTransactOptions,
   NackOptions,
   ProduceOptions,
   ReadOptions,
@@ -16,7 +17,7 @@ export type {
   ErrorGroup,
   RetryDeadLettersOptions,
 } from "./dead-letters.js";
-export type { QueueSettings } from "./declare.js";
+export type { QueueDeclaration, QueueSettings, TopicSettings } from "./declare.js";
 export {
   DeadLetter,
   JobFinished,
@@ -27,9 +28,13 @@ export {
   Postpone,
   RetryLater,
   SkeinError,
+  Skip,
   UnknownJob,
   UnknownSchedule,
 } from "./errors.js";
+export type { GroupRecord } from "./group/record.js";
+export type { ConsumeBatchesOptions, ConsumeOptions, RecordsOptions } from "./group/settings.js";
+export type { BatchHandler, RecordHandler } from "./group/turn.js";
 export type {
   CancelOptions,
   JobFilter,

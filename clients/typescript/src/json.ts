@@ -7,10 +7,28 @@ export function randomId(): string {
   return Array.from(crypto.getRandomValues(new Uint8Array(16)), (b) => b.toString(16).padStart(2, "0")).join("");
 }
 
+/** The digits of the shortest integer that a number may not hold exactly. */
+const LONG_NUMBER = 16;
+
+function isDigit(code: number): boolean {
+  return code >= 0x30 && code <= 0x39;
+}
+
+/** Checks each window from its end, and so skips most characters. A regular expression costs as much as parsing. */
+function hasLongNumber(text: string): boolean {
+  for (let start = 0; start + LONG_NUMBER <= text.length;) {
+    let at = start + LONG_NUMBER - 1;
+    while (at >= start && isDigit(text.charCodeAt(at))) at--;
+    if (at < start) return true;
+    start = at + 1;
+  }
+  return false;
+}
+
 /** Like JSON.parse, but an integer that a number cannot hold exactly becomes a bigint. */
 export function parseJSON(text: string): unknown {
   const parsed: unknown = JSON.parse(text); // also validates, which the scan below relies on
-  if (!/\d{16}/.test(text)) return parsed;
+  if (!hasLongNumber(text)) return parsed;
   const prefix = randomId();
   let inString = false;
   let found = false;
@@ -29,8 +47,9 @@ export function parseJSON(text: string): unknown {
 /** By each result of toJSON, the fields with their exact integers, which stringifyJSON writes instead. */
 const originals = new WeakMap<object, object>();
 
-function toJSON(this: object): object {
-  const text = JSON.stringify({ ...this, raw: undefined }, (_, value: unknown) => {
+export function toJSON(this: object): object {
+  const { id } = this as { id?: string };
+  const text = JSON.stringify({ ...this, id, raw: undefined }, (_, value: unknown) => {
     if (typeof value !== "bigint") return value;
     return Number.isSafeInteger(Number(value)) ? Number(value) : String(value);
   });

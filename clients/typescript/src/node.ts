@@ -8,11 +8,18 @@ interface Emitter {
 export interface IncomingMessage extends Emitter {
   statusCode: number;
   headers: Record<string, string | undefined>;
-  setEncoding(encoding: "utf8"): void;
 }
 
-interface Http {
-  request(url: string, options: object): Emitter & { end(body?: Uint8Array): void; destroy(): void };
+export interface Http {
+  request(
+    url: string,
+    options: object,
+  ): Emitter & { reusedSocket: boolean; end(body?: Uint8Array): void; destroy(): void };
+  globalAgent: {
+    options?: Record<string, unknown>;
+    /** By a name that starts with "HOST:PORT:". */
+    freeSockets?: Record<string, { destroy(): void }[]>;
+  };
 }
 
 export interface Thread extends Emitter {
@@ -21,17 +28,26 @@ export interface Thread extends Emitter {
   terminate(): Promise<number>;
 }
 
+export interface AsyncHooks {
+  createHook(callbacks: object): { enable(): void; disable(): void };
+  executionAsyncId(): number;
+  executionAsyncResource(): object;
+}
+
 interface Modules {
-  buffer: { Buffer: { from(text: string): Uint8Array } };
+  async_hooks: AsyncHooks;
+  buffer: { Buffer: { from(text: string): Uint8Array; concat(chunks: Uint8Array[]): Uint8Array } };
   http: Http;
   https: Http;
   os: { hostname(): string };
   worker_threads: { Worker: new (source: string, options: object) => Thread };
+  zlib: { gunzipSync(bytes: Uint8Array): Uint8Array };
 }
 
 interface Process {
   pid: number;
   env: Record<string, string | undefined>;
+  nextTick(callback: () => void): void;
   kill(pid: number, signal: string): void;
   prependListener?(signal: string, listener: () => void): void;
   off?(signal: string, listener: () => void): void;
@@ -50,7 +66,8 @@ const loaded: Partial<Modules> = {};
 
 /** Returns undefined before Node 20.16, and in runtimes that only imitate Node. */
 export function builtin<Name extends keyof Modules>(name: Name): Modules[Name] | undefined {
+  if (loaded[name]) return loaded[name];
   const runtime = host.navigator?.userAgent ?? "Node.js";
-  if (runtime.startsWith("Node.js")) loaded[name] ??= host.process?.getBuiltinModule?.(name);
+  if (runtime.startsWith("Node.js")) loaded[name] = host.process?.getBuiltinModule?.(name);
   return loaded[name];
 }

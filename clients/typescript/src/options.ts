@@ -15,6 +15,21 @@ export function checkOptions<T extends object>(options: T, ...known: (keyof T & 
   }
 }
 
+/** Returns an optional limit, which is infinite by default. */
+export function checkLimit(name: string, limit = Infinity): number {
+  if (typeof limit !== "number" || !(limit > 0)) throw new RangeError(`${name} must be a number above 0`);
+  return limit;
+}
+
+export function checkHandler(handler: unknown): void {
+  if (typeof handler !== "function") throw new TypeError("the handler must be a function");
+}
+
+export function checkCount(name: string, count: number, max: number): number {
+  if (!Number.isInteger(count) || count < 1 || count > max) throw new RangeError(`${name} must be from 1 to ${max}`);
+  return count;
+}
+
 /** Returns a duration as the broker writes it. */
 export function formatMs(name: string, ms: number | undefined): string | undefined {
   if (ms === undefined) return undefined;

@@ -1,6 +1,7 @@
 // The requests of a queue's workers.
 
 import type { Call } from "./cluster.js";
+import { host } from "./node.js";
 import { formatMs, parseMs, segment, topicList, type Topics } from "./options.js";
 import { decodeRecord, identify, type Job, type LeasedJob, type WireRecord } from "./records.js";
 
@@ -36,13 +37,19 @@ export interface Delivery<T> {
   /** The only job may have crashed a worker. */
   suspect: boolean;
   created: boolean;
-  lostAcks: Job[];
+  /** Undefined if the broker did not wait for the acks, which must then be repeated. */
+  lostAcks: Job[] | undefined;
 }
 
 export interface QueueLookup {
   topics: string[];
   leaseMs: number;
   backlog: number;
+}
+
+function lostAcks(acks: Job[], headers: Record<string, string | undefined>): Job[] | undefined {
+  if (headers["preference-applied"] === "respond-async") return undefined;
+  return headers["skein-lost-acks"]?.split(",").flatMap((index) => acks[Number(index)] ?? []) ?? [];
 }
 
 export function receiveCall<T>(queue: string, topic: Topics, options: Receive): Call<Delivery<T>> {
@@ -59,6 +66,8 @@ export function receiveCall<T>(queue: string, topic: Topics, options: Receive): 
       lease: formatMs("leaseMs", leaseMs),
       create: mustExist ? "false" : undefined,
     },
+    // Slow acks then hold back no job. In a browser, the header would need the approval of a preflight.
+    headers: acks.length > 0 && host.process?.pid ? { Prefer: "respond-async" } : undefined,
     body: acks.length > 0 ? JSON.stringify({ acks: acks.map((job) => job.receipt) }) : undefined,
     waitMs,
     namesWorker: true,
@@ -71,7 +80,7 @@ export function receiveCall<T>(queue: string, topic: Topics, options: Receive): 
       leaseMs: Number(headers["skein-lease-ms"] ?? 0),
       suspect: headers["skein-suspect"] === "true",
       created: headers["skein-created"] !== undefined,
-      lostAcks: headers["skein-lost-acks"]?.split(",").flatMap((index) => acks[Number(index)] ?? []) ?? [],
+      lostAcks: lostAcks(acks, headers),
     }),
   };
 }
@@ -103,11 +112,15 @@ export function settleCall<J extends Job>(
   };
 }
 
+export function truncateReason(reason: string): string {
+  const { read } = new TextEncoder().encodeInto(reason, new Uint8Array(MAX_REASON_BYTES));
+  return reason.slice(0, read);
+}
+
 export function nackCall<J extends Job>(
   jobs: J | readonly J[],
   reason: string,
   { delayMs, dead, count }: { delayMs?: number; dead?: boolean; count?: false } = {},
 ): Call<J[]> {
-  const { read } = new TextEncoder().encodeInto(reason, new Uint8Array(MAX_REASON_BYTES));
-  return settleCall("nack", jobs, { reason: reason.slice(0, read), delay: formatMs("delayMs", delayMs), dead, count });
+  return settleCall("nack", jobs, { reason: truncateReason(reason), delay: formatMs("delayMs", delayMs), dead, count });
 }

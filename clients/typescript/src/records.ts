@@ -49,7 +49,7 @@ export interface Job<T = unknown> extends SkeinRecord<T> {
 
 /** What the client adds to the positions and jobs that it returns. */
 export interface Identified {
-  /** The job's id. It is not enumerable, so spreading, JSON.stringify and deep comparisons leave it out. */
+  /** The job's id. It is not enumerable, so spreading and deep comparisons leave it out. */
   readonly id: string;
 }
 
@@ -144,6 +144,11 @@ export function decodeData(data: WireData): Data {
   return bytes;
 }
 
+export function toRaw(data: Data): Uint8Array | null {
+  encoder ??= new TextEncoder();
+  return typeof data === "string" ? encoder.encode(data) : data;
+}
+
 function decodeName(name: WireData): string {
   const data = decodeData(name);
   return data instanceof Uint8Array ? new TextDecoder().decode(data) : (data ?? "");
@@ -181,7 +186,6 @@ export function decodeRecord<T>(item: WireRecord): SkeinRecord<T> {
   }
   const data = decodeData(item.value);
   const headerList = decodeHeaders(item.headers);
-  encoder ??= new TextEncoder();
   return printable({
     topic: item.topic,
     partition: item.partition,
@@ -191,6 +195,6 @@ export function decodeRecord<T>(item: WireRecord): SkeinRecord<T> {
     headers: Object.fromEntries(headerList),
     headerList,
     value: parseValue(data) as T,
-    raw: typeof data === "string" ? encoder.encode(data) : data,
+    raw: toRaw(data),
   });
 }

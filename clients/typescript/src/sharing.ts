@@ -3,7 +3,11 @@
 // Calls that are made together are sent at once while their topic has few requests in flight.
 // Otherwise they wait for one of those to end. Each call gets the response that it would have got
 // alone, and retries by itself.
+//
+// A key's calls are stored in order, because only its oldest unresolved call can start a request. The
+// calls behind it may join that request, in which the broker keeps their order.
 
+import { CallOrder, type Place } from "./call-order.js";
 import {
   attemptMs,
   type HttpRequest,
@@ -33,12 +37,17 @@ export interface Write {
   /** Its form in a shared request, if it has one. */
   element?: string;
   deadline: number;
+  places: Place<Write>[];
+  /** Its next attempt, while that waits for an earlier call of its key. */
+  blocked?: Attempt;
 }
 
 interface Attempt {
   write: Write;
   request: HttpRequest;
   deliver: (outcome: Outcome) => void;
+  /** Sends a write that never shares a request. */
+  sendAlone?: () => void;
 }
 
 interface WireOutcome {
@@ -55,10 +64,23 @@ function asResponse(item: WireOutcome): HttpResponse {
   return { status, headers, text: JSON.stringify(item) };
 }
 
+/** Returns a function that runs action once, in the present context of AsyncLocalStorage. */
+function bindContext(action: () => Promise<void>): () => void {
+  let trigger = (): void => {};
+  void new Promise<void>((resolve) => (trigger = resolve)).then(action);
+  return trigger;
+}
+
+function followsAnother(write: Write): boolean {
+  return write.places.some((place) => place.before);
+}
+
 /** The produce calls for one topic. */
 export class Lane {
   calls = 0;
   readonly path: string;
+  readonly #timeoutMs: number;
+  readonly #order = new CallOrder<Write>();
   readonly #send: (request: HttpRequest) => Promise<Outcome>;
   // The queue is two stacks, because shift is slow on a long array. Unresolved calls go to the
   // front, so that they never wait behind calls that wait for them.
@@ -72,22 +94,44 @@ export class Lane {
   #scheduled = false;
 
   /** send chooses the broker, and records it in the request. */
-  constructor(path: string, send: (request: HttpRequest) => Promise<Outcome>) {
+  constructor(path: string, timeoutMs: number, send: (request: HttpRequest) => Promise<Outcome>) {
     this.path = path;
+    this.#timeoutMs = timeoutMs;
     this.#send = send;
+  }
+
+  /** Gives a call its place behind the earlier calls with any of its keys. */
+  begin(write: Write, keys: string[]): void {
+    this.calls++;
+    for (const key of keys) write.places.push(this.#order.join(key, write));
   }
 
   attempt(write: Write, request: HttpRequest): Promise<Outcome> {
     return new Promise((deliver) => {
-      const stack = this.#unresolved.has(write) ? this.#front : this.#back;
-      stack.push({ write, request, deliver });
+      const attempt: Attempt = { write, request, deliver };
+      if (write.element === undefined) attempt.sendAlone = bindContext(() => this.#run(request, [attempt]));
+      this.#enqueue(attempt);
       this.#schedule();
     });
   }
 
-  end(write: Write): void {
+  end(write: Write, succeeded: boolean): void {
+    this.calls--;
     this.#unresolved.delete(write);
+    for (const place of write.places) {
+      this.#order.leave(place, succeeded);
+      const next = place.after?.call.blocked;
+      if (next) this.#enqueue(next);
+    }
     this.#schedule();
+  }
+
+  #enqueue(attempt: Attempt): void {
+    const { write } = attempt;
+    write.blocked = followsAnother(write) ? attempt : undefined;
+    if (write.blocked) return;
+    const stack = this.#unresolved.has(write) ? this.#front : this.#back;
+    stack.push(attempt);
   }
 
   #schedule(): void {
@@ -95,7 +139,11 @@ export class Lane {
     this.#scheduled = true;
     void Promise.resolve().then(() => {
       this.#scheduled = false;
-      for (let batch = this.#take(); batch[0]; batch = this.#take()) void this.#run(batch[0].request, batch);
+      for (let batch = this.#take(); batch[0]; batch = this.#take()) {
+        this.#requests++;
+        if (batch[0].sendAlone) batch[0].sendAlone();
+        else void this.#run(batch[0].request, batch);
+      }
     });
   }
 
@@ -107,39 +155,61 @@ export class Lane {
     return this.#front.at(-1);
   }
 
+  /** Removes the attempts for one request from the queue. */
   #take(): Attempt[] {
     const batch: Attempt[] = [];
     const now = performance.now();
     const oldest = this.#unresolved.values().next().value ?? this.#sent;
+    const isShareable = (write: Write): boolean => write.element !== undefined && now >= this.#unsharedUntil;
     let length = 0;
-    for (let next = this.#peek(); next && batch.length < MAX_WRITES && length < MAX_LENGTH; next = this.#peek()) {
-      const { write, request } = next;
-      if (now > write.deadline + MIN_ATTEMPT_MS) {
+
+    const fits = ({ write, request }: Attempt): boolean => {
+      const overtakes = this.#sent - oldest >= MAX_OVERTAKING && !this.#unresolved.has(write);
+      if (overtakes || batch.length === MAX_WRITES || length >= MAX_LENGTH) return false;
+      const first = batch[0];
+      if (!first) return this.#requests < (isShareable(write) ? MAX_REQUESTS : MAX_LONE_REQUESTS);
+      const sameUser = request.headers.Authorization === first.request.headers.Authorization;
+      return sameUser && isShareable(first.write) && isShareable(write);
+    };
+
+    for (let head = this.#peek(); head; head = this.#peek()) {
+      if (this.#hasExpired(head.write, now)) {
         this.#front.pop();
-        next.deliver({ cause: new Error("timed out waiting to be sent"), code: "", sent: false });
+        head.deliver({ cause: new Error("timed out waiting to be sent"), code: "", sent: false });
         continue;
       }
-      const shareable = write.element !== undefined && now >= this.#unsharedUntil;
-      const fits = batch[0]
-        ? shareable && request.headers.Authorization === batch[0].request.headers.Authorization
-        : this.#requests < (shareable ? MAX_REQUESTS : MAX_LONE_REQUESTS);
-      if (!fits) break;
-      if (!this.#unresolved.has(write)) {
-        if (this.#sent - oldest >= MAX_OVERTAKING) break;
-        this.#unresolved.set(write, this.#sent++);
-      }
+      if (!fits(head)) break;
       this.#front.pop();
-      batch.push(next);
-      length += write.element?.length ?? 0;
-      if (!shareable) break;
+      let next: Attempt | undefined = head;
+      do {
+        const write: Write = next.write;
+        write.blocked = undefined;
+        write.deadline = this.#deadlineOf(write);
+        if (!this.#unresolved.has(write)) this.#unresolved.set(write, this.#sent++);
+        batch.push(next);
+        length += write.element?.length ?? 0;
+        next = write.places[0]?.after?.call.blocked;
+      } while (next && fits(next) && !this.#hasExpired(next.write, now));
     }
     return batch;
   }
 
+  /** Waiting behind calls that succeed does not count toward the timeout, or a long burst for one key would fail. */
+  #deadlineOf(write: Write): number {
+    let { deadline } = write;
+    if (this.#unresolved.has(write)) return deadline;
+    for (const { line } of write.places) deadline = Math.max(deadline, line.advancedAt + this.#timeoutMs);
+    return deadline;
+  }
+
+  #hasExpired(write: Write, now: number): boolean {
+    return now > this.#deadlineOf(write) + MIN_ATTEMPT_MS;
+  }
+
   async #run(first: HttpRequest, batch: Attempt[]): Promise<void> {
     const request = batch.length === 1 ? first : this.#combine(first, batch);
-    request.timeoutMs = attemptMs(Math.max(...batch.map(({ write }) => write.deadline)), request.body);
-    this.#requests++;
+    request.deadline = Math.max(...batch.map(({ write }) => write.deadline));
+    request.timeoutMs = attemptMs(request.deadline, request.body);
     const outcome = await this.#send(request);
     this.#requests--;
 
@@ -147,8 +217,9 @@ export class Lane {
     for (const [i, attempt] of batch.entries()) {
       const own = outcomes[i];
       attempt.request.broker = request.broker;
+      attempt.request.repeated ||= request.repeated;
       if (own) attempt.deliver(own);
-      else this.#front.push(attempt);
+      else this.#enqueue(attempt);
     }
     this.#schedule();
   }
@@ -156,7 +227,9 @@ export class Lane {
   #combine(first: HttpRequest, batch: Attempt[]): HttpRequest {
     const headers: Record<string, string> = { ...first.headers, "Content-Type": "application/json" };
     delete headers["Idempotency-Key"];
-    return { ...first, target: this.path, headers, body: `[${batch.map(({ write }) => write.element).join()}]` };
+    const ordered = batch.some(({ write }) => followsAnother(write));
+    const target = ordered ? `${this.path}?ordered=true` : this.path;
+    return { ...first, repeated: false, target, headers, body: `[${batch.map(({ write }) => write.element).join()}]` };
   }
 
   /** Returns the outcome of each write, or none if they must go alone. */

@@ -1,5 +1,6 @@
 // Stops workers at SIGINT and SIGTERM, without taking the signals from the host program.
 
+import { CleanUp } from "./clean-up.js";
 import { host } from "./node.js";
 
 /** npm forwards a Ctrl-C that its child has also received. That is not a second signal. */
@@ -12,7 +13,7 @@ export const abandoned = { handlers: 0 };
 
 const workers = new Set<() => void>();
 const listeners = ["SIGINT", "SIGTERM"].map((name) => ({ name, listener: () => onSignal(name) }));
-let received: { name: string; at: number; hostListens: boolean } | undefined;
+let received: { name: string; at: number; hostListens: boolean; cleanUps: CleanUp[] } | undefined;
 
 /**
  * Leaves out the listeners of signal-exit, which execa and others load. They do not handle a signal,
@@ -28,7 +29,7 @@ function countListeners(name: string): number {
 function onSignal(name: string): void {
   if (!received) {
     // The listener stays, because signal-exit ends the process once only its own are left.
-    received = { name, at: performance.now(), hostListens: countListeners(name) !== 1 };
+    received = { name, at: performance.now(), hostListens: countListeners(name) !== 1, cleanUps: [] };
     for (const stop of workers) stop();
   } else if (performance.now() - received.at >= ECHO_MS) {
     removeListeners();
@@ -45,9 +46,15 @@ function raise(name: string): void {
   if (countListeners(name) === 0) host.process?.kill(host.process.pid, name);
 }
 
-/** Ends a program that a server or a hung handler keeps alive, as the signal would have without a worker. */
-function endAfterGrace(name: string): void {
-  const timer: unknown = setTimeout(() => {
+/**
+ * Ends a program that a server or a hung handler keeps alive, as the signal would have without a worker.
+ * The code that follows each worker may take as long as it needs.
+ */
+function endAfterGrace(name: string, cleanUps: CleanUp[]): void {
+  const timer = setInterval(() => {
+    if (cleanUps.some((cleanUp) => cleanUp.running)) return;
+    clearInterval(timer);
+    for (const cleanUp of cleanUps) cleanUp.close();
     const serving = host.process?.getActiveResourcesInfo?.().includes("TCPServerWrap");
     if (serving || abandoned.handlers > 0) raise(name);
   }, EXIT_GRACE_MS);
@@ -63,9 +70,11 @@ export function stopOnSignals(stop: () => void): () => void {
   if (received) stop();
   return () => {
     workers.delete(stop);
+    const unhandled = received?.hostListens ? undefined : received;
+    unhandled?.cleanUps.push(new CleanUp());
     if (workers.size > 0) return;
     removeListeners();
-    if (received && !received.hostListens) endAfterGrace(received.name);
+    if (unhandled) endAfterGrace(unhandled.name, unhandled.cleanUps);
     received = undefined;
   };
 }

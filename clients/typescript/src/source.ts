@@ -2,14 +2,12 @@
 
 import type { Call, Cluster } from "./cluster.js";
 import { SkeinError } from "./errors.js";
-import { ATTEMPT_TIMEOUT_MS } from "./http.js";
+import { ATTEMPT_TIMEOUT_MS, LONG_POLL_MS } from "./http.js";
 import { formatMs, topicList, type Topics } from "./options.js";
 import { type Delivery, lookUpCall, type QueueLookup, receiveCall, settleCall } from "./queue.js";
 import type { Job } from "./records.js";
 
 export const RETRY_PAUSE_MS = 250;
-/** A stopping worker lets its receive end, because an aborted one could strand leased jobs. */
-const RECEIVE_WAIT_MS = 2000;
 const DEFAULT_LEASE_MS = 30_000;
 /** Below feature level 6, brokers deliver a suspect alone from here on, but do not mark it. */
 const SUSPECT_DELIVERIES = 4;
@@ -29,6 +27,7 @@ export class Source<T> {
   #joined = false;
   #removed = false;
   #failing = false;
+  #clusterId: string | undefined;
 
   constructor(cluster: Cluster, queue: string, topic: Topics, leaseMs: number | undefined) {
     this.queue = queue;
@@ -45,6 +44,8 @@ export class Source<T> {
   send<R>(call: Call<R>, singleAttemptMs?: number): Promise<R> {
     call.singleAttemptMs = singleAttemptMs;
     call.outlastsProxy = true;
+    call.outlastsToken = true;
+    call.onResponse = ({ headers }) => this.#observeCluster(headers["skein-cluster-id"]);
     call.onAuthorized = (header) => (this.authorization = header);
     return this.#cluster.run(call);
   }
@@ -97,12 +98,13 @@ export class Source<T> {
     const { level6 } = this.#cluster;
     const call = receiveCall<T>(this.queue, this.#topics, {
       maxRecords,
-      waitMs: this.#joined && acks.length === 0 ? RECEIVE_WAIT_MS : 0,
+      waitMs: this.#joined && acks.length === 0 ? LONG_POLL_MS : 0,
       leaseMs: level6 ? this.#ownLeaseMs : this.leaseMs,
       mustExist: level6 && this.#joined,
       acks,
     });
-    return this.send(call, ATTEMPT_TIMEOUT_MS + RECEIVE_WAIT_MS);
+    // A stopping worker lets its receive end, because an aborted one could strand leased jobs.
+    return this.send(call, ATTEMPT_TIMEOUT_MS + LONG_POLL_MS);
   }
 
   /** Learns what a receive does not report below feature level 6. */
@@ -121,9 +123,21 @@ export class Source<T> {
     }
   }
 
+  /** A new cluster at the same address has never had the queue, so the worker joins as it did at its start. */
+  #observeCluster(id: string | undefined): void {
+    if (!id || id === this.#clusterId) return;
+    if (this.#clusterId) {
+      this.warn("the cluster is new; joining it");
+      this.#joined = false;
+      this.#removed = false;
+    }
+    this.#clusterId = id;
+  }
+
   #tolerate(error: unknown): void {
     if (!(error instanceof SkeinError)) throw error;
     if (error.reason === "unknown-queue") {
+      if (!this.#joined) return; // the next receive creates it
       const topics = this.#topics.join();
       if (!this.#removed) this.warn(`it was deleted or no longer reads ${topics}; waiting until it is back`);
       this.#removed = true;

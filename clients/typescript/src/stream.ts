@@ -17,18 +17,29 @@ export interface StreamOptions {
   signal?: AbortSignal;
 }
 
-const HEARTBEAT_MS = 15_000;
+const HEARTBEAT_MS = 2000;
+/** The silence after which a stream is reopened. It grows while that does not help, because the broker may be slow. */
+const MIN_SILENCE_MS = 4500;
+const MAX_SILENCE_MS = 45_000;
 const RECONNECT_MS = 1000;
 
-/** Yields the lines of body until it ends, breaks, or misses three heartbeats. */
-async function* readLines(body: ReadableStream<Uint8Array>, signal?: AbortSignal): AsyncGenerator<string> {
+/** Yields the lines of body until it ends, breaks, or has been silent for silenceMs. */
+async function* readLines(
+  body: ReadableStream<Uint8Array>,
+  silenceMs: number,
+  onSilence: () => void,
+  signal?: AbortSignal,
+): AsyncGenerator<string> {
   const reader = body.getReader();
   const decoder = new TextDecoder();
   const close = (): void => void reader.cancel().catch(() => {});
   signal?.addEventListener("abort", close);
   try {
     for (let partial = ""; !signal?.aborted;) {
-      const timer = setTimeout(close, 3 * HEARTBEAT_MS);
+      const timer = setTimeout(() => {
+        onSilence();
+        close();
+      }, silenceMs);
       const chunk = await reader.read().catch(() => undefined);
       clearTimeout(timer);
       if (!chunk?.value) return;
@@ -55,7 +66,9 @@ export async function* stream<T>(
   }
   const header = Object.entries(headers).map(([name, value]) => `${name}=${value}`);
   let lastEventId: string | undefined;
-  for (; !signal?.aborted; await sleep(RECONNECT_MS, signal)) {
+  let silenceMs = MIN_SILENCE_MS;
+  while (!signal?.aborted) {
+    let broker = "";
     let body: ReadableStream<Uint8Array>;
     try {
       body = await cluster.run({
@@ -64,6 +77,8 @@ export async function* stream<T>(
         query: { raw: "true", heartbeat: `${HEARTBEAT_MS}ms`, from, key, header, lastEventId },
         headers: { Accept: "text/event-stream, */*" }, // not EventSource's, which turns errors into events
         streaming: true,
+        outlastsToken: true,
+        onResponse: (_, url) => (broker = url),
         signal,
         parse: (_, response) => {
           if (response.stream && response.headers["content-type"]?.startsWith("text/event-stream"))
@@ -75,10 +90,14 @@ export async function* stream<T>(
       if (signal?.aborted) return;
       if (!(error instanceof SkeinError && error.transient)) throw error;
       cluster.warn(`retrying: ${error.message}`);
+      await sleep(RECONNECT_MS, signal);
       continue;
     }
+    const openedAt = performance.now();
+    let silent = false;
+    let gotRecords = false;
     let event = new Map<string, string>();
-    for await (const line of readLines(body, signal)) {
+    for await (const line of readLines(body, silenceMs, () => (silent = true), signal)) {
       if (signal?.aborted) return;
       if (line !== "") {
         const colon = line.indexOf(":");
@@ -88,8 +107,14 @@ export async function* stream<T>(
       const [name, data] = [event.get("event"), event.get("data")];
       lastEventId = event.get("id") ?? lastEventId;
       event = new Map();
+      if (data && !name) gotRecords = true;
       if (name) cluster.warn(`stream of ${topic}: ${name}: ${data}`);
       else if (data) yield decodeRecord<T>(parseJSON(data) as WireRecord);
     }
+    const wasHealthy = gotRecords || performance.now() - openedAt > silenceMs + MAX_SILENCE_MS;
+    if (wasHealthy) silenceMs = MIN_SILENCE_MS;
+    else if (silent) silenceMs = Math.min(2 * silenceMs, MAX_SILENCE_MS);
+    if (silent) cluster.moveOn(broker);
+    else await sleep(RECONNECT_MS, signal);
   }
 }

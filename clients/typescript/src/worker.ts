@@ -10,11 +10,12 @@
 import { type Call, type Cluster, sleep } from "./cluster.js";
 import { DeadLetter, describe, LeaseLost, Postpone, RetryLater, SkeinError } from "./errors.js";
 import { ATTEMPT_TIMEOUT_MS } from "./http.js";
+import { Lifetime } from "./lifetime.js";
 import { host } from "./node.js";
-import { checkOptions, segment, type Topics } from "./options.js";
+import { checkCount, checkHandler, checkLimit, checkOptions, formatMs, segment, type Topics } from "./options.js";
 import { type Delivery, nackCall, settleCall, type Settlements } from "./queue.js";
 import type { Job, LeasedJob } from "./records.js";
-import { abandoned, stopOnSignals } from "./signals.js";
+import { abandoned } from "./signals.js";
 import { RETRY_PAUSE_MS, Source } from "./source.js";
 import { Standby } from "./standby.js";
 
@@ -55,11 +56,6 @@ interface Slot {
 /** The clusters of the clients that are running a suspect. Those of two queues must not meet. */
 const isolating = new WeakSet<Cluster>();
 
-function checkLimit(name: string, ms = Infinity): number {
-  if (typeof ms !== "number" || !(ms > 0)) throw new RangeError(`${name} must be a number above 0`);
-  return ms;
-}
-
 function nameOf(job: Job): string {
   return `job ${job.topic}/${job.partition}@${job.offset}`;
 }
@@ -72,11 +68,8 @@ export class Worker<T> {
   readonly #handler: Handler<T, LeasedJob<T>>;
   readonly #concurrency: number;
   readonly #jobTimeoutMs: number;
-  readonly #stopTimeoutMs: number;
-  readonly #signal: AbortSignal | undefined;
+  readonly #lifetime: Lifetime;
   #standby: Standby | undefined;
-  #stopped = false;
-  #stopAt = Infinity;
 
   readonly #held = new Map<Job, Slot>();
   /** Held jobs whose ack is in no request yet. */
@@ -100,10 +93,8 @@ export class Worker<T> {
   ) {
     checkOptions(options, "concurrency", "leaseMs", "jobTimeoutMs", "stopTimeoutMs", "signal");
     const { concurrency = 1, leaseMs } = options;
-    if (typeof handler !== "function") throw new TypeError("the handler must be a function");
-    if (!Number.isInteger(concurrency) || concurrency < 1 || concurrency > MAX_CONCURRENCY) {
-      throw new RangeError(`concurrency must be from 1 to ${MAX_CONCURRENCY}`);
-    }
+    checkHandler(handler);
+    checkCount("concurrency", concurrency, MAX_CONCURRENCY);
     if (leaseMs !== undefined && !(leaseMs >= 1000 && leaseMs <= 12 * 3600_000)) {
       throw new RangeError("leaseMs must be from 1 second to 12 hours");
     }
@@ -113,32 +104,27 @@ export class Worker<T> {
     this.#handler = handler;
     this.#concurrency = concurrency;
     this.#jobTimeoutMs = checkLimit("jobTimeoutMs", options.jobTimeoutMs);
-    this.#stopTimeoutMs = checkLimit("stopTimeoutMs", options.stopTimeoutMs);
-    this.#signal = options.signal;
+    this.#lifetime = new Lifetime(options);
   }
 
-  async run(): Promise<void> {
-    const releaseSignals = this.#signal ? undefined : stopOnSignals(() => this.#onSignal());
-    if (!this.#cluster.hasOwnFetch) this.#standby = new Standby(); // a thread cannot call that function
+  run(): Promise<void> {
+    const warn = (text: string): void => this.#source.warn(text);
+    return this.#lifetime.run("jobs", warn, () => this.#loop());
+  }
+
+  async #loop(): Promise<void> {
+    const onFailure = (failure: string): void =>
+      this.#cluster.warnOnce(`queue ${this.#source.queue}: the standby thread cannot extend leases: ${failure}`);
+    if (!this.#cluster.hasOwnFetch) this.#standby = new Standby(onFailure); // a thread cannot call that function
     const timer = setInterval(() => this.#tick(), TICK_MS);
     try {
-      while (!this.#stopping) await this.#receive();
+      while (!this.#lifetime.stopping) await this.#receive();
     } finally {
-      this.#stopped = true;
+      this.#lifetime.stop();
       await this.#drain();
       clearInterval(timer);
       this.#standby?.close();
-      releaseSignals?.();
     }
-  }
-
-  #onSignal(): void {
-    this.#stopped = true;
-    this.#source.warn("finishing the running jobs; signal again to exit at once");
-  }
-
-  get #stopping(): boolean {
-    return this.#stopped || this.#signal?.aborted === true;
   }
 
   #nextChange(): Promise<void> {
@@ -149,9 +135,14 @@ export class Worker<T> {
 
   async #receive(): Promise<void> {
     this.#carrying = this.#cluster.level6;
-    const acks = this.#carrying ? this.#acks.splice(0, MAX_CARRIED_ACKS) : [];
-    const free = this.#concurrency - this.#held.size + acks.length;
-    if (free === 0) return this.#nextChange();
+    const carried = this.#carrying ? Math.min(this.#acks.length, MAX_CARRIED_ACKS) : 0;
+    // Jobs whose acks are being repeated still hold their slots, so more than all slots can be taken.
+    const free = this.#concurrency - this.#held.size + carried;
+    if (free <= 0) {
+      if (carried > 0) this.#stopCarrying();
+      return this.#nextChange();
+    }
+    const acks = this.#acks.splice(0, carried);
     if (acks.length === 0) this.#stopCarrying();
 
     let delivery: Delivery<T> | undefined;
@@ -162,7 +153,7 @@ export class Worker<T> {
     }
     if (!delivery) {
       this.#stopCarrying();
-      await sleep(RETRY_PAUSE_MS, this.#signal);
+      await sleep(RETRY_PAUSE_MS, this.#lifetime.signal);
     } else if (delivery.jobs.length > 0) {
       await (delivery.suspect ? this.#isolate(delivery.jobs) : this.#start(delivery.jobs));
     }
@@ -170,7 +161,7 @@ export class Worker<T> {
 
   /** Below feature level 6, returning an unstarted job would cost it a delivery, so it runs. */
   get #handsBack(): boolean {
-    return this.#stopping && this.#cluster.level6;
+    return this.#lifetime.stopping && this.#cluster.level6;
   }
 
   async #handBack(jobs: Job[]): Promise<void> {
@@ -304,7 +295,7 @@ export class Worker<T> {
       try {
         await this.#source.send(result);
       } catch (error) {
-        if (error instanceof SkeinError && error.transient && !this.#stopping) {
+        if (error instanceof SkeinError && error.transient && !this.#lifetime.stopping) {
           await sleep(RETRY_PAUSE_MS);
           continue;
         }
@@ -329,11 +320,11 @@ export class Worker<T> {
     const lateMs = now - this.#lastTick - TICK_MS;
     this.#lastTick = now;
     if (lateMs > TICK_MS) this.#afterBlock(lateMs);
-    if (this.#stopping) this.#stopAt = Math.min(this.#stopAt, now + this.#stopTimeoutMs);
+    const stopIsOverdue = this.#lifetime.isOverdue(now);
     for (const [job, slot] of this.#held) {
       if (!slot.running) continue;
       if (now >= slot.deadline) this.#abandon(job, slot, `the job timed out after ${this.#jobTimeoutMs / 1000}s`);
-      else if (now >= this.#stopAt) this.#abandon(job, slot, "the worker stopped before the job finished");
+      else if (stopIsOverdue) this.#abandon(job, slot, "the worker stopped before the job finished");
     }
     if (now >= this.#extendAt && !this.#extending) void this.#extend(now);
   }
@@ -412,13 +403,15 @@ export class Worker<T> {
     const now = performance.now();
     const epoch = Date.now() - now;
     this.#orderedAt = now;
+    const receipts = this.#openLeases().map((job) => job.receipt);
+    if (receipts.length === 0) return this.#standby?.set(undefined);
     this.#standby?.set({
       from: epoch + this.#extendAt + leaseMs / 8,
       until: Math.min(epoch + now + this.#jobTimeoutMs, Number.MAX_SAFE_INTEGER), // JSON has no Infinity
       urls: this.#cluster.urls(`/queues/${segment(queue)}/extend`),
       authorization: this.#source.authorization,
-      leaseMs,
-      receipts: this.#openLeases().map((job) => job.receipt),
+      intervalMs: leaseMs / 4,
+      body: { receipts, lease: formatMs("leaseMs", leaseMs) },
     });
   }
 }

@@ -4,7 +4,6 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { readFile } from "node:fs/promises";
 import { createServer } from "node:http";
-import { basename } from "node:path";
 import { chromium } from "playwright-core";
 import { Client } from "skeinmq";
 
@@ -19,7 +18,7 @@ const server = createServer(async ({ url = "" }, response) => {
   } else if (url.endsWith(".js")) {
     response
       .setHeader("Content-Type", "text/javascript")
-      .end(await readFile(`node_modules/skeinmq/dist/${basename(url)}`));
+      .end(await readFile(`node_modules/skeinmq/dist${new URL(url, ORIGIN).pathname}`));
   } else {
     response
       .setHeader("Content-Type", "text/html")

@@ -1,0 +1,106 @@
+// Tells a dead connection or broker from a slow one. All three are silent, so silence only starts a check:
+//
+// 1. A request on a reused connection is repeated once on a new one, with the full timeout. A slow broker
+//    thus costs a repetition, but no failure.
+// 2. If the client knows another broker, it probes this one on a new connection. Any response shows that
+//    the broker is alive. Without one, its requests fail and are retried elsewhere.
+
+import {
+  ATTEMPT_TIMEOUT_MS,
+  closeIdleConnections,
+  type Fetch,
+  type HttpRequest,
+  isSilence,
+  type Observer,
+  type Outcome,
+  send,
+  Silence,
+  SLOW_BYTES_PER_MS,
+} from "./http.js";
+
+/** A broker holds a write for four seconds before it responds that there is no leader. */
+const REPEAT_AFTER_MS = 4500;
+const REPEAT_AFTER_WAIT_MS = 2500;
+const PROBE_AFTER_MS = 2000;
+const PROBE_AFTER_WAIT_MS = 500;
+const PROBE_TIMEOUT_MS = 2000;
+/** How long a slow response makes the client more patient. */
+const SLOW_PERIOD_MS = 30_000;
+/** A longer body may still be on its way during a silence, and may delay a probe. */
+const SMALL_BODY = 64 << 10;
+
+class StaleConnection extends Silence {}
+
+/** The URL of a broker or a load balancer. */
+export class Address {
+  readonly url: string;
+  readonly #fetch: Fetch | undefined;
+  readonly #hasAlternative: boolean;
+  #heardAt = 0;
+  #foundDeadAt = 0;
+  #nextProbeAt = 0;
+  #slow = { ms: 0, until: 0 };
+
+  constructor(url: string, fetch: Fetch | undefined, hasAlternative: boolean) {
+    this.url = url;
+    this.#fetch = fetch;
+    this.#hasAlternative = hasAlternative;
+  }
+
+  /** Never rejects. It sets the request's broker and repeated fields. */
+  async send(request: HttpRequest): Promise<Outcome> {
+    request.broker = this.url;
+    const outcome = await this.#exchange(request, this.#repeatAfterMs(request));
+    const stale = "cause" in outcome && outcome.cause instanceof StaleConnection;
+    if (!stale) return outcome;
+    request.repeated = true;
+    request.timeoutMs = Math.min(request.timeoutMs, request.deadline - performance.now());
+    return this.#exchange(request, Infinity);
+  }
+
+  #repeatAfterMs({ waitMs = 0, deadline }: HttpRequest): number {
+    const now = performance.now();
+    const slowMs = now < this.#slow.until ? this.#slow.ms : 0;
+    const ms = Math.max(REPEAT_AFTER_MS, waitMs + REPEAT_AFTER_WAIT_MS, waitMs + 2 * slowMs);
+    const leavesTime = now + 2 * ms < deadline;
+    return leavesTime ? ms : Infinity;
+  }
+
+  async #exchange(request: HttpRequest, repeatAfterMs: number): Promise<Outcome> {
+    const { waitMs = 0, body = "" } = request;
+    const began = performance.now();
+    const uploadMs = Math.max(body.length - SMALL_BODY, 0) / SLOW_BYTES_PER_MS;
+    const probeAfterMs = Math.max(PROBE_AFTER_MS, waitMs + PROBE_AFTER_WAIT_MS);
+    const outcome = await send(`${this.url}/v1${request.target}`, request, this.#fetch, {
+      onProgress: () => (this.#heardAt = performance.now()),
+      onSilence: (ms, reused) => {
+        const silentMs = ms - uploadMs;
+        if (request.patient || silentMs < 0) return undefined;
+        if (this.#foundDeadAt > Math.max(began, this.#heardAt)) return new Silence("the broker does not respond");
+        if (reused && silentMs >= repeatAfterMs) return new StaleConnection();
+        if (this.#hasAlternative && silentMs >= probeAfterMs) void this.#probe();
+        return undefined;
+      },
+    });
+
+    // Whatever broke this connection, such as a gateway that lost its state, probably broke the others.
+    if (isSilence(outcome)) closeIdleConnections(this.url);
+    const now = performance.now();
+    const ms = now - began - waitMs;
+    if ("status" in outcome && ms > REPEAT_AFTER_WAIT_MS) this.#slow = { ms, until: now + SLOW_PERIOD_MS };
+    return outcome;
+  }
+
+  async #probe(): Promise<void> {
+    const began = performance.now();
+    if (began < this.#nextProbeAt) return;
+    this.#nextProbeAt = Infinity;
+    closeIdleConnections(this.url);
+    const request = { method: "GET", headers: {}, timeoutMs: ATTEMPT_TIMEOUT_MS };
+    const observer: Observer = { onSilence: (ms) => (ms >= PROBE_TIMEOUT_MS ? new Silence() : undefined) };
+    const outcome = await send(`${this.url}/healthz/live`, request, this.#fetch, observer);
+    // A refused connection proves nothing: a broker that shuts down still responds to its open requests.
+    if (isSilence(outcome) && this.#heardAt < began) this.#foundDeadAt = performance.now();
+    this.#nextProbeAt = began + PROBE_AFTER_MS;
+  }
+}

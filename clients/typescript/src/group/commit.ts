@@ -1,0 +1,63 @@
+// Commits the finished records of one leader.
+
+import type { Position } from "../records.js";
+import { type Leader, offsetAt, type OpenResponse, type Partition } from "./buffer.js";
+import type { Member } from "./member.js";
+
+export function positionOf(partition: Partition, offset = partition.position): Position {
+  return { topic: partition.topic, partition: partition.index, offset };
+}
+
+/**
+ * Marks the partitions whose records the leader has taken back as revoked. Unchanged offsets are sent too,
+ * because only their rejection shows a seek or a failover to a busy member.
+ */
+export async function commit(member: Member, leader: Leader): Promise<void> {
+  await closeFinishedResponses(member, leader);
+
+  for (const chunk of [...leader.redeliveries]) {
+    const records = [positionOf(chunk.partition, offsetAt(chunk, 0))];
+    const held = await member.commit(chunk.response.id, { positions: [], records });
+    if (!held) chunk.partition.revoked = true;
+    leader.redeliveries.shift();
+  }
+
+  const allHeld = await commitOffsets(member, leader, [...leader.open]);
+  if (allHeld) return;
+  // A commit is atomic, so one revoked partition has failed the others.
+  for (const partition of [...leader.open]) {
+    const held = await commitOffsets(member, leader, [partition]);
+    if (!held) partition.revoked = true;
+  }
+}
+
+function isFinished(response: OpenResponse | undefined): boolean {
+  return response?.unfinishedChunks === 0;
+}
+
+/** Unlike an offset, committing a whole response also passes the transaction markers after its last record. */
+async function closeFinishedResponses(member: Member, leader: Leader): Promise<void> {
+  // A commit covers all earlier responses, so only the last of a finished series matters.
+  leader.responses = leader.responses.filter((one, i, all) => !isFinished(one) || !isFinished(all[i + 1]));
+  const oldest = leader.responses[0];
+  if (!oldest || !isFinished(oldest)) return;
+  const held = await member.commit(oldest.id);
+  leader.responses.shift();
+  if (!held) return; // the offsets will show which partition was lost, if any
+  leader.redeliveries = leader.redeliveries.filter(({ response }) => response.sequence > oldest.sequence);
+  for (const partition of leader.open) {
+    if (partition.end.sequence <= oldest.sequence) leader.open.delete(partition);
+  }
+}
+
+async function commitOffsets(member: Member, leader: Leader, partitions: Partition[]): Promise<boolean> {
+  const eligible = partitions.filter(({ revoked, transacting }) => !revoked && !transacting);
+  if (eligible.length === 0) return true;
+  const positions = eligible.map((partition) => positionOf(partition));
+  const held = await member.commit(leader.newestId, { positions, records: [] });
+  if (!held) return false;
+  for (const [i, partition] of eligible.entries()) {
+    if (positions[i]?.offset === partition.end.offset) leader.open.delete(partition);
+  }
+  return true;
+}

@@ -1,0 +1,101 @@
+// Dead connections, dead brokers and slow ones, in virtual time.
+
+import assert from "node:assert/strict";
+import { mock, test } from "node:test";
+import { Client, OutcomeUnknown } from "skeinmq";
+import { useVirtualTime } from "./support/clock.js";
+import { reject, serve } from "./support/servers.js";
+
+const STORED = '[{"partition":0,"offset":0}]';
+const RECORD = '{"topic":"t","partition":0,"offset":0,"timestamp":0,"key":null,"headers":[],"value":"7","text":true}';
+
+/**
+ * Returns a client that starts with the first URL.
+ * @param {string[]} urls
+ * @param {import("skeinmq").ClientOptions} [options]
+ */
+function inOrder(urls, options) {
+  const random = mock.method(Math, "random", () => 0);
+  const client = new Client(urls, options);
+  random.mock.restore();
+  return client;
+}
+
+/**
+ * Declares a test that must end within a virtual time.
+ * @param {number} ms
+ * @param {string} name
+ * @param {() => Promise<void>} body
+ */
+function within(ms, name, body) {
+  test(name, async (t) => {
+    useVirtualTime(t);
+    await body();
+    assert.ok(performance.now() <= ms, `it took ${performance.now()} ms`);
+  });
+}
+
+// The first fetch compiles its parser in another thread, in real time.
+await fetch(await serve((_, response) => response.end()));
+
+within(5000, "one dead connection discards the idle ones", async () => {
+  const used = new Set();
+  let dropped = 0;
+  const url = await serve(({ socket }, response) => {
+    if (used.has(socket)) return dropped++;
+    used.add(socket);
+    response.writeHead(200, { "Keep-Alive": "timeout=60" }).end(STORED);
+  });
+  const client = new Client(url);
+  await Promise.all([..."abcdef"].map((topic) => client.produce(topic, 1)));
+  await client.produce("a", 1);
+  assert.equal(dropped, 1);
+});
+
+within(5000, "the outcome of an abandoned request stays unknown", async () => {
+  let requests = 0;
+  const url = await serve((_, response) => {
+    requests++;
+    if (requests === 1) response.end(STORED);
+    if (requests > 2) reject(response, 400);
+  });
+  const client = new Client(url);
+  await client.produce("t", 1);
+  await Promise.all([2, 3].map((value) => assert.rejects(client.produce("t", value), OutcomeUnknown)));
+});
+
+for (const [name, ownFetch] of Object.entries({ "node:http": undefined, fetch })) {
+  within(5000, `a silent broker is left, with ${name}`, async () => {
+    const urls = [await serve(() => {}), await serve((_, response) => response.end(STORED))];
+    const { offset } = await inOrder(urls, { fetch: ownFetch }).produce("t", 1);
+    assert.equal(offset, 0n);
+  });
+}
+
+within(15_000, "a slow broker is awaited", async () => {
+  let writes = 0;
+  const slow = await serve(async ({ url }, response) => {
+    if (url === "/healthz/live") return response.writeHead(404).end();
+    writes++;
+    setTimeout(() => response.end(STORED), 7000);
+  });
+  const client = inOrder([slow, await serve((_, response) => reject(response, 400))]);
+  await client.produce("t", 1);
+  await client.produce("t", 2);
+  assert.equal(writes, 2);
+});
+
+within(5000, "a silent stream resumes at the next broker", async () => {
+  /** @type {(string | null)[]} */
+  const resumedAt = [];
+  const broker = (/** @type {string} */ events) =>
+    serve(({ url }, response) => {
+      resumedAt.push(new URLSearchParams(url).get("lastEventId"));
+      response.writeHead(200, { "Content-Type": "text/event-stream" }).write(events);
+    });
+  const records = inOrder([await broker("id: 5\n\n"), await broker(`data: ${RECORD}\n\n`)]).stream("t");
+  const { value: record } = await records.next();
+  await records.return(undefined);
+  assert.equal(record.value, 7);
+  assert.deepEqual(resumedAt, [null, "5"]);
+});
