@@ -1,5 +1,5 @@
 // Command jobrate compares the Python and TypeScript packages with Dramatiq and BullMQ, on a Redis that
-// syncs every write:
+// syncs every write, and their consumers with Kafka clients:
 //
 //	go -C test/perf/bench run ./jobrate
 //
@@ -17,12 +17,17 @@ import (
 	"os/signal"
 	"path/filepath"
 	"slices"
+	"strings"
 	"syscall"
 	"time"
 )
 
 // repository is the root of the checkout, relative to this module.
 const repository = "../../.."
+
+const roundTimeout = 2 * time.Minute
+
+var errBusy = errors.New("-update needs an idle machine")
 
 // A load is run by a peer and by each of Skein's clients for the same language.
 type load struct {
@@ -33,12 +38,12 @@ type load struct {
 var loads = []load{{"Node", 50, 10_000}, {"Python", 50, 3000}, {"Node", 1, 1000}, {"Python", 1, 400}}
 
 var languages = map[string]struct {
-	command []string
-	peer    string
-	clients []string
+	interpreter, extension string
+	peer                   string
+	clients                []string
 }{
-	"Node":   {[]string{"node", "load.js"}, "BullMQ", []string{"skeinmq"}},
-	"Python": {[]string{"python3", "load.py"}, "Dramatiq", []string{"skeinmq", "asyncio"}},
+	"Node":   {"node", ".js", "BullMQ", []string{"skeinmq"}},
+	"Python": {"python3", ".py", "Dramatiq", []string{"skeinmq", "asyncio"}},
 }
 
 func main() {
@@ -51,18 +56,27 @@ func main() {
 func run() error {
 	binary := flag.String("skein", "", "Skein `binary` to measure (default: build this checkout)")
 	rounds := flag.Int("rounds", 3, "rounds per library and load")
+	only := flag.String("only", "", "measure only `jobs` or streams")
+	records := flag.Int("records", 150_000, "records in the shorter backlog of a stream")
 	smoke := flag.Bool("smoke", false, "test this tool with one very short round")
-	update := flag.Bool("update", false, "also write the table to docs/performance.md; the machine must be idle")
+	update := flag.Bool("update", false, "also write the tables to docs/performance.md; the machine must be idle")
 	flag.Parse()
 	switch {
 	case flag.NArg() > 0:
 		return fmt.Errorf("unexpected argument %q", flag.Arg(0))
 	case *rounds < 1:
 		return errors.New("-rounds must be greater than 0")
+	case *records < 1:
+		return errors.New("-records must be greater than 0")
+	case !slices.Contains([]string{"", "jobs", "streams"}, *only):
+		return fmt.Errorf("invalid -only %q: must be jobs or streams", *only)
+	case *update && *only != "":
+		return errors.New("-update cannot publish the results of -only")
 	case *update && *smoke:
 		return errors.New("-update cannot publish the results of -smoke")
 	case *smoke:
 		*rounds = 1
+		*records = 1000
 		loads = []load{{"Node", 5, 20}, {"Python", 5, 20}}
 	}
 
@@ -77,18 +91,32 @@ func run() error {
 		return err
 	}
 
-	var rows []row
-	for _, l := range loads {
-		if *update && !isIdle() {
-			return errors.New("-update needs an idle machine")
+	var tables []string
+	if *only != "streams" {
+		var rows []row
+		for _, l := range loads {
+			if *update && !isIdle() {
+				return errBusy
+			}
+			measured, err := b.compare(ctx, l, *rounds)
+			if err != nil {
+				return err
+			}
+			rows = append(rows, measured...)
 		}
-		measured, err := b.compare(ctx, l, *rounds)
+		tables = append(tables, table(rows))
+	}
+	if *only != "jobs" {
+		if *update && !isIdle() {
+			return errBusy
+		}
+		rows, err := b.compareStreams(ctx, *records, *rounds)
 		if err != nil {
 			return err
 		}
-		rows = append(rows, measured...)
+		tables = append(tables, streamTable(rows))
 	}
-	report := fmt.Sprintf("%s\nMedians of %d rounds. Hardware: %s.\nVersions: %s.\n", table(rows), *rounds, hardware(), b.versions)
+	report := fmt.Sprintf("%s\nMedians of %d rounds. Hardware: %s.\nVersions: %s.\n", strings.Join(tables, "\n"), *rounds, hardware(), b.versions)
 	fmt.Print(report)
 	if !*update {
 		return nil
@@ -115,13 +143,14 @@ func (b *bench) compare(ctx context.Context, l load, rounds int) ([]row, error) 
 }
 
 func (b *bench) addRound(ctx context.Context, r *row) error {
-	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)
+	ctx, cancel := context.WithTimeout(ctx, roundTimeout)
 	defer cancel()
 	s := b.servers[r.server]
 	queue := fmt.Sprint("q", time.Now().UnixNano())
-	args := []string{r.library, s.address, queue, fmt.Sprint(r.jobs), fmt.Sprint(r.concurrency)}
+	language := languages[r.language]
+	args := []string{language.interpreter, "load" + language.extension, r.library, s.address, queue, fmt.Sprint(r.jobs), fmt.Sprint(r.concurrency)}
 	before := s.cpuTime()
-	out, err := b.execute(ctx, slices.Concat(languages[r.language].command, args)...)
+	out, err := b.execute(ctx, args...)
 	if err != nil {
 		return err
 	}

@@ -12,7 +12,7 @@ const (
 	endMarker   = "<!-- end generated -->"
 )
 
-// A phase is enqueuing or working, as a load prints it.
+// A phase is enqueuing, working or consuming, as a load prints it.
 type phase struct {
 	Rate   float64 // jobs per second
 	Micros float64 // of the client's CPU time per job
@@ -29,9 +29,9 @@ type row struct {
 	rounds          []round
 }
 
-func (r row) median(figure func(round) float64) float64 {
+func median[R any](rounds []R, figure func(R) float64) float64 {
 	var values []float64
-	for _, one := range r.rounds {
+	for _, one := range rounds {
 		values = append(values, figure(one))
 	}
 	slices.Sort(values)
@@ -51,13 +51,13 @@ func table(rows []row) string {
 		fmt.Fprintf(&b, "| %s | %d | %s | %s |", r.language, r.concurrency, r.library, r.server)
 		for i := range len(round{}.phases) {
 			rate := func(one round) float64 { return one.phases[i].Rate }
-			fmt.Fprintf(&b, " %.0f", r.median(rate))
+			fmt.Fprintf(&b, " %.0f", median(r.rounds, rate))
 			if r.server != redis {
-				fmt.Fprintf(&b, " (%.2f×)", r.median(rate)/peer.median(rate))
+				fmt.Fprintf(&b, " (%.2f×)", median(r.rounds, rate)/median(peer.rounds, rate))
 			}
-			fmt.Fprintf(&b, " | %.0f |", r.median(func(one round) float64 { return one.phases[i].Micros }))
+			fmt.Fprintf(&b, " | %.0f |", median(r.rounds, func(one round) float64 { return one.phases[i].Micros }))
 		}
-		fmt.Fprintf(&b, " %.0f |\n", r.median(func(one round) float64 { return one.serverMicros }))
+		fmt.Fprintf(&b, " %.0f |\n", median(r.rounds, func(one round) float64 { return one.serverMicros }))
 	}
 	return b.String()
 }

@@ -36,3 +36,16 @@ func TestPublishedTable(t *testing.T) {
 		t.Errorf("the page is now:\n%s", updated)
 	}
 }
+
+func TestStreamTableComparesWithinALanguage(t *testing.T) {
+	at := func(rate float64) []drain { return []drain{{phase{rate, 5}, 80, 2}} }
+	report := streamTable([]streamRow{
+		{consumer{"Node", "KafkaJS", true}, at(1000), drain{}},
+		{consumer{"Python", "kafka-python", true}, at(100), drain{}},
+		{consumer{"Python", "skeinmq", false}, at(250), drain{PeakMiB: 90}},
+	})
+	want := "| Python | kafka-python | 100 | 5.0 | 2.0 | 80 | |\n| Python | skeinmq | 250 (2.50×) | 5.0 | 2.0 | 80 | 90 |\n"
+	if !strings.HasSuffix(report, want) {
+		t.Errorf("%q is missing from:\n%s", want, report)
+	}
+}

@@ -42,6 +42,8 @@ echo "Skein $commit"
 redis-server --version | sed -E 's/.* v=([^ ]+).*/Redis \1/'
 node -p '"BullMQ " + require("./package.json").dependencies.bullmq + " on Node " + process.versions.node'
 python3 -c 'import dramatiq, platform; print("Dramatiq", dramatiq.__version__, "on Python", platform.python_version())'
+node -p '"KafkaJS " + require("./package.json").dependencies.kafkajs'
+sed -n '/kafka/s/==/ /p' requirements.txt
 `
 
 // A bench is a temporary directory with the installed libraries, and the servers that run in it.
@@ -52,8 +54,9 @@ type bench struct {
 }
 
 type server struct {
-	address   string // as the loads take it
-	processes []*exec.Cmd
+	address      string // as the loads take it
+	kafkaAddress string
+	processes    []*exec.Cmd
 }
 
 func newBench() (*bench, error) {
@@ -107,12 +110,13 @@ func (b *bench) startBrokers(ctx context.Context, s *server, hosts ...string) er
 	var urls []string
 	for i, host := range hosts {
 		urls = append(urls, "http://"+host+":9250")
-		err := s.start(b.dir, "./broker", "serve", fmt.Sprint("--ordinal=", i), "--brokers="+strings.Join(hosts, ","), "--bind="+host, "--data-dir="+host)
+		err := s.start(b.dir, "./broker", "serve", fmt.Sprint("--ordinal=", i), "--brokers="+strings.Join(hosts, ","), "--bind="+host, "--data-dir="+host, "--kafka-port=9092")
 		if err != nil {
 			return err
 		}
 	}
 	s.address = strings.Join(urls, ",")
+	s.kafkaAddress = hosts[0] + ":9092"
 	_, err := b.execute(ctx, append([]string{"python3", "-c", readyScript}, urls...)...)
 	return err
 }
