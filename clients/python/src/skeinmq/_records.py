@@ -5,7 +5,6 @@ import json
 import math
 import sys
 from collections.abc import Callable, Iterable, Mapping
-from contextlib import nullcontext
 from dataclasses import KW_ONLY, dataclass, field, fields, is_dataclass
 from datetime import date, time, timedelta
 from decimal import Decimal
@@ -81,12 +80,20 @@ class Record:
         return parse_value(self.raw)
 
 
+class _UnlockedProperty(cached_property[Any]):
+    def __get__(self, instance: object, owner: type | None = None) -> Any:  # noqa: ANN401
+        if instance is None:
+            return self
+        value = instance.__dict__[self.func.__name__] = self.func(instance)
+        return value
+
+
 if sys.version_info < (3, 12):
     # These versions compute a cached property under one lock for all records. It would stay locked
     # in a child that is forked while another thread parses a value.
     for _member in (*vars(Position).values(), *vars(Record).values()):
         if isinstance(_member, cached_property):
-            vars(_member)["lock"] = nullcontext()
+            _member.__class__ = _UnlockedProperty
 
 
 @dataclass(eq=False)
@@ -151,9 +158,11 @@ def parse_value(raw: bytes | None) -> object:
     except UnicodeDecodeError:
         return raw
     try:
-        return _decoder.decode(text)
+        trimmed = text.strip(" \t\n\r")  # faster than the regular expressions of decode
+        value, end = _decoder.raw_decode(trimmed)
     except (ValueError, RecursionError):
         return text
+    return value if end == len(trimmed) else text
 
 
 def _to_json(encoder: Encoder | None, value: object) -> object:
@@ -246,10 +255,13 @@ def decode_position(topic: str, receipt: dict[str, Any]) -> Position:
 def decode_raw(item: dict[str, Any]) -> bytes | None:
     """Return the value of an item of a response to raw=true."""
     value = item["value"]
-    if not (value is None or item.get("text") or (isinstance(value, dict) and "$base64" in value)):
+    if isinstance(value, str) and item.get("text"):
+        return value.encode()
+    if isinstance(value, dict) and "$base64" in value:
+        return base64.b64decode(value["$base64"])
+    if value is not None:
         raise ValueError("the broker ignored raw=true; upgrade it")
-    data = decode_data(value)
-    return data.encode() if isinstance(data, str) else data
+    return None
 
 
 def decode_fields(item: dict[str, Any]) -> dict[str, Any]:

@@ -5,6 +5,7 @@ import contextvars
 import inspect
 from collections.abc import Awaitable, Callable
 from functools import partial
+from types import CoroutineType
 from typing import TypeGuard
 
 from ._fork import ending_children
@@ -25,7 +26,7 @@ def is_pending(result: object) -> TypeGuard[Awaitable[object]]:
     """Report whether a handler's result must be awaited."""
     if result is None:
         return False
-    if inspect.isawaitable(result):
+    if type(result) is CoroutineType or inspect.isawaitable(result):
         return True
     if inspect.isgenerator(result) or inspect.isasyncgen(result):
         raise TypeError("the handler returned a generator, which did not run")

@@ -5,7 +5,7 @@ from collections import deque
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 from itertools import islice
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, cast
 
 from .._records import Record
 
@@ -29,8 +29,7 @@ class GroupRecord(Record):
     attempts: int = 1
     """This member's attempts to handle the record, including this one."""
 
-    def __post_init__(self) -> None:
-        self._batch: Batch | None = None  # not a field, so that asdict leaves it out
+    _batch = cast("Batch | None", None)  # not a field, so that asdict leaves it out
 
     def __getstate__(self) -> dict[str, Any]:
         return {**vars(self), "_batch": None}

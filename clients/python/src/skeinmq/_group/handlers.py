@@ -39,7 +39,7 @@ class Handling:
     def _run(self, turn: Turn) -> object:
         for records in self._consumer.calls(turn):
             result = self._handler(records if self._batches else records[0])
-            if is_pending(result):
+            if result is not None and is_pending(result):
                 return self._await(turn, result)
         return None
 
