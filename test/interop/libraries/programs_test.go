@@ -99,7 +99,7 @@ func (p *project) runProgram(t *testing.T, b *harness.Broker, name, version stri
 	var stdout, stderr strings.Builder
 	cmd.Stdout = &stdout
 	cmd.Stderr = &stderr
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 	check(t, cmd.Start())
 	_ = cmd.Wait()                                      // the status is part of the result
 	_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) // any children that it has left
