@@ -35,6 +35,7 @@ type attempt struct {
 	reported   time.Time // when progress was last reported (O7)
 	deadline   time.Time // of the phase
 	graceUntil time.Time // how long a quorum of promises waits for the leader's
+	tailsUntil time.Time // how long it waits for those of all healthy replicas; see awaitsTails
 
 	promises map[topology.Ordinal]topology.Promise
 	excluded map[topology.Ordinal]string    // replicas that will not vote in this phase, and why

@@ -14,6 +14,8 @@ const (
 	// leaderGrace is how long a quorum of promises waits for that of a live leader. With it, nothing
 	// needs copying and no lease has to expire (P8).
 	leaderGrace = 50 * time.Millisecond
+	// maxTailsWait bounds the wait of awaitsTails.
+	maxTailsWait = 1500 * time.Millisecond
 	// maxProtectedFailures is how many failed attempts a proposer may have before it stops reporting
 	// progress, so that one that cannot succeed does not hold back the others.
 	maxProtectedFailures = 2
@@ -228,6 +230,7 @@ func (p *proposer) checkPromises(at *attempt) {
 	}
 	if at.graceUntil.IsZero() {
 		at.graceUntil = p.now.Add(leaderGrace + p.voteTime())
+		at.tailsUntil = p.now.Add(min(votesPerPhase*p.voteTime(), maxTailsWait))
 	}
 	// A survivor may decide without a majority only while the owner of a replaced disk is up. That
 	// broker would reject the survivor if it were a restored copy that has decided before (O12).
@@ -241,7 +244,7 @@ func (p *proposer) checkPromises(at *attempt) {
 		}
 		return
 	}
-	if p.awaitsWritable(at) {
+	if p.awaitsWritable(at) || p.awaitsTails(at) {
 		return
 	}
 	_, promised := at.promises[g.Leader]
@@ -283,6 +286,21 @@ func (p *proposer) awaitsWritable(at *attempt) bool {
 		pending = pending || !promised && !excluded && !p.members.isUnwritable(r.Ordinal)
 	}
 	return unwritable && pending && p.now.Before(at.graceUntil.Add(p.cfg.FinishWait))
+}
+
+// awaitsTails reports whether a planned change should wait for the promise of another healthy replica.
+// A decision without it may end below that replica's logs. It would have to truncate them, which takes
+// several syncs for each, and it opens no generation meanwhile.
+func (p *proposer) awaitsTails(at *attempt) bool {
+	g := &at.g
+	if !p.now.Before(at.tailsUntil) || g.ID() == topology.Genesis || p.detector.leaderFailed(g) {
+		return false
+	}
+	return slices.ContainsFunc(g.Replicas, func(r topology.Replica) bool {
+		_, promised := at.promises[r.Ordinal]
+		_, excluded := at.excluded[r.Ordinal]
+		return !promised && !excluded && p.members.isUp(r.Ordinal) && p.members.isHealthy(r.Ordinal)
+	})
 }
 
 // toAdopt returns the accepted decision that the attempt must complete, or nil if it is free to make

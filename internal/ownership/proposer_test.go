@@ -434,3 +434,29 @@ func TestP8WaitsForTheLeader(t *testing.T) {
 	r.pass(60 * time.Millisecond)
 	must[topology.Accept](r, 2)
 }
+
+// O2: a planned change includes the tail of a healthy replica that promises late, but waits only so long.
+func TestO2PlannedChangeAwaitsHealthyReplicas(t *testing.T) {
+	for _, responds := range []bool{true, false} {
+		r := member(t, 0, 4)
+		r.see(1, 2, 3)
+		g := r.gen(0) // 0, 3, 1
+		r.step(Health{Sync: 100 * time.Millisecond})
+		r.pass(maxSettleTime)
+		r.step(Size{3, 2})
+		late, _ := proposal(r, 3, g)
+		c, p := proposal(r, 1, g)
+		promise := topology.Promise{Outcome: topology.OutcomePromised, Ballot: p.Ballot}
+		r.answer(c, promise)
+		r.pass(500 * time.Millisecond)
+		if r.m.proposer.attempts[g.ID()].phase != proposing {
+			t.Fatal("the ends were chosen without the third replica")
+		}
+		if responds {
+			r.answer(late, promise)
+		} else {
+			r.pass(time.Second)
+		}
+		must[topology.Accept](r, 1)
+	}
+}
