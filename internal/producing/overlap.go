@@ -32,8 +32,10 @@ const (
 	// evenly over the duration of a commit.
 	maxOverlap = 8
 	// stallAfter is the age of an attempt at which no other starts behind it. Later writes then stay
-	// queued, and can be rejected with a known outcome.
-	stallAfter = 250 * time.Millisecond
+	// queued, and can be rejected with a known outcome. Where commits usually take about that long, the
+	// limit grows with them, up to maxStallAfter.
+	stallAfter    = 250 * time.Millisecond
+	maxStallAfter = time.Second
 )
 
 // overlapWindow holds the group commits that a pipeline has in flight.
@@ -195,7 +197,7 @@ func (w *overlapWindow) next(ctx context.Context, timer *time.Timer) *groupCommi
 // isOpen reports whether a group commit may follow those in flight, of which there is at least one.
 func (w *overlapWindow) isOpen() bool {
 	oldest, newest := w.flights[0], w.flights[len(w.flights)-1]
-	if w.paused || !newest.ordered.Load() || !w.pl.pace.isSlow() || time.Since(oldest.started) >= stallAfter {
+	if w.paused || !newest.ordered.Load() || !w.pl.pace.isSlow() || time.Since(oldest.started) >= w.pl.pace.stallAge() {
 		return false
 	}
 	bytes := int64(0)

@@ -7,10 +7,12 @@ import (
 
 // Overlapping makes group commits smaller, which costs CPU. It pays if a commit waits for disks and
 // networks, but not if it waits for a busy CPU. A busy broker with a fast disk still has a fast
-// commit now and then, so one such commit turns overlapping off for a while.
+// commit now and then, so one such commit turns overlapping off for a while. That does not apply
+// once commits typically take verySlowCommit: they are then too few for their cost to matter.
 const (
-	slowCommit = 2 * time.Millisecond
-	fastMemory = time.Minute
+	slowCommit     = 2 * time.Millisecond
+	verySlowCommit = 100 * time.Millisecond
+	fastMemory     = time.Minute
 )
 
 // fastCommits remembers a broker's latest fast commit. It is safe for concurrent use.
@@ -37,14 +39,24 @@ func (p *commitPace) observe(took time.Duration) {
 	if took < slowCommit {
 		p.fast.record()
 	}
-	took = min(took, stallAfter)
+	took = min(took, maxStallAfter)
 	if p.typical == 0 {
 		p.typical = took
 	}
 	p.typical += (took - p.typical) / 8
 }
 
-func (p *commitPace) isSlow() bool { return p.typical >= slowCommit && !p.fast.isRecent() }
+func (p *commitPace) isSlow() bool {
+	if p.typical >= verySlowCommit {
+		return true
+	}
+	return p.typical >= slowCommit && !p.fast.isRecent()
+}
+
+// stallAge returns the age of an attempt at which no other starts behind it.
+func (p *commitPace) stallAge() time.Duration {
+	return min(max(2*p.typical, stallAfter), maxStallAfter)
+}
 
 // interval returns the least time between the starts of overlapping group commits.
 func (p *commitPace) interval() time.Duration { return max(p.typical/maxOverlap, p.linger) }

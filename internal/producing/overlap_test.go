@@ -133,6 +133,24 @@ func TestP16FastCommitsDoNotOverlap(t *testing.T) {
 	})
 }
 
+func TestP16VerySlowCommitsOverlap(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newTestCluster(t, 3, 1)
+		defer w.end()
+		w.slowDown(300*time.Microsecond, 100*time.Microsecond)
+		w.medianWrite(0, 30, 100)
+		synctest.Wait()
+		w.slow.sync = 300 * time.Millisecond
+		took := w.medianWrite(1, 600, 30)
+		if took > 2*w.slow.sync {
+			t.Errorf("writes take %v soon after the syncs have slowed down to %v", took, w.slow.sync)
+		}
+		if w.overlapped() == 0 {
+			t.Error("no group commit overlaps")
+		}
+	})
+}
+
 // The third of six frames or appends fails. The others must neither overtake it nor fail with it.
 func TestP16FailureInTheMiddle(t *testing.T) {
 	for name, fault := range map[string]struct {
