@@ -392,6 +392,10 @@ paths:
             The receipts of those records. Requires `queue`. Since proxies limit URLs, the body can instead start with
             the line `{"receipts":["RECEIPT"]}`.
           schema: { type: array, maxItems: 500, items: { type: string } }
+        - name: Prefer
+          in: header
+          description: With `respond-async`, slow acks hold back the response for at most 500 ms. See `Preference-Applied`.
+          schema: { type: string }
         - $ref: "#/components/parameters/Schema"
         - $ref: "#/components/parameters/KeySchema"
         - $ref: "#/components/parameters/ProtoMessage"
@@ -520,6 +524,7 @@ paths:
               schema: { type: string, const: "true" }
             Skein-Created: { $ref: "#/components/headers/QueueCreated" }
             Skein-Lost-Acks: { $ref: "#/components/headers/LostAcks" }
+            Preference-Applied: { $ref: "#/components/headers/AcksPending" }
           content:
             application/json:
               schema: { type: array, items: { $ref: "#/components/schemas/QueueRecord" } }
@@ -528,6 +533,7 @@ paths:
           headers:
             Skein-Created: { $ref: "#/components/headers/QueueCreated" }
             Skein-Lost-Acks: { $ref: "#/components/headers/LostAcks" }
+            Preference-Applied: { $ref: "#/components/headers/AcksPending" }
         "400": { $ref: "#/components/responses/BadRequest" }
         "401": { $ref: "#/components/responses/Unauthenticated" }
         "403": { $ref: "#/components/responses/Forbidden" }
@@ -4382,6 +4388,9 @@ components:
     QueueCreated:
       description: Present if the request created the queue, or subscribed an existing queue to the topic.
       schema: { type: string, enum: [queue, subscription] }
+    AcksPending:
+      description: The receipts in `ack` are not confirmed, and must be acknowledged again.
+      schema: { type: string, const: respond-async }
     LostAcks:
       description: The indexes in `ack`, from 0 and separated by commas, of the receipts whose leases were lost.
       schema: { type: string }
