@@ -34,6 +34,23 @@ func (c *cluster) awaitEmpty(topic string) {
 	harness.Eventually(c.t, patience, "retention to empty "+topic, func() bool { return c.stored(topic) == 0 })
 }
 
+// awaitEvicted waits until the first n offsets of a topic with one partition have left every disk.
+func (c *cluster) awaitEvicted(topic string, n int) {
+	c.t.Helper()
+	type localLog struct {
+		Name      string
+		Positions bool
+		Start     int
+	}
+	for _, b := range c.Live() {
+		harness.Eventually(c.t, patience, "the tiered jobs to leave the disk of "+b.Host, func() bool {
+			var page struct{ Logs []localLog }
+			c.call("GET /v1/brokers/"+strconv.Itoa(c.Ordinal(b))+"/logs", "", &page)
+			return slices.Contains(page.Logs, localLog{Name: topic, Start: n})
+		})
+	}
+}
+
 func TestUnsettledJobsOutlastRetention(t *testing.T) {
 	onOneAndThree(t, func(t *testing.T, size int) {
 		const n = 100
@@ -50,9 +67,7 @@ func TestUnsettledJobsOutlastRetention(t *testing.T) {
 			c.produce(topic, 0, n, plainJob)
 		}
 		fast.work(2*n, "ack")
-		harness.Eventually(t, patience, "the tiered jobs to leave the disks", func() bool {
-			return slices.ContainsFunc(c.Live(), func(b *harness.Broker) bool { return b.Metric(t, "skein_archive_evicted_offsets_total") > 0 })
-		})
+		c.awaitEvicted("tiered", n)
 		c.failOver("grown")
 		c.awaitRetention()
 		harness.Eventually(t, patience, "the paused queue to hold retention back", func() bool {
