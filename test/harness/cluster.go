@@ -108,6 +108,14 @@ func (c *Cluster) List(t testing.TB, n int) {
 	c.size.Store(int32(n))
 }
 
+// URLs returns the URLs of the live brokers' client ports.
+func (c *Cluster) URLs() (urls []string) {
+	for _, b := range c.Live() {
+		urls = append(urls, b.URL(AdminPort, ""))
+	}
+	return urls
+}
+
 // Resize lists the first n brokers, starts those that are new, and waits until those that are not listed any more have left and
 // all others serve.
 func (c *Cluster) Resize(t testing.TB, n int, timeout time.Duration) {

@@ -200,14 +200,26 @@ func (c *Cluster) Isolate(i int) {
 	}
 }
 
-// AwaitReady waits until the listed brokers that are running report that they are ready.
+// AwaitReady waits until the listed brokers that are running report that they are ready, and
+// know a running leader of every range.
 func (c *Cluster) AwaitReady() {
 	c.t.Helper()
 	for _, b := range c.Running() {
 		if b.Ordinal() < c.Size() {
-			Await(c.t, b.URL+" to be ready", b.isReady)
+			Await(c.t, b.URL+" to be ready", func() bool { return b.isReady() && c.isLed(b.view()) })
 		}
 	}
+}
+
+func (c *Cluster) isLed(view core.ClusterInfo) bool {
+	return !slices.ContainsFunc(view.Ranges, func(r topology.RangeStatus) bool {
+		return r.State != "open" || !c.Broker(int(r.Generation.Leader)).Running()
+	})
+}
+
+func (b *Broker) view() (view core.ClusterInfo) {
+	b.Do("GET /v1/cluster", "", &view)
+	return view
 }
 
 // AwaitSettled waits until removed brokers have exited, and every range is fully replicated and
@@ -220,8 +232,7 @@ func (c *Cluster) AwaitSettled() {
 			if !b.isReady() {
 				return false
 			}
-			var view core.ClusterInfo
-			b.Do("GET /v1/cluster", "", &view)
+			view := b.view()
 			return view.Size == c.Size() && isSettled(view)
 		})
 	}
@@ -247,7 +258,7 @@ func isSettled(view core.ClusterInfo) bool {
 				return false
 			}
 		}
-		return got.State == "open" && got.Generation.Replicas[0].Ordinal == want.Replicas[0]
+		return got.State == "open" && got.Generation.Leader == want.Leader()
 	})
 }
 

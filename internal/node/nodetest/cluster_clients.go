@@ -19,15 +19,21 @@ func (c *Cluster) Dial(ctx context.Context, _, addr string) (net.Conn, error) {
 // URL returns the URL of a broker's client port.
 func (c *Cluster) URL(i int) string { return c.Broker(i).URL }
 
+// URLs returns the URLs of the running brokers.
+func (c *Cluster) URLs() (urls []string) {
+	for _, b := range c.Running() {
+		urls = append(urls, b.URL)
+	}
+	return urls
+}
+
 // Client returns a Go client that is closed when the test ends. Its servers default to the running
 // brokers.
 func (c *Cluster) Client(cfg client.Config) *client.Client {
 	c.t.Helper()
 	cfg.DialContext = c.Dial
 	if cfg.Servers == nil {
-		for _, b := range c.Running() {
-			cfg.Servers = append(cfg.Servers, b.URL)
-		}
+		cfg.Servers = c.URLs()
 	}
 	cl, err := client.New(cfg)
 	c.must(err)

@@ -29,7 +29,7 @@ func TestClusterKeepsRecordsThroughFaults(t *testing.T) {
 // writeThroughFault writes to each partition before and during a fault, and reads after it.
 func writeThroughFault(t *testing.T, fault func(*Cluster)) {
 	const partitions = 3
-	c := StartCluster(t, 3, "--repair-rate=1TiB", "--drain-rate=1TiB")
+	c := StartCluster(t, 3)
 	c.Broker(0).Create("events", partitions)
 	write := func(value string) {
 		for p := range partitions {

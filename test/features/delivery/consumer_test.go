@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"net/http"
 
-	"github.com/skeinmq/skein/test/harness"
+	"github.com/skeinmq/skein/internal/node/nodetest"
 )
 
 // consumer sends each operation to the cluster and applies it to the model.
@@ -36,7 +36,7 @@ func (c *consumer) step() {
 	}
 }
 
-func (c *consumer) call(verb, query, body string) harness.Response {
+func (c *consumer) call(verb, query, body string) nodetest.Response {
 	return c.send("/v1/consumer/"+verb+"?consumerId="+c.id+query, body)
 }
 
@@ -48,7 +48,7 @@ func (c *consumer) restart() {
 	if c.explicit {
 		query += "&ackMode=explicit"
 	}
-	harness.Eventually(c.t, patience, "registration", func() bool {
+	nodetest.AwaitWithin(c.t, patience, "registration", func() bool {
 		return c.call("register", query, "").Status == http.StatusOK
 	})
 	c.registered = true
@@ -119,7 +119,7 @@ func (c *consumer) poll(query string) *response {
 
 // recoverFrom handles the failure of a request that releases records. An implicit-mode consumer no
 // longer knows which response is its last, so it has to register again.
-func (c *consumer) recoverFrom(reply harness.Response) {
+func (c *consumer) recoverFrom(reply nodetest.Response) {
 	if reply.Status == http.StatusConflict || reply.Status != http.StatusNoContent && !c.explicit {
 		c.registered = false
 	}

@@ -1,12 +1,11 @@
-// Package delivery checks the consumer delivery contract against a cluster of three broker
-// processes. The contract is in model_test.go. Each sequence is a seeded series of requests by one
+// Package delivery checks the consumer delivery contract against three brokers in virtual
+// time. The contract is in model_test.go. Each sequence is a seeded series of requests by one
 // consumer group, and each request goes to a random broker.
 //
 //	go test ./test/features/delivery -tags integration                 quick subset
 //	go test ./test/features/delivery -sequences 5000                   full run
-//	go test ./test/features/delivery -tags faults -run BrokerKills     while brokers are killed
+//	go test ./test/features/delivery -tags faults -run BrokerKills     on processes that are killed
 //	go test ./test/features/delivery -sequences 5000 -run /implicit-42$   one seed
 //
 // A seed fixes the client's choices but not the brokers' timing, so a failure prints its requests.
-// SKEIN_TEST_BINARY selects another build; add -run /implicit if it predates ackMode.
 package delivery

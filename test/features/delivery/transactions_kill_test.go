@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skeinmq/skein/internal/node/nodetest"
 	"github.com/skeinmq/skein/test/harness"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -20,7 +21,7 @@ import (
 
 func TestExactlyOnceAcrossBrokerKills(t *testing.T) {
 	c := harness.StartCluster(t, harness.ClusterOptions{})
-	p := startPipeline(t, c)
+	p := startPipeline(t, nodetest.ConnectAPI(t, c.URLs))
 	for i := range *kills {
 		p.awaitProgress()
 		victim := i % c.Size()
@@ -40,7 +41,7 @@ func TestExactlyOnceAcrossOutagesAndScaling(t *testing.T) {
 		t.Skip("set SKEIN_SOAK=1")
 	}
 	c := harness.StartCluster(t, harness.ClusterOptions{Most: 5, Env: map[string]string{"SKEIN_KAFKA_PORT": "9092"}})
-	p := startPipeline(t, c)
+	p := startPipeline(t, nodetest.ConnectAPI(t, c.URLs))
 	pending := func() bool {
 		p.mu.Lock()
 		defer p.mu.Unlock()

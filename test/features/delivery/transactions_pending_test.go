@@ -1,5 +1,3 @@
-//go:build faults
-
 package delivery
 
 import (
@@ -8,34 +6,35 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/skeinmq/skein/test/harness"
+	"github.com/skeinmq/skein/internal/base/integration"
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/node/nodetest"
 	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kgo"
 )
 
 // A committed transaction that waits for a partition is pending at every broker, not only at its
 // coordinator.
 func TestPendingTransactionIsReportedByEveryBroker(t *testing.T) {
-	c := harness.StartCluster(t, harness.ClusterOptions{Env: map[string]string{"SKEIN_KAFKA_PORT": "9092", "SKEIN_FAILURE_TIMEOUT": "3s"}})
-	kafka, err := kgo.NewClient(kgo.SeedBrokers(c.Broker(0).Addr(harness.KafkaPort)))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer kafka.Close()
-	if _, err := kadm.NewClient(kafka).CreateTopic(t.Context(), 1, 3, map[string]*string{"min.insync.replicas": new("3")}, "out"); err != nil {
-		t.Fatal(err)
-	}
-	transact := func(broker int, key string) harness.Response {
-		r, _ := c.Broker(broker).Do("POST", harness.AdminPort, "/v1/transactions", []byte(`{"topic":"out","value":1}`), "Idempotency-Key", key)
-		return r
-	}
-	harness.Eventually(t, patience, "a first transaction", func() bool { return transact(0, "first").Status == http.StatusOK })
+	integration.Simulation(t)
+	nodetest.Bubble(t, testPendingTransaction)
+}
 
-	leader := c.Broker(0).Topic(t, "out").Logs[0].Leader
-	live, paused := []int{leader, (leader + 1) % 3}, (leader+2)%3
-	c.Pause(paused)
-	defer c.Resume(paused)
-	var responses [12][3]harness.Response // by key: the first request, and its repetition at each live broker
+func testPendingTransaction(t *testing.T) {
+	c := nodetest.StartCluster(t, 3, "--failure-timeout=3s")
+	api := c.API(t)
+	if _, err := kadm.NewClient(c.Kafka()).CreateTopic(t.Context(), 1, 3, map[string]*string{"min.insync.replicas": new("3")}, "out"); err != nil {
+		t.Fatal(err)
+	}
+	transact := func(broker int, key string) nodetest.Response {
+		return api.At(c.URL(broker)).Do("POST /v1/transactions", `{"topic":"out","value":1}`, "Idempotency-Key", key)
+	}
+	nodetest.AwaitWithin(t, patience, "a first transaction", func() bool { return transact(0, "first").Status == http.StatusOK })
+
+	out := nodetest.Decode[core.TopicInfo](t, api.Want(http.StatusOK, "GET /v1/topics/out", ""))
+	leader := int(*out.Logs[0].Leader)
+	live := []int{leader, (leader + 1) % 3}
+	c.Isolate((leader + 2) % 3)
+	var responses [12][3]nodetest.Response // by key: the first request, and its repetition at each live broker
 	var requests sync.WaitGroup
 	for i := range responses {
 		requests.Go(func() {

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skeinmq/skein/test/harness"
+	"github.com/skeinmq/skein/internal/node/nodetest"
 )
 
 const (
@@ -24,17 +24,18 @@ const (
 var outputTopics = []string{"invoices", "emails"}
 
 func TestExactlyOnce(t *testing.T) {
-	t.Parallel()
-	p := startPipeline(t, harness.StartCluster(t, harness.ClusterOptions{Env: map[string]string{"SKEIN_LAG_REFRESH": "0", "SKEIN_FLUSH": "interval"}}))
-	p.awaitProgress()
-	p.finish()
+	nodetest.Bubble(t, func(t *testing.T) {
+		p := startPipeline(t, nodetest.StartCluster(t, 3, "--lag-refresh=0").API(t))
+		p.awaitProgress()
+		p.finish()
+	})
 }
 
 // pipeline is a consume-transform-produce loop over HTTP. Its consumers use a random broker for each
 // request, join and leave, repeat transactions, and send some for records that they have lost.
 type pipeline struct {
-	t       *testing.T
-	cluster *harness.Cluster
+	t   *testing.T
+	api *nodetest.API
 
 	feeding, working         sync.WaitGroup
 	stopFeeding, stopWorking atomic.Bool
@@ -44,10 +45,10 @@ type pipeline struct {
 	statuses map[int]int // of transactions; 0 for a lost response
 }
 
-func startPipeline(t *testing.T, c *harness.Cluster) *pipeline {
-	p := &pipeline{t: t, cluster: c, statuses: map[int]int{}}
+func startPipeline(t *testing.T, api *nodetest.API) *pipeline {
+	p := &pipeline{t: t, api: api, statuses: map[int]int{}}
 	for _, name := range append([]string{"inputs"}, outputTopics...) {
-		c.Broker(0).CreateTopic(t, name, pipelinePartitions, "")
+		createTopic(api, name, pipelinePartitions)
 	}
 	t.Cleanup(p.stop)
 	p.feeding.Go(p.feed)
@@ -64,15 +65,48 @@ func (p *pipeline) stop() {
 	p.working.Wait()
 }
 
-func (p *pipeline) broker() *harness.Broker {
-	live := p.cluster.Live()
-	return live[rand.IntN(len(live))]
+func (p *pipeline) broker() *nodetest.API {
+	running := p.api.Servers()
+	return p.api.At(running[rand.IntN(len(running))])
+}
+
+type keyValue struct{ Key, Value json.RawMessage }
+
+// poll returns ok = false if the request failed.
+func (p *pipeline) poll(id, query string) (records []keyValue, pollID string, ok bool) {
+	r, _ := p.broker().Try("POST /v1/consumer/poll?consumerId="+id+"&"+query, "", "Accept", recordsType)
+	if r.Status != http.StatusOK {
+		return nil, "", r.Status == http.StatusNoContent
+	}
+	for _, batch := range nodetest.Decode[[]struct{ Records []keyValue }](p.t, r) {
+		records = append(records, batch.Records...)
+	}
+	return records, r.Header.Get("Skein-Poll-Id"), true
+}
+
+// read returns all records of a partition. It reads until a response is empty, because a follower asks
+// the leader only at its own end.
+func (p *pipeline) read(topic string, partition int) (records []keyValue) {
+	type page struct {
+		Records []keyValue
+		Next    int
+	}
+	b := p.broker()
+	for offset := 0; ; {
+		request := fmt.Sprintf("GET /v1/topic/%s/partitions/%d/records?offset=%d", topic, partition, offset)
+		got := nodetest.Decode[page](p.t, b.Want(http.StatusOK, request, ""))
+		if got.Next == offset {
+			return records
+		}
+		records = append(records, got.Records...)
+		offset = got.Next
+	}
 }
 
 // transact repeats a request until it is committed or gets 409, and reports which.
 func (p *pipeline) transact(query, body string, header ...string) (committed bool) {
 	for !p.stopWorking.Load() {
-		r, _ := p.broker().Do("POST", harness.AdminPort, "/v1/transactions"+query, []byte(body), header...)
+		r, _ := p.broker().Try("POST /v1/transactions"+query, body, header...)
 		p.mu.Lock()
 		p.statuses[r.Status]++
 		p.mu.Unlock()
@@ -110,10 +144,10 @@ func (p *pipeline) feed() {
 }
 
 func (p *pipeline) work(id string) {
-	post := func(path string) { _, _ = p.broker().Do("POST", harness.AdminPort, path+"consumerId="+id, nil) }
+	post := func(path string) { _, _ = p.broker().Try("POST "+path+"consumerId="+id, "") }
 	for !p.stopWorking.Load() {
-		records, pollID, err := p.broker().Poll(id, "wait=100ms&maxRecords=7")
-		if err != nil {
+		records, pollID, ok := p.poll(id, "wait=100ms&maxRecords=7")
+		if !ok {
 			post("/v1/consumer/register?group=billing&topic=inputs&from=earliest&ackMode=explicit&")
 		}
 		if len(records) == 0 {
@@ -132,7 +166,7 @@ func (p *pipeline) work(id string) {
 		case 0:
 			racing.Go(func() { post("/v1/consumer/goodbye?") })
 		case 1:
-			racing.Go(func() { _, _, _ = p.broker().Poll(id, "wait=0s") })
+			racing.Go(func() { p.poll(id, "wait=0s") })
 		case 2:
 			racing.Go(func() { p.transact(query, body.String()) })
 		}
@@ -145,7 +179,7 @@ func (p *pipeline) work(id string) {
 
 func (p *pipeline) awaitProgress() {
 	target := p.processed.Load() + 2*pipelineWindow
-	harness.Eventually(p.t, 2*patience, "inputs are processed", func() bool { return p.processed.Load() >= target || p.t.Failed() })
+	nodetest.AwaitWithin(p.t, 2*patience, "inputs are processed", func() bool { return p.processed.Load() >= target || p.t.Failed() })
 }
 
 // finish checks that each input has exactly one output in each topic, in the order of its partition.
@@ -154,9 +188,9 @@ func (p *pipeline) finish() {
 	p.stopFeeding.Store(true)
 	p.feeding.Wait()
 	inputs := int(p.inputs.Load())
-	harness.Eventually(t, 2*patience, "all inputs are committed", func() bool {
+	nodetest.AwaitWithin(t, 2*patience, "all inputs are committed", func() bool {
 		var group struct{ Partitions []struct{ Committed int } }
-		r, err := p.broker().Do("GET", harness.AdminPort, "/v1/groups/billing", nil)
+		r, err := p.broker().Try("GET /v1/groups/billing", "")
 		committed := 0
 		if err == nil && json.Unmarshal([]byte(r.Body), &group) == nil {
 			for _, partition := range group.Partitions {
@@ -174,10 +208,7 @@ func (p *pipeline) finish() {
 		outputs := map[int]int{} // by input partition
 		total := 0
 		for partition := range pipelinePartitions {
-			b := p.broker()
-			records, _, end := b.ReadPartition(t, topic, partition, 0)
-			rest, _, _ := b.ReadPartition(t, topic, partition, end) // a follower asks the leader only at its own end
-			for _, r := range append(records, rest...) {
+			for _, r := range p.read(topic, partition) {
 				n, _ := strconv.Atoi(string(r.Value))
 				source := n % pipelinePartitions
 				if want := source + outputs[source]*pipelinePartitions; n != want {

@@ -13,26 +13,26 @@ import (
 const receivePath = "POST /v1/queues/$Q/receive?topic=$Q&"
 
 // wantHeader checks that a header of r contains a text.
-func (q *queue) wantHeader(r response, name, want string) {
+func (q *queue) wantHeader(r nodetest.Response, name, want string) {
 	q.Helper()
-	if got := strings.Join(r.header.Values(name), "\n"); !strings.Contains(got, want) {
+	if got := strings.Join(r.Header.Values(name), "\n"); !strings.Contains(got, want) {
 		q.Errorf("%s is %q, want %q", name, got, want)
 	}
 }
 
 // receiveBesideTraffic returns the first response with a job of partition 0, while the others stay busy.
-func (q *queue) receiveBesideTraffic(query string) response {
+func (q *queue) receiveBesideTraffic(query string) nodetest.Response {
 	q.Helper()
 	for range 40 {
 		q.produce("partition=1", "b1")
 		q.produce("partition=2", "c1")
 		r := q.want(200, receivePath+"wait=30s&lease=1h&maxRecords=100&"+query, "")
-		if slices.ContainsFunc(decode[[]job](q, r), func(j job) bool { return j.Partition == 0 }) {
+		if slices.ContainsFunc(nodetest.Decode[[]job](q, r), func(j job) bool { return j.Partition == 0 }) {
 			return r
 		}
 	}
 	q.Fatal("partition 0 is starved")
-	return response{}
+	return nodetest.Response{}
 }
 
 func suspect(q *queue) {
@@ -42,13 +42,13 @@ func suspect(q *queue) {
 	q.awaitCounts("backlog=1")
 	r := q.receiveBesideTraffic("")
 	q.wantHeader(r, "Skein-Suspect", "true")
-	jobs := decode[[]job](q, r)
+	jobs := nodetest.Decode[[]job](q, r)
 	if len(jobs) != 1 {
 		q.Fatalf("the suspect came with others: %+v", jobs)
 	}
 	q.settle("extend?started=false&lease=1s", jobs[0])
 	nodetest.Await(q, "the reservation to end", func() bool { return q.status().Partitions[0].Leased == 0 })
-	if j := decode[[]job](q, q.receiveBesideTraffic(""))[0]; j.Deliveries != 2 {
+	if j := nodetest.Decode[[]job](q, q.receiveBesideTraffic(""))[0]; j.Deliveries != 2 {
 		q.Errorf("a delivery that was not started has counted: %+v", j)
 	}
 }
@@ -69,17 +69,17 @@ func acksInReceive(q *queue) {
 	retry := q.takeOne("b1", 2)
 
 	r := q.want(200, receivePath, fmt.Sprintf(`{"acks":[%q,%q,%q]}`, first[0].Receipt, first[1].Receipt, first[2].Receipt))
-	successor := decode[[]job](q, r)[0]
-	if successor.Value != "a2" || r.header.Get("Skein-Lost-Acks") != "1" || r.header.Get("Skein-Lease-Ms") != "3600000" {
-		q.Fatalf("received %+v with %v", successor, r.header)
+	successor := nodetest.Decode[[]job](q, r)[0]
+	if successor.Value != "a2" || r.Header.Get("Skein-Lost-Acks") != "1" || r.Header.Get("Skein-Lease-Ms") != "3600000" {
+		q.Fatalf("received %+v with %v", successor, r.Header)
 	}
 	q.want(400, receivePath+"ack=nonsense&ack="+retry.Receipt, "")
 	q.awaitCounts("backlog=2 leased=2 acked=2")
 
 	began := time.Now()
 	r = q.want(204, receivePath+"wait=30s&ack="+retry.Receipt+"&ack="+successor.Receipt, "")
-	if time.Since(began) >= 30*time.Second || r.header.Get("Skein-Lost-Acks")+r.header.Get("Skein-Warning") != "" {
-		q.Errorf("the response came after %v with %v", time.Since(began), r.header)
+	if time.Since(began) >= 30*time.Second || r.Header.Get("Skein-Lost-Acks")+r.Header.Get("Skein-Warning") != "" {
+		q.Errorf("the response came after %v with %v", time.Since(began), r.Header)
 	}
 	q.awaitCounts("acked=4")
 }
@@ -111,8 +111,8 @@ func removal(q *queue) {
 		q.settle("ack", jobs...)
 		q.wantNone()
 		r := q.whileReceiving(remove)
-		if r.status != 404 {
-			q.Fatalf("the waiting receive got %d: %s", r.status, r.body)
+		if r.Status != 404 {
+			q.Fatalf("the waiting receive got %d: %s", r.Status, r.Body)
 		}
 		q.wantHeader(r, "Skein-Reason", "unknown-queue")
 		q.want(404, receivePath+"create=false", "")
@@ -121,9 +121,9 @@ func removal(q *queue) {
 }
 
 // whileReceiving calls fn once a receive has reached every leader, and returns its response.
-func (q *queue) whileReceiving(fn func()) response {
+func (q *queue) whileReceiving(fn func()) nodetest.Response {
 	began := time.Now()
-	done := make(chan response, 1)
+	done := make(chan nodetest.Response, 1)
 	go func() {
 		defer close(done)
 		done <- q.do(receivePath+"wait=30s", "")
@@ -145,7 +145,7 @@ func forwardSeek(q *queue) {
 	jobs := q.take("lease=1h", "a1", "a2", "a3", "a4")
 	q.settle("nack?delay=1h", jobs[0], jobs[2])
 	q.settle("ack", jobs[1], jobs[3])
-	seek := func(target string) response {
+	seek := func(target string) nodetest.Response {
 		return q.want(200, "POST /v1/groups/$Q/seek", `{"topic":"$Q","partition":0,`+target+`}`)
 	}
 	q.wantHeader(seek(`"to":"latest","dryRun":true`), "Skein-Warning", "up to 2 delayed")
@@ -164,8 +164,8 @@ func receiptsInBody(q *queue) {
 	for _, line := range []string{record, `{"receipts":[]}`, `{"receipts":["` + j.Receipt + `"],"value":["x"]}`} {
 		q.want(400, path, line+"\n"+record)
 	}
-	if r := q.do(path, `{"receipts":["`+j.Receipt+`"]}`+"\n"+record); r.status/100 != 2 {
-		q.Fatalf("status %d: %s", r.status, r.body)
+	if r := q.do(path, `{"receipts":["`+j.Receipt+`"]}`+"\n"+record); r.Status/100 != 2 {
+		q.Fatalf("status %d: %s", r.Status, r.Body)
 	}
 	q.wantHeader(q.do(path+receipts(j), record), "Skein-Duplicate", "true")
 	q.awaitCounts("backlog=1 acked=1")
@@ -175,7 +175,7 @@ func slips(q *queue) {
 	r := q.want(204, receivePath, "")
 	q.wantHeader(r, "Skein-Created", "queue")
 	q.wantHeader(r, "Skein-Feature-Level", fmt.Sprint(topology.LatestLevel))
-	r = q.want(204, "POST /v1/queues/$Q/receive?topic="+q.c.newQueue(q.TB, 1).name, "")
+	r = q.want(204, "POST /v1/queues/$Q/receive?topic="+q.another(1).name, "")
 	q.wantHeader(r, "Skein-Created", "subscription")
 	q.wantHeader(r, "Skein-Warning", "added it")
 	q.wantHeader(q.want(200, "PATCH /v1/queues/$Q", `{"deadLetterTopic":"none"}`), "Skein-Warning", "name of a topic")

@@ -6,7 +6,6 @@ import (
 	"net/url"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 
 	"github.com/skeinmq/skein/internal/apiclient"
@@ -21,24 +20,14 @@ func TestDeadLetters(t *testing.T) {
 		"forged": forgedLetter, "old marker": oldMarker, "deleted record": deletedOriginal, "recreated topics": recreatedTopics,
 		"unsubscribed": unsubscribedTopic, "invalid requests": invalidLetterRequests, "retry of one job": retryOfOneJob,
 	}
-	for _, size := range []int{1, 3} {
-		t.Run(fmt.Sprint(size, " brokers"), func(t *testing.T) {
-			t.Parallel()
-			c := startCluster(t, size)
-			var running sync.WaitGroup
-			for name, run := range scenarios {
-				running.Go(func() {
-					t.Run(name, func(t *testing.T) {
-						q := c.newQueue(t, 3)
-						q.want(201, "POST /v1/topics", `{"name":"dlq.$Q","partitions":2}`)
-						q.create(`"lease":"1h"`)
-						run(q)
-					})
-				})
-			}
-			running.Wait()
-		})
+	for name, run := range scenarios {
+		scenarios[name] = func(q *queue) {
+			q.want(201, "POST /v1/topics", `{"name":"dlq.$Q","partitions":2}`)
+			q.create(`"lease":"1h"`)
+			run(q)
+		}
 	}
+	onOneAndThree(t, func(t *testing.T, size int) { runScenarios(t, size, scenarios) })
 }
 
 // kill dead-letters the jobs with these values, and waits for their letters.
@@ -52,7 +41,7 @@ func (q *queue) kill(reason string, values ...string) {
 func (q *queue) openLetters(query string) (letters []apiclient.DeadLetter) {
 	q.Helper()
 	for after := ""; ; {
-		page := decode[apiclient.DeadLetterPage](q, q.want(200, "GET /v1/queues/$Q/dead-letters?"+query+after, ""))
+		page := nodetest.Decode[apiclient.DeadLetterPage](q, q.want(200, "GET /v1/queues/$Q/dead-letters?"+query+after, ""))
 		letters = append(letters, page.Letters...)
 		if page.Next == "" {
 			return letters
@@ -79,7 +68,7 @@ func (q *queue) wantOpen(query string, values ...string) map[string]apiclient.De
 func (q *queue) resolve(action, want string) (sum core.DeadLetterResult) {
 	q.Helper()
 	for {
-		sum.Add(decode[core.DeadLetterResult](q, q.want(200, "POST /v1/queues/$Q/dead-letters/"+action, "")))
+		sum.Add(nodetest.Decode[core.DeadLetterResult](q, q.want(200, "POST /v1/queues/$Q/dead-letters/"+action, "")))
 		if sum.Next == "" {
 			break
 		}
@@ -115,7 +104,7 @@ func listLetters(q *queue) {
 
 	var counts core.DeadLetterCounts
 	for after := ""; after == "" || counts.Next != ""; after = "after=" + counts.Next {
-		counts.Add(decode[core.DeadLetterCounts](q, q.want(200, "GET /v1/queues/$Q/dead-letters/errors?"+after, "")))
+		counts.Add(nodetest.Decode[core.DeadLetterCounts](q, q.want(200, "GET /v1/queues/$Q/dead-letters/errors?"+after, "")))
 	}
 	if e := counts.Errors; counts.Total != 3 || len(e) != 2 || e[0].Error != group || e[0].Count != 2 || !e[0].FirstAt.Equal(a.DiedAt) {
 		q.Errorf("the counts are %+v", counts)
@@ -162,7 +151,7 @@ func jobsThatDieAgain(q *queue) {
 }
 
 func sharedLetterTopic(q *queue) {
-	other, triage := q.c.newQueue(q.TB, 1), q.c.newQueue(q.TB, 1)
+	other, triage := q.another(1), q.another(1)
 	triage.create(`"delays":false`) // such a queue decodes only the batches that may have markers
 	q.want(200, "PATCH /v1/queues/$Q", `{"deadLetterTopic":"`+triage.name+`"}`)
 	other.create(`"deadLetterTopic":"` + triage.name + `"`)
@@ -186,7 +175,7 @@ func forgedLetter(q *queue) {
 	q.produce("partition=0", "a1")
 	q.kill("bad", "a1")
 	q.resolve("discard?all=true", "discarded=1")
-	copied := q.want(200, "POST /v1/queues/$Q-reader/receive?topic=dlq.$Q&wait=30s", "").body
+	copied := q.want(200, "POST /v1/queues/$Q-reader/receive?topic=dlq.$Q&wait=30s", "").Body
 	q.want(200, "POST /v1/topic/dlq.$Q/messages", copied, "Content-Type", recordsType)
 	if l := q.wantOpen("", "a1")["a1"]; l.Verified {
 		q.Errorf("the copy is %+v", l)
@@ -255,8 +244,8 @@ func recreatedTopics(q *queue) {
 
 	q.want(204, "DELETE /v1/topics/dlq.$Q", "")
 	nodetest.Await(q, "every broker to reject the cursor", func() bool {
-		return !slices.ContainsFunc(q.c.hosts, func(string) bool {
-			return q.do("POST /v1/queues/$Q/dead-letters/discard?all=true&after="+start, "").status != 409
+		return !slices.ContainsFunc(q.c.URLs(), func(string) bool {
+			return q.do("POST /v1/queues/$Q/dead-letters/discard?all=true&after="+start, "").Status != 409
 		})
 	})
 }
@@ -272,7 +261,7 @@ func invalidLetterRequests(q *queue) {
 	q.produce("", "a1", "a2")
 	q.kill("bad", "a1", "a2")
 	const path = " /v1/queues/$Q/dead-letters"
-	listCursor := decode[apiclient.DeadLetterPage](q, q.want(200, "GET"+path+"?limit=1", "")).Next
+	listCursor := nodetest.Decode[apiclient.DeadLetterPage](q, q.want(200, "GET"+path+"?limit=1", "")).Next
 	for _, c := range []struct{ request, body, want string }{
 		{"POST" + path + "/retry", "", "all=true"},
 		{"POST" + path + "/discard?all=false", "", "all=true"},
@@ -288,8 +277,8 @@ func invalidLetterRequests(q *queue) {
 		{"GET" + path + "?after=x", "", "cursor"},
 		{"GET" + path + "/errors?deadLetterTopic=@queues", "", "@queues"},
 	} {
-		if r := q.want(400, c.request, c.body); !strings.Contains(r.body, c.want) {
-			q.Errorf("%s: %s, want %q", c.request, r.body, c.want)
+		if r := q.want(400, c.request, c.body); !strings.Contains(r.Body, c.want) {
+			q.Errorf("%s: %s, want %q", c.request, r.Body, c.want)
 		}
 	}
 	q.want(404, "GET /v1/queues/$Q-missing/dead-letters", "")

@@ -1,2 +1,3 @@
-// Package queues tests work queues through HTTP and the Go client, on one broker and on three.
+// Package queues tests work queues through HTTP and the Go client, on one broker and on three, in
+// virtual time.
 package queues

@@ -15,26 +15,26 @@ func (q *queue) enqueue(query, value string) string {
 	q.Helper()
 	r := q.want(200, "POST /v1/topic/$Q/messages?"+query, `"`+value+`"`, "Accept", "application/json", "Content-Type", "application/json",
 		"Idempotency-Key", value)
-	return decode[[]struct{ ID string }](q, r)[0].ID
+	return nodetest.Decode[[]struct{ ID string }](q, r)[0].ID
 }
 
 func (q *queue) job(id string) topology.Job {
 	q.Helper()
-	return decode[topology.Job](q, q.want(200, "GET /v1/queues/$Q/jobs/"+id, ""))
+	return nodetest.Decode[topology.Job](q, q.want(200, "GET /v1/queues/$Q/jobs/"+id, ""))
 }
 
 // wantState checks the state in the response to a request for a job, such as "GET ID" or "POST ID/cancel".
 func (q *queue) wantState(state topology.QueueState, method, path string) {
 	q.Helper()
-	if job := decode[topology.Job](q, q.want(200, method+" /v1/queues/$Q/jobs/"+path, "")); job.State != state {
+	if job := nodetest.Decode[topology.Job](q, q.want(200, method+" /v1/queues/$Q/jobs/"+path, "")); job.State != state {
 		q.Fatalf("%s %s: the job is %+v, want it %s", method, path, job, state)
 	}
 }
 
 func (q *queue) wantReason(status int, reason, request string) {
 	q.Helper()
-	if r := q.want(status, request, ""); r.header.Get("Skein-Reason") != reason {
-		q.Fatalf("%s: reason %q, want %q: %s", request, r.header.Get("Skein-Reason"), reason, r.body)
+	if r := q.want(status, request, ""); r.Header.Get("Skein-Reason") != reason {
+		q.Fatalf("%s: reason %q, want %q: %s", request, r.Header.Get("Skein-Reason"), reason, r.Body)
 	}
 }
 
@@ -43,7 +43,7 @@ func (q *queue) wantList(query string, want ...string) {
 	q.Helper()
 	var ids []string
 	for after := ""; ; {
-		page := decode[topology.JobPage](q, q.want(200, "GET /v1/queues/$Q/jobs?limit=2&"+query+after, ""))
+		page := nodetest.Decode[topology.JobPage](q, q.want(200, "GET /v1/queues/$Q/jobs?limit=2&"+query+after, ""))
 		for _, job := range page.Jobs {
 			ids = append(ids, job.ID)
 		}
@@ -65,7 +65,7 @@ func jobStates(q *queue) {
 		q.Fatalf("a repeated produce has the id %s, want %s", again, acked)
 	}
 	r := q.want(200, "POST /v1/queues/$Q/receive?topic=$Q&maxRecords=4&lease=1h&wait=30s", "", "Skein-Worker", "b%C3%A4cker:7")
-	jobs := decode[[]job](q, r)
+	jobs := nodetest.Decode[[]job](q, r)
 	if len(jobs) != 4 || jobs[0].ID != acked {
 		q.Fatalf("received %+v, want four jobs from %s on", jobs, acked)
 	}
@@ -86,10 +86,10 @@ func jobStates(q *queue) {
 	if job := q.job(running[:strings.LastIndex(running, ":")]); job.ID != running || job.Worker != "bäcker:7" {
 		q.Errorf("the running job is %+v", job)
 	}
-	if r := q.want(200, "GET /v1/queues/$Q/jobs?state=ready&records=true&raw=true", ""); !strings.Contains(r.body, `"value":"\"ready\""`) {
-		q.Errorf("the list is %s", r.body)
+	if r := q.want(200, "GET /v1/queues/$Q/jobs?state=ready&records=true&raw=true", ""); !strings.Contains(r.Body, `"value":"\"ready\""`) {
+		q.Errorf("the list is %s", r.Body)
 	}
-	workers := decode[struct{ Workers []topology.Worker }](q, q.want(200, "GET /v1/queues/$Q/workers", "")).Workers
+	workers := nodetest.Decode[struct{ Workers []topology.Worker }](q, q.want(200, "GET /v1/queues/$Q/workers", "")).Workers
 	if len(workers) != 1 || workers[0].Name != "bäcker:7" || workers[0].Leased != 1 || workers[0].LastReceive.IsZero() {
 		q.Errorf("the workers are %+v", workers)
 	}
@@ -155,7 +155,7 @@ func purge(q *queue) {
 
 	wantCounts := func(query string, want topology.Purge) {
 		q.Helper()
-		if got := decode[topology.Purge](q, q.want(200, "POST /v1/queues/$Q/purge?"+query, "")); got != want {
+		if got := nodetest.Decode[topology.Purge](q, q.want(200, "POST /v1/queues/$Q/purge?"+query, "")); got != want {
 			q.Fatalf("purge?%s counted %+v, want %+v", query, got, want)
 		}
 	}

@@ -11,11 +11,7 @@ import (
 
 // kafka returns a client that produces to partition 0 of the topic.
 func (q *queue) kafka(options ...kgo.Opt) *kgo.Client {
-	c, err := kgo.NewClient(append(options,
-		kgo.SeedBrokers(q.c.hosts[0]+":9092"), kgo.DefaultProduceTopic(q.name), kgo.RecordPartitioner(kgo.ManualPartitioner()))...)
-	must(q, err)
-	q.Cleanup(c.Close)
-	return c
+	return q.c.Kafka(append(options, kgo.DefaultProduceTopic(q.name), kgo.RecordPartitioner(kgo.ManualPartitioner()))...)
 }
 
 // Reads are committed (Q3).

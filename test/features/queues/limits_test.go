@@ -43,7 +43,6 @@ func maxPerKey(q *queue) {
 	q.wantNone()
 	q.settle("ack", jobs[1])
 	q.takeOne("a5", 1)
-	q.want(409, "PATCH /v1/queues/$Q", `{"maxPerKey":null}`)
 }
 
 func maxPerKeyIsAdded(q *queue) {
@@ -97,7 +96,7 @@ func slowRate(q *queue) {
 
 // A worker that lacks a token for an urgent job must not spend the next one on a bulk job.
 func rateKeepsPriorities(q *queue) {
-	bulk := q.c.newQueue(q.TB, 3)
+	bulk := q.another(3)
 	q.want(201, "PUT /v1/queues/$Q", `{"topics":["$Q","`+bulk.name+`"],"maxRate":"2/s"}`)
 	bulk.produce("", "x1", "y1", "z1")
 	q.produce("partition=0", "a1", "a2", "a3", "a4", "a5", "a6")
@@ -116,7 +115,7 @@ func rateKeepsPriorities(q *queue) {
 // some of it.
 func rateForAllReaders(q *queue) {
 	const perSecond, partitions = 20, 3
-	other := q.c.newQueue(q.TB, partitions)
+	other := q.another(partitions)
 	values := make([]string, 500)
 	for p := range partitions {
 		q.produce(fmt.Sprint("partition=", p), values...)

@@ -77,9 +77,8 @@ func noStallWith(q *queue, successors, later int) {
 
 func dueTimes(q *queue) { dueTimesWith(q, 600, 300*time.Millisecond, 300*time.Millisecond) }
 
-// dueTimesWith checks that none of n records, which become due evenly over spread, is early (Q7). It
-// returns how late they were, in ascending order.
-func dueTimesWith(q *queue, n int, delay, spread time.Duration) (late []time.Duration) {
+// dueTimesWith checks that none of n records, which become due evenly over spread, is early (Q7).
+func dueTimesWith(q *queue, n int, delay, spread time.Duration) {
 	q.create(`"lease":"1h"`)
 	steps := max(n/500, 10)
 	start := time.Now().Add(delay)
@@ -87,6 +86,7 @@ func dueTimesWith(q *queue, n int, delay, spread time.Duration) (late []time.Dur
 		due := start.Add(spread * time.Duration(step) / time.Duration(steps)).UnixMilli()
 		q.produceMany(fmt.Sprint("deliverAt=", due), n/steps, func(i int) string { return fmt.Sprintf("k%d-%d", i, step) })
 	}
+	var late []time.Duration
 	q.drain(n, func(j job, received time.Time) {
 		due, _ := strconv.ParseInt(j.header("skein-deliver-at"), 10, 64)
 		late = append(late, received.Sub(time.UnixMilli(due)))
@@ -94,7 +94,6 @@ func dueTimesWith(q *queue, n int, delay, spread time.Duration) (late []time.Dur
 	if slices.Sort(late); late[0] < 0 {
 		q.Errorf("a record came %v early", -late[0])
 	}
-	return late
 }
 
 // Retention dead-letters the delivered and delayed records, and counts the others as lost.
@@ -113,11 +112,9 @@ func TestSoak(t *testing.T) {
 	if !soak {
 		t.Skip("set SKEIN_SOAK=1")
 	}
-	c := startCluster(t, 3)
-	t.Run("retention", func(t *testing.T) { retention(c.newQueue(t, 3)) })
-	t.Run("no stall", func(t *testing.T) { noStallWith(c.newQueue(t, 3), 200_000, 100_000) })
-	t.Run("due times", func(t *testing.T) {
-		late := dueTimesWith(c.newQueue(t, 3), 100_000, 10*time.Second, 20*time.Second)
-		t.Logf("late by %v at the median, %v at the 99th percentile and %v at most", late[len(late)/2], late[len(late)*99/100], late[len(late)-1])
+	runScenarios(t, 3, map[string]func(*queue){
+		"retention": retention,
+		"no stall":  func(q *queue) { noStallWith(q, 200_000, 100_000) },
+		"due times": func(q *queue) { dueTimesWith(q, 100_000, 10*time.Second, 20*time.Second) },
 	})
 }

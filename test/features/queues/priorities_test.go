@@ -3,10 +3,8 @@ package queues
 import (
 	"context"
 	"fmt"
-	"log/slog"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/skeinmq/skein/client"
 	"github.com/skeinmq/skein/internal/node/nodetest"
@@ -18,12 +16,12 @@ func below(high *queue) string {
 }
 
 // wantJob checks that r has one job, with this value.
-func (q *queue) wantJob(r response, value string) job {
+func (q *queue) wantJob(r nodetest.Response, value string) job {
 	q.Helper()
-	if r.status != 200 {
-		q.Fatalf("status %d, want the job %s: %s", r.status, value, r.body)
+	if r.Status != 200 {
+		q.Fatalf("status %d, want the job %s: %s", r.Status, value, r.Body)
 	}
-	jobs := decode[[]job](q, r)
+	jobs := nodetest.Decode[[]job](q, r)
 	if len(jobs) != 1 || jobs[0].Value != value {
 		q.Fatalf("received %+v, want %s", jobs, value)
 	}
@@ -32,7 +30,7 @@ func (q *queue) wantJob(r response, value string) job {
 
 // The requests go to each broker in turn, and so does the leader of the high job.
 func priorities(q *queue) {
-	high := q.c.newQueue(q.TB, 3)
+	high := q.another(3)
 	q.wantHeader(q.want(204, below(high), ""), "Skein-Created", "queue")
 	for p := range 3 {
 		q.produce(fmt.Sprint("partition=", p), "low", "low", "low")
@@ -50,10 +48,10 @@ func priorities(q *queue) {
 }
 
 func prioritiesWhileWaiting(q *queue) {
-	high := q.c.newQueue(q.TB, 3)
+	high := q.another(3)
 	q.want(204, below(high), "")
 	for _, topic := range []*queue{q, high} {
-		done := make(chan response, 1)
+		done := make(chan nodetest.Response, 1)
 		go func() { done <- q.do(below(high)+"wait=30s", "") }()
 		topic.produce("partition=2", topic.name)
 		q.wantJob(<-done, topic.name)
@@ -62,7 +60,7 @@ func prioritiesWhileWaiting(q *queue) {
 
 // A worker sends create=false after its first receive, even if a topic was missing then.
 func latePriority(q *queue) {
-	late := &queue{q.TB, q.c, q.name + "-late"}
+	late := q.named(q.name + "-late")
 	q.wantHeader(q.want(404, "POST /v1/queues/$Q/receive?topic=$Q-late,$Q-never", ""), "Skein-Reason", "unknown-topic")
 	q.want(404, "GET /v1/queues/$Q", "")
 	q.produce("", "a1")
@@ -72,14 +70,14 @@ func latePriority(q *queue) {
 	q.want(204, below(late)+"create=false", "")
 	q.awaitCounts("backlog=1 leased=1")
 
-	done := make(chan response, 1)
+	done := make(chan nodetest.Response, 1)
 	go func() { done <- q.do(below(late)+"create=false&wait=30s", "") }()
 	late.produce("", "b1")
 	q.wantJob(<-done, "b1")
 }
 
 func removedPriority(q *queue) {
-	high := q.c.newQueue(q.TB, 3)
+	high := q.another(3)
 	q.want(204, below(high), "")
 	nodetest.Await(q, "both topics", func() bool { return len(q.status().Topics) == 2 })
 	q.want(200, "PATCH /v1/queues/$Q", `{"topics":["$Q"]}`)
@@ -89,27 +87,20 @@ func removedPriority(q *queue) {
 	q.wantJob(r, "low")
 	q.wantHeader(r, "Skein-Warning", high.name)
 
-	done := make(chan response, 1)
+	done := make(chan nodetest.Response, 1)
 	go func() { done <- q.do(below(high)+"create=false&wait=30s", "") }()
 	q.want(204, "DELETE /v1/queues/$Q", "")
 	q.wantHeader(<-done, "Skein-Reason", "unknown-queue")
 }
 
 func workWithPriorities(q *queue) {
-	high := q.c.newQueue(q.TB, 3)
+	high := q.another(3)
 	q.produce("", "a1", "b1", "c1")
 	high.produce("", "a1", "b1", "c1")
 	q.want(201, "PUT /v1/queues/$Q", `{"topics":["$Q","`+high.name+`"]}`)
 	var topics []string
 	cfg := client.WorkConfig{Queue: q.name, Topic: high.name + "," + q.name, MaxJobs: 6}
-	a := q.TB.(*attempt)
-	c, err := client.New(client.Config{Servers: []string{q.c.next()}, Logger: slog.New(slog.NewTextHandler(a, nil))})
-	must(q, err)
-	defer c.Close()
-	previous := time.Now()
-	must(q, c.Work(q.Context(), cfg, func(_ context.Context, j *client.Job) error {
-		a.observeDuration(time.Since(previous))
-		previous = time.Now()
+	must(q, q.client(q.api.Next()).Work(q.Context(), cfg, func(_ context.Context, j *client.Job) error {
 		topics = append(topics, j.Topic)
 		return nil
 	}))
@@ -123,10 +114,10 @@ func pausedWhileWaiting(q *queue) {
 	q.create(`"paused":false`)
 	for _, paused := range []bool{false, true, false} {
 		q.want(200, "PATCH /v1/queues/$Q", fmt.Sprintf(`{"paused":%t}`, paused))
-		for range q.c.hosts {
+		for range q.c.URLs() {
 			nodetest.Await(q, fmt.Sprint("a receive to report paused=", paused), func() bool {
 				r := q.want(204, receivePath+"create=false&wait=20ms", "")
-				return strings.Contains(r.header.Get("Skein-Warning"), "paused") == paused
+				return strings.Contains(r.Header.Get("Skein-Warning"), "paused") == paused
 			})
 		}
 	}

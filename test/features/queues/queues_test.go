@@ -13,7 +13,6 @@ import (
 	"github.com/skeinmq/skein/internal/node/nodetest"
 )
 
-// scenarios each get a topic with three partitions, and no queue.
 var scenarios = map[string]func(*queue){
 	"job states": jobStates, "cancel and retry": cancelAndRetry, "unknown jobs": unknownJobs, "purge": purge,
 	"suspect": suspect, "large job": largeJob, "acks in a receive": acksInReceive, "postpone": postpone, "removal": removal,
@@ -27,24 +26,14 @@ var scenarios = map[string]func(*queue){
 	"Work extends": workExtends, "Work waits for its topic": workWaitsForTopic, "exact bytes": exactBytes,
 	"Kafka transactions": kafkaTransactions, "Kafka delay": kafkaDelay, "deleted records": deletedRecords,
 	"maxPerKey": maxPerKey, "maxPerKey is added": maxPerKeyIsAdded, "maxPerKey and dead letters": maxPerKeyAndDeadLetters,
-	"slow rate": slowRate, "rate keeps priorities": unlessStalled(rateKeepsPriorities), "rate for all readers": rateForAllReaders,
-	"priorities": unlessStalled(priorities), "priorities while waiting": prioritiesWhileWaiting, "late priority": latePriority,
-	"removed priority": removedPriority, "Work with priorities": unlessStalled(workWithPriorities), "paused while waiting": pausedWhileWaiting,
+	"slow rate": slowRate, "rate keeps priorities": rateKeepsPriorities, "rate for all readers": rateForAllReaders,
+	"priorities": priorities, "priorities while waiting": prioritiesWhileWaiting, "late priority": latePriority,
+	"removed priority": removedPriority, "Work with priorities": workWithPriorities, "paused while waiting": pausedWhileWaiting,
 	"delay headers": delayHeaders, "counts without a worker": countsWithoutAWorker, "redelivery markers": redeliveryMarkers,
 }
 
 func TestQueues(t *testing.T) {
-	for _, size := range []int{1, 3} {
-		t.Run(fmt.Sprint(size, " brokers"), func(t *testing.T) {
-			t.Parallel()
-			c := startCluster(t, size)
-			var running sync.WaitGroup // the scenarios mostly wait, so t.Parallel would run too few at a time
-			for name, run := range scenarios {
-				running.Go(func() { t.Run(name, func(t *testing.T) { run(c.newQueue(t, 3)) }) })
-			}
-			running.Wait()
-		})
-	}
+	onOneAndThree(t, func(t *testing.T, size int) { runScenarios(t, size, scenarios) })
 }
 
 func ack(q *queue) {
@@ -66,8 +55,8 @@ func ack(q *queue) {
 	}
 	q.awaitCounts("acked=3")
 	q.wantNone()
-	if r := q.want(200, "POST /v1/queues/$Q-other/receive", `{"topic":"$Q","wait":"30s","maxRecords":1,"lease":null}`); !strings.Contains(r.body, `"a1"`) {
-		q.Errorf("another queue received %s", r.body)
+	if r := q.want(200, "POST /v1/queues/$Q-other/receive", `{"topic":"$Q","wait":"30s","maxRecords":1,"lease":null}`); !strings.Contains(r.Body, `"a1"`) {
+		q.Errorf("another queue received %s", r.Body)
 	}
 }
 
@@ -77,10 +66,10 @@ func recordEncoding(q *queue) {
 	q.want(200, "POST /v1/topic/$Q/messages", "{"+record, "Content-Type", records)
 	for range 2 { // the response can be produced again
 		r := q.want(200, "POST /v1/queues/$Q/receive?topic=$Q&wait=30s&lease=1h&decode=true", "")
-		if !strings.HasPrefix(r.body, `[{"receipt":"`) || !strings.HasSuffix(r.body, record+"]\n") || r.header.Get("Content-Type") != "application/json" {
-			q.Fatalf("received %s %v", r.body, r.header)
+		if !strings.HasPrefix(r.Body, `[{"receipt":"`) || !strings.HasSuffix(r.Body, record+"]\n") || r.Header.Get("Content-Type") != "application/json" {
+			q.Fatalf("received %s %v", r.Body, r.Header)
 		}
-		q.want(200, "POST /v1/topic/$Q/messages", r.body, "Content-Type", records)
+		q.want(200, "POST /v1/topic/$Q/messages", r.Body, "Content-Type", records)
 	}
 }
 
@@ -180,7 +169,7 @@ func partlyLost(q *queue) {
 	q.settle("nack?delay=0s", jobs[1])
 	q.takeOne("a1", 2)
 	r := q.want(200, "POST /v1/queues/$Q/ack?"+receipts(jobs...), "")
-	if lost := decode[struct{ Lost []string }](q, r).Lost; !slices.Equal(lost, []string{jobs[1].Receipt}) {
+	if lost := nodetest.Decode[struct{ Lost []string }](q, r).Lost; !slices.Equal(lost, []string{jobs[1].Receipt}) {
 		q.Errorf("lost %q, want %q", lost, jobs[1].Receipt)
 	}
 	q.awaitCounts("backlog=1 leased=1 acked=2")
@@ -271,7 +260,7 @@ func delays(q *queue) {
 
 	q.want(201, "PUT /v1/queues/$Q-now", `{"topics":["$Q"],"delays":false}`)
 	nodetest.Await(q, "a queue without delays to get the record", func() bool {
-		return strings.Contains(q.do("POST /v1/queues/$Q-now/receive?topic=$Q&wait=1s&maxRecords=10", "").body, "far1")
+		return strings.Contains(q.do("POST /v1/queues/$Q-now/receive?topic=$Q&wait=1s&maxRecords=10", "").Body, "far1")
 	})
 
 	// The parameter also delays a record that is sent on with an earlier delay.
@@ -306,8 +295,8 @@ func filter(q *queue) {
 
 func definitions(q *queue) {
 	for _, request := range []string{"GET /v1/queues/$Q", "GET /v1/queues/$Q/records", "PATCH /v1/queues/$Q", "DELETE /v1/queues/$Q"} {
-		if r := q.want(404, request, "{}"); !strings.Contains(r.body, "unknown queue") || r.header.Get("Skein-Reason") != "unknown-queue" {
-			q.Errorf("%s: %s", request, r.body)
+		if r := q.want(404, request, "{}"); !strings.Contains(r.Body, "unknown queue") || r.Header.Get("Skein-Reason") != "unknown-queue" {
+			q.Errorf("%s: %s", request, r.Body)
 		}
 	}
 	q.produce("", "old1")
@@ -317,14 +306,14 @@ func definitions(q *queue) {
 	for _, fixed := range []string{`{"ordering":"key"}`, `{"delays":false}`, `{"filter":["a"]}`} {
 		q.want(409, "PATCH /v1/queues/$Q", fixed)
 	}
-	changed := decode[topology.Queue](q, q.want(200, "PATCH /v1/queues/$Q", `{"maxDeliveries":null,"lease":"2m"}`))
+	changed := nodetest.Decode[topology.Queue](q, q.want(200, "PATCH /v1/queues/$Q", `{"maxDeliveries":null,"lease":"2m"}`))
 	if changed.MaxDeliveries != 5 || changed.Lease.String() != "2m" || changed.From != "latest" || changed.DeadLetterTopic != "dlq."+q.name {
 		q.Errorf("the queue is %+v", changed)
 	}
 	q.produce("", "new1")
 	old := q.takeOne("new1", 1)
 	q.wantNone()
-	list := decode[struct{ Queues []topology.QueueStatus }](q, q.want(200, "GET /v1/queues", "")).Queues
+	list := nodetest.Decode[struct{ Queues []topology.QueueStatus }](q, q.want(200, "GET /v1/queues", "")).Queues
 	if !slices.ContainsFunc(list, func(s topology.QueueStatus) bool { return s.Name == q.name && s.Leased == 1 }) {
 		q.Errorf("the list is %+v", list)
 	}
@@ -348,7 +337,7 @@ func topics(q *queue) {
 	q.produce("partition=5", "a1") // an added partition starts at its beginning (Q8)
 	q.takeOne("a1", 1)
 
-	other := q.c.newQueue(q, 1)
+	other := q.another(1)
 	q.want(204, "POST /v1/queues/$Q/receive?topic="+other.name, "")
 	other.produce("", "b1")
 	q.wantNone()
@@ -361,7 +350,7 @@ func topics(q *queue) {
 
 func transaction(q *queue) {
 	q.create(`"ordering":"key"`)
-	out := q.c.newQueue(q, 1)
+	out := q.another(1)
 	result := func(value string) string { return fmt.Sprintf(`{"topic":%q,"value":%q}`, out.name, value) }
 	q.produce("partition=0", "a1", "a2")
 	q.produce("partition=1", "b1")
@@ -371,12 +360,12 @@ func transaction(q *queue) {
 
 	q.want(409, "POST /v1/transactions?queue=$Q&"+receipts(jobs...), result("never"))
 	q.settle("nack?delay=0s", b1)
-	if r := q.do("POST /v1/queues/$Q/nack?delay=0s", receipts(jobs[0])); r.status != 204 && r.status != 409 { // a released hold voids it (Q9)
+	if r := q.do("POST /v1/queues/$Q/nack?delay=0s", receipts(jobs[0])); r.Status != 204 && r.Status != 409 { // a released hold voids it (Q9)
 		q.Fatalf("nack: %+v", r)
 	}
 	commit := "POST /v1/transactions?queue=$Q&" + receipts(q.take("lease=1h", "a1", "b1")...)
 	q.want(200, commit, result("done"))
-	if r := q.want(200, commit, result("done")); r.header.Get("Skein-Duplicate") != "true" {
+	if r := q.want(200, commit, result("done")); r.Header.Get("Skein-Duplicate") != "true" {
 		q.Errorf("the repetition got %+v", r)
 	}
 	q.want(422, commit, result("other"))
@@ -388,7 +377,7 @@ func transaction(q *queue) {
 
 // A job that was acknowledged, in a transaction or not, gets no second output.
 func competingTransactions(q *queue) {
-	out := q.c.newQueue(q, 1)
+	out := q.another(1)
 	q.produce("", "a1", "a2")
 	jobs := q.take("lease=1h", "a1", "a2")
 	q.settle("ack", jobs[0])
@@ -398,7 +387,7 @@ func competingTransactions(q *queue) {
 	var racing sync.WaitGroup
 	for i := range statuses {
 		racing.Go(func() {
-			statuses[i] = q.do("POST /v1/transactions?queue=$Q&"+receipts(jobs[1]), body, "Idempotency-Key", fmt.Sprint(q.name, "-", i)).status
+			statuses[i] = q.do("POST /v1/transactions?queue=$Q&"+receipts(jobs[1]), body, "Idempotency-Key", fmt.Sprint(q.name, "-", i)).Status
 		})
 	}
 	racing.Wait()
@@ -413,8 +402,8 @@ func competingTransactions(q *queue) {
 func (q *queue) rejects(cases [][3]string) {
 	q.Helper()
 	for _, tc := range cases {
-		if r := q.do(tc[0], tc[1]); r.status != 400 || !strings.Contains(r.body, tc[2]) {
-			q.Errorf("%.120s %.120s: status %d, want 400 about %s: %s", tc[0], tc[1], r.status, tc[2], r.body)
+		if r := q.do(tc[0], tc[1]); r.Status != 400 || !strings.Contains(r.Body, tc[2]) {
+			q.Errorf("%.120s %.120s: status %d, want 400 about %s: %s", tc[0], tc[1], r.Status, tc[2], r.Body)
 		}
 	}
 }
@@ -464,7 +453,7 @@ func invalidInput(q *queue) {
 		{put, `{"deadLetterTopic":"a/b"}`, "a/b"},
 	})
 	q.want(404, "GET /v1/queues/$Q", "")
-	if r := q.want(204, receive+"wait=20", ""); !strings.Contains(r.header.Get("Skein-Warning"), "write 20s") {
+	if r := q.want(204, receive+"wait=20", ""); !strings.Contains(r.Header.Get("Skein-Warning"), "write 20s") {
 		q.Errorf("a wait without a unit got %+v", r)
 	}
 
@@ -536,12 +525,12 @@ func invalidDelays(q *queue) {
 	})
 	q.want(404, "GET /v1/topics/$Q-new", "")
 	q.wantNone()
-	nodetest.Await(q, "a delay beyond the new retention to be rejected", func() bool { return q.do(produce+"delay=2h", "1").status == 400 })
+	nodetest.Await(q, "a delay beyond the new retention to be rejected", func() bool { return q.do(produce+"delay=2h", "1").Status == 400 })
 	q.want(200, produce+"delay=59m", "1", "Idempotency-Key", "once")
-	if r := q.want(200, produce+"delay=59m", "1", "Idempotency-Key", "once"); r.header.Get("Skein-Duplicate") != "true" {
+	if r := q.want(200, produce+"delay=59m", "1", "Idempotency-Key", "once"); r.Header.Get("Skein-Duplicate") != "true" {
 		q.Errorf("the retry got %+v", r)
 	}
-	if r := q.want(200, produce+"delay=30", "1"); !strings.Contains(r.header.Get("Skein-Warning"), "milliseconds") {
+	if r := q.want(200, produce+"delay=30", "1"); !strings.Contains(r.Header.Get("Skein-Warning"), "milliseconds") {
 		q.Errorf("a delay without a unit got %+v", r)
 	}
 }

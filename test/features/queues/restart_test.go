@@ -11,16 +11,16 @@ import (
 	"github.com/skeinmq/skein/client"
 	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/node/nodetest"
 )
 
 // Leases, counts, due times and key order survive (Q1, Q2).
 func TestRestart(t *testing.T) {
-	integration.Test(t)
-	for _, size := range []int{1, 3} {
-		t.Run(fmt.Sprint(size, " brokers"), func(t *testing.T) {
-			t.Parallel()
-			c := startCluster(t, size)
-			q := c.newQueue(t, 3)
+	integration.Simulation(t)
+	onOneAndThree(t, func(t *testing.T, size int) {
+		nodetest.Bubble(t, func(t *testing.T) {
+			c := nodetest.StartCluster(t, size)
+			q := newQueue(t, c, 3)
 			q.create(`"ordering":"key","maxDeliveries":9`)
 			var leased []job
 			for p, key := range []string{"a", "b", "c"} {
@@ -49,13 +49,19 @@ func TestRestart(t *testing.T) {
 				}
 			}
 			if size > 1 {
-				c.stop(0)
+				c.Kill(0)
+				c.AwaitReady()
 				check()
-				c.start(0)
-				c.awaitReady(0)
+				c.Start(0)
+				c.AwaitReady()
 			}
-			c.stopAll()
-			c.startAll()
+			for i := range size {
+				c.Kill(i)
+			}
+			for i := range size {
+				c.Start(i)
+			}
+			c.AwaitSettled()
 			check()
 			q.settle("ack", leased...)
 			q.take("lease=1h", "a2", "b2", "c2")
@@ -64,26 +70,28 @@ func TestRestart(t *testing.T) {
 				t.Errorf("the queue is %+v", s.Queue)
 			}
 		})
-	}
+	})
 }
 
 // The only server that the client was given stops while jobs are running.
-func TestWorkThroughFailover(t *testing.T) {
-	t.Parallel()
-	c := startCluster(t, 3)
-	q, out := c.newQueue(t, 3), c.newQueue(t, 1)
+func TestWorkThroughFailover(t *testing.T) { nodetest.Bubble(t, workThroughFailover) }
+
+func workThroughFailover(t *testing.T) {
+	c := nodetest.StartCluster(t, 3)
+	q, out := newQueue(t, c, 3), newQueue(t, c, 1)
 	const n = 60
 	q.produceMany("", n, func(i int) string { return fmt.Sprintf("k%d-1", i) })
 	started, stopped := make(chan struct{}), make(chan struct{})
 	start := sync.OnceFunc(func() { close(started) })
-	stop := q.work(q.client(c.url(0)), client.WorkConfig{Concurrency: 8}, func(ctx context.Context, j *client.Job) error {
+	stop := q.work(q.client(c.URL(0)), client.WorkConfig{Concurrency: 8}, func(ctx context.Context, j *client.Job) error {
 		start()
 		<-stopped
 		return j.Ack(ctx, client.Record{Topic: out.name, Value: j.Value})
 	})
 	<-started
-	c.stop(0)
+	c.Kill(0)
 	close(stopped)
+	c.AwaitReady()
 	q.awaitCounts(fmt.Sprint("acked=", n))
 	stop()
 	seen := map[string]bool{}

@@ -13,7 +13,7 @@ const recordsType = "application/vnd.skein.records+json"
 // A delay must end within the retention, however it is given.
 func delayHeaders(q *queue) {
 	const record = `{"topic":"$Q","value":"a","headers":[["skein-delay","30d"]]}`
-	producer, err := q.client(q.c.next()).Producer(client.ProducerConfig{})
+	producer, err := q.client(q.api.Next()).Producer(client.ProducerConfig{})
 	must(q, err)
 	defer producer.Close(q.Context())
 	send := func() error {

@@ -28,12 +28,12 @@ func (q *queue) work(c *client.Client, cfg client.WorkConfig, handler func(conte
 
 func work(q *queue) {
 	for _, settings := range []client.QueueSettings{{MaxDeliveries: new(2)}, {RetryDelay: new(time.Millisecond)}} {
-		must(q, q.client(q.c.next()).DeclareQueue(q.Context(), q.name, q.name, settings))
+		must(q, q.client(q.api.Next()).DeclareQueue(q.Context(), q.name, q.name, settings))
 	}
 	q.produce("partition=0", "ok1", "flaky1", "fails1", "panics1", "corrupt1", "later1", "swallows1")
 	var together sync.WaitGroup // the first deliveries run at the same time
 	together.Add(7)
-	q.work(q.client(q.c.next()), client.WorkConfig{Concurrency: 7}, func(ctx context.Context, j *client.Job) error {
+	q.work(q.client(q.api.Next()), client.WorkConfig{Concurrency: 7}, func(ctx context.Context, j *client.Job) error {
 		if j.Deliveries == 1 {
 			together.Done()
 			together.Wait()
@@ -58,7 +58,7 @@ func work(q *queue) {
 			q.Errorf("letter %+v, want the reason %q", j, want)
 		}
 	}
-	err := q.client(q.c.next()).Work(q.Context(), client.WorkConfig{Queue: q.name, Topic: q.name, Lease: time.Millisecond},
+	err := q.client(q.api.Next()).Work(q.Context(), client.WorkConfig{Queue: q.name, Topic: q.name, Lease: time.Millisecond},
 		func(context.Context, *client.Job) error { return nil })
 	if !errors.Is(err, client.ErrInvalid) {
 		q.Errorf("with a short lease, Work returned %v", err)
@@ -68,7 +68,7 @@ func work(q *queue) {
 func workExtends(q *queue) {
 	q.produce("", "a1")
 	cfg := client.WorkConfig{Queue: q.name, Topic: q.name, Lease: time.Second, Concurrency: 4, MaxJobs: 1}
-	must(q, q.client(q.c.next()).Work(q.Context(), cfg, func(context.Context, *client.Job) error {
+	must(q, q.client(q.api.Next()).Work(q.Context(), cfg, func(context.Context, *client.Job) error {
 		for first, deadline := q.entries("")[0].Due, time.Now().Add(patience); time.Now().Before(deadline); time.Sleep(20 * time.Millisecond) {
 			if q.entries("")[0].Due.Sub(first) > time.Second {
 				return nil
@@ -82,7 +82,7 @@ func workExtends(q *queue) {
 func workLosesLease(q *queue) {
 	q.produce("", "a1")
 	cfg := client.WorkConfig{Queue: q.name, Topic: q.name, Lease: time.Second, MaxJobs: 1}
-	must(q, q.client(q.c.next()).Work(q.Context(), cfg, func(ctx context.Context, j *client.Job) error {
+	must(q, q.client(q.api.Next()).Work(q.Context(), cfg, func(ctx context.Context, j *client.Job) error {
 		q.settle("nack?delay=0s", job{Receipt: j.Receipt})
 		q.takeOne("a1", 2)
 		if <-ctx.Done(); !errors.Is(context.Cause(ctx), client.ErrLeaseLost) {
@@ -100,7 +100,7 @@ func workStops(q *queue) {
 	for _, timeout := range []time.Duration{time.Hour, time.Millisecond} {
 		ctx, stop := context.WithCancel(q.Context())
 		cfg := client.WorkConfig{Queue: q.name, Topic: q.name, StopTimeout: timeout}
-		err := q.client(q.c.next()).Work(ctx, cfg, func(ctx context.Context, j *client.Job) error {
+		err := q.client(q.api.Next()).Work(ctx, cfg, func(ctx context.Context, j *client.Job) error {
 			if stop(); string(j.Key) == "hangs" {
 				<-ctx.Done()
 			}
@@ -117,8 +117,8 @@ func workStops(q *queue) {
 }
 
 func workWaitsForTopic(q *queue) {
-	late := &queue{q.TB, q.c, q.name + "-late"}
-	c, got := q.client(q.c.next()), make(chan *client.Job, 1)
+	late := q.named(q.name + "-late")
+	c, got := q.client(q.api.Next()), make(chan *client.Job, 1)
 	if _, err := c.Receive(q.Context(), client.ReceiveRequest{Queue: late.name, Topic: late.name}); !errors.Is(err, client.ErrUnknownTopic) {
 		q.Errorf("Receive returned %v", err)
 	}
@@ -132,7 +132,7 @@ func workWaitsForTopic(q *queue) {
 }
 
 func exactBytes(q *queue) {
-	c := q.client(q.c.next())
+	c := q.client(q.api.Next())
 	for _, b := range [][]byte{nil, {}, []byte("null"), []byte(`"quoted"`), []byte(" { \"a\" : 1.0 }\n"), []byte(`{"$base64":"AA=="}`), {0xff, 0}} {
 		want := client.Record{Topic: q.name, Key: append([]byte("k"), b...), Value: b, Headers: []client.Header{{Name: "h", Value: b}, client.Delay(0)}}
 		_, err := c.Transact(q.Context(), want)

@@ -1,3 +1,3 @@
-// Package schedules tests schedules through the HTTP API: on a broker in this process, and with the build
+// Package schedules tests schedules through the HTTP API: on clusters in virtual time, and with the build
 // tag cluster on broker processes that are killed.
 package schedules

@@ -46,7 +46,7 @@ func onOneAndThree(t *testing.T, run func(t *testing.T, c *harness.Cluster)) {
 
 // putAll sets n schedules, whose values are their numbers. Every other one has a key.
 func putAll(t *testing.T, b *harness.Broker, n int, timing apiclient.NewSchedule) {
-	api := connect(t, b.URL(harness.AdminPort, ""))
+	api := connect(t, b.URL(harness.AdminPort, ""), nil)
 	var g errgroup.Group
 	g.SetLimit(32)
 	for i := range n {
@@ -84,7 +84,7 @@ func readTicks(t *testing.T, b *harness.Broker, n int) [][]tick {
 
 // awaitRuns waits until all n schedules have written a tick at or after since.
 func awaitRuns(t *testing.T, b *harness.Broker, n int, since time.Time) {
-	api := connect(t, b.URL(harness.AdminPort, ""))
+	api := connect(t, b.URL(harness.AdminPort, ""), nil)
 	harness.Eventually(t, patience, "every schedule runs", func() bool {
 		all, _ := api.Schedules(t.Context(), "")
 		for _, s := range all {

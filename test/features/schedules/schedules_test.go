@@ -3,6 +3,7 @@ package schedules
 import (
 	"encoding/json"
 	"fmt"
+	"net/http"
 	"reflect"
 	"slices"
 	"strings"
@@ -14,6 +15,7 @@ import (
 	"github.com/skeinmq/skein/internal/archive/backup/cut"
 	"github.com/skeinmq/skein/internal/archive/objectstore/storetest"
 	"github.com/skeinmq/skein/internal/archive/restore"
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/node/nodetest"
 )
@@ -25,9 +27,9 @@ func must(t *testing.T, err error) {
 	}
 }
 
-func connect(t *testing.T, url string) *apiclient.Client {
+func connect(t *testing.T, url string, transport http.RoundTripper) *apiclient.Client {
 	t.Helper()
-	c, err := apiclient.New(apiclient.Config{Brokers: url})
+	c, err := apiclient.New(apiclient.Config{Brokers: url, Transport: transport})
 	must(t, err)
 	t.Cleanup(c.Close)
 	return c
@@ -35,11 +37,14 @@ func connect(t *testing.T, url string) *apiclient.Client {
 
 type broker struct {
 	*nodetest.Broker
-	t   *testing.T
-	api *apiclient.Client
+	cluster *nodetest.Cluster
+	t       *testing.T
+	api     *apiclient.Client
 }
 
-func wrap(t *testing.T, b *nodetest.Broker) broker { return broker{b, t, connect(t, b.URL)} }
+func firstBroker(t *testing.T, c *nodetest.Cluster) broker {
+	return broker{c.Broker(0), c, t, connect(t, c.URL(0), c.HTTP.Transport)}
+}
 
 func (b broker) put(path, body string) (s topology.Schedule) {
 	b.t.Helper()
@@ -65,14 +70,19 @@ func failsWith(text string) func(topology.Schedule) bool {
 
 func tickOf(r *client.Record) string { return string(r.Headers[len(r.Headers)-1].Value) }
 
-func TestOneBroker(t *testing.T) {
-	t.Parallel()
+func TestOneBroker(t *testing.T) { runScenarios(t, 1) }
+
+func TestThreeBrokers(t *testing.T) {
+	integration.Simulation(t)
+	runScenarios(t, 3)
+}
+
+func runScenarios(t *testing.T, size int) {
 	for name, test := range map[string]func(broker){
 		"records": testRecords, "job id": testJobID, "schema": testSchema, "failures": testFailures, "bad input": testBadInput, "pages": testPages,
 	} {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			test(wrap(t, nodetest.Start(t)))
+			nodetest.Bubble(t, func(t *testing.T) { test(firstBroker(t, nodetest.StartCluster(t, size))) })
 		})
 	}
 }
@@ -152,7 +162,11 @@ func testFailures(b broker) {
 	b.Do("PATCH /v1/topics/fragile", `{"config":{"maxRecordBytes":2048}}`, nil)
 	failing := b.await("large", "fails", failsWith("2048"))
 	b.await("small", "goes on", func(s topology.Schedule) bool { return s.LastRun.After(failing.FailingSince) })
-	if n := b.Metric(`skein_schedules{state="failing"}`); n != 1 {
+	var n float64
+	for _, each := range b.cluster.Running() {
+		n += each.Metric(`skein_schedules{state="failing"}`)
+	}
+	if n != 1 {
 		b.t.Errorf("%v schedules count as failing", n)
 	}
 
@@ -210,10 +224,11 @@ func testPages(b broker) {
 	}
 }
 
-func TestBackupAndRestore(t *testing.T) {
-	t.Parallel()
+func TestBackupAndRestore(t *testing.T) { nodetest.Bubble(t, testBackupAndRestore) }
+
+func testBackupAndRestore(t *testing.T) {
 	store := storetest.NewMemory()
-	source := wrap(t, nodetest.StartWithStore(t, store, "--backup-interval=100ms"))
+	source := firstBroker(t, nodetest.StartClusterWithStore(t, 1, store, "--backup-interval=100ms"))
 	source.Create("jobs", 1)
 	source.put("running", `{"topic":"jobs","value":1,"every":"1s"}`)
 	paused := source.put("paused", `{"topic":"jobs","value":2,"key":"k","cron":"0 3 * * *","timeZone":"Asia/Tokyo","paused":true}`)
@@ -227,7 +242,7 @@ func TestBackupAndRestore(t *testing.T) {
 	})
 	source.Stop()
 
-	target := wrap(t, nodetest.Start(t))
+	target := firstBroker(t, nodetest.StartCluster(t, 1))
 	state, err := restore.Inspect(t.Context(), target.api)
 	must(t, err)
 	plan, err := restore.NewPlan(t.Context(), store, restore.Request{}, state)

@@ -1,2 +1,3 @@
-// Package sqs tests the SQS protocol on broker processes. It needs the build tag cluster.
+// Package sqs tests the SQS protocol: with the build tag integration on clusters in virtual time, and
+// with the tag cluster on broker processes that are killed.
 package sqs

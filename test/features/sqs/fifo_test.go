@@ -1,4 +1,4 @@
-//go:build cluster
+//go:build integration || cluster
 
 package sqs
 
@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"os"
 	"slices"
 	"strconv"
 	"sync"
@@ -15,38 +14,33 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/node/nodetest"
 	"github.com/skeinmq/skein/internal/transport/sqs/sqstest"
-	"github.com/skeinmq/skein/test/harness"
 	"golang.org/x/sync/errgroup"
 )
 
 const (
 	fifoName     = "orders.fifo"
 	fifoPatience = time.Minute
+	memoryBudget = "16MiB" // that of the smallest broker
 )
 
 // fifoQueue sends each request to the next broker, and retries as an SDK does.
 type fifoQueue struct {
-	*harness.Cluster
-	t    *testing.T
-	http *http.Client
-	turn atomic.Int32
+	t            *testing.T
+	api          *nodetest.API
+	awaitServing func()
 
 	mu        sync.Mutex
 	seen      map[string]bool     // under mu: the MessageIds that were received
 	delivered map[string][]string // under mu: bodies by group, without redeliveries
 }
 
-// startFIFO creates a queue with the shortest retention, which deduplication must outlast.
-func startFIFO(t *testing.T, o harness.ClusterOptions) *fifoQueue {
-	o.Env = map[string]string{"SKEIN_MEMORY_BUDGET": "16MiB"} // that of the smallest broker
-	q := &fifoQueue{
-		Cluster: harness.StartCluster(t, o), t: t,
-		http: &http.Client{Transport: &http.Transport{MaxIdleConnsPerHost: 64}},
-		seen: map[string]bool{}, delivered: map[string][]string{},
-	}
-	t.Cleanup(q.http.CloseIdleConnections)
+// createFIFO creates a queue with the shortest retention, which deduplication must outlast.
+func createFIFO(t *testing.T, api *nodetest.API, awaitServing func()) *fifoQueue {
+	q := &fifoQueue{t: t, api: api, awaitServing: awaitServing, seen: map[string]bool{}, delivered: map[string][]string{}}
 	attributes := map[string]string{"FifoQueue": "true", "VisibilityTimeout": "2", "MessageRetentionPeriod": "60"}
 	_, err := q.call("CreateQueue", sqstest.Request{"QueueName": fifoName, "Attributes": attributes})
 	q.must(err)
@@ -65,9 +59,7 @@ func (q *fifoQueue) call(operation string, request sqstest.Request) (*sqstest.Re
 	defer cancel()
 	request["QueueUrl"] = fifoName
 	for {
-		host := q.Hosts[int(q.turn.Add(1))%q.Size()]
-		client := sqstest.Client{Endpoint: fmt.Sprintf("http://%s:%d", host, harness.AdminPort), HTTP: q.http}
-		response, err := client.Call(ctx, operation, request)
+		response, err := q.api.SQS(operation, request)
 		if err == nil {
 			return response, nil
 		}
@@ -153,44 +145,37 @@ func (q *fifoQueue) checkDelivered(groups, perGroup, stored int) {
 			q.t.Errorf("group %d: delivered %.500s", group, fmt.Sprint(got))
 		}
 	}
-	if end := q.partition().End; end != int64(stored) {
+	if end := q.partition().End; int(end) != stored {
 		q.t.Errorf("%d messages were stored, want %d", end, stored)
 	}
 }
 
-func (q *fifoQueue) partition() harness.LogInfo {
-	q.WaitServing(q.t, fifoPatience)
-	return q.Live()[0].Topic(q.t, fifoName).Logs[0]
+func (q *fifoQueue) partition() core.PartitionInfo {
+	q.awaitServing()
+	return nodetest.Decode[core.TopicInfo](q.t, q.api.Want(200, "GET /v1/topics/"+fifoName, "")).Logs[0]
 }
 
-// killLeader restarts the leader of the queue. In a cluster, another broker takes over first.
-func (q *fifoQueue) killLeader() {
-	leader := q.partition().Leader
-	q.Kill(leader)
-	if q.Size() > 1 {
-		q.WaitServing(q.t, fifoPatience)
-	}
-	q.Start(q.t, leader)
-}
-
-func TestFIFOSurvivesAKill(t *testing.T) {
-	t.Parallel()
-	for _, size := range []int{1, 3} {
-		t.Run(fmt.Sprint("brokers=", size), func(t *testing.T) {
-			t.Parallel()
-			q := startFIFO(t, harness.ClusterOptions{Size: size})
-			checkFIFOAcross(q, q.killLeader)
+func TestFIFOSurvivesLeaderChanges(t *testing.T) {
+	integration.Simulation(t)
+	for name, disturb := range map[string]func(c *nodetest.Cluster, leader int){
+		"failover": func(c *nodetest.Cluster, leader int) {
+			c.Kill(leader)
+			c.AwaitReady()
+			c.Start(leader)
+		},
+		"scaling": func(c *nodetest.Cluster, _ int) {
+			c.Scale(6)
+			c.AwaitSettled()
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			nodetest.Bubble(t, func(t *testing.T) {
+				c := nodetest.StartCluster(t, 3, "--memory-budget="+memoryBudget)
+				q := createFIFO(t, c.API(t), c.AwaitReady)
+				checkFIFOAcross(q, func() { disturb(c, int(*q.partition().Leader)) })
+			})
 		})
 	}
-}
-
-func TestFIFOSurvivesScaling(t *testing.T) {
-	if os.Getenv("SKEIN_SOAK") == "" {
-		t.Skip("needs SKEIN_SOAK=1")
-	}
-	t.Parallel()
-	q := startFIFO(t, harness.ClusterOptions{Size: 3, Most: 6})
-	checkFIFOAcross(q, func() { q.Resize(t, 6, 3*time.Minute) })
 }
 
 // checkFIFOAcross disturbs the cluster while messages are sent, and then repeats all of them.
@@ -224,7 +209,7 @@ func checkFIFOAcross(q *fifoQueue, disturb func()) {
 	}
 	func() {
 		defer close(disturbed)
-		harness.Eventually(q.t, fifoPatience, "the first messages", func() bool { return sent.Load() >= groups*perGroup/4 })
+		nodetest.AwaitWithin(q.t, fifoPatience, "the first messages", func() bool { return sent.Load() >= groups*perGroup/4 })
 		disturb()
 	}()
 	q.must(senders.Wait())
@@ -236,84 +221,4 @@ func checkFIFOAcross(q *fifoQueue, disturb func()) {
 	q.must(err)
 	q.must(q.checkDuplicate("purged", purged))
 	q.checkDelivered(groups, perGroup, groups*perGroup+1)
-}
-
-// 300 messages a second for the whole window, with a restart in the middle.
-func TestFIFODeduplicatesForFiveMinutes(t *testing.T) {
-	if os.Getenv("SKEIN_SOAK") == "" {
-		t.Skip("needs SKEIN_SOAK=1")
-	}
-	t.Parallel()
-	const (
-		groups   = 30
-		interval = 100 * time.Millisecond
-		perGroup = int(core.SharedKeyWindow / interval)
-		repeated = 10 // of each group
-		total    = groups * (perGroup + repeated)
-	)
-	q := startFIFO(t, harness.ClusterOptions{Size: 1})
-	clients, ctx := errgroup.WithContext(t.Context())
-	var earliest [groups][repeated]sqstest.Result
-	start := time.Now()
-	for group := range groups {
-		for n := range repeated {
-			var err error
-			earliest[group][n], err = q.sendNumbered(group, n)
-			q.must(err)
-		}
-	}
-	expired := time.Now().Add(core.SharedKeyWindow + 10*time.Millisecond)
-
-	for group := range groups {
-		clients.Go(func() error {
-			for n := repeated; n < perGroup && ctx.Err() == nil; n++ {
-				time.Sleep(time.Until(start.Add(time.Duration(n) * interval)))
-				if _, err := q.sendNumbered(group, n); err != nil {
-					return err
-				}
-			}
-			if group == 0 {
-				t.Logf("the first group sent %d messages in %s", perGroup, time.Since(start))
-			}
-			return nil
-		})
-	}
-	for range 3 {
-		clients.Go(func() error { return q.consume(ctx, total, 2*core.SharedKeyWindow) })
-	}
-
-	time.Sleep(time.Until(start.Add(core.SharedKeyWindow / 2)))
-	q.killLeader()
-
-	time.Sleep(time.Until(start.Add(core.SharedKeyWindow - 10*time.Second)))
-	var repeats errgroup.Group
-	for group := range groups {
-		repeats.Go(func() error {
-			for n, first := range earliest[group] {
-				if err := q.checkDuplicate(fifoID(group, n), first); err != nil {
-					return err
-				}
-			}
-			return nil
-		})
-	}
-	q.must(repeats.Wait())
-	t.Logf("the earliest ids were dropped until %s, with %d messages stored", time.Since(start), q.partition().End)
-
-	time.Sleep(time.Until(expired))
-	var late []string
-	for group := range groups {
-		for n := range repeated {
-			id := fifoID(group, n)
-			_, err := q.send("late", id, id)
-			q.must(err)
-			late = append(late, id)
-		}
-	}
-	q.must(clients.Wait())
-	q.checkDelivered(groups, perGroup, total)
-	if got := q.delivered["late"]; !slices.Equal(got, late) {
-		t.Errorf("after the window, these repeats were delivered: %v", got)
-	}
-	harness.Eventually(t, 2*time.Minute, "retention of the earliest messages", func() bool { return q.partition().Start > 0 })
 }

@@ -1,4 +1,4 @@
-//go:build cluster
+//go:build integration || cluster
 
 package sqs
 
@@ -6,29 +6,26 @@ import (
 	"fmt"
 	"sync"
 	"testing"
-	"time"
 
+	"github.com/skeinmq/skein/internal/base/integration"
+	"github.com/skeinmq/skein/internal/node/nodetest"
 	"github.com/skeinmq/skein/internal/transport/sqs/sqstest"
-	"github.com/skeinmq/skein/test/harness"
 )
 
 const noSuchQueue = "AWS.SimpleQueueService.NonExistentQueue"
 
 // Clients reach the brokers through one address, so each of their requests can go to another one.
 func TestEveryBrokerFollowsCreationAndDeletion(t *testing.T) {
-	t.Parallel()
-	c := harness.StartCluster(t, harness.ClusterOptions{Size: 3})
-	c.WaitWhole(t, time.Minute)
+	integration.Simulation(t)
+	nodetest.Bubble(t, testCreationAndDeletion)
+}
+
+func testCreationAndDeletion(t *testing.T) {
+	c := nodetest.StartCluster(t, 3)
 	call := func(broker int, operation string, request sqstest.Request) (*sqstest.Response, error) {
-		client := sqstest.Client{Endpoint: c.Broker(broker%3).URL(harness.AdminPort, "")}
 		request["QueueName"] = "jobs"
 		request["QueueUrl"] = "jobs"
-		for deadline := time.Now().Add(time.Minute); ; time.Sleep(20 * time.Millisecond) {
-			response, err := client.Call(t.Context(), operation, request)
-			if sqstest.CodeOf(err) != "ServiceUnavailable" || time.Now().After(deadline) {
-				return response, err
-			}
-		}
+		return c.API(t).At(c.URL(broker%3)).SQS(operation, request)
 	}
 	must := func(broker int, operation string, request sqstest.Request) *sqstest.Response {
 		t.Helper()
