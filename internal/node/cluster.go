@@ -9,7 +9,9 @@ import (
 
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/interbroker/call"
 	"github.com/skeinmq/skein/internal/metadata/topics"
+	"github.com/skeinmq/skein/internal/ownership"
 	"github.com/skeinmq/skein/internal/producing"
 )
 
@@ -18,6 +20,7 @@ type cluster struct{ n *node }
 
 var (
 	_ producing.Router  = cluster{}
+	_ call.Leadership   = cluster{}
 	_ topics.Peers      = cluster{}
 	_ topics.Leadership = cluster{}
 )
@@ -60,6 +63,13 @@ func (c cluster) Leader(start token.Token) (topology.Ordinal, error) {
 		return 0, fmt.Errorf("%w: the range has no leader", topology.ErrUnavailable)
 	}
 	return r.Generation.Leader, nil
+}
+
+// MayLead implements call.Leadership.
+func (c cluster) MayLead(peer topology.Ordinal) bool {
+	routes := c.n.owner.Routes()
+	leads := slices.ContainsFunc(routes, func(r ownership.Route) bool { return r.Generation.Leader == peer })
+	return leads || len(routes) == 0 || !c.n.allLed()
 }
 
 // Replicas returns the brokers that replicate at least one range, sorted.

@@ -52,6 +52,7 @@ func (n *node) openKafka() (err error) {
 				Partitioner: n.cfg.DefaultPartitioner,
 			},
 			Settings:  kafkaSettings(&n.cfg, k.sockets[i].Addr()),
+			DataDir:   n.cfg.DataDir,
 			FetchZstd: n.cfg.KafkaFetchZstd, FetchVerifyAlways: n.cfg.KafkaFetchVerify == "always",
 			Guard: n.guard, SCRAM: n.accounts, TLS: n.tls.client,
 			Budget: n.coalescer.Budget(), Pools: n.listeners.pools.kafka, MaxRequestBytes: n.cfg.MaxRequestBytes,

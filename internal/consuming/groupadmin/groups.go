@@ -151,7 +151,7 @@ func (ad *Admin) ListOffsets(ctx context.Context, name string) ([]offsets.GroupO
 // listPeerOffsets returns the offsets on partitions that peers lead, omitting unreachable peers.
 func (ad *Admin) listPeerOffsets(ctx context.Context, name string) []offsets.GroupOffset {
 	var list []offsets.GroupOffset
-	for _, r := range clusterview.Broadcast(ctx, ad.cfg.Cluster, ad.listOffsets, name) {
+	for _, r := range clusterview.AskLeaders(ctx, ad.cfg.Cluster, ad.listOffsets, name) {
 		if r.Err != nil && ctx.Err() == nil {
 			ad.cfg.Logger.Warn().Err(r.Err).Int("peer", int(r.Broker)).Msg("failed to fetch committed offsets from peer; group list is incomplete")
 		}

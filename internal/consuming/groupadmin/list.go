@@ -107,7 +107,7 @@ func (ad *Admin) peerTotals(ctx context.Context) (totals []topicTotal) {
 	if ad.cfg.Cluster.FeatureLevel() < topology.Level4 {
 		return ad.totalsOf(ctx, ad.listPeerOffsets(ctx, ""))
 	}
-	for _, r := range ad.totals.AtEach(ctx, ad.cfg.Cluster.Peers.Live(), nil) {
+	for _, r := range ad.totals.AtLeaders(ctx, ad.cfg.Cluster.Peers.Live(), nil) {
 		if totals = append(totals, r.Value...); r.Err != nil && ctx.Err() == nil {
 			ad.cfg.Logger.Warn().Err(r.Err).Int("peer", int(r.Broker)).Msg("failed to fetch committed offsets from peer; group list is incomplete")
 		}

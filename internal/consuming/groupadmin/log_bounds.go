@@ -94,7 +94,7 @@ func (ad *Admin) logBounds(ctx context.Context, topics []topology.Topic) logBoun
 	if len(ids) == 0 {
 		return e
 	}
-	for _, r := range clusterview.Broadcast(ctx, ad.cfg.Cluster, ad.ends, ids) {
+	for _, r := range clusterview.AskLeaders(ctx, ad.cfg.Cluster, ad.ends, ids) {
 		if r.Err != nil {
 			ad.cfg.Logger.Debug().Err(r.Err).Int("peer", int(r.Broker)).Msg("failed to fetch log bounds from leader; reporting local bounds")
 		}

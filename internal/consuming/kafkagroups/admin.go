@@ -94,7 +94,7 @@ func (a Admin) Groups(ctx context.Context) []topology.GroupSummary {
 	if cfg.FeatureLevel() < topology.Level3 {
 		return list
 	}
-	for _, r := range a.co.calls.list.AtEach(ctx, append(cfg.Cluster.Live(), cfg.Self), struct{}{}) {
+	for _, r := range a.co.calls.list.AtLeaders(ctx, append(cfg.Cluster.Live(), cfg.Self), struct{}{}) {
 		if list = append(list, r.Value...); r.Err != nil && ctx.Err() == nil {
 			cfg.Logger.Warn().Err(r.Err).Int("peer", int(r.Broker)).Msg("failed to list Kafka groups; group list is incomplete")
 		}

@@ -183,7 +183,7 @@ func (s *Service) findReaders(ctx context.Context, topics []string) (revisions m
 		revisions[topic] = map[string]int64{}
 	}
 	covered := map[int]bool{}
-	for _, result := range s.readers.AtEach(ctx, append(s.cfg.Cluster.Live(), s.cfg.Self), topics) {
+	for _, result := range s.readers.AtLeaders(ctx, append(s.cfg.Cluster.Live(), s.cfg.Self), topics) {
 		for _, shard := range result.Value.Shards {
 			covered[shard] = true
 		}

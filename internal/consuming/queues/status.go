@@ -217,7 +217,7 @@ func (s *Service) inspectQueue(ctx context.Context, d *catalog.Definition, r ins
 			s.resync(ctx, d.Name)
 		}
 		all = inspection{}
-		for _, result := range s.inspect.AtEach(ctx, append(s.cfg.Cluster.Live(), s.cfg.Self), r) {
+		for _, result := range s.inspect.AtLeaders(ctx, append(s.cfg.Cluster.Live(), s.cfg.Self), r) {
 			all.Partitions, all.Entries = append(all.Partitions, result.Value.Partitions...), append(all.Entries, result.Value.Entries...)
 			all.Members = append(all.Members, result.Value.Members...)
 		}
@@ -279,7 +279,7 @@ func (s *Service) ListQueues(ctx context.Context, _ core.Caller) ([]topology.Que
 // list merges every broker's part of the list of queues.
 func (s *Service) list(ctx context.Context, r inspectRequest) (list []topology.QueueStatus, _ error) {
 	err := call.Retry(ctx, call.Read, leaderWait, func(bool) error {
-		results, shards := s.inspect.AtEach(ctx, append(s.cfg.Cluster.Live(), s.cfg.Self), r), 0
+		results, shards := s.inspect.AtLeaders(ctx, append(s.cfg.Cluster.Live(), s.cfg.Self), r), 0
 		list = []topology.QueueStatus{}
 		for _, coordinator := range results {
 			shards += coordinator.Value.Shards

@@ -17,7 +17,12 @@ func (m *Monitor) judges(group string, live []topology.Ordinal) bool {
 // Groups lists the groups of all brokers, sorted.
 func (m *Monitor) Groups(ctx context.Context) []string {
 	all := m.heldGroups()
-	for _, r := range m.groupsCall.AtEach(ctx, m.cfg.Peers.Live(), call.None{}) {
+	peers := m.cfg.Peers.Live()
+	results := m.groupsCall.AtLeaders(ctx, peers, call.None{})
+	if len(results) < len(peers)-1 { // a group has two holders, so only one broker may be omitted
+		results = m.groupsCall.AtEach(ctx, peers, call.None{})
+	}
+	for _, r := range results {
 		all = append(all, r.Value...)
 	}
 	slices.Sort(all)
@@ -44,7 +49,7 @@ func (m *Monitor) handleGroup(ctx context.Context, group string) (lag.GroupStatu
 func (m *Monitor) standsNow(ctx context.Context, group string) (all []Standing) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout/2) // whoever asks for the verdict waits too
 	defer cancel()
-	for _, r := range m.standsCall.AtEach(ctx, m.live(), group) {
+	for _, r := range m.standsCall.AtLeaders(ctx, m.live(), group) {
 		if all = append(all, r.Value...); r.Err != nil {
 			m.cfg.Logger.Debug().Err(r.Err).Str("group", group).Msg("cannot fetch group offsets from a broker")
 		}
@@ -54,10 +59,13 @@ func (m *Monitor) standsNow(ctx context.Context, group string) (all []Standing) 
 
 // Group is the verdict on a group now, by whoever judges it. ok is false when nobody knows it.
 func (m *Monitor) Group(ctx context.Context, group string) (lag.GroupStatus, bool) {
+	ask := m.groupCall.AtIfNeeded // the second holder can respond for an impaired first one
 	for _, o := range m.holders(group, m.live()) {
-		if g, err := m.groupCall.At(ctx, o, group); err == nil && g.Status != lag.NotFound {
+		g, err := ask(ctx, o, group)
+		if err == nil && g.Status != lag.NotFound {
 			return g, true
 		}
+		ask = m.groupCall.At
 	}
 	return m.state.Group(group) // as it was, while the brokers find together
 }

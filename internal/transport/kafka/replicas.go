@@ -66,9 +66,9 @@ func (a replicasAPI) electLeaders(ctx context.Context, c *call, req *kmsg.ElectL
 // A partition has no log until its first write.
 func (a replicasAPI) describeLogDirs(ctx context.Context, c *call, req *kmsg.DescribeLogDirsRequest) kmsg.Response {
 	resp := kmsg.NewPtrDescribeLogDirsResponse()
-	cluster, clusterErr := a.cfg.Core.Metadata.DescribeCluster(ctx, c.caller)
+	broker, brokerErr := a.cfg.Core.ClusterAdmin.DescribeBroker(ctx, c.caller)
 	held, logsErr := a.cfg.Core.ClusterAdmin.ListLogs(ctx, c.caller, nil, math.MaxInt)
-	if err := cmp.Or(clusterErr, logsErr); err != nil {
+	if err := cmp.Or(brokerErr, logsErr); err != nil {
 		resp.ErrorCode = errorMap{{topology.ErrForbidden, kerr.ClusterAuthorizationFailed}}.code(err)
 		return resp
 	}
@@ -77,7 +77,7 @@ func (a replicasAPI) describeLogDirs(ctx context.Context, c *call, req *kmsg.Des
 		slices.Sort(t.Partitions)
 		wanted[t.Topic] = t.Partitions
 	}
-	dir := kmsg.DescribeLogDirsResponseDir{Dir: cluster.Storage.Dir, TotalBytes: cluster.Storage.Total, UsableBytes: cluster.Storage.Free}
+	dir := kmsg.DescribeLogDirsResponseDir{Dir: a.cfg.DataDir, TotalBytes: broker.Usage.DiskBytes, UsableBytes: broker.Usage.FreeBytes}
 	for _, l := range held.Logs { // sorted by topic
 		p := int32(l.Log.Partition)
 		if _, listed := slices.BinarySearch(wanted[l.Name], p); req.Topics != nil && !listed || l.Positions || checkWritableName(l.Name) != nil {

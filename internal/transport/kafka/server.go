@@ -59,6 +59,7 @@ type Config struct {
 
 	TopicDefaults TopicDefaults
 	Settings      Settings
+	DataDir       string // reported by DescribeLogDirs
 
 	Guard *guard.Guard   // nil if authentication is off
 	SCRAM core.SCRAMKeys // required with Guard
