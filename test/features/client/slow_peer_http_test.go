@@ -47,6 +47,7 @@ var httpSteps = []step{
 	{op: "GET /v1/links"},
 	{op: "GET /v1/cluster", waits: reportsBrokers},
 	{op: "POST /v1/cluster/upgrade", waits: reportsBrokers},
+	{op: "PUT /v1/cluster/repair-rate", body: `{"bytesPerSecond":0}`, waits: reportsBrokers},
 
 	// Consumer groups
 	{op: "PUT /v1/consumer/register?consumerId=c&group=g&topic=t&from=earliest&ackMode=explicit", waits: announces},

@@ -14,7 +14,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/node/nodetest"
 	"github.com/skeinmq/skein/internal/transport/sqs/sqstest"
@@ -156,7 +155,6 @@ func (q *fifoQueue) partition() core.PartitionInfo {
 }
 
 func TestFIFOSurvivesLeaderChanges(t *testing.T) {
-	integration.Simulation(t)
 	for name, disturb := range map[string]func(c *nodetest.Cluster, leader int){
 		"failover": func(c *nodetest.Cluster, leader int) {
 			c.Kill(leader)

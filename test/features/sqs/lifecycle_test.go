@@ -7,7 +7,6 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/node/nodetest"
 	"github.com/skeinmq/skein/internal/transport/sqs/sqstest"
 )
@@ -16,7 +15,6 @@ const noSuchQueue = "AWS.SimpleQueueService.NonExistentQueue"
 
 // Clients reach the brokers through one address, so each of their requests can go to another one.
 func TestEveryBrokerFollowsCreationAndDeletion(t *testing.T) {
-	integration.Simulation(t)
 	nodetest.Bubble(t, testCreationAndDeletion)
 }
 
