@@ -23,7 +23,7 @@ func (n *node) makeConsumers() (err error) {
 		return err
 	}
 	n.reads, err = read.New(read.Config{
-		Cluster: view, Forwarder: peers, Remote: n.logs.Remote(), Archive: n.logs.Evicted(), Transactions: n.txnLogs,
+		Cluster: view, Forwarder: peers, Remote: n.logs.Remote(), Archive: n.logs.Evicted(), Transactions: n.txnLogs, Times: n.logs.Times,
 		MaxWait: n.cfg.MaxPollWait, MaxBytes: n.cfg.MaxPollBytes, ResponseMemory: n.cfg.ReadMemoryBudget, MaxRecordBytes: n.cfg.MaxRecordBytes,
 		Streams: read.StreamConfig{Max: n.cfg.MaxStreams, Partitions: n.cfg.StreamPartitions, Heartbeat: n.cfg.StreamHeartbeat},
 		Logger:  log, Registerer: n.registry,

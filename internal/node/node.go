@@ -209,6 +209,7 @@ func (n *node) serve(ctx context.Context) error {
 		n.essential(n.replica.Run),
 		n.essential(parallel(n.owner.Run, n.health.Run, n.runGossip, n.watchRoutes, n.members.Watch)),
 		n.awaitStopBarrier,
+		n.essential(n.logs.Times.Run),
 		n.essential(n.coalescer.Run),
 		n.essential(n.txnLogs.Run),
 		n.essential(parallel(n.catalogue.Run, n.accounts.Run, n.consumers.Run, n.kafkaGroups.Run, n.queues.Run, n.transactions.Run, n.outbox.Run, n.schemas.Run, optional(n.lag != nil, n.lag.Run), n.sampleThroughput, n.cleaner.Run, n.runArchiver, optional(n.scrubber != nil, n.scrubber.Run), n.recordMargins, n.formerReplicas.Run)),

@@ -15,6 +15,7 @@ import (
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/metadata/topics"
 	"github.com/skeinmq/skein/internal/producing/dedup"
+	"github.com/skeinmq/skein/internal/views/logview"
 )
 
 func (n *node) makeQueues() error {
@@ -81,5 +82,5 @@ func (n *node) keepSharedKeys(log topology.LogID, start topology.Offset) topolog
 	if t, _ := n.catalogue.ByID(log.Topic); !strings.HasSuffix(t.Name, ".fifo") {
 		return start
 	}
-	return dedup.FirstSharedKey(n.store, log, start, time.Now())
+	return dedup.FirstSharedKey(logview.Producers{Led: n.logs.Led()}, log, start, time.Now())
 }

@@ -25,6 +25,7 @@ func (n *node) makeReads() error {
 		Self: n.members.Self(), Store: n.store, Ownership: n.owner, Replication: n.replica, Peers: n.gossip,
 		HasArchive: n.objects != nil, FeatureLevel: n.featureLevel, Serve: n.leadership.Serve,
 	}
+	n.logs.Times = logview.NewTimeIndexes(n.logs, n.calls)
 	n.leases = reads.NewLeases(cfg, n.isr, c.Copies)
 	n.starts = reads.NewStarts(cfg, n.leases, n.logs.Evicted())
 	return nil

@@ -36,6 +36,7 @@ func (n *node) makeWriter() (err error) {
 		Size:      n.members.Cluster().Size(),
 		Grows:     n.members.Dynamic != nil,
 		Logs:      producers,
+		Committed: n.logs.Times.Committed,
 		Known: func(topic uuid.UUID) bool {
 			_, ok := n.catalogue.ByID(topic)
 			return ok
@@ -102,6 +103,7 @@ func (d deletedTopics) Topics() []uuid.UUID { return d.n.store.Topics() }
 func (d deletedTopics) DropTopic(topic uuid.UUID) error {
 	d.n.leases.TopicDeleted(topic)
 	d.n.reads.Reader.ForgetTopic(topic)
+	d.n.logs.Times.ForgetTopic(topic)
 	d.n.logs.Evicted().ForgetTopic(topic)
 	if err := d.n.consumers.ForgetTopic(topic); err != nil {
 		return err

@@ -38,6 +38,9 @@ type CoalescerConfig struct {
 	Known func(topic uuid.UUID) bool
 	// Creator returns the principal that created a topic, if known. It may be nil, and must not block.
 	Creator func(topic uuid.UUID) string
+	// Committed is told of the batches that this broker commits as the leader of a partition, if their
+	// highest timestamps are known without decoding. It may be nil, and must not block.
+	Committed func(log topology.LogID, h recordbatch.Header, maxTimestamp int64)
 	// Learn fetches an unknown topic from other brokers. topology.ErrUnknownTopic means that it was
 	// deleted or never existed.
 	Learn     func(ctx context.Context, topic uuid.UUID, name string) error
@@ -115,6 +118,7 @@ func NewCoalescer(cfg CoalescerConfig) (*Coalescer, error) {
 	c.budget.Limit = cfg.MemoryBudget + cfg.MemoryReserve
 	c.workspace.Limit = max(workspaceFactor*cfg.MemoryBudget, minWorkspace)
 	c.sequences = dedup.NewSequences(cfg.Logs, c.tasks.start, cfg.Producers, c.log)
+	c.sequences.Keys = c.keys
 	c.sequences.Creator = cfg.Creator
 	c.sequences.Register(cfg.Registerer)
 	c.metrics = newCoalescerMetrics(cfg.Registerer, &c.budget, &c.workspace, c.sequences)
@@ -209,6 +213,15 @@ func (c *Coalescer) OnAppended(log topology.LogID, h recordbatch.Header, _ []byt
 			p.sharedKeys.Appended(log, h)
 		}
 	}
+}
+
+// keys returns the idempotency keys of the Producer, once there is one.
+func (c *Coalescer) keys() []*dedup.Keys {
+	p := c.producer.Load()
+	if p == nil {
+		return nil
+	}
+	return []*dedup.Keys{p.keys, p.sharedKeys}
 }
 
 // OnTruncated reports that a local log was truncated at end.

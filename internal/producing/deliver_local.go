@@ -24,6 +24,7 @@ type localAttempt struct {
 	appends  []data.Append
 	pointers []*data.Append
 	pending  []*batch // parallel to pointers
+	stamps   []stamp  // likewise
 
 	began, ended time.Time
 }
@@ -62,6 +63,7 @@ func (pl *pipeline) settleLocal(ctx context.Context, gen topology.GenerationID, 
 		case a.Err == nil:
 			end := a.Base + topology.Offset(rb.records)
 			if !rb.dest.internal {
+				pl.c.reportCommitted(a, at.stamps[i])
 				snapshotWaits := pl.c.sequences.Committed(rb.dest.log, gen.Version, end)
 				pl.window.paused = pl.window.paused || snapshotWaits
 			}
@@ -117,6 +119,7 @@ func (pl *pipeline) prepare(ctx context.Context, g *leaderBatches, at *localAtte
 	}
 	at.appends = at.appends[:cap(at.appends)]
 	at.pointers, at.pending, pl.blocked = at.pointers[:0], at.pending[:0], pl.blocked[:0]
+	at.stamps = at.stamps[:0]
 	now, began := pl.c.now(), time.Now()
 	var refused []*batch // by min.insync.replicas
 	var full []*batch    // rejected because of their partition's backlog
@@ -182,6 +185,7 @@ func (pl *pipeline) prepare(ctx context.Context, g *leaderBatches, at *localAtte
 		}
 		rb.sealed = pl.exclusive(rb.sealed)
 		pl.c.untimely.observe(log, rb.sealed.Bytes, now)
+		unstamped, _ := recordbatch.ParseHeader(rb.sealed.Bytes) // it was validated or built here
 		switch {
 		case rb.dest.imported:
 		case usesAppendTime:
@@ -197,6 +201,7 @@ func (pl *pipeline) prepare(ctx context.Context, g *leaderBatches, at *localAtte
 		at.appends[n].Base, at.appends[n].Placed = rb.placement()
 		at.pointers = append(at.pointers, &at.appends[n])
 		at.pending = append(at.pending, rb)
+		at.stamps = append(at.stamps, stampOf(unstamped, rb.sealed.Bytes))
 		pl.c.lent.lend(rb.sealed)
 	}
 	for _, rb := range append(refused, full...) { // only now, so that no batch behind them is taken for a gap

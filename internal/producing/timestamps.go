@@ -7,6 +7,7 @@ import (
 
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/data"
 )
 
 // A batch is timely if its highest timestamp is within these distances of its append time, in ms.
@@ -48,4 +49,30 @@ var processStart = time.Now().UnixMilli()
 // minute too high. It reports false if only decoding can tell. This broker must have appended the batch.
 func (c *Coalescer) TimestampBound(log topology.LogID, h recordbatch.Header) (ms int64, ok bool) {
 	return h.AppendTime() + timelyAhead, h.AppendTime() > max(processStart, c.untimely.of(log).Load())
+}
+
+// stamp is the header of a batch with its append time, and the highest timestamp that this replaced.
+type stamp struct {
+	header       recordbatch.Header
+	maxTimestamp int64
+	known        bool // false if an earlier attempt had stamped the batch already
+}
+
+// stampOf compares a batch with its header from before it was stamped.
+func stampOf(before recordbatch.Header, batch []byte) stamp {
+	after, _ := recordbatch.ParseHeader(batch)
+	if after.BoundsTimestamps() {
+		return stamp{header: after, maxTimestamp: after.MaxTimestamp, known: true}
+	}
+	return stamp{header: after, maxTimestamp: before.MaxTimestamp, known: before.BoundsTimestamps()}
+}
+
+// reportCommitted passes a successful append to CoalescerConfig.Committed.
+func (c *Coalescer) reportCommitted(a *data.Append, s stamp) {
+	if c.cfg.Committed == nil || !s.known {
+		return
+	}
+	s.header.BaseOffset = a.Base
+	s.header.Version = a.Version
+	c.cfg.Committed(a.Log, s.header, s.maxTimestamp)
 }

@@ -41,6 +41,7 @@ type Config struct {
 	Remote         Remote       // nil if there are no other replicas
 	Archive        Archive      // nil if no records are evicted
 	Transactions   Transactions // nil if no log has any
+	Times          TimeIndex    // nil if logs have none
 	Memory         int64        // budget for responses, in bytes
 	MaxRecordBytes int          // of topics without their own limit
 
@@ -59,7 +60,6 @@ type Reader struct {
 	watches      watchSet
 	logWaiters   waiters[topology.LogID]
 	topicWaiters waiters[uuid.UUID]
-	times        timeIndexes
 	settled      settledLogs
 }
 
@@ -75,6 +75,9 @@ func NewReader(cfg Config) *Reader {
 	if cfg.Archive == nil {
 		cfg.Archive = NoArchive{}
 	}
+	if cfg.Times == nil {
+		cfg.Times = noTimeIndex{}
+	}
 	if cfg.Replicates == nil {
 		cfg.Replicates = func(topology.LogID) bool { return true }
 	}
@@ -83,7 +86,6 @@ func NewReader(cfg Config) *Reader {
 		CatchUp: newSemaphore(),
 		cfg:     cfg,
 		logs:    logReader{logs: cfg.Logs, remote: cfg.Remote, archive: cfg.Archive, cache: &remoteCache{}},
-		times:   timeIndexes{byLog: map[topology.LogID]*timeIndex{}},
 		reading: make(chan struct{}, streamReads*runtime.GOMAXPROCS(0)),
 	}
 }
@@ -92,6 +94,16 @@ func NewReader(cfg Config) *Reader {
 func (rd *Reader) ReadLog(ctx context.Context, log topology.LogID, layout topology.Layout, from topology.Offset, maxBytes int, buf []byte) (data.ReadResult, []byte, error) {
 	r, buf, err := rd.logs.read(ctx, log, layout, from, maxBytes, buf, &Slot{})
 	return r.ReadResult, buf, err
+}
+
+// ForgetTopic drops what rd knows of a deleted topic and wakes its readers.
+func (rd *Reader) ForgetTopic(topic uuid.UUID) {
+	rd.WakeAll()
+	for log := range rd.settled.Range {
+		if log.(topology.LogID).Topic == topic {
+			rd.settled.Delete(log)
+		}
+	}
 }
 
 // KeepRemote caches batches from another replica that did not fit into a response.
@@ -174,7 +186,7 @@ func (rd *Reader) largestBatch(t *topology.Topic) int {
 	return min(largest, int(rd.Memory.Limit/5))
 }
 
-// ErrGap means that records are missing locally and cannot be fetched now (P18).
+// ErrGap means that records are missing locally and cannot be fetched now (P19).
 var ErrGap = anycopy.ErrGap
 
 // Result is a read of a log, and whether it came from another replica.

@@ -33,6 +33,8 @@ type Config struct {
 	Transactions fetch.Transactions
 	// Archive supplies the records between the start that Cluster.Logs reports and the local one. Optional.
 	Archive fetch.Archive
+	// Times shortens searches by record timestamp. Optional.
+	Times fetch.TimeIndex
 
 	MaxWait        time.Duration // longest wait of a poll or read for data; default 30s
 	MaxBytes       int           // limit on record bytes per response; default 2 MiB, and see SendFileBytes
@@ -93,7 +95,7 @@ func New(cfg Config) (*Service, error) {
 	memory := cmp.Or(cfg.ResponseMemory, 64<<20)
 	s := &Service{
 		Reader: fetch.NewReader(fetch.Config{
-			Logs: cfg.Cluster.Logs, Remote: cfg.Remote, Archive: cfg.Archive, Transactions: cfg.Transactions,
+			Logs: cfg.Cluster.Logs, Remote: cfg.Remote, Archive: cfg.Archive, Transactions: cfg.Transactions, Times: cfg.Times,
 			Memory: memory, MaxRecordBytes: cmp.Or(cfg.MaxRecordBytes, 1<<20),
 			Replicates: func(log topology.LogID) bool {
 				t, ok := cfg.Cluster.Topics.ByID(log.Topic)

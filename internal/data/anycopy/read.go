@@ -1,4 +1,4 @@
-// Package anycopy reads a log from whichever broker has the records (P18).
+// Package anycopy reads a log from whichever broker has the records (P19).
 //
 // A local copy may lack any part of its log: gaps and the tail that a new leader inherits (P2), and
 // damaged batches. Repair can take hours, so no reader waits for it. For each offset, a reader gets

@@ -113,6 +113,11 @@ func (p Dir) IndexFile(id topology.LogID, base topology.Offset) index.File {
 	return index.File{FS: p.FS, Name: p.file(id, base, indexExt), Base: base}
 }
 
+// TimeIndexPath returns the name of a log's time index.
+func (p Dir) TimeIndexPath(id topology.LogID) string {
+	return filepath.Join(p.LogPath(id), "timeindex")
+}
+
 // List returns the base offsets of a log's segment files, ascending.
 func (p Dir) List(id topology.LogID) ([]topology.Offset, error) {
 	entries, err := p.FS.ReadDir(p.LogPath(id))

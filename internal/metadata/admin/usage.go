@@ -18,7 +18,11 @@ func (a *Admin) TopicUsage(ctx context.Context, _ call.None) (map[uuid.UUID]topo
 				continue
 			}
 			info, margins, u := a.cfg.Logs.Info(t.Log(p)), t.MarginsOf(p), usage[t.ID]
-			if info.Newest.After(since) {
+			decided, _ := a.cfg.DecidedEnd(t.Log(p), t.Layout())
+			lacksTail := info.HighWatermark < decided.End // as a new leader may (P2)
+			info.Start = max(info.Start, decided.Start)
+			info.HighWatermark = max(info.HighWatermark, decided.End)
+			if lacksTail || info.Newest.After(since) {
 				from, err := a.cfg.Logs.OffsetForTime(t.Log(p), since)
 				if err != nil {
 					continue

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"maps"
 	"slices"
 	"sync"
@@ -44,8 +45,9 @@ func (c *KeysConfig) setDefaults() {
 	}
 }
 
-// Keys remembers idempotency keys per log. It rebuilds its state from hidden record headers after a
-// restart, a leader change or a write with an unknown outcome. It is safe for concurrent use.
+// Keys remembers idempotency keys per log. It rebuilds its state from a snapshot and hidden record
+// headers after a restart, a leader change or a write with an unknown outcome. It is safe for
+// concurrent use.
 //
 // One Keys holds either ordinary keys (NewKeys) or shared keys (NewSharedKeys).
 type Keys struct {
@@ -77,6 +79,8 @@ type keyIndex interface {
 	// truncate drops the entries that have a record at or above end. It returns false if the index
 	// must be reloaded instead.
 	truncate(end topology.Offset) bool
+	// all yields every entry, in any order.
+	all() iter.Seq2[Digest, Entry]
 	clear()
 	len() int
 }
@@ -94,6 +98,7 @@ type keyTable struct {
 	version     topology.Version // the generation for which the table is valid
 	assignedEnd topology.Offset  // end of the last idempotent batch that was assigned offsets here
 	assignedIn  topology.Version // generation of that batch
+	floor       topology.Offset  // a new claim is written at this offset or later
 	rescan      bool             // load the entire window, including this incarnation's writes
 	lastUsed    time.Time
 }
@@ -113,7 +118,8 @@ type Claim struct {
 	table   *keyTable
 	mark    *Mark
 	records int
-	lease   fair.Lease // see Reserve
+	floor   topology.Offset // at most the offset of its first record
+	lease   fair.Lease      // see Reserve
 	done    chan struct{}
 }
 
@@ -184,7 +190,7 @@ func (d *Keys) Claim(ctx context.Context, log topology.LogID, version topology.V
 		}
 		p := t.pending[mark.Key]
 		if p == nil {
-			p = &Claim{d: d, table: t, mark: mark, records: records, done: make(chan struct{})}
+			p = &Claim{d: d, table: t, mark: mark, records: records, floor: t.floor, done: make(chan struct{})}
 			t.pending[mark.Key] = p
 			d.mu.Unlock()
 			return nil, p, nil
@@ -273,6 +279,7 @@ func (d *Keys) invalidate(t *keyTable) {
 	t.index.clear()
 	t.late = nil
 	t.loaded = false
+	t.floor = 0
 	t.rescan = true
 	t.epoch++
 	t.scan = keyScan{}
@@ -286,6 +293,7 @@ func (d *Keys) Truncate(log topology.LogID, end topology.Offset) {
 	if t == nil {
 		return
 	}
+	t.floor = min(t.floor, end)
 	truncated := t.index.truncate(end)
 	if !truncated || t.loading != nil || !t.loaded {
 		d.invalidate(t)
@@ -299,6 +307,7 @@ func (d *Keys) Appended(log topology.LogID, h recordbatch.Header) {
 	defer d.mu.Unlock()
 	if t := d.tables[log]; t != nil {
 		t.assignedEnd, t.assignedIn = h.Next(), h.Version
+		t.floor = h.Next()
 	}
 }
 

@@ -1,6 +1,8 @@
 package dedup
 
 import (
+	"iter"
+	"maps"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -30,6 +32,8 @@ func newEvictingIndex(limit int, window time.Duration, evictions prometheus.Coun
 
 func (x *evictingIndex) len() int             { return len(x.entries) }
 func (x *evictingIndex) checkCapacity() error { return nil }
+
+func (x *evictingIndex) all() iter.Seq2[Digest, Entry] { return maps.All(x.entries) }
 
 func (x *evictingIndex) get(key Digest) (Entry, bool) {
 	e, ok := x.entries[key]

@@ -16,11 +16,13 @@ type keyScan struct {
 	begun    bool
 	next, to topology.Offset
 	decided  topology.Offset  // end of the previous leaders' writes, which are committed
+	saved    []foundKey       // keys of the snapshot that are not restored yet
 	partial  map[Digest]Entry // requests whose records are only partly read
 }
 
 const (
-	scanBytes = 1 << 20 // bytes per read
+	scanBytes   = 1 << 20 // bytes per read
+	restoreKeys = 1024    // keys of a snapshot that are restored between two checks of the capacity
 	// ClockSlack is how far the clock may step back across a restart without a key being missed.
 	ClockSlack = time.Minute
 )
@@ -75,6 +77,7 @@ func (d *Keys) load(ctx context.Context, t *keyTable) error {
 	}
 	t.late = nil
 	t.scan = keyScan{}
+	t.floor = max(t.floor, scan.to)
 	t.loaded = true
 	t.index.prune(d.cfg.Now())
 	return nil
@@ -101,6 +104,7 @@ func (d *Keys) restore(t *keyTable, epoch int, found []foundKey) {
 	for _, f := range found {
 		t.index.restore(f.key, f.entry, now)
 	}
+	t.index.prune(now)
 }
 
 func (d *Keys) notLoaded(t *keyTable) error {
@@ -120,10 +124,18 @@ type foundKey struct {
 func (d *Keys) read(ctx context.Context, t *keyTable, epoch int, s *keyScan, full bool, least topology.Offset) error {
 	log := t.log
 	if !s.begun {
-		if err := d.begin(log, s, full, least); err != nil {
+		if err := d.begin(ctx, log, s, full, least); err != nil {
 			return unreadableKeys(log, err)
 		}
 		d.loads.Inc()
+	}
+	for len(s.saved) > 0 {
+		if err := d.checkScan(t, epoch); err != nil {
+			return err
+		}
+		n := min(len(s.saved), restoreKeys)
+		d.restore(t, epoch, s.saved[:n])
+		s.saved = s.saved[n:]
 	}
 	var found []foundKey
 	var buf []byte
@@ -133,6 +145,11 @@ func (d *Keys) read(ctx context.Context, t *keyTable, epoch int, s *keyScan, ful
 		info := d.cfg.Logs.Info(log)
 		if s.next < info.Start { // removed by retention
 			s.next = info.Start
+			continue
+		}
+		keyed := d.cfg.Logs.SkipUnkeyed(ctx, log, s.next, s.to)
+		if keyed > s.next {
+			s.next = keyed
 			continue
 		}
 		committed := max(info.HighWatermark, s.decided)
@@ -162,7 +179,7 @@ func (d *Keys) read(ctx context.Context, t *keyTable, epoch int, s *keyScan, ful
 
 // begin sets the offsets to scan: the window, limited to earlier incarnations' writes unless full
 // is set.
-func (d *Keys) begin(log topology.LogID, s *keyScan, full bool, least topology.Offset) error {
+func (d *Keys) begin(ctx context.Context, log topology.LogID, s *keyScan, full bool, least topology.Offset) error {
 	led, err := beginOf(d.cfg.Logs, log)
 	if err != nil {
 		return err
@@ -188,6 +205,9 @@ func (d *Keys) begin(log topology.LogID, s *keyScan, full bool, least topology.O
 	}
 	// A batch can be slightly older than the keys that joined it, so the preceding one is read too.
 	s.next = max(min(from, end)-1, info.Start)
+	if from < s.to {
+		d.useSnapshot(ctx, log, s, end)
+	}
 	s.begun = true
 	return nil
 }

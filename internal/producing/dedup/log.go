@@ -10,7 +10,7 @@ import (
 	"github.com/skeinmq/skein/internal/data/anycopy"
 )
 
-// LogReader reads logs, including the parts that this broker lacks (P18). It also keeps the snapshots
+// LogReader reads logs, including the parts that this broker lacks (P19). It also keeps the snapshots
 // that shorten those reads.
 type LogReader interface {
 	anycopy.Copies
@@ -19,6 +19,8 @@ type LogReader interface {
 	// OffsetForTime returns the offset of the first batch appended at or after t, on any broker, or
 	// the high watermark.
 	OffsetForTime(log topology.LogID, t time.Time) (topology.Offset, error)
+	// SkipUnkeyed returns the first offset in [from, to) that may have an idempotency key, or to.
+	SkipUnkeyed(ctx context.Context, log topology.LogID, from, to topology.Offset) topology.Offset
 	// Size estimates the bytes of a log, including those that this broker lacks.
 	Size(ctx context.Context, log topology.LogID) (int64, error)
 	// Spans returns the first offset of each generation that wrote the log, in ascending order.
@@ -27,10 +29,10 @@ type LogReader interface {
 	// open for replication. A new leader may still lack records below that offset (P2).
 	Begin(log topology.LogID) (topology.Offset, bool)
 
-	// SaveSnapshot stores the producer state of a log where its later leaders find it.
-	SaveSnapshot(ctx context.Context, log topology.LogID, snapshot []byte) error
+	// SaveSnapshot stores the producers and keys of a log where its later leaders find them.
+	SaveSnapshot(ctx context.Context, log topology.LogID, producers, keys []byte) error
 	// LatestSnapshot returns the last saved snapshot, or nil.
-	LatestSnapshot(ctx context.Context, log topology.LogID) ([]byte, error)
+	LatestSnapshot(ctx context.Context, log topology.LogID) (producers, keys []byte, _ error)
 }
 
 // beginOf returns the end of the previous leaders' writes, which a scan must reach. It fails with

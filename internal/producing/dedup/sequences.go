@@ -50,6 +50,8 @@ var (
 type Sequences struct {
 	// Creator, if set before the first use, returns the principal that created a topic. See share.
 	Creator func(topic uuid.UUID) string
+	// Keys, if set before the first use, returns the keys to save with each snapshot.
+	Keys func() []*Keys
 
 	logs  LogReader
 	start func(func(context.Context)) bool
@@ -79,7 +81,7 @@ type producerTable struct {
 
 	saving    bool  // a snapshot is being written
 	unsaved   int64 // bytes of log since the last snapshot
-	savedSize int64 // of that snapshot
+	saveAfter int64 // bytes of log that outweigh the size of that snapshot
 
 	savedEnd  topology.Offset // of the last snapshot that this process saved
 	neededEnd topology.Offset // a snapshot is due while savedEnd is lower

@@ -83,7 +83,7 @@ func (l *loader) run(ctx context.Context) error {
 	if l.observed(0) {
 		return nil
 	}
-	saved, err := l.logs.LatestSnapshot(ctx, l.log)
+	saved, _, err := l.logs.LatestSnapshot(ctx, l.log)
 	if err != nil {
 		return err
 	}

@@ -137,13 +137,13 @@ func (m *model) ReadRemote(_ context.Context, _ topology.LogID, from, to topolog
 	return m.read(from, min(to, m.committed))
 }
 
-func (m *model) SaveSnapshot(_ context.Context, _ topology.LogID, s []byte) error {
+func (m *model) SaveSnapshot(_ context.Context, _ topology.LogID, s, _ []byte) error {
 	m.snapshot = s
 	return nil
 }
 
-func (m *model) LatestSnapshot(context.Context, topology.LogID) ([]byte, error) {
-	return m.snapshot, nil
+func (m *model) LatestSnapshot(context.Context, topology.LogID) (_, _ []byte, _ error) {
+	return m.snapshot, nil, nil
 }
 
 func pipelined(id int64, epoch int16, sequence int) Batch {

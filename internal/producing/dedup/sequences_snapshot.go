@@ -16,6 +16,8 @@ const (
 	// previous one if that is more. A log without a snapshot thus fits into tailBytes.
 	snapshotInterval = tailBytes / 2
 	snapshotRatio    = 64
+	// keySnapshotRatio is lower, because a scan for keys also decompresses the log.
+	keySnapshotRatio = 32
 	// maxSnapshotBatches keeps a snapshot below 3 MiB.
 	maxSnapshotBatches = 1 << 16
 	snapshotFormat     = 1
@@ -79,7 +81,7 @@ func (p *Sequences) Committed(log topology.LogID, gen topology.Version, end topo
 	if t == nil || t.saving {
 		return false
 	}
-	if due := t.savedEnd < t.neededEnd || t.unsaved >= max(snapshotInterval, snapshotRatio*t.savedSize); !due || !p.ensureLoaded(log, t, gen) {
+	if due := t.savedEnd < t.neededEnd || t.unsaved >= max(snapshotInterval, t.saveAfter); !due || !p.ensureLoaded(log, t, gen) {
 		return false
 	}
 	if t.to != end {
@@ -88,9 +90,10 @@ func (p *Sequences) Committed(log topology.LogID, gen topology.Version, end topo
 	s, covered := p.capture(t), t.unsaved
 	t.saving = p.start(func(ctx context.Context) {
 		slices.SortFunc(s.batches, func(a, b loggedBatch) int { return cmp.Compare(a.Base, b.Base) })
+		keys := p.snapshotKeys(ctx, log, gen, end)
 		b, err := s.encode()
 		if err == nil {
-			err = p.logs.SaveSnapshot(ctx, log, b)
+			err = p.logs.SaveSnapshot(ctx, log, b, keys)
 		}
 		if err != nil {
 			p.log.WithLevel(p.retries.Fail()).Err(err).Stringer("log", log).Msg("cannot save producer state")
@@ -98,12 +101,26 @@ func (p *Sequences) Committed(log topology.LogID, gen topology.Version, end topo
 		}
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		t.saving, t.unsaved, t.savedSize = false, t.unsaved-covered, int64(len(b))
+		t.saving = false
+		t.unsaved -= covered
+		t.saveAfter = int64(max(snapshotRatio*len(b), keySnapshotRatio*len(keys)))
 		if t.neededEnd = 0; err == nil {
 			t.savedEnd = s.End
 		}
 	})
 	return false
+}
+
+// snapshotKeys encodes the idempotency keys for a snapshot that ends at end.
+func (p *Sequences) snapshotKeys(ctx context.Context, log topology.LogID, gen topology.Version, end topology.Offset) (keys []byte) {
+	if p.Keys == nil {
+		return nil
+	}
+	_, previous, _ := p.logs.LatestSnapshot(ctx, log) // without it, a load scans more of the log
+	for _, d := range p.Keys() {
+		keys = d.appendSnapshot(keys, log, gen, end, previous)
+	}
+	return keys
 }
 
 // Save returns the end of a stored snapshot of a log that this broker leads in gen, or 0. If that is

@@ -1,6 +1,7 @@
 package dedup
 
 import (
+	"context"
 	"encoding/binary"
 	"fmt"
 	"math"
@@ -13,7 +14,7 @@ import (
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/topology"
-	"github.com/skeinmq/skein/internal/data"
+	"github.com/skeinmq/skein/internal/data/anycopy"
 )
 
 // A shared key is the deduplication id of a FIFO message (P17). Unlike an ordinary key, it is
@@ -89,18 +90,19 @@ func (b *sharedBudget) checkOverflow() error {
 // FirstSharedKey returns the offset of the first batch below end that may hold an unexpired shared
 // key, or end if there is none. A new leader needs the log from there on. Records that cannot be read
 // count as such a batch.
-func FirstSharedKey(store *data.Store, log topology.LogID, end topology.Offset, now time.Time) topology.Offset {
-	at, err := store.OffsetForTime(log, now.Add(-sharedScanWindow))
+func FirstSharedKey(logs LogReader, log topology.LogID, end topology.Offset, now time.Time) topology.Offset {
+	at, err := logs.OffsetForTime(log, now.Add(-sharedScanWindow))
 	if err != nil {
 		return 0
 	}
+	committed := max(end, logs.Info(log).HighWatermark) // end may lie within a batch
 	var buf []byte
 	var decoder recordbatch.Decoder
 	scan := keyScan{partial: map[Digest]Entry{}}
 	for at < end {
-		var res data.ReadResult
-		res, buf, err = store.Read(log, at, scanBytes, buf)
-		if err != nil || len(res.Missing) > 0 || res.Next <= at {
+		var res anycopy.Result
+		res, buf, err = anycopy.Read(context.Background(), logs, log, at, committed, scanBytes, buf) // each read has a deadline
+		if err != nil {
 			return at
 		}
 		for i := range res.Batches {

@@ -2,6 +2,7 @@ package dedup
 
 import (
 	"hash/maphash"
+	"iter"
 	"slices"
 	"time"
 
@@ -39,6 +40,10 @@ type sharedEntry struct {
 	overflow bool   // charged to the overflow instead of the pool
 }
 
+func (e *sharedEntry) entry() Entry {
+	return Entry{owner: e.owner, Base: e.offset, records: 1, Version: e.version, Time: e.time}
+}
+
 func newSharedIndex(budget *sharedBudget) *sharedIndex {
 	return &sharedIndex{budget: budget, seed: maphash.MakeSeed(), buckets: make([]int64, 1)}
 }
@@ -57,7 +62,7 @@ func (x *sharedIndex) get(key Digest) (Entry, bool) {
 	for position := *x.bucket(key) - 1; position >= x.first; {
 		e := x.at(position)
 		if e.key == key {
-			return Entry{owner: e.owner, Base: e.offset, records: 1, Version: e.version, Time: e.time}, true
+			return e.entry(), true
 		}
 		if e.previous == 0 {
 			break
@@ -65,6 +70,17 @@ func (x *sharedIndex) get(key Digest) (Entry, bool) {
 		position -= int64(e.previous)
 	}
 	return Entry{}, false
+}
+
+func (x *sharedIndex) all() iter.Seq2[Digest, Entry] {
+	return func(yield func(Digest, Entry) bool) {
+		for position := x.first; position < x.next; position++ {
+			e := x.at(position)
+			if !yield(e.key, e.entry()) {
+				return
+			}
+		}
+	}
 }
 
 func (x *sharedIndex) add(key Digest, e Entry) {

@@ -230,7 +230,7 @@ func TestRetentionKeepsUnexpiredSharedKeys(t *testing.T) {
 	l.store.Commit([]*data.Append{{Log: log, Version: 1, Batch: incompressibleBatch(l.now, 1)}})
 	l.write(0, "a", 2, 3)
 	for elapsed, want := range map[time.Duration]topology.Offset{5 * time.Minute: 0, 6 * time.Minute: 3, 7 * time.Minute: 4, -time.Hour: 4} {
-		if got := FirstSharedKey(l.store, log, 4, start.Add(elapsed)); got != want {
+		if got := FirstSharedKey(l.keys.cfg.Logs, log, 4, start.Add(elapsed)); got != want {
 			t.Errorf("after %s, retention may go to offset %d, want %d", elapsed, got, want)
 		}
 	}

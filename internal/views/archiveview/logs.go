@@ -190,6 +190,10 @@ func (l *Logs) MayEvict(ctx context.Context, log archive.Log, want topology.Offs
 	at, err := l.OffsetForTime(log.ID, time.Now().Add(-l.cfg.IdempotencyWindow))
 	var buf []byte
 	for err == nil && at < want {
+		at = l.SkipUnkeyed(ctx, log.ID, at, want)
+		if at == want {
+			break
+		}
 		var r data.ReadResult
 		if r, buf, err = l.ReadRange(ctx, log.ID, at, want, 256<<10, buf); err != nil || r.Next <= at {
 			return at, err

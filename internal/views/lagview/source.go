@@ -9,14 +9,13 @@ import (
 	"github.com/skeinmq/skein/internal/consuming/groupadmin"
 	"github.com/skeinmq/skein/internal/consuming/kafkagroups"
 	"github.com/skeinmq/skein/internal/core/topology"
-	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/lag"
 	"github.com/skeinmq/skein/internal/lag/native"
 )
 
 // Source supplies the lag monitor with this broker's committed offsets.
 type Source struct {
-	Store  *data.Store
+	Logs   Logs
 	Native NativeGroups
 	Kafka  *kafkagroups.Coordinator // nil without a Kafka listener
 	Queues Queues
@@ -28,6 +27,15 @@ type Queues interface {
 	Progress(ctx context.Context, name string, yield func(*topology.Queue, topology.QueuePartition)) error
 }
 
+// Logs is implemented by logview.Led.
+type Logs interface {
+	Backlog(log topology.LogID, from topology.Offset) (bytes int64, since time.Time, _ error)
+	MeasureBacklog(ctx context.Context, log topology.LogID, from topology.Offset) (bytes int64, since time.Time, _ error)
+}
+
+// measureTimeout is how long one sample asks other brokers about records that this one lacks.
+const measureTimeout = 2 * time.Second
+
 // NativeGroups is implemented by *groupadmin.Admin.
 type NativeGroups interface {
 	Progress(ctx context.Context, group string, yield func(groupadmin.Progress)) error
@@ -38,6 +46,8 @@ type NativeGroups interface {
 func (l Source) Standings(ctx context.Context, group string, yield func(native.Standing)) error {
 	now := time.Now().UnixMilli() // taken first, so that any missed commit is newer
 	backlogs := backlogs{}
+	measuring, cancel := context.WithTimeout(ctx, measureTimeout)
+	defer cancel()
 	report := func(p groupadmin.Progress) {
 		// A commit stores the high watermark, which includes markers and open transactions.
 		reached := min(p.Reached, p.End)
@@ -50,7 +60,7 @@ func (l Source) Standings(ctx context.Context, group string, yield func(native.S
 		f := p.Failures
 		s.Failures = lag.Failures{Retries: int64(p.Retries), DeadLetters: f.DeadLetters, Streak: f.Streak, First: f.First, Last: f.Last}
 		if next := s.Margins.Skip(p.Offset); next < p.End {
-			s.Bytes, s.Since = backlogs.of(l.Store, p.Topic.Log(p.Partition), next)
+			s.Bytes, s.Since = backlogs.of(measuring, l.Logs, p.Topic.Log(p.Partition), next)
 		}
 		yield(s)
 	}
@@ -106,7 +116,7 @@ func (l Source) kafkaProgress(ctx context.Context, group string, yield func(grou
 	})
 }
 
-// backlogs caches Store.Backlog, which reads the log, for groups at the same offset.
+// backlogs caches MeasureBacklog, which reads the log, for groups at the same offset.
 type backlogs map[logOffset]struct{ bytes, since int64 }
 
 const maxCachedBacklogs = 1 << 15
@@ -118,10 +128,14 @@ type logOffset struct {
 
 // of returns the bytes from offset on and the append time there, in Unix ms. If they are unknown it
 // returns zeros, and the monitor estimates the age.
-func (c backlogs) of(store *data.Store, log topology.LogID, offset topology.Offset) (bytes, since int64) {
+func (c backlogs) of(ctx context.Context, logs Logs, log topology.LogID, offset topology.Offset) (bytes, since int64) {
 	b, ok := c[logOffset{log, offset}]
 	if !ok {
-		if bytes, since, err := store.Backlog(log, offset); err == nil && !since.IsZero() {
+		bytes, since, err := logs.MeasureBacklog(ctx, log, offset)
+		if err != nil {
+			bytes, since, err = logs.Backlog(log, offset)
+		}
+		if err == nil && !since.IsZero() {
 			b.bytes, b.since = bytes, since.UnixMilli()
 		}
 		if len(c) == maxCachedBacklogs {

@@ -1,7 +1,8 @@
 // Package logview decides which records and offsets of a log each service sees. The store knows only
 // its own disk. A view adds what the cluster knows, and each builds on the one before:
 //
-//   - Led adds the bounds that the latest decision gave a log, and reads from other replicas.
+//   - Led adds the bounds that the latest decision gave a log, and reads from other replicas. Its
+//     searches and sizes include the records that this broker lacks (P19), and use TimeIndexes (P20).
 //   - Consumed reports the tail that a new leader lacks as missing (P2), and hides a compacted copy that
 //     may hold deleted keys (C5).
 //   - Client extends a log down to its logical start. Evicted reads that part from the archive (A3).
@@ -34,6 +35,7 @@ type Sources struct {
 	Replication  Replication
 	Peers        Peers
 	Archiver     Archiver
+	Times        *TimeIndexes
 	HasArchive   bool // archive-url is set
 	FeatureLevel func() topology.FeatureLevel
 	Serve        func(start token.Token) (topology.Version, error)   // fails without the lease (P8)

@@ -77,6 +77,9 @@ func (rm Remote) liveHolders(start token.Token) []topology.Ordinal {
 // readPeer returns no batches if the peer lacks the offset, or if its copy may hold deleted keys (C4).
 func (rm Remote) readPeer(ctx context.Context, peer topology.Ordinal, id *topology.TopicDataID, from, to topology.Offset, maxBytes int, buf []byte) (data.ReadResult, []byte, error) {
 	res := data.ReadResult{Next: from}
+	if ctx.Err() != nil {
+		return res, buf, ctx.Err()
+	}
 	s, buf, err := rm.src.Peers.StreamFile(ctx, []topology.Ordinal{peer}, id, from, to, maxBytes, buf)
 	if err != nil {
 		return res, buf, err

@@ -185,6 +185,8 @@ var faults = []fault{
 	{"P16", "internal/producing/overlap_pace.go", " && !p.fast.isRecent()", "", "TestP16FastCommitsDoNotOverlap"},
 	{"P17", "internal/producing/idempotent_forward.go", "mark.Time = co.now()", "_ = co.now()", "TestSharedKeyWindowStartsAtTheAppend"},
 	{"P17", "internal/producing/dedup/keys.go", "return p.lease.Grow(1)", "return nil", "TestSharedKeysThrottleAndRecover"},
+	{"P19", "internal/data/anycopy/read.go", "if b.Header.BaseOffset > result.Next {", "if false {", "TestP19AGapIsNeverSkipped"},
+	{"P20", "internal/views/logview/time_index_log.go", "l.index.Truncate(at)", "_ = at", "TestP20IndexForgetsReassignedOffsets"},
 	{"P12", "internal/consuming/clusterview/view.go", "after != before", "after < before", "TestP12ConfirmationHoldsForOneGeneration"},
 	{"P9", "internal/views/reads/log_start.go", "if missing > 0 {", "if false {", "TestP9LeaderStoresAStartOnlyAfterAMajority"},
 	{"P12", "internal/views/reads/quorum_start.go", "missing > stopped", "missing > stopped && false", "TestP12StartNeedsAMajorityOfRunningReplicas"},
