@@ -186,6 +186,9 @@ func (ll *localLogs) truncateLog(log topology.LogID, closed topology.Version, en
 	if ll.endsInGap(log, end, info.End) {
 		return nil // a later span was truncated already; the gap is for repair
 	}
+	if ll.cfg.Topics.Known(log.Topic) == TopicDeleted {
+		return nil // the log is about to be dropped, and no generation opens during a truncation
+	}
 	if err := ll.cfg.Store.Truncate(log, end); err != nil {
 		return fmt.Errorf("truncate %s from %d to %d: %w", log, info.End, end, err)
 	}
