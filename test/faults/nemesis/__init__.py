@@ -11,6 +11,9 @@ time, and also check that the cluster makes progress while it lasts.
               hung and slow disks, packet loss and CPU throttling
     progress, canaries
               the scenarios that check progress, and the clients that measure it
+    moves     the scenario in which ranges move, and their copy never finishes
+    lookups, operations, libraries
+              its further canaries, for the other operations and for Skein's own libraries
     cluster   broker processes, their disks and the links between them
     store     in a tiered run, the object store and its faults
     tiering   in a tiered run, the checks on the archive and the backups

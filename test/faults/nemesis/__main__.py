@@ -10,7 +10,7 @@ import sys
 import tempfile
 from pathlib import Path
 
-from . import scenario
+from . import libraries, scenario
 from .configs import CONFIGS
 from .impairments import IMPAIRMENTS
 from .progress import GRACE_SECONDS, MAX_PAUSE_SECONDS
@@ -33,12 +33,13 @@ def parse_arguments() -> scenario.Options:
     parser.add_argument("seconds", type=float, help="see --scenario")
     parser.add_argument(
         "--scenario",
-        choices=["combined", "impaired", "all-slow", "shrink"],
+        choices=["combined", "impaired", "all-slow", "shrink", "unfinished-copy"],
         default="combined",
         help="combined (the default) starts rounds of random faults for the given seconds. The "
         "others also check progress while a fault lasts: impaired gives one broker at a time a "
         "fault for that long; all-slow slows every disk for that long; shrink scales five brokers "
-        "with slow disks to three within that time",
+        "with slow disks to three within that time; unfinished-copy moves ranges in five ways "
+        "while their history cannot be copied, holds each state that long, and needs Go and npm",
     )
     parser.add_argument(
         "--fault",
@@ -69,6 +70,10 @@ def parse_arguments() -> scenario.Options:
 
     size = CONFIGS[options.config].sizes[0]
     shortest = GRACE_SECONDS + MAX_PAUSE_SECONDS
+    if options.scenario == "unfinished-copy":
+        shortest = MAX_PAUSE_SECONDS + 1  # it has no grace period
+        if options.config != "three":
+            parser.error("--scenario unfinished-copy needs --config three")
     if options.faults and options.scenario != "impaired":
         parser.error("--fault needs --scenario impaired")
     if options.sabotage and options.scenario != "combined":
@@ -116,6 +121,13 @@ def main() -> None:
 
     root = tempfile.mkdtemp(prefix=f"nemesis-{options.seed}-")
     periods = len(options.faults or IMPAIRMENTS) if options.scenario == "impaired" else 1
+    if options.scenario == "unfinished-copy":
+        periods = 5
+        try:
+            libraries.build(Path(root))
+        except (OSError, subprocess.CalledProcessError) as error:
+            print(f"the libraries' programs could not be built in {root}: {error}")
+            sys.exit(FAILED_TO_RUN)
     status = run_in_namespace(options.seconds * periods, root)
     if not (Path(root) / "finished").exists():
         status = FAILED_TO_RUN

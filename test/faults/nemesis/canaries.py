@@ -4,6 +4,7 @@ The HTTP clients avoid the impaired broker, as they would behind a load balancer
 stay connected to it and keep librdkafka's timeouts, so the brokers must send them elsewhere.
 """
 
+import bisect
 import itertools
 import json
 import math
@@ -30,7 +31,7 @@ from .transfers import RECORDS_JSON
 from .workload import KAFKA_CONFIG, Workload
 
 TOPIC, GROUP, QUEUE = "canaries", "canary-group", "canary-queue"
-PARTITIONS = 12  # some in every range of up to five brokers
+PARTITIONS = 12  # some in every range of up to six brokers
 INTERVAL_SECONDS = 0.5
 
 # An SQS queue has one partition, so several queues stand in for the partitions.
@@ -51,7 +52,6 @@ ACTIVITIES = (
     JOBS,
     SQS_JOBS,
 )
-ROUND_ROBIN = (POLLS, IMPLICIT_POLLS, JOBS)  # their clients visit one leader after another
 
 DEFAULT_KAFKA_CONFIG = {
     name: KAFKA_CONFIG[name]
@@ -71,8 +71,9 @@ class Pause(NamedTuple):
 class Canaries:
     """Each record's value is the time at which it was sent."""
 
-    def __init__(self, w: Workload) -> None:
+    def __init__(self, w: Workload, interval_seconds: float = INTERVAL_SECONDS) -> None:
         self.w = w
+        self.interval_seconds = interval_seconds
         self.avoided_host = ""
         self.next_write = [0.0] * PARTITIONS
         self.max_age_seconds = math.inf  # an older record does not count as a success
@@ -98,13 +99,24 @@ class Canaries:
             *(partial(self._run_sqs_job, i) for i in range(len(SQS_QUEUES))),
         ]
 
-    def pauses(self, since: float) -> list[Pause]:
+    def expect(self, activity: str, partitions: int = PARTITIONS) -> None:
+        """Adds an activity whose client is in another module, and calls count."""
+        for partition in range(partitions):
+            self.successes[activity, partition] = []
+
+    def count(self, activity: str, partition: int = 0) -> None:
+        bisect.insort(self.successes[activity, partition], now())
+
+    def pauses(self, since: float, ending_after: float) -> list[Pause]:
         """Includes the pauses that have not ended yet."""
         pauses = []
         for (activity, partition), successes in self.successes.items():
-            times = [since, *sorted(at for at in successes if at > since), now()]
+            first = bisect.bisect(successes, ending_after)
+            previous = successes[first - 1] if first else since
+            times = [max(since, previous), *successes[first:], now()]
             for start, end in itertools.pairwise(times):
-                pauses.append(Pause(end - start, end, activity, partition))
+                if end > ending_after:
+                    pauses.append(Pause(end - start, end, activity, partition))
         return pauses
 
     def idle(self, since: float) -> list[tuple[str, int]]:
@@ -115,12 +127,12 @@ class Canaries:
         self,
         method: str,
         path: str,
-        body: dict[str, Any] | None = None,
+        body: dict[str, Any] | str | None = None,
         headers: dict[str, str] | None = None,
     ) -> Response:
         """Sends a request to a healthy broker. Logs it if it fails or is slow."""
         cluster = self.w.cluster
-        host = random.choice(self._hosts())
+        host = self.pick_host()
         accept = RECORDS_JSON if path.startswith("/consumer/poll") else "application/json"
         began = now()
         response = cluster.http(method, path, body, headers or {"Accept": accept}, host)
@@ -131,16 +143,19 @@ class Canaries:
                 print(f"{time.strftime('%T')} {host} {path} {outcome}", file=log)
         return response
 
+    def pick_host(self) -> str:
+        return random.choice(self._hosts())
+
     def _hosts(self) -> list[str]:
         return [host for host in self.w.cluster.hosts() if host != self.avoided_host]
 
     def _succeeded(self, activity: str, partition: int, value: dict[str, float]) -> None:
         if now() - value["sent"] < self.max_age_seconds:
-            self.successes[activity, partition].append(now())
+            self.count(activity, partition)
 
     def _write_and_read(self, partition: int) -> None:
         time.sleep(max(0, self.next_write[partition] - now()))
-        self.next_write[partition] = now() + INTERVAL_SECONDS
+        self.next_write[partition] = now() + self.interval_seconds
         value = {"sent": now()}
         write = self.http("POST", f"/topic/{TOPIC}/messages?partition={partition}", value)
         if write.status != 200:
@@ -162,7 +177,7 @@ class Canaries:
             value = json.dumps({"sent": now()})
             for partition in range(PARTITIONS):
                 producer.produce(TOPIC, value, partition=partition, on_delivery=delivered)
-            next_write = now() + INTERVAL_SECONDS
+            next_write = now() + self.interval_seconds
             while now() < next_write:
                 producer.poll(0.1)
 
@@ -180,13 +195,13 @@ class Canaries:
         group, log = f"{GROUP}-{partition}", Log(TOPIC, partition)
         for host in self._hosts():
             while self.w.writing and kafka_wire.commit(host, group, log, 0):
-                self.successes[COMMITS, partition].append(now())
+                self.count(COMMITS, partition)
                 time.sleep(2 * INTERVAL_SECONDS)
         time.sleep(INTERVAL_SECONDS)
 
     def _poll(self, activity: str, ack_mode: str) -> None:
         """An explicit poll counts once it is committed. An implicit one commits the one before."""
-        time.sleep(0.05)
+        time.sleep(self.interval_seconds / 10)
         member = f"consumerId=canary-{ack_mode}"
         poll = self.http("POST", f"/consumer/poll?{member}&wait=1s")
         if poll.status == 409:
@@ -203,7 +218,7 @@ class Canaries:
 
     def _work(self) -> None:
         """A job counts once it is acknowledged."""
-        time.sleep(0.15)
+        time.sleep(0.3 * self.interval_seconds)
         jobs = self.http("POST", f"/queues/{QUEUE}/receive?topic={TOPIC}&wait=1s&maxRecords=1000")
         if jobs.status != 200:
             return

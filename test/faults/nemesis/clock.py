@@ -15,6 +15,11 @@ def say(text: str) -> None:
     print(f"{time.strftime('%T')} {now():6.1f} {text}", flush=True)
 
 
+def await_tick(seconds: float) -> None:
+    """Sleeps until the next multiple of seconds. Writes at one tick share commits and polls."""
+    time.sleep(seconds - now() % seconds)
+
+
 def eventually(condition: Callable[[], object], seconds: float) -> bool:
     deadline, pause = now() + seconds, 0.3
     while not condition():

@@ -18,8 +18,9 @@ from .clock import say
 from .configs import Config
 from .history import History
 
-HOSTS = [f"127.0.0.{i + 1}" for i in range(5)]
+HOSTS = [f"127.0.0.{i + 1}" for i in range(6)]
 HTTP_PORT, METRICS_PORT, KAFKA_PORT = 9250, 9253, 9092
+BINARY_PORT = 9254
 DATA_PORT, PEER_PORTS = "9256", "9255, 9256"
 DISK_MIB = 400
 
@@ -72,7 +73,7 @@ def _request(
 
 
 class Cluster:
-    """Up to five brokers, each with a tmpfs for its disk."""
+    """Up to six brokers, each with a tmpfs for its disk."""
 
     def __init__(
         self,
@@ -110,6 +111,10 @@ class Cluster:
 
     def hosts(self) -> list[str]:
         return HOSTS[: self.size]
+
+    def running_hosts(self) -> list[str]:
+        """Includes the brokers that are decommissioning, which may still lead."""
+        return [HOSTS[i] for i in sorted(self.processes)]
 
     def reboot(self, i: int) -> None:
         """Gives a broker another boot id from its next start on."""

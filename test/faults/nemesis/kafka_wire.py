@@ -22,6 +22,19 @@ def list_offsets(host: str, logs: list[Log], timestamp: int) -> dict[Log, int]:
     return {Log(topic, p): offset for p, error, _, offset in response if not error}
 
 
+def fetch_batch(host: str, log: Log, offset: int) -> range:
+    """Returns the offsets of the first record batch of a fetch, or none after an error."""
+    limits = struct.pack(">iiiib", -1, 500, 1, 1, 0)  # replica, wait, min and max bytes, isolation
+    body = limits + _one_topic(log.topic, [struct.pack(">iqi", log.partition, offset, 1)])
+    response = _exchange(host, 1, 4, body)
+    partition_at = 8 + len(_one_topic(log.topic, []))  # after the correlation id and throttle time
+    batch_at = partition_at + struct.calcsize(">ihqqii")
+    if len(response) <= batch_at:
+        return range(0)
+    base_offset, last_delta = struct.unpack_from(">q15xi", response, batch_at)
+    return range(base_offset, base_offset + last_delta + 1)
+
+
 def committed_offsets(host: str, group: str, logs: list[Log]) -> dict[Log, int]:
     """Like list_offsets, for OffsetFetch. The commits must have no metadata."""
     topic, rows = logs[0].topic, [struct.pack(">i", log.partition) for log in logs]
@@ -53,6 +66,14 @@ def _one_topic(topic: str, rows: list[bytes]) -> bytes:
 
 def _request(host: str, key: int, version: int, body: bytes, rows: int, layout: str) -> list[Any]:
     """Returns the fixed-size rows that end the response, or none if there is no response."""
+    response = _exchange(host, key, version, body)
+    with contextlib.suppress(struct.error):
+        return list(struct.iter_unpack(layout, response[-rows * struct.calcsize(layout) :]))
+    return []
+
+
+def _exchange(host: str, key: int, version: int, body: bytes) -> bytes:
+    """Returns the response, which is empty after a failure."""
     request = struct.pack(">hhih", key, version, 0, -1) + body
     with (
         contextlib.suppress(OSError, struct.error),
@@ -60,6 +81,5 @@ def _request(host: str, key: int, version: int, body: bytes, rows: int, layout: 
         connection.makefile("rb") as stream,
     ):
         connection.sendall(struct.pack(">i", len(request)) + request)
-        response = stream.read(*struct.unpack(">i", stream.read(4)))
-        return list(struct.iter_unpack(layout, response[-rows * struct.calcsize(layout) :]))
-    return []
+        return stream.read(*struct.unpack(">i", stream.read(4)))
+    return b""

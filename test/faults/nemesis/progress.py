@@ -8,7 +8,7 @@ from collections import defaultdict
 from collections.abc import Callable, Iterator
 from typing import Any
 
-from .canaries import ACTIVITIES, ROUND_ROBIN, Canaries
+from .canaries import Canaries
 from .clock import eventually, now, say
 from .cluster import HOSTS
 from .impairments import IMPAIRMENTS, delayed_syncs
@@ -18,9 +18,6 @@ GRACE_SECONDS = 10  # how long the cluster may take to work around an impaired b
 MAX_PAUSE_SECONDS = 5  # at all other times
 SLOW_SYNC_SECONDS = 0.15  # when all disks are slow
 DOWN = "down"
-
-# When all disks are slow, a client that visits the leaders in turn adds up the delays of all.
-MAX_SLOW_ROUND_SECONDS = 30
 
 
 def assign_victims(faults: list[str], size: int, seed: int) -> list[tuple[str, int]]:
@@ -43,7 +40,6 @@ class Progress:
         self.cluster = w.cluster
         self.canaries = canaries
         self.rng = random.Random(seed)
-        self.max_pause = dict.fromkeys(ACTIVITIES, MAX_PAUSE_SECONDS)
         self.fault = "start"
         self.began = now()  # when the current fault did
         self.reported: set[str] = set()  # kinds of violation during the current fault
@@ -78,7 +74,7 @@ class Progress:
     def slow_everywhere(self, seconds: float) -> None:
         """With no better broker to take over, each must stay ready and keep serving."""
         self._begin("all-slow")
-        with self._all_syncs_delayed(SLOW_SYNC_SECONDS):
+        with self._all_syncs_delayed(2 * SLOW_SYNC_SECONDS):
             while self._elapsed() < seconds:
                 time.sleep(0.5)
                 self._check_pauses(GRACE_SECONDS)
@@ -129,7 +125,6 @@ class Progress:
     @contextlib.contextmanager
     def _all_syncs_delayed(self, seconds: float) -> Iterator[None]:
         say(f"fault at all brokers: each sync takes {seconds} s")
-        self.max_pause |= dict.fromkeys(ROUND_ROBIN, MAX_SLOW_ROUND_SECONDS)
         with contextlib.ExitStack() as stack:
             for i in range(self.cluster.size):
                 stack.enter_context(delayed_syncs(self.cluster, i, seconds))
@@ -165,16 +160,16 @@ class Progress:
 
     def _check_pauses(self, grace_seconds: float) -> None:
         stalled: dict[str, set[int]] = defaultdict(set)
-        for pause in self.canaries.pauses(self.began):
-            too_long = pause.seconds > self.max_pause[pause.activity]
-            if too_long and pause.end > self.began + grace_seconds:
+        for pause in self.canaries.pauses(self.began, self.began + grace_seconds):
+            if pause.seconds > MAX_PAUSE_SECONDS:
                 stalled[pause.activity].add(pause.partition)
         for activity, partitions in stalled.items():
             self._violate(f"{activity} stalled", f"partitions {sorted(partitions)}")
 
-    def _report_pauses(self) -> None:
-        pauses = self.canaries.pauses(self.began)
-        longest = {a: max(p.seconds for p in pauses if p.activity == a) for a in ACTIVITIES}
+    def _report_pauses(self, after_seconds: float = 0) -> None:
+        longest: dict[str, float] = defaultdict(float)
+        for pause in self.canaries.pauses(self.began, self.began + after_seconds):
+            longest[pause.activity] = max(longest[pause.activity], pause.seconds)
         say("longest pauses: " + ", ".join(f"{a} {s:.1f} s" for a, s in longest.items()))
 
     def _check_probes(self, i: int, ready: bool) -> None:

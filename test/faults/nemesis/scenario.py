@@ -3,16 +3,17 @@
 import json
 import os
 import signal
+import sys
 import threading
 import time
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 
 from . import groups, margins, readers, transfers, writers
 from .admin import Admin
-from .canaries import Canaries
+from .canaries import TOPIC, Canaries
 from .cancels import Cancels
 from .clock import eventually, now, say
 from .cluster import HOSTS, Cluster
@@ -21,6 +22,10 @@ from .faults import Nemesis
 from .history import EVENTS, TABLE, TRIMMED, History, Log, Record
 from .impairments import DEFAULT_IMPAIRMENTS
 from .jobs import Jobs
+from .libraries import READERS, Library
+from .lookups import Lookups
+from .moves import SLOWEST_COPY, Moves
+from .operations import DOOMED, Operations
 from .progress import Progress, assign_victims
 from .receipts import Receipts
 from .registers import Offsets, Users
@@ -50,6 +55,9 @@ def run(options: Options, root: Path) -> History:
     settings = {}
     if combined:
         settings["SKEIN_RETURN_DELAY"] = "3s" if options.seed % 4 == 0 else "500ms"
+    if options.scenario == "unfinished-copy":
+        settings |= SLOWEST_COPY
+        config = replace(config, sizes=(3, 4, 6))
     zones = options.seed % 2 == 0
     say(f"{options.config}, seed {options.seed}, {settings}, zones {zones}")
     store = Store(root, history) if config.tiered else None
@@ -61,6 +69,8 @@ def run(options: Options, root: Path) -> History:
     tiering = Tiering(w)
     if not combined:
         w.rest_seconds = 0.5  # a saturated machine would impair every broker
+    if options.scenario == "unfinished-copy":
+        w.rest_seconds = 2  # it has many more canaries
     victims = assign_victims(options.faults or DEFAULT_IMPAIRMENTS, config.sizes[0], options.seed)
     for i in {victim for fault, victim in victims if fault == "frozen"}:
         cluster.make_freezable(i)
@@ -69,7 +79,7 @@ def run(options: Options, root: Path) -> History:
         w.create_topics()
         margins.create_groups(w)
         writing, client_checks = _start_clients(w)
-        for host in HOSTS if store else []:
+        for host in HOSTS[: max(config.sizes)] if store else []:
             _repeat(history, partial(tiering.watch, host), lambda: w.running)
         if options.calm:
             time.sleep(options.seconds)
@@ -109,7 +119,7 @@ def _combine_faults(w: Workload, nemesis: Nemesis, seconds: float) -> None:
 
 
 def _check_progress(w: Workload, options: Options, victims: list[tuple[str, int]]) -> None:
-    canaries = Canaries(w)
+    canaries = Canaries(w, 1) if options.scenario == "unfinished-copy" else Canaries(w)
     for step in canaries.steps():
         _repeat(w.history, step, lambda: w.writing)
     progress = Progress(w, canaries, options.seed)
@@ -117,11 +127,31 @@ def _check_progress(w: Workload, options: Options, victims: list[tuple[str, int]
         progress.slow_everywhere(options.seconds)
     elif options.scenario == "shrink":
         progress.shrink(options.seconds)
+    elif options.scenario == "unfinished-copy":
+        _check_moves(w, canaries, options)
     else:
         for fault, victim in victims:
             progress.impair(fault, victim, options.seconds)
     _await_recovery(w)
     progress.await_leadership(list(range(w.cluster.size)))
+
+
+def _check_moves(w: Workload, canaries: Canaries, options: Options) -> None:
+    sys.setswitchinterval(0.05)  # each thread that waits for the GIL wakes up this often
+    lookups = Lookups(canaries)
+    for step in lookups.steps() + Operations(canaries).steps():
+        _repeat(w.history, step, lambda: w.writing)
+    libraries = [Library(canaries, language) for language in READERS]
+    for library in libraries:
+        _repeat(w.history, library.record_successes, library.is_running)
+    topics = [TOPIC, DOOMED, *(library.topic for library in libraries)]
+
+    moves = Moves(w, canaries, options.seed, topics)
+    moves.run(options.seconds)
+    for library in libraries:
+        library.finish()
+    lookups.check()
+    moves.release_copies()
 
 
 def _start_clients(w: Workload) -> tuple[list[threading.Thread], list[Callable[[], None]]]:

@@ -25,7 +25,7 @@ READER_CONFIG = KAFKA_CONFIG | {"enable.auto.commit": False, "auto.offset.reset"
 _batches = itertools.count()
 
 
-def _retry(w: Workload, call: Callable[[float], None]) -> None:
+def retry(w: Workload, call: Callable[[float], None]) -> None:
     """Repeats a step of a transaction while that is safe. Other errors end the producer."""
     while w.running:
         try:
@@ -44,21 +44,21 @@ def _new_producer(w: Workload, name: str) -> Producer:
         "compression.type": random.choice(["none", "gzip", "snappy", "lz4", "zstd"]),
     }
     producer = Producer(KAFKA_CONFIG | config)
-    _retry(w, producer.init_transactions)
+    retry(w, producer.init_transactions)
     return producer
 
 
 def _finish(w: Workload, producer: Producer, doomed: bool) -> bool:
     """Commits, aborts or abandons the transaction. Returns whether the producer can go on."""
     if not doomed:
-        _retry(w, producer.commit_transaction)
+        retry(w, producer.commit_transaction)
         w.history.counts["transactions committed"] += 1
         return True
     producer.flush(5)
     if random.random() < 0.05:
         w.history.counts["transactions abandoned"] += 1
         return False
-    _retry(w, producer.abort_transaction)
+    retry(w, producer.abort_transaction)
     w.history.counts["transactions aborted"] += 1
     return True
 
@@ -78,7 +78,7 @@ def clerk(w: Workload) -> None:
                 return
             if not doomed:
                 w.ledger.committed.add(batch)
-            time.sleep(0.15)
+            time.sleep(max(0.15, w.rest_seconds / 4))
 
 
 def _receive(w: Workload, consumer: Consumer, source: str) -> tuple[Log, int, Entry] | None:
@@ -122,7 +122,7 @@ def kafka_teller(w: Workload, name: str) -> None:
                     producer.produce(topic, entry.encode(), key)
             offsets = [TopicPartition(ORDERS, p, orders[-1][0] + 1) for p, orders in held.items()]
             group = consumer.consumer_group_metadata()
-            _retry(w, partial(producer.send_offsets_to_transaction, offsets, group))
+            retry(w, partial(producer.send_offsets_to_transaction, offsets, group))
             if not _finish(w, producer, doomed):
                 return
             if not doomed:  # otherwise the next transaction books the same orders
