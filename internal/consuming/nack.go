@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/consuming/groupstate"
 	"github.com/skeinmq/skein/internal/consuming/offsets"
 	"github.com/skeinmq/skein/internal/core"
@@ -64,6 +65,12 @@ func (d *delivery) has(offset topology.Offset) bool {
 // record that was not delivered, topology.ErrBusy at the retry limit, and those of Leadership and
 // Appender.
 func (cm *committer) nack(ctx context.Context, ses *session, n core.NackRequest) error {
+	if n.Dead {
+		err := cm.checkDeadLetters(ctx, ses.group.name)
+		if err != nil {
+			return err
+		}
+	}
 	if isEventID(n.Ack) {
 		return cm.events.nackEvent(ctx, ses, n)
 	}
@@ -111,12 +118,6 @@ func (cm *committer) nackInMemory(ctx context.Context, ses *session, n core.Nack
 	if err := cm.checkRetryLimit(ses, list); err != nil {
 		return nil, err
 	}
-	if n.Dead {
-		err := cm.checkDeadLetters(ses.group.name)
-		if err != nil {
-			return nil, err
-		}
-	}
 	logs := map[*offsets.Log]struct{}{}
 	for i := range list {
 		logs[cm.scheduleRetry(ses, &list[i], n.Dead)] = struct{}{}
@@ -125,9 +126,15 @@ func (cm *committer) nackInMemory(ctx context.Context, ses *session, n core.Nack
 	return slices.Collect(maps.Keys(logs)), nil
 }
 
-// checkDeadLetters returns an error unless group is known to have a limit on deliveries.
-func (cm *committer) checkDeadLetters(group string) error {
+// checkDeadLetters returns an error unless group is known to have a limit on deliveries. A broker
+// that has just started waits for the group's settings.
+func (cm *committer) checkDeadLetters(ctx context.Context, group string) error {
+	ctx, cancel := context.WithTimeout(ctx, 3*groupstate.SettingsRetryDelay)
+	defer cancel()
 	set, known := cm.settings.Get(group)
+	for !known && wait.Sleep(ctx, groupstate.SettingsRetryDelay/20) {
+		set, known = cm.settings.Get(group)
+	}
 	switch {
 	case !known:
 		return fmt.Errorf("nack: %w: the settings of group %q are not loaded yet", topology.ErrUnavailable, group)
