@@ -22,6 +22,10 @@ func TestMain(m *testing.M) {
 		runGoWorker()
 		return
 	}
+	if os.Getenv(goConsumerEnv) != "" {
+		runGoConsumer()
+		return
+	}
 	if os.Getenv(goTourEnv) != "" {
 		runGoTour()
 		return
