@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"errors"
 	"math"
 	"slices"
 )
@@ -95,7 +96,9 @@ func (s *source) release(ctx context.Context, o *origin) {
 	if err == nil {
 		return
 	}
-	k.log.Debug("failed to release the records of lost partitions", "error", err)
+	if !errors.Is(err, ErrInvalid) { // that is expected of an older broker
+		k.log.Debug("failed to release the records of lost partitions", "error", err)
+	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	for _, pending := range open {
