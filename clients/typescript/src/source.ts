@@ -53,11 +53,13 @@ export class Source<T> {
   /** Returns undefined after a failure that may pass. The acks must then be repeated. */
   async receive(limit: number, acks: Job[]): Promise<Delivery<T> | undefined> {
     const began = performance.now();
+    const hadJoined = this.#joined;
     let delivery: Delivery<T>;
     try {
       delivery = await this.#receive(limit, acks);
     } catch (error) {
-      this.#tolerate(error);
+      const clusterIsNew = hadJoined && !this.#joined;
+      if (!clusterIsNew) this.#tolerate(error);
       return undefined;
     }
     this.#joined = true;
@@ -137,7 +139,6 @@ export class Source<T> {
   #tolerate(error: unknown): void {
     if (!(error instanceof SkeinError)) throw error;
     if (error.reason === "unknown-queue") {
-      if (!this.#joined) return; // the next receive creates it
       const topics = this.#topics.join();
       if (!this.#removed) this.warn(`it was deleted or no longer reads ${topics}; waiting until it is back`);
       this.#removed = true;
