@@ -20,7 +20,7 @@ func (l Led) OffsetForTime(log topology.LogID, t time.Time) (topology.Offset, er
 	mayMatch := func(e timeindex.Entry) bool { return e.MaxAppendTime >= t.UnixMilli() }
 	for at := info.Start; at < info.HighWatermark; {
 		candidates, _ := l.src.Times.seek(ctx, log, data.OffsetRange{From: at, To: info.HighWatermark}, mayMatch)
-		found, err := anycopy.OffsetForTime(ctx, l, log, candidates, t)
+		found, err := anycopy.OffsetForTime(ctx, skipsDamage{l}, log, candidates, t)
 		if out, ok := errors.AsType[*topology.OutOfRange](err); ok && at < out.Start {
 			at = out.Start // retention has overtaken the search
 			continue

@@ -87,7 +87,7 @@ func (l Led) backlog(log topology.LogID, from topology.Offset) (b knownBacklog, 
 	if b.leadingGap != nil {
 		b.since = time.Time{}
 		first := l.src.Times.of(log).sum(data.OffsetRange{From: from, To: from + 1})
-		if first.MaxAppendTime != timeindex.NoTime {
+		if first.MaxAppendTime != timeindex.NoTime && first.MaxAppendTime != unknownTime {
 			b.since = time.UnixMilli(first.MaxAppendTime)
 		}
 	}

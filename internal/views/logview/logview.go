@@ -13,6 +13,7 @@ package logview
 
 import (
 	"context"
+	"sync/atomic"
 	"time"
 
 	"github.com/google/uuid"
@@ -41,7 +42,8 @@ type Sources struct {
 	Serve        func(start token.Token) (topology.Version, error)   // fails without the lease (P8)
 	CheckCopy    func(ctx context.Context, log topology.LogID) error // fails if it may hold deleted keys (C5)
 
-	deleted deletedOffsets
+	deleted  deletedOffsets
+	slowPeer atomic.Pointer[topology.Ordinal] // see Remote.liveHolders
 }
 
 // Topics is the topic catalog.

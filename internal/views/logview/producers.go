@@ -44,7 +44,7 @@ func (l Producers) SaveSnapshot(ctx context.Context, of topology.LogID, producer
 	return l.SetStart(of.Producers(), at)
 }
 
-// LatestSnapshot returns the last snapshot that is not lost, or nil.
+// LatestSnapshot returns the last snapshot that is neither lost nor damaged, or nil.
 func (l Producers) LatestSnapshot(ctx context.Context, of topology.LogID) (producers, keys []byte, _ error) {
 	log := of.Producers()
 	begin, open := l.Begin(log)
@@ -54,10 +54,11 @@ func (l Producers) LatestSnapshot(ctx context.Context, of topology.LogID) (produ
 	info := l.Info(log)
 	for end := max(begin, info.HighWatermark); end > info.Start; end-- {
 		res, _, err := anycopy.Read(ctx, l, log, end-1, end, 1, nil)
-		if err != nil {
+		_, damaged := l.damagedAt(log, end-1)
+		if err != nil && !damaged {
 			return nil, nil, fmt.Errorf("read the producer snapshot: %w", err)
 		}
-		if res.Lost() {
+		if len(res.Batches) == 0 {
 			continue // an older snapshot only means a longer scan
 		}
 		records, err := new(recordbatch.Decoder).Decode(res.Batches[0].Bytes)
@@ -68,6 +69,11 @@ func (l Producers) LatestSnapshot(ctx context.Context, of topology.LogID) (produ
 		return last.Value, last.Key, nil
 	}
 	return nil, nil, nil
+}
+
+// Lost includes damage that no other broker can repair.
+func (l Producers) Lost(log topology.LogID, at topology.Offset) (topology.Offset, bool) {
+	return skipsDamage{l.Led}.Lost(log, at)
 }
 
 // Size leaves out the gaps that no live broker can measure. A scan that needs them fails anyway.

@@ -70,8 +70,16 @@ func (rm Remote) ReadRemote(ctx context.Context, log topology.LogID, layout topo
 	}
 }
 
+// liveHolders returns the holders that are up. The last one that let a read time out comes last,
+// because a broker whose disk hangs stays up.
 func (rm Remote) liveHolders(start token.Token) []topology.Ordinal {
-	return slices.DeleteFunc(rm.Holders(start), func(o topology.Ordinal) bool { return !rm.src.Peers.IsHostUp(o) })
+	live := slices.DeleteFunc(rm.Holders(start), func(o topology.Ordinal) bool { return !rm.src.Peers.IsHostUp(o) })
+	slow := rm.src.slowPeer.Load()
+	if slow == nil || !slices.Contains(live, *slow) {
+		return live
+	}
+	others := slices.DeleteFunc(live, func(o topology.Ordinal) bool { return o == *slow })
+	return append(others, *slow)
 }
 
 // readPeer returns no batches if the peer lacks the offset, or if its copy may hold deleted keys (C4).
@@ -81,6 +89,9 @@ func (rm Remote) readPeer(ctx context.Context, peer topology.Ordinal, id *topolo
 		return res, buf, ctx.Err()
 	}
 	s, buf, err := rm.src.Peers.StreamFile(ctx, []topology.Ordinal{peer}, id, from, to, maxBytes, buf)
+	if errors.Is(err, context.DeadlineExceeded) {
+		rm.src.slowPeer.Store(&peer)
+	}
 	if err != nil {
 		return res, buf, err
 	}

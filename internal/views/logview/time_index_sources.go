@@ -114,9 +114,7 @@ func (x *TimeIndexes) scan(ctx context.Context, l *indexedLog, to topology.Offse
 	}
 	var entries []timeindex.Entry
 	if res.Lost() {
-		lost := timeindex.Empty(r.From, res.Next)
-		lost.Version = math.MaxInt32 // any generation may have written them
-		entries = append(entries, lost)
+		entries = append(entries, unknownEntry(r.From, res.Next))
 	}
 	var decoder recordbatch.Decoder
 	for _, b := range res.Batches {
@@ -127,6 +125,14 @@ func (x *TimeIndexes) scan(ctx context.Context, l *indexedLog, to topology.Offse
 	return read, nil
 }
 
+// unknownTime is the bound of records that could not be read.
+const unknownTime = math.MaxInt64
+
+// unknownEntry matches every search, because damaged records may become readable again.
+func unknownEntry(from, to topology.Offset) timeindex.Entry {
+	return timeindex.Entry{From: from, To: to, MaxAppendTime: unknownTime, MaxTimestamp: unknownTime, Version: math.MaxInt32, Keyed: true}
+}
+
 // maxTimestamp returns an upper bound of the timestamps of a batch's records.
 func maxTimestamp(b data.Batch, decoder *recordbatch.Decoder) int64 {
 	if b.Header.BoundsTimestamps() {
@@ -134,7 +140,7 @@ func maxTimestamp(b data.Batch, decoder *recordbatch.Decoder) int64 {
 	}
 	records, err := decoder.Decode(b.Bytes)
 	if err != nil {
-		return math.MaxInt64
+		return unknownTime
 	}
 	highest := int64(timeindex.NoTime)
 	for i := range records {
