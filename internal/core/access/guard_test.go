@@ -34,6 +34,14 @@ func TestEveryOperationIsDeniedByDefault(t *testing.T) {
 				filtered = filtered || m.Name == "AppendBatches" && tc.g != unloaded // see append_test.go
 				filtered = filtered || m.Name == "SettleOffsets"                     // see queue_leases_test.go
 				filtered = filtered || m.Name == "ListSchedules" && tc.want == topology.ErrForbidden
+				if m.Name == "AppendWrites" { // it takes at least one write, and returns an error for each
+					request := core.WritesRequest{Writes: []*core.AppendRequest{{}}}
+					results := service.Interface().(core.Appender).AppendWrites(t.Context(), tc.caller, request)
+					if !errors.Is(results[0].Err, tc.want) {
+						t.Errorf("AppendWrites as %+v: got %v, want %v", tc.caller, results[0].Err, tc.want)
+					}
+					continue
+				}
 				if m.Name == "ListSQSQueues" && tc.want == topology.ErrForbidden {
 					continue // see sqs_test.go
 				}
