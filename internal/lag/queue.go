@@ -2,6 +2,7 @@ package lag
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -127,14 +128,35 @@ func sumQueue(parts []*partition) (t queueTopic) {
 	return t
 }
 
-// evaluate judges the topic as of its latest sample.
-func (t *queueTopic) evaluate(limits Limits) (Status, string) {
+// waitsForKeys reports whether workers hold every job that key order or maxPerKey allows to run.
+func (t *queueTopic) waitsForKeys() bool {
+	hasOtherLimit := t.limit != "" && t.limit != topology.LimitPerKey
+	return t.Leased > 0 && t.Runnable == t.Leased && !hasOtherLimit
+}
+
+// busyTopic returns the first topic of a queue that keeps workers busy at the given time, or "".
+func busyTopic(g *group, now time.Time, grace time.Duration) string {
+	for _, name := range slices.Sorted(maps.Keys(g.topics)) {
+		t := sumQueue(g.topics[name])
+		if t.latest == nil || now.Sub(t.latest.At) > grace {
+			continue
+		}
+		drainsBacklog := t.Backlog > 0 && now.Sub(t.acked) <= grace
+		if t.Leased > 0 || drainsBacklog {
+			return name
+		}
+	}
+	return ""
+}
+
+// evaluate judges a topic of the queue g as of its latest sample.
+func (t *queueTopic) evaluate(g *group, limits Limits) (Status, string) {
 	grace := limits.StopAfterLeast // for which nothing may happen
 	now := t.latest.At
 	overdue := t.Backlog > t.Leased && t.OldestSeconds > grace.Seconds()
 	unacked := now.Sub(wait.Later(t.acked, t.busy)).Round(time.Second)
 	stalled := now.Sub(wait.Later(t.acked, t.busy)) > grace
-	stuck := stalled && overdue && !t.paced // the rate explains why jobs wait
+	stuck := stalled && overdue && !t.paced && !t.waitsForKeys()
 	asking := t.latest.Push || now.Sub(t.asked) <= grace
 	// Old dead letters alone are worth a warning, but nothing is stalled.
 	failing := t.Retrying > 0 || now.Sub(t.died) <= grace
@@ -142,6 +164,10 @@ func (t *queueTopic) evaluate(limits Limits) (Status, string) {
 	case t.latest.Paused && t.Backlog+t.Retrying > t.Leased:
 		return Stop, fmt.Sprintf("the queue is paused; backlog is %d", t.Backlog)
 	case overdue && !asking && t.Leased == 0:
+		busy := busyTopic(g, now, grace)
+		if busy != "" && busy != t.latest.Topic {
+			return Warn, fmt.Sprintf("workers are busy with topic %s, which may have a higher priority; backlog is %d", busy, t.Backlog)
+		}
 		return Stop, fmt.Sprintf("no worker asks for records; backlog is %d", t.Backlog)
 	case stalled && failing && t.failures >= stallFailures:
 		return Stall, fmt.Sprintf("%d records have failed, and none has succeeded for %s", t.failures, unacked)
@@ -192,7 +218,7 @@ func (s *State) judgeQueue(g *group, topic string) (list []PartitionStatus) {
 	if t.latest == nil || g.seen-newestSample(g.topics[topic]) > max(time.Minute, 4*s.cfg.MinDistance).Milliseconds() {
 		return nil // the topic was removed from the queue
 	}
-	status, cause := t.evaluate(s.cfg.Limits)
+	status, cause := t.evaluate(g, s.cfg.Limits)
 	if status != OK && t.PushError != "" && !t.PushErrorAt.Before(t.busy.Add(-time.Minute)) {
 		cause += "; last push error: " + t.PushError
 	}

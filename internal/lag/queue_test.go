@@ -59,6 +59,16 @@ func TestQueueVerdicts(t *testing.T) {
 		"busy workers at maxPerKey": {func(i int64, a, _ *QueueSample) {
 			a.Acked, a.Backlog, a.Leased, a.Runnable, a.Limit = i, 100, 4, 4, "maxPerKey"
 		}, OK, ""},
+		"a long job at maxPerKey": {func(i int64, a, _ *QueueSample) {
+			a.Backlog, a.Leased, a.Runnable, a.Limit, a.OldestSeconds = 4, 1, 1, "maxPerKey", age(i)
+		}, OK, ""},
+		"a long job in key order": {func(i int64, a, _ *QueueSample) {
+			a.Backlog, a.Leased, a.Runnable, a.OldestSeconds = 4, 1, 1, age(i)
+		}, OK, ""},
+		"workers that are busy with a higher priority": {func(i int64, a, b *QueueSample) {
+			a.Backlog, a.Runnable, a.OldestSeconds, a.LastReceive = 1, 1, age(i), time.Time{}
+			b.Topic, b.Backlog, b.Leased, b.Acked = "urgent", 50, 1, i
+		}, Warn, "busy with topic urgent"},
 		"workers that wait for a slow rate": {func(i int64, a, _ *QueueSample) {
 			a.Backlog, a.Runnable, a.Limit, a.OldestSeconds = 100, 1, "maxRate", age(i)
 		}, OK, ""},
