@@ -120,7 +120,7 @@ func TestRunnableFollowsTheRate(t *testing.T) {
 		want             int64
 		limit            string
 	}{
-		{0, 2000, false, 10, ""}, {400, 2000, false, 500, ""}, {0, 3, false, 3, ""},
+		{0, 2000, false, 10, ""}, {400, 2000, false, 800, ""}, {0, 3, false, 3, ""},
 		{0, 2000, true, 1, "maxRate"}, {400, 2000, true, 401, "maxRate"}, {5, 5, true, 5, ""},
 	} {
 		var p topology.QueuePartition

@@ -17,12 +17,12 @@ func LimitStatus(p *topology.QueuePartition, rate topology.Rate, isLimiting bool
 }
 
 // LimitRunnable lowers c.Runnable to what a rate may allow. The number of workers that a rate keeps busy is
-// unknown, so an autoscaler must approach it in steps. A step is a burst, or a quarter of the running jobs
-// if that is more, because autoscalers ignore small changes.
+// unknown, so an autoscaler must approach it in steps. A step is a burst, or the running jobs if those are
+// more: autoscalers ignore small changes, and their target may exceed a worker's concurrency.
 func LimitRunnable(c *topology.QueueCounts, rate topology.Rate) {
 	if rate.IsZero() {
 		return
 	}
-	step := max(int64(Burst(rate)), c.Leased/4)
+	step := max(int64(Burst(rate)), c.Leased)
 	c.Runnable = min(c.Runnable, c.Leased+step)
 }
