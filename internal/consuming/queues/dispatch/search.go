@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
@@ -80,6 +81,7 @@ type search struct {
 	// trusting means that a watch counts as its leader's word that it has no job. A receive that neither
 	// waits nor acknowledges asks everyone, so it finds every job that was confirmed before it began.
 	trusting bool
+	deadline time.Time // of Wait
 
 	replies chan sourceReply
 	ended   chan struct{}
@@ -133,6 +135,7 @@ func (d *Dispatcher) Search(ctx context.Context, r Request) (Result, error) {
 func (s *search) run(ctx context.Context) error {
 	began := time.Now()
 	deadline := began.Add(s.Wait)
+	s.deadline = deadline
 	var woken *Wakeup
 	for {
 		changed := s.d.cfg.Cluster.Changed()
@@ -185,10 +188,7 @@ func (s *search) round(ctx context.Context, woken *Wakeup) {
 	} else {
 		lowest, candidates = s.lowestUnknown()
 	}
-	for i := 0; i < lowest && !s.isOver(); i++ {
-		t := &s.topics[i]
-		s.visit(ctx, t, s.candidates(t, false, woken == nil), true)
-	}
+	s.visitAbove(ctx, lowest, woken != nil)
 	switch {
 	case s.isOver() || lowest < 0:
 	case woken != nil:
@@ -197,6 +197,32 @@ func (s *search) round(ctx context.Context, woken *Wakeup) {
 		s.visit(ctx, &s.topics[lowest], candidates, s.closing) // otherwise the lines probe
 	}
 	s.checkUsable()
+}
+
+// visitAbove looks for jobs in the topics above the one at the given index.
+//
+// A resume reaches a queue's topics one after another. If a lower one has woken the search while a higher
+// one is still paused, the search spends its wait on that one.
+func (s *search) visitAbove(ctx context.Context, lowest int, isWoken bool) {
+	if lowest <= 0 {
+		return
+	}
+	for {
+		for i := 0; i < lowest && !s.isOver(); i++ {
+			t := &s.topics[i]
+			s.visit(ctx, t, s.candidates(t, false, !isWoken), true)
+		}
+		mayBeResuming := isWoken && s.paused && !s.closing
+		mayWait := time.Now().Before(s.deadline) && !isClosed(s.Draining)
+		if !mayBeResuming || !mayWait || s.isOver() {
+			return
+		}
+		slept := wait.Sleep(ctx, retryInterval)
+		if !slept {
+			return
+		}
+		s.paused = false
+	}
 }
 
 // begin starts a round. One that follows a wakeup remembers the topics that the queue does not read.
