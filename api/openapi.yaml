@@ -5404,8 +5404,8 @@ components:
           minimum: 0
           maximum: 256
           description: >-
-            Running jobs with the same key, per partition. 0 or absent is unlimited. It excludes `ordering: key`, and
-            cannot be removed once the queue has a topic. Needs feature level 6.
+            Running jobs with the same key, per partition. 0 or absent is unlimited. It excludes `ordering: key`.
+            Needs feature level 6, and its removal level 7.
         maxRate:
           type: string
           description: >-

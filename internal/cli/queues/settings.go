@@ -70,9 +70,8 @@ func (a commands) configCommand() *cobra.Command {
 	return a.withSettings(http.MethodPatch, &cobra.Command{
 		Use: "config QUEUE", Short: "Show or change a queue's settings",
 		Long: `Show or change a queue's settings. The value "default" resets one. --ordering,
---delays and --filter are fixed once the queue has a topic, and --max-per-key can
-then be changed but not removed. --topic replaces the queue's topics, and drops
-its progress in the others.`,
+--delays and --filter are fixed once the queue has a topic. --topic replaces the
+queue's topics, and drops its progress in the others.`,
 		Example: `  broker queues config billing --lease 5m --retry-delay default
   broker queues config billing --paused`,
 	})

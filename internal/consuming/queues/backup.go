@@ -107,7 +107,7 @@ func (s *Service) Import(ctx context.Context, g manifest.Group) error {
 		return err
 	}
 	d := result.Definition
-	if !selectsAlike(&d.QueueSettings, &g.Queue.QueueSettings) {
+	if !selectsAlike(&d.QueueSettings, &g.Queue.QueueSettings) || s.strandsLanes(&d.QueueSettings, &g.Queue.QueueSettings) {
 		return nil // the entries would mean something else, so it starts at the lowest one
 	}
 	for _, o := range pages {
@@ -130,11 +130,13 @@ func (s *Service) Import(ctx context.Context, g manifest.Group) error {
 // isRestoring reports whether the queues of t may not have their state yet.
 func isRestoring(t *topology.Topic) bool { return t.Import.State == topology.ImportRestoring }
 
-// selectsAlike reports whether a queue with the settings a can use the entries of one with b. It can begin
-// to sort jobs into lanes, but without MaxPerKey it would not find the jobs that wait in one (Q13).
+// selectsAlike reports whether a queue with the settings a can use the entries of one with b.
 func selectsAlike(a, b *topology.QueueSettings) bool {
-	if a.MaxPerKey == 0 && b.MaxPerKey > 0 {
-		return false
-	}
 	return a.Ordering == b.Ordering && a.Delays == b.Delays && slices.Equal(a.Filter, b.Filter)
+}
+
+// strandsLanes reports whether a queue with the settings a could lose the jobs that wait in the lanes of
+// one with b. An older broker finds those only while MaxPerKey is set (Q13).
+func (s *Service) strandsLanes(a, b *topology.QueueSettings) bool {
+	return a.MaxPerKey == 0 && b.MaxPerKey > 0 && s.cfg.FeatureLevel() < topology.Level7
 }

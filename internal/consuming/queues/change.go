@@ -137,8 +137,8 @@ func (s *Service) edit(ctx context.Context, d *catalog.Definition, revision int6
 		return fmt.Errorf("%w topics: got %d; the limit is %d", topology.ErrInvalid, len(topics), core.MaxQueueTopics)
 	case mustMatch && (!reflect.DeepEqual(d.QueueSettings, before) || !slices.Equal(topics, d.Topics)):
 		return fmt.Errorf("%w: queue %q exists with other topics or settings; update it instead", topology.ErrConflict, d.Name)
-	case len(d.Topics) > 0 && before.MaxPerKey > 0 && d.MaxPerKey == 0:
-		return fmt.Errorf("%w: maxPerKey cannot be removed once a queue has a topic; raise it, or %s", topology.ErrConflict, replacementAdvice)
+	case len(d.Topics) > 0 && s.strandsLanes(&d.QueueSettings, &before):
+		return topology.RequireLevel(topology.Level6, topology.Level7, "removing maxPerKey from a queue that has a topic")
 	case len(d.Topics) > 0 && !selectsAlike(&d.QueueSettings, &before):
 		return fmt.Errorf("%w: ordering, delays and filter are fixed once a queue has a topic; %s", topology.ErrConflict, replacementAdvice)
 	}

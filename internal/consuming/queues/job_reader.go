@@ -125,9 +125,7 @@ func (r *jobReader) isCurrent(q *ledger.Queue) bool {
 	if q != r.queue {
 		return false
 	}
-	current := &q.QueueSettings
-	opened := &r.definition.QueueSettings
-	return selectsAlike(current, opened) && selectsAlike(opened, current)
+	return q.UsesLanes() == r.definition.UsesLanes() && selectsAlike(&q.QueueSettings, &r.definition.QueueSettings)
 }
 
 // start returns the first offset that is still stored.

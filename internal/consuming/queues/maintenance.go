@@ -81,8 +81,8 @@ func (s *Service) lookAhead(ctx context.Context, pt *partition, t *topology.Topi
 	return isUnfinished(err)
 }
 
-// scanPastTenants looks for the jobs behind a large tenant (Q13). Receivers stop scanning whenever one of
-// that tenant's jobs may start, so with short jobs they would hardly advance.
+// scanPastTenants looks for the jobs behind a large tenant (Q13). A receive that has a job scans only
+// a few pages, so with few receives the search would hardly advance.
 func (s *Service) scanPastTenants(ctx context.Context, pt *partition, t *topology.Topic, d *ledger.Definition) error {
 	reached := topology.Offset(-1)
 	return forSlice(func() (done bool, _ error) {

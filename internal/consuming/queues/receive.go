@@ -126,7 +126,7 @@ func (rc *receiver) ask(ctx context.Context, source dispatch.Source, create bool
 	r := leaseRequest{
 		Queue: rc.Queue, topicRef: topicRef{t.Name, t.ID}, Principal: rc.caller.Principal, ID: newLeaseID(),
 		Lease: rc.Lease, MaxRecords: rc.MaxRecords, MaxBytes: memory.ResponseBytes(rc.MaxBytes), MustExist: !create,
-		Worker: rc.Worker, Above: rc.topicsAbove(t.Name),
+		Worker: rc.Worker, Above: rc.topicsAbove(t.Name), IgnoreSuspects: rc.IgnoreSuspects,
 	}
 	began := time.Now()
 	var result leaseResult

@@ -24,6 +24,8 @@ type leaseRequest struct {
 	Acks       []partitionRefs `json:"acks,omitempty"` // in the same topic
 	Worker     string          `json:"worker,omitempty"`
 	Above      []uuid.UUID     `json:"above,omitempty"` // the receive's topics of higher priority
+
+	IgnoreSuspects bool `json:"ignoreSuspects,omitempty"` // an older leader isolates them anyway
 }
 
 type leaseResult struct {
@@ -48,7 +50,7 @@ func (s *Service) handleLease(ctx context.Context, r leaseRequest) (result lease
 	}
 	tk := &take{
 		s: s, caller: core.Caller{Principal: r.Principal}, queue: r.Queue, holder: core.LeaseHolder{ID: r.ID, Worker: r.Worker}, lease: r.Lease,
-		create: !r.MustExist, records: r.MaxRecords, bytes: r.MaxBytes, above: r.Above,
+		create: !r.MustExist, records: r.MaxRecords, bytes: r.MaxBytes, above: r.Above, ignoreSuspects: r.IgnoreSuspects,
 	}
 	ctx = core.WithCaller(ctx, tk.caller)
 	s.stageAcks(ctx, t, &r)

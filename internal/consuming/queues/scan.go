@@ -105,7 +105,7 @@ func (c *cursor) page(ctx context.Context, d *ledger.Definition, from, end topol
 	if len(d.Filter) > 0 {
 		filter, _ = search.New(search.Query{Headers: d.Filter}) // the settings are valid
 	}
-	plain := filter == nil && !d.Delays && d.Ordering != topology.OrderingKey && d.MaxPerKey == 0
+	plain := filter == nil && !d.Delays && d.Ordering != topology.OrderingKey && !d.UsesLanes()
 	now := time.Now().UnixMilli()
 	for c.readBytes = readSize(size); size > 0 && p.To < end; {
 		sp, err := c.spanAt(ctx, p.To)
@@ -179,7 +179,7 @@ func describe(d *ledger.Definition, r *recordbatch.Record, appended, now int64) 
 		_, _ = h.Write(r.Key) // never fails
 		seen.Key = max(h.Sum64(), 1)
 	}
-	if d.MaxPerKey > 0 && r.Key != nil {
+	if d.UsesLanes() && r.Key != nil {
 		seen.Tenant, seen.Key = perkey.Place(r)
 	}
 	if d.Delays {

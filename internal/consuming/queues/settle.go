@@ -196,8 +196,8 @@ func (s *Service) handleSettle(ctx context.Context, r settleRequest) (lost []int
 				switch applied = true; {
 				case q == nil:
 				case r.Redeliver:
-					tenant := describe(q.Definition, &record, 0, 0).Tenant
-					gone, err = nil, q.Redeliver(g.Refs[0].Offset, tenant)
+					gone = nil
+					err = q.Redeliver(describe(q.Definition, &record, 0, 0))
 				case r.Hold == "":
 					gone = q.Settle(g.Refs, r.Settlement)
 				case q.Hold(r.Hold, g.Refs):

@@ -34,6 +34,8 @@ type take struct {
 	push   *topology.Queue // core.LeaseRequest.Push
 	above  []uuid.UUID     // leaseRequest.Above
 
+	ignoreSuspects bool
+
 	records, bytes int // that may still be taken
 	leased         []leasedPartition
 	suspect        bool // the only leased record is one
@@ -92,6 +94,9 @@ func (tk *take) tryFrom(ctx context.Context, t *topology.Topic, f *feed, mark ui
 		if tk.push != nil && (plan.ID != tk.push.ID || plan.Push != tk.push.Push) {
 			return unknownQueue(tk.queue)
 		}
+		if tk.ignoreSuspects {
+			plan.IgnoreSuspects()
+		}
 		held, err := c.applyRate(&plan, ratelimit.Burst)
 		if err != nil {
 			return err
@@ -118,10 +123,8 @@ func (tk *take) tryFrom(ctx context.Context, t *topology.Topic, f *feed, mark ui
 			return errTooLate
 		}
 		g := &ledger.Grant{Reset: plan.Reset, Holder: tk.holder, Lease: tk.lease}
-		batches, size, err := tk.read(ctx, c, plan.Ready, g)
-		if none := len(g.Offsets)+len(g.Gone) == 0; none && errors.Is(err, errNotStored) {
-			g.Unreadable = plan.Ready[:1] // the archive must not hold up later records (A6)
-		} else if none {
+		batches, size, err := tk.readInTurn(ctx, c, plan.Ready, g)
+		if len(g.Offsets)+len(g.Gone)+len(g.Unreadable) == 0 {
 			if err == nil { // the record does not fit
 				f.passOver(result.Partition)
 			}
@@ -139,8 +142,7 @@ func (tk *take) tryFrom(ctx context.Context, t *topology.Topic, f *feed, mark ui
 				return nil
 			}
 			if granted < len(read) {
-				g.Offsets = nil
-				batches, size, _ = tk.read(ctx, c, read[:granted], g) // g has the records that it could read
+				batches, size, _ = tk.readInTurn(ctx, c, read[:granted], g) // g has the records that it could read
 			}
 		}
 		stored := pt.submit(ctx, tk.queue, func(_ *ledger.Machine, q *ledger.Queue) {
@@ -163,7 +165,7 @@ func (tk *take) tryFrom(ctx context.Context, t *topology.Topic, f *feed, mark ui
 	}
 }
 
-// read returns batches with the records at the given offsets, as far as they fit or can be read, and
+// read returns batches with the records at ascending offsets, as far as they fit or can be read, and
 // adds those offsets to g.
 func (tk *take) read(ctx context.Context, c *cursor, offsets []topology.Offset, g *ledger.Grant) (batches [][]byte, size int, _ error) {
 	fits := func(n int) bool { return size+n <= tk.bytes || len(tk.leased)+len(g.Offsets) == 0 }

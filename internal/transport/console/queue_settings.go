@@ -35,7 +35,7 @@ func queueFields(s *topology.QueueSettings) []queueField {
 		{Name: "maxRate", Label: "Rate limit", Value: s.MaxRate.String(), Empty: "No limit",
 			Hint: "Deliveries of the whole queue, such as 10/s or 100/1m."},
 		{Name: "maxPerKey", Label: "Running jobs per key", Value: optional(s.MaxPerKey), Empty: "No limit", isNumber: true,
-			Hint: "Keeps one tenant from taking every worker. Once set, it can be changed but not removed."},
+			Hint: "Keeps one tenant from taking every worker."},
 		{Name: "maxLeased", Label: "Running jobs per partition", Value: strconv.Itoa(s.MaxLeased), isNumber: true,
 			Hint: "Further jobs wait until one finishes."},
 		{Name: "lease", Label: "Lease", Value: s.Lease.String(), Hint: "How long the jobs of a crashed worker wait for another."},

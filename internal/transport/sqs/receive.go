@@ -101,7 +101,7 @@ func (r *receiveRequest) toCore(q queue) (request core.ReceiveRequest, staysVisi
 	if err != nil {
 		return request, false, err
 	}
-	request = core.ReceiveRequest{Queue: q.Name, Topics: []string{q.Name}, MustExist: true}
+	request = core.ReceiveRequest{Queue: q.Name, Topics: []string{q.Name}, MustExist: true, IgnoreSuspects: true}
 	request.MaxRecords = int(count)
 	request.Wait = time.Duration(waitSeconds) * time.Second
 	if r.VisibilityTimeout != nil { // otherwise the leader applies the queue's, which is never outdated there

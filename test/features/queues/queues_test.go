@@ -15,6 +15,8 @@ import (
 
 var scenarios = map[string]func(*queue){
 	"job states": jobStates, "cancel and retry": cancelAndRetry, "unknown jobs": unknownJobs, "purge": purge,
+	"tenants take turns": tenantsTakeTurns, "maxPerKey is removed": maxPerKeyIsRemoved,
+	"turns in small responses": turnsInSmallResponses, "priorities after a resume": prioritiesAfterResume,
 	"suspect": suspect, "large job": largeJob, "acks in a receive": acksInReceive, "postpone": postpone, "removal": removal,
 	"forward seek": forwardSeek, "receipts in the body": receiptsInBody, "slips": slips,
 	"ack": ack, "record encoding": recordEncoding, "expiry": expiry, "extend": extend, "backoff": backoff,

@@ -14,7 +14,7 @@ var errState = fmt.Errorf("%w ledger: not the state of a queue in a backup", top
 // in it, but keep their counts. It stays valid when the queue changes.
 func (q *Queue) Export() (_ State, lowest topology.Offset) {
 	s := q.wholeState()
-	lowest = min(s.Next, q.parked.first())
+	lowest = min(s.Next, q.entries.parked.first())
 	for i := range s.Runs {
 		f := &s.Runs[i].fields
 		if f.Lease, f.Session, f.Hold = 0, 0, ""; f.State == leased || f.State == held {
@@ -119,6 +119,13 @@ func (m *Machine) Restore(d *Definition, s *State) error {
 	parked, err := loadParked(s.Parked)
 	if err != nil {
 		return errState
+	}
+	hasKeys := len(parked.keys) > 0 || slices.ContainsFunc(s.Runs, func(r run) bool { return r.Key != 0 })
+	if hasKeys && q.MaxPerKey == 0 && q.Ordering != topology.OrderingKey {
+		err := topology.RequireLevel(m.cfg.Level(), topology.Level7, "restoring a queue whose maxPerKey was removed")
+		if err != nil {
+			return err
+		}
 	}
 	m.replace(q.Definition, s, parked)
 	return nil

@@ -7,9 +7,8 @@ import (
 )
 
 const (
-	maxWriting      = 16 // letters of a queue at once
-	letterRetry     = time.Second
-	maxRecentlyDead = 256 // offsets that a queue remembers
+	maxWriting  = 16 // letters of a queue at once
+	letterRetry = time.Second
 )
 
 // Letter is the journal.Effect that writes a dead letter. Its driver reports failure in Err, because a
@@ -30,19 +29,6 @@ type letters struct {
 	writing int
 	blocked bool   // until Machine.retryLetters
 	err     string // of the last attempt
-}
-
-// kill gives up on a record (Q5).
-func (q *Queue) kill(e *entry, reason string) {
-	q.totals.Dead++
-	q.outcomes.set(e.offset, markDead)
-	q.recentlyDead = append(q.recentlyDead[max(0, len(q.recentlyDead)+1-maxRecentlyDead):], e.offset)
-	if f := e.fields; q.DeadLetterTopic == "" {
-		q.settle(e)
-	} else {
-		f.State, f.Due, f.Reason = dead, q.m.now, reason
-		q.set(e, f)
-	}
 }
 
 // startLetters writes the next dead letters, once their entries are stored as dead.
@@ -72,6 +58,6 @@ func (q *Queue) startLetters() {
 // CountResolved notes that the letters of n dead jobs were retried or discarded. It needs Level6.
 func (q *Queue) CountResolved(n int64) {
 	q.flush()
-	q.totals.Resolved = min(q.totals.Resolved+n, q.totals.Dead)
+	q.outcomes.totals.Resolved = min(q.outcomes.totals.Resolved+n, q.outcomes.totals.Dead)
 	q.write(record{From: q.next, State: q.state(nil)})
 }

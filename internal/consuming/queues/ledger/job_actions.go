@@ -3,7 +3,6 @@ package ledger
 import (
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -34,13 +33,13 @@ func (q *Queue) Cancel(r Seen, force bool) error {
 	case job.State.IsFinished():
 		return ErrFinished
 	case job.State.IsRunning():
-		if e := q.entries[r.Offset]; e.State == held || e.Session != 0 {
+		if e := q.entries.active[r.Offset]; e.State == held || e.Session != 0 {
 			return ErrPinned
 		}
 		if !force {
 			return ErrRunning
 		}
-	case !job.hasEntry:
+	case !job.place.hasEntry():
 		if !q.hasMarkRoom() {
 			return errNoMarkMemory
 		}
@@ -50,25 +49,12 @@ func (q *Queue) Cancel(r Seen, force bool) error {
 	return nil
 }
 
-// cancel takes an unfinished job. If that has no entry, the caller removes it from the survey.
-func (q *Queue) cancel(offset topology.Offset) {
-	q.totals.Canceled++
-	q.outcomes.set(offset, markCanceled)
-	if e := q.find(offset); e != nil {
-		q.settle(e)
-	}
-}
-
 // Retry makes a job due after a delay (Q12). A finished one starts again without deliveries, and outside
 // key order unless the scan has yet to reach it. One that waits in a lane leaves it.
 func (q *Queue) Retry(r Seen, delay time.Duration) error {
 	defer q.commit()
 	q.trackOutcomes()
 	job := q.Job(r)
-	due := q.m.now
-	if delay > 0 {
-		due = q.deadline(delay)
-	}
 	switch {
 	case !q.outcomes.tracked:
 		return errUntracked
@@ -76,98 +62,40 @@ func (q *Queue) Retry(r Seen, delay time.Duration) error {
 		return ErrRunning
 	case job.State == topology.StateReady && delay <= 0:
 		return nil
-	case job.hasEntry && job.State != topology.StateDead:
-		e := q.find(r.Offset)
-		f := e.fields
-		if !f.isRetrying() {
-			f.Since = due
-		}
-		q.readyAfter(e, f, delay)
+	case job.State.IsFinished():
+		return q.revive(r, job.place, q.dueAfter(delay))
+	case job.place.hasEntry():
+		q.move(q.find(r.Offset), delay)
 		return nil
-	case !job.hasEntry && q.isUnreached(r):
-		if !q.hasMarkRoom() {
-			return errNoMarkMemory
-		}
-		return q.reschedule(r, due)
 	}
-	return q.redeliver(r.Offset, r.Tenant, due)
+	return q.reschedule(r, job.place, q.dueAfter(delay))
 }
 
-// reschedule sets the due time of a job that is yet to get its entry.
-func (q *Queue) reschedule(r Seen, due int64) error {
-	isInLane := r.Tenant != 0 && r.Offset < q.next
-	if isInLane {
-		if err := q.checkRoom(); err != nil {
-			return err
-		}
-	}
-	q.outcomes.put(mark{from: r.Offset, to: r.Offset + 1, kind: markRescheduled, due: due})
-	if r.Offset < q.survey.to {
-		q.survey = survey{}
-	}
-	if isInLane {
-		q.detach(r)
-	}
-	return nil
-}
-
-// checkRoom returns an error if the queue cannot add an entry.
-func (q *Queue) checkRoom() error {
-	if n, limit := q.room(); n == 0 {
-		return fmt.Errorf("%w: the queue has too many unsettled records (%s)", topology.ErrBusy, limit)
-	}
-	return nil
-}
-
-// Redeliver makes a settled record ready again, outside key order. An unsettled one is left alone.
-func (q *Queue) Redeliver(offset topology.Offset, tenant uint64) error {
+// Redeliver makes a finished job ready again, as Retry does. An unfinished one is left alone.
+func (q *Queue) Redeliver(r Seen) error {
 	defer q.commit()
-	return q.redeliver(offset, tenant, q.m.now)
+	job := q.Job(r)
+	if !job.State.IsFinished() {
+		return nil
+	}
+	return q.revive(r, job.place, q.m.now)
 }
 
 // RetryDead is Redeliver for jobs that have dead letters, in one step. It returns an error for each, which
 // is ErrFinished for a job that is known to have been acknowledged or canceled since it died.
 func (q *Queue) RetryDead(records []Seen) []error {
-	// Jobs that no worker takes soon begin to wait, so that they can be parked.
-	due := q.m.now
-	if len(q.ready)+len(records) > maxUnparked && q.m.mayPark() {
-		due++
-		q.parksAll = true
-	}
 	errs := make([]error, len(records))
 	for i, r := range records {
-		switch state := q.Job(r).State; state {
+		job := q.Job(r)
+		switch job.State {
 		case topology.StateAcked, topology.StateCanceled:
 			errs[i] = ErrFinished
 		case topology.StateDead, topology.StateSettled:
-			errs[i] = q.redeliver(r.Offset, r.Tenant, due)
+			errs[i] = q.revive(r, job.place, q.m.now)
 		}
 	}
 	q.commit()
 	return errs
-}
-
-func (q *Queue) redeliver(offset topology.Offset, tenant uint64, due int64) error {
-	if e := q.find(offset); e != nil {
-		if e.State == seeking || e.State == dead {
-			return errSettling
-		}
-		return nil
-	}
-	switch {
-	case offset >= q.next:
-		return nil
-	case offset < q.m.released:
-		return fmt.Errorf("%w: retention is deleting the record", topology.ErrGone)
-	}
-	if err := q.checkRoom(); err != nil {
-		return err
-	}
-	q.recentlyDead = slices.DeleteFunc(q.recentlyDead, func(dead topology.Offset) bool { return dead == offset })
-	q.outcomes.set(offset, unmarked)
-	q.add(Seen{Offset: offset, Since: due, Tenant: tenant})
-	q.storedFloor = min(q.storedFloor, offset)
-	return nil
 }
 
 // PurgeOptions select the jobs of a purge.
@@ -191,7 +119,7 @@ func (q *Queue) Purge(p *Page, options PurgeOptions) (counts topology.Purge, _ e
 			counts.Scheduled++
 		default:
 			victims = append(victims, job.Offset)
-			lacksEntry = lacksEntry || !job.hasEntry
+			lacksEntry = lacksEntry || !job.place.hasEntry()
 		}
 	}
 	counts.Purged = int64(len(victims))
@@ -208,9 +136,9 @@ func (q *Queue) Purge(p *Page, options PurgeOptions) (counts topology.Purge, _ e
 		if !q.hasMarkRoom() {
 			return topology.Purge{}, errNoMarkMemory
 		}
-		q.survey = survey{}
+		q.survey.restart()
 	}
-	for _, it := range q.parked.take(victims...) { // one at a time would encode a block for each
+	for _, it := range q.entries.parked.take(victims...) { // one at a time would encode a block for each
 		q.unpark(it)
 	}
 	for _, offset := range victims {

@@ -1,7 +1,6 @@
 package ledger
 
 import (
-	"cmp"
 	"math"
 	"slices"
 	"time"
@@ -12,7 +11,7 @@ import (
 // Job is the state of one job (Q12). It names no partition.
 type Job struct {
 	topology.QueueEntry
-	hasEntry bool
+	place    place
 	retrying bool
 }
 
@@ -29,17 +28,16 @@ func (j *Job) Matches(state topology.QueueState) bool {
 
 // Jobs returns the states of records, which ascend. It leaves parked entries packed.
 func (q *Queue) Jobs(records []Seen) []Job {
-	parked := parkedReader{set: &q.parked}
+	parked := parkedReader{set: &q.entries.parked}
 	jobs := make([]Job, len(records))
 	for i, r := range records {
-		e := q.entries[r.Offset]
-		if e != nil && e.State != seeking {
-			jobs[i] = q.jobOf(item{e.offset, e.fields})
-		} else if it, isParked := parked.find(r.Offset); isParked {
+		at, it := q.locate(r, &parked)
+		if at.hasEntry() {
 			jobs[i] = q.jobOf(it)
 		} else {
-			jobs[i] = Job{QueueEntry: q.withoutEntry(r)}
+			jobs[i].QueueEntry = q.withoutEntry(r, at)
 		}
+		jobs[i].place = at
 	}
 	return jobs
 }
@@ -51,7 +49,7 @@ func (q *Queue) jobOf(it item) Job {
 	if it.State == waiting && it.Due <= q.m.now {
 		it.State = ready
 	}
-	return Job{QueueEntry: it.shown(), hasEntry: true, retrying: it.isRetrying()}
+	return Job{QueueEntry: it.shown(), retrying: it.isRetrying()}
 }
 
 // shown returns the entry as the API shows it.
@@ -70,14 +68,14 @@ func (it *item) shown() topology.QueueEntry {
 }
 
 // withoutEntry returns the state of a job that has finished, or that the scan has not reached.
-func (q *Queue) withoutEntry(r Seen) topology.QueueEntry {
+func (q *Queue) withoutEntry(r Seen, at place) topology.QueueEntry {
 	r = q.outcomes.rescheduled(r)
 	shown := topology.QueueEntry{Offset: r.Offset, Since: time.UnixMilli(r.Since).UTC()}
 	kind := q.outcomes.marks.at(r.Offset).kind
 	switch {
 	case kind == markCanceled:
 		shown.State = topology.StateCanceled
-	case q.isUnreached(r):
+	case at != placeFinished:
 		shown.State = topology.StateReady
 		if r.Since > q.m.now {
 			shown.State = topology.StateWaiting
@@ -88,50 +86,12 @@ func (q *Queue) withoutEntry(r Seen) topology.QueueEntry {
 		}
 	case kind == markDead:
 		shown.State = topology.StateDead
-	case q.wasAcked(r.Offset):
+	case q.outcomes.wasAcked(r.Offset):
 		shown.State = topology.StateAcked
 	default:
 		shown.State = topology.StateSettled
 	}
 	return shown
-}
-
-// isUnreached reports whether a record without an entry is yet to get one, unless it is canceled.
-func (q *Queue) isUnreached(r Seen) bool {
-	if r.Offset >= q.next {
-		return true
-	}
-	isSkipped := q.Skip != 0 && r.Offset < q.Start
-	return q.isSuccessor(r) && !isSkipped && !q.outcomes.isDetached(r.Offset)
-}
-
-// wasAcked reports whether a settled job is known to have been acknowledged.
-func (q *Queue) wasAcked(offset topology.Offset) bool {
-	o := &q.outcomes
-	return o.tracked && offset >= o.from && o.marks.at(offset).kind == unmarked
-}
-
-// parkedReader looks up ascending offsets, and decodes each block once. The set must not change meanwhile.
-type parkedReader struct {
-	set   *parkedSet
-	block *block
-	items []item
-}
-
-func (r *parkedReader) find(offset topology.Offset) (item, bool) {
-	i := r.set.search(offset)
-	if i == len(r.set.blocks) || r.set.blocks[i].first > offset {
-		return item{}, false
-	}
-	if b := r.set.blocks[i]; b != r.block {
-		r.block = b
-		r.items = b.items()
-	}
-	n, found := slices.BinarySearchFunc(r.items, offset, func(it item, offset topology.Offset) int { return cmp.Compare(it.offset, offset) })
-	if !found {
-		return item{}, false
-	}
-	return r.items[n], true
 }
 
 // Walk is the next step of a pass over the jobs in one state. If it has neither part, the pass is complete.
@@ -175,14 +135,14 @@ func (q *Queue) knownJobs(state topology.QueueState, from, end topology.Offset, 
 		job := q.jobOf(it)
 		return job.Matches(state)
 	}
-	for _, e := range q.entries {
+	for _, e := range q.entries.active {
 		if matches(item{e.offset, e.fields}) {
 			offsets = append(offsets, e.offset)
 		}
 	}
 
 	enough := len(offsets) + limit
-	for _, b := range q.parked.blocks[q.parked.search(from):] {
+	for _, b := range q.entries.parked.blocks[q.entries.parked.search(from):] {
 		if b.first >= end || len(offsets) >= enough {
 			break
 		}
@@ -219,7 +179,7 @@ func (b *block) mayHold(state topology.QueueState, now int64) bool {
 	case "", topology.StateWaiting:
 		return true
 	case topology.StateReady:
-		return b.due <= now
+		return b.firstDue() <= now
 	case topology.StateRetrying:
 		return b.retrying > 0
 	}
@@ -228,7 +188,7 @@ func (b *block) mayHold(state topology.QueueState, now int64) bool {
 
 // CountLeases adds the number of running jobs of each worker to counts.
 func (q *Queue) CountLeases(counts map[string]int64) {
-	for _, e := range q.entries {
+	for _, e := range q.entries.active {
 		if e.State == leased || e.State == held {
 			counts[e.Worker]++
 		}

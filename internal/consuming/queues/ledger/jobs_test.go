@@ -247,7 +247,7 @@ func TestRetriedDeadJobsAreParked(t *testing.T) {
 		w.must(errors.Join(w.q().RetryDead(batch)...))
 		w.advance(time.Second)
 	}
-	w.check(len(w.q().entries) <= maxUnparked && w.status().Backlog == count, "the jobs were not parked")
+	w.check(len(w.q().entries.active) <= maxUnparked && w.status().Backlog == count, "the jobs were not parked")
 	d := w.lease(w.prepare(1, 1), false)[0]
 	w.settle(d, core.VerdictAck)
 	errs := w.q().RetryDead([]Seen{w.records[d.Offset], w.records[count-1]})

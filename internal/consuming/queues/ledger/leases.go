@@ -16,16 +16,13 @@ const reasonExpired = "the lease expired"
 // unreadableDelay is how long an entry waits whose record is on its way from the archive.
 const unreadableDelay = 500 * time.Millisecond
 
-// suspectDeliveries is how often a record whose leases expire is delivered along with others, at most.
-const suspectDeliveries = 3
-
 // closeDelay outlasts the fetches that a Kafka client leaves waiting when it stops polling.
 const closeDelay = time.Second
 
 // Grant is the outcome of reading the records of a Plan.
 type Grant struct {
 	Reset   int64             // of the Plan's Definition
-	Offsets []topology.Offset // to lease, ascending
+	Offsets []topology.Offset // to lease, in the order of Plan.Ready
 	Holder  core.LeaseHolder
 	Lease   time.Duration // 0 means the queue's
 
@@ -33,47 +30,57 @@ type Grant struct {
 	Unreadable []topology.Offset // for now
 }
 
-// Lease leases those offsets of g that are still ready (Q2).
-func (q *Queue) Lease(g *Grant) (runs []core.LeasedRun) {
+// Lease leases those offsets of g that are still ready (Q2). The runs ascend.
+func (q *Queue) Lease(g *Grant) []core.LeasedRun {
 	if g.Reset != q.Reset || q.Paused {
 		return nil
 	}
 	for _, offset := range g.Gone {
-		if e := q.entries[offset]; e != nil && e.State == ready {
-			q.lose(e)
-			q.survey = survey{} // other records may be gone too
+		if e := q.entries.active[offset]; e != nil && e.State == ready {
+			q.finish(e, markLost)
+			q.survey.restart() // other records may be gone too
 		}
 	}
 	for _, offset := range g.Unreadable {
-		if e := q.entries[offset]; e != nil && e.State == ready {
+		if e := q.entries.active[offset]; e != nil && e.State == ready {
 			q.readyAfter(e, e.fields, unreadableDelay)
 		}
 	}
-	worker := ""
-	if q.m.cfg.Level() >= topology.Level6 {
-		worker = g.Holder.Worker
+	holder := g.Holder
+	if q.m.cfg.Level() < topology.Level6 {
+		holder.Worker = ""
 	}
+	started := make([]*entry, 0, 16)
 	for _, offset := range g.Offsets {
-		e := q.entries[offset]
-		if e == nil || e.State != ready {
-			continue
-		}
-		f := e.fields
-		f.State, f.Lease, f.Nacked, f.Session, f.Due = leased, g.Holder.ID, false, 0, q.deadline(g.Lease)
-		f.Unstarted = false
-		f.Worker = worker
-		if f.Deliveries++; g.Holder.Session {
-			f.Session = int32(q.m.cfg.Self) + 1
-		}
-		q.set(e, f)
-		if n := len(runs) - 1; n >= 0 && runs[n].To == offset && runs[n].Deliveries == int(f.Deliveries) {
-			runs[n].To++
-		} else {
-			runs = append(runs, core.LeasedRun{From: offset, To: offset + 1, Deliveries: int(f.Deliveries)})
+		if e := q.entries.active[offset]; e != nil && e.State == ready {
+			q.start(e, holder, g.Lease)
+			started = append(started, e)
 		}
 	}
 	q.commit()
+	return leasedRuns(started)
+}
+
+// leasedRuns sorts entries, and merges the neighbors that have had as many deliveries.
+func leasedRuns(entries []*entry) (runs []core.LeasedRun) {
+	slices.SortFunc(entries, byOffset)
+	for _, e := range entries {
+		last := len(runs) - 1
+		if last >= 0 && runs[last].To == e.offset && runs[last].Deliveries == int(e.Deliveries) {
+			runs[last].To++
+		} else {
+			runs = append(runs, core.LeasedRun{From: e.offset, To: e.offset + 1, Deliveries: int(e.Deliveries)})
+		}
+	}
 	return runs
+}
+
+// dueAfter returns when a delay ends.
+func (q *Queue) dueAfter(delay time.Duration) int64 {
+	if delay <= 0 {
+		return q.m.now
+	}
+	return q.deadline(delay)
 }
 
 // deadline rounds up, so that no lease is shorter than it was granted.
@@ -99,7 +106,7 @@ func (q *Queue) current(r Ref) *entry {
 func (q *Queue) Settle(refs []Ref, s core.Settlement) (lost []int) {
 	for i, r := range refs {
 		e := q.current(r)
-		other := q.entries[r.Offset] // current has unparked it
+		other := q.entries.active[r.Offset] // current has unparked it
 		isSettled := other == nil && r.Offset < q.next || other != nil && other.State == seeking
 		switch {
 		case extends(s.Verdict) && (e == nil || e.Nacked):
@@ -108,7 +115,7 @@ func (q *Queue) Settle(refs []Ref, s core.Settlement) (lost []int) {
 			q.apply(e, s)
 		case isSettled && q.outcomes.isCanceled(r.Offset):
 			lost = append(lost, i)
-		case isSettled && (s.Verdict != core.VerdictAck || !q.hasDied(r.Offset)):
+		case isSettled && (s.Verdict != core.VerdictAck || !q.outcomes.hasDied(r.Offset)):
 		case s.Verdict != core.VerdictAck && other != nil && other.State == dead && other.Lease == r.Lease: // a repeat
 		default:
 			lost = append(lost, i)
@@ -116,11 +123,6 @@ func (q *Queue) Settle(refs []Ref, s core.Settlement) (lost []int) {
 	}
 	q.commit()
 	return lost
-}
-
-// hasDied reports whether a settled job is known to be dead.
-func (q *Queue) hasDied(offset topology.Offset) bool {
-	return q.outcomes.marks.at(offset).kind == markDead || slices.Contains(q.recentlyDead, offset)
 }
 
 func extends(v core.Verdict) bool { return v == core.VerdictExtend || v == core.VerdictReserve }
@@ -142,7 +144,7 @@ func (q *Queue) SettleRuns(holder core.LeaseHolder, runs []core.SettledRun, clos
 	if ok = q.holdsAll(holder, runs); ok {
 		for _, r := range runs {
 			for offset := r.From; offset < r.To; offset++ {
-				e := q.entries[offset]
+				e := q.entries.active[offset]
 				q.apply(e, r.Settlement)
 				if close {
 					q.delayAfterClose(e)
@@ -185,93 +187,8 @@ func (q *Queue) holdsAll(holder core.LeaseHolder, runs []core.SettledRun) bool {
 	return true
 }
 
-// apply carries out a verdict on a current delivery (Q5).
-func (q *Queue) apply(e *entry, s core.Settlement) {
-	f, retries := e.fields, q.Retries()
-	var delay time.Duration
-	if s.Delay != nil {
-		delay = *s.Delay
-	} else if s.Verdict == core.VerdictNack {
-		delay = retries.Delay(int(f.Deliveries))
-	}
-	switch v := s.Verdict; {
-	case v == core.VerdictAck:
-		q.totals.Acked++
-		q.settle(e)
-	case v == core.VerdictDead:
-		q.kill(e, s.Reason)
-	case f.Nacked: // a repeat
-	case extends(v):
-		f.Unstarted = v == core.VerdictReserve
-		f.State, f.Due = leased, q.deadline(delay)
-		q.set(e, f)
-	case v == core.VerdictRelease:
-		q.release(e, delay, s.Reason)
-	case v == core.VerdictExpire:
-		q.giveBack(e)
-	case q.hasLeftAtMost(e, 0):
-		q.kill(e, s.Reason)
-	default:
-		f.Nacked, f.Reason = true, s.Reason
-		f.Expired = false
-		q.readyAfter(e, f, delay)
-	}
-}
-
 func (q *Queue) hasLeftAtMost(e *entry, deliveries int) bool {
 	return q.MaxDeliveries > 0 && q.MaxDeliveries-int(e.Deliveries) <= deliveries
-}
-
-// isSuspectAfterExpiry reports whether e is isolated if one of its leases has expired. A first expiry is
-// no reason, since it hits all jobs of a worker that was killed.
-func (q *Queue) isSuspectAfterExpiry(e *entry) bool {
-	return e.Deliveries >= suspectDeliveries || q.hasLeftAtMost(e, 2)
-}
-
-func (q *Queue) expire(e *entry) {
-	if f := e.fields; f.Unstarted {
-		q.release(e, 0, "")
-	} else if q.hasLeftAtMost(e, 0) {
-		q.kill(e, reasonExpired)
-	} else {
-		f.Expired, f.Reason = true, reasonExpired
-		q.readyAfter(e, f, 0)
-	}
-}
-
-// giveBack ends a lease early. The delivery counts, but e does not become a suspect, because its worker is
-// alive. A suspect that is ready again at once would keep all other jobs out of the responses.
-func (q *Queue) giveBack(e *entry) {
-	f := e.fields
-	if f.Unstarted || q.hasLeftAtMost(e, 0) {
-		q.expire(e)
-		return
-	}
-	f.Expired = false
-	f.Reason = reasonExpired
-	q.readyAfter(e, f, 0)
-}
-
-// release ends a delivery without counting it. A reason means that it failed.
-func (q *Queue) release(e *entry, delay time.Duration, reason string) {
-	f := e.fields
-	f.Nacked, f.Deliveries, f.Hold, f.Reason = true, f.Deliveries-1, "", cmp.Or(reason, f.Reason)
-	if delay > 0 { // its worker has run it, and postpones it
-		f.Expired = false
-	}
-	q.readyAfter(e, f, delay)
-}
-
-// readyAfter gives e the fields f, and makes it ready after a delay.
-func (q *Queue) readyAfter(e *entry, f fields, delay time.Duration) {
-	f.Unstarted = false
-	if f.Nacked || delay > 0 { // after an expiry, the worker can still extend its lease
-		f.Worker = ""
-	}
-	if f.State, f.Due = ready, 0; delay > 0 {
-		f.State, f.Due = waiting, q.deadline(delay)
-	}
-	q.set(e, f)
 }
 
 // Hold reserves all deliveries for a transaction, or none if one is lost (Q9). They neither expire nor
@@ -283,9 +200,7 @@ func (q *Queue) Hold(id string, refs []Ref) bool {
 	}
 	for _, r := range refs {
 		if e := q.current(r); e != nil { // nil for a repeated receipt
-			f := e.fields
-			f.State, f.Hold, f.Due = held, id, 0
-			q.set(e, f)
+			q.hold(e, id)
 		}
 	}
 	q.commit()
@@ -294,7 +209,7 @@ func (q *Queue) Hold(id string, refs []Ref) bool {
 
 // Resolve acknowledges or releases the records of a hold, if it still exists.
 func (q *Queue) Resolve(id string, commit bool) {
-	for _, e := range q.holds[id] {
+	for _, e := range q.entries.holds[id] {
 		if commit {
 			q.apply(e, core.Settlement{Verdict: core.VerdictAck})
 		} else {
@@ -302,9 +217,9 @@ func (q *Queue) Resolve(id string, commit bool) {
 			q.release(e, 0, "")
 		}
 	}
-	delete(q.holds, id)
+	delete(q.entries.holds, id)
 	q.commit()
 }
 
 // Holds returns the ids of the holds, sorted.
-func (q *Queue) Holds() []string { return slices.Sorted(maps.Keys(q.holds)) }
+func (q *Queue) Holds() []string { return slices.Sorted(maps.Keys(q.entries.holds)) }

@@ -1,5 +1,5 @@
 // Package ledger is the state of all work queues on one partition, as a pure state machine on
-// statelog (Q1-Q12). It never reads a record: its driver reports what the log holds.
+// statelog (Q1-Q13). It never reads a record: its driver reports what the log holds.
 //
 // A queue has next, the first offset that it has not examined, and an entry for each unsettled record
 // below next. A receive takes four steps, and the driver reads the log between them:
@@ -12,6 +12,7 @@
 // Only unsettled records take state, so one that is stuck blocks no other (Q4). A window of offsets,
 // as Kafka has, would need no entries for delayed records, but stops at the oldest unsettled one.
 //
+// transitions.go has every change of a job's state, and turns.go chooses the next job.
 // Most waiting entries are packed (parking.go). Jobs without an entry are counted by a survey (survey.go).
 // Marks record the jobs that ended without an ack (outcomes.go).
 package ledger
@@ -23,7 +24,6 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/base/fair"
-	"github.com/skeinmq/skein/internal/consuming/queues/perkey"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/replication/statelog/journal"
@@ -61,6 +61,8 @@ type Definition struct {
 	// Skip is the revision of a forward seek to Start after Reset, or 0.
 	Skip      int64           `json:"skip,omitempty"`
 	PushOwner *core.PushOwner `json:"pushOwner,omitempty"`
+
+	drainsLanes bool // MaxPerKey was removed while jobs waited in lanes
 }
 
 // Machine implements statelog.Machine. It is not safe for concurrent use.
@@ -83,43 +85,33 @@ type Machine struct {
 // Queue is the state of one queue. It is valid only during the operation that obtained it.
 type Queue struct {
 	*Definition
-	m       *Machine
-	next    topology.Offset
-	entries map[topology.Offset]*entry // without the parked ones; see find
-	parked  parkedSet
-	totals  totals
+	m    *Machine
+	next topology.Offset
 
+	entries  entrySet
+	chains   keyChains
 	outcomes outcomes
+	survey   survey
+	letters  letters
 
-	storedNext topology.Offset          // next, as of the last record
-	dirty      []*entry                 // changed since the last record
-	rewound    bool                     // the replay found that records were lost
-	replaced   map[topology.Offset]bool // that the replay has loaded since repack
-	woken      bool                     // OnReady is due
+	// What the next record needs (record.go):
+	storedNext topology.Offset // next, as of the last record
+	dirty      []*entry        // changed since the last record
+	departures departures
 
-	// recentlyDead tells a late ack from a repeated one after the entry has gone (Q2). It is not stored.
-	recentlyDead []topology.Offset
+	// During the replay:
+	rewound  bool                     // records were lost
+	replaced map[topology.Offset]bool // loaded since repack
 
-	// These are not stored either.
-	survey           survey
+	// For retention:
 	trimmed, cleaned topology.Offset // of the Log for which the survey started over
 	storedFloor      topology.Offset // a floor that no failover can lower
 
-	// The remaining fields are derived from the entries.
-	ready        []*entry // by offset
-	leased       int      // or held
-	waiting      int
-	newlyWaiting []*entry // during this operation
-	parksAll     bool     // of those, however few are waiting
-	alarm        entry    // stands for the parked entries in Machine.timers
-	keys         map[uint64]*entry
-	tenants      perkey.Counts
-	seeking      map[*entry]bool
-	holds        map[string][]*entry
-	letters      letters
-	rescanNewest bool
-	bytes        int64
-	charged      int64 // of bytes, to Config.Memory
+	woken    bool  // OnReady is due
+	parksAll bool  // of the entries that have begun to wait, however few are waiting
+	alarm    entry // stands for the parked entries in Machine.timers
+
+	charged      int64 // to Config.Memory
 	parkedShare  share
 	surveyShare  share
 	outcomeShare share
@@ -137,6 +129,9 @@ func (m *Machine) Journal() *journal.Journal { return m.log }
 
 // Bytes implements statelog.Machine.
 func (m *Machine) Bytes() int { return int(m.bytes) }
+
+// session returns the value of fields.Session for this broker.
+func (m *Machine) session() int32 { return int32(m.cfg.Self) + 1 }
 
 // mayPark reports whether every broker can read parked entries.
 func (m *Machine) mayPark() bool { return m.cfg.Level() >= topology.Level6 }
@@ -170,7 +165,8 @@ func (m *Machine) Define(now time.Time, d *Definition) {
 	case q != nil && q.Revision >= d.Revision:
 	case q != nil && !q.Deleted && !d.Deleted && q.Reset == d.Reset:
 		skips := d.Skip > q.Skip
-		q.Definition, q.woken = d, true
+		q.adopt(d)
+		q.woken = true
 		if skips {
 			q.skipToStart()
 		} else {
@@ -179,6 +175,19 @@ func (m *Machine) Define(now time.Time, d *Definition) {
 		q.commit()
 	default:
 		m.replace(d, &State{Next: d.Start}, parkedSet{})
+	}
+}
+
+// adopt changes the settings of a queue whose entries are linked.
+func (q *Queue) adopt(d *Definition) {
+	own := *d
+	own.drainsLanes = d.MaxPerKey == 0 && q.hasLanes()
+	if own.UsesLanes() != q.UsesLanes() {
+		q.survey.restart() // it groups jobs by lane
+	}
+	q.Definition = &own
+	if d.MaxPerKey != q.entries.turns.limit {
+		q.entries.setLimit(d.MaxPerKey)
 	}
 }
 
@@ -201,14 +210,9 @@ func (m *Machine) Start(now time.Time) {
 		if q.index(); q.rewound {
 			q.writeState()
 		}
-		for _, e := range q.sortedEntries() {
-			switch f := e.fields; {
-			case f.State != leased:
-			case f.Session != 0 && f.Session != int32(m.cfg.Self)+1 && q.Ordering != topology.OrderingKey && f.Tenant == 0:
-				q.release(e, 0, "") // a Kafka client drops its acknowledgements when a partition moves
-			default:
-				f.Due = max(f.Due, m.now+failoverGrace.Milliseconds())
-				q.set(e, f)
+		for _, e := range q.entries.sorted() {
+			if e.State == leased {
+				q.inherit(e)
 			}
 		}
 		q.woken = true
@@ -231,7 +235,7 @@ func (q *Queue) close() {
 		e.timer = int32(i)
 	}
 	heap.Init(&q.m.timers)
-	q.entries = nil
+	q.entries.active = nil
 	q.charge(charges{})
 }
 
@@ -260,7 +264,7 @@ func (m *Machine) Tick(now time.Time) {
 		case e.State == leased:
 			e.queue.expire(e)
 		default:
-			e.queue.readyAfter(e, e.fields, 0)
+			e.queue.readySince(e, e.fields, e.Due)
 		}
 	}
 	for _, q := range m.Queues(now) {
@@ -271,6 +275,7 @@ func (m *Machine) Tick(now time.Time) {
 
 // commit ends an operation whose changes must be stored before its response.
 func (q *Queue) commit() {
+	q.deferReturns()
 	q.flush()
 	q.publish()
 }
@@ -278,6 +283,7 @@ func (q *Queue) commit() {
 // publish ends an operation.
 func (q *Queue) publish() {
 	q.startLetters()
+	q.deferReturns()
 	q.park()
 	if q.outcomes.grew {
 		q.forgetOutcomes()
@@ -293,8 +299,11 @@ func (q *Queue) publish() {
 // charges are the bytes that a queue holds of each pool.
 type charges struct{ entries, parked, survey, outcomes int64 }
 
+// bytes returns the memory of the active entries, with their tenants and successors.
+func (q *Queue) bytes() int64 { return q.entries.bytes + q.entries.turns.bytes() + q.chains.bytes }
+
 func (q *Queue) recharge() {
-	q.charge(charges{q.bytes, q.parked.bytes(), q.survey.bytes(), q.outcomes.bytes()})
+	q.charge(charges{q.bytes(), q.entries.parked.bytes(), q.survey.bytes(), q.outcomes.bytes()})
 }
 
 func (q *Queue) charge(c charges) {

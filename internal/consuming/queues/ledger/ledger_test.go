@@ -44,7 +44,7 @@ func TestQ1IncompleteStepIsIgnored(t *testing.T) {
 	w.load()
 	w.define(2, 2, "")
 	w.load()
-	w.check(len(w.q().entries) == 0, "the parts of an incomplete step were added to the next one")
+	w.check(len(w.q().entries.active) == 0, "the parts of an incomplete step were added to the next one")
 }
 
 func TestQ1LostRecordsSettleNothing(t *testing.T) {
@@ -189,7 +189,7 @@ func TestQ6StuckKeyTakesOneEntry(t *testing.T) {
 	w := withRecords(t, `{"ordering":"key"}`, slices.Repeat([]uint64{1}, 3*maxSuccessors)...)
 	w.produce(2, 0)
 	head := w.receive(0, 3*maxSuccessors)[0]
-	w.check(len(w.q().entries) == 2 && w.status().Backlog == 3*maxSuccessors+1, "successors have entries, or are not counted")
+	w.check(len(w.q().entries.active) == 2 && w.status().Backlog == 3*maxSuccessors+1, "successors have entries, or are not counted")
 	for offset := topology.Offset(1); offset < 3*maxSuccessors; offset++ {
 		if w.settle(head, core.VerdictAck); offset == 2*maxSuccessors+7 {
 			w.failover()

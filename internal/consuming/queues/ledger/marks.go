@@ -16,7 +16,9 @@ const (
 	markCanceled
 	markLost        // settled without an outcome
 	markRescheduled // the job has no entry yet, and is due at mark.due whatever its headers say
-	markDetached    // the job has left its lane; such marks form a set of their own (detach.go)
+	markDetached    // the job has left its lane; such marks form a set of their own (lanes.go)
+
+	acked = unmarked // the outcome that needs no mark
 )
 
 // markBytes is the memory of a mark, with the spare capacity of its slice.

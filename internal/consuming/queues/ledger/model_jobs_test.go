@@ -42,7 +42,7 @@ func (m *model) retryOne() {
 		return
 	}
 	job := m.q().Job(*r)
-	revives := job.State == topology.StateCanceled && m.q().isUnreached(*r)
+	revives := job.State == topology.StateCanceled && job.place != placeFinished
 	if job.State.IsFinished() && !revives {
 		return
 	}

@@ -173,7 +173,7 @@ func TestModel(t *testing.T) {
 				world: newWorld(t, `{"ordering":"key","maxDeliveries":4,"maxLeased":30}`), r: rand.New(rand.NewPCG(seed, 0)),
 				holds: map[string]delivery{}, newest: map[uint64]topology.Offset{},
 			}
-			if seed%3 == 0 { // no successors are remembered, and every waiting entry is parked
+			if seed%3 == 0 { // one successor is remembered, and every waiting entry is parked
 				m.pool.Charge("other", m.pool.Limit()/2)
 			}
 			for range 1200 {
@@ -203,6 +203,7 @@ func TestModel(t *testing.T) {
 				}
 				m.survey(m.r.IntN(3), 1+m.r.IntN(20))
 				m.checkAccounts()
+				m.checkInvariants()
 			}
 			for round := 0; m.status().Start < topology.Offset(len(m.records)); round++ {
 				m.check(round < 5000, "the queue does not drain")
@@ -216,7 +217,7 @@ func TestModel(t *testing.T) {
 			m.checkJobs()
 			s := m.status()
 			m.check(s.Acked+s.Dead+s.Canceled-m.revived == int64(len(m.records)) && s.Backlog+s.Delayed+s.Leased == 0, fmt.Sprintf("the counts are %+v", s))
-			m.check(m.m.Bytes() == 0 && m.pool.Held("") == 0 && len(m.m.timers)+len(m.q().keys) == 0, "memory was not released")
+			m.check(m.m.Bytes() == 0 && m.pool.Held("") == 0 && len(m.m.timers)+len(m.q().chains.heads) == 0, "memory was not released")
 			m.check(m.parked.ByCreator.Used()+m.surveys.ByCreator.Used() == 0, "a budget was not released")
 		})
 	}

@@ -2,6 +2,7 @@ package ledger
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/skeinmq/skein/internal/core/topology"
 )
@@ -24,12 +25,19 @@ const (
 	maxOutcomeMarks = 1 << 16
 	// minOutcomeMarks is how many it keeps when Config.Outcomes is full.
 	minOutcomeMarks = 64
+	// maxRecentlyDead is the length of outcomes.recentlyDead.
+	maxRecentlyDead = 256
 )
 
 var errNoMarkMemory = fmt.Errorf("%w: the queue has too many canceled or rescheduled jobs that it has not reached yet (queue-memory)", topology.ErrBusy)
 
-// outcomes is the state that Q12 adds to a queue.
+// outcomes records how jobs ended. Each ending is counted once, and its mark is stored with the removal
+// of its entry.
 type outcomes struct {
+	totals totals
+	// recentlyDead tells a late ack from a repeated one after the entry has gone (Q2). It is not stored.
+	recentlyDead []topology.Offset
+
 	tracked  bool // from is set; only from Level6 on
 	from     topology.Offset
 	marks    markSet
@@ -45,6 +53,69 @@ type outcomes struct {
 func (o *outcomes) bytes() int64 { return markBytes * int64(len(o.marks)+len(o.detached)) }
 
 func (o *outcomes) isDirty() bool { return o.fromChanged || len(o.changes)+len(o.newlyDetached) > 0 }
+
+// end counts and marks the ending of a job. now is in Unix ms.
+func (o *outcomes) end(offset topology.Offset, outcome markKind, now int64) {
+	switch outcome {
+	case acked:
+		o.totals.Acked++
+		return
+	case markDead:
+		o.totals.Dead++
+		excess := max(0, len(o.recentlyDead)+1-maxRecentlyDead)
+		o.recentlyDead = append(o.recentlyDead[excess:], offset)
+	case markCanceled:
+		o.totals.Canceled++
+	case markLost:
+		o.countLost(1, now)
+	}
+	o.set(offset, outcome)
+}
+
+// reopen forgets how a job ended. The totals keep that ending.
+func (o *outcomes) reopen(offset topology.Offset) {
+	o.recentlyDead = slices.DeleteFunc(o.recentlyDead, func(dead topology.Offset) bool { return dead == offset })
+	o.set(offset, unmarked)
+}
+
+func (o *outcomes) countLost(n, now int64) {
+	if n > 0 {
+		o.totals.Lost += n
+		o.totals.LostAt = now
+	}
+}
+
+// lostIn returns how many of a page's deleted jobs were unfinished. The canceled ones are counted already.
+func (o *outcomes) lostIn(p *Page) int64 {
+	if p.Lost == 0 {
+		return 0
+	}
+	var canceled int64
+	for _, m := range o.marks[o.marks.search(p.From):] {
+		if m.from >= p.To {
+			break
+		}
+		if m.kind == markCanceled {
+			canceled += int64(min(m.to, p.To) - max(m.from, p.From))
+		}
+	}
+	for _, r := range p.Records {
+		if o.isCanceled(r.Offset) {
+			canceled--
+		}
+	}
+	return max(0, p.Lost-canceled)
+}
+
+// hasDied reports whether a settled job is known to be dead.
+func (o *outcomes) hasDied(offset topology.Offset) bool {
+	return o.marks.at(offset).kind == markDead || slices.Contains(o.recentlyDead, offset)
+}
+
+// wasAcked reports whether a settled job is known to have been acknowledged.
+func (o *outcomes) wasAcked(offset topology.Offset) bool {
+	return o.tracked && offset >= o.from && o.marks.at(offset).kind == acked
+}
 
 // raise forgets that the unmarked jobs below an offset were acknowledged.
 func (o *outcomes) raise(to topology.Offset) {
@@ -210,12 +281,12 @@ func (q *Queue) trimOutcomes(start topology.Offset) {
 // firstUnreached returns an offset below which every unsettled job has an entry.
 func (q *Queue) firstUnreached() topology.Offset {
 	first := q.next
-	for _, e := range q.keys {
+	for _, e := range q.chains.heads {
 		if e.Behind > 0 {
 			first = min(first, e.offset)
 		}
 	}
-	for _, b := range q.parked.blocks {
+	for _, b := range q.entries.parked.blocks {
 		if b.behind > 0 {
 			return min(first, b.first)
 		}

@@ -16,10 +16,13 @@ const (
 	parkedKeyBytes = 40
 )
 
+// never is the lowest due time of no entries.
+const never = math.MaxInt64
+
 // parkedSet holds waiting entries in packed blocks (Q11). The zero value is empty.
 type parkedSet struct {
-	blocks []*block // ascending, with disjoint ranges of offsets
-	byDue  blockHeap
+	blocks []*block         // ascending, with disjoint ranges of offsets
+	byDue  [kinds]blockHeap // of the blocks that have entries of each kind
 	keys   map[uint64]parkedKey
 	packed int64 // the memory of the blocks
 }
@@ -34,11 +37,12 @@ type parkedKey struct {
 type block struct {
 	encoded     []byte // immutable
 	first, last topology.Offset
-	count       int
-	retrying    int64
-	behind      int64 // the sum of Behind
-	due, since  int64 // the lowest of each
-	position    int   // in parkedSet.byDue
+	count       int32
+	retrying    int32
+	behind      int64        // the sum of Behind
+	since       int64        // the lowest
+	due         [kinds]int64 // the lowest of each kind, or never
+	position    [kinds]int32 // in parkedSet.byDue
 	overdue     overdue
 }
 
@@ -51,21 +55,24 @@ type overdue struct {
 
 func newBlock(encoded []byte, items []item) *block {
 	b := &block{
-		encoded: encoded, first: items[0].offset, last: items[len(items)-1].offset, count: len(items),
-		due: math.MaxInt64, since: math.MaxInt64,
+		encoded: encoded, first: items[0].offset, last: items[len(items)-1].offset, count: int32(len(items)),
+		due: [kinds]int64{never, never}, since: math.MaxInt64,
 	}
 	for i := range items {
 		it := &items[i]
-		b.due = min(b.due, it.Due)
+		k := it.kind()
+		b.due[k] = min(b.due[k], it.Due)
 		b.since = min(b.since, it.Since)
 		b.behind += int64(it.Behind)
 		if it.isRetrying() {
 			b.retrying++
 		}
 	}
-	b.overdue = overdue{since: math.MaxInt64, until: b.due}
+	b.overdue = overdue{since: math.MaxInt64, until: b.firstDue()}
 	return b
 }
+
+func (b *block) firstDue() int64 { return min(b.due[fresh], b.due[returning]) }
 
 func (b *block) size() int64 { return int64(blockBytes + cap(b.encoded)) }
 
@@ -99,17 +106,19 @@ func (p *parkedSet) bytes() int64 { return p.packed + parkedKeyBytes*int64(len(p
 
 func (p *parkedSet) count() (n int) {
 	for _, b := range p.blocks {
-		n += b.count
+		n += int(b.count)
 	}
 	return n
 }
 
-// nextDue returns the lowest Due, or math.MaxInt64 if the set is empty.
-func (p *parkedSet) nextDue() int64 {
-	if len(p.byDue) == 0 {
-		return math.MaxInt64
+// nextDue returns the lowest Due, or never.
+func (p *parkedSet) nextDue() int64 { return min(p.nextDueOf(fresh), p.nextDueOf(returning)) }
+
+func (p *parkedSet) nextDueOf(k kind) int64 {
+	if p.byDue[k].Len() == 0 {
+		return never
 	}
-	return p.byDue[0].due
+	return p.byDue[k].blocks[0].due[k]
 }
 
 // first returns the lowest offset, or math.MaxInt64 if the set is empty.
@@ -150,9 +159,23 @@ func loadParked(list [][]byte) (p parkedSet, _ error) {
 }
 
 func (p *parkedSet) link(b *block) *block {
-	heap.Push(&p.byDue, b)
+	for k := range kinds {
+		if b.due[k] != never {
+			p.byDue[k].kind = k
+			heap.Push(&p.byDue[k], b)
+		}
+	}
 	p.packed += b.size()
 	return b
+}
+
+func (p *parkedSet) unlink(b *block) {
+	for k := range kinds {
+		if b.due[k] != never {
+			heap.Remove(&p.byDue[k], int(b.position[k]))
+		}
+	}
+	p.packed -= b.size()
 }
 
 func (p *parkedSet) addKeys(items []item) {
@@ -190,7 +213,7 @@ func (p *parkedSet) add(items []item) {
 // further block.
 func (p *parkedSet) replace(from, to int, items []item) {
 	count := (len(items) + maxBlockEntries - 1) / maxBlockEntries
-	fits := func(b *block) bool { return len(items)+b.count <= count*maxBlockEntries }
+	fits := func(b *block) bool { return len(items)+int(b.count) <= count*maxBlockEntries }
 	if from > 0 && fits(p.blocks[from-1]) {
 		from--
 		items = slices.Concat(p.blocks[from].items(), items)
@@ -200,8 +223,7 @@ func (p *parkedSet) replace(from, to int, items []item) {
 		to++
 	}
 	for _, b := range p.blocks[from:to] {
-		heap.Remove(&p.byDue, b.position)
-		p.packed -= b.size()
+		p.unlink(b)
 	}
 	var blocks []*block
 	for part := range slices.Chunk(items, maxBlockEntries) {
@@ -219,6 +241,9 @@ func (p *parkedSet) extract(i, limit int, matches func(*item) bool) (taken []ite
 	kept := items[:0]
 	for n := range items {
 		if it := &items[n]; len(taken) < limit && matches(it) {
+			if len(taken) == 1 { // most calls take one item, or most of the block
+				taken = slices.Grow(taken, min(limit, len(items)-n))
+			}
 			taken = append(taken, *it)
 			delete(p.keys, it.Key)
 		} else {
@@ -249,9 +274,21 @@ func (p *parkedSet) take(offsets ...topology.Offset) (taken []item) {
 	return taken
 }
 
-// takeDue removes up to limit due items from the block with the lowest Due. The set must not be empty.
-func (p *parkedSet) takeDue(now int64, limit int) []item {
-	return p.extract(p.search(p.byDue[0].first), limit, func(it *item) bool { return it.Due <= now })
+// takeDue removes up to limit due items of a kind, which the set must have. They are the earliest of the
+// block with the lowest Due.
+func (p *parkedSet) takeDue(k kind, now int64, limit int) []item {
+	b := p.byDue[k].blocks[0]
+	if limit >= int(b.count) {
+		return p.extract(p.search(b.first), limit, func(it *item) bool { return it.kind() == k && it.Due <= now })
+	}
+	due := slices.DeleteFunc(b.items(), func(it item) bool { return it.kind() != k || it.Due > now })
+	slices.SortStableFunc(due, func(a, b item) int { return cmp.Compare(a.Due, b.Due) })
+	var offsets []topology.Offset
+	for _, it := range due[:min(limit, len(due))] {
+		offsets = append(offsets, it.offset)
+	}
+	slices.Sort(offsets)
+	return p.take(offsets...)
 }
 
 // takeBelow removes the first items, up to limit, whose offsets are below end.
@@ -269,28 +306,33 @@ func (p *parkedSet) truncate(from topology.Offset) {
 	}
 }
 
-// blockHeap orders blocks by their lowest Due, and then by offset.
-type blockHeap []*block
-
-func (h blockHeap) Len() int { return len(h) }
-
-func (h blockHeap) Less(i, j int) bool {
-	return cmp.Or(cmp.Compare(h[i].due, h[j].due), cmp.Compare(h[i].first, h[j].first)) < 0
+// blockHeap orders blocks by their lowest Due of one kind, and then by offset.
+type blockHeap struct {
+	kind   kind
+	blocks []*block
 }
 
-func (h blockHeap) Swap(i, j int) {
-	h[i], h[j] = h[j], h[i]
-	h[i].position, h[j].position = i, j
+func (h *blockHeap) Len() int { return len(h.blocks) }
+
+func (h *blockHeap) Less(i, j int) bool {
+	a, b := h.blocks[i], h.blocks[j]
+	return cmp.Or(cmp.Compare(a.due[h.kind], b.due[h.kind]), cmp.Compare(a.first, b.first)) < 0
+}
+
+func (h *blockHeap) Swap(i, j int) {
+	h.blocks[i], h.blocks[j] = h.blocks[j], h.blocks[i]
+	h.blocks[i].position[h.kind] = int32(i)
+	h.blocks[j].position[h.kind] = int32(j)
 }
 
 func (h *blockHeap) Push(b any) {
-	b.(*block).position = len(*h)
-	*h = append(*h, b.(*block))
+	b.(*block).position[h.kind] = int32(len(h.blocks))
+	h.blocks = append(h.blocks, b.(*block))
 }
 
 func (h *blockHeap) Pop() any {
-	last := len(*h) - 1
-	b := (*h)[last]
-	*h = slices.Delete(*h, last, last+1)
+	last := len(h.blocks) - 1
+	b := h.blocks[last]
+	h.blocks = slices.Delete(h.blocks, last, last+1)
 	return b
 }

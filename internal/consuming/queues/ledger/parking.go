@@ -2,7 +2,7 @@ package ledger
 
 import (
 	"container/heap"
-	"math"
+	"slices"
 	"strings"
 
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -10,10 +10,11 @@ import (
 
 // Parking keeps waiting entries from using up the room of ready ones (Q11):
 //
-//  1. At the end of an operation, the entries that have begun to wait move from Queue.entries to
-//     Queue.parked, unless there are few. That writes nothing: only a snapshot shows which are parked.
-//  2. find and head bring back an entry that an operation needs. Code that reads Queue.entries or
-//     Queue.keys directly sees no parked entry.
+//  1. At the end of an operation, the entries that have begun to wait are parked, unless there are few.
+//     That writes nothing: only a snapshot shows which are parked. Returning jobs that are due, but far
+//     from their turn, wait again and are parked too.
+//  2. find and head bring back an entry that an operation needs. Code that reads entrySet.active or
+//     keyChains.heads directly sees no parked entry.
 //  3. Plan brings back due entries as receivers need them. A timer only wakes the receivers, so a
 //     million entries that fall due together stay packed.
 //
@@ -41,10 +42,10 @@ func shorten(reason string) string {
 
 // find returns the entry at an offset, or nil.
 func (q *Queue) find(offset topology.Offset) *entry {
-	if e := q.entries[offset]; e != nil {
+	if e := q.entries.active[offset]; e != nil {
 		return e
 	}
-	if taken := q.parked.take(offset); len(taken) > 0 {
+	if taken := q.entries.parked.take(offset); len(taken) > 0 {
 		return q.unpark(taken[0])
 	}
 	return nil
@@ -52,79 +53,108 @@ func (q *Queue) find(offset topology.Offset) *entry {
 
 // head returns the entry of a key, or nil.
 func (q *Queue) head(key uint64) *entry {
-	if parked, ok := q.parked.keys[key]; ok {
+	if parked, ok := q.entries.parked.keys[key]; ok {
 		return q.find(parked.offset)
 	}
-	return q.keys[key]
+	return q.chains.heads[key]
 }
 
-// unpark makes an entry of an item that was taken from q.parked. As after a failover, it knows none of
-// its successors.
+// unpark makes an entry of an item that was taken from the parked set.
 func (q *Queue) unpark(it item) *entry {
-	e := &entry{fields: it.fields, queue: q, offset: it.offset, known: it.offset + 1}
+	e := q.newEntry(it.offset)
+	e.fields = it.fields
 	if e.Due <= q.m.now {
-		e.State, e.Due = ready, 0
+		e.setReady(e.Due)
 	}
-	q.entries[e.offset] = e
-	q.link(e)
+	q.activate(e)
 	return e
 }
 
-// unparkDue makes due entries ready, until want are or there is no room.
+// activate links an entry that was parked or loaded. It knows none of its successors.
+func (q *Queue) activate(e *entry) {
+	e.known = e.offset + 1
+	q.chains.add(e)
+	q.link(e)
+}
+
+// unparkDue is step 3, for a response of want jobs. Neither kind of job waits for the other.
 func (q *Queue) unparkDue(want int) {
-	for q.deliverable() < want && q.parked.nextDue() <= q.m.now {
-		room, _ := q.entryRoom()
-		if room == 0 {
-			return
-		}
-		for _, it := range q.parked.takeDue(q.m.now, room) {
+	parked := &q.entries.parked
+	unparkBlock := func(k kind, room int) {
+		for _, it := range parked.takeDue(k, q.m.now, room) {
 			q.unpark(it)
 		}
 		q.publish()
 	}
+	for parked.nextDueOf(returning) <= q.m.now && !q.hasEnoughReturns() {
+		unparkBlock(returning, q.returnRoom())
+	}
+	for parked.nextDueOf(fresh) <= q.m.now && q.shortage(want) > 0 {
+		room, _ := q.entryRoom()
+		if room == 0 {
+			return
+		}
+		unparkBlock(fresh, room)
+	}
+}
+
+// deferReturns prepares the surplus of the jobs that have just returned for parking. They keep their due
+// times, and so their order. Jobs that fail again and again would otherwise leave no entry to any other.
+func (q *Queue) deferReturns() {
+	for _, e := range slices.Backward(q.entries.newlyReturned) {
+		if !q.m.mayPark() || !q.hasEnoughReturns() {
+			break
+		}
+		if e.State == ready && !q.chains.seeking[e] {
+			q.waitUntil(e, e.fields, e.Due)
+			q.parksAll = true
+		}
+	}
+	q.entries.newlyReturned = emptied(q.entries.newlyReturned)
 }
 
 // park is step 1. It invalidates all pointers to waiting entries.
 func (q *Queue) park() {
-	candidates := q.newlyWaiting
+	candidates := q.entries.newlyWaiting
 	parksAll := q.parksAll
-	q.newlyWaiting = nil
+	q.entries.newlyWaiting = nil
 	q.parksAll = false
-	if q.waiting == 0 || !q.m.mayPark() {
+	if q.entries.waiting == 0 || !q.m.mayPark() {
 		return
 	}
-	if q.waiting-len(candidates) > maxUnparked { // they began to wait below Level6
-		candidates = q.sortedEntries()
+	if q.entries.waiting-len(candidates) > maxUnparked { // they began to wait below Level6
+		candidates = q.entries.sorted()
 	}
 	keep := maxUnparked
 	if len(candidates) > 0 && (parksAll || !q.hasSpareMemory()) {
 		keep = 0
 	}
-	var items []item
-	for i := len(candidates) - 1; i >= 0 && q.waiting > keep; i-- {
+	items := make([]item, 0, min(len(candidates), max(0, q.entries.waiting-keep)))
+	for i := len(candidates) - 1; i >= 0 && q.entries.waiting > keep; i-- {
 		e := candidates[i]
-		if e.State != waiting || q.entries[e.offset] != e {
+		if e.State != waiting || q.entries.active[e.offset] != e || q.chains.seeking[e] {
 			continue
 		}
 		if e.dirty {
 			q.flush()
 		}
-		q.unlink(e)
-		delete(q.entries, e.offset)
+		q.entries.unlink(e)
+		q.chains.remove(e)
+		delete(q.entries.active, e.offset)
 		items = append(items, item{e.offset, e.fields})
 	}
-	q.parked.add(items)
+	q.entries.parked.add(items)
 }
 
 // setAlarm makes Tick wake the receivers when the first parked entry falls due.
 func (q *Queue) setAlarm() {
-	due := q.parked.nextDue()
+	due := q.entries.parked.nextDue()
 	if due == q.alarm.Due {
 		return
 	}
 	q.stopAlarm()
 	q.alarm.Due = due
-	if due < math.MaxInt64 {
+	if due < never {
 		q.alarm.State = waiting
 		heap.Push(&q.m.timers, &q.alarm)
 	}

@@ -66,7 +66,7 @@ func TestQ11WaitingJobsBlockNoOther(t *testing.T) {
 	w.receive()
 	w.woken = false
 	w.advance(time.Millisecond)
-	w.check(w.woken && w.status().Backlog == n && len(w.q().entries) <= maxUnparked, "due jobs are not announced, or not kept packed")
+	w.check(w.woken && w.status().Backlog == n && len(w.q().entries.active) <= maxUnparked, "due jobs are not announced, or not kept packed")
 	w.check(len(w.settleAll(core.Settlement{})) == n, "not all delayed jobs arrived")
 	w.advance(2 * time.Hour)
 	w.check(len(w.settleAll(core.Settlement{})) == n-1, "not all retries arrived")
@@ -174,7 +174,7 @@ func TestParkedSetAgainstAMap(t *testing.T) {
 		case step%3 == 1:
 			taken = set.takeBelow(at, r.IntN(50))
 		case len(want) > 0:
-			taken = set.takeDue(r.Int64N(1000), 100)
+			taken = set.takeDue(fresh, r.Int64N(1000), 100)
 		}
 		for _, it := range taken {
 			if want[it.offset] != it {

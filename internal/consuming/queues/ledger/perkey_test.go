@@ -55,7 +55,7 @@ func TestQ13TenantsNeverExceedTheCapAndLoseNoJob(t *testing.T) {
 	for seed := range uint64(6) {
 		limit := 1 + int(seed)
 		w := newWorld(t, fmt.Sprintf(`{"maxPerKey":%d,"maxDeliveries":0,"lease":"12h"}`, limit))
-		if seed%2 == 0 { // no successors are remembered, and every waiting entry is parked
+		if seed%2 == 0 { // one successor is remembered, and every waiting entry is parked
 			w.pool.Charge("other", w.pool.Limit()/2)
 		}
 		r := rand.New(rand.NewPCG(seed, 0))

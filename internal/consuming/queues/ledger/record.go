@@ -63,11 +63,12 @@ type record struct {
 	Keep       bool            `json:"keep,omitempty"` // Definition replaces only the settings; needs Level6
 	Parts      int             `json:"parts,omitempty"`
 	From       topology.Offset `json:"from,omitempty"` // Next before the change
+	Departures departures      `json:"departures,omitzero"`
 	State
 }
 
 func (q *Queue) state(entries []*entry) State {
-	s := State{Next: q.next, totals: q.totals}
+	s := State{Next: q.next, totals: q.outcomes.totals}
 	for _, e := range entries {
 		if n := len(s.Runs) - 1; n >= 0 && s.Runs[n].Offset+s.Runs[n].More+1 == e.offset && s.Runs[n].fields == e.fields {
 			s.Runs[n].More++
@@ -79,8 +80,8 @@ func (q *Queue) state(entries []*entry) State {
 }
 
 func (q *Queue) wholeState() State {
-	s := q.state(q.sortedEntries())
-	s.Parked = q.parked.stored()
+	s := q.state(q.entries.sorted())
+	s.Parked = q.entries.parked.stored()
 	q.outcomes.addAll(&s)
 	return s
 }
@@ -103,7 +104,7 @@ func (q *Queue) writeState() {
 
 // writeDefinition writes a change of the settings, without repeating parked entries.
 func (q *Queue) writeDefinition() {
-	if len(q.parked.blocks) == 0 {
+	if len(q.entries.parked.blocks) == 0 {
 		q.writeState()
 		return
 	}
@@ -131,11 +132,14 @@ func (q *Queue) write(r record) {
 	}
 	q.m.number++
 	r.Number, r.Queue = q.m.number, q.Name
+	r.Departures = q.departures
 	q.m.log.Add(&r)
+	q.departures.Before = q.departures.After
 	for _, e := range q.dirty {
 		e.dirty = false
 	}
-	q.dirty, q.storedNext = nil, q.next
+	q.dirty = emptied(q.dirty)
+	q.storedNext = q.next
 	q.outcomes.changes = nil
 	q.outcomes.newlyDetached = nil
 	q.outcomes.fromChanged = false
@@ -193,20 +197,27 @@ func (m *Machine) Apply(encoded []byte) error {
 		if err != nil {
 			return fmt.Errorf("decode ledger record: %w", err)
 		}
-		m.install(r.Definition, &r.State, parked)
+		q = m.install(r.Definition, &r.State, parked)
 	case q == nil: // the log starts just before a snapshot
+		return nil
+	case r.Departures.Before > q.departures.After: // records were lost in which jobs left their lanes
+		r.Next = min(q.firstHead(), r.From)
+		q.rewound = true
+		q.load(&r.State)
 	case r.From == q.next:
 		q.load(&r.State)
 	default: // records were lost (P4), so nothing from next on is known to be settled
 		r.Next, q.rewound = min(q.next, r.From), true
 		q.load(&r.State)
 	}
+	q.departures = departures{Before: r.Departures.After, After: r.Departures.After}
 	return nil
 }
 
 // install replaces a queue. Its entries are not linked yet.
 func (m *Machine) install(d *Definition, s *State, parked parkedSet) *Queue {
-	q := &Queue{Definition: d, m: m, entries: map[topology.Offset]*entry{}, keys: map[uint64]*entry{}, parked: parked}
+	q := &Queue{Definition: d, m: m, chains: newKeyChains()}
+	q.entries = entrySet{active: map[topology.Offset]*entry{}, parked: parked, holds: map[string][]*entry{}, timers: &m.timers}
 	q.alarm.queue = q
 	q.load(s)
 	m.queues[d.Name] = q
@@ -216,7 +227,7 @@ func (m *Machine) install(d *Definition, s *State, parked parkedSet) *Queue {
 // load applies a stored change. An entry replaces any other of its key, whose removal may have been lost
 // (Q1). That one would count too few later records, and so skip the last of them.
 func (q *Queue) load(s *State) {
-	q.next, q.storedNext, q.totals = s.Next, s.Next, s.totals
+	q.next, q.storedNext, q.outcomes.totals = s.Next, s.Next, s.totals
 	q.outcomes.load(s)
 	if q.replaced == nil {
 		q.replaced = map[topology.Offset]bool{}
@@ -226,21 +237,21 @@ func (q *Queue) load(s *State) {
 			if q.replacesKey(r.Key, offset) {
 				q.outcomes.raise(offset) // the lost records may have had marks
 			}
-			for _, old := range []*entry{q.entries[offset], q.keys[r.Key]} {
+			for _, old := range []*entry{q.entries.active[offset], q.chains.heads[r.Key]} {
 				if old != nil {
-					delete(q.entries, old.offset)
-					delete(q.keys, old.Key)
+					delete(q.entries.active, old.offset)
+					delete(q.chains.heads, old.Key)
 				}
 			}
 			q.replaced[offset] = true
-			if old, ok := q.parked.keys[r.Key]; ok {
+			if old, ok := q.entries.parked.keys[r.Key]; ok {
 				q.replaced[old.offset] = true
 			}
 			if r.State != settled {
-				q.entries[offset] = &entry{fields: r.fields, queue: q, offset: offset}
+				q.entries.active[offset] = &entry{fields: r.fields, queue: q, offset: offset}
 			}
 			if r.Key != 0 {
-				q.keys[r.Key] = q.entries[offset]
+				q.chains.heads[r.Key] = q.entries.active[offset]
 			}
 		}
 	}
@@ -251,27 +262,55 @@ func (q *Queue) load(s *State) {
 
 // replacesKey reports whether an entry that is being loaded takes its key from another one.
 func (q *Queue) replacesKey(key uint64, offset topology.Offset) bool {
-	if e := q.keys[key]; e != nil {
+	if e := q.chains.heads[key]; e != nil {
 		return e.offset != offset
 	}
-	parked, ok := q.parked.keys[key]
+	parked, ok := q.entries.parked.keys[key]
 	return ok && parked.offset != offset && !q.replaced[parked.offset]
 }
 
 // repack removes the parked entries that load has replaced, and parks those that it has added. Doing so
 // for each change would encode a block for each.
 func (q *Queue) repack() {
-	q.parked.take(slices.Sorted(maps.Keys(q.replaced))...)
+	q.entries.parked.take(slices.Sorted(maps.Keys(q.replaced))...)
 	q.replaced = nil
 	if !q.m.mayPark() {
 		return
 	}
-	candidates := slices.DeleteFunc(q.sortedEntries(), func(e *entry) bool { return e.State != waiting })
+	candidates := slices.DeleteFunc(q.entries.sorted(), func(e *entry) bool { return e.State != waiting })
 	var items []item
 	for _, e := range candidates[min(len(candidates), maxUnparked):] {
-		delete(q.entries, e.offset)
-		delete(q.keys, e.Key)
+		delete(q.entries.active, e.offset)
+		delete(q.chains.heads, e.Key)
 		items = append(items, item{e.offset, e.fields})
 	}
-	q.parked.add(items)
+	q.entries.parked.add(items)
+}
+
+// touch includes e in the next record.
+func (q *Queue) touch(e *entry) {
+	if !e.dirty {
+		e.dirty, q.dirty = true, append(q.dirty, e)
+	}
+}
+
+// index links the entries of a queue that was loaded. After lost records, it drops those that the scan
+// will find again.
+func (q *Queue) index() {
+	q.repack()
+	q.entries.parked.truncate(q.next)
+	q.reattachUnreached()
+	q.parkedShare.granted = q.entries.parked.bytes() // by the previous leader
+	q.outcomeShare.granted = q.outcomes.bytes()
+	q.chains = newKeyChains()
+	for _, e := range q.entries.sorted() {
+		if e.offset < q.next {
+			q.activate(e)
+			continue
+		}
+		q.rewound = true
+		delete(q.entries.active, e.offset)
+	}
+	q.adopt(q.Definition)
+	q.unblockLanes()
 }

@@ -18,8 +18,8 @@ const (
 
 // floor returns the offset below which the queue has settled every record.
 func (q *Queue) floor() topology.Offset {
-	floor := min(q.next, q.parked.first())
-	for _, e := range q.entries {
+	floor := min(q.next, q.entries.parked.first())
+	for _, e := range q.entries.active {
 		if e.State == seeking {
 			floor = min(floor, e.known)
 		} else {
@@ -86,12 +86,10 @@ func (q *Queue) Retain(start topology.Offset) topology.Offset {
 			stuck = stuck || q.m.now-e.Due >= maxRetentionHold.Milliseconds()
 		case e.State == held || e.State == seeking:
 		case e.State == ready && e.Deliveries == 0:
-			q.lose(e)
+			q.finish(e, markLost)
 		case len(q.letters.queued) < MaxPage:
 			if len(e.successors) > 0 { // they need not wait for this letter
-				f := e.fields
-				f.Key, f.Behind = 0, 0
-				q.passKey(e, f)
+				q.passKey(e)
 			}
 			q.kill(e, reasonRetention)
 		}
@@ -121,11 +119,11 @@ func (q *Queue) PlanRetain(start topology.Offset) RetainPlan {
 	room := q.retainRoom()
 	p := RetainPlan{
 		Examine: Stretch{Definition: q.Definition, From: q.next, To: start, Room: room},
-		Again:   room > 0 && q.parked.first() < start,
+		Again:   room > 0 && q.entries.parked.first() < start,
 		Writing: q.letters.writing > 0 && !q.letters.blocked,
 	}
 	from := start
-	for e := range q.seeking {
+	for e := range q.chains.seeking {
 		from = min(from, e.known)
 	}
 	if from < start {
@@ -146,37 +144,38 @@ type Log struct {
 func (q *Queue) Trim(log Log) (done bool) {
 	if log.Cleaned != q.cleaned {
 		q.cleaned = log.Cleaned
-		q.survey = survey{}
+		q.survey.restart()
 	}
+	unscanned := q.outcomes.lostIn(&Page{From: q.next, To: log.Start, Lost: log.Margins.Count(q.next, log.Start)})
 	q.trimOutcomes(log.Start)
 	if q.floor() >= log.Start {
 		return true
 	}
-	before := q.totals.Lost
+	before := q.outcomes.totals.Lost
 	q.sweep(log.Start, MaxPage, func(e *entry) {
 		if e.State == ready || e.State == waiting {
-			q.lose(e)
+			q.finish(e, markLost)
 		}
 	})
-	q.countLost(log.Margins.Count(q.next, log.Start))
+	q.outcomes.countLost(unscanned, q.m.now)
 	q.next = max(q.next, log.Start)
 	q.outcomes.raise(log.Start)
-	if log.Start != q.trimmed || q.totals.Lost != before {
+	if log.Start != q.trimmed || q.outcomes.totals.Lost != before {
 		q.trimmed = log.Start
-		q.survey = survey{}
+		q.survey.restart()
 	}
 	q.commit()
-	return q.parked.first() >= log.Start
+	return q.entries.parked.first() >= log.Start
 }
 
 // sweep visits the entries below end, of which it unparks up to room. If a visit passes a key to a record
 // below end, that is visited next.
 func (q *Queue) sweep(end topology.Offset, room int, visit func(*entry)) {
-	for _, it := range q.parked.takeBelow(end, room) {
+	for _, it := range q.entries.parked.takeBelow(end, room) {
 		q.unpark(it)
 	}
 	var below []*entry
-	for _, e := range q.entries {
+	for _, e := range q.entries.active {
 		if e.offset < end {
 			below = append(below, e)
 		}
@@ -186,24 +185,10 @@ func (q *Queue) sweep(end topology.Offset, room int, visit func(*entry)) {
 		for e != nil && e.offset < end && e.State != settled {
 			key := e.Key
 			visit(e)
-			if q.keys[key] == e {
+			if q.chains.heads[key] == e {
 				break
 			}
-			e = q.keys[key]
+			e = q.chains.heads[key]
 		}
-	}
-}
-
-// lose settles a job that was neither acknowledged nor dead.
-func (q *Queue) lose(e *entry) {
-	q.countLost(1)
-	q.outcomes.set(e.offset, markLost)
-	q.settle(e)
-}
-
-func (q *Queue) countLost(n int64) {
-	if n > 0 {
-		q.totals.Lost += n
-		q.totals.LostAt = q.m.now
 	}
 }

@@ -19,7 +19,7 @@ func TestQ10RetentionWaitsForStoredSettlementsOfAllQueues(t *testing.T) {
 	w.check(len(outdated) == 1 && w.m.Release(w.now, 2) == 0, "retention passed a queue that the ledger lacks")
 	w.m.Confirm(map[string]int64{"q": 1}, 2)
 	w.check(w.m.Release(w.now, 2) == 1, "retention did not stop at the leased job")
-	w.check(errors.Is(w.q().Redeliver(0, 0), topology.ErrGone), "a released record was redelivered")
+	w.check(errors.Is(w.q().Redeliver(w.records[0]), topology.ErrGone), "a released record was redelivered")
 	w.settle(list[1], core.VerdictAck)
 	w.check(w.m.Release(w.now, 2) == 1, "retention passed an ack that is not stored")
 	w.write()
@@ -37,7 +37,7 @@ func TestQ10ParkedJobHoldsRetention(t *testing.T) {
 	w.pool.Charge("other", w.pool.Limit()/2)
 	w.produce(0, time.Hour)
 	w.settle(w.receive(0)[0], core.VerdictAck)
-	w.check(len(w.q().entries) == 0 && w.m.Floor(w.now) == 1, "the floor omits the parked job")
+	w.check(len(w.q().entries.active) == 0 && w.m.Floor(w.now) == 1, "the floor omits the parked job")
 }
 
 // expire drives Retain until it allows start, and returns the number of letters.
@@ -103,5 +103,21 @@ func TestSurveyFollowsTheClock(t *testing.T) {
 	s := w.status()
 	w.check(!s.Estimated && s.Backlog == 1 && s.Runnable == 0 && s.OldestSeconds == 60, fmt.Sprintf("%+v", s))
 	w.advance(time.Hour)
-	w.check(w.status().Backlog == maxDueRun+2 && len(w.q().entries) == 0, "due jobs are not counted")
+	w.check(w.status().Backlog == maxDueRun+2 && len(w.q().entries.active) == 0, "due jobs are not counted")
+}
+
+func TestCanceledJobIsNotLostToo(t *testing.T) {
+	compacted := &Page{Reset: 1, To: 3, Records: []Seen{{Offset: 2}}, Lost: 2}
+	for name, notice := range map[string]func(*Queue){
+		"scan":     func(q *Queue) { q.Examine(compacted) },
+		"survey":   func(q *Queue) { q.Survey(compacted) },
+		"deletion": func(q *Queue) { q.Trim(Log{Start: 2}) },
+	} {
+		w := withRecords(t, "", 0, 0, 0)
+		w.must(w.cancel(1))
+		w.must(w.cancel(2))
+		notice(w.q())
+		s := w.status()
+		w.check(s.Canceled == 2 && s.Lost == 1, fmt.Sprintf("after the %s: %+v", name, s))
+	}
 }

@@ -1,5 +1,7 @@
 package ledger
 
+import "github.com/skeinmq/skein/internal/core/topology"
+
 // skipToStart carries out a forward seek, and writes the whole queue (Q8). It drops the records below
 // Start without counting them.
 //
@@ -7,17 +9,17 @@ package ledger
 // the scan finds them, so that Behind stays exact.
 func (q *Queue) skipToStart() {
 	skipsAll := q.Start >= q.next
-	for q.parked.first() < q.Start {
-		for _, it := range q.parked.takeBelow(q.Start, MaxPage) {
+	for q.entries.parked.first() < q.Start {
+		for _, it := range q.entries.parked.takeBelow(q.Start, MaxPage) {
 			if it.Behind > 0 && !skipsAll {
 				q.unpark(it)
 			}
 		}
 	}
-	for _, e := range q.sortedEntries() {
+	for _, e := range q.entries.sorted() {
 		if skipsAll {
-			q.bytes -= successorBytes * int64(len(e.successors))
-			e.Behind, e.successors = 0, nil
+			q.chains.forgetSuccessors(e)
+			e.Behind = 0
 		}
 		if q.isSkipped(e) {
 			q.settle(e)
@@ -25,7 +27,7 @@ func (q *Queue) skipToStart() {
 	}
 	q.next = max(q.next, q.Start)
 	q.outcomes.raise(q.Start)
-	q.survey = survey{}
+	q.survey.restart()
 	q.writeState()
 }
 
@@ -35,5 +37,8 @@ func (q *Queue) isSkipped(e *entry) bool {
 	if e.State == settled || e.State == held || e.State == dead {
 		return false
 	}
-	return q.Skip != 0 && e.offset < q.Start
+	return q.skips(e.offset)
 }
+
+// skips reports whether a forward seek has passed an offset.
+func (d *Definition) skips(offset topology.Offset) bool { return d.Skip != 0 && offset < d.Start }

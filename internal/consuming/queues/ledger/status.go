@@ -24,10 +24,10 @@ type tally struct {
 // the survey have finished. The result names no partition.
 func (q *Queue) Status(start, end topology.Offset, margins topology.Margins) topology.QueuePartition {
 	s := topology.QueuePartition{LogStart: start, Start: max(q.floor(), start), End: max(end, q.next)}
-	s.Acked, s.Dead, s.Lost = q.totals.Acked, q.totals.Dead, q.totals.Lost
-	s.Canceled = q.totals.Canceled
-	s.Resolved = q.totals.Resolved
-	s.Leased = int64(q.leased)
+	s.Acked, s.Dead, s.Lost = q.outcomes.totals.Acked, q.outcomes.totals.Dead, q.outcomes.totals.Lost
+	s.Canceled = q.outcomes.totals.Canceled
+	s.Resolved = q.outcomes.totals.Resolved
+	s.Leased = int64(q.entries.running)
 	if s.DeadLetterError = q.letters.err; q.letters.err != "" {
 		s.StuckDeadLetters = len(q.letters.queued) + q.letters.writing
 	}
@@ -41,14 +41,14 @@ func (q *Queue) Status(start, end topology.Offset, margins topology.Margins) top
 		rest = q.countSurvey()
 	}
 	unread := margins.Count(max(q.survey.to, q.next, start), end)
-	s.Estimated = !surveyed || unread > 0 || min(q.next, q.parked.first()) < start
+	s.Estimated = !surveyed || unread > 0 || min(q.next, q.entries.parked.first()) < start
 	s.Backlog = entries.due + rest.due + unread
 	s.Delayed = entries.delayed + rest.delayed
 	s.Retrying = retrying
 	s.OldestSeconds = float64(q.m.now-min(entries.oldest, rest.oldest)) / 1000
 
-	lostAt := q.totals.LostAt
-	if s.Lost > q.totals.Lost {
+	lostAt := q.outcomes.totals.LostAt
+	if s.Lost > q.outcomes.totals.Lost {
 		lostAt = max(lostAt, q.survey.began)
 	}
 	if lostAt > 0 {
@@ -57,7 +57,7 @@ func (q *Queue) Status(start, end topology.Offset, margins topology.Margins) top
 
 	plan := q.Plan(0)
 	s.Limit = plan.Limit
-	if len(q.ready) > 0 && q.deliverable() == 0 {
+	if q.entries.turns.ready > 0 && q.entries.turns.startable == 0 {
 		s.Limit = cmp.Or(s.Limit, topology.LimitPerKey)
 	}
 	switch {
@@ -75,7 +75,7 @@ func (q *Queue) Status(start, end topology.Offset, margins topology.Margins) top
 func (q *Queue) countEntries() (entries, successors tally, retrying int64) {
 	now := q.m.now
 	entries.oldest, successors.oldest = now, now
-	for _, e := range q.entries {
+	for _, e := range q.entries.active {
 		switch {
 		case e.State == dead || e.State == seeking:
 			successors.due += int64(e.Behind)
@@ -92,43 +92,48 @@ func (q *Queue) countEntries() (entries, successors tally, retrying int64) {
 			retrying++
 		}
 	}
-	for _, b := range q.parked.blocks {
+	for _, b := range q.entries.parked.blocks {
 		o := b.overdueAt(now)
 		entries.due += o.count
 		entries.delayed += int64(b.count) - o.count
 		entries.oldest = min(entries.oldest, o.since)
 		successors.delayed += b.behind
-		retrying += b.retrying
+		retrying += int64(b.retrying)
 	}
-	entries.runnable = entries.due - int64(q.tenants.Blocked(q.MaxPerKey))
+	capped := q.entries.turns.ready - q.entries.turns.startable
+	entries.runnable = entries.due - int64(capped)
 	return entries, successors, retrying
 }
 
-// countSurvey counts the jobs in the survey. In key order, a delayed job delays the later ones (Q7).
+// countSurvey counts the jobs in the survey. In key order, a delayed job delays the later ones (Q7). In a
+// lane, each job counts by its own due time.
 func (q *Queue) countSurvey() tally {
 	now := q.m.now
 	t := tally{oldest: now}
 	for key, runs := range q.survey.byKey {
 		var taken, delayed bool // the key
-		if e := q.keys[key]; e != nil {
+		if e := q.chains.heads[key]; e != nil {
 			taken = e.State != seeking
 			delayed = e.isDelayed(now)
-		} else if parked, ok := q.parked.keys[key]; ok {
+		} else if parked, ok := q.entries.parked.keys[key]; ok {
 			taken = true
 			delayed = parked.due > now
 		}
+		isOrdered := key != 0 && q.Ordering == topology.OrderingKey
+		delayed = delayed && isOrdered
 		var due int64
 		for _, r := range runs {
 			if delayed || r.since() > now {
 				t.delayed += r.count()
-				delayed = key != 0
+				delayed = isOrdered
 			} else {
 				due += r.count()
 				t.oldest = min(t.oldest, r.since())
 			}
 		}
 		t.due += due
-		if key == 0 {
+		isCapped := key != 0 && q.MaxPerKey > 0
+		if !isOrdered && !isCapped {
 			t.runnable += due
 		} else if !taken {
 			t.runnable += min(due, 1)
@@ -161,15 +166,15 @@ func (q *Queue) Entries(state topology.QueueState, limit int) (list []topology.Q
 			trim()
 		}
 	}
-	for _, b := range q.parked.blocks {
-		hasReady := wants(topology.StateReady) && b.due <= q.m.now
+	for _, b := range q.entries.parked.blocks {
+		hasReady := wants(topology.StateReady) && b.firstDue() <= q.m.now
 		if mayMatch := hasReady || wants(topology.StateWaiting); mayMatch && b.since < newest {
 			for _, it := range b.items() {
 				offer(it)
 			}
 		}
 	}
-	for _, e := range q.entries {
+	for _, e := range q.entries.active {
 		offer(item{e.offset, e.fields})
 	}
 	trim()

@@ -48,6 +48,9 @@ func (r dueRun) count() int64 { return int64(r & maxDueRun) }
 
 func (s *survey) bytes() int64 { return surveyKeyBytes*int64(len(s.byKey)) + dueRunBytes*s.runs }
 
+// restart empties the survey, so that the driver reads the jobs again.
+func (s *survey) restart() { *s = survey{} }
+
 // push adds the last job of a key.
 func (s *survey) push(r Seen) {
 	s.jobs++
@@ -80,8 +83,8 @@ func (s *survey) pop(r Seen, isSuccessor bool) {
 	s.take(r.Key, 0)
 }
 
-// popCanceled is pop for a successor that was canceled or detached.
-func (s *survey) popCanceled(r Seen) {
+// passOver is pop for a successor that was canceled, detached or skipped.
+func (s *survey) passOver(r Seen) {
 	if r.Offset < s.to {
 		s.successors--
 	}
@@ -171,25 +174,16 @@ func (q *Queue) Survey(p *Page) {
 			}
 			s.successors++
 		}
-		if !q.outcomes.isCanceled(r.Offset) && !q.outcomes.isDetached(r.Offset) {
+		if !q.isPassedOver(r.Offset) {
 			s.push(q.outcomes.rescheduled(r))
 		}
 	}
 	if p.From >= q.next {
-		s.lost += p.Lost
+		s.lost += q.outcomes.lostIn(p)
 	}
 	if s.began == 0 {
 		s.began = q.m.now
 	}
 	s.to = p.To
 	q.recharge()
-}
-
-// isSuccessor reports whether a record waits for an earlier one of its key.
-func (q *Queue) isSuccessor(r Seen) bool {
-	if e := q.keys[r.Key]; e != nil {
-		return e.offset < r.Offset
-	}
-	parked, ok := q.parked.keys[r.Key]
-	return ok && parked.offset < r.Offset
 }

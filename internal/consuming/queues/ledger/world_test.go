@@ -14,7 +14,7 @@ import (
 
 // world stands in for the driver: it has a partition's records, the ledger's log and a clock.
 type world struct {
-	t        *testing.T
+	t        testing.TB
 	now      time.Time
 	pool     *fair.Pool
 	parked   *Budget
@@ -31,7 +31,7 @@ type world struct {
 }
 
 // emptyWorld has no machine yet.
-func emptyWorld(t *testing.T, memory int64) *world {
+func emptyWorld(t testing.TB, memory int64) *world {
 	return &world{
 		t: t, now: time.UnixMilli(1_800_000_000_000), level: topology.LatestLevel,
 		pool: fair.NewPool("test", memory), parked: NewBudget("parked", memory), surveys: NewBudget("surveys", memory),
@@ -39,7 +39,7 @@ func emptyWorld(t *testing.T, memory int64) *world {
 	}
 }
 
-func newWorld(t *testing.T, settings string) *world {
+func newWorld(t testing.TB, settings string) *world {
 	w := emptyWorld(t, 64<<20)
 	w.load()
 	w.define(1, 1, settings)
@@ -188,8 +188,8 @@ func (w *world) read(s Stretch) *Page {
 }
 
 func (w *world) check(ok bool, what string) {
-	w.t.Helper()
 	if !ok {
+		w.t.Helper()
 		w.t.Fatalf("%s; the entries are %+v", what, w.q().Entries("", 20))
 	}
 }

@@ -1,0 +1,113 @@
+package ledger
+
+import (
+	"slices"
+
+	"github.com/skeinmq/skein/internal/core/topology"
+)
+
+// suspectDeliveries is how often a record whose leases expire is delivered along with others, at most.
+const suspectDeliveries = 3
+
+// Plan is what a queue can deliver now, and what it must read to deliver more.
+type Plan struct {
+	*Definition
+	Ready   []topology.Offset // in the order of their turns; a driver that takes fewer takes the first
+	Alone   bool              // Ready is one record, which must not share a response (Q5)
+	Limit   string            // the limit that was reached, if any
+	Overdue bool              // further entries are due, but still parked
+
+	// Examine takes up to Room records from Next on. Short of them are needed to fill the response, or
+	// for fresh jobs to get their turns.
+	Next        topology.Offset
+	Room, Short int
+	// Rescan, unless it is negative, is where Reexamine must look for the next records of some keys.
+	Rescan topology.Offset
+
+	withSuspects []topology.Offset
+}
+
+// IgnoreSuspects fills the response for a receiver whose jobs ordinarily fail by timing out.
+func (p *Plan) IgnoreSuspects() {
+	p.Ready = p.withSuspects
+	p.Alone = false
+}
+
+// Plan plans a response of up to want records.
+func (q *Queue) Plan(want int) Plan {
+	want = min(want, q.MaxLeased-q.entries.running)
+	delivers := want > 0 && !q.Paused
+	if delivers {
+		q.unparkDue(want)
+	}
+	p := Plan{Definition: q.Definition, Next: q.next, Rescan: q.chains.rescanFrom(), Overdue: q.entries.parked.nextDue() <= q.m.now}
+	p.Room, p.Limit = q.room()
+	if q.entries.running >= q.MaxLeased {
+		p.Limit = LimitLeased
+	}
+	if !delivers {
+		return p
+	}
+
+	p.Short = q.shortage(want)
+	picked := q.entries.turns.pick(want)
+	p.Ready = make([]topology.Offset, len(picked))
+	for i, e := range picked {
+		p.Ready[i] = e.offset
+	}
+	p.withSuspects = p.Ready
+	suspect := slices.IndexFunc(picked, q.isSuspect)
+	if suspect >= 0 {
+		p.Ready = p.Ready[:max(suspect, 1)]
+		p.Alone = suspect == 0
+	}
+	return p
+}
+
+// shortage returns how many more fresh jobs should be ready before a response of want jobs is chosen.
+// Every other turn is theirs, even if returning jobs could fill the response.
+func (q *Queue) shortage(want int) int {
+	if q.looksForTenants() {
+		return MaxPage
+	}
+	t := &q.entries.turns
+	return max(0, want-t.startable, (want+1)/2-t.startableFresh)
+}
+
+// looksForTenants reports whether the queue reads ahead of its receivers. A tenant gets no turn until the
+// scan has found it. Once a page of jobs can start, the search uses only spare capacity.
+func (q *Queue) looksForTenants() bool {
+	if q.MaxPerKey == 0 {
+		return false
+	}
+	t := &q.entries.turns
+	if t.startableFresh < MaxPage {
+		return true
+	}
+	if t.rounds[fresh].length >= MaxPage || t.ready >= maxShare {
+		return false
+	}
+	pool := q.m.cfg.Memory
+	return q.entries.bytes < pool.Limit()/8 && pool.Used() < pool.Limit()*3/4
+}
+
+// lineOf returns the line in which a ready entry waits. Kafka redelivers the lowest offset first, so a
+// job that comes back from a share consumer stands among the fresh ones. Pushes have sessions too.
+func (q *Queue) lineOf(e *entry) kind {
+	if e.Session != 0 && q.Push == "" {
+		return fresh
+	}
+	return e.kind()
+}
+
+// isSuspect reports whether a job must not share a response, because it could use up the deliveries of
+// its neighbors (Q5).
+func (q *Queue) isSuspect(e *entry) bool {
+	// The job may make workers crash. A first expiry is no sign of that: it hits all jobs of a killed worker.
+	isAtRisk := e.Deliveries >= suspectDeliveries || q.hasLeftAtMost(e, 2)
+	if e.Expired && isAtRisk {
+		return true
+	}
+	// Kafka clients release whole prefetched batches when they close.
+	return e.Session != 0 && e.Deliveries > 1 && q.hasLeftAtMost(e, 1)
+}

@@ -1,0 +1,286 @@
+package ledger
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/topology"
+)
+
+// step applies one random operation to the ledger and to the rows.
+func (m *reference) step() {
+	if int(m.start) == len(m.rows) {
+		m.enqueue()
+	}
+	r := m.records[int(m.start)+m.r.IntN(len(m.rows)-int(m.start))]
+	operations := []struct {
+		weight int
+		run    func()
+	}{
+		{10, m.enqueue},
+		{20, func() { m.receive(1 + m.r.IntN(5)) }},
+		{20, m.reportOne},
+		{3, m.transact},
+		{3, m.saturate},
+		{6, func() { m.elapse(time.Duration(m.r.IntN(50)) * time.Second) }},
+		{5, func() { m.cancelJob(r) }},
+		{5, func() { m.retry(r) }},
+		{5, func() { m.redeliver(r) }},
+		{1, m.purgeAll},
+		{1, func() { m.seek(r.Offset) }},
+		{1, func() { m.retain(r.Offset) }},
+		{2, func() { m.changeLimit(m.r.IntN(5)) }},
+		{4, m.changeLeader},
+		{1, m.restore},
+		{6, m.checkCounts},
+	}
+	var lots []func()
+	for _, o := range operations {
+		lots = append(lots, slices.Repeat([]func(){o.run}, o.weight)...)
+	}
+	lots[m.r.IntN(len(lots))]()
+	m.write()
+}
+
+// after returns the end of a delay, which a ledger rounds up.
+func (m *reference) after(delay time.Duration) int64 {
+	if delay == 0 {
+		return m.now.UnixMilli()
+	}
+	return m.now.Add(delay).UnixMilli() + 1
+}
+
+func (m *reference) someDelay() time.Duration {
+	return []time.Duration{0, 0, 5 * time.Millisecond, time.Minute, time.Hour}[m.r.IntN(5)]
+}
+
+func (m *reference) enqueue() {
+	key, count, delay := m.r.IntN(referenceKeys+1), 1+m.r.IntN(20), m.someDelay()
+	switch {
+	case m.mode == "plain" || key == 0:
+		m.produceMany(count, 0, delay)
+	case m.mode == "ordered":
+		m.produceMany(count, uint64(key), delay)
+	case key == 1: // the large tenant
+		m.produceFor("large", 40*count, delay)
+	default:
+		m.produceFor(fmt.Sprint(key), count, delay)
+	}
+	for _, r := range m.records[len(m.rows):] {
+		m.rows = append(m.rows, row{due: r.Since})
+	}
+}
+
+// stop ends any delivery of a job, and gives it an outcome or none.
+func (m *reference) stop(offset topology.Offset, outcome topology.QueueState) {
+	m.open = slices.DeleteFunc(m.open, func(d delivery) bool { return d.Offset == offset })
+	m.rows[offset].running = false
+	m.rows[offset].outcome = outcome
+	if outcome == topology.StateAcked {
+		m.acked++
+	}
+}
+
+func (m *reference) report(d delivery, v core.Verdict, delay time.Duration) {
+	lost := m.q().Settle([]Ref{d.Ref}, core.Settlement{Verdict: v, Delay: &delay})
+	m.check(len(lost) == 0, "a lease was lost")
+	m.rows[d.Offset].due = m.after(delay)
+	switch v {
+	case core.VerdictExtend:
+	case core.VerdictAck:
+		m.stop(d.Offset, topology.StateAcked)
+	case core.VerdictDead:
+		m.stop(d.Offset, topology.StateDead)
+		m.writeLetters(nil)
+	default:
+		m.stop(d.Offset, "")
+	}
+}
+
+func (m *reference) reportAll(v core.Verdict, delay time.Duration) {
+	for len(m.open) > 0 {
+		m.report(m.open[0], v, delay)
+	}
+}
+
+func (m *reference) reportOne() {
+	if len(m.open) == 0 {
+		return
+	}
+	d := m.open[m.r.IntN(len(m.open))]
+	switch m.r.IntN(8) {
+	case 0:
+		m.report(d, core.VerdictExtend, referenceLease)
+	case 1:
+		m.report(d, core.VerdictExpire, 0)
+	case 2:
+		m.report(d, core.VerdictDead, 0)
+	case 3:
+		m.report(d, core.VerdictNack, m.someDelay())
+	case 4:
+		m.report(d, core.VerdictRelease, m.someDelay())
+	default:
+		m.report(d, core.VerdictAck, 0)
+	}
+}
+
+func (m *reference) transact() {
+	if len(m.open) == 0 {
+		return
+	}
+	d, commits := m.open[0], m.r.IntN(2) == 0
+	m.check(m.q().Hold("t", []Ref{d.Ref}), "a lease cannot be held")
+	m.prepare(1, MaxPage)
+	m.checkInvariants()
+	m.q().Resolve("t", commits)
+	m.rows[d.Offset].due = m.after(0)
+	if commits {
+		m.stop(d.Offset, topology.StateAcked)
+	} else {
+		m.stop(d.Offset, "")
+	}
+}
+
+// saturate postpones every job for a while. After a short delay, returning jobs alone could fill the workers.
+func (m *reference) saturate() {
+	want, delay := 1+m.r.IntN(4), m.someDelay()
+	for range m.r.IntN(300) {
+		m.reportAll(core.VerdictRelease, delay)
+		m.elapse(time.Millisecond)
+		m.receive(want)
+	}
+}
+
+func (m *reference) elapse(d time.Duration) {
+	m.advance(d)
+	for _, d := range slices.Clone(m.open) {
+		if m.rows[d.Offset].due <= m.now.UnixMilli() {
+			m.stop(d.Offset, "")
+		}
+	}
+}
+
+func (m *reference) cancelJob(r Seen) {
+	err := m.q().Cancel(r, true)
+	if m.rows[r.Offset].outcome == "" {
+		m.must(err)
+		m.stop(r.Offset, topology.StateCanceled)
+	}
+}
+
+// isAccepted fails unless an action has succeeded, or may succeed later.
+func (m *reference) isAccepted(err error) bool {
+	lacksMemory := m.memory == "full" && errors.Is(err, topology.ErrBusy)
+	if lacksMemory || errors.Is(err, errSettling) {
+		return false
+	}
+	m.must(err)
+	return true
+}
+
+func (m *reference) comeBack(offset topology.Offset, delay time.Duration) {
+	job := &m.rows[offset]
+	*job = row{due: m.after(delay), returning: true, unordered: job.unordered || job.outcome != ""}
+}
+
+func (m *reference) retry(r Seen) {
+	delay := m.someDelay()
+	changesNothing := delay == 0 && m.q().Job(r).State == topology.StateReady
+	err := m.q().Retry(r, delay)
+	if m.rows[r.Offset].running {
+		m.check(errors.Is(err, ErrRunning), "a running job was retried")
+	} else if m.isAccepted(err) && !changesNothing {
+		m.comeBack(r.Offset, delay)
+	}
+}
+
+func (m *reference) redeliver(r Seen) {
+	outcome := m.rows[r.Offset].outcome
+	var err error
+	if outcome == topology.StateDead {
+		err = m.q().RetryDead([]Seen{r})[0]
+	} else {
+		err = m.q().Redeliver(r)
+	}
+	if m.isAccepted(err) && outcome != "" {
+		m.comeBack(r.Offset, 0)
+	}
+}
+
+func (m *reference) purgeAll() {
+	m.purge(PurgeOptions{Scheduled: true})
+	for i, job := range m.rows {
+		if job.outcome == "" && !job.running {
+			m.rows[i].outcome = topology.StateCanceled
+		}
+	}
+}
+
+func (m *reference) dropBelow(end topology.Offset) (dropped int64) {
+	for offset := range end {
+		if m.rows[offset].outcome == "" {
+			m.stop(offset, stateDropped)
+			dropped++
+		}
+	}
+	return dropped
+}
+
+func (m *reference) seek(to topology.Offset) {
+	if to > max(m.status().Start, m.q().Start) { // any other seek resets the queue
+		m.skipTo(to)
+		m.dropBelow(to)
+	}
+}
+
+func (m *reference) retain(start topology.Offset) {
+	m.start = start
+	m.expire(start)
+	for done := false; !done; {
+		done = m.q().Trim(Log{Start: start})
+	}
+	m.mayLose += m.dropBelow(start)
+}
+
+// restartTurns follows the events after which a ledger does not know whose turn it is.
+func (m *reference) restartTurns() { m.lineWait = nil }
+
+func (m *reference) changeLimit(limit int) {
+	if m.mode != "capped" {
+		return
+	}
+	d := *m.q().Definition
+	d.Revision++
+	d.MaxPerKey = limit
+	m.m.Define(m.now, &d)
+	m.limit = limit
+	m.restartTurns()
+}
+
+func (m *reference) changeLeader() {
+	m.q().flush() // expiries are stored with the next change
+	m.failover()
+	for _, d := range m.open {
+		job := &m.rows[d.Offset]
+		job.due = max(job.due, m.now.Add(failoverGrace).UnixMilli())
+	}
+	m.restartTurns()
+}
+
+func (m *reference) restore() {
+	exported, _ := m.q().Export()
+	encoded, err := json.Marshal(exported)
+	m.must(err)
+	state, err := ParseState(encoded)
+	m.must(err)
+	m.must(m.m.Restore(m.q().Definition, state))
+	for _, d := range slices.Clone(m.open) {
+		m.stop(d.Offset, "")
+		m.rows[d.Offset].due = 0 // interrupted jobs go first
+	}
+	m.restartTurns()
+}

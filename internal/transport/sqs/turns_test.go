@@ -1,0 +1,41 @@
+package sqs_test
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/skeinmq/skein/internal/node/nodetest"
+)
+
+func TestFailingMessageStopsNoOther(t *testing.T) {
+	b := startBroker(t)
+	url := b.createQueue("jobs", nil)
+	const messages = 30
+	for i := range messages {
+		b.send(url, fmt.Sprint(i))
+	}
+	seen := map[string]bool{}
+	for range 20 * messages {
+		seen[b.receiveOne(url, request{"MaxNumberOfMessages": 1, "VisibilityTimeout": 0}).MessageID] = true
+		if len(seen) == messages {
+			return
+		}
+	}
+	t.Errorf("saw %d of %d messages", len(seen), messages)
+}
+
+func TestTimeoutsKeepBatchesFull(t *testing.T) {
+	b := startBroker(t)
+	b.createQueue("dead", nil)
+	url := b.createQueue("jobs", attributes{"RedrivePolicy": redriveTo("dead", "3")})
+	for i := range 10 {
+		b.send(url, fmt.Sprint(i))
+	}
+	for _, timeout := range []int{1, 600} {
+		nodetest.Await(t, "visible messages", func() bool { return b.attributes(url)["ApproximateNumberOfMessages"] == "10" })
+		batch := b.receive(url, request{"MaxNumberOfMessages": 10, "VisibilityTimeout": timeout})
+		if len(batch) != 10 {
+			t.Fatalf("received %d messages, want 10", len(batch))
+		}
+	}
+}
