@@ -23,9 +23,21 @@ export function checkLimit(name: string, limit = Infinity): number {
 
 export function checkHandler(handler: unknown): void {
   if (typeof handler !== "function") throw new TypeError("the handler must be a function");
+  if (tagOf(handler).endsWith("GeneratorFunction]")) throw new TypeError("the handler must not be a generator");
+}
+
+/** Detects a generator behind a wrapper, which checkHandler cannot see. */
+export function checkHandlerResult(result: unknown): void {
+  if (result === undefined) return;
+  if (tagOf(result).endsWith("Generator]")) throw new TypeError("the handler returned a generator, which did not run");
+}
+
+function tagOf(value: unknown): string {
+  return Object.prototype.toString.call(value);
 }
 
 export function checkCount(name: string, count: number, max: number): number {
+  if (typeof count !== "number") throw new RangeError(`${name} must be from 1 to ${max}, not of type ${typeof count}`);
   if (!Number.isInteger(count) || count < 1 || count > max) throw new RangeError(`${name} must be from 1 to ${max}`);
   return count;
 }

@@ -52,6 +52,18 @@ function join(topic, handler, options, via = client) {
   return { done, ended, stopAfter };
 }
 
+/**
+ * Returns a handler that adds its signal to signals, and gives up by returning when that is aborted.
+ * @param {AbortSignal[]} signals
+ * @returns {RecordHandler<number>}
+ */
+function waitForAbort(signals) {
+  return (_, signal) => {
+    signals.push(signal);
+    return once(signal, "abort");
+  };
+}
+
 /** Returns the value with which the group continues. */
 async function nextValue(/** @type {string} */ topic) {
   await client.produce(topic, "end");
@@ -207,25 +219,49 @@ test("a busy member hands over partitions without repeating a record", async () 
   for (const values of seen) assert.deepEqual(values, range(2000));
 });
 
-test("a handler learns that its partition has moved", async () => {
+test("a rebalance does not interrupt a running call", async () => {
   const topic = "ts.moved";
   await client.createTopic(topic, { partitions: 2 });
   for (const partition of range(2)) await fill(topic, 1, partition);
+  let heartbeats = 0;
+  const proxy = await serve(async (request, response, body) => {
+    if (request.url?.includes("/heartbeat")) heartbeats++;
+    const reply = await forward(urls[0] + request.url, request, body);
+    response.writeHead(reply.status, reply.headers).end(reply.body);
+  });
   /** @type {AbortSignal[]} */
   const signals = [];
-  /** @satisfies {RecordHandler<number>} */
-  const hang = async (_, signal) => {
-    signals.push(signal);
-    await once(signal, "abort");
-    throw signal.reason;
-  };
-  const first = join(topic, hang, { concurrency: 2, stopTimeoutMs: 1 });
+  const first = join(topic, waitForAbort(signals), { concurrency: 2, stopTimeoutMs: 1 }, new Client(proxy, { token }));
   await until(() => signals.length === 2);
   const second = join(topic);
-  await until(() => second.done.length === 1);
+  heartbeats = 0;
+  await until(() => heartbeats >= 5);
   await first.stopAfter(0);
+  for (const { reason } of signals) assert.equal(reason.name, "TimeoutError");
   assert.deepEqual(await second.stopAfter(2), [0, 0]);
-  assert.deepEqual(signals.map(({ reason }) => reason.name).sort(), ["LeaseLost", "TimeoutError"]);
+});
+
+check("a handler learns that its record was taken back", async (topic) => {
+  await fill(topic, 3);
+  /** @type {AbortSignal[]} */
+  const signals = [];
+  const member = join(topic, waitForAbort(signals), { stopTimeoutMs: 1 });
+  await until(() => signals.length === 1);
+  await api("POST", `/groups/${topic}/seek`, { topic, to: "offset", offset: 2, force: true });
+  await member.stopAfter(1);
+  assert.ok(signals[0].reason instanceof LeaseLost);
+  assert.equal(await nextValue(topic), 2);
+});
+
+check("a generator commits nothing", async (topic) => {
+  await fill(topic, 1);
+  for (const generator of [function* () {}, async function* () {}]) {
+    await assert.rejects(client.consume(topic, topic, generator), /generator/);
+    await assert.rejects(client.work(topic, topic, generator), /generator/);
+    const wrapped = client.consume(topic, topic, () => generator(), { maxAttempts: 1, onExhausted: "stop" });
+    await assert.rejects(wrapped, /generator/);
+  }
+  assert.equal(await nextValue(topic), 0);
 });
 
 check("a busy member follows a seek", async (topic) => {

@@ -4,7 +4,7 @@ import { type Call, type Cluster, targetOf } from "../cluster.js";
 import { SkeinError } from "../errors.js";
 import { ATTEMPT_TIMEOUT_MS, type HttpResponse } from "../http.js";
 import { parseJSON, randomId, stringifyJSON } from "../json.js";
-import { formatMs, segment } from "../options.js";
+import { formatMs } from "../options.js";
 import { truncateReason } from "../queue.js";
 import type { Position } from "../records.js";
 import { Standby } from "../standby.js";
@@ -126,16 +126,6 @@ export class Member {
   deadLetter(ack: string, record: Position, reason: string): Promise<void> {
     const body = stringifyJSON({ ack, records: [record], reason: truncateReason(reason), dead: true });
     return this.#post("nack", { body, parse: () => {} });
-  }
-
-  /** Returns the names of the partitions that are assigned to other members. */
-  foreignPartitions(): Promise<string[]> {
-    return this.#send({
-      method: "GET",
-      path: `/groups/${segment(this.#settings.group)}`,
-      parse: ({ partitions }: { partitions: { topic: string; partition: number; owner?: string }[] }) =>
-        partitions.filter(({ owner }) => owner && owner !== this.id).map((one) => `${one.topic}/${one.partition}`),
-    });
   }
 
   async leave(): Promise<void> {

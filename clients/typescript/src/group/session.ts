@@ -175,22 +175,12 @@ export class Session<T> {
     try {
       const assignment = await this.#member.heartbeat(this.#beating.signal);
       const reassigned = expected !== undefined && assignment !== expected;
-      if (reassigned && this.#ending) void this.#notifyLostPartitions();
       if (reassigned) this.end();
     } catch (error) {
       if (!this.#beating.signal.aborted) this.#onRequestError(error);
     }
     this.#heartbeatAt = now + HEARTBEAT_MS;
     this.#dispatch();
-  }
-
-  /** Runs from the heartbeat after a rebalance, so that short calls finish undisturbed and are not repeated. */
-  async #notifyLostPartitions(): Promise<void> {
-    if (this.#turns.size === 0) return;
-    const lost = await this.#member.foreignPartitions().catch((): string[] => []); // the next heartbeat asks again
-    for (const [partition, turn] of this.#turns) {
-      if (lost.includes(partition.name)) turn.onPartitionLost();
-    }
   }
 
   // Committing

@@ -1,6 +1,7 @@
 // Calls the handler for the records of one partition, in order.
 
 import { DeadLetter, describe, LeaseLost, Skip } from "../errors.js";
+import { checkHandlerResult } from "../options.js";
 import { abandoned } from "../signals.js";
 import { type Chunk, offsetAt, type Partition } from "./buffer.js";
 import { positionOf } from "./commit.js";
@@ -99,7 +100,8 @@ export class Turn<T> {
     let failure: { error: unknown } | undefined;
     this.#calling = true;
     try {
-      await handler(records, this.#abort.signal);
+      const result = await handler(records, this.#abort.signal);
+      checkHandlerResult(result);
     } catch (error) {
       failure = { error };
     }
@@ -114,8 +116,9 @@ export class Turn<T> {
       this.#transactions = undefined;
     }
 
+    if (this.#abort.signal.aborted) return false; // a handler may give up by returning
     if (!failure) return true;
-    if (failure.error instanceof Unprocessed || this.#abort.signal.aborted) return false;
+    if (failure.error instanceof Unprocessed) return false;
     const committed = chunk.next >= end;
     if (committed) member.warn(`partition ${chunk.partition.name}: the handler failed after its commit`, failure.error);
     else retries.fail(chunk, end, failure.error);
