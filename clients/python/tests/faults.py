@@ -15,6 +15,7 @@ None, "pass"  forward the request
 "drop"        forward it, and close the connection instead of responding
 "gateway"     forward it, and respond with a proxy's 503
 "hints"       forward it, and send interim responses first
+"async"       if it prefers respond-async, say that its acks are unconfirmed, and discard it
 "silence"     do nothing until the client disconnects
 "429"         reject it with that status, as a broker would
 429           reject it with that status, as a proxy would
@@ -56,6 +57,8 @@ class _Handler(BaseHTTPRequestHandler):
         elif step.isdecimal():
             problem = json.dumps({"detail": "scripted"}).encode()
             self._respond(int(step), {"Content-Type": "application/problem+json"}, problem)
+        elif step == "async" and self.headers["Prefer"] == "respond-async":
+            self._respond(204, {"Preference-Applied": "respond-async"})
         elif step == "silence":
             self.rfile.read()
         else:

@@ -5,9 +5,10 @@ import os
 import pickle
 import signal
 import threading
-from collections.abc import Callable
+from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import aclosing, suppress
 from functools import partial
+from itertools import islice
 from typing import Any
 from unittest.mock import patch
 
@@ -132,6 +133,24 @@ class Handlers(GroupCase):
         self.assertEqual(self.stored(12, results), list(range(12)))
         self.assertEqual(self.committed(), [12])
 
+    def test_later_transaction_does_not_commit_a_failed_one(self) -> None:
+        results = self.topic + ".results"
+        self.client.create_topic(results, 1)
+        self.fill(3)
+        clients = {1: self.faulty("400")}
+
+        def handler(records: list[GroupRecord]) -> None:
+            for record in records:
+                client = clients.pop(record.value, self.client)
+                with suppress(SkeinError):
+                    client.transact([Message(record.value, topic=results)], ack=record)
+            self.stop.set()
+
+        self.consume(handler, "consume_batches")
+        values = [record.value for record in islice(self.client.follow(results, 0), 2)]
+        self.assertEqual(values, [0, 1])
+        self.assertEqual(self.stored(3, results), [0, 1, 2])
+
     def test_lost_responses_skip_nothing(self) -> None:
         self.fill(3000)
         seen = []
@@ -176,7 +195,8 @@ class Handlers(GroupCase):
             "retry_delay": -1,
             "max_records": 0,
         }
-        for name, value in invalid.items():
+        mistakes: dict[str, Any] = {"concurrency": 2.0, "max_attempts": "3", "on_exhausted": "skip"}
+        for name, value in [*invalid.items(), *mistakes.items()]:
             with self.assertRaisesRegex(ValueError, name):
                 self.consume(print, "consume_batches", **{name: value})
         self.topic = "secret"
@@ -222,6 +242,18 @@ class Members(GroupCase):
     def join(self, handler: Handler, concurrency: int = 1, client: Client | None = None) -> None:
         consume = partial((client or self.client).consume, concurrency=concurrency, stop=self.stop)
         self.in_background(consume, self.topic, self.topic, handler)
+
+    def test_generator_is_rejected(self) -> None:
+        def generator(record: GroupRecord) -> Iterator[None]:
+            yield
+
+        async def async_generator(record: GroupRecord) -> AsyncIterator[None]:
+            yield
+
+        self.stop.set()
+        for handler in (generator, async_generator):
+            with self.assertRaisesRegex(TypeError, "generator"):
+                self.client.consume(self.topic, self.topic, handler, stop=self.stop)
 
     def test_partitions_of_all_brokers_run_at_once(self) -> None:
         self.fill(3000, partitions=6)

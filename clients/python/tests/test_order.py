@@ -4,10 +4,13 @@ import asyncio
 import random
 import threading
 from collections.abc import Awaitable
+from time import monotonic
+from unittest.mock import Mock
 
 from case import BrokerCase
 
 from skeinmq import Client, Message, NotWritten
+from skeinmq._sharing import Sharer
 
 
 class CallOrder(BrokerCase):
@@ -92,3 +95,19 @@ class CallOrder(BrokerCase):
 
         asyncio.run(main())
         self.assertEqual(self.stored(2), ["stuck", "later"])
+
+
+def test_call_in_flight_is_not_overtaken_after_its_successor_expires() -> None:
+    threads = Mock()  # runs nothing, so a request stays in flight
+    sharer = Sharer(Mock(), Mock(), threads)
+    deadline = monotonic() + 3600
+    writes = [sharer.begin("/topic", None, [b"key"], deadline) for _ in range(3)]
+    for write in writes:
+        sharer.enqueue(write, Mock(body=b""), Mock())
+        sharer.dispatch(write.lane)
+
+    sharer.expire(writes[1])
+    sharer.end(writes[1])
+    assert threads.start.call_count == 1
+    sharer.end(writes[0])
+    assert threads.start.call_count == 2

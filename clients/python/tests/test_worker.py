@@ -1,6 +1,7 @@
 """Tests of the Python package under faults and in unusual hosts."""
 
 import asyncio
+import json
 import os
 import signal
 import sys
@@ -53,6 +54,28 @@ class Workers(BrokerCase):
         letters = "dlq." + self.topic
         letter = self.first_job(letters)
         self.assertEqual(letter.headers["skein-dlq-reason"], "corrupt")
+
+    def test_acks_that_a_receive_leaves_unconfirmed_are_repeated(self) -> None:
+        self.client.produce_batch(self.topic, map(Message, range(20)))
+        carried: list[str] = []
+        ack_bodies: list[bytes] = []
+
+        def fault(path: str, body: bytes) -> str:
+            if "/receive" in path and body:
+                carried.extend(json.loads(body)["acks"])
+            elif "/ack" in path:
+                ack_bodies.append(body)
+            return "async"
+
+        def handler(job: Job) -> None:
+            if job.value == 19:
+                self.stop.set()
+
+        self.faulty(fault).work(self.topic, self.topic, handler, stop=self.stop)
+        self.assertTrue(carried)
+        for receipt in carried:
+            self.assertIn(receipt.encode(), b"".join(ack_bodies))
+        self.assertEqual(self.unsettled(), [])
 
     def test_thread_local_state(self) -> None:
         def inherited(reuse_threads: bool) -> set[str]:

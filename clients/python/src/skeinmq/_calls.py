@@ -265,6 +265,9 @@ def _transact_records(
     end = max(record.offset for record in records) + 1
     if end <= batch.transaction_committed:
         raise ValueError("an earlier transaction has already committed these records")
+    if batch.in_doubt and end != batch.transaction_begun:
+        # A commit is cumulative, so it would pass records whose results were not written.
+        raise ValueError("an earlier transaction of this batch has failed or is still running")
     batch.transaction_begun = end
 
     def committed() -> None:

@@ -191,6 +191,11 @@ class Service(ABC, Generic[Unit]):
                 return
 
 
+def check_count(name: str, count: int) -> None:
+    if not isinstance(count, int) or count < 1:
+        raise ValueError(f"{name} must be a positive integer, not {count!r}")
+
+
 def time_limit(name: str, timeout: Duration | None) -> float:
     seconds = math.inf if timeout is None else to_seconds(name, timeout)
     if seconds == 0:

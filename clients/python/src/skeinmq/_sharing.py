@@ -93,6 +93,7 @@ class _Lane:
                 yield write
 
     def mark_sent(self, write: "Write") -> None:
+        write.in_flight = True
         self.behind.discard(write)
         if write not in self.unresolved:
             self.unresolved[write] = self.sent
@@ -124,6 +125,7 @@ class Write:
     keys: Collection[OrderKey]
     deadline: float
     ended: bool = False
+    in_flight: bool = False
     request: Request = field(init=False)
     deliver: Callable[[Outcome], object] = field(init=False)
 
@@ -188,7 +190,8 @@ class Sharer:
         """Fail a call that is still behind others at its deadline.
 
         Their deadlines have passed too, so they lose their places. One of them may never end, such
-        as a task of a closed event loop.
+        as a task of a closed event loop. A call whose last attempt may still succeed
+        keeps its place.
         """
         lane = write.lane
         with self._lock:
@@ -196,7 +199,8 @@ class Sharer:
                 return
             lane.behind.remove(write)
             for first in {next(iter(lane.lines[key])) for key in write.keys}:
-                if first.deadline <= write.deadline:
+                may_succeed = first.in_flight or first in lane.waiting
+                if first.deadline <= write.deadline and not may_succeed:
                     lane.leave_lines(first)
         write.deliver(NoResponse(TimeoutError("waited for an earlier call of its key"), sent=False))
         self.dispatch(lane)
@@ -254,6 +258,8 @@ class Sharer:
     def _run(self, lane: _Lane, batch: list[Write], start_next: bool = True) -> None:
         try:
             outcomes = self._exchange(lane, batch)
+            for write in batch:
+                write.in_flight = False
             if outcomes is None:
                 with self._lock:
                     lane.suspend_sharing()

@@ -22,7 +22,7 @@ from .._cluster import log
 from .._errors import DeadLetter, RetryLater, SkeinError, Skip, describe, unwrap
 from .._fork import current_process
 from .._records import Duration
-from .._service import TICK, Service
+from .._service import TICK, Service, check_count
 from .._source import RETRY_PAUSE
 from .buffer import Batch, Buffer, GroupRecord, Partition, TopicPartition
 from .committer import Committer
@@ -60,9 +60,9 @@ class Consumer(Service[Turn]):
         stop_timeout: Duration | None = None,
         max_records: int = 1,
     ) -> None:
+        check_count("concurrency", concurrency)
+        check_count("max_records", max_records)
         super().__init__(member.session, f"group {member.group}", concurrency, stop_timeout)
-        if not isinstance(max_records, int) or max_records < 1:
-            raise ValueError(f"max_records must be a positive integer, not {max_records!r}")
         self._member = member
         self._policy = policy
         self._max_records = max_records

@@ -1,6 +1,7 @@
 """Passes the records of a turn to the application: to a handler, or through an iterator."""
 
 import asyncio
+import inspect
 import queue
 import sys
 import threading
@@ -25,6 +26,8 @@ class Handling:
     def __init__(self, consumer: Consumer, handler: Callable[[Any], object], batches: bool) -> None:
         if not callable(handler):
             raise TypeError(f"handler must be a function, not {type(handler).__name__}")
+        if inspect.isgeneratorfunction(handler) or inspect.isasyncgenfunction(handler):
+            raise TypeError("handler must not be a generator")
         self._consumer = consumer
         self._handler = handler
         self._batches = batches

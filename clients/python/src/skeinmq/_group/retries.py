@@ -6,6 +6,7 @@ from typing import Literal, get_args
 
 from .._errors import DeadLetter, Postpone, RetryLater, Skip
 from .._records import Duration, to_seconds
+from .._service import check_count
 
 OnExhausted = Literal["dead-letter", "skip", "stop"]
 Action = Literal["retry", OnExhausted]
@@ -28,15 +29,17 @@ class RetryPolicy:
     def __init__(
         self,
         max_attempts: int | None = None,
-        on_exhausted: OnExhausted = "stop",
+        on_exhausted: OnExhausted = "dead-letter",
         delay: Duration = 0.1,
         max_delay: Duration = 5,
     ) -> None:
-        if max_attempts is not None and max_attempts < 1:
-            raise ValueError("max_attempts must be at least 1, or None for no limit")
         choices = get_args(OnExhausted)
         if on_exhausted not in choices:
             raise ValueError(f"on_exhausted must be one of {choices}, not {on_exhausted!r}")
+        if max_attempts is not None:
+            check_count("max_attempts", max_attempts)
+        elif on_exhausted != "dead-letter":
+            raise ValueError("on_exhausted needs max_attempts")
         self._max_attempts = max_attempts
         self._on_exhausted = on_exhausted
         self._delay = to_seconds("retry_delay", delay)
