@@ -25,13 +25,14 @@ type localLogs struct {
 	metrics *metrics
 
 	layouts layoutStore
-	replay  replayFilter                                   // used only on the goroutine of Runner.disk
-	reading struct{ sealed, internal, user chan struct{} } // see readTurn
+	replay  replayFilter                                        // used only on the goroutine of Runner.disk
+	reading struct{ sealed, led, internal, user chan struct{} } // see readTurn
 }
 
 func newLocalLogs(cfg *Config, log zerolog.Logger, metrics *metrics) *localLogs {
 	ll := &localLogs{cfg: cfg, log: log, metrics: metrics}
 	ll.reading.sealed = make(chan struct{}, 1)
+	ll.reading.led = make(chan struct{}, 3) // clients wait for hundreds of these small logs
 	ll.reading.internal = make(chan struct{}, 1)
 	ll.reading.user = make(chan struct{}, 2) // the source reads one response while the other travels
 	return ll
@@ -309,11 +310,13 @@ func (ll *localLogs) copyPiece(ctx context.Context, gen topology.GenerationID, p
 
 // readTurn returns the semaphore under which a fetch reads from its source. A peer serves only a few reads
 // at once, so the concurrent fetches of one kind take turns, and overlap mainly their syncs.
-func (ll *localLogs) readTurn(gen topology.GenerationID, log topology.LogID) chan struct{} {
+func (ll *localLogs) readTurn(f *fetch) chan struct{} {
 	switch {
-	case gen != topology.GenerationID{}:
+	case f.gen != topology.GenerationID{}:
 		return ll.reading.sealed
-	case internal(log):
+	case internal(f.Log) && f.led:
+		return ll.reading.led
+	case internal(f.Log):
 		return ll.reading.internal
 	}
 	return ll.reading.user
@@ -334,6 +337,7 @@ type fetch struct {
 	topology.Piece
 	gen     topology.GenerationID    // if zero, the source returns only records below its high watermark
 	floor   topology.Offset          // the first batch may begin before From, but not before this
+	led     bool                     // this broker leads the log
 	pace    *pacedFetch              // nil: unlimited
 	damaged func([]data.OffsetRange) // gets the ranges that the source cannot read; optional
 }
@@ -396,7 +400,7 @@ func (ll *localLogs) read(ctx context.Context, f *fetch, buf *readBuf) (Streamed
 }
 
 func (ll *localLogs) readOnce(ctx context.Context, f *fetch, buf *readBuf) (res Streamed, err error) {
-	turn := ll.readTurn(f.gen, f.Log)
+	turn := ll.readTurn(f)
 	turn <- struct{}{}
 	defer func() { <-turn }()
 	size := readBytes

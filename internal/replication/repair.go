@@ -207,12 +207,12 @@ func (r *repairer) repairGap(ctx context.Context, l *repairLog, gap data.OffsetR
 	search.foundDamaged(r.cfg.Store.Damaged(l.log))
 	for _, source := range l.sources {
 		p := topology.Piece{Log: l.log, Layout: l.layout, From: left[0].From, To: left[len(left)-1].To, Source: source}
-		err := r.repairFrom(ctx, fetch{Piece: p, floor: p.From, pace: pace, damaged: search.foundDamaged})
+		err := r.repairFrom(ctx, fetch{Piece: p, floor: p.From, led: l.led, pace: pace, damaged: search.foundDamaged})
 		var gone *data.OutOfRange
 		if errors.As(err, &gone) && p.From < gone.Start && gone.Start < p.To { // the leader will send the new start (P9)
 			search.inconclusive = true
 			p.From = gone.Start
-			err = r.repairFrom(ctx, fetch{Piece: p, floor: p.From, pace: pace, damaged: search.foundDamaged})
+			err = r.repairFrom(ctx, fetch{Piece: p, floor: p.From, led: l.led, pace: pace, damaged: search.foundDamaged})
 		}
 		if left = r.gapsIn(l, gap); len(left) == 0 {
 			r.filled(l, gap, source)
