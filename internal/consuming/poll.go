@@ -80,6 +80,10 @@ func (dp *dispatcher) poll(ctx context.Context, ses *session, q *pollQuery) (pol
 		assigned = dp.assigner.hash(ses)
 	}
 	for recheck := firstRecheck; ; ready = true {
+		if q.Local && q.continues == 0 && dp.clusterGrew(ses) {
+			p.outcome = core.PollNotLeader
+			break
+		}
 		if ready {
 			p.outcome, err = dp.gather(ctx, ses, number, q, &p)
 		}
@@ -115,6 +119,16 @@ func (dp *dispatcher) poll(ctx context.Context, ses *session, q *pollQuery) (pol
 	}
 	p.retryNow = q.Wait > 0 && p.outcome == core.PollEmpty && !p.leadersChanged || p.reassigned
 	return p, err
+}
+
+// clusterGrew reports whether more brokers have ranges than at the last call for ses. A consumer that
+// polls each broker directly is then told "not-leader" once, on which the Go client of every release
+// reads the broker list again. Nothing else would lead it to the new brokers, because the old ones
+// keep some of its partitions. The caller holds ses.gate.
+func (dp *dispatcher) clusterGrew(ses *session) bool {
+	before := ses.clusterSize
+	ses.clusterSize = len(dp.cluster.Leaders.Replicas())
+	return before > 0 && ses.clusterSize > before
 }
 
 // firstRecheck is a long poll's first pause before it retries an unavailable partition. A leader
