@@ -114,7 +114,7 @@ func (x *TimeIndexes) scan(ctx context.Context, l *indexedLog, to topology.Offse
 	}
 	var entries []timeindex.Entry
 	if res.Lost() {
-		entries = append(entries, unknownEntry(r.From, res.Next))
+		entries = append(entries, unknownEntry(r.From, res.Next, x.src.Store.Spans(l.id)))
 	}
 	var decoder recordbatch.Decoder
 	for _, b := range res.Batches {
@@ -128,9 +128,14 @@ func (x *TimeIndexes) scan(ctx context.Context, l *indexedLog, to topology.Offse
 // unknownTime is the bound of records that could not be read.
 const unknownTime = math.MaxInt64
 
-// unknownEntry matches every search, because damaged records may become readable again.
-func unknownEntry(from, to topology.Offset) timeindex.Entry {
-	return timeindex.Entry{From: from, To: to, MaxAppendTime: unknownTime, MaxTimestamp: unknownTime, Version: math.MaxInt32, Keyed: true}
+// unknownEntry matches every search, because damaged records may become readable again. It takes
+// the log's latest generation: a higher one would hide reassigned offsets in every summary of it.
+func unknownEntry(from, to topology.Offset, spans []data.Span) timeindex.Entry {
+	e := timeindex.Entry{From: from, To: to, MaxAppendTime: unknownTime, MaxTimestamp: unknownTime, Keyed: true}
+	for _, s := range spans {
+		e.Version = max(e.Version, s.Version)
+	}
+	return e
 }
 
 // maxTimestamp returns an upper bound of the timestamps of a batch's records.

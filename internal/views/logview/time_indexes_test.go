@@ -14,6 +14,7 @@ import (
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/data/memfs"
+	"github.com/skeinmq/skein/internal/data/timeindex"
 	"github.com/skeinmq/skein/internal/data/vfs"
 	"github.com/skeinmq/skein/internal/interbroker/call"
 )
@@ -161,6 +162,24 @@ func TestP20IndexForgetsReassignedOffsets(t *testing.T) {
 	l.timestamps = l.timestamps[:10]
 	l.restart()
 	for range 30 {
+		l.Times.Committed(l.log, l.append(2, 2000), 2000)
+	}
+	l.commit()
+	l.checkLookup(2000)
+}
+
+func TestP20LostRecordsDoNotHideReassignedOffsets(t *testing.T) {
+	l := newTimedLog(t)
+	for range 60 {
+		l.Times.Committed(l.log, l.append(1, 1000), 1000)
+	}
+	lost := unknownEntry(0, 1, l.Store.Spans(l.log))
+	l.Times.of(l.log).add([]timeindex.Entry{lost})
+
+	l.must(l.Store.Truncate(l.log, 35))
+	l.timestamps = l.timestamps[:35]
+	l.restart()
+	for range 5 {
 		l.Times.Committed(l.log, l.append(2, 2000), 2000)
 	}
 	l.commit()
