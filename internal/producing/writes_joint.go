@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/core/topology"
-	"github.com/skeinmq/skein/internal/producing/dedup"
 )
 
 // jointWrite is one write of a joint attempt, with its outcome.
@@ -81,6 +80,7 @@ func (p *Producer) writeJoint(ctx context.Context, writes []*jointWrite) {
 
 // claimRun claims the idempotency keys of one log's writes, and returns those that must be written.
 // It stops at a key that another attempt holds: waiting for it while holding claims could deadlock.
+// That attempt may still commit, so the outcome of the write is unknown until a retry decides it.
 func (p *Producer) claimRun(ctx context.Context, writes []*jointWrite) (run []*write) {
 	co := p.cfg.Coalescer
 	at := writes[0].destination
@@ -90,7 +90,7 @@ func (p *Producer) claimRun(ctx context.Context, writes []*jointWrite) (run []*w
 		return nil
 	}
 	at.pinned = route.Generation.Version
-	neverWait := func(<-chan struct{}) error { return dedup.ErrPending }
+	neverWait := func(<-chan struct{}) error { return topology.ErrOutcomeUnknown }
 	for i, w := range writes {
 		entry, claim, err := p.claimKey(ctx, &at, w.known, &w.mark, len(w.records), neverWait)
 		if blocksSuccessors(err) && !isUnknown(err) && ctx.Err() != nil {
