@@ -4,7 +4,6 @@ import (
 	"github.com/skeinmq/skein/internal/consuming"
 	"github.com/skeinmq/skein/internal/consuming/clusterview"
 	"github.com/skeinmq/skein/internal/consuming/read"
-	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/transport/consumehttp"
 )
 
@@ -14,10 +13,7 @@ func (n *node) makeConsumers() (err error) {
 	view, err := clusterview.New(clusterview.Config{
 		Self: n.members.Self(), Topics: n.catalogue, Logs: logs, Leadership: n.owner, Lease: c, Quorum: c, Leaders: c, Peers: c,
 		Standalone: n.members.IsSingleNode(), FeatureLevel: n.featureLevel, RetryTimeout: n.cfg.ProduceTimeout, Logger: log,
-		Impaired: func(peer topology.Ordinal) bool {
-			_, impaired := n.health.Assessment().Impaired[peer]
-			return impaired
-		},
+		Impaired: n.isImpaired,
 	})
 	if err != nil {
 		return err
