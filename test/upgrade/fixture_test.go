@@ -66,6 +66,9 @@ func TestFixtures(t *testing.T) {
 				callSQS(t, b, nil, 400, "CreateQueue", `{"QueueName":"any"}`)
 				b.Must(t, 404, "GET", port, "/v1/topics/any", "")
 			}
+			if version >= 7 {
+				checkRemovedCap(t, b)
+			}
 			if version >= 2 {
 				wantBody(t, b, "/v1/groups/strict/config", `"countTimeouts":true`)
 				checkAccountsAreUnreadable(t, b, 404)
@@ -112,6 +115,9 @@ func writeFixture(t *testing.T, path string, version int) {
 		writeParkedJobs(t, b.Dir)
 		writeJobOperations(t, b.Dir)
 		writeSQS(t, b.Dir)
+	}
+	if version >= 7 {
+		writeRemovedCap(t, b.Dir)
 	}
 	if version >= 4 {
 		withKafka(t, b.Dir, writeCodecs)

@@ -100,3 +100,37 @@ func checkJobOperations(t *testing.T, b *harness.Broker) {
 	}
 	wantBody(t, b, "/v1/schedules/nightly", `"timeZone":"Europe/Berlin"`)
 }
+
+const tenantJobs = 800 // more than a tenant has lanes
+
+// writeRemovedCap leaves a queue whose maxPerKey was removed while jobs waited in a tenant's lanes.
+func writeRemovedCap(t *testing.T, dir string) {
+	const queue = "/v1/queues/uncapped"
+	const job = `{"key":"tenant","value":"job"}` + "\n"
+	b := harness.Start(t, harness.Options{Dir: dir, Env: datasetEnv})
+	b.CreateTopic(t, "renders", 1, `{"retentionMs":-1}`)
+	b.Must(t, 201, "PUT", port, queue, `{"topics":["renders"],"maxPerKey":1}`)
+	b.Must(t, 200, "POST", port, "/v1/topic/renders/messages", strings.Repeat(job, tenantJobs), "Content-Type", "application/vnd.skein.records+json")
+	var jobs []receivedJob
+	b.MustJSON(t, &jobs, "POST", port, queue+"/receive?topic=renders&wait=20s&maxRecords=10", "")
+	b.Must(t, 204, "POST", port, queue+"/ack?receipt="+jobs[0].Receipt, "")
+	b.Must(t, 200, "PATCH", port, queue, `{"maxPerKey":null}`)
+	_, err := b.Stop(time.Minute)
+	mustAll(t, err)
+}
+
+func checkRemovedCap(t *testing.T, b *harness.Broker) {
+	const queue = "/v1/queues/uncapped"
+	for done := 1; done < tenantJobs; {
+		var jobs []receivedJob
+		b.MustJSON(t, &jobs, "POST", port, queue+"/receive?topic=renders&wait=20s&maxRecords=500", "")
+		var receipts []string
+		for _, job := range jobs {
+			receipts = append(receipts, job.Receipt)
+		}
+		b.Must(t, 204, "POST", port, queue+"/ack", `{"receipts":["`+strings.Join(receipts, `","`)+`"]}`)
+		done += len(jobs)
+	}
+	wantBody(t, b, queue, fmt.Sprint(`"acked":`, tenantJobs))
+	b.Must(t, 204, "POST", port, queue+"/receive?topic=renders", "")
+}
