@@ -8,9 +8,10 @@ import socket
 import struct
 import time
 import zlib
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Any
+from urllib.parse import urlencode
 
 from confluent_kafka import Consumer, KafkaException, Producer, ShareConsumer
 
@@ -163,24 +164,41 @@ class Operations:
     def _collect_dead_letters(self, activity: str) -> None:
         """A letter counts for its job's partition when it is first listed."""
         time.sleep(INTERVAL_SECONDS / 2)
-        page = self.canaries.http("GET", f"/queues/{DOOMED}/dead-letters?limit=500")
-        for letter in page.body["letters"] if page.status == 200 else []:
+        for letter in self._list_dead_letters():
             if letter["id"] not in self.listed:
                 self.listed.add(letter["id"])
                 self.to_discard.append(letter["id"])
                 self.canaries.count(activity, letter["partition"])
+
+    def _list_dead_letters(self) -> Iterator[dict[str, Any]]:
+        for page in self._pages("GET", "dead-letters"):
+            yield from page["letters"]
+
+    def _pages(
+        self, method: str, route: str, body: dict[str, Any] | None = None
+    ) -> Iterator[dict[str, Any]]:
+        """Follows the cursor, which a broker returns after two seconds of work."""
+        query = ""
+        while self.w.writing:
+            response = self.canaries.http(method, f"/queues/{DOOMED}/{route}{query}", body)
+            if response.status != 200:
+                return
+            yield response.body
+            if "next" not in response.body:
+                return
+            query = "?" + urlencode({"after": response.body["next"]})
 
     def _discard_dead_letters(self, activity: str) -> None:
         time.sleep(INTERVAL_SECONDS / 2)
         ids = self.to_discard[:100]
         if not ids:
             return
-        response = self.canaries.http(
-            "POST", f"/queues/{DOOMED}/dead-letters/discard", {"ids": ids}
-        )
-        if response.status == 200 and "next" not in response.body:
-            del self.to_discard[: len(ids)]
-            self.canaries.count(activity)
+        for page in self._pages("POST", "dead-letters/discard", {"ids": ids}):
+            is_last = "next" not in page
+            if is_last:
+                del self.to_discard[: len(ids)]
+            if is_last or page["discarded"] > 0:
+                self.canaries.count(activity)
 
     def _change_topic(self, activity: str) -> None:
         await_tick(INTERVAL_SECONDS)
