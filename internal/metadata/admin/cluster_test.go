@@ -17,6 +17,10 @@ type emptyDisk struct{ anyLogs }
 
 func (emptyDisk) LastDiskUsage() data.DiskUsage { return data.DiskUsage{} }
 
+type idleRepair struct{ Repair }
+
+func (idleRepair) RepairStatus() topology.RepairStatus { return topology.RepairStatus{} }
+
 // If the status omitted the broker, it would look as if its drain had finished.
 func TestWithdrawnBrokerIsListedWhileDecommissioning(t *testing.T) {
 	members, err := discovery.NewStatic(0, []string{"a", "b", "c"})
@@ -29,6 +33,7 @@ func TestWithdrawnBrokerIsListedWhileDecommissioning(t *testing.T) {
 		Broker:        Broker{Ports: func() map[string]int { return nil }},
 		Members:       members,
 		Logs:          emptyDisk{},
+		Repair:        idleRepair{},
 		StoredBytes:   func() int64 { return 0 },
 		Produced:      func() (int64, int64) { return 0, 0 },
 		StopRequested: func() bool { return false },

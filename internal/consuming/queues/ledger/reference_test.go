@@ -60,6 +60,7 @@ type reference struct {
 	lineWait map[lineID]int // deliveries since the last turn
 }
 
+// Every job has the state that the model expects, and a runnable one gets its turn (Q3).
 func TestReferenceModel(t *testing.T) {
 	integration.Simulation(t)
 	for seed := range *seeds {
