@@ -49,6 +49,13 @@ def parse_arguments() -> scenario.Options:
         help="a fault for --scenario impaired; may be repeated. The default is all but frozen, "
         "a hung disk that blocks writes too and needs a loop device",
     )
+    parser.add_argument(
+        "--clients",
+        action="append",
+        choices=["protocols", "history", "operations", "libraries"],
+        help="a set of clients for --scenario unfinished-copy; may be repeated. The default is "
+        "all, which saturates two cores",
+    )
     parser.add_argument("--calm", action="store_true", help="inject no faults")
     parser.add_argument(
         "--config",
@@ -76,6 +83,8 @@ def parse_arguments() -> scenario.Options:
             parser.error("--scenario unfinished-copy needs --config three")
     if options.faults and options.scenario != "impaired":
         parser.error("--fault needs --scenario impaired")
+    if options.clients and options.scenario != "unfinished-copy":
+        parser.error("--clients needs --scenario unfinished-copy")
     if options.sabotage and options.scenario != "combined":
         parser.error("--sabotage needs --scenario combined")
     if options.scenario == "impaired" and size < 3:
@@ -124,7 +133,8 @@ def main() -> None:
     if options.scenario == "unfinished-copy":
         periods = 5
         try:
-            libraries.build(Path(root))
+            if options.runs("libraries"):
+                libraries.build(Path(root))
         except (OSError, subprocess.CalledProcessError) as error:
             print(f"the libraries' programs could not be built in {root}: {error}")
             sys.exit(FAILED_TO_RUN)

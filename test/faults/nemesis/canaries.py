@@ -77,30 +77,33 @@ class Canaries:
         self.avoided_host = ""
         self.next_write = [0.0] * PARTITIONS
         self.max_age_seconds = math.inf  # an older record does not count as a success
-        self.successes: dict[tuple[str, int], list[float]] = {
-            (activity, partition): []
-            for activity in ACTIVITIES
-            for partition in range(len(SQS_QUEUES) if activity == SQS_JOBS else PARTITIONS)
-        }
+        self.successes: dict[tuple[str, int], list[float]] = {}
         w.create(TOPIC, PARTITIONS)
-        for queue in SQS_QUEUES:
-            sqs.create_queue(w, queue)
 
     def steps(self) -> list[Callable[[], None]]:
         """Returns the clients. Each is to be repeated in a thread of its own."""
+        for activity in ACTIVITIES:
+            self.expect(activity, len(SQS_QUEUES) if activity == SQS_JOBS else PARTITIONS)
+        for queue in SQS_QUEUES:
+            sqs.create_queue(self.w, queue)
         return [
             *(partial(self._write_and_read, p) for p in range(PARTITIONS)),
             self._kafka_write,
             self._kafka_read,
             *(partial(self._kafka_commit, p) for p in range(PARTITIONS)),
-            partial(self._poll, POLLS, "explicit"),
             partial(self._poll, IMPLICIT_POLLS, "implicit"),
-            *[self._work] * 3,
+            *self.group_and_queue_steps(),
             *(partial(self._run_sqs_job, i) for i in range(len(SQS_QUEUES))),
         ]
 
+    def group_and_queue_steps(self) -> list[Callable[[], None]]:
+        """Returns the part of steps whose group and queue other canaries inspect."""
+        self.expect(POLLS)
+        self.expect(JOBS)
+        return [partial(self._poll, POLLS, "explicit"), *[self._work] * 3]
+
     def expect(self, activity: str, partitions: int = PARTITIONS) -> None:
-        """Adds an activity whose client is in another module, and calls count."""
+        """Adds an activity, whose client calls count."""
         for partition in range(partitions):
             self.successes[activity, partition] = []
 

@@ -47,6 +47,10 @@ class Options:
     sabotage: bool
     scenario: str
     faults: list[str] | None
+    clients: list[str] | None
+
+    def runs(self, clients: str) -> bool:
+        return not self.clients or clients in self.clients
 
 
 def run(options: Options, root: Path) -> History:
@@ -66,7 +70,6 @@ def run(options: Options, root: Path) -> History:
     cluster = Cluster(options.binary, root, config, settings, zones, history)
     w = Workload(cluster, history, recovery_seconds=15 if options.sabotage else 150)
     nemesis = Nemesis(cluster, store, history, options.seed, options.sabotage)
-    tiering = Tiering(w)
     if not combined:
         w.rest_seconds = 0.5  # a saturated machine would impair every broker
     if options.scenario == "unfinished-copy":
@@ -76,25 +79,14 @@ def run(options: Options, root: Path) -> History:
         cluster.make_freezable(i)
     try:
         cluster.resize(config.sizes[0])
-        w.create_topics()
-        margins.create_groups(w)
-        writing, client_checks = _start_clients(w)
-        for host in HOSTS[: max(config.sizes)] if store else []:
-            _repeat(history, partial(tiering.watch, host), lambda: w.running)
-        if options.calm:
-            time.sleep(options.seconds)
-        elif combined:
-            _combine_faults(w, nemesis, options.seconds)
+        _repeat(history, cluster.supervise, lambda: w.running, 0.5 + w.rest_seconds)
+        if options.runs("protocols"):
+            _run_workload(w, options, nemesis, victims)
         else:
             with history.outage():
-                _check_progress(w, options, victims)
-        w.writing = False
-        deadline = now() + w.recovery_seconds + 10
-        for thread in writing:
-            thread.join(max(0, deadline - now()))
-        _final_checks(w, client_checks)
-        if store:
-            tiering.check()
+                _check_moves(w, options)
+            w.writing = False
+            _check_replicas(w)
     finally:
         w.running = False
         for i in list(cluster.processes):
@@ -105,6 +97,33 @@ def run(options: Options, root: Path) -> History:
     counts = dict(sorted(history.counts.items()))
     print(json.dumps({"seed": options.seed, **counts, "violations": history.violations}))
     return history
+
+
+def _run_workload(
+    w: Workload, options: Options, nemesis: Nemesis, victims: list[tuple[str, int]]
+) -> None:
+    """Runs the scenario beside the clients whose whole history is checked."""
+    config = w.cluster.config
+    tiering = Tiering(w)
+    w.create_topics()
+    margins.create_groups(w)
+    writing, client_checks = _start_clients(w)
+    for host in HOSTS[: max(config.sizes)] if config.tiered else []:
+        _repeat(w.history, partial(tiering.watch, host), lambda: w.running)
+    if options.calm:
+        time.sleep(options.seconds)
+    elif options.scenario == "combined":
+        _combine_faults(w, nemesis, options.seconds)
+    else:
+        with w.history.outage():
+            _check_progress(w, options, victims)
+    w.writing = False
+    deadline = now() + w.recovery_seconds + 10
+    for thread in writing:
+        thread.join(max(0, deadline - now()))
+    _final_checks(w, client_checks)
+    if config.tiered:
+        tiering.check()
 
 
 def _combine_faults(w: Workload, nemesis: Nemesis, seconds: float) -> None:
@@ -119,7 +138,11 @@ def _combine_faults(w: Workload, nemesis: Nemesis, seconds: float) -> None:
 
 
 def _check_progress(w: Workload, options: Options, victims: list[tuple[str, int]]) -> None:
-    canaries = Canaries(w, 1) if options.scenario == "unfinished-copy" else Canaries(w)
+    if options.scenario == "unfinished-copy":
+        _check_moves(w, options)
+        _await_recovery(w)
+        return
+    canaries = Canaries(w)
     for step in canaries.steps():
         _repeat(w.history, step, lambda: w.writing)
     progress = Progress(w, canaries, options.seed)
@@ -127,8 +150,6 @@ def _check_progress(w: Workload, options: Options, victims: list[tuple[str, int]
         progress.slow_everywhere(options.seconds)
     elif options.scenario == "shrink":
         progress.shrink(options.seconds)
-    elif options.scenario == "unfinished-copy":
-        _check_moves(w, canaries, options)
     else:
         for fault, victim in victims:
             progress.impair(fault, victim, options.seconds)
@@ -136,15 +157,27 @@ def _check_progress(w: Workload, options: Options, victims: list[tuple[str, int]
     progress.await_leadership(list(range(w.cluster.size)))
 
 
-def _check_moves(w: Workload, canaries: Canaries, options: Options) -> None:
+def _check_moves(w: Workload, options: Options) -> None:
     sys.setswitchinterval(0.05)  # each thread that waits for the GIL wakes up this often
+    canaries = Canaries(w, 1)
     lookups = Lookups(canaries)
-    for step in lookups.steps() + Operations(canaries).steps():
+    topics = [TOPIC]
+    steps = []
+    if options.runs("protocols"):
+        steps += canaries.steps()
+    elif options.runs("history") or options.runs("operations"):
+        steps += canaries.group_and_queue_steps()
+    if options.runs("history"):
+        steps += lookups.steps()
+    if options.runs("operations"):
+        steps += Operations(canaries).steps()
+        topics.append(DOOMED)
+    for step in steps:
         _repeat(w.history, step, lambda: w.writing)
-    libraries = [Library(canaries, language) for language in READERS]
+    libraries = [Library(canaries, language) for language in READERS if options.runs("libraries")]
     for library in libraries:
         _repeat(w.history, library.record_successes, library.is_running)
-    topics = [TOPIC, DOOMED, *(library.topic for library in libraries)]
+        topics.append(library.topic)
 
     moves = Moves(w, canaries, options.seed, topics)
     moves.run(options.seconds)
@@ -156,10 +189,6 @@ def _check_moves(w: Workload, canaries: Canaries, options: Options) -> None:
 
 def _start_clients(w: Workload) -> tuple[list[threading.Thread], list[Callable[[], None]]]:
     """Returns the threads that end when writing ends, and the final checks of their clients."""
-
-    def supervise() -> None:
-        w.cluster.supervise()
-        time.sleep(0.5)
 
     def check_offsets(host: str) -> None:
         readers.check_log_offsets(w, host)
@@ -192,7 +221,6 @@ def _start_clients(w: Workload) -> tuple[list[threading.Thread], list[Callable[[
         sqs.look_up,
     ]
     until_the_end: list[Callable[[], None]] = [
-        supervise,
         partial(groups.kafka_member, w),
         partial(groups.kafka_member, w),
         partial(groups.http_poll, w, "c1"),
@@ -263,6 +291,10 @@ def _final_checks(w: Workload, client_checks: list[Callable[[], None]]) -> None:
     for check in client_checks:
         if "no recovery" not in w.history.violations:  # or each would wait in vain
             check()
+    _check_replicas(w)
+
+
+def _check_replicas(w: Workload) -> None:
     if not eventually(lambda: not w.cluster.problems(), 30):
         w.history.violate("verify is not clean", w.cluster.problems())
 
