@@ -65,11 +65,8 @@ func (c cluster) Leader(start token.Token) (topology.Ordinal, error) {
 	return r.Generation.Leader, nil
 }
 
-// MayLead implements call.Leadership. A healthy peer may have a range that the local routes do not show yet.
+// MayLead implements call.Leadership.
 func (c cluster) MayLead(peer topology.Ordinal) bool {
-	if !c.n.isImpaired(peer) {
-		return true
-	}
 	routes := c.n.owner.Routes()
 	leads := slices.ContainsFunc(routes, func(r ownership.Route) bool { return r.Generation.Leader == peer })
 	return leads || len(routes) == 0 || !c.n.allLed()

@@ -4,6 +4,7 @@ import (
 	"github.com/skeinmq/skein/internal/consuming"
 	"github.com/skeinmq/skein/internal/consuming/clusterview"
 	"github.com/skeinmq/skein/internal/consuming/read"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/transport/consumehttp"
 )
 
@@ -13,7 +14,10 @@ func (n *node) makeConsumers() (err error) {
 	view, err := clusterview.New(clusterview.Config{
 		Self: n.members.Self(), Topics: n.catalogue, Logs: logs, Leadership: n.owner, Lease: c, Quorum: c, Leaders: c, Peers: c,
 		Standalone: n.members.IsSingleNode(), FeatureLevel: n.featureLevel, RetryTimeout: n.cfg.ProduceTimeout, Logger: log,
-		Impaired: n.isImpaired,
+		Impaired: func(peer topology.Ordinal) bool {
+			_, impaired := n.health.Assessment().Impaired[peer]
+			return impaired
+		},
 	})
 	if err != nil {
 		return err

@@ -82,9 +82,3 @@ func (c impairmentCollector) Collect(ch chan<- prometheus.Metric) {
 		}
 	}
 }
-
-// isImpaired reports whether a peer is known to be far slower than the others (O22).
-func (n *node) isImpaired(peer topology.Ordinal) bool {
-	_, impaired := n.health.Assessment().Impaired[peer]
-	return impaired
-}
