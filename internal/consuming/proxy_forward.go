@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 	"sync/atomic"
+	"time"
 
 	"github.com/skeinmq/skein/internal/consuming/fetch"
 	"github.com/skeinmq/skein/internal/consuming/read"
@@ -33,6 +34,7 @@ func (a *peerResult) release() { a.mem.Release() }
 
 // poll polls a peer for ses, releasing the responses there that the client has not prefetched.
 func (fw *forwarder) poll(ctx context.Context, peer topology.Ordinal, ses *session, q *pollQuery) (peerResult, error) {
+	ses.parked.replaceReport(peer, nil)
 	r := q.PollRequest
 	r.Ack = core.Ack{Kind: core.AckNone, Prefetched: prefetchedFrom(q.Ack, peer)}
 	a, err := fw.pollOnce(ctx, peer, ses, r)
@@ -126,20 +128,29 @@ func (fw *forwarder) introduce(ctx context.Context, peer topology.Ordinal, ses *
 	_, _ = fw.calls.register.At(ctx, peer, ses.info(fw.cfg.Now())) // the next poll reports any failure
 }
 
+// dropReportDelay is how long a dropped response is left to the consumer's next poll, which releases
+// it without a further call.
+const dropReportDelay = 500 * time.Millisecond
+
 // reportDropped asks a peer to release a response that was not relayed. A poll through another
-// broker would otherwise wait for its ack.
+// broker would otherwise wait for its ack, and so would the next owner of its partitions.
 func (fw *forwarder) reportDropped(ses *session, id string) {
 	g := ses.group
 	g.mu.Lock()
 	alone := len(ses.sequences) == 0 // no peer has proxied a poll, so expect the next one here
 	g.mu.Unlock()
 	peer, ok := brokerOf(id)
-	if alone || !ok {
+	if !ok {
 		return
 	}
-	go func() { // on failure, the next poll releases it
+	report := func() { // on failure, the next poll releases it
 		_, _ = fw.calls.settle.WithTimeout(fw.cluster.PeerTimeout).At(context.Background(), peer, settleRequest{consumerKey: ses.key(), Dropped: id})
-	}()
+	}
+	if alone {
+		ses.parked.replaceReport(peer, time.AfterFunc(dropReportDelay, report))
+	} else {
+		go report()
+	}
 }
 
 // nextSequence numbers a proxied poll. It is based on the clock, so it increases across restarts.

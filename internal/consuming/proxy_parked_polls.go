@@ -21,6 +21,21 @@ import (
 type parkedPolls struct {
 	mu     sync.Mutex
 	byPeer map[topology.Ordinal]*parkedPoll // under mu
+
+	reports map[topology.Ordinal]*time.Timer // under mu: delayed calls of reportDropped
+}
+
+// replaceReport stops the delayed report to a peer, and records the next one, which may be nil.
+func (st *parkedPolls) replaceReport(peer topology.Ordinal, next *time.Timer) {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	if previous := st.reports[peer]; previous != nil {
+		previous.Stop()
+	}
+	if st.reports == nil {
+		st.reports = map[topology.Ordinal]*time.Timer{}
+	}
+	st.reports[peer] = next
 }
 
 // parkedPoll is one long poll at a peer.
