@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"regexp"
 	"strings"
 	"time"
 
@@ -71,15 +72,22 @@ until that broker restarts. The exit code is 1 if a broker does not confirm it.`
 	return c
 }
 
+var bitRate = regexp.MustCompile(`[KMGT]i?b(/s|ps|it)`)
+
 // parseRate returns 0 for "default". It rejects the number 0, which could mean paused or unlimited.
 func parseRate(text string) (int64, error) {
-	text = strings.ToLower(strings.TrimSpace(text))
+	text = strings.Join(strings.Fields(text), " ")
+	if bitRate.MatchString(text) {
+		return 0, errors.New("looks like a bit rate; give bytes, as in 25MB/s")
+	}
+	text = strings.ToLower(text)
 	switch {
 	case text == "default":
 		return 0, nil
 	case units.IsUnlimited(text):
 		return topology.MaxRepairRate, nil
 	}
+	text = strings.TrimSuffix(text, "/sec")
 	rate, err := units.ParseSize(strings.TrimSuffix(text, "/s"))
 	if err != nil || rate < topology.MinRepairRate || rate > topology.MaxRepairRate {
 		return 0, errors.New(`must be a size from 1KiB to 1TiB, "unlimited" or "default"`)

@@ -7,13 +7,13 @@ import (
 )
 
 func TestParseRate(t *testing.T) {
-	for text, want := range map[string]int64{"1KiB": 1 << 10, "32.0 MiB/s": 32 << 20, " 10MB": 10e6, "Default": 0, "unlimited": 1 << 40} {
+	for text, want := range map[string]int64{"1KiB": 1 << 10, "32.0 MiB/s": 32 << 20, " 10MB": 10e6, "2\u00a0MiB/sec": 2 << 20, "Default": 0, "unlimited": 1 << 40} {
 		got, err := parseRate(text)
 		if err != nil || got != want {
 			t.Errorf("%q: got %d, %v; want %d", text, got, err, want)
 		}
 	}
-	for _, text := range []string{"", "0", "100", "2TiB", "-5MiB", "1MiB/h", "fast"} {
+	for _, text := range []string{"", "0", "100", "2TiB", "-5MiB", "1MiB/h", "fast", "200Mb/s"} {
 		got, err := parseRate(text)
 		if err == nil {
 			t.Errorf("%q is accepted as %d", text, got)
