@@ -24,6 +24,7 @@ func TestConsumerFindsAnAddedBroker(t *testing.T) {
 		time.Sleep(2 * time.Second) // it polls all three brokers
 
 		h.Scale(4)
+		h.AwaitReady()
 		nodetest.Await(t, "the partition moves", func() bool { return h.leader() == 3 })
 		h.produce(0, []byte("moved"))
 		ctx, cancel := context.WithTimeout(t.Context(), maxPause)
