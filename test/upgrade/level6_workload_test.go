@@ -43,7 +43,7 @@ func (l *level6Load) step(t *testing.T, b *harness.Broker) {
 		post(t, b, "/v1/topic/exports/messages?partitionKey=tenant", `"export"`, "Idempotency-Key", fmt.Sprint(l.steps, "-", job))
 	}
 	post(t, b, exportPath(l.steps, 0)+"/cancel", "")
-	post(t, b, exportPath(l.steps, 1)+"/retry?deliverAt=2200-01-01T00:00:00Z", "")
+	post(t, b, exportPath(l.steps, 1)+"/retry?delay=24h", "")
 	l.steps++
 }
 
