@@ -4,8 +4,9 @@ import { once } from "node:events";
 import { get } from "node:http";
 import { Client } from "skeinmq";
 
-const { SKEIN_URL, GROUP, HANDLER } = process.env;
+const { SKEIN_URL = "", GROUP = "", HANDLER } = process.env;
 
+/** @param {import("skeinmq").GroupRecord} record */
 async function handle(record) {
   // fetch would take several times the CPU.
   const [response] = await once(get(`${HANDLER}/${record.partition}/${record.offset}`), "response");
