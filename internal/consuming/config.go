@@ -55,6 +55,8 @@ type Config struct {
 	Logger     zerolog.Logger        // the zero Logger discards
 	Registerer prometheus.Registerer // nil: no metrics
 
+	// ListedBrokers returns the length of the broker list that clients get; nil if it never changes.
+	ListedBrokers func() int
 }
 
 func (c *Config) applyDefaults() error {

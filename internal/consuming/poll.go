@@ -121,14 +121,26 @@ func (dp *dispatcher) poll(ctx context.Context, ses *session, q *pollQuery) (pol
 	return p, err
 }
 
-// clusterGrew reports whether more brokers have ranges than at the last call for ses. A consumer that
-// polls each broker directly is then told "not-leader" once, on which the Go client of every release
+// growthNotice is how long added brokers are announced. One response is not enough, because the client
+// may be reading the list just then, from a broker that does not know them yet.
+const growthNotice = 200 * time.Millisecond
+
+// clusterGrew reports whether the polls of ses have just seen more brokers get ranges. A consumer that
+// polls each broker directly is then told "not-leader", on which the Go client of every release
 // reads the broker list again. Nothing else would lead it to the new brokers, because the old ones
 // keep some of its partitions. The caller holds ses.gate.
 func (dp *dispatcher) clusterGrew(ses *session) bool {
+	if dp.cfg.ListedBrokers == nil {
+		return false
+	}
 	before := ses.clusterSize
-	ses.clusterSize = len(dp.cluster.Leaders.Replicas())
-	return before > 0 && ses.clusterSize > before
+	// A broker can be listed before it runs, and can get ranges before the list here has it.
+	ses.clusterSize = min(len(dp.cluster.Leaders.Replicas()), dp.cfg.ListedBrokers())
+	now := dp.cfg.Now()
+	if before > 0 && ses.clusterSize > before {
+		ses.grewAt = now
+	}
+	return now.Sub(ses.grewAt) < growthNotice
 }
 
 // firstRecheck is a long poll's first pause before it retries an unavailable partition. A leader

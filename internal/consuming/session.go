@@ -48,6 +48,7 @@ type pollState struct {
 	wake        chan struct{}              // signaled when records may be available
 	timer       *time.Timer                // reused by the holder of gate; may be nil
 	clusterSize int                        // see clusterGrew; used by the holder of gate
+	grewAt      time.Time                  // likewise
 	polls       uint64                     // number of the newest poll
 	sequences   map[topology.Ordinal]int64 // newest PollRequest.Sequence of each peer
 	streamStart int64                      // start of the newest stream in Unix ns, or 0

@@ -32,6 +32,8 @@ func (n *node) makeConsumers() (err error) {
 		return err
 	}
 	n.consumers, err = consuming.New(consuming.Config{
+		ListedBrokers: func() int { return n.members.Cluster().Size() },
+
 		Cluster: view, Reads: n.reads, Topics: n.catalogue, Logs: logs, Appender: n.coalescer, Background: n.coalescer.Background(), KV: n.db,
 		Generations: c, Forwarder: peers,
 		IdleTimeout: n.cfg.ConsumerIdleTimeout, RejoinGrace: n.cfg.RejoinGrace, CommitInterval: n.cfg.CommitInterval,
