@@ -1,3 +1,4 @@
+import { activityCall, type QueueActivity } from "./activity.js";
 import { type Call, type ClientOptions, Cluster, sleep } from "./cluster.js";
 import * as dead from "./dead-letters.js";
 import { declareQueue, declareTopic, type QueueDeclaration, type TopicSettings } from "./declare.js";
@@ -373,6 +374,11 @@ export class Client {
     return this.#cluster.run(admin.purgeCall(queue, options));
   }
 
+  /** Returns a queue's throughput and timings for the last hour. It needs feature level 7. */
+  async getQueueActivity(queue: string): Promise<QueueActivity> {
+    return this.#cluster.run(activityCall(queue));
+  }
+
   /** Returns the workers that have jobs, or have asked for some in the last 30 seconds. */
   async listWorkers(queue: string): Promise<admin.WorkerStatus[]> {
     const { items } = await this.#cluster.run(admin.listWorkersCall(queue));
@@ -385,19 +391,20 @@ export class Client {
   }
 
   /** Counts a queue's dead jobs by error, largest group first. Beyond 1,000 groups, the counts are lower bounds. */
-  async groupDeadLetters(queue: string): Promise<dead.ErrorGroup[]> {
-    return dead.groupDeadLetters(this.#cluster, queue);
+  async groupDeadLetters(queue: string, options: dead.GroupDeadLettersOptions = {}): Promise<dead.ErrorGroup[]> {
+    checkOptions(options, "byLocation");
+    return dead.groupDeadLetters(this.#cluster, queue, options.byLocation);
   }
 
   /** Runs dead jobs again. After OutcomeUnknown, the action may be partly done. Calling it again loses no job. */
   async retryDeadLetters(queue: string, options: dead.RetryDeadLettersOptions): Promise<dead.DeadLetterResult> {
-    checkOptions(options, "ids", "error", "all", "dryRun", "produce");
+    checkOptions(options, "ids", "error", "location", "all", "dryRun", "produce");
     return dead.resolveDeadLetters(this.#cluster, "retry", queue, options);
   }
 
   /** Like retryDeadLetters, but closes the letters without running their jobs. */
   async discardDeadLetters(queue: string, options: dead.DiscardDeadLettersOptions): Promise<dead.DeadLetterResult> {
-    checkOptions(options, "ids", "error", "all", "dryRun");
+    checkOptions(options, "ids", "error", "location", "all", "dryRun");
     return dead.resolveDeadLetters(this.#cluster, "discard", queue, options);
   }
 

@@ -157,6 +157,8 @@ export class Cluster {
   reached = false;
   /** Whether the cluster is known to be at feature level 6 or higher. */
   level6 = false;
+  /** Whether the latest level that a broker has reported is 7 or higher. */
+  level7 = false;
   readonly #addresses: Address[];
   readonly #options: ClientOptions;
   readonly #timeoutMs: number;
@@ -307,7 +309,9 @@ export class Cluster {
     const { status, headers, text } = outcome;
     const warning = headers["skein-warning"]?.replace(UNKNOWN_WORKER_HEADER, "");
     if (warning) this.warnOnce(warning);
-    this.level6 ||= Number(headers["skein-feature-level"]) >= 6;
+    const level = Number(headers["skein-feature-level"]);
+    this.level6 ||= level >= 6;
+    if (level > 0) this.level7 = level >= 7;
     const patient = call.outlastsProxy === true && this.reached;
     if (status >= 200 && status < 300) {
       try {

@@ -2,6 +2,7 @@
 
 import type { Call, Cluster } from "./cluster.js";
 import { OutcomeUnknown, SkeinError } from "./errors.js";
+import type { JobFailure } from "./jobs.js";
 import { flag, level6, listCall, paginate, type Part } from "./manage.js";
 import { checkOptions, segment } from "./options.js";
 import { decodeRecord, type SkeinRecord, type WireRecord } from "./records.js";
@@ -14,6 +15,7 @@ export interface DeadJob<T = unknown> extends SkeinRecord<T> {
   error: string;
   /** The error without its traceback, and with * for ids and numbers. */
   errorGroup: string;
+  failure?: JobFailure;
   diedAt: Date;
   /** If not 0, the key, headers and value are left out, and have this size. */
   omittedBytes: number;
@@ -24,17 +26,26 @@ export interface DeadLetterFilter {
   ids?: readonly string[];
   /** An error group, or any error in it. */
   error?: string;
+  /** The location of a group or a failure. It needs feature level 7. */
+  location?: string;
+}
+
+export interface GroupDeadLettersOptions {
+  /** Also separates the lines of code at which the jobs failed. It needs feature level 7. */
+  byLocation?: boolean;
 }
 
 /** The dead jobs whose errors differ only in tracebacks, ids and numbers. */
 export interface ErrorGroup {
   error: string;
+  /** Set with byLocation. */
+  location?: string;
   count: number;
   firstAt: Date;
   lastAt: Date;
 }
 
-/** Needs ids, error or all. */
+/** Needs ids, error, location or all. */
 export interface DiscardDeadLettersOptions extends DeadLetterFilter {
   all?: boolean;
   /** Only counts. */
@@ -60,12 +71,12 @@ export interface DeadLetterResult {
   skipped: number;
 }
 
-interface WireLetter extends WireRecord, Pick<DeadJob, "id" | "deliveries" | "error" | "errorGroup"> {
+interface WireLetter extends WireRecord, Pick<DeadJob, "id" | "deliveries" | "error" | "errorGroup" | "failure"> {
   diedAt: string;
   omittedBytes?: number;
 }
 
-interface WireGroup extends Pick<ErrorGroup, "error" | "count"> {
+interface WireGroup extends Pick<ErrorGroup, "error" | "location" | "count"> {
   firstAt: string;
   lastAt: string;
 }
@@ -87,26 +98,30 @@ function idList(ids: readonly string[] | undefined): string[] | undefined {
 function decodeLetter<T>(item: WireLetter): DeadJob<T> {
   const { id, deliveries, error, errorGroup, omittedBytes = 0 } = item;
   const diedAt = new Date(item.diedAt);
-  return Object.assign(decodeRecord<T>(item), { id, deliveries, error, errorGroup, diedAt, omittedBytes });
+  const failure = item.failure && { failure: item.failure };
+  return Object.assign(decodeRecord<T>(item), { id, deliveries, error, errorGroup, diedAt, omittedBytes, ...failure });
 }
 
 export function listDeadLettersCall<T>(queue: string, filter: DeadLetterFilter): Call<Part<DeadJob<T>>> {
-  checkOptions(filter, "ids", "error");
-  const query = { id: idList(filter.ids), error: filter.error, raw: "true" };
+  checkOptions(filter, "ids", "error", "location");
+  const query = { id: idList(filter.ids), error: filter.error, location: filter.location, raw: "true" };
   return { ...listCall(pathOf(queue), "letters", decodeLetter<T>, query), workMs: WORK_MS };
 }
 
-function decodeGroup({ error, count, firstAt, lastAt }: WireGroup): ErrorGroup {
-  return { error, count, firstAt: new Date(firstAt), lastAt: new Date(lastAt) };
+function decodeGroup({ error, location, count, firstAt, lastAt }: WireGroup): ErrorGroup {
+  const group = { error, count, firstAt: new Date(firstAt), lastAt: new Date(lastAt) };
+  return location ? { ...group, location } : group;
 }
 
-export async function groupDeadLetters(cluster: Cluster, queue: string): Promise<ErrorGroup[]> {
-  const call = { ...listCall(`${pathOf(queue)}/errors`, "errors", decodeGroup), workMs: WORK_MS };
+export async function groupDeadLetters(cluster: Cluster, queue: string, byLocation?: boolean): Promise<ErrorGroup[]> {
+  const query = { byLocation: flag("byLocation", byLocation) };
+  const call = { ...listCall(`${pathOf(queue)}/errors`, "errors", decodeGroup, query), workMs: WORK_MS };
   const groups = new Map<string, ErrorGroup>();
   for await (const part of paginate(cluster, call)) {
-    const group = groups.get(part.error);
+    const key = JSON.stringify([part.error, part.location]);
+    const group = groups.get(key);
     if (!group) {
-      groups.set(part.error, part);
+      groups.set(key, part);
       continue;
     }
     group.count += part.count;
@@ -122,12 +137,12 @@ export async function resolveDeadLetters(
   queue: string,
   options: RetryDeadLettersOptions,
 ): Promise<DeadLetterResult> {
-  const { ids, error, all, dryRun, produce } = options;
+  const { ids, error, location, all, dryRun, produce } = options;
   const call = level6<Part<DeadLetterResult>>({
     method: "POST",
     path: `${pathOf(queue)}/${action}`,
     query: { all: flag("all", all), dryRun: flag("dryRun", dryRun), produce: flag("produce", produce) },
-    body: JSON.stringify({ ids: idList(ids), error }),
+    body: JSON.stringify({ ids: idList(ids), error, location }),
     workMs: WORK_MS,
     once: !dryRun,
     parse: (counts: DeadLetterResult & { next?: string }) => ({ items: [counts], next: counts.next }),

@@ -2,7 +2,7 @@ import { stringifyJSON } from "./json.js";
 import { formatMs } from "./options.js";
 
 const MAX_DELAY_DAYS = 7;
-const MAX_CAUSES = 3;
+export const MAX_CAUSES = 3;
 
 /** What is known about a request's last attempt. */
 export interface Failure {

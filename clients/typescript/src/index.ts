@@ -1,3 +1,4 @@
+export type { ActivityMinute, QueueActivity } from "./activity.js";
 export { Client } from "./client.js";
 export type {
   BatchOptions,
@@ -15,6 +16,7 @@ export type {
   DeadLetterResult,
   DiscardDeadLettersOptions,
   ErrorGroup,
+  GroupDeadLettersOptions,
   RetryDeadLettersOptions,
 } from "./dead-letters.js";
 export type { QueueDeclaration, QueueSettings, TopicSettings } from "./declare.js";
@@ -37,6 +39,7 @@ export type { ConsumeBatchesOptions, ConsumeOptions, RecordsOptions } from "./gr
 export type { BatchHandler, RecordHandler } from "./group/turn.js";
 export type {
   CancelOptions,
+  JobFailure,
   JobFilter,
   JobState,
   JobStatus,

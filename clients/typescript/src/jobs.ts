@@ -7,7 +7,16 @@ import { decodeRecord, type SkeinRecord, type WireRecord } from "./records.js";
 
 export type JobState = "ready" | "leased" | "waiting" | "blocked" | "held" | "acked" | "canceled" | "dead" | "settled";
 
-/** A job in one queue. Of a finished job, the queue knows only the state. */
+/** Where a job last failed, as far as its worker has reported that. */
+export interface JobFailure {
+  worker?: string;
+  /** The innermost line of the application's own code. */
+  location?: string;
+  /** The innermost frames, innermost first. */
+  trace?: string;
+}
+
+/** A job in one queue. Of a job that was acknowledged long ago, only the state is known. */
 export interface JobStatus<T = unknown> {
   id: string;
   state: JobState;
@@ -18,15 +27,24 @@ export interface JobStatus<T = unknown> {
   due?: Date;
   /** Of its last failure. */
   reason?: string;
-  /** The name of the worker that is running it. */
+  /** The name of the worker that is running it, or has recently finished it. */
   worker?: string;
+  /** When its running or recent delivery started. */
+  startedAt?: Date;
+  endedAt?: Date;
+  failure?: JobFailure;
+  /** It is dead, but its letter could not be read, so its deliveries and reason are unknown. */
+  incomplete?: boolean;
   /** Set by getJob, and by listJobs with records. */
   record?: SkeinRecord<T>;
 }
 
 export interface JobFilter {
-  /** The default is all unfinished jobs. "retrying" selects those of them that have failed before. */
-  state?: JobState | "retrying";
+  /**
+   * The default is all unfinished jobs. "retrying" selects those of them that have failed before. From feature level 7
+   * on, "all" selects every job, and "recent" those whose deliveries ended last, newest first.
+   */
+  state?: JobState | "retrying" | "recent" | "all";
   topic?: string;
   /** Includes the records of up to 64 KiB. */
   records?: boolean;
@@ -90,11 +108,13 @@ export interface WorkerStatus {
   lastReceive?: Date;
 }
 
-interface WireJob extends Omit<JobStatus, "since" | "due" | "record"> {
+interface WireJob extends Omit<JobStatus, "since" | "due" | "startedAt" | "endedAt" | "record"> {
   topic: string;
   partition: number;
   since?: string;
   due?: string;
+  startedAt?: string;
+  endedAt?: string;
   record?: WireRecord;
 }
 
@@ -107,7 +127,12 @@ function decodeJob<T>(item: WireJob): JobStatus<T> {
   const record = item.record && decodeRecord<T>({ ...item.record, topic, partition });
   const since = optionalDate(item.since);
   const due = optionalDate(item.due);
-  return { id, state, deliveries, since, due, reason, worker, record };
+  const job: JobStatus<T> = { id, state, deliveries, since, due, reason, worker, record };
+  if (item.startedAt) job.startedAt = new Date(item.startedAt);
+  if (item.endedAt) job.endedAt = new Date(item.endedAt);
+  if (item.failure) job.failure = item.failure;
+  if (item.incomplete) job.incomplete = true;
+  return job;
 }
 
 function jobPath(queue: string, id: string): string {

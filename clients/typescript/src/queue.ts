@@ -4,6 +4,7 @@ import type { Call } from "./cluster.js";
 import { host } from "./node.js";
 import { formatMs, parseMs, segment, topicList, type Topics } from "./options.js";
 import { decodeRecord, identify, type Job, type LeasedJob, type WireRecord } from "./records.js";
+import type { Trace } from "./trace.js";
 
 const MAX_REASON_BYTES = 1024;
 
@@ -120,7 +121,8 @@ export function truncateReason(reason: string): string {
 export function nackCall<J extends Job>(
   jobs: J | readonly J[],
   reason: string,
-  { delayMs, dead, count }: { delayMs?: number; dead?: boolean; count?: false } = {},
+  { delayMs, dead, count, location, trace }: { delayMs?: number; dead?: boolean; count?: false } & Trace = {},
 ): Call<J[]> {
-  return settleCall("nack", jobs, { reason: truncateReason(reason), delay: formatMs("delayMs", delayMs), dead, count });
+  const delay = formatMs("delayMs", delayMs);
+  return settleCall("nack", jobs, { reason: truncateReason(reason), delay, dead, count, location, trace });
 }

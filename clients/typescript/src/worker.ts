@@ -18,6 +18,7 @@ import type { Job, LeasedJob } from "./records.js";
 import { abandoned } from "./signals.js";
 import { RETRY_PAUSE_MS, Source } from "./source.js";
 import { Standby } from "./standby.js";
+import { traceOf } from "./trace.js";
 
 /**
  * signal is aborted when the job has timed out, was canceled, or may be with another worker. The handler should
@@ -57,7 +58,7 @@ interface Slot {
 const isolating = new WeakSet<Cluster>();
 
 function nameOf(job: Job): string {
-  return `job ${job.topic}/${job.partition}@${job.offset}`;
+  return `job ${job.topic}:${job.partition}:${job.offset}:${job.timestamp}`;
 }
 
 /** One call of Client.work. */
@@ -250,16 +251,17 @@ export class Worker<T> {
   }
 
   #nackFor(job: Job, error: unknown): Call<unknown> {
-    if (error instanceof DeadLetter) return nackCall(job, error.message, { dead: true });
+    const trace = this.#cluster.level7 ? traceOf(error) : {};
+    if (error instanceof DeadLetter) return nackCall(job, error.message, { dead: true, ...trace });
     if (error instanceof Postpone) {
       if (this.#cluster.level6) return nackCall(job, error.message, { delayMs: error.delayMs, count: false });
       this.#cluster.warnOnce("below feature level 6, Postpone uses up a delivery");
     }
     if (error instanceof RetryLater) {
-      return nackCall(job, error.message || `the handler threw ${error.name}`, { delayMs: error.delayMs });
+      return nackCall(job, error.message || `the handler threw ${error.name}`, { delayMs: error.delayMs, ...trace });
     }
     this.#source.warn(`${nameOf(job)} failed`, error);
-    return nackCall(job, describe(error));
+    return nackCall(job, describe(error), trace);
   }
 
   #stopCarrying(): void {

@@ -128,7 +128,7 @@ func (a *API) ack(w http.ResponseWriter, r *http.Request) error {
 }
 
 func (a *API) nack(w http.ResponseWriter, r *http.Request) error {
-	options, err := readOptions(w, r, receiptOption, "delay", "reason", "dead", "count")
+	options, err := readOptions(w, r, receiptOption, "delay", "reason", "dead", "count", "location", "trace")
 	if err != nil {
 		return err
 	}

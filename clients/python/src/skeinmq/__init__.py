@@ -18,12 +18,15 @@ from ._errors import (
 from ._group.buffer import GroupRecord
 from ._records import Job, Message, Page, Position, Record
 from ._status import (
+    ActivityMinute,
     DeadJob,
     DeadLetterResult,
     ErrorGroup,
+    JobFailure,
     JobState,
     JobStatus,
     PurgeResult,
+    QueueActivity,
     QueueStatus,
     ScheduleStatus,
     WorkerStatus,
@@ -31,6 +34,7 @@ from ._status import (
 from ._sync import Client
 
 __all__ = [
+    "ActivityMinute",
     "AsyncClient",
     "Client",
     "DeadJob",
@@ -39,6 +43,7 @@ __all__ = [
     "ErrorGroup",
     "GroupRecord",
     "Job",
+    "JobFailure",
     "JobFinished",
     "JobRunning",
     "JobState",
@@ -51,6 +56,7 @@ __all__ = [
     "Position",
     "Postpone",
     "PurgeResult",
+    "QueueActivity",
     "QueueStatus",
     "Record",
     "RetryLater",

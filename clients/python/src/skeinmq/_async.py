@@ -52,6 +52,7 @@ from ._status import (
     JobState,
     JobStatus,
     PurgeResult,
+    QueueActivity,
     QueueStatus,
     ScheduleStatus,
     WorkerStatus,
@@ -330,7 +331,7 @@ class AsyncClient:
         self,
         queue: str,
         *,
-        state: JobState | Literal["retrying"] | None = None,
+        state: JobState | Literal["retrying", "recent", "all"] | None = None,
         topic: str | None = None,
         records: bool = False,
     ) -> AsyncIterator[JobStatus]:
@@ -375,19 +376,30 @@ class AsyncClient:
         """See Client.purge_queue."""
         return await self._run(_manage.purge_queue(queue, topic, scheduled, dry_run))
 
+    async def get_queue_activity(self, queue: str) -> QueueActivity:
+        """See Client.get_queue_activity."""
+        return await self._run(_manage.get_queue_activity(queue))
+
     async def list_workers(self, queue: str) -> list[WorkerStatus]:
         """See Client.list_workers."""
         return (await self._run(_manage.list_workers(queue))).items
 
     def list_dead_letters(
-        self, queue: str, *, ids: Iterable[str] | None = None, error: str | None = None
+        self,
+        queue: str,
+        *,
+        ids: Iterable[str] | None = None,
+        error: str | None = None,
+        location: str | None = None,
     ) -> AsyncIterator[DeadJob]:
         """See Client.list_dead_letters."""
-        return self._items(_manage.list_dead_letters(queue, ids, error))
+        return self._items(_manage.list_dead_letters(queue, ids, error, location))
 
-    async def group_dead_letters(self, queue: str) -> list[ErrorGroup]:
+    async def group_dead_letters(
+        self, queue: str, *, by_location: bool = False
+    ) -> list[ErrorGroup]:
         """See Client.group_dead_letters."""
-        parts = [part async for part in self._items(_manage.group_dead_letters(queue))]
+        parts = [part async for part in self._items(_manage.group_dead_letters(queue, by_location))]
         return _manage.merge_groups(parts)
 
     async def retry_dead_letters(
@@ -396,12 +408,15 @@ class AsyncClient:
         *,
         ids: Iterable[str] | None = None,
         error: str | None = None,
+        location: str | None = None,
         all: bool = False,
         dry_run: bool = False,
         produce: bool = False,
     ) -> DeadLetterResult:
         """See Client.retry_dead_letters."""
-        return await self._resolve(Resolution("retry", queue, ids, error, all, dry_run, produce))
+        return await self._resolve(
+            Resolution("retry", queue, ids, error, location, all, dry_run, produce)
+        )
 
     async def discard_dead_letters(
         self,
@@ -409,11 +424,12 @@ class AsyncClient:
         *,
         ids: Iterable[str] | None = None,
         error: str | None = None,
+        location: str | None = None,
         all: bool = False,
         dry_run: bool = False,
     ) -> DeadLetterResult:
         """See Client.discard_dead_letters."""
-        return await self._resolve(Resolution("discard", queue, ids, error, all, dry_run))
+        return await self._resolve(Resolution("discard", queue, ids, error, location, all, dry_run))
 
     async def put_schedule(
         self,

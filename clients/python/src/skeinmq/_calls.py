@@ -369,7 +369,12 @@ def short_reason(reason: str) -> str:
 
 
 def nack(
-    jobs: Jobs, delay: Duration | None, reason: str, dead: bool = False, count: bool = True
+    jobs: Jobs,
+    delay: Duration | None,
+    reason: str,
+    dead: bool = False,
+    count: bool = True,
+    trace: Mapping[str, str] | None = None,
 ) -> Call[list[Job]]:
     return _settle(
         "nack",
@@ -378,6 +383,7 @@ def nack(
         reason=short_reason(reason) or None,
         dead=dead or None,
         count=None if count else False,
+        **(trace or {}),
     )
 
 

@@ -66,6 +66,8 @@ class Cluster:
         """Whether a broker has recognized a route, which shows that the URL is right."""
         self.level6 = False
         """Whether the cluster is known to be at feature level 6 or higher."""
+        self.level7 = False
+        """Whether the latest level that a broker has reported is 7 or higher."""
         self.id = ""
         """The latest cluster id that a broker has reported."""
         self.size = len(self._addresses)
@@ -87,6 +89,8 @@ class Cluster:
         level = response.headers.get("skein-feature-level", "")
         if level.isdecimal() and int(level) >= 6:
             self.level6 = True
+        if level.isdecimal():
+            self.level7 = int(level) >= 7
 
     def authorization(self) -> str | None:
         if self._auth is not None:

@@ -123,14 +123,22 @@ def unwrap(failure: BaseException) -> BaseException:
     return failure if _errors_in(failure) else _members(failure)[0]
 
 
+def causes_of(failure: BaseException) -> list[BaseException]:
+    """Return an exception, or the first error of a group, followed by its causes."""
+    chain: list[BaseException] = []
+    error: BaseException | None = next(iter(_errors_in(failure)), failure)
+    while error is not None and len(chain) <= _MAX_CAUSES:
+        chain.append(error)
+        error = error.__cause__
+    return chain
+
+
 def describe(failure: BaseException) -> str:
     """Return the reason for a nack: an exception and its causes, or the first error of a group."""
     parts: list[str] = []
-    error: BaseException | None = next(iter(_errors_in(failure)), failure)
-    while error is not None and len(parts) <= _MAX_CAUSES:
+    for error in causes_of(failure):
         message = str(traceback.TracebackException(type(error), error, None))  # cannot raise
         parts.append(f"{type(error).__name__}: {message}" if message else type(error).__name__)
-        error = error.__cause__
     reason = "; caused by ".join(parts)
     others = len(_members(failure)) - 1
     return f"{reason}; and {others} more" if others else reason

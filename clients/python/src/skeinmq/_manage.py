@@ -22,11 +22,14 @@ from ._records import (
     parse_value,
 )
 from ._status import (
+    ActivityMinute,
     DeadJob,
     DeadLetterResult,
     ErrorGroup,
+    JobFailure,
     JobStatus,
     PurgeResult,
+    QueueActivity,
     QueueStatus,
     ScheduleStatus,
     WorkerStatus,
@@ -81,6 +84,13 @@ def _optional_time(item: Item, name: str) -> datetime | None:
 # Jobs
 
 
+def _failure(item: Item) -> JobFailure | None:
+    failure = item.get("failure")
+    if not failure:
+        return None
+    return JobFailure(**{part.name: failure.get(part.name, "") for part in fields(JobFailure)})
+
+
 def _job(item: Item) -> JobStatus:
     record = item.get("record")
     return JobStatus(
@@ -92,6 +102,10 @@ def _job(item: Item) -> JobStatus:
         reason=item.get("reason"),
         worker=item.get("worker"),
         record=Record(**decode_fields(item | record)) if record else None,
+        started_at=_optional_time(item, "startedAt"),
+        ended_at=_optional_time(item, "endedAt"),
+        failure=_failure(item),
+        incomplete=item.get("incomplete", False),
     )
 
 
@@ -148,6 +162,28 @@ def describe_queue(queue: str) -> Call[QueueStatus]:
     return _call("GET", f"/queues/{segment(queue)}", decode, {})
 
 
+def get_queue_activity(queue: str) -> Call[QueueActivity]:
+    def decode_minute(item: Item) -> ActivityMinute:
+        return ActivityMinute(
+            at=_time(item["at"]),
+            started=item["started"],
+            acked=item["acked"],
+            failed=item["failed"],
+            dead=item["dead"],
+            mean_wait_seconds=item["meanWaitSeconds"],
+            max_wait_seconds=item["maxWaitSeconds"],
+            mean_run_seconds=item["meanRunSeconds"],
+            max_run_seconds=item["maxRunSeconds"],
+        )
+
+    def decode(item: Item) -> QueueActivity:
+        minutes = [decode_minute(minute) for minute in item["minutes"]]
+        return QueueActivity(minutes=minutes, complete_since=_time(item["completeSince"]))
+
+    path = f"/queues/{segment(queue)}/activity"
+    return Call("GET", path, lambda response: decode(response.json()))
+
+
 def purge_queue(queue: str, topic: str | None, scheduled: bool, dry_run: bool) -> Call[PurgeResult]:
     def decode(item: Item) -> PurgeResult:
         return PurgeResult(**{member.name: item[member.name] for member in fields(PurgeResult)})
@@ -180,7 +216,7 @@ def _id_list(ids: Iterable[str] | None) -> list[str] | None:
 
 
 def list_dead_letters(
-    queue: str, ids: Iterable[str] | None, error: str | None
+    queue: str, ids: Iterable[str] | None, error: str | None, location: str | None
 ) -> Call[Part[DeadJob]]:
     def decode(item: Item) -> DeadJob:
         job = DeadJob(
@@ -190,37 +226,41 @@ def list_dead_letters(
             error_group=item["errorGroup"],
             died_at=_time(item["diedAt"]),
             omitted_bytes=item.get("omittedBytes", 0),
+            failure=_failure(item),
         )
         job.id = item["id"]  # it lacks the timestamp if the letter does
         return job
 
-    query: Query = {"id": _id_list(ids), "error": error, "raw": "true"}
+    query: Query = {"id": _id_list(ids), "error": error, "location": location, "raw": "true"}
     call = _list(f"/queues/{segment(queue)}/dead-letters", "letters", decode, query)
     call.work_time = _DEAD_LETTER_SECONDS
     return call
 
 
-def group_dead_letters(queue: str) -> Call[Part[ErrorGroup]]:
+def group_dead_letters(queue: str, by_location: bool) -> Call[Part[ErrorGroup]]:
     def decode(item: Item) -> ErrorGroup:
         return ErrorGroup(
             error=item["error"],
             count=item["count"],
             first_at=_time(item["firstAt"]),
             last_at=_time(item["lastAt"]),
+            location=item.get("location"),
         )
 
-    call = _list(f"/queues/{segment(queue)}/dead-letters/errors", "errors", decode, {})
+    query: Query = {"byLocation": _flag(by_location)}
+    call = _list(f"/queues/{segment(queue)}/dead-letters/errors", "errors", decode, query)
     call.work_time = _DEAD_LETTER_SECONDS
     return call
 
 
 def merge_groups(parts: Iterable[ErrorGroup]) -> list[ErrorGroup]:
     """Add up the groups of all pages, and return the largest first."""
-    groups: dict[str, ErrorGroup] = {}
+    groups: dict[tuple[str, str | None], ErrorGroup] = {}
     for part in parts:
-        known = groups.get(part.error, replace(part, count=0))
-        groups[part.error] = ErrorGroup(
-            error=part.error,
+        key = (part.error, part.location)
+        known = groups.get(key, replace(part, count=0))
+        groups[key] = replace(
+            part,
             count=known.count + part.count,
             first_at=min(known.first_at, part.first_at),
             last_at=max(known.last_at, part.last_at),
@@ -237,6 +277,7 @@ class Resolution:
         queue: str,
         ids: Iterable[str] | None,
         error: str | None,
+        location: str | None,
         select_all: bool,
         dry_run: bool,
         produce: bool = False,
@@ -248,6 +289,7 @@ class Resolution:
         options = {
             "ids": _id_list(ids),
             "error": error,
+            "location": location,
             "all": select_all or None,
             "dryRun": dry_run or None,
             "produce": produce or None,

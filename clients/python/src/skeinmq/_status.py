@@ -12,8 +12,19 @@ JobState = Literal[
 
 
 @dataclass(frozen=True, kw_only=True)
+class JobFailure:
+    """Where a job last failed. A field is empty if the worker did not report it."""
+
+    worker: str
+    location: str
+    """The innermost line of the application's own code."""
+    trace: str
+    """The innermost frames, innermost first."""
+
+
+@dataclass(frozen=True, kw_only=True)
 class JobStatus:
-    """A job in one queue. Of a finished job, the queue knows only the state."""
+    """A job in one queue. Of a job that was acknowledged long ago, only the state is known."""
 
     id: str
     state: JobState
@@ -25,9 +36,42 @@ class JobStatus:
     reason: str | None
     """Of its last failure."""
     worker: str | None
-    """The name of the worker that is running it."""
+    """The name of the worker that is running it, or has recently finished it."""
     record: Record | None
     """Set by get_job, and by list_jobs with records=True."""
+    started_at: datetime | None = None
+    """When its running or recent delivery started."""
+    ended_at: datetime | None = None
+    failure: JobFailure | None = None
+    incomplete: bool = False
+    """It is dead, but its letter could not be read, so its deliveries and reason are unknown."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class ActivityMinute:
+    """The deliveries that started or ended in one minute."""
+
+    at: datetime
+    started: int
+    acked: int
+    failed: int
+    """Includes the last failures of dead jobs."""
+    dead: int
+    mean_wait_seconds: float
+    """From when a job was due to its start."""
+    max_wait_seconds: float
+    mean_run_seconds: float
+    max_run_seconds: float
+
+
+@dataclass(frozen=True, kw_only=True)
+class QueueActivity:
+    """The last hour of a queue, from the brokers' memory."""
+
+    minutes: list[ActivityMinute]
+    """Oldest first. The last one is in progress."""
+    complete_since: datetime
+    """Earlier counts may be too low, as after a broker's restart."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -89,6 +133,7 @@ class DeadJob(Record):
     died_at: datetime
     omitted_bytes: int
     """If not 0, the key, headers and value are left out, and have this size."""
+    failure: JobFailure | None = None
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -99,6 +144,8 @@ class ErrorGroup:
     count: int
     first_at: datetime
     last_at: datetime
+    location: str | None = None
+    """Set with by_location."""
 
 
 @dataclass(frozen=True, kw_only=True)

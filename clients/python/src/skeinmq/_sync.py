@@ -41,6 +41,7 @@ from ._status import (
     JobState,
     JobStatus,
     PurgeResult,
+    QueueActivity,
     QueueStatus,
     ScheduleStatus,
     WorkerStatus,
@@ -323,7 +324,7 @@ class Client:
         self,
         queue: str,
         *,
-        state: JobState | Literal["retrying"] | None = None,
+        state: JobState | Literal["retrying", "recent", "all"] | None = None,
         topic: str | None = None,
         records: bool = False,
     ) -> Iterator[JobStatus]:
@@ -331,6 +332,9 @@ class Client:
 
         "retrying" selects the unfinished jobs that have failed before. records includes the records
         of up to 64 KiB. The jobs are fetched a page at a time, so the list is not a snapshot.
+
+        From feature level 7 on, "all" selects every job, and "recent" those whose deliveries ended
+        last, newest first.
         """
         return self._items(_manage.list_jobs(queue, state, topic, records))
 
@@ -383,22 +387,34 @@ class Client:
         """
         return self._run(_manage.purge_queue(queue, topic, scheduled, dry_run))
 
+    def get_queue_activity(self, queue: str) -> QueueActivity:
+        """Return a queue's throughput and timings for the last hour. It needs feature level 7."""
+        return self._run(_manage.get_queue_activity(queue))
+
     def list_workers(self, queue: str) -> list[WorkerStatus]:
         """Return the workers that have jobs, or have asked for some in the last 30 seconds."""
         return self._run(_manage.list_workers(queue)).items
 
     def list_dead_letters(
-        self, queue: str, *, ids: Iterable[str] | None = None, error: str | None = None
+        self,
+        queue: str,
+        *,
+        ids: Iterable[str] | None = None,
+        error: str | None = None,
+        location: str | None = None,
     ) -> Iterator[DeadJob]:
         """Yield a queue's dead jobs. error selects a group, by its name or by any error in it."""
-        return self._items(_manage.list_dead_letters(queue, ids, error))
+        return self._items(_manage.list_dead_letters(queue, ids, error, location))
 
-    def group_dead_letters(self, queue: str) -> list[ErrorGroup]:
+    def group_dead_letters(self, queue: str, *, by_location: bool = False) -> list[ErrorGroup]:
         """Count a queue's dead jobs by error, largest group first.
+
+        by_location also separates the lines of code at which they failed. To select such a group,
+        pass its error and its location. That needs feature level 7.
 
         Beyond 1,000 groups, the smallest are left out, and the counts are lower bounds.
         """
-        return _manage.merge_groups(self._items(_manage.group_dead_letters(queue)))
+        return _manage.merge_groups(self._items(_manage.group_dead_letters(queue, by_location)))
 
     def retry_dead_letters(
         self,
@@ -406,6 +422,7 @@ class Client:
         *,
         ids: Iterable[str] | None = None,
         error: str | None = None,
+        location: str | None = None,
         all: bool = False,
         dry_run: bool = False,
         produce: bool = False,
@@ -416,7 +433,9 @@ class Client:
         instead, where every queue and group receives it. After OutcomeUnknown, the action may be
         partly done. Calling it again loses no job.
         """
-        return self._resolve(Resolution("retry", queue, ids, error, all, dry_run, produce))
+        return self._resolve(
+            Resolution("retry", queue, ids, error, location, all, dry_run, produce)
+        )
 
     def discard_dead_letters(
         self,
@@ -424,11 +443,12 @@ class Client:
         *,
         ids: Iterable[str] | None = None,
         error: str | None = None,
+        location: str | None = None,
         all: bool = False,
         dry_run: bool = False,
     ) -> DeadLetterResult:
         """Like retry_dead_letters, but close the letters without running their jobs."""
-        return self._resolve(Resolution("discard", queue, ids, error, all, dry_run))
+        return self._resolve(Resolution("discard", queue, ids, error, location, all, dry_run))
 
     def put_schedule(
         self,

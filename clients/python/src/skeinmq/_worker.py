@@ -22,6 +22,7 @@ from ._records import Duration, Job, to_seconds
 from ._service import TICK, Service, time_limit
 from ._session import Session
 from ._source import RETRY_PAUSE, Source
+from ._trace import trace_fields
 
 _MAX_CARRIED_ACKS = 500
 _MAX_ABANDONED = 100
@@ -99,7 +100,7 @@ class Worker(Service[Job]):
         if failure is not None:
             failure = unwrap(failure)
         if failure is not None and not isinstance(failure, DeadLetter | RetryLater):
-            log.error("queue %s: job %s failed", self._queue, _name(job), exc_info=failure)
+            log.error("queue %s: job %s failed", self._queue, job.id, exc_info=failure)
         if job._settled:
             self._release([job], [])
         else:
@@ -128,7 +129,7 @@ class Worker(Service[Job]):
             crowded = self._abandoned >= _MAX_ABANDONED
             self._abandoned += len(jobs)
         for job in jobs:
-            log.error("queue %s: job %s: %s", self._queue, _name(job), reason)
+            log.error("queue %s: job %s: %s", self._queue, job.id, reason)
             job.lease_lost = True
             self._runner.cancel(job)
             self._spawn(self._report, job, partial(_calls.nack, job, None, reason))
@@ -287,16 +288,17 @@ class Worker(Service[Job]):
     def _nack(self, job: Job, failure: BaseException | None) -> Call[list[Job]]:
         if failure is None:  # an ack would drop the job or its outputs
             return _calls.nack(job, None, "its transaction or nack failed")
+        trace = trace_fields(failure) if self._cluster.level7 else None
         if isinstance(failure, DeadLetter):
-            return _calls.nack(job, None, str(failure), dead=True)
+            return _calls.nack(job, None, str(failure), dead=True, trace=trace)
         if isinstance(failure, Postpone):
             if self._cluster.level6:
                 return _calls.nack(job, failure.delay, str(failure), count=False)
             self._cluster.warn_once("below feature level 6, Postpone uses up a delivery")
         if isinstance(failure, RetryLater):
             reason = str(failure) or f"the handler raised {type(failure).__name__}"
-            return _calls.nack(job, failure.delay, reason)
-        return _calls.nack(job, None, describe(failure))
+            return _calls.nack(job, failure.delay, reason, trace=trace)
+        return _calls.nack(job, None, describe(failure), trace=trace)
 
     def _report(self, job: Job, result: Callable[[], Call[list[Job]]]) -> None:
         """Send a result, through any outage unless the worker is stopping."""
@@ -307,14 +309,14 @@ class Worker(Service[Job]):
                 if isinstance(error, SkeinError) and error.transient and not self._stopping:
                     time.sleep(RETRY_PAUSE)
                     continue
-                log.warning("queue %s: job %s may run again: %s", self._queue, _name(job), error)
+                log.warning("queue %s: job %s may run again: %s", self._queue, job.id, error)
             self._release([job], [])
             return
 
     def _release(self, jobs: list[Job], lost: list[Job]) -> None:
         for job in lost:
             text = "queue %s: job %s may run again: the lease was lost"
-            log.warning(text, self._queue, _name(job))
+            log.warning(text, self._queue, job.id)
         with self._lock:
             self._held.difference_update(jobs)
             self._wake_receiver()
@@ -340,7 +342,3 @@ class Worker(Service[Job]):
                 for job in lost or ():
                     if job in self._running and job._settled is None:  # or its result ended it
                         job.lease_lost = True
-
-
-def _name(job: Job) -> str:
-    return f"{job.topic}/{job.partition}@{job.offset}"
