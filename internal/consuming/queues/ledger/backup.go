@@ -12,9 +12,9 @@ var errState = fmt.Errorf("%w ledger: not the state of a queue in a backup", top
 
 // Export returns the state for a backup, and the lowest unsettled offset. Leases and holds have ended
 // in it, but keep their counts. It stays valid when the queue changes.
-func (q *Queue) Export() (_ State, lowest topology.Offset) {
-	s := q.wholeState()
-	lowest = min(s.Next, q.entries.parked.first())
+func (t *jobTable) Export() (_ State, lowest topology.Offset) {
+	s := t.wholeState()
+	lowest = min(s.Next, t.entries.parked.first())
 	for i := range s.Runs {
 		f := &s.Runs[i].fields
 		if f.Lease, f.Session, f.Hold = 0, 0, ""; f.State == leased || f.State == held {

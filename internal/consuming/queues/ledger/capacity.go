@@ -20,14 +20,55 @@ const (
 	LimitMemory  = "queue-memory"
 )
 
+// capacity charges a queue's memory to the broker's pools, and decides how far the queue may grow. It
+// changes no job.
+type capacity struct {
+	m      *Machine
+	jobs   *jobTable
+	survey *survey
+
+	charged      int64 // to Config.Memory
+	parkedShare  share
+	surveyShare  share
+	outcomeShare share
+}
+
+// charges are the bytes that a queue holds of each pool.
+type charges struct{ entries, parked, survey, outcomes int64 }
+
+// bytes returns the memory of the active entries, with their tenants and successors.
+func (c *capacity) bytes() int64 {
+	return c.jobs.entries.bytes + c.jobs.entries.turns.bytes() + c.jobs.chains.bytes
+}
+
+func (c *capacity) recharge() {
+	c.charge(charges{c.bytes(), c.jobs.entries.parked.bytes(), c.survey.bytes(), c.jobs.outcomes.bytes()})
+}
+
+func (c *capacity) charge(held charges) {
+	growth := held.entries - c.charged
+	c.m.cfg.Memory.Charge(c.jobs.Creator, growth)
+	c.m.bytes += growth
+	c.charged = held.entries
+	c.m.cfg.Parked.resize(c.jobs.Definition, &c.parkedShare, held.parked)
+	c.m.cfg.Surveys.resize(c.jobs.Definition, &c.surveyShare, held.survey)
+	c.m.cfg.Outcomes.resize(c.jobs.Definition, &c.outcomeShare, held.outcomes)
+}
+
+// inherit grants a loaded queue the memory that the previous leader gave it.
+func (c *capacity) inherit() {
+	c.parkedShare.granted = c.jobs.entries.parked.bytes()
+	c.outcomeShare.granted = c.jobs.outcomes.bytes()
+}
+
 // room returns how many records may be examined, and if that is none, the limit. Any of them may have to
 // be parked.
-func (q *Queue) room() (int, string) {
-	n, limit := q.entryRoom()
-	if n == 0 || !q.m.mayPark() {
+func (c *capacity) room() (int, string) {
+	n, limit := c.entryRoom()
+	if n == 0 || !c.m.mayPark() {
 		return n, limit
 	}
-	parkable := q.parkingRoom()
+	parkable := c.parkingRoom()
 	if parkable == 0 {
 		return 0, LimitMemory
 	}
@@ -35,19 +76,19 @@ func (q *Queue) room() (int, string) {
 }
 
 // entryRoom returns how many entries may be added or unparked, and if that is none, the limit.
-func (q *Queue) entryRoom() (int, string) {
-	count := len(q.entries.active)
+func (c *capacity) entryRoom() (int, string) {
+	count := len(c.jobs.entries.active)
 	guaranteed := minEntries - count
-	if q.m.mayPark() { // which bounds the waiting and the returning ones
-		count -= q.entries.waiting
-		guaranteed += q.entries.waiting + q.entries.returned
+	if c.m.mayPark() { // which bounds the waiting and the returning ones
+		count -= c.jobs.entries.waiting
+		guaranteed += c.jobs.entries.waiting + c.jobs.entries.returned
 	}
-	pool := q.m.cfg.Memory
+	pool := c.m.cfg.Memory
 	n := min(topology.MaxQueueEntries-count, MaxPage)
 	switch {
 	case n <= 0:
 		return 0, LimitEntries
-	case q.bytes() < pool.Limit()/4 && pool.Allows(q.Creator, int64(n)*entryBytes):
+	case c.bytes() < pool.Limit()/4 && pool.Allows(c.jobs.Creator, int64(n)*entryBytes):
 		return n, ""
 	case guaranteed > 0:
 		return guaranteed, ""
@@ -57,36 +98,74 @@ func (q *Queue) entryRoom() (int, string) {
 
 // hasSpareMemory reports whether the queue may keep what it can do without: successors, and waiting
 // entries that are not parked.
-func (q *Queue) hasSpareMemory() bool {
-	pool := q.m.cfg.Memory
-	return q.m.bytes < pool.Limit()/16 && pool.Used() < pool.Limit()/2
+func (c *capacity) hasSpareMemory() bool {
+	pool := c.m.cfg.Memory
+	return c.m.bytes < pool.Limit()/16 && pool.Used() < pool.Limit()/2
 }
 
 // checkRoom returns an error if the queue cannot add an entry.
-func (q *Queue) checkRoom() error {
-	if n, limit := q.room(); n == 0 {
+func (c *capacity) checkRoom() error {
+	if n, limit := c.room(); n == 0 {
 		return fmt.Errorf("%w: the queue has too many unsettled records (%s)", topology.ErrBusy, limit)
 	}
 	return nil
 }
 
 // parkingRoom returns how many more entries the queue may have to park.
-func (q *Queue) parkingRoom() int { return q.m.cfg.Parked.room(q.Definition, q.parkedShare) }
+func (c *capacity) parkingRoom() int { return c.m.cfg.Parked.room(c.jobs.Definition, c.parkedShare) }
 
 // returnRoom returns how many more returning jobs may be active. It is negative if too many are. The rest
 // of the queue's capacity is left to fresh jobs.
-func (q *Queue) returnRoom() int {
-	pool := q.m.cfg.Memory
+func (c *capacity) returnRoom() int {
+	pool := c.m.cfg.Memory
 	share := minEntries
-	if pool.Allows(q.Creator, MaxPage*entryBytes) {
+	if pool.Allows(c.jobs.Creator, MaxPage*entryBytes) {
 		share = max(minEntries, min(maxShare, int(pool.Limit()/8/entryBytes)))
 	}
-	return share - q.entries.returned
+	return share - c.jobs.entries.returned
 }
 
 // hasEnoughReturns reports whether further returning jobs should wait for their turn in parked blocks.
 // With MaxPerKey, any of them may belong to a tenant whose turn is next.
-func (q *Queue) hasEnoughReturns() bool {
-	fillsResponse := q.MaxPerKey == 0 && q.entries.returnedReady >= MaxPage
-	return fillsResponse || q.returnRoom() <= 0
+func (c *capacity) hasEnoughReturns() bool {
+	fillsResponse := c.jobs.MaxPerKey == 0 && c.jobs.entries.returnedReady >= MaxPage
+	return fillsResponse || c.returnRoom() <= 0
+}
+
+// markRoom returns how many more marks the queue may add.
+func (c *capacity) markRoom() int { return c.m.cfg.Outcomes.room(c.jobs.Definition, c.outcomeShare) }
+
+func (c *capacity) surveyRoom() int {
+	if c.survey.jobs >= maxSurveyed {
+		return 0
+	}
+	c.recharge() // the survey may have started over
+	return c.m.cfg.Surveys.room(c.jobs.Definition, c.surveyShare)
+}
+
+// shortage returns how many more fresh jobs should be ready before a response of want jobs is chosen.
+// Every other turn is theirs, even if returning jobs could fill the response.
+func (c *capacity) shortage(want int) int {
+	if c.looksForTenants() {
+		return MaxPage
+	}
+	t := &c.jobs.entries.turns
+	return max(0, want-t.startable, (want+1)/2-t.startableFresh)
+}
+
+// looksForTenants reports whether the queue reads ahead of its receivers. A tenant gets no turn until the
+// scan has found it. Once a page of jobs can start, the search uses only spare capacity.
+func (c *capacity) looksForTenants() bool {
+	if c.jobs.MaxPerKey == 0 {
+		return false
+	}
+	t := &c.jobs.entries.turns
+	if t.startableFresh < MaxPage {
+		return true
+	}
+	if t.rounds[fresh].length >= MaxPage || t.ready >= maxShare {
+		return false
+	}
+	pool := c.m.cfg.Memory
+	return c.jobs.entries.bytes < pool.Limit()/8 && pool.Used() < pool.Limit()*3/4
 }

@@ -88,7 +88,7 @@ type entry struct {
 
 	// While it is ready or running:
 	returned bool // it was returning when it became ready
-	line     kind // see Queue.lineOf
+	line     kind // see Definition.lineOf
 	tenant   *tenant
 
 	// successors holds the next records of Key. If it has fewer than Behind, it has all below known.

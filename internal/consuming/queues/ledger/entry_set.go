@@ -18,6 +18,7 @@ type entrySet struct {
 	turns  turns
 	holds  map[string][]*entry
 	timers *timers // shared by the queues of a Machine
+	alarm  entry   // stands for the parked entries in timers
 
 	running       int // leased or held
 	waiting       int
@@ -96,5 +97,26 @@ func (s *entrySet) setLimit(limit int) {
 			e.tenant = nil
 			s.turns.add(e)
 		}
+	}
+}
+
+// setAlarm makes Tick wake the receivers when the first parked entry falls due.
+func (s *entrySet) setAlarm() {
+	due := s.parked.nextDue()
+	if due == s.alarm.Due {
+		return
+	}
+	s.stopAlarm()
+	s.alarm.Due = due
+	if due < never {
+		s.alarm.State = waiting
+		heap.Push(s.timers, &s.alarm)
+	}
+}
+
+func (s *entrySet) stopAlarm() {
+	if s.alarm.State == waiting {
+		heap.Remove(s.timers, int(s.alarm.timer))
+		s.alarm.State = settled
 	}
 }

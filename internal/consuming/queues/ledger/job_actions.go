@@ -144,7 +144,7 @@ func (q *Queue) Purge(p *Page, options PurgeOptions) (counts topology.Purge, _ e
 	for _, offset := range victims {
 		q.cancel(offset)
 	}
-	if room, _ := q.room(); int64(room) >= counts.Scheduled {
+	if room, _ := q.capacity.room(); int64(room) >= counts.Scheduled {
 		q.Examine(p) // so that the marks can be forgotten, and the counts are exact
 	}
 	return counts, nil

@@ -27,15 +27,15 @@ func (j *Job) Matches(state topology.QueueState) bool {
 }
 
 // Jobs returns the states of records, which ascend. It leaves parked entries packed.
-func (q *Queue) Jobs(records []Seen) []Job {
-	parked := parkedReader{set: &q.entries.parked}
+func (t *jobTable) Jobs(records []Seen) []Job {
+	parked := parkedReader{set: &t.entries.parked}
 	jobs := make([]Job, len(records))
 	for i, r := range records {
-		at, it := q.locate(r, &parked)
+		at, it := t.locate(r, &parked)
 		if at.hasEntry() {
-			jobs[i] = q.jobOf(it)
+			jobs[i] = t.jobOf(it)
 		} else {
-			jobs[i].QueueEntry = q.withoutEntry(r, at)
+			jobs[i].QueueEntry = t.withoutEntry(r, at)
 		}
 		jobs[i].place = at
 	}
@@ -43,10 +43,10 @@ func (q *Queue) Jobs(records []Seen) []Job {
 }
 
 // Job returns the state of one record.
-func (q *Queue) Job(r Seen) Job { return q.Jobs([]Seen{r})[0] }
+func (t *jobTable) Job(r Seen) Job { return t.Jobs([]Seen{r})[0] }
 
-func (q *Queue) jobOf(it item) Job {
-	if it.State == waiting && it.Due <= q.m.now {
+func (t *jobTable) jobOf(it item) Job {
+	if it.State == waiting && it.Due <= *t.now {
 		it.State = ready
 	}
 	return Job{QueueEntry: it.shown(), retrying: it.isRetrying()}
@@ -68,25 +68,25 @@ func (it *item) shown() topology.QueueEntry {
 }
 
 // withoutEntry returns the state of a job that has finished, or that the scan has not reached.
-func (q *Queue) withoutEntry(r Seen, at place) topology.QueueEntry {
-	r = q.outcomes.rescheduled(r)
+func (t *jobTable) withoutEntry(r Seen, at place) topology.QueueEntry {
+	r = t.outcomes.rescheduled(r)
 	shown := topology.QueueEntry{Offset: r.Offset, Since: time.UnixMilli(r.Since).UTC()}
-	kind := q.outcomes.marks.at(r.Offset).kind
+	kind := t.outcomes.marks.at(r.Offset).kind
 	switch {
 	case kind == markCanceled:
 		shown.State = topology.StateCanceled
 	case at != placeFinished:
 		shown.State = topology.StateReady
-		if r.Since > q.m.now {
+		if r.Since > *t.now {
 			shown.State = topology.StateWaiting
 			shown.Due = shown.Since
 		}
-		if q.isSuccessor(r) && !q.leavesLane(r) {
+		if t.isSuccessor(r) && !t.leavesLane(r) {
 			shown.State = topology.StateBlocked
 		}
 	case kind == markDead:
 		shown.State = topology.StateDead
-	case q.outcomes.wasAcked(r.Offset):
+	case t.outcomes.wasAcked(r.Offset):
 		shown.State = topology.StateAcked
 	default:
 		shown.State = topology.StateSettled
@@ -104,49 +104,49 @@ type Walk struct {
 
 // PlanWalk returns where the next jobs in a state are among the offsets [from, end), for up to limit of
 // them. The state is one of topology.ParseJobState.
-func (q *Queue) PlanWalk(state topology.QueueState, from, end topology.Offset, limit int) Walk {
-	read := Stretch{Definition: q.Definition, From: math.MaxInt64, To: end, Room: limit}
+func (t *jobTable) PlanWalk(state topology.QueueState, from, end topology.Offset, limit int) Walk {
+	read := Stretch{Definition: t.Definition, From: math.MaxInt64, To: end, Room: limit}
 	switch state {
 	case "", topology.StateReady, topology.StateWaiting, topology.StateBlocked:
-		read.From = max(from, q.firstUnreached())
+		read.From = max(from, t.firstUnreached())
 	case topology.StateAcked:
-		if q.outcomes.tracked {
-			read.From = max(from, q.outcomes.from)
-			read.To = min(end, q.next)
+		if t.outcomes.tracked {
+			read.From = max(from, t.outcomes.from)
+			read.To = min(end, t.next)
 		}
 	}
-	if read.From < q.next { // a page lies on one side of next, so that Purge can examine it
-		read.To = min(read.To, q.next)
+	if read.From < t.next { // a page lies on one side of next, so that Purge can examine it
+		read.To = min(read.To, t.next)
 	}
 	if known := min(end, read.From); from < known {
-		if offsets := q.knownJobs(state, from, known, limit); len(offsets) > 0 {
-			return Walk{Offsets: offsets, Read: Stretch{Definition: q.Definition}}
+		if offsets := t.knownJobs(state, from, known, limit); len(offsets) > 0 {
+			return Walk{Offsets: offsets, Read: Stretch{Definition: t.Definition}}
 		}
 	}
 	return Walk{Read: read}
 }
 
 // knownJobs returns the first offsets in [from, end), up to limit, whose entry or mark has the given state.
-func (q *Queue) knownJobs(state topology.QueueState, from, end topology.Offset, limit int) (offsets []topology.Offset) {
+func (t *jobTable) knownJobs(state topology.QueueState, from, end topology.Offset, limit int) (offsets []topology.Offset) {
 	matches := func(it item) bool {
 		if it.offset < from || it.offset >= end || it.State == seeking {
 			return false
 		}
-		job := q.jobOf(it)
+		job := t.jobOf(it)
 		return job.Matches(state)
 	}
-	for _, e := range q.entries.active {
+	for _, e := range t.entries.active {
 		if matches(item{e.offset, e.fields}) {
 			offsets = append(offsets, e.offset)
 		}
 	}
 
 	enough := len(offsets) + limit
-	for _, b := range q.entries.parked.blocks[q.entries.parked.search(from):] {
+	for _, b := range t.entries.parked.blocks[t.entries.parked.search(from):] {
 		if b.first >= end || len(offsets) >= enough {
 			break
 		}
-		if !b.mayHold(state, q.m.now) {
+		if !b.mayHold(state, *t.now) {
 			continue
 		}
 		for _, it := range b.items() {
@@ -158,7 +158,7 @@ func (q *Queue) knownJobs(state topology.QueueState, from, end topology.Offset, 
 
 	kind := map[topology.QueueState]markKind{topology.StateDead: markDead, topology.StateCanceled: markCanceled}[state]
 	if kind != unmarked {
-		marks := q.outcomes.marks
+		marks := t.outcomes.marks
 		for _, m := range marks[marks.search(from):] {
 			if m.kind != kind {
 				continue
@@ -187,8 +187,8 @@ func (b *block) mayHold(state topology.QueueState, now int64) bool {
 }
 
 // CountLeases adds the number of running jobs of each worker to counts.
-func (q *Queue) CountLeases(counts map[string]int64) {
-	for _, e := range q.entries.active {
+func (t *jobTable) CountLeases(counts map[string]int64) {
+	for _, e := range t.entries.active {
 		if e.State == leased || e.State == held {
 			counts[e.Worker]++
 		}

@@ -20,22 +20,22 @@ const (
 // in a Definition that comes from a Queue, because a lane finds its jobs by reading the log.
 func (d *Definition) UsesLanes() bool { return d.MaxPerKey > 0 || d.drainsLanes }
 
-func (q *Queue) hasLanes() bool {
-	return q.Ordering != topology.OrderingKey && len(q.chains.heads)+len(q.entries.parked.keys) > 0
+func (t *jobTable) hasLanes() bool {
+	return t.Ordering != topology.OrderingKey && len(t.chains.heads)+len(t.entries.parked.keys) > 0
 }
 
 // needsNoLane reports whether a tenant's record, whose lane is empty, can have an entry of its own without
 // hiding other tenants. parked counts the parked entries.
-func (q *Queue) needsNoLane(r Seen, parked int) bool {
+func (t *jobTable) needsNoLane(r Seen, parked int) bool {
 	switch {
 	case r.Tenant == 0:
 		return false
-	case q.MaxPerKey == 0:
+	case t.MaxPerKey == 0:
 		return true
-	case r.Since > q.m.now:
-		return q.entries.waiting+parked < maxWaitingWithoutLanes
+	case r.Since > *t.now:
+		return t.entries.waiting+parked < maxWaitingWithoutLanes
 	}
-	return q.entries.turns.readyOf(r.Tenant) < max(q.MaxPerKey, minReadyWithoutLanes)
+	return t.entries.turns.readyOf(r.Tenant) < max(t.MaxPerKey, minReadyWithoutLanes)
 }
 
 // blocksLane reports whether an entry is the head of a lane that it should leave.
@@ -75,18 +75,6 @@ type departures struct {
 	After  int64 `json:"after"`
 }
 
-// firstHead returns the lowest offset of any head, or else next.
-func (q *Queue) firstHead() topology.Offset {
-	first := q.next
-	for _, e := range q.chains.heads {
-		first = min(first, e.offset)
-	}
-	for _, head := range q.entries.parked.keys {
-		first = min(first, head.offset)
-	}
-	return first
-}
-
 // A lane only saves memory, so it must not keep a job from running when an operator says (Q13). A retry
 // therefore detaches a job from its lane:
 //
@@ -103,8 +91,8 @@ func (o *outcomes) isDetached(offset topology.Offset) bool {
 }
 
 // leavesLane reports whether the scan detaches a record instead of blocking it.
-func (q *Queue) leavesLane(r Seen) bool {
-	return r.Tenant != 0 && q.outcomes.marks.at(r.Offset).kind == markRescheduled
+func (t *jobTable) leavesLane(r Seen) bool {
+	return r.Tenant != 0 && t.outcomes.marks.at(r.Offset).kind == markRescheduled
 }
 
 // detach is step 1, for a rescheduled job that its lane counts. The caller removes it from the survey.
@@ -124,6 +112,6 @@ func (q *Queue) forgetDetached() {
 
 // reattachUnreached drops the marks of jobs that the scan will find again, after lost records (P4). Their
 // entries are dropped too.
-func (q *Queue) reattachUnreached() {
-	q.outcomes.detached.put(mark{from: q.next, to: math.MaxInt64})
+func (o *outcomes) reattachUnreached(next topology.Offset) {
+	o.detached.put(mark{from: next, to: math.MaxInt64})
 }

@@ -187,8 +187,8 @@ func (q *Queue) holdsAll(holder core.LeaseHolder, runs []core.SettledRun) bool {
 	return true
 }
 
-func (q *Queue) hasLeftAtMost(e *entry, deliveries int) bool {
-	return q.MaxDeliveries > 0 && q.MaxDeliveries-int(e.Deliveries) <= deliveries
+func (d *Definition) hasLeftAtMost(e *entry, deliveries int) bool {
+	return d.MaxDeliveries > 0 && d.MaxDeliveries-int(e.Deliveries) <= deliveries
 }
 
 // Hold reserves all deliveries for a transaction, or none if one is lost (Q9). They neither expire nor
@@ -222,4 +222,4 @@ func (q *Queue) Resolve(id string, commit bool) {
 }
 
 // Holds returns the ids of the holds, sorted.
-func (q *Queue) Holds() []string { return slices.Sorted(maps.Keys(q.entries.holds)) }
+func (t *jobTable) Holds() []string { return slices.Sorted(maps.Keys(t.entries.holds)) }

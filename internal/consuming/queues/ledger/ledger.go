@@ -82,39 +82,28 @@ type Machine struct {
 	released  topology.Offset // retention may be deleting the records below it (Q10)
 }
 
-// Queue is the state of one queue. It is valid only during the operation that obtained it.
+// Queue changes the jobs of one queue, and stores the changes. It is valid only during the operation
+// that obtained it.
 type Queue struct {
-	*Definition
-	m    *Machine
-	next topology.Offset
+	jobTable
+	m *Machine
 
-	entries  entrySet
-	chains   keyChains
-	outcomes outcomes
+	capacity capacity
 	survey   survey
 	letters  letters
+	replay   replay
 
 	// What the next record needs (record.go):
 	storedNext topology.Offset // next, as of the last record
 	dirty      []*entry        // changed since the last record
 	departures departures
 
-	// During the replay:
-	rewound  bool                     // records were lost
-	replaced map[topology.Offset]bool // loaded since repack
-
 	// For retention:
 	trimmed, cleaned topology.Offset // of the Log for which the survey started over
 	storedFloor      topology.Offset // a floor that no failover can lower
 
-	woken    bool  // OnReady is due
-	parksAll bool  // of the entries that have begun to wait, however few are waiting
-	alarm    entry // stands for the parked entries in Machine.timers
-
-	charged      int64 // to Config.Memory
-	parkedShare  share
-	surveyShare  share
-	outcomeShare share
+	woken    bool // OnReady is due
+	parksAll bool // of the entries that have begun to wait, however few are waiting
 }
 
 // New returns a Machine without queues.
@@ -207,7 +196,7 @@ func (m *Machine) Start(now time.Time) {
 	// Even after records were lost, no number is used again.
 	m.number, m.parts = max(m.number, now.UnixMicro()), nil
 	for _, q := range m.Queues(now) {
-		if q.index(); q.rewound {
+		if q.index(); q.replay.rewound {
 			q.writeState()
 		}
 		for _, e := range q.entries.sorted() {
@@ -223,7 +212,7 @@ func (m *Machine) Start(now time.Time) {
 // Close implements statelog.Machine.
 func (m *Machine) Close(err error) {
 	for _, q := range m.queues {
-		q.charge(charges{})
+		q.capacity.charge(charges{})
 	}
 	m.log.Abort(err)
 }
@@ -236,7 +225,7 @@ func (q *Queue) close() {
 	}
 	heap.Init(&q.m.timers)
 	q.entries.active = nil
-	q.charge(charges{})
+	q.capacity.charge(charges{})
 }
 
 // NextTick implements statelog.Machine.
@@ -258,8 +247,8 @@ func (m *Machine) Tick(now time.Time) {
 	}
 	for m.now = now.UnixMilli(); len(m.timers) > 0 && m.timers[0].Due <= m.now; {
 		switch e := m.timers[0]; {
-		case e == &e.queue.alarm:
-			e.queue.stopAlarm()
+		case e == &e.queue.entries.alarm:
+			e.queue.entries.stopAlarm()
 			e.queue.woken = true
 		case e.State == leased:
 			e.queue.expire(e)
@@ -288,30 +277,10 @@ func (q *Queue) publish() {
 	if q.outcomes.grew {
 		q.forgetOutcomes()
 	}
-	q.setAlarm()
-	q.recharge()
+	q.entries.setAlarm()
+	q.capacity.recharge()
 	if q.woken {
 		q.woken = false
 		q.m.cfg.OnReady(q.Name)
 	}
-}
-
-// charges are the bytes that a queue holds of each pool.
-type charges struct{ entries, parked, survey, outcomes int64 }
-
-// bytes returns the memory of the active entries, with their tenants and successors.
-func (q *Queue) bytes() int64 { return q.entries.bytes + q.entries.turns.bytes() + q.chains.bytes }
-
-func (q *Queue) recharge() {
-	q.charge(charges{q.bytes(), q.entries.parked.bytes(), q.survey.bytes(), q.outcomes.bytes()})
-}
-
-func (q *Queue) charge(c charges) {
-	growth := c.entries - q.charged
-	q.m.cfg.Memory.Charge(q.Creator, growth)
-	q.m.bytes += growth
-	q.charged = c.entries
-	q.m.cfg.Parked.resize(q.Definition, &q.parkedShare, c.parked)
-	q.m.cfg.Surveys.resize(q.Definition, &q.surveyShare, c.survey)
-	q.m.cfg.Outcomes.resize(q.Definition, &q.outcomeShare, c.outcomes)
 }

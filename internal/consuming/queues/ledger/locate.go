@@ -7,6 +7,18 @@ import (
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
+// jobTable is the state of a queue that survives a failover. Its methods only read: they cannot reach the
+// journal or a transition, and leave parked entries packed.
+type jobTable struct {
+	*Definition
+	now  *int64 // Machine.now
+	next topology.Offset
+
+	entries  entrySet
+	chains   keyChains
+	outcomes outcomes
+}
+
 // place is where a queue keeps a job. A job without an entry need not be finished.
 type place uint8
 
@@ -22,34 +34,62 @@ func (p place) hasEntry() bool { return p == placeActive || p == placeParked }
 
 // locate returns the place of a job, and a copy of its entry if it has one. A job that is canceled before
 // it gets an entry keeps its place until the queue passes it.
-func (q *Queue) locate(r Seen, parked *parkedReader) (place, item) {
-	if e := q.entries.active[r.Offset]; e != nil && e.State != seeking {
+func (t *jobTable) locate(r Seen, parked *parkedReader) (place, item) {
+	if e := t.entries.active[r.Offset]; e != nil && e.State != seeking {
 		return placeActive, item{e.offset, e.fields}
 	}
 	it, isParked := parked.find(r.Offset)
 	switch {
 	case isParked:
 		return placeParked, it
-	case r.Offset >= q.next:
+	case r.Offset >= t.next:
 		return placeUnscanned, item{}
-	case q.isSuccessor(r) && !q.skips(r.Offset) && !q.outcomes.isDetached(r.Offset):
+	case t.isSuccessor(r) && !t.skips(r.Offset) && !t.outcomes.isDetached(r.Offset):
 		return placeBehindKey, item{}
 	}
 	return placeFinished, item{}
 }
 
 // isSuccessor reports whether a record waits for an earlier one of its key.
-func (q *Queue) isSuccessor(r Seen) bool {
-	if e := q.chains.heads[r.Key]; e != nil {
+func (t *jobTable) isSuccessor(r Seen) bool {
+	if e := t.chains.heads[r.Key]; e != nil {
 		return e.offset < r.Offset
 	}
-	parked, ok := q.entries.parked.keys[r.Key]
+	parked, ok := t.entries.parked.keys[r.Key]
 	return ok && parked.offset < r.Offset
 }
 
 // isPassedOver reports whether a key that reaches a job must not start it.
-func (q *Queue) isPassedOver(offset topology.Offset) bool {
-	return q.outcomes.isCanceled(offset) || q.outcomes.isDetached(offset) || q.skips(offset)
+func (t *jobTable) isPassedOver(offset topology.Offset) bool {
+	return t.outcomes.isCanceled(offset) || t.outcomes.isDetached(offset) || t.skips(offset)
+}
+
+// firstHead returns the lowest offset of any head, or else next.
+func (t *jobTable) firstHead() topology.Offset {
+	first := t.next
+	for _, e := range t.chains.heads {
+		first = min(first, e.offset)
+	}
+	for _, head := range t.entries.parked.keys {
+		first = min(first, head.offset)
+	}
+	return first
+}
+
+// firstUnreached returns an offset below which every unsettled job has an entry.
+func (t *jobTable) firstUnreached() topology.Offset {
+	first := t.next
+	for _, e := range t.chains.heads {
+		if e.Behind > 0 {
+			first = min(first, e.offset)
+		}
+	}
+	for _, b := range t.entries.parked.blocks {
+		if b.behind > 0 {
+			return min(first, b.first)
+		}
+	}
+	return first
 }
 
 // parkedReader looks up ascending offsets, and decodes each block once. The set must not change meanwhile.

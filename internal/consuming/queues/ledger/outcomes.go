@@ -211,8 +211,8 @@ func (q *Queue) trackOutcomes() {
 func (q *Queue) hasMarkRoom() bool {
 	q.forgetOutcomes()
 	q.forgetDetached()
-	q.recharge()
-	return q.m.cfg.Outcomes.room(q.Definition, q.outcomeShare) > 0
+	q.capacity.recharge()
+	return q.capacity.markRoom() > 0
 }
 
 // forgetOutcomes drops the older half of the marks of finished jobs, if there are too many. The next
@@ -224,7 +224,7 @@ func (q *Queue) forgetOutcomes() {
 		return
 	}
 	limit := maxOutcomeMarks
-	if q.m.cfg.Outcomes.room(q.Definition, q.outcomeShare) == 0 {
+	if q.capacity.markRoom() == 0 {
 		limit = minOutcomeMarks
 	}
 	if len(o.marks) <= limit {
@@ -276,20 +276,4 @@ func (q *Queue) trimOutcomes(start topology.Offset) {
 		o.raise(start)
 		q.commit()
 	}
-}
-
-// firstUnreached returns an offset below which every unsettled job has an entry.
-func (q *Queue) firstUnreached() topology.Offset {
-	first := q.next
-	for _, e := range q.chains.heads {
-		if e.Behind > 0 {
-			first = min(first, e.offset)
-		}
-	}
-	for _, b := range q.entries.parked.blocks {
-		if b.behind > 0 {
-			return min(first, b.first)
-		}
-	}
-	return first
 }

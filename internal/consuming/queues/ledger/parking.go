@@ -1,7 +1,6 @@
 package ledger
 
 import (
-	"container/heap"
 	"slices"
 	"strings"
 
@@ -86,11 +85,11 @@ func (q *Queue) unparkDue(want int) {
 		}
 		q.publish()
 	}
-	for parked.nextDueOf(returning) <= q.m.now && !q.hasEnoughReturns() {
-		unparkBlock(returning, q.returnRoom())
+	for parked.nextDueOf(returning) <= q.m.now && !q.capacity.hasEnoughReturns() {
+		unparkBlock(returning, q.capacity.returnRoom())
 	}
-	for parked.nextDueOf(fresh) <= q.m.now && q.shortage(want) > 0 {
-		room, _ := q.entryRoom()
+	for parked.nextDueOf(fresh) <= q.m.now && q.capacity.shortage(want) > 0 {
+		room, _ := q.capacity.entryRoom()
 		if room == 0 {
 			return
 		}
@@ -102,7 +101,7 @@ func (q *Queue) unparkDue(want int) {
 // times, and so their order. Jobs that fail again and again would otherwise leave no entry to any other.
 func (q *Queue) deferReturns() {
 	for _, e := range slices.Backward(q.entries.newlyReturned) {
-		if !q.m.mayPark() || !q.hasEnoughReturns() {
+		if !q.m.mayPark() || !q.capacity.hasEnoughReturns() {
 			break
 		}
 		if e.State == ready && !q.chains.seeking[e] {
@@ -126,7 +125,7 @@ func (q *Queue) park() {
 		candidates = q.entries.sorted()
 	}
 	keep := maxUnparked
-	if len(candidates) > 0 && (parksAll || !q.hasSpareMemory()) {
+	if len(candidates) > 0 && (parksAll || !q.capacity.hasSpareMemory()) {
 		keep = 0
 	}
 	items := make([]item, 0, min(len(candidates), max(0, q.entries.waiting-keep)))
@@ -144,25 +143,4 @@ func (q *Queue) park() {
 		items = append(items, item{e.offset, e.fields})
 	}
 	q.entries.parked.add(items)
-}
-
-// setAlarm makes Tick wake the receivers when the first parked entry falls due.
-func (q *Queue) setAlarm() {
-	due := q.entries.parked.nextDue()
-	if due == q.alarm.Due {
-		return
-	}
-	q.stopAlarm()
-	q.alarm.Due = due
-	if due < never {
-		q.alarm.State = waiting
-		heap.Push(&q.m.timers, &q.alarm)
-	}
-}
-
-func (q *Queue) stopAlarm() {
-	if q.alarm.State == waiting {
-		heap.Remove(&q.m.timers, int(q.alarm.timer))
-		q.alarm.State = settled
-	}
 }

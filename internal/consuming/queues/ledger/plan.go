@@ -41,7 +41,7 @@ func (q *Queue) Plan(want int) Plan {
 		q.unparkDue(want)
 	}
 	p := Plan{Definition: q.Definition, Next: q.next, Rescan: q.chains.rescanFrom(), Overdue: q.entries.parked.nextDue() <= q.m.now}
-	p.Room, p.Limit = q.room()
+	p.Room, p.Limit = q.capacity.room()
 	if q.entries.running >= q.MaxLeased {
 		p.Limit = LimitLeased
 	}
@@ -49,7 +49,7 @@ func (q *Queue) Plan(want int) Plan {
 		return p
 	}
 
-	p.Short = q.shortage(want)
+	p.Short = q.capacity.shortage(want)
 	picked := q.entries.turns.pick(want)
 	p.Ready = make([]topology.Offset, len(picked))
 	for i, e := range picked {
@@ -64,37 +64,10 @@ func (q *Queue) Plan(want int) Plan {
 	return p
 }
 
-// shortage returns how many more fresh jobs should be ready before a response of want jobs is chosen.
-// Every other turn is theirs, even if returning jobs could fill the response.
-func (q *Queue) shortage(want int) int {
-	if q.looksForTenants() {
-		return MaxPage
-	}
-	t := &q.entries.turns
-	return max(0, want-t.startable, (want+1)/2-t.startableFresh)
-}
-
-// looksForTenants reports whether the queue reads ahead of its receivers. A tenant gets no turn until the
-// scan has found it. Once a page of jobs can start, the search uses only spare capacity.
-func (q *Queue) looksForTenants() bool {
-	if q.MaxPerKey == 0 {
-		return false
-	}
-	t := &q.entries.turns
-	if t.startableFresh < MaxPage {
-		return true
-	}
-	if t.rounds[fresh].length >= MaxPage || t.ready >= maxShare {
-		return false
-	}
-	pool := q.m.cfg.Memory
-	return q.entries.bytes < pool.Limit()/8 && pool.Used() < pool.Limit()*3/4
-}
-
 // lineOf returns the line in which a ready entry waits. Kafka redelivers the lowest offset first, so a
 // job that comes back from a share consumer stands among the fresh ones. Pushes have sessions too.
-func (q *Queue) lineOf(e *entry) kind {
-	if e.Session != 0 && q.Push == "" {
+func (d *Definition) lineOf(e *entry) kind {
+	if e.Session != 0 && d.Push == "" {
 		return fresh
 	}
 	return e.kind()
@@ -102,12 +75,12 @@ func (q *Queue) lineOf(e *entry) kind {
 
 // isSuspect reports whether a job must not share a response, because it could use up the deliveries of
 // its neighbors (Q5).
-func (q *Queue) isSuspect(e *entry) bool {
+func (d *Definition) isSuspect(e *entry) bool {
 	// The job may make workers crash. A first expiry is no sign of that: it hits all jobs of a killed worker.
-	isAtRisk := e.Deliveries >= suspectDeliveries || q.hasLeftAtMost(e, 2)
+	isAtRisk := e.Deliveries >= suspectDeliveries || d.hasLeftAtMost(e, 2)
 	if e.Expired && isAtRisk {
 		return true
 	}
 	// Kafka clients release whole prefetched batches when they close.
-	return e.Session != 0 && e.Deliveries > 1 && q.hasLeftAtMost(e, 1)
+	return e.Session != 0 && e.Deliveries > 1 && d.hasLeftAtMost(e, 1)
 }

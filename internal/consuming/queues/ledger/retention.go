@@ -17,9 +17,9 @@ const (
 )
 
 // floor returns the offset below which the queue has settled every record.
-func (q *Queue) floor() topology.Offset {
-	floor := min(q.next, q.entries.parked.first())
-	for _, e := range q.entries.active {
+func (t *jobTable) floor() topology.Offset {
+	floor := min(t.next, t.entries.parked.first())
+	for _, e := range t.entries.active {
 		if e.State == seeking {
 			floor = min(floor, e.known)
 		} else {
@@ -103,7 +103,7 @@ func (q *Queue) Retain(start topology.Offset) topology.Offset {
 
 // retainRoom returns how many more records Retain can take before some letters are written.
 func (q *Queue) retainRoom() int {
-	room, _ := q.entryRoom()
+	room, _ := q.capacity.entryRoom()
 	return max(room, minEntries) - len(q.letters.queued)
 }
 

@@ -32,7 +32,7 @@ func (q *Queue) Examine(p *Page) {
 		q.survey.restart()
 		q.outcomes.raise(p.To) // a damaged record may be repaired
 	}
-	remember := q.hasSpareMemory()
+	remember := q.capacity.hasSpareMemory()
 	parked := 0
 	if q.MaxPerKey > 0 {
 		parked = q.entries.parked.count()
@@ -74,7 +74,7 @@ func (q *Queue) Reexamine(p *Page) {
 	if p.Reset != q.Reset {
 		return
 	}
-	incomplete := q.chains.search(p, q.next, q.hasSpareMemory())
+	incomplete := q.chains.search(p, q.next, q.capacity.hasSpareMemory())
 	for _, e := range incomplete { // their other successors were compacted or deleted
 		q.outcomes.countLost(int64(e.Behind)-int64(len(e.successors)), q.m.now)
 		q.survey.restart()

@@ -33,11 +33,11 @@ func (q *Queue) skipToStart() {
 
 // isSkipped reports whether a forward seek drops e. A record that a transaction holds, or whose dead
 // letter is due, ends as usual.
-func (q *Queue) isSkipped(e *entry) bool {
+func (d *Definition) isSkipped(e *entry) bool {
 	if e.State == settled || e.State == held || e.State == dead {
 		return false
 	}
-	return q.skips(e.offset)
+	return d.skips(e.offset)
 }
 
 // skips reports whether a forward seek has passed an offset.

@@ -33,12 +33,12 @@ func (q *Queue) Status(start, end topology.Offset, margins topology.Margins) top
 	}
 
 	// rest is the jobs without an entry. The entries only know how many successors they had.
-	entries, rest, retrying := q.countEntries()
+	entries, rest, retrying := q.entries.tally(q.m.now)
 	q.skipSurvey()
 	surveyed := q.survey.to >= q.next
 	if surveyed {
 		s.Lost += q.survey.lost + max(0, rest.due+rest.delayed-q.survey.successors)
-		rest = q.countSurvey()
+		rest = q.survey.tally(&q.jobTable, q.m.now)
 	}
 	unread := margins.Count(max(q.survey.to, q.next, start), end)
 	s.Estimated = !surveyed || unread > 0 || min(q.next, q.entries.parked.first()) < start
@@ -71,11 +71,10 @@ func (q *Queue) Status(start, end topology.Offset, margins topology.Margins) top
 	return s
 }
 
-// countEntries counts the jobs that have an entry. It takes their successors to be due if they are.
-func (q *Queue) countEntries() (entries, successors tally, retrying int64) {
-	now := q.m.now
+// tally counts the jobs that have an entry. It takes their successors to be due if they are.
+func (s *entrySet) tally(now int64) (entries, successors tally, retrying int64) {
 	entries.oldest, successors.oldest = now, now
-	for _, e := range q.entries.active {
+	for _, e := range s.active {
 		switch {
 		case e.State == dead || e.State == seeking:
 			successors.due += int64(e.Behind)
@@ -92,7 +91,7 @@ func (q *Queue) countEntries() (entries, successors tally, retrying int64) {
 			retrying++
 		}
 	}
-	for _, b := range q.entries.parked.blocks {
+	for _, b := range s.parked.blocks {
 		o := b.overdueAt(now)
 		entries.due += o.count
 		entries.delayed += int64(b.count) - o.count
@@ -100,26 +99,25 @@ func (q *Queue) countEntries() (entries, successors tally, retrying int64) {
 		successors.delayed += b.behind
 		retrying += int64(b.retrying)
 	}
-	capped := q.entries.turns.ready - q.entries.turns.startable
+	capped := s.turns.ready - s.turns.startable
 	entries.runnable = entries.due - int64(capped)
 	return entries, successors, retrying
 }
 
-// countSurvey counts the jobs in the survey. In key order, a delayed job delays the later ones (Q7). In a
+// tally counts the jobs in the survey. In key order, a delayed job delays the later ones (Q7). In a
 // lane, each job counts by its own due time.
-func (q *Queue) countSurvey() tally {
-	now := q.m.now
+func (s *survey) tally(jobs *jobTable, now int64) tally {
 	t := tally{oldest: now}
-	for key, runs := range q.survey.byKey {
+	for key, runs := range s.byKey {
 		var taken, delayed bool // the key
-		if e := q.chains.heads[key]; e != nil {
+		if e := jobs.chains.heads[key]; e != nil {
 			taken = e.State != seeking
 			delayed = e.isDelayed(now)
-		} else if parked, ok := q.entries.parked.keys[key]; ok {
+		} else if parked, ok := jobs.entries.parked.keys[key]; ok {
 			taken = true
 			delayed = parked.due > now
 		}
-		isOrdered := key != 0 && q.Ordering == topology.OrderingKey
+		isOrdered := key != 0 && jobs.Ordering == topology.OrderingKey
 		delayed = delayed && isOrdered
 		var due int64
 		for _, r := range runs {
@@ -132,7 +130,7 @@ func (q *Queue) countSurvey() tally {
 			}
 		}
 		t.due += due
-		isCapped := key != 0 && q.MaxPerKey > 0
+		isCapped := key != 0 && jobs.MaxPerKey > 0
 		if !isOrdered && !isCapped {
 			t.runnable += due
 		} else if !taken {
@@ -144,7 +142,7 @@ func (q *Queue) countSurvey() tally {
 
 // Entries returns up to limit of the oldest entries, in any state if state is empty. They name no
 // partition.
-func (q *Queue) Entries(state topology.QueueState, limit int) (list []topology.QueueEntry) {
+func (t *jobTable) Entries(state topology.QueueState, limit int) (list []topology.QueueEntry) {
 	var found []item
 	newest := int64(math.MaxInt64) // no item with a higher Since is in the result
 	trim := func() {
@@ -156,7 +154,7 @@ func (q *Queue) Entries(state topology.QueueState, limit int) (list []topology.Q
 	}
 	wants := func(s topology.QueueState) bool { return state == "" || state == s }
 	offer := func(it item) {
-		if it.State == waiting && it.Due <= q.m.now {
+		if it.State == waiting && it.Due <= *t.now {
 			it.State = ready
 		}
 		if it.State != seeking && it.Since <= newest && wants(stateNames[it.State]) {
@@ -166,15 +164,15 @@ func (q *Queue) Entries(state topology.QueueState, limit int) (list []topology.Q
 			trim()
 		}
 	}
-	for _, b := range q.entries.parked.blocks {
-		hasReady := wants(topology.StateReady) && b.firstDue() <= q.m.now
+	for _, b := range t.entries.parked.blocks {
+		hasReady := wants(topology.StateReady) && b.firstDue() <= *t.now
 		if mayMatch := hasReady || wants(topology.StateWaiting); mayMatch && b.since < newest {
 			for _, it := range b.items() {
 				offer(it)
 			}
 		}
 	}
-	for _, e := range q.entries.active {
+	for _, e := range t.entries.active {
 		offer(item{e.offset, e.fields})
 	}
 	trim()

@@ -142,15 +142,7 @@ func (q *Queue) PlanSurvey(end topology.Offset) Stretch {
 	if q.survey.to < min(q.next, end) { // a page lies on one side of next
 		end = q.next
 	}
-	return Stretch{Definition: q.Definition, From: q.survey.to, To: end, Room: q.surveyRoom()}
-}
-
-func (q *Queue) surveyRoom() int {
-	if q.survey.jobs >= maxSurveyed {
-		return 0
-	}
-	q.recharge() // the survey may have started over
-	return q.m.cfg.Surveys.room(q.Definition, q.surveyShare)
+	return Stretch{Definition: q.Definition, From: q.survey.to, To: end, Room: q.capacity.surveyRoom()}
 }
 
 // skipSurvey moves the survey to the first offset that may hold a job without an entry.
@@ -185,5 +177,5 @@ func (q *Queue) Survey(p *Page) {
 		s.began = q.m.now
 	}
 	s.to = p.To
-	q.recharge()
+	q.capacity.recharge()
 }

@@ -186,7 +186,7 @@ func (q *Queue) reschedule(r Seen, at place, due int64) error {
 	}
 	isInLane := r.Tenant != 0 && at == placeBehindKey
 	if isInLane {
-		if err := q.checkRoom(); err != nil {
+		if err := q.capacity.checkRoom(); err != nil {
 			return err
 		}
 	}
@@ -210,7 +210,7 @@ func (q *Queue) revive(r Seen, at place, due int64) error {
 	case r.Offset < q.m.released:
 		return fmt.Errorf("%w: retention is deleting the record", topology.ErrGone)
 	}
-	if err := q.checkRoom(); err != nil {
+	if err := q.capacity.checkRoom(); err != nil {
 		return err
 	}
 	q.outcomes.reopen(r.Offset)
@@ -296,7 +296,7 @@ func (q *Queue) settle(e *entry) {
 // leaveLane lets the later jobs of a lane pass a head that has started, or that an operator has moved.
 // They may all fail and be parked, so the head stays while there is no memory for that.
 func (q *Queue) leaveLane(e *entry) {
-	if !e.blocksLane() || q.parkingRoom() == 0 {
+	if !e.blocksLane() || q.capacity.parkingRoom() == 0 {
 		return
 	}
 	if !e.canPassKey() {
@@ -366,7 +366,7 @@ func (q *Queue) newEntry(offset topology.Offset) *entry {
 // lack of memory, so a queue that holds much keeps only the start of each reason, except for a dead letter.
 func (q *Queue) set(e *entry, f fields) {
 	s := &q.entries
-	crowded := s.waiting >= maxUnparked || q.bytes() > q.m.cfg.Memory.Limit()/16
+	crowded := s.waiting >= maxUnparked || q.capacity.bytes() > q.m.cfg.Memory.Limit()/16
 	if crowded && f.State != dead {
 		f.Reason = shorten(f.Reason)
 	}
