@@ -72,7 +72,7 @@ func (g backupGroups) KafkaOffsets(ctx context.Context, visit backup.OffsetVisit
 }
 
 func (g backupGroups) QueueLedgers(ctx context.Context, visit backup.LedgerVisitor) error {
-	return g.n.queues.ExportLedgers(ctx, visit)
+	return g.n.queues.Leader.ExportLedgers(ctx, visit)
 }
 
 func (g backupGroups) Settings(ctx context.Context) ([]manifest.Group, error) {
@@ -80,7 +80,7 @@ func (g backupGroups) Settings(ctx context.Context) ([]manifest.Group, error) {
 	if err != nil {
 		return nil, err
 	}
-	queues, err := g.n.queues.ExportDefinitions(ctx)
+	queues, err := g.n.queues.Coordinator.ExportDefinitions(ctx)
 	if err != nil {
 		return nil, err
 	}

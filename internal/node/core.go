@@ -13,7 +13,7 @@ func (n *node) makeCore() (err error) {
 	n.handleCalls(n.admin.Calls())
 	jobs := queues.NewJobs(n.queues, n.producer.CheckRetained, n.prepareLetterClose)
 	n.handleCalls(jobs.Calls())
-	n.makeDeadLetters(queues.NewRetrier(jobs))
+	n.makeDeadLetters(queues.NewRetrier(n.queues))
 	n.core = core.Broker{
 		Jobs: jobs, DeadLetters: n.deadLetters, SQSQueues: queues.NewSQS(n.queues, n.catalogue),
 		Appender: n.producer, Outbox: n.outbox, Schedules: n.schedules,
@@ -21,7 +21,7 @@ func (n *node) makeCore() (err error) {
 		Logs:   n.reads.LeaderLogs(n.store, logStarts{n}, n.leases),
 		Groups: n.consumers.Coordinator, Offsets: n.consumers.Coordinator, KafkaGroups: n.kafkaGroups, ShareGroups: n.shareGroups,
 		Metadata: currentMetadata{n.admin, &n.quorum}, TopicAdmin: n.admin, GroupAdmin: currentGroups{n.groupsAndQueues(), n}, ClusterAdmin: n.admin,
-		SecurityAdmin: n.accounts, Transactions: n.transactions, Queues: n.queues, QueueLeases: n.queues,
+		SecurityAdmin: n.accounts, Transactions: n.transactions, Queues: n.queues, QueueLeases: n.queues.Leader,
 	}
 	if n.cfg.Auth.Enabled() {
 		n.restrictAccess()

@@ -20,7 +20,7 @@ func (n *node) makeLag() (err error) {
 	if n.cfg.LagRefresh == 0 {
 		return nil
 	}
-	source := lagview.Source{Logs: n.logs.Led(), Native: n.consumers.Admin, Queues: n.queues, Topics: n.catalogue}
+	source := lagview.Source{Logs: n.logs.Led(), Native: n.consumers.Admin, Queues: n.queues.Leader, Topics: n.catalogue}
 	if servesKafka(&n.cfg) {
 		source.Kafka = n.kafkaGroups
 	}

@@ -3,8 +3,6 @@ package node
 import (
 	"context"
 	"fmt"
-	"strings"
-	"time"
 
 	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/consuming/queues"
@@ -39,10 +37,14 @@ func (n *node) makeQueues() error {
 		Registerer: n.registry,
 	})
 	n.shareGroups = sharegroups.New(sharegroups.Config{
-		Queues: n.queues, LookUpTopic: n.catalogue.Lookup, Partitions: n.catalogue, Leader: logs.Cluster.Leader,
+		Queues: n.queues, Catalog: n.queues.Coordinator,
+		LookUpTopic: n.catalogue.Lookup, Partitions: n.catalogue, Leader: logs.Cluster.Leader,
 		Members: n.kafkaGroups.MemberPool(),
 	})
-	n.push = push.New(push.Config{Webhooks: webhooks, Queues: n.queues, Authorize: n.authorizePush, Logger: n.component("push"), Registerer: n.registry})
+	n.push = push.New(push.Config{
+		Webhooks: webhooks, Queues: n.queues.Leader, ChangeQueue: n.queues.ChangeQueue,
+		Authorize: n.authorizePush, Logger: n.component("push"), Registerer: n.registry,
+	})
 	n.handleCalls(n.queues.Calls())
 	return nil
 }
@@ -73,14 +75,10 @@ func (n *node) beforeRetain(log topology.LogID, start topology.Offset) topology.
 	if !tooLarge { // a size limit protects the disk, so deduplication does not delay it
 		start = n.keepSharedKeys(log, start)
 	}
-	return min(n.consumers.BeforeRetain(log, start), n.queues.BeforeRetain(log, start))
+	return min(n.consumers.BeforeRetain(log, start), n.queues.Leader.BeforeRetain(log, start))
 }
 
-// keepSharedKeys lowers start to the first record that a FIFO queue needs for deduplication. Finding
-// that record means reading what is about to be deleted, so other topics are not searched.
 func (n *node) keepSharedKeys(log topology.LogID, start topology.Offset) topology.Offset {
-	if t, _ := n.catalogue.ByID(log.Topic); !strings.HasSuffix(t.Name, ".fifo") {
-		return start
-	}
-	return dedup.FirstSharedKey(logview.Producers{Led: n.logs.Led()}, log, start, time.Now())
+	t, _ := n.catalogue.ByID(log.Topic)
+	return dedup.KeepSharedKeys(logview.Producers{Led: n.logs.Led()}, t.Name, log, start)
 }

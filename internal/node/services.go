@@ -140,7 +140,7 @@ func (n *node) makeServices() (err error) {
 		Idempotency:    dedup.KeysConfig{Window: n.cfg.IdempotencyWindow, Keys: n.cfg.IdempotencyKeys},
 		SharedKeyBytes: max(n.cfg.MemoryBudget, minPoolBytes),
 		FeatureLevel:   n.featureLevel, Confirm: cluster{n}.Confirm, Transactions: n.txnLogs, LogicalStart: n.logs.Evicted().Start,
-		AdmitJobs: func(t topology.Topic, p topology.Partition) error { return n.queues.AdmitRecords(&t, p) },
+		AdmitJobs: func(t topology.Topic, p topology.Partition) error { return n.queues.Leader.AdmitRecords(&t, p) },
 		Mirrors:   func() producing.Mirrors { return n.links },
 		Logger:    n.log, Registerer: n.registry,
 	})

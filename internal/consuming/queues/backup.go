@@ -17,18 +17,18 @@ import (
 
 // ExportLedgers visits each queue on each partition that this broker leads, and fails unless it has
 // all of them (A11). The offset is the lowest unsettled one.
-func (s *Service) ExportLedgers(ctx context.Context, visit func(queue *topology.Queue, topic uuid.UUID, o manifest.Offset)) error {
-	if s.cfg.FeatureLevel() < topology.Level5 {
+func (ld *Leader) ExportLedgers(ctx context.Context, visit func(queue *topology.Queue, topic uuid.UUID, o manifest.Offset)) error {
+	if ld.cfg.FeatureLevel() < topology.Level5 {
 		return nil
 	}
-	for _, t := range s.cfg.Topics.List() {
+	for _, t := range ld.cfg.Topics.List() {
 		ledgers := topology.LedgersTopic(t.ID)
 		for p := range topology.Partition(t.Partitions) {
-			if _, err := s.cfg.Cluster.Lead(t.PartitionToken(p)); err != nil || !s.hasLedger(&t, ledgers, p) {
+			if _, err := ld.cfg.Cluster.Lead(t.PartitionToken(p)); err != nil || !ld.hasLedger(&t, ledgers, p) {
 				continue
 			}
-			err := s.exportLedger(ctx, &t, p, visit)
-			if err != nil && !s.cfg.TopicDeleted(t.ID) {
+			err := ld.exportLedger(ctx, &t, p, visit)
+			if err != nil && !ld.cfg.TopicDeleted(t.ID) {
 				return fmt.Errorf("queues of %s/%d: %w", t.Name, p, err)
 			}
 		}
@@ -37,8 +37,8 @@ func (s *Service) ExportLedgers(ctx context.Context, visit func(queue *topology.
 }
 
 // exportLedger encodes the states after it has released the ledger, because they can be large.
-func (s *Service) exportLedger(ctx context.Context, t *topology.Topic, p topology.Partition, visit func(*topology.Queue, uuid.UUID, manifest.Offset)) error {
-	pt, err := s.open(t, p)
+func (ld *Leader) exportLedger(ctx context.Context, t *topology.Topic, p topology.Partition, visit func(*topology.Queue, uuid.UUID, manifest.Offset)) error {
+	pt, err := ld.open(t, p)
 	if err != nil {
 		return err
 	}
@@ -62,8 +62,8 @@ func (s *Service) exportLedger(ctx context.Context, t *topology.Topic, p topolog
 }
 
 // ExportDefinitions returns the queues that this broker coordinates, without their offsets.
-func (s *Service) ExportDefinitions(ctx context.Context) (groups []manifest.Group, _ error) {
-	definitions, _, err := s.coordinated(ctx)
+func (co *Coordinator) ExportDefinitions(ctx context.Context) (groups []manifest.Group, _ error) {
+	definitions, _, err := co.coordinated(ctx)
 	for _, d := range definitions {
 		if queue := d.Queue; !d.Deleted {
 			queue.Topics = nil // the offsets name them
@@ -137,6 +137,6 @@ func selectsAlike(a, b *topology.QueueSettings) bool {
 
 // strandsLanes reports whether a queue with the settings a could lose the jobs that wait in the lanes of
 // one with b. An older broker finds those only while MaxPerKey is set (Q13).
-func (s *Service) strandsLanes(a, b *topology.QueueSettings) bool {
-	return a.MaxPerKey == 0 && b.MaxPerKey > 0 && s.cfg.FeatureLevel() < topology.Level7
+func (pr *peers) strandsLanes(a, b *topology.QueueSettings) bool {
+	return a.MaxPerKey == 0 && b.MaxPerKey > 0 && pr.cfg.FeatureLevel() < topology.Level7
 }

@@ -17,7 +17,7 @@ import (
 
 // plan returns the definition that r makes of old, which may be nil or Deleted. That is old itself if
 // nothing changes, and otherwise has the given revision.
-func (s *Service) plan(ctx context.Context, old *catalog.Definition, revision int64, r *changeRequest) (result changeResult, err error) {
+func (co *Coordinator) plan(ctx context.Context, old *catalog.Definition, revision int64, r *changeRequest) (result changeResult, err error) {
 	exists := old != nil && !old.Deleted
 	d := &catalog.Definition{Queue: topology.Queue{
 		Name: r.Name, ID: uuid.New(), Creator: r.Principal, Kafka: r.Kafka, ConfigOnly: true, QueueSettings: topology.DefaultQueueSettings(r.Name, r.Kafka),
@@ -42,13 +42,13 @@ func (s *Service) plan(ctx context.Context, old *catalog.Definition, revision in
 		d.Paused = d.Paused || d.Push != ""
 	}
 	if r.Delete || len(r.Starts) > 0 && !r.Force && exists {
-		if result.InUse, err = s.inUse(ctx, old, r.Starts); err != nil || result.InUse != "" {
+		if result.InUse, err = co.inUse(ctx, old, r.Starts); err != nil || result.InUse != "" {
 			return result, err
 		}
 	}
 	if r.Delete {
 		d.Deleted, d.Topics, d.Subscriptions, d.Dropped = true, nil, nil, slices.Concat(d.Dropped, d.Subscriptions)
-	} else if err := s.edit(ctx, d, revision, r); err != nil {
+	} else if err := co.edit(ctx, d, revision, r); err != nil {
 		return result, err
 	}
 	followRestoredTopic(d, r)
@@ -56,29 +56,29 @@ func (s *Service) plan(ctx context.Context, old *catalog.Definition, revision in
 		return changeResult{Definition: old}, nil
 	}
 	if exists {
-		if s.hasMemberOfRemovedTopic(old, d) {
+		if co.hasMemberOfRemovedTopic(old, d) {
 			return changeResult{InUse: "Kafka members subscribe to a topic that would be removed; stop them first"}, nil
 		}
 		result.Subscribed = len(d.Topics) > len(old.Topics)
 	}
 	if result.Created = !d.ConfigOnly && (!exists || old.ConfigOnly); result.Created {
-		err = s.cfg.CheckName(ctx, r.Name)
+		err = co.cfg.CheckName(ctx, r.Name)
 	}
-	if err == nil && !r.Delete && r.Restore == nil && d.Push != "" && s.cfg.CheckPush != nil && (!exists || d.Push != old.Push || !slices.Equal(d.Topics, old.Topics)) {
-		err = s.cfg.CheckPush(&d.Queue)
+	if err == nil && !r.Delete && r.Restore == nil && d.Push != "" && co.cfg.CheckPush != nil && (!exists || d.Push != old.Push || !slices.Equal(d.Topics, old.Topics)) {
+		err = co.cfg.CheckPush(&d.Queue)
 	}
 	d.Revision, d.Synced, result.Definition = revision, false, d
 	return result, err
 }
 
 // inUse returns why a queue must not be deleted or, if there are starts, reset. "" means that it may.
-func (s *Service) inUse(ctx context.Context, d *catalog.Definition, starts []core.PartitionOffset) (string, error) {
-	if len(s.cfg.Members(d.Name)) > 0 {
+func (co *Coordinator) inUse(ctx context.Context, d *catalog.Definition, starts []core.PartitionOffset) (string, error) {
+	if len(co.cfg.Members(d.Name)) > 0 {
 		return "it has Kafka members; stop them first", nil
 	} else if len(starts) == 0 {
 		return "", nil
 	}
-	found, err := s.inspectQueue(ctx, d, inspectRequest{})
+	found, err := co.inspectQueue(ctx, d, inspectRequest{})
 	for _, p := range found.Partitions {
 		if p.Leased > 0 && slices.ContainsFunc(starts, func(o core.PartitionOffset) bool { return o.Topic == p.Topic && o.Partition == p.Partition }) {
 			return "it has leased records; stop its workers first, or use force", nil
@@ -89,10 +89,10 @@ func (s *Service) inUse(ctx context.Context, d *catalog.Definition, starts []cor
 
 // hasMemberOfRemovedTopic reports whether a Kafka member's next heartbeat would add a topic again that d
 // removes from old.
-func (s *Service) hasMemberOfRemovedTopic(old, d *catalog.Definition) bool {
+func (co *Coordinator) hasMemberOfRemovedTopic(old, d *catalog.Definition) bool {
 	for _, topic := range old.Topics {
 		subscribes := func(m topology.GroupMember) bool { return slices.Contains(m.Topics, topic) }
-		if !slices.Contains(d.Topics, topic) && slices.ContainsFunc(s.cfg.Members(d.Name), subscribes) {
+		if !slices.Contains(d.Topics, topic) && slices.ContainsFunc(co.cfg.Members(d.Name), subscribes) {
 			return true
 		}
 	}
@@ -103,7 +103,7 @@ const replacementAdvice = "create another queue with from=latest once this one i
 	"(by default, a new queue runs all retained jobs again, including finished ones)"
 
 // edit applies r to d. It modifies nothing that d shares with the stored definition.
-func (s *Service) edit(ctx context.Context, d *catalog.Definition, revision int64, r *changeRequest) (err error) {
+func (co *Coordinator) edit(ctx context.Context, d *catalog.Definition, revision int64, r *changeRequest) (err error) {
 	before, defaults := d.QueueSettings, topology.DefaultQueueSettings(d.Name, d.Kafka)
 	mustMatch := r.Mode == core.QueueCreate && !d.ConfigOnly
 	if mustMatch && r.SQS != nil {
@@ -119,7 +119,7 @@ func (s *Service) edit(ctx context.Context, d *catalog.Definition, revision int6
 		return err
 	}
 	changesOwner := r.PushOwner != nil || d.Push != before.Push
-	if changesOwner && s.cfg.FeatureLevel() >= topology.Level6 {
+	if changesOwner && co.cfg.FeatureLevel() >= topology.Level6 {
 		d.PushOwner = r.PushOwner
 	}
 	topics := d.Topics
@@ -137,7 +137,7 @@ func (s *Service) edit(ctx context.Context, d *catalog.Definition, revision int6
 		return fmt.Errorf("%w topics: got %d; the limit is %d", topology.ErrInvalid, len(topics), core.MaxQueueTopics)
 	case mustMatch && (!reflect.DeepEqual(d.QueueSettings, before) || !slices.Equal(topics, d.Topics)):
 		return fmt.Errorf("%w: queue %q exists with other topics or settings; update it instead", topology.ErrConflict, d.Name)
-	case len(d.Topics) > 0 && s.strandsLanes(&d.QueueSettings, &before):
+	case len(d.Topics) > 0 && co.strandsLanes(&d.QueueSettings, &before):
 		return topology.RequireLevel(topology.Level6, topology.Level7, "removing maxPerKey from a queue that has a topic")
 	case len(d.Topics) > 0 && !selectsAlike(&d.QueueSettings, &before):
 		return fmt.Errorf("%w: ordering, delays and filter are fixed once a queue has a topic; %s", topology.ErrConflict, replacementAdvice)
@@ -146,7 +146,7 @@ func (s *Service) edit(ctx context.Context, d *catalog.Definition, revision int6
 	if err := editKafkaConfigs(d, r.KafkaConfigs); err != nil {
 		return err
 	}
-	return s.editTopics(ctx, d, revision, topics, r)
+	return co.editTopics(ctx, d, revision, topics, r)
 }
 
 func editKafkaConfigs(d *catalog.Definition, patch map[string]*string) error {
@@ -169,14 +169,14 @@ func editKafkaConfigs(d *catalog.Definition, patch map[string]*string) error {
 }
 
 // editTopics gives d the sorted topics, and moves it to r.Starts.
-func (s *Service) editTopics(ctx context.Context, d *catalog.Definition, revision int64, topics []string, r *changeRequest) error {
+func (co *Coordinator) editTopics(ctx context.Context, d *catalog.Definition, revision int64, topics []string, r *changeRequest) error {
 	var subscriptions []catalog.Subscription
 	for _, name := range topics {
 		var sub catalog.Subscription
 		if i, had := slices.BinarySearch(d.Topics, name); had {
 			sub = d.Subscriptions[i]
-			s.follow(&sub, revision)
-		} else if err := s.subscribe(ctx, &sub, d, name, revision, r.AllowMissing); err != nil {
+			co.follow(&sub, revision)
+		} else if err := co.subscribe(ctx, &sub, d, name, revision, r.AllowMissing); err != nil {
 			return err
 		} else {
 			d.Dropped = slices.DeleteFunc(slices.Clone(d.Dropped), func(old catalog.Subscription) bool { return old.ID == sub.ID })
@@ -186,7 +186,7 @@ func (s *Service) editTopics(ctx context.Context, d *catalog.Definition, revisio
 			if start.Topic != name {
 				continue
 			}
-			if err := s.checkStart(ctx, &sub, start, revision); err != nil {
+			if err := co.checkStart(ctx, &sub, start, revision); err != nil {
 				return err
 			}
 			if len(moved) == 0 {
@@ -212,11 +212,11 @@ func (s *Service) editTopics(ctx context.Context, d *catalog.Definition, revisio
 }
 
 // subscribe decides where d starts in a topic that it did not have.
-func (s *Service) subscribe(ctx context.Context, sub *catalog.Subscription, d *catalog.Definition, name string, revision int64, allowMissing bool) error {
+func (co *Coordinator) subscribe(ctx context.Context, sub *catalog.Subscription, d *catalog.Definition, name string, revision int64, allowMissing bool) error {
 	if err := topology.CheckTopicName(name, false); err != nil {
 		return fmt.Errorf("topics: %w", err)
 	}
-	t, err := s.cfg.Topics.Find(ctx, name)
+	t, err := co.cfg.Topics.Find(ctx, name)
 	if allowMissing && errors.Is(err, topology.ErrUnknownTopic) {
 		*sub = catalog.Subscription{Topic: name, Reset: revision} // follow completes it
 		return nil
@@ -229,7 +229,7 @@ func (s *Service) subscribe(ctx context.Context, sub *catalog.Subscription, d *c
 	if seek.Topic = name; err != nil || seek.To == topology.SeekEarliest || t.Import.State == topology.ImportRestoring {
 		return err
 	}
-	changes, err := s.cfg.PlanSeek(ctx, d.Name, seek, nil)
+	changes, err := co.cfg.PlanSeek(ctx, d.Name, seek, nil)
 	sub.Starts = map[topology.Partition]catalog.Start{}
 	for _, c := range changes {
 		sub.Starts[c.Partition] = catalog.Start{Offset: c.To, Reset: revision}
@@ -238,16 +238,16 @@ func (s *Service) subscribe(ctx context.Context, sub *catalog.Subscription, d *c
 }
 
 // checkStart validates a start, and extends sub if it names a partition that was just added.
-func (s *Service) checkStart(ctx context.Context, sub *catalog.Subscription, start core.PartitionOffset, revision int64) error {
+func (co *Coordinator) checkStart(ctx context.Context, sub *catalog.Subscription, start core.PartitionOffset, revision int64) error {
 	if int(start.Partition) >= sub.Partitions {
-		t, err := s.cfg.Topics.Find(ctx, sub.Topic)
+		t, err := co.cfg.Topics.Find(ctx, sub.Topic)
 		if err != nil {
 			return err
 		}
-		if _, err := s.cfg.Topics.FindPartition(ctx, t, start.Partition); err != nil {
+		if _, err := co.cfg.Topics.FindPartition(ctx, t, start.Partition); err != nil {
 			return err
 		}
-		s.follow(sub, revision)
+		co.follow(sub, revision)
 	}
 	if start.Partition < 0 || int(start.Partition) >= sub.Partitions || start.Offset < 0 {
 		return fmt.Errorf("%w start: %s has no offset %d in partition %d", topology.ErrInvalid, sub.Topic, start.Offset, start.Partition)
@@ -257,11 +257,11 @@ func (s *Service) checkStart(ctx context.Context, sub *catalog.Subscription, sta
 
 // follow updates sub if its topic has grown or was created again, and reports whether it has. The
 // queue starts at the beginning of those partitions.
-func (s *Service) follow(sub *catalog.Subscription, revision int64) bool {
-	switch t, ok := s.cfg.Topics.Lookup(sub.Topic); {
+func (co *Coordinator) follow(sub *catalog.Subscription, revision int64) bool {
+	switch t, ok := co.cfg.Topics.Lookup(sub.Topic); {
 	case ok && t.ID == sub.ID && t.Partitions > sub.Partitions:
 		sub.Partitions = t.Partitions
-	case ok && t.ID != sub.ID && (s.cfg.TopicDeleted(sub.ID) || t.Created.After(sub.Created)): // or this broker's catalog is behind
+	case ok && t.ID != sub.ID && (co.cfg.TopicDeleted(sub.ID) || t.Created.After(sub.Created)): // or this broker's catalog is behind
 		*sub = catalog.Subscription{Topic: t.Name, ID: t.ID, Created: t.Created, Partitions: t.Partitions, Reset: revision}
 	default:
 		return false

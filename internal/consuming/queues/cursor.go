@@ -28,10 +28,10 @@ const (
 // Its lock also keeps two requests from reading the same ready entries. It is not held while a request
 // waits for a quorum.
 type cursor struct {
-	s     *Service
-	pt    *partition
-	queue string
-	lock  chan struct{}
+	leader *Leader
+	pt     *partition
+	queue  string
+	lock   chan struct{}
 
 	topic     *topology.Topic // of the current request
 	owner     string          // that bytes are charged to
@@ -62,11 +62,11 @@ type span struct {
 var errNotStored = fmt.Errorf("%w: the partition's leader is still getting the records", topology.ErrUnavailable)
 
 // lockCursor returns the cursor of a queue, which the caller must unlock.
-func (s *Service) lockCursor(ctx context.Context, pt *partition, t *topology.Topic, queue string) (*cursor, error) {
+func (ld *Leader) lockCursor(ctx context.Context, pt *partition, t *topology.Topic, queue string) (*cursor, error) {
 	for {
 		v, ok := pt.cursors.Load(queue)
 		if !ok {
-			v, _ = pt.cursors.LoadOrStore(queue, &cursor{s: s, pt: pt, queue: queue, lock: make(chan struct{}, 1)})
+			v, _ = pt.cursors.LoadOrStore(queue, &cursor{leader: ld, pt: pt, queue: queue, lock: make(chan struct{}, 1)})
 		}
 		c := v.(*cursor)
 		select {
@@ -88,20 +88,20 @@ func (c *cursor) dropCompacted() {
 	if !c.topic.Config.Compacts() {
 		return
 	}
-	if cleaned := c.s.cfg.Compaction(c.pt.log).Cleaned; cleaned != c.cleaned {
+	if cleaned := c.leader.cfg.Compaction(c.pt.log).Cleaned; cleaned != c.cleaned {
 		c.cleaned = cleaned
 		c.clear()
 	}
 }
 
 // sideCursor returns a cursor that reads for a queue without delaying its receivers. The caller must clear it.
-func (s *Service) sideCursor(pt *partition, t *topology.Topic, d *ledger.Definition) *cursor {
-	return &cursor{s: s, pt: pt, queue: d.Name, topic: t, owner: d.Creator}
+func (ld *Leader) sideCursor(pt *partition, t *topology.Topic, d *ledger.Definition) *cursor {
+	return &cursor{leader: ld, pt: pt, queue: d.Name, topic: t, owner: d.Creator}
 }
 
 // unlock leaves half of the pool to the requests that are in progress.
 func (c *cursor) unlock() {
-	if pool := c.s.cache; c.bytes > 0 && pool.Used() > pool.Limit()/2 && pool.Held(c.owner) > pool.Limit()/16 {
+	if pool := c.leader.cache; c.bytes > 0 && pool.Used() > pool.Limit()/2 && pool.Held(c.owner) > pool.Limit()/16 {
 		c.clear()
 	}
 	<-c.lock
@@ -133,14 +133,14 @@ func (c *cursor) clear() {
 func (c *cursor) drop(r *cachedRead) {
 	if i := slices.Index(c.reads, r); i >= 0 {
 		c.reads, c.bytes = slices.Delete(c.reads, i, i+1), c.bytes-r.bytes
-		c.s.cache.Release(c.owner, r.bytes)
+		c.leader.cache.Release(c.owner, r.bytes)
 	}
 }
 
 // keep makes r, which grows by n bytes, the newest read. It waits for memory without holding any.
 func (c *cursor) keep(ctx context.Context, r *cachedRead, n int) error {
 	c.drop(r)
-	pool, size := c.s.cache, r.bytes+int64(n)
+	pool, size := c.leader.cache, r.bytes+int64(n)
 	for len(c.reads) > 0 && (len(c.reads) >= maxCursorReads || c.bytes+size > maxCursorBytes || !pool.Allows(c.owner, size)) {
 		c.drop(c.reads[0])
 	}
@@ -155,7 +155,7 @@ func (c *cursor) keep(ctx context.Context, r *cachedRead, n int) error {
 
 // spanAt returns the span that contains a committed offset.
 func (c *cursor) spanAt(ctx context.Context, at topology.Offset) (*span, error) {
-	if start := c.s.cfg.Records.Info(c.pt.log).Start; at < start {
+	if start := c.leader.cfg.Records.Info(c.pt.log).Start; at < start {
 		return &span{from: at, to: start, lost: true}, nil
 	}
 	for _, r := range slices.Backward(c.reads) {
@@ -163,7 +163,7 @@ func (c *cursor) spanAt(ctx context.Context, at topology.Offset) (*span, error) 
 			return sp, nil
 		}
 	}
-	res, err := c.s.cfg.Reads.Reader.CopyBatches(ctx, c.topic, c.pt.log.Partition, at, c.readBytes)
+	res, err := c.leader.cfg.Reads.Reader.CopyBatches(ctx, c.topic, c.pt.log.Partition, at, c.readBytes)
 	if out, ok := errors.AsType[*topology.OutOfRange](err); ok && at < out.Start {
 		return &span{from: at, to: out.Start, lost: true}, nil
 	} else if ok || errors.Is(err, fetch.ErrPending) || err == nil && res.Next <= at {

@@ -16,12 +16,12 @@ import (
 )
 
 // writeLetter makes one attempt at a dead letter. A record that no longer exists needs none.
-func (s *Service) writeLetter(ctx context.Context, log topology.LogID, l *ledger.Letter) error {
-	t, err := s.topic(ctx, topicRef{TopicID: log.Topic})
+func (ld *Leader) writeLetter(ctx context.Context, log topology.LogID, l *ledger.Letter) error {
+	t, err := ld.topic(ctx, topicRef{TopicID: log.Topic})
 	if err != nil || l.Queue.DeadLetterTopic == "" {
 		return err
 	}
-	record, err := s.cfg.Reads.Reader.CopyRecord(core.WithCaller(ctx, core.Caller{Principal: l.Queue.Creator}), t, log.Partition, l.Offset)
+	record, err := ld.cfg.Reads.Reader.CopyRecord(core.WithCaller(ctx, core.Caller{Principal: l.Queue.Creator}), t, log.Partition, l.Offset)
 	if errors.Is(err, fetch.ErrNoRecord) {
 		return nil
 	} else if err != nil {
@@ -36,7 +36,7 @@ func (s *Service) writeLetter(ctx context.Context, log topology.LogID, l *ledger
 	if l.Queue.KafkaConfigs[core.ShareLetterTopicConfig] == l.Queue.DeadLetterTopic {
 		letter.Omitted = toKafkaLetter(&record, t.Name, log.Partition, l)
 	}
-	_, err = letter.Write(ctx, s.cfg.DeadLetters, l.Queue.DeadLetterTopic)
+	_, err = letter.Write(ctx, ld.cfg.DeadLetters, l.Queue.DeadLetterTopic)
 	return err
 }
 

@@ -2,9 +2,7 @@ package queues
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"time"
 
 	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/consuming/queues/catalog"
@@ -12,8 +10,6 @@ import (
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/interbroker/call"
-	"github.com/skeinmq/skein/internal/replication/statelog"
-	"github.com/skeinmq/skein/internal/replication/statelog/journal"
 )
 
 // errOutdated means that a leader and the coordinator do not agree on a queue or its topic yet.
@@ -64,16 +60,16 @@ type changeResult struct {
 	InUse      string              `json:"inUse,omitempty"`      // the reason for core.ErrQueueInUse
 }
 
-func (s *Service) submitChange(ctx context.Context, r changeRequest) (changeResult, error) {
-	if err := s.check(r.Name); err != nil {
+func (pr *peers) submitChange(ctx context.Context, r changeRequest) (changeResult, error) {
+	if err := pr.check(r.Name); err != nil {
 		return changeResult{}, err
 	}
-	if err := r.requireLevel(s.cfg.FeatureLevel()); err != nil {
+	if err := r.requireLevel(pr.cfg.FeatureLevel()); err != nil {
 		return changeResult{}, err
 	}
-	result, err := s.change.AtLeader(ctx, call.Idempotent, s.catalogs.ShardOf(r.Name), r)
+	result, err := pr.change.AtLeader(ctx, call.Idempotent, pr.coordinatorOf(r.Name), r)
 	if !r.ValidateOnly && !r.Resync {
-		s.cached.Forget(r.Name)
+		pr.onChange(r.Name)
 	}
 	if result.InUse != "" {
 		err = fmt.Errorf("%w: %s", core.ErrQueueInUse, result.InUse)
@@ -96,11 +92,11 @@ func (s *Service) DeleteQueue(ctx context.Context, _ core.Caller, name string) e
 	return err
 }
 
-func (s *Service) definition(ctx context.Context, name string) (*catalog.Definition, error) {
-	if err := s.check(name); err != nil {
+func (pr *peers) definition(ctx context.Context, name string) (*catalog.Definition, error) {
+	if err := pr.check(name); err != nil {
 		return nil, err
 	}
-	d, err := s.find.AtLeader(ctx, call.Read, s.catalogs.ShardOf(name), name)
+	d, err := pr.find.AtLeader(ctx, call.Read, pr.coordinatorOf(name), name)
 	if err == nil && d == nil {
 		err = unknownQueue(name)
 	}
@@ -121,120 +117,15 @@ func (s *Service) Exists(ctx context.Context, name string) (bool, error) {
 	if s.check(name) != nil {
 		return false, nil
 	}
-	d, err := s.find.AtLeader(ctx, call.Read, s.catalogs.ShardOf(name), name)
+	d, err := s.find.AtLeader(ctx, call.Read, s.coordinatorOf(name), name)
 	return d != nil && !d.ConfigOnly, err
 }
 
-// Coordinates returns nil if this broker is the coordinator of a name and holds its lease.
-func (s *Service) Coordinates(ctx context.Context, name string) error {
-	return s.catalogs.ShardOf(name).With(ctx, func(*catalog.Machine) {})
-}
-
-// Coordinated returns the queues that this broker coordinates.
-func (s *Service) Coordinated(ctx context.Context) (list []topology.Queue, _ error) {
-	definitions, _, err := s.coordinated(ctx)
-	for _, d := range definitions {
-		if !d.Deleted && !d.ConfigOnly {
-			list = append(list, d.Queue)
-		}
-	}
-	return list, err
-}
-
-// coordinated returns the stored definitions of the shards that this broker leads, and their number.
-func (s *Service) coordinated(ctx context.Context) (all []*catalog.Definition, shards int, failure error) {
-	for _, shard := range s.catalogs.Shards() {
-		if s.cfg.FeatureLevel() < topology.Level5 || !shard.IsLeader() {
-			continue
-		}
-		part, err := storedDefinitions(ctx, shard)
-		if err == nil {
-			all, shards = append(all, part...), shards+1
-		} else if !errors.Is(err, topology.ErrNotLeader) {
-			failure = err
-		}
-	}
-	return all, shards, failure
-}
-
-func storedDefinitions(ctx context.Context, shard *statelog.Shard[*catalog.Machine]) ([]*catalog.Definition, error) {
-	return statelog.Request(ctx, shard, time.Time{}, func(m *catalog.Machine, reply journal.Reply[[]*catalog.Definition]) {
-		journal.Hold(m.Journal(), reply)(m.All(), nil)
-	})
-}
-
-// stored returns the stored definition of a name, which may be nil or Deleted, and its next revision.
-func (s *Service) stored(ctx context.Context, name string) (d *catalog.Definition, revision int64, _ error) {
-	_, err := statelog.Request(ctx, s.catalogs.ShardOf(name), time.Time{}, func(m *catalog.Machine, reply journal.Reply[struct{}]) {
-		d, revision = m.Get(time.Now(), name)
-		journal.Hold(m.Journal(), reply)(struct{}{}, nil)
-	})
-	if call.Unknown(err) {
-		err = fmt.Errorf("%w: %v", topology.ErrUnavailable, err) // nothing was changed
-	}
-	return d, revision, err
-}
-
-func (s *Service) handleFind(ctx context.Context, name string) (*catalog.Definition, error) {
-	d, _, err := s.stored(ctx, name)
-	if err != nil || d == nil || d.Deleted {
-		return nil, err
-	}
-	return d, nil
-}
-
 // askTokens makes one attempt, because its caller keeps other requests from the partition meanwhile.
-func (s *Service) askTokens(ctx context.Context, r ratelimit.Request) (ratelimit.Grant, error) {
-	coordinator, err := s.catalogs.ShardOf(r.Queue).Leader()
+func (pr *peers) askTokens(ctx context.Context, r ratelimit.Request) (ratelimit.Grant, error) {
+	coordinator, err := pr.coordinatorOf(r.Queue).Leader()
 	if err != nil {
 		return ratelimit.Grant{}, err
 	}
-	return s.tokens.At(ctx, coordinator, r)
-}
-
-func (s *Service) handleTokens(ctx context.Context, from topology.Ordinal, r ratelimit.Request) (grant ratelimit.Grant, _ error) {
-	var exists bool
-	err := s.catalogs.ShardOf(r.Queue).With(ctx, func(m *catalog.Machine) {
-		grant, exists = m.TakeTokens(time.Now(), r.Queue, ratelimit.Claimant{Broker: from, Topic: r.Topic}, r.Want, r.Above...)
-	})
-	if err == nil && !exists {
-		err = errOutdated
-	}
-	return grant, err
-}
-
-// handleChange stores a change, and then copies it to the ledgers (Q8).
-func (s *Service) handleChange(ctx context.Context, r changeRequest) (result changeResult, _ error) {
-	var old *catalog.Definition
-	for done := false; !done; {
-		current, revision, err := s.stored(ctx, r.Name)
-		if old = current; err == nil {
-			result, err = s.plan(ctx, old, revision, &r)
-		}
-		if err != nil || result.InUse != "" || r.ValidateOnly {
-			return result, err
-		}
-		if done = result.Definition == old; !done {
-			if done, err = s.put(ctx, old, result.Definition); err != nil {
-				return changeResult{}, err
-			}
-		}
-	}
-	// A leader that lacks a new queue or topic pulls it, so only other changes must have reached them all.
-	onlyAdds := len(r.Settings)+len(r.RemoveTopics)+len(r.Starts)+len(r.KafkaConfigs) == 0 && r.Topics == nil && !r.Delete
-	if d := result.Definition; r.Pull || !r.Resync && (d.Synced || d == old && onlyAdds) {
-		return result, nil
-	}
-	err := call.Retry(ctx, call.Read, leaderWait, func(bool) error { return s.sync(ctx, result.Definition) })
-	if err != nil && !onlyAdds && !(result.Created && old == nil) {
-		return changeResult{}, fmt.Errorf("%w: the change is stored, but has not reached every partition yet: %v", topology.ErrOutcomeUnknown, err)
-	}
-	return result, nil
-}
-
-// put returns false if old has been replaced meanwhile.
-func (s *Service) put(ctx context.Context, old, d *catalog.Definition) (bool, error) {
-	return statelog.Request(ctx, s.catalogs.ShardOf(d.Name), time.Time{}, func(m *catalog.Machine, reply journal.Reply[bool]) {
-		journal.Hold(m.Journal(), reply)(m.Put(old, d))
-	})
+	return pr.tokens.At(ctx, coordinator, r)
 }

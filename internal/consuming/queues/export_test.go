@@ -13,14 +13,14 @@ import (
 
 // LoseDeletion deletes a queue as if its ledgers had confirmed that, lost it, and been loaded again.
 func (s *Service) LoseDeletion(ctx context.Context, name string) error {
-	old, revision, err := s.stored(ctx, name)
+	old, revision, err := s.Coordinator.stored(ctx, name)
 	if err != nil {
 		return err
 	}
 	d := *old
 	d.Revision, d.Deleted, d.Synced = revision, true, true
-	_, err = s.put(ctx, old, &d)
-	for _, pt := range s.partitions.all() {
+	_, err = s.Coordinator.put(ctx, old, &d)
+	for _, pt := range s.Leader.partitions.all() {
 		pt.unaudited.Store(true)
 	}
 	return err
@@ -44,12 +44,12 @@ func ReceiptOfUnknownTopic(queue string) string {
 }
 
 // BeginWalk opens partition 0 as a purge or a list does, and returns the step that ends those.
-func (j *Jobs) BeginWalk(ctx context.Context, queue, topic string) (confirm func() error, _ error) {
-	t, err := j.s.cfg.Topics.Find(ctx, topic)
+func (ld *Leader) BeginWalk(ctx context.Context, queue, topic string) (confirm func() error, _ error) {
+	t, err := ld.cfg.Topics.Find(ctx, topic)
 	if err != nil {
 		return nil, err
 	}
-	reader, err := j.openReader(ctx, new(newQueuePartition(ctx, queue, &t, 0)))
+	reader, err := ld.openReader(ctx, new(newQueuePartition(ctx, queue, &t, 0)))
 	return func() error {
 		defer reader.close()
 		return reader.submit(ctx, func(*ledger.Queue) {})
@@ -58,7 +58,7 @@ func (j *Jobs) BeginWalk(ctx context.Context, queue, topic string) (confirm func
 
 // LoseChanges puts a queue's ledgers back to their start, as if they were loaded before anything was stored.
 func (s *Service) LoseChanges(ctx context.Context, queue string) (failure error) {
-	for _, pt := range s.partitions.all() {
+	for _, pt := range s.Leader.partitions.all() {
 		var err error
 		stored := pt.submit(ctx, queue, func(m *ledger.Machine, q *ledger.Queue) { err = m.Restore(q.Definition, &ledger.State{}) })
 		failure = errors.Join(failure, stored.wait(ctx), err)
@@ -67,7 +67,9 @@ func (s *Service) LoseChanges(ctx context.Context, queue string) (failure error)
 }
 
 // WithTopics returns a copy of v whose topic catalog is wrapped.
-func (v *SQS) WithTopics(wrap func(SQSTopics) SQSTopics) *SQS { return NewSQS(v.s, wrap(v.topics)) }
+func (v *SQS) WithTopics(wrap func(SQSTopics) SQSTopics) *SQS {
+	return &SQS{v.peers, v.cached, wrap(v.topics)}
+}
 
 // LeaderView is what a partition's leader knows during a change of leader.
 type LeaderView struct {
@@ -101,24 +103,24 @@ func (v *LeaderView) Serve(start token.Token) (topology.Version, error) {
 var ErrNoJob = errNoJob
 
 // LookUpWith opens partition 0, and then looks for a job at or above the view's first high watermark.
-func (j *Jobs) LookUpWith(ctx context.Context, queue, topic string, offset topology.Offset, view LeaderView) error {
-	t, err := j.s.cfg.Topics.Find(ctx, topic)
+func (ld *Leader) LookUpWith(ctx context.Context, queue, topic string, offset topology.Offset, view LeaderView) error {
+	t, err := ld.cfg.Topics.Find(ctx, topic)
 	if err != nil {
 		return err
 	}
-	reader, err := j.openReader(ctx, new(newQueuePartition(ctx, queue, &t, 0)))
+	reader, err := ld.openReader(ctx, new(newQueuePartition(ctx, queue, &t, 0)))
 	if err != nil {
 		return err
 	}
 	defer reader.close()
 
-	view.Logs = j.s.cfg.Records
-	view.Cluster = j.s.cfg.Cluster
-	viewed := &Service{} // the running one must keep its configuration
+	view.Logs = ld.cfg.Records
+	view.Cluster = ld.cfg.Cluster
+	viewed := &Leader{peers: &peers{}} // the running one must keep its configuration
 	viewed.cfg.Records = &view
 	viewed.cfg.Cluster = &view
-	reader.cursor.s = viewed
+	reader.cursor.leader = viewed
 	_, err = reader.job(ctx, offset)
-	reader.cursor.s = j.s
+	reader.cursor.leader = ld
 	return err
 }

@@ -15,17 +15,20 @@ import (
 
 // A Holder is a queue's part in an HTTP transaction (Q9). It turns leases into holds, which neither
 // expire nor take a verdict until the transaction commits or releases them (H1, H3).
-type Holder struct{ s *Service }
+type Holder struct {
+	peers  *peers
+	leader *Leader
+}
 
 // Holder returns the Holder of s.
-func (s *Service) Holder() Holder { return Holder{s} }
+func (s *Service) Holder() Holder { return Holder{s.peers, s.Leader} }
 
 func holdID(transaction, digest string) string { return transaction + " " + digest }
 
 // Check rejects receipts that no transaction can acknowledge.
 func (h Holder) Check(queue string, receipts []string) error {
 	_, err := parseReceipts(queue, receipts, core.MaxHeldReceipts)
-	return cmp.Or(h.s.check(queue), err)
+	return cmp.Or(h.peers.check(queue), err)
 }
 
 // Place holds the records of the receipts, and returns once the holds are on a quorum. It succeeds at
@@ -35,11 +38,11 @@ func (h Holder) Place(ctx context.Context, queue string, texts []string, transac
 	if err != nil {
 		return nil, err
 	}
-	lost, err := h.s.settleAll(ctx, call.AtMostOnce, settleRequest{Queue: queue, Hold: holdID(transaction, digest)}, receipts)
+	lost, err := h.peers.settleAll(ctx, call.AtMostOnce, settleRequest{Queue: queue, Hold: holdID(transaction, digest)}, receipts)
 	if err != nil {
 		return nil, err
 	}
-	groups, deleted, err := h.s.groupReceipts(ctx, queue, receipts)
+	groups, deleted, err := h.peers.groupReceipts(ctx, queue, receipts)
 	if len(lost)+len(deleted) > 0 {
 		return nil, fmt.Errorf("%w: a record was settled, delivered again or taken by another transaction", core.ErrLeaseLost)
 	}
@@ -52,7 +55,7 @@ func (h Holder) Place(ctx context.Context, queue string, texts []string, transac
 // Resolve acknowledges or releases the records of a hold on a partition of t that this broker leads.
 // It returns once the hold is durably gone, which it may have been before.
 func (h Holder) Resolve(ctx context.Context, t *topology.Topic, hold core.Hold, commit bool) error {
-	return h.s.submitTo(ctx, t, hold.Partition, hold.Group, func(_ *ledger.Machine, q *ledger.Queue) {
+	return h.leader.submitTo(ctx, t, hold.Partition, hold.Group, func(_ *ledger.Machine, q *ledger.Queue) {
 		if q != nil {
 			q.Resolve(holdID(hold.Transaction, hold.PollID), commit)
 		}
@@ -63,11 +66,11 @@ func (h Holder) Resolve(ctx context.Context, t *topology.Topic, hold core.Hold, 
 func (h Holder) List() (list []core.Hold) {
 	ctx, cancel := context.WithTimeout(context.Background(), listTimeout)
 	defer cancel()
-	for _, pt := range h.s.partitions.all() {
+	for _, pt := range h.leader.partitions.all() {
 		if !pt.mayHold.Load() {
 			continue
 		}
-		t, exists := h.s.cfg.Topics.ByID(pt.log.Topic)
+		t, exists := h.peers.cfg.Topics.ByID(pt.log.Topic)
 		_ = pt.shard.With(ctx, func(m *ledger.Machine) { // the next call tries again
 			before := len(list)
 			for _, q := range m.Queues(time.Now()) {

@@ -108,7 +108,7 @@ func (l *listing) addTopic(ctx context.Context, from topology.JobID) error {
 			l.page.Next = topology.JobID{Topic: t.Name, Partition: p, Offset: offset}.String()
 			return nil
 		}
-		result, err := atLeader(ctx, l.jobs, l.jobs.list, call.Read, &t, p, r)
+		result, err := atLeader(ctx, l.jobs.peers, l.jobs.list, call.Read, &t, p, r)
 		if err != nil {
 			return err
 		}
@@ -135,20 +135,20 @@ func (l *listing) isOverdue() bool { return l.advanced && time.Now().After(l.dea
 
 // currentTopic returns a topic, with any partitions that this broker had not heard of yet.
 func (j *Jobs) currentTopic(ctx context.Context, name string) (topology.Topic, error) {
-	t, err := j.s.cfg.Topics.Find(ctx, name)
+	t, err := j.peers.cfg.Topics.Find(ctx, name)
 	if err != nil {
 		return t, err
 	}
-	grown, err := j.s.cfg.Topics.FindPartition(ctx, t, topology.Partition(t.Partitions))
+	grown, err := j.peers.cfg.Topics.FindPartition(ctx, t, topology.Partition(t.Partitions))
 	if errors.Is(err, topology.ErrInvalid) {
 		return t, nil
 	}
 	return grown, err
 }
 
-func (j *Jobs) handleList(ctx context.Context, r listRequest) (listResult, error) {
+func (h *jobHandler) handleList(ctx context.Context, r listRequest) (listResult, error) {
 	ctx = r.withCaller(ctx)
-	reader, err := j.openReader(ctx, &r.queuePartition)
+	reader, err := h.leader.openReader(ctx, &r.queuePartition)
 	if err != nil {
 		return listResult{}, err
 	}

@@ -48,16 +48,15 @@ type jobReader struct {
 }
 
 // openReader returns a reader, which the caller must close.
-func (j *Jobs) openReader(ctx context.Context, qp *queuePartition) (*jobReader, error) {
-	s := j.s
-	t, err := s.topic(ctx, qp.topicRef)
+func (ld *Leader) openReader(ctx context.Context, qp *queuePartition) (*jobReader, error) {
+	t, err := ld.topic(ctx, qp.topicRef)
 	if err != nil {
 		return nil, err
 	}
 	if isRestoring(t) {
 		return nil, fmt.Errorf("%w: topic %s is being restored", topology.ErrUnavailable, t.Name)
 	}
-	pt, err := s.open(t, qp.Partition)
+	pt, err := ld.open(t, qp.Partition)
 	if err != nil {
 		return nil, err
 	}
@@ -69,7 +68,7 @@ func (j *Jobs) openReader(ctx context.Context, qp *queuePartition) (*jobReader, 
 	}
 	err = pt.with(ctx, qp.Queue, getDefinition)
 	if errors.Is(err, errNoQueue) {
-		if err := s.pullExisting(ctx, t, qp.Queue); err != nil {
+		if err := ld.pullExisting(ctx, t, qp.Queue); err != nil {
 			return nil, err
 		}
 		err = pt.with(ctx, qp.Queue, getDefinition)
@@ -80,7 +79,7 @@ func (j *Jobs) openReader(ctx context.Context, qp *queuePartition) (*jobReader, 
 	if err != nil {
 		return nil, err
 	}
-	r.cursor = s.sideCursor(pt, t, r.definition)
+	r.cursor = ld.sideCursor(pt, t, r.definition)
 	r.cursor.owner = qp.Principal
 	return r, nil
 }
@@ -129,11 +128,11 @@ func (r *jobReader) isCurrent(q *ledger.Queue) bool {
 }
 
 // start returns the first offset that is still stored.
-func (r *jobReader) start() topology.Offset { return r.cursor.s.cfg.Records.Info(r.pt.log).Start }
+func (r *jobReader) start() topology.Offset { return r.cursor.leader.cfg.Records.Info(r.pt.log).Start }
 
 // end returns where the readable records end. It waits briefly for those that producers have receipts of.
 func (r *jobReader) end(ctx context.Context) topology.Offset {
-	last := r.cursor.s.cfg.Records.HighWatermark(r.pt.log) - 1
+	last := r.cursor.leader.cfg.Records.HighWatermark(r.pt.log) - 1
 	return r.cursor.end(ctx, max(last, r.start()))
 }
 
@@ -150,7 +149,7 @@ func (r *jobReader) job(ctx context.Context, offset topology.Offset) (job stored
 	switch {
 	case offset < r.start():
 		return job, errJobGone
-	case offset >= c.s.cfg.Records.HighWatermark(r.pt.log):
+	case offset >= c.leader.cfg.Records.HighWatermark(r.pt.log):
 		return job, r.beyondEnd(ctx, offset)
 	case offset >= c.end(ctx, offset):
 		return job, errUncommitted
@@ -182,7 +181,7 @@ func (r *jobReader) job(ctx context.Context, offset topology.Offset) (job stored
 // beyondEnd returns the error for an offset at or above the high watermark. That proves the absence of a
 // job only if this broker still leads, and has caught up with the earlier generations.
 func (r *jobReader) beyondEnd(ctx context.Context, offset topology.Offset) error {
-	cfg := &r.cursor.s.cfg
+	cfg := &r.cursor.leader.cfg
 	if err := r.with(ctx, func(*ledger.Queue) {}); err != nil {
 		return err
 	}

@@ -57,7 +57,7 @@ func (j *Jobs) present(ctx context.Context, t *topology.Topic, p topology.Partit
 
 func (j *Jobs) encodeRecord(ctx context.Context, t *topology.Topic, p topology.Partition, found *foundJob, encoding *core.Encoding) (json.RawMessage, error) {
 	var encoded []byte
-	err := j.s.cfg.Reads.Reader.Memory.Run(ctx, func(memory *fetch.Reservation) bool {
+	err := j.peers.cfg.Reads.Reader.Memory.Run(ctx, func(memory *fetch.Reservation) bool {
 		response := fetch.NewResponse(*encoding)
 		defer response.Release()
 		work := response.Begin(memory)

@@ -19,8 +19,7 @@ const letterTimeout = 3 * time.Second
 // Jobs implements core.Jobs (Q12). A job's id names its partition, whose leader reads the record and asks
 // the ledger for its state, so no index is needed. Lists and purges pass over the partitions.
 type Jobs struct {
-	s            *Service
-	checkDelay   func(*topology.Topic, time.Duration) error
+	peers        *peers
 	prepareClose PrepareClose
 
 	*call.Set
@@ -38,11 +37,12 @@ type PrepareClose func(ctx context.Context, c core.Caller, queue string, id topo
 // for the given time.
 func NewJobs(s *Service, checkDelay func(*topology.Topic, time.Duration) error, prepareClose PrepareClose) *Jobs {
 	set := call.NewSet(s.cfg.Self, s.cfg.Cluster)
-	j := &Jobs{s: s, checkDelay: checkDelay, prepareClose: prepareClose, Set: set}
-	j.job = call.New(set, "queues/job", j.handleJob)
-	j.list = call.New(set, "queues/jobs", j.handleList)
-	j.purge = call.New(set, "queues/purge", j.handlePurge)
-	j.workers = call.New(set, "queues/workers", j.handleWorkers)
+	handler := &jobHandler{leader: s.Leader, checkDelay: checkDelay}
+	j := &Jobs{peers: s.peers, prepareClose: prepareClose, Set: set}
+	j.job = call.New(set, "queues/job", handler.handleJob)
+	j.list = call.New(set, "queues/jobs", handler.handleList)
+	j.purge = call.New(set, "queues/purge", handler.handlePurge)
+	j.workers = call.New(set, "queues/workers", s.handleWorkers)
 	return j
 }
 
@@ -118,7 +118,7 @@ func (j *Jobs) findLetters(ctx context.Context, c core.Caller, queue, fullID str
 			err = finish(closing)
 		}
 		if err != nil {
-			j.s.cfg.Logger.Warn().Err(err).Str("queue", queue).Str("job", fullID).Msg("retried a job, but its dead letter may still be open")
+			j.peers.cfg.Logger.Warn().Err(err).Str("queue", queue).Str("job", fullID).Msg("retried a job, but its dead letter may still be open")
 		}
 	}
 }
@@ -136,7 +136,7 @@ func (j *Jobs) run(ctx context.Context, kind call.Kind, queue string, id topolog
 	if id.HasTimestamp {
 		r.Timestamp = &id.Timestamp
 	}
-	result, err := atLeader(ctx, j, j.job, kind, &t, id.Partition, r)
+	result, err := atLeader(ctx, j.peers, j.job, kind, &t, id.Partition, r)
 	if err != nil {
 		return topology.Job{}, err
 	}
@@ -169,9 +169,9 @@ func (j *Jobs) topicOf(ctx context.Context, queue string, id topology.JobID) (t 
 	if !slices.Contains(topics, id.Topic) {
 		return t, fmt.Errorf("%w: queue %q does not read topic %q", core.ErrUnknownJob, queue, id.Topic)
 	}
-	t, err = j.s.cfg.Topics.Find(ctx, id.Topic)
+	t, err = j.peers.cfg.Topics.Find(ctx, id.Topic)
 	if err == nil {
-		t, err = j.s.cfg.Topics.FindPartition(ctx, t, id.Partition)
+		t, err = j.peers.cfg.Topics.FindPartition(ctx, t, id.Partition)
 	}
 	if errors.Is(err, topology.ErrUnknownTopic) || errors.Is(err, topology.ErrInvalid) {
 		return t, fmt.Errorf("%w: topic %s does not exist, or has no partition %d", core.ErrUnknownJob, id.Topic, id.Partition)
@@ -181,10 +181,10 @@ func (j *Jobs) topicOf(ctx context.Context, queue string, id topology.JobID) (t 
 
 // topicsOf returns the named topics of a queue in order, or all of them for nil.
 func (j *Jobs) topicsOf(ctx context.Context, queue string, named []string) ([]string, error) {
-	if err := topology.RequireLevel(j.s.cfg.FeatureLevel(), topology.Level6, "finding and changing jobs"); err != nil {
+	if err := topology.RequireLevel(j.peers.cfg.FeatureLevel(), topology.Level6, "finding and changing jobs"); err != nil {
 		return nil, err
 	}
-	d, err := j.s.definition(ctx, queue)
+	d, err := j.peers.definition(ctx, queue)
 	if err != nil {
 		return nil, err
 	}
@@ -200,92 +200,4 @@ func (j *Jobs) topicsOf(ctx context.Context, queue string, named []string) ([]st
 		}
 	}
 	return slices.Compact(slices.Sorted(slices.Values(named))), nil
-}
-
-// atLeader makes a call at the leader of a partition, and retries during an election.
-func atLeader[Req, Resp any](ctx context.Context, j *Jobs, c call.Call[Req, Resp], kind call.Kind, t *topology.Topic, p topology.Partition, r Req) (Resp, error) {
-	var result Resp
-	err := call.Retry(ctx, kind, leaderWait, func(bool) error {
-		leader, err := j.s.cfg.Cluster.Leader(t.PartitionToken(p))
-		if err != nil {
-			return err
-		}
-		result, err = c.At(ctx, leader, r)
-		return err
-	})
-	return result, err
-}
-
-func (j *Jobs) handleJob(ctx context.Context, r jobRequest) (result jobResult, _ error) {
-	ctx = r.withCaller(ctx)
-	reader, err := j.openReader(ctx, &r.queuePartition)
-	if err != nil {
-		return result, err
-	}
-	defer reader.close()
-
-	stored, err := reader.job(ctx, r.Offset)
-	if errors.Is(err, errNoJob) {
-		return unknownJob("offset %d of that partition holds no job of this queue", r.Offset), nil
-	}
-	if err != nil {
-		return result, err
-	}
-	if r.Timestamp != nil && *r.Timestamp != stored.record.Timestamp {
-		return unknownJob("the record at offset %d has another timestamp; the topic may have been created again", r.Offset), nil
-	}
-	if r.Retry != nil {
-		if err := j.checkRetry(reader.topic, stored.appended, *r.Retry); err != nil {
-			return result, err
-		}
-	}
-
-	var outcome error
-	err = reader.submit(ctx, func(q *ledger.Queue) {
-		if r.Cancel {
-			outcome = q.Cancel(stored.seen, r.Force)
-		} else if r.Retry != nil {
-			outcome = q.Retry(stored.seen, *r.Retry)
-		}
-		result.Job = foundJob{Entry: q.Job(stored.seen).QueueEntry, Timestamp: stored.record.Timestamp}
-	})
-	if err != nil {
-		return jobResult{}, err
-	}
-	if !r.Cancel && r.Retry == nil {
-		result.Job.Record = copyRecord(stored.record)
-	}
-	switch {
-	case errors.Is(outcome, ledger.ErrRunning):
-		result.Rejected = rejectedRunning
-	case errors.Is(outcome, ledger.ErrPinned):
-		result.Rejected = rejectedPinned
-	case errors.Is(outcome, ledger.ErrFinished):
-		result.Rejected = rejectedFinished
-	case outcome != nil:
-		j.s.continueLater(reader.pt) // the scan frees what the request lacks
-		return jobResult{}, outcome
-	}
-	return result, nil
-}
-
-func unknownJob(format string, args ...any) jobResult {
-	return jobResult{Rejected: rejectedUnknown, Detail: fmt.Sprintf(format, args...)}
-}
-
-// checkRetry rejects a delay during which retention would delete the job. Retention counts from the
-// append time.
-func (j *Jobs) checkRetry(t *topology.Topic, appended time.Time, delay time.Duration) error {
-	if delay <= 0 {
-		return nil
-	}
-	if err := j.checkDelay(t, delay); err != nil {
-		return core.Invalid("delay or deliverAt: %w", err)
-	}
-	age := time.Since(appended)
-	if !t.Config.RetainsUnsettled() && j.checkDelay(t, age+delay) != nil {
-		return core.Invalid("delay or deliverAt: the job is %s old, so retention would delete it first; raise the retentionMs of topic %s, or set retainUnsettled",
-			age.Round(time.Second), t.Name)
-	}
-	return nil
 }

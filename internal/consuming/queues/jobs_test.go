@@ -15,7 +15,7 @@ func TestOutdatedWalkConfirmsNothing(t *testing.T) {
 	f := start(t, 1)
 	f.receive()
 	walkDuring := func(change func()) error {
-		confirm, err := f.Core.Jobs.(*queues.Jobs).BeginWalk(t.Context(), "q", "jobs")
+		confirm, err := f.Core.QueueLeases.(*queues.Leader).BeginWalk(t.Context(), "q", "jobs")
 		f.must(err)
 		change()
 		return confirm()
@@ -61,7 +61,7 @@ func TestLookupReportsAbsenceOnlyAtACurrentLeader(t *testing.T) {
 		"new leader that catches up": {queues.LeaderView{Watermarks: offsets{offset, offset + 1}}, topology.ErrUnavailable},
 		"deposed leader":             {queues.LeaderView{Watermarks: offsets{offset}, Deposed: true}, topology.ErrNotLeader},
 	} {
-		err := f.Core.Jobs.(*queues.Jobs).LookUpWith(t.Context(), "q", "jobs", offset, test.view)
+		err := f.Core.QueueLeases.(*queues.Leader).LookUpWith(t.Context(), "q", "jobs", offset, test.view)
 		if !errors.Is(err, test.want) {
 			t.Errorf("%s: the lookup returned %v, want %v", name, err, test.want)
 		}

@@ -16,38 +16,38 @@ import (
 )
 
 // Lease implements core.QueueLeases.
-func (s *Service) Lease(ctx context.Context, c core.Caller, r *core.LeaseRequest) (release func(), _ error) {
-	if err := s.check(r.Queue); err != nil {
+func (ld *Leader) Lease(ctx context.Context, c core.Caller, r *core.LeaseRequest) (release func(), _ error) {
+	if err := ld.check(r.Queue); err != nil {
 		return nil, err
 	}
-	r.Clamp(s.cfg.Reads.Limits)
+	r.Clamp(ld.cfg.Reads.Limits)
 	ctx = core.WithCaller(ctx, c)
 	member := rotatingMember{r.Queue, r.RotatingMember}
 	if member.ID != "" {
-		r.Wait = s.rotations.beginFetch(member, r.Wait)
+		r.Wait = ld.rotations.beginFetch(member, r.Wait)
 	}
 	waiter := dispatch.Waiter{Principal: c.Principal, Jobs: r.MaxRecords, Draining: c.Draining}
 	deadline := time.Now().Add(r.Wait)
 	var woken dispatch.Wakeup
 	for {
-		changed := s.cfg.Cluster.Changed()
-		memory, err := s.reserve(ctx)
+		changed := ld.cfg.Cluster.Changed()
+		memory, err := ld.reserve(ctx)
 		if err != nil {
 			woken.Done(false)
 			return nil, err
 		}
-		tk := &take{s: s, caller: c, queue: r.Queue, holder: r.Holder, lease: r.Lease, lacks: r.Lacks, push: r.Push, records: r.MaxRecords, bytes: memory.ResponseBytes(r.MaxBytes)}
+		tk := &take{leader: ld, caller: c, queue: r.Queue, holder: r.Holder, lease: r.Lease, lacks: r.Lacks, push: r.Push, records: r.MaxRecords, bytes: memory.ResponseBytes(r.MaxBytes)}
 		sources, failed := tk.fromAll(ctx, r.Partitions)
 		memory.Resize(batchBytes(r.Partitions))
 		woken.Done(len(tk.leased) > 0)
 		if member.ID != "" && len(tk.leased) > 0 {
-			s.hurryOthers(member)
+			ld.hurryOthers(member)
 		}
 		if len(tk.leased) > 0 || failed || !time.Now().Before(deadline) {
 			return memory.Release, nil
 		}
 		var ok bool
-		woken, ok = s.dispatcher.Wait(ctx, waiter, sources, deadline, changed)
+		woken, ok = ld.dispatcher.Wait(ctx, waiter, sources, deadline, changed)
 		leadersChanged := isClosed(changed) && ctx.Err() == nil
 		if !ok && !leadersChanged {
 			return func() {}, nil
@@ -77,7 +77,7 @@ func (tk *take) fromAll(ctx context.Context, partitions []core.PartitionLease) (
 		}
 	}
 	for _, source := range sources {
-		tk.s.dispatcher.Served(source.Key, taken[source.TopicID])
+		tk.leader.dispatcher.Served(source.Key, taken[source.TopicID])
 	}
 	tk.finish(ctx)
 	return sources, slices.ContainsFunc(partitions, func(l core.PartitionLease) bool { return l.Err != nil })
@@ -93,7 +93,7 @@ type partitionVisit struct {
 // planVisits returns the partitions that this broker leads, in the order in which to serve them, and the
 // sources of their topics. It sets the errors of the other partitions.
 func (tk *take) planVisits(ctx context.Context, partitions []core.PartitionLease) (visits []partitionVisit, sources []dispatch.Source) {
-	s := tk.s
+	ld := tk.leader
 	first := rand.IntN(1 << 30)
 	var t *topology.Topic
 	var routes *routes
@@ -105,11 +105,11 @@ func (tk *take) planVisits(ctx context.Context, partitions []core.PartitionLease
 		}
 		l.Batches, l.Runs = nil, nil
 		if t == nil || t.ID != l.TopicID {
-			if t, l.Err = s.topic(ctx, topicRef{TopicID: l.TopicID}); l.Err != nil {
+			if t, l.Err = ld.topic(ctx, topicRef{TopicID: l.TopicID}); l.Err != nil {
 				continue
 			}
-			routes, f = s.feeds.get(t, tk.queue)
-			source := dispatch.Source{Key: dispatchKey(tk.queue, t), Leader: s.cfg.Self}
+			routes, f = ld.feeds.get(t, tk.queue)
+			source := dispatch.Source{Key: dispatchKey(tk.queue, t), Leader: ld.cfg.Self}
 			if !slices.Contains(sources, source) {
 				sources = append(sources, source)
 			}
@@ -117,7 +117,7 @@ func (tk *take) planVisits(ctx context.Context, partitions []core.PartitionLease
 		switch {
 		case l.Partition < 0 || int(l.Partition) >= t.Partitions:
 			l.Err = topology.ErrUnknownTopic
-		case routes.of[l.Partition] != s.cfg.Self:
+		case routes.of[l.Partition] != ld.cfg.Self:
 			l.Err = topology.ErrNotLeader
 		case f.wasPassedOver(l.Partition):
 			visits = slices.Insert(visits, 0, partitionVisit{l, t, f})
@@ -129,7 +129,7 @@ func (tk *take) planVisits(ctx context.Context, partitions []core.PartitionLease
 }
 
 // SettleOffsets implements core.QueueLeases.
-func (s *Service) SettleOffsets(ctx context.Context, _ core.Caller, queue string, holder core.LeaseHolder, partitions []core.PartitionSettlement) {
+func (ld *Leader) SettleOffsets(ctx context.Context, _ core.Caller, queue string, holder core.LeaseHolder, partitions []core.PartitionSettlement) {
 	ctx, cancel := context.WithTimeout(ctx, call.Timeout)
 	defer cancel()
 	var lookup core.PartitionLookup
@@ -137,17 +137,17 @@ func (s *Service) SettleOffsets(ctx context.Context, _ core.Caller, queue string
 	for i := range partitions {
 		p := &partitions[i]
 		if p.Err == nil {
-			p.Err = s.check(queue)
+			p.Err = ld.check(queue)
 		}
 		var t *topology.Topic
 		if p.Err == nil {
-			t, p.Err = s.topic(ctx, topicRef{TopicID: p.TopicID})
+			t, p.Err = ld.topic(ctx, topicRef{TopicID: p.TopicID})
 		}
 		if p.Err == nil {
-			p.Err = lookup.Resolve(ctx, s.cfg.Topics, t, p.Partition)
+			p.Err = lookup.Resolve(ctx, ld.cfg.Topics, t, p.Partition)
 		}
 		if p.Err == nil {
-			changes[i] = s.submitTo(ctx, t, p.Partition, queue, func(_ *ledger.Machine, q *ledger.Queue) {
+			changes[i] = ld.submitTo(ctx, t, p.Partition, queue, func(_ *ledger.Machine, q *ledger.Queue) {
 				applied[i] = q == nil && len(p.Runs) == 0 || q != nil && q.SettleRuns(holder, p.Runs, p.Close)
 			})
 		}

@@ -16,25 +16,25 @@ import (
 const maintenancePause = 20 * time.Millisecond
 
 // continueLater asks maintain to finish the reading that a request had no time for.
-func (s *Service) continueLater(pt *partition) {
+func (ld *Leader) continueLater(pt *partition) {
 	pt.unfinished.Store(true)
-	wait.Signal(s.unfinished)
+	wait.Signal(ld.unfinished)
 }
 
 // maintain does the reading that no worker asks for, until ctx ends. It gives each queue of a partition
 // a slice of time in turn, and so uses at most one core.
-func (s *Service) maintain(ctx context.Context) {
+func (ld *Leader) maintain(ctx context.Context) {
 	for wait.Sleep(ctx, maintenancePause) {
-		s.eachServed(func(pt *partition, t *topology.Topic) {
-			end := s.cfg.Records.HighWatermark(pt.log)
+		ld.eachServed(func(pt *partition, t *topology.Topic) {
+			end := ld.cfg.Records.HighWatermark(pt.log)
 			unfinished := pt.unfinished.Swap(false)
 			if unfinished || end-pt.maintained >= ledger.MaxPage {
 				pt.maintained = end
-				s.maintainPartition(ctx, pt, t, unfinished)
+				ld.maintainPartition(ctx, pt, t, unfinished)
 			}
 		})
 		select {
-		case <-s.unfinished:
+		case <-ld.unfinished:
 		case <-time.After(maintenanceInterval):
 		case <-ctx.Done():
 		}
@@ -43,50 +43,50 @@ func (s *Service) maintain(ctx context.Context) {
 
 // maintainPartition passes over delayed and filtered records, so that the next job need not wait for
 // that. It surveys only to continue a request's work, because workers may soon drain the backlog anyway.
-func (s *Service) maintainPartition(ctx context.Context, pt *partition, t *topology.Topic, survey bool) {
+func (ld *Leader) maintainPartition(ctx context.Context, pt *partition, t *topology.Topic, survey bool) {
 	ctx, cancel := context.WithTimeout(ctx, call.Timeout)
 	defer cancel()
-	if start := pt.retention.wanted(t); start > s.cfg.Records.Info(pt.log).Start && !t.Config.RetainsUnsettled() {
-		s.expire(ctx, pt, t, start)
+	if start := pt.retention.wanted(t); start > ld.cfg.Records.Info(pt.log).Start && !t.Config.RetainsUnsettled() {
+		ld.expire(ctx, pt, t, start)
 	}
 	var end topology.Offset
 	if survey {
-		end = s.cfg.Reads.Reader.EstimateBounds(ctx, pt.log, s.cfg.Records.Info(pt.log)).Visible
+		end = ld.cfg.Reads.Reader.EstimateBounds(ctx, pt.log, ld.cfg.Records.Info(pt.log)).Visible
 	}
 	definitions, _ := pt.definitions(ctx) // none while the ledger cannot serve
 	for _, d := range definitions {
 		ctx := core.WithCaller(ctx, core.Caller{Principal: d.Creator})
-		if s.lookAhead(ctx, pt, t, d, end) {
-			s.continueLater(pt)
+		if ld.lookAhead(ctx, pt, t, d, end) {
+			ld.continueLater(pt)
 		}
 	}
 }
 
 // lookAhead brings the counts of a queue up to date for the offsets below end. It reports whether it has
 // run out of time, or is waiting for the archive. After other failures the counts remain estimates.
-func (s *Service) lookAhead(ctx context.Context, pt *partition, t *topology.Topic, d *ledger.Definition, end topology.Offset) (unfinished bool) {
+func (ld *Leader) lookAhead(ctx context.Context, pt *partition, t *topology.Topic, d *ledger.Definition, end topology.Offset) (unfinished bool) {
 	if isRestoring(t) {
 		return false
 	}
-	err := s.trim(ctx, pt, t, d)
+	err := ld.trim(ctx, pt, t, d)
 	if err == nil {
-		_, _, err = s.scan(ctx, pt, t, d.Name, 1)
+		_, _, err = ld.scan(ctx, pt, t, d.Name, 1)
 	}
 	if err == nil && d.MaxPerKey > 0 {
-		err = s.scanPastTenants(ctx, pt, t, d)
+		err = ld.scanPastTenants(ctx, pt, t, d)
 	}
 	if err == nil && end > 0 {
-		err = s.survey(ctx, pt, t, d, end)
+		err = ld.survey(ctx, pt, t, d, end)
 	}
 	return isUnfinished(err)
 }
 
 // scanPastTenants looks for the jobs behind a large tenant (Q13). A receive that has a job scans only
 // a few pages, so with few receives the search would hardly advance.
-func (s *Service) scanPastTenants(ctx context.Context, pt *partition, t *topology.Topic, d *ledger.Definition) error {
+func (ld *Leader) scanPastTenants(ctx context.Context, pt *partition, t *topology.Topic, d *ledger.Definition) error {
 	reached := topology.Offset(-1)
 	return forSlice(func() (done bool, _ error) {
-		plan, _, err := s.scan(ctx, pt, t, d.Name, ledger.MaxPage)
+		plan, _, err := ld.scan(ctx, pt, t, d.Name, ledger.MaxPage)
 		done = plan.Short == 0 || plan.Next == reached
 		reached = plan.Next
 		return done, err
@@ -108,10 +108,10 @@ func forSlice(step func() (done bool, _ error)) error {
 }
 
 // trim tells a queue which records have been removed.
-func (s *Service) trim(ctx context.Context, pt *partition, t *topology.Topic, d *ledger.Definition) error {
+func (ld *Leader) trim(ctx context.Context, pt *partition, t *topology.Topic, d *ledger.Definition) error {
 	log := ledger.Log{
-		Start:   s.cfg.Records.Info(pt.log).Start,
-		Cleaned: s.cfg.Compaction(pt.log).Cleaned,
+		Start:   ld.cfg.Records.Info(pt.log).Start,
+		Cleaned: ld.cfg.Compaction(pt.log).Cleaned,
 		Margins: t.MarginsOf(pt.log.Partition),
 	}
 	return forSlice(func() (done bool, _ error) {
@@ -121,8 +121,8 @@ func (s *Service) trim(ctx context.Context, pt *partition, t *topology.Topic, d 
 }
 
 // survey shows a queue the jobs below end that have no entry.
-func (s *Service) survey(ctx context.Context, pt *partition, t *topology.Topic, d *ledger.Definition, end topology.Offset) error {
-	c := s.sideCursor(pt, t, d)
+func (ld *Leader) survey(ctx context.Context, pt *partition, t *topology.Topic, d *ledger.Definition, end topology.Offset) error {
+	c := ld.sideCursor(pt, t, d)
 	defer c.clear()
 	var next ledger.Stretch
 	return forSlice(func() (bool, error) {

@@ -26,12 +26,12 @@ const moveWait = dispatch.Patience / 2
 var errMoving = fmt.Errorf("%w: the partition's leader is changing", topology.ErrUnavailable)
 
 // openServed is like open, but returns errMoving if a use of the ledger would wait for a move.
-func (s *Service) openServed(t *topology.Topic, p topology.Partition) (*partition, error) {
-	pt, err := s.open(t, p)
+func (ld *Leader) openServed(t *topology.Topic, p topology.Partition) (*partition, error) {
+	pt, err := ld.open(t, p)
 	if err != nil {
 		return nil, err
 	}
-	generation, err := s.cfg.Cluster.Serve(pt.token)
+	generation, err := ld.cfg.Cluster.Serve(pt.token)
 	switch {
 	case errors.Is(err, clusterview.ErrLeaseRenewing): // that takes one round trip
 	case errors.Is(err, topology.ErrUnavailable):
@@ -43,7 +43,7 @@ func (s *Service) openServed(t *topology.Topic, p topology.Partition) (*partitio
 		return pt, nil
 	}
 	ledgerLog := topology.LogID{Topic: topology.LedgersTopic(t.ID), Partition: p}
-	_, canReplay := s.cfg.Cluster.Begin(ledgerLog, pt.token)
+	_, canReplay := ld.cfg.Cluster.Begin(ledgerLog, pt.token)
 	if !canReplay {
 		return nil, errMoving
 	}
@@ -53,7 +53,7 @@ func (s *Service) openServed(t *topology.Topic, p topology.Partition) (*partitio
 
 // awaitUnlessMoving is like change.wait. From moveWait after began, it returns errMoving if this broker
 // has stopped leading the range that contains start. The change may then still be stored.
-func (s *Service) awaitUnlessMoving(ctx context.Context, change pending, start token.Token, began time.Time) error {
+func (ld *Leader) awaitUnlessMoving(ctx context.Context, change pending, start token.Token, began time.Time) error {
 	check := time.NewTimer(moveWait - time.Since(began))
 	defer check.Stop()
 	for {
@@ -64,7 +64,7 @@ func (s *Service) awaitUnlessMoving(ctx context.Context, change pending, start t
 			return change.wait(ctx)
 		case <-check.C:
 		}
-		_, err := s.cfg.Cluster.Lead(start)
+		_, err := ld.cfg.Cluster.Lead(start)
 		if err != nil && len(change) == 0 {
 			return errMoving
 		}
@@ -76,7 +76,7 @@ func (s *Service) awaitUnlessMoving(ctx context.Context, change pending, start t
 // partitions whose leases are.
 func (tk *take) finishUnlessMoving(ctx context.Context, t *topology.Topic, began time.Time) (stored []core.PartitionLease, failure error) {
 	for _, l := range tk.leased {
-		err := tk.s.awaitUnlessMoving(ctx, l.stored, t.PartitionToken(l.Partition), began)
+		err := tk.leader.awaitUnlessMoving(ctx, l.stored, t.PartitionToken(l.Partition), began)
 		if err == nil {
 			stored = append(stored, *l.PartitionLease)
 			continue
@@ -94,8 +94,8 @@ func (tk *take) releaseAfterMove(t *topology.Topic, l leasedPartition) {
 	l.Batches = nil // their memory is no longer reserved
 	unsent := leases{topic: t, id: tk.holder.ID}
 	unsent.Partitions = []core.PartitionLease{*l.PartitionLease}
-	tk.s.tasks.start(func(ctx context.Context) {
+	tk.leader.tasks.start(func(ctx context.Context) {
 		_ = l.stored.wait(ctx) // even a failed write may have been stored
-		tk.s.releaseLeases(ctx, tk.queue, unsent.receipts())
+		tk.leader.releaseLeases(ctx, tk.queue, unsent.receipts())
 	})
 }

@@ -51,8 +51,8 @@ func (ps *partitionSet) all() []*partition {
 }
 
 // open returns the ledger of a partition, and starts its shard if necessary.
-func (s *Service) open(t *topology.Topic, p topology.Partition) (*partition, error) {
-	ps := &s.partitions
+func (ld *Leader) open(t *topology.Topic, p topology.Partition) (*partition, error) {
+	ps := &ld.partitions
 	ps.mu.RLock()
 	pt := ps.open[t.Log(p)]
 	ps.mu.RUnlock()
@@ -62,7 +62,7 @@ func (s *Service) open(t *topology.Topic, p topology.Partition) (*partition, err
 	if p < 0 || int(p) >= t.Partitions {
 		return nil, fmt.Errorf("%w: this broker does not know partition %d of %s", topology.ErrUnavailable, p, t.Name)
 	}
-	if _, err := s.cfg.Cluster.Lead(t.PartitionToken(p)); err != nil {
+	if _, err := ld.cfg.Cluster.Lead(t.PartitionToken(p)); err != nil {
 		return nil, err
 	}
 	ps.mu.Lock()
@@ -71,11 +71,11 @@ func (s *Service) open(t *topology.Topic, p topology.Partition) (*partition, err
 		return pt, nil
 	}
 	pt = &partition{log: t.Log(p), token: t.PartitionToken(p)}
-	pt.shard = statelog.NewShard(&s.cfg.Config, &statelog.Spec[*ledger.Machine]{
+	pt.shard = statelog.NewShard(&ld.cfg.Config, &statelog.Spec[*ledger.Machine]{
 		Name: feature, Level: topology.Level5, Topic: topology.Topic{ID: topology.LedgersTopic(t.ID), FixedLayout: t.Layout()},
 		Perform: func(ctx context.Context, effect any) error {
 			l := effect.(*ledger.Letter)
-			l.Err = s.writeLetter(ctx, pt.log, l)
+			l.Err = ld.writeLetter(ctx, pt.log, l)
 			return nil
 		},
 		New: func(topology.Partition) *ledger.Machine {
@@ -83,13 +83,13 @@ func (s *Service) open(t *topology.Topic, p topology.Partition) (*partition, err
 			pt.unaudited.Store(true)
 			pt.retention.floor.Store(nil)
 			return ledger.New(ledger.Config{
-				Parked: s.parked, Surveys: s.surveys, Outcomes: s.outcomes, Level: s.cfg.FeatureLevel,
-				Self: s.cfg.Self, Memory: s.memory, MinLogBytes: minLogBytes, OnReady: func(queue string) { s.feeds.mark(pt.log, queue) },
+				Parked: ld.parked, Surveys: ld.surveys, Outcomes: ld.outcomes, Level: ld.cfg.FeatureLevel,
+				Self: ld.cfg.Self, Memory: ld.memory, MinLogBytes: minLogBytes, OnReady: func(queue string) { ld.feeds.mark(pt.log, queue) },
 			})
 		},
 	}, p)
-	ctx, stop := context.WithCancel(s.tasks.ctx)
-	if pt.stop = stop; !s.tasks.start(func(context.Context) { pt.shard.Run(ctx) }) {
+	ctx, stop := context.WithCancel(ld.tasks.ctx)
+	if pt.stop = stop; !ld.tasks.start(func(context.Context) { pt.shard.Run(ctx) }) {
 		stop()
 		return nil, topology.ErrShuttingDown
 	}
@@ -99,20 +99,20 @@ func (s *Service) open(t *topology.Topic, p topology.Partition) (*partition, err
 
 // hasLedger reports whether a queue was ever defined on a partition that this broker leads. ledgers is
 // the topic's topology.LedgersTopic.
-func (s *Service) hasLedger(t *topology.Topic, ledgers uuid.UUID, p topology.Partition) bool {
+func (ld *Leader) hasLedger(t *topology.Topic, ledgers uuid.UUID, p topology.Partition) bool {
 	log := topology.LogID{Topic: ledgers, Partition: p}
-	begin, _ := s.cfg.Cluster.Begin(log, t.PartitionToken(p))
-	return begin > 0 || s.cfg.Logs.Info(log).End > 0
+	begin, _ := ld.cfg.Cluster.Begin(log, t.PartitionToken(p))
+	return begin > 0 || ld.cfg.Logs.Info(log).End > 0
 }
 
 // followLeadership keeps the ledgers that this broker leads open, so that their timers run, until ctx
 // ends. It looks again at growing intervals after a change, because a new leader may still be copying
 // the logs.
-func (s *Service) followLeadership(ctx context.Context) {
+func (ld *Leader) followLeadership(ctx context.Context) {
 	for backoff := (wait.Backoff{Min: 250 * time.Millisecond, Max: 30 * time.Second}); ; {
-		changed := s.cfg.Cluster.Changed()
-		if s.cfg.FeatureLevel() >= topology.Level5 {
-			s.closeAndOpen()
+		changed := ld.cfg.Cluster.Changed()
+		if ld.cfg.FeatureLevel() >= topology.Level5 {
+			ld.closeAndOpen()
 		}
 		select {
 		case <-changed:
@@ -126,37 +126,37 @@ func (s *Service) followLeadership(ctx context.Context) {
 	}
 }
 
-func (s *Service) closeAndOpen() {
-	for _, pt := range s.partitions.all() {
+func (ld *Leader) closeAndOpen() {
+	for _, pt := range ld.partitions.all() {
 		// Only another leader proves that the generation is over. Otherwise a second shard could replay
 		// the log while an append of the first is in flight.
 		leader, err := pt.shard.Leader()
-		if _, exists := s.cfg.Topics.ByID(pt.log.Topic); !exists || err == nil && leader != s.cfg.Self {
+		if _, exists := ld.cfg.Topics.ByID(pt.log.Topic); !exists || err == nil && leader != ld.cfg.Self {
 			pt.stop()
-			s.partitions.mu.Lock()
-			delete(s.partitions.open, pt.log)
-			s.partitions.mu.Unlock()
+			ld.partitions.mu.Lock()
+			delete(ld.partitions.open, pt.log)
+			ld.partitions.mu.Unlock()
 			pt.expireCursors(true)
 		}
 	}
-	for _, t := range s.cfg.Topics.List() {
+	for _, t := range ld.cfg.Topics.List() {
 		ledgers := topology.LedgersTopic(t.ID)
-		if !s.cfg.HasLogs(ledgers) {
+		if !ld.cfg.HasLogs(ledgers) {
 			continue
 		}
 		for p := range topology.Partition(t.Partitions) {
-			if _, err := s.cfg.Cluster.Lead(t.PartitionToken(p)); err == nil && s.hasLedger(&t, ledgers, p) {
-				_, _ = s.open(&t, p) // a request or the next pass tries again
+			if _, err := ld.cfg.Cluster.Lead(t.PartitionToken(p)); err == nil && ld.hasLedger(&t, ledgers, p) {
+				_, _ = ld.open(&t, p) // a request or the next pass tries again
 			}
 		}
 	}
 }
 
 // eachServed calls fn for the open ledgers whose lease this broker holds.
-func (s *Service) eachServed(fn func(*partition, *topology.Topic)) {
-	for _, pt := range s.partitions.all() {
-		t, exists := s.cfg.Topics.ByID(pt.log.Topic)
-		if _, err := s.cfg.Cluster.Serve(pt.token); exists && err == nil {
+func (ld *Leader) eachServed(fn func(*partition, *topology.Topic)) {
+	for _, pt := range ld.partitions.all() {
+		t, exists := ld.cfg.Topics.ByID(pt.log.Topic)
+		if _, err := ld.cfg.Cluster.Serve(pt.token); exists && err == nil {
 			fn(pt, &t)
 		}
 	}
@@ -208,8 +208,8 @@ func (pt *partition) submit(ctx context.Context, queue string, fn func(*ledger.M
 }
 
 // submitTo is like partition.submit, and opens the ledger first.
-func (s *Service) submitTo(ctx context.Context, t *topology.Topic, p topology.Partition, queue string, fn func(*ledger.Machine, *ledger.Queue)) pending {
-	pt, err := s.open(t, p)
+func (ld *Leader) submitTo(ctx context.Context, t *topology.Topic, p topology.Partition, queue string, fn func(*ledger.Machine, *ledger.Queue)) pending {
+	pt, err := ld.open(t, p)
 	if err != nil {
 		failed := make(chan error, 1)
 		failed <- err

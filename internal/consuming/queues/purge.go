@@ -47,7 +47,7 @@ func (j *Jobs) Purge(ctx context.Context, c core.Caller, r core.PurgeRequest) (t
 		return total, err
 	}
 	err = forEach(ctx, partitions, func(ctx context.Context, p *purgedPartition) error {
-		result, err := atLeader(ctx, j, j.purge, call.Read, p.topic, p.Partition, p.purgeRequest)
+		result, err := atLeader(ctx, j.peers, j.purge, call.Read, p.topic, p.Partition, p.purgeRequest)
 		p.End = &result.End
 		return err
 	})
@@ -62,7 +62,7 @@ func (j *Jobs) Purge(ctx context.Context, c core.Caller, r core.PurgeRequest) (t
 	var mu sync.Mutex
 	err = forEach(ctx, partitions, func(ctx context.Context, p *purgedPartition) error {
 		for p.From < *p.End {
-			result, err := atLeader(ctx, j, j.purge, kind, p.topic, p.Partition, p.purgeRequest)
+			result, err := atLeader(ctx, j.peers, j.purge, kind, p.topic, p.Partition, p.purgeRequest)
 			if err != nil {
 				return err
 			}
@@ -116,9 +116,9 @@ func forEach(ctx context.Context, partitions []*purgedPartition, fn func(context
 	return group.Wait()
 }
 
-func (j *Jobs) handlePurge(ctx context.Context, r purgeRequest) (purgeResult, error) {
+func (h *jobHandler) handlePurge(ctx context.Context, r purgeRequest) (purgeResult, error) {
 	ctx = r.withCaller(ctx)
-	reader, err := j.openReader(ctx, &r.queuePartition)
+	reader, err := h.leader.openReader(ctx, &r.queuePartition)
 	if err != nil {
 		return purgeResult{}, err
 	}
@@ -138,7 +138,7 @@ func (j *Jobs) handlePurge(ctx context.Context, r purgeRequest) (purgeResult, er
 			break
 		}
 	}
-	j.s.continueLater(reader.pt) // keys pass through their canceled jobs
+	h.leader.continueLater(reader.pt) // keys pass through their canceled jobs
 	return result, reader.submit(ctx, func(*ledger.Queue) {})
 }
 

@@ -4,29 +4,26 @@
 // A queue has two kinds of state, both on statelog:
 //
 //   - Its definition is in package catalog, at the leader of the partition of topology.QueuesTopic
-//     that its name selects. That coordinator copies each change to the ledgers (definitions.go).
+//     that its name selects. That Coordinator copies each change to the ledgers.
 //   - Its unsettled records are in package ledger, at the leader of each data partition. Delivery needs
-//     only that leader (take.go, settle.go).
+//     only that Leader (take.go, settle.go).
 //
-// Any broker accepts a request and calls those leaders. A feed tracks which of a leader's partitions
-// may have work, and package dispatch decides which leader a receive asks.
+// Any broker's Service accepts a request and calls those two. A feed tracks which of a leader's
+// partitions may have work, and package dispatch decides which leader a receive asks.
 package queues
 
 import (
 	"context"
-	"sync"
 	"time"
 
 	"github.com/google/uuid"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/skeinmq/skein/internal/base/fair"
-	"github.com/skeinmq/skein/internal/base/metric"
 	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/consuming/clusterview"
 	"github.com/skeinmq/skein/internal/consuming/queues/catalog"
 	"github.com/skeinmq/skein/internal/consuming/queues/dispatch"
 	"github.com/skeinmq/skein/internal/consuming/queues/ledger"
-	"github.com/skeinmq/skein/internal/consuming/queues/ratelimit"
 	"github.com/skeinmq/skein/internal/consuming/read"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/deadletter"
@@ -90,177 +87,89 @@ type Topics interface {
 	Policy(id uuid.UUID) (data.Policy, bool)
 }
 
-// Service implements core.Queues and core.QueueLeases. It is safe for concurrent use.
-type Service struct {
-	cfg             Config
-	catalogs        *statelog.Driver[*catalog.Machine]
-	cached          *catalog.Cache
-	memory, cache   *fair.Pool
-	parked, surveys *ledger.Budget
-	outcomes        *ledger.Budget
-	seen            seenWorkers
-	retaining       prometheus.Gauge
-	calls
-
-	unfinished chan struct{} // wakes maintain
-	tasks      tasks
-	partitions partitionSet
-	feeds      feedSet
-	dispatcher *dispatch.Dispatcher
-	rotations  rotations
-	rates      *ratelimit.Gate
-	pulls      singleflight.Group
+func (cfg *Config) newPool(name string, limit int64) *fair.Pool {
+	pool := fair.NewPool(name, limit)
+	pool.Register(cfg.Registerer)
+	return pool
 }
 
-// calls are the calls between brokers (docs/internals/interbroker.md).
-type calls struct {
-	*call.Set
-	change  call.Call[changeRequest, changeResult]
-	find    call.Call[string, *catalog.Definition]
-	define  call.Call[defineRequest, call.None]
-	lease   call.Call[leaseRequest, leaseResult]
-	hurry   call.Call[rotatingMember, call.None]
-	settle  call.Call[settleRequest, []int]
-	inspect call.Call[inspectRequest, inspection]
-	readers call.Call[[]string, readers]
-	restore call.Call[restoreRequest, call.None]
-	tokens  call.Call[ratelimit.Request, ratelimit.Grant]
+func (cfg *Config) newBudget(name string, limit int64) *ledger.Budget {
+	budget := ledger.NewBudget(name, limit)
+	budget.ByCreator.Register(cfg.Registerer)
+	return budget
+}
+
+// Service accepts the requests of core.Queues, and stores nothing. It also runs this broker's Coordinator
+// and Leader. It is safe for concurrent use.
+type Service struct {
+	*peers
+	Coordinator *Coordinator
+	Leader      *Leader
+
+	dispatcher  *dispatch.Dispatcher
+	cached      *catalog.Cache
+	seen        seenWorkers
+	subscribing singleflight.Group
 }
 
 // New returns a Service, which serves while Run is running. It subscribes to cfg.Records.
 func New(cfg Config) *Service {
-	s := &Service{cfg: cfg, memory: fair.NewPool("queue_bytes", cfg.MemoryBytes), cache: fair.NewPool("queue_cache_bytes", cfg.Reads.Reader.Memory.Limit/4)}
-	s.memory.Register(cfg.Registerer)
-	s.cache.Register(cfg.Registerer)
-	s.parked = ledger.NewBudget("queue_parked_bytes", cfg.MemoryBytes)
-	s.parked.ByCreator.Register(cfg.Registerer)
-	s.surveys = ledger.NewBudget("queue_survey_bytes", cfg.MemoryBytes)
-	s.surveys.ByCreator.Register(cfg.Registerer)
-	s.outcomes = ledger.NewBudget("queue_outcome_bytes", cfg.MemoryBytes/2)
-	s.outcomes.ByCreator.Register(cfg.Registerer)
-	s.seen.byKey = map[workerKey]*seenWorker{}
-	s.seen.pool = fair.NewPool("queue_workers", maxSeenWorkers)
-	s.seen.pool.Register(cfg.Registerer)
-	s.retaining = metric.With(cfg.Registerer).Gauge("skein_queue_retaining_partitions",
-		"Partitions led by this broker whose retention waits for a queue's unsettled jobs.")
-	s.unfinished = make(chan struct{}, 1)
-	s.tasks.ctx, s.tasks.stop = context.WithCancel(context.Background())
-	cacheSlots := fair.NewPool("queue_cached_definitions", catalog.MaxCached)
-	cacheSlots.Register(cfg.Registerer)
-	s.cached = catalog.NewCache(cacheSlots, s.tasks.start)
-	s.partitions.open = map[topology.LogID]*partition{}
-	s.feeds.cluster, s.feeds.self, s.feeds.topics = cfg.Cluster, cfg.Self, map[uuid.UUID]*topicFeeds{}
-	s.catalogs = statelog.New(cfg.Config, statelog.Spec[*catalog.Machine]{
-		Name: feature, Level: topology.Level5, Topic: topology.QueuesTopic,
-		New: func(topology.Partition) *catalog.Machine { return catalog.New(s.memory, minLogBytes) },
-	})
+	pr := &peers{cfg: cfg}
+	pr.tasks.ctx, pr.tasks.stop = context.WithCancel(context.Background())
+	memory := cfg.newPool("queue_bytes", cfg.MemoryBytes)
+	co := newCoordinator(pr, memory)
+	ld := newLeader(pr, memory)
+	s := &Service{
+		peers:       pr,
+		Coordinator: co,
+		Leader:      ld,
+		cached:      catalog.NewCache(cfg.newPool("queue_cached_definitions", catalog.MaxCached), pr.tasks.start),
+		seen:        seenWorkers{pool: cfg.newPool("queue_workers", maxSeenWorkers), byKey: map[workerKey]*seenWorker{}},
+	}
+	pr.coordinatorOf = func(queue string) call.Led { return co.catalogs.ShardOf(queue) }
+	pr.onChange = s.cached.Forget
+
 	set := call.NewSet(cfg.Self, cfg.Cluster)
 	s.dispatcher = dispatch.New(dispatch.Config{
-		Self: cfg.Self, Cluster: cfg.Cluster, Calls: set, FeatureLevel: cfg.FeatureLevel, Count: s.countReady,
+		Self: cfg.Self, Cluster: cfg.Cluster, Calls: set, FeatureLevel: cfg.FeatureLevel, Count: ld.countReady,
 		Start: s.tasks.start, Stopping: s.tasks.ctx.Done(), Registerer: cfg.Registerer,
 	})
-	s.calls = calls{
+	ld.dispatcher = s.dispatcher
+	pr.calls = calls{
 		Set:     set,
-		change:  call.New(set, "queues/change", s.handleChange).WithTimeout(call.Timeout + leaderWait),
-		find:    call.New(set, "queues/find", s.handleFind),
-		define:  call.New(set, "queues/define", s.handleDefine),
-		lease:   call.New(set, "queues/lease", s.handleLease),
-		hurry:   call.New(set, "queues/hurry", s.rotations.handleHurry),
-		settle:  call.New(set, "queues/settle", s.handleSettle),
+		change:  call.New(set, "queues/change", co.handleChange).WithTimeout(call.Timeout + leaderWait),
+		find:    call.New(set, "queues/find", co.handleFind),
+		define:  call.New(set, "queues/define", ld.handleDefine),
+		lease:   call.New(set, "queues/lease", ld.handleLease),
+		hurry:   call.New(set, "queues/hurry", ld.rotations.handleHurry),
+		settle:  call.New(set, "queues/settle", ld.handleSettle),
 		inspect: call.New(set, "queues/inspect", s.handleInspect),
-		readers: call.New(set, "queues/readers", s.handleReaders),
-		restore: call.New(set, "queues/restore", s.handleRestore).WithTimeout(restoreTimeout),
-		tokens:  call.NewFrom(set, "queues/tokens", s.handleTokens),
+		readers: call.New(set, "queues/readers", co.handleReaders),
+		restore: call.New(set, "queues/restore", ld.handleRestore).WithTimeout(restoreTimeout),
+		tokens:  call.NewFrom(set, "queues/tokens", co.handleTokens),
 	}
-	s.rates = ratelimit.NewGate(s.askTokens, s.feeds.mark)
-	cfg.Records.OnAdvance(func(log topology.LogID, _ topology.Offset) { s.feeds.mark(log, "") })
 	return s
 }
 
 // Run serves until ctx ends.
 func (s *Service) Run(ctx context.Context) error {
-	s.tasks.start(s.catalogs.Run)
-	s.tasks.start(s.followLeadership)
-	s.tasks.start(s.maintain)
+	s.tasks.start(s.Coordinator.catalogs.Run)
+	s.tasks.start(s.Leader.followLeadership)
+	s.tasks.start(s.Leader.maintain)
 	s.tasks.start(func(ctx context.Context) {
 		for wait.Sleep(ctx, maintenanceInterval) {
-			s.reconcile(ctx)
-			s.audit(ctx)
-			s.confirmReaders(ctx)
+			s.Coordinator.reconcile(ctx)
+			s.Leader.audit(ctx)
+			s.Leader.confirmReaders(ctx)
 		}
 	})
 	for wait.Sleep(ctx, maintenanceInterval) {
-		for _, pt := range s.partitions.all() {
-			pt.expireCursors(false)
-			pt.restores.expire()
-		}
-		s.updateFloors(ctx)
+		s.Leader.tick(ctx)
 		s.seen.expire()
 		s.cached.Expire()
-		s.feeds.dropDeleted(s.cfg.TopicDeleted)
-		s.feeds.expire()
 		s.dispatcher.Expire()
 	}
 	s.tasks.end()
-	s.rates.Close()
+	s.Leader.rates.Close()
 	return nil
-}
-
-// check rejects a request for a queue that cannot exist.
-func (s *Service) check(queue string) error {
-	if err := topology.RequireLevel(s.cfg.FeatureLevel(), topology.Level5, feature); err != nil {
-		return err
-	}
-	if topology.CheckKafkaGroupID(queue) != nil {
-		return topology.CheckName("queue", queue)
-	}
-	return nil
-}
-
-// topicRef names a topic in a call between brokers.
-type topicRef struct {
-	Topic   string    `json:"topic,omitempty"`
-	TopicID uuid.UUID `json:"id"`
-}
-
-// topic asks other brokers for a topic that is named but unknown. topology.ErrUnknownTopic then means
-// that it is deleted.
-func (s *Service) topic(ctx context.Context, ref topicRef) (*topology.Topic, error) {
-	t, ok := s.cfg.Topics.ByID(ref.TopicID)
-	if !ok && ref.Topic != "" {
-		if err := s.cfg.Topics.Fetch(ctx, ref.TopicID, ref.Topic); err != nil {
-			return nil, err
-		}
-		t, ok = s.cfg.Topics.ByID(ref.TopicID)
-	}
-	if !ok || t.ID != ref.TopicID { // the ID of a companion also finds its topic
-		return nil, topology.ErrUnknownTopic
-	}
-	return &t, nil
-}
-
-// tasks owns the goroutines that requests start.
-type tasks struct {
-	ctx  context.Context
-	stop context.CancelFunc
-	mu   sync.Mutex // orders start and end
-	wg   sync.WaitGroup
-}
-
-// start runs fn until the Service stops, and returns false if it has stopped.
-func (t *tasks) start(fn func(context.Context)) bool {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.ctx.Err() != nil {
-		return false
-	}
-	t.wg.Go(func() { fn(t.ctx) })
-	return true
-}
-
-func (t *tasks) end() {
-	t.mu.Lock()
-	t.stop()
-	t.mu.Unlock()
-	t.wg.Wait()
 }

@@ -218,8 +218,8 @@ func isPermanent(err error) bool { return err != nil && !call.Retryable(err) }
 
 // reserve admits a request for leased batches, which the caller then resizes to what it got. It uses
 // the budget for proxied responses, because reading and encoding the batches wait for the other one.
-func (s *Service) reserve(ctx context.Context) (memory *fetch.Reservation, _ error) {
-	err := s.cfg.Reads.Proxied.Run(ctx, func(mem *fetch.Reservation) bool {
+func (pr *peers) reserve(ctx context.Context) (memory *fetch.Reservation, _ error) {
+	err := pr.cfg.Reads.Proxied.Run(ctx, func(mem *fetch.Reservation) bool {
 		memory = mem
 		return mem.Grow(fetch.SmallResponse/4, false)
 	})
@@ -312,7 +312,7 @@ func (rc *receiver) release(ctx context.Context, leased *leases, sent int) {
 	}
 }
 
-func (s *Service) releaseLeases(ctx context.Context, queue string, receipts []receipt) {
+func (pr *peers) releaseLeases(ctx context.Context, queue string, receipts []receipt) {
 	r := settleRequest{Queue: queue, Settlement: core.Settlement{Verdict: core.VerdictRelease}}
-	_, _ = s.settleAll(ctx, call.Idempotent, r, receipts) // otherwise they expire
+	_, _ = pr.settleAll(ctx, call.Idempotent, r, receipts) // otherwise they expire
 }

@@ -74,7 +74,7 @@ func (rc *receiver) ackSources() (sources []dispatch.Source) {
 		if !known {
 			continue
 		}
-		routes, _ := rc.s.feeds.get(&t, "")
+		routes := rc.s.Leader.routesOf(&t)
 		source := dispatch.Source{Key: dispatchKey(rc.Queue, &t), Leader: routes.leaderOf(ack.log.Partition)}
 		if !slices.Contains(sources, source) {
 			sources = append(sources, source)
@@ -85,7 +85,7 @@ func (rc *receiver) ackSources() (sources []dispatch.Source) {
 
 // leaseWithAcks calls a leader, and starts to settle the acks.
 func (rc *receiver) leaseWithAcks(ctx context.Context, t *topology.Topic, leader topology.Ordinal, r leaseRequest) (leaseResult, error) {
-	routes, _ := rc.s.feeds.get(t, "")
+	routes := rc.s.Leader.routesOf(t)
 	var elsewhere []receipt
 	for _, ack := range rc.acks.receipts {
 		p := ack.log.Partition
@@ -177,9 +177,9 @@ func (rc *receiver) finishAcks() ackOutcome {
 }
 
 // stageAcks is step 2. If it fails, storeAcks does all of the work.
-func (s *Service) stageAcks(ctx context.Context, t *topology.Topic, r *leaseRequest) {
+func (ld *Leader) stageAcks(ctx context.Context, t *topology.Topic, r *leaseRequest) {
 	for _, g := range r.Acks {
-		pt, err := s.openServed(t, g.Partition)
+		pt, err := ld.openServed(t, g.Partition)
 		if err == nil {
 			_ = pt.with(ctx, r.Queue, func(q *ledger.Queue) { q.StageAcks(g.Refs) })
 		}
@@ -187,12 +187,12 @@ func (s *Service) stageAcks(ctx context.Context, t *topology.Topic, r *leaseRequ
 }
 
 // storeAcks is step 4. It reports whether every ack has succeeded.
-func (s *Service) storeAcks(ctx context.Context, t *topology.Topic, r *leaseRequest) bool {
+func (ld *Leader) storeAcks(ctx context.Context, t *topology.Topic, r *leaseRequest) bool {
 	began := time.Now()
 	settled := 0
 	changes := make(map[*partition]pending, len(r.Acks))
 	for _, g := range r.Acks {
-		pt, err := s.openServed(t, g.Partition)
+		pt, err := ld.openServed(t, g.Partition)
 		if err != nil {
 			continue
 		}
@@ -207,7 +207,7 @@ func (s *Service) storeAcks(ctx context.Context, t *topology.Topic, r *leaseRequ
 		})
 	}
 	for pt, change := range changes {
-		err := s.awaitUnlessMoving(ctx, change, pt.token, began)
+		err := ld.awaitUnlessMoving(ctx, change, pt.token, began)
 		if err != nil {
 			return false
 		}

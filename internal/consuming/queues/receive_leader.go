@@ -43,18 +43,18 @@ type leaseResult struct {
 }
 
 // handleLease leases records of the partitions that this broker leads. It fails only without records.
-func (s *Service) handleLease(ctx context.Context, r leaseRequest) (result leaseResult, failure error) {
-	t, err := s.topic(ctx, r.topicRef)
+func (ld *Leader) handleLease(ctx context.Context, r leaseRequest) (result leaseResult, failure error) {
+	t, err := ld.topic(ctx, r.topicRef)
 	if err != nil {
 		return result, err
 	}
 	tk := &take{
-		s: s, caller: core.Caller{Principal: r.Principal}, queue: r.Queue, holder: core.LeaseHolder{ID: r.ID, Worker: r.Worker}, lease: r.Lease,
+		leader: ld, caller: core.Caller{Principal: r.Principal}, queue: r.Queue, holder: core.LeaseHolder{ID: r.ID, Worker: r.Worker}, lease: r.Lease,
 		create: !r.MustExist, records: r.MaxRecords, bytes: r.MaxBytes, above: r.Above, ignoreSuspects: r.IgnoreSuspects,
 	}
 	ctx = core.WithCaller(ctx, tk.caller)
-	s.stageAcks(ctx, t, &r)
-	routes, f := s.feeds.get(t, r.Queue)
+	ld.stageAcks(ctx, t, &r)
+	routes, f := ld.feeds.get(t, r.Queue)
 	for _, p := range f.marked(len(r.Acks) > 0) {
 		l := &core.PartitionLease{Partition: p}
 		tk.from(ctx, t, f, l)
@@ -69,10 +69,10 @@ func (s *Service) handleLease(ctx context.Context, r leaseRequest) (result lease
 			break
 		}
 	}
-	s.dispatcher.Served(dispatchKey(r.Queue, t), r.MaxRecords-tk.records)
+	ld.dispatcher.Served(dispatchKey(r.Queue, t), r.MaxRecords-tk.records)
 	result.Created = tk.created
 	submitted := time.Now()
-	result.Acked = s.storeAcks(ctx, t, &r)
+	result.Acked = ld.storeAcks(ctx, t, &r)
 	result.Partitions, err = tk.finishUnlessMoving(ctx, t, submitted)
 	if len(result.Partitions) > 0 {
 		result.Lease = result.Partitions[0].Lease

@@ -42,7 +42,7 @@ func (rc *receiver) resolve(ctx context.Context) []dispatch.Topic {
 			topics[i] = dispatch.Topic{Key: dispatch.Key{Topic: name}, Err: err}
 			continue
 		}
-		routes, _ := rc.s.feeds.get(&t, "")
+		routes := rc.s.Leader.routesOf(&t)
 		topics[i] = dispatch.Topic{
 			Key: dispatchKey(rc.Queue, &t), Leaders: routes.leaders, Led: routes.counts, Leaderless: routes.leaderless,
 		}
@@ -98,7 +98,7 @@ func (rc *receiver) subscribeAll(ctx context.Context) (bool, error) {
 	}
 	done := make(chan error, 1)
 	s.tasks.start(func(ctx context.Context) {
-		_, err, _ := s.pulls.Do(fmt.Sprintf("%q %q", r.Name, r.AddTopics), func() (any, error) {
+		_, err, _ := s.subscribing.Do(fmt.Sprintf("%q %q", r.Name, r.AddTopics), func() (any, error) {
 			result, err := s.submitChange(ctx, r)
 			rc.noteCreation(result.creation())
 			return nil, err

@@ -52,16 +52,17 @@ const (
 // Retrier runs dead jobs again, in batches.
 type Retrier struct {
 	*call.Set
-	jobs     *Jobs
+	peers    *peers
 	retry    call.Call[retryRequest, []deadletter.Outcome]
 	resolved call.Call[resolvedRequest, call.None]
 }
 
-// NewRetrier returns a Retrier for the queues of jobs.
-func NewRetrier(jobs *Jobs) *Retrier {
-	r := &Retrier{Set: call.NewSet(jobs.s.cfg.Self, jobs.s.cfg.Cluster), jobs: jobs}
-	r.retry = call.New(r.Set, "queues/retry-dead", r.handleRetry)
-	r.resolved = call.New(r.Set, "queues/resolved", r.handleResolved)
+// NewRetrier returns a Retrier for the queues of s.
+func NewRetrier(s *Service) *Retrier {
+	handler := &jobHandler{leader: s.Leader}
+	r := &Retrier{Set: call.NewSet(s.cfg.Self, s.cfg.Cluster), peers: s.peers}
+	r.retry = call.New(r.Set, "queues/retry-dead", handler.handleRetry)
+	r.resolved = call.New(r.Set, "queues/resolved", handler.handleResolved)
 	return r
 }
 
@@ -111,7 +112,7 @@ func (r *Retrier) Retry(ctx context.Context, queue string, t *topology.Topic, jo
 }
 
 func (r *Retrier) retryPartition(ctx context.Context, t *topology.Topic, req retryRequest) ([]deadletter.Outcome, error) {
-	current, err := r.jobs.s.cfg.Topics.FindPartition(ctx, *t, req.Partition)
+	current, err := r.peers.cfg.Topics.FindPartition(ctx, *t, req.Partition)
 	if errors.Is(err, topology.ErrInvalid) { // the topic was restored from before the partition was added
 		return slices.Repeat([]deadletter.Outcome{deadletter.Gone}, len(req.Jobs)), nil
 	} else if err != nil {
@@ -121,14 +122,14 @@ func (r *Retrier) retryPartition(ctx context.Context, t *topology.Topic, req ret
 	if req.DryRun {
 		kind = call.Read
 	}
-	return atLeader(ctx, r.jobs, r.retry, kind, &current, req.Partition, req)
+	return atLeader(ctx, r.peers, r.retry, kind, &current, req.Partition, req)
 }
 
 // handleRetry returns an error if it would defer the first job and retry no other, so that a caller
 // who repeats it either advances or learns why not.
-func (r *Retrier) handleRetry(ctx context.Context, req retryRequest) ([]deadletter.Outcome, error) {
+func (h *jobHandler) handleRetry(ctx context.Context, req retryRequest) ([]deadletter.Outcome, error) {
 	ctx = req.withCaller(ctx)
-	reader, err := r.jobs.openReader(ctx, &req.queuePartition)
+	reader, err := h.leader.openReader(ctx, &req.queuePartition)
 	if err != nil {
 		return nil, err
 	}
@@ -215,7 +216,7 @@ func (r *Retrier) CountResolved(ctx context.Context, queue string, t *topology.T
 			continue
 		}
 		calls.Go(func() error {
-			leader, err := r.jobs.s.cfg.Cluster.Leader(t.PartitionToken(p))
+			leader, err := r.peers.cfg.Cluster.Leader(t.PartitionToken(p))
 			if err == nil {
 				_, err = r.resolved.At(ctx, leader, resolvedRequest{newQueuePartition(ctx, queue, t, p), n})
 			}
@@ -225,8 +226,8 @@ func (r *Retrier) CountResolved(ctx context.Context, queue string, t *topology.T
 	_ = calls.Wait() // after a failure, the warning lasts until a job succeeds
 }
 
-func (r *Retrier) handleResolved(ctx context.Context, req resolvedRequest) (call.None, error) {
-	reader, err := r.jobs.openReader(ctx, &req.queuePartition)
+func (h *jobHandler) handleResolved(ctx context.Context, req resolvedRequest) (call.None, error) {
+	reader, err := h.leader.openReader(ctx, &req.queuePartition)
 	if err != nil {
 		return call.None{}, err
 	}

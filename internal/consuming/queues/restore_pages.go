@@ -62,12 +62,12 @@ func (s *Service) importPage(ctx context.Context, d *catalog.Definition, o manif
 	return err
 }
 
-func (s *Service) handleRestore(ctx context.Context, r restoreRequest) (none call.None, _ error) {
-	t, err := s.topic(ctx, r.topicRef)
+func (ld *Leader) handleRestore(ctx context.Context, r restoreRequest) (none call.None, _ error) {
+	t, err := ld.topic(ctx, r.topicRef)
 	if err != nil {
 		return none, err
 	}
-	pt, err := s.open(t, r.Partition)
+	pt, err := ld.open(t, r.Partition)
 	if err != nil {
 		return none, err
 	}

@@ -46,64 +46,64 @@ func (rs *retentionState) wanted(t *topology.Topic) topology.Offset {
 }
 
 // BeforeRetain is called before retention moves the start of log, and returns how far it may move now.
-func (s *Service) BeforeRetain(log topology.LogID, start topology.Offset) topology.Offset {
-	t, ok := s.cfg.Topics.ByID(log.Topic)
+func (ld *Leader) BeforeRetain(log topology.LogID, start topology.Offset) topology.Offset {
+	t, ok := ld.cfg.Topics.ByID(log.Topic)
 	if !ok || t.ID != log.Topic { // an internal log, or a deleted topic
 		return start
 	}
 	retains := t.Config.RetainsUnsettled()
-	if s.cfg.FeatureLevel() < topology.Level5 || !s.hasLedger(&t, topology.LedgersTopic(t.ID), log.Partition) {
+	if ld.cfg.FeatureLevel() < topology.Level5 || !ld.hasLedger(&t, topology.LedgersTopic(t.ID), log.Partition) {
 		if retains {
 			return 0
 		}
 		return start
 	}
-	if !retains && s.cfg.AdmitWrite(1) != nil {
+	if !retains && ld.cfg.AdmitWrite(1) != nil {
 		return start // no letter can be written, and only retention can free the space
 	}
-	pt, err := s.open(&t, log.Partition)
+	pt, err := ld.open(&t, log.Partition)
 	if err != nil {
 		return 0
 	}
 	pt.retention.request.Store(&retentionRequest{start, t.Updated})
-	ctx, cancel := context.WithTimeout(s.tasks.ctx, 2*scanSlice)
+	ctx, cancel := context.WithTimeout(ld.tasks.ctx, 2*scanSlice)
 	defer cancel()
 	if !retains {
-		return s.expire(ctx, pt, &t, start)
+		return ld.expire(ctx, pt, &t, start)
 	}
 	var allowed topology.Offset
 	_ = pt.shard.With(ctx, func(m *ledger.Machine) { // without the ledger, everything stays
 		allowed = m.Release(time.Now(), start)
-		pt.retention.unconfirmed.Store(m.Confirmed() < s.cfg.Records.HighWatermark(log))
+		pt.retention.unconfirmed.Store(m.Confirmed() < ld.cfg.Records.HighWatermark(log))
 	})
 	if allowed < start {
-		s.continueLater(pt) // a queue may only have to pass over filtered records
+		ld.continueLater(pt) // a queue may only have to pass over filtered records
 	}
 	return allowed
 }
 
 // expire makes the queues of a partition give up on the jobs below start, and returns how far they are.
-func (s *Service) expire(ctx context.Context, pt *partition, t *topology.Topic, start topology.Offset) topology.Offset {
+func (ld *Leader) expire(ctx context.Context, pt *partition, t *topology.Topic, start topology.Offset) topology.Offset {
 	definitions, err := pt.definitions(ctx)
 	if err != nil {
 		return 0
 	}
 	allowed := start
 	for _, d := range definitions {
-		reached, err := s.expireQueue(core.WithCaller(ctx, core.Caller{Principal: d.Creator}), pt, t, d, start)
+		reached, err := ld.expireQueue(core.WithCaller(ctx, core.Caller{Principal: d.Creator}), pt, t, d, start)
 		allowed = min(allowed, reached)
 		if isUnfinished(err) || ctx.Err() != nil {
-			s.continueLater(pt)
+			ld.continueLater(pt)
 		}
 	}
 	return allowed
 }
 
-func (s *Service) expireQueue(ctx context.Context, pt *partition, t *topology.Topic, d *ledger.Definition, start topology.Offset) (reached topology.Offset, _ error) {
-	if err := s.trim(ctx, pt, t, d); err != nil { // a deleted record can get no letter
+func (ld *Leader) expireQueue(ctx context.Context, pt *partition, t *topology.Topic, d *ledger.Definition, start topology.Offset) (reached topology.Offset, _ error) {
+	if err := ld.trim(ctx, pt, t, d); err != nil { // a deleted record can get no letter
 		return 0, err
 	}
-	c := s.sideCursor(pt, t, d)
+	c := ld.sideCursor(pt, t, d)
 	defer c.clear()
 	var plan ledger.RetainPlan
 	err := forSlice(func() (bool, error) {
@@ -144,7 +144,7 @@ type readers struct {
 }
 
 // confirmReaders compares the ledgers that retention is waiting for with the coordinators.
-func (s *Service) confirmReaders(ctx context.Context) {
+func (ld *Leader) confirmReaders(ctx context.Context) {
 	type candidate struct {
 		pt    *partition
 		topic *topology.Topic
@@ -152,9 +152,9 @@ func (s *Service) confirmReaders(ctx context.Context) {
 	}
 	var candidates []candidate
 	topics := map[string]bool{}
-	s.eachServed(func(pt *partition, t *topology.Topic) {
+	ld.eachServed(func(pt *partition, t *topology.Topic) {
 		if pt.retention.unconfirmed.Swap(false) { // after a failure, retention asks again
-			candidates = append(candidates, candidate{pt, t, s.cfg.Records.HighWatermark(pt.log)})
+			candidates = append(candidates, candidate{pt, t, ld.cfg.Records.HighWatermark(pt.log)})
 			topics[t.Name] = true
 		}
 	})
@@ -163,7 +163,7 @@ func (s *Service) confirmReaders(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, 2*call.Timeout)
 	defer cancel()
-	revisions, complete := s.findReaders(ctx, slices.Sorted(maps.Keys(topics)))
+	revisions, complete := ld.findReaders(ctx, slices.Sorted(maps.Keys(topics)))
 	if !complete {
 		return
 	}
@@ -171,19 +171,19 @@ func (s *Service) confirmReaders(ctx context.Context) {
 		var outdated []string
 		_ = c.pt.shard.With(ctx, func(m *ledger.Machine) { outdated = m.Confirm(revisions[c.topic.Name], c.end) })
 		for _, queue := range outdated {
-			_, _ = s.submitChange(ctx, changeRequest{QueueChange: core.QueueChange{Name: queue, ConfigOnly: true}, Resync: true})
+			_, _ = ld.submitChange(ctx, changeRequest{QueueChange: core.QueueChange{Name: queue, ConfigOnly: true}, Resync: true})
 		}
 	}
 }
 
 // findReaders returns the revisions of the queues of some topics, and whether every coordinator has responded.
-func (s *Service) findReaders(ctx context.Context, topics []string) (revisions map[string]map[string]int64, complete bool) {
+func (pr *peers) findReaders(ctx context.Context, topics []string) (revisions map[string]map[string]int64, complete bool) {
 	revisions = map[string]map[string]int64{}
 	for _, topic := range topics {
 		revisions[topic] = map[string]int64{}
 	}
 	covered := map[int]bool{}
-	for _, result := range s.readers.AtLeaders(ctx, append(s.cfg.Cluster.Live(), s.cfg.Self), topics) {
+	for _, result := range pr.readers.AtLeaders(ctx, append(pr.cfg.Cluster.Live(), pr.cfg.Self), topics) {
 		for _, shard := range result.Value.Shards {
 			covered[shard] = true
 		}
@@ -194,38 +194,12 @@ func (s *Service) findReaders(ctx context.Context, topics []string) (revisions m
 	return revisions, len(covered) == topology.QueuesTopic.Partitions
 }
 
-// handleReaders omits the shards that it cannot serve.
-func (s *Service) handleReaders(ctx context.Context, topics []string) (readers, error) {
-	found := readers{Revisions: map[string]map[string]int64{}}
-	for _, topic := range topics {
-		found.Revisions[topic] = map[string]int64{}
-	}
-	for i, shard := range s.catalogs.Shards() {
-		if !shard.IsLeader() {
-			continue
-		}
-		definitions, err := storedDefinitions(ctx, shard)
-		if err != nil {
-			continue
-		}
-		found.Shards = append(found.Shards, i)
-		for _, d := range definitions {
-			for _, topic := range d.Topics {
-				if queues := found.Revisions[topic]; queues != nil {
-					queues[d.Name] = d.Revision
-				}
-			}
-		}
-	}
-	return found, nil
-}
-
 // updateFloors publishes the floors for AdmitRecords, which must not wait for a ledger.
-func (s *Service) updateFloors(ctx context.Context) {
+func (ld *Leader) updateFloors(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, maintenanceInterval)
 	defer cancel()
 	retaining := 0
-	s.eachServed(func(pt *partition, t *topology.Topic) {
+	ld.eachServed(func(pt *partition, t *topology.Topic) {
 		if !t.Config.RetainsUnsettled() {
 			pt.retention.floor.Store(nil)
 			return
@@ -235,23 +209,23 @@ func (s *Service) updateFloors(ctx context.Context) {
 			return
 		}
 		pt.retention.floor.Store(&floor)
-		if max(floor, s.cfg.Records.Info(pt.log).Start) < pt.retention.wanted(t) {
+		if max(floor, ld.cfg.Records.Info(pt.log).Start) < pt.retention.wanted(t) {
 			retaining++
 		}
 	})
-	s.retaining.Set(float64(retaining))
+	ld.retaining.Set(float64(retaining))
 }
 
 // AdmitRecords returns topology.ErrBacklogFull if the records from the floor on exceed the retentionBytes
 // of a partition that this broker leads. t has retainUnsettled.
-func (s *Service) AdmitRecords(t *topology.Topic, p topology.Partition) error {
-	policy, _ := s.cfg.Topics.Policy(t.ID)
+func (ld *Leader) AdmitRecords(t *topology.Topic, p topology.Partition) error {
+	policy, _ := ld.cfg.Topics.Policy(t.ID)
 	if policy.RetentionBytes <= 0 {
 		return nil
 	}
-	floor := s.cfg.Records.Info(t.Log(p)).Start
-	if s.hasLedger(t, topology.LedgersTopic(t.ID), p) {
-		pt, err := s.open(t, p)
+	floor := ld.cfg.Records.Info(t.Log(p)).Start
+	if ld.hasLedger(t, topology.LedgersTopic(t.ID), p) {
+		pt, err := ld.open(t, p)
 		if err != nil {
 			return nil // the write fails for the same reason
 		}
@@ -261,33 +235,33 @@ func (s *Service) AdmitRecords(t *topology.Topic, p topology.Partition) error {
 		}
 		floor = max(floor, *known)
 	}
-	if s.exceedsBytes(t.Log(p), floor, policy.RetentionBytes) {
+	if ld.exceedsBytes(t.Log(p), floor, policy.RetentionBytes) {
 		return fmt.Errorf("%s/%d: %w", t.Name, p, topology.ErrBacklogFull)
 	}
 	return nil
 }
 
 // exceedsBytes reports whether a log from an offset on is larger than limit, if that is positive.
-func (s *Service) exceedsBytes(log topology.LogID, from topology.Offset, limit int64) bool {
+func (ld *Leader) exceedsBytes(log topology.LogID, from topology.Offset, limit int64) bool {
 	if limit <= 0 {
 		return false
 	}
-	bytes, _ := s.cfg.Backlog(log, from)
+	bytes, _ := ld.cfg.Backlog(log, from)
 	return bytes > limit
 }
 
 // describeRetention adds to a queue's status how its oldest unsettled record stands with retention.
-func (s *Service) describeRetention(pt *partition, t *topology.Topic, status *topology.QueuePartition) {
-	policy, _ := s.cfg.Topics.Policy(t.ID)
+func (ld *Leader) describeRetention(pt *partition, t *topology.Topic, status *topology.QueuePartition) {
+	policy, _ := ld.cfg.Topics.Policy(t.ID)
 	if t.Config.RetainsUnsettled() {
 		status.Retaining = status.Start < pt.retention.wanted(t)
-		status.BacklogFull = s.exceedsBytes(pt.log, status.Start, policy.RetentionBytes)
+		status.BacklogFull = ld.exceedsBytes(pt.log, status.Start, policy.RetentionBytes)
 		return
 	}
 	if status.Backlog+status.Delayed == 0 {
 		return
 	}
-	bytes, since := s.cfg.Backlog(pt.log, status.Start)
+	bytes, since := ld.cfg.Backlog(pt.log, status.Start)
 	if policy.RetentionAge > 0 && !since.IsZero() {
 		status.RetentionUsed = time.Since(since).Seconds() / policy.RetentionAge.Seconds()
 	}

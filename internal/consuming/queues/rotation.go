@@ -77,8 +77,8 @@ func (rs *rotations) handleHurry(_ context.Context, m rotatingMember) (call.None
 }
 
 // hurryOthers follows a fetch that had records. A lost notice only slows the member down.
-func (s *Service) hurryOthers(m rotatingMember) {
-	if s.cfg.FeatureLevel() >= topology.Level6 && s.rotations.claimNotice(m) {
-		s.tasks.start(func(ctx context.Context) { s.hurry.AtEach(ctx, s.cfg.Cluster.Live(), m) })
+func (ld *Leader) hurryOthers(m rotatingMember) {
+	if ld.cfg.FeatureLevel() >= topology.Level6 && ld.rotations.claimNotice(m) {
+		ld.tasks.start(func(ctx context.Context) { ld.hurry.AtEach(ctx, ld.cfg.Cluster.Live(), m) })
 	}
 }

@@ -59,7 +59,7 @@ func (c *cursor) prepare(ctx context.Context, want int) (plan ledger.Plan, idle 
 		if found := len(plan.Ready) > 0; found && (round >= fillRounds || plan.Short == 0 && (round > 0 || plan.Rescan < 0)) {
 			return plan, false, nil
 		} else if !found && round > 0 && time.Since(began) > scanSlice {
-			c.s.continueLater(c.pt)
+			c.leader.continueLater(c.pt)
 			return plan, false, errScanning
 		}
 		var rescanErr error
@@ -71,7 +71,7 @@ func (c *cursor) prepare(ctx context.Context, want int) (plan ledger.Plan, idle 
 				size = min(plan.Room, max(plan.Short, 8*size)) // filters, delays and keys pass over records
 				page, err = c.page(ctx, plan.Definition, plan.Next, end, size)
 				if plan.MaxPerKey > 0 && end-plan.Next > ledger.MaxPage {
-					c.s.continueLater(c.pt) // see scanPastTenants
+					c.leader.continueLater(c.pt) // see scanPastTenants
 				}
 			}
 		}
@@ -80,7 +80,7 @@ func (c *cursor) prepare(ctx context.Context, want int) (plan ledger.Plan, idle 
 		case len(plan.Ready) > 0:
 			return plan, false, nil
 		default: // free memory and the end of an open transaction mark nothing
-			hasMore := plan.Overdue || c.s.cfg.Records.HighWatermark(c.pt.log) > plan.Next
+			hasMore := plan.Overdue || c.leader.cfg.Records.HighWatermark(c.pt.log) > plan.Next
 			blocked := plan.Short > 0 && hasMore
 			return plan, err == nil && !blocked, err
 		}
@@ -90,8 +90,8 @@ func (c *cursor) prepare(ctx context.Context, want int) (plan ledger.Plan, idle 
 // end returns where a committed read from next stops. Two followers form a quorum, so a producer can
 // have its receipt before the leader's own write finishes.
 func (c *cursor) end(ctx context.Context, next topology.Offset) topology.Offset {
-	reader := c.s.cfg.Reads.Reader
-	if c.s.cfg.Records.HighWatermark(c.pt.log) > next {
+	reader := c.leader.cfg.Reads.Reader
+	if c.leader.cfg.Records.HighWatermark(c.pt.log) > next {
 		_ = reader.WaitFor(ctx, c.pt.log, next, fetch.LocalWriteWait) // End reports what has arrived
 	}
 	return reader.End(ctx, c.pt.log, next)
@@ -154,7 +154,7 @@ func (c *cursor) read(ctx context.Context, s ledger.Stretch) (*ledger.Page, erro
 
 // isCompacted reports whether compaction has removed records from a batch.
 func (c *cursor) isCompacted(sp *span) bool {
-	return sp.Bytes != nil && sp.Header.Sparse() && sp.from < c.s.cfg.Compaction(c.pt.log).Target
+	return sp.Bytes != nil && sp.Header.Sparse() && sp.from < c.leader.cfg.Compaction(c.pt.log).Target
 }
 
 // isMarker reports whether a record only says that a dead letter was redelivered. It is no job.
@@ -191,7 +191,7 @@ func describe(d *ledger.Definition, r *recordbatch.Record, appended, now int64) 
 	return seen
 }
 
-// rateSource identifies a queue's partition to Service.rates.
+// rateSource identifies a queue's partition to Leader.rates.
 func rateSource(pt *partition, d *ledger.Definition) ratelimit.Source {
 	return ratelimit.Source{Queue: d.Name, Revision: d.Revision, Log: pt.log}
 }
@@ -202,7 +202,7 @@ func (c *cursor) applyRate(plan *ledger.Plan, limit func(topology.Rate) int) (he
 	if plan.MaxRate.IsZero() || len(plan.Ready) == 0 {
 		return false, nil
 	}
-	held, err = c.s.rates.Holds(rateSource(c.pt, plan.Definition))
+	held, err = c.leader.rates.Holds(rateSource(c.pt, plan.Definition))
 	if held {
 		plan.Ready = nil
 	} else {
@@ -212,8 +212,8 @@ func (c *cursor) applyRate(plan *ledger.Plan, limit func(topology.Rate) int) (he
 }
 
 // scan is cursor.prepare for a caller that takes no records.
-func (s *Service) scan(ctx context.Context, pt *partition, t *topology.Topic, queue string, want int) (plan ledger.Plan, idle bool, _ error) {
-	c, err := s.lockCursor(ctx, pt, t, queue)
+func (ld *Leader) scan(ctx context.Context, pt *partition, t *topology.Topic, queue string, want int) (plan ledger.Plan, idle bool, _ error) {
+	c, err := ld.lockCursor(ctx, pt, t, queue)
 	if err != nil {
 		return plan, false, err
 	}

@@ -289,11 +289,11 @@ func TestLedgerCatchesUpWithALostDeletion(t *testing.T) {
 	f := start(t, 2)
 	f.receive()
 	s := f.Core.Queues.(*queues.Service)
-	if led := s.Led(); len(led) != 1 || len(led[0].Partitions) != 2 {
+	if led := s.Leader.Led(); len(led) != 1 || len(led[0].Partitions) != 2 {
 		t.Fatalf("led: %+v", led)
 	}
 	f.must(s.LoseDeletion(t.Context(), "q"))
-	nodetest.Await(t, "the ledgers to drop the queue", func() bool { return len(s.Led()) == 0 })
+	nodetest.Await(t, "the ledgers to drop the queue", func() bool { return len(s.Leader.Led()) == 0 })
 	f.add(0, "a")
 	f.receive("a")
 }

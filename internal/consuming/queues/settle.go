@@ -76,9 +76,9 @@ type partitionRefs struct {
 
 // receiptTopic returns the topic of a receipt, or nil if its leases are lost. An unknown ID is that of a
 // new topic, or of one from before a restore. The queue's definition tells them apart.
-func (s *Service) receiptTopic(ctx context.Context, id uuid.UUID, definition func() (*catalog.Definition, error)) (*topology.Topic, error) {
+func (pr *peers) receiptTopic(ctx context.Context, id uuid.UUID, definition func() (*catalog.Definition, error)) (*topology.Topic, error) {
 	ref := topicRef{TopicID: id}
-	if _, known := s.cfg.Topics.ByID(id); !known && !s.cfg.TopicDeleted(id) {
+	if _, known := pr.cfg.Topics.ByID(id); !known && !pr.cfg.TopicDeleted(id) {
 		d, err := definition()
 		if errors.Is(err, topology.ErrUnknownGroup) {
 			return nil, nil
@@ -89,7 +89,7 @@ func (s *Service) receiptTopic(ctx context.Context, id uuid.UUID, definition fun
 			ref.Topic = d.Subscriptions[i].Topic
 		}
 	}
-	t, err := s.topic(ctx, ref)
+	t, err := pr.topic(ctx, ref)
 	if errors.Is(err, topology.ErrUnknownTopic) {
 		return nil, nil
 	}
@@ -97,13 +97,13 @@ func (s *Service) receiptTopic(ctx context.Context, id uuid.UUID, definition fun
 }
 
 // groupReceipts groups receipts by partition. Those of topics that no longer exist are lost.
-func (s *Service) groupReceipts(ctx context.Context, queue string, receipts []receipt) (groups []*partitionRefs, lost []int, _ error) {
-	definition := sync.OnceValues(func() (*catalog.Definition, error) { return s.definition(ctx, queue) })
+func (pr *peers) groupReceipts(ctx context.Context, queue string, receipts []receipt) (groups []*partitionRefs, lost []int, _ error) {
+	definition := sync.OnceValues(func() (*catalog.Definition, error) { return pr.definition(ctx, queue) })
 	byLog := map[topology.LogID]*partitionRefs{}
 	for i, r := range receipts {
 		g := byLog[r.log]
 		if g == nil {
-			t, err := s.receiptTopic(ctx, r.log.Topic, definition)
+			t, err := pr.receiptTopic(ctx, r.log.Topic, definition)
 			if err != nil {
 				return nil, nil, err
 			}
@@ -121,14 +121,14 @@ func (s *Service) groupReceipts(ctx context.Context, queue string, receipts []re
 
 // settleAll runs r at the leaders of the receipts, and returns the indexes of those that are lost.
 // During an election it repeats the part that was not confirmed.
-func (s *Service) settleAll(ctx context.Context, kind call.Kind, r settleRequest, receipts []receipt) (lost []int, _ error) {
+func (pr *peers) settleAll(ctx context.Context, kind call.Kind, r settleRequest, receipts []receipt) (lost []int, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, call.Timeout+leaderWait)
 	defer cancel()
 	var left []*partitionRefs
 	grouped, applied := false, false
 	err := call.Retry(ctx, kind, leaderWait, func(bool) (failure error) {
 		if !grouped {
-			if left, lost, failure = s.groupReceipts(ctx, r.Queue, receipts); failure != nil {
+			if left, lost, failure = pr.groupReceipts(ctx, r.Queue, receipts); failure != nil {
 				return failure
 			}
 		}
@@ -136,7 +136,7 @@ func (s *Service) settleAll(ctx context.Context, kind call.Kind, r settleRequest
 		groups := left
 		grouped, left = true, nil
 		for _, g := range groups {
-			if leader, err := s.cfg.Cluster.Leader(g.topic.PartitionToken(g.Partition)); err != nil {
+			if leader, err := pr.cfg.Cluster.Leader(g.topic.PartitionToken(g.Partition)); err != nil {
 				left, failure = append(left, g), err
 			} else {
 				byLeader[leader] = append(byLeader[leader], g)
@@ -147,7 +147,7 @@ func (s *Service) settleAll(ctx context.Context, kind call.Kind, r settleRequest
 			for _, g := range groups {
 				r.Partitions = append(r.Partitions, *g)
 			}
-			return s.settle.At(ctx, leader, r)
+			return pr.settle.At(ctx, leader, r)
 		}) {
 			var indexes []int
 			for _, g := range byLeader[result.Broker] {
@@ -178,7 +178,7 @@ func worse(first, second error) error {
 }
 
 // handleSettle returns the indexes of the lost leases, counted across the partitions.
-func (s *Service) handleSettle(ctx context.Context, r settleRequest) (lost []int, failure error) {
+func (ld *Leader) handleSettle(ctx context.Context, r settleRequest) (lost []int, failure error) {
 	var changes []pending
 	first, applied := 0, false
 	for _, g := range r.Partitions {
@@ -186,13 +186,13 @@ func (s *Service) handleSettle(ctx context.Context, r settleRequest) (lost []int
 		for i := range gone {
 			gone[i] = i
 		}
-		t, err := s.topic(ctx, g.topicRef)
+		t, err := ld.topic(ctx, g.topicRef)
 		var record recordbatch.Record
 		if err == nil && r.Redeliver {
-			record, err = s.cfg.Reads.Reader.CopyRecord(ctx, t, g.Partition, g.Refs[0].Offset) // it must still exist
+			record, err = ld.cfg.Reads.Reader.CopyRecord(ctx, t, g.Partition, g.Refs[0].Offset) // it must still exist
 		}
 		if err == nil {
-			changes = append(changes, s.submitTo(ctx, t, g.Partition, r.Queue, func(_ *ledger.Machine, q *ledger.Queue) {
+			changes = append(changes, ld.submitTo(ctx, t, g.Partition, r.Queue, func(_ *ledger.Machine, q *ledger.Queue) {
 				switch applied = true; {
 				case q == nil:
 				case r.Redeliver:
@@ -202,7 +202,7 @@ func (s *Service) handleSettle(ctx context.Context, r settleRequest) (lost []int
 					gone = q.Settle(g.Refs, r.Settlement)
 				case q.Hold(r.Hold, g.Refs):
 					gone = nil
-					s.partitions.holds(t.Log(g.Partition))
+					ld.partitions.holds(t.Log(g.Partition))
 				}
 			}))
 		}

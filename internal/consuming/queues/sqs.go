@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/consuming/queues/catalog"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
@@ -19,12 +20,13 @@ type SQSTopics interface {
 
 // SQS implements core.SQSQueues.
 type SQS struct {
-	s      *Service
+	peers  *peers
+	cached *catalog.Cache
 	topics SQSTopics
 }
 
 // NewSQS returns the SQS queues of a Service.
-func NewSQS(s *Service, topics SQSTopics) *SQS { return &SQS{s, topics} }
+func NewSQS(s *Service, topics SQSTopics) *SQS { return &SQS{s.peers, s.cached, topics} }
 
 // FindSQSQueue implements core.SQSQueues.
 func (v *SQS) FindSQSQueue(ctx context.Context, _ core.Caller, name string) (core.SQSQueue, error) {
@@ -49,7 +51,7 @@ func (v *SQS) learnOwnedTopic(ctx context.Context, q *topology.Queue) error {
 	if q.SQS == nil || q.SQS.OwnedTopic == uuid.Nil {
 		return nil
 	}
-	err := v.s.cfg.Topics.Fetch(ctx, q.SQS.OwnedTopic, q.Name)
+	err := v.peers.cfg.Topics.Fetch(ctx, q.SQS.OwnedTopic, q.Name)
 	if errors.Is(err, topology.ErrUnknownTopic) {
 		return nil
 	}
@@ -58,7 +60,7 @@ func (v *SQS) learnOwnedTopic(ctx context.Context, q *topology.Queue) error {
 
 // CachedSQSQueue implements core.SQSQueues.
 func (v *SQS) CachedSQSQueue(ctx context.Context, _ core.Caller, name string) (core.SQSQueue, error) {
-	q, err := v.s.cached.Get(ctx, name, v.definition)
+	q, err := v.cached.Get(ctx, name, v.definition)
 	if err != nil {
 		return core.SQSQueue{}, err
 	}
@@ -66,14 +68,14 @@ func (v *SQS) CachedSQSQueue(ctx context.Context, _ core.Caller, name string) (c
 }
 
 func (v *SQS) requireLevel() error {
-	return topology.RequireLevel(v.s.cfg.FeatureLevel(), topology.Level6, "the SQS protocol")
+	return topology.RequireLevel(v.peers.cfg.FeatureLevel(), topology.Level6, "the SQS protocol")
 }
 
 func (v *SQS) definition(ctx context.Context, name string) (*topology.Queue, error) {
 	if err := v.requireLevel(); err != nil {
 		return nil, err
 	}
-	d, err := v.s.definition(ctx, name)
+	d, err := v.peers.definition(ctx, name)
 	if err != nil {
 		return nil, err
 	}
@@ -86,7 +88,7 @@ func (v *SQS) definition(ctx context.Context, name string) (*topology.Queue, err
 func readsOwnTopic(q *topology.Queue) bool { return slices.Contains(q.Topics, q.Name) }
 
 func (v *SQS) withTopic(ctx context.Context, q *topology.Queue) (core.SQSQueue, error) {
-	t, err := v.s.cfg.Topics.Find(ctx, q.Name)
+	t, err := v.peers.cfg.Topics.Find(ctx, q.Name)
 	if errors.Is(err, topology.ErrUnknownTopic) {
 		return core.SQSQueue{Queue: q}, nil
 	}
@@ -97,8 +99,8 @@ func (v *SQS) withTopic(ctx context.Context, q *topology.Queue) (core.SQSQueue, 
 }
 
 // CountSQSQueue implements core.SQSQueues.
-func (v *SQS) CountSQSQueue(ctx context.Context, c core.Caller, name string) (counts topology.QueueCounts, _ error) {
-	status, err := v.s.DescribeQueue(ctx, c, name)
+func (v *SQS) CountSQSQueue(ctx context.Context, _ core.Caller, name string) (counts topology.QueueCounts, _ error) {
+	status, err := v.peers.describe(ctx, name)
 	if err != nil {
 		return counts, err
 	}
@@ -115,7 +117,7 @@ func (v *SQS) ListSQSQueues(ctx context.Context, _ core.Caller) (list []topology
 	if err := v.requireLevel(); err != nil {
 		return nil, err
 	}
-	all, err := v.s.list(ctx, inspectRequest{DefinitionsOnly: true})
+	all, err := v.peers.list(ctx, inspectRequest{DefinitionsOnly: true})
 	if err != nil {
 		return nil, err
 	}
@@ -153,14 +155,14 @@ func (v *SQS) DeleteSQSQueue(ctx context.Context, c core.Caller, name string) er
 	if q.SQS != nil {
 		deletion.IfOwns = q.SQS.OwnedTopic
 	}
-	_, err = v.s.submitChange(ctx, deletion)
+	_, err = v.peers.submitChange(ctx, deletion)
 	return err
 }
 
 // deleteTopic deletes the topic of a queue, unless another queue reads it. It fails if the queue's deletion
 // would.
 func (v *SQS) deleteTopic(ctx context.Context, name string, id uuid.UUID) error {
-	all, err := v.s.list(ctx, inspectRequest{DefinitionsOnly: true})
+	all, err := v.peers.list(ctx, inspectRequest{DefinitionsOnly: true})
 	if err != nil {
 		return err
 	}

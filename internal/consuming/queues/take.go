@@ -24,7 +24,7 @@ var errTooLate = fmt.Errorf("%w: the partition was not ready in time", topology.
 
 // take is one request's leases on the partitions that this broker leads.
 type take struct {
-	s      *Service
+	leader *Leader
 	caller core.Caller
 	queue  string
 	holder core.LeaseHolder
@@ -63,11 +63,11 @@ func (tk *take) from(ctx context.Context, t *topology.Topic, f *feed, result *co
 	if !errors.Is(result.Err, errNoQueue) {
 		return
 	}
-	created, err := tk.s.pull(ctx, tk.caller, t, tk.queue, tk.create)
+	created, err := tk.leader.pull(ctx, tk.caller, t, tk.queue, tk.create)
 	tk.created = cmp.Or(tk.created, created)
 	if err != nil {
 		result.Err = err
-		tk.s.feeds.drop(t.ID, tk.queue)
+		tk.leader.feeds.drop(t.ID, tk.queue)
 		return
 	}
 	result.Err = tk.tryFrom(ctx, t, f, mark, result)
@@ -77,11 +77,11 @@ func (tk *take) from(ctx context.Context, t *topology.Topic, f *feed, result *co
 }
 
 func (tk *take) tryFrom(ctx context.Context, t *topology.Topic, f *feed, mark uint32, result *core.PartitionLease) error {
-	pt, err := tk.s.openServed(t, result.Partition)
+	pt, err := tk.leader.openServed(t, result.Partition)
 	if err != nil {
 		return err
 	}
-	c, err := tk.s.lockCursor(ctx, pt, t, tk.queue)
+	c, err := tk.leader.lockCursor(ctx, pt, t, tk.queue)
 	if err != nil {
 		return err
 	}
@@ -133,7 +133,7 @@ func (tk *take) tryFrom(ctx context.Context, t *topology.Topic, f *feed, mark ui
 		if needsTokens && len(g.Offsets) > 0 {
 			// Asking after the read wastes no tokens on records that do not fit.
 			read := g.Offsets
-			granted, err := tk.s.rates.Take(ctx, rateSource(pt, plan.Definition), len(read), tk.above...)
+			granted, err := tk.leader.rates.Take(ctx, rateSource(pt, plan.Definition), len(read), tk.above...)
 			if err != nil {
 				return err
 			}

@@ -15,16 +15,16 @@ func dispatchKey(queue string, t *topology.Topic) dispatch.Key {
 }
 
 // countReady implements dispatch.Config.Count.
-func (s *Service) countReady(ctx context.Context, key dispatch.Key, want int) (dispatch.Count, error) {
-	t, err := s.topic(ctx, topicRef{key.Topic, key.TopicID})
+func (ld *Leader) countReady(ctx context.Context, key dispatch.Key, want int) (dispatch.Count, error) {
+	t, err := ld.topic(ctx, topicRef{key.Topic, key.TopicID})
 	if err != nil {
 		return dispatch.Count{}, err
 	}
-	routes, f := s.feeds.get(t, key.Queue)
+	routes, f := ld.feeds.get(t, key.Queue)
 	count := dispatch.Count{Led: routes.led, Changed: f.watch()}
 	var failure error
 	for _, p := range f.marked(false) {
-		ready, idle, err := s.countPartition(ctx, t, p, f, key.Queue, want-count.Ready)
+		ready, idle, err := ld.countPartition(ctx, t, p, f, key.Queue, want-count.Ready)
 		if errors.Is(err, errNoQueue) {
 			return count, err
 		}
@@ -48,13 +48,13 @@ func (s *Service) countReady(ctx context.Context, key dispatch.Key, want int) (d
 }
 
 // countPartition counts up to want ready records of a marked partition.
-func (s *Service) countPartition(ctx context.Context, t *topology.Topic, p topology.Partition, f *feed, queue string, want int) (ready int, idle bool, _ error) {
+func (ld *Leader) countPartition(ctx context.Context, t *topology.Topic, p topology.Partition, f *feed, queue string, want int) (ready int, idle bool, _ error) {
 	mark, _ := f.markOf(p)
-	pt, err := s.openServed(t, p)
+	pt, err := ld.openServed(t, p)
 	if err != nil {
 		return 0, false, err
 	}
-	plan, idle, err := s.scan(ctx, pt, t, queue, want)
+	plan, idle, err := ld.scan(ctx, pt, t, queue, want)
 	if err != nil {
 		return 0, false, err
 	}

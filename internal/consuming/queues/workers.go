@@ -97,11 +97,10 @@ type workersResult struct {
 
 // Workers implements core.Jobs. It fails with topology.ErrUnavailable if a partition has no leader.
 func (j *Jobs) Workers(ctx context.Context, _ core.Caller, queue string) ([]topology.Worker, error) {
-	s := j.s
 	if _, err := j.topicsOf(ctx, queue, nil); err != nil {
 		return nil, err
 	}
-	d, err := s.definition(ctx, queue)
+	d, err := j.peers.definition(ctx, queue)
 	if err != nil {
 		return nil, err
 	}
@@ -110,11 +109,11 @@ func (j *Jobs) Workers(ctx context.Context, _ core.Caller, queue string) ([]topo
 	err = call.Retry(ctx, call.Read, leaderWait, func(bool) error {
 		attempts++
 		if attempts == 2 {
-			s.resync(ctx, queue)
+			j.peers.resync(ctx, queue)
 		}
 		byName = map[string]topology.Worker{}
-		missing := s.partitionCount(d)
-		for _, result := range j.workers.AtEach(ctx, append(s.cfg.Cluster.Live(), s.cfg.Self), queue) {
+		missing := j.peers.partitionCount(d)
+		for _, result := range j.workers.AtEach(ctx, append(j.peers.cfg.Cluster.Live(), j.peers.cfg.Self), queue) {
 			missing -= result.Value.Partitions
 			for _, w := range result.Value.Workers {
 				byName[w.Name] = mergeWorker(byName[w.Name], w)
@@ -140,22 +139,26 @@ func mergeWorker(sum, w topology.Worker) topology.Worker {
 }
 
 // handleWorkers omits the partitions that it cannot serve. The caller notices that by their number.
-func (j *Jobs) handleWorkers(ctx context.Context, queue string) (workersResult, error) {
-	s := j.s
-	result := workersResult{Workers: s.seen.list(queue)}
-	leased := map[string]int64{}
-	s.eachServed(func(pt *partition, _ *topology.Topic) {
-		if pt.with(ctx, queue, func(q *ledger.Queue) { q.CountLeases(leased) }) == nil {
-			result.Partitions++
-		}
-	})
+func (s *Service) handleWorkers(ctx context.Context, queue string) (workersResult, error) {
+	leased, partitions := s.Leader.countLeases(ctx, queue)
+	result := workersResult{Workers: s.seen.list(queue), Partitions: partitions}
 	for name, count := range leased {
 		result.Workers = append(result.Workers, topology.Worker{Name: name, Leased: count})
 	}
-	if s.catalogs.ShardOf(queue).IsLeader() {
-		for _, member := range s.cfg.Members(queue) {
-			result.Workers = append(result.Workers, topology.Worker{Name: topology.WorkerName(member.ID), LastReceive: member.LastSeen})
-		}
+	for _, member := range s.Coordinator.members(queue) {
+		result.Workers = append(result.Workers, topology.Worker{Name: topology.WorkerName(member.ID), LastReceive: member.LastSeen})
 	}
 	return result, nil
+}
+
+// countLeases returns the number of running jobs of each worker, and how many partitions that covers.
+func (ld *Leader) countLeases(ctx context.Context, queue string) (leased map[string]int64, partitions int) {
+	leased = map[string]int64{}
+	ld.eachServed(func(pt *partition, _ *topology.Topic) {
+		err := pt.with(ctx, queue, func(q *ledger.Queue) { q.CountLeases(leased) })
+		if err == nil {
+			partitions++
+		}
+	})
+	return leased, partitions
 }

@@ -22,7 +22,7 @@ type Source struct {
 	Topics Catalog
 }
 
-// Queues is implemented by *queues.Service.
+// Queues is implemented by *queues.Leader.
 type Queues interface {
 	Progress(ctx context.Context, name string, yield func(*topology.Queue, topology.QueuePartition)) error
 }

@@ -223,7 +223,7 @@ func (s *sender) deliver(ctx context.Context, m *message) {
 func (s *sender) pause(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, settleTimeout)
 	defer cancel()
-	_, _, err := s.service.Queues.ChangeQueue(ctx, s.caller, core.QueueChange{Name: s.queue.Name, Settings: []byte(`{"paused":true}`)})
+	_, _, err := s.service.ChangeQueue(ctx, s.caller, core.QueueChange{Name: s.queue.Name, Settings: []byte(`{"paused":true}`)})
 	s.log.Warn().Err(err).Msg("webhook responded with 410; pausing the queue")
 }
 

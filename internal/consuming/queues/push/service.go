@@ -31,17 +31,17 @@ const (
 	linger = time.Minute
 )
 
-// Queues is implemented by *queues.Service.
+// Queues is implemented by *queues.Leader.
 type Queues interface {
 	core.QueueLeases
 	Led() []queues.Led
-	ChangeQueue(ctx context.Context, c core.Caller, r core.QueueChange) (topology.Queue, bool, error)
 }
 
 // Config configures a Service.
 type Config struct {
-	Webhooks Webhooks
-	Queues   Queues
+	Webhooks    Webhooks
+	Queues      Queues
+	ChangeQueue func(ctx context.Context, c core.Caller, r core.QueueChange) (topology.Queue, bool, error)
 	// Authorize returns an error if the ACLs no longer let a queue push a topic.
 	Authorize  func(q *topology.Queue, owner *core.PushOwner, topic string) error
 	Logger     zerolog.Logger

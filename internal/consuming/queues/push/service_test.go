@@ -79,7 +79,7 @@ func newRig(t *testing.T, settings string, respond func(offset int) int) *rig {
 		}
 		return network.Dial(ctx, "127.0.0.1", addr)
 	}
-	r.Service = New(Config{Webhooks: hooks, Queues: r, Authorize: r.authorize})
+	r.Service = New(Config{Webhooks: hooks, Queues: r, ChangeQueue: r.ChangeQueue, Authorize: r.authorize})
 	var running sync.WaitGroup
 	running.Go(func() { _ = r.Run(t.Context()) })
 	t.Cleanup(func() {

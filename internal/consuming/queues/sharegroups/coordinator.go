@@ -20,13 +20,16 @@ import (
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
-// Queues holds the definitions of the groups.
-type Queues interface {
+// Catalog is implemented by *queues.Coordinator.
+type Catalog interface {
 	// Coordinates returns nil if this broker is the coordinator of a name.
 	Coordinates(ctx context.Context, name string) error
 	// Coordinated returns the queues whose coordinator is this broker.
 	Coordinated(ctx context.Context) ([]topology.Queue, error)
+}
 
+// Queues is implemented by *queues.Service.
+type Queues interface {
 	FindQueue(ctx context.Context, c core.Caller, name string) (topology.Queue, error)
 	ChangeQueue(ctx context.Context, c core.Caller, r core.QueueChange) (_ topology.Queue, created bool, _ error)
 	DeleteQueue(ctx context.Context, c core.Caller, name string) error
@@ -35,6 +38,7 @@ type Queues interface {
 // Config configures a Coordinator. All fields are required.
 type Config struct {
 	Queues      Queues
+	Catalog     Catalog
 	LookUpTopic func(name string) (topology.Topic, bool)
 	Partitions  core.PartitionFinder
 	Leader      func(token.Token) (topology.Ordinal, error)
@@ -73,7 +77,7 @@ func (co *Coordinator) find(ctx context.Context, c core.Caller, group string) (t
 	if err := topology.CheckKafkaGroupID(group); err != nil {
 		return topology.Queue{}, fmt.Errorf("%w: %w", core.ErrInvalidGroupID, err)
 	}
-	if err := co.cfg.Queues.Coordinates(ctx, group); err != nil {
+	if err := co.cfg.Catalog.Coordinates(ctx, group); err != nil {
 		return topology.Queue{}, err
 	}
 	q, err := co.cfg.Queues.FindQueue(ctx, c, group)
@@ -99,7 +103,7 @@ func summary(name string, hasMembers bool) core.KafkaGroup {
 
 // ListGroups implements core.ShareGroups.
 func (co *Coordinator) ListGroups(ctx context.Context, _ core.Caller) (list []core.KafkaGroup, _ error) {
-	queues, err := co.cfg.Queues.Coordinated(ctx)
+	queues, err := co.cfg.Catalog.Coordinated(ctx)
 	for _, q := range queues {
 		list = append(list, summary(q.Name, co.HasMembers(q.Name)))
 	}

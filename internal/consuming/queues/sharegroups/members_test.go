@@ -18,6 +18,7 @@ import (
 
 // fixture has the queue "g" and its topics.
 type fixture struct {
+	Catalog
 	Queues
 	queue  topology.Queue
 	topics map[string]topology.Topic
@@ -51,7 +52,7 @@ func (f *fixture) leader(at token.Token) (topology.Ordinal, error) {
 }
 
 func (f *fixture) coordinator() *Coordinator {
-	return New(Config{Queues: f, Members: f.pool, Leader: f.leader, LookUpTopic: func(name string) (topology.Topic, bool) {
+	return New(Config{Queues: f, Catalog: f, Members: f.pool, Leader: f.leader, LookUpTopic: func(name string) (topology.Topic, bool) {
 		t, ok := f.topics[name]
 		t.Name = name
 		return t, ok
