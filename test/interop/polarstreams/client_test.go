@@ -12,13 +12,39 @@ import (
 	"github.com/polarstreams/go-client/types"
 )
 
+// connectionLog signals each connection that a producer adds to its pool.
+type connectionLog struct {
+	types.Logger
+	added chan struct{}
+}
+
+func (l connectionLog) Info(format string, _ ...any) {
+	if !strings.HasPrefix(format, "Created connection") {
+		return
+	}
+	select {
+	case l.added <- struct{}{}:
+	default:
+	}
+}
+
+// newProducer returns a producer that can use its connections. The client's constructor can return
+// between a handshake and adding that connection to the pool, and a send then fails at once.
 func (c *cluster) newProducer(t *testing.T) polar.Producer {
 	t.Helper()
-	p, err := polar.NewProducer(c.service())
+	log := connectionLog{Logger: types.NoopLogger, added: make(chan struct{}, len(c.hosts))}
+	p, err := polar.NewProducerWithOpts(c.service(), types.ProducerOptions{Logger: log})
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(p.Close)
+	for range c.hosts {
+		select {
+		case <-log.added:
+		case <-time.After(time.Minute):
+			t.Fatal("the producer did not connect to every broker")
+		}
+	}
 	return p
 }
 

@@ -208,9 +208,13 @@ func onEach(t *testing.T, fn func(t *testing.T, c *cluster)) {
 }
 
 // TestPublishedSuite runs the client's own integration suite, unmodified.
+//
+// The suite sends as soon as it has a producer, which races within the client: see newProducer. On
+// one processor, the goroutine that connects adds its connection before the suite continues.
 func TestPublishedSuite(t *testing.T) {
 	onEach(t, func(t *testing.T, c *cluster) {
-		suite := exec.Command("go", "test", "-count=1", "-tags", "integration", "-v", "github.com/polarstreams/go-client/internal/test/integration")
+		const path = "github.com/polarstreams/go-client/internal/test/integration"
+		suite := exec.Command("go", "test", "-count=1", "-cpu=1", "-tags", "integration", "-v", path)
 		suite.Env = append(os.Environ(), "TEST_DISCOVERY_HOST="+strings.TrimPrefix(c.service(), "polar://"),
 			fmt.Sprintf("TEST_EXPECTED_BROKERS=%d", len(c.hosts)), "GONOSUMDB=github.com/polarstreams/*", "GOFLAGS=-mod=mod "+os.Getenv("GOFLAGS"))
 		out, err := suite.CombinedOutput()
