@@ -166,14 +166,15 @@ func (db *DB) syncTo(seq uint64) error {
 	}
 	db.mu.Lock()
 	point := syncPoint{Database: db.summary.Database, Disk: db.storedDisk(), Seq: db.summary.Seq}
+	log := db.wal.file
 	db.mu.Unlock()
 	began := time.Now()
 	defer func() { db.metrics.synced(time.Since(began)) }()
-	if err := db.badger.Sync(); err != nil {
+	if err := db.syncWAL(log); err != nil {
 		return db.fail(err)
 	}
-	// If badger switched logs meanwhile, Sync covered only the new one. The transaction that caused
-	// the switch syncs the old log while it holds mu, so wait for its outcome.
+	// If badger switched logs meanwhile, that may not have covered the old one. The transaction that
+	// caused the switch syncs it while it holds mu, so wait for its outcome.
 	db.mu.Lock()
 	err := db.failure.get()
 	db.mu.Unlock()
