@@ -1,6 +1,8 @@
 package ownership
 
 import (
+	"cmp"
+	"slices"
 	"time"
 
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -23,6 +25,7 @@ type retryTimers struct {
 	failures  int       // this broker's failed attempts
 	yields    int       // promises to other proposers
 	notBefore time.Time // this broker starts no attempt earlier
+	sealedAt  time.Time // of this incarnation's first promise
 	finishAt  time.Time // when this replica completes a sealed generation that has no decision
 	openedAt  time.Time // zero if an earlier incarnation learned of the generation
 	settledAt time.Time // this broker starts no voluntary change of the generation earlier
@@ -38,16 +41,58 @@ func (b *backoff) opened(g *topology.Generation) {
 	if _, named := g.Replica(b.cfg.Self); !named {
 		return
 	}
+	settleTime := settleVotes * b.voteTime()
+	idleTime := b.openTime()
+	if isScalingStep(g.Reason) {
+		pause := b.sealedFor(g.Parents)
+		settleTime = max(settleTime, minSettleTime+settlePauses*pause)
+		idleTime = max(idleTime, pause)
+	}
 	t := b.timers[g.ID()]
 	t.openedAt = b.now
-	t.settledAt = b.now.Add(min(settleVotes*b.voteTime(), maxSettleTime))
+	t.settledAt = b.now.Add(min(settleTime, maxSettleTime))
 	b.timers[g.ID()] = t
-	b.idleAt = b.now.Add(b.openTime())
+	b.idleAt = b.now.Add(min(idleTime, maxOpenTime))
+}
+
+// isScalingStep reports whether a generation's reason is one of the steps toward the placement (R5).
+func isScalingStep(reason string) bool {
+	return slices.Contains([]string{"split", "join", "drain", "return", "replicas"}, reason)
+}
+
+// sealedFor returns how long ago this broker sealed the first of the generations, or 0 if it did not.
+// Unlike voteTime, that includes the network and the wait for a processor.
+func (b *backoff) sealedFor(ids []topology.GenerationID) time.Duration {
+	var longest time.Duration
+	for _, id := range ids {
+		sealedAt := b.timers[id].sealedAt
+		if !sealedAt.IsZero() {
+			longest = max(longest, b.since(sealedAt))
+		}
+	}
+	return longest
 }
 
 // settled reports whether this broker may start a voluntary change of a generation.
 func (b *backoff) settled(id topology.GenerationID) bool {
-	return !b.now.Before(b.idleAt) && !b.now.Before(b.timers[id].settledAt)
+	for _, earliest := range [...]time.Time{b.idleAt, b.timers[id].settledAt, b.members.size.resizedAt} {
+		if b.since(earliest) < b.stagger() {
+			return false
+		}
+	}
+	return !b.votesInAnotherChange()
+}
+
+// votesInAnotherChange reports whether a peer's first attempt on some generation is running. Concurrent
+// changes wait for each other's writes. A change that keeps failing must not hold back the others.
+func (b *backoff) votesInAnotherChange() bool {
+	for id := range b.registers {
+		t := b.timers[id]
+		if t.yields == 1 && t.failures == 0 && b.waiting(id) {
+			return true
+		}
+	}
+	return false
 }
 
 // age returns how long this incarnation has known a generation.
@@ -103,6 +148,7 @@ func (b *backoff) proposerDown(o topology.Ordinal) {
 // scheduleFinish restarts the wait after which this replica completes a sealed generation.
 func (b *backoff) scheduleFinish(id topology.GenerationID) {
 	if t := b.timers[id]; b.registers[id] != nil {
+		t.sealedAt = cmp.Or(t.sealedAt, b.now)
 		t.finishAt = b.jitter(b.cfg.FinishWait, 3*b.cfg.FinishWait, 1+min(t.failures, 4))
 		b.timers[id] = t
 	}

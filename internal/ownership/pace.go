@@ -3,7 +3,7 @@ package ownership
 import "time"
 
 const (
-	// syncsPerVote is how many syncs the local database needs for one durable write.
+	// syncsPerVote is how many syncs the local database needs at most for one durable write.
 	syncsPerVote = 3
 	// votesPerPhase is how many writes a phase can wait for: a running one and its own, first at the
 	// proposer and then at a replica.
@@ -15,8 +15,14 @@ const (
 	maxOpenTime = 3 * time.Second
 	// settleVotes is the pause between voluntary changes of one range. It is about twice as long as a change.
 	settleVotes = 12
+	// settlePauses is the same pause after a step of scaling, in multiples of that step's duration.
+	settlePauses = 4
+	// minSettleTime is added to that, so that clients that back off find the range open between two steps.
+	minSettleTime = time.Second
 	// maxSettleTime bounds that pause.
 	maxSettleTime = 5 * time.Second
+	// staggerSteps is how many different delays stagger gives to the brokers.
+	staggerSteps = 6
 	// maxVoteTime keeps one very long write from suspending all timeouts.
 	maxVoteTime = 3 * time.Second
 	// voteTimeTTL is how long the duration of the latest write counts.
@@ -38,6 +44,12 @@ func (e *env) slack() time.Duration { return votesPerPhase*e.voteTime() + e.heal
 
 // openTime is how long a broker starts no voluntary change after it has learned of a new generation.
 func (e *env) openTime() time.Duration { return min(openVotes*e.voteTime(), maxOpenTime) }
+
+// stagger is how long this broker leaves a voluntary change to others. One event can end the waits of
+// all brokers, and each must hear of an earlier one's proposal before it makes its own.
+func (e *env) stagger() time.Duration {
+	return time.Duration(e.cfg.Self%staggerSteps) * e.voteTime() / 2
+}
 
 // roundTimeout is how long one round of votes may take.
 func (e *env) roundTimeout() time.Duration { return e.cfg.ProposeTimeout + e.slack() }

@@ -2,6 +2,7 @@ package ownership
 
 import (
 	"slices"
+	"time"
 
 	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/core/placement"
@@ -9,6 +10,9 @@ import (
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/ownership/history"
 )
+
+// maxZoneWait is how long an added broker has to start and report its zone.
+const maxZoneWait = 2 * time.Minute
 
 // planner holds the placement that this broker moves the cluster toward (R5), and builds the
 // successors that a decision names.
@@ -74,6 +78,21 @@ func (p *planner) zonesOf(n int) placement.Zones {
 		zones[o] = p.zones[o].Zone
 	}
 	return zones
+}
+
+// awaitsZones reports whether the placement's followers are provisional, because an added broker has not
+// reported its zone yet (R7). Moving toward them would pause ranges and start copies, only to undo both.
+func (p *planner) awaitsZones() bool {
+	if p.cfg.Zone == "" || p.since(p.members.size.resizedAt) >= maxZoneWait {
+		return false
+	}
+	for o := range topology.Ordinal(p.members.size.n()) {
+		_, known := p.zones[o]
+		if !known && !p.members.isUp(o) {
+			return true
+		}
+	}
+	return p.cache.outdated
 }
 
 // recordZone records the zone that a peer reports for itself (R7).

@@ -190,7 +190,7 @@ func (p *policy) awaitsInternalLogs(g *topology.Generation) bool {
 // followers with the natural ones, which have all been up for a while (R4).
 func (p *policy) shouldRestoreReplicas(g *topology.Generation) bool {
 	natural := p.planner.placement().At(g.Start).Replicas
-	if !p.members.leads(g) || natural[0] != p.cfg.Self {
+	if !p.members.leads(g) || natural[0] != p.cfg.Self || p.planner.awaitsZones() {
 		return false
 	}
 	same := len(natural) == len(g.Replicas)

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/core/placement"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/ownership/history"
 )
@@ -79,7 +80,14 @@ func (s *scaler) splitFor(g *topology.Generation) topology.Ordinal {
 	if !s.members.leads(g) || s.registers[g.ID()] != nil {
 		return noSplit
 	}
-	for _, r := range slices.Backward(s.planner.placement().Inside(g.Range)) {
+	inside := s.planner.placement().Inside(g.Range)
+	changesHands := slices.ContainsFunc(inside, func(r placement.Range) bool {
+		return r.Leader() != s.cfg.Self && s.wantsSplit(r.Leader())
+	})
+	if !changesHands && s.planner.awaitsZones() {
+		return noSplit
+	}
+	for _, r := range slices.Backward(inside) {
 		if o := r.Leader(); s.wantsSplit(o) && s.members.feasible(s.planner.split(g, o)...) {
 			return o
 		}
@@ -142,6 +150,9 @@ func (s *scaler) drainRank(g *topology.Generation) int {
 // joinWith returns the generation after g if this broker should join the two, or nil.
 func (s *scaler) joinWith(g *topology.Generation) *topology.Generation {
 	if !s.members.leads(g) || s.registers[g.ID()] != nil || s.planner.placement().At(g.End).Start == g.End {
+		return nil
+	}
+	if s.planner.awaitsZones() {
 		return nil
 	}
 	for _, next := range s.history.Open() {

@@ -16,6 +16,7 @@ type clusterSize struct {
 	registers registerSet
 
 	latest       Size      // the highest epoch seen from discovery, a peer or a decision
+	resizedAt    time.Time // when latest.N last changed in a formed cluster
 	discovered   Size      // from this broker's discovery
 	discoveredAt time.Time // when discovered.N last changed
 	reported     Size      // to the proposer of genesis, if N is not 0 (O11); persisted
@@ -71,6 +72,7 @@ func (s *clusterSize) observe(n int, epoch int64) {
 	was := s.latest.N
 	s.latest = Size{n, epoch}
 	if n != was && s.history.Formed() {
+		s.resizedAt = s.now
 		s.log(Info, "broker count changed", Field{"from", was}, Field{"to", n}, Field{"epoch", epoch})
 		if s.decommissioning(s.cfg.Self) {
 			s.log(Warn, "this broker is being decommissioned; handing over its ranges")
