@@ -52,6 +52,8 @@ class Moves(Progress):
             self.reported.clear()
             before = move()
             self._await_leaders(set(range(self.cluster.size)))
+            if name == "scale-to-3":  # no later move would cover its last steps
+                self._await_none("ranges to join", lambda: len(self._status("ranges")) - 3)
             self._hold(seconds)
             self._check_unfinished(before)
             ended = self._elapsed()

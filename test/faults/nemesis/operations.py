@@ -62,7 +62,8 @@ class Operations:
             "schedule lists": partial(self._get, "/schedules"),
             "schema lists": partial(self._get, "/registry/subjects"),
         }
-        steps: list[Callable[[], None]] = [self._add_doomed_jobs, self._fail_jobs]
+        # A lone worker would wait for the nack of one moving range after another.
+        steps: list[Callable[[], None]] = [self._add_doomed_jobs, *[self._fail_jobs] * 3]
         for activity, client in (by_partition | whole).items():
             self.canaries.expect(activity, 1 if activity in whole else PARTITIONS)
             steps.append(partial(client, activity))
@@ -154,7 +155,7 @@ class Operations:
         self.canaries.http("POST", f"/topic/{DOOMED}/writes", json.dumps(writes))
 
     def _fail_jobs(self) -> None:
-        time.sleep(0.05)
+        time.sleep(0.3)
         path = f"/queues/{DOOMED}"
         jobs = self.canaries.http("POST", f"{path}/receive?topic={DOOMED}&wait=1s&maxRecords=100")
         if jobs.status == 200:

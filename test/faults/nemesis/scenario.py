@@ -161,7 +161,7 @@ def _check_moves(w: Workload, options: Options) -> None:
     sys.setswitchinterval(0.05)  # each thread that waits for the GIL wakes up this often
     canaries = Canaries(w, 1)
     lookups = Lookups(canaries)
-    topics = [TOPIC]
+    topics = []
     steps = []
     if options.runs("protocols"):
         steps += canaries.steps()
@@ -172,6 +172,8 @@ def _check_moves(w: Workload, options: Options) -> None:
     if options.runs("operations"):
         steps += Operations(canaries).steps()
         topics.append(DOOMED)
+    if steps:
+        topics.append(TOPIC)
     for step in steps:
         _repeat(w.history, step, lambda: w.writing)
     libraries = [Library(canaries, language) for language in READERS if options.runs("libraries")]
