@@ -170,12 +170,9 @@ func (p *Producer) writeLocal(ctx context.Context, iw *idempotentWrite) (idempot
 		pending.Abandon()
 		return idempotentResult{}, nil
 	}
-	if err := pending.Reserve(); err != nil {
-		pending.Abandon()
+	pending, err = p.admitClaim(pending, mark)
+	if err != nil {
 		return idempotentResult{}, err
-	}
-	if mark.Shared { // the window starts now, by the leader's clock
-		mark.Time = co.now()
 	}
 	w := co.claimedWrite(at, iw.records, mark, pending)
 	if err := co.put(w); err != nil {

@@ -27,6 +27,19 @@ func (p *Producer) keysFor(mark *dedup.Mark) *dedup.Keys {
 	return p.keys
 }
 
+// admitClaim prepares a claim for its write. If a shared key does not fit, it abandons the claim and returns nil.
+func (p *Producer) admitClaim(claim *dedup.Claim, mark *dedup.Mark) (*dedup.Claim, error) {
+	err := claim.Reserve()
+	if err != nil {
+		claim.Abandon()
+		return nil, err
+	}
+	if mark.Shared { // the window starts now, by the leader's clock
+		mark.Time = p.cfg.Coalescer.now()
+	}
+	return claim, nil
+}
+
 // writeShared writes the only record of req, unless its partition has the shared key. After partitions
 // were added, it first asks those that the record had before (T5).
 func (p *Producer) writeShared(ctx context.Context, req *request) error {

@@ -213,6 +213,53 @@ func TestSharedKeysUnderFaults(t *testing.T) {
 	}
 }
 
+// Each broker sends every batch, while leaders change and outcomes are lost.
+func TestSharedKeyBatchesUnderFaults(t *testing.T) {
+	const batches, size = 4, 10
+	for seed := range uint64(10) {
+		synctest.Test(t, func(t *testing.T) {
+			w := newTestCluster(t, 3, seed)
+			defer w.end()
+			w.level = []topology.FeatureLevel{topology.Level6, topology.Level7}[min(seed, 1)]
+			w.forwardFault = func(_, _ topology.Ordinal) forwardFault {
+				return []forwardFault{forwardLost, forwardUnanswered, forwardLate, forwardFine}[min(w.rng.IntN(10), 3)]
+			}
+			w.appendFault = func(topology.Ordinal) appendFault {
+				return []appendFault{appendClosed, appendInDoubt, appendFine}[min(w.rng.IntN(8), 2)]
+			}
+			group := fixture.KeyOf(t, fixture.TopicA, 0)
+			var clients sync.WaitGroup
+			for _, n := range w.nodes {
+				clients.Go(func() {
+					for ids := range slices.Chunk(numbered("", batches*size), size) {
+						n.sendUntilStored(group, ids)
+					}
+				})
+			}
+			clients.Wait()
+			time.Sleep(time.Minute) // late frames
+			if got := w.values(fixture.TopicA.Log(0)); !slices.Equal(got, numbered("", batches*size)) {
+				t.Errorf("seed %d: stored %v", seed, got)
+			}
+		})
+	}
+}
+
+// sendUntilStored repeats a whole batch after any failure, as an SDK does.
+func (n *testBroker) sendUntilStored(group string, ids []string) {
+	for range 100 {
+		r := core.WritesRequest{Ordered: true}
+		for _, id := range ids {
+			r.Writes = append(r.Writes, message{id: id, group: group, body: id}.request())
+		}
+		results := n.producer.AppendWrites(n.w.t.Context(), core.Caller{}, r)
+		if !slices.ContainsFunc(results, func(r core.WriteResult) bool { return r.Err != nil }) {
+			return
+		}
+	}
+	n.w.t.Errorf("broker %d never stored %v", n.self, ids)
+}
+
 func TestSharedKeyRequirements(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newLevel6Cluster(t, 1, 1)

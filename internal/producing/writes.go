@@ -21,7 +21,8 @@ import (
 //  3. A write that this attempt leaves unsettled continues alone, with the usual retries. In an
 //     ordered request it first waits for its predecessor, and fails if that one did.
 //
-// Step 2 is skipped below Level7, and while a key may be stored under an earlier partition count.
+// Step 2 is skipped below Level7, and while a key may be stored under an earlier partition count or in
+// another partition.
 
 // independentWrite is a valid write of a core.WritesRequest.
 type independentWrite struct {
@@ -47,7 +48,8 @@ func (p *Producer) AppendWrites(ctx context.Context, c core.Caller, r core.Write
 		defer req.free()
 		req.in, req.principal, req.draining = in, c.Principal, c.Draining
 		err := p.prepare(ctx, req)
-		if blocksSuccessors(err) { // each of them would also wait for the topic or for memory
+		endsSequence := in.SharedKey && err != nil
+		if endsSequence || blocksSuccessors(err) { // after the latter, each would also wait for the topic or for memory
 			results = core.FailWrites(results, len(r.Writes), err)
 			break
 		}
@@ -101,8 +103,10 @@ func (p *Producer) writePlain(ctx context.Context, writes []*independentWrite) {
 func (p *Producer) writeByLeader(ctx context.Context, writes []*independentWrite, ordered bool) {
 	co := p.cfg.Coalescer
 	deadline := time.Now().Add(co.cfg.ProduceTimeout)
-	hasGrown := slices.ContainsFunc(writes, func(w *independentWrite) bool { return len(p.earlierCounts(w.request)) > 0 })
-	if hasGrown || p.cfg.FeatureLevel() < topology.Level7 {
+	needsProbes := slices.ContainsFunc(writes, func(w *independentWrite) bool {
+		return w.in.UnstableKeys || len(p.earlierCounts(w.request)) > 0
+	})
+	if needsProbes || p.cfg.FeatureLevel() < topology.Level7 {
 		p.writeSeparately(ctx, writes, ordered, deadline)
 		return
 	}
@@ -154,6 +158,8 @@ type orderKey struct {
 func (w *independentWrite) orderKey(ordered bool) orderKey {
 	key := w.records[0].Key
 	switch {
+	case w.in.SharedKey: // of two writes with the same one, the first must win
+		return orderKey{}
 	case ordered && key != nil:
 		return orderKey{key: string(key), partition: -1}
 	case ordered && w.in.HasPartition:

@@ -82,7 +82,7 @@ func (p *Producer) readJointWrite(ctx context.Context, r *binread.BigEndian, lis
 	if err != nil {
 		return nil, err
 	}
-	if len(iw.records) != 1 || iw.mark.Shared || iw.expected != nil {
+	if len(iw.records) != 1 || iw.expected != nil {
 		return nil, fmt.Errorf("%w: a joint attempt takes single records without conditions", errFrame)
 	}
 	return &jointWrite{idempotentWrite: iw}, p.cfg.Coalescer.requireTopic(ctx, &iw.destination)

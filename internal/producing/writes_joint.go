@@ -93,6 +93,9 @@ func (p *Producer) claimRun(ctx context.Context, writes []*jointWrite) (run []*w
 	neverWait := func(<-chan struct{}) error { return topology.ErrOutcomeUnknown }
 	for i, w := range writes {
 		entry, claim, err := p.claimKey(ctx, &at, w.known, &w.mark, len(w.records), neverWait)
+		if claim != nil {
+			claim, err = p.admitClaim(claim, &w.mark)
+		}
 		if blocksSuccessors(err) && !isUnknown(err) && ctx.Err() != nil {
 			err = errNotAttempted
 		}
