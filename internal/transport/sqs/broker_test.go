@@ -2,6 +2,7 @@ package sqs_test
 
 import (
 	"maps"
+	"strings"
 	"testing"
 
 	"github.com/skeinmq/skein/internal/node/nodetest"
@@ -29,6 +30,18 @@ func startBroker(t *testing.T, flags ...string) *broker {
 	t.Parallel()
 	b := nodetest.Start(t, flags...)
 	return &broker{Broker: b, t: t, client: sqstest.Client{Endpoint: b.URL}}
+}
+
+// inBothProtocols runs a scenario with a JSON client and with a query client, each on a broker of its own.
+func inBothProtocols(t *testing.T, scenario func(*testing.T, *broker), flags ...string) {
+	t.Parallel()
+	for _, protocol := range []string{"json", "query"} {
+		t.Run(protocol, func(t *testing.T) {
+			b := startBroker(t, flags...)
+			b.client.Query = protocol == "query"
+			scenario(t, b)
+		})
+	}
 }
 
 func (b *broker) call(operation string, r request) *sqstest.Response {
@@ -77,6 +90,25 @@ func (b *broker) receiveOne(queue string, options request) sqstest.Message {
 		b.t.Fatalf("received %+v from %s, want one message", messages, queue)
 	}
 	return messages[0]
+}
+
+// wantBodies receives once, and checks the bodies, given as in "a b". For none it does not wait.
+func (b *broker) wantBodies(queue string, options request, want string) []sqstest.Message {
+	b.t.Helper()
+	r := request{}
+	maps.Copy(r, options)
+	if want == "" {
+		r["WaitTimeSeconds"] = 0
+	}
+	messages := b.receive(queue, r)
+	var bodies []string
+	for _, m := range messages {
+		bodies = append(bodies, m.Body)
+	}
+	if got := strings.Join(bodies, " "); got != want {
+		b.t.Fatalf("received %q from %s, want %q", got, queue, want)
+	}
+	return messages
 }
 
 func (b *broker) attributes(queue string) attributes {

@@ -16,5 +16,5 @@ func writeFailure(w http.ResponseWriter, r *http.Request, err error) {
 		writeJSON(w, http.StatusOK, empty{})
 		return
 	}
-	writeError(w, err)
+	writeError(w, r, err)
 }

@@ -4,7 +4,10 @@ import "testing"
 
 // Tools that move dead letters back to a FIFO queue send them with the deduplication id that they received.
 func TestFIFODeadLetterCanBeSentBack(t *testing.T) {
-	b := startBroker(t)
+	inBothProtocols(t, testFIFODeadLetterCanBeSentBack)
+}
+
+func testFIFODeadLetterCanBeSentBack(t *testing.T, b *broker) {
 	dead := b.createQueue("dead.fifo", attributes{"FifoQueue": "true"})
 	url := b.createQueue("jobs.fifo", attributes{"FifoQueue": "true", "RedrivePolicy": redriveTo("dead.fifo", "1")})
 	message := request{"QueueUrl": url, "MessageBody": "poison", "MessageGroupId": "g", "MessageDeduplicationId": "d"}

@@ -13,8 +13,8 @@ import (
 // maxJSONValues bounds the memory of a decoded request. The largest valid one has about 700 values.
 const maxJSONValues = 2000
 
-// decodeRequest parses a JSON body into v, and ignores unknown members.
-func decodeRequest(body []byte, v any) error {
+// decodeJSON parses a JSON body into v, and ignores unknown members.
+func decodeJSON(body []byte, v any) error {
 	if len(bytes.TrimSpace(body)) == 0 {
 		return nil
 	}

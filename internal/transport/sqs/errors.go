@@ -16,7 +16,7 @@ import (
 type apiError struct {
 	status  int
 	name    string // of the shape in the service model
-	code    string // of the older query protocol, which clients still match on
+	code    string // of the query protocol, which clients of both protocols match on
 	message string
 }
 
@@ -29,6 +29,13 @@ func (e apiError) withMessage(format string, args ...any) *apiError {
 }
 
 func (e *apiError) isSenderFault() bool { return e.status < http.StatusInternalServerError }
+
+func (e *apiError) fault() string {
+	if e.isSenderFault() {
+		return "Sender"
+	}
+	return "Receiver"
+}
 
 const codePrefix = "AWS.SimpleQueueService."
 
@@ -62,6 +69,8 @@ var (
 	errInvalidReceipt   = badRequest("ReceiptHandleIsInvalid", "ReceiptHandleIsInvalid")
 	errSerialization    = badRequest("SerializationException", "MalformedInput")
 	errUnknownOperation = badRequest("UnknownOperationException", "InvalidAction")
+	errMissingAction    = badRequest("MissingAction", "MissingAction")
+	errMalformedQuery   = badRequest("MalformedQueryString", "MalformedQueryString")
 
 	errBadAccessKey = forbidden("InvalidClientTokenId")
 	errBadSignature = forbidden("SignatureDoesNotMatch")
@@ -132,25 +141,15 @@ func toAPIError(err error) *apiError {
 	return errInternal.withMessage("internal error")
 }
 
-func writeError(w http.ResponseWriter, err error) {
+func writeError(w http.ResponseWriter, r *http.Request, err error) {
 	e := toAPIError(err)
 	if e.status == http.StatusInternalServerError {
 		httpd.NoteError(w, err)
 	}
-	fault := "Receiver"
-	if e.isSenderFault() {
-		fault = "Sender"
+	if isQueryRequest(r) {
+		writeXMLError(w, e)
+		return
 	}
-	w.Header().Set("X-Amzn-Query-Error", e.code+";"+fault)
+	w.Header().Set("X-Amzn-Query-Error", e.code+";"+e.fault())
 	writeJSON(w, e.status, map[string]string{"__type": "com.amazonaws.sqs#" + e.name, "message": e.message})
-}
-
-// rejectQueryProtocol responds in XML, so that an older SDK shows the message.
-func rejectQueryProtocol(w http.ResponseWriter) {
-	const body = `<?xml version="1.0"?>
-<ErrorResponse xmlns="http://queue.amazonaws.com/doc/2012-11-05/"><Error><Type>Sender</Type>` +
-		`<Code>` + codePrefix + `UnsupportedOperation</Code>` +
-		`<Message>Skein serves only the JSON protocol of SQS. Use an AWS SDK from 2024 or later.</Message>` +
-		"</Error></ErrorResponse>\n"
-	httpd.WriteText(w, http.StatusBadRequest, "text/xml", body)
 }

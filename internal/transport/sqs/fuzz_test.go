@@ -73,62 +73,112 @@ func (b *memoryBroker) Append(_ context.Context, _ core.Caller, r *core.AppendRe
 	return core.AppendResult{Receipts: emptyReceipts{}}, nil
 }
 
+func (b *memoryBroker) AppendWrites(_ context.Context, _ core.Caller, r core.WritesRequest) []core.WriteResult {
+	for _, write := range r.Writes {
+		b.records = append(b.records, write.Records.(core.Records)...)
+	}
+	return make([]core.WriteResult, len(r.Writes))
+}
+
 type emptyReceipts struct{ core.Receipts }
 
 func (emptyReceipts) At(int) (none core.Receipt) { return none }
 func (emptyReceipts) Release()                   {}
 
-// deliver returns a record as a client receives it, with all of its attributes.
+func parseJSON(body []byte, response *sqstest.Response) error { return json.Unmarshal(body, response) }
+
+type responseParser func(body []byte, response *sqstest.Response) error
+
+// deliver returns a record as the clients of both protocols receive it, with all of its attributes.
 func deliver(t *testing.T, record recordbatch.Record) sqstest.Message {
+	m := deliverIn(t, jsonMessages{}, parseJSON, record)
+	inXML := deliverIn(t, xmlMessages{}, sqstest.ParseXML, record)
+	if inXML.Body != m.Body || !reflect.DeepEqual(inXML.MessageAttributes, m.MessageAttributes) {
+		t.Fatalf("JSON has %+v, and XML %+v", m, inXML)
+	}
+	return m
+}
+
+func deliverIn(t *testing.T, format messageFormat, parse responseParser, record recordbatch.Record) sqstest.Message {
 	all := []string{allAttributes}
-	e := newMessageEncoder(new(core.Buffer), &selection{AttributeNames: all, MessageAttributeNames: all}, true, defaultRegion)
+	e := newMessageEncoder(new(core.Buffer), format, &selection{AttributeNames: all, MessageAttributeNames: all}, true, defaultRegion)
 	e.Append(&core.RecordRun{Topic: &topology.Topic{Name: "jobs"}, Records: []recordbatch.Record{record}, Deliveries: 1, Receipt: "r"})
 	_, parts := e.Finish()
 	var response sqstest.Response
-	if err := json.Unmarshal(parts[0], &response); err != nil || len(response.Messages) != 1 {
+	err := parse(parts[0], &response)
+	if err != nil || len(response.Messages) != 1 {
 		t.Fatalf("the response is %q: %v", parts[0], err)
 	}
 	return response.Messages[0]
 }
 
-// FuzzRequests checks that a request gets a result or a sender's error, that exactly the acknowledged messages
-// are stored, and that they are delivered with the checksums of their acknowledgement.
+const seedMessage = `"MessageBody":"\ud83d\ude00\n","MessageGroupId":"g","MessageDeduplicationId":"d","MessageAttributes":` +
+	`{"a":{"DataType":"Number.x","StringValue":"1e3"},"b":{"DataType":"Binary","BinaryValue":"AP8="}}`
+
+var seedRequests = []string{
+	`{"QueueUrl":"q.fifo",` + seedMessage + `,"Entries":[{"Id":"a","ReceiptHandle":"r",` + seedMessage + `}]}`,
+	`{"QueueName":"q","QueueUrl":"http://h/0/q","MessageBody":"x","DelaySeconds":1,"MaxResults":1,"tags":{"a":"b"},` +
+		`"Attributes":{"RedrivePolicy":"{\"deadLetterTargetArn\":\"arn:aws:sqs:r:0:d\",\"maxReceiveCount\":\"2\"}"},"AttributeNames":["All"]}`,
+}
+
 func FuzzRequests(f *testing.F) {
 	names := slices.Sorted(maps.Keys(operations))
-	const message = `"MessageBody":"\ud83d\ude00\n","MessageGroupId":"g","MessageDeduplicationId":"d","MessageAttributes":` +
-		`{"a":{"DataType":"Number.x","StringValue":"1e3"},"b":{"DataType":"Binary","BinaryValue":"AP8="}}`
 	for i := range names {
-		f.Add(uint8(i), []byte(`{"QueueUrl":"q.fifo",`+message+`,"Entries":[{"Id":"a","ReceiptHandle":"r",`+message+`}]}`))
-		f.Add(uint8(i), []byte(`{"QueueName":"q","QueueUrl":"http://h/0/q","MessageBody":"x","DelaySeconds":1,"MaxResults":1,"tags":{"a":"b"},`+
-			`"Attributes":{"RedrivePolicy":"{\"deadLetterTargetArn\":\"arn:aws:sqs:r:0:d\",\"maxReceiveCount\":\"2\"}"},"AttributeNames":["All"]}`))
+		for _, body := range seedRequests {
+			f.Add(uint8(i), []byte(body))
+		}
 	}
 	f.Fuzz(func(t *testing.T, operation uint8, body []byte) {
-		b := new(memoryBroker)
-		server := NewServer(Config{
-			Broker:       core.Broker{Appender: b, Queues: b, SQSQueues: b, GroupAdmin: b},
-			FeatureLevel: func() topology.FeatureLevel { return topology.Level6 },
-		})
 		r := httptest.NewRequest(http.MethodPost, "/", bytes.NewReader(body))
 		r.Header.Set(targetHeader, targetPrefix+names[int(operation)%len(names)])
-		w := httptest.NewRecorder()
-		server.Mount(http.NotFoundHandler()).ServeHTTP(w, r)
-
-		var response sqstest.Response
-		isExpected := w.Code == http.StatusOK || w.Code == http.StatusBadRequest
-		if err := json.Unmarshal(w.Body.Bytes(), &response); err != nil || !isExpected {
-			t.Fatalf("the response is %d %s: %v", w.Code, w.Body, err)
-		}
-		acknowledged := slices.DeleteFunc(append(response.Successful, response.Result), func(r sqstest.Result) bool { return r.MessageID == "" })
-		if len(acknowledged) != len(b.records) {
-			t.Fatalf("%d records are stored, and the response is %s", len(b.records), w.Body)
-		}
-		for i, sent := range acknowledged {
-			got := deliver(t, b.records[i])
-			if got.MD5OfBody != sent.MD5OfMessageBody || got.MD5OfMessageAttributes != sent.MD5OfMessageAttributes {
-				t.Errorf("acknowledged %+v, delivered %+v", sent, got)
-			}
-		}
+		checkRequest(t, r, parseJSON)
 	})
+}
+
+func FuzzForms(f *testing.F) {
+	for _, name := range slices.Sorted(maps.Keys(operations)) {
+		for _, body := range seedRequests {
+			form, err := sqstest.Form(name, []byte(body))
+			if err != nil {
+				f.Fatal(err)
+			}
+			f.Add(form)
+		}
+	}
+	f.Fuzz(func(t *testing.T, form []byte) {
+		r := httptest.NewRequest(http.MethodPost, "/", bytes.NewReader(form))
+		r.Header.Set("Content-Type", formContentType)
+		checkRequest(t, r, sqstest.ParseXML)
+	})
+}
+
+// checkRequest checks that a request gets a result or a sender's error, that exactly the acknowledged messages
+// are stored, and that they are delivered with the checksums of their acknowledgement.
+func checkRequest(t *testing.T, r *http.Request, parse responseParser) {
+	b := new(memoryBroker)
+	server := NewServer(Config{
+		Broker:       core.Broker{Appender: b, Queues: b, SQSQueues: b, GroupAdmin: b},
+		FeatureLevel: func() topology.FeatureLevel { return topology.Level7 },
+	})
+	w := httptest.NewRecorder()
+	server.Mount(http.NotFoundHandler()).ServeHTTP(w, r)
+
+	var response sqstest.Response
+	err := parse(w.Body.Bytes(), &response)
+	isExpected := w.Code == http.StatusOK || w.Code == http.StatusBadRequest
+	if err != nil || !isExpected {
+		t.Fatalf("the response is %d %s: %v", w.Code, w.Body, err)
+	}
+	acknowledged := slices.DeleteFunc(append(response.Successful, response.Result), func(r sqstest.Result) bool { return r.MessageID == "" })
+	if len(acknowledged) != len(b.records) {
+		t.Fatalf("%d records are stored, and the response is %s", len(b.records), w.Body)
+	}
+	for i, sent := range acknowledged {
+		got := deliver(t, b.records[i])
+		if got.MD5OfBody != sent.MD5OfMessageBody || got.MD5OfMessageAttributes != sent.MD5OfMessageAttributes {
+			t.Errorf("acknowledged %+v, delivered %+v", sent, got)
+		}
+	}
 }
 
 // FuzzForeignRecords checks that any record is delivered as a message that SDKs accept.

@@ -29,6 +29,9 @@ type session struct {
 	region  string // for ARNs
 	body    []byte // valid until close
 
+	operation string
+	form      *parameter // nil for the JSON protocol
+
 	releaseBody  func() // nil until the body is read
 	stopWatching func() // nil if authentication is off
 }
@@ -36,6 +39,7 @@ type session struct {
 // signIn authenticates r and reads its body. The caller must close the session.
 func (s *Server) signIn(w http.ResponseWriter, r *http.Request) (*session, error) {
 	session := &session{request: r, caller: httpd.CallerOf(r), region: defaultRegion}
+	session.setOperation(w, operationName(r))
 	authorization, err := sigv4.Parse(r)
 	if err == nil {
 		session.region = cmp.Or(authorization.Region(), defaultRegion)
@@ -106,7 +110,7 @@ func (s *session) signInWithKey(w http.ResponseWriter, g *guard.Guard, authoriza
 	if err := s.admit(g, core.Credentials{RemoteAddr: r.RemoteAddr, Signature: signature}); err != nil {
 		return err
 	}
-	return s.charge(w)
+	return s.parseAndCharge(w)
 }
 
 // admit authenticates the session, and ends its context if the credentials are revoked. Core checks the
@@ -127,7 +131,43 @@ func (s *session) admit(g *guard.Guard, cr core.Credentials) error {
 	return nil
 }
 
+func (s *session) setOperation(w http.ResponseWriter, name string) {
+	s.operation = name
+	if _, isKnown := operations[name]; isKnown {
+		httpd.NameRoute(w, "sqs:"+name)
+	} else if isQueryRequest(s.request) {
+		httpd.NameRoute(w, "sqs:query")
+	}
+}
+
+// parseAndCharge follows readBody. The charge depends on the operation, which a form has in its body.
+func (s *session) parseAndCharge(w http.ResponseWriter) (err error) {
+	if !isQueryRequest(s.request) {
+		return s.charge(w)
+	}
+	s.form, err = parseForm(s.request.URL.RawQuery, s.body)
+	if err != nil {
+		return err
+	}
+	service := servicesByVersion[s.form.get("Version")]
+	if service != "" {
+		return unsupportedService(service)
+	}
+	s.setOperation(w, s.form.get("Action"))
+	if s.operation == "" {
+		return errMissingAction.withMessage("The request must contain the parameter Action.")
+	}
+	return s.charge(w)
+}
+
 func (s *session) chargeAndRead(w http.ResponseWriter) error {
+	if isQueryRequest(s.request) {
+		err := s.readBody(w, s.request)
+		if err != nil {
+			return err
+		}
+		return s.parseAndCharge(w)
+	}
 	if err := s.charge(w); err != nil {
 		return err
 	}
@@ -137,7 +177,7 @@ func (s *session) chargeAndRead(w http.ResponseWriter) error {
 // charge counts the request toward its principal's share of the pools.
 func (s *session) charge(w http.ResponseWriter) error {
 	var responseBytes int64
-	if operations[operationName(s.request)].isList {
+	if operations[s.operation].isList {
 		responseBytes = fair.Unknown
 	}
 	return httpd.Admit(w, s.request, s.caller.Principal, responseBytes)

@@ -29,7 +29,7 @@ type details struct {
 
 // messageInput is a message as a client sends it.
 type messageInput struct {
-	MessageBody             messageBody
+	MessageBody             string
 	DelaySeconds            *int64
 	MessageAttributes       map[string]attributeValue
 	MessageSystemAttributes map[string]attributeValue
@@ -84,9 +84,10 @@ func (m *messageInput) checkQueueType(q queue) error {
 	return nil
 }
 
-// prepare validates a message that has passed checkQueueType, and makes its record.
-func (m *messageInput) prepare(q queue) (out outgoing, _ error) {
-	body := m.MessageBody
+// prepare validates a message that has passed checkQueueType, and makes its record. requestTrace is the
+// default of its AWSTraceHeader.
+func (m *messageInput) prepare(q queue, requestTrace string) (out outgoing, _ error) {
+	body := []byte(m.MessageBody)
 	if err := m.checkContent(q, body); err != nil {
 		return out, err
 	}
@@ -109,7 +110,7 @@ func (m *messageInput) prepare(q queue) (out outgoing, _ error) {
 	if m.MessageGroupID != "" {
 		out.record.Key = []byte(m.MessageGroupID)
 	}
-	var d details
+	d := details{Trace: requestTrace}
 	if trace != nil {
 		d.Trace = string(trace.value)
 		out.result.MD5OfMessageSystemAttributes = attributesChecksum([]attribute{*trace})
@@ -149,6 +150,15 @@ func checkToken(name, value string) error {
 func isToken(value string) bool {
 	isOther := func(r rune) bool { return r <= ' ' || r > '~' }
 	return len(value) <= maxTokenBytes && !strings.ContainsFunc(value, isOther)
+}
+
+// trace returns the request's trace header. A proxy may have added it, so an invalid one is ignored.
+func (c *call) trace() string {
+	header := c.request.Header.Get("X-Amzn-Trace-Id")
+	if len(header) > maxTraceBytes || !isText([]byte(header)) {
+		return ""
+	}
+	return header
 }
 
 // parseTrace returns the only system attribute that a client can set, or nil.

@@ -8,6 +8,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"unicode"
 	"unicode/utf8"
 
 	"github.com/skeinmq/skein/internal/core"
@@ -85,7 +86,7 @@ func (a *attribute) check() error {
 	base := baseType(a.dataType)
 	switch {
 	case !isAttributeName(a.name):
-		return invalidValue("Message attribute name '%.300s' is invalid. It must have 1 to %d letters, digits, hyphens, underscores and "+
+		return invalidValue("Message attribute name '%.300s' is invalid. It must have 1 to %d bytes of letters, digits, hyphens, underscores and "+
 			"single inner periods, and must not begin with AWS., Amazon., %s or %s",
 			a.name, core.MaxHeaderNameBytes, reservedPrefix, recordbatch.HiddenPrefix)
 	case !isDataType(a.dataType):
@@ -108,8 +109,11 @@ func isAttributeName(name string) bool {
 			return false
 		}
 	}
+	isOther := func(r rune) bool {
+		return !isNameRune(r) && !unicode.In(r, unicode.Letter, unicode.Mark, unicode.Digit)
+	}
 	for part := range strings.SplitSeq(name, ".") {
-		if part == "" || strings.ContainsFunc(part, func(r rune) bool { return !isNameRune(r) }) {
+		if part == "" || strings.ContainsFunc(part, isOther) {
 			return false
 		}
 	}

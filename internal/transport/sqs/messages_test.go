@@ -2,7 +2,6 @@ package sqs_test
 
 import (
 	"fmt"
-	"io"
 	"net/http"
 	"reflect"
 	"strings"
@@ -15,12 +14,13 @@ import (
 
 type messageAttributes = map[string]sqstest.Attribute
 
-func TestMessagesArriveAsSent(t *testing.T) {
-	b := startBroker(t)
+func TestMessagesArriveAsSent(t *testing.T) { inBothProtocols(t, testMessagesArriveAsSent) }
+
+func testMessagesArriveAsSent(t *testing.T, b *broker) {
 	url := b.createQueue("jobs", nil)
-	const body = "line\n\"quoted\" \\ <ü> \U0001F600 \uFFFD"
+	const body = " ]]></Body>&amp;%2B+\t\r\nline\n\"quoted\" \\ <ü> \U0001F600 \uFFFD"
 	given := messageAttributes{
-		"Text":         {DataType: "String", StringValue: "a"},
+		"größe":        {DataType: "String", StringValue: "a"},
 		"size.bytes":   {DataType: "Number.int", StringValue: "-12"},
 		"size.preview": {DataType: "Binary", BinaryValue: []byte{0, 255}},
 	}
@@ -46,14 +46,15 @@ func TestMessagesArriveAsSent(t *testing.T) {
 		"WaitTimeSeconds": 0, "MessageAttributeNames": []string{"size.*"},
 		"MessageSystemAttributeNames": nil, "AttributeNames": []string{"ApproximateReceiveCount"},
 	})
-	delete(given, "Text")
+	delete(given, "größe")
 	if !reflect.DeepEqual(got.MessageAttributes, given) || !reflect.DeepEqual(got.Attributes, attributes{"ApproximateReceiveCount": "2"}) {
 		t.Errorf("the second delivery is %+v", got)
 	}
 }
 
-func TestLargestMessage(t *testing.T) {
-	b := startBroker(t)
+func TestLargestMessage(t *testing.T) { inBothProtocols(t, testLargestMessage) }
+
+func testLargestMessage(t *testing.T, b *broker) {
 	url := b.createQueue("jobs", nil)
 	body := strings.Repeat("<", 1<<20) // the client escapes each of them
 	b.fails(invalidValue, "SendMessage", request{"QueueUrl": url, "MessageBody": body + "x"})
@@ -63,8 +64,9 @@ func TestLargestMessage(t *testing.T) {
 	}
 }
 
-func TestVisibilityAndDeadLetters(t *testing.T) {
-	b := startBroker(t)
+func TestVisibilityAndDeadLetters(t *testing.T) { inBothProtocols(t, testVisibilityAndDeadLetters) }
+
+func testVisibilityAndDeadLetters(t *testing.T, b *broker) {
 	dead := b.createQueue("dead", nil)
 	url := b.createQueue("jobs", attributes{"RedrivePolicy": redriveTo("dead", "2"), "VisibilityTimeout": "600"})
 	id := b.send(url, "poison")
@@ -113,8 +115,9 @@ func outcomes(r *sqstest.Response) string {
 	return strings.Join(list, " ")
 }
 
-func TestBatchEntriesFailSingly(t *testing.T) {
-	b := startBroker(t)
+func TestBatchEntriesFailSingly(t *testing.T) { inBothProtocols(t, testBatchEntriesFailSingly) }
+
+func testBatchEntriesFailSingly(t *testing.T, b *broker) {
 	url := b.createQueue("jobs", attributes{"MessageRetentionPeriod": "60"})
 	check := func(operation, want string, entries ...request) {
 		t.Helper()
@@ -203,18 +206,8 @@ func TestBadRequestsStoreNothing(t *testing.T) {
 	}
 }
 
-func TestOlderProtocolAndForeignPagesAreRejected(t *testing.T) {
+func TestForeignPagesAreRejected(t *testing.T) {
 	b := startBroker(t)
-	response, err := http.Post(b.URL, "application/x-www-form-urlencoded", strings.NewReader("Action=ListQueues"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer response.Body.Close()
-	body, _ := io.ReadAll(response.Body)
-	if response.StatusCode != http.StatusBadRequest || !strings.Contains(string(body), "<Message>Skein serves only the JSON protocol") {
-		t.Errorf("the query protocol got %d %s", response.StatusCode, body)
-	}
-
 	r, err := http.NewRequest(http.MethodPost, b.URL, strings.NewReader(`{"QueueName":"jobs"}`))
 	if err != nil {
 		t.Fatal(err)
@@ -227,7 +220,10 @@ func TestOlderProtocolAndForeignPagesAreRejected(t *testing.T) {
 }
 
 func TestOtherProtocolsShareTheQueue(t *testing.T) {
-	b := startBroker(t)
+	inBothProtocols(t, testOtherProtocolsShareTheQueue)
+}
+
+func testOtherProtocolsShareTheQueue(t *testing.T, b *broker) {
 	url := b.createQueue("jobs", nil)
 	b.Add("jobs", 0, client.Record{Value: []byte{0, 255}, Headers: []client.Header{
 		{Name: "type", Value: []byte("old")}, {Name: "type", Value: []byte("image")},
@@ -257,8 +253,9 @@ func TestOtherProtocolsShareTheQueue(t *testing.T) {
 	}
 }
 
-func TestPeekingHidesNoMessage(t *testing.T) {
-	b := startBroker(t)
+func TestPeekingHidesNoMessage(t *testing.T) { inBothProtocols(t, testPeekingHidesNoMessage) }
+
+func testPeekingHidesNoMessage(t *testing.T, b *broker) {
 	url := b.createQueue("jobs", nil)
 	for sent := 1; sent <= 8; sent++ {
 		b.send(url, "message")
@@ -268,8 +265,9 @@ func TestPeekingHidesNoMessage(t *testing.T) {
 	}
 }
 
-func TestErrorsNameCommonMistakes(t *testing.T) {
-	b := startBroker(t)
+func TestErrorsNameCommonMistakes(t *testing.T) { inBothProtocols(t, testErrorsNameCommonMistakes) }
+
+func testErrorsNameCommonMistakes(t *testing.T, b *broker) {
 	url := b.createQueue("jobs", nil)
 	_, err := b.client.Call(t.Context(), "SendMessage", request{"QueueUrl": url + "\n", "MessageBody": "x"})
 	if sqstest.CodeOf(err) != noQueue || !strings.Contains(err.Error(), `"jobs\n"`) {

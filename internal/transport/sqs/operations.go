@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"net/http"
+	"reflect"
 
 	"github.com/skeinmq/skein/internal/transport/httpd"
 )
@@ -55,6 +56,22 @@ type call struct {
 	w   http.ResponseWriter
 }
 
+// decode parses the request into the struct that v points to.
+func (c *call) decode(v any) error {
+	if c.form != nil {
+		return c.form.decode(c.operation, reflect.ValueOf(v).Elem())
+	}
+	return decodeJSON(c.body, v)
+}
+
+func (c *call) respond(response any) {
+	if c.form != nil {
+		writeXML(c.w, c.operation, response)
+		return
+	}
+	writeJSON(c.w, http.StatusOK, response)
+}
+
 // empty is the response of an operation that returns nothing.
 type empty struct{}
 
@@ -62,25 +79,25 @@ type empty struct{}
 func handle[Request, Response any](fn func(*call, *Request) (Response, error)) func(*call) error {
 	return func(c *call) error {
 		request := new(Request)
-		if err := decodeRequest(c.body, request); err != nil {
+		if err := c.decode(request); err != nil {
 			return err
 		}
 		response, err := fn(c, request)
 		if err != nil {
 			return err
 		}
-		writeJSON(c.w, http.StatusOK, response)
+		c.respond(response)
 		return nil
 	}
 }
 
 func unsupported(advice string) func(*call) error {
 	return func(c *call) error {
-		return errUnsupported.withMessage("Skein does not support %s; %s.", operationName(c.request), advice)
+		return errUnsupported.withMessage("Skein does not support %s; %s.", c.operation, advice)
 	}
 }
 
 func writeJSON(w http.ResponseWriter, status int, v any) {
-	body, _ := json.Marshal(v) // responses have only strings, booleans and collections of them
+	body, _ := json.Marshal(v) // responses have only strings, integers, booleans and collections of them
 	httpd.WriteText(w, status, contentType, string(body))
 }

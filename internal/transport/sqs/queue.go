@@ -72,6 +72,12 @@ func (q queue) isFIFO() bool {
 	return q.Ordering == topology.OrderingKey && strings.HasSuffix(q.Name, fifoSuffix)
 }
 
+// deduplicatesAcrossPartitions reports whether a send must look for its id in every partition, because a
+// repeat may have another group. An operator who adds partitions to the queue's own topic has chosen throughput instead.
+func (q queue) deduplicatesAcrossPartitions() bool {
+	return q.Topic.Partitions > 1 && !q.OwnsTopic() && q.stored(attrScope) != scopeMessageGroup
+}
+
 // hasZeroVisibility reports whether VisibilityTimeout is 0, which no lease can be.
 func (q queue) hasZeroVisibility() bool {
 	return q.stored(attrVisibility) == "0" && q.Lease == topology.MinLease

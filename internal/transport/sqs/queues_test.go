@@ -12,8 +12,9 @@ import (
 	"github.com/skeinmq/skein/internal/transport/sqs/sqstest"
 )
 
-func TestAttributesReadBackEqual(t *testing.T) {
-	b := startBroker(t)
+func TestAttributesReadBackEqual(t *testing.T) { inBothProtocols(t, testAttributesReadBackEqual) }
+
+func testAttributesReadBackEqual(t *testing.T, b *broker) {
 	b.createQueue("dead.fifo", attributes{"FifoQueue": "true"})
 	given := attributes{
 		"FifoQueue": "true", "VisibilityTimeout": "0", "MessageRetentionPeriod": "600", "DelaySeconds": "3",
@@ -50,8 +51,9 @@ func TestAttributesReadBackEqual(t *testing.T) {
 	check()
 }
 
-func TestRejectedQueuesLeaveNothing(t *testing.T) {
-	b := startBroker(t)
+func TestRejectedQueuesLeaveNothing(t *testing.T) { inBothProtocols(t, testRejectedQueuesLeaveNothing) }
+
+func testRejectedQueuesLeaveNothing(t *testing.T, b *broker) {
 	b.createQueue("dead.fifo", attributes{"FifoQueue": "true"})
 	for _, c := range []struct{ code, attribute, value string }{
 		{"InvalidAttributeName", "Colour", "red"},
@@ -108,7 +110,10 @@ func TestConcurrentCreationsAgree(t *testing.T) {
 }
 
 func TestDeletionEndsPollsAndStaysDeleted(t *testing.T) {
-	b := startBroker(t)
+	inBothProtocols(t, testDeletionEndsPollsAndStaysDeleted)
+}
+
+func testDeletionEndsPollsAndStaysDeleted(t *testing.T, b *broker) {
 	b.Create("older", 3)
 	for _, name := range []string{"owned", "older"} {
 		url := b.createQueue(name, nil)
@@ -142,8 +147,9 @@ func TestDeletionEndsPollsAndStaysDeleted(t *testing.T) {
 	b.wantCounts(b.createQueue("owned", nil), "0 0 0")
 }
 
-func TestOtherTopicsAreSpared(t *testing.T) {
-	b := startBroker(t)
+func TestOtherTopicsAreSpared(t *testing.T) { inBothProtocols(t, testOtherTopicsAreSpared) }
+
+func testOtherTopicsAreSpared(t *testing.T, b *broker) {
 	b.createQueue("shared", nil)
 	b.Do("PUT /v1/queues/audit", `{"topics":["shared"]}`, nil)
 	b.call("DeleteQueue", request{"QueueUrl": "shared"})
@@ -160,7 +166,10 @@ func TestOtherTopicsAreSpared(t *testing.T) {
 }
 
 func TestCreationCompletesAnInterruptedDeletion(t *testing.T) {
-	b := startBroker(t)
+	inBothProtocols(t, testCreationCompletesAnInterruptedDeletion)
+}
+
+func testCreationCompletesAnInterruptedDeletion(t *testing.T, b *broker) {
 	b.createQueue("jobs", attributes{"DelaySeconds": "600"})
 	b.Do("DELETE /v1/topics/jobs", "", nil)
 	b.fails(noQueue, "GetQueueUrl", request{"QueueName": "jobs"})
@@ -178,7 +187,10 @@ func TestCreationCompletesAnInterruptedDeletion(t *testing.T) {
 }
 
 func TestListsAndTags(t *testing.T) {
-	b := startBroker(t, "--sqs-url=https://sqs.example/")
+	inBothProtocols(t, testListsAndTags, "--sqs-url=https://sqs.example/")
+}
+
+func testListsAndTags(t *testing.T, b *broker) {
 	b.createQueue("dead", nil)
 	var want []string
 	for _, name := range []string{"job-a", "job-b", "job-c"} {
@@ -204,8 +216,9 @@ func TestListsAndTags(t *testing.T) {
 	}
 }
 
-func TestPurgeIncludesEveryState(t *testing.T) {
-	b := startBroker(t)
+func TestPurgeIncludesEveryState(t *testing.T) { inBothProtocols(t, testPurgeIncludesEveryState) }
+
+func testPurgeIncludesEveryState(t *testing.T, b *broker) {
 	url := b.createQueue("jobs", nil)
 	b.send(url, "in flight")
 	inFlight := b.receiveOne(url, nil)

@@ -2,7 +2,6 @@ package sqs
 
 import (
 	"net"
-	"net/http"
 	"slices"
 	"strings"
 	"time"
@@ -45,9 +44,12 @@ func (s *selection) hasMessageAttribute(name string) bool {
 	return false
 }
 
+// noMessages is the response of an empty receive. Unlike empty, it has a result element in XML.
+type noMessages struct{}
+
 func receiveMessage(c *call) error {
 	var r receiveRequest
-	if err := decodeRequest(c.body, &r); err != nil {
+	if err := c.decode(&r); err != nil {
 		return err
 	}
 	q, err := c.cachedQueue(r.queueRef)
@@ -60,16 +62,20 @@ func receiveMessage(c *call) error {
 	}
 	request.Worker, _, _ = net.SplitHostPort(c.request.RemoteAddr) // empty if it has no host
 
+	var format messageFormat = jsonMessages{}
+	if c.form != nil {
+		format = xmlMessages{requestID: c.w.Header().Get(requestIDHeader)}
+	}
 	var encoder *messageEncoder // of the last attempt at a response
-	request.Encoding = core.Encoding{MediaType: contentType, New: func(b *core.Buffer) core.Encoder {
-		encoder = newMessageEncoder(b, &r.selection, q.isFIFO(), c.region)
+	request.Encoding = core.Encoding{MediaType: format.contentType(), New: func(b *core.Buffer) core.Encoder {
+		encoder = newMessageEncoder(b, format, &r.selection, q.isFIFO(), c.region)
 		return encoder
 	}}
 	hasResponded := false
 	err = c.Broker.Queues.Receive(c.ctx, c.caller, request, func(result *core.ReceiveResult) (int, error) {
 		hasResponded = true
 		if result.Records == 0 {
-			writeJSON(c.w, http.StatusOK, empty{})
+			c.respond(noMessages{})
 			return 0, nil
 		}
 		if staysVisible {

@@ -1,33 +1,52 @@
 package sqs
 
 import (
-	"encoding/base64"
+	"slices"
 	"time"
 
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
-	"github.com/skeinmq/skein/internal/core/recordjson"
 )
+
+// messageFormat appends the parts of a response to ReceiveMessage in one protocol.
+type messageFormat interface {
+	contentType() string
+	begin(b []byte) []byte
+	appendMessage(b []byte, m *messageOutput) []byte
+	end(b []byte) []byte
+}
+
+// messageOutput is a message with the attributes that its receiver has selected.
+type messageOutput struct {
+	id, receipt      string
+	body             []byte
+	systemAttributes []systemAttribute // nil if none is selected
+	attributes       []attribute
+}
+
+type systemAttribute struct{ name, value string }
 
 // messageEncoder implements core.Encoder for the response of ReceiveMessage.
 type messageEncoder struct {
 	*core.Buffer
 	receiveContext
+	format           messageFormat
 	selected         *selection
 	systemAttributes []string // the selected ones
 
 	receipts []string // of the messages so far
+	groups   []string // likewise, on a FIFO queue
 }
 
-func newMessageEncoder(b *core.Buffer, selected *selection, isFIFO bool, region string) *messageEncoder {
-	e := &messageEncoder{Buffer: b, selected: selected}
+func newMessageEncoder(b *core.Buffer, format messageFormat, selected *selection, isFIFO bool, region string) *messageEncoder {
+	e := &messageEncoder{Buffer: b, format: format, selected: selected}
 	e.receiveContext = receiveContext{isFIFO: isFIFO, region: region, now: time.Now().UnixMilli()}
 	for _, name := range systemAttributeNames {
 		if selected.hasSystemAttribute(name) {
 			e.systemAttributes = append(e.systemAttributes, name)
 		}
 	}
-	b.Bytes = append(b.Bytes, `{"Messages":[`...)
+	b.Bytes = format.begin(b.Bytes)
 	return e
 }
 
@@ -40,78 +59,37 @@ func (e *messageEncoder) Cost(r *recordbatch.Record) int {
 // Append encodes the only record of a run.
 func (e *messageEncoder) Append(run *core.RecordRun) int {
 	m := newReceivedMessage(run)
-	b := e.Bytes
-	if !e.Empty() {
-		b = append(b, ',')
+	out := messageOutput{id: m.id.MessageID().String(), receipt: run.Receipt, body: m.body, attributes: m.attributes(e.selected)}
+	out.systemAttributes = slices.Grow(out.systemAttributes, len(e.systemAttributes))
+	for _, name := range e.systemAttributes {
+		value := m.systemAttribute(name, &e.receiveContext)
+		if value != "" {
+			out.systemAttributes = append(out.systemAttributes, systemAttribute{name, value})
+		}
 	}
-	e.Items = append(e.Items, len(b))
+	if e.isFIFO {
+		e.groups = append(e.groups, m.groupID(true))
+	}
 	e.receipts = append(e.receipts, run.Receipt)
-
-	b = append(b, '{')
-	b = appendMember(b, "MessageId", m.id.MessageID().String())
-	b = appendMember(b, "ReceiptHandle", run.Receipt)
-	b = appendMember(b, "MD5OfBody", checksum(m.body))
-	b = appendName(b, "Body")
-	b = recordjson.AppendString(b, m.body)
-	b = e.appendSystemAttributes(b, &m)
-	b = appendMessageAttributes(b, m.attributes(e.selected))
-	e.Bytes = append(b, '}')
+	e.Items = append(e.Items, len(e.Bytes))
+	e.Bytes = e.format.appendMessage(e.Bytes, &out)
 	return 1
 }
 
+// Finish puts the messages of each group together, as SQS does. They were appended in the order of the log.
 func (e *messageEncoder) Finish() (string, [][]byte) {
-	e.Bytes = append(e.Bytes, "]}"...)
-	return contentType, [][]byte{e.Bytes}
-}
-
-func (e *messageEncoder) appendSystemAttributes(b []byte, m *receivedMessage) []byte {
-	if len(e.systemAttributes) == 0 {
-		return b
+	end := len(e.Bytes)
+	e.Bytes = e.format.end(e.Bytes)
+	if slices.IsSorted(e.groups) {
+		return e.format.contentType(), [][]byte{e.Bytes}
 	}
-	b = appendName(b, "Attributes")
-	b = append(b, '{')
-	for _, name := range e.systemAttributes {
-		if value := m.systemAttribute(name, &e.receiveContext); value != "" {
-			b = appendMember(b, name, value)
-		}
+	bounds := append(slices.Clone(e.Items), end)
+	byGroup := make([][][]byte, len(e.groups)) // at the index of each group's first message
+	for i, group := range e.groups {
+		first := slices.Index(e.groups, group)
+		byGroup[first] = append(byGroup[first], e.Bytes[bounds[i]:bounds[i+1]])
 	}
-	return append(b, '}')
-}
-
-func appendMessageAttributes(b []byte, attributes []attribute) []byte {
-	if len(attributes) == 0 {
-		return b
-	}
-	b = appendMember(b, "MD5OfMessageAttributes", attributesChecksum(attributes))
-	b = appendName(b, "MessageAttributes")
-	b = append(b, '{')
-	for i := range attributes {
-		a := &attributes[i]
-		b = appendName(b, a.name)
-		b = append(b, '{')
-		b = appendMember(b, "DataType", a.dataType)
-		if a.isBinary() {
-			b = appendMember(b, "BinaryValue", base64.StdEncoding.EncodeToString(a.value))
-		} else {
-			b = appendName(b, "StringValue")
-			b = recordjson.AppendString(b, a.value)
-		}
-		b = append(b, '}')
-	}
-	return append(b, '}')
-}
-
-// appendName begins a member of the object that b ends in. The name must need no escaping.
-func appendName(b []byte, name string) []byte {
-	if b[len(b)-1] != '{' {
-		b = append(b, ',')
-	}
-	b = append(b, '"')
-	b = append(b, name...)
-	return append(b, '"', ':')
-}
-
-func appendMember(b []byte, name, value string) []byte {
-	b = appendName(b, name)
-	return recordjson.AppendString(b, []byte(value))
+	parts := [][]byte{e.Bytes[:bounds[0]]}
+	parts = append(parts, slices.Concat(byGroup...)...)
+	return e.format.contentType(), append(parts, e.Bytes[end:])
 }

@@ -18,7 +18,7 @@ func sendMessage(c *call, r *sendRequest) (sendResult, error) {
 	if err := r.checkQueueType(q); err != nil {
 		return sendResult{}, err
 	}
-	message, err := r.prepare(q)
+	message, err := r.prepare(q, c.trace())
 	if err != nil {
 		return sendResult{}, err
 	}
@@ -48,7 +48,7 @@ func sendMessageBatch(c *call, r *sendBatchRequest) (batchResponse[sendBatchResu
 	if err != nil {
 		return response, err
 	}
-	messages, err := r.prepare(q)
+	messages, err := r.prepare(q, c.trace())
 	if err != nil {
 		return response, err
 	}
@@ -72,7 +72,7 @@ func sendMessageBatch(c *call, r *sendBatchRequest) (batchResponse[sendBatchResu
 }
 
 // prepare returns a message for each entry. An invalid one has an error.
-func (r *sendBatchRequest) prepare(q queue) ([]outgoing, error) {
+func (r *sendBatchRequest) prepare(q queue, trace string) ([]outgoing, error) {
 	var size int64
 	for i := range r.Entries {
 		if err := r.Entries[i].checkQueueType(q); err != nil {
@@ -85,7 +85,7 @@ func (r *sendBatchRequest) prepare(q queue) ([]outgoing, error) {
 	}
 	messages := make([]outgoing, len(r.Entries))
 	for i := range r.Entries {
-		message, err := r.Entries[i].prepare(q)
+		message, err := r.Entries[i].prepare(q, trace)
 		message.err = err
 		messages[i] = message
 	}
@@ -114,32 +114,51 @@ func (c *call) sendTogether(q queue, messages []outgoing) error {
 	return nil
 }
 
-// sendInOrder stores the messages of a FIFO queue one by one, because each has its own deduplication id.
-// After a message has failed, the later ones of its group fail too.
+// sendInOrder stores the messages of a FIFO queue, which each have their own deduplication id. That takes
+// one commit, and another after each message that the topic rejects.
 func (c *call) sendInOrder(q queue, r *sendBatchRequest, messages []outgoing) error {
+	hasStored := false
+	for {
+		unsent := r.unsent(messages)
+		if len(unsent) == 0 {
+			return nil
+		}
+		request := core.WritesRequest{Ordered: true}
+		for _, message := range unsent {
+			request.Writes = append(request.Writes, newAppendRequest(q, message))
+		}
+		for i, result := range c.Broker.Appender.AppendWrites(c.ctx, c.caller, request) {
+			if failsWholeBatch(result.Err, hasStored) {
+				return result.Err
+			}
+			if result.Err != nil {
+				unsent[i].err = result.Err
+				break
+			}
+			unsent[i].setStored(q, result.Receipt)
+			hasStored = true
+		}
+	}
+}
+
+// unsent returns the FIFO messages that have no outcome yet. It fails those that follow a failed one of their group.
+func (r *sendBatchRequest) unsent(messages []outgoing) (list []*outgoing) {
 	failedEntries := map[string]string{} // by group
-	attempted := false
 	for i := range messages {
 		message := &messages[i]
 		entry := &r.Entries[i]
-		if failedID, isBlocked := failedEntries[entry.MessageGroupID]; isBlocked {
-			if message.err == nil {
-				message.err = invalidValue("The message was not sent, because entry %s of its message group has failed.", failedID)
-			}
-			continue
-		}
-		if message.err == nil {
-			message.err = c.append(q, message)
-			if failsWholeBatch(message.err, attempted) {
-				return message.err
-			}
-			attempted = true
-		}
-		if message.err != nil {
+		failedID := failedEntries[entry.MessageGroupID]
+		switch {
+		case message.result.MessageID != "":
+		case message.err != nil:
 			failedEntries[entry.MessageGroupID] = entry.ID
+		case failedID != "":
+			message.err = invalidValue("The message was not sent, because entry %s of its message group has failed.", failedID)
+		default:
+			list = append(list, message)
 		}
 	}
-	return nil
+	return list
 }
 
 // failsWholeBatch reports whether the error of a FIFO message is that of its request. SDKs retry a request
@@ -154,6 +173,18 @@ func failsWholeBatch(err error, hasEarlierWrites bool) bool {
 
 // append stores messages and completes their results. A FIFO queue takes one at a time.
 func (c *call) append(q queue, messages ...*outgoing) error {
+	result, err := c.Broker.Appender.Append(c.ctx, c.caller, newAppendRequest(q, messages...))
+	if err != nil {
+		return err
+	}
+	defer result.Receipts.Release()
+	for i, message := range messages {
+		message.setStored(q, result.Receipts.At(i))
+	}
+	return nil
+}
+
+func newAppendRequest(q queue, messages ...*outgoing) *core.AppendRequest {
 	records := make(core.Records, len(messages))
 	var size int64
 	for i, message := range messages {
@@ -168,20 +199,15 @@ func (c *call) append(q queue, messages ...*outgoing) error {
 	if q.isFIFO() {
 		request.IdempotencyKey = messages[0].sharedKey
 		request.SharedKey = true
+		request.UnstableKeys = q.deduplicatesAcrossPartitions()
 	}
-	result, err := c.Broker.Appender.Append(c.ctx, c.caller, &request)
-	if err != nil {
-		return err
-	}
-	defer result.Receipts.Release()
+	return &request
+}
 
-	for i, message := range messages {
-		stored := result.Receipts.At(i)
-		id := topology.NewJobID(q.Name, stored.Partition, stored.Offset, stored.Timestamp)
-		message.result.MessageID = id.MessageID().String()
-		if q.isFIFO() {
-			message.result.SequenceNumber = formatInt(int64(stored.Offset))
-		}
+func (m *outgoing) setStored(q queue, stored core.Receipt) {
+	id := topology.NewJobID(q.Name, stored.Partition, stored.Offset, stored.Timestamp)
+	m.result.MessageID = id.MessageID().String()
+	if q.isFIFO() {
+		m.result.SequenceNumber = formatInt(int64(stored.Offset))
 	}
-	return nil
 }

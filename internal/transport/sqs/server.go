@@ -1,4 +1,4 @@
-// Package sqs serves Amazon SQS's JSON protocol on the work queues (docs/sqs.md).
+// Package sqs serves Amazon SQS's JSON and query protocols on the work queues (docs/sqs.md).
 //
 // It keeps no state. The SQS queue NAME is the queue NAME on the topic NAME, a message is a record, and
 // its visibility timeout is a lease. docs/internals/sqs.md has the mapping.
@@ -16,9 +16,10 @@ import (
 )
 
 const (
-	targetHeader = "X-Amz-Target"
-	targetPrefix = "AmazonSQS."
-	contentType  = "application/x-amz-json-1.0"
+	targetHeader    = "X-Amz-Target"
+	requestIDHeader = "X-Amzn-Requestid"
+	targetPrefix    = "AmazonSQS."
+	contentType     = "application/x-amz-json-1.0"
 
 	// maxHostBytes fits any DNS name with a port. A list of queues repeats the host in each URL.
 	maxHostBytes = 300
@@ -58,11 +59,8 @@ func (s *Server) Mount(next http.Handler) http.Handler {
 		switch {
 		case !isSQSPath(r.URL.Path):
 			next.ServeHTTP(w, r)
-		case isJSONRequest(r), isPreflight(r):
+		case isJSONRequest(r), isQueryRequest(r), isPreflight(r):
 			protected.ServeHTTP(w, r)
-		case isQueryRequest(r):
-			httpd.NameRoute(w, "sqs:query")
-			rejectQueryProtocol(w)
 		default:
 			next.ServeHTTP(w, r)
 		}
@@ -72,11 +70,14 @@ func (s *Server) Mount(next http.Handler) http.Handler {
 // RejectMisdirected wraps the handler of another port, so that an SDK shows why that port does not work.
 func RejectMisdirected(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if !isJSONRequest(r) || !isSQSPath(r.URL.Path) {
+		// Only a signature shows that a form is from an SDK, because curl sends any body as one.
+		isSignedForm := r.Header.Get("X-Amz-Date") != "" && isQueryRequest(r)
+		isFromSDK := isJSONRequest(r) || isSignedForm
+		if !isFromSDK || !isSQSPath(r.URL.Path) {
 			next.ServeHTTP(w, r)
 			return
 		}
-		writeError(w, errUnsupported.withMessage("This port does not serve SQS. Use the broker's client port, which is 9250 by default."))
+		writeError(w, r, errUnsupported.withMessage("This port does not serve SQS. Use the broker's client port, which is 9250 by default."))
 	})
 }
 
@@ -89,7 +90,7 @@ func isSQSPath(path string) bool {
 }
 
 func isJSONRequest(r *http.Request) bool {
-	return r.Method == http.MethodPost && strings.HasPrefix(r.Header.Get(targetHeader), targetPrefix)
+	return r.Method == http.MethodPost && r.Header.Get(targetHeader) != ""
 }
 
 func isPreflight(r *http.Request) bool {
@@ -97,19 +98,11 @@ func isPreflight(r *http.Request) bool {
 		return false
 	}
 	names := strings.ToLower(r.Header.Get("Access-Control-Request-Headers"))
-	return strings.Contains(names, "x-amz-target")
-}
-
-// isQueryRequest recognizes SQS's older protocol. A form is not read, because no native route has such a path.
-func isQueryRequest(r *http.Request) bool {
-	if r.Method == http.MethodPost {
-		return strings.HasPrefix(r.Header.Get("Content-Type"), "application/x-www-form-urlencoded")
-	}
-	return r.URL.RawQuery != "" && r.URL.Query().Has("Action")
+	return strings.Contains(names, "x-amz-target") || strings.Contains(names, "x-amz-date")
 }
 
 func (s *Server) serveGated(w http.ResponseWriter, r *http.Request) {
-	w.Header().Set("X-Amzn-Requestid", uuid.NewString())
+	w.Header().Set(requestIDHeader, uuid.NewString())
 	if r.Method == http.MethodOptions { // Origins.Protect has set the headers
 		return
 	}
@@ -121,10 +114,14 @@ func (s *Server) serveGated(w http.ResponseWriter, r *http.Request) {
 }
 
 func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
-	name := operationName(r)
-	op, isKnown := operations[name]
-	if isKnown {
-		httpd.NameRoute(w, "sqs:"+name)
+	service := otherService(r)
+	if service != "" {
+		writeError(w, r, unsupportedService(service))
+		return
+	}
+	if isBrowserGet(r) {
+		writeError(w, r, errAccessDenied.withMessage("A browser must use POST, because any web page can cause a GET."))
+		return
 	}
 	session, err := s.signIn(w, r)
 	if err != nil {
@@ -133,8 +130,9 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 	}
 	defer session.close()
 
+	op, isKnown := operations[session.operation]
 	if !isKnown {
-		writeFailure(w, r, errUnknownOperation.withMessage("The action %.100q is not valid for this endpoint.", name))
+		writeFailure(w, r, errUnknownOperation.withMessage("The action %.100q is not valid for this endpoint.", session.operation))
 		return
 	}
 	if err := topology.RequireLevel(s.cfg.FeatureLevel(), topology.Level6, "the SQS protocol"); err != nil {
@@ -145,7 +143,7 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	if len(r.Host) > maxHostBytes {
-		writeError(w, invalidValue("The Host header has %d bytes; the limit is %d.", len(r.Host), maxHostBytes))
+		writeError(w, r, invalidValue("The Host header has %d bytes; the limit is %d.", len(r.Host), maxHostBytes))
 		return
 	}
 	err = op.serve(&call{Config: &s.cfg, session: session, ctx: session.request.Context(), w: w})
@@ -154,6 +152,7 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
+// operationName returns "" for the query protocol, whose operation may be in the body.
 func operationName(r *http.Request) string {
 	return strings.TrimPrefix(r.Header.Get(targetHeader), targetPrefix)
 }

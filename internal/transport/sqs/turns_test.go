@@ -7,8 +7,9 @@ import (
 	"github.com/skeinmq/skein/internal/node/nodetest"
 )
 
-func TestFailingMessageStopsNoOther(t *testing.T) {
-	b := startBroker(t)
+func TestFailingMessageStopsNoOther(t *testing.T) { inBothProtocols(t, testFailingMessageStopsNoOther) }
+
+func testFailingMessageStopsNoOther(t *testing.T, b *broker) {
 	url := b.createQueue("jobs", nil)
 	const messages = 30
 	for i := range messages {
@@ -24,8 +25,9 @@ func TestFailingMessageStopsNoOther(t *testing.T) {
 	t.Errorf("saw %d of %d messages", len(seen), messages)
 }
 
-func TestTimeoutsKeepBatchesFull(t *testing.T) {
-	b := startBroker(t)
+func TestTimeoutsKeepBatchesFull(t *testing.T) { inBothProtocols(t, testTimeoutsKeepBatchesFull) }
+
+func testTimeoutsKeepBatchesFull(t *testing.T, b *broker) {
 	b.createQueue("dead", nil)
 	url := b.createQueue("jobs", attributes{"RedrivePolicy": redriveTo("dead", "3")})
 	for i := range 10 {

@@ -7,8 +7,9 @@ import (
 )
 
 // Applications and other projects' test suites match on these codes and messages of Amazon SQS.
-func TestErrorsHaveTheWordingOfSQS(t *testing.T) {
-	b := startBroker(t)
+func TestErrorsHaveTheWordingOfSQS(t *testing.T) { inBothProtocols(t, testErrorsHaveTheWordingOfSQS) }
+
+func testErrorsHaveTheWordingOfSQS(t *testing.T, b *broker) {
 	b.createQueue("q", nil)
 	b.createQueue("q.fifo", attributes{"FifoQueue": "true"})
 	b.send("q", "deleted")
@@ -50,8 +51,9 @@ func TestErrorsHaveTheWordingOfSQS(t *testing.T) {
 }
 
 // Celery's option fetch_message_attributes sends this spelling.
-func TestALLSelectsEveryAttribute(t *testing.T) {
-	b := startBroker(t)
+func TestALLSelectsEveryAttribute(t *testing.T) { inBothProtocols(t, testALLSelectsEveryAttribute) }
+
+func testALLSelectsEveryAttribute(t *testing.T, b *broker) {
 	b.createQueue("q", nil)
 	color := request{"color": request{"DataType": "String", "StringValue": "red"}}
 	b.call("SendMessage", request{"QueueUrl": "q", "MessageBody": "m", "MessageAttributes": color})

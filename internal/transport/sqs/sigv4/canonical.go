@@ -106,7 +106,7 @@ func canonicalPath(u *url.URL) string {
 }
 
 // canonicalQuery sorts the parameters by escaped name and value. It drops malformed ones, which is
-// safe because no SQS operation reads the query.
+// safe because the query protocol rejects them.
 func canonicalQuery(u *url.URL) string {
 	if u.RawQuery == "" {
 		return ""

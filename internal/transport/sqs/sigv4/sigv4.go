@@ -32,8 +32,14 @@ const (
 	maxRegionBytes   = 64
 )
 
-// requiredHeaders bind a signature to one endpoint, time and operation.
-var requiredHeaders = []string{"host", "x-amz-date", "x-amz-target"}
+// requiredHeaders bind a signature to one endpoint, time and operation. The query protocol names its
+// operation in the query or the body, which are always signed.
+func requiredHeaders(r *http.Request) []string {
+	if r.Header.Get("X-Amz-Target") == "" {
+		return []string{"host", "x-amz-date"}
+	}
+	return []string{"host", "x-amz-date", "x-amz-target"}
+}
 
 // ErrUnsigned means that a request has no Authorization header.
 var ErrUnsigned = errors.New("the request is not signed")
@@ -129,6 +135,9 @@ func parseParameters(parameters string) (*Authorization, error) {
 	return a, nil
 }
 
+// Service returns the service for which the client signed.
+func (a *Authorization) Service() string { return a.service }
+
 // Region returns the region for which the client signed, or "" if it could not be part of an ARN.
 func (a *Authorization) Region() string {
 	const allowed = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_."
@@ -140,7 +149,7 @@ func (a *Authorization) Region() string {
 
 // Check applies the rules that need neither the secret nor the body. It fails with an *Error.
 func (a *Authorization) Check(r *http.Request, now time.Time) error {
-	for _, name := range requiredHeaders {
+	for _, name := range requiredHeaders(r) {
 		if !slices.Contains(a.signedHeaders, name) {
 			return incomplete("SignedHeaders must include %s", name)
 		}

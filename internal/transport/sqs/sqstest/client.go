@@ -1,10 +1,11 @@
-// Package sqstest is a minimal client of SQS's JSON protocol, for tests that need only Go.
+// Package sqstest is a minimal client of SQS's two protocols, for tests that need only Go.
 package sqstest
 
 import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"encoding/xml"
 	"errors"
 	"fmt"
 	"io"
@@ -18,6 +19,7 @@ type Client struct {
 	Endpoint string       // the URL of a broker's client port
 	HTTP     *http.Client // nil means http.DefaultClient
 	Key      *Key         // signs each call; nil means unsigned
+	Query    bool         // use the query protocol, without Key
 }
 
 // Request is the members of a request.
@@ -26,9 +28,9 @@ type Request = map[string]any
 // Error is an error response.
 type Error struct {
 	Status  int
-	Code    string // of the header x-amzn-query-error
+	Code    string `xml:"Error>Code"` // in JSON, of the header x-amzn-query-error
 	Type    string `json:"__type"`
-	Message string `json:"message"`
+	Message string `json:"message" xml:"Error>Message"`
 }
 
 func (e *Error) Error() string { return fmt.Sprintf("%d %s: %s", e.Status, e.Code, e.Message) }
@@ -92,6 +94,12 @@ func (c *Client) Call(ctx context.Context, operation string, request Request) (*
 	if err != nil {
 		return nil, err
 	}
+	if c.Query {
+		body, err = Form(operation, body)
+		if err != nil {
+			return nil, err
+		}
+	}
 	return c.CallRaw(ctx, operation, body)
 }
 
@@ -100,6 +108,10 @@ func (c *Client) CallRaw(ctx context.Context, operation string, body []byte) (*R
 	request, err := http.NewRequestWithContext(ctx, http.MethodPost, c.Endpoint, bytes.NewReader(body))
 	if err != nil {
 		return nil, err
+	}
+	if c.Query {
+		request.Header.Set("Content-Type", "application/x-www-form-urlencoded")
+		return c.Do(request)
 	}
 	request.Header.Set("Content-Type", "application/x-amz-json-1.0")
 	request.Header.Set("X-Amz-Target", "AmazonSQS."+operation)
@@ -124,16 +136,27 @@ func (c *Client) Do(request *http.Request) (*Response, error) {
 	if err != nil {
 		return nil, err
 	}
+	isXML := strings.HasPrefix(response.Header.Get("Content-Type"), "text/xml")
 	if response.StatusCode != http.StatusOK {
 		e := &Error{Status: response.StatusCode}
 		e.Code, _, _ = strings.Cut(response.Header.Get("X-Amzn-Query-Error"), ";")
-		if json.Unmarshal(body, e) != nil {
+		if isXML {
+			err = xml.Unmarshal(body, e)
+		} else {
+			err = json.Unmarshal(body, e)
+		}
+		if err != nil {
 			e.Message = string(body)
 		}
 		return nil, e
 	}
 	result := new(Response)
-	if err := json.Unmarshal(body, result); err != nil {
+	if isXML {
+		err = ParseXML(body, result)
+	} else {
+		err = json.Unmarshal(body, result)
+	}
+	if err != nil {
 		return nil, fmt.Errorf("malformed response %.200q: %w", body, err)
 	}
 	return result, nil
