@@ -94,3 +94,11 @@ func verdictOf(s lag.Status) badge {
 		lag.Rewind:   {"Rewound", "bad"},
 	}[s]
 }
+
+// queueVerdictOf does not call a warning lag. A queue also gets one for failing, stuck or lost jobs.
+func queueVerdictOf(s lag.Status) badge {
+	if s == lag.Warn {
+		return badge{"Warning", "warn"}
+	}
+	return verdictOf(s)
+}

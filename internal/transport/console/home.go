@@ -240,7 +240,9 @@ func (c *checkup) checkVerdicts(groups []topology.GroupSummary) {
 		}
 		for _, g := range rows {
 			v, url := g.Verdict, link("/ui/group", "group", g.Name)
+			verdict := verdictOf(v.Status)
 			if g.Queue != nil {
+				verdict = queueVerdictOf(v.Status)
 				url = link("/ui/queue", "queue", g.Name)
 			}
 			if v.Status != lag.NotFound && !v.Unmonitored {
@@ -249,7 +251,7 @@ func (c *checkup) checkVerdicts(groups []topology.GroupSummary) {
 				unknown = append(unknown, g.Name)
 			}
 			if v.Status > lag.OK {
-				c.report(verdictOf(v.Status), kindOf(g.GroupSummary), g.Name, v.Cause, url)
+				c.report(verdict, kindOf(g.GroupSummary), g.Name, v.Cause, url)
 			}
 			if v.Queue != nil && v.Queue.DeadLetterError != "" {
 				c.report(badge{"Failing", "bad"}, "Queue", g.Name, "dead letters cannot be written: "+v.Queue.DeadLetterError, url)
