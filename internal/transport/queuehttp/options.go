@@ -32,6 +32,10 @@ func isList(option string) bool {
 	return option == receiptOption || option == ackOption || option == topicOption || option == idOption
 }
 
+func mayBeEmpty(option string) bool {
+	return option == "reason" || option == "location" || option == "trace"
+}
+
 // readOptions returns the options in the query and the body of a worker's request. It rejects any that
 // is unknown, empty or ambiguous: an ack that ignored "delay" or "dead" would discard a failed record.
 func readOptions(w http.ResponseWriter, r *http.Request, names ...string) (url.Values, error) {
@@ -53,7 +57,7 @@ func readOptions(w http.ResponseWriter, r *http.Request, names ...string) (url.V
 		switch values := options[name]; {
 		case !slices.Contains(names, name):
 			return nil, core.Invalid("parameter %.40q: this request takes only %s; nothing was changed", name, strings.Join(names, ", "))
-		case name != "reason" && slices.Contains(values, ""):
+		case !mayBeEmpty(name) && slices.Contains(values, ""):
 			return nil, core.Invalid("%s: must not be empty", name)
 		case !isList(name) && len(slices.Compact(values)) > 1:
 			return nil, core.Invalid("%s: must have one value", name)
