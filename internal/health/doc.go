@@ -1,12 +1,14 @@
 // Package health finds brokers that run but do not work properly (docs/internals/design.md, O22).
 //
-//  1. Each broker measures its Vitals: the time of a disk sync, the age of a running write, its own
-//     pauses, and the delay of each peer's responses to pings.
-//  2. While a measurement is abnormal, it exchanges vitals with its neighbors, the other replicas of
-//     its ranges. A healthy cluster sends nothing.
-//  3. A broker is a suspect while it is far slower than both other replicas of a range. If that lasts,
-//     it is impaired, and ownership moves its ranges.
-//  4. A broker whose disk stalls, while both other replicas of a range are fine, withdraws: it
+//  1. Each broker measures the Share of time for which its work stalls: on its disk, on its CPU, and
+//     on the link to each peer.
+//  2. While it sees stalls, it exchanges these Vitals with its neighbors, the other replicas of its
+//     ranges. A healthy cluster sends none.
+//  3. One rule covers all causes. A broker is impaired if it stalls for a quarter of the time, and
+//     four times as much as both other replicas of a range. Ownership then moves its ranges.
+//  4. A stall is excused if a move would not help: a neighbor has had it too, or the broker is loading
+//     the ranges that it has just taken over.
+//  5. A broker whose disk hangs, while both other replicas of a range are fine, withdraws: it
 //     disconnects from its peers until the disk responds.
 //
 // Withdrawing turns a half-working broker into a partitioned one, which every service and client

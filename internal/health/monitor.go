@@ -17,12 +17,25 @@ type Monitor struct {
 	now    time.Time // of the latest Tick
 	awake  time.Time // since when Ticks have come without a long pause
 
-	probes    probeWindow
-	stall     time.Duration
-	paused    time.Duration // a delay score
-	withdrawn bool
-	peers     map[topology.Ordinal]*peer
-	suspects  map[topology.Ordinal]*suspect
+	// Measurements.
+	probes       probeWindow
+	stall        time.Duration // the age of the oldest running disk operation
+	peerSync     time.Duration // how long the disks of the fastest pair of neighbors take
+	disk         meter
+	paused       meter
+	starved      meter
+	recentPauses time.Duration
+	leads        int       // ranges
+	tookOverAt   time.Time // when leads last grew
+	peers        map[topology.Ordinal]*peer
+
+	// Conclusions.
+	withdrawn  bool
+	suspects   map[topology.Ordinal]*suspect
+	shared     map[topology.ImpairmentCause]sharedStall
+	own        stall // this broker's worst
+	excusedCPU Share // the highest of any replica
+	probation  probation
 }
 
 type peer struct {
@@ -30,7 +43,7 @@ type peer struct {
 	hasVitals   bool // false for releases up to 0.4.0
 	up          bool
 	downSince   time.Time
-	delay       time.Duration // the delay score of pings to it
+	delay       meter // of the pings to it
 	report      Vitals
 	reportedAt  time.Time
 	exchangedAt time.Time // when either side last sent its vitals
@@ -61,6 +74,7 @@ func NewMonitor(self topology.Ordinal, failureTimeout time.Duration) *Monitor {
 		limits:   newLimits(failureTimeout),
 		peers:    map[topology.Ordinal]*peer{},
 		suspects: map[topology.Ordinal]*suspect{},
+		shared:   map[topology.ImpairmentCause]sharedStall{},
 	}
 }
 
@@ -86,9 +100,9 @@ func (m *Monitor) PeerDown(o topology.Ordinal) {
 }
 
 // Pinged records how long a ping waited, whether or not it got a response.
-func (m *Monitor) Pinged(o topology.Ordinal, took time.Duration) {
-	if p := m.peers[o]; p != nil {
-		p.delay = m.limits.addDelay(p.delay, took)
+func (m *Monitor) Pinged(now time.Time, o topology.Ordinal, took time.Duration) {
+	if p := m.peers[o]; p != nil && took >= m.limits.late {
+		m.limits.count(&p.delay, now.Add(-took), countable(took, m.limits.timeout))
 	}
 }
 
@@ -104,44 +118,45 @@ func (m *Monitor) Reported(now time.Time, o topology.Ordinal, v Vitals) {
 // Probed records a disk probe that has ended, and returns the pause before the next one.
 func (m *Monitor) Probed(now time.Time, took time.Duration) (pause time.Duration) {
 	m.probes.add(probe{ended: now, took: took}, m.limits.window)
-	if max(took, m.probes.median) >= m.limits.slowSync {
-		return m.limits.timeout / 4
+	if max(took, m.probes.median) < m.limits.slowSync {
+		return m.limits.timeout
 	}
-	return m.limits.timeout
+	pause = m.limits.timeout / 4
+	began := now.Add(-took)
+	spansPause := began.Before(m.awake) || now.Sub(m.now) > m.limits.timeout
+	if !spansPause && took >= max(m.limits.slowSync, outlierRatio*m.peerSync) {
+		// A probe stands for the time until the next one.
+		m.limits.count(&m.disk, began, countable(took+pause, m.limits.stall))
+	}
+	return pause
 }
 
-// syncsPerWrite is how many syncs a write may wait for, as it does behind the truncations of a leader change.
-const syncsPerWrite = 64
-
-// diskWait combines the ages of the running probe and write into the argument of Tick. A write does not
-// count while a slow disk or a throttled process explains its age; the probe shows whether the disk responds.
-func (m *Monitor) diskWait(probe, write time.Duration) time.Duration {
-	perSync := m.probes.median
-	if m.paused > m.limits.suspectScore {
-		perSync += m.limits.maxDelay
-	}
-	if write < syncsPerWrite*perSync {
-		return probe
-	}
-	return max(probe, write)
+// Sample is what a broker observes at a Tick.
+type Sample struct {
+	Probe time.Duration // the age of the running disk probe
+	Work  time.Duration // the age of the oldest other disk read or write
+	Lag   time.Duration // how long this Tick has waited for the CPU
+	Pairs []Pair
+	Leads int // ranges
 }
 
-// Tick updates the verdicts. diskWait is the age of the oldest running disk operation. It returns the
-// peers with which vitals must be exchanged now.
-func (m *Monitor) Tick(now time.Time, diskWait time.Duration, pairs []Pair) (exchange []topology.Ordinal) {
-	m.advance(now)
-
-	// An operation that spans a pause of the process is no evidence against the disk.
-	m.stall = diskWait
-	if !m.withdrawn {
-		m.stall = min(diskWait, now.Sub(m.awake))
+// Tick updates the verdicts. It returns the peers with which vitals must be exchanged now.
+func (m *Monitor) Tick(now time.Time, s Sample) (exchange []topology.Ordinal) {
+	m.advance(now, s.Lag)
+	m.measureDisk(s)
+	if s.Leads > m.leads {
+		m.tookOverAt = now
 	}
+	m.leads = s.Leads
 
+	pairs := s.Pairs
+	m.trackSharedStalls(pairs)
 	m.judge(pairs)
 	if len(pairs) == 0 && m.stall >= m.limits.timeout {
 		pairs = m.anyPair() // a broker without ranges has clients too
 	}
 	m.withdrawn = m.shouldWithdraw(pairs)
+	m.probation.update(now, m.withdrawn || m.isFoundImpaired(), &m.limits)
 	if !m.abnormal() {
 		return nil
 	}
@@ -159,22 +174,57 @@ func (m *Monitor) Tick(now time.Time, diskWait time.Duration, pairs []Pair) (exc
 	return exchange
 }
 
-// advance moves the clock, and updates the delay scores.
-func (m *Monitor) advance(now time.Time) {
-	gap := now.Sub(m.now)
-	if gap > m.limits.timeout {
+// advance moves the clock, lets the shares decay, and measures the wait for the CPU.
+func (m *Monitor) advance(now time.Time, lag time.Duration) {
+	l := &m.limits
+	previous := m.now
+	m.now = now
+	gap := now.Sub(previous)
+	if gap > l.timeout {
 		m.awake = now
 	}
-	if !m.now.IsZero() {
-		m.paused = m.limits.addDelay(m.limits.decay(m.paused), gap-m.limits.tick)
+	if previous.IsZero() {
+		return
 	}
-	m.now = now
 
-	// A flapping peer is not pinged while it is down, so that time does not count in its favor.
+	elapsed := countable(gap, l.timeout)
+	m.disk.share = l.decay(m.disk.share, elapsed)
+	m.paused.share = l.decay(m.paused.share, elapsed)
+	m.starved.share = l.decay(m.starved.share, elapsed)
 	for _, p := range m.peers {
-		if p.up || now.Sub(p.downSince) > m.limits.frozenScore {
-			p.delay = m.limits.decay(p.delay)
+		// A flapping peer is not pinged while it is down, so that time does not count in its favor.
+		if p.up || now.Sub(p.downSince) > l.memory {
+			p.delay.share = l.decay(p.delay.share, elapsed)
 		}
+	}
+
+	lag = max(lag, gap-l.tick)
+	m.trackPauses(lag)
+	if lag >= l.queued {
+		l.count(&m.starved, previous, elapsed)
+	}
+	if lag >= l.late {
+		l.count(&m.paused, now.Add(-lag), countable(lag, l.timeout))
+	}
+}
+
+// measureDisk counts the running disk operations.
+func (m *Monitor) measureDisk(s Sample) {
+	m.peerSync = 0
+	for i, pair := range s.Pairs {
+		slower := max(m.vitalsOf(pair[0]).Sync, m.vitalsOf(pair[1]).Sync)
+		if i == 0 || slower < m.peerSync {
+			m.peerSync = slower
+		}
+	}
+
+	// An operation that spans a pause of the process is no evidence against the disk.
+	m.stall = m.diskWait(s.Probe, s.Work)
+	if !m.withdrawn {
+		m.stall = min(m.stall, m.now.Sub(m.awake))
+	}
+	if m.stall >= max(m.limits.hang, outlierRatio*m.peerSync) {
+		m.limits.count(&m.disk, m.now.Add(-m.stall), countable(m.stall, m.limits.stall))
 	}
 }
 
@@ -191,11 +241,11 @@ func (m *Monitor) anyPair() []Pair {
 // abnormal reports whether this broker needs the vitals of its neighbors, or they need its own.
 func (m *Monitor) abnormal() bool {
 	slowDisk := m.probes.median >= m.limits.slowSync || m.stall >= m.limits.timeout
-	if slowDisk || len(m.suspects) > 0 {
+	if slowDisk || m.own.share >= stallingShare || len(m.suspects) > 0 || m.isFoundImpaired() {
 		return true
 	}
 	for _, p := range m.peers {
-		if p.delay > m.limits.suspectScore {
+		if p.delay.share >= stallingShare {
 			return true
 		}
 	}
@@ -206,10 +256,11 @@ func (m *Monitor) abnormal() bool {
 func (m *Monitor) Vitals() Vitals {
 	v := m.vitalsOf(m.self)
 	v.Impaired = slices.Sorted(maps.Keys(m.impairments()))
+	v.Excused = m.excused()
 	v.Delays = map[topology.Ordinal]time.Duration{}
 	for o, p := range m.peers {
-		if p.delay > 0 {
-			v.Delays[o] = p.delay
+		if p.delay.share > 0 {
+			v.Delays[o] = m.limits.toScore(p.delay.share)
 		}
 	}
 	return v
@@ -238,25 +289,28 @@ func (m *Monitor) hasReport(o topology.Ordinal) bool {
 }
 
 // vitalsOf returns the current vitals of a broker, or else healthy ones. For this broker, it omits
-// Delays and Impaired.
+// Delays, Excused and Impaired.
 func (m *Monitor) vitalsOf(o topology.Ordinal) Vitals {
 	switch {
 	case o == m.self:
-		return Vitals{Sync: m.probes.median, Stall: m.stall, Paused: m.paused}
+		return Vitals{
+			Sync: m.probes.median, Stall: m.stall,
+			Disk: m.disk.share, Paused: m.limits.toScore(m.paused.share), Starved: m.starved.share,
+		}
 	case m.hasReport(o):
 		return m.peers[o].report
 	}
 	return Vitals{}
 }
 
-// linkDelay returns the higher of the delay scores that two brokers give each other.
-func (m *Monitor) linkDelay(a, b topology.Ordinal) time.Duration {
-	return max(m.pingDelay(a, b), m.pingDelay(b, a))
+// linkShare returns the higher of the shares that two brokers measure for their link.
+func (m *Monitor) linkShare(a, b topology.Ordinal) Share {
+	return max(m.pingShare(a, b), m.pingShare(b, a))
 }
 
-func (m *Monitor) pingDelay(from, to topology.Ordinal) time.Duration {
+func (m *Monitor) pingShare(from, to topology.Ordinal) Share {
 	if p := m.peers[to]; p != nil && from == m.self {
-		return p.delay
+		return p.delay.share
 	}
-	return m.vitalsOf(from).Delays[to]
+	return m.limits.fromScore(m.vitalsOf(from).Delays[to])
 }

@@ -16,6 +16,10 @@ type cluster struct {
 	hungSince [3]time.Time
 	ping      [3]time.Duration // of every ping to or from a broker
 	throttled [3]bool          // it misses two ticks of three
+	lag       [3]time.Duration
+	readSince [3]time.Time // of a read that hangs
+	leads     [3]int
+	nextProbe [3]time.Time
 	ticks     int
 	exchanges int
 }
@@ -47,20 +51,25 @@ func (c *cluster) run(d time.Duration) {
 }
 
 func (c *cluster) tick(m *Monitor) {
-	var diskWait time.Duration
+	sample := Sample{Lag: c.lag[m.self], Leads: c.leads[m.self]}
+	if since := c.readSince[m.self]; !since.IsZero() {
+		sample.Work = c.now.Sub(since)
+	}
 	if since := c.hungSince[m.self]; !since.IsZero() {
-		diskWait = c.now.Sub(since)
-	} else if c.ticks%6 == 0 {
-		m.Probed(c.now, c.sync[m.self])
+		sample.Probe = c.now.Sub(since)
+	} else if !c.now.Before(c.nextProbe[m.self]) {
+		pause := m.Probed(c.now, c.sync[m.self])
+		c.nextProbe[m.self] = c.now.Add(pause + c.sync[m.self])
 	}
 	var g topology.Generation
 	for _, other := range c.monitors {
 		g.Replicas = append(g.Replicas, topology.Replica{Ordinal: other.self})
 		if c.ticks%3 == 0 {
-			m.Pinged(other.self, max(c.ping[m.self], c.ping[other.self]))
+			m.Pinged(c.now, other.self, max(c.ping[m.self], c.ping[other.self]))
 		}
 	}
-	for _, o := range m.Tick(c.now, diskWait, AppendPair(nil, &g, m.self)) {
+	sample.Pairs = AppendPair(nil, &g, m.self)
+	for _, o := range m.Tick(c.now, sample) {
 		c.exchanges++
 		c.monitors[o].Reported(c.now, m.self, m.Vitals())
 		m.Reported(c.now, o, c.monitors[o].Vitals())
@@ -172,8 +181,8 @@ func TestO22OnePauseProvesNothing(t *testing.T) {
 	c := newCluster(3)
 	c.hungSince[0] = c.now // a write is in flight during the pause
 	c.now = c.now.Add(time.Minute)
-	c.monitors[1].Pinged(0, time.Minute)
-	c.monitors[2].Pinged(0, time.Minute)
+	c.monitors[1].Pinged(c.now, 0, time.Minute)
+	c.monitors[2].Pinged(c.now, 0, time.Minute)
 	c.run(time.Second)
 	if a := c.monitors[0].Assess(); len(a.Impaired) > 0 {
 		t.Fatalf("the pause counts against the disk: %+v", a)
@@ -210,7 +219,7 @@ func TestO22WriteCountsOnceTheDiskCannotExplainIt(t *testing.T) {
 	} {
 		m := NewMonitor(0, time.Second)
 		m.Probed(time.Unix(0, 0), test.sync)
-		m.paused = test.paused
+		m.paused.share = m.limits.fromScore(test.paused)
 		if got := m.diskWait(0, test.write); got != test.want {
 			t.Errorf("with syncs of %v, a write of %v counts as %v", test.sync, test.write, got)
 		}

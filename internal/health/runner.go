@@ -3,6 +3,7 @@ package health
 import (
 	"context"
 	"fmt"
+	"runtime"
 	"sync"
 	"time"
 
@@ -21,9 +22,9 @@ type Config struct {
 	FailureTimeout time.Duration
 	Calls          *call.Set
 
-	Probe    func() error         // syncs a small write to the data directory
-	DiskWait func() time.Duration // the age of the oldest running write of records or votes
-	Pairs    func() []Pair        // see AppendPair
+	Probe    func() error                     // syncs a small write to the data directory
+	DiskWait func() time.Duration             // the age of the oldest running read or write
+	Ranges   func() (pairs []Pair, leads int) // see Sample
 	OnChange func(Assessment)
 
 	Logger     zerolog.Logger
@@ -36,6 +37,7 @@ type Runner struct {
 	vitals    call.Call[Vitals, Vitals]
 	probing   stopwatch.Stopwatch
 	probeTime prometheus.Histogram
+	stalls    *prometheus.GaugeVec
 
 	mu         sync.Mutex // guards the fields below, and is never held during I/O
 	monitor    *Monitor
@@ -52,10 +54,23 @@ func New(cfg Config) *Runner {
 	r.probeTime = with.Histogram("skein_disk_probe_seconds",
 		"Time to write and sync one sector of the data directory.", prometheus.ExponentialBuckets(100e-6, 4, 9))
 	with.GaugeFunc("skein_disk_stall_seconds",
-		"Age of the oldest disk write that has not returned.", func() float64 { return r.diskWait().Seconds() })
+		"Age of the oldest disk read or write that has not returned.", func() float64 { return r.diskWait().Seconds() })
 	with.Flag("skein_broker_withdrawn",
 		"1 while this broker has withdrawn from the cluster because its disk has stalled.", func() bool { return r.Assessment().Withdrawn })
+	r.stalls = with.GaugeVec("skein_broker_stall_ratio",
+		"Share of recent time for which this broker's work has stalled, up to 0.4, under its main cause: cpu, network, disk-slow.", "cause")
+	r.exportStall(stall{})
 	return r
+}
+
+func (r *Runner) exportStall(own stall) {
+	for _, cause := range []topology.ImpairmentCause{topology.CauseCPU, topology.CauseNetwork, topology.CauseDiskSlow} {
+		var share Share
+		if cause == own.cause {
+			share = own.share
+		}
+		r.stalls.WithLabelValues(string(cause)).Set(float64(share))
+	}
 }
 
 // Run measures until ctx ends.
@@ -63,12 +78,19 @@ func (r *Runner) Run(ctx context.Context) error {
 	var work sync.WaitGroup
 	defer work.Wait()
 	work.Go(func() { r.probeDisk(ctx) })
-	for wait.Sleep(ctx, wait.UntilAligned(r.monitor.TickInterval())) {
-		for _, peer := range r.tick() {
+	for {
+		pause := wait.UntilAligned(r.monitor.TickInterval())
+		due := time.Now().Add(pause)
+		if !wait.Sleep(ctx, pause) {
+			return nil
+		}
+		// The runtime runs a timer's goroutine first. Yielding makes it queue like one that has
+		// waited for a disk or a socket.
+		runtime.Gosched()
+		for _, peer := range r.tick(time.Since(due)) {
 			work.Go(func() { r.exchange(ctx, peer) })
 		}
 	}
-	return nil
 }
 
 func (r *Runner) diskWait() time.Duration { return max(r.probing.Elapsed(), r.cfg.DiskWait()) }
@@ -94,13 +116,14 @@ func (r *Runner) probeDisk(ctx context.Context) {
 	}
 }
 
-func (r *Runner) tick() (exchange []topology.Ordinal) {
-	pairs := r.cfg.Pairs()
-	writeWait := r.cfg.DiskWait()
+func (r *Runner) tick(lag time.Duration) (exchange []topology.Ordinal) {
+	sample := Sample{Lag: lag, Work: r.cfg.DiskWait()}
+	sample.Pairs, sample.Leads = r.cfg.Ranges()
 
 	r.mu.Lock()
-	diskWait := r.monitor.diskWait(r.probing.Elapsed(), writeWait)
-	exchange = r.monitor.Tick(time.Now(), diskWait, pairs)
+	sample.Probe = r.probing.Elapsed()
+	exchange = r.monitor.Tick(time.Now(), sample)
+	r.exportStall(r.monitor.own)
 	previous := r.assessment
 	current := r.monitor.Assess()
 	changed := !current.Equal(previous)
@@ -130,6 +153,9 @@ func (r *Runner) logChanges(previous, current Assessment) {
 		if _, still := current.Impaired[o]; !still {
 			log.Info().Int("ordinal", int(o)).Msg("broker is no longer impaired")
 		}
+	}
+	if current.Probation > previous.Probation {
+		log.Warn().Dur("delay", current.Probation).Msg("broker has relapsed; delaying its failback")
 	}
 	switch {
 	case current.Withdrawn && !previous.Withdrawn:
@@ -183,7 +209,7 @@ func (r *Runner) PeerDown(peer topology.Ordinal) {
 func (r *Runner) Pinged(peer topology.Ordinal, took time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.monitor.Pinged(peer, took)
+	r.monitor.Pinged(time.Now(), peer, took)
 }
 
 // Assessment returns the current conclusions. The caller must not modify them.

@@ -55,7 +55,7 @@ func runAmongOldReleases(t *testing.T, probe func()) *Runner {
 			return nil
 		},
 		DiskWait: func() time.Duration { return 0 },
-		Pairs:    func() []Pair { return []Pair{{1, 2}} },
+		Ranges:   func() ([]Pair, int) { return []Pair{{1, 2}}, 1 },
 		OnChange: func(Assessment) {},
 	})
 	r.PeerUp(topology.BrokerInfo{Ordinal: 1})

@@ -9,119 +9,154 @@ import (
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
-// suspect is a broker that is, or recently was, far slower than the other replicas of a range.
+// stall is a broker's highest Share, and its cause.
+type stall struct {
+	share Share
+	cause topology.ImpairmentCause
+}
+
+func (s stall) has(cause topology.ImpairmentCause) bool {
+	return s.cause == cause && s.share >= stallingShare
+}
+
+// stallOf returns the stall of one replica of a range. A link counts against it only as far as its
+// other link is as bad.
+func (m *Monitor) stallOf(o topology.Ordinal, others Pair) stall {
+	vitals := m.vitalsOf(o)
+	disk := vitals.Disk
+	slowDisk := vitals.Sync >= max(m.limits.slowSync, outlierRatio*m.probes.median)
+	if disk == 0 && slowDisk && slices.Contains(vitals.Impaired, o) {
+		disk = maxShare // release 0.5.0 reports only its verdict
+	}
+	network := min(m.linkShare(o, others[0]), m.linkShare(o, others[1]))
+	paused := m.limits.fromScore(vitals.Paused)
+	worst := max(disk, network, paused)
+
+	// A broker that waits for the CPU also seems to wait for its disk and its peers. Its reports may be
+	// late for the same reason, so an outdated one counts too.
+	starved := vitals.Starved
+	if p := m.peers[o]; p != nil {
+		starved = m.limits.decay(p.report.Starved, m.now.Sub(p.reportedAt))
+	}
+	switch {
+	case max(paused, starved) >= worst*2/3:
+		return stall{worst, topology.CauseCPU}
+	case network >= disk:
+		return stall{worst, topology.CauseNetwork}
+	}
+	return stall{worst, topology.CauseDiskSlow}
+}
+
+// suspect is a broker that stalls far more than the other replicas of a range.
 type suspect struct {
 	since    time.Time
-	lastSeen time.Time // the latest Tick at which it was that slow
+	lastSeen time.Time // the latest Tick at which it did
 	impaired bool
 	finding  topology.Impairment
 }
 
 // judge compares the three replicas of each range.
 func (m *Monitor) judge(pairs []Pair) {
+	m.own = m.stallOf(m.self, Pair{m.self, m.self}) // without any link
+	m.excusedCPU = 0
 	for _, pair := range pairs {
 		m.examine(m.self, pair)
 		m.examine(pair[0], Pair{m.self, pair[1]})
 		m.examine(pair[1], Pair{m.self, pair[0]})
 	}
-	maps.DeleteFunc(m.suspects, func(_ topology.Ordinal, s *suspect) bool {
-		healthyFor := m.now.Sub(s.lastSeen)
-		if s.impaired {
-			return healthyFor >= m.limits.window
-		}
-		return healthyFor > 0
-	})
+	maps.DeleteFunc(m.suspects, func(_ topology.Ordinal, s *suspect) bool { return s.lastSeen.Before(m.now) })
 }
 
 // examine updates the verdict on a broker. For a suspicion, peers without a report count as healthy, so
 // that a broker that hears nothing doubts itself. An impairment needs the reports of both.
 func (m *Monitor) examine(o topology.Ordinal, others Pair) {
-	if m.isOldRelease(others[0]) && m.isOldRelease(others[1]) {
-		return // they may be just as slow
+	found := m.stallOf(o, others)
+	if o == m.self && found.share > m.own.share {
+		m.own = found
 	}
-	finding, slower := m.compare(o, others)
-	if !slower {
+	if found.share < stallingShare {
 		return
 	}
+	excused := m.isExcused(o, found.cause)
+	if excused && found.cause == topology.CauseCPU {
+		m.excusedCPU = max(m.excusedCPU, found.share)
+	}
+	if !m.isOutlier(o, others, found) {
+		return
+	}
+
 	s := m.suspects[o]
 	if s == nil {
 		s = &suspect{since: m.now}
 		m.suspects[o] = s
 	}
 	s.lastSeen = m.now
-	if !m.canCompareWith(others) || !m.isUp(o) {
-		return
-	}
-	if m.now.Sub(s.since) >= m.limits.window {
+	lasting := found.share >= impairedShare && m.now.Sub(s.since) >= m.limits.window
+	if lasting && !excused && m.isUp(o) && m.canCompareWith(others) {
 		s.impaired = true
-		s.finding = m.keepCPUCause(o, s.finding, finding)
+		s.finding = topology.Impairment{Cause: found.cause, Detail: m.describe(o, others, found.cause)}
 	}
 }
 
-// keepCPUCause returns the current finding, unless it blames the network for the delays that remain
-// of a broker's pauses. Both scores fall at the same rate, but not from the same value.
-func (m *Monitor) keepCPUCause(o topology.Ordinal, previous, current topology.Impairment) topology.Impairment {
-	mayBePaused := !m.hasReport(o) || m.vitalsOf(o).Paused > 0
-	if previous.Cause == topology.CauseCPU && current.Cause == topology.CauseNetwork && mayBePaused {
-		return previous
+// isOutlier reports whether a broker stalls far more than both others do for the same cause, or for
+// lack of CPU time, which can look like any cause.
+func (m *Monitor) isOutlier(o topology.Ordinal, others Pair, found stall) bool {
+	if m.isOldRelease(others[0]) && m.isOldRelease(others[1]) {
+		return false // they may be just as slow
 	}
-	return current
+	ratio := Share(outlierRatio)
+	if s := m.suspects[o]; s != nil && s.impaired {
+		ratio /= 2 // so that the verdict does not flap
+	}
+	for i, other := range others {
+		theirs := m.stallOf(other, Pair{o, others[1-i]})
+		related := theirs.cause == found.cause || theirs.cause == topology.CauseCPU
+		if related && found.share <= ratio*theirs.share {
+			return false
+		}
+	}
+	return true
+}
+
+func (m *Monitor) isExcused(o topology.Ordinal, cause topology.ImpairmentCause) bool {
+	if o == m.self {
+		return slices.Contains(m.excused(), cause)
+	}
+	p := m.peers[o]
+	return p != nil && m.now.Sub(p.reportedAt) < m.limits.calm && slices.Contains(p.report.Excused, cause)
 }
 
 func (m *Monitor) canCompareWith(others Pair) bool {
 	return m.isUp(others[0]) && m.hasReport(others[0]) && m.isUp(others[1]) && m.hasReport(others[1])
 }
 
-// compare reports whether, and why, a broker is far slower than both others.
-func (m *Monitor) compare(o topology.Ordinal, others Pair) (_ topology.Impairment, slower bool) {
+// describe returns the measurement behind a verdict, for operators.
+func (m *Monitor) describe(o topology.Ordinal, others Pair, cause topology.ImpairmentCause) string {
 	a := min(others[0], others[1])
 	b := max(others[0], others[1])
-	vitals := m.vitalsOf(o)
-
-	delay := min(m.linkDelay(o, a), m.linkDelay(o, b))
-	if delay > m.limits.suspectScore && delay > outlierRatio*m.linkDelay(a, b) {
-		if vitals.Paused > m.limits.suspectScore {
-			detail := fmt.Sprintf("its process keeps pausing for over %v", m.limits.late)
-			return topology.Impairment{Cause: topology.CauseCPU, Detail: detail}, true
-		}
-		detail := fmt.Sprintf("round trips to brokers %d and %d often take over %v", a, b, m.limits.late)
-		return topology.Impairment{Cause: topology.CauseNetwork, Detail: detail}, true
+	sync := m.vitalsOf(o).Sync
+	switch {
+	case cause == topology.CauseCPU:
+		return "its process keeps waiting for CPU time"
+	case cause == topology.CauseNetwork:
+		return fmt.Sprintf("round trips to brokers %d and %d often take over %v", a, b, m.limits.late)
+	case sync < m.limits.slowSync:
+		return "its disk has recently stalled for over a quarter of the time"
 	}
-
 	usual := max(m.vitalsOf(a).Sync, m.vitalsOf(b).Sync)
-	if vitals.Sync >= m.limits.slowSync && vitals.Sync > outlierRatio*usual {
-		detail := fmt.Sprintf("a sync takes %v, against at most %v on brokers %d and %d",
-			vitals.Sync.Round(time.Millisecond), usual.Truncate(time.Millisecond)+time.Millisecond, a, b)
-		return topology.Impairment{Cause: topology.CauseDiskSlow, Detail: detail}, true
-	}
-	return topology.Impairment{}, false
+	return fmt.Sprintf("a sync takes %v, against at most %v on brokers %d and %d",
+		sync.Round(time.Millisecond), usual.Truncate(time.Millisecond)+time.Millisecond, a, b)
 }
 
-// overdue reports whether a running disk operation has taken far longer than this disk usually needs.
-func (m *Monitor) overdue() bool {
-	return m.stall >= max(2*m.limits.slowSync, outlierRatio*m.probes.median)
-}
-
-// stalled reports whether the disk hangs, or is so slow that every sync looks like a hang.
-func (m *Monitor) stalled() bool {
-	unusable := m.overdue() || m.probes.median >= m.limits.stall
-	return unusable && m.stall >= m.limits.stall
-}
-
-// shouldWithdraw reports whether this broker's disk has stalled while a range can do without it. A
-// withdrawn broker hears from no peer, so it returns on the evidence of its own disk.
-func (m *Monitor) shouldWithdraw(pairs []Pair) bool {
-	if m.withdrawn {
-		return m.stall >= m.limits.timeout || m.probes.median >= m.limits.stall
+// isFoundImpaired reports whether this broker or a neighbor has that verdict on it.
+func (m *Monitor) isFoundImpaired() bool {
+	for o := range m.peers {
+		if slices.Contains(m.vitalsOf(o).Impaired, m.self) {
+			return true
+		}
 	}
-	if !m.stalled() {
-		return false
-	}
-	return slices.ContainsFunc(pairs, func(others Pair) bool {
-		a := m.vitalsOf(others[0])
-		b := m.vitalsOf(others[1])
-		return m.canCompareWith(others) && m.stall > outlierRatio*max(a.Sync, a.Stall, b.Sync, b.Stall)
-	})
+	s := m.suspects[m.self]
+	return s != nil && s.impaired
 }
 
 // impairments returns the impaired brokers, or nil if there is none.
@@ -138,7 +173,7 @@ func (m *Monitor) impairments() map[topology.Ordinal]topology.Impairment {
 	}
 	if stalled {
 		waited := max(m.stall, m.probes.median).Truncate(m.limits.timeout)
-		detail := fmt.Sprintf("a write to its disk has waited for %v", waited)
+		detail := fmt.Sprintf("a read or write of its disk has waited for %v", waited)
 		found[m.self] = topology.Impairment{Cause: topology.CauseDiskStalled, Detail: detail}
 	}
 	return found
@@ -150,10 +185,13 @@ type Assessment struct {
 	Unfit     bool                                     // this broker must not take a range from a working leader
 	Withdrawn bool                                     // it must stay disconnected
 
+	// Probation is how long this broker must stay healthy after a relapse before it is fit again.
+	Probation time.Duration
+
 	// Sync is the time of a sync on the slowest disk that a quorum may need, rounded down.
 	Sync time.Duration
 
-	// Patience extends the failure timeout while this broker is short of CPU time. Its peers then seem
+	// Patience extends the failure timeout while CPU time is short. Peers then seem
 	// silent even if they are not, and an election would only add to the load.
 	Patience time.Duration
 }
@@ -161,28 +199,23 @@ type Assessment struct {
 // Equal reports whether two assessments are the same.
 func (a Assessment) Equal(b Assessment) bool {
 	return maps.Equal(a.Impaired, b.Impaired) && a.Unfit == b.Unfit && a.Withdrawn == b.Withdrawn &&
-		a.Sync == b.Sync && a.Patience == b.Patience
+		a.Probation == b.Probation && a.Sync == b.Sync && a.Patience == b.Patience
 }
-
-// patienceFactor turns a broker's pauses into patience. A round trip can meet a pause at the sender, at
-// the peer, and at the sender again.
-const patienceFactor = 3
 
 // Assess returns the conclusions as of the latest Tick.
 func (m *Monitor) Assess() Assessment {
 	a := Assessment{Impaired: m.impairments(), Withdrawn: m.withdrawn, Sync: m.probes.median}
 	_, impaired := a.Impaired[m.self]
-	a.Unfit = impaired || m.suspects[m.self] != nil || m.overdue()
+	a.Unfit = impaired || m.probation.active || m.suspects[m.self] != nil || m.overdue()
+	if m.probation.active {
+		a.Probation = m.probation.length
+	}
 	for o := range m.peers {
-		vitals := m.vitalsOf(o)
-		if slices.Contains(vitals.Impaired, m.self) {
-			a.Unfit = true
-		}
 		if m.suspects[o] == nil {
-			a.Sync = max(a.Sync, vitals.Sync)
+			a.Sync = max(a.Sync, m.vitalsOf(o).Sync)
 		}
 	}
 	a.Sync = a.Sync.Truncate(m.limits.slowSync / 2)
-	a.Patience = patienceFactor * m.paused.Truncate(m.limits.late)
+	a.Patience = m.patience()
 	return a
 }

@@ -9,70 +9,72 @@ import (
 
 // Vitals are the measurements of one broker. The zero value is healthy.
 type Vitals struct {
-	Sync   time.Duration `json:"sync,omitempty"`   // median time of its recent disk probes
-	Stall  time.Duration `json:"stall,omitempty"`  // age of its oldest running disk operation
-	Paused time.Duration `json:"paused,omitempty"` // delay score of its own timer
+	Sync  time.Duration `json:"sync,omitempty"`  // median time of its recent disk probes
+	Stall time.Duration `json:"stall,omitempty"` // age of its oldest running disk operation
+	Disk  Share         `json:"disk,omitempty"`
 
-	// Delays holds the delay scores of its pings, by peer.
+	// Paused is the share of its own pauses, and Delays that of late pings, by peer. See limits.toScore.
+	Paused time.Duration                      `json:"paused,omitempty"`
 	Delays map[topology.Ordinal]time.Duration `json:"delays,omitempty"`
 
+	// Starved is the share of time with a queue for the CPU. That is no stall, but it explains one.
+	Starved Share `json:"starved,omitempty"`
+
+	// Excused lists the causes for which it must not be found impaired.
+	Excused []topology.ImpairmentCause `json:"excused,omitempty"`
 	// Impaired lists the brokers that it considers impaired.
 	Impaired []topology.Ordinal `json:"impaired,omitempty"`
 }
 
-// outlierRatio is how many times slower than its peers a suspect is.
+// outlierRatio is how many times worse than its peers a suspect is.
 const outlierRatio = 4
 
-// limits are the thresholds, which all follow from the failure timeout.
+// limits are the times, which all follow from the failure timeout.
 type limits struct {
 	timeout time.Duration
 
 	tick     time.Duration // between calls of Monitor.Tick
 	exchange time.Duration // between two exchanges of vitals with one peer
-	slowSync time.Duration // a faster disk is never a suspect
-	stall    time.Duration // a disk operation of this age has stalled
-	window   time.Duration // how long probes and reports count, and a state must last to change a verdict
+	window   time.Duration // how long probes and reports count, and a suspicion must last
+	memory   time.Duration // the time constant of a Share
 
-	// A delay score adds up the delays of at least late, and falls by late per failure timeout. One
-	// delay adds at most maxDelay, so that a single pause or partition stays below suspectScore.
-	late         time.Duration // less than TCP's shortest retransmission timeout, by default
-	maxDelay     time.Duration
-	suspectScore time.Duration
-	maxScore     time.Duration
-	frozenScore  time.Duration // how long the score of a peer that is down does not fall
+	// The shortest waits that count.
+	queued   time.Duration // for the CPU, toward Vitals.Starved
+	slowSync time.Duration // for a disk probe
+	late     time.Duration // for a ping or the CPU; by default, less than TCP's shortest retransmission timeout
+	hang     time.Duration // for any other disk operation
+
+	stall     time.Duration // a disk operation of this age makes the broker withdraw
+	maxPauses time.Duration // bounds Monitor.recentPauses
+
+	loading time.Duration // how long a new leader may be short of CPU time
+	calm    time.Duration // without stalls, after which shared stalls and relapses are forgotten
+	retry   time.Duration // the longest time for which either keeps a range from moving
 }
 
 func newLimits(timeout time.Duration) limits {
 	timeout = max(timeout, time.Second) // lower thresholds would take ordinary jitter for a fault
-	late := timeout * 15 / 100
 	return limits{
-		timeout:      timeout,
-		tick:         timeout / 10,
-		exchange:     timeout / 2,
-		slowSync:     timeout / 10,
-		stall:        3 * timeout,
-		window:       3 * timeout,
-		late:         late,
-		maxDelay:     3 * late,
-		suspectScore: 4 * late,
-		maxScore:     10 * late,
-		frozenScore:  10 * timeout,
+		timeout:   timeout,
+		tick:      timeout / 10,
+		exchange:  timeout / 2,
+		window:    3 * timeout,
+		memory:    10 * timeout,
+		queued:    timeout / 40,
+		slowSync:  timeout / 10,
+		late:      timeout * 15 / 100,
+		hang:      timeout / 2,
+		stall:     3 * timeout,
+		maxPauses: timeout * 3 / 2,
+		loading:   15 * timeout,
+		calm:      60 * timeout,
+		retry:     600 * timeout,
 	}
 }
 
-// addDelay returns a delay score after another measurement.
-func (l *limits) addDelay(score, delay time.Duration) time.Duration {
-	if delay < l.late {
-		return score
-	}
-	return min(score+min(delay, l.maxDelay), l.maxScore)
-}
-
-// decay returns a delay score one tick later.
-func (l *limits) decay(score time.Duration) time.Duration {
-	ticksPerTimeout := l.timeout / l.tick
-	return max(0, score-l.late/ticksPerTimeout)
-}
+// countable returns how much of one wait counts toward a Share. A wait that reaches its deadline is
+// handled as a failure, and must not also leave the broker impaired afterwards.
+func countable(wait, deadline time.Duration) time.Duration { return min(wait, deadline*5/6) }
 
 // probeWindow holds the recent disk probes.
 type probeWindow struct {

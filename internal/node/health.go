@@ -21,11 +21,14 @@ func (n *node) makeHealth() error {
 		Calls:          n.calls,
 		Probe:          n.diskProbe(),
 		DiskWait:       func() time.Duration { return max(n.owner.DiskWait(), n.replica.DiskWait()) },
-		Pairs: func() (pairs []health.Pair) {
+		Ranges: func() (pairs []health.Pair, leads int) {
 			for _, route := range n.owner.Routes() {
 				pairs = health.AppendPair(pairs, &route.Generation, n.members.Self())
+				if route.Generation.Leader == n.members.Self() {
+					leads++
+				}
 			}
-			return pairs
+			return pairs, leads
 		},
 		OnChange:   n.healthChanged,
 		Logger:     n.component("health"),

@@ -48,22 +48,25 @@ func (h *healthDriver) timePing(o topology.Ordinal) (ended func()) {
 	sent := h.b.s.now
 	return func() {
 		h.timing[o] = false
-		h.monitor.Pinged(o, h.b.s.now-sent)
+		h.monitor.Pinged(h.b.now(), o, h.b.s.now-sent)
 	}
 }
 
 func (h *healthDriver) tick() {
 	b, s := h.b, h.b.s
-	var diskWait time.Duration
+	var sample health.Sample
 	if h.probing {
-		diskWait = s.now - h.probeBegan
+		sample.Probe = s.now - h.probeBegan
 	}
-	var pairs []health.Pair
 	routes := b.knownRoutes()
 	for i := range routes {
-		pairs = health.AppendPair(pairs, &routes[i].Generation, b.ordinal)
+		g := &routes[i].Generation
+		sample.Pairs = health.AppendPair(sample.Pairs, g, b.ordinal)
+		if g.Leader == b.ordinal {
+			sample.Leads++
+		}
 	}
-	for _, o := range h.monitor.Tick(b.now(), diskWait, pairs) {
+	for _, o := range h.monitor.Tick(b.now(), sample) {
 		h.exchange(o)
 	}
 

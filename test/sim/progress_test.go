@@ -13,6 +13,9 @@ import (
 // recoveryTime is how soon after an impairment begins the cluster must work around it.
 const recoveryTime = 10 * time.Second
 
+// loadingTime is how long a new leader may be short of CPU time.
+const loadingTime = 15 * time.Second
+
 // quietCluster configures a story whose only faults are its own.
 func quietCluster(brokers int, story func(*Sim)) Config {
 	return Config{
@@ -42,6 +45,9 @@ func TestO22ProgressSeeds(t *testing.T) {
 
 func (s *Sim) outlastImpairment(cause topology.ImpairmentCause) {
 	const duration = time.Minute
+	if cause == topology.CauseCPU {
+		s.wait(loadingTime)
+	}
 	sick := s.brokers[s.rng.IntN(s.size)]
 	before := s.check.openGenerations()
 	began := s.now
@@ -148,6 +154,49 @@ func (s *Sim) shareFault(impair func(*broker), duration time.Duration) {
 	}
 	for _, w := range writers {
 		s.expect(w.acks > 0, "the write of %s was not acknowledged", w.name)
+	}
+}
+
+// O22: a shortage of CPU time that follows the leader of a range does not keep moving it.
+func TestO22LoadFollowsTheLeaderSeeds(t *testing.T) {
+	integration.Simulation(t)
+	t.Parallel()
+	for _, brokers := range []int{3, 5} {
+		runSeeds(t, 1, quietCluster(brokers, func(s *Sim) {
+			s.wait(loadingTime)
+			first := s.latest(token.Min).Version
+			for end := s.now + 90*time.Second; s.now < end; {
+				pause := s.between(100*time.Millisecond, 700*time.Millisecond)
+				s.brokers[s.latest(token.Min).Leader].pause(pause)
+				s.wait(pause + 30*time.Millisecond)
+			}
+			elections := s.latest(token.Min).Version - first
+			s.expect(elections <= 3, "%d elections:%s", elections, s.leadership(token.Min))
+		}))
+	}
+}
+
+// O22: a broker whose disk hangs for a part of every ten seconds loses its ranges for good.
+func TestO22IntermittentHangSeeds(t *testing.T) {
+	integration.Simulation(t)
+	t.Parallel()
+	for _, hang := range []time.Duration{3 * time.Second, 4 * time.Second} {
+		runSeeds(t, 1, quietCluster(3, func(s *Sim) {
+			sick := s.leaderOf(token.Min)
+			settled := s.now + 30*time.Second
+			for range 6 {
+				sick.impair(topology.CauseDiskStalled, hang)
+				s.wait(time.Second)
+				if s.now > settled {
+					s.expect(!sick.leads(token.Min), "b%d still leads", sick.ordinal)
+					s.expect(s.names(sick, topology.CauseDiskSlow), "b%d is not reported", sick.ordinal)
+					s.expectServed(token.Min)
+				}
+				s.wait(9 * time.Second)
+			}
+			s.expect(s.lastDecision < settled, "the range keeps moving:%s", s.leadership(token.Min))
+			s.until("the broker leads again", 90*time.Second, func() bool { return sick.leads(token.Min) })
+		}))
 	}
 }
 

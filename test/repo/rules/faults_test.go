@@ -133,8 +133,8 @@ var faults = []fault{
 	{"O20", logBounds, "; !ok || to < end {", "; ok && to < end {", "TestO20SpanEnd"},
 
 	{"O22", policy, "|| p.health.Unfit", "", "TestO22ImpairedLeaderLeadsAgainOnlyWhenFit"},
-	{"O22", healthVerdict, "&& vitals.Sync > outlierRatio*usual", "", "TestO22SharedSlownessImpairsNoBroker"},
-	{"O22", healthVerdict, "a.Sync, a.Stall, b.Sync, b.Stall", "a.Sync, b.Sync", "TestO22StalledBrokerWithdrawsOnlyIfItsPeersAreFine"},
+	{"O22", healthVerdict, "found.share <= ratio*theirs.share", "ratio == 0", "TestO22SharedSlownessImpairsNoBroker"},
+	{"O22", "internal/health/withdrawal.go", "a.Sync, a.Stall, b.Sync, b.Stall", "a.Sync, b.Sync", "TestO22StalledBrokerWithdrawsOnlyIfItsPeersAreFine"},
 	{"P1", groupCommit, "ends[len(ends)-topology.Majority(len(ends))]", "ends[len(ends)-1]", "TestP1NoMajorityNoAcknowledgement"},
 	{"P1", groupCommit, "g.lead.stopped = true\n", "l.next = l.durable\n", "TestP1F4AnOffsetIsGivenOnce"},
 	{"P1", groupCommit, "c.released = append(c.released, r)", "c.recycle(r)", "TestP1RejectedBatchesInAGroupCommit"},

@@ -1,0 +1,157 @@
+package health
+
+import (
+	"math/rand/v2"
+	"testing"
+	"time"
+
+	"github.com/skeinmq/skein/internal/core/topology"
+)
+
+const testTick = 100 * time.Millisecond
+
+func (c *cluster) heal() {
+	clear(c.sync[:])
+	clear(c.ping[:])
+	clear(c.throttled[:])
+}
+
+// verdictOn returns the cause that the next broker reports, or "".
+func (c *cluster) verdictOn(broker int) topology.ImpairmentCause {
+	return c.monitors[(broker+1)%3].Assess().Impaired[topology.Ordinal(broker)].Cause
+}
+
+// countMoves moves one range as ownership would. Its natural leader is broker 0.
+func (c *cluster) countMoves(d time.Duration, load func(leader int)) (moves int) {
+	leader := 0
+	for range d / testTick {
+		c.heal()
+		load(leader)
+		c.run(testTick)
+		switch {
+		case c.verdictOn(leader) != "":
+			leader = (leader + 1) % 3
+		case leader != 0 && !c.monitors[0].Assess().Unfit:
+			leader = 0
+		default:
+			continue
+		}
+		moves++
+		clear(c.leads[:])
+		c.leads[leader] = 1
+	}
+	return moves
+}
+
+func TestO22LoadThatFollowsTheLeaderMovesItOnlyOnce(t *testing.T) {
+	for cause, slowDown := range slowdowns {
+		c := newCluster(3)
+		moves := c.countMoves(10*time.Minute, func(leader int) { slowDown(c, leader) })
+		if moves != 2 {
+			t.Errorf("%s: %d moves, want one away and one back", cause, moves)
+		}
+
+		c.heal()
+		c.run(2 * time.Minute)
+		slowDown(c, 0)
+		c.run(7 * time.Second)
+		if c.verdictOn(0) != cause {
+			t.Errorf("%s: a fault is still excused after the load has ended", cause)
+		}
+	}
+}
+
+// On an overloaded machine, the brokers starve in random bursts, and their probes and pings with them.
+func TestO22OverloadKeepsLeadersStill(t *testing.T) {
+	for seed := range uint64(10) {
+		rng := rand.New(rand.NewPCG(seed, 0))
+		c := newCluster(3)
+		var starving [3]bool
+		moves := c.countMoves(10*time.Minute, func(int) {
+			for broker := range starving {
+				if rng.IntN(80) == 0 {
+					starving[broker] = !starving[broker]
+				}
+				c.lag[broker] = 0
+				if starving[broker] {
+					c.lag[broker] = time.Duration(rng.IntN(200)) * time.Millisecond
+					c.sync[broker] = 4 * c.lag[broker]
+					c.ping[broker] = 2 * c.lag[broker]
+				}
+				if cause := c.verdictOn(broker); cause != "" && cause != topology.CauseCPU {
+					t.Fatalf("seed %d: broker %d is reported as %s", seed, broker, cause)
+				}
+			}
+		})
+		if moves > 2 {
+			t.Errorf("seed %d: %d moves", seed, moves)
+		}
+	}
+}
+
+func TestO22NewLeaderGetsTimeToLoad(t *testing.T) {
+	c := newCluster(3)
+	c.leads[1] = 1
+	c.lag[1] = 50 * time.Millisecond
+	c.sync[1] = 200 * time.Millisecond // the probe waits for the CPU
+	c.run(14 * time.Second)
+	if a := c.monitors[0].Assess(); len(a.Impaired) > 0 || a.Patience == 0 {
+		t.Fatalf("while the leader loads, its follower concludes %+v", a)
+	}
+	c.run(3 * time.Second)
+	if cause := c.verdictOn(1); cause != topology.CauseCPU {
+		t.Errorf("a lasting shortage of CPU time is reported as %q", cause)
+	}
+}
+
+func TestO22RelapsesDelayTheFailback(t *testing.T) {
+	c := newCluster(3)
+	moves := c.countMoves(10*time.Minute, func(leader int) {
+		if leader == 0 {
+			slowdowns[topology.CauseDiskSlow](c, 0)
+		}
+	})
+	if moves != 11 { // it returns after probations of 0, 0.5, 1, 2 and 4 minutes
+		t.Errorf("%d moves", moves)
+	}
+}
+
+func TestO22IntermittentHangsAddUp(t *testing.T) {
+	c := newCluster(3)
+	for second := range 120 {
+		switch second % 10 {
+		case 0:
+			c.readSince[1] = c.now.Add(testTick)
+		case 3:
+			c.readSince[1] = time.Time{}
+		}
+		c.run(time.Second)
+		cause := c.verdictOn(1)
+		if second < 10 && cause != "" {
+			t.Fatalf("one hang is reported as %s", cause)
+		}
+		if second >= 15 && cause != topology.CauseDiskSlow {
+			t.Fatalf("after %d s, the verdict is %q", second, cause)
+		}
+	}
+}
+
+func TestO22VitalsOfRelease050(t *testing.T) {
+	for cause, vitals := range map[topology.ImpairmentCause]Vitals{
+		topology.CauseDiskSlow: {Sync: 200 * time.Millisecond, Impaired: []topology.Ordinal{1}},
+		topology.CauseCPU:      {Paused: time.Second},
+		topology.CauseNetwork:  {Delays: map[topology.Ordinal]time.Duration{0: time.Second, 2: time.Second}},
+	} {
+		c := newCluster(3)
+		m := c.monitors[0]
+		for range 40 {
+			c.now = c.now.Add(testTick)
+			m.Reported(c.now, 1, vitals)
+			m.Reported(c.now, 2, Vitals{})
+			m.Tick(c.now, Sample{Pairs: []Pair{{1, 2}}})
+		}
+		if a := m.Assess(); a.Impaired[1].Cause != cause {
+			t.Errorf("%s: got %+v", cause, a)
+		}
+	}
+}
