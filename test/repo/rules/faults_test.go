@@ -183,7 +183,7 @@ var faults = []fault{
 	{"P16", "internal/producing/overlap.go", "len(w.flights) < maxOverlap && ", "", "TestP16FramesInFlightAreBounded"},
 	{"P16", "internal/producing/deliver_local.go", "pl.window.paused || snapshotWaits", "false && snapshotWaits", "TestP16BusyLogGetsItsProducerSnapshot"},
 	{"P16", "internal/producing/overlap_pace.go", " && !p.fast.isRecent()", "", "TestP16FastCommitsDoNotOverlap"},
-	{"P17", "internal/producing/idempotent_forward.go", "mark.Time = co.now()", "_ = co.now()", "TestSharedKeyWindowStartsAtTheAppend"},
+	{"P17", "internal/producing/shared_key.go", "mark.Time = p.cfg.Coalescer.now()", "_ = mark", "TestSharedKeyWindowStartsAtTheAppend"},
 	{"P17", "internal/producing/dedup/keys.go", "return p.lease.Grow(1)", "return nil", "TestSharedKeysThrottleAndRecover"},
 	{"P19", "internal/data/anycopy/read.go", "if b.Header.BaseOffset > result.Next {", "if false {", "TestP19AGapIsNeverSkipped"},
 	{"P20", "internal/views/logview/time_index_log.go", "l.index.Truncate(at)", "_ = at", "TestP20IndexForgetsReassignedOffsets"},
