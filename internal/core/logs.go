@@ -65,6 +65,8 @@ type BatchFetch struct {
 
 	// ReadCommitted ends reads at the stable offset, and omits aborted batches but not their markers.
 	ReadCommitted bool
+	// AsStored keeps the hidden headers and ignores Lacks, for a standby (M12).
+	AsStored bool
 	// AnyOrder lets the partitions share MaxBytes in random order instead of by Turn.
 	AnyOrder bool
 	// Followers allows reads from a follower, which may not have the latest committed records yet.

@@ -96,6 +96,11 @@ func (p *performer) write(ctx context.Context, w *timetable.Write) error {
 
 // seal fills in the results of call.
 func (p *performer) seal(ctx context.Context, call *timetable.Seal) {
+	t, err := p.cfg.Topics.Find(ctx, call.Topic)
+	if err == nil && t.Import.IsStandby() {
+		call.Standby = true
+		return
+	}
 	var permitted []timetable.Tick
 	for i, tick := range call.Ticks {
 		size := tick.Definition.RecordBytes() + len(topology.HeaderScheduledAt) + len(time.RFC3339)
@@ -112,7 +117,6 @@ func (p *performer) seal(ctx context.Context, call *timetable.Seal) {
 	if len(permitted) == 0 {
 		return
 	}
-	t, err := p.cfg.Topics.Find(ctx, call.Topic)
 	if err == nil {
 		err = t.CheckOpen()
 	}

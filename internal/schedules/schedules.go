@@ -78,6 +78,7 @@ type Service struct {
 	describe call.Call[string, lookup]
 	list     call.Call[listRequest, core.SchedulePage]
 	restore  call.Call[[]core.Schedule, call.None]
+	replace  call.Call[[]timetable.Replacement, call.None]
 }
 
 type putResult struct {
@@ -138,6 +139,7 @@ func New(cfg Config) *Service {
 	s.describe = call.New(s.Set, "schedules/describe", s.handleDescribe)
 	s.list = call.New(s.Set, "schedules/list", s.handleList)
 	s.restore = call.New(s.Set, "schedules/restore", s.handleRestore)
+	s.replace = call.New(s.Set, "schedules/replace", s.handleReplace)
 	return s
 }
 

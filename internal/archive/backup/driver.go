@@ -248,6 +248,7 @@ func (d *driver) capture(ctx context.Context, c, parent *cut.Cut, missing []miss
 		return d.pack(ctx, broker, c.Time, parent, inventories[broker].Logs, missing)
 	})
 	assemble(c, parts)
+	c.Level = d.cfg.FeatureLevel() // last, because it may have risen during the cut
 	return err
 }
 

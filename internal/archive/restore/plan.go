@@ -203,6 +203,9 @@ func NewPlan(ctx context.Context, store objectstore.Store, req Request, target T
 	if !req.SkipSchedules {
 		p.addSchedules(c.Document.Schedules)
 	}
+	if err := p.requireLevel7(c.Level); err != nil {
+		return nil, err
+	}
 	if len(p.Schedules) > 0 && target.Level != 0 {
 		if err := topology.RequireLevel(target.Level, topology.Level6, "restoring schedules"); err != nil {
 			return nil, fmt.Errorf("%w\nTo restore without them, use --skip schedules", err)
@@ -242,6 +245,15 @@ func NewPlan(ctx context.Context, store objectstore.Store, req Request, target T
 	return p, nil
 }
 
+// requireLevel7 fails also if the target's level is unknown, because release 0.5.0 would not object.
+func (p *Plan) requireLevel7(source topology.FeatureLevel) error {
+	planned := manifest.Document{Groups: p.Groups, Schedules: p.Schedules, Accounts: p.Shared.Accounts}
+	if !planned.NeedsLevel7(source) {
+		return nil
+	}
+	return topology.RequireLevel(p.level, topology.Level7, "restoring the queues and schedules of this backup")
+}
+
 func (p *Plan) addTopics(req Request, c *cut.Cut, existing map[string]topology.Topic) error {
 	var taken []string
 	for _, source := range req.wanted(c) {
@@ -251,6 +263,9 @@ func (p *Plan) addTopics(req Request, c *cut.Cut, existing map[string]topology.T
 		}
 		t := Topic{Topic: source, Original: source.Name}
 		t.Name = cmp.Or(req.As, t.Name)
+		if p.level < topology.Level7 {
+			t.FormerIDs = "" // an older broker rejects the field
+		}
 		if req.KeepRecords {
 			t.Config = withoutRetention(t.Config)
 		}
@@ -320,6 +335,10 @@ func (p *Plan) addGroups(groups []manifest.Group) {
 		g := manifest.Group{Name: source.Name, Kafka: source.Kafka, Queue: source.Queue}
 		if !p.Partial {
 			g.Settings, g.KafkaConfig = source.Settings, source.KafkaConfig
+		}
+		if p.Partial && g.Queue != nil { // it gets only the requested topics
+			g.Queue = new(*g.Queue)
+			g.Queue.Topics = nil
 		}
 		for _, o := range source.Offsets {
 			if t := topics[o.Topic]; t != nil && o.Partition >= 0 && int(o.Partition) < t.Partitions {

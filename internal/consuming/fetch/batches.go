@@ -27,6 +27,7 @@ type BatchRead struct {
 	MaxBytes  int
 	SendFile  bool // the result may have Files
 	Committed bool // skip aborted batches, and lower To to an open transaction
+	AsStored  bool // keep hidden headers and codecs
 	// MaySkipCheck allows Files that another read has verified recently, or any with ClientVerifies.
 	MaySkipCheck, ClientVerifies bool
 	BatchResult
@@ -173,7 +174,7 @@ func (b *Batches) readOnce(ctx context.Context, r *BatchRead) (more bool, _ erro
 		b.full = b.filtered >= maxFilteredBytes
 	}
 	batches := res.Batches
-	asStored := len(batches) > 0 && !slices.ContainsFunc(batches, b.needsChange)
+	asStored := len(batches) > 0 && !slices.ContainsFunc(batches, func(c data.Batch) bool { return b.needsChange(r, c.Header) })
 	switch {
 	case asStored && sendFile && pin(&b.pins, &batches[0]).File != nil:
 		more = b.addPinned(r, batches)
@@ -201,13 +202,16 @@ func (b *Batches) readHeaders(r *BatchRead) []data.Batch {
 	return b.rd.cfg.Logs.ReadHeaders(r.Topic.Log(r.Partition), data.HeaderRead{
 		From: r.Next, MaxBytes: max(0, min(b.capacity(r), batchReadBytes)), ClientVerifies: r.ClientVerifies,
 		Accept: func(h recordbatch.Header) bool {
-			return h.BaseOffset < r.To && !h.Transactional() && !b.needsChange(data.Batch{Header: h})
+			return h.BaseOffset < r.To && !h.Transactional() && !b.needsChange(r, h)
 		},
 	})
 }
 
-func (b *Batches) needsChange(c data.Batch) bool {
-	return c.Header.Records == 0 || c.Header.Idempotent() || b.lacks.Has(c.Header.Codec())
+func (b *Batches) needsChange(r *BatchRead, h recordbatch.Header) bool {
+	if r.AsStored {
+		return h.Records == 0
+	}
+	return h.Records == 0 || h.Idempotent() || b.lacks.Has(h.Codec())
 }
 
 // addPinned adds batches, whose first is pinned, and reports whether all of them fit.
@@ -251,7 +255,7 @@ func (b *Batches) addCopies(r *BatchRead, batches []data.Batch) bool {
 }
 
 func (b *Batches) addCopy(r *BatchRead, c data.Batch) (ok bool) {
-	if b.needsChange(c) {
+	if b.needsChange(r, c.Header) {
 		size := recordbatch.ExportSize(c.Header, c.Bytes)
 		if !b.buffers.reserve(blockSize(size), false) {
 			return false

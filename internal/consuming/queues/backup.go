@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/consuming/queues/catalog"
 	"github.com/skeinmq/skein/internal/consuming/queues/ledger"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/manifest"
@@ -66,7 +67,7 @@ func (co *Coordinator) ExportDefinitions(ctx context.Context) (groups []manifest
 	definitions, _, err := co.coordinated(ctx)
 	for _, d := range definitions {
 		if queue := d.Queue; !d.Deleted {
-			queue.Topics = nil // the offsets name them
+			queue.Topics = co.missingTopics(d) // the offsets name the others
 			queue.SQS = withOwnedTopic(queue.SQS, ownedTopicOf(d))
 			groups = append(groups, manifest.Group{Name: d.Name, Queue: &queue})
 		}
@@ -74,10 +75,24 @@ func (co *Coordinator) ExportDefinitions(ctx context.Context) (groups []manifest
 	return groups, err
 }
 
+// missingTopics returns the topics that d will read once they are created.
+func (co *Coordinator) missingTopics(d *catalog.Definition) (names []string) {
+	for _, sub := range d.Subscriptions {
+		if sub.IsEarly() || co.cfg.TopicDeleted(sub.ID) {
+			names = append(names, sub.Topic)
+		}
+	}
+	return names
+}
+
 // Import creates the queue g unless it exists, and gives it its offsets on topics that are being
 // restored. A queue that pushes is created paused, and one that is pushing now is left alone.
 func (s *Service) Import(ctx context.Context, g manifest.Group) error {
 	r := changeRequest{QueueChange: core.QueueChange{Name: g.Name, Mode: core.QueueEnsure, Force: true, ConfigOnly: g.Queue.ConfigOnly}, Restore: g.Queue}
+	if s.cfg.FeatureLevel() >= topology.Level6 {
+		r.AddTopics = g.Queue.Topics
+		r.AllowMissing = len(r.AddTopics) > 0
+	}
 	restored := map[string]map[topology.Partition]*ledger.State{}
 	var pages []manifest.Offset
 	for _, o := range g.Offsets {
@@ -127,8 +142,8 @@ func (s *Service) Import(ctx context.Context, g manifest.Group) error {
 	})
 }
 
-// isRestoring reports whether the queues of t may not have their state yet.
-func isRestoring(t *topology.Topic) bool { return t.Import.State == topology.ImportRestoring }
+// isRestoring reports whether the queues of t get their state from a backup or a link.
+func isRestoring(t *topology.Topic) bool { return t.CheckQueues() != nil }
 
 // selectsAlike reports whether a queue with the settings a can use the entries of one with b.
 func selectsAlike(a, b *topology.QueueSettings) bool {

@@ -226,7 +226,7 @@ func (co *Coordinator) subscribe(ctx context.Context, sub *catalog.Subscription,
 	}
 	*sub = catalog.Subscription{Topic: name, ID: t.ID, Created: t.Created, Partitions: t.Partitions, Reset: revision}
 	seek, err := d.Start(time.Now())
-	if seek.Topic = name; err != nil || seek.To == topology.SeekEarliest || t.Import.State == topology.ImportRestoring {
+	if seek.Topic = name; err != nil || seek.To == topology.SeekEarliest || isRestoring(&t) {
 		return err
 	}
 	changes, err := co.cfg.PlanSeek(ctx, d.Name, seek, nil)

@@ -21,6 +21,9 @@ func (ld *Leader) writeLetter(ctx context.Context, log topology.LogID, l *ledger
 	if err != nil || l.Queue.DeadLetterTopic == "" {
 		return err
 	}
+	if t.Import.IsStandby() { // the source writes it
+		return t.CheckQueues()
+	}
 	record, err := ld.cfg.Reads.Reader.CopyRecord(core.WithCaller(ctx, core.Caller{Principal: l.Queue.Creator}), t, log.Partition, l.Offset)
 	if errors.Is(err, fetch.ErrNoRecord) {
 		return nil

@@ -54,7 +54,7 @@ func (ld *Leader) openReader(ctx context.Context, qp *queuePartition) (*jobReade
 		return nil, err
 	}
 	if isRestoring(t) {
-		return nil, fmt.Errorf("%w: topic %s is being restored", topology.ErrUnavailable, t.Name)
+		return nil, t.CheckQueues()
 	}
 	pt, err := ld.open(t, qp.Partition)
 	if err != nil {

@@ -30,6 +30,9 @@ func (ld *Leader) Led() (list []Led) {
 	defer cancel()
 	index, revisions := map[dispatch.Key]int{}, map[int]int64{}
 	ld.eachServed(func(pt *partition, t *topology.Topic) {
+		if t.Import.IsStandby() {
+			return
+		}
 		definitions, _ := pt.definitions(ctx) // none while the ledger cannot serve
 		for _, d := range definitions {
 			key := dispatchKey(d.Name, t)

@@ -36,7 +36,7 @@ var errScanning = fmt.Errorf("%w: the queue is still scanning the partition for 
 // and that the feed will be marked when that changes.
 func (c *cursor) prepare(ctx context.Context, want int) (plan ledger.Plan, idle bool, _ error) {
 	if isRestoring(c.topic) {
-		return plan, false, fmt.Errorf("%w: topic %s is being restored", topology.ErrUnavailable, c.topic.Name)
+		return plan, false, c.topic.CheckQueues()
 	}
 	var page, again *ledger.Page
 	for round, size, began := 0, 0, time.Now(); ; round++ {

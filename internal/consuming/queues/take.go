@@ -55,8 +55,8 @@ func (tk *take) from(ctx context.Context, t *topology.Topic, f *feed, result *co
 	if result.Lease = cmp.Or(tk.lease, lease); mark == 0 || tk.isFull() {
 		return
 	}
-	if t.Import.State == topology.ImportRestoring { // its queues have not got their state yet
-		result.Err = fmt.Errorf("%w: topic %s is being restored", topology.ErrUnavailable, t.Name)
+	if isRestoring(t) {
+		result.Err = t.CheckQueues()
 		return
 	}
 	result.Err = tk.tryFrom(ctx, t, f, mark, result)

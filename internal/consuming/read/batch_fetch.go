@@ -185,6 +185,7 @@ func (f *batchFetch) resolve(r *partitionRead, t *topology.Topic) *topology.Topi
 		return t
 	}
 	r.BatchRead = fetch.BatchRead{Topic: t, Partition: p.Partition, From: p.Offset, MaxBytes: p.MaxBytes, SendFile: f.SendFile, Committed: f.ReadCommitted}
+	r.AsStored = f.AsStored
 	r.MaySkipCheck, r.ClientVerifies = f.MaySkipCheck != nil && f.MaySkipCheck(p), f.ClientVerifies
 	return t
 }

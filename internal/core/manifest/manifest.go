@@ -34,6 +34,9 @@ type Topic struct {
 	Config     topology.TopicConfig `json:"config"`
 	// Margins are those of the topic at the source. Apply ignores them.
 	Margins *[]topology.Margins `json:"margins,omitempty"`
+	// FormerIDs and Jobs become those of a new topic's topology.TopicImport. Only a link sets Jobs.
+	FormerIDs string `json:"formerIds,omitempty"`
+	Jobs      bool   `json:"-"`
 }
 
 // Group is a consumer group without members.
@@ -45,7 +48,8 @@ type Group struct {
 	Settings *topology.GroupSettingsChange `json:"settings,omitempty"`
 	// KafkaConfig is what a Kafka group has changed.
 	KafkaConfig core.KafkaGroupConfig `json:"kafkaConfig,omitzero"`
-	// Queue is set for a work queue, without its topics. It needs topology.Level5.
+	// Queue is set for a work queue. Its Topics are only those that do not exist, because Offsets names
+	// the others. It needs topology.Level5.
 	Queue *topology.Queue `json:"queue,omitempty"`
 }
 
@@ -57,6 +61,14 @@ func (g Group) IsConfigured() bool {
 // HasQueues reports whether any of the groups is a work queue.
 func HasQueues(groups []Group) bool {
 	return slices.ContainsFunc(groups, func(g Group) bool { return g.Queue != nil })
+}
+
+// NeedsLevel7 reports whether release 0.5.0 could misread d, which comes from a cluster at the given
+// level. That holds for any queue or schedule: a ledger does not show all that it depends on, such as the
+// lanes of a removed maxPerKey (Q13).
+func (d *Document) NeedsLevel7(source topology.FeatureLevel) bool {
+	hasJobs := HasQueues(d.Groups) || len(d.Schedules) > 0
+	return source >= topology.Level7 && hasJobs
 }
 
 // HasQueueLimits reports whether any of the groups is a queue with maxPerKey or maxRate (Q13), which need

@@ -14,6 +14,12 @@ type TopicImport struct {
 	ProducerScopes string `json:"producerScopes,omitempty"`
 	// Epoch counts the changes of State, so that a state that recurs differs from its earlier self.
 	Epoch int `json:"epoch,omitempty"`
+
+	// FormerIDs is the Lineage of the topic at the source. It needs Level7.
+	FormerIDs string `json:"formerIds,omitempty"`
+	// Jobs means that a link copies the topic's queues and schedules (M12). It needs Level7, and is never
+	// cleared: the copies would start to run beside their originals.
+	Jobs bool `json:"jobs,omitempty"`
 }
 
 // A client that names its software LinkSoftware sees the topic config ProducerScopesConfig. Its value
@@ -26,6 +32,10 @@ const (
 // RetainUnsettledConfig is the topic config in which a link reads TopicConfig.RetainUnsettled.
 // Other clients do not see it, so that their tools do not copy it to a Kafka cluster.
 const RetainUnsettledConfig = "skein.retain.unsettled"
+
+// StandbyRack is the rack with which a link fetches the batches of standby topics as they are stored.
+// No zone has this name.
+const StandbyRack = "skein:standby"
 
 // KafkaLevelFeature is the feature of ApiVersions whose version is the cluster's FeatureLevel.
 const KafkaLevelFeature = "skein.feature.level"
@@ -43,6 +53,21 @@ const (
 
 // Closed reports whether only the importer may change the topic's logs (M3).
 func (i TopicImport) Closed() bool { return i.State != "" && i.State != ImportDone }
+
+// IsStandby reports whether the topic's queues and schedules run in another cluster (M12).
+func (i TopicImport) IsStandby() bool { return i.Jobs && i.Closed() }
+
+// CheckQueues returns ErrUnavailable while an import decides on the state of the queues of t.
+func (t *Topic) CheckQueues() error {
+	switch {
+	case t.Import.State == ImportRestoring:
+		return t.CheckOpen()
+	case t.Import.IsStandby():
+		return fmt.Errorf(`%w: topic %s is a standby of link %s; its jobs run at the source until "broker link promote" or "broker link failover"`,
+			ErrUnavailable, t.Name, t.Import.Source)
+	}
+	return nil
+}
 
 // CheckOpen returns the error for a client that appends to t, adds partitions or deletes records.
 // A state that ends by itself yields ErrUnavailable, which clients retry, and any other ErrConflict.

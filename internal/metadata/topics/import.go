@@ -13,6 +13,9 @@ func (c *Catalogue) CreateImport(ctx context.Context, name string, partitions in
 	if err := c.cfg.checkNew(name, partitions, cfg); err != nil {
 		return topology.Topic{}, err
 	}
+	if state.FormerIDs != "" && c.cfg.FeatureLevel() < topology.Level7 {
+		state.FormerIDs = "" // an older broker would drop them, and then see another import
+	}
 	res, err := c.router.do(ctx, request{Op: opCreate, Name: name, Partitions: partitions, Config: cfg, Import: state})
 	return res.Topic, err
 }
@@ -44,7 +47,7 @@ func (c *Catalogue) FinishMirror(ctx context.Context, t *topology.Topic, margins
 	return res.Topic, err
 }
 
-// AmendImport sets the SourceID and ProducerScopes of the import of t. It fails like MoveImport.
+// AmendImport sets the SourceID, ProducerScopes and Jobs of the import of t. It fails like MoveImport.
 func (c *Catalogue) AmendImport(ctx context.Context, t *topology.Topic, amended topology.TopicImport) (topology.Topic, error) {
 	res, err := c.router.do(ctx, request{Op: opImport, Name: t.Name, ID: t.ID, Import: t.Import, State: t.Import.State, Amended: &amended})
 	return res.Topic, err
@@ -70,6 +73,7 @@ func (w *writer) moveImport(ctx context.Context, r request) (result, error) {
 	}
 	if r.Amended != nil {
 		next.SourceID, next.ProducerScopes = r.Amended.SourceID, r.Amended.ProducerScopes
+		next.Jobs = next.Jobs || r.Amended.Jobs
 	}
 	live, err := w.change(ctx, r.Name, func(live *topology.Topic) (*topology.Topic, error) {
 		switch {

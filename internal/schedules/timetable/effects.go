@@ -28,6 +28,7 @@ type Seal struct {
 
 	Drafts   []Draft
 	Failures []Failure
+	Standby  bool // the topic is one, so there are no other results
 }
 
 // Draft is a batch with one record for each of its ticks, in their order.

@@ -104,6 +104,9 @@ func (m *Machine) current(t Tick) *entry {
 func (m *Machine) seal(topic string, ticks []Tick) {
 	call := &Seal{Topic: topic, Ticks: ticks}
 	m.log.Send(call, func(now time.Time) {
+		if call.Standby {
+			m.awaitOpening(now, ticks)
+		}
 		for _, f := range call.Failures {
 			m.fail(now, f.Ticks, f.Err)
 		}

@@ -83,7 +83,7 @@ func (l Source) queueProgress(ctx context.Context, name string, yield func(nativ
 	_ = l.Queues.Progress(ctx, name, func(q *topology.Queue, p topology.QueuePartition) {
 		patience.Stop()
 		defer patience.Reset(limit)
-		if t, ok := l.Topics.Lookup(p.Topic); ok {
+		if t, ok := l.Topics.Lookup(p.Topic); ok && !t.Import.IsStandby() { // a standby has no workers to judge
 			yield(native.Standing{
 				Group: q.Name, Topic: t.Name, TopicID: t.ID, Partitions: int32(t.Partitions), Partition: int32(p.Partition), Owner: q.Creator,
 				Queue: &lag.QueueSample{QueuePartition: p, Group: q.Name, At: time.Now(), Paused: q.Paused, Push: q.Push != ""},

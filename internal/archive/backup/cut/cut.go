@@ -29,6 +29,8 @@ var ErrDamaged = errors.New("backup is damaged")
 type Cut struct {
 	Cluster string    `json:"cluster"`
 	Time    time.Time `json:"time"` // in whole milliseconds; everything acknowledged before it is included
+	// Level is the cluster's feature level. Releases up to 0.5.0 do not record it.
+	Level topology.FeatureLevel `json:"level,omitempty"`
 	// Parent is the time of the cut whose extents this one reuses, or zero.
 	Parent time.Time `json:"parent,omitzero"`
 	// Inconsistent says why the cut may hold a part of a transaction (A13). It is normally empty.
@@ -97,12 +99,14 @@ func (c *Cut) Log(id topology.LogID) Log {
 }
 
 // format is the highest one.
-const format = 3
+const format = 4
 
 // lowestFormat returns the first format whose readers restore c correctly.
 func (c *Cut) lowestFormat() int {
 	retains := slices.ContainsFunc(c.Document.Topics, func(t manifest.Topic) bool { return t.Config.RetainsUnsettled() })
 	switch {
+	case c.Document.NeedsLevel7(c.Level):
+		return 4
 	case retains || manifest.HasLevel6Ledgers(c.Document.Groups): // release 0.4.0 would ignore both, and lose jobs
 		return 3
 	case manifest.HasQueueLimits(c.Document.Groups): // and these, with the jobs that wait for their key

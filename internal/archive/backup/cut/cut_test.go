@@ -125,6 +125,16 @@ func TestQueueLimitsRaiseTheFormat(t *testing.T) {
 	}
 }
 
+func TestQueuesOfLevel7RaiseTheFormat(t *testing.T) {
+	for level, want := range map[topology.FeatureLevel]int{topology.Level6: 2, topology.Level7: 4} {
+		c := Cut{Level: level, Document: manifest.Document{Groups: []manifest.Group{{Queue: new(topology.Queue)}}}}
+		got := c.lowestFormat()
+		if got != want {
+			t.Errorf("a queue of level %d needs format %d, want %d", level, got, want)
+		}
+	}
+}
+
 func TestSQSKeysRaiseTheFormat(t *testing.T) {
 	for want, token := range map[int]string{1: `{"id":"a"}`, 3: `{"id":"a","sqs":true}`} {
 		var c Cut

@@ -1,0 +1,54 @@
+package manifest
+
+import (
+	"encoding/json"
+
+	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/topology"
+)
+
+// JobsRequest selects the topics whose Jobs a standby copies.
+type JobsRequest struct {
+	Topics []string `json:"topics"`
+}
+
+// Jobs has all queues and schedules of some topics, for a standby (M12).
+type Jobs struct {
+	Level topology.FeatureLevel `json:"level"`
+	// Topics has the ID of each topic that the lists cover. It omits unknown and unreadable topics.
+	Topics    map[string]uuid.UUID `json:"topics"`
+	Queues    []Queue              `json:"queues,omitempty"`
+	Schedules []core.Schedule      `json:"schedules,omitempty"`
+}
+
+// Queue is the definition of a queue, with its topics.
+type Queue struct {
+	topology.Queue
+	PushOwner *core.PushOwner `json:"pushOwner,omitempty"`
+	Revision  int64           `json:"revision"` // has a meaning only in its own cluster
+}
+
+// LedgersRequest selects the partition whose Ledgers a standby copies.
+type LedgersRequest struct {
+	Topic     string
+	TopicID   uuid.UUID
+	Partition topology.Partition
+	Unless    string // the Digest that the standby has, or empty
+}
+
+// Ledgers is the progress of all queues on one partition at one moment (M13).
+type Ledgers struct {
+	Level  topology.FeatureLevel `json:"level"`
+	Queues []Ledger              `json:"queues,omitempty"` // omitted if the request has their Digest
+	Digest string                `json:"digest"`
+	End    topology.Offset       `json:"end"` // the states refer only to lower offsets
+	// Idle is how long no worker has held a job or asked for one. It is nil if none is known.
+	Idle *topology.Duration `json:"idle,omitempty"`
+}
+
+// Ledger is the progress of one queue.
+type Ledger struct {
+	Queue topology.Queue  `json:"queue"`
+	State json.RawMessage `json:"state"` // as in Offset.Ledger
+}
