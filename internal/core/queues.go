@@ -222,6 +222,11 @@ type LeaseRequest struct {
 	// RotatingMember is the id of a share group's member that asks one leader at a time, or empty. Its
 	// Wait is shortened while other leaders have records for it.
 	RotatingMember string
+
+	// Settlements are applied first, as by SettleOffsets, and share a commit with the leases. Lease sets
+	// Settled once they have their results, even if it then fails. Otherwise it has not applied them.
+	Settlements []PartitionSettlement
+	Settled     bool
 }
 
 // PartitionLease is the request and the result for one partition of a LeaseRequest.

@@ -9,7 +9,6 @@ import (
 
 	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/consuming/queues/dispatch"
-	"github.com/skeinmq/skein/internal/consuming/queues/ledger"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/interbroker/call"
@@ -28,16 +27,20 @@ func (ld *Leader) Lease(ctx context.Context, c core.Caller, r *core.LeaseRequest
 	}
 	waiter := dispatch.Waiter{Principal: c.Principal, Jobs: r.MaxRecords, Draining: c.Draining}
 	deadline := time.Now().Add(r.Wait)
+	staged := ld.stage(ctx, r.Queue, r.Holder, r.Settlements)
+	r.Settled = true
 	var woken dispatch.Wakeup
 	for {
 		changed := ld.cfg.Cluster.Changed()
 		memory, err := ld.reserve(ctx)
 		if err != nil {
+			staged.store(ctx)
 			woken.Done(false)
 			return nil, err
 		}
 		tk := &take{leader: ld, caller: c, queue: r.Queue, holder: r.Holder, lease: r.Lease, lacks: r.Lacks, push: r.Push, records: r.MaxRecords, bytes: memory.ResponseBytes(r.MaxBytes)}
-		sources, failed := tk.fromAll(ctx, r.Partitions)
+		sources, failed := tk.fromAll(ctx, r.Partitions, staged)
+		staged = nil
 		memory.Resize(batchBytes(r.Partitions))
 		woken.Done(len(tk.leased) > 0)
 		if member.ID != "" && len(tk.leased) > 0 {
@@ -57,10 +60,13 @@ func (ld *Leader) Lease(ctx context.Context, c core.Caller, r *core.LeaseRequest
 
 // fromAll leases records of the given partitions. It returns the sources at which to wait for more, and
 // whether a partition has an error. It outlasts ctx, so that the caller learns of every lease.
-func (tk *take) fromAll(ctx context.Context, partitions []core.PartitionLease) (sources []dispatch.Source, failed bool) {
+func (tk *take) fromAll(ctx context.Context, partitions []core.PartitionLease, staged stagedSettlements) (sources []dispatch.Source, failed bool) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), call.Timeout)
 	defer cancel()
 	visits, sources := tk.planVisits(ctx, partitions)
+	if len(staged) > 0 {
+		preferCurrentTurn(visits)
+	}
 	rejected := map[uuid.UUID]error{}
 	taken := map[uuid.UUID]int{}
 	for _, v := range visits {
@@ -79,6 +85,7 @@ func (tk *take) fromAll(ctx context.Context, partitions []core.PartitionLease) (
 	for _, source := range sources {
 		tk.leader.dispatcher.Served(source.Key, taken[source.TopicID])
 	}
+	staged.store(ctx)
 	tk.finish(ctx)
 	return sources, slices.ContainsFunc(partitions, func(l core.PartitionLease) bool { return l.Err != nil })
 }
@@ -128,35 +135,19 @@ func (tk *take) planVisits(ctx context.Context, partitions []core.PartitionLease
 	return visits, sources
 }
 
-// SettleOffsets implements core.QueueLeases.
-func (ld *Leader) SettleOffsets(ctx context.Context, _ core.Caller, queue string, holder core.LeaseHolder, partitions []core.PartitionSettlement) {
-	ctx, cancel := context.WithTimeout(ctx, call.Timeout)
-	defer cancel()
-	var lookup core.PartitionLookup
-	changes, applied := make([]pending, len(partitions)), make([]bool, len(partitions))
-	for i := range partitions {
-		p := &partitions[i]
-		if p.Err == nil {
-			p.Err = ld.check(queue)
-		}
-		var t *topology.Topic
-		if p.Err == nil {
-			t, p.Err = ld.topic(ctx, topicRef{TopicID: p.TopicID})
-		}
-		if p.Err == nil {
-			p.Err = lookup.Resolve(ctx, ld.cfg.Topics, t, p.Partition)
-		}
-		if p.Err == nil {
-			changes[i] = ld.submitTo(ctx, t, p.Partition, queue, func(_ *ledger.Machine, q *ledger.Queue) {
-				applied[i] = q == nil && len(p.Runs) == 0 || q != nil && q.SettleRuns(holder, p.Runs, p.Close)
-			})
-		}
+// preferCurrentTurn moves the partition to the front whose turn it is in the first visit's topic. Busy
+// members then stay at one partition for a moment, and one append stores their acks and leases.
+func preferCurrentTurn(visits []partitionVisit) {
+	if len(visits) == 0 {
+		return
 	}
-	for i, change := range changes {
-		if p := &partitions[i]; change != nil {
-			if p.Err = change.wait(ctx); p.Err == nil && !applied[i] {
-				p.Err = core.ErrLeaseLost
-			}
-		}
+	f := visits[0].feed
+	marked := f.marked(true)
+	if len(marked) == 0 {
+		return
+	}
+	i := slices.IndexFunc(visits, func(v partitionVisit) bool { return v.feed == f && v.Partition == marked[0] })
+	if i > 0 {
+		visits[0], visits[i] = visits[i], visits[0]
 	}
 }

@@ -24,6 +24,7 @@ func (w queueLeases) Lease(ctx context.Context, c core.Caller, r *core.LeaseRequ
 		return nil, err
 	}
 	w.rejectUnreadable(c, r)
+	w.rejectSettlements(c, r.Queue, r.Settlements)
 	release, err := w.next.Lease(ctx, c, r)
 	if err != nil {
 		return nil, err
@@ -52,12 +53,16 @@ func (w queueLeases) rejectUnreadable(c core.Caller, r *core.LeaseRequest) {
 }
 
 func (w queueLeases) SettleOffsets(ctx context.Context, c core.Caller, queue string, holder core.LeaseHolder, partitions []core.PartitionSettlement) {
+	w.rejectSettlements(c, queue, partitions)
+	w.next.SettleOffsets(ctx, c, queue, holder, partitions)
+}
+
+func (w queueLeases) rejectSettlements(c core.Caller, queue string, partitions []core.PartitionSettlement) {
 	check := w.checker(c, queue)
 	for i := range partitions {
 		p := &partitions[i]
 		p.Err = cmp.Or(check(p.TopicID), p.Err)
 	}
-	w.next.SettleOffsets(ctx, c, queue, holder, partitions)
 }
 
 // checker returns a function that authorizes c to consume a topic in a queue, once for each topic.

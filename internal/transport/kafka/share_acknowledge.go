@@ -69,6 +69,7 @@ func (a shareAPI) acknowledge(ctx context.Context, c *call, req *kmsg.ShareAckno
 type shareAcks struct {
 	partitions []core.PartitionSettlement
 	index      map[sharePartition]int
+	settled    bool // along with the leases of a fetch
 }
 
 // add appends a batch to its partition. An invalid one fails the whole partition.
@@ -103,7 +104,7 @@ func (acks *shareAcks) add(key sharePartition, b ackBatch, mayRenew bool) {
 	}
 }
 
-// settle applies acks, and sets their errors.
+// settle applies acks unless they are settled, and sets their errors.
 func (a shareAPI) settle(ctx context.Context, c *call, s *shareSession, acks *shareAcks, epoch int32) {
 	if len(acks.partitions) == 0 {
 		return
@@ -111,9 +112,11 @@ func (a shareAPI) settle(ctx context.Context, c *call, s *shareSession, acks *sh
 	for i := range acks.partitions {
 		acks.partitions[i].Close = epoch == epochNoSession // a client that closes releases what it has prefetched
 	}
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
-	defer cancel()
-	a.cfg.Core.QueueLeases.SettleOffsets(ctx, c.caller, s.group, s.holder, acks.partitions)
+	if !acks.settled {
+		ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+		defer cancel()
+		a.cfg.Core.QueueLeases.SettleOffsets(ctx, c.caller, s.group, s.holder, acks.partitions)
+	}
 	for i := range acks.partitions {
 		p := &acks.partitions[i]
 		p.Err = a.explainUnknown(p.TopicID, p.Err)

@@ -73,14 +73,16 @@ func (a shareAPI) fetch(ctx context.Context, c *call, req *kmsg.ShareFetchReques
 	if err := a.sessions.charge(ctx, c.caller, s); err != nil {
 		return fail(err)
 	}
-	a.settle(ctx, c, s, &acks, req.ShareSessionEpoch)
 
 	resp := &shareFetchResponse{acks: acks, recordWriter: recordWriter{release: func() {}}}
 	var results []core.PartitionLease
-	if req.ShareSessionEpoch == epochNoSession {
-		a.sessions.end(ctx, c.caller, s)
-	} else if req.MaxRecords > 0 {
+	closes := req.ShareSessionEpoch == epochNoSession
+	if !closes && req.MaxRecords > 0 {
 		results = a.lease(ctx, c, s, req, resp)
+	}
+	a.settle(ctx, c, s, &resp.acks, req.ShareSessionEpoch)
+	if closes || a.isMisrouted(c, results) {
+		a.sessions.end(ctx, c.caller, s)
 	}
 	// As in Kafka, a response omits the partitions that have nothing to report, unless they are new.
 	listed := map[sharePartition]bool{}
@@ -123,7 +125,7 @@ func (a shareAPI) lease(ctx context.Context, c *call, s *shareSession, req *kmsg
 	wait := time.Duration(req.MaxWaitMillis) * time.Millisecond
 	r := core.LeaseRequest{
 		FetchLimits: core.FetchLimits{Wait: wait, MaxBytes: max(1, int(req.MaxBytes)), MaxRecords: int(req.MaxRecords)},
-		Queue:       s.group, Holder: s.holder, Lacks: a.cfg.lackedCodecs(c, true),
+		Queue:       s.group, Holder: s.holder, Lacks: a.cfg.lackedCodecs(c, true), Settlements: resp.acks.partitions,
 	}
 	if req.ShareAcquireMode == acquireRecordLimit || c.session.librdkafkaSince(2, 0) {
 		r.RotatingMember = s.member
@@ -142,6 +144,7 @@ func (a shareAPI) lease(ctx context.Context, c *call, s *shareSession, req *kmsg
 		r.Wait, c.pause = 0, min(wait, overSharePause)
 	}
 	release, err := a.cfg.Core.QueueLeases.Lease(ctx, c.caller, &r)
+	resp.acks.settled = r.Settled
 	if throttled, ok := errors.AsType[*core.Throttled](err); ok {
 		resp.ThrottleMillis = throttleFetch(c, throttled.RetryAfter, r.Wait).ThrottleMillis
 		return nil
@@ -158,12 +161,14 @@ func (a shareAPI) lease(ctx context.Context, c *call, s *shareSession, req *kmsg
 	if slices.ContainsFunc(r.Partitions, func(p core.PartitionLease) bool { return len(p.Runs) > 0 }) {
 		c.pause = 0
 	}
-	// A client may take this broker for the leader, and only the first request of a session is routed (N5).
-	led := func(p core.PartitionLease) bool { return !errors.Is(p.Err, topology.ErrNotLeader) }
-	if a.cfg.isRouted(c) && !slices.ContainsFunc(r.Partitions, led) {
-		a.sessions.end(ctx, c.caller, s)
-	}
 	return r.Partitions
+}
+
+// isMisrouted reports whether the client may take this broker for the leader of partitions that it does
+// not lead. Only the first request of a session is routed (N5).
+func (a shareAPI) isMisrouted(c *call, results []core.PartitionLease) bool {
+	led := func(p core.PartitionLease) bool { return !errors.Is(p.Err, topology.ErrNotLeader) }
+	return len(results) > 0 && a.cfg.isRouted(c) && !slices.ContainsFunc(results, led)
 }
 
 // shareFetchResponse is a ShareFetch response in versions 1 and 2. kmsg would copy the records.

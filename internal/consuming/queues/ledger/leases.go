@@ -138,9 +138,9 @@ func (q *Queue) StageAcks(refs []Ref) {
 	q.publish()
 }
 
-// SettleRuns applies all runs if holder has all of their leases, and otherwise none. With close, it
-// then expires the holder's other leases.
-func (q *Queue) SettleRuns(holder core.LeaseHolder, runs []core.SettledRun, close bool) (ok bool) {
+// StageRuns applies all runs if holder has all of their leases, and otherwise none. With close, it
+// then expires the holder's other leases. The queue's next record stores that; see StoreStaged.
+func (q *Queue) StageRuns(holder core.LeaseHolder, runs []core.SettledRun, close bool) (ok bool) {
 	if ok = q.holdsAll(holder, runs); ok {
 		for _, r := range runs {
 			for offset := r.From; offset < r.To; offset++ {
@@ -160,9 +160,12 @@ func (q *Queue) SettleRuns(holder core.LeaseHolder, runs []core.SettledRun, clos
 			q.delayAfterClose(e)
 		}
 	}
-	q.commit()
+	q.publish()
 	return ok
 }
+
+// StoreStaged writes the changes that no record has included yet.
+func (q *Queue) StoreStaged() { q.flush() }
 
 // delayAfterClose keeps members that stop together from using up a record's deliveries (Q5). Each would
 // pass it to the waiting fetch of the next, whose application never sees it.

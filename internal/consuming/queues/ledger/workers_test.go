@@ -36,7 +36,7 @@ func TestQ5MembersThatCloseTogetherKillNothing(t *testing.T) {
 		w := withRecords(t, settings, 0)
 		for range 12 {
 			w.lease(w.prepare(10, MaxPage), true)
-			w.q().SettleRuns(core.LeaseHolder{ID: w.leases, Session: true}, nil, true)
+			w.settleRuns(core.LeaseHolder{ID: w.leases, Session: true}, nil, true)
 			w.advance(10 * time.Millisecond)
 		}
 		w.advance(closeDelay)

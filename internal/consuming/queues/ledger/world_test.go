@@ -193,3 +193,8 @@ func (w *world) check(ok bool, what string) {
 		w.t.Fatalf("%s; the entries are %+v", what, w.q().Entries("", 20))
 	}
 }
+
+func (w *world) settleRuns(holder core.LeaseHolder, runs []core.SettledRun, closes bool) bool {
+	defer w.q().StoreStaged()
+	return w.q().StageRuns(holder, runs, closes)
+}
