@@ -41,8 +41,11 @@ type listedQueue struct {
 
 type totals struct {
 	topology.QueueCounts
-	Partitions int `json:"partitions"`
+	Partitions  int  `json:"partitions"`
+	RateLimited bool `json:"rateLimited,omitempty"` // in any of them
 }
+
+func isRateLimited(p topology.QueuePartition) bool { return p.Limit == topology.LimitRate }
 
 // handleInspect omits the partitions that it cannot serve. The caller notices that by their number.
 func (s *Service) handleInspect(ctx context.Context, r inspectRequest) (found inspection, err error) {
@@ -54,7 +57,7 @@ func (s *Service) handleInspect(ctx context.Context, r inspectRequest) (found in
 	_ = s.Leader.progress(ctx, r.Queue, func(q *ledger.Queue, p topology.QueuePartition) func() {
 		if sum := found.Totals[q.Name]; r.Queue == "" {
 			sum.Add(&p.QueueCounts)
-			found.Totals[q.Name] = totals{sum.QueueCounts, sum.Partitions + 1}
+			found.Totals[q.Name] = totals{sum.QueueCounts, sum.Partitions + 1, sum.RateLimited || isRateLimited(p)}
 		} else if found.Partitions = append(found.Partitions, p); r.Limit > 0 {
 			for _, e := range q.Entries(r.State, r.Limit) {
 				e.Topic, e.Partition = p.Topic, p.Partition
@@ -136,7 +139,7 @@ func (pr *peers) describe(ctx context.Context, name string) (status topology.Que
 	for i := range found.Partitions {
 		status.Add(&found.Partitions[i].QueueCounts)
 	}
-	ratelimit.LimitRunnable(&status.QueueCounts, d.MaxRate)
+	ratelimit.LimitRunnable(&status.QueueCounts, d.MaxRate, slices.ContainsFunc(found.Partitions, isRateLimited))
 	return status, err
 }
 
@@ -175,12 +178,14 @@ func (pr *peers) list(ctx context.Context, r inspectRequest) (list []topology.Qu
 			shards += coordinator.Value.Shards
 			for _, q := range coordinator.Value.Queues {
 				status, partitions := topology.QueueStatus{Queue: q.Queue, Members: q.Members}, 0
+				rateLimited := false
 				for _, leader := range results {
 					sum := leader.Value.Totals[q.Name]
 					status.Add(&sum.QueueCounts)
 					partitions += sum.Partitions
+					rateLimited = rateLimited || sum.RateLimited
 				}
-				ratelimit.LimitRunnable(&status.QueueCounts, q.MaxRate)
+				ratelimit.LimitRunnable(&status.QueueCounts, q.MaxRate, rateLimited)
 				status.Incomplete = partitions < q.Partitions
 				list = append(list, status)
 			}

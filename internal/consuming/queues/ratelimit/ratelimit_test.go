@@ -120,7 +120,7 @@ func TestRunnableFollowsTheRate(t *testing.T) {
 		want             int64
 		limit            string
 	}{
-		{0, 2000, false, 10, ""}, {400, 2000, false, 800, ""}, {0, 3, false, 3, ""},
+		{0, 2000, false, 10, ""}, {400, 2000, false, 2000, ""}, {0, 3, false, 3, ""},
 		{0, 2000, true, 1, "maxRate"}, {400, 2000, true, 401, "maxRate"}, {5, 5, true, 5, ""},
 	} {
 		var p topology.QueuePartition
@@ -151,5 +151,26 @@ func TestLowerTopicYieldsToAHigherOneThatWaits(t *testing.T) {
 	}
 	if grant := b.Take(late.Add(minWait), low, 1, high.Topic); grant.Jobs != 1 {
 		t.Errorf("after the higher topic has left, the lower one gets %+v", grant)
+	}
+}
+
+func TestAutoscalerReachesTheRate(t *testing.T) {
+	const needed = 100 // running jobs of one minute
+	for _, c := range []struct{ concurrency, target int64 }{{1, 1}, {8, 10}, {1, 10}, {1, 50}} {
+		var workers int64
+		for range 10 {
+			var p topology.QueuePartition
+			p.Leased = min(needed, workers*c.concurrency)
+			p.Runnable = 10_000
+			if p.Leased == needed {
+				break
+			}
+			LimitStatus(&p, rateOf(t, "100/1m"), false)
+			desired := (p.Runnable + c.target - 1) / c.target
+			workers = min(desired, max(2*workers, workers+4)) // Kubernetes' default policy
+		}
+		if workers*c.concurrency < needed {
+			t.Errorf("%+v: the autoscaler stops at %d workers", c, workers)
+		}
 	}
 }

@@ -6,7 +6,7 @@ import "github.com/skeinmq/skein/internal/core/topology"
 func LimitStatus(p *topology.QueuePartition, rate topology.Rate, isLimiting bool) {
 	jobsWait := p.Runnable > p.Leased
 	if !isLimiting || !jobsWait {
-		LimitRunnable(&p.QueueCounts, rate)
+		LimitRunnable(&p.QueueCounts, rate, false)
 		return
 	}
 	// More workers would not help. One job stays runnable, so that an autoscaler keeps a worker for it.
@@ -16,13 +16,15 @@ func LimitStatus(p *topology.QueuePartition, rate topology.Rate, isLimiting bool
 	}
 }
 
-// LimitRunnable lowers c.Runnable to what a rate may allow. The number of workers that a rate keeps busy is
-// unknown, so an autoscaler must approach it in steps. A step is a burst, or the running jobs if those are
-// more: autoscalers ignore small changes, and their target may exceed a worker's concurrency.
-func LimitRunnable(c *topology.QueueCounts, rate topology.Rate) {
-	if rate.IsZero() {
+// LimitRunnable lowers c.Runnable to what a rate may allow. isLimiting means that the rate holds back some
+// of the counted jobs.
+//
+// Busy workers that leave the rate unused are the bottleneck, so all jobs then count. Any smaller step could
+// stall an autoscaler, whose target may be far above a worker's concurrency.
+func LimitRunnable(c *topology.QueueCounts, rate topology.Rate, isLimiting bool) {
+	lacksWorkers := c.Leased > 0 && !isLimiting
+	if rate.IsZero() || lacksWorkers {
 		return
 	}
-	step := max(int64(Burst(rate)), c.Leased)
-	c.Runnable = min(c.Runnable, c.Leased+step)
+	c.Runnable = min(c.Runnable, c.Leased+int64(Burst(rate)))
 }
