@@ -55,6 +55,7 @@ func (s *State) takeQueueSample(o *QueueSample, now time.Time) {
 	g := s.groupOf(o.Group)
 	g.queue, g.committed, g.seen, g.heard = true, now.UnixMilli(), now.UnixMilli(), now.UnixMilli()
 	p := s.stand(g, o.Topic, s.topicOf(o.Topic, int32(o.Partition)+1))[o.Partition]
+	p.rounds = 0
 	q := p.queue
 	switch {
 	case q != nil && o.At.Before(q.At):

@@ -125,6 +125,10 @@ type Groups struct {
 	Groups []string
 }
 
+// RoundEnd means that a source, which reports every offset in every round, has finished one. Offsets that
+// stay unreported for MissedRounds rounds were deleted.
+type RoundEnd struct{}
+
 // GroupGone means that a group was deleted.
 type GroupGone struct {
 	Group string
@@ -191,6 +195,7 @@ func (Members) observation()    {}
 func (Owners) observation()     {}
 func (Groups) observation()     {}
 func (GroupGone) observation()  {}
+func (RoundEnd) observation()   {}
 func (Health) observation()     {}
 func (Reading) observation()    {}
 func (Skipped) observation()    {}

@@ -89,6 +89,8 @@ type group struct {
 	topics    map[string][]*partition
 	history   History
 	queue     bool // it is a work queue
+	// expired has the last commit to each topic that ExpireTopic has removed, in Unix ms.
+	expired map[string]int64
 }
 
 // partition is where a group stands on a partition.
@@ -104,6 +106,7 @@ type partition struct {
 	committedAt     int64       // Unix ms; unlike a slot, never the time of a sample
 	scan            *scan       // of its backlog; nil if there was none
 	queue           *queueState // nil in a consumer group
+	rounds          int         // that have ended since the last report
 }
 
 // waits is what is known of the records behind a position.
@@ -162,6 +165,8 @@ func (s *State) Observe(seen ...Observation) {
 			s.takeGroups(o, now)
 		case GroupGone:
 			s.dropGroup(o.Group)
+		case RoundEnd:
+			s.endRound(now)
 		case Health:
 			if o.Up != s.health.Up || s.since.IsZero() {
 				if s.health.Up {
@@ -211,13 +216,8 @@ func (s *State) tidy(now time.Time) {
 		if s.health.Up || s.lost.IsZero() { // lag is unknown during an outage
 			s.recordHistory(g, now)
 		}
-		if s.cfg.Limits.Strict {
-			continue
-		}
-		for t, parts := range g.topics {
-			if len(g.topics) > 1 && newestCommit(parts) < now.Add(-s.cfg.ExpireTopic).UnixMilli() && g.committed > now.Add(-s.cfg.ExpireTopic).UnixMilli() {
-				s.leaveTopic(g, t, now)
-			}
+		if !s.cfg.Limits.Strict {
+			s.expireTopics(g, now)
 		}
 	}
 }
@@ -450,6 +450,12 @@ func (s *State) stand(g *group, name string, t *topic) []*partition {
 
 func (s *State) takeCommit(c *Commit, now time.Time) {
 	at := c.Time.UnixMilli()
+	if g := s.groups[c.Group]; g != nil {
+		g.noteReport(c.Topic, c.Partition)
+		if g.hasExpired(c.Topic, at) {
+			return
+		}
+	}
 	if !s.allowed(c.Group) || at < now.Add(-s.cfg.ExpireGroup).UnixMilli() || c.Partition < 0 || c.Partition >= maxTopicPartitions || c.Offset < 0 {
 		return
 	}
@@ -470,6 +476,7 @@ func (s *State) takeCommit(c *Commit, now time.Time) {
 		s.dropGroup(c.Group) // a work queue had the name
 	}
 	g := s.groupOf(c.Group)
+	delete(g.expired, c.Topic)
 	p := s.stand(g, c.Topic, t)[c.Partition]
 	lag := int64(Unknown)
 	switch {

@@ -124,7 +124,7 @@ func (s *skein) look(ctx context.Context, out lag.Sink) error {
 		}
 		out.Observe(ends, commits, owners)
 	}
-	out.Observe(known)
+	out.Observe(known, lag.RoundEnd{})
 	return nil
 }
 

@@ -104,6 +104,8 @@ func New(cfg Config) (*Monitor, error) {
 	cfg.Refresh = cmp.Or(cfg.Refresh, 10*time.Second)
 	// Windows hold one commit for each look, however often somebody asks in between.
 	cfg.State.MinDistance = cfg.Refresh * 3 / 4
+	// A broker sees which offsets still exist, so a topic whose consumer has died stays as long as a group would.
+	cfg.State.ExpireTopic = cmp.Or(cfg.State.ExpireTopic, 7*24*time.Hour)
 	cfg.MaxWindows = cmp.Or(cfg.MaxWindows, 30_000)
 	cfg.State.MaxPartitions = cfg.MaxWindows + cfg.MaxWindows/4 // bounds a restored snapshot
 	if cfg.State.Now == nil {
@@ -214,9 +216,12 @@ func (m *Monitor) forget() {
 	if len(m.heard) == 0 || m.cfg.Settled != nil && !m.cfg.Settled() {
 		return
 	}
+	m.state.Observe(lag.RoundEnd{})
 	for group, h := range m.heard {
 		for topic, t := range h.topics {
-			if !m.cfg.HasID(topic, t.id) {
+			t.rounds++
+			h.topics[topic] = t
+			if t.rounds > lag.MissedRounds || !m.cfg.HasID(topic, t.id) {
 				m.state.Forget(group, topic)
 				m.setTopic(h, topic, heardTopic{})
 			}

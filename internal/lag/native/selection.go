@@ -29,6 +29,7 @@ type heard struct {
 type heardTopic struct {
 	id         [16]byte
 	partitions int
+	rounds     int // that have ended since the last report
 }
 
 // memberGrace is how long a group keeps its priority after its members have gone, so that the
@@ -50,7 +51,7 @@ func (m *Monitor) meet(ctx context.Context, group string, list []Standing) (moni
 		if known && old.id != s.TopicID {
 			m.state.Forget(group, s.Topic)
 		}
-		m.setTopic(h, s.Topic, heardTopic{s.TopicID, int(max(s.Partitions, s.Partition+1))})
+		m.setTopic(h, s.Topic, heardTopic{id: s.TopicID, partitions: int(max(s.Partitions, s.Partition+1))})
 		h.owner, h.committed = cmp.Or(s.Owner, h.owner), max(h.committed, s.Committed)
 		if s.Member != "" || s.Queue != nil && h.at.Sub(s.Queue.LastReceive) < memberGrace {
 			h.attended = h.at

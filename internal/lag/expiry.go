@@ -1,0 +1,65 @@
+package lag
+
+import (
+	"maps"
+	"time"
+)
+
+// MissedRounds is how many rounds in a row may omit an offset before it counts as deleted.
+const MissedRounds = 4
+
+func (g *group) noteReport(topic string, partition int32) {
+	parts := g.topics[topic]
+	if partition >= 0 && int(partition) < len(parts) {
+		parts[partition].rounds = 0
+	}
+}
+
+// endRound forgets the offsets and subscriptions that the source no longer reports.
+func (s *State) endRound(now time.Time) {
+	for name, g := range s.groups {
+		for topic, parts := range g.topics {
+			isReported := false
+			for i, p := range parts {
+				p.rounds++
+				switch {
+				case p.rounds <= MissedRounds:
+					isReported = true
+				case len(p.commits) > 0 && !g.queue: // a queue leaves only whole topics
+					s.dropCommit(CommitGone{Group: name, Topic: topic, Partition: int32(i)})
+				}
+			}
+			if !isReported {
+				s.leaveTopic(g, topic, now)
+			}
+		}
+	}
+}
+
+// expireTopics removes the topics that an active group has not read for ExpireTopic.
+func (s *State) expireTopics(g *group, now time.Time) {
+	ignoredBefore := now.Add(-s.cfg.ExpireGroup).UnixMilli() // by takeCommit
+	maps.DeleteFunc(g.expired, func(_ string, last int64) bool { return last < ignoredBefore })
+
+	limit := now.Add(-s.cfg.ExpireTopic).UnixMilli()
+	if g.committed <= limit {
+		return
+	}
+	for topic, parts := range g.topics {
+		last := newestCommit(parts)
+		if len(g.topics) == 1 || last >= limit {
+			continue
+		}
+		s.leaveTopic(g, topic, now)
+		if g.expired == nil {
+			g.expired = map[string]int64{}
+		}
+		g.expired[topic] = last
+	}
+}
+
+// hasExpired reports whether a commit only repeats one of an expired topic, as polling sources do.
+func (g *group) hasExpired(topic string, committed int64) bool {
+	last, expired := g.expired[topic]
+	return expired && committed <= last
+}

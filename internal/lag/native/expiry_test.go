@@ -1,0 +1,38 @@
+package native
+
+import (
+	"testing"
+
+	"github.com/skeinmq/skein/internal/lag"
+)
+
+func TestDeletedOffsetsLeaveTheStatus(t *testing.T) {
+	for _, restarts := range []bool{false, true} {
+		r := newRing(t, 3)
+		committed := r.now.UnixMilli()
+		r.stands = []Standing{
+			{Group: "g", Topic: "new", Partitions: 2, Committed: committed},
+			{Group: "g", Topic: "new", Partitions: 2, Partition: 1, Committed: committed, End: 7},
+			{Group: "g", Topic: "old", Partitions: 1, Committed: committed, End: 100},
+		}
+		r.pass(30, nil)
+		before, _ := r.judge("g").Group(t.Context(), "g")
+		if before.Lag != 107 {
+			t.Fatalf("with all offsets, the status is %+v", before)
+		}
+
+		r.stands = r.stands[:1]
+		if restarts {
+			for _, b := range r.brokers {
+				b.save()
+				b.open()
+			}
+		}
+		r.pass(lag.MissedRounds+1, nil)
+		after := r.ask("g", lag.OK)
+		windows, _ := r.judge("g").usage()
+		if after.Lag != 0 || windows != 2 {
+			t.Errorf("restart %t: %d windows, and the status %+v", restarts, windows, after)
+		}
+	}
+}
