@@ -185,7 +185,7 @@ func (l *listResult) addStep(ctx context.Context, reader *jobReader, r *listRequ
 	}
 
 	walk.Read.Room = ledger.MaxPage // most records may be in another state
-	page, err := reader.cursor.read(ctx, walk.Read)
+	page, err := reader.read(ctx, walk.Read)
 	if err != nil {
 		return err
 	}

@@ -124,7 +124,7 @@ func (h *jobHandler) handlePurge(ctx context.Context, r purgeRequest) (purgeResu
 	}
 	defer reader.close()
 	if r.End == nil {
-		return purgeResult{End: reader.end(ctx)}, nil
+		return purgeResult{End: reader.purgeEnd(ctx)}, nil
 	}
 
 	result := purgeResult{Next: max(r.From, reader.start()), End: *r.End}
@@ -140,6 +140,26 @@ func (h *jobHandler) handlePurge(ctx context.Context, r purgeRequest) (purgeResu
 	}
 	h.leader.continueLater(reader.pt) // keys pass through their canceled jobs
 	return result, reader.submit(ctx, func(*ledger.Queue) {})
+}
+
+// purgeEnd returns where a purge stops. It includes the jobs behind an open transaction, whose producers
+// have their ids already.
+func (r *jobReader) purgeEnd(ctx context.Context) topology.Offset {
+	end := r.end(ctx)
+	stable := r.cursor.end(ctx, r.start())
+	if stable < end {
+		return r.cursor.leader.cfg.Records.HighWatermark(r.pt.log)
+	}
+	return end
+}
+
+// read is cursor.read, but names an open transaction as the cause of a failure.
+func (r *jobReader) read(ctx context.Context, s ledger.Stretch) (*ledger.Page, error) {
+	page, err := r.cursor.read(ctx, s)
+	if errors.Is(err, errNotStored) && s.From >= r.cursor.end(ctx, s.From) {
+		return nil, errUncommitted
+	}
+	return page, err
 }
 
 // addStep purges one step of the walk, and advances p.Next.
@@ -161,7 +181,7 @@ func (p *purgeResult) addStep(ctx context.Context, reader *jobReader, options le
 		p.Next = p.End
 		return nil
 	default:
-		page, err = reader.cursor.read(ctx, walk.Read)
+		page, err = reader.read(ctx, walk.Read)
 		if err != nil {
 			return err
 		}
