@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"time"
 
 	"github.com/google/uuid"
@@ -23,6 +24,19 @@ func (c *Catalogue) Find(ctx context.Context, name string) (topology.Topic, erro
 		return topology.Topic{}, err
 	}
 	res, err := c.router.do(ctx, request{Op: opFind, Name: name})
+	return res.Topic, err
+}
+
+// Current is like Find, but always asks the name's leader, and a quorum confirms its response (P12). It is
+// for actions that must cover every partition. They then name the topic by its ID.
+func (c *Catalogue) Current(ctx context.Context, name string) (topology.Topic, error) {
+	if err := topology.CheckTopicName(name, false); err != nil {
+		return topology.Topic{}, err
+	}
+	res, err := c.router.do(ctx, request{Op: opFind, Name: name, MinPartitions: math.MaxInt32})
+	if err != nil && !errors.Is(err, topology.ErrUnknownTopic) {
+		err = fmt.Errorf("%w: cannot confirm the state of topic %q: %v", topology.ErrUnavailable, name, err)
+	}
 	return res.Topic, err
 }
 

@@ -71,3 +71,16 @@ func TestPartitionLookupAsksOncePerTopic(t *testing.T) {
 		t.Errorf("%d calls, want 1", c.calls)
 	}
 }
+
+func TestCurrentNeverReturnsAStaleTopic(t *testing.T) {
+	c, stale := missGrowth(t)
+	_, err := c.brokers[2].cat.Current(bg(t), stale.Name)
+	if !errors.Is(err, topology.ErrUnavailable) {
+		t.Errorf("without the leader: %v", err)
+	}
+	c.set(func() { c.down[2] = false })
+	current, err := c.brokers[2].cat.Current(bg(t), stale.Name)
+	if err != nil || current.Partitions != 6 {
+		t.Errorf("with the leader: %+v, %v", current, err)
+	}
+}
