@@ -37,6 +37,12 @@ func (c *Client) DeleteGroup(ctx context.Context, group string) error {
 	return err
 }
 
+// DeleteGroupTopic deletes a group's offsets in one topic.
+func (c *Client) DeleteGroupTopic(ctx context.Context, group, topic string) error {
+	_, err := c.Call(ctx, http.MethodDelete, groupPath(group)+"/topics/"+url.PathEscape(topic), nil, nil)
+	return err
+}
+
 // GroupSettings returns a group's retry and dead-letter settings.
 func (c *Client) GroupSettings(ctx context.Context, group string) (topology.GroupSettings, json.RawMessage, error) {
 	return getRaw[topology.GroupSettings](ctx, c, groupPath(group)+"/config")

@@ -112,6 +112,24 @@ func (ms *membership) Seek(name string, t *topology.Topic, changes []topology.Po
 	return 0
 }
 
+// WhileUnsubscribed implements groupadmin.Members.
+func (ms *membership) WhileUnsubscribed(name, topic string, fn func()) bool {
+	if ms.LiveMembers(name) == 0 {
+		ms.evictDisconnected(name)
+	}
+	g, unlock := ms.lockGroup(name)
+	defer unlock()
+	if g != nil {
+		g.mu.Lock()
+		defer g.mu.Unlock()
+		if g.subs[topic] != nil {
+			return false
+		}
+	}
+	fn()
+	return true
+}
+
 // WhileEmpty implements groupstate.Members.
 func (ms *membership) WhileEmpty(name string, fn func()) bool {
 	g, unlock := ms.lockGroup(name)

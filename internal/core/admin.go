@@ -32,6 +32,9 @@ type GroupAdmin interface {
 	// SeekGroup sets committed offsets.
 	SeekGroup(ctx context.Context, c Caller, group string, r topology.SeekRequest) ([]topology.PositionChange, error)
 	DeleteGroup(ctx context.Context, c Caller, group string) error
+	// DeleteGroupTopic deletes a native group's offsets and retries in one topic, which no member may
+	// subscribe to. It needs topology.Level7.
+	DeleteGroupTopic(ctx context.Context, c Caller, group, topic string) error
 	GroupSettings(ctx context.Context, c Caller, group string) (topology.GroupSettings, error)
 	// UpdateGroup applies a JSON merge patch to the group's settings.
 	UpdateGroup(ctx context.Context, c Caller, group string, patch []byte) (topology.GroupSettings, error)

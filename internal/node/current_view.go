@@ -60,6 +60,10 @@ func (g currentGroups) DeleteGroup(ctx context.Context, c core.Caller, group str
 	return g.confirmUnknown(ctx, func() error { return g.GroupAdmin.DeleteGroup(ctx, c, group) })
 }
 
+func (g currentGroups) DeleteGroupTopic(ctx context.Context, c core.Caller, group, topic string) error {
+	return g.confirmUnknown(ctx, func() error { return g.GroupAdmin.DeleteGroupTopic(ctx, c, group, topic) })
+}
+
 // confirmUnknown repeats an operation that found no group once all ranges are known to be readable.
 func (g currentGroups) confirmUnknown(ctx context.Context, operation func() error) error {
 	if err := g.n.quorum.checkConnected(); err != nil {

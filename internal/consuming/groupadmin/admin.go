@@ -48,6 +48,8 @@ type Members interface {
 	// the new offsets. Unless force is set, it does nothing if there are live members, and returns
 	// their number.
 	Seek(group string, t *topology.Topic, changes []topology.PositionChange, force bool, store func()) (live int)
+	// WhileUnsubscribed runs fn while no member can subscribe to the topic. It returns false if one has.
+	WhileUnsubscribed(group, topic string, fn func()) bool
 }
 
 // Assignment describes a group that has members.
@@ -69,6 +71,7 @@ type Admin struct {
 	seek        call.Call[seekCall, []topology.PositionChange]
 	previewSeek call.Call[seekCall, []topology.PositionChange] // a dry run, which an older broker would execute as a seek
 	deleteGroup call.Call[string, call.None]
+	deleteTopic call.Call[groupTopic, bool]
 	redeliver   call.Call[redeliverCall, call.None]
 }
 
@@ -82,6 +85,7 @@ func New(cfg Config) *Admin {
 	ad.seek = call.New(cfg.Calls, "consumers/seek", ad.handleSeek)
 	ad.previewSeek = call.New(cfg.Calls, "consumers/preview-seek", ad.handleSeek)
 	ad.deleteGroup = call.New(cfg.Calls, "consumers/delete", ad.handleDeleteGroup)
+	ad.deleteTopic = call.New(cfg.Calls, "consumers/delete-topic", ad.handleDeleteTopic)
 	ad.redeliver = call.New(cfg.Calls, "consumers/redeliver", ad.handleRedeliver)
 	return ad
 }

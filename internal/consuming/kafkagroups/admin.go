@@ -148,6 +148,18 @@ func (a Admin) DeleteGroup(ctx context.Context, group string) error {
 	return err
 }
 
+// DeleteGroupTopic deletes a native group's offsets in one topic.
+func (a Admin) DeleteGroupTopic(ctx context.Context, group, topic string) error {
+	isKafka, err := a.targetsKafka(ctx, group)
+	if err != nil {
+		return err
+	}
+	if isKafka {
+		return fmt.Errorf("%w: %q is a Kafka consumer group; use kafka-consumer-groups.sh --delete-offsets", topology.ErrConflict, group)
+	}
+	return a.NativeGroups.DeleteGroupTopic(ctx, group, topic)
+}
+
 // PatchGroup changes the settings of a native group. Kafka groups have none.
 func (a Admin) PatchGroup(ctx context.Context, group string, patch []byte) (topology.GroupSettings, error) {
 	if a.CheckNativeName(ctx, group) != nil {

@@ -52,6 +52,7 @@ type NativeGroups interface {
 	Group(ctx context.Context, name string) (topology.GroupDetail, bool)
 	Seek(ctx context.Context, group string, r topology.SeekRequest) ([]topology.PositionChange, error)
 	DeleteGroup(ctx context.Context, group string) error
+	DeleteGroupTopic(ctx context.Context, group, topic string) error
 	GroupSettings(ctx context.Context, group string) (topology.GroupSettings, error)
 	PatchGroup(ctx context.Context, group string, patch []byte) (topology.GroupSettings, error)
 	Redeliver(ctx context.Context, group string, r topology.RedeliverRequest) error

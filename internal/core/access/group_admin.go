@@ -82,6 +82,19 @@ func (w groupAdmin) DeleteGroup(ctx context.Context, c core.Caller, group string
 	return err
 }
 
+// DeleteGroupTopic needs the permissions of Kafka's OffsetDelete.
+func (w groupAdmin) DeleteGroupTopic(ctx context.Context, c core.Caller, group, topic string) error {
+	if err := w.g.Authorize(c, core.OpDelete, core.ResourceGroup, group); err != nil {
+		return err
+	}
+	if err := w.g.authorizeRead(c, topic); err != nil {
+		return err
+	}
+	err := w.next.DeleteGroupTopic(ctx, c, group, topic)
+	w.g.audit.changed(c, "delete-offsets", group, map[string]any{"topic": topic}, err)
+	return err
+}
+
 func (w groupAdmin) GroupSettings(ctx context.Context, c core.Caller, group string) (topology.GroupSettings, error) {
 	if err := w.g.Authorize(c, core.OpDescribe, core.ResourceGroup, group); err != nil {
 		return topology.GroupSettings{}, err

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 
@@ -39,6 +40,15 @@ func (a *Admin) DeleteGroup(ctx context.Context, _ core.Caller, group string) er
 		return err
 	}
 	return a.cfg.Groups.DeleteGroup(ctx, group)
+}
+
+// DeleteGroupTopic implements core.GroupAdmin.
+func (a *Admin) DeleteGroupTopic(ctx context.Context, _ core.Caller, group, topic string) error {
+	err := cmp.Or(topology.CheckKafkaGroupID(group), topology.CheckTopicName(topic, false))
+	if err != nil {
+		return err
+	}
+	return a.cfg.Groups.DeleteGroupTopic(ctx, group, topic)
 }
 
 // GroupSettings implements core.GroupAdmin.

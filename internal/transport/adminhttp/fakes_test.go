@@ -224,6 +224,10 @@ func (w *world) DeleteGroup(_ context.Context, group string) error {
 	return err
 }
 
+func (w *world) DeleteGroupTopic(ctx context.Context, group, _ string) error {
+	return w.DeleteGroup(ctx, group)
+}
+
 func (w *world) GroupSettings(_ context.Context, group string) (topology.GroupSettings, error) {
 	return w.settings.Over(topology.DefaultGroupSettings(group)), nil
 }

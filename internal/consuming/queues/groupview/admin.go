@@ -119,6 +119,22 @@ func (a Admin) DeleteGroup(ctx context.Context, c core.Caller, name string) erro
 	return a.Groups.DeleteGroup(ctx, c, name)
 }
 
+// DeleteGroupTopic implements core.GroupAdmin.
+func (a Admin) DeleteGroupTopic(ctx context.Context, c core.Caller, group, topic string) error {
+	err := topology.RequireLevel(a.FeatureLevel(), topology.Level7, "deleting a group's offsets in one topic")
+	if err != nil {
+		return err
+	}
+	isQueue, err := a.targetsQueue(ctx, c, group)
+	if err != nil {
+		return err
+	}
+	if isQueue {
+		return fmt.Errorf("%w: %q is a queue; change its topics instead", topology.ErrConflict, group)
+	}
+	return a.Groups.DeleteGroupTopic(ctx, c, group, topic)
+}
+
 // Redeliver implements core.GroupAdmin.
 func (a Admin) Redeliver(ctx context.Context, c core.Caller, name string, r topology.RedeliverRequest) error {
 	if queue, err := a.targetsQueue(ctx, c, name); err != nil {

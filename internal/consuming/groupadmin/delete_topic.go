@@ -1,0 +1,83 @@
+package groupadmin
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/skeinmq/skein/internal/consuming/clusterview"
+	"github.com/skeinmq/skein/internal/consuming/offsets"
+	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/interbroker/call"
+)
+
+type groupTopic struct {
+	Group string `json:"group"`
+	Topic string `json:"topic"`
+}
+
+// DeleteGroupTopic durably deletes a group's committed offsets and pending retries in one topic.
+//
+// Errors: topology.ErrConflict while a member subscribes to the topic, topology.ErrUnknownGroup if the
+// group has no offsets there, and those of the Appender.
+func (ad *Admin) DeleteGroupTopic(ctx context.Context, group, topic string) error {
+	found := false // by any attempt
+	err := call.Retry(ctx, call.Idempotent, ad.cfg.Cluster.RetryTimeout, func(inDoubt bool) error {
+		deleted, err := ad.deleteTopicOnce(ctx, groupTopic{group, topic})
+		mayHaveDeleted := inDoubt && err == nil
+		found = found || deleted || mayHaveDeleted
+		return err
+	})
+	switch {
+	case err == nil && !found:
+		return fmt.Errorf("%w: %q has no offsets in topic %q", topology.ErrUnknownGroup, group, topic)
+	case err != nil && found:
+		return clusterview.PartlyDone(err)
+	}
+	return err
+}
+
+func (ad *Admin) deleteTopicOnce(ctx context.Context, r groupTopic) (found bool, _ error) {
+	err := ad.cfg.Cluster.CheckLeadersUp()
+	if err != nil {
+		return false, err
+	}
+	found, err = ad.handleDeleteTopic(ctx, r)
+	if err != nil {
+		return false, err
+	}
+	results := ad.deleteTopic.AtEach(ctx, ad.cfg.Cluster.Peers.Live(), r)
+	for _, result := range results {
+		found = found || result.Value
+	}
+	return found, clusterview.Outcome(results)
+}
+
+// handleDeleteTopic is DeleteGroupTopic for the partitions that this broker leads.
+func (ad *Admin) handleDeleteTopic(ctx context.Context, r groupTopic) (found bool, _ error) {
+	store := ad.cfg.Store
+	stored, err := store.List(ctx, r.Group, true)
+	if err != nil {
+		return false, err
+	}
+	stored = slices.DeleteFunc(stored, func(p offsets.GroupOffset) bool { return p.Topic.Name != r.Topic })
+	for _, p := range stored {
+		_, err := store.Load(store.Topic(*p.Topic), p.Partition)
+		if err != nil {
+			return false, err
+		}
+	}
+	var logs []*offsets.Log
+	deleted := ad.cfg.Members.WhileUnsubscribed(r.Group, r.Topic, func() {
+		for _, p := range stored {
+			logs = append(logs, store.Set(store.Topic(*p.Topic), p.Partition, r.Group, offsets.Change{Deleted: true}))
+		}
+	})
+	if !deleted {
+		return false, fmt.Errorf("%w: group %q has members that subscribe to topic %q", topology.ErrConflict, r.Group, r.Topic)
+	}
+	if len(logs) == 0 {
+		return false, nil
+	}
+	return true, store.Flush(ctx, logs)
+}
