@@ -25,7 +25,7 @@ var layers = [][]string{
 	{"internal/core/search", "internal/core", "internal/consuming/queues/perkey", "internal/consuming/queues/ratelimit"},
 	{"internal/core/access", "internal/schedules/timing", "internal/core/manifest", "internal/metadata/registry/subjects", "internal/links/report", "internal/links/cutover"},
 	{"internal/data/span", "internal/data/vfs"},
-	{"internal/data/diskspace", "internal/data/index", "internal/data/journal", "internal/data/timeindex"},
+	{"internal/base/ageclock", "internal/data/diskspace", "internal/data/index", "internal/data/journal", "internal/data/timeindex"},
 	{"internal/data/checkpoint", "internal/data/segment"},
 	{"internal/data/spill"},
 	{"api", "internal/conf", "internal/data", "internal/discovery", "internal/transport/httpd", "internal/lag", "internal/localdb", "internal/core/recordjson", "internal/metadata/upkeep"},
