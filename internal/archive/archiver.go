@@ -67,6 +67,9 @@ type Archiver struct {
 func New(cfg Config) *Archiver {
 	cfg.CacheBytes, cfg.UploadBytes = cmp.Or(cfg.CacheBytes, 32<<20), cmp.Or(cfg.UploadBytes, 8<<20)
 	cfg.CleanInterval = cmp.Or(cfg.CleanInterval, 5*time.Minute)
+	if cfg.Age == nil {
+		cfg.Age = time.Since
+	}
 	a := &Archiver{cfg: cfg, encoders: newEncoders(cfg.MemoryLimit), wake: make(chan struct{}, 1)}
 	a.warnings = &zerolog.BurstSampler{Burst: 1, Period: warnInterval}
 	a.metrics = newMetrics(cfg.Registerer, a.Totals, a.encoders)
@@ -295,7 +298,7 @@ func (a *Archiver) CountExpired(log topology.LogID, p data.Policy, local int64) 
 		}
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		end = min(end, l.expired(Limits{p.RetentionAge, p.RetentionBytes}, time.Now()))
+		end = min(end, l.expired(Limits{p.RetentionAge, p.RetentionBytes}, a.cfg.Age))
 	}
 	return int64(max(0, end-start)), nil
 }

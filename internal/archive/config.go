@@ -109,6 +109,9 @@ type Config struct {
 	// Arrived is called when a Read that returned ErrPending may succeed. It must not block.
 	Arrived func(log topology.LogID)
 
+	// Age returns the age of an append time, for retention; default time.Since.
+	Age func(time.Time) time.Duration
+
 	CacheBytes int64 // for blocks that consumers read; default 32 MiB
 	// UploadBytes is the unarchived size at which a log is uploaded; default 8 MiB.
 	UploadBytes int64

@@ -120,7 +120,7 @@ func (l *ledLog) search(at topology.Offset) int {
 }
 
 // expired returns the logical start after removing the objects that limits do not keep, or 0.
-func (l *ledLog) expired(limits Limits, now time.Time) (start topology.Offset) {
+func (l *ledLog) expired(limits Limits, age func(time.Time) time.Duration) (start topology.Offset) {
 	if l.diverged {
 		return 0
 	}
@@ -130,7 +130,7 @@ func (l *ledLog) expired(limits Limits, now time.Time) (start topology.Offset) {
 	}
 	for i, o := range l.cover {
 		rest -= l.cover.newBytes(i)
-		old := limits.Age > 0 && now.Sub(time.UnixMilli(o.MaxAppendTime)) > limits.Age
+		old := limits.Age > 0 && age(time.UnixMilli(o.MaxAppendTime)) > limits.Age
 		if !old && (limits.Bytes <= 0 || rest < limits.Bytes) {
 			break
 		}

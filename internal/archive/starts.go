@@ -133,7 +133,7 @@ func (a *Archiver) plan(l *ledLog) bool {
 	if unsure || s.Tiered && (s.localLimits(info).exceededBy(info, now) || l.evictTo > info.Start || !separate && info.Start > 0) {
 		return true
 	}
-	return separate && (start > info.Start || s.Retention.exceededBy(info, now) || l.expired(s.Retention, now) > start)
+	return separate && (start > info.Start || s.Retention.exceededBy(info, now) || l.expired(s.Retention, a.cfg.Age) > start)
 }
 
 // localLimits returns the limits of the local copy. Under disk pressure, each step halves it.
@@ -183,7 +183,7 @@ func (a *Archiver) expire(ctx context.Context, l *ledLog, s Log) error {
 		return err
 	}
 	l.mu.Lock()
-	want = max(want, l.expired(s.Retention, time.Now()))
+	want = max(want, l.expired(s.Retention, a.cfg.Age))
 	l.mu.Unlock()
 	start, _ := a.cfg.Logs.LogicalStart(l.id)
 	if want > start {

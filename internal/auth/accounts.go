@@ -75,6 +75,9 @@ type Config struct {
 	// Authorize checks a caller's permission on the cluster, according to Accounts.Policy.
 	Authorize func(core.Caller, core.Operation) error
 
+	// EarliestTime returns the earliest current time by the clocks of a recent period. It may be nil.
+	EarliestTime func(period time.Duration) time.Time
+
 	Self         topology.Ordinal
 	Log          Log
 	Appender     Appender
@@ -83,6 +86,18 @@ type Config struct {
 	Logger       zerolog.Logger
 	Registerer   prometheus.Registerer // may be nil
 }
+
+// deletionTime returns the time up to which expired API tokens may be deleted. A clock that is ahead
+// rejects tokens, but they work again once it is corrected.
+func (c *Config) deletionTime() time.Time {
+	if c.EarliestTime == nil {
+		return time.Now()
+	}
+	return c.EarliestTime(clockRepairTime)
+}
+
+// clockRepairTime is how long an operator may take to correct a clock that rejects valid tokens.
+const clockRepairTime = 7 * 24 * time.Hour
 
 func (c *Config) errDisabled() error {
 	return fmt.Errorf("%w: authentication is off on broker %d; set SKEIN_AUTH to optional or required on all brokers", topology.ErrConflict, c.Self)

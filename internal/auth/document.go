@@ -48,13 +48,15 @@ type apiToken struct {
 
 func (t apiToken) expired() bool { return !time.Now().Before(t.Expires) }
 
-// editable returns a copy without the expired tokens.
-func (d *document) editable() document {
+// editable returns a copy without the expired tokens, except long-lived ones that were valid at deletionTime.
+func (d *document) editable(deletionTime time.Time) document {
 	c := *d
 	c.Users, c.Tokens, c.ACLs, c.Quotas = map[string]user{}, map[string]apiToken{}, slices.Clone(d.ACLs), slices.Clone(d.Quotas)
 	maps.Copy(c.Users, d.Users)
 	for id, t := range d.Tokens {
-		if !t.expired() {
+		isLongLived := !t.isOwn() && !t.isSessionOf(t.User)
+		mayBeValid := isLongLived && t.Expires.After(deletionTime)
+		if mayBeValid || !t.expired() {
 			c.Tokens[id] = t
 		}
 	}

@@ -21,7 +21,7 @@ func (a *Accounts) Export() (exported manifest.Accounts, _ error) {
 	if err != nil {
 		return exported, err
 	}
-	d := s.editable()
+	d := s.editable(a.cfg.deletionTime())
 	maps.DeleteFunc(d.Tokens, func(_ string, t apiToken) bool { return t.isSessionOf(t.User) })
 	err = convertJSON(d, &exported)
 	return exported, err

@@ -199,7 +199,7 @@ func (m manager) addToken(ctx context.Context, c core.Caller, created apiToken) 
 	return m.change(ctx, c, func(d *document) error {
 		count := 0
 		for _, t := range d.Tokens {
-			if t.User == user && !t.isSessionOf(user) && !t.isOwn() {
+			if t.User == user && !t.isSessionOf(user) && !t.isOwn() && !t.expired() {
 				count++
 			}
 		}

@@ -45,7 +45,7 @@ func TestOwnTokensEndWithTheirCreator(t *testing.T) {
 }
 
 func TestOwnTokensAreSharedFairly(t *testing.T) {
-	d := (&document{}).editable()
+	d := (&document{}).editable(time.Now())
 	fill := func(user string) (n int) {
 		for ; !errors.Is(d.admitOwnToken(user), topology.ErrConflict); n++ {
 			token, _ := newToken(ownPrefix, user, "", time.Hour)

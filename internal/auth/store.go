@@ -190,7 +190,7 @@ func (s *store) tryChange(ctx context.Context, edit func(*document) error) error
 	if err != nil {
 		return err
 	}
-	d := old.editable()
+	d := old.editable(s.cfg.deletionTime())
 	if err := edit(&d); err != nil {
 		return err
 	}

@@ -47,6 +47,8 @@ type Append struct {
 	Batch    []byte           // one sealed batch; Commit writes its offset and version
 	Internal bool             // may use the disk reserve: internal logs and batches that have offsets (P1, P5)
 	Placed   bool             // Base is given
+	// Finishing lets a leader admit the batch within the allowance of a full disk. The store ignores it.
+	Finishing bool
 
 	Base topology.Offset
 	Err  error

@@ -187,7 +187,7 @@ func (p *compactionPass) mark(ctx context.Context, extents []extent) error {
 	keys := p.log.scratch().NewSorter("keys", p.log.cfg.sortEntries)
 	defer keys.File.Remove()
 	seed1, seed2 := maphash.MakeSeed(), maphash.MakeSeed() // secret, so that no client can craft a collision
-	now, expired := p.log.cfg.Now(), !p.partial
+	expired := !p.partial
 	p.anonymous.From, p.settled.From = maxOffset, maxOffset
 	// The last committed record stays, so that a consumer that commits it reaches the end of the log.
 	// An expired tombstone therefore dies only when another record follows.
@@ -198,7 +198,7 @@ func (p *compactionPass) mark(ctx context.Context, extents []extent) error {
 			return ErrCompactionDeferred
 		}
 		// Producers are forgotten in log order. Otherwise an old batch could pass for a producer's last.
-		expired = expired && ageOf(now, h.AppendTime()).Abs() >= producerRetention
+		expired = expired && p.log.cfg.age(h.AppendTime()).Abs() >= producerRetention
 		if expired && h.ProducerID >= 0 {
 			p.anonymous = OffsetRange{From: min(p.anonymous.From, h.BaseOffset), To: h.Next()}
 		}

@@ -40,7 +40,7 @@ func (s *Store) CompactedLogs() (ids []topology.LogID) {
 func (s *Store) ExpiredTombstones(id topology.LogID) topology.Offset {
 	c := compactionOf(s.logs.lookup(id))
 	if c.Aging > c.Horizon && c.Purged >= 0 {
-		if p, _ := s.cfg.Policy(id.Topic); p.Compact && ageOf(s.cfg.Now(), c.AgingSince) >= p.DeleteRetention {
+		if p, _ := s.cfg.Policy(id.Topic); p.Compact && s.cfg.age(c.AgingSince) >= p.DeleteRetention {
 			return c.Aging
 		}
 	}
@@ -88,13 +88,13 @@ func (s *Store) CompactionDue(id topology.LogID) (topology.Offset, error) {
 		if err != nil {
 			return c.Target, err
 		}
-		age := ageOf(now, newest)
+		age := s.cfg.age(newest)
 		if e.until > limit || age.Abs() < p.MinCompactionLag {
 			break
 		}
 		target, dirty = e.until, dirty+e.size
 		overdue = overdue || age-p.MinCompactionLag >= maxCompactionLag ||
-			p.MaxCompactionLag > 0 && ageOf(now, oldest) >= p.MaxCompactionLag
+			p.MaxCompactionLag > 0 && s.cfg.age(oldest) >= p.MaxCompactionLag
 	}
 	enough := dirty >= clean || clean <= smallLogBytes
 	if p.MinDirtyRatio > 0 {

@@ -54,6 +54,7 @@ type Config struct {
 	FS            vfs.FS // default vfs.OS
 	KV            checkpoint.KV
 	Now           func() time.Time               // default time.Now
+	Age           func(time.Time) time.Duration  // of a stored timestamp, for expiry; default: by Now
 	Flush         FlushPolicy                    // default FlushAlways
 	Replicated    bool                           // SetHighWatermark sets the high watermark; otherwise it is the log end
 	Retains       func(topology.LogID) bool      // whether Retain may move a log's start (P9); nil means always
@@ -100,6 +101,9 @@ func (cfg Config) withDefaults(space vfs.Space) (Config, error) {
 	if cfg.Now == nil {
 		cfg.Now = time.Now
 	}
+	if cfg.Age == nil {
+		cfg.Age = func(t time.Time) time.Duration { return cfg.Now().Sub(t) }
+	}
 	cfg.FlushInterval = cmp.Or(max(cfg.FlushInterval, 0), defaultFlushInterval)
 	cfg.SegmentBytes = cmp.Or(max(cfg.SegmentBytes, 0), defaultSegmentBytes)
 	cfg.SegmentAge = cmp.Or(max(cfg.SegmentAge, 0), defaultSegmentAge)
@@ -127,6 +131,9 @@ func (cfg Config) Sequential() Config {
 	cfg.workers, cfg.commitWorkers, cfg.slowWorkers = 1, 1, 1
 	return cfg
 }
+
+// age returns the Age of a time in Unix ms.
+func (cfg *Config) age(ms int64) time.Duration { return cfg.Age(time.UnixMilli(ms)) }
 
 func (cfg *Config) freesSpace(log topology.LogID) bool {
 	p, ok := cfg.Policy(log.Topic)

@@ -40,6 +40,7 @@ func newMetrics(s *Store) *metrics {
 			gauge("skein_disk_free_bytes", "Free space on the data directory's file system.", func() float64 { return float64(s.reserve.LastUsage().Free) }),
 			gauge("skein_disk_total_bytes", "Size of the data directory's file system.", func() float64 { return float64(s.reserve.LastUsage().Total) }),
 			gauge("skein_disk_reserve_bytes", "Size of the reserve file.", func() float64 { return float64(s.reserve.LastUsage().Reserve) }),
+			gauge("skein_disk_allowance_bytes", "Space that dead letters and other writes which finish jobs may still use on a full disk.", func() float64 { return float64(s.reserve.LastUsage().Allowance) }),
 			gauge("skein_disk_full", "1 while produce requests are rejected because the disk is full.", func() float64 { return metric.Of(s.reserve.LastUsage().Full) }),
 			gauge("skein_journal_direct_io", "1 if the commit journal is written with direct I/O, 0 if it is buffered or unused.", func() float64 { return metric.Of(s.writes.directJournal()) }),
 			gauge("skein_log_failed", "Logs that are rejecting appends until repaired.", func() float64 { return float64(s.writes.failedLogs.Load()) }),

@@ -58,7 +58,6 @@ func (r *retention) candidates() (candidates []*log) {
 
 // advanceStarts raises each log's start to the result of startOf, and returns the logs that moved.
 func (r *retention) advanceStarts(candidates []*log, startOf func(expiry) (topology.Offset, error)) []topology.LogID {
-	now := r.cfg.Now()
 	var logs []*log
 	var starts []topology.Offset
 	for _, l := range candidates {
@@ -66,7 +65,7 @@ func (r *retention) advanceStarts(candidates []*log, startOf func(expiry) (topol
 		if !ok {
 			continue
 		}
-		start, err := startOf(expiry{l, p, now})
+		start, err := startOf(expiry{l, p})
 		if err != nil {
 			withLog(r.logger.Warn().Err(err), l.id).Msg("retention failed to inspect log")
 			continue
@@ -100,31 +99,30 @@ func (r *retention) advanceStarts(candidates []*log, startOf func(expiry) (topol
 	return idsOf(logs)
 }
 
-// expiry computes which records of a log a policy removes at one time. It changes no records.
+// expiry computes which records of a log a policy removes. It changes no records.
 type expiry struct {
 	log    *log
 	policy Policy
-	now    time.Time
 }
 
 // removes reports whether data expires whose highest append time is highest, with rest bytes after it.
 func (e expiry) removes(highest, rest int64) bool {
-	return e.policy.RetentionAge > 0 && highest != noTime && ageOf(e.now, highest) > e.policy.RetentionAge ||
+	return e.policy.RetentionAge > 0 && highest != noTime && e.log.cfg.age(highest) > e.policy.RetentionAge ||
 		e.policy.RetentionBytes > 0 && rest >= e.policy.RetentionBytes
 }
 
 // inFuture reports whether ms is so far ahead that the clock must have been wrong.
 func (e expiry) inFuture(ms int64) bool {
-	return e.policy.RetentionAge > 0 && ageOf(e.now, ms) < -e.policy.RetentionAge
+	return e.policy.RetentionAge > 0 && e.log.cfg.age(ms) < -e.policy.RetentionAge
 }
 
 // retained returns the start after removing entire segments, or 0 if it is unchanged.
 func (e expiry) retained() (topology.Offset, error) {
 	e.log.mu.Lock()
 	start, end, bytes, newest := e.log.start, e.log.end, e.log.bytes, e.log.newest
-	expired := e.policy.RetentionAge > 0 && end > start && (e.log.oldest == noTime || ageOf(e.now, e.log.oldest) > e.policy.RetentionAge || e.inFuture(e.log.oldest))
+	expired := e.policy.RetentionAge > 0 && end > start && (e.log.oldest == noTime || e.log.cfg.age(e.log.oldest) > e.policy.RetentionAge || e.inFuture(e.log.oldest))
 	e.log.mu.Unlock()
-	if e.policy.RetentionAge > 0 && end > start && ageOf(e.now, newest) > e.policy.RetentionAge {
+	if e.policy.RetentionAge > 0 && end > start && e.log.cfg.age(newest) > e.policy.RetentionAge {
 		return e.allExpired(start, end)
 	}
 	if !expired && (e.policy.RetentionBytes <= 0 || bytes <= e.policy.RetentionBytes) {
@@ -205,7 +203,7 @@ func (e expiry) allExpired(start, end topology.Offset) (topology.Offset, error) 
 			_, highest, err = v.segmentTimes()
 			e.log.files.Release(v.handle)
 		}
-		if err != nil || highest != noTime && ageOf(e.now, highest) <= e.policy.RetentionAge && !e.inFuture(highest) {
+		if err != nil || highest != noTime && e.log.cfg.age(highest) <= e.policy.RetentionAge && !e.inFuture(highest) {
 			return 0, err
 		}
 		at = v.until
@@ -239,7 +237,7 @@ func (e expiry) trimmedStart() (topology.Offset, error) {
 		info = e.log.info() // may read the first batch
 	}
 	tooLarge := e.policy.RetentionBytes > 0 && info.Bytes-e.policy.RetentionBytes > max(e.policy.RetentionBytes/4, int64(e.log.cfg.IndexInterval))
-	age := e.now.Sub(info.Oldest)
+	age := e.log.cfg.Age(info.Oldest)
 	tooOld := e.policy.RetentionAge > 0 && !info.Oldest.IsZero() && age > e.policy.RetentionAge &&
 		age-e.policy.RetentionAge > max(e.policy.RetentionAge/4, time.Second)
 	if !tooLarge && !tooOld {
@@ -251,7 +249,7 @@ func (e expiry) trimmedStart() (topology.Offset, error) {
 // CountExpired returns the number of offsets of a log that are outside the retention limits of p.
 // It changes nothing.
 func (s *Store) CountExpired(id topology.LogID, p Policy) (int64, error) {
-	e := expiry{s.logs.lookup(id), p, s.cfg.Now()}
+	e := expiry{s.logs.lookup(id), p}
 	if e.log == nil {
 		return 0, nil
 	}
@@ -389,7 +387,11 @@ func (l *log) findHole() (hole, error) {
 	if v.seg.Sent {
 		at.pos -= at.pos % maxFolioBytes // see Pin
 	}
-	if at.pos-v.seg.Hole <= (total-v.seg.Hole)/8 {
+	worthwhile := (total - v.seg.Hole) / 8
+	if l.reserve.LastUsage().Full { // workers may need the space to finish the later records
+		worthwhile = 0
+	}
+	if at.pos-v.seg.Hole <= worthwhile {
 		l.reclaimed = start
 		return hole{}, nil
 	}

@@ -215,6 +215,9 @@ func (s *Store) LastDiskUsage() DiskUsage { return s.reserve.LastUsage() }
 // it before it assigns offsets, because a batch with offsets must be written (P1).
 func (s *Store) Admit(n int64) error { return s.reserve.Admit(n) }
 
+// SpendAllowance counts n bytes of records that were written to a full disk.
+func (s *Store) SpendAllowance(n int64) { s.reserve.Spend(n) }
+
 // EnsureSpace frees n bytes of the reserve for an internal write, or returns topology.ErrDiskFull.
 func (s *Store) EnsureSpace(log topology.LogID, n int64) error {
 	if s.cfg.freesSpace(log) {

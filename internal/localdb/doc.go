@@ -11,7 +11,8 @@
 //   - After an error of a write or sync nothing more is written in this process (P5). Failed tells, so that it can end.
 //
 // Keys begin with a prefix that tells their owner: "m/" this package, "n/" notes of package data, "p/" views of positions,
-// "a/" group activity, "g/" generations and promises, "t/" the view of topics. The folder holds LOCK, SCHEMA, ballast, and badger's files in kv.
+// "a/" group activity, "g/" generations and promises, "t/" the view of topics, "w/" readings of wall clocks.
+// The folder holds LOCK, SCHEMA, ballast, and badger's files in kv.
 //
 // # Damage
 //

@@ -14,7 +14,7 @@ func (n *node) makeAccounts() (err error) {
 	s := n.cfg.Auth
 	cfg := auth.Config{
 		Enabled: s.Enabled(), Optional: s.Mode == conf.AuthOptional,
-		AdminPasswordFile: s.AdminPasswordFile, MaxStaleness: s.MaxStaleness,
+		AdminPasswordFile: s.AdminPasswordFile, MaxStaleness: s.MaxStaleness, EarliestTime: n.ages.Earliest,
 		Self: n.members.Self(), Log: n.logs.Consumed(), Appender: n.coalescer,
 		Cluster: cluster{n}, FeatureLevel: n.featureLevel, Logger: n.component("auth"), Registerer: n.registry,
 		Authorize: func(c core.Caller, op core.Operation) error {

@@ -34,7 +34,7 @@ func (n *node) makeArchiver() (err error) {
 		store = a.claim
 	}
 	n.archiver = archive.New(archive.Config{
-		Store: store, Claim: a.claim, Logs: a.logs, Cluster: a.cluster,
+		Store: store, Claim: a.claim, Logs: a.logs, Cluster: a.cluster, Age: n.ages.Age,
 		Arrived:    func(log topology.LogID) { n.consumers.Wake(log); n.reads.Reader.Advanced(log) },
 		CacheBytes: max(n.cfg.ReadMemoryBudget/2, 4<<20), MemoryLimit: conf.MemoryLimit(),
 		Logger: n.component("archive"), Registerer: n.registry,

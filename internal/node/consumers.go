@@ -37,7 +37,7 @@ func (n *node) makeConsumers() (err error) {
 		Cluster: view, Reads: n.reads, Topics: n.catalogue, Logs: logs, Appender: n.coalescer, Background: n.coalescer.Background(), KV: n.db,
 		Generations: c, Forwarder: peers,
 		IdleTimeout: n.cfg.ConsumerIdleTimeout, RejoinGrace: n.cfg.RejoinGrace, CommitInterval: n.cfg.CommitInterval,
-		MaxRetries: n.cfg.MaxRetries, MaxOffsets: n.cfg.MaxGroupOffsets, DeadLetters: deadLetterWriter{n},
+		MaxRetries: n.cfg.MaxRetries, MaxOffsets: n.cfg.MaxGroupOffsets, DeadLetters: deadLetterWriter{n: n},
 		GroupRetention: n.cfg.GroupRetention, CheckGroupName: n.checkNativeGroupName,
 		Logger: log, Registerer: n.registry,
 	})

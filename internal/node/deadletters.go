@@ -29,7 +29,10 @@ func (n *node) prepareLetterClose(ctx context.Context, c core.Caller, queue stri
 }
 
 // deadLetterWriter implements deadletter.Writer.
-type deadLetterWriter struct{ n *node }
+type deadLetterWriter struct {
+	n         *node
+	forQueues bool // their topics may exceed the limits, because retention can wait for their letters
+}
 
 // Write creates a missing topic regardless of topic-auto-create, which applies to producers.
 func (d deadLetterWriter) Write(ctx context.Context, group, topic, key string, record recordbatch.Record) error {
@@ -55,6 +58,12 @@ func (d deadLetterWriter) create(ctx context.Context, group, topic string) error
 			return err
 		}
 	}
-	_, _, err := d.n.catalogue.Create(core.WithCaller(ctx, owner), topic, 0, topology.TopicConfig{})
+	ctx = core.WithCaller(ctx, owner)
+	_, _, err := d.n.catalogue.Create(ctx, topic, 0, topology.TopicConfig{})
+	if d.forQueues && errors.Is(err, topology.ErrConflict) {
+		if d.n.catalogue.CreateBeyondLimits(ctx, topic) == nil {
+			return nil
+		}
+	}
 	return err
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"time"
 
 	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/conf"
@@ -19,7 +20,7 @@ import (
 // the reserve, so a broker can start on a full disk.
 func (n *node) openDisk() error {
 	dir := filepath.Join(n.cfg.DataDir, "data")
-	reserve, err := diskspace.Open(diskspace.Config{Dir: dir, Bytes: n.cfg.ReserveBytes, Logger: n.log})
+	reserve, err := diskspace.Open(diskspace.Config{Dir: dir, FS: n.reserveFS, Bytes: n.cfg.ReserveBytes, Logger: n.log})
 	if err != nil {
 		return err
 	}
@@ -45,6 +46,8 @@ func (n *node) openDisk() error {
 	n.store, err = data.Open(data.Config{
 		Dir:           dir,
 		KV:            n.db,
+		Now:           n.wallClock,
+		Age:           func(t time.Time) time.Duration { return n.ages.Age(t) },
 		Flush:         flushPolicy(&n.cfg),
 		FlushInterval: n.cfg.FlushInterval,
 		MaxUnflushed:  topology.PowerLossMargin,

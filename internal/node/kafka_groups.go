@@ -23,8 +23,9 @@ func (n *node) makeKafkaGroups() error {
 		TxnKnown: func(ctx context.Context, txn core.KafkaTxn) (bool, error) {
 			return n.transactions.IsUnfinished(ctx, txn)
 		},
-		IsQueue:   func(ctx context.Context, name string) (bool, error) { return n.queues.Exists(ctx, name) },
-		Retention: n.cfg.GroupRetention, MemoryBytes: n.cfg.KafkaGroupMemory, Registerer: n.registry,
+		IsQueue:    func(ctx context.Context, name string) (bool, error) { return n.queues.Exists(ctx, name) },
+		ExpiryTime: n.expiryTime(n.cfg.GroupRetention),
+		Retention:  n.cfg.GroupRetention, MemoryBytes: n.cfg.KafkaGroupMemory, Registerer: n.registry,
 	}
 	n.kafkaGroups = kafkagroups.New(cfg)
 	n.handleCalls(n.kafkaGroups.Calls())

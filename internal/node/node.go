@@ -17,6 +17,7 @@ import (
 	"github.com/skeinmq/skein/internal/archive/backup"
 	"github.com/skeinmq/skein/internal/archive/objectstore"
 	"github.com/skeinmq/skein/internal/auth"
+	"github.com/skeinmq/skein/internal/base/ageclock"
 	"github.com/skeinmq/skein/internal/conf"
 	"github.com/skeinmq/skein/internal/consuming"
 	"github.com/skeinmq/skein/internal/consuming/kafkagroups"
@@ -29,6 +30,7 @@ import (
 	"github.com/skeinmq/skein/internal/core/access"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
+	"github.com/skeinmq/skein/internal/data/vfs"
 	"github.com/skeinmq/skein/internal/discovery"
 	"github.com/skeinmq/skein/internal/discovery/kube"
 	"github.com/skeinmq/skein/internal/health"
@@ -69,6 +71,10 @@ type node struct {
 	started  time.Time
 	run      uuid.UUID        // incarnation: unique to this process start (O15)
 	now      func() time.Time // a clock that also advances during suspend (P8)
+
+	wallClock func() time.Time // Config.WallClock
+	ages      *ageclock.Clock
+	reserveFS vfs.FS // Config.ReserveFS
 
 	dirLock    *localdb.DirLock // owned by Run
 	db         *localdb.DB
@@ -156,7 +162,10 @@ func openNode(cfg Config, members discovery.Discoverer, lock *localdb.DirLock) (
 		log:     cfg.Logger.With().Int("broker", int(members.Self())).Logger(),
 		started: time.Now(), run: uuid.New(), now: replication.BootClock(),
 		loaded: make(chan struct{}), broken: make(chan struct{}),
-		listen: cfg.Listen, dial: cfg.Dial,
+		listen: cfg.Listen, dial: cfg.Dial, wallClock: cfg.WallClock, reserveFS: cfg.ReserveFS,
+	}
+	if n.wallClock == nil {
+		n.wallClock = time.Now
 	}
 	n.registry = adminhttp.NewRegistry(n.diskStalled)
 	n.quorum.n = n
@@ -179,7 +188,7 @@ func openNode(cfg Config, members discovery.Discoverer, lock *localdb.DirLock) (
 		n.log.Warn().Msg(warning)
 	}
 	for _, step := range []func() error{
-		n.openObjectStore, n.openDisk, n.makeGossip, n.makeReplication, n.makeOwnership, n.makeHealth, n.makeReads, n.makeWriter, n.makeCatalogue, n.makeTxnLogs,
+		n.openObjectStore, n.openDisk, n.makeGossip, n.makeAgeClock, n.makeReplication, n.makeOwnership, n.makeHealth, n.makeReads, n.makeWriter, n.makeCatalogue, n.makeTxnLogs,
 		n.makeArchiver, n.makeCleaner, n.makeScrubber, n.makeAccounts, n.makeServices, n.makeKafkaGroups, n.makeQueues, n.makeImports, n.makeTransactions, n.makeOutbox, n.makeSchedules, n.makeLag, n.makeLifecycle, n.makeCore,
 		n.makeSchemas, n.makeLinks, n.makeBackups, n.openListeners, n.openKafka, n.openGossip,
 	} {
@@ -207,7 +216,7 @@ func (n *node) serve(ctx context.Context) error {
 	return layered(ctx,
 		n.essential(parallel(n.store.Run, n.watchDatabase, n.tls.reload, n.checkObjectStore, optional(n.endpoints != nil, n.endpoints.Run))),
 		n.essential(n.replica.Run),
-		n.essential(parallel(n.owner.Run, n.health.Run, n.runGossip, n.watchRoutes, n.members.Watch)),
+		n.essential(parallel(n.owner.Run, n.ages.Run, n.health.Run, n.runGossip, n.watchRoutes, n.members.Watch)),
 		n.awaitStopBarrier,
 		n.essential(n.logs.Times.Run),
 		n.essential(n.coalescer.Run),

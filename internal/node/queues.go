@@ -10,6 +10,7 @@ import (
 	"github.com/skeinmq/skein/internal/consuming/queues/push"
 	"github.com/skeinmq/skein/internal/consuming/queues/sharegroups"
 	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/metadata/topics"
 	"github.com/skeinmq/skein/internal/producing/dedup"
@@ -24,10 +25,10 @@ func (n *node) makeQueues() error {
 	logs := n.statelogConfig("queues")
 	n.queues = queues.New(queues.Config{
 		Config: logs,
-		Topics: n.catalogue, Records: n.logs.Client(), Reads: n.reads, DeadLetters: deadLetterWriter{n}, MemoryBytes: n.cfg.QueueMemory,
+		Topics: n.catalogue, Records: n.logs.Client(), Reads: n.reads, DeadLetters: deadLetterWriter{n: n, forQueues: true}, MemoryBytes: n.cfg.QueueMemory,
 		HasLogs:      func(id uuid.UUID) bool { return len(n.store.TopicInfo(id)) > 0 },
 		TopicDeleted: func(id uuid.UUID) bool { return n.catalogue.Known(id) == topics.Deleted },
-		AdmitWrite:   n.store.Admit, CheckName: n.checkQueueName, PlanSeek: n.consumers.Admin.PlanSeek,
+		IsFull:       n.isFull, Age: n.ages.Age, CheckName: n.checkQueueName, PlanSeek: n.consumers.Admin.PlanSeek,
 		Members: func(queue string) []topology.GroupMember { return n.shareGroups.Members(queue) },
 		Backlog: n.archiver.Backlog, Compaction: n.store.Compaction,
 		CheckPush: webhooks.Check,
@@ -70,13 +71,25 @@ func (n *node) checkQueueName(ctx context.Context, name string) error {
 
 // beforeRetain lets groups and queues dead-letter the records that retention is about to delete.
 func (n *node) beforeRetain(log topology.LogID, start topology.Offset) topology.Offset {
+	t, _ := n.catalogue.ByID(log.Topic)
 	policy, _ := n.catalogue.Policy(log.Topic)
 	tooLarge := policy.RetentionBytes > 0 && n.store.Info(log).Bytes > policy.RetentionBytes
 	if !tooLarge { // a size limit protects the disk, so deduplication does not delay it
 		start = n.keepSharedKeys(log, start)
 	}
-	return min(n.consumers.BeforeRetain(log, start), n.queues.Leader.BeforeRetain(log, start))
+	start = min(n.consumers.BeforeRetain(log, start), n.queues.Leader.BeforeRetain(log, start))
+	if t.ID != log.Topic || start <= n.store.Info(log).Start {
+		return start
+	}
+	saved := n.producer.SaveKeys(&t, log.Partition, start)
+	if tooLarge || n.isFull(t.PartitionToken(log.Partition)) {
+		return start // the keys are in memory, and their snapshot follows
+	}
+	return saved
 }
+
+// isFull reports whether a range that this broker leads rejects records for lack of disk space.
+func (n *node) isFull(start token.Token) bool { return n.admitTransaction(start, 1, false) != nil }
 
 func (n *node) keepSharedKeys(log topology.LogID, start topology.Offset) topology.Offset {
 	t, _ := n.catalogue.ByID(log.Topic)

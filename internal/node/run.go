@@ -16,6 +16,7 @@ import (
 	"github.com/skeinmq/skein/internal/archive/objectstore"
 	"github.com/skeinmq/skein/internal/conf"
 	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/data/vfs"
 	"github.com/skeinmq/skein/internal/discovery"
 	"github.com/skeinmq/skein/internal/localdb"
 	"golang.org/x/sync/errgroup"
@@ -37,6 +38,11 @@ type Config struct {
 	// Listen and Dial, if set, replace TCP for all ports and for connections to other brokers.
 	Listen func(addr string) (net.Listener, error)
 	Dial   func(ctx context.Context, addr string) (net.Conn, error)
+
+	// WallClock, if set, replaces time.Now for append times and the expiry of stored data.
+	WallClock func() time.Time
+	// ReserveFS, if set, holds the reserve file and reports the free space of the disk.
+	ReserveFS vfs.FS
 
 	// Opened, if set, is called once all ports are bound.
 	Opened func(Endpoints)

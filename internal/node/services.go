@@ -24,6 +24,7 @@ func (n *node) makeWriter() (err error) {
 	producers := &logview.Producers{Led: n.logs.Led()}
 	n.coalescer, err = producing.NewCoalescer(producing.CoalescerConfig{
 		Replicator: n.replica,
+		Now:        n.wallClock,
 		Replicas: reads.MinInSync{CopyCounter: n.replica, ISR: n.isr, Setting: func(topic uuid.UUID) int {
 			t, _ := n.catalogue.ByID(topic)
 			return n.catalogue.Rules(t).MinInSyncReplicas()
@@ -140,9 +141,11 @@ func (n *node) makeServices() (err error) {
 		Idempotency:    dedup.KeysConfig{Window: n.cfg.IdempotencyWindow, Keys: n.cfg.IdempotencyKeys},
 		SharedKeyBytes: max(n.cfg.MemoryBudget, minPoolBytes),
 		FeatureLevel:   n.featureLevel, Confirm: cluster{n}.Confirm, Transactions: n.txnLogs, LogicalStart: n.logs.Evicted().Start,
-		AdmitJobs: func(t topology.Topic, p topology.Partition) error { return n.queues.Leader.AdmitRecords(&t, p) },
-		Mirrors:   func() producing.Mirrors { return n.links },
-		Logger:    n.log, Registerer: n.registry,
+		AdmitJobs: func(t topology.Topic, p topology.Partition, finishing bool) error {
+			return n.queues.Leader.AdmitRecords(&t, p, finishing)
+		},
+		Mirrors: func() producing.Mirrors { return n.links },
+		Logger:  n.log, Registerer: n.registry,
 	})
 	if err != nil {
 		return err

@@ -9,6 +9,7 @@ func (n *node) makeTransactions() error {
 	cfg := transactions.Config{
 		Config: n.statelogConfig("transactions"),
 		Topics: n.catalogue, Groups: n.kafkaGroups, Markers: n.txnLogs, Confirm: cluster{n}.Confirm,
+		ExpiryTime: n.expiryTime(n.cfg.TransactionalIDRetention),
 		MaxTimeout: n.cfg.TransactionMaxTimeout, Retention: n.cfg.TransactionalIDRetention,
 		MemoryBytes: n.cfg.TransactionMemory, Registerer: n.registry,
 	}

@@ -42,7 +42,7 @@ type ProducerConfig struct {
 
 	// AdmitJobs returns topology.ErrBacklogFull if a partition that this broker leads takes no more
 	// records. It is required if a topic can have retainUnsettled, and called only for such a topic.
-	AdmitJobs func(topology.Topic, topology.Partition) error
+	AdmitJobs func(t topology.Topic, p topology.Partition, finishing bool) error
 
 	// Mirrors is required if a topic can follow a link. It is created later than the Producer.
 	Mirrors func() Mirrors

@@ -42,6 +42,17 @@ func (p *Producer) Write(ctx context.Context, topic, key string, record recordba
 	return nil
 }
 
+// AppendMarkers is Append for the markers that close dead letters. The topic's record size limit does
+// not apply to them.
+func (p *Producer) AppendMarkers(ctx context.Context, c core.Caller, in *core.AppendRequest) error {
+	req := requests.Get().(*request)
+	defer req.free()
+	req.in = in
+	req.principal = c.Principal
+	req.slack = maxWriteBytes
+	return p.run(ctx, req)
+}
+
 // Append writes records to an internal log in order, and returns the first offset once they are
 // committed. This broker must lead the range of start: the write is never forwarded, held or
 // retried in another generation. Internal logs are exempt from the memory budget and may use the

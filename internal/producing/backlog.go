@@ -3,16 +3,17 @@ package producing
 import (
 	"slices"
 
+	"github.com/skeinmq/skein/internal/core/deadletter"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // checkBacklog returns topology.ErrBacklogFull if unsettled jobs fill a partition that this broker leads (Q10).
 // A mirror or a restore takes all that its source holds.
-func (p *Producer) checkBacklog(t *topology.Topic, partition topology.Partition) error {
+func (p *Producer) checkBacklog(t *topology.Topic, partition topology.Partition, finishing bool) error {
 	if !t.Config.RetainsUnsettled() || t.Import.Closed() {
 		return nil
 	}
-	return p.cfg.AdmitJobs(*t, partition)
+	return p.cfg.AdmitJobs(*t, partition, finishing)
 }
 
 // admitBacklog checks rb, which follows the rejected batches of its group commit. Space that is freed
@@ -21,8 +22,17 @@ func (pl *pipeline) admitBacklog(rb *batch, t *topology.Topic, rejected []*batch
 	if !t.Config.RetainsUnsettled() || rb.decided || rb.isMarker() {
 		return nil
 	}
+	if rb.dest.finishing { // dead letters have no order
+		rejected = nil
+	}
 	if i := slices.IndexFunc(rejected, func(earlier *batch) bool { return earlier.dest.log == rb.dest.log }); i >= 0 {
 		return rejected[i].err
 	}
-	return pl.c.producer.Load().checkBacklog(t, rb.dest.log.Partition)
+	return pl.c.producer.Load().checkBacklog(t, rb.dest.log.Partition, rb.dest.finishing)
+}
+
+// finishesJobs reports whether w holds dead letters or their markers. Those have idempotency keys, so
+// their leader sees their records even if they were forwarded.
+func (w *write) finishesJobs() bool {
+	return w.mark != nil && len(w.records) > 0 && deadletter.IsGenuine(&w.records[0])
 }

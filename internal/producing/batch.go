@@ -66,6 +66,8 @@ type destination struct {
 	// which shares its batch with no other.
 	expected *topology.Offset
 	imported bool // each batch has its offset and append time already
+	// finishing lets the records use the allowances of a full disk and a full backlog (Q10).
+	finishing bool
 }
 
 // logBatches lists the batches of one log in one group commit. Only the last may be open.

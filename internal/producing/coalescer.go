@@ -170,6 +170,7 @@ type write struct {
 //
 // After topology.ErrShuttingDown nothing was added, and the caller still owns w.held.
 func (c *Coalescer) put(w *write) error {
+	w.finishing = w.finishesJobs()
 	for {
 		if err := c.pipeline(w.start).put(w); !errors.Is(err, errRetired) {
 			return err

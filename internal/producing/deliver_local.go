@@ -198,6 +198,7 @@ func (pl *pipeline) prepare(ctx context.Context, g *leaderBatches, at *localAtte
 		}
 		n := len(at.pending)
 		at.appends[n] = data.Append{Log: log, Version: g.gen.Version, Batch: rb.sealed.Bytes, Internal: rb.dest.internal || rb.isMarker()}
+		at.appends[n].Finishing = rb.dest.finishing || rb.decided
 		at.appends[n].Base, at.appends[n].Placed = rb.placement()
 		at.pointers = append(at.pointers, &at.appends[n])
 		at.pending = append(at.pending, rb)

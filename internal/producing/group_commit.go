@@ -33,9 +33,10 @@ type groupCommit struct {
 
 // batchKey identifies records that may share a batch.
 type batchKey struct {
-	log      topology.LogID
-	pinned   topology.Version
-	expected *topology.Offset
+	log       topology.LogID
+	pinned    topology.Version
+	expected  *topology.Offset
+	finishing bool
 }
 
 func newGroupCommit() *groupCommit {

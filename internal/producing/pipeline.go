@@ -95,7 +95,7 @@ func (pl *pipeline) open() (*groupCommit, error) {
 
 // batchesOf returns the batch list of a destination in gc. pl.mu must be held.
 func (pl *pipeline) batchesOf(gc *groupCommit, at *destination) *logBatches {
-	id := batchKey{at.log, at.pinned, at.expected}
+	id := batchKey{at.log, at.pinned, at.expected, at.finishing}
 	b := gc.logs[id]
 	if b == nil {
 		b = &logBatches{destination: *at, payoff: pl.c.payoffs.of(at.log.Topic), codec: pl.c.codecAt(at)}

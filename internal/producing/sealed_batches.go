@@ -1,7 +1,6 @@
 package producing
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -166,7 +165,7 @@ func (s Sealer) encode(batches []core.SealedBatch, t *topology.Topic, records []
 
 // CheckReplicas returns an error unless a partition that this broker leads has the replicas that its
 // topic requires (P15). With end > 0, they must also store the records below end, the last of which
-// was appended in version. With end = 0, its backlog must not be full either (Q10).
+// was appended in version.
 func (s Sealer) CheckReplicas(ctx context.Context, t *topology.Topic, p topology.Partition, end topology.Offset, version topology.Version) error {
 	co, dest := s.p.cfg.Coalescer, destinationIn(t, p)
 	route, ok := co.cfg.Router.Route(dest.start)
@@ -175,9 +174,15 @@ func (s Sealer) CheckReplicas(ctx context.Context, t *topology.Topic, p topology
 	}
 	rule := co.copyRule(&dest, route.Generation.ID())
 	if end == 0 {
-		return cmp.Or(rule.admit(), s.p.checkBacklog(t, p))
+		return rule.admit()
 	}
 	return rule.confirm(ctx, end, version, time.Now())
+}
+
+// CheckBacklog returns topology.ErrBacklogFull if unsettled jobs fill a partition that this broker
+// leads (Q10). A transaction that is finishing jobs has an allowance.
+func (s Sealer) CheckBacklog(t *topology.Topic, p topology.Partition, finishing bool) error {
+	return s.p.checkBacklog(t, p, finishing)
 }
 
 // Append writes a batch from Seal, in the given generation only and without deduplication.

@@ -164,6 +164,7 @@ type Storage interface {
 	DiskUsage() data.DiskUsage
 	LastDiskUsage() data.DiskUsage
 	Admit(n int64) error
+	SpendAllowance(n int64)
 	EnsureSpace(log topology.LogID, n int64) error
 }
 

@@ -106,7 +106,7 @@ func (c *Core) Step(now time.Time, ev Event) []Effect {
 	case StartMoved:
 		c.startMoved(ev)
 	case SpaceChanged:
-		c.follower.diskFull = ev.Full
+		c.follower.space = ev
 	case Filled:
 		c.follower.filled(ev.Local)
 	default:

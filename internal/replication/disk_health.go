@@ -63,6 +63,7 @@ func (s *watchedStore) Checkpoint() error { return s.observe(s.Storage.Checkpoin
 
 func (s *watchedStore) Commit(batches []*data.Append) {
 	s.Storage.Commit(batches)
+	s.spendAllowance(batches)
 	for _, a := range batches {
 		_ = s.observe(a.Err)
 	}
@@ -78,12 +79,14 @@ func (s *watchedStore) Truncate(log topology.LogID, end topology.Offset) error {
 
 // watchDisk reports a full disk to the Core (P5), and an unwritable one to ownership (O19).
 func (r *Runner) watchDisk(ctx context.Context) {
-	full, writable := false, true
+	var reported SpaceChanged
+	writable := true
 	var warned time.Time
 	for ok := true; ok; ok = wait.Sleep(ctx, r.core.cfg.FailureTimeout/4) {
-		if now := r.cfg.Store.Admit(1) != nil; now != full {
-			full = now
-			r.step(SpaceChanged{Full: full})
+		space := r.measureSpace()
+		if space != reported {
+			reported = space
+			r.step(space)
 		}
 		failure := r.watched.failing()
 		if failure != nil && (writable || time.Since(warned) >= warnEvery) {

@@ -6,6 +6,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
+	"github.com/skeinmq/skein/internal/data/diskspace"
 	"github.com/skeinmq/skein/internal/replication/wire"
 )
 
@@ -145,7 +146,10 @@ type StartMoved struct {
 }
 
 // SpaceChanged reports whether the local disk has space for produce requests (P5).
-type SpaceChanged struct{ Full bool }
+type SpaceChanged struct {
+	Full      bool
+	Depletion diskspace.Depletion // if Full
+}
 
 // Filled reports that repair has added records to a log (P6).
 type Filled struct{ Local LocalLog }

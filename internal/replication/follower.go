@@ -25,8 +25,8 @@ type follower struct {
 	untruncated untruncated
 	writes      *writeQueue
 
-	diskFull bool // no space for produce requests (P5)
-	free     freeList[frame]
+	space SpaceChanged // the latest
+	free  freeList[frame]
 }
 
 // followerState is the part of a generation that only a follower uses.
@@ -145,7 +145,10 @@ func (fo *follower) sendEnds(to *conn, g *generation, session uint64) {
 func (fo *follower) handleHeartbeat(cn *conn, m *wire.Heartbeat) {
 	a := fo.step.heartbeatAcks.take()
 	g, reason := fo.accepts(m.Gen, m.Incarnation)
-	*a = wire.HeartbeatAck{Gen: m.Gen, Sent: m.Sent, Reason: reason, Full: fo.diskFull}
+	*a = wire.HeartbeatAck{Gen: m.Gen, Sent: m.Sent, Reason: reason, Full: fo.space.Full}
+	if fo.space.Full && fo.cfg.Level() >= topology.Level7 {
+		a.Depletion = uint8(fo.space.Depletion)
+	}
 	if reason == wire.ReasonNone {
 		fo.heardLeader(g)
 		a.Term = fo.grantLease(g, m.Term)

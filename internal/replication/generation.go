@@ -66,6 +66,8 @@ type span struct {
 	listed   bool // has an entry in g.idle
 	pinned   bool // stays active, because the store may hold records above durable
 
+	finishingEnd topology.Offset // on the leader: of the last batch that finishes a job
+
 	pending  []*pendingBatch // on the leader: unresolved or not yet stored, by offset
 	progress []progress      // on the leader: by followerSession.index
 }

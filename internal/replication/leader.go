@@ -144,8 +144,8 @@ func (ld *leader) assignOffsets(g *generation, b *pendingBatch, a *data.Append) 
 		l = g.addSpan(a.Log, n, 0)
 		ld.layouts.learn(a.Log.Topic, n)
 	}
-	if !a.Internal && ld.quorumLacksSpace(g) {
-		return fmt.Errorf("append to %s: %w: too few replicas have free space to form a quorum", a.Log, topology.ErrDiskFull)
+	if !ld.quorumAdmits(l, a) {
+		return fmt.Errorf("append to %s: %w", a.Log, errQuorumFull)
 	}
 	if ld.untruncated.has(a.Log) || l.stale {
 		return fmt.Errorf("append to %s: %w: the log could not be truncated to the end of the previous generation", a.Log, topology.ErrUnavailable)
@@ -158,6 +158,9 @@ func (ld *leader) assignOffsets(g *generation, b *pendingBatch, a *data.Append) 
 	}
 	b.l, b.base, b.next, b.size = l, l.next, l.next+topology.Offset(h.Span()), len(a.Batch)
 	l.next, l.internal = b.next, a.Internal && !h.Control()
+	if a.Finishing {
+		l.finishingEnd = b.next
+	}
 	a.Base, a.Version = b.base, g.desc.Version
 	recordbatch.SetPosition(a.Batch, b.base, g.desc.Version)
 	l.pending = append(l.pending, b)

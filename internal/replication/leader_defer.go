@@ -84,7 +84,7 @@ func (ld *leader) sendDeferred(f *followerSession) {
 			if fl == nil {
 				fl = f.inflight.push()
 			}
-			f.addEntry(m, fl, b.l, b.base, b.next, r.appends[i].Batch)
+			ld.addEntry(f, m, fl, b.l, b.base, b.next, r.appends[i].Batch)
 		}
 	}
 	if fl != nil {

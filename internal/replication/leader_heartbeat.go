@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/data/diskspace"
 	"github.com/skeinmq/skein/internal/replication/wire"
 )
 
@@ -84,6 +85,7 @@ func (ld *leader) handleHeartbeatAck(f *followerSession, m *wire.HeartbeatAck) {
 		return
 	}
 	f.heard, f.full = ld.step.now, m.Full
+	f.depletion = diskspace.Depletion(m.Depletion)
 	if sent := time.Unix(0, m.Sent); !sent.After(ld.step.now) {
 		f.grant(sent)
 		f.term.extend(sent, m.Term)

@@ -33,10 +33,11 @@ func (ld *leader) newAppend(g *generation) *wire.Append {
 }
 
 // addEntry adds a batch and the marks of its log to a message.
-func (f *followerSession) addEntry(m *wire.Append, fl *inflight, l *span, base, next topology.Offset, batch []byte) {
+func (ld *leader) addEntry(f *followerSession, m *wire.Append, fl *inflight, l *span, base, next topology.Offset, batch []byte) {
 	h, _ := recordbatch.ParseHeader(batch) // a marker may use the disk reserve, unlike the rest of its log
+	reserved := l.internal || h.Control() || ld.needsAllowance(l, base)
 	m.Entries = append(m.Entries, wire.Entry{
-		Log: l.log, Layout: l.layout, Base: base, HighWatermark: l.hw, Start: l.start, Internal: l.internal || h.Control(), Batch: batch,
+		Log: l.log, Layout: l.layout, Base: base, HighWatermark: l.hw, Start: l.start, Internal: reserved, Batch: batch,
 	})
 	p := &l.progress[f.index]
 	p.sent, p.sentHW, p.sentStart = next, l.hw, l.start
@@ -186,7 +187,7 @@ func (ld *leader) sendPending(f *followerSession, l *span, batches []*pendingBat
 		if fl.bytes > 0 && fl.bytes+int64(b.size) > frameBytes {
 			break
 		}
-		f.addEntry(m, fl, l, b.base, b.next, b.commit.appends[b.index].Batch)
+		ld.addEntry(f, m, fl, l, b.base, b.next, b.commit.appends[b.index].Batch)
 		refs = append(refs, b.commit.ref)
 	}
 	ld.sendAppend(f, m, fl).hold(refs...)
@@ -224,7 +225,7 @@ func (ld *leader) batchesRead(ev *BatchesRead) {
 			if len(fl.ends) > 0 && b.Base != p.sent {
 				break // a gap
 			}
-			f.addEntry(m, fl, l, b.Base, b.Next, b.Batch)
+			ld.addEntry(f, m, fl, l, b.Base, b.Next, b.Batch)
 		}
 		ld.sendAppend(f, m, fl).hold(ev.Ref)
 	default:

@@ -5,6 +5,7 @@ import (
 
 	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/data/diskspace"
 	"github.com/skeinmq/skein/internal/replication/wire"
 )
 
@@ -23,9 +24,10 @@ type followerSession struct {
 	session       uint64    // of the latest Begin
 	begun         time.Time // when that was sent
 	synced        bool
-	rejection     wire.Reason // why the follower last declined to take part
-	full          bool        // its disk has no space for produce requests
-	seq           uint64      // of the latest wire.Append
+	rejection     wire.Reason         // why the follower last declined to take part
+	full          bool                // its disk has no space for produce requests
+	depletion     diskspace.Depletion // if it is full
+	seq           uint64              // of the latest wire.Append
 	inflight      inflightQueue
 	lastHeartbeat time.Time
 	contact       time.Time // when the latest message that it responded to was sent (P8)

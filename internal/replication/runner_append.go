@@ -184,8 +184,14 @@ func (r *Runner) admit(ctx context.Context, gen topology.GenerationID, batches [
 		return batches
 	}
 	kept := make([]*data.Append, 0, len(batches))
+	allowance := r.cfg.Store.LastDiskUsage().Allowance
 	for _, a := range batches {
 		err := noProduce
+		size := int64(len(a.Batch))
+		if a.Finishing && size <= allowance {
+			allowance -= size
+			err = nil
+		}
 		if a.Internal {
 			err = nil
 			if reserved {

@@ -42,8 +42,9 @@ type Config struct {
 	Confirm func(ctx context.Context, start token.Token, since time.Time) error
 
 	MaxTimeout  time.Duration
-	Retention   time.Duration // of an id without an unfinished transaction
-	MemoryBytes int64         // limit on all shards together
+	Retention   time.Duration    // of an id without an unfinished transaction
+	ExpiryTime  func() time.Time // see txnmachine.Config
+	MemoryBytes int64            // limit on all shards together
 	Registerer  prometheus.Registerer
 }
 
@@ -84,7 +85,7 @@ func New(cfg Config) *Coordinator {
 		New: func(p topology.Partition) *machine {
 			return txnmachine.New(txnmachine.Config{
 				NewProducerID: func() int64 { return newProducerID(p) }, MaxTimeout: cfg.MaxTimeout, Retention: cfg.Retention,
-				SnapshotBytes: snapshotBytes, MaxBytes: int(shardBytes), Observer: events,
+				SnapshotBytes: snapshotBytes, MaxBytes: int(shardBytes), Observer: events, ExpiryTime: cfg.ExpiryTime,
 			})
 		},
 		Perform: func(ctx context.Context, call any) error { return co.writeMarkers(ctx, call.(*txnmachine.Markers)) },

@@ -21,6 +21,9 @@ import (
 // Config holds the dependencies of a Coordinator. The fields from Retention on are optional.
 type Config struct {
 	statelog.Config
+	// ExpiryTime returns the current time for the purposes of Retention; default time.Now.
+	ExpiryTime func() time.Time
+
 	Topics Topics
 	Native NativeGroups
 	// HighWatermark returns the committed end of the local replica of a log.

@@ -38,6 +38,9 @@ type Coordinator struct {
 
 // New returns a Coordinator, which serves while Run is running.
 func New(cfg Config) *Coordinator {
+	if cfg.ExpiryTime == nil {
+		cfg.ExpiryTime = time.Now
+	}
 	co := &Coordinator{cfg: &cfg}
 	co.logs = statelog.New(cfg.Config, statelog.Spec[*groupmachine.Machine]{
 		Name: "a Kafka group", Level: topology.Level3, Topic: topology.GroupsTopic, New: co.newMachine,
@@ -86,7 +89,7 @@ func (co *Coordinator) Run(ctx context.Context) error {
 func (co *Coordinator) sweep(m *groupmachine.Machine) {
 	var expireBefore time.Time
 	if retention := co.cfg.Retention; retention > 0 && time.Since(m.Started()) > min(retention, expiryGrace) {
-		expireBefore = time.Now().Add(-retention)
+		expireBefore = co.cfg.ExpiryTime().Add(-retention)
 	}
 	m.Sweep(time.Now(), expireBefore)
 }

@@ -139,7 +139,11 @@ func (h *jobHandler) handlePurge(ctx context.Context, r purgeRequest) (purgeResu
 		}
 	}
 	h.leader.continueLater(reader.pt) // keys pass through their canceled jobs
-	return result, reader.submit(ctx, func(*ledger.Queue) {})
+	return result, reader.submit(ctx, func(q *ledger.Queue) {
+		if !r.DryRun {
+			q.DropBlockedLetters(result.End)
+		}
+	})
 }
 
 // purgeEnd returns where a purge stops. It includes the jobs behind an open transaction, whose producers

@@ -27,6 +27,7 @@ import (
 	"github.com/skeinmq/skein/internal/consuming/read"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/deadletter"
+	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/interbroker/call"
@@ -58,8 +59,10 @@ type Config struct {
 	HasLogs func(uuid.UUID) bool
 	// TopicDeleted is false for a topic that this broker has not heard of yet.
 	TopicDeleted func(uuid.UUID) bool
-	// AdmitWrite returns an error if this broker's disk has no space for n more bytes of records.
-	AdmitWrite func(n int64) error
+	// IsFull reports whether a range that this broker leads rejects records for lack of disk space.
+	IsFull func(start token.Token) bool
+	// Age returns the age of a stored time, which a wrong clock does not overstate.
+	Age func(time.Time) time.Duration
 	// Backlog returns the stored bytes of a log from an offset on, including those that only the archive
 	// has, and about when that offset was appended. Both are zero if it cannot tell.
 	Backlog func(log topology.LogID, from topology.Offset) (bytes int64, since time.Time)

@@ -58,8 +58,8 @@ func (ld *Leader) BeforeRetain(log topology.LogID, start topology.Offset) topolo
 		}
 		return start
 	}
-	if !retains && ld.cfg.AdmitWrite(1) != nil {
-		return start // no letter can be written, and only retention can free the space
+	if !retains && ld.cfg.IsFull(t.PartitionToken(log.Partition)) {
+		return start // letters would take the space that only retention can free
 	}
 	pt, err := ld.open(&t, log.Partition)
 	if err != nil {
@@ -71,8 +71,11 @@ func (ld *Leader) BeforeRetain(log topology.LogID, start topology.Offset) topolo
 	if !retains {
 		return ld.expire(ctx, pt, &t, start)
 	}
+	history := ld.deadHistory(pt, &t)
+	stored := ld.cfg.Records.Info(log).Start
 	var allowed topology.Offset
 	_ = pt.shard.With(ctx, func(m *ledger.Machine) { // without the ledger, everything stays
+		start = m.FirstDead(stored, start, func(died time.Time) bool { return ld.cfg.Age(died).Abs() < history })
 		allowed = m.Release(time.Now(), start)
 		pt.retention.unconfirmed.Store(m.Confirmed() < ld.cfg.Records.HighWatermark(log))
 	})
@@ -80,6 +83,16 @@ func (ld *Leader) BeforeRetain(log topology.LogID, start topology.Offset) topolo
 		ld.continueLater(pt) // a queue may only have to pass over filtered records
 	}
 	return allowed
+}
+
+// deadHistory returns how long after its death a job's record is kept, so that it can be retried. A
+// shortage of space ends that early, because the dead letter has a copy.
+func (ld *Leader) deadHistory(pt *partition, t *topology.Topic) time.Duration {
+	policy, _ := ld.cfg.Topics.Policy(t.ID)
+	if ld.cfg.IsFull(pt.token) || ld.exceedsBytes(pt.log, 0, policy.RetentionBytes) {
+		return 0
+	}
+	return policy.RetentionAge
 }
 
 // expire makes the queues of a partition give up on the jobs below start, and returns how far they are.
@@ -216,9 +229,14 @@ func (ld *Leader) updateFloors(ctx context.Context) {
 	ld.retaining.Set(float64(retaining))
 }
 
+// minBacklogAllowance is the least by which the writes that finish jobs may exceed retentionBytes. The
+// last request that a producer got in can already exceed a small limit by about half of it.
+const minBacklogAllowance = 32 << 20
+
 // AdmitRecords returns topology.ErrBacklogFull if the records from the floor on exceed the retentionBytes
-// of a partition that this broker leads. t has retainUnsettled.
-func (ld *Leader) AdmitRecords(t *topology.Topic, p topology.Partition) error {
+// of a partition that this broker leads. t has retainUnsettled. Records that are finishing jobs have an
+// allowance, or a worker that writes to its own topic could never drain it.
+func (ld *Leader) AdmitRecords(t *topology.Topic, p topology.Partition, finishing bool) error {
 	policy, _ := ld.cfg.Topics.Policy(t.ID)
 	if policy.RetentionBytes <= 0 {
 		return nil
@@ -235,7 +253,11 @@ func (ld *Leader) AdmitRecords(t *topology.Topic, p topology.Partition) error {
 		}
 		floor = max(floor, *known)
 	}
-	if ld.exceedsBytes(t.Log(p), floor, policy.RetentionBytes) {
+	limit := policy.RetentionBytes
+	if finishing {
+		limit += max(limit/4, minBacklogAllowance)
+	}
+	if ld.exceedsBytes(t.Log(p), floor, limit) {
 		return fmt.Errorf("%s/%d: %w", t.Name, p, topology.ErrBacklogFull)
 	}
 	return nil

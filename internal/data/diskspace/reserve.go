@@ -26,6 +26,9 @@ type Usage struct {
 	Reserve int64 // current size of the reserve file
 	Kept    int64 // the part of Free that is withheld from produce
 	Full    bool  // produce is rejected
+
+	Allowance int64 // bytes that the writes which finish jobs may still take from the reserve
+	Depletion Depletion
 }
 
 // Reserve guards the reserved space of one disk. It is safe for concurrent use.
@@ -42,6 +45,7 @@ type Reserve struct {
 	file  vfs.File
 	held  int64 // current size of the file
 	full  bool
+	spent int64 // of the allowance
 	last  vfs.Space
 	ample time.Time // when the disk last had ample space; zero if it had not at the last check
 	since int64     // bytes admitted since then
@@ -253,6 +257,7 @@ func (r *Reserve) checkFree(n int64) error {
 
 func (r *Reserve) observe(s vfs.Space) {
 	r.last, r.ample, r.since = s, time.Time{}, 0
+	r.refund()
 	if s.Free >= 2*r.floor+ampleSpace {
 		r.ample = time.Now()
 	}
@@ -263,6 +268,7 @@ func (r *Reserve) publish() {
 	r.publishedMu.Lock()
 	defer r.publishedMu.Unlock()
 	r.published = Usage{Total: r.last.Total, Free: r.last.Free, Reserve: r.held, Kept: r.floor, Full: r.full}
+	r.published.Allowance, r.published.Depletion = r.allowance()
 }
 
 // isAmple reports whether n more bytes may be written without a check, and counts them if so.

@@ -33,19 +33,22 @@ func (u usage) plus(v usage, times int64) usage {
 	return usage{u.topics + times*v.topics, u.partitions + times*v.partitions}
 }
 
+func (u usage) less(n int64) usage { return usage{max(0, u.topics-n), max(0, u.partitions-n)} }
+
 // charge is a usage that counts against a creator.
 type charge struct {
 	creator string
 	usage
+	overdraft int64 // topics and partitions by which it may exceed each limit
 }
 
 // chargeOf returns what a change from before to after adds. Either may be nil.
 func chargeOf(before, after *topology.Topic) (ch charge) {
 	if before != nil {
-		ch = charge{before.Creator, usage{-1, -int64(before.Partitions)}}
+		ch = charge{creator: before.Creator, usage: usage{-1, -int64(before.Partitions)}}
 	}
 	if after != nil {
-		ch = charge{after.Creator, ch.plus(usage{1, int64(after.Partitions)}, 1)}
+		ch = charge{creator: after.Creator, usage: ch.plus(usage{1, int64(after.Partitions)}, 1)}
 	}
 	return ch
 }
@@ -139,6 +142,8 @@ func (c *capacity) exceeded(ch charge, pendingTimes int64) (rejections prometheu
 	}
 	total := c.live.total.plus(c.pending.total, pendingTimes)
 	own := c.live.byCreator[ch.creator].plus(c.pending.byCreator[ch.creator], pendingTimes)
+	total = total.less(ch.overdraft)
+	own = own.less(ch.overdraft)
 	maxTopics, maxPartitions := int64(c.cfg.MaxTopics), int64(c.cfg.MaxPartitions)
 	shared := c.cfg.Authenticated && c.cfg.FeatureLevel() >= topology.Level4
 	if !shared {

@@ -28,6 +28,17 @@ func (c *Catalogue) Create(ctx context.Context, name string, partitions int, cfg
 	return res.Topic, res.IsNew, err
 }
 
+// maxOverdraft is how many topics CreateBeyondLimits can add to a cluster or a creator at its limit.
+const maxOverdraft = 16
+
+// CreateBeyondLimits creates a topic with one partition and the default settings, even at a limit on
+// topics or partitions. It is for a topic without which jobs cannot finish.
+func (c *Catalogue) CreateBeyondLimits(ctx context.Context, name string) error {
+	principal := core.CallerFrom(ctx).Principal
+	_, err := c.router.do(ctx, request{Op: opCreate, Name: name, ID: uuid.New(), Partitions: 1, Principal: principal, Overdraft: maxOverdraft})
+	return err
+}
+
 // Update changes settings or adds partitions, and returns the result. It returns
 // topology.ErrUnknownTopic, ErrInvalid or an error of the log.
 func (c *Catalogue) Update(ctx context.Context, name string, patch topology.TopicPatch) (topology.Topic, error) {
@@ -108,7 +119,7 @@ func (w *writer) create(ctx context.Context, r request) (result, error) {
 	// first half is new in each attempt, because an earlier topic may have been deleted since (T3).
 	id, requestID := uuid.New(), cmp.Or(r.ID, uuid.New())
 	copy(id[8:], requestID[8:])
-	live, err := w.change(ctx, r.Name, func(live *topology.Topic) (*topology.Topic, error) {
+	live, err := w.changeBeyondLimits(ctx, r.Name, r.Overdraft, func(live *topology.Topic) (*topology.Topic, error) {
 		if live != nil {
 			return nil, nil
 		}

@@ -41,6 +41,9 @@ type request struct {
 	Patch      topology.TopicPatch  `json:"patch"`
 	Principal  string               `json:"principal,omitempty"` // of a creation; ignored below Level4
 
+	// Overdraft is how far opCreate may exceed the limits. Releases up to 0.5.0 ignore it.
+	Overdraft int64 `json:"overdraft,omitempty"`
+
 	// MinPartitions makes opFind confirm a lower count with a quorum. Releases up to 0.4.0 ignore it.
 	MinPartitions int `json:"minPartitions,omitempty"`
 

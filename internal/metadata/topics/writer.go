@@ -45,23 +45,30 @@ type pendingChange struct {
 	charge charge // reserved in writer.capacity, or zero
 	live   *entry
 	err    error
+
+	overdraft int64 // see charge
 }
 
 // change runs decide on top of all earlier changes, writes its record, notifies the peers and
 // returns the topic that then has the name. The caller that gets the partition's lock also commits
 // the changes that are waiting for it, so they share one replicated write.
 func (w *writer) change(ctx context.Context, name string, decide decider) (*entry, error) {
+	return w.changeBeyondLimits(ctx, name, 0, decide)
+}
+
+// changeBeyondLimits is like change, but may exceed the limits on topics and partitions by overdraft.
+func (w *writer) changeBeyondLimits(ctx context.Context, name string, overdraft int64, decide decider) (*entry, error) {
 	for {
-		live, err := w.changeOnce(ctx, name, decide)
+		live, err := w.changeOnce(ctx, name, overdraft, decide)
 		if !errors.Is(err, errCapacityPending) || !wait.Sleep(ctx, capacityPause) {
 			return live, err
 		}
 	}
 }
 
-func (w *writer) changeOnce(ctx context.Context, name string, decide decider) (*entry, error) {
+func (w *writer) changeOnce(ctx context.Context, name string, overdraft int64, decide decider) (*entry, error) {
 	p := w.view.partitionOf(name)
-	ch := &pendingChange{name: name, decide: decide, done: make(chan struct{})}
+	ch := &pendingChange{name: name, decide: decide, overdraft: overdraft, done: make(chan struct{})}
 	select {
 	case p.sem <- struct{}{}:
 		batch, written := w.commitBatch(ctx, p, ch)
@@ -123,6 +130,7 @@ func (w *writer) decideBatch(batch []*pendingChange) (records []topology.Topic) 
 			continue
 		}
 		if added := chargeOf(before, next); added.partitions > 0 {
+			added.overdraft = ch.overdraft
 			if err := w.capacity.reserve(added); err != nil {
 				ch.err = fmt.Errorf("topic %q: %w", ch.name, err)
 				continue

@@ -39,6 +39,8 @@ type Cluster struct {
 	mu      sync.Mutex
 	size    int       // of the broker list
 	brokers []*Broker // every incarnation, oldest first
+
+	machines sync.Map // *Machine by ordinal
 }
 
 // StartCluster runs brokers until the test ends, and returns once they have settled. It must be
@@ -124,6 +126,8 @@ func (c *Cluster) Start(i int, flags ...string) {
 	c.Network.Up(host)
 	cfg := node.Config{
 		ObjectStore: c.store,
+		WallClock:   c.Machine(i).now,
+		ReserveFS:   limitedFS{machine: c.Machine(i)},
 		Listen:      c.Network.Listen,
 		Dial:        func(ctx context.Context, addr string) (net.Conn, error) { return c.Network.Dial(ctx, host, addr) },
 	}

@@ -166,19 +166,9 @@ func (d *Keys) mostRecent() (most int64) {
 func (d *Keys) Claim(ctx context.Context, log topology.LogID, version topology.Version, mark *Mark, records int,
 	await func(done <-chan struct{}) error) (*Entry, *Claim, error) {
 	for {
-		d.mu.Lock()
-		t := d.table(log)
-		if t.version != version {
-			if t.version != 0 {
-				d.invalidate(t) // another broker may have led in between
-			}
-			t.version = version
-		}
-		if !t.loaded {
-			if err := d.load(ctx, t); err != nil { // releases d.mu
-				return nil, nil, err
-			}
-			continue
+		t, err := d.lockLoaded(ctx, log, version)
+		if err != nil {
+			return nil, nil, err
 		}
 		t.index.prune(d.cfg.Now())
 		if e, ok := t.index.get(mark.Key); ok && e.Time >= d.oldest() {
@@ -202,6 +192,26 @@ func (d *Keys) Claim(ctx context.Context, log topology.LogID, version topology.V
 		}
 		if err := await(p.done); err != nil {
 			return nil, nil, fmt.Errorf("the same request is still in progress: %w", err)
+		}
+	}
+}
+
+// lockLoaded returns the table of a log once it is loaded for a generation. It holds d.mu unless it fails.
+func (d *Keys) lockLoaded(ctx context.Context, log topology.LogID, version topology.Version) (*keyTable, error) {
+	for {
+		d.mu.Lock()
+		t := d.table(log)
+		if t.version != version {
+			if t.version != 0 {
+				d.invalidate(t) // another broker may have led in between
+			}
+			t.version = version
+		}
+		if t.loaded {
+			return t, nil
+		}
+		if err := d.load(ctx, t); err != nil { // releases d.mu
+			return nil, err
 		}
 	}
 }

@@ -189,9 +189,14 @@ func (d *Keys) begin(ctx context.Context, log topology.LogID, s *keyScan, full b
 	s.decided = led
 	end := max(info.End, least, led)
 	s.next, s.to = end, end
-	if end <= info.Start {
+	if end == 0 {
 		s.begun = true
 		return nil
+	}
+	if end <= info.Start {
+		err := d.useSnapshot(ctx, log, s, end)
+		s.begun = err == nil
+		return err
 	}
 	from, err := d.cfg.Logs.OffsetForTime(log, d.cfg.Now().Add(-d.scanWindow))
 	if err != nil {
@@ -205,8 +210,12 @@ func (d *Keys) begin(ctx context.Context, log topology.LogID, s *keyScan, full b
 	}
 	// A batch can be slightly older than the keys that joined it, so the preceding one is read too.
 	s.next = max(min(from, end)-1, info.Start)
-	if from < s.to {
-		d.useSnapshot(ctx, log, s, end)
+	mayLackKeys := info.Start > 0 && from <= info.Start
+	if mayLackKeys || from < s.to {
+		err := d.useSnapshot(ctx, log, s, end)
+		if err != nil && mayLackKeys { // otherwise the log has the same keys
+			return err
+		}
 	}
 	s.begun = true
 	return nil

@@ -112,16 +112,16 @@ func (d *Keys) capture(log topology.LogID, gen topology.Version, end topology.Of
 	return s, true
 }
 
-// useSnapshot lets a scan begin after the latest snapshot of a log that ends at end, if that is valid
-// and within the window.
-func (d *Keys) useSnapshot(ctx context.Context, log topology.LogID, scan *keyScan, end topology.Offset) {
+// useSnapshot lets a scan begin after the latest snapshot of a log that ends at end, if that is valid.
+// The snapshot may have keys whose records retention has deleted.
+func (d *Keys) useSnapshot(ctx context.Context, log topology.LogID, scan *keyScan, end topology.Offset) error {
 	_, saved, err := d.cfg.Logs.LatestSnapshot(ctx, log)
 	if err != nil {
-		return // the log has the same keys
+		return err
 	}
 	s, ok := findKeySnapshot(saved, d.kind())
-	if !ok || s.End <= scan.next {
-		return
+	if !ok {
+		return nil
 	}
 	// Recovery from a lost majority can leave a log shorter than its snapshot, and then reuse the offsets.
 	for _, span := range d.cfg.Logs.Spans(log) {
@@ -130,7 +130,7 @@ func (d *Keys) useSnapshot(ctx context.Context, log topology.LogID, scan *keySca
 		}
 	}
 	if s.End > end {
-		return
+		return nil
 	}
 	for _, k := range s.keys {
 		if _, lost := d.cfg.Logs.Lost(log, k.Base); lost {
@@ -139,5 +139,6 @@ func (d *Keys) useSnapshot(ctx context.Context, log topology.LogID, scan *keySca
 		entry := Entry{request: k.Request, owner: k.Owner, Base: k.Base, records: int(k.Records), Version: k.Version, Time: k.Time}
 		scan.saved = append(scan.saved, foundKey{k.Key, entry})
 	}
-	scan.next = s.End
+	scan.next = max(scan.next, s.End)
+	return nil
 }

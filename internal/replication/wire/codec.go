@@ -113,7 +113,7 @@ func AppendHead(b []byte, m Message) []byte {
 		b = append(b, byte(m.Reason))
 		var full byte
 		if m.Full {
-			full = 1
+			full = 1 + m.Depletion
 		}
 		b = appendTerm(append(b, full), m.Term)
 	}
@@ -131,10 +131,15 @@ func appendTerm(b []byte, term time.Duration) []byte {
 // reader decodes and validates the fields of a payload.
 type reader struct{ binread.BigEndian }
 
-func (r *reader) bool() bool {
-	t := r.Bytes(1)
-	r.Failed = r.Failed || t != nil && t[0] > 1
-	return t != nil && t[0] == 1
+// space reads 0 for a disk with space, and otherwise 1 plus its depletion.
+func (r *reader) space() (full bool, depletion uint8) {
+	const highest = 3
+	state := r.Uint8()
+	r.Failed = r.Failed || state > highest
+	if state == 0 {
+		return false, 0
+	}
+	return true, state - 1
 }
 
 // offset is never negative.
@@ -214,7 +219,10 @@ func Decode(kind byte, payload []byte) (Message, error) {
 		h.Marks = entries(&r, markSize, func() Mark { return Mark{Log: r.log(), HighWatermark: r.offset(), Start: r.offset()} })
 		m = h
 	case KindHeartbeatAck:
-		m = &HeartbeatAck{Gen: r.gen(), Sent: int64(r.Uint64()), Reason: r.reason(), Full: r.bool(), Term: r.term()}
+		ack := &HeartbeatAck{Gen: r.gen(), Sent: int64(r.Uint64()), Reason: r.reason()}
+		ack.Full, ack.Depletion = r.space()
+		ack.Term = r.term()
+		m = ack
 	default:
 		return nil, fmt.Errorf("%w: kind %d", ErrMalformed, kind)
 	}

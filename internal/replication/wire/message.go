@@ -116,7 +116,9 @@ type HeartbeatAck struct {
 	Sent   int64         // as in Heartbeat
 	Term   time.Duration // granted lease term, or 0
 	Reason Reason
-	Full   bool // the write failed has no space for produce requests (P5)
+	Full   bool // the follower has no space for produce requests (P5)
+	// Depletion is the diskspace.Depletion of a full follower. It is 0 below Level7.
+	Depletion uint8
 }
 
 // The frame kind of each message.

@@ -154,6 +154,8 @@ func (s *Service) handleSubmit(ctx context.Context, sub submission) (outcome, er
 type floorsRequest struct {
 	Partitions []core.RoutedPartition `json:"partitions"`
 	Bytes      int64                  `json:"bytes"` // of their batches
+	// Finishing means that the transaction acknowledges jobs. Releases up to 0.5.0 ignore it.
+	Finishing bool `json:"finishing,omitempty"`
 }
 
 // handleFloors checks that the partitions accept writes, and returns a committed offset of each.
@@ -170,12 +172,18 @@ func (s *Service) handleFloors(ctx context.Context, q floorsRequest) (floors []t
 		if err == nil {
 			err = s.cfg.Producer.CheckReplicas(ctx, t, p.Partition, 0, 0)
 		}
+		if err == nil {
+			err = s.cfg.Producer.CheckBacklog(t, p.Partition, q.Finishing)
+		}
+		if err == nil {
+			err = s.cfg.AdmitWrite(p.Token, q.Bytes, q.Finishing)
+		}
 		if err != nil {
 			return nil, fmt.Errorf("%s/%d: %w", p.Topic, p.Partition, err)
 		}
 		floors = append(floors, end)
 	}
-	return floors, s.cfg.AdmitWrite(q.Bytes)
+	return floors, nil
 }
 
 // topic returns the topic of p. topology.ErrUnknownTopic means that it is deleted.

@@ -38,8 +38,9 @@ type Config struct {
 	Producer Producer
 	Holder   Holder
 	Queues   QueueHolder
-	// AdmitWrite returns an error if this broker's disk has no space for n more bytes of records.
-	AdmitWrite func(n int64) error
+	// AdmitWrite returns an error if the disks of a range that this broker leads have no space for n more
+	// bytes of records. finishing means that their transaction acknowledges jobs.
+	AdmitWrite func(start token.Token, n int64, finishing bool) error
 
 	Window        time.Duration // how long results are kept
 	LeaderTimeout time.Duration // how long a request waits for an election
@@ -57,6 +58,7 @@ type Topics interface {
 // Producer encodes and appends batches. producing.Sealer documents its methods.
 type Producer interface {
 	Seal(ctx context.Context, c core.Caller, r *core.OutboxRequest, keyless token.Token) ([]core.SealedBatch, error)
+	CheckBacklog(t *topology.Topic, p topology.Partition, finishing bool) error
 	CheckReplicas(ctx context.Context, t *topology.Topic, p topology.Partition, end topology.Offset, version topology.Version) error
 	Append(ctx context.Context, generation topology.Version, t *topology.Topic, p topology.Partition, batch []byte) (topology.Offset, error)
 }
@@ -203,14 +205,14 @@ func (s *Service) prepare(ctx context.Context, c core.Caller, in *core.OutboxReq
 	}
 	ctx, cancel := context.WithTimeout(ctx, s.cfg.LeaderTimeout)
 	defer cancel()
-	err = call.Retry(ctx, call.Read, s.cfg.LeaderTimeout, func(bool) error { return s.setFloors(ctx, batches) })
+	err = call.Retry(ctx, call.Read, s.cfg.LeaderTimeout, func(bool) error { return s.setFloors(ctx, batches, len(in.Receipts) > 0) })
 	if call.Retryable(err) {
 		err = unavailable(err)
 	}
 	return batches, err
 }
 
-func (s *Service) setFloors(ctx context.Context, batches []redo.Batch) error {
+func (s *Service) setFloors(ctx context.Context, batches []redo.Batch, finishing bool) error {
 	byLeader := map[topology.Ordinal][]*redo.Batch{}
 	for i := range batches {
 		b := &batches[i]
@@ -222,7 +224,7 @@ func (s *Service) setFloors(ctx context.Context, batches []redo.Batch) error {
 	}
 	var first error
 	for _, r := range call.EachOf(byLeader, func(leader topology.Ordinal, batches []*redo.Batch) ([]topology.Offset, error) {
-		var q floorsRequest
+		q := floorsRequest{Finishing: finishing}
 		for _, b := range batches {
 			q.Partitions, q.Bytes = append(q.Partitions, b.RoutedPartition), q.Bytes+int64(len(b.Bytes))
 		}

@@ -17,7 +17,7 @@ func (s *Service) Writer() Writer { return Writer{s} }
 // Floor returns a committed offset of a batch's partition. It fails unless that accepts writes now.
 func (w Writer) Floor(ctx context.Context, b core.SealedBatch) (topology.Offset, error) {
 	batches := []redo.Batch{{SealedBatch: b}}
-	err := w.s.setFloors(ctx, batches)
+	err := w.s.setFloors(ctx, batches, false)
 	return batches[0].Floor, err
 }
 

@@ -30,7 +30,7 @@ const (
 	sweepInterval   = 10 * time.Minute
 )
 
-// Config configures a Machine. All fields are required.
+// Config configures a Machine. Only ExpiryTime is optional.
 type Config struct {
 	NewProducerID func() int64 // positive; never repeats, even across machines
 	MaxTimeout    time.Duration
@@ -38,6 +38,8 @@ type Config struct {
 	SnapshotBytes int           // a smaller log is never replaced by a snapshot
 	MaxBytes      int           // limit on the estimated memory; see fair.Allows
 	Observer      Observer
+	// ExpiryTime replaces the time of a Tick for the purposes of Retention.
+	ExpiryTime func() time.Time
 }
 
 // Observer receives the events that metrics and logs report.
@@ -162,7 +164,11 @@ func (m *Machine) Tick(now time.Time) {
 	}
 	if !now.Before(m.nextSweep) {
 		m.nextSweep = now.Add(min(sweepInterval, m.cfg.Retention/4))
-		m.expire(func(e *entry) bool { return e.idleFor(now, m.cfg.Retention) })
+		expiryTime := now
+		if m.cfg.ExpiryTime != nil {
+			expiryTime = m.cfg.ExpiryTime()
+		}
+		m.expire(func(e *entry) bool { return e.idleFor(expiryTime, m.cfg.Retention) })
 	}
 	if len(m.entries) > 0 {
 		m.wakeAt(m.nextSweep)

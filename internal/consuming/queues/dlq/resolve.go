@@ -279,6 +279,7 @@ func (b *batch) mark(ctx context.Context) error {
 			marker.Key = fmt.Appendf(nil, "%s:%d", deadletter.HeaderSentBack, l.offset)
 			marker.Value = []byte{}
 		}
+		deadletter.SetGenuine(&marker)
 		markers = append(markers, marker)
 	}
 	if len(markers) == 0 {
@@ -287,7 +288,7 @@ func (b *batch) mark(ctx context.Context) error {
 	// The jobs already run, so the markers are written even if the client has left.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), call.Timeout)
 	defer cancel()
-	_, err := b.cfg.Appender.Append(ctx, b.log.caller, &core.AppendRequest{
+	err := b.cfg.Appender.AppendMarkers(ctx, b.log.caller, &core.AppendRequest{
 		Topic: t.Name, TopicID: t.ID, Partition: b.log.partition, HasPartition: true, Records: markers,
 		// A key flags the batch, which makes a queue on this topic look for markers in it.
 		IdempotencyKey: "dlq-mark:" + uuid.NewString(),

@@ -53,9 +53,15 @@ type Config struct {
 	Queues       Queues
 	Retrier      Retrier
 	Reads        *read.Service
-	Appender     core.Appender
+	Appender     Appender
 	IndexBytes   int64 // for the cache of open letters
 	Registerer   prometheus.Registerer
+}
+
+// Appender is implemented by *producing.Producer.
+type Appender interface {
+	core.Appender
+	AppendMarkers(ctx context.Context, c core.Caller, in *core.AppendRequest) error
 }
 
 // Cluster finds and calls the leaders of partitions.

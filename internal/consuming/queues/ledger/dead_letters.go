@@ -1,6 +1,8 @@
 package ledger
 
 import (
+	"errors"
+	"slices"
 	"time"
 
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -25,10 +27,11 @@ type Letter struct {
 
 // letters tracks the dead entries of a queue.
 type letters struct {
-	queued  []*entry // not being written
-	writing int
-	blocked bool   // until Machine.retryLetters
-	err     string // of the last attempt
+	queued     []*entry // not being written
+	writing    int
+	blocked    bool   // until Machine.retryLetters
+	err        string // of the last attempt
+	lacksSpace bool   // that error is a full disk or backlog
 }
 
 // startLetters writes the next dead letters, once their entries are stored as dead.
@@ -42,9 +45,14 @@ func (q *Queue) startLetters() {
 			if q.m.Queue(now, q.Name) != q {
 				return // it was reset or deleted
 			}
-			if l.writing, l.err = l.writing-1, ""; call.Err == nil {
+			l.writing--
+			l.err = ""
+			l.lacksSpace = errors.Is(call.Err, topology.ErrDiskFull)
+			switch {
+			case e.State != dead: // an operator has dropped the letter
+			case call.Err == nil:
 				q.settle(e)
-			} else {
+			default:
 				l.queued, l.blocked, l.err = append(l.queued, e), true, call.Err.Error()
 				if q.m.retryLetters.IsZero() {
 					q.m.retryLetters = now.Add(letterRetry)
@@ -53,6 +61,40 @@ func (q *Queue) startLetters() {
 			q.commit()
 		})
 	}
+}
+
+// DropBlockedLetters gives up on the letters of the jobs below end, if letters fail for lack of space.
+// Their records would keep retention from freeing any.
+func (q *Queue) DropBlockedLetters(end topology.Offset) {
+	q.dropBlockedLetters(end)
+	q.commit()
+}
+
+func (q *Queue) dropBlockedLetters(end topology.Offset) {
+	if !q.letters.lacksSpace {
+		return
+	}
+	for _, e := range q.entries.sorted() {
+		if e.State == dead && e.offset < end {
+			q.dropLetter(e)
+		}
+	}
+	q.letters.removeDropped()
+}
+
+// removeDropped follows calls of dropLetter.
+func (l *letters) removeDropped() {
+	l.queued = slices.DeleteFunc(l.queued, func(e *entry) bool { return e.State != dead })
+	if len(l.queued) == 0 {
+		l.err = ""
+		l.lacksSpace = false
+	}
+}
+
+// hasFailingLetter reports whether a job waits for its letter while letters fail.
+func (q *Queue) hasFailingLetter(offset topology.Offset) bool {
+	e := q.entries.active[offset]
+	return e != nil && e.State == dead && q.letters.err != ""
 }
 
 // CountResolved notes that the letters of n dead jobs were retried or discarded. It needs Level6.

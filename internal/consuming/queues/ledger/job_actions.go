@@ -20,7 +20,8 @@ var (
 	errUntracked = fmt.Errorf("%w: the partition's leader has not reached feature level 6 yet", topology.ErrUnavailable)
 )
 
-// Cancel finishes a job without running it (Q12). With force, that includes a leased one.
+// Cancel finishes a job without running it (Q12). With force, that includes a leased one, and a
+// dead one whose letter cannot be written.
 func (q *Queue) Cancel(r Seen, force bool) error {
 	defer q.commit()
 	q.trackOutcomes()
@@ -29,6 +30,10 @@ func (q *Queue) Cancel(r Seen, force bool) error {
 	case !q.outcomes.tracked:
 		return errUntracked
 	case job.State == topology.StateCanceled:
+		return nil
+	case force && q.hasFailingLetter(r.Offset):
+		q.dropLetter(q.entries.active[r.Offset])
+		q.letters.removeDropped()
 		return nil
 	case job.State.IsFinished():
 		return ErrFinished

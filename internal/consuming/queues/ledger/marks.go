@@ -28,7 +28,7 @@ const markBytes = 40
 type mark struct {
 	from, to topology.Offset
 	kind     markKind
-	due      int64 // Unix ms, for markRescheduled
+	due      int64 // Unix ms, for markRescheduled; for markDead the second of the death, or 0
 }
 
 // storedMark is a mark as its first offset, the number of further offsets, its kind and its due time.

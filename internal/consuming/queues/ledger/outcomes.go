@@ -64,6 +64,9 @@ func (o *outcomes) end(offset topology.Offset, outcome markKind, now int64) {
 		o.totals.Dead++
 		excess := max(0, len(o.recentlyDead)+1-maxRecentlyDead)
 		o.recentlyDead = append(o.recentlyDead[excess:], offset)
+		if o.tracked { // whole seconds let the marks of neighbors merge
+			o.put(mark{from: offset, to: offset + 1, kind: markDead, due: now - now%1000})
+		}
 	case markCanceled:
 		o.totals.Canceled++
 	case markLost:

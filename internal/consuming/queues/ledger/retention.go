@@ -61,6 +61,23 @@ func (m *Machine) Confirm(revisions map[string]int64, end topology.Offset) (outd
 // Confirmed returns the end of the last Confirm that succeeded.
 func (m *Machine) Confirmed() topology.Offset { return m.confirmed }
 
+// FirstDead returns the lowest offset in [from, to) of a dead job whose time of death isRecent, or else to.
+func (m *Machine) FirstDead(from, to topology.Offset, isRecent func(died time.Time) bool) topology.Offset {
+	for _, q := range m.queues {
+		marks := q.outcomes.marks
+		for _, mark := range marks[marks.search(from):] {
+			if mark.from >= to {
+				break
+			}
+			if mark.kind == markDead && isRecent(time.UnixMilli(mark.due)) {
+				to = max(from, mark.from)
+				break
+			}
+		}
+	}
+	return to
+}
+
 // Release returns how far, up to start, retention may go without deleting an unsettled record (Q10). A
 // failover could undo a settlement that is not stored yet, so only a later call passes such a record.
 func (m *Machine) Release(now time.Time, start topology.Offset) topology.Offset {

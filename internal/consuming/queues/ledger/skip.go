@@ -8,6 +8,7 @@ import "github.com/skeinmq/skein/internal/core/topology"
 // A key may have such records that its entry does not remember. The key then passes through them as
 // the scan finds them, so that Behind stays exact.
 func (q *Queue) skipToStart() {
+	q.dropBlockedLetters(q.Start)
 	skipsAll := q.Start >= q.next
 	for q.entries.parked.first() < q.Start {
 		for _, it := range q.entries.parked.takeBelow(q.Start, MaxPage) {

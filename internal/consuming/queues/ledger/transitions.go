@@ -29,6 +29,7 @@ import (
 //	not held        cancel, purge                       finished        cancel
 //	not held        forward seek                        finished        settle
 //	dead            its letter is written               finished        settle
+//	dead            an operator drops its letter        finished        dropLetter
 //	finished        retry, redelivery                   ready, waiting  revive
 //
 // A verdict also applies after its lease has expired, until the next delivery (Q2). A job passes its key
@@ -263,6 +264,12 @@ func (q *Queue) kill(e *entry, reason string) {
 	f.Due = q.m.now
 	f.Reason = reason
 	q.set(e, f)
+}
+
+// dropLetter cancels a dead job whose letter cannot be written. The totals keep its death.
+func (q *Queue) dropLetter(e *entry) {
+	q.outcomes.set(e.offset, markCanceled)
+	q.settle(e)
 }
 
 // cancel takes an unfinished job. If that has no entry, the caller removes it from the survey.

@@ -1,0 +1,48 @@
+package node
+
+import (
+	"context"
+	"time"
+
+	"github.com/skeinmq/skein/internal/base/ageclock"
+	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/interbroker/call"
+)
+
+// clockKey holds the state of the age clock in the local database.
+const clockKey = "w/timelines"
+
+func (n *node) makeAgeClock() error {
+	saved, err := n.db.Get([]byte(clockKey))
+	if err != nil {
+		return err
+	}
+	read := call.New(n.calls, "clock/read", func(context.Context, call.None) (ageclock.Reading, error) {
+		return n.ages.Read(), nil
+	})
+	n.ages, err = ageclock.New(ageclock.Config{
+		Wall: n.wallClock, Uptime: n.now, Saved: saved, Peers: n.clockPeers, Logger: n.component("clock"),
+		Save: func(state []byte) error {
+			return n.db.Update(true, func(put func(key, value []byte), _ func(key []byte)) { put([]byte(clockKey), state) })
+		},
+		Ask: func(ctx context.Context, peer int) (ageclock.Reading, error) {
+			return read.At(ctx, topology.Ordinal(peer), call.None{})
+		},
+	})
+	return err
+}
+
+// expiryTime returns the clock for state that is deleted when it has been unused for a period.
+func (n *node) expiryTime(period time.Duration) func() time.Time {
+	return func() time.Time { return n.ages.Earliest(period) }
+}
+
+func (n *node) clockPeers() (peers []int) {
+	if n.featureLevel() < topology.Level7 {
+		return nil
+	}
+	for _, peer := range (cluster{n}).Live() {
+		peers = append(peers, int(peer))
+	}
+	return peers
+}

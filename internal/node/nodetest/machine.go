@@ -1,0 +1,76 @@
+package nodetest
+
+import (
+	"io/fs"
+	"os"
+	"path/filepath"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/skeinmq/skein/internal/data/vfs"
+)
+
+// Machine is the clock and the disk of a broker. Their faults outlast its restarts.
+type Machine struct {
+	dir      string
+	skew     atomic.Int64
+	capacity atomic.Int64 // 0 if the disk is the real one
+
+	mu       sync.Mutex
+	logBytes int64
+	measured time.Time
+}
+
+// Machine returns the machine of a broker.
+func (c *Cluster) Machine(i int) *Machine {
+	m, _ := c.machines.LoadOrStore(i, &Machine{dir: filepath.Join(c.DataDir(i), "data")})
+	return m.(*Machine)
+}
+
+// SetClock sets how far node.Config.WallClock is ahead.
+func (m *Machine) SetClock(ahead time.Duration) { m.skew.Store(int64(ahead)) }
+
+func (m *Machine) now() time.Time { return time.Now().Add(time.Duration(m.skew.Load())) }
+
+// SetFreeSpace resizes the disk so that it has that many free bytes now. The broker sees the free space
+// follow the lengths of its log files, but no system call fails.
+func (m *Machine) SetFreeSpace(bytes int64) { m.capacity.Store(m.usedBytes(0) + bytes) }
+
+// usedBytes has the current size of the reserve file, and that of the logs as of at most maxAge ago.
+func (m *Machine) usedBytes(maxAge time.Duration) int64 {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if time.Since(m.measured) >= maxAge {
+		m.logBytes = m.measureLogs()
+		m.measured = time.Now()
+	}
+	reserve, err := os.Stat(filepath.Join(m.dir, "reserve"))
+	if err != nil {
+		return m.logBytes
+	}
+	return m.logBytes + reserve.Size()
+}
+
+func (m *Machine) measureLogs() (bytes int64) {
+	_ = filepath.Walk(m.dir, func(_ string, info fs.FileInfo, err error) error {
+		if err == nil && !info.IsDir() && info.Name() != "reserve" { // files come and go
+			bytes += info.Size()
+		}
+		return nil
+	})
+	return bytes
+}
+
+type limitedFS struct {
+	vfs.OS
+	machine *Machine
+}
+
+func (l limitedFS) Space(dir string) (vfs.Space, error) {
+	capacity := l.machine.capacity.Load()
+	if capacity == 0 {
+		return l.OS.Space(dir)
+	}
+	return vfs.Space{Total: capacity, Free: max(0, capacity-l.machine.usedBytes(time.Second))}, nil
+}
