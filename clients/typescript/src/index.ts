@@ -37,6 +37,7 @@ export {
 export type { GroupRecord } from "./group/record.js";
 export type { ConsumeBatchesOptions, ConsumeOptions, RecordsOptions } from "./group/settings.js";
 export type { BatchHandler, RecordHandler } from "./group/turn.js";
+export type { Hook } from "./hooks.js";
 export type {
   CancelOptions,
   JobFailure,

@@ -9,6 +9,7 @@
 
 import { type Call, type Cluster, sleep } from "./cluster.js";
 import { DeadLetter, describe, LeaseLost, Postpone, RetryLater, SkeinError } from "./errors.js";
+import { type Hook, withHooks } from "./hooks.js";
 import { ATTEMPT_TIMEOUT_MS } from "./http.js";
 import { Lifetime } from "./lifetime.js";
 import { host } from "./node.js";
@@ -35,6 +36,8 @@ export interface WorkOptions {
   jobTimeoutMs?: number;
   /** How long jobs may continue after a stop before they fail. The default is no limit. */
   stopTimeoutMs?: number;
+  /** Run around each job's handler. The first is the outermost. */
+  hooks?: readonly Hook[];
   /** Stops the worker. Without it, SIGINT and SIGTERM do. */
   signal?: AbortSignal;
 }
@@ -92,7 +95,7 @@ export class Worker<T> {
     handler: Handler<T, LeasedJob<T>>,
     options: WorkOptions,
   ) {
-    checkOptions(options, "concurrency", "leaseMs", "jobTimeoutMs", "stopTimeoutMs", "signal");
+    checkOptions(options, "concurrency", "leaseMs", "jobTimeoutMs", "stopTimeoutMs", "signal", "hooks");
     const { concurrency = 1, leaseMs } = options;
     checkHandler(handler);
     checkCount("concurrency", concurrency, MAX_CONCURRENCY);
@@ -102,7 +105,7 @@ export class Worker<T> {
     this.#cluster = cluster;
     this.#settlements = settlements;
     this.#source = new Source(cluster, queue, topic, leaseMs);
-    this.#handler = handler;
+    this.#handler = withHooks(handler, options.hooks);
     this.#concurrency = concurrency;
     this.#jobTimeoutMs = checkLimit("jobTimeoutMs", options.jobTimeoutMs);
     this.#lifetime = new Lifetime(options);

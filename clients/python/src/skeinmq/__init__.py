@@ -16,6 +16,7 @@ from ._errors import (
     UnknownSchedule,
 )
 from ._group.buffer import GroupRecord
+from ._hooks import Hook
 from ._records import Job, Message, Page, Position, Record
 from ._status import (
     ActivityMinute,
@@ -42,6 +43,7 @@ __all__ = [
     "DeadLetterResult",
     "ErrorGroup",
     "GroupRecord",
+    "Hook",
     "Job",
     "JobFailure",
     "JobFinished",

@@ -27,6 +27,7 @@ from ._group.consumer import Consumer
 from ._group.handlers import Handling, iterate_async
 from ._group.member import Member, Start
 from ._group.retries import OnExhausted, RetryPolicy
+from ._hooks import Hook, with_hooks
 from ._http import DEFAULT_URL, TLS, Outcome, Request
 from ._manage import Part, Resolution
 from ._records import (
@@ -281,12 +282,14 @@ class AsyncClient:
         job_timeout: Duration | None = None,
         stop_timeout: Duration | None = None,
         reuse_threads: bool = False,
+        hooks: Sequence[Hook] = (),
     ) -> None:
         """Like Client.work, with a task for each job. A plain def runs in threads.
 
         A timeout cancels the job's task. Canceling work cancels all of them, and their jobs are
         retried. Leases are extended even while the event loop is blocked.
         """
+        handler = with_hooks(handler, hooks, has_loop=True)
         session = self._sessions.get()
         worker = Worker(session, queue, topic, concurrency, lease, job_timeout, stop_timeout)
         await TaskRunner(worker, handler, reuse_threads).serve_async(stop)

@@ -17,6 +17,7 @@ from ._group.consumer import Consumer
 from ._group.handlers import Handling, iterate
 from ._group.member import Member, Start
 from ._group.retries import OnExhausted, RetryPolicy
+from ._hooks import Hook, with_hooks
 from ._http import DEFAULT_URL, TLS
 from ._manage import Part, Resolution
 from ._records import (
@@ -255,6 +256,7 @@ class Client:
         job_timeout: Duration | None = None,
         stop_timeout: Duration | None = None,
         reuse_threads: bool = False,
+        hooks: Sequence[Hook] = (),
     ) -> None:
         """Call handler for each job, in up to concurrency other threads.
 
@@ -271,10 +273,14 @@ class Client:
         Each job gets a new thread, so it inherits no thread-local state, such as a database
         session. reuse_threads is faster, and replaces a thread only after its job has failed.
 
+        Each hook takes the job, and returns a context manager in which the handler runs. The first
+        is the outermost. A hook can replace the handler's exception, but the job still fails.
+
         When stop is set, or without it at SIGINT or SIGTERM, work finishes the running jobs and
         returns. It waits through outages, and raises errors that would persist, such as 403.
         """
         _require_sync(handler)
+        handler = with_hooks(handler, hooks, has_loop=False)
         session = self._sessions.get()
         worker = Worker(session, queue, topic, concurrency, lease, job_timeout, stop_timeout)
         ThreadRunner(worker, handler, reuse_threads).serve(stop)

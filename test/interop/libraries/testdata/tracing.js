@@ -17,10 +17,10 @@ await Promise.all([request(), request()]);
 
 const stop = new AbortController();
 const traces = new Map();
-const handler = traced((/** @type {import("skeinmq").Job} */ job) => {
+const handler = (/** @type {import("skeinmq").Job} */ job) => {
   traces.set(job.value, trace.getActiveSpan()?.spanContext().traceId);
   if (job.offset === 1n) stop.abort();
-});
-await client.work(QUEUE, QUEUE, handler, { signal: stop.signal });
+};
+await client.work(QUEUE, QUEUE, handler, { hooks: [traced], signal: stop.signal });
 assert.equal(traces.size, 2);
 for (const [produced, handled] of traces) assert.equal(handled, produced);

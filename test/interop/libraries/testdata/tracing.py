@@ -30,10 +30,10 @@ async def handle_async(job: Job) -> None:
 with trace.get_tracer("test").start_as_current_span("request") as span:
     recipe.enqueue(client, QUEUE, 1)
     recipe.enqueue(client, QUEUE, 2)
-client.work(QUEUE, QUEUE, recipe.traced(handle), stop=stop)
+client.work(QUEUE, QUEUE, handle, hooks=[recipe.span], stop=stop)
 stop.clear()
 async_client = AsyncClient(os.environ["SKEIN_URL"])
-work = async_client.work(QUEUE, QUEUE, recipe.traced(handle_async), stop=stop)
+work = async_client.work(QUEUE, QUEUE, handle_async, hooks=[recipe.span], stop=stop)
 asyncio.run(asyncio.wait_for(work, 60))
 assert span.get_span_context().is_valid
 assert traces == [span.get_span_context().trace_id] * 2
