@@ -28,13 +28,15 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
+// devOptions are the flags that only "dev" has.
+type devOptions struct {
+	dir                     string
+	brokers                 int
+	secure, demo, freePorts bool
+}
+
 func devCommand() *cobra.Command {
-	var (
-		dir     string
-		brokers int
-		secure  bool
-		demo    bool
-	)
+	var o devOptions
 	cmd := &cobra.Command{
 		Use:   "dev",
 		Short: "Run a local development cluster",
@@ -50,6 +52,7 @@ The flags and environment variables of "broker serve" also apply; see
   broker dev --demo
   broker dev --brokers 1
   broker dev --secure
+  broker dev --free-ports
   broker dev --data ./skein-data --flush interval`,
 		Args: cobra.NoArgs,
 	}
@@ -60,18 +63,28 @@ The flags and environment variables of "broker serve" also apply; see
 		}
 		f.Hidden = !slices.Contains(devShows, f.Name)
 	})
-	cmd.Flags().StringVar(&dir, "data", "", "data directory, kept on exit (default: a temporary directory)")
-	cmd.Flags().IntVar(&brokers, "brokers", defaultBrokers(), fmt.Sprintf("number of brokers, 1 to %d, on consecutive addresses from 127.0.0.1", maxDevBrokers))
-	cmd.Flags().BoolVar(&secure, "secure", false, "require TLS and authentication, with generated certificates and an admin password")
-	cmd.Flags().BoolVar(&demo, "demo", false, "generate sample traffic, with healthy and failing groups and queues, dead letters, schedules and a schema")
+	cmd.Flags().StringVar(&o.dir, "data", "", "data directory, kept on exit (default: a temporary directory)")
+	cmd.Flags().IntVar(&o.brokers, "brokers", defaultBrokers(), fmt.Sprintf("number of brokers, 1 to %d, on consecutive addresses from 127.0.0.1", maxDevBrokers))
+	cmd.Flags().BoolVar(&o.secure, "secure", false, "require TLS and authentication, with generated certificates and an admin password")
+	cmd.Flags().BoolVar(&o.demo, "demo", false, "generate sample traffic, with healthy and failing groups and queues, dead letters, schedules and a schema")
+	cmd.Flags().BoolVar(&o.freePorts, "free-ports", false, "for tests: run one broker on free ports, and print its addresses as a line of JSON once it is ready")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		if brokers < 1 || brokers > maxDevBrokers {
-			return command.Usage(cmd, fmt.Errorf("invalid --brokers %d: must be 1 to %d", brokers, maxDevBrokers))
+		if o.brokers < 1 || o.brokers > maxDevBrokers {
+			return command.Usage(cmd, fmt.Errorf("invalid --brokers %d: must be 1 to %d", o.brokers, maxDevBrokers))
 		}
-		if demo {
+		if o.freePorts {
+			if !cmd.Flags().Changed("brokers") {
+				o.brokers = 1
+			}
+			err := useFreePorts(cmd.Flags())
+			if err != nil {
+				return err
+			}
+		}
+		if o.demo {
 			cmd.Flag("lag-refresh").DefValue = "2s" // a stall shows after ten samples
 		}
-		return dev(cmd, dir, brokers, secure, demo)
+		return dev(cmd, o)
 	}
 	return cmd
 }
@@ -107,7 +120,7 @@ var devShows = []string{"bind", "client-port", "kafka-port", "flush", "log-level
 // devHost is where the first broker listens unless told otherwise.
 const devHost = "127.0.0.1"
 
-func dev(cmd *cobra.Command, dir string, brokers int, secure, demo bool) error {
+func dev(cmd *cobra.Command, o devOptions) error {
 	cfg, err := conf.Load(cmd.Flags(), func(name string) (string, bool) {
 		if slices.ContainsFunc(devFixes, func(f string) bool { return name == "SKEIN_"+strings.ToUpper(strings.ReplaceAll(f, "-", "_")) }) {
 			return "", false
@@ -118,20 +131,26 @@ func dev(cmd *cobra.Command, dir string, brokers int, secure, demo bool) error {
 		return err
 	}
 	out := cmd.OutOrStdout()
-	if dir == "" {
-		if dir, err = os.MkdirTemp("", "skein-dev-"); err != nil {
+	if o.dir == "" {
+		o.dir, err = os.MkdirTemp("", "skein-dev-")
+		if err != nil {
 			return err
 		}
-		defer os.RemoveAll(dir)
-	} else if brokers, err = devBrokers(out, dir, brokers, cmd.Flags().Changed("brokers")); err != nil {
+		defer os.RemoveAll(o.dir)
+	}
+	brokers, err := devBrokers(out, o.dir, o.brokers, cmd.Flags().Changed("brokers"))
+	if err != nil {
 		return err
+	}
+	if o.freePorts && max(brokers, o.brokers) > 1 {
+		return command.Usage(cmd, errFreePortsNeedOneBroker)
 	}
 	hosts, err := devHosts(cfg.Bind, brokers)
 	if err != nil {
 		return err
 	}
-	if secure {
-		if err := secureDev(&cfg, hosts, filepath.Join(dir, "secrets")); err != nil {
+	if o.secure {
+		if err := secureDev(&cfg, hosts, filepath.Join(o.dir, "secrets")); err != nil {
 			return err
 		}
 	}
@@ -139,7 +158,7 @@ func dev(cmd *cobra.Command, dir string, brokers int, secure, demo bool) error {
 		fmt.Fprintf(cmd.ErrOrStderr(), "Warning: the Kafka listener is off: %v\nChoose another port with --kafka-port.\n\n", err)
 		cfg.Kafka = conf.KafkaListener{}
 	}
-	err = runDev(cmd.Context(), out, cfg, hosts, dir, demo)
+	err = runDev(cmd.Context(), out, cfg, hosts, o)
 	if errors.Is(err, syscall.EADDRINUSE) {
 		return fmt.Errorf("%w\nIs another one running? Give a second cluster its own addresses: 'broker dev --bind 127.0.0.11'", err)
 	}
@@ -212,7 +231,7 @@ func devHosts(bind string, n int) ([]string, error) {
 }
 
 // runDev runs one broker for each host until ctx ends or one of them fails. They end together, so none hands its ranges over.
-func runDev(ctx context.Context, out io.Writer, cfg conf.Settings, hosts []string, dir string, demo bool) error {
+func runDev(ctx context.Context, out io.Writer, cfg conf.Settings, hosts []string, o devOptions) error {
 	var opened atomic.Int32
 	bound := make([]conf.Settings, len(hosts)) // each broker's, with its real ports
 	var busy sync.WaitGroup
@@ -225,7 +244,7 @@ func runDev(ctx context.Context, out io.Writer, cfg conf.Settings, hosts []strin
 	}))
 	for i, host := range hosts {
 		own := cfg
-		own.Ordinal, own.Bind, own.Hosts, own.DataDir = topology.Ordinal(i), host, hosts, devDir(dir, i, len(hosts))
+		own.Ordinal, own.Bind, own.Hosts, own.DataDir = topology.Ordinal(i), host, hosts, devDir(o.dir, i, len(hosts))
 		own.DefaultPartitions = max(own.DefaultPartitions, topology.DefaultPartitions(len(hosts)))
 		done := sync.OnceFunc(busy.Done)
 		g.Go(func() error {
@@ -236,8 +255,12 @@ func runDev(ctx context.Context, out io.Writer, cfg conf.Settings, hosts []strin
 				Opened: func(e node.Endpoints) {
 					bound[i] = e.Settings
 					if int(opened.Add(1)) == len(hosts) {
-						greet(out, bound, hosts, dir)
-						if demo {
+						if o.freePorts {
+							g.Go(func() error { return printAddresses(ctx, out, e, host) })
+						} else {
+							greet(out, bound, hosts, o.dir)
+						}
+						if o.demo {
 							g.Go(func() error { return runDemo(ctx, bound[i], host, log) })
 						}
 					}

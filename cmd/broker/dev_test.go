@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"io"
 	"net"
@@ -81,7 +82,7 @@ func TestDevEndsAndStartsAgain(t *testing.T) {
 		ctx, stop := context.WithCancel(t.Context())
 		defer stop()
 		ready, ended := make(greeted), make(chan error, 1)
-		go func() { ended <- runDev(ctx, ready, cfg, hosts, dir, false) }()
+		go func() { ended <- runDev(ctx, ready, cfg, hosts, devOptions{dir: dir}) }()
 		select {
 		case greeting := <-ready:
 			checkGreetedPorts(t, greeting)
@@ -95,6 +96,40 @@ func TestDevEndsAndStartsAgain(t *testing.T) {
 		}
 		if want := fmt.Sprintf(`"offset":%d,`, offset); !strings.Contains(receipt, want) {
 			t.Errorf("run %d: the receipt is %s, want %s", offset, receipt, want)
+		}
+	}
+}
+
+func TestDevOnFreePorts(t *testing.T) {
+	for range 2 { // both run until the test ends
+		printed := make(greeted)
+		ended := make(chan struct{})
+		cmd := devCommand()
+		cmd.SetArgs([]string{"--free-ports", "--log-level=error", "--produce-timeout=1m"})
+		cmd.SetOut(printed)
+		cmd.SilenceUsage = true
+		go func() {
+			defer close(ended)
+			err := cmd.ExecuteContext(t.Context())
+			if err != nil {
+				t.Error(err)
+			}
+		}()
+		t.Cleanup(func() { <-ended })
+
+		var line string
+		select {
+		case line = <-printed:
+		case <-ended:
+		}
+		var addresses devAddresses
+		err := json.Unmarshal([]byte(line), &addresses)
+		if err != nil || addresses.Kafka == "" {
+			t.Fatalf("got %q: %v", line, err)
+		}
+		receipt := produce(t, addresses.URL+"/v1/topic/t/messages?partitionKey=k")
+		if !strings.Contains(receipt, `"offset":0,`) {
+			t.Errorf("got %s from a new broker", receipt)
 		}
 	}
 }
