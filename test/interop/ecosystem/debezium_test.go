@@ -7,13 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"os"
-	"os/exec"
-	"os/user"
-	"path/filepath"
-	"strconv"
 	"strings"
-	"syscall"
 	"testing"
 
 	"github.com/skeinmq/skein/test/harness"
@@ -85,53 +79,7 @@ func request(t *testing.T, method, url, body string) string {
 	return string(text)
 }
 
-// postgres is a PostgreSQL server with logical replication.
-type postgres struct {
-	t         *testing.T
-	bin, host string
-}
-
-func startPostgres(t *testing.T) postgres {
-	installed, _ := filepath.Glob("/usr/lib/postgresql/*/bin/initdb") // the pattern is valid
-	if len(installed) == 0 {
-		t.Fatal("Debian's package postgresql is not installed")
-	}
-	db := postgres{t, filepath.Dir(installed[0]), harness.FreeHost(t)}
-
-	dir, err := os.MkdirTemp("", "skein-postgres-") // another user cannot enter t.TempDir
-	must(t, err)
-	t.Cleanup(func() { os.RemoveAll(dir) })
-	cmd := exec.CommandContext(t.Context(), "sh", "-ec", `
-		"$0/initdb" --no-sync --no-locale --encoding=UTF8 --auth=trust --username=postgres .
-		printf 'host all all 127.0.0.0/8 trust\n' >pg_hba.conf
-		exec "$0/postgres" -D . -h "$1" -k '' -c wal_level=logical -c fsync=off`, db.bin, db.host)
-	cmd.Dir, cmd.SysProcAttr = dir, &syscall.SysProcAttr{Pdeathsig: syscall.SIGQUIT}
-	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGQUIT) } // also ends its children
-	if os.Getuid() == 0 {                                                    // PostgreSQL does not run as root
-		owner, err := user.Lookup("postgres")
-		must(t, err)
-		uid, err := strconv.Atoi(owner.Uid)
-		must(t, err)
-		gid, err := strconv.Atoi(owner.Gid)
-		must(t, err)
-		must(t, os.Chown(dir, uid, gid))
-		cmd.SysProcAttr.Credential = &syscall.Credential{Uid: uint32(uid), Gid: uint32(gid)}
-	}
-	server := harness.StartProcess(t, "PostgreSQL", timeout, cmd)
-	server.Await("it is ready", func() bool { return strings.Contains(server.Output(), "ready to accept connections") })
-	return db
-}
-
-// run executes SQL statements, each in its own transaction.
-func (db postgres) run(sql string) {
-	cmd := exec.CommandContext(db.t.Context(), db.bin+"/psql", "-Xq", "-v", "ON_ERROR_STOP=1", "-h", db.host, "-U", "postgres")
-	cmd.Stdin = strings.NewReader(sql)
-	if out, err := cmd.CombinedOutput(); err != nil {
-		db.t.Fatalf("psql: %v\n%s", err, out)
-	}
-}
-
-func (db postgres) upsert(records []record) {
+func (db *postgres) upsert(records []record) {
 	var sql strings.Builder
 	for _, r := range records {
 		fmt.Fprintf(&sql, "INSERT INTO items VALUES ('%s', '%s') ON CONFLICT (key) DO UPDATE SET value = excluded.value;\n", r.key, r.value)

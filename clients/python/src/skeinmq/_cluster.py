@@ -104,8 +104,10 @@ class Cluster:
 
     def worker_header(self) -> str:
         """Return the name of this process's workers. A fork changes the default."""
-        name = self._worker_name or f"{socket.gethostname()}:{os.getpid()}"
-        return quote(name, safe=":", errors="replace")
+        return quote(self.worker_name(), safe=":", errors="replace")
+
+    def worker_name(self) -> str:
+        return self._worker_name or f"{socket.gethostname()}:{os.getpid()}"
 
     def warn_once(self, text: str) -> None:
         if text not in self._warned and len(self._warned) < _MAX_WARNINGS:

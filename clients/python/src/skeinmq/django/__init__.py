@@ -1,0 +1,5 @@
+"""A backend for django.tasks, and the command skein_worker. They need Django 6.0 or later."""
+
+from ._backend import SkeinBackend
+
+__all__ = ["SkeinBackend"]

@@ -1,0 +1,84 @@
+"""Maps Django's queues and priorities to a cluster's queues and topics."""
+
+from collections.abc import Mapping
+from datetime import datetime
+from http import HTTPStatus
+from typing import Any
+
+from django.core.exceptions import ImproperlyConfigured
+
+from .._errors import NotWritten, SkeinError
+from .._http import DEFAULT_URL
+from .._sync import Client
+
+_OPTIONS = ("URL", "CLIENT", "PREFIX", "QUEUE_SETTINGS", "HOOKS")
+_MAX_DELIVERIES = 30
+"""Spans almost two hours. The broker's default would not outlast a database's failover."""
+
+
+class Queues:
+    """The queues of one entry in TASKS. Threads and forked processes share it."""
+
+    def __init__(self, options: Mapping[str, Any]) -> None:
+        for name in options:
+            if name not in _OPTIONS:
+                known = ", ".join(_OPTIONS)
+                raise ImproperlyConfigured(f"TASKS has the unknown option {name!r}; use {known}")
+        self.options = options
+        self.client = Client(options.get("URL", DEFAULT_URL), **options.get("CLIENT", {}))
+        self._declared: set[str] = set()
+
+    def name(self, queue: str) -> str:
+        """Return the name that one of Django's queues has in the cluster."""
+        prefix = self.options.get("PREFIX", "django")
+        return f"{prefix}.{queue}"
+
+    def topics(self, queue: str) -> list[str]:
+        """Return a queue's topics, highest priority first."""
+        return [self._topic(queue, priority) for priority in (1, 0, -1)]
+
+    def _topic(self, queue: str, priority: int) -> str:
+        level = "normal"
+        if priority > 0:
+            level = "high"
+        elif priority < 0:
+            level = "low"
+        return f"{self.name(queue)}.{level}"
+
+    def declare(self, queue: str) -> None:
+        """Create a queue with its topics, or apply its settings."""
+        for topic in self.topics(queue):
+            self.client.declare_topic(topic, retainUnsettled=True)
+        settings = {"max_deliveries": _MAX_DELIVERIES}
+        settings.update(self.options.get("QUEUE_SETTINGS", {}).get(queue, {}))
+        self.client.declare_queue(self.name(queue), self.topics(queue), **settings)
+
+    def enqueue(self, queue: str, priority: int, value: object, due: datetime | None) -> str:
+        """Store a job, and return its id."""
+        topic = self._topic(queue, priority)
+        if topic not in self._declared:
+            self._prepare(topic)
+            self._declared.add(topic)
+        return self.client.produce(topic, value, deliver_at=due).id
+
+    def _prepare(self, topic: str) -> None:
+        """Make a topic keep its jobs and accept long delays, even before any worker has started."""
+        try:
+            self.client.declare_topic(topic, retainUnsettled=True)
+        except SkeinError as error:
+            if error.status == HTTPStatus.FORBIDDEN:  # a web server may have only write
+                return
+            text = f"cannot declare topic {topic}: {error}"
+            raise NotWritten(text, error.status, error.reason, error.transient) from error
+
+
+_by_alias: dict[str, Queues] = {}
+
+
+def shared_queues(alias: str, options: Mapping[str, Any]) -> Queues:
+    """Django creates a backend for each thread or request. These share their connections."""
+    queues = _by_alias.get(alias)
+    if queues is None or queues.options != options:  # tests override settings
+        queues = Queues(options)
+        _by_alias[alias] = queues
+    return queues
