@@ -42,6 +42,14 @@ func TestParseDuration(t *testing.T) {
 		"1.5", "9223372036854775807", "-9223372036854775807")
 }
 
+func TestAbbreviate(t *testing.T) {
+	parse := func(s string) (time.Duration, error) { return ParseDuration(Abbreviate(s)) }
+	check(t, parse, map[string]time.Duration{
+		"5 minutes": 5 * time.Minute, "5min": 5 * time.Minute, "5\u00a0m": 5 * time.Minute, "1 Hour, 30 mins": 90 * time.Minute,
+		"1h 30m": 90 * time.Minute, "1 week and 1.5 days": 204 * time.Hour, "500 ms": 500 * time.Millisecond, "2h": 2 * time.Hour,
+	}, "1 month", "1 M", "1 year", "1,5 hours", "1 000 ms", "1 hour 30", "minutes", "5 minutes ago")
+}
+
 func TestFormatRoundTrips(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	for range 1000 {

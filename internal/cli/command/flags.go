@@ -30,7 +30,8 @@ func (f unitFlag[T]) Set(s string) (err error) {
 // DurationFlag sets *d to def and returns a flag value for it that also accepts days and weeks.
 func DurationFlag(d *time.Duration, def time.Duration) pflag.Value {
 	*d = def
-	return unitFlag[time.Duration]{d, "duration", units.ParseDuration, FormatDuration}
+	parse := func(s string) (time.Duration, error) { return units.ParseDuration(units.Abbreviate(s)) }
+	return unitFlag[time.Duration]{d, "duration", parse, FormatDuration}
 }
 
 // BytesFlag sets *n to def and returns a flag value for it that accepts sizes such as 64KiB.

@@ -46,7 +46,7 @@ func name(s string) (any, error) {
 }
 
 func duration(s string) (any, error) {
-	d, err := units.ParseDuration(s)
+	d, err := units.ParseDuration(units.Abbreviate(s))
 	return topology.Duration(d), err
 }
 

@@ -111,7 +111,7 @@ func (s setting) parse(text string) (any, error) {
 }
 
 func parseMilliseconds(text string) (int64, error) {
-	d, err := units.ParseDuration(text)
+	d, err := units.ParseDuration(units.Abbreviate(text))
 	return d.Milliseconds(), err
 }
 

@@ -174,7 +174,7 @@ func (d Duration) MarshalText() ([]byte, error) { return []byte(d.String()), nil
 
 // UnmarshalText implements encoding.TextUnmarshaler.
 func (d *Duration) UnmarshalText(b []byte) error {
-	v, err := units.ParseDurationOrMillis(string(b))
+	v, err := units.ParseDurationOrMillis(units.Abbreviate(string(b)))
 	if err != nil {
 		return fmt.Errorf(`%w duration %.100q: use a value such as "500ms", "5m" or "1d"`, ErrInvalid, b)
 	}

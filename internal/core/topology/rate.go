@@ -25,17 +25,9 @@ type Rate struct {
 
 var (
 	ratePattern = regexp.MustCompile(`^(\d+)(?:\s*/\s*|\s+per\s+)(.+)$`)
-	// periodPattern matches a period with one unit, whose number may be missing.
-	periodPattern = regexp.MustCompile(`^([\d.]*)\s*([a-z]+)$`)
+	// bareUnit matches a period without a number.
+	bareUnit = regexp.MustCompile(`^[A-Za-z]+$`)
 )
-
-// unitNames maps the spelled-out units of a period to those of units.ParseDuration.
-var unitNames = map[string]string{
-	"sec": "s", "secs": "s", "second": "s", "seconds": "s",
-	"min": "m", "mins": "m", "minute": "m", "minutes": "m",
-	"hr": "h", "hrs": "h", "hour": "h", "hours": "h",
-	"day": "d", "days": "d",
-}
 
 // ParseRate parses a rate such as "100/1m", "100/m" or "10 per second". "", "0" and "none" mean no limit.
 // Any other bare number is rejected, because other job systems disagree on its period.
@@ -66,18 +58,10 @@ func ParseRate(text string) (Rate, error) {
 }
 
 func parsePeriod(text string) (time.Duration, error) {
-	match := periodPattern.FindStringSubmatch(text)
-	if match == nil {
-		return units.ParseDuration(text)
+	if bareUnit.MatchString(text) {
+		text = "1" + text
 	}
-	number, unit := match[1], match[2]
-	if number == "" {
-		number = "1"
-	}
-	if short, ok := unitNames[unit]; ok {
-		unit = short
-	}
-	return units.ParseDuration(number + unit)
+	return units.ParseDuration(units.Abbreviate(text))
 }
 
 // IsZero reports whether r is no limit.

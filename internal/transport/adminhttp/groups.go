@@ -72,6 +72,11 @@ func (a *API) patchGroup(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	defer release()
+	var fields httpd.Fields
+	_ = httpd.DecodeJSON(body, &fields) // UpdateGroup reports an invalid body
+	for _, name := range []string{"retryDelay", "retryDelayMax"} {
+		httpd.WarnIfMillis(w, name, fields.Text(name))
+	}
 	settings, err := a.Groups.UpdateGroup(r.Context(), httpd.CallerOf(r), r.PathValue("group"), body)
 	return httpd.Respond(w, settings, err)
 }

@@ -22,6 +22,10 @@ func (a *API) handleNack(w http.ResponseWriter, r *http.Request, q url.Values) e
 	if err != nil {
 		return err
 	}
+	httpd.WarnIfMillis(w, "delay", n.Delay)
+	for _, record := range n.Records {
+		httpd.WarnIfMillis(w, "delay", record.Delay)
+	}
 	n.Ack = cmp.Or(n.Ack, q.Get("ack"))
 	if err := a.cfg.Offsets.Nack(r.Context(), httpd.CallerOf(r), consumerOf(r, q), n); err != nil {
 		return err

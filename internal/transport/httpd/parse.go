@@ -11,7 +11,7 @@ import (
 // ParseWait parses a non-negative duration in a request. A number without a unit is in
 // milliseconds. Errors match topology.ErrInvalid.
 func ParseWait(s string) (time.Duration, error) {
-	d, err := units.ParseDurationOrMillis(s)
+	d, err := units.ParseDurationOrMillis(units.Abbreviate(s))
 	if err != nil {
 		return 0, invalidValue{err}
 	}

@@ -30,9 +30,7 @@ func (r *request) setDelay(name, value string) error {
 		if err != nil {
 			return fmt.Errorf("delay: %w", err)
 		}
-		if n, err := strconv.Atoi(value); err == nil && 0 < n && n < 1000 {
-			r.warn(fmt.Sprintf("delay=%d is in milliseconds; for seconds, write %ds", n, n))
-		}
+		r.warnOnce(units.MillisWarning(name, value))
 		r.Delay = &d
 		return r.insertHeader(len(r.headers), topology.HeaderDelay, topology.Duration(d).String())
 	}
@@ -51,10 +49,23 @@ func (r *request) setDelay(name, value string) error {
 const warningDelay = "a record is not delayed, because its header is invalid: " +
 	"skein-delay takes a duration such as 10m, and skein-deliver-at an RFC 3339 time or Unix milliseconds"
 
-// checkDelayHeaders warns, once for a request, about a delay that queues would ignore.
+var warningDelayUnit = units.MillisWarning(topology.HeaderDelay, "1")
+
+// checkDelayHeaders warns about a delay that queues would ignore, or that may be meant in seconds.
 func (r *request) checkDelayHeaders(headers []recordbatch.RecordHeader) {
-	if slices.ContainsFunc(headers, isInvalidDelay) && !slices.Contains(r.warnings, warningDelay) {
-		r.warn(warningDelay)
+	for _, h := range headers {
+		if isInvalidDelay(h) {
+			r.warnOnce(warningDelay)
+		} else if h.Key == topology.HeaderDelay {
+			r.warnOnce(units.MillisWarning(h.Key, string(h.Value)))
+		}
+	}
+}
+
+// warnOnce ignores an empty text.
+func (r *request) warnOnce(text string) {
+	if text != "" && !slices.Contains(r.warnings, text) {
+		r.warn(text)
 	}
 }
 

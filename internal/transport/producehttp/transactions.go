@@ -108,8 +108,10 @@ func (p *Handler) transact(w http.ResponseWriter, hr *http.Request, outbox core.
 	}
 	sum.Write(req.body)
 	in.Digest, in.BodyBytes = [32]byte(sum.Sum(nil)), len(req.body)
-	if slices.Contains(req.warnings, warningDelay) { // the others concern the body of a produce request
-		httpd.Warn(w, warningDelay)
+	for _, text := range req.warnings {
+		if text == warningDelay || text == warningDelayUnit { // the others concern the body of a produce request
+			httpd.Warn(w, text)
+		}
 	}
 	return outbox.Commit(hr.Context(), caller, in)
 }

@@ -54,6 +54,9 @@ func (a *API) change(w http.ResponseWriter, r *http.Request) error {
 	change.Settings, _ = json.Marshal(fields) // they were just decoded
 	queue, created, err := a.Queues.ChangeQueue(r.Context(), httpd.CallerOf(r), change)
 	fillLists(&queue)
+	for _, name := range []string{"lease", "retryDelay", "retryDelayMax"} {
+		httpd.WarnIfMillis(w, name, fields.Text(name))
+	}
 	if strings.EqualFold(fields.Text("deadLetterTopic"), "none") {
 		httpd.Warn(w, `deadLetterTopic "none" is the name of a topic; to drop dead jobs, set it to ""`)
 	}
