@@ -1124,6 +1124,7 @@ paths:
       parameters:
         - { name: topic, in: query, description: List only the schedules of this topic., schema: { type: string } }
         - { name: after, in: query, description: The `next` of the previous page., schema: { type: string } }
+        - { name: outcomes, in: query, description: "Also look up the recent jobs. A page then has at most 100 schedules.", schema: { type: boolean, default: false } }
         - { name: limit, in: query, description: Maximum number of schedules., schema: { type: integer, minimum: 1, maximum: 1000, default: 1000 } }
       responses:
         "200":
@@ -1137,6 +1138,37 @@ paths:
         "429": { $ref: "#/components/responses/Busy" }
         "503": { $ref: "#/components/responses/Unavailable" }
 
+  /v1/schedules/{name}/run:
+    post:
+      operationId: runSchedule
+      tags: [schedules]
+      summary: Write a schedule's record now.
+      description: >-
+        It ignores a pause and `skipIfUnfinished`, and leaves the next run as it is. Repeating it after a 504 can write a
+        second record. It needs feature level 7, `write` on the topic, and the permissions of a pause.
+      parameters:
+        - { name: name, in: path, required: true, description: The schedule's name., schema: { type: string } }
+      responses:
+        "202":
+          description: The request is stored, and its record is written once.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  jobId: { type: string, description: Absent if the record was not written within three seconds. }
+                additionalProperties: false
+        "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "404": { $ref: "#/components/responses/ScheduleNotFound" }
+        "409": { $ref: "#/components/responses/ScheduleConflict" }
+        "421": { $ref: "#/components/responses/Misdirected" }
+        "429": { $ref: "#/components/responses/Busy" }
+        "500": { $ref: "#/components/responses/Internal" }
+        "503": { $ref: "#/components/responses/Unavailable" }
+        "504": { $ref: "#/components/responses/Unknown" }
+
   /v1/schedules/{name}:
     parameters:
       - { name: name, in: path, required: true, description: "The schedule's name: 1 to 255 bytes.", schema: { type: string } }
@@ -1144,6 +1176,8 @@ paths:
       operationId: describeSchedule
       tags: [schedules]
       summary: Get a schedule with its last and next runs.
+      parameters:
+        - { name: outcomes, in: query, description: "Also look up the recent jobs.", schema: { type: boolean, default: false } }
       responses:
         "200":
           description: The schedule.
@@ -4481,7 +4515,7 @@ components:
       content:
         application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
     ScheduleConflict:
-      description: The feature level is below 6, the topic is a mirror, or other requests kept replacing the schedule. The request had no effect.
+      description: The feature level is too low, the topic is a mirror, or other requests kept replacing the schedule. The request had no effect.
       content:
         application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
     AccountNotFound:
@@ -5697,6 +5731,7 @@ components:
         cron: { type: string, description: "Five fields, such as `0 3 * * MON-FRI`, or a shorthand such as `@daily`." }
         timeZone: { type: string, description: "The IANA zone of `cron`, such as `Europe/Berlin`. Defaults to UTC." }
         paused: { type: boolean, description: "If omitted, a new schedule runs, and an existing one stays as it is." }
+        skipIfUnfinished: { type: boolean, description: Leave out a tick until every queue on the topic has finished the previous job. It needs feature level 7. }
     Schedule:
       type: object
       required: [name, topic, paused]
@@ -5720,6 +5755,34 @@ components:
         lastJobId: { type: string, description: "That record, as `TOPIC:PARTITION:OFFSET:TIMESTAMP`." }
         error: { type: string, description: Why the due tick is not written. It is retried. }
         failingSince: { type: string, format: date-time }
+        skipIfUnfinished: { type: boolean }
+        lastSkipped: { type: string, format: date-time, description: The latest tick that `skipIfUnfinished` has left out. }
+        timeZoneData: { type: string, description: "The version of the time zone data that `cron` uses, such as `2026f`." }
+        outcomes: { $ref: "#/components/schemas/ScheduleOutcomes" }
+      additionalProperties: false
+    ScheduleOutcomes:
+      description: What became of the recent jobs. It names only the queues that the caller may describe.
+      type: object
+      required: [queues, runs]
+      properties:
+        queues: { type: array, items: { type: string }, description: The queues that read the topic. }
+        unread: { type: boolean, description: No queue reads the topic. }
+        incomplete: { type: boolean, description: Some queues or states could not be looked up in time. }
+        runs:
+          description: Up to five, the latest first.
+          type: array
+          items:
+            type: object
+            required: [time, jobId, states]
+            properties:
+              time: { type: string, format: date-time }
+              jobId: { type: string }
+              manual: { type: boolean }
+              states:
+                description: The job's state by queue, or `retrying`, `unknown`, or `gone` if its record was deleted.
+                type: object
+                additionalProperties: { type: string }
+            additionalProperties: false
       additionalProperties: false
     ScheduleList:
       type: object
@@ -5906,7 +5969,7 @@ components:
         principal: { $ref: "#/components/schemas/Principal" }
         resource:
           type: string
-          enum: [topic, group, cluster, transactional-id, subject, delegation-token, user]
+          enum: [topic, group, cluster, transactional-id, subject, schedule, delegation-token, user]
           description: Only Kafka clients can add ACLs for the last two, which have no effect.
         name: { type: string, description: "A topic, group or transactional id, or `*` for all. Omit it for the cluster." }
         prefix: { type: boolean, description: Match all names that start with `name`. }

@@ -12,6 +12,8 @@ func (s *session) schedules() {
 		{"PUT" + op, path, h, `{"topic":"reports","value":1,"cron":"0 0 30 2 *"}`, 400, "never fires"},
 		{"GET" + op, path, nil, "", 200, `"value":{"kind":"sales"}`},
 		{"GET /v1/schedules", "/v1/schedules?topic=reports&limit=5", nil, "", 200, `"name":"nightly"`},
+		{"POST" + op + "/run", path + "/run", nil, "", 202, ""},
+		{"GET" + op, path + "?outcomes=true", nil, "", 200, `"outcomes":{"queues":[]`},
 		{"DELETE" + op, path, nil, "", 204, ""},
 		{"GET" + op, path, nil, "", 404, "nightly"},
 		{"GET /v1/schedules", "", nil, "", 200, `{"schedules":[]}`},

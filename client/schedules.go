@@ -24,6 +24,9 @@ type Schedule struct {
 	Cron     string        // five fields, or a shorthand such as @daily
 	TimeZone string        // the IANA zone of Cron; the default is UTC
 	Paused   *bool         // if nil, a new schedule runs, and an existing one stays as it is
+
+	// SkipIfUnfinished leaves out a tick while the previous job has not finished. It needs feature level 7.
+	SkipIfUnfinished bool
 }
 
 // A ScheduleStatus describes a stored schedule. Its Paused is never nil. A Value that is JSON can
@@ -37,6 +40,8 @@ type ScheduleStatus struct {
 	LastRun   time.Time // zero before the first tick
 	LastJobID string
 	Error     string // why the due tick is not written yet
+
+	LastSkipped time.Time // zero unless SkipIfUnfinished has left out a tick
 }
 
 type scheduleJSON struct {
@@ -103,6 +108,9 @@ func encodeSchedule(s *Schedule) ([]byte, error) {
 	fields["cron"] = s.Cron
 	fields["timeZone"] = s.TimeZone
 	fields["paused"] = s.Paused
+	if s.SkipIfUnfinished { // older brokers reject the field
+		fields["skipIfUnfinished"] = true
+	}
 	if s.Every != 0 {
 		fields["every"] = s.Every.String()
 	}
@@ -146,6 +154,19 @@ func (c *Client) ListSchedules(ctx context.Context, f ScheduleFilter) iter.Seq2[
 		}
 		return schedules, page.Next, err
 	})
+}
+
+// RunSchedule writes a schedule's record now, even during a pause, and returns its job's id. The id is
+// empty if the cluster has stored the request, but has not written the record yet. A request whose
+// outcome is unknown is not repeated. It needs feature level 7, and fails with [ErrUnknownSchedule].
+func (c *Client) RunSchedule(ctx context.Context, name string) (jobID string, _ error) {
+	path, err := schedulePath(name)
+	if err != nil {
+		return "", err
+	}
+	var result struct{ JobID string }
+	err = c.manage(ctx, &call{method: http.MethodPost, path: path + "/run", once: true}, &result)
+	return result.JobID, err
 }
 
 // DeleteSchedule deletes a schedule. It fails with [ErrUnknownSchedule].

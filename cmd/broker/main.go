@@ -9,6 +9,7 @@ import (
 	"os/signal"
 	"runtime"
 	"syscall"
+	_ "time/tzdata" // for $TZ in the image, which has no zone files
 
 	"github.com/skeinmq/skein/internal/cli"
 	"github.com/skeinmq/skein/internal/cli/command"

@@ -24,6 +24,8 @@ type NewSchedule struct {
 	Cron     string          `json:"cron,omitempty"`
 	TimeZone string          `json:"timeZone,omitempty"`
 	Paused   *bool           `json:"paused,omitempty"` // nil leaves a pause as it is
+
+	SkipIfUnfinished bool `json:"skipIfUnfinished,omitempty"`
 }
 
 // PutSchedule creates or replaces a schedule.
@@ -47,14 +49,22 @@ func (c *Client) PutSchedule(ctx context.Context, name string, s NewSchedule, sc
 	return out, resp.status == http.StatusCreated, nil
 }
 
-// Schedule describes a schedule.
-func (c *Client) Schedule(ctx context.Context, name string) (topology.Schedule, json.RawMessage, error) {
-	return getRaw[topology.Schedule](ctx, c, SchedulePath(name))
+// Schedule describes a schedule, with the outcomes of its recent jobs.
+func (c *Client) Schedule(ctx context.Context, name string) (s topology.Schedule, _ json.RawMessage, _ error) {
+	query := url.Values{"outcomes": {"true"}}
+	resp, err := c.do(ctx, request{method: http.MethodGet, path: SchedulePath(name), query: query, accept: "application/json", out: &s, idempotent: true})
+	if err != nil {
+		return s, nil, err
+	}
+	return s, bytes.TrimSpace(resp.body), nil
 }
 
 // SchedulePage returns the first schedules whose names follow after. topic may be empty for all topics.
-func (c *Client) SchedulePage(ctx context.Context, topic, after string) (page topology.ScheduleList, _ error) {
+func (c *Client) SchedulePage(ctx context.Context, topic, after string, withOutcomes bool) (page topology.ScheduleList, _ error) {
 	query := url.Values{}
+	if withOutcomes {
+		query.Set("outcomes", "true")
+	}
 	if topic != "" {
 		query.Set("topic", topic)
 	}
@@ -66,10 +76,10 @@ func (c *Client) SchedulePage(ctx context.Context, topic, after string) (page to
 }
 
 // Schedules lists the schedules of a topic, or all if topic is empty.
-func (c *Client) Schedules(ctx context.Context, topic string) ([]topology.Schedule, error) {
+func (c *Client) Schedules(ctx context.Context, topic string, withOutcomes bool) ([]topology.Schedule, error) {
 	all := []topology.Schedule{}
 	for after := ""; ; {
-		page, err := c.SchedulePage(ctx, topic, after)
+		page, err := c.SchedulePage(ctx, topic, after, withOutcomes)
 		if err != nil {
 			return nil, err
 		}
@@ -85,6 +95,12 @@ func (c *Client) Schedules(ctx context.Context, topic string) ([]topology.Schedu
 func (c *Client) PauseSchedule(ctx context.Context, name string, paused bool) (s topology.Schedule, _ error) {
 	_, err := c.Call(ctx, http.MethodPatch, SchedulePath(name), map[string]bool{"paused": paused}, &s)
 	return s, err
+}
+
+// RunSchedule writes a schedule's record now.
+func (c *Client) RunSchedule(ctx context.Context, name string) (result topology.ScheduleRunResult, _ error) {
+	_, err := c.Call(ctx, http.MethodPost, SchedulePath(name)+"/run", nil, &result)
+	return result, err
 }
 
 // DeleteSchedule deletes a schedule.

@@ -60,6 +60,9 @@ func (a *Accounts) Import(ctx context.Context, accounts manifest.Accounts) error
 		}
 		for _, acl := range from.ACLs {
 			acl, err := CheckACL(acl)
+			if err == nil {
+				err = requireACLLevel(a.cfg.FeatureLevel(), acl)
+			}
 			if err != nil {
 				return err
 			}

@@ -283,7 +283,8 @@ func (m manager) addACLs(ctx context.Context, c core.Caller, acls []core.ACL, mo
 			if err := d.checkExists(a.Principal); err != nil && mode == strict {
 				return err
 			}
-			if err := m.requireLevel4(level4Feature(a)); err != nil {
+			err := cmp.Or(requireACLLevel(m.store.cfg.FeatureLevel(), a), m.requireLevel4(level4Feature(a)))
+			if err != nil {
 				return err
 			}
 			if i := indexACL(d.ACLs, a); i < 0 {

@@ -41,6 +41,7 @@ var operations = map[core.ResourceType][]core.Operation{
 	core.ResourceGroup:           {core.OpAll, core.OpRead, core.OpDelete, core.OpAlter, core.OpDescribe, core.OpAlterConfigs, core.OpDescribeConfigs},
 	core.ResourceTransactionalID: {core.OpAll, core.OpWrite, core.OpDescribe},
 	core.ResourceSubject:         {core.OpAll, core.OpRead, core.OpWrite, core.OpDelete, core.OpAlter, core.OpDescribe},
+	core.ResourceSchedule:        {core.OpAll, core.OpWrite},
 	core.ResourceCluster:         {core.OpAll, core.OpCreate, core.OpAlter, core.OpDescribe, core.OpAlterConfigs, core.OpDescribeConfigs},
 }
 
@@ -53,7 +54,7 @@ const (
 )
 
 var (
-	resources      = []core.ResourceType{core.ResourceTopic, core.ResourceGroup, core.ResourceTransactionalID, core.ResourceSubject, core.ResourceCluster}
+	resources      = []core.ResourceType{core.ResourceTopic, core.ResourceGroup, core.ResourceTransactionalID, core.ResourceSubject, core.ResourceSchedule, core.ResourceCluster}
 	kafkaResources = slices.Concat(resources, []core.ResourceType{"delegation-token", "user"})
 	// Kafka accepts each of its operations on each resource type.
 	kafkaOperations = slices.Concat(operations[core.ResourceTopic], []core.Operation{core.OpIdempotentWrite, "cluster-action", "create-tokens", "describe-tokens"})
@@ -166,6 +167,14 @@ func level4Feature(a core.ACL) string {
 	return ""
 }
 
+// requireACLLevel rejects an ACL for schedules while some broker might not enforce it.
+func requireACLLevel(level topology.FeatureLevel, a core.ACL) error {
+	if a.Resource != core.ResourceSchedule {
+		return nil
+	}
+	return topology.RequireLevel(level, topology.Level7, "an ACL for a schedule")
+}
+
 func checkLimits(q core.Quota) error {
 	if q.ProduceBytesPerSecond < 0 || q.FetchBytesPerSecond < 0 || q.Connections < 0 {
 		return invalid("quota: limits must not be negative; 0 means unlimited")
@@ -203,7 +212,7 @@ func normalizeACL(a core.ACL, mode validation) (_ core.ACL, err error) {
 	}
 	resource, err := units.ParseEnum(string(a.Resource), kafkaResources...)
 	if err != nil || mode == strict && !slices.Contains(resources, resource) {
-		return a, invalid("resource %q: must be topic, group, transactional-id, subject or cluster", a.Resource)
+		return a, invalid("resource %q: must be topic, group, transactional-id, subject, schedule or cluster", a.Resource)
 	}
 	allowed := operations[resource]
 	if mode == lenient {

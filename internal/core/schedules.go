@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"slices"
+	"strings"
 
 	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -20,12 +21,21 @@ type Schedules interface {
 	DescribeSchedule(ctx context.Context, c Caller, name string) (ScheduleStatus, error)
 	// ListSchedules fails unless it can reach every coordinator.
 	ListSchedules(ctx context.Context, c Caller, q ScheduleQuery) (SchedulePage, error)
+	// RunSchedule writes the schedule's record once more, even during a pause. jobID is empty if the request
+	// is stored, but the record is not written yet. Repeating it can write a second record. It needs
+	// topology.Level7.
+	RunSchedule(ctx context.Context, c Caller, target ScheduleTarget) (jobID string, _ error)
+	// ScheduleOutcomes looks up the recent jobs of up to MaxScheduleOutcomes schedules that were returned
+	// to the caller. An unavailable queue makes a result incomplete, and is no error.
+	ScheduleOutcomes(ctx context.Context, c Caller, list []ScheduleStatus) ([]topology.ScheduleOutcomes, error)
 }
 
 // Limits of schedules.
 const (
 	MaxScheduleRecordBytes = 64 << 10
 	MaxSchedulePage        = 1000
+	MaxScheduleOutcomes    = 100
+	MaxScheduleRuns        = 5 // that a schedule remembers
 )
 
 // ScheduleDefinition says what a schedule writes, and when. Its slices are immutable.
@@ -35,6 +45,19 @@ type ScheduleDefinition struct {
 	Value   []byte           `json:"value"` // nil for null
 	Headers []ScheduleHeader `json:"headers,omitempty"`
 	ScheduleTiming
+	// SkipIfUnfinished leaves out a tick until every queue on the topic has finished the previous job.
+	SkipIfUnfinished bool `json:"skipIfUnfinished,omitempty"`
+}
+
+// RequireLevel returns an error if the brokers of a level would ignore or reject a part of d.
+func (d *ScheduleDefinition) RequireLevel(level topology.FeatureLevel) error {
+	switch {
+	case d.SkipIfUnfinished:
+		return topology.RequireLevel(level, topology.Level7, "skipIfUnfinished")
+	case slices.Contains(strings.Fields(strings.ToUpper(d.Cron)), "L"):
+		return topology.RequireLevel(level, topology.Level7, "L in a cron expression")
+	}
+	return nil
 }
 
 // ScheduleHeader is a header of a schedule's records.
@@ -64,7 +87,8 @@ func (d *ScheduleDefinition) Equal(other *ScheduleDefinition) bool {
 	same := func(a, b []byte) bool { return bytes.Equal(a, b) && (a == nil) == (b == nil) }
 	sameHeader := func(a, b ScheduleHeader) bool { return a.Name == b.Name && same(a.Value, b.Value) }
 	sameRecord := same(d.Key, other.Key) && same(d.Value, other.Value) && slices.EqualFunc(d.Headers, other.Headers, sameHeader)
-	return sameRecord && d.Topic == other.Topic && d.ScheduleTiming == other.ScheduleTiming
+	sameTicks := d.ScheduleTiming == other.ScheduleTiming && d.SkipIfUnfinished == other.SkipIfUnfinished
+	return sameRecord && sameTicks && d.Topic == other.Topic
 }
 
 // Schedule is the state of a schedule, as its log and backups store it. Times are in Unix ms.
@@ -82,6 +106,23 @@ type Schedule struct {
 	// Writing is a tick that has fired, while its record is not known to be written. Its offset is a
 	// lower bound.
 	Writing ScheduleRun `json:"writing,omitzero"`
+	// Earlier has the runs before Last, the latest first. It is immutable. Older brokers drop it.
+	Earlier []ScheduleRun `json:"earlier,omitempty"`
+	// Skipped is the latest tick that SkipIfUnfinished has left out.
+	Skipped int64 `json:"skipped,omitempty"`
+}
+
+// Runs returns a copy of the recent runs on the schedule's current topic, the latest first.
+func (s *Schedule) Runs() []ScheduleRun {
+	runs := append([]ScheduleRun{s.Last}, s.Earlier...)
+	return slices.DeleteFunc(runs, func(run ScheduleRun) bool { return run.Tick == 0 || run.Topic != s.Topic })
+}
+
+// AddRun makes run the last one.
+func (s *Schedule) AddRun(run ScheduleRun) {
+	earlier := s.Runs()
+	s.Earlier = append([]ScheduleRun(nil), earlier[:min(len(earlier), MaxScheduleRuns-1)]...)
+	s.Last = run
 }
 
 // ScheduleRun locates the record of one tick.
@@ -91,7 +132,13 @@ type ScheduleRun struct {
 	TopicID   uuid.UUID          `json:"id"`
 	Partition topology.Partition `json:"partition"`
 	Offset    topology.Offset    `json:"offset"`
-	Timestamp int64              `json:"timestamp"` // of the record
+	Timestamp int64              `json:"timestamp"`        // of the record
+	Manual    bool               `json:"manual,omitempty"` // from RunSchedule; Tick is the time of the request
+}
+
+// JobID returns the id of the run's record.
+func (r ScheduleRun) JobID() topology.JobID {
+	return topology.NewJobID(r.Topic, r.Partition, r.Offset, r.Timestamp)
 }
 
 // ScheduleStatus is a schedule and its health.
@@ -99,6 +146,7 @@ type ScheduleStatus struct {
 	Schedule
 	Error        string `json:"error,omitempty"`
 	FailingSince int64  `json:"failingSince,omitempty"` // Unix ms
+	ZoneData     string `json:"zoneData,omitempty"`     // the version of the coordinator's time zone data
 	Redacted     bool   `json:"-"`                      // the key, the value and the headers were removed
 }
 

@@ -85,6 +85,8 @@ const (
 	// These need feature level 4. A subject is a sequence of versions in the schema registry.
 	ResourceTransactionalID ResourceType = "transactional-id"
 	ResourceSubject         ResourceType = "subject"
+	// ResourceSchedule reserves the names of schedules. It needs feature level 7.
+	ResourceSchedule ResourceType = "schedule"
 )
 
 // Operation is an action on a resource, as in Kafka.

@@ -14,6 +14,7 @@ func (n *node) makeCore() (err error) {
 	jobs := queues.NewJobs(n.queues, n.producer.CheckRetained, n.prepareLetterClose)
 	n.handleCalls(jobs.Calls())
 	n.makeDeadLetters(queues.NewRetrier(n.queues))
+	n.makeSchedules(jobs)
 	n.core = core.Broker{
 		Jobs: jobs, DeadLetters: n.deadLetters, SQSQueues: queues.NewSQS(n.queues, n.catalogue),
 		Appender: n.producer, Outbox: n.outbox, Schedules: n.schedules,

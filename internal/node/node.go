@@ -189,7 +189,7 @@ func openNode(cfg Config, members discovery.Discoverer, lock *localdb.DirLock) (
 	}
 	for _, step := range []func() error{
 		n.openObjectStore, n.openDisk, n.makeGossip, n.makeAgeClock, n.makeReplication, n.makeOwnership, n.makeHealth, n.makeReads, n.makeWriter, n.makeCatalogue, n.makeTxnLogs,
-		n.makeArchiver, n.makeCleaner, n.makeScrubber, n.makeAccounts, n.makeServices, n.makeKafkaGroups, n.makeQueues, n.makeImports, n.makeTransactions, n.makeOutbox, n.makeSchedules, n.makeLag, n.makeLifecycle, n.makeCore,
+		n.makeArchiver, n.makeCleaner, n.makeScrubber, n.makeAccounts, n.makeServices, n.makeKafkaGroups, n.makeQueues, n.makeImports, n.makeTransactions, n.makeOutbox, n.makeLag, n.makeLifecycle, n.makeCore,
 		n.makeSchemas, n.makeLinks, n.makeBackups, n.openListeners, n.openKafka, n.openGossip,
 	} {
 		if err := step(); err != nil {

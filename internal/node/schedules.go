@@ -7,14 +7,13 @@ import (
 	"github.com/skeinmq/skein/internal/schedules"
 )
 
-func (n *node) makeSchedules() error {
+func (n *node) makeSchedules(jobs schedules.Queues) {
 	n.schedules = schedules.New(schedules.Config{
 		Config: n.statelogConfig("schedules"),
 		Topics: n.catalogue, Sealer: n.producer.Sealer(n.catalogue.DefaultPartitions), Writer: n.outbox.Writer(),
-		Authorize: n.authorizeTick, Registerer: n.registry,
+		Queues: jobs, Authorize: n.authorizeTick, Registerer: n.registry,
 	})
 	n.handleCalls(n.schedules.Calls())
-	return nil
 }
 
 func (n *node) authorizeTick(creator core.PushOwner, topic string, size int) error {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -13,6 +14,7 @@ import (
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/schedules/timetable"
+	"golang.org/x/sync/singleflight"
 )
 
 const (
@@ -31,13 +33,14 @@ type performer struct {
 	cfg     *Config
 	ticks   *prometheus.CounterVec
 	sampled zerolog.Logger
+	listing singleflight.Group // of the queues
 }
 
 func newPerformer(cfg *Config) *performer {
 	p := &performer{cfg: cfg, sampled: cfg.Logger.Sample(&zerolog.BurstSampler{Burst: 3, Period: time.Minute})}
 	p.ticks = metric.With(cfg.Registerer).CounterVec("skein_schedule_ticks_total",
-		"Ticks that this broker completed as a coordinator, by outcome: written, dropped with their topic, or unknown.", "outcome")
-	for _, outcome := range []string{"written", "dropped", "unknown"} {
+		"Ticks that this broker completed as a coordinator, by outcome: written, skipped, dropped with their topic, or unknown.", "outcome")
+	for _, outcome := range []string{"written", "skipped", "dropped", "unknown"} {
 		p.ticks.WithLabelValues(outcome)
 	}
 	return p
@@ -47,7 +50,11 @@ func newPerformer(cfg *Config) *performer {
 func (p *performer) perform(ctx context.Context, effect any) error {
 	switch effect := effect.(type) {
 	case *timetable.Seal:
-		ctx, cancel := context.WithTimeout(ctx, prepareTimeout)
+		timeout := prepareTimeout
+		if slices.ContainsFunc(effect.Ticks, awaitsJobs) {
+			timeout += lookupTimeout
+		}
+		ctx, cancel := context.WithTimeout(ctx, timeout)
 		defer cancel()
 		p.seal(ctx, effect)
 		if len(effect.Failures) > 0 {
@@ -101,14 +108,18 @@ func (p *performer) seal(ctx context.Context, call *timetable.Seal) {
 		call.Standby = true
 		return
 	}
+	due := call.Ticks
+	if err == nil {
+		due = p.skipUnfinished(ctx, call)
+	}
 	var permitted []timetable.Tick
-	for i, tick := range call.Ticks {
+	for i, tick := range due {
 		size := tick.Definition.RecordBytes() + len(topology.HeaderScheduledAt) + len(time.RFC3339)
 		if tick.Charged {
 			size = 0
 		}
 		if err := p.cfg.Authorize(tick.Creator, call.Topic, size); err != nil {
-			call.Failures = append(call.Failures, timetable.Failure{Ticks: call.Ticks[i : i+1], Err: err})
+			call.Failures = append(call.Failures, timetable.Failure{Ticks: due[i : i+1], Err: err})
 		} else {
 			tick.Charged = true
 			permitted = append(permitted, tick)

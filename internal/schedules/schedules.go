@@ -43,6 +43,7 @@ type Config struct {
 	Topics Topics
 	Sealer Sealer
 	Writer Writer
+	Queues Queues
 	// Authorize returns nil if the creator of a schedule may write size bytes to a topic now.
 	Authorize  func(creator core.PushOwner, topic string, size int) error
 	Registerer prometheus.Registerer
@@ -75,6 +76,7 @@ type Service struct {
 	put      call.Call[core.SchedulePut, putResult]
 	pause    call.Call[pauseRequest, lookup]
 	delete   call.Call[core.ScheduleTarget, lookup]
+	run      call.Call[core.ScheduleTarget, runResult]
 	describe call.Call[string, lookup]
 	list     call.Call[listRequest, core.SchedulePage]
 	restore  call.Call[[]core.Schedule, call.None]
@@ -136,6 +138,7 @@ func New(cfg Config) *Service {
 	s.put = call.New(s.Set, "schedules/put", s.handlePut)
 	s.pause = call.New(s.Set, "schedules/pause", s.handlePause)
 	s.delete = call.New(s.Set, "schedules/delete", s.handleDelete)
+	s.run = call.New(s.Set, "schedules/run", s.handleRun)
 	s.describe = call.New(s.Set, "schedules/describe", s.handleDescribe)
 	s.list = call.New(s.Set, "schedules/list", s.handleList)
 	s.restore = call.New(s.Set, "schedules/restore", s.handleRestore)
@@ -145,6 +148,11 @@ func New(cfg Config) *Service {
 
 // Run fires the ticks of the schedules that this broker coordinates, until ctx ends.
 func (s *Service) Run(ctx context.Context) error {
+	version, err := timing.ZoneData()
+	if err != nil {
+		s.cfg.Logger.Error().Err(err).Msg("cannot read the time zone data in ZONEINFO")
+	}
+	s.cfg.Logger.Info().Str("version", version).Msg("loaded time zone data")
 	s.driver.Run(ctx)
 	return nil
 }
@@ -165,7 +173,7 @@ func request[T any](ctx context.Context, shard *statelog.Shard[*timetable.Machin
 }
 
 // normalize validates a definition as far as that does not depend on its topic.
-func normalize(d *core.ScheduleDefinition) (err error) {
+func (s *Service) normalize(d *core.ScheduleDefinition) (err error) {
 	if err := topology.CheckTopicName(d.Topic, false); err != nil {
 		return err
 	}
@@ -176,12 +184,15 @@ func normalize(d *core.ScheduleDefinition) (err error) {
 		return core.Invalid("headers: each tick sets %s", topology.HeaderScheduledAt)
 	}
 	d.ScheduleTiming, err = timing.Normalize(d.ScheduleTiming, time.Now())
-	return err
+	if err != nil {
+		return err
+	}
+	return d.RequireLevel(s.cfg.FeatureLevel())
 }
 
 // PutSchedule implements core.Schedules. Like a produce request, it may create the topic.
 func (s *Service) PutSchedule(ctx context.Context, c core.Caller, r core.SchedulePut) (core.ScheduleStatus, bool, error) {
-	if err := cmp.Or(s.checkName(r.Name), normalize(&r.Definition)); err != nil {
+	if err := cmp.Or(s.checkName(r.Name), s.normalize(&r.Definition)); err != nil {
 		return core.ScheduleStatus{}, false, err
 	}
 	sample := core.OutboxRequest{
@@ -338,7 +349,7 @@ func (s *Service) Export(ctx context.Context) (all []core.Schedule, _ error) {
 func (s *Service) Import(ctx context.Context, list []core.Schedule) error {
 	byShard := map[*statelog.Shard[*timetable.Machine]][]core.Schedule{}
 	for _, schedule := range list {
-		if err := cmp.Or(s.checkName(schedule.Name), normalize(&schedule.ScheduleDefinition)); err != nil {
+		if err := cmp.Or(s.checkName(schedule.Name), s.normalize(&schedule.ScheduleDefinition)); err != nil {
 			return fmt.Errorf("%.255q: %w", schedule.Name, err)
 		}
 		shard := s.driver.ShardOf(schedule.Name)
@@ -361,7 +372,7 @@ func (s *Service) handleRestore(ctx context.Context, list []core.Schedule) (call
 	}
 	return request(ctx, s.driver.ShardOf(list[0].Name), func(m *timetable.Machine) (call.None, error) {
 		for _, schedule := range list {
-			if err := m.Import(schedule); err != nil {
+			if err := m.Import(time.Now(), schedule); err != nil {
 				return call.None{}, err
 			}
 		}

@@ -431,6 +431,14 @@ export class Client {
     return paginate(this.#cluster, schedules.listSchedulesCall(filter));
   }
 
+  /**
+   * Writes a schedule's record now, even during a pause, or throws UnknownSchedule. Returns the job's id, unless the
+   * cluster has stored the request but not yet the record. A request whose outcome is unknown is not repeated.
+   */
+  async runSchedule(name: string): Promise<string | undefined> {
+    return this.#cluster.run(schedules.runScheduleCall(name));
+  }
+
   /** Deletes a schedule, or throws UnknownSchedule. */
   async deleteSchedule(name: string): Promise<void> {
     await schedules.deleteSchedule(this.#cluster, name);

@@ -17,6 +17,8 @@ export interface ScheduleOptions extends Pick<Message, "key" | "headers"> {
   timeZone?: string;
   /** Without it, a new schedule runs, and an existing one stays as it is. */
   paused?: boolean;
+  /** Leaves out a tick while the previous job has not finished. */
+  skipIfUnfinished?: boolean;
 }
 
 export interface ScheduleStatus<T = unknown> {
@@ -37,6 +39,8 @@ export interface ScheduleStatus<T = unknown> {
   lastJobId?: string;
   /** Why the due tick is not written yet. */
   error?: string;
+  skipIfUnfinished?: boolean;
+  lastSkipped?: Date;
 }
 
 interface WireSchedule
@@ -49,6 +53,8 @@ interface WireSchedule
   every?: string;
   nextRun?: string;
   lastRun?: string;
+  skipIfUnfinished?: boolean;
+  lastSkipped?: string;
 }
 
 /** Brokers embed a value that is JSON, unless it looks like their wrapper. */
@@ -74,6 +80,8 @@ function decodeSchedule<T>(item: WireSchedule): ScheduleStatus<T> {
     lastRun: optionalDate(item.lastRun),
     lastJobId,
     error,
+    skipIfUnfinished: item.skipIfUnfinished,
+    lastSkipped: optionalDate(item.lastSkipped),
   };
 }
 
@@ -87,15 +95,22 @@ export function putScheduleCall<T>(
   value: T,
   options: ScheduleOptions,
 ): Call<ScheduleStatus<T>> {
-  checkOptions(options, "everyMs", "cron", "timeZone", "key", "headers", "paused");
+  checkOptions(options, "everyMs", "cron", "timeZone", "key", "headers", "paused", "skipIfUnfinished");
   const { everyMs, cron, timeZone, key, headers, paused } = options;
   const record = encodeMessage({ value, key, headers });
-  const body = JSON.stringify({ ...record, topic, every: formatMs("everyMs", everyMs), cron, timeZone, paused });
+  const every = formatMs("everyMs", everyMs);
+  const skipIfUnfinished = options.skipIfUnfinished || undefined; // older brokers reject the field
+  const body = JSON.stringify({ ...record, topic, every, cron, timeZone, paused, skipIfUnfinished });
   return level6({ method: "PUT", path: pathOf(name), body, parse: decodeSchedule<T> });
 }
 
 export function getScheduleCall<T>(name: string): Call<ScheduleStatus<T>> {
   return level6({ method: "GET", path: pathOf(name), parse: decodeSchedule<T> });
+}
+
+export function runScheduleCall(name: string): Call<string | undefined> {
+  const parse = (result: { jobId?: string }): string | undefined => result.jobId;
+  return { method: "POST", path: `${pathOf(name)}/run`, once: true, parse };
 }
 
 export function listSchedulesCall(filter: { topic?: string }): Call<Part<ScheduleStatus>> {

@@ -3,6 +3,7 @@ package restore
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/manifest"
@@ -35,13 +36,15 @@ func rewind(s core.Schedule, t *Topic) core.Schedule {
 		inTopic := run.Tick != 0 && run.TopicID.String() == t.ID && run.Partition >= 0 && int(run.Partition) < len(t.Logs)
 		return inTopic && run.Offset >= t.Logs[run.Partition].End
 	}
-	if isMissing(s.Writing) {
-		s.Next = s.Writing.Tick
+	for _, run := range []core.ScheduleRun{s.Writing, s.Last} {
+		if isMissing(run) && !run.Manual {
+			s.Next = run.Tick
+		}
 	}
 	if isMissing(s.Last) {
-		s.Next = s.Last.Tick
 		s.Last = core.ScheduleRun{}
 	}
+	s.Earlier = slices.DeleteFunc(slices.Clone(s.Earlier), isMissing)
 	return s
 }
 
@@ -52,7 +55,7 @@ func (r *Run) applySchedules(ctx context.Context) error {
 		fixedBytes   = 512
 		maxSchedules = 1000
 	)
-	size := func(s core.Schedule) int { return fixedBytes + s.RecordBytes() }
+	size := func(s core.Schedule) int { return fixedBytes*(1+len(s.Earlier)) + s.RecordBytes() }
 	affected := func(s core.Schedule) []*restoring { return []*restoring{r.byName[s.Topic]} }
 	requests := split(r.Plan.Schedules, maxSchedules, size)
 	return eachBatch(ctx, &r.failures, requests, affected, func(ctx context.Context, schedules []core.Schedule) error {

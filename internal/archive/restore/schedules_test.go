@@ -26,6 +26,7 @@ func TestS3OnlyTicksThatTheCutLacksAreDueAgain(t *testing.T) {
 		"writing after the cut":   {last: run(100, 9), writing: run(200, 10), want: 200},
 		"possibly in the cut":     {last: run(100, 8), writing: run(200, 9), want: 300},
 		"both after the cut":      {last: run(100, 10), writing: run(200, 11), want: 100},
+		"manual, after the cut":   {last: core.ScheduleRun{Tick: 250, TopicID: id, Offset: 10, Manual: true}, want: 300},
 		"in a topic that is gone": {last: core.ScheduleRun{Tick: 200, TopicID: uuid.New(), Offset: 10}, want: 300},
 	} {
 		p := Plan{Topics: []Topic{topic}}

@@ -80,7 +80,7 @@ func (a commands) aclChangeCommand(verb, short string, apply func(*apiclient.Cli
 		if err != nil {
 			return command.Usage(c, err)
 		}
-		for _, name := range slices.Concat(f.groups, f.transactionalIDs, f.subjects) {
+		for _, name := range slices.Concat(f.groups, f.transactionalIDs, f.subjects, f.schedules) {
 			if strings.Contains(name, ",") {
 				a.Warn(fmt.Sprintf("%q is one name, because such names may contain commas; repeat the flag for several", name))
 			}
@@ -95,10 +95,11 @@ func (a commands) aclChangeCommand(verb, short string, apply func(*apiclient.Cli
 	fs.StringArrayVarP(&f.groups, "group", "g", nil, "group `NAME`, or '*' for all (repeatable)")
 	fs.StringArrayVar(&f.transactionalIDs, "transactional-id", nil, "Kafka transactional `ID`, or '*' for all (repeatable)")
 	fs.StringArrayVar(&f.subjects, "subject", nil, "schema registry subject `NAME`, or '*' for all (repeatable)")
+	fs.StringArrayVar(&f.schedules, "schedule", nil, "schedule `NAME`; once it is allowed to some principals, no others can set it (repeatable)")
 	fs.BoolVar(&f.cluster, "cluster", false, "apply --operation to the cluster")
 	fs.BoolVar(&f.prefix, "prefix", false, "treat names and ids as prefixes")
 	fs.StringSliceVar(&f.operations, "operation", nil, "read, write, create, delete, alter, describe, alter-configs, describe-configs or all (repeatable)")
-	fs.BoolVar(&f.producer, "producer", false, "shortcut for write and create on the topics, write on the transactional ids, and read and write on the subjects")
+	fs.BoolVar(&f.producer, "producer", false, "shortcut for write and create on the topics, write on the transactional ids and schedules, and read and write on the subjects")
 	fs.BoolVar(&f.consumer, "consumer", false, "shortcut for read on the topics, groups and subjects")
 	fs.StringVar(&f.host, "host", "", "apply only to clients with this IP `ADDRESS`, or in this CIDR network")
 	fs.BoolVar(&f.deny, "deny", false, "deny instead of allow")
@@ -108,6 +109,7 @@ func (a commands) aclChangeCommand(verb, short string, apply func(*apiclient.Cli
 type aclFlags struct {
 	topics, groups, operations []string
 	transactionalIDs, subjects []string
+	schedules                  []string
 	producer, consumer         bool
 	cluster, prefix, deny      bool
 	host                       string
@@ -115,8 +117,8 @@ type aclFlags struct {
 
 func (f aclFlags) check() error {
 	switch {
-	case len(f.topics)+len(f.groups)+len(f.transactionalIDs)+len(f.subjects) == 0 && !f.cluster:
-		return errors.New("--topic, --group, --transactional-id, --subject or --cluster is required")
+	case len(f.topics)+len(f.groups)+len(f.transactionalIDs)+len(f.subjects)+len(f.schedules) == 0 && !f.cluster:
+		return errors.New("--topic, --group, --transactional-id, --subject, --schedule or --cluster is required")
 	case (f.producer || f.consumer) == (len(f.operations) > 0):
 		return errors.New("use either --operation or the shortcuts --producer and --consumer")
 	case f.cluster && len(f.operations) == 0:
@@ -127,8 +129,10 @@ func (f aclFlags) check() error {
 		return errors.New("--producer does not apply to --group")
 	case f.consumer && !f.producer && len(f.transactionalIDs) > 0:
 		return errors.New("--consumer does not apply to --transactional-id")
+	case f.consumer && !f.producer && len(f.schedules) > 0:
+		return errors.New("--consumer does not apply to --schedule")
 	}
-	for _, name := range slices.Concat(f.topics, f.groups, f.transactionalIDs, f.subjects) {
+	for _, name := range slices.Concat(f.topics, f.groups, f.transactionalIDs, f.subjects, f.schedules) {
 		if name == "" || strings.HasSuffix(name, "*") && (name != "*" || f.prefix) {
 			return fmt.Errorf("invalid name %q: use a full name, a prefix with --prefix, or '*' alone", name)
 		}
@@ -151,6 +155,7 @@ func (f aclFlags) expand(principal string) (acls []core.ACL, _ error) {
 		add(core.OpCreate, core.ResourceTopic, f.topics...)
 		add(core.OpWrite, core.ResourceTransactionalID, f.transactionalIDs...)
 		add(core.OpWrite, core.ResourceSubject, f.subjects...)
+		add(core.OpWrite, core.ResourceSchedule, f.schedules...)
 	}
 	if f.producer || f.consumer {
 		add(core.OpRead, core.ResourceSubject, f.subjects...)
@@ -169,6 +174,7 @@ func (f aclFlags) expand(principal string) (acls []core.ACL, _ error) {
 		add(op, core.ResourceGroup, f.groups...)
 		add(op, core.ResourceTransactionalID, f.transactionalIDs...)
 		add(op, core.ResourceSubject, f.subjects...)
+		add(op, core.ResourceSchedule, f.schedules...)
 		if f.cluster {
 			add(op, core.ResourceCluster, "")
 		}

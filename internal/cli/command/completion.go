@@ -36,7 +36,7 @@ func (conn *Connection) completers() map[string]Completer {
 
 // listSchedules returns only the first page, because a shell is waiting.
 func listSchedules(client *apiclient.Client, ctx context.Context) ([]topology.Schedule, json.RawMessage, error) {
-	page, err := client.SchedulePage(ctx, "", "")
+	page, err := client.SchedulePage(ctx, "", "", false)
 	return page.Schedules, nil, err
 }
 

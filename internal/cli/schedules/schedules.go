@@ -27,7 +27,7 @@ func Command(env *command.Env, conn *command.Connection) *cobra.Command {
 	c := command.Group("schedules", "Write records at set times",
 		`Write records at set times. Each tick of a schedule writes exactly one record
 to its topic, from which a queue's workers take it as a job.`,
-		a.listCommand(), a.describeCommand(), a.setCommand(),
+		a.listCommand(), a.describeCommand(), a.setCommand(), a.runCommand(),
 		a.pauseCommand("pause", "Stop the ticks of schedules", true),
 		a.pauseCommand("resume", "Continue paused schedules with their next tick", false),
 		a.deleteCommand())
@@ -58,8 +58,9 @@ func state(s topology.Schedule) string {
 
 func (a commands) listCommand() *cobra.Command {
 	var topic string
+	var withOutcomes bool
 	list := func(client *apiclient.Client, ctx context.Context) ([]topology.Schedule, json.RawMessage, error) {
-		all, err := client.Schedules(ctx, topic)
+		all, err := client.Schedules(ctx, topic, withOutcomes)
 		if err != nil {
 			return nil, nil, err
 		}
@@ -67,13 +68,14 @@ func (a commands) listCommand() *cobra.Command {
 		return all, raw, err
 	}
 	c := command.List(a.conn, "schedules", list, func(all []topology.Schedule) *command.Table {
-		t := command.NewTable("NAME", "TOPIC", "WHEN", "LAST RUN", "NEXT RUN", "STATE")
+		t := command.NewTable("NAME", "TOPIC", "WHEN", "LAST RUN", "NEXT RUN", "STATE", "RECENT JOBS")
 		for _, s := range all {
-			t.Row(command.PrintableID(s.Name), s.Topic, timing(s), command.FormatTime(s.LastRun), command.FormatTime(s.NextRun), state(s))
+			t.Row(command.PrintableID(s.Name), s.Topic, timing(s), command.FormatTime(s.LastRun), command.FormatTime(s.NextRun), state(s), recentJobs(s))
 		}
 		return t
 	})
 	c.Flags().StringVarP(&topic, "topic", "t", "", "list only the schedules of this topic")
+	c.Flags().BoolVar(&withOutcomes, "outcomes", true, "look up the recent jobs, the latest first; --outcomes=false is faster")
 	return c
 }
 
@@ -100,6 +102,7 @@ func (a commands) describeCommand() *cobra.Command {
 			{"Last job", cmp.Or(s.LastJobID, "-")},
 			{"Creator", command.PrintableID(cmp.Or(s.Creator, "-"))},
 		}
+		fields = append(fields, runFields(s)...)
 		if s.Redacted {
 			return command.WriteFields(a.Out, append(fields, [2]string{"Record", "hidden, because you may not read the topic"})...)
 		}
@@ -212,6 +215,7 @@ schedule stays paused unless you pass --paused=false.`,
 	flags.StringVar(&f.schedule.Every, "every", "", "`INTERVAL` of at least 1s, such as 30s, 5m or 1d")
 	flags.StringVar(&f.schedule.Cron, "cron", "", "cron `EXPRESSION` with five fields, or a shorthand such as @daily")
 	flags.StringVar(&f.schedule.TimeZone, "time-zone", "", "IANA `ZONE` of --cron, such as Europe/Berlin (default: UTC)")
+	flags.BoolVar(&f.schedule.SkipIfUnfinished, "skip-if-unfinished", false, "leave out a tick while the previous job has not finished")
 	flags.BoolVar(&f.paused, "paused", false, "also pause it, or with --paused=false resume it")
 	flags.StringVar(&f.schemas.Schema, "schema", "", "validate and encode the JSON value with a schema of the subject TOPIC-value: latest or an `ID`")
 	flags.StringVar(&f.schemas.KeySchema, "key-schema", "", "the same for the key and the subject TOPIC-key: latest or an `ID`")

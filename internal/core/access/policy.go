@@ -157,10 +157,11 @@ type index struct {
 	rules    map[scope]rules
 	networks map[string][]netip.Prefix // of each principal's scopes
 	quotas   map[string]core.Quota
+	reserved rules // the ACLs of all principals for schedules
 }
 
 func newIndex(p *core.Policy) *index {
-	x := &index{source: p, rules: map[scope]rules{}, networks: map[string][]netip.Prefix{}, quotas: map[string]core.Quota{}}
+	x := &index{source: p, rules: map[scope]rules{}, networks: map[string][]netip.Prefix{}, quotas: map[string]core.Quota{}, reserved: rules{}}
 	for _, acl := range p.ACLs {
 		s := scope{principal: acl.Principal}
 		if acl.Host != "" {
@@ -173,6 +174,9 @@ func newIndex(p *core.Policy) *index {
 			}
 		}
 		x.rules[s].add(acl)
+		if acl.Resource == core.ResourceSchedule {
+			x.reserved.add(acl)
+		}
 	}
 	for _, q := range p.Quotas {
 		x.quotas[q.Principal] = q
@@ -181,7 +185,7 @@ func newIndex(p *core.Policy) *index {
 }
 
 func (x *index) grantsOf(principal string, from core.Origin) grants {
-	gr := grants{own: x.rules[scope{principal: principal}]}
+	gr := grants{own: x.rules[scope{principal: principal}], reserved: x.reserved}
 	x.addHostRules(&gr, principal, from.Addr)
 	if principal != core.Anonymous {
 		gr.shared = x.rules[scope{principal: core.AnyPrincipal}]
@@ -225,6 +229,7 @@ type grants struct {
 	own, shared rules
 	narrow      []rules // for the caller's host or certificate subject
 	denying     []rules // only their denies count
+	reserved    rules   // as in index
 	quota       core.Quota
 }
 
@@ -259,6 +264,17 @@ func (gr *grants) match(resource core.ResourceType, name string) effect {
 func (gr *grants) covers(resource core.ResourceType) bool {
 	has := func(r rules) bool { return r[resource] != nil }
 	return has(gr.own) || has(gr.shared) || slices.ContainsFunc(gr.narrow, has)
+}
+
+// mayNameSchedule reports whether the caller may set a schedule with this name. A name is free for
+// everyone until an ACL allows it to someone.
+func (gr *grants) mayNameSchedule(name string) bool {
+	own := gr.match(core.ResourceSchedule, name)
+	if own.deny.has(core.OpWrite) {
+		return false
+	}
+	isReserved := gr.reserved[core.ResourceSchedule].match(name).allow.has(core.OpWrite)
+	return !isReserved || own.allow.has(core.OpWrite)
 }
 
 func (gr *grants) hidesTopic(name string) bool {

@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net/netip"
+	"slices"
 
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -13,9 +15,10 @@ import (
 // schedules gives a schedule the ACLs of its topic:
 //
 //   - Seeing it needs describe. Its record is shown only to its creator, and with read.
-//   - Setting it needs write.
+//   - Setting it needs write, and also write on its name if an ACL reserves that.
 //   - Replacing, pausing or deleting it needs alter. Write is enough for its creator, and for anyone once
 //     the creator has lost that permission.
+//   - Running it now needs the same, and write.
 type schedules struct {
 	g    *Guard
 	next core.Schedules
@@ -129,8 +132,12 @@ func (s schedules) redact(c core.Caller, status *core.ScheduleStatus) {
 }
 
 func (s schedules) PutSchedule(ctx context.Context, c core.Caller, r core.SchedulePut) (status core.ScheduleStatus, created bool, err error) {
-	if err := s.g.Authorize(c, core.OpWrite, core.ResourceTopic, r.Definition.Topic); err != nil {
+	gr, err := s.g.require(c, core.OpWrite, core.ResourceTopic, r.Definition.Topic)
+	if err != nil {
 		return status, false, err
+	}
+	if !gr.mayNameSchedule(r.Name) {
+		return status, false, s.g.deny(c, core.OpWrite, core.ResourceSchedule, r.Name)
 	}
 	r.Creator = *s.g.pushOwner(c)
 	if s.g.cfg.AutoCreate {
@@ -170,6 +177,40 @@ func (s schedules) DeleteSchedule(ctx context.Context, c core.Caller, target cor
 	})
 	s.g.audit.changed(c, "delete-schedule", target.Name, nil, err)
 	return err
+}
+
+func (s schedules) RunSchedule(ctx context.Context, c core.Caller, target core.ScheduleTarget) (jobID string, err error) {
+	err = s.change(ctx, c, target.Name, func(checked core.ScheduleTarget, existing *core.Schedule) (err error) {
+		if existing != nil && !s.g.Permits(c, core.OpWrite, core.ResourceTopic, existing.Topic) {
+			return s.deny(c, core.OpWrite, existing)
+		}
+		jobID, err = s.next.RunSchedule(ctx, c, checked)
+		return err
+	})
+	s.g.audit.changed(c, "run-schedule", target.Name, nil, err)
+	return jobID, err
+}
+
+// ScheduleOutcomes leaves out the queues that the caller may not describe.
+func (s schedules) ScheduleOutcomes(ctx context.Context, c core.Caller, list []core.ScheduleStatus) ([]topology.ScheduleOutcomes, error) {
+	gr, err := s.grantsOf(c, core.OpDescribe)
+	if err != nil {
+		return nil, err
+	}
+	for i := range list {
+		if gr.hidesTopic(list[i].Topic) {
+			return nil, s.deny(c, core.OpDescribe, &list[i].Schedule)
+		}
+	}
+	all, err := s.next.ScheduleOutcomes(ctx, c, list)
+	isHidden := func(queue string) bool { return !gr.on(core.ResourceGroup, queue).has(core.OpDescribe) }
+	for i := range all {
+		all[i].Queues = slices.DeleteFunc(all[i].Queues, isHidden)
+		for _, run := range all[i].Runs {
+			maps.DeleteFunc(run.States, func(queue string, _ topology.QueueState) bool { return isHidden(queue) })
+		}
+	}
+	return all, err
 }
 
 func (s schedules) DescribeSchedule(ctx context.Context, c core.Caller, name string) (core.ScheduleStatus, error) {

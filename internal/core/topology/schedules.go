@@ -42,6 +42,11 @@ type Schedule struct {
 	LastJobID    string    `json:"lastJobId,omitempty"`
 	Error        string    `json:"error,omitempty"` // why the current tick is not written yet
 	FailingSince time.Time `json:"failingSince,omitzero"`
+
+	SkipIfUnfinished bool              `json:"skipIfUnfinished,omitempty"`
+	LastSkipped      time.Time         `json:"lastSkipped,omitzero"`
+	TimeZoneData     string            `json:"timeZoneData,omitempty"` // IANA's version, such as "2026f"
+	Outcomes         *ScheduleOutcomes `json:"outcomes,omitempty"`     // if they were requested
 }
 
 // ScheduleList is a page of schedules, ordered by name.

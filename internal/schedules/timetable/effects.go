@@ -17,6 +17,9 @@ type Tick struct {
 	// Charged means that the creator's quota has paid for the record. Seal sets it in its results, and
 	// a retry keeps it. Otherwise a failing schedule would use up the quota of its creator's other writes.
 	Charged bool
+	Manual  bool
+	// Awaited has the runs whose jobs must have finished. Otherwise the tick is skipped.
+	Awaited []core.ScheduleRun
 
 	attempt int64
 }
@@ -28,6 +31,7 @@ type Seal struct {
 
 	Drafts   []Draft
 	Failures []Failure
+	Skipped  []Tick
 	Standby  bool // the topic is one, so there are no other results
 }
 

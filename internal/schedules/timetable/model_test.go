@@ -20,9 +20,10 @@ var steady = map[string]time.Duration{"steady-1": time.Second, "steady-3": 3 * t
 
 type model struct {
 	*world
-	rng     *rand.Rand
-	created int      // schedules so far; each has its number as its key
-	zombies []*Write // of deposed coordinators, which may still arrive
+	rng       *rand.Rand
+	created   int      // schedules so far; each has its number as its key
+	zombies   []*Write // of deposed coordinators, which may still arrive
+	requested []int64  // the manual ticks of steady-3 that were confirmed
 }
 
 // TestS1Model runs random changes, faults, failovers and steps of the clock.
@@ -58,6 +59,8 @@ func (m *model) act() {
 		m.advance(time.Duration(m.rng.IntN(700)) * time.Millisecond)
 	case n < 84:
 		m.advance(time.Duration(m.rng.IntN(150)-20) * time.Second)
+	case n < 86:
+		m.runNow()
 	case n < 93:
 		m.change()
 	case n < 95:
@@ -69,6 +72,13 @@ func (m *model) act() {
 	default:
 		m.crash()
 	}
+}
+
+func (m *model) runNow() {
+	tick, err := m.m.Run(m.now, core.ScheduleTarget{Name: "steady-3"})
+	m.must(err)
+	m.flush()
+	m.requested = append(m.requested, tick)
 }
 
 func (m *model) completeEffect() {
@@ -112,6 +122,7 @@ func (m *model) change() {
 		r.Definition.Topic = []string{"t", "u"}[m.rng.IntN(2)]
 		r.Definition.Value = fmt.Append(nil, m.rng.IntN(3))
 		r.Definition.Key = current.Key
+		r.Definition.SkipIfUnfinished = m.rng.IntN(2) == 0
 		if !exists {
 			m.created++
 			r.Definition.Key = fmt.Append(nil, m.created)
@@ -173,8 +184,15 @@ func (m *model) checkRecords(start int64) {
 	for name := range steady {
 		last[[2]string{name, ""}] = start
 	}
+	shown := map[[2]string]int64{} // like last, with the manual ticks
+	var manual []int64
 	for _, r := range m.records {
 		id := [2]string{r.Name, r.Key}
+		shown[id] = r.At
+		if r.Manual {
+			manual = append(manual, r.At)
+			continue
+		}
 		if r.At <= last[id] || r.At > r.Sealed {
 			m.t.Fatalf("%+v is early, or does not follow the tick at %d", r, last[id])
 		}
@@ -187,11 +205,15 @@ func (m *model) checkRecords(start int64) {
 		}
 		last[id] = r.At
 	}
+	want := slices.Compact(m.requested)
+	if !slices.Equal(manual, want) {
+		m.t.Errorf("got the manual ticks %v, want %v", manual, want)
+	}
 	for _, s := range m.m.List(core.ScheduleQuery{Limit: 100}).Schedules {
 		if !s.Paused && (s.Next <= m.now.UnixMilli() || s.Error != "") {
 			m.t.Errorf("%+v has not recovered at %d", s, m.now.UnixMilli())
 		}
-		if want := last[[2]string{s.Name, string(s.Key)}]; s.Last.Tick != want {
+		if want := shown[[2]string{s.Name, string(s.Key)}]; s.Last.Tick != want {
 			m.t.Errorf("%+v does not show its last tick, %d", s, want)
 		}
 		if r := m.records[s.Last.Offset]; s.Last.Tick != 0 && (r.Name != s.Name || r.At != s.Last.Tick) {

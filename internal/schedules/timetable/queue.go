@@ -3,7 +3,12 @@ package timetable
 // queue is a heap of schedules, ordered by when their next tick starts.
 type queue []*entry
 
-func (e *entry) dueAt() int64 { return max(e.Next, e.retryAt) }
+func (e *entry) dueAt() int64 {
+	if e.Requested != 0 {
+		return e.retryAt
+	}
+	return max(e.Next, e.retryAt)
+}
 
 func (q queue) Len() int { return len(q) }
 

@@ -40,9 +40,10 @@ type batch struct {
 }
 
 type firedTick struct {
-	Name string `json:"name"`
-	At   int64  `json:"at"`
-	Next int64  `json:"next"` // the schedule's following tick
+	Name   string `json:"name"`
+	At     int64  `json:"at"`
+	Next   int64  `json:"next"` // the schedule's following tick
+	Manual bool   `json:"manual,omitempty"`
 }
 
 // completion ends a batch.
@@ -71,6 +72,7 @@ func (m *Machine) NextTick() time.Time {
 // Tick implements statelog.Machine. It starts the due ticks.
 func (m *Machine) Tick(now time.Time) {
 	m.recheck = now.Add(clockInterval)
+	m.checkClock(now)
 	byTopic := map[string][]Tick{}
 	for len(m.queue) > 0 && m.queue[0].dueAt() <= now.UnixMilli() {
 		e := heap.Pop(&m.queue).(*entry)
@@ -78,18 +80,30 @@ func (m *Machine) Tick(now time.Time) {
 			m.retryLater(now, e, e.unusable)
 			continue
 		}
-		at := e.Next
-		if now.UnixMilli()-at > Grace.Milliseconds() {
-			at = e.timing.Latest(at, now.UnixMilli())
-		}
 		m.attempts++
 		e.attempt = m.attempts
-		tick := Tick{Name: e.Name, At: at, Definition: e.ScheduleDefinition, Creator: e.Creator, Charged: e.charged, attempt: e.attempt}
-		byTopic[e.Topic] = append(byTopic[e.Topic], tick)
+		byTopic[e.Topic] = append(byTopic[e.Topic], e.dueTick(now))
 	}
 	for _, topic := range slices.Sorted(maps.Keys(byTopic)) {
 		m.seal(topic, byTopic[topic])
 	}
+}
+
+// dueTick returns the manual tick if there is one, and otherwise the regular one.
+func (e *entry) dueTick(now time.Time) Tick {
+	tick := Tick{Name: e.Name, Definition: e.ScheduleDefinition, Creator: e.Creator, Charged: e.charged, attempt: e.attempt}
+	if e.Requested != 0 {
+		tick.At = e.Requested
+		tick.Manual = true
+		return tick
+	}
+	at := e.Next
+	if now.UnixMilli()-at > Grace.Milliseconds() {
+		at = e.timing.Latest(at, now.UnixMilli())
+	}
+	tick.At = at
+	tick.Awaited = e.awaited()
+	return tick
 }
 
 // current returns the schedule of t, or nil if that has changed since t started.
@@ -107,6 +121,7 @@ func (m *Machine) seal(topic string, ticks []Tick) {
 		if call.Standby {
 			m.awaitOpening(now, ticks)
 		}
+		m.skip(call.Skipped)
 		for _, f := range call.Failures {
 			m.fail(now, f.Ticks, f.Err)
 		}
@@ -137,8 +152,12 @@ func (m *Machine) fire(d Draft, floor topology.Offset) {
 	m.number = m.number%math.MaxInt32 + 1
 	b := &batch{Batch: redo.Batch{SealedBatch: d.SealedBatch, Floor: floor}, Number: m.number, Timestamp: d.Timestamp}
 	for _, t := range d.Ticks {
-		next := m.entries[t.Name].timing.After(t.At, t.At)
-		b.Ticks = append(b.Ticks, firedTick{Name: t.Name, At: t.At, Next: next})
+		e := m.entries[t.Name]
+		next := e.Next
+		if !t.Manual {
+			next = e.timing.After(t.At, t.At)
+		}
+		b.Ticks = append(b.Ticks, firedTick{Name: t.Name, At: t.At, Next: next, Manual: t.Manual})
 	}
 	m.commit(&record{Fired: b})
 	m.write(b, floor)
@@ -153,10 +172,14 @@ func (m *Machine) applyFired(b *batch) {
 		}
 		e.attempt = 0
 		e.charged = false
-		e.Fired = t.At
+		if t.Manual {
+			e.Requested = 0
+		} else {
+			e.Fired = t.At
+		}
 		e.Next = t.Next
 		e.Batch = b.Number
-		e.Writing = core.ScheduleRun{Tick: t.At, Topic: b.Topic, TopicID: b.TopicID, Partition: b.Partition, Offset: b.Floor, Timestamp: b.Timestamp}
+		e.Writing = core.ScheduleRun{Tick: t.At, Topic: b.Topic, TopicID: b.TopicID, Partition: b.Partition, Offset: b.Floor, Timestamp: b.Timestamp, Manual: t.Manual}
 		m.requeue(e)
 	}
 }
@@ -209,7 +232,7 @@ func (m *Machine) applyFinished(c *completion) {
 	delete(m.batches, c.Number)
 	m.eachWriting(b, func(i int, e *entry) {
 		if c.Offset != nil {
-			e.Last = e.Writing
+			e.AddRun(e.Writing)
 			e.Last.Offset = *c.Offset + topology.Offset(i)
 		}
 		e.Batch, e.Writing = 0, core.ScheduleRun{}

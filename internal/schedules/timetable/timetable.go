@@ -3,7 +3,8 @@
 // A due tick becomes a record in these steps. The ticks for one partition share them, so that
 // thousands of schedules can be due at once:
 //
-//  1. Seal checks the creators' permissions and encodes a batch for each partition.
+//  1. Seal checks the creators' permissions and encodes a batch for each partition. It skips the ticks
+//     that must not overlap an unfinished job.
 //  2. Floor asks the partition's leader for a committed offset, which also shows that it accepts writes.
 //     Nothing is stored up to here. After a failure the tick is still due, and starts again.
 //  3. One record stores the batch and its floor, and moves each schedule past its tick. The ticks have
@@ -67,9 +68,11 @@ type stored struct {
 	core.Schedule
 	Batch int32 `json:"batch,omitempty"` // the number of the batch with the tick in Writing
 	Fired int64 `json:"fired,omitempty"` // the latest tick that has fired; Next is later, or 0
+	// Requested is the time of a manual tick that has not fired, or 0. It needs topology.Level7.
+	Requested int64 `json:"requested,omitempty"`
 }
 
-// entry is a schedule. It is in the queue unless it is paused, has no further tick, or has a tick in
+// entry is a schedule. It is in the queue if it has a further tick, regular or manual, and none in
 // one of the steps.
 type entry struct {
 	stored
@@ -105,7 +108,7 @@ func (e *entry) state() State {
 }
 
 func (e *entry) status() core.ScheduleStatus {
-	return core.ScheduleStatus{Schedule: e.Schedule, Error: e.failure, FailingSince: e.failingSince}
+	return core.ScheduleStatus{Schedule: e.Schedule, Error: e.failure, FailingSince: e.failingSince, ZoneData: e.timing.ZoneData()}
 }
 
 // Machine implements statelog.Machine for one partition of topology.SchedulesTopic. It is not safe for
@@ -122,6 +125,9 @@ type Machine struct {
 	queue    queue
 	attempts int64     // started so far
 	recheck  time.Time // when to read the clock again, in case it has stepped forward
+
+	lastReading  int64 // of the wall clock, in Unix ms
+	clockCheckAt int64 // when checkClock next visits the schedules
 }
 
 // New returns a Machine without schedules.
@@ -163,6 +169,7 @@ func (m *Machine) Start(now time.Time) {
 			m.requeue(e)
 		}
 	}
+	m.realignAll(now)
 }
 
 // Close implements statelog.Machine.
@@ -245,7 +252,9 @@ func (m *Machine) requeue(e *entry) {
 		heap.Remove(&m.queue, e.index)
 	}
 	isBusy := e.attempt != 0 || e.Batch != 0
-	if !isBusy && !e.Paused && e.Next != 0 {
+	hasRegularTick := !e.Paused && e.Next != 0
+	hasTick := hasRegularTick || e.Requested != 0
+	if hasTick && !isBusy {
 		heap.Push(&m.queue, e)
 	}
 }
@@ -337,7 +346,7 @@ func (m *Machine) Delete(target core.ScheduleTarget) error {
 }
 
 // Import adds a schedule from a backup, unless its name is taken. It fails with topology.ErrBusy.
-func (m *Machine) Import(s core.Schedule) error {
+func (m *Machine) Import(now time.Time, s core.Schedule) error {
 	if m.entries[s.Name] != nil {
 		return nil
 	}
@@ -346,6 +355,8 @@ func (m *Machine) Import(s core.Schedule) error {
 	}
 	s.Writing = core.ScheduleRun{} // its batch stays in the cluster that took the backup
 	m.commit(&record{Schedule: &stored{Schedule: s, Fired: s.Last.Tick}})
+	m.realign(now, m.entries[s.Name])
+	m.clockCheckAt = 0
 	return nil
 }
 

@@ -20,6 +20,7 @@ type written struct {
 	Name, Key, Value string
 	At               int64
 	Sealed           int64 // the highest time that the clock had shown by then
+	Manual           bool  `json:",omitempty"`
 }
 
 // world runs a Machine as its driver does, against one topic that stores each batch number once (H2).
@@ -109,12 +110,21 @@ func (w *world) perform(call any, fails bool) {
 			return
 		}
 		var records []written
+		var ticks []Tick
 		for _, t := range call.Ticks {
-			records = append(records, written{t.Name, string(t.Definition.Key), string(t.Definition.Value), t.At, w.highest})
+			if len(t.Awaited) > 0 && t.At%3000 == 0 { // some jobs are unfinished
+				call.Skipped = append(call.Skipped, t)
+				continue
+			}
+			ticks = append(ticks, t)
+			records = append(records, written{t.Name, string(t.Definition.Key), string(t.Definition.Value), t.At, w.highest, t.Manual})
+		}
+		if len(ticks) == 0 {
+			return
 		}
 		encoded, _ := json.Marshal(records)
 		batch := core.SealedBatch{RoutedPartition: core.RoutedPartition{Topic: call.Topic}, Records: len(records), Bytes: encoded}
-		call.Drafts = []Draft{{SealedBatch: batch, Ticks: call.Ticks}}
+		call.Drafts = []Draft{{SealedBatch: batch, Ticks: ticks}}
 	case *Floor:
 		call.Offset = topology.Offset(len(w.records))
 		if fails {

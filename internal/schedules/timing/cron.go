@@ -6,9 +6,7 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
-	"sync"
 	"time"
-	_ "time/tzdata" // the image has no zoneinfo
 
 	"github.com/robfig/cron/v3"
 	"github.com/skeinmq/skein/internal/core"
@@ -41,14 +39,17 @@ const (
 
 var fieldHelp = [fieldCount]struct {
 	name, values string
+	first, last  string
 	maxStep      int
 }{
-	{"minute", "0-59", 60},
-	{"hour", "0-23", 24},
-	{"day of the month", "1-31", 31},
-	{"month", "1-12 or JAN-DEC", 12},
-	{"day of the week", "0-7 or SUN-SAT", 7},
+	{"minute", "0-59", "0", "59", 60},
+	{"hour", "0-23", "0", "23", 24},
+	{"day of the month", "L alone for the last, or 1-31", "1", "31", 31},
+	{"month", "1-12 or JAN-DEC", "1", "12", 12},
+	{"day of the week", "0-7 or SUN-SAT", "0", "6", 7},
 }
+
+var errInterval = errors.New("for an interval, set every instead of cron")
 
 // fieldSyntax is stricter than the library, which reads "*-5" as "*" and skips empty list items.
 var fieldSyntax = regexp.MustCompile(`^(?:(?:[*?]|\w+(?:-\w+)?)(?:/\d{1,4})?,)+$`)
@@ -60,7 +61,9 @@ var fieldSyntax = regexp.MustCompile(`^(?:(?:[*?]|\w+(?:-\w+)?)(?:/\d{1,4})?,)+$
 // clocks go forward, and run it twice when they go back.
 type cronSpec struct {
 	wall *cron.SpecSchedule
-	zone *time.Location
+	zone *zone
+	// lastDay limits the days of wall to the last of each month.
+	lastDay bool
 	// fixedTime means that neither the minute nor the hour starts with "*". Such a job runs once for
 	// each matching reading, even if the clocks skip or repeat it. Other jobs follow the clock.
 	fixedTime bool
@@ -71,26 +74,43 @@ func parseCron(expression, zoneName string) (*cronSpec, error) {
 	if err != nil {
 		return nil, core.Invalid("cron %.100q: %v", expression, err)
 	}
-	var sets [fieldCount]uint64
-	for i, field := range fields {
-		if step := largestStep(field); step > fieldHelp[i].maxStep {
-			return nil, core.Invalid("cron %.100q: the %s is %.40q, but a step starts again after %d; for a longer interval, set every",
-				expression, fieldHelp[i].name, field, fieldHelp[i].maxStep)
-		}
-		if sets[i], err = parseField(i, field); err != nil {
-			return nil, core.Invalid("cron %.100q: the %s is %.40q; use %s, as a list (1,2), a range (1-5) or a step (*/2), or *",
-				expression, fieldHelp[i].name, field, fieldHelp[i].values)
-		}
+	spec, err := parseFields(fields)
+	if err != nil {
+		return nil, core.Invalid("cron %.100q: %v", expression, err)
 	}
-	zone, err := loadZone(zoneName)
+	spec.zone, err = zones().load(zoneName)
 	if err != nil {
 		return nil, err
+	}
+	return spec, nil
+}
+
+// parseFields returns a cronSpec without a zone.
+func parseFields(fields []string) (_ *cronSpec, err error) {
+	lastDay := fields[dayOfMonth] == "l"
+	isAnyWeekday := fields[dayOfWeek] == "*" || fields[dayOfWeek] == "?"
+	if lastDay && !isAnyWeekday {
+		return nil, errors.New("with L, the day of the week must be *")
+	}
+	var sets [fieldCount]uint64
+	for i, field := range fields {
+		if lastDay && i == dayOfMonth {
+			field = "28-31"
+		}
+		if largestStep(field) > fieldHelp[i].maxStep {
+			return nil, fmt.Errorf("the %s is %.40q, but a step starts again after %d; for a longer interval, set every",
+				fieldHelp[i].name, field, fieldHelp[i].maxStep)
+		}
+		sets[i], err = parseField(i, field)
+		if err != nil {
+			return nil, explainField(i, field)
+		}
 	}
 	wall := &cron.SpecSchedule{
 		Second: 1, Minute: sets[minute], Hour: sets[hour], Dom: sets[dayOfMonth], Month: sets[month], Dow: sets[dayOfWeek],
 		Location: time.UTC,
 	}
-	return &cronSpec{wall: wall, zone: zone, fixedTime: (sets[minute]|sets[hour])&starBit == 0}, nil
+	return &cronSpec{wall: wall, lastDay: lastDay, fixedTime: (sets[minute]|sets[hour])&starBit == 0}, nil
 }
 
 func splitFields(expression string) ([]string, error) {
@@ -103,15 +123,15 @@ func splitFields(expression string) ([]string, error) {
 	case len(expression) > maxCronBytes:
 		return nil, fmt.Errorf("it is longer than %d bytes", maxCronBytes)
 	case strings.HasPrefix(expression, "@every"):
-		return nil, errors.New("for an interval, set every instead of cron")
+		return nil, errInterval
+	case len(fields) > 1 && shorthands[fields[0]] != "":
+		return nil, explainShape(shorthands[fields[0]] + " " + strings.Join(fields[1:], " "))
 	case strings.HasPrefix(expression, "@"):
 		return nil, errors.New("the shorthands are @hourly, @daily, @midnight, @weekly, @monthly, @yearly and @annually")
 	case strings.Contains(expression, "tz="):
 		return nil, errors.New("give the zone in timeZone")
-	case len(fields) == fieldCount+1:
-		return nil, errors.New("it has 6 fields, but seconds and years are not supported; use 5 fields, or every for less than a minute")
 	case len(fields) != fieldCount:
-		return nil, fmt.Errorf("expected 5 fields (minute, hour, day of the month, month, day of the week), found %d", len(fields))
+		return nil, explainShape(expression)
 	}
 	return fields, nil
 }
@@ -183,25 +203,6 @@ func withoutSeven(field string) string {
 	return strings.Join(items, ",")
 }
 
-// zoneSyntax admits only IANA's spellings. Other paths may load on one broker and not on another.
-var zoneSyntax = regexp.MustCompile(`^[A-Z][\w+-]*(?:/[A-Z][\w+-]*){0,2}$`)
-
-// zones caches *time.Location by name. The time zone database bounds it.
-var zones sync.Map
-
-func loadZone(name string) (*time.Location, error) {
-	if zone, ok := zones.Load(name); ok {
-		return zone.(*time.Location), nil
-	}
-	if name != "Local" && zoneSyntax.MatchString(name) {
-		if zone, err := time.LoadLocation(name); err == nil {
-			zones.Store(name, zone)
-			return zone, nil
-		}
-	}
-	return nil, core.Invalid(`timeZone %.60q: must be the IANA name of a time zone, such as "Europe/Berlin" or "UTC"`, name)
-}
-
 // after returns the first tick that is later than t. It searches one period of constant UTC offset at
 // a time.
 func (c *cronSpec) after(t time.Time) (time.Time, bool) {
@@ -209,7 +210,7 @@ func (c *cronSpec) after(t time.Time) (time.Time, bool) {
 	from := t.Truncate(time.Second).Add(time.Second) // the earliest possible tick
 	for from.Before(limit) {
 		offset := c.offsetAt(from)
-		start, end := from.In(c.zone).ZoneBounds()
+		start, end := from.In(c.zone.Location).ZoneBounds()
 		if !end.IsZero() && !end.After(from) { // Go ends a leap year's last period a day early
 			end = from.Add(time.Hour)
 		}
@@ -242,8 +243,15 @@ func (c *cronSpec) after(t time.Time) (time.Time, bool) {
 
 // nextReading returns the first matching reading at or after from.
 func (c *cronSpec) nextReading(from, limit time.Time) (time.Time, bool) {
-	for ; from.Before(limit); from = from.AddDate(libraryYears, 0, -1) {
-		if reading := c.wall.Next(from.Add(-time.Second)); !reading.IsZero() {
+	for from.Before(limit) {
+		reading := c.wall.Next(from.Add(-time.Second))
+		nextDay := reading.Truncate(24*time.Hour).AddDate(0, 0, 1)
+		switch {
+		case reading.IsZero():
+			from = from.AddDate(libraryYears, 0, -1)
+		case c.lastDay && nextDay.Day() != 1:
+			from = nextDay
+		default:
 			return reading, true
 		}
 	}
@@ -251,6 +259,6 @@ func (c *cronSpec) nextReading(from, limit time.Time) (time.Time, bool) {
 }
 
 func (c *cronSpec) offsetAt(t time.Time) time.Duration {
-	_, seconds := t.In(c.zone).Zone()
+	_, seconds := t.In(c.zone.Location).Zone()
 	return time.Duration(seconds) * time.Second
 }

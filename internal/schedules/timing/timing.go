@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"strings"
 	"time"
+	"unicode"
 
 	"github.com/skeinmq/skein/internal/core"
 )
@@ -24,10 +25,10 @@ type Timing struct {
 // Normalize returns t in the spelling that is stored. It fails with topology.ErrInvalid if t is
 // invalid or has no tick after now.
 func Normalize(t core.ScheduleTiming, now time.Time) (core.ScheduleTiming, error) {
-	t.Cron = strings.Join(strings.Fields(t.Cron), " ")
-	t.TimeZone = strings.TrimSpace(t.TimeZone)
+	t.Cron = strings.Join(strings.Fields(unquote(t.Cron)), " ")
+	t.TimeZone = unquote(t.TimeZone)
 	if t.Cron != "" {
-		t.TimeZone = cmp.Or(t.TimeZone, "UTC")
+		t.TimeZone = zones().canonical(cmp.Or(t.TimeZone, "UTC"))
 	}
 	parsed, err := Parse(t)
 	if err != nil {
@@ -37,6 +38,13 @@ func Normalize(t core.ScheduleTiming, now time.Time) (core.ScheduleTiming, error
 		return t, core.Invalid("cron %q: it never fires, because no such date and time exists", t.Cron)
 	}
 	return t, nil
+}
+
+// unquote removes the spaces and quotes that copying, or a shell that keeps quotes, has left around text.
+func unquote(text string) string {
+	return strings.TrimFunc(text, func(r rune) bool {
+		return unicode.In(r, unicode.White_Space, unicode.Quotation_Mark, unicode.Cf) || r == '`'
+	})
 }
 
 // Parse parses a result of Normalize.
@@ -92,4 +100,34 @@ func (t Timing) Latest(first, at int64) int64 {
 			return latest
 		}
 	}
+}
+
+// maxZoneShift is the largest change of a zone's offset that Realign follows to an earlier tick.
+const maxZoneShift = 3 * time.Hour
+
+// Realign returns the tick that stands for next, which may come from other time zone data. It is later
+// than fired. The first tick after now would not do: it could repeat a day's run, or leave it out.
+func (t Timing) Realign(next, fired, now int64) int64 {
+	if t.cron == nil || next == 0 {
+		return next
+	}
+	floor := max(fired, next-maxZoneShift.Milliseconds()-1)
+	upcoming := t.After(0, max(floor, now))
+	if upcoming != 0 && upcoming <= next {
+		return upcoming
+	}
+	later := t.After(0, next-1)
+	earlier := t.Latest(floor, next)
+	if earlier > floor && next-earlier < later-next {
+		return earlier
+	}
+	return later
+}
+
+// ZoneData returns the version of the time zone data that t uses, or "" for an interval.
+func (t Timing) ZoneData() string {
+	if t.cron == nil {
+		return ""
+	}
+	return t.cron.zone.version
 }

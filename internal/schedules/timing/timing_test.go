@@ -45,7 +45,7 @@ func TestNextRunsAgreeWithCronsim(t *testing.T) {
 	for line := range strings.Lines(string(text)) {
 		parts := strings.Split(line, "|")
 		timing := mustParse(t, parts[1], parts[0])
-		zone, _ := loadZone(parts[0])
+		zone := mustLoad(t, zones(), parts[0])
 		var previous int64
 		for i, field := range strings.Fields(parts[2]) {
 			seconds, _ := strconv.ParseInt(field, 10, 64)
@@ -79,6 +79,8 @@ func TestNextRuns(t *testing.T) {
 		{"7 is Sunday", " 0\t9  * * 7\n", " UTC ", "2024-10-10T00:00Z 2024-10-13T09:00Z 2024-10-20T09:00Z"},
 		{"range to Sunday", "0 9 ? * Sat-SUN", "", "2024-10-10T00:00Z 2024-10-12T09:00Z 2024-10-13T09:00Z 2024-10-19T09:00Z"},
 		{"step to Sunday", "0 9 * * 5/2", "", "2024-10-10T00:00Z 2024-10-11T09:00Z 2024-10-13T09:00Z 2024-10-18T09:00Z"},
+		{"last day", "0 23 L * *", "Europe/Berlin", "2024-01-31T23:00+01:00 2024-02-29T23:00+01:00 2024-03-31T23:00+02:00 2024-04-30T23:00+02:00"},
+		{"quoted", "'0 9 * * *'", "utc", "2024-10-10T00:00Z 2024-10-10T09:00Z"},
 		{"shorthand", "@Weekly", "", "2024-10-10T00:00Z 2024-10-13T00:00Z"},
 	} {
 		timing := mustParse(t, c.cron, c.zone)
@@ -93,7 +95,7 @@ func TestNextRuns(t *testing.T) {
 
 func TestDailyJobRunsOnceEachDay(t *testing.T) {
 	for _, name := range []string{"America/New_York", "America/Santiago", "America/Havana", "Australia/Lord_Howe", "Antarctica/Troll", "Africa/Casablanca"} {
-		zone, _ := loadZone(name)
+		zone := mustLoad(t, zones(), name)
 		for _, expression := range []string{"0 0 * * *", "30 0 * * *", "45 1 * * *", "0 2 * * *", "15 2 * * *", "30 23 * * *"} {
 			timing := mustParse(t, expression, name)
 			at := time.Date(2023, 12, 31, 23, 59, 0, 0, zone).UnixMilli()
@@ -147,7 +149,7 @@ func TestErrorsNameTheCause(t *testing.T) {
 		{Cron: "1,,2 * * * *"}:                       "the minute is",
 		{Cron: "0 22-2 * * *"}:                       `the hour is "22-2"`,
 		{Cron: "0 *-5 * * *"}:                        "the hour is",
-		{Cron: "0 0 L * *"}:                          "the day of the month is",
+		{Cron: "0 0 LW * *"}:                         "the day of the month is",
 		{Cron: "0 0 1 0 *"}:                          "the month is",
 		{Cron: "0 0 * * 8"}:                          "the day of the week is",
 		{Cron: "0 0 * * mon#2"}:                      "the day of the week is",
@@ -162,6 +164,39 @@ func TestErrorsNameTheCause(t *testing.T) {
 		_, err := Normalize(timing, time.Unix(1.7e9, 0))
 		if !errors.Is(err, topology.ErrInvalid) || !strings.Contains(err.Error(), want) {
 			t.Errorf("%+v: got %v, want %q", timing, err, want)
+		}
+	}
+}
+
+func TestOtherDialectsGetAdvice(t *testing.T) {
+	for expression, want := range map[string]string{
+		"0 22-2 * * *":               "write 22-23,0-2",
+		"0 0 * nov-feb *":            "write nov-12,1-feb",
+		"0 0 * * fri-mon":            "write fri-6,0-mon",
+		"0 22-4/2 * * *":             "list its values",
+		"0 3 * * 1, 3":               "without spaces",
+		"0 9 - 17 * * *":             "without spaces",
+		"0 3 * * 1–5":                "U+2013",
+		"0 3 * * * /usr/bin/backup":  `no command; use only "0 3 * * *"`,
+		"0 3 * * 1 root cd / && run": `no command; use only "0 3 * * 1"`,
+		"@daily backup.sh":           "no command",
+		"15 4 * * * Asia/Tokyo":      `set timeZone to "Asia/Tokyo"`,
+		"@daily utc":                 `set timeZone to "UTC"`,
+		"0 0 3 * * ?":                `Quartz syntax, in which Sunday is 1; if so, write "0 3 * * *"`,
+		"0 15 10 ? * 2-6 *":          `"15 10 * * MON-FRI"`,
+		"0 15 10 ? * 2/2":            `"15 10 * * MON-SAT/2"`,
+		"0 15 10 ? * 6#3":            "has no translation",
+		"*/5 * * * * ?":              "seconds and years",
+		"cron(0 3 * * ? *)":          `AWS syntax, in which Sunday is 1; if so, write "0 3 * * *"`,
+		"cron(0 3 ? * 1,7 *)":        `"0 3 * * SUN,SAT"`,
+		"cron(0 3 L * ? *)":          `"0 3 L * *"`,
+		"cron(0 3 * * ? 2030)":       "seconds and years",
+		"rate(5 minutes)":            "set every",
+		"0 3 L * mon":                "must be *",
+	} {
+		_, err := Normalize(core.ScheduleTiming{Cron: expression}, time.Unix(1.7e9, 0))
+		if !errors.Is(err, topology.ErrInvalid) || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: got %v, want %s", expression, err, want)
 		}
 	}
 }

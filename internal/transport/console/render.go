@@ -47,6 +47,7 @@ var notices = map[string]string{
 	"no-letters":       "No dead letters are left to redeliver.",
 	"paused":           "Queue paused. Running jobs finish, and no others start.",
 	"resumed":          "Queue resumed.",
+	"schedule-run":     "Run requested. Its job appears under Recent jobs.",
 	"schedule-paused":  "Schedule paused.",
 	"schedule-resumed": "Schedule resumed. The runs of the pause are skipped.",
 	"registered":       "Schema registered.",

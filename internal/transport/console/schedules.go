@@ -16,6 +16,37 @@ type scheduleRow struct {
 	Payload   content
 	LastURL   string // of the last job; empty if there is none
 	CanChange bool
+	CanRun    bool
+	Problem   topology.ScheduleProblem
+	Recent    []recentRun // the latest first
+}
+
+type recentRun struct {
+	topology.RunOutcome
+	URL string
+}
+
+func (run recentRun) Status() badge {
+	switch run.State() {
+	case "":
+		return badge{"Written", ""}
+	case topology.RunGone:
+		return badge{"Deleted", ""}
+	case topology.RunUnknown:
+		return badge{"Unknown", "warn"}
+	case topology.StateWaiting:
+		return badge{"Scheduled", ""}
+	case topology.StateRetrying:
+		return badge{"Retrying", "warn"}
+	}
+	return jobStatuses[run.State()].badge
+}
+
+var problemBadges = map[topology.ScheduleProblem]badge{
+	topology.ProblemUnread:  {"No queue", "warn"},
+	topology.ProblemFailing: {"Jobs failing", "bad"},
+	topology.ProblemWaiting: {"Falling behind", "warn"},
+	topology.ProblemUnknown: {"Unknown", "warn"},
 }
 
 func (s scheduleRow) Status() badge {
@@ -24,27 +55,37 @@ func (s scheduleRow) Status() badge {
 		return badge{"Failing", "bad"}
 	case s.Paused:
 		return badge{"Paused", "warn"}
+	case s.Problem != "":
+		return problemBadges[s.Problem]
 	}
 	return badge{"Active", "ok"}
 }
 
 func (s scheduleRow) NextRun() time.Time   { return time.UnixMilli(s.Next) }
 func (s scheduleRow) LastRun() time.Time   { return time.UnixMilli(s.Last.Tick) }
+func (s scheduleRow) SkippedAt() time.Time { return time.UnixMilli(s.Skipped) }
 func (s scheduleRow) FailingAt() time.Time { return time.UnixMilli(s.FailingSince) }
 
-func newScheduleRow(r *request, s core.ScheduleStatus) scheduleRow {
+func newScheduleRow(r *request, s core.ScheduleStatus, outcomes topology.ScheduleOutcomes) scheduleRow {
 	row := scheduleRow{ScheduleStatus: s, Payload: newContent(s.Value, maxFieldBytes)}
 	// With write alone it also depends on the schedule's creator, which core checks.
-	row.CanChange = r.permits(core.OpAlter, core.ResourceTopic, s.Topic) || r.permits(core.OpWrite, core.ResourceTopic, s.Topic)
-	if s.Last.Tick == 0 {
-		return row
+	row.CanRun = r.permits(core.OpWrite, core.ResourceTopic, s.Topic)
+	row.CanChange = row.CanRun || r.permits(core.OpAlter, core.ResourceTopic, s.Topic)
+	row.Problem = outcomes.Problem(row.SkippedAt())
+	if s.Last.Tick != 0 {
+		row.LastURL = scheduledJobURL(r, s.Last.JobID().String())
 	}
-	id := topology.NewJobID(s.Last.Topic, s.Last.Partition, s.Last.Offset, s.Last.Timestamp)
-	row.LastURL = link("/ui/queues/find", "id", id)
-	if r.Queue != nil {
-		row.LastURL = link("/ui/queue/job", "queue", r.Queue.Name, "id", id)
+	for _, run := range outcomes.Runs {
+		row.Recent = append(row.Recent, recentRun{run, scheduledJobURL(r, run.JobID)})
 	}
 	return row
+}
+
+func scheduledJobURL(r *request, id string) string {
+	if r.Queue != nil {
+		return link("/ui/queue/job", "queue", r.Queue.Name, "id", id)
+	}
+	return link("/ui/queues/find", "id", id)
 }
 
 // eachSchedule passes schedules to visit until that returns false. If it stops before the end, it returns
@@ -87,15 +128,16 @@ func showSchedules(r *request) (any, error) {
 	if isFilteredHere {
 		q.Limit = core.MaxSchedulePage
 	}
+	var shown []core.ScheduleStatus
 	after, err := eachSchedule(r, q, func(s core.ScheduleStatus) bool {
 		isOfOtherQueue := r.Queue != nil && !slices.Contains(r.Queue.Topics, s.Topic)
 		if isOfOtherQueue || !r.matches(s.Name, s.Topic) {
 			return true
 		}
-		if len(v.Rows) == pageSize {
+		if len(shown) == pageSize {
 			return false
 		}
-		v.Rows = append(v.Rows, newScheduleRow(r, s))
+		shown = append(shown, s)
 		return true
 	})
 	if err != nil {
@@ -103,6 +145,16 @@ func showSchedules(r *request) (any, error) {
 	}
 	if after != "" {
 		v.Next = r.With("after", after)
+	}
+	if len(shown) == 0 {
+		return v, nil
+	}
+	outcomes, err := r.Broker.Schedules.ScheduleOutcomes(r.ctx, r.Caller, shown)
+	if err != nil {
+		return nil, err
+	}
+	for i, s := range shown {
+		v.Rows = append(v.Rows, newScheduleRow(r, s, outcomes[i]))
 	}
 	return v, nil
 }
@@ -113,6 +165,13 @@ func changeSchedule(r *request) (string, error) {
 	case "pause", "resume":
 		_, err := r.Broker.Schedules.PauseSchedule(r.ctx, r.Caller, target, do == "pause")
 		return r.With("done", "schedule-"+do+"d"), err
+	case "run":
+		err := r.confirm("Run now", "The schedule "+target.Name+" will write one job now, even if it is paused or its last job is unfinished.")
+		if err != nil {
+			return "", err
+		}
+		_, err = r.Broker.Schedules.RunSchedule(r.ctx, r.Caller, target)
+		return r.With("done", "schedule-run"), err
 	case "delete":
 		effect := "The schedule " + target.Name + " will write no further jobs. Those that it has written stay.\n\n" +
 			"An application that sets it at its start creates it again. A pause outlasts that."

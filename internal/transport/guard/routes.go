@@ -107,11 +107,12 @@ var Routes = map[string]Permission{
 	"POST /v1/queues/{queue}/dead-letters/discard": queue(core.OpRead),
 
 	// A schedule has the ACLs of its topic, which only core knows.
-	"GET /v1/schedules":           Authenticated,
-	"GET /v1/schedules/{name}":    {Operation: core.OpDescribe, Resource: core.ResourceTopic},
-	"PUT /v1/schedules/{name}":    {Operation: core.OpWrite, Resource: core.ResourceTopic},
-	"PATCH /v1/schedules/{name}":  {Operation: core.OpAlter, Resource: core.ResourceTopic}, // or write, for its creator
-	"DELETE /v1/schedules/{name}": {Operation: core.OpAlter, Resource: core.ResourceTopic}, // likewise
+	"GET /v1/schedules":             Authenticated,
+	"GET /v1/schedules/{name}":      {Operation: core.OpDescribe, Resource: core.ResourceTopic},
+	"PUT /v1/schedules/{name}":      {Operation: core.OpWrite, Resource: core.ResourceTopic},
+	"PATCH /v1/schedules/{name}":    {Operation: core.OpAlter, Resource: core.ResourceTopic}, // or write, for its creator
+	"POST /v1/schedules/{name}/run": {Operation: core.OpWrite, Resource: core.ResourceTopic}, // and alter, except for its creator
+	"DELETE /v1/schedules/{name}":   {Operation: core.OpAlter, Resource: core.ResourceTopic}, // or write, for its creator
 
 	"GET /v1/topics":            Authenticated,
 	"POST /v1/topics":           create,

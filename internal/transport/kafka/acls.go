@@ -112,7 +112,8 @@ func (a aclAPI) find(ctx context.Context, c *call, f aclFilter) ([]core.ACL, err
 	}
 	acls, err := a.cfg.Core.SecurityAdmin.ListACLs(ctx, c.caller)
 	return slices.DeleteFunc(slices.Clone(acls), func(acl core.ACL) bool {
-		return acl.Resource == core.ResourceSubject || !filterMatches(f, bindingOf(acl)) // Kafka has no such resource
+		isUnknownToKafka := acl.Resource == core.ResourceSubject || acl.Resource == core.ResourceSchedule
+		return isUnknownToKafka || !filterMatches(f, bindingOf(acl))
 	}), err
 }
 

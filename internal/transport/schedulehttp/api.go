@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"net/http"
 	"strconv"
-	"strings"
 	"time"
 	"unicode/utf8"
 
@@ -42,6 +41,7 @@ func (a *API) Register(r *httpd.Router) {
 	r.HandleFunc("PUT /v1/schedules/{name}", a.handle(a.put))
 	r.HandleFunc("PATCH /v1/schedules/{name}", a.handle(a.pause))
 	r.HandleFunc("DELETE /v1/schedules/{name}", a.handle(a.delete))
+	r.HandleFunc("POST /v1/schedules/{name}/run", a.handle(a.run))
 }
 
 func (a *API) handle(h func(http.ResponseWriter, *http.Request) error) http.HandlerFunc {
@@ -65,14 +65,22 @@ func (a *API) list(w http.ResponseWriter, r *http.Request) error {
 	if err != nil || limit < 1 || limit > core.MaxSchedulePage {
 		return core.Invalid("limit %.40q: must be between 1 and %d", query.Get("limit"), core.MaxSchedulePage)
 	}
+	withOutcomes, err := wantsOutcomes(r)
+	if err != nil {
+		return err
+	}
+	if withOutcomes {
+		limit = min(limit, core.MaxScheduleOutcomes)
+	}
 	q := core.ScheduleQuery{Topic: query.Get("topic"), After: query.Get("after"), Limit: limit}
 	page, err := a.Schedules.ListSchedules(r.Context(), httpd.CallerOf(r), q)
 	if err != nil {
 		return err
 	}
-	list := topology.ScheduleList{Schedules: make([]topology.Schedule, len(page.Schedules))}
-	for i := range page.Schedules {
-		list.Schedules[i] = present(&page.Schedules[i])
+	var list topology.ScheduleList
+	list.Schedules, err = a.presentAll(r, page.Schedules, withOutcomes)
+	if err != nil {
+		return err
 	}
 	if page.More {
 		list.Next = list.Schedules[len(list.Schedules)-1].Name
@@ -81,8 +89,48 @@ func (a *API) list(w http.ResponseWriter, r *http.Request) error {
 }
 
 func (a *API) describe(w http.ResponseWriter, r *http.Request) error {
+	withOutcomes, err := wantsOutcomes(r)
+	if err != nil {
+		return err
+	}
 	status, err := a.Schedules.DescribeSchedule(r.Context(), httpd.CallerOf(r), r.PathValue("name"))
-	return httpd.Respond(w, present(&status), err)
+	if err != nil {
+		return err
+	}
+	shown, err := a.presentAll(r, []core.ScheduleStatus{status}, withOutcomes)
+	return httpd.Respond(w, shown[0], err)
+}
+
+func wantsOutcomes(r *http.Request) (bool, error) {
+	wanted, err := units.ParseBool(cmp.Or(r.URL.Query().Get("outcomes"), "false"))
+	if err != nil {
+		return false, core.Invalid("outcomes: %w", err)
+	}
+	return wanted, nil
+}
+
+func (a *API) presentAll(r *http.Request, list []core.ScheduleStatus, withOutcomes bool) ([]topology.Schedule, error) {
+	shown := make([]topology.Schedule, len(list))
+	for i := range list {
+		shown[i] = present(&list[i])
+	}
+	if !withOutcomes || len(list) == 0 {
+		return shown, nil
+	}
+	outcomes, err := a.Schedules.ScheduleOutcomes(r.Context(), httpd.CallerOf(r), list)
+	for i := range outcomes {
+		shown[i].Outcomes = &outcomes[i]
+	}
+	return shown, err
+}
+
+func (a *API) run(w http.ResponseWriter, r *http.Request) error {
+	jobID, err := a.Schedules.RunSchedule(r.Context(), httpd.CallerOf(r), target(r))
+	if err != nil {
+		return err
+	}
+	httpd.WriteJSON(w, http.StatusAccepted, topology.ScheduleRunResult{JobID: jobID})
+	return nil
 }
 
 // definition is the body of a PUT.
@@ -97,8 +145,11 @@ type definition struct {
 	TimeZone string          `json:"timeZone"`
 	Paused   *bool           `json:"paused"`
 
+	SkipIfUnfinished bool `json:"skipIfUnfinished"`
+
 	// The remaining fields of a response are ignored, so that it can be edited and sent back.
 	Name, Creator, NextRun, LastRun, LastJobID, Error, FailingSince json.RawMessage
+	LastSkipped, TimeZoneData, Outcomes                             json.RawMessage
 }
 
 // record returns the fields that form a JSON record. They keep their bytes, as a value is stored as written.
@@ -125,12 +176,12 @@ func parseEvery(field json.RawMessage) (topology.Duration, error) {
 	}
 	var text string
 	if json.Unmarshal(field, &text) == nil {
-		every, err := units.ParseDuration(strings.TrimSpace(text))
+		every, err := units.ParseDuration(units.Abbreviate(text))
 		if err == nil && every > 0 {
 			return topology.Duration(every), nil
 		}
 	}
-	return 0, core.Invalid(`every %.40s: must be a duration of 1s or more with its unit, such as "30s", "5m" or "1d"`, field)
+	return 0, core.Invalid(`every %.40s: must be a duration of 1s or more with its unit, such as "30s", "5 minutes" or "1d"; for months, use cron`, field)
 }
 
 func (a *API) put(w http.ResponseWriter, r *http.Request) error {
@@ -151,10 +202,13 @@ func (a *API) put(w http.ResponseWriter, r *http.Request) error {
 	}
 	put := core.SchedulePut{ScheduleTarget: target(r), Paused: body.Paused}
 	put.Definition = core.ScheduleDefinition{
-		Topic: topic, Key: record.Key, Value: record.Value,
+		Topic: topic, Key: record.Key, Value: record.Value, SkipIfUnfinished: body.SkipIfUnfinished,
 		ScheduleTiming: core.ScheduleTiming{Every: every, Cron: body.Cron, TimeZone: body.TimeZone},
 	}
 	for _, h := range record.Headers {
+		if h.Key == topology.HeaderDelay {
+			httpd.WarnIfMillis(w, h.Key, string(h.Value))
+		}
 		put.Definition.Headers = append(put.Definition.Headers, core.ScheduleHeader{Name: h.Key, Value: h.Value})
 	}
 	status, created, err := a.Schedules.PutSchedule(r.Context(), httpd.CallerOf(r), put)
@@ -205,12 +259,13 @@ func present(s *core.ScheduleStatus) topology.Schedule {
 		Name: s.Name, Topic: s.Topic, Redacted: s.Redacted,
 		Every: s.Every, Cron: s.Cron, TimeZone: s.TimeZone, Paused: s.Paused, Creator: s.Creator.Principal,
 		LastRun: timeOf(s.Last.Tick), Error: s.Error, FailingSince: timeOf(s.FailingSince),
+		SkipIfUnfinished: s.SkipIfUnfinished, LastSkipped: timeOf(s.Skipped), TimeZoneData: s.ZoneData,
 	}
 	if !s.Paused {
 		out.NextRun = timeOf(s.Next)
 	}
-	if last := s.Last; last.Tick != 0 {
-		out.LastJobID = topology.JobID{Topic: last.Topic, Partition: last.Partition, Offset: last.Offset, Timestamp: last.Timestamp}.String()
+	if s.Last.Tick != 0 {
+		out.LastJobID = s.Last.JobID().String()
 	}
 	if s.Redacted {
 		return out

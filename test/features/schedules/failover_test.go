@@ -86,7 +86,7 @@ func readTicks(t *testing.T, b *harness.Broker, n int) [][]tick {
 func awaitRuns(t *testing.T, b *harness.Broker, n int, since time.Time) {
 	api := connect(t, b.URL(harness.AdminPort, ""), nil)
 	harness.Eventually(t, patience, "every schedule runs", func() bool {
-		all, _ := api.Schedules(t.Context(), "")
+		all, _ := api.Schedules(t.Context(), "", false)
 		for _, s := range all {
 			if s.LastRun.Before(since) {
 				return false

@@ -80,6 +80,7 @@ func TestThreeBrokers(t *testing.T) {
 func runScenarios(t *testing.T, size int) {
 	for name, test := range map[string]func(broker){
 		"records": testRecords, "job id": testJobID, "schema": testSchema, "failures": testFailures, "bad input": testBadInput, "pages": testPages,
+		"outcomes": testOutcomes, "skip": testSkipIfUnfinished,
 	} {
 		t.Run(name, func(t *testing.T) {
 			nodetest.Bubble(t, func(t *testing.T) { test(firstBroker(t, nodetest.StartCluster(t, size))) })

@@ -87,9 +87,10 @@ var routeSamples = map[string]struct {
 	"POST /v1/queues/{queue}/dead-letters/retry":   {query: "?id=malformed", status: 400},
 	"POST /v1/queues/{queue}/dead-letters/discard": {query: "?id=malformed", status: 400},
 
-	"PUT /v1/schedules/{name}":    {body: sampleSchedule},
-	"PATCH /v1/schedules/{name}":  {body: `{"paused":true}`},
-	"DELETE /v1/schedules/{name}": {status: 204},
+	"PUT /v1/schedules/{name}":      {body: sampleSchedule},
+	"PATCH /v1/schedules/{name}":    {body: `{"paused":true}`},
+	"POST /v1/schedules/{name}/run": {status: 202},
+	"DELETE /v1/schedules/{name}":   {status: 204},
 
 	"DELETE /registry/contexts/{context}":                                {status: 204},
 	"POST /registry/exporters":                                           {body: "{}", status: 422},

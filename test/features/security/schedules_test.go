@@ -63,6 +63,18 @@ func (p *probe) testSchedules(t *testing.T) {
 	expect(200, creator, "PATCH"+path, `{"paused":false}`, "")
 	expect(200, p.admin, "PUT"+path, definition, `"creator":"User:`+creatorName)
 
+	expect(403, writer, "POST"+path+"/run", "", "needs alter")
+	expect(202, creator, "POST"+path+"/run", "", "")
+	expect(201, p.admin, "PUT /v1/queues/hidden-ticks", `{"topics":["app-ticks"]}`, "")
+	hides(expect(200, reader, "GET"+path+"?outcomes=true", "", `"queues":[]`), "hidden-ticks")
+	expect(204, p.admin, "DELETE /v1/queues/hidden-ticks", "", "")
+
+	_, tenant := p.user(t, write, core.ACL{Resource: core.ResourceSchedule, Name: "a.", Prefix: true, Operation: core.OpWrite})
+	expect(201, tenant, "PUT /v1/schedules/a.nightly", definition, "")
+	expect(204, tenant, "DELETE /v1/schedules/a.nightly", "", "")
+	expect(403, writer, "PUT /v1/schedules/a.nightly", definition, "needs write on schedule")
+	expect(200, creator, "PUT"+path, definition, "") // other names stay free
+
 	denial := write
 	denial.Deny = true
 	p.grant(t, "User:"+creatorName, denial)

@@ -446,10 +446,13 @@ class AsyncClient:
         key: Data = None,
         headers: Headers = (),
         paused: bool | None = None,
+        skip_if_unfinished: bool = False,
     ) -> ScheduleStatus:
         """See Client.put_schedule."""
         message = Message(value, key=key, headers=headers, topic=topic)
-        call = _manage.put_schedule(name, message, every, cron, time_zone, paused, self._dumps)
+        call = _manage.put_schedule(
+            name, message, every, cron, time_zone, paused, skip_if_unfinished, self._dumps
+        )
         return await self._run(call)
 
     async def get_schedule(self, name: str) -> ScheduleStatus:
@@ -459,6 +462,10 @@ class AsyncClient:
     def list_schedules(self, *, topic: str | None = None) -> AsyncIterator[ScheduleStatus]:
         """See Client.list_schedules."""
         return self._items(_manage.list_schedules(topic))
+
+    async def run_schedule(self, name: str) -> str | None:
+        """See Client.run_schedule."""
+        return await self._run(_manage.run_schedule(name))
 
     async def delete_schedule(self, name: str) -> None:
         """See Client.delete_schedule."""

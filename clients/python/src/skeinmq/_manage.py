@@ -342,6 +342,8 @@ def _schedule(item: Item) -> ScheduleStatus:
         next_run=_optional_time(item, "nextRun"),
         last_run=_optional_time(item, "lastRun"),
         last_job_id=item.get("lastJobId"),
+        skip_if_unfinished=item.get("skipIfUnfinished", False),
+        last_skipped=_optional_time(item, "lastSkipped"),
         error=item.get("error"),
     )
 
@@ -353,6 +355,7 @@ def put_schedule(
     cron: str | None,
     time_zone: str | None,
     paused: bool | None,
+    skip_if_unfinished: bool,
     dumps: Dumps,
 ) -> Call[ScheduleStatus]:
     settings = {
@@ -361,6 +364,7 @@ def put_schedule(
         "cron": cron,
         "timeZone": time_zone,
         "paused": paused,
+        "skipIfUnfinished": skip_if_unfinished or None,  # older brokers reject the field
     }
     call = _call("PUT", f"/schedules/{segment(name)}", _schedule, {})
     call.body = dump({**encode_message(message, dumps), **given(settings)})
@@ -373,6 +377,11 @@ def get_schedule(name: str) -> Call[ScheduleStatus]:
 
 def list_schedules(topic: str | None) -> Call[Part[ScheduleStatus]]:
     return _list("/schedules", "schedules", _schedule, {"topic": topic, "limit": 100})
+
+
+def run_schedule(name: str) -> Call[str | None]:
+    path = f"/schedules/{segment(name)}/run"
+    return Call("POST", path, lambda response: response.json().get("jobId"), once=True)
 
 
 def delete_schedule(name: str) -> Call[None]:

@@ -189,3 +189,5 @@ class ScheduleStatus:
     last_job_id: str | None
     error: str | None
     """Why the due tick is not written yet."""
+    skip_if_unfinished: bool = False
+    last_skipped: datetime | None = None

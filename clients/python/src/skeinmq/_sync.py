@@ -468,14 +468,18 @@ class Client:
         key: Data = None,
         headers: Headers = (),
         paused: bool | None = None,
+        skip_if_unfinished: bool = False,
     ) -> ScheduleStatus:
         """Have the cluster produce a value at an interval, or by a cron expression.
 
         Repeating it changes nothing, so every replica of an application can call it when it starts.
         time_zone applies to cron, and defaults to UTC. Without paused, a paused schedule stays so.
+        skip_if_unfinished leaves out a tick while the previous job has not finished.
         """
         message = Message(value, key=key, headers=headers, topic=topic)
-        call = _manage.put_schedule(name, message, every, cron, time_zone, paused, self._dumps)
+        call = _manage.put_schedule(
+            name, message, every, cron, time_zone, paused, skip_if_unfinished, self._dumps
+        )
         return self._run(call)
 
     def get_schedule(self, name: str) -> ScheduleStatus:
@@ -485,6 +489,14 @@ class Client:
     def list_schedules(self, *, topic: str | None = None) -> Iterator[ScheduleStatus]:
         """Yield the schedules by name."""
         return self._items(_manage.list_schedules(topic))
+
+    def run_schedule(self, name: str) -> str | None:
+        """Write a schedule's record now, even during a pause, or raise UnknownSchedule.
+
+        Return the job's id, or None if the cluster has stored the request but not yet the record.
+        A request whose outcome is unknown is not repeated.
+        """
+        return self._run(_manage.run_schedule(name))
 
     def delete_schedule(self, name: str) -> None:
         """Delete a schedule, or raise UnknownSchedule."""
