@@ -171,7 +171,7 @@ func (b *batch) retryTopic(ctx context.Context, name string, letters []*letter) 
 	var stored, gone []*letter
 	var jobs []topology.JobID
 	for _, l := range letters {
-		if isSameTopic(&t, l.topicID) {
+		if t.HasOffsetsOf(l.topicID) {
 			stored = append(stored, l)
 			jobs = append(jobs, l.job())
 		} else {
@@ -204,12 +204,6 @@ func (b *batch) retryTopic(ctx context.Context, name string, letters []*letter) 
 		}
 	}
 	return cmp.Or(delay, b.produce(ctx, &t, copies))
-}
-
-// isSameTopic reports whether t has the records of the topic with an ID, or at least their offsets. A
-// restore keeps those, unlike deleting a topic and creating it again.
-func isSameTopic(t *topology.Topic, id string) bool {
-	return id == t.ID.String() || id == t.Import.SourceID
 }
 
 // produce appends the content of some of the letters to topic t, and leaves the others deferred.
@@ -320,7 +314,7 @@ func (b *batch) countResolved(ctx context.Context) {
 	defer cancel()
 	for from, letters := range closed {
 		t, err := b.cfg.Topics.Find(ctx, from.name)
-		if err == nil && isSameTopic(&t, from.id) {
+		if err == nil && t.HasOffsetsOf(from.id) {
 			b.cfg.Retrier.CountResolved(ctx, b.req.Queue, &t, letters)
 		}
 	}
