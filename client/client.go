@@ -125,6 +125,7 @@ type Client struct {
 	receiveHeader http.Header // names the worker; not modified
 
 	level6      atomic.Bool // a queue has reported feature level 6 or higher
+	level7      atomic.Bool // the latest level that a queue has reported is 7 or higher
 	suspectTurn sync.Mutex  // held by the worker that runs a suspect, so that those of two queues never meet
 
 	mu        sync.Mutex

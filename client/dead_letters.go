@@ -22,12 +22,14 @@ type DeadJob struct {
 	ErrorGroup   string // Error without its traceback, and with * for ids and numbers
 	DiedAt       time.Time
 	OmittedBytes int // if not 0, the key, headers and value are left out, and have this size
+	Failure      JobFailure
 }
 
 // A DeadLetterFilter selects the dead letters that match all of its fields.
 type DeadLetterFilter struct {
-	IDs   []string // unless nil, 1 to 1,000 job ids
-	Error string   // an error group, or any error in it
+	IDs      []string // unless nil, 1 to 1,000 job ids
+	Error    string   // an error group, or any error in it
+	Location string   // of a group or a failure; needs feature level 7
 }
 
 // ListDeadLetters yields the dead jobs of a queue. It ends after an error.
@@ -36,7 +38,7 @@ func (c *Client) ListDeadLetters(ctx context.Context, queue string, f DeadLetter
 		if err := cmp.Or(checkQueue(queue), checkIDs(f.IDs)); err != nil {
 			return nil, "", err
 		}
-		query := queryOf(map[string]string{"error": f.Error, "raw": "true", "after": after})
+		query := queryOf(map[string]string{"error": f.Error, "location": f.Location, "raw": "true", "after": after})
 		query["id"] = f.IDs
 		var page struct {
 			Letters []struct {
@@ -44,6 +46,7 @@ func (c *Client) ListDeadLetters(ctx context.Context, queue string, f DeadLetter
 				ID, Error, ErrorGroup string
 				DiedAt                time.Time
 				OmittedBytes          int
+				Failure               JobFailure
 			}
 			Next string
 		}
@@ -53,6 +56,7 @@ func (c *Client) ListDeadLetters(ctx context.Context, queue string, f DeadLetter
 		for i, l := range page.Letters {
 			jobs[i] = DeadJob{
 				Record: l.record(), ID: l.ID, Error: l.Error, ErrorGroup: l.ErrorGroup, DiedAt: l.DiedAt, OmittedBytes: l.OmittedBytes,
+				Failure: l.Failure,
 			}
 		}
 		return jobs, page.Next, err
@@ -72,11 +76,22 @@ type ErrorGroup struct {
 	Error           string
 	Count           int64
 	FirstAt, LastAt time.Time // when its jobs died
+	Location        string    // set by GroupDeadLettersByLocation
 }
 
 // GroupDeadLetters counts the dead jobs of a queue by error, largest group first. Beyond 1,000 groups,
 // the smallest are left out, and the counts are lower bounds.
 func (c *Client) GroupDeadLetters(ctx context.Context, queue string) ([]ErrorGroup, error) {
+	return c.groupDeadLetters(ctx, queue, false)
+}
+
+// GroupDeadLettersByLocation is like [Client.GroupDeadLetters], but also separates the lines of code at
+// which the jobs failed. To select such a group, give its Error and its Location. It needs feature level 7.
+func (c *Client) GroupDeadLettersByLocation(ctx context.Context, queue string) ([]ErrorGroup, error) {
+	return c.groupDeadLetters(ctx, queue, true)
+}
+
+func (c *Client) groupDeadLetters(ctx context.Context, queue string, byLocation bool) ([]ErrorGroup, error) {
 	if err := checkQueue(queue); err != nil {
 		return nil, err
 	}
@@ -86,22 +101,26 @@ func (c *Client) GroupDeadLetters(ctx context.Context, queue string) ([]ErrorGro
 			Next   string
 		}
 		query := queryOf(map[string]string{"after": after})
+		if byLocation {
+			query.Set("byLocation", "true")
+		}
 		request := &call{method: http.MethodGet, path: queuePath(queue) + "/dead-letters/errors", query: query, wait: deadLetterWait}
 		err := c.manage(ctx, request, &page)
 		return page.Errors, page.Next, err
 	})
 
 	var groups []ErrorGroup
-	indexes := map[string]int{}
+	indexes := map[[2]string]int{}
 	for part, err := range parts {
 		if err != nil {
 			return nil, err
 		}
-		if i, found := indexes[part.Error]; found {
+		key := [2]string{part.Error, part.Location}
+		if i, found := indexes[key]; found {
 			groups[i].add(part)
 			continue
 		}
-		indexes[part.Error] = len(groups)
+		indexes[key] = len(groups)
 		groups = append(groups, part)
 	}
 	slices.SortStableFunc(groups, func(a, b ErrorGroup) int { return cmp.Compare(b.Count, a.Count) })
@@ -118,7 +137,7 @@ func (g *ErrorGroup) add(part ErrorGroup) {
 	}
 }
 
-// A DeadLetterAction selects the dead letters to retry or discard. It needs IDs, Error or All.
+// A DeadLetterAction selects the dead letters to retry or discard. It needs IDs, Error, Location or All.
 type DeadLetterAction struct {
 	IDs    []string `json:"ids,omitempty"`   // unless nil, 1 to 1,000 job ids
 	Error  string   `json:"error,omitempty"` // an error group, or any error in it
@@ -127,6 +146,8 @@ type DeadLetterAction struct {
 	// Produce makes a retry append a copy of each job whose record retention has deleted. Every queue and
 	// group on the job's topic receives the copy.
 	Produce bool `json:"produce,omitempty"`
+	// Location is that of a group or a failure. It needs feature level 7.
+	Location string `json:"location,omitempty"`
 }
 
 // A DeadLetterResult counts what an action has done, or in a dry run would do.

@@ -86,7 +86,13 @@ const (
 // StateRetrying is no job's state. In a [JobFilter], it selects the unfinished jobs that have failed before.
 const StateRetrying JobState = "retrying"
 
-// A JobStatus describes a job. Of a finished job, the queue knows only the state.
+// These select jobs of any state in a [JobFilter], and need feature level 7.
+const (
+	StateAll    JobState = "all"
+	StateRecent JobState = "recent" // those whose deliveries ended last, newest first
+)
+
+// A JobStatus describes a job. Of a job that was acknowledged long ago, only the state is known.
 type JobStatus struct {
 	ID         string
 	State      JobState
@@ -94,8 +100,13 @@ type JobStatus struct {
 	Since      time.Time // when it was stored, or the end of its delay
 	Due        time.Time // when its lease or its wait ends; zero if it has neither
 	Reason     string    // of its last failure
-	Worker     string    // the name of the worker that is running it
+	Worker     string    // the name of the worker that is running it, or has recently finished it
 	Record     *Record   // set by GetJob, and by ListJobs with JobFilter.Records
+
+	StartedAt, EndedAt time.Time // of its running or recent delivery
+	Failure            JobFailure
+	// Incomplete means that it is dead, but that its letter with the deliveries and the reason could not be read.
+	Incomplete bool
 }
 
 type jobJSON struct {

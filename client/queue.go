@@ -174,6 +174,9 @@ func (c *Client) learnLevel(res *response, err error) {
 	if level >= 6 {
 		c.level6.Store(true)
 	}
+	if level > 0 {
+		c.level7.Store(level >= 7)
+	}
 }
 
 func decodeQueueResponse(res *response, v any) error {
@@ -305,13 +308,15 @@ func decodeLost(res *response) ([]string, error) {
 }
 
 func (j *Job) logger() *slog.Logger {
-	return j.c.log.With("queue", j.queue, "topic", j.Topic, "partition", j.Partition, "offset", j.Offset)
+	return j.c.log.With("queue", j.queue, "job", j.ID(), "topic", j.Topic, "partition", j.Partition, "offset", j.Offset)
 }
 
 // settleOptions is the body of an ack, a nack or an extension.
 type settleOptions struct {
 	Receipts []string `json:"receipts"`
 	Reason   string   `json:"reason,omitempty"`
+	Location string   `json:"location,omitempty"`
+	Trace    string   `json:"trace,omitempty"`
 	Delay    string   `json:"delay,omitempty"`
 	Dead     bool     `json:"dead,omitempty"`
 	Count    *bool    `json:"count,omitempty"`

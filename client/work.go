@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"runtime/debug"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -245,7 +244,7 @@ func (w *worker) call(ctx context.Context, job *Job, result chan<- error) {
 	err := errHandlerExited
 	defer func() {
 		if p := recover(); p != nil {
-			err = fmt.Errorf("panic: %v\n%s", p, debug.Stack())
+			err = newPanicError(p)
 			job.logger().Error("job panicked", "error", err)
 		}
 		result <- err

@@ -108,7 +108,8 @@ func (s *jobSlots) finish(ctx context.Context, job *Job, failure error) {
 		failure = cmp.Or(failure, own.err) // an ack now would drop the outputs of a failed Ack
 	}
 	if failure != nil {
-		s.report(ctx, job, "nack", settleOptions{Reason: truncateReason(failure.Error())})
+		job.logger().Info("job failed", "reason", failure.Error())
+		s.report(ctx, job, "nack", job.failureOptions(failure))
 		return
 	}
 	s.mu.Lock()
