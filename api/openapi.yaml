@@ -599,6 +599,8 @@ paths:
         - { name: reason, in: query, description: As in the body., schema: { type: string } }
         - { name: dead, in: query, description: As in the body., schema: { type: boolean } }
         - { name: count, in: query, description: As in the body., schema: { type: boolean } }
+        - { name: location, in: query, description: As in the body., schema: { type: string } }
+        - { name: trace, in: query, description: As in the body., schema: { type: string } }
       requestBody:
         required: false
         content:
@@ -810,7 +812,8 @@ paths:
           description: >-
             List only this state; by default, all unfinished jobs. `retrying` selects the unfinished jobs that have
             failed before. `running`, `delayed` and `completed` stand for `leased`, `waiting` and `acked`.
-          schema: { type: string, examples: [ready, leased, waiting, blocked, held, retrying, acked, canceled, dead] }
+            From feature level 7 on, `all` selects every job, and `recent` those whose deliveries ended last, newest first.
+          schema: { type: string, examples: [ready, leased, waiting, blocked, held, retrying, acked, canceled, dead, all, recent] }
         - { name: topic, in: query, description: List only this topic., schema: { type: string } }
         - { name: after, in: query, description: "The `next` of the previous page, or the id of the last job.", schema: { type: string } }
         - { name: limit, in: query, description: Maximum number of jobs., schema: { type: integer, minimum: 1, maximum: 1000, default: 100 } }
@@ -976,11 +979,33 @@ paths:
         "429": { $ref: "#/components/responses/Busy" }
         "503": { $ref: "#/components/responses/Unavailable" }
 
+  /v1/queues/{queue}/activity:
+    parameters:
+      - $ref: "#/components/parameters/Queue"
+    get:
+      operationId: getQueueActivity
+      tags: [queues]
+      summary: Get a queue's throughput, waits and run times for the last hour.
+      description: Brokers keep these in memory. Topics that the caller may not describe are left out. Needs feature level 7.
+      responses:
+        "200":
+          description: The last 60 minutes.
+          content:
+            application/json: { schema: { $ref: "#/components/schemas/QueueActivity" } }
+        "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "404": { $ref: "#/components/responses/NotFound" }
+        "409": { $ref: "#/components/responses/QueueConflict" }
+        "429": { $ref: "#/components/responses/Busy" }
+        "503": { $ref: "#/components/responses/Unavailable" }
+
   /v1/queues/{queue}/dead-letters:
     parameters:
       - $ref: "#/components/parameters/Queue"
       - $ref: "#/components/parameters/DeadLetterID"
       - $ref: "#/components/parameters/DeadLetterError"
+      - $ref: "#/components/parameters/FailureLocation"
       - $ref: "#/components/parameters/DeadLetterAfter"
       - $ref: "#/components/parameters/DeadLetterTopic"
     get:
@@ -1011,6 +1036,7 @@ paths:
       - $ref: "#/components/parameters/Queue"
       - $ref: "#/components/parameters/DeadLetterID"
       - $ref: "#/components/parameters/DeadLetterError"
+      - $ref: "#/components/parameters/FailureLocation"
       - $ref: "#/components/parameters/DeadLetterAfter"
       - $ref: "#/components/parameters/DeadLetterTopic"
     get:
@@ -1018,6 +1044,8 @@ paths:
       tags: [queues]
       summary: Count a queue's open dead letters by error.
       description: Needs feature level 6, and `read` on the dead-letter topic.
+      parameters:
+        - { name: byLocation, in: query, description: Divide each group by location. Ignored below feature level 7., schema: { type: boolean } }
       responses:
         "200":
           description: The counts. With `next`, add those of the following responses.
@@ -1036,6 +1064,7 @@ paths:
       - $ref: "#/components/parameters/Queue"
       - $ref: "#/components/parameters/DeadLetterID"
       - $ref: "#/components/parameters/DeadLetterError"
+      - $ref: "#/components/parameters/FailureLocation"
       - $ref: "#/components/parameters/DeadLetterAfter"
       - $ref: "#/components/parameters/DeadLetterTopic"
     post:
@@ -1080,6 +1109,7 @@ paths:
       - $ref: "#/components/parameters/Queue"
       - $ref: "#/components/parameters/DeadLetterID"
       - $ref: "#/components/parameters/DeadLetterError"
+      - $ref: "#/components/parameters/FailureLocation"
       - $ref: "#/components/parameters/DeadLetterAfter"
       - $ref: "#/components/parameters/DeadLetterTopic"
     post:
@@ -4215,6 +4245,11 @@ components:
       in: query
       description: Select one error group, by its name or by any error in it.
       schema: { type: string }
+    FailureLocation:
+      name: location
+      in: query
+      description: Select the jobs that failed at this location, or with `(unknown)` those without one. Needs feature level 7.
+      schema: { type: string }
     DeadLetterAfter:
       name: after
       in: query
@@ -5410,6 +5445,8 @@ components:
         reason: { type: string, maxLength: 1024, description: Why processing failed. A dead letter carries the last reason. }
         dead: { type: boolean, description: Dead-letter the records at once. Not allowed with `delay`. }
         count: { type: boolean, description: "With false, the delivery does not count toward `maxDeliveries`, and `delay` defaults to 0." }
+        location: { type: string, description: "The line of code that failed, truncated to 256 bytes. Kept from feature level 7 on." }
+        trace: { type: string, description: "The innermost frames, truncated to 2 KiB. Kept from feature level 7 on." }
     QueueExtend:
       type: object
       properties:
@@ -5548,11 +5585,12 @@ components:
         reason: { type: string, description: Of its last failure. }
         successors: { type: integer, description: Later records of its key that wait for it. }
         worker: { type: string, description: The name of the worker that is running it. }
+        startedAt: { type: string, format: date-time, description: When that delivery started. }
     JobID:
       description: The id of the record as a job of any queue, which is `TOPIC:PARTITION:OFFSET:TIMESTAMP`.
       type: string
     Job:
-      description: Of a finished job, the queue knows only the state.
+      description: A finished job has its details while its leader remembers them, or while it has an open dead letter.
       type: object
       required: [id, topic, partition, offset, state, deliveries, since]
       properties:
@@ -5571,14 +5609,46 @@ components:
         due: { type: string, format: date-time, description: When its lease or its wait ends. }
         reason: { type: string, description: Of its last failure. }
         successors: { type: integer, description: Later jobs of its key that wait for it. }
-        worker: { type: string, description: The name of the worker that is running it. }
+        worker: { type: string, description: "The name of the worker that is running it, or has finished it." }
         record: { $ref: "#/components/schemas/Record" }
+        startedAt: { type: string, format: date-time, description: When its running or recent delivery started. }
+        endedAt: { type: string, format: date-time, description: When that delivery ended. A canceled job has it only if it was running. }
+        failure: { $ref: "#/components/schemas/JobFailure" }
+        incomplete: { type: boolean, description: "It is dead, but its letter could not be read, so its deliveries and reason are unknown." }
+    JobFailure:
+      description: Where a job last failed, as far as its worker has reported that.
+      type: object
+      properties:
+        worker: { type: string }
+        location: { type: string }
+        trace: { type: string }
+    QueueActivity:
+      type: object
+      required: [minutes, completeSince]
+      properties:
+        minutes: { type: array, items: { $ref: "#/components/schemas/ActivityMinute" }, description: Oldest first. The last one is in progress. }
+        completeSince: { type: string, format: date-time, description: "Earlier counts may be too low, as when a broker has started or is down." }
+    ActivityMinute:
+      description: The deliveries that started or ended in one minute. A wait lasts from when a job was due to its start.
+      type: object
+      required: [at, started, acked, failed, dead, meanWaitSeconds, maxWaitSeconds, meanRunSeconds, maxRunSeconds]
+      properties:
+        at: { type: string, format: date-time }
+        started: { type: integer, format: int64 }
+        acked: { type: integer, format: int64 }
+        failed: { type: integer, format: int64, description: Includes the last failures of dead jobs. }
+        dead: { type: integer, format: int64 }
+        meanWaitSeconds: { type: number }
+        maxWaitSeconds: { type: number }
+        meanRunSeconds: { type: number }
+        maxRunSeconds: { type: number }
     JobPage:
       type: object
       required: [jobs]
       properties:
         jobs: { type: array, items: { $ref: "#/components/schemas/Job" } }
         next: { type: string, description: Pass it as `after` to continue. The last page has none. }
+        incomplete: { type: boolean, description: The recent jobs of a broker that did not respond are missing. }
     Purge:
       type: object
       required: [purged, scheduled, running]
@@ -5625,6 +5695,7 @@ components:
         value: { $ref: "#/components/schemas/Value" }
         text: { type: boolean }
         omittedBytes: { type: integer, description: "The size of a key, headers and value that are left out, because the letter has no copy or exceeds 2 MiB." }
+        failure: { $ref: "#/components/schemas/JobFailure" }
       additionalProperties: false
     DeadLetterLocation:
       description: Where a letter is in the dead-letter topic.
@@ -5658,6 +5729,7 @@ components:
               count: { type: integer, format: int64 }
               firstAt: { type: string, format: date-time }
               lastAt: { type: string, format: date-time }
+              location: { type: string, description: "With `byLocation`, the location of its letters, or `(unknown)`." }
         next: { type: string, description: "If present, the counts are incomplete. Send it as `after`." }
       additionalProperties: false
     DeadLetterRetry:
@@ -5665,7 +5737,8 @@ components:
       properties:
         ids: { type: array, minItems: 1, maxItems: 1000, items: { type: string }, description: Job ids. }
         error: { type: string, description: "An error group, or any error in it." }
-        all: { type: boolean, description: Select every open letter. Excludes `ids` and `error`. }
+        location: { type: string, description: As in the query. }
+        all: { type: boolean, description: Select every open letter. Excludes any other selection. }
         dryRun: { type: boolean, description: Only count. }
         after: { type: string, description: As in the query. }
         deadLetterTopic: { type: string, description: As in the query. }
@@ -5680,7 +5753,8 @@ components:
       properties:
         ids: { type: array, minItems: 1, maxItems: 1000, items: { type: string }, description: Job ids. }
         error: { type: string, description: "An error group, or any error in it." }
-        all: { type: boolean, description: Select every open letter. Excludes `ids` and `error`. }
+        location: { type: string, description: As in the query. }
+        all: { type: boolean, description: Select every open letter. Excludes any other selection. }
         dryRun: { type: boolean, description: Only count. }
         after: { type: string, description: As in the query. }
         deadLetterTopic: { type: string, description: As in the query. }

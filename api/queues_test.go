@@ -20,7 +20,7 @@ func (s *session) queues() {
 	stale := receive()
 	s.do(exchange{"POST" + op + "/nack", path + "/nack?delay=0s&reason=busy&receipt=" + stale, nil, "", 204, ""})
 	both := func(receipt string) string { return `{"receipts":["` + stale + `","` + receipt + `"]}` }
-	s.do(exchange{"POST" + op + "/nack", path + "/nack?delay=0s", h, both(receive()), 200, stale})
+	s.do(exchange{"POST" + op + "/nack", path + "/nack?delay=0s&location=a.py:1&trace=frames", h, both(receive()), 200, stale})
 	receipt := receive()
 	for _, e := range []exchange{
 		{"PUT" + op, path, h, `{"topics":["jobs"]}`, 200, `"topics":["jobs"]`},
@@ -42,6 +42,8 @@ func (s *session) queues() {
 		{"POST /v1/transactions", "/v1/transactions?queue=resize&receipt=" + stale, nil, "", 409, "lease"},
 		{"POST" + op + "/ack", path + "/ack", h, both(receipt), 200, stale},
 		{"POST" + op + "/ack", path + "/ack?receipt=" + receipt, nil, "", 204, ""},
+		{"GET" + op + "/jobs", path + "/jobs?state=recent", nil, "", 200, `"endedAt":`},
+		{"GET" + op + "/activity", path + "/activity", nil, "", 200, `"acked":1`},
 		{"POST" + op + "/jobs/{id}/retry", path + "/jobs/" + id + "/retry?delay=1h", nil, "", 200, `"state":"waiting"`},
 		{"POST" + op + "/jobs/{id}/cancel", path + "/jobs/" + id + "/cancel", nil, "", 200, `"state":"canceled"`},
 		{"DELETE" + op, path, nil, "", 204, ""},

@@ -9,6 +9,7 @@ import (
 
 	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // DeadLetter is an open dead letter of a queue. Record is that of its job.
@@ -16,6 +17,7 @@ type DeadLetter struct {
 	ID         string              `json:"id"`
 	Error      string              `json:"error"`
 	ErrorGroup string              `json:"errorGroup"`
+	Failure    *topology.Failure   `json:"failure,omitempty"`
 	DiedAt     time.Time           `json:"diedAt"`
 	Deliveries int                 `json:"deliveries"`
 	Verified   bool                `json:"verified"`
@@ -35,10 +37,13 @@ type DeadLetterPage struct {
 
 func letterOptions(q core.DeadLetterQuery) url.Values {
 	options := url.Values{}
-	for name, value := range map[string]string{"deadLetterTopic": q.Topic, "error": q.Error, "after": q.After} {
+	for name, value := range map[string]string{"deadLetterTopic": q.Topic, "error": q.Error, "location": q.Location, "after": q.After} {
 		if value != "" {
 			options.Set(name, value)
 		}
+	}
+	if q.ByLocation {
+		options.Set("byLocation", "true")
 	}
 	for _, id := range q.IDs {
 		options.Add("id", id.String())

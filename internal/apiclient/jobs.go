@@ -73,3 +73,8 @@ func (c *Client) Workers(ctx context.Context, queue string) ([]topology.Worker, 
 	list, raw, err := getRaw[struct{ Workers []topology.Worker }](ctx, c, QueuePath(queue)+"/workers")
 	return list.Workers, raw, err
 }
+
+// QueueActivity returns the counts and times of a queue's last hour.
+func (c *Client) QueueActivity(ctx context.Context, queue string) (topology.QueueActivity, json.RawMessage, error) {
+	return getRaw[topology.QueueActivity](ctx, c, QueuePath(queue)+"/activity")
+}

@@ -31,7 +31,7 @@ const (
 	MaxDeadLetterGroups = 1000 // of DeadLetterCounts.Errors
 )
 
-// DeadLetterQuery selects the open letters of a queue that match both IDs and Error.
+// DeadLetterQuery selects the open letters of a queue that match IDs, Error and Location.
 type DeadLetterQuery struct {
 	Queue string
 	// Topic holds the letters. Empty means the queue's dead-letter topic.
@@ -39,6 +39,16 @@ type DeadLetterQuery struct {
 	IDs   []topology.JobID // none matches all
 	Error string           // an error group, or any error in it; empty matches all
 	After string           // a cursor
+
+	// Location is a result of topology.Failure.Where. It needs topology.Level7. Empty matches all.
+	Location string
+	// ByLocation divides the groups of a count by location. Below topology.Level7 it is ignored.
+	ByLocation bool
+}
+
+// IsNarrowed reports whether q may select fewer than all letters.
+func (q *DeadLetterQuery) IsNarrowed() bool {
+	return len(q.IDs) > 0 || q.Error != "" || q.Location != ""
 }
 
 // LetterLocation is where a letter is stored in the dead-letter topic.
@@ -49,12 +59,13 @@ type LetterLocation struct {
 
 // DeadLetter is a job that a queue has given up on.
 type DeadLetter struct {
-	Job        topology.JobID `json:"job"`
-	Letter     LetterLocation `json:"letter"`
-	DiedAt     time.Time      `json:"diedAt"` // when the letter was written
-	Deliveries int            `json:"deliveries"`
-	Error      string         `json:"error"`
-	ErrorGroup string         `json:"errorGroup"`
+	Job        topology.JobID    `json:"job"`
+	Letter     LetterLocation    `json:"letter"`
+	DiedAt     time.Time         `json:"diedAt"` // when the letter was written
+	Deliveries int               `json:"deliveries"`
+	Error      string            `json:"error"`
+	ErrorGroup string            `json:"errorGroup"`
+	Failure    *topology.Failure `json:"failure,omitempty"`
 	// Verified means that a broker of this cluster wrote the letter. No other letter is retried.
 	Verified bool `json:"verified"`
 
@@ -74,10 +85,21 @@ type DeadLetterPage struct {
 
 // ErrorGroup counts the letters whose errors differ only in ids, numbers or tracebacks.
 type ErrorGroup struct {
-	Error   string    `json:"error"`
-	Count   int64     `json:"count"`
-	FirstAt time.Time `json:"firstAt"`
-	LastAt  time.Time `json:"lastAt"`
+	Error    string    `json:"error"`
+	Count    int64     `json:"count"`
+	FirstAt  time.Time `json:"firstAt"`
+	LastAt   time.Time `json:"lastAt"`
+	Location string    `json:"location,omitempty"` // set with DeadLetterQuery.ByLocation
+}
+
+// HasLocation reports whether a worker has named the line of code at which the group's jobs failed.
+func (g ErrorGroup) HasLocation() bool {
+	return g.Location != "" && g.Location != topology.UnknownLocation
+}
+
+// Compare orders groups by descending size.
+func (g ErrorGroup) Compare(other ErrorGroup) int {
+	return cmp.Or(cmp.Compare(other.Count, g.Count), cmp.Compare(g.Error, other.Error), cmp.Compare(g.Location, other.Location))
 }
 
 // DeadLetterCounts counts open letters.
@@ -95,12 +117,13 @@ func (c *DeadLetterCounts) Add(next DeadLetterCounts) {
 	c.Topic = cmp.Or(next.Topic, c.Topic)
 	c.Total += next.Total
 	c.Next = next.Next
-	indexes := make(map[string]int, len(c.Errors))
+	type key struct{ group, location string }
+	indexes := make(map[key]int, len(c.Errors))
 	for i, g := range c.Errors {
-		indexes[g.Error] = i
+		indexes[key{g.Error, g.Location}] = i
 	}
 	for _, g := range next.Errors {
-		i, known := indexes[g.Error]
+		i, known := indexes[key{g.Error, g.Location}]
 		if !known {
 			c.Errors = append(c.Errors, g)
 			continue
@@ -114,13 +137,11 @@ func (c *DeadLetterCounts) Add(next DeadLetterCounts) {
 			sum.LastAt = g.LastAt
 		}
 	}
-	slices.SortFunc(c.Errors, func(a, b ErrorGroup) int {
-		return cmp.Or(cmp.Compare(b.Count, a.Count), cmp.Compare(a.Error, b.Error))
-	})
+	slices.SortFunc(c.Errors, ErrorGroup.Compare)
 	c.Errors = c.Errors[:min(len(c.Errors), MaxDeadLetterGroups)]
 }
 
-// DeadLetterAction retries or discards letters. It needs IDs, Error or All.
+// DeadLetterAction retries or discards letters. It needs IDs, Error, Location or All.
 type DeadLetterAction struct {
 	DeadLetterQuery
 	All     bool

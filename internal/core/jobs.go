@@ -14,7 +14,7 @@ import (
 type Jobs interface {
 	// Job returns a job with its record. The state is on a quorum.
 	Job(ctx context.Context, c Caller, r JobRequest) (topology.Job, error)
-	// ListJobs returns a page of jobs, by topic, partition and offset.
+	// ListJobs returns a page of jobs, by topic, partition and offset. Recent jobs are ordered by time.
 	ListJobs(ctx context.Context, c Caller, r JobListRequest) (topology.JobPage, error)
 	// CancelJob finishes a job without running it. It is safe to repeat. With ErrJobRunning and
 	// ErrJobFinished it returns the job too.
@@ -26,6 +26,8 @@ type Jobs interface {
 	Purge(ctx context.Context, c Caller, r PurgeRequest) (topology.Purge, error)
 	// Workers returns those that have jobs or have recently asked for some, by name.
 	Workers(ctx context.Context, c Caller, queue string) ([]topology.Worker, error)
+	// Activity returns the last hour of some topics of a queue, or of all for nil. It needs topology.Level7.
+	Activity(ctx context.Context, c Caller, queue string, topics []string) (topology.QueueActivity, error)
 }
 
 // MaxListedJobs is the largest JobListRequest.Limit.

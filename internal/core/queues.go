@@ -128,6 +128,8 @@ type Settlement struct {
 	// Delay is the wait before the redelivery, or the new lease from now. nil means the queue's setting.
 	Delay  *time.Duration `json:"delay,omitempty"`
 	Reason string         `json:"reason,omitempty"` // of a failure; at most MaxNackReason bytes
+	// Failure has no worker, which the leader adds. Below topology.Level7 it is ignored.
+	Failure *topology.Failure `json:"failure,omitempty"`
 }
 
 // SettleRequest applies one Settlement to up to MaxReceipts receipts.

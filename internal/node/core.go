@@ -11,9 +11,13 @@ func (n *node) makeCore() (err error) {
 		return err
 	}
 	n.handleCalls(n.admin.Calls())
-	jobs := queues.NewJobs(n.queues, n.producer.CheckRetained, n.prepareLetterClose)
-	n.handleCalls(jobs.Calls())
 	n.makeDeadLetters(queues.NewRetrier(n.queues))
+	jobs := queues.NewJobs(n.queues, queues.JobsConfig{
+		Letters:    n.deadLetters,
+		CheckDelay: n.producer.CheckRetained,
+		Brokers:    func() int { return n.members.Cluster().Size() },
+	})
+	n.handleCalls(jobs.Calls())
 	n.makeSchedules(jobs)
 	n.core = core.Broker{
 		Jobs: jobs, DeadLetters: n.deadLetters, SQSQueues: queues.NewSQS(n.queues, n.catalogue),

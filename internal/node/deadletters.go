@@ -23,11 +23,6 @@ func (n *node) makeDeadLetters(retrier *queues.Retrier) {
 	n.handleCalls(n.deadLetters.Calls())
 }
 
-// prepareLetterClose lets queues.Jobs use n.deadLetters, which is constructed from it.
-func (n *node) prepareLetterClose(ctx context.Context, c core.Caller, queue string, id topology.JobID) (func(context.Context) error, error) {
-	return n.deadLetters.PrepareClose(ctx, c, queue, id)
-}
-
 // deadLetterWriter implements deadletter.Writer.
 type deadLetterWriter struct {
 	n         *node

@@ -33,13 +33,20 @@ var meanings = map[topology.QueueState]string{
 	topology.StateSettled:  "finished or skipped; the queue does not know which",
 }
 
-func (a commands) table(jobs []topology.Job) *command.Table {
-	t := command.NewTable("ID", "STATE", ">DELIVERIES", "DUE", "WORKER", "VALUE", "ERROR")
+// table has a column for the last delivery only in the lists that are about it.
+func (a commands) table(jobs []topology.Job, state topology.QueueState) *command.Table {
+	columns := []string{"ID", "STATE", ">DELIVERIES", "DUE", "WORKER", "VALUE", "ERROR"}
+	if state.IsRunning() || state.IsFinished() || state == topology.StateRecent || state == topology.StateAll {
+		columns = append(columns, "LAST RUN")
+	}
+	t := command.NewTable(columns...)
 	for i := range jobs {
 		job := &jobs[i]
 		deliveries, due := "-", "-"
-		if !job.State.IsFinished() {
+		if job.HasDeliveries() {
 			deliveries = strconv.Itoa(job.Deliveries)
+		}
+		if !job.State.IsFinished() {
 			due = a.relative(dueTime(job))
 		}
 		value := "(too large to list)"
@@ -47,9 +54,25 @@ func (a commands) table(jobs []topology.Job) *command.Table {
 			value = shorten(valueText(record), cellWidth)
 		}
 		firstLine, _, _ := strings.Cut(job.Reason, "\n")
-		t.Row(job.ID, string(job.State), deliveries, due, cmp.Or(printable(job.Worker), "-"), value, shorten(printable(firstLine), cellWidth))
+		cells := []string{
+			job.ID, string(job.State), deliveries, due, cmp.Or(printable(job.Worker), "-"), value,
+			shorten(printable(firstLine), cellWidth), a.lastRun(job),
+		}
+		t.Row(cells[:len(columns)]...)
 	}
 	return t
+}
+
+func (a commands) lastRun(job *topology.Job) string {
+	switch {
+	case job.HasRunTime():
+		return fmt.Sprintf("ended %s, took %s", a.relative(job.EndedAt), job.RunTime())
+	case !job.EndedAt.IsZero():
+		return "ended " + a.relative(job.EndedAt)
+	case !job.StartedAt.IsZero():
+		return "started " + a.relative(job.StartedAt)
+	}
+	return "-"
 }
 
 // dueTime returns when a job becomes due, or became so.
@@ -77,22 +100,35 @@ func (a commands) describe(queue string, job *topology.Job, cause diagnosis) str
 		}
 	}
 	addTime := func(name string, t time.Time) {
-		add(name, fmt.Sprintf("%s (%s)", command.FormatTime(t), a.relative(t)))
+		if !t.IsZero() {
+			add(name, fmt.Sprintf("%s (%s)", command.FormatTime(t), a.relative(t)))
+		}
+	}
+	if letter := cause.letter; letter != nil && job.Reason == "" { // the broker is older, or did not write it
+		job.Reason = letter.Error
+		job.Failure = letter.Failure
+		job.Deliveries = letter.Deliveries
+		job.EndedAt = letter.DiedAt
 	}
 
 	add("Job", job.ID)
 	add("Queue", printable(queue))
 	add("State", fmt.Sprintf("%s (%s)", job.State, meanings[job.State]))
 	add("Note", printable(cause.note))
-	reason := job.Reason
-	if letter := cause.letter; letter != nil {
-		reason = letter.Error
-		add("Deliveries", strconv.Itoa(letter.Deliveries))
-		addTime("Died", letter.DiedAt)
+	if job.HasDeliveries() {
+		add("Deliveries", strconv.Itoa(job.Deliveries))
 	}
 	if !job.State.IsFinished() {
-		add("Deliveries", strconv.Itoa(job.Deliveries))
 		addTime("Due", dueTime(job))
+	}
+	if job.State == topology.StateDead {
+		addTime("Died", job.EndedAt)
+	} else {
+		addTime("Ended", job.EndedAt)
+	}
+	addTime("Started", job.StartedAt)
+	if job.HasRunTime() {
+		add("Took", job.RunTime().String())
 	}
 	add("Worker", printable(job.Worker))
 	if job.State == topology.StateLeased {
@@ -116,14 +152,23 @@ func (a commands) describe(queue string, job *topology.Job, cause diagnosis) str
 		add("Value", value)
 	}
 
-	text := command.Fields(fields...).String()
-	if reason != "" {
-		text += "Last error:\n"
-		for line := range strings.Lines(reason) {
-			text += "  " + printable(strings.TrimRight(line, "\r\n")) + "\n"
-		}
+	failure := cmp.Or(job.Failure, new(topology.Failure))
+	add("Failed on", printable(failure.Worker))
+	add("Failed at", printable(failure.Location))
+	return command.Fields(fields...).String() + section("Last error", job.Reason) + section("Trace", failure.Trace)
+}
+
+// section returns indented text under a title, or nothing if there is no text.
+func section(title, text string) string {
+	if text == "" {
+		return ""
 	}
-	return text
+	lines := []string{title + ":"}
+	for line := range strings.Lines(text) {
+		line = strings.ReplaceAll(strings.TrimRight(line, "\r\n"), "\t", "    ")
+		lines = append(lines, "  "+printable(line))
+	}
+	return strings.Join(lines, "\n") + "\n"
 }
 
 // valueText returns a record's value on one line, and bytes that are no text as their JSON form.

@@ -84,6 +84,8 @@ func findTargets(ctx context.Context, c *cobra.Command, client *apiclient.Client
 	return targets, nil
 }
 
+const interruptedNote = "it was running, and its handler may continue until it notices the lost lease"
+
 // diagnosis is the cause of a job's state, which the job itself does not include.
 type diagnosis struct {
 	letter *apiclient.DeadLetter // the open letter of a dead job
@@ -93,6 +95,9 @@ type diagnosis struct {
 // diagnose looks up why a job has died, or is ready but not running. A failure becomes the note,
 // because the job is still worth showing.
 func diagnose(ctx context.Context, client *apiclient.Client, queue string, job *topology.Job) diagnosis {
+	if job.WasInterrupted() {
+		return diagnosis{note: interruptedNote}
+	}
 	switch job.State {
 	case topology.StateDead:
 		letter, err := findLetter(ctx, client, queue, job)

@@ -125,14 +125,20 @@ func (a commands) cancelCommand() *cobra.Command {
 'broker jobs retry' runs a canceled job after all.
 
 A running job needs --force. Its worker then loses the lease, which Skein's
-libraries report to the handler when they next extend it.`,
+libraries report to the handler when they next extend it. A handler that ignores
+this continues to run.`,
 		Example: "  broker jobs cancel reminders reminders:0:12:1798268895947",
 	}
 	c.Flags().BoolVar(&force, "force", false, "also cancel a job that is running")
 	cancel := func(ctx context.Context, client *apiclient.Client, queue, id string) (topology.Job, error) {
 		return client.CancelJob(ctx, queue, id, force)
 	}
-	return a.forEachJob(c, cancel, func(job *topology.Job) string { return fmt.Sprintf("Job %s canceled.\n", job.ID) })
+	return a.forEachJob(c, cancel, func(job *topology.Job) string {
+		if job.WasInterrupted() {
+			a.Notef("Job %s: %s.", job.ID, interruptedNote)
+		}
+		return fmt.Sprintf("Job %s canceled.\n", job.ID)
+	})
 }
 
 func (a commands) retryCommand() *cobra.Command {

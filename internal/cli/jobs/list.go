@@ -34,8 +34,11 @@ lists the unfinished ones.
   held      being acknowledged by a transaction
   retrying  unfinished, and has failed before
   acked, canceled, dead
-            finished; 'broker queues dead' has the errors of dead jobs`,
+            finished
+  all       in any state
+  recent    those whose deliveries ended last, in any state, newest first`,
 		Example: `  broker jobs list resize --state retrying
+  broker jobs list resize --state recent -n 10
   broker jobs list resize --state waiting --limit 0 --quiet | xargs broker jobs retry resize`,
 		Args: cobra.ExactArgs(1), ValidArgsFunction: a.completeQueue,
 	}
@@ -57,12 +60,13 @@ lists the unfinished ones.
 	fs.BoolVar(&f.json, "json", false, "print a JSON array, with whole records and errors")
 	fs.BoolVarP(&f.quiet, "quiet", "q", false, "print only the ids")
 	c.MarkFlagsMutuallyExclusive("json", "quiet")
-	command.CompleteFlag(c, "state", command.Words("ready", "leased", "waiting", "blocked", "held", "retrying", "acked", "canceled", "dead"))
+	command.CompleteFlag(c, "state", command.Words("ready", "leased", "waiting", "blocked", "held", "retrying", "acked", "canceled", "dead", "all", "recent"))
 	return c
 }
 
 func (a commands) list(ctx context.Context, client *apiclient.Client, queue string, f *listFlags) error {
-	jobs, err := fetchJobs(ctx, client, queue, f)
+	state, _ := topology.ParseJobState(f.state) // the command has checked it
+	jobs, err := a.fetchJobs(ctx, client, queue, f)
 	if err != nil {
 		return explain(err, queue)
 	}
@@ -80,16 +84,18 @@ func (a commands) list(ctx context.Context, client *apiclient.Client, queue stri
 	case len(jobs) == 0:
 		a.Notef("No such jobs.")
 	default:
-		err = a.table(jobs).Write(a.Out)
+		err = a.table(jobs, state).Write(a.Out)
 	}
-	if hasMore {
+	if hasMore && state == topology.StateRecent {
+		a.Notef("There are more jobs. List all with --limit 0.")
+	} else if hasMore {
 		a.Notef("There are more jobs. Continue with --after %s, or list all with --limit 0.", jobs[len(jobs)-1].ID)
 	}
 	return err
 }
 
 // fetchJobs returns one job beyond the limit, if there is one.
-func fetchJobs(ctx context.Context, client *apiclient.Client, queue string, f *listFlags) ([]topology.Job, error) {
+func (a commands) fetchJobs(ctx context.Context, client *apiclient.Client, queue string, f *listFlags) ([]topology.Job, error) {
 	query := recordQuery(f.decode)
 	query.Set("records", strconv.FormatBool(!f.quiet))
 	for name, value := range map[string]string{"state": f.state, "topic": f.topic, "after": f.after} {
@@ -107,6 +113,9 @@ func fetchJobs(ctx context.Context, client *apiclient.Client, queue string, f *l
 		page, err := client.Jobs(ctx, queue, query)
 		if err != nil {
 			return nil, err
+		}
+		if page.Incomplete && len(jobs) == 0 {
+			a.Notef("A broker did not respond, so the jobs that it has served are missing.")
 		}
 		jobs = append(jobs, page.Jobs...)
 		isEnough := f.limit > 0 && len(jobs) > f.limit

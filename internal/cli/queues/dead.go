@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 	"unicode/utf8"
@@ -33,19 +34,20 @@ deletes it. Below feature level 6, use 'broker groups dlq' instead.`,
 
 // letterFlags are the flags of all commands for dead letters.
 type letterFlags struct {
-	errorGroup, topic string
-	asJSON            bool
+	errorGroup, location, topic string
+	asJSON                      bool
 }
 
 func (f *letterFlags) register(c *cobra.Command) {
 	c.Flags().StringVar(&f.errorGroup, "error", "", "select the error group of `TEXT`, as shown by 'queues dead errors'")
+	c.Flags().StringVar(&f.location, "location", "", "select the jobs that failed at `LOCATION`, as shown by 'queues dead errors'")
 	c.Flags().StringVar(&f.topic, "dead-letter-topic", "", "`TOPIC` that holds the letters (default: the queue's setting)")
 	c.Flags().BoolVar(&f.asJSON, "json", false, "print JSON")
 }
 
 // query parses the arguments QUEUE [ID...].
 func (f *letterFlags) query(c *cobra.Command, args []string) (core.DeadLetterQuery, error) {
-	q := core.DeadLetterQuery{Queue: args[0], Topic: f.topic, Error: f.errorGroup}
+	q := core.DeadLetterQuery{Queue: args[0], Topic: f.topic, Error: f.errorGroup, Location: f.location}
 	for _, text := range command.Distinct(args[1:]) {
 		id, err := topology.ParseJobIDIn(q.Queue, text)
 		if err != nil {
@@ -73,6 +75,8 @@ func noLetters(q core.DeadLetterQuery, topic string) string {
 	switch {
 	case topic == "":
 		return fmt.Sprintf("queue %s has no dead-letter topic, and drops its dead jobs", q.Queue)
+	case q.Location != "":
+		return fmt.Sprintf("no open dead letter of queue %s matches; --location takes a whole location from 'broker queues dead errors %s'", q.Queue, q.Queue)
 	case q.Error != "":
 		return fmt.Sprintf("no open dead letter of queue %s matches; --error takes a whole error or group from 'broker queues dead errors %s'", q.Queue, q.Queue)
 	case len(q.IDs) > 0:
@@ -194,19 +198,22 @@ func (a commands) deadErrorsCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "errors QUEUE", Short: "Count dead letters by error",
 		Long: `Count a queue's open dead letters by error. Errors form one group if they differ
-only in ids, numbers or tracebacks. Pass a group to --error of list, retry or
-discard.`,
+only in ids, numbers or tracebacks. The table also separates the lines of code
+that workers have reported. Pass a row to --error and --location of list, retry
+or discard.`,
 		Example: "  broker queues dead errors resize",
 		Args:    cobra.ExactArgs(1),
 	}
 	var f letterFlags
 	f.register(c)
+	byLocation := c.Flags().Bool("by-location", false, "separate the lines of code with --json too")
 	c.RunE = a.conn.Run(func(ctx context.Context, client *apiclient.Client, args []string) error {
 		q, err := f.query(c, args)
 		if err != nil {
 			return err
 		}
-		counts, err := client.CountDeadLetters(ctx, q)
+		q.ByLocation = *byLocation || !f.asJSON
+		counts, err := countLetters(ctx, client, q)
 		if err != nil {
 			return explainLetters(err, q.Queue)
 		}
@@ -216,16 +223,37 @@ discard.`,
 		if counts.Total == 0 {
 			a.Notef("Nothing to count: %s.", noLetters(q, counts.Topic))
 		}
-		t := command.NewTable(">LETTERS", "OLDEST", "NEWEST", "ERROR")
-		others := counts.Total
-		for _, g := range counts.Errors {
-			t.Row(command.Decimal(g.Count), a.Ago(g.FirstAt), a.Ago(g.LastAt), escapeControls(g.Error))
-			others -= g.Count
-		}
-		if others > 0 {
-			t.Row(command.Decimal(others), "-", "-", "(in smaller groups)")
-		}
-		return t.Write(a.Out)
+		return a.errorTable(counts).Write(a.Out)
 	})
 	return c
+}
+
+// countLetters does without locations if the broker is too old to know that parameter.
+func countLetters(ctx context.Context, client *apiclient.Client, q core.DeadLetterQuery) (core.DeadLetterCounts, error) {
+	counts, err := client.CountDeadLetters(ctx, q)
+	rejected, ok := errors.AsType[*apiclient.Error](err)
+	if ok && rejected.Status == http.StatusBadRequest && q.ByLocation {
+		q.ByLocation = false
+		return client.CountDeadLetters(ctx, q)
+	}
+	return counts, err
+}
+
+// errorTable has a column for locations only if some are known.
+func (a commands) errorTable(counts core.DeadLetterCounts) *command.Table {
+	columns := []string{">LETTERS", "OLDEST", "NEWEST", "ERROR"}
+	if slices.ContainsFunc(counts.Errors, core.ErrorGroup.HasLocation) {
+		columns = append(columns, "LOCATION")
+	}
+	t := command.NewTable(columns...)
+	addRow := func(cells ...string) { t.Row(cells[:len(columns)]...) }
+	others := counts.Total
+	for _, g := range counts.Errors {
+		addRow(command.Decimal(g.Count), a.Ago(g.FirstAt), a.Ago(g.LastAt), escapeControls(g.Error), escapeControls(g.Location))
+		others -= g.Count
+	}
+	if others > 0 {
+		addRow(command.Decimal(others), "-", "-", "(in smaller groups)", "-")
+	}
+	return t
 }

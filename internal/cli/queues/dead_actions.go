@@ -60,8 +60,7 @@ func (a commands) withLetterAction(c *cobra.Command, action *core.DeadLetterActi
 		if action.DeadLetterQuery, err = f.query(c, args); err != nil {
 			return err
 		}
-		isNarrowed := len(action.IDs) > 0 || action.Error != ""
-		if action.All == isNarrowed {
+		if action.All == action.IsNarrowed() {
 			return command.Usagef(c, "select letters by id, with --error, or else with --all")
 		}
 		run := letterAction{Env: a.Env, client: client, action: *action, asJSON: f.asJSON}

@@ -28,7 +28,7 @@ func Command(env *command.Env, conn *command.Connection) *cobra.Command {
 to one worker at a time, retries failures, and dead-letters records that keep
 failing. 'broker groups seek' also takes a queue.`,
 		a.listCommand(), a.describeCommand(), a.createCommand(), a.configCommand(), a.deleteCommand(),
-		a.workersCommand(), a.purgeCommand(), a.deadCommand(),
+		a.workersCommand(), a.activityCommand(), a.purgeCommand(), a.deadCommand(),
 		a.receiveCommand(), a.ackCommand(), a.nackCommand(), a.workCommand())
 	c.Aliases = []string{"queue"}
 	return c

@@ -34,7 +34,7 @@ func (ld *Leader) writeLetter(ctx context.Context, log topology.LogID, l *ledger
 	record.DropHeader(topology.HeaderDeliverAt)
 	letter := deadletter.Letter{
 		Group: l.Queue.Name, Topic: t, Partition: log.Partition, Offset: l.Offset, Record: &record,
-		Deliveries: l.Deliveries, Reason: l.Reason, FailedAt: l.FailedAt,
+		Deliveries: l.Deliveries, Reason: l.Reason, Failure: l.Failure, FailedAt: l.FailedAt,
 	}
 	if l.Queue.KafkaConfigs[core.ShareLetterTopicConfig] == l.Queue.DeadLetterTopic {
 		letter.Omitted = toKafkaLetter(&record, t.Name, log.Partition, l)

@@ -53,7 +53,9 @@ func (h *jobHandler) handleJob(ctx context.Context, r jobRequest) (result jobRes
 	if err != nil {
 		return jobResult{}, err
 	}
-	if !r.Cancel && r.Retry == nil {
+	h.leader.history.Complete(&reader.definition.Queue, reader.pt.log, &result.Job.Entry)
+	isTooLarge := r.Listed && stored.record.Bytes() > maxListedRecordBytes
+	if !r.Cancel && r.Retry == nil && !isTooLarge {
 		result.Job.Record = copyRecord(stored.record)
 	}
 	switch {

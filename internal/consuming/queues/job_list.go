@@ -36,6 +36,8 @@ type listResult struct {
 	RecordBytes int             `json:"recordBytes,omitempty"`
 	Next        topology.Offset `json:"next"`
 	Done        bool            `json:"done,omitempty"` // the partition has no further jobs
+
+	failureBytes int // keeps the result within the limit of a call
 }
 
 // listing is a request for a page, at the broker that the client asked.
@@ -48,30 +50,49 @@ type listing struct {
 	recordBytes int
 }
 
-// ListJobs implements core.Jobs. A cursor is the position of the next job, as an id without a timestamp.
+// ListJobs implements core.Jobs.
 func (j *Jobs) ListJobs(ctx context.Context, c core.Caller, r core.JobListRequest) (topology.JobPage, error) {
 	ctx = core.WithCaller(ctx, c)
 	if r.Limit < 1 || r.Limit > core.MaxListedJobs {
 		return topology.JobPage{}, core.Invalid("limit %d: must be between 1 and %d", r.Limit, core.MaxListedJobs)
 	}
-	var from topology.JobID
-	if r.After != "" {
-		var err error
-		from, err = topology.ParseJobID(r.After)
+	l := &listing{jobs: j, JobListRequest: r, deadline: time.Now().Add(listTime)}
+	l.page.Jobs = []topology.Job{}
+	add := l.addByPosition
+	if r.State == topology.StateRecent {
+		add = l.addRecent
+	}
+	err := add(ctx)
+	if err != nil {
+		return topology.JobPage{}, err
+	}
+	j.completeDead(ctx, c, r.Queue, l.page.Jobs)
+	return l.page, nil
+}
+
+// addByPosition fills the page. Its cursor is the position of the next job, as an id without a timestamp.
+func (l *listing) addByPosition(ctx context.Context) error {
+	if l.State == topology.StateAll { // an older leader would find no such job
+		err := topology.RequireLevel(l.jobs.peers.cfg.FeatureLevel(), topology.Level7, "listing the jobs of all states")
 		if err != nil {
-			return topology.JobPage{}, core.Invalid("after %.300q: must be the value of next in an earlier page, or a job's id", r.After)
+			return err
+		}
+	}
+	var from topology.JobID
+	if l.After != "" {
+		var err error
+		from, err = topology.ParseJobID(l.After)
+		if err != nil {
+			return core.Invalid("after %.300q: must be the value of next in an earlier page, or a job's id", l.After)
 		}
 		if from.HasTimestamp {
 			from.Offset++
 		}
 	}
-	topics, err := j.topicsOf(ctx, r.Queue, r.Topics)
+	topics, err := l.jobs.topicsOf(ctx, l.Queue, l.Topics)
 	if err != nil {
-		return topology.JobPage{}, err
+		return err
 	}
-
-	l := &listing{jobs: j, JobListRequest: r, deadline: time.Now().Add(listTime)}
-	l.page.Jobs = []topology.Job{}
 	for _, topic := range topics {
 		if topic < from.Topic {
 			continue
@@ -80,13 +101,13 @@ func (j *Jobs) ListJobs(ctx context.Context, c core.Caller, r core.JobListReques
 			from = topology.JobID{Topic: topic}
 		}
 		if err := l.addTopic(ctx, from); err != nil {
-			return topology.JobPage{}, err
+			return err
 		}
 		if l.page.Next != "" {
 			break
 		}
 	}
-	return l.page, nil
+	return nil
 }
 
 // addTopic adds the jobs of a topic from a position on. If the page is full first, it sets the cursor.
@@ -166,7 +187,7 @@ func (h *jobHandler) handleList(ctx context.Context, r listRequest) (listResult,
 
 func (l *listResult) isFull(r *listRequest) bool {
 	hasEnoughBytes := r.RecordBytes > 0 && l.RecordBytes >= r.RecordBytes
-	return len(l.Jobs) >= r.Limit || hasEnoughBytes
+	return len(l.Jobs) >= r.Limit || hasEnoughBytes || l.failureBytes >= maxListBytes
 }
 
 // addStep adds the jobs of one step of the walk, and advances l.Next.
@@ -229,6 +250,8 @@ func (l *listResult) addJobs(ctx context.Context, reader *jobReader, r *listRequ
 			continue
 		}
 		found := foundJob{Entry: job.QueueEntry, Timestamp: stored.record.Timestamp}
+		reader.cursor.leader.history.Complete(&reader.definition.Queue, reader.pt.log, &found.Entry)
+		l.failureBytes += found.Entry.Failure.Bytes()
 		if size := stored.record.Bytes(); r.RecordBytes > 0 && size <= maxListedRecordBytes {
 			found.Record = copyRecord(stored.record)
 			l.RecordBytes += size

@@ -7,42 +7,57 @@ import (
 	"slices"
 	"time"
 
+	"github.com/skeinmq/skein/internal/consuming/queues/history"
 	"github.com/skeinmq/skein/internal/consuming/queues/ledger"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/interbroker/call"
 )
 
-// letterTimeout is how long the retry of a dead job waits for the dead-letter topic, before and after it.
+// letterTimeout is how long a request for a dead job waits for the dead-letter topic at a time.
 const letterTimeout = 3 * time.Second
 
 // Jobs implements core.Jobs (Q12). A job's id names its partition, whose leader reads the record and asks
 // the ledger for its state, so no index is needed. Lists and purges pass over the partitions.
 type Jobs struct {
-	peers        *peers
-	prepareClose PrepareClose
+	peers *peers
+	cfg   JobsConfig
 
 	*call.Set
 	job     call.Call[jobRequest, jobResult]
 	list    call.Call[listRequest, listResult]
 	purge   call.Call[purgeRequest, purgeResult]
 	workers call.Call[string, workersResult]
+	history call.Call[history.Query, history.Report]
 }
 
-// PrepareClose is called before a dead job is retried, and returns the function that then closes its
-// dead letters.
-type PrepareClose func(ctx context.Context, c core.Caller, queue string, id topology.JobID) (func(context.Context) error, error)
+// JobsConfig holds what Jobs needs besides its Service. All fields are required.
+type JobsConfig struct {
+	Letters Letters
+	// CheckDelay returns an error unless a topic keeps a new record for the given time.
+	CheckDelay func(*topology.Topic, time.Duration) error
+	// Brokers returns the size of the cluster.
+	Brokers func() int
+}
 
-// NewJobs returns the Jobs of a Service. checkDelay returns an error unless a topic keeps a new record
-// for the given time.
-func NewJobs(s *Service, checkDelay func(*topology.Topic, time.Duration) error, prepareClose PrepareClose) *Jobs {
+// Letters is implemented by *dlq.Service.
+type Letters interface {
+	ListDeadLetters(ctx context.Context, c core.Caller, q core.DeadLetterQuery, limit int) (core.DeadLetterPage, error)
+	// PrepareClose is called before a dead job is retried, and returns the function that then closes its
+	// dead letters.
+	PrepareClose(ctx context.Context, c core.Caller, queue string, id topology.JobID) (func(context.Context) error, error)
+}
+
+// NewJobs returns the Jobs of a Service.
+func NewJobs(s *Service, cfg JobsConfig) *Jobs {
 	set := call.NewSet(s.cfg.Self, s.cfg.Cluster)
-	handler := &jobHandler{leader: s.Leader, checkDelay: checkDelay}
-	j := &Jobs{peers: s.peers, prepareClose: prepareClose, Set: set}
+	handler := &jobHandler{leader: s.Leader, checkDelay: cfg.CheckDelay}
+	j := &Jobs{peers: s.peers, cfg: cfg, Set: set}
 	j.job = call.New(set, "queues/job", handler.handleJob)
 	j.list = call.New(set, "queues/jobs", handler.handleList)
 	j.purge = call.New(set, "queues/purge", handler.handlePurge)
 	j.workers = call.New(set, "queues/workers", s.handleWorkers)
+	j.history = call.New(set, "queues/history", s.Leader.handleHistory)
 	return j
 }
 
@@ -51,6 +66,7 @@ type jobRequest struct {
 	queuePartition
 	Offset    topology.Offset `json:"offset"`
 	Timestamp *int64          `json:"timestamp,omitempty"`
+	Listed    bool            `json:"listed,omitempty"` // omit a record that is too large for a list
 
 	Cancel bool           `json:"cancel,omitempty"`
 	Force  bool           `json:"force,omitempty"`
@@ -75,7 +91,14 @@ type jobResult struct {
 
 // Job implements core.Jobs.
 func (j *Jobs) Job(ctx context.Context, c core.Caller, r core.JobRequest) (topology.Job, error) {
-	return j.run(core.WithCaller(ctx, c), call.Read, r.Queue, r.ID, jobRequest{}, &r.Encoding)
+	ctx = core.WithCaller(ctx, c)
+	job, err := j.run(ctx, call.Read, r.Queue, r.ID, jobRequest{}, &r.Encoding)
+	if err != nil {
+		return job, err
+	}
+	jobs := []topology.Job{job}
+	j.completeDead(ctx, c, r.Queue, jobs)
+	return jobs[0], nil
 }
 
 // CancelJob implements core.Jobs.
@@ -109,7 +132,7 @@ func (j *Jobs) findLetters(ctx context.Context, c core.Caller, queue, fullID str
 	if err == nil {
 		finding, cancel := context.WithTimeout(ctx, letterTimeout)
 		defer cancel()
-		finish, err = j.prepareClose(finding, c, queue, id)
+		finish, err = j.cfg.Letters.PrepareClose(finding, c, queue, id)
 	}
 	return func() {
 		if err == nil {

@@ -2,12 +2,14 @@ package queues
 
 import (
 	"context"
+	"time"
 
 	"github.com/google/uuid"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/skeinmq/skein/internal/base/fair"
 	"github.com/skeinmq/skein/internal/base/metric"
 	"github.com/skeinmq/skein/internal/consuming/queues/dispatch"
+	"github.com/skeinmq/skein/internal/consuming/queues/history"
 	"github.com/skeinmq/skein/internal/consuming/queues/ledger"
 	"github.com/skeinmq/skein/internal/consuming/queues/ratelimit"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -32,6 +34,7 @@ type Leader struct {
 	parked    *ledger.Budget
 	surveys   *ledger.Budget
 	outcomes  *ledger.Budget
+	history   *history.Store
 	retaining prometheus.Gauge
 }
 
@@ -47,6 +50,7 @@ func newLeader(pr *peers, memory *fair.Pool) *Leader {
 		parked:     cfg.newBudget("queue_parked_bytes", cfg.MemoryBytes),
 		surveys:    cfg.newBudget("queue_survey_bytes", cfg.MemoryBytes),
 		outcomes:   cfg.newBudget("queue_outcome_bytes", cfg.MemoryBytes/2),
+		history:    history.New(time.Now(), cfg.MemoryBytes/4, cfg.Registerer),
 	}
 	ld.retaining = metric.With(cfg.Registerer).Gauge("skein_queue_retaining_partitions",
 		"Partitions led by this broker whose retention waits for a queue's unsettled jobs.")

@@ -11,6 +11,7 @@ import (
 
 	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/base/wait"
+	"github.com/skeinmq/skein/internal/consuming/queues/history"
 	"github.com/skeinmq/skein/internal/consuming/queues/ledger"
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -85,6 +86,7 @@ func (ld *Leader) open(t *topology.Topic, p topology.Partition) (*partition, err
 			return ledger.New(ledger.Config{
 				Parked: ld.parked, Surveys: ld.surveys, Outcomes: ld.outcomes, Level: ld.cfg.FeatureLevel,
 				Self: ld.cfg.Self, Memory: ld.memory, MinLogBytes: minLogBytes, OnReady: func(queue string) { ld.feeds.mark(pt.log, queue) },
+				OnEvents: func(q *topology.Queue, events []history.Event) { ld.history.Record(q, pt.log, events) },
 			})
 		},
 	}, p)

@@ -23,6 +23,7 @@ import (
 	"github.com/skeinmq/skein/internal/consuming/clusterview"
 	"github.com/skeinmq/skein/internal/consuming/queues/catalog"
 	"github.com/skeinmq/skein/internal/consuming/queues/dispatch"
+	"github.com/skeinmq/skein/internal/consuming/queues/history"
 	"github.com/skeinmq/skein/internal/consuming/queues/ledger"
 	"github.com/skeinmq/skein/internal/consuming/read"
 	"github.com/skeinmq/skein/internal/core"
@@ -159,6 +160,11 @@ func (s *Service) Run(ctx context.Context) error {
 	s.tasks.start(s.Coordinator.catalogs.Run)
 	s.tasks.start(s.Leader.followLeadership)
 	s.tasks.start(s.Leader.maintain)
+	s.tasks.start(func(ctx context.Context) {
+		for wait.Sleep(ctx, history.KeepInterval) {
+			s.Leader.keepHistory(ctx)
+		}
+	})
 	s.tasks.start(func(ctx context.Context) {
 		for wait.Sleep(ctx, maintenanceInterval) {
 			s.Coordinator.reconcile(ctx)

@@ -10,15 +10,26 @@ import (
 )
 
 // jobs wraps core.Jobs. Whoever may receive a job may also see it, cancel it and retry it, since a worker
-// could ack or nack it too.
+// could ack or nack it too. Whoever may describe a queue and read a topic may only see its jobs.
 type jobs struct {
 	g      *Guard
 	next   core.Jobs
 	queues core.Queues
 }
 
+func (w jobs) authorizeView(c core.Caller, queue string, topics ...string) error {
+	isWorker := w.g.Permits(c, core.OpRead, core.ResourceGroup, queue) // even if describe is denied
+	if !isWorker {
+		err := w.g.Authorize(c, core.OpDescribe, core.ResourceGroup, queue)
+		if err != nil {
+			return err
+		}
+	}
+	return w.g.authorizeRead(c, topics...)
+}
+
 func (w jobs) Job(ctx context.Context, c core.Caller, r core.JobRequest) (topology.Job, error) {
-	if err := w.g.authorizeConsume(c, r.Queue, r.ID.Topic); err != nil {
+	if err := w.authorizeView(c, r.Queue, r.ID.Topic); err != nil {
 		return topology.Job{}, err
 	}
 	charge, err := w.meter(c)
@@ -32,7 +43,7 @@ func (w jobs) Job(ctx context.Context, c core.Caller, r core.JobRequest) (topolo
 
 // ListJobs leaves out the topics that the caller may not read, unless the request names them.
 func (w jobs) ListJobs(ctx context.Context, c core.Caller, r core.JobListRequest) (topology.JobPage, error) {
-	if err := w.g.authorizeConsume(c, r.Queue, r.Topics...); err != nil {
+	if err := w.authorizeView(c, r.Queue, r.Topics...); err != nil {
 		return topology.JobPage{}, err
 	}
 	if r.Topics == nil {
@@ -117,4 +128,17 @@ func (w jobs) Workers(ctx context.Context, c core.Caller, queue string) ([]topol
 		return nil, err
 	}
 	return w.next.Workers(ctx, c, queue)
+}
+
+// Activity counts only the topics that the caller may describe, as a queue's status does.
+func (w jobs) Activity(ctx context.Context, c core.Caller, queue string, topics []string) (topology.QueueActivity, error) {
+	gr, err := w.g.require(c, core.OpDescribe, core.ResourceGroup, queue)
+	if err == nil && topics == nil {
+		topics, err = w.topicsOf(ctx, c, queue)
+	}
+	if err != nil {
+		return topology.QueueActivity{}, err
+	}
+	visible := slices.DeleteFunc(slices.Clone(topics), gr.hidesTopic)
+	return w.next.Activity(ctx, c, queue, visible)
 }

@@ -78,7 +78,7 @@ func (w deadLetters) ResolveDeadLetters(ctx context.Context, c core.Caller, a co
 	res, err := w.next.ResolveDeadLetters(ctx, c, a)
 	if !a.DryRun {
 		w.g.audit.changed(c, action, a.Queue, map[string]any{
-			"deadLetterTopic": a.Topic, "ids": len(a.IDs), "error": truncate(a.Error), "all": a.All,
+			"deadLetterTopic": a.Topic, "ids": len(a.IDs), "error": truncate(a.Error), "location": truncate(a.Location), "all": a.All,
 			"matched": res.Matched, "produced": res.Produced, "skipped": res.Skipped,
 		}, err)
 	}

@@ -29,6 +29,11 @@ const (
 	HeaderPath       = HeaderPrefix + "path"       // comma-separated topics, from the first source to this one
 	HeaderOmitted    = HeaderPrefix + "omitted"    // size of a record that was not copied
 
+	// These hold the parts of a topology.Failure that are not empty.
+	HeaderWorker   = HeaderPrefix + "worker"
+	HeaderLocation = HeaderPrefix + "location"
+	HeaderTrace    = HeaderPrefix + "trace"
+
 	// HeaderSentBack marks a record that is no letter. It holds the offset of a letter in the same
 	// partition that an operator has redelivered or, if it also has HeaderDiscarded, discarded.
 	HeaderSentBack  = HeaderPrefix + "sent-back"
@@ -60,6 +65,7 @@ type Letter struct {
 	Reason     string // of the last failure
 	FailedAt   int64  // time of the last failure, Unix ms
 	Omitted    int    // size of the key and value, if Record lacks them on purpose
+	Failure    *topology.Failure
 }
 
 // Write writes l to the topic target, and returns the topic that holds the record afterwards. That is
@@ -83,6 +89,7 @@ func (l *Letter) Write(ctx context.Context, w Writer, target string) (topic stri
 		header(HeaderTopicID, l.Topic.ID), header(HeaderPath, strings.Join(append(path, target), ",")),
 		header(headerGenuine, ""),
 	}
+	origin = append(origin, failureHeaders(l.Failure)...)
 	if l.Omitted > 0 {
 		origin = append(origin, header(HeaderOmitted, l.Omitted))
 	}
@@ -117,6 +124,14 @@ func (l *Letter) path() []string {
 		}
 	}
 	return []string{l.Topic.Name}
+}
+
+func failureHeaders(f *topology.Failure) []recordbatch.RecordHeader {
+	if f == nil {
+		return nil
+	}
+	headers := []recordbatch.RecordHeader{header(HeaderWorker, f.Worker), header(HeaderLocation, f.Location), header(HeaderTrace, f.Trace)}
+	return slices.DeleteFunc(headers, func(h recordbatch.RecordHeader) bool { return len(h.Value) == 0 })
 }
 
 func header(key string, value any) recordbatch.RecordHeader {

@@ -19,6 +19,7 @@ type Origin struct {
 	TopicID    string // empty if an older broker wrote the letter
 	Deliveries int
 	Reason     string
+	Failure    *topology.Failure
 	Omitted    int // size of a record that the letter has no copy of
 	Genuine    bool
 }
@@ -48,6 +49,7 @@ func Parse(r *recordbatch.Record) (o Origin, ok bool) {
 	o.Omitted = int(omitted)
 	reason := lastHeader(r, HeaderReason)
 	o.Reason = strings.ToValidUTF8(string(reason[:min(len(reason), core.MaxNackReason)]), "?")
+	o.Failure = topology.NewFailure(string(lastHeader(r, HeaderWorker)), string(lastHeader(r, HeaderLocation)), string(lastHeader(r, HeaderTrace)))
 	if _, o.Genuine = r.Hidden(headerGenuine); o.Genuine {
 		o.TopicID = string(lastHeader(r, HeaderTopicID))
 	}

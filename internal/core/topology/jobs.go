@@ -3,6 +3,7 @@ package topology
 import (
 	"encoding/json"
 	"fmt"
+	"regexp"
 	"strconv"
 	"strings"
 	"time"
@@ -41,13 +42,18 @@ func NewJobID(topic string, p Partition, offset Offset, timestamp int64) JobID {
 	return JobID{Topic: topic, Partition: p, Offset: offset, Timestamp: timestamp, HasTimestamp: true}
 }
 
-// idPadding has the spaces and quotes that copying an id from JSON adds.
-const idPadding = " \t\r\n\u00a0\ufeff\""
+// idPadding has the spaces and quotes that copying an id from JSON, a log or a chat adds.
+const idPadding = " \t\r\n\u00a0\ufeff\"'`‘’“”"
+
+// loggedID is TOPIC/PARTITION@OFFSET, by which the workers of releases up to 0.5.0 log a job.
+var loggedID = regexp.MustCompile(`^([^:/]+)/(\d+)@(\d+)$`)
 
 // ParseJobID parses the text of an id, and ignores its padding.
 func ParseJobID(text string) (JobID, error) {
 	invalid := fmt.Errorf("%w job id %.300q: must be TOPIC:PARTITION:OFFSET:TIMESTAMP, such as images:4:17:1798268895947", ErrInvalid, text)
-	parts := strings.Split(strings.Trim(text, idPadding), ":")
+	text = strings.Trim(text, idPadding)
+	text = loggedID.ReplaceAllString(text, "$1:$2:$3")
+	parts := strings.Split(text, ":")
 	if len(parts) < 3 || len(parts) > 4 || CheckTopicName(parts[0], false) != nil {
 		return JobID{}, invalid
 	}
@@ -79,6 +85,9 @@ const (
 
 	// StateRetrying is no job's state. In a list, it selects the unfinished jobs that have failed before.
 	StateRetrying QueueState = "retrying"
+	// These select jobs of any state, and need Level7.
+	StateAll    QueueState = "all"
+	StateRecent QueueState = "recent" // those whose deliveries ended last, newest first
 )
 
 // IsFinished reports whether a job in this state does not run again unless it is retried.
@@ -93,7 +102,7 @@ func (s QueueState) IsRunning() bool { return s == StateLeased || s == StateHeld
 // and other job queues use. The empty state selects all unfinished jobs.
 func ParseJobState(text string) (QueueState, error) {
 	switch state := QueueState(strings.ToLower(strings.TrimSpace(text))); state {
-	case "", StateReady, StateLeased, StateWaiting, StateHeld, StateBlocked, StateRetrying, StateDead, StateCanceled, StateAcked:
+	case "", StateReady, StateLeased, StateWaiting, StateHeld, StateBlocked, StateRetrying, StateDead, StateCanceled, StateAcked, StateAll, StateRecent:
 		return state, nil
 	case "delayed":
 		return StateWaiting, nil
@@ -104,15 +113,18 @@ func ParseJobState(text string) (QueueState, error) {
 	case "completed":
 		return StateAcked, nil
 	}
-	return "", fmt.Errorf("%w state %.50q: must be ready, leased, waiting, held, blocked, retrying, dead, canceled or acked", ErrInvalid, text)
+	return "", fmt.Errorf("%w state %.50q: must be ready, leased, waiting, held, blocked, retrying, dead, canceled, acked, recent or all", ErrInvalid, text)
 }
 
-// Job is a record as one queue sees it. Of a finished job, the queue knows only the state.
+// Job is a record as one queue sees it. Of a finished job, the ledger knows only the state. The other
+// details come from its leader's history, or from its dead letter.
 type Job struct {
 	ID string `json:"id"`
 	QueueEntry
 	// Record is the record as a read returns it, if it was requested.
 	Record json.RawMessage `json:"record,omitempty"`
+	// Incomplete means that the job is dead, and that its letter could not be read.
+	Incomplete bool `json:"incomplete,omitempty"`
 }
 
 // JobPage is a part of a list of jobs.
@@ -120,6 +132,8 @@ type JobPage struct {
 	Jobs []Job `json:"jobs"`
 	// Next continues the list, and is empty at its end. A page can have it without having any job.
 	Next string `json:"next,omitempty"`
+	// Incomplete means that a list of StateRecent lacks the jobs of a broker that did not respond.
+	Incomplete bool `json:"incomplete,omitempty"`
 }
 
 // Purge counts the jobs that a purge has found.

@@ -390,5 +390,10 @@ type QueueEntry struct {
 	Due        time.Time  `json:"due,omitzero"`         // when its lease or its wait ends
 	Reason     string     `json:"reason,omitempty"`     // of its last failure
 	Successors int        `json:"successors,omitempty"` // later records of its key that wait for it
-	Worker     string     `json:"worker,omitempty"`     // that is running it
+	Worker     string     `json:"worker,omitempty"`     // that is running it, or has recently finished it
+
+	// The times are those of its running or recent delivery.
+	StartedAt time.Time `json:"startedAt,omitzero"`
+	EndedAt   time.Time `json:"endedAt,omitzero"`
+	Failure   *Failure  `json:"failure,omitempty"` // belongs to Reason; only a Job has it
 }

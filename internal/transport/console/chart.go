@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math"
 	"strings"
+	"time"
 
 	"github.com/skeinmq/skein/internal/lag"
 )
@@ -16,6 +17,15 @@ type chart struct {
 	Line     string
 	Top, Mid int64
 	From, To int64 // Unix ms
+	isMillis bool  // the values are durations
+}
+
+// Label formats a value for the axis.
+func (c *chart) Label(value int64) string {
+	if c.isMillis {
+		return (time.Duration(value) * time.Millisecond).String()
+	}
+	return formatCount(value)
 }
 
 // newChart returns nil if there are too few points for a line.

@@ -62,9 +62,14 @@ var jobStatuses = map[topology.QueueState]jobStatus{
 	topology.StateSettled:  {badge{"Settled", ""}, "It was finished or skipped. The queue does not know which."},
 }
 
+const mayContinue = "A handler may continue until it notices that its lease is lost."
+
 func (j jobRow) Status() jobStatus {
 	if isScheduled(&j.QueueEntry) {
 		return jobStatus{badge{"Scheduled", ""}, "Its delay has not ended."}
+	}
+	if j.WasInterrupted() {
+		return jobStatus{badge{"Canceled", ""}, "It was canceled while it ran. " + mayContinue}
 	}
 	return jobStatuses[j.State]
 }
@@ -142,7 +147,7 @@ func (jr *jobReader) letterRow(topic string, l *core.DeadLetter) jobRow {
 	row := jobRow{Queue: jr.r.Queue.Name, ID: l.Job.String(), DiedAt: l.DiedAt}
 	row.QueueEntry = topology.QueueEntry{
 		Topic: l.Job.Topic, Partition: l.Job.Partition, Offset: l.Job.Offset,
-		State: topology.StateDead, Deliveries: l.Deliveries, Reason: l.Error,
+		State: topology.StateDead, Deliveries: l.Deliveries, Reason: l.Error, Failure: l.Failure,
 	}
 	if l.OmittedBytes > 0 {
 		row.Note = "The payload of " + formatSize(int64(l.OmittedBytes)) + " is too large to show here."
@@ -160,8 +165,9 @@ func (jr *jobReader) letterRow(topic string, l *core.DeadLetter) jobRow {
 
 type jobView struct {
 	jobRow
-	IsGone    bool  // the record or its topic was deleted, so that only the dead letter is left
-	LetterErr error // why it is unknown whether a dead job has an open letter
+	IsGone      bool  // the record or its topic was deleted, so that only the dead letter is left
+	LetterErr   error // why it is unknown whether a dead job has an open letter
+	HidesLetter bool  // the caller may not read the dead-letter topic
 	// Limit names the limit that holds back the partition of a ready job.
 	Limit    string
 	LimitErr error // why that is unknown
@@ -194,14 +200,19 @@ func showJob(r *request) (any, error) {
 		v.Limit, v.LimitErr = findLimit(r, id)
 	}
 	mayHaveLetter := job.State == topology.StateDead || job.State == topology.StateSettled
-	if !mayHaveLetter {
+	mayReadLetter := r.permits(core.OpRead, core.ResourceTopic, r.Queue.DeadLetterTopic)
+	v.HidesLetter = !mayReadLetter
+	if !mayHaveLetter || !mayReadLetter {
 		return v, nil
 	}
 	letter, err := findLetter(reader, id)
 	v.LetterErr = err
-	if letter != nil { // the queue has forgotten the error
+	if letter == nil {
+		return v, nil
+	}
+	v.DiedAt = letter.DiedAt
+	if job.EndedAt.IsZero() { // the queue has forgotten the death, or no broker wrote the letter
 		v.QueueEntry = letter.QueueEntry
-		v.DiedAt = letter.DiedAt
 	}
 	return v, nil
 }

@@ -74,6 +74,9 @@ func changeJobs(r *request) (string, error) {
 	if !known {
 		return "", errUnknownButton
 	}
+	if err := r.authorize(core.OpRead, core.ResourceGroup, r.Group()); err != nil {
+		return "", err
+	}
 	ids, err := selectedJobs(r)
 	if err != nil {
 		return "", err
@@ -134,7 +137,7 @@ func (c *jobChange) ask() *confirmation {
 		lines = append(lines, fmt.Sprintf(c.effect, countOf(idle, "job")))
 	}
 	if c.running > 0 {
-		lines = append(lines, "A running job is canceled only by force. Its worker loses the lease, but what it has done is not undone.")
+		lines = append(lines, "A running job is canceled only by force. Its worker loses the lease, but what it has done is not undone. "+mayContinue)
 		question.Option = &option{Name: "force", Label: "Force: cancel " + countOf(c.running, "running job"), Required: idle == 0}
 	}
 	question.Effect = strings.Join(append(lines, c.skipped...), "\n\n")
@@ -166,6 +169,9 @@ func (c *jobChange) apply(ctx context.Context) error {
 	}
 	if changed > 0 {
 		c.r.report(c.done, countOf(changed, "job"))
+	}
+	if changed > 0 && c.running > 0 && c.r.in.PostForm.Has("force") {
+		c.r.warn(mayContinue)
 	}
 	c.r.warn(append(problems, c.skipped...)...)
 	return cmp.Or(unknown, failure)

@@ -29,7 +29,7 @@ type stateChoice struct {
 }
 
 // stateChoices adds the counts that equal the length of a list. status is nil if they are unknown.
-func stateChoices(selected string, status *topology.QueueStatus) []stateChoice {
+func stateChoices(r *request, selected string, status *topology.QueueStatus) []stateChoice {
 	var running, retrying, waiting *int64
 	if status != nil {
 		running = &status.Leased
@@ -51,6 +51,9 @@ func stateChoices(selected string, status *topology.QueueStatus) []stateChoice {
 		{Value: "canceled", Label: "Canceled"},
 		{Value: "acked", Label: "Done"},
 	}
+	if r.HasHistory() {
+		choices = append(choices, stateChoice{Value: "recent", Label: "Recent"}, stateChoice{Value: "all", Label: "All"})
+	}
 	return slices.DeleteFunc(choices, func(c stateChoice) bool { return c.isRare && c.Value != selected })
 }
 
@@ -68,6 +71,7 @@ type jobsView struct {
 	Unreadable []string // topics of the queue whose jobs the caller may not see
 	Unsearched int      // jobs whose payloads were too large to search
 	OnlyOldest bool     // the rows come from oldestJobs
+	Incomplete bool     // a broker has not reported its recent jobs
 }
 
 // IsFinished reports whether the list holds finished jobs.
@@ -75,8 +79,8 @@ func (v jobsView) IsFinished() bool { return topology.QueueState(v.State).IsFini
 
 // jobFilter holds the conditions that core.Jobs cannot apply.
 type jobFilter struct {
-	scheduled                bool
-	worker, errorGroup, text string
+	scheduled                          bool
+	worker, errorGroup, location, text string
 }
 
 // matches takes a nil record for a job whose payload is unknown.
@@ -88,7 +92,11 @@ func (f jobFilter) matches(r *request, job *topology.Job, rec *decodedRecord) bo
 		return false
 	case f.errorGroup != "" && deadletter.ErrorGroup(job.Reason) != f.errorGroup:
 		return false
+	case f.location != "" && job.Failure.Where() != f.location:
+		return false
 	case f.text == "" || r.matches(job.Reason):
+		return true
+	case job.Failure != nil && r.matches(job.Failure.Location, job.Failure.Trace):
 		return true
 	}
 	return rec != nil && r.matches(string(rec.Key), string(rec.Value))
@@ -104,7 +112,11 @@ func showJobs(r *request) (any, error) {
 		return redirect(link("/ui/queue/job", "queue", r.Queue.Name, "id", id)), nil
 	}
 
-	filter := jobFilter{worker: r.Get("worker"), errorGroup: r.Get("error"), text: strings.TrimSpace(r.Get("q"))}
+	if r.Form.Has("everywhere") && !r.isPost() {
+		return redirect(r.With("state", topology.StateAll, "everywhere", "")), nil
+	}
+
+	filter := jobFilter{worker: r.Get("worker"), errorGroup: r.Get("error"), location: r.Get("location"), text: strings.TrimSpace(r.Get("q"))}
 	req := core.JobListRequest{Queue: r.Queue.Name, After: r.Get("after"), Encoding: &codec.RecordJSON}
 	v := jobsView{State: r.Get("state")}
 	if v.State == stateScheduled {
@@ -128,9 +140,9 @@ func showJobs(r *request) (any, error) {
 	}
 
 	v.Selectable = r.Can(core.OpRead, core.ResourceGroup)
-	v.States = stateChoices(v.State, nil)
+	v.States = stateChoices(r, v.State, nil)
 	if status, err := r.Broker.Queues.DescribeQueue(r.ctx, r.Caller, r.Queue.Name); err == nil {
-		v.States = stateChoices(v.State, &status)
+		v.States = stateChoices(r, v.State, &status)
 	}
 	for _, topic := range r.Queue.Topics {
 		if !r.permits(core.OpRead, core.ResourceTopic, topic) {
@@ -158,10 +170,17 @@ func (v *jobsView) read(r *request, req core.JobListRequest, filter jobFilter) e
 		if filter != (jobFilter{}) {
 			req.Limit = maxScannedJobs / 4
 		}
+		if req.State == topology.StateRecent { // only the broker's cursors can continue this list
+			req.Limit = pageSize - len(v.Rows)
+		}
+		if req.Limit == 0 {
+			break
+		}
 		page, err := r.Broker.Jobs.ListJobs(r.ctx, r.Caller, req)
 		if err != nil {
 			return err
 		}
+		v.Incomplete = v.Incomplete || page.Incomplete
 		for i := range page.Jobs {
 			job := &page.Jobs[i]
 			if len(v.Rows) == pageSize {

@@ -65,6 +65,7 @@ type queueView struct {
 	Settings *topology.QueueSettings
 	Limits   []string // that hold jobs back in some partition
 	Oldest   []jobRow
+	Activity *activityView // nil below feature level 7
 
 	// These are nil if they are unknown.
 	Workers     *int64
@@ -88,6 +89,9 @@ func loadQueue(r *request, g lag.GroupStatus, detail topology.GroupDetail) (*que
 	}
 	if r.HasJobs() {
 		v.addWorkersAndLetters(r)
+	}
+	if r.HasHistory() {
+		v.Activity = loadActivity(r)
 	}
 	var err error
 	v.Oldest, err = oldestJobs(r, "", overviewJobs)

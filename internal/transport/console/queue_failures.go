@@ -1,7 +1,6 @@
 package console
 
 import (
-	"cmp"
 	"slices"
 
 	"github.com/skeinmq/skein/internal/core"
@@ -23,45 +22,44 @@ type failuresView struct {
 
 func showFailures(r *request) (any, error) {
 	var v failuresView
-	var reasons []string
+	var jobs []topology.QueueEntry
 	if r.lacksLevel6("Grouping dead letters, and all retrying jobs, by error") {
-		reasons, v.RetryingErr = v.oldestReasons(r)
+		jobs, v.RetryingErr = v.oldestFailed(r)
 	} else {
-		reasons, v.RetryingErr = v.retryingReasons(r)
-		v.Dead, v.DeadErr = countLetters(r)
+		jobs, v.RetryingErr = v.retrying(r)
+		v.Dead, v.DeadErr = countLetters(r, true)
 		v.DeadRows = paginate(r, v.Dead.Errors)
 	}
-	v.Examined = len(reasons)
-	counts := map[string]int64{}
-	for _, reason := range reasons {
-		counts[deadletter.ErrorGroup(reason)]++
+	v.Examined = len(jobs)
+	counts := map[core.ErrorGroup]int64{}
+	for _, job := range jobs {
+		counts[core.ErrorGroup{Error: deadletter.ErrorGroup(job.Reason), Location: job.Failure.Where()}]++
 	}
 	for group, n := range counts {
-		v.Retrying = append(v.Retrying, core.ErrorGroup{Error: group, Count: n})
+		group.Count = n
+		v.Retrying = append(v.Retrying, group)
 	}
-	slices.SortFunc(v.Retrying, func(a, b core.ErrorGroup) int {
-		return cmp.Or(cmp.Compare(b.Count, a.Count), cmp.Compare(a.Error, b.Error))
-	})
+	slices.SortFunc(v.Retrying, core.ErrorGroup.Compare)
 	return v, nil
 }
 
-func (v *failuresView) retryingReasons(r *request) (reasons []string, _ error) {
+func (v *failuresView) retrying(r *request) (failed []topology.QueueEntry, _ error) {
 	req := core.JobListRequest{Queue: r.Queue.Name, State: topology.StateRetrying, Limit: maxScannedJobs}
 	page, err := r.Broker.Jobs.ListJobs(r.ctx, r.Caller, req)
 	for _, job := range page.Jobs {
-		reasons = append(reasons, job.Reason)
+		failed = append(failed, job.QueueEntry)
 	}
 	v.HasMore = page.Next != ""
-	return reasons, err
+	return failed, err
 }
 
-func (v *failuresView) oldestReasons(r *request) (reasons []string, _ error) {
+func (v *failuresView) oldestFailed(r *request) (failed []topology.QueueEntry, _ error) {
 	jobs, err := oldestJobs(r, "", maxScannedJobs)
 	for _, job := range jobs {
 		if job.Reason != "" && !job.State.IsFinished() {
-			reasons = append(reasons, job.Reason)
+			failed = append(failed, job.QueueEntry)
 		}
 	}
 	v.HasMore = len(jobs) == maxScannedJobs
-	return reasons, err
+	return failed, err
 }

@@ -33,7 +33,8 @@ func readLetterAction(r *request) (a core.DeadLetterAction, err error) {
 	a.Produce = r.in.PostForm.Has("produce")
 	if isAll {
 		a.Error = r.Get("error")
-		a.All = a.Error == ""
+		a.Location = r.Get("location")
+		a.All = !a.IsNarrowed()
 		return a, nil
 	}
 	a.IDs, err = selectedJobs(r)
@@ -115,6 +116,9 @@ func askToResolve(r *request, a core.DeadLetterAction, plan *core.DeadLetterResu
 	}
 	if a.Error != "" {
 		amount += " with the error “" + shorten(a.Error) + "”"
+	}
+	if a.Location != "" {
+		amount += " at the location " + shorten(a.Location)
 	}
 	question := &confirmation{Action: "Retry dead letters"}
 	effect := "This retries " + amount + ". Each job starts with no deliveries, and gets a new letter if it dies again."

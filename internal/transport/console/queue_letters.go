@@ -25,9 +25,9 @@ func listLetters(r *request, q core.DeadLetterQuery) (all core.DeadLetterPage, _
 }
 
 // countLetters returns lower bounds if the result has a cursor.
-func countLetters(r *request) (all core.DeadLetterCounts, _ error) {
+func countLetters(r *request, byLocation bool) (all core.DeadLetterCounts, _ error) {
 	for began := time.Now(); ; {
-		counts, err := r.Broker.DeadLetters.CountDeadLetters(r.ctx, r.Caller, core.DeadLetterQuery{Queue: r.Queue.Name, After: all.Next})
+		counts, err := r.Broker.DeadLetters.CountDeadLetters(r.ctx, r.Caller, core.DeadLetterQuery{Queue: r.Queue.Name, After: all.Next, ByLocation: byLocation})
 		if err != nil {
 			return all, err
 		}
@@ -66,7 +66,7 @@ func showQueueLetters(r *request) (any, error) {
 	if text := r.Get("error"); text != "" {
 		v.Error = deadletter.ErrorGroup(text)
 	}
-	page, err := listLetters(r, core.DeadLetterQuery{Queue: r.Queue.Name, Error: v.Error, After: r.Get("after")})
+	page, err := listLetters(r, core.DeadLetterQuery{Queue: r.Queue.Name, Error: v.Error, Location: r.Get("location"), After: r.Get("after")})
 	if err != nil {
 		return nil, err
 	}
@@ -78,6 +78,6 @@ func showQueueLetters(r *request) (any, error) {
 		v.Next = r.With("after", page.Next)
 	}
 	v.Selectable = r.CanResolveLetters()
-	v.Counts, err = countLetters(r)
+	v.Counts, err = countLetters(r, false)
 	return v, err
 }

@@ -23,6 +23,8 @@ var (
 	public  = Permission{Public: true}
 	create  = Permission{Operation: core.OpCreate, Resource: core.ResourceTopic}
 	consume = Permission{Operation: core.OpRead, Resource: core.ResourceGroup}
+
+	viewJobs = Permission{Operation: core.OpDescribe, Alternative: core.OpRead, Resource: core.ResourceGroup, PathValue: "queue"}
 )
 
 func topic(op core.Operation) Permission {
@@ -94,11 +96,12 @@ var Routes = map[string]Permission{
 	"PATCH /v1/queues/{queue}":        queue(core.OpAlter),
 	"DELETE /v1/queues/{queue}":       queue(core.OpDelete),
 
-	"GET /v1/queues/{queue}/jobs":              queue(core.OpRead),
-	"GET /v1/queues/{queue}/jobs/{id}":         queue(core.OpRead),
+	"GET /v1/queues/{queue}/jobs":              viewJobs,
+	"GET /v1/queues/{queue}/jobs/{id}":         viewJobs,
 	"POST /v1/queues/{queue}/jobs/{id}/cancel": queue(core.OpRead),
 	"POST /v1/queues/{queue}/jobs/{id}/retry":  queue(core.OpRead),
 	"POST /v1/queues/{queue}/purge":            queue(core.OpRead),
+	"GET /v1/queues/{queue}/activity":          queue(core.OpDescribe),
 	"GET /v1/queues/{queue}/workers":           queue(core.OpDescribe),
 
 	"GET /v1/queues/{queue}/dead-letters":          queue(core.OpDescribe),

@@ -16,11 +16,15 @@ import (
 
 // readLetterQuery parses the options that all routes of dead letters have, and admits the named others.
 func readLetterQuery(w http.ResponseWriter, r *http.Request, others ...string) (q core.DeadLetterQuery, _ url.Values, _ error) {
-	options, err := readOptions(w, r, append([]string{idOption, "error", "after", "deadLetterTopic"}, others...)...)
+	options, err := readOptions(w, r, append([]string{idOption, "error", "location", "after", "deadLetterTopic"}, others...)...)
 	if err != nil {
 		return q, nil, err
 	}
 	q = core.DeadLetterQuery{Queue: r.PathValue("queue"), Topic: options.Get("deadLetterTopic"), Error: options.Get("error"), After: options.Get("after")}
+	q.Location = topology.NormalLocation(options.Get("location"))
+	if options.Has("location") && q.Location == "" {
+		return q, nil, core.Invalid("location: must not be empty; %s selects the letters without one", topology.UnknownLocation)
+	}
 	if ids, given := options[idOption]; given && len(ids) == 0 { // with an error, it would select more than was meant
 		return q, nil, core.Invalid("ids: must not be empty")
 	}
@@ -69,6 +73,7 @@ type letterJSON struct {
 	ID           string               `json:"id"`
 	Error        string               `json:"error"`
 	ErrorGroup   string               `json:"errorGroup"`
+	Failure      *topology.Failure    `json:"failure,omitempty"`
 	DiedAt       time.Time            `json:"diedAt"`
 	Deliveries   int                  `json:"deliveries"`
 	Verified     bool                 `json:"verified"`
@@ -89,6 +94,7 @@ func encodeLetter(l *core.DeadLetter, raw bool) letterJSON {
 		ID: l.Job.String(), Error: l.Error, ErrorGroup: l.ErrorGroup, DiedAt: l.DiedAt, Deliveries: l.Deliveries, Verified: l.Verified,
 		Letter: l.Letter, Topic: l.Job.Topic, Partition: l.Job.Partition, Offset: l.Job.Offset, Timestamp: l.Job.Timestamp,
 		Key: recordjson.AppendBytes(nil, l.Record.Key), Headers: [][2]json.RawMessage{}, OmittedBytes: l.OmittedBytes,
+		Failure: l.Failure,
 	}
 	for _, h := range l.Record.Headers {
 		out.Headers = append(out.Headers, [2]json.RawMessage{recordjson.AppendBytes(nil, []byte(h.Key)), recordjson.AppendBytes(nil, h.Value)})
@@ -102,7 +108,11 @@ func encodeLetter(l *core.DeadLetter, raw bool) letterJSON {
 }
 
 func (a *API) countDeadLetters(w http.ResponseWriter, r *http.Request) error {
-	q, _, err := readLetterQuery(w, r)
+	q, options, err := readLetterQuery(w, r, "byLocation")
+	if err != nil {
+		return err
+	}
+	q.ByLocation, err = parseBool(options, "byLocation", false)
 	if err != nil {
 		return err
 	}

@@ -177,3 +177,8 @@ func (a *API) workers(w http.ResponseWriter, r *http.Request) error {
 	list, err := a.Jobs.Workers(r.Context(), httpd.CallerOf(r), r.PathValue("queue"))
 	return httpd.Respond(w, map[string]any{"workers": httpd.OrEmpty(list)}, err)
 }
+
+func (a *API) activity(w http.ResponseWriter, r *http.Request) error {
+	activity, err := a.Jobs.Activity(r.Context(), httpd.CallerOf(r), r.PathValue("queue"), nil)
+	return httpd.Respond(w, activity, err)
+}

@@ -133,6 +133,7 @@ func (a *API) nack(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	s := core.Settlement{Verdict: core.VerdictNack, Reason: options.Get("reason")}
+	s.Failure = topology.NewFailure("", options.Get("location"), options.Get("trace"))
 	if s.Delay, err = parseDuration(options, "delay"); err != nil {
 		return err
 	}

@@ -101,6 +101,7 @@ var httpSteps = []step{
 	{op: "GET /v1/queues/q/jobs?state=leased&records=true"},
 	{op: "GET /v1/queues/q/jobs/$id"},
 	{op: "GET /v1/queues/q/workers", waits: reportsBrokers},
+	{op: "GET /v1/queues/q/activity", waits: reportsBrokers},
 	{op: "GET /v1/groups/q"},
 	{op: "POST /v1/queues/q/ack?receipt=$receipt"},
 	{op: "POST /v1/queues/q/jobs/$id/retry?delay=1h"},

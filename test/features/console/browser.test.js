@@ -518,6 +518,7 @@ test("run and cancel jobs", async () => {
   await page.getByLabel("Force").check();
   await submit("Cancel job");
   assert.deepEqual(await statesOf(8), ["canceled"]);
+  await see("It was canceled while it ran. A handler may continue");
   await submit("Run again");
   await submit("Run again");
   assert.deepEqual(await statesOf(8), ["ready"]);
@@ -598,6 +599,69 @@ test("pause and delete a schedule", async () => {
   await inspect("confirm-schedule");
   await submit("Delete schedule");
   assert.deepEqual((await (await api("GET", "/v1/schedules")).json()).schedules.map((/** @type {{name: string}} */ s) => s.name), ["nightly"]);
+});
+
+test("trace a failure, and see the recent past", async () => {
+  await api("POST", `${QUEUE_API}/purge`);
+  const records = Array.from({ length: 6 }, (_, n) => ({ value: { user: n } }));
+  await api("POST", "/v1/topic/mail/messages", records, "application/vnd.skein.records+json");
+  const location = `shop/mail.py:12 in ${MARKUP}`;
+  const trace = `/srv/${"releases/".repeat(12)}${location}\n    return user["email"]\n/srv/shop/tasks.py:7 in send\n    </pre>${MARKUP}`;
+  const failure = { reason: "KeyError: 'email'", location, trace };
+  await work("nack", { ...failure, dead: true });
+  await work("nack", { ...failure, dead: true, location: "shop/export.py:40 in row" });
+  await work("nack", failure);
+  await work("ack");
+  await work();
+
+  await follow("Queues");
+  await follow(QUEUE);
+  await see("2 jobs in all");
+  await see("10 failures in all");
+  assert.equal(await page.locator("#activity svg").count(), 4);
+  await inspect("queue-activity");
+  for (let i = 0; i < 50 && (await page.locator("#dead code").count()) < 2; i++) await follow("Failures");
+  await inspect("failures-located");
+  await inRow("shop/export.py", "Discard");
+  await see("discards 1 dead letter with the error “KeyError: 'email'” at the location shop/export.py:40 in row");
+  await submit("Discard dead letters");
+  await see("Discarded 1 dead letter.");
+  await follow("Show all locations");
+  await page.click(".facts a");
+  assert.equal(await page.textContent("#trace"), trace);
+  await see(`web-1 ${MARKUP}`);
+  await inspect("job-trace");
+
+  await follow("Jobs");
+  await see(/1 delivery · started/);
+  await follow("Recent");
+  assert.deepEqual((await page.locator(".facts .badge").allInnerTexts()).slice(0, 3), ["Done", "Retrying", "Dead"]);
+  await inspect("jobs-recent");
+  await follow("Unfinished");
+  await submit("Search all states", { q: '"n":0' });
+  await follow(ids[0]);
+  await see("Took");
+  await see(`web-1 ${MARKUP}`);
+  await inspect("job-done");
+});
+
+test("staff see jobs, but no actions", async () => {
+  await api("PUT", "/v1/users/support", { password: "support password" });
+  const acls = [
+    { principal: "support", resource: "group", name: "*", operation: "describe" },
+    { principal: "support", resource: "topic", name: "mail", operation: "read" },
+  ];
+  await api("POST", "/v1/acls", { acls });
+  await submit("Sign out");
+  await submit("Sign in", { user: "support", password: "support password" });
+  await page.goto(`/ui/queue/jobs?queue=${encodeURIComponent(QUEUE)}&state=retrying`);
+  assert.equal(await page.locator("[name=do], [name=selected]").count(), 0);
+  await page.click(".facts a");
+  await see('return user["email"]');
+  assert.equal(await page.locator("[name=do]").count(), 0);
+  await inspect("job-staff");
+  await submit("Sign out");
+  await submit("Sign in", { user: "admin", password: ADMIN_PASSWORD });
 });
 
 test("plan a restart, and watch the ring change after a kill", async () => {

@@ -35,11 +35,14 @@ func TestDeadLettersNeedEachPermission(t *testing.T) {
 	harness.Eventually(t, time.Minute, "the letter", func() bool { return strings.Contains(admin.expect(200, "GET"+path, ""), "jobs:0:0") })
 
 	reads := []string{"describe group q", "read topic dlq.q"}
+	views := []string{"describe group q", "read topic jobs"}
 	writes := []string{"read group q", "read topic dlq.q", "write topic dlq.q"}
 	for _, c := range []struct {
 		request, want string
 		grants        []string
 	}{
+		{"GET /v1/queues/q/jobs/jobs:0:0", `"deliveries":1`, views},
+		{"GET /v1/queues/q/jobs?state=recent", "jobs:0:0", views},
 		{"GET" + path, "jobs:0:0", reads},
 		{"GET" + path + "/errors", `"total":1`, reads},
 		{"GET" + path + "?deadLetterTopic=secret", `"letters":[]`, []string{"describe group q", "read topic secret"}},

@@ -142,6 +142,11 @@ func (p *probe) testMatrix(t *testing.T) {
 		t.Run(route, func(t *testing.T) {
 			need, sample := guard.Routes[route], routeSamples[route]
 			acl := onApp(need.Resource, need.Operation)
+			denied := allOthers[acl]
+			if need.Alternative == core.OpRead { // either operation on the queue admits a reader of its topic
+				acl = onApp(need.Resource, core.OpRead)
+				denied = permitted[onApp(core.ResourceTopic, core.OpRead)]
+			}
 			check := func(addr, request string) {
 				t.Helper()
 				rejected := 401
@@ -169,7 +174,7 @@ func (p *probe) testMatrix(t *testing.T) {
 					p.expect(t, 403, nobody, addr, request, sample.body, "Skein-Principal", core.Superuser)
 				}
 				if need.PathValue != "" || need.Resource == core.ResourceCluster {
-					p.expect(t, 403, allOthers[acl], addr, request, sample.body)
+					p.expect(t, 403, denied, addr, request, sample.body)
 				}
 				p.expect(t, cmp.Or(sample.status, 200), cmp.Or(permitted[acl], nobody), addr, request, sample.body)
 			}

@@ -22,7 +22,7 @@ var layers = [][]string{
 	{"internal/core/token", "internal/base/certs", "internal/base/fair", "client"},
 	{"internal/archive/objectstore", "internal/core/topology"},
 	{"internal/interbroker/call", "internal/core/recordbatch", "internal/core/placement", "internal/ownership/history", "internal/ownership/pages", "internal/replication/wire", "internal/replication/statelog/journal"},
-	{"internal/core/search", "internal/core", "internal/consuming/queues/perkey", "internal/consuming/queues/ratelimit"},
+	{"internal/core/search", "internal/core", "internal/consuming/queues/history", "internal/consuming/queues/perkey", "internal/consuming/queues/ratelimit"},
 	{"internal/core/access", "internal/schedules/timing", "internal/core/manifest", "internal/metadata/registry/subjects", "internal/links/report", "internal/links/cutover"},
 	{"internal/data/span", "internal/data/vfs"},
 	{"internal/base/ageclock", "internal/data/diskspace", "internal/data/index", "internal/data/journal", "internal/data/timeindex"},

@@ -46,13 +46,14 @@ type entry struct {
 type class struct {
 	topic, topicID string // of the job
 	errorGroup     string
+	location       string
 	genuine        bool
 	hasTimestamp   bool
 	hasCopy        bool
 }
 
 func (c *class) bytes() int64 {
-	return int64(classBytes + len(c.topic) + len(c.topicID) + len(c.errorGroup))
+	return int64(classBytes + len(c.topic) + len(c.topicID) + len(c.errorGroup) + len(c.location))
 }
 
 func (e *entry) job() topology.JobID {
@@ -84,7 +85,7 @@ func (x *index) apply(r *recordbatch.Record) {
 
 func (x *index) add(r *recordbatch.Record, o *deadletter.Origin) {
 	c := class{
-		topic: o.Job.Topic, topicID: o.TopicID, errorGroup: deadletter.ErrorGroup(o.Reason),
+		topic: o.Job.Topic, topicID: o.TopicID, errorGroup: deadletter.ErrorGroup(o.Reason), location: o.Failure.Where(),
 		genuine: o.Genuine, hasTimestamp: o.Job.HasTimestamp, hasCopy: o.Omitted == 0,
 	}
 	shared := x.classes[c]

@@ -35,9 +35,13 @@ type selection struct {
 	To         topology.Offset    `json:"to"`
 	IDs        []topology.JobID   `json:"jobs,omitempty"`
 	ErrorGroup string             `json:"errorGroup,omitempty"`
+
+	// These need Level7.
+	Location   string `json:"location,omitempty"`
+	ByLocation bool   `json:"byLocation,omitempty"`
 }
 
-// matcher returns the test of IDs and ErrorGroup.
+// matcher returns the test of IDs, ErrorGroup and Location.
 func (s *selection) matcher() func(*entry) bool {
 	ids := make(map[topology.JobID]bool, len(s.IDs))
 	for _, id := range s.IDs {
@@ -45,6 +49,9 @@ func (s *selection) matcher() func(*entry) bool {
 	}
 	return func(e *entry) bool {
 		if s.ErrorGroup != "" && e.errorGroup != s.ErrorGroup {
+			return false
+		}
+		if s.Location != "" && e.location != s.Location {
 			return false
 		}
 		if len(ids) == 0 {
@@ -109,19 +116,26 @@ func (l *leader) handleCount(ctx context.Context, sel selection) (res countResul
 		return res, err
 	}
 	type span struct{ count, first, last int64 }
-	groups := map[string]span{}
+	type key struct{ group, location string }
+	groups := map[key]span{}
 	res.progress, err = l.visit(ctx, log, &sel, func(e *entry) bool {
-		g, known := groups[e.errorGroup]
+		k := key{group: e.errorGroup}
+		if sel.ByLocation {
+			k.location = e.location
+		}
+		g, known := groups[k]
 		if !known {
 			g.first = e.diedAt
 		}
-		groups[e.errorGroup] = span{g.count + 1, min(g.first, e.diedAt), max(g.last, e.diedAt)}
+		groups[k] = span{g.count + 1, min(g.first, e.diedAt), max(g.last, e.diedAt)}
 		return true
 	})
 	var counts core.DeadLetterCounts
-	for name, g := range groups {
+	for k, g := range groups {
 		counts.Total += g.count
-		counts.Errors = append(counts.Errors, core.ErrorGroup{Error: name, Count: g.count, FirstAt: timeOf(g.first), LastAt: timeOf(g.last)})
+		counts.Errors = append(counts.Errors, core.ErrorGroup{
+			Error: k.group, Location: k.location, Count: g.count, FirstAt: timeOf(g.first), LastAt: timeOf(g.last),
+		})
 	}
 	res.Counts.Add(counts) // keeps the largest groups
 	return res, err
@@ -175,7 +189,7 @@ func describe(p topology.Partition, letter *recordbatch.Record) core.DeadLetter 
 	d := core.DeadLetter{
 		Job: origin.Job, Letter: core.LetterLocation{Partition: p, Offset: letter.Offset}, DiedAt: timeOf(letter.Timestamp),
 		Deliveries: origin.Deliveries, Error: origin.Reason, ErrorGroup: deadletter.ErrorGroup(origin.Reason),
-		Verified: origin.Genuine, OmittedBytes: origin.Omitted,
+		Verified: origin.Genuine, OmittedBytes: origin.Omitted, Failure: origin.Failure,
 	}
 	content := deadletter.Content(letter)
 	if costOf(&content) > pageBytes {

@@ -163,6 +163,12 @@ func (s *Service) run(ctx context.Context, c core.Caller, q core.DeadLetterQuery
 		}
 	}
 	w.selection = selection{Queue: q.Queue, Principal: c.Principal, Topic: w.topic.Name, TopicID: w.topic.ID, IDs: q.IDs}
+	levelErr := topology.RequireLevel(s.cfg.FeatureLevel(), topology.Level7, "selecting dead letters by location")
+	if q.Location != "" && levelErr != nil { // an older leader would select more than was meant
+		return levelErr
+	}
+	w.selection.Location = q.Location
+	w.selection.ByLocation = q.ByLocation && levelErr == nil
 	if q.Error != "" {
 		w.selection.ErrorGroup = deadletter.ErrorGroup(q.Error)
 	}
@@ -263,8 +269,7 @@ func (s *Service) CountDeadLetters(ctx context.Context, c core.Caller, q core.De
 
 // ResolveDeadLetters implements core.DeadLetters.
 func (s *Service) ResolveDeadLetters(ctx context.Context, c core.Caller, a core.DeadLetterAction) (result core.DeadLetterResult, _ error) {
-	isNarrowed := len(a.IDs) > 0 || a.Error != ""
-	if a.All == isNarrowed {
+	if a.All == a.IsNarrowed() {
 		return result, core.Invalid("selection: give job ids, an error, or else all=true; nothing was changed")
 	}
 	kind := call.Idempotent

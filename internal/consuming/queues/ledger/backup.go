@@ -21,6 +21,7 @@ func (t *jobTable) Export() (_ State, lowest topology.Offset) {
 			f.State, f.Due = ready, 0
 		}
 		f.Worker = ""
+		f.Started = 0
 		lowest = min(lowest, s.Runs[i].Offset)
 	}
 	return s, lowest

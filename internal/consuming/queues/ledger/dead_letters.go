@@ -20,6 +20,7 @@ type Letter struct {
 	Offset     topology.Offset
 	Deliveries int
 	Reason     string
+	Failure    *topology.Failure
 	FailedAt   int64 // Unix ms; the same in every attempt
 
 	Err error
@@ -40,7 +41,7 @@ func (q *Queue) startLetters() {
 		q.flush()
 		e := l.queued[0]
 		l.queued[0], l.queued = nil, l.queued[1:]
-		call := &Letter{Queue: &q.Queue, Offset: e.offset, Deliveries: int(e.Deliveries), Reason: e.Reason, FailedAt: e.Due}
+		call := &Letter{Queue: &q.Queue, Offset: e.offset, Deliveries: int(e.Deliveries), Reason: e.Reason, Failure: e.Failure, FailedAt: e.Due}
 		q.m.log.Send(call, func(now time.Time) {
 			if q.m.Queue(now, q.Name) != q {
 				return // it was reset or deleted

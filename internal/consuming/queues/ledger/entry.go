@@ -45,6 +45,10 @@ type fields struct {
 	Unstarted bool `json:"unstarted,omitempty"` // while leased: the worker has only reserved the record
 	// Worker is the name of the holder of Lease, until that gives it up. It needs Level6.
 	Worker string `json:"worker,omitempty"`
+
+	// These need Level7. Parking drops Failure, so it has no column.
+	Started int64             `json:"started,omitempty"` // when Lease began; kept as long as Worker
+	Failure *topology.Failure `json:"failure,omitempty"` // belongs to Reason
 }
 
 func (f *fields) isDelayed(now int64) bool { return f.State == waiting && f.Due > now }
@@ -97,7 +101,7 @@ type entry struct {
 }
 
 func (e *entry) size() int64 {
-	return int64(entryBytes + len(e.Reason) + len(e.Hold) + len(e.Worker))
+	return int64(entryBytes + len(e.Reason) + len(e.Hold) + len(e.Worker) + e.Failure.Bytes())
 }
 
 // emptied returns an empty list for the next operation. It reuses the memory of a short one.

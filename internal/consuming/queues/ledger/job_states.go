@@ -20,6 +20,8 @@ func (j *Job) Matches(state topology.QueueState) bool {
 	switch state {
 	case "":
 		return !j.State.IsFinished()
+	case topology.StateAll:
+		return true
 	case topology.StateRetrying:
 		return j.retrying && !j.State.IsFinished()
 	}
@@ -49,7 +51,9 @@ func (t *jobTable) jobOf(it item) Job {
 	if it.State == waiting && it.Due <= *t.now {
 		it.State = ready
 	}
-	return Job{QueueEntry: it.shown(), retrying: it.isRetrying()}
+	job := Job{QueueEntry: it.shown(), retrying: it.isRetrying()}
+	job.Failure = it.Failure
+	return job
 }
 
 // shown returns the entry as the API shows it.
@@ -63,6 +67,9 @@ func (it *item) shown() topology.QueueEntry {
 	}
 	if it.State == leased || it.State == held {
 		shown.Worker = it.Worker
+	}
+	if it.isRunning() && it.Started != 0 {
+		shown.StartedAt = time.UnixMilli(it.Started).UTC()
 	}
 	return shown
 }
@@ -109,6 +116,8 @@ func (t *jobTable) PlanWalk(state topology.QueueState, from, end topology.Offset
 	switch state {
 	case "", topology.StateReady, topology.StateWaiting, topology.StateBlocked:
 		read.From = max(from, t.firstUnreached())
+	case topology.StateAll:
+		read.From = from
 	case topology.StateAcked:
 		if t.outcomes.tracked {
 			read.From = max(from, t.outcomes.from)

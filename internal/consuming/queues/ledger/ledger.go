@@ -24,6 +24,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/base/fair"
+	"github.com/skeinmq/skein/internal/consuming/queues/history"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/replication/statelog/journal"
@@ -36,7 +37,7 @@ const (
 	deletionMemory = time.Hour
 )
 
-// Config configures a Machine. All fields are required.
+// Config configures a Machine. Only OnEvents is optional.
 type Config struct {
 	Self        topology.Ordinal
 	Memory      *fair.Pool // shared by the machines of a broker, and charged to each queue's creator
@@ -47,6 +48,9 @@ type Config struct {
 	MinLogBytes int // before a snapshot
 	// OnReady is called when Plan may have more for a queue. It must not block or call the Machine.
 	OnReady func(queue string)
+	// OnEvents gets the starts and ends of deliveries, before they are stored. The same rules apply, and it
+	// must not keep the slice.
+	OnEvents func(*topology.Queue, []history.Event)
 }
 
 // Definition is a queue's definition, as it applies to one partition. It is immutable.
@@ -76,6 +80,7 @@ type Machine struct {
 	now    int64             // Unix ms, of the current operation
 
 	timers       timers
+	events       events
 	retryLetters time.Time // when failed dead letters are tried again; zero if there are none
 
 	confirmed topology.Offset // see Confirm
@@ -109,6 +114,7 @@ type Queue struct {
 // New returns a Machine without queues.
 func New(cfg Config) *Machine {
 	m := &Machine{cfg: cfg, queues: map[string]*Queue{}}
+	m.events.notify = cfg.OnEvents
 	m.log = journal.New(cfg.MinLogBytes, m.snapshot)
 	return m
 }
@@ -271,6 +277,7 @@ func (q *Queue) commit() {
 
 // publish ends an operation.
 func (q *Queue) publish() {
+	q.m.events.flush()
 	q.startLetters()
 	q.deferReturns()
 	q.park()

@@ -195,8 +195,9 @@ func TestParkedSetAgainstAMap(t *testing.T) {
 func TestBlockFormat(t *testing.T) {
 	full := fields{State: waiting, Nacked: true, Expired: true, Deliveries: 2, Session: 3, Behind: 4, Since: 5, Due: 12, Lease: 8, Key: 9, Tenant: 11, Reason: "no"}
 	for field, value := range reflect.ValueOf(full).Fields() {
-		neverWaits := field.Name == "Hold" || field.Name == "Unstarted" || field.Name == "Worker"
-		if value.IsZero() && !neverWaits {
+		neverWaits := field.Name == "Hold" || field.Name == "Unstarted" || field.Name == "Worker" || field.Name == "Started"
+		isDropped := field.Name == "Failure" // it would take many times the memory of the rest
+		if value.IsZero() && !neverWaits && !isDropped {
 			t.Errorf("the field %s needs a column, and a value here", field.Name)
 		}
 	}

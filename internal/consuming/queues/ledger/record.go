@@ -7,8 +7,8 @@ import (
 )
 
 const (
-	// runsPerRecord keeps a record below 7 MiB, even if every run has a long reason.
-	runsPerRecord = 1000
+	// runsPerRecord keeps a record below 7 MiB, even if every run has a long reason and trace.
+	runsPerRecord = 300
 	// blocksPerRecord makes a record of about 300 KiB, and of at most 4 MiB.
 	blocksPerRecord = 256
 	// marksPerRecord makes a record of less than 1 MiB.

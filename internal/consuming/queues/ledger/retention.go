@@ -108,7 +108,7 @@ func (q *Queue) Retain(start topology.Offset) topology.Offset {
 			if len(e.successors) > 0 { // they need not wait for this letter
 				q.passKey(e)
 			}
-			q.kill(e, reasonRetention)
+			q.kill(e, reasonRetention, nil)
 		}
 	})
 	q.commit()

@@ -1,10 +1,10 @@
 package ledger
 
 import (
-	"cmp"
 	"fmt"
 	"time"
 
+	"github.com/skeinmq/skein/internal/consuming/queues/history"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
@@ -66,6 +66,10 @@ func (q *Queue) start(e *entry, holder core.LeaseHolder, lease time.Duration) {
 	if holder.Session {
 		f.Session = q.m.session()
 	}
+	if q.m.cfg.Level() >= topology.Level7 {
+		f.Started = q.m.now
+	}
+	q.reportStart(e)
 	q.entries.turns.pass(e)
 	q.set(e, f)
 	q.leaveLane(e)
@@ -83,9 +87,10 @@ func (q *Queue) apply(e *entry, s core.Settlement) {
 	}
 	switch v := s.Verdict; {
 	case v == core.VerdictAck:
+		q.report(e, history.Acked)
 		q.finish(e, acked)
 	case v == core.VerdictDead:
-		q.kill(e, s.Reason)
+		q.failForGood(e, s.Reason, s.Failure)
 	case f.Nacked: // a repeat
 	case extends(v):
 		f.State = leased
@@ -97,11 +102,12 @@ func (q *Queue) apply(e *entry, s core.Settlement) {
 	case v == core.VerdictExpire:
 		q.giveBack(e)
 	case q.hasLeftAtMost(e, 0):
-		q.kill(e, s.Reason)
+		q.failForGood(e, s.Reason, s.Failure)
 	default:
 		f.Nacked = true
 		f.Expired = false
 		f.Reason = s.Reason
+		f.Failure = q.reportFailure(e, s.Failure)
 		q.readyAfter(e, f, delay)
 	}
 }
@@ -113,10 +119,11 @@ func (q *Queue) expire(e *entry) {
 	case f.Unstarted:
 		q.release(e, 0, "")
 	case q.hasLeftAtMost(e, 0):
-		q.kill(e, reasonExpired)
+		q.failForGood(e, reasonExpired, nil)
 	default:
 		f.Expired = true
 		f.Reason = reasonExpired
+		f.Failure = q.reportFailure(e, nil)
 		q.readySince(e, f, min(f.Due, q.m.now))
 	}
 }
@@ -131,6 +138,7 @@ func (q *Queue) giveBack(e *entry) {
 	}
 	f.Expired = false
 	f.Reason = reasonExpired
+	f.Failure = q.reportFailure(e, nil)
 	q.readyAfter(e, f, 0)
 }
 
@@ -140,7 +148,10 @@ func (q *Queue) release(e *entry, delay time.Duration, reason string) {
 	f.Nacked = true
 	f.Deliveries--
 	f.Hold = ""
-	f.Reason = cmp.Or(reason, f.Reason)
+	if reason != "" {
+		f.Reason = reason
+		f.Failure = nil
+	}
 	if delay > 0 { // its worker has run it, and postpones it
 		f.Expired = false
 	}
@@ -236,6 +247,7 @@ func (q *Queue) waitUntil(e *entry, f fields, due int64) {
 	f.Due = due
 	f.Unstarted = false
 	f.Worker = ""
+	f.Started = 0
 	q.set(e, f)
 }
 
@@ -245,6 +257,7 @@ func (q *Queue) readySince(e *entry, f fields, due int64) {
 	f.Unstarted = false
 	if f.Nacked { // after an expiry, the worker can still extend its lease
 		f.Worker = ""
+		f.Started = 0
 	}
 	q.set(e, f)
 	if e.line == returning {
@@ -252,8 +265,15 @@ func (q *Queue) readySince(e *entry, f fields, due int64) {
 	}
 }
 
+// failForGood ends the last delivery of a job. given is from its worker, or nil.
+func (q *Queue) failForGood(e *entry, reason string, given *topology.Failure) {
+	failure := q.reportFailure(e, given)
+	q.kill(e, reason, failure)
+}
+
 // kill gives up on a job (Q5). Its entry stays until its dead letter is written.
-func (q *Queue) kill(e *entry, reason string) {
+func (q *Queue) kill(e *entry, reason string, failure *topology.Failure) {
+	q.reportDeath(e, reason, failure)
 	if q.DeadLetterTopic == "" {
 		q.finish(e, markDead)
 		return
@@ -263,6 +283,7 @@ func (q *Queue) kill(e *entry, reason string) {
 	f.State = dead
 	f.Due = q.m.now
 	f.Reason = reason
+	f.Failure = failure
 	q.set(e, f)
 }
 
@@ -278,6 +299,9 @@ func (q *Queue) cancel(offset topology.Offset) {
 	if e == nil {
 		q.outcomes.end(offset, markCanceled, q.m.now)
 		return
+	}
+	if e.isRunning() {
+		q.report(e, history.Canceled)
 	}
 	q.finish(e, markCanceled)
 }
@@ -376,6 +400,7 @@ func (q *Queue) set(e *entry, f fields) {
 	crowded := s.waiting >= maxUnparked || q.capacity.bytes() > q.m.cfg.Memory.Limit()/16
 	if crowded && f.State != dead {
 		f.Reason = shorten(f.Reason)
+		f.Failure = nil
 	}
 	freesLease := e.isRunning() && s.running >= q.MaxLeased
 	startable := s.turns.startable
