@@ -64,7 +64,7 @@ func (j *Jobs) readHistory(ctx context.Context, queue string, named []string, en
 	sum := new(clusterHistory)
 	query := history.Query{Queue: queue, QueueID: d.ID, Endings: endings}
 	for _, name := range names {
-		t, err := j.currentTopic(ctx, name)
+		t, err := j.peers.cfg.Topics.Current(ctx, name)
 		if errors.Is(err, topology.ErrUnknownTopic) {
 			continue
 		}

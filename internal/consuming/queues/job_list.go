@@ -112,7 +112,7 @@ func (l *listing) addByPosition(ctx context.Context) error {
 
 // addTopic adds the jobs of a topic from a position on. If the page is full first, it sets the cursor.
 func (l *listing) addTopic(ctx context.Context, from topology.JobID) error {
-	t, err := l.jobs.currentTopic(ctx, from.Topic)
+	t, err := l.jobs.peers.cfg.Topics.Current(ctx, from.Topic)
 	if errors.Is(err, topology.ErrUnknownTopic) {
 		return nil
 	}
@@ -153,19 +153,6 @@ func (l *listing) addTopic(ctx context.Context, from topology.JobID) error {
 
 // isOverdue lets every request make one call, so that a slow cluster's pages still advance.
 func (l *listing) isOverdue() bool { return l.advanced && time.Now().After(l.deadline) }
-
-// currentTopic returns a topic, with any partitions that this broker had not heard of yet.
-func (j *Jobs) currentTopic(ctx context.Context, name string) (topology.Topic, error) {
-	t, err := j.peers.cfg.Topics.Find(ctx, name)
-	if err != nil {
-		return t, err
-	}
-	grown, err := j.peers.cfg.Topics.FindPartition(ctx, t, topology.Partition(t.Partitions))
-	if errors.Is(err, topology.ErrInvalid) {
-		return t, nil
-	}
-	return grown, err
-}
 
 func (h *jobHandler) handleList(ctx context.Context, r listRequest) (listResult, error) {
 	ctx = r.withCaller(ctx)

@@ -86,7 +86,7 @@ func (j *Jobs) planPurge(ctx context.Context, r *core.PurgeRequest) (partitions 
 	}
 	options := ledger.PurgeOptions{Scheduled: r.Scheduled, DryRun: r.DryRun}
 	for _, name := range topics {
-		t, err := j.currentTopic(ctx, name)
+		t, err := j.peers.cfg.Topics.Current(ctx, name)
 		if errors.Is(err, topology.ErrUnknownTopic) {
 			continue
 		}

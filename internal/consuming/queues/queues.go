@@ -88,6 +88,8 @@ type Topics interface {
 	clusterview.Topics
 	// Fetch returns once this broker knows the topic or its deletion, or with topology.ErrUnknownTopic.
 	Fetch(ctx context.Context, id uuid.UUID, name string) error
+	// Current asks the leader of the name, so its result has every partition.
+	Current(ctx context.Context, name string) (topology.Topic, error)
 	Policy(id uuid.UUID) (data.Policy, bool)
 }
 
