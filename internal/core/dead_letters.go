@@ -34,6 +34,8 @@ const (
 // DeadLetterQuery selects the open letters of a queue that match IDs, Error and Location.
 type DeadLetterQuery struct {
 	Queue string
+	// IsGroup means that Queue names a consumer group, whose letters can be listed and counted. It needs Topic.
+	IsGroup bool
 	// Topic holds the letters. Empty means the queue's dead-letter topic.
 	Topic string
 	IDs   []topology.JobID // none matches all
@@ -68,6 +70,8 @@ type DeadLetter struct {
 	Failure    *topology.Failure `json:"failure,omitempty"`
 	// Verified means that a broker of this cluster wrote the letter. No other letter is retried.
 	Verified bool `json:"verified"`
+	// TopicID is the ID of the job's topic, if the letter names it. It needs topology.Level7.
+	TopicID string `json:"topicId,omitempty"`
 
 	// Record has the job's key, headers and value. They are empty if OmittedBytes is set: the letter has
 	// no copy of them, or is too large for a page.

@@ -21,6 +21,9 @@ func (w deadLetters) authorize(ctx context.Context, c core.Caller, op core.Opera
 	if err := w.g.Authorize(c, op, core.ResourceGroup, q.Queue); err != nil {
 		return nil, err
 	}
+	if q.IsGroup {
+		return nil, w.g.authorizeRead(c, q.Topic)
+	}
 	queue, err := w.queues.FindQueue(ctx, c, q.Queue)
 	if err != nil {
 		return nil, err

@@ -131,10 +131,11 @@ func findRedelivered(rd *reader, letters []record) error {
 
 var errStillCounting = errors.New("they are still being counted")
 
-// checkQueueLetters reports a queue's open letters on the overview. It fails if it cannot tell whether
-// there are any.
-func (c *checkup) checkQueueLetters(queue string) error {
-	counts, err := c.r.Broker.DeadLetters.CountDeadLetters(c.r.ctx, c.r.Caller, core.DeadLetterQuery{Queue: queue})
+// countLetters reports the open letters of a group or queue on the overview. It fails if it cannot tell
+// whether there are any.
+func (c *checkup) countLetters(g topology.GroupSummary, topic string) error {
+	query := core.DeadLetterQuery{Queue: g.Name, Topic: topic, IsGroup: g.Queue == nil}
+	counts, err := c.r.Broker.DeadLetters.CountDeadLetters(c.r.ctx, c.r.Caller, query)
 	if err == nil && counts.Next != "" {
 		err = errStillCounting
 	}
@@ -146,6 +147,10 @@ func (c *checkup) checkQueueLetters(queue string) error {
 		count = "at least " + count
 	}
 	cause := count + " not redelivered; the most frequent error is: " + counts.Errors[0].Error
-	c.report(badge{"Dead letters", "warn"}, "Queue", queue, cause, link("/ui/queue/dead-letters", "queue", queue))
+	page := link("/ui/queue/dead-letters", "queue", g.Name)
+	if query.IsGroup {
+		page = link("/ui/group/dead-letters", "group", g.Name)
+	}
+	c.report(badge{"Dead letters", "warn"}, kindOf(g), g.Name, cause, page)
 	return nil
 }

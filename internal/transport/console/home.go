@@ -304,10 +304,10 @@ func (c *checkup) checkDeadLetters(groups []topology.GroupSummary, topics []core
 		} else if !exists[topic] {
 			continue
 		}
-		if g.Queue != nil && c.r.FeatureLevel() >= topology.Level6 {
+		if c.r.FeatureLevel() >= topology.Level6 {
 			err := errTooManyLetters
 			if checked++; checked <= maxCheckedTopics {
-				err = c.checkQueueLetters(g.Name)
+				err = c.countLetters(g, topic)
 			}
 			if err != nil {
 				unread, failure = append(unread, g.Name), cmp.Or(failure, err)

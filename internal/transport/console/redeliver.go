@@ -27,7 +27,7 @@ var errTooManyLetters = fmt.Errorf("%w for the console: use broker groups dlq", 
 // letters is the result of reading a dead-letter topic for one group.
 type letters struct {
 	topic   topology.Topic
-	open    []*deadLetter // not redelivered, by partition and offset
+	open    []*deadLetter // not redelivered
 	spans   []span        // by partition
 	bytes   int
 	partial bool // older or damaged records were not read
@@ -74,6 +74,47 @@ func findLetters(r *request, group, topic string, newest topology.Offset, maxByt
 	return found, nil
 }
 
+// listOpenLetters returns all open letters of the request's group. Only older brokers need findLetters,
+// whose limit includes the closed letters and those of other groups.
+func listOpenLetters(r *request, topic string) (found letters, err error) {
+	if r.FeatureLevel() < topology.Level7 {
+		return findLetters(r, r.Group(), topic, math.MaxInt64, redeliverBytes)
+	}
+	found.topic, err = r.Broker.Fetcher.FindTopic(r.ctx, r.Caller, topic)
+	if err != nil {
+		return found, err
+	}
+	query := core.DeadLetterQuery{Queue: r.Group(), IsGroup: true, Topic: topic}
+	for found.bytes < redeliverBytes {
+		page, err := r.Broker.DeadLetters.ListDeadLetters(r.ctx, r.Caller, query, core.MaxDeadLetterPage)
+		if err != nil {
+			return found, err
+		}
+		for i := range page.Letters {
+			found.add(r.Group(), &page.Letters[i])
+		}
+		if page.Next == "" {
+			return found, nil
+		}
+		query.After = page.Next
+	}
+	return found, errTooManyLetters
+}
+
+// add appends an open letter, and extends the span of its partition to include it.
+func (found *letters) add(group string, l *core.DeadLetter) {
+	const letterBytes = 256 // besides its record
+	at := l.Letter
+	origin := topology.RedeliverRequest{Topic: l.Job.Topic, Partition: l.Job.Partition, Offset: l.Job.Offset}
+	found.open = append(found.open, &deadLetter{Origin: origin, Group: group, topicID: l.TopicID, partition: at.Partition, offset: at.Offset})
+	found.bytes += letterBytes + l.Record.Bytes()
+	for len(found.spans) <= int(at.Partition) {
+		found.spans = append(found.spans, span{topology.Partition(len(found.spans)), 0, 0})
+	}
+	sp := &found.spans[at.Partition]
+	sp.to = max(sp.to, at.Offset+1)
+}
+
 func redeliver(r *request) (string, error) {
 	s, err := scanDeadLetters(r)
 	if err == nil { // without the mark, a letter would be redelivered again and again
@@ -103,7 +144,7 @@ func redeliver(r *request) (string, error) {
 // redeliverAll redelivers the letters that existed at the review. The form's cursor "reviewed" excludes
 // later ones, so a record that fails again is not redelivered twice.
 func redeliverAll(r *request, topic string) (string, error) {
-	found, err := findLetters(r, r.Group(), topic, math.MaxInt64, redeliverBytes)
+	found, err := listOpenLetters(r, topic)
 	if err == nil && found.partial {
 		err = fmt.Errorf("%w: some of its records are damaged", topology.ErrUnavailable)
 	}

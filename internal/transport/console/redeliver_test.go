@@ -70,6 +70,7 @@ func TestRedeliverAllContinuesWhenTimeIsShort(t *testing.T) {
 		Config: &Config{Broker: &core.Broker{Fetcher: g, Appender: g, GroupAdmin: g}},
 		Form:   form, in: &http.Request{URL: &url.URL{}, PostForm: form},
 	}
+	r.FeatureLevel = func() topology.FeatureLevel { return topology.Level6 }
 	for sent := 1; sent <= len(want); sent++ {
 		var cancel context.CancelFunc
 		r.ctx, cancel = context.WithTimeout(t.Context(), redeliverMargin-1)

@@ -155,7 +155,7 @@ test("redeliver a dead letter", async () => {
   await api("POST", "/v1/consumer/nack?consumerId=c1", { ack: again, reason: MARKUP });
   await api("POST", `/v1/consumer/commit?consumerId=c1&ack=${again}`);
   await follow("Overview");
-  await see(`1 not redelivered; one failed with: ${MARKUP}`);
+  await see(`1 not redelivered; the most frequent error is: ${MARKUP}`);
   await inspect("home-dead-letters");
   await page.locator(".findings li").filter({ hasText: "Dead letters" }).getByRole("link").click();
   await submit("Redeliver all");

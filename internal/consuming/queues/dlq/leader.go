@@ -2,6 +2,7 @@ package dlq
 
 import (
 	"context"
+	"fmt"
 	"time"
 
 	"github.com/google/uuid"
@@ -190,6 +191,11 @@ func describe(p topology.Partition, letter *recordbatch.Record) core.DeadLetter 
 		Job: origin.Job, Letter: core.LetterLocation{Partition: p, Offset: letter.Offset}, DiedAt: timeOf(letter.Timestamp),
 		Deliveries: origin.Deliveries, Error: origin.Reason, ErrorGroup: deadletter.ErrorGroup(origin.Reason),
 		Verified: origin.Genuine, OmittedBytes: origin.Omitted, Failure: origin.Failure,
+	}
+	for _, h := range letter.Headers { // Parse omits the ID of an unverified letter
+		if h.Key == deadletter.HeaderTopicID {
+			d.TopicID = fmt.Sprintf("%.36s", h.Value)
+		}
 	}
 	content := deadletter.Content(letter)
 	if costOf(&content) > pageBytes {

@@ -1,4 +1,5 @@
-// Package dlq lists, counts, retries and discards the dead letters of queues.
+// Package dlq lists, counts, retries and discards the dead letters of queues. It also lists and counts
+// those of consumer groups, which have the same format.
 //
 // All state is in the dead-letter topic. A letter is open until a marker with its offset follows it in
 // the same partition (see deadletter.Marker). Markers have the format of release 0.4.0, so its tools
@@ -148,8 +149,11 @@ func (s *Service) run(ctx context.Context, c core.Caller, q core.DeadLetterQuery
 	}
 	w := &walk{cluster: s.cfg.Cluster, deadline: time.Now().Add(requestTime)}
 	var err error
-	if w.queue, err = s.cfg.Queues.FindQueue(ctx, c, q.Queue); err != nil {
-		return err
+	if !q.IsGroup {
+		w.queue, err = s.cfg.Queues.FindQueue(ctx, c, q.Queue)
+		if err != nil {
+			return err
+		}
 	}
 	if w.topic, err = s.findTopic(ctx, cmp.Or(q.Topic, w.queue.DeadLetterTopic)); err != nil {
 		return err
