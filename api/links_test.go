@@ -44,4 +44,20 @@ func (s *session) links() {
 	} {
 		s.do(e)
 	}
+	s.standby(target)
+}
+
+// standby reads the jobs of a broker as its standby would.
+func (s *session) standby(b *nodetest.Broker) {
+	const definitions, ledgers = "POST /v1/standby/definitions", "GET /v1/standby/topics/{topic}/partitions/{partition}"
+	var topic struct{ ID string }
+	b.Do("GET /v1/topics/mirror-a", "", &topic)
+	b.Do("PUT /v1/queues/copied", `{"topics":["mirror-a"]}`, nil)
+	for _, e := range []exchange{
+		{definitions, "", []string{"Content-Type", asJSON}, `{"topics":["mirror-a"]}`, 200, `"name":"copied"`},
+		{ledgers, "/v1/standby/topics/mirror-a/partitions/0?unless=0&topicId=" + topic.ID, nil, "", 200, `"name":"copied"`},
+		{ledgers, "/v1/standby/topics/mirror-a/partitions/1?topicId=" + topic.ID, nil, "", 409, "no partition 1"},
+	} {
+		s.do(e)
+	}
 }

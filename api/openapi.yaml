@@ -2914,6 +2914,87 @@ paths:
         "503": { $ref: "#/components/responses/Unavailable" }
         "504": { $ref: "#/components/responses/Unknown" }
 
+  /v1/standby/definitions:
+    post:
+      operationId: exportJobDefinitions
+      tags: [cluster]
+      summary: Read the queues and schedules of some topics, for another cluster's link.
+      description: Changes nothing. Needs `describe` on the cluster and on each of the queues.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              properties:
+                topics: { type: array, items: { type: string } }
+      responses:
+        "200":
+          description: The definitions, in the encoding of backups.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [level, topics]
+                properties:
+                  level: { type: integer, description: The cluster's feature level. }
+                  topics:
+                    type: object
+                    description: The IDs of the requested topics that exist and that the caller may read.
+                    additionalProperties: { $ref: "#/components/schemas/UUID" }
+                  queues: { type: array, items: { type: object, additionalProperties: true } }
+                  schedules: { type: array, items: { type: object, additionalProperties: true } }
+        "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "409":
+          description: The cluster is below feature level 7.
+          content:
+            application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
+        "413": { $ref: "#/components/responses/TooLarge" }
+        "415": { $ref: "#/components/responses/UnsupportedEncoding" }
+        "421": { $ref: "#/components/responses/Misdirected" }
+        "500": { $ref: "#/components/responses/Internal" }
+        "503": { $ref: "#/components/responses/Unavailable" }
+        "504": { $ref: "#/components/responses/Unknown" }
+
+  /v1/standby/topics/{topic}/partitions/{partition}:
+    get:
+      operationId: exportQueueProgress
+      tags: [cluster]
+      summary: Read the progress of all queues on a partition, for another cluster's link.
+      description: Needs `read` on the topic, and `describe` on the cluster and on each of the queues.
+      parameters:
+        - { name: topic, in: path, required: true, description: The topic's name., schema: { type: string } }
+        - { name: partition, in: path, required: true, description: The partition., schema: { type: integer, minimum: 0 } }
+        - { name: topicId, in: query, required: true, description: The topic's ID., schema: { $ref: "#/components/schemas/UUID" } }
+        - { name: unless, in: query, description: "Omit `queues` if they still have this digest.", schema: { type: string } }
+      responses:
+        "200":
+          description: The progress, in the encoding of backups.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [level, digest, end]
+                properties:
+                  level: { type: integer, description: The cluster's feature level. }
+                  queues: { type: array, items: { type: object, additionalProperties: true } }
+                  digest: { type: string }
+                  end: { type: integer, format: int64, description: The progress refers only to lower offsets. }
+                  idle: { type: string, description: How long no worker has held a job or asked for one. Absent if none is known. }
+        "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "409":
+          description: The partition is unknown, its topic has another ID, or the cluster is below feature level 7.
+          content:
+            application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
+        "421": { $ref: "#/components/responses/Misdirected" }
+        "500": { $ref: "#/components/responses/Internal" }
+        "503": { $ref: "#/components/responses/Unavailable" }
+        "504": { $ref: "#/components/responses/Unknown" }
+
   /v1/backups:
     post:
       operationId: createBackup
@@ -4712,6 +4793,7 @@ components:
         problems: { type: array, items: { type: string } }
         notes: { type: array, items: { type: string }, description: What does not carry over. }
         schemas: { type: string, format: date-time, description: When the source's schema registry was last copied entirely. }
+        jobs: { type: string, format: date-time, description: When the definitions of all queues and schedules were last copied. }
         groups: { type: array, items: { type: string }, description: Groups that are at the source's offsets. }
         behind: { type: array, items: { type: string }, description: Groups that wait for a mirror to catch up. }
         ahead: { type: array, items: { type: string }, description: Groups that have higher offsets here than at the source. }
@@ -4735,6 +4817,13 @@ components:
         problem: { type: string }
         failed: { type: boolean, description: The problem is permanent. }
         note: { type: string, description: "A schema that its records name, and why it is not copied." }
+        newest: { type: string, format: date-time, description: "In a failover, the append time of the last mirrored record." }
+        queues:
+          type: object
+          description: The copy of its queues' progress. Absent if the link copies no queue of the topic.
+          properties:
+            time: { type: string, format: date-time, description: When the source had that progress. Absent if unknown. }
+            problem: { type: string }
         margin:
           type: object
           description: The offsets that a failover left without records.
@@ -5164,6 +5253,8 @@ components:
             sourceId: { type: string, description: The topic's ID there. }
             producerScopes: { type: string, description: "The principals, one per line, by which a Skein source scopes the IDs of forwarded producers." }
             epoch: { type: integer, description: Counts the changes of state. }
+            formerIds: { type: string, description: "The topic's IDs before `sourceId`, separated by spaces." }
+            jobs: { type: boolean, description: "The link copies its queues and schedules, which start to run once the state is `done`." }
         importEnds: { type: array, items: { $ref: "#/components/schemas/Offset" }, description: "By partition, the end of the mirror when a link opened the topic." }
         margins: { $ref: "#/components/schemas/Margins" }
         kafkaLimits: { type: boolean, description: "Set on topics created at feature level 4 or later. Older topics also accept larger batches and later timestamps from Kafka clients." }

@@ -164,6 +164,9 @@ func (l *link) request(ctx context.Context, broker int32, fetches []*fetch, g gr
 	if l.RateLimit > 0 {
 		req.MaxBytes = int32(min(g.maxBytes, l.RateLimit/4))
 	}
+	if l.copiesJobs() {
+		req.Rack = topology.StandbyRack
+	}
 	type key struct {
 		topic     string
 		id        [16]byte
@@ -237,7 +240,7 @@ func (l *link) receive(ctx context.Context, f *fetch) error {
 		}
 		if dropped {
 			err = f.part.SkipTo(h.Next())
-		} else if err = f.part.AddKafka(h, batch); h.Records > 0 {
+		} else if err = f.add(h, batch); h.Records > 0 {
 			f.added = append(f.added, h)
 		}
 		if err != nil {
@@ -248,6 +251,13 @@ func (l *link) receive(ctx context.Context, f *fetch) error {
 		return errBehind(topology.Offset(r.HighWatermark), f.part.Next())
 	}
 	return nil
+}
+
+func (f *fetch) add(h recordbatch.Header, batch []byte) error {
+	if f.part.Topic.Import.Jobs {
+		return f.part.AddSkein(h, batch)
+	}
+	return f.part.AddKafka(h, batch)
 }
 
 // errBehind is not permanent, because a new leader of the source may report an old high watermark.

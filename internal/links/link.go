@@ -15,6 +15,7 @@ import (
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/links/cutover"
 	"github.com/skeinmq/skein/internal/links/source"
+	"github.com/skeinmq/skein/internal/links/standby"
 	"github.com/skeinmq/skein/internal/producing/importing"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -40,6 +41,7 @@ type link struct {
 	copier schemaCopier
 
 	rescan, relocate signal
+	recopy           signal // wakes followProgress
 	memory           *fetchMemory
 
 	mu       sync.Mutex // guards the rest, and the mirrors
@@ -60,6 +62,7 @@ type mirror struct {
 	topic      topology.Topic // as it was opened
 	index      topology.Partition
 	generation topology.Version
+	progress   *standby.Progress // nil unless it is a standby topic
 
 	fetching bool                 // a fetch owns part
 	part     *importing.Partition // nil after a failed write, until it is opened again
@@ -99,6 +102,7 @@ func newLink(s *Service, cfg source.Link) *link {
 	}
 	l.syncer.link, l.syncer.turn, l.held = l, make(chan struct{}, 1), map[producerKey]heldSequence{}
 	l.copier.link, l.copier.requests = l, make(chan chan struct{})
+	l.recopy = newSignal()
 	s.metrics.init(cfg.Name)
 	return l
 }
@@ -109,6 +113,7 @@ func (l *link) run(ctx context.Context, src *source.Source) {
 	var running sync.WaitGroup
 	running.Go(func() { l.syncer.run(ctx) })
 	running.Go(func() { l.copier.run(ctx) })
+	running.Go(func() { l.followProgress(ctx) })
 	running.Go(func() {
 		for l.relocate.await(ctx, locateInterval) {
 			l.locate(ctx, &running)
@@ -131,7 +136,7 @@ func (l *link) run(ctx context.Context, src *source.Source) {
 		seen = l.syncer.resumeAbandoned(ctx, topics, seen)
 	}
 	l.closeMirrors(true)
-	src.Client.Close() // also ends requests that are still connecting
+	src.Close() // also ends requests that are still connecting
 	running.Wait()
 }
 
@@ -151,7 +156,8 @@ func (l *link) closeMirrors(all bool) {
 		generation, err := l.s.cfg.Led.Lead(m.topic.PartitionToken(m.index))
 		// A failover reports what the mirror knew, and so needs it after it has stopped.
 		state := l.leader(m)
-		if all || err != nil || generation != m.generation || !state.Confirmed || !state.View.Closed() {
+		becameStandby := state.View.Jobs && m.progress == nil
+		if all || becameStandby || err != nil || generation != m.generation || !state.Confirmed || !state.View.Closed() {
 			l.failForwards(m, topology.ErrNotLeader)
 			delete(l.mirrors, m.log())
 		}
@@ -192,6 +198,7 @@ func (l *link) openMirrors(ctx context.Context, topics []topology.Topic) {
 		}
 		l.mu.Unlock()
 		l.relocate.notify()
+		l.recopy.notify()
 	}
 }
 
@@ -199,6 +206,9 @@ func (l *link) newMirror(part *importing.Partition) *mirror {
 	m := &mirror{topic: part.Topic, index: part.Index, generation: part.Generation, part: part, broker: noBroker, end: part.Committed()}
 	// Earlier leaders knew more. The newest record is all that is left of it.
 	m.foreign, m.caughtUp = l.s.cfg.Led.Info(m.log()).Newest, l.s.caughtUpBound(&m.topic, m.index)
+	if m.topic.Import.Jobs {
+		m.progress = standby.NewProgress(l.s.cfg.Jobs.Queues, standbyMirror{l, m}, &m.topic, m.index)
+	}
 	return m
 }
 

@@ -1,4 +1,4 @@
-// Package links mirrors Kafka-compatible clusters with the same offsets (M4-M10).
+// Package links mirrors Kafka-compatible clusters with the same offsets (M4-M13).
 //
 // Every broker has the same links, and each runs them for the partitions that it leads:
 //
@@ -8,6 +8,7 @@
 //     from the source and imports them (fetch.go).
 //   - Until the topic is promoted, it sends the writes of Kafka clients to the source, and
 //     acknowledges them when they have come back (forward.go).
+//   - With "jobs", both also copy queues and schedules (jobs.go, and package standby).
 //   - Any broker can coordinate a promotion or a failover (promote.go, and package cutover).
 //
 // The topic catalog and the logs hold all state, so failover and scaling need no code here.
@@ -31,6 +32,7 @@ import (
 	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/interbroker/call"
 	"github.com/skeinmq/skein/internal/links/source"
+	"github.com/skeinmq/skein/internal/links/standby"
 	"github.com/skeinmq/skein/internal/metadata/margins"
 	"github.com/skeinmq/skein/internal/producing/importing"
 )
@@ -66,6 +68,7 @@ type Config struct {
 	Catalog   Catalog
 	Groups    core.GroupAdmin
 	Schemas   Registry // nil if this cluster uses an external registry
+	Jobs      standby.Cluster
 	Margins   margins.Recorder
 	Importer  *importing.Importer
 	Led       importing.Logs
@@ -86,9 +89,10 @@ type Service struct {
 	metrics *metrics
 
 	*call.Set
-	statusCall call.Call[struct{}, map[string]localStatus]
-	syncCall   call.Call[string, synced]
-	askCall    call.Call[question, []answer]
+	statusCall   call.Call[struct{}, map[string]localStatus]
+	syncCall     call.Call[string, synced]
+	askCall      call.Call[question, []answer]
+	progressCall call.Call[progressRequest, []string]
 }
 
 // New returns a Service. It contacts no source.
@@ -98,6 +102,7 @@ func New(cfg Config) *Service {
 	s.statusCall = call.New(s.Set, "links/status", s.localStatus)
 	s.syncCall = call.New(s.Set, "links/sync", s.syncHere)
 	s.askCall = call.New(s.Set, "links/ask", s.answer)
+	s.progressCall = call.New(s.Set, "links/progress", s.handleProgress)
 	for _, l := range cfg.Links {
 		s.links[l.Name] = newLink(s, l)
 	}

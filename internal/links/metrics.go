@@ -1,6 +1,7 @@
 package links
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -74,7 +75,12 @@ func (m *metrics) Collect(ch chan<- prometheus.Metric) {
 		values[descQueued] = float64(l.queued)
 		for log, mirror := range l.mirrors {
 			opened[log] = true
-			values[descLag] += float64(mirror.status().Lag())
+			status := mirror.status()
+			values[descLag] += float64(status.Lag())
+			if status.Queues != nil {
+				copied := cmp.Or(status.Queues.Time, mirror.topic.Created)
+				values[descBehind] = max(values[descBehind], time.Since(copied).Seconds())
+			}
 			values[descBehind] = max(values[descBehind], time.Since(mirror.caughtUp).Seconds())
 			if mirror.contact.IsZero() {
 				values[descUnknown]++

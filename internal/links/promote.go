@@ -167,6 +167,10 @@ func (s *Service) Failover(ctx context.Context, c core.Caller, name string, r re
 			}
 		}
 		slices.SortFunc(o.Partitions, func(a, b answer) int { return cmp.Compare(a.Partition, b.Partition) })
+		err = s.skipFiredTicks(ctx, &t, o.Partitions)
+		if err != nil {
+			return report.Outcome{Problem: fmt.Sprintf("update its schedules: %v", err)}
+		}
 		margins, ends := make([]topology.Margins, t.Partitions), make([]topology.Offset, t.Partitions)
 		for _, a := range o.Partitions {
 			margins[a.Partition], ends[a.Partition] = margins[a.Partition].Add(a.Margin.From, a.Margin.To), a.End
@@ -278,6 +282,9 @@ func (l *link) check(ctx context.Context, q *question, p topology.Partition) (to
 	err := m.ready(q.Quiet)
 	quiesced := err == nil && l.leader(m).Quiesced(q.Topic.Import)
 	l.mu.Unlock()
+	if err == nil {
+		err = l.checkWorkers(ctx, m, q)
+	}
 	switch {
 	case err != nil || q.Topic.Import.State == topology.ImportFollowing:
 		return 0, err
@@ -343,5 +350,6 @@ func (s *Service) skipMargin(ctx context.Context, t *topology.Topic, p topology.
 	if a.SourceEnd == nil { // after a restart, End may include the margin of an earlier attempt
 		a.End = min(a.End, a.Margin.From)
 	}
+	a.Newest = part.Newest()
 	return a, s.cfg.Importer.Flush(ctx, part)
 }

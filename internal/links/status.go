@@ -25,6 +25,9 @@ type localStatus struct {
 // status describes m. The link's lock must be held.
 func (m *mirror) status() report.Partition {
 	p := report.Partition{Partition: m.index, End: m.end, Skipped: m.skipped, Failed: m.failed, Note: m.schemas.note}
+	if m.progress != nil {
+		p.Queues = m.progress.Status()
+	}
 	if !m.contact.IsZero() {
 		p.SourceEnd, p.Contact = new(max(m.sourceEnd, m.end)), m.asked.UTC()
 	}
@@ -91,7 +94,7 @@ func (s *Service) Links(ctx context.Context, c core.Caller) ([]report.Link, erro
 	return list, nil
 }
 
-// collect returns the status of each broker that responds, by link.
+// collect returns the status of each leader that responds, by link.
 func (s *Service) collect(ctx context.Context) []map[string]localStatus {
 	if len(s.links) == 0 {
 		return nil
@@ -99,7 +102,7 @@ func (s *Service) collect(ctx context.Context) []map[string]localStatus {
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
 	var all []map[string]localStatus
-	for _, r := range s.statusCall.AtEach(ctx, append(s.cfg.Cluster.Live(), s.cfg.Self), struct{}{}) {
+	for _, r := range s.statusCall.AtLeaders(ctx, append(s.cfg.Cluster.Live(), s.cfg.Self), struct{}{}) {
 		all = append(all, r.Value) // describeTopic reports what is missing
 	}
 	return all
@@ -122,6 +125,9 @@ func describeTopic(t *topology.Topic, brokers []map[string]localStatus) report.T
 		p, ok := known[i]
 		if !ok {
 			p = report.Partition{Partition: i, Problem: report.NoLeader}
+			if t.Import.Jobs {
+				p.Queues = new(report.Progress)
+			}
 		}
 		topic.Partitions = append(topic.Partitions, p)
 	}

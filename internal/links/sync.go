@@ -42,6 +42,8 @@ type synced struct {
 	report.Sync
 	// Short names, by topic, a group whose offset was above the end of the mirror.
 	Short map[string]string `json:"short,omitempty"`
+	// Running names, by topic, a schedule or a push queue that is active at the source.
+	Running map[string]string `json:"running,omitempty"`
 }
 
 // obstacle returns why a promotion of topic would lose metadata, which is not copied afterwards (M10).
@@ -55,7 +57,7 @@ func (r *synced) obstacle(topic string) string {
 	if group, ok := r.Short[topic]; ok {
 		return fmt.Sprintf("group %s: its offset at the source is above the end of the mirror", group)
 	}
-	return ""
+	return r.Running[topic]
 }
 
 func (y *syncer) leads() bool {
@@ -83,6 +85,9 @@ func (s *Service) Sync(ctx context.Context, c core.Caller, name string) (report.
 		return report.Sync{}, err
 	}
 	result, err := s.sync(ctx, name)
+	if err == nil && s.links[name].copiesJobs() {
+		result.Problems = slices.Concat(result.Problems, s.requestProgress(ctx, progressRequest{Link: name, Wait: true}))
+	}
 	return *shortened(result.Sync), err
 }
 
@@ -130,6 +135,9 @@ func (y *syncer) sync(ctx context.Context, requested bool) (result synced, err e
 			result.Problems = append(result.Problems, schemas.problems...)
 		}
 		err = fmt.Errorf("%w: %v", topology.ErrUnavailable, err)
+	}
+	if old != nil && result.Jobs.IsZero() {
+		result.Jobs = old.Jobs
 	}
 	if ctx.Err() != nil { // the result says nothing about the source
 		return result, err
@@ -179,6 +187,7 @@ func (y *syncer) copyMetadata(ctx context.Context, requested bool) (result synce
 	result.Problems = append(result.Problems, y.resolveRetainUnsettled(d.Topics)...)
 	applied := manifest.Apply(ctx, cfg.Catalog, y.Name, topology.ImportFollowing, &d.Document)
 	y.rescan.notify()
+	y.copyJobs(ctx, d, &result)
 	failed := map[string]bool{}
 	for _, p := range applied.Problems {
 		result.Problems, failed[p.Kind+" "+p.Name] = append(result.Problems, p.Error()), true
@@ -238,16 +247,19 @@ func (y *syncer) copyMargins(ctx context.Context, atSource []manifest.Topic) (pr
 	return problems
 }
 
-// amendImports records the topic IDs that the source has gained, and its producer scopes. Unless a
-// topic was recreated, it gives d the ID that is known here, which manifest.Apply compares.
+// amendImports records the topic IDs that the source has gained, its producer scopes, and whether the
+// topics are standbys. Unless a topic was recreated, it gives d the ID that is known here, which
+// manifest.Apply compares.
 func (y *syncer) amendImports(ctx context.Context, d *source.Description) (problems []string) {
 	for i := range d.Topics {
 		want := &d.Topics[i]
+		want.Jobs = y.copiesJobs() && d.CanExportJobs()
 		t, _ := y.s.cfg.Catalog.Lookup(want.Name)
 		if t.Import.Source != y.Name || source.Recreated(t.Import.SourceID, want.ID) {
 			continue
 		}
 		amended := t.Import
+		amended.Jobs = amended.Jobs || want.Jobs
 		amended.SourceID, amended.ProducerScopes = cmp.Or(t.Import.SourceID, want.ID), d.ProducerScopes[t.Name]
 		if want.ID = t.Import.SourceID; amended == t.Import || t.Import.State != topology.ImportFollowing {
 			continue

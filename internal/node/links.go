@@ -2,9 +2,11 @@ package node
 
 import (
 	"github.com/skeinmq/skein/internal/auth"
+	"github.com/skeinmq/skein/internal/consuming/queues"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/links"
 	"github.com/skeinmq/skein/internal/links/source"
+	"github.com/skeinmq/skein/internal/links/standby"
 	"github.com/skeinmq/skein/internal/transport/kafka"
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
@@ -28,6 +30,9 @@ func (n *node) makeLinks() (err error) {
 		Converter: LinkConverter, Margins: n.margins(), Catalog: n.imports.metadata, Importer: n.imports.records, Led: importLogs{cluster{n}},
 		Confirm: cluster{n}.Confirm, Groups: n.admin, ClusterID: n.owner.ClusterID, Registerer: n.registry, FetchMemory: n.cfg.MemoryBudget / 2,
 	}
+	jobs := queues.NewStandby(n.queues)
+	n.handleCalls(jobs.Calls())
+	cfg.Jobs = standby.Cluster{Topics: n.catalogue, Queues: jobs, Schedules: n.schedules}
 	if follower := n.schemas.Follower(); follower != nil {
 		cfg.Schemas = follower
 	}
@@ -44,4 +49,15 @@ func (n *node) makeLinks() (err error) {
 	n.links = links.New(cfg)
 	n.handleCalls(n.links.Calls())
 	return nil
+}
+
+func (n *node) standbyExporter() *standby.Exporter {
+	return &standby.Exporter{Cluster: n.links.Jobs(), Leader: cluster{n}.Leader, FeatureLevel: n.featureLevel, Authorize: n.authorizeStandby}
+}
+
+func (n *node) authorizeStandby(c core.Caller, op core.Operation, resource core.ResourceType, name string) error {
+	if n.guard == nil {
+		return nil
+	}
+	return n.guard.Authorizer.Authorize(c, op, resource, name)
 }

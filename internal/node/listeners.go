@@ -145,7 +145,7 @@ func (n *node) registerRoutes(client, produce, consume, metrics *httpd.Router) {
 	adminAPI := &adminhttp.API{
 		Metadata: n.core.Metadata, Topics: n.core.TopicAdmin, Groups: n.core.GroupAdmin, Cluster: n.core.ClusterAdmin,
 		Security: n.core.SecurityAdmin, Links: n.links, Restore: n.restoreReceiver(), Transactions: n.core.Transactions,
-		Backups: backupView{n}, Members: n.members, Forward: n.proxy, OpenAPI: api.OpenAPI,
+		Standbys: n.standbyExporter(), Backups: backupView{n}, Members: n.members, Forward: n.proxy, OpenAPI: api.OpenAPI,
 		Gatherer: n.registry, Pprof: n.cfg.Pprof, Logger: n.component("admin"),
 	}
 	adminAPI.Register(client)

@@ -251,7 +251,7 @@ func (p *Plan) requireLevel7(source topology.FeatureLevel) error {
 	if !planned.NeedsLevel7(source) {
 		return nil
 	}
-	return topology.RequireLevel(p.level, topology.Level7, "restoring the queues and schedules of this backup")
+	return topology.RequireLevel(p.level, topology.Level7, "restoring the queues, schedules or schedule ACLs of this backup")
 }
 
 func (p *Plan) addTopics(req Request, c *cut.Cut, existing map[string]topology.Topic) error {

@@ -62,7 +62,7 @@ func (a commands) checkLink(ctx context.Context, l source.Link) (*source.Check, 
 	if err != nil {
 		return nil, err
 	}
-	defer src.Client.Close()
+	defer src.Close()
 	ctx, cancel := context.WithTimeout(ctx, 4*a.conn.Timeout) // it takes several requests
 	defer cancel()
 	return src.Check(ctx)
@@ -72,6 +72,9 @@ func describeCheck(text *strings.Builder, c *source.Check) {
 	fmt.Fprintf(text, "Link %s would copy %d topics, the offsets of %d groups and %d ACLs.\n", c.Link, len(c.Topics), c.Groups, c.ACLs)
 	if c.Subjects != nil {
 		fmt.Fprintf(text, "It would copy the schemas of %d subjects, with their ids.\n", *c.Subjects)
+	}
+	if c.Queues != nil {
+		fmt.Fprintf(text, "It would copy %d queues with their progress, and %d schedules.\n", *c.Queues, *c.Schedules)
 	}
 	t, total, bound := command.NewTable("TOPIC", ">PARTITIONS", ">OFFSETS", ">SIZE"), int64(0), ""
 	for _, topic := range c.Topics {

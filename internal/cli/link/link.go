@@ -118,10 +118,43 @@ func describeLink(text *strings.Builder, l report.Link, now time.Time) {
 	}
 	age("Metadata", l.Sync.Time)
 	age("Schemas", l.Sync.Schemas)
+	age("Queues and schedules", l.Sync.Jobs)
+	copied, progressProblems := queueProgress(l.Topics)
+	age("Progress of queues", copied)
+	problems = append(problems, progressProblems...)
 	describeGroups(text, l.Sync)
 	section(text, "Problems", problems)
 	section(text, "Not carried over", l.Sync.Notes)
 }
+
+// queueProgress returns the time of the oldest copy, which is zero if one is unknown, and the first
+// problem of each topic.
+func queueProgress(topics []report.Topic) (oldest time.Time, problems []string) {
+	var times []time.Time
+	for _, t := range topics {
+		first := ""
+		for _, p := range t.Partitions {
+			if p.Queues == nil {
+				continue
+			}
+			times = append(times, p.Queues.Time)
+			problem := p.Queues.Problem
+			if problem == "" && p.Queues.Time.IsZero() {
+				problem = unknownProgress
+			}
+			if first == "" && problem != "" {
+				first = fmt.Sprintf("%s/%d: %s", t.Name, p.Partition, problem)
+				problems = append(problems, first)
+			}
+		}
+	}
+	if len(times) > 0 {
+		oldest = slices.MinFunc(times, time.Time.Compare)
+	}
+	return oldest, problems
+}
+
+const unknownProgress = "the age of its queues' progress is unknown"
 
 func describeGroups(text *strings.Builder, s report.Sync) {
 	section(text, "Groups at the source's offsets", s.Groups)

@@ -206,6 +206,7 @@ func describeLoss(topic string, partitions []report.Partition) string {
 		if p.Problem != report.NoLeader {
 			fmt.Fprintf(&text, "mirrored up to offset %d; ", p.End)
 		}
+		text.WriteString(describeProgress(p.Queues))
 		if p.SourceEnd == nil {
 			text.WriteString("the source's end is unknown; whatever was not mirrored is lost\n")
 			continue
@@ -213,4 +214,15 @@ func describeLoss(topic string, partitions []report.Partition) string {
 		fmt.Fprintf(&text, "loses %d known offsets, and what the source stored after %s\n", p.Lag(), p.Contact.UTC().Format(time.RFC3339))
 	}
 	return text.String()
+}
+
+// describeProgress returns a clause of describeLoss. p is nil for a partition without copied queues.
+func describeProgress(p *report.Progress) string {
+	switch {
+	case p == nil:
+		return ""
+	case p.Time.IsZero():
+		return unknownProgress + "; "
+	}
+	return fmt.Sprintf("queues resume as of %s; ", p.Time.UTC().Format(time.RFC3339))
 }

@@ -68,7 +68,11 @@ func HasQueues(groups []Group) bool {
 // lanes of a removed maxPerKey (Q13).
 func (d *Document) NeedsLevel7(source topology.FeatureLevel) bool {
 	hasJobs := HasQueues(d.Groups) || len(d.Schedules) > 0
-	return source >= topology.Level7 && hasJobs
+	reservesNames := slices.ContainsFunc(d.Accounts.ACLs, func(acl core.ACL) bool { return acl.Resource == core.ResourceSchedule })
+	if !hasJobs && !reservesNames {
+		return false
+	}
+	return source >= topology.Level7
 }
 
 // HasQueueLimits reports whether any of the groups is a queue with maxPerKey or maxRate (Q13), which need

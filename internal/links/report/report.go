@@ -36,6 +36,8 @@ type Sync struct {
 	Notes    []string  `json:"notes,omitempty"` // what does not carry over
 	// Schemas is when the source's registry was last copied entirely.
 	Schemas time.Time `json:"schemas,omitzero"`
+	// Jobs is when the definitions of all queues and schedules were last copied.
+	Jobs time.Time `json:"jobs,omitzero"`
 	// Groups are at the source's offsets. Those in Behind are at the end of a mirror that lags. Those in
 	// Ahead have higher offsets in this cluster, those in Active have members here, and both are left alone.
 	Groups []string `json:"groups,omitempty"`
@@ -87,6 +89,17 @@ type Partition struct {
 	Note    string `json:"note,omitempty"`   // what its records need, and the link does not copy
 	// Margin is set by a failover: the offsets from the last record to the new end.
 	Margin topology.OffsetSpan `json:"margin,omitzero"`
+	// Newest is set by a failover: the append time of the last mirrored record.
+	Newest time.Time `json:"newest,omitzero"`
+	// Queues is set on a standby topic, unless the partition is known to have no queue.
+	Queues *Progress `json:"queues,omitempty"`
+}
+
+// Progress describes the copy of the queues' progress on a partition.
+type Progress struct {
+	// Time is when the source had that progress. It is absent if this leader has not copied any.
+	Time    time.Time `json:"time,omitzero"`
+	Problem string    `json:"problem,omitempty"`
 }
 
 // NoLeader is the Problem of a partition whose End is unknown.

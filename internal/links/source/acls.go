@@ -53,19 +53,24 @@ func (s *Source) describeACLs(ctx context.Context, d *Description) {
 	slices.SortFunc(all, func(a, b binding) int { return cmp.Compare(describe(a), describe(b)) })
 	d.selectACLs(all, s.convert.ACL)
 	if s.http != nil {
-		s.describeSubjectACLs(ctx, d)
+		s.describeNativeACLs(ctx, d)
 	} else if d.skein {
 		d.note("the ACLs of schema subjects are not copied: the source is Skein, which lists them only in its HTTP API; set http-servers in the link")
 	}
 }
 
-// describeSubjectACLs adds all of them, because a link copies all subjects.
-func (s *Source) describeSubjectACLs(ctx context.Context, d *Description) {
+// describeNativeACLs adds all ACLs of subjects and schedules, which the Kafka protocol cannot list.
+func (s *Source) describeNativeACLs(ctx context.Context, d *Description) {
 	client, err := s.connectHTTP(ctx, nil)
 	var acls []core.ACL
 	if err == nil {
 		defer client.Close()
 		acls, _, err = client.ACLs(ctx)
+	}
+	for _, acl := range acls {
+		if acl.Resource == core.ResourceSchedule && s.Jobs {
+			d.Accounts.ACLs = append(d.Accounts.ACLs, acl)
+		}
 	}
 	acls = slices.DeleteFunc(acls, func(acl core.ACL) bool { return acl.Resource != core.ResourceSubject })
 	switch {

@@ -22,6 +22,9 @@ type Check struct {
 	ACLs   int            `json:"acls"`
 	// Subjects is nil unless the link follows a schema registry.
 	Subjects *int `json:"subjects,omitempty"`
+	// Queues and Schedules are nil unless the link copies jobs.
+	Queues    *int `json:"queues,omitempty"`
+	Schedules *int `json:"schedules,omitempty"`
 	// Users need a password in the target, because no source reveals one.
 	Users    []string `json:"users"`
 	Problems []string `json:"problems"`
@@ -61,6 +64,14 @@ func (s *Source) Check(ctx context.Context) (*Check, error) {
 		ends, _ = s.Admin.ListEndOffsets(ctx, names...)
 		sizes = s.sizes(ctx, d, partitions)
 		(&trial{Source: s, starts: starts, ends: ends}).run(ctx, d)
+	}
+	if d.Jobs != nil {
+		c.Queues = new(len(d.Jobs.Queues))
+		c.Schedules = new(len(d.Jobs.Schedules))
+		err := s.noteOtherSchedules(ctx, d)
+		if err != nil {
+			d.problem("list schedules: %v", err)
+		}
 	}
 	if s.Schemas {
 		subjects, err := readRegistry(ctx, s, func(registry *remote.Client) ([]string, error) { return registry.Subjects(ctx, false) })

@@ -9,7 +9,9 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync/atomic"
 
+	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/manifest"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -33,15 +35,22 @@ type Source struct {
 	Client  *kgo.Client
 	Admin   *kadm.Client
 	convert Converter
+	shared  atomic.Pointer[apiclient.Client] // see sharedClient
 }
 
-// Open returns a Source, which connects on demand. Call Client.Close to release it.
+// Open returns a Source, which connects on demand. Call Close to release it.
 func Open(l Link, convert Converter) (*Source, error) {
 	client, err := kgo.NewClient(l.options...)
 	if err != nil {
 		return nil, fmt.Errorf("link %s: %w", l.Name, err)
 	}
 	return &Source{Link: l, Client: client, Admin: kadm.NewClient(client), convert: convert}, nil
+}
+
+// Close closes the connections.
+func (s *Source) Close() {
+	s.Client.Close()
+	s.share(nil)
 }
 
 // TopicID returns the manifest.Topic.ID for a topic ID, which is zero before Kafka 2.8.
@@ -60,6 +69,7 @@ func Recreated(known, now string) bool { return known != "" && now != "" && know
 type Description struct {
 	manifest.Document
 	ClusterID string
+	Jobs      *manifest.Jobs // nil unless the link copies them, and could read them
 	// ProducerScopes has the topology.TopicImport.ProducerScopes for each topic of a Skein source.
 	ProducerScopes map[string]string
 	Problems       []string // items that could not be read, and are missing from the document
@@ -133,6 +143,7 @@ func (s *Source) Describe(ctx context.Context) (*Description, error) {
 		d.apis = apis
 	}
 	s.describeTopics(ctx, d, found)
+	s.describeJobs(ctx, d)
 	s.describeGroups(ctx, d, found)
 	if s.ACLs {
 		s.describeACLs(ctx, d)
@@ -177,6 +188,8 @@ func (s *Source) describeTopics(ctx context.Context, d *Description, found map[s
 				d.ProducerScopes[t.Name] = c.MaybeValue()
 			} else if c.Key == topology.RetainUnsettledConfig {
 				retainUnsettled = new(c.MaybeValue() == "true")
+			} else if c.Key == topology.FormerIDsConfig {
+				t.FormerIDs = c.MaybeValue()
 			} else if c.Key == topology.MarginsConfig {
 				if err := json.Unmarshal([]byte(c.MaybeValue()), &t.Margins); err != nil {
 					d.problem("topic %s: read its margins: %v", t.Name, err)

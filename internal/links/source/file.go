@@ -36,6 +36,7 @@ type Link struct {
 	ACLs        bool
 	ReadOnly    bool // writes are not forwarded
 	Schemas     bool // it follows a schema registry
+	Jobs        bool // it copies queues and schedules
 
 	options  []kgo.Opt
 	http     *httpAPI // nil unless the source is Skein and the link has http-servers
@@ -56,6 +57,7 @@ type entry struct {
 	RateLimit      string            `yaml:"rate-limit"`
 	ACLs           *bool             `yaml:"acls"`
 	ReadOnly       bool              `yaml:"read-only"`
+	Jobs           bool              `yaml:"jobs"`
 	SchemaRegistry yaml.Node         `yaml:"schema-registry"`
 }
 
@@ -146,7 +148,7 @@ var linkName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$`)
 func IsLinkName(name string) bool { return linkName.MatchString(name) }
 
 func (e *entry) validate(dir string) (l Link, err error) {
-	l = Link{Name: e.Name, ACLs: e.ACLs == nil || *e.ACLs, ReadOnly: e.ReadOnly}
+	l = Link{Name: e.Name, ACLs: e.ACLs == nil || *e.ACLs, ReadOnly: e.ReadOnly, Jobs: e.Jobs}
 	if !linkName.MatchString(e.Name) {
 		return l, fmt.Errorf("name: %.70q must be 1 to 63 letters, digits, dots, dashes or underscores", e.Name)
 	}
@@ -155,6 +157,9 @@ func (e *entry) validate(dir string) (l Link, err error) {
 	}
 	if l.Groups, err = parsePatterns(e.Groups); err != nil {
 		return l, fmt.Errorf("groups: %w", err)
+	}
+	if e.Jobs && len(e.HTTPServers) == 0 {
+		return l, errors.New("jobs: needs http-servers, the URLs of the source's HTTP API")
 	}
 	if e.Partitioner != "" {
 		name, err := topology.ParseSettingKeyword("partitioner", e.Partitioner)
@@ -230,7 +235,7 @@ func (e *entry) connect(l *Link, dir string) (err error) {
 		l.options = append(l.options, kgo.DialTLSConfig(config))
 	}
 	if len(e.HTTPServers) > 0 {
-		l.http = &httpAPI{e.HTTPServers, config.Clone(), s.SASL}
+		l.http = &httpAPI{servers: e.HTTPServers, tls: config.Clone(), sasl: s.SASL}
 		if _, err := l.http.client(nil); err != nil {
 			return fmt.Errorf("http-servers: %w", err)
 		}

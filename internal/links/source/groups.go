@@ -27,9 +27,7 @@ func (s *Source) describeGroups(ctx context.Context, d *Description, topics map[
 			names = append(names, g.Group)
 		}
 	}
-	if queues != nil {
-		d.note("share group or queue %s: progress and settings are not copied, so retained jobs run again or are skipped", strings.Join(queues, ", "))
-	}
+	s.noteQueues(d, queues)
 	if len(s.Groups) == 0 {
 		return
 	} else if err != nil {

@@ -5,11 +5,14 @@ import (
 	"crypto/tls"
 	"encoding/base64"
 	"errors"
+	"net"
+	"net/http"
 	"strings"
 
 	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/lag"
+	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
@@ -19,6 +22,18 @@ type httpAPI struct {
 	servers []string
 	tls     *tls.Config
 	sasl    *lag.SASLSettings
+	dial    Dialer // nil for TCP
+}
+
+// Dialer has the signature of net.Dialer.DialContext.
+type Dialer = func(ctx context.Context, network, addr string) (net.Conn, error)
+
+// DialWith makes a link without TLS reach servers and http-servers over a simulated network.
+func (l *Link) DialWith(dial Dialer) {
+	l.options = append(l.options, kgo.Dialer(dial))
+	if l.http != nil {
+		l.http.dial = dial
+	}
 }
 
 // credentials reads the files again.
@@ -41,7 +56,11 @@ func (h *httpAPI) client(warn func(string)) (*apiclient.Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	return apiclient.New(apiclient.Config{Brokers: strings.Join(h.servers, ","), Credentials: c, AlwaysFailOver: true, Warn: warn})
+	cfg := apiclient.Config{Brokers: strings.Join(h.servers, ","), Credentials: c, AlwaysFailOver: true, Warn: warn}
+	if h.dial != nil {
+		cfg.Transport = &http.Transport{DialContext: h.dial}
+	}
+	return apiclient.New(cfg)
 }
 
 // KafkaClusterID returns the ID of a Skein cluster as Kafka clients see it.

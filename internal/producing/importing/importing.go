@@ -68,7 +68,7 @@ type Partition struct {
 	Topic      topology.Topic
 	Index      topology.Partition
 	Generation topology.Version
-	// Observe, if set, sees the records that AddKafka decodes. It must not keep them.
+	// Observe, if set, sees the records that AddKafka and AddSkein decode. It must not keep them.
 	Observe func([]recordbatch.Record)
 
 	im        *Importer
@@ -107,6 +107,14 @@ func (p *Partition) Next() topology.Offset { return p.next }
 
 // Committed returns the offset after everything that was flushed.
 func (p *Partition) Committed() topology.Offset { return p.committed }
+
+// Newest returns the append time of the last batch, or zero if there is none.
+func (p *Partition) Newest() time.Time {
+	if p.newest == 0 {
+		return time.Time{}
+	}
+	return time.UnixMilli(p.newest).UTC()
+}
 
 // Buffered returns the bytes that wait for Flush.
 func (p *Partition) Buffered() int { return len(p.buf) }
@@ -170,17 +178,32 @@ func (p *Partition) AddKafka(h recordbatch.Header, batch []byte) error {
 		return err
 	}
 	d := <-p.im.decoders
-	buf, stored, err := d.Mirror(p.buf, h, batch, p.next, p.newest, now, func(records []recordbatch.Record) {
-		if p.Observe != nil {
-			p.Observe(records)
-		}
-	})
+	buf, stored, err := d.Mirror(p.buf, h, batch, p.next, p.newest, now, p.observe)
 	p.im.release(d)
 	if p.buf = buf; err != nil {
 		return fmt.Errorf("batch at offset %d: %w", h.BaseOffset, err)
 	}
 	p.next, p.newest = stored.Next(), max(p.newest, min(stored.AppendTime(), now))
 	return nil
+}
+
+// AddSkein is like AddKafka for a batch from a Skein cluster. It keeps the append time, from which delays
+// count, and the hidden headers, which prove that a dead letter is genuine. It may modify batch.
+func (p *Partition) AddSkein(h recordbatch.Header, batch []byte) error {
+	err := p.Decode(h, batch, p.observe)
+	if err != nil {
+		return fmt.Errorf("batch at offset %d: %w", h.BaseOffset, err)
+	}
+	if h.Transactional() {
+		recordbatch.ClearTransactional(h, batch)
+	}
+	return p.Add(batch)
+}
+
+func (p *Partition) observe(records []recordbatch.Record) {
+	if p.Observe != nil {
+		p.Observe(records)
+	}
 }
 
 // Decode calls inspect with the records of a batch, as AddKafka would see them, and adds nothing.

@@ -21,6 +21,7 @@ type API struct {
 	Cluster  core.ClusterAdmin
 	Security core.SecurityAdmin
 	Links    report.Admin
+	Standbys Standbys
 	Backups  Backups
 	Restore  *receiver.Service
 
@@ -68,6 +69,7 @@ func (a *API) Register(r *httpd.Router) {
 	}
 	a.registerSecurity(r)
 	a.registerLinks(r)
+	a.registerStandby(r)
 	a.registerBackups(r)
 	a.registerRestore(r)
 	a.registerHealth(r)

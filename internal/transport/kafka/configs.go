@@ -78,6 +78,7 @@ func (a configsAPI) entries(ctx context.Context, c *call, r configResource) ([]c
 			scopes := strings.Trim(c.caller.Principal+"\n"+t.Import.ProducerScopes, "\n")
 			entries = append(entries, configEntry{Name: topology.ProducerScopesConfig, Value: &scopes, ReadOnly: true, Source: kmsg.ConfigSourceDefaultConfig})
 			entries = append(entries, retainUnsettledEntry(t.Config))
+			entries = append(entries, configEntry{Name: topology.FormerIDsConfig, Value: new(t.Import.Lineage()), ReadOnly: true, Source: kmsg.ConfigSourceDefaultConfig})
 			if t.Margins != nil { // links use a flexible version, whose strings may exceed 32 KiB
 				margins, _ := json.Marshal(t.Margins) // numbers always encode
 				entries = append(entries, configEntry{Name: topology.MarginsConfig, Value: new(string(margins)), ReadOnly: true, Source: kmsg.ConfigSourceDefaultConfig})

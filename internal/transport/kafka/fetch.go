@@ -129,6 +129,7 @@ func (a fetchAPI) read(ctx context.Context, c *call, req *kmsg.FetchRequest, lis
 		SendFile: !c.encrypted, ReadCommitted: req.IsolationLevel == readCommitted,
 	}
 	r.Partitions, r.Session = list.partitions, &list.session
+	r.AsStored = req.Rack == topology.StandbyRack && a.cfg.permits(c, core.OpDescribe, core.ResourceCluster, "")
 	a.resolveIDs(&r, req.Version, nil)
 	// Requests are relayed to leaders, whichever replica the client has chosen.
 	if !a.cfg.isRouted(c) {

@@ -45,6 +45,8 @@ var httpSteps = []step{
 	{op: "GET /v1/brokers/$peer/logs/$id/0/sum?from=0&to=1"},
 	{op: "GET /v1/generations?key=a"},
 	{op: "GET /v1/links"},
+	{op: "POST /v1/standby/definitions", body: `{"topics":["t"]}`},
+	{op: "GET /v1/standby/topics/t/partitions/0?topicId=$id"},
 	{op: "GET /v1/cluster", waits: reportsBrokers},
 	{op: "POST /v1/cluster/upgrade", waits: reportsBrokers},
 	{op: "PUT /v1/cluster/repair-rate", body: `{"bytesPerSecond":0}`, waits: reportsBrokers},

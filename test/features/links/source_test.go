@@ -98,6 +98,22 @@ func TestACLsAreCopied(t *testing.T) {
 	}
 }
 
+func TestScheduleACLsAreCopiedWithJobs(t *testing.T) {
+	t.Parallel()
+	auth, login := authentication(t)
+	source, admin := nodetest.Start(t, auth...), core.Caller{Principal: core.Superuser}
+	source.Create("t", 1)
+	reserve := core.ACL{Principal: "User:ann", Resource: core.ResourceSchedule, Name: "nightly", Operation: core.OpWrite}
+	must(t, source.Core.SecurityAdmin.AddACLs(t.Context(), admin, []core.ACL{reserve}))
+
+	b := startTarget(t, source.KafkaAddr, login+", jobs: true, http-servers: '"+source.URL+"'", auth...)
+	b.expect("", "sync", "old")
+	acls, err := b.Core.SecurityAdmin.ListACLs(t.Context(), admin)
+	if err != nil || len(acls) != 1 || acls[0] != reserve {
+		t.Errorf("%+v, %v", acls, err)
+	}
+}
+
 func TestCheckSizesTopicWithUnwrittenPartitions(t *testing.T) {
 	t.Parallel()
 	source := nodetest.Start(t)

@@ -120,6 +120,9 @@ var routeSamples = map[string]struct {
 	"PUT /registry/mode/{subject}":                                       {body: `{"mode":"READWRITE"}`},
 	"DELETE /registry/mode/{subject}":                                    {status: 404},
 
+	"POST /v1/standby/definitions":                          {body: "{}"},
+	"GET /v1/standby/topics/{topic}/partitions/{partition}": {query: "?topicId=malformed", status: 400},
+
 	"POST /v1/backups":                                       {status: 409},
 	"POST /v1/backups/adopt":                                 {status: 409},
 	"POST /v1/restore/metadata":                              {body: `{"source":"cuts/spare"}`},

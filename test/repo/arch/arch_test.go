@@ -30,7 +30,7 @@ var layers = [][]string{
 	{"internal/data/spill"},
 	{"api", "internal/conf", "internal/data", "internal/discovery", "internal/transport/httpd", "internal/lag", "internal/localdb", "internal/core/recordjson", "internal/metadata/upkeep"},
 	{"internal/archive/claim", "internal/metadata/registry/remote", "internal/metadata/registry/schemacache", "internal/metadata/schema/serde", "internal/lag/kafka", "internal/apiclient", "internal/data/anycopy", "internal/data/committed", "internal/metadata/margins"},
-	{"internal/archive", "internal/cli/command", "internal/cli/demo", "internal/producing/importing", "internal/links/source", "internal/consuming/kafkagroups/consumergroup"},
+	{"internal/archive", "internal/cli/command", "internal/cli/demo", "internal/producing/importing", "internal/links/source", "internal/links/standby", "internal/consuming/kafkagroups/consumergroup"},
 	{"internal/archive/backup/cut", "internal/archive/restore/receiver", "internal/consuming/assign", "internal/consuming/queues/catalog", "internal/consuming/queues/dispatch", "internal/consuming/queues/ledger", "internal/consuming/queues/sharegroups", "internal/consuming/fetch", "internal/consuming/offsets", "internal/consuming/kafkagroups/groupmachine", "internal/transactions/txnmachine", "internal/transactions/outbox/redo", "internal/transactions/txnlog/txnstate", "internal/replication/statelog", "internal/transport/codec", "internal/transport/sse", "internal/transport/sqs/sigv4"},
 	{"internal/producing/dedup", "internal/schedules/timetable", "internal/archive/restore", "internal/transactions/txnlog", "internal/transport/ingest", "internal/transport/guard"},
 	{"internal/consuming/clusterview", "internal/core/deadletter"},

@@ -15,6 +15,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/archive/objectstore"
 	"github.com/skeinmq/skein/internal/archive/objectstore/storetest"
+	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/manifest"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -131,6 +132,17 @@ func TestQueuesOfLevel7RaiseTheFormat(t *testing.T) {
 		got := c.lowestFormat()
 		if got != want {
 			t.Errorf("a queue of level %d needs format %d, want %d", level, got, want)
+		}
+	}
+}
+
+func TestScheduleACLsRaiseTheFormat(t *testing.T) {
+	for resource, want := range map[core.ResourceType]int{core.ResourceTopic: 1, core.ResourceSchedule: 4} {
+		c := Cut{Level: topology.Level7}
+		c.Document.Accounts.ACLs = []core.ACL{{Resource: resource}}
+		got := c.lowestFormat()
+		if got != want {
+			t.Errorf("an ACL for a %s needs format %d, want %d", resource, got, want)
 		}
 	}
 }

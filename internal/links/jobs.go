@@ -1,0 +1,190 @@
+package links
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/skeinmq/skein/internal/core/manifest"
+	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/links/report"
+	"github.com/skeinmq/skein/internal/links/source"
+	"github.com/skeinmq/skein/internal/links/standby"
+	"golang.org/x/sync/errgroup"
+)
+
+// This file runs package standby for a link with "jobs".
+
+const (
+	concurrentLedgers = 4 // partitions whose ledgers a pass copies at once
+	// After a pass over the ledgers, a broker rests for progressRest times its duration, from
+	// syncInterval up to maxProgressRest.
+	progressRest    = 4
+	maxProgressRest = time.Minute
+)
+
+// progressRequest asks a broker to copy the ledgers of its mirrors now.
+type progressRequest struct {
+	Link string `json:"link"`
+	Wait bool   `json:"wait,omitempty"` // respond afterwards, with the problems
+}
+
+// Jobs returns the job system of this cluster.
+func (s *Service) Jobs() standby.Cluster { return s.cfg.Jobs }
+
+// copiesJobs reports whether the link makes standby topics of its mirrors.
+func (l *link) copiesJobs() bool { return l.Jobs && l.s.cfg.FeatureLevel() >= topology.Level7 }
+
+// checkSourceLevel rejects state of which this cluster could drop a part.
+func (l *link) checkSourceLevel(level topology.FeatureLevel) error {
+	return topology.RequireLevel(l.s.cfg.FeatureLevel(), level, standby.Feature)
+}
+
+// copyJobs copies the definitions of queues and schedules, and adds the outcome to result.
+func (y *syncer) copyJobs(ctx context.Context, d *source.Description, result *synced) {
+	if d.Jobs == nil { // if the link wants them, d has the problem
+		return
+	}
+	err := y.checkSourceLevel(d.Jobs.Level)
+	if err != nil {
+		result.Problems = append(result.Problems, err.Error())
+		return
+	}
+	followed := y.s.cfg.Jobs.Follow(ctx, y.Name, d.Jobs)
+	result.Problems = append(result.Problems, followed.Problems...)
+	result.Notes = append(result.Notes, followed.Notes...)
+	result.Running = standby.Running(d.Jobs)
+	if len(followed.Problems) == 0 {
+		result.Jobs = result.Time
+	}
+	if followed.ChangedQueues {
+		y.s.requestProgress(ctx, progressRequest{Link: y.Name}) // otherwise the next pass does it
+	}
+}
+
+// requestProgress sends r to all leaders, and returns their problems.
+func (s *Service) requestProgress(ctx context.Context, r progressRequest) (problems []string) {
+	for _, result := range s.progressCall.AtLeaders(ctx, append(s.cfg.Cluster.Live(), s.cfg.Self), r) {
+		problems = append(problems, result.Value...)
+		if result.Err != nil {
+			problems = append(problems, fmt.Sprintf("copy the progress of queues: broker %d: %v", result.Broker, result.Err))
+		}
+	}
+	return problems
+}
+
+func (s *Service) handleProgress(ctx context.Context, r progressRequest) ([]string, error) {
+	l, err := s.link(r.Link)
+	if err != nil {
+		return nil, err
+	}
+	if !r.Wait {
+		l.recopy.notify()
+		return nil, nil
+	}
+	return l.copyProgress(ctx), nil
+}
+
+// followProgress copies the ledgers of this broker's mirrors until ctx ends.
+func (l *link) followProgress(ctx context.Context) {
+	rest := syncInterval
+	for l.recopy.await(ctx, rest) {
+		began := time.Now()
+		l.copyProgress(ctx) // each mirror reports its problem
+		rest = min(max(progressRest*time.Since(began), syncInterval), maxProgressRest)
+	}
+}
+
+// copyProgress makes one pass over this broker's mirrors, and returns the problems.
+func (l *link) copyProgress(ctx context.Context) []string {
+	var mirrors []*mirror
+	l.mu.Lock()
+	for _, m := range l.mirrors {
+		if l.Jobs && m.progress != nil && !m.failed && l.leader(m).MayImport() {
+			mirrors = append(mirrors, m)
+		}
+	}
+	l.mu.Unlock()
+
+	problems := make([]string, len(mirrors))
+	var copies errgroup.Group
+	copies.SetLimit(concurrentLedgers)
+	for i, m := range mirrors {
+		copies.Go(func() error {
+			ctx, cancel := context.WithTimeout(ctx, syncTimeout)
+			defer cancel()
+			_, err := m.progress.Copy(ctx)
+			if err != nil {
+				problems[i] = fmt.Sprintf("%s/%d: %v", m.topic.Name, m.index, err)
+			}
+			return nil
+		})
+	}
+	_ = copies.Wait() // none returns an error
+	return slices.DeleteFunc(problems, func(problem string) bool { return problem == "" })
+}
+
+// checkWorkers copies the ledgers of m for a promotion, and fails if they may still change (M10).
+func (l *link) checkWorkers(ctx context.Context, m *mirror, q *question) error {
+	if !l.Jobs || !q.Topic.Import.Jobs {
+		return nil
+	}
+	if m.progress == nil {
+		return errors.New("its leader is starting to copy its queues")
+	}
+	idle, err := m.progress.Copy(ctx)
+	if err != nil {
+		return err
+	}
+	if idle != nil && time.Duration(*idle) <= q.Quiet {
+		return fmt.Errorf("a worker has used its queues at the source within the last %s; stop the workers there", topology.Duration(q.Quiet))
+	}
+	return nil
+}
+
+// skipFiredTicks keeps the schedules of a topic from repeating a tick whose record is mirrored. Their
+// copy can be older than the records.
+func (s *Service) skipFiredTicks(ctx context.Context, t *topology.Topic, partitions []report.Partition) error {
+	if !t.Import.Jobs {
+		return nil
+	}
+	last := slices.MaxFunc(partitions, func(a, b report.Partition) int { return a.Newest.Compare(b.Newest) })
+	return s.cfg.Jobs.Schedules.SkipTicks(ctx, t.Name, last.Newest)
+}
+
+// standbyMirror implements standby.Mirror.
+type standbyMirror struct {
+	l *link
+	m *mirror
+}
+
+func (sm standbyMirror) End() topology.Offset {
+	sm.l.mu.Lock()
+	defer sm.l.mu.Unlock()
+	return sm.m.end
+}
+
+func (sm standbyMirror) MayImport() bool {
+	generation, err := sm.l.s.cfg.Led.Lead(sm.m.topic.PartitionToken(sm.m.index))
+	if err != nil || generation != sm.m.generation {
+		return false
+	}
+	sm.l.mu.Lock()
+	defer sm.l.mu.Unlock()
+	return !sm.m.failed && sm.l.leader(sm.m).MayImport()
+}
+
+func (sm standbyMirror) FetchLedgers(ctx context.Context, unless string) (*manifest.Ledgers, error) {
+	t := &sm.m.topic
+	r := manifest.LedgersRequest{Topic: t.Name, TopicID: t.Import.SourceUUID(), Partition: sm.m.index, Unless: unless}
+	ledgers, err := sm.l.src.Ledgers(ctx, r)
+	if err != nil {
+		return nil, err
+	}
+	if ledgers.Digest == "" {
+		return nil, errors.New("the response of http-servers has no ledgers")
+	}
+	return ledgers, sm.l.checkSourceLevel(ledgers.Level)
+}

@@ -1,0 +1,46 @@
+package adminhttp
+
+import (
+	"context"
+	"net/http"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/manifest"
+	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/transport/httpd"
+)
+
+// Standbys serves the links that copy this cluster's jobs. standby.Exporter documents its methods.
+type Standbys interface {
+	Jobs(ctx context.Context, c core.Caller, r manifest.JobsRequest) (*manifest.Jobs, error)
+	LeaderOf(c core.Caller, r manifest.LedgersRequest) (topology.Ordinal, error)
+	Ledgers(ctx context.Context, c core.Caller, r manifest.LedgersRequest) (*manifest.Ledgers, error)
+}
+
+func (a *API) registerStandby(r *httpd.Router) {
+	r.HandleFunc("POST /v1/standby/definitions", handleJSON(a.exportJobs))
+	r.HandleFunc("GET /v1/standby/topics/{topic}/partitions/{partition}", handle(a.exportLedgers))
+}
+
+func (a *API) exportJobs(w http.ResponseWriter, r *http.Request, req manifest.JobsRequest) error {
+	jobs, err := a.Standbys.Jobs(r.Context(), httpd.CallerOf(r), req)
+	return httpd.Respond(w, jobs, err)
+}
+
+func (a *API) exportLedgers(w http.ResponseWriter, r *http.Request) error {
+	span, err := spanOf(r)
+	if err != nil {
+		return err
+	}
+	req := manifest.LedgersRequest{Topic: span.Topic, TopicID: span.TopicID, Partition: span.Partition, Unless: r.URL.Query().Get("unless")}
+	caller := httpd.CallerOf(r)
+	leader, err := a.Standbys.LeaderOf(caller, req)
+	if err != nil {
+		return err
+	}
+	if leader != a.Members.Self() && caller.Via == nil {
+		return a.proxy(w, r, leader)
+	}
+	ledgers, err := a.Standbys.Ledgers(r.Context(), caller, req)
+	return httpd.Respond(w, ledgers, err)
+}
