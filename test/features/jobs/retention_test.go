@@ -115,18 +115,22 @@ func (q queue) drain(n int) {
 	harness.Eventually(q.t, patience, "writes to resume", func() bool { return q.produceLarge().Status == http.StatusOK })
 }
 
+func startOnSmallDisks(t *testing.T, size int) *cluster {
+	env := map[string]string{"SKEIN_RESERVE_BYTES": "16MiB"}
+	c := &cluster{Cluster: harness.StartCluster(t, harness.ClusterOptions{Size: size, Stopped: true, Env: env}), t: t}
+	for _, dir := range c.Dirs[:size] {
+		c.must(os.MkdirAll(dir, 0o755))
+		c.must(syscall.Mount("tmpfs", dir, "tmpfs", 0, "size=96m"))
+		t.Cleanup(func() { _ = syscall.Unmount(dir, syscall.MNT_DETACH) })
+	}
+	c.StartAll(t)
+	c.WaitServing(t, patience)
+	return c
+}
+
 func TestWorkersDrainAFullBacklogAndAFullDisk(t *testing.T) {
 	onOneAndThree(t, func(t *testing.T, size int) {
-		env := map[string]string{"SKEIN_RESERVE_BYTES": "16MiB"}
-		c := &cluster{Cluster: harness.StartCluster(t, harness.ClusterOptions{Size: size, Stopped: true, Env: env}), t: t}
-		for _, dir := range c.Dirs[:size] {
-			c.must(os.MkdirAll(dir, 0o755))
-			c.must(syscall.Mount("tmpfs", dir, "tmpfs", 0, "size=96m"))
-			t.Cleanup(func() { _ = syscall.Unmount(dir, syscall.MNT_DETACH) })
-		}
-		c.StartAll(t)
-		c.WaitServing(t, patience)
-
+		c := startOnSmallDisks(t, size)
 		c.createTopic("bounded", 1, keepsJobs+`,"retentionBytes":"1MiB"`)
 		n := queue{c, "", "bounded"}.fill("backlog-full")
 		for range size { // through each broker
