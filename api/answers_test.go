@@ -434,10 +434,13 @@ func (s *session) groups() {
 		{redeliver, "/v1/groups/nothing/redeliver", json, `{"topic":"nothing","partition":0,"offset":0}`, 404, "unknown topic"},
 		{redeliver, "/v1/groups/billing/redeliver", json, s.stored, 204, ""},
 		{"DELETE " + one, "/v1/groups/billing", nil, "", 409, ""},
+		{"DELETE " + one + "/topics/{topic}", "/v1/groups/billing/topics/orders", nil, "", 409, "subscribe"},
 		{"POST /v1/consumer/goodbye", "/v1/consumer/goodbye?consumerId=c1&commit=false", nil, "", 200, "OK"},
 		{seek, "/v1/groups/billing/seek", json, `{"topic":"orders","partition":0,"to":"time","time":"2020-01-01T00:00:00Z"}`, 200, `"to":0`},
 		{seek, "/v1/groups/billing/seek", json, `{"topic":"orders","partition":0,"to":"offset","offset":0}`, 200, `"positions":[`},
 		{"GET " + one, "/v1/groups/billing", nil, "", 200, `"members":[]`},
+		{"DELETE " + one + "/topics/{topic}", "/v1/groups/billing/topics/orders", nil, "", 204, ""},
+		{seek, "/v1/groups/billing/seek", json, `{"topic":"orders","to":"earliest"}`, 200, `"positions":[`},
 		{"DELETE " + one, "/v1/groups/billing", nil, "", 204, ""},
 		{"DELETE " + one, "/v1/groups/billing", nil, "", 404, "unknown group"},
 	} {

@@ -2068,6 +2068,30 @@ paths:
         "504": { $ref: "#/components/responses/Unknown" }
         "507": { $ref: "#/components/responses/DiskFull" }
 
+  /v1/groups/{group}/topics/{topic}:
+    parameters:
+      - $ref: "#/components/parameters/Group"
+      - $ref: "#/components/parameters/Topic"
+    delete:
+      operationId: deleteGroupTopic
+      tags: [groups]
+      summary: Delete a native group's offsets and retries in one topic.
+      responses:
+        "204": { description: Deleted. }
+        "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "404": { $ref: "#/components/responses/NotFound" }
+        "409":
+          description: A member subscribes to the topic, the name is that of a Kafka group or a queue, or the feature level is below 7.
+          content:
+            application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
+        "421": { $ref: "#/components/responses/Misdirected" }
+        "500": { $ref: "#/components/responses/Internal" }
+        "503": { $ref: "#/components/responses/Unavailable" }
+        "504": { $ref: "#/components/responses/Unknown" }
+        "507": { $ref: "#/components/responses/DiskFull" }
+
   /v1/groups/{group}/lag:
     parameters:
       - $ref: "#/components/parameters/Group"

@@ -48,6 +48,7 @@ func (a *API) Register(r *httpd.Router) {
 	r.HandleFunc("GET /v1/groups/{group}", handle(a.describeGroup))
 	r.HandleFunc("POST /v1/groups/{group}/seek", handleJSON(a.seekGroup))
 	r.HandleFunc("DELETE /v1/groups/{group}", handle(a.deleteGroup))
+	r.HandleFunc("DELETE /v1/groups/{group}/topics/{topic}", handle(a.deleteGroupTopic))
 	r.HandleFunc("GET /v1/groups/{group}/config", handle(a.groupSettings))
 	r.HandleFunc("PATCH /v1/groups/{group}/config", handle(a.patchGroup))
 	r.HandleFunc("POST /v1/groups/{group}/redeliver", handle(a.redeliver))

@@ -61,6 +61,11 @@ func (a *API) deleteGroup(w http.ResponseWriter, r *http.Request) error {
 	return httpd.NoContent(w, a.Groups.DeleteGroup(r.Context(), httpd.CallerOf(r), r.PathValue("group")))
 }
 
+func (a *API) deleteGroupTopic(w http.ResponseWriter, r *http.Request) error {
+	err := a.Groups.DeleteGroupTopic(r.Context(), httpd.CallerOf(r), r.PathValue("group"), r.PathValue("topic"))
+	return httpd.NoContent(w, err)
+}
+
 func (a *API) groupSettings(w http.ResponseWriter, r *http.Request) error {
 	settings, err := a.Groups.GroupSettings(r.Context(), httpd.CallerOf(r), r.PathValue("group"))
 	return httpd.Respond(w, settings, err)

@@ -133,6 +133,8 @@ var Routes = map[string]Permission{
 	"POST /v1/groups/{group}/redeliver": group(core.OpRead),
 	"DELETE /v1/groups/{group}":         group(core.OpDelete),
 
+	"DELETE /v1/groups/{group}/topics/{topic}": group(core.OpDelete),
+
 	"GET /v1/transactions":             Authenticated,
 	"GET /v1/transactions/{id}":        transaction(core.OpDescribe),
 	"POST /v1/transactions/{id}/abort": transaction(core.OpWrite),

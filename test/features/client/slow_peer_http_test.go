@@ -79,6 +79,7 @@ var httpSteps = []step{
 	{op: "GET /v3/kafka/skein/consumer/g/lag"},
 	{op: "DELETE /v3/kafka/skein/consumer/g/topic/t"},
 	{op: "DELETE /v3/kafka/skein/consumer/g"},
+	{op: "DELETE /v1/groups/g/topics/t", waits: findsConsumers},
 	{op: "DELETE /v1/groups/g", waits: findsConsumers},
 
 	// Implicit acknowledgements. Only the first poll has to ask every broker.

@@ -63,6 +63,7 @@ var routeSamples = map[string]struct {
 	"PATCH /v1/topics/{topic}":                 {body: `{"config":{"retentionMs":86400000}}`},
 	"DELETE /v1/topics/{topic}":                {status: 404},
 	"DELETE /v1/groups/{group}":                {status: 404},
+	"DELETE /v1/groups/{group}/topics/{topic}": {status: 404},
 	"PATCH /v1/groups/{group}/config":          {body: "{}"},
 	"POST /v1/groups/{group}/seek":             {body: `{"topic":"app","to":"latest"}`},
 	"POST /v1/groups/{group}/redeliver":        {body: `{"topic":"app-missing","partition":0,"offset":0}`, status: 404},
