@@ -120,6 +120,8 @@ func (a *API) presentAll(r *http.Request, list []core.ScheduleStatus, withOutcom
 	outcomes, err := a.Schedules.ScheduleOutcomes(r.Context(), httpd.CallerOf(r), list)
 	for i := range outcomes {
 		shown[i].Outcomes = &outcomes[i]
+		// A plain response lacks it, because an older broker would reject that response in a PUT.
+		shown[i].TimeZoneData = list[i].ZoneData
 	}
 	return shown, err
 }
@@ -259,7 +261,7 @@ func present(s *core.ScheduleStatus) topology.Schedule {
 		Name: s.Name, Topic: s.Topic, Redacted: s.Redacted,
 		Every: s.Every, Cron: s.Cron, TimeZone: s.TimeZone, Paused: s.Paused, Creator: s.Creator.Principal,
 		LastRun: timeOf(s.Last.Tick), Error: s.Error, FailingSince: timeOf(s.FailingSince),
-		SkipIfUnfinished: s.SkipIfUnfinished, LastSkipped: timeOf(s.Skipped), TimeZoneData: s.ZoneData,
+		SkipIfUnfinished: s.SkipIfUnfinished, LastSkipped: timeOf(s.Skipped),
 	}
 	if !s.Paused {
 		out.NextRun = timeOf(s.Next)
