@@ -65,7 +65,7 @@ func readOptions(w http.ResponseWriter, r *http.Request, names ...string) (url.V
 			httpd.WarnIfMillis(w, name, values[0])
 		case name == "wait": // a longer one is plausible only in milliseconds
 			if n, err := strconv.Atoi(values[0]); err == nil && 0 < n && n < 1000 {
-				httpd.WarnIfMillis(w, name, values[0])
+				httpd.Warn(w, fmt.Sprintf("%s=%d is in milliseconds; for seconds, write %ds", name, n, n))
 			}
 		}
 	}
