@@ -5946,7 +5946,7 @@ components:
         failingSince: { type: string, format: date-time }
         skipIfUnfinished: { type: boolean }
         lastSkipped: { type: string, format: date-time, description: The latest tick that `skipIfUnfinished` has left out. }
-        timeZoneData: { type: string, description: "The version of the time zone data that `cron` uses, such as `2026f`." }
+        timeZoneData: { type: string, description: "With `outcomes`, the version of the time zone data that `cron` uses, such as `2026f`." }
         outcomes: { $ref: "#/components/schemas/ScheduleOutcomes" }
       additionalProperties: false
     ScheduleOutcomes:

@@ -120,6 +120,7 @@ var httpSteps = []step{
 	// Schedules
 	{op: "PUT /v1/schedules/s", body: `{"topic":"t","value":1,"every":"1h"}`},
 	{op: "PATCH /v1/schedules/s", body: `{"paused":true}`},
+	{op: "POST /v1/schedules/s/run"},
 	{op: "GET /v1/schedules"},
 	{op: "GET /v1/schedules/s"},
 	{op: "DELETE /v1/schedules/s"},

@@ -595,6 +595,9 @@ test("pause and delete a schedule", async () => {
   await follow("Schedules");
   await inRow(MARKUP, "Resume");
   await see("Schedule resumed.");
+  await inRow("nightly", "Run now");
+  await submit("Run now");
+  await see("Run requested.");
   await inRow(MARKUP, "Delete");
   await inspect("confirm-schedule");
   await submit("Delete schedule");
