@@ -86,14 +86,25 @@ func BenchmarkDelayedJobs(b *testing.B) {
 	runtime.KeepAlive(w)
 }
 
-// BenchmarkPurgeOfLanes includes the reading that passes over the purged jobs afterwards.
-func BenchmarkPurgeOfLanes(b *testing.B) {
-	w := newWorld(b, `{"maxPerKey":4}`)
-	for i := range b.N {
-		w.produceFor(fmt.Sprint(i%200), 1, 0)
+// BenchmarkPurge purges 200,000 jobs of 200 keys, and lets the queue pass them.
+func BenchmarkPurge(b *testing.B) {
+	for _, c := range []struct{ maxPerKey, inARow int }{{0, 1}, {4, 1}, {4, 1000}} {
+		b.Run(fmt.Sprintf("maxPerKey=%d,inARow=%d", c.maxPerKey, c.inARow), func(b *testing.B) {
+			for b.Loop() {
+				b.StopTimer()
+				w := newWorld(b, fmt.Sprintf(`{"maxPerKey":%d}`, c.maxPerKey))
+				for i := range 200_000 {
+					if c.maxPerKey == 0 {
+						w.produce(0, 0)
+					} else {
+						w.produceFor(fmt.Sprint(i/c.inARow%200), 1, 0)
+					}
+				}
+				w.prepare(1, MaxPage)
+				b.StartTimer()
+				w.purge(PurgeOptions{})
+				w.receive()
+			}
+		})
 	}
-	w.prepare(MaxPage, MaxPage)
-	b.ResetTimer()
-	w.purge(PurgeOptions{})
-	w.receive()
 }

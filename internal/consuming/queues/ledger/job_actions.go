@@ -50,7 +50,7 @@ func (q *Queue) Cancel(r Seen, force bool) error {
 		}
 		q.survey.remove(q.outcomes.rescheduled(r))
 	}
-	q.cancel(r.Offset)
+	q.cancel(r)
 	return nil
 }
 
@@ -112,9 +112,10 @@ type PurgeOptions struct {
 // Purge cancels the jobs of p that are not running. Of a job that has an entry, p needs only the offset.
 // A page that starts at next must be complete, because the scan then passes it.
 func (q *Queue) Purge(p *Page, options PurgeOptions) (counts topology.Purge, _ error) {
-	var victims []topology.Offset
+	var victims []Seen
+	var offsets []topology.Offset
 	lacksEntry := false
-	for _, job := range q.Jobs(p.Records) {
+	for i, job := range q.Jobs(p.Records) {
 		isDelayed := job.Due.UnixMilli() > q.m.now
 		switch {
 		case job.State.IsFinished():
@@ -123,7 +124,8 @@ func (q *Queue) Purge(p *Page, options PurgeOptions) (counts topology.Purge, _ e
 		case isDelayed && !job.retrying && !options.Scheduled:
 			counts.Scheduled++
 		default:
-			victims = append(victims, job.Offset)
+			victims = append(victims, p.Records[i])
+			offsets = append(offsets, job.Offset)
 			lacksEntry = lacksEntry || !job.place.hasEntry()
 		}
 	}
@@ -143,11 +145,11 @@ func (q *Queue) Purge(p *Page, options PurgeOptions) (counts topology.Purge, _ e
 		}
 		q.survey.restart()
 	}
-	for _, it := range q.entries.parked.take(victims...) { // one at a time would encode a block for each
+	for _, it := range q.entries.parked.take(offsets...) { // one at a time would encode a block for each
 		q.unpark(it)
 	}
-	for _, offset := range victims {
-		q.cancel(offset)
+	for _, r := range victims {
+		q.cancel(r)
 	}
 	if room, _ := q.capacity.room(); int64(room) >= counts.Scheduled {
 		q.Examine(p) // so that the marks can be forgotten, and the counts are exact

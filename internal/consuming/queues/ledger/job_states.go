@@ -115,7 +115,7 @@ func (t *jobTable) PlanWalk(state topology.QueueState, from, end topology.Offset
 	read := Stretch{Definition: t.Definition, From: math.MaxInt64, To: end, Room: limit}
 	switch state {
 	case "", topology.StateReady, topology.StateWaiting, topology.StateBlocked:
-		read.From = max(from, t.firstUnreached())
+		read.From = t.firstUnreached(from)
 	case topology.StateAll:
 		read.From = from
 	case topology.StateAcked:

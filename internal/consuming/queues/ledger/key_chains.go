@@ -19,10 +19,15 @@ type keyChains struct {
 	seeking      map[*entry]bool
 	rescanNewest bool
 	bytes        int64 // of the remembered successors
+
+	// canceled counts the canceled jobs behind each key, so that they do not also count as lost if their
+	// records disappear. Delivery does not depend on it. It is not stored, so a failover lowers it.
+	// It has at most one element for each head.
+	canceled map[uint64]int32
 }
 
 func newKeyChains() keyChains {
-	return keyChains{heads: map[uint64]*entry{}, seeking: map[*entry]bool{}}
+	return keyChains{heads: map[uint64]*entry{}, seeking: map[*entry]bool{}, canceled: map[uint64]int32{}}
 }
 
 // add makes e the head of its key, if it has one.
@@ -85,7 +90,7 @@ func (c *keyChains) rescanFrom() topology.Offset {
 
 // search remembers the successors in a page. It returns the heads that have now searched up to next, and
 // still miss some.
-func (c *keyChains) search(p *Page, next topology.Offset, hasMemory bool) (incomplete []*entry) {
+func (c *keyChains) search(p *Page, next topology.Offset, hasMemory bool, isPassedOver func(topology.Offset) bool) (incomplete []*entry) {
 	to := min(p.To, next)
 	full := map[*entry]bool{}
 	searches := func(e *entry) bool { return !e.knowsAllSuccessors() && p.From <= e.known && !full[e] }
@@ -95,7 +100,9 @@ func (c *keyChains) search(p *Page, next topology.Offset, hasMemory bool) (incom
 			continue
 		}
 		e.known = r.Offset
-		remembered := c.remember(e, r, hasMemory)
+		// A finished head passes through such records at once, so one reading clears a purged chain.
+		isTransient := e.State == seeking && isPassedOver(r.Offset)
+		remembered := c.remember(e, r, hasMemory || isTransient)
 		if remembered {
 			e.known++
 		} else {

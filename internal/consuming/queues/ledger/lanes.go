@@ -106,7 +106,7 @@ func (q *Queue) detach(r Seen) {
 // forgetDetached is step 3.
 func (q *Queue) forgetDetached() {
 	if detached := &q.outcomes.detached; len(*detached) > 0 {
-		detached.put(mark{from: 0, to: q.firstUnreached()})
+		detached.put(mark{from: 0, to: q.firstUnreached(0)})
 	}
 }
 

@@ -76,20 +76,24 @@ func (t *jobTable) firstHead() topology.Offset {
 	return first
 }
 
-// firstUnreached returns an offset below which every unsettled job has an entry.
-func (t *jobTable) firstUnreached() topology.Offset {
+// firstUnreached returns an offset below which every unsettled job has an entry, but at least from.
+func (t *jobTable) firstUnreached(from topology.Offset) topology.Offset {
 	first := t.next
 	for _, e := range t.chains.heads {
+		if first <= from {
+			return from // which spares a walk the visit of every lane for each page
+		}
 		if e.Behind > 0 {
 			first = min(first, e.offset)
 		}
 	}
 	for _, b := range t.entries.parked.blocks {
 		if b.behind > 0 {
-			return min(first, b.first)
+			first = min(first, b.first)
+			break
 		}
 	}
-	return first
+	return max(from, first)
 }
 
 // parkedReader looks up ascending offsets, and decodes each block once. The set must not change meanwhile.

@@ -234,7 +234,7 @@ func (q *Queue) forgetOutcomes() {
 		return
 	}
 
-	unreached := q.firstUnreached()
+	unreached := q.firstUnreached(0)
 	isPending := func(m mark) bool {
 		affectsScan := m.kind == markCanceled || m.kind == markRescheduled
 		return affectsScan && m.to > unreached

@@ -114,3 +114,14 @@ func TestQ13DelayedJobsThatFallDueTogetherHideNoTenant(t *testing.T) {
 	w.produceFor("small", 1, 0)
 	w.receive(0, 1, large)
 }
+
+func TestQ13RetriesAreNotCountedForHealthyJobs(t *testing.T) {
+	w := newWorld(t, `{"maxPerKey":4}`)
+	w.produceFor("tenant", 600, 0)
+	w.settleAll(core.Settlement{Verdict: core.VerdictNack, Delay: new(time.Hour)})
+	w.produceFor("tenant", 500, 0)
+	w.receive(600, 601, 602, 603)
+	w.survey(10, MaxPage)
+	s := w.status()
+	w.check(s.Backlog == 500 && s.Delayed == 600 && s.Runnable == 4 && s.Limit == topology.LimitPerKey, fmt.Sprintf("the status is %+v", s))
+}

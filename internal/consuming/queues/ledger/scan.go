@@ -55,6 +55,7 @@ func (q *Queue) Examine(p *Page) {
 			q.survey.successors++
 		}
 		q.chains.extend(first, r, remember)
+		q.countCanceled(r, 1)
 		q.touch(first)
 		if q.leavesLane(r) {
 			q.survey.remove(q.outcomes.rescheduled(r))
@@ -74,12 +75,12 @@ func (q *Queue) Reexamine(p *Page) {
 	if p.Reset != q.Reset {
 		return
 	}
-	incomplete := q.chains.search(p, q.next, q.capacity.hasSpareMemory())
-	for _, e := range incomplete { // their other successors were compacted or deleted
-		q.outcomes.countLost(int64(e.Behind)-int64(len(e.successors)), q.m.now)
+	incomplete := q.chains.search(p, q.next, q.capacity.hasSpareMemory(), q.isPassedOver)
+	for _, e := range incomplete {
+		lost := q.chains.dropMissing(e, &q.outcomes)
+		q.outcomes.countLost(lost, q.m.now)
 		q.survey.restart()
 		q.outcomes.raise(q.next)
-		e.Behind = int32(len(e.successors))
 		q.touch(e)
 	}
 	for _, e := range q.chains.takeFound() {

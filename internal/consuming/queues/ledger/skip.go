@@ -26,6 +26,9 @@ func (q *Queue) skipToStart() {
 			q.settle(e)
 		}
 	}
+	if skipsAll {
+		clear(q.chains.canceled)
+	}
 	q.next = max(q.next, q.Start)
 	q.outcomes.raise(q.Start)
 	q.survey.restart()

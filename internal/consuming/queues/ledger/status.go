@@ -37,7 +37,7 @@ func (q *Queue) Status(start, end topology.Offset, margins topology.Margins) top
 	q.skipSurvey()
 	surveyed := q.survey.to >= q.next
 	if surveyed {
-		s.Lost += q.survey.lost + max(0, rest.due+rest.delayed-q.survey.successors)
+		s.Lost += q.survey.lost + q.survey.lostSuccessors(&q.chains, rest.due+rest.delayed)
 		rest = q.survey.tally(&q.jobTable, q.m.now)
 	}
 	unread := margins.Count(max(q.survey.to, q.next, start), end)

@@ -33,6 +33,7 @@ type survey struct {
 	byKey      map[uint64][]dueRun // in offset order; the key 0 has the jobs outside key order
 	runs, jobs int64
 	successors int64 // the jobs below next, including the canceled and detached ones
+	canceled   int64 // of successors
 	lost       int64 // offsets from next on
 	began      int64 // Unix ms of the first page
 }
@@ -148,7 +149,7 @@ func (q *Queue) PlanSurvey(end topology.Offset) Stretch {
 // skipSurvey moves the survey to the first offset that may hold a job without an entry.
 func (q *Queue) skipSurvey() {
 	if q.survey.to < q.next {
-		q.survey.to = max(q.survey.to, q.firstUnreached())
+		q.survey.to = q.firstUnreached(q.survey.to)
 	}
 }
 
@@ -165,6 +166,9 @@ func (q *Queue) Survey(p *Page) {
 				continue
 			}
 			s.successors++
+			if q.outcomes.isCanceled(r.Offset) {
+				s.canceled++
+			}
 		}
 		if !q.isPassedOver(r.Offset) {
 			s.push(q.outcomes.rescheduled(r))

@@ -202,6 +202,9 @@ func (q *Queue) reschedule(r Seen, at place, due int64) error {
 			return err
 		}
 	}
+	if at == placeBehindKey {
+		q.countCanceled(r, -1)
+	}
 	q.outcomes.put(mark{from: r.Offset, to: r.Offset + 1, kind: markRescheduled, due: due})
 	if r.Offset < q.survey.to {
 		q.survey.restart()
@@ -294,10 +297,13 @@ func (q *Queue) dropLetter(e *entry) {
 }
 
 // cancel takes an unfinished job. If that has no entry, the caller removes it from the survey.
-func (q *Queue) cancel(offset topology.Offset) {
-	e := q.find(offset)
+func (q *Queue) cancel(r Seen) {
+	e := q.find(r.Offset)
 	if e == nil {
-		q.outcomes.end(offset, markCanceled, q.m.now)
+		q.outcomes.end(r.Offset, markCanceled, q.m.now)
+		if r.Offset < q.next {
+			q.countCanceled(r, 1)
+		}
 		return
 	}
 	if e.isRunning() {
@@ -341,6 +347,9 @@ func (q *Queue) leaveLane(e *entry) {
 // passKey takes the key from e, and gives it to the next record of that key. It requires e.canPassKey.
 func (q *Queue) passKey(e *entry) {
 	behind, successors := e.Behind, e.successors
+	if behind == 0 {
+		q.chains.setCanceled(e.Key, 0)
+	}
 	q.chains.remove(e)
 	e.Key, e.Behind = 0, 0
 	q.touch(e)
@@ -352,6 +361,7 @@ func (q *Queue) passKey(e *entry) {
 	isPassedOver := q.isPassedOver(r.Offset)
 	if isPassedOver {
 		q.survey.passOver(r)
+		q.countCanceled(r, -1)
 	} else {
 		q.survey.pop(r, true)
 	}
