@@ -1081,6 +1081,7 @@ paths:
         - { name: all, in: query, description: As in the body., schema: { type: boolean } }
         - { name: dryRun, in: query, description: As in the body., schema: { type: boolean } }
         - { name: produce, in: query, description: As in the body., schema: { type: boolean } }
+        - { name: onlyThisQueue, in: query, description: As in the body., schema: { type: boolean } }
       requestBody:
         required: false
         content:
@@ -2008,6 +2009,27 @@ paths:
         "503": { $ref: "#/components/responses/Unavailable" }
         "504": { $ref: "#/components/responses/Unknown" }
         "507": { $ref: "#/components/responses/DiskFull" }
+
+  /v1/topics/{topic}/retention:
+    parameters:
+      - $ref: "#/components/parameters/Topic"
+    get:
+      operationId: describeTopicRetention
+      tags: [topics]
+      summary: Show which queues and jobs keep the records of a topic with `retainUnsettled`.
+      description: Needs feature level 7. Sizes are of one replica, and include archived records.
+      responses:
+        "200":
+          description: The report. Without `retainUnsettled`, all sizes are 0.
+          content:
+            application/json: { schema: { $ref: "#/components/schemas/TopicRetention" } }
+        "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "404": { $ref: "#/components/responses/NotFound" }
+        "409": { $ref: "#/components/responses/QueueConflict" }
+        "429": { $ref: "#/components/responses/Busy" }
+        "503": { $ref: "#/components/responses/Unavailable" }
 
   /v1/groups:
     get:
@@ -5771,6 +5793,31 @@ components:
         purged: { type: integer, format: int64, description: "Jobs that were canceled, or in a dry run would be." }
         scheduled: { type: integer, format: int64, description: Jobs that were kept because their delay has not ended. }
         running: { type: integer, format: int64, description: Jobs that were kept because a worker has them. }
+    TopicRetention:
+      type: object
+      required: [topic, retainUnsettled, heldBytes, largestPartitionBytes, deadBytes, queues, unreportedPartitions]
+      properties:
+        topic: { type: string }
+        retainUnsettled: { type: boolean }
+        limitBytes: { type: integer, format: int64, description: "`retentionBytes`, if it is set. A partition that holds more rejects producers." }
+        heldBytes: { type: integer, format: int64, description: The size of all partitions from their oldest unfinished jobs on. A topic without queues holds everything. }
+        largestPartitionBytes: { type: integer, format: int64, description: The largest part of `heldBytes` in one partition. }
+        deadBytes: { type: integer, format: int64, description: Further bytes that are kept for jobs which have died within the retention. }
+        unreportedPartitions: { type: integer, description: Partitions that are left out because their leaders did not respond. }
+        queues:
+          type: array
+          description: The queues that hold any bytes, largest first.
+          items:
+            type: object
+            required: [heldBytes, largestPartitionBytes, job]
+            properties:
+              queue: { type: string, description: Absent unless the caller may configure the topic or describe the queue. }
+              heldBytes: { type: integer, format: int64 }
+              largestPartitionBytes: { type: integer, format: int64 }
+              job: { type: string, description: The id of the oldest unfinished job in the partition of which the queue holds most. }
+              state: { type: string, description: "The state of that job, if its record could be read." }
+              due: { $ref: "#/components/schemas/Time", description: When its wait or its lease ends. }
+
     WorkerList:
       type: object
       required: [workers]
@@ -5857,6 +5904,7 @@ components:
         dryRun: { type: boolean, description: Only count. }
         after: { type: string, description: As in the query. }
         deadLetterTopic: { type: string, description: As in the query. }
+        onlyThisQueue: { type: boolean, description: "With `produce`, the other queues of the topic pass over the copies. Needs feature level 7." }
         produce:
           type: boolean
           description: >-

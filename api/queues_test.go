@@ -35,6 +35,7 @@ func (s *session) queues() {
 		{"GET" + op + "/jobs/{id}", path + "/jobs/jobs:0:99", nil, "", 404, "no such job"},
 		{"POST" + op + "/jobs/{id}/cancel", path + "/jobs/" + id + "/cancel", nil, "", 409, `"state":"leased"`},
 		{"POST" + op + "/purge", path + "/purge", nil, "", 200, `"running":1`},
+		{"GET /v1/topics/{topic}/retention", "/v1/topics/jobs/retention", nil, "", 200, `"retainUnsettled":false`},
 		{"GET" + op + "/workers", path + "/workers", nil, "", 200, `"leased":1`},
 		{"GET" + op, path, nil, "", 200, `"leased":1`},
 		{"GET /v1/queues", "", nil, "", 200, `"name":"resize"`},

@@ -120,7 +120,7 @@ func (c *Client) ResolveDeadLetters(ctx context.Context, a core.DeadLetterAction
 
 func (c *Client) resolveSome(ctx context.Context, a core.DeadLetterAction) (result core.DeadLetterResult, _ error) {
 	options := letterOptions(a.DeadLetterQuery)
-	for name, isSet := range map[string]bool{"all": a.All, "produce": a.Produce, "dryRun": a.DryRun} {
+	for name, isSet := range map[string]bool{"all": a.All, "produce": a.Produce, "onlyThisQueue": a.OnlyThisQueue, "dryRun": a.DryRun} {
 		if isSet {
 			options.Set(name, "true")
 		}

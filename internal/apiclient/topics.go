@@ -20,6 +20,11 @@ func (c *Client) Topic(ctx context.Context, name string) (core.TopicInfo, json.R
 	return getRaw[core.TopicInfo](ctx, c, "/v1/topics/"+url.PathEscape(name))
 }
 
+// TopicRetention reports which queues and jobs keep the records of a topic.
+func (c *Client) TopicRetention(ctx context.Context, name string) (core.TopicRetention, json.RawMessage, error) {
+	return getRaw[core.TopicRetention](ctx, c, "/v1/topics/"+url.PathEscape(name)+"/retention")
+}
+
 // NewTopic is a topic to create. Zero values select the broker's defaults.
 type NewTopic struct {
 	Name       string         `json:"name"`

@@ -152,7 +152,9 @@ type DeadLetterAction struct {
 	Discard bool
 	// Produce appends a copy of a job whose record is gone to its topic, for all readers of that topic.
 	Produce bool
-	DryRun  bool
+	// OnlyThisQueue makes the other queues of the topic pass over such a copy. It needs Level7.
+	OnlyThisQueue bool
+	DryRun        bool
 	// Sources, unless it is nil, limits a retry to the topics for which the caller was authorized.
 	Sources []string
 }

@@ -26,6 +26,8 @@ type Jobs interface {
 	Purge(ctx context.Context, c Caller, r PurgeRequest) (topology.Purge, error)
 	// Workers returns those that have jobs or have recently asked for some, by name.
 	Workers(ctx context.Context, c Caller, queue string) ([]topology.Worker, error)
+	// Retention reports which queues and jobs keep the records of a topic.
+	Retention(ctx context.Context, c Caller, topic string) (TopicRetention, error)
 	// Activity returns the last hour of some topics of a queue, or of all for nil. It needs topology.Level7.
 	Activity(ctx context.Context, c Caller, queue string, topics []string) (topology.QueueActivity, error)
 }

@@ -78,7 +78,8 @@ func (n *node) beforeRetain(log topology.LogID, start topology.Offset) topology.
 		start = n.keepSharedKeys(log, start)
 	}
 	start = min(n.consumers.BeforeRetain(log, start), n.queues.Leader.BeforeRetain(log, start))
-	if t.ID != log.Topic || start <= n.store.Info(log).Start {
+	keysHaveExpired := !tooLarge && policy.RetentionAge > n.cfg.IdempotencyWindow
+	if keysHaveExpired || t.ID != log.Topic || start <= n.store.Info(log).Start {
 		return start
 	}
 	saved := n.producer.SaveKeys(&t, log.Partition, start)

@@ -239,3 +239,20 @@ tests:
       - expr: ALERTS{alertname=~"SkeinRangeUnavailable|SkeinAccountsStale"}
         eval_time: 8m
         exp_samples: []
+
+  - name: held jobs warn before any limit is reached
+    interval: 1m
+    input_series:
+      - {series: 'skein_topic_held_limit_ratio{job="skein",instance="a",topic="t"}', values: 0.8x10}
+      - {series: 'skein_topic_held_limit_ratio{job="skein",instance="a",topic="u"}', values: 0.5x10}
+      - {series: 'skein_topic_held_bytes{job="skein",instance="a",topic="t"}', values: 10x10}
+      - {series: 'skein_topic_held_bytes{job="skein",instance="a",topic="u"}', values: 10x10}
+      - {series: 'skein_topic_held_bytes{job="skein",instance="b",topic="t"}', values: 10x10}
+      - {series: 'skein_disk_free_bytes{job="skein",instance="a"}', values: 50x10}
+      - {series: 'skein_disk_free_bytes{job="skein",instance="b"}', values: 50x10}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertname=~"SkeinJobs.*",alertstate="firing"})
+        eval_time: 8m
+        exp_samples:
+          - {labels: '{alertname="SkeinJobsNearSizeLimit"}', value: 1}
+          - {labels: '{alertname="SkeinJobsFillDisk"}', value: 1}

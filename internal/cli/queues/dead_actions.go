@@ -23,6 +23,7 @@ this run leaves alone. It is safe to repeat the command after an interruption.
 
 A retry needs the job's record. If retention has deleted that, --produce appends
 the letter's copy to the topic, where every queue and group receives it.
+With --only-this-queue, the other queues do not.
 
 On a terminal, asks for confirmation. Exits with 1 if a letter cannot be
 retried, or if an id or --error matches none.`,
@@ -32,6 +33,7 @@ retried, or if an id or --error matches none.`,
 	}
 	action := new(core.DeadLetterAction)
 	c.Flags().BoolVar(&action.Produce, "produce", false, "produce a copy of a job whose record no longer exists")
+	c.Flags().BoolVar(&action.OnlyThisQueue, "only-this-queue", false, "with --produce, make the topic's other queues pass over the copy")
 	return a.withLetterAction(c, action)
 }
 
@@ -203,7 +205,7 @@ func countOf(n int64, noun string) string {
 }
 
 var skipAdvice = map[core.SkipReason]string{
-	core.SkipGone:         "the job's record no longer exists; add --produce to append a copy to its topic",
+	core.SkipGone:         "the job's record no longer exists; add --produce to append a copy to its topic, and --only-this-queue to spare its other queues",
 	core.SkipNoCopy:       "the job's record no longer exists, and no copy can be produced",
 	core.SkipUnsubscribed: "the queue no longer reads the job's topic",
 	core.SkipUnverified:   "no broker of this cluster wrote the letter",

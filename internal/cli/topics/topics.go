@@ -28,7 +28,7 @@ func Command(env *command.Env, conn *command.Connection) *cobra.Command {
 	c := command.Group("topics", "Manage topics",
 		`Manage topics. A topic is a named, partitioned log of records. Create one here,
 or let the broker create it on the first produce request.`,
-		a.topicsListCommand(), a.topicsDescribeCommand(), a.topicsCreateCommand(), a.topicsDeleteCommand(),
+		a.topicsListCommand(), a.topicsDescribeCommand(), a.topicsRetentionCommand(), a.topicsCreateCommand(), a.topicsDeleteCommand(),
 		a.topicsConfigCommand(), a.topicsApplyCommand())
 	c.Aliases = []string{"topic"}
 	return c
@@ -120,6 +120,9 @@ func (a commands) describeTopic(topic core.TopicInfo) error {
 			command.Decimal(l.HighWatermark), command.Decimal(topic.RecordsIn(l)), command.FormatBytes(l.Bytes), command.Decimal(l.Segments))
 	}
 	fmt.Fprint(out, "\n", t)
+	if topic.Config.RetainsUnsettled() {
+		fmt.Fprintf(out, "Unfinished jobs keep its records; see 'broker topics retention %s'.\n", topic.Name)
+	}
 	if topic.Import.State == topology.ImportRestoring {
 		fmt.Fprintln(out, "Its restore is unfinished: it may lack records, and rejects writes until 'broker restore' completes.")
 	}

@@ -28,7 +28,9 @@ type Jobs struct {
 	list    call.Call[listRequest, listResult]
 	purge   call.Call[purgeRequest, purgeResult]
 	workers call.Call[string, workersResult]
-	history call.Call[history.Query, history.Report]
+
+	retention call.Call[retentionQuery, core.TopicRetention]
+	history   call.Call[history.Query, history.Report]
 }
 
 // JobsConfig holds what Jobs needs besides its Service. All fields are required.
@@ -57,6 +59,7 @@ func NewJobs(s *Service, cfg JobsConfig) *Jobs {
 	j.list = call.New(set, "queues/jobs", handler.handleList)
 	j.purge = call.New(set, "queues/purge", handler.handlePurge)
 	j.workers = call.New(set, "queues/workers", s.handleWorkers)
+	j.retention = call.New(set, "queues/retention", s.Leader.handleRetention)
 	j.history = call.New(set, "queues/history", s.Leader.handleHistory)
 	return j
 }

@@ -115,6 +115,7 @@ type Service struct {
 	dispatcher  *dispatch.Dispatcher
 	cached      *catalog.Cache
 	seen        seenWorkers
+	held        heldMetrics
 	subscribing singleflight.Group
 }
 
@@ -129,6 +130,7 @@ func New(cfg Config) *Service {
 		peers:       pr,
 		Coordinator: co,
 		Leader:      ld,
+		held:        newHeldMetrics(ld),
 		cached:      catalog.NewCache(cfg.newPool("queue_cached_definitions", catalog.MaxCached), pr.tasks.start),
 		seen:        seenWorkers{pool: cfg.newPool("queue_workers", maxSeenWorkers), byKey: map[workerKey]*seenWorker{}},
 	}
@@ -162,6 +164,7 @@ func (s *Service) Run(ctx context.Context) error {
 	s.tasks.start(s.Coordinator.catalogs.Run)
 	s.tasks.start(s.Leader.followLeadership)
 	s.tasks.start(s.Leader.maintain)
+	s.tasks.start(s.held.run)
 	s.tasks.start(func(ctx context.Context) {
 		for wait.Sleep(ctx, history.KeepInterval) {
 			s.Leader.keepHistory(ctx)

@@ -135,7 +135,8 @@ func (c *cursor) page(ctx context.Context, d *ledger.Definition, from, end topol
 		}
 		for i := range records {
 			r := &records[i]
-			if matches := filter == nil || filter.Match(r); matches && !isMarker(r) {
+			matches := filter == nil || filter.Match(r)
+			if matches && !isMarker(r) && deadletter.IsFor(r, d.Name) {
 				p.Records = append(p.Records, describe(d, r, sp.Header.AppendTime(), now))
 			}
 		}

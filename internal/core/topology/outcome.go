@@ -49,7 +49,7 @@ var (
 type backlogFull struct{}
 
 func (backlogFull) Error() string {
-	return "unsettled jobs fill the partition; let its queues catch up, or raise the topic's retentionBytes"
+	return "unsettled jobs fill the partition; finish the oldest, which 'broker topics retention' names, or raise the topic's retentionBytes"
 }
 
 func (backlogFull) Unwrap() error { return ErrDiskFull }

@@ -107,10 +107,16 @@ func showPartitions(r *request) (any, error) {
 	for i, p := range t.Logs {
 		rows[i] = partitionRow{p, t.RecordsIn(p)}
 	}
-	return struct {
-		Topic topicRow
-		List  list[partitionRow]
-	}{t, paginate(r, rows)}, nil
+	page := struct {
+		Topic        topicRow
+		List         list[partitionRow]
+		Retention    core.TopicRetention
+		RetentionErr error
+	}{Topic: t, List: paginate(r, rows)}
+	if t.Config.RetainsUnsettled() {
+		page.Retention, page.RetentionErr = r.Broker.Jobs.Retention(r.ctx, r.Caller, t.Name)
+	}
+	return page, nil
 }
 
 func deleteTopic(r *request) (string, error) {

@@ -102,6 +102,7 @@ var Routes = map[string]Permission{
 	"POST /v1/queues/{queue}/jobs/{id}/retry":  queue(core.OpRead),
 	"POST /v1/queues/{queue}/purge":            queue(core.OpRead),
 	"GET /v1/queues/{queue}/activity":          queue(core.OpDescribe),
+	"GET /v1/topics/{topic}/retention":         topic(core.OpDescribe),
 	"GET /v1/queues/{queue}/workers":           queue(core.OpDescribe),
 
 	"GET /v1/queues/{queue}/dead-letters":          queue(core.OpDescribe),

@@ -51,6 +51,7 @@ func (a *API) Register(r *httpd.Router) {
 	r.HandleFunc("POST /v1/queues/{queue}/jobs/{id}/retry", a.handle(a.retryJob))
 	r.HandleFunc("POST /v1/queues/{queue}/purge", a.handle(a.purge))
 	r.HandleFunc("GET /v1/queues/{queue}/workers", a.handle(a.workers))
+	r.HandleFunc("GET /v1/topics/{topic}/retention", a.handle(a.topicRetention))
 	r.HandleFunc("GET /v1/queues/{queue}/activity", a.handle(a.activity))
 
 	r.HandleFunc("GET /v1/queues/{queue}/dead-letters", a.handle(a.listDeadLetters))

@@ -122,7 +122,7 @@ func (a *API) countDeadLetters(w http.ResponseWriter, r *http.Request) error {
 }
 
 func (a *API) retryDeadLetters(w http.ResponseWriter, r *http.Request) error {
-	return a.resolveDeadLetters(w, r, core.DeadLetterAction{}, "all", "dryRun", "produce")
+	return a.resolveDeadLetters(w, r, core.DeadLetterAction{}, "all", "dryRun", "produce", "onlyThisQueue")
 }
 
 func (a *API) discardDeadLetters(w http.ResponseWriter, r *http.Request) error {
@@ -142,6 +142,9 @@ func (a *API) resolveDeadLetters(w http.ResponseWriter, r *http.Request, action 
 		return err
 	}
 	if action.Produce, err = parseBool(options, "produce", false); err != nil {
+		return err
+	}
+	if action.OnlyThisQueue, err = parseBool(options, "onlyThisQueue", false); err != nil {
 		return err
 	}
 	result, err := a.DeadLetters.ResolveDeadLetters(r.Context(), httpd.CallerOf(r), action)

@@ -103,6 +103,7 @@ var httpSteps = []step{
 	{op: "GET /v1/queues/q/records"},
 	{op: "GET /v1/queues/q/jobs?state=leased&records=true"},
 	{op: "GET /v1/queues/q/jobs/$id"},
+	{op: "GET /v1/topics/t/retention"},
 	{op: "GET /v1/queues/q/workers", waits: reportsBrokers},
 	{op: "GET /v1/queues/q/activity", waits: reportsBrokers},
 	{op: "GET /v1/groups/q"},

@@ -42,6 +42,7 @@ func TestMetricsPage(t *testing.T) {
 	}
 	b := harness.Start(t, harness.Options{Host: host, Env: map[string]string{"SKEIN_LINKS_FILE": links, "SKEIN_WEBHOOKS_FILE": webhooks, "SKEIN_LAG_REFRESH": "50ms", "SKEIN_ARCHIVE_URL": "file://" + t.TempDir()}})
 	b.CreateTopic(t, "t", 3, "")
+	b.CreateTopic(t, "jobs", 1, `{"retainUnsettled":true}`)
 	b.MustProduce(t, "t", "k", "v")
 	b.Must(t, 200, "POST", harness.AdminPort, "/v1/topic/t/messages", "v", "Idempotency-Key", "1")
 	b.Register(t, "c", "g", "t")
@@ -73,6 +74,12 @@ func TestMetricsPage(t *testing.T) {
 	found := parseMetrics(b.Must(t, 200, "GET", harness.MetricsPort, "/metrics", "").Body)
 	maps.Copy(found, ofGroups)
 	maps.Copy(found, metricsOfACluster(t))
+	harness.Eventually(t, time.Minute, "the broker has measured what jobs hold", func() bool {
+		later := parseMetrics(b.Must(t, 200, "GET", harness.MetricsPort, "/metrics", "").Body)
+		maps.DeleteFunc(later, func(name string, _ metric) bool { return !strings.HasPrefix(name, "skein_topic_held_") })
+		maps.Copy(found, later)
+		return len(later) == 2
+	})
 	if len(found) < 40 {
 		t.Fatalf("only %d metrics are exposed", len(found))
 	}

@@ -155,6 +155,23 @@ groups:
           summary: Jobs of the queue {{ $labels.group }} were deleted before they were finished.
           runbook_url: https://github.com/skeinmq/skein/blob/main/docs/troubleshooting.md#jobs-expire-or-are-lost
 
+      - alert: SkeinJobsNearSizeLimit
+        expr: max without (instance, pod) (skein_topic_held_limit_ratio{job="skein"}) > 0.7
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: Unfinished jobs hold over 70% of the retentionBytes of {{ $labels.topic }}, beyond which producers are rejected.
+          runbook_url: https://github.com/skeinmq/skein/blob/main/docs/troubleshooting.md#jobs-hold-too-much-space
+
+      # A broker reports the partitions that it leads, and stores about twice as much for other leaders.
+      - alert: SkeinJobsFillDisk
+        expr: sum without (topic) (skein_topic_held_bytes{job="skein"}) > skein_disk_free_bytes{job="skein"} / 3
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Records that unfinished jobs keep from retention are filling the disk.
+          runbook_url: https://github.com/skeinmq/skein/blob/main/docs/troubleshooting.md#jobs-hold-too-much-space
+
       # One queue may use half of this pool.
       - alert: SkeinWaitingJobsNearLimit
         expr: skein_pool_used{job="skein",pool="queue_parked_bytes"} / skein_pool_limit{job="skein"} > 0.4

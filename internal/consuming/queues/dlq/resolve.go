@@ -34,6 +34,8 @@ type resolveRequest struct {
 	Discard bool     `json:"discard,omitempty"`
 	Produce bool     `json:"produce,omitempty"`
 	DryRun  bool     `json:"dryRun,omitempty"`
+	// OnlyThisQueue needs Level7.
+	OnlyThisQueue bool `json:"onlyThisQueue,omitempty"`
 	// WasRetried means that the caller has retried the jobs, so only their markers are missing.
 	WasRetried bool `json:"wasRetried,omitempty"`
 }
@@ -242,6 +244,9 @@ func (b *batch) produce(ctx context.Context, t *topology.Topic, letters []*lette
 // produceOne uses an idempotency key, so that repeating an interrupted action does not append twice.
 func (b *batch) produceOne(ctx context.Context, t *topology.Topic, l *letter, content recordbatch.Record) error {
 	content.Timestamp = core.NoTimestamp
+	if b.req.OnlyThisQueue {
+		deadletter.AddressTo(&content, b.req.Queue)
+	}
 	_, err := b.cfg.Appender.Append(ctx, b.log.caller, &core.AppendRequest{
 		Topic: t.Name, TopicID: t.ID, Records: core.Records{content}, SameKey: true, SpreadKeyless: true,
 		IdempotencyKey: fmt.Sprintf("dlq-copy:%s:%d:%d", b.log.topic.ID, b.log.partition, l.offset),
