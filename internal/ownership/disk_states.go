@@ -22,6 +22,15 @@ type DiskInfo struct {
 	Successor uuid.UUID `json:"successor,omitzero"`
 	// KeptData is set if Successor is known to be this disk under a new id (O21).
 	KeptData bool `json:"keptData,omitempty"`
+
+	// Applied is set once its broker has been decommissioned with this disk (O13).
+	Applied *AppliedDecisions `json:"applied,omitempty"`
+}
+
+// AppliedDecisions says how far a disk's logs are durably truncated: for every decision up to those that
+// created these generations.
+type AppliedDecisions struct {
+	Open []topology.GenerationID `json:"open"`
 }
 
 func (d *DiskInfo) replica() topology.Replica {

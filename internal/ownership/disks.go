@@ -84,6 +84,19 @@ func (d *diskRegistry) record(info topology.BrokerInfo, gens []*topology.Generat
 	d.persist(puts)
 }
 
+// recordApplied keeps the report of a decommissioning broker, which will not be there to repeat it after
+// this broker's next start.
+func (d *diskRegistry) recordApplied(id uuid.UUID, open []topology.GenerationID) {
+	disk, known := d.known[id]
+	unchanged := disk.Applied != nil && slices.Equal(disk.Applied.Open, open)
+	if !known || unchanged {
+		return
+	}
+	disk.Applied = &AppliedDecisions{Open: open}
+	d.known[id] = disk
+	d.persist([]KV{diskKV(disk)})
+}
+
 // retire supersedes a disk other than this broker's own, and applies change to its record. It
 // returns what the caller must persist, as do the methods that build on it.
 func (d *diskRegistry) retire(r topology.Replica, change func(*DiskInfo)) []KV {
@@ -93,6 +106,7 @@ func (d *diskRegistry) retire(r topology.Replica, change func(*DiskInfo)) []KV {
 	was := cmp.Or(d.known[r.Disk], DiskInfo{Ordinal: r.Ordinal, Disk: r.Disk})
 	disk := was
 	disk.Superseded = true
+	disk.Applied = nil // its successor reports for it
 	change(&disk)
 	if r.Ordinal == d.cfg.Self {
 		disk.setSuccessor(d.cfg.Disk, slices.Contains(d.cfg.Former, r.Disk))

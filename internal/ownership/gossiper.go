@@ -142,6 +142,9 @@ func (g *gossiper) receive(from topology.Ordinal, d topology.Digest) {
 		g.peerSeen(d.Broker, d.Open...)
 		p.report = peerReport{at: g.now, size: Size{d.Broker.Size, d.Broker.Epoch}, open: d.Open, pinned: d.Pinned, truncated: d.Cut}
 		p.unwritable = d.Unwritable
+		if d.Cut && g.members.size.decommissioning(from) {
+			g.members.disks.recordApplied(d.Broker.Disk, d.Open)
+		}
 	} else {
 		g.members.size.observe(d.Broker.Size, d.Broker.Epoch)
 	}

@@ -53,17 +53,21 @@ func (p *pruner) needs(r topology.Replica, d *topology.Decision) bool {
 	if r.Ordinal == p.cfg.Self || !p.members.disks.state(r).mayHoldRecords() {
 		return false
 	}
+	disks := p.members.disks.known
+	latest := disks.latest(r.Disk)
 	peer := p.members.peers[r.Ordinal]
-	if peer == nil || !peer.report.truncated {
-		return true
+	lacksReport := peer == nil || !peer.report.truncated || peer.info.Disk != latest
+	if p.members.isUp(r.Ordinal) {
+		return lacksReport || !slices.Equal(peer.report.open, p.history.OpenIDs())
 	}
-	if peer.info.Disk != p.members.disks.known.latest(r.Disk) {
-		return true
+
+	var last peerReport
+	if !lacksReport {
+		last = peer.report
+	} else if applied := disks[latest].Applied; applied != nil {
+		last.open = applied.Open
 	}
-	if peer.up {
-		return !slices.Equal(peer.report.open, p.history.OpenIDs())
-	}
-	leftAfterApplying := p.members.size.decommissioning(r.Ordinal) && peer.report.knows(d)
+	leftAfterApplying := p.members.size.decommissioning(r.Ordinal) && last.knows(d)
 	return !leftAfterApplying
 }
 

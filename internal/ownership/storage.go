@@ -85,7 +85,13 @@ func encode(v any) []byte {
 
 func clusterKV(id uuid.UUID) KV { return KV{[]byte(clusterKey), id[:]} }
 
+// maxAppliedRanges keeps a disk's record within the size of one database value.
+const maxAppliedRanges = 1024
+
 func diskKV(d DiskInfo) KV {
+	if d.Applied != nil && len(d.Applied.Open) > maxAppliedRanges {
+		d.Applied = nil
+	}
 	key := binary.BigEndian.AppendUint32([]byte(diskPrefix), uint32(d.Ordinal))
 	return KV{append(key, d.Disk[:]...), encode(d)}
 }

@@ -66,6 +66,7 @@ func TestO13StateLevelsOff(t *testing.T) {
 		for cycle := range cycles {
 			s.scaleAndRestart(4)
 			s.scaleAndRestart(3)
+			s.wait(4 * time.Second) // pruning advances once a second, and only while no range changes
 			size := s.brokers[0].stateSize()
 			sizes = append(sizes, size)
 			t.Logf("cycle %d: %d generations so far; broker 0 stores %d keys and %d bytes", cycle+1, len(s.check.gens), size.keys, size.bytes)
@@ -74,6 +75,28 @@ func TestO13StateLevelsOff(t *testing.T) {
 		middle, last := sizes[cycles/2-1], sizes[cycles-1]
 		s.expect(last.keys <= middle.keys*5/4 && last.bytes <= middle.bytes*5/4, "the database keeps growing: %v", sizes)
 		s.scaleAndRestart(5)
+	})
+}
+
+// O13: a broker that restarts as soon as a peer has left still prunes the decisions that name that peer.
+func TestO13PruningSurvivesARestart(t *testing.T) {
+	integration.Simulation(t)
+	t.Parallel()
+	script(t, 1, Config{Most: 4, Level: topology.LatestLevel, Partitions: []int{12}, History: 1}, func(s *Sim) {
+		s.ready()
+		s.scaleAndRestart(4)
+		s.resize(3)
+		b := s.brokers[0]
+		s.awaitLeft(3 * time.Minute)
+		b.crash(false)
+		b.start()
+		s.scaleAndRestart(3)
+		s.until("only the latest decisions have ends", 10*time.Second, func() bool {
+			return !slices.ContainsFunc(b.owner.machine.Decisions(), func(d *topology.Decision) bool {
+				_, namesRemoved := d.Next[0].Replica(3)
+				return namesRemoved && len(d.Ends) > 0
+			})
+		})
 	})
 }
 
