@@ -53,6 +53,12 @@ type Shard[M Machine] struct {
 	machine    *M                 // of generation; nil until it is loaded
 	lifetime   context.Context    // of machine and its effects
 	end        context.CancelFunc // of lifetime
+	compaction compaction         // of machine
+
+	// A replay that runs out of time or loses the lease resumes at the next attempt. Starting over
+	// would keep a broker that is short of CPU time from ever finishing.
+	loading    *M // of generation; nil unless a replay has begun
+	replayedTo topology.Offset
 }
 
 // Leader returns the broker that runs the machine.
@@ -164,20 +170,22 @@ func (s *Shard[M]) load(ctx context.Context) error {
 	if !complete {
 		return errLoading
 	}
-	m := s.spec.New(s.log.Partition)
-	defer func() {
-		if s.machine == nil {
-			m.Close(errLoading)
-		}
-	}()
 	info := s.cfg.Logs.Info(s.log)
-	if err := s.replay(ctx, m, info.Start, max(begin, info.HighWatermark)); err != nil {
+	if s.loading == nil || s.replayedTo < info.Start {
+		s.unload()
+		s.loading = new(s.spec.New(s.log.Partition))
+		s.replayedTo = info.Start
+	}
+	m := *s.loading
+	if err := s.replay(ctx, m, max(begin, info.HighWatermark)); err != nil {
 		return fmt.Errorf("%w: %v", errLoading, err)
 	}
 	if current, err := s.cfg.Cluster.Serve(s.token); err != nil || current != generation {
 		return errLoading
 	}
 	s.machine = &m
+	s.loading = nil
+	s.compaction = compaction{}
 	s.lifetime, s.end = context.WithCancel(context.Background())
 	m.Start(time.Now())
 	s.settle()
@@ -185,10 +193,11 @@ func (s *Shard[M]) load(ctx context.Context) error {
 	return nil
 }
 
-// replay applies the records in [from, to). It skips only those that no replica has (P4).
-func (s *Shard[M]) replay(ctx context.Context, m M, from, to topology.Offset) error {
+// replay applies the records in [replayedTo, to). It skips only those that no replica has (P4).
+func (s *Shard[M]) replay(ctx context.Context, m M, to topology.Offset) error {
 	var decoder recordbatch.Decoder
-	for from < to {
+	for s.replayedTo < to {
+		from := s.replayedTo
 		res, _, err := s.cfg.ReadLog(ctx, s.log, s.spec.Topic.Layout(), from, replayBytes, nil)
 		if err != nil {
 			return err
@@ -206,16 +215,21 @@ func (s *Shard[M]) replay(ctx context.Context, m M, from, to topology.Offset) er
 				err = m.Apply(records[i].Value)
 			}
 			if err != nil {
+				s.unload() // the machine has applied a part of res
 				return err
 			}
 		}
-		from = res.Next
+		s.replayedTo = res.Next
 	}
 	return nil
 }
 
 // unload discards the machine and redirects its waiting clients. The caller holds mu.
 func (s *Shard[M]) unload() {
+	if s.loading != nil {
+		(*s.loading).Close(errLoading)
+		s.loading = nil
+	}
 	if s.machine != nil {
 		s.end()
 		(*s.machine).Close(errDeposed)
@@ -268,10 +282,11 @@ func (s *Shard[M]) step(ctx context.Context) (next time.Time, _ error) {
 	machine := s.machine
 	m := *machine
 	m.Tick(time.Now())
-	if s.settle(); m.Journal().HasUnwritten() {
-		batch := m.Journal().Unwritten()
+	s.settle()
+	batch, hasSnapshot := s.nextBatch(m)
+	if len(batch.Records) > 0 {
 		s.mu.Unlock()
-		written := s.write(ctx, generation, batch)
+		written := s.write(ctx, generation, batch, hasSnapshot)
 		if s.mu.Lock(); written {
 			m.Journal().Written(batch)
 		} else if s.machine == machine {
@@ -281,11 +296,26 @@ func (s *Shard[M]) step(ctx context.Context) (next time.Time, _ error) {
 	if s.machine == machine {
 		s.settle()
 	}
-	return m.NextTick(), nil
+	return s.compaction.nextStep(m), nil
+}
+
+// nextBatch takes the records to write, if there are any. The caller holds mu.
+func (s *Shard[M]) nextBatch(m M) (batch journal.Batch, hasSnapshot bool) {
+	if s.compaction.isDue(m, time.Now()) {
+		batch = m.Journal().WithSnapshot()
+		hasSnapshot = true
+	} else {
+		batch = m.Journal().Unwritten()
+		hasSnapshot = batch.Snapshot > 0
+	}
+	if hasSnapshot {
+		s.compaction = compaction{peakBytes: m.Bytes()}
+	}
+	return batch, hasSnapshot
 }
 
 // write repeats an append until it succeeds, or the generation or ctx ends.
-func (s *Shard[M]) write(ctx context.Context, generation topology.Version, batch journal.Batch) bool {
+func (s *Shard[M]) write(ctx context.Context, generation topology.Version, batch journal.Batch, hasSnapshot bool) bool {
 	records := make([]recordbatch.Record, len(batch.Records))
 	for i, value := range batch.Records {
 		records[i].Value = value
@@ -294,7 +324,7 @@ func (s *Shard[M]) write(ctx context.Context, generation topology.Version, batch
 	for first := true; ; first = false {
 		base, err := s.cfg.Appender.AppendIn(ctx, generation, s.log, s.token, records) // bounded by the pipeline
 		if err == nil {
-			if batch.Snapshot > 0 {
+			if hasSnapshot {
 				s.truncate(base + topology.Offset(batch.Snapshot))
 			}
 			return true

@@ -109,12 +109,35 @@ func (j *Journal) HasUnwritten() bool { return len(j.queue) > 0 }
 
 // Unwritten takes the queued records, and adds a snapshot if the log has outgrown the state. The
 // previous Batch must have been written.
-func (j *Journal) Unwritten() (b Batch) {
-	if len(j.queue) > 0 && j.logBytes > max(j.minLogBytes, 3*j.snapshotBytes) {
-		b.Snapshot, j.logBytes = len(j.queue), 0
-		j.snapshot()
-		j.snapshotBytes = j.logBytes
+func (j *Journal) Unwritten() Batch {
+	if len(j.queue) > 0 && j.logBytes > j.minLogBytes && j.HasOutgrownSnapshot() {
+		return j.WithSnapshot()
 	}
+	return j.take()
+}
+
+// LogBytes returns how much a new leader would have to replay.
+func (j *Journal) LogBytes() int { return j.logBytes }
+
+// HasOutgrownSnapshot reports whether the log exceeds three times the last snapshot.
+func (j *Journal) HasOutgrownSnapshot() bool { return j.logBytes > 3*j.snapshotBytes }
+
+// WithSnapshot is like Unwritten, but always adds a snapshot. Batch.Snapshot is then valid even if it
+// is 0. The batch is empty if there is neither state nor a queued record.
+func (j *Journal) WithSnapshot() Batch {
+	first := len(j.queue)
+	before := j.logBytes
+	j.snapshot()
+	j.snapshotBytes = j.logBytes - before
+	if j.HasUnwritten() { // otherwise the log stays as it is
+		j.logBytes = j.snapshotBytes
+	}
+	b := j.take()
+	b.Snapshot = first
+	return b
+}
+
+func (j *Journal) take() (b Batch) {
 	b.Records, b.end = j.queue, j.queuedTo
 	j.queue, j.queuedBytes = nil, 0
 	return b
