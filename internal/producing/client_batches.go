@@ -337,7 +337,7 @@ func (c *Coalescer) forwardBatches(req *request, batches []*batch, route topolog
 			rb.sealed.Release()
 		}
 	}
-	results, err := c.roundTrip(to, route.Generation.Version, batches, attemptDeadline(req.deadline), release)
+	results, _, err := c.roundTrip(to, route.Generation.Version, batches, attemptDeadline(req.deadline), release)
 	if err == nil {
 		return results, nil
 	}

@@ -175,6 +175,7 @@ func (pl *pipeline) settle(rb *batch, base topology.Offset, version topology.Ver
 	rb.sealed.Release()
 	rb.sealed = nil
 	if rb.from != nil {
+		rb.from.overlapping.Store(pl.announcesOverlap())
 		rb.from.settle(rb)
 	}
 }

@@ -20,15 +20,16 @@ const watchAfter = 20 * time.Millisecond
 
 // forwardAttempt is the outcome of one frame.
 type forwardAttempt struct {
-	results []batchResult
-	err     error
-	took    time.Duration
+	results        []batchResult
+	leaderOverlaps bool
+	err            error
+	took           time.Duration
 }
 
 // run changes no delivery state, so it may run outside the commit loop.
 func (at *forwardAttempt) run(c *Coalescer, g *leaderBatches, batches []*batch, until time.Time, release func()) {
 	began := time.Now()
-	at.results, at.err = c.roundTrip(g.to, g.gen.Version, batches, until, release)
+	at.results, at.leaderOverlaps, at.err = c.roundTrip(g.to, g.gen.Version, batches, until, release)
 	at.took = time.Since(began)
 }
 
@@ -72,6 +73,7 @@ func (pl *pipeline) settleForwarded(g *leaderBatches, n int, at *forwardAttempt,
 	}
 	if slices.ContainsFunc(at.results, func(r batchResult) bool { return r.code == codeWritten }) {
 		pl.pace.observe(at.took)
+		pl.pace.leaderOverlaps = at.leaderOverlaps
 	}
 	errs := resultErrors{to: g.to}
 	for i := range at.results {
@@ -85,7 +87,7 @@ func (pl *pipeline) settleForwarded(g *leaderBatches, n int, at *forwardAttempt,
 }
 
 // roundTrip sends one frame to a leader and returns a result per batch. See Forwarder for release.
-func (c *Coalescer) roundTrip(to topology.Ordinal, version topology.Version, batches []*batch, deadline time.Time, release func()) ([]batchResult, error) {
+func (c *Coalescer) roundTrip(to topology.Ordinal, version topology.Version, batches []*batch, deadline time.Time, release func()) (_ []batchResult, leaderOverlaps bool, _ error) {
 	ctx, cancel := context.WithDeadline(context.Background(), deadline)
 	defer cancel()
 	watched := make(chan struct{})
@@ -109,7 +111,8 @@ func (c *Coalescer) roundTrip(to topology.Ordinal, version topology.Version, bat
 			err = fmt.Errorf("%w: %d results for %d batches", errFrame, len(results), len(batches))
 		}
 	}
-	return results, err
+	leaderOverlaps = err == nil && response[0] == frameResultsOverlapping
+	return results, leaderOverlaps, err
 }
 
 // batchesPerFrame returns how many of the leading batches fit into one frame.

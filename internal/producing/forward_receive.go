@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/skeinmq/skein/internal/base/memory"
@@ -13,6 +14,8 @@ import (
 type inbound struct {
 	reply func(response []byte)
 	here  chan struct{} // closed instead of calling reply, for a local client
+
+	overlapping atomic.Bool // the response asks the sender to overlap its frames (P16)
 
 	mu      sync.Mutex
 	results []batchResult // under mu
@@ -39,7 +42,11 @@ func (in *inbound) set(i int, r batchResult) {
 	case in.here != nil:
 		close(in.here)
 	default:
-		in.reply(encodeResults(in.results))
+		response := encodeResults(in.results)
+		if in.overlapping.Load() {
+			response[0] = frameResultsOverlapping
+		}
+		in.reply(response)
 	}
 }
 

@@ -491,7 +491,7 @@ func FuzzForwardResponse(f *testing.F) {
 	f.Add([]byte{2, 255, 255, 255, 255})
 	f.Fuzz(func(t *testing.T, response []byte) {
 		results, err := decodeResults(response)
-		if err == nil && !bytes.Equal(encodeResults(results), response) {
+		if err == nil && !bytes.Equal(encodeResults(results)[1:], response[1:]) {
 			t.Errorf("%x encodes as %x", response, encodeResults(results))
 		}
 	})

@@ -21,13 +21,14 @@ import (
 // means that an earlier attempt may have written the batch. Flag 2 means that an earlier frame was
 // in flight. Record bytes count keys, values and headers.
 const (
-	frameBatches          = 1
-	frameResults          = 2
-	frameIdempotent       = 3
-	frameIdempotentResult = 4
-	frameIdempotentV2     = 5 // Level4
-	frameSharedKey        = 6 // Level6
-	frameJoint            = 7 // Level7
+	frameBatches            = 1
+	frameResults            = 2
+	frameIdempotent         = 3
+	frameIdempotentResult   = 4
+	frameIdempotentV2       = 5 // Level4
+	frameSharedKey          = 6 // Level6
+	frameJoint              = 7 // Level7
+	frameResultsOverlapping = 8 // Level7: frameResults from a leader that overlaps its commits
 
 	flagAgain   = 1
 	flagFollows = 2 // Level6
@@ -191,7 +192,7 @@ func encodeResults(results []batchResult) []byte {
 // decodeResults parses the response to a frame of batches. Errors wrap errFrame.
 func decodeResults(response []byte) ([]batchResult, error) {
 	r := &binread.BigEndian{Rest: response}
-	if kind := r.Uint8(); kind != frameResults {
+	if kind := r.Uint8(); kind != frameResults && kind != frameResultsOverlapping {
 		return nil, fmt.Errorf("%w: response of kind %d", errFrame, kind)
 	}
 	results := make([]batchResult, r.Count(resultBytes))

@@ -121,6 +121,14 @@ func (w *overlapWindow) startLocal(f *flight, until time.Time) {
 	}()
 }
 
+// announcesOverlap reports whether the brokers that forward to this pipeline should overlap too. With
+// one frame in flight, each would wait for the sync of another's frame and then for its own, which is
+// slower than if no broker overlapped.
+func (pl *pipeline) announcesOverlap() bool {
+	p := pl.c.producer.Load()
+	return pl.pace.isSlow() && p != nil && p.cfg.FeatureLevel() >= topology.Level7
+}
+
 // canForward reports whether f fits into one frame that continues those in flight.
 func (w *overlapWindow) canForward(f *flight) bool {
 	p := w.pl.c.producer.Load()

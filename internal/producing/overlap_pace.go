@@ -31,11 +31,14 @@ type commitPace struct {
 	fast    *fastCommits
 	linger  time.Duration
 	typical time.Duration // moving average of the attempts that wrote records; 0 before the first
+
+	leaderOverlaps bool // as of the latest such attempt, if that was forwarded
 }
 
 // observe takes the duration of an attempt that wrote records. Rejections and duplicates wait for
 // no disk.
 func (p *commitPace) observe(took time.Duration) {
+	p.leaderOverlaps = false
 	if took < slowCommit {
 		p.fast.record()
 	}
@@ -47,7 +50,7 @@ func (p *commitPace) observe(took time.Duration) {
 }
 
 func (p *commitPace) isSlow() bool {
-	if p.typical >= verySlowCommit {
+	if p.leaderOverlaps || p.typical >= verySlowCommit {
 		return true
 	}
 	return p.typical >= slowCommit && !p.fast.isRecent()

@@ -151,6 +151,49 @@ func TestP16VerySlowCommitsOverlap(t *testing.T) {
 	})
 }
 
+// A forwarding broker may remember a fast commit that the leader has not had.
+func TestP16ForwardersOverlapWithTheirLeader(t *testing.T) {
+	meanWrite := func(hadFastCommit ...int) (mean time.Duration) {
+		synctest.Test(t, func(t *testing.T) {
+			const writers, writes = 24, 30
+			w := newTestCluster(t, 3, 1)
+			defer w.end()
+			w.slowDown(60*time.Millisecond, time.Millisecond)
+			w.level = topology.Level7
+			for _, i := range hadFastCommit {
+				w.nodes[i].co.fast.record()
+			}
+			var total atomic.Int64
+			var all sync.WaitGroup
+			for i := range writers {
+				rng := rand.New(rand.NewPCG(1, uint64(i)))
+				all.Go(func() {
+					for range writes {
+						time.Sleep(time.Duration(rng.IntN(60_000)) * time.Microsecond)
+						began := time.Now()
+						if err := w.nodes[1+i%2].put(w.led(0), "x")(); err != nil {
+							t.Error(err)
+						}
+						total.Add(int64(time.Since(began)))
+					}
+				})
+			}
+			all.Wait()
+			mean = time.Duration(total.Load() / (writers * writes))
+		})
+		return mean
+	}
+	everywhere := meanWrite()
+	nowhere := meanWrite(0, 1, 2)
+	leaderFirst := meanWrite(1, 2)
+	forwardersFirst := meanWrite(0)
+	t.Logf("overlap everywhere: %v, nowhere: %v, first at the leader: %v, first at the forwarders: %v",
+		everywhere, nowhere, leaderFirst, forwardersFirst)
+	if leaderFirst > everywhere*11/10 || max(leaderFirst, forwardersFirst) > nowhere {
+		t.Error("brokers that disagree about overlapping slow the writes down")
+	}
+}
+
 // The third of six frames or appends fails. The others must neither overtake it nor fail with it.
 func TestP16FailureInTheMiddle(t *testing.T) {
 	for name, fault := range map[string]struct {
