@@ -104,9 +104,10 @@ func newTransport(cfg conf.GossipConfig) *http2.Transport {
 
 // dialHello connects to a peer's gossip port and exchanges hellos. A rejection by either side is a
 // *refusal.
-func (hs *handshaker) dialHello(ctx context.Context, to topology.Ordinal, host string) (*clientConn, hello, int, error) {
-	addr := discovery.Join(host, hs.cfg.GossipPort)
-	nc, err := hs.dial(ctx, to, addr)
+func (hs *handshaker) dialHello(ctx context.Context, r route) (*clientConn, hello, int, error) {
+	to := r.to
+	addr := discovery.Join(r.host, hs.cfg.GossipPort)
+	nc, err := hs.dial(ctx, r, hs.cfg.GossipPort)
 	if err != nil {
 		return nil, hello{}, 0, err
 	}
@@ -119,7 +120,7 @@ func (hs *handshaker) dialHello(ctx context.Context, to topology.Ordinal, host s
 		return nil, hello{}, 0, err
 	}
 	c := &clientConn{cc: cc, nc: w}
-	h, version, err := hs.sayHello(ctx, c, to)
+	h, version, err := hs.sayHello(ctx, c, r)
 	if !stop() && err == nil {
 		err = ctx.Err()
 	}
@@ -141,8 +142,10 @@ func (hs *handshaker) dialHello(ctx context.Context, to topology.Ordinal, host s
 	return c, h, version, nil
 }
 
-func (hs *handshaker) sayHello(ctx context.Context, c *clientConn, to topology.Ordinal) (hello, int, error) {
-	body, err := json.Marshal(hs.greetWithDigest(to, hs.opt.HighestVersion))
+func (hs *handshaker) sayHello(ctx context.Context, c *clientConn, r route) (hello, int, error) {
+	ours := hs.greetWithDigest(r.to, hs.opt.HighestVersion)
+	ours.Relayed = r.isRelayed()
+	body, err := json.Marshal(ours)
 	if err != nil {
 		return hello{}, 0, err
 	}
@@ -161,7 +164,8 @@ func (hs *handshaker) sayHello(ctx context.Context, c *clientConn, to topology.O
 	if err != nil {
 		return hello{}, 0, err
 	}
-	version, no := hs.check(h, to, nil)
+	h.Relayed = r.isRelayed()
+	version, no := hs.check(h, r.to, nil)
 	if no != nil {
 		return hello{}, 0, no
 	}

@@ -26,6 +26,9 @@ type dataConn struct {
 
 	crossZone prometheus.Counter // of the bytes sent; nil within a zone
 
+	// unanswered is 0 if a frame has arrived since the last one was queued. Otherwise pings raise it from 1.
+	unanswered atomic.Int32
+
 	closed atomic.Bool
 	done   chan struct{} // closed after Disconnected
 
@@ -113,6 +116,7 @@ func (c *dataConn) read() error {
 		case kind == kindHello:
 			return fmt.Errorf("%w: duplicate hello", errFrame)
 		}
+		c.unanswered.Store(0)
 		c.metrics.received(len(payload) + frameHeader)
 		c.handler.Frame(c, kind, payload)
 	}

@@ -62,6 +62,7 @@ func (c *dataConn) enqueue(f outFrame, wake bool) error {
 		c.metrics.full.Inc()
 		return ErrQueueFull
 	}
+	c.unanswered.CompareAndSwap(0, 1)
 	c.queue = append(c.queue, f)
 	c.queued += f.cost()
 	c.metrics.waiting.Add(float64(f.cost()))

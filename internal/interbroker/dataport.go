@@ -62,6 +62,9 @@ func (ps *peerSet) keepData(ctx context.Context, info topology.BrokerInfo, p Pur
 		if asRefusal(err) == nil { // a rejection is logged already
 			ps.log.Debug().Err(err).Int("peer", int(info.Ordinal)).Stringer("purpose", p).Msg("data connection")
 		}
+		if l := ps.link(info.Ordinal); l != nil {
+			l.doubtPath()
+		}
 		if time.Since(began) > ps.cfg.FailureTimeout {
 			backoff.Reset()
 		}
@@ -112,17 +115,24 @@ func (ps *peerSet) greetDataPort(ctx context.Context, info topology.BrokerInfo, 
 	}
 	ctx, cancel := context.WithTimeout(ctx, ps.cfg.FailureTimeout)
 	defer cancel()
-	addr := discovery.Join(s.host, ps.cfg.DataPort)
-	nc, err := ps.hello.dial(ctx, info.Ordinal, addr)
+	ours := ps.hello.greet(info.Ordinal)
+	ours.Purpose = purpose
+	ours.Relayed = s.route.isRelayed()
+	return ps.exchangeDataHellos(ctx, s.route, info, ours)
+}
+
+// exchangeDataHellos sends h on a new connection, and checks that the incarnation in info responds.
+func (ps *peerSet) exchangeDataHellos(ctx context.Context, r route, info topology.BrokerInfo, h hello) (net.Conn, *frameReader, topology.BrokerInfo, error) {
+	addr := discovery.Join(r.host, ps.cfg.DataPort)
+	nc, err := ps.hello.dial(ctx, r, ps.cfg.DataPort)
 	if err != nil {
 		return nil, nil, info, err
 	}
 	stop := context.AfterFunc(ctx, func() { _ = nc.Close() })
 	in := newHelloReader(nc)
-	h := ps.hello.greet(info.Ordinal)
-	h.Purpose = purpose
 	if err = writeHello(nc, h); err == nil {
 		h, err = readHello(in)
+		h.Relayed = r.isRelayed()
 	}
 	if err == nil && h.Refused != "" {
 		err = &refusal{reason: h.Refused, detail: h.Detail, theirs: true}
@@ -156,6 +166,8 @@ func (srv *server) serveData(nc *accepted) {
 	}
 	peer, no := topology.Ordinal(-1), (*refusal)(nil)
 	p, tunnel := purposeOf(h.Purpose), h.Purpose == tunnelPurpose && srv.tunnel != nil
+	relay := h.Purpose == relayPurpose && h.Target != nil
+	framed := p != 0 && srv.endpoints[p].handler != nil
 	switch {
 	case errors.Is(err, errMessage) || errors.Is(err, errFrame):
 		no = &refusal{reason: reasonMalformed, detail: err.Error()}
@@ -164,7 +176,10 @@ func (srv *server) serveData(nc *accepted) {
 			srv.hello.refused(-1, nc.RemoteAddr().String(), noHello)
 		}
 		return // the dialer has disconnected or is too slow
-	case !tunnel && (p == 0 || srv.endpoints[p].handler == nil):
+	case h.Purpose == probePurpose:
+		_ = writeHello(nc, srv.hello.probeHello(h.Broker.Ordinal)) // the dialer notices a failure
+		return
+	case !tunnel && !relay && !framed:
 		peer, no = h.Broker.Ordinal, &refusal{reason: reasonMalformed, detail: fmt.Sprintf("no handler for %q data connections", clip(h.Purpose))}
 	default:
 		peer = h.Broker.Ordinal
@@ -177,20 +192,24 @@ func (srv *server) serveData(nc *accepted) {
 		_ = writeHello(nc, answer) // the peer may be gone
 		return
 	}
+	if relay {
+		srv.serveRelay(nc, h.Broker, *h.Target)
+		return
+	}
 	if err := writeHello(nc, srv.hello.greet(peer)); err != nil {
 		return
 	}
 	_ = nc.SetDeadline(time.Time{})
 	srv.accepted.introduced(nc)
 	if tunnel {
-		srv.serveTunnel(nc, h.Broker)
+		srv.serveTunnel(nc, h.Broker, srv.tunnel)
 		return
 	}
 	in.grow(srv.opt.MaxFrameBytes)
 	c := newDataConn(nc.Conn, in, h.Broker, p, false, srv.endpoints[p], srv.opt.MaxFrameBytes)
 	c.crossZone = srv.crossZone(h.Broker, p.String())
 	srv.hello.greeted(peer, false)
-	srv.peers.heard(h.Broker, nc.RemoteAddr())
+	srv.peers.heard(h.Broker, h.source(nc))
 	srv.accepted.runAccepted(c)
 }
 

@@ -18,6 +18,7 @@
 //     package topology keep their identity across brokers.
 //   - A connection's frames arrive in order and checksummed, between Connected and Disconnected.
 //     Send queues are bounded in bytes, and sending never blocks.
+//   - A peer that only another broker can reach is up, through that broker (O23).
 //   - Every peer has its own goroutines and connections, so a slow one delays no other.
 //
 // Handlers are set before AcceptConnections. A frame handler that blocks stalls its connection.

@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/http"
 	"strconv"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -32,7 +33,8 @@ type gossiper struct {
 	rerouter *rerouter
 }
 
-// env holds what all parts of a gossiper share. Only work and withdrawal change once connections are open.
+// env holds what all parts of a gossiper share. Only work, withdrawal and brokenPaths change once
+// connections are open.
 type env struct {
 	cfg     conf.GossipConfig
 	opt     Options
@@ -43,7 +45,8 @@ type env struct {
 	ctx     context.Context // ends with Close
 	work    tracker
 
-	withdrawal atomic.Pointer[string] // the detail given to Withdraw, or nil
+	withdrawal  atomic.Pointer[string] // the detail given to Withdraw, or nil
+	brokenPaths sync.Map               // by ordinal, the incarnation that must not connect directly (O23)
 
 	self      func() topology.BrokerInfo
 	admit     func(topology.BrokerInfo) error
@@ -173,13 +176,7 @@ func (g *gossiper) IsHostStopped(o topology.Ordinal) bool {
 // Refuse implements Gossiper.
 func (g *gossiper) Refuse(peer topology.Ordinal, why error) {
 	g.log.Warn().Int("peer", int(peer)).AnErr("reason", why).Msg("disconnecting peer")
-	g.accepted.cutInbound(func(b topology.BrokerInfo) bool { return b.Ordinal == peer })
-	g.accepted.cutAccepted(func(b topology.BrokerInfo) bool { return b.Ordinal == peer })
-	if l := g.peers.link(peer); l != nil {
-		if s := l.session(); s != nil {
-			s.kill(downRefused)
-		}
-	}
+	g.peers.disconnect(peer)
 }
 
 // Close closes all connections and waits for all goroutines.

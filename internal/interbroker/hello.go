@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net"
 	"sync"
 	"time"
 
@@ -27,6 +28,11 @@ type hello struct {
 	Purpose  string              `json:"purpose,omitempty"` // of a data connection
 	Digest   *topology.Digest    `json:"digest,omitempty"`  // from version 2 on, on the gossip port (O13)
 
+	// From routingVersion on (O23).
+	Relayed bool         `json:"relayed,omitempty"` // the connection passes through another broker
+	Target  *relayTarget `json:"target,omitempty"`  // of a relay
+	Padding string       `json:"padding,omitempty"` // of a probe
+
 	Refused string `json:"refused,omitempty"` // the reason, in a response on the data port
 	Detail  string `json:"detail,omitempty"`
 }
@@ -36,6 +42,14 @@ const (
 	maxDataHello = 32 << 10 // bytes on the data port, where there is no digest
 	maxFeatures  = 64
 )
+
+// source returns the dialer's address, or an empty one if nc comes from a relay.
+func (h hello) source(nc net.Conn) net.Addr {
+	if h.Relayed {
+		return &net.TCPAddr{}
+	}
+	return nc.RemoteAddr()
+}
 
 // decodeHello makes the checks that do not depend on the recipient.
 func decodeHello(b []byte) (hello, error) {
@@ -74,6 +88,7 @@ const (
 	reasonTLS       = "tls"
 	reasonCrowd     = "crowd"     // too many connections without a hello; they get no response
 	reasonWithdrawn = "withdrawn" // the recipient has a stalled disk (O22)
+	reasonPath      = "path"      // the direct path carries no data (O23)
 	reasonFrame     = "frame"     // only in logs
 )
 
@@ -144,6 +159,10 @@ func (hs *handshaker) check(h hello, want topology.Ordinal, vouch func(topology.
 	if detail := hs.withdrawal.Load(); detail != nil {
 		return 0, &refusal{reason: reasonWithdrawn, detail: *detail}
 	}
+	if run, _ := hs.brokenPaths.Load(h.Broker.Ordinal); run == h.Broker.Run && !h.Relayed {
+		return 0, &refusal{reason: reasonPath, detail: fmt.Sprintf("broker %d cannot exchange large messages with the data port of broker %d",
+			self.Ordinal, h.Broker.Ordinal)}
+	}
 	if want < 0 {
 		if no := vouch(h.Broker); no != nil {
 			return 0, no
@@ -166,7 +185,7 @@ type refusalKey struct {
 // refused counts a rejection, and logs it once for each peer and reason until a hello succeeds.
 func (hs *handshaker) refused(peer topology.Ordinal, addr string, no *refusal) {
 	hs.metrics.refusal(no)
-	if no.theirs && no.reason != reasonWithdrawn && hs.onRefused != nil {
+	if no.theirs && no.reason != reasonWithdrawn && no.reason != reasonPath && hs.onRefused != nil {
 		hs.onRefused(peer, no.reason, no.detail)
 	}
 	if !hs.firstOf(refusalKey{peer, no.reason, no.theirs}) {

@@ -20,7 +20,7 @@ const (
 	downSilent    = "silent"    // no response to a ping within the failure timeout
 	downClosed    = "closed"    // the connection was reset, and redialing failed
 	downRestarted = "restarted" // another incarnation responds
-	downRefused   = "refused"   // by Refuse or Withdraw
+	downRefused   = "refused"   // by Refuse, Withdraw or a check of the path
 )
 
 // link keeps the connections that this broker dials to one peer, in a goroutine of its own.
@@ -42,6 +42,14 @@ type link struct {
 	stopped atomic.Bool   // the last dial found no process
 	suspect atomic.Bool   // leadership has changed since the last ping
 
+	// See path_check.go and relay.go.
+	doubt     chan struct{} // signals that the direct path needs a check
+	version   atomic.Int32  // of the last session
+	responses atomic.Uint64 // to pings and hellos
+	roundTrip atomic.Int64  // of the last successful ping, in nanoseconds
+	turn      atomic.Uint32 // selects the next third broker
+	relayed   atomic.Int32  // connections that this broker relays for the peer
+
 	refusal atomic.Pointer[refusal] // of the last dial, or nil
 
 	mu   sync.Mutex
@@ -52,7 +60,7 @@ type link struct {
 // session lasts from an accepted hello until its control connection ends.
 type session struct {
 	hello   *handshaker
-	host    string // that was dialed
+	route   route
 	info    topology.BrokerInfo
 	version int
 	control *clientConn // ownership, calls, pings
@@ -67,6 +75,7 @@ type session struct {
 
 func newLink(peers *peerSet, to topology.Ordinal) *link {
 	l := &link{peers: peers, to: to, kick: make(chan struct{}, 1), ping: make(chan struct{}, 1), info: topology.BrokerInfo{Ordinal: to}}
+	l.doubt = make(chan struct{}, 1)
 	l.tunnelDials = make(chan struct{}, maxTunnelDials)
 	for p := range l.data {
 		l.data[p].wake = make(chan struct{}, 1)
@@ -99,7 +108,10 @@ func (l *link) run() {
 	backoff := wait.Backoff{Min: backoffMin, Max: backoffMax}
 	down := time.Now()
 	defer l.peers.metrics.forget(l.to)
-	l.peers.metrics.peer(l.to, false)
+	l.peers.metrics.peer(l.to, nil)
+	checking, stopChecking := context.WithCancel(l.peers.ctx)
+	defer stopChecking()
+	l.peers.work.start(func() { l.checkPath(checking) })
 	var next *session
 	for l.peers.ctx.Err() == nil {
 		if next == nil {
@@ -110,6 +122,12 @@ func (l *link) run() {
 			}
 			var err error
 			next, err = l.find()
+			if mayBePathFault(err) && time.Since(down) >= l.peers.cfg.FailureTimeout {
+				next = l.findRelayed()
+			}
+			if next != nil {
+				err = nil
+			}
 			l.stopped.Store(isNotRunning(err))
 			if isWithdrawal(asRefusal(err)) {
 				down = time.Now() // a removed broker that has withdrawn still runs, and must be reported
@@ -136,6 +154,14 @@ func (l *link) run() {
 	if next != nil {
 		next.close()
 	}
+}
+
+// mayBePathFault reports whether a dial has failed in a way that a relay could avoid.
+func mayBePathFault(err error) bool {
+	if no := asRefusal(err); no != nil {
+		return no.reason == reasonPath
+	}
+	return err != nil
 }
 
 // isNotRunning reports whether a dial error shows that nothing listens at the address.
@@ -189,11 +215,11 @@ func (l *link) find() (*session, error) {
 	l.peers.mu.Lock()
 	came := l.came
 	l.peers.mu.Unlock()
-	s, err := l.connect(host, l.peers.cfg.FailureTimeout)
-	if err == nil || came == "" || isWithdrawal(asRefusal(err)) {
+	s, err := l.connect(route{to: l.to, host: host}, l.peers.cfg.FailureTimeout)
+	if err == nil || came == "" || came == host || isWithdrawal(asRefusal(err)) {
 		return s, err
 	}
-	s, again := l.connect(came, l.peers.cfg.FailureTimeout)
+	s, again := l.connect(route{to: l.to, host: came}, l.peers.cfg.FailureTimeout)
 	if again != nil {
 		return nil, err
 	}
@@ -201,21 +227,21 @@ func (l *link) find() (*session, error) {
 	return s, nil
 }
 
-// connect dials a host and exchanges hellos.
-func (l *link) connect(host string, timeout time.Duration) (*session, error) {
+// connect dials the peer and exchanges hellos.
+func (l *link) connect(r route, timeout time.Duration) (*session, error) {
 	if l.peers.withdrawal.Load() != nil {
 		l.refusal.Store(nil)
 		return nil, errWithdrawn
 	}
 	ctx, cancel := context.WithTimeout(l.peers.ctx, timeout+l.peers.opt.Patience())
 	defer cancel()
-	c, h, version, err := l.peers.hello.dialHello(ctx, l.to, host)
+	c, h, version, err := l.peers.hello.dialHello(ctx, r)
 	l.peers.metrics.connect("gossip", err)
 	l.refusal.Store(asRefusal(err))
 	if err != nil {
 		return nil, err
 	}
-	return &session{hello: l.peers.hello, host: host, info: h.Broker, version: version, control: c, dialing: make(chan struct{}, 1)}, nil
+	return &session{hello: l.peers.hello, route: r, info: h.Broker, version: version, control: c, dialing: make(chan struct{}, 1)}, nil
 }
 
 // serve reports the peer as up until it fails. It returns a session with the peer's next incarnation, if
@@ -235,6 +261,10 @@ func (l *link) serve(s *session) (next *session) {
 	l.set(s)
 	l.peers.cutOthers(s.info)
 	l.peers.log.Info().Int("peer", int(l.to)).Stringer("run", s.info.Run).Int("version", s.version).Msg("peer is up")
+	if s.route.isRelayed() {
+		l.peers.log.Warn().Int("peer", int(l.to)).Int("via", int(s.route.via.to)).Msg("peer is reachable only through another broker")
+		l.doubtPath()
+	}
 	for _, x := range l.peers.stateListeners() {
 		x.OnHostUp(s.info)
 	}
@@ -246,11 +276,11 @@ func (l *link) serve(s *session) (next *session) {
 	for {
 		reason = l.watch(s)
 		s.close()
-		if reason != downClosed || time.Since(began) < 2*l.peers.cfg.HeartbeatInterval || l.peers.ctx.Err() != nil {
+		if reason != downClosed || s.route.isRelayed() || time.Since(began) < 2*l.peers.cfg.HeartbeatInterval || l.peers.ctx.Err() != nil {
 			break
 		}
 		// One immediate attempt shows whether only this connection was reset.
-		again, err := l.connect(s.host, l.peers.cfg.FailureTimeout-l.peers.cfg.HeartbeatInterval)
+		again, err := l.connect(s.route, l.peers.cfg.FailureTimeout-l.peers.cfg.HeartbeatInterval)
 		if err == nil && sameRun(again.info, s.info) {
 			s, began = again, time.Now()
 			l.set(s)
@@ -282,9 +312,11 @@ func (l *link) set(s *session) {
 	l.sess = s
 	if s != nil {
 		l.info = s.info
+		l.version.Store(int32(s.version))
+		l.responses.Add(1)
 	}
 	l.mu.Unlock()
-	l.peers.metrics.peer(l.to, s != nil)
+	l.peers.metrics.peer(l.to, s)
 }
 
 // watch pings until the peer is down, and returns the reason.
@@ -306,7 +338,9 @@ func (l *link) watch(s *session) (reason string) {
 		l.peers.opt.OnPing(l.to, time.Since(sent))
 		switch {
 		case err == nil:
+			l.pinged(time.Since(sent))
 		case errors.Is(err, context.DeadlineExceeded):
+			l.doubtPath() // the ping may have waited behind a large call
 			return s.why(downSilent)
 		default:
 			return s.why(downClosed)
@@ -366,7 +400,7 @@ func (s *session) forwarding(ctx context.Context) (*clientConn, error) {
 	}
 	dial, cancel := context.WithTimeout(ctx, s.hello.cfg.FailureTimeout)
 	defer cancel()
-	c, h, _, err := s.hello.dialHello(dial, s.info.Ordinal, s.host)
+	c, h, _, err := s.hello.dialHello(dial, s.route)
 	s.hello.metrics.connect("gossip", err)
 	if err != nil {
 		return nil, err

@@ -12,6 +12,8 @@ import (
 // metrics of a Gossiper.
 type metrics struct {
 	up       *prometheus.GaugeVec
+	relayed  *prometheus.GaugeVec
+	relaying prometheus.Gauge
 	downs    *prometheus.CounterVec
 	connects *prometheus.CounterVec
 	refusals *prometheus.CounterVec
@@ -35,6 +37,8 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 	with := metric.With(reg)
 	m := &metrics{
 		up:       with.GaugeVec("skein_peer_up", "1 while the peer with this ordinal responds to this broker.", "peer"),
+		relayed:  with.GaugeVec("skein_peer_relayed", "1 while this broker reaches the peer with this ordinal only through another broker.", "peer"),
+		relaying: with.Gauge("skein_peer_relay_connections", "Connections that this broker relays between two peers; at most 1,024 for each dialer."),
 		downs:    with.CounterVec("skein_peer_downs_total", "Times that a peer went down, by reason: silent, closed, restarted, refused.", "reason"),
 		connects: with.CounterVec("skein_peer_connects_total", "Connections dialed to peers, by port (gossip, data) and result (ok, refused, failed).", "port", "result"),
 		refusals: with.CounterVec("skein_peer_refusals_total", "Interbroker connections rejected or closed before the handshake, by rejecting side (us, them) and reason.", "by", "reason"),
@@ -72,11 +76,14 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 	return m
 }
 
-func (m *metrics) peer(o topology.Ordinal, up bool) {
-	m.up.WithLabelValues(strconv.Itoa(int(o))).Set(metric.Of(up))
+// peer exports the state of a link. s is nil while the peer is down.
+func (m *metrics) peer(o topology.Ordinal, s *session) {
+	m.up.WithLabelValues(strconv.Itoa(int(o))).Set(metric.Of(s != nil))
+	m.relayed.WithLabelValues(strconv.Itoa(int(o))).Set(metric.Of(s != nil && s.route.isRelayed()))
 }
 
 func (m *metrics) forget(o topology.Ordinal) {
+	m.relayed.DeleteLabelValues(strconv.Itoa(int(o)))
 	m.up.DeleteLabelValues(strconv.Itoa(int(o)))
 }
 
@@ -105,7 +112,7 @@ func (m *metrics) brokenFrame(p Purpose) {
 // knownReason keeps peers from making labels.
 func knownReason(reason string) string {
 	switch reason {
-	case reasonCluster, reasonVersion, reasonOrdinal, reasonAdmission, reasonMalformed, reasonTwice, reasonTLS, reasonCrowd, reasonWithdrawn:
+	case reasonCluster, reasonVersion, reasonOrdinal, reasonAdmission, reasonMalformed, reasonTwice, reasonTLS, reasonCrowd, reasonWithdrawn, reasonPath:
 		return reason
 	}
 	return "other"

@@ -34,7 +34,7 @@ func TestThePage(t *testing.T) {
 	}
 	want("path", strings.TrimPrefix(pathCall, pathPrefix)+"<name>", strings.TrimPrefix(pathForward, pathPrefix)+"/<client path>",
 		"POST "+pathHello)
-	want("reason", reasonCluster, reasonVersion, reasonOrdinal, reasonAdmission, reasonMalformed, reasonTwice, reasonTLS, reasonCrowd, reasonWithdrawn)
+	want("reason", reasonCluster, reasonVersion, reasonOrdinal, reasonAdmission, reasonMalformed, reasonTwice, reasonTLS, reasonCrowd, reasonWithdrawn, reasonPath)
 	want("header", timeoutHeader, ForwardedHeader)
 	want("magic", dataMagic)
 	for p := Replication; p <= Streaming; p++ {

@@ -123,6 +123,16 @@ func (ps *peerSet) peersUp() []topology.Ordinal {
 	return up
 }
 
+// disconnect closes all connections with a peer.
+func (ps *peerSet) disconnect(peer topology.Ordinal) {
+	isPeer := func(b topology.BrokerInfo) bool { return b.Ordinal == peer }
+	ps.accepted.cutInbound(isPeer)
+	ps.accepted.cutAccepted(isPeer)
+	if s := ps.sessionOf(peer); s != nil {
+		s.kill(downRefused)
+	}
+}
+
 // cutOthers closes the connections from all of a broker's incarnations but the one that responds at its
 // address. An incarnation that has started since will dial again.
 func (ps *peerSet) cutOthers(info topology.BrokerInfo) {
@@ -186,7 +196,7 @@ func (ps *peerSet) vouch(info topology.BrokerInfo) *refusal {
 	if !listed {
 		return nil
 	}
-	again, err := l.connect(host, ps.cfg.FailureTimeout/2)
+	again, err := l.connect(route{to: l.to, host: host}, ps.cfg.FailureTimeout/2)
 	if err != nil {
 		return nil
 	}

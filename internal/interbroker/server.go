@@ -159,7 +159,7 @@ func (srv *server) serveHello(w http.ResponseWriter, r *http.Request, in *inboun
 	srv.accepted.welcome(in, h.Broker)
 	srv.hello.greeted(h.Broker.Ordinal, false)
 	writeJSON(w, srv.hello.greetWithDigest(h.Broker.Ordinal, version))
-	srv.peers.heard(h.Broker, in.nc.RemoteAddr())
+	srv.peers.heard(h.Broker, h.source(in.nc))
 	if version >= 2 && h.Digest != nil {
 		srv.hello.takeDigest(h.Broker.Ordinal, *h.Digest)
 	}

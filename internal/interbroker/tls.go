@@ -8,13 +8,13 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/base/certs"
-	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/discovery"
 )
 
 // dial connects to a port of a peer. If TLS is optional, it falls back to plaintext for a peer that
 // does not speak TLS, but not for one with an invalid certificate.
-func (hs *handshaker) dial(ctx context.Context, to topology.Ordinal, addr string) (net.Conn, error) {
-	nc, err := hs.dialTCP(ctx, addr)
+func (hs *handshaker) dial(ctx context.Context, r route, port int) (net.Conn, error) {
+	nc, err := hs.dialTCP(ctx, r, port)
 	if err != nil || !hs.opt.TLS.Enabled() {
 		return nc, err
 	}
@@ -25,15 +25,18 @@ func (hs *handshaker) dial(ctx context.Context, to topology.Ordinal, addr string
 	case ctx.Err() != nil:
 		return nil, err
 	case hs.opt.TLS.Optional && errors.Is(err, certs.ErrPlaintext):
-		return hs.dialTCP(ctx, addr)
+		return hs.dialTCP(ctx, r, port)
 	}
 	no := &refusal{reason: reasonTLS, detail: clip(err.Error())}
-	hs.refused(to, addr, no)
+	hs.refused(r.to, discovery.Join(r.host, port), no)
 	return nil, no
 }
 
-func (hs *handshaker) dialTCP(ctx context.Context, addr string) (net.Conn, error) {
-	nc, err := hs.opt.Dial(ctx, addr)
+func (hs *handshaker) dialTCP(ctx context.Context, r route, port int) (net.Conn, error) {
+	if r.isRelayed() {
+		return r.via.dialThrough(ctx, relayTarget{To: r.to, Port: port})
+	}
+	nc, err := hs.opt.Dial(ctx, discovery.Join(r.host, port))
 	if err != nil {
 		return nil, err
 	}

@@ -53,19 +53,19 @@ func (g *gossiper) DialTunnel(ctx context.Context, to topology.Ordinal) (net.Con
 
 // serveTunnel serves an accepted connection after the hellos. The dialer has waited for the
 // response, so no bytes of the tunnel were buffered with its hello.
-func (srv *server) serveTunnel(nc *accepted, from topology.BrokerInfo) {
+func (srv *server) serveTunnel(nc *accepted, from topology.BrokerInfo, serve func(net.Conn)) {
 	defer srv.accepted.addTunnel(nc.Conn, from)()
 	srv.accepted.mu.Lock()
 	delete(srv.accepted.conns, nc) // tunnels must not use up maxAccepted
 	srv.accepted.mu.Unlock()
-	srv.tunnel(nc.Conn)
+	serve(nc.Conn)
 }
 
 // addTunnel has a dialed or accepted tunnel closed when its peer goes down, or by remove.
 func (acc *acceptor) addTunnel(nc net.Conn, peer topology.BrokerInfo) (remove func()) {
-	socket := nc
-	if secured, ok := nc.(interface{ NetConn() net.Conn }); ok {
-		socket = secured.NetConn()
+	socket := withoutTLS(nc)
+	if relayed, ok := socket.(relayedConn); ok {
+		socket = withoutTLS(relayed.Conn)
 	}
 	// Undo tune. A client that is slow to read keeps a tunnel's window closed, which is no failure.
 	if tcp, ok := socket.(*net.TCPConn); ok {
@@ -86,4 +86,11 @@ func (acc *acceptor) addTunnel(nc net.Conn, peer topology.BrokerInfo) (remove fu
 		defer acc.mu.Unlock()
 		delete(acc.tunnels, nc)
 	}
+}
+
+func withoutTLS(nc net.Conn) net.Conn {
+	if secured, ok := nc.(interface{ NetConn() net.Conn }); ok {
+		return secured.NetConn()
+	}
+	return nc
 }

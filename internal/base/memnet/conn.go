@@ -58,6 +58,9 @@ func (s *stream) nextArrival() time.Time {
 	if len(s.unread) == 0 || s.link.isCut() {
 		return time.Time{}
 	}
+	if s.link.mtu > 0 && len(s.unread[0].data) > s.link.mtu {
+		return time.Time{}
+	}
 	return s.unread[0].arrival
 }
 

@@ -10,6 +10,7 @@ import (
 // link carries all connections between two hosts, in both directions.
 type link struct {
 	delay   time.Duration    // one way
+	mtu     int              // 0 for none
 	healed  chan struct{}    // nil unless the link is cut; closed when the cut ends
 	streams map[*stream]bool // those that can still be read
 }
@@ -44,12 +45,21 @@ func (n *Network) Cut(a, b string) {
 	}
 }
 
-// Heal ends all cuts and delays. Bytes that are in flight keep their time of arrival.
+// LimitPackets holds back each write of more than mtu bytes between two hosts until Heal, and with it
+// the rest of its connection.
+func (n *Network) LimitPackets(a, b string, mtu int) {
+	n.lock()
+	defer n.mu.Unlock()
+	n.link(netip.MustParseAddr(a), netip.MustParseAddr(b)).mtu = mtu
+}
+
+// Heal ends all cuts, limits and delays. Bytes that are in flight keep their time of arrival.
 func (n *Network) Heal() {
 	n.lock()
 	defer n.mu.Unlock()
 	for _, l := range n.links {
 		l.delay = 0
+		l.mtu = 0
 		if l.isCut() {
 			close(l.healed)
 			l.healed = nil
