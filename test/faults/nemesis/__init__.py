@@ -8,7 +8,8 @@ time, and also check that the cluster makes progress while it lasts.
     configs   the numbers of brokers and the storage settings that a run can have
     faults    the faults and how a round combines them
     impairments, slowdisk
-              hung and slow disks, packet loss and CPU throttling
+              hung and slow disks, broken networks and CPU throttling
+    overload  the scenario that counts elections while all brokers are short of CPU time
     progress, canaries
               the scenarios that check progress, and the clients that measure it
     moves     the scenario in which ranges move, and their copy never finishes

@@ -12,8 +12,8 @@ from pathlib import Path
 
 from . import libraries, scenario
 from .configs import CONFIGS
-from .impairments import IMPAIRMENTS
-from .progress import GRACE_SECONDS, MAX_PAUSE_SECONDS
+from .impairments import GRACE_SECONDS, IMPAIRMENTS
+from .progress import MAX_PAUSE_SECONDS
 
 ROOT_VARIABLE = "NEMESIS_ROOT"  # set for the process inside the namespace
 PASSED, VIOLATION, FAILED_TO_RUN = 0, 1, 2
@@ -33,13 +33,14 @@ def parse_arguments() -> scenario.Options:
     parser.add_argument("seconds", type=float, help="see --scenario")
     parser.add_argument(
         "--scenario",
-        choices=["combined", "impaired", "all-slow", "shrink", "unfinished-copy"],
+        choices=["combined", "impaired", "all-slow", "shrink", "unfinished-copy", "overload"],
         default="combined",
         help="combined (the default) starts rounds of random faults for the given seconds. The "
         "others also check progress while a fault lasts: impaired gives one broker at a time a "
         "fault for that long; all-slow slows every disk for that long; shrink scales five brokers "
         "with slow disks to three within that time; unfinished-copy moves ranges in five ways "
-        "while their history cannot be copied, holds each state that long, and needs Go and npm",
+        "while their history cannot be copied, holds each state that long, and needs Go and npm; "
+        "overload counts the elections under two loads that each last that long",
     )
     parser.add_argument(
         "--fault",
@@ -89,6 +90,8 @@ def parse_arguments() -> scenario.Options:
         parser.error("--sabotage needs --scenario combined")
     if options.scenario == "impaired" and size < 3:
         parser.error("--scenario impaired needs at least three brokers")
+    if options.scenario == "overload" and options.config != "three":
+        parser.error("--scenario overload needs --config three")
     if options.scenario == "shrink" and size != 5:
         parser.error("--scenario shrink needs --config five")
     if options.scenario != "combined" and options.seconds < shortest:
@@ -130,6 +133,8 @@ def main() -> None:
 
     root = tempfile.mkdtemp(prefix=f"nemesis-{options.seed}-")
     periods = len(options.faults or IMPAIRMENTS) if options.scenario == "impaired" else 1
+    if options.scenario == "overload":
+        periods = 3
     if options.scenario == "unfinished-copy":
         periods = 5
         try:

@@ -75,6 +75,7 @@ class Canaries:
         self.w = w
         self.interval_seconds = interval_seconds
         self.avoided_host = ""
+        self.padding = ""  # enlarges the records that are written over HTTP
         self.next_write = [0.0] * PARTITIONS
         self.max_age_seconds = math.inf  # an older record does not count as a success
         self.successes: dict[tuple[str, int], list[float]] = {}
@@ -159,7 +160,7 @@ class Canaries:
     def _write_and_read(self, partition: int) -> None:
         time.sleep(max(0, self.next_write[partition] - now()))
         self.next_write[partition] = now() + self.interval_seconds
-        value = {"sent": now()}
+        value: dict[str, Any] = {"sent": now(), "padding": self.padding}
         write = self.http("POST", f"/topic/{TOPIC}/messages?partition={partition}", value)
         if write.status != 200:
             return

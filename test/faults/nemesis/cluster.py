@@ -132,6 +132,10 @@ class Cluster:
         """Returns the file that holds the delay of a broker's syncs."""
         return self.root / f"sync{i}"
 
+    def read_control(self, i: int) -> Path:
+        """Likewise for its reads. The file must exist when the broker starts."""
+        return self.root / f"sync{i}.reads"
+
     def make_freezable(self, i: int) -> None:
         """Covers an unused disk with an ext4 image stored on it, since a tmpfs cannot be frozen."""
         image = self.disk(i) / "image"

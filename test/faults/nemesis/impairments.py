@@ -12,7 +12,12 @@ from typing import NamedTuple
 
 from .cluster import HOSTS, PEER_PORTS, Cluster, nft
 
+GRACE_SECONDS = 10  # how long the cluster may take to work around an impaired broker
+RELAYED = "relayed"  # the condition of a broker with a broken link
+
 LOSS_PERCENT = 30
+MTU = 1400
+HUNG_SECONDS, WORKING_SECONDS = 3, 7
 RUNNING_SECONDS, STOPPED_SECONDS = 0.015, 0.3
 
 # Freezes the file system mounted at $0 until the standard input is closed.
@@ -61,15 +66,63 @@ def frozen_disk(cluster: Cluster, i: int, _: random.Random) -> Iterator[str]:
 
 
 @contextmanager
-def packet_loss(cluster: Cluster, i: int, _: random.Random) -> Iterator[str]:
+def hung_reads(cluster: Cluster, i: int, _: random.Random) -> Iterator[str]:
+    cluster.read_control(i).write_text("inf")
+    try:
+        yield "reads of its logs block"
+    finally:
+        cluster.read_control(i).write_text("")
+
+
+@contextmanager
+def intermittent_hangs(cluster: Cluster, i: int, _: random.Random) -> Iterator[str]:
+    ended = threading.Event()
+
+    def hang() -> None:
+        while not ended.is_set():
+            with delayed_syncs(cluster, i, math.inf):
+                ended.wait(HUNG_SECONDS)
+            ended.wait(WORKING_SECONDS)
+
+    thread = threading.Thread(target=hang, daemon=True)
+    thread.start()
+    try:
+        yield f"syncs block for {HUNG_SECONDS} s, then work for {WORKING_SECONDS} s"
+    finally:
+        ended.set()
+        thread.join()
+
+
+@contextmanager
+def cut_link(cluster: Cluster, i: int, rng: random.Random) -> Iterator[str]:
+    other = rng.choice([peer for peer in range(cluster.size) if peer != i])
+    try:
+        cluster.cut(i, other, PEER_PORTS, replies=True)
+        cluster.cut(other, i, PEER_PORTS, replies=True)
+        yield f"its link to broker {other} is cut"
+    finally:
+        cluster.heal()
+
+
+def packet_loss(cluster: Cluster, i: int, _: random.Random) -> AbstractContextManager[str]:
+    match = f"numgen random mod 100 < {LOSS_PERCENT}"
+    return dropped_packets(i, match, f"{LOSS_PERCENT}% of the packets are lost")
+
+
+def wrong_mtu(cluster: Cluster, i: int, _: random.Random) -> AbstractContextManager[str]:
+    return dropped_packets(i, f"meta length > {MTU}", f"packets over {MTU} bytes are lost")
+
+
+@contextmanager
+def dropped_packets(i: int, match: str, description: str) -> Iterator[str]:
     """Drops packets in both directions of the broker's peer connections."""
     dialed = f"ct mark {i + 1}"
     accepted_in = f"ip daddr {HOSTS[i]} tcp dport {{ {PEER_PORTS} }}"
     accepted_out = f"ip saddr {HOSTS[i]} tcp sport {{ {PEER_PORTS} }}"
     try:
         for packets in (dialed, accepted_in, accepted_out):
-            nft(f"add rule ip t loss {packets} numgen random mod 100 < {LOSS_PERCENT} drop")
-        yield f"{LOSS_PERCENT}% of the packets are lost"
+            nft(f"add rule ip t loss {packets} {match} drop")
+        yield description
     finally:
         nft("flush chain ip t loss")
 
@@ -99,14 +152,19 @@ Inject = Callable[[Cluster, int, random.Random], AbstractContextManager[str]]
 
 class Impairment(NamedTuple):
     inject: Inject
-    cause: str  # as the cluster's status reports it
+    causes: list[str]  # of which the cluster's status must report one
+    grace_seconds: float = GRACE_SECONDS
 
 
 IMPAIRMENTS = {
-    "hung": Impairment(hung_disk, "disk-stalled"),
-    "slow": Impairment(slow_disk, "disk-slow"),
-    "loss": Impairment(packet_loss, "network"),
-    "cpu": Impairment(throttled_cpu, "cpu"),
-    "frozen": Impairment(frozen_disk, "disk-stalled"),
+    "hung": Impairment(hung_disk, ["disk-stalled"]),
+    "slow": Impairment(slow_disk, ["disk-slow"]),
+    "loss": Impairment(packet_loss, ["network"]),
+    "cpu": Impairment(throttled_cpu, ["cpu"]),
+    "frozen": Impairment(frozen_disk, ["disk-stalled"]),
+    "mtu": Impairment(wrong_mtu, ["network"]),
+    "link": Impairment(cut_link, [RELAYED]),
+    "reads": Impairment(hung_reads, ["disk-stalled"]),
+    "intermittent": Impairment(intermittent_hangs, ["disk-slow", "disk-stalled"], 30),
 }
-DEFAULT_IMPAIRMENTS = ["hung", "slow", "loss", "cpu"]
+DEFAULT_IMPAIRMENTS = [fault for fault in IMPAIRMENTS if fault != "frozen"]

@@ -11,11 +11,11 @@ from typing import Any
 from .canaries import Canaries
 from .clock import eventually, now, say
 from .cluster import HOSTS
-from .impairments import IMPAIRMENTS, delayed_syncs
+from .impairments import GRACE_SECONDS, IMPAIRMENTS, MTU, RELAYED, delayed_syncs
 from .workload import Workload
 
-GRACE_SECONDS = 10  # how long the cluster may take to work around an impaired broker
-MAX_PAUSE_SECONDS = 5  # at all other times
+LOADING_SECONDS = 15  # how long a new leader may be short of CPU time
+MAX_PAUSE_SECONDS = 5  # except at the start of an impairment
 SLOW_SYNC_SECONDS = 0.15  # when all disks are slow
 DOWN = "down"
 
@@ -28,9 +28,11 @@ def assign_victims(faults: list[str], size: int, seed: int) -> list[tuple[str, i
 
 
 def _condition(broker: dict[str, Any]) -> str:
-    """Returns the cause of a broker's impairment, DOWN, or "" if the status shows it as healthy."""
+    """Returns the cause of a broker's impairment, RELAYED, DOWN, or "" for a healthy one."""
     if "impaired" in broker:
         return str(broker["impaired"]["cause"])
+    if any("its link to" in trouble["what"] for trouble in broker.get("troubles", [])):
+        return RELAYED
     return "" if "version" in broker else DOWN
 
 
@@ -46,24 +48,32 @@ class Progress:
 
     def impair(self, fault: str, victim: int, seconds: float) -> None:
         """The other brokers must take over from an impaired one, and keep their own ranges."""
-        inject, cause = IMPAIRMENTS[fault]
+        inject, causes, grace_seconds = IMPAIRMENTS[fault]
+        seconds += grace_seconds - GRACE_SECONDS
+        keeps_serving = causes == [RELAYED]
+        expected = causes if keeps_serving else [*causes, DOWN]
         self.canaries.max_age_seconds = MAX_PAUSE_SECONDS  # the clients must also keep up
         self.await_leadership([victim])
+        if fault == "cpu":
+            time.sleep(LOADING_SECONDS)
         self._begin(fault)
-        self.canaries.avoided_host = HOSTS[victim]
+        self.canaries.avoided_host = "" if keeps_serving else HOSTS[victim]
+        self.canaries.padding = self.rng.randbytes(2 * MTU).hex() if fault == "mtu" else ""
         generations = self._generations()
         conditions: dict[str, float] = {}  # when the status first showed each
         with inject(self.cluster, victim, self.rng) as description:
             say(f"fault {fault} at broker {victim}: {description}")
             while self._elapsed() < seconds:
                 time.sleep(0.5)
-                overdue = self._elapsed() > GRACE_SECONDS
+                overdue = self._elapsed() > grace_seconds
                 condition = self._conditions().get(victim, "no response")
                 conditions.setdefault(condition or "healthy", round(self._elapsed(), 1))
-                self._check_pauses(GRACE_SECONDS)
-                if overdue and condition not in (cause, DOWN):
+                self._check_pauses(grace_seconds)
+                if overdue and condition not in expected:
                     self._violate("the status hides a fault", f"it shows {condition or 'health'}")
-                if overdue and cause == "disk-stalled":
+                if overdue and not keeps_serving and victim in self._leaders():
+                    self._violate("an impaired broker leads", f"broker {victim}")
+                if overdue and causes == ["disk-stalled"]:
                     self._check_probes(victim, ready=False)
             self._check_leaders_stayed(generations, victim)
             self._report_pauses()
@@ -104,11 +114,10 @@ class Progress:
         self._await_health()
 
     def await_leadership(self, brokers: list[int]) -> None:
-        def without_range() -> set[int]:
-            leaders = {r["generation"]["leader"] for r in self._status("ranges")}
-            return set(brokers) - leaders
+        self._await_none("brokers without a range", lambda: set(brokers) - self._leaders())
 
-        self._await_none("brokers without a range", without_range)
+    def _leaders(self) -> set[int]:
+        return {r["generation"]["leader"] for r in self._status("ranges")}
 
     def _begin(self, fault: str) -> None:
         """Waits until all canaries work, which connects the Kafka clients to every leader."""

@@ -26,6 +26,7 @@ from .libraries import READERS, Library
 from .lookups import Lookups
 from .moves import SLOWEST_COPY, Moves
 from .operations import DOOMED, Operations
+from .overload import Overload
 from .progress import Progress, assign_victims
 from .receipts import Receipts
 from .registers import Offsets, Users
@@ -77,10 +78,15 @@ def run(options: Options, root: Path) -> History:
     victims = assign_victims(options.faults or DEFAULT_IMPAIRMENTS, config.sizes[0], options.seed)
     for i in {victim for fault, victim in victims if fault == "frozen"}:
         cluster.make_freezable(i)
+    for fault, victim in victims:
+        if fault == "reads" and options.scenario == "impaired":
+            cluster.read_control(victim).touch()
     try:
         cluster.resize(config.sizes[0])
         _repeat(history, cluster.supervise, lambda: w.running, 0.5 + w.rest_seconds)
-        if options.runs("protocols"):
+        if options.scenario == "overload":
+            Overload(w).run(options.seconds)
+        elif options.runs("protocols"):
             _run_workload(w, options, nemesis, victims)
         else:
             with history.outage():

@@ -5,6 +5,8 @@
 The file CONTROL holds the delay of each sync in seconds, and may change at any time. "inf" holds
 all syncs, and a missing or empty file releases them. Needs Linux 5.19 or later.
 
+If the file CONTROL.reads exists at the start, it likewise holds the delay of each read of a log.
+
 This process installs a seccomp filter and then becomes the command, so signals and the exit status
 need no forwarding. The filter reports each sync call to a child, which lets it continue when due.
 """
@@ -22,6 +24,7 @@ import time
 # System call numbers. The sync calls are fsync, fdatasync, msync and syncfs.
 SECCOMP_CALL = {"x86_64": 317, "aarch64": 277}
 SYNC_CALLS = {"x86_64": (74, 75, 26, 306), "aarch64": (82, 83, 227, 267)}
+READ_CALL = {"x86_64": 17, "aarch64": 67}  # pread64
 
 # From linux/prctl.h, linux/filter.h and linux/seccomp.h.
 PR_SET_NO_NEW_PRIVS = 38
@@ -37,10 +40,12 @@ NOTIF_FLAG_CONTINUE = 1
 RECHECK_SECONDS = 0.05  # how soon held calls notice a change of the control file
 
 
-def install_filter() -> int:
+def install_filter(reads: bool) -> int:
     """Returns the descriptor that reports the sync calls of this process."""
     machine = os.uname().machine
-    calls = SYNC_CALLS[machine]
+    calls = list(SYNC_CALLS[machine])
+    if reads:
+        calls.append(READ_CALL[machine])
     instructions = [(BPF_LOAD, 0, 0, 0)]  # the call's number
     for i, number in enumerate(calls):
         instructions.append((BPF_JUMP_IF_EQUAL, len(calls) - i, 0, number))
@@ -66,11 +71,32 @@ def read_delay(control: str) -> float:
         return 0
 
 
+def control_of(notification: bytes, control: str) -> str:
+    """Returns the file that holds the delay of a call."""
+    _, thread, _, number, _, _, descriptor = struct.unpack_from("QIIiIQQ", notification)
+    if number != READ_CALL[os.uname().machine]:
+        return control
+    is_log = "/data/" in os.readlink(f"/proc/{thread}/fd/{descriptor}")
+    return control + ".reads" if is_log else os.devnull
+
+
+def release_due(listener: int, held: list[tuple[float, bytes]], delay: float) -> float:
+    """Returns the seconds until the calls that remain must be checked again."""
+    cutoff = time.monotonic() - delay
+    while held and held[0][0] <= cutoff:
+        _, call_id = held.pop(0)
+        response = call_id + struct.pack("qiI", 0, 0, NOTIF_FLAG_CONTINUE)
+        with contextlib.suppress(FileNotFoundError):
+            fcntl.ioctl(listener, IOCTL_NOTIF_SEND, response)
+    return min(held[0][0] - cutoff, RECHECK_SECONDS) if held else RECHECK_SECONDS
+
+
 def delay_calls(listener: int, control: str) -> None:
     """Returns when the command has exited. An ioctl fails with ENOENT if its call has ended."""
     poller = select.poll()
     poller.register(listener, select.POLLIN)
-    held: list[tuple[float, bytes]] = []  # the arrival and id of each call, oldest first
+    # By control file, the arrival and id of each call, oldest first.
+    held: dict[str, list[tuple[float, bytes]]] = {}
     timeout_ms: float | None = None
     while True:
         for _, events in poller.poll(timeout_ms):
@@ -78,15 +104,11 @@ def delay_calls(listener: int, control: str) -> None:
                 return
             with contextlib.suppress(FileNotFoundError):
                 notification = fcntl.ioctl(listener, IOCTL_NOTIF_RECV, bytes(NOTIF_BYTES))
-                held.append((time.monotonic(), notification[:8]))
+                calls = held.setdefault(control_of(notification, control), [])
+                calls.append((time.monotonic(), notification[:8]))
 
-        cutoff = time.monotonic() - read_delay(control)
-        while held and held[0][0] <= cutoff:
-            _, call_id = held.pop(0)
-            response = call_id + struct.pack("qiI", 0, 0, NOTIF_FLAG_CONTINUE)
-            with contextlib.suppress(FileNotFoundError):
-                fcntl.ioctl(listener, IOCTL_NOTIF_SEND, response)
-        timeout_ms = 1000 * min(held[0][0] - cutoff, RECHECK_SECONDS) if held else None
+        waits = [release_due(listener, held[file], read_delay(file)) for file in held if held[file]]
+        timeout_ms = 1000 * min(waits) if any(held.values()) else None
 
 
 def main() -> None:
@@ -101,7 +123,7 @@ def main() -> None:
         if listeners:
             delay_calls(listeners[0], control)
         return
-    socket.send_fds(parent, [b"."], [install_filter()])
+    socket.send_fds(parent, [b"."], [install_filter(os.path.exists(control + ".reads"))])
     os.execvp(command[0], command)
 
 
