@@ -18,6 +18,14 @@ var ageCycles = flag.Int("age-cycles", 0, "run TestO13StateLevelsOff for so many
 // stateSize is the size of the keys and values in a local database.
 type stateSize struct{ keys, bytes int }
 
+func peak(sizes []stateSize) (highest stateSize) {
+	for _, size := range sizes {
+		highest.keys = max(highest.keys, size.keys)
+		highest.bytes = max(highest.bytes, size.bytes)
+	}
+	return highest
+}
+
 // stateSize leaves out the records of disks, of which each replaced disk adds one for good (O12).
 func (b *broker) stateSize() (size stateSize) {
 	err := b.disk.kv.Scan(nil, func(key, value []byte) error {
@@ -71,8 +79,10 @@ func TestO13StateLevelsOff(t *testing.T) {
 			sizes = append(sizes, size)
 			t.Logf("cycle %d: %d generations so far; broker 0 stores %d keys and %d bytes", cycle+1, len(s.check.gens), size.keys, size.bytes)
 		}
-		// Steady growth would double the size from the middle to the end.
-		middle, last := sizes[cycles/2-1], sizes[cycles-1]
+		// Steady growth would double the size from the middle to the end. Peaks are compared, because
+		// the order of a cycle's decisions determines how far they fold.
+		middle := peak(sizes[:cycles/2])
+		last := peak(sizes[cycles/2:])
 		s.expect(last.keys <= middle.keys*5/4 && last.bytes <= middle.bytes*5/4, "the database keeps growing: %v", sizes)
 		s.scaleAndRestart(5)
 	})
