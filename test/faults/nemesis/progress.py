@@ -71,7 +71,7 @@ class Progress:
                 self._check_pauses(grace_seconds)
                 if overdue and condition not in expected:
                     self._violate("the status hides a fault", f"it shows {condition or 'health'}")
-                if overdue and not keeps_serving and victim in self._leaders():
+                if overdue and not keeps_serving and victim in self._range_leaders():
                     self._violate("an impaired broker leads", f"broker {victim}")
                 if overdue and causes == ["disk-stalled"]:
                     self._check_probes(victim, ready=False)
@@ -114,9 +114,9 @@ class Progress:
         self._await_health()
 
     def await_leadership(self, brokers: list[int]) -> None:
-        self._await_none("brokers without a range", lambda: set(brokers) - self._leaders())
+        self._await_none("brokers without a range", lambda: set(brokers) - self._range_leaders())
 
-    def _leaders(self) -> set[int]:
+    def _range_leaders(self) -> set[int]:
         return {r["generation"]["leader"] for r in self._status("ranges")}
 
     def _begin(self, fault: str) -> None:
