@@ -49,7 +49,7 @@ var maxFolioBytes = int64(os.Getpagesize()) * int64(os.Getpagesize()/8)
 
 // canPin reports whether the segment's flushed batches qualify for pins.
 func (v view) canPin() bool {
-	_, isOS := v.handle.File.(*vfs.OSFile)
+	isOS := vfs.AsOSFile(v.handle.File) != nil
 	return vfs.CanSendFile && isOS && !v.zeroBadBlocks && v.log.compaction.Load() == nil
 }
 
@@ -112,7 +112,7 @@ func (ps *Pins) Release() {
 func (p *Pin) SendFile(to syscall.RawConn, pos int64, n int) (sent int, _ error) {
 	err := to.Write(func(socket uintptr) (done bool) {
 		for sent < n && p.latest.log.cfg.Now().Before(p.expires) {
-			moved, err := p.file.Handle.File.(*vfs.OSFile).SendFile(socket, pos+int64(sent), n-sent)
+			moved, err := vfs.AsOSFile(p.file.Handle.File).SendFile(socket, pos+int64(sent), n-sent)
 			if moved <= 0 {
 				return err != syscall.EAGAIN // Load or the next write reports a lasting error
 			}

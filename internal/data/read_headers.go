@@ -125,7 +125,7 @@ func (v view) verifiedUntil(from topology.Offset) topology.Offset {
 	}
 	// Unless appends explain it, a later modification time means that another program wrote to the file.
 	if appended := v.until == v.end && v.end > found.logEnd; !appended {
-		if modified, err := v.handle.File.(*vfs.OSFile).ModTime(); err != nil || modified.After(found.since) {
+		if modified, err := vfs.AsOSFile(v.handle.File).ModTime(); err != nil || modified.After(found.since) {
 			return from
 		}
 	}

@@ -200,7 +200,8 @@ func (m *Monitor) advance(now time.Time, lag time.Duration) {
 
 	lag = max(lag, gap-l.tick)
 	m.trackPauses(lag)
-	if lag >= l.queued {
+	// A short queue cannot explain a disk on which every probe is slow.
+	if lag >= max(l.queued, m.probes.fastest/outlierRatio) {
 		l.count(&m.starved, previous, elapsed)
 	}
 	if lag >= l.late {

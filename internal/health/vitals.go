@@ -78,8 +78,9 @@ func countable(wait, deadline time.Duration) time.Duration { return min(wait, de
 
 // probeWindow holds the recent disk probes.
 type probeWindow struct {
-	probes []probe
-	median time.Duration
+	probes  []probe
+	fastest time.Duration
+	median  time.Duration
 }
 
 type probe struct {
@@ -95,5 +96,6 @@ func (w *probeWindow) add(latest probe, window time.Duration) {
 		times[i] = p.took
 	}
 	slices.Sort(times)
+	w.fastest = times[0]
 	w.median = times[len(times)/2]
 }

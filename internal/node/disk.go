@@ -45,6 +45,7 @@ func (n *node) openDisk() error {
 	}
 	n.store, err = data.Open(data.Config{
 		Dir:           dir,
+		FS:            n.watch.timedFS(),
 		KV:            n.db,
 		Now:           n.wallClock,
 		Age:           func(t time.Time) time.Duration { return n.ages.Age(t) },

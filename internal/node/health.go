@@ -1,26 +1,52 @@
 package node
 
 import (
+	"cmp"
+	"fmt"
 	"maps"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/skeinmq/skein/internal/base/stopwatch"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data/vfs"
 	"github.com/skeinmq/skein/internal/health"
 	"github.com/skeinmq/skein/internal/ownership"
 )
 
+// healthWatch holds the measurements that do not belong to another component.
+type healthWatch struct {
+	fs    vfs.FS // Config.FS
+	reads stopwatch.Set
+	clock *health.Clock
+}
+
+func (w *healthWatch) plainFS() vfs.FS { return cmp.Or[vfs.FS](w.fs, vfs.OS{}) }
+func (w *healthWatch) timedFS() vfs.FS { return vfs.TimeReads(w.plainFS(), &w.reads) }
+
 func (n *node) makeHealth() error {
+	n.watch.clock = health.NewClock(health.ClockConfig{
+		Calls: n.calls,
+		Now:   n.wallClock,
+		Peers: func() []topology.Ordinal {
+			return slices.DeleteFunc(cluster{n}.Live(), func(o topology.Ordinal) bool {
+				peer, _ := n.gossip.Peer(o)
+				return peer.Levels.Supported < topology.Level7
+			})
+		},
+		Logger:     n.component("health"),
+		Registerer: n.registry,
+	})
 	n.health = health.New(health.Config{
 		Self:           n.members.Self(),
 		FailureTimeout: n.cfg.FailureTimeout,
 		Calls:          n.calls,
 		Probe:          n.diskProbe(),
-		DiskWait:       func() time.Duration { return max(n.owner.DiskWait(), n.replica.DiskWait()) },
+		DiskWait:       func() time.Duration { return max(n.owner.DiskWait(), n.replica.DiskWait(), n.watch.reads.Oldest()) },
 		Ranges: func() (pairs []health.Pair, leads int) {
 			for _, route := range n.owner.Routes() {
 				pairs = health.AppendPair(pairs, &route.Generation, n.members.Self())
@@ -38,7 +64,7 @@ func (n *node) makeHealth() error {
 }
 
 func (n *node) diskProbe() func() error {
-	return health.FileProbe(vfs.OS{}, filepath.Join(n.cfg.DataDir, "probe"))
+	return health.FileProbe(n.watch.plainFS(), filepath.Join(n.cfg.DataDir, "probe"))
 }
 
 func (n *node) healthChanged(a health.Assessment) {
@@ -51,14 +77,35 @@ func (n *node) healthChanged(a health.Assessment) {
 }
 
 // impairments returns the impaired brokers among this one, its neighbors and the peers that have
-// withdrawn (O22). It does not block.
+// withdrawn (O22) or are disconnected for a broken path (O23). It does not block.
 func (n *node) impairments() map[topology.Ordinal]topology.Impairment {
 	found := map[topology.Ordinal]topology.Impairment{}
 	maps.Copy(found, n.health.Assessment().Impaired)
+	for _, fault := range n.gossip.PathFaults() {
+		if !fault.Relayed {
+			detail := fmt.Sprintf("it responds to pings, but broker %d cannot exchange large packets with its data port", n.members.Self())
+			found[fault.Peer] = topology.Impairment{Cause: topology.CauseNetwork, Detail: detail}
+		}
+	}
 	for o, detail := range n.gossip.WithdrawnPeers() {
 		found[o] = topology.Impairment{Cause: topology.CauseDiskStalled, Detail: detail}
 	}
 	return found
+}
+
+// troubles returns what an operator should fix although this broker serves.
+func (n *node) troubles() []topology.Trouble {
+	var links []topology.Trouble
+	for _, fault := range n.gossip.PathFaults() {
+		if fault.Relayed {
+			links = append(links, topology.Trouble{
+				What: fmt.Sprintf("its link to broker %d is broken, so broker %d relays their traffic", fault.Peer, fault.Via),
+				Do:   "Check the routes, firewall rules and MTU between the two hosts. They reconnect by themselves.",
+			})
+		}
+	}
+	slices.SortFunc(links, func(a, b topology.Trouble) int { return cmp.Compare(a.What, b.What) })
+	return slices.Concat(n.rejections.troubles(), links, n.watch.clock.Troubles())
 }
 
 var impairedDesc = prometheus.NewDesc("skein_broker_impaired",

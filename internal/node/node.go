@@ -88,6 +88,7 @@ type node struct {
 	replica    *replication.Runner
 	owner      *ownership.Runner
 	health     *health.Runner
+	watch      healthWatch
 	events     owner // for replication; set with owner
 	members    *lifecycle.Membership
 	levels     *lifecycle.Levels
@@ -169,6 +170,7 @@ func openNode(cfg Config, members discovery.Discoverer, lock *localdb.DirLock) (
 	}
 	n.registry = adminhttp.NewRegistry(n.diskStalled)
 	n.quorum.n = n
+	n.watch.fs = cfg.FS
 	n.members = &lifecycle.Membership{Discoverer: members, Logger: n.log}
 	n.members.Dynamic, _ = members.(*discovery.Members)
 	n.registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
@@ -216,7 +218,7 @@ func (n *node) serve(ctx context.Context) error {
 	return layered(ctx,
 		n.essential(parallel(n.store.Run, n.watchDatabase, n.tls.reload, n.checkObjectStore, optional(n.endpoints != nil, n.endpoints.Run))),
 		n.essential(n.replica.Run),
-		n.essential(parallel(n.owner.Run, n.ages.Run, n.health.Run, n.runGossip, n.watchRoutes, n.members.Watch)),
+		n.essential(parallel(n.owner.Run, n.ages.Run, n.health.Run, n.watch.clock.Run, n.runGossip, n.watchRoutes, n.members.Watch)),
 		n.awaitStopBarrier,
 		n.essential(n.logs.Times.Run),
 		n.essential(n.coalescer.Run),

@@ -43,6 +43,8 @@ type Config struct {
 	WallClock func() time.Time
 	// ReserveFS, if set, holds the reserve file and reports the free space of the disk.
 	ReserveFS vfs.FS
+	// FS, if set, replaces the file system of the logs and of the disk probe.
+	FS vfs.FS
 
 	// Opened, if set, is called once all ports are bound.
 	Opened func(Endpoints)

@@ -129,7 +129,7 @@ func (n *node) makeAdmin() (*admin.Admin, error) {
 		Decided:     n.replica.Decided,
 		DecidedEnd:  n.logs.Led().DecidedEnd,
 		Others:      cluster{n}.peerStatuses,
-		Troubles:    n.rejections.troubles,
+		Troubles:    n.troubles,
 		Impairments: n.impairments,
 		Ends:        n.consumers.Admin.Ends,
 		Peers:       cluster{n},

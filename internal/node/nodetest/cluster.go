@@ -18,6 +18,7 @@ import (
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/placement"
 	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/data/vfs"
 	"github.com/skeinmq/skein/internal/node"
 )
 
@@ -29,6 +30,9 @@ const settleTimeout = 5 * time.Minute
 type Cluster struct {
 	Network memnet.Network
 	HTTP    *http.Client // connects from ClientHost
+
+	// Disks replaces the file systems of brokers, from their next start on.
+	Disks map[int]vfs.FS
 
 	t     testing.TB
 	dir   string
@@ -125,6 +129,7 @@ func (c *Cluster) Start(i int, flags ...string) {
 	host := c.Host(i)
 	c.Network.Up(host)
 	cfg := node.Config{
+		FS:          c.Disks[i],
 		ObjectStore: c.store,
 		WallClock:   c.Machine(i).now,
 		ReserveFS:   limitedFS{machine: c.Machine(i)},

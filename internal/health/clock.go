@@ -1,0 +1,131 @@
+package health
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/rs/zerolog"
+	"github.com/skeinmq/skein/internal/base/metric"
+	"github.com/skeinmq/skein/internal/base/wait"
+	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/interbroker/call"
+)
+
+const (
+	clockInterval  = 15 * time.Second
+	clockWitnesses = 4 // peers
+	// maxClockOffset is far beyond the error of NTP, and enough to disturb leases and delays of jobs.
+	maxClockOffset = 5 * time.Second
+)
+
+// ClockConfig configures a Clock.
+type ClockConfig struct {
+	Calls *call.Set
+	Now   func() time.Time          // reads the wall clock
+	Peers func() []topology.Ordinal // the live peers that have a Clock
+
+	Logger     zerolog.Logger
+	Registerer prometheus.Registerer // nil: metrics are not exported
+}
+
+// Clock reports a wall clock that jumps, or differs from those of most peers. It moves no range.
+type Clock struct {
+	cfg    ClockConfig
+	read   call.Call[call.None, clockReading]
+	offset atomic.Int64 // nanoseconds ahead of the peers
+}
+
+type clockReading struct {
+	UnixMS int64 `json:"unixMs"`
+}
+
+// NewClock returns a Clock and registers its peer call. It starts nothing.
+func NewClock(cfg ClockConfig) *Clock {
+	c := &Clock{cfg: cfg}
+	c.read = call.NewFrom(cfg.Calls, "cluster/clock", func(context.Context, topology.Ordinal, call.None) (clockReading, error) {
+		return clockReading{cfg.Now().UnixMilli()}, nil
+	})
+	metric.With(cfg.Registerer).GaugeFunc("skein_clock_offset_seconds",
+		"How far this broker's clock is known to be ahead of most of its peers'; negative if it is behind.",
+		func() float64 { return time.Duration(c.offset.Load()).Seconds() })
+	return c
+}
+
+// Run compares the clocks until ctx ends.
+func (c *Clock) Run(ctx context.Context) error {
+	for {
+		began := time.Now()
+		wall := c.cfg.Now().Round(0) // without its monotonic reading
+		if !wait.Sleep(ctx, clockInterval) {
+			return nil
+		}
+		c.compare(ctx)
+		step := c.cfg.Now().Sub(wall) - time.Since(began)
+		if step.Abs() >= maxClockOffset {
+			c.cfg.Logger.Warn().Dur("step", step).Msg("clock has jumped")
+		}
+	}
+}
+
+func (c *Clock) compare(ctx context.Context) {
+	peers := c.cfg.Peers()
+	peers = peers[:min(len(peers), clockWitnesses)]
+	results := call.Each(peers, func(peer topology.Ordinal) (time.Duration, error) { return c.offsetFrom(ctx, peer) })
+	var offsets []time.Duration
+	for _, r := range results {
+		if r.Err == nil {
+			offsets = append(offsets, r.Value)
+		}
+	}
+	offset := majorityOffset(offsets)
+	previous := time.Duration(c.offset.Swap(int64(offset)))
+	if offset.Abs() >= maxClockOffset && previous.Abs() < maxClockOffset {
+		c.cfg.Logger.Error().Dur("offset", offset).Msg("clock differs from those of the other brokers")
+	}
+}
+
+// offsetFrom returns the part of the difference to a peer's clock that the call's duration cannot explain.
+func (c *Clock) offsetFrom(ctx context.Context, peer topology.Ordinal) (time.Duration, error) {
+	sent := c.cfg.Now().Truncate(time.Millisecond)
+	reading, err := c.read.At(ctx, peer, call.None{})
+	if err != nil {
+		return 0, err
+	}
+	theirs := time.UnixMilli(reading.UnixMS)
+	if theirs.Before(sent) {
+		return sent.Sub(theirs), nil
+	}
+	return min(0, c.cfg.Now().Sub(theirs)), nil
+}
+
+// majorityOffset returns the largest offset, in either direction, that more than half of the offsets reach.
+func majorityOffset(offsets []time.Duration) time.Duration {
+	if len(offsets) == 0 {
+		return 0
+	}
+	slices.Sort(offsets)
+	if ahead := offsets[(len(offsets)-1)/2]; ahead > 0 {
+		return ahead
+	}
+	return min(0, offsets[len(offsets)/2])
+}
+
+// Troubles describes a wrong clock for the cluster status.
+func (c *Clock) Troubles() []topology.Trouble {
+	offset := time.Duration(c.offset.Load())
+	if offset.Abs() < maxClockOffset {
+		return nil
+	}
+	direction := "ahead of"
+	if offset < 0 {
+		direction = "behind"
+	}
+	return []topology.Trouble{{
+		What: fmt.Sprintf("its clock is %v %s the other brokers'", offset.Abs().Round(time.Second), direction),
+		Do:   "Check the host's time synchronization. Timestamps, delays and schedules follow the clock of their leader.",
+	}}
+}
