@@ -45,7 +45,6 @@ func (f faultyFile) ReadAt(b []byte, off int64) (int, error) {
 
 // withFaultyDisk restarts the victim, which also empties its caches.
 func withFaultyDisk(t *testing.T, test func(cluster, *faultyDisk)) {
-	integration.Simulation(t)
 	nodetest.Bubble(t, func(t *testing.T) {
 		c := start(t, 3)
 		disk := &faultyDisk{}
@@ -59,6 +58,7 @@ func withFaultyDisk(t *testing.T, test func(cluster, *faultyDisk)) {
 }
 
 func TestHungRead(t *testing.T) {
+	integration.Simulation(t)
 	withFaultyDisk(t, func(c cluster, disk *faultyDisk) {
 		disk.readHang.Store(int64(recoveryTime))
 		go func() { _, _ = c.at(victim).Try("GET /v1/topic/jobs/partitions/5/records?offset=0", "") }()
@@ -68,6 +68,7 @@ func TestHungRead(t *testing.T) {
 }
 
 func TestIntermittentHangs(t *testing.T) {
+	integration.Simulation(t)
 	withFaultyDisk(t, func(c cluster, disk *faultyDisk) {
 		for period := range 4 {
 			next := time.Now().Add(10 * time.Second)

@@ -14,7 +14,6 @@ import (
 const mtu = 1400
 
 func onThreeAndFive(t *testing.T, test func(cluster)) {
-	integration.Simulation(t)
 	for _, size := range []int{3, 5} {
 		t.Run(fmt.Sprint(size, " brokers"), func(t *testing.T) {
 			nodetest.Bubble(t, func(t *testing.T) { test(start(t, size)) })
@@ -23,6 +22,7 @@ func onThreeAndFive(t *testing.T, test func(cluster)) {
 }
 
 func TestBrokerWithAWrongMTU(t *testing.T) {
+	integration.Simulation(t)
 	onThreeAndFive(t, func(c cluster) {
 		for peer := range c.Size() {
 			c.Network.LimitPackets(c.Host(victim), c.Host(peer), mtu)
@@ -37,6 +37,7 @@ func TestBrokerWithAWrongMTU(t *testing.T) {
 }
 
 func TestOneCutLink(t *testing.T) {
+	integration.Simulation(t)
 	onThreeAndFive(t, func(c cluster) {
 		c.Network.Cut(c.Host(0), c.Host(victim))
 		c.outlastBrokenLink()
@@ -44,6 +45,7 @@ func TestOneCutLink(t *testing.T) {
 }
 
 func TestOneLinkWithAWrongMTU(t *testing.T) {
+	integration.Simulation(t)
 	onThreeAndFive(t, func(c cluster) {
 		c.Network.LimitPackets(c.Host(0), c.Host(victim), mtu)
 		c.outlastBrokenLink()
