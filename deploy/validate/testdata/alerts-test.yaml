@@ -229,6 +229,35 @@ tests:
               summary: Broker 1 is impaired (disk-stalled).
               runbook_url: https://github.com/skeinmq/skein/blob/main/docs/troubleshooting.md#a-broker-is-impaired
 
+  - name: an alert survives changes of cause, and ends with the last
+    interval: 30s
+    input_series:
+      - {series: 'skein_broker_impaired{job="skein",ordinal="1",cause="disk-slow"}', values: 1 1 0 1 1 0 1 1 0 0 0}
+      - {series: 'skein_broker_impaired{job="skein",ordinal="1",cause="disk-stalled"}', values: 0 0 1 0 0 1 0 0 1 0 0}
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="SkeinBrokerImpaired",alertstate="firing",cause="disk-slow"})
+        eval_time: 4m
+        exp_samples: [{labels: '{}', value: 1}]
+      - expr: ALERTS{alertname="SkeinBrokerImpaired"}
+        eval_time: 5m
+        exp_samples: []
+
+  - name: faults that move no range
+    interval: 1m
+    input_series:
+      - {series: 'up{job="skein",instance="a"}', values: 1x10}
+      - {series: 'skein_broker_stall_ratio{job="skein",instance="a",cause="cpu"}', values: 0.3x10}
+      - {series: 'skein_peer_relayed{job="skein",instance="a",peer="1"}', values: 1x10}
+      - {series: 'skein_clock_offset_seconds{job="skein",instance="a"}', values: -60x10}
+      - {series: 'skein_clock_offset_seconds{job="skein",instance="b"}', values: 1x10}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 8m
+        exp_samples:
+          - {labels: '{alertname="SkeinBrokerStalling"}', value: 1}
+          - {labels: '{alertname="SkeinPeerRelayed"}', value: 1}
+          - {labels: '{alertname="SkeinClockWrong"}', value: 1}
+
   - name: what a withdrawn broker cannot reach is no outage
     interval: 1m
     input_series:

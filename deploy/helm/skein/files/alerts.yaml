@@ -19,14 +19,41 @@ groups:
           summary: The broker cannot reach broker {{ $labels.peer }}.
           runbook_url: https://github.com/skeinmq/skein/blob/main/docs/troubleshooting.md#a-broker-is-down
 
-      # A broker and its peers all report it, and one alert is enough.
+      # A broker and its peers all report it, and one alert is enough. A recent cause counts for as long as
+      # the broker has any, so that a change of cause does not restart the wait.
       - alert: SkeinBrokerImpaired
-        expr: max by (namespace, service, ordinal, cause) (skein_broker_impaired{job="skein"}) == 1
+        expr: >-
+          max by (namespace, service, ordinal, cause) (max_over_time(skein_broker_impaired{job="skein"}[5m])) == 1
+          and on (namespace, service, ordinal) skein_broker_impaired{job="skein"} == 1
         for: 1m
         labels: {severity: warning}
         annotations:
           summary: Broker {{ $labels.ordinal }} is impaired ({{ $labels.cause }}).
           runbook_url: https://github.com/skeinmq/skein/blob/main/docs/troubleshooting.md#a-broker-is-impaired
+
+      - alert: SkeinBrokerStalling
+        expr: avg_over_time(skein_broker_stall_ratio{job="skein"}[5m]) > 0.1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The work of {{ $labels.instance }} keeps stalling ({{ $labels.cause }}).
+          runbook_url: https://github.com/skeinmq/skein/blob/main/docs/troubleshooting.md#a-broker-is-impaired
+
+      - alert: SkeinPeerRelayed
+        expr: skein_peer_relayed{job="skein"} == 1
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: The link from {{ $labels.instance }} to broker {{ $labels.peer }} is broken.
+          runbook_url: https://github.com/skeinmq/skein/blob/main/docs/troubleshooting.md#a-link-is-broken
+
+      - alert: SkeinClockWrong
+        expr: abs(skein_clock_offset_seconds{job="skein"}) >= 5
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: The clock of {{ $labels.instance }} differs from those of its peers.
+          runbook_url: https://github.com/skeinmq/skein/blob/main/docs/troubleshooting.md#a-clock-is-wrong
 
       # A pod without an address has no `up` series at all.
       - alert: SkeinClusterDown
