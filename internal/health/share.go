@@ -11,7 +11,7 @@ type Share float64
 
 const (
 	stallingShare Share = 0.1  // a broker below it is healthy
-	impairedShare Share = 0.25 // no single stall reaches it
+	impairedShare Share = 0.25 // no single operation reaches it
 	maxShare      Share = 0.4  // bounds how long a verdict outlasts its fault
 )
 
