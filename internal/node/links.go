@@ -46,6 +46,11 @@ func (n *node) makeLinks() (err error) {
 			return err
 		}
 	}
+	if n.dialSource != nil {
+		for i := range cfg.Links {
+			cfg.Links[i].DialWith(n.dialSource)
+		}
+	}
 	n.links = links.New(cfg)
 	n.handleCalls(n.links.Calls())
 	return nil

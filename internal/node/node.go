@@ -153,6 +153,8 @@ type node struct {
 
 	listen func(addr string) (net.Listener, error)                  // Config.Listen
 	dial   func(ctx context.Context, addr string) (net.Conn, error) // Config.Dial
+
+	dialSource func(ctx context.Context, network, addr string) (net.Conn, error) // Config.DialSource
 }
 
 // openNode recovers the data directory and binds all ports, without serving. On failure it closes
@@ -163,7 +165,7 @@ func openNode(cfg Config, members discovery.Discoverer, lock *localdb.DirLock) (
 		log:     cfg.Logger.With().Int("broker", int(members.Self())).Logger(),
 		started: time.Now(), run: uuid.New(), now: replication.BootClock(),
 		loaded: make(chan struct{}), broken: make(chan struct{}),
-		listen: cfg.Listen, dial: cfg.Dial, wallClock: cfg.WallClock, reserveFS: cfg.ReserveFS,
+		listen: cfg.Listen, dial: cfg.Dial, dialSource: cfg.DialSource, wallClock: cfg.WallClock, reserveFS: cfg.ReserveFS,
 	}
 	if n.wallClock == nil {
 		n.wallClock = time.Now

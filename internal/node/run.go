@@ -46,6 +46,9 @@ type Config struct {
 	// FS, if set, replaces the file system of the logs and of the disk probe.
 	FS vfs.FS
 
+	// DialSource, if set, replaces TCP for the connections of links, except those to a schema registry.
+	DialSource func(ctx context.Context, network, addr string) (net.Conn, error)
+
 	// Opened, if set, is called once all ports are bound.
 	Opened func(Endpoints)
 

@@ -34,11 +34,12 @@ type Cluster struct {
 	// Disks replaces the file systems of brokers, from their next start on.
 	Disks map[int]vfs.FS
 
-	t     testing.TB
-	dir   string
-	flags []string
-	store objectstore.Store
-	epoch int // of the broker list
+	t      testing.TB
+	dir    string
+	flags  []string
+	store  objectstore.Store
+	source *Cluster // of its links, or nil
+	epoch  int      // of the broker list
 
 	mu      sync.Mutex
 	size    int       // of the broker list
@@ -59,8 +60,21 @@ func StartCluster(t testing.TB, size int, flags ...string) *Cluster {
 func StartClusterWithStore(t testing.TB, size int, store objectstore.Store, flags ...string) *Cluster {
 	t.Helper()
 	c := &Cluster{t: t, dir: t.TempDir(), flags: flags, store: store}
+	return c.launch(size)
+}
+
+// StartStandby is like StartCluster for a cluster whose links reach source. The links file names the
+// addresses that the brokers of source have in their own network.
+func StartStandby(t testing.TB, source *Cluster, size int, flags ...string) *Cluster {
+	t.Helper()
+	c := &Cluster{t: t, dir: t.TempDir(), flags: flags, source: source}
+	return c.launch(size)
+}
+
+func (c *Cluster) launch(size int) *Cluster {
+	c.t.Helper()
 	c.HTTP = &http.Client{Transport: &http.Transport{DialContext: c.Dial, MaxIdleConnsPerHost: 64}}
-	t.Cleanup(c.close)
+	c.t.Cleanup(c.close)
 	c.Scale(size)
 	c.AwaitSettled()
 	return c
@@ -135,6 +149,9 @@ func (c *Cluster) Start(i int, flags ...string) {
 		ReserveFS:   limitedFS{machine: c.Machine(i)},
 		Listen:      c.Network.Listen,
 		Dial:        func(ctx context.Context, addr string) (net.Conn, error) { return c.Network.Dial(ctx, host, addr) },
+	}
+	if c.source != nil {
+		cfg.DialSource = c.source.Dial
 	}
 	identity := []string{
 		"--brokers-file=" + c.listFile(), fmt.Sprint("--ordinal=", i), "--bind=" + host,
