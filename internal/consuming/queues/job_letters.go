@@ -55,7 +55,9 @@ func applyLetter(job *topology.Job, letter *core.DeadLetter) {
 	job.Deliveries = letter.Deliveries
 	job.Reason = letter.Error
 	job.Failure = letter.Failure
-	job.EndedAt = letter.DiedAt
+	if !job.HasRunTime() { // the history has the exact end, and a letter can be written much later
+		job.EndedAt = letter.DiedAt
+	}
 	if letter.Failure != nil {
 		job.Worker = letter.Failure.Worker
 	}

@@ -412,9 +412,10 @@ test("inspect a queue whose webhook fails", async () => {
   assert.equal(await page.locator("main [name=do]").count(), 0);
   await inspect("queue-letters-read-only");
   await follow("Jobs");
-  await see("User:viewer needs read on group");
+  await see('{"image":1}');
   await see(`busy ${MARKUP}`);
-  await inspect("jobs-denied");
+  assert.equal(await page.locator("main [name=do]").count(), 0);
+  await inspect("jobs-read-only");
   await page.goto(`${MONITOR_URL}/ui/groups`);
   await see(queue); // the list refreshes, and the queue has no page before the monitor's next sample
   await follow(queue);
