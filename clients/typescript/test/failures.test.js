@@ -17,7 +17,7 @@ check("two bugs with one message", async (queue) => {
   await client.declareQueue(queue, queue, { maxDeliveries: 1 });
   const [mail, , done] = await client.produceBatch(queue, [{ value: "mail" }, { value: "export" }, { value: "done" }]);
   const stop = new AbortController();
-  /** @type {import("skeinmq").Handler<unknown>} */
+  /** @param {import("skeinmq").Job} job */
   const handler = (job) => {
     try {
       if (job.value === "mail") sendMail();
