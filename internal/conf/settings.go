@@ -123,6 +123,7 @@ type Settings struct {
 	AllowedOrigins      []string      // web origins that may use the whole API; "*" is all
 	StreamOrigins       []string      // of web pages that may read streams; "*" is all
 	SQSURL              string        // that the URLs of SQS queues begin with; empty means the request's host
+	SQSEncryptedVolumes bool          // the operator declares that stored records are encrypted
 
 	Auth Auth
 

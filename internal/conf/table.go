@@ -254,6 +254,8 @@ var table = slices.Concat(
 		matching(regexp.MustCompile(`^(https?://[^/?#@\s]+/?)?$`), text("sqs-url", "", "a URL without a path, such as `https://sqs.example:9250`",
 			"Address that the URLs of SQS queues begin with. By default it is the scheme and `Host` of each request. "+
 				"Set it behind a proxy that terminates TLS.", func(s *Settings) *string { return &s.SQSURL })),
+		onOff("sqs-encrypted-volumes", "false", "Declare that the brokers' volumes and archive are encrypted, so that SQS queues accept "+
+			"`SqsManagedSseEnabled=true`. The broker encrypts nothing itself.", func(s *Settings) *bool { return &s.SQSEncryptedVolumes }),
 	),
 	tlsSettings,
 	authSettings,

@@ -104,8 +104,8 @@ type AppendRequest struct {
 
 // WritesRequest holds independent writes to one topic.
 type WritesRequest struct {
-	// Writes is not empty. Each has Records with exactly one record, and none of SharedKey, Rejection,
-	// UnstableKeys, ExpectedOffset and Stream.
+	// Writes is not empty. Each has Records with exactly one record, and none of Rejection,
+	// ExpectedOffset and Stream. Writes with SharedKey are one sequence, which ends at its first invalid write.
 	Writes []*AppendRequest
 	// Ordered keeps the order of writes with the same key, or without a key and with the same Partition,
 	// through failures: if a retry could cure the failure of one, the later ones fail too.

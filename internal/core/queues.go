@@ -78,6 +78,15 @@ type ReceiveRequest struct {
 	Acks []string
 	// AsyncAcks lets the response leave slow Acks unconfirmed, so that they hold back no job.
 	AsyncAcks bool
+
+	// These serve SQS clients, and have no effect below topology.Level7.
+
+	// KeyBatches lets a response have several records of a key, in a queue with key order (Q6).
+	KeyBatches bool
+	// Attempt, if set, makes a repeated request return the records that it still has leases of.
+	Attempt string
+	// Lingers is LeaseHolder.Lingers.
+	Lingers bool
 }
 
 // ReceiveResult is the response to a ReceiveRequest.
@@ -128,6 +137,11 @@ type Settlement struct {
 	// Delay is the wait before the redelivery, or the new lease from now. nil means the queue's setting.
 	Delay  *time.Duration `json:"delay,omitempty"`
 	Reason string         `json:"reason,omitempty"` // of a failure; at most MaxNackReason bytes
+
+	// AnyDelivery lets an earlier receipt stand for the latest one, in the topic with the queue's name.
+	AnyDelivery bool `json:"anyDelivery,omitempty"`
+	// Lingers applies LeaseHolder.Lingers to a VerdictExpire, as to a deadline.
+	Lingers bool `json:"lingers,omitempty"`
 	// Failure has no worker, which the leader adds. Below topology.Level7 it is ignored.
 	Failure *topology.Failure `json:"failure,omitempty"`
 }
@@ -207,6 +221,8 @@ type LeaseHolder struct {
 	// another broker.
 	Session bool
 	Worker  string // a name for operators; at most topology.MaxWorkerName bytes
+	// Lingers means that a record whose last lease expires can be acknowledged until a receive reaches it.
+	Lingers bool
 }
 
 // LeaseRequest asks for records from several partitions. MaxRecords is strict. The first record may

@@ -11,6 +11,8 @@ import (
 //
 // SQS's producers look queues up too, so these operations need only describe on the topic.
 type SQSQueues interface {
+	SQSMoves
+
 	// FindSQSQueue returns the current definition.
 	FindSQSQueue(ctx context.Context, c Caller, name string) (SQSQueue, error)
 	// CachedSQSQueue is like FindSQSQueue, but the result has no tags and no retention. It may miss the last
@@ -20,7 +22,7 @@ type SQSQueues interface {
 	CountSQSQueue(ctx context.Context, c Caller, name string) (topology.QueueCounts, error)
 	// ListSQSQueues returns the definitions by name, without Queue.SQS. It reads no ledger.
 	ListSQSQueues(ctx context.Context, c Caller) ([]topology.Queue, error)
-	// DeleteSQSQueue is like Queues.DeleteQueue, but first deletes an owned topic that no other queue reads.
+	// DeleteSQSQueue is like Queues.DeleteQueue, but first deletes an owned topic that no other queue or group reads.
 	// It needs the permissions to delete both.
 	DeleteSQSQueue(ctx context.Context, c Caller, name string) error
 }

@@ -20,7 +20,7 @@ func (n *node) makeCore() (err error) {
 	n.handleCalls(jobs.Calls())
 	n.makeSchedules(jobs)
 	n.core = core.Broker{
-		Jobs: jobs, DeadLetters: n.deadLetters, SQSQueues: queues.NewSQS(n.queues, n.catalogue),
+		Jobs: jobs, DeadLetters: n.deadLetters, SQSQueues: queues.NewSQS(n.queues, n.catalogue, currentGroups{n.admin, n}),
 		Appender: n.producer, Outbox: n.outbox, Schedules: n.schedules,
 		Fetcher: n.reads, Streams: n.consumers.Streamer,
 		Logs:   n.reads.LeaderLogs(n.store, logStarts{n}, n.leases),

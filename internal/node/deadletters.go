@@ -17,7 +17,7 @@ func (n *node) makeDeadLetters(retrier *queues.Retrier) {
 	n.deadLetters = dlq.New(dlq.Config{
 		Self: n.members.Self(), Cluster: cluster{n}, FeatureLevel: n.featureLevel,
 		Topics: n.catalogue, Queues: n.queues, Retrier: retrier, Reads: n.reads, Appender: n.producer,
-		IndexBytes: n.cfg.QueueMemory / 2, Registerer: n.registry,
+		SQSQueues: n.queues.Leader, IndexBytes: n.cfg.QueueMemory / 2, Registerer: n.registry,
 	})
 	n.handleCalls(retrier.Calls())
 	n.handleCalls(n.deadLetters.Calls())

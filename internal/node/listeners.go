@@ -117,6 +117,7 @@ func (n *node) sqsServer() *sqs.Server {
 	return sqs.NewServer(sqs.Config{
 		Broker: n.core, Records: n.consumerAPI(), FeatureLevel: n.featureLevel,
 		Guard: n.guard, Gate: &n.listeners.gate, Origins: n.cfg.AllowedOrigins, BaseURL: n.cfg.SQSURL,
+		EncryptedVolumes: n.cfg.SQSEncryptedVolumes, Registerer: n.registry,
 	})
 }
 

@@ -31,6 +31,7 @@ func (n *node) makeQueues() error {
 		IsFull:       n.isFull, Age: n.ages.Age, CheckName: n.checkQueueName, PlanSeek: n.consumers.Admin.PlanSeek,
 		Members: func(queue string) []topology.GroupMember { return n.shareGroups.Members(queue) },
 		Backlog: n.archiver.Backlog, Compaction: n.store.Compaction,
+		Broker:    func() core.Broker { return n.core },
 		CheckPush: webhooks.Check,
 		PushStatus: func(q topology.Queue, owner *core.PushOwner, topic string) topology.PushStatus {
 			return n.push.Status(q, owner, topic)

@@ -144,6 +144,9 @@ func (n *node) makeServices() (err error) {
 		AdmitJobs: func(t topology.Topic, p topology.Partition, finishing bool) error {
 			return n.queues.Leader.AdmitRecords(&t, p, finishing)
 		},
+		PurgedEnd: func(ctx context.Context, log topology.LogID) (topology.Offset, error) {
+			return n.queues.Leader.PurgedEnd(ctx, log)
+		},
 		Mirrors: func() producing.Mirrors { return n.links },
 		Logger:  n.log, Registerer: n.registry,
 	})

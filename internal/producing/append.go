@@ -44,6 +44,10 @@ type ProducerConfig struct {
 	// records. It is required if a topic can have retainUnsettled, and called only for such a topic.
 	AdmitJobs func(t topology.Topic, p topology.Partition, finishing bool) error
 
+	// PurgedEnd returns the offset below which shared keys no longer match, in a log that this broker leads.
+	// It is nil if there are no queues.
+	PurgedEnd func(context.Context, topology.LogID) (topology.Offset, error)
+
 	// Mirrors is required if a topic can follow a link. It is created later than the Producer.
 	Mirrors func() Mirrors
 

@@ -150,6 +150,13 @@ func (p *Producer) learnGrowth(ctx context.Context, t *topology.Topic, partition
 func (p *Producer) claimKey(ctx context.Context, at *destination, known int, mark *dedup.Mark, records int,
 	await func(done <-chan struct{}) error) (*dedup.Entry, *dedup.Claim, error) {
 	entry, claim, err := p.keysFor(mark).Claim(ctx, at.log, at.pinned, mark, records, await)
+	if entry != nil && mark.Shared && p.cfg.PurgedEnd != nil {
+		mark.Floor, err = p.cfg.PurgedEnd(ctx, at.log)
+		if err != nil {
+			return nil, nil, err
+		}
+		entry, claim, err = p.sharedKeys.Claim(ctx, at.log, at.pinned, mark, records, await)
+	}
 	if claim != nil {
 		if t, _ := p.cfg.Topics.Lookup(at.name); t.ID == at.log.Topic && known < knownPartitions(&t) {
 			claim.Abandon()

@@ -82,6 +82,8 @@ var fields = map[string]fate{
 	"queue.id":              {restore: "a restore can add topics to a queue that exists"},
 	"queue.pushOwner":       {restore: "the queue is restored paused, and pushes for its creator"},
 	"queue.configOnly":      leftOut("false for any queue that has a topic"),
+	"queue.moves":           leftOut("a task runs in the cluster that started it, and its messages stay in their queue"),
+	"queue.tombstone":       leftOut("only a deleted queue has one"),
 	"queue.revision":        ofTheCluster,
 	"queue.subscriptions":   ofTheCluster,
 	"queue.dropped":         ofTheCluster,

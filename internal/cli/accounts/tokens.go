@@ -74,6 +74,7 @@ func (a commands) tokensCreateCommand() *cobra.Command {
 func (a commands) tokensRevokeCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "revoke ID", Aliases: []string{"delete", "rm"}, Short: "Revoke a token",
+		Long:    "Revoke a token by its ID, or an SQS key by its access key ID.",
 		Example: `  broker tokens revoke "$(jq -r .id token.json)"`,
 		Args:    cobra.ExactArgs(1),
 		RunE: a.conn.Run(func(ctx context.Context, client *apiclient.Client, args []string) error {

@@ -23,7 +23,7 @@ func (co *Coordinator) plan(ctx context.Context, old *catalog.Definition, revisi
 		Name: r.Name, ID: uuid.New(), Creator: r.Principal, Kafka: r.Kafka, ConfigOnly: true, QueueSettings: topology.DefaultQueueSettings(r.Name, r.Kafka),
 	}}
 	switch {
-	case r.Delete && old != nil && old.Deleted: // a repeat
+	case r.Delete && old != nil && old.Deleted && !old.Synced: // a repeat
 		return changeResult{Definition: old}, nil
 	case exists && isReplacement(old, r):
 		return changeResult{Definition: old}, nil
@@ -47,11 +47,16 @@ func (co *Coordinator) plan(ctx context.Context, old *catalog.Definition, revisi
 		}
 	}
 	if r.Delete {
+		err := co.leaveTombstone(ctx, d)
+		if err != nil {
+			return result, err
+		}
 		d.Deleted, d.Topics, d.Subscriptions, d.Dropped = true, nil, nil, slices.Concat(d.Dropped, d.Subscriptions)
 	} else if err := co.edit(ctx, d, revision, r); err != nil {
 		return result, err
 	}
 	followRestoredTopic(d, r)
+	succeedTombstone(d, old, revision, r)
 	if exists && reflect.DeepEqual(d, old) {
 		return changeResult{Definition: old}, nil
 	}
@@ -117,6 +122,12 @@ func (co *Coordinator) edit(ctx context.Context, d *catalog.Definition, revision
 	}
 	if err := editSQS(d, &before, r.SQS); err != nil {
 		return err
+	}
+	if r.Move != nil {
+		d.Moves, err = r.Move.applyTo(d.Moves)
+		if err != nil {
+			return err
+		}
 	}
 	changesOwner := r.PushOwner != nil || d.Push != before.Push
 	if changesOwner && co.cfg.FeatureLevel() >= topology.Level6 {

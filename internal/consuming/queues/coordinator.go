@@ -23,6 +23,7 @@ import (
 type Coordinator struct {
 	*peers
 	catalogs *statelog.Driver[*catalog.Machine]
+	movers   movers
 }
 
 func newCoordinator(pr *peers, memory *fair.Pool) *Coordinator {
@@ -30,7 +31,7 @@ func newCoordinator(pr *peers, memory *fair.Pool) *Coordinator {
 		Name: feature, Level: topology.Level5, Topic: topology.QueuesTopic,
 		New: func(topology.Partition) *catalog.Machine { return catalog.New(memory, minLogBytes) },
 	})
-	return &Coordinator{peers: pr, catalogs: catalogs}
+	return &Coordinator{peers: pr, catalogs: catalogs, movers: movers{slots: pr.cfg.newPool("sqs_move_tasks", maxRunningMoves)}}
 }
 
 // members returns the Kafka members of a queue, if this broker coordinates it.
@@ -158,7 +159,7 @@ func (co *Coordinator) sync(ctx context.Context, d *catalog.Definition) (failure
 }
 
 // reconcile finishes the changes that did not reach every ledger, and follows topics that have grown or
-// were created again.
+// were created again. It also resumes move tasks.
 func (co *Coordinator) reconcile(ctx context.Context) {
 	if !slices.ContainsFunc(co.catalogs.Shards(), func(shard *statelog.Shard[*catalog.Machine]) bool { return shard.Bytes() > 0 }) {
 		return
@@ -173,7 +174,10 @@ func (co *Coordinator) reconcile(ctx context.Context) {
 			_, err = co.handleChange(attempt, changeRequest{QueueChange: core.QueueChange{Name: d.Name, ConfigOnly: true}})
 		} else if !d.Synced {
 			err = co.sync(attempt, d)
+		} else if d.Tombstone != nil {
+			err = co.expireTombstone(attempt, d)
 		}
+		co.resumeMove(d)
 		if cancel(); err != nil {
 			co.cfg.Logger.Debug().Err(err).Str("queue", d.Name).Msg("cannot update the partitions of a queue; will retry")
 		}

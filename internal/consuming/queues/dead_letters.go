@@ -39,6 +39,10 @@ func (ld *Leader) writeLetter(ctx context.Context, log topology.LogID, l *ledger
 	if l.Queue.KafkaConfigs[core.ShareLetterTopicConfig] == l.Queue.DeadLetterTopic {
 		letter.Omitted = toKafkaLetter(&record, t.Name, log.Partition, l)
 	}
+	err = ld.applyRedrivePolicies(ctx, &letter, l.Queue.DeadLetterTopic)
+	if err != nil {
+		return err
+	}
 	_, err = letter.Write(ctx, ld.cfg.DeadLetters, l.Queue.DeadLetterTopic)
 	return err
 }

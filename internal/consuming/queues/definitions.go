@@ -35,6 +35,8 @@ type changeRequest struct {
 	Restore *topology.Queue `json:"restore,omitempty"`
 	// IfOwns, if set, limits Delete to a queue that owns the topic with this ID. It needs topology.Level6.
 	IfOwns uuid.UUID `json:"ifOwns,omitzero"`
+	// Move, if set, changes the queue's move tasks. It needs topology.Level7.
+	Move *moveChange `json:"move,omitempty"`
 }
 
 // requireLevel rejects settings that an older coordinator would drop from a restore, or call unknown.

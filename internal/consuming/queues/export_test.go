@@ -68,7 +68,7 @@ func (s *Service) LoseChanges(ctx context.Context, queue string) (failure error)
 
 // WithTopics returns a copy of v whose topic catalog is wrapped.
 func (v *SQS) WithTopics(wrap func(SQSTopics) SQSTopics) *SQS {
-	return &SQS{v.peers, v.cached, wrap(v.topics)}
+	return &SQS{v.peers, v.cached, wrap(v.topics), v.groups}
 }
 
 // LeaderView is what a partition's leader knows during a change of leader.

@@ -75,6 +75,8 @@ type Config struct {
 	PlanSeek func(ctx context.Context, group string, r topology.SeekRequest, from map[topology.Partition]topology.Offset) ([]topology.PositionChange, error)
 	// Members returns the Kafka members of a queue that this broker coordinates.
 	Members func(queue string) []topology.GroupMember
+	// Broker returns the operations that clients get, with their access checks. Move tasks use them.
+	Broker func() core.Broker
 
 	// CheckPush rejects a queue that may not push its topics to the webhook that it names.
 	CheckPush func(*topology.Queue) error

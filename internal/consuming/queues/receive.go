@@ -85,6 +85,10 @@ func (s *Service) newReceiver(c core.Caller, r core.ReceiveRequest) (*receiver, 
 			return nil, err
 		}
 	}
+	if s.cfg.FeatureLevel() < topology.Level7 {
+		r.Attempt = ""
+		r.Lingers = false
+	}
 	r.Clamp(s.cfg.Reads.Limits)
 	rc := &receiver{s: s, caller: c, ReceiveRequest: r}
 	if len(r.Acks) > 0 {
@@ -97,6 +101,12 @@ func (s *Service) newReceiver(c core.Caller, r core.ReceiveRequest) (*receiver, 
 
 // search asks leaders until one grants leases, or all of them have none.
 func (rc *receiver) search(ctx context.Context) (dispatch.Result, error) {
+	if rc.Attempt != "" {
+		err := rc.repeatAttempt(ctx)
+		if err != nil || rc.hasLeases() {
+			return dispatch.Result{}, err
+		}
+	}
 	create := !rc.MustExist
 	if create && len(rc.Topics) > 1 {
 		subscribed, err := rc.subscribeAll(ctx)
@@ -111,9 +121,14 @@ func (rc *receiver) search(ctx context.Context) (dispatch.Result, error) {
 	})
 }
 
-// ask implements dispatch.Request.Lease. The call outlasts the worker's connection, so that its leases can
-// be released.
+// ask implements dispatch.Request.Lease.
 func (rc *receiver) ask(ctx context.Context, source dispatch.Source, create bool) dispatch.Reply {
+	return rc.askFor(ctx, source, leaseRequest{MustExist: !create})
+}
+
+// askFor calls a leader with the MustExist and Repeat of mode. The call outlasts the worker's connection, so that
+// its leases can be released.
+func (rc *receiver) askFor(ctx context.Context, source dispatch.Source, mode leaseRequest) dispatch.Reply {
 	t, err := rc.s.topic(ctx, topicRef{TopicID: source.TopicID})
 	if err != nil {
 		return dispatch.Reply{Err: err}
@@ -124,8 +139,9 @@ func (rc *receiver) ask(ctx context.Context, source dispatch.Source, create bool
 	}
 	ctx = context.WithoutCancel(ctx)
 	r := leaseRequest{
-		Queue: rc.Queue, topicRef: topicRef{t.Name, t.ID}, Principal: rc.caller.Principal, ID: newLeaseID(),
-		Lease: rc.Lease, MaxRecords: rc.MaxRecords, MaxBytes: memory.ResponseBytes(rc.MaxBytes), MustExist: !create,
+		Queue: rc.Queue, topicRef: topicRef{t.Name, t.ID}, Principal: rc.caller.Principal, ID: rc.newLeaseID(),
+		Lease: rc.Lease, MaxRecords: rc.MaxRecords, MaxBytes: memory.ResponseBytes(rc.MaxBytes),
+		MustExist: mode.MustExist, Repeat: mode.Repeat, KeyBatches: rc.KeyBatches, Lingers: rc.Lingers,
 		Worker: rc.Worker, Above: rc.topicsAbove(t.Name), IgnoreSuspects: rc.IgnoreSuspects,
 	}
 	began := time.Now()
@@ -142,7 +158,7 @@ func (rc *receiver) ask(ctx context.Context, source dispatch.Source, create bool
 		return dispatch.Reply{Led: result.Led, Paused: result.Paused, Err: err}
 	}
 	reply := dispatch.Reply{GotJobs: true, Head: headOf(result.Partitions), Took: time.Since(began)}
-	leased := &leases{leaseResult: result, topic: t, id: r.ID, memory: memory}
+	leased := &leases{leaseResult: result, topic: t, id: cmp.Or(result.RepeatedID, r.ID), memory: memory}
 	if !rc.keep(leased) {
 		rc.release(ctx, leased, 0)
 	}
@@ -307,7 +323,8 @@ func (rc *receiver) fill(response *fetch.Response, work *fetch.Scratch, leased *
 // release ends the leases of all but the first sent records, without counting their deliveries.
 func (rc *receiver) release(ctx context.Context, leased *leases, sent int) {
 	leased.memory.Release()
-	if sent < leased.count() {
+	mayBeRepeated := rc.Attempt != "" && sent == 0 // a repetition may have these leases already
+	if sent < leased.count() && !mayBeRepeated {
 		rc.s.releaseLeases(context.WithoutCancel(ctx), rc.Queue, leased.receipts()[sent:])
 	}
 }

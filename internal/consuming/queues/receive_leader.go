@@ -26,6 +26,11 @@ type leaseRequest struct {
 	Above      []uuid.UUID     `json:"above,omitempty"` // the receive's topics of higher priority
 
 	IgnoreSuspects bool `json:"ignoreSuspects,omitempty"` // an older leader isolates them anyway
+
+	// These need topology.Level7.
+	KeyBatches bool `json:"keyBatches,omitempty"`
+	Lingers    bool `json:"lingers,omitempty"`
+	Repeat     bool `json:"repeat,omitempty"` // only renew the leases of an earlier attempt
 }
 
 type leaseResult struct {
@@ -36,6 +41,8 @@ type leaseResult struct {
 	// With records:
 	Lease   time.Duration `json:"lease,omitempty"`
 	Suspect bool          `json:"suspect,omitempty"`
+	// RepeatedID is the id of the leases that leaseRequest.Repeat has found.
+	RepeatedID uint64 `json:"repeatedId,omitempty"`
 
 	// Without records:
 	Led    int  `json:"led"` // partitions of the topic
@@ -52,7 +59,12 @@ func (ld *Leader) handleLease(ctx context.Context, r leaseRequest) (result lease
 		leader: ld, caller: core.Caller{Principal: r.Principal}, queue: r.Queue, holder: core.LeaseHolder{ID: r.ID, Worker: r.Worker}, lease: r.Lease,
 		create: !r.MustExist, records: r.MaxRecords, bytes: r.MaxBytes, above: r.Above, ignoreSuspects: r.IgnoreSuspects,
 	}
+	tk.holder.Lingers = r.Lingers
+	tk.keyBatches = r.KeyBatches
 	ctx = core.WithCaller(ctx, tk.caller)
+	if r.Repeat {
+		return tk.repeat(ctx, t)
+	}
 	ld.stageAcks(ctx, t, &r)
 	routes, f := ld.feeds.get(t, r.Queue)
 	for _, p := range f.marked(len(r.Acks) > 0) {

@@ -34,7 +34,7 @@ var errScanning = fmt.Errorf("%w: the queue is still scanning the partition for 
 
 // prepare scans until want records are ready, and returns the last plan (Q3). idle means that none is,
 // and that the feed will be marked when that changes.
-func (c *cursor) prepare(ctx context.Context, want int) (plan ledger.Plan, idle bool, _ error) {
+func (c *cursor) prepare(ctx context.Context, want int, planner func(*ledger.Queue, int) ledger.Plan) (plan ledger.Plan, idle bool, _ error) {
 	if isRestoring(c.topic) {
 		return plan, false, c.topic.CheckQueues()
 	}
@@ -47,7 +47,7 @@ func (c *cursor) prepare(ctx context.Context, want int) (plan ledger.Plan, idle 
 			if page != nil {
 				q.Examine(page)
 			}
-			plan = q.Plan(want)
+			plan = planner(q, want)
 		})
 		if err != nil {
 			return plan, false, err
@@ -219,7 +219,7 @@ func (ld *Leader) scan(ctx context.Context, pt *partition, t *topology.Topic, qu
 		return plan, false, err
 	}
 	defer c.unlock()
-	plan, idle, err = c.prepare(ctx, want)
+	plan, idle, err = c.prepare(ctx, want, (*ledger.Queue).Plan)
 	if err != nil {
 		return plan, false, err
 	}

@@ -198,6 +198,8 @@ func (ld *Leader) handleSettle(ctx context.Context, r settleRequest) (lost []int
 				case r.Redeliver:
 					gone = nil
 					err = q.Redeliver(describe(q.Definition, &record, 0, 0))
+				case r.AnyDelivery && t.Name == r.Queue:
+					gone = q.Settle(q.Latest(g.Refs), r.Settlement)
 				case r.Hold == "":
 					gone = q.Settle(g.Refs, r.Settlement)
 				case q.Hold(r.Hold, g.Refs):

@@ -18,15 +18,23 @@ type SQSTopics interface {
 	DeleteByID(ctx context.Context, name string, id uuid.UUID) error
 }
 
+// SQSGroups lists the consumer groups. It fails unless it knows all of them.
+type SQSGroups interface {
+	ListGroups(ctx context.Context, c core.Caller) ([]topology.GroupSummary, error)
+}
+
 // SQS implements core.SQSQueues.
 type SQS struct {
 	peers  *peers
 	cached *catalog.Cache
 	topics SQSTopics
+	groups SQSGroups
 }
 
 // NewSQS returns the SQS queues of a Service.
-func NewSQS(s *Service, topics SQSTopics) *SQS { return &SQS{s.peers, s.cached, topics} }
+func NewSQS(s *Service, topics SQSTopics, groups SQSGroups) *SQS {
+	return &SQS{s.peers, s.cached, topics, groups}
+}
 
 // FindSQSQueue implements core.SQSQueues.
 func (v *SQS) FindSQSQueue(ctx context.Context, _ core.Caller, name string) (core.SQSQueue, error) {
@@ -137,8 +145,8 @@ func (v *SQS) ListSQSQueues(ctx context.Context, _ core.Caller) (list []topology
 	return list, nil
 }
 
-// DeleteSQSQueue implements core.SQSQueues. The topic goes first: if it outlived its queue, a new queue with
-// the name would deliver its finished jobs again.
+// DeleteSQSQueue implements core.SQSQueues. The topic goes first, so that repeating an interrupted
+// request completes it.
 //
 // Both steps name the topic's ID, so they spare a topic and a queue that were created meanwhile.
 func (v *SQS) DeleteSQSQueue(ctx context.Context, c core.Caller, name string) error {
@@ -159,8 +167,8 @@ func (v *SQS) DeleteSQSQueue(ctx context.Context, c core.Caller, name string) er
 	return err
 }
 
-// deleteTopic deletes the topic of a queue, unless another queue reads it. It fails if the queue's deletion
-// would.
+// deleteTopic deletes the topic of a queue, unless another queue or a group reads it. It fails if the queue's
+// deletion would.
 func (v *SQS) deleteTopic(ctx context.Context, name string, id uuid.UUID) error {
 	all, err := v.peers.list(ctx, inspectRequest{DefinitionsOnly: true})
 	if err != nil {
@@ -175,9 +183,26 @@ func (v *SQS) deleteTopic(ctx context.Context, name string, id uuid.UUID) error 
 			return nil
 		}
 	}
+	isRead, err := v.hasGroup(ctx, name)
+	if isRead || err != nil {
+		return err
+	}
 	err = v.topics.DeleteByID(ctx, name, id)
 	if errors.Is(err, topology.ErrUnknownTopic) {
 		return nil
 	}
 	return err
+}
+
+// hasGroup reports whether a consumer group keeps a topic. That needs a tombstone, and so Level7.
+func (v *SQS) hasGroup(ctx context.Context, topic string) (bool, error) {
+	if v.peers.cfg.FeatureLevel() < topology.Level7 {
+		return false, nil
+	}
+	groups, err := v.groups.ListGroups(ctx, core.Caller{})
+	if err != nil {
+		return false, fmt.Errorf("%w: cannot tell whether a group reads topic %s: %v", topology.ErrUnavailable, topic, err)
+	}
+	reads := func(g topology.GroupSummary) bool { return slices.Contains(g.Topics, topic) }
+	return slices.ContainsFunc(groups, reads), nil
 }

@@ -35,6 +35,7 @@ type take struct {
 	above  []uuid.UUID     // leaseRequest.Above
 
 	ignoreSuspects bool
+	keyBatches     bool
 
 	records, bytes int // that may still be taken
 	leased         []leasedPartition
@@ -48,6 +49,17 @@ type leasedPartition struct {
 }
 
 func (tk *take) isFull() bool { return tk.records <= 0 || tk.bytes <= 0 || tk.suspect }
+
+func (tk *take) plan(q *ledger.Queue, want int) ledger.Plan {
+	if tk.keyBatches {
+		return q.PlanBatches(want)
+	}
+	plan := q.Plan(want)
+	if tk.ignoreSuspects {
+		plan.IgnoreSuspects()
+	}
+	return plan
+}
 
 // from leases the ready records of a partition if its feed marks it, and fills in result.
 func (tk *take) from(ctx context.Context, t *topology.Topic, f *feed, result *core.PartitionLease) {
@@ -87,15 +99,12 @@ func (tk *take) tryFrom(ctx context.Context, t *topology.Topic, f *feed, mark ui
 	}
 	defer c.unlock()
 	for began := time.Now(); ; {
-		plan, idle, err := c.prepare(ctx, tk.records)
+		plan, idle, err := c.prepare(ctx, tk.records, tk.plan)
 		if err != nil {
 			return err
 		}
 		if tk.push != nil && (plan.ID != tk.push.ID || plan.Push != tk.push.Push) {
 			return unknownQueue(tk.queue)
-		}
-		if tk.ignoreSuspects {
-			plan.IgnoreSuspects()
 		}
 		held, err := c.applyRate(&plan, ratelimit.Burst)
 		if err != nil {

@@ -33,6 +33,8 @@ func (w queues) Settle(ctx context.Context, c core.Caller, r core.SettleRequest)
 	if err := w.g.authorizeConsume(c, r.Queue); err != nil {
 		return nil, err
 	}
+	// AnyDelivery ignores the part of a receipt that cannot be guessed.
+	r.AnyDelivery = r.AnyDelivery && w.g.Permits(c, core.OpRead, core.ResourceTopic, r.Queue)
 	return w.next.Settle(ctx, c, r)
 }
 

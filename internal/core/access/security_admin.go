@@ -1,6 +1,7 @@
 package access
 
 import (
+	"cmp"
 	"context"
 	"crypto"
 	"strings"
@@ -105,6 +106,7 @@ func (w securityAdmin) RevokeToken(ctx context.Context, c core.Caller, id string
 	if err := w.g.Authorize(c, core.OpAlter, core.ResourceCluster, ""); err != nil {
 		return err
 	}
+	id = cmp.Or(core.AccessKeyTokenID(id), id) // an SQS key is better known by its access key ID
 	err := w.next.RevokeToken(ctx, c, id)
 	if err != nil {
 		id = "" // the caller may have passed the secret instead

@@ -3,6 +3,7 @@ package access
 import (
 	"context"
 
+	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
@@ -60,4 +61,36 @@ func (w sqsQueues) DeleteSQSQueue(ctx context.Context, c core.Caller, name strin
 	err = w.next.DeleteSQSQueue(ctx, c, name)
 	w.g.audit.changed(c, "delete-queue", name, map[string]any{"ownsTopic": q.OwnsTopic()}, err)
 	return err
+}
+
+// StartMove checks what it can at once. The task then passes the checks of each receive and send.
+func (w sqsQueues) StartMove(ctx context.Context, c core.Caller, source string, options core.MoveOptions) (core.MoveTask, error) {
+	err := w.g.authorizeConsume(c, source, source)
+	if err == nil && options.Destination != "" {
+		err = w.g.Authorize(c, core.OpWrite, core.ResourceTopic, options.Destination)
+	}
+	if err != nil {
+		return core.MoveTask{}, err
+	}
+	task, err := w.next.StartMove(ctx, c, source, options)
+	w.g.audit.changed(c, "start-move-task", source, options, err)
+	return task, err
+}
+
+func (w sqsQueues) CancelMove(ctx context.Context, c core.Caller, source string, id uuid.UUID) (core.MoveTask, error) {
+	err := w.g.authorizeConsume(c, source, source)
+	if err != nil {
+		return core.MoveTask{}, err
+	}
+	task, err := w.next.CancelMove(ctx, c, source, id)
+	w.g.audit.changed(c, "cancel-move-task", source, nil, err)
+	return task, err
+}
+
+func (w sqsQueues) ListMoves(ctx context.Context, c core.Caller, source string) ([]core.MoveTask, error) {
+	err := w.g.Authorize(c, core.OpDescribe, core.ResourceGroup, source)
+	if err != nil {
+		return nil, err
+	}
+	return w.next.ListMoves(ctx, c, source)
 }

@@ -65,6 +65,7 @@ type Letter struct {
 	Reason     string // of the last failure
 	FailedAt   int64  // time of the last failure, Unix ms
 	Omitted    int    // size of the key and value, if Record lacks them on purpose
+	MayReturn  bool   // to a topic that the record has been in, as an SQS redrive policy allows
 	Failure    *topology.Failure
 }
 
@@ -76,6 +77,9 @@ type Letter struct {
 // on request and fails again is a new letter. Of a record that is too large, only the origin is written.
 func (l *Letter) Write(ctx context.Context, w Writer, target string) (topic string, _ error) {
 	path := l.path()
+	if l.MayReturn {
+		path = []string{l.Topic.Name}
+	}
 	if slices.Contains(path, target) || len(path) >= maxPath {
 		target = topology.DeadLetterCycleTopic
 	}

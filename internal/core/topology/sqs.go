@@ -3,6 +3,8 @@ package topology
 import (
 	"fmt"
 	"maps"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/google/uuid"
@@ -30,6 +32,19 @@ type SQSChange struct {
 	Attributes map[string]*string `json:"attributes,omitempty"`
 	Tags       map[string]*string `json:"tags,omitempty"`
 	OwnedTopic uuid.UUID          `json:"ownedTopic,omitzero"` // zero keeps it
+}
+
+// SQSAllowedSources is the attribute with the comma-separated queues whose dead letters a queue takes. Without
+// it, the queue takes all. It needs Level7.
+const SQSAllowedSources = "allowedSources"
+
+// AllowsSource reports whether a queue takes the dead letters of another. d may be nil.
+func (d *SQSDefinition) AllowsSource(queue string) bool {
+	if d == nil {
+		return true
+	}
+	names, isLimited := d.Attributes[SQSAllowedSources]
+	return !isLimited || slices.Contains(strings.Split(names, ","), queue)
 }
 
 // Size returns the bytes of the attributes and tags. d may be nil.

@@ -171,7 +171,7 @@ func (d *Keys) Claim(ctx context.Context, log topology.LogID, version topology.V
 			return nil, nil, err
 		}
 		t.index.prune(d.cfg.Now())
-		if e, ok := t.index.get(mark.Key); ok && e.Time >= d.oldest() {
+		if e, ok := t.index.get(mark.Key); ok && e.Time >= d.oldest() && e.Base >= mark.Floor {
 			d.mu.Unlock()
 			if e.request != mark.Request || e.records != records {
 				return nil, nil, core.ErrKeyReused

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 
 	"github.com/skeinmq/skein/internal/core/recordbatch"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // markHeader is the hidden header on a request's first record in each batch:
@@ -30,8 +31,9 @@ type Mark struct {
 	Key     Digest
 	Request Digest
 	Time    int64
-	Owner   uint32 // from OwnerOf; 0 if anonymous, and below Level4
-	Shared  bool   // see core.AppendRequest.SharedKey; Request is then zero
+	Owner   uint32          // from OwnerOf; 0 if anonymous, and below Level4
+	Shared  bool            // see core.AppendRequest.SharedKey; Request is then zero
+	Floor   topology.Offset // an attempt that is stored below it does not match; only Keys.Claim reads it
 	buf     []byte
 	headers []recordbatch.RecordHeader
 }

@@ -14,6 +14,7 @@ import (
 
 // attributeChange is the validated queue attributes of a request.
 type attributeChange struct {
+	cfg    *Config
 	isFIFO bool // the queue's type
 
 	values   map[string]string  // each given attribute, as queue.settableAttributes would return it
@@ -24,8 +25,8 @@ type attributeChange struct {
 	deadLetterQueue  string // the target of a given RedrivePolicy
 }
 
-func parseAttributes(given map[string]string, isFIFO bool) (*attributeChange, error) {
-	a := &attributeChange{isFIFO: isFIFO, values: map[string]string{}, settings: map[string]any{}, stored: map[string]*string{}}
+func parseAttributes(cfg *Config, given map[string]string, isFIFO bool) (*attributeChange, error) {
+	a := &attributeChange{cfg: cfg, isFIFO: isFIFO, values: map[string]string{}, settings: map[string]any{}, stored: map[string]*string{}}
 	for _, name := range slices.Sorted(maps.Keys(given)) {
 		if err := a.add(name, given[name]); err != nil {
 			return nil, err
@@ -67,17 +68,49 @@ func (a *attributeChange) add(name, value string) error {
 		return a.storeFIFOOption(name, value, scopeQueue, scopeMessageGroup)
 	case attrThroughputLimit:
 		return a.storeFIFOOption(name, value, "perQueue", "perMessageGroupId")
-	case attrPolicy, attrRedriveAllow:
+	case attrRedriveAllow:
+		return a.addRedriveAllowPolicy(value)
+	case attrPolicy:
 		return a.addDisabled(name, value, "", useACLs)
 	case attrKMSKey:
 		return a.addDisabled(name, value, "", useEncryptedVolumes)
+	case attrLegacy:
+		return a.addLegacyDelivery(strings.ToLower(value))
 	case attrManagedSSE:
-		return a.addDisabled(name, value, "false", useEncryptedVolumes)
+		return a.addManagedSSE(value)
 	}
 	return unknownAttribute(name)
 }
 
 const useEncryptedVolumes = "encrypt the brokers' volumes instead"
+
+func (a *attributeChange) addLegacyDelivery(value string) error {
+	a.store(attrLegacy, value)
+	switch value {
+	case "true":
+		return nil
+	case "false":
+		return topology.RequireLevel(a.cfg.FeatureLevel(), topology.Level7, attrLegacy+"=false")
+	}
+	return invalidAttribute(attrLegacy, value, "Must be false or true")
+}
+
+// addManagedSSE accepts true only on the operator's word, because the broker encrypts nothing itself.
+func (a *attributeChange) addManagedSSE(value string) error {
+	switch strings.ToLower(value) {
+	case "false":
+		a.values[attrManagedSSE] = "false"
+		a.stored[attrManagedSSE] = nil
+	case "true":
+		if !a.cfg.EncryptedVolumes {
+			return invalidAttribute(attrManagedSSE, value, "Skein does not encrypt messages. Encrypt the brokers' volumes, and set sqs-encrypted-volumes")
+		}
+		a.store(attrManagedSSE, "true")
+	default:
+		return invalidAttribute(attrManagedSSE, value, "Must be false or true")
+	}
+	return nil
+}
 
 func unknownAttribute(name string) error {
 	return errAttributeName.withMessage("Unknown Attribute %.100s.", name)
@@ -158,9 +191,7 @@ func (a *attributeChange) addRedrivePolicy(value string) error {
 		DeadLetterTargetARN string      `json:"deadLetterTargetArn"`
 		MaxReceiveCount     json.Number `json:"maxReceiveCount"` // it also takes a string
 	}{MaxReceiveCount: "10"}
-	decoder := json.NewDecoder(strings.NewReader(value))
-	decoder.DisallowUnknownFields()
-	if !json.Valid([]byte(value)) || decoder.Decode(&policy) != nil {
+	if !decodePolicy(value, &policy) {
 		return invalidRedrivePolicy(value, "It must be a JSON object with deadLetterTargetArn and maxReceiveCount")
 	}
 	target, ok := nameInARN(policy.DeadLetterTargetARN)
@@ -200,13 +231,15 @@ func (a *attributeChange) checkDeadLetterQueue(c *call, source string) error {
 		return err
 	case target.isFIFO() != a.isFIFO:
 		return invalidRedrivePolicy(policy, "Dead-letter queue must be same type of queue as the source")
+	case !target.SQS.AllowsSource(source):
+		return invalidRedrivePolicy(policy, "The RedriveAllowPolicy of the dead-letter queue does not allow this queue")
 	}
 	return nil
 }
 
 // firstDifference returns the name of a given attribute whose value the queue does not have, or "".
-func (a *attributeChange) firstDifference(q queue, region string) string {
-	current := q.settableAttributes(region)
+func (a *attributeChange) firstDifference(c *call, q queue) string {
+	current := q.settableAttributes(c)
 	for _, name := range slices.Sorted(maps.Keys(a.values)) {
 		if a.values[name] != current[name] {
 			return name

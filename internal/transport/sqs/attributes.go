@@ -35,7 +35,7 @@ func getQueueAttributes(c *call, r *getAttributesRequest) (response getAttribute
 	if err != nil {
 		return response, err
 	}
-	values := q.settableAttributes(c.region)
+	values := q.settableAttributes(c)
 	created, modified := q.times()
 	values[attrARN] = queueARN(c.region, q.Name)
 	values[attrCreated] = formatInt(created.Unix())
@@ -47,6 +47,9 @@ func getQueueAttributes(c *call, r *getAttributesRequest) (response getAttribute
 		}
 	}
 
+	if !slices.Contains(r.AttributeNames, attrLegacy) { // All means those that SDKs know
+		delete(values, attrLegacy)
+	}
 	wantsAll := slices.Contains(r.AttributeNames, allAttributes)
 	isWanted := func(name string) bool { return wantsAll || slices.Contains(r.AttributeNames, name) }
 	if slices.ContainsFunc(countAttributes, isWanted) {
@@ -72,7 +75,7 @@ func setQueueAttributes(c *call, r *setAttributesRequest) (empty, error) {
 	if err != nil {
 		return empty{}, err
 	}
-	attributes, err := parseAttributes(r.Attributes, q.isFIFO())
+	attributes, err := parseAttributes(c.Config, r.Attributes, q.isFIFO())
 	if err != nil {
 		return empty{}, err
 	}
@@ -89,7 +92,7 @@ func setQueueAttributes(c *call, r *setAttributesRequest) (empty, error) {
 		if _, _, err := c.Broker.Queues.ChangeQueue(c.ctx, c.caller, dryRun); err != nil {
 			return empty{}, err
 		}
-		if err := c.setRetention(q, attributes.retentionSeconds); err != nil {
+		if err := c.setRetention(q, attributes.retentionSeconds, change.SQS); err != nil {
 			return empty{}, err
 		}
 	}
@@ -97,19 +100,32 @@ func setQueueAttributes(c *call, r *setAttributesRequest) (empty, error) {
 	return empty{}, err
 }
 
-func (c *call) setRetention(q queue, seconds int64) error {
+// setRetention makes a queue's topic keep messages for at least the given time, and completes change.
+//
+// A topic that the queue does not own may have other readers, so its retention is only ever raised. That covers a
+// topic that a producer or an earlier queue has left behind. A retention that an operator has chosen stays.
+func (c *call) setRetention(q queue, seconds int64, change *topology.SQSChange) error {
+	change.Attributes[attrRetention] = nil
 	if !q.OwnsTopic() {
-		return foreignRetention(q, seconds)
+		config := q.Topic.Config
+		madeBySQS := config.MaxRecordBytes != nil && *config.MaxRecordBytes == maxRecordBytes
+		if config.RetentionMS != nil && !madeBySQS {
+			return foreignRetention(q, seconds)
+		}
+		if seconds <= q.topicRetentionSeconds() {
+			change.Attributes[attrRetention] = new(formatInt(seconds))
+			return nil
+		}
 	}
 	ms := seconds * 1000
 	patch := topology.TopicPatch{RetentionMS: topology.Change[int64]{Set: true, Value: &ms}}
-	_, err := c.Broker.TopicAdmin.UpdateTopic(c.ctx, c.caller, q.Name, patch)
+	_, err := c.Broker.TopicAdmin.UpdateTopic(c.ctx, c.caller, q.Topic.Name, patch)
 	return err
 }
 
 // foreignRetention is the error for a retention that differs from that of a topic which SQS did not create.
 func foreignRetention(q queue, seconds int64) error {
-	reason := "Topic " + q.Topic.Name + " existed before the queue, and keeps messages for " + formatInt(q.retentionSeconds()) +
+	reason := "Topic " + q.Topic.Name + " existed before the queue, and keeps messages for " + formatInt(q.topicRetentionSeconds()) +
 		" seconds. Change its retentionMs with 'broker topics config'"
 	return invalidAttribute(attrRetention, formatInt(seconds), reason)
 }

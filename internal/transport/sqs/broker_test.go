@@ -111,6 +111,25 @@ func (b *broker) wantBodies(queue string, options request, want string) []sqstes
 	return messages
 }
 
+func (b *broker) delete(queue string, messages ...sqstest.Message) {
+	b.t.Helper()
+	for _, m := range messages {
+		b.call("DeleteMessage", request{"QueueUrl": queue, "ReceiptHandle": m.ReceiptHandle})
+	}
+}
+
+func (b *broker) setVisibility(queue string, seconds int, messages ...sqstest.Message) {
+	b.t.Helper()
+	for _, m := range messages {
+		b.call("ChangeMessageVisibility", request{"QueueUrl": queue, "ReceiptHandle": m.ReceiptHandle, "VisibilityTimeout": seconds})
+	}
+}
+
+func (b *broker) set(queue, attribute, value string) {
+	b.t.Helper()
+	b.call("SetQueueAttributes", request{"QueueUrl": queue, "Attributes": attributes{attribute: value}})
+}
+
 func (b *broker) attributes(queue string) attributes {
 	b.t.Helper()
 	return b.call("GetQueueAttributes", request{"QueueUrl": queue, "AttributeNames": []string{"All"}}).Attributes

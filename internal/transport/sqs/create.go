@@ -35,7 +35,7 @@ func createQueue(c *call, r *createQueueRequest) (response queueURLResponse, _ e
 	if err := checkQueueName(r.QueueName, isFIFO); err != nil {
 		return response, err
 	}
-	attributes, err := parseAttributes(r.Attributes, isFIFO)
+	attributes, err := parseAttributes(c.Config, r.Attributes, isFIFO)
 	if err != nil {
 		return response, err
 	}
@@ -106,7 +106,7 @@ func (c *creation) run() error {
 }
 
 func (c *creation) compare(q queue) error {
-	if name := c.attributes.firstDifference(q, c.region); name != "" {
+	if name := c.attributes.firstDifference(c.call, q); name != "" {
 		return errQueueExists.withMessage("A queue already exists with the same name and a different value for attribute %s", name)
 	}
 	return nil
@@ -151,6 +151,9 @@ func (c *creation) definition() core.QueueChange {
 	if c.attributes.isFIFO {
 		defaults["ordering"] = topology.OrderingKey
 	}
+	if c.attributes.stored[attrLegacy] == nil && c.FeatureLevel() >= topology.Level7 {
+		c.attributes.stored[attrLegacy] = new("false")
+	}
 	for name, value := range defaults {
 		if _, isGiven := c.attributes.settings[name]; !isGiven {
 			c.attributes.settings[name] = value
@@ -175,7 +178,7 @@ func (c *creation) apply(change core.QueueChange) error {
 	if _, _, err := c.Broker.Queues.ChangeQueue(c.ctx, c.caller, change); err != nil {
 		return err
 	}
-	owned, err := c.ensureTopic()
+	owned, err := c.ensureTopic(change.SQS)
 	if err != nil {
 		return err
 	}
@@ -187,7 +190,7 @@ func (c *creation) apply(change core.QueueChange) error {
 }
 
 // ensureTopic returns the ID of the topic if it was created for the queue, and zero if it existed before.
-func (c *creation) ensureTopic() (owned uuid.UUID, _ error) {
+func (c *creation) ensureTopic(change *topology.SQSChange) (owned uuid.UUID, _ error) {
 	retentionMS := cmp.Or(c.attributes.retentionSeconds, defaultRetentionSeconds) * 1000
 	config := topology.TopicConfig{RetentionMS: &retentionMS, MaxRecordBytes: new(maxRecordBytes)}
 	// One partition gives full batches, and deduplication across the queue.
@@ -209,9 +212,9 @@ func (c *creation) ensureTopic() (owned uuid.UUID, _ error) {
 	if describeErr != nil {
 		return owned, describeErr
 	}
-	existing := queue{core.SQSQueue{Topic: &t.Topic, RetentionMS: core.RetentionOf(t.EffectiveConfig)}}
+	existing := queue{core.SQSQueue{Queue: new(topology.Queue), Topic: &t.Topic, RetentionMS: core.RetentionOf(t.EffectiveConfig)}}
 	if given := c.attributes.retentionSeconds; given != 0 && given != existing.retentionSeconds() {
-		return owned, foreignRetention(existing, given)
+		return owned, c.setRetention(existing, given, change)
 	}
 	return owned, nil
 }

@@ -76,6 +76,7 @@ var (
 	errBadSignature = forbidden("SignatureDoesNotMatch")
 	errUnsigned     = forbidden("MissingAuthenticationToken")
 
+	errNoResource   = apiError{status: http.StatusNotFound, name: "ResourceNotFoundException", code: "ResourceNotFoundException"}
 	errAccessDenied = apiError{status: http.StatusForbidden, name: "AccessDeniedException", code: "AccessDenied"}
 	errInternal     = apiError{status: http.StatusInternalServerError, name: "InternalFailure", code: "InternalFailure"}
 	errUnavailable  = apiError{status: http.StatusServiceUnavailable, name: "ServiceUnavailable", code: "ServiceUnavailable"}

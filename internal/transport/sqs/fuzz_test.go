@@ -11,6 +11,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -46,6 +47,18 @@ func (*memoryBroker) ListSQSQueues(context.Context, core.Caller) ([]topology.Que
 }
 
 func (*memoryBroker) DeleteSQSQueue(context.Context, core.Caller, string) error { return errReadOnly }
+
+func (*memoryBroker) StartMove(context.Context, core.Caller, string, core.MoveOptions) (core.MoveTask, error) {
+	return core.MoveTask{}, errReadOnly
+}
+
+func (*memoryBroker) CancelMove(context.Context, core.Caller, string, uuid.UUID) (core.MoveTask, error) {
+	return core.MoveTask{}, errReadOnly
+}
+
+func (*memoryBroker) ListMoves(context.Context, core.Caller, string) ([]core.MoveTask, error) {
+	return []core.MoveTask{{Status: core.MoveRunning}}, nil
+}
 
 func (*memoryBroker) ChangeQueue(context.Context, core.Caller, core.QueueChange) (topology.Queue, bool, error) {
 	return topology.Queue{}, false, errReadOnly
@@ -116,7 +129,7 @@ const seedMessage = `"MessageBody":"\ud83d\ude00\n","MessageGroupId":"g","Messag
 	`{"a":{"DataType":"Number.x","StringValue":"1e3"},"b":{"DataType":"Binary","BinaryValue":"AP8="}}`
 
 var seedRequests = []string{
-	`{"QueueUrl":"q.fifo",` + seedMessage + `,"Entries":[{"Id":"a","ReceiptHandle":"r",` + seedMessage + `}]}`,
+	`{"QueueUrl":"q.fifo","SourceArn":"arn:aws:sqs:r:0:d",` + seedMessage + `,"Entries":[{"Id":"a","ReceiptHandle":"r",` + seedMessage + `}]}`,
 	`{"QueueName":"q","QueueUrl":"http://h/0/q","MessageBody":"x","DelaySeconds":1,"MaxResults":1,"tags":{"a":"b"},` +
 		`"Attributes":{"RedrivePolicy":"{\"deadLetterTargetArn\":\"arn:aws:sqs:r:0:d\",\"maxReceiveCount\":\"2\"}"},"AttributeNames":["All"]}`,
 }

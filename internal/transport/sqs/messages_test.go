@@ -9,6 +9,7 @@ import (
 
 	"github.com/skeinmq/skein/client"
 	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/node/nodetest"
 	"github.com/skeinmq/skein/internal/transport/sqs/sqstest"
 )
 
@@ -77,8 +78,7 @@ func testVisibilityAndDeadLetters(t *testing.T, b *broker) {
 	first := b.receiveOne(url, nil)
 	b.call("ChangeMessageVisibility", visibility(first, 1))
 	second := b.receiveOne(url, nil)
-	b.fails(invalidValue, "ChangeMessageVisibility", visibility(first, 5))
-	b.call("DeleteMessage", request{"QueueUrl": url, "ReceiptHandle": first.ReceiptHandle}) // without effect
+	b.call("ChangeMessageVisibility", visibility(first, 600))
 	b.call("ChangeMessageVisibility", visibility(second, 0))
 
 	letter := b.receiveOne(dead, nil)
@@ -94,9 +94,8 @@ func testVisibilityAndDeadLetters(t *testing.T, b *broker) {
 	if letter.MessageID != id || letter.Body != "poison" || letter.MessageAttributes != nil {
 		t.Errorf("the dead letter of %s is %+v", id, letter)
 	}
-	b.call("DeleteMessage", request{"QueueUrl": dead, "ReceiptHandle": letter.ReceiptHandle})
 
-	// The marker of a native retry is no message.
+	// A native retry removes the message, and its marker is none.
 	b.Do("POST /v1/queues/jobs/dead-letters/retry", `{"ids":["`+id+`"]}`, nil)
 	if again := b.receiveOne(url, nil); again.MessageID != id {
 		t.Errorf("the retry delivered %+v", again)
@@ -183,7 +182,7 @@ func TestBadRequestsStoreNothing(t *testing.T) {
 		{invalidValue, "ReceiveMessage", `{"QueueUrl":"jobs","MaxNumberOfMessages":11}`},
 		{invalidValue, "ReceiveMessage", `{"QueueUrl":"jobs","WaitTimeSeconds":21}`},
 		{prefix + "UnsupportedOperation", "AddPermission", `{"QueueUrl":"jobs"}`},
-		{prefix + "UnsupportedOperation", "StartMessageMoveTask", `{}`},
+		{"MissingParameter", "StartMessageMoveTask", `{}`},
 		{"InvalidAction", "Publish", `{}`},
 	} {
 		_, err := b.client.CallRaw(t.Context(), c.operation, []byte(c.body))
@@ -279,5 +278,32 @@ func testErrorsNameCommonMistakes(t *testing.T, b *broker) {
 		if sqstest.CodeOf(err) == "" || !strings.Contains(err.Error(), "client port") {
 			t.Errorf("port %d responds with %v", port, err)
 		}
+	}
+}
+
+func TestLateDeletesDelete(t *testing.T) { inBothProtocols(t, testLateDeletesDelete) }
+
+func testLateDeletesDelete(t *testing.T, b *broker) {
+	b.createQueue("dead", nil)
+	url := b.createQueue("jobs", attributes{"RedrivePolicy": redriveTo("dead", "2")})
+	for _, lastTimeout := range []int{0, 1, 600} {
+		b.send(url, "slow")
+		first := b.receiveOne(url, request{"VisibilityTimeout": 0})
+		b.receiveOne(url, request{"VisibilityTimeout": lastTimeout})
+		if lastTimeout == 1 {
+			nodetest.Await(t, "the timeout", func() bool { return b.attributes(url)["ApproximateNumberOfMessages"] == "1" })
+		}
+		b.delete(url, first)
+		b.wantCounts(url, "0 0 0")
+	}
+
+	b.send(url, "moved")
+	b.receiveOne(url, request{"VisibilityTimeout": 0})
+	last := b.receiveOne(url, request{"VisibilityTimeout": 0})
+	b.wantBodies(url, nil, "")
+	b.delete(url, last)
+	b.wantBodies("dead", nil, "moved")
+	if n := b.Metric("skein_sqs_late_deletes_total"); n != 1 {
+		t.Errorf("the metric counts %v deletions without effect, want 1", n)
 	}
 }

@@ -6,6 +6,8 @@ import (
 	"net/http"
 	"reflect"
 
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/transport/httpd"
 )
 
@@ -13,6 +15,7 @@ type operation struct {
 	serve func(*call) error
 	// isList means that the response can be large, and needs memory of its own.
 	isList bool
+	level  topology.FeatureLevel // if it needs more than Level6
 }
 
 var operations = map[string]operation{
@@ -36,24 +39,23 @@ var operations = map[string]operation{
 	"UntagQueue":                 {serve: handle(untagQueue)},
 	"ListQueueTags":              {serve: handle(listQueueTags)},
 
-	"AddPermission":         {serve: unsupported(useACLs)},
-	"RemovePermission":      {serve: unsupported(useACLs)},
-	"StartMessageMoveTask":  {serve: unsupported(useDeadLetterRetry)},
-	"CancelMessageMoveTask": {serve: unsupported(useDeadLetterRetry)},
-	"ListMessageMoveTasks":  {serve: unsupported(useDeadLetterRetry)},
+	"StartMessageMoveTask":  {serve: handle(startMoveTask), level: topology.Level7},
+	"CancelMessageMoveTask": {serve: handle(cancelMoveTask), level: topology.Level7},
+	"ListMessageMoveTasks":  {serve: handle(listMoveTasks), level: topology.Level7},
+
+	"AddPermission":    {serve: rejectPermissions},
+	"RemovePermission": {serve: rejectPermissions},
 }
 
-const (
-	useACLs            = "grant access with 'broker acls'"
-	useDeadLetterRetry = "run dead messages again with 'broker queues dead retry'"
-)
+const useACLs = "grant access with 'broker acls'"
 
 // call is one operation in progress.
 type call struct {
 	*Config
 	*session
-	ctx context.Context
-	w   http.ResponseWriter
+	lateDeletes prometheus.Counter
+	ctx         context.Context
+	w           http.ResponseWriter
 }
 
 // decode parses the request into the struct that v points to.
@@ -91,10 +93,8 @@ func handle[Request, Response any](fn func(*call, *Request) (Response, error)) f
 	}
 }
 
-func unsupported(advice string) func(*call) error {
-	return func(c *call) error {
-		return errUnsupported.withMessage("Skein does not support %s; %s.", c.operation, advice)
-	}
+func rejectPermissions(c *call) error {
+	return errUnsupported.withMessage("Skein does not support %s; %s.", c.operation, useACLs)
 }
 
 func writeJSON(w http.ResponseWriter, status int, v any) {

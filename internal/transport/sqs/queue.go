@@ -29,6 +29,9 @@ const (
 	attrKMSKey          = "KmsMasterKeyId"
 	attrManagedSSE      = "SqsManagedSseEnabled"
 
+	// attrLegacy is Skein's own. See queue.hasLegacyDelivery.
+	attrLegacy = "SkeinLegacyDelivery"
+
 	// storedTargetARN keeps the ARN of a RedrivePolicy as the client wrote it. It is no attribute of SQS.
 	storedTargetARN = "deadLetterTargetArn"
 )
@@ -72,6 +75,10 @@ func (q queue) isFIFO() bool {
 	return q.Ordering == topology.OrderingKey && strings.HasSuffix(q.Name, fifoSuffix)
 }
 
+// hasLegacyDelivery reports whether a response has at most one message of each group, and a message is
+// dead-lettered as soon as its last timeout ends. The workers of a queue from before Level7 may rely on both.
+func (q queue) hasLegacyDelivery() bool { return q.stored(attrLegacy) != "false" }
+
 // deduplicatesAcrossPartitions reports whether a send must look for its id in every partition, because a
 // repeat may have another group. An operator who adds partitions to the queue's own topic has chosen throughput instead.
 func (q queue) deduplicatesAcrossPartitions() bool {
@@ -90,7 +97,13 @@ func (q queue) visibilitySeconds() int64 {
 	return int64(time.Duration(q.Lease) / time.Second)
 }
 
+// retentionSeconds can be less than the topic's, which is never lowered for a queue that does not own it.
 func (q queue) retentionSeconds() int64 {
+	ofTopic := q.topicRetentionSeconds()
+	return min(ofTopic, q.storedInt(attrRetention, ofTopic))
+}
+
+func (q queue) topicRetentionSeconds() int64 {
 	if q.RetentionMS <= 0 { // SQS has no value for "forever"
 		return maxRetentionSeconds
 	}
@@ -120,23 +133,24 @@ func formatRedrivePolicy(arn string, maxReceiveCount int) string {
 }
 
 // settableAttributes returns the value of every attribute that a request can give, including the defaults.
-func (q queue) settableAttributes(region string) map[string]string {
+func (q queue) settableAttributes(c *call) map[string]string {
 	return map[string]string{
 		attrVisibility:      formatInt(q.visibilitySeconds()),
 		attrRetention:       formatInt(q.retentionSeconds()),
 		attrDelay:           formatInt(q.storedInt(attrDelay, 0)),
 		attrWait:            formatInt(q.storedInt(attrWait, 0)),
 		attrMaxSize:         formatInt(q.maxMessageBytes()),
-		attrRedrive:         q.redrivePolicy(region),
+		attrRedrive:         q.redrivePolicy(c.region),
 		attrFIFO:            strconv.FormatBool(q.isFIFO()),
 		attrContentBased:    cmp.Or(q.stored(attrContentBased), "false"),
 		attrScope:           cmp.Or(q.stored(attrScope), scopeQueue),
 		attrThroughputLimit: cmp.Or(q.stored(attrThroughputLimit), "perQueue"),
 		attrKeyReuse:        cmp.Or(q.stored(attrKeyReuse), "300"),
+		attrLegacy:          strconv.FormatBool(q.hasLegacyDelivery()),
 		attrPolicy:          "",
-		attrRedriveAllow:    "",
+		attrRedriveAllow:    q.stored(attrRedriveAllow),
 		attrKMSKey:          "",
-		attrManagedSSE:      "false",
+		attrManagedSSE:      strconv.FormatBool(c.EncryptedVolumes && q.stored(attrManagedSSE) == "true"),
 	}
 }
 

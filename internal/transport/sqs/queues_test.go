@@ -12,7 +12,9 @@ import (
 	"github.com/skeinmq/skein/internal/transport/sqs/sqstest"
 )
 
-func TestAttributesReadBackEqual(t *testing.T) { inBothProtocols(t, testAttributesReadBackEqual) }
+func TestAttributesReadBackEqual(t *testing.T) {
+	inBothProtocols(t, testAttributesReadBackEqual, "--sqs-encrypted-volumes")
+}
 
 func testAttributesReadBackEqual(t *testing.T, b *broker) {
 	b.createQueue("dead.fifo", attributes{"FifoQueue": "true"})
@@ -20,7 +22,7 @@ func testAttributesReadBackEqual(t *testing.T, b *broker) {
 		"FifoQueue": "true", "VisibilityTimeout": "0", "MessageRetentionPeriod": "600", "DelaySeconds": "3",
 		"ReceiveMessageWaitTimeSeconds": "7", "MaximumMessageSize": "2048", "RedrivePolicy": redriveTo("dead.fifo", "4"),
 		"ContentBasedDeduplication": "true", "DeduplicationScope": "messageGroup", "FifoThroughputLimit": "perMessageGroupId",
-		"KmsDataKeyReusePeriodSeconds": "90", "SqsManagedSseEnabled": "false",
+		"KmsDataKeyReusePeriodSeconds": "90", "SqsManagedSseEnabled": "true", "RedriveAllowPolicy": `{"redrivePermission":"allowAll"}`,
 	}
 	url := b.createQueue("jobs.fifo", given)
 	if want := b.URL + "/000000000000/jobs.fifo"; url != want {
@@ -62,7 +64,7 @@ func testRejectedQueuesLeaveNothing(t *testing.T, b *broker) {
 		{"InvalidAttributeValue", "VisibilityTimeout", "30s"},
 		{"InvalidAttributeValue", "MessageRetentionPeriod", "59"},
 		{"InvalidAttributeValue", "Policy", `{"Statement":[]}`},
-		{"InvalidAttributeValue", "RedriveAllowPolicy", `{"redrivePermission":"denyAll"}`},
+		{"InvalidAttributeValue", "RedriveAllowPolicy", `{"redrivePermission":"byQueue"}`},
 		{"InvalidAttributeValue", "KmsMasterKeyId", "alias/key"},
 		{"InvalidAttributeValue", "SqsManagedSseEnabled", "true"},
 		{invalidValue, "FifoQueue", "true"},
@@ -159,6 +161,7 @@ func testOtherTopicsAreSpared(t *testing.T, b *broker) {
 	b.fails(noQueue, "GetQueueUrl", request{"QueueName": "audit"})
 
 	b.Create("older", 1)
+	b.Do("PATCH /v1/topics/older", `{"config":{"retentionMs":3600000}}`, nil)
 	retention := attributes{"MessageRetentionPeriod": "60"}
 	b.fails("InvalidAttributeValue", "CreateQueue", request{"QueueName": "older", "Attributes": retention})
 	b.createQueue("older", nil)
@@ -232,5 +235,55 @@ func testPurgeIncludesEveryState(t *testing.T, b *broker) {
 	b.send(url, "later")
 	if got := b.receiveOne(url, nil); got.Body != "later" {
 		t.Errorf("received %q after the purge", got.Body)
+	}
+}
+
+func TestRecreatedQueueStartsEmpty(t *testing.T) {
+	b := startBroker(t)
+	deleteQueue := func(name string) { b.call("DeleteQueue", request{"QueueUrl": name}) }
+	for name, remove := range map[string]func(name string){
+		"native.fifo": func(name string) { b.Do("DELETE /v1/queues/"+name, "", nil) },
+		"queue.fifo": func(name string) {
+			b.Do("PUT /v1/queues/audit", `{"topics":["`+name+`"]}`, nil)
+			deleteQueue(name)
+		},
+		"group.fifo": func(name string) {
+			b.Join("readers", "member", name)
+			deleteQueue(name)
+		},
+	} {
+		b.createQueue(name, fifo)
+		b.sendBatch(name, "a1 a2")
+		remove(name)
+		b.fails(noQueue, "DeleteQueue", request{"QueueUrl": name})
+		if kept := b.Count(name); kept != 2 {
+			t.Errorf("topic %s has %d records", name, kept)
+		}
+		b.Do("POST /v1/topic/"+name+"/messages", `1`, nil)
+
+		b.createQueue(name, attributes{"FifoQueue": "true", "ContentBasedDeduplication": "true", "MessageRetentionPeriod": "600"})
+		b.sendBatch(name, "a1")
+		b.wantBodies(name, nil, "1 a1")
+	}
+	deleteQueue("native.fifo")
+	if b.hasTopic("native.fifo") {
+		t.Error("the second queue did not own the topic of the first")
+	}
+}
+
+func TestCreationOnAProducersTopicOnlyRaisesItsRetention(t *testing.T) {
+	b := startBroker(t)
+	for _, seconds := range []string{"60", "1209600"} {
+		name := "jobs" + seconds
+		b.Do("POST /v1/topic/"+name+"/messages", `1`, nil)
+		for range 2 {
+			b.createQueue(name, attributes{"MessageRetentionPeriod": seconds})
+		}
+		b.wantBodies(name, nil, "1")
+		var topic topology.Topic
+		b.Do("GET /v1/topics/"+name, "", &topic)
+		if isChanged := topic.Config.RetentionMS != nil; isChanged != (seconds != "60") {
+			t.Errorf("for %s seconds, the topic's retention is changed: %t", seconds, isChanged)
+		}
 	}
 }

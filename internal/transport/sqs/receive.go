@@ -17,6 +17,7 @@ type receiveRequest struct {
 	MaxNumberOfMessages *int64
 	VisibilityTimeout   *int64
 	WaitTimeSeconds     *int64
+	AttemptID           string `json:"ReceiveRequestAttemptId"`
 }
 
 // selection names the attributes that a response includes.
@@ -108,6 +109,12 @@ func (r *receiveRequest) toCore(q queue) (request core.ReceiveRequest, staysVisi
 		return request, false, err
 	}
 	request = core.ReceiveRequest{Queue: q.Name, Topics: []string{q.Name}, MustExist: true, IgnoreSuspects: true}
+	if q.isFIFO() {
+		request.KeyBatches = !q.hasLegacyDelivery()
+		request.Attempt = r.AttemptID
+	} else {
+		request.Lingers = !q.hasLegacyDelivery()
+	}
 	request.MaxRecords = int(count)
 	request.Wait = time.Duration(waitSeconds) * time.Second
 	if r.VisibilityTimeout != nil { // otherwise the leader applies the queue's, which is never outdated there
@@ -116,9 +123,8 @@ func (r *receiveRequest) toCore(q queue) (request core.ReceiveRequest, staysVisi
 	return request, visibilitySeconds == 0, nil
 }
 
-// expire ends the leases of messages whose visibility timeout is 0. Their receipts keep working until the
-// next delivery.
+// expire ends the leases of messages whose visibility timeout is 0. Their receipts keep working.
 func (c *call) expire(q queue, receipts []string) {
-	request := core.SettleRequest{Queue: q.Name, Receipts: receipts, Settlement: core.Settlement{Verdict: core.VerdictExpire}}
+	request := core.SettleRequest{Queue: q.Name, Receipts: receipts, Settlement: core.Settlement{Verdict: core.VerdictExpire, Lingers: true}}
 	_, _ = c.Broker.Queues.Settle(c.ctx, c.caller, request) // otherwise they end within a second
 }

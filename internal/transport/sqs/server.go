@@ -9,6 +9,8 @@ import (
 	"strings"
 
 	"github.com/google/uuid"
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/skeinmq/skein/internal/base/metric"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/transport/guard"
@@ -41,15 +43,23 @@ type Config struct {
 	Origins httpd.Origins
 	// BaseURL begins the URLs of queues. If it is empty, they have the scheme and host of the request.
 	BaseURL string
+	// EncryptedVolumes lets a queue have SqsManagedSseEnabled.
+	EncryptedVolumes bool
+	Registerer       prometheus.Registerer // optional
 }
 
 // Server serves the requests of SQS clients.
-type Server struct{ cfg Config }
+type Server struct {
+	cfg         Config
+	lateDeletes prometheus.Counter
+}
 
 // NewServer returns a Server, which starts nothing.
 func NewServer(cfg Config) *Server {
 	cfg.BaseURL = strings.TrimSuffix(cfg.BaseURL, "/")
-	return &Server{cfg}
+	lateDeletes := metric.With(cfg.Registerer).Counter("skein_sqs_late_deletes_total",
+		"SQS deletions that came too late to delete their message, for example because it had moved to the dead-letter queue.")
+	return &Server{cfg, lateDeletes}
 }
 
 // Mount returns a handler that serves the requests of SQS clients, and passes all others to next.
@@ -135,7 +145,7 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 		writeFailure(w, r, errUnknownOperation.withMessage("The action %.100q is not valid for this endpoint.", session.operation))
 		return
 	}
-	if err := topology.RequireLevel(s.cfg.FeatureLevel(), topology.Level6, "the SQS protocol"); err != nil {
+	if err := topology.RequireLevel(s.cfg.FeatureLevel(), max(op.level, topology.Level6), "the SQS operation "+session.operation); err != nil {
 		if !isAny(err, topology.ErrUnavailable) { // a broker that is still joining asks for a retry
 			err = errUnsupported.withMessage("%v", err)
 		}
@@ -146,7 +156,7 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 		writeError(w, r, invalidValue("The Host header has %d bytes; the limit is %d.", len(r.Host), maxHostBytes))
 		return
 	}
-	err = op.serve(&call{Config: &s.cfg, session: session, ctx: session.request.Context(), w: w})
+	err = op.serve(&call{Config: &s.cfg, session: session, lateDeletes: s.lateDeletes, ctx: session.request.Context(), w: w})
 	if err != nil {
 		writeFailure(w, r, err)
 	}

@@ -169,6 +169,7 @@ func (c *call) settleAll(ref queueRef, settlements []settlement) error {
 func (c *call) settleGroup(q queue, group []*settlement) error {
 	action := group[0].action
 	request := core.SettleRequest{Queue: q.Name, Settlement: core.Settlement{Verdict: action.verdict}}
+	request.AnyDelivery = !q.isFIFO()
 	if action.verdict == core.VerdictExtend {
 		request.Delay = &action.lease
 	}
@@ -183,9 +184,11 @@ func (c *call) settleGroup(q queue, group []*settlement) error {
 		return err
 	}
 
-	// SQS lets the deletion of a standard message with an old receipt succeed without effect.
-	if action.verdict == core.VerdictAck && !q.isFIFO() {
-		return nil
+	if action.verdict == core.VerdictAck {
+		c.lateDeletes.Add(float64(len(lost)))
+		if !q.isFIFO() { // SQS lets the deletion of a message that has left its queue succeed
+			return nil
+		}
 	}
 	reason := "Message does not exist or is not available for visibility timeout change"
 	if q.isFIFO() {

@@ -7,6 +7,7 @@ import itertools
 import json
 import random
 import time
+import uuid
 from collections import Counter, defaultdict
 from dataclasses import dataclass
 from typing import Any
@@ -68,11 +69,11 @@ class Message:
     id: str = ""  # the first MessageId that a client saw
     acknowledged: bool = False
     rejected: bool = False
-    delivered_at: float = float("inf")  # when the first delivery arrived
+    passed_at: float = float("inf")  # when a later one of its group first arrived without it
     ended_by: int = 0  # the highest delivery for which a deletion was sent
     deleted_by: int = 0  # ended_by, as of the first confirmation
     deleted_at: float = float("inf")
-    overtaken: bool = False  # a later one of its group arrived before any deletion was sent
+    overtaken: bool = False  # a later one of its group arrived without it, and before its deletion
     is_dead: bool = False  # it arrived from the dead-letter queue
 
     def is_poison(self) -> bool:
@@ -203,7 +204,12 @@ class SQS:
             "WaitTimeSeconds": wait_seconds,
             "MessageSystemAttributeNames": ["ApproximateReceiveCount"],
         }
+        is_repeatable = queue == FIFO and random.random() < 0.5
+        if is_repeatable:
+            request["ReceiveRequestAttemptId"] = uuid.uuid4().hex
         response = self._call("ReceiveMessage", url(queue) | request)
+        if is_repeatable and response.status != 200:
+            response = self._call("ReceiveMessage", url(queue) | request)
         deliveries = []
         for received in response.body.get("Messages", []) if response.status == 200 else []:
             message = self.messages[json.loads(received["Body"])["number"]]
@@ -216,10 +222,12 @@ class SQS:
         """Deletes most messages. It returns poison and some others, and abandons a few."""
         asked = now()
         receipts: dict[int, str] = {}  # to delete, by number
-        for message, received in self._receive(queue, wait_seconds=1):
+        deliveries = self._receive(queue, wait_seconds=1)
+        for i, (message, received) in enumerate(deliveries):
             delivery = int(received["Attributes"]["ApproximateReceiveCount"])
             if queue == FIFO:
-                self._check_fifo_delivery(message, delivery, asked)
+                ahead = {m.number for m, _ in deliveries[:i]}
+                self._check_fifo_delivery(message, delivery, asked, ahead)
             fate = random.random()
             if message.is_poison() or fate < 0.1:
                 change = {"ReceiptHandle": received["ReceiptHandle"], "VisibilityTimeout": 0}
@@ -234,16 +242,26 @@ class SQS:
                 message.deleted_at = min(message.deleted_at, now())
         time.sleep(0.25)
 
-    def _check_fifo_delivery(self, message: Message, delivery: int, asked: float) -> None:
-        """Checks a delivery whose request was sent after the time asked."""
+    def _check_fifo_delivery(
+        self, message: Message, delivery: int, asked: float, ahead: set[int]
+    ) -> None:
+        """Checks a delivery whose request was sent after the time asked.
+
+        The messages in ahead precede it in its response. All other earlier ones of its group must
+        have finished.
+        """
         with self.w.history.lock:
             if asked > message.deleted_at or 0 < message.deleted_by < delivery:
                 self.violate("a FIFO message was delivered after its deletion", str(message))
-            message.delivered_at = min(message.delivered_at, now())
+            if message.passed_at < asked:
+                self.violate("a FIFO group is out of order", f"{message} after a later one")
             for other in self.groups[message.group]:
-                if other.number > message.number and other.delivered_at < asked:
+                if other.number > message.number and other.number in ahead:
                     self.violate("a FIFO group is out of order", f"{message} after {other}")
-                if other.number < message.number and other.acknowledged and not other.ended_by:
+                if other.number >= message.number or other.number in ahead:
+                    continue
+                other.passed_at = min(other.passed_at, now())
+                if other.acknowledged and not other.ended_by:
                     other.overtaken = True  # which is wrong unless it turns out to be dead
 
     def _delete(self, queue: str, receipts: dict[int, str]) -> list[int]:

@@ -34,6 +34,11 @@ var sqsSteps = []step{
 	{op: "SendMessage", body: `{"QueueUrl":"s.fifo","MessageBody":"1","MessageGroupId":"g","MessageDeduplicationId":"1"}`},
 	{op: "ReceiveMessage", body: `{"QueueUrl":"s.fifo"}`, keep: "ReceiptHandle"},
 	{op: "DeleteMessage", body: `{"QueueUrl":"s.fifo","ReceiptHandle":"$ReceiptHandle"}`},
+	{op: "ReceiveMessage", body: `{"QueueUrl":"s.fifo","ReceiveRequestAttemptId":"1"}`},
+
+	{op: "CreateQueue", body: `{"QueueName":"t.fifo","Attributes":{"FifoQueue":"true","RedrivePolicy":"{\"deadLetterTargetArn\":\"arn:aws:sqs:r:0:s.fifo\"}"}}`, waits: announces},
+	{op: "StartMessageMoveTask", body: `{"SourceArn":"arn:aws:sqs:r:0:s.fifo"}`},
+	{op: "ListMessageMoveTasks", body: `{"SourceArn":"arn:aws:sqs:r:0:s.fifo"}`},
 }
 
 func (r *slowPeerRun) runSQS() {

@@ -72,6 +72,7 @@ func TestClientAccess(t *testing.T) {
 	t.Run("revocation", p.testRevocation)
 	t.Run("SQS credentials", p.testSQSCredentials)
 	t.Run("SQS permissions", p.testSQSPermissions)
+	t.Run("SQS move task", p.testSQSMoveTask)
 	t.Run("SQS anonymous", p.testSQSAnonymous)
 	t.Run("SQS connection quota", p.testSQSConnectionQuota)
 	t.Run("SQS revocation", p.testSQSRevocation)

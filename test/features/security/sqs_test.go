@@ -79,7 +79,7 @@ func (p *probe) testSQSCredentials(t *testing.T) {
 	readerName, _ := p.user(t, onApp(core.ResourceTopic, core.OpRead))
 	expired, revoked := p.sqsKey(t, name, "1ms"), p.sqsKey(t, name, "1h")
 	key, readerKey := p.sqsKey(t, name, "1h"), p.sqsKey(t, readerName, "1h")
-	p.manage(t, "DELETE /v1/tokens/"+revoked.ID, nil)
+	p.manage(t, "DELETE /v1/tokens/"+revoked.AccessKeyID, nil)
 	admin := p.sqsClient(p.anonymous, p.sqsKey(t, "admin", "1h"))
 	mustCall(t, admin, "CreateQueue", sqstest.Request{"QueueName": "app-signed"})
 
@@ -175,6 +175,31 @@ func (p *probe) testSQSAnonymous(t *testing.T) {
 	wantSQSError(t, "a placeholder key", err, 403, "InvalidClientTokenId")
 }
 
+// testSQSMoveTask starts a task as a user who may not write to the queue that a letter came from.
+func (p *probe) testSQSMoveTask(t *testing.T) {
+	type request = sqstest.Request
+	const dead = "arn:aws:sqs:us-east-1:000000000000:app-moved-dead"
+	admin := p.sqsClient(p.anonymous, p.sqsKey(t, "admin", "1h"))
+	mustCall(t, admin, "CreateQueue", request{"QueueName": "app-moved-dead"})
+	redrive := request{"RedrivePolicy": `{"deadLetterTargetArn":"` + dead + `","maxReceiveCount":1}`}
+	mustCall(t, admin, "CreateQueue", request{"QueueName": "app-moved", "Attributes": redrive})
+	mustCall(t, admin, "SendMessage", request{"QueueUrl": "app-moved", "MessageBody": "m"})
+	peek := func(queue string) int {
+		return len(mustCall(t, admin, "ReceiveMessage", request{"QueueUrl": queue, "VisibilityTimeout": 0}).Messages)
+	}
+	isDead := func() bool { return peek("app-moved") == 0 && peek("app-moved-dead") == 1 }
+	harness.Eventually(t, probeTimeout, "the dead letter", isDead)
+
+	reader := p.sqsUser(t, onApp(core.ResourceTopic, core.OpRead), onApp(core.ResourceGroup, core.OpRead))
+	mustCall(t, reader, "StartMessageMoveTask", request{"SourceArn": dead})
+	harness.Eventually(t, probeTimeout, "the task to be denied", func() bool {
+		return strings.Contains(mustCall(t, reader, "ListMessageMoveTasks", request{"SourceArn": dead}).Results[0].FailureReason, "write")
+	})
+	if !isDead() {
+		t.Error("the message has left the dead-letter queue")
+	}
+}
+
 func (p *probe) testSQSConnectionQuota(t *testing.T) {
 	p.manage(t, "PUT /v1/users/single", map[string]string{"password": "unused"})
 	p.manage(t, "PUT /v1/quotas", core.Quota{Principal: "User:single", Connections: 1})
@@ -261,6 +286,7 @@ func (p *probe) testSQSPermissions(t *testing.T) {
 		return request{"Entries": []request{entry}}
 	}
 	attribute := func(name, value string) request { return request{"Attributes": request{name: value}} }
+	const arn = "arn:aws:sqs:us-east-1:000000000000:" + queue
 	const redrive = `{"deadLetterTargetArn":"arn:aws:sqs:us-east-1:000000000000:app-acl-dead","maxReceiveCount":5}`
 
 	name, _ := p.user(t)
@@ -306,6 +332,8 @@ func (p *probe) testSQSPermissions(t *testing.T) {
 		{"SetQueueAttributes", attribute("VisibilityTimeout", "60"), []core.ACL{describe, group(core.OpAlter)}},
 		{"SetQueueAttributes", attribute("MessageRetentionPeriod", "3600"), []core.ACL{topic(core.OpAlter), group(core.OpAlter)}},
 		{"SetQueueAttributes", attribute("RedrivePolicy", redrive), []core.ACL{topic(core.OpRead), topic(core.OpWrite), group(core.OpAlter)}},
+		{"ListMessageMoveTasks", request{"SourceArn": arn + "-dead"}, []core.ACL{describe, group(core.OpDescribe)}},
+		{"StartMessageMoveTask", request{"SourceArn": arn + "-dead", "DestinationArn": arn}, []core.ACL{topic(core.OpRead), topic(core.OpWrite), group(core.OpRead)}},
 		{"CreateQueue", request{"QueueName": queue}, []core.ACL{describe}}, // it exists
 		{"DeleteQueue", request{}, []core.ACL{topic(core.OpDelete), group(core.OpDelete)}},
 		{"CreateQueue", request{"QueueName": "app-acl-new"}, []core.ACL{topic(core.OpCreate), topic(core.OpRead), group(core.OpAlter)}},

@@ -56,7 +56,9 @@ func (q *fifoQueue) must(err error) {
 func (q *fifoQueue) call(operation string, request sqstest.Request) (*sqstest.Response, error) {
 	ctx, cancel := context.WithTimeout(q.t.Context(), fifoPatience)
 	defer cancel()
-	request["QueueUrl"] = fifoName
+	if request["QueueUrl"] == nil {
+		request["QueueUrl"] = fifoName
+	}
 	for {
 		response, err := q.api.SQS(operation, request)
 		if err == nil {
@@ -149,9 +151,34 @@ func (q *fifoQueue) checkDelivered(groups, perGroup, stored int) {
 	}
 }
 
-func (q *fifoQueue) partition() core.PartitionInfo {
+// partition returns the longest copy of the log. Each broker describes its own, which may be behind.
+func (q *fifoQueue) partition() (longest core.PartitionInfo) {
 	q.awaitServing()
-	return nodetest.Decode[core.TopicInfo](q.t, q.api.Want(200, "GET /v1/topics/"+fifoName, "")).Logs[0]
+	for _, server := range q.api.Servers() {
+		p := nodetest.Decode[core.TopicInfo](q.t, q.api.At(server).Want(200, "GET /v1/topics/"+fifoName, "")).Logs[0]
+		if p.End >= longest.End {
+			longest = p
+		}
+	}
+	return longest
+}
+
+func TestFIFOBatchIsOneCommit(t *testing.T) {
+	nodetest.Bubble(t, func(t *testing.T) {
+		c := nodetest.StartCluster(t, 1)
+		q := createFIFO(t, c.API(t), c.AwaitReady)
+		time.Sleep(2500 * time.Millisecond) // the metric also counts the writes that complete the creation
+		var entries []sqstest.Request
+		for _, id := range []string{"a", "b", "c", "d"} {
+			entries = append(entries, sqstest.Request{"Id": id, "MessageGroupId": "g", "MessageDeduplicationId": id, "MessageBody": id})
+		}
+		const batches = "skein_produce_chunks_total"
+		before := c.Broker(0).Metric(batches)
+		q.mustCall("SendMessageBatch", sqstest.Request{"Entries": entries})
+		if written := c.Broker(0).Metric(batches) - before; written != 1 {
+			t.Errorf("a send wrote %v record batches", written)
+		}
+	})
 }
 
 func TestFIFOSurvivesLeaderChanges(t *testing.T) {
@@ -213,10 +240,12 @@ func checkFIFOAcross(q *fifoQueue, disturb func()) {
 	q.must(senders.Wait())
 	q.must(q.consume(q.t.Context(), groups*perGroup, fifoPatience))
 
-	purged, err := q.send("purged", "purged", "purged")
+	_, err := q.send("purged", "purged", "purged")
 	q.must(err)
 	_, err = q.call("PurgeQueue", sqstest.Request{})
 	q.must(err)
-	q.must(q.checkDuplicate("purged", purged))
-	q.checkDelivered(groups, perGroup, groups*perGroup+1)
+	again, err := q.send("purged", "purged", "purged") // the purge has ended its deduplication
+	q.must(err)
+	q.must(q.checkDuplicate("purged", again))
+	q.checkDelivered(groups, perGroup, groups*perGroup+2)
 }

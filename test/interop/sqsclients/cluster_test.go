@@ -25,7 +25,7 @@ func startCluster(t *testing.T) *cluster {
 	t.Helper()
 	security := harness.NewSecurity(t)
 	return &cluster{
-		Cluster: startBrokers(t, harness.ClusterOptions{Security: security}),
+		Cluster: startBrokers(t, harness.ClusterOptions{Security: security, Env: map[string]string{"SKEIN_SQS_ENCRYPTED_VOLUMES": "true"}}),
 		url:     fmt.Sprintf("https://localhost:%d", harness.AdminPort),
 		caFile:  security.CAFile,
 	}

@@ -41,7 +41,6 @@ type testQueue struct {
 	isFIFO     bool
 	deadLetter *testQueue // nil without a redrive policy
 	inFlight   []string   // the labels of received messages
-	purges     int        // part of deduplication ids, because Skein's survive a purge
 }
 
 func (q *testQueue) request(members fields) fields {
@@ -149,9 +148,9 @@ func (s *sequence) message(q *testQueue) fields {
 	message["MessageGroupId"] = q.name + pick(s, "red", "green", "blue", "!~#")
 	switch s.random.IntN(6) {
 	case 0:
-		message["MessageDeduplicationId"] = fmt.Sprint(q.name, q.purges, pick(s, "first", "second", "third"))
+		message["MessageDeduplicationId"] = fmt.Sprint(q.name, pick(s, "first", "second", "third"))
 	case 1:
-		message["MessageBody"] = fmt.Sprint(q.name, q.purges, s.text()) // repeats, for deduplication by content
+		message["MessageBody"] = fmt.Sprint(q.name, s.text()) // repeats, for deduplication by content
 	}
 	return message
 }
@@ -173,7 +172,7 @@ func (s *sequence) receive(q *testQueue) {
 	parameter := pick(s, "AttributeNames", "MessageSystemAttributeNames")
 	request[parameter] = pick(s, []string{}, []string{"All"}, []string{"ApproximateReceiveCount", "SentTimestamp"})
 	if q.isFIFO {
-		request["MaxNumberOfMessages"] = 1 // Skein returns one message of a group at a time
+		request["MaxNumberOfMessages"] = 1 // the servers choose different groups; see compareFIFOBatches
 	}
 
 	theirRequest := maps.Clone(request)
@@ -280,8 +279,8 @@ func (s *sequence) timeOut(q *testQueue) {
 	s.compareCounts(q)
 }
 
-// moveDeadLetters hides a documented difference: Skein moves a message when its last lease ends, and
-// ElasticMQ at the next receive.
+// moveDeadLetters hides a documented difference: Skein moves a message as soon as it is given back,
+// or times out in a FIFO queue. ElasticMQ does so at the next receive.
 func (s *sequence) moveDeadLetters(q *testQueue) {
 	if q.deadLetter != nil {
 		s.receive(q)
@@ -363,7 +362,6 @@ func (s *sequence) list(q *testQueue) {
 func (s *sequence) purge(q *testQueue) {
 	s.must("PurgeQueue", q.request(nil))
 	q.inFlight = nil
-	q.purges++
 	s.compareCounts(q)
 }
 

@@ -39,6 +39,9 @@ func TestAgainstElasticMQ(t *testing.T) {
 
 		t.Run("edges", func(t *testing.T) { compareEdgeCases(newPair(t)) })
 		t.Run("receipts", func(t *testing.T) { compareOldReceipts(newPair(t)) })
+		t.Run("timeouts", func(t *testing.T) { compareTimeouts(newPair(t)) })
+		t.Run("redrives", func(t *testing.T) { compareRedrives(newPair(t)) })
+		t.Run("batches", func(t *testing.T) { compareFIFOBatches(newPair(t)) })
 		for seed := range uint64(sequenceSeeds) {
 			t.Run(fmt.Sprintf("seed=%d", seed), func(t *testing.T) { runSequence(newPair(t), seed) })
 		}
@@ -127,6 +130,9 @@ func (p *peer) normalize(r *sqstest.Response) {
 		r.QueueURLs[i] = path.Base(url)
 	}
 	slices.Sort(r.QueueURLs)
+	if r.TaskHandle != "" {
+		r.TaskHandle = masked
+	}
 	mask(r.Attributes, "CreatedTimestamp", "LastModifiedTimestamp")
 
 	byID := func(a, b sqstest.Result) int { return cmp.Compare(a.ID, b.ID) }

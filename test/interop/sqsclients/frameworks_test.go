@@ -14,11 +14,17 @@ import (
 	"github.com/skeinmq/skein/test/harness"
 )
 
-func TestSQSConsumer(t *testing.T) {
+// installConsumer returns the directories of node and of the programs that use sqs-consumer.
+func installConsumer(t *testing.T) (bin, dir string) {
 	// The library needs a newer Node than Debian's.
-	bin := harness.Install(t, "micromamba create -q -y -p ./node -c conda-forge nodejs=24.16.0") + "/node/bin"
-	dir := harness.Install(t, `PATH="`+bin+`:$PATH" npm install --ignore-scripts --no-audit`,
-		"testdata/consumer/package.json", "testdata/consumer/worker.mjs")
+	bin = harness.Install(t, "micromamba create -q -y -p ./node -c conda-forge nodejs=24.16.0") + "/node/bin"
+	dir = harness.Install(t, `PATH="`+bin+`:$PATH" npm install --ignore-scripts --no-audit`,
+		"testdata/consumer/package.json", "testdata/consumer/worker.mjs", "testdata/consumer/failing.mjs")
+	return bin, dir
+}
+
+func TestSQSConsumer(t *testing.T) {
+	bin, dir := installConsumer(t)
 	isolate(t, func(t *testing.T) {
 		c := startCluster(t)
 		runJobs(t, c, "sqs-consumer", c.newKey(t, "admin").command(t, bin+"/node", dir+"/worker.mjs"))
@@ -109,12 +115,12 @@ func isEmpty(c *cluster, queue string) bool {
 }
 
 // checkJobs checks that only poison jobs have died, and that ordered jobs ran in order. A job may run
-// again if its deletion was lost.
+// again, with its batch, if its deletion was lost.
 func checkJobs(t *testing.T, output string) {
 	var ordered []string
 	for line := range strings.Lines(output) {
 		switch {
-		case strings.HasPrefix(line, "done ordered"):
+		case strings.HasPrefix(line, "done ordered") && !slices.Contains(ordered, line):
 			ordered = append(ordered, line)
 		case strings.HasPrefix(line, "dead ") && !strings.HasPrefix(line, "dead poison"):
 			t.Errorf("a job that can succeed has died: %s", line)

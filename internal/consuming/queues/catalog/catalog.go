@@ -23,6 +23,7 @@ import (
 const (
 	definitionBytes = 1024
 	partitionBytes  = 768
+	moveTaskBytes   = 512
 )
 
 // Definition is the stored definition of a queue. It is immutable once it is stored.
@@ -35,6 +36,17 @@ type Definition struct {
 	Synced        bool           `json:"synced,omitempty"` // every ledger has this revision
 
 	PushOwner *core.PushOwner `json:"pushOwner,omitempty"` // needs topology.Level6
+
+	// These need topology.Level7.
+	Moves     []core.MoveTask `json:"moves,omitempty"`     // newest first
+	Tombstone *Tombstone      `json:"tombstone,omitempty"` // keeps a Deleted definition
+}
+
+// Tombstone is where a deleted SQS queue has left its topic.
+type Tombstone struct {
+	Topic     uuid.UUID                              `json:"topic"`
+	OwnsTopic bool                                   `json:"ownsTopic,omitempty"`
+	Ends      map[topology.Partition]topology.Offset `json:"ends"`
 }
 
 // Subscription says where a queue starts in one topic.
@@ -90,7 +102,7 @@ func (d *Definition) size() int64 {
 			early++
 		}
 	}
-	return int64(definitionBytes + d.SQS.Size() + text + (partitionBytes+text)*(d.Partitions()+early))
+	return int64(definitionBytes + d.SQS.Size() + moveTaskBytes*len(d.Moves) + text + (partitionBytes+text)*(d.Partitions()+early))
 }
 
 // Machine implements statelog.Machine. It is not safe for concurrent use.
@@ -183,7 +195,7 @@ func (m *Machine) apply(d *Definition) {
 	if d.Deleted || d.MaxRate.IsZero() {
 		delete(m.buckets, d.Name)
 	}
-	if !d.Deleted || !d.Synced {
+	if !d.Deleted || !d.Synced || d.Tombstone != nil {
 		m.queues[d.Name], m.bytes = d, m.bytes+d.size()
 		m.memory.Charge(d.Creator, d.size())
 	}

@@ -36,6 +36,7 @@ type selection struct {
 	To         topology.Offset    `json:"to"`
 	IDs        []topology.JobID   `json:"jobs,omitempty"`
 	ErrorGroup string             `json:"errorGroup,omitempty"`
+	IsSQSQueue bool               `json:"sqsQueue,omitempty"` // an older leader ignores it
 
 	// These need Level7.
 	Location   string `json:"location,omitempty"`
@@ -92,8 +93,9 @@ func (l *leader) visit(ctx context.Context, log *letterLog, sel *selection, take
 				return nil
 			}
 		}
-		reached = x.visit(sel, take)
-		return nil
+		var err error
+		reached, err = l.visitOpen(ctx, log, x, *sel, take)
+		return err
 	})
 	return reached, err
 }

@@ -287,7 +287,11 @@ func (b *batch) mark(ctx context.Context) error {
 	// The jobs already run, so the markers are written even if the client has left.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), call.Timeout)
 	defer cancel()
-	err := b.cfg.Appender.AppendMarkers(ctx, b.log.caller, &core.AppendRequest{
+	err := b.removeMessages(ctx)
+	if err != nil {
+		return fmt.Errorf("%w: the letters could not be removed from queue %s: %v", topology.ErrOutcomeUnknown, t.Name, err)
+	}
+	err = b.cfg.Appender.AppendMarkers(ctx, b.log.caller, &core.AppendRequest{
 		Topic: t.Name, TopicID: t.ID, Partition: b.log.partition, HasPartition: true, Records: markers,
 		// A key flags the batch, which makes a queue on this topic look for markers in it.
 		IdempotencyKey: "dlq-mark:" + uuid.NewString(),

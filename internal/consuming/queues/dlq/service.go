@@ -3,7 +3,7 @@
 //
 // All state is in the dead-letter topic. A letter is open until a marker with its offset follows it in
 // the same partition (see deadletter.Marker). Markers have the format of release 0.4.0, so its tools
-// agree on which letters are open.
+// agree on which letters are open. An SQS dead-letter queue also closes letters (sqs.go).
 //
 //  1. Any broker accepts a request, and visits the partitions of the dead-letter topic in order
 //     (service.go). When its time is up, it returns its position as a cursor (cursor.go).
@@ -53,6 +53,7 @@ type Config struct {
 	Topics       Topics
 	Queues       Queues
 	Retrier      Retrier
+	SQSQueues    SQSQueues
 	Reads        *read.Service
 	Appender     Appender
 	IndexBytes   int64 // for the cache of open letters
@@ -173,6 +174,10 @@ func (s *Service) run(ctx context.Context, c core.Caller, q core.DeadLetterQuery
 	}
 	w.selection.Location = q.Location
 	w.selection.ByLocation = q.ByLocation && levelErr == nil
+	w.selection.IsSQSQueue, err = s.isSQSQueue(ctx, &w.topic)
+	if err != nil {
+		return err
+	}
 	if q.Error != "" {
 		w.selection.ErrorGroup = deadletter.ErrorGroup(q.Error)
 	}

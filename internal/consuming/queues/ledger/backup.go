@@ -19,6 +19,7 @@ func (t *jobTable) Export() (_ State, lowest topology.Offset) {
 		f := &s.Runs[i].fields
 		if f.Lease, f.Session, f.Hold = 0, 0, ""; f.State == leased || f.State == held {
 			f.State, f.Due = ready, 0
+			f.Lingers = false
 		}
 		f.Worker = ""
 		f.Started = 0
@@ -95,6 +96,8 @@ func (s *State) mayHave(r run, keys map[uint64]bool) bool {
 	case r.Offset < 0 || r.More < 0 || r.More >= s.Next-r.Offset:
 		return false
 	case !slices.Contains([]state{ready, waiting, dead, seeking}, r.State):
+		return false
+	case r.Batch != 0 && r.Key != 0:
 		return false
 	case r.Key == 0:
 		return r.Behind == 0

@@ -38,6 +38,10 @@ type letters struct {
 // startLetters writes the next dead letters, once their entries are stored as dead.
 func (q *Queue) startLetters() {
 	for l := &q.letters; len(l.queued) > 0 && l.writing < maxWriting && !l.blocked; l.writing++ {
+		mayWrite := q.advanceLetter()
+		if !mayWrite {
+			return
+		}
 		q.flush()
 		e := l.queued[0]
 		l.queued[0], l.queued = nil, l.queued[1:]

@@ -46,6 +46,10 @@ type fields struct {
 	// Worker is the name of the holder of Lease, until that gives it up. It needs Level6.
 	Worker string `json:"worker,omitempty"`
 
+	// These need Level7, and no parked entry has them.
+	Batch   uint64 `json:"batch,omitempty"`   // the Key that it has passed on before finishing (batches.go)
+	Lingers bool   `json:"lingers,omitempty"` // see core.LeaseHolder
+
 	// These need Level7. Parking drops Failure, so it has no column.
 	Started int64             `json:"started,omitempty"` // when Lease began; kept as long as Worker
 	Failure *topology.Failure `json:"failure,omitempty"` // belongs to Reason
@@ -54,8 +58,6 @@ type fields struct {
 func (f *fields) isDelayed(now int64) bool { return f.State == waiting && f.Due > now }
 
 func (f *fields) isRunning() bool { return f.State == leased || f.State == held }
-
-func (f *fields) takesTurns() bool { return f.State == ready || f.isRunning() }
 
 // kind is returning once a job has been delivered, or an operator has retried it.
 func (f *fields) kind() kind {
@@ -90,6 +92,8 @@ type entry struct {
 	timer  int32 // its index in Machine.timers, while it is leased or waiting
 	dirty  bool
 
+	blocked bool // it is ready, but waits for others of its batch
+
 	// While it is ready or running:
 	returned bool // it was returning when it became ready
 	line     kind // see Definition.lineOf
@@ -98,6 +102,13 @@ type entry struct {
 	// successors holds the next records of Key. If it has fewer than Behind, it has all below known.
 	successors []Seen
 	known      topology.Offset
+}
+
+func (e *entry) takesTurns() bool {
+	if e.State == ready {
+		return !e.blocked
+	}
+	return e.isRunning()
 }
 
 func (e *entry) size() int64 {

@@ -15,15 +15,17 @@ type entrySet struct {
 	active map[topology.Offset]*entry
 	parked parkedSet
 
-	turns  turns
-	holds  map[string][]*entry
-	timers *timers // shared by the queues of a Machine
-	alarm  entry   // stands for the parked entries in timers
+	turns   turns
+	batches batchSet
+	holds   map[string][]*entry
+	timers  *timers // shared by the queues of a Machine
+	alarm   entry   // stands for the parked entries in timers
 
 	running       int // leased or held
 	waiting       int
 	returned      int // ready or running, and not for the first time
 	returnedReady int
+	blocked       int
 	bytes         int64
 
 	// The candidates for parking, from the current operation:
@@ -81,6 +83,8 @@ func (s *entrySet) count(e *entry, sign int) {
 		s.running += sign
 	case e.State == waiting:
 		s.waiting += sign
+	case e.blocked:
+		s.blocked += sign
 	case e.State == ready && e.returned:
 		s.returnedReady += sign
 	}

@@ -10,6 +10,7 @@ func (w *world) checkInvariants() {
 	w.t.Helper()
 	w.checkEntrySet(&w.q().entries)
 	w.checkKeyChains(w.q())
+	w.checkBatches(w.q())
 }
 
 func (w *world) checkEntrySet(s *entrySet) {
@@ -26,7 +27,7 @@ func (w *world) checkEntrySet(s *entrySet) {
 	counters := func(s *entrySet) []int {
 		t := &s.turns
 		return []int{
-			s.running, s.waiting, s.returned, s.returnedReady, int(s.bytes), len(s.holds),
+			s.running, s.waiting, s.blocked, s.returned, s.returnedReady, int(s.bytes), len(s.holds),
 			t.ready, t.startable, t.startableFresh, len(t.tenants), t.rounds[fresh].length + t.rounds[returning].length,
 		}
 	}

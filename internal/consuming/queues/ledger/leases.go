@@ -52,7 +52,12 @@ func (q *Queue) Lease(g *Grant) []core.LeasedRun {
 	}
 	started := make([]*entry, 0, 16)
 	for _, offset := range g.Offsets {
-		if e := q.entries.active[offset]; e != nil && e.State == ready {
+		e := q.leasable(offset, started)
+		switch {
+		case e == nil:
+		case q.isSpent(e):
+			q.kill(e, reasonExpired, e.Failure)
+		default:
 			q.start(e, holder, g.Lease)
 			started = append(started, e)
 		}

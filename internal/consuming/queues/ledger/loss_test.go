@@ -18,6 +18,7 @@ func TestQ1NoLossSkipsAJob(t *testing.T) {
 	integration.Simulation(t)
 	for seed := range 20 * uint64(*seeds) {
 		w, r := newWorld(t, `{"ordering":"key","maxDeliveries":0}`), rand.New(rand.NewPCG(seed, 0))
+		w.batches = seed%4 >= 2
 		var delay time.Duration
 		if seed%2 == 1 { // the records are parked
 			delay = 10 * time.Millisecond

@@ -73,7 +73,9 @@ func (q *Queue) unpark(it item) *entry {
 func (q *Queue) activate(e *entry) {
 	e.known = e.offset + 1
 	q.chains.add(e)
+	q.entries.batches.add(e)
 	q.link(e)
+	q.orderBatch(e.orderKey())
 }
 
 // unparkDue is step 3, for a response of want jobs. Neither kind of job waits for the other.
@@ -104,7 +106,8 @@ func (q *Queue) deferReturns() {
 		if !q.m.mayPark() || !q.capacity.hasEnoughReturns() {
 			break
 		}
-		if e.State == ready && !q.chains.seeking[e] {
+		staysActive := e.Batch != 0 || e.blocked || q.isSpent(e)
+		if e.State == ready && !q.chains.seeking[e] && !staysActive {
 			q.waitUntil(e, e.fields, e.Due)
 			q.parksAll = true
 		}
@@ -131,7 +134,7 @@ func (q *Queue) park() {
 	items := make([]item, 0, min(len(candidates), max(0, q.entries.waiting-keep)))
 	for i := len(candidates) - 1; i >= 0 && q.entries.waiting > keep; i-- {
 		e := candidates[i]
-		if e.State != waiting || q.entries.active[e.offset] != e || q.chains.seeking[e] {
+		if e.State != waiting || q.entries.active[e.offset] != e || q.chains.seeking[e] || e.Batch != 0 {
 			continue
 		}
 		if e.dirty {

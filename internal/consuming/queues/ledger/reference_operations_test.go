@@ -25,6 +25,7 @@ func (m *reference) step() {
 		{20, func() { m.receive(1 + m.r.IntN(5)) }},
 		{20, m.reportOne},
 		{3, m.transact},
+		{3, m.repeatReceive},
 		{3, m.saturate},
 		{6, func() { m.elapse(time.Duration(m.r.IntN(50)) * time.Second) }},
 		{5, func() { m.cancelJob(r) }},
@@ -86,7 +87,11 @@ func (m *reference) stop(offset topology.Offset, outcome topology.QueueState) {
 }
 
 func (m *reference) report(d delivery, v core.Verdict, delay time.Duration) {
-	lost := m.q().Settle([]Ref{d.Ref}, core.Settlement{Verdict: v, Delay: &delay})
+	refs := []Ref{d.Ref}
+	if m.sqs {
+		refs = m.q().Latest([]Ref{{Offset: d.Offset, Lease: d.Lease - 1}})
+	}
+	lost := m.q().Settle(refs, core.Settlement{Verdict: v, Delay: &delay})
 	m.check(len(lost) == 0, "a lease was lost")
 	m.rows[d.Offset].due = m.after(delay)
 	switch v {

@@ -45,6 +45,7 @@ type referenceConfig struct {
 	mode   string // plain, ordered or capped
 	memory string // ample; low, which parks every waiting job and remembers one successor; or full
 	paced  bool   // the driver takes only a part of each plan, as with maxRate
+	sqs    bool   // most receives take batches, and earlier receipts work
 }
 
 type reference struct {
@@ -68,6 +69,7 @@ func TestReferenceModel(t *testing.T) {
 			mode:   []string{"plain", "ordered", "capped"}[seed%3],
 			memory: []string{"ample", "low", "full"}[seed/3%3],
 			paced:  seed/9%2 == 1,
+			sqs:    seed%2 == 1,
 		}
 		t.Run(fmt.Sprintf("%s,%s,seed=%d", config.mode, config.memory, seed), func(t *testing.T) {
 			m := newReference(t, config, uint64(seed))
@@ -113,7 +115,7 @@ func (m *reference) runnable() (offsets []topology.Offset) {
 		r := m.records[i]
 		isBlocked := false
 		if m.mode == "ordered" && r.Key != 0 {
-			isBlocked = isTaken[r.Key]
+			isBlocked = isTaken[r.Key] || m.waitsForBatch(r.Key)
 			isTaken[r.Key] = true
 		} else if tenant := m.lineOf(r.Offset).tenant; tenant != 0 {
 			isBlocked = running[tenant] >= m.limit
@@ -140,14 +142,17 @@ func (m *reference) receive(want int) []delivery {
 		return nil
 	}
 	runnable := m.runnable()
+	m.batches = m.sqs && m.r.IntN(4) > 0
 	plan := m.prepare(want, MaxPage)
 	if m.paced && len(plan.Ready) > 1 {
 		plan.Ready = plan.Ready[:1+m.r.IntN(len(plan.Ready))]
 	}
+	isFollower := m.followersIn(plan)
 	list := m.lease(plan, false)
+	turns := slices.DeleteFunc(slices.Clone(list), func(d delivery) bool { return isFollower[d.Offset] })
 	// Without memory for entries, one tenant can hide another.
 	if m.mode != "capped" || m.memory != "full" {
-		m.checkWaits(runnable, list, plan.Next)
+		m.checkWaits(runnable, turns, plan.Next)
 	}
 	for _, d := range list {
 		m.checkDelivery(d)
@@ -167,7 +172,11 @@ func (m *reference) checkDelivery(d delivery) {
 		m.t.Fatalf("delivered a job that must not run: %d is %+v", d.Offset, job)
 	}
 	if m.mode == "ordered" && key != 0 && !job.unordered {
+		m.checkExclusive(d)
 		for i, earlier := range m.rows[:d.Offset] {
+			if m.batches && earlier.running {
+				continue
+			}
 			if m.records[i].Key == key && earlier.outcome == "" && !earlier.unordered {
 				m.t.Fatalf("key order is broken: job %d overtook %d", d.Offset, i)
 			}

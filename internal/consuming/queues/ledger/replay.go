@@ -61,7 +61,7 @@ func (m *Machine) Apply(encoded []byte) error {
 		q = m.install(r.Definition, &r.State, parked)
 	case q == nil: // the log starts just before a snapshot
 		return nil
-	case r.Departures.Before > q.departures.After: // records were lost in which jobs left their lanes
+	case r.Departures.Before > q.departures.After: // records were lost in which jobs left their lanes or formed batches
 		r.Next = min(q.firstHead(), r.From)
 		q.replay.rewound = true
 		q.replay.load(&r.State)
@@ -141,7 +141,7 @@ func (rp *replay) repack() {
 	if !rp.mayPark() {
 		return
 	}
-	candidates := slices.DeleteFunc(rp.entries.sorted(), func(e *entry) bool { return e.State != waiting })
+	candidates := slices.DeleteFunc(rp.entries.sorted(), func(e *entry) bool { return e.State != waiting || e.Batch != 0 })
 	var items []item
 	for _, e := range candidates[min(len(candidates), maxUnparked):] {
 		delete(rp.entries.active, e.offset)

@@ -100,7 +100,7 @@ func (s *entrySet) tally(now int64) (entries, successors tally, retrying int64) 
 		retrying += int64(b.retrying)
 	}
 	capped := s.turns.ready - s.turns.startable
-	entries.runnable = entries.due - int64(capped)
+	entries.runnable = entries.due - int64(capped+s.blocked)
 	return entries, successors, retrying
 }
 

@@ -33,7 +33,8 @@ import (
 //	finished        retry, redelivery                   ready, waiting  revive
 //
 // A verdict also applies after its lease has expired, until the next delivery (Q2). A job passes its key
-// on when it finishes, but its lane as soon as it starts.
+// on when it finishes, but its lane as soon as it starts. In a batch, it passes its key when the next job starts.
+// A job that lingers is killed when its turn comes, instead of when its last lease ends.
 
 // admit gives a job that has no entry one, without a key.
 func (q *Queue) admit(r Seen, k kind) *entry {
@@ -60,6 +61,7 @@ func (q *Queue) start(e *entry, holder core.LeaseHolder, lease time.Duration) {
 	f.Deliveries++
 	f.Lease = holder.ID
 	f.Worker = holder.Worker
+	f.Lingers = holder.Lingers
 	f.Nacked = false
 	f.Unstarted = false
 	f.Session = 0
@@ -70,7 +72,9 @@ func (q *Queue) start(e *entry, holder core.LeaseHolder, lease time.Duration) {
 		f.Started = q.m.now
 	}
 	q.reportStart(e)
-	q.entries.turns.pass(e)
+	if !e.blocked { // a batch takes one turn
+		q.entries.turns.pass(e)
+	}
 	q.set(e, f)
 	q.leaveLane(e)
 }
@@ -100,6 +104,7 @@ func (q *Queue) apply(e *entry, s core.Settlement) {
 	case v == core.VerdictRelease:
 		q.release(e, delay, s.Reason)
 	case v == core.VerdictExpire:
+		e.Lingers = e.Lingers && s.Lingers
 		q.giveBack(e)
 	case q.hasLeftAtMost(e, 0):
 		q.failForGood(e, s.Reason, s.Failure)
@@ -118,7 +123,7 @@ func (q *Queue) expire(e *entry) {
 	switch {
 	case f.Unstarted:
 		q.release(e, 0, "")
-	case q.hasLeftAtMost(e, 0):
+	case q.hasLeftAtMost(e, 0) && !f.Lingers:
 		q.failForGood(e, reasonExpired, nil)
 	default:
 		f.Expired = true
@@ -247,6 +252,7 @@ func (q *Queue) readyAfter(e *entry, f fields, delay time.Duration) {
 // waitUntil gives e the fields f, and makes it wait.
 func (q *Queue) waitUntil(e *entry, f fields, due int64) {
 	f.State = waiting
+	f.Lingers = false
 	f.Due = due
 	f.Unstarted = false
 	f.Worker = ""
@@ -321,11 +327,11 @@ func (q *Queue) finish(e *entry, outcome markKind) {
 // settle removes the entry of a job that has ended. If the next record of its key is unknown, the entry
 // stays until Reexamine has found that (Q6).
 func (q *Queue) settle(e *entry) {
+	q.outcomes.repeat(e.offset)
 	if !e.canPassKey() {
 		q.set(e, fields{State: seeking, Since: e.Since, Key: e.Key, Behind: e.Behind})
 		return
 	}
-	q.outcomes.repeat(e.offset)
 	q.passKey(e)
 	q.set(e, fields{})
 }
@@ -346,7 +352,7 @@ func (q *Queue) leaveLane(e *entry) {
 
 // passKey takes the key from e, and gives it to the next record of that key. It requires e.canPassKey.
 func (q *Queue) passKey(e *entry) {
-	behind, successors := e.Behind, e.successors
+	key, behind, successors := e.Key, e.Behind, e.successors
 	if behind == 0 {
 		q.chains.setCanceled(e.Key, 0)
 	}
@@ -354,6 +360,7 @@ func (q *Queue) passKey(e *entry) {
 	e.Key, e.Behind = 0, 0
 	q.touch(e)
 	if behind == 0 {
+		q.orderBatch(key)
 		return
 	}
 
@@ -387,6 +394,7 @@ func (q *Queue) giveKey(e *entry, key uint64) {
 	e.Key = key
 	q.chains.add(e)
 	q.touch(e)
+	q.orderBatch(key)
 	q.leaveLane(e)
 }
 
@@ -414,9 +422,15 @@ func (q *Queue) set(e *entry, f fields) {
 	}
 	freesLease := e.isRunning() && s.running >= q.MaxLeased
 	startable := s.turns.startable
+	key := e.orderKey()
+	if e.Batch != f.Batch {
+		s.batches.remove(e)
+	}
 	s.unlink(e)
 	e.fields = f
+	e.blocked = false
 	q.link(e)
+	q.orderBatch(key)
 	q.touch(e)
 	if freesLease || s.turns.startable > startable {
 		q.woken = true

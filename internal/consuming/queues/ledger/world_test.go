@@ -28,6 +28,8 @@ type world struct {
 	log      [][]byte
 	letters  []journal.Effect
 	leases   uint64
+	batches  bool // receivers use PlanBatches
+	lingers  bool // their leases have core.LeaseHolder.Lingers
 }
 
 // emptyWorld has no machine yet.
@@ -111,7 +113,7 @@ func (w *world) page(p Plan, from, to topology.Offset) *Page {
 // prepare scans in pages of up to size records, until want are ready or nothing is left.
 func (w *world) prepare(want, size int) Plan {
 	for range 100_000 {
-		switch p := w.q().Plan(want); {
+		switch p := w.plan(want); {
 		case p.Rescan >= 0:
 			w.q().Reexamine(w.page(p, p.Rescan, min(p.Next, p.Rescan+topology.Offset(size))))
 		case p.Short > 0 && p.Room > 0 && int(p.Next) < len(w.records):
@@ -131,7 +133,7 @@ type delivery struct {
 
 func (w *world) lease(p Plan, session bool) (list []delivery) {
 	w.leases++
-	for _, run := range w.q().Lease(&Grant{Reset: p.Reset, Offsets: p.Ready, Holder: core.LeaseHolder{ID: w.leases, Session: session}}) {
+	for _, run := range w.q().Lease(&Grant{Reset: p.Reset, Offsets: p.Ready, Holder: core.LeaseHolder{ID: w.leases, Session: session, Lingers: w.lingers}}) {
 		for offset := run.From; offset < run.To; offset++ {
 			list = append(list, delivery{Ref{offset, w.leases}, run.Deliveries})
 		}

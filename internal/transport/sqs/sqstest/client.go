@@ -69,10 +69,21 @@ type Response struct {
 	Attributes map[string]string
 	Tags       map[string]string
 	Messages   []Message
+	TaskHandle string
+	Results    []MoveTask
 
 	Result
 	Successful []Result
 	Failed     []Result
+}
+
+// MoveTask is an element of the response to ListMessageMoveTasks.
+type MoveTask struct {
+	TaskHandle    string
+	Status        string
+	Moved         int64 `json:"ApproximateNumberOfMessagesMoved"`
+	ToMove        int64 `json:"ApproximateNumberOfMessagesToMove"`
+	FailureReason string
 }
 
 // Result is the outcome of a send, or of an entry of a batch.

@@ -23,7 +23,7 @@ function consume(queueUrl, handle) {
   const consumer = Consumer.create({
     sqs,
     queueUrl,
-    batchSize: 10,
+    batchSize: queueUrl.endsWith(".fifo") ? 1 : 10, // it runs the messages of a batch concurrently
     visibilityTimeout: 5,
     heartbeatInterval: 1,
     terminateVisibilityTimeout: true,

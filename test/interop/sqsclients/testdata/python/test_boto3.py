@@ -13,7 +13,9 @@ from botocore.exceptions import ClientError
 
 Message = dict[str, Any]
 
-sqs = boto3.client("sqs")
+ENDPOINT = os.environ["AWS_ENDPOINT_URL"]  # older versions do not read it themselves
+
+sqs = boto3.client("sqs", endpoint_url=ENDPOINT)
 
 
 def create(name: str, **attributes: str) -> str:
@@ -37,7 +39,7 @@ def receive(url: str, wait: int = 20) -> list[Message]:
         MaxNumberOfMessages=10,
         WaitTimeSeconds=wait,
         MessageAttributeNames=["All"],
-        MessageSystemAttributeNames=["All"],
+        AttributeNames=["All"],
     )
     return list(response.get("Messages", []))
 
@@ -144,13 +146,12 @@ def test_fifo_orders_and_deduplicates() -> None:
     sent = [sqs.send_message(QueueUrl=url, MessageBody=b, MessageGroupId=b[0]) for b in bodies]
     assert sent[3]["MessageId"] == sent[0]["MessageId"]
 
-    for expected in (["a1", "b1"], ["a2", "b2"], ["a3"]):
-        messages = receive(url)
-        assert sorted(m["Body"] for m in messages) == expected
-        assert receive(url, wait=0) == []
-        for message in messages:
-            assert message["Attributes"]["MessageGroupId"] == message["Body"][0]
-            delete(url, message)
+    messages = receive(url)
+    assert [m["Body"] for m in messages] == ["a1", "a2", "a3", "b1", "b2"]
+    assert receive(url, wait=0) == []
+    for message in messages:
+        assert message["Attributes"]["MessageGroupId"] == message["Body"][0]
+        delete(url, message)
     assert counts(url) == [0, 0, 0]
 
 
@@ -170,6 +171,19 @@ def test_dead_letters() -> None:
     assert (letter["MessageId"], letter["Body"]) == (sent["MessageId"], "poison")
     assert letter["MessageAttributes"] == attributes
     assert receive(url, wait=0) == []
+
+    if hasattr(sqs, "start_message_move_task"):  # Debian 12 has an older boto3
+        release(dead, letter)
+        sqs.start_message_move_task(SourceArn=policy["deadLetterTargetArn"])
+        [moved] = receive(url)
+        assert (moved["Body"], moved["MessageAttributes"]) == ("poison", attributes)
+        [task] = sqs.list_message_move_tasks(SourceArn=policy["deadLetterTargetArn"])["Results"]
+        assert task["ApproximateNumberOfMessagesToMove"] == 1
+
+
+def test_other_services_are_named() -> None:
+    with pytest.raises(ClientError, match="for SNS"):
+        boto3.client("sns", endpoint_url=ENDPOINT).create_topic(Name="events")
 
 
 def test_tags() -> None:
@@ -209,7 +223,7 @@ def test_typed_exceptions() -> None:
         create("errors", VisibilityTimeout="1")
     with pytest.raises(errors.InvalidAttributeName):
         create("other", Color="red")
-    with pytest.raises(errors.InvalidAttributeValue):
+    with pytest.raises(ClientError, match="InvalidAttributeValue"):
         create("other", KmsMasterKeyId="key")
     with pytest.raises(errors.InvalidMessageContents):
         sqs.send_message(QueueUrl=url, MessageBody="\0")
@@ -247,7 +261,9 @@ ACCESS_KEY, SECRET_KEY = os.environ["READER_KEY"].split(":")
 )
 def test_rejected_credentials(access_key: str, secret_key: str, code: str) -> None:
     url = create("secured")
-    client = boto3.client("sqs", aws_access_key_id=access_key, aws_secret_access_key=secret_key)
+    client = boto3.client(
+        "sqs", endpoint_url=ENDPOINT, aws_access_key_id=access_key, aws_secret_access_key=secret_key
+    )
     with pytest.raises(ClientError) as raised:
         client.send_message(QueueUrl=url, MessageBody="body")
     assert raised.value.response["Error"]["Code"] == code

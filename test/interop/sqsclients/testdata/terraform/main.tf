@@ -21,8 +21,15 @@ locals {
   arn = "arn:aws:sqs:us-east-1:000000000000"
 }
 
+# The module terraform-aws-modules/sqs sets both the encryption and the allow policy by default.
 resource "aws_sqs_queue" "dead" {
-  name = "dead"
+  name                    = "dead"
+  sqs_managed_sse_enabled = true
+}
+
+resource "aws_sqs_queue_redrive_allow_policy" "dead" {
+  queue_url            = aws_sqs_queue.dead.url
+  redrive_allow_policy = jsonencode({ redrivePermission = "byQueue", sourceQueueArns = ["${local.arn}:standard"] })
 }
 
 resource "aws_sqs_queue" "standard" {

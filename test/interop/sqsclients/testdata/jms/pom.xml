@@ -1,0 +1,15 @@
+<project xmlns="http://maven.apache.org/POM/4.0.0">
+  <!-- Maven only downloads the jars. -->
+  <modelVersion>4.0.0</modelVersion>
+  <groupId>io.skeinmq</groupId>
+  <artifactId>sqs-jms</artifactId>
+  <version>1</version>
+  <packaging>pom</packaging>
+  <dependencies>
+    <dependency>
+      <groupId>com.amazonaws</groupId>
+      <artifactId>amazon-sqs-java-messaging-lib</artifactId>
+      <version>2.1.4</version>
+    </dependency>
+  </dependencies>
+</project>
