@@ -47,6 +47,9 @@ func TestFixtures(t *testing.T) {
 			if version >= 6 {
 				checkSQS(t, dir)
 			}
+			if version >= 7 {
+				withAuth(t, dir, checkScheduleACL)
+			}
 			b := harness.Start(t, harness.Options{Dir: dir, Env: datasetEnv})
 			wantLevel(t, b, version)
 			checkDataset(t, b)
@@ -68,6 +71,7 @@ func TestFixtures(t *testing.T) {
 			}
 			if version >= 7 {
 				checkRemovedCap(t, b)
+				checkFormat7(t, b)
 			}
 			if version >= 2 {
 				wantBody(t, b, "/v1/groups/strict/config", `"countTimeouts":true`)
@@ -118,6 +122,7 @@ func writeFixture(t *testing.T, path string, version int) {
 	}
 	if version >= 7 {
 		writeRemovedCap(t, b.Dir)
+		writeFormat7(t, b.Dir)
 	}
 	if version >= 4 {
 		withKafka(t, b.Dir, writeCodecs)
