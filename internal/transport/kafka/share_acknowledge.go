@@ -69,7 +69,7 @@ func (a shareAPI) acknowledge(ctx context.Context, c *call, req *kmsg.ShareAckno
 type shareAcks struct {
 	partitions []core.PartitionSettlement
 	index      map[sharePartition]int
-	settled    bool // along with the leases of a fetch
+	settled    bool // by settle, or along with the leases of a fetch
 }
 
 // add appends a batch to its partition. An invalid one fails the whole partition.
@@ -116,6 +116,7 @@ func (a shareAPI) settle(ctx context.Context, c *call, s *shareSession, acks *sh
 		ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 		defer cancel()
 		a.cfg.Core.QueueLeases.SettleOffsets(ctx, c.caller, s.group, s.holder, acks.partitions)
+		acks.settled = true
 	}
 	for i := range acks.partitions {
 		p := &acks.partitions[i]

@@ -146,6 +146,7 @@ func (a shareAPI) lease(ctx context.Context, c *call, s *shareSession, req *kmsg
 	release, err := a.cfg.Core.QueueLeases.Lease(ctx, c.caller, &r)
 	resp.acks.settled = r.Settled
 	if throttled, ok := errors.AsType[*core.Throttled](err); ok {
+		a.settle(ctx, c, s, &resp.acks, req.ShareSessionEpoch) // their leases could expire during the pause
 		resp.ThrottleMillis = throttleFetch(c, throttled.RetryAfter, r.Wait).ThrottleMillis
 		return nil
 	} else if err == nil {
