@@ -51,13 +51,16 @@ func (q *Queue) startLetters() {
 				return // it was reset or deleted
 			}
 			l.writing--
-			l.err = ""
-			l.lacksSpace = errors.Is(call.Err, topology.ErrDiskFull)
+			if call.Err == nil {
+				l.err = ""
+				l.lacksSpace = false
+			}
 			switch {
 			case e.State != dead: // an operator has dropped the letter
 			case call.Err == nil:
 				q.settle(e)
 			default:
+				l.lacksSpace = errors.Is(call.Err, topology.ErrDiskFull)
 				l.queued, l.blocked, l.err = append(l.queued, e), true, call.Err.Error()
 				if q.m.retryLetters.IsZero() {
 					q.m.retryLetters = now.Add(letterRetry)
