@@ -15,7 +15,7 @@ import (
 //  1. A probe exchanges large hellos on a new connection to the data port. It needs no disk, so it
 //     tells a broken path from a peer that is slow to do the work.
 //  2. The path is broken if two probes fail while the peer responds to pings, and a probe of another
-//     peer succeeds. A fault of all paths thus disconnects no broker.
+//     peer succeeds between them. A fault of all paths thus disconnects no broker, even as it ends.
 //  3. Direct connections with that incarnation are then closed and rejected, until a probe succeeds.
 //     The peer is reached through a relay, or else counts as down.
 //
@@ -89,19 +89,27 @@ func (l *link) checkPath(ctx context.Context) {
 
 // carriesNoWork performs step 2.
 func (l *link) carriesNoWork(ctx context.Context, direct route) bool {
-	for range 2 {
-		responses := l.responses.Load()
-		earliestEnd := time.Now().Add(l.peers.cfg.FailureTimeout)
-		if l.probe(ctx, direct) {
-			return false
-		}
-		wait.Sleep(ctx, time.Until(earliestEnd))
-		if l.responses.Load() == responses {
-			return false // the failure detector handles that
-		}
+	if !l.carriesOnlyPings(ctx, direct) {
+		return false
 	}
 	third := l.thirdBroker()
-	return third != nil && l.probe(ctx, third.route)
+	anotherPathWorks := third != nil && l.probe(ctx, third.route)
+	if !anotherPathWorks {
+		return false
+	}
+	return l.carriesOnlyPings(ctx, direct)
+}
+
+// carriesOnlyPings reports whether a probe fails while the peer responds. The failure detector handles a
+// peer that does not.
+func (l *link) carriesOnlyPings(ctx context.Context, direct route) bool {
+	responses := l.responses.Load()
+	earliestEnd := time.Now().Add(l.peers.cfg.FailureTimeout)
+	if l.probe(ctx, direct) {
+		return false
+	}
+	running := wait.Sleep(ctx, time.Until(earliestEnd))
+	return running && l.responses.Load() != responses
 }
 
 // avoidPath performs step 3. It also returns when the peer has stopped or restarted.

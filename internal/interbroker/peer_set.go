@@ -196,7 +196,7 @@ func (ps *peerSet) vouch(info topology.BrokerInfo) *refusal {
 	if !listed {
 		return nil
 	}
-	again, err := l.connect(route{to: l.to, host: host}, ps.cfg.FailureTimeout/2)
+	again, err := l.connect(route{to: l.to, host: host, via: s.route.via}, ps.cfg.FailureTimeout/2)
 	if err != nil {
 		return nil
 	}
