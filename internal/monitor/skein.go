@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"net/url"
 	"regexp"
+	"sync/atomic"
 	"time"
 
 	"github.com/skeinmq/skein/internal/apiclient"
@@ -18,13 +19,17 @@ import (
 type skein struct {
 	api     *apiclient.Client
 	refresh time.Duration
+	warned  atomic.Bool // a response of this round had a warning, as a partial list of groups does
 }
 
 var _ lag.Dater = (*skein)(nil)
 
 func newSkein(s SkeinSettings) (*skein, error) {
-	api, err := newAPIClient(s.Brokers, s.TLS, s.Auth, apiclient.Config{Timeout: 10 * time.Second})
-	return &skein{api: api, refresh: cmp.Or(s.Refresh, 10*time.Second)}, err
+	source := &skein{refresh: cmp.Or(s.Refresh, 10*time.Second)}
+	cfg := apiclient.Config{Timeout: 10 * time.Second, Warn: func(string) { source.warned.Store(true) }}
+	api, err := newAPIClient(s.Brokers, s.TLS, s.Auth, cfg)
+	source.api = api
+	return source, err
 }
 
 // newAPIClient validates the connection settings. All requests of the monitor are safe to repeat,
@@ -87,6 +92,7 @@ func (s *skein) Run(ctx context.Context, out lag.Sink) error {
 
 // look asks where all groups stand. A member that stays where it is counts as one that commits the same again.
 func (s *skein) look(ctx context.Context, out lag.Sink) error {
+	s.warned.Store(false)
 	groups, _, err := s.api.Groups(ctx)
 	if err != nil {
 		return err
@@ -123,6 +129,9 @@ func (s *skein) look(ctx context.Context, out lag.Sink) error {
 			})
 		}
 		out.Observe(ends, commits, owners)
+	}
+	if s.warned.Load() { // a range is unreadable, so missing groups and offsets may still exist
+		return nil
 	}
 	out.Observe(known, lag.RoundEnd{})
 	return nil
