@@ -404,6 +404,10 @@ func (c *faultyConn) Write(b []byte) (int, error) {
 	return c.Conn.Write(b)
 }
 
+func (c *faultyConn) CloseWrite() error {
+	return c.Conn.(interface{ CloseWrite() error }).CloseWrite()
+}
+
 func (c *faultyConn) Close() error {
 	c.mu.Lock()
 	if !c.closed {

@@ -7,7 +7,6 @@ import (
 	"net"
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/skeinmq/skein/internal/base/certs/certstest"
@@ -34,7 +33,7 @@ func (n *node) forwardsLargeFrame(to topology.Ordinal) bool {
 }
 
 func TestO23CutLinkIsRelayed(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
 		w := newBubbleWorld(t, 3)
 		a := w.startAll(setup{before: echoAll})[0]
 		w.faults.memory.Cut(w.hosts[0], w.hosts[1])
@@ -88,7 +87,7 @@ func (n *node) expectRelayed(t *testing.T) {
 }
 
 func TestO23RelayConnectsOnlyToPeerPorts(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
 		w := newBubbleWorld(t, 3)
 		a := w.startAll(setup{})[0]
 		other, err := w.faults.memory.Listen(w.hosts[1] + ":80")
@@ -105,7 +104,7 @@ func TestO23RelayConnectsOnlyToPeerPorts(t *testing.T) {
 }
 
 func TestO23PathIsGivenUpOnlyIfAnotherWorks(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
 		w := newBubbleWorld(t, 3)
 		a := w.startAll(setup{before: echoAll})[0]
 		w.faults.memory.LimitPackets(w.hosts[0], w.hosts[1], 8950)
