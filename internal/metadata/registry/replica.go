@@ -51,6 +51,8 @@ func newReplica(cfg statelog.Config) *replica {
 	r.driver = statelog.New(cfg, statelog.Spec[*subjects.Machine]{
 		Name: feature, Level: topology.Level4, Topic: topology.SchemasTopic,
 		New: func(topology.Partition) *subjects.Machine { return subjects.NewMachine(minLogBytes) },
+
+		KeepsHistory: true, // a snapshot makes every broker fetch the registry again
 	})
 	r.shard = r.driver.Shards()[0]
 	r.since = call.New(r.calls, "registry/since", func(ctx context.Context, position string) (subjects.Page, error) {

@@ -301,7 +301,8 @@ func (s *Shard[M]) step(ctx context.Context) (next time.Time, _ error) {
 
 // nextBatch takes the records to write, if there are any. The caller holds mu.
 func (s *Shard[M]) nextBatch(m M) (batch journal.Batch, hasSnapshot bool) {
-	if s.compaction.isDue(m, time.Now()) {
+	compact := !s.spec.KeepsHistory && s.compaction.isDue(m, time.Now())
+	if compact {
 		batch = m.Journal().WithSnapshot()
 		hasSnapshot = true
 	} else {

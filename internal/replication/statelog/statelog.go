@@ -93,6 +93,8 @@ type Spec[M Machine] struct {
 	// Perform makes one attempt at the Call of a journal.Effect, within the deadline of ctx. After an
 	// error it is called again. It is optional for machines without effects.
 	Perform func(ctx context.Context, call any) error
+	// KeepsHistory leaves snapshots to the journal alone, for a machine whose clients follow its changes.
+	KeepsHistory bool
 }
 
 // Driver runs one Shard for each partition of a topic. It is safe for concurrent use.
