@@ -103,7 +103,7 @@ func TestScheduleACLsAreCopiedWithJobs(t *testing.T) {
 	auth, login := authentication(t)
 	source, admin := nodetest.Start(t, auth...), core.Caller{Principal: core.Superuser}
 	source.Create("t", 1)
-	reserve := core.ACL{Principal: "User:ann", Resource: core.ResourceSchedule, Name: "nightly", Operation: core.OpWrite}
+	reserve := core.ACL{Principal: "Cert:ann", Resource: core.ResourceSchedule, Name: "nightly", Operation: core.OpWrite}
 	must(t, source.Core.SecurityAdmin.AddACLs(t.Context(), admin, []core.ACL{reserve}))
 
 	b := startTarget(t, source.KafkaAddr, login+", jobs: true, http-servers: '"+source.URL+"'", auth...)
