@@ -33,10 +33,12 @@ func isQueryRequest(r *http.Request) bool {
 // isBrowserGet reports whether a web page may have caused r. Any operation can be a GET, and an image's
 // request need not name its origin.
 func isBrowserGet(r *http.Request) bool {
-	if r.Method != http.MethodGet || r.UserAgent() == celeryPoller {
+	if r.Method != http.MethodGet {
 		return false
 	}
-	return strings.HasPrefix(r.UserAgent(), "Mozilla/") || r.Header.Get("Sec-Fetch-Site") != ""
+	hasBrowserAgent := strings.HasPrefix(r.UserAgent(), "Mozilla/") && r.UserAgent() != celeryPoller
+	namesPage := r.Header.Get("Origin") != "" || r.Referer() != "" || r.Header.Get("Sec-Fetch-Site") != ""
+	return hasBrowserAgent || namesPage
 }
 
 // memberName returns the name of a field in the JSON protocol.

@@ -72,6 +72,12 @@ func TestBadFormsStoreNothing(t *testing.T) {
 	if imageErr == nil || formErr == nil {
 		t.Errorf("a web page's image got %v, and its form %v", imageErr, formErr)
 	}
+	for name, value := range map[string]string{"Origin": "https://foreign.example", "Referer": "https://foreign.example/", "Sec-Fetch-Site": "cross-site"} {
+		_, err := b.form("GET /?"+send, "", "User-Agent", "Mozilla/5.0 (compatible; pycurl)", name, value)
+		if sqstest.CodeOf(err) != "AccessDenied" {
+			t.Errorf("a GET with Celery's agent and %s got %v", name, err)
+		}
+	}
 	if stored := b.Count("jobs"); stored != 0 {
 		t.Errorf("%d records are stored", stored)
 	}
