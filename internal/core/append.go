@@ -110,6 +110,8 @@ type WritesRequest struct {
 	// Ordered keeps the order of writes with the same key, or without a key and with the same Partition,
 	// through failures: if a retry could cure the failure of one, the later ones fail too.
 	Ordered bool
+	// StopAtInvalid fails all writes after an invalid one with its error, so that none overtakes it.
+	StopAtInvalid bool
 }
 
 // WriteResult is the outcome of one write of a WritesRequest. Err is as for Append.

@@ -48,7 +48,8 @@ func (p *Producer) AppendWrites(ctx context.Context, c core.Caller, r core.Write
 		defer req.free()
 		req.in, req.principal, req.draining = in, c.Principal, c.Draining
 		err := p.prepare(ctx, req)
-		endsSequence := in.SharedKey && err != nil
+		isSequence := in.SharedKey || r.StopAtInvalid
+		endsSequence := isSequence && err != nil
 		if endsSequence || blocksSuccessors(err) { // after the latter, each would also wait for the topic or for memory
 			results = core.FailWrites(results, len(r.Writes), err)
 			break

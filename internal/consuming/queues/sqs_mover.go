@@ -241,11 +241,11 @@ func (m *mover) destinationOf(message *movedMessage) (string, error) {
 
 // send copies messages to a queue, and keeps the order of each group.
 func (m *mover) send(ctx context.Context, destination string, messages []*movedMessage) (failure error) {
-	_, err := m.broker.SQSQueues.FindSQSQueue(ctx, m.caller, destination) // its topic may have outlived it
+	q, err := m.broker.SQSQueues.FindSQSQueue(ctx, m.caller, destination) // its topic may have outlived it
 	if err != nil {
 		return err
 	}
-	r := core.WritesRequest{Ordered: true}
+	r := core.WritesRequest{Ordered: true, StopAtInvalid: q.Ordering == topology.OrderingKey}
 	for _, message := range messages {
 		r.Writes = append(r.Writes, &core.AppendRequest{
 			Topic: destination, MustExist: true, SpreadKeyless: true,

@@ -1,6 +1,7 @@
 package sqs_test
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/skeinmq/skein/internal/node/nodetest"
@@ -40,6 +41,16 @@ func testMoveTaskReturnsEachLetter(t *testing.T, b *broker) {
 		t.Errorf("a moved message has %v", moved)
 	}
 	b.fails(noResource, "CancelMessageMoveTask", request{"TaskHandle": handle})
+}
+
+func TestMoveTaskStopsAtARejectedFIFOMessage(t *testing.T) {
+	b := startBroker(t)
+	b.failMessages("jobs.fifo", "dead.fifo", "a1 "+strings.Repeat("a", 3000)+" a3")
+	b.Do("PATCH /v1/topics/jobs.fifo", `{"config":{"maxRecordBytes":2048}}`, nil)
+	b.call("StartMessageMoveTask", request{"SourceArn": arnPrefix + "dead.fifo"})
+	b.awaitMove("dead.fifo", "FAILED")
+	b.wantBodies("jobs.fifo", nil, "a1")
+	b.wantCounts("dead.fifo", "2 0 0")
 }
 
 func TestFailedMoveTaskLosesNothing(t *testing.T) { inBothProtocols(t, testFailedMoveTaskLosesNothing) }
