@@ -32,6 +32,7 @@ func (n *node) makeQueues() error {
 		Members: func(queue string) []topology.GroupMember { return n.shareGroups.Members(queue) },
 		Backlog: n.archiver.Backlog, Compaction: n.store.Compaction,
 		Broker:    func() core.Broker { return n.core },
+		IsUser:    n.isOrdinaryUser,
 		CheckPush: webhooks.Check,
 		PushStatus: func(q topology.Queue, owner *core.PushOwner, topic string) topology.PushStatus {
 			return n.push.Status(q, owner, topic)
@@ -49,6 +50,10 @@ func (n *node) makeQueues() error {
 	})
 	n.handleCalls(n.queues.Calls())
 	return nil
+}
+
+func (n *node) isOrdinaryUser(principal string) bool {
+	return n.cfg.Auth.Enabled() && principal != core.Superuser && n.accounts.IsUser(principal)
 }
 
 func (n *node) authorizePush(q *topology.Queue, owner *core.PushOwner, topic string) error {

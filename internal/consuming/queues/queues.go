@@ -77,6 +77,8 @@ type Config struct {
 	Members func(queue string) []topology.GroupMember
 	// Broker returns the operations that clients get, with their access checks. Move tasks use them.
 	Broker func() core.Broker
+	// IsUser reports whether a principal is known to have an account that can be deleted.
+	IsUser func(principal string) bool
 
 	// CheckPush rejects a queue that may not push its topics to the webhook that it names.
 	CheckPush func(*topology.Queue) error

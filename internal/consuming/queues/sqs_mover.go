@@ -245,6 +245,10 @@ func (m *mover) send(ctx context.Context, destination string, messages []*movedM
 	if err != nil {
 		return err
 	}
+	// An ACL for all users outlasts the account. The call above has shown that the accounts are current.
+	if m.task.Owner.IsUser && !m.co.cfg.IsUser(m.caller.Principal) {
+		return moveFailure("the user who started the task has no account")
+	}
 	r := core.WritesRequest{Ordered: true, StopAtInvalid: q.Ordering == topology.OrderingKey}
 	for _, message := range messages {
 		r.Writes = append(r.Writes, &core.AppendRequest{

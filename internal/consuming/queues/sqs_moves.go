@@ -80,7 +80,7 @@ func (v *SQS) StartMove(ctx context.Context, c core.Caller, source string, optio
 	}
 	task := core.MoveTask{
 		ID: uuid.New(), MoveOptions: options, Started: time.Now().UTC(), Status: core.MoveRunning,
-		Owner: core.PushOwner{Principal: c.Principal, Subject: c.Origin.Subject},
+		Owner: core.PushOwner{Principal: c.Principal, Subject: c.Origin.Subject, IsUser: v.peers.cfg.IsUser(c.Principal)},
 		Ends:  map[topology.Partition]topology.Offset{},
 	}
 	if c.Origin.Addr.IsValid() {

@@ -198,6 +198,28 @@ func (p *probe) testSQSMoveTask(t *testing.T) {
 	if !isDead() {
 		t.Error("the message has left the dead-letter queue")
 	}
+
+	// Deleting a user ends their task, even if everybody has its permissions.
+	forAll := map[string][]core.ACL{"acls": {onApp(core.ResourceTopic, core.OpAll), onApp(core.ResourceGroup, core.OpRead)}}
+	for i := range forAll["acls"] {
+		forAll["acls"][i].Principal = core.AnyPrincipal
+	}
+	p.manage(t, "POST /v1/acls", forAll)
+	defer p.manage(t, "POST /v1/acls/remove", forAll)
+	entries := make([]request, 10)
+	for i := range entries {
+		entries[i] = request{"Id": fmt.Sprint(i), "MessageBody": "m"}
+	}
+	for range 10 {
+		mustCall(t, admin, "SendMessageBatch", request{"QueueUrl": "app-moved-dead", "Entries": entries})
+	}
+	name, _ := p.user(t)
+	slowMove := request{"SourceArn": dead, "DestinationArn": strings.TrimSuffix(dead, "-dead"), "MaxNumberOfMessagesPerSecond": 1}
+	mustCall(t, p.sqsClient(p.anonymous, p.sqsKey(t, name, "1h")), "StartMessageMoveTask", slowMove)
+	p.manage(t, "DELETE /v1/users/"+name, nil)
+	harness.Eventually(t, probeTimeout, "the deleted user's task to fail", func() bool {
+		return strings.Contains(mustCall(t, admin, "ListMessageMoveTasks", request{"SourceArn": dead}).Results[0].FailureReason, "no account")
+	})
 }
 
 func (p *probe) testSQSConnectionQuota(t *testing.T) {
