@@ -184,9 +184,12 @@ func (q *Queue) setBlocked(e *entry, blocked bool) {
 // is one. The letters of a batch are written one after the other, so that they keep their order.
 func (q *Queue) advanceLetter() bool {
 	queued := q.letters.queued
-	isDead := func(e *entry) bool { return e.State == dead }
+	mayComeFirst := func(e *entry) bool {
+		isLastDelivery := e.State == leased && q.hasLeftAtMost(e, 0)
+		return e.State == dead || isLastDelivery
+	}
 	for i, e := range queued {
-		if !slices.ContainsFunc(q.ahead(e), isDead) {
+		if !slices.ContainsFunc(q.ahead(e), mayComeFirst) {
 			queued[0], queued[i] = e, queued[0]
 			return true
 		}

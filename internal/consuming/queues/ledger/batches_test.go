@@ -131,6 +131,17 @@ func TestLettersOfABatchKeepTheirOrder(t *testing.T) {
 	}
 }
 
+func TestLetterWaitsForLastDeliveriesAheadOfIt(t *testing.T) {
+	w := newBatchWorld(t, `{"ordering":"key","maxDeliveries":1}`, 3)
+	batch := w.receive(0, 1, 2)
+	w.settle(batch[2], core.VerdictExpire)
+	w.check(len(w.writeLetters(nil)) == 0, "a letter overtook running jobs")
+	w.settle(batch[0], core.VerdictExpire)
+	w.check(slices.Equal(w.writeLetters(nil), []topology.Offset{0}), "the first letter was not written")
+	w.settle(batch[1], core.VerdictAck)
+	w.check(slices.Equal(w.writeLetters(nil), []topology.Offset{2}), "the last letter was not written")
+}
+
 func TestNoBatchBelowLevel7(t *testing.T) {
 	w := newBatchWorld(t, `{"ordering":"key"}`, 2)
 	w.level = topology.Level6
