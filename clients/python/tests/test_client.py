@@ -17,6 +17,7 @@ from unittest.mock import patch
 from uuid import UUID
 
 import pydantic
+from brokers import eventually
 from case import BrokerCase
 
 from skeinmq import (
@@ -160,6 +161,21 @@ class Checks(BrokerCase):
         stop = threading.Event()
         self.client.work(self.topic, self.topic, handler, lease=2, stop=stop)
         self.assertEqual([job.deliveries for job in lost], [1])
+
+    def test_forced_cancel_is_logged_while_the_handler_runs(self) -> None:
+        job_id = self.client.produce(self.topic, 1).id
+
+        def handler(job: Job) -> None:
+            try:
+                self.client.cancel_job(self.topic, job.id, force=True)
+                eventually(lambda: any(job_id in line for line in logs.output))
+            finally:
+                stop.set()
+
+        stop = threading.Event()
+        with self.assertLogs("skeinmq", "WARNING") as logs:
+            self.client.work(self.topic, self.topic, handler, lease=2, stop=stop)
+        self.assertIn(f"job {job_id} was canceled or lost its lease", "".join(logs.output))
 
     def test_asyncio(self) -> None:
         async def main() -> list[tuple[str, int]]:

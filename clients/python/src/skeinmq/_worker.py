@@ -339,6 +339,10 @@ class Worker(Service[Job]):
             lost = self._source.extend(jobs)
             with self._lock:
                 self._extend_at = min(self._extend_at, now + self._extend_pause(lost))
-                for job in lost or ():
-                    if job in self._running and job._settled is None:  # or its result ended it
-                        job.lease_lost = True
+                # The lease of any other job was ended by its own result.
+                running = [j for j in lost or () if j in self._running and j._settled is None]
+                for job in running:
+                    job.lease_lost = True
+            for job in running:
+                text = "queue %s: job %s was canceled or lost its lease, but its handler still runs"
+                log.warning(text, self._queue, job.id)
