@@ -215,7 +215,8 @@ func (p *probe) matrixUsers(t *testing.T) (permitted, allOthers map[core.ACL]log
 			continue
 		}
 		acls, deny := []core.ACL{allow}, allow
-		if allow == onApp(core.ResourceGroup, core.OpRead) {
+		// As in Kafka, deleting a group's offsets in a topic also takes read on that topic.
+		if allow == onApp(core.ResourceGroup, core.OpRead) || allow == onApp(core.ResourceGroup, core.OpDelete) {
 			acls = append(acls, onApp(core.ResourceTopic, core.OpRead))
 		}
 		if need.Operation == core.OpCreate { // the samples name an existing topic
