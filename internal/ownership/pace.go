@@ -3,8 +3,8 @@ package ownership
 import "time"
 
 const (
-	// syncsPerVote is how many syncs the local database needs at most for one durable write.
-	syncsPerVote = 3
+	// syncsPerVote is how many syncs the local database needs for one durable write.
+	syncsPerVote = 2
 	// votesPerPhase is how many writes a phase can wait for: a running one and its own, first at the
 	// proposer and then at a replica.
 	votesPerPhase = 4

@@ -103,10 +103,10 @@ func (o *owner) work() {
 	o.busy = false
 }
 
-// write stores a batch after the time of the three syncs that the real database needs.
+// write stores a batch after the time of the two syncs that the real database needs.
 func (o *owner) write(batch ownership.Persist) {
 	b := o.b
-	took := b.diskDelay() + 2*b.syncDelay
+	took := b.diskDelay() + b.syncDelay
 	b.s.after(took, b.guard(func() {
 		if o.persist(batch) {
 			o.effects.FinishWrite()
