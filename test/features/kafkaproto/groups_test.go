@@ -4,11 +4,14 @@ package kafkaproto
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
+	"net"
 	"os"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -35,8 +38,9 @@ type runningGroup struct {
 
 func startRunningGroup(t *testing.T, most int) *runningGroup {
 	g := newRunningGroup(t, most)
-	g.addMember()
-	g.addMember(kgo.InstanceID("static"))
+	dialer := kgo.Dialer(dialRefusedAsTimeout)
+	g.addMember(dialer)
+	g.addMember(dialer, kgo.InstanceID("static"))
 	return g
 }
 
@@ -68,6 +72,20 @@ func (g *runningGroup) client(opts ...kgo.Opt) *kgo.Client {
 	}
 	g.t.Cleanup(cl.Close)
 	return cl
+}
+
+// dialRefusedAsTimeout makes a killed broker look like an unreachable host.
+//
+// franz-go 1.22 sends FindCoordinator to any broker, including a dead one. If that connection is
+// refused and the next lookup fails too, the member ignores RequestRetries, drops its partitions
+// and rejoins. After a dial timeout it keeps its session, so only the brokers cause a rebalance.
+func dialRefusedAsTimeout(ctx context.Context, network, addr string) (net.Conn, error) {
+	dialer := net.Dialer{Timeout: 10 * time.Second} // franz-go's default
+	conn, err := dialer.DialContext(ctx, network, addr)
+	if errors.Is(err, syscall.ECONNREFUSED) {
+		return nil, &net.OpError{Op: "dial", Net: network, Err: os.ErrDeadlineExceeded}
+	}
+	return conn, err
 }
 
 func (g *runningGroup) addMember(opts ...kgo.Opt) {
