@@ -252,6 +252,7 @@ func (s *Shard[M]) Run(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 		case <-changed:
+			backoff.Reset() // or a burst of changes would postpone the load, since a lease signals nothing
 		case <-s.wake:
 		case <-timer:
 		}

@@ -181,6 +181,25 @@ func TestLoadsWithoutARequest(t *testing.T) {
 	})
 }
 
+// When a cluster starts or scales, many ranges change while a new leader waits for its lease.
+func TestChangesOfOtherRangesDoNotDelayTheLoad(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := &fakeLeader{leaseErr: topology.ErrUnavailable}
+		f.start(t)
+		for range 20 {
+			f.change(func() {})
+		}
+		f.mu.Lock()
+		f.leaseErr = nil
+		f.mu.Unlock()
+		time.Sleep(2 * retryInterval)
+		synctest.Wait()
+		if f.starts != 1 {
+			t.Errorf("%d machines were started, want 1", f.starts)
+		}
+	})
+}
+
 // Once the machine has a change, neither a deadline nor a failover shows that it was not stored.
 func TestSubmittedRequestHasAnUnknownOutcome(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
