@@ -6,7 +6,7 @@ import (
 	"github.com/skeinmq/skein/internal/core"
 )
 
-// Retention names every queue to whoever may configure the topic, because another tenant's queue can fill it.
+// Retention names every queue to users who may configure the topic, because another tenant's queue can fill it.
 func (w jobs) Retention(ctx context.Context, c core.Caller, topic string) (core.TopicRetention, error) {
 	if err := w.g.Authorize(c, core.OpDescribe, core.ResourceTopic, topic); err != nil {
 		return core.TopicRetention{}, err

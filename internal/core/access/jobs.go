@@ -10,7 +10,7 @@ import (
 )
 
 // jobs wraps core.Jobs. Whoever may receive a job may also see it, cancel it and retry it, since a worker
-// could ack or nack it too. Whoever may describe a queue and read a topic may only see its jobs.
+// could ack or nack it too. A user who may describe a queue and read a topic may only see its jobs.
 type jobs struct {
 	g      *Guard
 	next   core.Jobs
