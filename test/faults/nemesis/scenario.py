@@ -95,6 +95,8 @@ def run(options: Options, root: Path) -> History:
             _check_replicas(w)
     finally:
         w.running = False
+        if history.violations:
+            cluster.dump_stacks()
         for i in list(cluster.processes):
             cluster.send(i, signal.SIGKILL)
 
