@@ -277,6 +277,65 @@ func TestLargeBacklogIsLeftToTheArchiver(t *testing.T) {
 	})
 }
 
+// A broker's archiver drops a log that moves or is deleted, so a cut would wait for it in vain.
+func TestCutStopsWaitingForALogThatHasLeft(t *testing.T) {
+	waits := map[string]func(*world, *modelLog){
+		"listing": func(w *world, l *modelLog) {
+			w.produce(l, 0, "a")
+			w.do(func() { w.archive(l) })
+			w.next()
+			w.stop()
+			l.unlistedBy = w.brokers[w.generation(l.token).Leader]
+			w.start()
+		},
+		"backlog": func(w *world, l *modelLog) {
+			w.produce(l, 0, slices.Repeat([]string{strings.Repeat("x", 1<<20)}, backlogBytes>>20+1)...)
+		},
+	}
+	departures := map[string]func(*world, *modelLog){
+		"moved": func(w *world, l *modelLog) {
+			w.failOver(l.token)
+			w.archive(l)
+		},
+		"deleted": func(w *world, _ *modelLog) { w.topics = nil },
+	}
+	for waitName, beginWait := range waits {
+		for departureName, depart := range departures {
+			t.Run(waitName+"/"+departureName, func(t *testing.T) {
+				scenario(t, func(t *testing.T, w *world, _ *modelLog) {
+					l := w.addLogApartFromDriver()
+					beginWait(w, l)
+					time.Sleep(2 * w.interval)
+					before := len(w.cuts())
+					time.Sleep(2 * w.interval)
+					if len(w.cuts()) != before {
+						t.Fatal("no cut is waiting for the archive")
+					}
+
+					w.do(func() { depart(w, l) })
+					departed := time.Now()
+					delay := w.next().Time.Sub(departed)
+					if delay > 2*w.interval {
+						t.Errorf("the next cut began after %s", delay)
+					}
+				})
+			})
+		}
+	}
+}
+
+// addLogApartFromDriver returns a log whose failover does not replace the driver.
+func (w *world) addLogApartFromDriver() (log *modelLog) {
+	w.do(func() {
+		for _, l := range w.addTopic("apart", 3) {
+			if w.generation(l.token) != w.generation(driverToken) {
+				log = l
+			}
+		}
+	})
+	return log
+}
+
 func TestDeletedTopicLeavesOnlyLaterCuts(t *testing.T) {
 	scenario(t, func(t *testing.T, w *world, l *modelLog) {
 		w.produce(l, 0, "a")

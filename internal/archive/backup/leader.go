@@ -375,7 +375,12 @@ func (l *leader) finish(ctx context.Context, s *session, r packRequest) (_ []byt
 	if err := cut.Unmarshal(r.Previous, &parent.Logs); err != nil {
 		return nil, err
 	}
-	packer := &packer{logs: l.cfg.Led, packs: cut.NewPacker(l.cfg.Store, l.cfg.cluster(), s.at, l.cfg.Self), check: r.Check}
+	packer := &packer{
+		logs:     l.cfg.Led,
+		packs:    cut.NewPacker(l.cfg.Store, l.cfg.cluster(), s.at, l.cfg.Self),
+		check:    r.Check,
+		checkLed: func(log topology.LogID) error { return l.checkLed(s, log) },
+	}
 	defer func() { l.metrics.packBytes.Add(float64(packer.packs.Bytes)) }()
 	for _, log := range ends {
 		if log.End == 0 {
@@ -402,6 +407,23 @@ func (l *leader) finish(ctx context.Context, s *session, r packRequest) (_ []byt
 		return nil, err
 	}
 	return cut.Marshal(p)
+}
+
+// checkLed fails if a log's topic was deleted, or if one of the session's generations has ended.
+func (l *leader) checkLed(s *session, log topology.LogID) error {
+	if l.cfg.Topics.IsDeleted(log.Topic) {
+		return errors.New("the topic was deleted")
+	}
+	open := map[topology.GenerationID]bool{}
+	for _, g := range l.cfg.Ring.Generations() {
+		open[g.ID()] = true
+	}
+	for _, id := range s.generations {
+		if !open[id] {
+			return fmt.Errorf("%w: a range changed its generation during the cut", topology.ErrUnavailable)
+		}
+	}
+	return nil
 }
 
 // CompactionLimit returns how far, up to want, a log that this broker leads may be compacted. A record

@@ -33,6 +33,8 @@ type packer struct {
 	packs *cut.Packer
 	check bool // see packRequest
 	buf   []byte
+	// checkLed fails once a log is deleted or may have another leader. Its archiver then drops it.
+	checkLed func(topology.LogID) error
 }
 
 // uploadError is a failure of the store. The pack's name must not be used again, because the request
@@ -115,8 +117,8 @@ func (p *packer) awaitArchive(ctx context.Context, l, previous cut.Log) (_, _ cu
 	for {
 		state, listed := p.logs.Archive(l.LogID)
 		if !listed && p.check && previous.Archived > state.End { // the objects may have another history (A8)
-			if !wait.Sleep(ctx, retryInterval) {
-				return l, previous, fmt.Errorf("its archive has diverged or cannot be listed: %w", ctx.Err())
+			if err := p.waitForArchiver(ctx, l.LogID, retryInterval); err != nil {
+				return l, previous, fmt.Errorf("its archive has diverged or cannot be listed: %w", err)
 			}
 			continue
 		}
@@ -130,10 +132,19 @@ func (p *packer) awaitArchive(ctx context.Context, l, previous cut.Log) (_, _ cu
 		if !p.hasBacklog(l.LogID, max(previous.End, l.Archived), l.Stable()) {
 			return l, previous, nil
 		}
-		if !wait.Sleep(ctx, backlogInterval) {
-			return l, previous, fmt.Errorf("its archive has only reached offset %d of %d: %w", l.Archived, l.End, ctx.Err())
+		if err := p.waitForArchiver(ctx, l.LogID, backlogInterval); err != nil {
+			return l, previous, fmt.Errorf("its archive has only reached offset %d of %d: %w", l.Archived, l.End, err)
 		}
 	}
+}
+
+// waitForArchiver gives the archiver time to work on a log. It fails if the archiver no longer will.
+func (p *packer) waitForArchiver(ctx context.Context, log topology.LogID, d time.Duration) error {
+	if err := p.checkLed(log); err != nil {
+		return err
+	}
+	wait.Sleep(ctx, d)
+	return ctx.Err()
 }
 
 // hasBacklog reports whether the offsets [from, to) take more than backlogBytes.

@@ -62,6 +62,7 @@ type modelLog struct {
 	batches                []data.Batch // by offset; each has one
 	index                  *txnstate.Index
 	start, local, archived topology.Offset
+	unlistedBy             *broker // it has not listed the log's archive
 }
 
 func newWorld(t testing.TB, seed uint64, interval, retention time.Duration) *world {
@@ -418,7 +419,9 @@ func (b *broker) ReadRange(_ context.Context, log topology.LogID, from, to topol
 func (b *broker) Archive(log topology.LogID) (s archive.State, listed bool) {
 	b.w.do(func() {
 		l := b.w.logs[log]
-		if s, listed = (archive.State{Start: l.start, End: l.archived}), b.rand.IntN(8) > 0; !listed {
+		s = archive.State{Start: l.start, End: l.archived}
+		listed = b.rand.IntN(8) > 0 && b.leads(l.token) && l.unlistedBy != b
+		if !listed {
 			s.End = l.local
 		}
 	})
