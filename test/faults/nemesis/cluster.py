@@ -156,17 +156,6 @@ class Cluster:
                 self.killed.add(i)
                 self.processes.pop(i).wait()
 
-    def dump_stacks(self) -> None:
-        """Ends the brokers with SIGQUIT, so that their logs show where each goroutine waits."""
-        with self.lock:
-            while self.processes:
-                _, process = self.processes.popitem()
-                process.send_signal(signal.SIGQUIT)
-                try:
-                    process.wait(2)
-                except subprocess.TimeoutExpired:  # it is paused, or its disk hangs
-                    process.kill()
-
     def revive(self, victims: list[int]) -> None:
         with self.lock:
             for i in self.killed & set(victims):

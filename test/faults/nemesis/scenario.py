@@ -96,7 +96,7 @@ def run(options: Options, root: Path) -> History:
     finally:
         w.running = False
         if history.violations:
-            cluster.dump_stacks()
+            cluster.save_goroutines("end")
         for i in list(cluster.processes):
             cluster.send(i, signal.SIGKILL)
 
