@@ -136,6 +136,25 @@ func TestO22IntermittentHangsAddUp(t *testing.T) {
 	}
 }
 
+func TestO22OverloadDoesNotClearAStallingDisk(t *testing.T) {
+	c := newCluster(3)
+	c.sync[1] = 400 * time.Millisecond
+	c.run(10 * time.Second)
+	for broker := range 3 {
+		c.lag[broker] = 200 * time.Millisecond
+	}
+	for second := range 60 {
+		c.run(time.Second)
+		cause := c.verdictOn(1)
+		if cause != topology.CauseDiskSlow || !c.monitors[1].Assess().Unfit {
+			t.Fatalf("after %d s of overload, the verdict is %q", second, cause)
+		}
+	}
+	c.heal()
+	c.run(15 * time.Second)
+	c.expectHealthy(t)
+}
+
 func TestO22VitalsOfRelease050(t *testing.T) {
 	for cause, vitals := range map[topology.ImpairmentCause]Vitals{
 		topology.CauseDiskSlow: {Sync: 200 * time.Millisecond, Impaired: []topology.Ordinal{1}},

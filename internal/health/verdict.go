@@ -81,7 +81,7 @@ func (m *Monitor) examine(o topology.Ordinal, others Pair) {
 	if excused && found.cause == topology.CauseCPU {
 		m.excusedCPU = max(m.excusedCPU, found.share)
 	}
-	if !m.isOutlier(o, others, found) {
+	if !m.isOutlier(o, others, found) && !m.diskStillStalls(o, others) {
 		return
 	}
 
@@ -116,6 +116,18 @@ func (m *Monitor) isOutlier(o topology.Ordinal, others Pair, found stall) bool {
 		}
 	}
 	return true
+}
+
+// diskStillStalls reports whether a broker that was impaired by its disk still waits for it far more
+// than both others do. A later shortage of CPU time hides that cause, but does not cure it.
+func (m *Monitor) diskStillStalls(o topology.Ordinal, others Pair) bool {
+	s := m.suspects[o]
+	if s == nil || s.finding.Cause != topology.CauseDiskSlow {
+		return false
+	}
+	own := m.vitalsOf(o).Disk
+	usual := max(m.vitalsOf(others[0]).Disk, m.vitalsOf(others[1]).Disk)
+	return own >= stallingShare && own > outlierRatio*usual
 }
 
 func (m *Monitor) isExcused(o topology.Ordinal, cause topology.ImpairmentCause) bool {
