@@ -24,9 +24,10 @@ const (
 
 // ClockConfig configures a Clock.
 type ClockConfig struct {
-	Calls *call.Set
 	Now   func() time.Time          // reads the wall clock
-	Peers func() []topology.Ordinal // the live peers that have a Clock
+	Peers func() []topology.Ordinal // the live peers that Ask can reach
+	// Ask reads a peer's wall clock, to the millisecond.
+	Ask func(ctx context.Context, peer topology.Ordinal) (time.Time, error)
 
 	Logger     zerolog.Logger
 	Registerer prometheus.Registerer // nil: metrics are not exported
@@ -35,20 +36,12 @@ type ClockConfig struct {
 // Clock reports a wall clock that jumps, or differs from those of most peers. It moves no range.
 type Clock struct {
 	cfg    ClockConfig
-	read   call.Call[call.None, clockReading]
 	offset atomic.Int64 // nanoseconds ahead of the peers
 }
 
-type clockReading struct {
-	UnixMS int64 `json:"unixMs"`
-}
-
-// NewClock returns a Clock and registers its peer call. It starts nothing.
+// NewClock returns a Clock. It starts nothing.
 func NewClock(cfg ClockConfig) *Clock {
 	c := &Clock{cfg: cfg}
-	c.read = call.NewFrom(cfg.Calls, "cluster/clock", func(context.Context, topology.Ordinal, call.None) (clockReading, error) {
-		return clockReading{cfg.Now().UnixMilli()}, nil
-	})
 	metric.With(cfg.Registerer).GaugeFunc("skein_clock_offset_seconds",
 		"How far this broker's clock is known to be ahead of most of its peers'; negative if it is behind.",
 		func() float64 { return time.Duration(c.offset.Load()).Seconds() })
@@ -91,11 +84,10 @@ func (c *Clock) compare(ctx context.Context) {
 // offsetFrom returns the part of the difference to a peer's clock that the call's duration cannot explain.
 func (c *Clock) offsetFrom(ctx context.Context, peer topology.Ordinal) (time.Duration, error) {
 	sent := c.cfg.Now().Truncate(time.Millisecond)
-	reading, err := c.read.At(ctx, peer, call.None{})
+	theirs, err := c.cfg.Ask(ctx, peer)
 	if err != nil {
 		return 0, err
 	}
-	theirs := time.UnixMilli(reading.UnixMS)
 	if theirs.Before(sent) {
 		return sent.Sub(theirs), nil
 	}

@@ -7,16 +7,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/core/topology"
-	"github.com/skeinmq/skein/internal/interbroker/call"
 )
-
-// slowCalls delays each request for longer than maxClockOffset.
-type slowCalls map[topology.Ordinal]*call.Set
-
-func (s slowCalls) Call(ctx context.Context, to topology.Ordinal, name string, body []byte) ([]byte, error) {
-	time.Sleep(2 * maxClockOffset)
-	return s[to].Calls()[name](context.WithoutCancel(ctx), 0, body)
-}
 
 func TestOnlyTheWrongClockIsReported(t *testing.T) {
 	for wrongBy, want := range map[time.Duration]string{
@@ -26,13 +17,15 @@ func TestOnlyTheWrongClockIsReported(t *testing.T) {
 		8*time.Hour + 2*maxClockOffset: "its clock is 8h0m0s ahead of the other brokers'",
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			sets := slowCalls{}
 			var clocks []*Clock
+			askSlowly := func(_ context.Context, peer topology.Ordinal) (time.Time, error) {
+				time.Sleep(2 * maxClockOffset)
+				return clocks[peer].cfg.Now(), nil
+			}
 			for i, offset := range []time.Duration{wrongBy, 0, 0} {
 				self := topology.Ordinal(i)
-				sets[self] = call.NewSet(self, sets)
 				clocks = append(clocks, NewClock(ClockConfig{
-					Calls: sets[self],
+					Ask:   askSlowly,
 					Now:   func() time.Time { return time.Now().Add(offset) },
 					Peers: func() []topology.Ordinal { return []topology.Ordinal{(self + 1) % 3, (self + 2) % 3} },
 				}))

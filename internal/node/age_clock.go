@@ -17,7 +17,7 @@ func (n *node) makeAgeClock() error {
 	if err != nil {
 		return err
 	}
-	read := call.New(n.calls, "clock/read", func(context.Context, call.None) (ageclock.Reading, error) {
+	n.readClock = call.New(n.calls, "clock/read", func(context.Context, call.None) (ageclock.Reading, error) {
 		return n.ages.Read(), nil
 	})
 	n.ages, err = ageclock.New(ageclock.Config{
@@ -26,7 +26,7 @@ func (n *node) makeAgeClock() error {
 			return n.db.Update(true, func(put func(key, value []byte), _ func(key []byte)) { put([]byte(clockKey), state) })
 		},
 		Ask: func(ctx context.Context, peer int) (ageclock.Reading, error) {
-			return read.At(ctx, topology.Ordinal(peer), call.None{})
+			return n.readClock.At(ctx, topology.Ordinal(peer), call.None{})
 		},
 	})
 	return err

@@ -2,6 +2,7 @@ package node
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"maps"
 	"path/filepath"
@@ -15,6 +16,7 @@ import (
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data/vfs"
 	"github.com/skeinmq/skein/internal/health"
+	"github.com/skeinmq/skein/internal/interbroker/call"
 	"github.com/skeinmq/skein/internal/ownership"
 )
 
@@ -30,8 +32,11 @@ func (w *healthWatch) timedFS() vfs.FS { return vfs.TimeReads(w.plainFS(), &w.re
 
 func (n *node) makeHealth() error {
 	n.watch.clock = health.NewClock(health.ClockConfig{
-		Calls: n.calls,
-		Now:   n.wallClock,
+		Now: n.wallClock,
+		Ask: func(ctx context.Context, peer topology.Ordinal) (time.Time, error) {
+			reading, err := n.readClock.At(ctx, peer, call.None{})
+			return time.UnixMilli(reading.Now), err
+		},
 		Peers: func() []topology.Ordinal {
 			return slices.DeleteFunc(cluster{n}.Live(), func(o topology.Ordinal) bool {
 				peer, _ := n.gossip.Peer(o)

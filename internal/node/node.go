@@ -74,6 +74,7 @@ type node struct {
 
 	wallClock func() time.Time // Config.WallClock
 	ages      *ageclock.Clock
+	readClock call.Call[call.None, ageclock.Reading]
 	reserveFS vfs.FS // Config.ReserveFS
 
 	dirLock    *localdb.DirLock // owned by Run
