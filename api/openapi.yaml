@@ -5633,6 +5633,7 @@ components:
         - type: object
           properties:
             topics: { type: array, maxItems: 1000, items: { type: string }, description: Replaces the queue's topics. A removed topic's progress is dropped. }
+            dryRun: { type: boolean, description: "Change nothing, and respond with 200 and the queue as it would be, or with the error." }
     Queue:
       allOf:
         - $ref: "#/components/schemas/QueueSettings"

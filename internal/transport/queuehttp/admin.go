@@ -51,6 +51,13 @@ func (a *API) change(w http.ResponseWriter, r *http.Request) error {
 		return core.Invalid(`topics %.100s: must be an array of names such as ["jobs"]`, topics)
 	}
 	delete(fields, "topics")
+	if dryRun := fields["dryRun"]; dryRun != nil {
+		err := json.Unmarshal(dryRun, &change.ValidateOnly)
+		if err != nil {
+			return core.Invalid("dryRun %.100s: must be true or false", dryRun)
+		}
+		delete(fields, "dryRun")
+	}
 	change.Settings, _ = json.Marshal(fields) // they were just decoded
 	queue, created, err := a.Queues.ChangeQueue(r.Context(), httpd.CallerOf(r), change)
 	fillLists(&queue)
@@ -60,7 +67,7 @@ func (a *API) change(w http.ResponseWriter, r *http.Request) error {
 	if strings.EqualFold(fields.Text("deadLetterTopic"), "none") {
 		httpd.Warn(w, `deadLetterTopic "none" is the name of a topic; to drop dead jobs, set it to ""`)
 	}
-	if created && err == nil {
+	if created && err == nil && !change.ValidateOnly {
 		httpd.WriteJSON(w, http.StatusCreated, queue)
 		return nil
 	}
