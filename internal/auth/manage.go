@@ -283,7 +283,7 @@ func (m manager) addACLs(ctx context.Context, c core.Caller, acls []core.ACL, mo
 			if err := d.checkExists(a.Principal); err != nil && mode == strict {
 				return err
 			}
-			err := cmp.Or(requireACLLevel(m.store.cfg.FeatureLevel(), a), m.requireLevel4(level4Feature(a)))
+			err := CheckACLLevel(m.store.cfg.FeatureLevel(), a)
 			if err != nil {
 				return err
 			}

@@ -26,7 +26,7 @@ type verifier struct {
 }
 
 func newUser(password string) (user, error) {
-	if err := checkText("password", password, 1, maxPasswordBytes); err != nil {
+	if err := CheckPassword(password); err != nil {
 		return user{}, err
 	}
 	v256, err256 := derive(scram.SHA256, password, []byte(rand.Text()), scramIterations)
@@ -80,7 +80,7 @@ func (u *user) accepts(cr *core.Credentials) bool {
 
 // hasPassword runs the key derivation, which takes milliseconds.
 func (u *user) hasPassword(password string) bool {
-	if checkText("password", password, 1, maxPasswordBytes) != nil {
+	if CheckPassword(password) != nil {
 		return false // HMAC would ignore trailing NUL bytes
 	}
 	want, hash := u.passwordVerifier()

@@ -133,8 +133,8 @@ func normalizePrincipal(p string) (string, error) {
 
 // checkExists rejects a misspelled user, whose deny or quota would silently have no effect.
 func (d *document) checkExists(principal string) error {
-	name, isUser := strings.CutPrefix(principal, userPrefix)
-	if _, ok := d.Users[name]; isUser && !ok && principal != core.Anonymous && principal != core.Superuser && !isSubject(principal) {
+	name, required := RequiredUser(principal)
+	if _, exists := d.Users[name]; required && !exists {
 		return invalid("user %q: does not exist; create it first", name)
 	}
 	return nil

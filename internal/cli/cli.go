@@ -9,6 +9,7 @@ import (
 
 	"github.com/mattn/go-isatty"
 	"github.com/skeinmq/skein/internal/cli/accounts"
+	"github.com/skeinmq/skein/internal/cli/apply"
 	"github.com/skeinmq/skein/internal/cli/backups"
 	"github.com/skeinmq/skein/internal/cli/bench"
 	"github.com/skeinmq/skein/internal/cli/cluster"
@@ -49,6 +50,7 @@ func Commands(o Options) []*cobra.Command {
 	all := slices.Concat(records.Commands(env, conn), backups.Commands(env, conn), accounts.Commands(env, conn), []*cobra.Command{
 		topics.Command(env, conn), groups.Command(env, conn), queues.Command(env, conn), jobs.Command(env, conn), transactions.Command(env, conn), schemas.Command(env, conn),
 		cluster.Command(env, conn), schedules.Command(env, conn), link.Command(env, conn, o.LinkConverter), bench.Command(env, conn), conn.ContextsCommand(),
+		apply.Command(env, conn),
 	})
 	for _, c := range all {
 		conn.Attach(c)

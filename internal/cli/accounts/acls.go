@@ -24,8 +24,8 @@ Cert:NAME, OIDC:SUBJECT, ANONYMOUS, or '*' for everyone who is authenticated.`,
 		a.aclChangeCommand("remove", "Remove the ACLs that the same flags added", (*apiclient.Client).RemoveACLs))
 }
 
-// principalArg returns the spelling that brokers list. A plain name is a user.
-func principalArg(arg string) string {
+// ParsePrincipal returns the spelling that brokers list. A plain name is a user.
+func ParsePrincipal(arg string) string {
 	if arg != core.AnyPrincipal && !strings.Contains(arg, ":") {
 		arg = "User:" + arg
 	}
@@ -67,7 +67,7 @@ func aclTable(acls []core.ACL) *command.Table {
 }
 
 func (a commands) aclChangeCommand(verb, short string, apply func(*apiclient.Client, context.Context, []core.ACL) error) *cobra.Command {
-	var f aclFlags
+	var f Rule
 	c := &cobra.Command{
 		Use: verb + " PRINCIPAL", Short: short,
 		Example: fmt.Sprintf(`  broker acls %s shop --producer --topic orders
@@ -76,11 +76,11 @@ func (a commands) aclChangeCommand(verb, short string, apply func(*apiclient.Cli
 		Args: cobra.ExactArgs(1),
 	}
 	c.RunE = a.conn.Run(func(ctx context.Context, client *apiclient.Client, args []string) error {
-		acls, err := f.expand(principalArg(args[0]))
+		acls, err := f.Expand(ParsePrincipal(args[0]))
 		if err != nil {
 			return command.Usage(c, err)
 		}
-		for _, name := range slices.Concat(f.groups, f.transactionalIDs, f.subjects, f.schedules) {
+		for _, name := range slices.Concat(f.Groups, f.TransactionalIDs, f.Subjects, f.Schedules) {
 			if strings.Contains(name, ",") {
 				a.Warn(fmt.Sprintf("%q is one name, because such names may contain commas; repeat the flag for several", name))
 			}
@@ -91,91 +91,92 @@ func (a commands) aclChangeCommand(verb, short string, apply func(*apiclient.Cli
 		return aclTable(acls).Write(a.Out)
 	})
 	fs := c.Flags()
-	fs.StringSliceVarP(&f.topics, "topic", "t", nil, "topic `NAME`, or '*' for all (repeatable)")
-	fs.StringArrayVarP(&f.groups, "group", "g", nil, "group `NAME`, or '*' for all (repeatable)")
-	fs.StringArrayVar(&f.transactionalIDs, "transactional-id", nil, "Kafka transactional `ID`, or '*' for all (repeatable)")
-	fs.StringArrayVar(&f.subjects, "subject", nil, "schema registry subject `NAME`, or '*' for all (repeatable)")
-	fs.StringArrayVar(&f.schedules, "schedule", nil, "schedule `NAME`; once it is allowed to some principals, no others can set it (repeatable)")
-	fs.BoolVar(&f.cluster, "cluster", false, "apply --operation to the cluster")
-	fs.BoolVar(&f.prefix, "prefix", false, "treat names and ids as prefixes")
-	fs.StringSliceVar(&f.operations, "operation", nil, "read, write, create, delete, alter, describe, alter-configs, describe-configs or all (repeatable)")
-	fs.BoolVar(&f.producer, "producer", false, "shortcut for write and create on the topics, write on the transactional ids and schedules, and read and write on the subjects")
-	fs.BoolVar(&f.consumer, "consumer", false, "shortcut for read on the topics, groups and subjects")
-	fs.StringVar(&f.host, "host", "", "apply only to clients with this IP `ADDRESS`, or in this CIDR network")
-	fs.BoolVar(&f.deny, "deny", false, "deny instead of allow")
+	fs.StringSliceVarP(&f.Topics, "topic", "t", nil, "topic `NAME`, or '*' for all (repeatable)")
+	fs.StringArrayVarP(&f.Groups, "group", "g", nil, "group `NAME`, or '*' for all (repeatable)")
+	fs.StringArrayVar(&f.TransactionalIDs, "transactional-id", nil, "Kafka transactional `ID`, or '*' for all (repeatable)")
+	fs.StringArrayVar(&f.Subjects, "subject", nil, "schema registry subject `NAME`, or '*' for all (repeatable)")
+	fs.StringArrayVar(&f.Schedules, "schedule", nil, "schedule `NAME`; once it is allowed to some principals, no others can set it (repeatable)")
+	fs.BoolVar(&f.Cluster, "cluster", false, "apply --operation to the cluster")
+	fs.BoolVar(&f.Prefix, "prefix", false, "treat names and ids as prefixes")
+	fs.StringSliceVar(&f.Operations, "operation", nil, "read, write, create, delete, alter, describe, alter-configs, describe-configs or all (repeatable)")
+	fs.BoolVar(&f.Producer, "producer", false, "shortcut for write and create on the topics, write on the transactional ids and schedules, and read and write on the subjects")
+	fs.BoolVar(&f.Consumer, "consumer", false, "shortcut for read on the topics, groups and subjects")
+	fs.StringVar(&f.Host, "host", "", "apply only to clients with this IP `ADDRESS`, or in this CIDR network")
+	fs.BoolVar(&f.Deny, "deny", false, "deny instead of allow")
 	return c
 }
 
-type aclFlags struct {
-	topics, groups, operations []string
-	transactionalIDs, subjects []string
-	schedules                  []string
-	producer, consumer         bool
-	cluster, prefix, deny      bool
-	host                       string
+// Rule is a shorthand for several ACLs of one principal. Its fields are the flags of "broker acls add".
+type Rule struct {
+	Topics, Groups, Operations []string
+	TransactionalIDs, Subjects []string
+	Schedules                  []string
+	Producer, Consumer         bool
+	Cluster, Prefix, Deny      bool
+	Host                       string
 }
 
-func (f aclFlags) check() error {
+func (f Rule) check() error {
 	switch {
-	case len(f.topics)+len(f.groups)+len(f.transactionalIDs)+len(f.subjects)+len(f.schedules) == 0 && !f.cluster:
+	case len(f.Topics)+len(f.Groups)+len(f.TransactionalIDs)+len(f.Subjects)+len(f.Schedules) == 0 && !f.Cluster:
 		return errors.New("--topic, --group, --transactional-id, --subject, --schedule or --cluster is required")
-	case (f.producer || f.consumer) == (len(f.operations) > 0):
+	case (f.Producer || f.Consumer) == (len(f.Operations) > 0):
 		return errors.New("use either --operation or the shortcuts --producer and --consumer")
-	case f.cluster && len(f.operations) == 0:
+	case f.Cluster && len(f.Operations) == 0:
 		return errors.New("--cluster needs --operation")
-	case f.consumer && (len(f.topics) == 0 || len(f.groups) == 0):
+	case f.Consumer && (len(f.Topics) == 0 || len(f.Groups) == 0):
 		return errors.New("--consumer needs --topic and --group; to read without a group, use --operation read")
-	case f.producer && !f.consumer && len(f.groups) > 0:
+	case f.Producer && !f.Consumer && len(f.Groups) > 0:
 		return errors.New("--producer does not apply to --group")
-	case f.consumer && !f.producer && len(f.transactionalIDs) > 0:
+	case f.Consumer && !f.Producer && len(f.TransactionalIDs) > 0:
 		return errors.New("--consumer does not apply to --transactional-id")
-	case f.consumer && !f.producer && len(f.schedules) > 0:
+	case f.Consumer && !f.Producer && len(f.Schedules) > 0:
 		return errors.New("--consumer does not apply to --schedule")
 	}
-	for _, name := range slices.Concat(f.topics, f.groups, f.transactionalIDs, f.subjects, f.schedules) {
-		if name == "" || strings.HasSuffix(name, "*") && (name != "*" || f.prefix) {
+	for _, name := range slices.Concat(f.Topics, f.Groups, f.TransactionalIDs, f.Subjects, f.Schedules) {
+		if name == "" || strings.HasSuffix(name, "*") && (name != "*" || f.Prefix) {
 			return fmt.Errorf("invalid name %q: use a full name, a prefix with --prefix, or '*' alone", name)
 		}
 	}
 	return nil
 }
 
-// expand returns one ACL for each resource and operation.
-func (f aclFlags) expand(principal string) (acls []core.ACL, _ error) {
+// Expand returns one ACL for each resource and operation. Its errors name flags.
+func (f Rule) Expand(principal string) (acls []core.ACL, _ error) {
 	if err := f.check(); err != nil {
 		return nil, err
 	}
 	add := func(op core.Operation, resource core.ResourceType, names ...string) {
 		for _, name := range names {
-			acls = append(acls, core.ACL{Principal: principal, Resource: resource, Name: name, Prefix: f.prefix && name != "", Operation: op, Deny: f.deny, Host: f.host})
+			acls = append(acls, core.ACL{Principal: principal, Resource: resource, Name: name, Prefix: f.Prefix && name != "", Operation: op, Deny: f.Deny, Host: f.Host})
 		}
 	}
-	if f.producer {
-		add(core.OpWrite, core.ResourceTopic, f.topics...)
-		add(core.OpCreate, core.ResourceTopic, f.topics...)
-		add(core.OpWrite, core.ResourceTransactionalID, f.transactionalIDs...)
-		add(core.OpWrite, core.ResourceSubject, f.subjects...)
-		add(core.OpWrite, core.ResourceSchedule, f.schedules...)
+	if f.Producer {
+		add(core.OpWrite, core.ResourceTopic, f.Topics...)
+		add(core.OpCreate, core.ResourceTopic, f.Topics...)
+		add(core.OpWrite, core.ResourceTransactionalID, f.TransactionalIDs...)
+		add(core.OpWrite, core.ResourceSubject, f.Subjects...)
+		add(core.OpWrite, core.ResourceSchedule, f.Schedules...)
 	}
-	if f.producer || f.consumer {
-		add(core.OpRead, core.ResourceSubject, f.subjects...)
+	if f.Producer || f.Consumer {
+		add(core.OpRead, core.ResourceSubject, f.Subjects...)
 	}
-	if f.consumer {
-		add(core.OpRead, core.ResourceTopic, f.topics...)
-		add(core.OpRead, core.ResourceGroup, f.groups...)
+	if f.Consumer {
+		add(core.OpRead, core.ResourceTopic, f.Topics...)
+		add(core.OpRead, core.ResourceGroup, f.Groups...)
 	}
-	for _, text := range f.operations {
+	for _, text := range f.Operations {
 		op, err := units.ParseEnum(text, core.OpRead, core.OpWrite, core.OpCreate, core.OpDelete, core.OpAlter, core.OpDescribe,
 			core.OpAlterConfigs, core.OpDescribeConfigs, core.OpAll)
 		if err != nil {
 			return nil, fmt.Errorf("--operation: %w", err)
 		}
-		add(op, core.ResourceTopic, f.topics...)
-		add(op, core.ResourceGroup, f.groups...)
-		add(op, core.ResourceTransactionalID, f.transactionalIDs...)
-		add(op, core.ResourceSubject, f.subjects...)
-		add(op, core.ResourceSchedule, f.schedules...)
-		if f.cluster {
+		add(op, core.ResourceTopic, f.Topics...)
+		add(op, core.ResourceGroup, f.Groups...)
+		add(op, core.ResourceTransactionalID, f.TransactionalIDs...)
+		add(op, core.ResourceSubject, f.Subjects...)
+		add(op, core.ResourceSchedule, f.Schedules...)
+		if f.Cluster {
 			add(op, core.ResourceCluster, "")
 		}
 	}

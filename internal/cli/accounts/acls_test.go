@@ -7,8 +7,8 @@ import (
 )
 
 func TestACLShortcutsCoverTransactionalIDs(t *testing.T) {
-	f := aclFlags{topics: []string{"t"}, groups: []string{"g"}, transactionalIDs: []string{"x"}, producer: true, consumer: true}
-	acls, err := f.expand("User:app")
+	f := Rule{Topics: []string{"t"}, Groups: []string{"g"}, TransactionalIDs: []string{"x"}, Producer: true, Consumer: true}
+	acls, err := f.Expand("User:app")
 	var got []string
 	for _, a := range acls {
 		got = append(got, fmt.Sprint(a.Operation, " ", a.Resource, " ", a.Name))
@@ -17,14 +17,14 @@ func TestACLShortcutsCoverTransactionalIDs(t *testing.T) {
 	if err != nil || !slices.Equal(got, want) {
 		t.Errorf("got %q, %v; want %q", got, err, want)
 	}
-	f.producer = false
-	if _, err := f.expand("User:app"); err == nil {
+	f.Producer = false
+	if _, err := f.Expand("User:app"); err == nil {
 		t.Error("--consumer accepted a transactional id, for which it grants nothing")
 	}
 }
 
 func TestKafkaSpellingOfAnyPrincipal(t *testing.T) {
-	if got := principalArg("User:*"); got != "*" {
+	if got := ParsePrincipal("User:*"); got != "*" {
 		t.Errorf("User:* is %q", got)
 	}
 }

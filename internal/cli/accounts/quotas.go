@@ -55,7 +55,7 @@ func (a commands) quotasSetCommand() *cobra.Command {
 		if err != nil {
 			return command.Explain(err, "quotas")
 		}
-		q := core.Quota{Principal: principalArg(args[0])}
+		q := core.Quota{Principal: ParsePrincipal(args[0])}
 		if i := slices.IndexFunc(quotas, func(old core.Quota) bool { return old.Principal == q.Principal }); i >= 0 {
 			q = quotas[i]
 		}
@@ -86,7 +86,7 @@ func (a commands) quotasDeleteCommand() *cobra.Command {
 		Example: `  broker quotas delete shop`,
 		Args:    cobra.ExactArgs(1),
 		RunE: a.conn.Run(func(ctx context.Context, client *apiclient.Client, args []string) error {
-			return command.Explain(client.PutQuota(ctx, core.Quota{Principal: principalArg(args[0])}), "quotas")
+			return command.Explain(client.PutQuota(ctx, core.Quota{Principal: ParsePrincipal(args[0])}), "quotas")
 		}),
 	}
 }

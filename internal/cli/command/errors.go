@@ -14,8 +14,11 @@ import (
 // ErrInterrupted means that a signal stopped a command before it finished.
 var ErrInterrupted = errors.New("interrupted")
 
-// ExitCode returns the exit code for a command's error: 0 for nil, 2 for a usage error, 130 for
-// ErrInterrupted and 1 otherwise.
+// ErrDrift means that a check found differences between a cluster and its configuration files.
+var ErrDrift = errors.New("the cluster differs from the configuration")
+
+// ExitCode returns the exit code for a command's error: 0 for nil, 2 for a usage error, 3 for
+// ErrDrift, 130 for ErrInterrupted and 1 otherwise.
 func ExitCode(err error) int {
 	var usage *usageError
 	switch {
@@ -23,6 +26,8 @@ func ExitCode(err error) int {
 		return 0
 	case errors.As(err, &usage):
 		return 2
+	case errors.Is(err, ErrDrift):
+		return 3
 	case errors.Is(err, ErrInterrupted):
 		return 130
 	}

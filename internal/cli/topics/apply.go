@@ -21,7 +21,8 @@ exist. Topics and settings that the file omits are unchanged; "default" restores
 the broker's default. A YAML file may hold several documents separated by "---".
 A higher partition count adds partitions, which moves keys between partitions.
 Every topic is checked before the first is changed. On a terminal, the command
-asks before a change that deletes records.
+asks before a change that deletes records. 'broker apply' reads the same files,
+and also sets up queues, schedules, users, ACLs and quotas.
 
   topics:
     - name: orders
@@ -57,10 +58,10 @@ asks before a change that deletes records.
 			if dryRun {
 				return a.printPlan(changes, asJSON)
 			}
-			if err := a.confirmLoss(c.Context(), changes, yes); err != nil {
+			if err := ConfirmLoss(c.Context(), a.Env, changes, yes); err != nil {
 				return err
 			}
-			return a.applyTopics(c.Context(), client, wanted, changes, asJSON)
+			return a.applyTopics(c.Context(), client, changes, asJSON)
 		},
 	}
 	c.Flags().StringArrayVarP(&files, "file", "f", nil, "YAML or JSON `FILE`; - is stdin (repeatable)")
@@ -71,7 +72,7 @@ asks before a change that deletes records.
 }
 
 // readTopicsFiles returns the topics of all files. A topic may be defined only once.
-func (a commands) readTopicsFiles(files []string) (all []wantedTopic, _ error) {
+func (a commands) readTopicsFiles(files []string) (all []Definition, _ error) {
 	definedIn := map[string]string{}
 	for _, file := range command.Distinct(files) {
 		topics, err := a.readTopicsFile(file)
@@ -89,25 +90,19 @@ func (a commands) readTopicsFiles(files []string) (all []wantedTopic, _ error) {
 	return all, nil
 }
 
-// applyTopics makes the planned changes; changes[i] belongs to wanted[i].
-func (a commands) applyTopics(ctx context.Context, client *apiclient.Client, wanted []wantedTopic, changes []topicChange, asJSON bool) error {
-	applied := []topicChange{}
+// applyTopics makes the planned changes.
+func (a commands) applyTopics(ctx context.Context, client *apiclient.Client, changes []Change, asJSON bool) error {
+	applied := []Change{}
 	var failed error
-	for i, change := range changes {
-		var err error
-		switch change.Action {
-		case "create":
-			_, _, err = client.CreateTopic(ctx, wanted[i].newTopic())
-		case "change":
-			_, err = client.UpdateTopic(ctx, change.Name, change.Partitions, change.Config)
-		}
+	for _, change := range changes {
+		err := change.Apply(ctx, client)
 		if err != nil {
 			failed = errors.Join(failed, command.Explain(err, "topic "+change.Name))
 			continue
 		}
 		applied = append(applied, change)
 		if !asJSON {
-			fmt.Fprintln(a.Out, change.text(false))
+			fmt.Fprintln(a.Out, change.Text(false))
 		}
 	}
 	if asJSON {

@@ -43,12 +43,12 @@ new records may be consumed before its older ones.`,
 			if dryRun && !changing {
 				return command.Usagef(c, "--dry-run needs a setting to change")
 			}
-			var wanted []wantedTopic
+			var wanted []Definition
 			for _, name := range command.Distinct(names) {
 				if err := topology.CheckTopicName(name, !changing); err != nil {
 					return command.Usage(c, err)
 				}
-				wanted = append(wanted, wantedTopic{name: name, partitions: partitions, config: patch})
+				wanted = append(wanted, Definition{name: name, partitions: partitions, config: patch})
 			}
 			client, err := a.conn.Client(c)
 			if err != nil {
@@ -62,7 +62,7 @@ new records may be consumed before its older ones.`,
 				if dryRun {
 					return a.printPlan(changes, asJSON)
 				}
-				if err := a.confirmLoss(c.Context(), changes, yes); err != nil {
+				if err := ConfirmLoss(c.Context(), a.Env, changes, yes); err != nil {
 					return err
 				}
 			}
@@ -77,7 +77,7 @@ new records may be consumed before its older ones.`,
 	return c
 }
 
-func (a commands) configureTopics(ctx context.Context, client *apiclient.Client, wanted []wantedTopic, asJSON bool) error {
+func (a commands) configureTopics(ctx context.Context, client *apiclient.Client, wanted []Definition, asJSON bool) error {
 	for i, w := range wanted {
 		if len(w.config) > 0 || w.partitions != 0 {
 			if _, err := client.UpdateTopic(ctx, w.name, w.partitions, w.config); err != nil {

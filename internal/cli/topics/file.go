@@ -16,9 +16,9 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// wantedTopic is a validated entry of a topics file. The keys of config are API fields; a nil value
+// Definition is a validated entry of a topics file. The keys of config are API fields; a nil value
 // selects the broker's default.
-type wantedTopic struct {
+type Definition struct {
 	name       string
 	partitions int
 	config     map[string]any
@@ -49,18 +49,10 @@ func (c *partitionCount) UnmarshalYAML(node *yaml.Node) error {
 	return nil
 }
 
-func (a commands) readTopicsFile(name string) ([]wantedTopic, error) {
-	f, err := a.Open(name)
+func (a commands) readTopicsFile(name string) ([]Definition, error) {
+	text, err := a.ReadFile(name, "topics file")
 	if err != nil {
-		return nil, fmt.Errorf("read topics file: %w", err)
-	}
-	defer f.Close()
-	text, err := io.ReadAll(io.LimitReader(f, command.MaxInput+1))
-	if err != nil {
-		return nil, fmt.Errorf("read topics file: %w", err)
-	}
-	if len(text) > command.MaxInput {
-		return nil, fmt.Errorf("%s: topics file is larger than %s", command.InputName(name), units.FormatSize(command.MaxInput))
+		return nil, err
 	}
 	topics, err := parseTopics(text)
 	if err != nil {
@@ -78,14 +70,14 @@ var yamlTerms = strings.NewReplacer(
 )
 
 // parseTopics parses JSON, or all documents of a YAML stream.
-func parseTopics(text []byte) ([]wantedTopic, error) {
+func parseTopics(text []byte) ([]Definition, error) {
 	text, err := units.DecodeText(text)
 	if err != nil {
 		return nil, err
 	}
 	decoder := yaml.NewDecoder(bytes.NewReader(text))
 	decoder.KnownFields(true)
-	var topics []wantedTopic
+	var topics []Definition
 	seen := map[string]bool{}
 	for first := true; ; first = false {
 		var doc topicsDocument
@@ -95,7 +87,7 @@ func parseTopics(text []byte) ([]wantedTopic, error) {
 		case err == io.EOF:
 			return topics, nil
 		case err != nil:
-			return nil, fmt.Errorf("invalid topics file (see 'broker topics apply --help'): %s%s", yamlTerms.Replace(err.Error()), pasteHint(text))
+			return nil, fmt.Errorf("invalid topics file (see 'broker topics apply --help'): %s%s", yamlTerms.Replace(err.Error()), command.PasteHint(text))
 		}
 		for _, entry := range doc.Topics {
 			if err := topology.CheckTopicName(entry.Name, false); err != nil {
@@ -114,39 +106,30 @@ func parseTopics(text []byte) ([]wantedTopic, error) {
 	}
 }
 
-// pasteHint names the first artifact of copying and pasting in text. The YAML library's syntax
-// errors do not say which character is at fault.
-func pasteHint(text []byte) string {
-	for i, line := range strings.Split(string(text), "\n") {
-		switch line = strings.TrimLeft(line, " "); {
-		case strings.HasPrefix(line, "\t"):
-			return fmt.Sprintf("; line %d is indented with a tab", i+1)
-		case strings.HasPrefix(line, "```"):
-			return fmt.Sprintf("; line %d is a Markdown code fence", i+1)
-		case strings.Contains(line, "\u00a0"):
-			return fmt.Sprintf("; line %d contains a non-breaking space", i+1)
-		}
+// Define returns a topic without settings. With 0 partitions, it does not specify their number.
+func Define(name string, partitions int) (Definition, error) {
+	w := Definition{name: name, partitions: partitions, config: map[string]any{}}
+	if partitions == 0 {
+		return w, nil
 	}
-	return ""
+	return w, topology.CheckPartitions(partitions)
 }
 
-func (e topicEntry) validate() (wantedTopic, error) {
-	w := wantedTopic{name: e.Name, partitions: int(e.Partitions), config: map[string]any{}}
-	if w.partitions != 0 {
-		if err := topology.CheckPartitions(w.partitions); err != nil {
-			return w, err
-		}
+func (e topicEntry) validate() (Definition, error) {
+	w, err := Define(e.Name, int(e.Partitions))
+	if err != nil {
+		return w, err
 	}
 	for _, field := range slices.Sorted(maps.Keys(e.Config)) {
-		if err := w.set(field, e.Config[field]); err != nil {
+		if err := w.Set(field, e.Config[field]); err != nil {
 			return w, fmt.Errorf("config: %s: %w", field, err)
 		}
 	}
 	return w, nil
 }
 
-// set parses one entry of a topic's config.
-func (w *wantedTopic) set(field string, node yaml.Node) error {
+// Set parses one entry of a topic's config.
+func (w *Definition) Set(field string, node yaml.Node) error {
 	if node.Alias != nil {
 		node = *node.Alias
 	}

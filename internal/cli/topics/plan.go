@@ -15,8 +15,8 @@ import (
 	"github.com/skeinmq/skein/internal/core/token"
 )
 
-// topicChange is one step of a plan. It is also the JSON output of apply and of dry runs.
-type topicChange struct {
+// Change is one step of a plan. It is also the JSON output of apply and of dry runs.
+type Change struct {
 	Name       string         `json:"name"`
 	Action     string         `json:"action"`               // create, change, none
 	Partitions int            `json:"partitions,omitempty"` // the new count if partitions are added
@@ -28,31 +28,60 @@ type topicChange struct {
 	// RecordsToCompact counts the records that the change exposes to compaction.
 	RecordsToCompact int64 `json:"recordsToCompact,omitempty"`
 
+	created          apiclient.NewTopic // for the action create
 	changesRetention bool
 	records          int64 // in the topic now
 }
 
 // planTopics returns the change for each wanted topic, after the broker has validated all of them.
-func planTopics(ctx context.Context, client *apiclient.Client, wanted []wantedTopic, create bool) ([]topicChange, error) {
-	changes := []topicChange{}
-	var created []apiclient.NewTopic
-	err := command.CheckEach(wanted, func(w wantedTopic) error {
-		var change topicChange
-		existing, _, err := client.Topic(ctx, w.name)
-		if create && apiclient.StatusOf(err) == http.StatusNotFound {
-			change = topicChange{Name: w.name, Action: "create", Config: withoutNull(w.config)}
-			created = append(created, w.newTopic())
-			err = client.ValidateNewTopic(ctx, w.newTopic())
-		} else if err == nil {
-			change, err = planUpdate(ctx, client, existing, w)
-		}
+func planTopics(ctx context.Context, client *apiclient.Client, wanted []Definition, create bool) ([]Change, error) {
+	changes := []Change{}
+	err := command.CheckEach(wanted, func(w Definition) error {
+		change, err := w.Plan(ctx, client, create)
 		changes = append(changes, change)
 		return command.Explain(err, "topic "+w.name)
 	})
 	if err == nil {
-		err = checkTotalPartitions(ctx, client, created)
+		err = CheckNewTopics(ctx, client, changes)
 	}
 	return changes, err
+}
+
+// Plan returns the change that makes the cluster match w, after the broker has validated it. A missing
+// topic is an error unless create is set.
+func (w Definition) Plan(ctx context.Context, client *apiclient.Client, create bool) (Change, error) {
+	existing, _, err := client.Topic(ctx, w.name)
+	if create && apiclient.StatusOf(err) == http.StatusNotFound {
+		topic := w.newTopic()
+		change := Change{Name: w.name, Action: "create", Config: topic.Config, created: topic}
+		return change, client.ValidateNewTopic(ctx, topic)
+	}
+	if err != nil {
+		return Change{}, err
+	}
+	return planUpdate(ctx, client, existing, w)
+}
+
+// Apply makes the change.
+func (c Change) Apply(ctx context.Context, client *apiclient.Client) (err error) {
+	switch c.Action {
+	case "create":
+		_, _, err = client.CreateTopic(ctx, c.created)
+	case "change":
+		_, err = client.UpdateTopic(ctx, c.Name, c.Partitions, c.Config)
+	}
+	return err
+}
+
+// CheckNewTopics checks that the topics that a plan creates fit the partition limits together.
+func CheckNewTopics(ctx context.Context, client *apiclient.Client, changes []Change) error {
+	var created []apiclient.NewTopic
+	for _, c := range changes {
+		if c.Action == "create" {
+			created = append(created, c.created)
+		}
+	}
+	return checkTotalPartitions(ctx, client, created)
 }
 
 // checkTotalPartitions checks that new topics fit the partition limits together, by validating one
@@ -72,12 +101,12 @@ func checkTotalPartitions(ctx context.Context, client *apiclient.Client, topics 
 	return nil
 }
 
-func (w wantedTopic) newTopic() apiclient.NewTopic {
+func (w Definition) newTopic() apiclient.NewTopic {
 	return apiclient.NewTopic{Name: w.name, Partitions: w.partitions, Config: withoutNull(w.config)}
 }
 
-func planUpdate(ctx context.Context, client *apiclient.Client, existing core.TopicInfo, w wantedTopic) (topicChange, error) {
-	change := topicChange{Name: w.name, Action: "none", records: recordCount(existing)}
+func planUpdate(ctx context.Context, client *apiclient.Client, existing core.TopicInfo, w Definition) (Change, error) {
+	change := Change{Name: w.name, Action: "none", records: recordCount(existing)}
 	if w.partitions != 0 && w.partitions < existing.Partitions {
 		return change, fmt.Errorf("topic %s has %d partitions, but %d are specified; partitions cannot be removed", w.name, existing.Partitions, w.partitions)
 	}
@@ -117,17 +146,17 @@ func recordCount(topic core.TopicInfo) (n int64) {
 }
 
 // printPlan prints the result of a dry run.
-func (a commands) printPlan(changes []topicChange, asJSON bool) error {
+func (a commands) printPlan(changes []Change, asJSON bool) error {
 	var text strings.Builder
 	for _, c := range changes {
-		fmt.Fprintln(&text, c.preview())
+		fmt.Fprintln(&text, c.Preview())
 	}
 	return a.PrintResult(asJSON, changes, text.String())
 }
 
-// preview describes a planned change, and the records that it would delete.
-func (c topicChange) preview() string {
-	lines := []string{c.text(true)}
+// Preview describes a planned change, and the records that it would delete.
+func (c Change) Preview() string {
+	lines := []string{c.Text(true)}
 	switch {
 	case c.RecordsToDelete != nil && *c.RecordsToDelete == 0:
 		lines = append(lines, fmt.Sprintf("  This would delete 0 of its %s records.", command.Thousands(c.records)))
@@ -142,16 +171,16 @@ func (c topicChange) preview() string {
 	return strings.Join(lines, "\n")
 }
 
-// confirmLoss asks on a terminal before changes that may delete stored records.
-func (a commands) confirmLoss(ctx context.Context, changes []topicChange, yes bool) error {
+// ConfirmLoss asks on a terminal before changes that may delete stored records.
+func ConfirmLoss(ctx context.Context, env *command.Env, changes []Change, yes bool) error {
 	var question strings.Builder
 	for _, c := range changes {
 		uncounted := c.changesRetention && c.RecordsToDelete == nil && c.records > 0
 		if uncounted || c.RecordsToDelete != nil && *c.RecordsToDelete > 0 || c.RecordsToCompact > 0 {
-			fmt.Fprintln(&question, c.preview())
+			fmt.Fprintln(&question, c.Preview())
 		}
 	}
-	return a.Confirm(ctx, yes || question.Len() == 0, question.String()+"Apply, and delete these records?")
+	return env.Confirm(ctx, yes || question.Len() == 0, question.String()+"Apply, and delete these records?")
 }
 
 // difference returns the settings in wanted that differ from current. A nil value equals an absent one.
@@ -161,7 +190,8 @@ func difference(wanted, current map[string]any) map[string]any {
 	return patch
 }
 
-func (c topicChange) text(dryRun bool) string {
+// Text describes the change in one line.
+func (c Change) Text(dryRun bool) string {
 	word := map[string]string{"create": "created", "change": "changed", "none": "unchanged"}[c.Action]
 	if dryRun && c.Action != "none" {
 		word = "would be " + word

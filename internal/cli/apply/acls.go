@@ -1,0 +1,203 @@
+package apply
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/rs/zerolog"
+
+	"github.com/skeinmq/skein/internal/auth"
+	"github.com/skeinmq/skein/internal/cli/accounts"
+	"github.com/skeinmq/skein/internal/cli/command"
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/access"
+)
+
+// aclsPerRequest keeps a request with the longest names below the broker's limit of 64 KiB.
+const aclsPerRequest = 40
+
+// aclSet has all ACLs of a principal, in canonical form. They may come from several entries.
+type aclSet struct {
+	entry // the first
+	acls  []core.ACL
+}
+
+// flagsToKeys translates the errors of accounts.Rule.
+var flagsToKeys = strings.NewReplacer(
+	"--topic", "topics", "--group", "groups (or queues)", "--transactional-id", "transactionalIds",
+	"--subject", "subjects", "--schedule", "schedules", "--operation read", "operations: [read]", "--operation", "operations",
+	"--cluster", "cluster", "--producer", "producer", "--consumer", "consumer", "--prefix", "prefix: true",
+)
+
+func (cfg *config) parseACLs(m *mapping) {
+	principal := parsePrincipal(m)
+	rule := accounts.Rule{
+		Producer:         m.boolean("producer"),
+		Consumer:         m.boolean("consumer"),
+		Operations:       m.list("operations"),
+		Topics:           m.list("topics"),
+		Groups:           slices.Concat(m.list("groups"), m.list("queues")),
+		TransactionalIDs: m.list("transactionalIds"),
+		Subjects:         m.list("subjects"),
+		Schedules:        m.list("schedules"),
+		Cluster:          m.boolean("cluster"),
+		Prefix:           m.boolean("prefix"),
+		Deny:             m.boolean("deny"),
+	}
+	if m.get("host") != nil {
+		rule.Host = m.required("host")
+	}
+	i := slices.IndexFunc(cfg.acls, func(set *aclSet) bool { return set.Name == principal })
+	if i < 0 {
+		i = len(cfg.acls)
+		cfg.acls = append(cfg.acls, &aclSet{entry: cfg.define(m, kindACLs, principal)})
+	}
+	grantsNothing := m.has("operations") && len(rule.Operations) == 0 && !rule.Producer && !rule.Consumer
+	if grantsNothing {
+		return
+	}
+	acls, err := rule.Expand(principal)
+	if err != nil {
+		m.check("", errors.New(flagsToKeys.Replace(err.Error())))
+	}
+	for _, acl := range acls {
+		acl, err := auth.CanonicalACL(acl)
+		m.check("", err)
+		cfg.acls[i].acls = append(cfg.acls[i].acls, acl)
+	}
+}
+
+// planACLs adds one step for all principals, because the ACLs of "*" interact with the others.
+func (p *planner) planACLs(ctx context.Context) {
+	current := map[string][]core.ACL{}
+	var result core.Policy
+	for _, acl := range p.accounts.acls {
+		current[acl.Principal] = append(current[acl.Principal], acl)
+		if !p.cfg.defines(kindACLs, acl.Principal) {
+			result.ACLs = append(result.ACLs, acl)
+		}
+	}
+	for _, set := range p.cfg.acls {
+		result.ACLs = append(result.ACLs, set.acls...)
+	}
+	for _, u := range p.cfg.users {
+		if len(current[u.principal()]) > 0 && !p.cfg.defines(kindACLs, u.principal()) {
+			p.warn(fmt.Sprintf(`%s keeps its ACLs, because "acls" does not list it; to remove them, list it with "operations: []"`, u.object))
+		}
+	}
+
+	var changes []change
+	var all aclDiff
+	for _, set := range p.cfg.acls {
+		diff := compareACLs(current[set.Name], set.acls)
+		p.check(set.entry, func() error { return p.checkACLs(ctx, diff, &result) })
+		changes = append(changes, update(set.object, diff.details()...))
+		all.added = append(all.added, diff.added...)
+		all.removed = append(all.removed, diff.removed...)
+	}
+	run := func(ctx context.Context) error { return command.Explain(p.writeACLs(ctx, all), kindACLs) }
+	p.steps = append(p.steps, step{changes, run})
+}
+
+type aclDiff struct{ added, removed []core.ACL }
+
+func compareACLs(current, wanted []core.ACL) aclDiff {
+	// Adding an ACL replaces a twin with ExcludeConfigs, and removing that twin would remove both.
+	broadened := slices.Clone(current)
+	for i := range broadened {
+		broadened[i].ExcludeConfigs = false
+	}
+	return aclDiff{added: without(wanted, current), removed: without(broadened, wanted)}
+}
+
+func (d aclDiff) details() (lines []string) {
+	for _, acl := range d.added {
+		lines = append(lines, "+ "+formatACL(acl))
+	}
+	for _, acl := range d.removed {
+		lines = append(lines, "- "+formatACL(acl))
+	}
+	return lines
+}
+
+func formatACL(acl core.ACL) string {
+	words := []string{"allow", string(acl.Operation), "on", string(acl.Resource)}
+	if acl.Deny {
+		words[0] = "deny"
+	}
+	if acl.Prefix {
+		words = append(words, "prefix")
+	}
+	if acl.Name != "" {
+		words = append(words, command.PrintableID(acl.Name))
+	}
+	if acl.Host != "" {
+		words = append(words, "from", acl.Host)
+	}
+	return strings.Join(words, " ")
+}
+
+// checkACLs validates the changes of one principal. result is the policy after all changes.
+func (p *planner) checkACLs(ctx context.Context, diff aclDiff, result *core.Policy) error {
+	for _, acl := range diff.added {
+		level, err := p.featureLevel(ctx)
+		if err != nil {
+			return err
+		}
+		err = errors.Join(p.requireUser(acl.Principal), auth.CheckACLLevel(level, acl))
+		if err != nil {
+			return err
+		}
+	}
+	if diff.mayLockOut(p.accounts.caller, result) {
+		return fmt.Errorf("you are %s, and could lose alter on the cluster, which managing ACLs needs; "+
+			"keep that permission for all hosts, or apply the file as admin", p.accounts.caller)
+	}
+	return nil
+}
+
+// mayLockOut reports whether d could end the caller's permission to manage ACLs. The address and the
+// certificate subject that the broker sees are unknown here, so ACLs for those do not count as keeping it.
+func (d aclDiff) mayLockOut(caller string, result *core.Policy) bool {
+	concernsCaller := func(acl core.ACL) bool {
+		mayBeOwnSubject := strings.HasPrefix(caller, "Cert:") && strings.Contains(acl.Principal, "=")
+		matches := acl.Principal == caller || acl.Principal == core.AnyPrincipal || mayBeOwnSubject
+		coversAlter := acl.Operation == core.OpAlter || acl.Operation == core.OpAll
+		return matches && coversAlter && acl.Resource == core.ResourceCluster
+	}
+	restrictions := slices.Concat(denies(d.added), allows(d.removed))
+	if !slices.ContainsFunc(restrictions, concernsCaller) {
+		return false
+	}
+	guard := access.New(access.Config{Policy: func() (*core.Policy, error) { return result, nil }, Audit: zerolog.Nop()})
+	return !guard.Permits(core.Caller{Principal: caller}, core.OpAlter, core.ResourceCluster, "")
+}
+
+// writeACLs orders its requests so that every intermediate state is safe. An operation that both the
+// old and the new ACLs permit stays permitted, and one that neither permits stays forbidden.
+func (p *planner) writeACLs(ctx context.Context, diff aclDiff) error {
+	additions := slices.Concat(denies(diff.added), allows(diff.added))
+	for batch := range slices.Chunk(additions, aclsPerRequest) {
+		if err := p.client.AddACLs(ctx, batch); err != nil {
+			return err
+		}
+	}
+	removals := slices.Concat(allows(diff.removed), denies(diff.removed))
+	for batch := range slices.Chunk(removals, aclsPerRequest) {
+		if err := p.client.RemoveACLs(ctx, batch); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func allows(acls []core.ACL) []core.ACL {
+	return slices.DeleteFunc(slices.Clone(acls), func(acl core.ACL) bool { return acl.Deny })
+}
+
+func denies(acls []core.ACL) []core.ACL {
+	return slices.DeleteFunc(slices.Clone(acls), func(acl core.ACL) bool { return !acl.Deny })
+}

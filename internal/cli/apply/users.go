@@ -1,0 +1,122 @@
+package apply
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/skeinmq/skein/internal/apiclient"
+	"github.com/skeinmq/skein/internal/auth"
+	"github.com/skeinmq/skein/internal/cli/accounts"
+	"github.com/skeinmq/skein/internal/core"
+)
+
+type user struct {
+	entry
+	password string
+}
+
+func (u user) principal() string { return "User:" + u.Name }
+
+func (cfg *config) parseUser(m *mapping) {
+	name := m.required("name")
+	m.check("name", auth.CheckUserName(name))
+	path := m.required("passwordFile")
+	if !filepath.IsAbs(path) {
+		path = filepath.Join(filepath.Dir(m.at.file), path)
+	}
+	password, err := apiclient.ReadSecret(path)
+	m.check("passwordFile", err)
+	m.check("passwordFile", auth.CheckPassword(password))
+	cfg.users = append(cfg.users, user{cfg.define(m, kindUser, name), password})
+}
+
+func parsePrincipal(m *mapping) string {
+	principal, err := auth.CanonicalPrincipal(accounts.ParsePrincipal(m.required("principal")))
+	m.check("principal", err)
+	return principal
+}
+
+// accountState is the cluster's accounts at the start of a plan.
+type accountState struct {
+	caller string // the principal that runs the command
+	users  []core.UserInfo
+	acls   []core.ACL
+	quotas []core.Quota
+}
+
+func (s accountState) hasUser(name string) bool {
+	return slices.ContainsFunc(s.users, func(u core.UserInfo) bool { return u.Name == name })
+}
+
+// loadAccounts does nothing for files without accounts, which need neither authentication nor an administrator.
+func (p *planner) loadAccounts(ctx context.Context) (err error) {
+	if len(p.cfg.users)+len(p.cfg.acls)+len(p.cfg.quotas) == 0 {
+		return nil
+	}
+	p.accounts.caller, err = p.client.WhoAmI(ctx)
+	if err != nil {
+		return err
+	}
+	p.accounts.users, _, err = p.client.Users(ctx)
+	if err != nil {
+		return err
+	}
+	p.accounts.acls, _, err = p.client.ACLs(ctx)
+	if err != nil {
+		return err
+	}
+	p.accounts.quotas, _, err = p.client.Quotas(ctx)
+	return err
+}
+
+// requireUser fails if a principal names a user that neither the cluster nor the files have.
+func (p *planner) requireUser(principal string) error {
+	name, required := auth.RequiredUser(principal)
+	if !required || p.cfg.defines(kindUser, name) || p.accounts.hasUser(name) {
+		return nil
+	}
+	return fmt.Errorf(`user %q does not exist; add it under "users"`, name)
+}
+
+func (p *planner) planUser(ctx context.Context, u user) error {
+	if u.password != strings.TrimSpace(u.password) {
+		p.warn(fmt.Sprintf("the password of %s starts or ends with white space, which counts as part of it", u.object))
+	}
+	c := creation(u.object)
+	if p.accounts.hasUser(u.Name) {
+		matches, err := p.passwordMatches(ctx, u)
+		if err != nil {
+			return err
+		}
+		c = update(u.object)
+		if !matches {
+			c = update(u.object, "password")
+		}
+	}
+	p.add(c, func(ctx context.Context) error { return p.client.PutUser(ctx, u.Name, u.password) })
+	return nil
+}
+
+// passwordMatches logs in as the user, because no route reveals a credential. Setting the same password
+// again would not be harmless: it ends the user's sessions, own tokens and SCRAM connections.
+func (p *planner) passwordMatches(ctx context.Context, u user) (bool, error) {
+	credentials := apiclient.Credentials{TLS: p.conn.Credentials.TLS, User: u.Name, Password: u.password}
+	client, err := apiclient.New(apiclient.Config{Brokers: p.client.URL(), Credentials: credentials, Timeout: p.conn.Timeout})
+	if err != nil {
+		return false, err
+	}
+	defer client.Close()
+	principal, err := client.WhoAmI(ctx)
+	status := apiclient.StatusOf(err)
+	switch {
+	case status == http.StatusUnauthorized:
+		return false, nil
+	case status == http.StatusTooManyRequests && strings.Contains(err.Error(), "connection quota"):
+		return true, nil // the user's applications fill its quota, which applies only after a login
+	}
+	return principal == u.principal(), err
+}
