@@ -96,6 +96,18 @@ security:
     # Defaults to <name>.<namespace>.
     audience: ""
 
+# What a Job sets up with `broker apply` after each install and upgrade. See docs/apply.md.
+# It deletes no topic, queue, schedule or user. Users, ACLs and quotas need security.enabled.
+apply:
+  topics: []     # - {name: emails, config: {retainUnsettled: true}}
+  queues: []     # - {name: mailer, topics: [emails], maxDeliveries: 10}
+  schedules: []  # - {name: digest, topic: emails, cron: "0 7 * * *", value: {task: digest}}
+  # passwordSecret is an existing Secret with the key password. Without it, the chart generates the
+  # Secret <name>-user-<user>, which Argo CD and `helm template` would replace each time.
+  users: []      # - {name: shop, passwordSecret: shop-login}
+  acls: []       # - {principal: shop, producer: true, topics: [emails]}
+  quotas: []     # - {principal: shop, produceRate: 10MiB}
+
 storage:
   # Volume size per broker and storage class (empty for the default). Both are immutable.
   size: 20Gi

@@ -31,6 +31,11 @@ spec:
         - podSelector: # the CLI under kubectl exec
             matchLabels:
               {{- include "skein.selector" $ | nindent 14 }}
+        {{- if include "skein.applies" $ }}
+        - podSelector:
+            matchLabels:
+              {{- include "skein.applySelector" $ | nindent 14 }}
+        {{- end }}
       {{- end }}
     {{- if $restricted }}
     - ports:

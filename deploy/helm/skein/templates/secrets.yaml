@@ -22,10 +22,18 @@ data:
 {{- end }}
 
 {{- if include "skein.security" . }}
+  {{- $passwords := list }}
   {{- if not .Values.security.adminSecret }}
-    {{- $name := print (include "skein.name" .) "-admin" }}
-    {{- $data := (lookup "v1" "Secret" .Release.Namespace $name).data | default (dict "password" (randAlphaNum 32 | b64enc)) }}
-    {{- include "skein.generatedSecret" (dict "root" . "name" $name "type" "Opaque" "data" $data) }}
+    {{- $passwords = append $passwords (print (include "skein.name" .) "-admin") }}
+  {{- end }}
+  {{- range $user := (.Values.apply).users }}
+    {{- if not $user.passwordSecret }}
+      {{- $passwords = append $passwords (include "skein.userSecret" (list $ $user)) }}
+    {{- end }}
+  {{- end }}
+  {{- range $name := $passwords }}
+    {{- $data := (lookup "v1" "Secret" $.Release.Namespace $name).data | default (dict "password" (randAlphaNum 32 | b64enc)) }}
+    {{- include "skein.generatedSecret" (dict "root" $ "name" $name "type" "Opaque" "data" $data) }}
   {{- end }}
 
   {{- if not (.Values.security.certManager).enabled }}
