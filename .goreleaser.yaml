@@ -1,10 +1,11 @@
-# Builds the release archives. See "Making a release" in CONTRIBUTING.md.
+# Builds the archives and their SBOMs for deploy/release.sh.
 version: 2
 project_name: skein
+env: [CGO_ENABLED=0]
 
 before:
   hooks:
-    - go build -o bin/broker ./cmd/broker
+    - go build -trimpath -o bin/broker ./cmd/broker
     - mkdir -p bin/completions
     - sh -c 'bash deploy/notices.sh linux darwin windows > bin/THIRD-PARTY-NOTICES'
     - sh -c 'bin/broker completion bash > bin/completions/broker.bash'
@@ -15,9 +16,8 @@ before:
 builds:
   - main: ./cmd/broker
     binary: broker
-    # Keep this on one line: test/repo/release/check.sh replaces it to build only for the host.
+    # Keep this on one line: deploy/release.sh reads and replaces it.
     targets: [linux_amd64, linux_arm64, darwin_amd64, darwin_arm64, windows_amd64]
-    env: [CGO_ENABLED=0]
     flags: [-trimpath]
     ldflags: ["-s -w -X main.release=v{{ .Version }}"]
     mod_timestamp: "{{ .CommitTimestamp }}"
@@ -39,6 +39,12 @@ archives:
         dst: completions
         strip_parent: true
 
+sboms:
+  - artifacts: archive
+    documents: ["{{ .ArtifactName }}.spdx.json"]
+    args: [$artifact, --output, spdx-json=$document]
+    env: [SYFT_CHECK_FOR_APP_UPDATE=false]
+
 checksum:
   name_template: checksums.txt
 
@@ -46,5 +52,4 @@ changelog:
   disable: true # CHANGELOG.md has the release notes
 
 release:
-  github: {owner: skeinmq, name: skein}
-  draft: true
+  disable: true # the release workflow uploads these files with the others

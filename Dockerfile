@@ -6,6 +6,7 @@
 #   docker build -t skein .
 #   docker run --read-only -v skein-data:/data -p 9250-9254:9250-9254 skein
 
+# deploy/release.sh replaces this stage with a directory that must have the same files.
 FROM golang:1.26 AS build
 WORKDIR /src
 COPY go.mod go.sum ./
