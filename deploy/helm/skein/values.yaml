@@ -100,7 +100,7 @@ security:
 # It deletes no topic, queue, schedule or user. Users, ACLs and quotas need security.enabled.
 apply:
   topics: []     # - {name: emails, config: {retainUnsettled: true}}
-  queues: []     # - {name: mailer, topics: [emails], maxDeliveries: 10}
+  queues: []     # - {name: mailer, topics: [emails], maxDeliveries: 30}
   schedules: []  # - {name: digest, topic: emails, cron: "0 7 * * *", value: {task: digest}}
   # passwordSecret is an existing Secret with the key password. Without it, the chart generates the
   # Secret <name>-user-<user>, which Argo CD and `helm template` would replace each time.
@@ -133,7 +133,7 @@ service:
   type: ClusterIP
   annotations: {}
 
-# An Ingress for the web console and the HTTP API. Enable security first. See docs/deploying.md.
+# An Ingress for the web console and the HTTP API. Enable security first. See docs/kubernetes.md.
 ingress:
   enabled: false
   # Required, as in skein.example.com.
@@ -144,7 +144,7 @@ ingress:
   tlsSecret: ""
   annotations: {}
 
-# Listeners for Kafka clients. See docs/deploying.md.
+# Listeners for Kafka clients. See docs/kubernetes.md.
 kafka:
   # Port 9092, for clients inside Kubernetes: true, false or auto. auto opens the port on install
   # and leaves it as it is on upgrade. Argo CD and `helm template` always render an install.

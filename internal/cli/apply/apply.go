@@ -32,7 +32,7 @@ replaced. No topic, queue, schedule or user is ever deleted.
     - name: emails
       config: {retention: 7d, retainUnsettled: true}
   queues:
-    - {name: mailer, topics: [emails], maxDeliveries: 10}
+    - {name: mailer, topics: [emails], maxDeliveries: 30}
   schedules:
     - {name: digest, topic: emails, cron: "0 7 * * *", value: {task: digest}}
   users:
