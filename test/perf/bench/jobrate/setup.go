@@ -31,14 +31,14 @@ commit=$(git -C "$1" describe --always --dirty || echo dev)
 	if [ -n "$2" ]; then
 		cp "$2" broker
 	else
-		CGO_ENABLED=0 go -C "$1" build -ldflags=-w -o "$PWD/broker" ./cmd/broker
+		CGO_ENABLED=0 go -C "$1" build -ldflags="-w -X main.release=$commit" -o "$PWD/broker" ./cmd/broker
 	fi
 	cp -r "$1/clients" "$1"/test/perf/bench/jobrate/loads/* .
 	npm pack ./clients/typescript
 	npm install --no-audit --no-fund ./skeinmq-*.tgz
 	python3 -m pip install --target site -r requirements.txt ./clients/python
 } >&2
-echo "Skein $commit"
+./broker version | awk 'NR == 1 { print "Skein", $2 }'
 redis-server --version | sed -E 's/.* v=([^ ]+).*/Redis \1/'
 node -p '"BullMQ " + require("./package.json").dependencies.bullmq + " on Node " + process.versions.node'
 python3 -c 'import dramatiq, platform; print("Dramatiq", dramatiq.__version__, "on Python", platform.python_version())'
