@@ -28,6 +28,14 @@ cluster { name: bench, listen: "%[2]s:6222", routes: ["nats://%[4]s:6222", "nats
 
 func streamName(topic string, i int) string { return fmt.Sprint(topic, "-", i) }
 
+// natsSubjects returns the subject of each partition. Partition p belongs to stream p%brokers.
+func natsSubjects(topic string) (subjects [partitions]string) {
+	for p := range subjects {
+		subjects[p] = fmt.Sprint(streamName(topic, p%brokers), ".", p)
+	}
+	return subjects
+}
+
 type natsAdmin struct {
 	addrs  []string
 	binary string
@@ -50,7 +58,7 @@ func (a natsAdmin) eachStream(topic string, f func(js jetstream.JetStream, strea
 
 func (a natsAdmin) createTopic(ctx context.Context, t topic) error {
 	return a.eachStream(t.name, func(js jetstream.JetStream, stream string, _ int) error {
-		cfg := jetstream.StreamConfig{Name: stream, Subjects: []string{stream + ".*"}, Replicas: brokers}
+		cfg := jetstream.StreamConfig{Name: stream, Subjects: []string{stream + ".*"}, Replicas: brokers, AllowBatchPublish: true}
 		if t.jobs {
 			cfg.Retention = jetstream.WorkQueuePolicy
 		}
@@ -130,7 +138,8 @@ func (conns natsConns) close() {
 }
 
 // natsDriver uses nats.go. Deduplication and an acknowledgement per delivery cost broker CPU, so it
-// enables them only for failovers, where they are needed.
+// enables them only for failovers, where they are needed. Its producer serves paced loads and fills
+// backlogs; saturateNATS produces at full load.
 type natsDriver struct{}
 
 func (natsDriver) producer(_ context.Context, r round, ack func([]byte, error)) (producer, error) {
@@ -150,10 +159,7 @@ func (natsDriver) producer(_ context.Context, r round, ack func([]byte, error)) 
 		jetstream.WithPublishAsyncMaxPending(1<<20), // the workload sets the bound
 		jetstream.WithPublishAsyncErrHandler(resend),
 		jetstream.WithPublishAsyncAckHandler(func(_ jetstream.JetStream, m *nats.Msg, _ *jetstream.PubAck) { ack(m.Data, nil) }))
-	var subjects [partitions]string
-	for p := range subjects {
-		subjects[p] = fmt.Sprint(streamName(r.topic.name, p%brokers), ".", p)
-	}
+	subjects := natsSubjects(r.topic.name)
 	send := func(key, value []byte) error {
 		p := crc32.ChecksumIEEE(key) % partitions
 		m := &nats.Msg{Subject: subjects[p], Data: value}

@@ -43,6 +43,9 @@ func saturate(ctx context.Context, r round, total int, acked *atomic.Int64) erro
 
 func measureProduce(ctx context.Context, r round) (figures, error) {
 	return measureLoad(ctx, r, func(ctx context.Context, acked *atomic.Int64) error {
+		if _, isNATS := r.driver.(natsDriver); isNATS {
+			return saturateNATS(ctx, r, acked)
+		}
 		return saturate(ctx, r, math.MaxInt, acked)
 	})
 }
