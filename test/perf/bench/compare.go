@@ -40,9 +40,6 @@ type runner struct {
 func compare(ctx context.Context, cfg config) error {
 	run := &runner{cfg: cfg, setup: describeSetup(cfg), clusters: map[string]*cluster{},
 		pools: map[int]*pool{}, backlogs: map[string]round{}, failures: map[string]int{}, repeats: maxRepeats}
-	if cfg.Headline {
-		run.repeats = headlineRepeats
-	}
 	for i, name := range cfg.clusterNames() {
 		log.Printf("starting %s", name)
 		c, err := startCluster(ctx, cfg, name, i)
@@ -52,20 +49,14 @@ func compare(ctx context.Context, cfg config) error {
 		run.clusters[name] = c
 	}
 	log.Print("all clusters are ready")
-	warmUpKafka(ctx, run)
+	warmUpKafka(ctx, cfg.pairings(), cfg.Warmup, run.measure)
+	run.dropBacklogs(ctx)
 
 	for _, w := range workloads {
 		turns := slices.DeleteFunc(cfg.pairings(), func(p pairing) bool {
 			return cmp.Or(p.workload.scales, p.workload.name) != w.name
 		})
-		rounds := min(cfg.Rounds, cmp.Or(w.rounds, cfg.Rounds))
-		if w.post && !w.upkeep && !cfg.Smoke {
-			rounds = max(rounds, postRounds)
-		}
-		if cfg.Headline {
-			rounds = headlineRounds(w, rounds)
-		}
-		for number := range rounds {
+		for number := range cfg.rounds(w) {
 			for _, p := range turns {
 				if err := run.record(ctx, p, number); err != nil {
 					return err
@@ -81,16 +72,34 @@ func compare(ctx context.Context, cfg config) error {
 	return nil
 }
 
+// rounds returns how often each system runs w.
+func (cfg config) rounds(w workload) int {
+	rounds := min(cfg.Rounds, cmp.Or(w.rounds, cfg.Rounds))
+	switch {
+	case cfg.Smoke:
+		return rounds
+	case cfg.Headline:
+		return headlineRounds(w, rounds)
+	case w.post && !w.upkeep:
+		return max(rounds, postRounds)
+	}
+	return rounds
+}
+
 // record measures a round, repeats it once if it was noisy or failed, and stores each attempt. It
 // returns an error only if it cannot store one.
 func (run *runner) record(ctx context.Context, p pairing, number int) error {
 	isPaced := p.workload.rate > 0 && p.workload.fault == nil
 	tailsMatter := !run.cfg.Smoke && !run.cfg.Cloud && !run.cfg.Headline
+	measure := run.measure
+	if run.cfg.Warmup > 0 {
+		measure = retryCold(measure)
+	}
 	for attempt := 0; run.failures[p.String()] < maxFailures; attempt++ {
 		if isPaced && tailsMatter {
 			run.awaitPageReports()
 		}
-		f, err := run.measure(ctx, p)
+		f, err := measure(ctx, p)
 		res := result{System: p.system.name, Workload: p.workload.name, Round: number, Figures: f,
 			Version: run.cfg.Versions[p.system.cluster], Setup: run.setup}
 		if err != nil {
@@ -125,13 +134,6 @@ func (run *runner) measure(ctx context.Context, p pairing) (f figures, err error
 	if w.batch == 1 { // each job costs round trips
 		r.backlog /= 20
 	}
-	timeout := roundTimeout
-	if run.cfg.Headline && w.fault == nil {
-		timeout = headlineTimeout
-	}
-	if run.cfg.Headline && w.workers > 0 {
-		r.backlog /= 2
-	}
 	if run.cfg.Smoke {
 		r.delayed, r.window = r.delayed/100, run.cfg.Window
 	}
@@ -144,7 +146,7 @@ func (run *runner) measure(ctx context.Context, p pairing) (f figures, err error
 		}
 	}()
 	const fillTime = 100 * time.Microsecond // allowed per record
-	limited, cancel := context.WithTimeout(ctx, timeout+2*r.window+time.Duration(r.backlog)*fillTime)
+	limited, cancel := context.WithTimeout(ctx, roundTimeout+2*r.window+time.Duration(r.backlog)*fillTime)
 	defer cancel()
 
 	if w.cold {

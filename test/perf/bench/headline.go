@@ -1,18 +1,12 @@
 package main
 
-import (
-	"slices"
-	"time"
-)
+import "slices"
 
-// A headline run measures only the table that opens docs/performance.md. It fits into a few minutes,
-// because its rounds are short, it repeats few of them, and it may leave Kafka cold.
+// A headline run measures only the table that opens docs/performance.md.
 const (
-	headlineDefaults = "-rounds=2 -window=1s -warmup=90s"
-	headlineRepeats  = 2
-	headlineTimeout  = 40 * time.Second // replaces roundTimeout, except for the failover
-	headlineFaults   = 1                // rounds
-	headlineDrains   = 3                // rounds at least, because the first read of a backlog costs more
+	headlineDefaults = "-rounds=3 -warmup=20m"
+	headlineFaults   = 1 // rounds
+	headlineDrains   = 3 // rounds at least, because the first read of a backlog costs more
 )
 
 // headlineRounds returns the number of rounds of w in a headline run with the given -rounds.

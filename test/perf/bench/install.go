@@ -89,10 +89,7 @@ func checkPrerequisites(ctx context.Context, cfg config) (problems error) {
 func installSkein(ctx context.Context, cfg *config) (version string, err error) {
 	if cfg.Skein == "" {
 		cfg.Skein = filepath.Join(cfg.Work, "broker")
-		commit, err := execute(ctx, "git", "describe", "--always", "--dirty")
-		if err != nil {
-			commit = "dev" // not a Git checkout
-		}
+		commit := describeCheckout(ctx)
 		if _, err := execute(ctx, "env", "CGO_ENABLED=0", "go", "-C", repository, "build",
 			"-ldflags=-w -X main.release="+commit, "-o", cfg.Skein, "./cmd/broker"); err != nil {
 			return "", err
@@ -100,6 +97,20 @@ func installSkein(ctx context.Context, cfg *config) (version string, err error) 
 	}
 	out, err := execute(ctx, cfg.Skein, "version")
 	return "Skein " + submatch(`^\S+ (\S+)`, out), err
+}
+
+// describeCheckout names the commit. Changed Markdown does not make it dirty, so that a run can be
+// resumed after -update.
+func describeCheckout(ctx context.Context) string {
+	commit, err := execute(ctx, "git", "describe", "--always")
+	if err != nil {
+		return "dev" // not a Git checkout
+	}
+	_, err = execute(ctx, "git", "-C", repository, "diff", "--quiet", "HEAD", "--", ":!*.md")
+	if err != nil {
+		return commit + "-dirty"
+	}
+	return commit
 }
 
 func installNATS(ctx context.Context, cfg *config, cache string) (version string, err error) {

@@ -77,7 +77,7 @@ func runCommand() error {
 	flag.IntVar(&cfg.Slowdown, "slowdown", 1, "with -cloud, multiply the delays and divide the rates by this `factor`, for a slow or busy machine")
 	flag.StringVar(&cfg.Skein, "skein", "", "Skein `binary` to measure (default: build this checkout)")
 	flag.StringVar(&cfg.Baseline, "baseline", "", "another Skein `binary` to compare with; its results are not published")
-	flag.StringVar(&cfg.Out, "out", "", "`directory` to add results and logs to (default: a new one in the user cache)")
+	flag.StringVar(&cfg.Out, "out", "", "`directory` to add results and logs to, from which -headline resumes (default: a new one in the user cache)")
 	reportOnly := flag.Bool("report", false, "only report the results that are in -out")
 	update := flag.Bool("update", false, "also replace the headline, cloud or full table in docs/, if -out has all its results")
 	flag.Parse()
@@ -101,7 +101,7 @@ func runCommand() error {
 		return errors.New("-report requires -out")
 	case *update && cfg.Smoke:
 		return errors.New("-update cannot publish the results of -smoke")
-	case *reportOnly && len(cfg.Systems)+len(cfg.Workloads) < len(systems)+len(workloads):
+	case *reportOnly && cfg.isSubset():
 		return errors.New("-report covers all results; omit -systems and -workloads")
 	case *reportOnly:
 		return writeReport(cfg, *update)
@@ -122,7 +122,8 @@ func runCommand() error {
 	if err := errors.Join(os.MkdirAll(cache, 0o755), os.MkdirAll(cfg.Out, 0o755)); err != nil {
 		return err
 	}
-	if _, err := readResults(cfg.Out); err != nil && !errors.Is(err, os.ErrNotExist) {
+	earlier, err := readResults(cfg.Out)
+	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err
 	}
 	// The system's temporary directory may be in memory, where fsync is free.
@@ -134,7 +135,13 @@ func runCommand() error {
 		return err
 	}
 	log.Printf("writing results and broker logs to %s", cfg.Out)
-	err = enterSandbox(ctx, cfg)
+	if cfg.Headline && !cfg.isSubset() {
+		cfg.Workloads = cfg.unfinishedWorkloads(earlier)
+		log.Printf("workloads left to measure: %v", cfg.Workloads)
+	}
+	if len(cfg.Workloads) > 0 {
+		err = enterSandbox(ctx, cfg)
+	}
 	return errors.Join(err, writeReport(cfg, *update && err == nil))
 }
 
@@ -154,6 +161,11 @@ func subsetFlag[T any](selected *[]string, flagName string, items []T, name func
 		}
 		return nil
 	})
+}
+
+// isSubset reports whether -systems or -workloads leaves anything out.
+func (cfg config) isSubset() bool {
+	return len(cfg.Systems) < len(systems) || len(cfg.Workloads) < len(workloads)
 }
 
 // pairings returns the selected combinations of system and workload.

@@ -85,8 +85,8 @@ func describeSetup(cfg config) setup {
 	}
 	switch {
 	case cfg.Headline:
-		description += fmt.Sprintf(" (%d for the backlog, %d for the failover), with a backlog of %d records and at most %v of warm-up for Kafka",
-			max(cfg.Rounds, headlineDrains), headlineFaults, cfg.Backlog, cfg.Warmup)
+		description += fmt.Sprintf(" (%d for the backlog, %d for the failover), with a backlog of %d records",
+			max(cfg.Rounds, headlineDrains), headlineFaults, cfg.Backlog)
 	case !cfg.Cloud:
 		description += fmt.Sprintf(" (%d for failovers, %d for POSTs), with a backlog of %d records",
 			min(cfg.Rounds, failoverRounds), max(cfg.Rounds, postRounds), cfg.Backlog)
