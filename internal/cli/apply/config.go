@@ -3,10 +3,12 @@ package apply
 import (
 	"bytes"
 	"cmp"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"regexp"
+	"strconv"
 	"strings"
 	"unicode"
 	"unicode/utf8"
@@ -78,7 +80,7 @@ func parseDocuments(text []byte) ([]*yaml.Node, error) {
 		return nil, err
 	}
 	var documents []*yaml.Node
-	decoder := yaml.NewDecoder(bytes.NewReader(text))
+	decoder := yaml.NewDecoder(bytes.NewReader(requoteJSON(text)))
 	for {
 		var document yaml.Node
 		err := decoder.Decode(&document)
@@ -88,6 +90,8 @@ func parseDocuments(text []byte) ([]*yaml.Node, error) {
 		if err == nil {
 			// Only decoding into values finds duplicate keys, and aliases that expand without bound.
 			err = document.Decode(new(any))
+		} else if !namesLocation.MatchString(err.Error()) {
+			err = fmt.Errorf("line 1: %w", err)
 		}
 		if err != nil {
 			return nil, fmt.Errorf("invalid YAML: %s%s", yamlPrefixes.Replace(err.Error()), cmp.Or(command.PasteHint(text), quotingHint(text)))
@@ -102,7 +106,25 @@ func parseDocuments(text []byte) ([]*yaml.Node, error) {
 	return documents, nil
 }
 
+// namesLocation matches the YAML library's syntax errors, except for those in the first line.
+var namesLocation = regexp.MustCompile(`^yaml: (line \d|unknown anchor)`)
+
 var yamlPrefixes = strings.NewReplacer("yaml: unmarshal errors:\n  ", "", "yaml: ", "", "\n  ", "; ")
+
+var jsonString = regexp.MustCompile(`"([^"\\]|\\.)*"`)
+
+// requoteJSON rewrites the strings of a JSON file without the escapes that the YAML library rejects,
+// such as the surrogate pair of an emoji. Lines keep their numbers.
+func requoteJSON(text []byte) []byte {
+	if !json.Valid(text) {
+		return text
+	}
+	return jsonString.ReplaceAllFunc(text, func(quoted []byte) []byte {
+		var s string
+		_ = json.Unmarshal(quoted, &s) // the text is valid
+		return strconv.AppendQuote(nil, s)
+	})
+}
 
 // unquotedWildcard matches a cron expression or a * that YAML takes for its own syntax.
 var unquotedWildcard = regexp.MustCompile(`^[^#"']*(: +|- +|\[ *)(@|\*(\W|$))`)
@@ -118,7 +140,7 @@ func quotingHint(text []byte) string {
 
 // checkCharacters finds the characters that the YAML library rejects without naming their line.
 func checkCharacters(text []byte) error {
-	isForbidden := func(r rune) bool { return unicode.IsControl(r) && !unicode.IsSpace(r) }
+	isForbidden := func(r rune) bool { return unicode.IsControl(r) && r != '\t' && r != '\r' }
 	for i, line := range bytes.Split(text, []byte("\n")) {
 		if !utf8.Valid(line) || bytes.ContainsFunc(line, isForbidden) {
 			return fmt.Errorf("line %d has a control character or invalid UTF-8; save the file as UTF-8 text", i+1)

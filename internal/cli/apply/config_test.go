@@ -51,6 +51,14 @@ func TestFilesAsPeopleSaveThem(t *testing.T) {
 	}
 }
 
+func TestGeneratedJSON(t *testing.T) {
+	cfg := mustParse(t, `{"queues": [{"name": "\ud83d\ude00 a\/b \\ \"", "maxDeliveries": 30.0}]}`)
+	q := cfg.queues[0]
+	if q.Name != `😀 a/b \ "` || q.settings["maxDeliveries"] != 30 {
+		t.Errorf("got %q with %v", q.Name, q.settings)
+	}
+}
+
 func TestMistakesNameTheirLine(t *testing.T) {
 	const (
 		schedule = "schedules:\n- name: s\n  topic: t\n"
@@ -58,6 +66,7 @@ func TestMistakesNameTheirLine(t *testing.T) {
 	)
 	for _, c := range [][2]string{
 		{"# nothing\n---\n", "the file is empty"},
+		{"topics: name: a", "invalid YAML: line 1: mapping values"},
 		{"topics:\n\t- name: a", "line 2 is indented with a tab"},
 		{"topics: []\n# caf\xe9", "line 2 has a control character or invalid UTF-8"},
 		{"topics: []\ntopics: []", `line 2: mapping key "topics" already defined at line 1`},

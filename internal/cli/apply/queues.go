@@ -39,6 +39,8 @@ func (cfg *config) parseQueue(m *mapping) {
 		case node == nil:
 		case isNull(node), node.Value == "default":
 			q.settings[key] = nil
+		case key == "maxDeliveries", key == "maxLeased", key == "maxPerKey": // a generator may write 30.0
+			q.settings[key] = parsed(m, key, parseCount)
 		default:
 			q.settings[key] = parsed(m, key, parsers[key])
 		}
