@@ -128,10 +128,21 @@ type GenerationGossiper interface {
 	RegisterHostUpDownListener(listener PeerStateListener)
 }
 
-// GenListener handles a request of GenerationGossiper, and returns that method's result type or
-// topology.Acknowledged. It also receives topology.AskUp for ReadBrokerIsUp; if that fails, the
-// failure detector responds instead.
-type GenListener func(ctx context.Context, from topology.Ordinal, req any) (resp any, err error)
+// GenListener is the receiving side of GenerationGossiper, with one method for each of its requests.
+// from is the sender, which may be this broker. Calls are concurrent.
+type GenListener interface {
+	OnRemoteSetAsProposed(ctx context.Context, from topology.Ordinal, p topology.Propose) (topology.Promise, error)
+	OnRemoteCopy(ctx context.Context, from topology.Ordinal, c topology.Copy) (topology.Copied, error)
+	OnRemoteSetAsAccepted(ctx context.Context, from topology.Ordinal, a topology.Accept) (topology.Accepted, error)
+	OnRemoteSetAsCommitted(ctx context.Context, from topology.Ordinal, c topology.Commit) (topology.Committed, error)
+	OnRemoteGetGenerations(ctx context.Context, from topology.Ordinal, f topology.FetchDecisions) (topology.Decisions, error)
+	OnRemoteDigest(ctx context.Context, from topology.Ordinal, d topology.Digest) (topology.Digest, error)
+	OnRemoteStepDown(ctx context.Context, from topology.Ordinal, s topology.StepDown) (topology.Acknowledged, error)
+	OnRemoteRangeSplitStart(ctx context.Context, from topology.Ordinal, s topology.SplitStart) (topology.Acknowledged, error)
+
+	// OnRemoteReadBrokerIsUp serves ReadBrokerIsUp. If it fails, the failure detector responds instead.
+	OnRemoteReadBrokerIsUp(ctx context.Context, from topology.Ordinal, a topology.AskUp) (topology.Up, error)
+}
 
 // CallHandler handles a named call. It may keep body.
 type CallHandler func(ctx context.Context, from topology.Ordinal, body []byte) ([]byte, error)

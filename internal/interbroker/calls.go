@@ -55,10 +55,9 @@ func (srv *server) serveUp(ctx context.Context, from topology.BrokerInfo, body [
 	}
 	q.Up = srv.peers.isUp(q.Ordinal)
 	if srv.ownership != nil { // ownership also knows of leaders that are up but stalled
-		if a, err := srv.ownership(ctx, from.Ordinal, topology.AskUp{About: q.Ordinal}); err == nil {
-			if up, ok := a.(topology.Up); ok {
-				q.Up = up.Up
-			}
+		opinion, err := srv.ownership.OnRemoteReadBrokerIsUp(ctx, from.Ordinal, topology.AskUp{About: q.Ordinal})
+		if err == nil {
+			q.Up = opinion.Up
 		}
 	}
 	return q, nil

@@ -44,7 +44,7 @@ func TestStepsOfOwnership(t *testing.T) {
 		req = r
 		return resp, nil
 	}
-	nodes := w.startAll(setup{before: func(g *gossiper) { g.RegisterGenListener(handler) }})
+	nodes := w.startAll(setup{before: func(g *gossiper) { g.RegisterGenListener(genFunc(handler)) }})
 	ctx := t.Context()
 	a := nodes[0]
 	for _, to := range []topology.Ordinal{1, 0} { // a broker may ask itself

@@ -1,5 +1,28 @@
-// Package interbroker carries messages between brokers. It leaves their meaning, retries and
-// leadership to its callers.
+// Package interbroker is how the brokers of a cluster talk to each other. Brokers are peers: there is
+// no controller, and each addresses the others by ordinal through its [Gossiper].
+//
+// # Design
+//
+// Brokers divide a ring of tokens into ranges. A generation names the leader and the followers of a
+// range for one term. The Gossiper has a sending side for each task, and passes what it receives to a
+// listener that another package registers:
+//
+//   - Generations. Through [GenerationGossiper], a broker reads its peers' generations, proposes the
+//     next one, and commits it once a majority has accepted it. A new broker asks a leader to split
+//     its range. The peer's [GenListener] decides on each request.
+//   - Liveness. A [PeerStateListener] learns that a peer is up, is down, or has said goodbye.
+//     ReadBrokerIsUp asks another broker for its opinion before a failover.
+//   - Rerouting. Any broker accepts a record. SendToLeader passes it to the [ReroutingListener] of
+//     the broker that leads its token.
+//   - Replication. A leader sends record batches to its followers over the connections of
+//     [Replicator]. StreamFile fetches the part of a log that a replica lacks.
+//   - Consumers. Group members, registrations and commits travel as named calls (package call), as do
+//     the messages of the other services.
+//
+// This package only carries the messages. Their meaning, retries and leadership belong to its callers.
+// "The Gossiper interface" in docs/internals/interbroker.md maps each specified method to the protocol.
+//
+// # Connections
 //
 // The gossip port speaks HTTP/2 and carries the ownership protocol, named calls and proxied client
 // requests. The data port carries binary frames for replication, forwarded batches and log ranges.

@@ -163,13 +163,18 @@ func FuzzMessages(f *testing.F) {
 	} {
 		f.Add([]byte(s))
 	}
-	w := &server{env: &env{metrics: newMetrics(nil), ownership: func(_ context.Context, _ topology.Ordinal, req any) (any, error) { return req, nil }}}
+	echo := genFunc(func(_ context.Context, _ topology.Ordinal, req any) (any, error) { return req, nil })
+	w := &server{env: &env{metrics: newMetrics(nil), ownership: echo}}
 	w.peers = &peerSet{env: w.env}
 	w.self = func() topology.BrokerInfo { return topology.BrokerInfo{} }
 	f.Fuzz(func(t *testing.T, in []byte) {
 		for _, fn := range []callFunc{
 			w.serveCommit, w.serveUp,
-			step[topology.Copy](w.env), step[topology.FetchDecisions](w.env), step[topology.Digest](w.env), step[topology.StepDown](w.env), step[topology.SplitStart](w.env),
+			step(w.env, GenListener.OnRemoteCopy),
+			step(w.env, GenListener.OnRemoteGetGenerations),
+			step(w.env, GenListener.OnRemoteDigest),
+			step(w.env, GenListener.OnRemoteStepDown),
+			step(w.env, GenListener.OnRemoteRangeSplitStart),
 		} {
 			answer, err := fn(t.Context(), topology.BrokerInfo{Ordinal: 1}, in)
 			if err != nil {

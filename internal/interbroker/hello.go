@@ -252,7 +252,8 @@ func (hs *handshaker) takeDigest(from topology.Ordinal, d topology.Digest) {
 	hs.work.start(func() {
 		ctx, cancel := context.WithTimeout(hs.ctx, hs.opt.CallTimeout)
 		defer cancel()
-		if _, err := hs.ownership(ctx, from, d); err != nil {
+		_, err := hs.ownership.OnRemoteDigest(ctx, from, d)
+		if err != nil {
 			hs.log.Debug().Err(err).Int("peer", int(from)).Msg("failed to process the digest in a hello")
 		}
 	})

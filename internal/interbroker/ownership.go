@@ -9,29 +9,25 @@ import (
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
-// ask sends an ownership request and decodes the response. A request to this broker goes directly to the
-// handler.
-func ask[Resp any](ctx context.Context, g *gossiper, to topology.Ordinal, name string, req, message any) (Resp, error) {
-	var resp Resp
+// genMethod is a method expression of GenListener.
+type genMethod[Req, Resp any] func(GenListener, context.Context, topology.Ordinal, Req) (Resp, error)
+
+// ask sends message, the wire encoding of req, and decodes the response. A request to this broker goes
+// directly to the listener.
+func ask[Req, Resp any](ctx context.Context, g *gossiper, to topology.Ordinal, name string, method genMethod[Req, Resp], req Req, message any) (Resp, error) {
 	if to == g.me {
-		answer, err := g.owner(ctx, to, req)
-		if err != nil {
-			return resp, err
-		}
-		resp, ok := answer.(Resp)
-		if !ok {
-			return resp, fmt.Errorf("%s: unexpected response type %T", name, answer)
-		}
-		return resp, nil
+		return callListener(ctx, g.env, g.me, method, req)
 	}
 	return send[Resp](ctx, g, to, name, pathOwnership+name, message, maxDecision)
 }
 
-func (e *env) owner(ctx context.Context, from topology.Ordinal, req any) (any, error) {
+// callListener passes a request to the registered GenListener.
+func callListener[Req, Resp any](ctx context.Context, e *env, from topology.Ordinal, method genMethod[Req, Resp], req Req) (Resp, error) {
 	if e.ownership == nil {
-		return nil, fmt.Errorf("no generation handler is registered: %w", topology.ErrUnavailable)
+		var none Resp
+		return none, fmt.Errorf("no generation handler is registered: %w", topology.ErrUnavailable)
 	}
-	return e.ownership(ctx, from, req)
+	return method(e.ownership, ctx, from, req)
 }
 
 func (g *gossiper) SetGenerationAsProposed(ctx context.Context, to topology.Ordinal, p topology.Propose) (topology.Promise, error) {
@@ -39,47 +35,47 @@ func (g *gossiper) SetGenerationAsProposed(ctx context.Context, to topology.Ordi
 	if err != nil {
 		return topology.Promise{}, err
 	}
-	return ask[topology.Promise](ctx, g, to, "propose", p, m)
+	return ask(ctx, g, to, "propose", GenListener.OnRemoteSetAsProposed, p, m)
 }
 
 func (g *gossiper) SetGenerationAsAccepted(ctx context.Context, to topology.Ordinal, a topology.Accept) (topology.Accepted, error) {
-	return ask[topology.Accepted](ctx, g, to, "propose", a, acceptMessage(a))
+	return ask(ctx, g, to, "propose", GenListener.OnRemoteSetAsAccepted, a, acceptMessage(a))
 }
 
 func (g *gossiper) Copy(ctx context.Context, to topology.Ordinal, c topology.Copy) (topology.Copied, error) {
-	return ask[topology.Copied](ctx, g, to, "copy", c, c)
+	return ask(ctx, g, to, "copy", GenListener.OnRemoteCopy, c, c)
 }
 
 func (g *gossiper) SetAsCommitted(ctx context.Context, to topology.Ordinal, c topology.Commit) (topology.Committed, error) {
-	return ask[topology.Committed](ctx, g, to, "commit", c, commitMessage(c, g.me))
+	return ask(ctx, g, to, "commit", GenListener.OnRemoteSetAsCommitted, c, commitMessage(c, g.me))
 }
 
 func (g *gossiper) GetGenerations(ctx context.Context, to topology.Ordinal, f topology.FetchDecisions) (topology.Decisions, error) {
-	return ask[topology.Decisions](ctx, g, to, "fetch-decisions", f, f)
+	return ask(ctx, g, to, "fetch-decisions", GenListener.OnRemoteGetGenerations, f, f)
 }
 
 func (g *gossiper) StepDown(ctx context.Context, to topology.Ordinal, s topology.StepDown) error {
-	_, err := ask[topology.Acknowledged](ctx, g, to, "step-down", s, s)
+	_, err := ask(ctx, g, to, "step-down", GenListener.OnRemoteStepDown, s, s)
 	return err
 }
 
 func (g *gossiper) RangeSplitStart(ctx context.Context, to topology.Ordinal, s topology.SplitStart) error {
-	_, err := ask[topology.Acknowledged](ctx, g, to, "split-start", s, s)
+	_, err := ask(ctx, g, to, "split-start", GenListener.OnRemoteRangeSplitStart, s, s)
 	return err
 }
 
 func (g *gossiper) Digest(ctx context.Context, to topology.Ordinal, d topology.Digest) (topology.Digest, error) {
-	return ask[topology.Digest](ctx, g, to, "digest", d, d)
+	return ask(ctx, g, to, "digest", GenListener.OnRemoteDigest, d, d)
 }
 
-// step decodes a request that needs no conversion and passes it to the ownership handler.
-func step[Req any](g *env) callFunc {
+// step decodes a request that needs no conversion and passes it to the listener.
+func step[Req, Resp any](e *env, method genMethod[Req, Resp]) callFunc {
 	return func(ctx context.Context, from topology.BrokerInfo, body []byte) (any, error) {
 		var req Req
 		if err := decode(body, &req); err != nil {
 			return nil, err
 		}
-		return g.owner(ctx, from.Ordinal, req)
+		return callListener(ctx, e, from.Ordinal, method, req)
 	}
 }
 
@@ -101,7 +97,10 @@ func (srv *server) servePropose(ctx context.Context, from topology.BrokerInfo, b
 	if err != nil {
 		return nil, err
 	}
-	return srv.owner(ctx, from.Ordinal, req)
+	if accept, ok := req.(topology.Accept); ok {
+		return callListener(ctx, srv.env, from.Ordinal, GenListener.OnRemoteSetAsAccepted, accept)
+	}
+	return callListener(ctx, srv.env, from.Ordinal, GenListener.OnRemoteSetAsProposed, req.(topology.Propose))
 }
 
 // decodePropose returns a topology.Propose or a topology.Accept.
@@ -124,7 +123,7 @@ func (srv *server) serveCommit(ctx context.Context, from topology.BrokerInfo, bo
 	if m.Decision == nil {
 		return nil, fmt.Errorf("%w: commit without a decision", errMessage)
 	}
-	return srv.owner(ctx, from.Ordinal, topology.Commit{Decision: *m.Decision})
+	return callListener(ctx, srv.env, from.Ordinal, GenListener.OnRemoteSetAsCommitted, topology.Commit{Decision: *m.Decision})
 }
 
 // originMessage names the sender.

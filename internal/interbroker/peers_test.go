@@ -321,13 +321,13 @@ func TestAnOlderVersionInteroperates(t *testing.T) {
 			got := make(chan topology.Digest, 100)
 			before := func(g *gossiper) {
 				g.SetDigest(func() topology.Digest { return topology.Digest{Open: []topology.GenerationID{{Start: 7, Version: 3}}} })
-				g.RegisterGenListener(func(_ context.Context, _ topology.Ordinal, req any) (any, error) {
+				g.RegisterGenListener(genFunc(func(_ context.Context, _ topology.Ordinal, req any) (any, error) {
 					if d, ok := req.(topology.Digest); ok {
 						got <- d
 						return d, nil
 					}
 					return topology.Promise{Outcome: topology.OutcomePromised}, nil
-				})
+				}))
 			}
 			a := w.start(0, setup{before: before})
 			b := w.start(1, setup{before: before, options: Options{HighestVersion: tc.version}})

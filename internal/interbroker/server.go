@@ -228,11 +228,11 @@ func (srv *server) routes() http.Handler {
 	m := http.NewServeMux()
 	for name, fn := range map[string]callFunc{
 		"propose": srv.servePropose, "commit": srv.serveCommit,
-		"copy":            step[topology.Copy](srv.env),
-		"fetch-decisions": step[topology.FetchDecisions](srv.env),
-		"step-down":       step[topology.StepDown](srv.env),
-		"split-start":     step[topology.SplitStart](srv.env),
-		"digest":          step[topology.Digest](srv.env),
+		"copy":            step(srv.env, GenListener.OnRemoteCopy),
+		"fetch-decisions": step(srv.env, GenListener.OnRemoteGetGenerations),
+		"step-down":       step(srv.env, GenListener.OnRemoteStepDown),
+		"split-start":     step(srv.env, GenListener.OnRemoteRangeSplitStart),
+		"digest":          step(srv.env, GenListener.OnRemoteDigest),
 	} {
 		m.Handle(pathOwnership+name, srv.serve(name, maxDecision, fn))
 	}

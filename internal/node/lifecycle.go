@@ -13,6 +13,7 @@ import (
 	"github.com/skeinmq/skein/internal/discovery/kube"
 	"github.com/skeinmq/skein/internal/interbroker"
 	"github.com/skeinmq/skein/internal/node/lifecycle"
+	"github.com/skeinmq/skein/internal/ownership"
 )
 
 // sourceOf returns the source of the broker list, or nil if the list is static.
@@ -59,14 +60,21 @@ func (n *node) connectOwnership() {
 		}
 		return n.levels.Adopt(peer, n.owner.ClusterID())
 	})
-	n.gossip.RegisterGenListener(func(ctx context.Context, from topology.Ordinal, req any) (any, error) {
-		if d, ok := req.(topology.Digest); ok {
-			if err := n.levels.Adopt(d.Broker, n.owner.ClusterID()); err != nil {
-				return nil, err
-			}
-		}
-		return n.owner.Handle(ctx, from, req)
-	})
+	n.gossip.RegisterGenListener(levelListener{n.owner, n.levels})
+}
+
+// levelListener adopts the levels of incoming digests.
+type levelListener struct {
+	*ownership.Runner
+	levels *lifecycle.Levels
+}
+
+func (l levelListener) OnRemoteDigest(ctx context.Context, from topology.Ordinal, d topology.Digest) (topology.Digest, error) {
+	err := l.levels.Adopt(d.Broker, l.ClusterID())
+	if err != nil {
+		return topology.Digest{}, err
+	}
+	return l.Runner.OnRemoteDigest(ctx, from, d)
 }
 
 // levelPeers adds the levels to outgoing digests.
