@@ -904,7 +904,7 @@ paths:
       summary: Run a job now, or at another time.
       description: >-
         An unfinished job gets the new due time. A finished job starts again, with no deliveries. A dead job's
-        letter is closed, unless the dead-letter topic is unavailable. A running job
+        letter is closed, unless the dead-letter topic is unavailable. A leased job
         gets 409 with Skein-Reason `job-running`. After status 504, get the job before you repeat the request,
         or it may run twice. Needs feature level 6.
       parameters:
@@ -935,7 +935,7 @@ paths:
       tags: [queues]
       summary: Cancel the backlog of a queue.
       description: >-
-        Cancels the jobs that are due or wait for a retry, and that exist when the request starts. Running jobs
+        Cancels the jobs that are due or wait for a retry, and that exist when the request starts. Leased jobs
         continue. It reads the whole backlog, so allow it time. After status 504 it may have canceled some jobs,
         and can be repeated. Needs feature level 6.
       parameters:
@@ -5612,7 +5612,7 @@ components:
           minimum: 0
           maximum: 256
           description: >-
-            Running jobs with the same key, per partition. 0 or absent is unlimited. It excludes `ordering: key`.
+            Leased jobs with the same key, per partition. 0 or absent is unlimited. It excludes `ordering: key`.
             Needs feature level 6, and its removal level 7.
         maxRate:
           type: string
@@ -5664,7 +5664,7 @@ components:
         estimated: { type: boolean, description: "Some records have not been read yet, and count as due." }
         retentionUsed: { type: number, description: The share of `retentionMs` or `retentionBytes` that the oldest unsettled record has used. Absent with `retainUnsettled`. }
         leased: { type: integer, format: int64 }
-        delayed: { type: integer, format: int64, description: Records that wait for their delay or a retry. }
+        delayed: { type: integer, format: int64, description: "Jobs in the state `waiting`, for their delay or a retry." }
         retrying: { type: integer, format: int64, description: Unsettled records whose last delivery failed. }
         oldestSeconds: { type: number, description: How long the oldest record of the backlog has been due. }
         acked: { type: integer, format: int64, description: "The total since the queue was created, like `dead` and `lost`." }
@@ -5750,7 +5750,7 @@ components:
         worker: { type: string, description: "The name of the worker that is running it, or has finished it." }
         record: { $ref: "#/components/schemas/Record" }
         startedAt: { type: string, format: date-time, description: When its running or recent delivery started. }
-        endedAt: { type: string, format: date-time, description: When that delivery ended. A canceled job has it only if it was running. }
+        endedAt: { type: string, format: date-time, description: When that delivery ended. A canceled job has it only if it was leased. }
         failure: { $ref: "#/components/schemas/JobFailure" }
         incomplete: { type: boolean, description: "It is dead, but its letter could not be read, so its deliveries and reason are unknown." }
     JobFailure:
@@ -5792,8 +5792,8 @@ components:
       required: [purged, scheduled, running]
       properties:
         purged: { type: integer, format: int64, description: "Jobs that were canceled, or in a dry run would be." }
-        scheduled: { type: integer, format: int64, description: Jobs that were kept because their delay has not ended. }
-        running: { type: integer, format: int64, description: Jobs that were kept because a worker has them. }
+        scheduled: { type: integer, format: int64, description: Waiting jobs that were kept because their delay has not ended. }
+        running: { type: integer, format: int64, description: Leased jobs that were kept. }
     TopicRetention:
       type: object
       required: [topic, retainUnsettled, heldBytes, largestPartitionBytes, deadBytes, queues, unreportedPartitions]
@@ -6089,7 +6089,7 @@ components:
         to: { $ref: "#/components/schemas/Offset" }
         requested: { type: integer, description: "The target, if it was outside the log and had to be clamped. The response then has a Skein-Warning header." }
         maxSkipped: { type: integer, description: "For a queue, an upper bound of the unfinished jobs that the seek drops." }
-        maxSkippedDelayed: { type: integer, description: An upper bound of the delayed ones among them. }
+        maxSkippedDelayed: { type: integer, description: An upper bound of the waiting ones among them. }
         maxRepeated: { type: integer, description: "For a queue, an upper bound of the finished jobs that run again." }
       additionalProperties: false
 

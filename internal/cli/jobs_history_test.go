@@ -29,7 +29,7 @@ func TestJobsShowTheirPast(t *testing.T) {
 	wantRun(t, b, 0, `"count": 2`, "queues dead errors q --json")
 	wantRun(t, b, 0, "would retry 1 job", "queues dead retry q --location mail.py:3 --dry-run")
 	wantRun(t, b, 1, "takes a whole location", "queues dead retry q --location mail.py")
-	wantRun(t, b, 0, "acked (done) Deliveries 1 Ended", "jobs get jobs:0:2")
+	wantRun(t, b, 0, "acked (it has succeeded) Deliveries 1 Ended", "jobs get jobs:0:2")
 	wantRun(t, b, 0, "acked 1 - 127.0.0.1 v ended", "jobs list q --state recent -n 1")
 	wantRun(t, b, 0, "127.0.0.1 v started", "jobs list q --state running")
 	wantRun(t, b, 0, "its handler may continue", "jobs cancel q jobs:0:3 --force")

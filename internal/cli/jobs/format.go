@@ -22,12 +22,12 @@ const (
 )
 
 var meanings = map[topology.QueueState]string{
-	topology.StateReady:    "due, and waiting for a worker",
-	topology.StateLeased:   "running",
-	topology.StateWaiting:  "not due yet",
+	topology.StateReady:    "a worker can take it",
+	topology.StateLeased:   "a worker is running it",
+	topology.StateWaiting:  "for its delay or a retry",
 	topology.StateHeld:     "a transaction is acknowledging it",
 	topology.StateBlocked:  "behind an earlier job of its key",
-	topology.StateAcked:    "done",
+	topology.StateAcked:    "it has succeeded",
 	topology.StateCanceled: "it will not run",
 	topology.StateDead:     "given up",
 	topology.StateSettled:  "finished or skipped; the queue does not know which",

@@ -124,12 +124,12 @@ func (a commands) cancelCommand() *cobra.Command {
 		Long: `Cancel jobs, so that they do not run. Other queues on the topic keep them.
 'broker jobs retry' runs a canceled job after all.
 
-A running job needs --force. Its worker then loses the lease, which Skein's
+A leased job needs --force. Its worker then loses the lease, which Skein's
 libraries report to the handler when they next extend it. A handler that ignores
 this continues to run.`,
 		Example: "  broker jobs cancel reminders reminders:0:12:1798268895947",
 	}
-	c.Flags().BoolVar(&force, "force", false, "also cancel a job that is running")
+	c.Flags().BoolVar(&force, "force", false, "also cancel a leased job")
 	cancel := func(ctx context.Context, client *apiclient.Client, queue, id string) (topology.Job, error) {
 		return client.CancelJob(ctx, queue, id, force)
 	}

@@ -27,14 +27,18 @@ func (a commands) listCommand() *cobra.Command {
 		Long: `List the jobs of a queue by topic, partition and offset. Without --state, it
 lists the unfinished ones.
 
-  ready     due, and waiting for a worker
-  leased    running; also "running"
-  waiting   scheduled for later, or waiting for a retry; also "delayed"
+  ready     a worker can take it
+  waiting   for its delay or a retry
+  leased    a worker is running it
+  acked     it has succeeded
+  dead      the queue has given up on it
+  canceled  it will not run
   blocked   behind an earlier job of its key
-  held      being acknowledged by a transaction
+  held      a transaction is acknowledging it
+
+--state also takes these filters:
+
   retrying  unfinished, and has failed before
-  acked, canceled, dead
-            finished
   all       in any state
   recent    those whose deliveries ended last, in any state, newest first`,
 		Example: `  broker jobs list resize --state retrying

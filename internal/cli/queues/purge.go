@@ -14,10 +14,10 @@ func (a commands) purgeCommand() *cobra.Command {
 	var options apiclient.PurgeOptions
 	var yes, asJSON bool
 	c := &cobra.Command{
-		Use: "purge QUEUE", Short: "Cancel a queue's backlog, and keep its scheduled jobs",
-		Long: `Cancel the jobs that are due, and those that wait for a retry. Running jobs
-continue, and scheduled jobs stay unless you add --scheduled. Workers need not
-stop. Other queues on the same topics keep their jobs.
+		Use: "purge QUEUE", Short: "Cancel a queue's backlog",
+		Long: `Cancel the jobs that are due, and those that wait for a retry. Leased jobs
+continue. Jobs that wait for their delay stay, unless you add --scheduled.
+Workers need not stop. Other queues on the same topics keep their jobs.
 
 On a terminal, it counts the jobs and asks for confirmation.`,
 		Example: "  broker queues purge resize --dry-run\n  broker queues purge resize --yes",
@@ -42,7 +42,7 @@ On a terminal, it counts the jobs and asks for confirmation.`,
 	}
 	fs := c.Flags()
 	fs.StringVar(&options.Topic, "topic", "", "purge only the jobs of this topic")
-	fs.BoolVar(&options.Scheduled, "scheduled", false, "also cancel the jobs whose delay has not ended")
+	fs.BoolVar(&options.Scheduled, "scheduled", false, "also cancel the jobs that wait for their delay")
 	fs.BoolVar(&options.DryRun, "dry-run", false, "only count the jobs")
 	fs.BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation")
 	fs.BoolVar(&asJSON, "json", false, "print the counts as JSON")
@@ -70,6 +70,6 @@ func purgeText(cancels, keeps string, counts topology.Purge) string {
 	if counts.Purged == 1 {
 		noun = "job"
 	}
-	return fmt.Sprintf("%s %s %s. %s %s scheduled and %s running.",
+	return fmt.Sprintf("%s %s %s. %s %s waiting and %s leased.",
 		cancels, command.Thousands(counts.Purged), noun, keeps, command.Thousands(counts.Scheduled), command.Thousands(counts.Running))
 }

@@ -39,7 +39,7 @@ func explain(err error, queue string) error { return command.Explain(err, "queue
 
 // countsTable returns a table whose rows start with these headings, and continue with counts.
 func countsTable(headings ...string) *command.Table {
-	return command.NewTable(append(headings, ">BACKLOG", ">LEASED", ">DELAYED", ">ACKED", ">DEAD", ">OLDEST", "NOTE")...)
+	return command.NewTable(append(headings, ">BACKLOG", ">LEASED", ">WAITING", ">ACKED", ">DEAD", ">OLDEST", "NOTE")...)
 }
 
 func counts(c topology.QueueCounts, note string, cells ...string) []string {

@@ -14,7 +14,7 @@ func (a commands) workersCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "workers QUEUE", Short: "List the workers of a queue",
 		Long: `List the workers that have jobs of a queue, or have asked for some in the last
-30 seconds. 'broker jobs list QUEUE --state running' shows their jobs.`,
+30 seconds. 'broker jobs list QUEUE --state leased' shows their jobs.`,
 		Example: "  broker queues workers resize",
 		Args:    cobra.ExactArgs(1),
 		RunE: a.conn.Run(func(ctx context.Context, client *apiclient.Client, args []string) error {
@@ -28,7 +28,7 @@ func (a commands) workersCommand() *cobra.Command {
 				a.Notef("No workers.")
 				return nil
 			}
-			t := command.NewTable("WORKER", ">RUNNING", "LAST SEEN")
+			t := command.NewTable("WORKER", ">LEASED", "LAST SEEN")
 			for _, w := range workers {
 				t.Row(command.PrintableID(cmp.Or(w.Name, "(unnamed)")), command.Decimal(w.Leased), a.Ago(w.LastReceive))
 			}

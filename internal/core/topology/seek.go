@@ -83,7 +83,7 @@ func jobWarnings(changes []PositionChange) (warnings []string) {
 		repeated += c.MaxRepeated
 	}
 	if skipped > 0 {
-		warnings = append(warnings, fmt.Sprintf("unfinished jobs that the seek drops: up to %d, including up to %d delayed", skipped, delayed))
+		warnings = append(warnings, fmt.Sprintf("unfinished jobs that the seek drops: up to %d, including up to %d waiting", skipped, delayed))
 	}
 	if repeated > 0 {
 		warnings = append(warnings, fmt.Sprintf("finished jobs that the seek runs again: up to %d", repeated))

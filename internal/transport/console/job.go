@@ -52,11 +52,11 @@ type jobStatus struct {
 
 var jobStatuses = map[topology.QueueState]jobStatus{
 	topology.StateReady:    {badge{"Ready", ""}, "It is due, and waits for a worker."},
-	topology.StateLeased:   {badge{"Running", "active"}, "A worker has it."},
-	topology.StateWaiting:  {badge{"Retrying", "warn"}, "It has failed, and waits for its next delivery."},
+	topology.StateLeased:   {badge{"Leased", "active"}, "A worker is running it."},
+	topology.StateWaiting:  {badge{"Waiting", "warn"}, "It has failed, and waits for its next delivery."},
 	topology.StateHeld:     {badge{"Held", "active"}, "A transaction is acknowledging it."},
 	topology.StateBlocked:  {badge{"Blocked", ""}, "It waits for an earlier job of its key."},
-	topology.StateAcked:    {badge{"Done", "ok"}, "A worker has acknowledged it."},
+	topology.StateAcked:    {badge{"Acked", "ok"}, "A worker has acknowledged it."},
 	topology.StateCanceled: {badge{"Canceled", ""}, "It was canceled or purged, and will not run."},
 	topology.StateDead:     {badge{"Dead", "bad"}, "The queue has given up on it."},
 	topology.StateSettled:  {badge{"Settled", ""}, "It was finished or skipped. The queue does not know which."},
@@ -66,7 +66,7 @@ const mayContinue = "A handler may continue until it notices that its lease is l
 
 func (j jobRow) Status() jobStatus {
 	if isScheduled(&j.QueueEntry) {
-		return jobStatus{badge{"Scheduled", ""}, "Its delay has not ended."}
+		return jobStatus{badge{"Waiting", ""}, "Its delay has not ended."}
 	}
 	if j.WasInterrupted() {
 		return jobStatus{badge{"Canceled", ""}, "It was canceled while it ran. " + mayContinue}

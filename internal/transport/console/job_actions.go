@@ -137,8 +137,8 @@ func (c *jobChange) ask() *confirmation {
 		lines = append(lines, fmt.Sprintf(c.effect, countOf(idle, "job")))
 	}
 	if c.running > 0 {
-		lines = append(lines, "A running job is canceled only by force. Its worker loses the lease, but what it has done is not undone. "+mayContinue)
-		question.Option = &option{Name: "force", Label: "Force: cancel " + countOf(c.running, "running job"), Required: idle == 0}
+		lines = append(lines, "A leased job is canceled only by force. Its worker loses the lease, but what it has done is not undone. "+mayContinue)
+		question.Option = &option{Name: "force", Label: "Force: cancel " + countOf(c.running, "leased job"), Required: idle == 0}
 	}
 	question.Effect = strings.Join(append(lines, c.skipped...), "\n\n")
 	return question

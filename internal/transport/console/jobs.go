@@ -30,9 +30,9 @@ type stateChoice struct {
 
 // stateChoices adds the counts that equal the length of a list. status is nil if they are unknown.
 func stateChoices(r *request, selected string, status *topology.QueueStatus) []stateChoice {
-	var running, retrying, waiting *int64
+	var leased, retrying, waiting *int64
 	if status != nil {
-		running = &status.Leased
+		leased = &status.Leased
 		retrying = &status.Retrying
 		if !status.Estimated {
 			waiting = &status.Delayed
@@ -41,15 +41,15 @@ func stateChoices(r *request, selected string, status *topology.QueueStatus) []s
 	choices := []stateChoice{
 		{Value: "", Label: "Unfinished"},
 		{Value: "ready", Label: "Ready"},
-		{Value: "leased", Label: "Running", Count: running},
-		{Value: stateScheduled, Label: "Scheduled"},
+		{Value: "leased", Label: "Leased", Count: leased},
+		{Value: "waiting", Label: "Waiting", Count: waiting},
+		{Value: stateScheduled, Label: "Waiting, never failed", isRare: true},
 		{Value: "retrying", Label: "Retrying", Count: retrying},
-		{Value: "waiting", Label: "Not due yet", Count: waiting, isRare: true},
 		{Value: "held", Label: "Held", isRare: true},
 		{Value: "blocked", Label: "Blocked"},
 		{Value: "dead", Label: "Dead"},
 		{Value: "canceled", Label: "Canceled"},
-		{Value: "acked", Label: "Done"},
+		{Value: "acked", Label: "Acked"},
 	}
 	if r.HasHistory() {
 		choices = append(choices, stateChoice{Value: "recent", Label: "Recent"}, stateChoice{Value: "all", Label: "All"})

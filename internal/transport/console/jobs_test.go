@@ -107,7 +107,7 @@ func TestRunNowDoesNotRepeatAJobThatFinishedDuringTheReview(t *testing.T) {
 	both := v.review(jobs, "do=run&selected=t:0:0&selected=t:0:1&selected=t:0:9", "ends the wait of 2 jobs")
 	v.want(v.review(jobs, "do=run&selected=t:0:0", "ends the wait of 1 job"), 200, "Made 1 job due now")
 	work(t, b, 1, "ack?")
-	if page := v.want(both, 200, "Made 1 job due now"); !strings.Contains(page, "t:0:0 is left as it is: its state is done") {
+	if page := v.want(both, 200, "Made 1 job due now"); !strings.Contains(page, "t:0:0 is left as it is: its state is acked") {
 		t.Errorf("the finished job is not reported:\n%s", page)
 	}
 	v.want("GET /ui/queue/job?queue=q&id=t:0:0", 200, "A worker has acknowledged it")

@@ -155,17 +155,17 @@ func purge(r *request) error {
 	if err != nil {
 		return err // it has the count of a purge that stopped
 	}
-	r.report("Canceled %s. Kept %s scheduled and %s running.", countOf(counts.Purged, "job"), formatCount(counts.Scheduled), formatCount(counts.Running))
+	r.report("Canceled %s. Kept %s waiting and %s leased.", countOf(counts.Purged, "job"), formatCount(counts.Scheduled), formatCount(counts.Running))
 	return nil
 }
 
 func askToPurge(r *request, counts topology.Purge) error {
 	question := &confirmation{Action: "Purge queue"}
-	question.Effect = fmt.Sprintf("This cancels %s of %s: those that are due or wait for a retry. It keeps %s scheduled and %s running.\n\n"+
+	question.Effect = fmt.Sprintf("This cancels %s of %s: those that are due or wait for a retry. It keeps %s waiting and %s leased.\n\n"+
 		"Jobs that become due before you confirm are canceled too. Other queues on the same topics keep theirs.",
 		countOf(counts.Purged, "job"), r.Get("queue"), formatCount(counts.Scheduled), formatCount(counts.Running))
 	if counts.Scheduled > 0 {
-		question.Option = &option{Name: "scheduled", Label: "Also cancel " + countOf(counts.Scheduled, "scheduled job")}
+		question.Option = &option{Name: "scheduled", Label: "Also cancel " + countOf(counts.Scheduled, "waiting job")}
 	}
 	return question
 }

@@ -45,7 +45,7 @@ var notices = map[string]string{
 	"redelivered":      "Record scheduled for redelivery.",
 	"redelivered-all":  "All reviewed dead letters are scheduled for redelivery.",
 	"no-letters":       "No dead letters are left to redeliver.",
-	"paused":           "Queue paused. Running jobs finish, and no others start.",
+	"paused":           "Queue paused. Leased jobs finish, and no others start.",
 	"resumed":          "Queue resumed.",
 	"schedule-run":     "Run requested. Its job appears under Recent jobs.",
 	"schedule-paused":  "Schedule paused.",

@@ -35,7 +35,7 @@ func (run recentRun) Status() badge {
 	case topology.RunUnknown:
 		return badge{"Unknown", "warn"}
 	case topology.StateWaiting:
-		return badge{"Scheduled", ""}
+		return badge{"Waiting", ""}
 	case topology.StateRetrying:
 		return badge{"Retrying", "warn"}
 	}

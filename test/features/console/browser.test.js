@@ -38,7 +38,7 @@ async function api(method, path, data, type = "application/json") {
   return response;
 }
 
-/** @param {string} name */
+/** @param {string | RegExp} name */
 async function follow(name, role = /** @type {"link" | "button"} */ ("link")) {
   await Promise.all([page.waitForEvent("load"), page.getByRole(role, { name, exact: true }).first().click()]);
 }
@@ -498,7 +498,7 @@ test("run and cancel jobs", async () => {
   await inspect("jobs-run");
   assert.deepEqual(await statesOf(1, 2, 3), ["ready", "ready", "ready"]);
 
-  await follow("Scheduled");
+  await follow(/^Waiting/);
   await submit("Search", { q: '"n":12' });
   await follow(ids[12]);
   await submit("Cancel job");
@@ -508,7 +508,7 @@ test("run and cancel jobs", async () => {
   await follow("Jobs");
   await select(8, 9);
   await submit("Cancel jobs");
-  await see("Force: cancel 1 running job");
+  await see("Force: cancel 1 leased job");
   await inspect("confirm-cancel");
   await submit("Cancel jobs");
   await see(`${ids[8]} is left as it is`);
@@ -571,12 +571,12 @@ test("pause, limit and purge a queue", async () => {
   await see("This cancels 8 jobs");
   await inspect("confirm-purge");
   await submit("Purge queue");
-  await see("Canceled 8 jobs. Kept 1 scheduled and 0 running.");
+  await see("Canceled 8 jobs. Kept 1 waiting and 0 leased.");
   await api("POST", `${QUEUE_API}/jobs/${ids[10]}/retry`);
   await page.reload(); // must not send the form again
   assert.deepEqual(await statesOf(10, 11, 13), ["ready", "canceled", "waiting"]);
   await submit("Purge backlog");
-  await page.getByLabel("Also cancel 1 scheduled job").check();
+  await page.getByLabel("Also cancel 1 waiting job").check();
   await submit("Purge queue");
   assert.deepEqual(await statesOf(13), ["canceled"]);
 });
@@ -639,7 +639,7 @@ test("trace a failure, and see the recent past", async () => {
   await follow("Jobs");
   await see(/1 delivery · started/);
   await follow("Recent");
-  assert.deepEqual((await page.locator(".facts .badge").allInnerTexts()).slice(0, 3), ["Done", "Retrying", "Dead"]);
+  assert.deepEqual((await page.locator(".facts .badge").allInnerTexts()).slice(0, 3), ["Acked", "Waiting", "Dead"]);
   await inspect("jobs-recent");
   await follow("Unfinished");
   await submit("Search all states", { q: '"n":0' });

@@ -148,7 +148,7 @@ func forwardSeek(q *queue) {
 	seek := func(target string) nodetest.Response {
 		return q.want(200, "POST /v1/groups/$Q/seek", `{"topic":"$Q","partition":0,`+target+`}`)
 	}
-	q.wantHeader(seek(`"to":"latest","dryRun":true`), "Skein-Warning", "up to 2 delayed")
+	q.wantHeader(seek(`"to":"latest","dryRun":true`), "Skein-Warning", "up to 2 waiting")
 	q.wantHeader(seek(`"to":"earliest","dryRun":true`), "Skein-Warning", "runs again: up to 2")
 	seek(`"to":"shift","shift":1`)
 	q.awaitCounts("delayed=1 acked=2")
