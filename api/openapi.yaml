@@ -36,6 +36,9 @@ info:
     concurrent requests per connection. Headers must arrive within 10 seconds and bodies within 2 minutes. Idle
     connections close after 2 minutes. Tokens of the ring are JSON strings because they need 64 bits.
 
+    After a rolling upgrade, a request for a new feature gets 409 until POST /v1/cluster/upgrade has raised the
+    cluster's feature level. Queue routes report that level in the `Skein-Feature-Level` response header.
+
     A cross-origin browser request that changes state, including a group stream, gets 403 with `Skein-Reason:
     cross-origin` unless its origin is listed in allowed-origins (or, for streams, stream-origins).
 
@@ -62,12 +65,12 @@ tags:
     description: Consume records in a consumer group, with offsets stored by the broker.
   - name: queues
     description: >-
-      Work queues, whose workers lease single records. They need feature level 5. A queue has the ACLs of the group
+      Work queues, whose workers lease single records. A queue has the ACLs of the group
       with its name. Receive, ack, nack and extend take each parameter in the query, a JSON object or a form, and
-      reject unknown ones. Responses have the cluster's feature level in `Skein-Feature-Level`; brokers up to 0.4.0 omit it.
+      reject unknown ones.
   - name: schedules
     description: >-
-      Records that the cluster writes at set times, exactly one for each tick. They need feature level 6.
+      Records that the cluster writes at set times, exactly one for each tick.
       A schedule has the ACLs of its topic. See docs/schedules.md.
   - name: read
     description: Read a partition without a group.
@@ -80,7 +83,7 @@ tags:
   - name: schemas
     description: >-
       The API of Confluent's Schema Registry. Every error also has the fields `error_code` and `message`.
-      Below feature level 4 the status is 409, and with `schema-registry-url` it is 501.
+      With `schema-registry-url` the status is 501.
       Every route is also served under `/registry/contexts/{context}`, which selects a schema context.
   - name: lag
     description: Burrow-compatible consumer group status.
@@ -135,7 +138,7 @@ paths:
           in: query
           description: >-
             Store all records if the first gets this offset, and otherwise none (409). They must go to one
-            partition. Not allowed with record batches. Needs feature level 4.
+            partition. Not allowed with record batches.
           schema: { type: integer, format: int64, minimum: 0 }
         - name: batchPartitions
           in: query
@@ -155,7 +158,7 @@ paths:
           in: query
           description: >-
             Queues deliver the records this long after they are stored: a duration such as `30s`, below the topic's
-            retention. Sets the record header `skein-delay`. Consumer groups ignore it. Needs feature level 5.
+            retention. Sets the record header `skein-delay`. Consumer groups ignore it.
           schema: { type: string }
         - name: deliverAt
           in: query
@@ -356,7 +359,7 @@ paths:
       tags: [produce]
       summary: Write records to several topics and acknowledge a poll or a queue's records, exactly once.
       description: |
-        Either all records are written and the poll is acknowledged, or nothing happens. Needs feature level 4.
+        Either all records are written and the poll is acknowledged, or nothing happens.
         Records follow the rules of a produce request, and those without a key go to one partition of their topic.
         A schema parameter applies to every topic, or with the prefix `TOPIC:` to one; it may then be repeated.
         An unknown query parameter gets 400.
@@ -378,13 +381,13 @@ paths:
           schema: { type: string, minLength: 1, maxLength: 255 }
         - name: queue
           in: query
-          description: The queue whose records are acknowledged, instead of `consumerId`. Needs feature level 5.
+          description: The queue whose records are acknowledged, instead of `consumerId`.
           schema: { type: string, minLength: 1, maxLength: 255 }
         - name: position
           in: query
           description: >-
             `TOPIC/PARTITION:OFFSET`, with `ack`. Acknowledges only that partition's records below the offset, or only
-            the last of them if it is a redelivery. The rest of the poll stays open. Needs feature level 7.
+            the last of them if it is a redelivery. The rest of the poll stays open.
           schema: { type: string }
         - name: receipt
           in: query
@@ -452,7 +455,7 @@ paths:
         "409":
           description: >-
             The consumer no longer holds all records of the poll, or is not registered: poll again. With `queue`, a
-            lease was lost (Skein-Reason `lease-lost`). Also returned below the feature level.
+            lease was lost (Skein-Reason `lease-lost`).
           content:
             application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
         "413": { $ref: "#/components/responses/TooLarge" }
@@ -486,7 +489,7 @@ paths:
           description: >-
             The topic to receive from. For priorities, name up to eight, highest first: separated by commas, in
             repeated parameters, or in the array `topics` of a JSON body. The response has records of the first that
-            has any. More than one needs feature level 6. One of them must then exist. The others are added to the
+            has any. If there are several, one of them must exist. The others are added to the
             queue too, and passed over with a `Skein-Warning` until they appear.
           schema: { type: string }
         - name: maxRecords
@@ -506,13 +509,13 @@ paths:
           schema: { type: string }
         - name: create
           in: query
-          description: With false, a queue that does not exist or lacks the topic gets 404. Needs feature level 6.
+          description: With false, a queue that does not exist or lacks the topic gets 404.
           schema: { type: boolean, default: true }
         - name: ack
           in: query
           description: >-
             Receipts to acknowledge first; in a JSON body, the array `acks`. The request then ignores `wait`. After an
-            error they may or may not be applied, and can be repeated. Needs feature level 6.
+            error they may or may not be applied, and can be repeated.
           schema: { type: array, maxItems: 500, items: { type: string } }
       responses:
         "200":
@@ -805,14 +808,13 @@ paths:
       summary: List the jobs of a queue, by topic, partition and offset.
       description: >-
         A page can be short or empty and still have `next`. Topics that the caller may not read are left out.
-        Needs feature level 6.
       parameters:
         - name: state
           in: query
           description: >-
             List only this state; by default, all unfinished jobs. `retrying` selects the unfinished jobs that have
             failed before. `running`, `delayed` and `completed` stand for `leased`, `waiting` and `acked`.
-            From feature level 7 on, `all` selects every job, and `recent` those whose deliveries ended last, newest first.
+            `all` selects every job, and `recent` those whose deliveries ended last, newest first.
           schema: { type: string, examples: [ready, leased, waiting, blocked, held, retrying, acked, canceled, dead, all, recent] }
         - { name: topic, in: query, description: List only this topic., schema: { type: string } }
         - { name: after, in: query, description: "The `next` of the previous page, or the id of the last job.", schema: { type: string } }
@@ -841,7 +843,7 @@ paths:
       operationId: getJob
       tags: [queues]
       summary: Get the state and the record of a job.
-      description: An id that names no job of the queue gets 404 with Skein-Reason `unknown-job`. Needs feature level 6.
+      description: An id that names no job of the queue gets 404 with Skein-Reason `unknown-job`.
       parameters:
         - $ref: "#/components/parameters/Decode"
         - $ref: "#/components/parameters/Raw"
@@ -869,7 +871,7 @@ paths:
       summary: Cancel a job.
       description: >-
         After status 200, no worker receives the job unless it is retried or the queue is rewound. Safe to repeat.
-        Status 409 has Skein-Reason `job-running` or `job-finished`, and the member `job`. Needs feature level 6.
+        Status 409 has Skein-Reason `job-running` or `job-finished`, and the member `job`.
       parameters:
         - name: force
           in: query
@@ -906,7 +908,7 @@ paths:
         An unfinished job gets the new due time. A finished job starts again, with no deliveries. A dead job's
         letter is closed, unless the dead-letter topic is unavailable. A leased job
         gets 409 with Skein-Reason `job-running`. After status 504, get the job before you repeat the request,
-        or it may run twice. Needs feature level 6.
+        or it may run twice.
       parameters:
         - { name: delay, in: query, description: "How long the job waits, such as `10m`.", schema: { type: string } }
         - { name: deliverAt, in: query, description: "When the job is due: RFC 3339, or Unix milliseconds.", schema: { type: string } }
@@ -937,7 +939,7 @@ paths:
       description: >-
         Cancels the jobs that are due or wait for a retry, and that exist when the request starts. Leased jobs
         continue. It reads the whole backlog, so allow it time. After status 504 it may have canceled some jobs,
-        and can be repeated. Needs feature level 6.
+        and can be repeated.
       parameters:
         - { name: topic, in: query, description: Purge only this topic., schema: { type: string } }
         - { name: scheduled, in: query, description: Also cancel the jobs whose delay has not ended., schema: { type: boolean, default: false } }
@@ -965,7 +967,6 @@ paths:
       operationId: listWorkers
       tags: [queues]
       summary: List the workers that have jobs, or have asked for some in the last 30 seconds.
-      description: Needs feature level 6.
       responses:
         "200":
           description: The workers, by name.
@@ -986,7 +987,7 @@ paths:
       operationId: getQueueActivity
       tags: [queues]
       summary: Get a queue's throughput, waits and run times for the last hour.
-      description: Brokers keep these in memory. Topics that the caller may not describe are left out. Needs feature level 7.
+      description: Brokers keep these in memory. Topics that the caller may not describe are left out.
       responses:
         "200":
           description: The last 60 minutes.
@@ -1014,7 +1015,7 @@ paths:
       summary: List a queue's open dead letters, with their payloads.
       description: |
         A letter is open until it is retried or discarded. Pages follow the partitions of the dead-letter topic, and each
-        is sorted by `diedAt`. Needs feature level 6, and `read` on the dead-letter topic.
+        is sorted by `diedAt`. Needs `read` on the dead-letter topic.
       parameters:
         - { name: limit, in: query, description: Maximum number of letters., schema: { type: integer, minimum: 1, maximum: 1000, default: 100 } }
         - { name: raw, in: query, description: "Return values as text or base64, never as embedded JSON.", schema: { type: boolean } }
@@ -1043,9 +1044,9 @@ paths:
       operationId: countDeadLetters
       tags: [queues]
       summary: Count a queue's open dead letters by error.
-      description: Needs feature level 6, and `read` on the dead-letter topic.
+      description: Needs `read` on the dead-letter topic.
       parameters:
-        - { name: byLocation, in: query, description: Divide each group by location. Ignored below feature level 7., schema: { type: boolean } }
+        - { name: byLocation, in: query, description: Divide each group by location., schema: { type: boolean } }
       responses:
         "200":
           description: The counts. With `next`, add those of the following responses.
@@ -1076,7 +1077,7 @@ paths:
         order. The action covers the letters that existed at its first request. Repeat the request with `after` until the
         response has no `next`. Repeating it after an error loses no job.
 
-        Needs feature level 6, `read` and `write` on the dead-letter topic, and `read` on the jobs' topics.
+        Needs `read` and `write` on the dead-letter topic, and `read` on the jobs' topics.
       parameters:
         - { name: all, in: query, description: As in the body., schema: { type: boolean } }
         - { name: dryRun, in: query, description: As in the body., schema: { type: boolean } }
@@ -1119,7 +1120,7 @@ paths:
       summary: Close dead letters without running their jobs.
       description: |
         Selection and cursors work as for a retry. The letters stay in the dead-letter topic until its retention deletes
-        them. Needs feature level 6, and `read` and `write` on that topic.
+        them. Needs `read` and `write` on that topic.
       parameters:
         - { name: all, in: query, description: As in the body., schema: { type: boolean } }
         - { name: dryRun, in: query, description: As in the body., schema: { type: boolean } }
@@ -1176,7 +1177,7 @@ paths:
       summary: Write a schedule's record now.
       description: >-
         It ignores a pause and `skipIfUnfinished`, and leaves the next run as it is. Repeating it after a 504 can write a
-        second record. It needs feature level 7, `write` on the topic, and the permissions of a pause.
+        second record. It needs `write` on the topic, and the permissions of a pause.
       parameters:
         - { name: name, in: path, required: true, description: The schedule's name., schema: { type: string } }
       responses:
@@ -1315,7 +1316,7 @@ paths:
         is removed after consumer-idle-timeout (2 minutes) of inactivity. A consumer that registers with a
         JSON body is bound to its connection, and is removed rejoin-grace after that closes. With
         `ackMode=explicit`, the consumer is always identified by ID. Consumer IDs are unique within a group,
-        and across the groups of a principal (of all principals below feature level 4).
+        and across the groups of a principal.
         Registration is safe to repeat. JSON fields have the aliases and warnings of query parameters.
 
         `onNewGroup` sets where the group starts on partitions without a committed offset: the end (latest) or
@@ -1341,7 +1342,7 @@ paths:
         "401": { $ref: "#/components/responses/Unauthenticated" }
         "403": { $ref: "#/components/responses/Forbidden" }
         "409":
-          description: The cluster's feature level is too low for `ackMode=explicit`.
+          description: "`ackMode=explicit` awaits a cluster upgrade."
           content:
             application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
         "413": { $ref: "#/components/responses/TooLarge" }
@@ -1372,7 +1373,7 @@ paths:
         "401": { $ref: "#/components/responses/Unauthenticated" }
         "403": { $ref: "#/components/responses/Forbidden" }
         "409":
-          description: The cluster's feature level is too low for `ackMode=explicit`.
+          description: "`ackMode=explicit` awaits a cluster upgrade."
           content:
             application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
         "413": { $ref: "#/components/responses/TooLarge" }
@@ -1411,8 +1412,7 @@ paths:
         - name: pause
           in: query
           description: >-
-            Up to 1,000 partitions to leave out, as `TOPIC/PARTITION`, separated by commas. Brokers up to release
-            0.5.0 ignore it.
+            Up to 1,000 partitions to leave out, as `TOPIC/PARTITION`, separated by commas.
           schema: { type: array, items: { type: string } }
         - $ref: "#/components/parameters/Decode"
         - $ref: "#/components/parameters/Raw"
@@ -1757,7 +1757,7 @@ paths:
           schema: { type: string }
         - name: key
           in: query
-          description: Send only records with this key. Not allowed with `group`. Needs feature level 5.
+          description: Send only records with this key. Not allowed with `group`.
           schema: { type: string, minLength: 1, maxLength: 4096 }
         - name: header
           in: query
@@ -1833,7 +1833,7 @@ paths:
             application/problem+json:
               schema: { $ref: "#/components/schemas/Problem" }
         "409":
-          description: The topic does not have the id in `topicId` (reason `topic-changed`), or the cluster's feature level is too low for `ackMode=explicit`.
+          description: The topic does not have the id in `topicId` (reason `topic-changed`).
           content:
             application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
         "416":
@@ -1984,7 +1984,7 @@ paths:
         "403": { $ref: "#/components/responses/Forbidden" }
         "404": { $ref: "#/components/responses/NotFound" }
         "409":
-          description: The cluster's feature level is too low for the change.
+          description: The change awaits a cluster upgrade.
           content:
             application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
         "413": { $ref: "#/components/responses/TooLarge" }
@@ -2017,7 +2017,7 @@ paths:
       operationId: describeTopicRetention
       tags: [topics]
       summary: Show which queues and jobs keep the records of a topic with `retainUnsettled`.
-      description: Needs feature level 7. Sizes are of one replica, and include archived records.
+      description: Sizes are of one replica, and include archived records.
       responses:
         "200":
           description: The report. Without `retainUnsettled`, all sizes are 0.
@@ -2105,7 +2105,7 @@ paths:
         "403": { $ref: "#/components/responses/Forbidden" }
         "404": { $ref: "#/components/responses/NotFound" }
         "409":
-          description: A member subscribes to the topic, the name is that of a Kafka group or a queue, or the feature level is below 7.
+          description: A member subscribes to the topic, or the name is that of a Kafka group or a queue.
           content:
             application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
         "421": { $ref: "#/components/responses/Misdirected" }
@@ -2497,7 +2497,7 @@ paths:
         "401": { $ref: "#/components/responses/Unauthenticated" }
         "403": { $ref: "#/components/responses/Forbidden" }
         "409":
-          description: The cluster's feature level is too low for countTimeouts.
+          description: The change awaits a cluster upgrade.
           content:
             application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
         "413": { $ref: "#/components/responses/TooLarge" }
@@ -2655,7 +2655,6 @@ paths:
         required: true
         description: |
           1 to 255 bytes of printable UTF-8, without `:`, `=`, a surrounding space or a final `*`, and not only dots and slashes.
-          Below feature level 4, 1 to 128 characters from `A-Z a-z 0-9 . _ @ + -`, starting with a letter or digit.
           `admin` and `anonymous` are reserved.
         schema: { type: string }
     put:
@@ -2724,7 +2723,7 @@ paths:
         token cannot create tokens, and ends with the password or API token that created it.
 
         With `sqs`, the token is a key that signs SQS requests, and is valid nowhere else. Creating one needs `alter`
-        on the cluster and feature level 6.
+        on the cluster.
       requestBody:
         required: true
         content:
@@ -2922,7 +2921,7 @@ paths:
                 required: [confirmed, unconfirmed]
                 properties:
                   confirmed: { type: array, items: { type: integer }, description: These brokers use the rate. }
-                  unconfirmed: { type: array, items: { type: integer }, description: "These did not respond, or run an older release." }
+                  unconfirmed: { type: array, items: { type: integer }, description: "These did not confirm the rate." }
                 additionalProperties: false
         "400": { $ref: "#/components/responses/BadRequest" }
         "401": { $ref: "#/components/responses/Unauthenticated" }
@@ -2994,7 +2993,7 @@ paths:
         "401": { $ref: "#/components/responses/Unauthenticated" }
         "403": { $ref: "#/components/responses/Forbidden" }
         "409":
-          description: The cluster is below feature level 7.
+          description: The route awaits a cluster upgrade.
           content:
             application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
         "413": { $ref: "#/components/responses/TooLarge" }
@@ -3033,7 +3032,7 @@ paths:
         "401": { $ref: "#/components/responses/Unauthenticated" }
         "403": { $ref: "#/components/responses/Forbidden" }
         "409":
-          description: The partition is unknown, its topic has another ID, or the cluster is below feature level 7.
+          description: The partition is unknown, or its topic has another ID.
           content:
             application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
         "421": { $ref: "#/components/responses/Misdirected" }
@@ -3066,7 +3065,7 @@ paths:
         "401": { $ref: "#/components/responses/Unauthenticated" }
         "403": { $ref: "#/components/responses/Forbidden" }
         "409":
-          description: Backups are off, or the feature level is below 5.
+          description: Backups are off.
           content:
             application/problem+json:
               schema: { $ref: "#/components/schemas/Problem" }
@@ -3284,7 +3283,7 @@ paths:
         - { name: topicId, in: query, required: true, description: The topic's id in this cluster., schema: { type: string, format: uuid } }
         - { name: from, in: query, description: The first offset of the range., schema: { type: integer, format: int64, minimum: 0, default: 0 } }
         - { name: to, in: query, description: The offset after the range., schema: { type: integer, format: int64, minimum: 0, default: 0 } }
-        - { name: lost, in: query, description: How many offsets at the end of the range are lost in the backup. They become a margin. Needs feature level 5., schema: { type: integer, format: int64, minimum: 0, default: 0 } }
+        - { name: lost, in: query, description: How many offsets at the end of the range are lost in the backup. They become a margin., schema: { type: integer, format: int64, minimum: 0, default: 0 } }
         - { name: start, in: query, description: The partition's first readable offset., schema: { type: integer, format: int64, minimum: 0, default: 0 } }
       requestBody:
         description: Stored record batches in ascending order, of at most `memory-budget` bytes.
@@ -4375,7 +4374,7 @@ components:
     FailureLocation:
       name: location
       in: query
-      description: Select the jobs that failed at this location, or with `(unknown)` those without one. Needs feature level 7.
+      description: Select the jobs that failed at this location, or with `(unknown)` those without one.
       schema: { type: string }
     DeadLetterAfter:
       name: after
@@ -4467,14 +4466,14 @@ components:
       description: >-
         Return keys and values as JSON if they name a schema, in Confluent's framing or in the header
         `__key_schema_id` or `__value_schema_id`. One that cannot be decoded is returned in base64,
-        with the reason. Requires a JSON response, which is then also a poll's default. Needs feature level 4.
+        with the reason. Requires a JSON response, which is then also a poll's default.
       schema: { type: boolean, default: false }
     Raw:
       name: raw
       in: query
       description: >-
         Return each value with its exact bytes instead of as embedded JSON: UTF-8 as a string with `"text": true`,
-        and other bytes in base64. Makes JSON a poll's default. Not allowed with `decode`. Needs feature level 5.
+        and other bytes in base64. Makes JSON a poll's default. Not allowed with `decode`.
       schema: { type: boolean, default: false }
     MaxRecords:
       name: maxRecords
@@ -4668,8 +4667,8 @@ components:
         application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
     QueueConflict:
       description: >-
-        All leases were lost (Skein-Reason `lease-lost`), the queue has other settings or Kafka members, a consumer
-        group has its name, or the feature level is below 5. The request had no effect.
+        All leases were lost (Skein-Reason `lease-lost`), the queue has other settings or Kafka members, or a consumer
+        group has its name. The request had no effect.
       content:
         application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
     ScheduleNotFound:
@@ -4677,7 +4676,7 @@ components:
       content:
         application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
     ScheduleConflict:
-      description: The feature level is too low, the topic is a mirror, or other requests kept replacing the schedule. The request had no effect.
+      description: The topic is a mirror, or other requests kept replacing the schedule. The request had no effect.
       content:
         application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
     AccountNotFound:
@@ -4686,7 +4685,7 @@ components:
         application/problem+json:
           schema: { $ref: "#/components/schemas/Problem" }
     AccountsConflict:
-      description: Authentication is off, the cluster is at feature level 1, or a limit is reached (100 tokens per user, 2 MiB in total).
+      description: Authentication is off, or a limit is reached (100 tokens per user, 2 MiB in total).
       content:
         application/problem+json:
           schema: { $ref: "#/components/schemas/Problem" }
@@ -4710,7 +4709,7 @@ components:
       content:
         application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
     RestoreMismatch:
-      description: The topic is missing or is not being restored from this cut, a schema id is taken, or the feature level is below 4.
+      description: The topic is missing or is not being restored from this cut, or a schema id is taken.
       content:
         application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
     Misdirected:
@@ -5110,7 +5109,7 @@ components:
         In explicit mode, only a request that names a poll id or offsets commits. A poll without `ack` redelivers, a
         goodbye without `ack` commits nothing, and a commit or nack that names nothing gets 400. In implicit mode, a
         request without `ack` acknowledges the last response, which can skip records behind a proxy. A consumer must
-        leave its group before it can return to implicit mode. Explicit mode requires feature level 2.
+        leave its group before it can return to implicit mode.
       type: string
       enum: [implicit, explicit]
       default: implicit
@@ -5213,7 +5212,7 @@ components:
           description: Minimum age of a record before it is compacted.
         retainUnsettled:
           type: boolean
-          description: Whether retention keeps each record until every queue has settled it. `retentionBytes` then limits the backlog. Needs feature level 6, and excludes compaction.
+          description: Whether retention keeps each record until every queue has settled it. `retentionBytes` then limits the backlog. It excludes compaction.
         remoteStorage:
           type: boolean
           description: Whether archived records may leave the brokers' disks. Needs `archive-url`, and excludes compaction. Defaults to true if a local retention is set.
@@ -5280,7 +5279,7 @@ components:
         initialPartitions: { type: integer, minimum: 1, description: "The count at creation, if partitions were added." }
         growths:
           type: array
-          description: When partitions were added at feature level 4, oldest first. Holds the first and the latest 63.
+          description: When partitions were added, oldest first. Holds the first and the latest 63.
           items:
             type: object
             required: [from, time]
@@ -5303,7 +5302,7 @@ components:
             jobs: { type: boolean, description: "The link copies its queues and schedules, which start to run once the state is `done`." }
         importEnds: { type: array, items: { $ref: "#/components/schemas/Offset" }, description: "By partition, the end of the mirror when a link opened the topic." }
         margins: { $ref: "#/components/schemas/Margins" }
-        kafkaLimits: { type: boolean, description: "Set on topics created at feature level 4 or later. Older topics also accept larger batches and later timestamps from Kafka clients." }
+        kafkaLimits: { type: boolean, description: "Set on every new topic. A topic without it also accepts larger batches and later timestamps from Kafka clients." }
         config: { $ref: "#/components/schemas/TopicConfig" }
         state: { type: string, enum: [active, deleted] }
         created: { $ref: "#/components/schemas/Time" }
@@ -5555,7 +5554,7 @@ components:
       required: [receipt, topic, partition, deliveries, offset, timestamp, key, headers, value]
       properties:
         receipt: { type: string, description: "Identifies the lease in ack, nack, extend and transactions. Safe in URLs." }
-        id: { $ref: "#/components/schemas/JobID", description: From feature level 6 on. }
+        id: { $ref: "#/components/schemas/JobID" }
         topic: { type: string }
         partition: { type: integer, minimum: 0 }
         deliveries: { type: integer, minimum: 1, description: Includes this one. }
@@ -5582,8 +5581,8 @@ components:
         reason: { type: string, maxLength: 1024, description: Why processing failed. A dead letter carries the last reason. }
         dead: { type: boolean, description: Dead-letter the records at once. Not allowed with `delay`. }
         count: { type: boolean, description: "With false, the delivery does not count toward `maxDeliveries`, and `delay` defaults to 0." }
-        location: { type: string, description: "The line of code that failed, truncated to 256 bytes. Kept from feature level 7 on." }
-        trace: { type: string, description: "The innermost frames, truncated to 2 KiB. Kept from feature level 7 on." }
+        location: { type: string, description: "The line of code that failed, truncated to 256 bytes." }
+        trace: { type: string, description: "The innermost frames, truncated to 2 KiB." }
     QueueExtend:
       type: object
       properties:
@@ -5593,14 +5592,14 @@ components:
           type: boolean
           description: >-
             False means that the worker has not started the records. If their leases expire before an extension without
-            it, the deliveries do not count. Needs feature level 6.
+            it, the deliveries do not count.
     LostReceipts:
       type: object
       required: [lost]
       properties:
         lost: { type: array, items: { type: string }, description: "Receipts of records that were delivered again, or are dead." }
     QueueSettings:
-      description: docs/jobs.md lists the defaults. `ordering`, `delays` and `filter` are fixed once the queue has a topic.
+      description: docs/queues.md lists the defaults. `ordering`, `delays` and `filter` are fixed once the queue has a topic.
       type: object
       properties:
         from: { type: string, description: "Where the queue starts in a topic that is added: `earliest`, `latest`, a time, or a duration ago." }
@@ -5613,12 +5612,11 @@ components:
           maximum: 256
           description: >-
             Leased jobs with the same key, per partition. 0 or absent is unlimited. It excludes `ordering: key`.
-            Needs feature level 6, and its removal level 7.
         maxRate:
           type: string
           description: >-
             Deliveries of the whole queue per period, such as `10/s` or `100/1m`, with a period of `1ms` to `1d`.
-            Empty, `none` or absent is unlimited. Needs feature level 6.
+            Empty, `none` or absent is unlimited.
         retryDelay: { type: string, description: The wait after the first nack. It doubles with each delivery. }
         retryDelayMax: { type: string, description: The longest such wait. }
         deadLetterTopic: { type: string, description: "Created on first use. If it is empty, dead records are dropped and counted." }
@@ -5905,7 +5903,7 @@ components:
         dryRun: { type: boolean, description: Only count. }
         after: { type: string, description: As in the query. }
         deadLetterTopic: { type: string, description: As in the query. }
-        onlyThisQueue: { type: boolean, description: "With `produce`, the other queues of the topic pass over the copies. Needs feature level 7." }
+        onlyThisQueue: { type: boolean, description: "With `produce`, the other queues of the topic pass over the copies." }
         produce:
           type: boolean
           description: >-
@@ -5969,7 +5967,7 @@ components:
         cron: { type: string, description: "Five fields, such as `0 3 * * MON-FRI`, or a shorthand such as `@daily`." }
         timeZone: { type: string, description: "The IANA zone of `cron`, such as `Europe/Berlin`. Defaults to UTC." }
         paused: { type: boolean, description: "If omitted, a new schedule runs, and an existing one stays as it is." }
-        skipIfUnfinished: { type: boolean, description: Leave out a tick until every queue on the topic has finished the previous job. It needs feature level 7. }
+        skipIfUnfinished: { type: boolean, description: Leave out a tick until every queue on the topic has finished the previous job. }
     Schedule:
       type: object
       required: [name, topic, paused]
@@ -6048,7 +6046,7 @@ components:
         retryDelay: { type: [string, "null"] }
         retryDelayMax: { type: [string, "null"] }
         deadLetterTopic: { type: [string, "null"] }
-        countTimeouts: { type: [boolean, "null"], description: Enabling it requires cluster feature level 2. }
+        countTimeouts: { type: [boolean, "null"] }
       additionalProperties: false
     Redeliver:
       type: object
@@ -6078,7 +6076,7 @@ components:
       default: append
       description: >-
         What `time` is compared with: the time at which the leader appended a record, or the record's
-        timestamp, as on the Kafka port. `record` needs feature level 4.
+        timestamp, as on the Kafka port.
     PositionChange:
       type: object
       required: [topic, partition, from, to]
@@ -6146,7 +6144,7 @@ components:
       type: string
       description: >-
         `User:NAME` or just `NAME` for an existing user, `Cert:NAME`, `OIDC:SUBJECT`, `User:ANONYMOUS`, or `*` for every
-        authenticated principal. At feature level 4, also a certificate's subject, as in `User:CN=app,O=example`.
+        authenticated principal. It can also be a certificate's subject, as in `User:CN=app,O=example`.
     Identity:
       type: object
       additionalProperties: false
@@ -6215,13 +6213,13 @@ components:
           type: string
           enum: [all, read, write, create, delete, alter, describe, alter-configs, describe-configs, idempotent-write, cluster-action, create-tokens, describe-tokens]
           description: >-
-            Groups have no `write`, `create` or config operations, which need feature level 4. The cluster has no `read`, `write` or `delete`.
+            Groups have no `write`, `create` or config operations. The cluster has no `read`, `write` or `delete`.
             Only Kafka clients can add those combinations, or the last four operations.
         deny: { type: boolean, description: A matching deny overrides every allow. }
-        host: { type: string, description: Applies only to clients with this IP address or in this CIDR network. Needs feature level 4. }
+        host: { type: string, description: Applies only to clients with this IP address or in this CIDR network. }
         excludeConfigs:
           type: boolean
-          description: As in Kafka, `describe` and `alter` do not include the config operations. Needs feature level 4; ignored when removing.
+          description: As in Kafka, `describe` and `alter` do not include the config operations. Ignored when removing.
     ACLList:
       type: object
       additionalProperties: false
@@ -6237,7 +6235,7 @@ components:
         produceBytesPerSecond: { type: integer, format: int64, minimum: 0, description: Per broker. 0 is unlimited. }
         fetchBytesPerSecond: { type: integer, format: int64, minimum: 0, description: Per broker. 0 is unlimited. }
         connections: { type: integer, format: int64, minimum: 0, description: Per broker. 0 is unlimited. }
-        inherit: { type: boolean, description: "Limits that are 0 come from the quota of `*`. Needs feature level 4." }
+        inherit: { type: boolean, description: "Limits that are 0 come from the quota of `*`." }
     QuotaList:
       type: object
       additionalProperties: false

@@ -108,7 +108,7 @@ var table = slices.Concat(
 		duration("failure-timeout", "1s", 50*time.Millisecond, 10*time.Minute, "How long a broker may be unresponsive before it is considered down and its first follower takes over "+
 			"its range. Must be at least twice `heartbeat-interval`. A killed process is detected immediately.",
 			func(s *Settings) *time.Duration { return &s.FailureTimeout }),
-		duration("lease", "1s", 50*time.Millisecond, 10*time.Minute, "A leader that has not heard from a quorum of replicas for this long stops serving consumer groups until the quorum responds. From feature level 3 this is a maximum: while replicas respond promptly, the lease lasts three times `heartbeat-interval`.", func(s *Settings) *time.Duration { return &s.Lease }),
+		duration("lease", "1s", 50*time.Millisecond, 10*time.Minute, "A leader that has not heard from a quorum of replicas for this long stops serving consumer groups until the quorum responds. This is a maximum: while replicas respond promptly, the lease lasts three times `heartbeat-interval`.", func(s *Settings) *time.Duration { return &s.Lease }),
 		duration("return-delay", "3s", 0, time.Hour, "How long a returning broker waits before it resumes leadership of its ranges.",
 			func(s *Settings) *time.Duration { return &s.ReturnDelay }),
 		automatic("0 for 1/32 of the container or process memory limit, up to 16MiB", size("replication-window", "0", 1<<20, 1<<40,
@@ -168,7 +168,7 @@ var table = slices.Concat(
 		number("max-partitions", "400000", 1, 100_000_000, "Maximum partitions of all topics together. Existing topics above it keep working. Use the same value on all brokers.",
 			func(s *Settings) *int { return &s.MaxPartitions }),
 		automatic("0 for up to 4/5 of `max-partitions`", number("max-partitions-per-principal", "0", 1, 100_000_000,
-			"Maximum partitions of the topics that one principal has created. It applies only with authentication, from feature level 4. Use the same value on all brokers.",
+			"Maximum partitions of the topics that one principal has created. It applies only with authentication. Use the same value on all brokers.",
 			func(s *Settings) *int { return &s.MaxPrincipalPartitions })),
 		unbounded(time.Duration(-1), duration("retention-age", "7d", time.Second, 36500*day, "How long records are kept, measured from when they were stored. Topics can override it.", func(s *Settings) *time.Duration { return &s.RetentionAge }),
 			func(s *Settings) *time.Duration { return &s.RetentionAge }),

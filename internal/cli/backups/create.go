@@ -18,7 +18,7 @@ func (a commands) backupsCreateCommand() *cobra.Command {
 		Use: "create", Short: "Take a cut now, and wait for it",
 		Long: `Have the cluster take a cut of everything that it has acknowledged so far. The
 command succeeds once the cut is consistent and the store has all of its objects.
-The cut expires like any other. This needs feature level 5.`,
+The cut expires like any other.`,
 		Example: `  broker backups create`,
 		Args:    cobra.NoArgs,
 		RunE: a.conn.Run(func(ctx context.Context, client *apiclient.Client, _ []string) error {

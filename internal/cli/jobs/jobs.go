@@ -26,7 +26,7 @@ func Command(env *command.Env, conn *command.Connection) *cobra.Command {
 	c := command.Group("jobs", "Find, cancel and retry the jobs of a queue",
 		`Find, cancel and retry the jobs of a queue. A job's id is
 TOPIC:PARTITION:OFFSET:TIMESTAMP, and the timestamp may be left out. Producers
-get it in their receipt, and workers with the job. Needs feature level 6.
+get it in their receipt, and workers with the job.
 
 To act on many jobs, see 'broker queues purge' and 'broker queues dead'.`,
 		a.listCommand(), a.getCommand(), a.cancelCommand(), a.retryCommand())

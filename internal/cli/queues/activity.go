@@ -17,8 +17,7 @@ func (a commands) activityCommand() *cobra.Command {
 WAIT is the mean time from when a job was due to its start, and RUN the mean
 time from then to its result. FAILED includes the last failures of dead jobs.
 
-Brokers keep these counts in memory, so one that restarts loses its part.
-Needs feature level 7.`,
+Brokers keep these counts in memory, so one that restarts loses its part.`,
 		Example: "  broker queues activity resize",
 		Args:    cobra.ExactArgs(1),
 	}

@@ -28,7 +28,7 @@ func (a commands) deadCommand() *cobra.Command {
 	return command.Group("dead", "List, retry and discard dead letters",
 		`List, retry and discard a queue's dead letters: the jobs that it gave up on.
 A letter is listed until it is retried or discarded, or its topic's retention
-deletes it. Below feature level 6, use 'broker groups dlq' instead.`,
+deletes it.`,
 		a.deadListCommand(), a.deadErrorsCommand(), a.deadRetryCommand(), a.deadDiscardCommand())
 }
 

@@ -13,7 +13,7 @@ var (
 	failedDesc = queueDesc("skein_queue_failed_total", "Deliveries of jobs that ended with a nack or an expired lease. Postponing is no failure.")
 	deadDesc   = queueDesc("skein_queue_dead_total", "Jobs that their queue has given up on.")
 	waitDesc   = queueDesc("skein_queue_wait_seconds", "Time from when a job or its retry was due to its delivery.")
-	runDesc    = queueDesc("skein_queue_run_seconds", "Time from a job's delivery to its acknowledgement or failure. Needs feature level 7.")
+	runDesc    = queueDesc("skein_queue_run_seconds", "Time from a job's delivery to its acknowledgement or failure.")
 )
 
 func queueDesc(name, help string) *prometheus.Desc {
