@@ -5420,7 +5420,7 @@ components:
         cause: { type: string, description: "Why the status is not OK, and which members are affected." }
         complete: { type: number, minimum: 0, maximum: 1, description: Fraction of partitions with a full window of commits. }
         lag: { type: integer, minimum: 0, description: Number of unconsumed records. }
-        bytes: { type: integer, minimum: 0, description: Size of the unconsumed records on disk. }
+        bytes: { type: integer, minimum: 0, description: Size of the unconsumed records on disk. It is an estimate for a queue. }
         seconds: { type: number, minimum: 0, description: Age of the oldest unconsumed record. }
         members: { type: integer, minimum: 0, description: Number of members with assigned partitions. }
         desiredConsumers: { type: integer, minimum: 1, description: Members needed to keep up at the current rate per member. Omitted if unknown. }

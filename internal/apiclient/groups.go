@@ -71,6 +71,7 @@ type GroupLag struct {
 	RecentDeadLetters    int64
 	Desired              int `json:"desiredConsumers"`
 	Partitions           []PartitionLag
+	Queue                *topology.QueueCounts // nil for a consumer group
 }
 
 // PartitionLag is the lag monitor's evaluation of one partition.

@@ -48,7 +48,8 @@ func Commands(o Options) []*cobra.Command {
 	env := &command.Env{In: o.In, Out: o.Out, Err: o.Err, Getenv: o.Getenv, Now: o.Now, Terminal: o.Terminal}
 	conn := command.NewConnection(env)
 	all := slices.Concat(records.Commands(env, conn), backups.Commands(env, conn), accounts.Commands(env, conn), []*cobra.Command{
-		topics.Command(env, conn), groups.Command(env, conn), queues.Command(env, conn), jobs.Command(env, conn), transactions.Command(env, conn), schemas.Command(env, conn),
+		topics.Command(env, conn), groups.Command(env, conn), queues.Command(env, conn, groups.QueueCommands(env, conn)),
+		jobs.Command(env, conn), transactions.Command(env, conn), schemas.Command(env, conn),
 		cluster.Command(env, conn), schedules.Command(env, conn), link.Command(env, conn, o.LinkConverter), bench.Command(env, conn), conn.ContextsCommand(),
 		apply.Command(env, conn),
 	})

@@ -21,7 +21,8 @@ type QueueSample struct {
 	Group  string
 	At     time.Time // by the clock of LastReceive
 	Paused bool
-	Push   bool // a webhook receives the records
+	Push   bool  // a webhook receives the records
+	Bytes  int64 // an estimate of the stored size of Backlog; 0 if unknown
 }
 
 func (QueueSample) observation() {}
@@ -229,6 +230,7 @@ func (s *State) judgeQueue(g *group, topic string) (list []PartitionStatus) {
 			out.Queue, out.Complete = new(q.QueueCounts), float64(len(p.commits))/float64(s.cfg.Limits.Intervals)
 			out.LogStart, out.LogEnd, out.Lag, out.Seconds, out.Lost = int64(q.LogStart), int64(q.End), q.Backlog, q.OldestSeconds, q.Lost
 			out.Retries, out.DeadLetters = q.Retrying, q.Dead
+			out.Bytes = q.Bytes
 			if q.Start < q.End {
 				out.Retention = min(1, float64(q.End-q.Start)/float64(max(1, q.End-q.LogStart)))
 			}

@@ -1,5 +1,5 @@
 // Package groups implements "broker groups": members, lag, committed offsets, retry settings and
-// dead letters of consumer groups.
+// dead letters of consumer groups. It also provides the commands that work queues share with them.
 package groups
 
 import (
@@ -16,6 +16,12 @@ import (
 	"github.com/spf13/cobra"
 )
 
+// The kinds of subject that the shared commands take, as errors name them.
+const (
+	kindGroup = "group"
+	kindQueue = "queue"
+)
+
 type commands struct {
 	*command.Env
 	conn *command.Connection
@@ -26,8 +32,8 @@ func Command(env *command.Env, conn *command.Connection) *cobra.Command {
 	a := commands{env, conn}
 	c := command.Group("groups", "Inspect and manage consumer groups",
 		`Inspect and manage consumer groups. A group's members share the partitions of
-its topics, and the group has one committed offset per partition. These commands
-also take a work queue, whose lag is its backlog.`,
+its topics, and the group has one committed offset per partition.
+For work queues, see 'broker queues'.`,
 		a.groupsListCommand(), a.groupsDescribeCommand(), a.groupsLagCommand(), a.groupsSeekCommand(), a.groupsConfigCommand(), a.groupsDLQCommand(), a.groupsDeleteCommand())
 	c.Aliases = []string{"group"}
 	return c

@@ -14,7 +14,6 @@ import (
 )
 
 func (a commands) groupsLagCommand() *cobra.Command {
-	var v command.WatchFlags
 	c := &cobra.Command{
 		Use: "lag [GROUP]", Short: "Show consumer lag and status",
 		Long: `Show the lag status of all groups, or of one group and its partitions:
@@ -28,17 +27,28 @@ func (a commands) groupsLagCommand() *cobra.Command {
 		Example: `  broker groups lag
   broker groups lag billing --watch
   broker groups lag billing --json | jq .seconds`,
-		Args: cobra.MaximumNArgs(1),
-		RunE: a.conn.Run(func(ctx context.Context, client *apiclient.Client, names []string) error {
-			return a.Show(ctx, v, func() (command.Snapshot, error) {
-				if len(names) == 0 {
-					return a.lagOfAll(ctx, client)
-				}
-				return a.lagOf(ctx, client, names[0])
-			})
-		}),
 	}
-	v.Register(c, 2*time.Second)
+	return a.statusCommand(c, a.lagOfAll, a.lagOf)
+}
+
+type (
+	statusOfAll func(ctx context.Context, client *apiclient.Client) (command.Snapshot, error)
+	statusOfOne func(ctx context.Context, client *apiclient.Client, name string) (command.Snapshot, error)
+)
+
+// statusCommand completes c as a command that shows or watches the lag monitor's verdicts.
+func (a commands) statusCommand(c *cobra.Command, all statusOfAll, one statusOfOne) *cobra.Command {
+	var watch command.WatchFlags
+	c.Args = cobra.MaximumNArgs(1)
+	c.RunE = a.conn.Run(func(ctx context.Context, client *apiclient.Client, names []string) error {
+		return a.Show(ctx, watch, func() (command.Snapshot, error) {
+			if len(names) == 0 {
+				return all(ctx, client)
+			}
+			return one(ctx, client, names[0])
+		})
+	})
+	watch.Register(c, 2*time.Second)
 	return c
 }
 
@@ -53,7 +63,11 @@ func (a commands) lagOfAll(ctx context.Context, client *apiclient.Client) (comma
 		verdict, raw, err := client.GroupLag(ctx, g.Name)
 		switch {
 		case apiclient.StatusOf(err) == 404:
-			t.Row(g.Name, "-", strconv.FormatInt(g.Lag, 10), "-", strconv.Itoa(g.Members), "-", "-", "no committed offsets yet")
+			cause := "no committed offsets yet"
+			if g.Queue != nil {
+				cause = whyNoVerdict(ctx, client, g.Topics)
+			}
+			t.Row(g.Name, "-", strconv.FormatInt(g.Lag, 10), "-", strconv.Itoa(g.Members), "-", "-", cause)
 			continue
 		case err != nil:
 			return command.Snapshot{}, command.Explain(err, "group "+g.Name)
@@ -70,6 +84,7 @@ func (a commands) lagOf(ctx context.Context, client *apiclient.Client, name stri
 	if err != nil {
 		return command.Snapshot{}, command.Explain(err, "group "+name)
 	}
+	g.Queue = nil // its counts are not printed, so --watch must not react to them
 	return command.Snapshot{JSON: raw, State: g, Print: func() error { return a.describeLag(g) }}, nil
 }
 
@@ -92,7 +107,7 @@ func (a commands) describeLag(g apiclient.GroupLag) error {
 		if len(p.Window) == 0 {
 			p.Cause = "no committed offset"
 		}
-		t.Row(p.Topic, strconv.Itoa(p.Partition), p.Status, strconv.FormatInt(p.Lag, 10), strconv.FormatInt(p.Bytes, 10), seconds(p.Seconds),
+		t.Row(p.Topic, strconv.Itoa(p.Partition), p.Status, strconv.FormatInt(p.Lag, 10), lagBytes(p), seconds(p.Seconds),
 			strconv.FormatInt(p.End, 10), p.Member, p.Cause)
 	}
 	_, err := fmt.Fprint(a.Out, command.Fields(rows...), "\n", t)
@@ -100,3 +115,11 @@ func (a commands) describeLag(g apiclient.GroupLag) error {
 }
 
 func seconds(s float64) string { return strconv.FormatFloat(s, 'f', 1, 64) }
+
+// lagBytes formats the size of a partition's lag. The broker reports an unknown size as 0.
+func lagBytes(p apiclient.PartitionLag) string {
+	if p.Lag > 0 && p.Bytes == 0 {
+		return "-"
+	}
+	return command.Decimal(p.Bytes)
+}

@@ -18,21 +18,12 @@ import (
 	"github.com/spf13/cobra"
 )
 
-func (a commands) groupsSeekCommand() *cobra.Command {
-	var topics []string
-	var partition int
-	var to, datetime string
-	var clock command.ClockFlag
-	var force, dryRun, asJSON bool
-	c := &cobra.Command{
-		Use: "seek GROUP --topic TOPIC --to TARGET", Short: "Reset the committed offsets of a group",
-		Long: `Reset a group's committed offsets on a topic and discard its pending retries
-there. TARGET is one of:
+const seekTargets = `TARGET is one of:
 
   earliest    the oldest retained record
   latest      the end of the log, skipping all existing records
   N           offset N
-  +N, -N      N records after or before the committed offset of each partition
+  +N, -N      N records after or before the current offset of each partition
   TIME        the first record at or after that time: RFC 3339, a date
               (2026-03-01), @ and epoch milliseconds, or a duration ago (2h)
 
@@ -40,64 +31,85 @@ A time is compared with when records were appended. With --time record it is
 compared with their timestamps, as by kafka-consumer-groups.sh.
 
 A target outside the log is clamped, with a warning. An offset outside the log
-is rejected instead if it looks like a timestamp or --partition is given.
+is rejected instead if it looks like a timestamp or --partition is given.`
+
+func (a commands) groupsSeekCommand() *cobra.Command {
+	c := &cobra.Command{
+		Use: "seek GROUP --topic TOPIC --to TARGET", Short: "Reset the committed offsets of a group",
+		Long: `Reset a group's committed offsets on a topic and discard its pending retries
+there.
+
+` + seekTargets + `
 
 The command fails while the group has live members. With --force, they continue
 from the new offsets on their next poll. Kafka groups cannot be forced.
 
-A queue stands at its oldest unfinished job. Seeking forward drops the jobs
-before the target, including delayed ones, and changes no later job. Seeking
-back, or to earliest, runs all jobs from the target on again. The command fails
-while jobs are leased, unless it has --force.`,
+For a work queue, see 'broker queues seek'.`,
 		Example: `  broker groups seek billing --topic orders --to earliest
   broker groups seek billing --topic orders --to 2026-03-01T08:00:00Z
   broker groups seek billing --topic orders --to 2h --dry-run
   broker groups seek billing --topic orders --partition 3 --to 1200
   broker groups seek billing --topic orders --partition 3 --to +1`,
-		Args: cobra.ExactArgs(1),
-		RunE: func(c *cobra.Command, args []string) error {
-			if datetime != "" {
-				t, err := units.ParseTime(datetime, time.UTC)
-				if err != nil {
-					return command.Usagef(c, "--to-datetime: %w", err)
-				}
-				if to != "" {
-					return command.Usagef(c, "--to-datetime cannot be used with --to")
-				}
-				to, clock.Record = t.Format(time.RFC3339Nano), clock.Record || !clock.Given
-			}
-			request, err := a.seekRequest(strings.TrimSpace(to))
+	}
+	return a.seekCommand(c, kindGroup)
+}
+
+// seekCommand completes c as the seek of a group or a queue.
+func (a commands) seekCommand(c *cobra.Command, kind string) *cobra.Command {
+	var topics []string
+	var partition int
+	var to, datetime string
+	var clock command.ClockFlag
+	var force, dryRun, asJSON bool
+	c.Args = cobra.ExactArgs(1)
+	c.RunE = func(c *cobra.Command, args []string) error {
+		if datetime != "" {
+			t, err := units.ParseTime(datetime, time.UTC)
 			if err != nil {
-				return command.Usage(c, err)
+				return command.Usagef(c, "--to-datetime: %w", err)
 			}
-			if request.To == topology.SeekTime {
-				request.Clock = clock.Wire()
-			} else {
-				a.WarnUnused(c, "time", "unless --to is a time")
+			if to != "" {
+				return command.Usagef(c, "--to-datetime cannot be used with --to")
 			}
-			if len(topics) == 0 {
-				return command.Usagef(c, "--topic is required")
+			to, clock.Record = t.Format(time.RFC3339Nano), clock.Record || !clock.Given
+		}
+		request, err := a.seekRequest(strings.TrimSpace(to))
+		if err != nil {
+			return command.Usage(c, err)
+		}
+		if request.To == topology.SeekTime {
+			request.Clock = clock.Wire()
+		} else {
+			a.WarnUnused(c, "time", "unless --to is a time")
+		}
+		if len(topics) == 0 && kind == kindGroup {
+			return command.Usagef(c, "--topic is required")
+		}
+		if c.Flags().Changed("partition") {
+			if partition < 0 || partition > math.MaxInt32 {
+				return command.Usagef(c, "invalid --partition %d: out of range", partition)
 			}
-			if c.Flags().Changed("partition") {
-				if partition < 0 || partition > math.MaxInt32 {
-					return command.Usagef(c, "invalid --partition %d: out of range", partition)
-				}
-				request.Partition = new(topology.Partition(partition))
-			}
-			request.Force, request.DryRun = force, dryRun
-			client, err := a.conn.Client(c)
+			request.Partition = new(topology.Partition(partition))
+		}
+		request.Force, request.DryRun = force, dryRun
+		client, err := a.conn.Client(c)
+		if err != nil {
+			return err
+		}
+		if kind == kindQueue {
+			topics, err = topicsToSeek(c, client, args[0], topics)
 			if err != nil {
 				return err
 			}
-			changes, err := a.seek(c.Context(), client, args[0], topics, request)
-			if err == nil || len(changes) > 0 {
-				err = errors.Join(err, a.printChanges(changes, asJSON))
-			}
-			if err == nil && dryRun {
-				a.Notef("Dry run: no offsets were changed.")
-			}
-			return err
-		},
+		}
+		changes, err := a.seek(c.Context(), client, kind, args[0], topics, request)
+		if err == nil || len(changes) > 0 {
+			err = errors.Join(err, a.printChanges(changes, asJSON))
+		}
+		if err == nil && dryRun {
+			a.Notef("Dry run: no offsets were changed.")
+		}
+		return err
 	}
 	f := c.Flags()
 	f.StringArrayVarP(&topics, "topic", "t", nil, "topic to seek on; may be repeated")
@@ -139,7 +151,7 @@ func (a commands) seekRequest(to string) (topology.SeekRequest, error) {
 }
 
 // seek applies request once to each topic. With an error it returns the changes already made.
-func (a commands) seek(ctx context.Context, client *apiclient.Client, group string, topics []string, request topology.SeekRequest) ([]topology.PositionChange, error) {
+func (a commands) seek(ctx context.Context, client *apiclient.Client, kind, group string, topics []string, request topology.SeekRequest) ([]topology.PositionChange, error) {
 	if request.Offset != nil && request.Offset.LooksLikeTime() {
 		if err := a.checkAmbiguousOffset(ctx, client, topics, int64(*request.Offset)); err != nil {
 			return nil, err
@@ -150,7 +162,7 @@ func (a commands) seek(ctx context.Context, client *apiclient.Client, group stri
 			preview := request
 			preview.Topic, preview.DryRun = topic, true
 			if _, err := client.Seek(ctx, group, preview); !isTooOldForDryRun(err) {
-				return command.Explain(err, "group "+group)
+				return command.Explain(err, kind+" "+group)
 			}
 			_, _, err := client.Topic(ctx, topic)
 			return command.Explain(err, "topic "+topic)
@@ -167,7 +179,7 @@ func (a commands) seek(ctx context.Context, client *apiclient.Client, group stri
 			return changes, fmt.Errorf("the broker is too old for --dry-run, --time record and relative seeks: %w", err)
 		}
 		if err != nil {
-			return changes, command.Explain(liveMembersHint(err, "or use --force unless it is a Kafka group"), "group "+group)
+			return changes, command.Explain(liveMembersHint(err, "or use --force unless it is a Kafka group"), kind+" "+group)
 		}
 		for _, warning := range request.Warnings(moved) {
 			a.Warn(warning)

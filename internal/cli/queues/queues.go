@@ -20,16 +20,17 @@ type commands struct {
 	conn *command.Connection
 }
 
-// Command returns "broker queues".
-func Command(env *command.Env, conn *command.Connection) *cobra.Command {
+// Command returns "broker queues". shared are its subcommands that package groups implements.
+func Command(env *command.Env, conn *command.Connection, shared []*cobra.Command) *cobra.Command {
 	a := commands{env, conn}
 	c := command.Group("queues", "Manage work queues and run their jobs",
 		`Manage work queues and run their jobs. A queue leases each record of its topics
 to one worker at a time, retries failures, and dead-letters records that keep
-failing. 'broker groups seek' also takes a queue.`,
+failing.`,
 		a.listCommand(), a.describeCommand(), a.createCommand(), a.configCommand(), a.deleteCommand(),
 		a.workersCommand(), a.activityCommand(), a.purgeCommand(), a.deadCommand(),
 		a.receiveCommand(), a.ackCommand(), a.nackCommand(), a.workCommand())
+	c.AddCommand(shared...)
 	c.Aliases = []string{"queue"}
 	return c
 }

@@ -68,13 +68,21 @@ func (l Source) Standings(ctx context.Context, group string, yield func(native.S
 		return err
 	}
 	l.kafkaProgress(ctx, group, report)
-	l.queueProgress(ctx, group, yield)
+	l.queueProgress(ctx, group, func(t *topology.Topic, s native.Standing) {
+		if q := s.Queue; q.Backlog > 0 {
+			// Jobs finish in any order, so the newest records stand in for the backlog. Measuring from
+			// Start would count all finished jobs after one that waits.
+			from := max(q.Start, t.MarginsOf(q.Partition).Shift(q.End, -q.Backlog))
+			q.Bytes, _ = backlogs.of(measuring, l.Logs, t.Log(q.Partition), from)
+		}
+		yield(s)
+	})
 	return nil
 }
 
 // queueProgress yields the counts of queues on the partitions led here. Those that are unavailable
 // are left to the next sample, so that they do not hold up the samples of groups.
-func (l Source) queueProgress(ctx context.Context, name string, yield func(native.Standing)) {
+func (l Source) queueProgress(ctx context.Context, name string, yield func(*topology.Topic, native.Standing)) {
 	const limit = 500 * time.Millisecond // for each partition
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -84,7 +92,7 @@ func (l Source) queueProgress(ctx context.Context, name string, yield func(nativ
 		patience.Stop()
 		defer patience.Reset(limit)
 		if t, ok := l.Topics.Lookup(p.Topic); ok && !t.Import.IsStandby() { // a standby has no workers to judge
-			yield(native.Standing{
+			yield(&t, native.Standing{
 				Group: q.Name, Topic: t.Name, TopicID: t.ID, Partitions: int32(t.Partitions), Partition: int32(p.Partition), Owner: q.Creator,
 				Queue: &lag.QueueSample{QueuePartition: p, Group: q.Name, At: time.Now(), Paused: q.Paused, Push: q.Push != ""},
 			})

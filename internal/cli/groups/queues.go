@@ -1,0 +1,156 @@
+package groups
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/skeinmq/skein/internal/apiclient"
+	"github.com/skeinmq/skein/internal/cli/command"
+	"github.com/spf13/cobra"
+)
+
+// QueueCommands returns "status" and "seek" of "broker queues". The broker serves both on the routes
+// of groups.
+func QueueCommands(env *command.Env, conn *command.Connection) []*cobra.Command {
+	a := commands{env, conn}
+	return []*cobra.Command{a.queuesStatusCommand(), a.queuesSeekCommand()}
+}
+
+func (a commands) queuesSeekCommand() *cobra.Command {
+	c := &cobra.Command{
+		Use: "seek QUEUE --to TARGET", Short: "Skip a queue's jobs, or run them again",
+		Long: `Move a queue within a topic. A queue stands at its oldest unfinished job.
+Seeking forward drops the jobs before the target, including waiting ones, and
+changes no later job. Seeking back, or to earliest, runs all jobs from the
+target on again.
+
+` + seekTargets + `
+
+The command fails while jobs are leased, unless it has --force.`,
+		Example: `  broker queues seek resize --to 2h --dry-run
+  broker queues seek resize --topic images --to earliest`,
+	}
+	a.seekCommand(c, kindQueue)
+	c.Flag("topic").Usage = "topic to seek on, if the queue has several; may be repeated"
+	c.Flag("force").Usage = "seek even if jobs are leased"
+	return c
+}
+
+// topicsToSeek returns the given topics, or else the queue's only one. It always looks up the queue,
+// because the route would take any other name for a consumer group.
+func topicsToSeek(c *cobra.Command, client *apiclient.Client, name string, given []string) ([]string, error) {
+	q, _, err := client.Queue(c.Context(), name)
+	switch {
+	case err != nil:
+		return nil, command.Explain(err, "queue "+name)
+	case len(given) > 0:
+		return given, nil
+	case len(q.Topics) == 0:
+		return nil, fmt.Errorf("queue %s has no topics", name)
+	case len(q.Topics) > 1:
+		return nil, command.Usagef(c, "--topic is required, because queue %s has several: %s", name, strings.Join(q.Topics, ", "))
+	}
+	return q.Topics, nil
+}
+
+func (a commands) queuesStatusCommand() *cobra.Command {
+	c := &cobra.Command{
+		Use: "status [QUEUE]", Aliases: []string{"lag"}, Short: "Show whether queues keep up, and why not",
+		Long: `Show the status of all queues, or of one queue and its partitions:
+
+  OK     workers keep up or catch up
+  WARN   the backlog grows, jobs fail, or a limit holds them back
+  ERR    at least one partition has one of the following statuses
+  STOP   jobs are ready, but no worker asks for them or the queue is paused
+  STALL  no job succeeds, or none can be delivered
+
+BYTES is an estimate, because jobs finish in any order.`,
+		Example: `  broker queues status
+  broker queues status resize --watch
+  broker queues status resize --json | jq .status`,
+	}
+	return a.statusCommand(c, a.statusOfQueues, a.statusOfQueue)
+}
+
+func (a commands) statusOfQueues(ctx context.Context, client *apiclient.Client) (command.Snapshot, error) {
+	queues, _, err := client.Queues(ctx)
+	if err != nil {
+		return command.Snapshot{}, command.Explain(err, "queues")
+	}
+	list := make([]json.RawMessage, 0, len(queues))
+	t := command.NewTable("NAME", "STATUS", ">BACKLOG", ">OLDEST", "CAUSE")
+	for _, q := range queues {
+		verdict, raw, err := client.GroupLag(ctx, q.Name)
+		switch {
+		case apiclient.StatusOf(err) == http.StatusNotFound:
+			verdict = apiclient.GroupLag{Status: "-", Lag: q.Backlog, Seconds: q.OldestSeconds}
+			verdict.Cause = whyNoVerdict(ctx, client, q.Topics)
+		case err != nil:
+			return command.Snapshot{}, command.Explain(err, "queue "+q.Name)
+		default:
+			list = append(list, raw)
+		}
+		t.Row(command.PrintableID(q.Name), verdict.Status, command.Decimal(verdict.Lag), jobAge(verdict.Seconds), verdict.Cause)
+	}
+	return command.Snapshot{JSON: map[string]any{"queues": list}, State: t, Print: func() error { return t.Write(a.Out) }}, nil
+}
+
+func (a commands) statusOfQueue(ctx context.Context, client *apiclient.Client, name string) (command.Snapshot, error) {
+	verdict, raw, err := client.GroupLag(ctx, name)
+	if err != nil && apiclient.StatusOf(err) != http.StatusNotFound {
+		return command.Snapshot{}, command.Explain(err, "queue "+name)
+	}
+	if verdict.Queue != nil {
+		return command.Snapshot{JSON: raw, State: verdict, Print: func() error { return a.describeQueueStatus(verdict) }}, nil
+	}
+
+	q, _, err := client.Queue(ctx, name)
+	if err != nil {
+		return command.Snapshot{}, command.Explain(err, "queue "+name)
+	}
+	return command.Snapshot{}, fmt.Errorf("queue %s has no status: %s", name, whyNoVerdict(ctx, client, q.Topics))
+}
+
+// whyNoVerdict explains why the lag monitor does not know a queue with these topics.
+func whyNoVerdict(ctx context.Context, client *apiclient.Client, topics []string) string {
+	for _, name := range topics {
+		topic, _, err := client.Topic(ctx, name)
+		if err == nil && topic.Import.IsStandby() {
+			return "its jobs run at the source of link " + topic.Import.Source
+		}
+	}
+	return "the lag monitor is off, or has not sampled it"
+}
+
+func (a commands) describeQueueStatus(verdict apiclient.GroupLag) error {
+	rows := [][2]string{
+		{"Name", command.PrintableID(verdict.Group)},
+		{"Status", verdict.Status},
+		{"Backlog", command.Thousands(verdict.Lag)},
+		{"Leased", command.Thousands(verdict.Queue.Leased)},
+		{"Waiting", command.Thousands(verdict.Queue.Delayed)},
+		{"Retrying", command.Thousands(verdict.Queue.Retrying)},
+		{"Oldest", jobAge(verdict.Seconds)},
+	}
+	if verdict.Cause != "" {
+		rows = append(rows, [2]string{"Cause", verdict.Cause})
+	}
+	t := command.NewTable("TOPIC", ">PARTITION", "STATUS", ">BACKLOG", ">BYTES", ">OLDEST", "CAUSE")
+	for _, p := range verdict.Partitions {
+		if len(p.Window) == 0 {
+			t.Row(p.Topic, command.Decimal(p.Partition), "-", "-", "-", "-", "not sampled yet")
+			continue
+		}
+		t.Row(p.Topic, command.Decimal(p.Partition), p.Status, command.Decimal(p.Lag), lagBytes(p), jobAge(p.Seconds), p.Cause)
+	}
+	_, err := fmt.Fprint(a.Out, command.Fields(rows...), "\n", t)
+	return err
+}
+
+func jobAge(seconds float64) string {
+	return command.FormatDuration(time.Duration(seconds) * time.Second)
+}
