@@ -5991,6 +5991,7 @@ components:
         lastJobId: { type: string, description: "That record, as `TOPIC:PARTITION:OFFSET:TIMESTAMP`." }
         error: { type: string, description: Why the due tick is not written. It is retried. }
         failingSince: { type: string, format: date-time }
+        standbyOf: { type: string, description: The link that copies the schedule. Ticks fire only at its source until the topic is promoted or failed over. }
         skipIfUnfinished: { type: boolean }
         lastSkipped: { type: string, format: date-time, description: The latest tick that `skipIfUnfinished` has left out. }
         timeZoneData: { type: string, description: "With `outcomes`, the version of the time zone data that `cron` uses, such as `2026f`." }

@@ -148,6 +148,7 @@ type ScheduleStatus struct {
 	FailingSince int64  `json:"failingSince,omitempty"` // Unix ms
 	ZoneData     string `json:"zoneData,omitempty"`     // the version of the coordinator's time zone data
 	Redacted     bool   `json:"-"`                      // the key, the value and the headers were removed
+	StandbyOf    string `json:"-"`                      // the link at whose source the ticks fire (M12)
 }
 
 // ScheduleTarget names the schedule that a request changes.

@@ -82,6 +82,8 @@ func (b *faultyBroker) authorize(_ core.PushOwner, _ string, size int) error {
 
 func (b *faultyBroker) Leader(token.Token) (topology.Ordinal, error) { return 0, nil }
 
+func (b *faultyBroker) Lookup(string) (topology.Topic, bool) { return topology.Topic{}, false }
+
 func (b *faultyBroker) Find(_ context.Context, name string) (topology.Topic, error) {
 	return topology.Topic{Name: name, Partitions: 1}, b.fault("topic")
 }

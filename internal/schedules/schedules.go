@@ -53,6 +53,8 @@ type Config struct {
 type Topics interface {
 	// Find fails with topology.ErrUnknownTopic, and never creates a topic.
 	Find(ctx context.Context, name string) (topology.Topic, error)
+	// Lookup reads this broker's copy of the catalog.
+	Lookup(name string) (topology.Topic, bool)
 }
 
 // Sealer validates and encodes records. producing.Sealer documents its method.
@@ -219,6 +221,7 @@ func (s *Service) PauseSchedule(ctx context.Context, _ core.Caller, target core.
 		return core.ScheduleStatus{}, err
 	}
 	found, err := s.pause.AtLeader(ctx, call.Idempotent, s.driver.ShardOf(target.Name), pauseRequest{target, paused})
+	s.markStandby(&found.Status)
 	return found.result(target.Name, err)
 }
 
@@ -261,6 +264,7 @@ func (s *Service) DescribeSchedule(ctx context.Context, _ core.Caller, name stri
 		return core.ScheduleStatus{}, err
 	}
 	found, err := s.describe.AtLeader(ctx, call.Read, s.driver.ShardOf(name), name)
+	s.markStandby(&found.Status)
 	return found.result(name, err)
 }
 
@@ -290,7 +294,11 @@ func (s *Service) ListSchedules(ctx context.Context, _ core.Caller, q core.Sched
 	if err := g.Wait(); err != nil {
 		return core.SchedulePage{}, err
 	}
-	return merge(pages, q.Limit), nil
+	page := merge(pages, q.Limit)
+	for i := range page.Schedules {
+		s.markStandby(&page.Schedules[i])
+	}
+	return page, nil
 }
 
 // merge returns the first schedules of all pages. It stops at the end of a page that has more, because

@@ -81,3 +81,11 @@ func (s *Service) SkipTicks(ctx context.Context, topic string, through time.Time
 	}
 	return s.Replace(ctx, old, want)
 }
+
+// markStandby sets StandbyOf if the schedule's ticks fire in another cluster.
+func (s *Service) markStandby(status *core.ScheduleStatus) {
+	t, ok := s.cfg.Topics.Lookup(status.Topic)
+	if ok && t.Import.IsStandby() {
+		status.StandbyOf = t.Import.Source
+	}
+}

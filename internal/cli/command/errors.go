@@ -82,6 +82,9 @@ func hintFor(e *apiclient.Error, what string) string {
 			return "The idempotency key was used with different input or flags; use a new key"
 		}
 	case http.StatusTooManyRequests, http.StatusServiceUnavailable:
+		if strings.Contains(e.Detail, "is a standby of link") { // waiting does not help
+			return "This cluster is a standby: send the command to the source cluster, or see 'broker link status'"
+		}
 		return "Retry shortly, and check 'broker cluster status'"
 	case http.StatusInsufficientStorage:
 		return "The broker's disk is full: free space, lower a topic's retention ('broker topics config') or delete a topic; see 'broker cluster status'"

@@ -43,6 +43,9 @@ func recentJobs(s topology.Schedule) string {
 	if s.Outcomes == nil {
 		return "-"
 	}
+	if s.StandbyOf != "" {
+		return "at the source"
+	}
 	var words []string
 	for _, run := range s.Outcomes.Runs {
 		words = append(words, cmp.Or(string(run.State()), "written"))

@@ -50,6 +50,8 @@ func state(s topology.Schedule) string {
 	switch {
 	case s.Paused:
 		return "paused"
+	case s.StandbyOf != "":
+		return "standby of link " + s.StandbyOf
 	case s.Error != "":
 		return fmt.Sprintf("failing since %s: %s", command.FormatTime(s.FailingSince), command.PrintableID(s.Error))
 	}

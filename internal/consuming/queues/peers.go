@@ -72,8 +72,12 @@ func (pr *peers) topic(ctx context.Context, ref topicRef) (*topology.Topic, erro
 
 // atLeader makes a call at the leader of a partition, and retries during an election.
 func atLeader[Req, Resp any](ctx context.Context, pr *peers, c call.Call[Req, Resp], kind call.Kind, t *topology.Topic, p topology.Partition, r Req) (Resp, error) {
+	patience := leaderWait
+	if t.Import.IsStandby() && t.Import.State == topology.ImportFollowing {
+		patience = 0 // the leader rejects the request until an operator opens the topic
+	}
 	var result Resp
-	err := call.Retry(ctx, kind, leaderWait, func(bool) error {
+	err := call.Retry(ctx, kind, patience, func(bool) error {
 		leader, err := pr.cfg.Cluster.Leader(t.PartitionToken(p))
 		if err != nil {
 			return err

@@ -42,6 +42,7 @@ type Schedule struct {
 	LastJobID    string    `json:"lastJobId,omitempty"`
 	Error        string    `json:"error,omitempty"` // why the current tick is not written yet
 	FailingSince time.Time `json:"failingSince,omitzero"`
+	StandbyOf    string    `json:"standbyOf,omitempty"` // the link at whose source the ticks fire
 
 	SkipIfUnfinished bool              `json:"skipIfUnfinished,omitempty"`
 	LastSkipped      time.Time         `json:"lastSkipped,omitzero"`

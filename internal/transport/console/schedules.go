@@ -55,6 +55,8 @@ func (s scheduleRow) Status() badge {
 		return badge{"Failing", "bad"}
 	case s.Paused:
 		return badge{"Paused", "warn"}
+	case s.StandbyOf != "":
+		return badge{"Standby", ""}
 	case s.Problem != "":
 		return problemBadges[s.Problem]
 	}

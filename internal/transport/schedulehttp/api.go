@@ -151,7 +151,7 @@ type definition struct {
 
 	// The remaining fields of a response are ignored, so that it can be edited and sent back.
 	Name, Creator, NextRun, LastRun, LastJobID, Error, FailingSince json.RawMessage
-	LastSkipped, TimeZoneData, Outcomes                             json.RawMessage
+	LastSkipped, TimeZoneData, Outcomes, StandbyOf                  json.RawMessage
 }
 
 // record returns the fields that form a JSON record. They keep their bytes, as a value is stored as written.
@@ -261,7 +261,7 @@ func present(s *core.ScheduleStatus) topology.Schedule {
 		Name: s.Name, Topic: s.Topic, Redacted: s.Redacted,
 		Every: s.Every, Cron: s.Cron, TimeZone: s.TimeZone, Paused: s.Paused, Creator: s.Creator.Principal,
 		LastRun: timeOf(s.Last.Tick), Error: s.Error, FailingSince: timeOf(s.FailingSince),
-		SkipIfUnfinished: s.SkipIfUnfinished, LastSkipped: timeOf(s.Skipped),
+		SkipIfUnfinished: s.SkipIfUnfinished, LastSkipped: timeOf(s.Skipped), StandbyOf: s.StandbyOf,
 	}
 	if !s.Paused {
 		out.NextRun = timeOf(s.Next)

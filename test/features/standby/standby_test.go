@@ -45,6 +45,11 @@ func TestFailoverResumesTheJobs(t *testing.T) {
 		}
 		standby.awaitCopy()
 		standby.expect(503, "POST /v1/queues/q/receive?topic=jobs", "", "standby of link main")
+		asked := time.Now()
+		standby.expect(503, "GET /v1/queues/q/jobs/jobs:0:0", "", "standby of link main")
+		if took := time.Since(asked); took > time.Second {
+			t.Errorf("the standby took %s to reject a request for a job", took)
+		}
 
 		// The delay of a job that no queue has examined counts from its arrival, not from its timestamp.
 		primary.enqueue("new", "")
@@ -83,10 +88,16 @@ func TestEachTickFiresOnOneSide(t *testing.T) {
 		if waiting.Error != "" {
 			t.Errorf("the standby's schedule is failing: %s", waiting.Error)
 		}
+		standby.expect(200, "GET /v1/schedules/s", "", `"standbyOf":"main"`)
+		standby.expect(200, "GET /v1/schedules", "", `"standbyOf":"main"`)
 		primary.kill()
 		standby.open("failover", "{}")
 		opened := time.Now()
 		time.Sleep(4 * time.Second)
+		active := nodetest.Decode[topology.Schedule](t, standby.Want(200, "GET /v1/schedules/s", ""))
+		if active.StandbyOf != "" {
+			t.Errorf("after the failover, the schedule is a standby of %s", active.StandbyOf)
+		}
 
 		records := standby.Want(200, "GET /v1/topic/ticks/partitions/0/records?offset=0", "").Body
 		var ticks []time.Time
