@@ -497,6 +497,7 @@ func (s *session) cluster() {
 	s.do(exchange{"GET /healthz/live", "", nil, "", 200, "ok"})
 	s.do(exchange{"GET /healthz/ready", "", nil, "", 200, "true"})
 	s.do(exchange{"GET /healthz/ready", "/healthz/ready?caughtUp=maybe", nil, "", 400, "caughtUp"})
+	s.do(exchange{"GET /v1/cluster", "/v1/cluster?checkList=maybe", nil, "", 400, "checkList"})
 	s.do(exchange{"GET /status", "", nil, "", 200, "Client discovery server listening on " + strings.TrimPrefix(s.b.ClientAddr, "127.0.0.1:") + "\n"})
 
 	s.url = serveDegraded(s.t)

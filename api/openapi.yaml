@@ -2609,11 +2609,17 @@ paths:
       operationId: describeCluster
       tags: [cluster]
       summary: Get this broker's view of the cluster and its local storage.
+      parameters:
+        - name: checkList
+          in: query
+          description: First compare the broker list with the brokers file or the StatefulSet, and report a difference in `staleList`.
+          schema: { type: boolean, default: false }
       responses:
         "200":
           description: The cluster.
           content:
             application/json: { schema: { $ref: "#/components/schemas/Cluster" } }
+        "400": { $ref: "#/components/responses/BadRequest" }
         "401": { $ref: "#/components/responses/Unauthenticated" }
         "403": { $ref: "#/components/responses/Forbidden" }
 
@@ -6122,6 +6128,7 @@ components:
         clusterId: { $ref: "#/components/schemas/UUID" }
         size: { type: integer, minimum: 1 }
         epoch: { type: integer, minimum: 0 }
+        staleList: { type: string, description: "With `checkList`, why `size` and `brokers` may be out of date." }
         waits:
           description: >-
             Human-readable list of the brokers that bootstrap is waiting for. Absent once the cluster has

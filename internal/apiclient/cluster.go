@@ -44,6 +44,12 @@ func (c *Client) Overview(ctx context.Context) (topology.Overview, error) {
 	return overview, err
 }
 
+// CheckedOverview is like Overview, but the broker first compares its broker list with the list's
+// source, and sets StaleList.
+func (c *Client) CheckedOverview(ctx context.Context) (topology.Overview, error) {
+	return get[topology.Overview](ctx, c, "/v1/cluster?checkList=true")
+}
+
 // skipWithdrawn moves to another address if the current broker, which reported brokers, has
 // withdrawn. Such a broker still serves its view of the cluster, but that view is out of date.
 // It reports whether the client moved.

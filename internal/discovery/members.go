@@ -2,6 +2,7 @@ package discovery
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -34,6 +35,8 @@ type Members struct {
 	cfg MembersConfig
 	log zerolog.Logger
 
+	checking chan struct{} // limits CheckCurrent to one request to the source at a time
+
 	changing sync.Mutex // held while a change is kept and then made; before mu, under which nobody waits for the disk
 	rejected string     // under changing: why the last list was rejected, so that it is logged once
 
@@ -47,6 +50,7 @@ type Members struct {
 // NewMembers makes Members that know the list that was kept, if any. Errors: the file that keeps it cannot be read.
 func NewMembers(cfg MembersConfig) (*Members, error) {
 	m := &Members{cfg: cfg, log: cfg.Logger.With().Str("component", "discovery").Logger(), changed: make(chan struct{})}
+	m.checking = make(chan struct{}, 1)
 	if err := m.recall(); err != nil {
 		return nil, err
 	}
@@ -69,6 +73,30 @@ func (m *Members) Refresh(ctx context.Context) error {
 	}
 	m.set(c)
 	return nil
+}
+
+// CheckCurrent returns nil if the list in use is the one that the source has now. Unlike Refresh it
+// adopts nothing, because a file may be partly written.
+func (m *Members) CheckCurrent(ctx context.Context) error {
+	select {
+	case m.checking <- struct{}{}:
+		defer func() { <-m.checking }()
+	case <-ctx.Done():
+		return fmt.Errorf("the broker list cannot be read: %w", ctx.Err())
+	}
+	latest, err := m.cfg.Source.Ask(ctx)
+	if err != nil {
+		return fmt.Errorf("the broker list cannot be read: %w", err)
+	}
+	inUse := m.Cluster()
+	if slices.Equal(latest.Hosts, inUse.Hosts) {
+		return nil
+	}
+	_, err = successor(inUse, latest)
+	if err != nil {
+		return fmt.Errorf("the changed broker list is rejected: %w", err)
+	}
+	return errors.New("the changed broker list is not in use yet")
 }
 
 // Self is the ordinal of this broker. It may lie beyond the list: Beyond.

@@ -53,7 +53,7 @@ until that broker restarts. The exit code is 1 if a broker does not confirm it.`
 					return err
 				}
 			}
-			cluster, err := client.Overview(ctx)
+			cluster, err := replicationOverview(ctx, client)
 			if err != nil {
 				return command.Explain(err, "cluster")
 			}
@@ -106,6 +106,16 @@ func setRate(ctx context.Context, client *apiclient.Client, rate int64) error {
 	return nil
 }
 
+// replicationOverview returns the state of the cluster. Just after scaling, a cluster still looks fully
+// replicated for its old size, so that result is confirmed against the source of the broker list.
+func replicationOverview(ctx context.Context, client *apiclient.Client) (topology.Overview, error) {
+	cluster, err := client.Overview(ctx)
+	if err != nil || upkeep.Unreplicated(cluster) != "" {
+		return cluster, err
+	}
+	return client.CheckedOverview(ctx)
+}
+
 // awaitReplicated shows progress until the cluster is fully replicated, and returns its final state.
 // It outlasts restarts of the contacted broker.
 func (a commands) awaitReplicated(ctx context.Context, client *apiclient.Client, cluster topology.Overview) (topology.Overview, error) {
@@ -131,7 +141,7 @@ func (a commands) awaitReplicated(ctx context.Context, client *apiclient.Client,
 		if !wait.Sleep(ctx, time.Second) {
 			return cluster, errors.New("interrupted before the cluster was fully replicated; the copy continues")
 		}
-		cluster, err = client.Overview(ctx)
+		cluster, err = replicationOverview(ctx, client)
 	}
 }
 

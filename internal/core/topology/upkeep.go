@@ -11,6 +11,9 @@ type Overview struct {
 
 	Brokers       []BrokerStatus `json:"brokers"`
 	FeatureLevels FeatureLevels  `json:"featureLevels"`
+
+	// StaleList says why Size may be out of date. It is set only if the request asked for that check.
+	StaleList string `json:"staleList,omitempty"`
 }
 
 // Survey is what one broker tells of itself to those who check a cluster: BrokerStatus with the ranges as this broker knows

@@ -60,6 +60,9 @@ const awaitRepair = "Wait for repair before stopping another broker. It runs at 
 // Unreplicated returns a reason why a cluster is not known to be fully replicated. It returns "" if
 // every range is on the brokers where it belongs, and all of them are in sync and complete.
 func Unreplicated(cluster topology.Overview) string {
+	if cluster.StaleList != "" {
+		return cluster.StaleList
+	}
 	v := View{Overview: cluster}
 	open, err := v.begun()
 	if err != nil {

@@ -97,3 +97,16 @@ func (m *Membership) Refresh(ctx context.Context) {
 		m.Logger.Warn().Err(err).Msg("cannot refresh the broker list; using the last known list")
 	}
 }
+
+// CheckCurrent returns nil unless the source or a peer may have a newer broker list than Cluster.
+func (m *Membership) CheckCurrent(ctx context.Context) error {
+	if m.Dynamic == nil {
+		return nil
+	}
+	if m.Size() != m.Cluster().Size() {
+		return errors.New("another broker has a newer broker list than the contacted one")
+	}
+	ctx, cancel := context.WithTimeout(ctx, refreshTimeout)
+	defer cancel()
+	return m.Dynamic.CheckCurrent(ctx)
+}

@@ -2,6 +2,7 @@
 package adminhttp
 
 import (
+	"context"
 	"net/http"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -26,6 +27,9 @@ type API struct {
 	Restore  *receiver.Service
 
 	Transactions core.Transactions
+
+	// CheckBrokerList returns why Members may be out of date, or nil.
+	CheckBrokerList func(context.Context) error
 
 	Members  discovery.Discoverer
 	Forward  Forwarder

@@ -1,19 +1,36 @@
 package adminhttp
 
 import (
+	"cmp"
 	"fmt"
 	"net/http"
 	"net/url"
 	"strconv"
 
+	"github.com/skeinmq/skein/internal/base/units"
+	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/transport/httpd"
 )
 
 func (a *API) cluster(w http.ResponseWriter, r *http.Request) error {
-	info, err := a.Metadata.DescribeCluster(r.Context(), httpd.CallerOf(r))
-	return httpd.Respond(w, info, err)
+	checkList, err := units.ParseBool(cmp.Or(r.URL.Query().Get("checkList"), "false"))
+	if err != nil {
+		return core.Invalid("checkList: %v", err)
+	}
+	var response struct {
+		core.ClusterInfo
+		StaleList string `json:"staleList,omitempty"`
+	}
+	if checkList { // first, so that the description is at least as new as the checked list
+		stale := a.CheckBrokerList(r.Context())
+		if stale != nil {
+			response.StaleList = stale.Error()
+		}
+	}
+	response.ClusterInfo, err = a.Metadata.DescribeCluster(r.Context(), httpd.CallerOf(r))
+	return httpd.Respond(w, response, err)
 }
 
 func (a *API) upgrade(w http.ResponseWriter, r *http.Request) error {
