@@ -19,6 +19,7 @@ import (
 	"syscall"
 
 	"github.com/rs/zerolog"
+	"github.com/skeinmq/skein/internal/base/units"
 	"github.com/skeinmq/skein/internal/cli/command"
 	"github.com/skeinmq/skein/internal/conf"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -197,7 +198,8 @@ func devBrokers(out io.Writer, dir string, wanted int, asked bool) (int, error) 
 	case has == 0 || has == wanted:
 		return wanted, nil
 	case asked && has > 1:
-		return 0, fmt.Errorf("%s holds a cluster of %d brokers, which broker dev cannot resize to %d; omit --brokers", dir, has, wanted)
+		return 0, fmt.Errorf("%s holds a cluster of %s, which broker dev cannot resize to %d; omit --brokers",
+			dir, units.Count(has, "broker"), wanted)
 	case has == 1:
 		fmt.Fprintf(out, "%s holds a cluster of one broker; starting only that broker.\n\n", dir)
 	}

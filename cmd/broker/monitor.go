@@ -9,6 +9,7 @@ import (
 	"syscall"
 
 	"github.com/rs/zerolog"
+	"github.com/skeinmq/skein/internal/base/units"
 	"github.com/skeinmq/skein/internal/cli/command"
 	"github.com/skeinmq/skein/internal/conf"
 	"github.com/skeinmq/skein/internal/lag"
@@ -100,7 +101,7 @@ func makeMonitor(text []byte, name string, out io.Writer) (*monitor.Monitor, err
 		for _, m := range mistakes {
 			fmt.Fprintf(out, "%s: %v\n", name, m)
 		}
-		return nil, fmt.Errorf("%s: %d configuration error(s)", name, len(mistakes))
+		return nil, fmt.Errorf("%s: %s", name, units.Count(len(mistakes), "configuration error"))
 	}
 	return m, err
 }

@@ -181,7 +181,7 @@ func TestClusterRecoverFailsIfARangeStaysClosed(t *testing.T) {
 	t.Parallel()
 	for want, lost := range map[string][]topology.Ordinal{
 		"still closed after 0s: range -9223372036854775808 (no leader);": {1, 3},
-		"1 ranges have no surviving replica":                             {1, 2, 3},
+		"1 range with no surviving replica":                              {1, 2, 3},
 	} {
 		for _, format := range []string{"--json=false", "--json"} {
 			b, c := served(t, 4)

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/skeinmq/skein/internal/base/units"
 	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
@@ -181,9 +182,10 @@ func (t *queueTopic) evaluate(g *group, limits Limits) (Status, string) {
 	case t.failures > t.recent && (t.failures > 1 || t.Acked == 0):
 		return Warn, fmt.Sprintf("more records fail than succeed: %d against %d", t.failures, t.recent)
 	case stuck && t.Leased > 0:
-		return Warn, fmt.Sprintf("workers hold %d records and have acknowledged none for %s, while %d wait", t.Leased, unacked, t.Backlog-t.Leased)
+		return Warn, fmt.Sprintf("workers hold %s and have acknowledged none for %s, while %d wait",
+			units.Count(t.Leased, "record"), unacked, t.Backlog-t.Leased)
 	case t.Leased > 0 && min(unacked.Seconds(), t.OldestSeconds) > limits.StopAfterMost.Seconds():
-		return Warn, fmt.Sprintf("workers hold %d records and have acknowledged none for %s", t.Leased, unacked)
+		return Warn, fmt.Sprintf("workers hold %s and have acknowledged none for %s", units.Count(t.Leased, "record"), unacked)
 	}
 	return OK, ""
 }
@@ -196,7 +198,7 @@ func (q *queueState) evaluate(limits Limits) (Status, string) {
 	unacked := q.At.Sub(wait.Later(q.acked, q.idle)).Round(time.Second)
 	switch {
 	case full && q.Backlog > 0:
-		return Stall, fmt.Sprintf("%d records cannot be delivered; the limit %s is reached", q.Backlog, q.Limit)
+		return Stall, fmt.Sprintf("%s cannot be delivered; the limit %s is reached", units.Count(q.Backlog, "record"), q.Limit)
 	case q.At.Sub(q.LostAt) < lossWarning:
 		return Warn, fmt.Sprintf("jobs were deleted before they were finished; partition %d has lost %d", q.Partition, q.Lost)
 	case q.BacklogFull:

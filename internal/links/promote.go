@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/skeinmq/skein/internal/base/units"
 	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -313,13 +314,13 @@ func (m *mirror) ready(quiet time.Duration) error {
 	case m != nil && m.problem != nil:
 		return m.problem
 	case m != nil && m.throttled() && (!m.verified || time.Since(m.caughtUp) > 4*fetchWait):
-		return fmt.Errorf("%w; the mirror is at least %d offsets behind", errThrottled, max(0, m.sourceEnd-m.end))
+		return fmt.Errorf("%w; the mirror is at least %s behind", errThrottled, units.Count(max(0, m.sourceEnd-m.end), "offset"))
 	case m == nil || m.contact.IsZero() || !m.verified:
 		return errors.New("its leader is starting to mirror it")
 	case m.sourceStable < m.sourceEnd:
 		return errors.New("the source has an open transaction")
 	case time.Since(m.caughtUp) > 4*fetchWait:
-		return fmt.Errorf("the mirror is %d offsets behind", max(0, m.sourceEnd-m.end))
+		return fmt.Errorf("the mirror is %s behind", units.Count(max(0, m.sourceEnd-m.end), "offset"))
 	case time.Since(m.foreign) < quiet:
 		return fmt.Errorf("a producer wrote directly to the source within the last %s", topology.Duration(quiet))
 	}

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/skeinmq/skein/internal/base/units"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/token"
@@ -83,7 +84,8 @@ func (r *request) highestPartition() (p topology.Partition, given bool) {
 // checkNewTopic rejects a request that would fail on a new topic with that many partitions.
 func (r *request) checkNewTopic(partitions int) error {
 	if p, given := r.highestPartition(); given && (p < 0 || int(p) >= partitions) {
-		return core.Invalid("partition %d: topic %s does not exist, and a new topic has %d partitions, numbered 0 to %d", p, r.topic.Name, partitions, partitions-1)
+		return core.Invalid("partition %d: topic %s does not exist, and a new topic has %s, numbered 0 to %d",
+			p, r.topic.Name, units.Count(partitions, "partition"), partitions-1)
 	}
 	if o := r.in.ExpectedOffset; o != nil && *o > 0 {
 		return fmt.Errorf("topic %s, with expected offset %d: %w", r.topic.Name, *o, topology.ErrUnknownTopic)
@@ -97,7 +99,8 @@ func (r *request) checkPartition() error {
 	if !given || p >= 0 && int(p) < r.topic.Partitions {
 		return nil
 	}
-	return core.Invalid("partition %d: topic %s has %d partitions, numbered 0 to %d", p, r.topic.Name, r.topic.Partitions, r.topic.Partitions-1)
+	return core.Invalid("partition %d: topic %s has %s, numbered 0 to %d",
+		p, r.topic.Name, units.Count(r.topic.Partitions, "partition"), r.topic.Partitions-1)
 }
 
 // checkKey rejects a key that does not belong in the requested partition.

@@ -149,7 +149,7 @@ func (s *sites) failOver(primary site) site {
 	b := primary.Broker(0)
 	file := s.file(fmt.Sprintf(link, b.Addr(harness.KafkaPort), b.URL(port, ""), s.security.CAFile))
 	checked := s.command(primary, "link", "check", "--file", file)
-	for _, want := range []string{"4 queues with their progress, and 3 schedules", "the webhook hook", "remote.storage.enable"} {
+	for _, want := range []string{"4 queues, including progress, and 3 schedules", "the webhook hook", "remote.storage.enable"} {
 		if !strings.Contains(checked, want) {
 			s.t.Errorf("link check does not mention %q:\n%s", want, checked)
 		}

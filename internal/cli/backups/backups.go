@@ -15,6 +15,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/archive/backup/cut"
 	"github.com/skeinmq/skein/internal/archive/objectstore"
+	"github.com/skeinmq/skein/internal/base/units"
 	"github.com/skeinmq/skein/internal/cli/command"
 	"github.com/skeinmq/skein/internal/core/manifest"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
@@ -128,7 +129,7 @@ damaged or cannot be read.`,
 			}
 			err = a.PrintResult(asJSON, v, v.text())
 			if err == nil && len(v.Problems) > 0 {
-				err = fmt.Errorf("%d of %d partitions cannot be restored", v.damaged, v.Partitions)
+				err = fmt.Errorf("%d of %s cannot be restored", v.damaged, units.Count(v.Partitions, "partition"))
 			}
 			return err
 		},
@@ -230,7 +231,7 @@ func (v *verifiedCut) text() string {
 	fields := command.Fields(
 		[2]string{"Cut", cut.FormatTime(v.Time)},
 		[2]string{"Cluster", command.PrintableID(v.Cluster)},
-		[2]string{"Topics", fmt.Sprintf("%d (%d partitions)", v.Topics, v.Partitions)},
+		[2]string{"Topics", fmt.Sprintf("%d (%s)", v.Topics, units.Count(v.Partitions, "partition"))},
 		[2]string{"Records", fmt.Sprintf("%d (%s)", v.Records, command.FormatBytes(v.Bytes))},
 		[2]string{"Groups", command.Decimal(v.Groups)},
 		[2]string{"Users", command.Decimal(v.Users)},

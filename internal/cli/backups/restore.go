@@ -16,6 +16,7 @@ import (
 	"github.com/skeinmq/skein/internal/archive/backup/cut"
 	"github.com/skeinmq/skein/internal/archive/objectstore"
 	"github.com/skeinmq/skein/internal/archive/restore"
+	"github.com/skeinmq/skein/internal/base/units"
 	"github.com/skeinmq/skein/internal/cli/command"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/producing/importing"
@@ -182,7 +183,8 @@ func (a commands) reportRestore(w io.Writer, f *restoreFlags, run *restore.Run, 
 		a.Warn("these offsets are lost, and consumers skip them:" + lost.String())
 	}
 	if err == nil || errors.Is(err, restore.ErrIncomplete) {
-		_, failed := fmt.Fprintf(w, "Restored %d records (%s) in %s%s.\n", records, command.FormatBytes(bytes), command.FormatDuration(took.Round(100*time.Millisecond)), earlier)
+		_, failed := fmt.Fprintf(w, "Restored %s (%s) in %s%s.\n",
+			units.Count(records, "record"), command.FormatBytes(bytes), command.FormatDuration(took.Round(100*time.Millisecond)), earlier)
 		err = cmp.Or(err, failed)
 	}
 	at, repeat := cut.FormatTime(run.Plan.Cut.Time), "repeat the command"

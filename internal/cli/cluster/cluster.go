@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/apiclient"
+	"github.com/skeinmq/skein/internal/base/units"
 	"github.com/skeinmq/skein/internal/cli/command"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -237,7 +238,7 @@ func replicasText(r topology.RangeStatus) string {
 		case p.InStep:
 			text += " in sync"
 		default:
-			text += fmt.Sprintf(" lags %d records, %s", p.LagRecords, command.FormatBytes(p.LagBytes))
+			text += fmt.Sprintf(" lags %s, %s", units.Count(p.LagRecords, "record"), command.FormatBytes(p.LagBytes))
 		}
 		if p.Missing > 0 {
 			text += fmt.Sprintf(" (repairing %d older records)", p.Missing)

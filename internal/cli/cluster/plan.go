@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/skeinmq/skein/internal/base/units"
 	"github.com/skeinmq/skein/internal/cli/command"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/metadata/upkeep"
@@ -133,7 +134,7 @@ func (a commands) describePlan(p *upkeep.Plan) error {
 		fmt.Fprintf(out, "Estimated copy time: %s. 'broker cluster repair' shows the progress and changes the rate.\n", secondsText(p.CopySeconds))
 	}
 	for _, g := range p.Groups {
-		fmt.Fprintf(out, "Group %s pauses briefly on %d of its %d partitions.\n", g.Group, g.Partitions, g.Of)
+		fmt.Fprintf(out, "Group %s pauses briefly on %d of its %s.\n", g.Group, g.Partitions, units.Count(g.Of, "partition"))
 	}
 	if len(p.Groups) == 0 {
 		fmt.Fprintln(out, "No consumer group is affected.")

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/base/units"
 	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/cli/command"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -84,8 +85,8 @@ brokers instead: they resume by themselves.`,
 				}
 			}
 			if len(done.Gone) > 0 {
-				return fmt.Errorf("%d ranges have no surviving replica and stay unavailable, and %d are recovering; "+
-					"keep every data directory, because it may hold the only copy", len(done.Gone), len(done.Ranges))
+				return fmt.Errorf("%s with no surviving replica will stay unavailable, and %d will recover; "+
+					"keep every data directory, because it may hold the only copy", units.Count(len(done.Gone), "range"), len(done.Ranges))
 			}
 			if err := awaitRecovery(ctx, client, losses, limit); err != nil {
 				return err
@@ -93,8 +94,8 @@ brokers instead: they resume by themselves.`,
 			if asJSON {
 				return nil
 			}
-			_, err = fmt.Fprintf(a.Out, "Recovered %d ranges on the surviving replicas.\n"+
-				"Start the affected brokers with new data directories and keep the old ones, then run 'broker cluster verify'.\n", len(losses))
+			_, err = fmt.Fprintf(a.Out, "Recovered %s on the surviving replicas.\n"+
+				"Start the affected brokers with new data directories and keep the old ones, then run 'broker cluster verify'.\n", units.Count(len(losses), "range"))
 			return err
 		},
 	}

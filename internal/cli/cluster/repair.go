@@ -155,7 +155,7 @@ func progressText(cluster topology.Overview) string {
 		case r.Waits != "":
 			return fmt.Sprintf("broker %d waits for %s", b.Ordinal, r.Waits)
 		case r.MissingBytes < 0:
-			return fmt.Sprintf("broker %d has %s records left", b.Ordinal, command.Thousands(r.MissingRecords))
+			return fmt.Sprintf("broker %d has %s left", b.Ordinal, command.Count(r.MissingRecords, "record"))
 		}
 		copied += r.CopiedBytes
 		missing += r.MissingBytes
@@ -244,7 +244,7 @@ func repairTable(brokers []topology.BrokerStatus) string {
 		}
 		missing := command.FormatBytes(r.MissingBytes)
 		if r.MissingBytes < 0 {
-			missing = command.Thousands(r.MissingRecords) + " records"
+			missing = command.Count(r.MissingRecords, "record")
 		}
 		left := secondsText(r.SecondsLeft)
 		if r.Waits != "" {

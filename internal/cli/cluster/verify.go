@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/skeinmq/skein/internal/base/units"
 	"github.com/skeinmq/skein/internal/cli/command"
 	"github.com/skeinmq/skein/internal/metadata/upkeep"
 	"github.com/spf13/cobra"
@@ -83,9 +84,10 @@ func (a commands) describeReport(r *upkeep.Report, quick bool) error {
 	if len(r.Findings)+len(r.Notes) > 0 {
 		fmt.Fprintln(out)
 	}
-	fmt.Fprintf(out, "Checked: %d brokers, %d ranges", r.Brokers, r.Ranges)
+	fmt.Fprintf(out, "Checked: %s, %s", units.Count(r.Brokers, "broker"), units.Count(r.Ranges, "range"))
 	if !quick {
-		fmt.Fprintf(out, ", %d records of %d logs on all replicas (%s read)", r.Records, r.Logs, command.FormatBytes(r.Bytes))
+		fmt.Fprintf(out, ", %s of %s on all replicas (%s read)",
+			units.Count(r.Records, "record"), units.Count(r.Logs, "log"), command.FormatBytes(r.Bytes))
 	}
 	switch n := len(r.Findings); n {
 	case 0:

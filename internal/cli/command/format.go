@@ -86,6 +86,14 @@ func PrintableID(id string) string {
 // Thousands formats n with commas as thousands separators.
 func Thousands(n int64) string { return message.NewPrinter(language.English).Sprintf("%d", n) }
 
+// Count is like units.Count, with thousands separators.
+func Count(n int64, noun string) string {
+	if n != 1 {
+		noun += "s"
+	}
+	return Thousands(n) + " " + noun
+}
+
 // Progress formats a counter that is sampled once a second.
 type Progress struct{ last int64 }
 

@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/skeinmq/skein/internal/apiclient"
+	"github.com/skeinmq/skein/internal/base/units"
 	"github.com/skeinmq/skein/internal/cli/command"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/spf13/cobra"
@@ -117,7 +118,8 @@ func (a commands) memberTable(group topology.GroupDetail) *command.Table {
 func (a commands) warnStuckLetters(group topology.GroupDetail) {
 	for _, p := range group.Partitions {
 		if p.StuckDeadLetters > 0 {
-			a.Notef("Warning: %d dead letter(s) from %s/%d could not be written yet: %s", p.StuckDeadLetters, p.Topic, p.Partition, p.DeadLetterError)
+			a.Notef("Warning: %s from %s/%d could not be written yet: %s",
+				units.Count(p.StuckDeadLetters, "dead letter"), p.Topic, p.Partition, p.DeadLetterError)
 		}
 	}
 }

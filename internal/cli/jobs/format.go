@@ -10,6 +10,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/skeinmq/skein/internal/apiclient"
+	"github.com/skeinmq/skein/internal/base/units"
 	"github.com/skeinmq/skein/internal/cli/command"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
@@ -135,7 +136,7 @@ func (a commands) describe(queue string, job *topology.Job, cause diagnosis) str
 		addTime("Lease ends", job.Due)
 	}
 	if job.Successors > 0 {
-		add("Blocks", fmt.Sprintf("up to %d later jobs of its key", job.Successors))
+		add("Blocks", fmt.Sprintf("up to %s of its key", units.Count(job.Successors, "later job")))
 	}
 	if record, _ := apiclient.JobRecord(job); record != nil {
 		addTime("Produced", time.UnixMilli(record.Timestamp))

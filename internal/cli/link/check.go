@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/skeinmq/skein/internal/base/units"
 	"github.com/skeinmq/skein/internal/cli/command"
 	"github.com/skeinmq/skein/internal/links/source"
 	"github.com/spf13/cobra"
@@ -69,12 +70,14 @@ func (a commands) checkLink(ctx context.Context, l source.Link) (*source.Check, 
 }
 
 func describeCheck(text *strings.Builder, c *source.Check) {
-	fmt.Fprintf(text, "Link %s would copy %d topics, the offsets of %d groups and %d ACLs.\n", c.Link, len(c.Topics), c.Groups, c.ACLs)
+	fmt.Fprintf(text, "Link %s would copy %s, the offsets of %s and %s.\n",
+		c.Link, units.Count(len(c.Topics), "topic"), units.Count(c.Groups, "group"), units.Count(c.ACLs, "ACL"))
 	if c.Subjects != nil {
-		fmt.Fprintf(text, "It would copy the schemas of %d subjects, with their ids.\n", *c.Subjects)
+		fmt.Fprintf(text, "It would copy the schemas of %s, with their ids.\n", units.Count(*c.Subjects, "subject"))
 	}
 	if c.Queues != nil {
-		fmt.Fprintf(text, "It would copy %d queues with their progress, and %d schedules.\n", *c.Queues, *c.Schedules)
+		fmt.Fprintf(text, "It would copy %s, including progress, and %s.\n",
+			units.Count(*c.Queues, "queue"), units.Count(*c.Schedules, "schedule"))
 	}
 	t, total, bound := command.NewTable("TOPIC", ">PARTITIONS", ">OFFSETS", ">SIZE"), int64(0), ""
 	for _, topic := range c.Topics {

@@ -180,7 +180,7 @@ func summarize(r *apiclient.DeadLetterResult, queue string) string {
 		if r.DryRun {
 			verb = "would " + would
 		}
-		parts = append(parts, verb+" "+countOf(n, noun)+rest)
+		parts = append(parts, verb+" "+command.Count(n, noun)+rest)
 	}
 	add(r.Retried, "retry", "retried", "job", "")
 	add(r.Produced, "produce", "produced", "job", " again, for all readers of the topic")
@@ -195,13 +195,6 @@ func summarize(r *apiclient.DeadLetterResult, queue string) string {
 		text += " A response was lost, so these counts may be too low."
 	}
 	return text
-}
-
-func countOf(n int64, noun string) string {
-	if n != 1 {
-		noun += "s"
-	}
-	return command.Thousands(n) + " " + noun
 }
 
 var skipAdvice = map[core.SkipReason]string{
@@ -232,7 +225,7 @@ func skipError(r *apiclient.DeadLetterResult) (all error) {
 		if !known {
 			advice = string(reason)
 		}
-		all = errors.Join(all, fmt.Errorf("cannot retry %s (%s): %s", countOf(int64(len(list)), "letter"), shown, advice))
+		all = errors.Join(all, fmt.Errorf("cannot retry %s (%s): %s", command.Count(int64(len(list)), "letter"), shown, advice))
 	}
 	return all
 }

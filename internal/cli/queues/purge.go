@@ -66,10 +66,6 @@ func (a commands) confirmPurge(ctx context.Context, client *apiclient.Client, qu
 }
 
 func purgeText(cancels, keeps string, counts topology.Purge) string {
-	noun := "jobs"
-	if counts.Purged == 1 {
-		noun = "job"
-	}
-	return fmt.Sprintf("%s %s %s. %s %s waiting and %s leased.",
-		cancels, command.Thousands(counts.Purged), noun, keeps, command.Thousands(counts.Scheduled), command.Thousands(counts.Running))
+	return fmt.Sprintf("%s %s. %s %s waiting and %s leased.",
+		cancels, command.Count(counts.Purged, "job"), keeps, command.Thousands(counts.Scheduled), command.Thousands(counts.Running))
 }

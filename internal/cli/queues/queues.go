@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/apiclient"
+	"github.com/skeinmq/skein/internal/base/units"
 	"github.com/skeinmq/skein/internal/cli/command"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/spf13/cobra"
@@ -63,7 +64,7 @@ func counts(c topology.QueueCounts, note string, cells ...string) []string {
 		note += fmt.Sprintf("; %d lost to retention", c.Lost)
 	}
 	if c.StuckDeadLetters > 0 {
-		note += fmt.Sprintf("; %d dead letters not written: %s", c.StuckDeadLetters, c.DeadLetterError)
+		note += fmt.Sprintf("; %s not written: %s", units.Count(c.StuckDeadLetters, "dead letter"), c.DeadLetterError)
 	}
 	if c.PushError != "" {
 		note += "; last push failure: " + c.PushError

@@ -222,7 +222,7 @@ func (a commands) consume(c *cobra.Command, f consumeFlags, topics []string) err
 		return command.Explain(err, what)
 	}
 	if f.number > 0 && r.printed < f.number && ctx.Err() == nil {
-		a.Notef("Reached the end after %d of %d records; use --follow to wait for more.", r.printed, f.number)
+		a.Notef("Reached the end after %d of %s; use --follow to wait for more.", r.printed, units.Count(f.number, "record"))
 	}
 	return nil
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/client"
+	"github.com/skeinmq/skein/internal/base/units"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/search"
 	"github.com/skeinmq/skein/internal/metadata/schema"
@@ -82,7 +83,7 @@ func (r *consumer) matches(record *client.Record) (bool, error) {
 			return false, err
 		}
 		if r.Terminal(r.Err) {
-			r.Status(fmt.Sprintf("Searching: found %d in %d records", r.printed, s.scanned))
+			r.Status(fmt.Sprintf("Searching: found %d in %s", r.printed, units.Count(s.scanned, "record")))
 		}
 	}
 	if !r.flags.decode && r.flags.search.contains != "" && namesSchema(record, record.Value, schema.ValueHeader) {
@@ -108,10 +109,10 @@ func (r *consumer) reportSearch(complete bool) {
 	switch s := r.search; {
 	case s == nil || s.scanned == 0 && !complete:
 	case s.atLimit:
-		r.Notef("Found %d in %d records; stopped at --scan-limit.", r.printed, s.scanned)
+		r.Notef("Found %d in %s; stopped at --scan-limit.", r.printed, units.Count(s.scanned, "record"))
 	case complete:
-		r.Notef("Found %d in %d records.", r.printed, s.scanned)
+		r.Notef("Found %d in %s.", r.printed, units.Count(s.scanned, "record"))
 	default:
-		r.Notef("Found %d in %d records; stopped before the end.", r.printed, s.scanned)
+		r.Notef("Found %d in %s; stopped before the end.", r.printed, units.Count(s.scanned, "record"))
 	}
 }

@@ -272,7 +272,7 @@ func (a commands) newProducer(f produceFlags, topic string) (*producer, error) {
 }
 
 func (p *producer) summary() string {
-	text := fmt.Sprintf("%s records stored in %s", command.Thousands(p.stored.Load()), p.topic)
+	text := fmt.Sprintf("%s stored in %s", command.Count(p.stored.Load(), "record"), p.topic)
 	if p.stored.Load() == 1 {
 		text = fmt.Sprintf("1 record stored in %s", p.topic)
 	}

@@ -159,14 +159,14 @@ func (c Change) Preview() string {
 	lines := []string{c.Text(true)}
 	switch {
 	case c.RecordsToDelete != nil && *c.RecordsToDelete == 0:
-		lines = append(lines, fmt.Sprintf("  This would delete 0 of its %s records.", command.Thousands(c.records)))
+		lines = append(lines, fmt.Sprintf("  This would delete 0 of its %s.", command.Count(c.records, "record")))
 	case c.RecordsToDelete != nil:
-		lines = append(lines, fmt.Sprintf("  This would delete up to %s of its %s records.", command.Thousands(*c.RecordsToDelete), command.Thousands(c.records)))
+		lines = append(lines, fmt.Sprintf("  This would delete up to %s of its %s.", command.Thousands(*c.RecordsToDelete), command.Count(c.records, "record")))
 	case c.changesRetention:
-		lines = append(lines, fmt.Sprintf("  The cluster could not count how many of its %s records this would delete.", command.Thousands(c.records)))
+		lines = append(lines, fmt.Sprintf("  The cluster could not count how many of its %s this would delete.", command.Count(c.records, "record")))
 	}
 	if c.RecordsToCompact > 0 {
-		lines = append(lines, fmt.Sprintf("  Compaction would delete up to %s records, keeping the last of each key.", command.Thousands(c.RecordsToCompact)))
+		lines = append(lines, fmt.Sprintf("  Compaction would delete up to %s, keeping the last of each key.", command.Count(c.RecordsToCompact, "record")))
 	}
 	return strings.Join(lines, "\n")
 }

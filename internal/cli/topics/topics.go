@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/apiclient"
+	"github.com/skeinmq/skein/internal/base/units"
 	"github.com/skeinmq/skein/internal/cli/command"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -188,7 +189,8 @@ members can consume in parallel. 'broker topics config --partitions' raises it.`
 				if created {
 					state = "created"
 				}
-				text := fmt.Sprintf("Topic %s %s: %d partitions, retention %s.\n", topic.Name, state, topic.Partitions, retentionOf(topic))
+				text := fmt.Sprintf("Topic %s %s: %s, retention %s.\n",
+					topic.Name, state, units.Count(topic.Partitions, "partition"), retentionOf(topic))
 				if err := a.PrintResult(asJSON, topic, text); err != nil {
 					return err
 				}

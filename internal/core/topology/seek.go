@@ -62,8 +62,8 @@ func (r *SeekRequest) Warnings(changes []PositionChange) (warnings []string) {
 		}
 	}
 	if clamped > 0 {
-		warnings = append(warnings, fmt.Sprintf("the target is outside the log on %d of %d partitions of %s; clamped to the nearest valid offset",
-			clamped, len(changes), r.Topic))
+		warnings = append(warnings, fmt.Sprintf("the target is outside the log on %d of %s of %s; clamped to the nearest valid offset",
+			clamped, units.Count(len(changes), "partition"), r.Topic))
 		if r.Offset != nil && r.Offset.LooksLikeTime() {
 			warnings = append(warnings, fmt.Sprintf("%d was used as an offset, but looks like a timestamp or date", *r.Offset))
 		}

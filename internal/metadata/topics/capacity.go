@@ -7,6 +7,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/skeinmq/skein/internal/base/fair"
+	"github.com/skeinmq/skein/internal/base/units"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
@@ -170,5 +171,5 @@ func (c *capacity) exceeded(ch charge, pendingTimes int64) (rejections prometheu
 	if limit == "" {
 		return nil, nil
 	}
-	return c.partitionRejections, fmt.Errorf("cannot add %d partitions: %s", ch.partitions, limit)
+	return c.partitionRejections, fmt.Errorf("cannot add %s: %s", units.Count(ch.partitions, "partition"), limit)
 }

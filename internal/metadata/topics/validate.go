@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 
+	"github.com/skeinmq/skein/internal/base/units"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -57,7 +58,8 @@ func (c *Config) checkNew(name string, partitions int, cfg topology.TopicConfig)
 // settings match any value, and an explicit setting matches an equal default.
 func (c *Config) checkExisting(live topology.Topic, partitions int, cfg topology.TopicConfig) error {
 	if partitions != 0 && partitions != live.Partitions {
-		return fmt.Errorf("%w: topic %q exists with %d partitions, not %d", topology.ErrConflict, live.Name, live.Partitions, partitions)
+		return fmt.Errorf("%w: topic %q exists with %s, not %d",
+			topology.ErrConflict, live.Name, units.Count(live.Partitions, "partition"), partitions)
 	}
 	has := live.Config.Over(c.Defaults.Config)
 	if cfg.RetainUnsettled != nil {

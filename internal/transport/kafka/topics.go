@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/base/units"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -187,7 +188,8 @@ func (a topicsAPI) grow(ctx context.Context, c *call, in kmsg.CreatePartitionsRe
 	case err != nil:
 		return err
 	case int(in.Count) <= t.Partitions:
-		return withCode(kerr.InvalidPartitions, fmt.Errorf("topic %s already has %d partitions; the new count must be higher", t.Name, t.Partitions))
+		return withCode(kerr.InvalidPartitions, fmt.Errorf("topic %s already has %s; the new count must be higher",
+			t.Name, units.Count(t.Partitions, "partition")))
 	}
 	if err := checkAddedAssignment(in.Assignment, int(in.Count)-t.Partitions); err != nil {
 		return err

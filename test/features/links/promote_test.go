@@ -115,7 +115,7 @@ func TestSourceGainsTopicIDs(t *testing.T) {
 		return &resp, nil, true
 	})
 	b := startTarget(t, fake.ListenAddrs()[0], "")
-	b.expect("would copy 1 topics", "check", "-f", b.file)
+	b.expect("would copy 1 topic,", "check", "-f", b.file)
 	b.awaitPartition("a fetch without the ID", func(p report.Partition) bool { return p.End == 1 })
 	for _, id := range [][16]byte{actual, {}, actual} { // the brokers of a rolling upgrade take turns
 		reported.Store(&id)

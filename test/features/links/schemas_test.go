@@ -71,7 +71,7 @@ func TestAvroRecordsSurviveFailoverAndFailback(t *testing.T) {
 	}
 	write(primary, register(primary, "t-value", "first", "long"), `{"first":7}`)
 	standby := startTarget(t, primary.KafkaAddr, login+", http-servers: '"+primary.URL+"'", auth...)
-	standby.expect("the schemas of 1 subjects", "check", "-f", standby.file)
+	standby.expect("the schemas of 1 subject,", "check", "-f", standby.file)
 	standby.expect("", "sync", "old")
 	standby.expect("Schemas copied", "status")
 	if acls, err := standby.Core.SecurityAdmin.ListACLs(t.Context(), admin); err != nil || !slices.Contains(acls, read) {

@@ -148,7 +148,7 @@ func TestPromotionNeedsTheACLs(t *testing.T) {
 	b.expect(`error: gave up after 0s (--wait): topic t: read ACLs: not authorized; grant the link's principal Describe on the source cluster, or set "acls: false"`,
 		"promote", "old", "--wait=0s", "--quiet-period=0s")
 	b.expect("error: a link has problems", "check", "-f", b.file)
-	b.expect("would copy 1 topics", "check", "-f", linksFile(t, fake.ListenAddrs()[0], "acls: false"))
+	b.expect("would copy 1 topic,", "check", "-f", linksFile(t, fake.ListenAddrs()[0], "acls: false"))
 
 	response.Store(kerr.SecurityDisabled)
 	b.expect("t is promoted", "promote", "old", "--quiet-period=0s")

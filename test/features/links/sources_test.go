@@ -66,7 +66,7 @@ func TestThrottledSource(t *testing.T) {
 	always.Store(false)
 	must(t, c.ProduceSync(t.Context(), &kgo.Record{Topic: "t"}).FirstErr())
 	b.expect("t is promoted", "promote", "old", "--quiet-period=0s")
-	b.expect("would copy 1 topics", "check", "-f", b.file)
+	b.expect("would copy 1 topic,", "check", "-f", b.file)
 }
 
 // The source builds one batch from the requested offset on, and stores forwarded records one by one.

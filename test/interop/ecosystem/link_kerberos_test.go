@@ -88,7 +88,7 @@ func TestLinkKerberos(t *testing.T) {
 			t.Errorf("want %q, got %s", want, out)
 		}
 	}
-	check(linksFile("sasl.kerberos.principal=link", "sasl.kerberos.keytab="+filepath.Join(dir, "link.keytab")), "would copy 1 topics")
+	check(linksFile("sasl.kerberos.principal=link", "sasl.kerberos.keytab="+filepath.Join(dir, "link.keytab")), "would copy 1 topic,")
 	kadmin("cpw -randkey link")
 	check(file, "cannot log in at "+secured+": no credentials from Kerberos")
 }

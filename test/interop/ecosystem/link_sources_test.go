@@ -162,7 +162,7 @@ func TestLinkFromOldProtocolVersion(t *testing.T) {
 	fill(t, source, partitions, []byte("at the source"), time.Now())
 
 	m := startMirror(t, source)
-	m.expect("would copy 1 topics", "check")
+	m.expect("would copy 1 topic,", "check")
 	m.awaitContact()
 	fill(t, m.Addr(harness.KafkaPort), partitions, []byte("forwarded"), future)
 	m.restart()
