@@ -2415,7 +2415,8 @@ paths:
         leader for produce-timeout, the 503 says how many moved.
 
         A queue stands at its oldest unfinished job. A forward seek drops the jobs before the target, and changes no
-        later job. Repeating it within 10 minutes changes nothing. Any other seek runs all jobs from the target on again.
+        later job. Any other seek runs all jobs from the target on again. Repeating a seek to an offset or a time
+        counts as a seek back.
       parameters:
         - name: partition
           in: query
