@@ -4,6 +4,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 )
@@ -23,6 +24,25 @@ func wantContains(t *testing.T, name, text, want string) {
 	t.Helper()
 	if !strings.Contains(text, want) {
 		t.Errorf("%s lacks %q:\n%.2000s", name, want, text)
+	}
+}
+
+// An installation from Git has these versions. The release workflow compares the first with its tag.
+func TestDeclaredVersionsAgree(t *testing.T) {
+	declaration := regexp.MustCompile(`(?m)^ *"?version"? ?[:=] "?([^"\s]+)`)
+	versionOf := func(file string) string {
+		match := declaration.FindStringSubmatch(readFile(t, repository, file))
+		if match == nil {
+			t.Fatalf("%s declares no version", file)
+		}
+		return match[1]
+	}
+	want := versionOf("package.json")
+	for _, file := range []string{"clients/typescript/package.json", "clients/python/pyproject.toml", "deploy/helm/skein/Chart.yaml"} {
+		got := versionOf(file)
+		if got != want {
+			t.Errorf("%s has version %s, but package.json has %s", file, got, want)
+		}
 	}
 }
 
