@@ -269,14 +269,21 @@ class Members(GroupCase):
     def test_busy_member_hands_over_its_other_partitions(self) -> None:
         self.fill(100, partitions=4)
         seen = []
+        buffered = threading.Event()
         proceed = threading.Event()
 
         def slow(record: GroupRecord) -> None:
             seen.append(record)
             proceed.wait(TIMEOUT * 2)
 
-        self.join(slow)
-        eventually(lambda: seen)
+        def observe(path: str, body: bytes) -> None:
+            if "/poll" in path and decoded.call_count >= 400:
+                buffered.set()
+
+        # The partitions of a response that arrives during the rebalance wait for the running call.
+        with patch("skeinmq._group.member.GroupRecord", wraps=GroupRecord) as decoded:
+            self.join(slow, client=self.faulty(observe))
+            eventually(lambda: seen and buffered.is_set())
         self.join(seen.append)
         eventually(lambda: len(seen) > 100)
         proceed.set()
