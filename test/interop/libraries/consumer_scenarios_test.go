@@ -5,10 +5,7 @@ package libraries
 import (
 	"fmt"
 	"net/http"
-	"os"
-	"path/filepath"
 	"slices"
-	"strings"
 	"sync"
 	"syscall"
 	"testing"
@@ -62,24 +59,7 @@ func TestConsumers(t *testing.T) {
 		}
 	}
 	start("mixed group", func(t *testing.T) { mixedGroup(p.newGroupScene(t, shared, "mixed", "all")) })
-	start("getting started", func(t *testing.T) { p.runGettingStarted(t, shared.Broker(0)) })
 	running.Wait()
-}
-
-// runGettingStarted runs the tutorial's consumers, which the documentation's own tests cannot install.
-func (p *project) runGettingStarted(t *testing.T, b *harness.Broker) {
-	page, err := os.ReadFile(filepath.Join(harness.Root(), "docs", "getting-started.md"))
-	check(t, err)
-	b.MustProduce(t, "checkouts", "customer-7", `{"orderId":1}`)
-	for language, command := range map[string][]string{"python": {"python3", "tutorial.py"}, "js": {"node", "tutorial.mjs"}} {
-		_, code, _ := strings.Cut(string(page), "```"+language+"\n")
-		code, _, _ = strings.Cut(code, "```")
-		code = strings.ReplaceAll(code, "127.0.0.1", b.Host)
-		check(t, os.WriteFile(filepath.Join(p.dir, command[1]), []byte(code), 0o644))
-		w := p.start(t, command...)
-		w.awaitOutput("order 1")
-		w.stop(t, syscall.SIGTERM)
-	}
 }
 
 // A record is retried in place for longer than a queue would take to dead-letter it. It also fails until

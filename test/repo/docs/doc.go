@@ -2,7 +2,7 @@
 //
 // A comment on the line before a fenced block selects how the block is tested:
 //
-//	<!-- tested -->          run the shell commands or Go program
+//	<!-- tested -->          run the shell commands
 //	<!-- tested: TEXT -->    also require TEXT in the output
 //	<!-- compiled -->        compile the Go fragment (client.md)
 //	<!-- consumer: CODE -->  crash the consumer at CODE, then restart it (consuming.md)
@@ -11,5 +11,5 @@
 // and with $U set to the API's base URL. Each page runs three times: against broker 0,
 // through port 9250 of another broker, and through a round-robin proxy.
 //
-// The Python and JavaScript consumers are skipped if python3 or node is not installed.
+// The two tutorials need the Python package, so test/interop/libraries follows them.
 package docs

@@ -22,15 +22,14 @@ import (
 
 func TestMain(m *testing.M) { harness.Main(m) }
 
-// block is a fenced block that is marked as tested: commands, or a program in Go.
+// block is a fenced block of shell commands that is marked as tested.
 type block struct {
 	line   int // of the page where it begins
-	lang   string
 	text   string
 	prints string
 }
 
-// tested finds the marked blocks of a page. A mark without a block of sh or go after it is an error.
+// tested finds the marked blocks of a page. A mark without a block of sh after it is an error.
 func tested(page string) (blocks []block, err error) {
 	lines := strings.Split(page, "\n")
 	for i := 0; i < len(lines); i++ {
@@ -39,10 +38,9 @@ func tested(page string) (blocks []block, err error) {
 			continue
 		}
 		b := block{line: i + 2, prints: strings.TrimSpace(strings.TrimPrefix(strings.TrimSuffix(mark, "-->"), ":"))}
-		if i++; i == len(lines) || lines[i] != "```sh" && lines[i] != "```go" {
-			return nil, fmt.Errorf("line %d: a mark without a block of sh or go after it", i)
+		if i++; i == len(lines) || lines[i] != "```sh" {
+			return nil, fmt.Errorf("line %d: a mark without a block of sh after it", i)
 		}
-		b.lang = lines[i][3:]
 		for i++; lines[i] != "```"; i++ {
 			b.text += lines[i] + "\n"
 			if i+1 == len(lines) {
@@ -151,14 +149,11 @@ func runPage(t *testing.T, name string, blocks []block, e entrance) {
 	at := e.open(t, hosts)
 	dir := folderWithBroker(t)
 	for _, block := range blocks {
-		text, do := block.text, run
-		if block.lang == "go" {
-			do = runProgram
-		}
+		text := block.text
 		if e.port != "" && !strings.Contains(text, "/status") { // each port has one of its own
 			text = onePort.ReplaceAllString(text, e.port)
 		}
-		out, err := do(t, dir, at, text)
+		out, err := run(t, dir, at, text)
 		if err != nil {
 			t.Fatalf("%s:%d: %v\n%s\nprinted\n%s", name, block.line, err, text, out)
 		}

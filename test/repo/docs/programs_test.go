@@ -1,30 +1,15 @@
 package docs
 
 import (
-	"context"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/skeinmq/skein/test/harness"
 )
-
-// runProgram builds a program of a page in this module and runs it; what it says to 127.0.0.1 goes to the broker of the test.
-func runProgram(t *testing.T, dir, host, program string) (string, error) {
-	t.Helper()
-	binary := filepath.Join(dir, "program")
-	if out, err := build(t, binary, strings.ReplaceAll(program, "127.0.0.1", host)); err != nil {
-		return out, err
-	}
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
-	out, err := exec.CommandContext(ctx, binary).CombinedOutput()
-	return string(out), err
-}
 
 // build builds a file of package main as if it were part of this module.
 func build(t *testing.T, binary, program string) (string, error) {

@@ -26,6 +26,9 @@ func TestLinksBetweenPages(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	for _, dir := range []string{"clients/python", "clients/typescript", "examples"} {
+		pages = append(pages, filepath.Join(harness.Root(), dir, "README.md"))
+	}
 	for _, page := range append(pages, filesUnder(t, "docs", ".md")...) {
 		for _, m := range link.FindAllStringSubmatch(prose(t, page), -1) {
 			if strings.Contains(m[1], "://") {
