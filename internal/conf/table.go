@@ -92,7 +92,7 @@ var table = slices.Concat(
 			"count, so `kubectl scale` scales the cluster ([deploying.md](deploying.md#scale-up-or-down)).",
 			func(s *Settings) *string { return &s.StatefulSet }),
 		Setting{Name: "pod-ip", Kind: Text, Allowed: "an IP address", Help: "Address of this broker's pod, at which Kafka clients reach it while DNS caches may be stale " +
-			"([deploying.md](deploying.md#dns-caches)).", set: setPodIP},
+			"([kubernetes.md](kubernetes.md#dns-caches)).", set: setPodIP},
 		matching(zonePattern, text("zone", "", zoneAllowed, "Availability zone or rack of this broker. The replicas of a range are placed in different zones.",
 			func(s *Settings) *string { return &s.Zone })),
 		text("zone-node", "", "the name of a Kubernetes node", "Node whose `topology.kubernetes.io/zone` label is used if `zone` is empty. Requires permission to get nodes.",
