@@ -1,5 +1,5 @@
 // Package kube installs deploy/helm with Helm on a real Kubernetes control plane: etcd, kube-apiserver, the
-// controllers of StatefulSets and EndpointSlices, and CoreDNS with its usual cache. RBAC is on, so brokers
+// controllers of StatefulSets, Jobs and EndpointSlices, and CoreDNS with its usual cache. RBAC is on, so brokers
 // have the rights that the chart gives them and no others.
 //
 // Node stands in for the kubelets. It runs each pod as a process of the test harness, in a network

@@ -174,7 +174,7 @@ func (n *Node) run(ctx context.Context) {
 		case <-time.After(look):
 		}
 		var list struct{ Items []pod }
-		if err := n.Plane.call("GET", paths["Pod"], nil, &list); err != nil {
+		if err := n.Plane.call("GET", paths["Pod"]+"?labelSelector=app.kubernetes.io/name=skein", nil, &list); err != nil {
 			n.t.Errorf("the node cannot see its pods: %v", err)
 			return
 		}

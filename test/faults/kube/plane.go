@@ -77,7 +77,7 @@ func StartPlane(t testing.TB, host string) *Plane {
 		"--token-auth-file", tokens, "--authorization-mode", "RBAC", "--service-cluster-ip-range", "10.96.0.0/16", "--endpoint-reconciler-type", "none",
 		"--service-account-issuer", p.URL, "--service-account-signing-key-file", key, "--service-account-key-file", key)
 	harness.Eventually(t, ready, "the API server is ready", func() bool { return p.call("GET", "/readyz", nil, nil) == nil })
-	run(t, program(t, "kube-controller-manager"), "--kubeconfig", config, "--controllers", "statefulset-controller,endpointslice-controller", "--leader-elect=false",
+	run(t, program(t, "kube-controller-manager"), "--kubeconfig", config, "--controllers", "statefulset-controller,endpointslice-controller,job-controller", "--leader-elect=false",
 		"--bind-address", "127.0.0.1", "--secure-port", "0")
 	return p
 }
@@ -158,6 +158,7 @@ func run(t testing.TB, name string, args ...string) string {
 var paths = map[string]string{
 	"ServiceAccount": "/api/v1/namespaces/prod/serviceaccounts", "Secret": "/api/v1/namespaces/prod/secrets",
 	"Pod": "/api/v1/namespaces/prod/pods", "StatefulSet": "/apis/apps/v1/namespaces/prod/statefulsets",
+	"ConfigMap": "/api/v1/namespaces/prod/configmaps",
 }
 
 // Chart is the directory of the chart under test.
@@ -166,10 +167,17 @@ func Chart() string { return filepath.Join(harness.Root(), "deploy", "helm", "sk
 // Helm installs or upgrades the release skein, with values as NAME=VALUE. It does not wait for pods.
 func (p *Plane) Helm(t testing.TB, chart string, values ...string) {
 	t.Helper()
-	cmd := exec.Command(program(t, "helm"), "upgrade", "skein", chart, "--install", "--create-namespace", "--namespace", namespace, "--disable-openapi-validation")
+	var flags []string
 	for _, value := range values {
-		cmd.Args = append(cmd.Args, "--set", value)
+		flags = append(flags, "--set", value)
 	}
+	p.helm(t, chart, flags...)
+}
+
+func (p *Plane) helm(t testing.TB, chart string, flags ...string) {
+	t.Helper()
+	cmd := exec.Command(program(t, "helm"), "upgrade", "skein", chart, "--install", "--create-namespace", "--namespace", namespace, "--disable-openapi-validation")
+	cmd.Args = append(cmd.Args, flags...)
 	cmd.Env = []string{"HOME=" + p.dir, "KUBECONFIG=" + filepath.Join(p.dir, "kubeconfig")}
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("%s: %v\n%s", cmd, err, out)
