@@ -6303,6 +6303,7 @@ components:
         what: { type: string }
         do: { type: string }
         peer: { type: integer, minimum: 0, description: Ordinal of the peer involved. }
+        relayedPeer: { type: integer, minimum: 0, description: Ordinal of a peer that this broker reaches only through a relay. }
       additionalProperties: false
     Replica:
       type: object

@@ -106,6 +106,8 @@ func (n *node) troubles() []topology.Trouble {
 			links = append(links, topology.Trouble{
 				What: fmt.Sprintf("its link to broker %d is broken, so broker %d relays their traffic", fault.Peer, fault.Via),
 				Do:   "Check the routes, firewall rules and MTU between the two hosts. They reconnect by themselves.",
+
+				RelayedPeer: &fault.Peer,
 			})
 		}
 	}

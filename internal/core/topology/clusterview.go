@@ -62,6 +62,9 @@ type Trouble struct {
 	What string   `json:"what"`
 	Do   string   `json:"do"`
 	Peer *Ordinal `json:"peer,omitempty"` // the broker that it has to do with
+
+	// RelayedPeer is a broker that this one reaches only through a relay (O23).
+	RelayedPeer *Ordinal `json:"relayedPeer,omitempty"`
 }
 
 // States of a range.

@@ -42,7 +42,7 @@ func (i Impairment) Advice() string {
 	case CauseCPU:
 		return "Check its CPU limit and the load on its host. The broker leads again once it measures healthy."
 	case CauseNetwork:
-		return "Check its host for packet loss. The broker leads again once it measures healthy."
+		return "Check its host for packet loss, a wrong MTU or a blocked data port. The broker leads again once it measures healthy."
 	}
 	return "Check the broker's log."
 }

@@ -264,6 +264,9 @@ func (v *View) serves(r topology.Replica) bool {
 
 // without tells what is left of a generation when some brokers are away; false when that is no risk.
 func (v *View) without(g *topology.Generation, away []topology.Ordinal) (Risk, bool) {
+	if err := v.checkRelays(g, away); err != nil {
+		return Risk{Where: rangeName(g.Range), What: err.Error(), Stops: true}, true
+	}
 	left, need := 0, topology.Majority(len(g.Replicas))
 	var missing []topology.Ordinal
 	var causes []string

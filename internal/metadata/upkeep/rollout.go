@@ -53,6 +53,9 @@ func (r *Rollout) SafeToStop(broker topology.Ordinal) error {
 		if _, ok := g.Replica(broker); !ok {
 			continue
 		}
+		if err := r.view.checkRelays(g, []topology.Ordinal{broker}); err != nil {
+			return err
+		}
 		healthy := 0
 		var impaired error // explains more than any other cause
 		cause := fmt.Errorf("%s has %d of %d replicas", rangeName(g.Range), len(g.Replicas), placement.ReplicationFactor)

@@ -41,7 +41,8 @@ func (b *Broker) Stored(topic string, partition int) (records []*client.Record) 
 	return records
 }
 
-// Count returns the number of records in a topic.
+// Count returns the number of records in a topic. In a cluster it can lag acknowledged writes, so
+// wait for the expected number.
 func (b *Broker) Count(topic string) (n int) {
 	b.t.Helper()
 	var info core.TopicInfo

@@ -2,6 +2,7 @@ package health
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -58,8 +59,12 @@ func (c cluster) outlastBrokenLink() {
 	for broker := range c.Size() {
 		c.expectServedAt(broker)
 	}
-	if troubles := fmt.Sprint(c.status().Brokers[0].Troubles); !strings.Contains(troubles, "link to broker 1") {
-		c.t.Errorf("the status does not name the link: %s", troubles)
+	troubles := c.status().Brokers[0].Troubles
+	namesLink := slices.ContainsFunc(troubles, func(t topology.Trouble) bool {
+		return t.RelayedPeer != nil && *t.RelayedPeer == victim && strings.Contains(t.What, "link to broker 1")
+	})
+	if !namesLink {
+		c.t.Errorf("the status does not name the link: %v", troubles)
 	}
 	c.Network.Heal()
 	c.awaitHealth()
