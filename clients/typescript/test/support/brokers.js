@@ -2,6 +2,7 @@
 
 import { spawn } from "node:child_process";
 import { randomInt } from "node:crypto";
+import { createSocket } from "node:dgram";
 import { once } from "node:events";
 import { mkdtempSync, rmSync } from "node:fs";
 import { createServer } from "node:net";
@@ -15,16 +16,27 @@ const READY_TIMEOUT_MS = 120_000;
 /** The brokers of a cluster need an address each. By default, macOS has only one. */
 export const HOSTS = process.platform === "linux" ? ["127.0.0.1", "127.0.0.2", "127.0.0.3"] : ["127.0.0.1"];
 
-/** Returns a port that is free on all HOSTS, below the range that outgoing connections use. */
+/**
+ * Returns a port that is free on all HOSTS, below the range that outgoing connections use. The UDP port of the same
+ * number stays bound until this process ends, which keeps away other callers and Go's testport.Reserve.
+ */
 export async function freePort() {
   for (;;) {
     const port = randomInt(20_000, 32_000);
-    const servers = HOSTS.map((host) => createServer().listen(port, host));
-    const results = await Promise.allSettled(servers.map((server) => once(server, "listening")));
-    for (const server of servers) server.close();
-    const failure = results.find((result) => result.status === "rejected");
-    if (!failure) return port;
-    if (failure.reason.code !== "EADDRINUSE") throw failure.reason;
+    const lock = createSocket("udp4").unref();
+    try {
+      await once(lock.bind(port, "127.0.0.1"), "listening");
+      for (const host of HOSTS) {
+        const server = createServer().listen(port, host);
+        await once(server, "listening");
+        server.close();
+      }
+      return port;
+    } catch (error) {
+      lock.close();
+      const { code } = /** @type {NodeJS.ErrnoException} */ (error);
+      if (code !== "EADDRINUSE") throw error;
+    }
   }
 }
 
