@@ -73,13 +73,27 @@ class Checks(BrokerCase):
 
     def test_outcomes_stay_apart(self) -> None:
         closed = self.connect(self.brokers.closed_url, 0.3)
-        for client in (self.faulty("503", 2), self.faulty("503,400"), closed):
+        for client in (self.faulty("503,400"), closed):
             self.assertRaises(NotWritten, client.produce, self.topic, 0)
         for n, script in enumerate(["drop,503,400", "gateway,401", "504,403"]):
             with self.assertRaises(OutcomeUnknown) as caught:
                 self.faulty(script).produce(self.topic, n)
             self.client.produce(self.topic, n, idempotency_key=caught.exception.idempotency_key)
         self.assertEqual(self.stored(3), [0, 1, 2])
+
+    def test_rejections_until_the_timeout_write_nothing(self) -> None:
+        attempts = []
+
+        def unavailable(path: str, body: bytes) -> str:
+            attempts.append(path)
+            return "503"
+
+        client = self.faulty(unavailable, timeout=30)
+        with patch("skeinmq._cluster.time") as clock:
+            start = time.monotonic()
+            clock.monotonic = lambda: start + 11 * len(attempts)
+            self.assertRaisesRegex(NotWritten, "503", client.produce, self.topic, 0)
+        self.assertEqual(len(attempts), 3)
 
     def test_errors_name_the_cause(self) -> None:
         with self.assertRaisesRegex(NotWritten, "403"):

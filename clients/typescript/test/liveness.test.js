@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { mock, test } from "node:test";
-import { Client, OutcomeUnknown } from "skeinmq";
+import { Client, NotWritten, OutcomeUnknown } from "skeinmq";
 import { useVirtualTime } from "./support/clock.js";
 import { reject, serve } from "./support/servers.js";
 
@@ -37,6 +37,16 @@ function within(ms, name, body) {
 
 // The first fetch compiles its parser in another thread, in real time.
 await fetch(await serve((_, response) => response.end()));
+
+within(2200, "rejections until the timeout write nothing", async () => {
+  let attempts = 0;
+  const url = await serve((_, response) => {
+    attempts++;
+    reject(response, 503);
+  });
+  await assert.rejects(new Client(url, { timeoutMs: 2000 }).produce("t", 0), NotWritten);
+  assert.ok(attempts > 1);
+});
 
 within(5000, "one dead connection discards the idle ones", async () => {
   const used = new Set();

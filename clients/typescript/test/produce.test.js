@@ -18,7 +18,7 @@ check("retries store a record once", async (topic) => {
 });
 
 check("outcomes stay apart", async (topic) => {
-  for (const failing of [faulty("503", 2000), faulty("503,400"), connect(CLOSED_URL, 300)]) {
+  for (const failing of [faulty("503,400"), connect(CLOSED_URL, 300)]) {
     await assert.rejects(failing.produce(topic, 0), NotWritten);
   }
   for (const [n, script] of ["drop,503,400", "gateway,401", "504,403"].entries()) {
