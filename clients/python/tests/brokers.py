@@ -51,12 +51,13 @@ class Brokers:
             return response, response.read()
 
     def admin(self, method: str, path: str, body: object = None) -> Any:  # noqa: ANN401
-        """Make a request that must succeed, and return its JSON."""
+        """Make a request that must succeed, and return its body, decoded if it is JSON."""
         encoded = b"" if body is None else json.dumps(body).encode()
         headers = {"Authorization": basic_auth("admin", _ADMIN_PASSWORD)}
         response, content = self.send(method, "/v1" + path, encoded, headers)
         assert response.status < 300, content
-        return json.loads(content) if content else None
+        is_json = "json" in response.getheader("Content-Type", "")
+        return json.loads(content) if content and is_json else content
 
     def are_ready(self) -> bool:
         try:

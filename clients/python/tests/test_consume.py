@@ -8,7 +8,7 @@ import threading
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import aclosing, suppress
 from functools import partial
-from itertools import islice
+from itertools import combinations, islice
 from typing import Any
 from unittest.mock import patch
 
@@ -16,6 +16,7 @@ from brokers import TIMEOUT, eventually
 from case import BrokerCase
 
 from skeinmq import Client, DeadLetter, GroupRecord, Message, NotWritten, Postpone, SkeinError, Skip
+from skeinmq._group.member import Member, Poll
 
 Handler = Callable[[Any], object]
 
@@ -269,27 +270,72 @@ class Members(GroupCase):
     def test_busy_member_hands_over_its_other_partitions(self) -> None:
         self.fill(100, partitions=4)
         seen = []
-        buffered = threading.Event()
         proceed = threading.Event()
 
         def slow(record: GroupRecord) -> None:
             seen.append(record)
             proceed.wait(TIMEOUT * 2)
 
-        def observe(path: str, body: bytes) -> None:
-            if "/poll" in path and decoded.call_count >= 400:
-                buffered.set()
-
-        # The partitions of a response that arrives during the rebalance wait for the running call.
-        with patch("skeinmq._group.member.GroupRecord", wraps=GroupRecord) as decoded:
-            self.join(slow, client=self.faulty(observe))
-            eventually(lambda: seen and buffered.is_set())
+        self.join(slow)
+        eventually(lambda: seen)
         self.join(seen.append)
         eventually(lambda: len(seen) > 100)
         proceed.set()
         eventually(lambda: self.committed() == [100] * 4)
         for n in range(4):
             self.assertEqual([r.value for r in seen if r.partition == n], list(range(100)))
+
+    def reassign(self, partition: int) -> str:
+        """Register a member that is assigned the partition, and return its id."""
+        query = f"group={self.topic}&topic={self.topic}&ackMode=explicit&idleTimeout=2m"
+        for n in range(100):  # the assignment depends on the ids
+            member = f"{self.topic}.{n}"
+            self.brokers.admin("POST", f"/consumer/register?consumerId={member}&{query}")
+            group = self.brokers.admin("GET", f"/groups/{self.topic}")
+            if group["partitions"][partition].get("owner") == member:
+                return member
+            self.brokers.admin("POST", f"/consumer/goodbye?consumerId={member}")
+        self.fail("no member was assigned the partition")
+
+    def test_busy_member_hands_over_a_late_response(self) -> None:
+        self.topic += ".wide"
+        self.client.create_topic(self.topic, 4)
+        partitions = self.brokers.admin("GET", f"/topics/{self.topic}")["logs"]
+        leaders = [partition["leader"] for partition in partitions]
+        # Partitions with the same leader share a response.
+        busy, moved = next((a, b) for a, b in combinations(range(4), 2) if leaders[a] == leaders[b])
+        self.client.produce(self.topic, "running", partition=busy)
+        seen = []
+        successors: list[str] = []
+        proceed = threading.Event()
+        poll = Member.poll
+
+        def slow(record: GroupRecord) -> None:
+            seen.append(record.value)
+            proceed.wait(TIMEOUT * 2)
+
+        def late_poll(member: Member, ahead: list[str], *args: Any) -> Poll:  # noqa: ANN401
+            if successors or not ahead:
+                return poll(member, ahead, *args)
+            eventually(lambda: seen)
+            self.client.produce(self.topic, "moved", partition=moved)
+            self.client.produce(self.topic, "next", partition=busy)
+            response = poll(member, ahead, *args)
+            successors.append(self.reassign(moved))
+            eventually(lambda: member.heartbeat() != response.assignment)
+            response.assignment = member.heartbeat()
+            return response
+
+        with patch.object(Member, "poll", late_poll):
+            self.join(slow)
+            self.addCleanup(proceed.set)
+            eventually(lambda: successors)
+        query = f"consumerId={successors[0]}"
+        eventually(lambda: self.brokers.admin("POST", f"/consumer/poll?{query}"))
+        self.brokers.admin("POST", f"/consumer/goodbye?{query}")
+        proceed.set()
+        eventually(lambda: sum(self.committed()) == 3)
+        self.assertCountEqual(seen, ["running", "next", "moved"])
 
     def test_seek_passes_a_failing_record(self) -> None:
         self.fill(5)

@@ -219,6 +219,73 @@ test("a busy member hands over partitions without repeating a record", async () 
   for (const values of seen) assert.deepEqual(values, range(2000));
 });
 
+/** Registers a member that is assigned the partition, and returns its id. */
+async function reassign(/** @type {string} */ topic, /** @type {number} */ partition) {
+  const query = `group=${topic}&topic=${topic}&ackMode=explicit&idleTimeout=2m`;
+  // The assignment depends on the ids.
+  for (const n of range(100)) {
+    const member = `${topic}.${n}`;
+    await api("POST", `/consumer/register?consumerId=${member}&${query}`);
+    const { partitions } = await api("GET", `/groups/${topic}`);
+    if (partitions[partition].owner === member) return member;
+    await api("POST", `/consumer/goodbye?consumerId=${member}`);
+  }
+  assert.fail("no member was assigned the partition");
+}
+
+for (const messenger of ["poll", "heartbeat"]) {
+  test(`a busy member hands over a late response when a ${messenger} reports the rebalance`, async () => {
+    const topic = `ts.late.${messenger}`;
+    await client.createTopic(topic, { partitions: 4 });
+    /** @type {{ logs: { leader: number }[] }} */
+    const { logs } = await api("GET", `/topics/${topic}`);
+    const leaders = logs.map(({ leader }) => leader);
+    // Partitions with the same leader share a response.
+    const moved = leaders.findIndex((leader, i) => leaders.indexOf(leader) < i);
+    const busy = leaders.indexOf(leaders[moved]);
+    await client.produce(topic, 0, { partition: busy });
+
+    // The proxy reports the change itself, so that the response is held only briefly.
+    let intercepted = false;
+    let holding = false;
+    let delivered = false;
+    let heartbeats = 0;
+    const proxy = await serve(async (request, response, body) => {
+      const isLate = !intercepted && request.url?.includes("ahead=");
+      if (isLate) {
+        intercepted = true;
+        await client.produce(topic, 1, { partition: moved });
+        await client.produce(topic, 2, { partition: busy });
+      }
+      const reply = await forward(urls[0] + request.url, request, body);
+      if (isLate) holding = true;
+      if (holding && request.url?.includes(`/${messenger}`)) reply.headers["skein-assignment"] = "changed";
+      if (holding && request.url?.includes("/heartbeat")) heartbeats++;
+      if (isLate) {
+        // The second heartbeat shows that the member has processed the first.
+        await until(() => messenger === "poll" || heartbeats >= 2);
+        holding = false;
+        delivered = true;
+      }
+      // The client gives up early on a reused connection.
+      response.writeHead(reply.status, { ...reply.headers, connection: "close" }).end(reply.body);
+    });
+    const proceed = new AbortController();
+    members.push(proceed);
+    const slow = () => proceed.signal.aborted || once(proceed.signal, "abort");
+    const member = join(topic, slow, {}, new Client(proxy, { token }));
+    await until(() => delivered);
+
+    const successor = await reassign(topic, moved);
+    await until(() => api("POST", `/consumer/poll?consumerId=${successor}`));
+    await api("POST", `/consumer/goodbye?consumerId=${successor}`);
+    proceed.abort();
+    await until(() => new Set(member.done.map((record) => record.value)).size === 3);
+    const values = await member.stopAfter(3);
+    assert.deepEqual(values.sort(), [0, 1, 2]);
+  });
+}
+
 test("a rebalance does not interrupt a running call", async () => {
   const topic = "ts.moved";
   await client.createTopic(topic, { partitions: 2 });

@@ -14,7 +14,7 @@ import { LONG_POLL_MS } from "../http.js";
 import type { Lifetime } from "../lifetime.js";
 import { host } from "../node.js";
 import { RETRY_PAUSE_MS } from "../source.js";
-import { type Leader, type Partition, type PollPlan, RecordBuffer } from "./buffer.js";
+import { type Leader, type Partition, type Polled, type PollPlan, RecordBuffer } from "./buffer.js";
 import { commit, positionOf } from "./commit.js";
 import { hasStatus, type Member } from "./member.js";
 import { type Context, Turn } from "./turn.js";
@@ -34,12 +34,14 @@ export class Session<T> {
   readonly #lifetime: Lifetime;
   readonly #buffer = new RecordBuffer();
   readonly #turns = new Map<Partition, Turn<T>>();
-  /** Aborts the poll when the session begins to end. */
+  /** Aborts the poll when the session is ending and no call runs. */
   readonly #polling = new AbortController();
   /** Aborts the heartbeat when it has ended. */
   readonly #beating = new AbortController();
   #ending = false;
   #assignment: string | undefined;
+  /** A response that was not buffered. Its batches are removed as their partitions are released. */
+  #dropped: Polled | undefined;
   #failure: { error: unknown } | undefined;
   #heartbeatAt = performance.now() + HEARTBEAT_MS;
   #wake = (): void => {};
@@ -54,7 +56,10 @@ export class Session<T> {
     const timer = setInterval(() => this.#tick(), TICK_MS);
     try {
       while (!this.#ending) await this.#fill();
-      while (this.#turns.size > 0) await this.#nextChange();
+      while (this.#turns.size > 0) {
+        await this.#nextChange();
+        await this.#releaseDropped();
+      }
       await Promise.all([...this.#buffer.leaders.values()].map((leader) => this.#commitRest(leader)));
     } finally {
       clearInterval(timer);
@@ -69,7 +74,8 @@ export class Session<T> {
 
   end(): void {
     this.#ending = true;
-    this.#polling.abort();
+    // The partitions of an aborted response are unknown, so they would stay held until the last call ends.
+    if (this.#turns.size === 0) this.#polling.abort();
     this.#wake();
   }
 
@@ -134,11 +140,12 @@ export class Session<T> {
     const changed = this.#nextChange();
     const { assignment, polled } = await this.#member.poll(plan, waitMs, this.#polling.signal);
     this.#assignment ??= assignment;
-    if (assignment !== this.#assignment) return this.end();
+    if (assignment !== this.#assignment) this.end();
     if (!polled) return changed;
-    const continues = this.#buffer.add(polled);
-    if (continues) this.#dispatch();
-    else this.end();
+    const buffered = !this.#ending && this.#buffer.add(polled);
+    if (buffered) return this.#dispatch();
+    this.#dropped = polled;
+    this.end();
   }
 
   #dispatch(): void {
@@ -164,7 +171,8 @@ export class Session<T> {
     this.#buffer.pending.delete(partition);
     if (partition.chunks.length > 0) this.#buffer.pending.add(partition);
     this.#dispatch();
-    if (this.#ending || partition.chunks[0] !== firstChunk) this.#wake();
+    if (this.#ending) this.end();
+    else if (partition.chunks[0] !== firstChunk) this.#wake();
   }
 
   // Membership
@@ -214,6 +222,30 @@ export class Session<T> {
     if (held.length === 0) return;
     await this.#member.commit(leader.newestId, { release: held.map((partition) => positionOf(partition)) });
     for (const partition of held) leader.open.delete(partition);
+  }
+
+  /** Like #release, for the partitions of the dropped response. */
+  async #releaseDropped(): Promise<void> {
+    const dropped = this.#dropped;
+    if (!dropped || this.#turns.size === 0) return;
+    const idle = new Set(dropped.batches.filter(({ topic, partition }) => this.#isSettled(`${topic}/${partition}`)));
+    if (idle.size === 0) return;
+    // The offset of the first record would keep the transaction markers before it.
+    const release = [...idle].map(({ topic, partition }) => ({ topic, partition, offset: 0n }));
+    try {
+      await this.#member.commit(dropped.id, { release });
+      dropped.batches = dropped.batches.filter((batch) => !idle.has(batch));
+    } catch (error) {
+      this.#onRequestError(error);
+    }
+  }
+
+  /** Reports whether a partition has no running call, and nothing left to commit. */
+  #isSettled(name: string): boolean {
+    const partition = this.#buffer.partitions.get(name);
+    if (!partition) return true;
+    if (this.#turns.has(partition)) return false;
+    return partition.revoked || !partition.leader.open.has(partition);
   }
 
   async #commitRest(leader: Leader): Promise<void> {

@@ -63,7 +63,7 @@ export function work(topic, deliveries, handler, leaseMs = 30_000) {
 }
 
 /**
- * Calls a route that the package does not cover, and returns its JSON.
+ * Calls a route that the package does not cover, and returns its body, parsed if it is JSON.
  * @param {string} method
  * @param {string} path
  * @param {object} [body]
@@ -73,7 +73,8 @@ export async function api(method, path, body) {
   const response = await fetch(`${urls[0]}/v1${path}`, { method, headers, body: JSON.stringify(body) });
   const text = await response.text();
   assert.ok(response.ok, text);
-  return text && JSON.parse(text);
+  const isJSON = response.headers.get("Content-Type")?.includes("json");
+  return text && isJSON ? JSON.parse(text) : text;
 }
 
 /** @param {() => unknown} condition */

@@ -128,6 +128,8 @@ class Buffer:
         self.closed: dict[str, str] = {}
         """The same for the responses that are committed as a whole."""
         self.finished_out_of_order: list[tuple[Batch, int]] = []
+        self.dropped: dict[TopicPartition, str] = {}
+        """The partitions of a response that was not accepted, with its id, until their release."""
         self.stale = False
         """No further record may start, and the consumer must reset. Anyone may set it."""
 
@@ -145,6 +147,7 @@ class Buffer:
         if _broker_of(source) in map(_broker_of, others):  # it has restarted
             self.stale = True
         if self.stale:
+            self.dropped.update({batch.key: poll_id for batch in batches})
             return
         self.newest[source] = poll_id
         for batch in batches:

@@ -1,7 +1,7 @@
 """Commits the finished records of a buffer, and finds the partitions that were taken away."""
 
 import threading
-from collections.abc import Container
+from collections.abc import Iterable
 
 from .._errors import SkeinError
 from .buffer import Buffer, Partition, source_of
@@ -35,16 +35,21 @@ class Committer:
         if failure is not None:
             raise failure
 
-    def release(self, buffer: Buffer, running: Container[Partition]) -> None:
+    def release(self, buffer: Buffer, running: Iterable[Partition]) -> None:
         """Give up the partitions of a stale buffer that are committed and have no running call."""
         with self._lock:
             with buffer.lock:
-                idle = [p for p in buffer.partitions.values() if p.is_open and p not in running]
-                idle = [p for p in idle if p.committed == p.position]
+                held = [p for p in buffer.partitions.values() if p.is_open]
+                kept = {p.key for p in running}
+                kept.update(p.key for p in held if p.committed != p.position)
+                idle = [p for p in held if p.key not in kept]
                 buffer.lose(idle)
-            for source in {partition.source for partition in idle}:
-                positions = {p.key: p.position for p in idle if p.source == source}
-                self._member.release(buffer.newest[source], positions)
+                poll_ids = {p.key: buffer.newest[p.source] for p in idle}
+                for key in buffer.dropped.keys() - kept:
+                    poll_ids[key] = buffer.dropped.pop(key)
+            for poll_id in set(poll_ids.values()):
+                keys = [key for key in poll_ids if poll_ids[key] == poll_id]
+                self._member.release(poll_id, keys)
 
     def _commit_source(self, buffer: Buffer, source: str, verify: bool) -> None:
         with buffer.lock:

@@ -107,8 +107,10 @@ class Member:
         body = {"positions": _encode(positions), "records": _encode(out_of_order)}
         self._post("commit", {"ack": poll_id}, body)
 
-    def release(self, poll_id: str, positions: Offsets) -> None:
-        """Give up the records from these positions on. If this fails, the next poll does it."""
+    def release(self, poll_id: str, partitions: Iterable[TopicPartition]) -> None:
+        """Give up the partitions' uncommitted records. If this fails, the next poll does it."""
+        # The offset of the first record would keep the transaction markers before it.
+        positions = dict.fromkeys(partitions, 0)
         with suppress(SkeinError):
             self._post("commit", {"ack": poll_id}, {"release": _encode(positions)})
 
