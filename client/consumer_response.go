@@ -172,14 +172,23 @@ func (s *source) feedItem(ctx context.Context, it *item, pending *pendingRespons
 	return nil
 }
 
-// add counts a batch as unprocessed. It reports false if its response has been revoked.
+// add counts a batch as unprocessed. It reports false if the rest of its response must not be fed.
+//
+// A discarded response feeds at most one more batch, so that its source resets only after the
+// application has left the earlier ones. Further batches would take turns with those of other sources,
+// while the next owner of their partitions waits.
 func (k *Consumer) add(batch *fetchedBatch) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if batch.response.revoked {
+	pending := batch.response
+	if pending.revoked {
 		return false
 	}
-	batch.response.unprocessed++
+	if pending.discarded && pending.fed {
+		return false
+	}
+	pending.fed = true
+	pending.unprocessed++
 	return true
 }
 

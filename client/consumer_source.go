@@ -71,6 +71,7 @@ type pendingResponse struct {
 	origin      *origin
 	spans       []span
 	unprocessed int  // batches, plus one while the response is being decoded
+	fed         bool // it has had a batch on Consumer.feed
 	large       bool // the broker probably has more records
 	revoked     bool // its records will be redelivered, so they are not returned
 	incomplete  bool // some records were dropped, so it must not be acknowledged
