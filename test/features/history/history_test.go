@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/core"
@@ -262,22 +262,38 @@ func (h *history) checkSeek(want int) {
 	}
 }
 
+// checkTimestamps asks the leader for this partition alone. The others may still be moving.
 func (h *history) checkTimestamps() {
-	admin := kadm.NewClient(h.Kafka())
+	leader := h.leader()
+	broker := h.Kafka(kgo.SeedBrokers(h.Broker(leader).KafkaAddr)).Broker(leader)
+	nodetest.AwaitWithin(h.t, maxPause, "the previous leader's lease to expire", func() bool {
+		return h.listOffset(broker, core.TimeLatest).ErrorCode == 0
+	})
 	offsets := map[int64]int{h.appended[100].UnixMilli(): 100}
 	for _, timestamp := range h.timestamps[:5] {
 		offsets[timestamp] = keyedRecords + slices.IndexFunc(h.timestamps, func(ms int64) bool { return ms >= timestamp })
 	}
 	for timestamp, want := range offsets {
 		h.bounded("a lookup by timestamp", 4<<20, func() {
-			listed, err := admin.ListOffsetsAfterMilli(h.t.Context(), timestamp, "events")
-			h.must(err)
-			got, _ := listed.Lookup("events", int32(h.partition))
-			if got.Err != nil || int(got.Offset) != want {
-				h.t.Errorf("timestamp %d: offset %d, %v, want %d", timestamp, got.Offset, got.Err, want)
+			got := h.listOffset(broker, timestamp)
+			if got.ErrorCode != 0 || int(got.Offset) != want {
+				h.t.Errorf("timestamp %d: offset %d, error %d, want %d", timestamp, got.Offset, got.ErrorCode, want)
 			}
 		})
 	}
+}
+
+func (h *history) listOffset(broker *kgo.Broker, timestamp int64) kmsg.ListOffsetsResponseTopicPartition {
+	partition := kmsg.NewListOffsetsRequestTopicPartition()
+	partition.Partition = int32(h.partition)
+	partition.Timestamp = timestamp
+	request := kmsg.NewPtrListOffsetsRequest()
+	request.Topics = []kmsg.ListOffsetsRequestTopic{
+		{Topic: "events", Partitions: []kmsg.ListOffsetsRequestTopicPartition{partition}},
+	}
+	response, err := request.RequestWith(h.t.Context(), broker)
+	h.must(err)
+	return response.Topics[0].Partitions[0]
 }
 
 func (h *history) checkLag() {
