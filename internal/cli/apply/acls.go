@@ -21,8 +21,9 @@ const aclsPerRequest = 40
 
 // aclSet has all ACLs of a principal, in canonical form. They may come from several entries.
 type aclSet struct {
-	entry // the first
-	acls  []core.ACL
+	entry  // the first
+	acls   []core.ACL
+	queues []string // that the ACLs name exactly
 }
 
 // flagsToKeys translates the errors of accounts.Rule.
@@ -34,12 +35,13 @@ var flagsToKeys = strings.NewReplacer(
 
 func (cfg *config) parseACLs(m *mapping) {
 	principal := parsePrincipal(m)
+	queues := m.list("queues")
 	rule := accounts.Rule{
 		Producer:         m.boolean("producer"),
 		Consumer:         m.boolean("consumer"),
 		Operations:       m.list("operations"),
 		Topics:           m.list("topics"),
-		Groups:           slices.Concat(m.list("groups"), m.list("queues")),
+		Groups:           slices.Concat(m.list("groups"), queues),
 		TransactionalIDs: m.list("transactionalIds"),
 		Subjects:         m.list("subjects"),
 		Schedules:        m.list("schedules"),
@@ -58,6 +60,9 @@ func (cfg *config) parseACLs(m *mapping) {
 	grantsNothing := m.has("operations") && len(rule.Operations) == 0 && !rule.Producer && !rule.Consumer
 	if grantsNothing {
 		return
+	}
+	if !rule.Prefix {
+		cfg.acls[i].queues = append(cfg.acls[i].queues, queues...)
 	}
 	acls, err := rule.Expand(principal)
 	if err != nil {
@@ -94,12 +99,28 @@ func (p *planner) planACLs(ctx context.Context) {
 	for _, set := range p.cfg.acls {
 		diff := compareACLs(current[set.Name], set.acls)
 		p.check(set.entry, func() error { return p.checkACLs(ctx, diff, &result) })
+		if len(diff.added) > 0 {
+			p.warnOfUnknownQueues(ctx, set)
+		}
 		changes = append(changes, update(set.object, diff.details()...))
 		all.added = append(all.added, diff.added...)
 		all.removed = append(all.removed, diff.removed...)
 	}
 	run := func(ctx context.Context) error { return command.Explain(p.writeACLs(ctx, all), kindACLs) }
 	p.steps = append(p.steps, step{changes, run})
+}
+
+// warnOfUnknownQueues finds misspelled names. They are no error, because a worker may create its queue.
+func (p *planner) warnOfUnknownQueues(ctx context.Context, set *aclSet) {
+	for _, name := range command.Distinct(set.queues) {
+		if p.aborted != nil || name == "*" || p.cfg.defines(kindQueue, name) {
+			continue
+		}
+		_, _, err := p.client.Queue(ctx, name)
+		if isNotFound(err) {
+			p.warn(fmt.Sprintf("the ACLs of %s name the queue %q, which neither the cluster nor the files have", set.Name, name))
+		}
+	}
 }
 
 type aclDiff struct{ added, removed []core.ACL }

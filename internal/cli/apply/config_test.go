@@ -67,6 +67,8 @@ func TestMistakesNameTheirLine(t *testing.T) {
 	for _, c := range [][2]string{
 		{"# nothing\n---\n", "the file is empty"},
 		{"topics: name: a", "invalid YAML: line 1: mapping values"},
+		{"topics:\n  - name: a\n  - name: b\n   partitions: 3\n  - name: c\n", "line 4: did not find expected '-' indicator"},
+		{"topics: []\n---\ntopics:\n  - name: a\n\n queues: []", "line 6: did not find expected key"},
 		{"topics:\n\t- name: a", "line 2 is indented with a tab"},
 		{"topics: []\n# caf\xe9", "line 2 has a control character or invalid UTF-8"},
 		{"topics: []\ntopics: []", `line 2: mapping key "topics" already defined at line 1`},

@@ -35,6 +35,9 @@ func (p *planner) planTopic(ctx context.Context, t topic) error {
 	if err != nil {
 		return err
 	}
+	if planned.Partitions != 0 {
+		p.warn(fmt.Sprintf("adding partitions to %s moves most keys, so new records can overtake older ones of the same key", t.object))
+	}
 	p.topicChanges = append(p.topicChanges, planned)
 	c := change{object: t.object, Action: planned.Action, Topic: &planned}
 	p.add(c, func(ctx context.Context) error { return planned.Apply(ctx, p.client) })
