@@ -81,10 +81,22 @@ func (s *Service) handleProgress(ctx context.Context, r progressRequest) ([]stri
 		return nil, err
 	}
 	if !r.Wait {
+		l.expectQueues()
 		l.recopy.notify()
 		return nil, nil
 	}
 	return l.copyProgress(ctx), nil
+}
+
+// expectQueues keeps the status from showing a current copy before a new queue has its progress.
+func (l *link) expectQueues() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, m := range l.mirrors {
+		if m.progress != nil {
+			m.progress.ExpectQueues()
+		}
+	}
 }
 
 // followProgress copies the ledgers of this broker's mirrors until ctx ends.

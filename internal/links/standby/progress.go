@@ -40,6 +40,8 @@ type Progress struct {
 	topic     *topology.Topic
 	partition topology.Partition
 	status    atomic.Pointer[report.Progress]
+	announced atomic.Int64 // the calls of ExpectQueues
+	covered   atomic.Int64 // those before the copy that set status
 
 	turn chan struct{} // held during a copy; guards the rest
 	// pending waits for its records. A mirror that always lags would never reach the newest one.
@@ -62,7 +64,17 @@ func NewProgress(queues Queues, mirror Mirror, t *topology.Topic, partition topo
 }
 
 // Status returns nil if the partition is known to have no queue.
-func (p *Progress) Status() *report.Progress { return p.status.Load() }
+func (p *Progress) Status() *report.Progress {
+	mayHaveQueues := p.covered.Load() < p.announced.Load()
+	status := p.status.Load()
+	if status == nil && mayHaveQueues {
+		return new(report.Progress)
+	}
+	return status
+}
+
+// ExpectQueues records that the link may have created a queue, whose progress only a later Copy has.
+func (p *Progress) ExpectQueues() { p.announced.Add(1) }
 
 // Copy returns nil once the ledgers are as the source had them during the call. It also returns the
 // source's manifest.Ledgers.Idle.
@@ -73,6 +85,7 @@ func (p *Progress) Copy(ctx context.Context) (idle *topology.Duration, _ error) 
 	case <-ctx.Done():
 		return nil, errors.New("the progress of its queues is still being copied")
 	}
+	announced := p.announced.Load()
 	idle, err := p.copy(ctx)
 	switch {
 	case err != nil:
@@ -83,6 +96,7 @@ func (p *Progress) Copy(ctx context.Context) (idle *topology.Duration, _ error) 
 	default:
 		p.status.Store(&report.Progress{Time: p.copied})
 	}
+	p.covered.Store(announced)
 	return idle, err
 }
 

@@ -134,6 +134,35 @@ func TestM13ProgressFollowsTheRecords(t *testing.T) {
 	})
 }
 
+// noQueues calls afterListing before it reports that a partition has no queue.
+type noQueues struct {
+	Queues
+	afterListing func()
+}
+
+func (q *noQueues) Revisions(context.Context, *topology.Topic, topology.Partition) (map[string]int64, error) {
+	q.afterListing()
+	return nil, nil
+}
+
+func TestNewQueueMakesTheProgressUnknown(t *testing.T) {
+	queues := new(noQueues)
+	progress := NewProgress(queues, new(fakeMirror), nil, 0)
+
+	queues.afterListing = progress.ExpectQueues
+	_, err := progress.Copy(t.Context())
+	status := progress.Status()
+	if err != nil || status == nil || !status.Time.IsZero() {
+		t.Errorf("after a copy that missed the queue: status %+v, error %v", status, err)
+	}
+
+	queues.afterListing = func() {}
+	_, err = progress.Copy(t.Context())
+	if err != nil || progress.Status() != nil {
+		t.Errorf("after a later copy without queues: status %+v, error %v", progress.Status(), err)
+	}
+}
+
 func TestExportOmitsNoQueueOfACoveredTopic(t *testing.T) {
 	export := func(denied core.ResourceType) (*manifest.Jobs, error) {
 		e := Exporter{
