@@ -3,6 +3,7 @@ package dispatch
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -21,6 +22,7 @@ type cluster struct {
 	running sync.WaitGroup
 	brokers []*broker
 	all     []topology.Ordinal
+	surplus atomic.Int32 // jobs that were leased and released
 
 	mu      sync.Mutex // also guards the brokers
 	level   topology.FeatureLevel
@@ -45,7 +47,7 @@ type broker struct {
 
 func newCluster(t *testing.T, size int) *cluster {
 	ctx, stop := context.WithCancel(t.Context())
-	c := &cluster{t: t, ctx: ctx, level: topology.Level6, changed: make(chan struct{}), calls: map[string]int{}}
+	c := &cluster{t: t, ctx: ctx, level: topology.Level7, changed: make(chan struct{}), calls: map[string]int{}}
 	t.Cleanup(func() {
 		stop()
 		c.running.Wait()
@@ -180,6 +182,7 @@ func (b *broker) receive(r Request, topics ...string) (got *Source, _ error) {
 			}
 		})
 		if surplus {
+			c.surplus.Add(1)
 			c.brokers[source.Leader].produce(source.Topic, 1)
 		}
 		return reply

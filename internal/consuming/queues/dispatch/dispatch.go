@@ -101,18 +101,23 @@ func New(cfg Config) *Dispatcher {
 	pool := fair.NewPool("queue_waits", maxWaits)
 	pool.Register(cfg.Registerer)
 	lines := &lineSet{cfg: cfg, pool: pool, bySource: map[Source]*line{}}
-	watches := &watchSet{cfg: cfg, pool: pool, byKey: map[Key]*watchList{}}
+	backlogs := &backlogSet{self: cfg.Self, byKey: map[Key]*backlog{}}
+	watches := &watchSet{cfg: cfg, pool: pool, backlogs: backlogs, byKey: map[Key]*watchList{}}
 	lines.probeCall = call.NewFrom(cfg.Calls, "queues/probe", watches.handleProbe)
 	lines.awaitCall = call.New(cfg.Calls, "queues/await", watches.handleAwait).WithTimeout(awaitTime + call.Timeout)
 	watches.offerCall = call.NewFrom(cfg.Calls, "queues/offer", lines.handleOffer)
-	backlogs := &backlogSet{self: cfg.Self, byKey: map[Key]*backlog{}}
 	pace := &leasePace{latest: map[topology.Ordinal]timedCall{}}
 	return &Dispatcher{cfg: cfg, lines: lines, watches: watches, backlogs: backlogs, pace: pace}
 }
 
 // Served reports that a request has leased so many jobs at this broker, which may be none. The leases
 // need not be stored yet.
-func (d *Dispatcher) Served(key Key, jobs int) { d.watches.served(key, jobs) }
+func (d *Dispatcher) Served(key Key, jobs int) {
+	d.watches.served(key, jobs)
+	if jobs > 0 {
+		d.backlogs.recordTurn(key, d.cfg.Self, time.Now())
+	}
+}
 
 // Expire forgets the order of the leaders for keys that are no longer used.
 func (d *Dispatcher) Expire() { d.backlogs.expire() }

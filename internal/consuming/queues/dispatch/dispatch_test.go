@@ -266,11 +266,10 @@ func TestEquallySlowLeadersLeaseNoSurplus(t *testing.T) {
 			}
 		}
 		receiveAll() // the broker learns the pace
-		c.takeCalls()
+		c.surplus.Store(0)
 		receiveAll()
-		calls, total := c.takeCalls()
-		if total > receives {
-			t.Errorf("%d receives made the calls %v", receives, calls)
+		if surplus := c.surplus.Load(); surplus > 0 {
+			t.Errorf("%d receives leased %d surplus jobs", receives, surplus)
 		}
 	})
 }

@@ -45,7 +45,8 @@ type backlogSet struct {
 type backlog struct {
 	local    int64
 	behind   map[topology.Ordinal]int64     // those that were older than local
-	askedAt  map[topology.Ordinal]time.Time // when a receive last started at each leader
+	turnAt   map[topology.Ordinal]time.Time // when each leader last had a turn, as far as this broker knows
+	hadJobs  bool                           // in the latest response
 	receives int
 	used     time.Time
 }
@@ -76,12 +77,12 @@ func (bs *backlogSet) firstLeader(key Key, leaders []topology.Ordinal) int {
 		due = now.Add(-sampleAge)
 	}
 	for i, leader := range leaders {
-		if askedAt := b.askedAt[leader]; askedAt.Before(due) {
+		if turnAt := b.turnAt[leader]; turnAt.Before(due) {
 			first = i
-			due = askedAt
+			due = turnAt
 		}
 	}
-	b.askedAt[leaders[first]] = now
+	b.turnAt[leaders[first]] = now
 	return first
 }
 
@@ -89,21 +90,68 @@ func (bs *backlogSet) firstLeader(key Key, leaders []topology.Ordinal) int {
 func (bs *backlogSet) observe(key Key, leader topology.Ordinal, head int64) {
 	bs.mu.Lock()
 	defer bs.mu.Unlock()
-	b := bs.byKey[key]
-	if b == nil {
-		if head == noHead {
-			return // the queue may not even exist
-		}
-		b = &backlog{local: noHead, behind: map[topology.Ordinal]int64{}, askedAt: map[topology.Ordinal]time.Time{}}
-		bs.byKey[key] = b
+	if head == noHead && bs.byKey[key] == nil {
+		return // the queue may not even exist
 	}
-	b.used = time.Now()
+	b := bs.use(key)
+	b.hadJobs = head != noHead
 	if leader == bs.self {
 		b.local = head
 	} else {
 		b.behind[leader] = head
 	}
 	maps.DeleteFunc(b.behind, func(_ topology.Ordinal, head int64) bool { return head >= b.local-sameAge })
+}
+
+// use returns the backlog of a key, and extends its life. It requires bs.mu.
+func (bs *backlogSet) use(key Key) *backlog {
+	b := bs.byKey[key]
+	if b == nil {
+		b = &backlog{local: noHead, behind: map[topology.Ordinal]int64{}, turnAt: map[topology.Ordinal]time.Time{}}
+		bs.byKey[key] = b
+	}
+	b.used = time.Now()
+	return b
+}
+
+// overdue returns the leaders that seem to have waited for overdueAge, the longest waiting first. It
+// returns none if the latest response had no jobs, because their order matters only for a backlog.
+func (bs *backlogSet) overdue(key Key, leaders []topology.Ordinal) (overdue []topology.Ordinal) {
+	bs.mu.Lock()
+	defer bs.mu.Unlock()
+	b := bs.byKey[key]
+	if b == nil || !b.hadJobs {
+		return nil
+	}
+	due := time.Now().Add(-overdueAge)
+	for _, leader := range leaders {
+		if b.turnAt[leader].Before(due) {
+			overdue = append(overdue, leader)
+		}
+	}
+	slices.SortFunc(overdue, func(x, y topology.Ordinal) int { return b.turnAt[x].Compare(b.turnAt[y]) })
+	return overdue
+}
+
+// recordTurn records that a leader has served a receive of any broker, or had no job for one.
+func (bs *backlogSet) recordTurn(key Key, leader topology.Ordinal, at time.Time) {
+	bs.mu.Lock()
+	defer bs.mu.Unlock()
+	b := bs.use(key)
+	if at.After(b.turnAt[leader]) {
+		b.turnAt[leader] = at
+	}
+}
+
+// sinceOwnTurn returns how long ago this broker last had a turn, or 0 if it knows of none.
+func (bs *backlogSet) sinceOwnTurn(key Key) time.Duration {
+	bs.mu.Lock()
+	defer bs.mu.Unlock()
+	b := bs.byKey[key]
+	if b == nil || b.turnAt[bs.self].IsZero() {
+		return 0
+	}
+	return time.Since(b.turnAt[bs.self])
 }
 
 func (bs *backlogSet) expire() {

@@ -356,6 +356,7 @@ func (s *search) visit(ctx context.Context, t *Topic, candidates []int, probing 
 	for i, c := range candidates {
 		leaders[i] = t.Leaders[c]
 	}
+	s.d.survey(ctx, t.Key, leaders)
 	first := s.d.backlogs.firstLeader(t.Key, leaders)
 	s.ask(ctx, Source{t.Key, leaders[first]}, t.Led[candidates[first]])
 	if probing && s.mayContinue(t) {

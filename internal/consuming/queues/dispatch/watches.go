@@ -30,6 +30,7 @@ const (
 type watchSet struct {
 	cfg       Config
 	pool      *fair.Pool
+	backlogs  *backlogSet
 	offerCall call.Call[offerRequest, offerResult]
 
 	mu    sync.Mutex // also guards the lists and their watches
@@ -71,6 +72,8 @@ type probeResult struct {
 	Led      int  `json:"led"`
 	Paused   bool `json:"paused,omitempty"`
 	Watching bool `json:"watching,omitempty"`
+	// SinceTurn is the time since the leader last served a receive. It is 0 if unknown, or without jobs.
+	SinceTurn time.Duration `json:"sinceTurn,omitempty"`
 }
 
 func (ws *watchSet) handleProbe(ctx context.Context, from topology.Ordinal, r probeRequest) (probeResult, error) {
@@ -79,7 +82,9 @@ func (ws *watchSet) handleProbe(ctx context.Context, from topology.Ordinal, r pr
 		return probeResult{}, err
 	}
 	result := probeResult{Ready: count.Ready, Led: count.Led, Paused: count.Paused}
-	if r.Watch && count.Ready == 0 {
+	if count.Ready > 0 {
+		result.SinceTurn = ws.backlogs.sinceOwnTurn(r.Key)
+	} else if r.Watch {
 		result.Watching = ws.add(from, r, count.Paused)
 	}
 	return result, nil
