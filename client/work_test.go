@@ -16,6 +16,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/skeinmq/skein/internal/base/integration"
 )
 
 // queueFake is a queue at feature level 6 behind a proxy. By default each receive delivers a job, and
@@ -85,6 +87,7 @@ func (f *queueFake) workOnce(t *testing.T, cfg Config, handler func(context.Cont
 func succeed(context.Context, *Job) error { return nil }
 
 func TestWorkOutlastsASlowTransfer(t *testing.T) {
+	integration.Test(t)
 	const requestTimeout = 2 * time.Second
 	f := &queueFake{intercept: func(w http.ResponseWriter, verb string, n int) bool {
 		switch {
@@ -126,6 +129,7 @@ func TestWorkGivesUpASilentTransfer(t *testing.T) {
 }
 
 func TestWorkRepeatsTheHandlersNack(t *testing.T) {
+	integration.Test(t)
 	for want, settle := range map[string]func(context.Context, *Job) error{
 		`"dead":true`:      func(ctx context.Context, j *Job) error { return j.DeadLetter(ctx, "corrupt") },
 		`"count":false`:    func(ctx context.Context, j *Job) error { return j.Postpone(ctx, NackOptions{}) },

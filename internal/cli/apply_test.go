@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/node/nodetest"
 )
 
@@ -267,6 +268,7 @@ func TestApplyResumesAfterAFailure(t *testing.T) {
 }
 
 func TestApplyWaitsThroughOutagesAndLostResponses(t *testing.T) {
+	integration.Test(t)
 	a := newApplyTest(t)
 	var seen sync.Map
 	a.broker.Inject(func(w http.ResponseWriter, r *http.Request) bool {

@@ -49,6 +49,7 @@ func equal(t *testing.T, what string, got, want []string) {
 }
 
 func TestProduceLines(t *testing.T) {
+	integration.Test(t)
 	t.Parallel()
 	b := startBroker(t)
 	for name, c := range map[string]struct {

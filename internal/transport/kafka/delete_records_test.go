@@ -3,6 +3,7 @@ package kafka_test
 import (
 	"testing"
 
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/node/nodetest"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -17,6 +18,7 @@ func deleteBefore(t *testing.T, cl *kgo.Client, topic string, offset int64) kmsg
 }
 
 func TestDeleteRecordsWithinABatch(t *testing.T) {
+	integration.Test(t)
 	t.Parallel()
 	dir := "--data-dir=" + t.TempDir()
 	b := nodetest.Start(t, dir)

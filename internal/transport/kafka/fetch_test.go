@@ -92,6 +92,7 @@ func withFetchVersion(version int16) kgo.Opt {
 }
 
 func TestFetchInEveryVersion(t *testing.T) {
+	integration.Test(t)
 	t.Parallel()
 	for _, budget := range []string{"64MiB", "4MiB"} {
 		b := nodetest.Start(t, "--read-memory-budget="+budget)

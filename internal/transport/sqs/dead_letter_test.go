@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/node/nodetest"
@@ -93,7 +94,10 @@ func testRedrivePolicyMayLeadBack(t *testing.T, b *broker) {
 	b.wantBodies("jobs", nil, "poison")
 }
 
-func TestRedriveAllowPolicy(t *testing.T) { inBothProtocols(t, testRedriveAllowPolicy) }
+func TestRedriveAllowPolicy(t *testing.T) {
+	integration.Test(t)
+	inBothProtocols(t, testRedriveAllowPolicy)
+}
 
 func testRedriveAllowPolicy(t *testing.T, b *broker) {
 	onlyJobs := `{"redrivePermission":"byQueue","sourceQueueArns":["` + arnPrefix + `jobs"]}`

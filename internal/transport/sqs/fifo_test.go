@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/transport/sqs/sqstest"
 )
 
@@ -56,6 +57,7 @@ func TestDeduplicationSpansThePartitionsOfAnOlderTopic(t *testing.T) {
 }
 
 func TestResponseIsFilledGroupByGroup(t *testing.T) {
+	integration.Test(t)
 	inBothProtocols(t, testResponseIsFilledGroupByGroup)
 }
 

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/skeinmq/skein/client"
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/node/nodetest"
 	"github.com/skeinmq/skein/internal/transport/sqs/sqstest"
@@ -53,7 +54,10 @@ func testMessagesArriveAsSent(t *testing.T, b *broker) {
 	}
 }
 
-func TestLargestMessage(t *testing.T) { inBothProtocols(t, testLargestMessage) }
+func TestLargestMessage(t *testing.T) {
+	integration.Test(t)
+	inBothProtocols(t, testLargestMessage)
+}
 
 func testLargestMessage(t *testing.T, b *broker) {
 	url := b.createQueue("jobs", nil)
@@ -65,7 +69,10 @@ func testLargestMessage(t *testing.T, b *broker) {
 	}
 }
 
-func TestVisibilityAndDeadLetters(t *testing.T) { inBothProtocols(t, testVisibilityAndDeadLetters) }
+func TestVisibilityAndDeadLetters(t *testing.T) {
+	integration.Test(t)
+	inBothProtocols(t, testVisibilityAndDeadLetters)
+}
 
 func testVisibilityAndDeadLetters(t *testing.T, b *broker) {
 	dead := b.createQueue("dead", nil)
@@ -281,7 +288,10 @@ func testErrorsNameCommonMistakes(t *testing.T, b *broker) {
 	}
 }
 
-func TestLateDeletesDelete(t *testing.T) { inBothProtocols(t, testLateDeletesDelete) }
+func TestLateDeletesDelete(t *testing.T) {
+	integration.Test(t)
+	inBothProtocols(t, testLateDeletesDelete)
+}
 
 func testLateDeletesDelete(t *testing.T, b *broker) {
 	b.createQueue("dead", nil)

@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/node/nodetest"
 	"github.com/skeinmq/skein/internal/transport/sqs/sqstest"
 )
@@ -23,7 +24,10 @@ func (b *broker) awaitMove(source, status string) (task sqstest.MoveTask) {
 	return task
 }
 
-func TestMoveTaskReturnsEachLetter(t *testing.T) { inBothProtocols(t, testMoveTaskReturnsEachLetter) }
+func TestMoveTaskReturnsEachLetter(t *testing.T) {
+	integration.Test(t)
+	inBothProtocols(t, testMoveTaskReturnsEachLetter)
+}
 
 func testMoveTaskReturnsEachLetter(t *testing.T, b *broker) {
 	b.failMessages("first.fifo", "dead.fifo", "a1 a2 a3")
@@ -53,7 +57,10 @@ func TestMoveTaskStopsAtARejectedFIFOMessage(t *testing.T) {
 	b.wantCounts("dead.fifo", "2 0 0")
 }
 
-func TestFailedMoveTaskLosesNothing(t *testing.T) { inBothProtocols(t, testFailedMoveTaskLosesNothing) }
+func TestFailedMoveTaskLosesNothing(t *testing.T) {
+	integration.Test(t)
+	inBothProtocols(t, testFailedMoveTaskLosesNothing)
+}
 
 func testFailedMoveTaskLosesNothing(t *testing.T, b *broker) {
 	b.createQueue("dead", nil)

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/transport/sqs/sqstest"
 )
@@ -112,6 +113,7 @@ func TestConcurrentCreationsAgree(t *testing.T) {
 }
 
 func TestDeletionEndsPollsAndStaysDeleted(t *testing.T) {
+	integration.Test(t)
 	inBothProtocols(t, testDeletionEndsPollsAndStaysDeleted)
 }
 

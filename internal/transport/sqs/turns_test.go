@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/node/nodetest"
 )
 
@@ -25,7 +26,10 @@ func testFailingMessageStopsNoOther(t *testing.T, b *broker) {
 	t.Errorf("saw %d of %d messages", len(seen), messages)
 }
 
-func TestTimeoutsKeepBatchesFull(t *testing.T) { inBothProtocols(t, testTimeoutsKeepBatchesFull) }
+func TestTimeoutsKeepBatchesFull(t *testing.T) {
+	integration.Test(t)
+	inBothProtocols(t, testTimeoutsKeepBatchesFull)
+}
 
 func testTimeoutsKeepBatchesFull(t *testing.T, b *broker) {
 	b.createQueue("dead", nil)

@@ -54,6 +54,7 @@ type slowPeerRun struct {
 }
 
 func TestOperationsBesideASlowPeer(t *testing.T) {
+	integration.Simulation(t)
 	nodetest.Bubble(t, func(t *testing.T) { runBesideSlowPeer(t, 3, 0) })
 }
 

@@ -6,11 +6,13 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/client"
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/node/nodetest"
 )
 
 // The old brokers keep some partitions, so no poll fails and makes the client read the broker list.
 func TestConsumerFindsAnAddedBroker(t *testing.T) {
+	integration.Simulation(t)
 	nodetest.Bubble(t, func(t *testing.T) {
 		h := start(t, 3)
 		h.partition = movedByFourthBroker

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/client"
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/cli"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/links/report"
@@ -114,6 +115,7 @@ func read(t *testing.T, server string, n int) (records []string) {
 }
 
 func TestMoveFromKafka(t *testing.T) {
+	integration.Test(t)
 	t.Parallel()
 	fake, err := kfake.NewCluster(kfake.NumBrokers(2))
 	must(t, err)

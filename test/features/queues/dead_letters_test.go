@@ -9,12 +9,14 @@ import (
 	"testing"
 
 	"github.com/skeinmq/skein/internal/apiclient"
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/node/nodetest"
 	"github.com/twmb/franz-go/pkg/kadm"
 )
 
 func TestDeadLetters(t *testing.T) {
+	integration.Simulation(t)
 	scenarios := map[string]func(*queue){
 		"list": listLetters, "retry and discard": retryAndDiscard, "jobs that die again": jobsThatDieAgain, "shared topic": sharedLetterTopic,
 		"forged": forgedLetter, "old marker": oldMarker, "deleted record": deletedOriginal, "recreated topics": recreatedTopics,

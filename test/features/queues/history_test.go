@@ -9,11 +9,13 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/client"
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/node/nodetest"
 )
 
 func TestHistory(t *testing.T) {
+	integration.Simulation(t)
 	onOneAndThree(t, func(t *testing.T, size int) {
 		nodetest.Bubble(t, func(t *testing.T) {
 			c := nodetest.StartCluster(t, size)

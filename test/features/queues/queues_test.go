@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/node/nodetest"
 )
@@ -34,8 +35,13 @@ var scenarios = map[string]func(*queue){
 	"delay headers": delayHeaders, "counts without a worker": countsWithoutAWorker, "redelivery markers": redeliveryMarkers,
 }
 
-func TestQueues(t *testing.T) {
-	onOneAndThree(t, func(t *testing.T, size int) { runScenarios(t, size, scenarios) })
+func TestQueuesOnOneBroker(t *testing.T) {
+	runScenarios(t, 1, scenarios)
+}
+
+func TestQueuesOnThreeBrokers(t *testing.T) {
+	integration.Simulation(t)
+	runScenarios(t, 3, scenarios)
 }
 
 func ack(q *queue) {

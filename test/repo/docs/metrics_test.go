@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/test/harness"
 )
 
@@ -29,6 +30,7 @@ type metric struct {
 // TestMetricsPage compares the table of docs/metrics.md with what a broker exposes after it has done a bit of
 // everything: metrics with labels show only then.
 func TestMetricsPage(t *testing.T) {
+	integration.Test(t)
 	host, links := harness.FreeHost(t), filepath.Join(t.TempDir(), "links.yaml")
 	if err := os.WriteFile(links, fmt.Appendf(nil, "links: [{name: a, servers: '%s:9092', topics: a}]", host), 0o600); err != nil {
 		t.Fatal(err)

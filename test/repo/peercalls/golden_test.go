@@ -11,11 +11,14 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/skeinmq/skein/internal/base/integration"
 )
 
 var update = flag.Bool("update", false, "rewrite the golden files")
 
 func TestPeerMessages(t *testing.T) {
+	integration.Test(t)
 	sources := load(t, filepath.Join("..", "..", ".."))
 	calls := findCalls(t, sources)
 	t.Run("golden", func(t *testing.T) { compare(t, sources, calls) })
