@@ -46,8 +46,10 @@ func redrivePolicy(target string) string {
 	return fmt.Sprintf(`{"deadLetterTargetArn":"arn:aws:sqs:us-east-1:000000000000:%s","maxReceiveCount":3}`, target)
 }
 
+// This uses the version that the manual recommends. kombu 5.7.0 raises an AttributeError when a new
+// connection fails, as one to a dying broker can.
 func TestCelerySurvivesBrokerKills(t *testing.T) {
-	python := installPython(t, "requirements.txt")
+	python := installPython(t, "requirements-celery-5.6.txt", "requirements.txt")
 	isolate(t, func(t *testing.T) {
 		c := startCluster(t)
 		python := trustCA(t, python, c.caFile)
