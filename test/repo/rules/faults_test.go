@@ -126,7 +126,7 @@ var faults = []fault{
 	{"O18", rpc, "x.req, x.missing.Has", "x.req, pages.All", "TestO18MessagesCarryOnlyWhatDiffers"},
 	{"O19", policy, "|| p.members.unwritable ||", "||", "TestO19UnwritableLeaderHandsOverAndReturns"},
 	{"O19", handover, "len(writable) >= topology.Majority(len(g.Replicas))", "len(writable) > 0", "TestO19NoHandOverWithoutAWritableMajority"},
-	{"O19", proposer, "if p.awaitsWritable(at) {", "if false {", "TestO19AttemptWaitsForAWritablePromise"},
+	{"O19", proposer, "if p.awaitsWritable(at) ||", "if false ||", "TestO19AttemptWaitsForAWritablePromise"},
 	{"O19", runnerAppend, "return ended", "return ended && failure == nil", "TestO19WriteWaitsForTheHandOver"},
 	{"O20", deriver, "Layout: e.Layout, End: end}", "Layout: e.Layout, End: max(end, e.End)}", "TestO20ReplicaCatchesUpAfterItsPeersLeft"},
 	{"O20", deriver, "if !ok {\n\t\t\treturn part, false", "if !ok {\n\t\t\tcontinue", "TestO20NothingIsTruncatedWithoutEvidence"},
