@@ -2,7 +2,7 @@ package main
 
 import "slices"
 
-// A headline run measures only the table that opens docs/performance.md.
+// A headline run measures what docs/performance.md publishes.
 const (
 	headlineDefaults = "-rounds=3 -warmup=20m"
 	headlineFaults   = 1 // rounds
@@ -20,23 +20,26 @@ func headlineRounds(w workload, rounds int) int {
 	return rounds
 }
 
-// headlineRows are the figures that a person who chooses a broker needs. They were chosen for their
-// use, not their outcome. Short rounds have too few samples for tail latencies.
-var headlineRows = []struct {
+type headlineRow struct {
 	workload string
 	metric   metric
 	title    string
-}{
-	{"100b", throughput, "Produce 100 B, zstd: thousand records/s"},
-	{"1k-none", throughput, "Produce 1 KiB, uncompressed: thousand records/s"},
-	{"job-1", throughput, "Work off jobs, 1 per receive: thousand jobs/s"},
-	{"job-100", throughput, "Work off jobs, 100 per receive: thousand jobs/s"},
-	{"100b", cpuPerMillion, "Produce 100 B, zstd: broker CPU µs per record"},
-	{"1k-none", cpuPerMillion, "Produce 1 KiB, uncompressed: broker CPU µs per record"},
-	{"drain", cpuPerMillion, "Read a backlog: broker CPU µs per record"},
-	{"e2e", deliveryMedian, "Producer to consumer at 500 records/s: median ms"},
-	{"kill", slowestDelivery, "Slowest delivery after SIGKILL of a broker: seconds"},
-	{"e2e", peakRSS, "Peak RSS of a broker at 500 records/s: MiB"},
+	inReadme bool // even if Skein does not lose
+}
+
+// headlineRows are the figures that a person who chooses a broker needs. They were chosen for their
+// use, not their outcome. Short rounds have too few samples for tail latencies.
+var headlineRows = []headlineRow{
+	{"100b", throughput, "Produce 100 B, zstd: thousand records/s", true},
+	{"1k-none", throughput, "Produce 1 KiB, uncompressed: thousand records/s", true},
+	{"job-1", throughput, "Work off jobs, 1 per receive: thousand jobs/s", true},
+	{"job-100", throughput, "Work off jobs, 100 per receive: thousand jobs/s", false},
+	{"100b", cpuPerMillion, "Produce 100 B, zstd: broker CPU µs per record", true},
+	{"1k-none", cpuPerMillion, "Produce 1 KiB, uncompressed: broker CPU µs per record", false},
+	{"drain", cpuPerMillion, "Read a backlog: broker CPU µs per record", false},
+	{"e2e", deliveryMedian, "Producer to consumer at 500 records/s: median ms", true},
+	{"kill", slowestDelivery, "Slowest delivery after SIGKILL of a broker: seconds", true},
+	{"e2e", peakRSS, "Peak RSS of a broker at 500 records/s: MiB", false},
 }
 
 var headlineSystems = []string{skeinDefault, skeinKafka, baseline, apacheKafka, kafkaFsync, jetStream}
@@ -53,12 +56,23 @@ func inHeadline(s system, w workload) bool {
 
 // headlineTable renders the headline rows in Markdown, followed by their marks and setup.
 func headlineTable(all results) string {
+	return renderHeadline(all, func(headlineRow, row) bool { return true }) + all.setupText()
+}
+
+// readmeTable renders the main rows of the headline table, and every row in which Skein loses.
+func readmeTable(all results) string {
+	return renderHeadline(all, func(h headlineRow, r row) bool {
+		return h.inReadme || slices.ContainsFunc(skeinSystems, r.loses)
+	})
+}
+
+func renderHeadline(all results, include func(headlineRow, row) bool) string {
 	g := newGrid(all, "Measure")
 	heading := ""
 	for _, h := range headlineRows {
 		rows := all.rows(h.metric)
 		i := slices.IndexFunc(rows, func(r row) bool { return r.workload.name == h.workload })
-		if i < 0 {
+		if i < 0 || !include(h, rows[i]) {
 			continue
 		}
 		better := "Lower is better"

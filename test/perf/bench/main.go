@@ -72,14 +72,14 @@ func runCommand() error {
 	flag.DurationVar(&cfg.Warmup, "warmup", 10*time.Minute, "maximum time to warm up Kafka")
 	flag.IntVar(&cfg.Backlog, "backlog", 400_000, "records to drain")
 	flag.BoolVar(&cfg.Smoke, "smoke", false, "test this tool with one very short round and no warm-up")
-	flag.BoolVar(&cfg.Headline, "headline", false, "run only the workloads and systems of the headline table, with the defaults "+headlineDefaults)
+	flag.BoolVar(&cfg.Headline, "headline", false, "measure the published comparison, including the libraries, with the defaults "+headlineDefaults)
 	flag.BoolVar(&cfg.Cloud, "cloud", false, fmt.Sprintf("run the cloud-* workloads, with %v added to each sync and %v to each round trip between brokers", cloudSync, cloudRoundTrip))
 	flag.IntVar(&cfg.Slowdown, "slowdown", 1, "with -cloud, multiply the delays and divide the rates by this `factor`, for a slow or busy machine")
 	flag.StringVar(&cfg.Skein, "skein", "", "Skein `binary` to measure (default: build this checkout)")
 	flag.StringVar(&cfg.Baseline, "baseline", "", "another Skein `binary` to compare with; its results are not published")
 	flag.StringVar(&cfg.Out, "out", "", "`directory` to add results and logs to, from which -headline resumes (default: a new one in the user cache)")
 	reportOnly := flag.Bool("report", false, "only report the results that are in -out")
-	update := flag.Bool("update", false, "also replace the headline, cloud or full table in docs/, if -out has all its results")
+	update := flag.Bool("update", false, "with -headline, also replace the tables in docs/performance.md and README.md")
 	flag.Parse()
 	if cfg.Headline { // parse again, so that the command line overrides its defaults
 		if err := flag.CommandLine.Parse(append(strings.Fields(headlineDefaults), os.Args[1:]...)); err != nil {
@@ -99,6 +99,8 @@ func runCommand() error {
 		return errors.New("-headline and -cloud are separate runs")
 	case *reportOnly && cfg.Out == "":
 		return errors.New("-report requires -out")
+	case *update && !cfg.Headline:
+		return errors.New("-update requires -headline; other results are not published")
 	case *update && cfg.Smoke:
 		return errors.New("-update cannot publish the results of -smoke")
 	case *reportOnly && cfg.isSubset():
@@ -136,6 +138,10 @@ func runCommand() error {
 	}
 	log.Printf("writing results and broker logs to %s", cfg.Out)
 	if cfg.Headline && !cfg.isSubset() {
+		err = measureLibraries(ctx, cfg)
+		if err != nil {
+			return err
+		}
 		cfg.Workloads = cfg.unfinishedWorkloads(earlier)
 		log.Printf("workloads left to measure: %v", cfg.Workloads)
 	}

@@ -8,31 +8,28 @@ import (
 	"strings"
 )
 
-const chartFile = "performance.svg"
-
 // A section is a group of table rows with one metric.
 type section struct {
-	metric  metric
-	title   string
-	charted bool
+	metric metric
+	title  string
 }
 
 var sections = []section{
-	{cpuPerMillion, "Broker CPU seconds per million records", true},
-	{throughput, "Thousand records per second", false},
-	{ackMedian, "Median acknowledgement time, ms", false},
-	{ackP99, "99th percentile of acknowledgement time, ms", false},
-	{ackP999, "99.9th percentile of acknowledgement time, ms", false},
-	{ackMax, "Maximum acknowledgement time, ms", false},
-	{deliveryMedian, "Median delivery time, ms", false},
-	{deliveryP99, "99th percentile of delivery time, ms", false},
-	{slowestAck, "Slowest acknowledgement, seconds", true},
-	{slowestDelivery, "Slowest delivery, seconds", true},
-	{lost, "Records lost in all rounds", false},
-	{duplicated, "Records stored twice in all rounds", false},
-	{redelivered, "Records delivered again", false},
-	{peakRSS, "Peak RSS of a broker, MiB", false},
-	{anonRSS, "RSS without mapped files, such as the executable, MiB", false},
+	{cpuPerMillion, "Broker CPU seconds per million records"},
+	{throughput, "Thousand records per second"},
+	{ackMedian, "Median acknowledgement time, ms"},
+	{ackP99, "99th percentile of acknowledgement time, ms"},
+	{ackP999, "99.9th percentile of acknowledgement time, ms"},
+	{ackMax, "Maximum acknowledgement time, ms"},
+	{deliveryMedian, "Median delivery time, ms"},
+	{deliveryP99, "99th percentile of delivery time, ms"},
+	{slowestAck, "Slowest acknowledgement, seconds"},
+	{slowestDelivery, "Slowest delivery, seconds"},
+	{lost, "Records lost in all rounds"},
+	{duplicated, "Records stored twice in all rounds"},
+	{redelivered, "Records delivered again"},
+	{peakRSS, "Peak RSS of a broker, MiB"},
+	{anonRSS, "RSS without mapped files, such as the executable, MiB"},
 }
 
 var (
@@ -157,20 +154,26 @@ func (g *grid) row(title string, r row) {
 	g.line(title, func(s system) string { return r.text(s.name) })
 }
 
-// finish returns the table, followed by its marks and the setup of its runs.
+// finish returns the table, followed by the meaning of its marks.
 func (g *grid) finish() string {
 	for _, m := range marks {
 		if strings.Contains(g.text.String(), m.symbol) {
 			fmt.Fprintf(&g.text, "\n%s %s\n", m.symbol, m.meaning)
 		}
 	}
-	fmt.Fprintf(&g.text, "\n%s\nVersions: %s.\n",
-		strings.Join(g.all.distinct(func(r result) string { return r.Setup.Description }), "\n"),
-		strings.Join(g.all.distinct(func(r result) string { return r.Version }), ", "))
-	if runs := g.all.distinct(func(r result) string { return r.Setup.Started }); len(runs) > 1 {
-		fmt.Fprintf(&g.text, "The table combines %d runs.\n", len(runs))
-	}
 	return g.text.String()
+}
+
+// setupText describes the runs that the results come from.
+func (all results) setupText() string {
+	text := fmt.Sprintf("\n%s\nVersions: %s.\n",
+		strings.Join(all.distinct(func(r result) string { return r.Setup.Description }), "\n"),
+		strings.Join(all.distinct(func(r result) string { return r.Version }), ", "))
+	runs := all.distinct(func(r result) string { return r.Setup.Started })
+	if len(runs) > 1 {
+		text += fmt.Sprintf("The table combines %d runs.\n", len(runs))
+	}
+	return text
 }
 
 // table renders all results in Markdown.
@@ -184,7 +187,7 @@ func table(all results) string {
 			g.row(r.workload.title, r)
 		}
 	}
-	return g.finish()
+	return g.finish() + all.setupText()
 }
 
 // ratios divides Skein's figures by those of the other systems, and by its own with a smaller load.
@@ -212,8 +215,7 @@ func ratios(all results) string {
 	return b.String()
 }
 
-// writeReport prints the results in cfg.Out and saves their chart there. With update, it also
-// publishes them in the documentation.
+// writeReport prints the results in cfg.Out. With update, it also publishes them in the documentation.
 func writeReport(cfg config, update bool) error {
 	all, err := readResults(cfg.Out)
 	if err != nil {
@@ -223,8 +225,12 @@ func writeReport(cfg config, update bool) error {
 	if cfg.Headline {
 		fmt.Print("\n", headlineTable(all))
 	}
-	if err := os.WriteFile(filepath.Join(cfg.Out, chartFile), chart(all), 0o644); err != nil || !update {
-		return err
+	if !update {
+		return nil
 	}
-	return cfg.publication().publish(all, filepath.Join(repository, "docs"))
+	libraries, err := os.ReadFile(filepath.Join(cfg.Out, librariesFile))
+	if err != nil {
+		return fmt.Errorf("cannot update the docs without a complete -headline run: %w", err)
+	}
+	return publish(all, string(libraries), repository)
 }

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"encoding/xml"
 	"os"
 	"path/filepath"
 	"strings"
@@ -44,10 +43,6 @@ func TestReport(t *testing.T) {
 		"| SIGKILL | 7 ▼ ✗ | 0 |\n",
 		"▼ Skein loses")
 	requireText(t, ratios(example), "2.000 of kafka", "1.500 of kafka", "1.200 of drain")
-	requireText(t, string(chart(example)), "width='190' height='14' class='skein'", "width='95' height='14' class='peer'")
-	if err := xml.Unmarshal(chart(example), new(struct{})); err != nil {
-		t.Error(err)
-	}
 }
 
 func TestLaterRunReplacesItsCells(t *testing.T) {

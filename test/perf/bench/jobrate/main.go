@@ -15,7 +15,6 @@ import (
 	"log"
 	"os"
 	"os/signal"
-	"path/filepath"
 	"slices"
 	"strings"
 	"syscall"
@@ -27,7 +26,7 @@ const repository = "../../.."
 
 const roundTimeout = 2 * time.Minute
 
-var errBusy = errors.New("-update needs an idle machine")
+var errBusy = errors.New("the machine is not idle")
 
 // A load is run by a peer and by each of Skein's clients for the same language.
 type load struct {
@@ -59,7 +58,7 @@ func run() error {
 	only := flag.String("only", "", "measure only `jobs` or streams")
 	records := flag.Int("records", 150_000, "records in the shorter backlog of a stream")
 	smoke := flag.Bool("smoke", false, "test this tool with one very short round")
-	update := flag.Bool("update", false, "also write the tables to docs/performance.md; the machine must be idle")
+	requireIdle := flag.Bool("require-idle", false, "fail if the machine is busy before a load")
 	flag.Parse()
 	switch {
 	case flag.NArg() > 0:
@@ -70,10 +69,6 @@ func run() error {
 		return errors.New("-records must be greater than 0")
 	case !slices.Contains([]string{"", "jobs", "streams"}, *only):
 		return fmt.Errorf("invalid -only %q: must be jobs or streams", *only)
-	case *update && *only != "":
-		return errors.New("-update cannot publish the results of -only")
-	case *update && *smoke:
-		return errors.New("-update cannot publish the results of -smoke")
 	case *smoke:
 		*rounds = 1
 		*records = 1000
@@ -95,7 +90,7 @@ func run() error {
 	if *only != "streams" {
 		var rows []row
 		for _, l := range loads {
-			if *update && !isIdle() {
+			if *requireIdle && !isIdle() {
 				return errBusy
 			}
 			measured, err := b.compare(ctx, l, *rounds)
@@ -107,7 +102,7 @@ func run() error {
 		tables = append(tables, table(rows))
 	}
 	if *only != "jobs" {
-		if *update && !isIdle() {
+		if *requireIdle && !isIdle() {
 			return errBusy
 		}
 		rows, err := b.compareStreams(ctx, *records, *rounds)
@@ -116,12 +111,8 @@ func run() error {
 		}
 		tables = append(tables, streamTable(rows))
 	}
-	report := fmt.Sprintf("%s\nMedians of %d rounds. Hardware: %s.\nVersions: %s.\n", strings.Join(tables, "\n"), *rounds, hardware(), b.versions)
-	fmt.Print(report)
-	if !*update {
-		return nil
-	}
-	return publish(filepath.Join(repository, "docs", "performance.md"), report)
+	fmt.Printf("%s\nMedians of %d rounds. Hardware: %s.\nVersions: %s.\n", strings.Join(tables, "\n"), *rounds, hardware(), b.versions)
+	return nil
 }
 
 // compare runs a load with each library in turn. The peer's row is the first.

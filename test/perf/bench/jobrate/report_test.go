@@ -1,13 +1,11 @@
 package main
 
 import (
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 )
 
-func TestPublishedTable(t *testing.T) {
+func TestTableComparesWithThePeer(t *testing.T) {
 	at := func(rate float64) round { return round{[2]phase{{rate, 10}, {50, 20}}, 30} }
 	report := table([]row{
 		{loads[0], "BullMQ", redis, []round{at(90), at(110)}},
@@ -15,25 +13,6 @@ func TestPublishedTable(t *testing.T) {
 	})
 	if want := "| skeinmq | 1 broker | 250 (2.50×) | 10 | 50 (1.00×) | 20 | 30 |\n"; !strings.HasSuffix(report, want) {
 		t.Errorf("%q is missing from:\n%s", want, report)
-	}
-
-	page, err := os.ReadFile("../../../../docs/performance.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	file := filepath.Join(t.TempDir(), "performance.md")
-	if err := os.WriteFile(file, page, 0o644); err != nil {
-		t.Fatal(err)
-	}
-	for range 2 {
-		if err := publish(file, report); err != nil {
-			t.Fatal(err)
-		}
-	}
-	updated, _ := os.ReadFile(file)
-	keepsSections := strings.Count(string(updated), "\n## ") == strings.Count(string(page), "\n## ")
-	if strings.Count(string(updated), report) != 1 || !keepsSections {
-		t.Errorf("the page is now:\n%s", updated)
 	}
 }
 
