@@ -111,6 +111,20 @@ func TestPeersAcceptOnlyBrokerCertificates(t *testing.T) {
 	}
 }
 
+// A peer that is killed during the handshake looks like one that rejects TLS by closing.
+func TestClosedHandshakeNamesBothCauses(t *testing.T) {
+	ln := must(net.Listen("tcp", "127.0.0.1:0"))
+	defer ln.Close()
+	local := must(net.Dial("tcp", ln.Addr().String()))
+	must(ln.Accept()).Close()
+
+	e := Endpoint{Source: newSource(t, peerName)}
+	_, err := e.Client(t.Context(), local)
+	if !errors.Is(err, ErrPlaintext) || !strings.Contains(err.Error(), "or it stopped during the handshake") {
+		t.Errorf("Client = %v, want both causes", err)
+	}
+}
+
 // Helm issues certificates from "now", by a clock that may be ahead of the brokers'.
 func TestIssuerWhoseClockIsAhead(t *testing.T) {
 	issue := func(ahead time.Duration) (authority, own Pair) {

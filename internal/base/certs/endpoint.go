@@ -46,8 +46,11 @@ func (e Endpoint) Client(ctx context.Context, nc net.Conn) (*Conn, error) {
 	c.handshake.Do(func() { c.err = session.HandshakeContext(ctx) })
 	if err := c.err; err != nil {
 		_ = nc.Close()
-		if errors.As(err, new(tls.RecordHeaderError)) || errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) {
+		if errors.As(err, new(tls.RecordHeaderError)) {
 			return nil, fmt.Errorf("%w: %w", ErrPlaintext, err)
+		}
+		if errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) {
+			return nil, fmt.Errorf("%w, or it stopped during the handshake: %w", ErrPlaintext, err)
 		}
 		return nil, err
 	}
