@@ -62,9 +62,14 @@ func TestDiskIsWritableAfterAQuietPeriod(t *testing.T) {
 // P1: the followers commit without the leader's disk, even if it hangs while creating a segment.
 func TestP1LeaderDiskHangs(t *testing.T) {
 	nodes, _ := startLed(t)
-	nodes[0].mustWrite(t, 1, 0)
-	for _, n := range nodes { // a lagging follower is served from disk
-		eventually(t, "all have that", func() bool { return n.store.Info(testLog(0)).End == 1 })
+	nodes[0].mustStore(t)
+	// The leader serves a follower from disk if it takes it to be lagging. The follower's own store
+	// does not show that: its reply to Begin may still be on the way, and restarts the session.
+	for i := range 2 {
+		eventually(t, "the follower has confirmed the record", func() bool {
+			f := nodes[0].Status()[0].Followers[i]
+			return f.InSync && f.Lag == 0
+		})
 	}
 	hangs, goOn := make(chan struct{}), make(chan struct{})
 	hang, end := sync.OnceFunc(func() { close(hangs) }), sync.OnceFunc(func() { close(goOn) })
@@ -86,7 +91,7 @@ func TestP1LeaderDiskHangs(t *testing.T) {
 	late := time.AfterFunc(15*time.Second, end) // else a Runner that waits for the disk would never give up
 	defer late.Stop()
 	if a := nodes[0].write(t, 1, 1)[0]; a.Err != nil {
-		t.Errorf("two of three have it, and it is not acknowledged: %v", a.Err)
+		t.Errorf("two of three have it, and it is not acknowledged: %v; followers: %+v", a.Err, nodes[0].Status()[0].Followers)
 	}
 	if nodes[0].DiskWait() == 0 {
 		t.Error("the hanging write is not reported")
