@@ -124,7 +124,8 @@ func (m *Monitor) Probed(now time.Time, took time.Duration) (pause time.Duration
 	pause = m.limits.timeout / 4
 	began := now.Add(-took)
 	spansPause := began.Before(m.awake) || now.Sub(m.now) > m.limits.timeout
-	if !spansPause && took >= max(m.limits.slowSync, outlierRatio*m.peerSync) {
+	hung := took >= m.limits.stall // measureDisk counted that when it began, which may be long ago
+	if !spansPause && !hung && took >= max(m.limits.slowSync, outlierRatio*m.peerSync) {
 		// A probe stands for the time until the next one.
 		m.limits.count(&m.disk, began, countable(took+pause, m.limits.stall))
 	}

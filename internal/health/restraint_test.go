@@ -174,3 +174,23 @@ func TestO22VitalsOfRelease050(t *testing.T) {
 		}
 	}
 }
+
+// A probe that joins a hang ends with it. Counted then, it would leave a share that excuses the next
+// broker's fault for ten minutes.
+func TestO22EndedHangExcusesNoOtherDisk(t *testing.T) {
+	c := newCluster(3)
+	c.readSince[2] = c.now
+	c.run(time.Second)
+	c.hungSince[2] = c.now
+	c.run(15 * time.Second)
+	c.monitors[2].Probed(c.now, 15*time.Second)
+	clear(c.readSince[:])
+	clear(c.hungSince[:])
+	c.run(3 * time.Second)
+
+	c.sync[0] = 600 * time.Millisecond
+	c.run(8 * time.Second)
+	if cause := c.verdictOn(0); cause != topology.CauseDiskSlow {
+		t.Errorf("the verdict is %q", cause)
+	}
+}
