@@ -29,7 +29,7 @@ func BenchmarkLeaderGroupCommit(b *testing.B) {
 	for i := range uint64(2) {
 		peer := topology.Ordinal(i + 1)
 		core.Step(now, Connected{Peer: peer, Conn: i + 1, Dialed: true})
-		core.Step(now, &Received{Conn: i + 1, Msg: &wire.Ends{Gen: g.ID(), Session: core.gens.sorted[0].lead.followers[i].session, Disk: c.brokers[peer].disk}})
+		core.Step(now, &Received{Conn: i + 1, Msg: &wire.Ends{Gen: g.ID(), Disk: c.brokers[peer].disk}})
 	}
 	batches := make([]*data.Append, 4)
 	for i := range batches {

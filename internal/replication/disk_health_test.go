@@ -64,7 +64,7 @@ func TestP1LeaderDiskHangs(t *testing.T) {
 	nodes, _ := startLed(t)
 	nodes[0].mustStore(t)
 	// The leader serves a follower from disk if it takes it to be lagging. The follower's own store
-	// does not show that: its reply to Begin may still be on the way, and restarts the session.
+	// does not show that.
 	for i := range 2 {
 		eventually(t, "the follower has confirmed the record", func() bool {
 			f := nodes[0].Status()[0].Followers[i]

@@ -148,13 +148,12 @@ func TestO12LeaderChecksTheDisk(t *testing.T) {
 	b.step(Connected{Peer: 1, Conn: conn + 100, Dialed: true})
 	o := c.append(0, 1, 0)
 	c.brokers[0].busy()
-	f := b.core.gens.sorted[0].lead.followers[0]
 	b.step(&Received{Conn: conn + 100, Msg: &wire.Ends{
-		Gen: b.core.gens.sorted[0].id, Session: f.session, Disk: uuid.UUID{0xee}, Logs: []wire.SpanEnd{{Log: testLog(0), End: 1}},
+		Gen: b.core.gens.sorted[0].id, Disk: uuid.UUID{0xee}, Logs: []wire.SpanEnd{{Log: testLog(0), End: 1}},
 	}})
 	o.open(t)
 	b.step(&Received{Conn: conn + 100, Msg: &wire.Ends{
-		Gen: b.core.gens.sorted[0].id, Session: f.session, Disk: c.brokers[1].disk, Logs: []wire.SpanEnd{{Log: testLog(0), End: 1}},
+		Gen: b.core.gens.sorted[0].id, Disk: c.brokers[1].disk, Logs: []wire.SpanEnd{{Log: testLog(0), End: 1}},
 	}})
 	o.ok(t)
 }

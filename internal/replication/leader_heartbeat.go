@@ -100,14 +100,14 @@ func (ld *leader) mayBeOpening(since time.Time) bool {
 }
 
 // announceOpening sends Begin for a generation that this broker is still opening, so that followers
-// do not report it as silent. Their responses match no session and are ignored.
+// do not report it as silent. Responses are ignored until it is open.
 func (ld *leader) announceOpening(o Opened) {
 	if o.Gen.Leader != ld.cfg.Self || o.Gen.Run != ld.cfg.Incarnation || !ld.mayBeOpening(o.requested) {
 		return
 	}
 	for _, r := range o.Gen.Replicas[1:] {
 		if cn := ld.conns.latest(r.Ordinal, true); cn != nil {
-			ld.step.send(cn, &wire.Begin{Gen: o.Gen.ID(), Incarnation: ld.cfg.Incarnation, Session: ld.step.nextID()})
+			ld.step.send(cn, &wire.Begin{Gen: o.Gen.ID(), Incarnation: ld.cfg.Incarnation})
 		}
 	}
 }

@@ -21,8 +21,7 @@ type followerSession struct {
 	disk    uuid.UUID
 
 	conn          *conn
-	session       uint64    // of the latest Begin
-	begun         time.Time // when that was sent
+	begun         time.Time // when the latest Begin was sent
 	synced        bool
 	rejection     wire.Reason         // why the follower last declined to take part
 	full          bool                // its disk has no space for produce requests
@@ -154,9 +153,8 @@ func (ld *leader) sessionOf(id topology.GenerationID, cn *conn) *followerSession
 }
 
 func (ld *leader) beginSession(f *followerSession) {
-	f.session = ld.step.nextID()
 	f.begun = ld.step.now
-	ld.step.send(f.conn, &wire.Begin{Gen: f.g.id, Incarnation: ld.cfg.Incarnation, Session: f.session})
+	ld.step.send(f.conn, &wire.Begin{Gen: f.g.id, Incarnation: ld.cfg.Incarnation})
 }
 
 func (ld *leader) endSession(f *followerSession) {
@@ -176,8 +174,11 @@ func (ld *leader) endSession(f *followerSession) {
 	f.reading = nil
 }
 
+// handleEnds starts a session with the first Ends, whichever Begin it responds to. Outdated ends only
+// cause duplicates. Waiting for the response to the latest Begin would never succeed on a connection
+// whose round trip exceeds the heartbeat interval.
 func (ld *leader) handleEnds(f *followerSession, m *wire.Ends) {
-	if m.Session != f.session && (m.Session != 0 || f.synced) {
+	if f.synced {
 		return
 	}
 	f.heard = ld.step.now

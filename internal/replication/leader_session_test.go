@@ -3,6 +3,8 @@ package replication
 import (
 	"testing"
 	"time"
+
+	"github.com/skeinmq/skein/internal/replication/wire"
 )
 
 // P13: a follower that always has messages in flight keeps up; one that stops acknowledging does not.
@@ -43,5 +45,50 @@ func TestP13NewSessionMustCatchUpFirst(t *testing.T) {
 	c.disconnect(leader, c.brokers[2])
 	if leader.core.leader.keepsUp(f, c.now) || !f.lag.caughtUp.IsZero() {
 		t.Error("a follower's state outlasts its session")
+	}
+}
+
+// P2: the leader repeats Begin with each heartbeat, and a busy link takes longer than that to respond.
+func TestP2SessionStartsOverASlowLink(t *testing.T) {
+	c := newCluster(t, 3)
+	c.connectAll()
+	g := c.generation(1, 0)
+	for _, b := range c.brokers[1:] {
+		b.step(Opened{Gen: g})
+	}
+	c.run() // the leader drops their unasked Ends, because it has not opened the generation
+	leader := c.brokers[0]
+	leader.step(Opened{Gen: g})
+	for leader.busy() {
+	}
+
+	o := c.append(0, 1, 0)
+	for range 6 { // each message takes one heartbeat interval
+		due := len(c.queue)
+		c.now = c.now.Add(leader.core.cfg.Heartbeat)
+		leader.step(Tick{})
+		for range due {
+			c.deliver(0)
+		}
+		for _, b := range c.brokers {
+			b.busy()
+		}
+	}
+	o.ok(t)
+}
+
+// P2: a second response to Begin is older than the acknowledgements that may have followed the first.
+func TestP2RepeatedEndsRestartNoSession(t *testing.T) {
+	c := three(t)
+	o := c.append(0, 1, 0)
+	c.run()
+	o.ok(t)
+
+	leader := c.brokers[0]
+	g := leader.core.gens.sorted[0]
+	f := g.lead.followers[0]
+	leader.step(&Received{Conn: f.conn.id, Msg: &wire.Ends{Gen: g.id, Disk: f.disk}})
+	if !f.inSync() {
+		t.Error("the follower is taken to be lagging")
 	}
 }

@@ -76,7 +76,7 @@ func (r Reason) String() string {
 type Begin struct {
 	Gen         topology.GenerationID
 	Incarnation uuid.UUID
-	Session     uint64 // echoed in Ends
+	Session     uint64 // echoed in Ends, for leaders up to release 0.5.0
 }
 
 // Ends reports the durable ends of a follower's non-empty spans. A follower also sends it unasked,
