@@ -132,6 +132,12 @@ func (c *capacity) hasEnoughReturns() bool {
 	return fillsResponse || c.returnRoom() <= 0
 }
 
+// displacesEarlierReturn reports whether e holds a scarce entry, while a job that fell due before it is
+// still parked.
+func (c *capacity) displacesEarlierReturn(e *entry) bool {
+	return c.jobs.entries.parked.nextDueOf(returning) < e.Due && c.returnRoom() < MaxPage
+}
+
 // markRoom returns how many more marks the queue may add.
 func (c *capacity) markRoom() int { return c.m.cfg.Outcomes.room(c.jobs.Definition, c.outcomeShare) }
 

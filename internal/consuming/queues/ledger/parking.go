@@ -103,7 +103,8 @@ func (q *Queue) unparkDue(want int) {
 // times, and so their order. Jobs that fail again and again would otherwise leave no entry to any other.
 func (q *Queue) deferReturns() {
 	for _, e := range slices.Backward(q.entries.newlyReturned) {
-		if !q.m.mayPark() || !q.capacity.hasEnoughReturns() {
+		isSurplus := q.capacity.hasEnoughReturns() || q.capacity.displacesEarlierReturn(e)
+		if !q.m.mayPark() || !isSurplus {
 			break
 		}
 		staysActive := e.Batch != 0 || e.blocked || q.isSpent(e)

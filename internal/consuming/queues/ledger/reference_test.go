@@ -64,7 +64,11 @@ type reference struct {
 // Every job has the state that the model expects, and a runnable one gets its turn (Q3).
 func TestReferenceModel(t *testing.T) {
 	integration.Simulation(t)
+	list := []int{1878} // with full memory, jobs that had just failed overtook the parked ones
 	for seed := range *seeds {
+		list = append(list, seed)
+	}
+	for _, seed := range list {
 		config := referenceConfig{
 			mode:   []string{"plain", "ordered", "capped"}[seed%3],
 			memory: []string{"ample", "low", "full"}[seed/3%3],
