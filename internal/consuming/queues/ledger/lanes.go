@@ -65,11 +65,13 @@ func (q *Queue) unblockLanes() {
 	}
 }
 
-// departures counts the unfinished jobs that have left their lanes, before and after a record.
+// departures counts the unfinished jobs that have left their lanes, and the key chains that have ended,
+// before and after a record.
 //
 // A replay takes the jobs below a lane's head to be finished unless they have entries. If the record of
-// a departure were lost (P4), that would skip jobs. A gap in this count reveals the loss, and the queue
-// then scans again from its first head.
+// a departure were lost (P4), that would skip jobs. So would the head of an ended chain, which has not
+// counted the later records of its key. A gap in this count reveals the loss, and the queue then scans
+// again from its first head.
 type departures struct {
 	Before int64 `json:"before"`
 	After  int64 `json:"after"`

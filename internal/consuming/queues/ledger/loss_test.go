@@ -83,3 +83,35 @@ func TestQ1NoLossSkipsAJob(t *testing.T) {
 		}
 	}
 }
+
+// The scan gives a canceled job no entry, so none replaces the head whose removal was lost.
+func TestQ1LostEndOfAChainSkipsNoJob(t *testing.T) {
+	const key = 1
+	w := newWorld(t, `{"ordering":"key","maxDeliveries":0}`)
+	w.produce(key, 0)
+	first := w.lease(w.prepare(1, MaxPage), false)
+	w.settle(first[0], core.VerdictAck)
+	w.write()
+	w.log = w.log[:len(w.log)-1]
+
+	w.produce(key, 0)
+	w.check(w.cancel(1) == nil, "the job cannot be canceled")
+	w.prepare(1, MaxPage)
+	w.failover()
+
+	w.produce(key, 0)
+	w.prepare(10, MaxPage)
+	w.failover() // the head must now find its successors by their number
+
+	var delivered []topology.Offset
+	for range w.records {
+		w.advance(time.Minute)
+		for _, d := range w.lease(w.prepare(10, MaxPage), false) {
+			delivered = append(delivered, d.Offset)
+			w.settle(d, core.VerdictAck)
+		}
+	}
+	if !slices.Equal(delivered, []topology.Offset{0, 2}) {
+		t.Errorf("delivered %v, want 0 again and then 2", delivered)
+	}
+}

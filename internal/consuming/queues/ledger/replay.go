@@ -61,7 +61,7 @@ func (m *Machine) Apply(encoded []byte) error {
 		q = m.install(r.Definition, &r.State, parked)
 	case q == nil: // the log starts just before a snapshot
 		return nil
-	case r.Departures.Before > q.departures.After: // records were lost in which jobs left their lanes or formed batches
+	case r.Departures.Before > q.departures.After: // records were lost in which chains ended, or jobs left lanes or formed batches
 		r.Next = min(q.firstHead(), r.From)
 		q.replay.rewound = true
 		q.replay.load(&r.State)

@@ -355,6 +355,7 @@ func (q *Queue) passKey(e *entry) {
 	key, behind, successors := e.Key, e.Behind, e.successors
 	if behind == 0 {
 		q.chains.setCanceled(e.Key, 0)
+		q.departures.After++
 	}
 	q.chains.remove(e)
 	e.Key, e.Behind = 0, 0
