@@ -183,6 +183,7 @@ func TestO22IntermittentHangSeeds(t *testing.T) {
 	for _, hang := range []time.Duration{3 * time.Second, 4 * time.Second} {
 		runSeeds(t, 1, quietCluster(3, func(s *Sim) {
 			sick := s.leaderOf(token.Min)
+			s.write(token.Min, time.Second) // the followers learn the topic
 			settled := s.now + 30*time.Second
 			for range 6 {
 				sick.impair(topology.CauseDiskStalled, hang)
