@@ -119,6 +119,13 @@ func (s *State) Topics() []string {
 	return slices.Sorted(maps.Keys(s.topics))
 }
 
+// HasTopics reports whether Topics would list any, without allocating.
+func (s *State) HasTopics() bool {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	return len(s.topics) > 0
+}
+
 // TopicEnds are the newest ends of a topic by partition, Unknown where there is none yet.
 func (s *State) TopicEnds(name string) ([]int64, bool) {
 	s.mu.RLock()

@@ -36,3 +36,17 @@ func TestDeletedOffsetsLeaveTheStatus(t *testing.T) {
 		}
 	}
 }
+
+// The ends are exported as metrics, which must not outlast the broker's last group.
+func TestTopicEndsFollowTheLastGroup(t *testing.T) {
+	r := newRing(t, 3)
+	r.stands = []Standing{{Group: "g", Topic: "t", Partitions: 3, End: 9, Committed: r.now.UnixMilli()}}
+	r.pass(1, nil)
+	r.stands = nil
+	r.pass(12, nil)
+	for _, b := range r.brokers {
+		if topics := b.Topics(); len(topics) > 0 {
+			t.Errorf("broker %d keeps the ends of %v", b.self, topics)
+		}
+	}
+}

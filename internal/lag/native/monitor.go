@@ -213,7 +213,11 @@ func (m *Monitor) look(ctx context.Context) error {
 func (m *Monitor) forget() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if len(m.heard) == 0 || m.cfg.Settled != nil && !m.cfg.Settled() {
+	// The ends of a topic outlast its last group, until a later observation drops them.
+	if len(m.heard) == 0 && !m.state.HasTopics() {
+		return
+	}
+	if m.cfg.Settled != nil && !m.cfg.Settled() {
 		return
 	}
 	m.state.Observe(lag.RoundEnd{})

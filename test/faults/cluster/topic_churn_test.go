@@ -45,10 +45,7 @@ func TestDeletedTopicsLeaveNothing(t *testing.T) {
 		b.Must(t, 204, "DELETE", admin, "/v1/topics/churn", "")
 	}
 	for _, b := range c.Live() {
-		harness.Eventually(t, timeout, b.Host+" has only internal logs, and no series of the groups", func() bool {
-			dirs, err := os.ReadDir(filepath.Join(b.Dir, "data", "logs"))
-			return err == nil && len(dirs) <= 3 && !strings.Contains(b.Must(t, 200, "GET", harness.MetricsPort, "/metrics", "").Body, "churn")
-		})
+		awaitNoLeftovers(t, b, timeout)
 	}
 	c.Broker(0).CreateTopic(t, "churn", 1, "")
 	c.Broker(0).MustProduce(t, "churn", "k", "1")
@@ -114,4 +111,28 @@ func nameBeside(topic string) string {
 			return name
 		}
 	}
+}
+
+// awaitNoLeftovers waits until a broker has only internal logs, and no series of the churned groups.
+func awaitNoLeftovers(t *testing.T, b *harness.Broker, timeout time.Duration) {
+	t.Helper()
+	var left []string
+	defer func() {
+		if len(left) > 0 {
+			t.Logf("left over: %q", left)
+		}
+	}()
+	harness.Eventually(t, timeout, b.Host+" has no leftovers", func() bool {
+		left = nil
+		dirs, err := os.ReadDir(filepath.Join(b.Dir, "data", "logs"))
+		if err != nil || len(dirs) > 3 {
+			left = append(left, fmt.Sprint(dirs, err))
+		}
+		for line := range strings.Lines(b.Must(t, 200, "GET", harness.MetricsPort, "/metrics", "").Body) {
+			if strings.Contains(line, "churn") {
+				left = append(left, line)
+			}
+		}
+		return len(left) == 0
+	})
 }
