@@ -50,7 +50,7 @@ func Start(t testing.TB, flags ...string) *Broker {
 func StartWithStore(t testing.TB, store objectstore.Store, flags ...string) *Broker {
 	t.Helper()
 	b := &Broker{t: t}
-	b.launch(node.Config{ObjectStore: store}, append([]string{
+	b.launch(node.Config{ObjectStore: store, ReserveFS: hostFS{}}, append([]string{
 		"--brokers=127.0.0.1", "--ordinal=0", "--data-dir=" + t.TempDir(),
 		"--client-port=0", "--producer-port=0", "--consumer-port=0", "--metrics-port=0",
 		"--producer-binary-port=0", "--gossip-port=0", "--gossip-data-port=0", "--kafka-port=0",

@@ -62,15 +62,25 @@ func (m *Machine) measureLogs() (bytes int64) {
 	return bytes
 }
 
+// hostFS reports the host's free space as at least half of the disk, so that a broker's warnings about
+// low space do not depend on what else the host stores.
+type hostFS struct{ vfs.OS }
+
+func (h hostFS) Space(dir string) (vfs.Space, error) {
+	space, err := h.OS.Space(dir)
+	space.Total = min(space.Total, 2*space.Free)
+	return space, err
+}
+
 type limitedFS struct {
-	vfs.OS
+	hostFS
 	machine *Machine
 }
 
 func (l limitedFS) Space(dir string) (vfs.Space, error) {
 	capacity := l.machine.capacity.Load()
 	if capacity == 0 {
-		return l.OS.Space(dir)
+		return l.hostFS.Space(dir)
 	}
 	return vfs.Space{Total: capacity, Free: max(0, capacity-l.machine.usedBytes(time.Second))}, nil
 }
