@@ -125,6 +125,26 @@ func TestO22OutlierIsImpairedUntilItRecovers(t *testing.T) {
 	}
 }
 
+func TestO22WorseLinkImpairsOnlyASuspect(t *testing.T) {
+	for betterLink, want := range map[time.Duration]bool{0: false, 200 * time.Millisecond: true} {
+		c := newCluster(3)
+		for range 30 {
+			c.monitors[0].Pinged(c.now, 1, 500*time.Millisecond)
+			c.monitors[2].Pinged(c.now, 1, betterLink)
+			c.run(time.Second)
+		}
+		if !want {
+			c.expectHealthy(t)
+			continue
+		}
+		for _, m := range c.monitors {
+			if a := m.Assess(); len(a.Impaired) != 1 || a.Impaired[1].Cause != topology.CauseNetwork {
+				t.Errorf("broker %d concludes %+v", m.self, a)
+			}
+		}
+	}
+}
+
 func TestO22SharedSlownessImpairsNoBroker(t *testing.T) {
 	for cause, slowDown := range slowdowns {
 		t.Run(string(cause), func(t *testing.T) {

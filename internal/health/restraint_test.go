@@ -194,3 +194,22 @@ func TestO22EndedHangExcusesNoOtherDisk(t *testing.T) {
 		t.Errorf("the verdict is %q", cause)
 	}
 }
+
+func TestO22LateReportIsNoRelapse(t *testing.T) {
+	c := newCluster(3)
+	m := c.monitors[0]
+	for second := range 20 {
+		c.now = c.now.Add(time.Second)
+		m.Pinged(c.now, 1, 500*time.Millisecond)
+		m.Pinged(c.now, 2, 500*time.Millisecond)
+		if second%6 == 5 {
+			m.Reported(c.now, 1, Vitals{Impaired: []topology.Ordinal{0}})
+		}
+		for tick := range time.Duration(10) {
+			m.Tick(c.now.Add(tick*m.TickInterval()), Sample{Pairs: []Pair{{1, 2}}})
+		}
+	}
+	if a := m.Assess(); !a.Unfit || a.Probation != 0 {
+		t.Errorf("during one continuous fault: %+v", a)
+	}
+}

@@ -91,11 +91,21 @@ func (m *Monitor) examine(o topology.Ordinal, others Pair) {
 		m.suspects[o] = s
 	}
 	s.lastSeen = m.now
-	lasting := found.share >= impairedShare && m.now.Sub(s.since) >= m.limits.window
+	lasting := m.severity(o, others, found) >= impairedShare && m.now.Sub(s.since) >= m.limits.window
 	if lasting && !excused && m.isUp(o) && m.canCompareWith(others) {
 		s.impaired = true
 		s.finding = topology.Impairment{Cause: found.cause, Detail: m.describe(o, others, found.cause)}
 	}
+}
+
+// severity returns the share that decides whether a suspect is impaired. Its better link has shown that
+// a network fault is its own, but can understate the fault: packet loss spares a link by chance, and a
+// link that is down is not pinged.
+func (m *Monitor) severity(o topology.Ordinal, others Pair, found stall) Share {
+	if found.cause != topology.CauseNetwork {
+		return found.share
+	}
+	return max(m.linkShare(o, others[0]), m.linkShare(o, others[1]))
 }
 
 // isOutlier reports whether a broker stalls far more than both others do for the same cause, or for
@@ -162,12 +172,17 @@ func (m *Monitor) describe(o topology.Ordinal, others Pair, cause topology.Impai
 
 // isFoundImpaired reports whether this broker or a neighbor has that verdict on it.
 func (m *Monitor) isFoundImpaired() bool {
-	for o := range m.peers {
-		if slices.Contains(m.vitalsOf(o).Impaired, m.self) {
+	s := m.suspects[m.self]
+	validFor := m.limits.window
+	if s != nil {
+		// The fault may delay reports. A gap between them must not count as a recovery and a relapse.
+		validFor = m.limits.memory
+	}
+	for _, p := range m.peers {
+		if m.now.Sub(p.reportedAt) <= validFor && slices.Contains(p.report.Impaired, m.self) {
 			return true
 		}
 	}
-	s := m.suspects[m.self]
 	return s != nil && s.impaired
 }
 
