@@ -19,9 +19,9 @@ func TestO7ScalingOnSlowDisks(t *testing.T) {
 		for _, b := range s.brokers {
 			b.slowDisk = 150 * time.Millisecond
 		}
-		s.resizeUnderLoad(5, 3*time.Second)
+		s.resizeUnderLoad(5, 3*time.Second, 2*time.Minute)
 		s.wait(2 * time.Second)
-		s.resizeUnderLoad(3, 3*time.Second)
+		s.resizeUnderLoad(3, 3*time.Second, 2*time.Minute)
 	})
 }
 
@@ -36,9 +36,7 @@ func TestO7SlowSyncSeeds(t *testing.T) {
 				b.syncDelay = delay
 			}
 			s.wait(2 * time.Second)
-			began := s.now
-			s.resizeUnderLoad(3, 33*delay)
-			s.expect(s.now-began <= 530*delay, "scaling took %s", seconds(s.now-began))
+			s.resizeUnderLoad(3, 33*delay, 530*delay)
 		})
 		cfg.Most = 6 // any size above the first enables the checks of scaling
 		cfg.Partitions = []int{12}
@@ -47,12 +45,12 @@ func TestO7SlowSyncSeeds(t *testing.T) {
 }
 
 // resizeUnderLoad changes N and writes to each partition until the placement is reached. It fails if
-// a write takes longer than bound.
-func (s *Sim) resizeUnderLoad(n int, bound time.Duration) {
+// a write takes longer than bound, or the whole resize longer than total.
+func (s *Sim) resizeUnderLoad(n int, bound, total time.Duration) {
 	partitions := s.topics[0].partitions
 	writers, began := make([]*writer, partitions), make([]time.Duration, partitions)
 	s.resize(n)
-	for deadline := s.now + 2*time.Minute; s.notRing() != ""; s.wait(50 * time.Millisecond) {
+	for deadline := s.now + total; s.notRing() != ""; s.wait(50 * time.Millisecond) {
 		s.expect(s.now < deadline, "the ring of %d brokers is not there: %s", n, s.notRing())
 		for p, w := range writers {
 			if w == nil || w.acks > 0 && s.now-began[p] >= 500*time.Millisecond {
