@@ -157,7 +157,7 @@ func (m *Monitor) Tick(now time.Time, s Sample) (exchange []topology.Ordinal) {
 		pairs = m.anyPair() // a broker without ranges has clients too
 	}
 	m.withdrawn = m.shouldWithdraw(pairs)
-	m.probation.update(now, m.withdrawn || m.isFoundImpaired(), &m.limits)
+	m.probation.update(now, m.tookOverAt, m.withdrawn || m.isFoundImpaired(), &m.limits)
 	if !m.abnormal() {
 		return nil
 	}

@@ -60,13 +60,15 @@ type probation struct {
 	active bool // as of the latest update
 }
 
-func (p *probation) update(now time.Time, impaired bool, l *limits) {
+// update counts a relapse only if the broker has taken a range since it was last unfit. A verdict can
+// also lapse because reports are late or out of order.
+func (p *probation) update(now, tookOverAt time.Time, impaired bool, l *limits) {
 	if impaired && !p.active {
-		relapsed := now.Sub(p.until) < l.calm
-		if relapsed {
-			p.length = min(max(2*p.length, l.calm/2), l.retry)
-		} else {
+		switch {
+		case now.Sub(p.until) >= l.calm:
 			p.length = 0
+		case tookOverAt.After(p.until):
+			p.length = min(max(2*p.length, l.calm/2), l.retry)
 		}
 	}
 	if impaired {

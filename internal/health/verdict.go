@@ -74,7 +74,7 @@ func (m *Monitor) examine(o topology.Ordinal, others Pair) {
 	if o == m.self && found.share > m.own.share {
 		m.own = found
 	}
-	if found.share < stallingShare {
+	if !m.isStalling(o, others, found) {
 		return
 	}
 	excused := m.isExcused(o, found.cause)
@@ -96,6 +96,15 @@ func (m *Monitor) examine(o topology.Ordinal, others Pair) {
 		s.impaired = true
 		s.finding = topology.Impairment{Cause: found.cause, Detail: m.describe(o, others, found.cause)}
 	}
+}
+
+// isStalling reports whether a broker's share is high enough for a suspicion. Once it is impaired, a
+// lucky spell on its better link does not clear it while the other link still stalls.
+func (m *Monitor) isStalling(o topology.Ordinal, others Pair, found stall) bool {
+	if s := m.suspects[o]; s != nil && s.impaired {
+		return found.share >= stallingShare/2 && m.severity(o, others, found) >= stallingShare
+	}
+	return found.share >= stallingShare
 }
 
 // severity returns the share that decides whether a suspect is impaired. Its better link has shown that
@@ -172,17 +181,12 @@ func (m *Monitor) describe(o topology.Ordinal, others Pair, cause topology.Impai
 
 // isFoundImpaired reports whether this broker or a neighbor has that verdict on it.
 func (m *Monitor) isFoundImpaired() bool {
-	s := m.suspects[m.self]
-	validFor := m.limits.window
-	if s != nil {
-		// The fault may delay reports. A gap between them must not count as a recovery and a relapse.
-		validFor = m.limits.memory
-	}
-	for _, p := range m.peers {
-		if m.now.Sub(p.reportedAt) <= validFor && slices.Contains(p.report.Impaired, m.self) {
+	for o := range m.peers {
+		if slices.Contains(m.vitalsOf(o).Impaired, m.self) {
 			return true
 		}
 	}
+	s := m.suspects[m.self]
 	return s != nil && s.impaired
 }
 
