@@ -43,6 +43,18 @@ func TestO22ProgressSeeds(t *testing.T) {
 	}
 }
 
+// In these runs, packet loss makes the verdict lapse for a moment. That must not delay the failback.
+func TestO22LapsedVerdictIsNoRelapse(t *testing.T) {
+	integration.Simulation(t)
+	t.Parallel()
+	for _, seed := range []uint64{1798838962000192, 1798838962000262} {
+		cfg := quietCluster(3, func(s *Sim) { s.outlastImpairment(topology.CauseNetwork) })
+		if err := attemptSeed(seed, cfg); err != nil {
+			t.Error(err)
+		}
+	}
+}
+
 func (s *Sim) outlastImpairment(cause topology.ImpairmentCause) {
 	const duration = time.Minute
 	if cause == topology.CauseCPU {
