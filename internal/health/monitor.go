@@ -32,6 +32,7 @@ type Monitor struct {
 	// Conclusions.
 	withdrawn  bool
 	suspects   map[topology.Ordinal]*suspect
+	verdictAt  map[topology.ImpairmentCause]time.Time // when a replica last became impaired
 	shared     map[topology.ImpairmentCause]sharedStall
 	own        stall // this broker's worst
 	excusedCPU Share // the highest of any replica
@@ -70,11 +71,12 @@ func AppendPair(pairs []Pair, g *topology.Generation, self topology.Ordinal) []P
 // NewMonitor returns the state of a healthy broker.
 func NewMonitor(self topology.Ordinal, failureTimeout time.Duration) *Monitor {
 	return &Monitor{
-		self:     self,
-		limits:   newLimits(failureTimeout),
-		peers:    map[topology.Ordinal]*peer{},
-		suspects: map[topology.Ordinal]*suspect{},
-		shared:   map[topology.ImpairmentCause]sharedStall{},
+		self:      self,
+		limits:    newLimits(failureTimeout),
+		peers:     map[topology.Ordinal]*peer{},
+		suspects:  map[topology.Ordinal]*suspect{},
+		verdictAt: map[topology.ImpairmentCause]time.Time{},
+		shared:    map[topology.ImpairmentCause]sharedStall{},
 	}
 }
 

@@ -6,11 +6,13 @@ import (
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
-// sharedStall records that this broker and a neighbor have stalled for the same cause at once. Either
-// the cluster is overloaded, or the load has followed a range from one to the other.
+// sharedStall records that this broker and a neighbor have stalled for the same cause at once. The
+// cluster may be overloaded, or the load may have followed a range from one to the other.
 type sharedStall struct {
-	bothAt   time.Time // when both last stalled
+	since    time.Time // when both first stalled
+	bothAt   time.Time // when both last did
 	eitherAt time.Time // when any replica last did
+	isLoad   bool
 }
 
 // trackSharedStalls updates m.shared.
@@ -22,8 +24,12 @@ func (m *Monitor) trackSharedStalls(pairs []Pair) {
 		for _, cause := range topology.ImpairmentCauses {
 			neighborStalls := first.has(cause) || second.has(cause)
 			shared, known := m.shared[cause]
+			if !known {
+				shared.since = m.now
+			}
 			if own.has(cause) && neighborStalls {
 				shared.bothAt = m.now
+				shared.isLoad = shared.isLoad || m.looksLikeLoad(shared, cause)
 			} else if !known {
 				continue
 			}
@@ -41,12 +47,20 @@ func (m *Monitor) trackSharedStalls(pairs []Pair) {
 	}
 }
 
+// looksLikeLoad tells load from two unrelated faults, which can overlap because a share outlasts its
+// fault. Such an overlap is shorter than limits.loading. A shortage of CPU time always counts as load,
+// because a move would add to it.
+func (m *Monitor) looksLikeLoad(shared sharedStall, cause topology.ImpairmentCause) bool {
+	persists := shared.bothAt.Sub(shared.since) >= m.limits.loading
+	followsMove := m.now.Sub(m.verdictAt[cause]) < m.limits.loading
+	return persists || followsMove || cause == topology.CauseCPU
+}
+
 // excused returns the causes for which moving this broker's ranges would not help.
 func (m *Monitor) excused() (causes []topology.ImpairmentCause) {
 	for _, cause := range topology.ImpairmentCauses {
-		_, shared := m.shared[cause]
 		loading := cause == topology.CauseCPU && m.now.Sub(m.tookOverAt) < m.limits.loading
-		if shared || loading {
+		if m.shared[cause].isLoad || loading {
 			causes = append(causes, cause)
 		}
 	}

@@ -213,3 +213,56 @@ func TestO22LateReportIsNoRelapse(t *testing.T) {
 		t.Errorf("during one continuous fault: %+v", a)
 	}
 }
+
+var deviceCauses = []topology.ImpairmentCause{topology.CauseDiskSlow, topology.CauseNetwork}
+
+func TestO22EndedFaultHidesNoOther(t *testing.T) {
+	for name, earlier := range map[string]struct {
+		brokers []int
+		lasts   time.Duration
+	}{
+		"a brief fault":          {[]int{0}, 3 * time.Second},
+		"a long fault":           {[]int{0}, time.Minute},
+		"a fault of all brokers": {[]int{0, 1, 2}, 4 * time.Second},
+	} {
+		for _, cause := range deviceCauses {
+			c := newCluster(3)
+			for _, broker := range earlier.brokers {
+				slowdowns[cause](c, broker)
+			}
+			c.run(earlier.lasts)
+			c.heal()
+			c.run(time.Second)
+
+			slowdowns[cause](c, 1)
+			c.run(18 * time.Second) // the earlier shares must decay first
+			if got := c.verdictOn(1); got != cause {
+				t.Errorf("after %s, the verdict is %q, want %q", name, got, cause)
+			}
+		}
+	}
+}
+
+// Saturated storage, or a congested network, stalls the brokers in random bursts.
+func TestO22CongestionKeepsLeadersStill(t *testing.T) {
+	for _, cause := range deviceCauses {
+		for seed := range uint64(5) {
+			rng := rand.New(rand.NewPCG(seed, 0))
+			c := newCluster(3)
+			var congested [3]bool
+			moves := c.countMoves(10*time.Minute, func(int) {
+				for broker := range congested {
+					if rng.IntN(80) == 0 {
+						congested[broker] = !congested[broker]
+					}
+					if congested[broker] {
+						slowdowns[cause](c, broker)
+					}
+				}
+			})
+			if moves > 4 {
+				t.Errorf("%s, seed %d: %d moves", cause, seed, moves)
+			}
+		}
+	}
+}

@@ -93,6 +93,9 @@ func (m *Monitor) examine(o topology.Ordinal, others Pair) {
 	s.lastSeen = m.now
 	lasting := m.severity(o, others, found) >= impairedShare && m.now.Sub(s.since) >= m.limits.window
 	if lasting && !excused && m.isUp(o) && m.canCompareWith(others) {
+		if s.finding.Cause != found.cause {
+			m.verdictAt[found.cause] = m.now
+		}
 		s.impaired = true
 		s.finding = topology.Impairment{Cause: found.cause, Detail: m.describe(o, others, found.cause)}
 	}

@@ -47,7 +47,7 @@ type limits struct {
 	stall     time.Duration // a disk operation of this age makes the broker withdraw
 	maxPauses time.Duration // bounds Monitor.recentPauses
 
-	loading time.Duration // how long a new leader may be short of CPU time
+	loading time.Duration // after a move: how long a stall may be due to the moved ranges
 	calm    time.Duration // without stalls, after which shared stalls and relapses are forgotten
 	retry   time.Duration // the longest time for which either keeps a range from moving
 }
