@@ -8,6 +8,7 @@ import (
 
 	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/health"
 	"github.com/skeinmq/skein/internal/ownership"
 	"github.com/skeinmq/skein/internal/transport/httpd"
 )
@@ -17,11 +18,11 @@ var errStalledShutdown = errors.New("shutdown abandoned because the disk does no
 
 // runGates keeps clients out while this broker is withdrawn (O22).
 //
-// It also disconnects the Kafka clients once when the broker is impaired and has lost its last range.
-// Responses on a Kafka connection are ordered, so a write that waits here for its timeout would hold
-// up the client's request for the new leaders.
+// It also disconnects the Kafka clients at each stage of an impaired broker's replacement. Responses on
+// a Kafka connection are ordered, so a write that waits here for its timeout would hold up the client's
+// request for the new leaders.
 func (n *node) runGates(ctx context.Context) error {
-	wasSidelined := false
+	previous := notReplaced
 	for {
 		healthChanged := n.health.Changed()
 		routesChanged := n.owner.Changed()
@@ -34,11 +35,11 @@ func (n *node) runGates(ctx context.Context) error {
 				gate.Open()
 			}
 		}
-		sidelined := n.isSidelined()
-		if sidelined && !wasSidelined {
+		stage := replacementStageOf(n.members.Self(), n.health.Assessment(), n.owner.Routes())
+		if stage > previous {
 			n.listeners.kafkaGate.Evict()
 		}
-		wasSidelined = sidelined
+		previous = stage
 
 		select {
 		case <-healthChanged:
@@ -49,13 +50,27 @@ func (n *node) runGates(ctx context.Context) error {
 	}
 }
 
-// isSidelined reports whether this broker is impaired and leads no range.
-func (n *node) isSidelined() bool {
-	self := n.members.Self()
-	if _, impaired := n.health.Assessment().Impaired[self]; !impaired {
-		return false
+// replacementStage is how far an impaired broker knows its followers to have taken over.
+type replacementStage int
+
+const (
+	notReplaced   replacementStage = iota
+	beingReplaced                  // they take over at once, but it may learn that only seconds later
+	replaced                       // it leads no range
+)
+
+func replacementStageOf(self topology.Ordinal, a health.Assessment, routes []ownership.Route) replacementStage {
+	impairment, impaired := a.Impaired[self]
+	leads := func(r ownership.Route) bool { return r.Generation.Leader == self }
+	switch {
+	case !impaired:
+		return notReplaced
+	case !slices.ContainsFunc(routes, leads):
+		return replaced
+	case impairment.Cause == topology.CauseDiskStalled:
+		return notReplaced // it withdraws if another broker can do better
 	}
-	return !slices.ContainsFunc(n.owner.Routes(), func(r ownership.Route) bool { return r.Generation.Leader == self })
+	return beingReplaced
 }
 
 func (n *node) diskStalled() bool {

@@ -6,6 +6,10 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/health"
+	"github.com/skeinmq/skein/internal/ownership"
 )
 
 func TestShutdownIsAbandonedOnlyWithStalledDisk(t *testing.T) {
@@ -29,5 +33,25 @@ func TestShutdownIsAbandonedOnlyWithStalledDisk(t *testing.T) {
 			}
 			time.Sleep(time.Hour)
 		})
+	}
+}
+
+func TestO22ReplacementBeginsWithTheVerdict(t *testing.T) {
+	const self, peer = 0, 1
+	for _, tc := range []struct {
+		impaired, leader topology.Ordinal
+		cause            topology.ImpairmentCause
+		want             replacementStage
+	}{
+		{peer, peer, topology.CauseCPU, notReplaced},
+		{self, self, topology.CauseCPU, beingReplaced},
+		{self, peer, topology.CauseCPU, replaced},
+		{self, self, topology.CauseDiskStalled, notReplaced}, // it may be the only broker
+	} {
+		a := health.Assessment{Impaired: map[topology.Ordinal]topology.Impairment{tc.impaired: {Cause: tc.cause}}}
+		routes := []ownership.Route{{Generation: topology.Generation{Leader: tc.leader}}}
+		if got := replacementStageOf(self, a, routes); got != tc.want {
+			t.Errorf("%+v: got stage %d", tc, got)
+		}
 	}
 }

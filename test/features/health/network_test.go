@@ -1,7 +1,10 @@
 package health
 
 import (
+	"errors"
 	"fmt"
+	"io"
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -10,6 +13,7 @@ import (
 	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/node/nodetest"
+	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
 const mtu = 1400
@@ -35,6 +39,37 @@ func TestBrokerWithAWrongMTU(t *testing.T) {
 		c.Network.Heal()
 		c.awaitHealth()
 	})
+}
+
+func TestImpairedBrokerDisconnectsKafkaClients(t *testing.T) {
+	integration.Simulation(t)
+	nodetest.Bubble(t, func(t *testing.T) {
+		c := start(t, 3)
+		c.Slow(victim, 300*time.Millisecond)
+		if !c.disconnectsKafkaClientWithin(recoveryTime) {
+			t.Error("the client stayed connected")
+		}
+		time.Sleep(recoveryTime)
+		if c.disconnectsKafkaClientWithin(recoveryTime) {
+			t.Error("a client was disconnected after the ranges had moved")
+		}
+		c.Network.Heal()
+	})
+}
+
+func (c cluster) disconnectsKafkaClientWithin(d time.Duration) bool {
+	conn, err := c.Dial(c.t.Context(), "tcp", c.Host(victim)+":9092")
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	defer conn.Close()
+	_ = conn.SetDeadline(time.Now().Add(d))
+	request := kmsg.NewRequestFormatter().AppendRequest(nil, kmsg.NewPtrApiVersionsRequest(), 1)
+	if _, err := conn.Write(request); err != nil {
+		c.t.Fatal(err)
+	}
+	_, err = io.Copy(io.Discard, conn)
+	return !errors.Is(err, os.ErrDeadlineExceeded)
 }
 
 func TestOneCutLink(t *testing.T) {
