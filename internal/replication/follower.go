@@ -255,6 +255,7 @@ func (f *frame) gather(s *Store) (bytes int) {
 			continue
 		}
 		it.queued = true
+		it.l.next = max(it.l.next, it.next) // an earlier frame may have failed since admit, and reset it
 		s.Appends = append(s.Appends, &f.appends[i])
 		s.Followed = append(s.Followed, &f.appends[i])
 		bytes += len(f.appends[i].Batch)

@@ -175,3 +175,30 @@ func TestO12OtherDiskIsNoReplica(t *testing.T) {
 		t.Errorf("it answers a leader with %q", why)
 	}
 }
+
+// A failed write also fails the frames behind it. One of them may end after the leader has already
+// sent the batches again.
+func TestP2FollowerResumesAfterAFailedWrite(t *testing.T) {
+	c := three(t)
+	follower := c.brokers[1]
+	c.brokers[2].stalled = true
+	deliverAll := func() {
+		for len(c.queue) > 0 {
+			c.deliver(0)
+		}
+	}
+	c.append(0, 1, 0)
+	c.append(0, 1, 0, 1)
+	deliverAll()
+	follower.fails[testLog(0)] = errDisk
+	follower.store()
+
+	follower.stalled = true // while it writes partition 1 of the second frame
+	c.tick(failurePause + 300*time.Millisecond)
+	follower.stalled = false
+	c.run()
+
+	next := c.append(0, 1, 0)
+	c.tick(2 * time.Second)
+	next.ok(t)
+}
