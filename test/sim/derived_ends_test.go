@@ -56,6 +56,7 @@ func TestO20ReplicaReturnsAfterItsPeersLeft(t *testing.T) {
 		s.brokers[3].crash(false)
 		s.brokers[3].start()
 		writeAll()
+		missed := s.latest(s.natural(3)).ID() // after a restart or a failover, whichever came first
 		s.resize(3)
 		s.wait(15 * time.Second)
 		for _, b := range s.brokers[3:] {
@@ -65,7 +66,7 @@ func TestO20ReplicaReturnsAfterItsPeersLeft(t *testing.T) {
 		returning.start()
 		s.until("broker 1 applies a decision with derived ends", 20*time.Second, func() bool {
 			return slices.ContainsFunc(returning.owner.machine.Decisions(), func(d *topology.Decision) bool {
-				return d.NoEnds && d.Next[0].Reason == "restart" && d.Next[0].Start == s.natural(3)
+				return d.NoEnds && d.Next[0].ID() == missed
 			})
 		})
 		s.ring(30 * time.Second)

@@ -62,7 +62,7 @@ func TestO13StateLevelsOff(t *testing.T) {
 	integration.Simulation(t)
 	t.Parallel()
 	cfg := Config{Most: 5, Level: topology.LatestLevel, Partitions: []int{12}, Window: 16 << 20, SegmentBytes: 1 << 20, History: 1}
-	cycles := 8 // the size reaches its level in the fourth
+	cycles := 16 // the size reaches its level in about the fifth, and then varies by a third
 	if *ageCycles > 0 {
 		cfg.History = 0
 		cycles = *ageCycles
