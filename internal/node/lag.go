@@ -24,6 +24,7 @@ func (n *node) makeLag() (err error) {
 	if servesKafka(&n.cfg) {
 		source.Kafka = n.kafkaGroups
 	}
+	source.CatchingUp = n.lacksInternalLogs
 	cfg := native.Config{
 		Self: n.members.Self(), Peers: cluster{n}, Look: source.Standings, Settled: n.allLed, Refresh: n.cfg.LagRefresh,
 		MaxWindows: n.cfg.LagMaxPartitions, Registerer: n.registry,
@@ -72,4 +73,14 @@ func (n *node) allLed() bool {
 		leader := r.Generation.Leader
 		return r.Sealed || leader != n.members.Self() && !n.gossip.IsHostUp(leader)
 	})
+}
+
+// lacksInternalLogs reports whether this broker leads a range whose internal logs it has yet to fetch.
+func (n *node) lacksInternalLogs() bool {
+	for _, r := range n.owner.Routes() {
+		if r.Here && !n.replica.HasInternalLogs(r.Generation.Start) {
+			return true
+		}
+	}
+	return false
 }

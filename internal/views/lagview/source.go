@@ -6,6 +6,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/consuming/groupadmin"
 	"github.com/skeinmq/skein/internal/consuming/kafkagroups"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -20,6 +21,9 @@ type Source struct {
 	Kafka  *kafkagroups.Coordinator // nil without a Kafka listener
 	Queues Queues
 	Topics Catalog
+
+	// CatchingUp reports whether a range that is led here still lacks some of its committed offsets.
+	CatchingUp func() bool
 }
 
 // Queues is implemented by *queues.Leader.
@@ -44,6 +48,7 @@ type NativeGroups interface {
 // Standings yields committed offsets and backlogs on the partitions led here, and those of the
 // Kafka groups coordinated here. An empty group selects all groups.
 func (l Source) Standings(ctx context.Context, group string, yield func(native.Standing)) error {
+	l.awaitOffsets(ctx)
 	now := time.Now().UnixMilli() // taken first, so that any missed commit is newer
 	backlogs := backlogs{}
 	measuring, cancel := context.WithTimeout(ctx, measureTimeout)
@@ -78,6 +83,19 @@ func (l Source) Standings(ctx context.Context, group string, yield func(native.S
 		yield(s)
 	})
 	return nil
+}
+
+// awaitOffsets gives a new leader time to fetch the committed offsets. A sample would otherwise omit
+// its partitions, whose lag then stays outdated, or 0 if they were never sampled.
+func (l Source) awaitOffsets(ctx context.Context) {
+	const limit = 400 * time.Millisecond // a request for a group's lag waits a second for each broker
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	for l.CatchingUp() {
+		if !wait.Sleep(ctx, 10*time.Millisecond) {
+			return
+		}
+	}
 }
 
 // queueProgress yields the counts of queues on the partitions led here. Those that are unavailable

@@ -82,6 +82,22 @@ func TestReadersNeedNoLocalHistory(t *testing.T) {
 // movedByFourthBroker is a partition that broker 3 leads in a cluster of four.
 const movedByFourthBroker = 3
 
+// The request arrives while the new leader fetches the committed offsets, before any periodic sample.
+func TestLagRightAfterAMove(t *testing.T) {
+	integration.Simulation(t)
+	nodetest.Bubble(t, func(t *testing.T) {
+		h := start(t, 3)
+		h.partition = movedByFourthBroker
+		h.write()
+		h.Scale(4)
+		h.Slow(3, 10*time.Millisecond)
+		defer h.Network.Heal()
+		h.AwaitReady()
+		nodetest.Await(t, "the new leader", func() bool { return h.leader() == 3 })
+		h.checkLag()
+	})
+}
+
 func TestLongPollFollowsAMovedRange(t *testing.T) {
 	integration.Simulation(t)
 	nodetest.Bubble(t, func(t *testing.T) {
