@@ -2,6 +2,7 @@ package replication
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/google/uuid"
@@ -26,6 +27,8 @@ type scanResult struct {
 
 	weight     int64 // missing bytes of user logs
 	unmeasured bool  // weight includes logs of unknown size
+
+	unknownTopics []uuid.UUID // whose gaps cannot be repaired yet
 }
 
 func (r *repairer) lastScan() scanResult {
@@ -36,26 +39,38 @@ func (r *repairer) lastScan() scanResult {
 
 func (r *repairer) requestScan() { wait.Signal(r.wake) }
 
-// runScans looks for missing records and wakes repair, until ctx ends. After a generation change
-// it examines only the unchecked logs (P10). It also examines all logs periodically, because
-// damage can appear in any of them. It never waits for repair.
+// runScans looks for missing records and wakes repair, until ctx ends. After a generation change,
+// or once a topic with gaps becomes known, it examines only the unchecked logs (P10). It also examines
+// all logs periodically, because damage can appear in any of them. It never waits for repair.
 func (r *repairer) runScans(ctx context.Context) {
 	ticker := time.NewTicker(repairEvery)
 	defer ticker.Stop()
+	var awaited []uuid.UUID // the unknown topics of this loop's latest scan
 	for {
+		var recheck <-chan time.Time
+		if len(awaited) > 0 {
+			recheck = time.After(unknownTopicPause)
+		}
 		select {
 		case <-r.wake:
+		case <-recheck:
+			if !slices.ContainsFunc(awaited, r.isLearned) {
+				continue
+			}
 		case <-ticker.C:
 			r.core.uncheckAll()
 		case <-ctx.Done():
 			return
 		}
 		r.scan()
+		awaited = r.lastScan().unknownTopics
 		for _, work := range r.work {
 			wait.Signal(work)
 		}
 	}
 }
+
+func (r *repairer) isLearned(topic uuid.UUID) bool { return r.cfg.Topics.Known(topic) != TopicUnknown }
 
 // scan returns the logs that have gaps. It records how much each generation lacks, and whether its
 // internal logs are complete.
@@ -102,6 +117,7 @@ func (r *repairer) scan() (lacking []repairLog) {
 			}
 		}
 		result.missing += missingBy[id]
+		result.unknownTopics = append(result.unknownTopics, unknownTopics...)
 		r.core.scanned(t, unchecked, unknownTopics)
 	}
 	r.mu.Lock()

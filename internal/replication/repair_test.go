@@ -4,6 +4,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/google/uuid"
@@ -193,4 +194,24 @@ func TestP2OutdatedScanIsIgnored(t *testing.T) {
 	if !r.repair.lastScan().complete[id] {
 		t.Error("the generation counts as one that was not looked at")
 	}
+}
+
+// T3, P6: a new broker may lead a range before it knows the topics. Its groups wait for the repair.
+func TestP6RepairBeginsWhenTheTopicIsKnown(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		nodes := startNodes(t, 3)
+		n := nodes[0]
+		n.knows.Store(-1)
+		log := topology.LogID{Topic: topology.PositionsTopic(testTopic)}
+		n.Open(nodeGeneration(nodes, 2, 0), []topology.LogEnd{{Log: log, Layout: testPartitions, End: 5}}, time.Time{})
+		time.Sleep(2 * unknownTopicPause)
+		if n.streamed.Load() > 0 {
+			t.Fatal("a log of an unknown topic was fetched")
+		}
+		n.knows.Store(0)
+		time.Sleep(2 * unknownTopicPause)
+		if n.streamed.Load() == 0 {
+			t.Error("the repair waits for the periodic scan")
+		}
+	})
 }
