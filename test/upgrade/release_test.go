@@ -34,6 +34,7 @@ var releases = []release{
 	{commit: "d4824ad0", level: topology.Level4}, // 0.3.0
 	{commit: "fb3d656c", level: topology.Level5}, // 0.4.0
 	{commit: "6831ccea", level: topology.Level6}, // 0.5.0
+	{commit: "63e0fc0c", level: topology.Level7}, // 0.6.0
 }
 
 // upgradePath describes a cluster that origin created and that old runs at origin's level.

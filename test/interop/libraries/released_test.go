@@ -17,6 +17,7 @@ import (
 var releases = []string{
 	"fb3d656c", // 0.4.0
 	"6831ccea", // 0.5.0
+	"63e0fc0c", // 0.6.0
 }
 
 // testReleased checks that p's packages still have the API of each release, and that the released
