@@ -24,10 +24,3 @@ func (e *exampleTB) end() {
 		f()
 	}
 }
-
-// InFlight returns the number of partitions of a topic whose request is not complete.
-func (p *Producer) InFlight(topic string) int {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.topics[topic].inFlight
-}

@@ -183,6 +183,16 @@ func TestTheClientIsLight(t *testing.T) {
 	}
 }
 
+// "go mod tidy" in an application follows the client's tests too, and downloads what they import.
+func TestTheClientsTestsAreLight(t *testing.T) {
+	allowed := []string{module, "github.com/klauspost/compress", "go.uber.org/goleak"}
+	for _, p := range list(t, "-deps", "-test", "./client") {
+		if p.Module != nil && !slices.Contains(allowed, p.Module.Path) {
+			t.Fatalf("the client's tests need %s; tests with a broker belong in test/features/client/inprocess", p.Module.Path)
+		}
+	}
+}
+
 // TestTestOnlyModulesStayOutOfTheBroker: what docs/internals/dependencies.md lists for tests is not linked in.
 func TestTestOnlyModulesStayOutOfTheBroker(t *testing.T) {
 	inBroker, inTests := documentedModules(t)

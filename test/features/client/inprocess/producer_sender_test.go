@@ -1,45 +1,71 @@
-package client_test
+package inprocess
 
 import (
 	"context"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"net/http/httptest"
+	"net/http/httputil"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/skeinmq/skein/client"
 	"github.com/skeinmq/skein/internal/base/integration"
+	"github.com/skeinmq/skein/internal/base/memnet"
 	"github.com/skeinmq/skein/internal/node/nodetest"
 )
 
-func manualProducer(t *testing.T, url string, cfg client.ProducerConfig) *client.Producer {
+func connect(t *testing.T, cfg client.Config) *client.Client {
 	t.Helper()
-	c, err := client.New(client.Config{Servers: []string{url}})
+	c, err := client.New(cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = c.Close() })
+	return c
+}
+
+func manualProducer(t *testing.T, connection client.Config, cfg client.ProducerConfig) *client.Producer {
+	t.Helper()
 	cfg.Manual = true
-	p, err := c.Producer(cfg)
+	p, err := connect(t, connection).Producer(cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
 	return p
 }
 
+// intercepted returns the configuration of a client whose requests for the cluster all go to handler.
+func intercepted(t *testing.T, cluster *nodetest.Cluster, handler http.HandlerFunc) client.Config {
+	t.Helper()
+	const address = "10.9.9.9:80"
+	var network memnet.Network
+	listener, err := network.Listen(address)
+	if err != nil {
+		t.Fatal(err)
+	}
+	server := &http.Server{Handler: handler}
+	go server.Serve(listener)
+	t.Cleanup(func() { _ = server.Close() })
+	dial := func(ctx context.Context, _, _ string) (net.Conn, error) {
+		return network.Dial(ctx, nodetest.ClientHost, address)
+	}
+	return client.Config{Servers: cluster.URLs(), DialContext: dial}
+}
+
 // Each case flushes one record to each of three partitions, three times. The fault applies to
 // every combined request.
 func TestCombinedRequests(t *testing.T) {
-	t.Parallel()
-	b := nodetest.Start(t)
 	for topic, c := range map[string]struct {
 		fault    func(w http.ResponseWriter, write func() string)
-		combined int
-		separate int
+		combined int32
+		separate int32
 	}{
 		"healthy": {func(w http.ResponseWriter, write func() string) { fmt.Fprint(w, write()) }, 3, 0},
 		"old-broker": {func(w http.ResponseWriter, _ func() string) {
@@ -53,21 +79,31 @@ func TestCombinedRequests(t *testing.T) {
 			fmt.Fprint(w, strings.Replace(write(), `"partition":1,`, `"partition":1,"error":"timeout","outcomeUnknown":true,`, 1))
 		}, 3, 3},
 	} {
-		t.Run(topic, func(t *testing.T) {
+		test := func(t *testing.T) {
+			cluster := nodetest.StartCluster(t, 1)
+			b := cluster.Broker(0)
 			b.Create(topic, 3)
-			proxy := b.Proxy()
-			proxy.Inject(func(w http.ResponseWriter, r *http.Request) bool {
-				if !r.URL.Query().Has("batchPartitions") {
-					return false
+			upstream := &httputil.ReverseProxy{
+				Rewrite:   func(r *httputil.ProxyRequest) { r.Out.URL.Scheme, r.Out.URL.Host = "http", b.ClientAddr },
+				Transport: cluster.HTTP.Transport,
+			}
+			var combined, separate atomic.Int32
+			connection := intercepted(t, cluster, func(w http.ResponseWriter, r *http.Request) {
+				if r.URL.Query().Has("partition") {
+					separate.Add(1)
 				}
+				if !r.URL.Query().Has("batchPartitions") {
+					upstream.ServeHTTP(w, r)
+					return
+				}
+				combined.Add(1)
 				c.fault(w, func() string {
 					response := httptest.NewRecorder()
-					proxy.Upstream.ServeHTTP(response, r)
+					upstream.ServeHTTP(response, r)
 					return response.Body.String()
 				})
-				return true
 			})
-			p := manualProducer(t, proxy.URL, client.ProducerConfig{Linger: time.Minute})
+			p := manualProducer(t, connection, client.ProducerConfig{Linger: time.Minute})
 			for offset := range int64(3) {
 				for partition := range int32(3) {
 					err := p.SendAsync(t.Context(), client.Record{Topic: topic, Partition: partition}, func(r client.Receipt, err error) {
@@ -82,16 +118,16 @@ func TestCombinedRequests(t *testing.T) {
 				if err := p.Flush(t.Context()); err != nil {
 					t.Fatal(err)
 				}
-				nodetest.Await(t, "all partitions are idle", func() bool { return p.InFlight(topic) == 0 })
+				synctest.Wait() // until all partitions are idle
 			}
-			requests := strings.Join(proxy.Requests(), "\n")
-			if strings.Count(requests, "?batchPartitions=") != c.combined || strings.Count(requests, "?partition=") != c.separate {
-				t.Errorf("want %d combined and %d separate requests, got:\n%s", c.combined, c.separate, requests)
+			if combined.Load() != c.combined || separate.Load() != c.separate {
+				t.Errorf("%d combined and %d separate requests, want %d and %d", combined.Load(), separate.Load(), c.combined, c.separate)
 			}
 			if n := b.Count(topic); n != 9 {
 				t.Errorf("%d records are stored, want 9", n)
 			}
-		})
+		}
+		t.Run(topic, func(t *testing.T) { nodetest.Bubble(t, test) })
 	}
 }
 
@@ -109,7 +145,7 @@ func TestHungPartitionDoesNotFailOthers(t *testing.T) {
 		}
 		return hang
 	})
-	p := manualProducer(t, proxy.URL, client.ProducerConfig{Linger: 20 * time.Millisecond, Timeout: 3 * time.Second})
+	p := manualProducer(t, client.Config{Servers: []string{proxy.URL}}, client.ProducerConfig{Linger: 20 * time.Millisecond, Timeout: 3 * time.Second})
 	if err := p.SendAsync(t.Context(), client.Record{Topic: "orders"}, nil); err != nil {
 		t.Fatal(err)
 	}
@@ -129,7 +165,7 @@ func TestBlockedCallbackStallsOnlyItsPartition(t *testing.T) {
 	for partition := range 2 {
 		b.Add("orders", partition, client.Record{Value: []byte("0")})
 	}
-	p := manualProducer(t, b.URL, client.ProducerConfig{Linger: 20 * time.Millisecond, MaxBuffered: 1000})
+	p := manualProducer(t, client.Config{Servers: []string{b.URL}}, client.ProducerConfig{Linger: 20 * time.Millisecond, MaxBuffered: 1000})
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
 	if err := p.SendAsync(ctx, client.Record{Topic: "orders"}, func(client.Receipt, error) { <-t.Context().Done() }); err != nil {
