@@ -40,6 +40,9 @@ func (a *storeAppender) AppendIn(_ context.Context, _ topology.Version, id topol
 	}
 	round := []*data.Append{{Log: id, Version: v, Batch: b.Seal(nil), Internal: true}}
 	a.store.Commit(round)
+	if round[0].Err == nil {
+		a.store.SetHighWatermark(id, round[0].Base+topology.Offset(len(records)))
+	}
 	return round[0].Base, round[0].Err
 }
 
@@ -70,6 +73,9 @@ func (w *storeWorld) start() {
 	}
 	w.store = store
 	w.lead.version++
+	for _, log := range store.Logs() { // a new generation commits all that its only replica has
+		store.SetHighWatermark(log, store.Info(log).End)
+	}
 	w.cfg = testConfig{
 		Topics: w.topics, Logs: store, viewConfig: viewConfig{Leadership: w.lead},
 		Config: Config{Appender: &storeAppender{store: store, lead: w.lead}, KV: w.kv, SnapshotAfter: 12},
@@ -134,6 +140,7 @@ func (w *storeWorld) append(t topology.Topic, from, n int) int {
 	if round[0].Err != nil {
 		return 0
 	}
+	w.store.SetHighWatermark(t.Log(0), round[0].Base+topology.Offset(n))
 	return n
 }
 

@@ -84,7 +84,7 @@ func BenchmarkRead(b *testing.B) {
 	s := benchStore(b, data.FlushInterval)
 	round := benchRound(&rig{now: time.Now()}, 1, 32<<10)
 	for range 2000 {
-		s.Commit(round)
+		commitAlone(s, round...)
 	}
 	must(b, round[0].Err)
 	log := round[0].Log
@@ -129,7 +129,7 @@ func BenchmarkRead(b *testing.B) {
 
 // BenchmarkFollow appends group commits as a follower does: batches are placed, and the high watermark follows.
 func BenchmarkFollow(b *testing.B) {
-	s, err := data.Open(data.Config{Dir: b.TempDir(), KV: memfs.NewKV(memfs.New(1, 1<<30)), Flush: data.FlushInterval, ReserveBytes: 16 << 20, Replicated: true})
+	s, err := data.Open(data.Config{Dir: b.TempDir(), KV: memfs.NewKV(memfs.New(1, 1<<30)), Flush: data.FlushInterval, ReserveBytes: 16 << 20})
 	must(b, err)
 	round := benchRound(&rig{now: time.Now()}, 12, 1<<10)
 	h, err := recordbatch.ParseHeader(round[0].Batch)

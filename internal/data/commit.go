@@ -39,8 +39,8 @@ type committer struct {
 
 // Append is one record batch of a group commit. Commit sets Err, and Base to its first offset.
 //
-// A placed batch already has the Base that its leader assigned (P2). With Config.Replicated, the first
-// batch of a log in a commit may be placed above the log's end, which leaves a gap.
+// A placed batch already has the Base that its leader assigned (P2). The first batch of a log in a
+// commit may be placed above the log's end, which leaves a gap.
 type Append struct {
 	Log      topology.LogID
 	Version  topology.Version // of the appending generation; at least that of the log
@@ -136,13 +136,9 @@ func (c *committer) commit(appends []*Append) {
 		c.checkpoints.flushAppends(unflushed, appends)
 	}
 	c.metrics.commits.Observe(time.Since(began).Seconds())
-	if c.cfg.Replicated {
-		for _, m := range moved {
-			c.events.notify(m.log, m.to)
-		}
-		return
+	for _, m := range moved {
+		c.events.notify(m.log, m.to)
 	}
-	c.notifyListeners(appends)
 }
 
 // reserveJournal checks that the store is writable, and reserves space for the journal record. The
@@ -355,18 +351,6 @@ func (c *committer) finish() (moved []movedWatermark) {
 		}
 	}
 	return moved
-}
-
-// notifyListeners reports the new log ends. It may report one log several times.
-func (c *committer) notifyListeners(appends []*Append) {
-	for i, a := range appends {
-		if a.Err != nil || i+1 < len(appends) && appends[i+1].Log == a.Log && appends[i+1].Err == nil {
-			continue
-		}
-		if h, err := recordbatch.ParseHeader(a.Batch); err == nil {
-			c.events.notify(a.Log, h.Next())
-		}
-	}
 }
 
 // ErrMisplaced means that a batch cannot be stored at its given offset. Nothing was written.

@@ -80,7 +80,7 @@ func commitInCheckpoint(t *testing.T, lose bool) (r *rig, commitErr, checkpointE
 	fs.beforeSync = func(name string, _ int64) {
 		if strings.HasSuffix(name, "/1/00000000000000000000.log") {
 			fs.beforeSync = nil
-			r.store.Commit([]*data.Append{a})
+			r.commit(a)
 		}
 	}
 	checkpointErr = r.store.Checkpoint()

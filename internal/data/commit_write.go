@@ -191,7 +191,7 @@ func (c *committer) publish(p *part) {
 	}
 	l.lsn = c.writes.journal.LSN
 	c.writes.markDirty(l)
-	if now := l.readLimit(); c.cfg.Replicated && now > seen {
+	if now := l.readLimit(); now > seen {
 		p.hw = now
 	}
 }
@@ -204,9 +204,6 @@ func (p *part) locate() (topology.Offset, error) {
 			return 0, fmt.Errorf("append to %s at %d: %w: the log ends at %d", l.id, a.Base, ErrMisplaced, l.end)
 		}
 		if base = a.Base; base > l.end {
-			if !l.cfg.Replicated {
-				return 0, fmt.Errorf("append to %s at %d: %w: the log ends at %d, and the store is not replicated", l.id, a.Base, ErrMisplaced, l.end)
-			}
 			p.gap = OffsetRange{From: l.end, To: base}
 		}
 	}

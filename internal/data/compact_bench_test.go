@@ -22,7 +22,7 @@ func BenchmarkCompact(b *testing.B) {
 			builder.Append(&recordbatch.Record{Key: fmt.Append(nil, i/2), Value: make([]byte, 100)})
 		}
 		a := &data.Append{Log: keyedID, Version: 1, Batch: builder.Seal(nil)}
-		k.store.Commit([]*data.Append{a})
+		commitAlone(k.store, a)
 		k.must(a.Err)
 	}
 	var before, after runtime.MemStats

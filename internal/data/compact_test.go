@@ -65,6 +65,7 @@ func (k *keyedLog) open() {
 	var err error
 	k.store, err = data.Open(k.cfg)
 	k.must(err)
+	k.store.SetHighWatermark(keyedID, k.store.Info(keyedID).End)
 }
 
 func (k *keyedLog) end() topology.Offset { return topology.Offset(len(k.history)) }
@@ -84,7 +85,7 @@ func (k *keyedLog) write(batches, keys int) {
 			k.history = append(k.history, r)
 		}
 		a := &data.Append{Log: keyedID, Version: 1 + topology.Version(k.end()/70), Batch: b.Seal(nil)}
-		k.store.Commit([]*data.Append{a})
+		commitAlone(k.store, a)
 		k.must(a.Err)
 	}
 }

@@ -56,7 +56,6 @@ type Config struct {
 	Now           func() time.Time               // default time.Now
 	Age           func(time.Time) time.Duration  // of a stored timestamp, for expiry; default: by Now
 	Flush         FlushPolicy                    // default FlushAlways
-	Replicated    bool                           // SetHighWatermark sets the high watermark; otherwise it is the log end
 	Retains       func(topology.LogID) bool      // whether Retain may move a log's start (P9); nil means always
 	FlushInterval time.Duration                  // longest time a batch is unflushed with FlushInterval; default 200ms
 	MaxUnflushed  topology.Offset                // with FlushInterval, bounds a log's unflushed offsets and enables needsFlush; 0 means no bound

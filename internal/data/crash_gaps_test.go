@@ -143,14 +143,14 @@ func (s *sim) setWatermark() {
 	}
 }
 
+// commitAll raises the high watermark of a log to end, as its only replica does.
+func (s *sim) commitAll(id topology.LogID, end topology.Offset) {
+	s.store.SetHighWatermark(id, end)
+	s.logs[id].hw = max(s.logs[id].hw, end)
+}
+
 // verifyWatermark: it is never above what was known, nor below what was checkpointed.
 func (s *sim) verifyWatermark(id topology.LogID, m *modelLog, info data.LogInfo) {
-	if !s.cfg.Replicated {
-		if info.HighWatermark != info.End {
-			s.fatalf("%s: %+v", id, info)
-		}
-		return
-	}
 	known := s.store.HighWatermark(id)
 	if low, high := max(m.hwNoted, info.Start), max(m.hw, info.Start); known < low || known > high {
 		s.fatalf("%s of %+v: high watermark %d, want %d to %d", id, info, known, low, high)
@@ -176,7 +176,7 @@ func (s *sim) verifyGaps(id topology.LogID, info data.LogInfo, kept []modelBatch
 	var want []data.OffsetRange
 	at := info.Start
 	for _, c := range append(kept, modelBatch{base: info.End, next: info.End}) {
-		if c.base > at && s.cfg.Replicated {
+		if c.base > at {
 			want = append(want, data.OffsetRange{From: at, To: c.base})
 		}
 		at = max(at, c.next)

@@ -29,7 +29,6 @@ type modelLog struct {
 	batches  []modelBatch
 	maybe    []modelBatch
 	cut      topology.Offset // asked for, outcome unknown; -1 none
-	first    topology.Offset // of batches
 	anyStart bool            // retention was interrupted
 	end      topology.Offset
 	flushEnd topology.Offset // everything below was flushed
@@ -102,17 +101,19 @@ func (s *sim) verifyLog(id topology.LogID, m *modelLog) {
 	if d := s.store.Damaged(id); len(d) > 0 {
 		s.fatalf("%s: damaged %v", id, d)
 	}
-	if !s.cfg.Replicated && len(missing) > 0 {
+	if !s.follows && s.cfg.Flush == data.FlushAlways && len(missing) > 0 {
 		s.fatalf("%s: missing %v", id, missing)
 	}
 	s.verifyWatermark(id, m, info)
+	if !s.follows {
+		s.commitAll(id, info.End)
+		info.HighWatermark = info.End
+	}
 	s.verifyTimes(id, info)
 	var kept []modelBatch
-	end := m.first
+	var end topology.Offset
 	all := append(append([]modelBatch(nil), m.batches...), m.maybe...)
-	if s.cfg.Replicated {
-		sort.SliceStable(all, func(i, j int) bool { return all[i].base < all[j].base })
-	}
+	sort.SliceStable(all, func(i, j int) bool { return all[i].base < all[j].base })
 	for _, c := range all {
 		below := c.next <= info.Start && !slices.ContainsFunc(m.maybe, func(k modelBatch) bool { return k.tag == c.tag })
 		if c.next <= info.End && c.base >= end && skipped(max(end, info.Start), c.base, missing) && (below || c.last(values)) {
@@ -143,9 +144,6 @@ func (s *sim) verifyLog(id topology.LogID, m *modelLog) {
 		s.fatalf("%s of %+v: chunks end at %d", id, info, end)
 	}
 	s.verifyGaps(id, info, kept, missing)
-	if info.End > end && !s.cfg.Replicated {
-		kept, m.first = nil, info.End // what lay below the start was not flushed
-	}
 	m.start, m.starts, m.batches, m.maybe, m.cut, m.dropping, m.end = info.Start, nil, kept, nil, -1, false, info.End
 	m.anyStart, m.unsure = false, false
 	if s.cfg.Flush == data.FlushInterval {

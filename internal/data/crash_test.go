@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -47,6 +48,10 @@ type sim struct {
 	bad     *topology.LogID // fails at every step; nil none
 	log     strings.Builder
 
+	// follows makes the store a follower's, which gets gaps, fills and late high watermarks. Otherwise
+	// it is a leader's, whose high watermarks reach the log ends before retention and after a restart.
+	follows bool
+
 	checkpointing bool  // in s.checkpoint, before its interleaved commit
 	commitLimit   int64 // of the bytes of a commit; 0 none
 }
@@ -73,7 +78,7 @@ func newSim(t *testing.T, seed uint64, flush data.FlushPolicy) *sim {
 	if seed%4 == 0 { // most appends fit into a write buffer
 		s.cfg.IndexInterval, s.cfg.MaxOpenFiles = 4<<10, 1
 	}
-	s.cfg.Replicated = s.rng.IntN(2) == 0
+	s.follows = s.rng.IntN(2) == 0
 	s.fs.SetDirectBlock([]int64{vfs.BlockSize, vfs.BlockSize, vfs.BlockSize, 0, 4 * vfs.BlockSize}[seed%5])
 	data.SerialFlush(&s.cfg)
 	if seed%2 == 1 {
@@ -154,7 +159,7 @@ func (s *sim) commit() {
 		if size += int64(len(a.Batch)) + 200; s.commitLimit > 0 && size > s.commitLimit {
 			break
 		}
-		if s.cfg.Replicated {
+		if s.follows {
 			s.place(a, next)
 		}
 		round = append(round, a)
@@ -231,7 +236,7 @@ func (s *sim) setStart() {
 		return
 	}
 	to := topology.Offset(s.rng.Int64N(int64(m.end) + 1))
-	if s.cfg.Replicated && s.rng.IntN(5) == 0 {
+	if s.follows && s.rng.IntN(5) == 0 {
 		to = m.end + topology.Offset(s.rng.IntN(20))
 	}
 	err := s.store.SetStart(id, to)
@@ -255,7 +260,12 @@ func (s *sim) truncate() {
 	if len(m.batches) == 0 {
 		return
 	}
-	to := m.batches[s.rng.IntN(len(m.batches))].base
+	candidates := m.batches
+	uncommitted := slices.IndexFunc(candidates, func(b modelBatch) bool { return b.base >= m.hw })
+	if uncommitted >= 0 && s.rng.IntN(4) > 0 {
+		candidates = candidates[uncommitted:]
+	}
+	to := candidates[s.rng.IntN(len(candidates))].base
 	if holes := m.holes(0); len(holes) > 0 && s.rng.IntN(3) == 0 {
 		hole := holes[s.rng.IntN(len(holes))]
 		to = hole.From + topology.Offset(s.rng.Int64N(int64(hole.To-hole.From)))
@@ -265,7 +275,7 @@ func (s *sim) truncate() {
 	}
 	err := s.store.Truncate(id, to)
 	s.note("truncate %s %d: %v", id, to, err)
-	if s.cfg.Replicated && to < m.hw { // P4
+	if to < m.hw { // P4
 		if !errors.Is(err, data.ErrBelowHighWatermark) && to < m.end {
 			s.fatalf("%s is cut at %d below the high watermark %d: %v", id, to, m.hw, err)
 		}
@@ -305,6 +315,11 @@ func (s *sim) drop() {
 
 func (s *sim) retain() {
 	s.now = s.now.Add(time.Duration(s.rng.IntN(30)) * time.Minute)
+	if !s.follows {
+		for id, m := range s.logs {
+			s.commitAll(id, m.end)
+		}
+	}
 	moved := s.store.Retain()
 	s.note("retain: %v", moved)
 	if s.fs.Crashed() || s.faults > 0 || s.bad != nil {
@@ -323,7 +338,7 @@ func (s *sim) retain() {
 		}
 		m.starts = append(m.starts, start)
 		m.start = max(m.start, start)
-		if s.cfg.Replicated && start > m.hw {
+		if start > m.hw {
 			s.fatalf("%s: retention moved the start to %d, the high watermark is %d", id, start, m.hw)
 		}
 	}
@@ -337,7 +352,7 @@ func (s *sim) read() {
 	}
 	from := m.start + topology.Offset(s.rng.Int64N(int64(m.end-m.start)))
 	res, _, err := s.store.ReadTo(id, from, m.end, 1+s.rng.IntN(3000), nil)
-	if s.cfg.Replicated && err == nil {
+	if err == nil && (s.follows || len(m.holes(0)) > 0) {
 		s.checkRead(id, from, res)
 		return
 	}
@@ -424,7 +439,7 @@ func (s *sim) restart() {
 
 // step does one thing.
 func (s *sim) step() {
-	if s.cfg.Replicated && s.rng.IntN(100) < 25 {
+	if s.follows && s.rng.IntN(100) < 25 {
 		if s.rng.IntN(2) == 0 {
 			s.fill()
 		} else {

@@ -163,7 +163,7 @@ func TestFakeBatch(t *testing.T) {
 		b.Append(&recordbatch.Record{Value: fake, Headers: []recordbatch.RecordHeader{{Key: "h", Value: fake}}})
 	}
 	a := &data.Append{Log: log, Version: 1, Batch: b.Seal(nil)}
-	r.store.Commit([]*data.Append{a})
+	r.commit(a)
 	r.put(log, "after", 1)
 	r.close()
 	p := r.places(log)[1]
@@ -385,7 +385,7 @@ func TestLostCheckpoints(t *testing.T) {
 			version++
 		}
 		a := &data.Append{Log: logID(1), Version: version, Batch: r.batch(fmt.Sprint("v", i), 1)}
-		r.store.Commit([]*data.Append{a})
+		r.commit(a)
 		if a.Err != nil {
 			t.Fatal(a.Err)
 		}
@@ -397,7 +397,7 @@ func TestLostCheckpoints(t *testing.T) {
 			r.close()
 		case "kill":
 			a := &data.Append{Log: logID(1), Version: version, Batch: r.batch("x", 1)}
-			r.store.Commit([]*data.Append{a})
+			r.commit(a)
 			r.fs.Kill()
 			want[30] = "x.0"
 		default:

@@ -24,7 +24,7 @@ func TestDiscard(t *testing.T) {
 	for _, start := range []topology.Offset{0, 2, 3} { // of a segment, of a batch, and within a batch
 		for step, done := 1, false; !done; step++ {
 			fs := memfs.New(uint64(step), 1<<30)
-			cfg := data.Config{Dir: "/data", FS: fs, KV: memfs.NewKV(fs), Replicated: true, JournalBytes: 64 << 10, ReserveBytes: 64 << 10, SegmentBytes: 1000}
+			cfg := data.Config{Dir: "/data", FS: fs, KV: memfs.NewKV(fs), JournalBytes: 64 << 10, ReserveBytes: 64 << 10, SegmentBytes: 1000}
 			s, err := data.Open(cfg)
 			check(err)
 			write := func(base topology.Offset) {

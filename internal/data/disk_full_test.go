@@ -31,7 +31,7 @@ func TestFullDisk(t *testing.T) {
 	r.open()
 	add := func(log topology.LogID, internal bool) error {
 		a := &data.Append{Log: log, Version: 1, Internal: internal, Batch: r.batch("x", 40)}
-		r.store.Commit([]*data.Append{a})
+		r.commit(a)
 		return a.Err
 	}
 	stored := topology.Offset(0)
@@ -69,7 +69,7 @@ func TestFullDisk(t *testing.T) {
 	mixed := []*data.Append{
 		{Log: logID(0), Version: 1, Batch: r.batch("x", 1)}, {Log: logID(1), Version: 1, Internal: true, Batch: r.batch("x", 1)},
 	}
-	r.store.Commit(mixed)
+	r.commit(mixed...)
 	if !errors.Is(mixed[0].Err, topology.ErrDiskFull) || mixed[1].Err != nil {
 		t.Errorf("mixed round: %v, %v", mixed[0].Err, mixed[1].Err)
 	}
@@ -127,7 +127,7 @@ func TestReserveExhausted(t *testing.T) {
 	r.fs.SetForeign(1 << 30)
 	for range 3 {
 		a := &data.Append{Log: logID(0), Version: 1, Internal: true, Batch: r.batch("b", 2000)}
-		r.store.Commit([]*data.Append{a})
+		r.commit(a)
 		if !errors.Is(a.Err, topology.ErrDiskFull) {
 			t.Fatalf("append: %v", a.Err)
 		}
@@ -159,7 +159,7 @@ func TestLastOfTheReserve(t *testing.T) {
 			r.fs.SetForeign(taken)
 		}
 		a := &data.Append{Log: log, Version: 1, Internal: true, Batch: r.batch("x", 1)}
-		r.store.Commit([]*data.Append{a})
+		r.commit(a)
 		return a.Err
 	}
 	r.put(expired, "a", 40)
@@ -197,7 +197,7 @@ func TestNoSpaceMidway(t *testing.T) {
 			return nil
 		})
 		round := []*data.Append{{Log: logID(0), Version: 1, Batch: r.batch("b", 5)}, {Log: logID(1), Version: 1, Batch: r.batch("b", 5)}}
-		r.store.Commit(round)
+		r.commit(round...)
 		if !errors.Is(round[0].Err, topology.ErrDiskFull) || round[1].Err != nil {
 			t.Errorf("%s: %v, %v", flush, round[0].Err, round[1].Err)
 		}

@@ -4,8 +4,8 @@
 //   - An acknowledged batch survives SIGKILL and, with FlushAlways, a power loss (P5).
 //   - A batch is served only if its checksum, offset, length and version are valid. Damage is reported
 //     by offset range, and the rest is served. Only Locate leaves these checks to the client.
-//   - Gaps are recorded, never guessed (P2). A replicated log is not truncated below its high
-//     watermark (P4), and consumers see nothing above it.
+//   - Gaps are recorded, never guessed (P2). A log is not truncated below its high watermark
+//     (P4), and consumers see nothing above it.
 //   - After a failed write or sync, a log rejects appends until it is repaired.
 //   - An idle log costs a few hundred bytes of memory and no open file.
 //

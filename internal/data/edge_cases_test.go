@@ -75,7 +75,7 @@ func TestJournalDoesNotGrow(t *testing.T) {
 		for range count {
 			round = append(round, &data.Append{Log: logID(0), Version: 1, Batch: r.batch(strings.Repeat("x", n), 1)})
 		}
-		r.store.Commit(round)
+		r.commit(round...)
 		for _, a := range round {
 			if a.Err != nil {
 				t.Fatal(a.Err)
@@ -99,7 +99,7 @@ func TestDropUnwritten(t *testing.T) {
 		t.Fatal(err)
 	}
 	a := &data.Append{Log: id, Version: 1, Batch: r.batch("a", 1)}
-	r.store.Commit([]*data.Append{a})
+	r.commit(a)
 	if !errors.Is(a.Err, topology.ErrUnknownTopic) {
 		t.Errorf("append after the drop: %v", a.Err)
 	}
@@ -119,7 +119,7 @@ func TestOneBadLog(t *testing.T) {
 	})
 	for i := range 200 {
 		a := &data.Append{Log: good, Version: 1, Batch: r.batch(strings.Repeat("y", 2000), 1)}
-		r.store.Commit([]*data.Append{a})
+		r.commit(a)
 		if a.Err != nil {
 			t.Fatalf("append %d to a healthy log: %v", i, a.Err)
 		}
@@ -226,7 +226,7 @@ func TestReadAcrossTruncation(t *testing.T) {
 	})
 	id := logID(0)
 	for i := range 10 {
-		r.put(id, fmt.Sprint("a", i), 1)
+		r.putUncommitted(id, fmt.Sprint("a", i), 1)
 	}
 	if err := r.store.Checkpoint(); err != nil {
 		t.Fatal(err)
@@ -238,7 +238,7 @@ func TestReadAcrossTruncation(t *testing.T) {
 		}
 		for i := range 10 { // a new generation, other sizes
 			a := &data.Append{Log: id, Version: 2, Batch: r.batch(fmt.Sprint("a longer one ", i), 1)}
-			r.store.Commit([]*data.Append{a})
+			r.commit(a)
 			if a.Err != nil {
 				t.Error(a.Err)
 			}
@@ -248,7 +248,7 @@ func TestReadAcrossTruncation(t *testing.T) {
 		}
 	}
 	h.mu.Unlock()
-	res, _, err := r.store.Read(id, 5, 100, nil)
+	res, _, err := r.store.ReadTo(id, 5, 10, 100, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -271,7 +271,7 @@ func TestReadAcrossTruncationRemembersNothing(t *testing.T) {
 	})
 	id := logID(0)
 	for i := range 10 {
-		r.put(id, fmt.Sprint("a", i), 1)
+		r.putUncommitted(id, fmt.Sprint("a", i), 1)
 	}
 	_ = r.store.Checkpoint()
 	h.mu.Lock()
@@ -281,7 +281,7 @@ func TestReadAcrossTruncationRemembersNothing(t *testing.T) {
 		}
 		for i := range 10 {
 			a := &data.Append{Log: id, Version: 1, Batch: r.batch(fmt.Sprint("a longer one ", i), 1)}
-			r.store.Commit([]*data.Append{a})
+			r.commit(a)
 			if a.Err != nil {
 				t.Error(a.Err)
 			}
@@ -289,7 +289,7 @@ func TestReadAcrossTruncationRemembersNothing(t *testing.T) {
 		_ = r.store.Checkpoint()
 	}
 	h.mu.Unlock()
-	res, _, err := r.store.Read(id, 0, 1<<20, nil)
+	res, _, err := r.store.ReadTo(id, 0, 10, 1<<20, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -382,8 +382,8 @@ func TestTruncateInLostRange(t *testing.T) {
 			r := newRig(t, nil)
 			id := logID(0)
 			for range 3 { // segments
-				r.put(id, strings.Repeat("a", 1000), 1)
-				r.put(id, strings.Repeat("b", 1000), 2)
+				r.putUncommitted(id, strings.Repeat("a", 1000), 1)
+				r.putUncommitted(id, strings.Repeat("b", 1000), 2)
 			}
 			r.close()
 			dir := "/data/logs/" + id.Topic.String() + "/0/"
@@ -431,7 +431,7 @@ func TestBytes(t *testing.T) {
 		}
 	}
 	for i := range 160 {
-		r.put(logID(i%16), strings.Repeat("a", 500), 1)
+		r.putUncommitted(logID(i%16), strings.Repeat("a", 500), 1)
 	}
 	check("after appends")
 	r.fs.Kill()

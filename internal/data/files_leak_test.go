@@ -10,10 +10,10 @@ import (
 // not keep the segment open, or its space would outlive retention and topic deletion.
 func TestEmptyReadReleasesItsFile(t *testing.T) {
 	k := newKeyedLog(t, 1, data.FlushAlways)
-	k.cfg.Replicated = true
-	k.reopen()
-	k.write(2, 6)
-	k.store.SetHighWatermark(keyedID, 4)
+	k.write(1, 6)
+	uncommitted := &data.Append{Log: keyedID, Version: 1, Batch: (&rig{now: k.now}).batch("a", 4)}
+	k.store.Commit([]*data.Append{uncommitted})
+	k.must(uncommitted.Err)
 	if res, _, err := k.store.Read(keyedID, 4, 1<<20, nil); err != nil || res.Next != 4 {
 		t.Fatalf("Read = %+v, %v", res, err)
 	}

@@ -16,7 +16,7 @@ import (
 func TestFilledSegmentIsIndexed(t *testing.T) {
 	dir := t.TempDir()
 	s, err := data.Open(data.Config{
-		Dir: dir, KV: memfs.NewKV(memfs.New(1, 1<<30)), Replicated: true, JournalBytes: 64 << 10, ReserveBytes: 64 << 10, IndexInterval: 1000,
+		Dir: dir, KV: memfs.NewKV(memfs.New(1, 1<<30)), JournalBytes: 64 << 10, ReserveBytes: 64 << 10, IndexInterval: 1000,
 	})
 	if err != nil {
 		t.Fatal(err)

@@ -12,7 +12,7 @@ import (
 func TestKilledInTheFirstFill(t *testing.T) {
 	for _, known := range []bool{false, true} { // whether there is a checkpoint, of an empty log
 		for step, done := 1, false; !done; step++ {
-			r := newRig(t, func(cfg *data.Config) { cfg.Replicated, cfg.Flush = true, data.FlushInterval })
+			r := newRig(t, func(cfg *data.Config) { cfg.Flush = data.FlushInterval })
 			log := logID(1)
 			if known {
 				r.store.SetHighWatermark(log, 3)

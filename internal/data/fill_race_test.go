@@ -11,7 +11,7 @@ import (
 // Rounds, fills, high watermarks, checkpoints and readers at the same time: in the end all is there, and readers never saw
 // anything else than batches and gaps in order.
 func TestConcurrentFill(t *testing.T) {
-	r := newRig(t, func(cfg *data.Config) { cfg.Replicated, cfg.SegmentBytes = true, 2000 })
+	r := newRig(t, func(cfg *data.Config) { cfg.SegmentBytes = 2000 })
 	log := logID(1)
 	const rounds = 150
 	placed := make(chan topology.Offset, rounds)

@@ -26,7 +26,7 @@ func (r *rig) at(base topology.Offset, v topology.Version, tag string, n int) []
 func TestFill(t *testing.T) {
 	for _, flush := range []data.FlushPolicy{data.FlushAlways, data.FlushInterval} {
 		t.Run(flush.String(), func(t *testing.T) {
-			r := newRig(t, func(cfg *data.Config) { cfg.Replicated, cfg.Flush = true, flush })
+			r := newRig(t, func(cfg *data.Config) { cfg.Flush = flush })
 			log := logID(1)
 			r.mustPlace(log, 10, 2, "b", 5)
 			r.mustPlace(log, 30, 4, "d", 5)
@@ -68,7 +68,7 @@ func TestFill(t *testing.T) {
 func TestKilledInAFill(t *testing.T) {
 	for _, flush := range []data.FlushPolicy{data.FlushAlways, data.FlushInterval} {
 		for step := 1; ; step++ {
-			r := newRig(t, func(cfg *data.Config) { cfg.Replicated, cfg.Flush = true, flush })
+			r := newRig(t, func(cfg *data.Config) { cfg.Flush = flush })
 			log := logID(1)
 			r.mustPlace(log, 0, 1, "a", 5)
 			if err := r.store.Checkpoint(); err != nil {
@@ -114,7 +114,7 @@ func TestKilledInAFill(t *testing.T) {
 // P6: nor does a power cut in the middle of a fill take what was flushed behind the gap (TestCrash/interval, seed 548).
 func TestPowerCutInAFill(t *testing.T) {
 	for step := 1; ; step++ {
-		r := newRig(t, func(cfg *data.Config) { cfg.Replicated, cfg.Flush = true, data.FlushInterval })
+		r := newRig(t, func(cfg *data.Config) { cfg.Flush = data.FlushInterval })
 		log := logID(1)
 		r.mustPlace(log, 0, 1, "a", 5)
 		r.fs.Kill()
@@ -138,7 +138,7 @@ func TestPowerCutInAFill(t *testing.T) {
 
 // P6: a fill never replaces what is held, and never breaks the order of the versions.
 func TestFillRejected(t *testing.T) {
-	r := newRig(t, replicated)
+	r := newRig(t, nil)
 	log := logID(1)
 	r.mustPlace(log, 10, 2, "b", 5)
 	r.mustPlace(log, 30, 4, "d", 5)
@@ -172,7 +172,7 @@ func TestFillRejected(t *testing.T) {
 
 // P9: a fetched piece may begin with a batch that lies partly below the start.
 func TestFillOverStart(t *testing.T) {
-	r := newRig(t, replicated)
+	r := newRig(t, nil)
 	log := logID(1)
 	r.mustPlace(log, 30, 4, "d", 5)
 	if err := r.store.SetStart(log, 12); err != nil {
@@ -191,7 +191,7 @@ func TestFillOverStart(t *testing.T) {
 
 // P9: the same where that batch is the first one that the log gets, and perhaps the only one there is.
 func TestFillOverStartOfEmpty(t *testing.T) {
-	r := newRig(t, replicated)
+	r := newRig(t, nil)
 	one, more := logID(1), logID(2)
 	for log, batches := range map[topology.LogID][][]byte{
 		one: {r.at(10, 2, "a", 5)}, more: {r.at(5, 1, "a", 5), r.at(10, 2, "a", 5), r.at(15, 2, "a", 5)},
@@ -245,7 +245,7 @@ func TestFillDamage(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			for _, back := range []bool{false, true} {
 				for _, at := range []int{0, 1, 7, 20, 35, 39} {
-					r := newRig(t, replicated)
+					r := newRig(t, nil)
 					log := logID(1)
 					r.mustPlace(log, 7, 1, "z", 3)
 					for i := range 40 {
@@ -310,7 +310,7 @@ func TestFillDamage(t *testing.T) {
 
 // What readers come across from two places is one damage: filled once, nothing is left of it.
 func TestFillDamageThatWasFoundTwice(t *testing.T) {
-	r := newRig(t, replicated)
+	r := newRig(t, nil)
 	log := logID(1)
 	var batches [][]byte
 	for i := range 4 { // the last one in a segment of its own
@@ -354,7 +354,7 @@ func (r *rig) shorten(name string, size int64) {
 
 // What a fill that failed has left is gone before another one is taken in, also where that spans it.
 func TestFillAfterFailure(t *testing.T) {
-	r := newRig(t, replicated)
+	r := newRig(t, nil)
 	log := logID(1)
 	r.mustPlace(log, 0, 1, "a", 10)
 	r.mustPlace(log, 30, 2, "b", 5)

@@ -15,8 +15,6 @@ import (
 	"github.com/skeinmq/skein/internal/data"
 )
 
-func replicated(cfg *data.Config) { cfg.Replicated = true }
-
 // place appends a placed batch of n records.
 func (r *rig) place(log topology.LogID, base topology.Offset, v topology.Version, tag string, n int) error {
 	a := &data.Append{Log: log, Version: v, Placed: true, Base: base, Batch: r.batch(tag, n)}
@@ -29,7 +27,7 @@ func (r *rig) place(log topology.LogID, base topology.Offset, v topology.Version
 
 // P2: what readers see of a log ends at a gap. Whoever gets that from others has no use for what comes after it yet.
 func TestReadEndsAtGaps(t *testing.T) {
-	r := newRig(t, replicated)
+	r := newRig(t, nil)
 	log := logID(1)
 	r.mustPlace(log, 0, 1, "a", 5)
 	r.mustPlace(log, 30, 4, "b", 5)
@@ -95,7 +93,7 @@ func (r *rig) restarts(check func(when string)) {
 
 // P2: a new span begins at the decided end of the one before, whether or not the replica holds what came before.
 func TestPlaced(t *testing.T) {
-	r := newRig(t, replicated)
+	r := newRig(t, nil)
 	log := logID(1)
 	r.mustPlace(log, 0, 1, "a", 5)
 	r.mustPlace(log, 5, 1, "b", 5)
@@ -144,33 +142,23 @@ func TestPlaced(t *testing.T) {
 	})
 }
 
-// One broker alone writes all there is: no gap can be right.
-func TestNoGapsWithoutReplication(t *testing.T) {
+// A clean stop keeps the high watermark, so a cluster that grows from one broker begins with it.
+func TestCleanStopKeepsTheHighWatermark(t *testing.T) {
 	r := newRig(t, nil)
 	r.mustPlace(logID(1), 0, 1, "a", 5)
-	if err := r.place(logID(1), 6, 1, "b", 5); !errors.Is(err, data.ErrMisplaced) {
-		t.Errorf("placed with a gap: %v", err)
-	}
 	r.mustPlace(logID(1), 5, 1, "b", 5)
-	if info := r.store.Info(logID(1)); info.HighWatermark != 10 {
-		t.Errorf("%+v", info)
-	}
-	r.store.SetHighWatermark(logID(1), 20)
-	if hw := r.store.HighWatermark(logID(1)); hw != 10 {
-		t.Errorf("high watermark %d", hw)
-	}
+	r.store.SetHighWatermark(logID(1), 10)
 	r.close()
-	r.cfg.Replicated = true // a cluster begins with what the broker has
 	r.open()
 	if info := r.store.Info(logID(1)); info.HighWatermark != 10 {
-		t.Errorf("replicated: %+v", info)
+		t.Errorf("%+v", info)
 	}
 }
 
 // P1, P4: readers see what is on a majority, which may be known before it is here; a cut never goes below.
 func TestHighWatermark(t *testing.T) {
 	var moves []string
-	r := newRig(t, replicated)
+	r := newRig(t, nil)
 	watch := func() {
 		r.store.OnAdvance(func(log topology.LogID, hw topology.Offset) {
 			moves = append(moves, fmt.Sprint(log.Partition, ":", hw))
@@ -238,7 +226,7 @@ func TestHighWatermark(t *testing.T) {
 
 // P9: a follower that is behind learns a start above its end.
 func TestStartBeyondEnd(t *testing.T) {
-	r := newRig(t, replicated)
+	r := newRig(t, nil)
 	r.mustPlace(logID(1), 0, 1, "a", 5)
 	r.mustPlace(logID(3), 0, 1, "a", 5)
 	r.mustPlace(logID(3), 40, 2, "b", 5)
@@ -287,7 +275,7 @@ func TestTruncateWithGaps(t *testing.T) {
 		{"in the last stretch", 35, 4, "0@1 5@2 30@4", offsets{{From: 10, To: 30}}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			r := newRig(t, replicated)
+			r := newRig(t, nil)
 			log := logID(1)
 			r.mustPlace(log, 0, 1, "a", 5)
 			r.mustPlace(log, 5, 2, "b", 5)
@@ -334,7 +322,7 @@ func TestShorterThanCheckpoint(t *testing.T) {
 	} {
 		for _, clean := range []bool{true, false} {
 			t.Run(fmt.Sprint(name, " clean ", clean), func(t *testing.T) {
-				r := newRig(t, replicated)
+				r := newRig(t, nil)
 				log := logID(1)
 				r.mustPlace(log, 0, 1, "a", 5)
 				for i := range topology.Offset(10) {
@@ -370,7 +358,7 @@ func TestShorterThanCheckpoint(t *testing.T) {
 
 // Where the database is lost, a replica must not say that its logs begin with what it holds: others would drop the rest (P9).
 func TestLostCheckpointsWithGaps(t *testing.T) {
-	r := newRig(t, replicated)
+	r := newRig(t, nil)
 	log := logID(1)
 	r.mustPlace(log, 7, 1, "a", 5)
 	r.mustPlace(log, 30, 4, "b", 5)
@@ -393,7 +381,6 @@ func TestLostCheckpointsWithGaps(t *testing.T) {
 func TestRetentionWithGaps(t *testing.T) {
 	leads := true
 	r := newRig(t, func(cfg *data.Config) {
-		cfg.Replicated = true
 		cfg.Retains = func(topology.LogID) bool { return leads }
 		cfg.Policy = func(uuid.UUID) (data.Policy, bool) {
 			return data.Policy{RetentionAge: time.Hour, SegmentBytes: 1}, true
@@ -438,10 +425,10 @@ func TestDamagedJournalWithGaps(t *testing.T) {
 			r.mustPlace(log, 10*i+5, topology.Version(i+1), "chunk", 5)
 		}
 	}
-	probe := newRig(t, replicated)
+	probe := newRig(t, nil)
 	one := int64(32 + 2*60 + len(probe.batch("chunk", 5)))
 	for at := int64(0); at < rounds*one; at++ {
-		r := newRig(t, replicated)
+		r := newRig(t, nil)
 		fill(r)
 		if err := r.fs.Flip("/data/journal/0.journal", data.JournalFileStart+at, 0x20); err != nil {
 			t.Fatal(err)

@@ -13,7 +13,7 @@ import (
 // A new leader must find the offsets logs of which it has no records yet.
 func TestInternalTopicsIncludeLogsWithOnlyAHighWatermark(t *testing.T) {
 	fs := memfs.New(1, 8<<20)
-	store, err := data.Open(data.Config{Dir: "/data", FS: fs, KV: memfs.NewKV(fs), Replicated: true, ReserveBytes: 1 << 20})
+	store, err := data.Open(data.Config{Dir: "/data", FS: fs, KV: memfs.NewKV(fs), ReserveBytes: 1 << 20})
 	if err != nil {
 		t.Fatal(err)
 	}

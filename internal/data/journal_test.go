@@ -107,7 +107,7 @@ func TestLargeCommit(t *testing.T) {
 		for log := range 3 {
 			round = append(round, &data.Append{Log: logID(log), Version: 1, Batch: r.batch(fmt.Sprint("v", i), 1500)})
 		}
-		r.store.Commit(round)
+		r.commit(round...)
 		for _, a := range round {
 			must(t, a.Err)
 		}

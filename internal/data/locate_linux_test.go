@@ -50,7 +50,7 @@ func TestLocateLimits(t *testing.T) {
 	putNewer := func() {
 		for range 5 {
 			a := &data.Append{Log: logID(0), Version: 2, Batch: r.batch(pinValue, 1)}
-			r.store.Commit([]*data.Append{a})
+			r.commit(a)
 			r.require(a.Err)
 		}
 	}
@@ -87,7 +87,7 @@ func TestLocateOmitsCodecsOfKafkaClients(t *testing.T) {
 			batch, _, _ = new(recordbatch.Decoder).Recode(nil, h, batch, recordbatch.LZ4)
 		}
 		a := &data.Append{Log: logID(0), Version: 1, Batch: batch}
-		r.store.Commit([]*data.Append{a})
+		r.commit(a)
 		r.require(a.Err)
 	}
 	r.require(r.store.Checkpoint())
@@ -103,9 +103,6 @@ func TestLocateOmitsCodecsOfKafkaClients(t *testing.T) {
 func TestLocateStopsAtTheHighWatermark(t *testing.T) {
 	t.Parallel()
 	r := newPinRig(t)
-	r.close()
-	r.cfg.Replicated = true
-	r.open()
 	for base := topology.Offset(40); base < 50; base++ {
 		r.mustPlace(logID(0), base, 1, pinValue, 1)
 	}

@@ -27,7 +27,7 @@ const noTime, maxOffset = index.NoTime, span.MaxOffset
 type log struct {
 	*env
 	id      topology.LogID
-	hw      watermark // may be above end; Config.Replicated only
+	hw      watermark // may be above end
 	hwMoved bool      // in logEvents.moved; guarded by queueMu
 
 	mu         sync.Mutex
@@ -226,12 +226,8 @@ func (l *log) countHole() {
 
 // state returns the checkpoint of the log. The caller holds mu.
 func (l *log) state() checkpoint.Log {
-	hw := l.end
-	if l.cfg.Replicated {
-		hw = l.hw.get()
-	}
 	return checkpoint.Log{
-		LSN: l.lsn, Start: l.start, End: l.end, HighWatermark: hw, Oldest: l.oldest, Newest: l.newest,
+		LSN: l.lsn, Start: l.start, End: l.end, HighWatermark: l.hw.get(), Oldest: l.oldest, Newest: l.newest,
 		Bytes: l.bytes, Segments: l.segCount, Last: l.last, Roll: l.roll, Gaps: l.gaps, Spans: l.spans,
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -200,7 +201,7 @@ func TestTruncateErrors(t *testing.T) {
 	r := newRig(t, nil)
 	log := logID(0)
 	for i := range 4 {
-		r.put(log, fmt.Sprint(i), 3)
+		r.putUncommitted(log, fmt.Sprint(i), 3)
 	}
 	must(t, r.store.SetStart(log, 4))
 	if err := r.store.Truncate(log, 8); !errors.Is(err, topology.ErrInvalid) {
@@ -210,8 +211,8 @@ func TestTruncateErrors(t *testing.T) {
 	if err := r.store.Truncate(log, 3); !errors.As(err, &out) {
 		t.Errorf("below the start: %v", err)
 	}
-	if err := r.store.SetStart(log, 13); !errors.As(err, &out) || out.End != 12 {
-		t.Errorf("start beyond the end: %v", err)
+	if err := r.store.SetStart(log, math.MaxInt64); !errors.As(err, &out) || out.End != 12 {
+		t.Errorf("start beyond the highest offset: %v", err)
 	}
 	must(t, r.store.Truncate(log, 12))
 	must(t, r.store.Truncate(log, 99))
@@ -221,7 +222,7 @@ func TestTruncateErrors(t *testing.T) {
 		t.Errorf("%+v", info)
 	}
 	r.now = r.now.Add(time.Hour)
-	r.put(log, "x", 1)
+	r.putUncommitted(log, "x", 1)
 	must(t, r.store.Truncate(log, 9))
 	if info := r.store.Info(log); info.End != 9 || info.Newest.Equal(r.now) {
 		t.Errorf("%+v", info)
@@ -255,7 +256,7 @@ func TestDropTopic(t *testing.T) {
 	r.put(logID(8), "b", 1)
 	must(t, r.store.DropTopic(logID(8).Topic))
 	a := &data.Append{Log: logID(8), Version: 1, Batch: r.batch("late", 1)}
-	r.store.Commit([]*data.Append{a})
+	r.commit(a)
 	if !errors.Is(a.Err, topology.ErrUnknownTopic) {
 		t.Errorf("late append: %v", a.Err)
 	}
@@ -282,7 +283,7 @@ func TestDropTopicBlocksNothing(t *testing.T) {
 	slow.during = func() {
 		calls++
 		for range 30 { // more than the journal holds
-			r.put(logID(8), "b", 200)
+			r.putUncommitted(logID(8), "b", 200)
 		}
 		must(t, r.store.Truncate(logID(8), 1))
 	}
@@ -310,14 +311,14 @@ func TestRejectedAppends(t *testing.T) {
 		v2,
 		{Log: logID(2), Version: 5, Batch: good},
 	}
-	r.store.Commit(round)
+	r.commit(round...)
 	for i, want := range []error{recordbatch.ErrCorrupt, recordbatch.ErrCorrupt, recordbatch.ErrShort, nil, nil} {
 		if !errors.Is(round[i].Err, want) {
 			t.Errorf("append %d: %v, want %v", i, round[i].Err, want)
 		}
 	}
 	old := &data.Append{Log: logID(1), Version: 1, Batch: r.batch("old", 1)}
-	r.store.Commit([]*data.Append{old})
+	r.commit(old)
 	if !errors.Is(old.Err, topology.ErrUnavailable) {
 		t.Errorf("append at a version that has passed: %v", old.Err)
 	}
@@ -326,13 +327,13 @@ func TestRejectedAppends(t *testing.T) {
 	}
 	r.close()
 	a := &data.Append{Log: logID(1), Version: 2, Batch: r.batch("x", 1)}
-	r.store.Commit([]*data.Append{a})
+	r.commit(a)
 	if !errors.Is(a.Err, topology.ErrUnavailable) {
 		t.Errorf("append to a closed store: %v", a.Err)
 	}
 }
 
-// TestOnAdvance hears of each group commit once for each log, when the records can be read.
+// Listeners hear of records once they can be read: when they are both stored and below the high watermark.
 func TestOnAdvance(t *testing.T) {
 	r := newRig(t, nil)
 	heard := map[topology.LogID][]topology.Offset{}
@@ -346,7 +347,10 @@ func TestOnAdvance(t *testing.T) {
 	for _, log := range []int{0, 0, 1, 0} {
 		round = append(round, &data.Append{Log: logID(log), Version: 1, Batch: r.batch("x", 2)})
 	}
+	r.store.SetHighWatermark(logID(0), 4)
 	r.store.Commit(round)
+	r.store.SetHighWatermark(logID(0), 6)
+	r.store.SetHighWatermark(logID(1), 2)
 	if got := fmt.Sprint(heard[logID(0)], heard[logID(1)]); got != "[4 6] [2]" {
 		t.Errorf("heard %s", got)
 	}
@@ -425,7 +429,7 @@ func TestConcurrent(t *testing.T) {
 				for range 1 + rng.IntN(8) {
 					round = append(round, &data.Append{Log: logID(rng.IntN(12)), Version: 1, Batch: r.batch("x", 1+rng.IntN(5))})
 				}
-				r.store.Commit(round)
+				r.commit(round...)
 				for _, a := range round {
 					if a.Err != nil {
 						t.Error(a.Err)
@@ -508,12 +512,12 @@ func TestRunHeals(t *testing.T) {
 	r.put(logID(0), "a", 1)
 	bad.Store(true)
 	a := &data.Append{Log: logID(0), Version: 1, Batch: r.batch("lost", 1)}
-	r.store.Commit([]*data.Append{a})
+	r.commit(a)
 	if !errors.Is(a.Err, topology.ErrOutcomeUnknown) {
 		t.Fatalf("append while the journal fails: %v", a.Err)
 	}
 	b := &data.Append{Log: logID(1), Version: 1, Batch: r.batch("b", 1)}
-	r.store.Commit([]*data.Append{b})
+	r.commit(b)
 	if !errors.Is(b.Err, topology.ErrUnavailable) {
 		t.Fatalf("append after it: %v", b.Err)
 	}
@@ -522,7 +526,7 @@ func TestRunHeals(t *testing.T) {
 	c := &data.Append{Log: logID(0), Version: 1, Batch: r.batch("c", 1)}
 	deadline := time.Now().Add(10 * time.Second)
 	for _, next := range []*data.Append{b, c} {
-		for r.store.Commit([]*data.Append{next}); next.Err != nil; r.store.Commit([]*data.Append{next}) {
+		for r.commit(next); next.Err != nil; r.commit(next) {
 			if !errors.Is(next.Err, topology.ErrUnavailable) || time.Now().After(deadline) {
 				t.Fatalf("not healed: %v", next.Err)
 			}
@@ -596,7 +600,7 @@ func TestBadFile(t *testing.T) {
 				want := map[topology.Offset]string{}
 				put := func(tag string) error {
 					a := &data.Append{Log: logID(0), Version: 1, Batch: r.batch(tag, 2)}
-					r.store.Commit([]*data.Append{a})
+					r.commit(a)
 					if a.Err == nil {
 						want[a.Base], want[a.Base+1] = tag+".0", tag+".1"
 					}

@@ -25,15 +25,19 @@ type pinRig struct {
 
 var pinValue = strings.Repeat("x", 70_000)
 
-func newPinRig(t *testing.T) *pinRig {
+func newPinRig(t *testing.T) *pinRig { return newPinRigAt(t, 40) }
+
+// newPinRigAt returns a rig with a log of 40 batches and the given high watermark.
+func newPinRigAt(t *testing.T, hw topology.Offset) *pinRig {
 	r := &pinRig{rig: newRig(t, func(cfg *data.Config) {
 		cfg.FS, cfg.Dir, cfg.Flush = vfs.OS{}, t.TempDir(), data.FlushInterval
 		cfg.SegmentBytes, cfg.MaxOpenFiles = 8<<20, 8
 		cfg.Policy = func(uuid.UUID) (data.Policy, bool) { return data.Policy{RetentionBytes: 1 << 30}, true }
 	})}
 	for range 40 {
-		r.put(logID(0), pinValue, 1)
+		r.putUncommitted(logID(0), pinValue, 1)
 	}
+	r.store.SetHighWatermark(logID(0), hw)
 	r.close()
 	r.open()
 	fds, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM|syscall.SOCK_NONBLOCK, 0)
@@ -76,18 +80,18 @@ func TestPinnedBatchSurvivesRemoval(t *testing.T) {
 		return func(s *data.Store) error { return s.SetStart(logID(0), start) }
 	}
 	for name, tc := range map[string]struct {
-		offset topology.Offset
-		remove func(*data.Store) error
+		offset, hw topology.Offset
+		remove     func(*data.Store) error
 	}{
-		"inside a hole":   {3, startAt(35)},
-		"edge of a hole":  {34, startAt(35)},
-		"expired segment": {3, startAt(40)},
-		"truncated tail":  {3, func(s *data.Store) error { return s.Truncate(logID(0), 4) }},
-		"deleted topic":   {3, func(s *data.Store) error { return s.DropTopic(logID(0).Topic) }},
+		"inside a hole":   {3, 40, startAt(35)},
+		"edge of a hole":  {34, 40, startAt(35)},
+		"expired segment": {3, 40, startAt(40)},
+		"truncated tail":  {3, 4, func(s *data.Store) error { return s.Truncate(logID(0), 4) }},
+		"deleted topic":   {3, 40, func(s *data.Store) error { return s.DropTopic(logID(0).Topic) }},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			r := newPinRig(t)
+			r := newPinRigAt(t, tc.hw)
 			c, size := r.read(tc.offset), r.store.Bytes()
 			if !r.pinned(c) {
 				t.Fatal("the batch was not pinned")

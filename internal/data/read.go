@@ -78,7 +78,7 @@ func (l *log) read(from, to topology.Offset, maxBytes int, buf []byte) (ReadResu
 		}
 		if v.handle == nil && v.inGap {
 			res.skipGap(min(v.until, v.limit))
-			if to == throughWatermark && l.cfg.Replicated {
+			if to == throughWatermark {
 				return res, buf, nil
 			}
 			continue
@@ -175,7 +175,7 @@ func (l *log) snapshot(from, to topology.Offset) (_ view, drops int, _ error) {
 	if to == throughWatermark {
 		limit = l.readLimit()
 	}
-	if from < l.start || from > l.end && (to != throughWatermark || !l.cfg.Replicated || from > l.hw.get()) {
+	if from < l.start || from > l.end && (to != throughWatermark || from > l.hw.get()) {
 		return view{}, 0, &OutOfRange{Start: l.start, End: max(l.start, limit)}
 	}
 	v := view{log: l, end: l.end, limit: limit, spans: l.spans, rewrites: l.rewrites, zeroBadBlocks: l.ioErrors >= maxReadErrors}

@@ -61,7 +61,7 @@ func (rec *recovery) run() (err error) {
 	}
 	rec.salvage = !found && len(topics) > 0
 	rec.report.CheckpointsLost = rec.salvage
-	rec.continuePastTorn = found && (marker.Boot == rec.checkpoints.boot || rec.cfg.Replicated && FlushPolicy(marker.Flush) == FlushInterval)
+	rec.continuePastTorn = found && (marker.Boot == rec.checkpoints.boot || FlushPolicy(marker.Flush) == FlushInterval)
 	rec.report.Clean = !found && !rec.salvage || marker.Clean
 	if err := rec.recordReboot(found && !marker.Clean && FlushPolicy(marker.Flush) == FlushInterval && marker.Boot != rec.checkpoints.boot); err != nil {
 		return err
@@ -271,7 +271,7 @@ func (rec *recovery) visitLog(id topology.LogID, keep, first bool) error {
 		l.truncating = false
 		return err
 	case first && keep:
-		return rec.scanPastCheckpoint(rec.logAtStart(id), l != nil)
+		return rec.scanPastCheckpoint(rec.logAtStart(id))
 	case first:
 		return nil
 	case l == nil:

@@ -90,14 +90,14 @@ func (rec *recovery) intactBatches(e journal.Entry, end topology.Offset) ([]byte
 // scanPastCheckpoint recovers a log without a journal. It keeps the intact batches that follow the
 // checkpoint. The first torn one ends the log, and trimFiles truncates the rest.
 //
-// With salvage, damage that valid batches follow does not end the log, which starts at its first
-// segment. A replicated log starts at 0 instead: the leader corrects a start that is too low, but one
-// that is too high would make other replicas delete records (P9).
+// With salvage, damage that valid batches follow does not end the log. The log starts at 0, not at its
+// first segment: the leader corrects a start that is too low, but one that is too high would make
+// other replicas delete records (P9).
 //
-// In a replicated store, the offsets between two intact files become a gap. With continuePastTorn, so
-// do those after a torn file. Either the machine did not restart, so the torn write was a fill and the
-// later appends were acknowledged, or the replica counts as new and fetches what it lacks (P5).
-func (rec *recovery) scanPastCheckpoint(l *log, checkpointed bool) error {
+// The offsets between two intact files become a gap. With continuePastTorn, so do those after a torn
+// file. Either the machine did not restart, so the torn write was a fill and the later appends were
+// acknowledged, or the replica counts as new and fetches what it lacks (P5).
+func (rec *recovery) scanPastCheckpoint(l *log) error {
 	l.mu.Lock()
 	err := l.load()
 	l.mu.Unlock()
@@ -107,9 +107,6 @@ func (rec *recovery) scanPastCheckpoint(l *log, checkpointed bool) error {
 	bases, err := rec.dir.List(l.id)
 	if err != nil {
 		return err
-	}
-	if !rec.cfg.Replicated && !checkpointed && len(bases) > 0 && (rec.salvage || bases[0] <= l.start) {
-		l.start, l.end = max(l.start, bases[0]), bases[0]
 	}
 	intact := true
 	if n := len(l.segs); n > 0 && !l.roll {
@@ -121,13 +118,13 @@ func (rec *recovery) scanPastCheckpoint(l *log, checkpointed bool) error {
 		}
 	}
 	for _, base := range bases {
-		if base < l.end || l.last.Exists && base <= l.last.Base || base > max(l.end, l.start) && !rec.salvage && !rec.cfg.Replicated {
+		if base < l.end || l.last.Exists && base <= l.last.Base {
 			continue
 		}
 		seg := &segment.Segment{Base: base, FirstTime: noTime, MaxTime: noTime, Fresh: true}
 		l.mu.Lock()
 		was, hadGaps := l.end, l.gaps
-		if rec.cfg.Replicated && (intact || rec.continuePastTorn) {
+		if intact || rec.continuePastTorn {
 			l.gaps.Add(max(l.end, l.start), base)
 		}
 		l.end = base
@@ -139,9 +136,7 @@ func (rec *recovery) scanPastCheckpoint(l *log, checkpointed bool) error {
 		}
 		if seg.Size == 0 {
 			l.removeEmptySegment(seg)
-			if rec.cfg.Replicated {
-				l.end, l.gaps = was, hadGaps
-			}
+			l.end, l.gaps = was, hadGaps
 		}
 		if !intact && !rec.salvage && !rec.continuePastTorn {
 			return nil

@@ -24,7 +24,10 @@ type trimRig struct {
 
 var trimValue = strings.Repeat("x", 600)
 
-func newTrimRig(t *testing.T, edit func(*data.Config)) *trimRig {
+func newTrimRig(t *testing.T, edit func(*data.Config)) *trimRig { return newTrimRigAt(t, 100, edit) }
+
+// newTrimRigAt returns a rig with a log of 100 batches and the given high watermark.
+func newTrimRigAt(t *testing.T, hw topology.Offset, edit func(*data.Config)) *trimRig {
 	r := &trimRig{}
 	r.rig = newRig(t, func(cfg *data.Config) {
 		cfg.SegmentBytes = 1 << 20
@@ -33,9 +36,13 @@ func newTrimRig(t *testing.T, edit func(*data.Config)) *trimRig {
 			edit(cfg)
 		}
 	})
-	for range 100 {
+	for offset := range topology.Offset(100) {
 		r.now = r.now.Add(time.Minute)
-		r.put(logID(0), trimValue, 1)
+		if offset < hw {
+			r.put(logID(0), trimValue, 1)
+		} else {
+			r.putUncommitted(logID(0), trimValue, 1)
+		}
 	}
 	r.batchSize = r.store.Bytes() / 100
 	return r
@@ -116,12 +123,10 @@ func TestSpaceBelowTheStartIsFreedWithoutLimits(t *testing.T) {
 }
 
 func TestTrimStopsAtWatermarkAndHook(t *testing.T) {
-	r := newTrimRig(t, func(cfg *data.Config) {
-		cfg.Replicated = true
+	r := newTrimRigAt(t, 40, func(cfg *data.Config) {
 		cfg.BeforeRetain = func(topology.LogID, topology.Offset) topology.Offset { return 60 }
 	})
 	r.policy.RetentionBytes = 1
-	r.store.SetHighWatermark(logID(0), 40)
 	r.retain(40, 100)
 	r.store.SetHighWatermark(logID(0), 100)
 	r.retain(60, 100)

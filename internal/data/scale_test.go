@@ -31,7 +31,7 @@ func TestManyLogs(t *testing.T) {
 			round = append(round, &data.Append{Log: log, Version: 1, Batch: r.batch("x", 3)})
 		}
 		if len(round) >= 300 || i == topics-1 {
-			r.store.Commit(round)
+			r.commit(round...)
 			for _, a := range round {
 				must(t, a.Err)
 			}

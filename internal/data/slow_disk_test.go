@@ -28,7 +28,6 @@ func newSlowRig(t *testing.T) (*rig, *slowDirs) {
 	r := newRig(t, func(cfg *data.Config) {
 		disk.FS = cfg.FS
 		cfg.FS = disk
-		cfg.Replicated = true
 	})
 	t.Cleanup(r.close)
 	return r, disk

@@ -3,6 +3,7 @@ package data_test
 import (
 	"errors"
 	"fmt"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -14,7 +15,8 @@ import (
 	"github.com/skeinmq/skein/internal/data/memfs"
 )
 
-// rig is a store over the twin of the disk, and the means to restart it.
+// rig is a store on a simulated disk, and the means to restart it. It stands in for replication: it is
+// the only replica of the logs that commit and put write. Tests set the high watermark of other logs.
 type rig struct {
 	t     testing.TB
 	fs    *memfs.FS
@@ -22,6 +24,7 @@ type rig struct {
 	cfg   data.Config
 	now   time.Time
 	store *data.Store
+	led   sync.Map // keys are the logs that commit has written
 }
 
 func newRig(t testing.TB, edit func(*data.Config)) *rig {
@@ -45,6 +48,29 @@ func (r *rig) open() {
 		r.t.Fatal(err)
 	}
 	r.store = s
+	for _, log := range s.Logs() { // a new generation commits all that its only replica has
+		if _, ok := r.led.Load(log); ok {
+			s.SetHighWatermark(log, s.Info(log).End)
+		}
+	}
+}
+
+// commit runs a group commit as the only replica of its logs, now and after a restart.
+func (r *rig) commit(appends ...*data.Append) {
+	for _, a := range appends {
+		r.led.Store(a.Log, true)
+	}
+	commitAlone(r.store, appends...)
+}
+
+// commitAlone runs a group commit, and raises the high watermarks past the batches that it stored.
+func commitAlone(s *data.Store, appends ...*data.Append) {
+	s.Commit(appends)
+	for _, a := range appends {
+		if h, err := recordbatch.ParseHeader(a.Batch); err == nil && a.Err == nil {
+			s.SetHighWatermark(a.Log, h.Next())
+		}
+	}
 }
 
 // close stops cleanly.
@@ -88,6 +114,17 @@ func clockOf(tag string) time.Duration {
 
 // put appends one batch and wants it to succeed.
 func (r *rig) put(log topology.LogID, tag string, n int) topology.Offset {
+	r.t.Helper()
+	a := &data.Append{Log: log, Version: 1, Batch: r.batch(tag, n)}
+	r.commit(a)
+	if a.Err != nil {
+		r.t.Fatal(a.Err)
+	}
+	return a.Base
+}
+
+// putUncommitted is put without raising the high watermark, so the batch can be truncated.
+func (r *rig) putUncommitted(log topology.LogID, tag string, n int) topology.Offset {
 	r.t.Helper()
 	a := &data.Append{Log: log, Version: 1, Batch: r.batch(tag, n)}
 	r.store.Commit([]*data.Append{a})

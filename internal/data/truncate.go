@@ -21,21 +21,17 @@ type truncator struct {
 	startMoves  atomic.Uint64 // see Store.StartMoves
 }
 
-// SetStart durably raises the start of a log (P9), and removes the segments below it. In a replicated
-// store, a start beyond the end empties the log; otherwise it yields *OutOfRange. The error wraps
-// topology.ErrUnavailable while a failed Truncate is unfinished.
+// SetStart durably raises the start of a log (P9), and removes the segments below it. A start beyond the
+// end empties the log. The error wraps topology.ErrUnavailable while a failed Truncate is unfinished.
 func (s *Store) SetStart(id topology.LogID, start topology.Offset) error {
 	l := s.logs.lookup(id)
-	if l == nil && start > 0 && s.cfg.Replicated {
-		if l = s.logs.getOrCreate(id); l == nil {
-			return fmt.Errorf("set the start of %s to %d: %w", id, start, topology.ErrUnknownTopic)
-		}
-	}
 	if l == nil {
 		if start <= 0 {
 			return nil
 		}
-		return fmt.Errorf("set the start of %s to %d: %w", id, start, &OutOfRange{})
+		if l = s.logs.getOrCreate(id); l == nil {
+			return fmt.Errorf("set the start of %s to %d: %w", id, start, topology.ErrUnknownTopic)
+		}
 	}
 	if id.IsInternal() { // the snapshot that replaces the removed records must survive a power failure
 		if err := s.Flush(id, maxOffset); err != nil {
@@ -60,7 +56,7 @@ func (t *truncator) setStarts(logs []*log, starts []topology.Offset) error {
 		if l.truncating {
 			return fmt.Errorf("set the start of %s to %d: %w: truncation in progress", l.id, starts[i], topology.ErrUnavailable)
 		}
-		if starts[i] > end && !t.cfg.Replicated || starts[i] > maxOffset {
+		if starts[i] > maxOffset {
 			return fmt.Errorf("set the start of %s to %d: %w", l.id, starts[i], &OutOfRange{Start: first, End: end})
 		}
 	}
@@ -147,7 +143,7 @@ func (s *Store) Truncate(id topology.LogID, end topology.Offset) error {
 		return nil
 	case end < first:
 		return fmt.Errorf("truncate %s at %d: %w", id, end, &OutOfRange{Start: first, End: was})
-	case s.cfg.Replicated && end < hw:
+	case end < hw:
 		return fmt.Errorf("truncate %s at %d: %w (%d)", id, end, ErrBelowHighWatermark, hw)
 	}
 	if err := s.truncator.truncate(l, end); err != nil {

@@ -29,19 +29,16 @@ func (w *watermark) raise(hw topology.Offset) (was topology.Offset) {
 
 // readLimit returns the offset at which readers stop. The caller holds mu.
 func (l *log) readLimit() topology.Offset {
-	if !l.cfg.Replicated {
-		return l.end
-	}
 	return l.clamp(l.hw.get())
 }
 
 // clamp limits hw to the stored offsets. The caller holds mu.
 func (l *log) clamp(hw topology.Offset) topology.Offset { return max(l.start, min(hw, l.end)) }
 
-// SetHighWatermark raises the high watermark of a log, even beyond its end, if Config.Replicated is
-// set. It does no I/O: the next checkpoint stores the value, so a crash may lose 30 seconds of it.
+// SetHighWatermark raises the high watermark of a log, even beyond its end. It does no I/O: the next
+// checkpoint stores the value, so a crash may lose 30 seconds of it.
 func (s *Store) SetHighWatermark(id topology.LogID, hw topology.Offset) {
-	if !s.cfg.Replicated || hw <= 0 {
+	if hw <= 0 {
 		return
 	}
 	l := s.logs.getOrCreate(id)
@@ -75,8 +72,5 @@ func (s *Store) HighWatermark(id topology.LogID) topology.Offset {
 func (l *log) highWatermark() topology.Offset {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if !l.cfg.Replicated {
-		return l.end
-	}
 	return max(l.start, l.hw.get())
 }

@@ -57,7 +57,6 @@ func (n *node) openDisk() error {
 		Reserve:       reserve,
 		MaxOpenFiles:  n.files.segments,
 		Policy:        n.policy,
-		Replicated:    true,
 		Retains:       func(log topology.LogID) bool { return n.replica.Leads(log) },
 		BeforeRetain: func(log topology.LogID, start topology.Offset) topology.Offset {
 			if !n.archiver.MayRetain(log, start) {

@@ -32,7 +32,20 @@ func (d *disk) open(t *testing.T) *data.Store {
 	if err != nil {
 		t.Fatal(err)
 	}
+	for _, log := range s.Logs() { // a new generation commits all that its only replica has
+		s.SetHighWatermark(log, s.Info(log).End)
+	}
 	return s
+}
+
+// soleReplica raises the high watermark after each group commit, as a quorum of one does.
+type soleReplica struct{ *data.Store }
+
+func (s soleReplica) Commit(appends []*data.Append) {
+	s.Store.Commit(appends)
+	for _, a := range appends {
+		s.SetHighWatermark(a.Log, s.Info(a.Log).End)
+	}
 }
 
 type gapless struct {
@@ -77,7 +90,7 @@ func TestWithTheStore(t *testing.T) { // P5, P7
 	var want []string
 	for run := range 4 {
 		store := disk.open(t)
-		d := newTestProducer(t, CoalescerConfig{Replicator: fixture.Replicate(store), Logs: gapless{Store: store}, Now: clock.now}, nil)
+		d := newTestProducer(t, CoalescerConfig{Replicator: fixture.Replicate(soleReplica{store}), Logs: gapless{Store: store}, Now: clock.now}, nil)
 		ctx, cancel := context.WithCancel(t.Context())
 		done := make(chan struct{})
 		go func() {

@@ -213,7 +213,7 @@ const reserveBytes = 1 << 20
 
 // start begins a new incarnation on the node's disk.
 func (n *node) start(self topology.Ordinal) {
-	store, err := data.Open(data.Config{Dir: "/data", FS: n.fs, KV: n.kv, Replicated: true, JournalBytes: 1 << 20, ReserveBytes: reserveBytes})
+	store, err := data.Open(data.Config{Dir: "/data", FS: n.fs, KV: n.kv, JournalBytes: 1 << 20, ReserveBytes: reserveBytes})
 	if err != nil {
 		n.t.Fatal(err)
 	}

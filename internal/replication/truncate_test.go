@@ -394,7 +394,7 @@ func TestF21LeadsWithADamagedTail(t *testing.T) {
 // in the gap, and replayed decisions with lower ends truncate nothing.
 func TestP4NoTruncationInsideAGap(t *testing.T) {
 	fs := memfs.New(1, 16<<20)
-	store, err := data.Open(data.Config{Dir: "/data", FS: fs, KV: memfs.NewKV(fs), JournalBytes: 64 << 10, ReserveBytes: 64 << 10, Replicated: true})
+	store, err := data.Open(data.Config{Dir: "/data", FS: fs, KV: memfs.NewKV(fs), JournalBytes: 64 << 10, ReserveBytes: 64 << 10})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -225,7 +225,7 @@ func (b *broker) openStore() bool {
 		flush = data.FlushInterval
 	}
 	store, err := data.Open(data.Config{
-		Flush: flush, Dir: "/data", FS: d.fs, KV: d.kv, Now: b.now, Replicated: true,
+		Flush: flush, Dir: "/data", FS: d.fs, KV: d.kv, Now: b.now,
 		SegmentBytes: s.cfg.SegmentBytes, IndexInterval: 1024, JournalBytes: 64 << 10, ReserveBytes: 16 << 10, MaxOpenFiles: 64,
 		MaxUnflushed: simMargin,
 	}.Sequential())

@@ -17,7 +17,7 @@ import (
 // replicates, and those whose leader does not respond.
 func TestOldCopiesBeginWhereTheirLeadersSay(t *testing.T) {
 	fs := memfs.New(1, 1<<30)
-	store, err := data.Open(data.Config{Dir: "/data", FS: fs, KV: memfs.NewKV(fs), Replicated: true, SegmentBytes: 1000})
+	store, err := data.Open(data.Config{Dir: "/data", FS: fs, KV: memfs.NewKV(fs), SegmentBytes: 1000})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -18,7 +18,7 @@ import (
 // storeWith returns a store whose log has committed records at the given offsets.
 func storeWith(t *testing.T, log topology.LogID, offsets ...topology.Offset) *data.Store {
 	fs := memfs.New(1, 1<<30)
-	store, err := data.Open(data.Config{Dir: "/data", FS: fs, KV: memfs.NewKV(fs), Replicated: true, JournalBytes: 64 << 10, ReserveBytes: 64 << 10, SegmentBytes: 100})
+	store, err := data.Open(data.Config{Dir: "/data", FS: fs, KV: memfs.NewKV(fs), JournalBytes: 64 << 10, ReserveBytes: 64 << 10, SegmentBytes: 100})
 	if err != nil {
 		t.Fatal(err)
 	}

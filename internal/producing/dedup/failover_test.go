@@ -62,7 +62,7 @@ func TestNothingIsKnownBeforeTheLogIsWhole(t *testing.T) {
 	for name, held := range map[string]int{"nothing is here": 0, "the beginning is here": 2} {
 		t.Run(name, func(t *testing.T) {
 			fs := memfs.New(1, 1<<30)
-			store, err := data.Open(data.Config{Dir: "/data", FS: fs, KV: memfs.NewKV(fs), JournalBytes: 1 << 20, ReserveBytes: 1 << 20, Replicated: true})
+			store, err := data.Open(data.Config{Dir: "/data", FS: fs, KV: memfs.NewKV(fs), JournalBytes: 1 << 20, ReserveBytes: 1 << 20})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -161,7 +161,7 @@ func (l lostPart) OffsetForTime(log topology.LogID, t time.Time) (topology.Offse
 func TestWhatIsLostIsNotWaitedFor(t *testing.T) {
 	log := fixture.TopicA.Log(0)
 	fs := memfs.New(1, 1<<30)
-	store, err := data.Open(data.Config{Dir: "/data", FS: fs, KV: memfs.NewKV(fs), JournalBytes: 1 << 20, ReserveBytes: 1 << 20, Replicated: true})
+	store, err := data.Open(data.Config{Dir: "/data", FS: fs, KV: memfs.NewKV(fs), JournalBytes: 1 << 20, ReserveBytes: 1 << 20})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -230,7 +230,7 @@ func (l *lateFill) OffsetForTime(log topology.LogID, t time.Time) (topology.Offs
 func TestKeysThatComeWhileTheyAreReadCount(t *testing.T) {
 	log, now := fixture.TopicA.Log(0), time.Now().UnixMilli()
 	fs := memfs.New(1, 1<<30)
-	store, err := data.Open(data.Config{Dir: "/data", FS: fs, KV: memfs.NewKV(fs), JournalBytes: 1 << 20, ReserveBytes: 1 << 20, Replicated: true})
+	store, err := data.Open(data.Config{Dir: "/data", FS: fs, KV: memfs.NewKV(fs), JournalBytes: 1 << 20, ReserveBytes: 1 << 20})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -58,6 +58,12 @@ func (l *sharedLeader) claim(partition topology.Partition, principal string, id 
 	return nil, claim, nil
 }
 
+// append stores and commits a batch.
+func (l *sharedLeader) append(a *data.Append) {
+	l.store.Commit([]*data.Append{a})
+	l.store.SetHighWatermark(a.Log, l.store.Info(a.Log).End)
+}
+
 // commit writes one batch with a record for each claim.
 func (l *sharedLeader) commit(claims ...*Claim) {
 	var b recordbatch.Builder
@@ -69,7 +75,7 @@ func (l *sharedLeader) commit(claims ...*Claim) {
 		b.Append(&r)
 	}
 	a := &data.Append{Log: claims[0].table.log, Version: 1, Batch: b.Seal(nil)}
-	l.store.Commit([]*data.Append{a})
+	l.append(a)
 	if a.Err != nil {
 		l.t.Fatal(a.Err)
 	}
@@ -173,7 +179,7 @@ func TestInheritedSharedKeysAreKept(t *testing.T) {
 	l.write(1, "heavy", 0, limit)
 	// More than a read of the scan, so that the load of partition 1 can pause.
 	padding := &data.Append{Log: fixture.TopicA.Log(1), Version: 1, Batch: incompressibleBatch(l.now, 2*scanBytes)}
-	l.store.Commit([]*data.Append{padding})
+	l.append(padding)
 	l.write(1, "heavy", limit, limit+1)
 
 	l.restart(limit * sharedKeyBytes)
@@ -227,7 +233,7 @@ func TestRetentionKeepsUnexpiredSharedKeys(t *testing.T) {
 	log, start := fixture.TopicA.Log(0), l.now
 	l.write(0, "a", 0, 2)
 	l.now = start.Add(time.Minute)
-	l.store.Commit([]*data.Append{{Log: log, Version: 1, Batch: incompressibleBatch(l.now, 1)}})
+	l.append(&data.Append{Log: log, Version: 1, Batch: incompressibleBatch(l.now, 1)})
 	l.write(0, "a", 2, 3)
 	for elapsed, want := range map[time.Duration]topology.Offset{5 * time.Minute: 0, 6 * time.Minute: 3, 7 * time.Minute: 4, -time.Hour: 4} {
 		if got := FirstSharedKey(l.keys.cfg.Logs, log, 4, start.Add(elapsed)); got != want {

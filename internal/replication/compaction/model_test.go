@@ -76,7 +76,7 @@ func (b *broker) start() {
 	policy := data.Policy{Compact: true, SegmentBytes: 400 + 150*int64(b.ordinal), SegmentAge: time.Hour, DeleteRetention: time.Hour}
 	var err error
 	b.store, err = data.Open(data.Config{
-		Dir: "/data", FS: b.fs, KV: b.kv, Now: now, Replicated: true, JournalBytes: 64 << 10, ReserveBytes: 4096, IndexInterval: 200,
+		Dir: "/data", FS: b.fs, KV: b.kv, Now: now, JournalBytes: 64 << 10, ReserveBytes: 4096, IndexInterval: 200,
 		Policy: func(uuid.UUID) (data.Policy, bool) { return policy, true },
 	})
 	b.m.must(err)

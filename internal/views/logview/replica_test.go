@@ -29,7 +29,7 @@ type fakeReplica struct {
 
 func newFakeReplica(t *testing.T) *fakeReplica {
 	fs := memfs.New(1, 1<<30)
-	store, err := data.Open(data.Config{Dir: "/data", FS: fs, KV: memfs.NewKV(fs), Replicated: true, JournalBytes: 64 << 10, ReserveBytes: 64 << 10})
+	store, err := data.Open(data.Config{Dir: "/data", FS: fs, KV: memfs.NewKV(fs), JournalBytes: 64 << 10, ReserveBytes: 64 << 10})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -43,7 +43,7 @@ type timedLog struct {
 func newTimedLog(t *testing.T) *timedLog {
 	fs := memfs.New(1, 1<<30)
 	l := &timedLog{fakeReplica: newFakeReplica(t), fs: &segmentCounter{FS: fs}}
-	l.config = data.Config{Dir: "/data", FS: l.fs, KV: memfs.NewKV(fs), Replicated: true, SegmentBytes: 100 << 10, JournalBytes: 1 << 20, ReserveBytes: 64 << 10}
+	l.config = data.Config{Dir: "/data", FS: l.fs, KV: memfs.NewKV(fs), SegmentBytes: 100 << 10, JournalBytes: 1 << 20, ReserveBytes: 64 << 10}
 	l.leads = true
 	l.open()
 	t.Cleanup(func() { _ = l.Store.Close() })
