@@ -53,14 +53,13 @@ func testFieldsSurvive(t *testing.T, size int) {
 	}
 	shown.compare(t, "an upgrade", shownFields(t, origin.Broker(0)), never)
 
-	writeUnreleasedFields(t, origin.Broker(0))
 	want := storedFields(t, origin.Broker(0))
 	want.checkComplete(t)
 	s.restart(origin)
 	want.compare(t, "a restart", storedFields(t, origin.Broker(0)), never)
 
 	s.command(origin, "backups", "create")
-	s.checkRejected(released, origin)
+	s.checkRejected(harness.ReleasedBroker(t, lastReleaseBelow(topology.Level7).commit), origin)
 	standby := s.failOver(origin)
 	want.compare(t, "a failover", storedFields(t, standby.Broker(0)), func(f fate) string { return f.link })
 	checkCopiedJobs(t, standby.Broker(0))
@@ -138,7 +137,7 @@ func (s *sites) checkRejected(binary string, c site) {
 	args := append([]string{"restore", "--from", c.store, "--topic", "jobs", "--as", "copy", "--yes"}, cliFlags(c.Cluster, s.security)...)
 	out, err := exec.CommandContext(s.t.Context(), binary, args...).CombinedOutput()
 	if err == nil || !strings.Contains(string(out), "needs a newer release") {
-		s.t.Errorf("the last release does not reject the backup: %v\n%s", err, out)
+		s.t.Errorf("an older release does not reject the backup: %v\n%s", err, out)
 	}
 }
 
@@ -208,6 +207,7 @@ func (s *sites) writeFields(b *harness.Broker) {
 	b.Must(t, 201, "PUT", port, "/v1/schedules/every", `{"topic":"ticks","key":"k","value":2,"headers":[["a","b"]],"every":"1s"}`)
 	wantBody(t, b, "/v1/schedules/every", "lastJobId")
 	b.Must(t, 200, "PATCH", port, "/v1/schedules/every", `{"paused":true}`)
+	writeLevel7Fields(t, b)
 }
 
 // writeKafkaConfigs sets a config of the topic "full", and one of the share group "shared".
@@ -230,8 +230,7 @@ func (s *sites) writeKafkaConfigs(b *harness.Broker) {
 	}
 }
 
-// writeUnreleasedFields sets the fields that the last release lacks.
-func writeUnreleasedFields(t *testing.T, b *harness.Broker) {
+func writeLevel7Fields(t *testing.T, b *harness.Broker) {
 	const schedule = "/v1/schedules/skipping"
 	b.Must(t, 200, "PATCH", port, "/v1/queues/shared", `{"topics":["full","ticks"]}`) // it finishes no job
 	b.Must(t, 201, "PUT", port, schedule, `{"topic":"ticks","value":3,"every":"1s","skipIfUnfinished":true}`)
@@ -287,7 +286,7 @@ func shownFields(t *testing.T, b *harness.Broker) values {
 	v := values{}
 	v.get(t, b, "topic", "full")
 	v.get(t, b, "queue", "full", "shared", "workers", sqsQueue)
-	v.get(t, b, "schedule", "cron", "every")
+	v.get(t, b, "schedule", "cron", "every", "skipping")
 	return v
 }
 

@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"testing"
 
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -35,6 +36,11 @@ var releases = []release{
 	{commit: "fb3d656c", level: topology.Level5}, // 0.4.0
 	{commit: "6831ccea", level: topology.Level6}, // 0.5.0
 	{commit: "63e0fc0c", level: topology.Level7}, // 0.6.0
+}
+
+func lastReleaseBelow(level topology.FeatureLevel) release {
+	first := slices.IndexFunc(releases, func(r release) bool { return r.level >= level })
+	return releases[first-1]
 }
 
 // upgradePath describes a cluster that origin created and that old runs at origin's level.

@@ -63,6 +63,7 @@ func testNewMixedCluster(t *testing.T, old, current release) {
 func testRollingUpgrade(t *testing.T, path upgradePath) {
 	const topic, partitions = "orders", 12
 	old, current, level := path.old, path.current, path.origin.level
+	raisesLevel := level < current.level
 	binaries := slices.Repeat([]string{path.origin.binary}, 3)
 	options := harness.ClusterOptions{
 		Env: maps.Clone(datasetEnv), Prepare: func(i int, o *harness.Options) { o.Binary = binaries[i] },
@@ -95,6 +96,9 @@ func testRollingUpgrade(t *testing.T, path upgradePath) {
 	}
 	if level >= topology.Level6 {
 		workloads = append(workloads, startLevel6Load(t, c))
+	}
+	if level >= topology.Level7 {
+		workloads = append(workloads, startLevel7Load(t, c, options.Security))
 	}
 	c.Broker(0).CreateTopic(t, topic, partitions, "")
 	ledger, ranges := harness.NewLedger(), c.RangesOf(t, topic)
@@ -133,7 +137,9 @@ func testRollingUpgrade(t *testing.T, path upgradePath) {
 	c.Kill(1)
 	c.Wipe(t, 1) // an empty disk must not be mistaken for a new cluster
 	start(1, current)
-	wantRejectedUpgrade("broker 0 runs a release")
+	if raisesLevel {
+		wantRejectedUpgrade("broker 0 runs a release")
+	}
 	if level < topology.Level6 {
 		for _, limit := range []string{`{"maxPerKey":4}`, `{"maxRate":"10/s"}`} {
 			c.Broker(2).Must(t, 409, "PUT", port, "/v1/queues/limited", limit)
@@ -143,7 +149,9 @@ func testRollingUpgrade(t *testing.T, path upgradePath) {
 		}
 	}
 	c.Stop(t, 0)
-	wantRejectedUpgrade("broker 0 is down")
+	if raisesLevel {
+		wantRejectedUpgrade("broker 0 is down")
+	}
 	start(0, current)
 	if level < topology.Level2 {
 		c.Broker(0).Must(t, 409, "PATCH", port, "/v1/groups/strict/config", `{"countTimeouts":true}`)
@@ -157,16 +165,21 @@ func testRollingUpgrade(t *testing.T, path upgradePath) {
 	}
 	c.Broker(0).Must(t, 200, "PATCH", port, "/v1/groups/strict/config", `{"countTimeouts":true}`)
 
-	// The old release is now locked out, first with its directory and then with an empty one.
-	binaries[2] = old.binary
-	c.Kill(2)
-	for _, cause := range []string{"start the newer version", fmt.Sprint("versions 1 to ", old.level+1)} {
-		b := c.Start(t, 2)
-		harness.Eventually(t, settle, "the old release logs: "+cause, func() bool { return strings.Contains(b.Log(), cause) })
+	if raisesLevel {
+		// The old release is now locked out, first with its directory and then with an empty one.
+		binaries[2] = old.binary
 		c.Kill(2)
-		c.Wipe(t, 2)
+		for _, cause := range []string{"start the newer version", fmt.Sprint("versions 1 to ", old.level+1)} {
+			b := c.Start(t, 2)
+			harness.Eventually(t, settle, "the old release logs: "+cause, func() bool { return strings.Contains(b.Log(), cause) })
+			c.Kill(2)
+			c.Wipe(t, 2)
+		}
+		start(2, current)
+	} else {
+		restart(old, 2) // the upgrade has changed nothing, so a rollback is still possible
+		restart(current, 2)
 	}
-	start(2, current)
 	wantLevel(t, c.Broker(2), int(topology.LatestLevel))
 
 	load.Stop(t)
