@@ -103,17 +103,16 @@ func TestTopicsApplyRefuses(t *testing.T) {
 	b := stocked(t)
 	for name, c := range map[string]struct{ file, want string }{
 		"nothing":            {"", "topics file is empty"},
-		"no topics":          {"[1, 2]", "invalid topics file"},
-		"an unknown field":   {"topics: [{name: a, replicas: 3}]", "line 1: field replicas not found; expected name, partitions or config\n"},
-		"an unknown setting": {"topics: [{name: a, config: {cleanup: compact}}]", "topic a: config: cleanup: unknown setting; expected one of cleanupPolicy"},
-		"a wrong value":      {"topics: [{name: a, config: {retention: long}}]", "topic a: config: retention"},
+		"no topics":          {"[1, 2]", "stdin:1: expected a mapping"},
+		"an unknown field":   {"topics: [{name: a, replicas: 3}]", `stdin:1: unknown key "replicas"; expected one of name, partitions, config`},
+		"an unknown setting": {"topics: [{name: a, config: {cleanup: compact}}]", "stdin:1: cleanup: unknown setting; expected one of cleanupPolicy"},
+		"a wrong value":      {"topics: [{name: a, config: {retention: long}}]", "stdin:1: retention"},
 		"a list for a value": {"topics: [{name: a, config: {retention: [1]}}]", "must be a single value"},
 		"a setting twice":    {"topics: [{name: a, config: {retention: 1d, retentionMs: 5}}]", "retentionMs: set twice"},
 		"a topic twice":      {"topics: [{name: a}, {name: a}]", "topic a is defined twice"},
-		"a wrong name":       {"topics: [{name: a/b}]", "topic 1: invalid topic"},
-		"no name":            {"topics: [{partitions: 3}]", "the name is empty"},
+		"a wrong name":       {"topics: [{name: a/b}]", "stdin:1: name: invalid topic"},
+		"no name":            {"topics: [{partitions: 3}]", "name is required"},
 		"a partition count":  {"topics: [{name: a, partitions: 12289}]", "must be 1 to"},
-		"fewer partitions":   {"topics: [{name: orders, partitions: 2}]", "topic orders has 3 partitions, but 2 are specified"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := run(t, b, c.file, "topics", "apply", "-f", "-")
@@ -392,7 +391,7 @@ func TestTopicsAddPartitions(t *testing.T) {
 	mustRun(t, b, "", "topics", "create", "t", "-p", "5", "--partitioner", "CRC32")
 	mustRun(t, b, "", "topics", "config", "t", "-p", "7", "--cleanup-policy", "delete, compact", "--delete-retention", "0s")
 	const settings = `config: {partitioner: crc32, cleanupPolicy: "compact,delete", deleteRetentionMs: 0}`
-	for _, step := range [][2]string{{"7", "Topic t unchanged.\n"}, {"9", "Topic t changed: partitions 9.\n"}, {"9", "Topic t unchanged.\n"}} {
+	for _, step := range [][2]string{{"7", "Topic t unchanged.\n"}, {"9", "Topic t changed: partitions 7 -> 9.\n"}, {"9", "Topic t unchanged.\n"}} {
 		if got := mustRun(t, b, "topics: [{name: t, partitions: "+step[0]+", "+settings+"}]", "topics", "apply", "-f", "-"); got != step[1] {
 			t.Errorf("got %q, want %q", got, step[1])
 		}
@@ -416,7 +415,7 @@ func TestTopicsDryRunAgreesWithApply(t *testing.T) {
 	mustRun(t, b, "", "topics", "create", "ring", "-p", "2")
 	mustRun(t, b, "", "topics", "create", "crc", "--partitioner", "crc32")
 	for entry, code := range map[string]int{
-		"ring, partitions: 1":                  1,
+		"ring, partitions: 1":                  0, // a minimum
 		"ring, config: {partitioner: crc32}":   1,
 		"ring, config: {partitioner: ring}":    0,
 		"ring, config: {partitioner: default}": 0,

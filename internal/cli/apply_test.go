@@ -114,6 +114,22 @@ func TestApplyWarnsOfMovedKeysAndUnknownQueues(t *testing.T) {
 	a.wantText(a.apply("admin", edited, 0, "--dry-run"), "topic emails moves most keys", `the queue "mailr", which neither`)
 }
 
+func TestApplyReadsChartValues(t *testing.T) {
+	a := newApplyTest(t)
+	const values = `replicas: 3
+podLabels:
+apply:
+  topics: [{name: emails, partitions: 1}]
+  users: [{name: shop, passwordSecret: shop-login}]`
+	a.wantText(a.apply("admin", values, 1, ""), ":5: user shop: it does not exist", "nothing was changed")
+	a.apply("admin", "users: [{name: shop, passwordFile: shop.txt}]", 0, "")
+	a.wantWrites(1)
+	a.wantText(a.apply("admin", values, 0, ""), "Topic emails created", "neither compared nor set")
+	a.wantWrites(1)
+	a.run("shop", 0, "whoami")
+	a.apply("admin", values, 0, "--check")
+}
+
 func TestApplyConverges(t *testing.T) {
 	a := newApplyTest(t)
 	out := "$ --check\n" + a.apply("admin", clusterFile, 3, "--check")
@@ -168,7 +184,7 @@ func TestApplyChecksEverythingFirst(t *testing.T) {
 	a.writes.Store(0)
 	const file = `topics:
   - {name: fine}
-  - {name: emails, partitions: 1}
+  - {name: emails, config: {partitioner: crc32}}
 queues:
   - {name: mailer, ordering: key}
   - {name: a, topics: [fine], push: nowhere}
@@ -179,7 +195,7 @@ acls: [{principal: shpo, producer: true, topics: [fine]}]
 quotas: [{principal: shpo, connections: 1}]`
 	for _, flags := range []string{"--wait 1h", "--check"} {
 		a.wantText(a.apply("admin", file, 1, flags),
-			"skein.yaml:3: topic emails: topic emails has 2 partitions",
+			"skein.yaml:3: topic emails: the partitioner of topic",
 			":5: queue mailer: these settings are fixed once a queue has a topic: ordering: none -> key",
 			":6: queue a: invalid push", ":7: queue b: invalid lease", `"readers" is a consumer group`,
 			":9: schedule s: topic email does not exist", `:10: acls User:shpo: user "shpo" does not exist`,

@@ -30,7 +30,7 @@ func TestSlipsChangeNothing(t *testing.T) {
 		"LINES", file("lines.txt", "one\n"), "DIR", dir,
 		"NEW", file("new.yaml", "topics: [{name: fresh}]"),
 		"AGAIN", file("again.yaml", "topics: [{name: fresh, partitions: 2}]"),
-		"SHRINK", file("shrink.yaml", "topics: [{name: wide, partitions: 1}]"),
+		"REHASH", file("rehash.yaml", "topics: [{name: wide, config: {partitioner: crc32}}]"),
 		"TINY", file("tiny.yaml", "topics: [{name: tiny, config: {segmentBytes: 1}}]"),
 	)
 	mustRun(t, b, "", "topics", "create", "wide", "--partitions", "12")
@@ -70,8 +70,8 @@ func TestSlipsChangeNothing(t *testing.T) {
 		"topics delete orders typo":                                  "nothing was changed",
 		"topics delete orders __topics":                              "nothing was changed",
 		"topics delete orders --broker=":                             "--broker must not be empty",
-		"topics apply -f NEW -f AGAIN":                               "topic fresh is defined in both",
-		"topics apply -f NEW -f SHRINK":                              "partitions cannot be removed",
+		"topics apply -f NEW -f AGAIN":                               "topic fresh is defined twice, first at",
+		"topics apply -f NEW -f REHASH":                              "cannot be changed",
 		"topics apply -f NEW -f TINY":                                "segmentBytes",
 		"topics apply -f NEW -f DIR/missing.yaml":                    "missing.yaml",
 		"groups delete billing typo":                                 "nothing was changed",
@@ -180,7 +180,8 @@ func TestDryRunCountsWhatRetentionDeletes(t *testing.T) {
 	if kept := total - doomed; kept < 200 || kept > 290 {
 		t.Fatalf("200 KiB would keep %d records of 1,000 bytes", kept)
 	}
-	want := fmt.Sprintf("Topic pay would be changed: cleanup-policy compact,delete, retention-bytes 200KiB.\n  This would delete up to %d of its 600 records.\n"+
+	want := fmt.Sprintf("Topic pay would be changed: cleanup-policy delete (default) -> compact,delete, retention-bytes none (default) -> 200KiB.\n"+
+		"  This would delete up to %d of its 600 records.\n"+
 		"  Compaction would delete up to 600 records, keeping the last of each key.\n", doomed)
 	if got := mustRun(t, b, "", "topics", "config", "pay", "--dry-run", "--retention-bytes", "200KiB", "--cleanup-policy", "compact,delete"); got != want {
 		t.Errorf("printed:\n%swant:\n%s", got, want)

@@ -12,6 +12,7 @@ import (
 	"github.com/skeinmq/skein/internal/auth"
 	"github.com/skeinmq/skein/internal/cli/accounts"
 	"github.com/skeinmq/skein/internal/cli/command"
+	"github.com/skeinmq/skein/internal/cli/yamlfile"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/access"
 )
@@ -33,31 +34,29 @@ var flagsToKeys = strings.NewReplacer(
 	"--cluster", "cluster", "--producer", "producer", "--consumer", "consumer", "--prefix", "prefix: true",
 )
 
-func (cfg *config) parseACLs(m *mapping) {
+func (cfg *config) parseACLs(m *yamlfile.Mapping) {
 	principal := parsePrincipal(m)
-	queues := m.list("queues")
+	queues := m.List("queues")
 	rule := accounts.Rule{
-		Producer:         m.boolean("producer"),
-		Consumer:         m.boolean("consumer"),
-		Operations:       m.list("operations"),
-		Topics:           m.list("topics"),
-		Groups:           slices.Concat(m.list("groups"), queues),
-		TransactionalIDs: m.list("transactionalIds"),
-		Subjects:         m.list("subjects"),
-		Schedules:        m.list("schedules"),
-		Cluster:          m.boolean("cluster"),
-		Prefix:           m.boolean("prefix"),
-		Deny:             m.boolean("deny"),
-	}
-	if m.get("host") != nil {
-		rule.Host = m.required("host")
+		Producer:         m.Bool("producer"),
+		Consumer:         m.Bool("consumer"),
+		Operations:       m.List("operations"),
+		Topics:           m.List("topics"),
+		Groups:           slices.Concat(m.List("groups"), queues),
+		TransactionalIDs: m.List("transactionalIds"),
+		Subjects:         m.List("subjects"),
+		Schedules:        m.List("schedules"),
+		Cluster:          m.Bool("cluster"),
+		Prefix:           m.Bool("prefix"),
+		Deny:             m.Bool("deny"),
+		Host:             m.Text("host"),
 	}
 	i := slices.IndexFunc(cfg.acls, func(set *aclSet) bool { return set.Name == principal })
 	if i < 0 {
 		i = len(cfg.acls)
 		cfg.acls = append(cfg.acls, &aclSet{entry: cfg.define(m, kindACLs, principal)})
 	}
-	grantsNothing := m.has("operations") && len(rule.Operations) == 0 && !rule.Producer && !rule.Consumer
+	grantsNothing := m.Has("operations") && len(rule.Operations) == 0 && !rule.Producer && !rule.Consumer
 	if grantsNothing {
 		return
 	}
@@ -66,11 +65,11 @@ func (cfg *config) parseACLs(m *mapping) {
 	}
 	acls, err := rule.Expand(principal)
 	if err != nil {
-		m.check("", errors.New(flagsToKeys.Replace(err.Error())))
+		m.Check("", errors.New(flagsToKeys.Replace(err.Error())))
 	}
 	for _, acl := range acls {
 		acl, err := auth.CanonicalACL(acl)
-		m.check("", err)
+		m.Check("", err)
 		cfg.acls[i].acls = append(cfg.acls[i].acls, acl)
 	}
 }

@@ -28,6 +28,10 @@ JSON files. Every entry is checked before the first change, and an entry that
 matches the cluster writes nothing. The ACLs of a principal under "acls" are
 replaced. No topic, queue, schedule or user is ever deleted.
 
+A key without a value is an error; "default" or null resets a setting. A
+partition count is a minimum. A change that deletes records says how many, and
+on a terminal the command asks first.
+
   topics:
     - name: emails
       config: {retention: 7d, retainUnsettled: true}
@@ -43,7 +47,7 @@ replaced. No topic, queue, schedule or user is ever deleted.
   quotas:
     - {principal: shop, produceRate: 10MiB}
 
-docs/apply.md lists all keys.`
+The Helm chart's values.yaml is also accepted. docs/apply.md lists all keys.`
 
 var errIncomplete = errors.New("the configuration may be partly applied; run the command again to complete it")
 
@@ -77,7 +81,7 @@ func Command(env *command.Env, conn *command.Connection) *cobra.Command {
 	flags := c.Flags()
 	flags.StringArrayVarP(&a.files, "file", "f", nil, "YAML or JSON `FILE`; - is stdin (repeatable)")
 	flags.BoolVar(&a.dryRun, "dry-run", false, "show the changes without applying them")
-	flags.BoolVar(&a.check, "check", false, "like --dry-run, but exit with 3 if anything would change")
+	flags.BoolVar(&a.check, "check", false, "like --dry-run, but exit with 3 if the cluster differs from the files")
 	flags.BoolVar(&a.asJSON, "json", false, "print the changes as JSON")
 	flags.BoolVarP(&a.yes, "yes", "y", false, "do not ask before a change that deletes records")
 	flags.Var(command.DurationFlag(&a.wait, 0), "wait", "how long to keep trying while the cluster is starting or unavailable")
@@ -159,9 +163,9 @@ func (a *applier) preview(steps []step) (drift error) {
 	for _, s := range steps {
 		for _, c := range s.changes {
 			a.report(c, true)
-		}
-		if a.check && s.writes() {
-			drift = command.ErrDrift
+			if a.check && c.isDrift() {
+				drift = command.ErrDrift
+			}
 		}
 	}
 	return drift

@@ -57,6 +57,12 @@ func update(o object, details ...string) change {
 	return change{object: o, Action: actionChange, Details: details}
 }
 
+// isDrift reports whether the object differs from its entry, even if nothing can be done about it.
+func (c change) isDrift() bool {
+	hasExtraPartitions := c.Topic != nil && c.Topic.ExtraPartitions > 0
+	return c.Action != actionNone || hasExtraPartitions
+}
+
 func (c change) text(dryRun bool) string {
 	switch {
 	case c.Topic != nil && dryRun:

@@ -13,6 +13,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/skeinmq/skein/internal/cli/command"
+	"github.com/skeinmq/skein/internal/cli/yamlfile"
 )
 
 func parse(text string) (*config, error) {
@@ -35,7 +36,7 @@ func TestFilesAsPeopleSaveThem(t *testing.T) {
 		"plain":      plain,
 		"Notepad":    "\ufeff" + crlf,
 		"PowerShell": "\xff\xfe" + strings.Join(strings.Split(crlf, ""), "\x00") + "\x00",
-		"documents":  "---\n# none\n---\n" + strings.Replace(plain, "quotas", "---\nusers:\nquotas", 1) + "...\n",
+		"documents":  "---\n# none\n---\n" + strings.Replace(plain, "quotas", "---\nusers: ~\nquotas", 1) + "...\n",
 		"Helm":       strings.ReplaceAll(plain, "1048576", "1.048576e+06"),
 		"units":      strings.ReplaceAll(plain, "1048576", `"1 MiB"`),
 		"anchors":    "topics: [{name: 007, config: {segmentBytes: &n 1Mi}}]\nquotas: [{<<: {fetchRate: *n}, principal: no}]",
@@ -90,6 +91,14 @@ func TestMistakesNameTheirLine(t *testing.T) {
 		{schedule + "  cron: */5 * * * *", "line 4 has a value that starts with * or @"},
 		{schedule + "  every: 1h\n  value: {zip: 01234}", "stdin:5: value: 01234 on line 5 is not a JSON number"},
 		{schedule + "  every: 1h\n  value: &a [*a]", "contains itself"},
+		{schedule + "  every: 1h\n  value: {task:digest}", `value: "task:digest" on line 5 has no value; put a space after the colon`},
+		{"queues: [{name:a}]", `stdin:1: unknown key "name:a"; put a space after the colon`},
+		{"topics: [{name: a, config: {retention:7d}}]", "retention:7d: has no value; put a space after the colon"},
+		{"topics:\n- name: {{ name }}", "line 2: a key must be a single value"},
+		{"topics:\n- name: a\n  <<:", "line 3: the value of << must be a mapping"},
+		{"queues:\n- name: a\n  topics: a, b", "stdin:3: topics: must be a list, such as [a, b]"},
+		{"queues: {a: {lease: 1m}}", `queues: must be a list; start each entry with a dash and a space, as in "- name: NAME"`},
+		{"apply: {}\ntopics: [a]", `stdin:2: topics: must be indented under "apply"`},
 		{acl, "stdin:2: use either operations or"},
 		{acl + "  consumer: true", "stdin:2: consumer needs topics and groups (or queues)"},
 		{acl + "  producer: true\n  deny:", "stdin:5: deny: has no value"},
@@ -134,10 +143,10 @@ func TestChartAndManualHaveEveryKey(t *testing.T) {
 	}
 	manual := string(read("docs/apply.md"))
 	for _, section := range sections {
-		m := newMapping("-", &yaml.Node{Kind: yaml.MappingNode})
-		section.parse(&config{defined: map[object]position{}}, m)
+		m := yamlfile.NewMapping("-", &yaml.Node{Kind: yaml.MappingNode})
+		section.parse(&config{defined: map[object]yamlfile.Position{}}, m)
 		var want []string
-		for _, key := range slices.Sorted(slices.Values(m.known)) {
+		for _, key := range slices.Sorted(slices.Values(m.Known())) {
 			want = append(want, strings.Replace(key, "passwordFile", "passwordSecret", 1))
 			if !strings.Contains(manual, "`"+key+"`") {
 				t.Errorf("docs/apply.md lacks the key %s of %s", key, section.key)
@@ -147,5 +156,44 @@ func TestChartAndManualHaveEveryKey(t *testing.T) {
 		if !reflect.DeepEqual(got, want) {
 			t.Errorf("the chart's %s have the keys %q, want %q", section.key, got, want)
 		}
+	}
+}
+
+func TestSingleValueIsAList(t *testing.T) {
+	cfg := mustParse(t, "queues: [{name: q, topics: emails, filter: type=mail}]\nacls: [{principal: a, operations: read, topics: '*'}]")
+	got := fmt.Sprint(cfg.queues[0].topics, cfg.queues[0].settings, " ", formatACL(cfg.acls[0].acls[0]))
+	if want := "[emails] map[filter:[type=mail]] allow read on topic *"; got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
+}
+
+func TestRepetitionGivesAShortError(t *testing.T) {
+	schedule := func(aliases int) string {
+		list := "&a " + strings.Repeat("x", 50_000) + strings.Repeat(", *a", aliases)
+		return "schedules:\n- {name: s, topic: t, every: 1h, value: [" + list + "]}"
+	}
+	doubling := "queues:\n- &q0 {name: q}\n"
+	for i := range 64 {
+		doubling += fmt.Sprintf("- &q%d {<<: [*q%d, *q%[2]d]}\n", i+1, i)
+	}
+	for name, c := range map[string][2]string{
+		"no dashes":          {"topics:\n" + strings.Repeat("  name: a\n", 500), `line 3: mapping key "name" already defined at line 2`},
+		"before bad syntax":  {strings.Repeat("a: b\n", 60_000) + "[", `line 2: mapping key "a" already defined at line 1`},
+		"many mistakes":      {"queues:\n" + strings.Repeat("- name:\n", 500), "and 450 more"},
+		"aliases in a value": {schedule(100), "stdin:2: value: the record is too large; a schedule may have a record of 65536 bytes"},
+		"more aliases":       {schedule(2000), "line 2: *a is repeated too often"},
+		"nested merges":      {doubling, "may expand to at most 64MiB"},
+	} {
+		_, err := parse(c[0])
+		if err == nil || !strings.Contains(err.Error(), c[1]) || len(err.Error()) > 5000 {
+			t.Errorf("%s: got %.500v, want %q", name, err, c[1])
+		}
+	}
+}
+
+func TestOwnKeysAndEarlierMergesWin(t *testing.T) {
+	cfg := mustParse(t, "schedules: [{name: s, topic: t, every: 1h, value: {<<: [{a: 1, b: 1}, {b: 2, <<: {c: 3}}], a: 0}}]")
+	if got, want := string(cfg.schedules[0].Value), `{"a":0,"b":1,"c":3}`; got != want {
+		t.Errorf("got %s, want %s", got, want)
 	}
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/cli/queues"
+	"github.com/skeinmq/skein/internal/cli/yamlfile"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
@@ -22,27 +23,30 @@ type queue struct {
 	settings map[string]any // by API field; nil restores the default
 }
 
-func (cfg *config) parseQueue(m *mapping) {
-	name := m.required("name")
-	m.check("name", topology.CheckName("queue", name))
-	q := queue{entry: cfg.define(m, kindQueue, name), topics: m.list("topics"), settings: map[string]any{}}
+func (cfg *config) parseQueue(m *yamlfile.Mapping) {
+	name := m.Required("name")
+	m.Check("name", topology.CheckName("queue", name))
+	q := queue{entry: cfg.define(m, kindQueue, name), topics: m.List("topics"), settings: map[string]any{}}
 	for _, topic := range q.topics {
-		m.check("topics", topology.CheckTopicName(topic, false))
+		m.Check("topics", topology.CheckTopicName(topic, false))
 	}
-	if m.get("filter") != nil {
-		q.settings["filter"] = m.list("filter")
+	if filter := m.Get("filter"); filter != nil {
+		q.settings["filter"] = m.List("filter")
+		if filter.Value == yamlfile.Default || filter.Value == "none" { // not the names of headers
+			q.settings["filter"] = []string{}
+		}
 	}
 	parsers := queues.SettingParsers()
 	for _, key := range slices.Sorted(maps.Keys(parsers)) {
-		node := m.get(key)
+		text, isGiven := m.Setting(key)
 		switch {
-		case node == nil:
-		case isNull(node), node.Value == "default":
+		case !isGiven:
+		case text == yamlfile.Default:
 			q.settings[key] = nil
 		case key == "maxDeliveries", key == "maxLeased", key == "maxPerKey": // a generator may write 30.0
-			q.settings[key] = parsed(m, key, parseCount)
+			q.settings[key] = yamlfile.Parsed(m, key, yamlfile.ParseCount)
 		default:
-			q.settings[key] = parsed(m, key, parsers[key])
+			q.settings[key] = yamlfile.Parsed(m, key, parsers[key])
 		}
 	}
 	cfg.queues = append(cfg.queues, q)

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/skeinmq/skein/internal/base/units"
+	"github.com/skeinmq/skein/internal/cli/yamlfile"
 	"github.com/skeinmq/skein/internal/core"
 )
 
@@ -14,12 +15,12 @@ type quota struct {
 	limits core.Quota
 }
 
-func (cfg *config) parseQuota(m *mapping) {
+func (cfg *config) parseQuota(m *yamlfile.Mapping) {
 	limits := core.Quota{
 		Principal:             parsePrincipal(m),
-		ProduceBytesPerSecond: parsed(m, "produceRate", parseByteRate),
-		FetchBytesPerSecond:   parsed(m, "fetchRate", parseByteRate),
-		Connections:           parsed(m, "connections", parseConnections),
+		ProduceBytesPerSecond: yamlfile.Parsed(m, "produceRate", parseByteRate),
+		FetchBytesPerSecond:   yamlfile.Parsed(m, "fetchRate", parseByteRate),
+		Connections:           yamlfile.Parsed(m, "connections", parseConnections),
 	}
 	cfg.quotas = append(cfg.quotas, quota{cfg.define(m, kindQuota, limits.Principal), limits})
 }
@@ -35,7 +36,7 @@ func parseConnections(text string) (int, error) {
 	if units.IsUnlimited(text) {
 		return 0, nil
 	}
-	return parseCount(text)
+	return yamlfile.ParseCount(text)
 }
 
 func (p *planner) planQuota(q quota) error {

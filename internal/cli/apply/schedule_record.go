@@ -9,33 +9,37 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/skeinmq/skein/internal/base/units"
+	"github.com/skeinmq/skein/internal/cli/yamlfile"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/recordjson"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
+var errRecordLimit = fmt.Errorf("a schedule may have a record of %d bytes", core.MaxScheduleRecordBytes)
+
 // parseRecord reads the value, the key and the headers of a schedule into d.
-func parseRecord(m *mapping, d *core.ScheduleDefinition) {
-	if m.has("value") {
+func parseRecord(m *yamlfile.Mapping, d *core.ScheduleDefinition) {
+	if value := m.Data("value"); value != nil && !yamlfile.IsNull(value) {
 		var err error
-		d.Value, err = encodeValue(m.get("value"))
-		m.check("value", err)
+		d.Value, err = encodeValue(value)
+		m.Check("value", err)
 	} else {
-		m.check("", errors.New("value is required"))
+		m.Check("", errors.New("value is required"))
 	}
-	if key := m.text("key"); key != "" {
+	if key := m.Text("key"); key != "" {
 		d.Key = []byte(key)
 	}
-	m.each("headers", func(headers *mapping, name string) {
-		h := core.ScheduleHeader{Name: name, Value: []byte(headers.text(name))}
-		headers.check(name, checkHeader(h))
+	m.Each("headers", func(headers *yamlfile.Mapping, name string) {
+		value := headers.Scalar(name, headers.Data(name))
+		h := core.ScheduleHeader{Name: name, Value: []byte(value)}
+		headers.Check(name, checkHeader(h))
 		d.Headers = append(d.Headers, h)
 	})
 	if len(d.Headers) > recordjson.MaxHeaders {
-		m.check("headers", fmt.Errorf("a record may have at most %d", recordjson.MaxHeaders))
+		m.Check("headers", fmt.Errorf("a record may have at most %d", recordjson.MaxHeaders))
 	}
 	if size := d.RecordBytes(); size > core.MaxScheduleRecordBytes {
-		m.check("value", fmt.Errorf("the record has %d bytes; a schedule may have %d", size, core.MaxScheduleRecordBytes))
+		m.Check("value", fmt.Errorf("the record has %d bytes; a schedule may have %d", size, core.MaxScheduleRecordBytes))
 	}
 }
 
@@ -59,7 +63,7 @@ func encodeValue(node *yaml.Node) ([]byte, error) {
 	if node.Kind == yaml.ScalarNode {
 		return []byte(node.Value), nil
 	}
-	value, err := jsonValue(node)
+	value, err := new(jsonConverter).convert(node)
 	if err != nil {
 		return nil, err
 	}
@@ -70,38 +74,66 @@ func encodeValue(node *yaml.Node) ([]byte, error) {
 	return bytes.TrimSpace(out.Bytes()), err
 }
 
-// jsonValue converts YAML for the JSON encoder. The YAML library's own conversion would round long
+// jsonConverter converts YAML for the JSON encoder. The YAML library's own conversion would round long
 // numbers, read 0123 as octal, and add a time to a date.
-func jsonValue(node *yaml.Node) (_ any, err error) {
-	node = resolve(node)
-	switch node.ShortTag() {
-	case "!!map":
-		var fields map[string]yaml.Node
-		if err := node.Decode(&fields); err != nil {
+type jsonConverter struct {
+	minBytes int // a lower bound of the encoded size so far, which stops aliases from expanding further
+}
+
+func (c *jsonConverter) convert(node *yaml.Node) (any, error) {
+	node = yamlfile.Resolve(node)
+	c.minBytes++
+	if node.ShortTag() == "!!str" {
+		c.minBytes += len(node.Value)
+	}
+	if c.minBytes > core.MaxScheduleRecordBytes {
+		return nil, fmt.Errorf("the record is too large; %w", errRecordLimit)
+	}
+	switch node.Kind {
+	case yaml.MappingNode:
+		return c.convertMapping(node)
+	case yaml.SequenceNode:
+		return c.convertList(node)
+	}
+	return jsonScalar(node)
+}
+
+func (c *jsonConverter) convertMapping(node *yaml.Node) (_ map[string]any, err error) {
+	converted := map[string]any{}
+	for _, field := range yamlfile.Fields(node) {
+		if yamlfile.IsMissing(field.Value) {
+			return nil, fmt.Errorf("%.60q on line %d %w", field.Key, field.Line, yamlfile.NoValue(field.Key))
+		}
+		c.minBytes += len(field.Key)
+		converted[field.Key], err = c.convert(field.Value)
+		if err != nil {
 			return nil, err
 		}
-		converted := map[string]any{}
-		for key, field := range fields {
-			converted[key], err = jsonValue(&field)
-			if err != nil {
-				return nil, err
-			}
+	}
+	return converted, nil
+}
+
+func (c *jsonConverter) convertList(node *yaml.Node) (_ []any, err error) {
+	converted := make([]any, len(node.Content))
+	for i, item := range node.Content {
+		if yamlfile.IsMissing(yamlfile.Resolve(item)) {
+			return nil, fmt.Errorf("the entry on line %d has no value; write one, or remove the entry", item.Line)
 		}
-		return converted, nil
-	case "!!seq":
-		converted := make([]any, len(node.Content))
-		for i, item := range node.Content {
-			converted[i], err = jsonValue(item)
-			if err != nil {
-				return nil, err
-			}
+		converted[i], err = c.convert(item)
+		if err != nil {
+			return nil, err
 		}
-		return converted, nil
+	}
+	return converted, nil
+}
+
+func jsonScalar(node *yaml.Node) (any, error) {
+	switch node.ShortTag() {
 	case "!!int", "!!float":
 		if !json.Valid([]byte(node.Value)) {
-			return nil, fmt.Errorf("%s on line %d is not a JSON number; quote it to keep it as text", node.Value, node.Line)
+			return nil, fmt.Errorf("%.60s on line %d is not a JSON number; quote it to keep it as text", node.Value, node.Line)
 		}
-		return json.Number(withoutExponent(node.Value)), nil
+		return json.Number(yamlfile.WithoutExponent(node.Value)), nil
 	case "!!bool":
 		return units.ParseBool(node.Value)
 	case "!!null":

@@ -12,6 +12,7 @@ import (
 
 	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/base/units"
+	"github.com/skeinmq/skein/internal/cli/yamlfile"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/recordjson"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -24,22 +25,22 @@ type schedule struct {
 	paused *bool // nil leaves a pause as it is
 }
 
-func (cfg *config) parseSchedule(m *mapping) {
-	name := m.required("name")
-	m.check("name", topology.CheckName("schedule name", name))
+func (cfg *config) parseSchedule(m *yamlfile.Mapping) {
+	name := m.Required("name")
+	m.Check("name", topology.CheckName("schedule name", name))
 	s := schedule{entry: cfg.define(m, kindSchedule, name)}
-	s.Topic = m.required("topic")
-	m.check("topic", topology.CheckTopicName(s.Topic, false))
+	s.Topic = m.Required("topic")
+	m.Check("topic", topology.CheckTopicName(s.Topic, false))
 
-	written := core.ScheduleTiming{Every: parsed(m, "every", parseInterval), Cron: m.text("cron"), TimeZone: m.text("timeZone")}
+	written := core.ScheduleTiming{Every: yamlfile.Parsed(m, "every", parseInterval), Cron: m.Text("cron"), TimeZone: m.Text("timeZone")}
 	var err error
 	s.ScheduleTiming, err = timing.Normalize(written, time.Now())
-	m.check("", err)
+	m.Check("", err)
 
 	parseRecord(m, &s.ScheduleDefinition)
-	s.SkipIfUnfinished = m.boolean("skipIfUnfinished")
-	if m.has("paused") {
-		s.paused = new(m.boolean("paused"))
+	s.SkipIfUnfinished = m.Bool("skipIfUnfinished")
+	if m.Has("paused") {
+		s.paused = new(m.Bool("paused"))
 	}
 	cfg.schedules = append(cfg.schedules, s)
 }

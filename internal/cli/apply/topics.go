@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	"github.com/skeinmq/skein/internal/cli/topics"
-	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/cli/yamlfile"
 )
 
 type topic struct {
@@ -13,21 +13,9 @@ type topic struct {
 	definition topics.Definition
 }
 
-func (cfg *config) parseTopic(m *mapping) {
-	name := m.required("name")
-	m.check("name", topology.CheckTopicName(name, false))
-	partitions := 0
-	if m.has("partitions") {
-		partitions = parsed(m, "partitions", parseCount)
-	}
-	definition, err := topics.Define(name, partitions)
-	m.check("partitions", err)
-	m.each("config", func(settings *mapping, key string) {
-		value := *settings.get(key)
-		value.Value = withoutExponent(value.Value)
-		settings.check(key, definition.Set(key, value))
-	})
-	cfg.topics = append(cfg.topics, topic{cfg.define(m, kindTopic, name), definition})
+func (cfg *config) parseTopic(m *yamlfile.Mapping) {
+	definition := topics.ParseEntry(m)
+	cfg.topics = append(cfg.topics, topic{cfg.define(m, kindTopic, definition.Name()), definition})
 }
 
 func (p *planner) planTopic(ctx context.Context, t topic) error {
@@ -38,6 +26,7 @@ func (p *planner) planTopic(ctx context.Context, t topic) error {
 	if planned.Partitions != 0 {
 		p.warn(fmt.Sprintf("adding partitions to %s moves most keys, so new records can overtake older ones of the same key", t.object))
 	}
+	planned.WarnOfExtraPartitions(p.warn)
 	p.topicChanges = append(p.topicChanges, planned)
 	c := change{object: t.object, Action: planned.Action, Topic: &planned}
 	p.add(c, func(ctx context.Context) error { return planned.Apply(ctx, p.client) })

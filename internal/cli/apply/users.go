@@ -2,6 +2,7 @@ package apply
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"path/filepath"
@@ -11,32 +12,38 @@ import (
 	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/auth"
 	"github.com/skeinmq/skein/internal/cli/accounts"
+	"github.com/skeinmq/skein/internal/cli/yamlfile"
 	"github.com/skeinmq/skein/internal/core"
 )
 
 type user struct {
 	entry
-	password string
+	password string // "" if it is in a Secret of the Helm chart
 }
 
 func (u user) principal() string { return "User:" + u.Name }
 
-func (cfg *config) parseUser(m *mapping) {
-	name := m.required("name")
-	m.check("name", auth.CheckUserName(name))
-	path := m.required("passwordFile")
+func (cfg *config) parseUser(m *yamlfile.Mapping) {
+	name := m.Required("name")
+	m.Check("name", auth.CheckUserName(name))
+	if cfg.inChartValues && !m.Contains("passwordFile") {
+		m.Get("passwordSecret") // only the chart can read the Secret
+		cfg.users = append(cfg.users, user{entry: cfg.define(m, kindUser, name)})
+		return
+	}
+	path := m.Required("passwordFile")
 	if !filepath.IsAbs(path) {
-		path = filepath.Join(filepath.Dir(m.at.file), path)
+		path = filepath.Join(filepath.Dir(m.At.File), path)
 	}
 	password, err := apiclient.ReadSecret(path)
-	m.check("passwordFile", err)
-	m.check("passwordFile", auth.CheckPassword(password))
+	m.Check("passwordFile", err)
+	m.Check("passwordFile", auth.CheckPassword(password))
 	cfg.users = append(cfg.users, user{cfg.define(m, kindUser, name), password})
 }
 
-func parsePrincipal(m *mapping) string {
-	principal, err := auth.CanonicalPrincipal(accounts.ParsePrincipal(m.required("principal")))
-	m.check("principal", err)
+func parsePrincipal(m *yamlfile.Mapping) string {
+	principal, err := auth.CanonicalPrincipal(accounts.ParsePrincipal(m.Required("principal")))
+	m.Check("principal", err)
 	return principal
 }
 
@@ -83,6 +90,9 @@ func (p *planner) requireUser(principal string) error {
 }
 
 func (p *planner) planUser(ctx context.Context, u user) error {
+	if u.password == "" {
+		return p.planChartUser(u)
+	}
 	if u.password != strings.TrimSpace(u.password) {
 		p.warn(fmt.Sprintf("the password of %s starts or ends with white space, which counts as part of it", u.object))
 	}
@@ -98,6 +108,17 @@ func (p *planner) planUser(ctx context.Context, u user) error {
 		}
 	}
 	p.add(c, func(ctx context.Context) error { return p.client.PutUser(ctx, u.Name, u.password) })
+	return nil
+}
+
+// planChartUser only requires the user to exist, because its password is unknown.
+func (p *planner) planChartUser(u user) error {
+	if !p.accounts.hasUser(u.Name) {
+		return errors.New("it does not exist, and its password is in a Secret of the Helm chart; " +
+			"install the chart, or create the user with 'broker users create'")
+	}
+	p.warn(fmt.Sprintf("the password of %s is in a Secret of the Helm chart, so it is neither compared nor set", u.object))
+	p.add(update(u.object), nil)
 	return nil
 }
 

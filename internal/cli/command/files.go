@@ -3,7 +3,6 @@ package command
 import (
 	"fmt"
 	"io"
-	"strings"
 
 	"github.com/skeinmq/skein/internal/base/units"
 )
@@ -23,20 +22,4 @@ func (env *Env) ReadFile(name, kind string) ([]byte, error) {
 		return nil, fmt.Errorf("%s: %s is larger than %s", InputName(name), kind, units.FormatSize(MaxInput))
 	}
 	return text, nil
-}
-
-// PasteHint names the first artifact of copying and pasting in text. The YAML library's syntax
-// errors do not say which character is at fault.
-func PasteHint(text []byte) string {
-	for i, line := range strings.Split(string(text), "\n") {
-		switch line = strings.TrimLeft(line, " "); {
-		case strings.HasPrefix(line, "\t"):
-			return fmt.Sprintf("; line %d is indented with a tab", i+1)
-		case strings.HasPrefix(line, "```"):
-			return fmt.Sprintf("; line %d is a Markdown code fence", i+1)
-		case strings.Contains(line, "\u00a0"):
-			return fmt.Sprintf("; line %d contains a non-breaking space", i+1)
-		}
-	}
-	return ""
 }

@@ -96,6 +96,9 @@ func (a commands) withSettings(method string, c *cobra.Command) *cobra.Command {
 			if value := f.Lookup(s.flag).Value.String(); value == "default" {
 				body[s.field] = nil
 			} else if value != "" {
+				if strings.TrimSpace(value) == "" { // the broker would read a blank rate as no limit
+					return command.Usagef(c, "--%s must not be empty", s.flag)
+				}
 				if body[s.field], err = s.parse(value); err != nil {
 					return command.Usagef(c, "--%s: %w", s.flag, err)
 				}

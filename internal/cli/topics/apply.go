@@ -17,12 +17,16 @@ func (a commands) topicsApplyCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "apply -f FILE", Short: "Create and update topics from a YAML or JSON file",
 		Long: `Create the topics in a YAML or JSON file and update the settings of those that
-exist. Topics and settings that the file omits are unchanged; "default" restores
-the broker's default. A YAML file may hold several documents separated by "---".
-A higher partition count adds partitions, which moves keys between partitions.
-Every topic is checked before the first is changed. On a terminal, the command
-asks before a change that deletes records. 'broker apply' reads the same files,
-and also sets up queues, schedules, users, ACLs and quotas.
+exist. Topics and settings that the file omits are unchanged; "default" or null
+restores the broker's default, and a key without a value is an error. A YAML file
+may hold several documents separated by "---".
+
+A partition count is a minimum. A smaller topic gains partitions, which moves keys
+between them, and a larger one gets a warning.
+
+Every topic is checked before the first is changed. A change that deletes records
+says how many, and on a terminal the command asks first. 'broker apply' reads the
+same files, and also sets up queues, schedules, users, ACLs and quotas.
 
   topics:
     - name: orders
@@ -43,7 +47,7 @@ and also sets up queues, schedules, users, ACLs and quotas.
 			if len(files) == 0 {
 				return command.Usagef(c, "--file is required; use - for stdin")
 			}
-			wanted, err := a.readTopicsFiles(files)
+			wanted, err := readTopicsFiles(a.Env, files)
 			if err != nil {
 				return err
 			}
@@ -51,9 +55,12 @@ and also sets up queues, schedules, users, ACLs and quotas.
 			if err != nil {
 				return err
 			}
-			changes, err := planTopics(c.Context(), client, wanted, true)
+			changes, err := planTopics(c.Context(), client, wanted)
 			if err != nil {
 				return err
+			}
+			for _, change := range changes {
+				change.WarnOfExtraPartitions(a.Warn)
 			}
 			if dryRun {
 				return a.printPlan(changes, asJSON)
@@ -69,25 +76,6 @@ and also sets up queues, schedules, users, ACLs and quotas.
 	c.Flags().BoolVar(&asJSON, "json", false, "print the changes as JSON")
 	c.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask before a change that deletes records")
 	return c
-}
-
-// readTopicsFiles returns the topics of all files. A topic may be defined only once.
-func (a commands) readTopicsFiles(files []string) (all []Definition, _ error) {
-	definedIn := map[string]string{}
-	for _, file := range command.Distinct(files) {
-		topics, err := a.readTopicsFile(file)
-		if err != nil {
-			return nil, err
-		}
-		for _, t := range topics {
-			if other, ok := definedIn[t.name]; ok {
-				return nil, fmt.Errorf("topic %s is defined in both %s and %s", t.name, command.InputName(other), command.InputName(file))
-			}
-			definedIn[t.name] = file
-		}
-		all = append(all, topics...)
-	}
-	return all, nil
 }
 
 // applyTopics makes the planned changes.

@@ -2,6 +2,7 @@ package topics
 
 import (
 	"context"
+	"fmt"
 
 	"github.com/spf13/cobra"
 
@@ -20,8 +21,9 @@ func (a commands) topicsConfigCommand() *cobra.Command {
 restores the broker's default, and "none" removes a limit. Every topic is
 checked before the first is changed.
 
-A lower retention limit deletes records within seconds. --dry-run says how many,
-and on a terminal the command asks first.
+A lower retention limit deletes records within seconds. So can compaction, and
+turning off --retain-unsettled. The command prints the old values and how many
+records go, and on a terminal it asks first. --dry-run only prints.
 
 --partitions adds partitions. Existing records stay where they are, so a key's
 new records may be consumed before its older ones.`,
@@ -54,19 +56,23 @@ new records may be consumed before its older ones.`,
 			if err != nil {
 				return err
 			}
-			if dryRun || changing && (len(wanted) > 1 || a.CanAsk() && !yes) {
-				changes, err := planTopics(c.Context(), client, wanted, false)
-				if err != nil {
-					return err
-				}
-				if dryRun {
-					return a.printPlan(changes, asJSON)
-				}
-				if err := ConfirmLoss(c.Context(), a.Env, changes, yes); err != nil {
-					return err
-				}
+			if !changing {
+				return a.configureTopics(c.Context(), client, wanted, nil, asJSON)
 			}
-			return a.configureTopics(c.Context(), client, wanted, asJSON)
+			changes, err := planConfig(c.Context(), client, wanted)
+			needsPlan := dryRun || len(wanted) > 1 || a.CanAsk() && !yes
+			switch {
+			case err != nil && needsPlan:
+				return err
+			case err != nil:
+				return a.configureUnchecked(c.Context(), client, wanted[0], changes[0], asJSON)
+			case dryRun:
+				return a.printPlan(changes, asJSON)
+			}
+			if err := ConfirmLoss(c.Context(), a.Env, changes, yes); err != nil {
+				return err
+			}
+			return a.configureTopics(c.Context(), client, wanted, changes, asJSON)
 		},
 	}
 	c.Flags().BoolVar(&asJSON, "json", false, "print the topic's overrides and effective settings as JSON")
@@ -77,11 +83,42 @@ new records may be consumed before its older ones.`,
 	return c
 }
 
-func (a commands) configureTopics(ctx context.Context, client *apiclient.Client, wanted []Definition, asJSON bool) error {
+// planConfig is like planTopics, but the topics must exist, and a partition count is no minimum.
+// After an error, the changes hold what is known.
+func planConfig(ctx context.Context, client *apiclient.Client, wanted []Definition) (changes []Change, _ error) {
+	err := command.CheckEach(wanted, func(w Definition) error {
+		change, err := w.Plan(ctx, client, false)
+		if err == nil && change.ExtraPartitions > 0 {
+			err = fmt.Errorf("topic %s has %d partitions, but %d are specified; partitions cannot be removed",
+				w.name, change.existing.Partitions, w.partitions)
+		}
+		changes = append(changes, change)
+		return command.Explain(err, "topic "+w.name)
+	})
+	return changes, err
+}
+
+// configureUnchecked changes a topic although its plan has failed. A dry run needs more of the cluster
+// than the change does, and a lower limit is the way out of a full disk.
+func (a commands) configureUnchecked(ctx context.Context, client *apiclient.Client, w Definition, partial Change, asJSON bool) error {
+	if err := a.configureTopics(ctx, client, []Definition{w}, []Change{partial}, asJSON); err != nil {
+		return err
+	}
+	if setsAny(w.config, retentionFields) || setsAny(w.config, compactionFields) {
+		a.Warn(fmt.Sprintf("the dry run for topic %s failed, so it is unknown how many records the change deletes", w.name))
+	}
+	return nil
+}
+
+// configureTopics makes any changes, and prints the settings of each topic.
+func (a commands) configureTopics(ctx context.Context, client *apiclient.Client, wanted []Definition, changes []Change, asJSON bool) error {
 	for i, w := range wanted {
-		if len(w.config) > 0 || w.partitions != 0 {
+		if changes != nil {
 			if _, err := client.UpdateTopic(ctx, w.name, w.partitions, w.config); err != nil {
 				return command.Explain(err, "topic "+w.name)
+			}
+			if changes[i].Action == "change" {
+				a.Notef("%s", changes[i].Text(false)) // the result shows only the new values
 			}
 		}
 		topic, _, err := client.Topic(ctx, w.name)

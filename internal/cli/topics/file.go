@@ -1,149 +1,143 @@
 package topics
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
-	"io"
-	"maps"
 	"slices"
-	"strconv"
 	"strings"
+
+	"go.yaml.in/yaml/v3"
 
 	"github.com/skeinmq/skein/internal/base/units"
 	"github.com/skeinmq/skein/internal/cli/command"
+	"github.com/skeinmq/skein/internal/cli/yamlfile"
+	"github.com/skeinmq/skein/internal/core/placement"
 	"github.com/skeinmq/skein/internal/core/topology"
-	"go.yaml.in/yaml/v3"
 )
 
 // Definition is a validated entry of a topics file. The keys of config are API fields; a nil value
 // selects the broker's default.
 type Definition struct {
 	name       string
-	partitions int
+	partitions int // a minimum; 0 if the entry has none
 	config     map[string]any
 }
 
-// topicsDocument is one YAML document of a topics file.
-type topicsDocument struct {
-	Topics []topicEntry `yaml:"topics"`
-}
+// Name returns the name of the topic.
+func (w Definition) Name() string { return w.name }
 
-type topicEntry struct {
-	Name       string               `yaml:"name"`
-	Partitions partitionCount       `yaml:"partitions"`
-	Config     map[string]yaml.Node `yaml:"config"`
-}
-
-// partitionCount is an integer that may be quoted. Decoding into an int would truncate 3.7 to 3.
-type partitionCount int32
-
-func (c *partitionCount) UnmarshalYAML(node *yaml.Node) error {
-	n, err := strconv.ParseFloat(strings.TrimSpace(node.Value), 64)
-	if err != nil {
-		err = node.Decode(&n) // YAML's other number forms, such as 1_536
-	}
-	if *c = partitionCount(n); err != nil || float64(*c) != n {
-		return fmt.Errorf("line %d: invalid partitions %q: must be an integer", node.Line, node.Value)
-	}
-	return nil
-}
-
-func (a commands) readTopicsFile(name string) ([]Definition, error) {
-	text, err := a.ReadFile(name, "topics file")
-	if err != nil {
-		return nil, err
-	}
-	topics, err := parseTopics(text)
-	if err != nil {
-		return nil, fmt.Errorf("%s: %w", command.InputName(name), err)
-	}
-	return topics, nil
-}
-
-// yamlTerms replaces the Go types in the YAML library's errors.
-var yamlTerms = strings.NewReplacer(
-	" in type topics.topicsDocument", `; expected "topics"`, " in type topics.topicEntry", "; expected name, partitions or config",
-	"topics.topicsDocument", `a mapping with a "topics" list`, "[]topics.topicEntry", "a list of topics",
-	"topics.topicEntry", `a mapping with a "name"`, "map[string]yaml.Node", "a mapping of settings",
-	"cannot unmarshal !!", "cannot convert ", "yaml: unmarshal errors:\n  ", "", "\n  ", "; ",
-)
-
-// parseTopics parses JSON, or all documents of a YAML stream.
-func parseTopics(text []byte) ([]Definition, error) {
-	text, err := units.DecodeText(text)
-	if err != nil {
-		return nil, err
-	}
-	decoder := yaml.NewDecoder(bytes.NewReader(text))
-	decoder.KnownFields(true)
-	var topics []Definition
-	seen := map[string]bool{}
-	for first := true; ; first = false {
-		var doc topicsDocument
-		switch err := decoder.Decode(&doc); {
-		case err == io.EOF && first:
-			return nil, errors.New("topics file is empty")
-		case err == io.EOF:
-			return topics, nil
-		case err != nil:
-			return nil, fmt.Errorf("invalid topics file (see 'broker topics apply --help'): %s%s", yamlTerms.Replace(err.Error()), command.PasteHint(text))
+// readTopicsFiles returns the topics of all files, or the first mistake of each entry.
+func readTopicsFiles(env *command.Env, files []string) (all []Definition, _ error) {
+	defined := map[string]yamlfile.Position{}
+	var problems []error
+	for _, file := range command.Distinct(files) {
+		documents, err := yamlfile.Read(env, file, "topics file")
+		if err != nil {
+			return nil, err
 		}
-		for _, entry := range doc.Topics {
-			if err := topology.CheckTopicName(entry.Name, false); err != nil {
-				return nil, fmt.Errorf("topic %d: %w", len(topics)+1, err)
+		if len(documents) == 0 {
+			return nil, fmt.Errorf("%s: topics file is empty", command.InputName(file))
+		}
+		for _, root := range documents {
+			if yamlfile.IsNull(root) {
+				continue
 			}
-			if seen[entry.Name] {
-				return nil, fmt.Errorf("topic %s is defined twice", entry.Name)
+			document := yamlfile.NewMapping(file, root)
+			for _, node := range Entries(document, "topics") {
+				m := yamlfile.NewMapping(file, node)
+				w := ParseEntry(m)
+				if first, exists := defined[w.name]; exists {
+					m.Check("", fmt.Errorf("topic %s is defined twice, first at %s", w.name, first))
+				} else {
+					defined[w.name] = m.At
+				}
+				all = append(all, w)
+				problems = append(problems, m.Finish())
 			}
-			seen[entry.Name] = true
-			w, err := entry.validate()
-			if err != nil {
-				return nil, fmt.Errorf("topic %s: %w", entry.Name, err)
-			}
-			topics = append(topics, w)
+			problems = append(problems, document.Finish())
 		}
 	}
+	return all, yamlfile.Join(problems)
 }
 
-// Define returns a topic without settings. With 0 partitions, it does not specify their number.
-func Define(name string, partitions int) (Definition, error) {
-	w := Definition{name: name, partitions: partitions, config: map[string]any{}}
-	if partitions == 0 {
-		return w, nil
+// Entries returns the topics under a key of a document. A plain name stands for {name: NAME}.
+func Entries(document *yamlfile.Mapping, key string) []*yaml.Node {
+	var entries []*yaml.Node
+	if list := document.Get(key); list != nil && isName(list) {
+		entries = []*yaml.Node{list}
+	} else {
+		entries = slices.Clone(document.Entries(key, "name: NAME"))
 	}
-	return w, topology.CheckPartitions(partitions)
-}
-
-func (e topicEntry) validate() (Definition, error) {
-	w, err := Define(e.Name, int(e.Partitions))
-	if err != nil {
-		return w, err
-	}
-	for _, field := range slices.Sorted(maps.Keys(e.Config)) {
-		if err := w.Set(field, e.Config[field]); err != nil {
-			return w, fmt.Errorf("config: %s: %w", field, err)
+	for i, node := range entries {
+		if isName(yamlfile.Resolve(node)) {
+			nameKey := &yaml.Node{Kind: yaml.ScalarNode, Value: "name", Line: node.Line}
+			entries[i] = &yaml.Node{Kind: yaml.MappingNode, Content: []*yaml.Node{nameKey, node}, Line: node.Line}
 		}
 	}
-	return w, nil
+	return entries
 }
 
-// Set parses one entry of a topic's config.
-func (w *Definition) Set(field string, node yaml.Node) error {
-	if node.Alias != nil {
-		node = *node.Alias
+// isName reports whether a node can only be meant as the name of a topic.
+func isName(node *yaml.Node) bool {
+	if node.ShortTag() != "!!str" || strings.HasPrefix(node.Value, "-") { // a dash that lacks its space
+		return false
 	}
-	s, err := findSetting(field)
-	switch _, twice := w.config[s.field]; {
-	case err != nil:
-	case twice:
-		err = errors.New("set twice")
-	case node.Kind != yaml.ScalarNode:
-		err = errors.New("must be a single value")
-	case node.Tag == "!!null":
-		w.config[s.field] = nil
-	default:
-		w.config[s.field], err = s.parseAs(field, node.Value)
+	isKeyword := node.Value == yamlfile.Default || units.IsUnlimited(node.Value)
+	return !isKeyword && topology.CheckTopicName(node.Value, false) == nil
+}
+
+// ParseEntry reads one topic of a file. It records any mistake in m.
+func ParseEntry(m *yamlfile.Mapping) Definition {
+	w := Definition{name: m.Required("name"), config: map[string]any{}}
+	m.Check("name", topology.CheckTopicName(w.name, false))
+	if m.Has("partitions") {
+		w.partitions = yamlfile.Parsed(m, "partitions", yamlfile.ParseCount)
 	}
+	if w.partitions != 0 {
+		m.Check("partitions", topology.CheckPartitions(w.partitions))
+	}
+	m.Each("config", func(settings *yamlfile.Mapping, key string) {
+		text, _ := settings.Setting(key)
+		settings.Check(key, w.set(key, text))
+	})
+	if m.Contains(replicationKey) && m.Has(replicationKey) {
+		m.Check(replicationKey, checkReplicationFactor(m.Text(replicationKey)))
+	}
+	for _, key := range m.Keys() {
+		if _, err := findSetting(key); err == nil {
+			m.Get(key) // so that the error below is reported, and not an unknown key
+			m.Check(key, errors.New(`must be indented under "config"`))
+		}
+	}
+	return w
+}
+
+// replicationKey is accepted for the sake of files that were written for Kafka. It changes nothing.
+const replicationKey = "replicationFactor"
+
+// checkReplicationFactor accepts the one factor that there is, and the spellings of the default.
+func checkReplicationFactor(text string) error {
+	n, err := yamlfile.ParseCount(text)
+	isDefault := text == yamlfile.Default || text == "-1"
+	if isDefault || err == nil && n == placement.ReplicationFactor {
+		return nil
+	}
+	return fmt.Errorf("invalid value %.40q: every partition has three replicas, or one on each broker of a smaller cluster; "+
+		"write 3, or remove the key", text)
+}
+
+// set parses one entry of a topic's config.
+func (w *Definition) set(name, text string) error {
+	if name == replicationKey {
+		return checkReplicationFactor(text)
+	}
+	s, err := findSetting(name)
+	if err != nil {
+		return err
+	}
+	if _, twice := w.config[s.field]; twice {
+		return errors.New("set twice")
+	}
+	w.config[s.field], err = s.parseAs(name, text)
 	return err
 }

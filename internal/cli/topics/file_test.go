@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"github.com/skeinmq/skein/internal/cli/command"
 )
 
 func TestTopicsFile(t *testing.T) {
@@ -19,12 +21,31 @@ func TestTopicsFile(t *testing.T) {
 		"```yaml\n" + two:                        "line 1 is a Markdown code fence",
 		powerShell:                               "[{a 0 map[]} {b 0 map[]}] <nil>",
 		two + "---\n" + two:                      "topic a is defined twice",
-		two + "---\nname: c":                     `line 8: field name not found; expected "topics"`,
-		`topics: [{name: a, partitions: 3.7}]`:   `invalid partitions "3.7"`,
+		two + "---\nname: c":                     `stdin:8: unknown key "name"; expected one of topics`,
+		`topics: [{name: a, partitions: 3.7}]`:   `partitions: invalid value "3.7"`,
 		`topics: [{name: a, partitions: "012"}]`: "[{a 12 map[]}] <nil>",
 		`topics: [{name: a, config: {segmentBytes: &s 1Mi, retentionBytes: *s}}]`: "map[retentionBytes:1048576 segmentBytes:1048576]",
+
+		"---\n":                                 "[] <nil>",
+		"topics: [{name: a, partitions: 0x10}]": "[{a 16 map[]}] <nil>",
+		"topics: a":                             "[{a 0 map[]}] <nil>",
+		"topics: [a, {name: b}]":                "[{a 0 map[]} {b 0 map[]}] <nil>",
+		"topics: none":                          "must be a list",
+		"topics:\n  -a":                         "must be a list",
+		"topics: {a: {partitions: 3}}":          `as in "- name: NAME"`,
+		"topics:":                               "stdin:1: topics: has no value",
+
+		"topics: [{name: a, replicationFactor: 3}]":           "[{a 0 map[]}] <nil>",
+		"topics: [{name: a, replicationFactor: 1}]":           "every partition has three replicas",
+		"topics: [{name: a, retention: 7d}]":                  `retention: must be indented under "config"`,
+		"topics: [{name: a, config: {retention: 1y}}]":        "map[retentionMs:31536000000]}] <nil>",
+		"topics: [{name: a, config: {retention: 1.5 years}}]": "map[retentionMs:47304000000]}] <nil>",
+		"topics: [{name: a, config: {retention: 6 months}}]":  "write days",
+		"topics: [{name: a, config: {retention: 0y}}]":        "must be greater than 0",
+		"topics: [{name: a, config: {retention: }}]":          "stdin:1: retention: has no value",
+		"topics: [{name: a, config: {retention: null}}]":      "map[retentionMs:<nil>]}] <nil>",
 	} {
-		if got := fmt.Sprint(parseTopics([]byte(text))); !strings.Contains(got, want) {
+		if got := fmt.Sprint(readTopicsFiles(&command.Env{In: strings.NewReader(text)}, []string{"-"})); !strings.Contains(got, want) {
 			t.Errorf("%q: got %s, want %s", text, got, want)
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/skeinmq/skein/internal/cli/command"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/token"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // Change is one step of a plan. It is also the JSON output of apply and of dry runs.
@@ -22,22 +23,28 @@ type Change struct {
 	Partitions int            `json:"partitions,omitempty"` // the new count if partitions are added
 	Config     map[string]any `json:"config,omitempty"`
 
-	// RecordsToDelete counts the records outside the new retention limits. It is nil if the limits
-	// stay as they are, or if the broker could not count.
+	// Previous has the values that were in effect for the settings in Config. It is nil for a new topic.
+	Previous map[string]any `json:"previous,omitempty"`
+	// ExtraPartitions is how many more partitions the topic has than its definition.
+	ExtraPartitions int `json:"extraPartitions,omitempty"`
+
+	// RecordsToDelete counts the records outside the new retention limits, and is 0 if those are no
+	// stricter. It is nil if the limits stay as they are, or if the broker could not count.
 	RecordsToDelete *int64 `json:"recordsToDelete,omitempty"`
 	// RecordsToCompact counts the records that the change exposes to compaction.
 	RecordsToCompact int64 `json:"recordsToCompact,omitempty"`
 
-	created          apiclient.NewTopic // for the action create
-	changesRetention bool
-	records          int64 // in the topic now
+	created  apiclient.NewTopic // for the action create
+	existing core.TopicInfo     // for the other actions
+	next     map[string]any     // the effective settings afterward; empty if the broker has no dry runs
+	loss     loss
 }
 
 // planTopics returns the change for each wanted topic, after the broker has validated all of them.
-func planTopics(ctx context.Context, client *apiclient.Client, wanted []Definition, create bool) ([]Change, error) {
+func planTopics(ctx context.Context, client *apiclient.Client, wanted []Definition) ([]Change, error) {
 	changes := []Change{}
 	err := command.CheckEach(wanted, func(w Definition) error {
-		change, err := w.Plan(ctx, client, create)
+		change, err := w.Plan(ctx, client, true)
 		changes = append(changes, change)
 		return command.Explain(err, "topic "+w.name)
 	})
@@ -106,9 +113,9 @@ func (w Definition) newTopic() apiclient.NewTopic {
 }
 
 func planUpdate(ctx context.Context, client *apiclient.Client, existing core.TopicInfo, w Definition) (Change, error) {
-	change := Change{Name: w.name, Action: "none", records: recordCount(existing)}
-	if w.partitions != 0 && w.partitions < existing.Partitions {
-		return change, fmt.Errorf("topic %s has %d partitions, but %d are specified; partitions cannot be removed", w.name, existing.Partitions, w.partitions)
+	change := Change{Name: w.name, Action: "none", existing: existing}
+	if w.partitions != 0 {
+		change.ExtraPartitions = max(0, existing.Partitions-w.partitions)
 	}
 	if p := w.config["partitioner"]; p == nil { // the default applies only at creation
 		w.config = maps.Clone(w.config)
@@ -123,19 +130,37 @@ func planUpdate(ctx context.Context, client *apiclient.Client, existing core.Top
 		return change, nil
 	}
 	change.Action = "change"
-	after, err := client.ValidateTopicUpdate(ctx, w.name, change.Partitions, change.Config)
+	current := effectiveValues(existing.EffectiveConfig)
+	change.Previous = map[string]any{}
 	for field := range change.Config {
-		if field == "retentionMs" || field == "retentionBytes" || field == "cleanupPolicy" {
-			change.changesRetention, change.RecordsToDelete = true, after.RecordsToDelete
+		change.Previous[field] = current[field]
+	}
+	after, err := client.ValidateTopicUpdate(ctx, w.name, change.Partitions, change.Config)
+	if err != nil {
+		return change, err
+	}
+	change.next = configValues(after.EffectiveConfig)
+	change.assessLoss(after)
+	return change, nil
+}
+
+// effectiveValues is like configValues, but includes the switches that are off by default.
+func effectiveValues(config topology.TopicConfig) map[string]any {
+	values := configValues(config)
+	for _, s := range topicSettings {
+		if s.onOff && values[s.field] == nil {
+			values[s.field] = false
 		}
 	}
-	if change.RecordsToDelete != nil {
-		change.records = max(change.records, *change.RecordsToDelete) // a replica under repair reports too few
+	return values
+}
+
+// WarnOfExtraPartitions calls warn if the topic has more partitions than its definition.
+func (c Change) WarnOfExtraPartitions(warn func(string)) {
+	if c.ExtraPartitions > 0 {
+		warn(fmt.Sprintf("topic %s keeps its %d partitions, because partitions cannot be removed; write \"partitions: %[2]d\" in the file",
+			c.Name, c.existing.Partitions))
 	}
-	if after.EffectiveConfig.Compacts() && !existing.EffectiveConfig.Compacts() {
-		change.RecordsToCompact = change.records
-	}
-	return change, err
 }
 
 func recordCount(topic core.TopicInfo) (n int64) {
@@ -156,31 +181,12 @@ func (a commands) printPlan(changes []Change, asJSON bool) error {
 
 // Preview describes a planned change, and the records that it would delete.
 func (c Change) Preview() string {
-	lines := []string{c.Text(true)}
-	switch {
-	case c.RecordsToDelete != nil && *c.RecordsToDelete == 0:
-		lines = append(lines, fmt.Sprintf("  This would delete 0 of its %s.", command.Count(c.records, "record")))
-	case c.RecordsToDelete != nil:
-		lines = append(lines, fmt.Sprintf("  This would delete up to %s of its %s.", command.Thousands(*c.RecordsToDelete), command.Count(c.records, "record")))
-	case c.changesRetention:
-		lines = append(lines, fmt.Sprintf("  The cluster could not count how many of its %s this would delete.", command.Count(c.records, "record")))
+	lines := append([]string{c.Text(true)}, c.describeLoss("would delete")...)
+	if c.ExtraPartitions > 0 {
+		declared := c.existing.Partitions - c.ExtraPartitions
+		lines = append(lines, fmt.Sprintf("It has %d partitions instead of %d.", c.existing.Partitions, declared))
 	}
-	if c.RecordsToCompact > 0 {
-		lines = append(lines, fmt.Sprintf("  Compaction would delete up to %s, keeping the last of each key.", command.Count(c.RecordsToCompact, "record")))
-	}
-	return strings.Join(lines, "\n")
-}
-
-// ConfirmLoss asks on a terminal before changes that may delete stored records.
-func ConfirmLoss(ctx context.Context, env *command.Env, changes []Change, yes bool) error {
-	var question strings.Builder
-	for _, c := range changes {
-		uncounted := c.changesRetention && c.RecordsToDelete == nil && c.records > 0
-		if uncounted || c.RecordsToDelete != nil && *c.RecordsToDelete > 0 || c.RecordsToCompact > 0 {
-			fmt.Fprintln(&question, c.Preview())
-		}
-	}
-	return env.Confirm(ctx, yes || question.Len() == 0, question.String()+"Apply, and delete these records?")
+	return strings.Join(lines, "\n  ")
 }
 
 // difference returns the settings in wanted that differ from current. A nil value equals an absent one.
@@ -197,20 +203,26 @@ func (c Change) Text(dryRun bool) string {
 		word = "would be " + word
 	}
 	line := fmt.Sprintf("Topic %s %s", c.Name, word)
+	if details := c.details(); details != "" {
+		line += ": " + details
+	}
+	return line + "."
+}
+
+// details lists the new values, each after the value that it replaces.
+func (c Change) details() string {
 	var parts []string
 	if c.Partitions != 0 {
-		parts = append(parts, "partitions "+command.Decimal(c.Partitions))
+		parts = append(parts, fmt.Sprintf("partitions %d -> %d", c.existing.Partitions, c.Partitions))
 	}
+	own := configValues(c.existing.Config)
 	for _, field := range slices.Sorted(maps.Keys(c.Config)) {
 		s, _ := findSetting(field) // every field of a change comes from topicSettings
-		text := "default"
-		if value := c.Config[field]; value != nil {
-			text = s.format(value)
+		text := s.formatOver(c.Config[field], c.next[field])
+		if c.Action != "create" {
+			text = s.formatOver(own[field], c.Previous[field]) + " -> " + text
 		}
 		parts = append(parts, s.flag+" "+text)
 	}
-	if len(parts) > 0 {
-		line += ": " + strings.Join(parts, ", ")
-	}
-	return line + "."
+	return strings.Join(parts, ", ")
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -35,7 +36,7 @@ type setting struct {
 const retainFlag = "retain-unsettled"
 
 var topicSettings = []setting{
-	{flag: "retention", kafka: "retention.ms", field: "retentionMs", unitName: "retention", mayBeUnlimited: true, help: "delete records older than this: 12h, 7d, none"},
+	{flag: "retention", kafka: "retention.ms", field: "retentionMs", unitName: "retention", mayBeUnlimited: true, help: "delete records older than this: 12h, 7d, 1y, none"},
 	{flag: "retention-bytes", kafka: "retention.bytes", field: "retentionBytes", bytes: true, mayBeUnlimited: true, help: "size per partition above which the oldest segments are deleted: 10GiB, none"},
 	{flag: retainFlag, field: "retainUnsettled", onOff: true, optional: true, help: "keep each record until every queue has finished it: true, false"},
 	{flag: "max-record-bytes", field: "maxRecordBytes", bytes: true, help: "maximum record size, including key and headers: 1MiB"},
@@ -110,7 +111,21 @@ func (s setting) parse(text string) (any, error) {
 	return n, nil
 }
 
+var (
+	yearsPattern  = regexp.MustCompile(`(?i)^(\d{1,4}(?:\.\d+)?)[\s\p{Zs}]*(?:y|yrs?|years?)$`)
+	monthsPattern = regexp.MustCompile(`\d[\s\p{Zs}]*(M|(?i:mos?|mons?|months?))$`)
+)
+
+// parseMilliseconds also accepts years of 365 days, because retention needs no calendar.
 func parseMilliseconds(text string) (int64, error) {
+	trimmed := strings.TrimSpace(text)
+	if monthsPattern.MatchString(trimmed) {
+		return 0, fmt.Errorf("invalid duration %.100q: a month has no fixed length; write days, such as 30d", text)
+	}
+	if match := yearsPattern.FindStringSubmatch(trimmed); match != nil {
+		years, _ := strconv.ParseFloat(match[1], 64) // the pattern admits only valid numbers
+		text = strconv.FormatFloat(years*365, 'f', 6, 64) + "d"
+	}
 	d, err := units.ParseDuration(units.Abbreviate(text))
 	return d.Milliseconds(), err
 }
@@ -129,6 +144,17 @@ func (s setting) format(value any) string {
 		return units.FormatSize(n)
 	}
 	return command.FormatDuration(time.Duration(n) * time.Millisecond)
+}
+
+// formatOver formats a topic's own value or, if that is nil, the default. Either may be nil.
+func (s setting) formatOver(own, defaultValue any) string {
+	switch {
+	case own != nil:
+		return s.format(own)
+	case defaultValue != nil:
+		return s.format(defaultValue) + " (default)"
+	}
+	return "default"
 }
 
 // settingFlags are the flags of all topic settings on one command.

@@ -1,10 +1,9 @@
-package apply
+package yamlfile
 
 import (
 	"bytes"
 	"cmp"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"regexp"
@@ -17,11 +16,10 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/skeinmq/skein/internal/base/units"
-	"github.com/skeinmq/skein/internal/cli/command"
 )
 
-// parseDocuments returns the documents of a YAML stream or JSON file that are not empty.
-func parseDocuments(text []byte) ([]*yaml.Node, error) {
+// parse returns the roots of the documents in a YAML stream or JSON file.
+func parse(text []byte) ([]*yaml.Node, error) {
 	text, err := units.DecodeText(text)
 	if err != nil {
 		return nil, err
@@ -29,31 +27,43 @@ func parseDocuments(text []byte) ([]*yaml.Node, error) {
 	if err := checkCharacters(text); err != nil {
 		return nil, err
 	}
-	var documents []*yaml.Node
-	decoder := yaml.NewDecoder(bytes.NewReader(requoteJSON(text)))
+	text = requoteJSON(text)
+	if err := checkBeginning(text); err != nil {
+		return nil, err
+	}
+	documents, err := decode(text)
+	if err != nil {
+		problem := strings.ReplaceAll(locate(text, err).Error(), "yaml: ", "")
+		return nil, fmt.Errorf("invalid YAML: %s%s", problem, cmp.Or(pasteHint(text), quotingHint(text)))
+	}
+	return documents, checkTrees(documents)
+}
+
+func decode(text []byte) (documents []*yaml.Node, _ error) {
+	decoder := yaml.NewDecoder(bytes.NewReader(text))
 	for {
 		var document yaml.Node
 		err := decoder.Decode(&document)
 		if err == io.EOF {
-			break
-		}
-		if err == nil {
-			// Only decoding into values finds duplicate keys, and aliases that expand without bound.
-			err = document.Decode(new(any))
-		} else {
-			err = locate(text, err)
+			return documents, nil
 		}
 		if err != nil {
-			return nil, fmt.Errorf("invalid YAML: %s%s", yamlPrefixes.Replace(err.Error()), cmp.Or(command.PasteHint(text), quotingHint(text)))
+			return nil, err
 		}
-		if root := document.Content[0]; !isNull(root) {
-			documents = append(documents, root)
-		}
+		documents = append(documents, document.Content[0])
 	}
-	if len(documents) == 0 { // a failed generator must not pass for a cluster without drift
-		return nil, errors.New("the file is empty")
+}
+
+// checkBeginning checks the first lines of a large file on their own. A syntax tree takes about 50
+// times the memory of its text, and a mistake that a template repeats shows early.
+func checkBeginning(text []byte) error {
+	const beginningBytes = 256 << 10
+	if len(text) <= beginningBytes {
+		return nil
 	}
-	return documents, nil
+	end := bytes.LastIndexByte(text[:beginningBytes], '\n') + 1
+	documents, _ := decode(text[:end]) // none if the cut has broken the syntax
+	return checkTrees(documents)
 }
 
 // locate makes a syntax error name the line of its mistake.
@@ -74,19 +84,12 @@ func locate(text []byte, err error) error {
 var brokenBlock = regexp.MustCompile(`did not find expected (key|'-' indicator)`)
 
 func hasBrokenBlock(text []byte) bool {
-	decoder := yaml.NewDecoder(bytes.NewReader(text))
-	for {
-		err := decoder.Decode(new(yaml.Node))
-		if err != nil {
-			return brokenBlock.MatchString(err.Error())
-		}
-	}
+	_, err := decode(text)
+	return err != nil && brokenBlock.MatchString(err.Error())
 }
 
 // namesLocation matches the YAML library's syntax errors, except for those in the first line.
 var namesLocation = regexp.MustCompile(`^yaml: (line \d|unknown anchor)`)
-
-var yamlPrefixes = strings.NewReplacer("yaml: unmarshal errors:\n  ", "", "yaml: ", "", "\n  ", "; ")
 
 var jsonString = regexp.MustCompile(`"([^"\\]|\\.)*"`)
 
@@ -101,6 +104,22 @@ func requoteJSON(text []byte) []byte {
 		_ = json.Unmarshal(quoted, &s) // the text is valid
 		return strconv.AppendQuote(nil, s)
 	})
+}
+
+// pasteHint names the first artifact of copying and pasting in text. The YAML library's syntax
+// errors do not say which character is at fault.
+func pasteHint(text []byte) string {
+	for i, line := range strings.Split(string(text), "\n") {
+		switch line = strings.TrimLeft(line, " "); {
+		case strings.HasPrefix(line, "\t"):
+			return fmt.Sprintf("; line %d is indented with a tab", i+1)
+		case strings.HasPrefix(line, "```"):
+			return fmt.Sprintf("; line %d is a Markdown code fence", i+1)
+		case strings.Contains(line, "\u00a0"):
+			return fmt.Sprintf("; line %d contains a non-breaking space", i+1)
+		}
+	}
+	return ""
 }
 
 // unquotedWildcard matches a cron expression or a * that YAML takes for its own syntax.

@@ -1,0 +1,78 @@
+package apply
+
+import (
+	"fmt"
+	"regexp"
+	"strings"
+	"testing"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/skeinmq/skein/internal/cli/yamlfile"
+)
+
+// blanks are what an unset variable leaves after "key:".
+var blanks = []string{"", "  ", " # unset", ` ""`, ` ''`, ` " "`, " |", " >-", " &anchor"}
+
+func wantNoValue(t *testing.T, text string, line int) {
+	t.Helper()
+	_, err := parse(text)
+	want := regexp.MustCompile(fmt.Sprintf(`(stdin:%d:|line %[1]d) .*has no value`, line))
+	if err == nil || !want.MatchString(err.Error()) {
+		t.Errorf("%q: got %v, want %s", text, err, want)
+	}
+}
+
+func TestEveryKeyNeedsAValue(t *testing.T) {
+	valid := map[string][]string{
+		"topics":    {"name: a"},
+		"queues":    {"name: a"},
+		"schedules": {"name: a", "topic: t", "cron: '@daily'", "value: v"},
+		"users":     {"name: a", "passwordFile: missing.txt"},
+		"acls":      {"principal: a", "producer: true", "topics: [t]"},
+		"quotas":    {"principal: a"},
+	}
+	for _, section := range sections {
+		m := yamlfile.NewMapping("-", &yaml.Node{Kind: yaml.MappingNode})
+		section.parse(&config{defined: map[object]yamlfile.Position{}}, m)
+		for _, blank := range blanks {
+			wantNoValue(t, section.key+":"+blank+"\n", 1)
+			wantNoValue(t, section.key+":\n-"+blank+"\n", 2)
+			for _, key := range m.Known() {
+				if key == "value" && strings.ContainsAny(blank, `"'`) {
+					continue // an empty record
+				}
+				// The valid entry is merged, so that the blank key replaces one of its own.
+				entry := "{" + strings.Join(valid[section.key], ", ") + "}"
+				wantNoValue(t, fmt.Sprintf("%s:\n- <<: %s\n  %s:%s\n", section.key, entry, key, blank), 3)
+			}
+		}
+	}
+}
+
+func TestNestedKeysNeedAValue(t *testing.T) {
+	const schedule = "schedules:\n- {name: s, topic: t, every: 1h,\n"
+	for _, blank := range blanks {
+		wantNoValue(t, "topics:\n- name: a\n  config:\n    retention:"+blank+"\n", 4)
+		wantNoValue(t, "topics:\n- name: a\n  config:\n    <<:\n      retention:"+blank+"\n", 5)
+		wantNoValue(t, "queues:\n- name: a\n  filter:\n  -"+blank+"\n", 3)
+	}
+	wantNoValue(t, schedule+"  value: &empty ''}\nqueues: [{name: q, maxRate: *empty}]", 4)
+	wantNoValue(t, schedule+"  value: {a: {b: }}}", 3)
+	wantNoValue(t, schedule+"  value: v, headers: {a: }}", 3)
+	wantNoValue(t, "schedules:\n- name: s\n  topic: t\n  every: 1h\n  value:\n  - a\n  -\n", 7)
+	wantNoValue(t, `{"queues": [{"name": "q", "deadLetterTopic": ""}]}`, 1)
+	wantNoValue(t, "replicas: 3\napply:\n", 2)
+}
+
+func TestWrittenNullsReset(t *testing.T) {
+	for _, reset := range []string{"default", "null", "~", "NULL", "!!null ''"} {
+		cfg := mustParse(t, fmt.Sprintf("topics: [{name: a, config: {retention: %s}}]\nqueues: [{name: q, maxRate: %[1]s, filter: %[1]s}]", reset))
+		got := fmt.Sprint(cfg.topics[0].definition, cfg.queues[0].settings)
+		if want := "{a 0 map[retentionMs:<nil>]} map[filter:[] maxRate:<nil>]"; got != want {
+			t.Errorf("%s: got %s, want %s", reset, got, want)
+		}
+	}
+	mustParse(t, "topics: [{name: a, partitions: null, config: null}]\nqueues: null")
+	mustParse(t, `schedules: [{name: s, topic: t, every: 1h, value: {a: "", b: null}, headers: {a: ""}}]`)
+}
