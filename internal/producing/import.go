@@ -93,7 +93,9 @@ func (c *Coalescer) SkipTo(ctx context.Context, generation topology.Version, log
 // SaveProducers returns the offset below which a log's records may be evicted without losing producer
 // state. If that is less than want, it saves a snapshot in the background (A4).
 func (c *Coalescer) SaveProducers(log topology.LogID, generation topology.Version, want topology.Offset) topology.Offset {
-	return c.sequences.Save(log, generation, want, c.cfg.Logs.Info(log).HighWatermark)
+	inherited, _ := c.cfg.Logs.Begin(log) // the local copy may end earlier (P2)
+	committed := max(inherited, c.cfg.Logs.Info(log).HighWatermark)
+	return c.sequences.Save(log, generation, want, committed)
 }
 
 // placement returns the offset at which rb must be stored, or false if any will do.

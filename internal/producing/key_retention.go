@@ -2,10 +2,12 @@ package producing
 
 import (
 	"context"
+	"errors"
 	"math"
 	"time"
 
 	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/data/anycopy"
 )
 
 // keyLoadSlice is how long retention waits for the keys of one log. Its next pass continues the load.
@@ -20,6 +22,9 @@ func (p *Producer) SaveKeys(t *topology.Topic, partition topology.Partition, sta
 	}
 	co, log := p.cfg.Coalescer, t.Log(partition)
 	recent, err := co.cfg.Logs.OffsetForTime(log, co.cfg.Now().Add(-p.keys.Window()))
+	if errors.Is(err, anycopy.ErrGap) { // the records exist, and may have keys
+		return 0
+	}
 	if err != nil || recent >= start { // a log that cannot be read must still expire
 		return start
 	}

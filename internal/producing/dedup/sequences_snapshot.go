@@ -90,8 +90,11 @@ func (p *Sequences) Committed(log topology.LogID, gen topology.Version, end topo
 	s, covered := p.capture(t), t.unsaved
 	t.saving = p.start(func(ctx context.Context) {
 		slices.SortFunc(s.batches, func(a, b loggedBatch) int { return cmp.Compare(a.Base, b.Base) })
-		keys := p.snapshotKeys(ctx, log, gen, end)
-		b, err := s.encode()
+		var b []byte
+		keys, err := p.snapshotKeys(ctx, log, gen, end)
+		if err == nil {
+			b, err = s.encode()
+		}
 		if err == nil {
 			err = p.logs.SaveSnapshot(ctx, log, b, keys)
 		}
@@ -111,16 +114,20 @@ func (p *Sequences) Committed(log topology.LogID, gen topology.Version, end topo
 	return false
 }
 
-// snapshotKeys encodes the idempotency keys for a snapshot that ends at end.
-func (p *Sequences) snapshotKeys(ctx context.Context, log topology.LogID, gen topology.Version, end topology.Offset) (keys []byte) {
+// snapshotKeys encodes the idempotency keys for a snapshot that ends at end. It fails if the previous
+// snapshot cannot be read, because that may be the only copy of keys whose records have been deleted.
+func (p *Sequences) snapshotKeys(ctx context.Context, log topology.LogID, gen topology.Version, end topology.Offset) (keys []byte, _ error) {
 	if p.Keys == nil {
-		return nil
+		return nil, nil
 	}
-	_, previous, _ := p.logs.LatestSnapshot(ctx, log) // without it, a load scans more of the log
+	_, previous, err := p.logs.LatestSnapshot(ctx, log)
+	if err != nil {
+		return nil, err
+	}
 	for _, d := range p.Keys() {
 		keys = d.appendSnapshot(keys, log, gen, end, previous)
 	}
-	return keys
+	return keys, nil
 }
 
 // Save returns the end of a stored snapshot of a log that this broker leads in gen, or 0. If that is
