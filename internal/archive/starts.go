@@ -182,10 +182,8 @@ func (a *Archiver) expire(ctx context.Context, l *ledLog, s Log) error {
 	if err != nil {
 		return err
 	}
-	l.mu.Lock()
-	want = max(want, l.expired(s.Retention, a.cfg.Age))
-	l.mu.Unlock()
 	start, _ := a.cfg.Logs.LogicalStart(l.id)
+	want = max(want, a.expiredObjects(l, s.Retention, start))
 	if want > start {
 		if want = a.cfg.Logs.MayExpire(l.id, want); want > start {
 			if err := a.DeleteRecords(ctx, l.id, l.generation, want); err != nil {
@@ -203,6 +201,22 @@ func (a *Archiver) expire(ctx context.Context, l *ledLog, s Log) error {
 		return a.cfg.Logs.SetStart(l.id, start)
 	}
 	return nil
+}
+
+// expiredObjects is ledLog.expired for a log with the given logical start. It measures the backlog before
+// it passes any object, because the estimate also grows with the old records that repair copies (P6).
+func (a *Archiver) expiredObjects(l *ledLog, limits Limits, start topology.Offset) topology.Offset {
+	l.mu.Lock()
+	if l.expired(limits, a.cfg.Age) <= start {
+		l.mu.Unlock()
+		return 0
+	}
+	l.backlog = backlog{}
+	l.mu.Unlock()
+	a.measure(l, a.cfg.Logs.Info(l.id))
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.expired(limits, a.cfg.Age)
 }
 
 // evict raises the local start for the local limits, as far as the archive allows (A4).

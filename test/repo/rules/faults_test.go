@@ -382,7 +382,7 @@ var faults = []fault{
 	{"A4", "internal/archive/starts.go", "want, err = a.cfg.Logs.MayEvict(", "_, err = a.cfg.Logs.MayEvict(", "TestA4EvictionWaitsForProducerState"},
 	{"A5", "internal/archive/read.go", "objects := l.cover[l.search(from):]\n\tl.mu.Unlock()\n\tif len(objects) == 0 || objects[0].First > from {", "objects := l.cover[l.search(from):]\n\tl.mu.Unlock()\n\tif len(objects) == 0 {", "TestA5DamageIsNeverSkipped"},
 	{"A5", "internal/archive/object.go", "h.BaseOffset != at ||", "", "TestA5DamageIsNeverSkipped"},
-	{"A6", "internal/archive/starts.go", "want = max(want, l.expired(s.Retention, a.cfg.Age))", "want = l.expired(s.Retention, a.cfg.Age)", "TestA6RetentionDoesNotWaitForTheStore"},
+	{"A6", "internal/archive/starts.go", "want = max(want, a.expiredObjects(l, s.Retention, start))", "want = a.expiredObjects(l, s.Retention, start)", "TestA6RetentionDoesNotWaitForTheStore"},
 	{"A7", "internal/archive/delete.go", "min(needs.Start, cut.Logs[l.id].Start)", "needs.Start", "TestA7ObjectsStayForTheOldestBackup"},
 	{"A7", "internal/archive/delete.go", "needs.Start); err != nil {", "needs.Start); false {", "TestA7DeposedLeaderDeletesNothing"},
 	{"A7", "internal/archive/delete.go", "marked[t.ID] = err == nil", "marked[t.ID] = true", "TestA7DeletedTopicOutlivesItsTombstone"},
