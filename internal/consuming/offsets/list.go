@@ -81,7 +81,9 @@ func (s *Store) topicsInUse() map[uuid.UUID]topology.Topic {
 func (s *Store) ledInUse(t topology.Topic) (led []topology.Partition) {
 	positions := topology.PositionsTopic(t.ID)
 	for p := range topology.Partition(t.Partitions) {
-		written := s.cfg.Logs.Info(topology.LogID{Topic: positions, Partition: p}).End > 0 // after a crash, the high watermark may be 0
+		log := topology.LogID{Topic: positions, Partition: p}
+		inherited, _ := s.cfg.Generations.Begin(log, t.PartitionToken(p)) // a new leader may lack the whole log
+		written := inherited > 0 || s.cfg.Logs.Info(log).End > 0          // after a crash, the high watermark may be 0
 		if (written || s.loaded(t.Log(p)) != nil) && s.leads(t, p) {
 			led = append(led, p)
 		}

@@ -102,9 +102,16 @@ func (ld *Leader) open(t *topology.Topic, p topology.Partition) (*partition, err
 // hasLedger reports whether a queue was ever defined on a partition that this broker leads. ledgers is
 // the topic's topology.LedgersTopic.
 func (ld *Leader) hasLedger(t *topology.Topic, ledgers uuid.UUID, p topology.Partition) bool {
+	exists, _ := ld.findLedger(t, ledgers, p)
+	return exists
+}
+
+// findLedger is like hasLedger. known is false unless this broker still leads the partition, and has its
+// internal logs.
+func (ld *Leader) findLedger(t *topology.Topic, ledgers uuid.UUID, p topology.Partition) (exists, known bool) {
 	log := topology.LogID{Topic: ledgers, Partition: p}
-	begin, _ := ld.cfg.Cluster.Begin(log, t.PartitionToken(p))
-	return begin > 0 || ld.cfg.Logs.Info(log).End > 0
+	begin, known := ld.cfg.Cluster.Begin(log, t.PartitionToken(p))
+	return begin > 0 || ld.cfg.Logs.Info(log).End > 0, known
 }
 
 // followLeadership keeps the ledgers that this broker leads open, so that their timers run, until ctx

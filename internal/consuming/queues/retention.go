@@ -52,8 +52,9 @@ func (ld *Leader) BeforeRetain(log topology.LogID, start topology.Offset) topolo
 		return start
 	}
 	retains := t.Config.RetainsUnsettled()
-	if ld.cfg.FeatureLevel() < topology.Level5 || !ld.hasLedger(&t, topology.LedgersTopic(t.ID), log.Partition) {
-		if retains {
+	exists, known := ld.findLedger(&t, topology.LedgersTopic(t.ID), log.Partition)
+	if ld.cfg.FeatureLevel() < topology.Level5 || !exists {
+		if retains || !known {
 			return 0
 		}
 		return start
