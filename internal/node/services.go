@@ -62,7 +62,7 @@ func (n *node) makeWriter() (err error) {
 
 func (n *node) makeCatalogue() (err error) {
 	n.catalogue, err = topics.New(topics.Config{
-		Log: n.store, Appender: n.coalescer, KV: n.db, Data: deletedTopics{n}, Peers: cluster{n}, Leadership: cluster{n},
+		Log: n.logs.Catalog(), Appender: n.coalescer, KV: n.db, Data: deletedTopics{n}, Peers: cluster{n}, Leadership: cluster{n},
 		Defaults: topics.Defaults{
 			Partitions: n.cfg.DefaultPartitions, Partitioner: n.cfg.DefaultPartitioner,
 			Config: n.withTieringDefaults(topology.TopicConfig{

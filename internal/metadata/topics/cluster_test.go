@@ -819,3 +819,8 @@ func TestListIsNotTrustedBeforeItHasCaughtUp(t *testing.T) {
 		})
 	}
 }
+
+// Lost implements topics.Log.
+func (b *broker) Lost(log topology.LogID, at topology.Offset) (topology.Offset, bool) {
+	return b.d.Lost(log, at)
+}

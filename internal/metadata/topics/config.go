@@ -16,8 +16,10 @@ import (
 	"github.com/skeinmq/skein/internal/interbroker/call"
 )
 
-// Log reads and truncates the topic log. data.Store implements it.
+// Log reads and truncates the local copy of the topic log.
 type Log interface {
+	// Lost returns the end of the range at the given offset that no broker holds any more (P4).
+	Lost(log topology.LogID, at topology.Offset) (topology.Offset, bool)
 	SetStart(log topology.LogID, start topology.Offset) error
 	Info(log topology.LogID) data.LogInfo
 	Read(log topology.LogID, from topology.Offset, maxBytes int, buf []byte) (data.ReadResult, []byte, error)

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"math"
 	"slices"
 	"strings"
 	"sync"
@@ -34,6 +35,7 @@ type disk struct {
 	logs      map[topology.LogID][][]byte // batches
 	starts    map[topology.LogID]topology.Offset
 	damaged   map[topology.LogID]int // index of a batch that does not pass its checksum
+	hasCopies bool                   // other brokers can replace damaged batches
 	late      []lateBatch            // written, but not readable yet
 	kv        map[string][]byte
 	undo      []map[string][]byte // state before each update that is not durable, oldest first
@@ -117,6 +119,13 @@ func (d *disk) Read(log topology.LogID, from topology.Offset, _ int, buf []byte)
 		}
 	}
 	return res, buf, nil
+}
+
+// Lost implements topics.Log.
+func (d *disk) Lost(topology.LogID, topology.Offset) (topology.Offset, bool) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return math.MaxInt64, !d.hasCopies
 }
 
 // errLate gives an append an unknown outcome. Its records become readable with the next append.

@@ -77,8 +77,8 @@ func (v *view) rewind(p *partition, end topology.Offset) {
 
 var errIncomplete = fmt.Errorf("this broker is still missing part of the topic metadata log: %w", topology.ErrUnavailable)
 
-// replay applies the committed records that the view lacks. If the local log is complete, missing
-// records are lost and it skips them. Otherwise it stops there with errIncomplete.
+// replay applies the committed records that the view lacks. If the local log is complete, it skips
+// the lost records. It stops with errIncomplete at any other gap.
 func (v *view) replay(ctx context.Context, p *partition, complete bool) error {
 	var dec recordbatch.Decoder
 	for {
@@ -99,8 +99,11 @@ func (v *view) replay(ctx context.Context, p *partition, complete bool) error {
 			return fmt.Errorf("read %s from %d: %w: %w", p.log(), p.applied, topology.ErrUnavailable, err)
 		}
 		next, gaps := res.Next, gapsOf(res)
-		if !complete && len(gaps) > 0 {
-			next = gaps[0].From
+		for _, gap := range gaps {
+			if !complete || !v.isLost(p, gap) {
+				next = gap.From
+				break
+			}
 		}
 		if err := v.applyRead(p, &dec, res, next); err != nil {
 			return err
@@ -117,6 +120,13 @@ func (v *view) replay(ctx context.Context, p *partition, complete bool) error {
 		}
 		p.applied = max(p.applied, res.Next)
 	}
+}
+
+// isLost reports whether no replica can fill a gap. Even a log that counts as complete may have another
+// kind, because a read can be the first to notice damage. A snapshot would then undo those changes (T6).
+func (v *view) isLost(p *partition, gap data.OffsetRange) bool {
+	end, lost := v.cfg.Log.Lost(p.log(), gap.From)
+	return lost && end >= gap.To
 }
 
 // gapsOf returns the offsets that a read skipped, in order.
