@@ -26,8 +26,9 @@ type memoryLog struct {
 	batches []byte
 }
 
-func (*memoryLog) Lead(token.Token) (topology.Version, error) { return 1, nil }
-func (*memoryLog) Info(topology.LogID) data.LogInfo           { return data.LogInfo{} }
+func (*memoryLog) Lead(token.Token) (topology.Version, error)   { return 1, nil }
+func (*memoryLog) Info(topology.LogID) data.LogInfo             { return data.LogInfo{} }
+func (*memoryLog) LastAppend(topology.LogID) (time.Time, error) { return time.Time{}, nil }
 func (l *memoryLog) Import(_ context.Context, list []core.Import) {
 	l.batches = append(l.batches, list[0].Batches...)
 }

@@ -179,8 +179,8 @@ func (l *link) openMirrors(ctx context.Context, topics []topology.Topic) {
 			if known {
 				continue
 			}
-			if part, err := l.s.cfg.Importer.Open(t, p); err == nil {
-				opened = append(opened, l.newMirror(part))
+			if m, err := l.openMirror(t, p); err == nil {
+				opened = append(opened, m)
 			}
 		}
 		if len(opened) == 0 {
@@ -202,20 +202,31 @@ func (l *link) openMirrors(ctx context.Context, topics []topology.Topic) {
 	}
 }
 
-func (l *link) newMirror(part *importing.Partition) *mirror {
+// openMirror fails unless this broker leads the partition, and can read its last batch from some replica.
+func (l *link) openMirror(t topology.Topic, p topology.Partition) (*mirror, error) {
+	part, err := l.s.cfg.Importer.Open(t, p)
+	if err != nil {
+		return nil, err
+	}
+	newest, err := part.LastAppend()
+	if err != nil {
+		return nil, err
+	}
 	m := &mirror{topic: part.Topic, index: part.Index, generation: part.Generation, part: part, broker: noBroker, end: part.Committed()}
 	// Earlier leaders knew more. The newest record is all that is left of it.
-	m.foreign, m.caughtUp = l.s.cfg.Led.Info(m.log()).Newest, l.s.caughtUpBound(&m.topic, m.index)
+	m.foreign = newest
+	m.caughtUp = caughtUpBound(&t, newest)
 	if m.topic.Import.Jobs {
 		m.progress = standby.NewProgress(l.s.cfg.Jobs.Queues, standbyMirror{l, m}, &m.topic, m.index)
 	}
-	return m
+	return m, nil
 }
 
-// caughtUpBound returns a lower bound of when a partition that this broker leads last caught up.
-func (s *Service) caughtUpBound(t *topology.Topic, p topology.Partition) time.Time {
-	if newest := s.cfg.Led.Info(t.Log(p)).Newest; newest.After(t.Created) {
-		return newest
+// caughtUpBound returns a lower bound of when a partition last caught up, given the append time of one of
+// its records.
+func caughtUpBound(t *topology.Topic, appended time.Time) time.Time {
+	if appended.After(t.Created) {
+		return appended
 	}
 	return t.Created
 }

@@ -99,7 +99,8 @@ func (m *metrics) Collect(ch chan<- prometheus.Metric) {
 			if _, err := m.s.cfg.Led.Lead(t.PartitionToken(p)); err == nil && !opened[t.Log(p)] {
 				values := valuesOf(t.Import.Source)
 				values[descUnknown]++
-				values[descBehind] = max(values[descBehind], time.Since(m.s.caughtUpBound(&t, p)).Seconds())
+				newest := m.s.cfg.Led.Info(t.Log(p)).Newest // of the local copy, because a scrape must not wait for peers
+				values[descBehind] = max(values[descBehind], time.Since(caughtUpBound(&t, newest)).Seconds())
 			}
 		}
 	}

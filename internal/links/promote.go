@@ -351,6 +351,6 @@ func (s *Service) skipMargin(ctx context.Context, t *topology.Topic, p topology.
 	if a.SourceEnd == nil { // after a restart, End may include the margin of an earlier attempt
 		a.End = min(a.End, a.Margin.From)
 	}
-	a.Newest = part.Newest()
+	a.Newest, _ = part.LastAppend() // a failover must not wait for it; schedules may then repeat a tick
 	return a, s.cfg.Importer.Flush(ctx, part)
 }

@@ -38,6 +38,10 @@ func (l importLogs) Info(log topology.LogID) data.LogInfo {
 	return l.n.logs.Client().Info(log)
 }
 
+func (l importLogs) LastAppend(log topology.LogID) (time.Time, error) {
+	return l.n.logs.Led().LastAppend(log)
+}
+
 func (l importLogs) Import(ctx context.Context, list []core.Import) { l.n.producer.Import(ctx, list) }
 
 func (l importLogs) AdvanceStart(ctx context.Context, t *topology.Topic, p topology.Partition, start topology.Offset) error {

@@ -79,12 +79,12 @@ func (n *node) checkQueueName(ctx context.Context, name string) error {
 func (n *node) beforeRetain(log topology.LogID, start topology.Offset) topology.Offset {
 	t, _ := n.catalogue.ByID(log.Topic)
 	policy, _ := n.catalogue.Policy(log.Topic)
-	tooLarge := policy.RetentionBytes > 0 && n.store.Info(log).Bytes > policy.RetentionBytes
+	tooLarge := policy.RetentionBytes > 0 && n.logs.Led().ExceedsBytes(log, policy.RetentionBytes)
 	if !tooLarge { // a size limit protects the disk, so deduplication does not delay it
 		start = n.keepSharedKeys(log, start)
 	}
 	start = min(n.consumers.BeforeRetain(log, start), n.queues.Leader.BeforeRetain(log, start))
-	keysHaveExpired := !tooLarge && policy.RetentionAge > n.cfg.IdempotencyWindow
+	keysHaveExpired := policy.RetentionBytes <= 0 && policy.RetentionAge > n.cfg.IdempotencyWindow
 	if keysHaveExpired || t.ID != log.Topic || start <= n.store.Info(log).Start {
 		return start
 	}

@@ -43,6 +43,8 @@ type Logs interface {
 	Lead(start token.Token) (topology.Version, error)
 	// Info includes the offsets that the leader has inherited but does not store yet.
 	Info(log topology.LogID) data.LogInfo
+	// LastAppend returns the append time of the last committed batch, on any replica, or zero.
+	LastAppend(log topology.LogID) (time.Time, error)
 	Import(ctx context.Context, imports []core.Import)
 	AdvanceStart(ctx context.Context, t *topology.Topic, p topology.Partition, start topology.Offset) error
 }
@@ -77,6 +79,9 @@ type Partition struct {
 	newest    int64           // append time of the last batch, in ms
 	buf       []byte
 	err       error
+
+	lastAppend    time.Time // of the log when it was opened
+	lastAppendErr error
 }
 
 // Open resumes the import of a partition that this broker leads. It fails with topology.ErrNotLeader
@@ -88,8 +93,12 @@ func (im *Importer) Open(t topology.Topic, index topology.Partition) (*Partition
 	}
 	info := im.logs.Info(t.Log(index))
 	p := &Partition{Topic: t, Index: index, Generation: generation, im: im, committed: info.HighWatermark, next: info.HighWatermark}
-	if !info.Newest.IsZero() {
-		p.newest = info.Newest.UnixMilli()
+	p.lastAppend, p.lastAppendErr = im.logs.LastAppend(t.Log(index))
+	switch {
+	case p.lastAppendErr != nil: // a lower time would make new batches expire before the ones that they follow
+		p.newest = time.Now().UnixMilli()
+	case !p.lastAppend.IsZero():
+		p.newest = p.lastAppend.UnixMilli()
 	}
 	return p, p.CheckLeader() // the offset is that of this generation
 }
@@ -108,13 +117,9 @@ func (p *Partition) Next() topology.Offset { return p.next }
 // Committed returns the offset after everything that was flushed.
 func (p *Partition) Committed() topology.Offset { return p.committed }
 
-// Newest returns the append time of the last batch, or zero if there is none.
-func (p *Partition) Newest() time.Time {
-	if p.newest == 0 {
-		return time.Time{}
-	}
-	return time.UnixMilli(p.newest).UTC()
-}
+// LastAppend returns the append time of the last batch that the log had when p was opened, or zero if it
+// had none. It fails if no replica could supply that batch.
+func (p *Partition) LastAppend() (time.Time, error) { return p.lastAppend.UTC(), p.lastAppendErr }
 
 // Buffered returns the bytes that wait for Flush.
 func (p *Partition) Buffered() int { return len(p.buf) }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"testing"
+	"time"
 
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
@@ -24,6 +25,8 @@ func (*placedLog) Lead(token.Token) (topology.Version, error) { return 1, nil }
 func (l *placedLog) Info(topology.LogID) data.LogInfo {
 	return data.LogInfo{HighWatermark: l.end, End: l.end + 7}
 }
+
+func (*placedLog) LastAppend(topology.LogID) (time.Time, error) { return time.Time{}, nil }
 
 func (l *placedLog) Import(_ context.Context, list []core.Import) {
 	l.commits++

@@ -32,3 +32,24 @@ func (l Led) OffsetForTime(log topology.LogID, t time.Time) (topology.Offset, er
 	}
 	return info.HighWatermark, nil
 }
+
+// LastAppend returns the append time of the last committed batch of a log, or zero if it has none. Unlike
+// LogInfo.Newest, it is also right if this broker lacks that batch. If the batch is lost (P4), the last
+// one of the local copy stands in for it.
+func (l Led) LastAppend(log topology.LogID) (time.Time, error) {
+	info := l.src.Consumed().Info(log)
+	if info.HighWatermark <= info.Start {
+		return time.Time{}, nil
+	}
+	end := info.HighWatermark
+	res, _, err := anycopy.Read(context.Background(), skipsDamage{l}, log, end-1, end, 1, nil) // a remote read has a deadline
+	switch {
+	case err != nil:
+		return time.Time{}, err
+	case !res.Lost():
+		return time.UnixMilli(res.Batches[0].Header.AppendTime()), nil
+	case info.Bytes > 0:
+		return info.Newest, nil
+	}
+	return time.Time{}, nil
+}

@@ -49,6 +49,18 @@ func (l Led) MeasureBacklog(ctx context.Context, log topology.LogID, from topolo
 	return b.bytes, b.since, nil
 }
 
+// ExceedsBytes reports whether a log is known to be larger than limit, including the records that this
+// broker lacks.
+func (l Led) ExceedsBytes(log topology.LogID, limit int64) bool {
+	if l.Store.Info(log).Bytes > limit {
+		return true
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), fetchTimeout)
+	defer cancel()
+	bytes, err := Producers{Led: l}.Size(ctx, log)
+	return err == nil && bytes > limit
+}
+
 // knownBacklog is what the local copy and the time index show of a backlog.
 type knownBacklog struct {
 	bytes      int64
