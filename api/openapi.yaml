@@ -5322,7 +5322,7 @@ components:
         recordsToDelete:
           type: integer
           format: int64
-          description: After a dry run, the number of records outside the retention limits. Absent if a leader did not respond.
+          description: After a dry run, the number of records outside the retention limits. Absent if a leader did not respond, or if no reachable broker has some of the records.
         logs:
           description: Partition details. Present only when describing a single topic.
           type: array

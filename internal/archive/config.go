@@ -31,6 +31,7 @@ type Log struct {
 	Local      Limits // of the local copy, if Tiered
 	Pressed    bool   // a replica is running out of disk space
 	Compacted  bool
+	Incomplete bool // the local copy lacks records, so its size and age are not those of the other replicas
 }
 
 // Logs gives access to the partitions that this broker leads.
@@ -42,10 +43,12 @@ type Logs interface {
 	Generation(log topology.LogID) topology.Version
 	// Info describes the local copy, with the high watermark of the quorum.
 	Info(log topology.LogID) data.LogInfo
-	// Backlog, CountExpired and SetStart are those of data.Store.
+	// Backlog and SetStart are those of data.Store.
 	Backlog(log topology.LogID, from topology.Offset) (bytes int64, since time.Time, _ error)
-	CountExpired(log topology.LogID, p data.Policy) (int64, error)
 	SetStart(log topology.LogID, start topology.Offset) error
+	// Expired returns offsets from the local start on that are outside the limits of p, whichever
+	// replicas hold them (P21).
+	Expired(ctx context.Context, log topology.LogID, p data.Policy) (_ data.OffsetRange, exact bool, _ error)
 	// ReadRange returns verified batches from one that contains from up to at most to, from any
 	// replica. Without batches, the offsets below Next are lost for good (P4).
 	ReadRange(ctx context.Context, log topology.LogID, from, to topology.Offset, maxBytes int, buf []byte) (data.ReadResult, []byte, error)

@@ -130,10 +130,10 @@ func (a *Archiver) plan(l *ledLog) bool {
 	if !s.Tiered || s.Local != l.evictFor {
 		l.evictTo = 0
 	}
-	if unsure || s.Tiered && (s.localLimits(info).exceededBy(info, now) || l.evictTo > info.Start || !separate && info.Start > 0) {
+	if unsure || s.Tiered && (s.mayExceed(s.localLimits(info), info, now) || l.evictTo > info.Start || !separate && info.Start > 0) {
 		return true
 	}
-	return separate && (start > info.Start || s.Retention.exceededBy(info, now) || l.expired(s.Retention, a.cfg.Age) > start)
+	return separate && (start > info.Start || s.mayExceed(s.Retention, info, now) || l.expired(s.Retention, a.cfg.Age) > start)
 }
 
 // localLimits returns the limits of the local copy. Under disk pressure, each step halves it.
@@ -161,24 +161,31 @@ func (a *Archiver) moveStarts(ctx context.Context, l *ledLog) error {
 	return err
 }
 
-// localExcess returns the first offset of the local copy that is within the limits, or 0 if the copy
-// is not clearly beyond them.
-func (a *Archiver) localExcess(log topology.LogID, limits Limits) (topology.Offset, error) {
-	info := a.cfg.Logs.Info(log)
-	if !limits.exceededBy(info, time.Now()) {
+// localExcess returns the first offset on the disks that is within the limits, or 0 if they are not
+// clearly exceeded.
+func (a *Archiver) localExcess(ctx context.Context, s Log, limits Limits) (topology.Offset, error) {
+	if !s.mayExceed(limits, a.cfg.Logs.Info(s.ID), time.Now()) {
 		return 0, nil
 	}
-	n, err := a.cfg.Logs.CountExpired(log, data.Policy{RetentionAge: limits.Age, RetentionBytes: limits.Bytes})
-	if n == 0 {
+	expired, _, err := a.cfg.Logs.Expired(ctx, s.ID, data.Policy{RetentionAge: limits.Age, RetentionBytes: limits.Bytes})
+	if expired.To <= expired.From {
 		return 0, err
 	}
-	return info.Start + topology.Offset(n), err // too low if the start has moved meanwhile
+	return expired.To, err
+}
+
+// mayExceed reports whether the disks may hold clearly more of a log than the limits allow.
+func (s Log) mayExceed(limits Limits, local data.LogInfo, now time.Time) bool {
+	if s.Incomplete {
+		return limits.Age > 0 || limits.Bytes > 0
+	}
+	return limits.exceededBy(local, now)
 }
 
 // expire raises the logical start for the limits of the whole log. If a local record is beyond them,
 // so is everything before it, which needs no listing.
 func (a *Archiver) expire(ctx context.Context, l *ledLog, s Log) error {
-	want, err := a.localExcess(l.id, s.Retention)
+	want, err := a.localExcess(ctx, s, s.Retention)
 	if err != nil {
 		return err
 	}
@@ -226,7 +233,7 @@ func (a *Archiver) evict(ctx context.Context, l *ledLog, s Log) (err error) {
 	want := l.evictTo
 	l.mu.Unlock()
 	if want <= info.Start {
-		if want, err = a.localExcess(l.id, s.localLimits(info)); err != nil {
+		if want, err = a.localExcess(ctx, s, s.localLimits(info)); err != nil {
 			return err
 		}
 	}

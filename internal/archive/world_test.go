@@ -298,18 +298,19 @@ func (v leaderLogs) Backlog(_ topology.LogID, from topology.Offset) (int64, time
 	return bytes, since, nil
 }
 
-func (v leaderLogs) CountExpired(_ topology.LogID, p data.Policy) (n int64, _ error) {
+func (v leaderLogs) Expired(_ context.Context, _ topology.LogID, p data.Policy) (data.OffsetRange, bool, error) {
 	l, unlock := v.lock()
 	defer unlock()
+	expired := data.OffsetRange{From: l.local, To: l.local}
 	rest, _ := l.backlog(l.local)
 	for _, b := range l.between(l.local, l.knownEnd) {
 		rest -= int64(len(b.Bytes))
 		if !(p.RetentionAge > 0 && time.Since(time.UnixMilli(b.Header.AppendTime())) > p.RetentionAge || p.RetentionBytes > 0 && rest >= p.RetentionBytes) {
 			break
 		}
-		n = int64(b.Header.Next() - l.local)
+		expired.To = b.Header.Next()
 	}
-	return n, nil
+	return expired, true, nil
 }
 
 // SetStart checks A4 at the moment of each eviction.

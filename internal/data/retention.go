@@ -4,13 +4,16 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"time"
 
-	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data/index"
 	"github.com/skeinmq/skein/internal/data/segment"
 )
+
+// RetainInterval is the time between two passes of retention.
+const RetainInterval = 5 * time.Second
 
 // retention applies age and size limits by moving log starts.
 type retention struct {
@@ -18,19 +21,35 @@ type retention struct {
 	logs        *logTable
 	checkpoints *checkpointer
 	truncator   *truncator
+
+	advancing sync.Mutex // serializes the calls of Config.BeforeRetain; taken before any other lock
 }
 
-// Retain applies the topics' age and size limits and returns the logs whose start has moved. It
-// removes entire segments first, then trims oversized ones (see trimmedStart).
+// Retain applies the topics' age and size limits to the local copies, and returns the logs whose start
+// has moved. It removes entire segments first, then trims oversized ones (see trimmedStart).
 func (s *Store) Retain() []topology.LogID {
 	limited := s.retention.candidates()
 	led := slices.DeleteFunc(slices.Clone(limited), func(l *log) bool { return s.cfg.Retains != nil && !s.cfg.Retains(l.id) })
-	moved := append(s.retention.advanceStarts(led, expiry.retained), s.retention.advanceStarts(led, expiry.trimmedStart)...)
+	moved := s.retention.advanceStarts(s.retention.judge(led, expiry.startAfterSegments))
+	trimmed := s.retention.advanceStarts(s.retention.judge(led, expiry.trimmedStart))
+	moved = append(moved, trimmed...)
 	if err := s.retention.reclaim(limited); err != nil {
 		s.logger.Warn().Err(err).Msg("retention could not free the space of a partly expired segment")
 	}
 	slices.SortFunc(moved, compareLogs)
 	return slices.Compact(moved)
+}
+
+// RetainFrom is like Retain for one log, whose records below a committed offset have expired according
+// to its other copies. The local copy may end before that offset, or not exist.
+func (s *Store) RetainFrom(id topology.LogID, start topology.Offset) {
+	if s.cfg.Retains != nil && !s.cfg.Retains(id) {
+		return
+	}
+	l := s.logs.getOrCreate(id)
+	if l != nil {
+		s.retention.advanceStarts([]startMove{{l, start}})
+	}
 }
 
 // candidates returns the logs whose counters show that they may exceed a limit or have space to free.
@@ -56,29 +75,53 @@ func (r *retention) candidates() (candidates []*log) {
 	return candidates
 }
 
-// advanceStarts raises each log's start to the result of startOf, and returns the logs that moved.
-func (r *retention) advanceStarts(candidates []*log, startOf func(expiry) (topology.Offset, error)) []topology.LogID {
-	var logs []*log
-	var starts []topology.Offset
-	for _, l := range candidates {
+// judge returns the starts that startOf finds for the logs.
+func (r *retention) judge(logs []*log, startOf func(expiry) (topology.Offset, error)) []startMove {
+	var moves []startMove
+	for _, l := range logs {
 		p, ok := r.cfg.Policy(l.id.Topic)
 		if !ok {
 			continue
 		}
-		start, err := startOf(expiry{l, p})
+		var start topology.Offset
+		e, err := newExpiry(l, p, maxOffset, 0)
+		if err == nil {
+			start, err = startOf(e)
+		}
 		if err != nil {
 			withLog(r.logger.Warn().Err(err), l.id).Msg("retention failed to inspect log")
 			continue
 		}
+		if start > e.start && !e.isOutdated() {
+			moves = append(moves, startMove{l, min(start, e.end)})
+		}
+	}
+	return moves
+}
+
+// startMove is a start below which all records of a log have expired.
+type startMove struct {
+	log   *log
+	start topology.Offset
+}
+
+// advanceStarts raises the starts as far as Config.BeforeRetain allows, and returns the logs that moved.
+func (r *retention) advanceStarts(moves []startMove) []topology.LogID {
+	r.advancing.Lock()
+	defer r.advancing.Unlock()
+	var logs []*log
+	var starts []topology.Offset
+	for _, move := range moves {
+		l, start := move.log, move.start
 		l.mu.Lock()
-		start = min(start, l.readLimit()) // records above the high watermark may still be needed
 		current := l.start
 		l.mu.Unlock()
 		if start > current && r.cfg.BeforeRetain != nil {
 			start = min(start, r.cfg.BeforeRetain(l.id, start))
 		}
 		if start > current {
-			logs, starts = append(logs, l), append(starts, start)
+			logs = append(logs, l)
+			starts = append(starts, start)
 		}
 	}
 	if len(logs) == 0 {
@@ -99,118 +142,6 @@ func (r *retention) advanceStarts(candidates []*log, startOf func(expiry) (topol
 	return idsOf(logs)
 }
 
-// expiry computes which records of a log a policy removes. It changes no records.
-type expiry struct {
-	log    *log
-	policy Policy
-}
-
-// removes reports whether data expires whose highest append time is highest, with rest bytes after it.
-func (e expiry) removes(highest, rest int64) bool {
-	return e.policy.RetentionAge > 0 && highest != noTime && e.log.cfg.age(highest) > e.policy.RetentionAge ||
-		e.policy.RetentionBytes > 0 && rest >= e.policy.RetentionBytes
-}
-
-// inFuture reports whether ms is so far ahead that the clock must have been wrong.
-func (e expiry) inFuture(ms int64) bool {
-	return e.policy.RetentionAge > 0 && e.log.cfg.age(ms) < -e.policy.RetentionAge
-}
-
-// retained returns the start after removing entire segments, or 0 if it is unchanged.
-func (e expiry) retained() (topology.Offset, error) {
-	e.log.mu.Lock()
-	start, end, bytes, newest := e.log.start, e.log.end, e.log.bytes, e.log.newest
-	expired := e.policy.RetentionAge > 0 && end > start && (e.log.oldest == noTime || e.log.cfg.age(e.log.oldest) > e.policy.RetentionAge || e.inFuture(e.log.oldest))
-	e.log.mu.Unlock()
-	if e.policy.RetentionAge > 0 && end > start && e.log.cfg.age(newest) > e.policy.RetentionAge {
-		return e.allExpired(start, end)
-	}
-	if !expired && (e.policy.RetentionBytes <= 0 || bytes <= e.policy.RetentionBytes) {
-		return 0, nil
-	}
-	// at skips gaps, which other replicas may hold, and segments whose age is unknown or in the future.
-	// The start passes those only when a later segment is removed.
-	keep, at := start, start
-	for {
-		size, highest, until, ok := e.log.cachedSegmentInfo(at)
-		if !ok {
-			v, err := e.log.view(at)
-			var out *OutOfRange
-			if errors.As(err, &out) || err == nil && v.until >= v.end {
-				if v.handle != nil {
-					e.log.files.Release(v.handle)
-				}
-				break // the last segment stays
-			}
-			if err != nil {
-				return 0, err
-			}
-			if v.handle == nil {
-				at = v.until
-				continue
-			}
-			size, until = v.size, v.until
-			_, highest, err = v.segmentTimes()
-			e.log.files.Release(v.handle)
-			if err != nil {
-				return 0, err
-			}
-		}
-		if until < 0 {
-			break
-		}
-		bytes -= size
-		at = until
-		if e.removes(highest, bytes) {
-			keep = at
-		} else if highest != noTime && !e.inFuture(highest) {
-			break
-		}
-	}
-	if keep == start {
-		return 0, nil
-	}
-	return keep, nil
-}
-
-// cachedSegmentInfo describes the segment that holds offset, if that needs no I/O. until is -1 for the
-// last segment.
-func (l *log) cachedSegmentInfo(offset topology.Offset) (size, highest int64, until topology.Offset, ok bool) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if !l.loaded {
-		return 0, 0, -1, l.segCount == 1 && l.last.Exists && len(l.gaps.List) == 0
-	}
-	i := l.segmentFor(offset)
-	switch {
-	case i < 0 || l.segmentEnd(i) <= offset:
-		return 0, 0, 0, false
-	case i == len(l.segs)-1:
-		return 0, 0, -1, true
-	}
-	return l.segs[i].Size, l.segs[i].MaxTime, l.segmentEnd(i), l.segs[i].MaxTime != noTime
-}
-
-// allExpired returns end, or 0 if a segment has a batch that has not expired (the clock went back).
-func (e expiry) allExpired(start, end topology.Offset) (topology.Offset, error) {
-	for at := start; at < end; {
-		v, err := e.log.view(at)
-		if err != nil || v.until <= at { // truncated meanwhile
-			return 0, err
-		}
-		highest := noTime
-		if v.handle != nil {
-			_, highest, err = v.segmentTimes()
-			e.log.files.Release(v.handle)
-		}
-		if err != nil || highest != noTime && e.log.cfg.age(highest) <= e.policy.RetentionAge && !e.inFuture(highest) {
-			return 0, err
-		}
-		at = v.until
-	}
-	return end, nil
-}
-
 func ageOf(now time.Time, ms int64) time.Duration { return now.Sub(time.UnixMilli(ms)) }
 
 // Retention normally removes whole segments, which roll at a quarter of the limits. Segments
@@ -226,94 +157,6 @@ func ageOf(now time.Time, ms int64) time.Duration { return now.Sub(time.UnixMill
 // The hole is recorded nowhere: a restart repeats steps 2 and 3, and unreadable bytes below the
 // start never count as damage. Copying the retained batches to a new segment would be more portable,
 // but needs free space, and lowering a limit is the way out of a full disk.
-
-// trimmedStart returns a new start inside the first segment if the log exceeds a limit by more than
-// a quarter, and 0 otherwise.
-func (e expiry) trimmedStart() (topology.Offset, error) {
-	e.log.mu.Lock()
-	info := e.log.infoLocked()
-	e.log.mu.Unlock()
-	if e.policy.RetentionAge > 0 {
-		info = e.log.info() // may read the first batch
-	}
-	tooLarge := e.policy.RetentionBytes > 0 && info.Bytes-e.policy.RetentionBytes > max(e.policy.RetentionBytes/4, int64(e.log.cfg.IndexInterval))
-	age := e.log.cfg.Age(info.Oldest)
-	tooOld := e.policy.RetentionAge > 0 && !info.Oldest.IsZero() && age > e.policy.RetentionAge &&
-		age-e.policy.RetentionAge > max(e.policy.RetentionAge/4, time.Second)
-	if !tooLarge && !tooOld {
-		return 0, nil
-	}
-	return e.startInSegment(info.Start)
-}
-
-// CountExpired returns the number of offsets of a log that are outside the retention limits of p.
-// It changes nothing.
-func (s *Store) CountExpired(id topology.LogID, p Policy) (int64, error) {
-	e := expiry{s.logs.lookup(id), p}
-	if e.log == nil {
-		return 0, nil
-	}
-	info := e.log.info()
-	start, err := e.retained()
-	if start = max(start, info.Start); err == nil && start < info.HighWatermark {
-		var trimmed topology.Offset
-		trimmed, err = e.startInSegment(start)
-		start = max(start, trimmed)
-	}
-	return int64(max(0, min(start, info.HighWatermark)-info.Start)), err
-}
-
-// startInSegment returns the first offset that the policy keeps in the segment of oldStart, or 0.
-func (e expiry) startInSegment(oldStart topology.Offset) (topology.Offset, error) {
-	v, total, err := e.log.firstSegment(oldStart)
-	if err != nil || v.handle == nil {
-		return 0, err
-	}
-	defer e.log.files.Release(v.handle)
-	from, err := v.seekEntry(func(entries []index.Entry) int {
-		i := index.SearchOffset(entries, oldStart)
-		for i+1 < len(entries) && e.removes(entries[i+1].Time, total-entries[i+1].Pos) {
-			i++
-		}
-		return i
-	})
-	if err != nil {
-		return 0, err
-	}
-	var start topology.Offset
-	if from.pos > 0 {
-		start = from.offset
-	}
-	err = v.scan(from, func(h recordbatch.Header, pos int64) bool {
-		if h.Next() > oldStart && !e.removes(h.AppendTime(), total-pos-int64(h.Size())) {
-			return false
-		}
-		start = h.Next()
-		return true
-	})
-	return start, err
-}
-
-// firstSegment returns a view of the first retained segment that reaches above start, if any, and the
-// size of the log from that segment on. The caller releases the handle.
-func (l *log) firstSegment(start topology.Offset) (v view, total int64, err error) {
-	l.mu.Lock()
-	err = l.load()
-	start = max(start, l.start)
-	from, total := l.end, l.bytes
-	for i, seg := range l.segs {
-		if l.segmentEnd(i) > start {
-			from = max(start, seg.Base)
-			break
-		}
-		total -= seg.Size
-	}
-	l.mu.Unlock()
-	if err == nil {
-		v, err = l.view(from)
-	}
-	return v, total, err
-}
 
 // hole is the leading part of a segment that lies below the start of its log.
 type hole struct {
@@ -371,7 +214,7 @@ func (l *log) findHole() (hole, error) {
 	if skip {
 		return hole{}, nil
 	}
-	v, total, err := l.firstSegment(start)
+	v, bytesBefore, err := l.firstSegment(start)
 	if err != nil || v.handle == nil {
 		return hole{}, err
 	}
@@ -387,7 +230,7 @@ func (l *log) findHole() (hole, error) {
 	if v.seg.Sent {
 		at.pos -= at.pos % maxFolioBytes // see Pin
 	}
-	worthwhile := (total - v.seg.Hole) / 8
+	worthwhile := (l.bytes - bytesBefore - v.seg.Hole) / 8
 	if l.reserve.LastUsage().Full { // workers may need the space to finish the later records
 		worthwhile = 0
 	}

@@ -127,7 +127,7 @@ func TestTrimStopsAtWatermarkAndHook(t *testing.T) {
 		cfg.BeforeRetain = func(topology.LogID, topology.Offset) topology.Offset { return 60 }
 	})
 	r.policy.RetentionBytes = 1
-	r.retain(40, 100)
+	r.retain(39, 100) // the uncommitted batches do not count toward the limit
 	r.store.SetHighWatermark(logID(0), 100)
 	r.retain(60, 100)
 }

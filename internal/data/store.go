@@ -233,7 +233,6 @@ const (
 	busyCommits        = 100         // a store with more commits in idleCheckpoint is busy
 	saveInterval       = time.Second // FlushInterval: minimum time between stores of log states
 	diskCheckInterval  = 250 * time.Millisecond
-	retainInterval     = 5 * time.Second
 	repairInterval     = 500 * time.Millisecond // between attempts
 )
 
@@ -246,7 +245,7 @@ func (s *Store) Run(ctx context.Context) error {
 }
 
 func (s *Store) maintain(ctx context.Context) {
-	diskTick, retainTick := time.NewTicker(diskCheckInterval), time.NewTicker(retainInterval)
+	diskTick, retainTick := time.NewTicker(diskCheckInterval), time.NewTicker(RetainInterval)
 	defer diskTick.Stop()
 	defer retainTick.Stop()
 	var retry <-chan time.Time

@@ -187,17 +187,14 @@ func (t *truncator) truncateOnDisk(l *log) (err error) {
 	return err
 }
 
-// newestBelow returns the append time of the last batch below end, or an approximation.
+// newestBelow returns the append time of the last batch below end, or else a later one.
 func (l *log) newestBelow(end topology.Offset) int64 {
 	if res, _, err := l.read(max(end-1, 0), end, 1, nil); err == nil && len(res.Batches) > 0 {
 		return res.Batches[0].Header.AppendTime()
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if i := l.segmentFor(end - 1); i >= 0 && l.segs[i].MaxTime != noTime { // end lies in a gap
-		return l.segs[i].MaxTime
-	}
-	return l.newest
+	return l.newest // the batch is missing or damaged, and may be far newer than those before it
 }
 
 // finishTruncation applies a truncation in memory to the disk. After an error, repair repeats it.

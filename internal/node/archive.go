@@ -22,7 +22,7 @@ func (n *node) makeArchiver() (err error) {
 		Views: n.logs, Topics: n.catalogue, Owner: n.owner, Writer: n.coalescer, Transactions: n.txnLogs, Calls: n.calls,
 		Live: cluster{n}.Live, Replicas: cluster{n}.Replicas, Peer: n.gossip.Peer, IsSingleNode: n.members.IsSingleNode,
 		ConfirmLed: n.leadership.ConfirmLed, AdvanceStart: n.starts.Advance, IdempotencyWindow: n.cfg.IdempotencyWindow,
-		BeforeRetain: n.beforeRetain, KeepSharedKeys: n.keepSharedKeys,
+		Incomplete: n.replica.IncompleteLogs, BeforeRetain: n.beforeRetain, KeepSharedKeys: n.keepSharedKeys,
 	})
 	a.cluster = a.logs.Cluster()
 	a.claim, err = claim.New(claim.Config{

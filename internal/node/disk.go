@@ -58,18 +58,27 @@ func (n *node) openDisk() error {
 		MaxOpenFiles:  n.files.segments,
 		Policy:        n.policy,
 		Retains:       func(log topology.LogID) bool { return n.replica.Leads(log) },
-		BeforeRetain: func(log topology.LogID, start topology.Offset) topology.Offset {
-			if !n.archiver.MayRetain(log, start) {
-				return 0
-			}
-			return n.beforeRetain(log, start)
-		},
-		Logger: n.log, Registerer: n.registry,
+		BeforeRetain:  n.beforeLocalRetention,
+		Logger:        n.log,
+		Registerer:    n.registry,
 	})
 	if err != nil || !n.store.UncleanReboot() {
 		return err
 	}
 	return n.renewDisk()
+}
+
+// beforeLocalRetention is beforeRetain for the store, which must leave a log with a logical start to
+// the archiver (A3).
+func (n *node) beforeLocalRetention(log topology.LogID, start topology.Offset) topology.Offset {
+	if !n.archiver.MayRetain(log, 0) {
+		return 0
+	}
+	start = n.beforeRetain(log, start)
+	if !n.archiver.MayRetain(log, start) { // the first logical start will not be lower
+		return 0
+	}
+	return start
 }
 
 // renewDisk follows a power loss under flush=interval. The disk may have lost acknowledged records,

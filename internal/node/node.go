@@ -226,7 +226,7 @@ func (n *node) serve(ctx context.Context) error {
 		n.essential(n.logs.Times.Run),
 		n.essential(n.coalescer.Run),
 		n.essential(n.txnLogs.Run),
-		n.essential(parallel(n.catalogue.Run, n.accounts.Run, n.consumers.Run, n.kafkaGroups.Run, n.queues.Run, n.transactions.Run, n.outbox.Run, n.schemas.Run, optional(n.lag != nil, n.lag.Run), n.sampleThroughput, n.cleaner.Run, n.runArchiver, optional(n.scrubber != nil, n.scrubber.Run), n.recordMargins, n.formerReplicas.Run)),
+		n.essential(parallel(n.catalogue.Run, n.accounts.Run, n.consumers.Run, n.kafkaGroups.Run, n.queues.Run, n.transactions.Run, n.outbox.Run, n.schemas.Run, optional(n.lag != nil, n.lag.Run), n.sampleThroughput, n.cleaner.Run, n.logs.Retention.Run, n.runArchiver, optional(n.scrubber != nil, n.scrubber.Run), n.recordMargins, n.formerReplicas.Run)),
 		n.essential(n.producer.Run),
 		n.essential(parallel(n.links.Run, n.deadLetters.Run, n.push.Run, n.schedules.Run)),
 		n.essential(optional(n.backups != nil, n.backups.Run)),

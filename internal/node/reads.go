@@ -26,6 +26,9 @@ func (n *node) makeReads() error {
 		HasArchive: n.objects != nil, FeatureLevel: n.featureLevel, Serve: n.leadership.Serve,
 	}
 	n.logs.Times = logview.NewTimeIndexes(n.logs, n.calls)
+	n.logs.Retention = logview.NewRetention(n.logs, logview.RetentionConfig{
+		Calls: n.calls, Incomplete: n.replica.IncompleteLogs, Policy: n.policy, Logger: n.component("retention"),
+	})
 	n.leases = reads.NewLeases(cfg, n.isr, c.Copies)
 	n.starts = reads.NewStarts(cfg, n.leases, n.logs.Evicted())
 	return nil

@@ -5,6 +5,7 @@ import (
 
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/data"
 )
 
 // ledAt returns the unsealed generation that this broker leads at a token, or nil. It takes no lock.
@@ -16,10 +17,27 @@ func (r *Runner) ledAt(at token.Token) *view {
 	return nil
 }
 
-// Leads reports whether this broker leads a log. Only then may retention move its start (P9).
+// Leads reports whether this broker leads a log, and holds the lease. Only then may retention move its
+// start (P9). A deposed leader that has not noticed yet may have missed a change of the limits.
 func (r *Runner) Leads(log topology.LogID) bool {
 	n := r.local.layoutOf(log.Topic)
-	return n.Places(log.Partition) && r.ledAt(n.Token(log.Partition)) != nil
+	return n.Places(log.Partition) && r.Lease(n.Token(log.Partition))
+}
+
+// IncompleteLogs lists the topics' partitions that this broker leads while it lacks some records that
+// a peer may have.
+func (r *Runner) IncompleteLogs() (logs []topology.LogID) {
+	for _, v := range *r.led.Load() {
+		for _, begin := range v.begins {
+			if begin.Log.IsInternal() || !v.tokens.Contains(begin.Token()) {
+				continue
+			}
+			if !r.Complete(begin.Log, data.OffsetRange{From: begin.Start, To: begin.End}) {
+				logs = append(logs, begin.Log)
+			}
+		}
+	}
+	return logs
 }
 
 // Begin returns where a log's span begins in the generation that this broker leads, or false if it

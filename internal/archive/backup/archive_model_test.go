@@ -440,11 +440,13 @@ func (e *equipped) Backlog(log topology.LogID, from topology.Offset) (int64, tim
 	return e.BytesFrom(log, from), time.Now(), nil
 }
 
-func (e *equipped) CountExpired(log topology.LogID, p data.Policy) (n int64, _ error) {
-	if info := e.Local(log); info.Bytes > p.RetentionBytes { // all batches have about the same size
+func (e *equipped) Expired(_ context.Context, log topology.LogID, p data.Policy) (data.OffsetRange, bool, error) {
+	info := e.Local(log)
+	var n int64
+	if info.Bytes > p.RetentionBytes { // all batches have about the same size
 		n = int64(info.End-info.Start) * (info.Bytes - p.RetentionBytes) / info.Bytes
 	}
-	return n, nil
+	return data.OffsetRange{From: info.Start, To: info.Start + topology.Offset(n)}, true, nil
 }
 
 // SetStart checks A4 at the moment of each eviction.

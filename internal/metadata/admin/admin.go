@@ -39,7 +39,7 @@ type Logs interface {
 	TopicInfo(topic uuid.UUID) map[topology.Partition]data.LogInfo
 	Damaged(log topology.LogID) []data.OffsetRange
 	LastDiskUsage() data.DiskUsage // must not wait for the disk
-	CountExpired(log topology.LogID, limits data.Policy) (int64, error)
+	Expired(ctx context.Context, log topology.LogID, limits data.Policy) (_ data.OffsetRange, exact bool, _ error)
 	OffsetForTime(log topology.LogID, t time.Time) (topology.Offset, error)
 
 	// These are used to compare replicas.

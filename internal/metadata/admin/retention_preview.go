@@ -24,24 +24,23 @@ type expiredQuery struct {
 // handleExpired counts the records that q selects.
 func (a *Admin) handleExpired(ctx context.Context, q expiredQuery) (int64, error) {
 	limits := data.Policy{RetentionAge: time.Duration(q.RetentionMS) * time.Millisecond, RetentionBytes: q.RetentionBytes}
-	decided := a.cfg.Decided()
 	var total int64
 	topic := topology.Topic{Margins: q.Margins}
 	for _, p := range q.Partitions {
 		log := topology.LogID{Topic: q.Topic, Partition: p}
-		if end := a.cfg.Logs.Info(log).HighWatermark; end < decided[log].To || len(a.cfg.Logs.Gaps(log, end)) > 0 {
-			return 0, fmt.Errorf("%w: partition %d is being repaired", topology.ErrUnavailable, p)
-		}
-		start := a.cfg.Logs.Info(log).Start
-		n, err := a.cfg.Logs.CountExpired(log, limits)
+		expired, exact, err := a.cfg.Logs.Expired(ctx, log, limits)
 		if err != nil {
 			return 0, err
 		}
+		if !exact {
+			return 0, fmt.Errorf("%w: no reachable broker has all records of partition %d", topology.ErrUnavailable, p)
+		}
+		n := int64(expired.To - expired.From)
 		evicted, err := a.cfg.Archive.CountExpired(log, limits, n)
 		if err = errors.Join(err, ctx.Err()); err != nil {
 			return 0, err
 		}
-		start = a.cfg.Archive.Start(log, start)
+		start := a.cfg.Archive.Start(log, expired.From)
 		total += topic.MarginsOf(p).Count(start, start+topology.Offset(n+evicted))
 	}
 	return total, nil

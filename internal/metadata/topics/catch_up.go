@@ -33,3 +33,6 @@ func (c *Catalogue) CatchUp(ctx context.Context) error {
 		return nil
 	})
 }
+
+// HasCaughtUp reports, without waiting, whether CatchUp's guarantee holds for one topic.
+func (c *Catalogue) HasCaughtUp(name string) bool { return c.view.partitionOf(name).caughtUp.Load() }

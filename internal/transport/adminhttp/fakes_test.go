@@ -57,7 +57,9 @@ type world struct {
 	asked       error            // what the leader says of a topic that is not known here
 }
 
-func (*world) CountExpired(topology.LogID, data.Policy) (int64, error) { return 0, nil }
+func (*world) Expired(context.Context, topology.LogID, data.Policy) (data.OffsetRange, bool, error) {
+	return data.OffsetRange{}, true, nil
+}
 
 func newWorld() *world {
 	return &world{

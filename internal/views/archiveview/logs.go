@@ -36,6 +36,8 @@ type Config struct {
 	Peer           func(topology.Ordinal) (_ topology.BrokerInfo, up bool)
 	IsSingleNode   func() bool
 	ConfirmLed     func(context.Context, []topology.GenerationID) error // see backup.Ring
+	// Incomplete lists the logs that this broker leads without having all of their records.
+	Incomplete func() []topology.LogID
 	// AdvanceStart makes a local start durable on a quorum (P9).
 	AdvanceStart func(ctx context.Context, t *topology.Topic, p topology.Partition, start topology.Offset) error
 	// BeforeRetain returns how far the consumer groups let retention go now.
@@ -65,6 +67,10 @@ func (l *Logs) Led() (led []archive.Log) {
 	if l.cfg.Views.FeatureLevel() < topology.Level4 {
 		return nil
 	}
+	incomplete := map[topology.LogID]bool{}
+	for _, log := range l.cfg.Incomplete() {
+		incomplete[log] = true
+	}
 	for _, t := range l.cfg.Topics.List() {
 		policy, _ := l.cfg.Topics.Policy(t.ID)
 		log := archive.Log{Retention: archive.Limits{Age: policy.RetentionAge, Bytes: policy.RetentionBytes}, Compacted: policy.Compact}
@@ -79,6 +85,7 @@ func (l *Logs) Led() (led []archive.Log) {
 					continue
 				}
 			}
+			log.Incomplete = incomplete[log.ID]
 			if log.Tiered {
 				route, _ := l.cfg.Owner.Route(t.PartitionToken(p))
 				log.Replicas, log.Pressed = route.Generation.Replicas, l.pressure.affects(route.Generation.Replicas)

@@ -4,7 +4,7 @@ import (
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
-// skipsDamage is Led for deduplication and searches by time. Repair takes several seconds to declare
+// skipsDamage is Led for deduplication, retention and searches by time. Repair takes several seconds to declare
 // damaged records lost (P4). If no other broker can have them, those readers do not wait for that.
 type skipsDamage struct{ Led }
 

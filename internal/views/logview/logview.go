@@ -37,6 +37,7 @@ type Sources struct {
 	Peers        Peers
 	Archiver     Archiver
 	Times        *TimeIndexes
+	Retention    *Retention
 	HasArchive   bool // archive-url is set
 	FeatureLevel func() topology.FeatureLevel
 	Serve        func(start token.Token) (topology.Version, error)   // fails without the lease (P8)

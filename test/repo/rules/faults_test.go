@@ -191,6 +191,8 @@ var faults = []fault{
 	{"P19", "internal/data/anycopy/read.go", "if b.Header.BaseOffset > result.Next {", "if false {", "TestP19AGapIsNeverSkipped"},
 	{"P20", "internal/views/logview/time_index_log.go", "l.index.Truncate(at)", "_ = at", "TestP20IndexForgetsReassignedOffsets"},
 	{"P12", "internal/consuming/clusterview/view.go", "after != before", "after < before", "TestP12ConfirmationHoldsForOneGeneration"},
+	{"P21", "internal/data/expiry.go", "if d.From <= last && last < d.To {", "if d.From < 0 {", "TestP21MissingRecordsHaveNotExpired"},
+	{"P21", "internal/data/expiry.go", "e.bytes = bytes + laterBytes", "e.bytes = bytes", "TestP21ExpiryCountsLaterBytes"},
 	{"P9", "internal/views/reads/log_start.go", "if missing > 0 {", "if false {", "TestP9LeaderStoresAStartOnlyAfterAMajority"},
 	{"P12", "internal/views/reads/quorum_start.go", "missing > stopped", "missing > stopped && false", "TestP12StartNeedsAMajorityOfRunningReplicas"},
 	{"P12", "internal/views/reads/leadership.go", "!l.cfg.leads(id)", "false", "TestP12EveryRangeNeedsAConfirmedLeader"},
