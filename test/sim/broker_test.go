@@ -48,7 +48,10 @@ type broker struct {
 	crashIn     int           // effects until the process ends; 0 never
 	skew        time.Duration // of its clock
 	drift       float64
+	seenStarts  seenStarts
 }
+
+const indexInterval = 1024 // bytes
 
 // epoch is when virtual time begins.
 var epoch = time.UnixMilli(1_700_000_000_000)
@@ -182,6 +185,9 @@ func (b *broker) start() {
 	b.startGossip()
 	b.ownerEvent(ownership.Tick{})
 	b.every(50*time.Millisecond, func() { b.ownerEvent(ownership.Tick{}) })
+	if s.cfg.Retention {
+		b.every(retainInterval, b.retain)
+	}
 	if s.cfg.Interval {
 		b.every(50*time.Millisecond, func() {
 			if !b.lazy || !s.cfg.Blackouts {
@@ -226,8 +232,8 @@ func (b *broker) openStore() bool {
 	}
 	store, err := data.Open(data.Config{
 		Flush: flush, Dir: "/data", FS: d.fs, KV: d.kv, Now: b.now,
-		SegmentBytes: s.cfg.SegmentBytes, IndexInterval: 1024, JournalBytes: 64 << 10, ReserveBytes: 16 << 10, MaxOpenFiles: 64,
-		MaxUnflushed: simMargin,
+		SegmentBytes: s.cfg.SegmentBytes, IndexInterval: indexInterval, JournalBytes: 64 << 10, ReserveBytes: 16 << 10, MaxOpenFiles: 64,
+		MaxUnflushed: simMargin, Policy: s.policy, Retains: b.retains,
 	}.Sequential())
 	if err != nil {
 		b.stillborn(err)

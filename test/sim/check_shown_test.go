@@ -62,6 +62,9 @@ func (c *checker) show(b *broker, log topology.LogID, from, to topology.Offset) 
 					c.pin(b, log, r.Offset, string(r.Value))
 				}
 			}
+			if c.s.cfg.Retention {
+				c.wholeLog(log).batches[pendingBatch.Header.BaseOffset] = pendingBatch.Header
+			}
 			c.pinHoles(b, log, pendingBatch.Header)
 		}
 		at = res.Next

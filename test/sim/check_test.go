@@ -28,6 +28,7 @@ type checker struct {
 	ended     map[topology.LogID]topology.Offset            // highest decided ends
 	proved    map[topology.LogID]topology.Offset            // high watermarks that were found on a majority
 	skipped   map[topology.LogID]topology.Margins           // offsets that a broker has declared lost, as in the catalog (A18)
+	whole     map[topology.LogID]*wholeLog                  // with Config.Retention
 	acks      int
 	lost      map[string]bool // values that a power loss destroyed (O21)
 	dec       recordbatch.Decoder
@@ -78,6 +79,7 @@ func newChecker(s *Sim) *checker {
 		disks:     map[uuid.UUID]*disk{},
 		ended:     map[topology.LogID]topology.Offset{},
 		skipped:   map[topology.LogID]topology.Margins{},
+		whole:     map[topology.LogID]*wholeLog{},
 		lost:      map[string]bool{},
 		proved:    map[topology.LogID]topology.Offset{},
 	}

@@ -30,6 +30,9 @@
 // Repair chooses its sources and gives up by the real policy. In random runs, an operator declares the destroyed disks lost,
 // which also resumes a range that has lost its majority (O17). Runs start at feature level 1, 3 or the latest.
 //
+// TestP21RetentionSeeds applies age and size limits while copies stay unfinished. After every event, no replica starts above a
+// record that is within the limits, and in the end the limits apply before repair has finished.
+//
 // TestPlacementSeeds also loses whole zones, moves brokers between zones and raises the feature level.
 //
 // # What must hold
@@ -54,7 +57,7 @@
 //
 // # Scenarios of docs/internals/protocol-scenarios.md
 //
-// Those that need no retention, and where each is tested. "Seeds" are the invariants above under
+// Where each is tested. "Seeds" are the invariants above under
 // chance; a mutation in brackets is the same rule broken on purpose, which the seeds find.
 //
 //	F1.1 acked data and a new disk       TestF1NewDiskDoesNotVoteAwayWhatTheOldOneHeld, TestF2LeaderWithANewDiskDoesNotLead [diskIgnored]
@@ -77,6 +80,7 @@
 //	F14  positions                       package consuming
 //	F15  idempotence                     package producing
 //	F16  N = 2, disks replaced for good  TestF16TwoBrokers, seeds with two brokers; ownership TestF16SurvivorOfTwo
+//	F17  retention                       TestP21RetentionSeeds, TestP9ConfirmedStartIsDecided
 //	F18  copies that leave               TestO10DecommissioningBrokersDrain, TestP6RemovedBrokers… [leavesWithRecords], TestScaleSeeds [leavesNamed]
 //	F19  N is not agreed                 TestO9ChangesItsMind, TestScaleSeeds; ownership TestF19StaleSize, TestR4SizeGoesByEpoch
 //	F20  lease                           TestF20ReturnWhileTheLeaderIsCutOff, TestF20TwoGoodbyes [leaseFromReceipt, pollsAtOnce]
@@ -85,7 +89,7 @@
 //	F23  ballots                         ownership TestF23EqualBallot, TestF23RoundsGrow
 //	F24  expected offset                 replication TestP2F24ExpectedAcknowledges [gapCounted]
 //
-// F17 needs retention. The forced path (O17) is TestO17RecoverFromAMinority.
+// The forced path (O17) is TestO17RecoverFromAMinority.
 //
 // # Kafka groups
 //
@@ -102,5 +106,5 @@
 // # What the twins do not show
 //
 // The runners, the wire protocol, the listener of producers and consumers are tested where they live. A disk that fills up,
-// the topic log, producer sequences, and starts of logs that move (P9) do not happen here.
+// the topic log and producer sequences do not happen here.
 package sim

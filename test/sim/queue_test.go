@@ -43,6 +43,9 @@ func (s *Sim) run(d time.Duration, done func() bool) bool {
 		s.steps++
 		s.digest = (s.digest ^ uint64(ev.at) ^ ev.seq<<40) * 0x100000001b3
 		ev.do()
+		if s.cfg.Retention {
+			s.check.keptUnexpired()
+		}
 		if done != nil && done() {
 			return true
 		}

@@ -202,7 +202,8 @@ func (r *replica) do(eff replication.Effect) {
 	case *replication.Advance:
 		for _, m := range e.Marks {
 			if m.Start > 0 {
-				if err := b.store.SetStart(m.Log, m.Start); err != nil {
+				start := min(m.Start, max(b.store.Info(m.Log).End, m.Begin)) // within the span, records are in flight
+				if err := b.store.SetStart(m.Log, start); err != nil {
 					s.tracef(b, "start of %s: %v", s.logName(m.Log), err)
 				}
 			}
@@ -311,6 +312,11 @@ func (r *replica) store(e replication.Store) {
 	}
 	if b.diskCrashed() {
 		return
+	}
+	if s.cfg.Retention { // the checker must see each batch that the followers committed before this write
+		for _, a := range e.Appends {
+			s.check.advanced(b, a.Log, b.store.HighWatermark(a.Log))
+		}
 	}
 	s.after(s.between(0, 500*time.Microsecond), b.guard(func() { r.step(replication.Stored{ID: e.ID}) }))
 }
@@ -436,7 +442,8 @@ func (r *replica) cut(id uint64, d topology.Decision, only []topology.LogEnd, bl
 		if !slices.Contains(blocked, log) {
 			margins = append(margins, e)
 		}
-		if e.End = replication.TruncationPoint(&d, e, info.End); info.End <= e.End || r.vacant(log, e.End) {
+		e.End = max(replication.TruncationPoint(&d, e, info.End), info.Start)
+		if info.End <= e.End || r.vacant(log, e.End) {
 			continue
 		}
 		b.disk.held[log] = min(b.disk.held[log], e.End) // also when it fails midway

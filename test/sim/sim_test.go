@@ -11,6 +11,7 @@ import (
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/data"
 )
 
 // Config is one kind of run. Zero fields of Draw are drawn from the seed.
@@ -38,6 +39,7 @@ type Config struct {
 	Placed       bool  // most writers use placed, sparse appends
 	Churn        bool  // topics come and go, and writers pipeline and send malformed batches
 	Overlaps     bool  // a pipeline has several group commits in flight (P16)
+	Retention    bool  // leaders apply the limits that the script gives the topics, and all clocks agree (P21)
 	Mutation     mutation
 	Script       func(s *Sim) // instead of faults by chance
 
@@ -111,6 +113,7 @@ type topic struct {
 	partitions int // at creation, which fixes the layout (T4)
 	added      int // partitions (T5)
 	deleted    bool
+	policy     data.Policy
 }
 
 // Sim is one run of a cluster in virtual time. All chance comes from its seed, and everything happens in one goroutine.
@@ -169,6 +172,9 @@ func New(seed uint64, cfg Config) *Sim {
 	for i := range cfg.Most {
 		b := &broker{s: s, ordinal: topology.Ordinal(i), disk: s.newDisk(), size: s.size, epoch: s.epoch, gone: i >= s.size}
 		b.skew, b.drift = s.between(-time.Hour, time.Hour), (s.rng.Float64()-0.5)*0.02
+		if cfg.Retention { // base/ageclock deals with wrong clocks
+			b.skew, b.drift = 0, 0
+		}
 		b.level = s.level
 		if cfg.Zones > 0 {
 			b.zone = zoneName(i % cfg.Zones)
