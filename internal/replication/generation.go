@@ -2,6 +2,7 @@ package replication
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"time"
 
@@ -48,6 +49,9 @@ type generation struct {
 }
 
 // span is the part of an active log that one generation writes.
+//
+// Invariant, between the steps of a Core: durable <= queued <= next. If next fell behind queued, a
+// follower would ask for an offset that it then fails to queue (P2).
 type span struct {
 	g        *generation
 	log      topology.LogID
@@ -75,6 +79,19 @@ type span struct {
 // mark returns the high watermark and the start of l for the local store.
 func (l *span) mark() Mark {
 	return Mark{Log: l.log, HighWatermark: l.hw, Start: l.start, Begin: l.begin}
+}
+
+// CheckInvariants returns an error if a span breaks its invariant. It visits every active log, so
+// only tests and the simulator call it after each Step.
+func (c *Core) CheckInvariants() error {
+	for _, g := range c.gens.sorted {
+		for _, l := range g.active {
+			if l.durable > l.queued || l.queued > l.next {
+				return fmt.Errorf("span of %s: want durable %d <= queued %d <= next %d", l.log, l.durable, l.queued, l.next)
+			}
+		}
+	}
+	return nil
 }
 
 // addSpan activates a log with an empty span.

@@ -232,7 +232,11 @@ func (c *cluster) open(g topology.Generation, begins ...topology.LogEnd) {
 }
 
 func (b *broker) step(ev Event) {
-	for _, e := range b.core.Step(b.c.now, ev) {
+	effects := b.core.Step(b.c.now, ev)
+	if err := b.core.CheckInvariants(); err != nil {
+		b.c.t.Fatalf("after %T: %v", ev, err)
+	}
+	for _, e := range effects {
 		b.carryOut(e)
 	}
 }

@@ -156,8 +156,12 @@ func (r *replica) step(ev replication.Event) {
 		defer func() { r.closing = false }()
 	}
 	r.trace(ev)
+	effects := r.core.Step(b.now(), ev)
+	if err := r.core.CheckInvariants(); err != nil {
+		b.s.fail("broker %d after %T: %v", b.ordinal, ev, err)
+	}
 	// What the effects point to is used again by the next Step, which carrying out one of them must not cause.
-	for _, eff := range r.core.Step(b.now(), ev) {
+	for _, eff := range effects {
 		if eff = b.s.mutation.replicaEffect(b, eff); eff == nil {
 			continue
 		}
