@@ -120,6 +120,15 @@ func sourceOf(t *testing.T, pkg, test string) string {
 	return ""
 }
 
+// A change to the product can leave a fault without the text that it replaces. This needs no build.
+func TestEachFaultStillApplies(t *testing.T) {
+	for i, f := range faults {
+		if _, err := withFaults(f.file, []int{i}); err != nil {
+			t.Error(err)
+		}
+	}
+}
+
 var mutate = flag.Bool("mutate", false, "rebuild the protocol packages with each rule broken")
 
 // TestBrokenRulesAreNoticed breaks each rule, and sees its tests fail.
